@@ -30,11 +30,11 @@ type Cluster struct {
 	reads     reads
 	voteGuard voteGuard
 	backlog   *backlog
-	life      life
+	life      lifecycle
 }
 
-// life holds the state needed for shutdown.
-type life struct {
+// lifecycle holds the state needed for shutdown.
+type lifecycle struct {
 	ctx    context.Context // done once the cluster stops
 	stop   context.CancelFunc
 	hard   context.Context // canceled shortly after ctx, to give commits in flight time to finish
@@ -279,7 +279,7 @@ func (c *Cluster) await(ctx context.Context, f raft.Future) error {
 	}
 	c.life.futures.Add(1)
 	c.life.mu.Unlock()
-	endWith(f, c.life.over)
+	failOnShutdown(f, c.life.over)
 	done := make(chan error, 1)
 	go func() {
 		defer c.life.futures.Done()

@@ -25,8 +25,8 @@ type commitNotifier struct {
 	entry     atomic.Bool   // a new entry is being appended and will carry the commit index
 }
 
-// follows records that a new entry is being appended. Call done once it is committed or has failed.
-func (n *commitNotifier) follows() (done func()) {
+// beginAppend records that a new entry is being appended. Call done once it is committed or has failed.
+func (n *commitNotifier) beginAppend() (done func()) {
 	n.entry.Store(true)
 	return func() {
 		n.entry.Store(false)
@@ -53,8 +53,8 @@ func newCommitNotifier() *commitNotifier {
 	return &commitNotifier{followers: map[raft.ServerID]*followerCommit{}, stored: make(chan struct{}, 1)}
 }
 
-// taken records that a follower accepted an AppendEntries request from Raft.
-func (n *commitNotifier) taken(id raft.ServerID, target raft.ServerAddress, args *raft.AppendEntriesRequest) {
+// recordAccepted records that a follower accepted an AppendEntries request from Raft.
+func (n *commitNotifier) recordAccepted(id raft.ServerID, target raft.ServerAddress, args *raft.AppendEntriesRequest) {
 	last := after(args)
 	told := min(args.LeaderCommitIndex, last.PrevLogEntry)
 	n.mu.Lock()

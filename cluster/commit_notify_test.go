@@ -96,7 +96,7 @@ func TestNotices(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			n := newCommitNotifier()
-			n.taken("n2", "n2@x", c.taken)
+			n.recordAccepted("n2", "n2@x", c.taken)
 			due, wait := n.due(c.term, c.last, c.commit)
 			var got *raft.AppendEntriesRequest
 			if len(due) == 1 && due[0].to == "n2" && due[0].target == "n2@x" {
@@ -111,7 +111,7 @@ func TestNotices(t *testing.T) {
 
 func TestFailedCommitNotificationIsRetried(t *testing.T) {
 	n := newCommitNotifier()
-	n.taken("n2", "n2@x", &raft.AppendEntriesRequest{Term: 1, Entries: []*raft.Log{{Index: 1, Term: 1}}})
+	n.recordAccepted("n2", "n2@x", &raft.AppendEntriesRequest{Term: 1, Entries: []*raft.Log{{Index: 1, Term: 1}}})
 	for _, result := range []error{errors.New("lost"), nil} {
 		due, _ := n.due(1, 1, 1)
 		if len(due) != 1 {

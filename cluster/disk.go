@@ -31,7 +31,7 @@ func openDisk(cfg Config) (s stores, err error) {
 	if err := os.MkdirAll(cfg.Dir, 0o700); err != nil {
 		return s, fmt.Errorf("create the Raft log directory: %w", err)
 	}
-	if err := disk.Access(cfg.Dir, ""); err != nil {
+	if err := disk.CheckAccess(cfg.Dir, ""); err != nil {
 		return s, err
 	}
 	var closers closers

@@ -111,7 +111,7 @@ func (c *Cluster) post(leader Member, group []*proposal, changed <-chan struct{}
 		return nil, wrap("read the leader's results", err)
 	}
 	if term, err := strconv.ParseUint(res.Header.Get(headerTerm), 10, 64); err == nil { // otherwise the next entry carries the commit index
-		c.transport.relay.committed(commitment{term, lastIndex(results)})
+		c.transport.relay.committed(commitPoint{term, lastIndex(results)})
 	}
 	return results, fault.Point("cluster.forward.after")
 }

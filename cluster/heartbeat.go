@@ -19,9 +19,9 @@ const (
 func (c *Cluster) runHeartbeats() {
 	for c.life.ctx.Err() == nil {
 		if c.IsLeader() {
-			c.retime(true)
+			c.applyRoleTimeouts(true)
 			c.sendHeartbeats()
-			c.retime(false)
+			c.applyRoleTimeouts(false)
 		}
 		c.awaitLeader()
 	}

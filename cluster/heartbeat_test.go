@@ -10,7 +10,7 @@ import (
 // A heartbeat that arrives after the transport is closed is dropped. The stores are closed next, and Raft panics if it
 // cannot store a term.
 func TestNoHeartbeatIsHandledAfterTheTransportHasEnded(t *testing.T) {
-	var b beats
+	var b heartbeatGate
 	handled := 0
 	handle := b.guard(func(rpc raft.RPC) {
 		handled++

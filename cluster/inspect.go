@@ -45,7 +45,7 @@ func Inspect(cfg Config) (out Inspection, err error) {
 	}
 	defer func() { err = errors.Join(err, stored.close()) }()
 	store := &guard{stores: stored, fail: func(error) {}, stall: &stallWatch{}}
-	if err := store.checkState(cfg.Expect && !stored.files.refills()); err != nil {
+	if err := store.checkState(cfg.Expect && !stored.files.inProgress()); err != nil {
 		return out, err
 	}
 	from, err := store.restoreBefore(math.MaxUint64, cfg.Machine)
@@ -88,7 +88,7 @@ func (g *guard) groupAt(index uint64) (raft.Configuration, error) {
 
 // readDisk is a read-only openDisk: it creates, changes and removes nothing.
 func readDisk(cfg Config) (s stores, err error) {
-	if err := disk.Access(cfg.Dir, ""); err != nil {
+	if err := disk.CheckAccess(cfg.Dir, ""); err != nil {
 		return s, err
 	}
 	var closers closers
@@ -111,7 +111,7 @@ func readDisk(cfg Config) (s stores, err error) {
 		return s, err
 	}
 	s = stores{highWater: w, files: files, path: filepath.Join(cfg.Dir, boltFile), close: closers.close}
-	expect := cfg.Expect && !files.refills() // a resync may have been interrupted while it replaced the log
+	expect := cfg.Expect && !files.inProgress() // a resync may have been interrupted while it replaced the log
 	if err := checkBolt(s.path, expect || existed && w.seen != seen{}); err != nil {
 		return s, corrupt(s.path, err)
 	}

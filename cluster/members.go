@@ -240,7 +240,7 @@ func (s survey) keepsQuorumWithout(id string) bool {
 func (c *Cluster) survey(ctx context.Context, desired []DesiredMember) survey {
 	s := survey{
 		self: c.cfg.NodeID, members: c.Members(), desired: desired,
-		silent: c.silences(), lost: c.cfg.Timing.Lost, behind: map[string]uint64{},
+		silent: c.failureDurations(), lost: c.cfg.Timing.Lost, behind: map[string]uint64{},
 	}
 	for _, d := range desired {
 		i := slices.IndexFunc(s.members, func(m Member) bool { return m.ID == d.ID })
@@ -307,7 +307,7 @@ func (c *Cluster) take(ctx context.Context, s step) error {
 // voters returns the number of reachable voters, including this node, and the total. It is meaningful only on the
 // leader.
 func (c *Cluster) voters() (reachable, all int) {
-	silent := c.silences()
+	silent := c.failureDurations()
 	for _, m := range c.Members() {
 		if m.Voter {
 			all++
@@ -329,7 +329,7 @@ func (c *Cluster) CheckRemoval(id string) error {
 	if !c.IsLeader() {
 		return c.requestRemovalCheck(id)
 	}
-	s := survey{self: c.cfg.NodeID, members: c.Members(), silent: c.silences()}
+	s := survey{self: c.cfg.NodeID, members: c.Members(), silent: c.failureDurations()}
 	if s.keepsQuorumWithout(id) {
 		return nil
 	}

@@ -157,7 +157,7 @@ func TestRemovalThatWouldLoseTheMajority(t *testing.T) {
 	g.until("one leader answers everything", func() bool { // on a busy machine, the leader can change in the meantime
 		leader, wrong = g.leader(), nil
 		_, _, term := leader.Leader()
-		g.until("its silence is noticed", func() bool { return leader.silences()[dead] > 0 || !leader.IsLeader() })
+		g.until("its silence is noticed", func() bool { return leader.failureDurations()[dead] > 0 || !leader.IsLeader() })
 		check := func(right bool, what string, got any) {
 			if !right {
 				wrong = append(wrong, fmt.Sprintf("%s: %v", what, got))

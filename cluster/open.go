@@ -42,7 +42,7 @@ func (c *Cluster) openStores() error {
 	}
 	c.machine = c.marked(&s)
 	c.store.stores = s
-	if err := c.store.checkState(c.cfg.Expect && !s.files.refills()); err != nil {
+	if err := c.store.checkState(c.cfg.Expect && !s.files.inProgress()); err != nil {
 		return errors.Join(err, s.close())
 	}
 	return nil
@@ -119,7 +119,7 @@ func (c *Cluster) start() error {
 		Timeout:                 t.Try,
 		MsgpackUseNewTimeFormat: true,
 	}), c.store.stall, &c.voteGuard, c.life.ctx.Done())
-	c.transport.heard = c.view.heard
+	c.transport.heard = c.view.recordHeartbeat
 	conf := raft.DefaultConfig()
 	conf.LocalID = raft.ServerID(c.cfg.NodeID)
 	conf.HeartbeatTimeout, conf.ElectionTimeout, conf.LeaderLeaseTimeout = t.Heartbeat, t.Election, t.Lease

@@ -275,7 +275,7 @@ func (p *Port) dial(ctx context.Context, id, addr, proto string) (net.Conn, erro
 func (p *Port) dialAt(ctx context.Context, id, addr, proto string) (net.Conn, error) {
 	if id != "" {
 		if err := p.cfg.Authorize(id); err != nil {
-			return nil, notDialled(id, addr, err)
+			return nil, notDialed(id, addr, err)
 		}
 	}
 	return dialWith(ctx, p.bundle.Load(), id, addr, proto, handshakeTime)
@@ -286,12 +286,12 @@ func dialWith(ctx context.Context, keys *pki.Bundle, id, addr, proto string, wit
 	dialer := tls.Dialer{NetDialer: &net.Dialer{Timeout: within}, Config: keys.ClientTLS(id, proto)}
 	conn, err := dialer.DialContext(ctx, "tcp", addr)
 	if err != nil {
-		return nil, notDialled(id, addr, err)
+		return nil, notDialed(id, addr, err)
 	}
 	return conn, nil
 }
 
-func notDialled(id, addr string, err error) error {
+func notDialed(id, addr string, err error) error {
 	return &net.OpError{Op: "dial", Net: "node " + id + " at " + addr, Err: err}
 }
 

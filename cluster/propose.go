@@ -110,7 +110,7 @@ func (c *Cluster) dispatch() {
 			c.rejectForwarded(leader)
 			left := c.timing().Hold - time.Since(since)
 			if left <= 0 {
-				c.refuseHeld()
+				c.failQueued()
 			}
 			held = time.After(max(left, c.cfg.Timing.Heartbeat))
 		}
@@ -131,7 +131,7 @@ func (c *Cluster) commit(group []*proposal) {
 	for i, p := range group {
 		data[i] = p.data
 	}
-	committed := c.transport.commitNotifier.follows()
+	committed := c.transport.commitNotifier.beginAppend()
 	f := c.raft.Apply(c.cfg.Machine.Level().EncodeEntry(data), c.cfg.Timing.Try)
 	err := c.await(c.life.hard, f)
 	committed()
@@ -152,9 +152,9 @@ func (c *Cluster) commit(group []*proposal) {
 	c.queue.gather()
 }
 
-// handing is the delay before retrying on a leader that rejects entries, most likely because it is transferring
+// transferRetryDelay is the delay before retrying on a leader that rejects entries, most likely because it is transferring
 // leadership.
-const handing = 5 * time.Millisecond
+const transferRetryDelay = 5 * time.Millisecond
 
 // retry requeues a group that was not acknowledged. The group may already be in the log; the state machine deduplicates
 // commands by ID.
@@ -164,7 +164,7 @@ func (c *Cluster) retry(group []*proposal, why error) {
 	if !c.queue.requeue(group) {
 		failStopped(group)
 	} else if c.IsLeader() {
-		c.pause(c.life.ctx, changed, handing)
+		c.pause(c.life.ctx, changed, transferRetryDelay)
 	}
 }
 
@@ -204,9 +204,9 @@ func notLeader(self, leader string) *errs.Error {
 	return errs.New(errs.NotLeader, "node %s is not the leader; the leader is node %s", self, leader)
 }
 
-// refuseHeld fails all queued proposals after there has been no leader for Timing.Hold.
-func (c *Cluster) refuseHeld() {
-	giveUp(c.queue.remove(func(*proposal) bool { return true }), "there is no leader, and the previous leader did not respond to the write", c.noLeader())
+// failQueued fails all queued proposals after there has been no leader for Timing.Hold.
+func (c *Cluster) failQueued() {
+	failPending(c.queue.remove(func(*proposal) bool { return true }), "there is no leader, and the previous leader did not respond to the write", c.noLeader())
 }
 
 func (c *Cluster) noLeader() *errs.Error {
@@ -215,15 +215,15 @@ func (c *Cluster) noLeader() *errs.Error {
 }
 
 // stopProposals fails the proposals that are still queued when the cluster stops.
-func (c *Cluster) stopProposals() { failStopped(c.queue.shut()) }
+func (c *Cluster) stopProposals() { failStopped(c.queue.shutdown()) }
 
 func failStopped(group []*proposal) {
-	giveUp(group, "the node stopped before the write was acknowledged", errStopping)
+	failPending(group, "the node stopped before the write was acknowledged", errStopping)
 }
 
-// giveUp fails unsent proposals with unsent. Proposals that were sent fail with an unknown outcome, because they may be
+// failPending fails unsent proposals with unsent. Proposals that were sent fail with an unknown outcome, because they may be
 // in a log and may still be committed.
-func giveUp(group []*proposal, why string, unsent *errs.Error) {
+func failPending(group []*proposal, why string, unsent *errs.Error) {
 	for _, p := range group {
 		err := unsent
 		if p.sent {

@@ -149,7 +149,7 @@ func TestCommandsAreGrouped(t *testing.T) {
 	n := g.nodes["n1"]
 	g.propose(n, "first")
 	before := n.Stats().LastIndex
-	open := gate.shut()
+	open := gate.shutdown()
 	var done sync.WaitGroup
 	const commands = 600
 	for i := range commands {
@@ -211,7 +211,7 @@ func TestGroupsAreBounded(t *testing.T) {
 	if err := q.add(p); errs.CodeOf(err) != errs.TooMany {
 		t.Errorf("too many: %v", err)
 	}
-	if left := q.shut(); len(left) != maxQueued || !errors.Is(q.add(p), errStopping) || q.requeue(left) {
+	if left := q.shutdown(); len(left) != maxQueued || !errors.Is(q.add(p), errStopping) || q.requeue(left) {
 		t.Errorf("%d left", len(left))
 	}
 }

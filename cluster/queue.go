@@ -68,8 +68,8 @@ func (q *queue) requeue(ps []*proposal) bool {
 	return true
 }
 
-// shut shuts the queue down and returns the remaining proposals.
-func (q *queue) shut() []*proposal {
+// shutdown shuts the queue down and returns the remaining proposals.
+func (q *queue) shutdown() []*proposal {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	left := q.items

@@ -18,7 +18,7 @@ type relay struct {
 	voteGuard *voteGuard // filters incoming requests; may be nil
 	in        <-chan raft.RPC
 	out       chan raft.RPC
-	heard     chan commitment
+	heard     chan commitPoint
 	closed    chan struct{}
 	stop      func()
 	done      sync.WaitGroup
@@ -28,14 +28,14 @@ type relay struct {
 	// in a response.
 	last  *raft.AppendEntriesRequest
 	told  uint64
-	known commitment
+	known commitPoint
 }
 
-// commitment states that the log is committed up to index, in the given term or an earlier one.
-type commitment struct{ term, index uint64 }
+// commitPoint states that the log is committed up to index, in the given term or an earlier one.
+type commitPoint struct{ term, index uint64 }
 
 func newRelay(in <-chan raft.RPC, votes *voteGuard) *relay {
-	r := &relay{voteGuard: votes, in: in, out: make(chan raft.RPC), heard: make(chan commitment, 1), closed: make(chan struct{})}
+	r := &relay{voteGuard: votes, in: in, out: make(chan raft.RPC), heard: make(chan commitPoint, 1), closed: make(chan struct{})}
 	r.stop = sync.OnceFunc(func() { close(r.closed) })
 	r.done.Go(r.run)
 	return r
@@ -49,7 +49,7 @@ func (r *relay) close() {
 
 // committed passes on a commit reported by the leader. It does not block: a newer commitment replaces one that has not
 // been processed.
-func (r *relay) committed(c commitment) {
+func (r *relay) committed(c commitPoint) {
 	select {
 	case <-r.heard:
 	default:
@@ -64,17 +64,17 @@ func (r *relay) run() {
 	for ok := true; ok; {
 		select {
 		case r.known = <-r.heard:
-			ok = r.tell(r.last, r.known)
+			ok = r.sendCommitIndex(r.last, r.known)
 		case rpc := <-r.in:
 			if r.refused(rpc) {
 				continue
 			}
 			args, is := rpc.Command.(*raft.AppendEntriesRequest)
 			if is {
-				ok = r.tell(before(args), commitment{args.Term, args.LeaderCommitIndex})
+				ok = r.sendCommitIndex(before(args), commitPoint{args.Term, args.LeaderCommitIndex})
 				r.last = r.latest(after(args), len(args.Entries))
 			}
-			ok = ok && r.pass(rpc) && (!is || r.tell(r.last, r.known))
+			ok = ok && r.pass(rpc) && (!is || r.sendCommitIndex(r.last, r.known))
 		case <-r.closed:
 			ok = false
 		}
@@ -100,13 +100,13 @@ func (r *relay) pass(rpc raft.RPC) bool {
 	}
 }
 
-// tell sends Raft an empty request with the commit index, if that index is new. It returns false if the relay is
+// sendCommitIndex sends Raft an empty request with the commit index, if that index is new. It returns false if the relay is
 // closed.
 //
 // The request must come from a leader of the commitment's term or a later one, because only such a leader has all of
 // the committed entries. The index is capped at the position where the logs match, because later local entries may come
 // from another leader. It is harmless if Raft rejects the request.
-func (r *relay) tell(args *raft.AppendEntriesRequest, c commitment) bool {
+func (r *relay) sendCommitIndex(args *raft.AppendEntriesRequest, c commitPoint) bool {
 	if args == nil || args.Term < c.term {
 		return true
 	}

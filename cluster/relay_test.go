@@ -59,7 +59,7 @@ func TestACommittedEntryIsAppliedBeforeTheNextIsStored(t *testing.T) {
 	n := g.open("n1")
 	l := leadFrom(g)
 	l.send(1, note("a"))
-	open, sent := gate.shut(), make(chan struct{})
+	open, sent := gate.shutdown(), make(chan struct{})
 	defer open()
 	go func() {
 		defer close(sent)
@@ -68,7 +68,7 @@ func TestACommittedEntryIsAppliedBeforeTheNextIsStored(t *testing.T) {
 	g.until("the first is applied", func() bool { return slices.Equal(n.machine.ids(), []string{"a"}) })
 	open()
 	<-sent
-	n.transport.relay.committed(commitment{term: 1, index: 3})
+	n.transport.relay.committed(commitPoint{term: 1, index: 3})
 	g.until("the leader's word is enough", func() bool { return slices.Equal(n.machine.ids(), []string{"a", "b"}) })
 }
 
@@ -156,18 +156,18 @@ func TestRelay(t *testing.T) {
 		"the leader's word": {func(s *raftStub) {
 			s.send(with)
 			s.take(true)
-			s.relay.committed(commitment{term: 3, index: 20})
+			s.relay.committed(commitPoint{term: 3, index: 20})
 			s.take(true)
 		}, []raft.AppendEntriesRequest{with, committing(at9, 9)}},
 		"the word of a later leader, whose log nothing is known of": {func(s *raftStub) {
 			s.send(with)
 			s.take(true)
-			s.relay.committed(commitment{term: 4, index: 8})
+			s.relay.committed(commitPoint{term: 4, index: 8})
 			s.send(with)
 			s.take(true)
 		}, []raft.AppendEntriesRequest{with, with}},
 		"a word before any request": {func(s *raftStub) {
-			s.relay.committed(commitment{term: 3, index: 8})
+			s.relay.committed(commitPoint{term: 3, index: 8})
 			s.send(with)
 			s.take(true)
 			s.take(true)
@@ -175,7 +175,7 @@ func TestRelay(t *testing.T) {
 		"a word before the entries it is about": {func(s *raftStub) {
 			s.send(at7)
 			s.take(true)
-			s.relay.committed(commitment{term: 3, index: 9})
+			s.relay.committed(commitPoint{term: 3, index: 9})
 			s.take(true)
 			s.send(with)
 			s.take(true)

@@ -101,17 +101,17 @@ func (f *logFiles) settled() error {
 	return os.WriteFile(f.path(inodeFile), []byte(f.inode()), 0o600)
 }
 
-// strict reports whether the log may be an older copy.
-func (f *logFiles) strict() bool { return f != nil && f.moved && !f.trust }
+// mayBeStale reports whether the log may be an older copy.
+func (f *logFiles) mayBeStale() bool { return f != nil && f.moved && !f.trust }
 
 // trusted reports whether an operator has asked to trust the log as it is.
 func (f *logFiles) trusted() bool { return f != nil && f.trust }
 
-// refills reports whether a resync is in progress, so that the log may still be empty.
-func (f *logFiles) refills() bool { return f != nil && f.resync != nil }
+// inProgress reports whether a resync is in progress, so that the log may still be empty.
+func (f *logFiles) inProgress() bool { return f != nil && f.resync != nil }
 
-// filled removes the resync marker. It is called once the log has caught up to where it ended before the resync.
-func (f *logFiles) filled() error {
+// finishResync removes the resync marker. It is called once the log has caught up to where it ended before the resync.
+func (f *logFiles) finishResync() error {
 	if f == nil || f.resync == nil {
 		return nil
 	}
@@ -193,7 +193,7 @@ func (f *logFiles) setAside(log *slog.Logger) error {
 		}
 		log.Warn("resyncing the Raft log from the leader; the old log was archived", "path", aside, "index", f.resync.Had.Index)
 	}
-	return errors.Join(disk.SyncDir(aside), f.install(fresh), f.tidy())
+	return errors.Join(disk.SyncDir(aside), f.install(fresh), f.pruneArchives())
 }
 
 // install renames the fresh log into place, unless that was already done.
@@ -204,8 +204,8 @@ func (f *logFiles) install(fresh string) error {
 	return errors.Join(os.WriteFile(f.path(inodeFile), []byte(f.inode()), 0o600), disk.SyncDir(f.dir))
 }
 
-// tidy removes all but the newest maxAside archives. Their names are timestamps.
-func (f *logFiles) tidy() error {
+// pruneArchives removes all but the newest maxAside archives. Their names are timestamps.
+func (f *logFiles) pruneArchives() error {
 	entries, err := os.ReadDir(f.path(asideDir))
 	if err != nil {
 		return err

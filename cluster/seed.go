@@ -13,7 +13,7 @@ import (
 // Seed creates the Raft state of a new group in an empty directory, starting from existing data. state is a state
 // machine snapshot taken at the given index and term. This node, which peers reach at addr, is the only voter.
 func Seed(cfg Config, addr string, index, term uint64, state io.Reader) (err error) {
-	c, err := prepared(cfg)
+	c, err := openStopped(cfg)
 	if err != nil {
 		return err
 	}
@@ -39,7 +39,7 @@ func Seed(cfg Config, addr string, index, term uint64, state io.Reader) (err err
 // it when quorum is permanently lost. Entries that only other nodes had are lost, and uncommitted local entries become
 // committed. The node must not be running.
 func Recover(cfg Config, addr string) (err error) {
-	c, err := prepared(cfg)
+	c, err := openStopped(cfg)
 	if err != nil {
 		return err
 	}
@@ -51,8 +51,8 @@ func Recover(cfg Config, addr string) (err error) {
 	return wrap("recover the log", err)
 }
 
-// prepared opens the stores of a stopped node without starting Raft.
-func prepared(cfg Config) (*Cluster, error) {
+// openStopped opens the stores of a stopped node without starting Raft.
+func openStopped(cfg Config) (*Cluster, error) {
 	cfg.Network = struct{ Network }{} // placeholder; no peer is contacted
 	cfg, err := cfg.withDefaults()
 	if err != nil {

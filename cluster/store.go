@@ -68,7 +68,7 @@ func (g *guard) GetLog(index uint64, log *raft.Log) error {
 		err = checkLog(index, log)
 	}
 	if err != nil {
-		g.park(corrupt(g.path, fmt.Errorf("entry %d: %w", index, err)))
+		g.exitOnFailure(corrupt(g.path, fmt.Errorf("entry %d: %w", index, err)))
 		return err
 	}
 	log.Extensions = nil
@@ -135,7 +135,7 @@ func (g *guard) Set(key, value []byte) error {
 		err = fault.Point("cluster.term.after")
 	}
 	if err != nil {
-		g.park(g.failed("write to", err))
+		g.exitOnFailure(g.failed("write to", err))
 	}
 	return err
 }
@@ -186,8 +186,8 @@ func (g *guard) failed(action string, err error) error {
 	return e
 }
 
-// park reports the failure and exits the calling goroutine. It does nothing before the node is running.
-func (g *guard) park(failure error) {
+// exitOnFailure reports the failure and exits the calling goroutine. It does nothing before the node is running.
+func (g *guard) exitOnFailure(failure error) {
 	if g.running.Load() {
 		g.fail(failure)
 		runtime.Goexit()

@@ -117,8 +117,8 @@ func (c *Cluster) committedTier() int {
 	return c.tierState.committed
 }
 
-// retime switches Raft between the timeouts of a leader and those of a follower.
-func (c *Cluster) retime(leading bool) {
+// applyRoleTimeouts switches Raft between the timeouts of a leader and those of a follower.
+func (c *Cluster) applyRoleTimeouts(leading bool) {
 	c.tierState.mu.Lock()
 	defer c.tierState.mu.Unlock()
 	c.tierState.leading = leading
@@ -182,7 +182,7 @@ func (c *Cluster) ManageTiming(ctx context.Context, term uint64) {
 			delays = append(delays[max(0, len(delays)-calm+1):], d)
 		}
 		next := chooseTier(int(c.tierState.step.Load()), delays)
-		if fresh && c.flaps() {
+		if fresh && c.isFlapping() {
 			next = min(next+1, len(timeoutTiers)-1)
 		}
 		fresh = false
@@ -198,9 +198,9 @@ func (c *Cluster) ManageTiming(ctx context.Context, term uint64) {
 	}
 }
 
-// flaps reports whether the leader has changed repeatedly although all voters are reachable. A new leader needs this
+// isFlapping reports whether the leader has changed repeatedly although all voters are reachable. A new leader needs this
 // signal, because it has no measurements of the delays that deposed its predecessor.
-func (c *Cluster) flaps() bool {
+func (c *Cluster) isFlapping() bool {
 	reachable, all := c.voters()
 	return reachable == all && c.view.changesWithin(time.Minute) >= flapping
 }

@@ -26,7 +26,7 @@ type transport struct {
 	heard          func(heartbeat)
 	ended          <-chan struct{} // closed when the cluster stops
 	relay          *relay
-	beats          beats
+	beats          heartbeatGate
 	commitNotifier *commitNotifier
 	delays         delays
 	acks           heartbeatAcks
@@ -34,15 +34,15 @@ type transport struct {
 	voteGuard *voteGuard // restricts this node's voting; nil means no restriction
 }
 
-// beats lets heartbeats through until it is closed. The transport handles heartbeats on its connections' goroutines,
+// heartbeatGate lets heartbeats through until it is closed. The transport handles heartbeats on its connections' goroutines,
 // bypassing Raft's main loop, so without this gate one could try to store a term after Raft has stopped.
-type beats struct {
+type heartbeatGate struct {
 	mu     sync.RWMutex
 	closed bool
 }
 
 // guard wraps a handler so that it rejects heartbeats after close.
-func (b *beats) guard(handle func(raft.RPC)) func(raft.RPC) {
+func (b *heartbeatGate) guard(handle func(raft.RPC)) func(raft.RPC) {
 	if handle == nil {
 		return nil
 	}
@@ -58,7 +58,7 @@ func (b *beats) guard(handle func(raft.RPC)) func(raft.RPC) {
 }
 
 // close waits for heartbeats in progress and rejects later ones.
-func (b *beats) close() {
+func (b *heartbeatGate) close() {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.closed = true
@@ -96,7 +96,7 @@ func (t *transport) AppendEntries(id raft.ServerID, target raft.ServerAddress, a
 	if !isHeartbeat(args) {
 		err := t.offer(id, target, args, resp)
 		if err == nil && resp.Success {
-			t.commitNotifier.taken(id, target, args)
+			t.commitNotifier.recordAccepted(id, target, args)
 		}
 		return err
 	}

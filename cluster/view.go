@@ -49,10 +49,10 @@ type heartbeat struct {
 	failed bool
 }
 
-// heard records the result of a heartbeat. For a failure it keeps the send time of the last successful one. Raft also
+// recordHeartbeat records the result of a heartbeat. For a failure it keeps the send time of the last successful one. Raft also
 // reports failures, but without their term: a late failure from an earlier term would count against the current one,
 // and would never be cleared.
-func (v *view) heard(h heartbeat) {
+func (v *view) recordHeartbeat(h heartbeat) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	last, known := v.beats[h.to]
@@ -126,7 +126,7 @@ func (v *view) note(data any) {
 // new leader cannot have detected a failure yet, so at first it reports at least 1ns, which means unknown. The result
 // is empty on a follower.
 func (c *Cluster) PeerHealth() map[string]time.Duration {
-	return c.aged(c.silences())
+	return c.aged(c.failureDurations())
 }
 
 // aged marks members as unknown while the leader is new, because a heartbeat to a suspended node fails only after
@@ -141,9 +141,9 @@ func (c *Cluster) aged(health map[string]time.Duration) map[string]time.Duration
 	return health
 }
 
-// silences returns how long heartbeats to each other member have been failing in this term, or 0 if they succeed. It is
+// failureDurations returns how long heartbeats to each other member have been failing in this term, or 0 if they succeed. It is
 // empty on a follower.
-func (c *Cluster) silences() map[string]time.Duration {
+func (c *Cluster) failureDurations() map[string]time.Duration {
 	out := map[string]time.Duration{}
 	if !c.IsLeader() {
 		return out

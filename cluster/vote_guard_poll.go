@@ -31,7 +31,7 @@ func (c *Cluster) runVoteGuard() {
 			c.log.Debug("save peer progress", "err", err)
 		}
 	}()
-	p := poll{cluster: c, replies: make(chan pollReply), strict: c.store.files.strict(), asked: map[string]bool{}, heard: map[string]bool{}, silent: map[string]bool{}}
+	p := poll{cluster: c, replies: make(chan pollReply), strict: c.store.files.mayBeStale(), asked: map[string]bool{}, heard: map[string]bool{}, silent: map[string]bool{}}
 	p.ask()
 	var limit <-chan time.Time // no timeout if the log was moved
 	if p.strict {
@@ -145,7 +145,7 @@ func (c *Cluster) electorate() (others []Member, needed int) {
 	if c.store.files.trusted() {
 		return nil, 0
 	}
-	strict, voters := c.store.files.strict(), 0
+	strict, voters := c.store.files.mayBeStale(), 0
 	for _, m := range c.Members() {
 		if m.Voter {
 			voters++
@@ -223,7 +223,7 @@ func (c *Cluster) checkCaughtUp() {
 	if lacks == (logPos{}) || c.reach().before(lacks) {
 		return
 	}
-	if err := c.store.files.filled(); err != nil {
+	if err := c.store.files.finishResync(); err != nil {
 		c.log.Warn("cannot remove the resync marker", "path", c.store.path, "err", err)
 	}
 	c.voteGuard.mu.Lock()

@@ -70,7 +70,7 @@ func describeContent(c upload.Content) plantext.Content {
 	if c.Archive {
 		out.Upload = fmt.Sprintf("%s, %s", c.Path, size(c.Bytes))
 	}
-	if about := source.AboutPointers(c.LFSPointers, source.PullPointers); about != "" {
+	if about := source.PointerWarning(c.LFSPointers, source.PullPointers); about != "" {
 		out.Warnings = append(out.Warnings, about)
 	}
 	out.Warnings = append(out.Warnings, c.Warnings...)

@@ -80,7 +80,7 @@ func (b *both) again() { b.f = New(); b.old.New() }
 func (b *both) apply(what string, e logEntry) []Result {
 	b.t.Helper()
 	results := b.f.Apply(e.index, e.term, e.entry)
-	if now, old := b.old.Look(b.f, EncodeResults(results)), b.old.Apply(e.index, e.term, e.entry); now != old {
+	if now, old := b.old.OutcomeOf(b.f, EncodeResults(results)), b.old.Apply(e.index, e.term, e.entry); now != old {
 		b.t.Fatalf("%s at level %d: after entry %d\n%sthis version has\n%+v\ncommit %s has\n%+v\nthis version answers %s",
 			what, b.f.Level(), e.index, described(e.entry), now, b.version.Commit, old, answers(results))
 	}

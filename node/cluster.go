@@ -21,7 +21,7 @@ import (
 // openKeys loads the node's certificate and encryption keys, and checks that they and the Raft log belong to this node.
 func (n *Node) openKeys() error {
 	for _, needed := range []string{"tls", "raft"} {
-		if err := disk.Access(n.cfg.DataDir, needed); err != nil {
+		if err := disk.CheckAccess(n.cfg.DataDir, needed); err != nil {
 			return err
 		}
 	}

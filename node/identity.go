@@ -54,7 +54,7 @@ func LoadIdentity(dataDir string) (Identity, error) {
 			WithHint("create a cluster with kontiki init, or join one with kontiki join")
 	}
 	if errors.Is(err, fs.ErrPermission) {
-		return id, disk.Denied(dataDir, path, err)
+		return id, disk.PermissionError(dataDir, path, err)
 	}
 	if err != nil {
 		return id, fmt.Errorf("read identity: %w", err)

@@ -14,7 +14,7 @@ func (n *Node) watchEngine(ctx context.Context) {
 	}
 	n.containers.Watch(ctx, func(c engine.Change) {
 		if c.Recovered {
-			n.agent.EngineAnswers()
+			n.agent.EngineRecovered()
 		}
 		switch {
 		case c.All:
@@ -48,7 +48,7 @@ func (n *Node) watchSites(ctx context.Context) {
 		return out
 	}
 	err := n.local.Watch(ctx, served, func(projects []string) {
-		for _, p := range n.agent.Amiss(ctx, projects) {
+		for _, p := range n.agent.DamagedSites(ctx, projects) {
 			n.hints.Notify(p, "files")
 		}
 	})

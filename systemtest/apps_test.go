@@ -288,14 +288,14 @@ func TestSystemImageIsCopiedBetweenEngines(t *testing.T) {
 	one, two := dockertest.Start(t), dockertest.Start(t)
 	c := startCluster(t, 2, options{engines: []string{one.Host, two.Host}})
 	name := appImage(t, "one", two.Host)
-	if found := dockertest.Everything(t, one.Host).Images; len(found) > 0 {
+	if found := dockertest.ListAll(t, one.Host).Images; len(found) > 0 {
 		t.Fatalf("the engine that is to get the image has %+v", found)
 	}
 	spec := api.Spec{Replicas: everywhere(), Health: quick()}
 	d := c.ends(t, c.image(t, "shop", name, spec), fsm.StatusActive)
 	c.serves(t, host("shop"), "/", "one")
 	for i, e := range []*dockertest.Daemon{one, two} {
-		all := dockertest.Everything(t, e.Host)
+		all := dockertest.ListAll(t, e.Host)
 		if len(all.Containers) != 1 || all.Containers[0].Labels["kontiki.deployment"] != d.ID || all.Containers[0].ImageID != d.Artifact.Image.ID {
 			t.Errorf("engine %d has %+v", i+1, all.Containers)
 		}
@@ -309,7 +309,7 @@ func TestSystemImageIsCopiedBetweenEngines(t *testing.T) {
 			t.Fatalf("the node that is left answers %q, %v", got, err)
 		}
 	}
-	two.Again(t)
+	two.Restart(t)
 	from.start(t)
 	c.awaitReady(t, from)
 	c.serves(t, host("shop"), "/", "one")

@@ -172,7 +172,7 @@ func (c *cancelCluster) cases(t *testing.T) []cancelCase {
 		}, under: func(d fsm.Deployment) error { return c.says(t, d, "asleep") }},
 		{name: "load", phase: fsm.PhaseCopyingFiles, stall: load, start: func(t *testing.T) fsm.Deployment {
 			for _, r := range c.recorders {
-				r.Disturb(load.half)
+				r.Intercept(load.half)
 			}
 			return c.cluster.image(t, "shop", c.image, spec)
 		}},
@@ -196,7 +196,7 @@ func (c *cancelCluster) has(t *testing.T) map[string]bool {
 	t.Helper()
 	all := map[string]bool{}
 	for i, h := range c.hosts {
-		e := dockertest.Everything(t, h)
+		e := dockertest.ListAll(t, h)
 		for _, x := range e.Containers {
 			all[fmt.Sprintf("engine %d: container %s %v of image %s, %q", i+1, x.ID, x.Names, x.ImageID, x.Command)] = true
 		}
@@ -258,7 +258,7 @@ func (c *cancelCluster) cancel(t *testing.T, x cancelCase) time.Duration {
 	defer func() {
 		c.registry.Slow(nil)
 		for _, r := range c.recorders {
-			r.Disturb(nil)
+			r.Intercept(nil)
 		}
 	}()
 	await(t, x.name+" to be under way", 60*time.Second, func() error {

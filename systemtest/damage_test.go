@@ -61,12 +61,12 @@ var damages = []damage{
 	{name: "node killed", do: restart, sample: true},
 	{name: "site's server killed", do: toServer(dockertest.Kill), part: fsm.ObjectContainer, blog: true},
 	{name: "page altered without changing its size", do: onDisk(func(s sitePaths) error { return s.write("PAGE 0 OF BLOG\n") }), part: fsm.ObjectDeep, blog: true},
-	{name: "engine restarted", do: func(t *testing.T, _ *damagedCluster, n *node) { n.daemon.Stop(); n.daemon.Again(t) }},
+	{name: "engine restarted", do: func(t *testing.T, _ *damagedCluster, n *node) { n.daemon.Stop(); n.daemon.Restart(t) }},
 	{name: "site's server removed", do: toServer(dockertest.Remove), part: fsm.ObjectContainer, blog: true},
 	{name: "node rebooted", do: func(t *testing.T, c *damagedCluster, n *node) {
 		n.kill(t)
 		n.daemon.Stop()
-		n.daemon.Again(t)
+		n.daemon.Restart(t)
 		n.start(t)
 		c.awaitReady(t, n)
 	}},
@@ -212,7 +212,7 @@ func (x damage) repairedBy(r fsm.Repair) bool {
 
 // intact returns an error unless a node has the expected containers and files.
 func (c *damagedCluster) intact(t testing.TB, n *node) error {
-	found := dockertest.Everything(t, n.engineHost).Containers
+	found := dockertest.ListAll(t, n.engineHost).Containers
 	want := map[string]bool{"static ": true}
 	if c.shop.Serves(n.name) {
 		want["app "+c.shop.ID] = true

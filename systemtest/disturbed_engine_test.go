@@ -24,13 +24,13 @@ import (
 // disturbance is an engine fault injected into one deployment's calls, and its expected effect on the deployment.
 type disturbance struct {
 	name string
-	how  func(fired *atomic.Int32, over <-chan struct{}) dockertest.Disturbance
+	how  func(fired *atomic.Int32, over <-chan struct{}) dockertest.Interceptor
 	code errs.Code     // error code of the node's first attempt; "" if it succeeds anyway
 	took time.Duration // minimum duration of the node's step
 }
 
 var disturbances = []disturbance{
-	{name: "hangs", code: errs.DockerTimeout, how: func(fired *atomic.Int32, over <-chan struct{}) dockertest.Disturbance {
+	{name: "hangs", code: errs.DockerTimeout, how: func(fired *atomic.Int32, over <-chan struct{}) dockertest.Interceptor {
 		return func(_ http.ResponseWriter, req *http.Request, _ http.Handler) bool {
 			fired.Add(1)
 			select {
@@ -41,14 +41,14 @@ var disturbances = []disturbance{
 			}
 		}
 	}},
-	{name: "is slow", took: 5 * slowness, how: func(fired *atomic.Int32, _ <-chan struct{}) dockertest.Disturbance {
+	{name: "is slow", took: 5 * slowness, how: func(fired *atomic.Int32, _ <-chan struct{}) dockertest.Interceptor {
 		return func(http.ResponseWriter, *http.Request, http.Handler) bool {
 			fired.Add(1)
 			time.Sleep(slowness) // the injected delay
 			return false
 		}
 	}},
-	{name: "answers with 500", code: errs.DockerError, how: func(fired *atomic.Int32, _ <-chan struct{}) dockertest.Disturbance {
+	{name: "answers with 500", code: errs.DockerError, how: func(fired *atomic.Int32, _ <-chan struct{}) dockertest.Interceptor {
 		return func(w http.ResponseWriter, _ *http.Request, _ http.Handler) bool {
 			if fired.Load() == 3 { // a step is tried five times
 				return false
@@ -65,8 +65,8 @@ var disturbances = []disturbance{
 const slowness = 700 * time.Millisecond
 
 // lost lets the engine execute two calls but drops their responses.
-func lost(path string) func(*atomic.Int32, <-chan struct{}) dockertest.Disturbance {
-	return func(fired *atomic.Int32, _ <-chan struct{}) dockertest.Disturbance {
+func lost(path string) func(*atomic.Int32, <-chan struct{}) dockertest.Interceptor {
+	return func(fired *atomic.Int32, _ <-chan struct{}) dockertest.Interceptor {
 		return func(_ http.ResponseWriter, req *http.Request, pass http.Handler) bool {
 			if req.Method != http.MethodPost || !strings.HasSuffix(req.URL.Path, path) || fired.Load() == 2 {
 				return false
@@ -80,7 +80,7 @@ func lost(path string) func(*atomic.Int32, <-chan struct{}) dockertest.Disturban
 
 // onlyOf limits a disturbance to one deployment's calls: those for its unique image, and those for the project's
 // containers that do not belong to other deployments. The node's inventory is not affected.
-func onlyOf(r *dockertest.Recorder, project, image string, others map[string]bool, d dockertest.Disturbance) dockertest.Disturbance {
+func onlyOf(r *dockertest.Recorder, project, image string, others map[string]bool, d dockertest.Interceptor) dockertest.Interceptor {
 	return func(w http.ResponseWriter, req *http.Request, pass http.Handler) bool {
 		labels := r.About(req)
 		if !strings.Contains(req.URL.Path, "/images/"+image+"/") && (labels["kontiki.project"] != project || others[labels["kontiki.deployment"]]) {
@@ -165,7 +165,7 @@ func TestAnEngineThatIsDisturbed(t *testing.T) {
 			users.also(d.name)
 			others.also(d.name)
 			recorder := recorders[victim.name]
-			recorder.Disturb(onlyOf(recorder, "shop", id, maps.Clone(known), d.how(&fired, over)))
+			recorder.Intercept(onlyOf(recorder, "shop", id, maps.Clone(known), d.how(&fired, over)))
 			next := c.image(t, "shop", image.Tag, api.Spec{Replicas: everywhere(), Health: quick()})
 			known[next.ID] = true
 			beside := c.image(t, "other", plain, spec(d.name, 1))
@@ -173,7 +173,7 @@ func TestAnEngineThatIsDisturbed(t *testing.T) {
 			c.ends(t, beside, fsm.StatusActive)
 			close(over)
 			next = c.ends(t, next, fsm.StatusActive)
-			recorder.Disturb(nil)
+			recorder.Intercept(nil)
 			if err := d.check(next, victim, fired.Load()); err != nil {
 				t.Error(err)
 			}
@@ -216,7 +216,7 @@ func TestADeploymentSurvivesTheEnginesRestart(t *testing.T) {
 		}
 		return err
 	})
-	e.Again(t)
+	e.Restart(t)
 	c.ends(t, d, fsm.StatusActive)
 	awaitPage(t, c.nodes[0], "shop", "kept", time.Now())
 }

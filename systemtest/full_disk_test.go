@@ -213,7 +213,7 @@ func TestAnEngineWhoseDiskIsFull(t *testing.T) {
 	c.serves(t, host("shop"), "/", "first")
 	users := probe(t, c, "shop", 2, 20*time.Millisecond)
 	users.allow("first")
-	before := dockertest.Everything(t, engine.Host)
+	before := dockertest.ListAll(t, engine.Host)
 
 	victim.arm(t, point)
 	d := c.image(t, "shop", image("second"), spec)
@@ -222,7 +222,7 @@ func TestAnEngineWhoseDiskIsFull(t *testing.T) {
 	victim.touch(t, point, "release")
 	c.failsFull(t, d, victim, 0)
 	await(t, "nothing to be left of it", 30*time.Second, func() error {
-		now := dockertest.Everything(t, engine.Host)
+		now := dockertest.ListAll(t, engine.Host)
 		if len(now.Images) != len(before.Images) || len(now.Containers) != 1 || now.Containers[0].Labels["kontiki.deployment"] != was.ID {
 			return fmt.Errorf("there is %+v", now)
 		}

@@ -12,7 +12,9 @@ import (
 // Newer engines resolve names and IDs differently, in each of their two image stores.
 func TestImageAccessOnNewerEngines(t *testing.T) {
 	for name, containerd := range map[string]bool{"classic store": false, "containerd store": true} {
-		t.Run(name, func(t *testing.T) { checkImageAccess(t, dockertest.StartOf(t, dockertest.Forky, containerd).Host, "") })
+		t.Run(name, func(t *testing.T) {
+			checkImageAccess(t, dockertest.StartRelease(t, dockertest.Forky, containerd).Host, "")
+		})
 	}
 }
 

@@ -16,7 +16,7 @@ import (
 // replica of a lost node is restarted on another node. Deleting a project removes its images from every engine.
 func TestSystemEnginesWithDifferentStores(t *testing.T) {
 	t.Parallel()
-	newest, installed := dockertest.StartOf(t, dockertest.Forky, true), dockertest.Start(t)
+	newest, installed := dockertest.StartRelease(t, dockertest.Forky, true), dockertest.Start(t)
 	hosts := []string{newest.Host, installed.Host, installed.Host}
 	c := startCluster(t, 3, options{engines: hosts, settings: map[string]any{"node_away": "1s", "node_lost": "3s"}})
 	await(t, "the nodes' platforms are known", 30*time.Second, func() error {
@@ -42,7 +42,7 @@ func TestSystemEnginesWithDifferentStores(t *testing.T) {
 	}
 	await(t, "the project's images are gone", time.Minute, func() error {
 		for _, h := range []string{newest.Host, installed.Host} {
-			for _, i := range dockertest.Everything(t, h).Images {
+			for _, i := range dockertest.ListAll(t, h).Images {
 				if slices.ContainsFunc(i.RepoTags, func(name string) bool { return strings.Contains(name, "-of-newest:") }) {
 					return fmt.Errorf("%s has %+v", h, i)
 				}

@@ -51,7 +51,7 @@ func TestAHundredProjectsOnEngines(t *testing.T) {
 		one := engines[l.random.IntN(len(engines))]
 		l.amid(t, 0, func() {
 			one.Stop()
-			one.Again(t)
+			one.Restart(t)
 		})
 	})
 	stop()

@@ -296,7 +296,7 @@ func (l *loadedCluster) check(t *testing.T, version string) {
 // restartDatabase kills the database and starts it again when some more deployments have ended.
 func (l *loadedCluster) restartDatabase() {
 	l.amid(l.t, len(l.projects)/10, l.server.Kill)
-	l.server.Again(l.t)
+	l.server.Restart(l.t)
 }
 
 // deploySite deploys twenty files to every node.

@@ -196,7 +196,7 @@ var mirrorFaults = []struct {
 	{"the database is killed", func(c *mirroredCluster) {
 		c.server.Kill()
 		c.awaitWrites()
-		c.server.Again(c.t)
+		c.server.Restart(c.t)
 	}},
 	{"the database is paused", func(c *mirroredCluster) {
 		c.server.Pause()

@@ -39,7 +39,7 @@ func (c *cluster) without(t *testing.T, d fsm.Deployment) (blob []byte, victim *
 	dockertest.Remove(t, victim.engineHost, name)
 	images, blobs := 0, 0
 	for _, n := range c.nodes {
-		if slices.ContainsFunc(dockertest.Everything(t, n.engineHost).Images, func(i dockertest.Stored) bool { return i.ID == d.Artifact.Image.ID }) {
+		if slices.ContainsFunc(dockertest.ListAll(t, n.engineHost).Images, func(i dockertest.StoredImage) bool { return i.ID == d.Artifact.Image.ID }) {
 			dockertest.RemoveImage(t, n.engineHost, strings.TrimPrefix(d.Artifact.Image.ID, "sha256:"))
 			images++
 		}

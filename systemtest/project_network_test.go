@@ -83,7 +83,7 @@ func (c *linked) inside(t *testing.T, i int, project string) *dockertest.Namespa
 // owned returns the ith node's containers that have a label, given as key=value.
 func (c *linked) owned(t *testing.T, i int, label string) []dockertest.Container {
 	key, value, _ := strings.Cut(label, "=")
-	return slices.DeleteFunc(dockertest.Everything(t, c.engines[i]).Containers, func(x dockertest.Container) bool {
+	return slices.DeleteFunc(dockertest.ListAll(t, c.engines[i]).Containers, func(x dockertest.Container) bool {
 		return x.Labels["kontiki.node"] != c.nodes[i].name || x.Labels[key] != value
 	})
 }
@@ -234,7 +234,7 @@ func TestProjectNetwork(t *testing.T) {
 	c.cluster = startCluster(t, 2, options{hosts: c.hosts, engines: c.engines, env: func(n *node) []string {
 		return []string{"KONTIKI_FAULT=docker.network.before=error,docker.network.after=error", "KONTIKI_FAULT_DIR=" + filepath.Join(n.dir, "faults")}
 	}})
-	if all := dockertest.Everything(t, engine).Containers; len(all) > 0 {
+	if all := dockertest.ListAll(t, engine).Containers; len(all) > 0 {
 		t.Errorf("before any project needs the network, there are %+v", all)
 	}
 	c.deployAll(t)
@@ -343,7 +343,7 @@ func TestSystemProjectNetworkAcrossEngines(t *testing.T) {
 		if len(markers) != 1 || errors.Join(err, os.RemoveAll(markers[0])) != nil {
 			t.Fatalf("the markers are %v: %v", markers, err)
 		}
-		daemons[0].Again(t)
+		daemons[0].Restart(t)
 		for _, x := range c.owned(t, 0, "kontiki.role=app") {
 			if x.State == "running" {
 				t.Errorf("%s runs unguarded", x.Names)

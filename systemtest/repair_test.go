@@ -229,7 +229,7 @@ func TestSystemEngineRestarts(t *testing.T) {
 			}
 			return err
 		})
-		e.Again(t)
+		e.Restart(t)
 		began := time.Now()
 		t.Logf("after the engine's restart it serves after %s", awaitPage(t, n, "shop", "kept", began))
 		if got := c.one(t, e.Host, "kontiki.deployment="+d.ID); got != name {
@@ -271,12 +271,12 @@ func TestSystemEngineStartsAfterNode(t *testing.T) {
 	if said := n.lastLines(60); !strings.Contains(said, "without a Docker engine") || !strings.Contains(said, "systemctl start docker") {
 		t.Errorf("it says\n%s", said)
 	}
-	e.Again(t)
+	e.Restart(t)
 	restart("docker")
 	d, name := c.deployOne(t, e.Host, "shop", c.slowImage(t, e.Host))
 	e.Stop()
 	restart("docker")
-	e.Again(t)
+	e.Restart(t)
 	t.Logf("it serves %s after the engine is there", awaitPage(t, n, "shop", "kept", time.Now()))
 	if got := c.one(t, e.Host, "kontiki.deployment="+d.ID); got != name {
 		t.Errorf("it is %s now", got)

@@ -37,7 +37,7 @@ func TestSystemRollbackToDeletedImage(t *testing.T) {
 	for _, h := range hosts {
 		await(t, "the container before is gone", 30*time.Second, func() error { return onlyOfDeployment(t, h, second.ID) })
 		dockertest.RemoveImage(t, h, strings.TrimPrefix(first.Artifact.Image.ID, "sha256:"))
-		if slices.ContainsFunc(dockertest.Everything(t, h).Images, func(i dockertest.Stored) bool { return i.ID == first.Artifact.Image.ID }) {
+		if slices.ContainsFunc(dockertest.ListAll(t, h).Images, func(i dockertest.StoredImage) bool { return i.ID == first.Artifact.Image.ID }) {
 			t.Fatal("the engine still has the image")
 		}
 	}
@@ -92,7 +92,7 @@ func TestSystemRollbackToDeletedImage(t *testing.T) {
 // onlyOfDeployment returns an error if an engine has containers that do not belong to the deployment.
 func onlyOfDeployment(t *testing.T, host, id string) error {
 	t.Helper()
-	for _, x := range dockertest.Everything(t, host).Containers {
+	for _, x := range dockertest.ListAll(t, host).Containers {
 		if x.Labels["kontiki.deployment"] != id {
 			return errs.New(errs.Conflict, "there is %v", x.Names)
 		}

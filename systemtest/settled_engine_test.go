@@ -24,7 +24,7 @@ func (n *node) addForeignObjects(t *testing.T, clusterID string) {
 	tag := "kontiki/app-by-hand:1"
 	id := dockertest.Load(t, n.engineHost, dockertest.Image{Tag: tag, Env: []string{"BY=hand"}})
 	n.foreign.images[id] = tag
-	dockertest.Place(t, n.engineHost, n.foreign.containers[0], id, map[string]string{"kontiki.cluster": clusterID, "kontiki.project": mainProject})
+	dockertest.CreateStopped(t, n.engineHost, n.foreign.containers[0], id, map[string]string{"kontiki.cluster": clusterID, "kontiki.project": mainProject})
 }
 
 // engineTidy returns an error unless the node's engine has exactly these objects: a running container for each
@@ -33,7 +33,7 @@ func (n *node) engineTidy(t testing.TB, clusterID string, ds map[string]fsm.Depl
 	if n.engineHost == "" {
 		return nil
 	}
-	all := dockertest.Everything(t, n.engineHost)
+	all := dockertest.ListAll(t, n.engineHost)
 	if err := n.sameContainers(all.Containers, clusterID, ds); err != nil {
 		return err
 	}
@@ -98,7 +98,7 @@ func (n *node) sameContainers(there []dockertest.Container, clusterID string, ds
 	return nil
 }
 
-func (n *node) sameImages(there []dockertest.Stored, ds map[string]fsm.Deployment) error {
+func (n *node) sameImages(there []dockertest.StoredImage, ds map[string]fsm.Deployment) error {
 	explained, tags := map[string]bool{}, map[string]bool{}
 	for _, d := range ds {
 		if d.IsImage() && kept(d) {

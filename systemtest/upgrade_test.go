@@ -187,7 +187,7 @@ func (r *rollout) sameLog(t *testing.T, n *node, upTo uint64) {
 func (b *bothVersions) Apply(index, term uint64, entry []byte) []fsm.Result {
 	results := b.FSM.Apply(index, term, entry)
 	b.entries++
-	if now, old := b.old.Look(b.FSM, fsm.EncodeResults(results)), b.old.Apply(index, term, entry); now != old {
+	if now, old := b.old.OutcomeOf(b.FSM, fsm.EncodeResults(results)), b.old.Apply(index, term, entry); now != old {
 		b.t.Fatalf("after entry %d this version has\n%+v\nand commit %s\n%+v\nThe entry is %q", index, now, b.commit, old, entry)
 	}
 	return results
@@ -202,7 +202,7 @@ func (b *bothVersions) Restore(r io.Reader) error {
 	if err := b.FSM.Restore(bytes.NewReader(all)); err != nil {
 		return err
 	}
-	if now, old := b.old.Look(b.FSM, fsm.EncodeResults(nil)), b.old.Restore(all); now != old {
+	if now, old := b.old.OutcomeOf(b.FSM, fsm.EncodeResults(nil)), b.old.Restore(all); now != old {
 		b.t.Fatalf("after a snapshot this version has\n%+v\nand commit %s\n%+v", now, b.commit, old)
 	}
 	return nil

@@ -72,8 +72,8 @@ type Agent struct {
 	starts  lock.Locks  // see startLock and taskLock
 	copied  copied
 	jobs    map[jobKey]*job
-	current map[string]placing // project → the placement that its current symlink points to
-	seen    uint64             // log index up to which sweepActive has examined deployments
+	current map[string]placementKey // project → the placement that its current symlink points to
+	seen    uint64                  // log index up to which sweepActive has examined deployments
 	// described is the log index up to which sweepImages has examined deployments.
 	described uint64
 	kept      map[string]string // project → the deployment whose image volumes have been preserved
@@ -132,7 +132,7 @@ func New(cfg Config) *Agent {
 	locks := new(lock.Locks)
 	return &Agent{cfg: cfg, locks: locks, slots: locks.Room(cfg.Jobs),
 		upkeep: locks.Room(few), fetches: locks.Room(2 * few), copies: locks.Room(few), drains: locks.Room(cfg.Jobs), builds: make(chan struct{}, max(1, cfg.Apps.Builds)), done: make(chan struct{}, 1),
-		jobs: map[jobKey]*job{}, current: map[string]placing{}, kept: map[string]string{}, taskLocks: map[string]bool{}}
+		jobs: map[jobKey]*job{}, current: map[string]placementKey{}, kept: map[string]string{}, taskLocks: map[string]bool{}}
 }
 
 // Run works until ctx is done, then waits for its jobs.
@@ -152,8 +152,8 @@ func (a *Agent) Run(ctx context.Context) {
 	}
 }
 
-// EngineAnswers tells the agent that the Docker engine has recovered, so that failed repairs are retried immediately.
-func (a *Agent) EngineAnswers() { a.backOff.ease() }
+// EngineRecovered tells the agent that the Docker engine has recovered, so that failed repairs are retried immediately.
+func (a *Agent) EngineRecovered() { a.backOff.retryNow() }
 
 func (a *Agent) drain() {
 	for _, j := range a.jobs {
@@ -193,7 +193,7 @@ func (a *Agent) sweepSteps(ctx context.Context, s *fsm.State) {
 			continue
 		}
 		key := jobKey{"step", d.ID, d.Phase, step.Attempt}
-		a.start(ctx, key, func(ctx context.Context) { a.runInTurn(ctx, a.newStep(d, step.Attempt)) })
+		a.start(ctx, key, func(ctx context.Context) { a.runWhenSlotFree(ctx, a.newStep(d, step.Attempt)) })
 	}
 }
 
@@ -219,17 +219,17 @@ func (a *Agent) sweepRepairs(ctx context.Context, s *fsm.State) {
 	}
 }
 
-// placing identifies one placement of a deployment on this node. Retiring it and placing it again yields a different
+// placementKey identifies one placement of a deployment on this node. Retiring it and placing it again yields a different
 // value.
-type placing struct {
+type placementKey struct {
 	deployment string
 	at         uint64 // log index
 }
 
-// placingOf returns the placement of a deployment that this node serves.
-func (a *Agent) placingOf(d *fsm.Deployment) placing {
+// placementOf returns the placement of a deployment that this node serves.
+func (a *Agent) placementOf(d *fsm.Deployment) placementKey {
 	at := slices.IndexFunc(d.Instances, func(i fsm.Instance) bool { return i.Node == a.cfg.Node })
-	return placing{d.ID, d.Instances[at].PlacedIndex}
+	return placementKey{d.ID, d.Instances[at].PlacedIndex}
 }
 
 // sweepActive updates the current symlinks to match the routes. Routes switch with the log entry, and the symlink a
@@ -253,7 +253,7 @@ func (a *Agent) sweepActive(ctx context.Context, s *fsm.State) {
 // sweepCurrent starts the switch to an active deployment on this node, unless that is already done. It returns false if
 // another switch of the project is in progress, and must then be called again after that one ends.
 func (a *Agent) sweepCurrent(ctx context.Context, d *fsm.Deployment) bool {
-	placed, project := a.placingOf(d), d.Project
+	placed, project := a.placementOf(d), d.Project
 	if d.IsImage() {
 		a.settled.follows(d)
 	} else if a.current[project] != placed {

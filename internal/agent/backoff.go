@@ -25,8 +25,8 @@ type backOff struct {
 	again chan struct{} // closed and replaced at that time
 }
 
-// ease signals that failed repairs may succeed now, and wakes those that are waiting for a retry.
-func (b *backOff) ease() {
+// retryNow signals that failed repairs may succeed now, and wakes those that are waiting for a retry.
+func (b *backOff) retryNow() {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if b.again != nil {
@@ -52,7 +52,7 @@ func (b *backOff) wait(ctx context.Context, r *fsm.Repair) error {
 	}
 	for began := time.Now(); ; {
 		eased, again := b.look()
-		left := pauseBefore(r.Attempt, began, eased) - time.Since(began)
+		left := retryDelay(r.Attempt, began, eased) - time.Since(began)
 		if left <= 0 {
 			return ctx.Err()
 		}
@@ -69,9 +69,9 @@ func (b *backOff) wait(ctx context.Context, r *fsm.Repair) error {
 	}
 }
 
-// pauseBefore returns the delay before an attempt, which doubles up to half a minute. After ease, the delays start
+// retryDelay returns the delay before an attempt, which doubles up to half a minute. After retryNow, the delays start
 // small again: none is longer than the time since then.
-func pauseBefore(attempt int, began, eased time.Time) time.Duration {
+func retryDelay(attempt int, began, eased time.Time) time.Duration {
 	if attempt <= 1 {
 		return 0
 	}

@@ -191,7 +191,7 @@ func (d *disk) Drop(ctx context.Context, digest string) error {
 type store struct{ *disk }
 
 // Verify implements Blobs.
-func (d store) Verify(ctx context.Context, digest string, pace Pace) (err error) {
+func (d store) Verify(ctx context.Context, digest string, pace Throttle) (err error) {
 	if err := pace(ctx, 1<<20); err != nil {
 		return err
 	}
@@ -326,7 +326,7 @@ func (d *disk) Inspect(ctx context.Context, project, deployment string) (h inven
 }
 
 // Verify implements Inspector.
-func (d *disk) Verify(ctx context.Context, dep *fsm.Deployment, _ *os.File, pace Pace) (err error) {
+func (d *disk) Verify(ctx context.Context, dep *fsm.Deployment, _ *os.File, pace Throttle) (err error) {
 	if pace != nil {
 		if err := pace(ctx, 1<<20); err != nil {
 			return err

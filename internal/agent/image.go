@@ -83,7 +83,7 @@ func (a *Agent) Obtainable(ctx context.Context, d *fsm.Deployment) error {
 	img := *d.Artifact.Image
 	here, err := a.cfg.Apps.Images.Has(ctx, img)
 	if err != nil || here {
-		return uncertain(err)
+		return asUnavailable(err)
 	}
 	if img.Reference == "" {
 		return errs.New(errs.ImageMissing, "the Docker engine of node %q does not have image %s", a.cfg.Node, img.ID)
@@ -91,7 +91,7 @@ func (a *Agent) Obtainable(ctx context.Context, d *fsm.Deployment) error {
 	var c credential.Credential
 	if src := d.Source.Image; src != nil && src.Credential != "" {
 		if c, err = a.cfg.Apps.Secrets.Credential(ctx, src.Credential); err != nil {
-			return uncertain(fmt.Errorf("read the credential %s: %w", src.Credential, err))
+			return asUnavailable(fmt.Errorf("read the credential %s: %w", src.Credential, err))
 		}
 	}
 	_, err = a.cfg.Apps.Images.CheckRegistry(ctx, img.Reference, c)
@@ -102,11 +102,11 @@ func (a *Agent) Obtainable(ctx context.Context, d *fsm.Deployment) error {
 		said := a.cfg.Apps.Mask([]string{c.Secret})(err.Error()) // the error is logged, and the registry may have echoed the secret
 		return errs.New(errs.ImageMissing, "%s", said)
 	}
-	return uncertain(err)
+	return asUnavailable(err)
 }
 
-// uncertain wraps err as errs.Unavailable, so that it is not taken as proof that the image is missing.
-func uncertain(err error) error {
+// asUnavailable wraps err as errs.Unavailable, so that it is not taken as proof that the image is missing.
+func asUnavailable(err error) error {
 	if err == nil {
 		return nil
 	}

@@ -66,14 +66,14 @@ func (st *step) authorizeImage(ctx context.Context, name string, img engine.Imag
 		sources = slices.Compact(slices.Sorted(slices.Values(slices.Concat(img.Digests, u.references))))
 	}
 	// Deployments are pruned, so the stored credentials are a second sign that an image may be private.
-	closed := closedRegistries(s, project)
+	closed := deniedRegistries(s, project)
 	public := !u.private && (u.shared || img.Resolved)
 	if public && !slices.ContainsFunc(sources, func(ref string) bool { return slices.Contains(closed, registryOf(ref)) }) {
 		return nil
 	}
 	unreachable := false
 	for _, ref := range sources {
-		if !u.trusts(registryOf(ref), c) {
+		if !u.registryProvesAccess(registryOf(ref), c) {
 			continue
 		}
 		_, err := st.a.cfg.Apps.Images.CheckRegistry(ctx, ref, c)
@@ -97,14 +97,14 @@ func (st *step) authorizeImage(ctx context.Context, name string, img engine.Imag
 		WithHint("check that this node can reach the registry, then deploy again")
 }
 
-// trusts reports whether a registry's answer proves access to the image. An engine does not download content that it already has, so
+// registryProvesAccess reports whether a registry's answer proves access to the image. An engine does not download content that it already has, so
 // a registry run by the requesting user could claim to have any private image. Only an operator can store a credential.
-func (u imageUsers) trusts(registry string, c credential.Credential) bool {
+func (u imageUsers) registryProvesAccess(registry string, c credential.Credential) bool {
 	return !u.private || c.IsFor(registry) || !u.built && (registry == credential.DockerHub || slices.Contains(u.registries, registry))
 }
 
-// closedRegistries returns the registries that have a stored credential which the project may not use.
-func closedRegistries(s *fsm.State, project string) (hosts []string) {
+// deniedRegistries returns the registries that have a stored credential which the project may not use.
+func deniedRegistries(s *fsm.State, project string) (hosts []string) {
 	for c := range s.Credentials() {
 		if c.Kind == fsm.CredentialRegistry && !c.Serves(project) {
 			hosts = append(hosts, credential.RegistryHost(c.Server))

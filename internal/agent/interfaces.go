@@ -36,14 +36,14 @@ type Blobs interface {
 	Drop(ctx context.Context, digest string) error
 	// Verify checks the local blob against its digest at the rate that pace allows. It returns errs.NotFound if the
 	// blob is absent and errs.Digest if it is corrupt. Any other error is inconclusive.
-	Verify(ctx context.Context, digest string, pace Pace) error
+	Verify(ctx context.Context, digest string, pace Throttle) error
 	// Replace replaces a corrupt blob with another node's copy, keeping the old one until then. It returns
 	// errs.BlobMissing if no other node has it.
 	Replace(ctx context.Context, digest string) error
 }
 
-// Pace limits a read rate. It is called with the number of bytes read and blocks until more may be read.
-type Pace func(ctx context.Context, bytes int) error
+// Throttle limits a read rate. It is called with the number of bytes read and blocks until more may be read.
+type Throttle func(ctx context.Context, bytes int) error
 
 // Sites manages static releases on this node's disk.
 type Sites interface {
@@ -92,7 +92,7 @@ type Inspector interface {
 	// Verify compares a release with its manifest by name, size and mode. If pace is set, it also compares the content
 	// at that rate. It returns errs.Digest for a difference and errs.NotFound for a missing release. Any other error is
 	// inconclusive.
-	Verify(ctx context.Context, d *fsm.Deployment, manifest *os.File, pace Pace) error
+	Verify(ctx context.Context, d *fsm.Deployment, manifest *os.File, pace Throttle) error
 	// Releases returns the deployments that have a release on disk, by project.
 	Releases(ctx context.Context) (map[string][]string, error)
 	// Disk returns the total and free space for the node's data.

@@ -33,7 +33,7 @@ func (a *Agent) Inventory(ctx context.Context, q inventory.Query) (inventory.Rep
 	if !a.settled.running() {
 		return r, errs.New(errs.Unavailable, "node %q is catching up", a.cfg.Node)
 	}
-	var differ differences
+	var differ verifyResult
 	if q.Deep { // first, because it is slow and the rest of the report must be current
 		differ = a.verify(ctx, q.Projects)
 		r.Deep, r.Damaged = differ.whole, differ.blobs
@@ -165,8 +165,8 @@ func (a *Agent) inspectSite(ctx context.Context, d *fsm.Deployment, seen *snapsh
 	return h, true
 }
 
-// Amiss returns those of the projects whose release or symlinks are damaged. It does not query the engine.
-func (a *Agent) Amiss(ctx context.Context, projects []string) (out []string) {
+// DamagedSites returns those of the projects whose release or symlinks are damaged. It does not query the engine.
+func (a *Agent) DamagedSites(ctx context.Context, projects []string) (out []string) {
 	seen := snapshot{itself: true}
 	for _, d := range a.serving(a.cfg.Replica.State(), projects) {
 		if d.IsImage() || !a.settled.on(d) {
@@ -185,7 +185,7 @@ func serves(c *inventory.Container) bool {
 }
 
 // matches reports whether the release matches its manifest. Without a manifest it is assumed to match.
-func (a *Agent) matches(ctx context.Context, d *fsm.Deployment, pace Pace) (bool, error) {
+func (a *Agent) matches(ctx context.Context, d *fsm.Deployment, pace Throttle) (bool, error) {
 	if d.Artifact == nil {
 		return true, nil
 	}
@@ -248,8 +248,8 @@ func (a *Agent) inspectApp(ctx context.Context, d *fsm.Deployment, all []invento
 // verifyRate limits how fast releases and blobs are read for verification, because users are served from the same disk.
 const verifyRate = 48 << 20 // bytes per second
 
-// newPace returns a Pace that allows rate bytes per second.
-func newPace(rate int) Pace {
+// newThrottle returns a Pace that allows rate bytes per second.
+func newThrottle(rate int) Throttle {
 	var mu sync.Mutex
 	var next time.Time
 	return func(ctx context.Context, bytes int) error {

@@ -25,9 +25,9 @@ type zombies struct {
 	first map[[3]string]time.Time // by object, project and deployment
 }
 
-// aged returns the orphans that are older than orphanAge, and whether there are younger ones. The age of an object that
+// oldOrphans returns the orphans that are older than orphanAge, and whether there are younger ones. The age of an object that
 // disappears and returns starts from zero.
-func (s *zombies) aged(found []inventory.Zombie) (out []inventory.Zombie, young bool) {
+func (s *zombies) oldOrphans(found []inventory.Zombie) (out []inventory.Zombie, young bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	now, first := time.Now(), map[[3]string]time.Time{}
@@ -52,7 +52,7 @@ func (s *zombies) aged(found []inventory.Zombie) (out []inventory.Zombie, young 
 // asks the leader to poll again when they are old enough.
 func (a *Agent) findOrphans(s *fsm.State, seen *snapshot) []inventory.Zombie {
 	found := slices.DeleteFunc(a.unaccounted(s, seen), func(x inventory.Zombie) bool { return a.accounted(s, x, "") != "" })
-	out, young := a.zombies.aged(found)
+	out, young := a.zombies.oldOrphans(found)
 	if young && a.cfg.Hint != nil {
 		time.AfterFunc(orphanAge+time.Second, func() { a.cfg.Hint("", "the node has orphans") })
 	}

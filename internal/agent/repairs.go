@@ -226,7 +226,7 @@ func (a *Agent) prepares(d *fsm.Deployment) bool {
 // forget removes everything of a deleted project from this node. It keeps what belongs to a new project of the same
 // name.
 func (a *Agent) forget(ctx context.Context, r *fsm.Repair) error {
-	if err := a.endGone(ctx, r.Project); err != nil {
+	if err := a.endDeleted(ctx, r.Project); err != nil {
 		return err
 	}
 	unlock, err := a.locks.Alone(ctx, r.Project, a.upkeep)
@@ -251,15 +251,15 @@ func (a *Agent) forget(ctx context.Context, r *fsm.Repair) error {
 
 // dropBlob removes a blob. If a deployment has started to use it since, the blob is kept and reported as held.
 func (a *Agent) dropBlob(ctx context.Context, r *fsm.Repair, report *fsm.RepairReport) error {
-	if d := a.needing(r.Digest); d != nil {
+	if d := a.deploymentUsing(r.Digest); d != nil {
 		report.Message, report.Digests = "deployment "+d.ID+" needs it", []string{r.Digest}
 		return a.cfg.Blobs.Ensure(ctx, r.Digest)
 	}
 	return a.cfg.Blobs.Drop(ctx, r.Digest)
 }
 
-// needing returns a deployment that needs the blob, or nil.
-func (a *Agent) needing(digest string) *fsm.Deployment {
+// deploymentUsing returns a deployment that needs the blob, or nil.
+func (a *Agent) deploymentUsing(digest string) *fsm.Deployment {
 	for d := range a.cfg.Replica.State().Deployments("") {
 		if slices.Contains(d.Blobs(), digest) {
 			return d

@@ -99,7 +99,7 @@ func TestRepairsResumeWhenTheEngineReturns(t *testing.T) {
 		pass(5 * time.Minute)
 		tried := s.repair(r.ID).Attempt
 		s.disk.failing("Sites.EnsureWebroot", 2, errs.New(errs.DockerError, "it is still starting"))
-		s.agent.EngineAnswers()
+		s.agent.EngineRecovered()
 		pass(time.Second)
 		s.wantDone(r)
 		if got := s.repair(r.ID).Attempt; got != tried+2 {

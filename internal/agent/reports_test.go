@@ -29,7 +29,7 @@ func TestStepThatComesTooLateDoesNothing(t *testing.T) {
 			t.Errorf("the attempt gives %v", err)
 		}
 		st.key.Deployment = id(9)
-		if st.asked() {
+		if st.isPending() {
 			t.Error("a deployment that is not there is asked for")
 		}
 		s.wantDisk()

@@ -82,7 +82,7 @@ func (a *Agent) stopUnhealthy(ctx context.Context, d *fsm.Deployment, log *stepL
 // has no project and so is not withdrawn when a project is deleted.
 func (a *Agent) fetchBlob(ctx context.Context, r *fsm.Repair, report *fsm.RepairReport) error {
 	err := a.ensureBlob(ctx, r)
-	if err != nil && ctx.Err() == nil && a.needing(r.Digest) == nil {
+	if err != nil && ctx.Err() == nil && a.deploymentUsing(r.Digest) == nil {
 		report.Message = "no longer needed"
 		return nil
 	}

@@ -20,8 +20,8 @@ func (a *Agent) graceOf(d *fsm.Deployment) time.Duration {
 	return d.Spec.Container.StopGrace.Std()
 }
 
-// quietTime is how long other nodes may take to stop routing requests to this node.
-const quietTime = 500 * time.Millisecond
+// routingDelay is how long other nodes may take to stop routing requests to this node.
+const routingDelay = 500 * time.Millisecond
 
 // awaitDrained waits for a replaced container to finish its requests, up to the project's drain timeout. It holds no
 // lock or slot, and returns early if the deployment is live here again or has been deleted.
@@ -39,7 +39,7 @@ func (a *Agent) awaitDrained(ctx context.Context, deployment string) error {
 		if time.Since(began) >= limit {
 			return nil
 		}
-		if err := backoff.For(ctx, quietTime/5); err != nil {
+		if err := backoff.For(ctx, routingDelay/5); err != nil {
 			return err
 		}
 	}
@@ -55,7 +55,7 @@ func (a *Agent) retire(ctx context.Context, r *fsm.Repair, report *fsm.RepairRep
 			report.Message = "still in use on this node"
 			return nil
 		}
-		if err := backoff.For(ctx, quietTime); err != nil {
+		if err := backoff.For(ctx, routingDelay); err != nil {
 			return err
 		}
 		return a.cleanup(ctx, r)
@@ -133,7 +133,7 @@ func (a *Agent) forgetApps(ctx context.Context, s *fsm.State, r *fsm.Repair) err
 	if !a.hasEngine() {
 		return nil
 	}
-	if err := a.stopGone(ctx, s, project); err != nil {
+	if err := a.stopDeleted(ctx, s, project); err != nil {
 		return err
 	}
 	err := a.cfg.Apps.Containers.RemoveImages(ctx, &fsm.Deployment{Project: project}, func(names []string) bool { return a.needsImage(names, "") })
@@ -168,8 +168,8 @@ func (a *Agent) endApp(ctx context.Context, project, deployment string) error {
 	return nil
 }
 
-// endGone is endApp for the containers of a deleted project.
-func (a *Agent) endGone(ctx context.Context, project string) error {
+// endDeleted is endApp for the containers of a deleted project.
+func (a *Agent) endDeleted(ctx context.Context, project string) error {
 	if !a.hasEngine() {
 		return nil
 	}
@@ -178,11 +178,11 @@ func (a *Agent) endGone(ctx context.Context, project string) error {
 		return err
 	}
 	defer unlock()
-	return a.stopGone(ctx, a.cfg.Replica.State(), project)
+	return a.stopDeleted(ctx, a.cfg.Replica.State(), project)
 }
 
-// stopGone stops the project's containers whose deployments are no longer in the state.
-func (a *Agent) stopGone(ctx context.Context, s *fsm.State, project string) error {
+// stopDeleted stops the project's containers whose deployments are no longer in the state.
+func (a *Agent) stopDeleted(ctx context.Context, s *fsm.State, project string) error {
 	all, err := a.cfg.Apps.Containers.Containers(ctx)
 	if err != nil {
 		return fmt.Errorf("list the containers of project %s: %w", project, err)

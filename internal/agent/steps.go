@@ -26,9 +26,9 @@ func (a *Agent) newStep(d *fsm.Deployment, attempt int) *step {
 	return &step{a: a, d: d, key: fsm.StepKey{Deployment: d.ID, Phase: d.Phase, Attempt: attempt, Node: a.cfg.Node}, log: &stepLog{logger: logger}}
 }
 
-// runInTurn waits for a slot and runs the step. It sends heartbeats while it waits; otherwise the step would count as
+// runWhenSlotFree waits for a slot and runs the step. It sends heartbeats while it waits; otherwise the step would count as
 // stuck, and its retry would start at the back of the queue.
-func (a *Agent) runInTurn(ctx context.Context, st *step) {
+func (a *Agent) runWhenSlotFree(ctx context.Context, st *step) {
 	stop := st.heartbeat(ctx)
 	defer stop()
 	a.slots.Do(ctx, func() {
@@ -72,7 +72,7 @@ func (st *step) report(ctx context.Context, r fsm.StepReport) error {
 	if err := fault.Point("agent.report.before"); err != nil {
 		return err
 	}
-	if err := st.a.propose(ctx, r); err != nil && (ctx.Err() == nil || st.asked()) {
+	if err := st.a.propose(ctx, r); err != nil && (ctx.Err() == nil || st.isPending()) {
 		return err
 	}
 	// A committed report cancels its own step, on a follower often before the response arrives. That is not a failure.
@@ -87,8 +87,8 @@ func (st *step) sign(r *fsm.StepReport) {
 	}
 }
 
-// asked reports whether this attempt is still pending in the state.
-func (st *step) asked() bool {
+// isPending reports whether this attempt is still pending in the state.
+func (st *step) isPending() bool {
 	d := st.a.cfg.Replica.State().Deployment(st.key.Deployment)
 	if d == nil || d.Status != fsm.StatusRunning || d.Phase != st.key.Phase {
 		return false
@@ -118,7 +118,7 @@ func (st *step) attempt(ctx context.Context) (report fsm.StepReport, err error) 
 		return report, err
 	}
 	defer unlock()
-	if !st.asked() {
+	if !st.isPending() {
 		return report, errNotNeeded // a removal may have run first, and nothing must be recreated
 	}
 	if report, err = st.run(work, st.ensure); err == nil {

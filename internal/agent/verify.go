@@ -13,8 +13,8 @@ import (
 // verifyMargin is how long before its deadline a deep poll stops, so that its results still reach the leader.
 const verifyMargin = 2 * time.Second
 
-// differences is the result of a deep poll.
-type differences struct {
+// verifyResult is the result of a deep poll.
+type verifyResult struct {
 	releases map[string]bool // deployments whose release does not match its manifest
 	blobs    []string        // digests
 	whole    bool            // everything was compared
@@ -22,14 +22,14 @@ type differences struct {
 
 // verify checks releases byte by byte, and also blobs if no projects are given. If it runs out of time, the next call
 // continues with the rest.
-func (a *Agent) verify(ctx context.Context, projects []string) differences {
+func (a *Agent) verify(ctx context.Context, projects []string) verifyResult {
 	if end, ok := ctx.Deadline(); ok {
 		limited, cancel := context.WithDeadline(ctx, end.Add(-min(verifyMargin, time.Until(end)/4)))
 		defer cancel()
 		ctx = limited
 	}
-	out := differences{releases: map[string]bool{}, whole: true}
-	pace := newPace(verifyRate)
+	out := verifyResult{releases: map[string]bool{}, whole: true}
+	pace := newThrottle(verifyRate)
 	work := a.toVerify(projects, pace, &out)
 	for _, k := range a.verified.order(slices.Sorted(maps.Keys(work))) {
 		err := work[k](ctx)
@@ -48,7 +48,7 @@ func (a *Agent) verify(ctx context.Context, projects []string) differences {
 }
 
 // toVerify returns the verification tasks, each under a stable key.
-func (a *Agent) toVerify(projects []string, pace Pace, out *differences) map[string]func(context.Context) error {
+func (a *Agent) toVerify(projects []string, pace Throttle, out *verifyResult) map[string]func(context.Context) error {
 	work := map[string]func(context.Context) error{}
 	s := a.cfg.Replica.State()
 	for _, d := range a.serving(s, projects) {
@@ -76,11 +76,11 @@ func (a *Agent) toVerify(projects []string, pace Pace, out *differences) map[str
 
 // verifyBlob verifies a blob that the state lists on this node. A missing blob counts as corrupt, unless its removal
 // has been ordered in the meantime.
-func (a *Agent) verifyBlob(ctx context.Context, digest string, pace Pace, out *differences) error {
+func (a *Agent) verifyBlob(ctx context.Context, digest string, pace Throttle, out *verifyResult) error {
 	err := a.cfg.Blobs.Verify(ctx, digest, pace)
 	switch errs.CodeOf(err) {
 	case errs.Digest, errs.NotFound:
-		if b := a.cfg.Replica.State().Blob(digest); b == nil || !slices.Contains(b.Nodes, a.cfg.Node) || a.drops(digest) {
+		if b := a.cfg.Replica.State().Blob(digest); b == nil || !slices.Contains(b.Nodes, a.cfg.Node) || a.isDropOrdered(digest) {
 			return nil
 		}
 		a.cfg.Logger.Warn("blob is corrupt or missing", "digest", digest, "error", err)
@@ -90,8 +90,8 @@ func (a *Agent) verifyBlob(ctx context.Context, digest string, pace Pace, out *d
 	return err
 }
 
-// drops reports whether this node was ordered to remove the blob.
-func (a *Agent) drops(digest string) bool {
+// isDropOrdered reports whether this node was ordered to remove the blob.
+func (a *Agent) isDropOrdered(digest string) bool {
 	for r := range a.cfg.Replica.State().PendingRepairs(a.cfg.Node) {
 		if r.Kind == fsm.RepairDropBlob && r.Digest == digest {
 			return true

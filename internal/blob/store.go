@@ -135,7 +135,7 @@ func (s *Store) put(ctx context.Context, r io.Reader, w want) (Ref, error) {
 	}
 	s.writers.Add(1)
 	defer s.writers.Add(-1)
-	if err := disk.Room(s.dir, max(0, w.size)); err != nil {
+	if err := disk.CheckSpace(s.dir, max(0, w.size)); err != nil {
 		return Ref{}, fmt.Errorf("not enough disk space for the blob: %w", err)
 	}
 	temp, err := os.CreateTemp(filepath.Join(s.dir, tempDir), "put-")
@@ -160,7 +160,7 @@ type spaceCheckWriter struct {
 }
 
 func (r spaceCheckWriter) Write(b []byte) (int, error) {
-	if err := disk.Room(r.dir, int64(len(b))); err != nil {
+	if err := disk.CheckSpace(r.dir, int64(len(b))); err != nil {
 		return 0, err
 	}
 	return r.Writer.Write(b)

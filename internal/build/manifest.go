@@ -20,7 +20,7 @@ const maxManifest = 64 << 20
 
 // ManifestOf converts a site's manifest to the form that the agent stores.
 func ManifestOf(m source.Manifest) *agent.Manifest {
-	return &agent.Manifest{Encoded: m.Undated().Encode(), Files: len(m.Files), Bytes: m.Bytes(), Requires: requiredLevel(m.Later), Rules: len(ruleFiles(m)) > 0,
+	return &agent.Manifest{Encoded: m.WithoutModTimes().Encode(), Files: len(m.Files), Bytes: m.Bytes(), Requires: requiredLevel(m.Later), Rules: len(ruleFiles(m)) > 0,
 		Dated: func(before *os.File, created time.Time) []byte {
 			old := source.Manifest{}
 			if before != nil {

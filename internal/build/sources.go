@@ -116,7 +116,7 @@ func (s Sources) Inspect(ctx context.Context, archive *os.File, d *fsm.Deploymen
 	}
 	found.Kind, found.Site = fsm.ArtifactStatic, ManifestOf(site)
 	found.Warnings = slices.Concat(s.removals(found, d), lfsWarnings(survey, &site, d), found.Warnings)
-	if message := survey.Unbuilt(build.Output); message != "" {
+	if message := survey.UnbuiltWarning(build.Output); message != "" {
 		found.Warnings = append(found.Warnings, message)
 	}
 	if found.Site.Rules && s.level != nil && s.level() >= fsm.Level5 {
@@ -135,7 +135,7 @@ func lfsWarnings(survey source.Survey, site *source.Manifest, d *fsm.Deployment)
 	if d.Source.Git != nil {
 		fix = "deploy with --lfs to fetch it, and set any webhook with --lfs too"
 	}
-	if about := source.AboutPointers(survey.Pointers(site), fix); about != "" {
+	if about := source.PointerWarning(survey.Pointers(site), fix); about != "" {
 		all = append(all, about)
 	}
 	return all

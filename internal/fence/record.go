@@ -92,7 +92,7 @@ func load(dataDir string) (r record, err error) {
 	case errors.Is(err, fs.ErrNotExist):
 		return r, nil
 	case errors.Is(err, fs.ErrPermission):
-		return r, disk.Denied(dataDir, path, err)
+		return r, disk.PermissionError(dataDir, path, err)
 	case err != nil:
 		return r, fmt.Errorf("read the recovery record: %w", err)
 	}

@@ -62,7 +62,7 @@ func (l *Logs) keepOutput(last engine.FinalOutput) error {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return fmt.Errorf("create the container output directory: %w", err)
 	}
-	if err := disk.Room(dir, int64(text.Len())); err != nil {
+	if err := disk.CheckSpace(dir, int64(text.Len())); err != nil {
 		return err // the Raft log has priority for disk space
 	}
 	if err := fault.Point("logs.output.before"); err != nil {

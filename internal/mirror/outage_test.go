@@ -39,8 +39,8 @@ func TestOutages(t *testing.T) {
 	backup, at := s.Backup(t), m.State().Index
 	life := mirror.Status().Life
 	for name, harm := range map[string]struct{ harm, heal func() }{
-		"stopped": {s.Stop, func() { s.Again(t) }},
-		"crashed": {s.Kill, func() { s.Again(t) }},
+		"stopped": {s.Stop, func() { s.Restart(t) }},
+		"crashed": {s.Kill, func() { s.Restart(t) }},
 		"paused":  {s.Pause, s.Continue},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -24,7 +24,7 @@ func TestThroughAPoolerOfSessions(t *testing.T) {
 	next := 1
 	for what, harm := range map[string]func(){
 		"the pooler": func() { pooler.Stop(t); pooler.Start(t) },
-		"the server": func() { s.Kill(); s.Again(t) },
+		"the server": func() { s.Kill(); s.Restart(t) },
 	} {
 		failures := mirror.Status().Failures
 		harm()

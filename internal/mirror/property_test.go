@@ -116,7 +116,7 @@ func (w *world) harm(how int, server *postgrestest.Server) {
 	case 4:
 		server.Kill()
 		w.send(w.bodies()...)
-		server.Again(w.t)
+		server.Restart(w.t)
 	case 5:
 		server.Pause()
 		w.send(w.bodies()...)

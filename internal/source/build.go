@@ -41,7 +41,7 @@ func (s Survey) Site(ctx context.Context, output string) (Manifest, error) {
 	}
 	m := Manifest{Root: root, Kind: KindStatic, Files: make([]File, 0, len(s.files)+len(linked)), Later: s.later}
 	for _, f := range slices.AppendSeq(linked, maps.Values(s.files)) {
-		if rel, ok := site.file(f.Path); ok && site.shows(f) {
+		if rel, ok := site.file(f.Path); ok && site.isPublishable(f) {
 			f.Path = rel
 			m.Files = append(m.Files, f)
 		}
@@ -71,7 +71,7 @@ func siteRoot(top []string, output string, has func(path string) bool) (string, 
 			return dir, nil
 		}
 	}
-	return "", errs.New(errs.NoIndex, "no index.html: looked %s", lookedIn(top, top)).
+	return "", errs.New(errs.NoIndex, "no index.html: looked %s", describeSearch(top, top)).
 		WithHint("if the site needs a build, build it first; then deploy the folder that has index.html")
 }
 

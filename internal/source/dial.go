@@ -101,8 +101,8 @@ func (g *guard) admit(host, resolved string) error {
 	return nil
 }
 
-// took counts received bytes against the limit.
-func (g *guard) took(n int) error {
+// countBytes counts received bytes against the limit.
+func (g *guard) countBytes(n int) error {
 	if g.left.Add(-int64(n)) < 0 {
 		return g.blame(tooLarge("the repository download exceeds %s", g.limit))
 	}
@@ -123,7 +123,7 @@ type meteredConn struct {
 
 func (c *meteredConn) Read(p []byte) (int, error) {
 	n, err := c.Conn.Read(p)
-	if over := c.guard.took(n); over != nil {
+	if over := c.guard.countBytes(n); over != nil {
 		return n, over
 	}
 	return n, err

@@ -91,15 +91,15 @@ func (x *extraction) entry(e Entry, r io.Reader) error {
 		return err
 	}
 	for _, f := range files[1:] {
-		if err := x.again(f, files[0]); err != nil {
+		if err := x.writeCopy(f, files[0]); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// again writes f as a copy of a file that was already written.
-func (x *extraction) again(f, written File) error {
+// writeCopy writes f as a copy of a file that was already written.
+func (x *extraction) writeCopy(f, written File) error {
 	in, err := x.root.Open(written.Path)
 	if err != nil {
 		return fmt.Errorf("extract %q: %w", f.Path, err)

@@ -130,11 +130,11 @@ func newClone(ctx context.Context, r CloneRequest, dir string) *clone {
 	if r.Limits == (Limits{}) {
 		r.Limits = DefaultLimits
 	}
-	return &clone{CloneRequest: r, ctx: ctx, dir: dir, guard: newGuard(r.network, r.Rules), hidden: hide(r.Credential)}
+	return &clone{CloneRequest: r, ctx: ctx, dir: dir, guard: newGuard(r.network, r.Rules), hidden: newRedactor(r.Credential)}
 }
 
-// hide returns a replacer that redacts a credential in every encoding that a server might echo.
-func hide(c GitCredential) *strings.Replacer {
+// newRedactor returns a replacer that redacts a credential in every encoding that a server might echo.
+func newRedactor(c GitCredential) *strings.Replacer {
 	var pairs []string
 	basic := base64.StdEncoding.EncodeToString([]byte(basicUser(c) + ":" + c.Secret))
 	for _, s := range []string{c.Secret, url.QueryEscape(c.Secret), url.PathEscape(c.Secret), basic} {
@@ -158,7 +158,7 @@ func (c *clone) run() (*GitTree, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := c.fits(u); err != nil {
+	if err := c.checkCredential(u); err != nil {
 		return nil, err
 	}
 	repo, err := c.repository(u, c.Ref)

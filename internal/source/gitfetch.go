@@ -100,8 +100,8 @@ func (c GitCredential) isKey() bool {
 	return strings.HasPrefix(strings.TrimSpace(c.Secret), "-----BEGIN")
 }
 
-// fits returns an error if the credential cannot be used for the requested repository.
-func (c *clone) fits(u gitURL) error {
+// checkCredential returns an error if the credential cannot be used for the requested repository.
+func (c *clone) checkCredential(u gitURL) error {
 	cred := c.Credential
 	switch {
 	case cred.Secret == "" || u.scheme == "file":
@@ -153,7 +153,7 @@ func (c *clone) get(r remote, dir, ref string) (*object.Commit, *filesystem.Stor
 	return commit, s, err
 }
 
-func (c *clone) getExactly(r remote, dir string, adv *packp.AdvRefs, w want) (*object.Commit, *filesystem.Storage, error) {
+func (c *clone) getExactly(r remote, dir string, adv *packp.AdvRefs, w resolvedRef) (*object.Commit, *filesystem.Storage, error) {
 	req, err := request(adv, &w)
 	if err != nil {
 		return nil, nil, err
@@ -161,7 +161,7 @@ func (c *clone) getExactly(r remote, dir string, adv *packp.AdvRefs, w want) (*o
 	return c.receive(r, dir, req, w)
 }
 
-func (c *clone) getAll(r remote, dir string, adv *packp.AdvRefs, w want) (*object.Commit, *filesystem.Storage, error) {
+func (c *clone) getAll(r remote, dir string, adv *packp.AdvRefs, w resolvedRef) (*object.Commit, *filesystem.Storage, error) {
 	req, err := request(adv, nil)
 	if err != nil {
 		return nil, nil, err
@@ -180,7 +180,7 @@ func (c *clone) shouldFetchAll(err error) bool {
 }
 
 // receive stores what the server sends and finds the commit in it.
-func (c *clone) receive(r remote, dir string, req *packp.UploadPackRequest, w want) (*object.Commit, *filesystem.Storage, error) {
+func (c *clone) receive(r remote, dir string, req *packp.UploadPackRequest, w resolvedRef) (*object.Commit, *filesystem.Storage, error) {
 	body, err := r.fetch(c.ctx, req)
 	if err != nil {
 		return nil, nil, err

@@ -27,8 +27,8 @@ const maxReportedLinks = 20
 // multiply the work.
 const maxFollowedLinks = 1 << 20
 
-// placed is a file and its path in the archive.
-type placed struct {
+// archiveFile is a file and its path in the archive.
+type archiveFile struct {
 	path string
 	node *treeNode
 }
@@ -38,7 +38,7 @@ type layout struct {
 	clone *clone
 	rules ignores
 	names *tree
-	files []placed
+	files []archiveFile
 	dirs  int
 	bytes int64
 
@@ -69,7 +69,7 @@ func (c *clone) layout(root *treeNode) (*layout, error) {
 	if l.dangling > maxReportedLinks {
 		l.clone.progressf("skipped %d dangling links in total", l.dangling)
 	}
-	slices.SortFunc(l.files, func(a, b placed) int { return cmp.Compare(a.path, b.path) })
+	slices.SortFunc(l.files, func(a, b archiveFile) int { return cmp.Compare(a.path, b.path) })
 	return l, nil
 }
 
@@ -153,7 +153,7 @@ func (l *layout) place(name string, n *treeNode, within []*treeNode) error {
 		return errs.New(errs.TooLarge, "the commit's files exceed %s in total", bytesize.Format(limits.Bytes)).
 			WithHint("deploy from a smaller repository, or exclude files with %s", ignoreFile)
 	}
-	if l.files = append(l.files, placed{name, n}); len(l.files) > limits.Files {
+	if l.files = append(l.files, archiveFile{name, n}); len(l.files) > limits.Files {
 		return l.tooMany()
 	}
 	return nil
@@ -242,7 +242,7 @@ func (l *layout) write(w io.Writer, format Format) error {
 	return nil
 }
 
-func (l *layout) file(out *tar.Writer, f placed, buf []byte) error {
+func (l *layout) file(out *tar.Writer, f archiveFile, buf []byte) error {
 	in, err := f.node.content()
 	if err != nil {
 		return err

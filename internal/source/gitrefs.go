@@ -23,8 +23,8 @@ func init() { transport.UnsupportedCapabilities = []capability.Capability{capabi
 // minSHALength is the minimum length of an abbreviated SHA, as in git.
 const minSHALength = 4
 
-// want is a resolved ref: either an object to fetch, or a SHA prefix to search for among all objects.
-type want struct {
+// resolvedRef is a resolved ref: either an object to fetch, or a SHA prefix to search for among all objects.
+type resolvedRef struct {
 	object plumbing.Hash
 	ask    plumbing.Hash // the object to request: the commit's annotated tag, or the object itself
 	prefix string        // abbreviated SHA of a commit or tag; replaces object and ask
@@ -32,16 +32,16 @@ type want struct {
 	tip    bool          // the server advertised ask
 }
 
-func advertised(h plumbing.Hash, what string) want {
-	return want{object: h, ask: h, what: what, tip: true}
+func advertised(h plumbing.Hash, what string) resolvedRef {
+	return resolvedRef{object: h, ask: h, what: what, tip: true}
 }
 
 // resolve looks up ref among the advertised refs. As in git, it tries a branch, then a tag, then an abbreviated SHA. A
 // full SHA always means that commit, even if a branch has the same name.
-func resolve(ref string, adv *packp.AdvRefs) (want, error) {
+func resolve(ref string, adv *packp.AdvRefs) (resolvedRef, error) {
 	if ref == "" || ref == "HEAD" {
 		if adv.Head == nil {
-			return want{}, gitFailed("the repository's HEAD points to a branch that does not exist").WithField("git.ref").
+			return resolvedRef{}, gitFailed("the repository's HEAD points to a branch that does not exist").WithField("git.ref").
 				WithHint("specify a branch, tag or commit")
 		}
 		return advertised(*adv.Head, "HEAD"), nil
@@ -58,20 +58,20 @@ func resolve(ref string, adv *packp.AdvRefs) (want, error) {
 		}
 	}
 	if !looksLikeSHA(ref) {
-		return want{}, noSuchRef(ref, adv)
+		return resolvedRef{}, noSuchRef(ref, adv)
 	}
 	return resolveSHA(strings.ToLower(ref), adv), nil
 }
 
 // resolveSHA resolves a SHA. If only an annotated tag points to the commit, it requests the tag, because some servers
 // send only advertised objects.
-func resolveSHA(sha string, adv *packp.AdvRefs) want {
+func resolveSHA(sha string, adv *packp.AdvRefs) resolvedRef {
 	what := "commit " + sha
 	if len(sha) < 2*len(plumbing.ZeroHash) {
-		return want{prefix: sha, what: what}
+		return resolvedRef{prefix: sha, what: what}
 	}
 	h := plumbing.NewHash(sha)
-	found := want{object: h, ask: h, what: what}
+	found := resolvedRef{object: h, ask: h, what: what}
 	for name, tip := range adv.References {
 		if tip == h {
 			return advertised(h, what)
@@ -119,7 +119,7 @@ func noSuchCommit(what string) error {
 }
 
 // allowsFetchBySHA reports whether the server may accept a request for this object by SHA.
-func allowsFetchBySHA(w want, caps *capability.List) bool {
+func allowsFetchBySHA(w resolvedRef, caps *capability.List) bool {
 	return w.tip || caps.Supports(capability.AllowReachableSHA1InWant) || caps.Supports("allow-any-sha1-in-want") ||
 		caps.Supports(capability.AllowTipSHA1InWant)
 }
@@ -141,7 +141,7 @@ func tips(adv *packp.AdvRefs) []plumbing.Hash {
 
 // commitIn finds the wanted commit among the received objects. A commit takes precedence over a tag with the same SHA
 // prefix.
-func commitIn(s *filesystem.Storage, w want) (*object.Commit, error) {
+func commitIn(s *filesystem.Storage, w resolvedRef) (*object.Commit, error) {
 	if w.prefix == "" {
 		return peel(s, w.object)
 	}
@@ -152,7 +152,7 @@ func commitIn(s *filesystem.Storage, w want) (*object.Commit, error) {
 	return commit, err
 }
 
-func commitByPrefix(s *filesystem.Storage, w want, get func(plumbing.Hash) (*object.Commit, error)) (*object.Commit, error) {
+func commitByPrefix(s *filesystem.Storage, w resolvedRef, get func(plumbing.Hash) (*object.Commit, error)) (*object.Commit, error) {
 	raw, err := hex.DecodeString(w.prefix[:len(w.prefix)&^1])
 	if err != nil {
 		return nil, err
@@ -206,7 +206,7 @@ func peel(s *filesystem.Storage, h plumbing.Hash) (*object.Commit, error) {
 }
 
 // request builds a request for one commit, or for everything if w is nil.
-func request(adv *packp.AdvRefs, w *want) (*packp.UploadPackRequest, error) {
+func request(adv *packp.AdvRefs, w *resolvedRef) (*packp.UploadPackRequest, error) {
 	if formats := adv.Capabilities.Get("object-format"); len(formats) > 0 && formats[0] != "sha1" {
 		return nil, gitFailed("the repository uses the object format %s, which is not supported", errs.Line(formats[0])).
 			WithField("git.url").WithHint("use a repository with SHA-1 object names")

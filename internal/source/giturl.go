@@ -64,7 +64,7 @@ func parseGitURL(address string) (gitURL, error) {
 		return gitURL{}, badURL(address[:60], fmt.Sprintf("it is longer than %d bytes", maxGitURL))
 	case address[0] == '-':
 		return gitURL{}, badURL(address, "it must not begin with a hyphen")
-	case strings.ContainsFunc(address, func(r rune) bool { return deceptive(r) || unicode.IsSpace(r) || r == unicode.ReplacementChar }):
+	case strings.ContainsFunc(address, func(r rune) bool { return isDeceptiveRune(r) || unicode.IsSpace(r) || r == unicode.ReplacementChar }):
 		return gitURL{}, badURL(address, "it has a space or a control character")
 	case helper.MatchString(address):
 		return gitURL{}, badURL(address, "remote helpers such as ext:: are not supported")
@@ -217,7 +217,7 @@ func checkRef(ref string) error {
 		return bad(fmt.Sprintf("it is longer than %d bytes", maxRef))
 	case ref[0] == '-':
 		return bad("it must not begin with a hyphen")
-	case strings.ContainsFunc(ref, func(r rune) bool { return deceptive(r) || strings.ContainsRune(" ~^:?*[\\\x7f\ufffd", r) }):
+	case strings.ContainsFunc(ref, func(r rune) bool { return isDeceptiveRune(r) || strings.ContainsRune(" ~^:?*[\\\x7f\ufffd", r) }):
 		return bad("it contains a character that is not allowed in a ref")
 	case strings.Contains(ref, "..") || strings.Contains(ref, "@{") || ref == "@" || strings.HasSuffix(ref, "."):
 		return bad("it is an expression, not a name")

@@ -48,7 +48,7 @@ func (h *heads) keep(name string, r io.Reader) io.Reader {
 	}
 	to := &bytes.Buffer{}
 	h.text[name] = to
-	return io.TeeReader(r, beginning{to})
+	return io.TeeReader(r, prefixWriter{to})
 }
 
 func (h *heads) of(name string) []byte {
@@ -58,10 +58,10 @@ func (h *heads) of(name string) []byte {
 	return nil
 }
 
-// beginning is a writer that keeps the first maxHeadSize bytes and discards the rest.
-type beginning struct{ to *bytes.Buffer }
+// prefixWriter is a writer that keeps the first maxHeadSize bytes and discards the rest.
+type prefixWriter struct{ to *bytes.Buffer }
 
-func (b beginning) Write(p []byte) (int, error) {
+func (b prefixWriter) Write(p []byte) (int, error) {
 	b.to.Write(p[:min(len(p), maxHeadSize-b.to.Len())])
 	return len(p), nil
 }

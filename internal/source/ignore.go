@@ -19,9 +19,9 @@ import (
 // ignoreFile, at the top of a tree, lists the files not to deploy, in .gitignore syntax.
 const ignoreFile = ".kontikiignore"
 
-// unpublished holds the default ignore rules of every site: secrets, configuration files, and editor and OS clutter. A
+// defaultIgnores holds the default ignore rules of every site: secrets, configuration files, and editor and OS clutter. A
 // site's ignore file can override them with "!".
-var unpublished = mustParse(".env*", ".git", ignoreFile, ".dockerignore", ".gitignore", "kontiki*.yml",
+var defaultIgnores = mustParse(".env*", ".git", ignoreFile, ".dockerignore", ".gitignore", "kontiki*.yml",
 	"docker-compose*.yml", "docker-compose*.yaml", "/compose*.yml", "/compose*.yaml", ".npmrc", ".netrc", ".htpasswd", ".DS_Store", "__MACOSX", "._*", "Thumbs.db")
 
 // Limits for an ignore file.

@@ -33,9 +33,9 @@ type links struct {
 	limits Limits
 }
 
-// linking expands symbolic links into copies of their targets, named after the links. It skips excluded paths and stops
+// linkExpander expands symbolic links into copies of their targets, named after the links. It skips excluded paths and stops
 // at the first link that cannot be published.
-type linking struct {
+type linkExpander struct {
 	links
 	ctx  context.Context
 	site publication
@@ -53,7 +53,7 @@ func (l links) resolve(ctx context.Context, site publication) ([]File, error) {
 	if len(l.to) == 0 {
 		return nil, nil
 	}
-	all := &linking{links: l, ctx: ctx, site: site}
+	all := &linkExpander{links: l, ctx: ctx, site: site}
 	for name, f := range l.files {
 		all.names = append(all.names, name)
 		all.bytes += f.Size
@@ -69,7 +69,7 @@ func (l links) resolve(ctx context.Context, site publication) ([]File, error) {
 }
 
 // place publishes the link's target under the name as. The contents of a folder are published below that name.
-func (l *linking) place(as, link string) error {
+func (l *linkExpander) place(as, link string) error {
 	if err := l.ctx.Err(); err != nil {
 		return fmt.Errorf("follow the archive's links: %w", err)
 	}
@@ -88,7 +88,7 @@ func (l *linking) place(as, link string) error {
 	if f, is := l.files[to]; is && err == nil {
 		return l.add(as, f)
 	}
-	if err == nil && l.endless(as, link, to) {
+	if err == nil && l.isLoop(as, link, to) {
 		err = errSelfLink
 	}
 	switch {
@@ -102,14 +102,14 @@ func (l *linking) place(as, link string) error {
 	return l.fill(as, to+"/")
 }
 
-// endless reports whether following a folder link would create a loop.
-func (l *linking) endless(as, link, to string) bool {
+// isLoop reports whether following a folder link would create a loop.
+func (l *linkExpander) isLoop(as, link, to string) bool {
 	around := func(path string) bool { return strings.HasPrefix(path+"/", to+"/") }
 	return to == "" || around(as) || around(link) || slices.ContainsFunc(l.within, around)
 }
 
 // fill publishes the contents of the folder inside below as.
-func (l *linking) fill(as, inside string) error {
+func (l *linkExpander) fill(as, inside string) error {
 	first, _ := slices.BinarySearch(l.names, inside)
 	for _, name := range l.names[first:] {
 		rel, in := strings.CutPrefix(name, inside)
@@ -132,8 +132,8 @@ func (l *linking) fill(as, inside string) error {
 	return nil
 }
 
-func (l *linking) add(as string, f File) error {
-	if _, published := l.site.file(as); !published || !l.site.shows(f) {
+func (l *linkExpander) add(as string, f File) error {
+	if _, published := l.site.file(as); !published || !l.site.isPublishable(f) {
 		return nil
 	}
 	err := checkName(as)
@@ -186,27 +186,27 @@ func (l links) file(name string) (File, bool) {
 
 // follow returns the path that name resolves to.
 func (l links) follow(name string) (string, error) {
-	to, err := follow(spot{&l, ""}, name, new(int))
+	to, err := follow(archivePath{&l, ""}, name, new(int))
 	return to.path, err
 }
 
-// spot is a path in an archive; "" is the root.
-type spot struct {
+// archivePath is a path in an archive; "" is the root.
+type archivePath struct {
 	in   *links
 	path string
 }
 
-func (s spot) up() (spot, bool) { return spot{s.in, parent(s.path)}, s.path != "" }
+func (s archivePath) up() (archivePath, bool) { return archivePath{s.in, parent(s.path)}, s.path != "" }
 
-func (s spot) down(name string) (spot, bool) {
-	to := spot{s.in, path.Join(s.path, name)}
+func (s archivePath) down(name string) (archivePath, bool) {
+	to := archivePath{s.in, path.Join(s.path, name)}
 	_, file := s.in.files[to.path]
 	return to, file || to.folder() || to.target() != ""
 }
 
-func (s spot) folder() bool { return s.path == "" || s.in.dirs[s.path] }
+func (s archivePath) folder() bool { return s.path == "" || s.in.dirs[s.path] }
 
-func (s spot) target() string { return s.in.to[s.path] }
+func (s archivePath) target() string { return s.in.to[s.path] }
 
 // parent is the folder that a path is in, "" for the top.
 func parent(name string) string { return name[:max(0, strings.LastIndexByte(name, '/'))] }

@@ -53,7 +53,7 @@ func checkName(name string) error {
 		return errors.New("the name is absolute")
 	case strings.Contains(name, `\`):
 		return errors.New("the name has a backslash")
-	case strings.ContainsFunc(name, deceptive):
+	case strings.ContainsFunc(name, isDeceptiveRune):
 		return errors.New("the name has a control or bidirectional character")
 	case strings.Count(name, "/") >= maxDepth:
 		return fmt.Errorf("the name is more than %d directories deep", maxDepth)
@@ -71,8 +71,8 @@ func checkName(name string) error {
 	return nil
 }
 
-// deceptive reports whether r is invisible or reorders text, which could disguise a name.
-func deceptive(r rune) bool {
+// isDeceptiveRune reports whether r is invisible or reorders text, which could disguise a name.
+func isDeceptiveRune(r rune) bool {
 	switch {
 	case unicode.IsControl(r), r == '\u2028', r == '\u2029':
 		return true

@@ -51,7 +51,7 @@ func (s Survey) Warnings(dockerfile, output string) []string {
 		e := errs.From(err)
 		return []string{fmt.Sprintf("%s: %s", e.Message, e.Hint)}
 	}
-	if said := s.Unbuilt(output); kind == KindSite && said != "" {
+	if said := s.UnbuiltWarning(output); kind == KindSite && said != "" {
 		return []string{said}
 	}
 	return nil

@@ -47,8 +47,8 @@ func list(l *lister, secret []string) (files []File, left []string, err error) {
 	return files, l.left, nil
 }
 
-// packing is a file to be packed.
-type packing struct {
+// packEntry is a file to be packed.
+type packEntry struct {
 	File
 	from string // on the disk
 	link string // the target, if the file is packed as a symbolic link
@@ -64,7 +64,7 @@ type lister struct {
 	secret  []fs.FileInfo
 	omit    func(name string, dir bool) bool // further exclusions; may be nil
 	root    string                           // the folder in the archive that everything is packed into, if any
-	files   []packing
+	files   []packEntry
 	left    []string
 
 	// The remaining fields are used only for sites.
@@ -91,11 +91,11 @@ func (l *lister) look(secret []string) (err error) {
 	if err := l.list("", l.dir); err != nil {
 		return err
 	}
-	l.withhold()
+	l.excludeSecretLinks()
 	if err := l.checkLimits(); err != nil {
 		return err
 	}
-	slices.SortFunc(l.files, func(a, b packing) int { return cmp.Compare(a.Path, b.Path) })
+	slices.SortFunc(l.files, func(a, b packEntry) int { return cmp.Compare(a.Path, b.Path) })
 	return nil
 }
 
@@ -149,7 +149,7 @@ func (l *lister) add(name, at string, info fs.FileInfo) error {
 		l.left = append(l.left, name)
 		return nil
 	}
-	f := packing{File: File{Path: name, Size: info.Size(), Mode: normalMode(info.Mode())}, from: at, node: inodeOf(info), time: info.ModTime()}
+	f := packEntry{File: File{Path: name, Size: info.Size(), Mode: normalMode(info.Mode())}, from: at, node: inodeOf(info), time: info.ModTime()}
 	if l.context != nil {
 		f.Mode = info.Mode().Perm()
 	}
@@ -166,7 +166,7 @@ func (l *lister) add(name, at string, info fs.FileInfo) error {
 }
 
 // take adds a file and fails as soon as the file limit is exceeded.
-func (l *lister) take(f packing) error {
+func (l *lister) take(f packEntry) error {
 	if l.files = append(l.files, f); len(l.files) > DefaultLimits.Files {
 		return l.checkLimits()
 	}
@@ -229,7 +229,7 @@ func pack(ctx context.Context, l *lister, w io.Writer, secret []string) (PackInf
 	return info, nil
 }
 
-func packFile(out *tar.Writer, f packing) error {
+func packFile(out *tar.Writer, f packEntry) error {
 	h := &tar.Header{Typeflag: tar.TypeReg, Name: f.Path, Size: f.Size, Mode: int64(f.Mode.Perm()), ModTime: f.time}
 	switch {
 	case f.link != "":

@@ -68,7 +68,7 @@ func (l *lister) keepLink(name, at string) error {
 	if err != nil {
 		return fmt.Errorf("list folder: %w", err)
 	}
-	return l.take(packing{File: File{Path: name, Mode: 0o777}, from: at, link: target, time: info.ModTime()})
+	return l.take(packEntry{File: File{Path: name, Mode: 0o777}, from: at, link: target, time: info.ModTime()})
 }
 
 // note is called for every name in a site's folder, even excluded ones. It counts names reached through links and marks
@@ -91,9 +91,9 @@ func (l *lister) note(name, at string, e fs.DirEntry) error {
 	return nil
 }
 
-// withhold removes files that are secret files under another name.
-func (l *lister) withhold() {
-	l.files = slices.DeleteFunc(l.files, func(f packing) bool {
+// excludeSecretLinks removes files that are secret files under another name.
+func (l *lister) excludeSecretLinks() {
+	l.files = slices.DeleteFunc(l.files, func(f packEntry) bool {
 		out := l.context == nil && l.withheld[f.node] && !l.secrets.has(f.Path, false)
 		if out {
 			l.left = append(l.left, f.Path)

@@ -67,9 +67,9 @@ func (s Survey) Pointers(site *Manifest) (names []string) {
 // PullPointers is the hint for LFS pointers in a folder or archive.
 const PullPointers = "run `git lfs pull` before you deploy the folder"
 
-// AboutPointers returns a warning that files are deployed as LFS pointers, ending with the hint instead. It returns ""
+// PointerWarning returns a warning that files are deployed as LFS pointers, ending with the hint instead. It returns ""
 // if names is empty.
-func AboutPointers(names []string, instead string) string {
+func PointerWarning(names []string, instead string) string {
 	const shown = 5
 	if len(names) == 0 {
 		return ""

@@ -64,7 +64,7 @@ func TestAboutPointers(t *testing.T) {
 		"1 file is a Git LFS pointer, not the actual content: a; do this":                 {"a"},
 		"7 files are Git LFS pointers, not the actual content: a, b, c, d, e, …; do this": {"a", "b", "c", "d", "e", "f", "g"},
 	} {
-		if got := AboutPointers(names, "do this"); got != want {
+		if got := PointerWarning(names, "do this"); got != want {
 			t.Errorf("%v: %q", names, got)
 		}
 	}

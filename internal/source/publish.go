@@ -35,8 +35,8 @@ func (s Survey) publication(root, output string) publication {
 	return p
 }
 
-// shows reports whether a file's content may be published.
-func (p publication) shows(f File) bool {
+// isPublishable reports whether a file's content may be published.
+func (p publication) isPublishable(f File) bool {
 	origin, _ := under(p.tree, f.Origin)
 	return !p.withheld[f.content()] && (f.Origin == "" || !p.withheld[f.Origin] && !p.secrets.has(origin, false))
 }

@@ -7,7 +7,7 @@ type secrets struct {
 }
 
 func newSecrets(own ignores) secrets {
-	return secrets{unpublished.sieve(), unpublished.and(own).sieve()}
+	return secrets{defaultIgnores.sieve(), defaultIgnores.and(own).sieve()}
 }
 
 // has reports whether a path in the tree is a secret file or folder.

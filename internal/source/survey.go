@@ -69,7 +69,7 @@ func SurveyArchive(ctx context.Context, file *os.File, format Format, limits Lim
 	texts := map[string][]byte{}
 	hash, buf, text := sha256.New(), make([]byte, copySize), bytes.Buffer{}
 	err := Walk(ctx, file, format, limits, func(e Entry, r io.Reader) (err error) {
-		if s.later = s.later.or(e.Later); s.tookName(e) {
+		if s.later = s.later.or(e.Later); s.recordName(e) {
 			return nil
 		}
 		r = s.heads.keep(e.Name, r)
@@ -125,8 +125,8 @@ func (s *Survey) mayBeSettings(name string) bool {
 	return (base == ProjectFile || base == ProjectFileShort || base == ignoreFile) && (dir == "" || dir == s.first)
 }
 
-// tookName records a directory or link entry and reports whether e was one.
-func (s *Survey) tookName(e Entry) bool {
+// recordName records a directory or link entry and reports whether e was one.
+func (s *Survey) recordName(e Entry) bool {
 	switch {
 	case e.Dir:
 		s.links.dirs[e.Name] = true
@@ -184,7 +184,7 @@ func (s Survey) Decide(dockerfile, output string) (Kind, error) {
 }
 
 func (s Survey) found() string {
-	return lookedIn(s.top, topOf(func(yield func(string) bool) {
+	return describeSearch(s.top, topOf(func(yield func(string) bool) {
 		for p := range s.files {
 			if rel, in := under(s.Root, p); in && !yield(rel) {
 				return
@@ -220,9 +220,9 @@ func wrapper(top []string) string {
 	return dir
 }
 
-// lookedIn describes where a file was searched for and what was found instead. within lists the tree's top-level
+// describeSearch describes where a file was searched for and what was found instead. within lists the tree's top-level
 // entries.
-func lookedIn(top, within []string) string {
+func describeSearch(top, within []string) string {
 	looked := "at the top of the archive"
 	if w := wrapper(top); w != "" {
 		looked += " and in " + w + "/"

@@ -25,8 +25,8 @@ func (f File) ModTime() time.Time {
 	return time.Unix(f.Time, 0)
 }
 
-// Undated returns the manifest without modification times.
-func (m Manifest) Undated() Manifest {
+// WithoutModTimes returns the manifest without modification times.
+func (m Manifest) WithoutModTimes() Manifest {
 	return m.timed(func(File) int64 { return 0 })
 }
 

@@ -79,7 +79,7 @@ func TestWhatHasNotChangedKeepsItsTime(t *testing.T) {
 func TestAManifestWithoutTimesHasItsEarlierForm(t *testing.T) {
 	m := mustBuild(t, asFile(t, tarOf(t, item{name: "index.html", body: "x"})), Tar).After(Manifest{}, made)
 	const earlier = `{"root":"","kind":"static","files":[{"path":"index.html","size":1,"mode":420,"sha256":"2d711642b726b04401627ca9fbac32f5c8530fb1903cc4db02258717921a4881"}]}`
-	if got := string(m.Undated().Encode()); got != earlier {
+	if got := string(m.WithoutModTimes().Encode()); got != earlier {
 		t.Errorf("it is %s", got)
 	}
 	if back, err := DecodeManifest(m.Encode()); err != nil || !back.Equal(m) || back.Files[0].Time != made.Unix() {

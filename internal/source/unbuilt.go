@@ -10,22 +10,22 @@ import (
 	"strings"
 )
 
-// loaded matches the local scripts and stylesheets that a page loads.
-var loaded = regexp.MustCompile(`(?i)<(?:script|link)\b[^>]*?\s(?:src|href)\s*=\s*["']?(?:\./|/)?([a-z0-9_@][a-z0-9_@./-]{0,100})`)
+// assetPattern matches the local scripts and stylesheets that a page loads.
+var assetPattern = regexp.MustCompile(`(?i)<(?:script|link)\b[^>]*?\s(?:src|href)\s*=\s*["']?(?:\./|/)?([a-z0-9_@][a-z0-9_@./-]{0,100})`)
 
-// unrunnable lists the file extensions that browsers cannot use without a build step.
-var unrunnable = []string{".ts", ".tsx", ".mts", ".jsx", ".vue", ".svelte", ".scss", ".sass", ".less", ".styl", ".coffee", ".elm"}
+// sourceExtensions lists the file extensions that browsers cannot use without a build step.
+var sourceExtensions = []string{".ts", ".tsx", ".mts", ".jsx", ".vue", ".svelte", ".scss", ".sass", ".less", ".styl", ".coffee", ".elm"}
 
-// fromPages matches bundlers whose entry point is an HTML page. With them, even plain scripts in src have imports that
+// htmlBundlers matches bundlers whose entry point is an HTML page. With them, even plain scripts in src have imports that
 // browsers cannot resolve.
-var fromPages = regexp.MustCompile(`\b(?:vite|parcel|rsbuild|farm|wmr|snowpack)\b`)
+var htmlBundlers = regexp.MustCompile(`\b(?:vite|parcel|rsbuild|farm|wmr|snowpack)\b`)
 
 // outputs are the folders that builders write sites to.
 var outputs = []string{"dist", "build", "out", "_site"}
 
-// Unbuilt returns a warning with a hint if a site looks like unbuilt source code, or "" otherwise. A package.json alone
+// UnbuiltWarning returns a warning with a hint if a site looks like unbuilt source code, or "" otherwise. A package.json alone
 // is not enough evidence: its build script may generate the files that the pages load.
-func (s Survey) Unbuilt(output string) string {
+func (s Survey) UnbuiltWarning(output string) string {
 	if output != "" {
 		return ""
 	}
@@ -34,9 +34,9 @@ func (s Survey) Unbuilt(output string) string {
 	if builder == "" {
 		return ""
 	}
-	for _, m := range loaded.FindAllSubmatch(page, -1) {
+	for _, m := range assetPattern.FindAllSubmatch(page, -1) {
 		name := string(m[1])
-		if slices.Contains(unrunnable, strings.ToLower(path.Ext(name))) || strings.HasPrefix(name, "src/") && fromPages.MatchString(builder) {
+		if slices.Contains(sourceExtensions, strings.ToLower(path.Ext(name))) || strings.HasPrefix(name, "src/") && htmlBundlers.MatchString(builder) {
 			return fmt.Sprintf("%s loads %s, and %s has a build script: this looks like the source of a site, which browsers cannot show; %s",
 				indexFile, name, packageFile, s.builtSite())
 		}

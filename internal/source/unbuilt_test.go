@@ -58,11 +58,11 @@ func TestTheSourceOfASiteIsNoticed(t *testing.T) {
 		"no package.json":             {map[string]string{"index.html": typed}, ""},
 	} {
 		for from, s := range surveys(t, c.tree) {
-			got := s.Unbuilt("")
+			got := s.UnbuiltWarning("")
 			if (got == "") != (c.want == "") || !strings.Contains(got, c.want) {
 				t.Errorf("%s, %s: %q", name, from, got)
 			}
-			if s.Unbuilt("dist") != "" {
+			if s.UnbuiltWarning("dist") != "" {
 				t.Errorf("%s, %s: it warns of a site that build.output names", name, from)
 			}
 		}

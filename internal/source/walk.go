@@ -133,7 +133,7 @@ func (w *walk) admit(h header) (e Entry, skip bool, err error) {
 	if plainName(h.name, h.mode.IsDir()) != name {
 		later = later.or(Later{4, "names that begin with a slash or have an empty element"})
 	}
-	if h.mode&harmless != 0 {
+	if h.mode&allowedModeBits != 0 {
 		later = later.or(Later{4, "folders and files that are setgid or sticky"})
 	}
 	if name == "" {
@@ -143,7 +143,7 @@ func (w *walk) admit(h header) (e Entry, skip bool, err error) {
 	if err := w.names.add(name, h.mode.IsDir()); err != nil {
 		return Entry{}, false, refuseEntry(h.name, err)
 	}
-	e = Entry{Name: name, Dir: h.mode.IsDir(), Mode: 0o755, Perm: h.mode & (fs.ModePerm | harmless), Time: h.time, Later: later}
+	e = Entry{Name: name, Dir: h.mode.IsDir(), Mode: 0o755, Perm: h.mode & (fs.ModePerm | allowedModeBits), Time: h.time, Later: later}
 	switch {
 	case e.Dir:
 		return e, false, nil
@@ -167,9 +167,9 @@ func normalMode(mode fs.FileMode) fs.FileMode {
 	return 0o644
 }
 
-// harmless holds the mode bits that are allowed: they do not affect serving, and image builds treat them as docker
+// allowedModeBits holds the mode bits that are allowed: they do not affect serving, and image builds treat them as docker
 // build does.
-const harmless = fs.ModeSetgid | fs.ModeSticky
+const allowedModeBits = fs.ModeSetgid | fs.ModeSticky
 
 // checkMode returns why a file with this mode is unsafe to write to disk, or nil.
 func checkMode(mode fs.FileMode) error {

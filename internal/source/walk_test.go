@@ -91,7 +91,7 @@ func TestBadEntriesAreRefusedByNameAndReason(t *testing.T) {
 			if !strings.Contains(err.Error(), c.reason) || !strings.Contains(err.Error(), "archive entry") {
 				t.Fatalf("%v, want %q", err, c.reason)
 			}
-			if strings.ContainsFunc(err.Error(), deceptive) {
+			if strings.ContainsFunc(err.Error(), isDeceptiveRune) {
 				t.Fatalf("the message itself is not fit to print: %q", err)
 			}
 		})

@@ -13,23 +13,23 @@ const (
 	documentCost = 1 << 10
 )
 
-// memory is a size-limited LRU cache of the documents of open releases. An evicted document counts against the limit
+// documentCache is a size-limited LRU cache of the documents of open releases. An evicted document counts against the limit
 // until its last response is sent, so slow clients cannot make memory grow.
-type memory struct {
+type documentCache struct {
 	mu    sync.Mutex
 	most  int64
 	used  int64
 	order *simplelru.LRU[*document, struct{}] // bounded by most, not by count
 }
 
-func newMemory() *memory {
-	m := &memory{most: memoryLimit}
+func newDocumentCache() *documentCache {
+	m := &documentCache{most: memoryLimit}
 	m.order, _ = simplelru.NewLRU(math.MaxInt, m.evicted) // fails only for a size below 1
 	return m
 }
 
 // evicted is called for each document that leaves the cache. m.mu is held.
-func (m *memory) evicted(d *document, _ struct{}) {
+func (m *documentCache) evicted(d *document, _ struct{}) {
 	delete(d.root.documents, d.name)
 	d.root = nil
 	if d.users == 0 {
@@ -39,7 +39,7 @@ func (m *memory) evicted(d *document, _ struct{}) {
 }
 
 // find returns a file's cached document, or nil. The caller must pass it to unref.
-func (m *memory) find(root *openRoot, name string) *document {
+func (m *documentCache) find(root *openRoot, name string) *document {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	d := root.documents[name]
@@ -52,7 +52,7 @@ func (m *memory) find(root *openRoot, name string) *document {
 
 // keep caches a document whose space is already reserved and that its builder is using. If two were built concurrently,
 // the later one wins.
-func (m *memory) keep(root *openRoot, d *document) {
+func (m *documentCache) keep(root *openRoot, d *document) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if root.forgotten {
@@ -69,8 +69,8 @@ func (m *memory) keep(root *openRoot, d *document) {
 	root.documents[d.name] = d
 }
 
-// room reserves n more bytes for d, evicting idle documents, and reports whether it succeeded.
-func (m *memory) room(d *document, n int64) bool {
+// reserve reserves n more bytes for d, evicting idle documents, and reports whether it succeeded.
+func (m *documentCache) reserve(d *document, n int64) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	for left := m.order.Len(); left > 0 && m.used+n > m.most; left-- {
@@ -90,7 +90,7 @@ func (m *memory) room(d *document, n int64) bool {
 }
 
 // shrink releases n of the bytes reserved for d.
-func (m *memory) shrink(d *document, n int64) {
+func (m *documentCache) shrink(d *document, n int64) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.used -= n
@@ -98,7 +98,7 @@ func (m *memory) shrink(d *document, n int64) {
 }
 
 // unref releases a reference to a document.
-func (m *memory) unref(d *document) {
+func (m *documentCache) unref(d *document) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if d.users--; d.users == 0 && d.root == nil {
@@ -108,7 +108,7 @@ func (m *memory) unref(d *document) {
 }
 
 // forget drops all documents of a release.
-func (m *memory) forget(root *openRoot) {
+func (m *documentCache) forget(root *openRoot) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	root.forgotten = true

@@ -12,7 +12,7 @@ import (
 )
 
 // held returns the memory in use, the size of the cached documents, and their number.
-func (m *memory) held() (used, kept int64, documents int) {
+func (m *documentCache) held() (used, kept int64, documents int) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	for _, d := range m.order.Keys() {

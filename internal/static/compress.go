@@ -44,8 +44,8 @@ func compress(c coding, data []byte) ([]byte, error) {
 	return out.Bytes(), nil
 }
 
-// holds reports whether compressed decompresses to content with that size and tag.
-func holds(c coding, compressed io.Reader, size int64, tag string) bool {
+// decompressesTo reports whether compressed decompresses to content with that size and tag.
+func decompressesTo(c coding, compressed io.Reader, size int64, tag string) bool {
 	var plain io.Reader
 	switch c {
 	case brotli:

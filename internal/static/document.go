@@ -30,8 +30,8 @@ type document struct {
 	offers []coding
 	text   bool // compressed on demand
 	hashed bool // its name contains a content hash
-	plain  form
-	coded  [codings]atomic.Pointer[form] // nil until that encoding is requested
+	plain  variant
+	coded  [codings]atomic.Pointer[variant] // nil until that encoding is requested
 	making sync.Mutex
 
 	// The remaining fields are managed by memory.
@@ -46,19 +46,19 @@ type field struct {
 	value []string
 }
 
-// form is one representation of a file: plain or encoded. Its ETag is derived from exactly these bytes.
-type form struct {
+// variant is one representation of a file: plain or encoded. Its ETag is derived from exactly these bytes.
+type variant struct {
 	coding, tag, length []string // header values; coding is nil for the plain form
 	size                int64
 	body                []byte // nil if it is only on disk
 	name                string // of the precompressed file; "" for the document's own
 }
 
-// noForm marks an encoding that is not available for a document.
-var noForm = new(form)
+// noVariant marks an encoding that is not available for a document.
+var noVariant = new(variant)
 
-func newForm(coding, tag string, size int64) form {
-	f := form{tag: []string{`"` + tag + `"`}, length: []string{strconv.FormatInt(size, 10)}, size: size}
+func newVariant(coding, tag string, size int64) variant {
+	f := variant{tag: []string{`"` + tag + `"`}, length: []string{strconv.FormatInt(size, 10)}, size: size}
 	if coding != "" {
 		f.coding = []string{coding}
 	}
@@ -76,13 +76,13 @@ func (a *responder) document(f *os.File, info fs.FileInfo, name string) *documen
 	if d := a.memory.find(a.root, name); d != nil {
 		return d
 	}
-	known, size := a.root.mark(name), info.Size()
+	known, size := a.root.fileMeta(name), info.Size()
 	d := &document{name: name, users: 1}
 	if known.tag == "" {
 		d.describe(a.root, known, a.deployment+"-"+strconv.FormatInt(size, 36), size, f)
 		return d
 	}
-	if size <= maxCachedSize && a.memory.room(d, size+documentCost) {
+	if size <= maxCachedSize && a.memory.reserve(d, size+documentCost) {
 		if body := readWhole(f, size, known.tag); body != nil {
 			d.describe(a.root, known, known.tag, size, bytes.NewReader(body))
 			d.plain.body = body
@@ -92,16 +92,16 @@ func (a *responder) document(f *os.File, info fs.FileInfo, name string) *documen
 		a.memory.shrink(d, size+documentCost)
 	}
 	d.describe(a.root, known, known.tag, size, f)
-	if d.text && size > maxCachedSize && a.wanted(d) != (accepted{}) && unaltered(f, size, known.tag) && a.memory.room(d, documentCost) {
+	if d.text && size > maxCachedSize && a.acceptedEncodings(d) != (accepted{}) && matchesETag(f, size, known.tag) && a.memory.reserve(d, documentCost) {
 		a.memory.keep(a.root, d) // to cache its compressed forms
 	}
 	return d
 }
 
 // describe fills in everything except the content.
-func (d *document) describe(root *openRoot, known mark, tag string, size int64, content io.ReaderAt) {
+func (d *document) describe(root *openRoot, known fileMeta, tag string, size int64, content io.ReaderAt) {
 	kind, own := typeOf(content, d.name)
-	d.plain = newForm(own, tag, size)
+	d.plain = newVariant(own, tag, size)
 	d.fields = []field{{"Content-Type", []string{kind}}, {"Accept-Ranges", acceptRanges}}
 	if !known.time.IsZero() {
 		d.fields = append(d.fields, field{"Last-Modified", []string{known.time.UTC().Format(http.TimeFormat)}})
@@ -112,7 +112,7 @@ func (d *document) describe(root *openRoot, known mark, tag string, size int64, 
 	}
 	d.text = size >= minCompressSize && size <= maxCompressSize && isText(kind)
 	for c := range codings {
-		if size <= maxVerifySize && root.mark(d.name+codingEndings[c]).tag != "" {
+		if size <= maxVerifySize && root.fileMeta(d.name+codingEndings[c]).tag != "" {
 			d.offers = append(d.offers, c)
 		}
 	}
@@ -132,8 +132,8 @@ func isText(contentType string) bool {
 	return strings.HasPrefix(kind, "text/") || strings.HasSuffix(kind, "json") || strings.HasSuffix(kind, "xml") || strings.HasSuffix(kind, "mpegurl")
 }
 
-// unaltered reports whether a file has the given size and tag.
-func unaltered(f io.ReaderAt, size int64, tag string) bool {
+// matchesETag reports whether a file has the given size and tag.
+func matchesETag(f io.ReaderAt, size int64, tag string) bool {
 	sum := sha256.New()
 	n, err := io.Copy(sum, io.NewSectionReader(f, 0, size+1))
 	return err == nil && n == size && hex.EncodeToString(sum.Sum(nil))[:etagSize] == tag

@@ -8,16 +8,16 @@ import (
 	"kontiki/internal/base/disk"
 )
 
-// durable remembers which paths this process has synced, and their targets. A path that is already correct may come
+// syncedPaths remembers which paths this process has synced, and their targets. A path that is already correct may come
 // from a process that was killed before syncing, so it is synced once; later checks are free. The zero value is ready
 // to use.
-type durable struct {
+type syncedPaths struct {
 	mu    sync.Mutex
 	names map[string]string
 }
 
 // ensure syncs the directory of path unless path is known to be durable with the target what.
-func (d *durable) ensure(path, what string) error {
+func (d *syncedPaths) ensure(path, what string) error {
 	d.mu.Lock()
 	known, ok := d.names[path]
 	d.mu.Unlock()
@@ -31,7 +31,7 @@ func (d *durable) ensure(path, what string) error {
 	return nil
 }
 
-func (d *durable) note(path, what string) {
+func (d *syncedPaths) note(path, what string) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.names == nil {
@@ -41,14 +41,14 @@ func (d *durable) note(path, what string) {
 }
 
 // changing must be called before path is changed.
-func (d *durable) changing(path string) {
+func (d *syncedPaths) changing(path string) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	delete(d.names, path)
 }
 
 // forget drops path and everything below it.
-func (d *durable) forget(path string) {
+func (d *syncedPaths) forget(path string) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	for name := range d.names {

@@ -9,7 +9,7 @@ import (
 // Each process syncs a directory entry once, and again if it is replaced or moved.
 func TestDurableNames(t *testing.T) {
 	dir := t.TempDir()
-	var d durable
+	var d syncedPaths
 	a, below := filepath.Join(dir, "a"), filepath.Join(dir, "a", "b")
 	gone := filepath.Join(dir, "gone", "x")
 	if err := d.ensure(a, "1"); err != nil {

@@ -7,9 +7,9 @@ import (
 	"slices"
 )
 
-// wanted returns the encodings that the request accepts. Range requests get the plain form, unless If-Range shows that
+// acceptedEncodings returns the encodings that the request accepts. Range requests get the plain form, unless If-Range shows that
 // the client is resuming another one.
-func (a *responder) wanted(d *document) accepted {
+func (a *responder) acceptedEncodings(d *document) accepted {
 	values := a.r.Header["Accept-Encoding"]
 	if len(values) == 0 || len(d.offers) == 0 {
 		return accepted{}
@@ -23,8 +23,8 @@ func (a *responder) wanted(d *document) accepted {
 }
 
 // choose returns the form that the client prefers. If f is nil and that form is not built yet, it returns nil.
-func (a *responder) choose(d *document, f *os.File) *form {
-	for wanted := a.wanted(d); ; {
+func (a *responder) choose(d *document, f *os.File) *variant {
+	for wanted := a.acceptedEncodings(d); ; {
 		best := codings
 		for _, c := range d.offers {
 			if wanted[c] > 0 && (best == codings || wanted[c] > wanted[best]) {
@@ -41,7 +41,7 @@ func (a *responder) choose(d *document, f *os.File) *form {
 		if made == nil {
 			made = a.make(d, best, f)
 		}
-		if made != noForm {
+		if made != noVariant {
 			return made
 		}
 		wanted[best] = 0
@@ -49,14 +49,14 @@ func (a *responder) choose(d *document, f *os.File) *form {
 }
 
 // make builds an encoded form from a precompressed file or by compressing now. Temporary failures are not cached.
-func (a *responder) make(d *document, c coding, f *os.File) *form {
+func (a *responder) make(d *document, c coding, f *os.File) *variant {
 	d.making.Lock()
 	defer d.making.Unlock()
 	if made := d.coded[c].Load(); made != nil {
 		return made
 	}
-	made, final := a.beside(d, c), true
-	if made == noForm && d.text && compressible(c) {
+	made, final := a.precompressed(d, c), true
+	if made == noVariant && d.text && compressible(c) {
 		made, final = a.compressed(d, c, f)
 	}
 	if final {
@@ -65,28 +65,28 @@ func (a *responder) make(d *document, c coding, f *os.File) *form {
 	return made
 }
 
-// beside returns the site's precompressed variant of a document, if its content matches.
-func (a *responder) beside(d *document, c coding) *form {
+// precompressed returns the site's precompressed variant of a document, if its content matches.
+func (a *responder) precompressed(d *document, c coding) *variant {
 	name := d.name + codingEndings[c]
-	known := a.root.mark(name)
+	known := a.root.fileMeta(name)
 	if known.tag == "" || !slices.Contains(d.offers, c) {
-		return noForm
+		return noVariant
 	}
 	f, info, err := a.openExactly(name)
 	if err != nil {
-		return noForm
+		return noVariant
 	}
 	defer f.Close()
 	size := info.Size()
 	if !info.Mode().IsRegular() || size >= d.plain.size || !a.root.same(d, c, f) {
-		return noForm
+		return noVariant
 	}
-	made := newForm(codingNames[c], known.tag, size)
+	made := newVariant(codingNames[c], known.tag, size)
 	made.name = name
-	if size <= maxCachedSize && a.memory.room(d, size) {
+	if size <= maxCachedSize && a.memory.reserve(d, size) {
 		if made.body = readWhole(f, size, known.tag); made.body == nil {
 			a.memory.shrink(d, size)
-			return noForm
+			return noVariant
 		}
 	}
 	return &made
@@ -98,7 +98,7 @@ func (o *openRoot) same(d *document, c coding, f io.ReaderAt) bool {
 	if known, ok := o.compared.Load(name); ok {
 		return known.(bool)
 	}
-	is := holds(c, io.NewSectionReader(f, 0, 1<<62), d.plain.size, o.mark(d.name).tag)
+	is := decompressesTo(c, io.NewSectionReader(f, 0, 1<<62), d.plain.size, o.fileMeta(d.name).tag)
 	o.compared.Store(name, is)
 	return is
 }
@@ -107,10 +107,10 @@ func (o *openRoot) same(d *document, c coding, f io.ReaderAt) bool {
 var slots = make(chan struct{}, compressing)
 
 // compressed compresses the document. final is false if the cache is full or the file has changed.
-func (a *responder) compressed(d *document, c coding, f *os.File) (made *form, final bool) {
+func (a *responder) compressed(d *document, c coding, f *os.File) (made *variant, final bool) {
 	size := d.plain.size
-	if !a.memory.room(d, size) {
-		return noForm, false
+	if !a.memory.reserve(d, size) {
+		return noVariant, false
 	}
 	left := size
 	defer func() { a.memory.shrink(d, left) }()
@@ -118,15 +118,15 @@ func (a *responder) compressed(d *document, c coding, f *os.File) (made *form, f
 	defer func() { <-slots }()
 	data := d.plain.body
 	if data == nil {
-		if data = readWhole(f, size, a.root.mark(d.name).tag); data == nil {
-			return noForm, false
+		if data = readWhole(f, size, a.root.fileMeta(d.name).tag); data == nil {
+			return noVariant, false
 		}
 	}
 	out, err := compress(c, data)
 	if err != nil || int64(len(out)) >= size {
-		return noForm, true
+		return noVariant, true
 	}
-	smaller := newForm(codingNames[c], etagOf(out), int64(len(out)))
+	smaller := newVariant(codingNames[c], etagOf(out), int64(len(out)))
 	smaller.body = bytes.Clone(out)
 	left -= smaller.size
 	return &smaller, true

@@ -41,23 +41,23 @@ func (s *Sites) writeETags(want release) {
 	}
 }
 
-// mark is a file's ETag and modification time.
-type mark struct {
+// fileMeta is a file's ETag and modification time.
+type fileMeta struct {
 	tag  string    // "" if unknown
 	time time.Time // zero if unknown
 }
 
 // listing holds the metadata of all files in a release.
 type listing struct {
-	marks  map[string]mark // by path
+	marks  map[string]fileMeta // by path
 	builds builds
 }
 
-func (o *openRoot) mark(name string) mark {
+func (o *openRoot) fileMeta(name string) fileMeta {
 	if l := o.listing(); l != nil {
 		return l.marks[name]
 	}
-	return mark{}
+	return fileMeta{}
 }
 
 // hashed reports whether the file's name has a hash of its content.
@@ -80,7 +80,7 @@ func (o *openRoot) listing() *listing {
 	if err != nil {
 		return nil
 	}
-	l := &listing{marks: map[string]mark{}}
+	l := &listing{marks: map[string]fileMeta{}}
 	for line := range strings.Lines(string(text)) {
 		if known, path, ok := strings.Cut(strings.TrimSuffix(line, "\n"), " "); ok {
 			l.marks[path] = parseETag(known)
@@ -91,9 +91,9 @@ func (o *openRoot) listing() *listing {
 	return l
 }
 
-func parseETag(text string) mark {
+func parseETag(text string) fileMeta {
 	tag, at, _ := strings.Cut(text, ",")
-	m := mark{tag: tag}
+	m := fileMeta{tag: tag}
 	if seconds, err := strconv.ParseInt(at, 10, 64); err == nil {
 		m.time = time.Unix(seconds, 0)
 	}

@@ -14,12 +14,12 @@ import (
 	"kontiki/internal/source"
 )
 
-// namesDir holds one file per release that lists its files. The server has no manifest, and uses the list to
+// fileListDir holds one file per release that lists its files. The server has no manifest, and uses the list to
 // distinguish a page that does not exist from one that is missing on this node.
-const namesDir = "names"
+const fileListDir = "names"
 
-func namesFile(project, deployment string) string {
-	return filepath.Join(project, namesDir, deployment)
+func fileListPath(project, deployment string) string {
+	return filepath.Join(project, fileListDir, deployment)
 }
 
 // pathsOf encloses each path in "//", which no path contains. The result contains "//a/" exactly if a is a file or has
@@ -34,14 +34,14 @@ func pathsOf(manifest source.Manifest) []byte {
 
 // describe writes the metadata that servers need for a release.
 func (s *Sites) describe(want release) {
-	s.writeNames(want)
+	s.writeFileList(want)
 	s.writeETags(want)
 }
 
-// writeNames records the file list of a complete release. A failure is only logged: without the list, every missing
+// writeFileList records the file list of a complete release. A failure is only logged: without the list, every missing
 // page is simply a 404.
-func (s *Sites) writeNames(want release) {
-	file, text := namesFile(s.project(want.project), want.deployment), pathsOf(want.manifest)
+func (s *Sites) writeFileList(want release) {
+	file, text := fileListPath(s.project(want.project), want.deployment), pathsOf(want.manifest)
 	if was, err := os.ReadFile(file); err == nil && bytes.Equal(was, text) {
 		return
 	}
@@ -65,10 +65,10 @@ func replace(file string, text []byte) error {
 	return err
 }
 
-// removeNames removes the files that describe wrote. It runs before the release is removed, because nothing would find
+// removeFileList removes the files that describe wrote. It runs before the release is removed, because nothing would find
 // them afterwards.
-func (s *Sites) removeNames(project, deployment string) error {
-	names, marks := namesFile(s.project(project), deployment), etagsFile(s.project(project), deployment)
+func (s *Sites) removeFileList(project, deployment string) error {
+	names, marks := fileListPath(s.project(project), deployment), etagsFile(s.project(project), deployment)
 	for _, f := range []string{names, tempLink(names), marks, tempLink(marks)} {
 		if err := os.Remove(f); err != nil && !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, syscall.ENOTDIR) {
 			return fmt.Errorf("remove the file list of a release: %w", err)
@@ -77,12 +77,12 @@ func (s *Sites) removeNames(project, deployment string) error {
 	return nil
 }
 
-// lacks reports whether the release should have a file at or below name. It is called for names that are missing on
+// isMissing reports whether the release should have a file at or below name. It is called for names that are missing on
 // disk.
-func (o *openRoot) lacks(name string) bool {
+func (o *openRoot) isMissing(name string) bool {
 	names := o.names.Load()
 	if names == nil {
-		text, err := os.ReadFile(namesFile(filepath.Dir(filepath.Dir(o.path)), filepath.Base(o.path)))
+		text, err := os.ReadFile(fileListPath(filepath.Dir(filepath.Dir(o.path)), filepath.Base(o.path)))
 		if err != nil {
 			return false
 		}

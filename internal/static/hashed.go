@@ -34,7 +34,7 @@ type build struct {
 }
 
 // buildsOf analyses the names of all files.
-func buildsOf(names map[string]mark) builds {
+func buildsOf(names map[string]fileMeta) builds {
 	found := builds{}
 	for name := range names {
 		stem, ending := split(name)

@@ -6,9 +6,9 @@ import (
 )
 
 func hashedOf(names ...string) (hashed []string) {
-	marks := map[string]mark{}
+	marks := map[string]fileMeta{}
 	for _, name := range names {
-		marks[name] = mark{tag: "x"}
+		marks[name] = fileMeta{tag: "x"}
 	}
 	b := buildsOf(marks)
 	for _, name := range names {

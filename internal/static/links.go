@@ -18,7 +18,7 @@ import (
 // EnsureCurrent durably points the project's current link at a release. If the release is missing, it returns NotFound
 // and leaves the link unchanged.
 func (s *Sites) EnsureCurrent(ctx context.Context, project, deployment string) error {
-	leave, err := s.enter(ctx, project, deployment)
+	leave, err := s.lockProject(ctx, project, deployment)
 	if err != nil {
 		return err
 	}
@@ -33,10 +33,10 @@ func (s *Sites) EnsureCurrent(ctx context.Context, project, deployment string) e
 				WithHint("extract the release first")
 		}
 	}
-	return s.flip(project, deployment)
+	return s.switchCurrent(project, deployment)
 }
 
-func (s *Sites) flip(project, deployment string) error {
+func (s *Sites) switchCurrent(project, deployment string) error {
 	link := filepath.Join(s.project(project), currentLink)
 	target := filepath.Join(releasesDir, deployment)
 	if current, err := s.current(project); err == nil && current == deployment {
@@ -60,7 +60,7 @@ func (s *Sites) flip(project, deployment string) error {
 // LeaveCurrent durably removes the project's current link if it points to the release, so that this node stops serving
 // the project's host. A link to another release is kept, and a missing link is not an error.
 func (s *Sites) LeaveCurrent(ctx context.Context, project, deployment string) error {
-	leave, err := s.enter(ctx, project, deployment)
+	leave, err := s.lockProject(ctx, project, deployment)
 	if err != nil {
 		return err
 	}
@@ -96,7 +96,7 @@ func (s *Sites) LeaveCurrent(ctx context.Context, project, deployment string) er
 
 // EnsureWebroot durably creates the project's webroot link. It points to the current link, so it never has to change.
 func (s *Sites) EnsureWebroot(ctx context.Context, project string) error {
-	leave, err := s.enter(ctx, project)
+	leave, err := s.lockProject(ctx, project)
 	if err != nil {
 		return err
 	}

@@ -18,9 +18,9 @@ const (
 	NotFoundHeader = "Kontiki-Not-Found"
 )
 
-// failed responds with "not found" if err means that the file does not exist, and otherwise returns err.
-func (a *responder) failed(err error, names ...string) error {
-	if absent(err) {
+// handleError responds with "not found" if err means that the file does not exist, and otherwise returns err.
+func (a *responder) handleError(err error, names ...string) error {
+	if isNotExist(err) {
 		return a.notFound(names...)
 	}
 	return err
@@ -30,7 +30,7 @@ func (a *responder) failed(err error, names ...string) error {
 // site's 404 page, if any. If the file is missing only because the release was removed or damaged on this node, it
 // returns fs.ErrNotExist instead.
 func (a *responder) notFound(names ...string) error {
-	for _, page := range a.substitutes() {
+	for _, page := range a.fallbackPages() {
 		f, info, err := a.open(page)
 		if err != nil {
 			names = append(names, page)
@@ -40,10 +40,10 @@ func (a *responder) notFound(names ...string) error {
 		if !info.Mode().IsRegular() {
 			continue
 		}
-		if a.vanished(names) {
+		if a.missingLocally(names) {
 			return fs.ErrNotExist
 		}
-		if page == indexFile && a.application() {
+		if page == indexFile && a.isSPARoute() {
 			a.content(f, info, page)
 			return nil
 		}
@@ -56,32 +56,32 @@ func (a *responder) notFound(names ...string) error {
 		}
 		return nil
 	}
-	if a.vanished(names) {
+	if a.missingLocally(names) {
 		return fs.ErrNotExist
 	}
 	http.Error(a.w, "404 page not found", http.StatusNotFound)
 	return nil
 }
 
-// vanished reports whether the files are missing only on this node. It is checked last, so that it also catches a
+// missingLocally reports whether the files are missing only on this node. It is checked last, so that it also catches a
 // removal during the earlier lookups.
-func (a *responder) vanished(names []string) bool {
-	return !a.root.named() || a.pinned && slices.ContainsFunc(names, a.root.lacks)
+func (a *responder) missingLocally(names []string) bool {
+	return !a.root.stillAtPath() || a.pinned && slices.ContainsFunc(names, a.root.isMissing)
 }
 
-// substitutes returns the fallback pages for a missing file, in order of preference.
-func (a *responder) substitutes() (pages []string) {
-	if a.application() {
+// fallbackPages returns the fallback pages for a missing file, in order of preference.
+func (a *responder) fallbackPages() (pages []string) {
+	if a.isSPARoute() {
 		pages = append(pages, indexFile)
 	}
 	if own := a.r.Header.Get(NotFoundHeader); a.pinned && own != "" {
 		name := strings.TrimPrefix(path.Clean("/"+own), "/")
-		pages = append(pages, name, name+pageEnding, path.Join(name, indexFile))
+		pages = append(pages, name, name+pageExtension, path.Join(name, indexFile))
 	}
 	return append(pages, notFoundFile)
 }
 
-// application reports whether the path is a route of a single-page application.
-func (a *responder) application() bool {
+// isSPARoute reports whether the path is a route of a single-page application.
+func (a *responder) isSPARoute() bool {
 	return a.pinned && a.r.Header.Get(SPAHeader) != "" && path.Ext(path.Clean(a.r.URL.Path)) == ""
 }

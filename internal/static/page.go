@@ -19,8 +19,8 @@ import (
 // indexFiles are a directory's index pages, in order of preference.
 var indexFiles = []string{indexFile, "index.htm"}
 
-// pageEnding is the extension that URLs may omit: /about serves about.html.
-const pageEnding = ".html"
+// pageExtension is the extension that URLs may omit: /about serves about.html.
+const pageExtension = ".html"
 
 // page returns the file that serves a request without a redirect, or "" if the disk must be checked.
 func (o *openRoot) page(name string, slash bool) string {
@@ -42,8 +42,8 @@ func (o *openRoot) page(name string, slash bool) string {
 			return ""
 		}
 	}
-	if _, is := l.marks[name+pageEnding]; is && !slash {
-		return name + pageEnding
+	if _, is := l.marks[name+pageExtension]; is && !slash {
+		return name + pageExtension
 	}
 	return ""
 }
@@ -60,7 +60,7 @@ func (a *responder) openFirst(names ...string) (f *os.File, info fs.FileInfo, na
 			failure = fs.ErrNotExist
 			_ = f.Close() // opened read-only
 		}
-		if err == nil || errors.Is(err, fs.ErrNotExist) && !absent(failure) {
+		if err == nil || errors.Is(err, fs.ErrNotExist) && !isNotExist(failure) {
 			err = failure
 		}
 	}
@@ -95,8 +95,8 @@ func (a *responder) openExactly(name string) (*os.File, fs.FileInfo, error) {
 	return f, info, nil
 }
 
-// absent reports whether err means that a file does not or cannot exist.
-func absent(err error) bool {
+// isNotExist reports whether err means that a file does not or cannot exist.
+func isNotExist(err error) bool {
 	for _, is := range []error{fs.ErrNotExist, syscall.ENOTDIR, syscall.ENAMETOOLONG, syscall.EINVAL, syscall.ELOOP} {
 		if errors.Is(err, is) {
 			return true

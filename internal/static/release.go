@@ -38,7 +38,7 @@ func (s *Sites) RepairRelease(ctx context.Context, project, deployment string, m
 }
 
 func (s *Sites) ensureRelease(ctx context.Context, want release, extract func(dst string) error) error {
-	leave, err := s.enter(ctx, want.project, want.deployment)
+	leave, err := s.lockProject(ctx, want.project, want.deployment)
 	if err != nil {
 		return err
 	}
@@ -79,7 +79,7 @@ func (s *Sites) extract(ctx context.Context, want release, extract func(dst stri
 	if err := fault.Point("static.extract.before"); err != nil {
 		return "", err
 	}
-	if err := disk.Room(s.static, want.manifest.Bytes()); err != nil {
+	if err := disk.CheckSpace(s.static, want.manifest.Bytes()); err != nil {
 		return "", fmt.Errorf("not enough disk space for the release: %w", err)
 	}
 	if err := os.Mkdir(temp, 0o755); err != nil {
@@ -148,7 +148,7 @@ func exchangeByRenames(temp, final string) error {
 // RemoveRelease deletes a release and its leftovers. A missing release is not an error; the current one is rejected
 // with code Conflict.
 func (s *Sites) RemoveRelease(ctx context.Context, project, deployment string) error {
-	leave, err := s.enter(ctx, project, deployment)
+	leave, err := s.lockProject(ctx, project, deployment)
 	if err != nil {
 		return err
 	}
@@ -167,7 +167,7 @@ func (s *Sites) RemoveRelease(ctx context.Context, project, deployment string) e
 	if code := errs.CodeOf(err); err != nil && code != errs.NotFound && code != errs.Conflict {
 		return err
 	}
-	if err := s.removeNames(project, deployment); err != nil {
+	if err := s.removeFileList(project, deployment); err != nil {
 		return err
 	}
 	if err := s.remove(filepath.Join(dir, deployment), filepath.Join(dir, oldPrefix+deployment+"-"+rand.Text())); err != nil {
@@ -179,7 +179,7 @@ func (s *Sites) RemoveRelease(ctx context.Context, project, deployment string) e
 // RemoveProject deletes the project's webroot link, releases and links. A missing project is not an error. Foreign
 // files in its place are kept.
 func (s *Sites) RemoveProject(ctx context.Context, project string) error {
-	leave, err := s.enter(ctx, project)
+	leave, err := s.lockProject(ctx, project)
 	if err != nil {
 		return err
 	}

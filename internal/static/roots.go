@@ -33,11 +33,11 @@ type roots struct {
 	files    int                               // total files in the loaded listings
 	most     int                               // limit for files, unless a single release exceeds it
 	// memory caches the files of open releases. Lock order: roots.mu, then memory.mu.
-	memory *memory
+	memory *documentCache
 }
 
 func newRoots() *roots {
-	c := &roots{most: maxFiles, memory: newMemory()}
+	c := &roots{most: maxFiles, memory: newDocumentCache()}
 	c.open, _ = simplelru.NewLRU(maxRoots, c.evicted) // fails only for a size below 1
 	return c
 }
@@ -71,8 +71,8 @@ type openRoot struct {
 	forgotten bool                 // managed by memory: nothing more is cached
 }
 
-// named reports whether the directory is still at its path.
-func (o *openRoot) named() bool {
+// stillAtPath reports whether the directory is still at its path.
+func (o *openRoot) stillAtPath() bool {
 	info, err := os.Lstat(o.path)
 	return err == nil && os.SameFile(info, o.info)
 }

@@ -19,7 +19,7 @@ var (
 )
 
 // send responds with one form of a document. f is the document's open file, or nil if the form is in memory.
-func (a *responder) send(d *document, sent *form, f *os.File) {
+func (a *responder) send(d *document, sent *variant, f *os.File) {
 	if sent.body == nil && sent.name != "" {
 		other, _, err := a.openExactly(sent.name)
 		if err != nil {
@@ -55,7 +55,7 @@ func (a *responder) send(d *document, sent *form, f *os.File) {
 	if sent.body != nil {
 		content = bytes.NewReader(sent.body)
 	}
-	changed := a.root.mark(d.name).time
+	changed := a.root.fileMeta(d.name).time
 	http.ServeContent(exact{a.w, sent.length}, a.comparable(d, changed), "", changed, content)
 }
 
@@ -76,14 +76,14 @@ func conditional(r *http.Request) bool {
 // although it is older than the client's copy.
 func (a *responder) comparable(d *document, modified time.Time) *http.Request {
 	r := a.r
-	if begun := r.Header.Get("If-Range"); begun != "" && !strings.Contains(begun, `"`) && a.wanted(d) != (accepted{}) {
+	if begun := r.Header.Get("If-Range"); begun != "" && !strings.Contains(begun, `"`) && a.acceptedEncodings(d) != (accepted{}) {
 		r = without(r, "Range")
 	}
-	return sinceExactly(r, modified)
+	return requireExactModTime(r, modified)
 }
 
-// sinceExactly removes If-Modified-Since from the request unless it equals the file's time.
-func sinceExactly(r *http.Request, modified time.Time) *http.Request {
+// requireExactModTime removes If-Modified-Since from the request unless it equals the file's time.
+func requireExactModTime(r *http.Request, modified time.Time) *http.Request {
 	const header = "If-Modified-Since"
 	if since, err := http.ParseTime(r.Header.Get(header)); err != nil || since.Equal(modified) {
 		return r

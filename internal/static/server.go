@@ -160,7 +160,7 @@ type responder struct {
 	w      http.ResponseWriter
 	r      *http.Request
 	root   *openRoot
-	memory *memory
+	memory *documentCache
 	asked
 }
 
@@ -178,10 +178,10 @@ func (a *responder) respond() error {
 	}
 	f, info, err := a.open(name)
 	if err != nil {
-		if !slash && absent(err) {
-			return a.first(name, name+pageEnding)
+		if !slash && isNotExist(err) {
+			return a.first(name, name+pageExtension)
 		}
-		return a.failed(err, name)
+		return a.handleError(err, name)
 	}
 	defer f.Close()
 	switch {
@@ -207,7 +207,7 @@ func (a *responder) directory(name, clean string, slash bool) error {
 	}
 	f, _, _, err := a.openFirst(pages...)
 	if err != nil {
-		return a.first(append(pages, name+pageEnding)...)
+		return a.first(append(pages, name+pageExtension)...)
 	}
 	_ = f.Close() // opened read-only
 	// Links in a page are relative to its directory.
@@ -220,7 +220,7 @@ func (a *responder) directory(name, clean string, slash bool) error {
 func (a *responder) first(names ...string) error {
 	f, info, name, err := a.openFirst(names...)
 	if err != nil {
-		return a.failed(err, names...)
+		return a.handleError(err, names...)
 	}
 	defer f.Close()
 	a.content(f, info, name)

@@ -51,7 +51,7 @@ type Sites struct {
 	syncer  Syncer
 	server  *Server
 	locks   lock.Locks
-	durable durable
+	durable syncedPaths
 }
 
 // Open creates the directories and removes the leftovers of a killed process.
@@ -120,8 +120,8 @@ func (s *Sites) Projects() ([]string, error) {
 func (s *Sites) project(project string) string  { return filepath.Join(s.static, project) }
 func (s *Sites) releases(project string) string { return filepath.Join(s.static, project, releasesDir) }
 
-// enter validates the names and locks the project. The caller must call leave.
-func (s *Sites) enter(ctx context.Context, project string, deployments ...string) (leave func(), err error) {
+// lockProject validates the names and locks the project. The caller must call leave.
+func (s *Sites) lockProject(ctx context.Context, project string, deployments ...string) (leave func(), err error) {
 	if err := checkNames(project, deployments...); err != nil {
 		return nil, err
 	}

@@ -370,7 +370,7 @@ func TestInjectedErrorsThenEnsureAgain(t *testing.T) {
 
 func TestWaitingForAProjectEndsWithTheContext(t *testing.T) {
 	s := openSites(t, t.TempDir())
-	leave, err := s.enter(t.Context(), "p")
+	leave, err := s.lockProject(t.Context(), "p")
 	if err != nil {
 		t.Fatal(err)
 	}

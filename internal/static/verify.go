@@ -29,20 +29,20 @@ func (s *Sites) Verify(project, deployment string, manifest source.Manifest, thr
 		err = source.VerifyContent(dir, manifest, through)
 	}
 	if err == nil {
-		s.describeEarlier(release{project: project, deployment: deployment, manifest: manifest})
+		s.backfillMetadata(release{project: project, deployment: deployment, manifest: manifest})
 	}
 	return err
 }
 
-// describeEarlier writes the serving metadata for a release created by an older Kontiki version. If the project is
+// backfillMetadata writes the serving metadata for a release created by an older Kontiki version. If the project is
 // locked, it leaves that to the next call.
-func (s *Sites) describeEarlier(want release) {
+func (s *Sites) backfillMetadata(want release) {
 	if _, err := os.Lstat(etagsFile(s.project(want.project), want.deployment)); !errors.Is(err, fs.ErrNotExist) {
 		return
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 	defer cancel()
-	leave, err := s.enter(ctx, want.project, want.deployment)
+	leave, err := s.lockProject(ctx, want.project, want.deployment)
 	if err != nil {
 		return
 	}

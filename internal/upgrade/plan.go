@@ -167,7 +167,7 @@ func (p *Plan) checkInstallDir(binary string, installed bool) {
 		dir  string
 		need int64
 	}{{dir, need}, {p.Data, 0}} {
-		if err := disk.Room(place.dir, place.need); err != nil {
+		if err := disk.CheckSpace(place.dir, place.need); err != nil {
 			p.add("space", resultRefused, errs.From(err).Hint, "%v", err)
 			return
 		}

@@ -95,9 +95,9 @@ func (m *Machine) ask(q request) (o Outcome) {
 	return o
 }
 
-// Look returns the outcome of an entry for a state machine of this version, to compare with m's. results is the output of
+// OutcomeOf returns the outcome of an entry for a state machine of this version, to compare with m's. results is the output of
 // fsm.EncodeResults.
-func (m *Machine) Look(f StateMachine, results []byte) Outcome {
+func (m *Machine) OutcomeOf(f StateMachine, results []byte) Outcome {
 	snapshot := f.Snapshot()
 	o := Outcome{Applied: f.Applied(), Hash: snapshot.(interface{ Hash() string }).Hash(), Results: sum(results)}
 	if err := f.Halted(); err != nil {

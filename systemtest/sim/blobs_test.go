@@ -106,7 +106,7 @@ func (b *blobs) Drop(ctx context.Context, digest string) error {
 }
 
 // Verify implements agent.Blobs. Simulated blobs are never corrupt.
-func (b *blobs) Verify(ctx context.Context, digest string, _ agent.Pace) error {
+func (b *blobs) Verify(ctx context.Context, digest string, _ agent.Throttle) error {
 	return b.n.disk.do(ctx, func() error {
 		if b.n.disk.blobs[digest] == nil {
 			return errs.New(errs.NotFound, "blob %s is not here", digest)

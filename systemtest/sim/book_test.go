@@ -16,8 +16,8 @@ import (
 	"kontiki/fsm"
 )
 
-// book is a record shared by all nodes: the entry, its results and the resulting state at each log index.
-type book struct {
+// history is a record shared by all nodes: the entry, its results and the resulting state at each log index.
+type history struct {
 	t     *testing.T
 	disks map[string]*disk
 
@@ -29,21 +29,21 @@ type book struct {
 	story   []string // events in order
 }
 
-// happened adds a line to the story.
-func (b *book) happened(format string, args ...any) {
+// logEvent adds a line to the story.
+func (b *history) logEvent(format string, args ...any) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.story = append(b.story, time.Now().Format("04:05.000000000 ")+fmt.Sprintf(format, args...))
 }
 
-func newBook(t *testing.T) *book {
-	return &book{t: t, disks: map[string]*disk{}, entries: map[uint64]string{}, hashes: map[uint64]string{}, applied: map[string][]uint64{}}
+func newBook(t *testing.T) *history {
+	return &history{t: t, disks: map[string]*disk{}, entries: map[uint64]string{}, hashes: map[uint64]string{}, applied: map[string][]uint64{}}
 }
 
 // checker wraps a node's state machine and checks the invariants with every entry.
 type checker struct {
 	*fsm.FSM
-	b       *book
+	b       *history
 	node    string
 	process seam
 	last    map[string]progress // deployments
@@ -57,7 +57,7 @@ type progress struct {
 
 var _ cluster.StateMachine = (*checker)(nil)
 
-func (b *book) checker(node string, f *fsm.FSM, process seam) *checker {
+func (b *history) checker(node string, f *fsm.FSM, process seam) *checker {
 	return &checker{FSM: f, b: b, node: node, process: process, last: map[string]progress{}, was: map[string]uint64{}}
 }
 
@@ -65,7 +65,7 @@ func (b *book) checker(node string, f *fsm.FSM, process seam) *checker {
 func (w *checker) Restore(r io.Reader) error {
 	err := w.FSM.Restore(r)
 	if err == nil {
-		w.look()
+		w.checkTransition()
 	}
 	return err
 }
@@ -78,9 +78,9 @@ func (w *checker) Apply(index, term uint64, entry []byte) []fsm.Result {
 	if index%16 == 0 {
 		w.b.same(w.b.hashes, w.node, index, hashOf(w.FSM))
 	}
-	w.look()
+	w.checkTransition()
 	if w.b.leading(index) {
-		w.b.happened("%s applies entry %d of term %d: %x", w.node, index, term, sha256.Sum256(entry))
+		w.b.logEvent("%s applies entry %d of term %d: %x", w.node, index, term, sha256.Sum256(entry))
 		w.serving()
 		w.fenced(index, term, entry, results)
 	}
@@ -88,7 +88,7 @@ func (w *checker) Apply(index, term uint64, entry []byte) []fsm.Result {
 }
 
 // leading reports whether no node has applied entries beyond index.
-func (b *book) leading(index uint64) bool {
+func (b *history) leading(index uint64) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if index <= b.newest {
@@ -148,7 +148,7 @@ func (w *checker) fenced(index, term uint64, entry []byte, results []fsm.Result)
 
 func hashOf(f *fsm.FSM) string { return f.Snapshot().(*fsm.Snapshot).Hash() }
 
-func (b *book) note(node string, index uint64, entry []byte, results []fsm.Result) {
+func (b *history) note(node string, index uint64, entry []byte, results []fsm.Result) {
 	b.same(b.entries, node, index, string(entry)+"\x00"+string(fsm.EncodeResults(results)))
 	commands, err := fsm.DecodeEntry(entry)
 	if err != nil || len(commands) != len(results) {
@@ -166,7 +166,7 @@ func (b *book) note(node string, index uint64, entry []byte, results []fsm.Resul
 }
 
 // same reports an error if two nodes disagree at one index.
-func (b *book) same(all map[uint64]string, node string, index uint64, what string) {
+func (b *history) same(all map[uint64]string, node string, index uint64, what string) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if first, ok := all[index]; ok && first != what {
@@ -175,8 +175,8 @@ func (b *book) same(all map[uint64]string, node string, index uint64, what strin
 	all[index] = what
 }
 
-// look compares the state with the state after the previous entry.
-func (w *checker) look() {
+// checkTransition compares the state with the state after the previous entry.
+func (w *checker) checkTransition() {
 	s := w.State()
 	for d := range s.Deployments("") {
 		w.step(s, d)
@@ -213,29 +213,29 @@ func (w *checker) step(s *fsm.State, d *fsm.Deployment) {
 	}
 }
 
-// tally counts what happened.
-type tally struct {
+// countEvents counts what happened.
+type countEvents struct {
 	mu sync.Mutex
 	n  map[string]int
 }
 
-func newTally() *tally { return &tally{n: map[string]int{}} }
+func newTally() *countEvents { return &countEvents{n: map[string]int{}} }
 
-func (t *tally) count(what string) { t.plus(what, 1) }
+func (t *countEvents) count(what string) { t.plus(what, 1) }
 
-func (t *tally) plus(what string, n int) {
+func (t *countEvents) plus(what string, n int) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.n[what] += n
 }
 
-func (t *tally) most(what string, n int) {
+func (t *countEvents) most(what string, n int) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.n[what] = max(t.n[what], n)
 }
 
-func (t *tally) add(other map[string]int) {
+func (t *countEvents) add(other map[string]int) {
 	for what, n := range other {
 		if strings.HasPrefix(what, "most ") {
 			t.most(what, n)
@@ -245,7 +245,7 @@ func (t *tally) add(other map[string]int) {
 	}
 }
 
-func (t *tally) String() string {
+func (t *countEvents) String() string {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	var out []string
@@ -256,7 +256,7 @@ func (t *tally) String() string {
 }
 
 // wantAll fails unless every kind of fault occurred, because a fault that never occurs tests nothing.
-func (t *tally) wantAll(tt *testing.T) {
+func (t *countEvents) wantAll(tt *testing.T) {
 	for _, f := range faults {
 		if t.n[f.name] == 0 {
 			tt.Errorf("%s never happened", f.name)

@@ -23,15 +23,15 @@ func (w *world) settle() {
 	}
 	w.until(limit, "every deployment is terminal", w.running)
 	w.tally.most("most seconds to settle", int(time.Since(began).Seconds()))
-	w.until(max(0, healed-time.Since(began))+healed/2, "all is as committed", w.asCommitted)
+	w.until(max(0, repairDeadline-time.Since(began))+repairDeadline/2, "all is as committed", w.asCommitted)
 	w.tally.most("most seconds until all is as committed", int(time.Since(began).Seconds()))
 	time.Sleep(30 * time.Second) // the leader makes a full pass each ten seconds
 	w.until(patience, "nothing is left to repair", w.unrepaired)
 	w.until(patience, "all nodes are at one index", w.apart)
 }
 
-// prove deploys once more after all faults have ended. The deployment must become active on every node.
-func (w *world) prove() {
+// checkRecovered deploys once more after all faults have ended. The deployment must become active on every node.
+func (w *world) checkRecovered() {
 	for _, n := range w.nodes {
 		n.disk.mu.Lock()
 		n.disk.calm = true
@@ -106,7 +106,7 @@ func (w *world) check(c *clients) {
 		}
 	}
 	w.checkWrites(s, c)
-	w.countMended()
+	w.countRepairs()
 	for _, n := range w.nodes {
 		w.checkDisk(s, n)
 	}

@@ -75,7 +75,7 @@ func (c *client) run() {
 		case at < 10:
 			c.drain()
 		default:
-			c.throwAway()
+			c.deployAndDelete()
 		}
 		time.Sleep(time.Duration(c.rng.IntN(3000)) * time.Millisecond)
 	}
@@ -166,8 +166,8 @@ func (c *client) drain() {
 	c.write("undrain", func(*node) (fsm.Body, error) { return fsm.NodeDrain{ID: id, Undrain: true}, nil })
 }
 
-// throwAway deploys a short-lived project, creating it if needed, and deletes it.
-func (c *client) throwAway() {
+// deployAndDelete deploys a short-lived project, creating it if needed, and deletes it.
+func (c *client) deployAndDelete() {
 	content := fmt.Appendf(nil, "%s %d", c.name, c.writes)
 	c.write("brief", func(n *node) (fsm.Body, error) {
 		ctx, cancel := context.WithTimeout(context.Background(), 4*time.Second)
@@ -207,11 +207,11 @@ var (
 	errSilent = errors.New("no answer")
 )
 
-// patient is how long a client waits for a node.
-const patient = 8 * time.Second
+// clientTimeout is how long a client waits for a node.
+const clientTimeout = 8 * time.Second
 
-// answer is the result of an attempt.
-type answer struct {
+// attemptResult is the result of an attempt.
+type attemptResult struct {
 	result fsm.Result
 	err    error
 }
@@ -222,12 +222,12 @@ func (c *client) try(n *node, key string, request []byte, body func(*node) (fsm.
 	if !n.running() {
 		return fsm.Result{}, errDown
 	}
-	p, done := proposer{n.cluster, n.seam, "request"}, make(chan answer, 1)
+	p, done := proposer{n.cluster, n.seam, "request"}, make(chan attemptResult, 1)
 	go func() {
 		r, err := c.ask(p, key, request, func() (fsm.Body, error) { return body(n) })
-		done <- answer{r, err}
+		done <- attemptResult{r, err}
 	}()
-	limit := time.NewTimer(patient)
+	limit := time.NewTimer(clientTimeout)
 	defer limit.Stop()
 	select {
 	case a := <-done:

@@ -12,11 +12,11 @@ import (
 	"syscall"
 )
 
-// runWithDice runs a Go program deterministically for a seed. The program uses one processor, and its runtime's random
+// runDeterministic runs a Go program deterministically for a seed. The program uses one processor, and its runtime's random
 // numbers are seeded. Nothing depends on real time: garbage collection starts only at 2 GiB, the runtime's preemption
 // thread stays stopped, and the clock is frozen, because a mutex changes its handoff mode after waiters have waited for
 // a millisecond. If the system does not allow this, the program runs normally and why gives the reason.
-func runWithDice(program func() *exec.Cmd, seed uint64) (why, err error) {
+func runDeterministic(program func() *exec.Cmd, seed uint64) (why, err error) {
 	runtime.LockOSThread() // only the thread that started a traced process may control it
 	defer runtime.UnlockOSThread()
 	cmd := program()
@@ -87,8 +87,8 @@ func prepare(pid int, seed uint64) error {
 	return err
 }
 
-// standing is machine code for a function that sets the time at RSI to 1000 s and returns 0.
-var standing = []byte{
+// frozenClockCode is machine code for a function that sets the time at RSI to 1000 s and returns 0.
+var frozenClockCode = []byte{
 	0x48, 0xc7, 0x06, 0xe8, 0x03, 0, 0, // mov qword ptr [rsi], 1000
 	0x48, 0xc7, 0x46, 0x08, 0, 0, 0, 0, // mov qword ptr [rsi+8], 0
 	0x31, 0xc0, 0xc3, // xor eax, eax; ret
@@ -114,7 +114,7 @@ func stopClock(pid int, library uintptr) error {
 	}
 	for _, s := range symbols {
 		if s.Name == "__vdso_clock_gettime" {
-			_, err := syscall.PtracePokeData(pid, library+uintptr(s.Value), standing)
+			_, err := syscall.PtracePokeData(pid, library+uintptr(s.Value), frozenClockCode)
 			return err
 		}
 	}

@@ -206,7 +206,7 @@ func (d *disk) Inspect(ctx context.Context, project, deployment string) (h inven
 }
 
 // Verify implements agent.Inspector.
-func (d *disk) Verify(ctx context.Context, dep *fsm.Deployment, _ *os.File, _ agent.Pace) error {
+func (d *disk) Verify(ctx context.Context, dep *fsm.Deployment, _ *os.File, _ agent.Throttle) error {
 	return d.do(ctx, func() error {
 		if !d.releases[[2]string{dep.Project, dep.ID}] {
 			return errs.New(errs.NotFound, "release %s is not here", dep.ID)

@@ -9,8 +9,8 @@ import (
 	"kontiki/fsm"
 )
 
-// healed is the time after the last fault within which all disks must match the committed state.
-const healed = time.Minute
+// repairDeadline is the time after the last fault within which all disks must match the committed state.
+const repairDeadline = time.Minute
 
 // drifts are the ways in which a disk can silently lose data.
 var drifts = []struct {
@@ -82,7 +82,7 @@ func (w *world) asCommitted() string {
 				n.disk.webroots[d.Project], n.disk.current[d.Project])
 			n.disk.mu.Unlock()
 			if has != fmt.Sprintf("release true, server true, webroot true, current %q", d.ID) {
-				return fmt.Sprintf("%s has of %s of %s: %s; its repairs were%s, now is %d", n.id, d.ID, d.Project, has, mended(s, n.id, d.ID), s.LogTime)
+				return fmt.Sprintf("%s has of %s of %s: %s; its repairs were%s, now is %d", n.id, d.ID, d.Project, has, repairsOf(s, n.id, d.ID), s.LogTime)
 			}
 		}
 		if h := s.Project(d.Project).Health; h.Status == fsm.HealthUnhealthy {
@@ -92,8 +92,8 @@ func (w *world) asCommitted() string {
 	return ""
 }
 
-// mended lists the repairs of an instance.
-func mended(s *fsm.State, node, deployment string) (list string) {
+// repairsOf lists the repairs of an instance.
+func repairsOf(s *fsm.State, node, deployment string) (list string) {
 	for r := range s.Repairs() {
 		if r.Node == node && r.Deployment == deployment {
 			list += fmt.Sprintf(" %s %s %s at %d attempt %d (%s; %s)", r.ID, r.Kind, r.State, r.OrderedAt, r.Attempt, r.Reason, r.Message)
@@ -102,8 +102,8 @@ func mended(s *fsm.State, node, deployment string) (list string) {
 	return list
 }
 
-// countMended counts the repairs that leaders ordered and nodes completed.
-func (w *world) countMended() {
+// countRepairs counts the repairs that leaders ordered and nodes completed.
+func (w *world) countRepairs() {
 	for r := range w.nodes[0].fsm.State().Repairs() {
 		if r.State == fsm.StepDone {
 			w.tally.count("repairs " + string(r.Kind))

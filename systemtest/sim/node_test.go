@@ -126,7 +126,7 @@ func (n *node) lead(c *cluster.Cluster, logger *slog.Logger) func(ctx context.Co
 	}
 	client := n.net.Client()
 	ask := func(ctx context.Context, id string, q inventory.Query) (r inventory.Report, err error) {
-		return r, askInventory(ctx, client, f.State().Node(id), q, &r)
+		return r, requestInventory(ctx, client, f.State().Node(id), q, &r)
 	}
 	return func(ctx context.Context, term uint64) {
 		var wg sync.WaitGroup
@@ -149,9 +149,9 @@ func (n *node) serveInventory(w http.ResponseWriter, r *http.Request) {
 	_ = json.NewEncoder(w).Encode(report) // fails only if the client has disconnected
 }
 
-// askInventory requests a node's inventory. It always uses the network, which may be partitioned, even for the local
+// requestInventory requests a node's inventory. It always uses the network, which may be partitioned, even for the local
 // node.
-func askInventory(ctx context.Context, client *http.Client, peer *fsm.Node, q inventory.Query, out *inventory.Report) error {
+func requestInventory(ctx context.Context, client *http.Client, peer *fsm.Node, q inventory.Query, out *inventory.Report) error {
 	if peer == nil {
 		return errors.New("no such node")
 	}

@@ -21,7 +21,7 @@ import (
 // seam is the point at which a node's process can be held. kill closes it.
 type seam struct {
 	net   *cluster.MemoryNode
-	tally *tally
+	tally *countEvents
 }
 
 // hold waits while the process is paused and counts what it held.
@@ -33,8 +33,8 @@ func (s seam) hold(what string) error {
 	return err
 }
 
-// lateFor is the timeout for an operation that continues after a pause, unaware that its original deadline has passed.
-const lateFor = 4 * time.Second
+// resumeTimeout is the timeout for an operation that continues after a pause, unaware that its original deadline has passed.
+const resumeTimeout = 4 * time.Second
 
 // proposer submits commands to the log for one node's components.
 type proposer struct {
@@ -53,7 +53,7 @@ func (p proposer) Propose(ctx context.Context, cmd fsm.Command) (fsm.Result, err
 	if held {
 		p.seam.tally.count("held " + p.what)
 		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(context.WithoutCancel(ctx), lateFor)
+		ctx, cancel = context.WithTimeout(context.WithoutCancel(ctx), resumeTimeout)
 		defer cancel()
 	}
 	r, err := p.Cluster.Propose(ctx, cmd)
@@ -99,7 +99,7 @@ const staleDecisions = "decisions of an earlier term refused"
 
 // wantHeld fails unless every seam has held something. The state machine's seam is exempt: applying takes no virtual
 // time and a paused node receives no entries, so only a pause at that exact moment would hit it.
-func (t *tally) wantHeld(tt *testing.T) {
+func (t *countEvents) wantHeld(tt *testing.T) {
 	for _, what := range []string{"decision", "report", "request", "answer", "effect"} {
 		if t.n["held "+what] == 0 {
 			tt.Errorf("no %s was ever held by a paused node", what)

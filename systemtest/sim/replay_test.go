@@ -43,7 +43,7 @@ func play(t *testing.T, seed uint64, simulation func(t *testing.T, seed uint64) 
 		return played{}
 	}
 	t.Parallel()
-	return playApart(t, t.Name(), seed)
+	return runInChild(t, t.Name(), seed)
 }
 
 // takeNewThread locks the process's existing threads to idle goroutines. Each thread has its own random state, and it
@@ -60,11 +60,11 @@ func takeNewThread() {
 	}
 }
 
-// playApart runs the named test's simulation in a child process.
-func playApart(t *testing.T, name string, seed uint64) (p played) {
+// runInChild runs the named test's simulation in a child process.
+func runInChild(t *testing.T, name string, seed uint64) (p played) {
 	t.Helper()
 	dir, out := t.TempDir(), &strings.Builder{}
-	why, err := runWithDice(func() *exec.Cmd {
+	why, err := runDeterministic(func() *exec.Cmd {
 		cmd := exec.Command(os.Args[0], "-test.run=^"+strings.ReplaceAll(name, "/", "$/^")+"$", "-test.timeout=30m", fmt.Sprint("-seed=", seed),
 			fmt.Sprint("-trace=", *trace))
 		cmd.Env = append(os.Environ(), playedIn+"="+dir)

@@ -31,10 +31,10 @@ func shrink(t *testing.T, seed uint64) (p played) {
 		for len(w.nodes) > 1 {
 			gone := w.nodes[w.rng.IntN(len(w.nodes))]
 			written = append(written, "with-"+gone.id)
-			w.insist(fsm.ProjectCreate{Name: written[len(written)-1]})
+			w.commitWithRetry(fsm.ProjectCreate{Name: written[len(written)-1]})
 			w.remove(gone)
 		}
-		w.insist(fsm.ProjectCreate{Name: "alone"})
+		w.commitWithRetry(fsm.ProjectCreate{Name: "alone"})
 		last := w.nodes[0]
 		if members := last.cluster.Members(); len(members) != 1 {
 			w.fatalf("the last one has the members %+v", members)
@@ -53,15 +53,15 @@ func shrink(t *testing.T, seed uint64) (p played) {
 // chosen by the seed.
 func (w *world) remove(gone *node) {
 	rest := slices.DeleteFunc(slices.Clone(w.nodes), func(n *node) bool { return n == gone })
-	w.insist(fsm.NodeRemove{ID: gone.id})
+	w.commitWithRetry(fsm.NodeRemove{ID: gone.id})
 	switch w.rng.IntN(3) {
 	case 0:
 		time.Sleep(time.Duration(w.rng.IntN(300)) * time.Millisecond)
-		w.again(w.choose((*node).leads))
+		w.restart(w.choose((*node).leads))
 	case 1: // as soon as the node is removed
 		if leader := w.choose((*node).leads); leader != nil && leader != gone {
 			leader.until(30*time.Second, func(s *fsm.State) bool { return s.Removed(gone.id) })
-			w.again(leader)
+			w.restart(leader)
 		}
 	}
 	w.until(2*time.Minute, gone.id+" to be out", func() string {
@@ -81,8 +81,8 @@ func (w *world) remove(gone *node) {
 	w.nodes = rest
 }
 
-// again kills and restarts a node.
-func (w *world) again(n *node) {
+// restart kills and restarts a node.
+func (w *world) restart(n *node) {
 	if w.kill(n) {
 		n.start()
 	}
@@ -105,8 +105,8 @@ func (n *node) until(limit time.Duration, is func(*fsm.State) bool) {
 	}
 }
 
-// insist retries a command through the nodes until it is committed.
-func (w *world) insist(b fsm.Body) {
+// commitWithRetry retries a command through the nodes until it is committed.
+func (w *world) commitWithRetry(b fsm.Body) {
 	cmd := fsm.NewCommand(b, "test")
 	w.until(2*time.Minute, string(b.Kind())+" to be committed", func() string {
 		ctx, cancel := context.WithTimeout(context.Background(), 4*time.Second)

@@ -69,11 +69,11 @@ func simulate(t *testing.T, seed uint64) (p played) {
 		defer w.stop()
 		w.form()
 		clients := w.startClients()
-		w.misbehave(time.Minute)
+		w.injectFaults(time.Minute)
 		w.recover()
 		clients.finish()
 		w.settle()
-		w.prove()
+		w.checkRecovered()
 		w.check(clients)
 		w.tally.count("simulations")
 		p = played{Tally: w.tally.n, Story: w.book.story}
@@ -84,7 +84,7 @@ func simulate(t *testing.T, seed uint64) (p played) {
 // Running a seed again reproduces the same run.
 func TestASeedReplaysItsRun(t *testing.T) {
 	testtier.Slow(t)
-	first, again := playApart(t, "TestSimulation/seeds/1", 1), playApart(t, "TestSimulation/seeds/1", 1)
+	first, again := runInChild(t, "TestSimulation/seeds/1", 1), runInChild(t, "TestSimulation/seeds/1", 1)
 	one, two := first.Story, again.Story
 	if !first.exact || !again.exact {
 		one, two = first.schedule(), again.schedule()
@@ -95,7 +95,7 @@ func TestASeedReplaysItsRun(t *testing.T) {
 	if diff := cmp.Diff(one, two); diff != "" {
 		t.Error(diff)
 	}
-	if other := playApart(t, "TestSimulation/seeds/2", 2); slices.Equal(other.schedule(), first.schedule()) {
+	if other := runInChild(t, "TestSimulation/seeds/2", 2); slices.Equal(other.schedule(), first.schedule()) {
 		t.Error("another seed has the same schedule")
 	}
 }

@@ -20,8 +20,8 @@ type world struct {
 	rng   *rand.Rand // for the fault schedule; used only by the test's goroutine
 	net   *cluster.MemoryNetwork
 	nodes []*node
-	book  *book
-	tally *tally
+	book  *history
+	tally *countEvents
 }
 
 func newWorld(t *testing.T, seed uint64, count int) *world {
@@ -131,7 +131,7 @@ func (w *world) choose(which func(*node) bool) *node {
 	return fit[w.rng.IntN(len(fit))]
 }
 
-// faults are what misbehave chooses from. Each reports whether it had an effect.
+// faults are what injectFaults chooses from. Each reports whether it had an effect.
 var faults = []struct {
 	name   string
 	weight int
@@ -190,9 +190,9 @@ func (w *world) kill(n *node) bool {
 	return n != nil
 }
 
-// misbehave injects faults for the given duration. The seed determines the faults and their timing; the target also
+// injectFaults injects faults for the given duration. The seed determines the faults and their timing; the target also
 // depends on which node is the leader.
-func (w *world) misbehave(span time.Duration) {
+func (w *world) injectFaults(span time.Duration) {
 	sum := 0
 	for _, f := range faults {
 		sum += f.weight
@@ -207,7 +207,7 @@ func (w *world) misbehave(span time.Duration) {
 		which := w.rng.IntN(sum)
 		for _, f := range faults {
 			if which -= f.weight; which < 0 {
-				w.book.happened("fault: %s after %s", f.name, at)
+				w.book.logEvent("fault: %s after %s", f.name, at)
 				if f.do(w) {
 					w.tally.count(f.name)
 				}

@@ -92,7 +92,7 @@ func (s Store) Inspect(_ context.Context, project, deployment string) (inventory
 }
 
 // Verify implements agent.Inspector.
-func (s Store) Verify(ctx context.Context, d *fsm.Deployment, manifest *os.File, pace agent.Pace) error {
+func (s Store) Verify(ctx context.Context, d *fsm.Deployment, manifest *os.File, pace agent.Throttle) error {
 	m, err := build.ReadManifest(manifest)
 	if err != nil {
 		return err
@@ -107,7 +107,7 @@ func (s Store) Verify(ctx context.Context, d *fsm.Deployment, manifest *os.File,
 type pacedReader struct {
 	ctx  context.Context
 	r    io.Reader
-	pace agent.Pace
+	pace agent.Throttle
 }
 
 func (s pacedReader) Read(b []byte) (int, error) {

@@ -34,7 +34,7 @@ func (f *folder) check() error {
 	info, err := os.Stat(f.dir)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
-		return errs.New(errs.Unavailable, "the folder %s does not exist", f.dir).WithHint("mount the share that it is on, or create it: mkdir -p %s && chown %s %s", f.dir, disk.Me(), f.dir)
+		return errs.New(errs.Unavailable, "the folder %s does not exist", f.dir).WithHint("mount the share that it is on, or create it: mkdir -p %s && chown %s %s", f.dir, disk.CurrentUser(), f.dir)
 	case err != nil:
 		return f.explain("check the folder", err)
 	case !info.IsDir():
@@ -157,7 +157,7 @@ func (f *folder) explain(what string, err error) error {
 	case errors.Is(err, fault.ErrInjected):
 		return err
 	case errors.Is(err, fs.ErrPermission):
-		hint = fmt.Sprintf("make the node's user its owner: chown %s %s", disk.Me(), f.dir)
+		hint = fmt.Sprintf("make the node's user its owner: chown %s %s", disk.CurrentUser(), f.dir)
 	case errors.Is(err, syscall.ENOSPC), errors.Is(err, syscall.EDQUOT):
 		hint = "free up space there, or keep fewer backups: kontiki settings set backup_keep=…"
 	}

@@ -15,9 +15,9 @@ import (
 	"kontiki/errs"
 )
 
-// Access checks that this process can read the files, and list and modify the directories, at and below path within
+// CheckAccess checks that this process can read the files, and list and modify the directories, at and below path within
 // root. Missing files are ignored. It returns Denied's error for the first inaccessible one.
-func Access(root, path string) error {
+func CheckAccess(root, path string) error {
 	return filepath.WalkDir(filepath.Join(root, path), func(at string, d fs.DirEntry, err error) error {
 		mode := uint32(unix.R_OK)
 		if d != nil && d.IsDir() {
@@ -30,22 +30,22 @@ func Access(root, path string) error {
 		case errors.Is(err, fs.ErrNotExist):
 			return nil
 		case errors.Is(err, fs.ErrPermission):
-			return Denied(root, at, err)
+			return PermissionError(root, at, err)
 		}
 		return err
 	})
 }
 
-// Denied returns a permission error that names the file's owner, with a hint on how to fix the ownership of root. If
+// PermissionError returns a permission error that names the file's owner, with a hint on how to fix the ownership of root. If
 // the file cannot be inspected, it names the owner of the nearest parent that can.
-func Denied(root, path string, cause error) error {
+func PermissionError(root, path string, cause error) error {
 	owned := path
 	info, err := os.Lstat(owned)
 	for err != nil && owned != filepath.Dir(owned) {
 		owned = filepath.Dir(owned)
 		info, err = os.Lstat(owned)
 	}
-	me, whose := Me(), ""
+	me, whose := CurrentUser(), ""
 	if err == nil {
 		if stat, ok := info.Sys().(*syscall.Stat_t); ok {
 			whose = fmt.Sprintf(": %s belongs to %s, with mode %s", owned, userName(int(stat.Uid)), info.Mode())
@@ -55,8 +55,8 @@ func Denied(root, path string, cause error) error {
 		WithHint("no data is damaged; fix the permissions: chown -R %s %s && chmod -R u+rwX %s", me, root, root)
 }
 
-// Me returns the name of the user that this process runs as.
-func Me() string { return userName(os.Geteuid()) }
+// CurrentUser returns the name of the user that this process runs as.
+func CurrentUser() string { return userName(os.Geteuid()) }
 
 // userName returns a user's name, or the ID if it has none.
 func userName(id int) string {

@@ -9,9 +9,9 @@ import (
 	"kontiki/errs"
 )
 
-// Spare is the space, in bytes, that blobs and releases leave free. The Raft log shares the disk, and a node exits if
+// Reserved is the space, in bytes, that blobs and releases leave free. The Raft log shares the disk, and a node exits if
 // it cannot write it.
-const Spare = 32 << 20
+const Reserved = 32 << 20
 
 // Space returns the available and total bytes of the file system that holds dir.
 func Space(dir string) (free, total int64, err error) {
@@ -22,12 +22,12 @@ func Space(dir string) (free, total int64, err error) {
 	return int64(fs.Bavail) * fs.Bsize, int64(fs.Blocks) * fs.Bsize, nil
 }
 
-// Room returns errs.DiskFull unless need bytes are available in dir in addition to Spare.
-func Room(dir string, need int64) error {
+// CheckSpace returns errs.DiskFull unless need bytes are available in dir in addition to Reserved.
+func CheckSpace(dir string, need int64) error {
 	free, _, err := Space(dir)
-	if err != nil || free-Spare >= need {
+	if err != nil || free-Reserved >= need {
 		return err
 	}
-	return errs.New(errs.DiskFull, "%d bytes are needed in %s, but %d are free and %d are reserved", need, dir, free, int64(Spare)).
+	return errs.New(errs.DiskFull, "%d bytes are needed in %s, but %d are free and %d are reserved", need, dir, free, int64(Reserved)).
 		WithHint("free space on the disk of %s", dir)
 }

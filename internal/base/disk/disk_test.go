@@ -15,17 +15,17 @@ func TestRoom(t *testing.T) {
 		t.Fatalf("free %d of %d, %v", free, total, err)
 	}
 	for _, need := range []int64{total, 1 << 62} {
-		err := Room(dir, need)
+		err := CheckSpace(dir, need)
 		if errs.CodeOf(err) != errs.DiskFull || !strings.HasPrefix(err.Error(), fmt.Sprintf("%d bytes are needed in %s", need, dir)) || errs.From(err).Hint == "" {
 			t.Errorf("%d bytes: %v", need, err)
 		}
 	}
-	if free > 2*Spare {
-		if err := Room(dir, 1); err != nil {
+	if free > 2*Reserved {
+		if err := CheckSpace(dir, 1); err != nil {
 			t.Errorf("%d are free: %v", free, err)
 		}
 	}
-	if err := Room(dir+"/absent", 1); err == nil || errs.CodeOf(err) == errs.DiskFull {
+	if err := CheckSpace(dir+"/absent", 1); err == nil || errs.CodeOf(err) == errs.DiskFull {
 		t.Errorf("no such directory: %v", err)
 	}
 }

@@ -59,7 +59,7 @@ func (b *Store) Replace(ctx context.Context, digest string) error {
 }
 
 // Verify implements agent.Blobs.
-func (b *Store) Verify(ctx context.Context, digest string, pace agent.Pace) error {
+func (b *Store) Verify(ctx context.Context, digest string, pace agent.Throttle) error {
 	return b.Local.Verify(ctx, digest, pace)
 }
 

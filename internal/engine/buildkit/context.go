@@ -89,7 +89,7 @@ func (t *buildContext) read(r io.Reader, dir string) error {
 		for dir := path.Dir(name); dir != "." && known[dir] == nil; dir = path.Dir(dir) {
 			t.add(known, &types.Stat{Path: dir, Mode: uint32(fs.ModeDir | 0o755), ModTime: s.ModTime}, 0)
 		}
-		if err := disk.Room(dir, h.Size); err != nil {
+		if err := disk.CheckSpace(dir, h.Size); err != nil {
 			return fmt.Errorf("store the build context: %w", err)
 		}
 		if s.Size, err = io.Copy(t.content, in); errors.Is(err, unix.ENOSPC) {

@@ -186,7 +186,7 @@ func (e *Engine) imageOf(ctx context.Context, d *fsm.Deployment) (image.InspectR
 	if d.Artifact == nil || d.Artifact.Image == nil || d.Artifact.Image.ID == "" {
 		return image.InspectResponse{}, errs.New(errs.Internal, "deployment %s of project %q has no image", d.ID, d.Project)
 	}
-	return e.needImage(ctx, *d.Artifact.Image)
+	return e.requireImage(ctx, *d.Artifact.Image)
 }
 
 // volumeName returns the engine's name for a project's volume on this node. Its parts may contain dashes but no

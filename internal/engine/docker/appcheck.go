@@ -114,7 +114,7 @@ func (e *Engine) checkOwn(ctx context.Context, p part, c container.InspectRespon
 	case container.Unhealthy:
 		output := ""
 		if log := c.State.Health.Log; len(log) > 0 {
-			output = ending(log[len(log)-1].Output)
+			output = truncateOutput(log[len(log)-1].Output)
 		}
 		return errs.New(errs.Unhealthy, "the health check of %s failed: %s", p, output)
 	}
@@ -127,7 +127,7 @@ func (e *Engine) execute(ctx context.Context, p part, c container.InspectRespons
 	if err != nil {
 		return err
 	}
-	if err := e.stillRuns(ctx, p, t); err != nil {
+	if err := e.checkStillRunning(ctx, p, t); err != nil {
 		return err
 	}
 	var made container.ExecCreateResponse
@@ -153,9 +153,9 @@ func (e *Engine) execute(ctx context.Context, p part, c container.InspectRespons
 	return err
 }
 
-// stillRuns returns an error while a timed-out check is still running. The engine cannot kill it, so checks would pile
+// checkStillRunning returns an error while a timed-out check is still running. The engine cannot kill it, so checks would pile
 // up.
-func (e *Engine) stillRuns(ctx context.Context, p part, t *tracked) error {
+func (e *Engine) checkStillRunning(ctx context.Context, p part, t *tracked) error {
 	id := t.check.Load()
 	if id == nil {
 		return nil
@@ -191,7 +191,7 @@ func (e *Engine) attach(ctx context.Context, id string, limit time.Duration) (st
 		}
 		return err
 	})
-	return ending(output.String()), err
+	return truncateOutput(output.String()), err
 }
 
 // tailBuffer keeps only the end of what is written, because a check's output is unbounded.

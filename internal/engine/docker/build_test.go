@@ -273,7 +273,7 @@ func TestABaseImageOfAPrivateRegistry(t *testing.T) {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
-	if shown, _ := r.Shown(); slices.ContainsFunc(shown, func(h string) bool {
+	if shown, _ := r.Received(); slices.ContainsFunc(shown, func(h string) bool {
 		return strings.Contains(h, base64.StdEncoding.EncodeToString([]byte("alice:s3cret")))
 	}) {
 		t.Errorf("shown were %q", shown)

@@ -88,8 +88,8 @@ func choose(have []container.InspectResponse, want blueprint) (keep *container.I
 	return keep, rest
 }
 
-// revivePause is the delay before a failed container start is retried.
-const revivePause = time.Second
+// startRetryDelay is the delay before a failed container start is retried.
+const startRetryDelay = time.Second
 
 // revive starts the container to keep, unless it is running. If the start fails twice, revive removes the container and
 // returns nil: an engine crash during a start can leave one that never starts again, and a new one is always as good.
@@ -114,7 +114,7 @@ func (e *Engine) revive(ctx context.Context, p part, keep *container.InspectResp
 			return nil, e.removeWith(ctx, p, keep.ID, grace, false)
 		}
 		select {
-		case <-time.After(revivePause):
+		case <-time.After(startRetryDelay):
 		case <-ctx.Done():
 			return nil, failed
 		}

@@ -66,7 +66,7 @@ type Engine struct {
 	image   chan struct{} // held while the server image is created
 	making  atomic.Bool   // whether the server image is being created, which is slow
 	builder *buildkit.Builder
-	looks   looks
+	looks   inspectCache
 	exits   exits
 	// naming is held while an image is tagged for a deployment, and while a pulled image is removed for lack of such a
 	// tag.

@@ -185,14 +185,14 @@ func (e *Engine) lastLines(ctx context.Context, id string) string {
 	if err != nil {
 		fmt.Fprintf(&output, "(%v)", err)
 	}
-	return ending(output.String())
+	return truncateOutput(output.String())
 }
 
 // maxOutput is the maximum number of output bytes included in an error.
 const maxOutput = 2000
 
-// ending returns the last maxOutput bytes of a text.
-func ending(text string) string {
+// truncateOutput returns the last maxOutput bytes of a text.
+func truncateOutput(text string) string {
 	text = strings.TrimSpace(text)
 	if len(text) > maxOutput {
 		text = "…" + strings.ToValidUTF8(text[len(text)-maxOutput:], "")

@@ -7,8 +7,8 @@ import (
 	"kontiki/inventory"
 )
 
-// maxOrders is the size limit of the cache of expected container states.
-const maxOrders = 8192
+// maxExpected is the size limit of the cache of expected container states.
+const maxExpected = 8192
 
 // ExpectedContainer returns the expected state of a deployment's container. That depends on the image, so it returns
 // errs.ImageMissing if the image is absent.
@@ -34,7 +34,7 @@ func (e *Engine) ExpectedContainer(ctx context.Context, d *fsm.Deployment) (inve
 	o = inventory.ContainerOrder{Name: want.name, Config: want.config.Labels[labelConfig], Image: img.ID, Listens: len(want.config.ExposedPorts) > 0}
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	if len(e.orders) >= maxOrders {
+	if len(e.orders) >= maxExpected {
 		clear(e.orders)
 	}
 	e.orders[d.ID] = o

@@ -156,7 +156,7 @@ func (e *Engine) removeFiles(ctx context.Context, p part) error {
 			return err
 		}
 		for _, v := range listed.Volumes {
-			if !e.marked(v.Labels) || v.Labels[labelRole] != roleFiles {
+			if !e.hasNodeLabels(v.Labels) || v.Labels[labelRole] != roleFiles {
 				continue
 			}
 			if err := e.api.VolumeRemove(ctx, v.Name, false); err != nil && !cerrdefs.IsNotFound(err) {

@@ -16,11 +16,11 @@ import (
 // maxManifest is the size limit of an archive's manifest.
 const maxManifest = 4 << 20
 
-// renamed returns the image archive with its tags replaced by name. Only this node may choose tags, and a tag that is
+// retagArchive returns the image archive with its tags replaced by name. Only this node may choose tags, and a tag that is
 // set by the load itself cannot be missing after a crash. stop releases the reader's resources.
 //
 // After stop returns, holds has the image's ID in each image store: the digests of its configuration and its manifest.
-func renamed(archive io.Reader, name string) (r io.Reader, holds *[]string, stop func()) {
+func retagArchive(archive io.Reader, name string) (r io.Reader, holds *[]string, stop func()) {
 	pr, pw := io.Pipe()
 	holds = &[]string{}
 	done := make(chan struct{})
@@ -90,7 +90,7 @@ func renameManifest(r io.Reader, name string, holds *[]string) ([]byte, error) {
 	if len(images) != 1 {
 		return nil, errs.New(errs.Digest, "the archive contains %d images, expected one", len(images))
 	}
-	*holds = append(*holds, "sha256:"+strings.TrimSuffix(path.Base(text(images[0]["Config"])), ".json"))
+	*holds = append(*holds, "sha256:"+strings.TrimSuffix(path.Base(jsonString(images[0]["Config"])), ".json"))
 	if images[0]["RepoTags"], err = json.Marshal([]string{name}); err == nil {
 		b, err = json.Marshal(images)
 	}
@@ -115,7 +115,7 @@ func renameIndex(r io.Reader, name string, holds *[]string) ([]byte, error) {
 	if len(images) != 1 {
 		return b, nil
 	}
-	*holds = append(*holds, text(images[0]["digest"]))
+	*holds = append(*holds, jsonString(images[0]["digest"]))
 	_, tag, _ := strings.Cut(name, ":")
 	images[0]["annotations"], err = json.Marshal(map[string]string{"io.containerd.image.name": "docker.io/" + name, "org.opencontainers.image.ref.name": tag})
 	if err == nil {
@@ -127,8 +127,8 @@ func renameIndex(r io.Reader, name string, holds *[]string) ([]byte, error) {
 	return b, err
 }
 
-// text decodes a JSON string and returns "" for any other value, which the engine reports if it matters.
-func text(raw json.RawMessage) (s string) {
+// jsonString decodes a JSON string and returns "" for any other value, which the engine reports if it matters.
+func jsonString(raw json.RawMessage) (s string) {
 	if json.Unmarshal(raw, &s) != nil {
 		return ""
 	}

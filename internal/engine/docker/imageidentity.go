@@ -26,9 +26,9 @@ import (
 // identityOf hashes what a container gets from the image: its layers and its configuration. It excludes fields that
 // only one store keeps, and when and how the image was built.
 func identityOf(img image.InspectResponse) (string, error) {
-	parts := []any{platformOf(img.Os, img.Architecture), filled(img.RootFS.Layers)}
+	parts := []any{platformOf(img.Os, img.Architecture), nonNil(img.RootFS.Layers)}
 	if c := img.Config; c != nil {
-		parts = append(parts, filled(c.Entrypoint), filled(c.Cmd), filled(c.Env), c.WorkingDir, c.User, slices.Sorted(maps.Keys(c.ExposedPorts)),
+		parts = append(parts, nonNil(c.Entrypoint), nonNil(c.Cmd), nonNil(c.Env), c.WorkingDir, c.User, slices.Sorted(maps.Keys(c.ExposedPorts)),
 			slices.Sorted(maps.Keys(c.Volumes)), pairs(c.Labels), c.StopSignal)
 		if h := c.Healthcheck; h != nil && len(h.Test) > 0 {
 			parts = append(parts, h.Test, h.Interval, h.Timeout, h.StartPeriod, h.Retries)
@@ -42,8 +42,8 @@ func identityOf(img image.InspectResponse) (string, error) {
 	return "sha256:" + hex.EncodeToString(sum[:]), nil
 }
 
-// filled turns a nil list into an empty one, because the stores differ in which they return.
-func filled(list []string) []string { return append([]string{}, list...) }
+// nonNil turns a nil list into an empty one, because the stores differ in which they return.
+func nonNil(list []string) []string { return append([]string{}, list...) }
 
 func pairs(set map[string]string) []string {
 	list := []string{}
@@ -98,9 +98,9 @@ func repositoryOf(name string) string {
 	return named.Repository()
 }
 
-// knownBy returns all names under which a deployment may refer to this image; see fsm.ImageRef.Is. Kontiki's tags
+// imageAliases returns all names under which a deployment may refer to this image; see fsm.ImageRef.Is. Kontiki's tags
 // contribute only a prefix of the image's cluster-wide ID.
-func (e *Engine) knownBy(img image.InspectResponse) ([]string, error) {
+func (e *Engine) imageAliases(img image.InspectResponse) ([]string, error) {
 	same, err := identityOf(img)
 	names := []string{img.ID, same}
 	for _, tag := range img.RepoTags {
@@ -116,9 +116,9 @@ func (e *Engine) knownBy(img image.InspectResponse) ([]string, error) {
 	return names, err
 }
 
-// imageBy finds the image ref on this engine: by its ID, by its registry digest (which selects this machine's
+// lookUpImage finds the image ref on this engine: by its ID, by its registry digest (which selects this machine's
 // platform), or by the tag that it was loaded under. If it is absent, the error satisfies cerrdefs.IsNotFound.
-func (e *Engine) imageBy(ctx context.Context, ref fsm.ImageRef) (image.InspectResponse, error) {
+func (e *Engine) lookUpImage(ctx context.Context, ref fsm.ImageRef) (image.InspectResponse, error) {
 	img, err := e.inspectImage(ctx, ref.ID)
 	if err == nil && img.ID == ref.ID || err != nil && !cerrdefs.IsNotFound(err) {
 		return img, err
@@ -146,9 +146,9 @@ func (e *Engine) imageBy(ctx context.Context, ref fsm.ImageRef) (image.InspectRe
 	return image.InspectResponse{}, missing
 }
 
-// needImage is like imageBy, but returns errs.ImageMissing if the image is absent.
-func (e *Engine) needImage(ctx context.Context, ref fsm.ImageRef) (image.InspectResponse, error) {
-	img, err := e.imageBy(ctx, ref)
+// requireImage is like lookUpImage, but returns errs.ImageMissing if the image is absent.
+func (e *Engine) requireImage(ctx context.Context, ref fsm.ImageRef) (image.InspectResponse, error) {
+	img, err := e.lookUpImage(ctx, ref)
 	if cerrdefs.IsNotFound(err) {
 		return img, errs.New(errs.ImageMissing, "the Docker engine of node %q does not have the image %s: %w", e.cfg.NodeID, ref.ID, err)
 	}

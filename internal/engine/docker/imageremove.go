@@ -27,7 +27,7 @@ func (e *Engine) RemoveImages(ctx context.Context, d *fsm.Deployment, keep func(
 	}
 	names := []string{e.appTag(d.Project, d.ID)}
 	if d.Artifact != nil && d.Artifact.Image != nil {
-		img, err := e.imageBy(ctx, *d.Artifact.Image)
+		img, err := e.lookUpImage(ctx, *d.Artifact.Image)
 		if err != nil && !cerrdefs.IsNotFound(err) {
 			return err
 		}
@@ -37,7 +37,7 @@ func (e *Engine) RemoveImages(ctx context.Context, d *fsm.Deployment, keep func(
 	} else if d.Source.Image != nil { // interrupted between the pull and its report
 		if named, err := engine.ParseImageName(d.Source.Image.Reference); err == nil {
 			names = append(names, e.pulledTag(named))
-			begun, err := e.cutOff(named)
+			begun, err := e.interruptedPulls(named)
 			if err != nil {
 				return fmt.Errorf("list unfinished pulls of %s: %w", named, err)
 			}
@@ -56,7 +56,7 @@ func (e *Engine) RemoveImages(ctx context.Context, d *fsm.Deployment, keep func(
 		}
 		var known []string
 		if err == nil {
-			known, err = e.knownBy(img)
+			known, err = e.imageAliases(img)
 		}
 		switch {
 		case err != nil:
@@ -90,7 +90,7 @@ func (e *Engine) removeProjectImages(ctx context.Context, project string, keep f
 		}
 		var known []string
 		if err == nil {
-			known, err = e.knownBy(img)
+			known, err = e.imageAliases(img)
 		}
 		if err == nil && !keep(known) {
 			err = e.releaseImage(ctx, &fsm.Deployment{Project: project}, img)
@@ -114,7 +114,7 @@ func (e *Engine) untag(ctx context.Context, d *fsm.Deployment, img image.Inspect
 // releaseImage removes Kontiki's tags from an image that no deployment needs, the ownership tag last. That removes the image
 // unless it has other tags.
 func (e *Engine) releaseImage(ctx context.Context, d *fsm.Deployment, img image.InspectResponse) error {
-	made := e.made(img)
+	made := e.isManagedImage(img)
 	var ours, own, others []string
 	for _, tag := range img.RepoTags {
 		switch {
@@ -169,8 +169,8 @@ func (e *Engine) containersOf(ctx context.Context, id string, args filters.Args)
 	return found, err
 }
 
-// made reports whether Kontiki built, pulled or loaded the image.
-func (e *Engine) made(img image.InspectResponse) bool {
+// isManagedImage reports whether Kontiki built, pulled or loaded the image.
+func (e *Engine) isManagedImage(img image.InspectResponse) bool {
 	return slices.ContainsFunc(img.RepoTags, e.isOwn) ||
 		img.Config != nil && img.Config.Labels[labelSource] != "" && img.Config.Labels[labelCluster] == e.cfg.ClusterID
 }

@@ -28,7 +28,7 @@ func (e *Engine) inspectImage(ctx context.Context, name string) (img image.Inspe
 
 // Has reports whether the engine has the image. If an interrupted pull brought it, Has marks it as Kontiki's.
 func (e *Engine) Has(ctx context.Context, ref fsm.ImageRef) (bool, error) {
-	img, err := e.imageBy(ctx, ref)
+	img, err := e.lookUpImage(ctx, ref)
 	if cerrdefs.IsNotFound(err) {
 		return false, nil
 	}
@@ -75,7 +75,7 @@ func (e *Engine) Tag(ctx context.Context, project, deployment string, ref fsm.Im
 		return err
 	}
 	defer func() { <-e.naming }()
-	img, err := e.imageBy(ctx, ref)
+	img, err := e.lookUpImage(ctx, ref)
 	if err != nil {
 		return err
 	}
@@ -98,7 +98,7 @@ func (e *Engine) tagImage(ctx context.Context, id, name string) error {
 
 // Save writes the image as docker save does, without tags.
 func (e *Engine) Save(ctx context.Context, ref fsm.ImageRef, w io.Writer) error {
-	img, err := e.needImage(ctx, ref)
+	img, err := e.requireImage(ctx, ref)
 	if err == nil {
 		err = e.endPulls(ctx, img)
 	}
@@ -154,7 +154,7 @@ func (e *Engine) Load(ctx context.Context, r io.Reader, ref fsm.ImageRef) error 
 	if err != nil {
 		return err
 	}
-	img, err := e.imageBy(ctx, ref)
+	img, err := e.lookUpImage(ctx, ref)
 	if err != nil && !cerrdefs.IsNotFound(err) {
 		return err
 	}
@@ -180,7 +180,7 @@ func (e *Engine) Load(ctx context.Context, r io.Reader, ref fsm.ImageRef) error 
 // load sends the archive to the engine with name as its image's tag. It returns what the engine reports as loaded, and
 // the image's possible IDs.
 func (e *Engine) load(ctx context.Context, archive io.Reader, name string) (loaded, holds []string, err error) {
-	r, found, stop := renamed(archive, name)
+	r, found, stop := retagArchive(archive, name)
 	defer func() { stop(); holds = *found }()
 	var failed error // an error from r is not an engine error
 	source := readFunc(func(b []byte) (int, error) {

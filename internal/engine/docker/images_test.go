@@ -34,7 +34,7 @@ func own() dockertest.Image {
 // names returns the names of the image with the given local or cluster ID, or nil if it does not exist.
 func (e *Engine) names(t *testing.T, id string) []string {
 	t.Helper()
-	img, err := e.imageBy(t.Context(), fsm.ImageRef{ID: id})
+	img, err := e.lookUpImage(t.Context(), fsm.ImageRef{ID: id})
 	if cerrdefs.IsNotFound(err) {
 		return nil
 	}

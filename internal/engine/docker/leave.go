@@ -34,7 +34,7 @@ func HostOf(host string) (string, error) {
 // hold the data that their project volume only points to.
 func (e *Engine) OwnedResources(ctx context.Context) (inventory.Belongings, error) {
 	var out inventory.Belongings
-	containers, err := e.allOwn(ctx)
+	containers, err := e.ownedContainers(ctx)
 	if err != nil {
 		return out, err
 	}
@@ -51,7 +51,7 @@ func (e *Engine) OwnedResources(ctx context.Context) (inventory.Belongings, erro
 		return err
 	})
 	for _, v := range listed.Volumes {
-		if v.Labels[labelVolume] == "" || !e.marked(v.Labels) {
+		if v.Labels[labelVolume] == "" || !e.hasNodeLabels(v.Labels) {
 			continue
 		}
 		b := inventory.Belonging{ID: v.Name, Name: v.Labels[labelVolume], Project: v.Labels[labelProject], Created: v.CreatedAt}
@@ -69,8 +69,8 @@ func (e *Engine) nodeLabels() map[string]string {
 	return map[string]string{labelCluster: e.cfg.ClusterID, labelNode: e.cfg.NodeID, labelManaged: "true"}
 }
 
-// marked reports whether the labels belong to this node and cluster, without relying on the engine's filter.
-func (e *Engine) marked(labels map[string]string) bool {
+// hasNodeLabels reports whether the labels belong to this node and cluster, without relying on the engine's filter.
+func (e *Engine) hasNodeLabels(labels map[string]string) bool {
 	for k, v := range e.nodeLabels() {
 		if labels[k] != v {
 			return false
@@ -79,8 +79,8 @@ func (e *Engine) marked(labels map[string]string) bool {
 	return true
 }
 
-// allOwn lists this node's containers, applications first.
-func (e *Engine) allOwn(ctx context.Context) ([]container.Summary, error) {
+// ownedContainers lists this node's containers, applications first.
+func (e *Engine) ownedContainers(ctx context.Context) ([]container.Summary, error) {
 	apps, err := e.list(ctx, application("", ""), "")
 	if err != nil {
 		return nil, err
@@ -92,7 +92,7 @@ func (e *Engine) allOwn(ctx context.Context) ([]container.Summary, error) {
 // TakeDown stops and removes those of the containers that this node owns, each with its own stop timeout. It continues
 // after a failure and returns the names of the removed containers. Named volumes are kept.
 func (e *Engine) TakeDown(ctx context.Context, which []inventory.Belonging) (gone []string, err error) {
-	all, err := e.allOwn(ctx)
+	all, err := e.ownedContainers(ctx)
 	if err != nil {
 		return nil, err
 	}

@@ -31,7 +31,7 @@ func (e *Engine) ListOwned(ctx context.Context) ([]inventory.Zombie, error) {
 			out = append(out, inventory.Zombie{Kind: kind.kind, ID: c.ID, Project: c.Labels[labelProject], Deployment: c.Labels[labelDeployment]})
 		}
 	}
-	for _, more := range []func(context.Context) ([]inventory.Zombie, error){e.namedImages, e.buildRemains} {
+	for _, more := range []func(context.Context) ([]inventory.Zombie, error){e.namedImages, e.buildLeftovers} {
 		found, err := more(ctx)
 		if err != nil {
 			return nil, err
@@ -63,7 +63,7 @@ func (e *Engine) namedImages(ctx context.Context) ([]inventory.Zombie, error) {
 		var known []string
 		full, err := e.inspectImage(ctx, img.ID)
 		if err == nil {
-			known, err = e.knownBy(full)
+			known, err = e.imageAliases(full)
 		}
 		if cerrdefs.IsNotFound(err) {
 			continue
@@ -78,9 +78,9 @@ func (e *Engine) namedImages(ctx context.Context) ([]inventory.Zombie, error) {
 	return out, nil
 }
 
-// buildRemains returns the build leftovers of projects that are not being built. They are kept as a cache while the
+// buildLeftovers returns the build leftovers of projects that are not being built. They are kept as a cache while the
 // project has a tagged image, and while a container uses them.
-func (e *Engine) buildRemains(ctx context.Context) ([]inventory.Zombie, error) {
+func (e *Engine) buildLeftovers(ctx context.Context) ([]inventory.Zombie, error) {
 	images, err := e.dangling(ctx, "")
 	if err != nil {
 		return nil, err

@@ -18,7 +18,7 @@ var clusterTag = regexp.MustCompile(`^kontiki/(app|pulled|own)-[0-9a-z]{1,6}[-:]
 
 // Provenance implements engine.Images. It reads only tags and labels that earlier versions wrote too.
 func (e *Engine) Provenance(ctx context.Context, ref fsm.ImageRef) (engine.Provenance, error) {
-	img, err := e.needImage(ctx, ref)
+	img, err := e.requireImage(ctx, ref)
 	if err != nil {
 		return engine.Provenance{}, err
 	}
@@ -33,7 +33,7 @@ func (e *Engine) provenance(ctx context.Context, img image.InspectResponse) (p e
 	if img, err = e.inspectImage(ctx, img.ID); err != nil {
 		return p, err
 	}
-	if p.Names, err = e.knownBy(img); err != nil {
+	if p.Names, err = e.imageAliases(img); err != nil {
 		return p, err
 	}
 	for _, d := range img.RepoDigests {

@@ -58,7 +58,7 @@ func (e *Engine) Pull(ctx context.Context, src fsm.Image, auth credential.Creden
 	defer e.drop(p, lock)
 	img, err := e.inspectImage(ctx, exact)
 	switch {
-	case cerrdefs.IsNotFound(err) || err == nil && e.intent(exact).open():
+	case cerrdefs.IsNotFound(err) || err == nil && e.pullMarker(exact).open():
 		img, err = e.pull(ctx, named, exact, shown, progress)
 	case err == nil:
 		progress(fmt.Sprintf("the engine already has %s, which is %s", named, exact), 100)
@@ -113,11 +113,11 @@ func (e *Engine) resolve(ctx context.Context, named engine.ImageName, shown stri
 	if err := fault.Point("docker.resolve.before"); err != nil {
 		return resolved{}, err
 	}
-	return e.askRegistry(ctx, named, shown)
+	return e.queryRegistry(ctx, named, shown)
 }
 
-// askRegistry looks up a tag or digest in the registry.
-func (e *Engine) askRegistry(ctx context.Context, named engine.ImageName, shown string) (resolved, error) {
+// queryRegistry looks up a tag or digest in the registry.
+func (e *Engine) queryRegistry(ctx context.Context, named engine.ImageName, shown string) (resolved, error) {
 	var found registry.DistributionInspect
 	err := call(ctx, e.limits.registry, "query the registry for "+named.String(), func(ctx context.Context) (err error) {
 		found, err = e.api.DistributionInspect(ctx, named.String(), shown)
@@ -146,7 +146,7 @@ func (e *Engine) CheckRegistry(ctx context.Context, image string, auth credentia
 	if err != nil {
 		return nil, err
 	}
-	found, err := e.askRegistry(ctx, named, shown)
+	found, err := e.queryRegistry(ctx, named, shown)
 	return found.platforms, err
 }
 
@@ -156,7 +156,7 @@ func (e *Engine) pull(ctx context.Context, named engine.ImageName, exact, shown 
 	if err != nil {
 		return img, err
 	}
-	intent := e.intent(exact)
+	intent := e.pullMarker(exact)
 	if before, err = intent.begin(before); err != nil {
 		return img, err
 	}
@@ -169,9 +169,9 @@ func (e *Engine) pull(ctx context.Context, named engine.ImageName, exact, shown 
 			return err
 		}
 		defer r.Close()
-		return messages(dog.Reader(r), (&pulling{progress: progress}).message)
+		return messages(dog.Reader(r), (&pullProgress{progress: progress}).message)
 	})
-	if err != nil { // the engine may still finish the pull, so the marker is kept for a while; see settlePulls
+	if err != nil { // the engine may still finish the pull, so the marker is kept for a while; see cleanUpPulls
 		return img, errors.Join(registryError(named, err), intent.touch())
 	}
 	if err := fault.Point("docker.pull.after"); err != nil {

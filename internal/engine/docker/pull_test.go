@@ -45,7 +45,7 @@ func TestPull(t *testing.T) {
 	if found, err := e.FindImage(t.Context(), ref); found.ID != id || err != nil {
 		t.Errorf("found %+v, %v", found, err)
 	}
-	_, before := r.Shown()
+	_, before := r.Received()
 	newer, newID := r.Push(t, "team/app", "1", own())
 	e.forget(t, newID)
 	if again, err := e.Pull(t.Context(), fsm.Image{Reference: ref, Pull: fsm.PullMissing}, credential.Credential{}, said.progress); err != nil || again.ID != got.ID || again.Reference != exact {
@@ -54,7 +54,7 @@ func TestPull(t *testing.T) {
 	if again, err := e.Pull(t.Context(), fsm.Image{Reference: exact}, credential.Credential{}, said.progress); err != nil || again.ID != got.ID || again.Reference != exact {
 		t.Errorf("by digest: %+v, %v", again, err)
 	}
-	if _, after := r.Shown(); after != before {
+	if _, after := r.Received(); after != before {
 		t.Errorf("%d blobs were fetched for what was there", after-before)
 	}
 	next, err := e.Pull(t.Context(), fsm.Image{Reference: ref, Pull: fsm.PullAlways}, credential.Credential{}, said.progress)
@@ -182,7 +182,7 @@ func TestOneImageIsPulledByManyAtATime(t *testing.T) {
 	if len(e.parts) != 0 {
 		t.Errorf("remembered are %v", e.parts)
 	}
-	if err := e.intent("what has ended").end(); err != nil {
+	if err := e.pullMarker("what has ended").end(); err != nil {
 		t.Errorf("one that another has ended: %v", err)
 	}
 }
@@ -227,7 +227,7 @@ func TestCredentialsAreShownToTheirRegistryOnly(t *testing.T) {
 		}
 	}
 	secret := base64.StdEncoding.EncodeToString([]byte("alice:s3cret"))
-	if shown, _ := r.Shown(); slices.ContainsFunc(shown, func(h string) bool { return strings.Contains(h, secret) }) {
+	if shown, _ := r.Received(); slices.ContainsFunc(shown, func(h string) bool { return strings.Contains(h, secret) }) {
 		t.Errorf("shown were %q", shown)
 	}
 	got, err := e.Pull(t.Context(), fsm.Image{Reference: ref}, credential.Credential{Username: "alice", Secret: "s3cret", Server: "http://" + r.Host + "/"}, (&lines{}).progress)
@@ -362,11 +362,11 @@ func TestAPullThatWasCutOffBeforeTheDigestIsKontikis(t *testing.T) {
 		t.Fatal(err)
 	}
 	exact := "registry.example.org/team/app@sha256:" + strings.Repeat("1", 64)
-	if _, err := e.intent(exact).begin(nil); err != nil {
+	if _, err := e.pullMarker(exact).begin(nil); err != nil {
 		t.Fatal(err)
 	}
 	// A node that restarts before the engine has finished the pull must not forget it.
-	if err := e.SweepPulls(t.Context(), none); err != nil || !e.intent(exact).open() {
+	if err := e.SweepPulls(t.Context(), none); err != nil || !e.pullMarker(exact).open() {
 		t.Fatalf("the pull is forgotten before its engine has ended it, %v", err)
 	}
 	id = dockertest.Load(t, e.cfg.Host, own())
@@ -454,7 +454,7 @@ func TestACancelledPullEnds(t *testing.T) {
 func TestThePercentOfAPull(t *testing.T) {
 	t.Parallel()
 	var said lines
-	p := &pulling{progress: said.progress}
+	p := &pullProgress{progress: said.progress}
 	step := func(id, status string, done, total int64) int {
 		m := message{ID: id, Status: status}
 		m.Progress.Current, m.Progress.Total = done, total

@@ -19,19 +19,19 @@ import (
 
 const rolePull = "pull" // role of the lock entry that serializes pulls of one image
 
-// intent is the path of a marker file for a started pull. It lists the images that the engine had before, so that after
+// pullMarker is the path of a marker file for a started pull. It lists the images that the engine had before, so that after
 // a crash the pulled image can be told apart from users' images.
-type intent string
+type pullMarker string
 
 // pulls returns the directory of the marker files.
 func (e *Engine) pulls() string { return filepath.Join(e.cfg.DataDir, "docker", "pulling") }
 
-func (e *Engine) intent(exact string) intent {
-	return intent(filepath.Join(e.pulls(), url.QueryEscape(exact)))
+func (e *Engine) pullMarker(exact string) pullMarker {
+	return pullMarker(filepath.Join(e.pulls(), url.QueryEscape(exact)))
 }
 
-// begun returns the digest references of the unfinished pulls.
-func (e *Engine) begun() (exact []string, err error) {
+// unfinishedPulls returns the digest references of the unfinished pulls.
+func (e *Engine) unfinishedPulls() (exact []string, err error) {
 	entries, err := os.ReadDir(e.pulls())
 	if err != nil && !errors.Is(err, os.ErrNotExist) {
 		return nil, fmt.Errorf("list unfinished pulls: %w", err)
@@ -44,9 +44,9 @@ func (e *Engine) begun() (exact []string, err error) {
 	return exact, nil
 }
 
-// cutOff returns the unfinished pulls of one repository.
-func (e *Engine) cutOff(named engine.ImageName) (exact []string, err error) {
-	all, err := e.begun()
+// interruptedPulls returns the unfinished pulls of one repository.
+func (e *Engine) interruptedPulls(named engine.ImageName) (exact []string, err error) {
+	all, err := e.unfinishedPulls()
 	for _, name := range all {
 		if strings.HasPrefix(name, named.Repository()+"@") {
 			exact = append(exact, name)
@@ -56,14 +56,14 @@ func (e *Engine) cutOff(named engine.ImageName) (exact []string, err error) {
 }
 
 // open reports whether the pull is unfinished.
-func (i intent) open() bool {
+func (i pullMarker) open() bool {
 	_, err := os.Stat(string(i))
 	return err == nil
 }
 
 // begin records the start of a pull and returns the images that the engine had before it. For a repeated pull it
 // returns those in the marker, because the earlier attempt may have added images.
-func (i intent) begin(has []string) (before []string, err error) {
+func (i pullMarker) begin(has []string) (before []string, err error) {
 	if i.open() {
 		before, err = i.before()
 		return before, errors.Join(err, i.touch())
@@ -79,7 +79,7 @@ func (i intent) begin(has []string) (before []string, err error) {
 }
 
 // before returns the images that the engine had before the first attempt.
-func (i intent) before() ([]string, error) {
+func (i pullMarker) before() ([]string, error) {
 	b, err := os.ReadFile(string(i))
 	if err != nil && !errors.Is(err, os.ErrNotExist) {
 		return nil, fmt.Errorf("read the marker of an unfinished pull: %w", err)
@@ -88,7 +88,7 @@ func (i intent) before() ([]string, error) {
 }
 
 // touch records that the pull was interrupted now.
-func (i intent) touch() error {
+func (i pullMarker) touch() error {
 	now := time.Now()
 	if err := os.Chtimes(string(i), now, now); err != nil {
 		return fmt.Errorf("record that a pull was interrupted: %w", err)
@@ -96,9 +96,9 @@ func (i intent) touch() error {
 	return nil
 }
 
-// cutOffFor returns the minimum time since the pull was interrupted. For a pull of an earlier process, it counts from
+// interruptedFor returns the minimum time since the pull was interrupted. For a pull of an earlier process, it counts from
 // this one's start.
-func (e *Engine) cutOffFor(i intent) time.Duration {
+func (e *Engine) interruptedFor(i pullMarker) time.Duration {
 	info, err := os.Stat(string(i))
 	if err != nil {
 		return 0
@@ -106,7 +106,7 @@ func (e *Engine) cutOffFor(i intent) time.Duration {
 	return max(0, min(time.Since(info.ModTime()), time.Since(e.opened)))
 }
 
-func (i intent) end() error {
+func (i pullMarker) end() error {
 	if err := os.Remove(string(i)); err != nil && !errors.Is(err, os.ErrNotExist) {
 		return fmt.Errorf("record the end of a pull: %w", err)
 	}
@@ -118,12 +118,12 @@ func (i intent) end() error {
 // image without any name is also attributed to an unfinished pull, unless it predates that pull.
 func (e *Engine) endPulls(ctx context.Context, img image.InspectResponse) error {
 	if len(img.RepoTags)+len(img.RepoDigests) == 0 {
-		begun, err := e.begun()
+		begun, err := e.unfinishedPulls()
 		if err != nil {
 			return err
 		}
 		for _, exact := range begun {
-			before, err := e.intent(exact).before()
+			before, err := e.pullMarker(exact).before()
 			if err != nil {
 				return err
 			}
@@ -149,7 +149,7 @@ func (e *Engine) endPulls(ctx context.Context, img image.InspectResponse) error 
 }
 
 func (e *Engine) endPull(ctx context.Context, exact, id string) error {
-	intent := e.intent(exact)
+	intent := e.pullMarker(exact)
 	if !intent.open() {
 		return nil
 	}
@@ -170,7 +170,7 @@ func (e *Engine) endPull(ctx context.Context, exact, id string) error {
 }
 
 // claimPulled adds the ownership tag to a pulled image, unless it was present before the pull.
-func (e *Engine) claimPulled(ctx context.Context, i intent, id string) error {
+func (e *Engine) claimPulled(ctx context.Context, i pullMarker, id string) error {
 	before, err := i.before()
 	if err != nil || slices.Contains(before, id) {
 		return err

@@ -5,8 +5,8 @@ import (
 	"strings"
 )
 
-// pulling turns the engine's per-layer pull messages into log lines and an overall percentage.
-type pulling struct {
+// pullProgress turns the engine's per-layer pull messages into log lines and an overall percentage.
+type pullProgress struct {
 	progress func(line string, percent int)
 	layers   map[string]*layer
 	told     int  // the last percentage that was logged
@@ -20,7 +20,7 @@ type layer struct {
 	finished    bool
 }
 
-func (p *pulling) message(m message) {
+func (p *pullProgress) message(m message) {
 	if m.Status == "" {
 		return
 	}
@@ -64,7 +64,7 @@ func (l *layer) progress(m message) {
 }
 
 // percent weights all layers equally, and counts a layer's download as three quarters of its work.
-func (p *pulling) percent() int {
+func (p *pullProgress) percent() int {
 	if p.done {
 		return 100
 	}

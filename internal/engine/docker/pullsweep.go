@@ -24,24 +24,24 @@ const (
 // removes such an image unless it is tagged for a deployment or keep, called with all its names, returns true. The
 // engine may still finish a pull later; CollectGarbage handles those.
 func (e *Engine) SweepPulls(ctx context.Context, keep func(names []string) bool) error {
-	return e.settlePulls(ctx, 0, keep)
+	return e.cleanUpPulls(ctx, 0, keep)
 }
 
-// settlePulls cleans up the pulls that were interrupted at least that long ago. It is safe to run alongside other work.
-func (e *Engine) settlePulls(ctx context.Context, least time.Duration, keep func(names []string) bool) error {
-	begun, err := e.begun()
+// cleanUpPulls cleans up the pulls that were interrupted at least that long ago. It is safe to run alongside other work.
+func (e *Engine) cleanUpPulls(ctx context.Context, least time.Duration, keep func(names []string) bool) error {
+	begun, err := e.unfinishedPulls()
 	failed := []error{err}
 	for _, exact := range begun {
-		if e.cutOffFor(e.intent(exact)) >= least {
-			failed = append(failed, e.settlePull(ctx, exact, keep))
+		if e.interruptedFor(e.pullMarker(exact)) >= least {
+			failed = append(failed, e.cleanUpPull(ctx, exact, keep))
 		}
 	}
 	return errors.Join(failed...)
 }
 
-// settlePull cleans up one pull, unless it is still running.
-func (e *Engine) settlePull(ctx context.Context, exact string, keep func(names []string) bool) error {
-	p, intent := part{role: rolePull, deployment: exact}, e.intent(exact)
+// cleanUpPull cleans up one pull, unless it is still running.
+func (e *Engine) cleanUpPull(ctx context.Context, exact string, keep func(names []string) bool) error {
+	p, intent := part{role: rolePull, deployment: exact}, e.pullMarker(exact)
 	brief, cancel := context.WithTimeout(ctx, pullsBusy)
 	defer cancel()
 	lock, err := e.hold(brief, p)
@@ -58,7 +58,7 @@ func (e *Engine) settlePull(ctx context.Context, exact string, keep func(names [
 	}
 	img, err := e.inspectImage(ctx, exact)
 	if cerrdefs.IsNotFound(err) {
-		if e.cutOffFor(intent) < pullsEnd {
+		if e.interruptedFor(intent) < pullsEnd {
 			return nil
 		}
 		return intent.end()
@@ -85,7 +85,7 @@ func (e *Engine) removeUnused(ctx context.Context, id string, keep func(names []
 	if err != nil {
 		return err
 	}
-	known, err := e.knownBy(img)
+	known, err := e.imageAliases(img)
 	if err != nil {
 		return err
 	}

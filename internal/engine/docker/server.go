@@ -60,7 +60,7 @@ func (e *Engine) EnsureServer(ctx context.Context, project string, health fsm.He
 			if ended(c.State) {
 				return e.exited(ctx, errs.DockerError, b.part, c)
 			}
-			return e.answers(ctx, published(c))
+			return e.checkResponds(ctx, published(c))
 		}}
 	var c container.InspectResponse
 	for range 3 { // another node may remove the shared image just before it is used here
@@ -80,9 +80,9 @@ func (e *Engine) EnsureServer(ctx context.Context, project string, health fsm.He
 
 var probeTransport = &http.Transport{DisableKeepAlives: true, DisableCompression: true}
 
-// answers returns an error unless the server responds to HTTP, with any status. An accepted connection proves nothing,
+// checkResponds returns an error unless the server responds to HTTP, with any status. An accepted connection proves nothing,
 // because the engine's proxy accepts it.
-func (e *Engine) answers(ctx context.Context, endpoint string) error {
+func (e *Engine) checkResponds(ctx context.Context, endpoint string) error {
 	if endpoint == "" {
 		return errors.New("the server has no published port")
 	}

@@ -66,8 +66,8 @@ func readBinary(path string) (binary, error) {
 	return binary{path: path, digest: hex.EncodeToString(h.Sum(nil))}, nil
 }
 
-// making is the log line for creating the server image, which takes from seconds to a minute on a slow disk.
-const making = "[1/1] create the site server image (not on this Docker engine yet)"
+// creatingServerImage is the log line for creating the server image, which takes from seconds to a minute on a slow disk.
+const creatingServerImage = "[1/1] create the site server image (not on this Docker engine yet)"
 
 // discardProgress discards progress.
 func discardProgress(string, int) {}
@@ -76,7 +76,7 @@ func discardProgress(string, int) {}
 // different content loses the tag.
 func (e *Engine) ensureImage(ctx context.Context, progress engine.ProgressFunc) (id string, err error) {
 	if e.making.Load() {
-		progress(making, -1) // another project is creating it
+		progress(creatingServerImage, -1) // another project is creating it
 	}
 	if err := acquire(ctx, e.image); err != nil {
 		return "", err
@@ -90,7 +90,7 @@ func (e *Engine) ensureImage(ctx context.Context, progress engine.ProgressFunc) 
 	}
 	e.making.Store(true)
 	defer e.making.Store(false)
-	progress(making, 0)
+	progress(creatingServerImage, 0)
 	began := time.Now()
 	err = call(ctx, e.limits.image, "create the server's image "+e.binary.tag(), func(ctx context.Context) error { return e.importImage(ctx, progress) })
 	if err == nil {
@@ -99,7 +99,7 @@ func (e *Engine) ensureImage(ctx context.Context, progress engine.ProgressFunc) 
 	if err != nil {
 		return "", err
 	}
-	progress(fmt.Sprintf("%s: took %s", making, time.Since(began).Round(100*time.Millisecond)), 100)
+	progress(fmt.Sprintf("%s: took %s", creatingServerImage, time.Since(began).Round(100*time.Millisecond)), 100)
 	e.cfg.Logger.Info("server image created", "image", e.binary.tag(), "node", e.cfg.NodeID)
 	if err := fault.Point("docker.image.after"); err != nil {
 		return "", err
@@ -182,20 +182,20 @@ func pack(w io.Writer, path string, progress engine.ProgressFunc) error {
 	if err := t.WriteHeader(&tar.Header{Name: binaryPath[1:], Mode: 0o755, Size: info.Size(), Typeflag: tar.TypeReg}); err != nil {
 		return fmt.Errorf("pack the server's binary: %w", err)
 	}
-	if _, err := io.Copy(t, &told{r: f, size: info.Size(), progress: progress}); err != nil {
+	if _, err := io.Copy(t, &progressReader{r: f, size: info.Size(), progress: progress}); err != nil {
 		return fmt.Errorf("pack the server's binary: %w", err)
 	}
 	return t.Close()
 }
 
-// told is a reader that reports its progress.
-type told struct {
+// progressReader is a reader that reports its progress.
+type progressReader struct {
 	r          io.Reader
 	read, size int64
 	progress   engine.ProgressFunc
 }
 
-func (t *told) Read(b []byte) (int, error) {
+func (t *progressReader) Read(b []byte) (int, error) {
 	n, err := t.r.Read(b)
 	t.read += int64(n)
 	t.progress("", int(t.read*100/max(t.size, 1)))

@@ -88,7 +88,7 @@ func TestCreatingTheServerImageIsLogged(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if len(lines) != 2 || lines[0] != making || !strings.HasPrefix(lines[1], making+": took ") || percent != 100 {
+	if len(lines) != 2 || lines[0] != creatingServerImage || !strings.HasPrefix(lines[1], creatingServerImage+": took ") || percent != 100 {
 		t.Errorf("at %d %% it has said %q", percent, lines)
 	}
 }

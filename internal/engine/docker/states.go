@@ -119,9 +119,9 @@ func stateOf(c container.InspectResponse) inventory.ContainerState {
 	return out
 }
 
-// looks caches container inspections while the engine's event stream reports every change, so that a pass over a
+// inspectCache caches container inspections while the engine's event stream reports every change, so that a pass over a
 // thousand unchanged containers takes a single request. The zero value is ready to use.
-type looks struct {
+type inspectCache struct {
 	mu       sync.Mutex
 	watching bool
 	since    time.Time // when the current event stream started
@@ -130,12 +130,12 @@ type looks struct {
 }
 
 type look struct {
-	listed string // see listedAs
+	listed string // see listFingerprint
 	c      container.InspectResponse
 }
 
-// listedAs returns the fields of a container's list entry that may change.
-func listedAs(l container.Summary) string {
+// listFingerprint returns the fields of a container's list entry that may change.
+func listFingerprint(l container.Summary) string {
 	health := l.Status[strings.LastIndexByte(l.Status, '(')+1:] // such as "healthy)" in "Up 2 hours (healthy)"
 	if !strings.HasSuffix(health, ")") {
 		health = ""
@@ -144,7 +144,7 @@ func listedAs(l container.Summary) string {
 }
 
 // watch records whether the event stream is connected, and clears the cache.
-func (l *looks) watch(on bool) {
+func (l *inspectCache) watch(on bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.watching, l.by = on, map[string]look{}
@@ -156,38 +156,38 @@ func (l *looks) watch(on bool) {
 
 // missed reports whether at falls before or outside the current event stream. It is false if there has never been a
 // stream.
-func (l *looks) missed(at string) bool {
+func (l *inspectCache) missed(at string) bool {
 	when, err := time.Parse(time.RFC3339Nano, at)
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return err == nil && !l.since.IsZero() && (!l.watching || when.Before(l.since))
 }
 
-func (l *looks) forget(id string) {
+func (l *inspectCache) forget(id string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	delete(l.by, id)
 	l.epoch++
 }
 
-func (l *looks) now() uint64 {
+func (l *inspectCache) now() uint64 {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.epoch
 }
 
-func (l *looks) known(s container.Summary) (container.InspectResponse, bool) {
+func (l *inspectCache) known(s container.Summary) (container.InspectResponse, bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	seen, ok := l.by[s.ID]
-	return seen.c, ok && l.watching && seen.listed == listedAs(s)
+	return seen.c, ok && l.watching && seen.listed == listFingerprint(s)
 }
 
 // note caches an inspection that started in the given epoch, unless something has changed since.
-func (l *looks) note(s container.Summary, c container.InspectResponse, epoch uint64) {
+func (l *inspectCache) note(s container.Summary, c container.InspectResponse, epoch uint64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.watching && l.epoch == epoch {
-		l.by[s.ID] = look{listedAs(s), c}
+		l.by[s.ID] = look{listFingerprint(s), c}
 	}
 }

@@ -23,7 +23,7 @@ import (
 func TestSystemImageIsIdenticalInBothStores(t *testing.T) {
 	t.Parallel()
 	in := func(d *dockertest.Daemon) *Engine { return open(t, func(c *engine.Config) { c.Host = d.Host }) }
-	engines := []*Engine{in(dockertest.StartOf(t, dockertest.Forky, true)), open(t)}
+	engines := []*Engine{in(dockertest.StartRelease(t, dockertest.Forky, true)), open(t)}
 	for i, from := range engines {
 		to := engines[1-i]
 		user := own()
@@ -52,7 +52,7 @@ func TestSystemImageIsIdenticalInBothStores(t *testing.T) {
 			if err := to.Load(t.Context(), bytes.NewReader(saved.Bytes()), ref); err != nil {
 				t.Fatal(err)
 			}
-			here, err := to.imageBy(t.Context(), ref)
+			here, err := to.lookUpImage(t.Context(), ref)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -79,7 +79,7 @@ func TestSystemImageIsIdenticalInBothStores(t *testing.T) {
 // with the other store.
 func TestSystemUntaggedUserImageIsKeptInBothStores(t *testing.T) {
 	t.Parallel()
-	newer := dockertest.StartOf(t, dockertest.Forky, true)
+	newer := dockertest.StartRelease(t, dockertest.Forky, true)
 	from, to := open(t, func(c *engine.Config) { c.Host = newer.Host }), open(t)
 	img, r := own(), dockertest.NewRegistry(t)
 	digest, id := r.Push(t, "team/users", "1", img)
@@ -148,7 +148,7 @@ func TestSystemImagesOnNewerEngines(t *testing.T) {
 			name += " with images in containerd"
 		}
 		t.Run(name, func(t *testing.T) {
-			engine := dockertest.StartOf(t, k.release, k.containerd)
+			engine := dockertest.StartRelease(t, k.release, k.containerd)
 			cmd := exec.CommandContext(t.Context(), os.Args[0], "-test.run", tests, "-test.timeout", "20m")
 			cmd.Env = append(os.Environ(), "DOCKER_HOST="+engine.Host, "KONTIKI_OTHER_ENGINE=yes")
 			if out, err := cmd.CombinedOutput(); err != nil {

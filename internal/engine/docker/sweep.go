@@ -146,15 +146,15 @@ func (e *Engine) removeStage(ctx context.Context, id string) (gone bool, err err
 	return err == nil, err
 }
 
-// tidying is the interval for cleaning up interrupted pulls.
-const tidying = 5 * time.Second
+// pullCleanupInterval is the interval for cleaning up interrupted pulls.
+const pullCleanupInterval = 5 * time.Second
 
 // CollectGarbage removes the leftovers of interrupted builds, then periodically cleans up interrupted pulls until ctx is done.
 func (e *Engine) CollectGarbage(ctx context.Context, needed func(names []string) bool) {
 	if err := e.SweepBuilds(ctx); err != nil && ctx.Err() == nil {
 		e.cfg.Logger.Warn("cannot clean up interrupted builds", "error", err)
 	}
-	tick := time.NewTicker(tidying)
+	tick := time.NewTicker(pullCleanupInterval)
 	defer tick.Stop()
 	for {
 		select {
@@ -162,7 +162,7 @@ func (e *Engine) CollectGarbage(ctx context.Context, needed func(names []string)
 		case <-ctx.Done():
 			return
 		}
-		if err := e.settlePulls(ctx, pullsEnd, needed); err != nil && ctx.Err() == nil {
+		if err := e.cleanUpPulls(ctx, pullsEnd, needed); err != nil && ctx.Err() == nil {
 			e.cfg.Logger.Warn("cannot clean up interrupted pulls", "error", err)
 		}
 	}

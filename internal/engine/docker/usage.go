@@ -12,9 +12,9 @@ import (
 	"kontiki/internal/engine"
 )
 
-// measuredAtOnce is the number of containers measured concurrently. Older engines, such as Docker 20.10, respond only
+// statsConcurrency is the number of containers measured concurrently. Older engines, such as Docker 20.10, respond only
 // at their next sampling round, up to a second later, so the time is spent waiting.
-const measuredAtOnce = 32
+const statsConcurrency = 32
 
 // Usage returns the resource usage of this node's running containers. A container that times out is listed without
 // figures.
@@ -28,7 +28,7 @@ func (e *Engine) Usage(ctx context.Context) (engine.Usage, error) {
 	if err != nil {
 		return out, err
 	}
-	listed, err := e.allOwn(ctx)
+	listed, err := e.ownedContainers(ctx)
 	if err != nil {
 		return out, err
 	}
@@ -41,7 +41,7 @@ func (e *Engine) Usage(ctx context.Context) (engine.Usage, error) {
 	for _, c := range listed {
 		byID[c.ID] = c
 	}
-	slots := make(chan struct{}, measuredAtOnce)
+	slots := make(chan struct{}, statsConcurrency)
 	var wg sync.WaitGroup
 	for i := range out.Containers {
 		slots <- struct{}{}

@@ -133,7 +133,7 @@ func TestManyContainersAreMeasuredWithFewQuestions(t *testing.T) {
 	if err != nil || len(told.Containers) != many || told.Containers[many-1].Memory != 1<<20 || told.Engine != "docker 28.5.1" {
 		t.Fatalf("%+v, %v", told, err)
 	}
-	if asked.Load() > 2*many+3 || most.Load() > measuredAtOnce {
+	if asked.Load() > 2*many+3 || most.Load() > statsConcurrency {
 		t.Errorf("%d questions, %d at a time", asked.Load(), most.Load())
 	}
 }

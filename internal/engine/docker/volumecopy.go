@@ -173,7 +173,7 @@ func (e *Engine) stream(ctx context.Context, id string, in io.Reader, out io.Wri
 		return err
 	}
 	sent := make(chan error, 1)
-	to := &receipt{out: out}
+	to := &copyOutput{out: out}
 	if in == nil {
 		to.confirm = at.CloseWrite
 		sent <- nil
@@ -188,7 +188,7 @@ func (e *Engine) stream(ctx context.Context, id string, in io.Reader, out io.Wri
 			sent <- err
 		}()
 	}
-	if _, err = stdcopy.StdCopy(to, (*said)(to), at.Reader); err != nil {
+	if _, err = stdcopy.StdCopy(to, (*stderrWriter)(to), at.Reader); err != nil {
 		at.Close()
 	} else if err = e.ended(ctx, exit, to); ctx.Err() != nil {
 		err = nil // the cancellation is reported below
@@ -196,22 +196,22 @@ func (e *Engine) stream(ctx context.Context, id string, in io.Reader, out io.Wri
 	return errors.Join(err, <-sent, ctx.Err()) // the container's error comes first, because it explains a broken input
 }
 
-// receipt receives a container's output. A packing container reports its byte count on stderr, and exits only after
+// copyOutput receives a container's output. A packing container reports its byte count on stderr, and exits only after
 // receipt confirms that it has all of them.
-type receipt struct {
+type copyOutput struct {
 	out     io.Writer
 	got     int64
 	said    bytes.Buffer // on standard error
 	confirm func() error // nil if no confirmation is needed or it has been sent
 }
 
-func (r *receipt) Write(b []byte) (int, error) {
+func (r *copyOutput) Write(b []byte) (int, error) {
 	n, err := r.out.Write(b)
 	r.got += int64(n)
 	return n, errors.Join(err, r.check())
 }
 
-func (r *receipt) check() error {
+func (r *copyOutput) check() error {
 	if r.confirm == nil || r.said.String() != strconv.FormatInt(r.got, 10)+"\n" {
 		return nil
 	}
@@ -220,12 +220,12 @@ func (r *receipt) check() error {
 	return confirm()
 }
 
-// said is the receipt's writer for standard error.
-type said receipt
+// stderrWriter is the receipt's writer for standard error.
+type stderrWriter copyOutput
 
-func (s *said) Write(b []byte) (int, error) {
+func (s *stderrWriter) Write(b []byte) (int, error) {
 	s.said.Write(b) // never fails
-	return len(b), (*receipt)(s).check()
+	return len(b), (*copyOutput)(s).check()
 }
 
 // exit is a container's exit status.
@@ -250,7 +250,7 @@ func (e *Engine) exitOf(ctx context.Context, id string) <-chan exit {
 }
 
 // ended waits for a container that has closed its output to exit, and returns its failure, if any.
-func (e *Engine) ended(ctx context.Context, end <-chan exit, r *receipt) error {
+func (e *Engine) ended(ctx context.Context, end <-chan exit, r *copyOutput) error {
 	limit := time.NewTimer(e.limits.call)
 	defer limit.Stop()
 	select {

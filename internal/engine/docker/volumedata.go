@@ -20,7 +20,7 @@ const labelData = "kontiki.data"
 
 // Volumes returns the paths that an image declares with VOLUME. It returns errs.ImageMissing if the image is absent.
 func (e *Engine) Volumes(ctx context.Context, ref fsm.ImageRef) ([]string, error) {
-	img, err := e.needImage(ctx, ref)
+	img, err := e.requireImage(ctx, ref)
 	if err != nil || img.Config == nil {
 		return nil, err
 	}

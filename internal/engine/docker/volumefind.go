@@ -42,7 +42,7 @@ func (e *Engine) findVolume(ctx context.Context, project, name string) (fsm.Foun
 	if err != nil || v == nil {
 		return found, err
 	}
-	if !e.marked(v.Labels) || v.Labels[labelProject] != project {
+	if !e.hasNodeLabels(v.Labels) || v.Labels[labelProject] != project {
 		found.Problem = fmt.Sprintf("the Docker volume %s was re-created without Kontiki's labels and must be removed", full)
 		return found, nil
 	}

@@ -206,13 +206,13 @@ func (e *Engine) lockUsers(ctx context.Context, project string, of []mount.Mount
 	return ids, unlock, err
 }
 
-// longCopy is how long a container may be paused for a copy before it is reported as unhealthy.
-const longCopy = 10 * time.Minute
+// maxCopyPause is how long a container may be paused for a copy before it is reported as unhealthy.
+const maxCopyPause = 10 * time.Minute
 
-// pausedForCopy reports whether a container has been paused for a copy of its volumes for less than longCopy.
+// pausedForCopy reports whether a container has been paused for a copy of its volumes for less than maxCopyPause.
 func (e *Engine) pausedForCopy(p part) bool {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	t := e.parts[p]
-	return t != nil && t.copied.Load() > time.Now().Add(-longCopy).Unix()
+	return t != nil && t.copied.Load() > time.Now().Add(-maxCopyPause).Unix()
 }

@@ -127,7 +127,7 @@ func TestSystemWatchSurvivesEngineRestart(t *testing.T) {
 	if err := e.ping(t.Context()); err == nil {
 		t.Error("an engine that is gone is healthy")
 	}
-	daemon.Again(t)
+	daemon.Restart(t)
 	eventually(t, "its return is told", func() bool {
 		return h.has(func(c engine.Change) bool {
 			return c.All && c.Recovered && strings.Contains(c.Description, "has recovered")

@@ -40,7 +40,7 @@ func TestAServerSurvivesWhatIsDoneToIt(t *testing.T) {
 	backup := s.Backup(t)
 	d.Exec(t, "INSERT INTO x VALUES (2)")
 	s.Kill()
-	s.Again(t)
+	s.Restart(t)
 	if got := d.Exec(t, "SELECT sum(y) FROM x"); got != "3" {
 		t.Errorf("after a crash the sum is %s", got)
 	}

@@ -8,8 +8,8 @@ import (
 	"time"
 )
 
-// Again restarts a stopped server with its existing data.
-func (s *Server) Again(t testing.TB) {
+// Restart restarts a stopped server with its existing data.
+func (s *Server) Restart(t testing.TB) {
 	t.Helper()
 	if err := s.Launch(); err != nil {
 		t.Fatal(err)
@@ -22,7 +22,7 @@ func (s *Server) Backup(t testing.TB) (name string) {
 	s.Stop()
 	name = filepath.Join(s.Dir(), fmt.Sprintf("backup-%d", time.Now().UnixNano()))
 	s.copyTree(t, s.Data(), name)
-	s.Again(t)
+	s.Restart(t)
 	return name
 }
 
@@ -34,7 +34,7 @@ func (s *Server) Restore(t testing.TB, backup string) {
 		t.Fatal(err)
 	}
 	s.copyTree(t, backup, s.Data())
-	s.Again(t)
+	s.Restart(t)
 }
 
 func (s *Server) copyTree(t testing.TB, from, to string) {

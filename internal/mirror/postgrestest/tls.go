@@ -33,7 +33,7 @@ func StartTLS(t testing.TB, ca *Authority) *TLSServer {
 		}
 	}
 	s.Stop()
-	s.Again(t)
+	s.Restart(t)
 	return s
 }
 

@@ -90,8 +90,8 @@ func within(nets []net.Addr, address net.IP) bool {
 	return false
 }
 
-// endLeft removes what a stopped or killed engine left behind besides files: its bridge, containerd and containers.
-func endLeft(dir string) error {
+// removeLeftovers removes what a stopped or killed engine left behind besides files: its bridge, containerd and containers.
+func removeLeftovers(dir string) error {
 	for _, pid := range processesOf(dir) {
 		_ = syscall.Kill(pid, syscall.SIGKILL) // it may have exited already
 	}

@@ -41,9 +41,9 @@ const (
 	Forky  = "forky"  // Docker 28.5 with containerd 2.1
 )
 
-// StartOf starts the engine of a Debian release, with the containerd or the classic image store. If scripts/setup has
-// not fetched it, StartOf uses the installed engine and logs that.
-func StartOf(t testing.TB, release string, containerd bool) *Daemon {
+// StartRelease starts the engine of a Debian release, with the containerd or the classic image store. If scripts/setup has
+// not fetched it, StartRelease uses the installed engine and logs that.
+func StartRelease(t testing.TB, release string, containerd bool) *Daemon {
 	t.Helper()
 	return start(t, nil, "", engineOf(t, release), fmt.Sprintf(`{"features":{"containerd-snapshotter":%t}}`, containerd))
 }
@@ -67,7 +67,7 @@ func start(t testing.TB, in *Namespace, root, system, config string) *Daemon {
 	if _, err := exec.LookPath("dockerd"); err != nil || os.Getuid() != 0 {
 		t.Fatal("this test starts an engine of its own: it needs root and dockerd, which scripts/setup installs")
 	}
-	own, err := scratch.New("/var/tmp", "kontiki-dockerd-", endLeft) // a socket path must be short
+	own, err := scratch.New("/var/tmp", "kontiki-dockerd-", removeLeftovers) // a socket path must be short
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -181,8 +181,8 @@ func (d *Daemon) Kill() {
 	}
 }
 
-// Again restarts a stopped engine with its existing data.
-func (d *Daemon) Again(t testing.TB) {
+// Restart restarts a stopped engine with its existing data.
+func (d *Daemon) Restart(t testing.TB) {
 	t.Helper()
 	if err := d.launch(nil); err != nil {
 		t.Fatal(err)
@@ -194,7 +194,7 @@ func (d *Daemon) remove(t testing.TB) {
 	if d.cmd != nil && d.cmd.Process != nil {
 		d.Stop()
 	}
-	if err := errors.Join(endLeft(d.dir), d.own.Remove()); err != nil {
+	if err := errors.Join(removeLeftovers(d.dir), d.own.Remove()); err != nil {
 		t.Error(err)
 	}
 }

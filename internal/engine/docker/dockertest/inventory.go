@@ -12,7 +12,7 @@ import (
 // Inventory lists all objects in an engine, regardless of their owner.
 type Inventory struct {
 	Containers []Container
-	Images     []Stored
+	Images     []StoredImage
 	Volumes    []string // names
 }
 
@@ -25,15 +25,15 @@ type Container struct {
 	Labels      map[string]string
 }
 
-// Stored is an image in an engine, which may be an untagged intermediate image.
-type Stored struct {
+// StoredImage is an image in an engine, which may be an untagged intermediate image.
+type StoredImage struct {
 	ID       string `json:"Id"`
 	ParentID string `json:"ParentId"` // "" unless it was built locally on another image
 	RepoTags []string
 }
 
-// Everything returns the inventory of the engine at host.
-func Everything(t testing.TB, host string) Inventory {
+// ListAll returns the inventory of the engine at host.
+func ListAll(t testing.TB, host string) Inventory {
 	t.Helper()
 	var all Inventory
 	list(t, host, "/containers/json?all=1", &all.Containers)
@@ -46,8 +46,8 @@ func Everything(t testing.TB, host string) Inventory {
 	return all
 }
 
-// Place creates a container with a name and labels without starting it. It is removed after the test.
-func Place(t testing.TB, host, name, image string, labels map[string]string) {
+// CreateStopped creates a container with a name and labels without starting it. It is removed after the test.
+func CreateStopped(t testing.TB, host, name, image string, labels map[string]string) {
 	t.Helper()
 	config, err := json.Marshal(map[string]any{"Image": image, "Labels": labels})
 	if err != nil {

@@ -29,11 +29,11 @@ type Recorder struct {
 	mu      sync.Mutex
 	calls   []Call
 	made    map[string]map[string]string // container → its labels, kept after its removal
-	disturb Disturbance
+	disturb Interceptor
 }
 
-// Disturbance may handle a request in place of the engine, and reports whether it did. pass forwards to the engine.
-type Disturbance func(w http.ResponseWriter, req *http.Request, pass http.Handler) bool
+// Interceptor may handle a request in place of the engine, and reports whether it did. pass forwards to the engine.
+type Interceptor func(w http.ResponseWriter, req *http.Request, pass http.Handler) bool
 
 // Call is a recorded mutating request.
 type Call struct {
@@ -84,10 +84,10 @@ func Record(t testing.TB, host string) *Recorder {
 
 var (
 	apiVersion = regexp.MustCompile(`^/v1\.[0-9]+`)
-	// harmless matches requests other than GET that change nothing: registry authentication, waiting and exec.
-	harmless = regexp.MustCompile(`^/(auth|session|exec/.*|containers/[^/]+/(exec|wait|attach|resize))$`)
-	// about extracts the container from a request's path.
-	about = regexp.MustCompile(`^/containers/([^/]+)(/[a-z]+)?$`)
+	// readOnlyRequest matches requests other than GET that change nothing: registry authentication, waiting and exec.
+	readOnlyRequest = regexp.MustCompile(`^/(auth|session|exec/.*|containers/[^/]+/(exec|wait|attach|resize))$`)
+	// containerPath extracts the container from a request's path.
+	containerPath = regexp.MustCompile(`^/containers/([^/]+)(/[a-z]+)?$`)
 )
 
 // labelsOf is the context key for the labels of the object that a request creates.
@@ -96,13 +96,13 @@ type labelsOf struct{}
 // note records a request and returns the request to forward.
 func (r *Recorder) note(req *http.Request) *http.Request {
 	c := Call{At: time.Now(), Method: req.Method, Path: apiVersion.ReplaceAllString(req.URL.Path, "")}
-	if req.Method == http.MethodGet || req.Method == http.MethodHead || harmless.MatchString(c.Path) {
+	if req.Method == http.MethodGet || req.Method == http.MethodHead || readOnlyRequest.MatchString(c.Path) {
 		return req
 	}
 	if c.Path == "/containers/create" || c.Path == "/volumes/create" {
 		c.Labels = r.ordered(req)
 		req = req.WithContext(context.WithValue(req.Context(), labelsOf{}, c.Labels))
-	} else if found := about.FindStringSubmatch(c.Path); found != nil {
+	} else if found := containerPath.FindStringSubmatch(c.Path); found != nil {
 		c.Labels = r.labels(found[1])
 	}
 	r.mu.Lock()
@@ -150,7 +150,7 @@ func (r *Recorder) About(req *http.Request) map[string]string {
 	if made, ok := req.Context().Value(labelsOf{}).(map[string]string); ok {
 		return made
 	}
-	found := about.FindStringSubmatch(apiVersion.ReplaceAllString(req.URL.Path, ""))
+	found := containerPath.FindStringSubmatch(apiVersion.ReplaceAllString(req.URL.Path, ""))
 	if found == nil || found[1] == "json" { // the container list
 		return nil
 	}
@@ -179,8 +179,8 @@ func (r *Recorder) labels(id string) map[string]string {
 	return found.Config.Labels
 }
 
-// Disturb sets the handler that intercepts requests from now on. nil removes it.
-func (r *Recorder) Disturb(how Disturbance) {
+// Intercept sets the handler that intercepts requests from now on. nil removes it.
+func (r *Recorder) Intercept(how Interceptor) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.disturb = how

@@ -94,8 +94,8 @@ func (r *Registry) Slow(progress func(downloads int)) {
 	r.slow = progress
 }
 
-// Shown returns the Authorization headers received and the number of blobs fetched.
-func (r *Registry) Shown() (headers []string, fetches int) {
+// Received returns the Authorization headers received and the number of blobs fetched.
+func (r *Registry) Received() (headers []string, fetches int) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return append([]string(nil), r.authorized...), r.fetches
