@@ -57,7 +57,7 @@ type Hook struct {
 	Branches []string `json:"branches,omitempty"`
 	Key      string   `json:"key"` // ID of the key that encrypts the secret
 
-	Environment string `json:"environment,omitempty"` // overlay of the project file that pushes use
+	Environment string `json:"environment,omitempty"` // the project file environment that push deployments use
 }
 
 // HookAnswer is the response to POST /hooks/{project}. With status 202 it names the deployment, and Ignored is set if

@@ -147,7 +147,7 @@ func (r retryable) Unwrap() error { return r.error }
 
 // retryDelay returns the delay after a round in which every node failed. An election takes a few tenths of a second.
 func retryDelay(round int) time.Duration {
-	return backoff.Doubled(50*time.Millisecond, round, time.Second)
+	return backoff.Exponential(50*time.Millisecond, round, time.Second)
 }
 
 // answer is a successful response. The caller must call close.

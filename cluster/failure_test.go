@@ -38,7 +38,7 @@ func (l *gatedLog) install(c *Config) {
 	}
 }
 
-func (l *gatedLog) shutdown() (open func()) {
+func (l *gatedLog) block() (open func()) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	gate := make(chan struct{})
@@ -230,7 +230,7 @@ func TestHangingDisk(t *testing.T) {
 	})
 	g.form(3)
 	old := g.lead("n1")
-	open := gate.shutdown()
+	open := gate.block()
 	defer open()
 	done := make(chan error, 1)
 	go func() {
@@ -261,7 +261,7 @@ func TestNothingIsHandedOverWhenTheStoreHasFailed(t *testing.T) {
 	g := newGroup(t, false, gate.install)
 	g.form(3)
 	old := g.lead("n1")
-	open := gate.shutdown()
+	open := gate.block()
 	defer open()
 	written := make(chan error, 1)
 	go func() {

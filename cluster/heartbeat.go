@@ -6,8 +6,8 @@ const (
 	// heartbeatsPerTimeout is the number of heartbeats that a follower receives per leader timeout in the fastest
 	// timeout tier.
 	heartbeatsPerTimeout = 3
-	// alone is how often a leader without followers checks for new ones.
-	alone = time.Second
+	// followerCheckInterval is how often a leader without followers checks for new ones.
+	followerCheckInterval = time.Second
 )
 
 // runHeartbeats makes a leader send its heartbeats to all followers at the same moment, until the cluster stops.
@@ -34,7 +34,7 @@ func (c *Cluster) sendHeartbeats() {
 		every = DefaultHeartbeat / heartbeatsPerTimeout
 	}
 	for c.IsLeader() && c.life.ctx.Err() == nil {
-		pause := alone
+		pause := followerCheckInterval
 		if len(c.configuration().Servers) > 1 {
 			c.raft.VerifyLeader() // called only to trigger the heartbeats
 			pause = every

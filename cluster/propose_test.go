@@ -149,7 +149,7 @@ func TestCommandsAreGrouped(t *testing.T) {
 	n := g.nodes["n1"]
 	g.propose(n, "first")
 	before := n.Stats().LastIndex
-	open := gate.shutdown()
+	open := gate.block()
 	var done sync.WaitGroup
 	const commands = 600
 	for i := range commands {

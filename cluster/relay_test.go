@@ -59,7 +59,7 @@ func TestACommittedEntryIsAppliedBeforeTheNextIsStored(t *testing.T) {
 	n := g.open("n1")
 	l := leadFrom(g)
 	l.send(1, note("a"))
-	open, sent := gate.shutdown(), make(chan struct{})
+	open, sent := gate.block(), make(chan struct{})
 	defer open()
 	go func() {
 		defer close(sent)

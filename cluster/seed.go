@@ -25,7 +25,7 @@ func Seed(cfg Config, addr string, index, term uint64, state io.Reader) (err err
 		return fmt.Errorf("write the term: %w", err)
 	}
 	_, nobody := raft.NewInmemTransport("") // used only to encode addresses
-	sink, err := c.store.snapshots.Create(raft.SnapshotVersionMax, index, term, c.alone(addr), index, nobody)
+	sink, err := c.store.snapshots.Create(raft.SnapshotVersionMax, index, term, c.singleNodeConfig(addr), index, nobody)
 	if err != nil {
 		return fmt.Errorf("write the first snapshot: %w", err)
 	}
@@ -47,7 +47,7 @@ func Recover(cfg Config, addr string) (err error) {
 	conf := raft.DefaultConfig()
 	conf.LocalID, conf.Logger = raft.ServerID(c.cfg.NodeID), raftLogger(c.cfg.Logger)
 	_, nobody := raft.NewInmemTransport("") // used only to encode addresses
-	err = raft.RecoverCluster(conf, c.machine, c.store, c.store, c.store.snapshots, nobody, c.alone(addr))
+	err = raft.RecoverCluster(conf, c.machine, c.store, c.store, c.store.snapshots, nobody, c.singleNodeConfig(addr))
 	return wrap("recover the log", err)
 }
 
@@ -62,7 +62,7 @@ func openStopped(cfg Config) (*Cluster, error) {
 	return c, c.openStores()
 }
 
-// alone returns a Raft configuration that contains only this node.
-func (c *Cluster) alone(addr string) raft.Configuration {
+// singleNodeConfig returns a Raft configuration that contains only this node.
+func (c *Cluster) singleNodeConfig(addr string) raft.Configuration {
 	return raft.Configuration{Servers: []raft.Server{{ID: raft.ServerID(c.cfg.NodeID), Address: serverAddress(c.cfg.NodeID, addr)}}}
 }

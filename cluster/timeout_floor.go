@@ -37,5 +37,5 @@ func (c *Cluster) awaitLeader() {
 	if time.Since(since) > floorHolds {
 		c.setFloor(0)
 	}
-	c.pause(c.life.ctx, changed, alone) // the timeout covers a leader change that was missed
+	c.pause(c.life.ctx, changed, followerCheckInterval) // the timeout covers a leader change that was missed
 }

@@ -28,8 +28,8 @@ var timeoutTiers = [fsm.TimingSteps]Timing{
 const (
 	// The cluster moves to a slower tier when responses were late in strained of the last strainSpan seconds.
 	strained, strainSpan = 2, 10
-	// calm is the number of seconds for which all responses must be fast before the cluster returns to a faster tier.
-	calm = 600
+	// stableSeconds is the number of seconds for which all responses must be fast before the cluster returns to a faster tier.
+	stableSeconds = 600
 	// flapping is the number of leader changes within a minute that also triggers a slower tier.
 	flapping = 3
 )
@@ -46,7 +46,7 @@ func chooseTier(now int, delays []time.Duration) int {
 	switch {
 	case late >= strained && now+1 < len(timeoutTiers):
 		return now + 1
-	case now > 0 && len(delays) >= calm && slices.Max(delays) < timeoutTiers[now-1].Lease/8:
+	case now > 0 && len(delays) >= stableSeconds && slices.Max(delays) < timeoutTiers[now-1].Lease/8:
 		return now - 1
 	}
 	return now
@@ -179,7 +179,7 @@ func (c *Cluster) ManageTiming(ctx context.Context, term uint64) {
 			return
 		}
 		if d, ok := majorityDelay(c.transport.delays.take(), c.Members()); ok {
-			delays = append(delays[max(0, len(delays)-calm+1):], d)
+			delays = append(delays[max(0, len(delays)-stableSeconds+1):], d)
 		}
 		next := chooseTier(int(c.tierState.step.Load()), delays)
 		if fresh && c.isFlapping() {

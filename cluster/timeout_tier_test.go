@@ -21,17 +21,17 @@ func TestChooseStep(t *testing.T) {
 		want   int
 	}{
 		"nothing is known":                 {0, nil, 0},
-		"answers come early":               {0, seconds(calm, 2*ms), 0},
+		"answers come early":               {0, seconds(stableSeconds, 2*ms), 0},
 		"one hiccup":                       {0, append(seconds(9, 2*ms), 5000*ms), 0},
 		"late again and again":             {0, slices.Concat(seconds(5, 2*ms), seconds(1, 60*ms), seconds(3, 2*ms), seconds(1, 60*ms)), 1},
 		"late a while ago":                 {0, append(seconds(5, 60*ms), seconds(strainSpan, 2*ms)...), 0},
 		"early enough for the longer step": {1, seconds(20, 60*ms), 1},
 		"late for the longer step too":     {1, seconds(2, 200*ms), 2},
 		"there is no longer one":           {2, seconds(20, 3000*ms), 2},
-		"calm, but not for long":           {1, seconds(calm-1, 2*ms), 1},
-		"calm for long":                    {1, seconds(calm, 2*ms), 0},
-		"calm but for one moment":          {2, append(seconds(calm-1, 2*ms), 100*ms), 2},
-		"one step at a time":               {2, seconds(calm, 2*ms), 1},
+		"calm, but not for long":           {1, seconds(stableSeconds-1, 2*ms), 1},
+		"calm for long":                    {1, seconds(stableSeconds, 2*ms), 0},
+		"calm but for one moment":          {2, append(seconds(stableSeconds-1, 2*ms), 100*ms), 2},
+		"one step at a time":               {2, seconds(stableSeconds, 2*ms), 1},
 	} {
 		t.Run(name, func(t *testing.T) {
 			if got := chooseTier(c.now, c.delays); got != c.want {

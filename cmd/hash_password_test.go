@@ -41,7 +41,7 @@ func TestHashPasswordOutputIsValidInAProjectFile(t *testing.T) {
 		rules := rules.New(fsm.Edge{Access: fsm.Access{Users: map[string]string{"team": strings.TrimSuffix(out, "\n")}}})
 		r := httptest.NewRequest(http.MethodGet, "/", nil)
 		r.SetBasicAuth("team", "pass")
-		if w := httptest.NewRecorder(); rules.Answer(w, r, "shop.example.org", netip.MustParseAddr("127.0.0.1")) {
+		if w := httptest.NewRecorder(); rules.Apply(w, r, "shop.example.org", netip.MustParseAddr("127.0.0.1")) {
 			t.Errorf("%s: the password is refused with %d", name, w.Code)
 		}
 	}

@@ -64,7 +64,7 @@ func (s *server) listAlerts(c *call) error {
 	}
 	var all []*fsm.Alert
 	for a := range state.Alerts() {
-		if f.matches(a) && c.sees(a.Project) {
+		if f.matches(a) && c.canView(a.Project) {
 			all = append(all, a)
 		}
 	}
@@ -82,7 +82,7 @@ func (s *server) listAlerts(c *call) error {
 	}
 	out := api.Alerts{Page: p.part(), Silences: []fsm.Silence{}}
 	for x := range state.Silences() {
-		if x.Until > now && c.sees(projectOfAlert(state, x.Kind, x.Object)) {
+		if x.Until > now && c.canView(projectOfAlert(state, x.Kind, x.Object)) {
 			out.Silences = append(out.Silences, *x)
 		}
 	}
@@ -121,9 +121,9 @@ func (s *server) maySilence(c *call, kind, object string) error {
 	}
 	state := s.Replica.State()
 	switch project := projectOfAlert(state, kind, object); {
-	case project != "" && c.sees(project):
+	case project != "" && c.canView(project):
 		return c.mayIn(project)
-	case !c.sees("") && object != "" && state.Node(object) == nil: // report another project's alert as not found
+	case !c.canView("") && object != "" && state.Node(object) == nil: // report another project's alert as not found
 		return errs.New(errs.NotFound, "alert %s for %q not found", kind, errs.Clip(object)).WithHint("list the alerts with: kontiki alerts")
 	}
 	return requireRole(c.rights.Role(""), c.route.rule.Role, scopeName(""))

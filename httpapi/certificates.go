@@ -22,7 +22,7 @@ func (s *server) listCertificates(c *call) error {
 	}
 	p := &page[api.Certificate]{listing: l}
 	for o := range monitor.CertificatesFrom(state, l.after, fsm.Now()) {
-		if o.Host > l.after && c.sees(o.Project) && !p.add(o, o.Host) {
+		if o.Host > l.after && c.canView(o.Project) && !p.add(o, o.Host) {
 			break
 		}
 	}
@@ -40,7 +40,7 @@ func (s *server) getCertificate(c *call) error {
 // currentCertificate responds with the certificate that is served for host.
 func currentCertificate(c *call, state *fsm.State, host string) error {
 	for o := range monitor.CertificatesFrom(state, host, fsm.Now()) {
-		if o.Host != host || !c.sees(o.Project) {
+		if o.Host != host || !c.canView(o.Project) {
 			break
 		}
 		return c.reply(http.StatusOK, o)

@@ -175,7 +175,7 @@ func (s *server) listRepairs(c *call) error {
 	}
 	var all []*fsm.Repair
 	for r := range state.Repairs() {
-		if f.matches(r) && c.sees(r.Project) {
+		if f.matches(r) && c.canView(r.Project) {
 			all = append(all, r)
 		}
 	}

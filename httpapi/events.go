@@ -76,7 +76,7 @@ func (s *server) stream(c *call, f *feed) error {
 			if !s.stillAuthorized(c) {
 				break
 			}
-			messages = slices.DeleteFunc(messages, func(e api.Event) bool { return !c.sees(e.Project) })
+			messages = slices.DeleteFunc(messages, func(e api.Event) bool { return !c.canView(e.Project) })
 		}
 		if len(messages) > 0 { // events that the caller cannot see must not delay the heartbeat
 			beat.Reset(s.Heartbeat)

@@ -61,7 +61,7 @@ func (s *server) listDeployments(c *call) error {
 		return err
 	}
 	switch {
-	case c.sees(f.project): // for "", the caller sees all projects
+	case c.canView(f.project): // for "", the caller sees all projects
 	case f.project != "":
 		return notFound("project", f.project)
 	default:

@@ -85,7 +85,7 @@ func (s *server) stuck(c *call) error {
 	}
 	out := api.StuckDeployments{Items: []api.StuckDeployment{}} // never null
 	for _, d := range found {
-		if c.sees(d.Project) {
+		if c.canView(d.Project) {
 			out.Items = append(out.Items, d)
 		}
 	}

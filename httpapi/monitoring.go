@@ -43,7 +43,7 @@ func (s *server) monitoringHealth(c *call) error {
 	addAlertTimes(state, out.Alerts)
 	out = c.healthFor(out)
 	for p := range state.Projects("") {
-		if c.sees(p.Name) && state.ActiveOf(p).OnSharedBridge() {
+		if c.canView(p.Name) && state.ActiveOf(p).OnSharedBridge() {
 			out.SharedBridge = append(out.SharedBridge, p.Name)
 		}
 	}

@@ -22,7 +22,7 @@ func (s *server) listProjects(c *call) error {
 	}
 	p := &page[*fsm.Project]{listing: l}
 	for o := range state.Projects(l.after) {
-		if c.sees(o.Name) && !p.add(o, o.Name) {
+		if c.canView(o.Name) && !p.add(o, o.Name) {
 			break
 		}
 	}

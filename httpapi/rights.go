@@ -42,8 +42,8 @@ func (c *call) mayIn(project string) error {
 	return requireRole(has, c.route.rule.Role, scopeName(project))
 }
 
-// sees reports whether the caller may view the project. "" means the cluster, which includes all projects.
-func (c *call) sees(project string) bool { return c.rights.Role(project).Covers(fsm.Viewer) }
+// canView reports whether the caller may view the project. "" means the cluster, which includes all projects.
+func (c *call) canView(project string) bool { return c.rights.Role(project).Covers(fsm.Viewer) }
 
 // projectOf returns the project that the path names, directly or through a deployment. It returns "" for an unknown
 // deployment if the caller has the required role on the whole cluster.
@@ -62,7 +62,7 @@ func (s *server) projectOf(c *call) (string, error) {
 			return "", err
 		}
 	}
-	if !c.sees(d.Project) {
+	if !c.canView(d.Project) {
 		return "", notFound("deployment", id)
 	}
 	return d.Project, nil

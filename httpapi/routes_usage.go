@@ -30,7 +30,7 @@ func (s *server) usage(c *call) error {
 	if node != "" && state.Node(node) == nil {
 		return notFound("node", node)
 	}
-	if project != "" && (state.Project(project) == nil || !c.sees(project)) {
+	if project != "" && (state.Project(project) == nil || !c.canView(project)) {
 		return notFound("project", project)
 	}
 	out := api.Usage{Nodes: []api.NodeUsage{}, Containers: []api.ContainerUsage{}, Unknown: map[string]string{}}
@@ -52,10 +52,10 @@ func (s *server) usage(c *call) error {
 		})
 	}
 	wg.Wait()
-	if !c.sees("") {
+	if !c.canView("") {
 		out.Nodes = []api.NodeUsage{}
 	}
-	out.Containers = slices.DeleteFunc(out.Containers, func(u api.ContainerUsage) bool { return !c.sees(u.Project) })
+	out.Containers = slices.DeleteFunc(out.Containers, func(u api.ContainerUsage) bool { return !c.canView(u.Project) })
 	out.Sort()
 	return c.reply(http.StatusOK, out)
 }

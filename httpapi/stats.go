@@ -12,13 +12,13 @@ func (s *server) stats(c *call) error {
 	if err != nil {
 		return err
 	}
-	out := monitor.Count(state, c.sees)
+	out := monitor.Count(state, c.canView)
 	seen, err := s.clusterView(c.Request.Context(), state)
 	if err != nil {
 		return err
 	}
 	out.Leader, out.Term, out.Lag, out.Unknown = seen.Group.Leader, seen.Group.Term, map[string]uint64{}, seen.Unknown
-	if !c.sees("") {
+	if !c.canView("") {
 		out.Unknown = "node statistics require a role on the cluster"
 		return c.reply(http.StatusOK, out)
 	}

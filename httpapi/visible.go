@@ -12,7 +12,7 @@ import (
 // nodesFor filters nodes for the caller. Without a cluster role it sees only their addresses, their basic status and
 // whether they have Docker, which api.CountReplicas needs.
 func (c *call) nodesFor(all []api.Peer) []api.Peer {
-	if c.sees("") {
+	if c.canView("") {
 		return all
 	}
 	out := make([]api.Peer, len(all))
@@ -25,7 +25,7 @@ func (c *call) nodesFor(all []api.Peer) []api.Peer {
 
 // settingsFor filters settings for the caller. Without a cluster role it sees only those that affect deployments.
 func (c *call) settingsFor(s fsm.Settings) fsm.Settings {
-	if c.sees("") {
+	if c.canView("") {
 		return s
 	}
 	s.HTTPSSettings = fsm.HTTPSSettings{APIDomain: s.APIDomain, PublicAddresses: s.PublicAddresses, HTTPSPort: s.HTTPSPort}
@@ -35,11 +35,11 @@ func (c *call) settingsFor(s fsm.Settings) fsm.Settings {
 
 // healthFor removes other projects' alerts and node details for a caller without a cluster role.
 func (c *call) healthFor(h api.MonitoringHealth) api.MonitoringHealth {
-	if c.sees("") {
+	if c.canView("") {
 		return h
 	}
 	h.Nodes, h.Backup = c.nodesFor(h.Nodes), nil
-	h.Alerts = slices.DeleteFunc(slices.Clone(h.Alerts), func(a api.Alert) bool { return a.Project == "" || !c.sees(a.Project) })
+	h.Alerts = slices.DeleteFunc(slices.Clone(h.Alerts), func(a api.Alert) bool { return a.Project == "" || !c.canView(a.Project) })
 	if h.Pass != nil {
 		h.Pass = &api.PassInfo{At: h.Pass.At, Took: h.Pass.Took, Passes: h.Pass.Passes}
 	}

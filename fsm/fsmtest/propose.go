@@ -21,16 +21,16 @@ func CheckPropose(t *testing.T, propose func(context.Context, fsm.Command) (fsm.
 		cmd := fsm.NewCommand(fsm.ProjectCreate{Name: name}, "test")
 		first, err := propose(t.Context(), cmd)
 		if errs.CodeOf(err) != row.code || errs.CodeOf(refusal(first)) != row.code || first.Index == 0 { // it may be marked as replayed, because a lost response between nodes causes a retry
-			t.Errorf("what %s: %+v, %v", row.says, first, err)
+			t.Errorf("a command that %s: %+v, %v", row.says, first, err)
 		}
 		again, err := propose(t.Context(), cmd)
 		if errs.CodeOf(err) != row.code || errs.CodeOf(refusal(again)) != row.code || again.Index != first.Index || !again.Replayed {
-			t.Errorf("what %s, once more: %+v, %v; the first time %+v", row.says, again, err, first)
+			t.Errorf("a command that %s, repeated: %+v, %v; first result %+v", row.says, again, err, first)
 		}
 	}
 	cmd := fsm.NewCommand(fsm.ProjectCreate{Name: name}, "test")
 	cmd.Needs = fsm.LevelNewest + 1
 	if r, err := propose(t.Context(), cmd); errs.CodeOf(err) != errs.UpgradePending || r.Index != 0 || r.Err != nil {
-		t.Errorf("what is above the cluster's level: %+v, %v", r, err)
+		t.Errorf("a command above the cluster's level: %+v, %v", r, err)
 	}
 }

@@ -60,13 +60,13 @@ type Apps struct {
 // Agent runs the work that the committed state assigns to one node.
 type Agent struct {
 	cfg     Config
-	slots   *lock.Room    // for deployment steps
-	upkeep  *lock.Room    // for repairs, so that they never block deployments
-	fetches *lock.Room    // for repairs that must fetch an artifact first
-	copies  *lock.Room    // for fetching and dropping blobs
-	drains  *lock.Room    // for draining containers and preserving their data, so that these block nothing else
-	builds  chan struct{} // for image builds
-	done    chan struct{} // signals that a job has ended
+	slots   *lock.Semaphore // for deployment steps
+	upkeep  *lock.Semaphore // for repairs, so that they never block deployments
+	fetches *lock.Semaphore // for repairs that must fetch an artifact first
+	copies  *lock.Semaphore // for fetching and dropping blobs
+	drains  *lock.Semaphore // for draining containers and preserving their data, so that these block nothing else
+	builds  chan struct{}   // for image builds
+	done    chan struct{}   // signals that a job has ended
 
 	locks   *lock.Locks // per project: shared for normal work, exclusive for removals
 	starts  lock.Locks  // see startLock and taskLock
@@ -130,8 +130,8 @@ func New(cfg Config) *Agent {
 	}
 	few := max(1, cfg.Jobs/8)
 	locks := new(lock.Locks)
-	return &Agent{cfg: cfg, locks: locks, slots: locks.Room(cfg.Jobs),
-		upkeep: locks.Room(few), fetches: locks.Room(2 * few), copies: locks.Room(few), drains: locks.Room(cfg.Jobs), builds: make(chan struct{}, max(1, cfg.Apps.Builds)), done: make(chan struct{}, 1),
+	return &Agent{cfg: cfg, locks: locks, slots: locks.Semaphore(cfg.Jobs),
+		upkeep: locks.Semaphore(few), fetches: locks.Semaphore(2 * few), copies: locks.Semaphore(few), drains: locks.Semaphore(cfg.Jobs), builds: make(chan struct{}, max(1, cfg.Apps.Builds)), done: make(chan struct{}, 1),
 		jobs: map[jobKey]*job{}, current: map[string]placementKey{}, kept: map[string]string{}, taskLocks: map[string]bool{}}
 }
 

@@ -75,7 +75,7 @@ func retryDelay(attempt int, began, eased time.Time) time.Duration {
 	if attempt <= 1 {
 		return 0
 	}
-	left := backoff.Doubled(firstBackOff, attempt-1, maxBackOff)
+	left := backoff.Exponential(firstBackOff, attempt-1, maxBackOff)
 	if eased.IsZero() {
 		return left
 	}

@@ -61,7 +61,7 @@ func startLock(d *fsm.Deployment) string { return d.Project + "/" + d.Service }
 // whenReady checks that a container of the deployment may start, prepares its volumes, and stops the containers that it must
 // not overlap with. It then calls start, with the start lock held and with the deployment to create the container from.
 func (a *Agent) whenReady(ctx context.Context, d *fsm.Deployment, log *stepLog, start func(*fsm.Deployment) error) error {
-	release, err := a.starts.Alone(ctx, startLock(d), nil)
+	release, err := a.starts.Exclusive(ctx, startLock(d), nil)
 	if err != nil {
 		return err
 	}
@@ -177,7 +177,7 @@ func apart(d, other *fsm.Deployment) bool {
 func (a *Agent) stopOthers(ctx context.Context, d *fsm.Deployment, log *stepLog) error {
 	for _, old := range a.cfg.Replica.State().Displaced(d) {
 		if old.Service != d.Service { // wait for a start in progress; mustNotStart prevents later ones
-			release, err := a.starts.Alone(ctx, startLock(old), nil)
+			release, err := a.starts.Exclusive(ctx, startLock(old), nil)
 			if err != nil {
 				return err
 			}

@@ -70,7 +70,7 @@ func (a *Agent) ensureRelease(ctx context.Context, d *fsm.Deployment,
 
 // slotsFor returns the slot pool for placing a deployment. Fetching an artifact can be slow, so it uses a separate pool
 // and does not delay simple restarts.
-func (a *Agent) slotsFor(ctx context.Context, deployment string) *lock.Room {
+func (a *Agent) slotsFor(ctx context.Context, deployment string) *lock.Semaphore {
 	d := a.cfg.Replica.State().Deployment(deployment)
 	if d == nil || d.Artifact == nil || a.hasArtifact(ctx, d.Artifact) {
 		return a.upkeep

@@ -85,7 +85,7 @@ func (a *Agent) persist(ctx context.Context, job string, do func() error) {
 			return
 		}
 		a.cfg.Logger.Warn("background job failed", "job", job, "error", err)
-		if errs.CodeOf(err) == errs.BadCommand || backoff.For(ctx, backoff.Doubled(time.Second, try, time.Minute)) != nil {
+		if errs.CodeOf(err) == errs.BadCommand || backoff.For(ctx, backoff.Exponential(time.Second, try, time.Minute)) != nil {
 			return // the state machine would reject it again
 		}
 	}

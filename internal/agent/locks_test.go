@@ -104,7 +104,7 @@ func TestACleanupDrainsBesideADeployment(t *testing.T) {
 // A step that waits for a removal sends heartbeats.
 func TestAStepThatWaitsShowsThatItLives(t *testing.T) {
 	onStage(t, nil, func(s *stage) {
-		release, err := s.agent.locks.Alone(t.Context(), "blog", nil)
+		release, err := s.agent.locks.Exclusive(t.Context(), "blog", nil)
 		if err != nil {
 			t.Fatal(err)
 		}

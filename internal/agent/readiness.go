@@ -10,7 +10,7 @@ import (
 
 // awaitHealthy waits until a newly placed replica passes its health check, as in a deployment. Once it is reported,
 // traffic is routed here and the previous node may leave. The caller's slot is released during the wait.
-func (a *Agent) awaitHealthy(ctx context.Context, slots *lock.Room, d *fsm.Deployment, log *stepLog) error {
+func (a *Agent) awaitHealthy(ctx context.Context, slots *lock.Semaphore, d *fsm.Deployment, log *stepLog) error {
 	work, stop := a.whileLive(ctx, d.ID)
 	defer stop()
 	err := a.ensureRouted(work, d, log)

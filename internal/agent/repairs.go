@@ -119,7 +119,7 @@ func (a *Agent) place(ctx context.Context, r *fsm.Repair, log *stepLog, report *
 // ensureServed brings this node's instance of a live deployment to its expected state. If the deployment was replaced
 // while its container started, the container is stopped again, because the retire repair may have run before it
 // existed. The caller holds one of the slots.
-func (a *Agent) ensureServed(ctx context.Context, slots *lock.Room, d *fsm.Deployment, log *stepLog) (fsm.Instance, []fsm.Held, error) {
+func (a *Agent) ensureServed(ctx context.Context, slots *lock.Semaphore, d *fsm.Deployment, log *stepLog) (fsm.Instance, []fsm.Held, error) {
 	inst, held, err := a.ensureCopied(ctx, d, log)
 	if err != nil {
 		return inst, nil, err
@@ -143,7 +143,7 @@ func (a *Agent) cleanup(ctx context.Context, r *fsm.Repair) error {
 	if err := a.endApp(ctx, r.Project, r.Deployment); err != nil {
 		return err
 	}
-	unlock, err := a.locks.Alone(ctx, r.Project, a.upkeep)
+	unlock, err := a.locks.Exclusive(ctx, r.Project, a.upkeep)
 	if err != nil {
 		return err
 	}
@@ -229,7 +229,7 @@ func (a *Agent) forget(ctx context.Context, r *fsm.Repair) error {
 	if err := a.endDeleted(ctx, r.Project); err != nil {
 		return err
 	}
-	unlock, err := a.locks.Alone(ctx, r.Project, a.upkeep)
+	unlock, err := a.locks.Exclusive(ctx, r.Project, a.upkeep)
 	if err != nil {
 		return err
 	}
@@ -284,7 +284,7 @@ func (a *Agent) runSwitch(ctx context.Context, project string) {
 		if try >= notifyAfter-1 {
 			a.reportStuckSwitch(project)
 		}
-		if backoff.For(ctx, backoff.Doubled(100*time.Millisecond, try+1, 10*time.Second)) != nil {
+		if backoff.For(ctx, backoff.Exponential(100*time.Millisecond, try+1, 10*time.Second)) != nil {
 			return
 		}
 	}

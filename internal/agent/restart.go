@@ -52,7 +52,7 @@ func (a *Agent) restart(ctx context.Context, r *fsm.Repair, log *stepLog, report
 
 // stopUnhealthy stops the deployment's container unless it is healthy.
 func (a *Agent) stopUnhealthy(ctx context.Context, d *fsm.Deployment, log *stepLog) error {
-	release, err := a.starts.Alone(ctx, startLock(d), nil)
+	release, err := a.starts.Exclusive(ctx, startLock(d), nil)
 	if err != nil {
 		return err
 	}

@@ -116,11 +116,11 @@ func (a *Agent) removeApp(ctx context.Context, s *fsm.State, project, deployment
 // NeedsImage reports whether any deployment may still need the image with these names; see fsm.ImageRef.
 func (a *Agent) NeedsImage(names []string) bool { return a.needsImage(names, "") }
 
-// needsImage reports whether any deployment other than but may still need the image. It reads the latest state, so that
+// needsImage reports whether any deployment except the given one may still need the image. It reads the latest state, so that
 // one of two concurrent removals sees that the other no longer needs the image.
-func (a *Agent) needsImage(names []string, but string) bool {
+func (a *Agent) needsImage(names []string, except string) bool {
 	for d := range a.cfg.Replica.State().Deployments("") {
-		if d.ID != but && keepsArtifact(d) && d.Artifact.Image != nil && slices.ContainsFunc(names, d.Artifact.Image.Is) {
+		if d.ID != except && keepsArtifact(d) && d.Artifact.Image != nil && slices.ContainsFunc(names, d.Artifact.Image.Is) {
 			return true
 		}
 	}

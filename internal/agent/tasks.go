@@ -15,7 +15,7 @@ import (
 // After a failure the node keeps the task lock, so that no other target repeats the task. releaseTaskLock runs when the
 // deployment has ended.
 func (a *Agent) runTasks(ctx context.Context, d *fsm.Deployment, env map[string]string, log *stepLog) error {
-	unlock, err := a.starts.Alone(ctx, taskLock(d), nil)
+	unlock, err := a.starts.Exclusive(ctx, taskLock(d), nil)
 	if err != nil {
 		return err
 	}
@@ -127,7 +127,7 @@ func (a *Agent) releaseTaskLock(ctx context.Context, d *fsm.Deployment) error {
 	if !a.hasEngine() {
 		return errs.New(errs.NoEngine, "cannot check whether the %s is still running without a Docker engine", taskName(d, d.Tasks.Done))
 	}
-	unlock, err := a.starts.Alone(ctx, taskLock(d), nil)
+	unlock, err := a.starts.Exclusive(ctx, taskLock(d), nil)
 	if err != nil {
 		return err
 	}

@@ -106,7 +106,7 @@ func (a *Agent) restoreVolumes(ctx context.Context, d *fsm.Deployment) error {
 	if a.cfg.Apps.PutBack == nil || len(d.Spec.Container.Volumes) == 0 {
 		return nil
 	}
-	release, err := a.starts.Alone(ctx, "restore "+d.Project, nil) // services may share the volumes
+	release, err := a.starts.Exclusive(ctx, "restore "+d.Project, nil) // services may share the volumes
 	if err != nil {
 		return err
 	}
@@ -167,7 +167,7 @@ func (a *Agent) identifyVolumes(ctx context.Context, d *fsm.Deployment) error {
 		return err
 	}
 	defer unlock()
-	release, err := a.starts.Alone(ctx, startLock(d), nil)
+	release, err := a.starts.Exclusive(ctx, startLock(d), nil)
 	if err != nil {
 		return err
 	}

@@ -20,7 +20,7 @@ const (
 // therefore cannot exhaust the node's memory or cores, and one client cannot starve others.
 type Checker struct {
 	locks lock.Locks
-	room  *lock.Room
+	room  *lock.Semaphore
 
 	mu      sync.Mutex
 	waiting map[string]int // by client
@@ -29,7 +29,7 @@ type Checker struct {
 // NewChecker returns a Checker.
 func NewChecker() *Checker {
 	c := &Checker{waiting: map[string]int{}}
-	c.room = c.locks.Room(min(maxConcurrent, max(1, runtime.GOMAXPROCS(0)/2)))
+	c.room = c.locks.Semaphore(min(maxConcurrent, max(1, runtime.GOMAXPROCS(0)/2)))
 	return c
 }
 
@@ -61,7 +61,7 @@ func (c *Checker) turn(ctx context.Context, client string, work func()) error {
 	defer c.wait(client, -1)
 	ctx, cancel := context.WithTimeout(ctx, queueTimeout)
 	defer cancel()
-	release, err := c.locks.Alone(ctx, client, c.room)
+	release, err := c.locks.Exclusive(ctx, client, c.room)
 	if err != nil {
 		return errBusy()
 	}

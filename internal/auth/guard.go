@@ -62,7 +62,7 @@ func (g *Guard) Begin(a Attempt) error {
 		return errs.New(errs.TooMany, "too many failed sign-in attempts").WithHint("try again in %s", seconds(wait))
 	}
 	if a.Known == "" {
-		if err := g.stranger(a, now); err != nil {
+		if err := g.throttleUnknown(a, now); err != nil {
 			return err
 		}
 	}
@@ -78,8 +78,8 @@ func (a Attempt) own() []string {
 	return []string{"client", a.Client}
 }
 
-// stranger counts an unknown client's attempt against the account, and delays it if the account is under attack.
-func (g *Guard) stranger(a Attempt, now time.Time) error {
+// throttleUnknown counts an unknown client's attempt against the account, and delays it if the account is under attack.
+func (g *Guard) throttleUnknown(a Attempt, now time.Time) error {
 	all := g.find(now, "account", a.Account)
 	if all.failed >= attackThreshold {
 		here := g.find(now, "here", a.Client, a.Account)

@@ -68,7 +68,7 @@ func (h *handler) put(w http.ResponseWriter, r *http.Request, digest string) {
 		peer.Refuse(w, err)
 		return
 	}
-	peer.Answer(w, ref)
+	peer.Respond(w, ref)
 }
 
 // Fetch copies a blob from the node at baseURL, unless it is already stored here. It returns NotFound if that node

@@ -56,7 +56,7 @@ type Store struct {
 func Open(dir string) (*Store, error) {
 	s := &Store{dir: dir, durable: map[string]bool{}}
 	if err := os.RemoveAll(filepath.Join(dir, tempDir)); err != nil {
-		return nil, fmt.Errorf("remove left-over temporary blobs: %w", err)
+		return nil, fmt.Errorf("remove leftover temporary blobs: %w", err)
 	}
 	if err := os.MkdirAll(filepath.Join(dir, tempDir), 0o700); err != nil {
 		return nil, disk.Error(err, "create blob directory %s", dir)

@@ -42,7 +42,7 @@ func (c *Certs) ServeChallenge(w http.ResponseWriter, r *http.Request) bool {
 // the token.
 func (c *Certs) Challenge(ctx context.Context, host, token string) (keyAuthorization string, ok bool) {
 	host = hostName(host)
-	c.certain(ctx, func(s *fsm.State) bool { keyAuthorization, ok = s.Challenge(host, token); return ok })
+	c.checkConfirmed(ctx, func(s *fsm.State) bool { keyAuthorization, ok = s.Challenge(host, token); return ok })
 	return keyAuthorization, ok
 }
 
@@ -50,7 +50,7 @@ func (c *Certs) Challenge(ctx context.Context, host, token string) (keyAuthoriza
 // no order.
 func (c *Certs) challengeCertificate(ctx context.Context, host string) (*tls.Certificate, error) {
 	var asked []fsm.Challenge
-	c.certain(ctx, func(s *fsm.State) bool {
+	c.checkConfirmed(ctx, func(s *fsm.State) bool {
 		if of := s.Certificate(host); of != nil {
 			asked = of.Order.Challenges
 		}
@@ -62,9 +62,9 @@ func (c *Certs) challengeCertificate(ctx context.Context, host string) (*tls.Cer
 	return acmez.TLSALPN01ChallengeCert(acme.Challenge{KeyAuthorization: asked[0].KeyAuthorization, Identifier: acme.Identifier{Type: "dns", Value: host}})
 }
 
-// certain checks the state until found returns true or a leader confirms that the state is current. A false negative
+// checkConfirmed checks the state until found returns true or a leader confirms that the state is current. A false negative
 // would fail the order.
-func (c *Certs) certain(ctx context.Context, found func(*fsm.State) bool) {
+func (c *Certs) checkConfirmed(ctx context.Context, found func(*fsm.State) bool) {
 	ctx, cancel := context.WithTimeout(ctx, leaderWait)
 	defer cancel()
 	for !found(c.cfg.State()) {

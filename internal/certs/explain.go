@@ -62,7 +62,7 @@ func reason(of *fsm.Certificate, err error) failure {
 	var unreachable *url.Error
 	switch {
 	case errors.As(err, &unreachable) || errors.Is(err, context.DeadlineExceeded) || r.down:
-		wait := max(r.wait, backoff.Doubled(30*time.Second, failures, time.Hour))
+		wait := max(r.wait, backoff.Exponential(30*time.Second, failures, time.Hour))
 		return failure{message: fmt.Sprintf("%s is unavailable: %v", ca, plain(err)),
 			hint: "check that the nodes can reach it; existing certificates are still served", retry: wait, pause: max(r.wait, 30*time.Second)}
 	case errors.As(err, &problem):
@@ -75,7 +75,7 @@ func reason(of *fsm.Certificate, err error) failure {
 		return f
 	}
 	return failure{message: fmt.Sprintf("the certificate for %s was not issued: %v", of.Name, plain(err)), hint: errs.From(err).Hint,
-		retry: backoff.Doubled(30*time.Second, failures, time.Hour)}
+		retry: backoff.Exponential(30*time.Second, failures, time.Hour)}
 }
 
 // plain strips the method and URL from a network error.
@@ -92,7 +92,7 @@ func refused(name, ca string, p acme.Problem, wait time.Duration, refusals int) 
 	for _, sub := range p.Subproblems {
 		detail += "; " + strings.TrimRight(sub.Detail, ".")
 	}
-	f := failure{message: fmt.Sprintf("%s refused to issue a certificate for %s: %s", ca, name, detail), retry: backoff.Doubled(5*time.Minute, refusals, 12*time.Hour)}
+	f := failure{message: fmt.Sprintf("%s refused to issue a certificate for %s: %s", ca, name, detail), retry: backoff.Exponential(5*time.Minute, refusals, 12*time.Hour)}
 	switch strings.TrimPrefix(p.Type, acme.ProblemTypeNamespace) {
 	case "rateLimited":
 		f.hint, f.retry = "no action needed: the order is retried when "+ca+" allows it", cmp.Or(wait, time.Hour)
@@ -130,7 +130,7 @@ const accountRetry = 10 * time.Second
 
 // precheckBackoff returns the retry delay after that many consecutive DNS precheck failures.
 func precheckBackoff(failures int) time.Duration {
-	return backoff.Doubled(5*time.Second, failures, time.Hour)
+	return backoff.Exponential(5*time.Second, failures, time.Hour)
 }
 
 // canRetryEarly reports whether a failed order may be retried early, because its host resolved elsewhere or was unreachable.
@@ -156,7 +156,7 @@ func unreachableBackoff(failures int) time.Duration {
 	if failures <= len(soon) {
 		return soon[failures-1]
 	}
-	return backoff.Doubled(20*time.Minute, failures-len(soon), 10*time.Hour)
+	return backoff.Exponential(20*time.Minute, failures-len(soon), 10*time.Hour)
 }
 
 // aboutName reports whether text mentions the host or a parent domain. A rate limit that does is not account-wide.

@@ -94,7 +94,7 @@ func (c *Certs) commit(ctx context.Context, body fsm.Body) error {
 		if err == nil || !errs.Transient(err) && errs.CodeOf(err) != errs.TooMany {
 			return err
 		}
-		if backoff.For(ctx, backoff.Doubled(100*time.Millisecond, try, 5*time.Second)) != nil {
+		if backoff.For(ctx, backoff.Exponential(100*time.Millisecond, try, 5*time.Second)) != nil {
 			return err
 		}
 	}

@@ -9,7 +9,7 @@ import (
 const keyCompose = "compose"
 
 func composeKeys() []key {
-	options := func(p *Project) *fsm.ComposeOptions { return made(&p.Spec.Compose) }
+	options := func(p *Project) *fsm.ComposeOptions { return orNew(&p.Spec.Compose) }
 	return []key{
 		{name: "files", form: "list or text", doc: "Compose files, relative to the source's root and merged in order. Default: compose.yaml or docker-compose.yml, and its override file.",
 			flag: Flag{Name: "file", Short: "f", Form: List, Help: "compose `file`, relative to the source's root; repeatable"},

@@ -221,7 +221,7 @@ func environment(d *decoder, it *item) (err error) {
 }
 
 func arguments(d *decoder, it *item) (err error) {
-	made(&d.p.Spec.Build).Args, err = d.variables(it)
+	orNew(&d.p.Spec.Build).Args, err = d.variables(it)
 	return err
 }
 

@@ -158,6 +158,6 @@ func users(d *decoder, it *item) error {
 	for name, hash := range all {
 		all[name] = strings.ReplaceAll(hash, "$$", "$")
 	}
-	made(&edge(d.p).Access).Users = all
+	orNew(&edge(d.p).Access).Users = all
 	return nil
 }

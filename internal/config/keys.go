@@ -131,13 +131,13 @@ func edgeKeys() []key {
 		{name: "access", form: "keys", example: "access: {networks: [10.0.0.0/8]}", doc: "Restricts the project, its previews and its old deployments to users with a password and to clients in the networks. Default: public.", keys: []key{
 			{name: "users", form: "name: hash", doc: "Usernames with bcrypt password hashes. Generate a hash with kontiki hash-password.", set: users},
 			{name: "networks", form: "list or text", doc: "Addresses or networks, such as 10.0.0.0/8, that need no password.",
-				set: texts(func(p *Project, v []string) { made(&edge(p).Access).Networks = v })},
+				set: texts(func(p *Project, v []string) { orNew(&edge(p).Access).Networks = v })},
 		}},
 		{name: "limits", form: "keys", example: "limits: {body: 100MiB, time: 5m}", doc: "Per-request limits.", keys: []key{
 			{name: "body", form: "size", doc: "Maximum size of the request body. A larger one gets status 413. Default: no limit.",
-				set: value(ParseSize, func(p *Project, v int64) { made(&edge(p).Limits).Body = v })},
+				set: value(ParseSize, func(p *Project, v int64) { orNew(&edge(p).Limits).Body = v })},
 			{name: "time", form: "duration", doc: "Maximum time from the start of a request to the end of its response. Default: no limit.",
-				set: value(parseDuration, func(p *Project, v fsm.Millis) { made(&edge(p).Limits).Time = v })},
+				set: value(parseDuration, func(p *Project, v fsm.Millis) { orNew(&edge(p).Limits).Time = v })},
 		}},
 		{name: "protocol", form: "http1 or h2c", example: "protocol: h2c", doc: "Protocol of the container. h2c is HTTP/2 without TLS, as used by gRPC servers. Default http1.",
 			set: value(oneOf(fsm.ProtocolHTTP1, fsm.ProtocolH2C), func(p *Project, v fsm.Protocol) { edge(p).Protocol = &v })},
@@ -146,12 +146,12 @@ func edgeKeys() []key {
 	}
 }
 
-func edge(p *Project) *api.EdgeSpec { return made(&p.Spec.Edge) }
+func edge(p *Project) *api.EdgeSpec { return orNew(&p.Spec.Edge) }
 
-func runs(p *Project) *api.RuntimeSpec { return made(&p.Spec.Runtime) }
+func runs(p *Project) *api.RuntimeSpec { return orNew(&p.Spec.Runtime) }
 
 func imageKeys() []key {
-	image := func(p *Project) *fsm.Image { return made(&p.Image) }
+	image := func(p *Project) *fsm.Image { return orNew(&p.Image) }
 	return []key{
 		{name: "reference", form: "text", doc: "Name of the image, such as registry.example.org/team/app:1.2.",
 			flag: Flag{Name: "image", Help: "deploy this container image"},
@@ -165,7 +165,7 @@ func imageKeys() []key {
 }
 
 func gitKeys() []key {
-	git := func(p *Project) *fsm.Git { return made(&p.Git) }
+	git := func(p *Project) *fsm.Git { return orNew(&p.Git) }
 	return []key{
 		{name: "url", form: "text", doc: "https or ssh address, without credentials.",
 			flag: Flag{Name: "git", Help: "deploy this git repository: an https or ssh URL, or a path on the node that builds, if the cluster allows that"},
@@ -186,7 +186,7 @@ func gitKeys() []key {
 }
 
 func healthKeys() []key {
-	health := func(p *Project) *api.HealthSpec { return made(&p.Spec.Health) }
+	health := func(p *Project) *api.HealthSpec { return orNew(&p.Spec.Health) }
 	return []key{
 		{name: "type", form: "http, tcp, command or docker", doc: "Kind of check. Default: the image's own if it has one, else http if a path is given, else tcp.",
 			flag: Flag{Name: "health", Help: "kind of health check: http, tcp, command or docker, which is the image's own (default docker if the image has a check, else http if a path is given, else tcp)"},
@@ -214,7 +214,7 @@ func healthKeys() []key {
 }
 
 func resourceKeys() []key {
-	resources := func(p *Project) *fsm.Resources { return made(&p.Spec.Resources) }
+	resources := func(p *Project) *fsm.Resources { return orNew(&p.Spec.Resources) }
 	return []key{
 		{name: "memory", form: "size", doc: "Memory, such as 512MiB.", set: value(ParseSize, func(p *Project, v int64) { resources(p).Memory = v })},
 		{name: "cpus", form: "number", doc: "Number of cores, such as 1.5.", set: value(parseCPUs, func(p *Project, v int64) { resources(p).MilliCPU = v })},
@@ -223,7 +223,7 @@ func resourceKeys() []key {
 }
 
 func buildKeys() []key {
-	build := func(p *Project) *fsm.Build { return made(&p.Spec.Build) }
+	build := func(p *Project) *fsm.Build { return orNew(&p.Spec.Build) }
 	return []key{
 		{name: "dockerfile", form: "text", doc: "Path of the Dockerfile in the source. Default Dockerfile.",
 			set: value(text, func(p *Project, v string) { build(p).Dockerfile = v })},
@@ -241,8 +241,8 @@ func buildKeys() []key {
 	}
 }
 
-// made returns *p, allocating it first if it is nil.
-func made[T any](p **T) *T {
+// orNew returns *p, allocating it first if it is nil.
+func orNew[T any](p **T) *T {
 	if *p == nil {
 		*p = new(T)
 	}

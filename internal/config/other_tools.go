@@ -25,8 +25,8 @@ var called = map[string]string{
 	"output": "build.output", "publish": "build.output", "build.publish": "build.output", "build.dist": "build.output", "build.directory": "build.output",
 }
 
-// instead has the hints for keys from other tools that have no equivalent.
-var instead = map[string]string{
+// unsupportedKeyHints has the hints for keys from other tools that have no equivalent.
+var unsupportedKeyHints = map[string]string{
 	"ports":          "write port: with the port that the container listens on; users reach it at the project's host name, not at a port of the node",
 	"expose":         "write port: with the port that the container listens on",
 	"restart":        "remove it: a container that stops is always restarted",
@@ -67,7 +67,7 @@ func hintFor(path, name string, keys []key) string {
 	if here := called[plain(path)]; here != "" {
 		return fmt.Sprintf("it is called %s here", here)
 	}
-	if say := instead[plain(path)]; say != "" {
+	if say := unsupportedKeyHints[plain(path)]; say != "" {
 		return say
 	}
 	return unknownHint(name, names(keys))

@@ -32,11 +32,11 @@ func TestWhatOtherToolsKeysAreCalledHereIsThere(t *testing.T) {
 	ours := map[string]bool{}
 	everyKey(projectKeys, "", func(path string, _ key) { ours[path] = true })
 	for theirs, here := range called {
-		if !ours[here] || ours[theirs] || instead[theirs] != "" {
+		if !ours[here] || ours[theirs] || unsupportedKeyHints[theirs] != "" {
 			t.Errorf("%s: %s", theirs, here)
 		}
 	}
-	for theirs := range instead {
+	for theirs := range unsupportedKeyHints {
 		if ours[theirs] {
 			t.Errorf("there is a key %s", theirs)
 		}

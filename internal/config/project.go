@@ -90,7 +90,7 @@ func check(file string, keys []key, it *item, path string) error {
 			}
 			continue
 		}
-		if err := lengthen(file, k, e, at); err != nil {
+		if err := expandShorthand(file, k, e, at); err != nil {
 			return err
 		}
 		if k.keys == nil {
@@ -133,9 +133,9 @@ func checkEnvironments(file string, it *item) error {
 // fromCaller marks a variable that is listed without a value, and is read from the caller's environment.
 var fromCaller = &item{form: empty}
 
-// lengthen expands the string forms of image and git, and NAME=VALUE lists, into mappings so that overlays can be
+// expandShorthand expands the string forms of image and git, and NAME=VALUE lists, into mappings so that overlays can be
 // merged.
-func lengthen(file string, k *key, e *entry, at string) error {
+func expandShorthand(file string, k *key, e *entry, at string) error {
 	switch {
 	case (k.name == "image" || k.name == "git") && e.value.form == scalar, k.name == keyCompose && (e.value.form == scalar || e.value.form == list):
 		name := k.keys[0].name

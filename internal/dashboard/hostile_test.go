@@ -159,10 +159,10 @@ func TestUserInputIsEscapedOnEveryPage(t *testing.T) {
 			}
 		}
 	}
-	if len(mails.Got()) != len(fsmtest.Hostile) {
-		t.Fatalf("there are %d mails", len(mails.Got()))
+	if len(mails.Received()) != len(fsmtest.Hostile) {
+		t.Fatalf("there are %d mails", len(mails.Received()))
 	}
-	for _, m := range mails.Got() {
+	for _, m := range mails.Received() {
 		subject, err := new(mime.WordDecoder).DecodeHeader(m.Header.Get("Subject"))
 		if err != nil || strings.ContainsAny(subject, "\r\n\x00\u202e") || m.Header.Get("Bcc") != "" {
 			t.Errorf("a mail has the header %v, %v", m.Header, err)

@@ -33,12 +33,12 @@ func keep(r *http.Request) *kept {
 	return &kept{from: r.Body}
 }
 
-// whole reports whether the body can still be replayed.
-func (k *kept) whole() bool { return k == nil || !k.lost.Load() }
+// replayable reports whether the body can still be replayed.
+func (k *kept) replayable() bool { return k == nil || !k.lost.Load() }
 
-// again returns the request with its body rewound. It closes the previous attempt's reader, which may still be in use;
+// rewind returns the request with its body rewound. It closes the previous attempt's reader, which may still be in use;
 // data from a read in progress is kept.
-func (k *kept) again(r *http.Request) *http.Request {
+func (k *kept) rewind(r *http.Request) *http.Request {
 	if k == nil {
 		return r
 	}

@@ -28,8 +28,8 @@ type problem struct {
 	} `json:"error"`
 }
 
-// nowhere returns the error for a host without a route.
-func nowhere(host string, route Route) *errs.Error {
+// noRouteError returns the error for a host without a route.
+func noRouteError(host string, route Route) *errs.Error {
 	if route.Project != "" {
 		return errs.New(errs.NotFound, "project %q has no live deployment for host %q", route.Project, errs.Clip(host)).WithField("host").
 			WithHint("wait for a deployment to go live: kontiki status %s", route.Project)

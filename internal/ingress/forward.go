@@ -147,7 +147,7 @@ func (g *Ingress) RelayHandler() http.Handler { return http.HandlerFunc(g.relay)
 
 func (g *Ingress) relay(w http.ResponseWriter, r *http.Request) {
 	if note := r.Header.Get(headerNote); note != "" {
-		g.noted(r.Context(), r.Header.Get(HeaderNode), note)
+		g.handleControl(r.Context(), r.Header.Get(HeaderNode), note)
 		w.WriteHeader(http.StatusNoContent)
 		return
 	}

@@ -98,7 +98,7 @@ type Ingress struct {
 	suspects suspects
 	starts   *starts
 	here     traffic
-	ways     ways
+	ways     peerRequests
 	places   places
 	rules    ruleCache
 
@@ -187,7 +187,7 @@ func (g *Ingress) seek(r *http.Request, to *place) (*place, <-chan struct{}, err
 			return to, changed, err
 		}
 	}
-	return to, changed, nowhere(r.Host, to.Route)
+	return to, changed, noRouteError(r.Host, to.Route)
 }
 
 // admit applies the rules of the deployment and its project, and then dispatches the request.
@@ -203,7 +203,7 @@ func (g *Ingress) admit(w http.ResponseWriter, r *http.Request, to *place, chang
 	}
 	if to.rules != nil {
 		user, _ := netip.ParseAddr(by.user) // an invalid address matches no allowed network
-		if to.rules.Answer(w, r, by.host, user.Unmap()) {
+		if to.rules.Apply(w, r, by.host, user.Unmap()) {
 			return
 		}
 	}
@@ -230,7 +230,7 @@ func (g *Ingress) admit(w http.ResponseWriter, r *http.Request, to *place, chang
 		if password != nil { // the previous deployment's rules may have removed it
 			original.Header["Authorization"] = password
 		}
-		g.admit(conn, body.again(original), next, changed, by)
+		g.admit(conn, body.rewind(original), next, changed, by)
 	})
 }
 
@@ -253,7 +253,7 @@ func (g *Ingress) dispatch(w http.ResponseWriter, r *http.Request, to *place, ch
 	if err == nil {
 		return
 	}
-	for limit := time.Now().Add(g.lag); changed != nil && body.whole() && behind(r, err); {
+	for limit := time.Now().Add(g.lag); changed != nil && body.replayable() && behind(r, err); {
 		var moved bool
 		if route, changed, moved = g.follow(r, route, changed, limit); !moved {
 			break
@@ -317,7 +317,7 @@ func (g *Ingress) try(w http.ResponseWriter, r *http.Request, route Route, body 
 		if replicas != nil {
 			route = *replicas[i]
 		}
-		err := g.attempt(w, body.again(r), attempt{Route: route, node: nodes[i], last: last})
+		err := g.attempt(w, body.rewind(r), attempt{Route: route, node: nodes[i], last: last})
 		if err == nil {
 			return nil
 		}
@@ -325,7 +325,7 @@ func (g *Ingress) try(w http.ResponseWriter, r *http.Request, route Route, body 
 			return gone(r)
 		}
 		failures = append(failures, err)
-		if errors.Is(err, errSent) && !repeatable(r) || !body.whole() || wasSlow(err) != nil {
+		if errors.Is(err, errSent) && !repeatable(r) || !body.replayable() || wasSlow(err) != nil {
 			break
 		}
 		if errors.Is(err, errUnsent) {

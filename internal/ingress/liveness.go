@@ -39,11 +39,11 @@ func (g *Ingress) watchLiveness(ctx context.Context, node string, giveUp func())
 func (g *Ingress) ping(ctx context.Context, node string) bool {
 	ctx, cancel := context.WithTimeout(ctx, g.patience)
 	defer cancel()
-	return g.tell(ctx, node, noteThere) == nil
+	return g.sendControl(ctx, node, noteThere) == nil
 }
 
-// tell sends a control message to another node's ingress and waits for the reply.
-func (g *Ingress) tell(ctx context.Context, node, note string) error {
+// sendControl sends a control message to another node's ingress and waits for the reply.
+func (g *Ingress) sendControl(ctx context.Context, node, note string) error {
 	base, transport, ok := g.cfg.Peers.Peer(node)
 	if !ok {
 		return fmt.Errorf("unknown node %q: %w", node, errUnsent)

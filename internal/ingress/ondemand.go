@@ -138,7 +138,7 @@ func (g *Ingress) awaitStart(r *http.Request, route Route, changed <-chan struct
 		s := g.cfg.States.State()
 		now, ok := Resolve(s, r.Host)
 		if !ok { // the deployment was pruned or the project deleted
-			return route, nil, notStarted{nowhere(r.Host, now)}
+			return route, nil, notStarted{noRouteError(r.Host, now)}
 		}
 		if len(now.Instances) > 0 {
 			return now, changed, nil

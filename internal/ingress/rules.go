@@ -14,18 +14,18 @@ const mostRules = 1000
 // ruleCache caches the compiled rules of deployments.
 type ruleCache struct {
 	mu   sync.Mutex
-	made map[ruled]*rules.Rules
+	made map[ruleKey]*rules.Rules
 	most int // size that triggers the next eviction
 }
 
-// ruled identifies a deployment and the live one, whose access rules apply to it too.
-type ruled struct{ version, live string }
+// ruleKey identifies a deployment and the live one, whose access rules apply to it too.
+type ruleKey struct{ version, live string }
 
 // of returns the rules of a deployment, nil if there are none. A preview or an old deployment must not be a way around the
 // project's current access rules, so a request has to pass those as well as its own. A request carries only one password:
 // where both have users, the current ones replace its own.
 func (b *ruleCache) of(s *fsm.State, d, active *fsm.Deployment) *rules.Rules {
-	e, who := d.Spec.Edge, ruled{d.ID, active.ID}
+	e, who := d.Spec.Edge, ruleKey{d.ID, active.ID}
 	var current fsm.Access
 	if d.ID != active.ID {
 		current = active.Spec.Edge.Access
@@ -42,7 +42,7 @@ func (b *ruleCache) of(s *fsm.State, d, active *fsm.Deployment) *rules.Rules {
 		return r
 	}
 	if b.made == nil {
-		b.made, b.most = map[ruled]*rules.Rules{}, mostRules
+		b.made, b.most = map[ruleKey]*rules.Rules{}, mostRules
 	}
 	if len(b.made) >= b.most {
 		for x := range b.made {

@@ -51,7 +51,7 @@ func (g *Ingress) Leave(ctx context.Context) {
 			continue
 		}
 		wg.Go(func() {
-			if err := g.tell(ctx, n.ID, noteLeaves); err != nil {
+			if err := g.sendControl(ctx, n.ID, noteLeaves); err != nil {
 				g.cfg.Logger.Debug("cannot notify peer of shutdown", "peer", n.ID, "error", err)
 			}
 		})
@@ -64,18 +64,18 @@ func (g *Ingress) Finish(ctx context.Context) {
 	await(ctx, func() bool { return g.here.under.Load() == 0 })
 }
 
-// noted handles a control message from another node's ingress.
-func (g *Ingress) noted(ctx context.Context, node, note string) {
+// handleControl handles a control message from another node's ingress.
+func (g *Ingress) handleControl(ctx context.Context, node, note string) {
 	if note == noteLeaves {
 		g.suspects.add(suspect{node: node}, time.Now().Add(suspectFor))
 		g.ways.close(ctx, node)
 	}
 }
 
-// ways tracks in-flight requests to other nodes, and which nodes are shutting down. A stopping node closes idle
+// peerRequests tracks in-flight requests to other nodes, and which nodes are shutting down. A stopping node closes idle
 // connections. An unsafe request sent at that moment is lost, because it cannot be retried without knowing whether it
 // arrived.
-type ways struct {
+type peerRequests struct {
 	mu     sync.Mutex
 	under  map[string]*atomic.Int64
 	closed map[string]time.Time // until when
@@ -83,7 +83,7 @@ type ways struct {
 
 // enter counts a request to the node and returns the counter, which the caller decrements when done. It returns nil if
 // the node is shutting down, unless the node is the last option.
-func (w *ways) enter(node string, last bool) *atomic.Int64 {
+func (w *peerRequests) enter(node string, last bool) *atomic.Int64 {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if until, ok := w.closed[node]; ok && !last && time.Now().Before(until) {
@@ -100,7 +100,7 @@ func (w *ways) enter(node string, last bool) *atomic.Int64 {
 }
 
 // close blocks new requests to the node until it has had time to stop, and waits for those in flight.
-func (w *ways) close(ctx context.Context, node string) {
+func (w *peerRequests) close(ctx context.Context, node string) {
 	if under := w.closeFor(node, time.Hour); under != nil {
 		await(ctx, func() bool { return under.Load() == 0 })
 	}
@@ -108,7 +108,7 @@ func (w *ways) close(ctx context.Context, node string) {
 }
 
 // closeFor blocks new requests for d, and returns the counter of those already in flight.
-func (w *ways) closeFor(node string, d time.Duration) *atomic.Int64 {
+func (w *peerRequests) closeFor(node string, d time.Duration) *atomic.Int64 {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.closed == nil {

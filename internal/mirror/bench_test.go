@@ -194,7 +194,7 @@ func TestBenchStream(t *testing.T) {
 	m := newMachine(t)
 	mirror := newMirror(t, m, db.DSN())
 	s := writer(t, mirror)
-	if _, err := s.whole(t.Context()); err != nil {
+	if _, err := s.writeFullCopy(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	other := writer(t, newMirror(t, m, raw.DSN())).conn
@@ -275,7 +275,7 @@ func TestBenchRebuild(t *testing.T) {
 	for _, what := range []string{"from nothing", "over what is there"} {
 		peak := peakHeap()
 		began := time.Now()
-		rows, err := s.whole(t.Context())
+		rows, err := s.writeFullCopy(t.Context())
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -152,7 +152,7 @@ func (s *session) do(ctx context.Context, j *job) error {
 func (s *session) rebuild(ctx context.Context) (Rebuilt, error) {
 	began := time.Now()
 	s.m.update(func(p *progress) { p.State = StateCatchingUp })
-	rows, err := s.whole(ctx)
+	rows, err := s.writeFullCopy(ctx)
 	if err != nil {
 		return Rebuilt{}, err
 	}

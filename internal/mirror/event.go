@@ -64,7 +64,7 @@ func (e event) write(l *line) {
 	l.text(string(e.Phase))
 	l.number(int64(e.Progress))
 	l.number(int64(e.Attempt))
-	l.maybe(e.Node)
+	l.textOrNull(e.Node)
 	l.text(e.Message)
 	l.bytes(sum(e.deployment, number(e.Index), number(e.Term), millis(e.At), string(e.Phase), number(e.Progress), number(e.Attempt), e.Node, e.Message))
 }
@@ -97,11 +97,11 @@ func (a record) write(l *line) {
 	l.time(a.At)
 	l.text(a.Actor)
 	l.text(string(a.Action))
-	l.maybe(a.Object)
-	l.maybe(a.Refused)
+	l.textOrNull(a.Object)
+	l.textOrNull(a.Refused)
 	caller := []string{a.Project, a.Token, a.Via, a.Address, a.Request}
 	for _, text := range caller {
-		l.maybe(text)
+		l.textOrNull(text)
 	}
 	parts := []string{number(a.Index), number(a.ordinal), millis(a.At), a.Actor, string(a.Action), a.Object, a.Refused}
 	if strings.Join(caller, "") != "" {

@@ -11,9 +11,9 @@ import (
 	"kontiki/internal/base/fault"
 )
 
-// whole writes the complete state in one transaction, whatever the mirror contains, and advances it to the state's
+// writeFullCopy writes the complete state in one transaction, whatever the mirror contains, and advances it to the state's
 // index. Rows of deleted objects are kept.
-func (s *session) whole(ctx context.Context) (int, error) {
+func (s *session) writeFullCopy(ctx context.Context) (int, error) {
 	taken := time.Now()
 	state := s.m.cfg.Source.State()
 	total := 0

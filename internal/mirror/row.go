@@ -83,8 +83,8 @@ func (l *line) text(s string) {
 	l.escape(storable(s))
 }
 
-// maybe appends text, or NULL if s is empty.
-func (l *line) maybe(s string) {
+// textOrNull appends text, or NULL if s is empty.
+func (l *line) textOrNull(s string) {
 	if s == "" {
 		l.null()
 	} else {

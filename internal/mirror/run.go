@@ -80,7 +80,7 @@ func (m *Mirror) rest(ctx context.Context, d time.Duration, because error) *job 
 			}
 			j.reply <- outcome{err: because}
 		case <-changed:
-			m.noticed()
+			m.markBehind()
 			changed = nil
 		}
 	}

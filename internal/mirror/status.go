@@ -163,8 +163,8 @@ func (m *Mirror) written(applied uint64, rows int, taken time.Time) {
 	})
 }
 
-// noticed records that the mirror has fallen behind.
-func (m *Mirror) noticed() {
+// markBehind records that the mirror has fallen behind.
+func (m *Mirror) markBehind() {
 	m.update(func(p *progress) {
 		if p.behind.IsZero() {
 			p.behind = time.Now()

@@ -15,7 +15,7 @@ import (
 func (s *session) stream(ctx context.Context) error {
 	if s.fresh || s.applied < s.m.cfg.Source.State().TombstonesFrom() {
 		s.m.update(func(p *progress) { p.State = StateCatchingUp })
-		if _, err := s.whole(ctx); err != nil {
+		if _, err := s.writeFullCopy(ctx); err != nil {
 			return err
 		}
 	}
@@ -43,7 +43,7 @@ func (s *session) rest(ctx context.Context, changed <-chan struct{}) error {
 		select {
 		case <-changed:
 			changed = nil
-			s.m.noticed()
+			s.m.markBehind()
 			timer := time.NewTimer(time.Until(s.last.Add(s.m.cfg.Interval)))
 			defer timer.Stop()
 			due = timer.C

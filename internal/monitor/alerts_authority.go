@@ -16,14 +16,14 @@ func (o View) trustAlerts() (out []api.Alert) {
 	if !reported {
 		return nil // the CA was just created
 	}
-	if severity := aging(newest.LatestFrom, newest.LatestUntil, now); severity != "" {
+	if severity := lifetimeSeverity(newest.LatestFrom, newest.LatestUntil, now); severity != "" {
 		out = append(out, api.Alert{Severity: severity, Kind: "authority_ends",
 			Message: fmt.Sprintf("the cluster's certificate authority expires on %s and has not been replaced; after that, nodes cannot authenticate each other", minute(newest.LatestUntil)),
 			Hint:    "check the leader's log for the cause; replace it now: kontiki authority replace"})
 	}
 	for n := range o.State.Nodes() {
 		has := n.Certificate
-		severity := aging(has.From, has.Until, now)
+		severity := lifetimeSeverity(has.From, has.Until, now)
 		if severity == "" || has.Latest == newest.Latest && (len(out) > 0 && out[0].Kind == "authority_ends" || has.Until-now > min(renewedBy, (has.Until-has.From)/20)) {
 			continue // the node has the new CA and switches to it shortly before the old one expires
 		}
@@ -48,8 +48,8 @@ func (o View) newestAuthority() (newest fsm.NodeCertificate, current bool) {
 // renewedBy is the latest time before expiry at which a node certificate is renewed.
 const renewedBy = 12 * hour
 
-// aging returns the severity of a certificate's remaining lifetime, or "".
-func aging(from, until, now fsm.Time) string {
+// lifetimeSeverity returns the severity of a certificate's remaining lifetime, or "".
+func lifetimeSeverity(from, until, now fsm.Time) string {
 	switch life := until - from; {
 	case until == 0 || until-now > life/4:
 		return ""

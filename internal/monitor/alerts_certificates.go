@@ -16,7 +16,7 @@ func (o View) certificateAlerts() []api.Alert {
 		return nil
 	}
 	ends, fails := o.hostAlerts()
-	return append(append(few(ends), few(fails)...), authorityAlerts(o.State, o.now())...)
+	return append(append(summarizeExcess(ends), summarizeExcess(fails)...), authorityAlerts(o.State, o.now())...)
 }
 
 // hostAlerts returns an alert for every certificate that expires, the worst first, and for every one that cannot be ordered.
@@ -31,7 +31,7 @@ func (o View) hostAlerts() (ends, fails []api.Alert) {
 		failing := c.Order.Failures > 0 && o.State.Settings().ACMEEmail != ""
 		severity := ""
 		if c.From == api.CertificateOwn || c.From == api.CertificateACME && failing {
-			severity = ending(c.NotAfter, now)
+			severity = expirySeverity(c.NotAfter, now)
 		}
 		switch {
 		case severity != "":
@@ -56,8 +56,8 @@ func (o View) hostAlerts() (ends, fails []api.Alert) {
 	return ends, fails
 }
 
-// few keeps the first alerts of a list sorted by severity, and summarizes the rest in one.
-func few(all []api.Alert) []api.Alert {
+// summarizeExcess keeps the first alerts of a list sorted by severity, and summarizes the rest in one.
+func summarizeExcess(all []api.Alert) []api.Alert {
 	if len(all) <= namesInAlert {
 		return all
 	}

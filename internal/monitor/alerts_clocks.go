@@ -29,7 +29,7 @@ func (o View) clockAlerts() []api.Alert {
 		}
 	}
 	nodes := slices.SortedFunc(maps.Keys(ahead), func(a, b string) int { return cmp.Or(cmp.Compare(ahead[a], ahead[b]), cmp.Compare(a, b)) })
-	most := alike(nodes, ahead)
+	most := largestClockGroup(nodes, ahead)
 	if 2*len(most) <= len(nodes) {
 		return []api.Alert{{Severity: api.SeverityWarning, Kind: "clock_apart", Message: "the nodes' clocks differ: " + spread(nodes, ahead), Hint: clockHint}}
 	}
@@ -50,8 +50,8 @@ func (o View) clockAlerts() []api.Alert {
 	return out
 }
 
-// alike returns the largest group of nodes whose clocks agree. nodes must be sorted by clock.
-func alike(nodes []string, ahead map[string]fsm.Millis) (most []string) {
+// largestClockGroup returns the largest group of nodes whose clocks agree. nodes must be sorted by clock.
+func largestClockGroup(nodes []string, ahead map[string]fsm.Millis) (most []string) {
 	for i := range nodes {
 		end := i
 		for end < len(nodes) && ahead[nodes[end]]-ahead[nodes[i]] < maxClockSkew {

@@ -17,7 +17,7 @@ func TestANewLeaderKeepsTheAlertUntilItHasCheckedTheFormerNode(t *testing.T) {
 		if state != "" {
 			o.Leader.Former = []api.FormerNode{{ID: "n2", State: state}}
 		}
-		if alerts, certain := o.fenceAlerts(), o.certain(open, time.Second); (len(alerts) == 1) != want.alert || certain != want.certain {
+		if alerts, certain := o.fenceAlerts(), o.canResolve(open, time.Second); (len(alerts) == 1) != want.alert || certain != want.certain {
 			t.Errorf("%q: alerts %+v, certain: %t", state, alerts, certain)
 		}
 	}

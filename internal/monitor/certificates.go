@@ -124,7 +124,7 @@ func (h host) served(s *fsm.State, now fsm.Time) api.Certificate {
 
 // ownEnds returns a reason and hint if a custom certificate is expiring or has expired. Only the user can renew it.
 func ownEnds(c *fsm.Certificate, now fsm.Time) (reason, hint string) {
-	if ending(c.NotAfter, now) == "" {
+	if expirySeverity(c.NotAfter, now) == "" {
 		return "", ""
 	}
 	verb := "expires"
@@ -181,8 +181,8 @@ const (
 	expiryCritical = 3 * day
 )
 
-// ending returns the severity of a certificate's expiry time, or "" if it is far enough away.
-func ending(at, now fsm.Time) string {
+// expirySeverity returns the severity of a certificate's expiry time, or "" if it is far enough away.
+func expirySeverity(at, now fsm.Time) string {
 	switch {
 	case at-now < expiryCritical:
 		return api.SeverityCritical

@@ -93,20 +93,20 @@ func (x *collector) raft(e emitter) {
 	e.send("kontiki_log_stalled", truth(at.Stalled))
 }
 
-// standing is a deployment's status and phase.
-type standing struct {
+// deploymentState is a deployment's status and phase.
+type deploymentState struct {
 	status fsm.Status
 	phase  fsm.Phase
 }
 
 func (x *collector) deployments(e emitter, state *fsm.State) {
-	now := map[standing]int{{fsm.StatusQueued, fsm.PhaseQueued}: 0, {fsm.StatusActive, fsm.PhaseActive}: 0}
+	now := map[deploymentState]int{{fsm.StatusQueued, fsm.PhaseQueued}: 0, {fsm.StatusActive, fsm.PhaseActive}: 0}
 	for _, phase := range fsm.Phases {
 		if phase.Progress() > 0 && phase != fsm.PhaseActive {
-			now[standing{fsm.StatusRunning, phase}] = 0
+			now[deploymentState{fsm.StatusRunning, phase}] = 0
 		}
 	}
-	count := func(d *fsm.Deployment) { now[standing{d.Status, d.Phase}]++ }
+	count := func(d *fsm.Deployment) { now[deploymentState{d.Status, d.Phase}]++ }
 	for _, status := range []fsm.Status{fsm.StatusQueued, fsm.StatusRunning, fsm.StatusActive} {
 		for d := range state.NumberedIn(status) {
 			count(d)

@@ -51,7 +51,7 @@ func TestTheGuideExplainsEveryAlert(t *testing.T) {
 		t.Fatalf("only %v are found", kinds)
 	}
 	for _, kind := range kinds {
-		if kind != "project_" && certainties[kind] == nil {
+		if kind != "project_" && resolveChecks[kind] == nil {
 			t.Errorf("%s is not among the kinds of alerts", kind)
 		}
 		if kind != "project_" && !strings.Contains(string(guide), "`"+kind+"`") {

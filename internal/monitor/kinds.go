@@ -9,13 +9,13 @@ import (
 	"kontiki/fsm"
 )
 
-// certainty reports whether the leader knows enough to resolve or downgrade an alert that it no longer sees. A new
+// resolveCheck reports whether the leader knows enough to resolve or downgrade an alert that it no longer sees. A new
 // leader, or one that cannot reach a node, may not, and leaves the alert unchanged. led is how long this node has been
 // the leader.
-type certainty func(o View, a *fsm.Alert, led time.Duration) bool
+type resolveCheck func(o View, a *fsm.Alert, led time.Duration) bool
 
-// certainties has an entry for every alert kind.
-var certainties = map[string]certainty{
+// resolveChecks has an entry for every alert kind.
+var resolveChecks = map[string]resolveCheck{
 	"node_lost": fromNode, "node_away": fromNode, "node_leaving": fromState, "node_drained": fromState, "removals_held": fromState,
 	"project_unhealthy": fromServing, "project_degraded": fromHealth, "project_unknown": fromServing, "restart_loop": fromHealth, "repair_failing": fromState,
 	"volume_missing": fromState, "blob_lost": fromState, "blob_under_replicated": fromBlobs, "mirror_overflow": fromState,
@@ -41,11 +41,11 @@ var certainties = map[string]certainty{
 }
 
 // AlertKinds returns all alert kinds, sorted.
-func AlertKinds() []string { return slices.Sorted(maps.Keys(certainties)) }
+func AlertKinds() []string { return slices.Sorted(maps.Keys(resolveChecks)) }
 
-// certain applies the certainty check for an alert's kind. It is false for kinds that only a later version knows.
-func (o View) certain(a *fsm.Alert, led time.Duration) bool {
-	sure := certainties[a.Kind]
+// canResolve applies the certainty check for an alert's kind. It is false for kinds that only a later version knows.
+func (o View) canResolve(a *fsm.Alert, led time.Duration) bool {
+	sure := resolveChecks[a.Kind]
 	return sure != nil && sure(o, a, led)
 }
 
@@ -115,7 +115,7 @@ func fromCertificate(o View, a *fsm.Alert, _ time.Duration) bool {
 	ends, fails := o.hostAlerts()
 	same := func(x api.Alert) bool { return x.Object == a.Object }
 	if a.Kind == "certificate_ends" {
-		return !slices.ContainsFunc(ends, same) || slices.ContainsFunc(few(ends), same)
+		return !slices.ContainsFunc(ends, same) || slices.ContainsFunc(summarizeExcess(ends), same)
 	}
 	return !slices.ContainsFunc(append(ends, fails...), same)
 }

@@ -46,7 +46,7 @@ func (r *Recorder) Lead(ctx context.Context, term uint64) {
 		if !leads {
 			continue // leadership has just started or has ended
 		}
-		for notes := range slices.Chunk(watch.Look(view, time.Now()), maxAlertsPerCommand) {
+		for notes := range slices.Chunk(watch.Evaluate(view, time.Now()), maxAlertsPerCommand) {
 			r.commit(ctx, term, notes)
 		}
 	}

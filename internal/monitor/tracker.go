@@ -21,8 +21,8 @@ const (
 )
 
 // tracker derives counters from the changes between successive states. It starts only after the node has caught up, so
-// that replayed history is not counted. All nodes count the same events, but miss those that appear and are pruned
-// between two scrapes, which takes an hour.
+// that replayed history is not counted. All nodes count the same events, but miss any that are created and pruned
+// between two scrapes. That requires scrapes at least an hour apart.
 type tracker struct {
 	mu       sync.Mutex
 	started  bool

@@ -36,10 +36,10 @@ const (
 	newNumbers = time.Hour
 )
 
-// Look compares the current alerts with those in the state and returns the sorted updates. New alerts have no ID yet.
+// Evaluate compares the current alerts with those in the state and returns the sorted updates. New alerts have no ID yet.
 // An alert is raised after it has lasted for alerts.hold, and resolved after it has been absent for as long, or longer
 // if it is flapping.
-func (w *Watch) Look(o View, at time.Time) []fsm.AlertNote {
+func (w *Watch) Evaluate(o View, at time.Time) []fsm.AlertNote {
 	if w.began.IsZero() {
 		w.began = at
 	}
@@ -57,7 +57,7 @@ func (w *Watch) Look(o View, at time.Time) []fsm.AlertNote {
 	var out []fsm.AlertNote
 	note := func(s subject) {
 		a, old := now[s], open[s]
-		if old != nil && weight(a.Severity) < weight(old.Severity) && !o.certain(old, at.Sub(w.began)) {
+		if old != nil && weight(a.Severity) < weight(old.Severity) && !o.canResolve(old, at.Sub(w.began)) {
 			return // not enough information to downgrade it
 		}
 		if old == nil && a.Kind == "" {
@@ -81,7 +81,7 @@ func (w *Watch) Look(o View, at time.Time) []fsm.AlertNote {
 	for s, x := range before {
 		// A crash loop alternates between these two. The hold time of each keeps running until the project has recovered.
 		pending := (s.kind == "project_unhealthy" || s.kind == "project_degraded") && x.severity != "" && now[s].Kind == "" && open[s] == nil
-		if pending && !o.certain(&fsm.Alert{Kind: s.kind, Object: s.object}, at.Sub(w.began)) {
+		if pending && !o.canResolve(&fsm.Alert{Kind: s.kind, Object: s.object}, at.Sub(w.began)) {
 			w.seen[s] = x
 		}
 	}
@@ -114,7 +114,7 @@ func (x observation) note(o View, a api.Alert, old *fsm.Alert, at time.Time) (n 
 	case old == nil:
 		return n, at.Sub(x.since) >= hold
 	case a.Kind == "":
-		return fsm.AlertNote{ID: old.ID, Kind: old.Kind, Object: old.Object, Over: true}, at.Sub(x.since) >= o.calm(old, hold)
+		return fsm.AlertNote{ID: old.ID, Kind: old.Kind, Object: old.Object, Over: true}, at.Sub(x.since) >= o.resolveDelay(old, hold)
 	}
 	n.ID = old.ID
 	if a.Severity != old.Severity {
@@ -139,16 +139,16 @@ const (
 	maxResolveDelay = time.Hour
 )
 
-// calm returns how long an alert must be absent before it is resolved. The time doubles for each resolution in the last
+// resolveDelay returns how long an alert must be absent before it is resolved. The time doubles for each resolution in the last
 // day, so that a flapping condition is one alert instead of a flood of notifications.
-func (o View) calm(a *fsm.Alert, hold time.Duration) time.Duration {
+func (o View) resolveDelay(a *fsm.Alert, hold time.Duration) time.Duration {
 	times := 1
 	for was := range o.State.Alerts() {
 		if was.Kind == a.Kind && was.Object == a.Object && was.EndedAt != 0 && o.now()-was.EndedAt < recently {
 			times++
 		}
 	}
-	return backoff.Doubled(hold, times, max(hold, maxResolveDelay))
+	return backoff.Exponential(hold, times, max(hold, maxResolveDelay))
 }
 
 var numbers = regexp.MustCompile(`\b[0-9][0-9.:hmnsµ]*`)

@@ -31,7 +31,7 @@ func (x *leading) looks(after time.Duration, change func(*View)) (noted []string
 	if change != nil {
 		change(&o)
 	}
-	notes := x.Look(o, x.at)
+	notes := x.Evaluate(o, x.at)
 	for i := range notes {
 		n := &notes[i]
 		word := n.Severity

@@ -95,7 +95,7 @@ func (m *Manager) Run(ctx context.Context) {
 		if failures++; err == nil {
 			failures = 0
 		} else {
-			delay = backoff.Doubled(idleDelay, failures, maxRetryDelay)
+			delay = backoff.Exponential(idleDelay, failures, maxRetryDelay)
 		}
 		if backoff.For(ctx, delay) != nil {
 			return

@@ -24,7 +24,7 @@ func Serve[Out any](f func(r *http.Request) (Out, error)) http.HandlerFunc {
 			Refuse(w, err)
 			return
 		}
-		Answer(w, out)
+		Respond(w, out)
 	}
 }
 
@@ -49,8 +49,8 @@ func unreadable(err error) error {
 	return errs.New(errs.InvalidJSON, "read the request: %w", err)
 }
 
-// Answer writes out as a JSON response, or 204 for None.
-func Answer(w http.ResponseWriter, out any) {
+// Respond writes out as a JSON response, or 204 for None.
+func Respond(w http.ResponseWriter, out any) {
 	if _, none := out.(None); none {
 		w.WriteHeader(http.StatusNoContent)
 		return

@@ -169,7 +169,7 @@ func TestBenchPass(t *testing.T) {
 	}
 	_, used := measure(t, func() {
 		for n, r := range reports {
-			l.hear(n, r, time.Now())
+			l.mergeReport(n, r, time.Now())
 		}
 		if !l.Pass(ctx) { // there is no proposer, so any command would panic
 			t.Fatal("the pass is not over")

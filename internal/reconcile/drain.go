@@ -27,7 +27,7 @@ func (p *planner) planDrains(r *removals) {
 				p.move(n, d, p.desired(d), r)
 			}
 		}
-		if !left && n.Drain == fsm.NodeDraining && !p.works(n.ID) {
+		if !left && n.Drain == fsm.NodeDraining && !p.isBusy(n.ID) {
 			p.emit(fsm.NodeStatus{ID: n.ID, State: fsm.NodeDrained, Reason: "no replicas left on the node"})
 		}
 	}
@@ -71,14 +71,14 @@ func Elsewhere(s *fsm.State, node string, hosts map[string]placement.Host) map[s
 	for _, d := range slices.Concat(p.actives(), p.ownHostOnly()) {
 		if d.Serves(node) {
 			p.replenish(d)
-			out[d.ID] = p.taking(d)
+			out[d.ID] = p.startingOn(d)
 		}
 	}
 	return out
 }
 
-// taking returns the sorted nodes that are starting a replica of the deployment, or are told to by this plan.
-func (p *planner) taking(d *fsm.Deployment) []string {
+// startingOn returns the sorted nodes that are starting a replica of the deployment, or are told to by this plan.
+func (p *planner) startingOn(d *fsm.Deployment) []string {
 	nodes := p.placing(d)
 	for _, b := range p.out {
 		if o, ok := b.(fsm.RepairOrder); ok && o.Deployment == d.ID {
@@ -89,9 +89,9 @@ func (p *planner) taking(d *fsm.Deployment) []string {
 	return nodes
 }
 
-// works reports whether the node is busy: it has a pending instance repair, gets one from this plan, or takes part in a
+// isBusy reports whether the node is busy: it has a pending instance repair, gets one from this plan, or takes part in a
 // running deployment.
-func (p *planner) works(node string) bool {
+func (p *planner) isBusy(node string) bool {
 	for id := range p.ended {
 		if p.s.Deployment(id).Serves(node) {
 			return true

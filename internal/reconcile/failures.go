@@ -24,7 +24,7 @@ func (f Failures) pause() time.Duration {
 	if f.Row == 0 {
 		return 0
 	}
-	return backoff.Doubled(firstPause, f.Row, longestPause)
+	return backoff.Exponential(firstPause, f.Row, longestPause)
 }
 
 // resetAfter is how long a part must stay healthy before its next failure counts as the first.

@@ -16,7 +16,7 @@ import (
 // planHealth commits the health status of live deployments and their instances where it has changed. An instance without a new
 // report keeps its status.
 func (p *planner) planHealth() {
-	held := p.holdings()
+	held := p.reportedInstances()
 	for _, d := range p.examined() {
 		after := slices.Clone(d.Instances)
 		if !p.displaced(d) {
@@ -86,8 +86,8 @@ func (p *planner) unobservable(node string) string {
 	return ""
 }
 
-// holdings returns the nodes' latest reports, indexed by instance.
-func (p *planner) holdings() map[InstanceID]*inventory.Holding {
+// reportedInstances returns the nodes' latest reports, indexed by instance.
+func (p *planner) reportedInstances() map[InstanceID]*inventory.Holding {
 	if p.held != nil {
 		return p.held
 	}
@@ -124,7 +124,7 @@ func (p *planner) examine() []*fsm.Deployment {
 			out = append(out, d)
 		}
 	}
-	for id := range p.holdings() {
+	for id := range p.reportedInstances() {
 		if !found[id.Deployment] {
 			add(p.s.Deployment(id.Deployment))
 		}
@@ -142,7 +142,7 @@ func (p *planner) examine() []*fsm.Deployment {
 func (p *planner) updateInstance(d *fsm.Deployment, x *fsm.Instance, h *inventory.Holding) {
 	n := p.node(x.Node)
 	if n != nil && placement.Pinned(d, n) {
-		if words, status := p.trouble(n); words != "" { // no other node can take over
+		if words, status := p.engineProblem(n); words != "" { // no other node can take over
 			x.Status, x.Reason = status, fmt.Sprintf("node %s has the volumes and %s: %s", x.Node, words, recoveryHint(x.Node))
 			return
 		}
@@ -158,7 +158,7 @@ func (p *planner) updateInstance(d *fsm.Deployment, x *fsm.Instance, h *inventor
 		x.Status, x.Reason = fsm.HealthUnhealthy, "node "+x.Node+" was started without Docker"
 	case h != nil && h.Project == d.Project:
 		v := assess(h)
-		x.Status, x.Reason = v.status, v.words(d, h, p.o.Inventories[x.Node].Deep)
+		x.Status, x.Reason = v.status, v.reasonText(d, h, p.o.Inventories[x.Node].Deep)
 		if h.Container != nil {
 			counted := p.o.Restarts[InstanceID{x.Node, d.ID}]
 			x.Restarts = max(x.Restarts, counted.Total, runOf(h.Container).Restarts)

@@ -64,9 +64,9 @@ func (p *planner) open(node string, kind fsm.RepairKind, deployment, object stri
 // take at least half a minute.
 const manyAttempts = 8
 
-// coming reports whether a matching repair is pending and likely to succeed. It is not if the node's disk is full or
+// repairExpected reports whether a matching repair is pending and likely to succeed. It is not if the node's disk is full or
 // the repair has failed repeatedly. Such a repair stays pending, and its result is surplus if it does succeed.
-func (p *planner) coming(node string, kind fsm.RepairKind, deployment, digest string) bool {
+func (p *planner) repairExpected(node string, kind fsm.RepairKind, deployment, digest string) bool {
 	attempt := p.orders().orders[order{node, kind, deployment, digest}]
 	return attempt > 0 && attempt <= manyAttempts && !p.o.Hosts[node].Full()
 }

@@ -101,9 +101,9 @@ func (l *Loop) Run(ctx context.Context) {
 		case a := <-answers:
 			l.answered(ctx, a)
 		case h := <-l.cfg.Hints:
-			l.look(h.Node, h.Project, time.Now())
+			l.schedulePoll(h.Node, h.Project, time.Now())
 		case a := <-l.asks:
-			a.answer(l.told(ctx, a))
+			a.answer(l.triggeredPass(ctx, a))
 		case <-ctx.Done():
 		}
 	}
@@ -114,7 +114,7 @@ func (l *Loop) answered(ctx context.Context, a answer) {
 	for {
 		l.poller.ended(ctx, a)
 		if a.err == nil {
-			l.hear(a.node, a.report, a.asked)
+			l.mergeReport(a.node, a.report, a.asked)
 			a.report = l.watch.withRestarts(a.node, a.report)
 		} else if a.lane == laneAgain || a.lane == laneFull {
 			l.engine(a.node, a.err.Error(), time.Now()) // neither its health nor its inventory is known
@@ -129,8 +129,8 @@ func (l *Loop) answered(ctx context.Context, a answer) {
 	}
 }
 
-// hear merges a node's report into those received since the last pass.
-func (l *Loop) hear(node string, r inventory.Report, asked time.Time) {
+// mergeReport merges a node's report into those received since the last pass.
+func (l *Loop) mergeReport(node string, r inventory.Report, asked time.Time) {
 	if r.Engine != "" || len(r.Projects) == 0 { // an engine counts as recovered only after a full report
 		l.engine(node, r.Engine, time.Now())
 	}
@@ -199,13 +199,13 @@ func (l *Loop) known(w *Watch, s *fsm.State, now time.Time) Observation {
 func (l *Loop) pollDue(ctx context.Context, s *fsm.State, now time.Time) {
 	for _, d := range l.windows.due(s, now) {
 		for _, i := range d.Instances {
-			l.look(i.Node, d.Project, now)
+			l.schedulePoll(i.Node, d.Project, now)
 		}
 	}
 	l.pollFailingEngines(ctx, s, now)
 	for node, projects := range l.duePolls(s, now) {
 		if len(projects) > 0 && l.poller.ask(ctx, node, laneLook, inventory.Query{Projects: projects}) {
-			l.looked(node, projects)
+			l.clearScheduled(node, projects)
 		}
 	}
 	if now.Sub(l.deep) < s.Settings().DeepPass.Std() {
@@ -279,7 +279,7 @@ func (l *Loop) commit(ctx context.Context, bodies []fsm.Body) bool {
 	for i, b := range bodies {
 		if at[i] > 0 {
 			l.watch.ordered(b, time.Now())
-			l.noted(b, at[i])
+			l.recordHealth(b, at[i])
 			l.account.committed(b)
 		}
 	}

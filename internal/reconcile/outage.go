@@ -65,7 +65,7 @@ func (l *pollSchedule) pollEngines(d *fsm.Deployment, now time.Time) {
 	}
 	for i := range d.Steps {
 		if s := &d.Steps[i]; s.Phase == d.Phase && awaitsRetry(s) {
-			l.look(s.Node, d.Project, now.Add(engineShutdown))
+			l.schedulePoll(s.Node, d.Project, now.Add(engineShutdown))
 		}
 	}
 }
@@ -90,9 +90,9 @@ func (p *planner) waitsForEngine(step *fsm.Step) bool {
 	return awaitsRetry(step) && p.o.Hosts[step.Node].Engine != ""
 }
 
-// able reports whether a node can continue with the current phase: it is reachable and is not waiting for an engine
+// canContinue reports whether a node can continue with the current phase: it is reachable and is not waiting for an engine
 // that has been down for the node-lost timeout.
-func (p *planner) able(d *fsm.Deployment, node string) bool {
+func (p *planner) canContinue(d *fsm.Deployment, node string) bool {
 	step := d.Step(d.Phase, node)
 	return p.ready(node) && (step == nil || !p.waitsForEngine(step) || !p.o.Hosts[node].EngineDownFor(p.settings.NodeLost.Std()))
 }

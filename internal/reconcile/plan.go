@@ -159,13 +159,13 @@ func (p *planner) reassign(d *fsm.Deployment) bool {
 	builder, targets := d.Builder, d.Targets
 	switch d.RoleIn(d.Phase) {
 	case fsm.RoleBuilder:
-		if p.able(d, builder) {
+		if p.canContinue(d, builder) {
 			return false
 		}
 		builder = p.pickBuilder(d, targets)
 		targets = p.only(targets, func(n string) bool { return p.node(n) != nil })
 	case fsm.RoleTarget:
-		targets = p.only(targets, func(n string) bool { return p.able(d, n) })
+		targets = p.only(targets, func(n string) bool { return p.canContinue(d, n) })
 		if len(targets) == len(d.Targets) {
 			return false
 		}
@@ -224,7 +224,7 @@ func (p *planner) gone(d *fsm.Deployment) string {
 		case slices.Contains(away, id) || slices.Contains(engines, id):
 		case !p.ready(id):
 			away = append(away, id)
-		case !p.able(d, id):
+		case !p.canContinue(d, id):
 			engines = append(engines, id)
 		}
 	}
@@ -270,7 +270,7 @@ func (p *planner) planSteps(d *fsm.Deployment) {
 // waits while the node's engine is down. It returns a failure if the step cannot be retried, which includes a node or
 // engine that has been down for the stuck timeout with no node to take over.
 func (p *planner) retryAfter(d *fsm.Deployment, step *fsm.Step) *fsm.Failure {
-	wait := backoff.Doubled(p.settings.RetryBackoff.Std(), step.Attempt, time.Minute)
+	wait := backoff.Exponential(p.settings.RetryBackoff.Std(), step.Attempt, time.Minute)
 	since := p.o.InStep[StepID{d.ID, step.Phase, step.Node, step.Attempt, step.State}]
 	switch {
 	case !step.Failure.Transient:

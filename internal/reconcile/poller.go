@@ -35,8 +35,8 @@ type answer struct {
 	asked  time.Time
 }
 
-// asking identifies a poll in flight.
-type asking struct {
+// pollKey identifies a poll in flight.
+type pollKey struct {
 	node string
 	lane lane
 }
@@ -46,13 +46,13 @@ type asking struct {
 type poller struct {
 	cfg     *Config
 	answers chan answer
-	busy    map[asking]bool
+	busy    map[pollKey]bool
 	due     map[string]bool // nodes that need another full poll after the one in flight
 	wg      sync.WaitGroup
 }
 
 func newPoller(cfg *Config) poller {
-	return poller{cfg: cfg, answers: make(chan answer), busy: map[asking]bool{}, due: map[string]bool{}}
+	return poller{cfg: cfg, answers: make(chan answer), busy: map[pollKey]bool{}, due: map[string]bool{}}
 }
 
 // begin starts a full poll of every reachable node and returns their IDs.
@@ -70,7 +70,7 @@ func (v *poller) begin(ctx context.Context, s *fsm.State) (asked []string) {
 
 // ask starts a poll. It returns false if one is already in flight.
 func (v *poller) ask(ctx context.Context, node string, l lane, q inventory.Query) bool {
-	id := asking{node, l}
+	id := pollKey{node, l}
 	if v.cfg.Inventory == nil || v.busy[id] {
 		return false
 	}
@@ -94,7 +94,7 @@ func (v *poller) ask(ctx context.Context, node string, l lane, q inventory.Query
 
 // ended records a finished poll, and starts another if one was requested in the meantime.
 func (v *poller) ended(ctx context.Context, a answer) {
-	delete(v.busy, asking{a.node, a.lane})
+	delete(v.busy, pollKey{a.node, a.lane})
 	if a.err != nil && ctx.Err() == nil {
 		v.cfg.Logger.Debug("inventory request failed", "peer", a.node, "lane", a.lane, "error", a.err)
 	}
@@ -104,8 +104,8 @@ func (v *poller) ended(ctx context.Context, a answer) {
 	}
 }
 
-// askAll polls all reachable nodes concurrently and waits for their responses.
-func askAll(ctx context.Context, cfg *Config, s *fsm.State) (reports map[string]inventory.Report, silent map[string]string) {
+// pollAll polls all reachable nodes concurrently and waits for their responses.
+func pollAll(ctx context.Context, cfg *Config, s *fsm.State) (reports map[string]inventory.Report, silent map[string]string) {
 	ctx, cancel := context.WithTimeout(ctx, pollTimeout)
 	defer cancel()
 	reports, silent = map[string]inventory.Report{}, map[string]string{}

@@ -45,7 +45,7 @@ func (l *pollSchedule) engine(node, failing string, now time.Time) {
 		l.heal = map[string]time.Time{}
 	}
 	if _, waits := l.heal[node]; !waits {
-		l.heal[node] = now.Add(backoff.Doubled(firstPause, l.sick.bad(node), maxEnginePollInterval))
+		l.heal[node] = now.Add(backoff.Exponential(firstPause, l.sick.bad(node), maxEnginePollInterval))
 	}
 }
 
@@ -62,8 +62,8 @@ func (l *Loop) pollFailingEngines(ctx context.Context, s *fsm.State, now time.Ti
 	}
 }
 
-// look schedules a poll of a node for one project, or for everything if project is "".
-func (l *pollSchedule) look(node, project string, at time.Time) {
+// schedulePoll schedules a poll of a node for one project, or for everything if project is "".
+func (l *pollSchedule) schedulePoll(node, project string, at time.Time) {
 	if l.at == nil {
 		l.at = map[string]map[string]time.Time{}
 	}
@@ -104,8 +104,8 @@ func (l *Loop) duePolls(s *fsm.State, now time.Time) map[string][]string {
 	return out
 }
 
-// looked removes the scheduled polls that have been sent.
-func (l *pollSchedule) looked(node string, projects []string) {
+// clearScheduled removes the scheduled polls that have been sent.
+func (l *pollSchedule) clearScheduled(node string, projects []string) {
 	for _, project := range projects {
 		delete(l.at[node], project)
 	}
@@ -127,7 +127,7 @@ func (l *Loop) pollUnhealthy(s *fsm.State, o Observation, now time.Time) {
 				continue
 			}
 			f := o.Failures[id][assess(h).part]
-			l.look(node, h.Project, now.Add(max(l.pollDelay(id), f.pause()-f.Since)))
+			l.schedulePoll(node, h.Project, now.Add(max(l.pollDelay(id), f.pause()-f.Since)))
 		}
 	}
 }
@@ -146,7 +146,7 @@ func (l *Loop) pollOmitted(s *fsm.State, node string, r inventory.Report, now ti
 		if told[d.ID] || !d.Live() || d.Artifact == nil || !d.Serves(node) {
 			return
 		}
-		l.look(node, d.Project, now.Add(l.pollDelay(InstanceID{node, d.ID})))
+		l.schedulePoll(node, d.Project, now.Add(l.pollDelay(InstanceID{node, d.ID})))
 	}
 	for _, live := range []func(func(*fsm.Deployment) bool){s.DeploymentsIn(fsm.StatusActive), s.OwnHostOnly()} {
 		for d := range live {
@@ -173,7 +173,7 @@ func (l *pollSchedule) prune(s *fsm.State) {
 
 // pollDelay counts an unhealthy poll of the instance and returns the delay before the next one.
 func (l *pollSchedule) pollDelay(id InstanceID) time.Duration {
-	return backoff.Doubled(firstPause, l.unhealthy.bad(id), maxPollInterval)
+	return backoff.Exponential(firstPause, l.unhealthy.bad(id), maxPollInterval)
 }
 
 // pollChanged schedules a poll of the unhealthy instances of a deployment that has changed, because they may have been
@@ -186,13 +186,13 @@ func (l *pollSchedule) pollChanged(d *fsm.Deployment, now time.Time) {
 	for _, i := range d.Instances {
 		if i.Status != fsm.HealthHealthy && i.Status != fsm.HealthUnknown {
 			delete(l.unhealthy, InstanceID{i.Node, d.ID})
-			l.look(i.Node, d.Project, now)
+			l.schedulePoll(i.Node, d.Project, now)
 		}
 	}
 }
 
-// noted records a committed health update, so that pollChanged does not mistake it for a repair.
-func (l *pollSchedule) noted(b fsm.Body, index uint64) {
+// recordHealth records a committed health update, so that pollChanged does not mistake it for a repair.
+func (l *pollSchedule) recordHealth(b fsm.Body, index uint64) {
 	note, ok := b.(fsm.HealthNote)
 	if !ok {
 		return
@@ -234,7 +234,7 @@ func (l *Loop) checkAgain(s *fsm.State, id string, at time.Time) {
 		return
 	}
 	for _, i := range d.Instances {
-		l.look(i.Node, d.Project, at)
+		l.schedulePoll(i.Node, d.Project, at)
 	}
 	if l.again == nil {
 		l.again = map[string]time.Time{}

@@ -9,7 +9,7 @@ import (
 
 // startQueued starts queued deployments, round-robin by project, within each builder's build limit.
 func (p *planner) startQueued() {
-	for _, d := range p.turns() {
+	for _, d := range p.nextQueued() {
 		if failure := p.unschedulable(d); failure != nil {
 			p.emit(fsm.DeploymentFail{ID: d.ID, Phase: d.Phase, Failure: *failure})
 			continue
@@ -32,8 +32,8 @@ func (p *planner) startQueued() {
 	}
 }
 
-// turns returns the oldest queued deployment of each project that has none running, longest-waiting project first.
-func (p *planner) turns() []*fsm.Deployment {
+// nextQueued returns the oldest queued deployment of each project that has none running, longest-waiting project first.
+func (p *planner) nextQueued() []*fsm.Deployment {
 	type turn struct {
 		d     *fsm.Deployment
 		since uint64

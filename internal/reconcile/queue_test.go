@@ -108,7 +108,7 @@ func TestQueueOrderDespiteClocks(t *testing.T) {
 	turns := func(want ...string) {
 		t.Helper()
 		var got []string
-		for _, d := range (&planner{s: w.f.State()}).turns() {
+		for _, d := range (&planner{s: w.f.State()}).nextQueued() {
 			got = append(got, w.named[d.ID])
 		}
 		if !slices.Equal(got, want) {

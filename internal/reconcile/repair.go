@@ -20,7 +20,7 @@ type finding struct {
 
 // assess returns the health of an instance from its node's report.
 func assess(h *inventory.Holding) finding {
-	if words := wrong(h); words != "" && (h.Container == nil || !h.Release || !h.Current || !h.Webroot) {
+	if words := describeDamage(h); words != "" && (h.Container == nil || !h.Release || !h.Current || !h.Webroot) {
 		status := fsm.HealthUnhealthy
 		if h.Release && h.Server { // only a symlink is wrong
 			status = fsm.HealthDegraded
@@ -76,8 +76,8 @@ func assessContainer(c *inventory.Container, works bool) finding {
 	return finding{status: fsm.HealthHealthy}
 }
 
-// wrong describes the broken parts of a site, or returns "" if there are none.
-func wrong(h *inventory.Holding) string {
+// describeDamage describes the broken parts of a site, or returns "" if there are none.
+func describeDamage(h *inventory.Holding) string {
 	if h.Release && h.Server && h.Current && h.Webroot {
 		return ""
 	}
@@ -139,7 +139,7 @@ func (p *planner) repair(n *fsm.Node, r *inventory.Report, h *inventory.Holding)
 	if f := p.o.Failures[InstanceID{n.ID, d.ID}][v.part]; f.Since < f.pause() {
 		return
 	}
-	order := fsm.RepairOrder{Repair: v.repair, Node: n.ID, Project: d.Project, Deployment: d.ID, Reason: v.words(d, h, r.Deep)}
+	order := fsm.RepairOrder{Repair: v.repair, Node: n.ID, Project: d.Project, Deployment: d.ID, Reason: v.reasonText(d, h, r.Deep)}
 	switch {
 	case v.repair != fsm.RepairPlace:
 	case r.Deep && !h.Release:
@@ -150,8 +150,8 @@ func (p *planner) repair(n *fsm.Node, r *inventory.Report, h *inventory.Holding)
 	p.emit(order)
 }
 
-// words returns the user-facing reason for a finding.
-func (v finding) words(d *fsm.Deployment, h *inventory.Holding, deep bool) string {
+// reasonText returns the user-facing reason for a finding.
+func (v finding) reasonText(d *fsm.Deployment, h *inventory.Holding, deep bool) string {
 	switch {
 	case d.IsImage() && h.Container == nil && v.repair != "":
 		return "the container is stopped or unhealthy"

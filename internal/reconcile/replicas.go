@@ -70,7 +70,7 @@ func (p *planner) placing(d *fsm.Deployment) (nodes []string) {
 		if d.Serves(n.ID) || !p.counts(n) || d.OnDemand() && !p.scheduler().Schedulable(n) {
 			continue
 		}
-		if p.coming(n.ID, fsm.RepairPlace, d.ID, "") {
+		if p.repairExpected(n.ID, fsm.RepairPlace, d.ID, "") {
 			nodes = append(nodes, n.ID)
 		}
 	}
@@ -143,7 +143,7 @@ func (p *planner) copies(b *fsm.Blob) {
 	}
 	holds := func(n string) bool { return slices.Contains(b.Nodes, n) }
 	for _, n := range p.nodes {
-		if n.State == fsm.NodeReady && !holds(n.ID) && p.coming(n.ID, fsm.RepairFetchBlob, "", b.Digest) {
+		if n.State == fsm.NodeReady && !holds(n.ID) && p.repairExpected(n.ID, fsm.RepairFetchBlob, "", b.Digest) {
 			have++ // the node is already fetching it
 		}
 	}

@@ -36,15 +36,15 @@ func Unneeded(s *fsm.State) []*fsm.Blob {
 func (p *planner) planRetention(r *removals) {
 	for project := range p.s.Projects("") {
 		for _, c := range p.collectable(project) {
-			if n := p.having(p.s.Deployment(c.ID)); n != "" {
+			if n := p.preferredNode(p.s.Deployment(c.ID)); n != "" {
 				r.add(n, c)
 			}
 		}
 	}
 }
 
-// having returns the first node that worked on the deployment or serves it, or else the first node of the cluster.
-func (p *planner) having(d *fsm.Deployment) string {
+// preferredNode returns the first node that worked on the deployment or serves it, or else the first node of the cluster.
+func (p *planner) preferredNode(d *fsm.Deployment) string {
 	for _, n := range p.nodes {
 		if d.Serves(n.ID) || slices.ContainsFunc(d.Steps, func(x fsm.Step) bool { return x.Node == n.ID }) {
 			return n.ID

@@ -164,7 +164,7 @@ func (a *ask) answer(r reply) { a.reply <- r } // the channel is buffered
 // observations. The error is errs.NoLeader if this node is no longer the leader, or the context's error.
 func (l *Loop) Trigger(ctx context.Context, dry bool) (Result, error) {
 	began := time.Now()
-	reports, silent := askAll(ctx, &l.cfg, l.cfg.Replica.State())
+	reports, silent := pollAll(ctx, &l.cfg, l.cfg.Replica.State())
 	a := &ask{dry: dry, reports: reports, at: began, reply: make(chan reply, 1)}
 	select {
 	case l.asks <- a:
@@ -181,8 +181,8 @@ func (l *Loop) Trigger(ctx context.Context, dry bool) (Result, error) {
 	}
 }
 
-// told runs a triggered pass.
-func (l *Loop) told(ctx context.Context, a *ask) reply {
+// triggeredPass runs a triggered pass.
+func (l *Loop) triggeredPass(ctx context.Context, a *ask) reply {
 	s, now := l.cfg.Replica.State(), time.Now()
 	if a.dry {
 		w := l.watch.copy()
@@ -195,7 +195,7 @@ func (l *Loop) told(ctx context.Context, a *ask) reply {
 		return reply{p.out, p.heldBack}
 	}
 	for node, r := range a.reports {
-		l.hear(node, r, a.at)
+		l.mergeReport(node, r, a.at)
 	}
 	o := l.known(&l.watch, s, now)
 	o.Inventories, o.InWindow = l.heard, l.windows.open()

@@ -7,9 +7,9 @@ import (
 	"kontiki/fsm"
 )
 
-// trouble returns the lasting problem that keeps the node from running containers, and the health of its containers. It
+// engineProblem returns the lasting problem that keeps the node from running containers, and the health of its containers. It
 // returns "" if there is none.
-func (p *planner) trouble(n *fsm.Node) (string, fsm.HealthStatus) {
+func (p *planner) engineProblem(n *fsm.Node) (string, fsm.HealthStatus) {
 	switch {
 	case n.State == fsm.NodeLost:
 		return "is lost", fsm.HealthUnhealthy
@@ -32,7 +32,7 @@ func (p *planner) volumesUnavailable(d *fsm.Deployment) *fsm.Failure {
 	var first *fsm.Failure
 	for _, id := range p.s.VolumeNodes(d) {
 		n, hint := p.node(id), recoveryHint(id)
-		words, _ := p.trouble(n)
+		words, _ := p.engineProblem(n)
 		if words == "" && n.Drain != "" {
 			words, hint = "is drained", "resume scheduling on the node: kontiki node undrain "+id
 		}

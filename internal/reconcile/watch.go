@@ -71,8 +71,8 @@ func (w *Watch) Observe(s *fsm.State, now time.Time) Observation {
 		}
 	}
 	w.progress, w.steps, w.outages = progress, steps, outages
-	o.Draining = lasting(s, &w.drains, now, func(n *fsm.Node) bool { return n.Drain == fsm.NodeDraining })
-	o.Leaving = lasting(s, &w.leaves, now, func(n *fsm.Node) bool { return n.State == fsm.NodeLeaving })
+	o.Draining = matchDurations(s, &w.drains, now, func(n *fsm.Node) bool { return n.Drain == fsm.NodeDraining })
+	o.Leaving = matchDurations(s, &w.leaves, now, func(n *fsm.Node) bool { return n.State == fsm.NodeLeaving })
 	o.SinceRequest = w.sinceRequest(s, now)
 	for n := range s.Nodes() {
 		if n.State != fsm.NodeReady { // a node's status before an outage says nothing about its status afterwards
@@ -102,8 +102,8 @@ func (w *Watch) unanswered(node string, now time.Time) {
 	}
 }
 
-// lasting returns how long each matching node has matched the predicate. It keeps the start times in seen.
-func lasting(s *fsm.State, seen *map[string]time.Time, now time.Time, so func(*fsm.Node) bool) map[string]time.Duration {
+// matchDurations returns how long each matching node has matched the predicate. It keeps the start times in seen.
+func matchDurations(s *fsm.State, seen *map[string]time.Time, now time.Time, so func(*fsm.Node) bool) map[string]time.Duration {
 	all, out := map[string]time.Time{}, map[string]time.Duration{}
 	for n := range s.Nodes() {
 		if !so(n) {

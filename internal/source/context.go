@@ -43,7 +43,7 @@ func writeContext(ctx context.Context, file *os.File, format Format, w io.Writer
 func (s Survey) walkTree(ctx context.Context, file *os.File, format Format, rename func(string) (string, bool), fn func(string, Entry, io.Reader) error) error {
 	limits := DefaultLimits
 	limits.Links = true
-	rules := s.ignores.sieve()
+	rules := s.ignores.ignoreMatcher()
 	return Walk(ctx, file, format, limits, func(e Entry, r io.Reader) error {
 		if e.Same != "" {
 			return nil // already visited together with the link's target

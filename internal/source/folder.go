@@ -28,13 +28,13 @@ type Folder struct {
 // gitIgnores evaluates the ignore files of a tree.
 type gitIgnores struct {
 	read    func(name string) ([]byte, error)
-	rules   sieve              // of .kontikiignore
+	rules   ignoreMatcher      // of .kontikiignore
 	git     map[string]ignores // the rules of each folder's .gitignore
 	gitDirs map[string]bool    // whether each folder seen so far is git-ignored
 }
 
 func newGitIgnores(read func(name string) ([]byte, error)) gitIgnores {
-	return gitIgnores{read: read, rules: ignores{}.sieve(), git: map[string]ignores{}, gitDirs: map[string]bool{}}
+	return gitIgnores{read: read, rules: ignores{}.ignoreMatcher(), git: map[string]ignores{}, gitDirs: map[string]bool{}}
 }
 
 var _ fs.ReadLinkFS = (*Folder)(nil)
@@ -51,7 +51,7 @@ func OpenFolder(dir string) (*Folder, error) {
 	if err != nil {
 		return nil, errors.Join(err, f.Close())
 	}
-	f.rules = rules.sieve()
+	f.rules = rules.ignoreMatcher()
 	return f, nil
 }
 

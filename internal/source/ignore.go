@@ -206,17 +206,19 @@ func (r *rule) match(name, base string) bool {
 }
 
 // isIgnored reports whether a path or one of its parent directories is excluded.
-func (all ignores) isIgnored(name string, dir bool) bool { return all.sieve().isIgnored(name, dir) }
+func (all ignores) isIgnored(name string, dir bool) bool {
+	return all.ignoreMatcher().isIgnored(name, dir)
+}
 
-// sieve matches the paths of one tree in any order and caches the results for directories.
-type sieve struct {
+// ignoreMatcher matches the paths of one tree in any order and caches the results for directories.
+type ignoreMatcher struct {
 	ignores
 	dirs map[string]bool // whether each directory seen so far is excluded
 }
 
-func (all ignores) sieve() sieve { return sieve{all, map[string]bool{}} }
+func (all ignores) ignoreMatcher() ignoreMatcher { return ignoreMatcher{all, map[string]bool{}} }
 
-func (s sieve) isIgnored(name string, dir bool) bool {
+func (s ignoreMatcher) isIgnored(name string, dir bool) bool {
 	if out, known := s.dirs[name]; known && dir {
 		return out
 	}

@@ -136,7 +136,7 @@ func BenchmarkIgnores(b *testing.B) {
 	}
 	b.Run("all", func(b *testing.B) {
 		for b.Loop() {
-			sieve := rules.sieve()
+			sieve := rules.ignoreMatcher()
 			for _, p := range paths {
 				sieve.isIgnored(p, false)
 			}

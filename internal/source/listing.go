@@ -49,7 +49,7 @@ func (l Listing) choose(dockerfile, output string, compose bool) (Chosen, error)
 			return Chosen{}, err
 		}
 	}
-	bytes, sieve, names := int64(0), rules.sieve(), newTree(len(l.Files)*maxDepth)
+	bytes, sieve, names := int64(0), rules.ignoreMatcher(), newTree(len(l.Files)*maxDepth)
 	for _, f := range l.Files {
 		if f.Path == ignoreFile || context == nil && inGit(f.Path) || sieve.isIgnored(f.Path, false) || context.excludes(f.Path) {
 			continue

@@ -47,7 +47,7 @@ func (s Survey) Pointers(site *Manifest) (names []string) {
 			published[f.Path] = true
 		}
 	}
-	rules := s.ignores.sieve()
+	rules := s.ignores.ignoreMatcher()
 	for _, p := range s.pointers {
 		name, ok := under(s.Root, p)
 		if site != nil {

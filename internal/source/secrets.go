@@ -2,12 +2,12 @@ package source
 
 // secrets matches the files that a site must never serve, not even under another name through a link.
 type secrets struct {
-	usual sieve // the default rules
-	all   sieve // the default rules plus the tree's ignore file, which can override them
+	usual ignoreMatcher // the default rules
+	all   ignoreMatcher // the default rules plus the tree's ignore file, which can override them
 }
 
 func newSecrets(own ignores) secrets {
-	return secrets{defaultIgnores.sieve(), defaultIgnores.and(own).sieve()}
+	return secrets{defaultIgnores.ignoreMatcher(), defaultIgnores.and(own).ignoreMatcher()}
 }
 
 // has reports whether a path in the tree is a secret file or folder.

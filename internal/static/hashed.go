@@ -97,7 +97,7 @@ func hexHash(stem string) bool {
 			return false
 		}
 	}
-	return len(words(hash)) > 3 && variety(hash) > 4 // a colour such as ff00aa11 has fewer
+	return len(splitWords(hash)) > 3 && variety(hash) > 4 // a colour such as ff00aa11 has fewer
 }
 
 // short returns the last eight characters of a stem if they could be a hash, and otherwise "". Lower-case words and
@@ -108,7 +108,7 @@ func short(stem string) string {
 		return ""
 	}
 	hash := stem[at+1:]
-	parts := words(hash)
+	parts := splitWords(hash)
 	for _, part := range parts {
 		if kind(part[0]) == other && strings.Trim(part, "-_") != "" {
 			return ""
@@ -122,7 +122,7 @@ func short(stem string) string {
 
 // clearlyRandom reports whether hash is an unpronounceable mix of letters and digits that no person would write.
 func clearlyRandom(hash string) bool {
-	parts, digits := words(hash), false
+	parts, digits := splitWords(hash), false
 	for _, part := range parts {
 		digits = digits || kind(part[0]) == digit
 		if len(part) > 1 && strings.ContainsAny(part, "aeiouAEIOU") {
@@ -160,8 +160,8 @@ func kind(c byte) int {
 	return other
 }
 
-// words splits s at word and number boundaries: Mp4ToGif has four parts.
-func words(s string) (parts []string) {
+// splitWords splits s at word and number boundaries: Mp4ToGif has four parts.
+func splitWords(s string) (parts []string) {
 	for s != "" {
 		end, of := 1, kind(s[0])
 		if of == upper && len(s) > 1 && kind(s[1]) == lower {

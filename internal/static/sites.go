@@ -125,7 +125,7 @@ func (s *Sites) lockProject(ctx context.Context, project string, deployments ...
 	if err := checkNames(project, deployments...); err != nil {
 		return nil, err
 	}
-	if leave, err = s.locks.Alone(ctx, project, nil); err != nil {
+	if leave, err = s.locks.Exclusive(ctx, project, nil); err != nil {
 		return nil, fmt.Errorf("wait for another change of %s: %w", project, err)
 	}
 	return leave, nil

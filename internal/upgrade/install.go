@@ -103,8 +103,8 @@ func remove(name string) error {
 	return nil
 }
 
-// Same reports whether two files have the same content.
-func Same(a, b string) (bool, error) {
+// SameContent reports whether two files have the same content.
+func SameContent(a, b string) (bool, error) {
 	one, err := os.Open(a)
 	if err != nil {
 		return false, err

@@ -163,7 +163,7 @@ func TestSameContent(t *testing.T) {
 		}
 	}
 	for other, want := range map[string]bool{"kontiki": true, "same": true, "length": false, "made": false} {
-		if got, err := Same(filepath.Join(dir, "kontiki"), filepath.Join(dir, other)); err != nil || got != want {
+		if got, err := SameContent(filepath.Join(dir, "kontiki"), filepath.Join(dir, other)); err != nil || got != want {
 			t.Errorf("%s: %v, %v", other, got, err)
 		}
 	}

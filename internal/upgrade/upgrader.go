@@ -105,7 +105,7 @@ func (u *Upgrader) checkReplaceable(ctx context.Context, self Binary, m installa
 	if m.binary == "" || m.data == "" && m.nodes == 0 && u.Target == "" {
 		return ErrNothingToReplace
 	}
-	same, err := Same(runningBinary, m.binary)
+	same, err := SameContent(runningBinary, m.binary)
 	previous := m.binary + previousSuffix
 	switch {
 	case err != nil:

@@ -87,10 +87,10 @@ func (m *Machine) ask(q request) (o Outcome) {
 	m.t.Helper()
 	q.HashOnly = m.HashOnly
 	if err := m.out.Encode(q); err != nil {
-		m.t.Fatalf("ask the released state machine: %v", err)
+		m.t.Fatalf("send a request to the released state machine: %v", err)
 	}
 	if err := m.in.Decode(&o); err != nil {
-		m.t.Fatalf("the released state machine does not answer: %v", err)
+		m.t.Fatalf("read the response of the released state machine: %v", err)
 	}
 	return o
 }

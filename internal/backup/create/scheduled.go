@@ -40,18 +40,18 @@ func (c *Creator) openDestination(ctx context.Context, b *fsm.Backup, progress f
 }
 
 // Create writes a scheduled backup to its destination; see schedule.Config.Make.
-func (c *Creator) Create(ctx context.Context, b *fsm.Backup, progress func(size int64), commit func() error) (schedule.Made, error) {
+func (c *Creator) Create(ctx context.Context, b *fsm.Backup, progress func(size int64), commit func() error) (schedule.Created, error) {
 	to, err := c.openDestination(ctx, b, func() { progress(0) })
 	if err != nil {
-		return schedule.Made{}, err
+		return schedule.Created{}, err
 	}
 	if err := c.removePartial(ctx, to, b); err != nil {
-		return schedule.Made{}, err
+		return schedule.Created{}, err
 	}
 	settings := c.Replica.State().Settings()
 	p, err := c.prepare(ctx, api.Backup{Recipients: settings.BackupRecipients, Volumes: settings.BackupVolumes}, func() { progress(0) })
 	if err != nil {
-		return schedule.Made{}, err
+		return schedule.Created{}, err
 	}
 	file, err := to.Put(ctx, b.Name, p.size(), func(w io.Writer) error {
 		if err := p.write(&progressWriter{w: w, report: progress}); err != nil {
@@ -59,7 +59,7 @@ func (c *Creator) Create(ctx context.Context, b *fsm.Backup, progress func(size 
 		}
 		return commit()
 	})
-	return schedule.Made{Size: file.Size, Digest: file.Digest, Missing: len(p.Missing) + len(p.DataMissing), Lacks: DescribeMissing(p.Manifest)}, errors.Join(err, p.release())
+	return schedule.Created{Size: file.Size, Digest: file.Digest, Missing: len(p.Missing) + len(p.DataMissing), Lacks: DescribeMissing(p.Manifest)}, errors.Join(err, p.release())
 }
 
 // DescribeMissing describes what a backup does not contain, volumes first, including those that were not requested. Retention in package schedule

@@ -28,7 +28,7 @@ func Plan(s *fsm.State, now fsm.Time, stalled func(*fsm.Backup) bool) *fsm.Backu
 			return removal(s, now, stalled)
 		}
 		open = &fsm.Backup{At: now}
-	case open.State == fsm.BackupRunning && !lost(s, open) && !stalled(open), open.State == fsm.BackupFailed && !again(s, open, now):
+	case open.State == fsm.BackupRunning && !lost(s, open) && !stalled(open), open.State == fsm.BackupFailed && !shouldRetry(s, open, now):
 		return nil
 	}
 	if node := choose(s, open); node != "" {
@@ -43,9 +43,9 @@ func lost(s *fsm.State, b *fsm.Backup) bool {
 	return n == nil || n.State == fsm.NodeLost
 }
 
-// again reports whether to retry a failed order: after a backoff, or immediately if the settings or the credential have
+// shouldRetry reports whether to retry a failed order: after a backoff, or immediately if the settings or the credential have
 // changed.
-func again(s *fsm.State, b *fsm.Backup, now fsm.Time) bool {
+func shouldRetry(s *fsm.State, b *fsm.Backup, now fsm.Time) bool {
 	if s.Cluster().ModifyIndex > b.ModifyIndex {
 		return true
 	}
@@ -53,7 +53,7 @@ func again(s *fsm.State, b *fsm.Backup, now fsm.Time) bool {
 		return true
 	}
 	waited := fsm.Millis(now - b.FailedAt).Std()
-	return waited >= backoff.Doubled(initialRetryDelay, b.Failures, maxRetryDelay) || waited < -skewed
+	return waited >= backoff.Exponential(initialRetryDelay, b.Failures, maxRetryDelay) || waited < -skewed
 }
 
 // choose returns the node that creates a backup, or "". It prefers the node of the last backup, because the folder may
@@ -106,7 +106,7 @@ func removal(s *fsm.State, now fsm.Time, stalled func(*fsm.Backup) bool) *fsm.Ba
 		return nil
 	}
 	slices.SortFunc(kept, func(a, b *fsm.Backup) int { return int(a.CreateIndex) - int(b.CreateIndex) })
-	if old := oldest(kept); old != nil && (old.Failures == 0 || again(s, old, now)) {
+	if old := oldest(kept); old != nil && (old.Failures == 0 || shouldRetry(s, old, now)) {
 		return remove(s, old)
 	}
 	return nil

@@ -80,7 +80,7 @@ func (s *Schedule) execute(ctx context.Context, b *fsm.Backup) {
 	if b.State == fsm.BackupRemoving {
 		err = s.remove(ctx, b)
 	} else {
-		var made Made
+		var made Created
 		made, err = s.make(ctx, b)
 		report.Size, report.Digest, report.Missing, report.Lacks = made.Size, made.Digest, made.Missing, made.Lacks
 	}
@@ -117,7 +117,7 @@ func (s *Schedule) remove(ctx context.Context, b *fsm.Backup) error {
 }
 
 // make creates the backup file and reports progress meanwhile.
-func (s *Schedule) make(ctx context.Context, b *fsm.Backup) (Made, error) {
+func (s *Schedule) make(ctx context.Context, b *fsm.Backup) (Created, error) {
 	var steps, size atomic.Int64
 	alive, stop := context.WithCancel(ctx)
 	var telling sync.WaitGroup
@@ -142,7 +142,7 @@ func (s *Schedule) current(ctx context.Context, b *fsm.Backup) error {
 		if err == nil {
 			break
 		}
-		if backoff.For(ctx, backoff.Doubled(100*time.Millisecond, try, 5*time.Second)) != nil {
+		if backoff.For(ctx, backoff.Exponential(100*time.Millisecond, try, 5*time.Second)) != nil {
 			return err
 		}
 	}
@@ -162,7 +162,7 @@ func (s *Schedule) commit(ctx context.Context, body fsm.Body) error {
 		if err == nil || !errs.Transient(err) && errs.CodeOf(err) != errs.TooMany {
 			return err
 		}
-		if backoff.For(ctx, backoff.Doubled(100*time.Millisecond, try, 5*time.Second)) != nil {
+		if backoff.For(ctx, backoff.Exponential(100*time.Millisecond, try, 5*time.Second)) != nil {
 			return err
 		}
 	}

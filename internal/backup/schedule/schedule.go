@@ -20,14 +20,14 @@ type Config struct {
 	Renew func(ctx context.Context) error
 	// Make creates the backup file. While it makes progress it calls alive with the bytes written so far, or 0. It
 	// calls final before giving the file its name, and must abort if that fails.
-	Make func(ctx context.Context, b *fsm.Backup, alive func(size int64), final func() error) (Made, error)
+	Make func(ctx context.Context, b *fsm.Backup, alive func(size int64), final func() error) (Created, error)
 	// Remove removes the backup's file.
 	Remove func(ctx context.Context, b *fsm.Backup) error
 	Logger *slog.Logger
 }
 
-// Made describes a created backup file.
-type Made struct {
+// Created describes a created backup file.
+type Created struct {
 	Size    int64
 	Digest  string
 	Missing int    // number of parts that no node could provide

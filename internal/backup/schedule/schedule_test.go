@@ -55,18 +55,18 @@ func (r *rig) settings(t *testing.T, change func(*fsm.Settings)) {
 // node runs a node until the returned function is called, which simulates a crash.
 func (r *rig) node(t *testing.T, id string, leads bool) (kill func()) {
 	s := schedule.New(schedule.Config{Node: id, Logger: slog.New(slog.DiscardHandler), State: r.State, Changed: r.Changed, Propose: r.Propose, Renew: func(context.Context) error { return nil },
-		Make: func(_ context.Context, b *fsm.Backup, alive func(int64), final func() error) (schedule.Made, error) {
+		Make: func(_ context.Context, b *fsm.Backup, alive func(int64), final func() error) (schedule.Created, error) {
 			alive(5)
 			if err := final(); err != nil {
-				return schedule.Made{}, err
+				return schedule.Created{}, err
 			}
 			r.mu.Lock()
 			defer r.mu.Unlock()
 			if err := r.fail[id]; err != nil {
-				return schedule.Made{}, err
+				return schedule.Created{}, err
 			}
 			r.files[b.Name] = id
-			return schedule.Made{Size: 10, Digest: digest}, nil
+			return schedule.Created{Size: 10, Digest: digest}, nil
 		},
 		Remove: func(_ context.Context, b *fsm.Backup) error {
 			r.mu.Lock()
@@ -309,12 +309,12 @@ func TestANodeThatWasGivenUpDoesNotFinish(t *testing.T) {
 	r := newRig(t, func(s *fsm.Settings) { s.BackupEvery = 0 })
 	began, goOn, ended := make(chan struct{}), make(chan struct{}), make(chan error, 1)
 	s := schedule.New(schedule.Config{Node: "n1", Logger: slog.New(slog.DiscardHandler), State: r.State, Changed: func() <-chan struct{} { return nil }, Propose: r.Propose, Renew: func(context.Context) error { return nil },
-		Make: func(_ context.Context, _ *fsm.Backup, _ func(int64), final func() error) (schedule.Made, error) {
+		Make: func(_ context.Context, _ *fsm.Backup, _ func(int64), final func() error) (schedule.Created, error) {
 			close(began)
 			<-goOn
 			err := final()
 			ended <- err
-			return schedule.Made{}, err
+			return schedule.Created{}, err
 		}})
 	id := fsm.NewID()
 	r.Must(t, fsm.BackupOrder{ID: id, At: 1, Node: "n1", Attempt: 1})

@@ -68,10 +68,10 @@ func takeOver(t *testing.T, noticed bool) (*fsm.Backup, map[string]int64, error)
 	ended := map[string]chan error{"n1": make(chan error, 1), "n2": make(chan error, 1)}
 	for node, end := range ended {
 		s := schedule.New(schedule.Config{Node: node, Logger: slog.New(slog.DiscardHandler), State: r.State, Changed: r.Changed, Propose: r.Propose, Renew: func(context.Context) error { return nil },
-			Make: func(ctx context.Context, b *fsm.Backup, _ func(int64), final func() error) (schedule.Made, error) {
+			Make: func(ctx context.Context, b *fsm.Backup, _ func(int64), final func() error) (schedule.Created, error) {
 				at, err := store.Open(store.Destination{To: "s3://backups", Endpoint: server.URL, AccessKey: "key", Secret: "secret"})
 				if err != nil {
-					return schedule.Made{}, err
+					return schedule.Created{}, err
 				}
 				if !noticed {
 					ctx = context.WithoutCancel(ctx)
@@ -83,7 +83,7 @@ func takeOver(t *testing.T, noticed bool) (*fsm.Backup, map[string]int64, error)
 					return final()
 				})
 				end <- err
-				return schedule.Made{Size: file.Size, Digest: file.Digest}, err
+				return schedule.Created{Size: file.Size, Digest: file.Digest}, err
 			}})
 		ctx, cancel := context.WithCancel(t.Context())
 		var run sync.WaitGroup

@@ -25,8 +25,8 @@ type folder struct {
 	sync   func(*os.File) error
 }
 
-// half returns a file's temporary path while it is being written.
-func (f *folder) half(name string) string { return filepath.Join(f.dir, "."+name+".partial") }
+// partialPath returns a file's temporary path while it is being written.
+func (f *folder) partialPath(name string) string { return filepath.Join(f.dir, "."+name+".partial") }
 
 // check returns an error if the folder is missing or does not hold the expected backups. The folder is never created:
 // if a share is not mounted, it would end up on the node's own disk.
@@ -65,13 +65,13 @@ func (f *folder) Put(ctx context.Context, name string, _ int64, write func(io.Wr
 		return File{}, err
 	}
 	for _, old := range append(slices.Clone(f.known), name) { // left by a crashed process
-		if err := f.gone(f.half(old)); err != nil {
+		if err := f.gone(f.partialPath(old)); err != nil {
 			return File{}, err
 		}
 	}
 	written, err := f.write(ctx, name, write)
 	if err != nil {
-		return File{}, errors.Join(f.explain("write "+name, err), f.gone(f.half(name)))
+		return File{}, errors.Join(f.explain("write "+name, err), f.gone(f.partialPath(name)))
 	}
 	return written, nil
 }
@@ -80,7 +80,7 @@ func (f *folder) write(ctx context.Context, name string, write func(io.Writer) e
 	if err := fault.Point("backup.file.before"); err != nil {
 		return File{}, err
 	}
-	out, err := os.OpenFile(f.half(name), os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600)
+	out, err := os.OpenFile(f.partialPath(name), os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600)
 	if err != nil {
 		return File{}, err
 	}
@@ -98,7 +98,7 @@ func (f *folder) write(ctx context.Context, name string, write func(io.Writer) e
 	if err := f.verify(ctx, name, to.file()); err != nil {
 		return File{}, err
 	}
-	if err := os.Rename(f.half(name), filepath.Join(f.dir, name)); err != nil {
+	if err := os.Rename(f.partialPath(name), filepath.Join(f.dir, name)); err != nil {
 		return File{}, err
 	}
 	if err := f.settle(); err != nil {
@@ -108,7 +108,7 @@ func (f *folder) write(ctx context.Context, name string, write func(io.Writer) e
 }
 
 func (f *folder) verify(ctx context.Context, name string, written File) error {
-	in, err := os.Open(f.half(name))
+	in, err := os.Open(f.partialPath(name))
 	if err != nil {
 		return err
 	}
@@ -134,7 +134,7 @@ func (f *folder) Remove(_ context.Context, name string) error {
 	if err := f.check(); err != nil {
 		return err
 	}
-	if err := f.gone(f.half(name)); err != nil {
+	if err := f.gone(f.partialPath(name)); err != nil {
 		return err
 	}
 	return f.gone(filepath.Join(f.dir, name))

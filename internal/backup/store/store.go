@@ -86,7 +86,7 @@ func same(ctx context.Context, r io.Reader, alive func(), written File, where st
 		return fmt.Errorf("read %s back: %w", where, err)
 	}
 	if got := back.file(); got != written {
-		return errs.New(errs.Digest, "%s has %d bytes with the digest %s, but %d bytes with %s were written", where, got.Size, got.Digest, written.Size, written.Digest).
+		return errs.New(errs.Digest, "%s does not match what was written: found %d bytes with digest %s, expected %d bytes with digest %s", where, got.Size, got.Digest, written.Size, written.Digest).
 			WithHint("the disk or network is corrupting data: check it, or choose another destination: kontiki settings set backup_to=…")
 	}
 	return nil

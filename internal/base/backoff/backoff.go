@@ -6,9 +6,9 @@ import (
 	"time"
 )
 
-// Doubled returns the delay after attempt try, counted from 1. It starts at first and doubles up to most, and never
+// Exponential returns the delay after attempt try, counted from 1. It starts at first and doubles up to most, and never
 // overflows.
-func Doubled(first time.Duration, try int, most time.Duration) time.Duration {
+func Exponential(first time.Duration, try int, most time.Duration) time.Duration {
 	return min(min(first, most)<<min(max(try, 1)-1, 16), most)
 }
 

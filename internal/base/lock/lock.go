@@ -17,22 +17,22 @@ type Locks struct {
 // heldAlone marks an exclusive lock in held.
 const heldAlone = -1
 
-// Room is a semaphore with a fixed number of slots.
-type Room struct {
+// Semaphore is a semaphore with a fixed number of slots.
+type Semaphore struct {
 	of   *Locks
 	free int
 }
 
-// Room returns a semaphore whose slots can be acquired together with these locks.
-func (l *Locks) Room(places int) *Room { return &Room{l, places} }
+// Semaphore returns a semaphore whose slots can be acquired together with these locks.
+func (l *Locks) Semaphore(places int) *Semaphore { return &Semaphore{l, places} }
 
-// Alone acquires the key's lock exclusively, together with a slot in r unless r is nil.
-func (l *Locks) Alone(ctx context.Context, key string, r *Room) (release func(), err error) {
+// Exclusive acquires the key's lock exclusively, together with a slot in r unless r is nil.
+func (l *Locks) Exclusive(ctx context.Context, key string, r *Semaphore) (release func(), err error) {
 	return l.take(ctx, key, r, func(holders int) (int, bool) { return heldAlone, holders == 0 })
 }
 
 // Shared acquires the key's lock in shared mode, together with a slot in r unless r is nil.
-func (l *Locks) Shared(ctx context.Context, key string, r *Room) (release func(), err error) {
+func (l *Locks) Shared(ctx context.Context, key string, r *Semaphore) (release func(), err error) {
 	return l.take(ctx, key, r, func(holders int) (int, bool) { return holders + 1, holders != heldAlone })
 }
 
@@ -43,7 +43,7 @@ func (l *Locks) Held() int {
 	return len(l.held)
 }
 
-func (l *Locks) take(ctx context.Context, key string, r *Room, more func(holders int) (int, bool)) (func(), error) {
+func (l *Locks) take(ctx context.Context, key string, r *Semaphore, more func(holders int) (int, bool)) (func(), error) {
 	err := l.await(ctx, func() bool {
 		holders, ok := more(l.held[key])
 		if !ok || r != nil && r.free == 0 {
@@ -105,7 +105,7 @@ func (l *Locks) give(back func()) {
 }
 
 // Do runs fn once a slot is free, unless ctx is done first.
-func (r *Room) Do(ctx context.Context, fn func()) {
+func (r *Semaphore) Do(ctx context.Context, fn func()) {
 	if r.enter(ctx) == nil {
 		defer r.leave()
 		fn()
@@ -113,13 +113,13 @@ func (r *Room) Do(ctx context.Context, fn func()) {
 }
 
 // Yield releases the caller's slot while fn, which may be slow, runs.
-func (r *Room) Yield(fn func() error) error {
+func (r *Semaphore) Yield(fn func() error) error {
 	r.leave()
 	defer func() { _ = r.enter(context.Background()) }() // cannot fail: the context is never done
 	return fn()
 }
 
-func (r *Room) enter(ctx context.Context) error {
+func (r *Semaphore) enter(ctx context.Context) error {
 	return r.of.await(ctx, func() bool {
 		if r.free == 0 {
 			return false
@@ -129,4 +129,4 @@ func (r *Room) enter(ctx context.Context) error {
 	})
 }
 
-func (r *Room) leave() { r.of.give(func() { r.free++ }) }
+func (r *Semaphore) leave() { r.of.give(func() { r.free++ }) }

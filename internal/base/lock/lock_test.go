@@ -20,7 +20,7 @@ func take(t *testing.T, release func(), err error) func() {
 }
 
 // refused reports whether a lock is currently unavailable.
-func refused(t *testing.T, lock func(context.Context, string, *Room) (func(), error), key string, r *Room) bool {
+func refused(t *testing.T, lock func(context.Context, string, *Semaphore) (func(), error), key string, r *Semaphore) bool {
 	t.Helper()
 	ended, cancel := context.WithCancel(t.Context())
 	cancel()
@@ -38,17 +38,17 @@ func TestSharedKeepsOutWhoWantsToBeAlone(t *testing.T) {
 	one = take(t, one, err)
 	two, err := l.Shared(t.Context(), "blog", nil)
 	two = take(t, two, err)
-	if !refused(t, l.Alone, "blog", nil) || refused(t, l.Alone, "shop", nil) {
+	if !refused(t, l.Exclusive, "blog", nil) || refused(t, l.Exclusive, "shop", nil) {
 		t.Error("in the same key only")
 	}
 	one()
-	if !refused(t, l.Alone, "blog", nil) {
+	if !refused(t, l.Exclusive, "blog", nil) {
 		t.Error("one still shares it")
 	}
 	two()
-	alone, err := l.Alone(t.Context(), "blog", nil)
+	alone, err := l.Exclusive(t.Context(), "blog", nil)
 	alone = take(t, alone, err)
-	if !refused(t, l.Alone, "blog", nil) || !refused(t, l.Shared, "blog", nil) {
+	if !refused(t, l.Exclusive, "blog", nil) || !refused(t, l.Shared, "blog", nil) {
 		t.Error("who is alone keeps everybody out")
 	}
 	if alone(); l.Held() != 0 {
@@ -59,23 +59,23 @@ func TestSharedKeepsOutWhoWantsToBeAlone(t *testing.T) {
 func TestAPlaceIsTakenWithTheLockOrNotAtAll(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var l Locks
-		r := l.Room(1)
-		first, err := l.Alone(t.Context(), "blog", nil)
+		r := l.Semaphore(1)
+		first, err := l.Exclusive(t.Context(), "blog", nil)
 		first = take(t, first, err)
 		waits := make(chan func())
 		go func() {
-			release, _ := l.Alone(t.Context(), "blog", r)
+			release, _ := l.Exclusive(t.Context(), "blog", r)
 			waits <- release
 		}()
 		synctest.Wait()
 		r.Do(t.Context(), func() {}) // a caller that waits for the lock holds no slot
 		first()
 		release := <-waits
-		if !refused(t, l.Alone, "shop", r) {
+		if !refused(t, l.Exclusive, "shop", r) {
 			t.Error("its place is free")
 		}
 		if err := r.Yield(func() error {
-			if refused(t, l.Alone, "shop", r) {
+			if refused(t, l.Exclusive, "shop", r) {
 				t.Error("the place is kept aside")
 			}
 			return nil
@@ -89,14 +89,14 @@ func TestAPlaceIsTakenWithTheLockOrNotAtAll(t *testing.T) {
 func TestNobodyIsForgotten(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var l Locks
-		r := l.Room(3)
+		r := l.Semaphore(3)
 		var done sync.WaitGroup
 		var inside [4]atomic.Int32
 		for i := range 200 {
 			done.Go(func() {
 				key, lock := i%4, l.Shared
 				if i%7 == 0 {
-					lock = l.Alone
+					lock = l.Exclusive
 				}
 				release, err := lock(t.Context(), fmt.Sprint(key), r)
 				if err != nil {

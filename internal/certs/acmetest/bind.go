@@ -28,7 +28,7 @@ func StartBind(t testing.TB, zone string) string {
 	program, err := exec.LookPath("named")
 	if err != nil {
 		if program = "/usr/sbin/named"; !exists(program) {
-			t.Fatal("BIND's server named is missing: scripts/setup bind installs it")
+			t.Fatal("named (BIND) not found: run scripts/setup bind")
 		}
 	}
 	dir, addr := t.TempDir(), Address(t)
@@ -70,7 +70,7 @@ zone %[5]q { type primary; file "zone"; update-policy { grant %[3]s zonesub TXT;
 		}
 		if time.Now().After(deadline) {
 			text, _ := os.ReadFile(log.Name()) // only for diagnostics
-			t.Fatalf("named does not answer:\n%s", text)
+			t.Fatalf("named is not responding:\n%s", text)
 		}
 	}
 }

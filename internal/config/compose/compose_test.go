@@ -135,7 +135,7 @@ func TestLoadConvertsAnApplication(t *testing.T) {
 		Networks: []fsm.NetworkMembership{{Name: "back", Aliases: []string{"pg"}, Internal: true}}})
 	equal(t, "secret inputs", app.Inputs.Secret, []string{".env", "token.txt"})
 	contains(t, strings.Join(app.Notes, "\n"), "compose.yaml:33: services.db.logging: has no effect", "enable it with --profile debug",
-		"port 5432/tcp is not published: it is a database's", "port 9000/tcp is not published: it is bound to one address")
+		"port 5432/tcp is not published: it is a database port", "port 9000/tcp is not published: it is bound to one address")
 }
 
 func TestFilesAreMergedIncludedAndExtended(t *testing.T) {

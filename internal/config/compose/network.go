@@ -274,7 +274,7 @@ func (s *service) publish() {
 		case published == 80 || published == 443:
 			reason = "ports 80 and 443 belong to the ingress, which terminates TLS"
 		case (s.isDatastore() || slices.Contains(datastorePorts, port.Target)) && !optedIn:
-			reason = "it is a database's; to publish it, list it in x-kontiki.publish"
+			reason = "it is a database port; to publish it, list it in x-kontiki.publish"
 		case !slices.Contains(s.spec.Network.Ports, port):
 			s.claimPort(port)
 		}

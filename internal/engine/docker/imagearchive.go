@@ -127,7 +127,7 @@ func renameIndex(r io.Reader, name string, holds *[]string) ([]byte, error) {
 	return b, err
 }
 
-// jsonString decodes a JSON string and returns "" for any other value, which the engine reports if it matters.
+// jsonString decodes a JSON string. It returns "" for any other value and leaves validation to the engine.
 func jsonString(raw json.RawMessage) (s string) {
 	if json.Unmarshal(raw, &s) != nil {
 		return ""

@@ -46,7 +46,7 @@ func newSiteRules(files ingress.Local) *siteRules {
 }
 
 // serve serves a request to a site, applying its rules if it has any. If it returns an error, nothing was written.
-func (s *siteRules) serve(w http.ResponseWriter, r *http.Request, d *fsm.Deployment, serveFile rules.Give) error {
+func (s *siteRules) serve(w http.ResponseWriter, r *http.Request, d *fsm.Deployment, serveFile rules.ServeFunc) error {
 	if d == nil || d.Artifact == nil || !d.Artifact.Rules {
 		return serveFile(w, r, true)
 	}
@@ -62,7 +62,7 @@ func (s *siteRules) load(ctx context.Context, d *fsm.Deployment) (*rules.Site, e
 	if site := s.cached(d.ID); site != nil {
 		return site, nil
 	}
-	release, err := s.loading.Alone(ctx, d.ID, nil)
+	release, err := s.loading.Exclusive(ctx, d.ID, nil)
 	if err != nil {
 		return nil, fmt.Errorf("wait for the rules of release %s: %w", d.ID, err)
 	}

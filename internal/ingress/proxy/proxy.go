@@ -6,7 +6,6 @@ package proxy
 
 import (
 	"context"
-	"errors"
 	"log"
 	"log/slog"
 	"net/http"
@@ -88,29 +87,9 @@ func (p *Proxy) ServeApp(w http.ResponseWriter, r *http.Request, d *fsm.Deployme
 		return err
 	}
 	if err = p.forwardToApp(w, r, endpoint, d); err != nil {
-		// Every gRPC call is a POST, so an h2c request is also retried if it was never sent.
-		retry := repeatable(r) || d.Spec.Edge.Protocol == fsm.ProtocolH2C && !errors.As(err, new(sentError))
-		if moved := p.moved(r, d.Project, d.ID, endpoint); moved != "" && retry {
+		if moved := p.moved(r, d.Project, d.ID, endpoint); moved != "" && retryable(r, d, err) {
 			return p.forwardToApp(w, r, moved, d)
 		}
 	}
 	return err
-}
-
-// moved returns the new endpoint of a container after a request to it failed, or "" if it has none. A restarted
-// container has a different port. The lookup also corrects the endpoint for later requests.
-func (p *Proxy) moved(r *http.Request, project, deployment, stale string) string {
-	if r.Context().Err() != nil {
-		return ""
-	}
-	endpoint, err := p.endpoints.Endpoint(r.Context(), project, deployment, stale)
-	if err != nil || endpoint == stale {
-		return ""
-	}
-	return endpoint
-}
-
-// repeatable reports whether the request is safe to send twice.
-func repeatable(r *http.Request) bool {
-	return (r.Method == http.MethodGet || r.Method == http.MethodHead || r.Method == http.MethodOptions) && r.ContentLength == 0
 }

@@ -165,9 +165,9 @@ func TestGuessingLeavesOthersTheirTurn(t *testing.T) {
 	hash := quick(t, "right")
 	synctest.Test(t, func(t *testing.T) {
 		c := newChecker()
-		c.room = c.locks.Room(2)
+		c.room = c.locks.Semaphore(2)
 		guesser, other := netip.MustParseAddr("2001:db8::1"), netip.MustParseAddr("2001:db8:0:1::1")
-		release, err := c.locks.Alone(t.Context(), origin(guesser), c.room) // a guess that never finishes
+		release, err := c.locks.Exclusive(t.Context(), origin(guesser), c.room) // a guess that never finishes
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -18,7 +18,7 @@ func readHeaders(text string, note func(line int, what string)) (rules []headerR
 		if line == "" || strings.HasPrefix(line, "#") {
 			continue
 		}
-		if host, path := divided(line); path != "" {
+		if host, path := splitHostPath(line); path != "" {
 			began, at = true, nil
 			from, ok := newPattern(bareHost(host), path, true)
 			if !ok || strings.ContainsAny(line, " \t") {

@@ -49,7 +49,7 @@ var passwords = newChecker()
 type checker struct {
 	key   [32]byte
 	locks lock.Locks
-	room  *lock.Room
+	room  *lock.Semaphore
 
 	mu      sync.Mutex
 	known   map[[sha256.Size]byte]verdict
@@ -64,7 +64,7 @@ type verdict struct {
 func newChecker() *checker {
 	c := &checker{known: map[[sha256.Size]byte]verdict{}, waiting: map[string]int{}}
 	_, _ = rand.Read(c.key[:]) // never fails
-	c.room = c.locks.Room(max(1, runtime.GOMAXPROCS(0)/2))
+	c.room = c.locks.Semaphore(max(1, runtime.GOMAXPROCS(0)/2))
 	return c
 }
 
@@ -81,7 +81,7 @@ func (c *checker) check(ctx context.Context, client netip.Addr, name, hash, pass
 	defer c.wait(who, -1)
 	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
 	defer cancel()
-	release, err := c.locks.Alone(ctx, who, c.room)
+	release, err := c.locks.Exclusive(ctx, who, c.room)
 	if err != nil {
 		return false, err
 	}

@@ -31,8 +31,8 @@ func newRedirect(r fsm.Redirect) redirect {
 	return out
 }
 
-// everything reports whether all requests to a host are redirected.
-func (r redirect) everything() bool {
+// redirectsAll reports whether all requests to a host are redirected.
+func (r redirect) redirectsAll() bool {
 	return r.from.host != "" && (len(r.from.parts) == 0 || len(r.from.parts) == 2 && r.from.parts[0].text == "/" && r.from.parts[1].deep)
 }
 
@@ -54,7 +54,7 @@ func (r redirect) location(req *http.Request, host, path string, found []variabl
 	if !absolute {
 		target = "/" + strings.TrimLeft(target, "/") // "//" would start a URL on another host
 	}
-	if at == host && (canonical(target) == path || r.endless(host, path, wanted, target)) {
+	if at == host && (canonical(target) == path || r.wouldLoop(host, path, wanted, target)) {
 		return "", false
 	}
 	out := base + target
@@ -67,9 +67,9 @@ func (r redirect) location(req *http.Request, host, path string, found []variabl
 	return out, true
 }
 
-// endless reports whether path is already a target of the rule and would redirect forever, such as /en/a for a rule
+// wouldLoop reports whether path is already a target of the rule and would redirect forever, such as /en/a for a rule
 // from /* to /en/:splat.
-func (r redirect) endless(host, path, wanted, target string) bool {
+func (r redirect) wouldLoop(host, path, wanted, target string) bool {
 	if _, again := r.from.match(host, target); !again || len(target) <= len(path) {
 		return false
 	}

@@ -16,7 +16,7 @@ var somebody = netip.MustParseAddr("192.0.2.7")
 // ask returns the rules' response to a request, or nil if they pass it on to the deployment.
 func ask(r *Rules, req *http.Request, client netip.Addr) *http.Response {
 	w := httptest.NewRecorder()
-	if !r.Answer(w, req, req.Host, client) {
+	if !r.Apply(w, req, req.Host, client) {
 		return nil
 	}
 	return w.Result()

@@ -81,7 +81,7 @@ func lines(text string, note func(line int, what string)) func(func(int, string)
 
 // readRedirect parses one rule, or returns why it is invalid.
 func readRedirect(fields []string) (r fileRule, wrong string) {
-	host, path := divided(fields[0])
+	host, path := splitHostPath(fields[0])
 	if path == "" {
 		return r, "a rule must start with a path or URL"
 	}
@@ -114,12 +114,12 @@ func readRedirect(fields []string) (r fileRule, wrong string) {
 	if len(fields) > 1 {
 		return r, "conditions, such as Country= or Language=, are not supported"
 	}
-	return r, r.wrong()
+	return r, r.unsupportedReason()
 }
 
-// wrong returns why a parsed rule is unsupported, or "".
-func (r fileRule) wrong() string {
-	host, path := divided(r.to)
+// unsupportedReason returns why a parsed rule is unsupported, or "".
+func (r fileRule) unsupportedReason() string {
+	host, path := splitHostPath(r.to)
 	_, port, numbered := strings.Cut(host, ":")
 	_, err := strconv.ParseUint(port, 10, 16)
 	switch {
@@ -138,12 +138,12 @@ func (r fileRule) wrong() string {
 }
 
 func isTarget(s string) bool {
-	_, path := divided(s)
+	_, path := splitHostPath(s)
 	return path != ""
 }
 
-// divided splits a URL or path into host and path. The path is "" if s is neither.
-func divided(s string) (host, path string) {
+// splitHostPath splits a URL or path into host and path. The path is "" if s is neither.
+func splitHostPath(s string) (host, path string) {
 	if strings.HasPrefix(s, "/") {
 		return "", s
 	}

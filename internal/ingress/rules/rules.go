@@ -35,13 +35,13 @@ func New(e fsm.Edge, further ...fsm.Access) *Rules {
 	return r
 }
 
-// Answer redirects or rejects a request if the rules require it, and reports whether it has responded. host and client
+// Apply redirects or rejects a request if the rules require it, and reports whether it has responded. host and client
 // are those of the original request, as seen through trusted proxies.
 //
 // An accepted password is removed from the request's headers, so the caller must own them. Whole-host redirects come
 // before authentication, so that a browser prompts only once. Other redirects come after it, because their targets may
 // be private.
-func (r *Rules) Answer(w http.ResponseWriter, req *http.Request, host string, client netip.Addr) bool {
+func (r *Rules) Apply(w http.ResponseWriter, req *http.Request, host string, client netip.Addr) bool {
 	status, to, early := r.redirect(req, bareHost(host))
 	if !early && !admitsAll(r.access, w, req, bareHost(host), client) {
 		return true
@@ -64,7 +64,7 @@ func (r *Rules) redirect(req *http.Request, host string) (status int, to string,
 			continue
 		}
 		if to, elsewhere := x.location(req, host, path, found); elsewhere {
-			return x.status, to, x.everything()
+			return x.status, to, x.redirectsAll()
 		}
 	}
 	return 0, "", false

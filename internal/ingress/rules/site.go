@@ -62,14 +62,14 @@ func decoded(text string, note func(line int, what string)) string {
 	return text
 }
 
-// Give serves a request from a site's files. If it returns an error, nothing was written. If instead is false, a
+// ServeFunc serves a request from a site's files. If it returns an error, nothing was written. If instead is false, a
 // missing file is a plain 404, without a fallback page.
-type Give func(w http.ResponseWriter, r *http.Request, instead bool) error
+type ServeFunc func(w http.ResponseWriter, r *http.Request, instead bool) error
 
 // Serve serves a request according to the rules. Errors come from give and mean that nothing was written.
 //
 // The first matching rule applies, but only if the site has no such file or the rule is forced.
-func (s *Site) Serve(w http.ResponseWriter, r *http.Request, give Give) error {
+func (s *Site) Serve(w http.ResponseWriter, r *http.Request, give ServeFunc) error {
 	host := bareHost(r.Host)
 	w = withHeaders(w, s.headers, host, r)
 	rule, to := s.find(r, host)
@@ -86,7 +86,7 @@ func (s *Site) Serve(w http.ResponseWriter, r *http.Request, give Give) error {
 		lead(w, rule.status, to)
 		return nil
 	}
-	return instead(w, r, to, rule.status, give)
+	return serveOther(w, r, to, rule.status, give)
 }
 
 // find returns the first matching rule and its target, or nil.
@@ -117,7 +117,7 @@ func published(r *http.Request) *http.Request {
 }
 
 // own serves the site's file for the request, and reports whether there is one.
-func own(w http.ResponseWriter, r *http.Request, give Give) (bool, error) {
+func own(w http.ResponseWriter, r *http.Request, give ServeFunc) (bool, error) {
 	try := newHeld(w, http.StatusNotFound)
 	if r.Method == http.MethodGet || r.Method == http.MethodHead {
 		err := give(try, r, false)
@@ -132,8 +132,8 @@ func own(w http.ResponseWriter, r *http.Request, give Give) (bool, error) {
 	return true, give(w, r, false)
 }
 
-// instead serves another path of the site with the given status.
-func instead(w http.ResponseWriter, r *http.Request, to string, status int, give Give) error {
+// serveOther serves another path of the site with the given status.
+func serveOther(w http.ResponseWriter, r *http.Request, to string, status int, give ServeFunc) error {
 	to, _, _ = strings.Cut(to, "#")
 	to, query, _ := strings.Cut(to, "?")
 	r = published(moved(r, to, query))

@@ -21,7 +21,7 @@ import (
 
 // files serves a site like package static: 404 for missing files, 405 for other methods, and a redirect for
 // directories.
-func files(pages ...string) Give {
+func files(pages ...string) ServeFunc {
 	return func(w http.ResponseWriter, r *http.Request, _ bool) error {
 		w.Header().Set("Cache-Control", "no-cache")
 		name := r.URL.Path

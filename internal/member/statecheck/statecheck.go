@@ -250,7 +250,7 @@ func (c *Checker) leaderOnly(next http.HandlerFunc) http.HandlerFunc {
 func (c *Checker) handleDiverged(w http.ResponseWriter, _ *http.Request) {
 	until := time.Now().Add(divergedFor)
 	c.divergedUntil.Store(&until)
-	peer.Answer(w, true)
+	peer.Respond(w, true)
 }
 
 // Diverged returns an error while the node must not serve because its state has diverged.
@@ -268,6 +268,6 @@ func (c *Checker) handleResync(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	c.Logger.Error("this node's state differs from that of the other nodes, and is replaced by theirs", "leader", pki.NodeID(*r.TLS))
-	peer.Answer(w, true)
+	peer.Respond(w, true)
 	c.Restart()
 }

@@ -33,7 +33,7 @@ func (s *Server) Pooler(t testing.TB, mode string, more ...string) *Pooler {
 	program, err := exec.LookPath("pgbouncer")
 	if err != nil {
 		if program, err = exec.LookPath("/usr/sbin/pgbouncer"); err != nil {
-			t.Fatal("PgBouncer is not found: scripts/setup postgres installs it")
+			t.Fatal("PgBouncer not found: run scripts/setup postgres")
 		}
 	}
 	p := &Pooler{Dir: filepath.Join(s.Dir(), fmt.Sprintf("pooler%d", poolers.Add(1))), server: s}
@@ -83,7 +83,7 @@ func (p *Pooler) Start(t testing.TB) {
 		time.Sleep(10 * time.Millisecond)
 	}
 	said, _ := os.ReadFile(p.log) // only for diagnostics
-	t.Fatalf("PgBouncer does not listen: %s", said)
+	t.Fatalf("PgBouncer is not listening: %s", said)
 }
 
 // Stop stops the pooler and closes all connections through it.

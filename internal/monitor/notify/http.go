@@ -75,13 +75,13 @@ func (c *caller) Do(r *http.Request) (*http.Response, error) {
 	}
 	res, err := c.http.Do(r.WithContext(c.ctx))
 	if err != nil {
-		c.failed = unreached(r.URL.Hostname(), err)
+		c.failed = requestFailure(r.URL.Hostname(), err)
 		return nil, errCall
 	}
 	body, err := io.ReadAll(io.LimitReader(res.Body, maxResponseSize))
 	_ = res.Body.Close()
 	if err != nil {
-		c.failed = unreached(r.URL.Hostname(), err)
+		c.failed = requestFailure(r.URL.Hostname(), err)
 		return nil, errCall
 	}
 	c.answer = string(body)
@@ -105,8 +105,8 @@ func advice(status int) string {
 	return "check the receiving server; the message will be retried"
 }
 
-// unreached describes a failed request without the URL, which the library's error would contain.
-func unreached(host string, err error) error {
+// requestFailure describes a failed request without the URL, which the library's error would contain.
+func requestFailure(host string, err error) error {
 	if e := new(errs.Error); errors.As(err, &e) {
 		return e
 	}

@@ -73,12 +73,12 @@ type turn struct {
 	channel *fsm.Channel
 	notices []*fsm.Notice // the batch being sent; retries send the same batch, so that receivers can deduplicate
 	busy    bool
-	after   moment
+	after   scheduleInputs
 	at      time.Time
 }
 
-// moment holds the inputs from which a turn's send time was computed.
-type moment struct {
+// scheduleInputs holds the inputs from which a turn's send time was computed.
+type scheduleInputs struct {
 	created             uint64
 	first, last, failed fsm.Time
 }
@@ -97,7 +97,7 @@ func (l *leading) ready(state *fsm.State) (ready []*turn, next time.Time) {
 			continue
 		}
 		waiting[c.Name] = true
-		after := moment{c.CreateIndex, first.At, c.Delivery.LastAt, c.Delivery.RetryAt}
+		after := scheduleInputs{c.CreateIndex, first.At, c.Delivery.LastAt, c.Delivery.RetryAt}
 		if t == nil || t.after.created != after.created {
 			t = &turn{}
 			l.turns[c.Name] = t
@@ -130,7 +130,7 @@ func oldest(state *fsm.State, channel string) *fsm.Notice {
 
 // wait returns the delay before the message is sent. The timestamps may come from other nodes' clocks, so each delay is
 // capped at its normal maximum.
-func (m moment) wait(now fsm.Time, distance time.Duration) time.Duration {
+func (m scheduleInputs) wait(now fsm.Time, distance time.Duration) time.Duration {
 	within := func(until fsm.Time, most time.Duration) time.Duration {
 		return min(max(time.Duration(until-now)*time.Millisecond, 0), most)
 	}
@@ -155,7 +155,7 @@ func (t *turn) run(ctx context.Context, l *leading) {
 	}
 	report := fsm.ChannelReport{Name: t.channel.Name, UpTo: t.notices[len(t.notices)-1].ID}
 	if err != nil {
-		pause := backoff.Doubled(initialRetryDelay, t.channel.Delivery.Failures+1, maxRetryDelay)
+		pause := backoff.Exponential(initialRetryDelay, t.channel.Delivery.Failures+1, maxRetryDelay)
 		report = fsm.ChannelReport{Name: t.channel.Name, Error: errs.Line(err.Error()), RetryAt: fsm.Now() + fsm.Time(pause.Milliseconds())}
 		l.cfg.Logger.Warn("notification delivery failed", "channel", t.channel.Name, "term", l.term, "error", err, "retry_in", pause)
 	} else {
@@ -174,6 +174,6 @@ func (l *leading) report(ctx context.Context, r fsm.ChannelReport) {
 		if err == nil || !errs.Transient(err) {
 			return // committed, or the channel was deleted, or leadership was lost
 		}
-		_ = backoff.For(ctx, backoff.Doubled(initialRetryDelay/100, try, maxReport)) // the loop checks ctx
+		_ = backoff.For(ctx, backoff.Exponential(initialRetryDelay/100, try, maxReport)) // the loop checks ctx
 	}
 }

@@ -62,7 +62,7 @@ func (n *Notifier) mailClient(ctx context.Context, s fsm.Settings, line *mailLin
 	encryption := &tls.Config{ServerName: host, RootCAs: n.roots, MinVersion: tls.VersionTLS12}
 	logins := []mail.SMTPAuthType{mail.SMTPAuthSCRAMSHA256, mail.SMTPAuthSCRAMSHA1, mail.SMTPAuthPlain, mail.SMTPAuthLogin}
 	policy := mail.TLSMandatory
-	if here(host) && port != portTLS {
+	if isLocalHost(host) && port != portTLS {
 		policy, logins = mail.NoTLS, append(logins[:2:2], mail.SMTPAuthPlainNoEnc, mail.SMTPAuthLoginNoEnc)
 	}
 	options := []mail.Option{mail.WithPort(port), mail.WithHELO(domain), mail.WithTimeout(connectTimeout), mail.WithTLSConfig(encryption), mail.WithTLSPolicy(policy),
@@ -117,8 +117,8 @@ func (l *mailLine) close() {
 	}
 }
 
-// here reports whether a host is this machine.
-func here(host string) bool {
+// isLocalHost reports whether a host is this machine.
+func isLocalHost(host string) bool {
 	ip, err := netip.ParseAddr(host)
 	return host == "localhost" || err == nil && ip.IsLoopback()
 }

@@ -35,8 +35,8 @@ func TestMailGoesEncrypted(t *testing.T) {
 			if err := n.Test(t.Context(), log.State().Channel("ops")); err != nil {
 				t.Fatal(err)
 			}
-			if len(s.Got()) != 1 || s.Got()[0].Header.Get("To") != "<ops@example.org>" || !strings.Contains(s.Got()[0].Header.Get("Subject"), "test") {
-				t.Errorf("it got %+v", s.Got())
+			if len(s.Received()) != 1 || s.Received()[0].Header.Get("To") != "<ops@example.org>" || !strings.Contains(s.Received()[0].Header.Get("Subject"), "test") {
+				t.Errorf("it got %+v", s.Received())
 			}
 			n.roots = nil // the certificate is not trusted
 			if err := n.Test(t.Context(), log.State().Channel("ops")); err == nil || !strings.Contains(err.Error(), "certificate") {
@@ -50,15 +50,15 @@ func TestMailIsNotSentInClear(t *testing.T) {
 	log, n := cluster(t)
 	s := &notifytest.SMTP{T: t, Plain: true, Login: "kontiki:" + canary}
 	mailed(t, log, n, "mail.example.org:587", s)
-	if err := n.Test(t.Context(), log.State().Channel("ops")); err == nil || !strings.Contains(err.Error(), "STARTTLS") || len(s.Got()) != 0 {
-		t.Errorf("%v, and it got %d", err, len(s.Got()))
+	if err := n.Test(t.Context(), log.State().Channel("ops")); err == nil || !strings.Contains(err.Error(), "STARTTLS") || len(s.Received()) != 0 {
+		t.Errorf("%v, and it got %d", err, len(s.Received()))
 	}
 	settings := log.State().Settings()
 	settings.MailServer, settings.MailCredential = "localhost:25", ""
 	log.Must(t, fsm.SettingsPut{From: log.State().Cluster().ModifyIndex, Settings: settings})
 	s = &notifytest.SMTP{T: t, Plain: true}
 	n.dial = to(s.Serve())
-	if err := n.Test(t.Context(), log.State().Channel("ops")); err != nil || len(s.Got()) != 1 {
+	if err := n.Test(t.Context(), log.State().Channel("ops")); err != nil || len(s.Received()) != 1 {
 		t.Errorf("through this machine's own server: %v", err)
 	}
 }
@@ -79,7 +79,7 @@ func TestSMTPErrorsOmitThePassword(t *testing.T) {
 		t.Errorf("an address that is none: %v", err)
 	}
 	log.Must(t, fsm.CredentialSet{Name: "mail", Type: fsm.CredentialSMTP, Server: "other.example.org", Username: "kontiki", Secret: sealed("credential/mail", canary)})
-	if err := n.Test(t.Context(), log.State().Channel("ops")); err == nil || !strings.Contains(err.Error(), "other.example.org") || len(picky.Got()) != 0 {
+	if err := n.Test(t.Context(), log.State().Channel("ops")); err == nil || !strings.Contains(err.Error(), "other.example.org") || len(picky.Received()) != 0 {
 		t.Errorf("a credential for another server: %v", err)
 	}
 }
@@ -100,10 +100,10 @@ func TestMailsOfAnAlertAreAThread(t *testing.T) {
 		}
 		log.Must(t, fsm.ChannelReport{Name: "ops", UpTo: notices[len(notices)-1].ID})
 	}
-	if len(s.Got()) != 2 {
-		t.Fatalf("it got %d mails", len(s.Got()))
+	if len(s.Received()) != 2 {
+		t.Fatalf("it got %d mails", len(s.Received()))
 	}
-	began, over := s.Got()[0], s.Got()[1]
+	began, over := s.Received()[0], s.Received()[1]
 	if id := began.Header.Get("Message-Id"); id == "" || over.Header.Get("In-Reply-To") != id || over.Header.Get("References") != id || over.Header.Get("Message-Id") == id {
 		t.Errorf("it began with %v and ended with %v", began.Header, over.Header)
 	}

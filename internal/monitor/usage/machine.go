@@ -16,8 +16,8 @@ type machine struct {
 	memory, memAll int64 // bytes
 }
 
-// look samples the machine's usage.
-func look() (machine, error) {
+// sampleMachine samples the machine's usage.
+func sampleMachine() (machine, error) {
 	fs, err := procfs.NewDefaultFS()
 	if err != nil {
 		return machine{}, fmt.Errorf("open /proc: %w", err)

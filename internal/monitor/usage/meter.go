@@ -84,7 +84,7 @@ func (m *Meter) Run(ctx context.Context) {
 // round takes one sample. A timeout or read error leaves a gap.
 func (m *Meter) round(ctx context.Context) {
 	minute := int64(time.Since(m.began) / sampleInterval)
-	now, err := look()
+	now, err := sampleMachine()
 	m.mu.Lock()
 	if err == nil {
 		m.noteMachine(minute, now)

@@ -94,7 +94,7 @@ func (r *resolver) serve(p *network.Plan) error {
 	for _, s := range r.servers {
 		started := make(chan struct{})
 		s.Handler, s.NotifyStartedFunc = r, func() { close(started) }
-		r.running.Go(func() { _ = s.ActivateAndServe() }) // it ends with Shutdown
+		r.running.Go(func() { _ = s.ActivateAndServe() }) // returns when Shutdown is called
 		<-started
 	}
 	return nil

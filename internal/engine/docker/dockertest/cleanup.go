@@ -78,7 +78,7 @@ func freeSubnet() (string, error) {
 		heldNets = append(heldNets, holder)
 		return address.String() + "/24", nil
 	}
-	return "", errors.New("every subnet is taken")
+	return "", errors.New("no free subnet")
 }
 
 func within(nets []net.Addr, address net.IP) bool {
@@ -124,7 +124,7 @@ func processesOf(dir string) (pids []int) {
 		command, _ := os.ReadFile(filepath.Join(p, "cmdline")) // it may have ended
 		groups, _ := os.ReadFile(filepath.Join(p, "cgroup"))
 		if isOf(dir, string(command), programs...) || slices.ContainsFunc(ids, func(id string) bool { return strings.Contains(string(groups), id) }) {
-			pid, _ := strconv.Atoi(filepath.Base(p)) // it is a number
+			pid, _ := strconv.Atoi(filepath.Base(p)) // the name is a PID
 			pids = append(pids, pid)
 		}
 	}

@@ -53,7 +53,7 @@ func engineOf(t testing.TB, release string) string {
 	t.Helper()
 	dir := filepath.Join(os.Getenv("KONTIKI_ENGINES"), release)
 	if _, err := os.Stat(filepath.Join(dir, "usr/sbin/dockerd")); err != nil || os.Getenv("KONTIKI_ENGINES") == "" {
-		t.Logf("ON THE INSTALLED ENGINE: that of Debian %s is not here, scripts/setup newer fetches it", release)
+		t.Logf("USING THE INSTALLED ENGINE: the engine of Debian %s is missing; run scripts/setup newer to fetch it", release)
 		return ""
 	}
 	return dir
@@ -65,7 +65,7 @@ func start(t testing.TB, in *Namespace, root, system, config string) *Daemon {
 	t.Helper()
 	testtier.Slow(t)
 	if _, err := exec.LookPath("dockerd"); err != nil || os.Getuid() != 0 {
-		t.Fatal("this test starts an engine of its own: it needs root and dockerd, which scripts/setup installs")
+		t.Fatal("this test starts a private engine, which requires root and dockerd; run scripts/setup")
 	}
 	own, err := scratch.New("/var/tmp", "kontiki-dockerd-", removeLeftovers) // a socket path must be short
 	if err != nil {
@@ -147,7 +147,7 @@ func (d *Daemon) tryLaunch(more []string) error {
 		case <-d.done:
 		}
 		text, err := os.ReadFile(filepath.Join(d.dir, "log"))
-		return fmt.Errorf("dockerd does not start: %v: %s", err, text[max(0, len(text)-2000):])
+		return fmt.Errorf("dockerd failed to start: %v: %s", err, text[max(0, len(text)-2000):])
 	}
 }
 

@@ -91,10 +91,10 @@ func (m *Machine) await(t testing.TB) {
 			m.Address = is.NetworkSettings.IPAddress
 			return
 		case "degraded":
-			t.Fatalf("the machine does not start everything:\n%s", m.Run(t, "systemctl --failed --no-pager"))
+			t.Fatalf("some units on the machine failed to start:\n%s", m.Run(t, "systemctl --failed --no-pager"))
 		}
 		if time.Now().After(deadline) {
-			t.Fatalf("the machine does not start: %s", out)
+			t.Fatalf("the machine failed to start: %s", out)
 		}
 	}
 }
@@ -216,7 +216,7 @@ func (m *Machine) image(t testing.TB) string {
 	root := os.Getenv("KONTIKI_DEBIAN")
 	info, err := os.Stat(root)
 	if err != nil {
-		t.Fatal("this test needs the files of a Debian: scripts/setup debian makes them, as root on Debian or Ubuntu")
+		t.Fatal("this test requires a Debian root file system: run scripts/setup debian as root on Debian or Ubuntu")
 	}
 	importing.Lock()
 	defer importing.Unlock()

@@ -139,7 +139,7 @@ func (r *Recorder) ordered(req *http.Request) map[string]string {
 		err = json.Unmarshal(body, &made)
 	}
 	if err != nil {
-		r.t.Errorf("something is made that cannot be read: %v: %s", err, body)
+		r.t.Errorf("cannot decode the create request: %v: %s", err, body)
 	}
 	req.Body = io.NopCloser(bytes.NewReader(body))
 	return made.Labels

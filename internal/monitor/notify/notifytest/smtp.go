@@ -142,7 +142,7 @@ func (s *SMTP) take(in *bufio.Reader) {
 	}
 	m, err := mail.ReadMessage(&content)
 	if err != nil {
-		s.T.Errorf("a mail that cannot be read: %v", err)
+		s.T.Errorf("cannot parse the email: %v", err)
 		return
 	}
 	s.mu.Lock()
@@ -150,8 +150,8 @@ func (s *SMTP) take(in *bufio.Reader) {
 	s.mail = append(s.mail, m)
 }
 
-// Got returns the emails received so far.
-func (s *SMTP) Got() []*mail.Message {
+// Received returns the emails received so far.
+func (s *SMTP) Received() []*mail.Message {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.mail

@@ -141,11 +141,11 @@ func TestABodyIsReadAgain(t *testing.T) {
 		t.Fatal(err)
 	}
 	k := keep(r)
-	first := k.again(r).Body
+	first := k.rewind(r).Body
 	if _, err := io.CopyN(io.Discard, first, 100); err != nil {
 		t.Fatal(err)
 	}
-	second := k.again(r).Body
+	second := k.rewind(r).Body
 	if _, err := first.Read(make([]byte, 1)); !errors.Is(err, http.ErrBodyReadAfterClose) {
 		t.Errorf("who has given up reads on: %v", err)
 	}
@@ -153,10 +153,10 @@ func TestABodyIsReadAgain(t *testing.T) {
 	if _, err := all.ReadFrom(second); err != nil || all.String() != text {
 		t.Errorf("read %d bytes, %v", all.Len(), err)
 	}
-	if k.whole() || k.head != nil {
+	if k.replayable() || k.head != nil {
 		t.Errorf("a body of %d bytes is kept", k.read)
 	}
-	if _, err := k.again(r).Body.Read(make([]byte, 1)); !errors.Is(err, errGone) {
+	if _, err := k.rewind(r).Body.Read(make([]byte, 1)); !errors.Is(err, errGone) {
 		t.Errorf("the middle of a body is read as its beginning: %v", err)
 	}
 }
