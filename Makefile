@@ -5,9 +5,10 @@ ENGINE   = env=$$(scripts/setup compiler git docker engines postgres bind promet
 .DEFAULT_GOAL := help
 PREFIX  ?= /usr/local
 BIN     := bin/kontiki
-# The race detector slows password hashing down many times, so those packages are not instrumented. It also sleeps for a
-# second when a process exits, which adds up in tests that start processes.
-RACE     = GORACE=atexit_sleep_ms=0 go test -race $(foreach p,scrypt argon2 blowfish,-gcflags=golang.org/x/crypto/$(p)=-race=false)
+# The race detector slows password hashing and xz down many times, so those packages are not instrumented. It also sleeps
+# for a second when a process exits, which adds up in tests that start processes.
+NORACE  := $(addprefix golang.org/x/crypto/,scrypt argon2 blowfish) github.com/ulikunitz/xz/...
+RACE     = GORACE=atexit_sleep_ms=0 go test -race $(NORACE:%=-gcflags=%=-race=false)
 SYSTEM  := ^TestSystem[A-Z]
 COUNT   ?= 30
 .PHONY: help build install package test test-system flakes demo screenshots bench faults sim cover lint fmt clean
@@ -55,7 +56,7 @@ bench: ## run the benchmarks, each beside its baseline
 
 faults: ALSO := chromium newer debian haproxy emulator
 faults: ## the system tests in full: kill nodes at every fault point of every source, damage their files and containers, disturb engines, stop and start Postgres at random (KONTIKI_SEED=n repeats a run), fill disks; `make test-system` has a sample
-	KONTIKI_FAULTS=all go test -count=1 -v ./fsm -run '^TestTheReleasedVersion'
+	KONTIKI_FAULTS=all go test -count=1 -v ./fsm -run '^Test(The|System)ReleasedVersion'
 	$(ENGINE) KONTIKI_FAULTS=all go test -count=1 -timeout 90m -v ./internal/engine/docker -run '^TestSystemImagesOnNewerEngines'
 	$(ENGINE) KONTIKI_FAULTS=all go test -tags faults -count=1 -timeout 150m -v ./systemtest
 

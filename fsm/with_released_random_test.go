@@ -19,7 +19,7 @@ const seedEnv = "KONTIKI_SEED"
 // Random logs mean the same to this version and the released ones, at every level that both support. They contain valid, stale,
 // duplicate and malformed commands of every kind, also with fields of later levels. Each ends with a command of a later level,
 // at which both versions halt with the same message.
-func TestTheReleasedVersionAppliesRandomLogs(t *testing.T) {
+func TestSystemReleasedVersionAppliesRandomLogs(t *testing.T) {
 	testtier.Slow(t)
 	seed, logs := rand.Uint64N(1<<32), 14
 	if s := os.Getenv(seedEnv); s != "" {

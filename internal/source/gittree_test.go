@@ -35,7 +35,7 @@ func TestEqualCommitsGiveEqualArchives(t *testing.T) {
 	}
 }
 
-func TestDenseTreesCanBeReadToo(t *testing.T) {
+func TestSystemHighlyCompressibleTreeIsCloned(t *testing.T) {
 	s := newGitServer(t)
 	s.repo(t, "x").commit(map[string]string{"zeros": strings.Repeat("\x00", 60<<20)})
 	if files, _ := cloned(t, s.request(t, "x", "")); len(files["zeros"]) != 60<<20 {
