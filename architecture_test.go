@@ -70,7 +70,7 @@ var arrows = map[string][]string{
 	"internal/logs":                      {"api", "internal/engine", "internal/base/disk", "errs", "internal/base/fault", "fsm", "inventory", "internal/peer", "internal/secret"},
 	"internal/upgrade":                   {"api", "client", "errs", "fsm", "internal/base/backoff", "internal/base/disk", "internal/base/fault", "internal/config"},
 	"internal/monitor/usage":             {"api", "internal/engine", "fsm"},
-	"internal/monitor":                   {"api", "errs", "fsm", "inventory", "internal/base/backoff", "internal/plantext"},
+	"internal/monitor":                   {"api", "errs", "fsm", "inventory", "internal/base/backoff", "internal/plantext", "internal/base/bytesize"},
 	"internal/monitor/notify":            {"errs", "internal/base/fault", "fsm", "internal/base/backoff", "internal/secret", "internal/base/netguard"},
 	"httpapi":                            {"api", "internal/config", "internal/base/deadline", "errs", "fsm", "inventory", "internal/monitor", "internal/auth", "internal/base/backoff", "internal/plantext", "internal/logs", "internal/reconcile/placement"},
 	"internal/plantext":                  {"api", "fsm"}, // config parses pasted environment files
@@ -78,7 +78,7 @@ var arrows = map[string][]string{
 	"client":                             {"api", "errs", "internal/base/fault", "fsm", "internal/base/backoff"},
 	"internal/build":                     {"api", "errs", "fsm", "internal/agent", "internal/engine", "internal/ingress/rules", "internal/plantext", "internal/secret/credential", "internal/source", "internal/config", "internal/config/compose", "internal/source/treemount"},
 	"internal/blob/replicate":            {"errs", "fsm", "internal/agent", "internal/blob", "internal/peer", "internal/reconcile/placement"},
-	"internal/engine/transfer":           {"errs", "fsm", "internal/agent", "internal/engine", "internal/peer"},
+	"internal/engine/transfer":           {"errs", "fsm", "internal/engine", "internal/peer"},
 	"internal/engine/teardown":           {"internal/base/disk", "internal/engine", "inventory"},
 	"internal/volume/transfer":           {"errs", "fsm", "internal/base/fault", "internal/blob", "internal/peer", "internal/volume", "inventory"},
 	"internal/backup/create":             {"api", "errs", "fsm", "internal/backup", "internal/backup/schedule", "internal/backup/store", "internal/base/fault", "internal/blob", "internal/reconcile", "internal/secret/credential", "internal/volume", "pki"},
@@ -114,6 +114,7 @@ var arrows = map[string][]string{
 	// Programs that users could write: public packages only.
 	"examples/compose":                     {},
 	"examples/deploy":                      {"api", "client", "errs", "fsm"},
+	"systemtest/testdata/shop":             {},
 	"systemtest/testdata/programs/112726b": {"api", "client", "errs", "fsm", "inventory"},
 	"systemtest/testdata/programs/95c9a5f": {"api", "client", "errs", "fsm", "inventory"},
 }

@@ -59,7 +59,7 @@ func versionKeys() []key {
 		{name: keyCompose, form: "text, list or keys", keys: composeKeys(),
 			doc: "Deploy the services of a compose file, even if the source has a Dockerfile or an index.html. A string or a list is used as files."},
 		{name: "replicas", form: "number, all or auto", doc: "Number of nodes that run the project. auto, the default, means all for a site and 1 for a container.",
-			flag: Flag{Name: "replicas", Help: "`number` of nodes that run it, or all (default all for a site, 1 for a container)"},
+			flag: Flag{Name: "replicas", Help: "`number` of replicas, or all (default all for a site, 1 for a container)"},
 			set:  value(parseReplicas, func(p *Project, v fsm.Replicas) { p.Spec.Replicas = &v })},
 		{name: "port", form: "number", doc: "Port that the container listens on. Default: the one that its image exposes.",
 			flag: Flag{Name: "port", Form: Number, Help: "`port` that the container listens on (default the one that its image exposes)"},

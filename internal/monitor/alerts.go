@@ -11,6 +11,7 @@ import (
 	"kontiki/api"
 	"kontiki/errs"
 	"kontiki/fsm"
+	"kontiki/internal/base/bytesize"
 	"kontiki/internal/plantext"
 	"kontiki/inventory"
 )
@@ -179,15 +180,13 @@ func (o View) reportAlerts(node string, rules fsm.AlertRules, add func(severity,
 	o.networkAlerts(node, told, add)
 	if severity := low(rules, told.Disk); severity != "" {
 		add(severity, "disk_low", "free disk space, or retain fewer deployments: kontiki settings set keep=…; kontiki gc",
-			"is low on disk space: %.1f GiB of %.1f GiB free", gib(told.Disk.Free), gib(told.Disk.Total))
+			"is low on disk space: %s of %s free", bytesize.Format(told.Disk.Free), bytesize.Format(told.Disk.Total))
 	}
 	if told.Damaged > 0 {
 		add(api.SeverityWarning, "blob_damaged", "check the node's disk; intact copies are fetched from other nodes automatically: kontiki repairs --node "+node,
 			"has %d corrupt blobs: their content does not match their digests", told.Damaged)
 	}
 }
-
-func gib(bytes int64) float64 { return float64(bytes) / (1 << 30) }
 
 func (o View) projectAlerts() []api.Alert {
 	var out []api.Alert

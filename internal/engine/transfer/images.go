@@ -14,12 +14,9 @@ import (
 
 	"kontiki/errs"
 	"kontiki/fsm"
-	"kontiki/internal/agent"
 	"kontiki/internal/engine"
 	"kontiki/internal/peer"
 )
-
-var _ agent.Peers = (*Images)(nil)
 
 // Engine is the part of a container engine that exports images.
 type Engine interface {
