@@ -50,14 +50,15 @@ demo: build ## nodes, a redeploy, a killed leader, HTTPS and, with Docker, conta
 screenshots: ## retake the screenshots in docs/images, using a temporary cluster
 	env=$$(scripts/setup chromium) && eval "$$env" && go test -tags screenshots -count=1 -v -run '^TestScreenshots$$' ./systemtest
 
-bench: ALSO := web chromium
+bench: ALSO := web chromium haproxy
 bench: ## run the benchmarks, each beside its baseline
 	$(ENGINE) go test -tags bench -count=1 -p 1 -timeout 60m -v -run '^TestBench' ./...
 
-faults: ALSO := chromium newer debian haproxy emulator
+faults: ALSO := chromium newer debian haproxy emulator kernel
 faults: ## the system tests in full: kill nodes at every fault point of every source, damage their files and containers, disturb engines, stop and start Postgres at random (KONTIKI_SEED=n repeats a run), fill disks; `make test-system` has a sample
 	KONTIKI_FAULTS=all go test -count=1 -v ./fsm -run '^Test(The|System)ReleasedVersion'
 	$(ENGINE) KONTIKI_FAULTS=all go test -count=1 -timeout 90m -v ./internal/engine/docker -run '^TestSystemImagesOnNewerEngines'
+	$(ENGINE) CGO_ENABLED=0 go test -tags faults -count=1 -timeout 30m -v ./internal/network/router -run '^TestKernelWireGuard'
 	$(ENGINE) KONTIKI_FAULTS=all go test -tags faults -count=1 -timeout 150m -v ./systemtest
 
 sim: ## simulated clusters under random kills, pauses, cuts and partitions (SEED=n replays one)

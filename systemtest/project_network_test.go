@@ -1,6 +1,7 @@
 package systemtest
 
 import (
+	"encoding/json"
 	"errors"
 	"fmt"
 	"net/netip"
@@ -260,6 +261,7 @@ func TestSystemProjectNetworkAcrossEngines(t *testing.T) {
 		return
 	}
 	lan := startOutside(t)
+	lan.IP(t, "link set lan mtu 1400")
 	c := &linked{}
 	var daemons []*dockertest.Daemon
 	for _, release := range []string{"", dockertest.Forky} {
@@ -364,6 +366,43 @@ func TestSystemProjectNetworkAcrossEngines(t *testing.T) {
 	})
 }
 
+func TestSystemDevNodeRunsTheProjectNetworkAndRemovesIt(t *testing.T) {
+	t.Parallel()
+	if !inNamespace(t) {
+		return
+	}
+	here := &dockertest.Namespace{}
+	engine := here.StartEngine(t, "").Host
+	n := &node{name: "dev", dir: runDir(t), env: []string{"DOCKER_HOST=" + engine}}
+	server := n.command(t, "server", "--dev", "--json")
+	server.Stderr, server.SysProcAttr = t.Output(), &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
+	out, err := server.StdoutPipe()
+	if err := errors.Join(err, server.Start()); err != nil {
+		t.Fatal(err)
+	}
+	var started struct{ API, Ingress, Token string }
+	if err := json.NewDecoder(out).Decode(&started); err != nil {
+		t.Fatal(err)
+	}
+	n.api, n.ingress = started.API, started.Ingress
+	c := &linked{cluster: &cluster{nodes: []*node{n}, token: started.Token}, hosts: []*dockertest.Namespace{here}, engines: []string{engine}, app: appImage(t, "v1", engine)}
+	site := t.TempDir()
+	if err := os.WriteFile(filepath.Join(site, "index.html"), []byte("hello"), 0o644); err != nil {
+		t.Fatal(err)
+	}
+	n.run(t, "deploy", site, "--project", "site")
+	if c.serves(t, host("site"), "/", "hello"); len(c.owned(t, 0, "kontiki.managed=true")) > 0 {
+		t.Error("a site started a container")
+	}
+	c.deployDB(t)
+	connect(t, here, "tcp", netip.AddrPortFrom(netip.MustParseAddr("127.0.0.1"), publishedPort), "dev#1")
+	if err := server.Process.Signal(syscall.SIGTERM); err != nil {
+		t.Fatal(err)
+	}
+	t.Log(server.Wait())
+	c.awaitClean(t, 0)
+}
+
 // otherBuild returns a copy of the binary under test that has a different digest.
 func otherBuild(t *testing.T) string {
 	path, err := binary()
@@ -398,7 +437,8 @@ func (n *node) dropPrivileges(t *testing.T, engine string) {
 	const user = 64000
 	program, err := binary()
 	socket := strings.TrimPrefix(engine, "unix://")
-	err = errors.Join(err, os.Chown(n.dir, user, user), os.Chown(socket, 0, user))
+	var stat syscall.Stat_t
+	err = errors.Join(err, os.Chown(n.dir, user, user), syscall.Stat(socket, &stat))
 	for _, path := range []string{n.dir, socket, program} {
 		if dir := filepath.Dir(path); strings.HasPrefix(filepath.Base(dir), "kontiki-") { // created by a test
 			err = errors.Join(err, os.Chmod(dir, 0o711))
@@ -407,5 +447,5 @@ func (n *node) dropPrivileges(t *testing.T, engine string) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	n.enter = append(n.enter, "setpriv", fmt.Sprint("--reuid=", user), fmt.Sprint("--regid=", user), "--clear-groups", "--no-new-privs", "--pdeathsig=keep")
+	n.enter = append(n.enter, "setpriv", fmt.Sprint("--reuid=", user), fmt.Sprint("--regid=", user), fmt.Sprint("--groups=", stat.Gid), "--no-new-privs", "--pdeathsig=keep")
 }

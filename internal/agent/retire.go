@@ -60,6 +60,11 @@ func (a *Agent) retire(ctx context.Context, r *fsm.Repair, report *fsm.RepairRep
 		}
 		return a.cleanup(ctx, r)
 	}
+	if d != nil && d.OnProjectNetwork() && !d.Spec.Exclusive() { // other containers connect to it until their routers have switched
+		if err := backoff.For(ctx, 2*routingDelay); err != nil {
+			return err
+		}
+	}
 	unlock, err := a.locks.Shared(ctx, r.Project, nil)
 	if err != nil {
 		return err

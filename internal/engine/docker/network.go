@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	cerrdefs "github.com/containerd/errdefs"
 	"github.com/docker/docker/api/types/container"
@@ -17,6 +18,7 @@ import (
 
 	"kontiki/errs"
 	"kontiki/fsm"
+	"kontiki/internal/base/backoff"
 	"kontiki/internal/base/fault"
 	"kontiki/internal/network"
 )
@@ -129,10 +131,16 @@ func (e *Engine) EnsureBridge(ctx context.Context, pool fsm.Pool, mtu int) (stri
 				"com.docker.network.driver.mtu": strconv.Itoa(mtu)}})
 		return err
 	})
-	if err != nil {
-		if other, _ := e.findBridge(ctx); other != nil && found == nil { // another node on this engine was first
+	// Another node on this engine may be creating it. The engine reserves the subnet before it lists the network.
+	for try := 1; found == nil && try <= 5 && (cerrdefs.IsConflict(err) || cerrdefs.IsPermissionDenied(err)); try++ {
+		if other, _ := e.findBridge(ctx); other != nil {
 			return other.ID, nil
 		}
+		if backoff.For(ctx, backoff.Exponential(100*time.Millisecond, try, time.Second)) != nil {
+			break
+		}
+	}
+	if err != nil {
 		return "", err
 	}
 	return created.ID, fault.Point("docker.network.after")
