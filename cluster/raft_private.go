@@ -33,11 +33,11 @@ func setLeaderLease(r *raft.Raft, lease time.Duration) error {
 	return nil
 }
 
-// failOnShutdown makes f.Error return ErrRaftShutdown once over is closed. Raft does this for some futures only. A leadership check, a
+// failOnShutdown makes f.Error return ErrRaftShutdown once done is closed. Raft does this for some futures only. A leadership check, a
 // leadership transfer or a committed entry that is still queued when Raft stops is never resolved, and the goroutine that waits
 // for it would leak. The field is exported, but the type that declares it is not.
-func failOnShutdown(f raft.Future, over chan struct{}) {
+func failOnShutdown(f raft.Future, done chan struct{}) {
 	if field := reflect.Indirect(reflect.ValueOf(f)).FieldByName("ShutdownCh"); field.CanSet() && field.IsNil() {
-		field.Set(reflect.ValueOf(over))
+		field.Set(reflect.ValueOf(done))
 	}
 }

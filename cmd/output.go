@@ -57,7 +57,7 @@ type items[T any] struct {
 	Items []T `json:"items"`
 }
 
-// listAll fetches a list page by page and returns up to most items, or all if most is 0.
+// listAll fetches a list page by page and returns up to limit items, or all if limit is 0.
 func listAll[T any](limit int, list func(client.List) (api.Page[T], error)) (all []T, err error) {
 	for one, err := range client.All(list) {
 		if err != nil {

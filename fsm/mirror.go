@@ -176,7 +176,7 @@ func (t *tx) trimTombstones(m *Mirrored) {
 	for _, stone := range t.oldestHolding(m) {
 		c := *stone
 		c.Last = nil
-		if err := t.txn.Insert(tableTombstones, &c); err != nil { // not put: the index must remain that of the removal
+		if err := t.txn.Insert(tableTombstones, &c); err != nil { // does not call put, which would overwrite the index of the removal
 			panic(err) // the object is in the table
 		}
 		count.add(0, -len(stone.Last))

@@ -70,7 +70,7 @@ type Node struct {
 	agent       *agent.Agent
 	engine      string           // EngineDocker or EngineEmbedded
 	containers  engine.Engine    // nil if the node serves only static sites
-	network     *network.Manager // nil if containers is
+	network     *network.Manager // nil without an engine
 	proxy       *proxy.Proxy     // forwards requests to containers; nil without an engine
 	local       *static.Sites
 	images      *imagetransfer.Images

@@ -165,7 +165,7 @@ func (a *Agent) inspectSite(ctx context.Context, d *fsm.Deployment, seen *snapsh
 	return h, true
 }
 
-// DamagedSites returns those of the projects whose release or symlinks are damaged. It does not query the engine.
+// DamagedSites returns the given projects whose release or symlinks are damaged. It does not query the engine.
 func (a *Agent) DamagedSites(ctx context.Context, projects []string) (out []string) {
 	seen := snapshot{itself: true}
 	for _, d := range a.serving(a.cfg.Replica.State(), projects) {

@@ -63,7 +63,7 @@ type Engine interface {
 	Host() string
 	// OwnedResources lists the node's containers and volumes.
 	OwnedResources(ctx context.Context) (inventory.Belongings, error)
-	// TakeDown stops and removes those of the containers that the node owns, and returns the names of the removed ones.
+	// TakeDown stops and removes the given containers if the node owns them, and returns the names of the removed ones.
 	TakeDown(ctx context.Context, which []inventory.Belonging) (gone []string, err error)
 	// ReadVolumes writes the project's volumes on this node in the format of volume.Pack and returns their names. It
 	// writes nothing if there are none. Containers that use them are paused meanwhile.
@@ -90,8 +90,8 @@ type Config struct {
 	NodeID    string       //
 	DataDir   string       // a project's server serves <DataDir>/static/<project>
 	Binary    string       // a statically linked kontiki; "" for the running one
-	Command   []string     // the server's arguments; it serves /site on port 80. nil for those of kontiki serve
-	Check     []string     // the health check's arguments, exit code 0 means healthy. nil for those of kontiki serve
+	Command   []string     // the server's arguments; it serves /site on port 80. nil uses the defaults for kontiki serve
+	Check     []string     // the health check's arguments, exit code 0 means healthy. nil uses the defaults for kontiki serve
 	Logger    *slog.Logger // slog.Default when nil
 
 	BuildMemory int64 // memory limit of a build step in bytes; 0 for 2 GiB

@@ -24,16 +24,16 @@ func Summarize(leader *api.LeaderStatus) (sum api.ContainerStats, zombies map[st
 	return sum, zombies
 }
 
-// Count returns the statistics that derive from the state alone, for the projects that of accepts.
-func Count(state *fsm.State, of func(project string) bool) api.Stats {
-	out := api.Stats{Projects: map[fsm.HealthStatus]int{}, Repairs: map[fsm.RepairKind]int{}, Deployments: deploymentStats(state, of)}
+// Count returns the statistics that derive from the state alone, for the projects that include accepts.
+func Count(state *fsm.State, include func(project string) bool) api.Stats {
+	out := api.Stats{Projects: map[fsm.HealthStatus]int{}, Repairs: map[fsm.RepairKind]int{}, Deployments: deploymentStats(state, include)}
 	for p := range state.Projects("") {
-		if p.Active != "" && of(p.Name) {
+		if p.Active != "" && include(p.Name) {
 			out.Projects[healthOf(p)]++
 		}
 	}
 	for r := range state.Repairs() {
-		if r.State == fsm.StepDone && of(r.Project) {
+		if r.State == fsm.StepDone && include(r.Project) {
 			out.Repairs[r.Kind]++
 		}
 	}

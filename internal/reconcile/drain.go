@@ -77,7 +77,7 @@ func Elsewhere(s *fsm.State, node string, hosts map[string]placement.Host) map[s
 	return out
 }
 
-// startingOn returns the sorted nodes that are starting a replica of the deployment, or are told to by this plan.
+// startingOn returns the sorted nodes that are starting a replica of the deployment, or that this plan orders to start one.
 func (p *planner) startingOn(d *fsm.Deployment) []string {
 	nodes := p.placing(d)
 	for _, b := range p.out {

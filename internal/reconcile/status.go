@@ -92,7 +92,7 @@ func (a *account) answered(x answer) {
 	a.status.Reports[x.node] = latest
 }
 
-// merged returns the holdings of old, with those of the projects in newer replaced.
+// merged returns the instances in old, replacing those of every project that newer covers.
 func merged(old, newer []inventory.Holding) []inventory.Holding {
 	replaced := make(map[string]bool, len(newer))
 	for i := range newer {

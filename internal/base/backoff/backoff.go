@@ -6,10 +6,10 @@ import (
 	"time"
 )
 
-// Exponential returns the delay after attempt try, counted from 1. It starts at first and doubles up to most, and never
+// Exponential returns the delay after attempt try, counted from 1. It starts at first and doubles up to limit, and never
 // overflows.
-func Exponential(first time.Duration, try int, most time.Duration) time.Duration {
-	return min(min(first, most)<<min(max(try, 1)-1, 16), most)
+func Exponential(first time.Duration, try int, limit time.Duration) time.Duration {
+	return min(min(first, limit)<<min(max(try, 1)-1, 16), limit)
 }
 
 // For sleeps for d. If ctx is done first, it returns the context's error.

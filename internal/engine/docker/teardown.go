@@ -89,7 +89,7 @@ func (e *Engine) ownedContainers(ctx context.Context) ([]container.Summary, erro
 	return append(apps, servers...), err
 }
 
-// TakeDown stops and removes those of the containers that this node owns, each with its own stop timeout. It continues
+// TakeDown stops and removes the given containers if this node owns them, each with its own stop timeout. It continues
 // after a failure and returns the names of the removed containers. Named volumes are kept.
 func (e *Engine) TakeDown(ctx context.Context, which []inventory.Belonging) (gone []string, err error) {
 	all, err := e.ownedContainers(ctx)

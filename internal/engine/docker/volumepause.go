@@ -104,7 +104,7 @@ func (e *Engine) startTimes(ctx context.Context, ids []string) ([]string, error)
 	return times, nil
 }
 
-// resume unpauses those of the containers that are paused, even if ctx is canceled. It retries for the time limit of one call.
+// resume unpauses any of the containers that are paused, even if ctx is canceled. It retries for the time limit of one call.
 func (e *Engine) resume(ctx context.Context, ids ...string) error {
 	ctx = context.WithoutCancel(ctx)
 	retry, cancel := context.WithTimeout(ctx, e.limits.call)

@@ -62,9 +62,9 @@ func decoded(text string, note func(line int, what string)) string {
 	return text
 }
 
-// ServeFunc serves a request from a site's files. If it returns an error, nothing was written. If instead is false, a
+// ServeFunc serves a request from a site's files. If it returns an error, nothing was written. If fallback is false, a
 // missing file is a plain 404, without a fallback page.
-type ServeFunc func(w http.ResponseWriter, r *http.Request, instead bool) error
+type ServeFunc func(w http.ResponseWriter, r *http.Request, fallback bool) error
 
 // Serve serves a request according to the rules. Errors come from give and mean that nothing was written.
 //

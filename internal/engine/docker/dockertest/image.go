@@ -75,7 +75,7 @@ func compile(source string) (string, error) {
 // Image describes a single-layer image with a program at /app.
 type Image struct {
 	Tag        string   // "" for none
-	Program    string   // path; "" for that of App
+	Program    string   // path; "" for the App program
 	Entrypoint []string // nil for /app
 	Cmd        []string
 	Env        []string
