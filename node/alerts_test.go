@@ -23,6 +23,7 @@ import (
 
 // An alert raised by one leader persists under the next, which resolves it when the condition clears.
 func TestAlertsOutliveTheirLeader(t *testing.T) {
+	t.Parallel()
 	nodes := group(t, 2)
 	makeLeader(t, nodes[0], nodes...)
 	settings := nodes[0].fsm.State().Settings()

@@ -36,6 +36,7 @@ func engineOf(t *testing.T, clusterID, node string) *docker.Engine {
 
 // An image on one node's engine is sent to another node in docker save format, by name or by ID.
 func TestImageIsFetchedFromAnotherNode(t *testing.T) {
+	t.Parallel()
 	nodes := group(t, 2)
 	asks, gives := nodes[0], nodes[1]
 	tag := "kontiki-nodetest/app-" + strings.ToLower(rand.Text()[:8]) + ":1"
@@ -113,6 +114,7 @@ func withEngine(t *testing.T, s *started) {
 
 // A node without an engine reports that to other nodes, to its agent and to users.
 func TestWithoutAnEngine(t *testing.T) {
+	t.Parallel()
 	cfg, _ := initNode(t, "n1")
 	n := start(t, cfg)
 	answer := httptest.NewRecorder()

@@ -20,6 +20,7 @@ import (
 // A cluster restored from a scheduled backup creates new backups and leaves the earlier ones alone, because the
 // original cluster may still be running.
 func TestScheduledBackupIsRestored(t *testing.T) {
+	t.Parallel()
 	cfg, created := initNode(t, "n1")
 	first := start(t, cfg)
 	c := dial(t, created.Token, first)
@@ -72,6 +73,7 @@ func awaitBackup(t *testing.T, n *started, previous string) (last fsm.Backup) {
 // The abandoned nodes may come back and prune the same list. A recovered cluster creates its own backup immediately,
 // unless the share with the earlier backups is not mounted.
 func TestRecoveredClusterKeepsEarlierBackups(t *testing.T) {
+	t.Parallel()
 	cfg, created := initNode(t, "n1")
 	first := start(t, cfg)
 	c := dial(t, created.Token, first)
@@ -134,6 +136,7 @@ func TestRecoveredClusterKeepsEarlierBackups(t *testing.T) {
 }
 
 func TestNoNodeWritesToAnUnmountedBackupFolder(t *testing.T) {
+	t.Parallel()
 	cfg, created := initNode(t, "n1")
 	first := start(t, cfg)
 	c := dial(t, created.Token, first)
@@ -176,6 +179,7 @@ func TestNoNodeWritesToAnUnmountedBackupFolder(t *testing.T) {
 }
 
 func TestABackupWithoutABlobIsRefusedUnlessAllowed(t *testing.T) {
+	t.Parallel()
 	cfg, created := initNode(t, "n1")
 	n := start(t, cfg)
 	c := dial(t, created.Token, n)

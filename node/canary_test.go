@@ -47,6 +47,7 @@ func (w *logBuffer) bytes() []byte {
 // Planted secrets never appear in plaintext in the data directory, the logs or API responses. Keys appear only in their
 // own files.
 func TestSecretsNeverAppearInPlaintext(t *testing.T) {
+	t.Parallel()
 	cfg, created := initNode(t, "n1")
 	var log logBuffer
 	cfg.Logger = slog.New(slog.NewTextHandler(&log, &slog.HandlerOptions{Level: slog.LevelDebug}))

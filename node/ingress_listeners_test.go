@@ -77,6 +77,7 @@ func (s toNode) RoundTrip(r *http.Request) (*http.Response, error) {
 }
 
 func TestEveryNodeServesHTTPS(t *testing.T) {
+	t.Parallel()
 	cfg, created := initNode(t, "n1")
 	n1 := start(t, cfg)
 	c := dial(t, created.Token, n1)
@@ -242,6 +243,7 @@ func TestDefaultHTTPSAddress(t *testing.T) {
 
 // The API behaves the same through its ingress host as on its own port, for uploads, streams and errors.
 func TestTheAPIThroughTheIngress(t *testing.T) {
+	t.Parallel()
 	cfg, created := initNode(t, "n1")
 	n := start(t, cfg)
 	const host = "kontiki.example.org"

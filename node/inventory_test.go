@@ -13,6 +13,7 @@ import (
 
 // Anything removed from what a node serves is restored by a committed repair after the leader's next full pass.
 func TestDeletedSiteFilesAreRepaired(t *testing.T) {
+	t.Parallel()
 	cfg, created := initNode(t, "n1")
 	cfg.FullPass = 100 * time.Millisecond
 	n1 := start(t, cfg)

@@ -18,6 +18,7 @@ import (
 )
 
 func TestRemovedNodeStopsAndCannotRejoin(t *testing.T) {
+	t.Parallel()
 	cfg, created := initNode(t, "n1")
 	n1 := start(t, cfg)
 	c := dial(t, created.Token, n1)
@@ -66,6 +67,7 @@ func TestRemovedNodeStopsAndCannotRejoin(t *testing.T) {
 
 // A node that has joined but never started is in the state but not yet in the Raft group.
 func TestANodeThatNeverStartedCanBeRemoved(t *testing.T) {
+	t.Parallel()
 	cfg, created := initNode(t, "n1")
 	n1 := start(t, cfg)
 	c := dial(t, created.Token, n1)
@@ -88,6 +90,7 @@ func TestANodeThatNeverStartedCanBeRemoved(t *testing.T) {
 }
 
 func TestAJoinTokenAdmitsOneNode(t *testing.T) {
+	t.Parallel()
 	cfg, created := initNode(t, "n1")
 	n1 := start(t, cfg)
 	c := dial(t, created.Token, n1)
@@ -124,6 +127,7 @@ func TestAJoinTokenAdmitsOneNode(t *testing.T) {
 }
 
 func TestJoinAttemptsWithoutATokenWriteNothing(t *testing.T) {
+	t.Parallel()
 	cfg, created := initNode(t, "n1")
 	n1 := start(t, cfg)
 	c := dial(t, created.Token, n1)

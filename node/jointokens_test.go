@@ -13,6 +13,7 @@ import (
 // A join token is created by a node whose clock is behind by more than the token's lifetime, and is used immediately on
 // another node.
 func TestJoinTokenToleratesClockSkew(t *testing.T) {
+	t.Parallel()
 	cfg, _ := initNode(t, "n1")
 	n1 := start(t, cfg)
 	cmd := fsm.NewCommand(fsm.JoinTokenCreate{ID: member.JoinTokenID("secret"), ExpiresAt: fsm.Now() - 5*60_000}, "test")
@@ -29,6 +30,7 @@ func TestJoinTokenToleratesClockSkew(t *testing.T) {
 
 // The leader tracks the other nodes' clocks without any client request.
 func TestALeaderComparesClocks(t *testing.T) {
+	t.Parallel()
 	cfg, created := initNode(t, "n1")
 	n1 := start(t, cfg)
 	join(t, dial(t, created.Token, n1), n1, "n2")

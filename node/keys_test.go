@@ -51,6 +51,7 @@ func (s *started) propose(t *testing.T, bodies ...fsm.Body) {
 }
 
 func TestANodeThatJoinsHasTheKeys(t *testing.T) {
+	t.Parallel()
 	cfg, created := initNode(t, "n1")
 	n1 := start(t, cfg)
 	n1.propose(t, fsm.ProjectCreate{Name: "p"})
@@ -68,6 +69,7 @@ func TestANodeThatJoinsHasTheKeys(t *testing.T) {
 }
 
 func TestMissingKeyIsFetchedFromPeers(t *testing.T) {
+	t.Parallel()
 	nodes := group(t, 2)
 	n1, n2 := nodes[0], nodes[1]
 	sealed, err := n2.secrets.SealSecret(t.Context(), "hook/p", "value")
@@ -113,6 +115,7 @@ func TestMissingKeyIsFetchedFromPeers(t *testing.T) {
 // A node that is down during a key rotation fetches the new key soon after it starts, without needing it first. Every
 // node can decrypt the planted secrets, and all states are equal.
 func TestRotationWithANodeDown(t *testing.T) {
+	t.Parallel()
 	nodes := group(t, 3)
 	n1, n2, n3 := nodes[0], nodes[1], nodes[2]
 	somewhere := secrettest.Planted{Env: "value of env", Credential: "value of credential", Hook: "value of hook"}
@@ -143,6 +146,7 @@ func TestRotationWithANodeDown(t *testing.T) {
 }
 
 func TestRotationNeedsAMajority(t *testing.T) {
+	t.Parallel()
 	nodes := group(t, 3)
 	n1 := nodes[0]
 	before := n1.fsm.State().Cluster().SecretKey
@@ -163,6 +167,7 @@ func TestRotationNeedsAMajority(t *testing.T) {
 
 // A removed node cannot fetch a key, even though its certificate is valid for years.
 func TestRemovedNodeCannotFetchKeys(t *testing.T) {
+	t.Parallel()
 	nodes := group(t, 3)
 	n1, n2 := nodes[0], nodes[1]
 	url := "https://" + n1.port.Addr() + "/keys/" + n1.fsm.State().Cluster().SecretKey

@@ -16,6 +16,7 @@ import (
 
 // Only the leader receives inventories and hints. Any node can report the leader's status.
 func TestOnlyTheLeaderReceivesInventoriesAndHints(t *testing.T) {
+	t.Parallel()
 	nodes := group(t, 2)
 
 	await(t, "a leader's full pass", func() error {
@@ -68,6 +69,7 @@ func TestOnlyTheLeaderReceivesInventoriesAndHints(t *testing.T) {
 
 // A log level is changed on any node through any node.
 func TestLogLevelOfAnotherNode(t *testing.T) {
+	t.Parallel()
 	nodes := group(t, 2)
 	level := new(slog.LevelVar)
 	nodes[1].logLevel.Var = level

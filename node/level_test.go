@@ -40,6 +40,7 @@ func oldCluster(t *testing.T) (*started, InitResult) {
 }
 
 func TestLevelIsRaisedOnceAllNodesAreReady(t *testing.T) {
+	t.Parallel()
 	n1, created := oldCluster(t)
 	c := dial(t, created.Token, n1)
 	all := []Config{n1.cfg, admit(t, c, n1, "n2"), admit(t, c, n1, "n3")}
@@ -78,6 +79,7 @@ func TestLevelIsRaisedOnceAllNodesAreReady(t *testing.T) {
 // Losing the leader does not reset a node's ready time, so a cluster with flapping leadership can still raise its
 // level.
 func TestANodeStaysReadyWithoutALeader(t *testing.T) {
+	t.Parallel()
 	n1, created := oldCluster(t)
 	n2 := join(t, dial(t, created.Token, n1), n1, "n2")
 	await(t, "two voters, and n1 to serve traffic", func() error {
@@ -103,6 +105,7 @@ func TestANodeStaysReadyWithoutALeader(t *testing.T) {
 }
 
 func TestAnUpgradeIsFinishedThroughAnyNode(t *testing.T) {
+	t.Parallel()
 	n1, created := oldCluster(t)
 	n2 := start(t, admit(t, dial(t, created.Token, n1), n1, "n2"))
 	c := dial(t, created.Token, n2)
@@ -116,6 +119,7 @@ func TestAnUpgradeIsFinishedThroughAnyNode(t *testing.T) {
 
 // A new cluster is at the newest level, and refuses a joining node of an earlier version without using up its token.
 func TestOlderVersionCannotJoin(t *testing.T) {
+	t.Parallel()
 	cfg, created := initNode(t, "n1")
 	n1 := start(t, cfg)
 	if l := n1.fsm.Level(); l != fsm.LevelNewest {

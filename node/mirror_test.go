@@ -36,6 +36,7 @@ func awaitMirrored(t *testing.T, c *client.Client, index uint64) (s api.MirrorSt
 }
 
 func TestMirrorIsManagedThroughAnyNode(t *testing.T) {
+	t.Parallel()
 	n, c, db := mirroredNode(t)
 	if _, err := c.CreateProject(t.Context(), api.ProjectCreate{Name: "hello"}); err != nil {
 		t.Fatal(err)
@@ -78,6 +79,7 @@ func TestMirrorIsManagedThroughAnyNode(t *testing.T) {
 
 // A node reports that its leader has no mirror configured.
 func TestALeaderWithoutAMirror(t *testing.T) {
+	t.Parallel()
 	cfg, created := initNode(t, "n1")
 	n := start(t, cfg)
 	c := dial(t, created.Token, n)
@@ -94,6 +96,7 @@ func TestALeaderWithoutAMirror(t *testing.T) {
 
 // An invalid connection string prevents startup, but an unreachable database does not delay it.
 func TestStartupRequiresAValidDSNButNoDatabase(t *testing.T) {
+	t.Parallel()
 	cfg, created := initNode(t, "n1")
 	cfg.Mirror = MirrorConfig{DSN: "postgres://u:geheim@h:x/d"}
 	if _, err := Open(t.Context(), cfg); errs.CodeOf(err) != errs.Invalid || strings.Contains(fmt.Sprint(err, errs.From(err).Hint), "geheim") {

@@ -35,6 +35,7 @@ func awaitSettled(t *testing.T, nodes ...*started) {
 // A node is restarted with new ports, and then without specifying any. Then all nodes move at once, and the only known
 // address is one that an operator gives to two of them.
 func TestNodesChangeAddress(t *testing.T) {
+	t.Parallel()
 	cfg, created := initNode(t, "n1")
 	n1 := start(t, cfg)
 	c := dial(t, created.Token, n1)
@@ -99,6 +100,7 @@ func TestNodesChangeAddress(t *testing.T) {
 
 // A node that reaches no peer cannot tell whether they are down or have moved, so its log gives advice for both cases.
 func TestIsolatedNodeSuggestsPeersFlag(t *testing.T) {
+	t.Parallel()
 	cfg, created := initNode(t, "n1")
 	n1 := start(t, cfg)
 	c := dial(t, created.Token, n1)
@@ -151,6 +153,7 @@ func TestSingleNodeChangesAddress(t *testing.T) {
 
 // A copy of a node's data has taken over at another address. The original is refused before it starts Raft.
 func TestDuplicateNodeIsDetectedThroughPeers(t *testing.T) {
+	t.Parallel()
 	cfg, created := initNode(t, "n1")
 	n1 := start(t, cfg)
 	n2 := join(t, dial(t, created.Token, n1), n1, "n2")

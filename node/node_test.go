@@ -11,6 +11,7 @@ import (
 )
 
 func TestThreeNodesDeployASite(t *testing.T) {
+	t.Parallel()
 	cfg, created := initNode(t, "n1")
 	n1 := start(t, cfg)
 	c := dial(t, created.Token, n1)

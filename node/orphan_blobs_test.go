@@ -13,6 +13,7 @@ import (
 )
 
 func TestOrphanBlobsAreReportedInOneBatch(t *testing.T) {
+	t.Parallel()
 	cfg, created := initNode(t, "n1")
 	n1 := start(t, cfg)
 	c := dial(t, created.Token, n1)

@@ -274,6 +274,7 @@ func TestABackupOfAnEarlierLevelIsRestored(t *testing.T) {
 
 // The test file is a format 1 backup with one site, written by an earlier version.
 func TestABackupOfAnEarlierFormatIsRestored(t *testing.T) {
+	t.Parallel()
 	key, err := os.ReadFile("testdata/format-1.key")
 	if err != nil {
 		t.Fatal(err)

@@ -7,6 +7,7 @@ import (
 )
 
 func TestFingerprintsNeedTheClustersKey(t *testing.T) {
+	t.Parallel()
 	cfg, created := initNode(t, "n1")
 	n1 := start(t, cfg)
 	n2 := join(t, dial(t, created.Token, n1), n1, "n2")

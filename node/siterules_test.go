@@ -23,6 +23,7 @@ var ruledSite = map[string]string{
 }
 
 func TestDeployedSiteAppliesItsRules(t *testing.T) {
+	t.Parallel()
 	cfg, made := initNode(t, "n1")
 	n := start(t, cfg)
 	c := dial(t, made.Token, n)

@@ -17,6 +17,7 @@ import (
 
 // A new leader does not restore a vote that the previous leader removed because of diverged state.
 func TestNewLeaderVerifiesStateBeforePromoting(t *testing.T) {
+	t.Parallel()
 	cfg := config(filepath.Join(t.TempDir(), "n1"))
 	settings := fsm.DefaultSettings()
 	settings.FullPass = fsm.Millis(time.Second.Milliseconds())
@@ -151,6 +152,7 @@ func runWithRestarts(t *testing.T, cfg Config) *atomic.Pointer[Node] {
 // Below Level2, divergence only raises an alert, because earlier versions cannot resync. From Level2 on, a diverged
 // leader steps down and resyncs from the others.
 func TestDivergedLeaderStepsDownAndResyncs(t *testing.T) {
+	t.Parallel()
 	cfg := config(filepath.Join(t.TempDir(), "n1"))
 	settings := fsm.DefaultSettings()
 	settings.FullPass = fsm.Millis(time.Second.Milliseconds())

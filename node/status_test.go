@@ -9,6 +9,7 @@ import (
 
 // Anyone with a node's data directory can get the cluster status, whether or not the node is running.
 func TestLocalNodeStatus(t *testing.T) {
+	t.Parallel()
 	cfg, created := initNode(t, "n1")
 	n1 := start(t, cfg)
 	n2 := join(t, dial(t, created.Token, n1), n1, "n2")

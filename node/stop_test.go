@@ -65,6 +65,7 @@ func placed(t *testing.T, c *client.Client, nodes []*started, archive io.ReadSee
 
 // Non-idempotent requests relayed to a stopping node are not lost if another node can serve them.
 func TestAStoppingNodeDropsNoRelayedRequest(t *testing.T) {
+	t.Parallel()
 	c, nodes := threeVoters(t)
 	nodes = placed(t, c, nodes, site(t, "first"))
 	entry := nodes[0]
@@ -109,6 +110,7 @@ func post(n *started) (int, error) {
 
 // A stopping node finishes its responses, even those that take longer than three seconds.
 func TestStoppingNodeFinishesItsResponses(t *testing.T) {
+	t.Parallel()
 	c, nodes := threeVoters(t)
 	large := make([]byte, 32<<20) // larger than the socket buffers
 	_, _ = rand.NewChaCha8([32]byte{}).Read(large)

@@ -9,6 +9,7 @@ import (
 
 // A node uses the committed timeout tier, also after a restart.
 func TestNodeUsesTheCommittedTimeoutTier(t *testing.T) {
+	t.Parallel()
 	cfg, _ := initNode(t, "n1")
 	n := start(t, cfg)
 	if r, err := n.cluster.Propose(t.Context(), fsm.NewCommand(fsm.ClusterTiming{Step: 2}, "test")); err != nil || r.Err != nil {

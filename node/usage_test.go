@@ -7,6 +7,7 @@ import (
 
 // Every node reports its resource usage to every other node.
 func TestUsageOfAnotherNode(t *testing.T) {
+	t.Parallel()
 	nodes := group(t, 2)
 	for _, of := range nodes {
 		await(t, "node "+of.ID()+" is measured", func() error {
