@@ -38,8 +38,12 @@ var (
 
 // The demo runs as it does for users, with a statically linked release build.
 func TestSystemDemo(t *testing.T) {
+	if !dockertest.InNamespace(t) {
+		return
+	}
+	t.Setenv("DOCKER_HOST", new(dockertest.Namespace).StartEngine(t, "").Host)
 	t.Setenv("TMPDIR", t.TempDir())
-	run := exec.CommandContext(t.Context(), program(t), "demo")
+	run := exec.CommandContext(t.Context(), program(t), "demo", "--compose", composeExample(t))
 	var out, said bytes.Buffer
 	run.Stdout, run.Stderr = &out, &said
 	if err := run.Run(); err != nil {
@@ -53,6 +57,7 @@ func TestSystemDemo(t *testing.T) {
 	want(t, said.String(), append(siteProgress, "node n4 joins the running cluster", "4 voting nodes", "uploaded a folder with a Dockerfile",
 		"#1 of galley runs on n4 and is reachable through each of 4 nodes", "#2 of ferry runs", "rolling ferry back to #1",
 		"#3 of ferry runs", "https://shop.example.org is served by all 4 nodes", "removed the demo's containers")...)
+	want(t, said.String(), `counter responds through each of 4 nodes: "Welcome, visitor `, "the store kept running")
 	want(t, said.String(), "PostgreSQL runs as process", "the mirror matches the cluster: SELECT", "2 | active | 100 | active")
 	want(t, out.String(), append(siteResults, "the phases in SQL match the cluster", "equal on all 4 nodes", "from #3, a rollback to #1")...)
 	wantNothingLeft(t)
@@ -84,6 +89,21 @@ func program(t *testing.T) string {
 		t.Fatalf("build kontiki: %v\n%s", err, out)
 	}
 	return filepath.Join(dir, "kontiki")
+}
+
+// composeExample returns a copy of the example application with its program built.
+func composeExample(t *testing.T) string {
+	t.Helper()
+	dir := t.TempDir()
+	if err := errors.Join(os.CopyFS(dir, os.DirFS("../../examples/compose")), os.RemoveAll(filepath.Join(dir, "counter"))); err != nil {
+		t.Fatal(err)
+	}
+	build := exec.CommandContext(t.Context(), "go", "build", "-o", filepath.Join(dir, "counter"), "kontiki/examples/compose")
+	build.Env = append(os.Environ(), "CGO_ENABLED=0")
+	if out, err := build.CombinedOutput(); err != nil {
+		t.Fatalf("build the example: %v\n%s", err, out)
+	}
+	return dir
 }
 
 func want(t *testing.T, text string, parts ...string) {
