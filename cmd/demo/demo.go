@@ -19,7 +19,7 @@ import (
 const (
 	siteProject = "drift"
 	firstNodes  = 3               // initial cluster size
-	runLimit    = 3 * time.Minute // the demo fails after this time
+	runLimit    = 6 * time.Minute // the demo fails after this time
 )
 
 // Config configures a demo run.

@@ -1,0 +1,121 @@
+package systemtest
+
+import (
+	"maps"
+	"net/http"
+	"slices"
+	"strings"
+	"testing"
+
+	"kontiki/api"
+	"kontiki/fsm"
+	"kontiki/internal/engine/docker/dockertest"
+	"kontiki/testdata/canary"
+)
+
+const composeWithFiles = `
+services:
+  web:
+    build:
+      context: web
+      args: [BASE, "ARGUMENT=${GREETING}"]
+      secrets: [token]
+    command: serve
+    environment: [SERVICE_URL_WEB_8080, GREETING, PASSWORD=$SERVICE_PASSWORD_DB]
+    volumes: ["./conf:/conf:ro", ./uploads:/uploads]
+    secrets: [token]
+    depends_on: [db]
+  db:
+    image: $BASE
+    command: serve --password=${SERVICE_PASSWORD_DB} --other=${FROM_FILE:-none}
+secrets:
+  token: {environment: TOKEN}
+`
+
+// A folder is deployed with the CLI, redeployed with a changed variable after a key rotation, and deployed again from its
+// repository. Only the services that changed are replaced, and no secret is stored or shown in clear.
+func TestSystemComposeFromAFolderAndARepository(t *testing.T) {
+	if !inNamespace(t) {
+		return
+	}
+	t.Setenv("DOCKER_HOST", new(dockertest.Namespace).StartEngine(t, "").Host)
+	c := startCluster(t, 1, options{engines: []string{""}, settings: map[string]any{"sources": map[string]any{"local": true}}})
+	n, all, r := c.nodes[0], c.client(t), newRepository(t)
+	token, fromFile := canary.New("token"), canary.New("file")
+	r.commit(map[string]string{"compose.yaml": composeWithFiles, "conf/site.conf": "one", ".gitignore": ".env", ".env": "FROM_FILE=" + fromFile,
+		"web/Dockerfile": `ARG BASE
+FROM $BASE
+ARG ARGUMENT
+ENV ARGUMENT=$ARGUMENT
+RUN --mount=type=secret,id=token,required ["/app", "cat", "/run/secrets/token"]`})
+	if _, err := all.CreateProject(t.Context(), api.ProjectCreate{Name: "shop"}); err != nil {
+		t.Fatal(err)
+	}
+	set := func(variables map[string]string) {
+		t.Helper()
+		if _, err := all.ChangeEnv(t.Context(), "shop", api.EnvChange{Set: variables}); err != nil {
+			t.Fatal(err)
+		}
+	}
+	members := map[string]string{}
+	var deployments []string
+	wantReplaced := func(want ...string) {
+		t.Helper()
+		p, err := all.Project(t.Context(), "shop")
+		if err != nil {
+			t.Fatal(err)
+		}
+		d, err := all.Deployment(t.Context(), p.Active)
+		if err != nil {
+			t.Fatal(err)
+		}
+		var got []string
+		for _, m := range d.Members {
+			if members[m.Name] != m.Deployment {
+				members[m.Name], got = m.Deployment, append(got, m.Name)
+			}
+		}
+		if deployments = slices.AppendSeq(append(deployments, d.ID), maps.Values(members)); !slices.Equal(got, want) {
+			t.Errorf("#%d replaced %v, want %v", d.Number, got, want)
+		}
+	}
+
+	set(map[string]string{"BASE": appImage(t, "one"), "GREETING": "hello", "TOKEN": token})
+	output := c.kontiki(t, n, "deploy", r.dir, "--project", "shop", "--yes")
+	t.Log(output)
+	wantReplaced("db", "web")
+	c.serves(t, host("shop"), "/env?name=ARGUMENT", "hello")
+	c.serves(t, host("shop"), "/read?path=/run/secrets/token", token)
+	password, err := get(n, host("shop"), "/env?name=PASSWORD")
+	if err != nil || len(password) != 32 {
+		t.Fatalf("the generated password is %q: %v", password, err)
+	}
+
+	c.kontiki(t, n, "secrets", "rotate", "--yes")
+	set(map[string]string{"GREETING": "welcome"})
+	output += c.kontiki(t, n, "env", "apply", "shop", "--yes")
+	wantReplaced("web")
+	c.serves(t, host("shop"), "/env?name=GREETING", "welcome")
+
+	r.commit(map[string]string{"conf/site.conf": "two"})
+	c.ends(t, c.source(t, "shop", api.Deploy{Git: &fsm.Git{URL: r.dir}, Inherit: api.InheritLive}), fsm.StatusActive)
+	wantReplaced("web")
+	c.serves(t, host("shop"), "/read?path=/conf/site.conf", "two")
+	c.serves(t, host("shop"), "/env?name=PASSWORD", password)
+
+	planted := []string{token, fromFile, password}
+	found := canary.In("the CLI's output", []byte(output), planted...)
+	for _, id := range deployments {
+		for _, path := range []string{"/api/deployments/" + id, "/api/deployments/" + id + "/logs"} {
+			a, err := c.once(n, http.MethodGet, path, "", "")
+			if err != nil || a.status != http.StatusOK {
+				t.Errorf("GET %s: %d, %v", path, a.status, err)
+			}
+			found = append(found, canary.In("GET "+path, a.body, planted...)...)
+		}
+	}
+	onDisk, err := canary.InFiles(n.dir, planted...)
+	if found = append(found, onDisk...); err != nil || len(found) > 0 {
+		t.Errorf("%s (%v)", strings.Join(found, "\n"), err)
+	}
+}
