@@ -43,9 +43,10 @@ test-system: ## the system tests with the race detector: crashes, partitions, up
 flakes: ## repeat the quick tests 30 times (COUNT=n), shuffled, with the race detector
 	scripts/setup compiler && $(RACE) -short -shuffle=on -count=$(COUNT) -timeout 0 ./...
 
-demo: build ## nodes, a redeploy, a killed leader, HTTPS and, with Docker, containers; no failed request (KEEP=1 leaves it running)
+demo: build ## nodes, a redeploy, a killed leader, HTTPS and, with Docker, containers and a Compose application; no failed request (KEEP=1 leaves it running)
 	@go build -o bin/pebble github.com/letsencrypt/pebble/v2/cmd/pebble
-	@env=$$(scripts/setup look) && eval "$$env" && bin/kontiki demo $(if $(filter 1,$(KEEP)),--keep)
+	@CGO_ENABLED=0 go build -o examples/compose/counter ./examples/compose
+	@env=$$(scripts/setup look) && eval "$$env" && bin/kontiki demo --compose examples/compose $(if $(filter 1,$(KEEP)),--keep)
 
 screenshots: ## retake the screenshots in docs/images, using a temporary cluster
 	env=$$(scripts/setup chromium) && eval "$$env" && go test -tags screenshots -count=1 -v -run '^TestScreenshots$$' ./systemtest
