@@ -7,8 +7,8 @@ type Rule struct {
 	// Role is the minimum role. It is "" if any valid token may call the route, or none is needed.
 	Role fsm.UserRole
 	Of   Scope
-	// Action is the key of Actions that includes this route. If it is "", tokens that are limited to actions cannot
-	// call the route.
+	// Action names the action that permits this route; see Actions. If it is "", tokens that are limited to actions
+	// cannot call the route.
 	Action string
 	// Commands lists the CLI commands that need no more than this rule.
 	Commands []string

@@ -13,7 +13,7 @@ import (
 
 // planRequest is a deployment to plan.
 type planRequest struct {
-	queued *fsm.Deployment  // as the leader sees it when it picks the targets
+	queued *fsm.Deployment  // the deployment as queued, from which the leader chooses nodes
 	next   *fsm.Deployment  // with its project file, if that is known
 	kind   fsm.ArtifactKind // "" if unknown
 	// unread lists the kinds of change that a project file may still make once it is read. It is nil if there is no

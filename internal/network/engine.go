@@ -9,8 +9,8 @@ import (
 
 // Engine is what a Manager needs from a container engine.
 type Engine interface {
-	// EnsureBridge ensures that the engine has the cluster's network, and returns its ID. Nodes that share the engine share
-	// it. The MTU applies only to a new one.
+	// EnsureBridge ensures that the engine has the cluster's network, and returns its ID. All nodes on one engine use the
+	// same network. The MTU applies only when the network is created.
 	EnsureBridge(ctx context.Context, pool fsm.Pool, mtu int) (id string, err error)
 	// EnsureRouter ensures that the node's holder, router and guard are running, and returns the names of the router's and
 	// the guard's sockets in r.Dir. It replaces the holder only if r differs.

@@ -267,8 +267,8 @@ func (p *planner) planSteps(d *fsm.Deployment) {
 }
 
 // retryAfter orders another attempt once the backoff is over; the delay doubles with each attempt, up to a minute. It
-// waits while the node's engine is down. It returns a failure if the step cannot be retried, which includes a node or
-// engine that has been down for the stuck timeout with no node to take over.
+// waits while the node's engine is down. It returns a failure if the step cannot be retried. That is also the case
+// if the node or its engine has been down for the stuck timeout and no other node can take over.
 func (p *planner) retryAfter(d *fsm.Deployment, step *fsm.Step) *fsm.Failure {
 	wait := backoff.Exponential(p.settings.RetryBackoff.Std(), step.Attempt, time.Minute)
 	since := p.o.InStep[StepID{d.ID, step.Phase, step.Node, step.Attempt, step.State}]

@@ -132,7 +132,7 @@ var table = []row{
 	{inBuild + ".secrets.[]", "uid gid mode", noEffect, "RUN --mount sets the owner and the mode", ""},
 	{inBuild, "ssh", adapted, "Uses the stored key that `--build-ssh` names.", ""},
 	{inBuild, "cache_from cache_to tags labels provenance sbom platforms pull", noEffect, "images are built for the node, with its cache, and are not pushed", ""},
-	{inBuild, "dockerfile_inline additional_contexts", refused, "a build reads one Dockerfile and one folder of the source", "write a Dockerfile, and use COPY --from for other images"},
+	{inBuild, "dockerfile_inline additional_contexts", refused, "a build uses one Dockerfile and one build context", "write a Dockerfile, and use COPY --from for other images"},
 	{inBuild, "network extra_hosts privileged entitlements isolation shm_size ulimits no_cache_filter", refused, "builds run with the default settings", removeIt},
 
 	{inService, "deploy", supported, "", ""},
