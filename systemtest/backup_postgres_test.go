@@ -31,7 +31,7 @@ func TestSystemPostgreSQLBackupAndRestore(t *testing.T) {
 	const paused = "docker.volumes.read"
 	c := startCluster(t, 1, options{engines: machine[:1], env: func(n *node) []string { return n.faultEnv(t, map[string]string{paused: "kill"}) }})
 	n := c.nodes[0]
-	c.ends(t, c.image(t, "db", postgresImage(t, c), api.Spec{}), fsm.StatusActive)
+	c.ends(t, c.image(t, "db", postgresImage(t, c, ""), api.Spec{}), fsm.StatusActive)
 	c.awaitSQL(t, n, "CREATE TABLE entries (id int PRIMARY KEY, body text)")
 	acknowledged, stopWriting := writeRows(t, c, n)
 	writesPass := func(what string, id int64) {
@@ -193,7 +193,7 @@ func (c *cluster) psql(t *testing.T, n *node) (*exec.Cmd, error) {
 
 // postgresImage builds an image from this machine's PostgreSQL. Like the official one, it declares its data directory as a VOLUME,
 // initializes it when it is empty, and runs the server as an unprivileged user.
-func postgresImage(t *testing.T, c *cluster) (tag string) {
+func postgresImage(t *testing.T, c *cluster, engine string) (tag string) {
 	t.Helper()
 	check := func(err error) {
 		t.Helper()
@@ -244,7 +244,7 @@ exec $as_postgres postgres -c 'listen_addresses=*' -c unix_socket_directories=
 	}))
 	files["usr/share/zoneinfo/.keep"] = nil // a server that was built with the system's time zones requires the directory
 	tag = "kontiki-systemtest/postgres:" + strings.ToLower(c.id)
-	dockertest.Load(t, "", dockertest.Image{Tag: tag, Program: programs["/bin/sh"], Entrypoint: []string{"/bin/sh", "/entrypoint"}, Files: files, Ports: []string{"5432/tcp"},
+	dockertest.Load(t, engine, dockertest.Image{Tag: tag, Program: programs["/bin/sh"], Entrypoint: []string{"/bin/sh", "/entrypoint"}, Files: files, Ports: []string{"5432/tcp"},
 		Env: []string{"PGDATA=/var/lib/postgresql/data", "PATH=/bin:" + bin}, Volumes: []string{"/var/lib/postgresql/data"}, Labels: map[string]string{"of": tag}})
 	return tag
 }

@@ -42,20 +42,21 @@ func shopTree(t *testing.T) func(version string, migrations ...string) []byte {
 	}
 }
 
-// A web application with a worker, a migration and PostgreSQL is deployed from its compose file with default settings. It is
-// redeployed with a migration and rolled back under load, and the leader is killed during each. No request fails, no
-// migration runs twice, and the database is never restarted.
+// A web application with a worker, a migration and PostgreSQL is deployed from its compose file with default settings, on
+// three unprivileged nodes with their own engines. It is redeployed with a migration and rolled back under load, and the
+// leader is killed during each. No request fails, no migration runs twice, and the database is never restarted.
 func TestSystemComposeRedeployAndRollback(t *testing.T) {
-	program, err := binary()
-	if err != nil {
-		t.Fatal(err)
-	}
-	if !dockertest.InNamespace(t, "KONTIKI_BINARY="+program) {
+	t.Parallel()
+	if !inNamespace(t) {
 		return
 	}
-	t.Setenv("DOCKER_HOST", new(dockertest.Namespace).StartEngine(t, "").Host)
-	c := startCluster(t, 3, options{engines: []string{"", "", ""}})
-	tree, in := shopTree(t), api.Deploy{Spec: api.Spec{Env: map[string]string{"POSTGRES_IMAGE": postgresImage(t, c)}}}
+	o := options{unprivileged: true}
+	for range 3 {
+		h := dockertest.NewHost(t)
+		o.hosts, o.engines = append(o.hosts, h), append(o.engines, h.StartEngine(t, "").Host)
+	}
+	c := startCluster(t, 3, o)
+	tree, in := shopTree(t), api.Deploy{Spec: api.Spec{Env: map[string]string{"POSTGRES_IMAGE": postgresImage(t, c, o.engines[0])}}}
 	sql := func(query, want string) {
 		t.Helper()
 		c.serves(t, host("shop"), "/sql?q="+url.QueryEscape(query), want)
@@ -112,7 +113,11 @@ func TestSystemComposeRedeployAndRollback(t *testing.T) {
 	shipsWith("v1")
 
 	await(t, "only the database, the worker and two web replicas run", time.Minute, func() error {
-		if found := c.containers(t); len(found) != 4 {
+		var found []string
+		for _, engine := range o.engines {
+			found = append(found, dockertest.Containers(t, engine, "kontiki.role=app")...)
+		}
+		if len(found) != 4 {
 			return fmt.Errorf("the containers are %v", found)
 		}
 		return nil

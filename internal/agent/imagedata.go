@@ -81,7 +81,7 @@ func (a *Agent) sweepImages(ctx context.Context, s *fsm.State) {
 func (a *Agent) persist(ctx context.Context, job string, do func() error) {
 	for try := 1; ; try++ {
 		err := do()
-		if err == nil || stale(err) {
+		if err == nil || stale(err) || ctx.Err() != nil {
 			return
 		}
 		a.cfg.Logger.Warn("background job failed", "job", job, "error", err)
