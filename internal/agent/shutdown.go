@@ -40,16 +40,17 @@ func dependentsNeed(s *fsm.State, deployment string) (longest time.Duration) {
 		return 0
 	}
 	for i, m := range fsm.StartOrder(owner.Members) {
-		w := s.Deployment(m.Deployment)
-		if w == nil || w.Live() || !slices.ContainsFunc(m.DependsOn, func(on fsm.Dependency) bool { return on.Service == d.Service }) {
+		if !slices.ContainsFunc(m.DependsOn, func(on fsm.Dependency) bool { return on.Service == d.Service }) {
 			continue
 		}
-		if slices.ContainsFunc(w.Instances, func(i fsm.Instance) bool {
-			n := s.Node(i.Node)
-			return n != nil && n.State != fsm.NodeAway && n.State != fsm.NodeLost
-		}) {
-			// It may first wait for each service that starts after it.
-			longest = max(longest, (w.Spec.DrainsFor()+2*w.Spec.Container.StopGrace.Std()+time.Second)*time.Duration(len(owner.Members)-i))
+		for _, id := range m.Children() {
+			if w := s.Deployment(id); w != nil && !w.Live() && slices.ContainsFunc(w.Instances, func(i fsm.Instance) bool {
+				n := s.Node(i.Node)
+				return n != nil && n.State != fsm.NodeAway && n.State != fsm.NodeLost
+			}) {
+				// It may first wait for each service that starts after it.
+				longest = max(longest, (w.Spec.DrainsFor()+2*w.Spec.Container.StopGrace.Std()+time.Second)*time.Duration(len(owner.Members)-i))
+			}
 		}
 	}
 	return longest
@@ -66,7 +67,9 @@ type stopOrder struct {
 func (o *stopOrder) note(parent *fsm.Deployment) {
 	positions := map[string]int{}
 	for i, m := range fsm.StartOrder(parent.Members) {
-		positions[m.Deployment] = i
+		for _, id := range m.Children() {
+			positions[id] = i
+		}
 	}
 	o.mu.Lock()
 	defer o.mu.Unlock()

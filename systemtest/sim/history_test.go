@@ -111,11 +111,14 @@ func (w *checker) serving() {
 		}
 	}
 	for d := range s.DeploymentsIn(fsm.StatusActive) {
+		if d.IsChild() && !s.ActiveOf(s.Project(d.Project)).Includes(d) {
+			w.b.t.Errorf("at index %d service %s of #%d is active without its deployment", s.Index, d.Service, d.Number)
+		}
 		if len(d.Instances) == 0 {
 			w.b.t.Errorf("at index %d nobody serves %s, the active deployment of %s", s.Index, d.ID, d.Project)
 		}
 		for _, i := range d.Instances {
-			if !w.b.disks[i.Node].serves(d) {
+			if !d.IsChild() && !w.b.disks[i.Node].serves(d) { // the engines check services
 				w.b.t.Errorf("at index %d %s does not have %s, the active deployment of %s", s.Index, i.Node, d.ID, d.Project)
 			}
 		}

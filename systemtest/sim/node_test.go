@@ -68,8 +68,12 @@ func (n *node) start() {
 	mux.Handle("/blobs/", n.disk)
 	mux.HandleFunc("/inventory", n.serveInventory)
 	server := &http.Server{Handler: mux}
+	apps := n.disk.apps()
+	if n.w.engines != nil {
+		apps = nodeEngine{engines: n.w.engines, n: n}.apps()
+	}
 	n.agent = agent.New(agent.Config{Node: n.id, Replica: n.fsm, Proposer: proposer{c, n.seam, "report"}, Blobs: blobs, Sites: n.disk, SiteServers: n.disk, Prober: n.disk, Logs: n.disk,
-		Inspector: n.disk, Apps: n.disk.apps(), Logger: logger, Heartbeat: 5 * time.Second})
+		Inspector: n.disk, Apps: apps, Logger: logger, Heartbeat: 5 * time.Second})
 	n.wg.Go(func() { _ = server.Serve(n.net.HTTP()) })    // ends with the network
 	n.wg.Go(func() { <-ctx.Done(); _ = server.Close() })  // cannot fail here
 	n.wg.Go(func() { _ = c.Run(ctx, n.lead(c, logger)) }) // ends with ctx
@@ -91,7 +95,11 @@ func (n *node) work(ctx context.Context, c *cluster.Cluster, f *fsm.FSM, a *agen
 }
 
 func (n *node) introduce(ctx context.Context, c proposer) {
-	cmd := fsm.NewCommand(fsm.NodeUpdate{ID: n.id, Version: "sim", Incarnation: n.id}, fsm.NodeActor(n.id))
+	update := fsm.NodeUpdate{ID: n.id, Version: "sim", Incarnation: n.id}
+	if n.w.engines != nil {
+		update.Engine = fsm.EngineDocker
+	}
+	cmd := fsm.NewCommand(update, fsm.NodeActor(n.id))
 	for ctx.Err() == nil {
 		if r, err := c.Propose(ctx, cmd); err == nil || r.Err != nil {
 			return

@@ -22,6 +22,8 @@ type world struct {
 	nodes []*node
 	book  *history
 	tally *countEvents
+	// engines is nil unless the nodes run containers.
+	engines *engines
 }
 
 func newWorld(t *testing.T, seed uint64, count int) *world {
