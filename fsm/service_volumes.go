@@ -79,17 +79,18 @@ func (d *Deployment) Immovable() bool {
 }
 
 // Predecessor returns the active workload whose data w is expected to find, or nil: that of the same service or else, if w
-// takes the place of a service that its deployment removes, one that keeps an image's data at a path that w mounts.
-func (s *State) Predecessor(w *Deployment) *Deployment {
+// takes the place of a service that its deployment removes, one with a volume at a path that w mounts, preferably the same.
+func (s *State) Predecessor(w *Deployment) (found *Deployment) {
 	if active := s.ActiveFor(w); active != nil {
 		return active
 	}
 	owner := s.Owner(w)
 	for _, old := range s.ActiveWorkloads(s.Project(w.Project)) {
 		samePath := func(v Volume) bool { return slices.Contains(pathsOf(w.Spec.Container.Volumes), v.Path) }
-		if s.Workload(owner, old.Service) == nil && slices.ContainsFunc(old.Spec.Container.ImageData(), samePath) {
-			return old
+		if s.Workload(owner, old.Service) == nil && slices.ContainsFunc(old.Spec.Container.Volumes, samePath) &&
+			(found == nil || old.Spec.SharesVolume(w.Spec)) {
+			found = old
 		}
 	}
-	return nil
+	return found
 }

@@ -56,7 +56,11 @@ func (t *tx) coordinate(d *Deployment) {
 		t.switchServices(d)
 	default:
 		t.openGates(d)
-		t.followChildren(d)
+		if t.failWithChild(d); d.Status.InVain() { // a child can fail as it starts, and no report would follow
+			t.abortChildren(d)
+		} else {
+			t.followChildren(d)
+		}
 	}
 	if d.Status == StatusRunning {
 		d.PhaseUpdatedAt = t.now

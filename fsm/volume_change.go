@@ -78,8 +78,18 @@ func (s *State) CheckVolumeChange(d *Deployment) error {
 // VolumeChange describes how next would stop seeing data that live keeps in a volume, naming the paths; it returns ""
 // if it would not. It only reports what follows from the VOLUME paths of their images. What a project requests
 // explicitly is not reported: removing or renaming a declared volume, tmpfs, image_volumes: fresh, several replicas and
-// previews.
+// previews. For services it also reports another volume at the same path, because their volumes may be named after a folder
+// of the source or after the service.
 func VolumeChange(live, next *Deployment) string {
+	if (live.IsChild() || next.IsChild()) && !next.Preview && !next.OneShot {
+		for _, old := range live.Spec.Container.Volumes {
+			for _, v := range next.Spec.Container.Volumes {
+				if v.Path == old.Path && v.Name != old.Name && !old.ReadOnly {
+					return replacedVolume(old, v)
+				}
+			}
+		}
+	}
 	nextPaths, known := next.declared()
 	if !known || !live.IsImage() || !next.KeepsImageData() {
 		return ""
@@ -94,7 +104,7 @@ func VolumeChange(live, next *Deployment) string {
 		switch {
 		case slices.Contains(next.Spec.Container.Runtime.Tmpfs, old.Path):
 		case at >= 0 && after[at].Name != old.Name && (old.OfImage() || after[at].OfImage()):
-			return fmt.Sprintf("the data at %s is in volume %q, and the new deployment mounts volume %q there", old.Path, old.Name, after[at].Name)
+			return replacedVolume(old, after[at])
 		case at < 0 && old.OfImage() && len(nextPaths)+len(added) == 0:
 			return fmt.Sprintf("the data is in a volume at %s, and the new image has no VOLUME", old.Path)
 		case at < 0 && old.OfImage():
@@ -116,4 +126,8 @@ func VolumeChange(live, next *Deployment) string {
 		}
 	}
 	return ""
+}
+
+func replacedVolume(old, next Volume) string {
+	return fmt.Sprintf("the data at %s is in volume %q, and the new deployment mounts volume %q there", old.Path, old.Name, next.Name)
 }
