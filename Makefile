@@ -49,7 +49,7 @@ demo: build ## nodes, a redeploy, a killed leader, HTTPS and, with Docker, conta
 	@env=$$(scripts/setup look) && eval "$$env" && bin/kontiki demo --compose examples/compose $(if $(filter 1,$(KEEP)),--keep)
 
 screenshots: ## retake the screenshots in docs/images, using a temporary cluster
-	env=$$(scripts/setup chromium) && eval "$$env" && go test -tags screenshots -count=1 -v -run '^TestScreenshots$$' ./systemtest
+	env=$$(scripts/setup chromium) && eval "$$env" && go test -tags screenshots -count=1 -v -run '^TestScreenshots' ./systemtest
 
 bench: ALSO := web chromium haproxy
 bench: ## run the benchmarks, each beside its baseline

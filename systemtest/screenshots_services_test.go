@@ -5,9 +5,11 @@ package systemtest
 import (
 	"os"
 	"os/exec"
+	"path"
 	"path/filepath"
 	"testing"
 
+	"kontiki/fsm"
 	"kontiki/internal/engine/docker/dockertest"
 )
 
@@ -36,15 +38,21 @@ func TestScreenshotsOfServices(t *testing.T) {
 	p.drop(folder, "Drop a folder or an archive here")
 	p.sees("service store: build Dockerfile")
 	p.press("Deploy #1")
-	const active = "document.querySelector('h1+.st')?.textContent === 'active'"
-	p.finds("see that it is active", active)
+	goesLive := func() {
+		t.Helper()
+		p.finds("see the deployment", "location.pathname.startsWith('/deployments/')")
+		c.ends(t, fsm.Deployment{ID: path.Base(asks[string](p, "location.pathname"))}, fsm.StatusActive)
+		p.finds("see that it is active", "document.querySelector('h1+.st')?.textContent === 'active'")
+	}
+	goesLive()
 
 	p.open("/projects/counter")
 	p.press("Edit variables")
 	p.fill("One variable per line, or paste a .env file", "GREETING=Ahoy")
 	p.press("Save")
+	p.sees("Redeploy #1")
 	p.press("Redeploy #1")
-	p.finds("see that the second deployment is active", "location.pathname.startsWith('/deployments/') && "+active)
+	goesLive()
 	p.sees("unchanged")
 	p.open("/projects/counter")
 	p.sees("unchanged since #1")

@@ -28,22 +28,22 @@ func TestSilenceAlert(t *testing.T) {
 	_, before := c.get(t, "/alerts")
 	has(t, before, badge, text, "kontiki alerts silence project_degraded shop --for 4h", `class="st warning"`)
 	form := url.Values{"kind": {"project_degraded"}, "object": {"shop"}, "for": {"4h"}, "reason": {hostile}}
-	if res, body := c.order(t, c.signIn(t), "/alerts/silence", form); res.StatusCode != http.StatusSeeOther || res.Header.Get("Location") != "/alerts" {
+	if res, body := c.postForm(t, c.signIn(t), "/alerts/silence", form); res.StatusCode != http.StatusSeeOther || res.Header.Get("Location") != "/alerts" {
 		t.Fatalf("status %d: %s", res.StatusCode, body)
 	}
 	res, silenced := c.get(t, "/alerts")
 	check(t, "/alerts", http.StatusOK, res, silenced)
 	has(t, silenced, `class="st silenced"`, "End silence", "by <bdi>admin</bdi>", "kontiki alerts unsilence project_degraded shop")
 	if counted := strings.Count(before, badge) - strings.Count(silenced, badge); counted != 1 && !strings.Contains(silenced, "1 silenced") {
-		t.Error("the bar counts what is silenced")
+		t.Error("the navigation bar counts silenced alerts")
 	}
-	if res, body := c.order(t, c.signIn(t), "/alerts/unsilence", form); res.StatusCode != http.StatusSeeOther {
+	if res, body := c.postForm(t, c.signIn(t), "/alerts/unsilence", form); res.StatusCode != http.StatusSeeOther {
 		t.Errorf("status %d: %s", res.StatusCode, body)
 	}
 	for field, bad := range map[string]string{"kind": "no_such", "for": "soon", "reason": ""} {
 		wrong := url.Values{"kind": {"project_degraded"}, "object": {"shop"}, "for": {"4h"}, "reason": {"a new disk"}}
 		wrong.Set(field, bad)
-		if res, body := c.order(t, c.signIn(t), "/alerts/silence", wrong); res.StatusCode != http.StatusBadRequest && res.StatusCode != http.StatusUnprocessableEntity || !strings.Contains(body, `id="problem"`) {
+		if res, body := c.postForm(t, c.signIn(t), "/alerts/silence", wrong); res.StatusCode != http.StatusBadRequest && res.StatusCode != http.StatusUnprocessableEntity || !strings.Contains(body, `id="problem"`) {
 			t.Errorf("%s %q: status %d", field, bad, res.StatusCode)
 		}
 	}
@@ -63,7 +63,7 @@ func TestResolvedAlertsAreShown(t *testing.T) {
 func TestReconcileListsRepairs(t *testing.T) {
 	c := newCluster(t)
 	for _, row := range []struct{ dry, says string }{{"1", "Repairs that would run:"}, {"", "Repairs started:"}} {
-		res, body := c.order(t, c.signIn(t), "/alerts/compare", url.Values{"dry": {row.dry}})
+		res, body := c.postForm(t, c.signIn(t), "/alerts/compare", url.Values{"dry": {row.dry}})
 		check(t, "/alerts/compare", http.StatusOK, res, body)
 		has(t, body, row.says, "Place shop on n1.", "n2 was not checked:", "Checked 1 node")
 	}
@@ -76,10 +76,10 @@ func TestHeldRemovalsAreConfirmedForTheNumberShown(t *testing.T) {
 	c.Must(t, fsm.RemovalsHold{Node: "n1", Count: 7, Of: 9})
 	_, body := c.get(t, "/alerts")
 	has(t, body, "7 removals on n1 (9 objects in total)", `name="count" value="7"`, "kontiki removals --confirm n1")
-	if res, _ := c.order(t, c.signIn(t), "/alerts/removals", url.Values{"node": {"n1"}, "count": {"6"}}); res.StatusCode != http.StatusConflict {
+	if res, _ := c.postForm(t, c.signIn(t), "/alerts/removals", url.Values{"node": {"n1"}, "count": {"6"}}); res.StatusCode != http.StatusConflict {
 		t.Errorf("another number: status %d", res.StatusCode)
 	}
-	if res, body := c.order(t, c.signIn(t), "/alerts/removals", url.Values{"node": {"n1"}, "count": {"7"}}); res.StatusCode != http.StatusSeeOther {
+	if res, body := c.postForm(t, c.signIn(t), "/alerts/removals", url.Values{"node": {"n1"}, "count": {"7"}}); res.StatusCode != http.StatusSeeOther {
 		t.Errorf("status %d: %s", res.StatusCode, body)
 	}
 	if n := c.State().Node("n1"); n.Removals.Allowed != 7 {

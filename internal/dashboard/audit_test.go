@@ -18,7 +18,7 @@ func TestTheAuditCanBeSearchedAndExported(t *testing.T) {
 	}
 	c.Must(t, fsm.ProjectCreate{Name: "blog"})
 	if err := c.Try(fsm.ProjectCreate{Name: "blog"}); err == nil {
-		t.Fatal("it was not refused")
+		t.Fatal("it was not rejected")
 	}
 	for path, want := range map[string][2]string{ // expected and unexpected text
 		"/audit":                          {"203.0.113.7", "<img"},
@@ -29,7 +29,7 @@ func TestTheAuditCanBeSearchedAndExported(t *testing.T) {
 	} {
 		res, text := c.get(t, path)
 		if res.StatusCode != http.StatusOK || !strings.Contains(text, want[0]) || strings.Contains(text, want[1]) {
-			t.Errorf("%s answers %d, with %s: %t, with %s: %t", path, res.StatusCode, want[0], strings.Contains(text, want[0]), want[1], strings.Contains(text, want[1]))
+			t.Errorf("%s returns %d, with %s: %t, with %s: %t", path, res.StatusCode, want[0], strings.Contains(text, want[0]), want[1], strings.Contains(text, want[1]))
 		}
 	}
 	res, text := c.get(t, "/audit/export?object=shop&format=csv")

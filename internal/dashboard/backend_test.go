@@ -24,15 +24,15 @@ import (
 // cluster is a node's dashboard, backed by the real API and state machine.
 type cluster struct {
 	*fsmtest.Log
-	silent bool   // the leader does not respond
-	back   bool   // n2 responds with its own log lines
-	apart  string // an unreachable node
-	stale  time.Duration
-	lines  []logs.NodeLine
-	blobs  uploads
-	used   map[string]api.Usage // by node; a missing node reports no usage
-	has    inventory.Belongings
-	levels []api.LogLevel // log levels that were set
+	leaderDown  bool   // the leader does not respond
+	n2Responds  bool   // n2 responds with its own log lines
+	unreachable string // an unreachable node
+	stale       time.Duration
+	lines       []logs.NodeLine
+	blobs       uploads
+	used        map[string]api.Usage // by node; a missing node reports no usage
+	resources   inventory.Belongings
+	levels      []api.LogLevel // log levels that were set
 
 	elsewhere map[string][]string // where deployments would be moved
 	site      http.Handler
@@ -44,10 +44,10 @@ func newCluster(t *testing.T) *cluster {
 	c := &cluster{Log: fsmtest.New(t, fsm.DefaultSettings(), fsm.Node{ID: "n1", ClusterAddr: "10.0.0.1:7401", IngressAddr: "10.0.0.1:7480", Engine: fsm.EngineDocker},
 		fsm.Node{ID: "n2", ClusterAddr: "10.0.0.2:7401", IngressAddr: "10.0.0.2:7480", Engine: fsm.EngineDocker})}
 	d := httpapi.Deps{Replica: c, Members: c, Logs: c, Node: c, Apps: httpapi.Apps{ProjectLogs: c, LogPause: time.Millisecond, Secrets: sealer{}, CheckGit: anyGit}}
-	d.Monitor, d.Usage = account{c}, c.usage
+	d.Monitor, d.Usage = leaderStatus{c}, c.usage
 	c.takeUploads(t, &d)
 	d.OwnedResources = func(context.Context, string) (string, inventory.Belongings, error) {
-		return "unix:///run/docker.sock", c.has, nil
+		return "unix:///run/docker.sock", c.resources, nil
 	}
 	d.SetLogLevel = func(_ context.Context, _ string, l api.LogLevel) (api.LogLevel, error) {
 		c.levels = append(c.levels, l)
@@ -70,7 +70,7 @@ func (c *cluster) Admit(context.Context, api.JoinRequest) (api.JoinAnswer, error
 	return api.JoinAnswer{}, errors.ErrUnsupported
 }
 func (c *cluster) CheckRemoval(id string) error {
-	if id == c.apart {
+	if id == c.unreachable {
 		return errs.New(errs.QuorumLoss, "without node %q there would be no majority", id)
 	}
 	return nil
@@ -82,7 +82,7 @@ func (c *cluster) Hashes(context.Context) (api.Hashes, error) {
 func (c *cluster) peers() []api.Peer {
 	var out []api.Peer
 	for n := range c.State().Nodes() {
-		out = append(out, api.Peer{Node: *n, Role: api.RoleFollower, Reachable: n.ID != c.apart})
+		out = append(out, api.Peer{Node: *n, Role: api.RoleFollower, Reachable: n.ID != c.unreachable})
 	}
 	out[0].Role = api.RoleLeader
 	return out
@@ -101,7 +101,7 @@ func (c *cluster) Logs(context.Context, string) ([]api.LogLine, error) {
 }
 
 func (c *cluster) ReadLogs(_ context.Context, node string, q logs.Query) ([]logs.NodeLine, error) {
-	if node != "n1" && !c.back {
+	if node != "n1" && !c.n2Responds {
 		return nil, errs.New(errs.Unavailable, "node %q does not answer", node)
 	}
 	var out []logs.NodeLine
@@ -121,24 +121,24 @@ func (c *cluster) usage(_ context.Context, node, _ string) (api.Usage, error) {
 	return found, nil
 }
 
-// account fakes the leader's status.
-type account struct{ *cluster }
+// leaderStatus fakes the leader's status.
+type leaderStatus struct{ *cluster }
 
-func (a account) Status(context.Context) (api.LeaderStatus, error) {
-	if a.silent {
+func (a leaderStatus) Status(context.Context) (api.LeaderStatus, error) {
+	if a.leaderDown {
 		return api.LeaderStatus{}, errs.New(errs.Unavailable, "node n2 does not answer")
 	}
 	return api.LeaderStatus{Leader: "n1", Term: 1, Since: fsm.Now(), Pass: api.PassInfo{At: fsm.Now(), Took: 12, Passes: 4}}, nil
 }
 
-func (a account) Stuck(context.Context) ([]api.StuckDeployment, error) {
-	if a.silent {
+func (a leaderStatus) Stuck(context.Context) ([]api.StuckDeployment, error) {
+	if a.leaderDown {
 		return nil, errs.New(errs.Unavailable, "node n2 does not answer")
 	}
 	return nil, nil
 }
 
-func (a account) Trigger(_ context.Context, dry bool) (api.Pass, error) {
+func (a leaderStatus) Trigger(_ context.Context, dry bool) (api.Pass, error) {
 	return api.Pass{DryRun: dry, Took: 7, Commands: []api.PlannedCommand{{Kind: "repair.order", What: "place shop on n1", Reason: hostile}},
 		Reports: map[string]inventory.Report{"n1": {}}, Silent: map[string]string{"n2": "it does not answer"}}, nil
 }

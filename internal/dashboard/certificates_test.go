@@ -38,22 +38,22 @@ func selfSigned(t *testing.T, host string) (chain, key string) {
 
 func TestCustomCertificateIsStoredAndRemoved(t *testing.T) {
 	c := newCluster(t)
-	c.newest(t)
+	c.useNewestLevel(t)
 	me := c.signIn(t)
 	chain, key := selfSigned(t, "shop.example.org")
 	_, another := selfSigned(t, "shop.example.org")
 	res, body := c.submit(t, me, "/certificates", "/certificates", url.Values{"name": {"shop.example.org"}, "chain": {chain}, "key": {another}})
 	check(t, "another key", http.StatusBadRequest, res, body)
 	if strings.Contains(body, "PRIVATE KEY") {
-		t.Errorf("the refusal has the key in it:\n%s", body)
+		t.Errorf("the error contains the key:\n%s", body)
 	}
 	res, body = c.submit(t, me, "/certificates", "/certificates", url.Values{"name": {"shop.example.org"}, "chain": {chain}, "key": {key}})
-	done(t, "a certificate", res, body, "/certificates")
+	wantRedirect(t, "a certificate", res, body, "/certificates")
 	if _, body = c.get(t, "/certificates"); !strings.Contains(body, "<option>shop.example.org</option>") || strings.Contains(body, key[40:80]) {
 		t.Errorf("the page is\n%s", body)
 	}
 	res, body = c.submit(t, me, "/certificates", "/certificates/remove", url.Values{"name": {"shop.example.org"}})
-	done(t, "removing it", res, body, "/certificates")
+	wantRedirect(t, "removing it", res, body, "/certificates")
 	if c.State().Certificate("shop.example.org") != nil {
 		t.Error("it is still there")
 	}

@@ -19,7 +19,7 @@ func TestAddTestAndRemoveChannel(t *testing.T) {
 		t.Errorf("a new webhook's key is not shown: %s", page)
 	}
 	form := url.Values{"kind": {"email"}, "name": {"ops"}, "where": {"ops@example.org, boss@example.org"}, "events": {"alerts", "failed"}, "once": {"1"}}
-	if res, body := c.order(t, c.signIn(t), "/channels", form); res.StatusCode != http.StatusSeeOther || res.Header.Get("Location") != "/channels" {
+	if res, body := c.postForm(t, c.signIn(t), "/channels", form); res.StatusCode != http.StatusSeeOther || res.Header.Get("Location") != "/channels" {
 		t.Fatalf("status %d: %s", res.StatusCode, body)
 	}
 	if o := c.State().Channel("ops"); o == nil || len(o.To) != 2 || len(o.Events) != 2 {
@@ -35,13 +35,13 @@ func TestAddTestAndRemoveChannel(t *testing.T) {
 	if _, page := c.get(t, "/channels?change=ops"); !strings.Contains(page, "Edit ops") || strings.Count(page, " checked") != 2 {
 		t.Errorf("the form for a change is %s", page)
 	}
-	if res, body := c.order(t, c.signIn(t), "/channels", url.Values{"kind": {"email"}, "name": {"ops"}, "where": {"ops"}, "events": {"alerts"}}); res.StatusCode != http.StatusBadRequest || !strings.Contains(body, "no e-mail address") {
+	if res, body := c.postForm(t, c.signIn(t), "/channels", url.Values{"kind": {"email"}, "name": {"ops"}, "where": {"ops"}, "events": {"alerts"}}); res.StatusCode != http.StatusBadRequest || !strings.Contains(body, "no e-mail address") {
 		t.Errorf("a bad address: status %d: %s", res.StatusCode, body)
 	}
 	if _, page := c.get(t, "/channels?remove=ops"); !strings.Contains(page, "Remove ops?") || !strings.Contains(page, "discards 1 undelivered event.") {
-		t.Errorf("the question before it is removed is %s", page)
+		t.Errorf("the removal confirmation is %s", page)
 	}
-	if res, body := c.order(t, c.signIn(t), "/channels/ops/remove", url.Values{"once": {"2"}}); res.StatusCode != http.StatusSeeOther || c.State().Channel("ops") != nil {
+	if res, body := c.postForm(t, c.signIn(t), "/channels/ops/remove", url.Values{"once": {"2"}}); res.StatusCode != http.StatusSeeOther || c.State().Channel("ops") != nil {
 		t.Errorf("it is not removed: status %d: %s", res.StatusCode, body)
 	}
 }

@@ -24,7 +24,7 @@ func TestAChartHasGapsWhereNothingWasMeasured(t *testing.T) {
 		}
 	}
 	if c := emptyChart(); c.Now != "?" || len(c.Parts) != 1 || c.Parts[0].Width != "59" {
-		t.Errorf("what nobody knows is %+v", c)
+		t.Errorf("an unknown value is %+v", c)
 	}
 }
 
@@ -51,6 +51,6 @@ func TestLeaderSinceFormat(t *testing.T) {
 		}
 	}
 	if got := since(0, now); got != "" {
-		t.Errorf("what is not known is %q", got)
+		t.Errorf("an unknown value is shown as %q", got)
 	}
 }

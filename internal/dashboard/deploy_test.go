@@ -16,11 +16,11 @@ import (
 	"kontiki/fsm"
 )
 
-// one is a form field, or a file with the name that a browser sends.
-type one struct{ name, file, value string }
+// formField is a form field, or a file with the name that a browser sends.
+type formField struct{ name, file, value string }
 
 // post submits a form like a browser without JavaScript.
-func (c *cluster) post(t *testing.T, token, path string, fields ...one) (*http.Response, string) {
+func (c *cluster) post(t *testing.T, token, path string, fields ...formField) (*http.Response, string) {
 	t.Helper()
 	var b bytes.Buffer
 	form, kind := multipart.NewWriter(&b), ""
@@ -76,8 +76,8 @@ func (c *cluster) getAs(t *testing.T, token, path string) (*http.Response, strin
 	return c.do(t, r)
 }
 
-// made returns the deployment that the response redirects to.
-func (c *cluster) made(t *testing.T, res *http.Response, body string) *fsm.Deployment {
+// created returns the deployment that the response redirects to.
+func (c *cluster) created(t *testing.T, res *http.Response, body string) *fsm.Deployment {
 	t.Helper()
 	d := c.State().Deployment(strings.TrimPrefix(res.Header.Get("Location"), "/deployments/"))
 	if res.StatusCode != http.StatusSeeOther || d == nil {
@@ -92,7 +92,7 @@ var hidden = regexp.MustCompile(`<input type="hidden" name="([^"]+)" value="([^"
 func TestDeployWithoutJavaScript(t *testing.T) {
 	c := newCluster(t)
 	c.Must(t, fsm.NodeStatus{ID: "n2", State: fsm.NodeReady})
-	admin := c.may(t, fsm.Admin)
+	admin := c.tokenFor(t, fsm.Admin)
 	for _, tt := range []struct{ query, says, command string }{
 		{"from=git&project=shop&git=https%3A%2F%2Fgit.example.org%2Fshop.git&ref=main&label=it%27s+new", "clone https://git.example.org/shop.git at main",
 			`kontiki deploy --project shop --git https://git.example.org/shop.git --ref main --label &#39;it&#39;\&#39;&#39;s new&#39;`},
@@ -104,19 +104,19 @@ func TestDeployWithoutJavaScript(t *testing.T) {
 			t.Errorf("the plan lacks %q or %q:\n%s", tt.says, tt.command, body)
 		}
 		_, action, _ := strings.Cut(body, `action="/deploy"`)
-		var fields []one
+		var fields []formField
 		for _, f := range hidden.FindAllStringSubmatch(action, -1) {
-			fields = append(fields, one{name: f[1], value: strings.ReplaceAll(f[2], "&#39;", "'")})
+			fields = append(fields, formField{name: f[1], value: strings.ReplaceAll(f[2], "&#39;", "'")})
 		}
 		res, body = c.post(t, admin, "/deploy", fields...)
-		first := c.made(t, res, body)
+		first := c.created(t, res, body)
 		res, body = c.post(t, admin, "/deploy", fields...)
-		if again := c.made(t, res, body); again.ID != first.ID {
+		if again := c.created(t, res, body); again.ID != first.ID {
 			t.Errorf("a form that is sent twice made %s and %s", first.ID, again.ID)
 		}
 	}
 	if _, body := c.get(t, "/deploy?project=shop"); !strings.Contains(body, `value="git" id="git" checked`) || !strings.Contains(body, `value="https://git.example.org/shop.git"`) {
-		t.Errorf("for a project that has come from a repository the form is\n%s", body)
+		t.Errorf("for a project that was deployed from a repository the form is\n%s", body)
 	}
 	if d := c.State().Project("api"); d == nil || d.NextNumber != 2 {
 		t.Errorf("the project is %+v", d)
@@ -136,26 +136,26 @@ func TestDeployFormEscapesInput(t *testing.T) {
 // names.
 func TestAFolderBecomesAnArchive(t *testing.T) {
 	c := newCluster(t)
-	token := c.may(t, fsm.Deployer)
-	form := []one{{name: "once", value: "k1"}, {name: "from", value: "folder"}, {name: "project", value: "site"}, {name: "name", value: "site"}, {name: "label", value: hostile}}
+	token := c.tokenFor(t, fsm.Deployer)
+	form := []formField{{name: "once", value: "k1"}, {name: "from", value: "folder"}, {name: "project", value: "site"}, {name: "name", value: "site"}, {name: "label", value: hostile}}
 	want := []string{"a/ü \"x\".txt=2", "index.html=<p>hello"}
 
-	plain := append(slices.Clone(form), one{"archive", "", ""}, one{"file", "site/index.html", "<p>hello"}, one{"file", `site/a/ü "x".txt`, "2"}, one{"file", "site/.git/HEAD", "ref"})
+	plain := append(slices.Clone(form), formField{"archive", "", ""}, formField{"file", "site/index.html", "<p>hello"}, formField{"file", `site/a/ü "x".txt`, "2"}, formField{"file", "site/.git/HEAD", "ref"})
 	res, body := c.post(t, token, "/deploy", plain...)
-	d := c.made(t, res, body)
+	d := c.created(t, res, body)
 	if got := c.blobs.files(t, d.Source.Digest); !slices.Equal(got, want) || d.Source.Label != hostile || d.Actor != "deployer" {
 		t.Errorf("the archive of %+v has %q", d, got)
 	}
 	res, body = c.post(t, token, "/deploy", plain...)
-	if again := c.made(t, res, body); again.ID != d.ID {
+	if again := c.created(t, res, body); again.ID != d.ID {
 		t.Error("a double click deployed twice")
 	}
 
 	form[0].value = "k2"
-	scripted := append(slices.Clone(form), one{name: "files", value: `[{"path":"index.html","changed":1700000000000},{"path":"a/ü \"x\".txt","changed":1700000000000}]`},
-		one{"file", "index.html", "<p>hello"}, one{"file", "odd.txt", "2"})
+	scripted := append(slices.Clone(form), formField{name: "files", value: `[{"path":"index.html","changed":1700000000000},{"path":"a/ü \"x\".txt","changed":1700000000000}]`},
+		formField{"file", "index.html", "<p>hello"}, formField{"file", "odd.txt", "2"})
 	res, body = c.post(t, token, "/deploy", scripted...)
-	if got := c.blobs.files(t, c.made(t, res, body).Source.Digest); !slices.Equal(got, want) {
+	if got := c.blobs.files(t, c.created(t, res, body).Source.Digest); !slices.Equal(got, want) {
 		t.Errorf("with their names in a field the archive has %q", got)
 	}
 	if res, body = c.getAs(t, token, "/deployments/"+d.ID); res.StatusCode != http.StatusOK {
@@ -170,22 +170,22 @@ func TestDeployFormRejectsInvalidInput(t *testing.T) {
 		name, token string
 		status      int
 		says        string
-		fields      []one
+		fields      []formField
 	}{
-		{"by a viewer", c.may(t, fsm.Viewer), http.StatusForbidden, "deployer", []one{{"file", "a/index.html", "x"}}},
-		{"by a stranger", "", http.StatusUnauthorized, "token", []one{{"file", "a/index.html", "x"}}},
-		{"nothing", c.may(t, fsm.Admin), http.StatusBadRequest, "No folder or archive is selected", []one{{"archive", "", ""}, {"file", "", ""}}},
-		{"a way out", c.may(t, fsm.Admin), http.StatusBadRequest, "points outside", []one{{"file", "a/../../x", "x"}}},
-		{"no archive", c.may(t, fsm.Admin), http.StatusUnprocessableEntity, "archive", []one{{"archive", "site.zip", "plain text"}}},
-		{"names that are none", c.may(t, fsm.Admin), http.StatusBadRequest, "Cannot parse", []one{{name: "files", value: "{"}, {"file", "a", "x"}}},
+		{"by a viewer", c.tokenFor(t, fsm.Viewer), http.StatusForbidden, "deployer", []formField{{"file", "a/index.html", "x"}}},
+		{"without a token", "", http.StatusUnauthorized, "token", []formField{{"file", "a/index.html", "x"}}},
+		{"nothing", c.tokenFor(t, fsm.Admin), http.StatusBadRequest, "No folder or archive is selected", []formField{{"archive", "", ""}, {"file", "", ""}}},
+		{"a path outside the folder", c.tokenFor(t, fsm.Admin), http.StatusBadRequest, "points outside", []formField{{"file", "a/../../x", "x"}}},
+		{"no archive", c.tokenFor(t, fsm.Admin), http.StatusUnprocessableEntity, "archive", []formField{{"archive", "site.zip", "plain text"}}},
+		{"invalid file names", c.tokenFor(t, fsm.Admin), http.StatusBadRequest, "Cannot parse", []formField{{name: "files", value: "{"}, {"file", "a", "x"}}},
 	} {
-		res, body := c.post(t, tt.token, "/deploy", append([]one{{name: "project", value: "site"}, {name: "from", value: "folder"}}, tt.fields...)...)
+		res, body := c.post(t, tt.token, "/deploy", append([]formField{{name: "project", value: "site"}, {name: "from", value: "folder"}}, tt.fields...)...)
 		if res.StatusCode != tt.status || !strings.Contains(body, tt.says) {
 			t.Errorf("%s: status %d with\n%s", tt.name, res.StatusCode, body)
 		}
 	}
 	if c.State().Project("site") != nil {
-		t.Error("what was refused left a project behind")
+		t.Error("a rejected deployment created a project")
 	}
 	for query, says := range map[string]string{"from=git&project=a": "A repository is required", "from=image&image=x": "A project is required", "from=image&image=x&project=a&port=x": "Invalid port",
 		"from=image&image=x&project=a&replicas=-3": "eplicas", "from=folder&project=..": "project"} {
@@ -198,8 +198,8 @@ func TestDeployFormRejectsInvalidInput(t *testing.T) {
 // The plan for a folder lists the files to deploy, according to the rules in the folder.
 func TestThePlanOfAFolder(t *testing.T) {
 	c := newCluster(t)
-	admin := c.may(t, fsm.Admin)
-	c.bring(t, c.deploy(t, "shop", ""))
+	admin := c.tokenFor(t, fsm.Admin)
+	c.activate(t, c.deploy(t, "shop", ""))
 	for _, tt := range []struct {
 		listing string
 		status  int
@@ -214,7 +214,7 @@ func TestThePlanOfAFolder(t *testing.T) {
 		{`{"files":[]}`, http.StatusBadRequest, []string{"There is nothing to deploy in x"}},
 		{`{`, http.StatusBadRequest, []string{"Cannot parse"}},
 	} {
-		res, body := c.post(t, admin, "/deploy/plan", one{name: "name", value: "x"}, one{name: "listing", value: tt.listing})
+		res, body := c.post(t, admin, "/deploy/plan", formField{name: "name", value: "x"}, formField{name: "listing", value: tt.listing})
 		for _, has := range tt.says {
 			if res.StatusCode != tt.status || !strings.Contains(body, has) {
 				t.Errorf("%s: status %d, without %q:\n%s", tt.listing, res.StatusCode, has, body)
@@ -226,12 +226,12 @@ func TestThePlanOfAFolder(t *testing.T) {
 func TestViewerSeesTheRoleRequiredToDeploy(t *testing.T) {
 	c := newCluster(t)
 	_, running := c.fill(t)
-	viewer := c.may(t, fsm.Viewer)
+	viewer := c.tokenFor(t, fsm.Viewer)
 	for _, path := range []string{"/deploy/plan?from=image&image=x&project=shop", "/deployments/" + running} {
 		res, body := c.getAs(t, viewer, path)
 		check(t, path, http.StatusOK, res, body)
 		if !strings.Contains(body, "<button disabled>") || !strings.Contains(body, "requires the deployer role") {
-			t.Errorf("%s does not say who may:\n%s", path, body)
+			t.Errorf("%s does not name the required role:\n%s", path, body)
 		}
 	}
 	if res, _ := c.post(t, viewer, "/deployments/"+running+"/cancel"); res.StatusCode != http.StatusForbidden || c.State().Deployment(running).Status != fsm.StatusRunning {
@@ -241,19 +241,19 @@ func TestViewerSeesTheRoleRequiredToDeploy(t *testing.T) {
 
 func TestCancellingAndRollingBack(t *testing.T) {
 	c := newCluster(t)
-	admin := c.may(t, fsm.Admin)
+	admin := c.tokenFor(t, fsm.Admin)
 	first := c.deploy(t, "shop", "one "+hostile)
-	c.bring(t, first)
+	c.activate(t, first)
 	second := c.deploy(t, "shop", "two")
-	c.bring(t, second)
+	c.activate(t, second)
 	running := c.deploy(t, "shop", "three")
-	res, body := c.post(t, admin, "/deployments/"+running+"/cancel", one{name: "once", value: "c1"})
-	if d := c.made(t, res, body); d.ID != running || d.Status != fsm.StatusCancelled {
+	res, body := c.post(t, admin, "/deployments/"+running+"/cancel", formField{name: "once", value: "c1"})
+	if d := c.created(t, res, body); d.ID != running || d.Status != fsm.StatusCancelled {
 		t.Errorf("the cancelled one is %s and %s", d.ID, d.Status)
 	}
 	for id, leads := range map[string]string{second: "/projects/shop?back=before", first: "/projects/shop?back=1"} {
 		if _, body = c.get(t, "/deployments/"+id); !strings.Contains(body, `href="`+leads+`#back"`) {
-			t.Errorf("the page of %s does not lead to %s:\n%s", id, leads, body)
+			t.Errorf("the page of %s does not link to %s:\n%s", id, leads, body)
 		}
 		res, body = c.get(t, leads)
 		check(t, leads, http.StatusOK, res, body)
@@ -262,6 +262,6 @@ func TestCancellingAndRollingBack(t *testing.T) {
 		}
 	}
 	if _, body = c.get(t, "/projects/shop?back=3"); !strings.Contains(body, "Cannot roll back to #3") {
-		t.Errorf("one that never worked can be gone back to:\n%s", body)
+		t.Errorf("a rollback to a failed deployment is offered:\n%s", body)
 	}
 }

@@ -19,7 +19,7 @@ func TestDeployFormSendsComposeOptions(t *testing.T) {
 	want := fsm.ComposeOptions{Files: []string{"a.yaml", "b.yaml"}, Profiles: []string{"jobs"}, Route: "web:80"}
 	for _, from := range []string{"from=folder", "from=git&git=https://git.example.org/shop.git"} {
 		plan, d := c.submitPlan(t, fsmtest.Secret, from+"&project=shop&compose=a.yaml,+b.yaml&profile=jobs&route=web:80")
-		wants(t, from, plan, "-f a.yaml -f b.yaml --profile jobs --route web:80")
+		wantText(t, from, plan, "-f a.yaml -f b.yaml --profile jobs --route web:80")
 		if diff := cmp.Diff(want, d.Spec.Compose); diff != "" {
 			t.Errorf("%s (-want +got):\n%s", from, diff)
 		}
@@ -75,10 +75,10 @@ func TestPlanOfAComposeFolder(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		res, body := c.post(t, fsmtest.Secret, "/deploy/plan", one{name: "project", value: tt.project}, one{name: "compose", value: tt.compose},
-			one{name: "profile", value: tt.profile}, one{name: "listing", value: string(listing)})
+		res, body := c.post(t, fsmtest.Secret, "/deploy/plan", formField{name: "project", value: tt.project}, formField{name: "compose", value: tt.compose},
+			formField{name: "profile", value: tt.profile}, formField{name: "listing", value: string(listing)})
 		check(t, tt.name, tt.status, res, body)
-		wants(t, tt.name, textOf(body), tt.texts...)
+		wantText(t, tt.name, textOf(body), tt.texts...)
 	}
 }
 
@@ -88,5 +88,5 @@ func TestFailedDeploymentListsEveryProblemOfAComposeFile(t *testing.T) {
 	c.Must(t, fsm.DeploymentStart{ID: d.ID, Builder: "n1", Targets: []string{"n1"}}, fsm.DeploymentFail{ID: d.ID, Phase: fsm.PhasePullingSource,
 		Failure: fsm.Failure{Code: errs.Invalid, Message: "compose.yaml:3: first problem\ncompose.yaml:9: second problem", LogTail: []string{"cloned"}}})
 	_, body := c.get(t, "/deployments/"+d.ID)
-	wants(t, "the deployment", body, "first problem\ncompose.yaml:9: second problem\n</pre>")
+	wantText(t, "the deployment", body, "first problem\ncompose.yaml:9: second problem\n</pre>")
 }

@@ -69,7 +69,7 @@ func TestAPhaseThatTakesLongerThanUsual(t *testing.T) {
 		c.Must(t, fsm.DeploymentStart{ID: id, Builder: "n1", Targets: []string{"n1"}})
 		for _, late := range []bool{false, true} {
 			if _, body := c.get(t, "/deployments/"+id); strings.Contains(body, "usually 0:20") != late {
-				t.Errorf("that it is late should be said: %t, in\n%s", late, body)
+				t.Errorf("want the phase marked as slow: %t, in\n%s", late, body)
 			}
 			time.Sleep(time.Minute)
 		}

@@ -23,9 +23,9 @@ func TestCommonCertificateProblemIsShownOnce(t *testing.T) {
 	rows := make([]hostRow, 4)
 	rows[0].Reason, rows[1].Reason, rows[2].Reason = "one", "two", "two"
 	if common := extractCommonReason(rows); common.Reason != "two" || rows[0].Reason != "one" || rows[1].Reason+rows[2].Reason != "" {
-		t.Errorf("%q is said once, and the rows say %+v", common.Reason, rows)
+		t.Errorf("the common reason is %q, and the rows are %+v", common.Reason, rows)
 	}
 	if common := extractCommonReason(rows); common.Reason != "" || rows[0].Reason != "one" {
-		t.Errorf("%q of a single host is said apart from it", common.Reason)
+		t.Errorf("the reason %q of a single host is shown as common", common.Reason)
 	}
 }

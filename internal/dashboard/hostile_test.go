@@ -122,7 +122,7 @@ func TestUserInputIsEscapedOnEveryPage(t *testing.T) {
 	}
 	for _, cell := range strings.FieldsFunc(table, func(r rune) bool { return strings.ContainsRune(";\t\r\n", r) }) { // as split by spreadsheets with other separators
 		if cell = strings.TrimLeft(cell, ` "`); strings.ContainsAny(cell[:min(1, len(cell))], "=+-@") {
-			t.Errorf("a spreadsheet calculates %q", cell)
+			t.Errorf("a spreadsheet would evaluate %q as a formula", cell)
 		}
 	}
 	_, lines := c.get(t, "/audit/export?format=jsonl")
@@ -140,14 +140,14 @@ func TestUserInputIsEscapedOnEveryPage(t *testing.T) {
 			t.Errorf("no page shows %q", line)
 		}
 		if !slices.Contains(whoInLines, text) {
-			t.Errorf("the lines of JSON have no %q", text)
+			t.Errorf("the JSON lines lack %q", text)
 		}
 		same := func(s string) string { return strings.NewReplacer("'", "", "\r", "").Replace(s) }
 		if !slices.ContainsFunc(rows, func(row []string) bool { return same(row[1]) == same(text) }) {
 			t.Errorf("the table has no %q", text)
 		}
 		if events := got.webhook[project].Data.Events; len(events) != 2 || events[0].Label != line || events[0].Actor != text || events[1].Message != text {
-			t.Errorf("a program gets %+v, and not %q", events, text)
+			t.Errorf("the webhook is %+v, want %q", events, text)
 		}
 		chat := got.chat[project]
 		if !strings.Contains(chat, "deployment #1") {
@@ -155,7 +155,7 @@ func TestUserInputIsEscapedOnEveryPage(t *testing.T) {
 		}
 		for _, effect := range fsmtest.Effects {
 			if strings.Contains(chat, effect) {
-				t.Errorf("a chat gets %q as it is: %s", effect, chat)
+				t.Errorf("a chat message has %q unescaped: %s", effect, chat)
 			}
 		}
 	}
@@ -212,7 +212,7 @@ func (c *cluster) damage(t *testing.T, project, text, server string) (deployment
 	by(fsm.AlertsNote{Alerts: []fsm.AlertNote{alert}})
 	by(fsm.AlertSilence{Alert: "disk_low", Object: line, Until: fsm.Now() + 60_000, Reason: line})
 	if err := c.Try(fsm.ProjectCreate{Name: text}); err == nil { // the audit log records it anyway
-		t.Errorf("a project can be called %q", text)
+		t.Errorf("the project name %q was accepted", text)
 	}
 	c.write("n1", text)
 	return id
@@ -239,7 +239,7 @@ func (c *cluster) deliver(t *testing.T) {
 			select {
 			case <-changed:
 			case <-ctx.Done():
-				t.Fatal("not all is delivered")
+				t.Fatal("not all notifications were delivered")
 			}
 		}
 	}

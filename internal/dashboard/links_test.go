@@ -12,7 +12,7 @@ import (
 // A user with a role for one project sees links only to pages that the role allows.
 func TestLinksLeadOnlyToPermittedPages(t *testing.T) {
 	c := newCluster(t)
-	c.bring(t, c.deploy(t, "shop", ""))
+	c.activate(t, c.deploy(t, "shop", ""))
 	hash := sha256.Sum256([]byte("one"))
 	c.Must(t, fsm.ClusterLevel{Level: fsm.LevelNewest},
 		fsm.TokenCreate{Token: fsm.Token{ID: "t2", Name: "one", Hash: hash[:], Role: fsm.TokenLimited, Grants: []fsm.Grant{{Role: fsm.Deployer, Projects: []string{"shop"}}}}})
@@ -26,7 +26,7 @@ func TestLinksLeadOnlyToPermittedPages(t *testing.T) {
 		for i, hrefs := range links {
 			for _, href := range hrefs {
 				if leads := strings.Contains(body, `href="`+href+`"`); leads != (i == 0) {
-					t.Errorf("%s leads to %s: %t", path, href, leads)
+					t.Errorf("%s links to %s: %t", path, href, leads)
 				}
 			}
 		}

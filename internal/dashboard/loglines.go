@@ -69,7 +69,7 @@ func logRows(lines []api.LogLine, numbers map[string]uint64, search string) []lo
 	for i, l := range lines {
 		rows[i] = logRow{At: l.At, Node: l.Node, From: lineSource(l, numbers)}
 		text, isText := sanitize(l.Line)
-		if level, rest, leveled := strings.Cut(text, " "); leveled && l.Stream == "" && (level == "info" || level == "warn" || level == "error") {
+		if level, rest, leveled := strings.Cut(text, " "); leveled && (l.Stream == "" || l.Stream == api.StreamBuild) && (level == "info" || level == "warn" || level == "error") {
 			text, rows[i].IsError = rest, level == "error"
 		}
 		if !isText {

@@ -60,7 +60,7 @@ func TestLogsOfAnUnreachableNodeArriveLater(t *testing.T) {
 	if cursor == nil || !strings.Contains(body, "of n1") || strings.Contains(body, "of n2") || !strings.Contains(body, "n2 is unreachable") {
 		t.Fatalf("while n2 is away the log is\n%s", body)
 	}
-	c.back = true
+	c.n2Responds = true
 	c.Must(t, fsm.NodeStatus{ID: "n2", State: fsm.NodeReady, Reason: "it answers"})
 	_, body = c.get(t, "/projects/shop/logs?cursor="+cursor[1])
 	if strings.Contains(body, "of n1") || !strings.Contains(body, "of n2") || strings.Contains(body, "cannot be asked") {

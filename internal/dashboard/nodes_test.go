@@ -40,8 +40,8 @@ func (c *cluster) measure(deployments ...string) {
 	c.used = map[string]api.Usage{"n1": used}
 }
 
-// order submits a form like a browser without JavaScript.
-func (c *cluster) order(t *testing.T, cookie *http.Cookie, path string, form url.Values) (*http.Response, string) {
+// postForm submits a form like a browser without JavaScript.
+func (c *cluster) postForm(t *testing.T, cookie *http.Cookie, path string, form url.Values) (*http.Response, string) {
 	t.Helper()
 	r := httptest.NewRequestWithContext(t.Context(), http.MethodPost, "https://kontiki.example.org"+path, strings.NewReader(form.Encode()))
 	r.Header.Set("Accept", "text/html")
@@ -50,7 +50,7 @@ func (c *cluster) order(t *testing.T, cookie *http.Cookie, path string, form url
 	return c.do(t, r)
 }
 
-func wants(t *testing.T, path, body string, texts ...string) {
+func wantText(t *testing.T, path, body string, texts ...string) {
 	t.Helper()
 	for _, text := range texts {
 		if !strings.Contains(body, text) {
@@ -66,16 +66,16 @@ func TestNodesShowResourceUsage(t *testing.T) {
 	c.measure(active)
 	res, body := c.get(t, "/nodes")
 	check(t, "/nodes", http.StatusOK, res, body)
-	wants(t, "/nodes", body, "(since <time", "docker 28.5.1", ">31 %</span>", "9.4 of 16 GiB", "249 of 256 MiB", `class="st degraded">degraded</span>`,
+	wantText(t, "/nodes", body, "(since <time", "docker 28.5.1", ">31 %</span>", "9.4 of 16 GiB", "249 of 256 MiB", `class="st degraded">degraded</span>`,
 		`title="peak in the last hour: 31 %"`,
 		`<rect class="gap" x="57" width="2" height="24"/>`,                                      // the missing minute
 		"No usage data from n2:</span> the node&#39;s version of Kontiki does not report usage", // instead of showing 0
 	)
 	if row := regexp.MustCompile(`(?s)<a class="truncate" href="/nodes/n2".*?</tr>`).FindString(body); !strings.Contains(row, `data-label="CPU">?</span>`) || strings.Contains(row, "0 %") {
-		t.Errorf("a node that does not measure is shown as\n%s", row)
+		t.Errorf("a node without usage data is shown as\n%s", row)
 	}
 	if _, body := c.get(t, "/projects/shop"); !strings.Contains(body, "249 of 256 MiB") || !strings.Contains(body, ">10 %<") {
-		t.Errorf("the project's page does not say what its container uses:\n%s", body)
+		t.Errorf("the project's page does not show its container's usage:\n%s", body)
 	}
 }
 
@@ -86,28 +86,28 @@ func TestNodePageShowsDrainAndRemovalPlans(t *testing.T) {
 	c.measure(active)
 	res, body := c.get(t, "/nodes/n1")
 	check(t, "/nodes/n1", http.StatusOK, res, body)
-	wants(t, "/nodes/n1", body, "Drain n1?", "Wait on n1", "no other node can run them now", "kontiki node drain n1", "Review removal", "249 of 256 MiB")
+	wantText(t, "/nodes/n1", body, "Drain n1?", "Wait on n1", "no other node can run them now", "kontiki node drain n1", "Review removal", "249 of 256 MiB")
 	c.elsewhere = map[string][]string{active: {"n2"}}
 	_, body = c.get(t, "/nodes/n1")
-	wants(t, "/nodes/n1", body, "To n2", `<a href="/projects/shop">shop</a>`)
+	wantText(t, "/nodes/n1", body, "To n2", `<a href="/projects/shop">shop</a>`)
 	res, body = c.get(t, "/nodes/n2")
 	check(t, "/nodes/n2", http.StatusOK, res, body)
-	wants(t, "/nodes/n2", body, "No deployments on this node.")
+	wantText(t, "/nodes/n2", body, "No deployments on this node.")
 	res, body = c.get(t, "/nodes/n9")
 	check(t, "/nodes/n9", http.StatusNotFound, res, body)
-	c.has = inventory.Belongings{Containers: []inventory.Belonging{{ID: "c"}}, Volumes: []inventory.Belonging{{ID: "v", Name: "data", Project: "shop"}}}
+	c.resources = inventory.Belongings{Containers: []inventory.Belonging{{ID: "c"}}, Volumes: []inventory.Belonging{{ID: "v", Name: "data", Project: "shop"}}}
 	res, body = c.get(t, "/nodes/n1?remove=plan")
 	check(t, "/nodes/n1?remove=plan", http.StatusOK, res, body)
-	wants(t, "/nodes/n1?remove=plan", body, "<span>1 container</span>", "data of shop", "Back up their data first", "kontiki peers remove n1</code>")
+	wantText(t, "/nodes/n1?remove=plan", body, "<span>1 container</span>", "data of shop", "Back up their data first", "kontiki peers remove n1</code>")
 	c.Must(t, fsm.ClusterLevel{Level: fsm.Level7}, fsm.VolumesKeep{Project: "shop", Kept: []fsm.KeptVolumes{{Digest: "sha256:" + strings.Repeat("a", 64), Size: 3 << 20, Names: []string{"data"}, From: "old", Holder: "n2"}}})
 	_, body = c.get(t, "/nodes/n2?remove=plan")
-	wants(t, "/nodes/n2?remove=plan", body, "Data lost", "3.0 MiB of shop", `name="kept"`, "kontiki peers remove n2 --discard-kept-volumes")
+	wantText(t, "/nodes/n2?remove=plan", body, "Data lost", "3.0 MiB of shop", `name="kept"`, "kontiki peers remove n2 --discard-kept-volumes")
 	cookie, sure := c.signIn(t), url.Values{"sure": {"yes"}}
-	if res, _ := c.order(t, cookie, "/nodes/n2/remove", sure); res.StatusCode != http.StatusConflict {
+	if res, _ := c.postForm(t, cookie, "/nodes/n2/remove", sure); res.StatusCode != http.StatusConflict {
 		t.Errorf("a removal that does not say what is lost: %s", res.Status)
 	}
 	sure.Set("kept", "discard")
-	if res, body := c.order(t, cookie, "/nodes/n2/remove", sure); res.StatusCode != http.StatusSeeOther || c.State().Project("shop").Kept != nil {
+	if res, body := c.postForm(t, cookie, "/nodes/n2/remove", sure); res.StatusCode != http.StatusSeeOther || c.State().Project("shop").Kept != nil {
 		t.Errorf("%s: %s", res.Status, body)
 	}
 }
@@ -136,7 +136,7 @@ func TestNodeActions(t *testing.T) {
 		{"/nodes/n2/remove", nil, http.StatusBadRequest, "", func() bool { return node("n2").State == fsm.NodeReady }},
 		{"/nodes/n2/remove", url.Values{"sure": {"yes"}}, http.StatusSeeOther, "/nodes", func() bool { return node("n2").State == fsm.NodeLeaving }},
 	} {
-		res, body := c.order(t, cookie, row.path, row.form)
+		res, body := c.postForm(t, cookie, row.path, row.form)
 		if to := res.Header.Get("Location"); res.StatusCode != row.status || to != row.to || !row.done() {
 			t.Errorf("%s with %v: status %d to %q, done: %t\n%s", row.path, row.form, res.StatusCode, to, row.done(), body)
 		}
@@ -150,8 +150,8 @@ func TestRemovalsThatAreHeldBack(t *testing.T) {
 	c := newCluster(t)
 	c.Must(t, fsm.RemovalsHold{Node: "n1", Count: 7, Of: 9})
 	_, body := c.get(t, "/nodes/n1")
-	wants(t, "/nodes/n1", body, "Remove 7 unrecognized objects?", "kontiki removals --confirm n1")
-	if res, body := c.order(t, c.signIn(t), "/nodes/n1/removals", url.Values{"count": {"7"}}); res.StatusCode != http.StatusSeeOther || c.State().Node("n1").Removals.Allowed != 7 {
+	wantText(t, "/nodes/n1", body, "Remove 7 unrecognized objects?", "kontiki removals --confirm n1")
+	if res, body := c.postForm(t, c.signIn(t), "/nodes/n1/removals", url.Values{"count": {"7"}}); res.StatusCode != http.StatusSeeOther || c.State().Node("n1").Removals.Allowed != 7 {
 		t.Errorf("status %d, %+v\n%s", res.StatusCode, c.State().Node("n1").Removals, body)
 	}
 }
@@ -173,10 +173,10 @@ func TestAViewerChangesNoNode(t *testing.T) {
 	res, body := c.do(t, r)
 	check(t, "/nodes/n2", http.StatusOK, res, body)
 	if n := strings.Count(body, "requires the operator role"); n != 4 || strings.Count(body, "<button disabled>") != n {
-		t.Errorf("%d buttons name the role that they take, want 4:\n%s", n, body)
+		t.Errorf("%d buttons name the role that they require, want 4:\n%s", n, body)
 	}
 	for _, what := range []string{"drain", "undrain", "remove", "removals", "log-level"} {
-		res, _ := c.order(t, cookie, "/nodes/n2/"+what, url.Values{"sure": {"yes"}, "count": {"7"}, "level": {"debug"}})
+		res, _ := c.postForm(t, cookie, "/nodes/n2/"+what, url.Values{"sure": {"yes"}, "count": {"7"}, "level": {"debug"}})
 		if n := c.State().Node("n2"); res.StatusCode != http.StatusForbidden || n.State != fsm.NodeReady || n.Drain != "" || n.Removals.Allowed != 0 || len(c.levels) != 0 {
 			t.Errorf("%s: status %d, and the node is %+v", what, res.StatusCode, n)
 		}

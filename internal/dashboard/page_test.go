@@ -39,8 +39,8 @@ func (c *cluster) deploy(t *testing.T, project, label string) string {
 	return id
 }
 
-// bring runs a queued deployment until it is live on n1.
-func (c *cluster) bring(t *testing.T, id string) {
+// activate runs a queued deployment until it is live on n1.
+func (c *cluster) activate(t *testing.T, id string) {
 	t.Helper()
 	c.Must(t, fsm.DeploymentStart{ID: id, Builder: "n1", Targets: []string{"n1"}})
 	c.finish(t, id)
@@ -62,7 +62,7 @@ func (c *cluster) finish(t *testing.T, id string) {
 func (c *cluster) fill(t *testing.T) (failed, running string) {
 	t.Helper()
 	active := c.deploy(t, "shop", "Show stock "+hostile)
-	c.bring(t, active)
+	c.activate(t, active)
 	c.Must(t, fsm.HealthNote{Deployment: active, Status: fsm.HealthDegraded, Reason: "it keeps ending " + hostile, Instances: []fsm.InstanceNote{{Node: "n1", Status: fsm.HealthDegraded}}},
 		fsm.ProjectCreate{Name: "empty-one"})
 	failed = c.deploy(t, "shop", "Node 24")
@@ -97,7 +97,7 @@ func check(t *testing.T, path string, status int, res *http.Response, body strin
 		t.Errorf("%s: status %d, want %d, with\n%s", path, res.StatusCode, status, body)
 	}
 	if found := inline.FindString(values.ReplaceAllString(body, `""`)); found != "" {
-		t.Errorf("%s has %q, which is the text of a user or breaks the page's own policy", path, found)
+		t.Errorf("%s has %q, which is unescaped input or violates the Content-Security-Policy", path, found)
 	}
 	if policy := res.Header.Get("Content-Security-Policy"); !strings.HasPrefix(policy, "default-src 'none'") || strings.Contains(policy, "unsafe") || !strings.Contains(policy, "frame-ancestors 'none'") {
 		t.Errorf("%s has the policy %q", path, policy)
@@ -141,23 +141,23 @@ func TestPagesOfAnEmptyAndOfAFullCluster(t *testing.T) {
 func TestMissingValuesAreShownAsUnknown(t *testing.T) {
 	c := newCluster(t)
 	id := c.deploy(t, "shop", "")
-	c.bring(t, id)
+	c.activate(t, id)
 	c.Must(t, fsm.HealthNote{Deployment: id, Status: fsm.HealthUnknown, Instances: []fsm.InstanceNote{{Node: "n1", Status: fsm.HealthUnknown}}})
 	if _, body := c.get(t, "/"); !strings.Contains(body, `class="st unknown">unknown`) || !strings.Contains(body, "? of ") || strings.Contains(body, `class="st healthy"`) {
-		t.Errorf("a version that nobody has looked at is shown as\n%s", body)
+		t.Errorf("a deployment without a health observation is shown as\n%s", body)
 	}
 	c.Must(t, fsm.HealthNote{Deployment: id, Status: fsm.HealthHealthy, Instances: []fsm.InstanceNote{{Node: "n1", Status: fsm.HealthHealthy}}})
-	c.apart = "n1"
+	c.unreachable = "n1"
 	for _, path := range []string{"/", "/projects/shop"} {
 		if _, body := c.get(t, path); !strings.Contains(body, `class="st unknown">unknown`) || strings.Contains(body, `class="st healthy"`) {
-			t.Errorf("%s shows a project whose only node does not answer as\n%s", path, body)
+			t.Errorf("%s shows a project whose only node is unreachable as\n%s", path, body)
 		}
 	}
-	c.silent, c.stale = true, 60_000_000_000
+	c.leaderDown, c.stale = true, 60_000_000_000
 	_, body := c.get(t, "/alerts")
 	for _, has := range []string{`class="st unknown">unknown`, "Cannot check for stuck deployments", `role="status">not confirmed by a leader`} {
 		if !strings.Contains(body, has) {
-			t.Errorf("without the leader's word the page lacks %q:\n%s", has, body)
+			t.Errorf("without a response from the leader the page lacks %q:\n%s", has, body)
 		}
 	}
 }
@@ -166,9 +166,9 @@ func TestFailureTolerance(t *testing.T) {
 	c := newCluster(t)
 	c.Must(t, fsm.JoinTokenCreate{ID: digest[7:], ExpiresAt: 1 << 50}, fsm.NodeJoin{TokenID: digest[7:], Node: fsm.Node{ID: "n3", ClusterAddr: "10.0.0.3:7401"}})
 	for apart, says := range map[string]string{"": "3 voters. Tolerates 1 node failure.", "n2": "3 voters. Cannot tolerate a node failure."} {
-		c.apart = apart
+		c.unreachable = apart
 		if _, body := c.get(t, "/nodes"); !strings.Contains(body, says) {
-			t.Errorf("with %q out of contact the page lacks %q:\n%s", apart, says, body)
+			t.Errorf("with %q unreachable the page lacks %q:\n%s", apart, says, body)
 		}
 	}
 }
@@ -204,7 +204,7 @@ func TestSigningInAndOut(t *testing.T) {
 	c := newCluster(t)
 	res, _ := c.send(t, " "+fsmtest.Secret+"\n", "/nodes?a=b")
 	if to := res.Header.Get("Location"); res.StatusCode != http.StatusSeeOther || to != "/nodes?a=b" {
-		t.Errorf("a good token: status %d to %q", res.StatusCode, to)
+		t.Errorf("a valid token: status %d to %q", res.StatusCode, to)
 	}
 	cookie := res.Cookies()[0]
 	if !cookie.HttpOnly || !cookie.Secure || cookie.SameSite != http.SameSiteStrictMode || cookie.Domain != "" {
@@ -212,7 +212,7 @@ func TestSigningInAndOut(t *testing.T) {
 	}
 	for _, back := range []string{"https://example.com/", "//example.com", `/\example.com`, "javascript:alert(1)", ""} {
 		if res, _ := c.send(t, fsmtest.Secret, back); res.Header.Get("Location") != "/" {
-			t.Errorf("back to %q leads to %q", back, res.Header.Get("Location"))
+			t.Errorf("back=%q redirects to %q", back, res.Header.Get("Location"))
 		}
 	}
 	res, body := c.send(t, "wrong", "/nodes")
@@ -221,7 +221,7 @@ func TestSigningInAndOut(t *testing.T) {
 		t.Errorf("a wrong token gives the cookies %v and\n%s", res.Cookies(), body)
 	}
 	if res, _ := c.send(t, fsmtest.Secret, "/", "Sec-Fetch-Site", "cross-site"); res.StatusCode != http.StatusForbidden || len(res.Cookies()) != 0 {
-		t.Errorf("a form of another site: status %d, cookies %v", res.StatusCode, res.Cookies())
+		t.Errorf("a cross-origin form: status %d, cookies %v", res.StatusCode, res.Cookies())
 	}
 	c.Must(t, fsm.ProjectCreate{Name: "shop", Domains: []string{"kontiki.example.org"}})
 	if res, body := c.send(t, fsmtest.Secret, "/"); len(res.Cookies()) != 0 || !strings.Contains(body, "a host of the project shop") {
@@ -247,7 +247,7 @@ func TestSignInIsRejectedAtAProjectHost(t *testing.T) {
 	} {
 		res, body := c.send(t, fsmtest.Secret, "/", "Host", host)
 		if signed := len(res.Cookies()) == 1; signed != free {
-			t.Errorf("at %s somebody could sign in: %v, want %v, with\n%s", host, signed, free, body)
+			t.Errorf("at %s sign-in is possible: %v, want %v, with\n%s", host, signed, free, body)
 		}
 	}
 }
@@ -256,7 +256,7 @@ func TestAnotherHostCannotSetTheToken(t *testing.T) {
 	c := newCluster(t)
 	cookie := c.signIn(t)
 	if !strings.HasPrefix(cookie.Name, "__Host-") || !cookie.Secure || cookie.Path != "/" {
-		t.Errorf("browsers take the cookie %s from other hosts too", cookie)
+		t.Errorf("other hosts can set the cookie %s", cookie)
 	}
 	r := httptest.NewRequestWithContext(t.Context(), http.MethodGet, "https://kontiki.example.org/nodes", http.NoBody)
 	r.Header.Set("Accept", "text/html")
@@ -361,7 +361,7 @@ func openMany(t *testing.T, path, reads, has string) {
 	for range 50 {
 		wg.Go(func() {
 			if w := open(t.Context()); w.Code != http.StatusOK || !strings.Contains(w.Body.String(), has) {
-				t.Errorf("a page that was asked for later has the status %d and\n%s", w.Code, w.Body)
+				t.Errorf("a later request has the status %d and\n%s", w.Code, w.Body)
 			}
 		})
 	}
@@ -387,7 +387,7 @@ func TestLogs(t *testing.T) {
 		t.Errorf("a search gives\n%s", found)
 	}
 	if _, found := c.get(t, "/projects/shop/logs?from=2001-01-01T00:00&to=2001-01-01T01:00"); strings.Contains(found, "<li>") {
-		t.Errorf("another time has\n%s", found)
+		t.Errorf("another time range has\n%s", found)
 	}
 	cursor := regexp.MustCompile(`data-cursor="([^"]+)"`).FindStringSubmatch(body)
 	if cursor == nil {
@@ -517,7 +517,7 @@ func (c *cluster) follow(t *testing.T, path string, wanted func(event, data stri
 			return
 		}
 	}
-	t.Error("the stream ended without what was wanted")
+	t.Error("the stream ended before the expected event")
 }
 
 func TestOpenPageReceivesHeartbeats(t *testing.T) {
@@ -540,8 +540,8 @@ func TestOpenPageReceivesHeartbeats(t *testing.T) {
 	c.follow(t, "/page/events", said)
 	for what, change := range map[string]func(){
 		"a project was made":   func() { c.Must(t, fsm.ProjectCreate{Name: "another"}) },
-		"a node is away":       func() { c.apart = "n2" },
-		"the leader is silent": func() { c.silent = true },
+		"a node is away":       func() { c.unreachable = "n2" },
+		"the leader is silent": func() { c.leaderDown = true },
 		"no leader confirms":   func() { c.stale = time.Minute },
 	} {
 		change()
@@ -598,10 +598,10 @@ func TestPagesAndTheirPartsAreCompressed(t *testing.T) {
 		plain, small := ask(path, "br, gzip;q=0"), ask(path, "deflate, gzip;q=1.0, br")
 		z, err := gzip.NewReader(small.Body)
 		if err != nil || small.Header().Get("Content-Encoding") != "gzip" || plain.Header().Get("Content-Encoding") != "" {
-			t.Fatalf("%s is answered with %v and %v: %v", path, small.Header(), plain.Header(), err)
+			t.Fatalf("%s returns %v and %v: %v", path, small.Header(), plain.Header(), err)
 		}
 		if content, err := io.ReadAll(z); err != nil || string(content) != plain.Body.String() {
-			t.Errorf("%s is another one when it is compressed: %v", path, err)
+			t.Errorf("%s differs when it is compressed: %v", path, err)
 		}
 		keep := plain.Header().Get("Cache-Control")
 		if kept := strings.Contains(keep, "immutable"); kept != strings.HasPrefix(path, "/page/") {

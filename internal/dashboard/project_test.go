@@ -44,7 +44,7 @@ func (c *cluster) submit(t *testing.T, cookie *http.Cookie, page, action string,
 	for name, values := range fields {
 		sent[name] = values
 	}
-	return c.order(t, cookie, action, sent)
+	return c.postForm(t, cookie, action, sent)
 }
 
 // as signs in with a token that has the given grants.
@@ -93,12 +93,12 @@ func (c *cluster) run(t *testing.T, id string) {
 	}
 }
 
-func (c *cluster) newest(t *testing.T) {
+func (c *cluster) useNewestLevel(t *testing.T) {
 	t.Helper()
 	c.Must(t, fsm.ClusterLevel{Level: fsm.LevelNewest})
 }
 
-func done(t *testing.T, what string, res *http.Response, body, to string) {
+func wantRedirect(t *testing.T, what string, res *http.Response, body, to string) {
 	t.Helper()
 	if at := res.Header.Get("Location"); res.StatusCode != http.StatusSeeOther || !strings.HasPrefix(at, to) {
 		t.Errorf("%s: status %d to %q, want %s, with\n%s", what, res.StatusCode, at, to, body)
@@ -107,29 +107,29 @@ func done(t *testing.T, what string, res *http.Response, body, to string) {
 
 func TestProjectLifecycleWithoutJavaScript(t *testing.T) {
 	c := newCluster(t)
-	c.newest(t)
+	c.useNewestLevel(t)
 	me := c.signIn(t)
 	res, body := c.submit(t, me, "/new", "/new", url.Values{"name": {"shop"}, "domains": {"shop.example.org, www.example.org"}})
-	done(t, "a new project", res, body, "/projects/shop")
+	wantRedirect(t, "a new project", res, body, "/projects/shop")
 	res, body = c.submit(t, me, "/new", "/new", url.Values{"name": {hostile}})
 	check(t, "a bad name", http.StatusBadRequest, res, body)
 	res, body = c.submit(t, me, "/projects/shop", "/projects/shop/domains", url.Values{"add": {"new.example.org"}, "remove": {"www.example.org"}})
-	done(t, "domains", res, body, "/projects/shop")
+	wantRedirect(t, "domains", res, body, "/projects/shop")
 	if got := c.State().Project("shop").Domains; !slices.Equal(got, []string{"new.example.org", "shop.example.org"}) {
 		t.Errorf("its domains are %v", got)
 	}
 	res, body = c.submit(t, me, "/projects/shop", "/projects/shop/domains", url.Values{"add": {"दुकान.example.org"}})
 	check(t, "a domain in another script", http.StatusBadRequest, res, body)
 	if !strings.Contains(body, "xn--") {
-		t.Errorf("the refusal lacks the form that it takes:\n%s", body)
+		t.Errorf("the error lacks the Punycode form:\n%s", body)
 	}
 	res, body = c.submit(t, me, "/projects/shop", "/projects/shop/delete", url.Values{"name": {"shopp"}})
 	check(t, "another name", http.StatusBadRequest, res, body)
 	if c.State().Project("shop") == nil {
-		t.Fatal("it was deleted without its name")
+		t.Fatal("it was deleted without confirmation")
 	}
 	res, body = c.submit(t, me, "/projects/shop", "/projects/shop/delete", url.Values{"name": {"shop"}})
-	done(t, "deleting", res, body, "/")
+	wantRedirect(t, "deleting", res, body, "/")
 	if c.State().Project("shop") != nil {
 		t.Error("it is still there")
 	}
@@ -137,12 +137,12 @@ func TestProjectLifecycleWithoutJavaScript(t *testing.T) {
 
 func TestVariables(t *testing.T) {
 	c := newCluster(t)
-	c.newest(t)
+	c.useNewestLevel(t)
 	me := c.signIn(t)
 	c.image(t, "shop")
 	const file = "# of the shop\nexport STOCK_URL=\"https://stock.example.org\"\r\nSTRIPE_KEY='s3cr3t$value'\n"
 	res, body := c.submit(t, me, "/projects/shop", "/projects/shop/env", url.Values{"file": {file}})
-	done(t, "a file of variables", res, body, "/projects/shop")
+	wantRedirect(t, "a file of variables", res, body, "/projects/shop")
 	p := c.State().Project("shop")
 	if value, err := (sealer{}).OpenSecret(t.Context(), "env", p.Env["STRIPE_KEY"]); err != nil || value != "s3cr3t$value" || len(p.Env) != 2 {
 		t.Errorf("it has %q, %v of %v", value, err, p.Env)
@@ -157,7 +157,7 @@ func TestVariables(t *testing.T) {
 		res, body = c.submit(t, me, "/projects/shop", "/projects/shop/env", url.Values{"file": {file}})
 		check(t, name, http.StatusBadRequest, res, body)
 		if strings.Contains(body, "s3cr3t") || !strings.Contains(body, ".env:") {
-			t.Errorf("%s: the refusal is\n%s", name, body)
+			t.Errorf("%s: the error is\n%s", name, body)
 		}
 	}
 	res, body = c.submit(t, me, "/projects/shop", "/projects/shop/env", url.Values{"file": {"PASSWORD=s3cr3t$word"}, "unset": {"STOCK_URL"}})
@@ -166,20 +166,20 @@ func TestVariables(t *testing.T) {
 		t.Errorf("the warning is not shown, or a value is:\n%s", body)
 	}
 	res, body = c.submit(t, me, "/projects/shop", "/projects/shop/rollback", nil)
-	done(t, "the same version again", res, body, "/deployments/")
+	wantRedirect(t, "the same version again", res, body, "/deployments/")
 	again := strings.TrimPrefix(res.Header.Get("Location"), "/deployments/")
 	c.run(t, again)
 	if env := c.State().Deployment(again).Spec.Env; len(env) != 2 {
 		t.Errorf("it has %v", env)
 	}
 	if _, body = c.get(t, "/projects/shop"); strings.Contains(body, "Takes effect with the next") || strings.Contains(body, "env apply") {
-		t.Errorf("a version that has all variables is shown as\n%s", body)
+		t.Errorf("a deployment that has all variables is shown as\n%s", body)
 	}
 }
 
 func TestRollbackWithItsPlan(t *testing.T) {
 	c := newCluster(t)
-	c.newest(t)
+	c.useNewestLevel(t)
 	me := c.signIn(t)
 	first := c.image(t, "shop")
 	c.image(t, "shop")
@@ -194,11 +194,11 @@ func TestRollbackWithItsPlan(t *testing.T) {
 		res, body := c.get(t, "/projects/shop?"+url.Values{"back": {back}}.Encode())
 		check(t, back, http.StatusOK, res, body)
 		if !strings.Contains(body, "Cannot roll back") {
-			t.Errorf("back to %s is offered:\n%s", back, body)
+			t.Errorf("a rollback to %s is offered:\n%s", back, body)
 		}
 	}
 	res, body = c.submit(t, me, "/projects/shop?back=1", "/projects/shop/rollback", nil)
-	done(t, "the rollback", res, body, "/deployments/")
+	wantRedirect(t, "the rollback", res, body, "/deployments/")
 	if d := c.State().Deployment(strings.TrimPrefix(res.Header.Get("Location"), "/deployments/")); d == nil || d.RollbackOf != first {
 		t.Errorf("it made %+v", d)
 	}
@@ -206,7 +206,7 @@ func TestRollbackWithItsPlan(t *testing.T) {
 
 func TestAWebhookShowsItsSecretOnce(t *testing.T) {
 	c := newCluster(t)
-	c.newest(t)
+	c.useNewestLevel(t)
 	me := c.signIn(t)
 	c.Must(t, fsm.ProjectCreate{Name: "shop"})
 	res, body := c.submit(t, me, "/projects/shop", "/projects/shop/hook", url.Values{"url": {"https://git.example.org/team/shop.git"}, "branches": {"main, release/*"}})
@@ -223,7 +223,7 @@ func TestAWebhookShowsItsSecretOnce(t *testing.T) {
 		t.Errorf("later the page is\n%s", body)
 	}
 	res, body = c.submit(t, me, "/projects/shop", "/projects/shop/hook/remove", nil)
-	done(t, "removing it", res, body, "/projects/shop")
+	wantRedirect(t, "removing it", res, body, "/projects/shop")
 	if c.State().Project("shop").Hook != nil {
 		t.Error("it is still there")
 	}
@@ -231,7 +231,7 @@ func TestAWebhookShowsItsSecretOnce(t *testing.T) {
 
 func TestMaintenanceBypassLink(t *testing.T) {
 	c := newCluster(t)
-	c.newest(t)
+	c.useNewestLevel(t)
 	me := c.signIn(t)
 	c.Must(t, fsm.ProjectCreate{Name: "shop"})
 	res, body := c.submit(t, me, "/projects/shop", "/projects/shop/maintenance", url.Values{"page": {"<h1>soon</h1>"}})
@@ -248,15 +248,15 @@ func TestMaintenanceBypassLink(t *testing.T) {
 		t.Error("the pass is shown again")
 	}
 	res, body = c.submit(t, me, "/projects/shop", "/projects/shop/maintenance/end", nil)
-	done(t, "its end", res, body, "/projects/shop")
+	wantRedirect(t, "its end", res, body, "/projects/shop")
 	if c.State().Project("shop").Maintenance != nil {
-		t.Error("it goes on")
+		t.Error("it did not stop")
 	}
 }
 
 func TestViewerSeesTheRoleThatAButtonRequires(t *testing.T) {
 	c := newCluster(t)
-	c.newest(t)
+	c.useNewestLevel(t)
 	c.image(t, "shop")
 	c.image(t, "shop")
 	viewer := c.as(t, fsm.Grant{Role: fsm.Viewer})
@@ -275,7 +275,7 @@ func TestViewerSeesTheRoleThatAButtonRequires(t *testing.T) {
 		"/projects/shop/hook": {"url": {"https://git.example.org/a.git"}}, "/projects/shop/maintenance": {"once": {strings.Repeat("x", 26)}}, "/settings/deployments": {"keep": {"7"}, "was.keep": {"5"}},
 		"/new": {"name": {"other"}}, "/certificates/remove": {"name": {"a.example.org"}}, "/settings/credentials/remove": {"name": {"a"}},
 	} {
-		if res, body := c.order(t, viewer, action, form); res.StatusCode != http.StatusForbidden || !strings.Contains(body, `id="problem"`) {
+		if res, body := c.postForm(t, viewer, action, form); res.StatusCode != http.StatusForbidden || !strings.Contains(body, `id="problem"`) {
 			t.Errorf("%s: status %d with\n%s", action, res.StatusCode, body)
 		}
 	}
@@ -289,13 +289,13 @@ func TestEditedFormGetsANewIdempotencyKey(t *testing.T) {
 	me := c.signIn(t)
 	c.Must(t, fsm.ProjectCreate{Name: "taken", Domains: []string{"a.example.org"}}, fsm.ProjectCreate{Name: "shop"})
 	form := url.Values{"once": {"ABCDEFGHIJKLMNOPQRSTUVWXYZ"}, "add": {"a.example.org"}}
-	if res, body := c.order(t, me, "/projects/shop/domains", form); res.StatusCode != http.StatusConflict {
+	if res, body := c.postForm(t, me, "/projects/shop/domains", form); res.StatusCode != http.StatusConflict {
 		t.Errorf("a domain of another project: status %d with\n%s", res.StatusCode, body)
 	}
 	form.Set("add", "b.example.org")
 	for range 2 { // like a browser that retries after a lost response
-		res, body := c.order(t, me, "/projects/shop/domains", form)
-		done(t, "the corrected form", res, body, "/projects/shop")
+		res, body := c.postForm(t, me, "/projects/shop/domains", form)
+		wantRedirect(t, "the corrected form", res, body, "/projects/shop")
 	}
 	if got := c.State().Project("shop").Domains; !slices.Equal(got, []string{"b.example.org"}) {
 		t.Errorf("its domains are %v", got)

@@ -21,22 +21,22 @@ func (c *cluster) submitPlan(t *testing.T, token, query string) (string, *fsm.De
 	t.Helper()
 	_, plan := c.get(t, "/deploy/plan?"+query)
 	_, form, _ := strings.Cut(plan, `action="/deploy"`)
-	var fields []one
+	var fields []formField
 	for _, f := range hidden.FindAllStringSubmatch(form, -1) {
-		fields = append(fields, one{name: f[1], value: html.UnescapeString(f[2])})
+		fields = append(fields, formField{name: f[1], value: html.UnescapeString(f[2])})
 	}
 	if strings.Contains(query, "from=folder") {
-		fields = append(fields, one{"file", "site/index.html", "hello"})
+		fields = append(fields, formField{"file", "site/index.html", "hello"})
 	}
 	res, body := c.post(t, token, "/deploy", fields...)
-	return plan, c.made(t, res, body)
+	return plan, c.created(t, res, body)
 }
 
 func TestDeployAgainKeepsEverySetting(t *testing.T) {
 	for _, spec := range fsmtest.FullSpecs(t) {
 		c := newCluster(t)
-		c.newest(t)
-		token := c.may(t, fsm.Deployer)
+		c.useNewestLevel(t)
+		token := c.tokenFor(t, fsm.Deployer)
 		c.Must(t, fsmtest.FullSpecCredentials()...)
 		spec.Replicas = fsm.ReplicasAll
 		live := fsm.DeploymentCreate{ID: fsm.NewID(), Project: "shop", Create: true, Spec: spec,
@@ -73,7 +73,7 @@ func TestDeployAgainKeepsEverySetting(t *testing.T) {
 
 func TestProjectPageShowsThePlansOfRollbackAndEnvApply(t *testing.T) {
 	c := newCluster(t)
-	c.newest(t)
+	c.useNewestLevel(t)
 	c.image(t, "shop")
 	c.Must(t, fsm.ProjectEnv{Project: "shop", Set: map[string]fsm.Sealed{"DATABASE_URL": {Key: "k1", Box: []byte("sealed")}}})
 	c.image(t, "shop")

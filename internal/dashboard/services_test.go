@@ -39,7 +39,7 @@ func shopServices(web, db int) []fsm.Service {
 func newServicesCluster(t *testing.T) *cluster {
 	t.Helper()
 	c := newCluster(t)
-	c.newest(t)
+	c.useNewestLevel(t)
 	c.Must(t, fsm.NodeStatus{ID: "n2", State: fsm.NodeReady})
 	return c
 }
@@ -66,7 +66,7 @@ func textOf(page string) string {
 
 var tags, inlineTags = regexp.MustCompile(`<[^>]*>`), regexp.MustCompile(`</?(code|bdi|b)>`)
 
-func lacks(t *testing.T, path, body string, texts ...string) {
+func wantNoText(t *testing.T, path, body string, texts ...string) {
 	t.Helper()
 	for _, text := range texts {
 		if strings.Contains(body, text) {
@@ -80,14 +80,14 @@ func TestProjectPageShowsServices(t *testing.T) {
 	c.deployShop(t, shopServices(1, 1))
 	c.deployShop(t, shopServices(2, 1))
 	for _, user := range []*http.Cookie{c.signIn(t), c.as(t, fsm.Grant{Role: fsm.Viewer, Projects: []string{"shop"}})} {
-		wants(t, "the project", c.text(t, user, "/projects/shop"), "3 of 3 replicas serving",
+		wantText(t, "the project", c.text(t, user, "/projects/shop"), "3 of 3 replicas serving",
 			"db registry.example.org/db:1 1 of 1 serving unchanged since #1", "migrate registry.example.org/migrate:2 completed in #2",
 			"web registry.example.org/web:2 routes /, /api publishes 2222/tcp 2 of 2 serving updated in #2",
 			"Network private", "Port 2222/tcp published to web:22", "The data in /var/lib/db is also deleted")
-		wants(t, "the home page", c.text(t, user, "/"), "Replicas serving 3 of 3", "healthy shop #2 upload, 3 services")
+		wantText(t, "the home page", c.text(t, user, "/"), "Replicas serving 3 of 3", "healthy shop #2 upload, 3 services")
 	}
-	c.apart = "n1"
-	wants(t, "the project without its node", c.text(t, c.signIn(t), "/projects/shop"), "shop unknown", "? of 2 serving updated in #2", "n1 unknown")
+	c.unreachable = "n1"
+	wantText(t, "the project without its node", c.text(t, c.signIn(t), "/projects/shop"), "shop unknown", "? of 2 serving updated in #2", "n1 unknown")
 }
 
 func TestHomePageShowsTheWorstReplicaOfANode(t *testing.T) {
@@ -98,7 +98,7 @@ func TestHomePageShowsTheWorstReplicaOfANode(t *testing.T) {
 	down := fsm.Condition{Status: fsm.HealthUnhealthy, Reason: "crash loop"}
 	c.Must(t, fsm.HealthNote{Deployment: db.ID, Status: down.Status, Reason: down.Reason, Instances: []fsm.InstanceNote{{Node: node, Status: down.Status, Reason: down.Reason}}})
 	_, body := c.get(t, "/")
-	wants(t, "the home page", body, "2 of 3", node+" unhealthy", `class="st unhealthy"`, "Service db: crash loop")
+	wantText(t, "the home page", body, "2 of 3", node+" unhealthy", `class="st unhealthy"`, "Service db: crash loop")
 }
 
 func TestDeploymentPageShowsEachService(t *testing.T) {
@@ -119,14 +119,14 @@ func TestDeploymentPageShowsEachService(t *testing.T) {
 		last = pending[0]
 	}
 	viewer := c.as(t, fsm.Grant{Role: fsm.Viewer, Projects: []string{"shop"}})
-	wants(t, "the running deployment", c.text(t, viewer, "/deployments/"+id), "db unchanged from #1", "migrate health check", "web waiting for migrate to complete")
+	wantText(t, "the running deployment", c.text(t, viewer, "/deployments/"+id), "db unchanged from #1", "migrate health check", "web waiting for migrate to complete")
 
 	c.Must(t, fsm.DeploymentFail{ID: last.Deployment, Phase: last.Phase,
 		Failure: fsm.Failure{Phase: last.Phase, Code: errs.Unhealthy, Message: "exited with code 1", LogTail: []string{"| no such table: " + hostile}}})
 	for _, path := range []string{"/deployments/" + id, "/deployments/" + last.Deployment} { // a link to a child shows its parent
-		wants(t, path, c.text(t, viewer, path), "Service migrate failed in phase health check", "no such table: ", "#1 is still live", "migrate failed", "web cancelled")
+		wantText(t, path, c.text(t, viewer, path), "Service migrate failed in phase health check", "no such table: ", "#1 is still live", "migrate failed", "web cancelled")
 	}
-	wants(t, "the first deployment", c.text(t, viewer, "/deployments/"+first), "db deployed", "migrate completed", "Open this deployment")
+	wantText(t, "the first deployment", c.text(t, viewer, "/deployments/"+first), "db deployed", "migrate completed", "Open this deployment")
 }
 
 func TestLogsOfOneService(t *testing.T) {
@@ -137,11 +137,11 @@ func TestLogsOfOneService(t *testing.T) {
 		c.lines = append(c.lines, logs.NodeLine{LogLine: line, Stream: name, Place: fmt.Sprint(i + 1)})
 	}
 	_, body := c.get(t, "/projects/shop/logs?service=db")
-	wants(t, "the logs", body, "<span>#1 db</span>", "hello from db", "<option selected>db</option><option>migrate</option>", "kontiki logs shop --service db",
+	wantText(t, "the logs", body, "<span>#1 db</span>", "hello from db", "<option selected>db</option><option>migrate</option>", "kontiki logs shop --service db",
 		"?service=db&amp;span=24h", "log.txt?service=db")
 	_, download := c.get(t, "/projects/shop/log.txt?service=db")
-	wants(t, "the download", download, "n1 #1 db hello from db")
-	lacks(t, "the logs", body+download, "hello from web")
+	wantText(t, "the download", download, "n1 #1 db hello from db")
+	wantNoText(t, "the logs", body+download, "hello from web")
 }
 
 func TestRollbackOfAStatefulImageRequiresConfirmation(t *testing.T) {
@@ -150,12 +150,12 @@ func TestRollbackOfAStatefulImageRequiresConfirmation(t *testing.T) {
 	c.deployShop(t, shopServices(2, 2))
 	c.deployShop(t, shopServices(3, 2))
 	user := c.as(t, fsm.Grant{Role: fsm.Deployer, Projects: []string{"shop"}})
-	lacks(t, "a rollback of the web service", c.text(t, user, "/projects/shop?back=2"), "Change the image of")
-	wants(t, "a rollback of the database", c.text(t, user, "/projects/shop?back=1"), "Change the image of db.", "--to 1 --confirm-stateful", "skip one-shot service migrate")
+	wantNoText(t, "a rollback of the web service", c.text(t, user, "/projects/shop?back=2"), "Change the image of")
+	wantText(t, "a rollback of the database", c.text(t, user, "/projects/shop?back=1"), "Change the image of db.", "--to 1 --confirm-stateful", "skip one-shot service migrate")
 	res, body := c.submit(t, user, "/projects/shop?back=1", "/projects/shop/rollback", nil)
 	check(t, "without confirmation", http.StatusConflict, res, body)
 	res, body = c.submit(t, user, "/projects/shop?back=1", "/projects/shop/rollback", url.Values{"confirm_stateful": {"true"}})
-	if d := c.made(t, res, body); !d.ConfirmStateful || len(d.Members) != 3 {
+	if d := c.created(t, res, body); !d.ConfirmStateful || len(d.Members) != 3 {
 		t.Errorf("the rollback is %+v", d.Membership)
 	}
 }
@@ -169,11 +169,11 @@ func TestRedeployKeepsTheComposeOptions(t *testing.T) {
 	c.Must(t, fsm.ProjectEnv{Project: "shop", Set: map[string]fsm.Sealed{"MODE": {Key: "k1", Box: []byte("sealed")}}})
 	admin := c.signIn(t)
 	page := c.text(t, admin, "/projects/shop")
-	wants(t, "the project", page, "only services that change are restarted")
-	lacks(t, "the project", page, fsm.PrivateVariable(""))
+	wantText(t, "the project", page, "only services that change are restarted")
+	wantNoText(t, "the project", page, fsm.PrivateVariable(""))
 
 	res, body := c.submit(t, admin, "/projects/shop", "/projects/shop/rollback", nil)
-	applied := c.made(t, res, body)
+	applied := c.created(t, res, body)
 	c.Must(t, fsm.DeploymentCancel{ID: applied.ID})
 	_, redeployed := c.submitPlan(t, fsmtest.Secret, "project=shop&from=folder")
 	for _, d := range []*fsm.Deployment{applied, redeployed} {
@@ -192,9 +192,9 @@ func TestCompareShowsServices(t *testing.T) {
 	services[1] = shopServices(1, 1)[0]
 	services[1].Name, services[1].Spec.Container.Volumes = "cache", nil
 	page := c.text(t, c.signIn(t), "/deployments/"+c.deployShop(t, services)+"/compare")
-	wants(t, "the comparison", page, "cache – registry.example.org/db:1", "migrate registry.example.org/migrate:1 –",
+	wantText(t, "the comparison", page, "cache – registry.example.org/db:1", "migrate registry.example.org/migrate:1 –",
 		"web: image registry.example.org/web:1 registry.example.org/web:2", "web: replicas 2 3", "web: variable MODE – set", "No changes to kontiki.yaml settings")
-	lacks(t, "the comparison", page, "db: ", "db deployed", fsm.PrivateVariable(""))
+	wantNoText(t, "the comparison", page, "db: ", "db deployed", fsm.PrivateVariable(""))
 }
 
 func TestNetworkAndLinks(t *testing.T) {
@@ -207,10 +207,10 @@ func TestNetworkAndLinks(t *testing.T) {
 	billing[0].Spec.Network.Links = []string{"shop"}
 	c.DeployServices(t, "billing", "n1", fsm.DefaultSpec(), billing...)
 	admin := c.signIn(t)
-	wants(t, "plain", c.text(t, admin, "/projects/plain"), "Network shared bridge", "network.private: true")
-	wants(t, "shop", c.text(t, admin, "/projects/shop"), "Link to billing linked", "Link to gone project not found", "Link to plain does not link back")
+	wantText(t, "plain", c.text(t, admin, "/projects/plain"), "Network shared bridge", "network.private: true")
+	wantText(t, "shop", c.text(t, admin, "/projects/shop"), "Link to billing linked", "Link to gone project not found", "Link to plain does not link back")
 	limited := c.text(t, c.as(t, fsm.Grant{Role: fsm.Viewer, Projects: []string{"shop"}}), "/projects/shop")
-	wants(t, "shop for its viewer", limited, "Link to billing active if it links back", "Link to gone active if it links back")
+	wantText(t, "shop for its viewer", limited, "Link to billing active if it links back", "Link to gone active if it links back")
 }
 
 func TestGrantAndRevokeHostRights(t *testing.T) {
@@ -220,21 +220,21 @@ func TestGrantAndRevokeHostRights(t *testing.T) {
 	const page, grant, revoke = "/projects/shop", "/projects/shop/host-rights/grant", "/projects/shop/host-rights/revoke"
 	for _, right := range []string{"privileged", "path:/srv/media:ro"} {
 		res, body := c.submit(t, admin, page, grant, url.Values{"right": {right}})
-		done(t, "grant", res, body, page)
+		wantRedirect(t, "grant", res, body, page)
 	}
 	res, body := c.submit(t, admin, page, grant, url.Values{"right": {hostile}})
 	check(t, "an unknown right", http.StatusBadRequest, res, body)
-	res, body = c.order(t, deployer, grant, url.Values{"right": {"docker-socket"}})
+	res, body = c.postForm(t, deployer, grant, url.Values{"right": {"docker-socket"}})
 	check(t, "a grant by a deployer", http.StatusForbidden, res, body)
 
 	services := shopServices(2, 1)
 	services[2].Spec.Container.Compose.Privileged = true
 	c.deployShop(t, services)
 	shown := c.text(t, deployer, page)
-	wants(t, page, shown, "privileged used by web", "path:/srv/media:ro not in use")
-	lacks(t, page, shown, "Revoke", "Grant a host right")
+	wantText(t, page, shown, "privileged used by web", "path:/srv/media:ro not in use")
+	wantNoText(t, page, shown, "Revoke", "Grant a host right")
 	res, body = c.submit(t, admin, page, revoke, nil)
-	done(t, "revoke", res, body, page)
+	wantRedirect(t, "revoke", res, body, page)
 	if got := c.State().Project("shop").HostRights; !slices.Equal(got, []string{"privileged"}) {
 		t.Errorf("the project has the rights %v", got)
 	}

@@ -14,7 +14,7 @@ import (
 func TestSettingsAreChangedAGroupAtATime(t *testing.T) {
 	testtier.Slow(t)
 	c := newCluster(t)
-	c.newest(t)
+	c.useNewestLevel(t)
 	me := c.signIn(t)
 	_, body := c.get(t, "/settings")
 	for _, x := range api.AllSettings() {
@@ -24,18 +24,18 @@ func TestSettingsAreChangedAGroupAtATime(t *testing.T) {
 	}
 	for _, g := range api.SettingGroups { // unchanged values
 		res, body := c.submit(t, me, "/settings", "/settings/"+g.Name, nil)
-		done(t, g.Name, res, body, "/settings")
+		wantRedirect(t, g.Name, res, body, "/settings")
 	}
 	before := c.State().Cluster().ModifyIndex
 	if c.State().Cluster().Settings.Alerts != (fsm.AlertRules{}) {
 		t.Errorf("forms that change nothing have changed the settings: %+v", c.State().Settings())
 	}
 	res, body := c.submit(t, me, "/settings", "/settings/deployments", url.Values{"keep": {"7"}, "on_demand": {"off"}})
-	done(t, "deployments", res, body, "/settings")
+	wantRedirect(t, "deployments", res, body, "/settings")
 	res, body = c.submit(t, me, "/settings", "/settings/limits", url.Values{"deadlines.building": {"45m"}, "deadlines.health_check": {""}})
-	done(t, "time limits", res, body, "/settings")
+	wantRedirect(t, "time limits", res, body, "/settings")
 	res, body = c.submit(t, me, "/settings", "/settings/alerts", url.Values{"alerts.disk_low": {"20"}, "alerts.hold": {""}, "alerts.behind": {""}})
-	done(t, "alerts", res, body, "/settings")
+	wantRedirect(t, "alerts", res, body, "/settings")
 	s := c.State().Settings()
 	if want := fsm.DefaultAlertRules(); s.Alerts.DiskLow != 20 || s.Alerts.Hold != want.Hold || s.Alerts.Behind != want.Behind {
 		t.Errorf("the rules of alerts are %+v", s.Alerts)
@@ -48,7 +48,7 @@ func TestSettingsAreChangedAGroupAtATime(t *testing.T) {
 func TestValidationErrorIsShownAtItsFieldAndKeepsInput(t *testing.T) {
 	testtier.Slow(t)
 	c := newCluster(t)
-	c.newest(t)
+	c.useNewestLevel(t)
 	me := c.signIn(t)
 	for _, row := range []struct{ group, name, typed, says string }{
 		{"deployments", "keep", "0", "Use 1 or more"}, {"nodes", "node_lost", "5", "5s or 5m"}, {"alerts", "alerts.disk_low", "200", "1 to 99"}, {"addresses", "base_domain", hostile, "host name"},
@@ -72,10 +72,10 @@ func TestConcurrentSettingChangeIsNotLost(t *testing.T) {
 	}
 	change(func(s *fsm.Settings) { s.Keep, s.Builds = 9, 3 })
 	form := url.Values{"was.keep": {"5"}, "keep": {"7"}, "was.builds": {"16"}, "builds": {"16"}, "was.max_attempts": {"5"}, "max_attempts": {"6"}}
-	res, body := c.order(t, me, "/settings/deployments", form)
+	res, body := c.postForm(t, me, "/settings/deployments", form)
 	check(t, "a conflict", http.StatusConflict, res, body)
 	if s := c.State().Settings(); s.Keep != 9 || s.Builds != 3 || s.MaxAttempts != 5 {
-		t.Errorf("half of it was done: %+v", s)
+		t.Errorf("the change was partly applied: %+v", s)
 	}
 	for _, has := range []string{`name="was.keep" value="9"`, `name="keep" value="7"`, `name="was.max_attempts" value="5"`, `name="max_attempts" value="6"`, "Someone else changed this setting"} {
 		if !strings.Contains(body, has) {
@@ -83,8 +83,8 @@ func TestConcurrentSettingChangeIsNotLost(t *testing.T) {
 		}
 	}
 	form.Set("was.keep", "9") // the value shown when the form was redisplayed
-	res, body = c.order(t, me, "/settings/deployments", form)
-	done(t, "sent again", res, body, "/settings")
+	res, body = c.postForm(t, me, "/settings/deployments", form)
+	wantRedirect(t, "sent again", res, body, "/settings")
 	if s := c.State().Settings(); s.Keep != 7 || s.Builds != 3 || s.MaxAttempts != 6 {
 		t.Errorf("the settings are %+v", s)
 	}
@@ -92,10 +92,10 @@ func TestConcurrentSettingChangeIsNotLost(t *testing.T) {
 
 func TestCredentialsAreNeverShown(t *testing.T) {
 	c := newCluster(t)
-	c.newest(t)
+	c.useNewestLevel(t)
 	me := c.signIn(t)
 	res, body := c.submit(t, me, "/settings/credentials", "/settings/credentials", url.Values{"name": {"hub"}, "kind": {"registry"}, "server": {"registry.example.org"}, "username": {hostile}, "secret": {"s3cr3t\r\n"}})
-	done(t, "a credential", res, body, "/settings/credentials")
+	wantRedirect(t, "a credential", res, body, "/settings/credentials")
 	if secret, err := (sealer{}).OpenSecret(t.Context(), "credential/hub", c.State().Credential("hub").Secret); secret != "s3cr3t" {
 		t.Errorf("its secret is %q, %v", secret, err)
 	}
@@ -107,10 +107,10 @@ func TestCredentialsAreNeverShown(t *testing.T) {
 	res, body = c.submit(t, me, "/settings/credentials", "/settings/credentials", url.Values{"name": {"x"}, "kind": {"registry"}, "server": {"https://x"}, "secret": {"s3cr3t"}})
 	check(t, "a bad server", http.StatusBadRequest, res, body)
 	if strings.Contains(body, "s3cr3t") {
-		t.Error("a refusal has the secret in it")
+		t.Error("the error contains the secret")
 	}
 	res, body = c.submit(t, me, "/settings/credentials", "/settings/credentials/remove", url.Values{"name": {"hub"}})
-	done(t, "removing it", res, body, "/settings/credentials")
+	wantRedirect(t, "removing it", res, body, "/settings/credentials")
 	if c.State().Credential("hub") != nil {
 		t.Error("it is still there")
 	}

@@ -56,12 +56,12 @@ func TestEveryFieldOfASpecIsCompared(t *testing.T) {
 	for name, spec := range specs {
 		differs := diff(specKeys(fsm.DefaultSpec()), specKeys(spec))
 		if len(differs) == 0 {
-			t.Errorf("%s makes no difference", name)
+			t.Errorf("a change of %s is not shown", name)
 		}
 		for _, d := range differs {
 			key, _, _ := strings.Cut(d.Name, ".")
 			if _, err := config.ReadProject([]byte(key+": {unheard-of: 1}\n"), config.Reading{File: "kontiki.yaml"}); err != nil && strings.Contains(err.Error(), key+": unknown key") {
-				t.Errorf("%s is told as %s, which is no key: %v", name, key, err)
+				t.Errorf("%s is shown as %s, which is not a key: %v", name, key, err)
 			}
 		}
 	}

@@ -28,7 +28,7 @@ func TestAFailedFirstDeploymentNeedsAttention(t *testing.T) {
 func TestDurationDoesNotGrowWhenADeploymentIsReplaced(t *testing.T) {
 	c := newCluster(t)
 	first := c.deploy(t, "shop", "")
-	c.bring(t, first)
+	c.activate(t, first)
 	second := c.deploy(t, "shop", "")
 	hoursLater := func(b fsm.Body) {
 		cmd := fsm.NewCommand(b, "test")
@@ -56,6 +56,6 @@ func TestVariablesOfTheLiveDeploymentAreListed(t *testing.T) {
 	spec.Env = map[string]fsm.Sealed{"DATABASE_URL": {Key: "k", Box: []byte("box")}}
 	c.Must(t, fsm.DeploymentCreate{ID: id, Project: "shop", Create: true, Spec: spec, Nodes: []string{"n1", "n2"},
 		Source: fsm.Source{Type: fsm.SourceUpload, Digest: digest, Size: 7, Format: "tar.gz"}})
-	c.bring(t, id)
+	c.activate(t, id)
 	c.wantPage(t, "/projects/shop", ">DATABASE_URL</code>", `<p class="secondary">none</p>`)
 }

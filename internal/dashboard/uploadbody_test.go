@@ -49,7 +49,7 @@ func TestAnUploadMayTakeLong(t *testing.T) {
 		began := time.Now()
 		refused := &uploadBody{ReadCloser: io.NopCloser(&slowly{conn: conn, left: 100}), conn: http.NewResponseController(conn)}
 		if refused.drain(); time.Since(began) > time.Minute {
-			t.Errorf("what nobody wants was read for %v", time.Since(began))
+			t.Errorf("a rejected body was drained for %v", time.Since(began))
 		}
 	})
 }

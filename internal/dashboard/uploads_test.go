@@ -98,8 +98,8 @@ func (u *uploads) files(t *testing.T, digest string) []string {
 	return out
 }
 
-// may returns the secret of a token that has the role for all projects.
-func (c *cluster) may(t *testing.T, role fsm.UserRole) string {
+// tokenFor returns the secret of a token that has the role for all projects.
+func (c *cluster) tokenFor(t *testing.T, role fsm.UserRole) string {
 	t.Helper()
 	if role == fsm.Admin {
 		return fsmtest.Secret

@@ -125,14 +125,14 @@ func TestFirstAdminAddsUsers(t *testing.T) {
 	_, hers := ann.send(t, "/people", nil)
 	for _, has := range []string{"You need the admin role to view other users", "This browser", "Sign out everywhere"} {
 		if !strings.Contains(hers, has) {
-			t.Errorf("her page lacks %q:\n%s", has, hers)
+			t.Errorf("the user's page lacks %q:\n%s", has, hers)
 		}
 	}
 	if res, body := ann.send(t, "/people", url.Values{"name": {"eve"}, "role": {"admin"}, "projects": {""}}); res.StatusCode != http.StatusForbidden || !strings.Contains(body, "requires the admin role") {
-		t.Errorf("she adds somebody: status %d with\n%s", res.StatusCode, body)
+		t.Errorf("a non-admin adds a user: status %d with\n%s", res.StatusCode, body)
 	}
 	if res, body := admin.send(t, "/people/nobody", nil); res.StatusCode != http.StatusNotFound {
-		t.Errorf("nobody's page: status %d with\n%s", res.StatusCode, body)
+		t.Errorf("the page of an unknown user: status %d with\n%s", res.StatusCode, body)
 	}
 }
 
@@ -161,7 +161,7 @@ func TestHomePageOfProjectLimitedUser(t *testing.T) {
 	res, body := admin.add(t, "otto", "deployer:shop").send(t, "/", nil)
 	check(t, "the first page", http.StatusOK, res, body)
 	if !strings.Contains(body, `href="/projects/shop"`) {
-		t.Errorf("he sees\n%s", body)
+		t.Errorf("the user sees\n%s", body)
 	}
 }
 
@@ -173,24 +173,24 @@ func TestUserIsUpdatedAndRemoved(t *testing.T) {
 	res, body := admin.send(t, at, nil)
 	check(t, at, http.StatusOK, res, body)
 	if !strings.Contains(body, "kontiki user set анна+1@example.org --role viewer</code>") && !strings.Contains(body, "kontiki user set анна&#43;1@example.org --role viewer</code>") {
-		t.Errorf("the command that does the same is not in\n%s", body)
+		t.Errorf("the equivalent command is not in\n%s", body)
 	}
 	if res, body := admin.send(t, at+"/roles", url.Values{"role": {"operator", ""}, "projects": {"shop", ""}}); res.Header.Get("Location") != "/people" {
 		t.Errorf("other roles: status %d with\n%s", res.StatusCode, body)
 	}
 	if g := c.State().User("анна+1@example.org").Grants; len(g) != 1 || g[0].Role != fsm.Operator || g[0].Projects[0] != "shop" {
-		t.Errorf("she has %+v", g)
+		t.Errorf("the user is %+v", g)
 	}
 	if res, body := admin.send(t, at+"/invite", url.Values{}); links.FindString(body) == "" {
 		t.Errorf("another link: status %d with\n%s", res.StatusCode, body)
 	}
 	if res, body := admin.send(t, at+"/sign-out", url.Values{}); res.StatusCode != http.StatusSeeOther {
-		t.Errorf("signing her out: status %d with\n%s", res.StatusCode, body)
+		t.Errorf("signing the user out: status %d with\n%s", res.StatusCode, body)
 	}
 	ann.wantOut(t)
 	ann.send(t, "/sign-in", url.Values{"name": {"анна+1@example.org"}, "password": {herPassword}})
 	if res, body := admin.send(t, at+"/remove", url.Values{}); res.StatusCode != http.StatusSeeOther {
-		t.Errorf("removing her: status %d with\n%s", res.StatusCode, body)
+		t.Errorf("removing the user: status %d with\n%s", res.StatusCode, body)
 	}
 	ann.wantOut(t)
 }
@@ -250,7 +250,7 @@ func TestOwnSessionsAndPassword(t *testing.T) {
 	}
 	other.wantOut(t)
 	if res, body := ann.send(t, "/people", nil); res.StatusCode != http.StatusOK || !strings.Contains(body, "1 active session") {
-		t.Errorf("her own browser: status %d with\n%s", res.StatusCode, body)
+		t.Errorf("the current session: status %d with\n%s", res.StatusCode, body)
 	}
 	other.send(t, "/sign-in", url.Values{"name": {"ann"}, "password": {next}})
 	ann.send(t, "/sessions/end", url.Values{})
@@ -279,7 +279,7 @@ func TestCrossOriginFormsAreRejected(t *testing.T) {
 		}
 	}
 	if c.Applied() != before {
-		t.Errorf("%d entries came of it", c.Applied()-before)
+		t.Errorf("got %d audit entries", c.Applied()-before)
 	}
 }
 
@@ -289,7 +289,7 @@ func TestATokenIsShownOnceAndRevoked(t *testing.T) {
 	check(t, "a new token", http.StatusOK, res, body)
 	secret := regexp.MustCompile(`kt_\w+`).FindString(body)
 	if res, _ := c.browser().send(t, "/sign-in", url.Values{"token": {secret}}); res.StatusCode != http.StatusSeeOther {
-		t.Errorf("the token %q is not good: status %d", secret, res.StatusCode)
+		t.Errorf("the token %q is rejected: status %d", secret, res.StatusCode)
 	}
 	_, list := admin.send(t, "/people", nil)
 	revoke := regexp.MustCompile(`/tokens/(\w+)/revoke" data-submit><button class="bad">Revoke ci `).FindStringSubmatch(list)
