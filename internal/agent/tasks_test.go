@@ -256,6 +256,21 @@ func TestServicesStopInReverseDependencyOrder(t *testing.T) {
 	})
 }
 
+// Before the switch a new database already has the live data, and a new worker takes jobs.
+func TestServicesOfAFailedDeploymentStopGracefully(t *testing.T) {
+	atLevel8(t, func(s *stage) {
+		s.compose(1, false, s.service("db", 1, nil, withVolume))
+		s.compose(2, false, s.service("db", 2, nil, withVolume), s.service("worker", 2, nil), s.service("migrate", 2, []string{"db", "worker"}))
+		s.must(fsm.DeploymentCancel{ID: id(2)})
+		pass(time.Minute)
+		for _, service := range []string{"db", "worker"} {
+			if want := "shop/" + fsm.ChildID(id(2), service) + " 10s"; !slices.Contains(s.disk.stops, want) {
+				t.Errorf("%s was not given its grace period: %v", service, s.disk.stops)
+			}
+		}
+	})
+}
+
 func TestPreviewVolumesAreRemovedWithThePreview(t *testing.T) {
 	atLevel8(t, func(s *stage) {
 		s.compose(1, false, s.service("db", 1, nil, withVolume))
