@@ -37,7 +37,7 @@ func TestTheGuideNamesEveryMetric(t *testing.T) {
 	g.bring(t, deploy(t, c, "hello", "one").ID)
 	g.scrape(t, 0)
 	families := g.scrape(t, 0)
-	optional := []string{"kontiki_project_ill", "kontiki_container_restarts_total"} // no project is unhealthy, and none runs in a container
+	optional := []string{"kontiki_project_ill", "kontiki_service_replica", "kontiki_container_restarts_total"} // no project is unhealthy, and none runs in a container
 	named := regexp.MustCompile(`kontiki_[a-z_]+`).FindAllString(string(guide), -1)
 	for _, name := range named {
 		if families[name] == nil && !slices.Contains(optional, name) {

@@ -45,6 +45,8 @@ func TestADeploymentIsShownWithItsServices(t *testing.T) {
 	if !d.IsImage() || !d.Listens() || len(d.Instances) != 2 || d.Spec.Replicas != 2 {
 		t.Errorf("an older client does not see the web service: %+v", d)
 	}
+	wantMetrics(t, g.scrape(t, 0), map[string]float64{`kontiki_deployments{phase="active",status="active"}`: 1,
+		`kontiki_service_replica{deployment="` + d.Services[0].Deployment + `",health="unhealthy",project="shop",service="db"}`: 1})
 	nodes := []api.Peer{{Node: *g.State().Node("n1"), Reachable: true}}
 	if got := api.CountReplicas(d, nodes).String(); got != "3 of 3" {
 		t.Errorf("the replicas are counted as %s", got)

@@ -151,6 +151,11 @@ func (x *collector) projects(e emitter, state *fsm.State) {
 	for _, status := range statuses {
 		e.send("kontiki_projects", float64(now[status]), label{"health", string(status)})
 	}
+	for d := range state.DeploymentsIn(fsm.StatusActive) {
+		if d.IsChild() {
+			e.send("kontiki_service_replica", 1, label{"project", d.Project}, label{"service", d.Service}, label{"deployment", d.ID}, label{"health", string(d.Health.Status)})
+		}
+	}
 }
 
 var nodeStates = []fsm.NodeState{fsm.NodeReady, fsm.NodeAway, fsm.NodeLost, fsm.NodeLeaving, fsm.NodeDraining, fsm.NodeDrained}

@@ -63,7 +63,7 @@ var panels = []struct {
 }
 
 // unshown lists metrics that have no panel. They are for alert rules and ad hoc queries.
-var unshown = []string{"kontiki_build_info", "kontiki_container_memory_limit_bytes", "kontiki_alerts_silenced", "kontiki_backup_due_timestamp_seconds", "kontiki_log_stalled", "kontiki_raft_leader_known", "kontiki_raft_term", "kontiki_raft_commit_index",
+var unshown = []string{"kontiki_service_replica", "kontiki_build_info", "kontiki_container_memory_limit_bytes", "kontiki_alerts_silenced", "kontiki_backup_due_timestamp_seconds", "kontiki_log_stalled", "kontiki_raft_leader_known", "kontiki_raft_term", "kontiki_raft_commit_index",
 	"kontiki_raft_applied_index", "kontiki_node_disk_bytes", "kontiki_mirror_applied_index", "kontiki_mirror_lag_entries", "kontiki_mirror_rows_per_second", "kontiki_mirror_streaming",
 	"kontiki_mirror_last_error_timestamp_seconds", "kontiki_mirror_mended_total", "kontiki_mirror_altered", "kontiki_mirror_overflow_total"}
 

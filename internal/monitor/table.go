@@ -69,6 +69,7 @@ var Metrics = []Metric{
 	{"kontiki_deployments_total", TypeCounter, "Finished deployments by outcome, since this node started.", "", OfState, []string{"outcome"}},
 	{"kontiki_mirror_overflow_total", TypeCounter, "History records dropped before they reached the mirror.", "", OfState, nil},
 	{"kontiki_nodes", TypeGauge, "Nodes by state.", "", OfState, []string{"state"}},
+	{"kontiki_service_replica", TypeGauge, "Live replicas of services, with the deployment label of their container metrics; always 1.", "", OfState, []string{"project", "service", "deployment", "health"}},
 	{"kontiki_project_ill", TypeGauge, "Projects that are not healthy; always 1.", UnitBool, OfState, []string{"project", "health"}},
 	{"kontiki_projects", TypeGauge, "Projects with a live deployment, by health.", "", OfState, []string{"health"}},
 	{"kontiki_removals_held", TypeGauge, "Removals awaiting operator confirmation.", "", OfState, []string{"node"}},

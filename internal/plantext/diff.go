@@ -51,7 +51,7 @@ func Changes(s *fsm.State, next *fsm.Deployment, unread ...api.ChangeKind) []api
 	}
 	changes = append(changes, serviceChanges(s, live, next)...)
 	for running := range s.NumberedIn(fsm.StatusRunning) {
-		if running.Project == next.Project && !running.Preview && (next.RollbackOf == live.ID || next.Rebuilds == live.ID) {
+		if running.Project == next.Project && running.ID != next.ID && !running.Preview && (next.RollbackOf == live.ID || next.Rebuilds == live.ID) {
 			changes = append(changes, api.PlanChange{Action: api.PlanUpdate, Kind: api.ChangeSetting, Warning: true,
 				Message: fmt.Sprintf("undo #%d, which is still running: this redeploys #%d after it", running.Number, live.Number)})
 		}

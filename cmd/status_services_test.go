@@ -1,0 +1,25 @@
+package cmd
+
+import (
+	"testing"
+
+	"kontiki/api"
+	"kontiki/fsm"
+)
+
+func TestTheStateOfAServiceIsShown(t *testing.T) {
+	healthy := fsm.Condition{Status: fsm.HealthHealthy}
+	on := func(node string) []fsm.Instance { return []fsm.Instance{{Node: node, Condition: healthy}} }
+	nodes := []api.Peer{{Node: fsm.Node{ID: "n1", Engine: fsm.EngineDocker}, Reachable: true}, {Node: fsm.Node{ID: "n2", Engine: fsm.EngineDocker}}}
+	for want, s := range map[[2]string]fsm.ServiceStatus{
+		{"waiting", "for db to be healthy"}:    {Status: fsm.StatusRunning, WaitingFor: "db to be healthy"},
+		{"building", ""}:                       {Status: fsm.StatusRunning, Phase: fsm.PhaseBuilding},
+		{"completed", ""}:                      {Status: fsm.StatusCompleted, OneShot: true},
+		{"healthy", "redis:7"}:                 {Status: fsm.StatusActive, Health: healthy, Instances: on("n1"), Image: "redis:7"},
+		{"unknown", "its node is unreachable"}: {Status: fsm.StatusActive, Health: healthy, Instances: on("n2")},
+	} {
+		if status, details := serviceState(s, nodes); [2]string{status, details} != want {
+			t.Errorf("%+v is shown as %q, %q, want %q", s, status, details, want)
+		}
+	}
+}
