@@ -95,6 +95,9 @@ func (c *Content) scanCompose(folder *source.Folder, project string, spec *api.S
 	c.Warnings = append(c.Warnings, compose.UnusedSettings(full)...)
 	if !app.Incomplete {
 		c.App, c.Warnings = app, append(c.Warnings, app.Warnings...)
+	} else {
+		c.Warnings = append(c.Warnings, "the services are not listed, because they depend on the project's variables; "+
+			"see them with kontiki config check --env NAME=VALUE. A changed service with a volume stops before it is replaced")
 	}
 	return nil
 }

@@ -16,12 +16,15 @@ import (
 
 // Limits on the input. Load returns an error as soon as one is exceeded.
 const (
-	maxFileSize = 1 << 20 // bytes of one compose file
-	maxFiles    = 1000    // files read, counting every use
-	maxValues   = 100_000 // YAML values after expanding aliases and extends
-	maxText     = 8 << 20 // bytes of all values after expanding aliases and variables
-	maxDepth    = 32      // nesting of values, and of variable defaults
-	maxPorts    = 2048    // ports after expanding ranges
+	maxFileSize  = 1 << 20   // bytes of one compose file
+	maxFiles     = 1000      // files and YAML documents read, counting every use
+	maxValues    = 100_000   // YAML values after expanding aliases and extends
+	maxText      = 8 << 20   // bytes of all values after expanding aliases and variables
+	maxDepth     = 32        // nesting of values, and of variable defaults
+	maxEntries   = 1024      // entries of one list or mapping, variables used in one key, and mounts in all
+	maxMerged    = 1_000_000 // values in the results of all merges
+	maxGenerated = 128       // SERVICE_* variables
+	maxPorts     = 2048      // ports after expanding ranges
 )
 
 // MaxSealedFile is the size limit in bytes of an env file, a config or a secret.

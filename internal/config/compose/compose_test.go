@@ -15,6 +15,7 @@ import (
 
 	"kontiki/errs"
 	"kontiki/fsm"
+	"kontiki/internal/base/testtier"
 	"kontiki/internal/source"
 )
 
@@ -191,6 +192,7 @@ func TestErrorsNameTheLineAndTheFix(t *testing.T) {
 		service("    user: ${A:?}${B?}\n    hostname: ${C:?why}"):   {"required variables are not set: A (compose.yaml:4), B (compose.yaml:4), C (compose.yaml:5)"},
 		"services: {web: {image: '${IMAGE}'}}":                      {"default to an empty string: IMAGE (compose.yaml:1)"},
 		service("    volumes: [data:/data]"):                        {"compose.yaml:4: services.web.volumes", "top-level key volumes"},
+		service("    x-kontiki: {publish: [5432]}"):                 {"port 5432, which is not in ports"},
 		"include: [compose.yaml]":                                   {"includes itself"},
 		"services: {web: {build: .}}":                               {"Dockerfile does not exist"},
 		"":                                                          {"no services"},
@@ -250,6 +252,7 @@ func TestNothingIsReadOutsideTheTree(t *testing.T) {
 }
 
 func TestLimits(t *testing.T) {
+	testtier.Slow(t)
 	bomb, merges, env := "x-0: &a0 [a, a]\n", "x-0: &a0 {}\n", "V0=aaaaaaaa\n"
 	for i := 1; i < 30; i++ {
 		bomb += fmt.Sprintf("x-%d: &a%[1]d [*a%d, *a%[2]d, *a%[2]d, *a%[2]d]\n", i, i-1)
@@ -268,6 +271,8 @@ func TestLimits(t *testing.T) {
 		"100000 values":             {"compose.yaml": merges + "services: *a29"},
 		"nested more than":          {"compose.yaml": "services: &a {web: *a}"},
 		"expand to too much text":   {"compose.yaml": services(1), ".env": env},
+		"more than 1000 files":      {"compose.yaml": strings.Repeat("--- {}\n", 2*maxFiles)},
+		"more than 1024 entries":    {"compose.yaml": "services: {web: {image: a, expose: [" + strings.Repeat("1,", maxEntries+1) + "]}}"},
 		"larger than 1024 KiB":      {"compose.yaml": strings.Repeat("#", maxFileSize+1)},
 		"more than 2048 ports":      {"compose.yaml": "services: {web: {image: nginx, ports: ['1-65535:1-65535']}}"},
 		"more than 128 services":    {"compose.yaml": services(fsm.MaxServices + 1)},

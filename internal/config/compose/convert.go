@@ -59,6 +59,14 @@ func (l *loader) convert(project *types.Project) {
 		l.fail(l.origins.find(keyPath{"services"}), "split the application into several projects", "more than %d services", fsm.MaxServices)
 		return
 	}
+	mounts := 0
+	for _, s := range c.services {
+		mounts += len(s.in.Volumes)
+	}
+	if mounts > maxEntries || len(l.app.Generated) > maxGenerated {
+		l.fail(l.origins.find(keyPath{"services"}), "split the application into several projects", "more than %d mounts, or %d variables to generate", maxEntries, maxGenerated)
+		return
+	}
 	for _, step := range []func(*service){(*service).lifecycle, (*service).image, (*service).environment, (*service).process, (*service).health,
 		(*service).resources, (*service).privileges, (*service).network, (*service).mounts, (*service).files, (*service).hideSecrets} {
 		for _, s := range c.services {
@@ -201,9 +209,10 @@ func (s *service) build(from *service) bool {
 		s.app.Inputs.Builds = append(s.app.Inputs.Builds, fsm.Build{Context: context, Dockerfile: dockerfile})
 	}
 	s.spec.Build = fsm.Build{Context: context, Dockerfile: dockerfile, Target: b.Target, NoCache: b.NoCache}
+	seal := s.sealer(from.at("build", "args"))
 	for name, value := range b.Args {
 		if value != nil {
-			put(&s.spec.Build.Args, name, s.seal(*value, from.at("build", "args")))
+			put(&s.spec.Build.Args, name, seal(*value))
 		}
 	}
 	for _, ref := range b.Secrets {
@@ -345,9 +354,9 @@ func (s *service) labels() {
 		maps.Copy(labels, rawVariables(string(content)))
 	}
 	maps.Copy(labels, s.in.Labels)
-	proxied := false
+	proxied, seal := false, s.sealer(s.at("labels"))
 	for _, name := range slices.Sorted(maps.Keys(labels)) {
-		put(&s.compose.Labels, name, s.seal(labels[name], s.at("labels")))
+		put(&s.compose.Labels, name, seal(labels[name]))
 		proxied = proxied || strings.HasPrefix(name, "traefik.http.") || strings.HasPrefix(name, "caddy")
 	}
 	if proxied {

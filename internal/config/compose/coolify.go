@@ -113,13 +113,13 @@ func (l *loader) templateValue(name string) (string, bool) {
 	if value, ok := l.app.Generated[name]; ok {
 		return value, true
 	}
-	if m := generatedName.FindStringSubmatch(name); m != nil {
+	if m := generatedName.FindStringSubmatch(name); m != nil && len(l.app.Generated) <= maxGenerated {
 		size, _ := strconv.Atoi(cmp.Or(m[2], "32")) // digits
 		l.app.Generated[name] = l.generate(m[1], size)
 		return l.app.Generated[name], true
 	}
 	if m := urlName.FindStringSubmatch(name); m != nil {
-		if !slices.Contains(l.template.urls, m[2]) && len(l.template.urls) < maxPorts {
+		if !slices.Contains(l.template.urls, m[2]) && len(l.template.urls) < maxEntries {
 			l.template.urls = append(l.template.urls, m[2])
 		}
 		scheme, host, _ := strings.Cut(l.URL, "://")

@@ -111,11 +111,13 @@ This page lists every key of the [Compose specification](https://docs.docker.com
 | Services | %d |
 | Size of a compose file | %d MiB |
 | Size of an env file, config or secret | %d KiB |
-| Files read | %d |
+| Files and YAML documents read | %d |
+| Entries of a list or mapping, and mounts in all | %d |
+| Generated `+"`SERVICE_*`"+` variables | %d |
 | Values after expanding aliases, variables and `+"`extends`"+` | %d, and %d MiB |
 | Nesting | %d levels |
 | Ports after expanding ranges | %d |
-`, fsm.MaxServices, maxFileSize>>20, MaxSealedFile>>10, maxFiles, maxValues, maxText>>20, maxDepth, maxPorts)
+`, fsm.MaxServices, maxFileSize>>20, MaxSealedFile>>10, maxFiles, maxEntries, maxGenerated, maxValues, maxText>>20, maxDepth, maxPorts)
 	type section struct{ title, prefix string }
 	sections := []section{{"Top level", ""}, {"Services", inService}, {"Build", inBuild}, {"Deploy", inDeploy}, {"Hooks in pre_start", inHook},
 		{"Networks", "networks.*"}, {"Volumes", "volumes.*"}, {"Configs", "configs.*"}, {"Secrets", "secrets.*"}}

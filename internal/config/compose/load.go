@@ -42,7 +42,7 @@ type loader struct {
 	unset, required map[string]origin // the variables that were missing, with their first use
 	template        *coolify          // nil unless a file is a Coolify template
 
-	files, values, text, ports int // counted against the limits
+	files, values, text, ports, merged int // counted against the limits
 }
 
 // scope is what a compose file's paths and variables are resolved against.
@@ -131,6 +131,10 @@ func (l *loader) merge(base *document, d document) (err error) {
 		remove(base.model, p)
 	}
 	base.origins.add(d.origins)
+	if l.merged += len(base.origins); l.merged > maxMerged { // each merge visits the whole model
+		l.fail(d.origins.find(nil), "use fewer files", "the application has too many large files to merge")
+		return errReported
+	}
 	if base.model, err = override.Merge(base.model, d.model); err == nil {
 		base.model, err = override.EnforceUnicity(base.model)
 	}
@@ -367,11 +371,18 @@ func (l *loader) rejected(all origins, err error) error {
 // inTree reports whether a clean path is inside the tree.
 func inTree(name string) bool { return fs.ValidPath(name) && !strings.HasPrefix(name, "~") }
 
-// read returns the content of a file of the tree. at is the place that names it.
-func (l *loader) read(at origin, name string, limit int) ([]byte, error) {
+func (l *loader) countFile(at origin) error {
 	if l.files++; l.files > maxFiles {
 		l.fail(at, "use fewer files", "the application reads more than %d files", maxFiles)
-		return nil, errReported
+		return errReported
+	}
+	return nil
+}
+
+// read returns the content of a file of the tree. at is the place that names it.
+func (l *loader) read(at origin, name string, limit int) ([]byte, error) {
+	if err := l.countFile(at); err != nil {
+		return nil, err
 	}
 	if !inTree(name) {
 		l.fail(at, "move the file into the source, or deploy a parent folder and choose the compose file with -f", "%s is outside the source", name)

@@ -238,11 +238,15 @@ func (c *converter) hasContent(dir string) bool {
 // or services write to each of them anyway, which shows that the application expects concurrent writers.
 func (s *service) overlap() {
 	c := &s.spec.Container
-	if len(c.Volumes) == 0 {
-		return
+	order := ""
+	if d := s.in.Deploy; d != nil && d.UpdateConfig != nil {
+		order = d.UpdateConfig.Order
 	}
-	if d := s.in.Deploy; d != nil && d.UpdateConfig != nil && d.UpdateConfig.Order != "" {
-		c.Overlap = d.UpdateConfig.Order == "start-first"
+	if len(c.Volumes) == 0 && order == "stop-first" {
+		s.note(s.at("deploy", "update_config", "order"), "has no effect: a service without volumes always starts first")
+	}
+	if len(c.Volumes) == 0 || order != "" {
+		c.Overlap = order == "start-first" && len(c.Volumes) > 0
 		return
 	}
 	several := s.spec.Replicas > 1 || s.spec.Replicas == fsm.ReplicasAll

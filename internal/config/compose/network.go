@@ -255,6 +255,11 @@ func (s *service) publish() {
 		}
 		return
 	}
+	for _, target := range s.settings.Publish {
+		if !slices.ContainsFunc(s.in.Ports, func(p types.ServicePortConfig) bool { return portNumber(p.Target) == target }) {
+			s.fail(s.at(extension), "list the container's side of an entry in ports", "publish lists port %d, which is not in ports", target)
+		}
+	}
 	private := map[string][]string{} // ports by reason
 	for _, p := range s.in.Ports {
 		first, _, _ := strings.Cut(p.Published, "-")

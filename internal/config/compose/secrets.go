@@ -21,43 +21,45 @@ func FileVariable(name string) string {
 	return fsm.PrivateVariable("file." + strings.ReplaceAll(uniqueName(name), "-", "_"))
 }
 
-// seal replaces the sensitive values that were interpolated at a key with references to private variables, so that text can be stored
-// unencrypted. The node expands them again.
-func (s *service) seal(text string, at origin) string {
-	names := sortedSet(slices.Clone(at.variables))
-	slices.SortStableFunc(names, func(a, b string) int { return len(s.used[b]) - len(s.used[a]) }) // the longest match wins
-	var pairs []string
-	values := map[string]string{}
-	for _, name := range names {
+// sealer returns a function that replaces the sensitive values that were interpolated at a key with references to private variables,
+// so that the text can be stored unencrypted. The node expands them again.
+func (s *service) sealer(at origin) func(text string) string {
+	values := map[string]string{} // by private variable
+	for _, name := range sortedSet(slices.Clone(at.variables)) {
 		value := s.used[name]
 		if value == "" || len(secret.SensitiveValues(map[string]string{name: value})) == 0 {
 			continue
 		}
-		// Splitting a command into words may have cut the value apart.
-		parts := strings.FieldsFunc(value, func(r rune) bool { return strings.ContainsRune(" \t\r\n'\"\\", r) })
-		if strings.Contains(text, value) {
-			parts = []string{value}
-		}
-		for i, part := range parts {
-			key := fsm.PrivateVariable(name)
+		values[fsm.PrivateVariable(name)] = value
+		// Splitting a command into words may cut the value apart.
+		for i, part := range strings.FieldsFunc(value, func(r rune) bool { return strings.ContainsRune(" \t\r\n'\"\\", r) }) {
 			if part != value {
-				key += "." + strconv.Itoa(i)
+				values[fsm.PrivateVariable(name+"."+strconv.Itoa(i))] = part
 			}
-			pairs, values[key] = append(pairs, part, "${"+key+"}"), part
 		}
 	}
-	text = strings.NewReplacer(pairs...).Replace(text)
-	for key, value := range values {
-		if strings.Contains(text, "${"+key+"}") {
-			s.out.Env[key] = value
-		}
+	keys := slices.Sorted(maps.Keys(values))
+	slices.SortStableFunc(keys, func(a, b string) int { return len(values[b]) - len(values[a]) }) // the longest match wins
+	var pairs []string
+	for _, key := range keys {
+		pairs = append(pairs, values[key], "${"+key+"}")
 	}
-	return text
+	replacer := strings.NewReplacer(pairs...)
+	return func(text string) string {
+		text = replacer.Replace(text)
+		for rest := range strings.SplitSeq(text, "${") {
+			if key, _, _ := strings.Cut(rest, "}"); values[key] != "" {
+				s.out.Env[key] = values[key]
+			}
+		}
+		return text
+	}
 }
 
 func (s *service) sealAll(words []string, at origin) (out []string) {
+	seal := s.sealer(at)
 	for _, word := range words {
-		out = append(out, s.seal(word, at))
+		out = append(out, seal(word))
 	}
 	return out
 }

@@ -54,6 +54,9 @@ func (l *loader) parse(file string, content []byte, variables lookup) ([]documen
 			l.fail(at, "check the indentation and quotes; YAML does not allow tabs", "invalid YAML: %s", strings.TrimPrefix(err.Error(), "yaml: "))
 			return nil, errReported
 		}
+		if len(documents) > 0 && l.countFile(origin{file: file, line: root.Line}) != nil {
+			return nil, errReported
+		}
 		d := decoder{loader: l, document: document{origins: origins{"": {file: file, line: 1}}}, file: file, lookup: variables}
 		value, err := d.value(root.Content[0], nil, 0)
 		if err != nil {
@@ -95,6 +98,9 @@ func (d *decoder) value(n *yaml.Node, p keyPath, depth int) (any, error) {
 	}
 	if depth > maxDepth {
 		return nil, d.invalid(n, nil, "check for an alias that refers to its own anchor", "values are nested more than %d deep", maxDepth)
+	}
+	if n.Kind == yaml.SequenceNode && len(n.Content) > maxEntries || len(n.Content) > 2*maxEntries {
+		return nil, d.invalid(n, p, "remove some of them", "more than %d entries", maxEntries)
 	}
 	if n.Tag == "!reset" || n.Tag == "!override" {
 		d.replaces = append(d.replaces, p)
@@ -226,7 +232,9 @@ func (d *decoder) interpolate(n *yaml.Node, p keyPath) (any, error) {
 		return nil, d.invalid(n, p, "write ${NAME}, ${NAME:-default} or ${NAME:?error}, and $$ for a dollar sign", "%v", err)
 	}
 	at := d.at(n, p)
-	d.use(p, e.used)
+	if d.use(p, e.used) > maxEntries || len(d.app.Generated) > maxGenerated {
+		return nil, d.invalid(n, p, "use fewer variables", "more than %d variables in one key, or %d to generate", maxEntries, maxGenerated)
+	}
 	if err := d.spend(at, 0, e.out.Len()); err != nil {
 		return nil, err
 	}
@@ -246,10 +254,11 @@ func (d *decoder) interpolate(n *yaml.Node, p keyPath) (any, error) {
 	return e.out.String(), nil
 }
 
-// use records that the value at p comes from variables. They are recorded at the service's key, such as command.
-func (d *decoder) use(p keyPath, variables map[string]string) {
-	if len(variables) == 0 {
-		return
+// use records that the value at p comes from variables. They are recorded at the service's key, such as command. It
+// returns how many that key has.
+func (d *decoder) use(p keyPath, variables map[string]string) int {
+	if len(variables) == 0 || len(variables) > maxEntries {
+		return len(variables)
 	}
 	maps.Copy(d.used, variables)
 	depth := 3
@@ -264,6 +273,7 @@ func (d *decoder) use(p keyPath, variables map[string]string) {
 		}
 	}
 	d.document.origins[id] = at
+	return len(at.variables)
 }
 
 // partialValue returns what stands in for a value whose variables may be set on the cluster.
@@ -274,9 +284,13 @@ func (d *decoder) partialValue(p keyPath, e *expansion) any {
 	if len(p) > 2 && p[0] == "services" {
 		switch p[2] {
 		case "image":
-			return "image"
-		case "environment", "command", "entrypoint":
+			return "named-by-a-variable"
+		case "environment", "command", "entrypoint", "labels":
 			return e.out.String() + "x"
+		case "build", "healthcheck", "pre_start":
+			if slices.ContainsFunc(p[3:], func(key string) bool { return slices.Contains([]string{"args", "test", "command", "environment"}, key) }) {
+				return e.out.String() + "x"
+			}
 		}
 	}
 	d.app.Incomplete = true
