@@ -12,6 +12,8 @@ type PlanRequest struct {
 	Kind fsm.ArtifactKind `json:"kind,omitempty"` // "" if unknown
 	// File is the project file of an upload that is not Complete, if the caller has read it.
 	File *Spec `json:"file,omitempty"`
+	// Services names the services in the source's compose file, if the caller has read it.
+	Services []string `json:"services,omitempty"`
 }
 
 // PlanChange is one difference between the live deployment and the planned one. It never contains a secret.

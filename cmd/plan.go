@@ -16,7 +16,7 @@ import (
 
 // fetchPlan asks the cluster for the plan of a deployment.
 func fetchPlan(ctx context.Context, c *client.Client, project string, in api.Deploy, content upload.Content) (api.Plan, error) {
-	plan, err := c.PlanDeploy(ctx, project, api.PlanRequest{Deploy: in, Kind: content.Kind})
+	plan, err := c.PlanDeploy(ctx, project, api.PlanRequest{Deploy: in, Kind: content.Kind, Services: content.App.Names()})
 	if errs.CodeOf(err) != errs.MethodNotAllowed {
 		return plan, err
 	}

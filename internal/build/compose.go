@@ -17,6 +17,7 @@ import (
 	"kontiki/fsm"
 	"kontiki/internal/agent"
 	"kontiki/internal/config/compose"
+	"kontiki/internal/plantext"
 	"kontiki/internal/source"
 	"kontiki/internal/source/treemount"
 )
@@ -93,6 +94,8 @@ func (a application) declare(ctx context.Context, variables map[string]string, s
 	defer tree.Close()
 	if a.d.Preview {
 		isolatePreview(app)
+	} else {
+		app.Warnings = append(plantext.Warnings(plantext.WithServices(nil, state.ActiveOf(state.Project(a.d.Project)), app.Names())), app.Warnings...)
 	}
 	out = agent.Declaration{Hosts: app.Hosts(), Notes: app.Notes, Warnings: append(compose.UnusedSettings(a.spec), app.Warnings...)}
 	if err := state.CheckNewDomains(a.d.Project, out.Hosts, state.ClusterWide(a.d)); err != nil {
@@ -151,6 +154,9 @@ func isolatePreview(app *compose.App) {
 		if n := &s.Spec.Network; len(n.Links)+len(n.Ports) > 0 {
 			app.Notes = append(app.Notes, "service "+s.Name+": a preview has no links and no published ports")
 			n.Links, n.Ports = nil, nil
+		}
+		if s.OneShot || len(s.Spec.Container.Release) > 0 {
+			app.Warnings = append(app.Warnings, "service "+s.Name+" runs its one-time commands with the project's variables, so it also migrates any database outside the preview that they name")
 		}
 		if routed == nil && len(s.Routes) > 0 {
 			routed = s

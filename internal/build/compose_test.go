@@ -103,6 +103,24 @@ func TestInputChangesOnlyForTheAffectedService(t *testing.T) {
 	}
 }
 
+// If this digest changes, an upgrade of Kontiki restarts every unchanged service at its next deployment. Give new fields of the spec
+// omitempty, and keep the conversion's defaults.
+func TestInputIsStableAcrossVersions(t *testing.T) {
+	const want = "f83425c39df40af82620486f33783a9135ad79a465ec9ff104e025510786a65f"
+	db := declareIn(t, composeCluster(t), uploadOf(t, "", nil), shopTree, map[string]string{"PASSWORD": "secret"}).Services[0]
+	if got, _, _ := strings.Cut(db.Input, "."); got != want {
+		t.Errorf("got %s, want %s", got, want)
+	}
+}
+
+func TestRemovingAServiceIsAWarning(t *testing.T) {
+	log := composeCluster(t)
+	log.DeployServices(t, "p", "n1", fsm.DefaultSpec(), fsmtest.Service("web", "1"), fsmtest.Service("cache", "1"))
+	if got := declareIn(t, log, uploadOf(t, "", nil), shopTree, nil).Warnings; !slices.Equal(got, []string{"remove service cache; its volumes are kept"}) {
+		t.Errorf("warnings %q", got)
+	}
+}
+
 func TestAPreviewHasNoLinksOrPublishedPorts(t *testing.T) {
 	d := uploadOf(t, "", nil)
 	d.Preview = true

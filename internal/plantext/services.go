@@ -8,6 +8,25 @@ import (
 	"kontiki/fsm"
 )
 
+func removeService(name string) api.PlanChange {
+	return api.PlanChange{Action: api.PlanRemove, Kind: api.ChangeService, Name: name, Warning: true, Message: fmt.Sprintf("remove service %s; its volumes are kept", name)}
+}
+
+// WithServices completes the changes of a deployment that is not built yet with the names of its services. live may be nil.
+func WithServices(changes []api.PlanChange, live *fsm.Deployment, services []string) []api.PlanChange {
+	if live == nil || len(services) == 0 {
+		return changes
+	}
+	for _, m := range live.Members {
+		removal := removeService(m.Name)
+		if m.OneShot || slices.Contains(services, m.Name) || slices.Contains(changes, removal) {
+			continue
+		}
+		changes = append(slices.DeleteFunc(changes, func(c api.PlanChange) bool { return c.Kind == api.ChangeService && c.Name == m.Name }), removal)
+	}
+	return changes
+}
+
 // serviceChanges lists what next, which is not live yet, does to the services of the live deployment. The services of a
 // rollback are known. Those of any other deployment are compared only once it is built.
 func serviceChanges(s *fsm.State, live, next *fsm.Deployment) (out []api.PlanChange) {
@@ -27,7 +46,7 @@ func serviceChanges(s *fsm.State, live, next *fsm.Deployment) (out []api.PlanCha
 			add(api.PlanUpdate, false, old.Service, "if service %s changed, stop it before its replacement starts: the two cannot run at the same time", old.Service)
 		case !known:
 		case w == nil || w.OneShot:
-			add(api.PlanRemove, true, old.Service, "remove service %s; its volumes are kept", old.Service)
+			out = append(out, removeService(old.Service))
 		case slices.Contains(stateful, old):
 			add(api.PlanUpdate, true, old.Service, "stop service %s and start it with the image of #%d, which may not be able to read its current data", old.Service, w.Number)
 		case s.Unchanged(w) != nil:

@@ -97,6 +97,17 @@ func Load(tree Tree, o Options) (app *App, err error) {
 	return nil, nil
 }
 
+// Names returns the names of the services. a may be nil.
+func (a *App) Names() (names []string) {
+	if a == nil {
+		return nil
+	}
+	for _, s := range a.Services {
+		names = append(names, s.Name)
+	}
+	return names
+}
+
 // Hosts returns the sorted host names of the application's routes.
 func (a *App) Hosts() (hosts []string) {
 	for _, s := range a.Services {

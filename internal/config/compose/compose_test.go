@@ -175,27 +175,28 @@ services:
 func TestErrorsNameTheLineAndTheFix(t *testing.T) {
 	service := func(lines string) string { return "services:\n  web:\n    image: nginx\n" + lines }
 	for text, want := range map[string][]string{
-		service("    prots: [80]"):                                  {"compose.yaml:4: services.web.prots: unknown key", "spelling"},
-		service("    ports: 80"):                                    {"compose.yaml:4: services.web.ports"},
-		service("    ports: ['x:y']"):                               {"compose.yaml:4: services.web.ports"},
-		service("    init: ${X:-maybe}"):                            {"compose.yaml:4: services.web.init"},
-		service("\tuser: x"):                                        {"invalid YAML", "compose.yaml:4", "tabs"},
-		service("    image: other"):                                 {"compose.yaml:4", "duplicate key"},
-		service("    user: ${"):                                     {"compose.yaml:4: services.web.user", "$$"},
-		service("    depends_on: [db]"):                             {"compose.yaml:4: services.web.depends_on", "undefined service"},
-		service("    gpus: all\n    volumes_from: ['container:a']"): {"compose.yaml:4: services.web.gpus: not supported", "compose.yaml:5: services.web.volumes_from", "named volumes"},
-		service("    sysctls: {vm.swappiness: 1}"):                  {"compose.yaml:4: services.web.sysctls", "namespaced"},
-		service("    volumes:\n    - /a\n    - ./a.conf:/a.conf"):   {"compose.yaml:6: services.web.volumes: a.conf does not exist"},
-		service("    x-kontiki: {route: []}"):                       {`compose.yaml:4: services.web.x-kontiki: unknown key "route"`},
-		service("    extends: web"):                                 {"compose.yaml:4: services.web.extends", "extends itself"},
-		service("    hostname: $HOST_TOKEN"):                        {"HOST_TOKEN would be stored unencrypted"},
-		service("    user: ${A:?}${B?}\n    hostname: ${C:?why}"):   {"required variables are not set: A (compose.yaml:4), B (compose.yaml:4), C (compose.yaml:5)"},
-		"services: {web: {image: '${IMAGE}'}}":                      {"default to an empty string: IMAGE (compose.yaml:1)"},
-		service("    volumes: [data:/data]"):                        {"compose.yaml:4: services.web.volumes", "top-level key volumes"},
-		service("    x-kontiki: {publish: [5432]}"):                 {"port 5432, which is not in ports"},
-		"include: [compose.yaml]":                                   {"includes itself"},
-		"services: {web: {build: .}}":                               {"Dockerfile does not exist"},
-		"":                                                          {"no services"},
+		service("    prots: [80]"):                                    {"compose.yaml:4: services.web.prots: unknown key", "spelling"},
+		service("    ports: 80"):                                      {"compose.yaml:4: services.web.ports"},
+		service("    ports: ['x:y']"):                                 {"compose.yaml:4: services.web.ports"},
+		service("    init: ${X:-maybe}"):                              {"compose.yaml:4: services.web.init"},
+		service("\tuser: x"):                                          {"invalid YAML", "compose.yaml:4", "tabs"},
+		service("    image: other"):                                   {"compose.yaml:4", "duplicate key"},
+		service("    user: ${"):                                       {"compose.yaml:4: services.web.user", "$$"},
+		service("    depends_on: [db]"):                               {"compose.yaml:4: services.web.depends_on", "undefined service"},
+		service("    gpus: all\n    volumes_from: ['container:a']"):   {"compose.yaml:4: services.web.gpus: not supported", "compose.yaml:5: services.web.volumes_from", "named volumes"},
+		service("    sysctls: {vm.swappiness: 1}"):                    {"compose.yaml:4: services.web.sysctls", "namespaced"},
+		service("    volumes:\n    - /a\n    - ./a.conf:/a.conf"):     {"compose.yaml:6: services.web.volumes: a.conf does not exist"},
+		service("    x-kontiki: {route: []}"):                         {`compose.yaml:4: services.web.x-kontiki: unknown key "route"`},
+		service("    extends: web"):                                   {"compose.yaml:4: services.web.extends", "extends itself"},
+		service("    hostname: $HOST_TOKEN"):                          {"HOST_TOKEN would be stored unencrypted"},
+		service("    user: ${A:?}${B?}\n    hostname: ${C:?why}"):     {"required variables are not set: A (compose.yaml:4), B (compose.yaml:4), C (compose.yaml:5)"},
+		"services: {web: {image: '${IMAGE}'}}":                        {"default to an empty string: IMAGE (compose.yaml:1)"},
+		service("    volumes: [data:/data]"):                          {"compose.yaml:4: services.web.volumes", "top-level key volumes"},
+		service("    x-kontiki: {publish: [5432]}"):                   {"port 5432, which is not in ports"},
+		service("    network_mode: host\n    deploy: {mode: global}"): {"compose.yaml:5: services.web.deploy", "start-first"},
+		"include: [compose.yaml]":                                     {"includes itself"},
+		"services: {web: {build: .}}":                                 {"Dockerfile does not exist"},
+		"":                                                            {"no services"},
 	} {
 		_, err := Load(files{"compose.yaml": text}.tree(), Options{Variables: map[string]string{"HOST_TOKEN": "abc"}})
 		if errs.CodeOf(err) != errs.Invalid {
@@ -407,13 +408,16 @@ services:
   worker: {image: app, volumes: ["media:/m", "own:/o"]}
   proxy: {image: nginx, volumes: ["media:/m:ro"]}
   db: {image: postgres, volumes: ["db:/d"]}
-  backup: {image: app, volumes: ["db:/d"], deploy: {update_config: {order: stop-first}}}
-volumes: {media: , own: , db: }`}, Options{})
+  dump: {image: postgres, volumes: ["db:/d"]}
+  vault: {image: vault, volumes: ["vault:/v"]}
+  backup: {image: backup, volumes: ["vault:/v"], deploy: {update_config: {order: start-first}}}
+  collector: {image: collector, volumes: ["/var/log:/logs"], deploy: {mode: global}}
+volumes: {media: , own: , db: , vault: }`}, Options{})
 	got := map[string]bool{}
 	for _, s := range app.Services {
 		got[s.Name] = s.Spec.Container.Overlap
 	}
-	equal(t, "overlap", got, map[string]bool{"web": true, "worker": false, "proxy": true, "db": false, "backup": false})
+	equal(t, "overlap", got, map[string]bool{"web": true, "worker": false, "proxy": false, "db": false, "dump": false, "vault": false, "backup": true, "collector": true})
 }
 
 func TestOneShotServices(t *testing.T) {

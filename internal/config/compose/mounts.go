@@ -234,25 +234,46 @@ func (c *converter) hasContent(dir string) bool {
 	return found
 }
 
-// overlap decides whether the service's old and new containers may use its volumes at the same time. They may if other replicas
-// or services write to each of them anyway, which shows that the application expects concurrent writers.
+// overlap decides whether the service's old and new containers may use its data at the same time. Unless the file says so, they may
+// only if the same application already has concurrent writers: other replicas, or services with the same image. A sidecar that
+// mounts the volume proves nothing, and neither do read-only volumes, because the image may declare one of its own.
 func (s *service) overlap() {
-	c := &s.spec.Container
-	order := ""
+	order, several := "", s.spec.Replicas > 1 || s.spec.Replicas == fsm.ReplicasAll
 	if d := s.in.Deploy; d != nil && d.UpdateConfig != nil {
 		order = d.UpdateConfig.Order
 	}
-	if len(c.Volumes) == 0 && order == "stop-first" {
+	c := &s.spec.Container
+	switch {
+	case order == "start-first":
+		c.Overlap = true
+	case !s.spec.Exclusive() && order == "stop-first":
 		s.note(s.at("deploy", "update_config", "order"), "has no effect: a service without volumes always starts first")
+	case !s.spec.Exclusive():
+	case order != "" || s.isDatastore() || s.compose.HostNetwork:
+		if several {
+			s.fail(s.at("deploy"), "run one replica; or set deploy.update_config.order to start-first if two containers can share its data and ports",
+				"the service cannot have several replicas, because it must stop before it is replaced")
+		}
+	case several:
+		c.Overlap = true
+	default:
+		withoutVolumes := *s.spec
+		withoutVolumes.Container.Volumes = nil
+		written := slices.DeleteFunc(slices.Clone(c.Volumes), func(v fsm.Volume) bool { return v.ReadOnly })
+		c.Overlap = !withoutVolumes.Exclusive() && len(written) > 0 && !slices.ContainsFunc(written, func(v fsm.Volume) bool { return !s.hasPeerWriter(v.Name) })
 	}
-	if len(c.Volumes) == 0 || order != "" {
-		c.Overlap = order == "start-first" && len(c.Volumes) > 0
-		return
+}
+
+// hasPeerWriter reports whether another long-running service with the same image or Dockerfile writes to a volume.
+func (s *service) hasPeerWriter(volume string) bool {
+	application := func(s *service) string {
+		if s.out.Image != nil {
+			return s.out.Image.Reference
+		}
+		return "build " + s.spec.Build.Dockerfile + " " + s.spec.Build.Target
 	}
-	several := s.spec.Replicas > 1 || s.spec.Replicas == fsm.ReplicasAll
-	c.Overlap = !s.isDatastore() && (several || !slices.ContainsFunc(c.Volumes, func(v fsm.Volume) bool {
-		return !v.ReadOnly && !slices.ContainsFunc(s.services, func(other *service) bool {
-			return other != s && !other.out.OneShot && slices.ContainsFunc(other.spec.Container.Volumes, func(w fsm.Volume) bool { return w.Name == v.Name && !w.ReadOnly })
-		})
-	}))
+	return slices.ContainsFunc(s.services, func(other *service) bool {
+		return other != s && !other.out.OneShot && application(other) == application(s) &&
+			slices.ContainsFunc(other.spec.Container.Volumes, func(v fsm.Volume) bool { return v.Name == volume && !v.ReadOnly })
+	})
 }
