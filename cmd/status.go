@@ -47,6 +47,7 @@ func (s *statusCmd) cluster(ctx context.Context, c *client.Client) error {
 		out := clusterStatus{ClusterStatus: status}
 		if herr == nil {
 			out.Health, out.Alerts, out.Unknown, out.Backup = health.Status, health.Alerts, health.Unknown, health.Backup
+			out.SharedBridge = health.SharedBridge
 		} else {
 			out.Unknown = herr.Error()
 		}
@@ -60,6 +61,7 @@ func (s *statusCmd) cluster(ctx context.Context, c *client.Client) error {
 	if b := health.Backup; b != nil {
 		rows = append(rows, []string{"backup", lastBackup(*b)})
 	}
+	rows = append(rows, sharedBridgeRows(health.SharedBridge)...)
 	if status.Stale > 0 {
 		rows = append(rows, []string{"state", fmt.Sprintf("up to %s out of date: node %s cannot reach a leader", status.Stale.Std().Round(time.Second), status.Node)})
 	}
@@ -81,6 +83,8 @@ type clusterStatus struct {
 	Alerts  []api.Alert        `json:"alerts,omitempty"`
 	Unknown string             `json:"unknown,omitempty"` // why health or some alerts are not known
 	Backup  *api.BackupSummary `json:"backup,omitempty"`
+	// SharedBridge lists the projects that are not isolated from each other.
+	SharedBridge []string `json:"shared_bridge,omitempty"`
 }
 
 func (a *app) printAlerts(alerts []api.Alert) {
@@ -157,6 +161,7 @@ func (p projectStatus) rows(nodes []api.Peer) [][]string {
 		rows = append(rows, []string{"serving", fmt.Sprintf(format, p.Active.Number, p.Active.ID, serving(*p.Active, nodes))},
 			[]string{"health", healthText(health)})
 		rows = append(rows, instanceRows(*p.Active)...)
+		rows = append(rows, networkRows(p.Active)...)
 	}
 	if p.Newest != nil && p.Newest.ID != p.Project.Active {
 		rows = append(rows, []string{"newest", fmt.Sprintf("#%d (%s) %s", p.Newest.Number, p.Newest.ID, statusSummary(*p.Newest))})

@@ -65,7 +65,7 @@ func applyNetworkPoolChoose(t *tx, _ Command, b NetworkPoolChoose) (any, error) 
 	return nil, nil
 }
 
-// checkPoolChange rejects an invalid pool, and a change while the current one is in use.
+// checkPoolChange rejects an invalid pool, and a change while a container has an address in the current one.
 func (s *State) checkPoolChange(pool string) error {
 	current := s.Settings().NetworkPool
 	if pool == current {
@@ -74,9 +74,9 @@ func (s *State) checkPoolChange(pool string) error {
 	if _, err := ParsePool(pool); pool != "" && err != nil {
 		return err
 	}
-	if current != "" && s.NetworkInUse() {
+	if current != "" && s.Network().hasEndpoints() {
 		return errs.New(errs.Conflict, "network_pool cannot change while containers use %s", current).WithField("network_pool").
-			WithHint("stop the projects that use the project network, change the setting, and deploy them again")
+			WithHint("delete the projects that use the project network first, or drain the nodes that conflict with the pool")
 	}
 	return nil
 }

@@ -62,12 +62,19 @@ func (s *State) NetworkPool() (Pool, bool) {
 	return pool, err == nil
 }
 
-// NetworkInUse reports whether a container has an address in the pool, or a running or live deployment may need one.
-func (s *State) NetworkInUse() bool {
-	for _, n := range s.Network().Nodes {
-		if len(n.Endpoints) > 0 {
+func (n *NetworkState) hasEndpoints() bool {
+	for _, node := range n.Nodes {
+		if len(node.Endpoints) > 0 {
 			return true
 		}
+	}
+	return false
+}
+
+// NetworkInUse reports whether a container has an address in the pool, or a running or live deployment may need one.
+func (s *State) NetworkInUse() bool {
+	if s.Network().hasEndpoints() {
+		return true
 	}
 	for _, deployments := range []func(func(*Deployment) bool){s.DeploymentsIn(StatusRunning), s.DeploymentsIn(StatusActive), s.OwnHostOnly()} {
 		for d := range deployments {
@@ -79,8 +86,11 @@ func (s *State) NetworkInUse() bool {
 	return false
 }
 
-// OnProjectNetwork reports whether the deployment runs containers on its project's network.
-func (d *Deployment) OnProjectNetwork() bool { return d.Spec.Network.Private && d.IsImage() }
+// OnProjectNetwork reports whether the deployment runs containers on its project's network. For a service
+// that is known before its image is built.
+func (d *Deployment) OnProjectNetwork() bool {
+	return d.Spec.Network.Private && (d.IsImage() || d.IsChild())
+}
 
 // OnSharedBridge reports whether d is a single-container deployment on the engine's default bridge. d may be nil.
 func (d *Deployment) OnSharedBridge() bool {

@@ -42,10 +42,10 @@ func (p PublishedPort) collides(o PublishedPort) bool {
 }
 
 func (d *Deployment) publishes() bool {
-	return len(d.Spec.Network.Ports) > 0 && !d.Preview && (d.IsImage() || d.IsChild())
+	return len(d.Spec.Network.Ports) > 0 && !d.Preview && d.OnProjectNetwork()
 }
 
-// reservedFor describes what Kontiki itself uses a port for, or returns "".
+// reservedFor describes what the nodes themselves use a port for, or returns "".
 func (s *State) reservedFor(p PublishedPort) string {
 	is := func(addr string) bool {
 		_, port, err := net.SplitHostPort(addr)
@@ -53,6 +53,9 @@ func (s *State) reservedFor(p PublishedPort) string {
 	}
 	if p.Protocol == TCP && (p.Port == 80 || p.Port == 443 || p.Port == s.Settings().HTTPSPort) {
 		return "the ingress"
+	}
+	if p.Protocol == TCP && p.Port == 22 { // a node could take it while sshd is down, and lock its administrators out
+		return "SSH"
 	}
 	for n := range s.Nodes() {
 		if is(n.ClusterAddr) || p.Protocol == TCP && (is(n.APIAddr) || is(n.IngressAddr)) {

@@ -154,15 +154,15 @@ func TestAPublishedPortHasOneOwner(t *testing.T) {
 		}
 		return false
 	}
-	if !deploys("git", tcp(22)) || !deploys("git", tcp(22)) || !deploys("vpn", udp(22), udp(443), udp(7400)) {
+	if !deploys("git", tcp(2222)) || !deploys("git", tcp(2222)) || !deploys("vpn", udp(2222), udp(22), udp(443), udp(7400)) {
 		t.Error("a free port or the project's own was refused")
 	}
-	for _, taken := range []fsm.PublishedPort{tcp(22), tcp(80), tcp(443), tcp(7400), tcp(7401), udp(7401), tcp(7480)} {
+	for _, taken := range []fsm.PublishedPort{tcp(2222), tcp(22), tcp(80), tcp(443), tcp(7400), tcp(7401), udp(7401), tcp(7480)} {
 		if deploys("other", taken) {
 			t.Errorf("%s was published", taken)
 		}
 	}
-	if !deploys("git") || !deploys("other", tcp(22)) {
+	if !deploys("git") || !deploys("other", tcp(2222)) {
 		t.Error("a released port was refused")
 	}
 	a, b := fsmtest.Service("a", "1"), fsmtest.Service("b", "1")

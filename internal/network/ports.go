@@ -25,8 +25,13 @@ import (
 type publisher struct {
 	host      string // address to listen on; "" for all
 	listeners map[listenerKey]io.Closer
+	taken     map[listenerKey]time.Time // when another process was last seen to have the port
 	wg        sync.WaitGroup
 }
+
+// takeoverDelay is how long a port must have been free before the node takes it from another process, which may only be
+// restarting.
+const takeoverDelay = time.Minute
 
 type listenerKey struct {
 	protocol fsm.PortProtocol
@@ -48,11 +53,17 @@ func (p *publisher) update(ctx context.Context, plan *Plan) (failed []inventory.
 		}
 		return !keep
 	})
+	taken := map[listenerKey]time.Time{}
 	for key, port := range want {
 		if p.listeners[key] != nil {
 			continue
 		}
 		l, err := p.listen(ctx, port.Port, key)
+		if last := p.taken[key]; err != nil {
+			taken[key] = time.Now()
+		} else if time.Since(last) < takeoverDelay {
+			taken[key], err = last, cmp.Or(l.Close(), errors.New("another process used it less than a minute ago"))
+		}
 		if err != nil {
 			failed = append(failed, inventory.UnpublishedPort{Project: port.Project, Port: port.PublishedPort, Error: cmp.Or(errors.Unwrap(err), err).Error()})
 			continue
@@ -62,6 +73,7 @@ func (p *publisher) update(ctx context.Context, plan *Plan) (failed []inventory.
 		}
 		p.listeners[key] = l
 	}
+	p.taken = taken
 	slices.SortFunc(failed, func(a, b inventory.UnpublishedPort) int { return comparePorts(a.Port, b.Port) })
 	return failed
 }

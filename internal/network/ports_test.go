@@ -72,7 +72,7 @@ func TestForwardUDPRespondsToEachClientFromTheAddressItUsed(t *testing.T) {
 	<-done
 }
 
-func TestPublisherRetriesATakenPort(t *testing.T) {
+func TestPublisherTakesAPortOnlyOnceItHasStayedFree(t *testing.T) {
 	other := must(net.Listen("tcp", "127.0.0.1:0"))
 	plan := &Plan{Pool: must(fsm.ParsePool(defaultPools[0])), Subnet: 1,
 		Ports: []Port{{PublishedPort: fsm.PublishedPort{Port: other.Addr().(*net.TCPAddr).Port, Protocol: fsm.TCP}, Project: "shop"}}}
@@ -84,6 +84,12 @@ func TestPublisherRetriesATakenPort(t *testing.T) {
 	}
 	if err := other.Close(); err != nil {
 		t.Fatal(err)
+	}
+	if failed := p.update(ctx, plan); len(failed) != 1 || len(p.listeners) > 0 {
+		t.Fatalf("it took the port of a process that may be restarting: %+v", failed)
+	}
+	for key, at := range p.taken {
+		p.taken[key] = at.Add(-takeoverDelay)
 	}
 	if failed := p.update(ctx, plan); len(failed) > 0 || len(p.listeners) != 1 {
 		t.Errorf("%+v", failed)
