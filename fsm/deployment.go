@@ -275,14 +275,7 @@ func (d *Deployment) Blobs() []string {
 	if d.GivenUp() {
 		return nil
 	}
-	digests := []string{d.Source.Digest}
-	if d.Artifact != nil {
-		digests = append(digests, d.Artifact.Content, d.Artifact.Manifest)
-	}
-	if c := d.Spec.Container.Compose; c != nil && c.Files != "" {
-		digests = append(digests, c.Files)
-	}
-	return digests
+	return d.digests()
 }
 
 // Live reports whether the deployment should currently be serving: it is the active deployment, a retained preview, or

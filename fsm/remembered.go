@@ -17,6 +17,9 @@ func (d *Deployment) digests() []string {
 	if d.Artifact != nil {
 		all = append(all, d.Artifact.Content, d.Artifact.Manifest)
 	}
+	if c := d.Spec.Container.Compose; c != nil && c.Files != "" {
+		all = append(all, c.Files)
+	}
 	return all
 }
 

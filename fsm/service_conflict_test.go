@@ -59,3 +59,16 @@ func TestAServiceDoesNotStartOnAnotherVolumeUnlessAccepted(t *testing.T) {
 		})
 	}
 }
+
+// Otherwise the removal limit takes them for a sign of lost state, and waits for an operator.
+func TestTheMountedFilesOfCollectedServicesAreAccountedFor(t *testing.T) {
+	m := forServices(t)
+	first := m.deployServices(1, []Service{service("web", 1, func(s *Service) {
+		s.Spec.Container.Compose = &Compose{Mounts: []Mount{{Type: MountTree, Source: "conf", Target: "/conf"}}, Files: digest("files")}
+	})})
+	m.deployServices(2, []Service{service("web", 2)})
+	m.ok(DeploymentCollect{ID: first})
+	if !m.state().Remembered()[digest("files")] {
+		t.Error("the state does not account for the blob")
+	}
+}
