@@ -20,7 +20,7 @@ type Compose struct {
 	NoImageHealthcheck bool `json:"no_image_healthcheck,omitempty"`
 
 	WorkingDir      string            `json:"working_dir,omitempty"`
-	Hostname        string            `json:"hostname,omitempty"`
+	Hostname        string            `json:"hostname,omitempty"`    // a DNS name in the project network
 	ExtraHosts      []string          `json:"extra_hosts,omitempty"` // name:address; the address may be host-gateway
 	TTY             bool              `json:"tty,omitempty"`
 	StdinOpen       bool              `json:"stdin_open,omitempty"`

@@ -22,7 +22,7 @@ const labelHostPort = "kontiki.host-port"
 // applyCompose replaces Kontiki's defaults with Docker's and applies the settings of a compose service.
 func (e *Engine) applyCompose(b blueprint, d *fsm.Deployment) {
 	c, limits := d.Spec.Container.Compose, d.Spec.Container.Resources
-	b.config.WorkingDir, b.config.Hostname, b.config.StopSignal = c.WorkingDir, c.Hostname, c.StopSignal
+	b.config.WorkingDir, b.config.StopSignal = c.WorkingDir, c.StopSignal
 	b.config.Tty, b.config.OpenStdin = c.TTY, c.StdinOpen
 	maps.Copy(b.config.Labels, c.Labels) // their names cannot start with "kontiki."
 	b.host.ExtraHosts, b.host.GroupAdd, b.host.Sysctls = c.ExtraHosts, c.GroupAdd, c.Sysctls

@@ -63,7 +63,16 @@ func mountedFiles(t *testing.T) func(*engine.Config) {
 
 func TestComposeServiceGetsItsFilesAndDockersDefaults(t *testing.T) {
 	t.Parallel()
-	e := open(t, mountedFiles(t))
+	checkComposeService(t, open(t, mountedFiles(t)))
+}
+
+func TestSystemComposeServiceOnTheNewestEngine(t *testing.T) {
+	t.Parallel()
+	host := dockertest.StartRelease(t, dockertest.Forky, true).Host
+	checkComposeService(t, open(t, mountedFiles(t), func(c *engine.Config) { c.Host = host }))
+}
+
+func checkComposeService(t *testing.T, e *Engine) {
 	password, host := fsm.PrivateVariable("PASSWORD"), t.TempDir()
 	img := dockertest.Image{Ports: []string{"8080/tcp", "9090/tcp"}, Files: map[string][]byte{"html/old.html": nil}}
 	d := e.deploy(t, img, func(s *fsm.Spec) {
