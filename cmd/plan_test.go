@@ -66,14 +66,14 @@ func TestRenderPlan(t *testing.T) {
   ~ change port
   - reset command to its default
   ! remove variable A
-  + run deployment #2 on nodes that are chosen later
+  + run deployment #2 on nodes to be chosen later
 `},
 		{"a container that cannot overlap", api.Plan{Project: "app", Number: 4, Nodes: []string{"n1"}, Replaces: &older,
 			PlanSource: api.PlanSource{Kind: fsm.ArtifactImage, StopFirst: true, DownAtMost: 90_000, Stops: []api.PlanContainer{{Node: "n1", Number: 1}}}},
 			upload.Content{Files: 2, Bytes: 2048, Kind: fsm.ArtifactImage}, `Plan for project app:
   + upload 2 files, 2.0 KiB
   + build an image from it
-  - stop the container of #1 on n1 first: they share volumes
+  - stop the container of #1 on n1 first: both deployments use the same volumes
   ! app is down until the new container is healthy, for at most 1m30s
   + run deployment #4 on n1
   ~ replace #1 (v1)
@@ -102,7 +102,7 @@ func TestRenderPlan(t *testing.T) {
 			PlanSource: api.PlanSource{StopFirst: true, Supposed: true, DownAtMost: 90_000, Stops: []api.PlanContainer{{Node: "n1", Number: 1}}}},
 			upload.Content{Git: &fsm.Git{URL: "https://git.example.org/app.git"}}, `Plan for project app:
   + clone https://git.example.org/app.git at its default branch
-  - stop the container of #1 on n1 first: they share volumes
+  - stop the container of #1 on n1 first: both deployments use the same volumes
   ! app is down until the new container is healthy, for at most 1m30s
     this assumes that kontiki.yaml declares the same volumes
   + run deployment #4 on n1

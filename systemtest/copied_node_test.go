@@ -30,7 +30,7 @@ func TestSystemDuplicateNodeID(t *testing.T) {
 	twin := n.copyOf(t)
 	n.start(t)
 	c.awaitReady(t, n)
-	says := []string{string(errs.IdentityMismatch), "another process runs as node", n.cluster, "kontiki join"}
+	says := []string{string(errs.IdentityMismatch), "another process is already running as node", n.cluster, "kontiki join"}
 	elsewhere := append([]string{"server", "--json", "--data", twin.data()}, twin.engine...)
 	wantText(t, twin.refused(t, 1, elsewhere...), says...)
 	wantText(t, twin.refused(t, 1, twin.serverArgs()...), says...) // on the node's own addresses

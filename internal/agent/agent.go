@@ -60,30 +60,30 @@ type Apps struct {
 // Agent runs the work that the committed state assigns to one node.
 type Agent struct {
 	cfg     Config
-	slots   *lock.Semaphore // for deployment steps
-	upkeep  *lock.Semaphore // for repairs, so that they never block deployments
-	fetches *lock.Semaphore // for repairs that must fetch an artifact first
-	copies  *lock.Semaphore // for fetching and dropping blobs
-	drains  *lock.Semaphore // for draining containers and preserving their data, so that these block nothing else
-	builds  chan struct{}   // for image builds
+	slots   *lock.Semaphore // limits concurrent deployment steps
+	upkeep  *lock.Semaphore // limits repairs, separately so that they never block deployments
+	fetches *lock.Semaphore // limits repairs that must fetch an artifact first
+	copies  *lock.Semaphore // limits blob fetches and removals
+	drains  *lock.Semaphore // limits container drains and volume adoption, so that they block nothing else
+	builds  chan struct{}   // limits image builds
 	done    chan struct{}   // signals that a job has ended
 
 	locks   *lock.Locks // per project: shared for normal work, exclusive for removals
-	starts  lock.Locks  // see startLock and taskLock
+	starts  lock.Locks  // start and task locks; see startLock and taskLock
 	copied  copied
 	jobs    map[jobKey]*job
 	current map[string]placementKey // project → the placement that its current symlink points to
-	seen    uint64                  // log index up to which sweepActive has examined deployments
-	// described is the log index up to which sweepImages has examined deployments.
+	seen    uint64                  // last log index that sweepActive has processed
+	// described is the last log index that sweepImages has processed.
 	described uint64
 	kept      map[string]string // project → the deployment whose image volumes have been preserved
 	settled   settled
 	backOff   backOff
 
-	// identified is the log index up to which sweepVolumes has examined deployments.
+	// identified is the last log index that sweepVolumes has processed.
 	identified uint64
 
-	tasksSeen uint64          // log index up to which sweepTasks has examined deployments
+	tasksSeen uint64          // last log index that sweepTasks has processed
 	taskLocks map[string]bool // deployments whose task lock this node holds
 	stopOrder stopOrder
 
@@ -99,7 +99,7 @@ const (
 	// jobDescribe reports the volumes that an image declares. jobKeep preserves a container's data in such volumes.
 	jobDescribe = "describe"
 	jobKeep     = "keep"
-	jobIdentify = "identify" // for the volumes of a deployment
+	jobIdentify = "identify" // reports the IDs of a deployment's volumes
 )
 
 // jobKey identifies a job: a step by deployment, phase and attempt; a switch or resume by project; a repair by ID and
@@ -205,7 +205,7 @@ func (a *Agent) sweepRepairs(ctx context.Context, s *fsm.State) {
 				return
 			}
 			switch r.Kind {
-			case fsm.RepairPlace, fsm.RepairRestart, fsm.RepairCleanup, fsm.RepairForget, fsm.RepairRemove: // these take their slot together with the project lock, which may be a long wait
+			case fsm.RepairPlace, fsm.RepairRestart, fsm.RepairCleanup, fsm.RepairForget, fsm.RepairRemove: // these acquire a slot themselves, together with the project lock, which may take long
 				a.runRepair(ctx, r)
 			case fsm.RepairRetire:
 				if a.awaitDrained(ctx, r.Deployment) != nil || a.awaitDependents(ctx, r.Deployment) != nil {

@@ -17,9 +17,9 @@ const (
 // errDeferred means that a phase is too slow to run early.
 var errDeferred = errs.New(errs.Unavailable, "an image build needs a build slot")
 
-// runAhead also runs the next phase if that is known to be quick, and adds its result to the report. This saves log entries
-// for static deployments. If the phase fails or takes too long, nothing is reported: it runs again in its own turn and
-// fails there.
+// runAhead also runs the next phase if that is known to be quick, and adds its result to the report. This saves log
+// entries for static deployments. If the phase fails or takes too long, nothing is reported: it runs again later as a
+// regular step.
 func (st *step) runAhead(ctx context.Context, report *fsm.StepReport) {
 	phase := st.a.cfg.Replica.State().Level().Next(st.key.Phase)
 	work := st.ahead(phase)
@@ -68,7 +68,7 @@ func (st *step) ahead(next fsm.Phase) func(*step, context.Context) (fsm.StepRepo
 	return nil
 }
 
-// early reports whether the step's phase has not begun.
+// early reports whether the step is running ahead of its phase; see runAhead.
 func (st *step) early() bool { return st.key.Phase != st.d.Phase }
 
 // ensureHealthyNow is ensureHealthy with a single attempt.

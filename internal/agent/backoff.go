@@ -21,8 +21,8 @@ const (
 // backOff delays the retries of repairs. The zero value is ready to use.
 type backOff struct {
 	mu    sync.Mutex
-	eased time.Time     // when a common cause of failures, such as an engine outage, last ended
-	again chan struct{} // closed and replaced at that time
+	eased time.Time     // when a shared cause of failures, such as an engine outage, last ended
+	again chan struct{} // closed and replaced by retryNow
 }
 
 // retryNow signals that failed repairs may succeed now, and wakes those that are waiting for a retry.
@@ -69,8 +69,8 @@ func (b *backOff) wait(ctx context.Context, r *fsm.Repair) error {
 	}
 }
 
-// retryDelay returns the delay before an attempt, which doubles up to half a minute. After retryNow, the delays start
-// small again: none is longer than the time since then.
+// retryDelay returns the delay before an attempt, which doubles up to half a minute. The delay never exceeds the time
+// since the last retryNow.
 func retryDelay(attempt int, began, eased time.Time) time.Duration {
 	if attempt <= 1 {
 		return 0

@@ -56,7 +56,7 @@ func (st *step) buildSource(ctx context.Context, archive *os.File) (fsm.StepRepo
 	if (found.Kind == fsm.ArtifactImage || found.Declare != nil) && st.early() {
 		return fsm.StepReport{}, errDeferred
 	}
-	if err := st.requireLevel(found.Requires); err != nil { // a retry may build on any node
+	if err := st.requireLevel(found.Requires); err != nil { // checked here because a retry may build on an older node
 		return fsm.StepReport{}, err
 	}
 	report := fsm.StepReport{}
@@ -113,8 +113,8 @@ func (st *step) requireLevel(l RequiredLevel) error {
 	return fsm.UpgradePending(l.Level, has, nil).WithHint("nodes with an older version cannot use %s: see `kontiki upgrade`", l.What)
 }
 
-// buildImage builds the image in a build slot and saves it as a blob, because no registry has it. Build steps can read
-// the deployment's variables and env, the variables from the project file, as secrets.
+// buildImage builds the image in a build slot and saves it as a blob, because no registry has it. Build steps can read the
+// deployment's variables and env (the project file's variables) as secrets.
 func (st *step) buildImage(ctx context.Context, archive *os.File, spec fsm.Spec, env map[string]string, report *fsm.StepReport) error {
 	ref, err := st.build(ctx, archive, spec.Build, env)
 	if err != nil {

@@ -54,8 +54,8 @@ func (a *Agent) ensureApp(ctx context.Context, d *fsm.Deployment, log *stepLog) 
 	return inst, held, err
 }
 
-// startLock returns the key in Agent.starts of the deployment's service. The containers of a service start one at a time, so
-// that two that must not overlap always detect each other.
+// startLock returns the key in Agent.starts of the deployment's service. The containers of a service start one at a time,
+// so that containers that must not run concurrently always detect each other.
 func startLock(d *fsm.Deployment) string { return d.Project + "/" + d.Service }
 
 // whenReady checks that a container of the deployment may start, prepares its volumes, and stops the containers that it must
@@ -129,7 +129,8 @@ func (a *Agent) mustNotStart(d *fsm.Deployment) bool {
 	return now.Live() && a.displaced(s, now)
 }
 
-// displaced reports whether a deployment that is starting on this node must not overlap with the live workload d.
+// displaced reports whether the live workload d must stay stopped because a deployment that is starting on this node must
+// not overlap with it.
 func (a *Agent) displaced(s *fsm.State, d *fsm.Deployment) bool {
 	for w := range s.DeploymentsIn(fsm.StatusRunning) {
 		if w.Project != d.Project || !w.IsImage() || !w.Spec.Exclusive() || w.Phase.Order() < fsm.PhaseCopyingFiles.Order() || !slices.Contains(w.Targets, a.cfg.Node) {
@@ -146,11 +147,12 @@ func displaces(s *fsm.State, d, other *fsm.Deployment) bool {
 	return slices.ContainsFunc(s.Displaced(d), func(w *fsm.Deployment) bool { return w.ID == other.ID })
 }
 
-// mustStop reports whether the container of another deployment of the project must stop before one of the exclusive deployment
-// d starts. other is nil if it is no longer in the state. Services that are deployed together may share volumes.
+// mustStop reports whether other's container must stop before a container of the exclusive deployment d starts. other is
+// another deployment of the project, or nil if it is no longer in the state. Services that are deployed together may share
+// volumes.
 func mustStop(s *fsm.State, d, other *fsm.Deployment) bool {
 	switch {
-	case d.IsChild() && d.Preview: // it has its own volumes
+	case d.IsChild() && d.Preview: // a preview has its own volumes
 		return false
 	case other == nil:
 		return true
@@ -167,13 +169,14 @@ func mustStop(s *fsm.State, d, other *fsm.Deployment) bool {
 	return other.Status != fsm.StatusRunning && other.Spec.SharesVolume(d.Spec) && (owner == nil || owner.Member(other.Service) == nil)
 }
 
-// apart reports whether two deployments may overlap even though one is exclusive: one of them serves only its own
-// hostname, and they share no volume.
+// apart reports whether two deployments may run concurrently even though one is exclusive. They may if they share no
+// volume and one of them is a preview or an on-demand deployment.
 func apart(d, other *fsm.Deployment) bool {
 	return other != nil && (d.OwnHostOnly() || other.OwnHostOnly()) && !d.Spec.SharesVolume(other.Spec)
 }
 
-// stopOthers stops the containers on this node that must not overlap with the deployment's. The caller holds its start lock.
+// stopOthers stops the containers on this node that must not overlap with the deployment's container. The caller holds the
+// deployment's start lock.
 func (a *Agent) stopOthers(ctx context.Context, d *fsm.Deployment, log *stepLog) error {
 	for _, old := range a.cfg.Replica.State().Displaced(d) {
 		if old.Service != d.Service { // wait for a start in progress; mustNotStart prevents later ones

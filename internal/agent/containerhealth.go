@@ -170,7 +170,7 @@ func (a *Agent) maskedFor(ctx context.Context, d *fsm.Deployment, text string) s
 // passed records when each container last passed a check. The zero value is ready to use.
 type passed struct {
 	mu sync.Mutex
-	at map[string]time.Time // by deployment
+	at map[string]time.Time // keyed by deployment ID
 }
 
 func (p *passed) note(deployment string) {
@@ -190,7 +190,7 @@ func (p *passed) within(deployment string, d time.Duration) bool {
 	return ok && time.Since(at) <= d
 }
 
-// isOf reports whether all contains the container with that ID.
+// isOf reports whether the list contains the container with the given ID.
 func isOf(all []inventory.ContainerState, id string) bool {
 	return slices.ContainsFunc(all, func(c inventory.ContainerState) bool { return c.Container == id })
 }

@@ -10,7 +10,7 @@ import (
 // copied caches the instances that this process has prepared for running deployments. The zero value is ready to use.
 type copied struct {
 	mu    sync.Mutex
-	ready map[string]fsm.Instance // by deployment
+	ready map[string]fsm.Instance // keyed by deployment ID
 }
 
 // maxCopied bounds the cache. Far fewer deployments run at the same time.

@@ -22,12 +22,12 @@ type Declaration struct {
 	Services  []fsm.Service
 	Generated map[string]fsm.Sealed // new variables of the project
 	Held      []fsm.Held            // the blobs with the mounted files
-	Hosts     []string              // of the routes
-	Notes     []string              // how settings were adapted
+	Hosts     []string              // hostnames used by the routes
+	Notes     []string              // messages about Compose settings that were adapted
 	Warnings  []string
 }
 
-// generatedPrefix starts the names of the variables that Declare may generate.
+// generatedPrefix is the name prefix of the variables that Declare may generate.
 const generatedPrefix = "SERVICE_"
 
 // declareServices adds the services of a Compose application to the report, which makes the deployment a parent. It returns warnings.
@@ -86,7 +86,7 @@ func (st *step) addDomains(report *fsm.StepReport, hosts []string) {
 		spec.Env = nil // Apply merges the deployment's variables
 		report.Spec, report.SetBy = &spec, maps.Clone(st.d.SetBy)
 	}
-	if len(report.Spec.Domains) == 0 { // the next push does not inherit them
+	if len(report.Spec.Domains) == 0 { // record their origin, so that the next push does not inherit these domains
 		if report.SetBy == nil {
 			report.SetBy = fsm.SetBy{}
 		}

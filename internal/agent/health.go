@@ -20,8 +20,8 @@ const (
 	outputTail = 10                     // lines of container output that are logged for a failed check
 )
 
-// newServiceUptime is how long a service without a port or health check must run if it replaces nothing. It is shorter than the
-// engine's requirement, because no working container depends on the result.
+// newServiceUptime is how long a service without a port or health check must run if it replaces nothing. It is shorter
+// than the engine's minimum uptime, because no working container is stopped as a result.
 const newServiceUptime = time.Second
 
 // ensureHealthy checks the deployment through the real serving path until it passes.
@@ -92,7 +92,7 @@ func (a *Agent) ensureAppHealthy(ctx context.Context, d *fsm.Deployment, log *st
 			a.logOutput(ctx, d, log)
 			err = fmt.Errorf("health check %d failed, %s after start: %w", try+1, time.Since(began).Round(time.Second), a.explainCheck(ctx, d, ended, err))
 			if errs.CodeOf(err) == errs.Unhealthy {
-				return &finalError{err} // it has had all the time that its spec allows
+				return &finalError{err} // the start period and the retries are exhausted
 			}
 			return err
 		}
@@ -120,17 +120,17 @@ func (a *Agent) lastExit(ctx context.Context, d *fsm.Deployment) error {
 	defer cancel()
 	all, err := a.cfg.Apps.Containers.Containers(ctx, d.Project)
 	if err != nil {
-		return nil // the failed check is reported as it is
+		return nil // the caller reports the failed check without a cause
 	}
 	c := best(all, d.Project, d.ID, "")
-	if c == nil || c.LastExit == "" || c.Running && c.Restarts == 0 { // without a restart by the engine, it was stopped on purpose
+	if c == nil || c.LastExit == "" || c.Running && c.Restarts == 0 { // a running container that the engine never restarted did not crash
 		return nil
 	}
 	return errs.New(errs.Unhealthy, "%s", c.LastExit).WithHint("see its output: kontiki logs %s", d.ID)
 }
 
-// interruptCheck returns the error of checks that were interrupted, and logs the container's output and crash when the phase
-// has timed out or the deployment has ended. A node that stops repeats the checks when it is back.
+// interruptCheck returns the error of checks that were interrupted, and logs the container's output and crash when the
+// phase has timed out or the deployment has ended. If the node is shutting down, it repeats the checks after its restart.
 func (a *Agent) interruptCheck(ctx context.Context, d *fsm.Deployment, log *stepLog, seen, err error) error {
 	now := a.cfg.Replica.State().Deployment(d.ID)
 	if errors.Is(ctx.Err(), context.DeadlineExceeded) || now == nil || now.Status != fsm.StatusRunning {
@@ -180,7 +180,7 @@ func isRestarting(err error) bool {
 	return errors.As(err, &e) && e.Restarting()
 }
 
-// isYoung reports whether a check found that the container has not run long enough to be judged.
+// isYoung reports whether a check found that the container has not run long enough to count as healthy.
 func isYoung(err error) bool {
 	var e interface{ Young() bool }
 	return errors.As(err, &e) && e.Young()

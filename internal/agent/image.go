@@ -77,8 +77,8 @@ func missing(id string, tried []error) error {
 		WithHint("bring back a node or registry that has it, or redeploy")
 }
 
-// Obtainable returns nil if this node's engine or the registry has the deployment's image, and otherwise why it is
-// unavailable. Only the code ImageMissing is definitive.
+// Obtainable returns nil if this node's engine or the registry has the deployment's image, and otherwise an error that
+// explains why. Only errs.ImageMissing proves that the image is unavailable.
 func (a *Agent) Obtainable(ctx context.Context, d *fsm.Deployment) error {
 	img := *d.Artifact.Image
 	here, err := a.cfg.Apps.Images.Has(ctx, img)

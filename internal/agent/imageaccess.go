@@ -16,14 +16,14 @@ import (
 // the deployment that built or pulled it is pruned.
 const metadataPrivate = "image_private"
 
-// imageUsers is what the state records about the deployments of one image.
+// imageUsers summarizes the deployments of one image in the state.
 type imageUsers struct {
-	own        bool     // the requesting project has deployed it
-	built      bool     // it was built for a project
-	private    bool     // it was built for a project or pulled with a credential
-	shared     bool     // a project has deployed it without a credential
-	references []string // each repository@digest that it was pulled by
-	registries []string // where it is private
+	own        bool     // the requesting project has deployed the image
+	built      bool     // the image was built for a project
+	private    bool     // the image was built for a project or pulled with a credential
+	shared     bool     // a project has deployed the image without a credential
+	references []string // each repository@digest that the image was pulled by
+	registries []string // registries in which the image is private
 }
 
 func usersOf(s *fsm.State, project string, img engine.Image) (u imageUsers) {
@@ -65,7 +65,7 @@ func (st *step) authorizeImage(ctx context.Context, name string, img engine.Imag
 	if img.Reference == "" {
 		sources = slices.Compact(slices.Sorted(slices.Values(slices.Concat(img.Digests, u.references))))
 	}
-	// Deployments are pruned, so the stored credentials are a second sign that an image may be private.
+	// The deployments that show an image to be private may have been pruned, so check the stored credentials too.
 	closed := deniedRegistries(s, project)
 	public := !u.private && (u.shared || img.Resolved)
 	if public && !slices.ContainsFunc(sources, func(ref string) bool { return slices.Contains(closed, registryOf(ref)) }) {
@@ -97,8 +97,9 @@ func (st *step) authorizeImage(ctx context.Context, name string, img engine.Imag
 		WithHint("check that this node can reach the registry, then deploy again")
 }
 
-// registryProvesAccess reports whether a registry's answer proves access to the image. An engine does not download content that it already has, so
-// a registry run by the requesting user could claim to have any private image. Only an operator can store a credential.
+// registryProvesAccess reports whether a registry's response proves access to the image. An engine does not download
+// content that it already has, so a registry run by the requesting user could claim to have any private image. Only an
+// operator can store a credential.
 func (u imageUsers) registryProvesAccess(registry string, c credential.Credential) bool {
 	return !u.private || c.IsFor(registry) || !u.built && (registry == credential.DockerHub || slices.Contains(u.registries, registry))
 }

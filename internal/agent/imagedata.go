@@ -128,7 +128,7 @@ func (a *Agent) told(ctx context.Context, d *fsm.Deployment) (*fsm.Deployment, e
 		return d.Keeping(), nil
 	}
 	volumes, err := a.cfg.Apps.Images.Volumes(ctx, *d.Artifact.Image)
-	if errs.CodeOf(err) == errs.ImageMissing { // so it has no container here either
+	if errs.CodeOf(err) == errs.ImageMissing { // without the image, this node has no container of it either
 		return d, nil
 	}
 	if err != nil {
@@ -148,8 +148,8 @@ func (a *Agent) withKeptData(ctx context.Context, d *fsm.Deployment) (*fsm.Deplo
 }
 
 // keepData turns the anonymous volumes of a deployment's container into project volumes. Anonymous volumes are removed
-// with the container, so this must run before it is stopped. The active deployment goes first: if two have such data,
-// its data is the one that is kept.
+// with the container, so this must run before it is stopped. The active deployment is processed first, so that its data
+// wins if two deployments have such data.
 func (a *Agent) keepData(ctx context.Context, d *fsm.Deployment) error {
 	if d == nil || d.IsChild() { // a service's image volumes are project volumes from the start
 		return nil
@@ -165,7 +165,7 @@ func (a *Agent) keepData(ctx context.Context, d *fsm.Deployment) error {
 
 func (a *Agent) keepDataOf(ctx context.Context, d *fsm.Deployment) error {
 	if !d.IsImage() || d.Status != fsm.StatusActive && d.Status != fsm.StatusSuperseded {
-		return nil // it was never live
+		return nil // not an image, or never live
 	}
 	d, err := a.told(ctx, d)
 	if err == nil && len(d.Spec.Container.ImageData()) > 0 {

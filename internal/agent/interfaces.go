@@ -73,8 +73,8 @@ type Manifest struct {
 	Bytes    int64
 	Requires RequiredLevel
 	Rules    bool // whether the site has serving rules, which apply from Level5
-	// Dated returns Encoded with modification times, the format used from Level4, for a deployment created at made.
-	// before is the manifest of the active deployment, or nil.
+	// Dated returns Encoded with modification times added, which is the format from Level4 on. made is the deployment's
+	// creation time. before is the manifest of the active deployment, or nil.
 	Dated func(before *os.File, made time.Time) []byte
 }
 
@@ -145,7 +145,7 @@ type Inspection struct {
 	Spec *fsm.Spec
 	// SetBy records where the settings in Spec came from; nil below fsm.Level8.
 	SetBy fsm.SetBy
-	// Requires applies to a tree that is built into an image. For a site, see Site.Requires.
+	// Requires is the cluster level needed to build the tree into an image. For a site, see Site.Requires.
 	Requires RequiredLevel
 	// Env holds the project file's variables in plain text.
 	Env map[string]string

@@ -17,7 +17,7 @@ import (
 // everything in it.
 type snapshot struct {
 	servers  []inventory.ContainerState
-	itself   bool // the node itself serves sites
+	itself   bool // whether the node serves sites without server containers
 	apps     []inventory.ContainerState
 	engine   error               // why the engine could not be queried; its contents are then unknown
 	remains  []inventory.Zombie  // objects that this node owns in the engine

@@ -89,8 +89,8 @@ func (a *Agent) isDuplicate(all []inventory.ContainerState, x inventory.Zombie) 
 	return c != nil && c.Container != x.ID && isOf(all, x.ID)
 }
 
-// accounted returns why the state accounts for an object or may do so soon, or "" if it is an orphan. It ignores the
-// repair with the ID but, which is the caller.
+// accounted returns why the state accounts for an object or may do so soon, or "" if it is an orphan. The parameter but is
+// the ID of the calling repair, which is ignored.
 func (a *Agent) accounted(s *fsm.State, x inventory.Zombie, but string) string {
 	if !hasDeployments(s) {
 		return "the state has no deployments"

@@ -109,7 +109,7 @@ func (st *step) pullImage(ctx context.Context) (fsm.StepReport, error) {
 // obtained is an image on this node's engine, with the blob that contains it, if known.
 type obtained struct {
 	fsm.ImageRef
-	held fsm.Held // the blob that it was loaded from, if any
+	held fsm.Held // the blob that the image was loaded from, if any
 }
 
 // artifact returns the image as an artifact, with only the fields that the cluster level allows.

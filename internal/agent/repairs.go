@@ -200,12 +200,12 @@ func (a *Agent) usesServer(s *fsm.State, r *fsm.Repair) bool {
 			continue
 		}
 		switch open.Kind {
-		case fsm.RepairPlace: // an obsolete placement cleans up after itself; counting it would let two of them leave the server to each other
+		case fsm.RepairPlace: // an obsolete placement does not count: two of them would each leave the server for the other to remove
 			if d := s.Deployment(open.Deployment); d != nil && d.Live() && !d.IsImage() {
 				return true
 			}
 		case fsm.RepairCleanup:
-			removed[open.Deployment] = true // it may be done already, with its report in flight
+			removed[open.Deployment] = true // the removal may be done already, with its report in flight
 		}
 	}
 	for d := range s.DeploymentsOf(r.Project, 0) {
@@ -303,8 +303,8 @@ func (a *Agent) reportStuckSwitch(project string) {
 	}
 }
 
-// follow points the current symlink to the active deployment. It checks the state again afterwards, so that the last of
-// two concurrent calls leaves the newest deployment.
+// follow points the current symlink to the active deployment. It checks the state again afterwards, so that after
+// concurrent calls the symlink points to the newest deployment.
 func (a *Agent) follow(ctx context.Context, project string) error {
 	for {
 		s := a.cfg.Replica.State()

@@ -40,7 +40,7 @@ func (a *Agent) resumeAll(ctx context.Context, s *fsm.State) {
 	}
 }
 
-// resume takes the project's lock and restores the deployment that find then returns.
+// resume acquires the project's lock, calls find, and restores the deployment that it returns.
 func (a *Agent) resume(ctx context.Context, project string, find func(*fsm.State) *fsm.Deployment) {
 	unlock, err := a.locks.Shared(ctx, project, nil)
 	if err != nil {

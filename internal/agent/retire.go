@@ -100,7 +100,7 @@ func (a *Agent) removeApp(ctx context.Context, s *fsm.State, project, deployment
 	if d == nil {
 		d = &fsm.Deployment{ID: deployment, Project: project}
 	} else if d.Status.InVain() && d.Tasks.Node == "" && !d.IsChild() { // migrations and services work before the switch
-		grace = 0 // it never received traffic
+		grace = 0 // the container never received traffic
 	}
 	if err := fault.Point("agent.app.remove.before"); err != nil {
 		return err

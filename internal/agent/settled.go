@@ -11,7 +11,7 @@ import (
 type settled struct {
 	mu       sync.Mutex
 	began    bool
-	resuming map[string]bool   // projects, and IDs of services, previews and on-demand deployments, still being resumed after startup
+	resuming map[string]bool   // still being resumed after startup: project names, and IDs of services, previews and on-demand deployments
 	followed map[string]string // project → deployment that its current symlink was switched to
 }
 

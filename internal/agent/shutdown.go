@@ -28,8 +28,8 @@ func (a *Agent) awaitDependents(ctx context.Context, deployment string) error {
 	}
 }
 
-// dependentsNeed returns the longest time that a replaced service which depends on the deployment's may take to stop, or 0 if
-// none is running.
+// dependentsNeed returns the longest time that the replaced dependents of the deployment's service may take to stop, or 0
+// if none is running.
 func dependentsNeed(s *fsm.State, deployment string) (longest time.Duration) {
 	d := s.Deployment(deployment)
 	if d == nil || !d.IsChild() || d.Live() || d.OneShot {
@@ -48,7 +48,7 @@ func dependentsNeed(s *fsm.State, deployment string) (longest time.Duration) {
 				n := s.Node(i.Node)
 				return n != nil && n.State != fsm.NodeAway && n.State != fsm.NodeLost
 			}) {
-				// It may first wait for each service that starts after it.
+				// A dependent may itself wait for each service that starts after it.
 				longest = max(longest, (w.Spec.DrainsFor()+2*w.Spec.Container.StopGrace.Std()+time.Second)*time.Duration(len(owner.Members)-i))
 			}
 		}
@@ -60,10 +60,10 @@ func dependentsNeed(s *fsm.State, deployment string) (longest time.Duration) {
 // a deleted project are stopped. The zero value is ready to use.
 type stopOrder struct {
 	mu        sync.Mutex
-	positions map[string]map[string]int // by project and deployment
+	positions map[string]map[string]int // start position, keyed by project and deployment
 }
 
-// note records the order of an active parent.
+// note records the start order of an active parent deployment's services.
 func (o *stopOrder) note(parent *fsm.Deployment) {
 	positions := map[string]int{}
 	for i, m := range fsm.StartOrder(parent.Members) {

@@ -24,10 +24,10 @@ const (
 // everything that it writes or returns.
 type stepLog struct {
 	secrets
-	percent atomic.Int32 // progress inside the phase
+	percent atomic.Int32 // progress of the phase
 
 	mu      sync.Mutex
-	w       io.WriteCloser // nil when there is none
+	w       io.WriteCloser // nil if the step has no log
 	logger  *slog.Logger
 	tail    []string
 	written int
@@ -106,7 +106,7 @@ func (l *stepLog) Close() {
 // failure converts an error to a failure report with its code, hint, causes, stack and the last log lines.
 func (st *step) failure(err error) *fsm.Failure {
 	e := errs.From(err)
-	bare := func(err error) string { // the hint has its own field
+	bare := func(err error) string { // returns the message without the hint, which has its own field
 		return st.log.masked(strings.ReplaceAll(err.Error(), " ("+e.Hint+")", ""))
 	}
 	f := &fsm.Failure{Phase: st.key.Phase, Node: st.key.Node, Code: e.Code, Message: errs.ClipTo(bare(err), 1000),

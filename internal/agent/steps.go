@@ -43,7 +43,7 @@ func (a *Agent) runStep(ctx context.Context, st *step) {
 	st.log = openStepLog(a.cfg.Logs, st.key, logger)
 	defer st.log.Close()
 	if _, err := a.openEnv(ctx, st.d, st.log); err != nil {
-		logger.Warn("cannot decrypt the deployment's variables", "error", err) // so they cannot leak into a log either
+		logger.Warn("cannot decrypt the deployment's variables", "error", err) // variables that cannot be decrypted cannot leak into the log either
 	}
 
 	report, err := st.attempt(ctx)
@@ -52,7 +52,7 @@ func (a *Agent) runStep(ctx context.Context, st *step) {
 	}
 	if err == nil {
 		if err = st.report(ctx, report); err != nil && !stale(err) && report.Then != nil {
-			report.Then = nil // if the early phase caused the rejection, it fails again in its own turn
+			report.Then = nil // if the early phase caused the rejection, it fails again as a regular step
 			err = st.report(ctx, report)
 		}
 		if err == nil || stale(err) || ctx.Err() != nil {
@@ -60,7 +60,7 @@ func (a *Agent) runStep(ctx context.Context, st *step) {
 		}
 		// A rejected report fails the step, which would otherwise stay pending forever.
 	}
-	failure := st.failure(err) // before the last log line, which repeats the error
+	failure := st.failure(err) // built before the last log line, which repeats the error
 	st.log.line("error", "failed: "+err.Error())
 	if err := st.report(ctx, fsm.StepReport{Failure: failure}); err != nil && !stale(err) && ctx.Err() == nil {
 		logger.Error("cannot report a step failure", "error", err)
@@ -75,7 +75,8 @@ func (st *step) report(ctx context.Context, r fsm.StepReport) error {
 	if err := st.a.propose(ctx, r); err != nil && (ctx.Err() == nil || st.isPending()) {
 		return err
 	}
-	// A committed report cancels its own step, on a follower often before the response arrives. That is not a failure.
+	// Committing a report cancels the step that sent it, on a follower often before the response arrives. That is not a
+	// failure.
 	return fault.Point("agent.report.after")
 }
 

@@ -16,8 +16,8 @@ const verifyMargin = 2 * time.Second
 // verifyResult is the result of a deep poll.
 type verifyResult struct {
 	releases map[string]bool // deployments whose release does not match its manifest
-	blobs    []string        // digests
-	whole    bool            // everything was compared
+	blobs    []string        // digests of corrupt or missing blobs
+	whole    bool            // whether everything was verified
 }
 
 // verify checks releases byte by byte, and also blobs if no projects are given. If it runs out of time, the next call

@@ -14,8 +14,8 @@ import (
 // volumeCheck is the result of comparing a deployment's recorded volumes on this node with the engine.
 type volumeCheck struct {
 	found   []fsm.FoundVolume
-	missing *errs.Error // about the first missing volume, or nil
-	changed bool        // the records differ from what was found
+	missing *errs.Error // the error for the first missing volume, or nil
+	changed bool        // whether the records differ from the engine's volumes
 }
 
 // recordsOf returns the records of the deployment's volumes on this node.
@@ -87,7 +87,7 @@ func (a *Agent) requireVolumes(ctx context.Context, d *fsm.Deployment) error {
 		if slices.ContainsFunc(records, func(r fsm.VolumeRecord) bool { return r.Missing != "" }) {
 			return a.reportVolumes(ctx, d.Project, c)
 		}
-		return nil // a start does not wait for a leader; sweepVolumes reports the IDs
+		return nil // starting must not require a leader; sweepVolumes reports the IDs later
 	}
 	// The engine may have restarted an existing container on a re-created volume.
 	if err := a.stopApp(ctx, d.Project, d.ID, d, a.graceOf(d)); err != nil {
@@ -120,7 +120,7 @@ func (a *Agent) restoreVolumes(ctx context.Context, d *fsm.Deployment) error {
 	s := a.cfg.Replica.State()
 	for _, v := range d.Spec.Container.Volumes {
 		if p = s.Project(d.Project); p != nil && s.RestoresTo(p, a.cfg.Node, v.Name) {
-			return errs.New(errs.Conflict, "volume %q of project %q cannot be restored on node %s, which has other data under that name", v.Name, d.Project, a.cfg.Node).
+			return errs.New(errs.Conflict, "volume %q of project %q cannot be restored on node %s, which already has a different volume with that name", v.Name, d.Project, a.cfg.Node).
 				WithHint("remove the old Docker volume there, or drain the node: kontiki node drain %s", a.cfg.Node)
 		}
 	}

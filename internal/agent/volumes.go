@@ -9,8 +9,8 @@ import (
 	"kontiki/internal/engine"
 )
 
-// removeVolumes removes the volumes created for a failed or canceled deployment, and those that earlier such
-// deployments left behind because this one was using them. It also removes the volumes of a compose preview, once none of its
+// removeVolumes removes the volumes created for a failed or canceled deployment, and those of earlier failed deployments
+// that were kept only because this one used them. It also removes the volumes of a compose preview, once none of its
 // services is left.
 func (a *Agent) removeVolumes(ctx context.Context, d *fsm.Deployment) error {
 	if len(d.Spec.Container.Volumes) == 0 || !d.Status.InVain() && !(d.IsChild() && d.Preview) {

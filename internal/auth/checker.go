@@ -23,7 +23,7 @@ type Checker struct {
 	room  *lock.Semaphore
 
 	mu      sync.Mutex
-	waiting map[string]int // by client
+	waiting map[string]int // number of pending requests per client
 }
 
 // NewChecker returns a Checker.
@@ -33,7 +33,7 @@ func NewChecker() *Checker {
 	return c
 }
 
-// dummyHash is the dummy hash used when an account has none. No password hashes to all zeros.
+// dummyHash is checked in place of a missing password hash. No password hashes to all zeros.
 var dummyHash = stored{cost: currentCost, salt: make([]byte, saltSize), key: make([]byte, keySize)}
 
 // Check reports whether password matches hash. Without a valid hash it returns false, but takes just as long. A TooMany
@@ -53,7 +53,7 @@ func (c *Checker) Hash(ctx context.Context, client, password string) (hash strin
 	return hash, err
 }
 
-// turn does the work when it is the client's turn.
+// turn runs the work once a slot is free and the client's earlier requests have finished.
 func (c *Checker) turn(ctx context.Context, client string, work func()) error {
 	if !c.wait(client, 1) {
 		return errBusy()
@@ -74,7 +74,8 @@ func errBusy() error {
 	return errs.New(errs.TooMany, "too many sign-in requests").WithHint("try again in a few seconds")
 }
 
-// wait adjusts a client's request count by more. It returns false if that would exceed the limit.
+// wait adds more, which may be negative, to a client's count of pending requests. It returns false if that would exceed
+// the limit.
 func (c *Checker) wait(client string, more int) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()

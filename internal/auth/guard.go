@@ -37,7 +37,7 @@ type Guard struct {
 // count tracks the failures of a client, an account, or a pair of them.
 type count struct {
 	failed int
-	last   time.Time // of the last failure
+	last   time.Time // time of the last failure
 }
 
 // NewGuard returns a Guard.
@@ -51,7 +51,7 @@ type Attempt struct {
 	Known string
 }
 
-// Begin counts an attempt as failed in advance, so that concurrent attempts count too; Right undoes that. A TooMany
+// Begin counts an attempt as failed in advance, so that concurrent attempts count too; Succeeded undoes that. A TooMany
 // error says how long the client must wait.
 func (g *Guard) Begin(a Attempt) error {
 	g.mu.Lock()
@@ -153,7 +153,7 @@ func (g *Guard) find(now time.Time, of ...string) *count {
 
 func key(of ...string) string { return strings.Join(of, "\x00") }
 
-// evict evicts expired counters, then those with few failures, then all.
+// evict frees space by removing expired counters, then those with few failures, and finally all of them.
 func (g *Guard) evict(now time.Time) {
 	for _, dispensable := range []func(*count) bool{
 		func(c *count) bool { return now.Sub(c.last) >= forgetAfter },

@@ -43,10 +43,10 @@ const (
 	maxExamined = 128 // characters; bounds the work for a long password
 )
 
-// obviousWords are the first guesses for an account of this product.
+// obviousWords are the passwords that an attacker would try first on a Kontiki account.
 var obviousWords = []string{"kontiki", "kon-tiki", "admin", "administrator", "cluster", "dashboard", "deploy", "changeme"}
 
-// runs are the sequences that people type along: the alphabet, digits, and the rows and columns of common keyboards.
+// runs lists common typing sequences: the alphabet, digits, and the rows and columns of common keyboards.
 var runs = []string{"abcdefghijklmnopqrstuvwxyz", "01234567890", "!@#$%^&*()_+", "qwertyuiop[]asdfghjkl;'zxcvbnm,./", "qwertzuiopasdfghjklyxcvbnm",
 	"azertyuiopqsdfghjklmwxcvbn", "1qaz2wsx3edc4rfv5tgb6yhn7ujm8ik,9ol.0p;/", "1q2w3e4r5t6y7u8i9o0p", "йцукенгшщзхъфывапролджэячсмитьбю"}
 
@@ -99,7 +99,7 @@ func patternCost(chars []rune, start, end int, words []string) float64 {
 	if length == 4 && part >= "1940" && part < "2040" && strings.Trim(part, "0123456789") == "" {
 		cost = min(cost, yearBits)
 	}
-	// A repetition of earlier text, which it may overlap, as in "abababab".
+	// Check for a repetition of earlier text. The two may overlap, as in "abababab".
 	if strings.Contains(string(chars[:end-1]), part) {
 		cost = min(cost, math.Log2(float64(start*length)))
 	}

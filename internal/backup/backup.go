@@ -37,9 +37,9 @@ const (
 // Manifest lists the contents of a backup.
 type Manifest struct {
 	Format    int       `json:"format"`
-	Cluster   string    `json:"cluster"` // ID
+	Cluster   string    `json:"cluster"` // cluster ID
 	CreatedAt fsm.Time  `json:"created_at"`
-	Version   string    `json:"version"` // of the node that created it
+	Version   string    `json:"version"` // Kontiki version that created the backup
 	Level     fsm.Level `json:"level"`
 	Index     uint64    `json:"index"` // the last log index included
 	Term      uint64    `json:"term"`
@@ -96,10 +96,10 @@ func (m Manifest) Incomplete() bool { return len(m.Missing)+len(m.DataMissing) >
 type Keys struct {
 	CACert  []byte            `json:"ca_cert"` // PEM
 	CAKey   []byte            `json:"ca_key"`  // PEM
-	Secrets map[string][]byte `json:"secrets"` // by ID
+	Secrets map[string][]byte `json:"secrets"` // encryption keys by key ID
 }
 
-// The names within the archive.
+// Names of the entries in the archive.
 const (
 	nameManifest = "manifest.json"
 	nameState    = "state"
@@ -110,7 +110,7 @@ const (
 
 const maxJSONSize = 64 << 20
 
-// Content is what goes into a backup.
+// Content holds the parts to write to a backup.
 type Content struct {
 	Manifest
 	Keys      Keys
@@ -163,7 +163,7 @@ func (t *writer) blob(dir string, b Blob, open func(Blob) (io.ReadCloser, error)
 	sum := sha256.New()
 	t.copy(dir+b.Digest, b.Size, io.TeeReader(r, sum))
 	if got := digestOf(sum); t.err == nil && got != b.Digest {
-		t.err = errs.New(errs.Digest, "blob %s is corrupt: its content has digest %s", b.Digest, got).WithHint("its node repairs it automatically: check kontiki repairs, then retry the backup")
+		t.err = errs.New(errs.Digest, "blob %s is corrupt: its content has digest %s", b.Digest, got).WithHint("the node repairs corrupt blobs automatically: check kontiki repairs, then retry the backup")
 	}
 	t.err = errors.Join(t.err, r.Close())
 }
@@ -196,7 +196,7 @@ func (t *writer) part(name string, size int64, write func(io.Writer) (int64, err
 
 // Visitor receives the parts of a backup in order. A nil function skips its part.
 type Visitor struct {
-	Manifest func(Manifest) error // comes first
+	Manifest func(Manifest) error // called first
 	Keys     func(Keys) error
 	State    func(r io.Reader) error
 	Blob     func(b Blob, r io.Reader) error
@@ -295,7 +295,7 @@ func part(in *tar.Reader, name string, size int64, read func(io.Reader) error) e
 	h, err := in.Next()
 	switch {
 	case err != nil:
-		return damaged(fmt.Errorf("it ends before %s: %w", name, err))
+		return damaged(fmt.Errorf("the entry %s is missing: %w", name, err))
 	case h.Name != name || size >= 0 && h.Size != size:
 		return damaged(fmt.Errorf("found %s (%d bytes) instead of %s", errs.Clip(h.Name), h.Size, name))
 	}
@@ -343,7 +343,7 @@ func damaged(err error) error {
 	return errs.New(errs.StateCorrupt, "the backup is corrupt or truncated: %w", err).WithHint("use another backup; nothing was changed")
 }
 
-// opened explains why a file cannot be decrypted.
+// opened returns an error that explains why a file cannot be decrypted.
 func opened(err error) error {
 	var none *age.NoIdentityMatchError
 	switch {

@@ -11,7 +11,7 @@ import (
 	"kontiki/errs"
 )
 
-// minPassphrase is in bytes. It is high because anyone with the file can guess offline.
+// minPassphrase is the minimum passphrase length in bytes. It is high because anyone with the file can guess offline.
 const minPassphrase = 12
 
 // For returns the recipients of a backup: one passphrase, or any number of public keys (age1…).

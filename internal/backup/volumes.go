@@ -35,7 +35,7 @@ type VolumeReader struct {
 	done chan struct{}
 }
 
-var errPartRead = errors.New("the part has been read")
+var errPartRead = errors.New("stop reading: the requested entry is complete")
 
 // Read implements io.Reader.
 func (b *VolumeReader) Read(p []byte) (int, error) { return b.pipe.Read(p) }

@@ -10,7 +10,7 @@ import (
 	"kontiki/internal/base/disk"
 )
 
-// sharedSyncThreshold is the number of concurrent writers above which they share syncs.
+// sharedSyncThreshold is the number of concurrent writers above which one file system sync replaces their separate fsyncs.
 const sharedSyncThreshold = 2
 
 // ShareSyncs makes concurrent writers share syncer: one file system sync costs more than one fsync, but less than many.

@@ -13,7 +13,7 @@ import (
 	"kontiki/internal/peer"
 )
 
-// blobPath is where a node serves its blobs to other nodes; the digest follows.
+// blobPath is the URL path prefix under which a node serves blobs to other nodes, by digest.
 const blobPath = "/blobs/"
 
 // Handler serves GET, HEAD and PUT of /blobs/<digest> to other nodes. The caller must authenticate the requests. A PUT
@@ -62,7 +62,8 @@ func (h *handler) put(w http.ResponseWriter, r *http.Request, digest string) {
 		peer.Refuse(w, err)
 		return
 	}
-	// Not PutExpect: a sender that checked first and still uploads is replacing a corrupt local copy.
+	// Do not use PutExpect, which skips an existing blob: a sender that has checked and still uploads is replacing a corrupt
+	// local copy.
 	ref, err := h.store.put(r.Context(), r.Body, want{digest: digest, size: r.ContentLength})
 	if err != nil {
 		peer.Refuse(w, err)

@@ -48,7 +48,7 @@ type Store struct {
 	mu      sync.Mutex
 	durable map[string]bool // shard directories known to be durable
 
-	syncer  *Syncer      // nil: each writer syncs for itself
+	syncer  *Syncer      // if nil, each writer syncs its own file
 	writers atomic.Int32 // writes in progress
 }
 
@@ -124,9 +124,9 @@ func (s *Store) PutExpect(ctx context.Context, digest string, size int64, r io.R
 
 // want holds the constraints on a write.
 type want struct {
-	digest string // "": any
+	digest string // expected digest; "" for any
 	size   int64  // expected bytes; 0 or less if unknown
-	limit  int64  // bytes, 0: any
+	limit  int64  // maximum size in bytes; 0 for no limit
 }
 
 func (s *Store) put(ctx context.Context, r io.Reader, w want) (Ref, error) {
@@ -147,7 +147,7 @@ func (s *Store) put(ctx context.Context, r io.Reader, w want) (Ref, error) {
 		err = s.publish(ctx, temp.Name(), ref.Digest)
 	}
 	if err != nil {
-		_ = os.Remove(temp.Name()) // Open removes it should this fail
+		_ = os.Remove(temp.Name()) // if this fails, the next Open removes the file
 		return Ref{}, err
 	}
 	return ref, fault.Point("artifact.put.after")
@@ -343,7 +343,7 @@ func (s *Store) List() ([]Ref, error) {
 			switch errs.CodeOf(err) {
 			case "":
 				refs = append(refs, ref)
-			case errs.Invalid, errs.NotFound, errs.StateCorrupt: // foreign, or just removed
+			case errs.Invalid, errs.NotFound, errs.StateCorrupt: // not a blob, or just removed
 			default:
 				return nil, err
 			}
@@ -362,7 +362,7 @@ func absent(err error, digest string) error {
 func regular(info fs.FileInfo, digest string) error {
 	if !info.Mode().IsRegular() {
 		return errs.New(errs.StateCorrupt, "blob %s is a %s, not a file", digest, info.Mode().Type()).
-			WithHint("something else wrote into the blob directory; move that entry away")
+			WithHint("another program wrote to the blob directory; move that entry out of it")
 	}
 	return nil
 }

@@ -22,8 +22,8 @@ import (
 	"kontiki/internal/source/treemount"
 )
 
-// isCompose reports whether a source is deployed as a Compose application. spec includes its project file. A tree with a Dockerfile
-// or an index.html is one only on request, or if the project already has services.
+// isCompose reports whether a source is deployed as a Compose application. spec includes its project file. A tree with a
+// Dockerfile or an index.html counts as one only if the user requests it or the project already has services.
 func (s Sources) isCompose(survey source.Survey, spec fsm.Spec, d *fsm.Deployment) (bool, error) {
 	if spec.Compose.IsSet() || d.Rebuilds != "" {
 		return true, nil
@@ -39,7 +39,7 @@ func (s Sources) isCompose(survey source.Survey, spec fsm.Spec, d *fsm.Deploymen
 	if len(d.Requested) > 0 && survey.ComposeFiles() != nil {
 		return true, nil
 	}
-	// The client packed the folder for another purpose, or the compose file is gone.
+	// The project has services, but the upload was not packed as a Compose application or has no compose file.
 	return false, errs.New(errs.Invalid, "the project has services, but the source would replace them with a single %s deployment", kind).WithField("compose").
 		WithHint("choose the compose file with -f; or, to replace the services, set build.dockerfile or build.output in %s", source.ProjectFile)
 }
@@ -50,14 +50,14 @@ type application struct {
 	archive *os.File
 	survey  source.Survey
 	d       *fsm.Deployment
-	spec    fsm.Spec // of d, with its project file
+	spec    fsm.Spec // d's spec, merged with its project file
 }
 
 // load unpacks the source and converts it. The caller must close the folder unless there is an error.
 func (a application) load(ctx context.Context, o compose.Options) (*compose.App, *source.Folder, error) {
 	o.Project, o.ComposeOptions, o.Files = a.d.Project, a.spec.Compose, slices.Clone(a.spec.Compose.Files)
 	for i, file := range o.Files {
-		// A source with a single top-level folder is deployed as that folder, but the user may not know.
+		// A source with a single top-level folder is deployed from that folder, but the user's paths may still include it.
 		if inner, ok := strings.CutPrefix(file, a.survey.Root+"/"); ok && !a.survey.Has(file) {
 			o.Files[i] = inner
 		}
@@ -68,7 +68,7 @@ func (a application) load(ctx context.Context, o compose.Options) (*compose.App,
 	}
 	app, err := compose.Load(tree, o)
 	if err != nil && !app.Incomplete {
-		_ = tree.Close() // the first error matters
+		_ = tree.Close() // the earlier error is returned instead
 		return nil, nil, err
 	}
 	return app, tree, nil
@@ -131,13 +131,13 @@ func (a application) declare(ctx context.Context, variables map[string]string, s
 	return out, fsm.CheckServices(out.Services)
 }
 
-// applyProjectSettings copies the settings of kontiki.yaml that apply to single services.
+// applyProjectSettings copies the settings of kontiki.yaml that apply to individual services.
 func (a application) applyProjectSettings(state *fsm.State, s *fsm.Service) {
 	build := a.spec.Build
 	if s.Image == nil {
 		s.Spec.Build.Credential, s.Spec.Build.SSH, s.Spec.Build.NoCache = build.Credential, build.SSH, s.Spec.Build.NoCache || build.NoCache
 	} else if s.Image.Credential = build.Credential; state.CheckSource(a.d.Project, fsm.Source{Type: fsm.SourceImage, Image: s.Image}) != nil {
-		s.Image.Credential = "" // it is for another registry
+		s.Image.Credential = "" // the credential is for another registry
 	}
 	if len(s.Routes) > 0 {
 		s.Spec.Edge.Protocol = a.spec.Edge.Protocol
@@ -145,7 +145,8 @@ func (a application) applyProjectSettings(state *fsm.State, s *fsm.Service) {
 	}
 }
 
-// isolatePreview removes what belongs to the live deployment: links, published ports and routes by host.
+// isolatePreview removes the settings that only the live deployment may have: links, published ports and host-based
+// routes.
 func isolatePreview(app *compose.App) {
 	var routed *compose.Service
 	catchAll := false
@@ -238,7 +239,7 @@ func (a application) publicURL(state *fsm.State) string {
 	settings := state.Settings()
 	host, domains := a.d.Project+"."+settings.BaseDomain, a.spec.Domains
 	if p := state.Project(a.d.Project); p != nil && len(domains) == 0 {
-		// The hosts of routes belong to single services.
+		// Skip the hosts that are routed to a specific service.
 		live := state.ActiveOf(p)
 		domains = slices.DeleteFunc(slices.Clone(p.Domains), func(domain string) bool {
 			return live != nil && slices.ContainsFunc(live.Members, func(m fsm.Member) bool {

@@ -24,7 +24,7 @@ func ManifestOf(m source.Manifest) *agent.Manifest {
 		Dated: func(before *os.File, created time.Time) []byte {
 			old := source.Manifest{}
 			if before != nil {
-				old, _ = ReadManifest(before) // on failure each file keeps its own modification time
+				old, _ = ReadManifest(before) // on failure, each file keeps its own modification time
 			}
 			return m.After(old, created).Encode()
 		}}
@@ -61,7 +61,7 @@ func ruleFiles(site source.Manifest) map[string]string {
 func ruleWarnings(ctx context.Context, archive *os.File, format source.Format, site source.Manifest) ([]string, error) {
 	entries, texts := ruleFiles(site), map[string]string{}
 	limits := source.DefaultLimits
-	limits.Links = true // as when the site was inspected
+	limits.Links = true // the same limits as in the inspection
 	err := source.Walk(ctx, archive, format, limits, func(e source.Entry, r io.Reader) error {
 		for name, entry := range entries {
 			if e.Name != entry {

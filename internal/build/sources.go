@@ -25,7 +25,7 @@ var _ agent.Sources = Sources{}
 
 // Sources clones and inspects deployment sources under the cluster's current source rules. It is safe for concurrent use.
 type Sources struct {
-	dir   string // for clones
+	dir   string // directory for clones
 	rules func() fsm.SourceRules
 	// approved reports whether the project's live deployment was built with the credential. If nil, none is approved.
 	approved func(project, credential string) bool
@@ -133,7 +133,7 @@ func (s Sources) Inspect(ctx context.Context, archive *os.File, d *fsm.Deploymen
 func lfsWarnings(survey source.Survey, site *source.Manifest, d *fsm.Deployment) (all []string) {
 	fix := source.PullPointers
 	if d.Source.Git != nil {
-		fix = "deploy with --lfs to fetch it, and set any webhook with --lfs too"
+		fix = "deploy with --lfs to fetch the content, and also pass --lfs when you configure a webhook"
 	}
 	if about := source.PointerWarning(survey.Pointers(site), fix); about != "" {
 		all = append(all, about)
@@ -186,7 +186,7 @@ func (s Sources) removals(found agent.Inspection, d *fsm.Deployment, unknown ...
 		next.Spec.Env, _ = d.MergeFileEnv(file, nil)
 	}
 	changes := plantext.Changes(s.state(), &next, unknown...)
-	urgent := []api.ChangeKind{api.ChangeVolume, api.ChangeAccess} // first, because the deployment stores only the beginning of the list
+	urgent := []api.ChangeKind{api.ChangeVolume, api.ChangeAccess} // listed first, because the deployment stores only the start of the list
 	slices.SortStableFunc(changes, func(a, b api.PlanChange) int { return slices.Index(urgent, b.Kind) - slices.Index(urgent, a.Kind) })
 	return plantext.Warnings(changes)
 }

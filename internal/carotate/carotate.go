@@ -30,8 +30,8 @@ type Secrets interface {
 
 // Config holds the dependencies of a Rotator. All fields are required.
 type Config struct {
-	Node    string   // ID
-	Dir     string   // where the node's keys are saved
+	Node    string   // this node's ID
+	Dir     string   // directory for the node's keys
 	Hosts   []string // names for the node's certificate
 	Replica *fsm.FSM
 	Propose func(ctx context.Context, cmd fsm.Command) (fsm.Result, error)
@@ -47,7 +47,7 @@ type Config struct {
 type Rotator struct {
 	Config
 	current atomic.Pointer[pki.Bundle]
-	retired atomic.Bool // a CA has been retired since startup
+	retired atomic.Bool // whether a CA has been retired since startup
 }
 
 // New returns a Rotator that starts with the saved bundle.

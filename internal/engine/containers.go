@@ -25,8 +25,8 @@ type Containers interface {
 	// CheckContainer checks once that the container is running and, depending on the spec, runs the image's health
 	// check, a command or a TCP check. http is true if the spec requires an HTTP check, which the caller must run.
 	//
-	// A failed check is errs.Unhealthy. An error in its chain has an Ended method that returns true if the container
-	// has exited, or a Young method if it started too recently to be judged. If the container was stopped by an engine
+	// A failed check is errs.Unhealthy. An error in its chain has an Ended method that returns true if the container has
+	// exited, or a Young method if it has not run long enough to count as healthy. If the container was stopped by an engine
 	// shutdown, the error is an engine error with an Interrupted method.
 	CheckContainer(ctx context.Context, d *fsm.Deployment) (http bool, err error)
 	// StopContainer waits up to grace for the container's requests to finish, then stops and removes it. A missing
@@ -56,9 +56,9 @@ type Containers interface {
 // Volume is a volume of a project on this node.
 type Volume struct {
 	Project    string
-	Deployment string // ID of the deployment that it was created for
+	Deployment string // ID of the deployment that the volume was created for
 	Index      uint64 // log index at which that deployment was created
-	Name       string // its name in the spec
+	Name       string // volume name in the spec
 }
 
 // Output reads the output of applications.

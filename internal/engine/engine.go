@@ -28,11 +28,11 @@ import (
 // Engine runs one node's containers and manages its images. The embedded interfaces are used by the agent, and the
 // other methods by the node itself.
 type Engine interface {
-	SiteServers    // servers of static sites
-	Images         // pull, build, save and load
-	Containers     // applications, with their volumes
-	network.Engine // the containers of the project network
-	Output         // the last lines of an application
+	SiteServers    // runs the servers of static sites
+	Images         // pulls, builds, saves and loads images
+	Containers     // runs applications and manages their volumes
+	network.Engine // runs the containers of the project network
+	Output         // reads the output of applications
 
 	// Endpoint returns the local URL of a deployment's container, or of the project's site server if deployment is "".
 	// It returns errs.Unavailable if that is not running. Endpoints are cached until the container changes. To look one
@@ -120,10 +120,10 @@ type Config struct {
 type Change struct {
 	// All means that anything may have changed, because the engine became unreachable or recovered.
 	All         bool
-	Recovered   bool // the engine has recovered
+	Recovered   bool // whether the engine has recovered
 	Project     string
 	Deployment  string // "" for a project's server
-	Description string // description for logs
+	Description string // text for logs
 }
 
 // Limits for the saved output of a removed container.
@@ -142,6 +142,6 @@ type Line struct {
 // FinalOutput is the last output of an application's container.
 type FinalOutput struct {
 	Project, Deployment string
-	Container           string // ID
+	Container           string // container ID
 	Lines               []Line // the last lines, at most MaxSavedLines and MaxSavedBytes
 }

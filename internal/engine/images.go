@@ -42,7 +42,7 @@ type Build struct {
 	ProjectIndex        uint64 // log index at which the project was created, which distinguishes projects that reuse a name
 	Source              string // digest of the tree's archive
 	Spec                fsm.Build
-	Credential          credential.Credential // for the registry of its base images
+	Credential          credential.Credential // credential for the registry of the base images
 	Key                 string                // private SSH key for build steps, or ""
 	Secrets             map[string]string     // build secrets by ID: the deployment's variables
 	// Authorize is called for each image that the build reads, and fails the build with its error. It is nil for a build that may
@@ -60,12 +60,12 @@ type Image struct {
 
 // Provenance describes how an image got onto an engine. The zero value describes an image that an operator put there.
 type Provenance struct {
-	Names    []string `json:"names,omitempty"`     // all its names and IDs; see fsm.ImageRef.Is
+	Names    []string `json:"names,omitempty"`     // all names and IDs of the image; see fsm.ImageRef.Is
 	Digests  []string `json:"digests,omitempty"`   // repository@digest of each repository it was pulled from
-	BuiltFor string   `json:"built_for,omitempty"` // project that this cluster built it for
-	BuiltBy  string   `json:"built_by,omitempty"`  // deployment that built it
-	Managed  bool     `json:"managed,omitempty"`   // Kontiki brought it to the engine
-	Tagged   bool     `json:"tagged,omitempty"`    // it has a tag that Kontiki did not create
+	BuiltFor string   `json:"built_for,omitempty"` // project that this cluster built the image for
+	BuiltBy  string   `json:"built_by,omitempty"`  // deployment that built the image
+	Managed  bool     `json:"managed,omitempty"`   // whether Kontiki built, pulled or loaded the image
+	Tagged   bool     `json:"tagged,omitempty"`    // whether the image has a tag that Kontiki did not create
 
 	// BuildOnly is set for a base image that is in the builder's cache and not in the image store. Resolved is set if the
 	// builder has just looked up its tag in the registry.

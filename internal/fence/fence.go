@@ -47,7 +47,7 @@ type Config struct {
 	Logger *slog.Logger
 }
 
-// Service is one node's part in fencing, on either side.
+// Service implements fencing on one node, both in the recovered cluster and in the one left behind.
 type Service struct {
 	cfg    Config
 	record atomic.Pointer[record]
@@ -101,7 +101,8 @@ func (s *Service) Fence() (f *api.Fence) {
 	return f
 }
 
-// Removed reports whether a recovery removed a node from this cluster. Unlike the state, it knows this before the log is replayed.
+// Removed reports whether a recovery removed a node from this cluster. Unlike the replicated state, it is accurate before
+// the log is replayed.
 func (s *Service) Removed(node string) bool {
 	_, ok := s.record.Load().Former[node]
 	return ok
@@ -165,7 +166,7 @@ func (s *Service) receiveOrder(_ *http.Request, in orderRequest) (out orderRespo
 	if in.Incarnation != s.cfg.Incarnation {
 		return out, errs.New(errs.IdentityMismatch, "the fence is for a different node named %q", s.cfg.Node)
 	}
-	// A cluster that has removed the survivor has knowingly continued without it, and may be a recovered cluster itself.
+	// A cluster that has removed the survivor has knowingly continued without it, and may itself be a recovered cluster.
 	if survivor := in.Recovery.Survivor; survivor == s.cfg.Node || s.cfg.State().Removed(survivor) {
 		return out, errs.New(errs.RemovedPeer, "node %q is not a peer of node %q", errs.Clip(survivor), s.cfg.Node)
 	}

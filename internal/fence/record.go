@@ -21,7 +21,7 @@ const recordFile = "recovery.json"
 
 // recovery identifies one run of `kontiki recover`.
 type recovery struct {
-	Survivor string   `json:"survivor"` // the node that it ran on
+	Survivor string   `json:"survivor"` // the node that the command ran on
 	At       fsm.Time `json:"at"`
 }
 
@@ -32,7 +32,7 @@ type former struct {
 	Recovery    recovery `json:"recovery"`
 	Address     string   `json:"address"`
 	Incarnation string   `json:"incarnation"`
-	CA          string   `json:"ca"` // fingerprint of the oldest CA that was trusted then
+	CA          string   `json:"ca"` // fingerprint of the oldest CA that was trusted at the recovery
 	Forgotten   bool     `json:"forgotten,omitempty"`
 }
 
@@ -46,8 +46,8 @@ type order struct {
 
 // record is what the members of a cluster know about recoveries. A record is never modified; merge returns a new one.
 type record struct {
-	Former map[string]former `json:"former,omitempty"` // by node ID
-	Orders map[string]order  `json:"orders,omitempty"` // by recovery.key
+	Former map[string]former `json:"former,omitempty"` // keyed by node ID
+	Orders map[string]order  `json:"orders,omitempty"` // keyed by recovery.key
 }
 
 func (r record) equal(other record) bool {

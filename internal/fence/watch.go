@@ -66,7 +66,7 @@ func (s *Service) Former() []api.FormerNode {
 
 // watched reports whether a former node's address is checked.
 func watched(s *fsm.State, id string, f former) bool {
-	if f.Forgotten || !s.Removed(id) { // it is still a member if the recovery was interrupted
+	if f.Forgotten || !s.Removed(id) { // the node is still a member if the recovery was interrupted
 		return false
 	}
 	for n := range s.Nodes() {
@@ -95,7 +95,7 @@ func (s *Service) check(ctx context.Context) {
 			before := n.State
 			n.State, n.Reason = s.probe(ctx, n.ID, r.Former[n.ID])
 			if n.State != before && n.State.Running() {
-				s.cfg.Logger.Warn("a node that the recovery removed is running", "peer", n.ID, "addr", n.Address, "state", n.State, "reason", n.Reason)
+				s.cfg.Logger.Warn("a node that was removed by kontiki recover is still running", "peer", n.ID, "addr", n.Address, "state", n.State, "reason", n.Reason)
 			}
 		})
 	}
@@ -116,7 +116,7 @@ var errStranger = errors.New("the server is not the former node")
 
 // probe orders a former node to fence itself. Any other server at its address fails the handshake and is sent nothing.
 func (s *Service) probe(ctx context.Context, id string, f former) (state api.FormerState, reason string) {
-	// The node is verified against the CA of the time of the recovery, which either side may have replaced since.
+	// The node is verified against the CA that was in use at the recovery, because either side may have replaced it since.
 	var identified atomic.Bool
 	config, pinned := s.cfg.Bundle().ClientTLS(id, "http/1.1"), pki.PinnedTLS(f.CA, errStranger)
 	config.VerifyConnection = func(cs tls.ConnectionState) error {

@@ -65,7 +65,7 @@ func (g *Ingress) destinations(rt Route) (nodes []string, replicas []*Route) {
 
 // suspects remembers recent failures of whole nodes and of single deployments on a node.
 type suspects struct {
-	count atomic.Int32 // of entries in until, so that the usual case takes no lock
+	count atomic.Int32 // number of entries in until, so that the usual case takes no lock
 	mu    sync.Mutex
 	until map[suspect]time.Time
 }

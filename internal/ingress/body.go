@@ -17,12 +17,12 @@ var errGone = errors.New("the request body is no longer buffered")
 type kept struct {
 	from io.Reader
 	last *bodyReader // reader of the previous attempt
-	lost atomic.Bool // more was read than is buffered
+	lost atomic.Bool // whether more was read than is buffered
 
-	mu   sync.Mutex // held while from is read
+	mu   sync.Mutex // held while the underlying body is read
 	head []byte     // the buffered start of the body
 	read int        // total bytes read
-	end  error      // the error that ended from
+	end  error      // the error that ended the underlying body
 }
 
 // keep takes ownership of the request's body.

@@ -16,7 +16,7 @@ import (
 const (
 	leastJoined = 3 << 10  // smaller writes need only one system call anyway
 	mostJoined  = 15 << 10 // larger writes gain little
-	joinedSize  = 16 << 10 // with the header
+	joinedSize  = 16 << 10 // buffer size, with room for the header
 )
 
 // joiners pools the buffers for coalescing.
@@ -56,7 +56,7 @@ func (c *conn) release() error {
 	joiners.Put(c.join)
 	c.join = nil
 	if err != nil {
-		_ = c.Close() // it has failed already
+		_ = c.Close() // the connection has already failed
 	}
 	return err
 }
@@ -81,9 +81,9 @@ func ConnContext(ctx context.Context, c net.Conn) context.Context {
 		switch under := c.(type) {
 		case *conn:
 			return context.WithValue(ctx, connKey{}, under)
-		case interface{ NetConn() net.Conn }: // TLS
+		case interface{ NetConn() net.Conn }: // a TLS connection
 			c = under.NetConn()
-		case interface{ Raw() net.Conn }: // the PROXY protocol
+		case interface{ Raw() net.Conn }: // a PROXY protocol connection
 			c = under.Raw()
 		default:
 			return ctx

@@ -25,7 +25,7 @@ const (
 	headerProject = "Kontiki-Project" // the deployment's project
 	headerHost    = "Kontiki-Host"    // the original Host; marks a relayed request
 	headerNotHere = "Kontiki-Not-Here"
-	headerSent    = "Kontiki-Sent" // with headerNotHere: an application may have received the request
+	headerSent    = "Kontiki-Sent" // set with headerNotHere if an application may have received the request
 	headerProbe   = "Kontiki-Probe"
 	headerNote    = "Kontiki-Note" // marks a control message between ingresses
 
@@ -80,7 +80,7 @@ func (g *Ingress) forward(w http.ResponseWriter, r *http.Request, a attempt) err
 	case err == nil:
 		return nil
 	case errors.As(err, &dial) && dial.Op == "dial":
-	case !errors.Is(err, errNotHere): // only the node can confirm that no application received it
+	case !errors.Is(err, errNotHere): // only the other node can confirm that no application received the request
 		err = fmt.Errorf("%w: %w", errSent, err)
 	}
 	return fmt.Errorf("relay to node %q: %w", a.node, err)
@@ -127,7 +127,7 @@ func checkRelayed(res *http.Response, a attempt) error {
 		return errNotHere
 	}
 	if got := res.Header.Get(HeaderRelease); got != a.Deployment {
-		return fmt.Errorf("requested deployment %s, but %q responded: %w: %w", a.Deployment, got, errNotHere, errSent)
+		return fmt.Errorf("requested deployment %s, but the response came from deployment %q: %w: %w", a.Deployment, got, errNotHere, errSent)
 	}
 	res.Header = withoutOwn(res.Header)
 	res.Header.Set(HeaderRelease, a.Deployment)

@@ -19,7 +19,7 @@ const (
 
 // sender describes the client and its original request, as seen through trusted proxies.
 type sender struct {
-	trusted bool   // the request came through a trusted proxy
+	trusted bool   // whether the request came through a trusted proxy
 	chain   string // X-Forwarded-For value, the client first
 	user    string // the client's IP address
 	host    string // as sent by the client, with any port

@@ -14,17 +14,17 @@ import (
 // place is the route of a host and the rules that apply to its requests.
 type place struct {
 	Route
-	found  bool             // the host has a route
+	found  bool             // whether the host has a route
 	name   string           // normalized host; "" if invalid
 	moved  string           // the current name of a host under a former base domain
-	api    bool             // the host is the API domain
-	https  fsm.HTTPSMode    // of the project
+	api    bool             // whether the host is the API domain
+	https  fsm.HTTPSMode    // the project's HTTPS mode
 	until  fsm.Time         // latest expiry of the host's certificates; 0 without one
 	hsts   *rules.Rules     // adds the HSTS header; nil for none
-	closed *fsm.Maintenance // of the project
-	rules  *rules.Rules     // nil without any
+	closed *fsm.Maintenance // the project's maintenance mode; nil if it is off
+	rules  *rules.Rules     // nil if the deployment has no rules
 	limits fsm.EdgeLimits
-	// services holds the place for each of Route.Services.
+	// services holds the place of each entry in Route.Services.
 	services []*place
 }
 
@@ -45,7 +45,7 @@ func (p *place) sameRules(o *place) bool {
 	return p.Deployment == o.Deployment || p.rules == nil && o.rules == nil && p.closed == o.closed && p.limits == o.limits
 }
 
-// mostPlaces limits the cache size, because each routed host has many spellings.
+// mostPlaces limits the cache size, because each routed host can be requested with any port and letter case.
 const mostPlaces = 10_000
 
 // places caches host lookups until the next log entry is applied.

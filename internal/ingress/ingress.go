@@ -89,7 +89,7 @@ type Stats struct {
 // Ingress routes user traffic on one node.
 type Ingress struct {
 	cfg      Config
-	node     []string // its ID, as the value of a header
+	node     []string // this node's ID, as a header value
 	secret   string   // known only to this process; authenticates health checks
 	patience time.Duration
 	lag      time.Duration
@@ -348,7 +348,7 @@ func repeatable(r *http.Request) bool {
 type attempt struct {
 	Route
 	node string
-	last bool // no other node is left to try
+	last bool // whether no other node is left to try
 }
 
 // attempt serves the request from one node. If it returns an error, nothing was written.

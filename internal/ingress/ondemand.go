@@ -22,7 +22,7 @@ const (
 // starts tracks this node's start requests for on-demand deployments, and which of them are in use. It is safe for
 // concurrent use.
 type starts struct {
-	asked chan string // deployments, for Run
+	asked chan string // deployments that Run should start
 
 	mu        sync.Mutex
 	requested map[string]time.Time // deployment → its last start request

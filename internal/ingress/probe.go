@@ -85,7 +85,7 @@ func (p *Prober) Probe(ctx context.Context, d *fsm.Deployment) error {
 	return fault.Point("ingress.probe.after")
 }
 
-// direct and directH2C reach replicas without the ingress, over HTTP/1 and unencrypted HTTP/2.
+// direct and directH2C are clients that reach replicas without the ingress, over HTTP/1 and unencrypted HTTP/2.
 var (
 	direct    = checking(&http.Transport{DisableCompression: true, DisableKeepAlives: true})
 	directH2C = checking(&http.Transport{DisableCompression: true, DisableKeepAlives: true, Protocols: proxy.OnlyH2C()})
@@ -103,8 +103,9 @@ func (g *Ingress) ProbeAt(ctx context.Context, d *fsm.Deployment, addr string) e
 	return g.probe(ctx, client, d, addr, req, func(*http.Response) error { return nil })
 }
 
-// probe defines the HTTP health check: a GET of the health path, with req's host and headers, must return a status
-// below 400 within the spec's timeout and pass meant. The error has code Unhealthy and describes the response.
+// probe defines the HTTP health check: a GET of the health path, with req's host and headers, must return a status below
+// 400 within the spec's timeout, and the function meant must accept the response. The error has code Unhealthy and
+// describes the response.
 func (g *Ingress) probe(ctx context.Context, client *http.Client, d *fsm.Deployment, addr string, req *http.Request, meant func(*http.Response) error) error {
 	health := d.Spec.Health
 	path, err := url.ParseRequestURI(health.HTTPPath())
@@ -160,7 +161,7 @@ func shownHost(s *fsm.State, d *fsm.Deployment) string {
 	return d.Project + "." + s.Settings().BaseDomain
 }
 
-// asked replaces the Host of a health check, which selected the deployment, with the one that the application should
+// asked replaces a health check's Host header, which selected the deployment, with the host that the application should
 // see.
 func asked(r *http.Request) *http.Request {
 	if host := r.Header.Get(headerHost); host != "" {

@@ -14,17 +14,18 @@ const maxHost = 253
 
 // Route is the destination of a host.
 type Route struct {
-	Project    string   // name
+	Project    string   // project name
 	Deployment string   // ID of the serving deployment; "" if there is none
 	Instances  []string // IDs of the nodes with a replica: ready nodes first, each group sorted
 	Ready      int      // number of leading Instances on ready nodes
-	OnDemand   bool     // a replaced deployment that runs only while requested; without Instances it must be started
-	Drains     bool     // its containers are stopping, so a missing one will soon leave Instances
+	OnDemand   bool     // whether this is a replaced deployment that runs only while requested; it must be started if Instances is empty
+	Drains     bool     // whether the containers are stopping, so that a missing one will soon leave Instances
 	// Private is set for a service's own host, which only health checks may use.
 	Private bool
-	// Services are the routes of a deployment with services, in order of precedence. It has no Instances itself.
+	// Services are the routes of a deployment with services, in order of precedence. Such a deployment has no Instances
+	// itself.
 	Services []ServiceRoute
-	// Replicas is set for a service with several children. The other fields are those of the first.
+	// Replicas is set for a service with several child deployments. The other fields then describe the first one.
 	Replicas []Route
 }
 

@@ -18,12 +18,12 @@ type ruleCache struct {
 	most int // size that triggers the next eviction
 }
 
-// ruleKey identifies a deployment and the live one, whose access rules apply to it too.
+// ruleKey identifies a deployment together with the project's live deployment, whose access rules also apply to it.
 type ruleKey struct{ version, live string }
 
 // of returns the rules of a deployment, nil if there are none. A preview or an old deployment must not be a way around the
 // project's current access rules, so a request has to pass those as well as its own. A request carries only one password:
-// where both have users, the current ones replace its own.
+// if both define users, only the current users apply.
 func (b *ruleCache) of(s *fsm.State, d, active *fsm.Deployment) *rules.Rules {
 	e, who := d.Spec.Edge, ruleKey{d.ID, active.ID}
 	var current fsm.Access

@@ -20,7 +20,7 @@ const (
 // traffic tracks current traffic, for graceful shutdown.
 type traffic struct {
 	began time.Time
-	asked atomic.Int64 // time of the last client request, as a time.Duration since began; 0 for never
+	asked atomic.Int64 // time of the last client request, as an offset from began; 0 if there was none
 	under atomic.Int64 // in-flight requests, including relayed ones
 }
 
@@ -78,7 +78,7 @@ func (g *Ingress) handleControl(ctx context.Context, node, note string) {
 type peerRequests struct {
 	mu     sync.Mutex
 	under  map[string]*atomic.Int64
-	closed map[string]time.Time // until when
+	closed map[string]time.Time // time until which each stopping node is avoided
 }
 
 // enter counts a request to the node and returns the counter, which the caller decrements when done. It returns nil if

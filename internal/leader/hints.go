@@ -17,7 +17,7 @@ const (
 	hintWindow     = 50 * time.Millisecond  // window in which a project's events are coalesced
 	hintTimeout    = 2 * time.Second        // timeout for sending hints to the leader
 	hintRetryDelay = 500 * time.Millisecond // delay before the only retry
-	maxHints       = 1000                   // per batch; more are replaced by one hint for the whole node
+	maxHints       = 1000                   // maximum hints per batch; more are replaced by one hint for the whole node
 )
 
 // Hints notifies the current leader of changes on this node. Delivery is best effort: the leader's next full pass finds
@@ -32,7 +32,7 @@ type Hints struct {
 	wake chan struct{}
 
 	mu      sync.Mutex
-	pending map[string]string // description by project
+	pending map[string]string // description of the change, by project
 }
 
 // NewHints returns the Hints of a node.

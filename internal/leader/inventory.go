@@ -16,7 +16,7 @@ import (
 // Inventories serves this node's inventory to the leader, and fetches inventories while this node leads. All fields are
 // required.
 type Inventories struct {
-	Node  string // ID
+	Node  string // this node's ID
 	Raft  Raft
 	Peers peer.Members
 	Local func(ctx context.Context, q inventory.Query) (inventory.Report, error)
@@ -40,7 +40,7 @@ func (v *Inventories) checkCaller(r *http.Request) error {
 			return nil
 		}
 		if time.Now().After(end) {
-			return errs.New(errs.NotLeader, "node %q is not the leader: node %q knows %q as the leader", caller, v.Node, leader)
+			return errs.New(errs.NotLeader, "node %q is not the leader: according to node %q, the leader is %q", caller, v.Node, leader)
 		}
 		select {
 		case <-time.After(20 * time.Millisecond):

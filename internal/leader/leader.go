@@ -23,18 +23,18 @@ type Raft interface {
 
 // Leader gives any node access to the leader's reconciliation loop. All exported fields are required, except FullPass.
 type Leader struct {
-	Node     string // ID
+	Node     string // this node's ID
 	Replica  *fsm.FSM
 	Raft     Raft
 	Peers    peer.Members
-	FullPass time.Duration // overrides the setting of that name
-	// Complete adds the parts of the status that the leader's other tasks know.
+	FullPass time.Duration // overrides the cluster's full-pass interval
+	// Complete fills in the parts of the status that come from the leader's other tasks.
 	Complete func(status *api.LeaderStatus)
 
-	term atomic.Pointer[term] // nil unless this node leads
+	term atomic.Pointer[term] // nil unless this node is the leader
 }
 
-// term is a period in which this node leads.
+// term is a period in which this node is the leader.
 type term struct {
 	loop  *reconcile.Loop
 	since fsm.Time
@@ -110,7 +110,7 @@ func (l *Leader) Serve(mux *http.ServeMux) {
 // Action is an operation that any node can request and only the leader performs.
 type Action[T any] struct {
 	Leader *Leader
-	Path   string // of the POST request to the leader
+	Path   string // URL path of the POST request to the leader
 	Run    func(ctx context.Context) (T, error)
 }
 

@@ -20,8 +20,8 @@ import (
 
 // Config holds the dependencies of Logs.
 type Config struct {
-	Node   string // ID
-	Dir    string // created with the first log
+	Node   string // this node's ID
+	Dir    string // log directory, created with the first log
 	State  func() *fsm.State
 	Engine func() Engine                                                                      // returns nil if the node has no engine
 	Env    func(ctx context.Context, sealed map[string]fsm.Sealed) (map[string]string, error) // decrypts the variables to mask

@@ -159,7 +159,7 @@ func readOutput(dir, container string, since time.Time, fn func(at time.Time, st
 		return err
 	}
 	in := bufio.NewScanner(f)
-	in.Buffer(nil, 2*engine.MaxSavedBytes) // a mask may be longer than what it hides
+	in.Buffer(nil, 2*engine.MaxSavedBytes) // masking may make a line longer
 	for in.Scan() {
 		line, ok := parseKept(in.Text())
 		if !ok || line.At.Before(since) {

@@ -39,7 +39,7 @@ func (l *Logs) own(ctx context.Context, q Query) ([]NodeLine, error) {
 	}
 	all := []NodeLine{}
 	for _, d := range selected(l.cfg.State(), q) {
-		if q.Build && (q.Deployment == "" || q.Deployment == d.ID || q.Deployment == d.Parent) { // not the old steps of a carried-over service
+		if q.Build && (q.Deployment == "" || q.Deployment == d.ID || q.Deployment == d.Parent) { // skip the old step logs of a service that was carried over
 			lines, err := l.stepLines(d, q)
 			if err != nil {
 				return nil, err

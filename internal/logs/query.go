@@ -11,7 +11,7 @@ type Query struct {
 	Deployment string            // limits the query to one deployment, with its services; "" for all
 	Service    string            // limits the query to one service; "" for all
 	Build      bool              // include the output of deployment steps
-	Since      fsm.Time          // for streams that are not in After
+	Since      fsm.Time          // start time for streams that are not in After
 	After      map[string]string // position of the last line already read, by stream
 	Limit      int
 }

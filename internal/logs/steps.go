@@ -135,7 +135,7 @@ func (l *Logs) sweep(state func() *fsm.State) error {
 		id, suffix, _ := strings.Cut(e.Name(), ".")
 		output := "."+suffix == outputSuffix
 		if !fsm.ValidID(id) || !output && "."+suffix != logSuffix {
-			continue // not ours
+			continue // not one of Kontiki's logs
 		}
 		logs++
 		if d := s.Deployment(id); d == nil || (output || d.Status.InVain()) && keep > 0 && olderThan(e, keep) {

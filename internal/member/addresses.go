@@ -24,7 +24,7 @@ type AddressBook struct {
 	saved      map[string]string // last content of the file; used only by Announcer.Run
 
 	mu sync.Mutex
-	at map[string][]string // by node, the newest first
+	at map[string][]string // addresses by node ID, newest first
 }
 
 // LoadAddressBook returns a node's address book, with the addresses saved in its data directory and the configured ones.

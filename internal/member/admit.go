@@ -14,7 +14,7 @@ import (
 // Admission admits joining nodes.
 type Admission struct {
 	Node, ClusterID string
-	Version         string // of Kontiki
+	Version         string // this node's Kontiki version
 	Replica         *fsm.FSM
 	Propose         func(ctx context.Context, cmd fsm.Command) (fsm.Result, error)
 	// CatchUp returns once everything committed before the call has been applied to Replica.
@@ -89,7 +89,7 @@ func (a *Admission) knowsCA(fingerprint string) bool {
 // checkJoinLevel rejects a joining node whose version does not support the cluster's level, because it would halt at
 // once.
 func (a *Admission) checkJoinLevel(ctx context.Context, joiner fsm.Level) error {
-	if joiner >= fsm.LevelNewest { // it supports every level that this node does
+	if joiner >= fsm.LevelNewest { // the joiner supports every level that this node does
 		return nil
 	}
 	if err := a.CatchUp(ctx); err != nil { // the level may have been raised a moment ago
@@ -106,7 +106,7 @@ func (a *Admission) checkJoinLevel(ctx context.Context, joiner fsm.Level) error 
 // checkJoinToken validates a join token before anything is proposed, so that an invalid token cannot write to the log.
 // It returns the current time on the clock that the token's expiry is based on.
 func (a *Admission) checkJoinToken(ctx context.Context, id string) (fsm.Time, error) {
-	if a.Replica.State().JoinToken(id) == nil { // it may just have been created through another node
+	if a.Replica.State().JoinToken(id) == nil { // the token may just have been created through another node
 		if err := a.CatchUp(ctx); err != nil {
 			return 0, err
 		}
@@ -114,7 +114,7 @@ func (a *Admission) checkJoinToken(ctx context.Context, id string) (fsm.Time, er
 	s := a.Replica.State()
 	tok := s.JoinToken(id)
 	if tok == nil {
-		return 0, errs.New(errs.JoinToken, "the join token is not known: it belongs to another cluster or expired long ago").WithHint("create a new one: kontiki token join")
+		return 0, errs.New(errs.JoinToken, "unknown join token: it belongs to another cluster or expired long ago").WithHint("create a new one: kontiki token join")
 	}
 	age, known := a.Tokens.age(s, id)
 	return checkExpiry(tok, age, known, fsm.Now(), a.Node)

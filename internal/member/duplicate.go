@@ -43,7 +43,7 @@ func (b *AddressBook) CheckDuplicateAtPeers(ctx context.Context, ownAddr string,
 	defer cancel()
 	client := cluster.Visitor(keys, startupDialTimeout)
 	defer client.CloseIdleConnections()
-	self := announcement{Addr: ownAddr, Process: rand.Text()} // matches no real process
+	self := announcement{Addr: ownAddr, Process: rand.Text()} // a random ID that matches no real process
 	responses := make(chan error)
 	sent := 0
 	for id, addrs := range b.all() {
@@ -68,6 +68,6 @@ func (b *AddressBook) CheckDuplicateAtPeers(ctx context.Context, ownAddr string,
 }
 
 func duplicateNodeError(node, addr string) error {
-	return errs.New(errs.IdentityMismatch, "another process runs as node %q and answers at %s: a node must not run twice", node, addr).
+	return errs.New(errs.IdentityMismatch, "another process is already running as node %q at %s: a node must not run twice", node, addr).
 		WithHint("do not start a copy of its data directory; to add this machine, use an empty data directory and a new ID: kontiki join")
 }

@@ -26,7 +26,8 @@ const fieldRecovery = "recovery"
 
 // Authorize rejects removed nodes. It is called for every connection between nodes.
 func (g *Gate) Authorize(nodeID string) error {
-	// A recovered node applies its removals only once it leads. Until then, a leader among the old nodes could overwrite its log.
+	// A recovered node applies its removals only once it is the leader. Until then, a leader among the old nodes could
+	// overwrite its log.
 	if g.Fenced(nodeID) {
 		return errs.New(errs.RemovedPeer, "node %q was removed from this cluster by kontiki recover", nodeID).WithField(fieldRecovery).
 			WithHint("save any data you need from its containers, remove them with `%s`, then join under a new ID, on an empty data directory",
@@ -38,7 +39,8 @@ func (g *Gate) Authorize(nodeID string) error {
 	return nil
 }
 
-// AuthorizeRequest authorises each peer request, because the node may have been removed, or its CA retired, after it connected.
+// AuthorizeRequest authorizes each peer request, because the node may have been removed, or its CA retired, after it
+// connected.
 func (g *Gate) AuthorizeRequest(r *http.Request) error {
 	if r.TLS == nil {
 		return errs.New(errs.Unauthorized, "this path requires a node certificate")

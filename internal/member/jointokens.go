@@ -15,7 +15,7 @@ import (
 type TokenAges struct {
 	mu      sync.Mutex
 	since   uint64               // tokens created up to this log index have an unknown age
-	applied map[string]time.Time // by ID
+	applied map[string]time.Time // when each token was applied, by token ID
 }
 
 // Start starts measuring. Entries after index are applied as they are committed, not replayed.

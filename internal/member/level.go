@@ -73,7 +73,7 @@ func (g *Group) raiseOnce(ctx context.Context, term uint64) error {
 	cmd.Term = term
 	_, err := g.Raft.Propose(ctx, cmd)
 	if err == nil || errs.CodeOf(err) == errs.Conflict { // a conflict means that it was already raised
-		g.Logger.Info("every node is updated: the cluster is at a new level", "level", up.Next, "term", term)
+		g.Logger.Info("all nodes are upgraded: raised the cluster's level", "level", up.Next, "term", term)
 		return nil
 	}
 	return err

@@ -17,7 +17,7 @@ import (
 // Survivor is another node of the cluster that is still running.
 type Survivor struct {
 	Node   string `json:"node"`
-	Index  uint64 `json:"index"` // of the last entry of its log
+	Index  uint64 `json:"index"` // index of its last log entry
 	leader string // the leader that it follows
 }
 
@@ -78,14 +78,14 @@ func CheckQuorumLost(self string, members []cluster.Member, running []Survivor, 
 	leader := ""
 	for _, s := range running {
 		names = append(names, s.Node)
-		if s.leader != "" && s.leader != self { // this node may have stopped only a moment ago
+		if s.leader != "" && s.leader != self { // ignore this node as leader: it may have stopped only a moment ago
 			leader = s.leader
 		}
 	}
 	list := strings.Join(names, ", ")
 	if leader != "" {
-		e := errs.New(errs.Conflict, "the majority is not lost: node %s is the leader, and these nodes are running: %s", leader, list)
-		if len(members) == 1 { // it would elect itself
+		e := errs.New(errs.Conflict, "quorum is not lost: node %s is the leader, and these nodes are running: %s", leader, list)
+		if len(members) == 1 { // this node is its own only voter, so it would elect itself
 			return e.WithHint("a recovery of this node was interrupted, so do not start it: on one of those nodes, run kontiki peers remove %s; then join again under a new ID, on an empty data directory", self)
 		}
 		return e.WithHint("start this node to let it catch up: %s; or remove it permanently, on one of those nodes: kontiki peers remove %s", start, self)
@@ -106,6 +106,6 @@ func CheckQuorumLost(self string, members []cluster.Member, running []Survivor, 
 	if others == 0 || present <= voters/2 {
 		return nil
 	}
-	return errs.New(errs.Conflict, "the majority is not lost: with this node, %d of the %d voters are available, and these nodes are running: %s", present, voters, list).
+	return errs.New(errs.Conflict, "quorum is not lost: with this node, %d of the %d voters are available, and these nodes are running: %s", present, voters, list).
 		WithHint("start this node: %s; if there is still no leader, kontiki status shows why", start)
 }

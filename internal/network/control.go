@@ -30,9 +30,9 @@ const (
 
 // Status is the state of a router or a guard.
 type Status struct {
-	Plan  string `json:"plan"`            // Digest of the plan that is in effect
+	Plan  string `json:"plan"`            // digest of the plan that is in effect
 	Error string `json:"error,omitempty"` // why the newest plan is not in effect
-	// Restored is when the rules were last found missing and written again.
+	// Restored is the time at which missing rules were last restored.
 	Restored time.Time `json:"restored,omitzero"`
 
 	// Tunnel is the WireGuard implementation in use, "kernel" or "userspace", or "" if no peer needs one.
@@ -57,7 +57,7 @@ func WritePlan(dir string, p *Plan) (string, error) {
 	if current, err := os.ReadFile(path); err == nil && bytes.Equal(current, encoded) {
 		return Digest(encoded), nil
 	}
-	// It is not synced: after a crash the guard admits no container until the node has written it again.
+	// The file is not synced: after a crash, the guard admits no container until the node has written it again.
 	if err = os.WriteFile(path+".new", encoded, 0o600); err == nil {
 		err = os.Rename(path+".new", path)
 	}

@@ -12,8 +12,8 @@ type Engine interface {
 	// EnsureBridge ensures that the engine has the cluster's network, and returns its ID. All nodes on one engine use the
 	// same network. The MTU applies only when the network is created.
 	EnsureBridge(ctx context.Context, pool fsm.Pool, mtu int) (id string, err error)
-	// EnsureRouter ensures that the node's holder, router and guard are running, and returns the names of the router's and
-	// the guard's sockets in r.Dir. It replaces the holder only if r differs.
+	// EnsureRouter ensures that the node's network namespace holder, router and guard are running, and returns the names of
+	// the router's and the guard's sockets in r.Dir. It replaces the holder only if r differs.
 	EnsureRouter(ctx context.Context, r RouterConfig) (router, guard string, err error)
 	// AttachedAddresses returns the addresses of the node's application containers on the network, in any state.
 	AttachedAddresses(ctx context.Context) ([]netip.Addr, error)
@@ -27,12 +27,12 @@ type RouterConfig struct {
 	Bridge  string // ID of the engine's network
 	Address netip.Addr
 	Tunnel  netip.AddrPort // UDP address on the host
-	Dir     string         // see PlanFile
+	Dir     string         // shared directory; see PlanFile
 }
 
-// Attachment is a container's place on the network.
+// Attachment holds the settings that connect a container to the network.
 type Attachment struct {
 	Bridge  string // ID of the engine's network
 	Address netip.Addr
-	Router  netip.Addr // its DNS server
+	Router  netip.Addr // the container's DNS server
 }

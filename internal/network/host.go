@@ -81,12 +81,13 @@ func choosePool(s *fsm.State, routes []Route) (fsm.Pool, error) {
 		WithHint("choose a free /16: kontiki settings set network_pool=<range>")
 }
 
-// linkMTU returns the MTU of the interface that has the address. Behind NAT none has it, and the default route's is used.
+// linkMTU returns the MTU of the interface that has the address. If none has it, as behind NAT, it uses the interface of
+// the default route.
 func linkMTU(addr netip.Addr, routes []Route) int {
 	mtu := fsm.MaxNetworkMTU
-	interfaces, _ := net.Interfaces() // without them, assume Ethernet
+	interfaces, _ := net.Interfaces() // on error, assume the Ethernet MTU
 	for _, i := range interfaces {
-		addrs, _ := i.Addrs() // it may have been removed
+		addrs, _ := i.Addrs() // the interface may have been removed
 		if slices.ContainsFunc(addrs, func(a net.Addr) bool { return strings.HasPrefix(a.String(), addr.String()+"/") }) {
 			mtu = i.MTU
 			break

@@ -25,8 +25,8 @@ import (
 // Config configures a Manager. All fields but PortHost are required.
 type Config struct {
 	Node     string
-	Dir      string // absolute; see PlanFile
-	Listen   string // host:port of the cluster port; the tunnel uses the same over UDP
+	Dir      string // absolute path of the shared directory; see PlanFile
+	Listen   string // host:port of the cluster port; the tunnel uses the same address over UDP
 	PortHost string // address on which published ports listen; "" for all
 	FSM      *fsm.FSM
 	Propose  func(ctx context.Context, cmd fsm.Command) (fsm.Result, error)
@@ -41,11 +41,11 @@ type Config struct {
 type Manager struct {
 	cfg    Config
 	health atomic.Pointer[health] // nil while the network is not in use
-	plan   atomic.Pointer[Plan]   // in effect
+	plan   atomic.Pointer[Plan]   // the plan that is in effect
 	report atomic.Pointer[inventory.Network]
 
 	mu      sync.Mutex // held during a pass; guards the fields below
-	index   uint64     // of the newest state that a pass has seen
+	index   uint64     // log index of the newest state that a pass has seen
 	running *running   // nil until the containers are known to run
 	// endpoints caches the peers' resolved addresses by host:port.
 	endpoints map[string]resolved
@@ -57,7 +57,7 @@ type running struct {
 	pool          fsm.Pool
 	identity      fsm.NetworkIdentity
 	router, guard string // socket names
-	applied       string // digest of the plan that both have applied
+	applied       string // digest of the plan that the router and the guard have applied
 }
 
 type resolved struct {
@@ -72,12 +72,12 @@ const (
 	checkInterval = 2 * time.Second
 	maxRetryDelay = 15 * time.Second
 	resolveEvery  = time.Minute
-	// A burst of log entries causes one pass per delay. Attach does not wait for it.
+	// Minimum delays between passes, so that a burst of log entries causes only one. Attach is not delayed.
 	activeDelay = 10 * time.Millisecond
 	idleDelay   = 250 * time.Millisecond
 )
 
-// Run keeps the network in line with the state until ctx is done. The containers keep running afterwards.
+// Run keeps the network in sync with the state until ctx is done. The containers keep running afterwards.
 func (m *Manager) Run(ctx context.Context) {
 	tick := time.NewTicker(checkInterval)
 	defer tick.Stop()
@@ -209,7 +209,7 @@ var errNotRunning = errors.New("the network containers are not running")
 func (m *Manager) sync(ctx context.Context, check bool, h *health) error {
 	r, s := m.running, m.cfg.FSM.State()
 	if s.Index < m.index {
-		return nil // see pass
+		return nil // an older plan would cut connections; see pass
 	}
 	plan, digest, err := m.writePlan(ctx, s)
 	switch {
@@ -261,7 +261,7 @@ func (m *Manager) writePlan(ctx context.Context, s *fsm.State) (*Plan, string, e
 	return plan, digest, err
 }
 
-// start creates the bridge, joins the network and starts the containers, as far as that has not been done.
+// start creates the bridge, joins the network and starts the containers. It skips the steps that are already done.
 func (m *Manager) start(ctx context.Context) (*running, error) {
 	routes, err := m.cfg.Routes()
 	if err != nil {
@@ -303,7 +303,7 @@ func (m *Manager) pool(ctx context.Context, routes []Route) (fsm.Pool, error) {
 		if err != nil {
 			return pool, err
 		}
-		return m.pool(ctx, routes) // another node may have been first
+		return m.pool(ctx, routes) // read it back: another node may have set a pool first
 	}
 	bridge := BridgeName(s.Cluster().ID)
 	if slices.Contains(routes, Route{bridge, pool.Prefix()}) {
@@ -312,7 +312,7 @@ func (m *Manager) pool(ctx context.Context, routes []Route) (fsm.Pool, error) {
 	return pool, checkPool(pool, routes, bridge)
 }
 
-// join ensures the key and the bridge, and that the state has this node's identity.
+// join creates the WireGuard key and the bridge if necessary, and records this node's network identity in the state.
 func (m *Manager) join(ctx context.Context, r *running, routes []Route) (err error) {
 	if r.identity.PublicKey, err = EnsureKey(m.cfg.Dir); err != nil {
 		return err
@@ -355,7 +355,8 @@ func (m *Manager) release(ctx context.Context) error {
 	return m.commit(ctx, fsm.NetworkRelease{Node: m.cfg.Node, Endpoints: unused})
 }
 
-// remove removes the containers and the bridge, and then the key, whose presence shows that they may exist.
+// remove removes the containers and the bridge. It removes the key last, because the key's presence indicates that they
+// may exist.
 func (m *Manager) remove(ctx context.Context) error {
 	m.running = nil
 	m.health.Store(nil)

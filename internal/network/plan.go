@@ -17,7 +17,7 @@ type Plan struct {
 	Pool      fsm.Pool   `json:"pool"`
 	Subnet    fsm.Subnet `json:"subnet"`
 	Bridge    string     `json:"bridge"` // interface name on the host
-	MTU       int        `json:"mtu"`    // of the tunnel
+	MTU       int        `json:"mtu"`    // MTU of the tunnel
 	Peers     []Peer     `json:"peers,omitempty"`
 	Workloads []Workload `json:"workloads,omitempty"`
 	Ports     []Port     `json:"ports,omitempty"`
@@ -27,23 +27,23 @@ type Plan struct {
 type Peer struct {
 	Node   string     `json:"node"`
 	Subnet fsm.Subnet `json:"subnet"`
-	// SameEngine peers are on the same bridge, and are reached without the tunnel.
+	// SameEngine is set if the peer is on the same bridge, and is therefore reached without the tunnel.
 	SameEngine bool   `json:"same_engine,omitempty"`
 	PublicKey  string `json:"public_key"`
-	Endpoint   string `json:"endpoint"` // host:port of its tunnel
+	Endpoint   string `json:"endpoint"` // host:port of the peer's tunnel
 }
 
 // Workload describes the containers of one deployment on this node.
 type Workload struct {
 	Addresses []netip.Addr `json:"addresses"`
-	// Allowed lists the addresses, on any node, that may exchange packets with them.
+	// Allowed lists the addresses, on any node, that may exchange packets with the containers.
 	Allowed  []netip.Addr `json:"allowed"`
 	Services []Service    `json:"services,omitempty"`
-	Internal bool         `json:"internal,omitempty"` // they have no route out of the cluster
-	OwnDNS   bool         `json:"own_dns,omitempty"`  // other servers resolve outside names for them
+	Internal bool         `json:"internal,omitempty"` // the containers have no route out of the cluster
+	OwnDNS   bool         `json:"own_dns,omitempty"`  // the containers use their own DNS servers for external names
 }
 
-// Service is a service as one workload sees it.
+// Service is a service that one workload can resolve and connect to.
 type Service struct {
 	Names    []string     `json:"names"` // in lower case, without the final dot
 	Address  netip.Addr   `json:"address"`
@@ -60,8 +60,8 @@ type Port struct {
 // Router returns the address of the node's router.
 func (p *Plan) Router() netip.Addr { return p.Pool.Router(p.Subnet) }
 
-// The first two bytes of hardware addresses. The other four are the IP address, so that ARP entries are never stale, and
-// the guard can tell a frame's sender.
+// Prefixes of MAC addresses. The other four bytes are the IP address, so that ARP entries are never stale and the guard
+// can identify a frame's sender.
 var (
 	ContainerMAC = [2]byte{0x02, 0x4b}
 	RouterMAC    = [2]byte{0x02, 0x4c}
@@ -143,7 +143,7 @@ func (t *topology) add(n *fsm.Node, member *fsm.NetworkNode) {
 		if g == nil {
 			d := t.s.Deployment(e.Deployment)
 			if d == nil {
-				continue // its project was deleted
+				continue // the endpoint's project was deleted
 			}
 			g = &group{Deployment: d}
 			t.byID[d.ID], t.byProject[d.Project] = g, append(t.byProject[d.Project], g)
@@ -224,7 +224,7 @@ func (t *topology) view(d *fsm.Deployment) (out [][]*fsm.Deployment) {
 	return out
 }
 
-// live returns the services of a project that links and published ports lead to.
+// live returns the services of a project that receive traffic from links and published ports.
 func (t *topology) live(project string) [][]*fsm.Deployment {
 	if active := t.s.ActiveWorkloads(t.s.Project(project)); len(active) > 0 {
 		return t.view(active[0])

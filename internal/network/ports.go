@@ -21,7 +21,7 @@ import (
 )
 
 // publisher listens on the published ports, and forwards them to the router, which selects the container. Listening in the
-// node keeps the ports subject to the host's firewall, which those that Docker publishes bypass.
+// node keeps the ports subject to the host's firewall, unlike ports that Docker publishes.
 type publisher struct {
 	host      string // address to listen on; "" for all
 	listeners map[listenerKey]io.Closer
@@ -156,7 +156,8 @@ func splice(ctx context.Context, client *net.TCPConn, upstream netip.AddrPort) {
 // maxDatagram is the largest UDP payload.
 const maxDatagram = 1<<16 - 1
 
-// listenUDP returns a socket that reports the destination of each datagram, because the response must come from there.
+// listenUDP returns a socket that reports the destination of each datagram, because the response must be sent from that
+// address.
 func listenUDP(addr string) (*ipv4.PacketConn, error) {
 	conn, err := net.ListenPacket("udp4", addr)
 	if err != nil {
@@ -169,7 +170,7 @@ func listenUDP(addr string) (*ipv4.PacketConn, error) {
 	return public, nil
 }
 
-// forwardUDP gives each client a socket to upstream, until public is closed.
+// forwardUDP relays datagrams to upstream through one socket per client, until public is closed.
 func forwardUDP(public *ipv4.PacketConn, upstream netip.AddrPort) {
 	var wg sync.WaitGroup
 	defer wg.Wait()
@@ -196,7 +197,7 @@ func forwardUDP(public *ipv4.PacketConn, upstream netip.AddrPort) {
 			if len(flows) >= maxFlows { // most flows are single requests that have had their response
 				for other, evicted := range flows {
 					delete(flows, other)
-					_ = evicted.Close() // this ends its relay
+					_ = evicted.Close() // closing it ends its relay goroutine
 					break
 				}
 			}

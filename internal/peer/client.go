@@ -17,14 +17,14 @@ import (
 )
 
 const (
-	maxErrorSize    = 64 << 10 // bytes read of an error response
-	maxResponseSize = 64 << 20 // bytes read of a JSON response
+	maxErrorSize    = 64 << 10 // maximum size of an error response in bytes
+	maxResponseSize = 64 << 20 // maximum size of a JSON response in bytes
 )
 
 // Call is a request to another node.
 type Call struct {
 	Method string // GET when empty
-	Path   string // with its query
+	Path   string // URL path and query
 	// In is sent as JSON. Alternatively, Body is sent unchanged and has Size bytes.
 	In   any
 	Body io.Reader
@@ -35,7 +35,7 @@ type Call struct {
 
 // Client calls other nodes.
 type Client struct {
-	// HTTP connects only to the node that a request names.
+	// HTTP is the underlying client. It must connect only to the node that a request names.
 	HTTP *http.Client
 	// Answered, if set, is called for every response with the node and the times of the request and the response.
 	Answered func(node string, asked, answered time.Time, header http.Header)
@@ -106,14 +106,14 @@ func (q Call) request(ctx context.Context, base string) (*http.Request, error) {
 
 // refusal decodes an error response. Older versions send some errors as plain text, and a HEAD response has no body.
 func refusal(res *http.Response, node, path string) error {
-	text, _ := io.ReadAll(io.LimitReader(res.Body, maxErrorSize)) // a partial body will do
+	text, _ := io.ReadAll(io.LimitReader(res.Body, maxErrorSize)) // a partial body is enough
 	var r refused
 	if json.Unmarshal(text, &r) == nil && r.Error != nil && r.Error.Code != "" {
 		return r.Error
 	}
 	if res.StatusCode == http.StatusNotFound {
 		path, _, _ = strings.Cut(path, "?")
-		return errs.New(errs.NotFound, "node %s has no %s", node, path)
+		return errs.New(errs.NotFound, "node %s returned 404 Not Found for %s", node, path)
 	}
 	return errs.New(errs.Unavailable, "node %s returned %w", node, Text{res.StatusCode, strings.TrimSpace(string(text))})
 }

@@ -28,7 +28,7 @@ func Serve[Out any](f func(r *http.Request) (Out, error)) http.HandlerFunc {
 	}
 }
 
-// Take is like Serve for requests with a JSON body of at most most bytes.
+// Take is like Serve for requests with a JSON body. The parameter most limits the body's size in bytes.
 func Take[In, Out any](most int64, f func(r *http.Request, in In) (Out, error)) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		var in In

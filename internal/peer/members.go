@@ -8,7 +8,7 @@ import (
 	"kontiki/errs"
 )
 
-// Timeout is the timeout for a request that needs no real work.
+// Timeout is the timeout for a request that a node can respond to immediately.
 const Timeout = 2 * time.Second
 
 // URL returns the base URL of the node id at the cluster address addr. An empty id accepts any node at that address.

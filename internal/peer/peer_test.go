@@ -47,7 +47,7 @@ func TestWhatANodeRefusesArrivesWithItsCode(t *testing.T) {
 		"a question too long":    {Call{Method: http.MethodPut, Path: "/take", In: question{strings.Repeat("x", 100)}}, errs.TooLarge, "limit of 100"},
 		"no JSON":                {Call{Method: http.MethodPut, Path: "/take", Body: strings.NewReader("{"), Size: 1}, errs.InvalidJSON, "read the request"},
 		"text of 112726b":        {Call{Path: "/text"}, errs.Unavailable, "the disk is slow"},
-		"a path of a later one":  {Call{Path: "/later?x=1"}, errs.NotFound, "has no /later"},
+		"a path of a later one":  {Call{Path: "/later?x=1"}, errs.NotFound, "404 Not Found for /later"},
 		"an answer that is none": {Call{Path: "/rubbish"}, errs.Unavailable, "read the response"},
 		"no answer in time":      {Call{Path: "/never", Within: 50 * time.Millisecond}, errs.Unavailable, "is unreachable"},
 	} {

@@ -32,9 +32,9 @@ type Content struct {
 	Image    *fsm.Image
 	Upload   string   // summary of the upload, such as "3 files, 1.2 KiB"
 	Left     []string // env files, which are not uploaded
-	Warnings []string // about the files
-	Services []string // of a Compose application, one line each
-	Notes    []string // how its settings are adapted
+	Warnings []string // warnings about the files
+	Services []string // the services of a Compose application, one line each
+	Notes    []string // messages about Compose settings that are adapted
 }
 
 // lines collects the lines of a plan.
@@ -52,7 +52,7 @@ func Deployment(plan api.Plan, content Content) []Line {
 	}
 	planSource(&b, plan, content)
 	if plan.Unread {
-		b.add(Note, "kontiki.yaml is read during the build; what it removes is reported in the deployment's log")
+		b.add(Note, "kontiki.yaml is read during the build; any settings that it removes are reported in the deployment's log")
 	}
 	return append(b, Steps(plan)...)
 }
@@ -105,7 +105,7 @@ func planNodes(b *lines, plan api.Plan) {
 	}
 	switch {
 	case plan.NodesPending && nodes == "":
-		nodes = "nodes that are chosen later"
+		nodes = "nodes to be chosen later"
 	case plan.NodesPending:
 		nodes += " and possibly other nodes"
 	case nodes == "":
@@ -162,7 +162,7 @@ func planStopFirst(b *lines, plan api.Plan) {
 		planKept(b, plan)
 		return
 	}
-	why := "first: they share volumes"
+	why := "first: both deployments use the same volumes"
 	if len(plan.ImageData) > 0 {
 		why = fmt.Sprintf("first, within %s: it keeps data in %s", plan.StopGrace.Std(), strings.Join(plan.ImageData, ", "))
 	}

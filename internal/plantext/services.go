@@ -27,7 +27,7 @@ func WithServices(changes []api.PlanChange, live *fsm.Deployment, services []str
 	return changes
 }
 
-// serviceChanges lists what next, which is not live yet, does to the services of the live deployment. The services of a
+// serviceChanges lists how the pending deployment next changes the services of the live deployment. The services of a
 // rollback are known. Those of any other deployment are compared only once it is built.
 func serviceChanges(s *fsm.State, live, next *fsm.Deployment) (out []api.PlanChange) {
 	add := func(action api.PlanAction, warning bool, name, format string, args ...any) {

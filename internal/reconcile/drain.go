@@ -89,8 +89,8 @@ func (p *planner) startingOn(d *fsm.Deployment) []string {
 	return nodes
 }
 
-// isBusy reports whether the node is busy: it has a pending instance repair, gets one from this plan, or takes part in a
-// running deployment.
+// isBusy reports whether the node has a pending instance repair, gets one from this plan, or takes part in a running
+// deployment.
 func (p *planner) isBusy(node string) bool {
 	for id := range p.ended {
 		if p.s.Deployment(id).Serves(node) {

@@ -8,7 +8,8 @@ import (
 )
 
 const (
-	// forgetAfter is how long a part of an instance must stay healthy before its failures are forgotten.
+	// forgetAfter is how long a part of an instance, such as its container or release, must stay healthy before its failures
+	// are forgotten.
 	forgetAfter = 10 * time.Minute
 	// firstPause is the delay between the first and the second repair of a part. It doubles up to longestPause.
 	firstPause   = time.Second
@@ -33,14 +34,14 @@ func (f Failures) resetAfter() time.Duration { return min(max(healthyFor, 4*f.pa
 // record tracks the failures and repairs of an instance.
 type record struct {
 	parts   map[string]*part
-	ordered time.Time // the last repair, of any part
+	ordered time.Time // time of the last repair of any part
 }
 
 // part tracks the failures and repairs of one part of an instance, such as its container or its release.
 type part struct {
 	Failures
-	last    time.Time // when it was last unhealthy or under repair
-	ordered time.Time // the last repair
+	last    time.Time // when the part was last unhealthy or under repair
+	ordered time.Time // time of the last repair
 	wrong   bool      // whether the latest report shows it as unhealthy
 }
 

@@ -60,8 +60,8 @@ func (p *planner) markStopped(d *fsm.Deployment, instances []fsm.Instance) (stop
 	return stopped
 }
 
-// requireObservation makes the serving instances unknown when none of them can be observed. While one can, requests succeed,
-// and a short outage of another node is not worth a log entry for each of its deployments.
+// requireObservation sets the health of the serving instances to unknown if none of them can be observed. As long as one
+// can, requests succeed, and a short outage of another node is not worth a log entry for each of its deployments.
 func (p *planner) requireObservation(instances []fsm.Instance) {
 	if slices.ContainsFunc(instances, func(x fsm.Instance) bool { return x.Status.Serving() && p.unobservable(x.Node) == "" }) {
 		return
@@ -73,7 +73,7 @@ func (p *planner) requireObservation(instances []fsm.Instance) {
 	}
 }
 
-// unobservable returns why a node's instances cannot be observed; "" when they can.
+// unobservable returns why a node's instances cannot be observed, or "" if they can.
 func (p *planner) unobservable(node string) string {
 	switch n := p.node(node); {
 	case n != nil && n.State == fsm.NodeAway:

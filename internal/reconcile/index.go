@@ -11,10 +11,10 @@ import (
 // index caches the lookups that a plan repeats. Each field is computed on first use.
 type index struct {
 	pending *pending
-	byName  map[string][]*fsm.Deployment // running, by project
+	byName  map[string][]*fsm.Deployment // running deployments by project
 	need    map[string]bool
 	pinned  map[string]bool // targets of rollbacks in progress
-	loads   map[string]int  // active deployments by node
+	loads   map[string]int  // number of active deployments by node
 	serve   []*fsm.Deployment
 	held    map[InstanceID]*inventory.Holding
 	news    []*fsm.Deployment // live deployments whose status may have changed
@@ -24,7 +24,7 @@ type index struct {
 // pending indexes the pending repairs.
 type pending struct {
 	orders   map[order]int      // current attempt of each repair
-	projects map[[2]string]bool // node and project
+	projects map[[2]string]bool // keyed by node and project
 }
 
 // order identifies a pending repair. Place and fetch repairs that differ only in their Object count as the same.
@@ -32,7 +32,7 @@ type order struct {
 	node       string
 	kind       fsm.RepairKind
 	deployment string
-	object     string // or digest
+	object     string // the repair's object, or a blob's digest
 }
 
 func (p *planner) orders() *pending {
@@ -64,8 +64,9 @@ func (p *planner) open(node string, kind fsm.RepairKind, deployment, object stri
 // take at least half a minute.
 const manyAttempts = 8
 
-// repairExpected reports whether a matching repair is pending and likely to succeed. It is not if the node's disk is full or
-// the repair has failed repeatedly. Such a repair stays pending, and its result is surplus if it does succeed.
+// repairExpected reports whether a matching repair is pending and likely to succeed. It is not if the node's disk is full
+// or the repair has failed repeatedly. Such a repair stays pending, and yields a surplus replica or copy if it does
+// succeed.
 func (p *planner) repairExpected(node string, kind fsm.RepairKind, deployment, digest string) bool {
 	attempt := p.orders().orders[order{node, kind, deployment, digest}]
 	return attempt > 0 && attempt <= manyAttempts && !p.o.Hosts[node].Full()

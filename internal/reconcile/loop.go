@@ -56,7 +56,7 @@ type Loop struct {
 	watch   Watch
 	windows windows
 	poller  poller
-	heard   map[string]inventory.Report // for the next pass
+	heard   map[string]inventory.Report // reports collected for the next pass
 	rounds
 	pollSchedule
 	account account
@@ -67,7 +67,7 @@ type Loop struct {
 // rounds records what the previous passes covered.
 type rounds struct {
 	seen  uint64 // log index up to which the placement of changed deployments has been planned
-	nodes string // the nodes and their states at the last full pass
+	nodes string // fingerprint of the nodes and their states at the last full pass
 	hosts string // which nodes could accept work when placement was last planned for all projects
 	full  time.Time
 	deep  time.Time
@@ -117,7 +117,7 @@ func (l *Loop) answered(ctx context.Context, a answer) {
 			l.mergeReport(a.node, a.report, a.asked)
 			a.report = l.watch.withRestarts(a.node, a.report)
 		} else if a.lane == laneAgain || a.lane == laneFull {
-			l.engine(a.node, a.err.Error(), time.Now()) // neither its health nor its inventory is known
+			l.engine(a.node, a.err.Error(), time.Now()) // the node's health and inventory are both unknown
 			l.watch.unanswered(a.node, time.Now())
 		}
 		l.account.answered(a)
@@ -264,7 +264,7 @@ func (l *Loop) commit(ctx context.Context, bodies []fsm.Body) bool {
 	if fault.Point("reconcile.commit.before") != nil {
 		return false
 	}
-	at := make([]uint64, len(bodies)) // log index, 0 for what was not committed
+	at := make([]uint64, len(bodies)) // log index of each command; 0 if it was not committed
 	var refused atomic.Bool
 	var wg sync.WaitGroup
 	for i, b := range bodies {

@@ -8,7 +8,7 @@ import (
 	"kontiki/inventory"
 )
 
-// Observation is what the leader itself has observed. Durations are measured on its monotonic clock.
+// Observation holds the leader's own observations. Durations are measured on its monotonic clock.
 type Observation struct {
 	// Now is the leader's wall clock. The log's time lags behind it while the cluster is idle.
 	Now fsm.Time
@@ -43,13 +43,13 @@ type Observation struct {
 	Known
 }
 
-// Known is what the leader remembers of earlier reports and repairs.
+// Known holds the leader's record of earlier reports and repairs.
 type Known struct {
-	// Failures has the recent failures of instances by part (see fsm.RepairOrder). Parts without any are missing.
+	// Failures holds the recent failures of instances by part (see fsm.RepairOrder). Parts without failures have no entry.
 	Failures map[InstanceID]map[string]Failures
-	// Restarts has the restart counts of the instances that have a container.
+	// Restarts holds the restart counts of the instances that have a container.
 	Restarts map[InstanceID]Restarts
-	// Unanswered has the nodes that have failed to report for as long as it takes a node to be lost.
+	// Unanswered holds the nodes whose inventory requests have been failing for the node-lost timeout.
 	Unanswered map[string]bool
 	// Whole holds the instances that were healthy at the last poll, by node and deployment.
 	Whole map[string]map[string]bool
@@ -64,9 +64,9 @@ type InstanceID struct{ Node, Deployment string }
 
 // Failures counts the recent failures of a part of an instance.
 type Failures struct {
-	Count int           // repairs and restarts by the engine, without ten healthy minutes in between
+	Count int           // repairs and engine restarts since the part was last healthy for ten minutes
 	Row   int           // consecutive failures, which determine the repair backoff
-	Since time.Duration // since the last repair was ordered
+	Since time.Duration // time since the last repair was ordered
 }
 
 // StepID identifies one attempt of a step in one state.

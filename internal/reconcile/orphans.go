@@ -20,7 +20,7 @@ func (p *planner) planOrphans(r *removals) {
 				p.planOrphansOf(n, r)
 			}
 		}
-		return // a state without any project accounts for nothing, and removes nothing
+		return // with no projects in the state, everything would look like an orphan
 	}
 }
 

@@ -16,7 +16,7 @@ const engineShutdown = 3 * time.Second
 
 // Outage records the attempts that a step lost to an engine outage.
 type Outage struct {
-	Lost    int       // the last lost attempt; only later ones count against the limit
+	Lost    int       // number of the last lost attempt; only later attempts count against the limit
 	Unclear bool      // whether it is still unknown if an outage caused the latest failure
 	since   time.Time // when the first attempt was lost
 }

@@ -133,7 +133,7 @@ func (p *planner) planRunning() {
 	building := map[string]bool{} // parents whose services hold a build slot
 	for d := range p.s.DeploymentsIn(fsm.StatusRunning) {
 		if d.WaitingFor != "" && d.Phase == fsm.PhaseBuilding {
-			continue // no node works on it; its nodes are checked when it starts
+			continue // no node is working on it; its nodes are checked when it starts
 		}
 		if failure := p.missingContent(d); failure != nil {
 			p.emit(fsm.DeploymentFail{ID: d.ID, Phase: d.Phase, Failure: *failure})

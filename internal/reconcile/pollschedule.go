@@ -27,7 +27,7 @@ type pollSchedule struct {
 	at        map[string]map[string]time.Time // node → project, or "" for all → when
 	notes     map[string]time.Time            // deployment → time of its last health update
 	again     map[string]time.Time            // project → when its delayed health update is due
-	unhealthy streak[InstanceID]              // consecutive unhealthy polls
+	unhealthy streak[InstanceID]              // consecutive unhealthy polls, by instance
 	own       map[string]uint64               // deployment → log index of its last health update
 	sick      streak[string]                  // consecutive reports of a failing engine, by node
 	heal      map[string]time.Time            // node with a failing engine → time of its next full poll
@@ -54,7 +54,7 @@ func (l *Loop) pollFailingEngines(ctx context.Context, s *fsm.State, now time.Ti
 	for node, at := range l.heal {
 		n := s.Node(node)
 		switch {
-		case n == nil || n.State != fsm.NodeReady: // it gets a full poll when it reconnects
+		case n == nil || n.State != fsm.NodeReady: // the node gets a full poll when it reconnects
 			l.engine(node, "", now)
 		case !at.After(now) && l.poller.ask(ctx, node, laneAgain, inventory.Query{}):
 			delete(l.heal, node)
@@ -82,7 +82,7 @@ func (l *Loop) duePolls(s *fsm.State, now time.Time) map[string][]string {
 	for node, projects := range l.at {
 		n := s.Node(node)
 		if n == nil || n.State != fsm.NodeReady {
-			delete(l.at, node) // it gets a full poll when it reconnects
+			delete(l.at, node) // the node gets a full poll when it reconnects
 			continue
 		}
 		for project, at := range projects {
@@ -136,7 +136,7 @@ func (l *Loop) pollUnhealthy(s *fsm.State, o Observation, now time.Time) {
 // them, for example after a restart, so their status is unknown.
 func (l *Loop) pollOmitted(s *fsm.State, node string, r inventory.Report, now time.Time) {
 	if r.Engine != "" {
-		return // it is polled again anyway
+		return // the node is polled again anyway
 	}
 	told := map[string]bool{}
 	for i := range r.Holdings {

@@ -15,7 +15,7 @@ func (p *planner) startQueued() {
 			continue
 		}
 		if d.RollbackOf == "" && len(p.withRoom(d)) == 0 {
-			continue // keeps the rest of a long queue cheap to skip
+			continue // skip early, so that a long queue stays cheap to scan
 		}
 		targets := p.scheduler().Targets(d)
 		builder := p.pickBuilder(d, targets)

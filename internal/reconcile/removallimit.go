@@ -11,8 +11,8 @@ const (
 	// removalWindow is how long an unexplained removal counts against the node's limit. Nodes report abandoned uploads once an
 	// hour; the window is shorter so that two of those reports do not add up.
 	removalWindow = 45 * time.Minute
-	// unexplained is the reason of every unexplained removal that no operator has confirmed. The leader finds these
-	// repairs in the state by this text, so it must not change.
+	// unexplained is the reason text of a removal that the state cannot explain and no operator has confirmed. The leader
+	// finds these repairs in the state by this text, so it must not change.
 	unexplained = "the cluster has no record of it"
 )
 
@@ -78,10 +78,11 @@ func (r *removals) holds() map[string]int {
 }
 
 // unlessTooMany returns the unexplained removals on a node if they are within the limit, together with those of the last
-// removalWindow. Otherwise it returns none, orders what an operator has confirmed, and records how many are held.
+// removalWindow. Otherwise it returns none, orders only the removals that an operator has confirmed, and records how many
+// are held back.
 func (r *removals) unlessTooMany(n *fsm.Node, holds, limit int) (orders []fsm.Body) {
 	unknown, was := r.unknown[n.ID], n.Removals
-	stillHeld := was.Held > 0 && len(unknown) >= was.Held // time alone does not release a hold
+	stillHeld := was.Held > 0 && len(unknown) >= was.Held // held removals are not released just because time has passed
 	if len(unknown) == 0 || !stillHeld && r.withRecent(n.ID, unknown) <= limit {
 		if was.Held > 0 && r.p.ready(n.ID) { // nothing would be removed from an unreachable node anyway
 			r.p.emit(fsm.RemovalsHold{Node: n.ID})

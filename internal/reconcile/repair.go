@@ -10,7 +10,8 @@ import (
 	"kontiki/inventory"
 )
 
-// finding is the health status of an instance, its reason, the repair for it ("" for none) and the part that needs it.
+// finding is the assessment of an instance: its health status, the reason, the repair to order ("" for none) and the part
+// to repair.
 type finding struct {
 	status fsm.HealthStatus
 	reason string
@@ -113,7 +114,7 @@ func (p *planner) planRepairs() {
 	}
 }
 
-// heldDeployment returns the deployment of a holding, or nil if the node should not serve it.
+// heldDeployment returns the deployment that an inventory entry refers to, or nil if the node should not serve it.
 func (p *planner) heldDeployment(n *fsm.Node, h *inventory.Holding) *fsm.Deployment {
 	d := p.s.Deployment(h.Deployment)
 	if d == nil || d.Project != h.Project || !p.live(d) || d.Artifact == nil || !d.Serves(n.ID) || p.displaced(d) ||

@@ -60,7 +60,7 @@ func (p *planner) preferredNode(d *fsm.Deployment) string {
 // active deployment, the targets of rollbacks and the target of a possible automatic rollback are always kept.
 func (p *planner) collectable(project *fsm.Project) (out []fsm.DeploymentCollect) {
 	if project.NextNumber <= uint64(p.settings.Keep)+1 {
-		return nil // the project has never had that many
+		return nil // the project has never had more deployments than the limit
 	}
 	kept, previews := 0, 0
 	for d := range p.s.DeploymentsOf(project.Name, 0) {

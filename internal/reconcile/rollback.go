@@ -23,14 +23,14 @@ const (
 // windows tracks the rollback windows of active deployments on this leader's clock. The zero value is ready to use.
 // Only the loop's goroutine may use it.
 type windows struct {
-	of    map[string]*window // by deployment
+	of    map[string]*window // keyed by deployment ID
 	asked time.Time
 }
 
 // window is the rollback window of one deployment.
 type window struct {
 	since     time.Time      // when this leader saw the deployment become active
-	over      bool           // the window is closed, and stays closed
+	over      bool           // whether the window has closed; it never reopens
 	unhealthy streak[string] // consecutive unhealthy reports, by node
 	told      map[string]time.Time
 }
@@ -110,7 +110,7 @@ func (x *window) round(id string, now time.Time, inventories map[string]inventor
 			}
 			switch {
 			case h.Server && h.Container != nil && h.Container.Health == fsm.HealthStarting:
-				// not healthy yet: a container that starts again after a failure or a restart keeps its count
+				// Not healthy yet: a container that starts again after a failure or a restart keeps its unhealthy count.
 			case h.Server:
 				delete(x.unhealthy, node)
 			case now.Sub(x.told[node]) >= windowPause/2:
@@ -128,7 +128,7 @@ func (x *window) round(id string, now time.Time, inventories map[string]inventor
 // planRollbacks orders one rollback for each active deployment that failed in its rollback window. The loop assigns the
 // new deployment's ID.
 func (p *planner) planRollbacks() {
-	ordered := map[string]bool{} // projects; several services of one may fail at once
+	ordered := map[string]bool{} // keyed by project, because several of its services may fail at once
 	for _, id := range slices.Sorted(maps.Keys(p.o.Failing)) {
 		d := p.s.Deployment(id)
 		target := p.rollbackTarget(d)

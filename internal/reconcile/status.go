@@ -19,10 +19,10 @@ type Status struct {
 	Passes   uint64            // full passes completed by this leader
 	Commands map[string]uint64 // committed commands by kind; repairs include their type, as in "repair.order place"
 	At       time.Time         // start of the last completed full pass
-	Took     time.Duration     // its duration, including all responses and planning
+	Took     time.Duration     // duration of that pass, including all responses and planning
 	Deep     time.Time         // when a node last responded to a deep poll
 	Silent   map[string]string // nodes that the pass could not poll, with the reason
-	Reports  map[string]Latest // by node
+	Reports  map[string]Latest // keyed by node ID
 	// Idle is how long each running deployment has had no progress or heartbeat.
 	Idle map[string]time.Duration
 	// Draining is how long this leader has seen each node draining.
@@ -32,8 +32,8 @@ type Status struct {
 
 // Latest is a node's last full report, updated with its later reports on single projects.
 type Latest struct {
-	At     time.Time // of the full report
-	Deep   time.Time // of the last report that verified all blobs
+	At     time.Time // time of the full report
+	Deep   time.Time // time of the last report that verified all blobs
 	Report inventory.Report
 }
 
@@ -44,7 +44,7 @@ type account struct {
 	start  time.Time
 	open   map[string]bool // nodes that have not responded in the current round
 	silent map[string]string
-	ended  bool // all nodes have responded; the next pass completes the round
+	ended  bool // whether all nodes have responded; the next pass then completes the round
 }
 
 // began records the start of a full pass that polls the given nodes.
@@ -135,12 +135,12 @@ func (l *Loop) Status() Status {
 	return s
 }
 
-// Result is what a triggered pass found and ordered, or would order in a dry run.
+// Result holds the findings and commands of a triggered pass. In a dry run the commands are not committed.
 type Result struct {
 	Took     time.Duration
 	Commands []fsm.Body
 	Held     []fsm.RepairOrder           // removals that wait for an operator's confirmation
-	Reports  map[string]inventory.Report // by node
+	Reports  map[string]inventory.Report // keyed by node ID
 	Silent   map[string]string           // nodes that could not be polled, with the reason
 }
 

@@ -19,7 +19,7 @@ type Watch struct {
 	outages  map[StepID]Outage
 	failures map[InstanceID]*record
 	restarts map[InstanceID]Restarts
-	failing  map[string]time.Time // by node: when its inventory requests started to fail
+	failing  map[string]time.Time // when each node's inventory requests started to fail
 	whole    map[string]map[string]bool
 	zombies  map[string][]inventory.Zombie
 	hosts    map[string]placement.Host
@@ -28,7 +28,7 @@ type Watch struct {
 	requests map[string]request
 }
 
-// request is the last request to an on-demand deployment, in log time and on this leader's clock.
+// request is the time of the last request to an on-demand deployment, both in log time and on this leader's clock.
 type request struct {
 	at    fsm.Time
 	since time.Time
@@ -284,13 +284,13 @@ func (w *Watch) answered(node string, r inventory.Report, asked, now time.Time) 
 		}
 	}
 	if r.Engine != "" {
-		delete(w.whole, node) // the node reports its sites' servers as healthy without the engine, and leaves out containers
+		delete(w.whole, node) // without the engine, the report lists site servers as healthy and omits containers
 	}
 	return r
 }
 
-// counted counts the container's restarts since the last report. Those by the engine are failures; repairs are counted when
-// they are ordered.
+// counted counts the container's restarts since the last report. Restarts by the engine count as failures; repairs are
+// counted when they are ordered.
 func (w *Watch) counted(node string, h *inventory.Holding, now time.Time) {
 	if h.Container == nil {
 		return

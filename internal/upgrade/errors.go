@@ -6,7 +6,7 @@ import (
 	"kontiki/errs"
 )
 
-// The errors of an Upgrader that callers distinguish, with errors.Is.
+// Errors that callers of an Upgrader can detect with errors.Is.
 var (
 	ErrNothingToReplace = errors.New("there is no binary to replace")
 	ErrUsage            = errors.New("the options are invalid on this machine; nothing was attempted")

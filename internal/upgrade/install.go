@@ -75,7 +75,8 @@ func copyBeside(from, path string) (name string, err error) {
 	return name, nil
 }
 
-// Keep saves the binary at path under the name as in the same directory, replacing any existing file.
+// Keep saves a copy of the binary at path in the same directory, replacing any existing file. The parameter as is the
+// copy's name.
 func Keep(path, as string) error {
 	if err := fault.Point("upgrade.keep.before"); err != nil {
 		return err
@@ -90,7 +91,7 @@ func Keep(path, as string) error {
 		}
 	}
 	err := os.Rename(temporary, as)
-	if err = errs.Join(err, remove(temporary)); err != nil { // a rename to another link of the same file leaves both
+	if err = errs.Join(err, remove(temporary)); err != nil { // rename keeps both names if they are hard links to the same file
 		return fmt.Errorf("back up the binary: %w", err)
 	}
 	return fault.Point("upgrade.keep.after")

@@ -11,8 +11,8 @@ import (
 
 // installation describes this machine's node, if there is one.
 type installation struct {
-	binary     string // path of its binary; "" when none is known
-	data       string // its data directory; "" when none is known
+	binary     string // path of the node's binary; "" if unknown
+	data       string // the node's data directory; "" if unknown
 	process    *Process
 	supervisor Supervisor // restarts the node; nil if unknown
 	nodes      int        // number of nodes that run the binary, if there are several and none was chosen
@@ -99,8 +99,8 @@ func lookPath(name, path string) string {
 	return ""
 }
 
-// hasRun reports whether a node has run in a data directory. One that has only joined has no data yet that a version
-// could fail to read.
+// hasRun reports whether a node has run in a data directory. A node that has only joined has no data yet that could be
+// incompatible.
 func (u *Upgrader) hasRun(data string) bool {
 	if !u.Node.HasIdentity(data) {
 		return false

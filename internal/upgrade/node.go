@@ -13,11 +13,12 @@ type NodeStatus struct {
 	Cluster, Node string
 	Process       string        // identifies the running process; "" if the node is unreachable
 	Version       string        // version of that process; "" if it does not report one
-	MaxLevel      fsm.Level     // highest level that it supports
-	Ready         time.Duration // how long it has continuously been able to serve traffic
-	Unready       string        // why it accepts no writes; "" if it does
+	MaxLevel      fsm.Level     // highest level that the process supports
+	Ready         time.Duration // how long the node has continuously been able to serve traffic
+	Unready       string        // why the node rejects writes; "" if it accepts them
 	Level         fsm.Level     // the cluster's level; 0 if unknown
-	// ClusterStatus has no peers if it is unknown. Mirror is nil in that case, and if the leader is unreachable.
+	// ClusterStatus has no peers if the cluster's status is unknown. Mirror is nil in that case, and also if the leader is
+	// unreachable.
 	ClusterStatus api.ClusterStatus
 	Mirror        *api.MirrorStatus
 }

@@ -26,7 +26,7 @@ type Plan struct {
 	Cluster   string    `json:"cluster,omitempty"`
 	Node      string    `json:"node,omitempty"`  // this machine's node
 	Level     fsm.Level `json:"level,omitempty"` // the cluster's level; omitted if no node reports it
-	OK        bool      `json:"ok"`              // no check has the result refused
+	OK        bool      `json:"ok"`              // whether no check has the result "refused"
 	Checks    []Check   `json:"checks"`
 	Order     []Step    `json:"order"`             // the order in which to upgrade the nodes
 	Outcome   string    `json:"outcome,omitempty"` // set after a successful upgrade
@@ -55,7 +55,7 @@ type Step struct {
 	Node    string `json:"node"`
 	Role    string `json:"role"`
 	Version string `json:"version,omitempty"`
-	Updated bool   `json:"updated"`         // the node already runs the binary's version
+	Updated bool   `json:"updated"`         // whether the node already runs the binary's version
 	Ready   string `json:"ready,omitempty"` // URL that returns 200 when the next node can be upgraded
 }
 
@@ -101,7 +101,7 @@ func (u *Upgrader) queryNode(ctx context.Context, data string, p *Plan) error {
 		err = nil
 	}
 	if errors.Is(err, os.ErrPermission) {
-		return usageError("run it as root or as the node's user", "%s, the node's data directory, belongs to another user", data)
+		return usageError("run the upgrade as root or as the node's user", "%s, the node's data directory, belongs to another user", data)
 	}
 	p.status, p.Node, p.Cluster, p.Level = status, status.Node, status.Cluster, status.Level
 	return err
@@ -157,7 +157,7 @@ func (p *Plan) checkPlatform() {
 func (p *Plan) checkInstallDir(binary string, installed bool) {
 	dir := filepath.Dir(binary)
 	if err := unix.Access(dir, unix.W_OK|unix.X_OK); err != nil {
-		p.add("permission", resultRefused, "run it as root", "%s cannot be replaced: %v", binary, err)
+		p.add("permission", resultRefused, "run the upgrade as root", "%s cannot be replaced: %v", binary, err)
 	}
 	var need int64
 	if info, err := os.Stat(runningBinary); err == nil && !installed {
@@ -184,7 +184,7 @@ func (p *Plan) checkNodes() {
 	}
 	if down := downNodes(cluster, p.Node); len(down) > 0 {
 		names := strings.Join(down, ", ")
-		result, hint := resultWarning, "find out why first: kontiki status"
+		result, hint := resultWarning, "check the cause first: kontiki status"
 		if losesQuorum(cluster, p.Node) {
 			result, hint = resultRefused, "wait until "+names+" is ready, or start it; to continue anyway: --force"
 		}
@@ -214,8 +214,7 @@ func isUp(cluster api.ClusterStatus, p api.Peer) bool {
 	return p.Reachable && !p.LogStalled && (i < 0 || cluster.Upgrade.Nodes[i].Level <= fsm.Level1 || cluster.Upgrade.Nodes[i].Ready > 0)
 }
 
-// losesQuorum reports whether restarting a node would lose a quorum that the cluster has now, and would keep if all other
-// voters were up.
+// losesQuorum reports whether restarting a node would lose the quorum only because other voters are down.
 func losesQuorum(cluster api.ClusterStatus, restarted string) bool {
 	voters, up, votes := 0, 0, false
 	for _, p := range cluster.Peers {
@@ -251,7 +250,7 @@ func (p *Plan) checkMirror() {
 		if m.LastError != nil {
 			reason = ": " + m.LastError.Message
 		}
-		p.add("mirror", resultWarning, "kontiki mirror status; the cluster works without it", "the mirror is in state %s%s", m.State, reason)
+		p.add("mirror", resultWarning, "see kontiki mirror status; the cluster works without the mirror", "the mirror is in state %s%s", m.State, reason)
 	default:
 		p.add("mirror", resultOK, "", "the mirror is in state %s; an upgraded leader migrates its tables automatically", m.State)
 	}

@@ -14,7 +14,7 @@ type readiness struct {
 	node    LocalNode
 	data    string
 	before  NodeStatus
-	old     string    // the process that is being replaced
+	old     string    // ID of the process that is being replaced
 	level   fsm.Level // the highest cluster level seen
 	timeout time.Duration
 }
@@ -31,7 +31,7 @@ func (w *readiness) wait(ctx context.Context, rolledBack bool) error {
 	timeout := w.timeout
 	if rolledBack {
 		timeout = max(timeout, minRollbackTimeout)
-		if w.old == w.before.Process { // it was never restarted
+		if w.old == w.before.Process { // the node was never restarted
 			w.old = ""
 		}
 	}

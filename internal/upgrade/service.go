@@ -15,9 +15,9 @@ import (
 
 // Process describes how a node runs on this machine.
 type Process struct {
-	PID    int      // 0 if it is not running
-	Binary string   // path of its program
-	Args   []string // without the program
+	PID    int      // 0 if the node is not running
+	Binary string   // path of the executable
+	Args   []string // arguments, without the program name
 	Env    []string // in os.Environ format
 	Dir    string   // working directory
 }

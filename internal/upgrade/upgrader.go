@@ -21,7 +21,7 @@ type Options struct {
 	RestartCommand string        // shell command that is used instead of the unit
 	DataDir        string        // the node's data directory; "" to detect it
 	Timeout        time.Duration // how long the node may take to become ready
-	Installed      bool          // the new binary is already installed
+	Installed      bool          // whether the new binary is already installed
 	Previous       string        // path of the previous binary, if Installed is set
 	Force          bool          // restart the node even if the cluster loses quorum meanwhile
 }
@@ -38,7 +38,7 @@ type Upgrader struct {
 	Confirm  func(question string) error // an error aborts the upgrade
 	Progress func(format string, args ...any)
 
-	resumed bool // an interrupted upgrade installed the new binary
+	resumed bool // whether an interrupted upgrade has already installed the new binary
 }
 
 // previousSuffix is appended to the path of the installed binary to name the backup of the previous one.

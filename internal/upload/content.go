@@ -22,23 +22,23 @@ import (
 
 // Content is the source of a deployment: a folder, an archive, a repository or an image.
 type Content struct {
-	Path     string // of a folder or an archive
-	Archive  bool   // Path is an existing archive
+	Path     string // path of the folder or archive
+	Archive  bool   // whether Path is an existing archive
 	Git      *fsm.Git
 	Image    *fsm.Image
 	Kind     fsm.ArtifactKind // "" if only the build node can determine it
-	EnvFiles []string         // never uploaded
+	EnvFiles []string         // env files, which are never uploaded
 
-	// Scan sets the rest.
-	Files       int      // 0 for an archive, whose files the cluster counts
-	Bytes       int64    // before packing; for an archive, its size
+	// Scan sets the fields below.
+	Files       int      // number of files; 0 for an archive, whose files the cluster counts
+	Bytes       int64    // total size before packing; for an archive, its size
 	Excluded    []string // the env files that were excluded from the folder
 	LFSPointers []string // files in the folder that are Git LFS pointers
 	Warnings    []string // likely mistakes in the folder
 	// App is the folder's Compose application. It is nil if there is none, or if it depends on the project's variables.
 	App *compose.App
 
-	selection  *source.Selection // of a Compose application
+	selection  *source.Selection // the files to upload, for a Compose application
 	output     string            // the directory that is published; "" for the entire folder
 	dockerfile string            // path of the Dockerfile in the folder; "" if no image is built
 }
@@ -141,7 +141,7 @@ func (c *Content) ruleWarnings(files []source.File) []string {
 		}
 		text, err := textfile.ReadRaw(filepath.Join(c.Path, filepath.FromSlash(name)))
 		if err != nil {
-			return []string{fmt.Sprintf("%s is not checked: %v", name, err)}
+			return []string{fmt.Sprintf("cannot check %s: %v", name, err)}
 		}
 		texts[i] = string(text)
 	}

@@ -88,7 +88,7 @@ func (p *packer) header(path, name string, info fs.FileInfo) (*tar.Header, error
 func xattrs(path string, into map[string]string) error {
 	size, err := unix.Llistxattr(path, nil)
 	if err != nil || size <= 0 {
-		return nil // the file system has none
+		return nil // the file system has no extended attributes
 	}
 	names := make([]byte, size)
 	if size, err = unix.Llistxattr(path, names); err != nil {

@@ -31,7 +31,7 @@ func Unpack(root string, r io.Reader) error {
 	if err != nil {
 		return fmt.Errorf("unpack into %s: %w", root, err)
 	}
-	for _, h := range slices.Backward(folders) { // last, because adding entries changes a folder's time
+	for _, h := range slices.Backward(folders) { // done last, because adding entries changes a folder's modification time
 		if err := dated(filepath.Join(root, h.Name), h.ModTime); err != nil {
 			return err
 		}

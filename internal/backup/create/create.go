@@ -35,8 +35,8 @@ type Blobs interface {
 
 // Creator creates backups on one node. All fields are required. It is safe for concurrent use.
 type Creator struct {
-	Node    string // ID
-	Version string // of Kontiki
+	Node    string // this node's ID
+	Version string // this node's Kontiki version
 	Replica *fsm.FSM
 	// CatchUp returns once everything committed before the call has been applied to Replica.
 	CatchUp func(ctx context.Context) error
@@ -136,7 +136,7 @@ func (c *Creator) prepare(ctx context.Context, in api.Backup, progress func()) (
 // ContentOf returns a backup of a snapshot, without blobs or volume data.
 func ContentOf(snapshot *fsm.Snapshot, term uint64, version string, bundle *pki.Bundle, keys map[string][]byte) (backup.Content, error) {
 	state := snapshot.State()
-	size, err := snapshot.WriteTo(io.Discard) // a tar header precedes its content
+	size, err := snapshot.WriteTo(io.Discard) // measured first, because the tar header needs the size
 	caCert, caKey := pki.JoinPEM(bundle.Authorities())
 	c := backup.Content{Keys: backup.Keys{CACert: caCert, CAKey: caKey, Secrets: keys}, State: snapshot, StateSize: size,
 		Manifest: backup.Manifest{Cluster: bundle.ClusterID(), CreatedAt: fsm.Now(), Version: version, Level: state.Level(), Index: state.Index, Term: term}}

@@ -11,8 +11,8 @@ import (
 	"kontiki/internal/volume"
 )
 
-// currentVolumes returns the source of a project's volume data. A restore finds the data of a service by the volume's name,
-// so for a project with services it omits what a node has left over under the name of a volume that is now elsewhere.
+// currentVolumes returns the source of a project's volume data. For a project with services, it omits a node's stale copy
+// of a volume that is now on another node, because a restore looks up a service's data by volume name alone.
 func currentVolumes(all Volumes, s *fsm.State, p *fsm.Project) Volumes {
 	if active := s.ActiveOf(p); active == nil || !active.IsParent() {
 		return all
@@ -30,7 +30,7 @@ func currentVolumes(all Volumes, s *fsm.State, p *fsm.Project) Volumes {
 // selectedVolumes reads only some of a project's volumes.
 type selectedVolumes struct {
 	Volumes
-	names map[string][]string // by node
+	names map[string][]string // volume names by node ID
 }
 
 func (v selectedVolumes) Open(ctx context.Context, node, project string) (io.ReadCloser, func() []string, error) {

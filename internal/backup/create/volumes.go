@@ -69,8 +69,8 @@ func AddVolumes(ctx context.Context, volumes Volumes, s *fsm.State, hold *blob.H
 	return nil
 }
 
-// checkExpected returns an error that names the expected volumes that data lacks. If data contains a volume that took the place of a
-// missing one, its digest is cleared: restoring it would hide the loss.
+// checkExpected returns an error that names the expected volumes that are not in data. If data contains a volume that took
+// the place of a missing one, its digest is cleared: restoring it would hide the loss.
 func checkExpected(p *fsm.Project, expected []fsm.VolumeRecord, data *backup.VolumeData) error {
 	var problems []string
 	for _, r := range expected {
@@ -108,7 +108,7 @@ func missingUnused(p *fsm.Project, expected []fsm.VolumeRecord) (out []string) {
 	return out
 }
 
-// readStaged copies volume data that is still waiting from an earlier restore.
+// readStaged copies volume data that an earlier restore has staged but not yet written to the volumes.
 func readStaged(ctx context.Context, volumes Volumes, k fsm.KeptVolumes, hold *blob.Hold, progress func()) error {
 	r, err := volumes.OpenStaged(ctx, k)
 	if err != nil {

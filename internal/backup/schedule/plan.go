@@ -75,7 +75,7 @@ func choose(s *fsm.State, b *fsm.Backup) string {
 		return ""
 	}
 	slices.Sort(work)
-	if b.Node != "" { // it failed there, or the node is lost
+	if b.Node != "" { // the backup failed on that node, or the node is lost
 		i, _ := slices.BinarySearch(work, b.Node+"\x00")
 		return work[i%len(work)]
 	}

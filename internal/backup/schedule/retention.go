@@ -11,8 +11,8 @@ import (
 // missingVolumes matches the entries of fsm.Backup.Lacks that name a project's volumes on one node.
 var missingVolumes = regexp.MustCompile(`the volumes of project \S+ on node \S+:`)
 
-// oldest returns the first of the sorted backups that retention may remove, or nil. It keeps the newest backup, the newest complete one,
-// and for volumes that later backups lack, the newest one that has them.
+// oldest returns the first of the sorted backups that retention may remove, or nil. It keeps the newest backup, the newest
+// complete one, and the newest one that contains a volume which later backups lack.
 func oldest(sorted []*fsm.Backup) *fsm.Backup {
 	keep := map[*fsm.Backup]bool{}
 	keepNewest := func(match func(*fsm.Backup) bool) {

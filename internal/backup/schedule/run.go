@@ -18,7 +18,7 @@ const (
 	commitTimeout     = 10 * time.Minute // how long to retry committing a report; then the order runs again
 )
 
-// order identifies an order assigned to this node.
+// order identifies a backup creation or removal that is assigned to this node.
 type order struct {
 	id      string
 	attempt uint64
@@ -127,7 +127,7 @@ func (s *Schedule) make(ctx context.Context, b *fsm.Backup) (Created, error) {
 		for told := int64(0); backoff.For(alive, heartbeatInterval) == nil; {
 			if now := steps.Load(); now != told {
 				told = now
-				_, _ = s.cfg.Propose(alive, s.command(fsm.BackupProgress{ID: b.ID, Attempt: b.Attempt, Size: size.Load()})) // the next report supersedes it
+				_, _ = s.cfg.Propose(alive, s.command(fsm.BackupProgress{ID: b.ID, Attempt: b.Attempt, Size: size.Load()})) // a lost report is superseded by the next one
 			}
 		}
 	})

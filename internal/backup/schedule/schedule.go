@@ -12,7 +12,7 @@ import (
 
 // Config holds the dependencies of Schedule. All fields are required except Logger.
 type Config struct {
-	Node    string // ID
+	Node    string // this node's ID
 	State   func() *fsm.State
 	Changed func() <-chan struct{} // closed when the next entry has been applied
 	Propose func(ctx context.Context, cmd fsm.Command) (fsm.Result, error)
@@ -30,11 +30,11 @@ type Config struct {
 type Created struct {
 	Size    int64
 	Digest  string
-	Missing int    // number of parts that no node could provide
-	Lacks   string // describes those parts
+	Missing int    // number of blobs and volumes that no node could provide
+	Lacks   string // description of what is missing
 }
 
-// Schedule is one node's part in the cluster's backups.
+// Schedule runs automatic backups on one node.
 type Schedule struct{ cfg Config }
 
 // New returns the Schedule for a node.

@@ -53,7 +53,7 @@ func partSize(expected int64) uint64 {
 // Put implements Store.
 func (b *bucket) Put(ctx context.Context, name string, expected int64, write func(io.Writer) error) (File, error) {
 	key := b.prefix + name
-	if err := b.cleanUp(ctx, key); err != nil { // left by a crashed process
+	if err := b.cleanUp(ctx, key); err != nil { // a crashed process may have left an incomplete upload
 		return File{}, b.explain("look for unfinished uploads", err)
 	}
 	if err := fault.Point("backup.upload.before"); err != nil {
@@ -88,7 +88,7 @@ func (b *bucket) upload(ctx context.Context, key string, expected int64, write f
 	_, err := b.client.PutObject(ctx, b.name, key, r, -1, minio.PutObjectOptions{ContentType: "application/age-encryption", PartSize: partSize(expected)})
 	r.CloseWithError(cmp.Or(err, io.ErrClosedPipe))
 	if own := <-done; own != nil && !errors.Is(own, cmp.Or(err, io.ErrClosedPipe)) {
-		return File{}, own // the reason that the upload failed
+		return File{}, own // the write error caused the upload to fail
 	}
 	return to.file(), err
 }

@@ -34,7 +34,7 @@ func (f *folder) check() error {
 	info, err := os.Stat(f.dir)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
-		return errs.New(errs.Unavailable, "the folder %s does not exist", f.dir).WithHint("mount the share that it is on, or create it: mkdir -p %s && chown %s %s", f.dir, disk.CurrentUser(), f.dir)
+		return errs.New(errs.Unavailable, "the folder %s does not exist", f.dir).WithHint("mount the share that holds the folder, or create the folder: mkdir -p %s && chown %s %s", f.dir, disk.CurrentUser(), f.dir)
 	case err != nil:
 		return f.explain("check the folder", err)
 	case !info.IsDir():
@@ -44,13 +44,13 @@ func (f *folder) check() error {
 		_, err := os.Stat(filepath.Join(f.dir, name))
 		return !errors.Is(err, fs.ErrNotExist)
 	}
-	const hint = "mount the share that it is on; if the files were removed on purpose, run kontiki backup forget --all"
+	const hint = "mount the share that holds the folder; if the files were removed on purpose, run kontiki backup forget --all"
 	switch {
 	case slices.ContainsFunc(f.known, exists), slices.ContainsFunc(f.others, exists):
 	case len(f.known) > 0:
-		return errs.New(errs.Unavailable, "%s has none of the %d backups that were written to it from here", f.dir, len(f.known)).WithHint(hint)
+		return errs.New(errs.Unavailable, "%s contains none of the %d backups that this node wrote there", f.dir, len(f.known)).WithHint(hint)
 	case len(f.others) > 0 && !exists(localMarker):
-		return errs.New(errs.Unavailable, "%s has none of the %d backups that other nodes wrote to it", f.dir, len(f.others)).
+		return errs.New(errs.Unavailable, "%s contains none of the %d backups that other nodes wrote there", f.dir, len(f.others)).
 			WithHint("%s; if each node has its own folder, run on this node: touch %s", hint, filepath.Join(f.dir, localMarker))
 	}
 	return nil
@@ -64,7 +64,7 @@ func (f *folder) Put(ctx context.Context, name string, _ int64, write func(io.Wr
 	if err := f.check(); err != nil {
 		return File{}, err
 	}
-	for _, old := range append(slices.Clone(f.known), name) { // left by a crashed process
+	for _, old := range append(slices.Clone(f.known), name) { // remove partial files that a crashed process left behind
 		if err := f.gone(f.partialPath(old)); err != nil {
 			return File{}, err
 		}
@@ -149,10 +149,10 @@ func (f *folder) gone(path string) error {
 
 // explain adds a hint to a file system error.
 func (f *folder) explain(what string, err error) error {
-	if errs.CodeOf(err) != errs.Internal { // it has its own code and hint
+	if errs.CodeOf(err) != errs.Internal { // the error already has a code and a hint
 		return err
 	}
-	hint := "check the disk or share that it is on"
+	hint := "check the disk or share that holds the folder"
 	switch {
 	case errors.Is(err, fault.ErrInjected):
 		return err

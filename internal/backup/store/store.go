@@ -22,13 +22,13 @@ type Destination struct {
 	// Known lists the files that this node wrote to the folder. If none of them exists, the folder is rejected, because
 	// its share is probably not mounted.
 	Known []string
-	// Others are names of files that other nodes wrote to this folder. A node without Known files must find one of them, unless
+	// Others lists the files that other nodes wrote to this folder. A node without Known files must find one of them, unless
 	// the folder is marked as local: otherwise it cannot tell a new folder from an unmounted share.
 	Others []string
-	// Alive is called while a file is read back; it may be nil.
+	// Alive, if not nil, is called to report progress while a file is verified.
 	Alive func()
-	// For an S3 service.
-	Endpoint          string // URL
+	// The following fields apply only to an S3 service.
+	Endpoint          string // URL of the service
 	AccessKey, Secret string
 }
 

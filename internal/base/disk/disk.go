@@ -29,5 +29,5 @@ func CheckSpace(dir string, need int64) error {
 		return err
 	}
 	return errs.New(errs.DiskFull, "%d bytes are needed in %s, but %d are free and %d are reserved", need, dir, free, int64(Reserved)).
-		WithHint("free space on the disk of %s", dir)
+		WithHint("free up space on the disk that holds %s", dir)
 }

@@ -12,7 +12,7 @@ import (
 func Error(err error, format string, args ...any) error {
 	action := fmt.Sprintf(format, args...)
 	if errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) {
-		return errs.New(errs.DiskFull, "%s: %w", action, err).WithHint("free space on the disk of the data directory")
+		return errs.New(errs.DiskFull, "%s: %w", action, err).WithHint("free up space on the disk that holds the data directory")
 	}
 	return fmt.Errorf("%s: %w", action, err)
 }

@@ -25,7 +25,7 @@ import (
 	"time"
 )
 
-// ErrInjected is what a point armed with "error" returns.
+// ErrInjected is returned by a fault point that is armed with "error".
 var ErrInjected = errors.New("injected fault")
 
 type injector struct {

@@ -26,8 +26,8 @@ func Request(ctx context.Context) context.Context {
 
 type conn struct {
 	net.Conn
-	begun atomic.Bool // part of the current request was written
-	over  atomic.Bool // nothing more can be read
+	begun atomic.Bool // whether part of the current request was written
+	over  atomic.Bool // whether reading has ended
 }
 
 // Read implements net.Conn.

@@ -37,9 +37,9 @@ func (s *sniffer) run() {
 		case err == nil:
 			go s.detect(conn)
 		case errors.As(err, &temporary) && temporary.Temporary():
-			time.Sleep(5 * time.Millisecond) // out of descriptors: give others time to close theirs
+			time.Sleep(5 * time.Millisecond) // out of file descriptors: wait for some to be closed
 		default:
-			_ = s.Close() // it is closed already
+			_ = s.Close() // the inner listener is already closed
 			return
 		}
 	}

@@ -1,4 +1,4 @@
-// Package lock provides per-key read-write locks and semaphores (rooms). A lock and a semaphore slot can be acquired
+// Package lock provides per-key read-write locks and semaphores. A lock and a semaphore slot can be acquired
 // atomically, so that no caller holds one while waiting for the other. Waiting can be cancelled through a context.
 package lock
 
@@ -17,7 +17,7 @@ type Locks struct {
 // heldAlone marks an exclusive lock in held.
 const heldAlone = -1
 
-// Semaphore is a semaphore with a fixed number of slots.
+// Semaphore limits concurrency to a fixed number of slots.
 type Semaphore struct {
 	of   *Locks
 	free int

@@ -22,7 +22,7 @@ const (
 var (
 	mu   sync.Mutex
 	next = rand.IntN(ports)
-	held []net.Listener // for as long as this process runs
+	held []net.Listener // kept open until this process exits
 )
 
 // Address reserves a free host:port on 127.0.0.1. No other call, in any process, returns it while this process runs,
@@ -60,7 +60,7 @@ func hold(port int, addr string) (bool, error) {
 		return false, nil
 	}
 	if err != nil {
-		return false, fmt.Errorf("hold port %d: %w", port, err)
+		return false, fmt.Errorf("reserve port %d: %w", port, err)
 	}
 	l, err := net.Listen("tcp", addr)
 	if errors.Is(err, syscall.EADDRINUSE) { // in use by a program that does not use this package

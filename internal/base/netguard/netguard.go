@@ -28,7 +28,7 @@ var privateRanges = func() map[netip.Prefix]string {
 		"0.0.0.0/8": "in the \"this network\" range", "100.64.0.0/10": "shared (carrier-grade NAT)", "192.0.0.0/24": "reserved",
 		"192.0.2.0/24": "reserved for documentation", "198.18.0.0/15": "reserved for benchmarking", "198.51.100.0/24": "reserved for documentation",
 		"203.0.113.0/24": "reserved for documentation", "192.88.99.0/24": "a relay", "240.0.0.0/4": "reserved",
-		"64:ff9b:1::/48": "translated", "100::/64": "a black hole", "2001::/23": "a tunnel or reserved",
+		"64:ff9b:1::/48": "translated", "100::/64": "a black hole", "2001::/23": "a tunnel or reserved address",
 		"2001:db8::/32": "reserved for documentation", "2002::/16": "a tunnel", "fec0::/10": "private", "3fff::/20": "reserved for documentation",
 		"5f00::/16": "reserved for segment routing", "::/96": "reserved",
 	} {

@@ -35,7 +35,7 @@ func New(parent, prefix string, clear func(path string) error) (*Dir, error) {
 		return nil, err
 	}
 	for _, path := range left {
-		if d, ok := hold(path); ok { // otherwise it is in use, gone, or another user's
+		if d, ok := hold(path); ok { // hold fails if the directory is in use, gone, or another user's
 			d.clear(clear)
 		}
 	}

@@ -35,7 +35,7 @@ func Decode(name string, b []byte) ([]byte, error) {
 	for at := 0; at < len(b); {
 		r, size := utf8.DecodeRune(b[at:])
 		if r == utf8.RuneError && size == 1 || r == 0 {
-			return nil, errs.New(errs.Invalid, "%s:%d: the file is not UTF-8 text (it has the byte %#02x)", name, 1+bytes.Count(b[:at], []byte("\n")), b[at]).
+			return nil, errs.New(errs.Invalid, "%s:%d: the file is not UTF-8 text (invalid byte %#02x)", name, 1+bytes.Count(b[:at], []byte("\n")), b[at]).
 				WithHint("save it as UTF-8")
 		}
 		at += size

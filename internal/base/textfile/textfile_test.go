@@ -36,7 +36,7 @@ func TestDecodeReadsWhatEditorsSave(t *testing.T) {
 
 func TestDecodeRefusesWhatItWouldHaveToGuess(t *testing.T) {
 	for saved, want := range map[string]string{
-		"A=1\nB=gr\xf6\xdfe\n": ".env:2: the file is not UTF-8 text (it has the byte 0xf6)", "A=1\x00": ".env:1:",
+		"A=1\nB=gr\xf6\xdfe\n": ".env:2: the file is not UTF-8 text (invalid byte 0xf6)", "A=1\x00": ".env:1:",
 		wideOf(binary.LittleEndian, "\ufeffA=1") + "x": "not valid UTF-8 or UTF-16", "\xff\xfe\x00\xd8": "not valid UTF-8 or UTF-16",
 	} {
 		_, err := Decode(".env", []byte(saved))

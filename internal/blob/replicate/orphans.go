@@ -14,7 +14,7 @@ import (
 const (
 	orphanInterval = time.Hour
 	minOrphanAge   = 10 * time.Minute // a younger blob may belong to an upload in progress
-	maxOrphans     = 1000             // per report
+	maxOrphans     = 1000             // maximum number of orphans per report
 )
 
 // ReportOrphans periodically reports local blobs that are not in the state, until ctx is cancelled.

@@ -26,11 +26,11 @@ var _ agent.Blobs = (*Store)(nil)
 // Store combines the local blob store with replication to and from other nodes. All fields are required. It is safe for
 // concurrent use.
 type Store struct {
-	Node   string // ID
+	Node   string // this node's ID
 	Local  *blob.Store
 	State  func() *fsm.State
 	Voters func() int
-	Client *http.Client // for other nodes
+	Client *http.Client // client for requests to other nodes
 	// ProposeAll commits the commands in one log entry.
 	ProposeAll func(ctx context.Context, cmds []fsm.Command) error
 	Logger     *slog.Logger
@@ -116,7 +116,7 @@ func (b *Store) Drop(_ context.Context, digest string) error {
 		return err
 	}
 	if age := time.Since(at); age < minDropAge {
-		return errs.New(errs.Conflict, "%s was stored %s ago and may be needed", digest, age.Round(time.Second))
+		return errs.New(errs.Conflict, "cannot remove blob %s: it was stored only %s ago and may still be needed", digest, age.Round(time.Second))
 	}
 	return b.Local.Remove(digest)
 }
@@ -166,7 +166,7 @@ func (b *Store) replicate(ctx context.Context, digest string) ([]string, error) 
 			}
 			failed = append(failed, fmt.Errorf("node %s: %w", r.node, r.err))
 		case <-ctx.Done():
-			return nil, errs.New(errs.Timeout, "store %s on a majority: %w", digest, ctx.Err())
+			return nil, errs.New(errs.Timeout, "store %s on a majority of nodes: %w", digest, ctx.Err())
 		}
 	}
 	if len(held) < need {
@@ -188,7 +188,7 @@ func (b *Store) Pin(ctx context.Context, held *blob.Hold, digest string, progres
 	if err == nil {
 		return held.Stat(digest)
 	}
-	if err := held.Remove(digest); err != nil && errs.CodeOf(err) != errs.NotFound { // it may be corrupt
+	if err := held.Remove(digest); err != nil && errs.CodeOf(err) != errs.NotFound { // the pinned copy may be corrupt
 		return blob.Ref{}, err
 	}
 	err = b.fetchFromPeers(ctx, digest, func(url string) error {

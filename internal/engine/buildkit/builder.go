@@ -27,7 +27,7 @@ type Config struct {
 	Owner       string // identifies the cluster and node in cache keys
 	HostPrefix  string // hostname prefix of this cluster's build steps
 	MemoryLimit int64  // bytes per build step
-	CacheLimit  int64  // bytes
+	CacheLimit  int64  // size limit of the build cache in bytes
 	Logger      *slog.Logger
 
 	// Dial opens a connection to a path of the engine's API and upgrades it to the protocol.

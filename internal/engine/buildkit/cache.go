@@ -30,7 +30,7 @@ type cacheEntry struct {
 // entry from the list if it is used at any other time, because then someone else needs it too.
 type buildCache struct {
 	index   sync.Mutex      // held while the index file is changed
-	mu      sync.Mutex      // guards the rest
+	mu      sync.Mutex      // guards the fields below
 	running map[string]bool // journal files of running builds
 	ended   bool
 	stop    []context.CancelFunc
@@ -94,7 +94,7 @@ func (b *Builder) TrimCache(ctx context.Context) error {
 func attribute(owned map[string]cacheEntry, records []*control.UsageRecord, builds []buildRecord) {
 	for _, b := range builds {
 		if b.running {
-			continue // handled when it finishes
+			continue // a running build is processed when it finishes
 		}
 		ids := createdBy(b.steps, records)
 		for _, r := range records {
@@ -166,7 +166,7 @@ func (b *Builder) loadIndex() map[string]cacheEntry {
 	if err == nil {
 		err = json.Unmarshal(text, &owned)
 	}
-	if err != nil && !errors.Is(err, fs.ErrNotExist) { // the listed entries stay in the cache without an owner
+	if err != nil && !errors.Is(err, fs.ErrNotExist) { // the entries in an unreadable index stay in the cache without an owner
 		b.cfg.Logger.Warn("cannot read the build cache index; starting a new one", "file", b.indexFile(), "error", err)
 		return map[string]cacheEntry{}
 	}

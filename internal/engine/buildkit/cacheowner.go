@@ -47,7 +47,7 @@ func (s span) creates(description string) bool {
 // build concurrently. An entry's description must match a step, and the number of such entries must equal the number of
 // such steps.
 func createdBy(steps []span, records []*control.UsageRecord) map[string]bool {
-	byDescription := map[string][]*control.UsageRecord{} // by description
+	byDescription := map[string][]*control.UsageRecord{}
 	for _, r := range records {
 		byDescription[r.Description] = append(byDescription[r.Description], r)
 	}
@@ -57,13 +57,13 @@ func createdBy(steps []span, records []*control.UsageRecord) map[string]bool {
 		slices.SortFunc(creators, func(a, b span) int { return a.From.Compare(b.From) })
 		for len(creators) > 0 {
 			n, all := 1, creators[0]
-			for ; n < len(creators) && !creators[n].From.After(all.To); n++ { // overlapping steps
+			for ; n < len(creators) && !creators[n].From.After(all.To); n++ { // group the steps that overlap in time
 				if creators[n].To.After(all.To) {
 					all.To = creators[n].To
 				}
 			}
 			found := slices.DeleteFunc(slices.Clone(records), func(r *control.UsageRecord) bool { return !all.has(r.CreatedAt.AsTime()) })
-			if len(found) == n || strings.HasPrefix(description, "pulled from ") { // an image has many layers
+			if len(found) == n || strings.HasPrefix(description, "pulled from ") { // one pull creates an entry for each layer
 				for _, r := range found {
 					owned[r.ID] = true
 				}

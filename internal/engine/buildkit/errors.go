@@ -24,7 +24,7 @@ var (
 	// commandFailed matches the messages of different BuildKit versions for a failed command. They include the whole
 	// command.
 	commandFailed = regexp.MustCompile(`(?s)^(?:executor failed running \[.*\]|process ".*" did not complete successfully): (exit code: \d+.*)$`)
-	fileNotFound  = regexp.MustCompile(`^"/([^"]+)":? not found`) // newer BuildKits write a colon
+	fileNotFound  = regexp.MustCompile(`^"/([^"]+)":? not found`) // newer BuildKit versions add a colon
 	stepPrefix    = regexp.MustCompile(`^\[[^\]]*\] `)            // such as "[build 2/5] "
 	// wrappers matches the prefixes that BuildKit adds to the cause.
 	wrappers = regexp.MustCompile(`^(rpc error: code = \w+ desc = |failed to solve: |failed to solve with frontend [^:]+: |failed to run Build function: |failed to compute cache key: |failed to calculate checksum of ref \S+: |dockerfile parse error on line \d+: )`)

@@ -33,8 +33,8 @@ type frontend struct {
 	conn       *grpc.ClientConn
 	session    string
 	opts       map[string]string
-	labels     map[string]string      // of the result
-	isDir      func(name string) bool // in the build context
+	labels     map[string]string      // labels of the built image
+	isDir      func(name string) bool // reports whether a path in the build context is a directory
 	stepLimits stepLimits
 	work       func(f func(context.Context)) // runs f in the background until the build ends
 	output     *buildOutput
@@ -66,7 +66,7 @@ func (b *Builder) frontendOptions(req Request) map[string]string {
 	// The hostname is part of a step's cache key, so a result that was built with one project's secrets is never reused
 	// by another.
 	opts["hostname"] = b.stepHost(req)
-	delete(opts, "build-arg:BUILDKIT_SANDBOX_HOSTNAME") // would override the hostname
+	delete(opts, "build-arg:BUILDKIT_SANDBOX_HOSTNAME") // this argument would override the hostname
 	return opts
 }
 

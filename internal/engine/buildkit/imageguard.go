@@ -17,7 +17,7 @@ type imageGuard struct {
 	authorize func(ctx context.Context, name string, img engine.Image) error
 }
 
-// resolver returns next behind the build's guard, if it has one.
+// resolver wraps next with the build's image guard, if it has one.
 func (f frontend) resolver(next sourceresolver.ImageMetaResolver) sourceresolver.ImageMetaResolver {
 	if f.guard == nil {
 		return next

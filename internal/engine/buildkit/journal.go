@@ -26,7 +26,7 @@ type buildRecord struct {
 	file    string
 	project string
 	steps   []span
-	running bool // the build is running in this process
+	running bool // whether the build is running in this process
 }
 
 func (b *Builder) journalDir() string { return filepath.Join(b.cfg.DataDir, "docker", "build-steps") }

@@ -29,7 +29,7 @@ type stepLimits struct {
 	root   string // cgroup root, usually /sys/fs/cgroup
 	proc   string // usually /proc
 	host   string // hostname prefix of this cluster's steps
-	memory int64  // bytes
+	memory int64  // memory limit in bytes
 	quota  int64  // microseconds of CPU time per buildPeriod
 }
 
@@ -71,7 +71,7 @@ func (b stepLimits) hierarchies() (unified bool, memory, cpu string) {
 func (b stepLimits) enforce(ctx context.Context) {
 	tick := time.NewTicker(pollInterval)
 	defer tick.Stop()
-	done := map[string]bool{} // by cgroup path
+	done := map[string]bool{} // cgroup paths that are already handled
 	for {
 		b.scan(done)
 		select {
@@ -154,7 +154,7 @@ func (b stepLimits) enable(group string) {
 	dir := b.root
 	for part := range strings.SplitSeq(filepath.Dir(group), "/") {
 		for _, controller := range []string{"+cpu", "+memory"} {
-			_ = writeCgroupFile(filepath.Join(dir, "cgroup.subtree_control"), controller) // set detects a failure
+			_ = writeCgroupFile(filepath.Join(dir, "cgroup.subtree_control"), controller) // a failure shows up when set writes the limits
 		}
 		dir = filepath.Join(dir, part)
 	}
@@ -168,7 +168,7 @@ func (b stepLimits) kill(dir string) {
 	procs, _ := os.ReadFile(filepath.Join(dir, "cgroup.procs")) // an error means that the step has ended
 	for id := range bytes.FieldsSeq(procs) {
 		if n, err := strconv.Atoi(string(id)); err == nil && n > 1 {
-			_ = unix.Kill(n, unix.SIGKILL) // it may have ended
+			_ = unix.Kill(n, unix.SIGKILL) // the process may have exited
 		}
 	}
 }

@@ -263,7 +263,7 @@ func (o *buildOutput) flush(step *buildStep) {
 
 func (o *buildOutput) line(step *buildStep, l outputLine) {
 	l.text = strings.TrimRight(color.ReplaceAllString(l.text, ""), "\r")
-	l.text = l.text[strings.LastIndexByte(l.text, '\r')+1:] // what a terminal would show
+	l.text = l.text[strings.LastIndexByte(l.text, '\r')+1:] // keep only what a terminal would show
 	o.printTitle(step)
 	o.progress(l.text, o.percent)
 	if strings.TrimSpace(l.text) == "" {
@@ -284,7 +284,8 @@ func (o *buildOutput) line(step *buildStep, l outputLine) {
 	}
 }
 
-// locationOfFile returns the location of the instruction that copies a source file, or "" unless exactly one names it.
+// locationOfFile returns the location of the instruction that copies a source file, or "" if no instruction or several
+// name the file.
 func (o *buildOutput) locationOfFile(file string) (location string) {
 	o.mu.Lock()
 	defer o.mu.Unlock()

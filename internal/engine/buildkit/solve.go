@@ -86,7 +86,7 @@ func (b *Builder) solve(ctx context.Context, req Request, tree *buildContext, ou
 		follow(statusCtx, conn, id, output, dog)
 	})
 
-	var frontendErr error // the frontend's error
+	var frontendErr error
 	built := make(chan struct{})
 	work.Go(func() {
 		defer close(built)

@@ -19,7 +19,7 @@ import (
 )
 
 const (
-	appMemory = 512 << 20 // bytes, unless the spec says otherwise
+	appMemory = 512 << 20 // default memory limit in bytes
 	appPids   = 512
 )
 

@@ -23,8 +23,8 @@ import (
 // CheckContainer checks once that the deployment's container is running and, depending on the spec, runs the image's
 // health check, a command or a TCP check. http is true if the spec requires an HTTP check, which the caller must run.
 //
-// A failed check is errs.Unhealthy. If the container has exited, the error has an Ended method and includes the exit
-// code and the last output. If it started too recently to be judged, the error has a Young method. If an engine
+// A failed check is errs.Unhealthy. If the container has exited, the error has an Ended method and includes the exit code
+// and the last output. If it has not run long enough to count as healthy, the error has a Young method. If an engine
 // shutdown stopped it, the error is errs.DockerError with an Interrupted method. An engine failure is returned as such,
 // not as a failed check.
 func (e *Engine) CheckContainer(ctx context.Context, d *fsm.Deployment) (http bool, err error) {
@@ -64,7 +64,7 @@ func (e *Engine) check(ctx context.Context, d *fsm.Deployment, c container.Inspe
 	switch s := c.State; {
 	case s.Status == container.StateCreated:
 		return false, errs.New(errs.Unhealthy, "%s has not been started", p)
-	case s.Restarting: // its restart policy is restarting it
+	case s.Restarting: // the engine is applying the restart policy
 		return false, restartingError{e.exited(ctx, errs.Unhealthy, p, c)}
 	case ended(s) && e.looks.missed(s.FinishedAt): // an engine restart stops all containers, and restarts only those that exit with an error
 		return false, interruptedError{errs.New(errs.DockerError, "%s was stopped while the Docker engine was unreachable", p)}
@@ -198,7 +198,7 @@ func (e *Engine) attach(ctx context.Context, id string, limit time.Duration) (st
 type tailBuffer struct{ kept []byte }
 
 func (b *tailBuffer) Write(p []byte) (int, error) {
-	const most = maxOutput + utf8.UTFMax // more than ending returns, so that it detects the truncation
+	const most = maxOutput + utf8.UTFMax // keep more than truncateOutput returns, so that it detects the truncation
 	b.kept = append(b.kept, p[max(0, len(p)-most):]...)
 	if extra := len(b.kept) - most; extra > 0 {
 		b.kept = b.kept[:copy(b.kept, b.kept[extra:])]
@@ -221,8 +221,8 @@ func command(c *container.Config) []string {
 	return append(slices.Clone(shell), test[1])
 }
 
-// hold is how long a connection must stay open to count. The engine's proxy accepts every connection, then closes it if
-// the application does not.
+// hold is how long a connection must stay open to pass the TCP check. The engine's proxy accepts every connection, then
+// closes it if the application does not.
 const hold = 100 * time.Millisecond
 
 // checkTCP connects to the application, on the container's network if that is reachable, otherwise through the

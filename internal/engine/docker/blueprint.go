@@ -19,7 +19,7 @@ type blueprint struct {
 	config  *container.Config
 	host    *container.HostConfig
 	network *network.NetworkingConfig // nil for the engine's default bridge
-	besides []string                  // extra variables for a new container; an existing one without them still matches
+	besides []string                  // extra variables for a new container, ignored when an existing one is compared
 	// private holds the variables that the configuration refers to; see expand.
 	private map[string]string
 }

@@ -20,8 +20,8 @@ import (
 const (
 	labelSource = "kontiki.source" // digest of the tree's archive
 	labelParams = "kontiki.params" // digest of the other build parameters
-	// labelBuild is cluster/node/project, the same for all builds of a project on a node. Versions before BuildKit also
-	// set it on each intermediate image.
+	// labelBuild has the value cluster/node/project, which is the same for all builds of a project on a node. Versions before
+	// BuildKit also set it on each intermediate image.
 	labelBuild = "kontiki.build"
 
 	roleBuild = "build" // role of the lock entry that serializes a project's builds
@@ -47,7 +47,7 @@ func (e *Engine) Build(ctx context.Context, b engine.Build, progress engine.Prog
 		return ref, err
 	}
 	err = e.builder.Build(ctx, buildkit.Request{Build: b, Tag: e.appTag(b.Project, b.Deployment), Labels: labels, IdleTimeout: e.limits.idle}, progress)
-	if ref, there, lookErr := e.built(ctx, b, labels); lookErr == nil && there { // also if only the response was lost
+	if ref, there, lookErr := e.built(ctx, b, labels); lookErr == nil && there { // the build may have succeeded even if its response was lost
 		return ref, e.removeStages(ctx, b.Project)
 	}
 	if err == nil {

@@ -16,7 +16,8 @@ import (
 	"kontiki/fsm"
 )
 
-// labelHostPort is the routed port of a container on the host's network, which publishes none.
+// labelHostPort holds the port that requests are routed to, for a container that uses the host's network and so publishes
+// no port.
 const labelHostPort = "kontiki.host-port"
 
 // applyCompose replaces Kontiki's defaults with Docker's and applies the settings of a compose service.
@@ -24,7 +25,7 @@ func (e *Engine) applyCompose(b blueprint, d *fsm.Deployment) {
 	c, limits := d.Spec.Container.Compose, d.Spec.Container.Resources
 	b.config.WorkingDir, b.config.StopSignal = c.WorkingDir, c.StopSignal
 	b.config.Tty, b.config.OpenStdin = c.TTY, c.StdinOpen
-	maps.Copy(b.config.Labels, c.Labels) // their names cannot start with "kontiki."
+	maps.Copy(b.config.Labels, c.Labels) // a service's labels cannot start with "kontiki."
 	b.host.ExtraHosts, b.host.GroupAdd, b.host.Sysctls = c.ExtraHosts, c.GroupAdd, c.Sysctls
 	b.host.Memory = limits.Memory
 	if limits.Pids == 0 {
@@ -96,8 +97,9 @@ func (e *Engine) hostHas(name string) bool {
 	return err == nil && local(e.api.DaemonHost())
 }
 
-// driverVolumeName returns the engine's name for a driver's volume. It depends on the options, because the engine ignores
-// them for a volume that exists. Such a volume has no labels, so Kontiki neither backs it up nor removes it.
+// driverVolumeName returns the engine's name for a driver's volume. The name depends on the driver options, because the
+// engine ignores new options for an existing volume. Such a volume has no labels, so Kontiki neither backs it up nor
+// removes it.
 func (e *Engine) driverVolumeName(project string, m fsm.Mount) string {
 	sum := sha256.Sum256([]byte(m.Driver + "\n" + strings.Join(m.OptionList(), "\n")))
 	return e.volumeName(project, "driver."+m.Source+"."+hex.EncodeToString(sum[:4]))
@@ -105,7 +107,7 @@ func (e *Engine) driverVolumeName(project string, m fsm.Mount) string {
 
 // hostEndpoint returns the URL of a container on the host's network, or "" for any other container.
 func hostEndpoint(labels map[string]string, networkMode string) string {
-	if port, err := strconv.Atoi(labels[labelHostPort]); err == nil && networkMode == "host" { // an image can set any label
+	if port, err := strconv.Atoi(labels[labelHostPort]); err == nil && networkMode == "host" { // check the mode too, because an image can set any label
 		return "http://127.0.0.1:" + strconv.Itoa(port)
 	}
 	return ""

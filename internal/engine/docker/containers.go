@@ -17,7 +17,7 @@ import (
 	"kontiki/internal/base/fault"
 )
 
-// list returns this node's containers of the part, filtered by health unless that is "".
+// list returns this node's containers for the part. If health is not "", it returns only those with that health status.
 func (e *Engine) list(ctx context.Context, p part, health string) ([]container.Summary, error) {
 	args := e.filter(p)
 	if health != "" {
@@ -91,9 +91,9 @@ func choose(have []container.InspectResponse, want blueprint) (keep *container.I
 // startRetryDelay is the delay before a failed container start is retried.
 const startRetryDelay = time.Second
 
-// revive starts the container to keep, unless it is running. If the start fails twice, revive removes the container and
-// returns nil: an engine crash during a start can leave one that never starts again, and a new one is always as good.
-// Its anonymous volumes are kept for manual recovery; the new container does not get them.
+// revive starts the container that choose picked, unless it is running. If the start fails twice, revive removes the
+// container and returns nil: an engine crash during a start can leave one that never starts again, and a new one is always
+// as good. Its anonymous volumes are kept for manual recovery; the new container does not get them.
 func (e *Engine) revive(ctx context.Context, p part, keep *container.InspectResponse, grace time.Duration) (*container.InspectResponse, error) {
 	if keep == nil || keep.State.Running {
 		return keep, nil
@@ -128,7 +128,7 @@ func nameOf(c container.Summary) string {
 	return strings.TrimPrefix(c.Names[0], "/")
 }
 
-// endpointOf returns the URL of a listed container, which publishes at most one port.
+// endpointOf returns the URL of a container from its list entry. The container publishes at most one port.
 func endpointOf(c container.Summary) string {
 	for _, p := range c.Ports {
 		if p.PublicPort != 0 {

@@ -13,7 +13,7 @@ import (
 // endpointCache caches the endpoint of a server or an application.
 type endpointCache struct {
 	url    atomic.Pointer[string]
-	stale  atomic.Bool   // the last lookup is out of date
+	stale  atomic.Bool   // whether the cached endpoint is out of date
 	turn   chan struct{} // held during a lookup; guards the fields below
 	asked  time.Time
 	failed error

@@ -35,20 +35,20 @@ var (
 	checkCommand = []string{"serve", "--check", "http://127.0.0.1:80/"}
 )
 
-// limits holds the timeouts for engine calls.
+// limits holds the timeouts and intervals for engine calls.
 type limits struct {
 	ping     time.Duration
-	start    time.Duration // first response, which may have to wait for socket activation
-	call     time.Duration // default for all other calls
-	stats    time.Duration // reading one container's resource usage
-	image    time.Duration // sending the image
-	registry time.Duration // querying a registry for an image
-	ready    time.Duration // from a server's start to its first response
+	start    time.Duration // timeout for the first response, which may wait for socket activation
+	call     time.Duration // default timeout
+	stats    time.Duration // timeout for reading one container's resource usage
+	image    time.Duration // timeout for image operations
+	registry time.Duration // timeout for querying a registry for an image
+	ready    time.Duration // timeout from a server's start to its first response
 	steady   time.Duration // uptime after which a container without a check is healthy
-	grace    time.Duration // for a stopping server to finish its requests
+	grace    time.Duration // grace period for a stopping server to finish its requests
 	again    time.Duration // minimum interval between address lookups of a container
-	output   time.Duration // saving a container's output before its removal
-	hasty    time.Duration // the same, for a removal without a grace period
+	output   time.Duration // timeout for saving a container's output before its removal
+	hasty    time.Duration // like output, for a removal without a grace period
 	idle     time.Duration // a transfer without progress for this long is aborted
 }
 
@@ -68,8 +68,8 @@ type Engine struct {
 	builder *buildkit.Builder
 	looks   inspectCache
 	exits   exits
-	// naming is held while an image is tagged for a deployment, and while a pulled image is removed for lack of such a
-	// tag.
+	// naming is held while an image is tagged for a deployment, and while a pulled image is removed because no deployment has
+	// tagged it.
 	naming chan struct{}
 	opened time.Time
 	mu     sync.Mutex // guards parts and orders
@@ -81,10 +81,10 @@ type Engine struct {
 
 // tracked holds the in-memory state of one server or application.
 type tracked struct {
-	work   chan struct{} // held while its container is changed
+	work   chan struct{} // held while the container is being changed
 	cached endpointCache
 	check  atomic.Pointer[string] // exec ID of a health check that timed out
-	copied atomic.Int64           // when its container was paused for a volume copy, in Unix seconds; 0 if it is not paused
+	copied atomic.Int64           // Unix time at which the container was paused for a volume copy; 0 if it is not paused
 }
 
 func (t *tracked) release() { <-t.work }
@@ -248,7 +248,7 @@ func engineFailed(action string, err error) error {
 		return errs.New(errs.DockerTimeout, "%s: %w", action, err).WithHint("check that Docker is working: docker info")
 	case client.IsErrConnectionFailed(err):
 		return errs.New(errs.DockerError, "%s: %w", action, err).WithHint("start Docker: systemctl start docker")
-	case strings.Contains(err.Error(), "no space left on device"): // the engine has no code for it, only this text
+	case strings.Contains(err.Error(), "no space left on device"): // the engine has no error code for a full disk
 		return errs.New(errs.DiskFull, "%s: %w", action, err).WithHint("free disk space in Docker's data directory; to see what uses it: docker system df")
 	}
 	return errs.New(errs.DockerError, "%s: %w", action, err)

@@ -17,7 +17,7 @@ import (
 type goal struct {
 	blueprint
 	grace   time.Duration                   // stop grace period
-	alone   bool                            // no other container of the part may run beside it
+	alone   bool                            // whether the part's other containers must stop first
 	prepare func(ctx context.Context) error // prepares what a new container needs, such as its image
 	// ready runs one readiness check.
 	ready func(ctx context.Context, c container.InspectResponse) error
@@ -165,7 +165,7 @@ func (e *Engine) exited(ctx context.Context, code errs.Code, p part, c container
 
 // outputOf returns the command that shows a container's output.
 func outputOf(p part, c container.InspectResponse) string {
-	if p.role == roleApp { // the container is about to be removed
+	if p.role == roleApp { // an application's container is about to be removed, so docker logs would fail
 		return "kontiki logs " + p.deployment
 	}
 	return "docker logs " + strings.TrimPrefix(c.Name, "/")

@@ -27,7 +27,7 @@ func (e restartingError) Unwrap() error { return e.error }
 // youngError wraps an errs.Error for a container that has not run long enough to count as healthy.
 type youngError struct{ error }
 
-// Young reports that this does not count as a failed check.
+// Young reports that the container is still starting, which does not count as a failed check.
 func (youngError) Young() bool { return true }
 
 func (e youngError) Unwrap() error { return e.error }

@@ -15,13 +15,13 @@ import (
 // the exit code when its restart policy starts the container again, 100 ms later. The zero value is ready.
 type exits struct {
 	mu sync.Mutex
-	by map[string]containerExit // by container ID
+	by map[string]containerExit // keyed by container ID
 }
 
 type containerExit struct {
 	code       string
 	oom        bool
-	oomPending bool // an oom event waits for its die event
+	oomPending bool // an oom event has arrived, but its die event has not
 }
 
 // note records an event of one of this node's containers.
@@ -42,7 +42,7 @@ func (x *exits) note(m events.Message) {
 	}
 }
 
-// last describes the container's last exit; "" when none is known.
+// last describes the container's last exit, or returns "" if none is known.
 func (x *exits) last(id string) string {
 	x.mu.Lock()
 	defer x.mu.Unlock()

@@ -23,7 +23,7 @@ func (e *Engine) ExpectedContainer(ctx context.Context, d *fsm.Deployment) (inve
 	if err != nil {
 		return inventory.ContainerOrder{}, err
 	}
-	names := map[string]string{} // the values are not part of the digest
+	names := map[string]string{} // only the variables' names are part of the digest
 	for name := range d.Spec.Env {
 		names[name] = ""
 	}

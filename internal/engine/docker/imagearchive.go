@@ -19,7 +19,8 @@ const maxManifest = 4 << 20
 // retagArchive returns the image archive with its tags replaced by name. Only this node may choose tags, and a tag that is
 // set by the load itself cannot be missing after a crash. stop releases the reader's resources.
 //
-// After stop returns, holds has the image's ID in each image store: the digests of its configuration and its manifest.
+// After stop returns, holds contains the image's ID for each kind of image store: the digests of its configuration and its
+// manifest.
 func retagArchive(archive io.Reader, name string) (r io.Reader, holds *[]string, stop func()) {
 	pr, pw := io.Pipe()
 	holds = &[]string{}

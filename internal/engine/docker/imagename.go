@@ -12,8 +12,8 @@ import (
 )
 
 // Kontiki's image tags are specific to the cluster. An image has one tag per deployment that needs it. An image that
-// Kontiki pulled or loaded has another that marks it as Kontiki's to remove. A pulled image is also tagged in place of
-// its reference, which stays free for the machine's users.
+// Kontiki pulled or loaded also has an ownership tag, which allows Kontiki to remove it. A pulled image gets a Kontiki tag
+// instead of its original one, so that the tags of the machine's users never change.
 
 // appRepository returns the repository of the project's images.
 func (e *Engine) appRepository(project string) string {

@@ -34,7 +34,7 @@ func (e *Engine) RemoveImages(ctx context.Context, d *fsm.Deployment, keep func(
 		if err == nil {
 			names = append(names, img.ID)
 		}
-	} else if d.Source.Image != nil { // interrupted between the pull and its report
+	} else if d.Source.Image != nil { // the deployment may have been interrupted between the pull and its report
 		if named, err := engine.ParseImageName(d.Source.Image.Reference); err == nil {
 			names = append(names, e.pulledTag(named))
 			begun, err := e.interruptedPulls(named)
@@ -51,7 +51,7 @@ func (e *Engine) RemoveImages(ctx context.Context, d *fsm.Deployment, keep func(
 		}
 		if err == nil {
 			if err = e.endPulls(ctx, img); err == nil {
-				img, err = e.inspectImage(ctx, img.ID) // it may have a new tag
+				img, err = e.inspectImage(ctx, img.ID) // endPulls may have added a tag
 			}
 		}
 		var known []string
@@ -144,10 +144,10 @@ func (e *Engine) releaseImage(ctx context.Context, d *fsm.Deployment, img image.
 	return nil
 }
 
-// inUse reports whether one of the cluster's containers uses an image that is no longer needed here. A container of
-// this node is an error, so that the caller retries: it is awaiting removal, perhaps for another project deleted at the
-// same time, and without its tags the image would never be cleaned up. A container of another node on the same engine
-// is left to that node.
+// inUse reports whether one of the cluster's containers uses an image that is no longer needed here. If the container is
+// this node's, inUse returns an error so that the caller retries: the container is awaiting removal, perhaps for another
+// project deleted at the same time, and without its tags the image would never be cleaned up. A container of another node
+// on the same engine is left to that node.
 func (e *Engine) inUse(ctx context.Context, id string) (bool, error) {
 	found, err := e.containersOf(ctx, id, labelled(map[string]string{labelCluster: e.cfg.ClusterID, labelManaged: "true"}))
 	found = slices.DeleteFunc(found, func(c container.Summary) bool { return copied(c.Labels, c.ImageID) })

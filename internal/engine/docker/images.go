@@ -26,7 +26,7 @@ func (e *Engine) inspectImage(ctx context.Context, name string) (img image.Inspe
 	return img, err
 }
 
-// Has reports whether the engine has the image. If an interrupted pull brought it, Has marks it as Kontiki's.
+// Has reports whether the engine has the image. If the image came from an interrupted pull, Has adds the ownership tag.
 func (e *Engine) Has(ctx context.Context, ref fsm.ImageRef) (bool, error) {
 	img, err := e.lookUpImage(ctx, ref)
 	if cerrdefs.IsNotFound(err) {
@@ -168,7 +168,7 @@ func (e *Engine) Load(ctx context.Context, r io.Reader, ref fsm.ImageRef) error 
 	if err := fault.Point("docker.load.after"); err != nil {
 		return err
 	}
-	if slices.Contains(before, img.ID) { // it was already present under another ID, so it is not ours to remove
+	if slices.Contains(before, img.ID) { // the image was already present under another ID, so it must not be removed
 		if err := e.tagImage(ctx, img.ID, e.foundTag(ref.ID)); err != nil {
 			return err
 		}

@@ -23,7 +23,8 @@ import (
 	"kontiki/internal/network"
 )
 
-// labelAddress is a container's address on the project network, and the ID of the engine's network after an @.
+// labelAddress has the form <address>@<network ID>: a container's address on the project network, and the ID of the
+// engine's network.
 const labelAddress = "kontiki.address"
 
 // joinNetwork attaches the blueprint to the project network, if the deployment uses it. It is called after the digest is

@@ -18,7 +18,7 @@ import (
 	"kontiki/inventory"
 )
 
-// The roles of a node's network containers, in the order in which they start. They belong to no project.
+// Roles of a node's network containers, in the order in which they start. They belong to no project.
 const (
 	roleGuard  = "guard"
 	roleHolder = "holder"
@@ -42,8 +42,8 @@ func (e *Engine) markerDir() string {
 	return "/run/kontiki-network/" + e.clusterMark() + "-" + e.cfg.NodeID
 }
 
-// socketOf returns the name of a network container's status socket. It differs between versions, because the router of
-// the new one starts beside the old one.
+// socketOf returns the name of a network container's status socket. It differs between versions, because during an upgrade
+// the new router starts while the old one is running.
 func (e *Engine) socketOf(role string) string { return role + "-" + e.binary.digest[:16] + ".sock" }
 
 // EnsureRouter implements network.Engine.
@@ -127,7 +127,7 @@ func (e *Engine) daemonBlueprint(role, dir string, args ...string) blueprint {
 func (e *Engine) wantGuard(r network.RouterConfig) blueprint {
 	b := e.daemonBlueprint(roleGuard, r.Dir, "--marker", markerMount+"/"+markerFile)
 	b.host.NetworkMode = "host"
-	b.host.Binds = []string{e.markerDir() + ":" + markerMount} // unlike a mount, it creates its source
+	b.host.Binds = []string{e.markerDir() + ":" + markerMount} // unlike Mounts, Binds creates a missing source directory
 	return b
 }
 
@@ -200,7 +200,8 @@ func (e *Engine) RemoveNetwork(ctx context.Context) error {
 	return e.removeBridge(ctx)
 }
 
-// takeDownNetwork removes the network if which names one of its containers, and returns their names.
+// takeDownNetwork removes the project network if one of its containers is listed in which, and returns the names of the
+// removed containers.
 func (e *Engine) takeDownNetwork(ctx context.Context, which []inventory.Belonging) (gone []string, err error) {
 	all, err := e.networkContainers(ctx)
 	named := false

@@ -50,7 +50,7 @@ func (e *Engine) namedImages(ctx context.Context) ([]inventory.Zombie, error) {
 	var out []inventory.Zombie
 	for _, img := range images {
 		if len(img.RepoTags) == 1 && len(img.RepoDigests) == 0 && img.Labels[labelCluster] != e.cfg.ClusterID {
-			continue // a user's image that has lost its own tag keeps its last one
+			continue // a user's image whose only remaining tag is Kontiki's is kept
 		}
 		var projects []string
 		for _, tag := range img.RepoTags {
@@ -120,7 +120,7 @@ func (e *Engine) isBuilding(project string) bool {
 	return !idle
 }
 
-// RemoveZombie removes a container listed by Remains, with the given grace period, or a project's build leftovers. It
+// RemoveZombie removes a container listed by ListOwned, with the given grace period, or a project's build leftovers. It
 // checks the labels again, and returns errs.Conflict for an object of another node, cluster, project or deployment. A
 // missing object is not an error.
 func (e *Engine) RemoveZombie(ctx context.Context, s inventory.Zombie, grace time.Duration) error {

@@ -16,7 +16,7 @@ const (
 	labelProject    = "kontiki.project"
 	labelRole       = "kontiki.role"
 	labelManaged    = "kontiki.managed"
-	labelDeployment = "kontiki.deployment" // empty: a static server serves all releases of its project
+	labelDeployment = "kontiki.deployment" // empty for a site server, which serves all releases of its project
 	labelImage      = "kontiki.image"      // image ID; absent on containers older than this label
 	labelConfig     = "kontiki.config"     // digest of the container's configuration, except the values of its variables
 
@@ -64,7 +64,7 @@ func tail(id string, n int) string { return strings.ToLower(id[max(0, len(id)-n)
 // name returns the container's name. It is deterministic, so that a retry after a lost response cannot create a
 // duplicate.
 func (e *Engine) name(p part) string {
-	if p.isNetwork() { // no project name has an underscore
+	if p.isNetwork() { // the underscore prevents collisions, because project names have none
 		return strings.ToLower("kontiki_" + p.role + "-" + e.cfg.NodeID + "-" + e.clusterMark())
 	}
 	what := "static"

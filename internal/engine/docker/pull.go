@@ -61,7 +61,7 @@ func (e *Engine) Pull(ctx context.Context, src fsm.Image, auth credential.Creden
 	case cerrdefs.IsNotFound(err) || err == nil && e.pullMarker(exact).open():
 		img, err = e.pull(ctx, named, exact, shown, progress)
 	case err == nil:
-		progress(fmt.Sprintf("the engine already has %s, which is %s", named, exact), 100)
+		progress(fmt.Sprintf("image %s is up to date (%s)", named, exact), 100)
 	}
 	if err != nil {
 		return fsm.ImageRef{}, err
@@ -212,7 +212,7 @@ func registryError(named engine.ImageName, err error) error {
 		"no route to host", "client.timeout", "deadline exceeded", "request canceled", "unexpected eof", "toomanyrequests", "server error", "bad gateway",
 		"service unavailable", "no answer within", "certificate", "server gave http response"):
 		return errs.New(errs.ImageMissing, "the registry %s cannot be reached: %w", at,
-			errs.New(errs.Unavailable, "%w", err)).WithHint("check that this machine reaches %s, then deploy again", at)
+			errs.New(errs.Unavailable, "%w", err)).WithHint("check that this machine can reach %s, then deploy again", at)
 	case cerrdefs.IsNotFound(err) || has("manifest unknown", "blob unknown", "unknown blob", "not found", "name unknown", "does not exist"):
 		return errs.New(errs.ImageMissing, "the registry %s does not have %s: %w", at, named, err).
 			WithHint("check the name and the tag")

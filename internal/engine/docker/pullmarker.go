@@ -37,7 +37,7 @@ func (e *Engine) unfinishedPulls() (exact []string, err error) {
 		return nil, fmt.Errorf("list unfinished pulls: %w", err)
 	}
 	for _, x := range entries {
-		if name, err := url.QueryUnescape(x.Name()); err == nil && !strings.HasPrefix(name, ".") { // not a temporary file
+		if name, err := url.QueryUnescape(x.Name()); err == nil && !strings.HasPrefix(name, ".") { // skip temporary files
 			exact = append(exact, name)
 		}
 	}
@@ -97,7 +97,7 @@ func (i pullMarker) touch() error {
 }
 
 // interruptedFor returns the minimum time since the pull was interrupted. For a pull of an earlier process, it counts from
-// this one's start.
+// the start of this process.
 func (e *Engine) interruptedFor(i pullMarker) time.Duration {
 	info, err := os.Stat(string(i))
 	if err != nil {
@@ -128,7 +128,7 @@ func (e *Engine) endPulls(ctx context.Context, img image.InspectResponse) error 
 				return err
 			}
 			if !slices.Contains(before, img.ID) {
-				return e.tagImage(ctx, img.ID, e.ownTag(img.ID)) // its digest, once set, identifies the pull
+				return e.tagImage(ctx, img.ID, e.ownTag(img.ID)) // the digest identifies the pull later, once the engine has set it
 			}
 		}
 		return nil

@@ -10,7 +10,7 @@ type pullProgress struct {
 	progress func(line string, percent int)
 	layers   map[string]*layer
 	told     int  // the last percentage that was logged
-	done     bool // the pull has finished; the containerd store may not report that for each layer
+	done     bool // whether the pull has finished; the containerd store may not report that for each layer
 }
 
 type layer struct {

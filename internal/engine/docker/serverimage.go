@@ -25,7 +25,7 @@ import (
 
 const (
 	repository  = "kontiki/server"
-	binaryPath  = "/kontiki" // in the image
+	binaryPath  = "/kontiki" // path in the image
 	labelBinary = "kontiki.binary"
 	importedAs  = "kontiki's project server" // the import comment, which derived images do not inherit; existing images are matched by this text
 )

@@ -130,7 +130,7 @@ type inspectCache struct {
 }
 
 type look struct {
-	listed string // see listFingerprint
+	listed string // fingerprint of the list entry; see listFingerprint
 	c      container.InspectResponse
 }
 
@@ -154,8 +154,8 @@ func (l *inspectCache) watch(on bool) {
 	l.epoch++
 }
 
-// missed reports whether at falls before or outside the current event stream. It is false if there has never been a
-// stream.
+// missed reports whether an event at the given time was not covered by the current event stream. It returns false if there
+// has never been a stream.
 func (l *inspectCache) missed(at string) bool {
 	when, err := time.Parse(time.RFC3339Nano, at)
 	l.mu.Lock()

@@ -13,7 +13,7 @@ import (
 
 // message is one line of the engine's response to a pull, load, import or build.
 type message struct {
-	ID       string `json:"id"` // layer
+	ID       string `json:"id"` // layer ID
 	Status   string `json:"status"`
 	Stream   string `json:"stream"` // output of a load
 	Progress struct {

@@ -19,7 +19,7 @@ import (
 // intermediate images of versions before BuildKit. It skips builds that are running in this process. It also records
 // the cache entries of interrupted builds.
 func (e *Engine) SweepBuilds(ctx context.Context) error {
-	if err := e.removeStepContainers(ctx); err != nil { // before the images that they use
+	if err := e.removeStepContainers(ctx); err != nil { // containers must be removed before their images
 		return err
 	}
 	images, err := e.dangling(ctx, "")
@@ -40,8 +40,9 @@ func (e *Engine) SweepBuilds(ctx context.Context) error {
 	return e.builder.TrimCache(ctx)
 }
 
-// removeStepContainers removes the build step containers that a killed version before BuildKit left behind. Containers
-// that users create from a built image have the same labels, so steps are recognized by their host configuration.
+// removeStepContainers removes the build step containers that a killed Kontiki version from before BuildKit left behind.
+// Containers that users create from a built image have the same labels, so steps are recognized by their host
+// configuration.
 func (e *Engine) removeStepContainers(ctx context.Context) error {
 	var listed []container.Summary
 	err := call(ctx, e.limits.call, "list build step containers", func(ctx context.Context) (err error) {
@@ -66,7 +67,7 @@ func (e *Engine) removeStepContainers(ctx context.Context) error {
 		err = call(ctx, e.limits.call, "remove build step container "+l.ID, func(ctx context.Context) error {
 			return e.api.ContainerRemove(ctx, l.ID, container.RemoveOptions{RemoveVolumes: true})
 		})
-		if err != nil && !cerrdefs.IsNotFound(err) && !cerrdefs.IsConflict(err) { // it is being removed or is running again
+		if err != nil && !cerrdefs.IsNotFound(err) && !cerrdefs.IsConflict(err) { // a conflict means that it is being removed or is running again
 			return err
 		}
 	}
@@ -84,7 +85,7 @@ func (e *Engine) ifIdle(project string, f func() error) error {
 	case t.work <- struct{}{}:
 		defer t.release()
 		if !e.current(p, t) {
-			return e.ifIdle(project, f) // a build has ended meanwhile
+			return e.ifIdle(project, f) // a build ended and dropped the entry, so retry
 		}
 		defer e.drop(p, t)
 		return f()

@@ -14,7 +14,7 @@ import (
 // upgraded is an engine connection that has switched from HTTP to another protocol.
 type upgraded struct {
 	net.Conn
-	r *bufio.Reader // may have buffered the first bytes
+	r *bufio.Reader // may hold bytes that arrived with the HTTP response
 }
 
 func (u *upgraded) Read(b []byte) (int, error) { return u.r.Read(b) }

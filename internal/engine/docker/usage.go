@@ -63,7 +63,7 @@ func (e *Engine) measure(ctx context.Context, listed container.Summary, use *eng
 		return
 	}
 	stats, err := e.stats(ctx, listed.ID)
-	if err != nil || stats.Read.IsZero() || stats.MemoryStats.Usage == 0 { // it has just exited
+	if err != nil || stats.Read.IsZero() || stats.MemoryStats.Usage == 0 { // the container has just exited
 		return
 	}
 	use.Started, _ = time.Parse(time.RFC3339Nano, looked[0].State.StartedAt) // always set for a running container

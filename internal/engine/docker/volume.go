@@ -16,7 +16,7 @@ import (
 
 // Volume labels, in addition to those of the project and of the deployment that created the volume.
 const (
-	labelVolume = "kontiki.volume" // its name in the spec
+	labelVolume = "kontiki.volume" // volume name in the spec
 	labelIndex  = "kontiki.index"  // log index at which the deployment was created
 )
 

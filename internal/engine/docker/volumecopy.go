@@ -82,7 +82,7 @@ func (e *Engine) SweepCopies(ctx context.Context) error {
 		err := call(ctx, e.limits.call, "remove container "+c.ID, func(ctx context.Context) error {
 			return e.api.ContainerRemove(ctx, c.ID, container.RemoveOptions{Force: true})
 		})
-		if err != nil && !cerrdefs.IsNotFound(err) && !cerrdefs.IsConflict(err) { // it is already being removed
+		if err != nil && !cerrdefs.IsNotFound(err) && !cerrdefs.IsConflict(err) { // a conflict means that it is already being removed
 			failed = append(failed, err)
 		}
 	}
@@ -127,7 +127,7 @@ func (e *Engine) withCopier(ctx context.Context, project, what string, mounts []
 	if err != nil {
 		return err
 	}
-	defer func() { // also if it never started or does not exit
+	defer func() { // remove it even if it never started or does not exit
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), e.limits.call)
 		defer cancel()
 		if err := e.api.ContainerRemove(ctx, id, container.RemoveOptions{Force: true}); err != nil && !cerrdefs.IsNotFound(err) && !cerrdefs.IsConflict(err) {
@@ -197,11 +197,11 @@ func (e *Engine) stream(ctx context.Context, id string, in io.Reader, out io.Wri
 }
 
 // copyOutput receives a container's output. A packing container reports its byte count on stderr, and exits only after
-// receipt confirms that it has all of them.
+// this side confirms that it has received that many bytes.
 type copyOutput struct {
 	out     io.Writer
 	got     int64
-	said    bytes.Buffer // on standard error
+	said    bytes.Buffer // the container's standard error
 	confirm func() error // nil if no confirmation is needed or it has been sent
 }
 
@@ -220,7 +220,7 @@ func (r *copyOutput) check() error {
 	return confirm()
 }
 
-// stderrWriter is the receipt's writer for standard error.
+// stderrWriter is the copyOutput's writer for standard error.
 type stderrWriter copyOutput
 
 func (s *stderrWriter) Write(b []byte) (int, error) {

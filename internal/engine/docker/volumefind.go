@@ -21,7 +21,7 @@ import (
 const (
 	labelVolumeID  = "kontiki.volume-id"           // random; volumes from before Level8 are identified by labelDeployment
 	labelAnonymous = "com.docker.volume.anonymous" // set by the engine, and absent if it has re-created the volume by name
-	standInPrefix  = "data:"                       // begins the ID of a volume whose data is in an anonymous one; see labelData
+	standInPrefix  = "data:"                       // ID prefix of a volume whose data is in an anonymous volume; see labelData
 )
 
 // FindVolumes implements engine.Engine.
@@ -75,7 +75,7 @@ func (e *Engine) lookUpVolume(ctx context.Context, name string) (*volume.Volume,
 	if err == nil {
 		return &v, nil
 	}
-	if cerrdefs.IsNotFound(err) && strings.Contains(strings.ToLower(err.Error()), "no such volume") { // not a 404 of a proxy or a driver
+	if cerrdefs.IsNotFound(err) && strings.Contains(strings.ToLower(err.Error()), "no such volume") { // ignore a 404 from a proxy or a volume driver
 		return nil, nil
 	}
 	return nil, err
@@ -87,7 +87,7 @@ func ManualVolume(clusterID, node string, p *fsm.Project, r fsm.VolumeRecord) (n
 	e := &Engine{cfg: engine.Config{ClusterID: clusterID, NodeID: node}}
 	name = e.volumeName(p.Name, r.Name)
 	if data, ok := strings.CutPrefix(r.ID, standInPrefix); ok && node == r.Node {
-		if data, _, _ = strings.Cut(data, ":"); strings.Contains(r.Missing, data) { // the project's volume still refers to it
+		if data, _, _ = strings.Cut(data, ":"); strings.Contains(r.Missing, data) { // the anonymous volume is missing, and the project volume still refers to it
 			return data, "docker volume create " + data
 		}
 	}

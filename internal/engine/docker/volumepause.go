@@ -45,7 +45,7 @@ func HoldPaused(ctx context.Context, ids []string, lease time.Duration, in io.Re
 	defer func() { err = errors.Join(err, e.resume(ctx, ids...)) }()
 	for _, id := range ids {
 		err := call(context.WithoutCancel(ctx), e.limits.call, "pause container "+id, func(ctx context.Context) error { return api.ContainerPause(ctx, id) })
-		if err != nil && !cerrdefs.IsNotFound(err) && !cerrdefs.IsConflict(err) { // not running
+		if err != nil && !cerrdefs.IsNotFound(err) && !cerrdefs.IsConflict(err) { // a conflict means that it is not running
 			return err
 		}
 	}
@@ -73,7 +73,7 @@ func awaitRelease(ctx context.Context, lease time.Duration, in io.Reader) error 
 	expiry := time.AfterFunc(lease, func() { cancel(fmt.Errorf("the copy made no progress for %s", lease)) })
 	defer expiry.Stop()
 	go func() {
-		_, _ = io.Copy(writerFunc(func(b []byte) (int, error) { expiry.Reset(lease); return len(b), nil }), in) // an error releases too
+		_, _ = io.Copy(writerFunc(func(b []byte) (int, error) { expiry.Reset(lease); return len(b), nil }), in) // a read error also releases the pause
 		cancel(io.EOF)
 	}()
 	<-ctx.Done()
@@ -170,8 +170,8 @@ func (e *Engine) whilePaused(ctx context.Context, ids []string, w io.Writer, rea
 	return err
 }
 
-// lockUsers returns the project's containers that mount one of the volumes. Nothing else on this node changes them until unlock
-// is called, which is required after an error too.
+// lockUsers locks and returns the project's containers that mount one of the volumes. Nothing else on this node changes
+// them until unlock is called, which is required after an error too.
 func (e *Engine) lockUsers(ctx context.Context, project string, of []mount.Mount) (ids []string, unlock func(), err error) {
 	held := map[part]*tracked{}
 	unlock = func() {

@@ -117,7 +117,7 @@ func (e *Engine) changed(ctx context.Context, m events.Message) (engine.Change, 
 	}
 	e.looks.forget(id)
 	action := string(m.Action)
-	if m.Action == events.ActionStart || m.Action == events.ActionConnect { // no check needed: the caller that started it knows
+	if m.Action == events.ActionStart || m.Action == events.ActionConnect { // whoever started the container checks it
 		return engine.Change{}, false
 	}
 	switch m.Action {

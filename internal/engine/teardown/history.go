@@ -12,7 +12,7 @@ import (
 	"kontiki/internal/base/disk"
 )
 
-// historyFile records the Docker engines that the node has used. It must remove its containers from earlier engines,
+// historyFile records the Docker engines that the node has used. The node must remove its containers from earlier engines,
 // which may be unreachable at the moment.
 const historyFile = "engines.json"
 
@@ -61,7 +61,7 @@ func (h History) switchedTo(host string) History {
 }
 
 // RecordEngine records the address of the engine that the node uses now, or "" for none. Older versions kept no history,
-// so if it has no current engine and assumed is not nil, assumed returns the previous one.
+// so if none is recorded, the previous engine is taken from assumed, unless that is nil.
 func RecordEngine(dataDir, host string, assumed func() (string, error)) error {
 	known, err := LoadHistory(dataDir)
 	if err != nil {

@@ -49,7 +49,7 @@ func (o Owner) CleanFormerEngines(ctx context.Context, current engine.Engine, sa
 		for _, host := range slices.Clone(known.Former) {
 			if err := o.clean(ctx, host, current, save); err != nil {
 				if delay == minRetryDelay && ctx.Err() == nil {
-					o.Logger.Warn("the node now uses another engine; its containers on this one stay until the engine can be reached", "engine", host, "error", err,
+					o.Logger.Warn("cannot reach the node's previous Docker engine; its containers there will be removed when it is reachable", "engine", host, "error", err,
 						"next", "start that engine, or remove the containers when it runs again: "+CleanupLine(o.ClusterID, o.NodeID)+" --docker-host "+host)
 				}
 				continue
@@ -93,7 +93,7 @@ func (o Owner) clean(ctx context.Context, host string, current engine.Engine, sa
 	}
 	for _, v := range all.Volumes {
 		inspect, remove := o.VolumeCommands(host, v.ID)
-		o.Logger.Warn("a volume stays on an engine that the node no longer uses", "engine", host, "project", v.Project, "volume", v.Name,
+		o.Logger.Warn("keeping a volume on a Docker engine that the node no longer uses", "engine", host, "project", v.Project, "volume", v.Name,
 			"look", inspect, "remove", remove)
 	}
 	return err

@@ -27,10 +27,10 @@ type Engine interface {
 
 // Images serves this node's images to other nodes and fetches theirs. It is safe for concurrent use.
 type Images struct {
-	Node   string // ID
+	Node   string // this node's ID
 	State  func() *fsm.State
 	Peers  peer.Members
-	Engine Engine // nil if the node has none
+	Engine Engine // nil if the node has no engine
 	// CheckLocal fails with errs.ImageMissing if this node can neither find nor pull the deployment's image.
 	CheckLocal func(ctx context.Context, d *fsm.Deployment) error
 	Logger     *slog.Logger

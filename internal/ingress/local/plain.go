@@ -13,7 +13,7 @@ type plainSites struct {
 
 	mu         sync.RWMutex
 	generation <-chan struct{}
-	known      map[string]bool // by deployment; bounded, because it holds only deployments in the state
+	known      map[string]bool // keyed by deployment ID; bounded, because it holds only deployments in the state
 }
 
 // has reports whether the deployment is cached as a plain site, and returns the cache generation to pass to add.

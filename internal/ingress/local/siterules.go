@@ -27,10 +27,10 @@ const (
 // parsed once and cached up to maxCacheBytes.
 type siteRules struct {
 	files   ingress.Local // serves files without applying rules
-	loading lock.Locks    // by deployment
+	loading lock.Locks    // one lock per deployment
 
 	mu    sync.Mutex
-	cache *simplelru.LRU[string, cacheEntry] // by deployment
+	cache *simplelru.LRU[string, cacheEntry] // keyed by deployment ID
 	bytes int
 }
 
@@ -67,7 +67,7 @@ func (s *siteRules) load(ctx context.Context, d *fsm.Deployment) (*rules.Site, e
 		return nil, fmt.Errorf("wait for the rules of release %s: %w", d.ID, err)
 	}
 	defer release()
-	if site := s.cached(d.ID); site != nil { // a concurrent request has loaded them
+	if site := s.cached(d.ID); site != nil { // a concurrent request has loaded the rules
 		return site, nil
 	}
 	var texts [2]string

@@ -42,7 +42,7 @@ func OnlyH2C() *http.Protocols {
 	return p
 }
 
-// Buffers is shared by all proxied responses.
+// Buffers is the buffer pool for all proxied responses.
 var Buffers httputil.BufferPool = &bufferPool{}
 
 // bufferPool is a pool of 32 KiB buffers.

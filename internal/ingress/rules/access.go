@@ -14,8 +14,8 @@ import (
 
 // access holds the access rules of a deployment.
 type access struct {
-	users    map[string]string // hashes of passwords
-	nobody   string            // compared for unknown users, so that they take equally long
+	users    map[string]string // password hashes by username
+	nobody   string            // dummy hash for unknown users, so that checking them takes equally long
 	networks []netip.Prefix
 }
 

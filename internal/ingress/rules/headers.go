@@ -37,8 +37,8 @@ func newHeaderRule(r fsm.HeaderRule) headerRule {
 	return out
 }
 
-// caching lists the headers that are not set on errors and redirects, which browsers would then cache as long as the
-// page.
+// caching lists the headers that are not set on errors and redirects, because browsers would cache those for as long as
+// the page.
 var caching = []string{"Cache-Control", "Expires"}
 
 // headerWriter applies changes when the response headers are written.
@@ -46,7 +46,7 @@ type headerWriter struct {
 	http.ResponseWriter
 	changes []change
 	made    bool
-	taken   bool // the connection was hijacked
+	taken   bool // whether the connection was hijacked
 }
 
 // withHeaders returns a writer that applies the matching rules, or w if none match.

@@ -11,7 +11,7 @@ import (
 // readHeaders parses _headers: paths or URLs, each followed by headers to set ("Name: value") or remove ("! Name").
 // Invalid lines are skipped and reported to note without their values, which may be secret.
 func readHeaders(text string, note func(line int, what string)) (rules []headerRule) {
-	var at *headerRule // nil after a skipped path
+	var at *headerRule // the current rule; nil after a skipped path
 	began, count := false, 0
 	for n, line := range lines(text, note) {
 		line = strings.TrimSpace(line)

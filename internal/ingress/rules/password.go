@@ -20,7 +20,7 @@ import (
 
 const (
 	cacheTTL     = 5 * time.Minute
-	maxCached    = 10_000 // cached results
+	maxCached    = 10_000 // maximum number of cached results
 	maxWaiting   = 200    // pending checks per client: enough for a page and its assets
 	checkTimeout = 10 * time.Second
 )
@@ -53,7 +53,7 @@ type checker struct {
 
 	mu      sync.Mutex
 	known   map[[sha256.Size]byte]verdict
-	waiting map[string]int // by client
+	waiting map[string]int // number of pending checks per client
 }
 
 type verdict struct {

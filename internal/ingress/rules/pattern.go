@@ -14,15 +14,15 @@ const maxParts = 50
 
 // pattern matches a path with variables and, optionally, a host.
 type pattern struct {
-	host  string // "" for any
+	host  string // "" matches any host
 	parts []part // empty matches every path
 }
 
 // part is a literal, or a variable that matches up to the next literal.
 type part struct {
-	text string // in canonical form; "" for a variable
+	text string // the literal in canonical form; "" for a variable
 	name string
-	deep bool // the variable may contain slashes or be empty
+	deep bool // whether the variable may contain slashes or be empty
 }
 
 // variable is a captured value in canonical form.

@@ -74,7 +74,7 @@ func lines(text string, note func(line int, what string)) func(func(int, string)
 			}
 		}
 		if cut {
-			note(n+1, "the size limit is 1 MiB; the rest of the file is ignored too")
+			note(n+1, "the file exceeds the limit of 1 MiB; the rest of the file is ignored too")
 		}
 	}
 }

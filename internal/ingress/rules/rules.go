@@ -15,7 +15,7 @@ type Rules struct {
 	access    []access // a request must pass all of them
 }
 
-// New returns the rules of a deployment. A request must pass its access rules and all further ones.
+// New returns the rules of a deployment. A request must pass the deployment's access rules and any additional ones.
 func New(e fsm.Edge, further ...fsm.Access) *Rules {
 	r := &Rules{}
 	for _, a := range append(slices.Clip(further), e.Access) {

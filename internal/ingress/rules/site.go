@@ -66,7 +66,7 @@ func decoded(text string, note func(line int, what string)) string {
 // missing file is a plain 404, without a fallback page.
 type ServeFunc func(w http.ResponseWriter, r *http.Request, fallback bool) error
 
-// Serve serves a request according to the rules. Errors come from give and mean that nothing was written.
+// Serve serves a request according to the rules. Errors come from the ServeFunc and mean that nothing was written.
 //
 // The first matching rule applies, but only if the site has no such file or the rule is forced.
 func (s *Site) Serve(w http.ResponseWriter, r *http.Request, give ServeFunc) error {

@@ -28,8 +28,8 @@ type Raft interface {
 
 // Config holds the dependencies of a Tracker. All fields are required.
 type Config struct {
-	Node    string // ID
-	DataDir string // for error hints
+	Node    string // this node's ID
+	DataDir string // data directory, named in error hints
 	Replica *fsm.FSM
 	Raft    Raft
 	// Listening returns an error while another process holds the node's HTTP ingress port.
@@ -44,7 +44,7 @@ type Tracker struct {
 	Config
 	started  time.Time
 	caughtUp chan struct{} // closed when everything committed before this start has been applied
-	serving  atomic.Bool   // the node accepts user traffic
+	serving  atomic.Bool   // whether the node accepts user traffic
 	stopping atomic.Bool
 	lag      lagState // measured once the node serves traffic
 }
@@ -104,7 +104,7 @@ func (t *Tracker) Ready() error {
 		return errs.New(errs.NoLeader, "node %q does not know a leader", t.Node).WithHint("check that a majority of the nodes is running")
 	}
 	if !t.IsCaughtUp() {
-		return errs.New(errs.Unavailable, "node %q has started and is catching up", t.Node)
+		return errs.New(errs.Unavailable, "node %q has started and is catching up with the log", t.Node)
 	}
 	if err := t.checkLeaving(); err != nil {
 		return err
@@ -123,7 +123,7 @@ func (t *Tracker) Serves() error {
 		return errs.New(errs.Unavailable, "node %q is starting its projects", t.Node).WithHint("see the progress: kontiki repairs")
 	}
 	if !t.serving.Load() {
-		return errs.New(errs.Unavailable, "node %q has started and is catching up", t.Node).
+		return errs.New(errs.Unavailable, "node %q has started and is catching up with the log", t.Node).
 			WithHint("without a leader it serves its last committed state after %s", leaderlessWait)
 	}
 	if err := cmp.Or(t.Listening(), t.checkLeaving()); err != nil {

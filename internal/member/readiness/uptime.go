@@ -7,11 +7,11 @@ import (
 )
 
 // Uptime measures how long a node has continuously been able to serve, sampled once a second. Losing the leader does not
-// reset it, because a cluster with unstable leadership must still reach the level that stabilises it. The zero value is
+// reset it, because a cluster with unstable leadership must still reach the level that stabilizes it. The zero value is
 // ready to use.
 type Uptime struct{ since atomic.Pointer[time.Time] }
 
-// Track samples serves, which is Tracker.Serves, until ctx is cancelled.
+// Track samples the function serves, normally Tracker.Serves, until ctx is cancelled.
 func (u *Uptime) Track(ctx context.Context, serves func() error) {
 	tick := time.NewTicker(time.Second)
 	defer tick.Stop()

@@ -8,22 +8,25 @@ import (
 )
 
 const (
-	// warmupTimeout bounds the whole wait.
+	// warmupTimeout is the total timeout of AwaitProjects.
 	warmupTimeout = 10 * time.Minute
-	// stallTimeout and resumeTimeout bound how long one project can keep a node, and so its other projects, out of a load balancer.
+	// stallTimeout and resumeTimeout limit how long one project can keep a node, and with it the node's other projects, out of
+	// a load balancer.
 	stallTimeout  = time.Minute
 	resumeTimeout = 20 * time.Second
-	// orderGrace is how long the leader has to order a placement. Without an order, the project cannot be placed.
+	// orderGrace is how long to wait for the leader to order a placement. After that, the project is assumed to be
+	// unschedulable.
 	orderGrace = 3 * time.Second
 )
 
-// AwaitProjects waits until the node has started the projects that no other node serves, as after a restore, a recovery or a
-// reboot. It does not wait for a project that has failed to start: that is reported by the project's health. settled
-// reports whether the agent has finished starting a deployment, and reconciled whether this node leads and has completed a pass.
+// AwaitProjects waits until the node has started the projects that no other node serves, as after a restore, a recovery or
+// a reboot. It does not wait for a project that has failed to start: that is reported by the project's health. settled
+// reports whether the agent has finished starting a deployment, and reconciled whether this node is the leader and has
+// completed a pass.
 func (t *Tracker) AwaitProjects(ctx context.Context, settled func(project, deployment string) bool, reconciled func() bool) {
 	start := time.Now()
-	active := start              // when the leader was last seen to be still placing
-	progress, served := start, 0 // when another project was last seen to be served
+	active := start              // when the leader was last seen placing a project
+	progress, served := start, 0 // progress is when the number of served projects last grew
 	for {
 		s := t.Replica.State()
 		w := warmupOf(s, t.Node, settled)
@@ -44,16 +47,16 @@ func (t *Tracker) AwaitProjects(ctx context.Context, settled func(project, deplo
 	}
 }
 
-// warmup is what a node still has to do for the active deployments that no other node serves.
+// warmup describes a node's remaining startup work for the active deployments that no other node serves.
 type warmup struct {
-	placing  bool // one is being placed here, in the first attempt
-	unplaced bool // one has no replica and no order, and this node is the only member
-	resuming bool // one is being checked and started after the node's start
-	served   int  // active deployments that have a replica, on any node
+	placing  bool // a deployment is in its first placement attempt on this node
+	unplaced bool // a deployment has no replica and no pending placement, and this node is the only member
+	resuming bool // a deployment is being resumed after the node's start
+	served   int  // number of active deployments that have a replica on any node
 }
 
-// waits reports whether the node stays unready, given how long it has waited in total, since another project was served, and since
-// the leader last placed one.
+// waits reports whether the node stays unready, given how long it has waited in total, since the number of served projects
+// last grew, and since the leader last placed a project.
 func (w warmup) waits(total, stalled, idle time.Duration) bool {
 	if total >= warmupTimeout || w.served > 0 && stalled >= stallTimeout {
 		return false

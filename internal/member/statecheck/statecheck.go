@@ -34,9 +34,9 @@ type Raft interface {
 	RequestResync() error
 }
 
-// Checker is one node's part in the check. All exported fields are required. It is safe for concurrent use.
+// Checker runs the state check on one node. All exported fields are required. It is safe for concurrent use.
 type Checker struct {
-	Node    string // ID
+	Node    string // this node's ID
 	Replica *fsm.FSM
 	Raft    Raft
 	Peers   peer.Members
@@ -44,8 +44,8 @@ type Checker struct {
 	Restart func()
 	Logger  *slog.Logger
 
-	results                                 // while this node leads
-	divergedUntil atomic.Pointer[time.Time] // until when this node must not serve; nil if it never diverged
+	results                                 // used while this node is the leader
+	divergedUntil atomic.Pointer[time.Time] // time until which this node must not serve; nil if it never diverged
 }
 
 // Serve registers the handlers for other nodes' requests.
@@ -55,7 +55,7 @@ func (c *Checker) Serve(mux *http.ServeMux) {
 	mux.HandleFunc("POST "+pathDiverged, c.leaderOnly(c.handleDiverged))
 }
 
-// Paths of the leader's commands.
+// URL paths of the leader's commands.
 const (
 	pathResync   = "/anew"
 	pathDiverged = "/astray"
@@ -72,7 +72,8 @@ const (
 	// resyncCooldown is how long after a resync a node that diverges again is not resynced, because something else is wrong
 	// with it.
 	resyncCooldown = time.Hour
-	// divergedFor is how long such a node stops serving after the leader's notice, which is repeated at each comparison.
+	// divergedFor is how long a node that diverged again stops serving after each notice from the leader. The notice is
+	// repeated at each comparison.
 	divergedFor = 2 * time.Minute
 )
 
@@ -90,7 +91,7 @@ func (c *Checker) Lead(ctx context.Context) {
 			return
 		}
 		if equalAt > 0 && c.Replica.Applied() == equalAt {
-			continue // nothing was committed since
+			continue // nothing was committed since the last comparison
 		}
 		h, hashing, err := c.hashes(ctx, limit)
 		wait, limit = c.nextDelay(hashing), nodeTimeout
@@ -157,7 +158,7 @@ func (c *Checker) record(h api.Hashes, v verdict) {
 				c.Logger.Error("the state of a node differs from that of the majority", "differs", id, "index", h.Index)
 			}
 		}
-		for id, what := range previous { // not responding must not restore a node's vote
+		for id, what := range previous { // a node that does not respond must not regain its vote
 			if h.Hashes[id] == "" && (what == api.StateReplacing || what == api.StateAgain) {
 				check.Differ[id] = what
 			} else if check.Differ[id] == "" {
@@ -193,7 +194,7 @@ func (c *Checker) resyncDiverged(ctx context.Context, h api.Hashes, v verdict) {
 				continue
 			}
 		}
-		c.change(func(check *api.StateCheck) { check.Differ[id] = api.StateReplacing }) // from here on it must not vote
+		c.change(func(check *api.StateCheck) { check.Differ[id] = api.StateReplacing }) // from now on the node must not vote
 		if err := c.resync(ctx, id); err != nil {
 			c.Logger.Warn("failed to resync a diverged node", "differs", id, "error", err)
 			return
@@ -229,7 +230,7 @@ func (c *Checker) resync(ctx context.Context, id string) error {
 func (c *Checker) command(ctx context.Context, id, path string, limit time.Duration) error {
 	err := c.Peers.Ask(ctx, id, peer.Call{Method: http.MethodPost, Path: path, Within: limit}, nil)
 	if c.Replica.State().Node(id) == nil {
-		return nil // it was removed meanwhile
+		return nil // the node was removed in the meantime
 	}
 	return err
 }
@@ -267,7 +268,7 @@ func (c *Checker) handleResync(w http.ResponseWriter, r *http.Request) {
 		peer.Refuse(w, err)
 		return
 	}
-	c.Logger.Error("this node's state differs from that of the other nodes, and is replaced by theirs", "leader", pki.NodeID(*r.TLS))
+	c.Logger.Error("this node's state differs from that of the other nodes: resyncing from the leader's snapshot", "leader", pki.NodeID(*r.TLS))
 	peer.Respond(w, true)
 	c.Restart()
 }

@@ -18,17 +18,17 @@ import (
 // checkInterval is how often a daemon rereads the plan and verifies its rules without being asked.
 const checkInterval = time.Second
 
-// program is what distinguishes the router from the guard. The daemon calls one method at a time.
+// program is the interface that the router and the guard implement. The daemon calls one method at a time.
 type program interface {
 	// apply puts the plan into effect.
 	apply(p *network.Plan) error
 	// intact reports whether the rules of the last apply are still there.
 	intact() (bool, error)
-	// maintain runs after each check, and adds to the status. An error ends the daemon.
+	// maintain runs after each check and updates the status. An error stops the daemon.
 	maintain(status *network.Status) error
 }
 
-// daemon keeps a program in line with the plan file.
+// daemon keeps a program in sync with the plan file.
 type daemon struct {
 	Config
 	program program
@@ -43,13 +43,13 @@ func (d *daemon) run(ctx context.Context, wake <-chan struct{}) error {
 	}
 	l, err := net.Listen("unix", path)
 	if err != nil {
-		return fmt.Errorf("listen for the node: %w", err)
+		return fmt.Errorf("listen on the status socket: %w", err)
 	}
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	defer l.Close()
 	if err := os.Chmod(path, 0o666); err != nil {
-		return fmt.Errorf("share the status socket: %w", err)
+		return fmt.Errorf("set the permissions of the status socket: %w", err)
 	}
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)

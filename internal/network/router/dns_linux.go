@@ -22,11 +22,11 @@ const (
 	dnsPort         = 53
 	recordTTL       = 60 // seconds
 	upstreamTimeout = 4 * time.Second
-	// maxForwards limits the queries of one workload that wait for the upstream server.
+	// maxForwards is the maximum number of pending upstream queries per workload.
 	maxForwards = 256
 )
 
-// resolver answers the DNS queries of the node's containers, each with the names that its workload sees.
+// resolver is the DNS server for the node's containers. Each container sees only the names of its workload's zone.
 type resolver struct {
 	upstream string
 	zones    atomic.Pointer[zones]
@@ -41,7 +41,7 @@ type zones struct {
 
 // zone holds the names of one workload.
 type zone struct {
-	names    map[string][]netip.Addr // fully qualified
+	names    map[string][]netip.Addr // addresses by fully qualified name
 	noMatch  int                     // response code for other names; dns.RcodeSuccess to forward them
 	forwards atomic.Int32
 }
@@ -71,13 +71,13 @@ func zonesOf(p *network.Plan) *zones {
 	return all
 }
 
-// serve answers with the plan's names from now on. The first call starts listening.
+// serve switches the resolver to the plan's names. The first call starts listening.
 func (r *resolver) serve(p *network.Plan) error {
 	r.zones.Store(zonesOf(p))
 	if r.servers != nil {
 		return nil
 	}
-	shared := net.ListenConfig{Control: func(_, _ string, c syscall.RawConn) (err error) { // with the router that this one replaces
+	shared := net.ListenConfig{Control: func(_, _ string, c syscall.RawConn) (err error) { // share the port with the router that this one replaces
 		failed := c.Control(func(fd uintptr) { err = unix.SetsockoptInt(int(fd), unix.SOL_SOCKET, unix.SO_REUSEPORT, 1) })
 		return errors.Join(failed, err)
 	}}
@@ -142,7 +142,7 @@ func (r *resolver) respond(client netip.Addr, transport string, query *dns.Msg) 
 	defer z.forwards.Add(-1)
 	if z.forwards.Add(1) <= maxForwards {
 		if forwarded, _, err := (&dns.Client{Net: transport, Timeout: upstreamTimeout}).Exchange(query, r.upstream); err == nil {
-			forwarded.Compress = true // as it arrived, so that it still fits
+			forwarded.Compress = true // compress it again, so that it is no larger than upstream's response
 			return forwarded
 		}
 	}

@@ -17,13 +17,13 @@ type Config struct {
 	Socket string // name of the status socket in Dir
 	Logger *slog.Logger
 
-	// Router only.
+	// The following fields apply only to the router.
 	Port     int    // UDP port of the tunnel
-	Upstream string // host:port of the DNS server for outside names
+	Upstream string // host:port of the DNS server for external names
 
 	// Marker is the file that the guard creates once its rules are in effect. It must be on a file system that a reboot
 	// clears. Containers mount it, so that the engine cannot start them unguarded.
 	Marker string
-	// Uninstall, if it has a value when the guard stops, makes it remove its rules and the marker.
+	// Uninstall makes the guard remove its rules and the marker on exit, if a value has been sent on it by then.
 	Uninstall <-chan os.Signal
 }

@@ -33,7 +33,7 @@ func RunGuard(ctx context.Context, cfg Config) error {
 	wg.Go(func() {
 		for {
 			if _, err := events.Receive(); err != nil && !errors.Is(err, unix.ENOBUFS) {
-				return // closed
+				return // the socket was closed
 			}
 			select {
 			case wake <- struct{}{}:
@@ -57,7 +57,7 @@ type guard struct {
 	Config
 	current  guarded
 	rules    map[*nftables.Chain]int // nil before the first apply
-	restored time.Time               // when this process found that the rules had been removed before it started
+	restored time.Time               // when this process found that the rules were already missing at its start
 }
 
 // guarded is the part of a plan that the guard's rules depend on.
@@ -108,7 +108,7 @@ func isolate(r *ruleset, p *network.Plan, g guarded) {
 	containers, bits := network.MAC(network.ContainerMAC, g.subnet.Addr()), 16+g.subnet.Bits()
 	fromContainer := etherSrc.hasPrefix(containers, bits)
 
-	const beforeFilter = -300 // and before br_netfilter
+	const beforeFilter = -300 // a priority that runs before the filter chains and br_netfilter
 	pre := r.baseChain(t, "prerouting", nftables.ChainTypeFilter, nftables.ChainHookPrerouting, beforeFilter)
 	r.rule(pre, fromContainer, isARP, arpDst.isNot(gateway), clause{&expr.Immediate{Register: 1, Data: routerMAC},
 		&expr.Payload{OperationType: expr.PayloadWrite, SourceRegister: 1, Base: expr.PayloadBaseLLHeader, Len: 6}})

@@ -81,7 +81,7 @@ func countRules(c *nftables.Chain) (int, error) {
 // clause is one match or statement of a rule.
 type clause = []expr.Any
 
-// field is a value of a packet, which it loads into the first register.
+// field is an expression that loads a packet field into the first register.
 type field struct{ load expr.Any }
 
 func header(base expr.PayloadBase, offset, size uint32) field {

@@ -14,15 +14,15 @@ import (
 
 const (
 	probeInterval = 2 * time.Second
-	// maxMissedProbes in a row make a peer unreachable. That leaves time for a second WireGuard handshake, which follows a
-	// lost one after five seconds.
+	// maxMissedProbes is the number of consecutive missed probes that makes a peer unreachable. It leaves time for WireGuard
+	// to retry a lost handshake, which it does after five seconds.
 	maxMissedProbes = 4
 )
 
 // prober checks that the other nodes' routers respond. A probe is a DNS query, which they refuse.
 type prober struct {
 	mu     sync.Mutex
-	missed map[string]int // by node
+	missed map[string]int // consecutive missed probes by node ID
 }
 
 func (p *prober) run(ctx context.Context, current func() *network.Plan) {

@@ -35,7 +35,7 @@ func RunRouter(ctx context.Context, cfg Config) error {
 }
 
 type router struct {
-	plan   atomic.Pointer[network.Plan] // in effect
+	plan   atomic.Pointer[network.Plan] // the plan that is in effect
 	dns    *resolver
 	tunnel tunnel
 	probes prober
@@ -49,7 +49,7 @@ func (r *router) apply(p *network.Plan) error {
 	if err := writeRules(p); err != nil {
 		return err
 	}
-	// Forwarding starts only now: without the rules it would connect all projects.
+	// Enable forwarding only now: without the rules, it would connect all projects.
 	if err := configure(link, map[int]uint32{confForwarding: 1, confProxyARP: 1, confProxyARPSameLink: 1, confSendRedirects: 0, confRPFilter: 0}); err != nil {
 		return err
 	}
@@ -66,7 +66,7 @@ func (r *router) apply(p *network.Plan) error {
 	return nil
 }
 
-// intact only checks that the rules exist. During an upgrade two routers run, and theirs may differ.
+// intact only checks that the rules exist. During an upgrade two routers run, and their rules may differ.
 func (r *router) intact() (bool, error) {
 	n, err := countRules(forwardChain)
 	return n > 0, err

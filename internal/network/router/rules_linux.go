@@ -36,7 +36,8 @@ func writeRules(p *network.Plan) error {
 	return r.commit()
 }
 
-// limitProxyARP makes the router answer for other addresses only to containers, and never for the host.
+// limitProxyARP makes the router reply to ARP requests for other addresses only if they come from containers, and never
+// for the host's address.
 func limitProxyARP(r *ruleset, p *network.Plan) {
 	const arpInput = 0 // NF_ARP_IN
 	gateway := p.Pool.Gateway().AsSlice()
@@ -49,12 +50,12 @@ func limitProxyARP(r *ruleset, p *network.Plan) {
 
 // translateDestinations sends connections for a service address or a published port to a backend.
 func translateDestinations(r *ruleset, t *nftables.Table, p *network.Plan) {
-	chains := map[string]string{} // name by backends
+	chains := map[string]string{} // chain names, keyed by backend list
 	var views []nftables.SetElement
 	for _, w := range p.Workloads {
 		for _, s := range w.Services {
 			if len(s.Backends) == 0 {
-				continue // filter rejects the connection
+				continue // the filter chain rejects connections to this service
 			}
 			key := fmt.Sprint(s.Backends)
 			if chains[key] == "" {
@@ -131,7 +132,8 @@ func filter(r *ruleset, t *nftables.Table, p *network.Plan) {
 	r.rule(forward, ipDst.is(gateway), isTranslated, isEstablished, allow)
 	r.rule(forward, ipSrc.within(subnet), isTCP, clause{&expr.Reject{Type: unix.NFT_REJECT_TCP_RST}})
 	r.rule(forward, ipSrc.within(subnet), clause{&expr.Reject{Type: unix.NFT_REJECT_ICMP_UNREACH, Code: portUnreachable}})
-	// Another node may have applied a log entry first. Its container retransmits, and gets through once this node has too.
+	// Another node may have applied a log entry before this one. Its container retransmits, and gets through once this node
+	// has applied the entry too.
 	r.rule(forward, drop)
 }
 

@@ -27,7 +27,7 @@ const tunnelLink = "wg0"
 // tunnel is the WireGuard device to the nodes on other engines.
 type tunnel struct {
 	Config
-	kind       string // see network.Status
+	kind       string // WireGuard implementation; see network.Status
 	configured tunnelConfig
 	stop       func() // ends wireguard-go; nil unless this process runs it
 }

@@ -9,10 +9,10 @@ import (
 // Host is a node's disk and engine status.
 type Host struct {
 	Disk      inventory.Disk
-	Engine    string        // why its engine cannot be used
+	Engine    string        // why the engine cannot be used
 	Down      time.Duration // how long the engine had been down at the last report; reset when the node is unreachable
 	WasFull   bool          // whether the disk was full at the previous report
-	downSince time.Time     // when Down started
+	downSince time.Time     // when the outage measured by Down started
 	recovered time.Time     // when the engine last recovered
 	Polled    time.Time     // when the last report was requested
 }

@@ -13,7 +13,7 @@ import (
 type Scheduler struct {
 	State *fsm.State
 	Nodes []*fsm.Node     // all members, sorted by ID
-	Hosts map[string]Host // by node ID; a missing node counts as having disk space and a working engine
+	Hosts map[string]Host // keyed by node ID; a missing node counts as having disk space and a working engine
 }
 
 // Schedulable reports whether the node can accept new work: it is reachable, not drained, and has disk space and a
@@ -70,8 +70,9 @@ func (s Scheduler) Targets(d *fsm.Deployment) []string {
 	return targets
 }
 
-// Order sorts the nodes for a new replica of the deployment, best first, starting with the preferred ones. For a service it
-// drops the nodes that lack its reservations, and avoids crowded nodes and those of its other replicas.
+// Order sorts the nodes for a new replica of the deployment, best first, starting with the preferred ones. For a service,
+// it drops the nodes that cannot satisfy its resource reservations, and avoids crowded nodes and nodes that run its other
+// replicas.
 func (s Scheduler) Order(d *fsm.Deployment, nodes []*fsm.Node, preferred []string) []*fsm.Node {
 	if !d.IsChild() || d.HasVolumes() { // services that share volumes must all choose the same node
 		Rank(nodes, In(preferred), Spread(d.Project))

@@ -13,7 +13,7 @@ import (
 func Predict(s *fsm.State, hosts map[string]Host, queued *fsm.Deployment, outcomes ...*fsm.Deployment) (certain, possible []string) {
 	scheduler := Scheduler{State: s, Nodes: slices.Collect(s.Nodes()), Hosts: hosts}
 	targets := scheduler.Targets(queued)
-	if len(targets) == 0 { // it waits for the nodes that have its volumes, if any
+	if len(targets) == 0 { // the deployment waits for the nodes that have its volumes, if any
 		nodes := s.VolumeNodes(queued)
 		return nodes, nodes
 	}
@@ -32,14 +32,14 @@ func Predict(s *fsm.State, hosts map[string]Host, queued *fsm.Deployment, outcom
 				}
 			}
 			if s.FixTargets(&d) != nil {
-				continue // it would fail and run nowhere
+				continue // with this outcome the deployment would fail
 			}
 			if possible == nil {
 				certain = slices.Clone(d.Targets)
 			}
 			certain = slices.DeleteFunc(certain, func(id string) bool { return !slices.Contains(d.Targets, id) })
 			possible = append(possible, d.Targets...)
-			if d.Spec.Replicas > 0 && len(d.Targets) > int(d.Spec.Replicas) { // a site: the leader removes the surplus later
+			if d.Spec.Replicas > 0 && len(d.Targets) > int(d.Spec.Replicas) { // a site starts on extra nodes, and the leader removes the surplus later
 				certain = nil
 			}
 		}

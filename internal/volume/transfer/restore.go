@@ -34,8 +34,8 @@ func (t *Volumes) Restore(ctx context.Context, d *fsm.Deployment) error {
 	return nil
 }
 
-// restoreVolume restores the set that contains one volume of a service, if it is waiting. The set may also contain the
-// volumes of other services, so they take turns: none may start while its data is being written.
+// restoreVolume restores the staged backup data that contains one volume of a service, if there is any. That data may
+// include the volumes of other services, so restores are serialized: no service may start while its data is being written.
 func (t *Volumes) restoreVolume(ctx context.Context, d *fsm.Deployment, name string) error {
 	waiting := func() bool {
 		p := t.Replica.State().Project(d.Project)
@@ -49,7 +49,7 @@ func (t *Volumes) restoreVolume(ctx context.Context, d *fsm.Deployment, name str
 	if err := t.restoreSet(ctx, d, name); err != nil || !waiting() {
 		return err
 	}
-	return errs.New(errs.Conflict, "volume %q of project %q cannot be restored on node %s: another node is restoring it, or this one already has volumes of that backup", name, d.Project, t.Node).
+	return errs.New(errs.Conflict, "volume %q of project %q cannot be restored on node %s: another node is restoring it, or this node already has volumes from that backup", name, d.Project, t.Node).
 		WithHint("follow the restore with: kontiki volume list %s", d.Project)
 }
 

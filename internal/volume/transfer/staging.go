@@ -24,7 +24,7 @@ type Staging struct {
 
 	mu      sync.Mutex
 	store   *blob.Store // nil while the directory does not exist
-	uploads int         // uploads that the state may not refer to yet
+	uploads int         // number of uploads that the state may not refer to yet
 }
 
 // OpenStaging opens the store in dir, without creating it.
@@ -100,7 +100,7 @@ func stageVolumes(ctx context.Context, store *blob.Store, archive io.Reader, nam
 	wg.Go(func() {
 		var err error
 		if data.Names, err = volume.Select(w, archive, names); err == nil && len(data.Names) == 0 {
-			err = fmt.Errorf("it contains none of the missing volumes %q", names)
+			err = fmt.Errorf("the backup contains none of the missing volumes %q", names)
 		}
 		if err != nil {
 			err = errs.New(errs.InvalidArchive, "the volume data cannot be restored: %w", err).WithHint("use a backup that was made with --volumes")

@@ -24,13 +24,13 @@ type Engine interface {
 	FillVolumes(ctx context.Context, d *fsm.Deployment, names []string, r io.Reader) error
 }
 
-// Volumes is one node's part in copying volume data. It is safe for concurrent use.
+// Volumes copies volume data to and from one node. It is safe for concurrent use.
 type Volumes struct {
-	Node    string // ID
+	Node    string // this node's ID
 	Replica *fsm.FSM
 	Propose func(ctx context.Context, cmd fsm.Command) (fsm.Result, error)
 	Peers   peer.Members
-	Engine  Engine // nil if the node has none
+	Engine  Engine // nil if the node has no engine
 	Staging *Staging
 	Logger  *slog.Logger
 

@@ -17,8 +17,7 @@ import (
 	"testing"
 )
 
-// Besides its files, an engine has processes and a network bridge. bridgeFile, in its directory, holds the bridge's
-// name.
+// bridgeFile is the file in an engine's directory that holds the name of its network bridge.
 
 const bridgeFile = "bridge"
 
@@ -93,7 +92,7 @@ func within(nets []net.Addr, address net.IP) bool {
 // removeLeftovers removes what a stopped or killed engine left behind besides files: its bridge, containerd and containers.
 func removeLeftovers(dir string) error {
 	for _, pid := range processesOf(dir) {
-		_ = syscall.Kill(pid, syscall.SIGKILL) // it may have exited already
+		_ = syscall.Kill(pid, syscall.SIGKILL) // the process may have exited
 	}
 	name, err := os.ReadFile(filepath.Join(dir, bridgeFile))
 	if errors.Is(err, fs.ErrNotExist) {
@@ -121,7 +120,7 @@ func processesOf(dir string) (pids []int) {
 	}
 	processes, _ := filepath.Glob("/proc/[0-9]*") // the pattern is valid
 	for _, p := range processes {
-		command, _ := os.ReadFile(filepath.Join(p, "cmdline")) // it may have ended
+		command, _ := os.ReadFile(filepath.Join(p, "cmdline")) // the process may have exited
 		groups, _ := os.ReadFile(filepath.Join(p, "cgroup"))
 		if isOf(dir, string(command), programs...) || slices.ContainsFunc(ids, func(id string) bool { return strings.Contains(string(groups), id) }) {
 			pid, _ := strconv.Atoi(filepath.Base(p)) // the name is a PID
@@ -143,7 +142,7 @@ func isOf(dir, command string, programs ...string) bool {
 func running(dir, program string) bool {
 	commands, _ := filepath.Glob("/proc/[0-9]*/cmdline") // the pattern is valid
 	return slices.ContainsFunc(commands, func(file string) bool {
-		command, _ := os.ReadFile(file) // it may have ended
+		command, _ := os.ReadFile(file) // the process may have exited
 		return isOf(dir, string(command), program)
 	})
 }

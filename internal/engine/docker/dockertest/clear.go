@@ -28,7 +28,7 @@ func Clear(t testing.TB, host, clusterID string) {
 	}
 	list(t, host, "/volumes?filters="+filter("label", label), &volumes)
 	for _, v := range volumes.Volumes {
-		if of := v.Labels["kontiki.data"]; of != "" { // its data is in another volume
+		if of := v.Labels["kontiki.data"]; of != "" { // the data is in a separate anonymous volume
 			remove(t, host, "/volumes/"+url.PathEscape(of))
 		}
 		remove(t, host, "/volumes/"+url.PathEscape(v.Name))
@@ -71,7 +71,7 @@ func Containers(t testing.TB, host string, labels ...string) []string {
 func filter(name string, values ...string) string {
 	b, err := json.Marshal(map[string][]string{name: values})
 	if err != nil {
-		panic(err) // strings only
+		panic(err) // strings always encode
 	}
 	return url.QueryEscape(string(b))
 }

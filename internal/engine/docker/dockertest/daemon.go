@@ -24,7 +24,7 @@ type Daemon struct {
 	dir   string
 	path  string // PATH, with the engine's programs first
 	args  []string
-	enter []string // command prefix for its network namespace
+	enter []string // command prefix that enters the engine's network namespace
 	cmd   *exec.Cmd
 	done  chan struct{} // closed when the process has ended
 }
@@ -87,7 +87,7 @@ func start(t testing.TB, in *Namespace, root, system, config string) *Daemon {
 		"--exec-root", filepath.Join(dir, "run"), "--pidfile", filepath.Join(dir, "pid"), "--ip6tables=false"}
 	if in != nil {
 		d.enter = in.Enter()
-	} else { // without its own bridge, it would remove that of the machine's engine
+	} else { // without its own bridge, the engine would remove the system engine's bridge
 		d.args = append(d.args, "--bridge", link(t, dir), "--iptables=false", "--ip-masq=false")
 	}
 	for _, driver := range [][]string{nil, {"--storage-driver", "vfs"}} {
@@ -130,7 +130,7 @@ func (d *Daemon) tryLaunch(more []string) error {
 	d.done = make(chan struct{})
 	go func() {
 		defer close(d.done)
-		_ = d.cmd.Wait() // its log has the details
+		_ = d.cmd.Wait() // the engine's log has the details
 	}()
 	deadline := time.After(5 * time.Minute)
 	tick := time.NewTicker(50 * time.Millisecond)
@@ -162,7 +162,7 @@ func (d *Daemon) answers() bool {
 
 // Stop stops the engine and waits for it to exit.
 func (d *Daemon) Stop() {
-	_ = d.cmd.Process.Signal(syscall.SIGTERM) // it may have exited already
+	_ = d.cmd.Process.Signal(syscall.SIGTERM) // the process may have exited
 	select {
 	case <-d.done:
 	case <-time.After(time.Minute):
@@ -172,11 +172,11 @@ func (d *Daemon) Stop() {
 
 // Kill kills the engine, like a crash. Its containers keep running until it is started again.
 func (d *Daemon) Kill() {
-	_ = d.cmd.Process.Kill() // it may have exited already
+	_ = d.cmd.Process.Kill() // the process may have exited
 	<-d.done
 	tick := time.NewTicker(10 * time.Millisecond)
 	defer tick.Stop()
-	for running(d.dir, "containerd") { // the kernel kills it shortly after the engine
+	for running(d.dir, "containerd") { // the kernel kills containerd shortly after the engine
 		<-tick.C
 	}
 }

@@ -74,13 +74,13 @@ func compile(source string) (string, error) {
 
 // Image describes a single-layer image with a program at /app.
 type Image struct {
-	Tag        string   // "" for none
+	Tag        string   // "" for an untagged image
 	Program    string   // path; "" for the App program
 	Entrypoint []string // nil for /app
 	Cmd        []string
 	Env        []string
 	Ports      []string // such as 8080/tcp
-	Volumes    []string // anonymous ones, by path
+	Volumes    []string // paths of anonymous volumes
 	Check      []string // health check, such as CMD, /app, check
 	Every      time.Duration
 	Labels     map[string]string

@@ -13,7 +13,7 @@ import (
 type Inventory struct {
 	Containers []Container
 	Images     []StoredImage
-	Volumes    []string // names
+	Volumes    []string // volume names
 }
 
 // Container is a running or stopped container.

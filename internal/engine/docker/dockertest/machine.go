@@ -36,7 +36,7 @@ const (
 	machineWorks  = 10 * time.Minute // timeout of one Run
 )
 
-// boot mounts a private cgroup v2 tree, regardless of the host's version, and starts init.
+// boot is the script that mounts a private cgroup v2 tree, regardless of the host's cgroup version, and starts init.
 const boot = `umount -R -l /sys/fs/cgroup; mount -t cgroup2 cgroup2 /sys/fs/cgroup && exec /sbin/init`
 
 // NewMachine starts a machine and waits until systemd has booted. Its root file system comes from scripts/setup debian.

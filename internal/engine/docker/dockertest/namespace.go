@@ -60,8 +60,8 @@ func InNamespace(t *testing.T, env ...string) bool {
 
 // Namespace is a network namespace of a test that runs InNamespace. The zero value is the test's own.
 type Namespace struct {
-	Path string     // opens the namespace; "" for the test's own
-	Addr netip.Addr // of a host, on the LAN
+	Path string     // file that opens the namespace; "" for the test's own
+	Addr netip.Addr // LAN address, for a namespace created by NewHost
 }
 
 // NewNamespace creates a network namespace that has only its loopback interface.
@@ -78,7 +78,7 @@ func NewNamespace(t testing.TB) *Namespace {
 	if err != nil {
 		t.Fatalf("create a network namespace: %v", err)
 	}
-	t.Cleanup(func() { _ = file.Close() }) // it only kept the namespace alive
+	t.Cleanup(func() { _ = file.Close() }) // the file only keeps the namespace alive
 	n := &Namespace{Path: fmt.Sprintf("/proc/%d/fd/%d", os.Getpid(), file.Fd())}
 	n.IP(t, "link set lo up")
 	return n

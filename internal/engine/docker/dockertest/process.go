@@ -16,7 +16,7 @@ func Processes(t testing.TB, args ...string) []string {
 	}
 	var found []string
 	for _, path := range all {
-		if b, err := os.ReadFile(path); err == nil && string(b) == strings.Join(args, "\x00")+"\x00" { // it may have ended
+		if b, err := os.ReadFile(path); err == nil && string(b) == strings.Join(args, "\x00")+"\x00" { // the process may have exited
 			found = append(found, filepath.Base(filepath.Dir(path)))
 		}
 	}

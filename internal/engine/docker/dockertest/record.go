@@ -22,9 +22,9 @@ import (
 
 // Recorder is a proxy for an engine that records mutating requests and can inject faults.
 type Recorder struct {
-	Host string // its listen address, unix:///…
+	Host string // the recorder's listen address, unix:///…
 	t    testing.TB
-	real string // host of the engine
+	real string // address of the real engine
 
 	mu      sync.Mutex
 	calls   []Call
@@ -37,9 +37,9 @@ type Interceptor func(w http.ResponseWriter, req *http.Request, pass http.Handle
 
 // Call is a recorded mutating request.
 type Call struct {
-	At     time.Time // when it arrived
+	At     time.Time // arrival time
 	Method string
-	Path   string            // without the API's version
+	Path   string            // URL path without the API version
 	Labels map[string]string // of the affected container or volume; nil if there is none
 }
 
@@ -72,7 +72,7 @@ func Record(t testing.TB, host string) *Recorder {
 		}
 	})}
 	done := make(chan struct{})
-	go func() { defer close(done); _ = s.Serve(listener) }() // until it is closed
+	go func() { defer close(done); _ = s.Serve(listener) }() // returns when the server is closed
 	t.Cleanup(func() {
 		_ = s.Close() // nothing to flush
 		<-done
@@ -123,7 +123,7 @@ func (r *Recorder) remember(res *http.Response) error {
 	}
 	res.Body = io.NopCloser(bytes.NewReader(body))
 	var made struct{ ID string }
-	if json.Unmarshal(body, &made) == nil && made.ID != "" { // a volume has none
+	if json.Unmarshal(body, &made) == nil && made.ID != "" { // the response for a volume has no ID
 		r.mu.Lock()
 		defer r.mu.Unlock()
 		r.made[made.ID] = labels

@@ -29,10 +29,10 @@ type Registry struct {
 
 	mu                 sync.Mutex
 	username, password string
-	blobs              map[string][]byte // by digest; manifests too
+	blobs              map[string][]byte // blobs and manifests by digest
 	tags               map[string]string // digest by repository:tag
 	authorized         []string          // Authorization headers received
-	fetches            int               // of blobs
+	fetches            int               // number of blobs fetched
 	slow               func(downloads int)
 	down               bool
 }

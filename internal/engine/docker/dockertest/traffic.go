@@ -58,7 +58,7 @@ func (n *Namespace) Serve(t testing.TB, port int, name string) {
 // Conn is a connection to a port of Serve.
 type Conn struct {
 	net.Conn
-	Timeout time.Duration // of each Call
+	Timeout time.Duration // timeout of each Call
 }
 
 // Dial connects from the namespace to an IP address and port. The timeout also applies to each Call.
