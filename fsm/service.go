@@ -99,6 +99,8 @@ type Membership struct {
 	PlacementReason string `json:"placement_reason,omitempty"`
 	// WaitingFor says what a running child waits for after finishing its current phase, or is "".
 	WaitingFor string `json:"waiting_for,omitempty"`
+	// Rechecked is set once a child has been asked to repeat its health check before the switch.
+	Rechecked bool `json:"-" cbor:"rechecked,omitempty"`
 	// Health is the health of a live child as a whole.
 	Health Condition `json:"health,omitzero"`
 	// Rebuilds is the parent whose source is deployed again, to promote it or to apply changed variables.

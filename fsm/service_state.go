@@ -124,7 +124,7 @@ func (s *State) View(w *Deployment) []Peer {
 		if n := s.Workload(active, m.Name); n != nil && active.IsParent() && !n.OneShot && every(peers, stopped) {
 			peers = s.replicas(*active.Member(m.Name))
 		}
-		if n := s.Workload(next, m.Name); n != nil && n.Spec.Exclusive() && !n.OneShot && n.awaitsSwitch() {
+		if n := s.Workload(next, m.Name); n != nil && n.Spec.Exclusive() && !n.OneShot && (n.awaitsSwitch() || n.Rechecked && n.Status == StatusRunning) {
 			peers = []*Deployment{n}
 		}
 		for _, peer := range peers {

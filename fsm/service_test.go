@@ -507,3 +507,22 @@ func FuzzConstraints(f *testing.F) {
 		}
 	})
 }
+
+func TestAServiceThatCrashedWhileItWaitedDoesNotGoLive(t *testing.T) {
+	m := forServices(t)
+	first := m.deployServices(1, shop(1, 1))
+	id := m.declare(creation(2, "shop"), shop(2, 2))
+	m.runServices(id, "worker")
+	m.n += 60 // the clock advances by one second per command
+	for r, ok := m.serviceStep(m.member(id, "worker")); ok; r, ok = m.serviceStep(m.member(id, "worker")) {
+		m.ok(r)
+	}
+	m.wantServices(id, "db#2:running migrate#2:running(the other services) web#2:running worker#2:running(the other services)")
+	if db := m.state().View(m.member(first, "web"))[0].Workload; db.Number != 2 {
+		t.Error("during the second check, the old web service is sent back to the stopped database")
+	}
+	m.ok(DeploymentFail{ID: m.member(id, "web").ID, Phase: PhaseHealthCheck, Failure: Failure{Message: "exited with code 1"}})
+	if m.deployment(id).Status != StatusFailed || m.state().Project("shop").Active != first {
+		t.Error("the deployment went live")
+	}
+}

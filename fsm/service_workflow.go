@@ -53,7 +53,9 @@ func (t *tx) coordinate(d *Deployment) {
 		t.abortChildren(d)
 	case d.Phase.Order() < PhaseCopyingFiles.Order():
 	case every(s.children(d), (*Deployment).awaitsSwitch):
-		t.switchServices(d)
+		if !t.recheck(d) {
+			t.switchServices(d)
+		}
 	default:
 		t.openGates(d)
 		if t.failWithChild(d); d.Status.InVain() { // a child can fail as it starts, and no report would follow
@@ -205,6 +207,32 @@ func (t *tx) follow(d *Deployment, to Phase) {
 		d.PhaseProgress = d.Phase.Progress()
 		t.event(d, "", "entered "+string(d.Phase))
 	}
+}
+
+// staleCheck is the age, in milliseconds, beyond which a health check does not count for the switch.
+const staleCheck = 5_000
+
+// recheck repeats the health checks of the children that have waited long for the others, because they may have crashed
+// since. It reports whether there are any. Each child is rechecked at most once, so the switch cannot be put off forever.
+func (t *tx) recheck(d *Deployment) (started bool) {
+	for _, c := range t.state().children(d) {
+		if c.OneShot || c.Rechecked {
+			continue
+		}
+		c = c.clone()
+		for _, node := range c.Targets {
+			if s := c.Step(PhaseHealthCheck, node); s != nil && t.now-s.FinishedAt > staleCheck {
+				s.Attempt, s.State, s.StartedAt, s.FinishedAt, s.Term = s.Attempt+1, StepPending, t.now, 0, t.term
+				c.Attempt, c.PhaseUpdatedAt, c.WaitingFor, c.Rechecked = max(c.Attempt, s.Attempt), t.now, "", true
+			}
+		}
+		if c.Rechecked {
+			t.event(c, "", "checking its health again before the switch")
+			put(t, tableDeployments, c, &c.Indexes)
+			started = true
+		}
+	}
+	return started
 }
 
 // switchServices makes a parent and all of its children live in this log entry.
