@@ -54,7 +54,7 @@ func TestSystemRollbackToDeletedImage(t *testing.T) {
 				return errors.New("it was accepted")
 			}
 			if e := errs.From(err); e.Code != errs.Conflict || !strings.Contains(e.Message, "the content of deployment #1 is no longer available") ||
-				!strings.Contains(e.Message, registry.Host) || !strings.Contains(e.Hint, "bring back a node or the registry that has the image") {
+				!strings.Contains(e.Message, registry.Host) || !strings.Contains(e.Hint, "start a node or the registry that has the image") {
 				return err
 			}
 			return nil
