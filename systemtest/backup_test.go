@@ -69,7 +69,7 @@ func TestScheduledBackupRestoresVolumes(t *testing.T) {
 		next.awaitReady(t, other)
 		other.env = append(other.env, "KONTIKI_SERVER="+next.url(other), "KONTIKI_TOKEN="+next.token)
 		remove := []string{"peers", "remove", bare.name, "--yes"}
-		wantText(t, other.refused(t, 1, remove...), "keeps the data", "--discard-kept-volumes")
+		wantText(t, other.refused(t, 1, remove...), "holds volume data", "--discard-kept-volumes")
 		other.run(t, append(remove, "--discard-kept-volumes")...)
 		if p, err := next.client(t, other).Project(t.Context(), "shop"); err != nil || len(p.Kept) > 0 {
 			t.Errorf("%+v waits, %v", p.Kept, err)

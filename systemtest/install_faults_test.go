@@ -42,7 +42,7 @@ func TestAPackageThatDoesNotServeGivesWay(t *testing.T) {
 	has(t, out, "restored the previous binary")
 	awaitReady(t, m)
 	m.Run(t, "sha256sum -c sum")
-	if out, code := m.Try(t, "dpkg --configure kontiki 2>&1"); code == 0 || !strings.Contains(out, "install the package again") {
+	if out, code := m.Try(t, "dpkg --configure kontiki 2>&1"); code == 0 || !strings.Contains(out, "reinstall the package") {
 		t.Errorf("it is configured:\n%s", out)
 	}
 	m.Run(t, "dpkg -i good.deb")
