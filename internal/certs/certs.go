@@ -9,7 +9,7 @@ import (
 
 // Config holds the dependencies of Certs. All fields are required except Renew, Ask and Logger.
 type Config struct {
-	Node    string // ID
+	Node    string // this node's ID
 	State   func() *fsm.State
 	Changed func() <-chan struct{} // closed when the next entry has been applied
 	Propose func(ctx context.Context, cmd fsm.Command) (fsm.Result, error)

@@ -19,7 +19,7 @@ import (
 
 const (
 	challengePath = "/.well-known/acme-challenge/"
-	leaderWait    = 5 * time.Second // for a leader to confirm whether an order exists; CAs time out after about 10 s
+	leaderWait    = 5 * time.Second // how long to wait for a leader to confirm an order; CAs time out after about 10 s
 )
 
 // ServeChallenge responds to an HTTP-01 challenge and reports whether it did. It ignores all other requests, including

@@ -17,7 +17,7 @@ import (
 )
 
 const (
-	propagationTimeout = 30 * time.Second // for the record to propagate
+	propagationTimeout = 30 * time.Second // how long to wait for a DNS record to propagate
 	recordTTL          = time.Minute
 )
 

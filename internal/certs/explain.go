@@ -31,8 +31,8 @@ func (r *refusal) Unwrap() error { return r.error }
 // failure is what the state records about a failed order.
 type failure struct {
 	message, hint string
-	retry         time.Duration // before the next order of the same certificate
-	pause         time.Duration // before any order
+	retry         time.Duration // delay before the next order of the same certificate
+	pause         time.Duration // delay before any other order
 	refused       bool          // the CA rejected the order
 }
 

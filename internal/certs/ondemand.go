@@ -41,7 +41,7 @@ func unknownHost(host string) *errs.Error {
 
 func (c *Certs) checkOnDemand(ctx context.Context, host string) error {
 	s := c.cfg.State()
-	if base := s.Settings().BaseDomain; host == base || strings.HasSuffix(host, "."+base) || s.HostOwner(host) != "" && s.ProjectOfHost(host) == nil { // or under a former base domain
+	if base := s.Settings().BaseDomain; host == base || strings.HasSuffix(host, "."+base) || s.HostOwner(host) != "" && s.ProjectOfHost(host) == nil { // the last condition matches hosts under a former base domain
 		return unknownHost(host)
 	}
 	project, err := c.findProject(ctx, s, host)

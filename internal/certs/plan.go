@@ -78,10 +78,10 @@ type planner struct {
 	now        fsm.Time
 	seen       Seen
 	wanted     map[string]bool
-	nodes      []string // that can place orders
+	nodes      []string // nodes that can place orders
 	load       map[string]*load
 	inProgress int
-	room       int // for more certificates
+	room       int // number of certificates that can still be added
 }
 
 // load counts a node's orders in progress.

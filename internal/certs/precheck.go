@@ -17,7 +17,7 @@ import (
 
 const lookupTimeout = 10 * time.Second // timeout for resolving a host
 
-// misled is a precheck failure: DNS shows that an order for the host cannot succeed yet.
+// precheckError is a precheck failure: DNS shows that an order for the host cannot succeed yet.
 type precheckError struct{ message, hint string }
 
 func (m *precheckError) Error() string { return m.message }

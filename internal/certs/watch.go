@@ -49,7 +49,7 @@ type failedLookup struct {
 type orderAge struct {
 	attempt    uint64
 	inProgress bool
-	at         fsm.Time // in the log
+	at         fsm.Time // time recorded in the log
 	since      time.Time
 }
 

@@ -103,7 +103,7 @@ func firstBad(content []byte, lookup func(string) (string, bool)) int {
 func badEnvLine(file string, content []byte, lookup func(string) (string, bool), err error) error {
 	line, what := 0, "invalid variable assignment"
 	if m := lineOfError.FindStringSubmatch(err.Error()); m != nil {
-		line, _ = strconv.Atoi(m[1]) // digits
+		line, _ = strconv.Atoi(m[1]) // the pattern matches only digits
 		if m[2] != "" {
 			line, what = 0, "a quote is not closed" // the library reports the last line
 		}

@@ -37,7 +37,7 @@ func (q *quiet) Write(line []byte) (int, error) {
 
 // Limits on the references to other variables in an env file.
 const (
-	maxReferences = 100     // per line
+	maxReferences = 100     // maximum variable references per line
 	maxExpansion  = 4 << 20 // bytes in all
 )
 

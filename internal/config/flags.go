@@ -24,7 +24,7 @@ type FlagForm int
 const (
 	Text      FlagForm = iota
 	Number             // an integer
-	Duration           // as 1m30s
+	Duration           // a duration such as 1m30s
 	Switch             // true when it has no value
 	List               // separated by commas, repeatable
 	Variables          // repeatable

@@ -18,7 +18,7 @@ const ProjectExample = "kontiki.project.example.yaml"
 // Project is a project file resolved for one environment.
 type Project struct {
 	Name  string
-	Spec  api.Spec // its env is not encrypted
+	Spec  api.Spec // environment values are not encrypted yet
 	Git   *fsm.Git
 	Image *fsm.Image
 	// EnvFiles lists the env_file entries of all environments. They are all treated as secret.
@@ -27,7 +27,7 @@ type Project struct {
 
 // Reading holds the options for reading a project file.
 type Reading struct {
-	File        string // its name, for messages
+	File        string // file name for error messages
 	Environment string // the overlay to apply; "" for none
 	// Lookup returns a variable from the caller's environment. If it is nil, files that use variables are rejected.
 	Lookup func(name string) (string, bool)

@@ -40,9 +40,9 @@ const (
 type item struct {
 	form    form
 	line    int
-	text    string  // of a scalar, as it was written
-	entries []entry // of a mapping, in the file's order
-	items   []*item // of a list
+	text    string  // a scalar's text as it was written
+	entries []entry // a mapping's entries in file order
+	items   []*item // a list's items
 }
 
 type entry struct {
@@ -143,7 +143,7 @@ func limitError(tokens token.Tokens) int {
 			at = nil
 		case token.MappingValueType:
 			if i > 0 {
-				at = tokens[i-1] // the key
+				at = tokens[i-1] // report the position of the key
 			}
 		case token.SequenceEntryType, token.MappingKeyType:
 		default:

@@ -14,7 +14,7 @@ import (
 
 // Values of the form's "from" field.
 const (
-	fromFolder = "folder" // or an archive
+	fromFolder = "folder" // a folder or an archive
 	fromGit    = "git"
 	fromImage  = "image"
 )

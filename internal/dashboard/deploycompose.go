@@ -26,7 +26,7 @@ func (f deployForm) composeOptions() *fsm.ComposeOptions {
 // currentSettings is what the plan of a folder needs to know about its project. It is empty for a new project.
 type currentSettings struct {
 	project     *fsm.Project
-	compose     fsm.ComposeOptions // of the deployment whose settings are kept
+	compose     fsm.ComposeOptions // options of the deployment whose settings are kept
 	hasServices bool
 	variables   []string
 	volumes     []string

@@ -20,9 +20,9 @@ var web embed.FS
 // layout holds the data of the layout that all pages share.
 type layout struct {
 	Theme          string // light, dark or "" for the browser's
-	Cluster        string // its base domain
+	Cluster        string // the cluster's base domain
 	Status         overallStatus
-	Name           string // of the template
+	Name           string // template name
 	Title          string
 	Section        string // current navigation section
 	Events         string

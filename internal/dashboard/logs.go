@@ -16,7 +16,7 @@ import (
 )
 
 const (
-	shownLines     = 500 // per page
+	shownLines     = 500 // log lines per page
 	maxParts       = 50  // API responses scanned per page
 	formTimeLayout = "2006-01-02T15:04"
 )
@@ -56,7 +56,7 @@ type unreachableNode struct{ Node, Why string }
 type logQuery struct {
 	project, search string
 	deployment      string // "" for all deployments
-	since           string // for the API
+	since           string // value of the API's since parameter
 	until           fsm.Time
 	cursor          string
 	node, version   string // ID, "" for all

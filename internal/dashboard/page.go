@@ -129,7 +129,7 @@ type request struct {
 
 // view is what a page shows: a template and its data.
 type view struct {
-	name  string // of the template
+	name  string // template name
 	title string
 	data  any
 	// events is the URL of the stream that signals changes; "" for the stream of all deployments.

@@ -31,7 +31,7 @@ type projectRow struct {
 type hostRow struct {
 	Name, URL string
 	api.Certificate
-	State, Text string // of its certificate
+	State, Text string // state and description of the host's certificate
 }
 
 // overview is the home page.
@@ -119,7 +119,7 @@ func (v *request) prefetch() *sync.WaitGroup {
 type projectIndex struct {
 	projects        []fsm.Project
 	active, running map[string]*fsm.Deployment
-	failed          map[string]*fsm.Deployment // of projects without a live deployment
+	failed          map[string]*fsm.Deployment // failed deployments of projects that have no live one
 }
 
 func readProjectIndex(a *apiClient) (projectIndex, error) {

@@ -14,7 +14,7 @@ import (
 
 // service is one service of a deployment. A deployment without services has a single one without a name.
 type service struct {
-	fsm.Deployment // of the first replica
+	fsm.Deployment // the deployment of the service's first replica
 	Name           string
 	Routes         []fsm.Route
 	Children       []fsm.Deployment

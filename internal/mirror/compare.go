@@ -19,7 +19,7 @@ type pass struct {
 	cursor string // position within the step
 	began  time.Time
 	next   time.Time // when the next part is due
-	parts  int       // so far
+	parts  int       // number of parts compared so far
 	before int       // parts in the previous pass, or an estimate; 0 if unknown
 	rows   uint64
 	found  Verification
@@ -227,7 +227,7 @@ func compareOrphanEvents(ctx context.Context, s *session, cursor string) (next s
 	if err != nil {
 		return "", 0, found, s.m.failure("compare with", err)
 	}
-	orphans = slices.DeleteFunc(orphans, func(id string) bool { return s.state.Deployment(id) != nil }) // its row is missing
+	orphans = slices.DeleteFunc(orphans, func(id string) bool { return s.state.Deployment(id) != nil }) // the deployment exists; only its row is missing
 	if len(orphans) > 0 {
 		rows, err = s.affected(ctx, "DELETE FROM deployment_events WHERE deployment = ANY($1)", orphans)
 	}

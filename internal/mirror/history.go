@@ -15,7 +15,7 @@ import (
 
 // HistoryQuery selects deployments, newest first.
 type HistoryQuery struct {
-	ID      string // of one deployment; "" for all
+	ID      string // selects one deployment; "" for all
 	Project string // "" for all
 	Before  string // ID: only older ones; "" for the newest
 	Limit   int    // 0 means 50; the maximum is 1000

@@ -53,7 +53,7 @@ type Config struct {
 type Mirror struct {
 	cfg  Config
 	conn *pgx.ConnConfig
-	jobs chan *job       // for the goroutine of Run
+	jobs chan *job       // jobs for the goroutine in Run
 	read chan struct{}   // semaphore for history readers
 	open context.Context // cancelled by Close
 	shut context.CancelFunc

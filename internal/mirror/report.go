@@ -23,7 +23,7 @@ const (
 // fields are required.
 type Reporter struct {
 	Mirror  *Mirror
-	Node    string // ID
+	Node    string // this node's ID
 	State   func() *fsm.State
 	Propose func(ctx context.Context, cmd fsm.Command) (fsm.Result, error)
 	Logger  *slog.Logger
@@ -79,7 +79,7 @@ func nextReport(known *fsm.Mirrored, s Status) (b fsm.MirrorReport, due bool) {
 	case known == nil:
 		return fsm.MirrorReport{Applied: s.Applied}, true
 	case !reading:
-		return b, false // its position has not been read yet
+		return b, false // the mirror's position has not been read yet
 	case s.Applied < known.Applied:
 		return fsm.MirrorReport{Applied: s.Applied, Reset: true}, true
 	}

@@ -22,7 +22,7 @@ const (
 // Status describes this process's mirror. On a follower, only State is set.
 type Status struct {
 	State State  `json:"state"`
-	Term  uint64 `json:"term,omitempty"` // of the leader that writes
+	Term  uint64 `json:"term,omitempty"` // term of the leader that writes to the mirror
 	// Life changes when the mirror starts empty or is reset by a rebuild. Within one life Applied never decreases,
 	// unless the database is restored from a backup.
 	Life        string  `json:"life,omitempty"`
@@ -51,7 +51,7 @@ type LastError struct {
 type Verified struct {
 	Passes uint64    `json:"passes"`      // completed passes
 	At     time.Time `json:"at,omitzero"` // end of the last pass
-	Took   float64   `json:"took"`        // its duration in seconds
+	Took   float64   `json:"took"`        // duration of the last pass in seconds
 	Rows   uint64    `json:"rows"`        // rows that it compared
 	Verification
 }

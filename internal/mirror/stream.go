@@ -96,7 +96,7 @@ type changes struct {
 	made    map[*table][]object // created after that index
 	changed map[*table][]object
 	gone    map[*table][]deletion
-	events  []*fsm.Deployment // with events after that index
+	events  []*fsm.Deployment // deployments with events after that index
 	audit   []record
 	lossy   bool // something created and deleted in between may be missing
 	rows    int  // number of rows written

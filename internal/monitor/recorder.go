@@ -19,7 +19,7 @@ const (
 
 // Recorder evaluates alerts on the leader and records them in the state. All fields are required.
 type Recorder struct {
-	Node    string // ID
+	Node    string // this node's ID
 	State   func() *fsm.State
 	Propose func(ctx context.Context, cmd fsm.Command) (fsm.Result, error)
 	// View returns the leader's view of the cluster. leads is false if this node is not the leader.

@@ -10,7 +10,7 @@ import (
 
 // IngressStats counts ingress requests since the process started.
 type IngressStats struct {
-	Requests uint64 // received
+	Requests uint64 // requests received
 	Unknown  uint64 // requests for an unknown host
 	Retries  uint64 // retries on another replica
 	Failures uint64 // requests that no replica responded to
@@ -35,5 +35,5 @@ type Sources struct {
 	Account func(ctx context.Context) *api.LeaderStatus
 	Ingress func() IngressStats // nil leaves its metrics out
 	Raft    func() RaftStats    // nil leaves its metrics out
-	Usage   func() api.Usage    // of this node; nil leaves its metrics out
+	Usage   func() api.Usage    // returns this node's usage; nil omits those metrics
 }

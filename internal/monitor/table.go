@@ -6,7 +6,7 @@ type Metric struct {
 	Help       string
 	Unit       string   // "" for a count
 	Of         string   // scope: OfNode, OfState or OfLeader
-	Labels     []string // besides those that Prometheus adds
+	Labels     []string // label names, excluding those that Prometheus adds
 }
 
 // The types of metrics.

@@ -27,7 +27,7 @@ type tracker struct {
 	mu       sync.Mutex
 	started  bool
 	index    uint64         // last log index counted
-	attempts map[string]int // of open repairs, by ID
+	attempts map[string]int // attempt counts of open repairs, by repair ID
 	restarts map[placement]int
 
 	deployments *prometheus.CounterVec

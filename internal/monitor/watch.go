@@ -125,7 +125,7 @@ func (x observation) note(o View, a api.Alert, old *fsm.Alert, at time.Time) (n 
 	distance := newText
 	switch {
 	case untold:
-		return n, true // its silence has expired
+		return n, true // the alert's silence has expired
 	case message == old.Message && hint == old.Hint:
 		return n, false
 	case plain(message) == plain(old.Message) && plain(hint) == plain(old.Hint):

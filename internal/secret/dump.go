@@ -33,7 +33,7 @@ func (d *dumps) know(window uint32) {
 type dumpScan struct {
 	window uint32 // the last eight digits
 	digits int    // consecutive digits, separated by at most two spaces
-	spaces int    // since the last digit
+	spaces int    // spaces since the last digit
 	dumped int    // end of this line's last match in grouped digits, or 0
 }
 

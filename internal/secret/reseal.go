@@ -25,7 +25,7 @@ const (
 
 // sealedObject is an object of the state with its sealed values by name.
 type sealedObject struct {
-	object string // as fsm.SecretReseal names it
+	object string // the object's name in fsm.SecretReseal
 	values map[string]fsm.Sealed
 	scope  func(name string) string
 }

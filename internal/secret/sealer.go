@@ -16,7 +16,7 @@ import (
 
 // Config holds the dependencies of a Sealer. NewSealer does not call the functions.
 type Config struct {
-	Node    string // ID
+	Node    string // this node's ID
 	Keys    *Keyring
 	State   func() *fsm.State
 	Voters  func() int

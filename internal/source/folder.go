@@ -28,7 +28,7 @@ type Folder struct {
 // gitIgnores evaluates the ignore files of a tree.
 type gitIgnores struct {
 	read    func(name string) ([]byte, error)
-	rules   ignoreMatcher      // of .kontikiignore
+	rules   ignoreMatcher      // rules from .kontikiignore
 	git     map[string]ignores // the rules of each folder's .gitignore
 	gitDirs map[string]bool    // whether each folder seen so far is git-ignored
 }

@@ -25,7 +25,7 @@ type GitCredential struct {
 	Server     string // host, or host:port for a non-default port; never sent to any other server
 	Username   string
 	Secret     string // a password or token for https, a PEM private key for ssh
-	KnownHosts string // for ssh, in OpenSSH known_hosts format
+	KnownHosts string // SSH host keys in OpenSSH known_hosts format
 }
 
 // CloneRequest identifies the commit to clone. Clone validates it with CheckGit.
@@ -35,7 +35,7 @@ type CloneRequest struct {
 	LFS        bool // if false, LFS pointer files are not replaced
 	Credential GitCredential
 	Rules      GitRules
-	Limits     Limits            // of the tree; zero for DefaultLimits
+	Limits     Limits            // size limits for the tree; zero for DefaultLimits
 	Dir        string            // parent of the temporary directories
 	Say        func(line string) // receives progress lines; may be nil
 	// Output returns the output directory that the given project file configures. That directory is packed even if
@@ -51,7 +51,7 @@ type GitTree struct {
 	Format Format
 	Commit string // SHA, 40 hex digits
 	Files  int
-	Bytes  int64 // of all files, unpacked
+	Bytes  int64 // total unpacked size of all files
 	dir    string
 }
 

@@ -39,7 +39,7 @@ type repo struct {
 	url     gitURL
 	storage *filesystem.Storage
 	commit  plumbing.Hash
-	when    time.Time // of the commit
+	when    time.Time // commit time
 	tree    *object.Tree
 	lfs     lfsSource
 }

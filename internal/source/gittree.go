@@ -30,7 +30,7 @@ type treeNode struct {
 	name   string
 	parent *treeNode // nil for the root
 	dir    bool
-	kids   []*treeNode // of a directory, by name
+	kids   []*treeNode // a directory's children, sorted by name
 	link   string      // target, of a symbolic link
 	mode   fs.FileMode
 	size   int64

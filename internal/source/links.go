@@ -27,9 +27,9 @@ const maxVisitedPerFile = 4
 
 // links holds an archive's symbolic links and their possible targets.
 type links struct {
-	files  map[string]File   // of the archive, by path
+	files  map[string]File   // the archive's files by path
 	to     map[string]string // targets of the links, by path
-	dirs   map[string]bool   // folders
+	dirs   map[string]bool   // set of directory paths
 	limits Limits
 }
 
@@ -40,11 +40,11 @@ type linkExpander struct {
 	ctx  context.Context
 	site publication
 
-	names    []string // of files and links, sorted
+	names    []string // sorted paths of files and links
 	found    []File
 	within   []string // the linked folders entered so far, for detecting loops
 	bytes    int64
-	followed int // links
+	followed int // number of links followed
 	seen     int // names visited in linked folders
 }
 

@@ -11,7 +11,7 @@ import (
 
 // Listing describes a folder on another machine, as reported by a browser. Only the contents in Texts are available.
 type Listing struct {
-	Name  string            // of the folder, for messages
+	Name  string            // folder name for error messages
 	Files []File            // by path below the folder, with their sizes
 	Texts map[string][]byte // contents of the configuration and ignore files, by path; for index.html and package.json the beginning is enough
 }
@@ -19,7 +19,7 @@ type Listing struct {
 // Chosen is the part of a Listing that will be deployed.
 type Chosen struct {
 	Files      []File // sorted by path
-	Dockerfile string // its path, or "" if no image is built
+	Dockerfile string // path of the Dockerfile, or "" if no image is built
 	Warnings   []string
 }
 

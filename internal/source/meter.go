@@ -98,7 +98,7 @@ type rawReader struct {
 	meter *meter
 	r     io.Reader
 	sum   int64
-	zeros int64 // at the end of what was read so far
+	zeros int64 // number of trailing zero bytes read so far
 	ended bool  // the tar has ended; only padding may follow
 }
 

@@ -85,7 +85,7 @@ func isDeceptiveRune(r rune) bool {
 // tree detects conflicting names: duplicates, and names used for both a file and a directory.
 type tree struct {
 	seen  map[string]kind
-	limit int // of directories
+	limit int // maximum number of directories
 	dirs  int
 }
 

@@ -23,7 +23,7 @@ import (
 // PackInfo summarises what was packed.
 type PackInfo struct {
 	Files int
-	Bytes int64 // before compression
+	Bytes int64 // total size before compression
 }
 
 // List returns the files that Pack would pack, sorted and without hashes. It excludes .git, .kontikiignore and the
@@ -60,7 +60,7 @@ type lister struct {
 	dir     string
 	output  string
 	rules   ignores
-	context *dockerignore // of a build; nil for a site
+	context *dockerignore // ignore rules of a build context; nil for a site
 	secret  []fs.FileInfo
 	omit    func(name string, dir bool) bool // further exclusions; may be nil
 	root    string                           // the folder in the archive that everything is packed into, if any
@@ -71,7 +71,7 @@ type lister struct {
 	secrets  secrets
 	withheld map[inode]bool // secret files, under any name
 	within   []string       // the linked folders entered so far, for detecting loops
-	followed int            // links
+	followed int            // number of links followed
 	seen     int            // names visited in linked folders
 }
 

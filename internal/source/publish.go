@@ -4,7 +4,7 @@ import "strings"
 
 // publication decides which files of an archive belong to its site.
 type publication struct {
-	root     string // of the site
+	root     string // the site's root directory
 	tree     string // the root that ignore rules are relative to
 	secrets  secrets
 	withheld map[string]bool // entries that hold the content of a secret file, under any name

@@ -35,7 +35,7 @@ type Survey struct {
 	// Project is the project file's content, nil when the tree has none.
 	Project []byte
 
-	ignores ignores // of the tree's ignore file
+	ignores ignores // rules from the tree's ignore file
 	later   Later   // a feature that older versions reject
 	heads   heads
 

@@ -107,7 +107,7 @@ type header struct {
 	name string
 	link string
 	time time.Time
-	mode fs.FileMode // with type and special bits
+	mode fs.FileMode // includes the file type and special bits
 	size int64
 
 	later Later

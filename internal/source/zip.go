@@ -66,13 +66,13 @@ func (w *walk) zipEntry(f *zip.File) error {
 
 // zipHeader returns the metadata of a zip entry. A symbolic link's content is its target.
 func (w *walk) zipHeader(f *zip.File) (header, error) {
-	size := int64(min(f.UncompressedSize64, 1<<62)) // as declared; the decoder enforces it
+	size := int64(min(f.UncompressedSize64, 1<<62)) // the declared size, which the decoder enforces
 	in := header{name: zipName(f), mode: f.Mode(), size: size, time: f.Modified}
 	if in.name != f.Name {
 		in.later = Later{3, "Windows-style names in a zip"}
 	}
 	if strings.HasSuffix(in.name, "/") && size == 0 {
-		in.mode |= fs.ModeDir // of a folder whose name ends in a backslash
+		in.mode |= fs.ModeDir // a name that ends in a backslash is a folder
 	}
 	if in.mode&fs.ModeSymlink == 0 || !w.limits.Links {
 		return in, nil

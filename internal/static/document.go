@@ -29,7 +29,7 @@ type document struct {
 	fields []field // headers of every response
 	offers []coding
 	text   bool // compressed on demand
-	hashed bool // its name contains a content hash
+	hashed bool // the file name contains a content hash
 	plain  variant
 	coded  [codings]atomic.Pointer[variant] // nil until that encoding is requested
 	making sync.Mutex
@@ -51,7 +51,7 @@ type variant struct {
 	coding, tag, length []string // header values; coding is nil for the plain form
 	size                int64
 	body                []byte // nil if it is only on disk
-	name                string // of the precompressed file; "" for the document's own
+	name                string // name of the precompressed file; "" for the document itself
 }
 
 // noVariant marks an encoding that is not available for a document.

@@ -129,7 +129,7 @@ func typeOf(f io.ReaderAt, name string) (contentType, coding string) {
 }
 
 func readsAsUTF8(f io.ReaderAt) bool {
-	head := make([]byte, 1024) // as much as browsers scan
+	head := make([]byte, 1024) // browsers scan the first 1024 bytes
 	n, err := f.ReadAt(head, 0)
 	head = head[:n]
 	if err == nil { // the last character may be truncated

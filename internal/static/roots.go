@@ -56,14 +56,14 @@ func (c *roots) evicted(_ string, o *openRoot) {
 type openRoot struct {
 	*os.Root
 	path    string
-	release []string               // its name, as a header value
-	names   atomic.Pointer[string] // its file list, loaded on demand
+	release []string               // the release's name as a header value
+	names   atomic.Pointer[string] // the release's file list, loaded on demand
 	listed  atomic.Pointer[listing]
 	reading sync.Mutex // held while the listing loads, which is slow for a large site
 	info    fs.FileInfo
 	looked  time.Time // when the path was last verified
 	users   int
-	files   int  // its share of roots.files
+	files   int  // this release's contribution to roots.files
 	dropped bool // closed by its last user
 
 	compared  sync.Map             // by name: whether a precompressed file matches its original

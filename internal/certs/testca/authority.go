@@ -31,14 +31,14 @@ type Options struct {
 	Program           string        // Pebble's path
 	DNS               string        // host:port of its DNS resolver
 	HTTPPort, TLSPort int           // ports on which it validates challenges
-	Lifetime          time.Duration // of its certificates; 0 for 90 days
+	Lifetime          time.Duration // lifetime of issued certificates; 0 for 90 days
 	// Accounts holds base64 external account keys by ID. If it is not nil, registering requires one of them.
 	Accounts map[string]string
 }
 
 // Authority is a Pebble process. It is not safe for concurrent use.
 type Authority struct {
-	Directory string // its URL
+	Directory string // ACME directory URL
 	CA        string // PEM certificate of its HTTPS server
 	manage    string
 	dir       string
@@ -104,7 +104,7 @@ func (a *Authority) Run() error {
 	a.cmd, a.ended = cmd, ended
 	go func() {
 		defer close(ended)
-		_ = cmd.Wait() // its log has the reason
+		_ = cmd.Wait() // the CA's log shows why it exited
 	}()
 	for deadline := time.Now().Add(time.Minute); ; {
 		res, err := a.client().Get(a.Directory)

@@ -50,7 +50,7 @@ func (l *loader) detectTemplate(content []byte) {
 	text := string(content)
 	t := &coolify{defaults: map[string]string{}, paths: map[string]string{}}
 	if m := templatePort.FindStringSubmatch(text); m != nil {
-		t.port, _ = strconv.Atoi(m[1]) // digits
+		t.port, _ = strconv.Atoi(m[1]) // the pattern matches only digits
 	}
 	for _, m := range slices.Backward(templateDefault.FindAllStringSubmatch(text, -1)) {
 		t.defaults[m[1]] = m[2]
@@ -114,7 +114,7 @@ func (l *loader) templateValue(name string) (string, bool) {
 		return value, true
 	}
 	if m := generatedName.FindStringSubmatch(name); m != nil && len(l.app.Generated) <= maxGenerated {
-		size, _ := strconv.Atoi(cmp.Or(m[2], "32")) // digits
+		size, _ := strconv.Atoi(cmp.Or(m[2], "32")) // the pattern matches only digits
 		l.app.Generated[name] = l.generate(m[1], size)
 		return l.app.Generated[name], true
 	}

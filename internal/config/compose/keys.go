@@ -24,7 +24,7 @@ type row struct {
 	keys    string // separated by spaces
 	support support
 	text    string // what happens, or why not
-	instead string // for refused keys
+	instead string // alternative to suggest if the key is refused
 }
 
 // Parents of many keys.

@@ -34,10 +34,10 @@ type loader struct {
 	tree     Tree
 	app      *App
 	problems []problem
-	origins  origins // of the merged model
+	origins  origins // file and line of each key in the merged model
 	reading  string  // the file being loaded
 
-	variables       lookup            // of the main files
+	variables       lookup            // variables used to interpolate the main files
 	used            map[string]string // the variables that were interpolated
 	unset, required map[string]origin // the variables that were missing, with their first use
 	template        *coolify          // nil unless a file is a Coolify template

@@ -49,7 +49,7 @@ func (l *loader) parse(file string, content []byte, variables lookup) ([]documen
 		} else if err != nil {
 			at := origin{file: file, line: 1}
 			if lines := errorLine.FindAllStringSubmatch(err.Error(), -1); lines != nil {
-				at.line, _ = strconv.Atoi(lines[len(lines)-1][1]) // digits
+				at.line, _ = strconv.Atoi(lines[len(lines)-1][1]) // the pattern matches only digits
 			}
 			l.fail(at, "check the indentation and quotes; YAML does not allow tabs", "invalid YAML: %s", strings.TrimPrefix(err.Error(), "yaml: "))
 			return nil, errReported

@@ -33,7 +33,7 @@ func (c *Config) checkRaftOrder() error {
 			continue
 		}
 		blamed := shorter
-		if blamed.Origin == raftOrder[i] { // its default
+		if blamed.Origin == raftOrder[i] { // the setting has its default value
 			blamed = longer
 		}
 		return invalid("raft_lease <= raft_heartbeat <= raft_election must hold; the defaults are "+cluster.DefaultLease.String()+", "+

@@ -34,7 +34,7 @@ type Options struct {
 type Server struct {
 	programs string // folder of initdb, postgres and psql
 	own      *scratch.Dir
-	dir      string // of the socket, the data and the log
+	dir      string // directory for the socket, the data and the log
 	as       *syscall.Credential
 	settings []string
 	cmd      *exec.Cmd
@@ -186,7 +186,7 @@ func (s *Server) Launch() error {
 	s.done = make(chan struct{})
 	go func() {
 		defer close(s.done)
-		_ = s.cmd.Wait() // its log says more
+		_ = s.cmd.Wait() // the server's log shows why it exited
 	}()
 	return s.ready()
 }

@@ -74,10 +74,10 @@ func (p *Pooler) Start(t testing.TB) {
 		t.Fatal(err)
 	}
 	p.cmd = cmd
-	for range 6000 { // a minute
+	for range 6000 { // wait for up to a minute
 		conn, err := net.Dial("unix", filepath.Join(p.Dir, ".s.PGSQL.5432"))
 		if err == nil {
-			_ = conn.Close() // it listens
+			_ = conn.Close() // the pooler is listening
 			return
 		}
 		time.Sleep(10 * time.Millisecond)

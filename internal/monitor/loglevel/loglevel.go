@@ -16,7 +16,7 @@ import (
 
 // Setter adjusts log levels. It is safe for concurrent use.
 type Setter struct {
-	Node   string         // ID
+	Node   string         // this node's ID
 	Var    *slog.LevelVar // this node's level; nil if it cannot be changed
 	Peers  peer.Members
 	Logger *slog.Logger

@@ -89,7 +89,7 @@ func (n *Notifier) mailClient(ctx context.Context, s fsm.Settings, line *mailLin
 type mailLine struct {
 	ctx        context.Context                                                      // the message's context; the library sends without one
 	dial       func(ctx context.Context, network, address string) (net.Conn, error) // nil for the real network
-	encryption *tls.Config                                                          // for implicit TLS; otherwise nil
+	encryption *tls.Config                                                          // TLS configuration for implicit TLS; otherwise nil
 	conn       net.Conn
 }
 

@@ -40,12 +40,12 @@ func take(state *fsm.State, c *fsm.Channel) (out []*fsm.Notice) {
 // message is one batch of notices for a channel.
 type message struct {
 	id      string // the same whenever the same notices are sent
-	cluster string // its base domain, "" for none
+	cluster string // the cluster's base domain; "" for none
 	notices []*fsm.Notice
 	title   string // only counts and a project name, so it needs no escaping
 	items   []item // the most severe first
 	more    string // summary of the omitted items; "" for none
-	worst   string // severity
+	worst   string // highest severity among the items
 }
 
 // item is one event and its hint. Both may contain user-supplied text.

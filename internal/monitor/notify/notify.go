@@ -26,7 +26,7 @@ import (
 
 // Config holds a Notifier's dependencies.
 type Config struct {
-	Node    string // ID
+	Node    string // this node's ID
 	State   func() *fsm.State
 	Changed func() <-chan struct{}
 	Propose func(ctx context.Context, cmd fsm.Command) (fsm.Result, error)

@@ -20,14 +20,14 @@ const TypeEvents = "kontiki.events"
 
 // Webhook is a webhook body in the Standard Webhooks format.
 type Webhook struct {
-	Type      string      `json:"type"`      // TypeEvents
-	Timestamp fsm.Time    `json:"timestamp"` // of the newest event
+	Type      string      `json:"type"`      // always TypeEvents
+	Timestamp fsm.Time    `json:"timestamp"` // time of the newest event
 	Data      WebhookData `json:"data"`
 }
 
 // WebhookData is the payload of a webhook.
 type WebhookData struct {
-	Cluster string  `json:"cluster,omitempty"` // its base domain
+	Cluster string  `json:"cluster,omitempty"` // the cluster's base domain
 	Channel string  `json:"channel"`
 	Events  []Event `json:"events"`            // the oldest first
 	Dropped int     `json:"dropped,omitempty"` // older events dropped because the queue was full

@@ -29,7 +29,7 @@ func recent(before, now time.Time) bool {
 	return !before.IsZero() && d >= time.Second/2 && d < 2*sampleInterval
 }
 
-// Engine reports container usage; see containers.Engine.
+// Engine reports container usage; see engine.Containers.
 type Engine interface {
 	Usage(ctx context.Context) (engine.Usage, error)
 }
