@@ -30,7 +30,7 @@ type cluster struct {
 func newCluster(t testing.TB) cluster {
 	l := fsmtest.New(t, fsm.DefaultSettings(), fsm.Node{ID: "n1", ClusterAddr: "192.0.2.1:7401", Engine: fsm.EngineDocker},
 		fsm.Node{ID: "n2", ClusterAddr: "192.0.2.2:7401", Engine: fsm.EngineDocker})
-	l.Must(t, fsm.ClusterLevel{Level: fsm.LevelNewest})
+	l.Must(t, fsm.ClusterLevel{Level: fsm.LevelNewest}, fsm.NodeStatus{ID: "n1", State: fsm.NodeReady}, fsm.NodeStatus{ID: "n2", State: fsm.NodeReady})
 	return cluster{l, t}
 }
 
@@ -71,6 +71,9 @@ func (c cluster) deploy(project, node string, preview bool, pauseAt string, serv
 		Source: fsm.Source{Type: fsm.SourceUpload, Digest: "sha256:" + strings.Repeat("a", 64), Size: 5, Format: "tar"}},
 		fsm.DeploymentStart{ID: id, Builder: node, Targets: []string{node}})
 	run := func(pauseAt string) {
+		other := map[string]string{"n1": "n2", "n2": "n1"}[node]
+		c.Must(c.t, fsm.NodeStatus{ID: other, State: fsm.NodeAway}) // so that nothing is placed there
+		defer c.Must(c.t, fsm.NodeStatus{ID: other, State: fsm.NodeReady})
 		for progress := true; progress; {
 			progress = false
 			for _, w := range c.State().Workloads(c.State().Deployment(id)) {

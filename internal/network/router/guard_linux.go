@@ -110,6 +110,7 @@ func isolate(r *ruleset, p *network.Plan, g guarded) {
 
 	const beforeFilter = -300 // a priority that runs before the filter chains and br_netfilter
 	pre := r.baseChain(t, "prerouting", nftables.ChainTypeFilter, nftables.ChainHookPrerouting, beforeFilter)
+	rejectForgedSources(r, pre, fromContainer, g.subnet)
 	r.rule(pre, fromContainer, isARP, arpDst.isNot(gateway), clause{&expr.Immediate{Register: 1, Data: routerMAC},
 		&expr.Payload{OperationType: expr.PayloadWrite, SourceRegister: 1, Base: expr.PayloadBaseLLHeader, Len: 6}})
 	r.rule(pre, fromContainer, isIPv4, etherDst.isNot(routerMAC), ipDst.within(p.Pool.Prefix()), ipDst.isNot(gateway), drop)
@@ -125,6 +126,24 @@ func isolate(r *ruleset, p *network.Plan, g guarded) {
 	forward := r.baseChain(t, "forward", nftables.ChainTypeFilter, nftables.ChainHookForward, beforeFilter)
 	r.rule(forward, fromContainer, etherDst.isNot(routerMAC), drop)
 	r.rule(forward, etherDst.hasPrefix(containers, bits), etherSrc.isNot(routerMAC), drop)
+}
+
+// rejectForgedSources drops a container's ARP and IP packets unless their source is the address in its hardware address.
+// nftables cannot compare two fields, so it looks them up in a set that pairs each address with itself.
+func rejectForgedSources(r *ruleset, c *nftables.Chain, fromContainer clause, subnet netip.Prefix) {
+	var elements []nftables.SetElement
+	for addr := subnet.Addr(); subnet.Contains(addr); addr = addr.Next() {
+		elements = append(elements, nftables.SetElement{Key: pair(addr, addr)})
+	}
+	sources := r.set(&nftables.Set{Table: c.Table, Name: "sources", KeyType: pairType}, elements)
+	forged := func(offset uint32) clause {
+		return clause{header(expr.PayloadBaseLLHeader, 8, 4).load,
+			&expr.Payload{DestRegister: unix.NFT_REG32_01, Base: expr.PayloadBaseNetworkHeader, Offset: offset, Len: 4},
+			&expr.Lookup{SourceRegister: 1, SetName: sources.Name, SetID: sources.ID, Invert: true}}
+	}
+	const arpSource, ipSource = 14, 12
+	r.rule(c, fromContainer, isARP, forged(arpSource), drop)
+	r.rule(c, fromContainer, isIPv4, forged(ipSource), drop)
 }
 
 // blockRouting drops new connections that the host would route into the node's subnet, except to the tunnel. Engines

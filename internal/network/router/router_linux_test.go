@@ -78,6 +78,28 @@ func TestRouterOnOneNode(t *testing.T) {
 		db.IP(t, "neigh del "+stranger.addr.String()+" dev eth0")
 		stranger.IP(t, "neigh del "+db.addr.String()+" dev eth0")
 	})
+	step("a container cannot use another's address", func(t *testing.T) {
+		thief := n.plug(t, network.ContainerMAC, pool.Addr(2000))
+		thief.IP(t, "addr flush dev eth0", "addr add "+web.addr.String()+"/16 dev eth0",
+			fmt.Sprintf("neigh add %s lladdr %s dev eth0", db.addr, network.MAC(network.RouterMAC, n.holder.addr)))
+		thief.Serve(t, port, "thief")
+		web.IP(t, "link set eth0 arp off") // so that only the thief answers
+		n.IP(t, "neigh flush dev "+bridge)
+		blocked(t, n.Namespace, web.at())
+		web.IP(t, "link set eth0 arp on")
+		db.Run(t, "table ip test { chain in { type filter hook input priority 0; udp dport 9 counter; }; }\n", "nft", "-f", "-")
+		for _, from := range []container{thief, web} {
+			if _, err := from.Call("udp", netip.AddrPortFrom(db.addr, 9), silence); err == nil {
+				t.Error("the discard port responded")
+			}
+		}
+		reaches(t, web.Namespace, db.at(), "db")
+		if counted := db.Run(t, "", "nft", "list table ip test"); !strings.Contains(counted, "packets 1 ") {
+			t.Errorf("db should have received only web's datagram:\n%s", counted)
+		}
+		thief.IP(t, "link del eth0")
+		n.IP(t, "neigh flush dev "+bridge)
+	})
 	step("names depend on the client", func(t *testing.T) {
 		for _, protocol := range []string{"udp", "tcp"} {
 			for _, c := range []struct {
