@@ -25,7 +25,7 @@ import (
 const (
 	metaMagic   = 0xED0CDAED
 	metaVersion = 2
-	metaSize    = 64 // without the checksum: 56 bytes
+	metaSize    = 64 // the meta page is 56 bytes without its checksum
 	pageHeader  = 16
 	element     = 16
 

@@ -23,7 +23,7 @@ type Cluster struct {
 	transport *transport
 	store     *guard
 	machine   *machine
-	stopRaft  func() raft.Future // Raft returns its shutdown future only to the first caller; this returns it to all
+	stopRaft  func() raft.Future // waits for Raft to shut down; Raft itself returns its shutdown future only to the first caller
 	queue     queue
 	view      view
 	tierState tierState
@@ -47,7 +47,7 @@ type lifecycle struct {
 	over    chan struct{}  // closed when Raft has stopped; futures still pending then never resolve
 	done    sync.WaitGroup // the package's goroutines
 	ended   chan struct{}  // closed when shutdown is complete
-	err     error          // from closing the stores
+	err     error          // error from closing the stores
 }
 
 // Member is a node in the Raft configuration.

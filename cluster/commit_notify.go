@@ -44,8 +44,8 @@ func (n *commitNotifier) wake() {
 // followerCommit tracks what a follower last acknowledged.
 type followerCommit struct {
 	target raft.ServerAddress
-	last   *raft.AppendEntriesRequest // an empty request at the position where its log matches the leader's
-	told   uint64                     // the commit index that it knows
+	last   *raft.AppendEntriesRequest // an empty request at the position where the follower's log matches the leader's
+	told   uint64                     // the commit index that the follower knows
 	busy   bool                       // a notification is in flight
 }
 
@@ -141,7 +141,7 @@ func (c *Cluster) runCommitNotifier() {
 // successor's commit index, and a follower still in the old term would apply entries that were never committed.
 func (c *Cluster) logPosition() (term, last, commit uint64) {
 	commit = c.raft.CommitIndex()
-	_ = fault.Point("cluster.notice.between") // tests pause here; there is nothing to fail
+	_ = fault.Point("cluster.notice.between") // a fault point that tests use only to pause, so its error is ignored
 	last = c.raft.LastIndex()
 	return c.raft.CurrentTerm(), last, commit
 }

@@ -84,7 +84,7 @@ func (c *Cluster) servePropose(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	w.Header().Set("Content-Type", "application/cbor")
-	w.Header().Set(headerTerm, strconv.FormatUint(c.raft.CurrentTerm(), 10)) // read after the commit, so never too low
+	w.Header().Set(headerTerm, strconv.FormatUint(c.raft.CurrentTerm(), 10)) // the term is read after the commit, so it is never too low
 	_, _ = w.Write(fsm.EncodeResults(results))                               // the follower retries if the response is lost
 }
 

@@ -18,7 +18,7 @@ import (
 // damaged page makes bolt answer from an older tree; a log below its high-water mark does.
 //
 // The mark is written after the state that it describes is on disk, and is not synced. It is exact after kill -9 and may be
-// behind after a power cut, but is never ahead. When it has to go back, it is synced before the log is cut.
+// behind after a power cut, but is never ahead. When the log is truncated, the mark is lowered and synced first.
 type highWater struct {
 	mu   sync.Mutex
 	file *os.File
@@ -104,7 +104,7 @@ func (w *highWater) set(key string, value []byte) error {
 	})
 }
 
-// deleting is called before entries are deleted. The mark goes back only when the end of the log is deleted.
+// deleting is called before entries are deleted. The mark is lowered only when the end of the log is deleted.
 func (w *highWater) deleting(first, last uint64) error {
 	back := false
 	err := w.update(func(s *seen) {

@@ -27,7 +27,7 @@ import (
 
 // Inspection describes the end of a node's log.
 type Inspection struct {
-	Last    uint64   // the index of its last entry
+	Last    uint64   // index of the last entry
 	Members []Member // the Raft configuration at that entry
 }
 

@@ -122,7 +122,8 @@ func (m *mark) close() error {
 	return file.Close()
 }
 
-// marked returns the machine with its mark opened. The mark is closed together with the stores.
+// marked opens the mark file and returns a machine that records applied entries in it. The file is closed
+// together with the stores.
 func (c *Cluster) marked(s *stores) *machine {
 	m := &machine{sm: c.cfg.Machine, backlog: c.backlog, mark: openMark(c.cfg.Dir, c.log)}
 	rest := s.close
@@ -149,7 +150,7 @@ func (c *Cluster) ReplayLocal(ctx context.Context) error {
 	for index := applied + 1; index <= last && ctx.Err() == nil; index++ {
 		var l raft.Log
 		if err := c.store.GetLog(index, &l); errors.Is(err, raft.ErrLogNotFound) {
-			continue // a gap before the snapshot that the state was restored from
+			continue // skip a gap in the log before the snapshot that the state was restored from
 		} else if err != nil {
 			return wrap(fmt.Sprintf("read entry %d of the log", index), err)
 		}

@@ -23,7 +23,7 @@ const (
 // DesiredMember is a node that should be a member, whether or not it is in the Raft configuration yet.
 type DesiredMember struct {
 	ID, Addr string
-	Leaving  bool // keep it as a non-voter: it is about to be removed, or its state has diverged
+	Leaving  bool // keep the node as a non-voter: it is about to be removed, or its state has diverged
 }
 
 // ManageMembers reconciles the Raft configuration with the result of desired, one change at a time, until ctx is done.
@@ -39,7 +39,7 @@ func (c *Cluster) ManageMembers(ctx context.Context, desired func() []DesiredMem
 		if err == nil && step.kind != stepNone {
 			c.log.Info("membership changed", "step", step.kind, "member", step.member.ID)
 			reported = ""
-			if step.kind != stepTransfer { // after a transfer this loop is about to be canceled; until then every pass would repeat it
+			if step.kind != stepTransfer { // stop after a leadership transfer; otherwise every pass would repeat it until ctx is canceled
 				continue
 			}
 		}

@@ -24,10 +24,10 @@ type memoryStream struct {
 	buf        []byte
 	held       []byte        // written while the writer is paused
 	heldEnd    bool          // closed while the writer is paused
-	ended      bool          // the writer has closed: the reader sees it after the data
+	ended      bool          // the writer has closed; the reader gets EOF after the buffered data
 	broken     bool          // the reader has closed
 	deadline   time.Time     // read deadline
-	changed    chan struct{} // closed and replaced when one of these changes
+	changed    chan struct{} // closed and replaced when one of the fields above changes
 	writeLimit time.Time     // write deadline; writes never block
 }
 
@@ -126,7 +126,7 @@ func (c *memoryConn) Write(p []byte) (int, error) {
 	if paused, _ := s.from.pausing(); paused {
 		s.update(func() { s.held = append(s.held, p...) })
 	} else {
-		s.release() // what was held comes first
+		s.release() // deliver the data held during a pause first
 		s.update(func() { s.buf = append(s.buf, p...) })
 	}
 	return len(p), nil

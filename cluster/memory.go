@@ -16,10 +16,10 @@ import (
 // in testing/synctest bubbles.
 type MemoryNetwork struct {
 	mu      sync.Mutex
-	nodes   map[string]*MemoryNode // by ID, which is also the address
-	cut     map[[2]string]bool     // from, to
-	paused  map[string]bool        // nodes
-	changed chan struct{}          // closed and replaced when one of these changes
+	nodes   map[string]*MemoryNode // keyed by node ID, which is also the address
+	cut     map[[2]string]bool     // keyed by source and destination
+	paused  map[string]bool        // keyed by node ID
+	changed chan struct{}          // closed and replaced when one of the fields above changes
 }
 
 // NewMemoryNetwork returns an empty network.

@@ -124,7 +124,7 @@ func (c *Cluster) start() error {
 	conf.LocalID = raft.ServerID(c.cfg.NodeID)
 	conf.HeartbeatTimeout, conf.ElectionTimeout, conf.LeaderLeaseTimeout = t.Heartbeat, t.Election, t.Lease
 	conf.CommitTimeout = t.Commit
-	conf.MaxAppendEntries = 32 // of up to 256 KiB each
+	conf.MaxAppendEntries = 32 // each entry can be up to 256 KiB
 	conf.ShutdownOnRemove = false
 	conf.SnapshotInterval = c.cfg.Snapshots.Interval
 	conf.SnapshotThreshold, conf.TrailingLogs = c.cfg.Snapshots.Threshold, c.cfg.Snapshots.Trailing

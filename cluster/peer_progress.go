@@ -17,8 +17,8 @@ import (
 	"kontiki/errs"
 )
 
-// nodeProgress is what a node was seen to reach: the end of its log, and the last term in which it voted or was a
-// candidate.
+// nodeProgress is the furthest progress observed for a node: the end of its log, and the last term in which it
+// voted or was a candidate.
 type nodeProgress struct {
 	Last  logPos `json:"last"`
 	Voted uint64 `json:"voted,omitempty"`
@@ -47,7 +47,7 @@ func (t *peerProgress) open(dir string) error {
 	if len(data) > 8 {
 		size := int(binary.BigEndian.Uint32(data))
 		if size <= len(data)-8 && crc32.Checksum(data[8:8+size], castagnoli) == binary.BigEndian.Uint32(data[4:]) {
-			_ = json.Unmarshal(data[8:8+size], &of) // the checksum is valid
+			_ = json.Unmarshal(data[8:8+size], &of) // cannot fail: the checksum is valid
 		}
 	}
 	for id, was := range of {

@@ -188,7 +188,7 @@ func (p *Port) handshake(raw net.Conn) {
 		p.raft.offer(p.raft.track(conn, peer))
 	case protoHTTP:
 		p.http.offer(conn)
-	default: // a client that offers no protocol at all
+	default: // the client offered no ALPN protocol
 		p.drop(conn)
 	}
 }
@@ -413,7 +413,7 @@ func (r *raftPort) closeIf(which func(*raftConn) bool) {
 	}
 	r.mu.Unlock()
 	for _, c := range closing {
-		_ = c.Conn.Close() // the goroutine that uses it sees an error and cleans up
+		_ = c.Conn.Close() // the goroutine that uses the connection gets an error and cleans up
 		r.mu.Lock()
 		delete(r.open, c)
 		r.mu.Unlock()

@@ -124,8 +124,8 @@ func (c *Cluster) dispatch() {
 }
 
 // commit appends a group to the log on the leader and delivers its results. Raft resolves the future when the entry is
-// applied or leadership is lost, which the lease bounds. It does not while the disk hangs, when no result is available
-// anyway, and may never do so if the node stops.
+// applied or leadership is lost, which the lease bounds. The future stays pending while the disk hangs, and may never
+// resolve if the node stops.
 func (c *Cluster) commit(group []*proposal) {
 	data := make([][]byte, len(group))
 	for i, p := range group {
@@ -221,8 +221,8 @@ func failStopped(group []*proposal) {
 	failPending(group, "the node stopped before the write was acknowledged", errStopping)
 }
 
-// failPending fails unsent proposals with unsent. Proposals that were sent fail with an unknown outcome, because they may be
-// in a log and may still be committed.
+// failPending fails proposals that were never sent with the error unsent. Proposals that were sent fail with an unknown
+// outcome, because they may be in a log and may still be committed.
 func failPending(group []*proposal, why string, unsent *errs.Error) {
 	for _, p := range group {
 		err := unsent

@@ -95,7 +95,7 @@ func (q *queue) take() []*proposal {
 		size += len(p.data)
 		group = append(group, p)
 	}
-	clear(q.items[:n]) // the backing array would keep them from being garbage collected
+	clear(q.items[:n]) // clear the entries so that they can be garbage collected
 	q.items = q.items[n:]
 	return group
 }
@@ -110,7 +110,7 @@ func (q *queue) gather() {
 	}
 }
 
-// remove removes and returns the proposals for which which returns true.
+// remove removes and returns the proposals that match the predicate.
 func (q *queue) remove(which func(*proposal) bool) []*proposal {
 	q.mu.Lock()
 	defer q.mu.Unlock()

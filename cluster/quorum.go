@@ -29,7 +29,7 @@ func (a *heartbeatAcks) next() uint64 {
 func (a *heartbeatAcks) record(follower raft.ServerID, ack heartbeatAck) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if ack.term < a.latest[follower].term { // a late response to an earlier leadership
+	if ack.term < a.latest[follower].term { // a late response from an earlier term
 		return
 	}
 	if a.latest == nil {

@@ -47,7 +47,7 @@ func (r *relay) close() {
 	r.done.Wait()
 }
 
-// committed passes on a commit reported by the leader. It does not block: a newer commitment replaces one that has not
+// committed passes on a commit reported by the leader. It does not block: a newer commit replaces one that has not
 // been processed.
 func (r *relay) committed(c commitPoint) {
 	select {
@@ -56,7 +56,7 @@ func (r *relay) committed(c commitPoint) {
 	}
 	select {
 	case r.heard <- c:
-	default: // a concurrent call got there first, with an equally recent commitment
+	default: // a concurrent call has already queued an equally recent commit
 	}
 }
 
@@ -103,9 +103,9 @@ func (r *relay) pass(rpc raft.RPC) bool {
 // sendCommitIndex sends Raft an empty request with the commit index, if that index is new. It returns false if the relay is
 // closed.
 //
-// The request must come from a leader of the commitment's term or a later one, because only such a leader has all of
-// the committed entries. The index is capped at the position where the logs match, because later local entries may come
-// from another leader. It is harmless if Raft rejects the request.
+// The request must come from a leader of the commit's term or a later one, because only such a leader has all of the
+// committed entries. The index is capped at the position where the logs match, because later local entries may come from
+// another leader. It is harmless if Raft rejects the request.
 func (r *relay) sendCommitIndex(args *raft.AppendEntriesRequest, c commitPoint) bool {
 	if args == nil || args.Term < c.term {
 		return true

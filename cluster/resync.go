@@ -210,7 +210,7 @@ func (f *logFiles) pruneArchives() error {
 	if err != nil {
 		return err
 	}
-	for _, old := range entries[:max(0, len(entries)-maxAside)] { // by name
+	for _, old := range entries[:max(0, len(entries)-maxAside)] { // sorted by name, so oldest first
 		err = errors.Join(err, os.RemoveAll(f.path(asideDir, old.Name())))
 	}
 	return err

@@ -62,7 +62,7 @@ func (g *guard) LastIndex() (uint64, error) {
 func (g *guard) GetLog(index uint64, log *raft.Log) error {
 	err := g.log.GetLog(index, log)
 	if errors.Is(err, raft.ErrLogNotFound) {
-		return raft.ErrLogNotFound // Raft compares it with ==
+		return raft.ErrLogNotFound // do not wrap: Raft compares this error with ==
 	}
 	if err == nil {
 		err = checkLog(index, log)

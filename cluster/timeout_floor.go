@@ -5,7 +5,7 @@ import "time"
 const (
 	// lagCheckInterval is how often a node without a leader checks whether it is being scheduled on time.
 	lagCheckInterval = 50 * time.Millisecond
-	// lateChecks is the number of late checks after which it moves to the next timeout tier.
+	// lateChecks is the number of late checks after which a node moves to the next timeout tier.
 	lateChecks = 3
 	// floorHolds is how long a node keeps its local tier once there is a leader. The leader proposes a slower tier if
 	// one is needed.

@@ -26,7 +26,8 @@ var timeoutTiers = [fsm.TimingSteps]Timing{
 }
 
 const (
-	// The cluster moves to a slower tier when responses were late in strained of the last strainSpan seconds.
+	// The cluster moves to a slower tier when at least `strained` of the last strainSpan seconds had late
+	// responses.
 	strained, strainSpan = 2, 10
 	// stableSeconds is the number of seconds for which all responses must be fast before the cluster returns to a faster tier.
 	stableSeconds = 600
@@ -247,7 +248,7 @@ func majorityDelay(worst map[string]time.Duration, members []Member) (time.Durat
 			}
 		}
 	}
-	needed := (others + 1) / 2 // in addition to the leader
+	needed := (others + 1) / 2 // followers needed for a quorum, not counting the leader
 	if needed == 0 || len(all) < needed {
 		return 0, needed == 0
 	}

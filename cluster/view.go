@@ -13,12 +13,12 @@ type view struct {
 	elections atomic.Uint64
 
 	mu      sync.Mutex
-	leader  Member      // ID is "" when there is none
+	leader  Member      // the ID is "" when there is no leader
 	term    uint64      // the latest term that had a leader
 	changes []time.Time // times of recent leader changes, newest last
 	since   time.Time
 	changed chan struct{}        // closed and replaced when leader changes
-	beats   map[string]heartbeat // on the leader, by follower: the last successful heartbeat of the newest term, or else its first
+	beats   map[string]heartbeat // on the leader, each follower's last successful heartbeat in the newest term, or its first heartbeat if none succeeded
 }
 
 func (v *view) init() {

@@ -35,10 +35,10 @@ func later(a, b logPos) logPos {
 // voteGuard decides whether this node may vote or stand for election.
 type voteGuard struct {
 	mu           sync.Mutex
-	open         bool     // the other members have responded or timed out; a moved log allows no timeout
+	open         bool     // the other members have responded or timed out; there is no timeout if the log was moved
 	lacks        logPos   // where this node's log once ended; zero if nothing was lost
-	voted        uint64   // the last term it voted in, if its store has lost that vote
-	waits        []string // members that have not responded yet, while a quorum must
+	voted        uint64   // the last term in which this node voted, if its store has lost that vote
+	waits        []string // members that have not responded yet, while a quorum of responses is required
 	peerProgress peerProgress
 }
 
@@ -60,9 +60,9 @@ func (b *voteGuard) mayCampaign(term uint64) bool {
 
 // NoVote explains why a node does not stand for election and restricts its votes.
 type NoVote struct {
-	Waits []string `json:"waits,omitempty"` // members that have yet to confirm its log, after the log was moved or copied
-	Ends  uint64   `json:"ends,omitempty"`  // index at which its log ends now, if it has lost entries
-	Went  uint64   `json:"went,omitempty"`  // index that its log must reach again
+	Waits []string `json:"waits,omitempty"` // members that have yet to confirm the node's log, after the log was moved or copied
+	Ends  uint64   `json:"ends,omitempty"`  // index at which the node's log ends now, if it has lost entries
+	Went  uint64   `json:"went,omitempty"`  // index that the node's log must reach again
 }
 
 // noVote returns nil if the node votes normally.

@@ -192,7 +192,7 @@ func (c *Cluster) pollMember(ctx context.Context, m Member, replies chan<- pollR
 // either.
 func (c *Cluster) compareProgress(said progressReport, strict bool) {
 	was, term := said.Seen.Last, said.Seen.Voted
-	if strict { // only the candidate saw this node's vote and it may be unreachable, but the others know its term
+	if strict { // only the candidate saw this node's vote and may be unreachable, but the other members know the election's term
 		was, term = later(was, said.Last), max(term, said.Term)
 	}
 	voted, err := c.store.GetUint64([]byte("LastVoteTerm"))

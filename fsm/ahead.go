@@ -9,10 +9,11 @@ import (
 
 // A node that has finished its step may continue with the next phase and report both at once, which saves a log entry.
 // A deployment still enters a phase only when every participant of the previous phase has reported. Work that a target
-// did ahead is recorded on its step, and is discarded if the target is taken off the deployment.
+// did early is recorded on its step, and is discarded if the target is removed from the deployment.
 
-// checkThen validates reports of work done ahead. They must be successful first attempts at the directly following
-// phases, in the same role. A failure must be reported in its own phase.
+// checkThen validates StepReport.Then, the reports for phases that the node completed early. They must be
+// successful first attempts at the directly following phases, in the same role. A failure must be reported in its
+// own phase.
 func (b StepReport) checkThen(d *Deployment, level Level) error {
 	for r := b; r.Then != nil; r = *r.Then {
 		n := *r.Then
@@ -48,7 +49,7 @@ func (b StepReport) through(d *Deployment) Phase {
 	return r.Phase
 }
 
-// then applies the work that the builder did ahead, once the deployment has reached that phase.
+// then applies the builder's early report for the next phase, once the deployment has reached that phase.
 func (t *tx) then(d *Deployment, b StepReport) {
 	if b.Then == nil || d.Status != StatusRunning || d.Phase != b.Then.Phase {
 		return
@@ -60,7 +61,8 @@ func (t *tx) then(d *Deployment, b StepReport) {
 	}
 }
 
-// step creates a participant's step for the phase being entered. The step is already done if the node worked ahead.
+// step creates a participant's step for the phase being entered. The step is already done if the node completed the
+// phase early.
 func (t *tx) step(d *Deployment, phase Phase, node string) (s Step, ahead bool) {
 	s = Step{Phase: phase, Node: node, Attempt: 1, State: StepPending, StartedAt: t.now, Term: t.term}
 	all := t.level().Phases()
@@ -76,7 +78,8 @@ func (t *tx) step(d *Deployment, phase Phase, node string) (s Step, ahead bool) 
 	return s, true
 }
 
-// checked records an instance for a target that joined late, once it has passed the health check.
+// checked records the instance of a node that was assigned to the deployment late, once the instance has
+// passed its health check.
 func (t *tx) checked(d *Deployment, phase Phase, node string) {
 	if phase == PhaseHealthCheck && !d.Serves(node) {
 		d.Instances = t.instance(d, Instance{Node: node})

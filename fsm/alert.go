@@ -98,12 +98,12 @@ type AlertRules struct {
 	DiskLowBytes   int64  `json:"disk_low_bytes,omitempty"`
 	DiskFull       int    `json:"disk_full,omitempty"`
 	DiskFullBytes  int64  `json:"disk_full_bytes,omitempty"`
-	Behind         int    `json:"behind,omitempty"`          // replication lag, in log entries
-	SlowWrite      Millis `json:"slow_write,omitempty"`      // duration of a write to a node's Raft log
-	Restarts       int    `json:"restarts,omitempty"`        // of one container within RestartsWithin
-	RestartsWithin Millis `json:"restarts_within,omitempty"` // see Restarts
-	LongDrain      Millis `json:"long_drain,omitempty"`      // duration of a node's drain
-	RepairAttempts int    `json:"repair_attempts,omitempty"` // failed attempts at one repair
+	Behind         int    `json:"behind,omitempty"`          // maximum replication lag, in log entries
+	SlowWrite      Millis `json:"slow_write,omitempty"`      // maximum duration of a write to a node's Raft log
+	Restarts       int    `json:"restarts,omitempty"`        // number of restarts of one container that triggers an alert
+	RestartsWithin Millis `json:"restarts_within,omitempty"` // time window in which Restarts is counted
+	LongDrain      Millis `json:"long_drain,omitempty"`      // maximum duration of a node's drain
+	RepairAttempts int    `json:"repair_attempts,omitempty"` // number of failed attempts at one repair that triggers an alert
 	// Hold is how long a condition must last before its alert is committed and channels are notified, and how long it
 	// must be absent before the alert is resolved.
 	Hold Millis `json:"hold,omitempty"`

@@ -1,7 +1,7 @@
 package fsm
 
-// Authority is a successor of the cluster's original CA, which nodes use to authenticate each other. Its key is
-// encrypted with the scope "authority".
+// Authority is a CA that replaced the cluster's original CA. Nodes use it to authenticate each other. Its key
+// is encrypted with the scope "authority".
 type Authority struct {
 	Fingerprint string `json:"fingerprint"`
 	Cert        []byte `json:"-" cbor:"cert"` // PEM

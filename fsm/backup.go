@@ -9,7 +9,7 @@ import (
 type Backup struct {
 	ID   string `json:"id"`
 	Name string `json:"name"` // file name
-	To   string `json:"to"`   // as in the setting backup_to
+	To   string `json:"to"`   // destination, in the format of the backup_to setting
 	// Service is the URL of the destination's S3 service; "" for a directory.
 	Service string `json:"service,omitempty"`
 	// Left lists files that may have been left behind, or may still be written, by nodes whose attempts were abandoned.
@@ -18,14 +18,15 @@ type Backup struct {
 	At    Time        `json:"at"`
 	Asked string      `json:"asked,omitempty"` // who requested it; "" for a scheduled backup
 	State BackupState `json:"state"`
-	Node  string      `json:"node,omitempty"` // the node that creates, created or removes it
-	// Attempt numbers the orders to nodes for this backup. Only reports for the latest one are accepted.
+	Node  string      `json:"node,omitempty"` // the node assigned to create or remove the file
+	// Attempt is incremented each time the backup is assigned to a node. Only reports for the latest attempt
+	// are accepted.
 	Attempt uint64 `json:"attempt"`
-	Size    int64  `json:"size"`             // bytes; while it is running, those written so far
-	Digest  string `json:"digest,omitempty"` // of the file
+	Size    int64  `json:"size"`             // file size in bytes, or the bytes written so far while the backup is running
+	Digest  string `json:"digest,omitempty"` // checksum of the file
 	DoneAt  Time   `json:"done_at,omitzero"`
 	Missing int    `json:"missing,omitzero"` // number of blobs and volumes that no node could provide
-	Lacks   string `json:"lacks,omitempty"`  // which ones are missing, and why
+	Lacks   string `json:"lacks,omitempty"`  // which blobs and volumes are missing, and why
 	// Failures counts consecutive failed attempts. FailedAt, Message and Hint describe the last one.
 	Failures int    `json:"failures,omitzero"`
 	FailedAt Time   `json:"failed_at,omitzero"`

@@ -32,14 +32,14 @@ type Certificate struct {
 
 // CertificateOrder is the latest attempt to obtain a certificate from the ACME CA.
 type CertificateOrder struct {
-	Attempt    uint64      `json:"attempt,omitempty"` // counts all orders of the certificate
+	Attempt    uint64      `json:"attempt,omitempty"` // number of orders placed for this certificate so far
 	Node       string      `json:"node,omitempty"`    // the node that places the order; "" if none is in progress
 	At         Time        `json:"at,omitzero"`       // when the order was assigned, or when it failed
 	Challenges []Challenge `json:"-" cbor:"challenges,omitempty"`
 	Failures   int         `json:"failures,omitempty"` // consecutive failures
-	Refusals   int         `json:"refusals,omitempty"` // how many of those were rejections by the CA
-	Message    string      `json:"message,omitempty"`  // why the last one failed, in one sentence
-	Hint       string      `json:"hint,omitempty"`     // what to do about it
+	Refusals   int         `json:"refusals,omitempty"` // number of those failures that were rejections by the CA
+	Message    string      `json:"message,omitempty"`  // why the last attempt failed, in one sentence
+	Hint       string      `json:"hint,omitempty"`     // how to fix the failure
 	Retry      Time        `json:"retry,omitzero"`     // earliest time of the next attempt
 }
 
@@ -192,7 +192,7 @@ type WantedCertificate struct {
 func (s *State) WantedCertificates() func(yield func(WantedCertificate) bool) {
 	settings := s.Settings()
 	wanted := func(host string) bool { return len(host) <= maxDomain && CertifiableHost(host) }
-	served := func(host string) bool { return wanted(host) && host != settings.APIDomain } // by a project
+	served := func(host string) bool { return wanted(host) && host != settings.APIDomain } // names already yielded for a project
 	return func(yield func(WantedCertificate) bool) {
 		if settings.APIDomain != "" && wanted(settings.APIDomain) && !yield(WantedCertificate{Name: settings.APIDomain}) {
 			return
@@ -215,7 +215,7 @@ func (s *State) WantedCertificates() func(yield func(WantedCertificate) bool) {
 			}
 		}
 		for c := range s.Certificates() {
-			if !c.Own && s.FormerBase(c.Name) != "" && s.ProjectByDomain(c.Name) == nil && !yield(WantedCertificate{Name: c.Name}) { // it redirects to the current base domain
+			if !c.Own && s.FormerBase(c.Name) != "" && s.ProjectByDomain(c.Name) == nil && !yield(WantedCertificate{Name: c.Name}) { // a former base domain redirects to the current one
 				return
 			}
 			if c.Project != "" && s.ProjectByDomain(c.Name) == nil && s.overHTTPS(s.Project(c.Project)) && served(c.Name) && !yield(WantedCertificate{c.Name, c.Project}) {

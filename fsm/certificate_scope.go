@@ -10,7 +10,7 @@ type certificateUse int
 
 const (
 	useNever    certificateUse = iota
-	useFallback                // only while the host has no other valid certificate; one is still ordered for it
+	useFallback                // served only while the host has no other valid certificate; a certificate is still ordered for the host
 	useAlways
 )
 
@@ -28,15 +28,16 @@ func (s *State) use(c *Certificate, host string) certificateUse {
 		}
 		return useNever
 	}
-	// It was uploaded below Level8, which records no scope. Only a cluster operator can have stored it under a wildcard name.
+	// The certificate was uploaded below Level8, which records no scope. Only a cluster operator can have stored it under
+	// a wildcard name.
 	if unclaimed || host == c.Name || strings.HasPrefix(c.Name, "*.") || owner != "" && owner == s.HostOwner(c.Name) {
 		return useAlways
 	}
 	return useFallback
 }
 
-// CoveredHosts returns the sorted hosts that a certificate with the given subject names is valid for. A wildcard is replaced by the
-// configured hosts that it matches, except for that of a base domain, which matches every project and is returned as it is.
+// CoveredHosts returns the sorted hosts that a certificate with the given subject names is valid for. A wildcard is expanded
+// to the configured hosts that it matches. The wildcard of a base domain matches every project and is returned unchanged.
 func (s *State) CoveredHosts(names []string) []string {
 	var hosts []string
 	settings := s.Settings()

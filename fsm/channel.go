@@ -36,7 +36,7 @@ type Channel struct {
 	// Secrets holds the URL of a webhook or chat service as "url", and the webhook signing key as "key". They are
 	// encrypted with the scope "channel/<name>".
 	Secrets map[string]Sealed `json:"secrets,omitempty"`
-	Host    string            `json:"host,omitempty"` // the host of that URL, for display
+	Host    string            `json:"host,omitempty"` // host of the secret URL, for display
 	To      []string          `json:"to,omitempty"`   // email addresses
 	Events  []string          `json:"events"`         // a subset of ChannelEvents
 	// Delivery is the delivery status.
@@ -68,7 +68,7 @@ const (
 
 // Notice is a pending notification for one channel. It is kept until the leader reports that it was delivered.
 type Notice struct {
-	ID       string `json:"id"` // sorts by channel, then by time
+	ID       string `json:"id"` // IDs sort by channel, then by time
 	Channel  string `json:"channel"`
 	Event    string `json:"event"`
 	At       Time   `json:"at"`
@@ -76,11 +76,11 @@ type Notice struct {
 	Project  string `json:"project,omitempty"`
 	Message  string `json:"message"`
 	Hint     string `json:"hint,omitempty"`
-	// Set for alerts.
+	// The following fields are set for alert notifications.
 	Kind   string `json:"kind,omitempty"`
 	Object string `json:"object,omitempty"`
 	Began  Time   `json:"began_at,omitzero"`
-	// Set for deployments.
+	// The following fields are set for deployment notifications.
 	Deployment string `json:"deployment,omitempty"`
 	Number     uint64 `json:"number,omitempty"`
 	Label      string `json:"label,omitempty"`

@@ -54,7 +54,7 @@ func (t *tx) projectOf(kind Kind, object string) string {
 			return p.Name
 		}
 	case what == "access":
-		if parts := strings.Fields(object); len(parts) == 3 { // method, path and project
+		if parts := strings.Fields(object); len(parts) == 3 { // the object has the form "<method> <path> <project>"
 			return clip(parts[2])
 		}
 	}

@@ -83,7 +83,8 @@ func applyAlertsNote(t *tx, _ Command, b AlertsNote) (any, error) {
 	return nil, nil
 }
 
-// noteAlert creates or updates an alert, and notifies channels if it is new to them or has escalated.
+// noteAlert creates or updates an alert, and notifies channels if they have not received it yet or its
+// severity has increased.
 func (t *tx) noteAlert(old *Alert, n AlertNote) {
 	a := Alert{ID: n.ID, Kind: n.Kind, Object: n.Object, Project: n.Project, BeganAt: t.now}
 	if old != nil {

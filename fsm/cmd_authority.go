@@ -9,7 +9,7 @@ import (
 
 // AuthorityAdd adds a new CA to the cluster. Every node then trusts both the new CA and the current one.
 type AuthorityAdd struct {
-	After       string `cbor:"after"` // fingerprint of its predecessor
+	After       string `cbor:"after"` // fingerprint of the CA that this one replaces
 	Fingerprint string `cbor:"fingerprint"`
 	Cert        []byte `cbor:"cert"`
 	Key         Sealed `cbor:"key"`

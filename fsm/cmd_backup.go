@@ -8,7 +8,8 @@ import (
 	"kontiki/errs"
 )
 
-// BackupAsk requests a backup now. Its result is the Backup, which is the unfinished one if there already is one.
+// BackupAsk requests an immediate backup. Its result is the new Backup, or the unfinished backup if one already
+// exists.
 type BackupAsk struct {
 	ID string `cbor:"id"`
 	At Time   `cbor:"at"`
@@ -21,7 +22,7 @@ func (BackupAsk) Kind() Kind { return "backup.ask" }
 // last attempt, so that two leaders cannot both issue an order.
 type BackupOrder struct {
 	ID      string `cbor:"id"`
-	At      Time   `cbor:"at,omitempty"` // for a new backup, by the leader's clock
+	At      Time   `cbor:"at,omitempty"` // creation time of a new backup, by the leader's clock
 	Node    string `cbor:"node"`
 	Attempt uint64 `cbor:"attempt"`
 	Remove  bool   `cbor:"remove,omitempty"`
@@ -44,7 +45,7 @@ func (BackupProgress) Kind() Kind { return "backup.progress" }
 type BackupReport struct {
 	ID      string `cbor:"id"`
 	Attempt uint64 `cbor:"attempt"`
-	At      Time   `cbor:"at"` // by the node's clock
+	At      Time   `cbor:"at"` // completion time, by the node's clock
 	Size    int64  `cbor:"size,omitempty"`
 	Digest  string `cbor:"digest,omitempty"`
 	Missing int    `cbor:"missing,omitempty"`
@@ -225,7 +226,7 @@ func applyBackupReport(t *tx, _ Command, b BackupReport) (any, error) {
 func applyBackupDisown(t *tx, _ Command, _ BackupDisown) (any, error) {
 	for _, b := range collect(t.state().Backups()) {
 		if !b.Made() {
-			erase(t, tableBackups, b) // this may be the very file that is being restored
+			erase(t, tableBackups, b) // this may be the file that the cluster is being restored from
 			continue
 		}
 		next := *b

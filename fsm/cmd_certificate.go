@@ -96,8 +96,8 @@ type ACMEAccountSet struct {
 // Kind implements Body.
 func (ACMEAccountSet) Kind() Kind { return "acme.account" }
 
-// Limits on certificates. Each on-demand TLS host counts as one. Anyone can add such hosts to a project that approves
-// every host, so their limit leaves room for configured domains.
+// Limits on certificates. Each on-demand TLS host counts as one. If a project approves every host, anyone can add
+// such hosts, so they have a lower limit that leaves room for configured domains.
 const (
 	MaxCertificates = 10_000
 	maxCustomers    = MaxCertificates - 1000

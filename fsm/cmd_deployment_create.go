@@ -25,7 +25,7 @@ type DeploymentCreate struct {
 	Project string   `cbor:"project"`
 	Create  bool     `cbor:"create,omitempty"` // create the project if it does not exist
 	Source  Source   `cbor:"source"`
-	Spec    Spec     `cbor:"spec"`  // its variables override the project's
+	Spec    Spec     `cbor:"spec"`  // variables in the spec override the project's
 	Nodes   []string `cbor:"nodes"` // the nodes that hold the upload
 	// See Origin for the following fields.
 	Preview     bool   `cbor:"preview,omitempty"`
@@ -132,7 +132,7 @@ func (t *tx) createDeployment(cmd Command, b DeploymentCreate, what string) (any
 }
 
 // enqueue numbers the deployment and adds it to the queue of its project, which must exist. A newer deployment replaces
-// those still queued. Previews are independent of each other, so they neither replace nor are replaced.
+// those still queued. Previews are independent: they never replace a queued deployment and are never replaced.
 func (t *tx) enqueue(d *Deployment, actor, what string, older []*Deployment) {
 	p := *t.state().Project(d.Project)
 	d.Number = p.NextNumber

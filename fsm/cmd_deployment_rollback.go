@@ -14,7 +14,7 @@ type DeploymentRollback struct {
 	Project   string `cbor:"project"`
 	Target    string `cbor:"target,omitempty"` // deployment ID; "" for the previously live one
 	Automatic bool   `cbor:"automatic,omitempty"`
-	Reason    string `cbor:"reason,omitempty"` // for the timeline
+	Reason    string `cbor:"reason,omitempty"` // reason for the rollback, shown in the timeline
 	// From is the deployment that failed. If it is set, the rollback is rejected when a different deployment is live.
 	From string `cbor:"from,omitempty"`
 	// Missing, if set, is a deployment whose image the proposer found to be unavailable, and Because says what was
@@ -243,8 +243,8 @@ func (d *Deployment) collectable(s *State) error {
 }
 
 // havingOf returns the nodes that may have data of the deployment: those that worked on it or serve it. For an image it
-// includes every node with a Docker engine, because a node that received a replica later is not recorded once its
-// container has been retired.
+// includes every node with a Docker engine, because the state does not record a node that ran a replica added later,
+// once that replica has been retired.
 func (t *tx) havingOf(d *Deployment) []string {
 	var nodes []string
 	for _, x := range d.Steps {

@@ -36,7 +36,7 @@ type HealthNote struct {
 	Deployment string         `cbor:"deployment"`
 	Status     HealthStatus   `cbor:"well"`
 	Reason     string         `cbor:"reason,omitempty"`
-	Instances  []InstanceNote `cbor:"instances,omitempty"` // by node
+	Instances  []InstanceNote `cbor:"instances,omitempty"` // keyed by node ID
 
 	// Well is used by NewCommand if Status is empty.
 	//

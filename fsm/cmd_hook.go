@@ -25,8 +25,9 @@ type HookPush struct {
 	Project  string `cbor:"project"`
 	Delivery string `cbor:"delivery"`
 	Ref      string `cbor:"ref"`    // branch that was pushed
-	Commit   string `cbor:"commit"` // SHA
-	// Spec holds the settings kept from the deployment Inherits; nil for the defaults. Inherits and SetBy are as in Origin.
+	Commit   string `cbor:"commit"` // commit SHA
+	// Spec holds the settings inherited from the deployment named by Inherits, or nil for the defaults. See Origin for
+	// Inherits and SetBy.
 	Spec     *Spec  `cbor:"spec,omitempty" level:"8"`
 	Inherits string `cbor:"inherits,omitempty" level:"8"`
 	SetBy    *SetBy `cbor:"set_by,omitempty" level:"8"`
@@ -123,7 +124,7 @@ func applyHookPush(t *tx, cmd Command, b HookPush) (any, error) {
 	create := DeploymentCreate{ID: b.ID, Project: b.Project, Spec: DefaultSpec(),
 		Source:      Source{Type: SourceGit, Git: &g, Label: clip(b.Ref)},
 		Environment: p.Hook.Environment,
-		Requested:   []byte("{}"), // no overrides of the repository's project file
+		Requested:   []byte("{}"), // a push does not override the repository's project file
 	}
 	if b.Spec != nil && b.SetBy != nil {
 		create.Spec, create.Inherits, create.SetBy = *b.Spec, b.Inherits, *b.SetBy

@@ -47,8 +47,8 @@ func applyClusterLevel(t *tx, _ Command, b ClusterLevel) (any, error) {
 	return nil, nil
 }
 
-// migratePhases prepares the state for the phases that the new level adds. They get their default deadlines. Work that
-// nodes did ahead is repeated in its own phase, because it skipped the new phases.
+// migratePhases prepares the state for the phases that the new level adds. They get their default deadlines. Phases
+// that nodes completed early are repeated, because those nodes skipped the new phases.
 func (t *tx) migratePhases(c *Cluster, before Level) {
 	if len(c.Level.Phases()) == len(before.Phases()) {
 		return

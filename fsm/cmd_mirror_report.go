@@ -30,7 +30,7 @@ func applyMirrorReport(t *tx, _ Command, b MirrorReport) (any, error) {
 	if b.Applied < c.Applied && !b.Reset {
 		return nil, errs.New(errs.StaleReport, "the mirror is already at log index %d, past %d", c.Applied, b.Applied)
 	}
-	c.Applied, c.At, c.Freed = b.Applied, t.now, max(c.Freed, c.Applied, b.Applied) // states that predate Freed have the value in Applied
+	c.Applied, c.At, c.Freed = b.Applied, t.now, max(c.Freed, c.Applied, b.Applied) // older states have no Freed field and store the value in Applied
 	put(t, tableMirror, &c, &c.Indexes)
 	return nil, nil
 }

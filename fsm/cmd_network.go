@@ -149,8 +149,8 @@ func applyNetworkAttach(t *tx, _ Command, b NetworkAttach) (any, error) {
 	return nil, nil
 }
 
-// allocateServices gives an address to each service of the project's retained deployments. When it allocates one, it
-// also releases those of the project's former services and of deleted projects.
+// allocateServices gives an address to each service of the project's retained deployments. Whenever it allocates an
+// address, it also releases the addresses of the project's removed services and of deleted projects.
 func (n *NetworkState) allocateServices(s *State, project string) error {
 	own, missing := map[string]Offset{}, []string(nil)
 	for w := range s.WorkloadsOf(project) {

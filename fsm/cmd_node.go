@@ -3,8 +3,9 @@ package fsm
 import "kontiki/errs"
 
 // NodeJoin admits a node and consumes its join token. The same node may retry with the same token, even from a new
-// empty data directory, because the first response may have been lost. That ends at its first contact: it may then hold
-// entries or have cast votes that the cluster relies on, so its ID may only return with the same data.
+// empty data directory, because the first response may have been lost. Retries are rejected once the node has contacted
+// the leader. It may then hold entries or have cast votes that the cluster relies on, so it can rejoin under the same
+// ID only with the same data.
 type NodeJoin struct {
 	TokenID string `cbor:"token_id"`
 	Node    Node   `cbor:"node"`

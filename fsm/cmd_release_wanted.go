@@ -46,7 +46,7 @@ func applyReleaseWanted(t *tx, _ Command, b ReleaseWanted) (any, error) {
 		return nil, err
 	}
 	c := d.clone()
-	if !d.OnDemand() && d.IsImage() { // its old containers are on unreachable nodes, which must stop them
+	if !d.OnDemand() && d.IsImage() { // the deployment's old containers are on unreachable nodes, which must stop them
 		c.Instances = nil
 	}
 	c.WantedAt = t.now

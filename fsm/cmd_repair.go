@@ -19,7 +19,7 @@ type RepairOrder struct {
 	Digest     string     `cbor:"digest,omitempty"`
 	Object     string     `cbor:"object,omitempty"` // see Repair
 	Reason     string     `cbor:"reason"`
-	Confirmed  bool       `cbor:"confirmed,omitempty"` // one of the removals that an operator has confirmed
+	Confirmed  bool       `cbor:"confirmed,omitempty"` // the order uses one of the removals that an operator has confirmed
 }
 
 // Kind implements Body.
@@ -47,7 +47,7 @@ func init() {
 // keepRepairs is the number of finished repairs kept as history.
 const keepRepairs = 1000
 
-// check validates an order. Its names become paths on the node's disk.
+// check validates a repair order. The names in it become paths on the node's disk.
 func (b RepairOrder) check() error {
 	if b.named() && b.objectFits() {
 		return nil
@@ -70,13 +70,14 @@ func (b RepairOrder) named() bool {
 	return false
 }
 
-// Values of Repair.Object, other than the orphan that RepairRemove removes. For RepairPlace they name the part to
-// repair; "" means that nothing is placed yet. ObjectDeep and ObjectDamaged modify how a repair is performed.
+// Values of Repair.Object, except for RepairRemove, where it names an orphaned resource. For RepairPlace they
+// name the part to repair; "" means that nothing is placed yet. ObjectDeep and ObjectDamaged modify how a repair
+// is performed.
 const (
 	ObjectRelease   = "release"
 	ObjectCurrent   = "current"
 	ObjectWebroot   = "webroot"
-	ObjectContainer = "container" // or the embedded server
+	ObjectContainer = "container" // the container or the embedded server
 	ObjectDeep      = "deep"      // the release, compared with its manifest byte by byte
 	ObjectDamaged   = "damaged"
 )
@@ -220,15 +221,16 @@ func (t *tx) repaired(r *Repair, b RepairReport) {
 			t.placed(d, r.Node, b.Instance)
 		}
 	case RepairRetire:
-		// Its containers are gone. If it now runs on demand, it will be placed again. An active deployment was not
-		// retired.
+		// The deployment's containers are gone. If it now runs on demand, it will be placed again. An active
+		// deployment is never retired.
 		if d := t.state().Deployment(r.Deployment); d != nil && d.Status == StatusSuperseded && d.Serves(r.Node) {
 			c := d.clone()
 			c.Instances = withoutInstance(c.Instances, r.Node)
 			put(t, tableDeployments, c, &c.Indexes)
 		}
 	case RepairCleanup:
-		// Always touch an active deployment: it may now be placed here again, and the leader reacts only to changes.
+		// Always mark an active deployment as modified: it can now be placed on this node again, and the
+		// leader reacts only to changes.
 		if d := t.state().Deployment(r.Deployment); d != nil && (d.Serves(r.Node) || d.Status == StatusActive) {
 			c := d.clone()
 			c.Instances = withoutInstance(c.Instances, r.Node)
@@ -251,7 +253,7 @@ func (t *tx) placed(d *Deployment, node string, i Instance) {
 	if !d.Live() && !d.Serves(node) {
 		late := &Repair{Kind: RepairCleanup, Node: node, Project: d.Project, Deployment: d.ID, Reason: t.sprintf("the replica started after the deployment became %s", d.Status)}
 		if d.Status == StatusSuperseded && d.IsImage() && !d.Collected {
-			late.Kind = RepairRetire // keeps the image
+			late.Kind = RepairRetire // retiring keeps the image
 		}
 		t.orderOnce(late)
 		return

@@ -290,7 +290,7 @@ func (b SecretReseal) env(env map[string]Sealed) (map[string]Sealed, bool) {
 	return out, changed
 }
 
-// only replaces an object's single secret if it still matches Old.
+// only returns an object's single secret, replaced with the new value if it still matches Old.
 func (b SecretReseal) only(now *Sealed) bool {
 	for _, v := range b.Values {
 		if v.Name == "" && now.equal(v.Old) {

@@ -5,7 +5,7 @@ import "kontiki/errs"
 // SessionBegin starts a session: a token that the browser sends with each request. From Level8 on, Token.Maker may name the API token
 // that was used to sign in instead of a password. The session then has that token's rights.
 type SessionBegin struct {
-	Token Token `cbor:"token"` // with User, ExpiresAt and Address
+	Token Token `cbor:"token"` // User, ExpiresAt and Address must be set
 	// Password is the hash that was verified. The sign-in is rejected if the password has changed since.
 	Password string `cbor:"password"`
 }
@@ -41,7 +41,7 @@ const (
 	TokenUseStep = Time(10 * 60 * 1000)
 	// SessionSpan is the lifetime of a session.
 	SessionSpan = Time(7 * 24 * 60 * 60 * 1000)
-	maxSessions = 50 // per user or API token; the oldest is ended
+	maxSessions = 50 // limit per user or API token; the oldest session is ended first
 )
 
 func init() {
@@ -92,7 +92,8 @@ func applySessionBegin(t *tx, _ Command, b SessionBegin) (any, error) {
 	return nil, nil
 }
 
-// canSignIn reports whether id names a valid API token of the given user, or of no user with "".
+// canSignIn reports whether id names a valid API token of the given user, or a token without an owner if the
+// user is "".
 func (t *tx) canSignIn(id, user string) bool {
 	tok := t.state().Token(id)
 	if tok == nil || tok.Session || tok.User != user {

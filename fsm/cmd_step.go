@@ -24,10 +24,11 @@ type StepReport struct {
 	Instance *Instance         `cbor:"instance,omitempty"`         // the instance that a target has prepared
 	Held     []Held            `cbor:"held,omitempty"`             // blobs stored during the step
 	Resolved *Resolved         `cbor:"resolved,omitempty"`         // what pulling_source resolved the source to
-	Spec     *Spec             `cbor:"spec,omitempty"`             // from building, with the source's project file applied; Env is added to the deployment's
+	Spec     *Spec             `cbor:"spec,omitempty"`             // reported by the build phase, with the project file applied; Env is added to the deployment's variables
 	SetBy    SetBy             `cbor:"set_by,omitempty" level:"8"` // where the settings in Spec came from
-	Then     *StepReport       `cbor:"then,omitempty"`             // the same node's report for the next phase, if it worked ahead
-	// Services, from building and instead of an artifact, makes the deployment a parent with these services.
+	Then     *StepReport       `cbor:"then,omitempty"`             // the node's report for the next phase, if it completed that phase early
+	// Services is reported by the build phase instead of an artifact. It makes the deployment a parent with
+	// these services.
 	Services []Service `cbor:"services,omitempty" level:"8"`
 	// Generated holds new variables that the services use. They are added to the project.
 	Generated map[string]Sealed `cbor:"generated,omitempty" level:"8"`
@@ -46,7 +47,7 @@ func (StepReport) Kind() Kind { return "step.report" }
 // StepProgress is a heartbeat from a long step, with its progress within the phase.
 type StepProgress struct {
 	StepKey
-	Percent  int               `cbor:"percent"` // 0 to 100 of the phase
+	Percent  int               `cbor:"percent"` // percentage of the phase that is complete
 	Metadata map[string]string `cbor:"metadata,omitempty"`
 }
 

@@ -165,9 +165,9 @@ func (t *tx) checkLimits(tok *Token) (err error) {
 	return err
 }
 
-// keepJoinToken is how long an expired join token is kept, from Level2 on. The node that creates the next token may
-// have a fast clock, so this one may in fact still be valid. It also lets a late user be told that the token has
-// expired.
+// keepJoinToken is how long an expired join token is kept, from Level2 on. Expired tokens are removed by the clock
+// of the node that creates the next token, which may be fast. Keeping them also lets a late join attempt get a
+// "token expired" error.
 const keepJoinToken = Time(24 * 60 * 60 * 1000)
 
 func applyJoinTokenCreate(t *tx, _ Command, b JoinTokenCreate) (any, error) {

@@ -9,9 +9,9 @@ import (
 // UserPut creates a user or changes a user's roles.
 type UserPut struct {
 	Name   string  `cbor:"name"`
-	Grants []Grant `cbor:"grants,omitempty"` // empty leaves them unchanged
+	Grants []Grant `cbor:"grants,omitempty"` // empty leaves the user's roles unchanged
 	New    bool    `cbor:"new,omitempty"`    // fail if the user already exists
-	Had    []Grant `cbor:"had,omitempty"`    // fail if the user's roles differ from these, which the authorization check saw
+	Had    []Grant `cbor:"had,omitempty"`    // the roles that the authorization check saw; the command fails if they have changed
 	// Invite is the SHA-256 of the secret in a one-time link, or nil. The current password stays valid until the link
 	// is used to set a new one.
 	Invite      []byte `cbor:"invite,omitempty"`

@@ -57,8 +57,8 @@ type VolumesClaim struct {
 	Node    string `cbor:"node"`
 	// Fresh means that the node has no volumes of the project yet. Otherwise it gets only data that it claimed earlier.
 	Fresh bool `cbor:"fresh,omitempty"`
-	// Volume limits the claim to a set that contains it. Services keep different volumes on different nodes, so one node
-	// may claim several sets.
+	// Volume limits the claim to a data set that contains this volume. Services keep different volumes on different
+	// nodes, so one node may claim several sets.
 	Volume string `cbor:"volume,omitempty" level:"8"`
 }
 
@@ -69,7 +69,7 @@ func (VolumesClaim) Kind() Kind { return "volumes.claim" }
 type VolumesBack struct {
 	Project string `cbor:"project"`
 	Node    string `cbor:"node"`
-	Volume  string `cbor:"volume,omitempty" level:"8"` // as in the claim
+	Volume  string `cbor:"volume,omitempty" level:"8"` // the same value as in VolumesClaim
 }
 
 // Kind implements Body.

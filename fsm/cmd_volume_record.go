@@ -7,7 +7,7 @@ import (
 	"kontiki/errs"
 )
 
-// VolumesReport is a node's report of what its engine has under the names of some of a project's volumes.
+// VolumesReport is a node's report of which of a project's volumes exist in its Docker engine.
 type VolumesReport struct {
 	Project string        `cbor:"project"`
 	Node    string        `cbor:"node"`
@@ -32,8 +32,8 @@ func (VolumeAcceptEmpty) Kind() Kind { return "volume.accept_empty" }
 type VolumeAdopt struct {
 	Project string `cbor:"project"`
 	Name    string `cbor:"name,omitempty"` // empty for every missing volume
-	Node    string `cbor:"node,omitempty"` // where they are missing; empty for every node
-	To      string `cbor:"to,omitempty"`   // the node that has them now, if the recorded one was removed
+	Node    string `cbor:"node,omitempty"` // the node where the volumes are missing; empty for every node
+	To      string `cbor:"to,omitempty"`   // the node that has the volumes now, if the recorded node was removed
 }
 
 // Kind implements Body.
@@ -68,8 +68,8 @@ func applyVolumesReport(t *tx, _ Command, b VolumesReport) (any, error) {
 		return nil, errs.New(errs.BadCommand, "the volume report for project %q is not valid", b.Project)
 	}
 	t.editVolumes(b.Project, func(p *Project) {
-		if d := s.ActiveOf(p); d != nil && d.Serves(b.Node) { // services are newer than ImageDescribe
-			for _, v := range d.Spec.Container.ImageData() { // ImageDescribe may have added it since the deployment went live
+		if d := s.ActiveOf(p); d != nil && d.Serves(b.Node) { // services were added after ImageDescribe and never need it
+			for _, v := range d.Spec.Container.ImageData() { // ImageDescribe may have added the volume since the deployment went live
 				if slices.ContainsFunc(b.Volumes, func(f FoundVolume) bool { return f.Name == v.Name && f.ID != "" }) {
 					p.record(v.Name, b.Node).Path = v.Path
 				}
@@ -78,7 +78,7 @@ func applyVolumesReport(t *tx, _ Command, b VolumesReport) (any, error) {
 		for _, f := range b.Volumes {
 			i := p.volume(f.Name, b.Node)
 			if i < 0 {
-				continue // its loss was accepted in the meantime
+				continue // an operator has accepted the loss of the volume in the meantime
 			}
 			r := &p.Volumes[i]
 			if r.Missing, r.Adopt = r.Mismatch(f), false; r.Missing == "" {
@@ -203,8 +203,8 @@ func applyVolumeRestore(t *tx, _ Command, b VolumeRestore) (any, error) {
 	return nil, nil
 }
 
-// retryPlacement makes the live deployments that were stopped by these volumes start without further delay. Open orders are replaced,
-// because they are in back-off.
+// retryPlacement restarts, without further delay, the live deployments that these missing volumes blocked. Pending repair
+// orders are replaced, because they are waiting for a retry backoff.
 func (t *tx) retryPlacement(project string, records []VolumeRecord, reason string) {
 	for _, d := range collect(t.state().WorkloadsOf(project)) {
 		nodes := []string{}

@@ -61,14 +61,14 @@ var encMode, decMode = codecModes()
 func codecModes() (cbor.EncMode, cbor.DecMode) {
 	enc, err := cbor.CoreDetEncOptions().EncMode()
 	if err != nil {
-		panic(err) // constant options
+		panic(err) // cannot happen: the options are constant
 	}
 	dec, err := cbor.DecOptions{
 		DupMapKey: cbor.DupMapKeyEnforcedAPF, MaxNestedLevels: 16, MaxArrayElements: 1 << 20,
 		MaxMapPairs: 1 << 16, IndefLength: cbor.IndefLengthForbidden, TagsMd: cbor.TagsForbidden,
 	}.DecMode()
 	if err != nil {
-		panic(err) // constant options
+		panic(err) // cannot happen: the options are constant
 	}
 	return enc, dec
 }

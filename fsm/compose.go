@@ -73,7 +73,7 @@ type MountType string
 const (
 	MountTree     MountType = "tree"     // a file or directory of the source tree, as a slash-separated relative path
 	MountVariable MountType = "variable" // a file whose content is a variable of the spec; see PrivateVariable
-	MountTmpfs    MountType = "tmpfs"    // none
+	MountTmpfs    MountType = "tmpfs"    // Source is unused
 	MountHost     MountType = "host"     // an absolute path on the node
 	MountDriver   MountType = "driver"   // the name of a volume that a volume driver provides
 )
@@ -134,7 +134,7 @@ func (c *Compose) exclusive() bool {
 	}))
 }
 
-const maxComposeItems = 128 // per list or map
+const maxComposeItems = 128 // limit on the entries of each list or map
 
 var (
 	hostnameForm   = regexp.MustCompile(`^[A-Za-z0-9_][A-Za-z0-9_.-]{0,252}$`)

@@ -77,7 +77,7 @@ func (r *remembered) err() *errs.Error {
 // memory stores results by command ID. It uses two rings, so that the many commands from nodes do not evict those from
 // clients.
 type memory struct {
-	seen   map[dedupKey]uint64 // sequence number in its ring; the lowest bit selects the ring
+	seen   map[dedupKey]uint64 // each result's sequence number in its ring; the lowest bit selects the ring
 	client ring[remembered]
 	node   ring[remembered]
 }

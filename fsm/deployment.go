@@ -39,14 +39,15 @@ type Origin struct {
 	Requested []byte `json:"-" cbor:"requested"`
 	// Inherits is the ID of the deployment whose settings this one started from instead of the defaults; from Level8 on.
 	Inherits string `json:"inherits,omitempty"`
-	// SetBy records where its settings came from; from Level8 on.
+	// SetBy records where the deployment's settings came from; from Level8 on.
 	SetBy SetBy `json:"set_by,omitempty"`
-	// ClusterWide is set if it was requested with the deployer role for the whole cluster: it may use any project's images.
+	// ClusterWide is set if the requester had the deployer role for the whole cluster. Such a deployment may use any
+	// project's images.
 	ClusterWide bool `json:"-" cbor:"cluster_wide,omitempty" level:"8"`
 	// Replaced is the deployment that was active before this one.
 	Replaced string `json:"replaced,omitempty"`
-	// EnvIndex is the log index at which it took the project's variables, if that differs from its CreateIndex; from
-	// Level6 on.
+	// EnvIndex is the log index at which the deployment copied the project's variables, if that differs from its
+	// CreateIndex; from Level6 on.
 	EnvIndex uint64 `json:"env_index,omitempty"`
 	// Collected means that the artifact was garbage collected. The deployment remains in the history but cannot be run
 	// again.
@@ -58,11 +59,11 @@ type Progress struct {
 	Status         Status            `json:"status"`
 	Phase          Phase             `json:"phase"`
 	PhaseProgress  int               `json:"phase_progress"`           // percent, 0 to 100
-	PhaseMetadata  map[string]string `json:"phase_metadata,omitempty"` // merged, never replaced
-	PhaseUpdatedAt Time              `json:"phase_updated_at"`         // last phase change, report or heartbeat
+	PhaseMetadata  map[string]string `json:"phase_metadata,omitempty"` // updates are merged into the existing keys
+	PhaseUpdatedAt Time              `json:"phase_updated_at"`         // time of the last phase change, report or heartbeat
 	Attempt        int               `json:"attempt"`                  // attempt number in the current phase, from 1
 	Failure        *Failure          `json:"failure,omitempty"`
-	Stuck          int               `json:"stuck,omitempty"` // how many times it was found stuck, without progress or a heartbeat
+	Stuck          int               `json:"stuck,omitempty"` // number of times the deployment was stuck without progress or a heartbeat
 	Tasks          TaskProgress      `json:"tasks,omitzero"`  // from Level8 on
 }
 
@@ -84,10 +85,10 @@ type History struct {
 	CreatedAt  Time    `json:"created_at"`
 	StartedAt  Time    `json:"started_at,omitzero"`
 	FinishedAt Time    `json:"finished_at,omitzero"`
-	// QueuedIndex is the queue position, as a log index, that it inherited from the deployments it replaced; 0 if it
-	// replaced none.
+	// QueuedIndex is the queue position, as a log index, inherited from the queued deployments that this one
+	// replaced; 0 if it replaced none.
 	QueuedIndex uint64 `json:"queued_index,omitempty"`
-	// StartedIndex is the log index at which it left the queue.
+	// StartedIndex is the log index at which the deployment left the queue.
 	StartedIndex uint64 `json:"started_index,omitempty"`
 }
 
@@ -116,14 +117,14 @@ type Instance struct {
 	Endpoint string `json:"endpoint,omitempty"` // the address at which the node itself reaches it, for display
 	// Container is the ID of the application's container, "" for a static site.
 	Container string `json:"container,omitempty"`
-	// PlacedAt is when the node began serving it.
+	// PlacedAt is when the node began serving the deployment.
 	PlacedAt Time `json:"placed_at,omitzero"`
 	// PlacedIndex is the log index of that placement. It distinguishes repeated placements of a deployment on the same
 	// node.
 	PlacedIndex uint64 `json:"placed_index,omitempty"`
 	Condition
 	Restarts int `json:"restarts,omitempty"` // container restarts since placement, including re-creations
-	// Run is the last start that Restarts includes. The next leader continues the count from it.
+	// Run is the last container start that is counted in Restarts. A new leader continues counting from it.
 	Run ContainerRun `json:"-" cbor:"run,omitzero" level:"8"`
 }
 
@@ -132,7 +133,7 @@ type StepState string
 
 // The step states.
 const (
-	StepPending   StepState = "pending" // ordered, not reported yet
+	StepPending   StepState = "pending" // assigned to the node, which has not reported yet
 	StepDone      StepState = "done"
 	StepFailed    StepState = "failed"    // this attempt failed; the leader decides what follows
 	StepSkipped   StepState = "skipped"   // the phase has no work
@@ -147,10 +148,10 @@ type Step struct {
 	State      StepState `json:"state"`
 	StartedAt  Time      `json:"started_at"`
 	FinishedAt Time      `json:"finished_at,omitzero"`
-	Term       uint64    `json:"term"` // the Raft term in which it was ordered, then in which its report was committed
+	Term       uint64    `json:"term"` // Raft term in which the step was assigned or, once reported, in which the report was committed
 	Message    string    `json:"message,omitempty"`
 	Failure    *Failure  `json:"failure,omitempty"`
-	// Through is the last phase that the node reported as done ahead, together with this step.
+	// Through is the last phase that the node completed early and reported together with this step.
 	Through Phase `json:"through,omitempty"`
 }
 
@@ -161,7 +162,7 @@ type Failure struct {
 	Code      errs.Code `json:"code"`
 	Message   string    `json:"message"`
 	Hint      string    `json:"hint,omitempty"`
-	Causes    []string  `json:"causes,omitempty"` // outermost first
+	Causes    []string  `json:"causes,omitempty"` // chain of errors, outermost first
 	Stack     string    `json:"stack,omitempty"`
 	LogTail   []string  `json:"log_tail,omitempty"` // the last lines of the step's log
 	Transient bool      `json:"transient"`          // a retry may succeed

@@ -20,7 +20,7 @@ func (s *State) ClusterWide(d *Deployment) bool {
 		if t.User != d.Actor && (t.User != "" || t.Name != strings.TrimPrefix(d.Actor, "token:")) {
 			continue
 		}
-		valid := *t // it may have been revoked since the request
+		valid := *t // the token may have been revoked since the request
 		valid.RevokedAt, valid.ExpiresAt = 0, 0
 		if r, err := s.RightsOf(&valid, 0); err != nil || !r.Role("").Covers(Deployer) {
 			return false

@@ -84,7 +84,8 @@ func fillDeprecated(object any) {
 	}
 }
 
-// withoutDeprecated returns the body with the values of its deprecated fields in the fields that replace them.
+// withoutDeprecated returns the body with the values of its deprecated fields moved to their replacement
+// fields.
 func withoutDeprecated(body Body) Body {
 	var note HealthNote
 	switch b := body.(type) {

@@ -19,7 +19,8 @@ type Edge struct {
 	Access    Access       `json:"access,omitzero"`
 	Limits    EdgeLimits   `json:"limits,omitzero"`
 	Protocol  Protocol     `json:"protocol,omitempty"` // the container's protocol; "" for HTTP/1.1
-	// DomainCheck is the project's path that is asked to approve an unconfigured host for on-demand TLS.
+	// DomainCheck is the path in the application that the ingress requests to approve an unconfigured host
+	// for on-demand TLS.
 	DomainCheck string `json:"domain_check,omitempty"`
 }
 

@@ -12,11 +12,11 @@ import (
 //
 //	'K' | version | crc32c of the rest, 4 bytes big endian | count | count × (length | command)
 //
-// with count and length as unsigned varints and each command as EncodeCommand gives it. bolt does not notice flipped
-// bits; the checksum does, on every node, before a command is looked at.
+// Count and length are unsigned varints, and each command is encoded by Command.Encode. bolt does not detect corrupt
+// data, so every node verifies the checksum before it decodes a command.
 const (
 	entryMagic   = 'K'
-	entryVersion = 2 // the newest
+	entryVersion = 2 // the newest entry format
 	entryHeader  = 6
 	// MaxEntryCommands is the most commands one entry may carry.
 	MaxEntryCommands = 4096

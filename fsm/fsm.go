@@ -32,7 +32,7 @@ type FSM struct {
 type published struct {
 	index   uint64
 	logTime Time
-	stones  int // tombstones in the table
+	stones  int // number of tombstones in the state
 	db      *memdb.MemDB
 }
 
@@ -117,7 +117,7 @@ func (f *FSM) applyLocked(index, term uint64, entry []byte) []Result {
 	}
 	encoded, err := DecodeEntry(entry)
 	if errs.CodeOf(err) == errs.UnknownCommand {
-		f.halted = err // a newer format, which nodes with a later version do apply
+		f.halted = err // the entry has a newer format, which only nodes with a later version can apply
 		return nil
 	}
 	if err != nil {
@@ -161,7 +161,7 @@ type tx struct {
 	fresh   map[dedupKey]int // results recorded by this entry
 	audits  []Audit
 	latest  Time
-	marks   bool // a checkpoint was requested
+	marks   bool // this entry requested a checkpoint
 	orders  int  // repairs ordered by this entry
 	notices int  // notices queued by this entry
 	history
@@ -216,7 +216,7 @@ func (t *tx) one(b []byte) Result {
 	if body != nil {
 		r.Body = encode(body)
 	}
-	if errs.CodeOf(err) != errs.TooMany { // not remembered, because the user is told to retry later
+	if errs.CodeOf(err) != errs.TooMany { // the result is not stored, because the client is told to retry later
 		t.note(k, cmd, r)
 	}
 	if h.audited {
@@ -232,7 +232,7 @@ func (t *tx) audit(cmd Command, object string, refused errs.Code) Audit {
 		return a
 	}
 	if cmd.Kind == (AlertSilence{}).Kind() && t.level() >= Level7 {
-		a.Object = strings.TrimSuffix(a.Object, "/") // a silence for every object
+		a.Object = strings.TrimSuffix(a.Object, "/") // the silence applies to every object
 	}
 	a.Project = t.projectOf(cmd.Kind, object)
 	if c := cmd.Caller; c != nil {

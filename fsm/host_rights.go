@@ -57,7 +57,7 @@ func (m Mount) hostRight() string {
 		return "volume-driver"
 	case m.Type != MountHost, m.ReadOnly && IsTimeZoneFile(m.Source):
 		return ""
-	case strings.TrimPrefix(m.Source, "/var") == "/run/docker.sock": // read-only does not restrict a socket
+	case strings.TrimPrefix(m.Source, "/var") == "/run/docker.sock": // a read-only mount does not prevent writes to a socket
 		return rightDockerSocket
 	case m.ReadOnly:
 		return "path:" + m.Source + ":ro"
@@ -80,7 +80,8 @@ func (p *Project) MissingHostRights(spec Spec) []string {
 	return slices.DeleteFunc(spec.HostRights(), p.grants)
 }
 
-// CheckHostRights returns a Policy error if the workload requires a host right that its project lacks. A preview has none.
+// CheckHostRights returns a Policy error if the workload requires a host right that its project lacks. Previews never have
+// host rights.
 func (s *State) CheckHostRights(d *Deployment) *errs.Error {
 	if required := d.Spec.HostRights(); d.Preview && len(required) > 0 {
 		return errs.New(errs.Policy, "service %q requires host rights, which a preview cannot have: %s", d.Service, strings.Join(required, ", ")).

@@ -47,7 +47,8 @@ func isIPv4(host string) bool {
 }
 
 // HostOwner returns the name of the project that host belongs to, or "" if there is none. A project owns its domains, its
-// customers' hosts, and its default and deployment hosts below the current or a former base domain. It never owns api_domain.
+// on-demand TLS hosts, and its default and deployment hosts below the current or a former base domain. It never owns
+// api_domain.
 func (s *State) HostOwner(host string) string {
 	if host == s.Settings().APIDomain {
 		return ""
@@ -95,7 +96,8 @@ func (s *State) CheckNewDomains(project string, domains []string, clusterWide bo
 				return err
 			}
 		}
-		// Apply decides where it can: this node may not have seen the domain's removal from another project yet.
+		// Leave the check to Apply where possible: this node may not have seen the domain's removal from
+		// another project yet.
 		if s.Level() < Level8 && s.ProjectByDomain(domain) == nil {
 			if err := s.CheckDomainClaim(project, domain); err != nil {
 				return err

@@ -5,12 +5,11 @@ import (
 	"strings"
 )
 
-// ContainerRun identifies one start of a container. Two observations of an instance differ in it when the container was
-// restarted or re-created in between.
+// ContainerRun identifies one start of a container. It changes whenever the container is restarted or re-created.
 type ContainerRun struct {
-	Container string `cbor:"container,omitempty"`  // ID
-	StartedAt Time   `cbor:"started_at,omitempty"` // by the engine's clock; 0 from nodes that do not report it
-	Restarts  int    `cbor:"restarts,omitempty"`   // the engine's count, which it resets at every explicit start
+	Container string `cbor:"container,omitempty"`  // container ID
+	StartedAt Time   `cbor:"started_at,omitempty"` // start time by the engine's clock; 0 if the node does not report it
+	Restarts  int    `cbor:"restarts,omitempty"`   // the engine's restart count, which it resets at every explicit start
 }
 
 // CrashLoop is the prefix of the reason of an instance that fails repeatedly.
@@ -18,7 +17,7 @@ const CrashLoop = "crash loop: "
 
 // InCrashLoop reports whether the leader has found that the instance fails repeatedly.
 func (i Instance) InCrashLoop() bool {
-	return strings.HasPrefix(i.Reason, CrashLoop) || strings.HasPrefix(i.Reason, "it keeps falling") // as earlier versions wrote it
+	return strings.HasPrefix(i.Reason, CrashLoop) || strings.HasPrefix(i.Reason, "it keeps falling") // the wording used by earlier versions
 }
 
 // Serving reports whether requests succeed in this status.

@@ -143,7 +143,7 @@ func (t *tx) fixTargets(d *Deployment) *errs.Error {
 // FixTargets resolves the replica count of d and narrows its targets to the nodes that will run it. d must have an artifact
 // and must not be part of the state. Plans call it to predict what Apply will decide.
 func (s *State) FixTargets(d *Deployment) *errs.Error {
-	if err := s.CheckHostRights(d); err != nil { // every workload passes here, also in a rollback
+	if err := s.CheckHostRights(d); err != nil { // every workload is checked here, including those of a rollback
 		return err
 	}
 	if d.Spec.Replicas == ReplicasAuto {

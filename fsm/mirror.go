@@ -10,22 +10,22 @@ import (
 // Beyond them the oldest history is dropped and counted, so a long database outage loses history instead of exhausting
 // the nodes' memory.
 const (
-	waitTimes = 10       // factor by which more events, audit records and tombstones are kept than without a mirror
-	waitBytes = 64 << 20 // for the removed objects in tombstones, as CBOR, and again for events
-	maxTrim   = 1000     // tombstones that one entry may empty, and may prune beyond the number that it creates
+	waitTimes = 10       // multiplier for the limits on events, audit records and tombstones while a mirror exists
+	waitBytes = 64 << 20 // size limit for the CBOR-encoded objects in tombstones and, separately, for events
+	maxTrim   = 1000     // batch size: the number of extra tombstones that one entry may empty or prune
 )
 
 // Mirrored is the progress of the PostgreSQL mirror. It exists from a leader's first mirror report until an operator
 // forgets the mirror.
 type Mirrored struct {
 	Applied uint64 `json:"applied"` // everything up to this log index is in the mirror
-	At      Time   `json:"at"`      // when that was reported
+	At      Time   `json:"at"`      // time of the last report
 	// Freed is the log index up to which no history is retained for the mirror. It does not decrease with Applied, so a
 	// mirror that was reset may not get all of its history back.
 	Freed uint64 `json:"freed_index"`
 	// Overflow counts what was dropped before it was mirrored: events, audit records and the last state of removed objects.
 	Overflow      uint64 `json:"overflow"`
-	OverflowIndex uint64 `json:"overflow_index,omitempty"` // the entry that dropped the newest of them
+	OverflowIndex uint64 `json:"overflow_index,omitempty"` // log index of the entry that last dropped unmirrored history
 	Indexes
 }
 
@@ -41,7 +41,7 @@ func (s *State) TombstonesSince(index uint64) func(yield func(*Tombstone) bool) 
 // comparison.
 func (s *State) TombstonesFrom() uint64 {
 	if s.stones < keepTombstones {
-		return 0 // trimming always leaves that many
+		return 0 // trimming never leaves fewer than the limit
 	}
 	for stone := range all[Tombstone](s, tableTombstones) {
 		return stone.ModifyIndex
@@ -97,7 +97,7 @@ func (f *FSM) AuditFrom() uint64 {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.audit.len() < keepAudit {
-		return 0 // trimming always leaves that many
+		return 0 // trimming never leaves fewer than the limit
 	}
 	return f.audit.at(f.audit.first).Index
 }
@@ -168,7 +168,7 @@ func (t *tx) trimTombstones(m *Mirrored) {
 	}
 	for _, stone := range t.oldestTombstones(m) {
 		if err := t.txn.Delete(tableTombstones, stone); err != nil {
-			panic(err) // the object is in the table
+			panic(err) // cannot fail: the object is in the table
 		}
 		count.add(-1, -len(stone.Last))
 		t.missed(m, stone)
@@ -177,7 +177,7 @@ func (t *tx) trimTombstones(m *Mirrored) {
 		c := *stone
 		c.Last = nil
 		if err := t.txn.Insert(tableTombstones, &c); err != nil { // does not call put, which would overwrite the index of the removal
-			panic(err) // the object is in the table
+			panic(err) // cannot fail: the object is in the table
 		}
 		count.add(0, -len(stone.Last))
 		t.missed(m, stone)

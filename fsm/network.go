@@ -7,10 +7,10 @@ import (
 
 // NetworkState holds the addresses and keys of the project networks; from Level8 on.
 type NetworkState struct {
-	Nodes map[string]*NetworkNode `json:"nodes,omitempty"` // by node ID
+	Nodes map[string]*NetworkNode `json:"nodes,omitempty"` // keyed by node ID
 	// Services holds the address of each service, by project and service. A plain deployment is the service "".
 	Services    map[string]map[string]Offset `json:"services,omitempty"`
-	LastSubnet  Subnet                       `json:"last_subnet,omitempty"` // the most recently allocated
+	LastSubnet  Subnet                       `json:"last_subnet,omitempty"` // the most recently allocated service address
 	LastService Offset                       `json:"last_service,omitempty"`
 	Indexes
 }
@@ -20,14 +20,14 @@ type NetworkNode struct {
 	NetworkIdentity
 	Subnet       Subnet     `json:"subnet"`
 	Endpoints    []Endpoint `json:"endpoints,omitempty"`
-	LastEndpoint Offset     `json:"last_endpoint,omitempty"` // the most recently allocated
+	LastEndpoint Offset     `json:"last_endpoint,omitempty"` // the most recently allocated container address
 }
 
 // NetworkIdentity is what other nodes need to reach a node's containers.
 type NetworkIdentity struct {
 	PublicKey string `json:"public_key"` // WireGuard key in base64
-	Bridge    string `json:"bridge"`     // ID of the engine's network; nodes that share an engine have the same
-	MTU       int    `json:"mtu"`        // of the interface that has the node's cluster address
+	Bridge    string `json:"bridge"`     // ID of the Docker network; nodes that share an engine report the same ID
+	MTU       int    `json:"mtu"`        // MTU of the interface that has the node's cluster address
 }
 
 // Endpoint is the address of a deployment's container on a node.
@@ -97,8 +97,8 @@ func (d *Deployment) OnSharedBridge() bool {
 	return d != nil && d.IsImage() && !d.IsParent() && !d.IsChild() && !d.Spec.Network.Private
 }
 
-// NeedsAddress reports whether the node may be about to create a container of the deployment: it is running, or the node
-// serves it or has been ordered to.
+// NeedsAddress reports whether the node may be about to create a container of the deployment: the deployment is in
+// progress, or the node serves it or has been ordered to serve it.
 func (s *State) NeedsAddress(node, deployment string) bool {
 	d := s.Deployment(deployment)
 	if d == nil {

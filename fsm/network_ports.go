@@ -29,7 +29,7 @@ func (s *State) CheckPorts(project string, ports []PublishedPort) *errs.Error {
 			}
 			for _, p := range ports {
 				if slices.ContainsFunc(d.Spec.Network.Ports, p.collides) {
-					return conflict(p, "another project") // whose name the user may have no right to see
+					return conflict(p, "another project") // do not name the other project: the user may not be allowed to see it
 				}
 			}
 		}
@@ -54,7 +54,7 @@ func (s *State) reservedFor(p PublishedPort) string {
 	if p.Protocol == TCP && (p.Port == 80 || p.Port == 443 || p.Port == s.Settings().HTTPSPort) {
 		return "the ingress"
 	}
-	if p.Protocol == TCP && p.Port == 22 { // a node could take it while sshd is down, and lock its administrators out
+	if p.Protocol == TCP && p.Port == 22 { // a node could bind the port while sshd is down and lock out its administrators
 		return "SSH"
 	}
 	for n := range s.Nodes() {
@@ -65,8 +65,8 @@ func (s *State) reservedFor(p PublishedPort) string {
 	return ""
 }
 
-// claimPorts fails a deployment that cannot have its ports, before it stops or starts a container. It reports whether the
-// deployment continues.
+// claimPorts fails a deployment whose ports are unavailable, before any container is stopped or started. It reports
+// whether the deployment continues.
 func (t *tx) claimPorts(d *Deployment) bool {
 	if !d.publishes() || d.Phase.Order() > PhaseCopyingFiles.Order() {
 		return true

@@ -9,7 +9,7 @@ type Project struct {
 	Metadata   map[string]string `json:"metadata,omitempty"` // user-defined
 	Env        map[string]Sealed `json:"env,omitempty"`      // variables for all future deployments
 	Hook       *Hook             `json:"hook,omitempty"`
-	Health     Condition         `json:"health,omitzero"`  // of the active deployment
+	Health     Condition         `json:"health,omitzero"`  // health of the live deployment
 	Active     string            `json:"active,omitempty"` // ID of the live deployment
 	NextNumber uint64            `json:"next_number"`
 	// EnvChanged records the last change to each variable, by name; from Level6 on. Removed variables stay in it for a
@@ -107,7 +107,7 @@ type Settings struct {
 	Builds       int              `json:"builds"`        // concurrent builds per node
 	Queue        string           `json:"queue"`         // "latest": a newer queued deployment replaces older ones; "all": each runs
 	Keep         int              `json:"keep"`          // successful deployments retained per project
-	Deadlines    map[Phase]Millis `json:"deadlines"`     // per phase
+	Deadlines    map[Phase]Millis `json:"deadlines"`     // time limit for each phase
 	Sources      SourceRules      `json:"sources"`
 	FullPass     Millis           `json:"full_pass"`    // interval between full inventories of every node
 	DeepPass     Millis           `json:"deep_pass"`    // interval between byte-by-byte checks of releases and blobs
@@ -156,7 +156,7 @@ const (
 
 	// NodeDraining is being drained: its replicas are placed elsewhere first and then stopped.
 	NodeDraining NodeState = "draining"
-	NodeDrained  NodeState = "drained" // it serves nothing and gets no work until it is undrained
+	NodeDrained  NodeState = "drained" // the node has no replicas and gets no work until it is undrained
 )
 
 // Node is a member of the cluster.
@@ -170,7 +170,7 @@ type Node struct {
 	Version     string       `json:"version,omitempty"`
 	Incarnation string       `json:"incarnation,omitempty"` // changes with the data directory
 	State       NodeState    `json:"state"`
-	Reason      string       `json:"reason,omitempty"` // the reason for State
+	Reason      string       `json:"reason,omitempty"` // reason for the current State
 	StateAt     Time         `json:"state_at"`
 	JoinedAt    Time         `json:"joined_at"`
 	Removals    HeldRemovals `json:"removals,omitzero"`
@@ -232,14 +232,14 @@ type Token struct {
 	// The permissions of a limited token; see RightsOf.
 	Grants  []Grant  `json:"grants,omitempty" level:"6"`
 	Actions []string `json:"actions,omitempty" level:"6"` // the only actions allowed; empty allows all that its role does
-	User    string   `json:"user,omitempty" level:"6"`    // its owner, whose current roles also limit it
+	User    string   `json:"user,omitempty" level:"6"`    // the token's owner, whose current roles also limit the token
 	// Maker is the ID of the limited token that created this one; revoking that token revokes this one. It is "" if the
 	// creator was not limited by a token.
 	Maker     string `json:"maker,omitempty" level:"6"`
 	Session   bool   `json:"session,omitempty" level:"6"` // created by signing in to the dashboard
-	Address   string `json:"address,omitempty" level:"6"` // client address of that sign-in
+	Address   string `json:"address,omitempty" level:"6"` // client address from which the user signed in
 	ExpiresAt Time   `json:"expires_at,omitzero" level:"6"`
-	// LastUsedAt is when it was last used, to within TokenUseStep.
+	// LastUsedAt is when the token was last used, to within TokenUseStep.
 	LastUsedAt Time `json:"last_used_at,omitzero" level:"6"`
 	Indexes
 }
@@ -255,7 +255,7 @@ type JoinToken struct {
 	ID        string `json:"id"` // hex of the secret's SHA-256
 	ExpiresAt Time   `json:"expires_at"`
 	UsedBy    string `json:"used_by,omitempty"` // node ID
-	Settled   bool   `json:"settled,omitempty"` // that node has made contact, so the token cannot be used again
+	Settled   bool   `json:"settled,omitempty"` // the node in UsedBy has made contact, so the token cannot be reused
 	CreatedAt Time   `json:"created_at"`
 	Indexes
 }
@@ -266,7 +266,7 @@ type Blob struct {
 	Size      int64    `json:"size"`  // bytes
 	Nodes     []string `json:"nodes"` // sorted
 	CreatedAt Time     `json:"created_at"`
-	Retired   bool     `json:"retired,omitempty"` // a deployment that referenced it has been pruned
+	Retired   bool     `json:"retired,omitempty"` // a deployment that referenced the blob has been pruned
 	Indexes
 }
 
@@ -276,8 +276,8 @@ type RepairKind string
 // The repairs.
 const (
 	RepairPlace     RepairKind = "place"      // make the node serve the project's active deployment
-	RepairCleanup   RepairKind = "cleanup"    // remove what the node has of a deployment
-	RepairForget    RepairKind = "forget"     // remove what the node has of a deleted project
+	RepairCleanup   RepairKind = "cleanup"    // remove a deployment's data from the node
+	RepairForget    RepairKind = "forget"     // remove a deleted project's data from the node
 	RepairFetchBlob RepairKind = "fetch_blob" // hold a copy of a blob
 	RepairDropBlob  RepairKind = "drop_blob"  // remove a blob that nothing references
 	RepairRestart   RepairKind = "restart"    // replace an unhealthy container or server

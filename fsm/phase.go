@@ -35,8 +35,8 @@ var phases = []phaseRow{
 type phaseRow struct {
 	Phase
 	since    Level
-	progress int    // the percentage at which it begins
-	role     Role   // who works in it; Deployment.RoleIn says which deployments skip it
+	progress int    // progress percentage at which the phase begins
+	role     Role   // which nodes work in the phase; Deployment.RoleIn says which deployments skip it
 	deadline Millis // default deadline; 0 for none
 }
 
@@ -109,11 +109,11 @@ const (
 	StatusQueued     Status = "queued"
 	StatusRunning    Status = "running"
 	StatusActive     Status = "active"
-	StatusSuperseded Status = "superseded" // it was live, and a newer deployment replaced it
+	StatusSuperseded Status = "superseded" // was live until a newer deployment replaced it
 	StatusPreview    Status = "preview"    // served only at its own host; never the project's active deployment
-	StatusFailed     Status = "failed"     // it never went live
+	StatusFailed     Status = "failed"     // failed before going live
 	StatusCancelled  Status = "cancelled"  // cancelled by a user, or replaced in the queue by a newer deployment
-	StatusCompleted  Status = "completed"  // a one-shot service of a deployment that succeeded
+	StatusCompleted  Status = "completed"  // a one-shot service that ran to completion in a successful deployment
 )
 
 // Terminal reports whether the deployment has finished. That includes active, although it may still be superseded.

@@ -6,7 +6,7 @@ const KeepDeployments = 100
 // Limits on other history. Without them it would grow without bound in memory, in snapshots and in the transfer to each
 // new node.
 const (
-	keepTombstones = 10_000 // a mirror that is further behind does a full comparison
+	keepTombstones = 10_000 // tombstones; a mirror that is further behind does a full comparison
 	keepAudit      = 10_000 // audit records
 	pruneBatch     = 8      // deployments pruned per entry: few enough to be fast, but more than are added
 	pruneLook      = 64     // deployments examined per entry, not counting retained ones
@@ -43,8 +43,8 @@ func (t *tx) pruneDeployments(project string) {
 	}
 }
 
-// prunableChildren returns the oldest children that are over and were created before the project's newest KeepDeployments.
-// A child that is carried over is not over, whatever its age.
+// prunableChildren returns the oldest children that have only history left and were created before the project's newest
+// KeepDeployments. A child that a later deployment still uses is never returned, whatever its age.
 func (s *State) prunableChildren(p *Project) (out []*Deployment) {
 	for w := range walk[Deployment](s.txn.Get(tableDeployments, byWorkload+"_prefix", key(p.Name))) {
 		if w.Number >= p.NextNumber-KeepDeployments || len(out) == 2*MaxServices {

@@ -25,7 +25,8 @@ func (s *State) Redeployment(p *Project, b DeploymentRollback) (*Deployment, err
 	}
 	live, promotes := s.ActiveOf(p), s.Level() >= Level8 && s.Promotes(d)
 	if live != nil && s.Level() >= Level8 && b.Automatic && live.Spec.Edge.Access.Restricted() {
-		// Nobody reviews a plan for it, so it must not open the project or restore an old password.
+		// No user reviews a plan for this deployment, so it must not make the project public or restore an
+		// old password.
 		d.Spec.Edge.Access = live.Spec.Edge.Access
 	}
 	if !b.Variables && !promotes {

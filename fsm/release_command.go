@@ -6,8 +6,8 @@ import "path"
 // containers start. It is `release` in kontiki.yaml and `pre_start` in a compose file.
 type ReleaseCommand struct {
 	Command    []string `json:"command"`
-	User       string   `json:"user,omitempty"`        // "" for the container's
-	WorkingDir string   `json:"working_dir,omitempty"` // "" for the container's
+	User       string   `json:"user,omitempty"`        // "" uses the container's setting
+	WorkingDir string   `json:"working_dir,omitempty"` // "" uses the container's setting
 	// Env maps the names of additional variables to the keys in Spec.Env that hold their values; see PrivateVariable.
 	Env map[string]string `json:"env,omitempty"`
 }

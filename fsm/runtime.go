@@ -8,13 +8,13 @@ import (
 
 // Runtime overrides how a container's process is run. The names follow Docker Compose.
 type Runtime struct {
-	Entrypoint []string          `json:"entrypoint,omitempty"` // overrides the image's
+	Entrypoint []string          `json:"entrypoint,omitempty"` // overrides the image's entrypoint
 	User       string            `json:"user,omitempty"`       // name or UID, with an optional :group
 	Init       bool              `json:"init,omitempty"`       // run an init process that forwards signals and reaps children
 	ReadOnly   bool              `json:"read_only,omitempty"`  // read-only root file system; volumes and tmpfs stay writable
 	Tmpfs      []string          `json:"tmpfs,omitempty"`      // paths to mount as tmpfs
-	ShmSize    int64             `json:"shm_size,omitempty"`   // bytes of /dev/shm
-	Ulimits    map[string]Ulimit `json:"ulimits,omitempty"`    // by name, such as nofile
+	ShmSize    int64             `json:"shm_size,omitempty"`   // size of /dev/shm in bytes
+	Ulimits    map[string]Ulimit `json:"ulimits,omitempty"`    // keyed by name, such as nofile
 }
 
 // Ulimit is a per-process resource limit.

@@ -18,11 +18,11 @@ type Scheduling struct {
 	MilliCPU int64 `json:"milli_cpu,omitempty"`
 }
 
-// NodeInfo is what a node offers to services.
+// NodeInfo holds a node's labels and capacity, which are used to place services.
 type NodeInfo struct {
 	Labels   map[string]string `json:"labels,omitempty"`
-	Memory   int64             `json:"memory,omitempty"`    // of its Docker engine, in bytes; 0 if unknown
-	MilliCPU int64             `json:"milli_cpu,omitempty"` // likewise
+	Memory   int64             `json:"memory,omitempty"`    // memory of the node's Docker engine, in bytes; 0 if unknown
+	MilliCPU int64             `json:"milli_cpu,omitempty"` // CPU capacity of the node's Docker engine; 0 if unknown
 }
 
 // Equal reports whether the two are the same. o may be nil.

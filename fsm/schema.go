@@ -53,7 +53,7 @@ func key(parts ...string) []byte {
 	for _, p := range parts {
 		size += len(p)
 	}
-	b := make([]byte, 0, size+8) // a number may follow
+	b := make([]byte, 0, size+8) // leave room to append a number
 	for _, p := range parts {
 		b = append(b, p...)
 		b = append(b, 0)

@@ -10,7 +10,7 @@ import (
 // Limits per project.
 const (
 	MaxServices = 128
-	maxChildren = 256 // replicas of all services
+	maxChildren = 256 // total replicas across all services
 )
 
 // Service is a service as the builder declares it in StepReport.Services.
@@ -72,7 +72,8 @@ type Member struct {
 	ServiceConfig
 	// Deployment is the ID of the child that runs the service. If the service was unchanged, an earlier parent created it.
 	Deployment string `json:"deployment"`
-	// Replicas are the children that run its further replicas. They are created once Deployment has its image.
+	// Replicas are the IDs of the children that run the service's additional replicas. They are created once
+	// the first child has its image.
 	Replicas []string `json:"replicas,omitempty"`
 }
 
@@ -83,7 +84,7 @@ func (m Member) Children() []string { return append([]string{m.Deployment}, m.Re
 // the project's settings, and runs nothing. Each child runs one replica of a service, or a
 // service with ReplicasAll on every node. Plain deployments have none of these fields.
 type Membership struct {
-	Members []Member `json:"members,omitempty"` // of a parent, sorted by name
+	Members []Member `json:"members,omitempty"` // a parent's services, sorted by name
 	// Services is set only in API responses; see State.WithServices.
 	Services []ServiceStatus `json:"services,omitempty" cbor:"-"`
 	// Parent is the deployment that created the child, whose number it shares. The child may outlive it.
@@ -97,13 +98,14 @@ type Membership struct {
 	Scheduling Scheduling `json:"scheduling,omitzero"`
 	// PlacementReason says why the child's deployment chose its node.
 	PlacementReason string `json:"placement_reason,omitempty"`
-	// WaitingFor says what a running child waits for after finishing its current phase, or is "".
+	// WaitingFor describes what blocks a running child that has finished its current phase, or is "".
 	WaitingFor string `json:"waiting_for,omitempty"`
 	// Rechecked is set once a child has been asked to repeat its health check before the switch.
 	Rechecked bool `json:"-" cbor:"rechecked,omitempty"`
 	// Health is the health of a live child as a whole.
 	Health Condition `json:"health,omitzero"`
-	// Rebuilds is the parent whose source is deployed again, to promote it or to apply changed variables.
+	// Rebuilds is the ID of the parent whose source this deployment builds again, to promote a preview or to
+	// apply changed variables.
 	Rebuilds string `json:"rebuilds,omitempty"`
 	// ConfirmStateful is set on a rollback that may change the images of stateful services.
 	ConfirmStateful bool `json:"confirm_stateful,omitempty"`

@@ -10,7 +10,7 @@ import (
 	"kontiki/errs"
 )
 
-// checkServices rejects services in a report that cannot declare them.
+// checkServices rejects a report that declares services when it is not allowed to.
 func (b StepReport) checkServices(d *Deployment) error {
 	switch {
 	case len(b.Services) == 0 && len(b.Generated) > 0:
@@ -23,7 +23,7 @@ func (b StepReport) checkServices(d *Deployment) error {
 	return nil
 }
 
-// declare makes d a parent. It creates a child for each service that is not carried over.
+// declare makes d a parent. It creates a child for each new or changed service.
 func (t *tx) declare(d *Deployment, b StepReport) error {
 	s := t.state()
 	if err := CheckServices(b.Services); err != nil {
@@ -65,7 +65,7 @@ func (d *Deployment) newChild(service Service) *Deployment {
 	if c.Scheduling = service.Scheduling; c.Spec.Replicas > 1 {
 		c.Scale, c.Spec.Replicas, c.Spec.Container.ImageVolumes = int(c.Spec.Replicas), 1, ImageVolumesFresh
 	}
-	if c.OneShot { // it runs beside the services whose volumes it mounts
+	if c.OneShot { // the service must run on the same node as the services whose volumes it mounts
 		c.Spec.Container.Overlap = true
 	}
 	if c.Preview {
@@ -98,7 +98,7 @@ func (t *tx) addGenerated(d *Deployment, generated map[string]Sealed) error {
 }
 
 // startChildren completes the members of a parent. children holds a candidate for each service that may have to start. A
-// candidate is discarded if the live child of its service can be carried over.
+// candidate is discarded if the live child of its service is unchanged and can keep running.
 func (t *tx) startChildren(d *Deployment, children map[string]*Deployment) {
 	for _, m := range StartOrder(d.Members) {
 		c := children[m.Name]
@@ -143,7 +143,7 @@ func (t *tx) addReplicas(d *Deployment) {
 	}
 }
 
-// carryOver makes the live children of a service members of d.
+// carryOver makes the live children of an unchanged service members of d, so that they keep running.
 func (t *tx) carryOver(d *Deployment, service, why string) {
 	m, live := d.Member(service), t.state().ActiveOf(t.state().Project(d.Project)).Member(service)
 	m.Deployment, m.Replicas = live.Deployment, live.Replicas
@@ -157,7 +157,7 @@ func (s *State) Unchanged(c *Deployment) *Deployment {
 	switch {
 	case live == nil || c.Preview || c.OneShot || live.Input != c.Input || live.Scale != c.Scale || !live.Scheduling.equal(c.Scheduling):
 		return nil
-	case c.Source.Image == nil: // the inputs of the build are the same
+	case c.Source.Image == nil: // the build inputs are unchanged
 		return live
 	case c.Artifact == nil && c.Source.Image.Pull != PullAlways, sameImage(c, live):
 		return live
@@ -182,7 +182,7 @@ func (d *Deployment) restarts(m Member) bool {
 	})
 }
 
-// Replaces reports whether d created the member's child, rather than carrying it over.
+// Replaces reports whether d created the member's child, rather than reusing it from an earlier deployment.
 func (d *Deployment) Replaces(m Member) bool { return m.Deployment == ChildID(d.ID, m.Name) }
 
 // children returns the members that d created, in start order.

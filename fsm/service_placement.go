@@ -16,10 +16,10 @@ const (
 	crowdedPercent = 80
 )
 
-// NodeLoad is what the workloads on a node need. It follows from their specs, and is not measured.
+// NodeLoad is the resources that a node's workloads need. It is computed from their specs, not measured.
 type NodeLoad struct {
-	Memory, MilliCPU int64 // reserved
-	ExpectedMemory   int64 // for each container its reservation, or else its limit, or else assumedMemory
+	Memory, MilliCPU int64 // sum of the reservations
+	ExpectedMemory   int64 // expected memory use: each container's reservation, or else its limit, or else assumedMemory
 }
 
 // With returns the load with one more container of each workload.
@@ -82,7 +82,7 @@ type placer struct {
 	s        *State
 	parent   *Deployment
 	loads    map[string]NodeLoad
-	replicas map[[2]string]int // placed so far, by service and node
+	replicas map[[2]string]int // containers placed so far, by service and node
 	used     map[string]bool   // nodes that run a service of the parent
 }
 
@@ -91,7 +91,7 @@ type placer struct {
 func (t *tx) placeChildren(d *Deployment) *errs.Error {
 	s := t.state()
 	p := placer{s: s, parent: d, replicas: map[[2]string]int{}, used: map[string]bool{}}
-	p.loads = s.NodeLoads(func(w *Deployment) bool { // what d replaces frees its resources
+	p.loads = s.NodeLoads(func(w *Deployment) bool { // do not count the workloads that d replaces
 		return w.Parent == d.ID || w.Project == d.Project && w.Status == StatusActive && !d.Preview && !d.Includes(w)
 	})
 	members := s.Workloads(d)
@@ -165,7 +165,7 @@ func (p *placer) place(group, children []*Deployment) ([]string, string, *errs.E
 	case c.Spec.Replicas == ReplicasAll:
 		var all []string
 		for _, n := range candidates {
-			if slices.Contains(p.parent.Targets, n.ID) || n == p.best(candidates, children) { // the leader adds the others once they can take it
+			if slices.Contains(p.parent.Targets, n.ID) || n == p.best(candidates, children) { // the leader adds the other nodes once they can run the service
 				all = append(all, n.ID)
 			}
 		}
@@ -175,7 +175,8 @@ func (p *placer) place(group, children []*Deployment) ([]string, string, *errs.E
 	return []string{best.ID}, p.explain(best, candidates, children), nil
 }
 
-// reject returns why the node cannot run the children, or "". A node that has their data is waited for.
+// reject returns why the node cannot run the children, or "". A node that has their data is not rejected for
+// being unavailable; the deployment waits for it.
 func (p *placer) reject(n *Node, children []*Deployment, hasData bool) string {
 	for _, c := range children {
 		switch constraint := c.Scheduling.Unmet(n); {

@@ -66,7 +66,8 @@ func (s *State) CheckStateful(d *Deployment) error {
 		WithField("confirm_stateful").WithHint("back up the data, then confirm with: kontiki rollback %s --confirm-stateful", d.RollbackOf)
 }
 
-// startRollback starts a parent whose members are still those of its target. One-shot services keep their completed children.
+// startRollback starts the rollback of a multi-service project. d's members are still those of the deployment being
+// restored. One-shot services keep their completed children and do not run again.
 func (t *tx) startRollback(d *Deployment) {
 	s := t.state()
 	keep := s.StatefulChanges(d)
@@ -87,7 +88,8 @@ func (t *tx) startRollback(d *Deployment) {
 	t.startChildren(d, children)
 }
 
-// collectMembers garbage collects the members of a collected parent that no other retained or unfinished parent names.
+// collectMembers garbage collects the members of a collected parent that no other retained or unfinished parent refers
+// to.
 func (t *tx) collectMembers(d *Deployment, reason string) {
 	s := t.state()
 	needed := map[string]bool{}

@@ -10,7 +10,7 @@ import (
 // ServiceRoute is a route with the children that serve it.
 type ServiceRoute struct {
 	Route
-	Children []string // IDs
+	Children []string // IDs of the child deployments
 }
 
 // RoutesFor returns the routes of a parent that apply to a host, in order of precedence.

@@ -5,7 +5,7 @@ import "slices"
 // A workload is a deployment that runs something: a plain deployment or a child. Containers, steps, repairs and logs
 // belong to workloads. Numbers, the queue and Project.Active belong to plain deployments and parents.
 
-// Workloads returns the children that a parent names, sorted by service and replica, or else d itself. It returns nil if d is nil.
+// Workloads returns the children of a parent, sorted by service and replica, or else d itself. It returns nil if d is nil.
 func (s *State) Workloads(d *Deployment) []*Deployment {
 	if d == nil {
 		return nil
@@ -93,7 +93,7 @@ func (s *State) Owner(w *Deployment) *Deployment {
 	return s.Deployment(w.Parent)
 }
 
-// Peer is a replica of a service as the containers of one workload see it.
+// Peer is a service replica that a workload's containers can reach; see View.
 type Peer struct {
 	ServiceConfig
 	Workload *Deployment

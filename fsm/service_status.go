@@ -5,15 +5,16 @@ import "slices"
 // ServiceStatus describes one child of a parent in API responses.
 type ServiceStatus struct {
 	Name       string `json:"name"`
-	Replica    int    `json:"replica,omitempty"` // from 0
+	Replica    int    `json:"replica,omitempty"` // replica index, from 0
 	Deployment string `json:"deployment"`        // ID of the child
-	// Number is that of the deployment that created the child. It is lower than the parent's if the child was carried over.
+	// Number is the number of the deployment that created the child. It is lower than the parent's if the child was
+	// carried over.
 	Number          uint64     `json:"number"`
 	OneShot         bool       `json:"one_shot,omitempty"`
-	Image           string     `json:"image,omitempty"` // "" if it is built from the source
+	Image           string     `json:"image,omitempty"` // "" if the image is built from the source
 	Routes          []Route    `json:"routes,omitempty"`
 	Volumes         []Volume   `json:"volumes,omitempty"`
-	Global          bool       `json:"global,omitempty"` // it runs on every eligible node
+	Global          bool       `json:"global,omitempty"` // the service runs on every eligible node
 	Status          Status     `json:"status"`
 	Phase           Phase      `json:"phase"`
 	WaitingFor      string     `json:"waiting_for,omitempty"`

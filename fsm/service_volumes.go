@@ -71,15 +71,17 @@ func volumeGroups(workloads []*Deployment) (groups [][]*Deployment) {
 	return groups
 }
 
-// Immovable reports whether d is a running child that cannot be reassigned to other nodes: it waits to start, or it has
-// started and is a one-shot service, which would run twice, or has volumes, which it may share with other services.
+// Immovable reports whether d is a running child that cannot be reassigned to other nodes. That applies while it waits
+// to start. After it has started, it applies to a one-shot service, which would run twice, and to a service with
+// volumes, which other services may share.
 func (d *Deployment) Immovable() bool {
 	started := d.IsChild() && d.Status == StatusRunning && d.Phase.Order() > PhaseBuilding.Order()
 	return d.awaitsStart() || started && (d.OneShot || d.HasVolumes())
 }
 
-// Predecessor returns the active workload whose data w is expected to find, or nil: that of the same service or else, if w
-// takes the place of a service that its deployment removes, one with a volume at a path that w mounts, preferably the same.
+// Predecessor returns the active workload whose data w is expected to find, or nil. Normally that is the workload of the
+// same service. If w replaces a service that its deployment removes, it is a workload with a volume at a path that w
+// mounts, preferably the same volume.
 func (s *State) Predecessor(w *Deployment) (found *Deployment) {
 	if active := s.ActiveFor(w); active != nil {
 		return active

@@ -23,7 +23,8 @@ func (t *tx) store(d *Deployment) {
 	}
 }
 
-// hold stops a child that has finished its phase at a gate, and reports whether it did. Only coordinate opens gates.
+// hold pauses a child that has finished its phase but must wait for other services, and reports whether it did. Only
+// coordinate resumes it.
 func (d *Deployment) hold() bool {
 	switch {
 	case d.IsChild() && d.Phase == PhaseBuilding:
@@ -39,7 +40,7 @@ func (d *Deployment) awaitsStart() bool {
 	return d.Status == StatusRunning && d.Phase == PhaseBuilding && d.WaitingFor != ""
 }
 
-// coordinate moves a parent on after a change to it or to one of its children. d must be a copy.
+// coordinate advances a parent after a change to it or to one of its children. d must be a copy.
 func (t *tx) coordinate(d *Deployment) {
 	s := t.state()
 	if d.Status == StatusRunning {
@@ -105,7 +106,8 @@ func (t *tx) failWithChild(d *Deployment) {
 	}
 }
 
-// abortChildren cancels the children of a parent that has ended, dependents first. Carried-over members are not its children.
+// abortChildren cancels the children of a parent that has ended, dependents first. Services reused from an earlier
+// deployment are not affected.
 func (t *tx) abortChildren(d *Deployment) {
 	for _, c := range slices.Backward(t.state().children(d)) {
 		if c.Status == StatusRunning {
@@ -116,7 +118,7 @@ func (t *tx) abortChildren(d *Deployment) {
 	}
 }
 
-// dropUnchanged carries over the services whose pulled image turned out to be the live one.
+// dropUnchanged keeps the live children of services whose pulled image is the one that is already running.
 func (t *tx) dropUnchanged(d *Deployment) {
 	for _, c := range t.state().children(d) {
 		if live := t.state().Unchanged(c); live != nil && !d.restarts(*d.Member(c.Service)) {
@@ -128,8 +130,8 @@ func (t *tx) dropUnchanged(d *Deployment) {
 	}
 }
 
-// openGates starts the children whose dependencies are met. A service that is carried over meets every condition once its
-// own dependencies do.
+// openGates starts the children whose dependencies are met. An unchanged service that keeps running meets every condition
+// once its own dependencies do.
 func (t *tx) openGates(d *Deployment) {
 	s := t.state()
 	blocked := map[string]string{} // what each service waits for
@@ -146,7 +148,7 @@ func (t *tx) openGates(d *Deployment) {
 			waitingFor = ""
 		}
 		t.setGate(d, children[0], waitingFor)
-		if waitingFor == "" && !children[0].started() { // it runs the release commands for all replicas
+		if waitingFor == "" && !children[0].started() { // the first replica runs the release commands for all replicas
 			waitingFor = "the first replica to start"
 		}
 		for _, c := range children[1:] {
@@ -155,7 +157,7 @@ func (t *tx) openGates(d *Deployment) {
 	}
 }
 
-// setGate starts a child of d that waits to start, unless it still has something to wait for.
+// setGate starts a waiting child of d, unless it is still blocked.
 func (t *tx) setGate(d, c *Deployment, waitingFor string) {
 	if !c.awaitsStart() || c.WaitingFor == waitingFor {
 		return
@@ -173,7 +175,7 @@ func (t *tx) setGate(d, c *Deployment, waitingFor string) {
 // started reports whether a child's containers have been started.
 func (d *Deployment) started() bool { return d.Phase.Order() > PhaseCopyingFiles.Order() }
 
-// unmet returns what a dependency in the parent d still waits for, or "".
+// unmet describes the condition of a dependency that is not met yet in the parent d, or returns "".
 func (s *State) unmet(d *Deployment, dep Dependency) string {
 	m := *d.Member(dep.Service)
 	switch children := s.replicas(m); {
@@ -278,8 +280,8 @@ func (t *tx) activateChild(c *Deployment) {
 	t.event(c, "", "ready on "+strings.Join(c.Targets, ", "))
 }
 
-// servicesHealth returns the health of a parent: the worst of its services. A service that handles no requests, directly
-// or as a dependency, can only make it degraded, unless no service does.
+// servicesHealth returns the health of a parent: the worst of its services. If some services handle requests, directly
+// or as a dependency, the other services can make the parent degraded at worst.
 func (s *State) servicesHealth(d *Deployment) (HealthStatus, string) {
 	essential := map[string]bool{}
 	for _, m := range slices.Backward(StartOrder(d.Members)) {

@@ -55,7 +55,8 @@ func (m SetBy) check() error {
 }
 
 // MergeFileEnv merges the variables of a project file with those of d. The file overrides inherited variables and replaces
-// those of the previous file; all others override the file. It also returns a copy of settings with the variables' origins.
+// those of the previous file; all other variables of d override the file. It also returns a copy of settings with the
+// variables' origins.
 func (d *Deployment) MergeFileEnv(file map[string]Sealed, settings SetBy) (map[string]Sealed, SetBy) {
 	env, setBy := map[string]Sealed{}, SetBy{}
 	maps.Copy(setBy, settings)

@@ -122,7 +122,7 @@ func (s *Snapshot) body(out *recorder, form func(*remembered) *remembered) {
 	for _, t := range tables {
 		it, err := s.txn.Get(t.name, byID+"_prefix", []byte(nil))
 		if err != nil {
-			panic(err) // tables and indexes are constants of this package
+			panic(err) // cannot happen: tables and indexes are constants of this package
 		}
 		for raw := it.Next(); raw != nil && out.err == nil; raw = it.Next() {
 			out.record(t.record, raw)
@@ -175,7 +175,7 @@ func (f *FSM) Restore(r io.Reader) error {
 	if err := in.run(); err != nil {
 		in.txn.Abort()
 		if errs.CodeOf(err) == errs.UnknownCommand {
-			return err // written by a later version, not corrupt
+			return err // the snapshot was written by a later version and is not corrupt
 		}
 		return errs.New(errs.StateCorrupt, "restore snapshot: %w", err)
 	}

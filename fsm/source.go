@@ -32,7 +32,7 @@ type Source struct {
 type Git struct {
 	URL        string `json:"url"`                  // https, ssh or a local path, without credentials
 	Ref        string `json:"ref,omitempty"`        // requested branch, tag or commit; "" for the remote's HEAD
-	Commit     string `json:"commit,omitempty"`     // SHA it was resolved to in pulling_source, 40 hex digits
+	Commit     string `json:"commit,omitempty"`     // 40-digit commit SHA that the pulling_source phase resolved Ref to
 	Credential string `json:"credential,omitempty"` // name of a stored credential
 	Submodules bool   `json:"submodules,omitempty"`
 	LFS        bool   `json:"lfs,omitempty"`
@@ -43,7 +43,7 @@ type PullPolicy string
 
 // The pull policies.
 const (
-	PullMissing PullPolicy = "missing" // when the builder's engine does not have it; the default
+	PullMissing PullPolicy = "missing" // pull if the builder's engine does not have the image; the default
 	PullAlways  PullPolicy = "always"
 	PullNever   PullPolicy = "never" // use only an image that some node already has
 )
@@ -122,10 +122,10 @@ func (r *ImageRef) RunsOn(platform string) bool {
 	return false
 }
 
-// Resolved is what pulling_source resolved the source to.
+// Resolved identifies the exact source that the pulling_source phase fetched.
 type Resolved struct {
 	Commit      string `json:"commit,omitempty"` // git commit
-	Digest      string `json:"digest,omitempty"` // of the packed tree, with Size and Format
+	Digest      string `json:"digest,omitempty"` // digest of the source archive, which Size and Format also describe
 	Size        int64  `json:"size,omitempty"`
 	Format      string `json:"format,omitempty"`
 	ImageDigest string `json:"image_digest,omitempty"`

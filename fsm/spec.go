@@ -31,7 +31,7 @@ type Sealed struct {
 // Container configures an application's container. It is ignored for static sites.
 type Container struct {
 	Port      int       `json:"port,omitempty"`    // the application's TCP port; 0 for the one that the image exposes, if any
-	Command   []string  `json:"command,omitempty"` // overrides the image's
+	Command   []string  `json:"command,omitempty"` // overrides the image's command
 	Resources Resources `json:"resources,omitzero"`
 	Volumes   []Volume  `json:"volumes,omitempty"` // sorted by path
 	StopGrace Millis    `json:"stop_grace"`        // time between the stop signal and SIGKILL
@@ -107,7 +107,7 @@ const (
 	HealthHTTP    HealthType = "http"
 	HealthTCP     HealthType = "tcp"
 	HealthCommand HealthType = "command"
-	HealthDocker  HealthType = "docker" // the image's own
+	HealthDocker  HealthType = "docker" // the image's own HEALTHCHECK
 )
 
 // Health configures a deployment's health check.

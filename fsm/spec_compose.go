@@ -18,10 +18,10 @@ type ComposeOptions struct {
 	Route string `json:"route,omitempty"`
 }
 
-// NoRoute is the ComposeOptions.Route of an application whose route is not to be inferred.
+// NoRoute is the value of ComposeOptions.Route that disables route inference.
 const NoRoute = "none"
 
-const maxComposeOptions = 32 // files, and profiles
+const maxComposeOptions = 32 // limit on files and, separately, on profiles
 
 var (
 	routeForm   = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9_.-]{0,62}(:[1-9][0-9]{0,4})?$`)
@@ -37,7 +37,7 @@ func (c ComposeOptions) RouteTarget() (service string, port int) {
 		return "", 0
 	}
 	service, number, _ := strings.Cut(c.Route, ":")
-	port, _ = strconv.Atoi(number) // validated
+	port, _ = strconv.Atoi(number) // the route was validated earlier
 	return service, port
 }
 

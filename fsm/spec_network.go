@@ -18,9 +18,9 @@ type Network struct {
 	Networks []NetworkMembership `json:"networks,omitempty"`
 	// Aliases are additional names of the service in all its segments.
 	Aliases []string `json:"aliases,omitempty"`
-	// Links are other projects. The service can connect to those of their services that list this project in turn.
+	// Links names other projects. The service can connect to their services that link back to this project.
 	Links []string `json:"links,omitempty"`
-	// Ports listen on every node.
+	// Ports are published on every node.
 	Ports []PublishedPort `json:"ports,omitempty"`
 	// DNS lists the servers that resolve names outside the project; empty for the engine's.
 	DNS []string `json:"dns,omitempty"`
@@ -33,7 +33,8 @@ const DefaultNetwork = "default"
 type NetworkMembership struct {
 	Name    string   `json:"name"`
 	Aliases []string `json:"aliases,omitempty"` // additional names of the service in this segment
-	// Internal segments have no route out of the cluster. A service has one if any of its segments is not internal.
+	// Internal segments have no route out of the cluster. A service has external access if any of its segments
+	// is not internal.
 	Internal bool `json:"internal,omitempty"`
 }
 
@@ -48,8 +49,8 @@ const (
 
 // PublishedPort forwards a port of every node to the service's containers.
 type PublishedPort struct {
-	Port     int          `json:"port"`   // on the nodes
-	Target   int          `json:"target"` // in the container
+	Port     int          `json:"port"`   // port on the nodes
+	Target   int          `json:"target"` // port in the container
 	Protocol PortProtocol `json:"protocol"`
 }
 

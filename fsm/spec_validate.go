@@ -14,8 +14,8 @@ import (
 // Limits on a spec. Those on variables keep a log entry well below Raft's recommended size.
 const (
 	maxEnv         = 256
-	maxEnvBox      = 64 << 10  // bytes of one sealed value
-	maxEnvBoxes    = 256 << 10 // bytes of all of them
+	maxEnvBox      = 64 << 10  // size limit of one encrypted value, in bytes
+	maxEnvBoxes    = 256 << 10 // size limit of all values together, in bytes
 	maxCommand     = 64 << 10  // total bytes of all arguments
 	maxVolumes     = 64
 	maxPath        = 1024

@@ -12,7 +12,7 @@ type State struct {
 	// LogTime is the log time at Index: the commands' timestamps, adjusted to never go back. Retention periods are
 	// measured in it.
 	LogTime Time
-	stones  int // tombstones in the table
+	stones  int // number of tombstones in the state
 	txn     *memdb.Txn
 
 	// Set only inside Apply: the state before the entry, and the entry's writes so far.
@@ -31,7 +31,7 @@ func get[T any](s *State, tbl, idx string, k any) *T {
 	}
 	raw, err := txn.First(tbl, idx, k)
 	if err != nil {
-		panic(err) // tables and indexes are constants of this package
+		panic(err) // cannot happen: tables and indexes are constants of this package
 	}
 	o, _ := raw.(*T)
 	return o
@@ -39,7 +39,7 @@ func get[T any](s *State, tbl, idx string, k any) *T {
 
 func walk[T any](it memdb.ResultIterator, err error) func(yield func(*T) bool) {
 	if err != nil {
-		panic(err) // tables and indexes are constants of this package
+		panic(err) // cannot happen: tables and indexes are constants of this package
 	}
 	return func(yield func(*T) bool) {
 		for raw := it.Next(); raw != nil; raw = it.Next() {

@@ -13,7 +13,7 @@ import (
 
 // TaskProgress records a deployment's tasks.
 type TaskProgress struct {
-	Node string `json:"node,omitempty"` // holds the task lock
+	Node string `json:"node,omitempty"` // the node that holds the task lock
 	Done int    `json:"done,omitempty"` // number of tasks that have succeeded
 }
 

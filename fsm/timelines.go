@@ -57,8 +57,8 @@ func (t *tx) trimTimelines(m *Mirrored) {
 		}
 		c := *d
 		c.Events = slices.Concat(d.Events[:maxEvents/2], d.Events[len(d.Events)-maxEvents/2:])
-		if err := t.txn.Insert(tableDeployments, &c); err != nil { // not put: the deployment itself has not changed
-			panic(err) // the object is in the table
+		if err := t.txn.Insert(tableDeployments, &c); err != nil { // do not call put: the deployment itself has not changed
+			panic(err) // cannot fail: the object is in the table
 		}
 	}
 }
@@ -70,7 +70,7 @@ func (t *tx) countExcess() {
 		if k.table != tableDeployments {
 			continue
 		}
-		d, _ := o.(*Deployment) // nil when it is gone
+		d, _ := o.(*Deployment) // nil if the deployment was removed
 		t.f.timelines.count(d.excess(), 1)
 		if had {
 			t.f.timelines.count(before.Deployment(k.id).excess(), -1)

@@ -6,8 +6,8 @@ import (
 	"slices"
 )
 
-// envSince returns the log index from which changes to the project's variables are missing from the deployment, or 0 if
-// that is no longer known. Timestamps would not work, because they come from different nodes' clocks.
+// envSince returns the log index at which the deployment copied the project's variables, or 0 if that is no longer
+// known. Timestamps would not work, because they come from different nodes' clocks.
 func (s *State) envSince(d *Deployment) uint64 {
 	for d.EnvIndex == 0 && d.RollbackOf != "" {
 		if d = s.Deployment(d.RollbackOf); d == nil {

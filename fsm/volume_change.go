@@ -11,7 +11,7 @@ import (
 // VolumeAcceptChange allows the volume paths of the project's most recently refused deployment; see State.CheckVolumeChange.
 type VolumeAcceptChange struct {
 	Project    string `cbor:"project"`
-	Deployment string `cbor:"deployment"` // the refused one
+	Deployment string `cbor:"deployment"` // ID of the refused deployment
 }
 
 // Kind implements Body.

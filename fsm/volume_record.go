@@ -12,8 +12,8 @@ import (
 // until the project is deleted or an operator accepts the loss of the data. A project has one record per name and node.
 type VolumeRecord struct {
 	Name string `json:"name"`
-	Node string `json:"node"`           // may have been removed from the cluster, if the volume is missing
-	Path string `json:"path,omitempty"` // where it was last mounted
+	Node string `json:"node"`           // the node may have been removed from the cluster if the volume is missing
+	Path string `json:"path,omitempty"` // path at which the volume was last mounted
 	// ID distinguishes the volume from a later one of the same name. It is empty until the node has reported it.
 	ID string `json:"id,omitempty"`
 	// Missing is the reason why the volume is missing, or empty.
@@ -23,7 +23,7 @@ type VolumeRecord struct {
 	Adopt bool `json:"adopt,omitempty"`
 }
 
-// FoundVolume is what a node's engine has under the name of a project's volume.
+// FoundVolume is the result of looking up a project's volume by name in a node's Docker engine.
 type FoundVolume struct {
 	Name    string `cbor:"name"`
 	ID      string `cbor:"id,omitempty"`      // empty if there is no such volume that belongs to the project
@@ -97,15 +97,17 @@ func (p *Project) Restoring(r VolumeRecord) bool {
 	})
 }
 
-// RestoresTo reports whether data from a backup is waiting that the node has claimed, or can claim, for the volume.
+// RestoresTo reports whether backup data for the volume is waiting to be restored, and the node has claimed it or
+// can claim it.
 func (s *State) RestoresTo(p *Project, node, name string) bool {
 	return slices.ContainsFunc(p.Kept, func(k KeptVolumes) bool {
 		return k.waits() && slices.Contains(k.Names, name) && (k.Node == node || p.volume(name, node) < 0 && s.Node(k.Node) == nil)
 	})
 }
 
-// CheckVolumePlacement returns an error if starting the deployment on the node would use an empty or outdated volume in place of one that
-// was lost with its node, or that another node has. Whether the node still has its own volumes is for that node to check.
+// CheckVolumePlacement returns an error if starting the deployment on the node would use an empty or outdated volume in
+// place of one that was lost with its node, or that another node has. Each node checks for itself that it still has its own
+// volumes.
 func (s *State) CheckVolumePlacement(d *Deployment, node string) error {
 	p := s.Project(d.Project)
 	if p == nil || len(p.Volumes) == 0 || !d.HasVolumes() {
@@ -136,8 +138,8 @@ func (s *State) CheckVolumePlacement(d *Deployment, node string) error {
 	return nil
 }
 
-// RecordedNodes returns the nodes on which the deployment's volumes are recorded, sorted; none while one of them is lost with its node,
-// because the others are then outdated.
+// RecordedNodes returns the nodes on which the deployment's volumes are recorded, sorted. It returns none while a volume is
+// lost with its node, because the other copies are then outdated.
 func (s *State) RecordedNodes(d *Deployment) (nodes []string) {
 	p := s.Project(d.Project)
 	if p == nil {
@@ -254,7 +256,7 @@ func (t *tx) recordVolumes(d *Deployment, nodes ...string) {
 		}
 	})
 	for _, node := range nodes {
-		if !t.state().staying(node) { // its removal began while the container was starting
+		if !t.state().staying(node) { // the node's removal began while the container was starting
 			t.orphanVolumes(t.state().Project(d.Project), node)
 		}
 	}

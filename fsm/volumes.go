@@ -20,7 +20,7 @@ func (s *State) VolumeNodes(d *Deployment) (nodes []string) {
 
 // lastNodes returns the members that ran the project's last working deployment with one of d's volumes, sorted.
 func (s *State) lastNodes(d *Deployment) (nodes []string) {
-	for _, live := range s.ActiveWorkloads(s.Project(d.Project)) { // a carried-over service may be older than superseded ones
+	for _, live := range s.ActiveWorkloads(s.Project(d.Project)) { // an unchanged service that kept running may be older than superseded ones
 		if live.IsChild() && len(live.Instances) > 0 && live.Spec.SharesVolume(d.Spec) {
 			return live.nodes()
 		}

@@ -18,7 +18,7 @@ func (t *tx) event(d *Deployment, node, message string) {
 }
 
 // enter moves the deployment into a phase and creates its steps. It passes straight through phases that have no work or
-// whose work was done ahead.
+// whose work was completed early.
 func (t *tx) enter(d *Deployment, phase Phase) {
 	d.Phase, d.PhaseProgress, d.PhaseUpdatedAt, d.Attempt = phase, phase.Progress(), t.now, 1
 	if phase == PhaseActive {
@@ -60,7 +60,7 @@ func (t *tx) makeWay(d *Deployment) {
 		for _, r := range collect(t.state().PendingRepairs(n)) {
 			other := t.state().Deployment(r.Deployment)
 			if other != nil && (other.IsChild() || d.IsChild() && !other.OwnHostOnly()) && !slices.Contains(displaced, other) {
-				continue // it keeps running
+				continue // the active deployment keeps running
 			}
 			if r.Kind == RepairPlace && r.Project == d.Project && (other == nil || !other.OwnHostOnly() || d.Spec.SharesVolume(other.Spec)) {
 				c := *r
@@ -98,7 +98,7 @@ func (t *tx) advance(d *Deployment) {
 // activate makes the deployment live. From this log entry on, every node routes the project's requests to it.
 func (t *tx) activate(d *Deployment) {
 	d.FinishedAt = t.now
-	for i := range d.Instances { // each has just passed its health check
+	for i := range d.Instances { // each instance has just passed its health check
 		d.Instances[i].Condition = d.Instances[i].become(HealthHealthy, "", t.now)
 	}
 	if d.Preview {
@@ -113,12 +113,12 @@ func (t *tx) activate(d *Deployment) {
 		t.supersede(old, d)
 		d.Replaced = old.ID
 	}
-	if t.level() >= Level4 { // its image may have been recorded below that level
+	if t.level() >= Level4 { // the image may have been recorded at an earlier level
 		d.Spec = d.Keeping().Spec
 	}
 	t.replacePreviews(d)
 	health, reason := HealthHealthy, ""
-	if d.IsParent() { // a service that is carried over may be unhealthy
+	if d.IsParent() { // an unchanged service that kept running may be unhealthy
 		health, reason = t.state().servicesHealth(d)
 	}
 	p.Active, p.UpdatedAt, p.Health = d.ID, t.now, p.Health.become(health, reason, t.now)
@@ -132,11 +132,11 @@ func (t *tx) activate(d *Deployment) {
 	t.clearLeftOut(d)
 }
 
-// supersede retires an active deployment and those of its services that next does not carry over, dependents first.
+// supersede retires an active deployment and those of its services that next does not reuse, dependents first.
 func (t *tx) supersede(old, next *Deployment) {
 	c := old.clone()
 	t.finish(c, StatusSuperseded, "replaced by deployment "+next.ID)
-	if c.HasVolumes() && len(c.Instances) > 0 { // it may have moved, and VolumeNodes relies on its targets from now on
+	if c.HasVolumes() && len(c.Instances) > 0 { // the deployment may have moved, and VolumeNodes relies on its targets from now on
 		c.Targets = c.nodes()
 	}
 	put(t, tableDeployments, c, &c.Indexes)
@@ -206,7 +206,7 @@ func (t *tx) retireOn(node string, d *Deployment) {
 }
 
 // clearLeftOut orders cleanup on nodes that were targets but were later unassigned, because nothing would record them
-// afterwards. If such a node should serve the deployment after all, it is ordered to place it after the cleanup.
+// afterwards. If such a node should serve the deployment after all, a placement repair follows the cleanup.
 func (t *tx) clearLeftOut(d *Deployment) {
 	var nodes []string
 	for i := range d.Steps {
