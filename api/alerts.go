@@ -11,7 +11,7 @@ type Alerts struct {
 // AlertItem is a recorded alert.
 type AlertItem struct {
 	fsm.Alert
-	Silence *fsm.Silence `json:"silence,omitempty"` // the silence that mutes it, if it is open
+	Silence *fsm.Silence `json:"silence,omitempty"` // the silence that applies to the alert, if it is still firing
 }
 
 // Values of the state parameter of GET /api/alerts.

@@ -24,7 +24,7 @@ type RollbackAtWork struct {
 
 // EnvNames is the response to GET and PATCH /api/projects/{project}/env. It never contains values.
 type EnvNames struct {
-	Items []EnvName `json:"items"` // by name
+	Items []EnvName `json:"items"` // sorted by name
 	// Removed lists recently removed variables.
 	Removed []EnvName `json:"removed,omitempty"`
 	// Deployment lists the variables that only the live deployment has, such as those from its project file.
@@ -43,7 +43,8 @@ func (e EnvNames) Pending() bool {
 type EnvName struct {
 	Name string `json:"name"`
 	Key  string `json:"key"` // ID of the key that encrypts the value; "" if the variable was removed
-	// By and At record the last change. They are omitted for changes made before the cluster tracked this.
+	// By and At record who last changed the variable, and when. They are omitted for changes made before the
+	// cluster tracked this.
 	By string   `json:"by,omitempty"`
 	At fsm.Time `json:"at,omitzero"`
 	// Pending is true if the live deployment does not have the change yet.
@@ -61,7 +62,7 @@ type Hook struct {
 }
 
 // HookAnswer is the response to POST /hooks/{project}. With status 202 it names the deployment, and Ignored is set if
-// that already existed. With status 200, Ignored explains why nothing was deployed.
+// the deployment already existed. With status 200, Ignored explains why nothing was deployed.
 type HookAnswer struct {
 	Deployment string `json:"deployment,omitempty"`
 	Ignored    string `json:"ignored,omitempty"`
@@ -76,8 +77,8 @@ type SecretsRotated struct {
 // Garbage is the response to GET and POST /api/gc. Items lists the deployments that would be, or were, collected. The
 // other fields list what the leader removes automatically, and are set only by GET.
 type Garbage struct {
-	Items []Collected  `json:"items"`           // by project, then newest first
-	Blobs []UnusedBlob `json:"blobs,omitempty"` // by digest
+	Items []Collected  `json:"items"`           // sorted by project, then newest first
+	Blobs []UnusedBlob `json:"blobs,omitempty"` // sorted by digest
 	// Zombies counts orphaned resources by node and kind, from each node's last report.
 	Zombies map[string]map[inventory.ZombieKind]int `json:"strays,omitempty"`
 	// Unknown is the reason why Zombies is unavailable, or "".
@@ -93,7 +94,7 @@ type Garbage struct {
 type UnusedBlob struct {
 	Digest string   `json:"digest"`
 	Size   int64    `json:"size"`
-	Nodes  []string `json:"nodes"` // that hold it
+	Nodes  []string `json:"nodes"` // nodes that store the blob
 }
 
 // Collected is a deployment whose artifact is removed by retention.
@@ -104,7 +105,7 @@ type Collected struct {
 	Status     fsm.Status       `json:"status"`
 	Kind       fsm.ArtifactKind `json:"kind,omitempty"`
 	Bytes      int64            `json:"bytes"`           // size of the release or image on each node
-	Nodes      []string         `json:"nodes,omitempty"` // that have it
+	Nodes      []string         `json:"nodes,omitempty"` // nodes that have the artifact
 	Reason     string           `json:"reason"`
 }
 

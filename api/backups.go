@@ -10,11 +10,11 @@ type Backups struct {
 
 // BackupSummary is the status of the scheduled backups.
 type BackupSummary struct {
-	Every fsm.Millis `json:"every,omitzero"` // 0 without a schedule
+	Every fsm.Millis `json:"every,omitzero"` // backup interval; 0 if there is no schedule
 	To    string     `json:"to,omitempty"`
-	// Last is the newest finished backup at that destination, or null.
+	// Last is the newest finished backup at the configured destination, or null.
 	Last *fsm.Backup `json:"last"`
-	Next fsm.Time    `json:"next,omitzero"` // when the next one begins
+	Next fsm.Time    `json:"next,omitzero"` // start time of the next scheduled backup
 }
 
 // SummariseBackups returns the summary as of now.

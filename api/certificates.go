@@ -11,7 +11,7 @@ const (
 
 // Certificate is an item of GET /api/certificates: a host's HTTPS certificate and any problem with it.
 type Certificate struct {
-	Host    string `json:"host"`              // or *.<domain>
+	Host    string `json:"host"`              // a host name or *.<domain>
 	Project string `json:"project,omitempty"` // owner of the host; "" for the cluster's hosts and unused hosts
 	From    string `json:"from"`              // own, acme or none
 	// Name identifies the certificate for replacement or removal. It may be another host, or *.<domain>.

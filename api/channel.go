@@ -12,7 +12,7 @@ type Channel struct {
 type ChannelSet struct {
 	Project string          `json:"project,omitempty"` // "" for the cluster and all projects; cannot be changed
 	Kind    fsm.ChannelKind `json:"kind,omitempty"`
-	URL     string          `json:"url,omitempty"`     // of a webhook, or of a chat service
+	URL     string          `json:"url,omitempty"`     // URL of the webhook or chat service
 	To      []string        `json:"to,omitempty"`      // email addresses
 	Events  []string        `json:"events,omitempty"`  // defaults to all events
 	NewKey  bool            `json:"new_key,omitempty"` // generates a new webhook signing key

@@ -8,7 +8,7 @@ type DrainPlan struct {
 	Node  string        `json:"node"`
 	State fsm.NodeState `json:"state"`           // the state to display
 	Drain fsm.NodeState `json:"drain,omitempty"` // draining or drained, even if the node is unreachable; "" if it is schedulable
-	Moves []DrainMove   `json:"moves"`           // by project; empty when the node serves nothing
+	Moves []DrainMove   `json:"moves"`           // sorted by project; empty when the node serves nothing
 }
 
 // DrainMove is a deployment that a drain moves off the node.
@@ -18,8 +18,8 @@ type DrainMove struct {
 	Deployment string           `json:"deployment"`
 	Number     uint64           `json:"number"`
 	Kind       fsm.ArtifactKind `json:"kind,omitempty"`
-	Stay       []string         `json:"stay,omitempty"` // other nodes that serve it already
-	To         []string         `json:"to,omitempty"`   // nodes on which it is started first
+	Stay       []string         `json:"stay,omitempty"` // other nodes that already serve the deployment
+	To         []string         `json:"to,omitempty"`   // nodes on which replacement replicas are started first
 	Preview    bool             `json:"preview,omitempty"`
-	Volumes    bool             `json:"volumes,omitempty"` // it has volumes on the node, and so stays there
+	Volumes    bool             `json:"volumes,omitempty"` // the deployment has volumes on the node and cannot be moved
 }

@@ -13,11 +13,12 @@ type Fencing struct {
 	Fence *Fence `json:"fence,omitempty"`
 	// Former lists the nodes that `kontiki recover` removed from this cluster, sorted by ID.
 	Former []FormerNode `json:"former"`
-	// Pending lists the members that have not yet received a change. They receive it when they are reachable.
+	// Pending lists the members that have not received the latest fencing change. They receive it once they
+	// are reachable.
 	Pending []string `json:"pending,omitempty"`
 }
 
-// Fence says why a node refuses changes: its cluster was recovered on another node, and continues there.
+// Fence says why a node rejects writes: its cluster was recovered on another node and now runs there.
 type Fence struct {
 	RecoveredOn string   `json:"recovered_on"` // node ID
 	RecoveredAt fsm.Time `json:"recovered_at"`
@@ -26,10 +27,10 @@ type Fence struct {
 // FormerNode is a node that `kontiki recover` removed, as the leader last saw it.
 type FormerNode struct {
 	ID          string      `json:"id"`
-	Address     string      `json:"address"` // of its cluster port
+	Address     string      `json:"address"` // host:port of the node's cluster port
 	RecoveredAt fsm.Time    `json:"recovered_at"`
 	State       FormerState `json:"state"`
-	Reason      string      `json:"reason,omitempty"` // why it is not fenced
+	Reason      string      `json:"reason,omitempty"` // why the node is not fenced
 }
 
 // FormerState is the state of a FormerNode.
@@ -38,10 +39,10 @@ type FormerState string
 // The states of a FormerNode.
 const (
 	FormerUnknown   FormerState = "unknown"   // not checked yet
-	FormerAbsent    FormerState = "absent"    // it does not respond at its address
-	FormerFenced    FormerState = "fenced"    // it is running and refuses changes
-	FormerUnfenced  FormerState = "unfenced"  // it is running and may accept changes
-	FormerUnwatched FormerState = "unwatched" // its address is no longer checked
+	FormerAbsent    FormerState = "absent"    // the node does not respond at its address
+	FormerFenced    FormerState = "fenced"    // the node is running and rejects writes
+	FormerUnfenced  FormerState = "unfenced"  // the node is running and may accept writes
+	FormerUnwatched FormerState = "unwatched" // the node's address is no longer checked
 )
 
 // Running reports whether the node responded to the last check.
@@ -50,7 +51,7 @@ func (s FormerState) Running() bool { return s == FormerFenced || s == FormerUnf
 // Kinds of alerts about a recovery.
 const (
 	AlertFormerNode = "former_node_running" // raised by the recovered cluster
-	AlertFenced     = "cluster_fenced"      // raised by the nodes that it fenced
+	AlertFenced     = "cluster_fenced"      // raised by the nodes that the recovered cluster fenced
 )
 
 // Message describes the fence.

@@ -11,15 +11,15 @@ type Me struct {
 	Name  string `json:"name"`            // the username, or the token's name if it belongs to no user
 	User  bool   `json:"user,omitempty"`  // the caller is a user
 	Token string `json:"token,omitempty"` // the token's name; "session" for a signed-in user
-	ID    string `json:"id,omitempty"`    // of the token
+	ID    string `json:"id,omitempty"`    // ID of the token
 	// Role is the role on the cluster, or "". Projects holds any higher roles on individual projects.
 	Role      fsm.UserRole            `json:"role,omitempty"`
 	Projects  map[string]fsm.UserRole `json:"projects,omitempty"`
 	Actions   []string                `json:"actions,omitempty"` // the token is limited to these actions
 	ExpiresAt fsm.Time                `json:"expires_at,omitzero"`
-	Level     fsm.Level               `json:"level"` // the cluster's
-	// Taken names the project that is served at the request's host on other ports. Browsers would send it this host's
-	// cookies.
+	Level     fsm.Level               `json:"level"` // the cluster's feature level
+	// Taken names the project that is served at the request's host name on other ports. Browsers would send this
+	// host's cookies to that project.
 	Taken string `json:"taken,omitempty"`
 }
 

@@ -15,7 +15,7 @@ const (
 // MirrorStatus is the response to GET /api/mirror: the status of the PostgreSQL mirror, as reported by the leader.
 type MirrorStatus struct {
 	State string `json:"state"`
-	Node  string `json:"node,omitempty"` // the leader
+	Node  string `json:"node,omitempty"` // ID of the leader
 	// Life changes when the mirror is recreated or rolled back. Applied never decreases within one Life.
 	Life        string `json:"life,omitempty"`
 	Applied     uint64 `json:"applied_index"` // everything up to this log index is in the mirror
@@ -33,10 +33,10 @@ type MirrorStatus struct {
 
 // MirrorNumbers holds the writer's statistics since the current leader was elected.
 type MirrorNumbers struct {
-	LagEntries    uint64  `json:"lag_entries"` // committed and not mirrored
-	LagSeconds    float64 `json:"lag_seconds"` // age of the oldest of those entries
+	LagEntries    uint64  `json:"lag_entries"` // log entries that are committed but not mirrored yet
+	LagSeconds    float64 `json:"lag_seconds"` // age of the oldest entry that is not mirrored yet
 	Rows          uint64  `json:"rows"`
-	RowsPerSecond float64 `json:"rows_per_second"` // over the last seconds
+	RowsPerSecond float64 `json:"rows_per_second"` // rate over the last few seconds
 	Transactions  uint64  `json:"transactions"`
 	Failures      uint64  `json:"failures"`
 }
@@ -50,10 +50,10 @@ type MirrorError struct {
 // MirrorVerified holds the results of verifying the mirror against the state since the current leader was elected.
 // Verification runs continuously in small batches.
 type MirrorVerified struct {
-	Passes uint64     `json:"passes"`            // complete passes
+	Passes uint64     `json:"passes"`            // number of completed passes
 	At     fsm.Time   `json:"at,omitzero"`       // when the last pass finished
 	Took   fsm.Millis `json:"took"`              // duration of the last pass
-	Rows   uint64     `json:"rows"`              // rows that it compared
+	Rows   uint64     `json:"rows"`              // number of rows that the last pass compared
 	Found  fsm.Time   `json:"found_at,omitzero"` // when a difference was last repaired
 	MirrorVerification
 }

@@ -54,7 +54,7 @@ type PassInfo struct {
 	At       fsm.Time   `json:"at,omitzero"`
 	Took     fsm.Millis `json:"took"`
 	Deep     fsm.Time   `json:"deep_at,omitzero"`
-	Passes   uint64     `json:"passes"` // by this leader
+	Passes   uint64     `json:"passes"` // number of passes that the current leader has run
 	Commands uint64     `json:"commands"`
 	Errors   []string   `json:"errors,omitempty"` // nodes that were unreachable in the last pass
 }
@@ -64,14 +64,14 @@ type PassInfo struct {
 type LeaderStatus struct {
 	Leader   string                 `json:"leader"`
 	Term     uint64                 `json:"term"`
-	Since    fsm.Time               `json:"since,omitzero"` // when it was elected; omitted by earlier versions
+	Since    fsm.Time               `json:"since,omitzero"` // when the leader was elected; omitted by earlier versions
 	Pass     PassInfo               `json:"pass"`
 	Stuck    int                    `json:"stuck"`              // number of stuck deployments
 	Nodes    map[string]NodeSummary `json:"nodes"`              // summary of each node's latest full report
 	Draining map[string]fsm.Millis  `json:"draining,omitempty"` // how long each node has been draining, as seen by the leader
 	Silent   map[string]string      `json:"silent,omitempty"`   // nodes without a recent report, with the reason
 	Mirror   *MirrorStatus          `json:"mirror,omitempty"`   // nil if no mirror is configured
-	States   *StateCheck            `json:"states,omitempty"`   // nil from an earlier version
+	States   *StateCheck            `json:"states,omitempty"`   // nil if the leader runs an earlier version
 	Clocks   map[string]fsm.Millis  `json:"clocks,omitempty"`   // how far each node's clock is ahead of the leader's
 	Former   []FormerNode           `json:"former,omitempty"`   // nodes that a recovery removed
 }
@@ -91,9 +91,9 @@ type StateCheck struct {
 
 // Values of StateCheck.Differ.
 const (
-	StateFound     = "found"     // no action yet, and never any below Level2
-	StateReplacing = "replacing" // it is resyncing from the leader
-	StateAgain     = "again"     // it diverged again soon after a resync; it neither votes nor serves traffic
+	StateFound     = "found"     // no action has been taken yet; below Level2 none is ever taken
+	StateReplacing = "replacing" // the node is resyncing from the leader
+	StateAgain     = "again"     // the node diverged again soon after a resync; it neither votes nor serves traffic
 )
 
 // NodeSummary summarises a node's full inventory report.
@@ -102,11 +102,11 @@ type NodeSummary struct {
 	Zombies    map[inventory.ZombieKind]int `json:"strays,omitempty"`
 	Disk       inventory.Disk               `json:"disk"`
 	Engine     string                       `json:"engine,omitempty"`      // why the Docker engine cannot be used
-	EngineDown fsm.Millis                   `json:"engine_down,omitempty"` // for how long, as the leader has seen it
+	EngineDown fsm.Millis                   `json:"engine_down,omitempty"` // how long the engine has been unusable, as observed by the leader
 	Damaged    int                          `json:"damaged,omitempty"`     // blobs that do not match their digest
 	Unserved   []inventory.Unserved         `json:"unserved,omitempty"`    // ingress addresses that another process holds
 	Network    *inventory.Network           `json:"network,omitempty"`     // nil while no project uses the project network
-	VerifiedAt fsm.Time                     `json:"verified_at,omitzero"`  // when it last verified all its blobs for this leader
+	VerifiedAt fsm.Time                     `json:"verified_at,omitzero"`  // when the node last verified all its blobs for the current leader
 
 	// Strays is the same map as Zombies in decoded values. It is never encoded.
 	//
@@ -148,8 +148,8 @@ type Stats struct {
 	Unknown string `json:"unknown,omitempty"`
 }
 
-// ContainerStats counts containers, project servers among them. One that is starting, or has no health status yet, is in the
-// total only.
+// ContainerStats counts containers, including the projects' static file servers. A container that is starting, or has no
+// health status yet, is counted only in the total.
 type ContainerStats struct {
 	Total     int `json:"total"`
 	Healthy   int `json:"healthy"`
@@ -194,8 +194,8 @@ type DeploymentStats struct {
 type OutcomeStats struct {
 	Succeeded    int        `json:"succeeded"`
 	Failed       int        `json:"failed"`
-	SuccessRate  float64    `json:"success_rate"`  // 0 to 1; 1 when none ended
-	MeanDuration fsm.Millis `json:"mean_duration"` // from start to active, of those that succeeded
+	SuccessRate  float64    `json:"success_rate"`  // from 0 to 1; 1 if no deployment finished
+	MeanDuration fsm.Millis `json:"mean_duration"` // average time from start to live, for successful deployments
 }
 
 // StuckDeployment is an item of GET /api/monitoring/deployments/stuck.
@@ -205,9 +205,9 @@ type StuckDeployment struct {
 	Phase      fsm.Phase  `json:"phase"`
 	Attempt    int        `json:"attempt"`
 	Nodes      []string   `json:"nodes"` // nodes with pending steps
-	Idle       fsm.Millis `json:"idle"`  // without progress or heartbeat, as the leader saw it
+	Idle       fsm.Millis `json:"idle"`  // time without progress or a heartbeat, as observed by the leader
 	Limit      fsm.Millis `json:"limit"`
-	Times      int        `json:"times"` // how often it was found stuck
+	Times      int        `json:"times"` // number of times the deployment has been stuck
 }
 
 // Pass is the response to POST /api/monitoring/reconcile/trigger: the findings of a full pass, and the commands that it
@@ -217,7 +217,7 @@ type Pass struct {
 	Took     fsm.Millis                  `json:"took"`
 	Commands []PlannedCommand            `json:"commands"`
 	Held     []HeldRemoval               `json:"held,omitempty"`   // removals that need an operator's confirmation
-	Reports  map[string]inventory.Report `json:"reports"`          // by node
+	Reports  map[string]inventory.Report `json:"reports"`          // keyed by node ID
 	Silent   map[string]string           `json:"silent,omitempty"` // unreachable nodes, with the reason
 }
 
@@ -232,7 +232,7 @@ type PlannedCommand struct {
 type HeldRemoval struct {
 	Node       string `json:"node"`
 	Object     string `json:"object"`               // digest of a blob, or container:, server:, release: or image: with its ID
-	Bytes      int64  `json:"bytes,omitempty"`      // of a blob
+	Bytes      int64  `json:"bytes,omitempty"`      // size of a blob in bytes
 	Project    string `json:"project,omitempty"`    // from the resource's labels; "" for a blob
 	Deployment string `json:"deployment,omitempty"` // from the resource's labels; "" for a blob
 }
@@ -245,5 +245,5 @@ type LogLevel struct {
 
 // StuckDeployments is the response to GET /api/monitoring/deployments/stuck.
 type StuckDeployments struct {
-	Items []StuckDeployment `json:"items"` // the longest idle first
+	Items []StuckDeployment `json:"items"` // sorted by idle time, longest first
 }

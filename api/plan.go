@@ -28,7 +28,7 @@ type PlanChange struct {
 // PlanAction is what a PlanChange does.
 type PlanAction string
 
-// The actions.
+// The values of PlanAction.
 const (
 	PlanAdd    PlanAction = "add"
 	PlanUpdate PlanAction = "update"
@@ -51,5 +51,5 @@ const (
 // QueuedDeployment is the response to a request that queues a deployment.
 type QueuedDeployment struct {
 	fsm.Deployment
-	Warnings []string `json:"warnings,omitempty"` // the messages of the plan's changes that are warnings
+	Warnings []string `json:"warnings,omitempty"` // warning messages from the deployment's plan
 }

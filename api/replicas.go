@@ -8,8 +8,8 @@ import (
 
 // ReplicaCount is how many replicas of a live deployment serve requests.
 type ReplicaCount struct {
-	Serving int // healthy or degraded
-	Unknown int // without a recent observation
+	Serving int // replicas that are healthy or degraded
+	Unknown int // replicas without a recent health observation
 	Wanted  int
 }
 
@@ -55,7 +55,7 @@ func CountReplicas(d fsm.Deployment, nodes []Peer) ReplicaCount {
 		c.Wanted = min(c.Wanted, len(d.Targets))
 	}
 	c.Wanted = max(c.Wanted, 1)
-	c.Serving = min(c.Serving, c.Wanted) // a replica that moves runs twice for a while
+	c.Serving = min(c.Serving, c.Wanted) // a replica that is being moved briefly runs on two nodes
 	return c
 }
 
@@ -71,7 +71,7 @@ func CountService(s fsm.ServiceStatus, nodes []Peer) ReplicaCount {
 	return CountReplicas(d, nodes)
 }
 
-// String returns "2 of 3", or "? of 3" when no replica is known to serve and some may.
+// String returns "2 of 3", or "? of 3" when no replica is known to be serving and some are unknown.
 func (c ReplicaCount) String() string {
 	if c.Serving == 0 && c.Unknown > 0 {
 		return fmt.Sprintf("? of %d", c.Wanted)

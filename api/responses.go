@@ -15,7 +15,7 @@ type Version struct {
 
 // Health is the response to GET /healthz and GET /readyz.
 type Health struct {
-	Status string `json:"status"` // ok
+	Status string `json:"status"` // always "ok"
 	Node   string `json:"node"`
 	// For is what the node is ready for: ForUsers or ForWrites. GET /healthz omits it.
 	For string `json:"for,omitempty"`
@@ -25,10 +25,10 @@ type Health struct {
 	Notice string     `json:"notice,omitempty"`
 }
 
-// What a node can be ready for.
+// The values of Health.For.
 const (
-	ForUsers  = "users"  // it can serve traffic to projects
-	ForWrites = "writes" // it knows a leader and has caught up
+	ForUsers  = "users"  // the node can serve traffic to projects
+	ForWrites = "writes" // the node knows a leader and has caught up
 )
 
 // The roles of a node in the Raft group.
@@ -42,9 +42,9 @@ const (
 type Peer struct {
 	fsm.Node
 	Role       string `json:"role"`
-	MatchIndex uint64 `json:"match_index"` // the last log index it is known to have
+	MatchIndex uint64 `json:"match_index"` // the last log index that the node is known to have
 	Lag        uint64 `json:"lag"`         // entries behind the leader
-	Reachable  bool   `json:"reachable"`   // from the responding node
+	Reachable  bool   `json:"reachable"`   // whether the responding node can reach this node
 	// LogWrite is the typical latency of a write to the node's log. LogStalled is true if a write is hanging.
 	LogWrite   fsm.Millis `json:"log_write"`
 	LogStalled bool       `json:"log_stalled,omitempty"`
@@ -55,8 +55,8 @@ type Peer struct {
 // NoVote explains why a node does not stand for election and restricts its votes.
 type NoVote struct {
 	Waits []string `json:"waits,omitempty"` // nodes that have yet to confirm its history, after its data was moved or copied
-	Ends  uint64   `json:"ends,omitempty"`  // last index of its log, if the log used to be longer
-	Went  uint64   `json:"went,omitempty"`  // last index that its log had before
+	Ends  uint64   `json:"ends,omitempty"`  // last index of the node's log, if it has lost entries
+	Went  uint64   `json:"went,omitempty"`  // last index of the node's log before it lost entries
 }
 
 // PeerHealth is the health of a node.
@@ -76,7 +76,7 @@ type ClusterStatus struct {
 	Term   uint64 `json:"term"`
 	// LeaderSince is when the leader was elected. It is omitted if the leader is unreachable.
 	LeaderSince fsm.Time `json:"leader_since,omitzero"`
-	Applied     uint64   `json:"applied_index"` // on the responding node
+	Applied     uint64   `json:"applied_index"` // log index that the responding node has applied
 	Commit      uint64   `json:"commit_index"`
 	// Stale is how outdated the responding node's state may be. It is omitted while the node is in contact with a
 	// leader.
@@ -104,11 +104,11 @@ type Plan struct {
 	CreateProject bool             `json:"create_project"`
 	Number        uint64           `json:"number"`
 	Replicas      fsm.Replicas     `json:"replicas"`
-	Nodes         []string         `json:"nodes"` // nodes that it is certain to run on, sorted
+	Nodes         []string         `json:"nodes"` // nodes that the deployment is certain to run on, sorted
 	Host          string           `json:"host"`  // the project's hostname
 	Replaces      *PlanDeployment  `json:"replaces,omitempty"`
 	Waits         []PlanDeployment `json:"waits,omitempty"`   // deployments that the new one waits for
-	Cancels       []PlanDeployment `json:"cancels,omitempty"` // queued ones the new one would replace
+	Cancels       []PlanDeployment `json:"cancels,omitempty"` // queued deployments that the new one would replace
 	Domains       []string         `json:"domains,omitempty"` // the project's current domains
 	// Restricted is true if the live deployment has access rules, which apply only to that deployment.
 	Restricted bool `json:"restricted,omitempty"`
@@ -132,8 +132,8 @@ type PlanSource struct {
 	// StopFirst is true if the containers on the new deployment's nodes must stop before it starts, because they share
 	// volumes.
 	StopFirst bool `json:"stop_first,omitempty"`
-	// Supposed is true if StopFirst assumes the live deployment's volumes. The new project file may list other volumes,
-	// but is read only during the build.
+	// Supposed is true if StopFirst is based on the live deployment's volumes. The new project file may list other
+	// volumes, but it is read only during the build.
 	Supposed bool `json:"supposed,omitempty"`
 	// ImageData lists the VOLUME paths of the live image. If the new image declares them too, both share that data, so
 	// the old container is stopped first (within StopGrace) unless the project allows overlap.
@@ -141,7 +141,8 @@ type PlanSource struct {
 	StopGrace fsm.Millis `json:"stop_grace,omitempty"`
 	// SharesImageData says that the new image is known to declare the paths in ImageData.
 	SharesImageData bool `json:"shares_image_data,omitempty"`
-	// Unread says that the project file, if there is one, is read during the build and may change more.
+	// Unread is true if the project file, if there is one, is read only during the build and may cause
+	// further changes.
 	Unread bool `json:"unread,omitempty"`
 	// LeavesData lists the VOLUME paths whose data the new deployment does not get. The data stays on its node until
 	// the project is deleted.
@@ -184,7 +185,7 @@ type LogLine struct {
 	Attempt int       `json:"attempt,omitempty"` // set for steps only
 	Line    string    `json:"line"`
 	Service string    `json:"service,omitempty"`
-	// Deployment and Stream are in a project's logs only.
+	// Deployment and Stream are set only in a project's logs.
 	Deployment string    `json:"deployment,omitempty"`
 	Stream     LogStream `json:"stream,omitempty"`
 }
@@ -192,9 +193,9 @@ type LogLine struct {
 // LogStream is where a line of a project's logs comes from.
 type LogStream string
 
-// The streams.
+// The values of LogStream.
 const (
-	StreamBuild  LogStream = "build" // a deployment's steps
+	StreamBuild  LogStream = "build" // output of a deployment's steps
 	StreamStdout LogStream = "stdout"
 	StreamStderr LogStream = "stderr"
 )

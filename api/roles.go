@@ -10,11 +10,11 @@ type Rule struct {
 	// Action names the action that permits this route; see Actions. If it is "", tokens that are limited to actions
 	// cannot call the route.
 	Action string
-	// Commands lists the CLI commands that need no more than this rule.
+	// Commands lists the CLI commands that a caller who satisfies this rule can run.
 	Commands []string
 }
 
-// Scope is what a role must apply to.
+// Scope says whether a rule requires its role on the cluster or on a project.
 type Scope string
 
 // The scopes.

@@ -17,7 +17,7 @@ import (
 
 // SettingGroup is a group of related settings.
 type SettingGroup struct {
-	Name     string // in URLs
+	Name     string // identifies the group in URLs
 	Title    string
 	Settings []Setting
 }
@@ -175,7 +175,7 @@ func (x Setting) Default() string {
 // Kind is the type of a setting's value.
 type Kind string
 
-// The kinds.
+// The values of Kind.
 const (
 	KindText     Kind = "text"
 	KindNumber   Kind = "number"

@@ -194,13 +194,13 @@ func set[T any](to, from *T) {
 	}
 }
 
-// Deploy is the body of POST /api/projects/{project}/deployments as application/json, for a git repository or an image;
-// as multipart/form-data it is the part "deployment", followed by the part "archive".
+// Deploy is the body of POST /api/projects/{project}/deployments. For a git repository or an image it is sent as
+// application/json. For an upload it is the multipart/form-data part "deployment", followed by the part "archive".
 type Deploy struct {
 	Create      bool       `json:"create,omitempty"` // create the project if it does not exist
 	Label       string     `json:"label,omitempty"`
 	Preview     bool       `json:"preview,omitempty"`
-	Environment string     `json:"environment,omitempty"` // overlay of the project file in the source's tree
+	Environment string     `json:"environment,omitempty"` // selects an environment overlay in the source's project file
 	Git         *fsm.Git   `json:"git,omitempty"`
 	Image       *fsm.Image `json:"image,omitempty"`
 	Spec        Spec       `json:"spec,omitzero"`
@@ -248,7 +248,7 @@ type HookSet struct {
 	Git      fsm.Git  `json:"git"`
 	Branches []string `json:"branches,omitempty"`
 	Secret   string   `json:"secret,omitempty"` // generated if omitted
-	// Environment is the overlay of the project file in the tree that pushes use.
+	// Environment selects the overlay in the project file that push deployments use.
 	Environment string `json:"environment,omitempty"`
 }
 

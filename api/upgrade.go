@@ -29,15 +29,15 @@ func (u Upgrade) Lacking(what string) (ids []string) {
 // UpgradingNode is a node and the version it runs.
 type UpgradingNode struct {
 	ID      string     `json:"id"`
-	Version string     `json:"version,omitempty"` // as reported when it joined or last started
-	Level   fsm.Level  `json:"level,omitempty"`   // the highest level that it supports; 0 if it is unreachable
-	Ready   fsm.Millis `json:"ready"`             // how long it has continuously been ready
+	Version string     `json:"version,omitempty"` // the version that the node reported when it joined or last started
+	Level   fsm.Level  `json:"level,omitempty"`   // the highest level that the node supports; 0 if it is unreachable
+	Ready   fsm.Millis `json:"ready"`             // how long the node has been continuously ready
 	Lacks   string     `json:"lacks,omitempty"`   // what a pending upgrade waits for: contact, update or time
 }
 
 // Values of UpgradingNode.Lacks.
 const (
-	LacksContact = "contact" // it is unreachable
-	LacksUpdate  = "update"  // its version does not support the newest level
-	LacksTime    = "time"    // it is not ready, or has not been for long enough
+	LacksContact = "contact" // the node is unreachable
+	LacksUpdate  = "update"  // the node's version does not support the newest level
+	LacksTime    = "time"    // the node is not ready, or has not been ready for long enough
 )

@@ -22,8 +22,8 @@ type Usage struct {
 // NodeUsage is the total resource usage of a machine.
 type NodeUsage struct {
 	Node   string   `json:"node"`
-	At     fsm.Time `json:"at,omitzero"`      // when it was last measured, by the node's clock
-	Engine string   `json:"engine,omitempty"` // name and version, such as docker 28.5.1; missing without one
+	At     fsm.Time `json:"at,omitzero"`      // time of the last measurement, by the node's clock
+	Engine string   `json:"engine,omitempty"` // name and version, such as docker 28.5.1; omitted if the node has no engine
 	Cores  int      `json:"cores"`
 	CPU    Measured `json:"cpu"`    // per cent of all cores
 	Memory Measured `json:"memory"` // bytes
@@ -32,18 +32,18 @@ type NodeUsage struct {
 // ContainerUsage is the resource usage of a container.
 type ContainerUsage struct {
 	Project    string   `json:"project"`
-	Deployment string   `json:"deployment,omitempty"` // missing for the server of a project's static sites
+	Deployment string   `json:"deployment,omitempty"` // omitted for a project's static file server
 	Node       string   `json:"node"`
-	Container  string   `json:"container"` // ID
+	Container  string   `json:"container"` // container ID
 	CPU        Measured `json:"cpu"`       // per cent of one core
 	Memory     Measured `json:"memory"`    // bytes, without the page cache
 }
 
 // Measured holds a metric's values over the last hour.
 type Measured struct {
-	Now   *float64 `json:"now"`             // null when it was not measured in the last minute
-	Max   *float64 `json:"max"`             // of the hour; null when it was never measured
-	Limit float64  `json:"limit,omitempty"` // missing for none
+	Now   *float64 `json:"now"`             // latest value; null if it was not measured in the last minute
+	Max   *float64 `json:"max"`             // highest value in the last hour; null if it was never measured
+	Limit float64  `json:"limit,omitempty"` // omitted if there is no limit
 	// Series has UsageMinutes values, one per minute, oldest first. Missing measurements are null.
 	Series []*float64 `json:"series"`
 }

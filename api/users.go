@@ -6,8 +6,8 @@ import "kontiki/fsm"
 type SignIn struct {
 	Name     string `json:"name"`
 	Password string `json:"password"`
-	// Browser is the marker from an earlier sign-in in this browser. It exempts the client from rate limits that others
-	// trigger for the username.
+	// Browser is the marker from an earlier sign-in in this browser. It exempts the client from rate limits that
+	// other clients have triggered for the username.
 	Browser string `json:"browser,omitempty"`
 }
 
@@ -47,7 +47,8 @@ type UserAdd struct {
 	Grants []fsm.Grant `json:"grants"`
 }
 
-// UserSet is the body of PATCH /api/users/{name}. An administrator of some projects changes the roles for those only.
+// UserSet is the body of PATCH /api/users/{name}. A project administrator can change only the roles for their own
+// projects.
 type UserSet struct {
 	Grants []fsm.Grant `json:"grants"`
 }

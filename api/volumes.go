@@ -11,21 +11,21 @@ type Volumes struct {
 
 // The values of Volume.Status.
 const (
-	VolumeInUse     = "in_use"    // a live deployment mounts it
-	VolumeUnused    = "unused"    // it is kept for a rollback or a later deployment, and is not checked until then
-	VolumeMissing   = "missing"   // no container that needs it is started
-	VolumeRestoring = "restoring" // it is missing, and its node has yet to write or verify the restored data
+	VolumeInUse     = "in_use"    // a live deployment mounts the volume
+	VolumeUnused    = "unused"    // the volume is kept for a rollback or a later deployment, and is not checked until then
+	VolumeMissing   = "missing"   // containers that need the volume are not started
+	VolumeRestoring = "restoring" // the volume is missing, and its node has yet to write or verify the restored data
 )
 
 // Volume is a volume of a project on one node.
 type Volume struct {
 	Name   string `json:"name"`
 	Node   string `json:"node"`
-	Path   string `json:"path,omitempty"` // where it was last mounted
+	Path   string `json:"path,omitempty"` // path at which the volume was last mounted
 	Status string `json:"status"`
 	// Needed reports whether a live deployment mounts a volume of this name.
 	Needed    bool     `json:"needed"`
-	Reason    string   `json:"reason,omitempty"` // why it is missing
+	Reason    string   `json:"reason,omitempty"` // why the volume is missing
 	MissingAt fsm.Time `json:"missing_at,omitzero"`
 	// Manual says how to restore a missing volume manually: on its node, or on any node with an engine if that one was removed.
 	Manual []ManualVolume `json:"manual,omitempty"`
@@ -38,7 +38,7 @@ func (v Volume) Lost() bool { return v.Status == VolumeMissing || v.Status == Vo
 type ManualVolume struct {
 	Node         string `json:"node"`
 	DockerVolume string `json:"docker_volume"`
-	Command      string `json:"command"` // creates it, on that node's machine
+	Command      string `json:"command"` // command that creates the volume when run on that node's machine
 }
 
 // VolumeChange is a change of volume paths that needs an operator's consent.
@@ -58,16 +58,16 @@ type VolumeSelector struct {
 // VolumeAcceptEmpty gives up the data of missing volumes.
 type VolumeAcceptEmpty struct {
 	VolumeSelector
-	Confirm string `json:"confirm"` // the project's name
+	Confirm string `json:"confirm"` // must be the project's name, as confirmation
 }
 
 // VolumeAdopt confirms that missing volumes were restored manually.
 type VolumeAdopt struct {
 	VolumeSelector
-	To string `json:"to,omitempty"` // the node that has them now; required if their own node was removed
+	To string `json:"to,omitempty"` // the node that has the volumes now; required if their original node was removed
 }
 
 // VolumeAcceptChange accepts the volume paths of a refused deployment.
 type VolumeAcceptChange struct {
-	Deployment string `json:"deployment"` // as in VolumeChange
+	Deployment string `json:"deployment"` // ID of the refused deployment, from VolumeChange
 }

@@ -30,7 +30,7 @@ type call struct {
 	query  url.Values
 	header http.Header
 	body   io.ReadSeeker // nil for none; rewound for each attempt
-	size   int64         // of the body
+	size   int64         // size of the body in bytes
 	sent   func(int64)   // optional; called with the number of bytes sent
 	longer time.Duration // extra time allowed for the response
 }
@@ -174,7 +174,7 @@ func (c *Client) attempt(ctx context.Context, k call, node *url.URL) (*answer, e
 	}
 	res, err := c.http.Do(req)
 	if upload != nil {
-		upload.detach() // the transport may still read it, but the next attempt owns the content
+		upload.detach() // the transport may still be reading the body, but the next attempt needs it
 	}
 	if err != nil {
 		if cause := context.Cause(ctx); cause != nil {

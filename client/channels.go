@@ -19,7 +19,8 @@ func (c *Client) Channel(ctx context.Context, name string) (api.Channel, error) 
 	return get[api.Channel](ctx, c, channelPath(name), nil)
 }
 
-// SetChannel creates a channel, or updates the fields set in in. A new signing key is returned only once.
+// SetChannel creates a channel, or updates the fields that the request sets. A new signing key is returned
+// only once.
 func (c *Client) SetChannel(ctx context.Context, name string, in api.ChannelSet) (api.ChannelSaved, error) {
 	return send[api.ChannelSaved](ctx, c, http.MethodPut, channelPath(name), in)
 }

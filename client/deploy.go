@@ -17,7 +17,7 @@ import (
 	"kontiki/fsm"
 )
 
-// DeploySource queues a deployment of the git repository or image in in.
+// DeploySource queues a deployment of the git repository or image that the request names.
 func (c *Client) DeploySource(ctx context.Context, project string, in api.Deploy) (fsm.Deployment, error) {
 	return send[fsm.Deployment](ctx, c, http.MethodPost, projectPath(project)+"/deployments", in)
 }
@@ -26,7 +26,7 @@ func (c *Client) DeploySource(ctx context.Context, project string, in api.Deploy
 type Upload struct {
 	Project string
 	Archive io.ReadSeeker // as in DeployRequest
-	Deploy  api.Deploy    // without Git and Image
+	Deploy  api.Deploy    // Git and Image must be unset
 	OnSent  func(sent int64)
 }
 

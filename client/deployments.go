@@ -90,10 +90,10 @@ func (h How) values() url.Values {
 type PlanRequest struct {
 	How
 	Source    fsm.SourceType
-	Kind      fsm.ArtifactKind // when it is known
+	Kind      fsm.ArtifactKind // optional; set it if it is known
 	Preview   bool
-	Exclusive bool // old and new container must not run at the same time
-	Overlap   bool // they may run at the same time, even with the same volumes
+	Exclusive bool // the old and new containers must not run at the same time
+	Overlap   bool // the old and new containers may run at the same time, even with the same volumes
 	// ImageVolumes controls whether data in the image's VOLUME paths is kept; "" for the default.
 	ImageVolumes fsm.ImageVolumes
 	Unread       bool // a project file, read only during the build, may change these options

@@ -89,7 +89,7 @@ func (c *Client) resume(ctx context.Context, path string, query url.Values, from
 // position is how far a stream has been read.
 type position struct {
 	index uint64          // everything up to this index has been delivered
-	told  map[string]bool // delivered messages after index, in case a connection breaks within one index
+	told  map[string]bool // messages already delivered after index, to skip duplicates after a reconnect
 	seen  int
 }
 

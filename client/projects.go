@@ -99,7 +99,7 @@ func (c *Client) ClearProjects(ctx context.Context) error {
 			if err != nil {
 				return err
 			}
-			if _, err := c.Cancel(ctx, d.ID); err != nil && errs.CodeOf(err) != errs.Conflict { // a conflict means that it has already finished
+			if _, err := c.Cancel(ctx, d.ID); err != nil && errs.CodeOf(err) != errs.Conflict { // a conflict means that the deployment has already finished
 				return err
 			}
 		}

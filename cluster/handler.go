@@ -66,7 +66,7 @@ func (c *Cluster) Status() Status {
 func (c *Cluster) servePropose(w http.ResponseWriter, r *http.Request) {
 	entry, err := io.ReadAll(http.MaxBytesReader(w, r.Body, 2*maxGroupBytes))
 	if err != nil {
-		peer.Refuse(w, errs.New(errs.TooLarge, "read a forwarded group: %w", err))
+		peer.Refuse(w, errs.New(errs.TooLarge, "read forwarded commands: %w", err))
 		return
 	}
 	commands, err := fsm.DecodeEntry(entry)

@@ -134,7 +134,7 @@ func (c *Cluster) requestProgress(ctx context.Context, m Member) (progressReport
 		return said, nil
 	}
 	if err == nil && said.Of != c.cfg.NodeID {
-		err = fmt.Errorf("node %s reported on the wrong node %q", m.ID, said.Of)
+		err = fmt.Errorf("node %s returned the progress of the wrong node (%q)", m.ID, said.Of)
 	}
 	return said, err
 }

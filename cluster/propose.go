@@ -78,7 +78,7 @@ func (c *Cluster) wait(ctx context.Context, p *proposal) (fsm.Result, error) {
 	case <-ctx.Done():
 	}
 	if c.queue.leave(p) {
-		return fsm.Result{}, unknownOutcome("the write was sent, but timed out waiting for a response")
+		return fsm.Result{}, unknownOutcome("the write was sent, but no response arrived before the timeout")
 	}
 	return fsm.Result{}, errs.New(errs.Unavailable, "the write timed out before it was sent: %w", ctx.Err()).
 		WithHint("try again")
@@ -199,7 +199,7 @@ func (c *Cluster) rejectForwarded(leader Member) {
 
 func notLeader(self, leader string) *errs.Error {
 	if leader == "" || leader == self {
-		return errs.New(errs.NotLeader, "node %s is not the leader and knows of no leader", self)
+		return errs.New(errs.NotLeader, "node %s is not the leader, and the current leader is unknown", self)
 	}
 	return errs.New(errs.NotLeader, "node %s is not the leader; the leader is node %s", self, leader)
 }

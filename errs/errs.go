@@ -46,7 +46,7 @@ const (
 	NoEngine         Code = "no_engine"          // a Docker engine is required, and the node has none
 	BuildFailed      Code = "build_failed"       // the Dockerfile failed to build
 	GitFailed        Code = "git_failed"         // the repository, branch or commit cannot be fetched
-	Policy           Code = "policy"             // cluster policy forbids it, such as a privileged container
+	Policy           Code = "policy"             // cluster policy forbids the request, such as for a privileged container
 	KeyMissing       Code = "key_missing"        // no reachable node holds the key that a value is encrypted with
 	Digest           Code = "digest_mismatch"    // content does not match its digest
 	Unhealthy        Code = "unhealthy"          // the health check did not pass in time
@@ -101,7 +101,7 @@ type Error struct {
 	cause   error
 	message template  // how Message was formatted
 	hint    template  // how Hint was formatted
-	stack   []uintptr // where it was created; nil for a decoded error
+	stack   []uintptr // where the error was created; nil for a decoded error
 }
 
 // template is a format string with its arguments.

@@ -192,7 +192,7 @@ type WantedCertificate struct {
 func (s *State) WantedCertificates() func(yield func(WantedCertificate) bool) {
 	settings := s.Settings()
 	wanted := func(host string) bool { return len(host) <= maxDomain && CertifiableHost(host) }
-	served := func(host string) bool { return wanted(host) && host != settings.APIDomain } // names already yielded for a project
+	served := func(host string) bool { return wanted(host) && host != settings.APIDomain } // reports whether a project may serve the host
 	return func(yield func(WantedCertificate) bool) {
 		if settings.APIDomain != "" && wanted(settings.APIDomain) && !yield(WantedCertificate{Name: settings.APIDomain}) {
 			return

@@ -10,7 +10,7 @@ type NetworkState struct {
 	Nodes map[string]*NetworkNode `json:"nodes,omitempty"` // keyed by node ID
 	// Services holds the address of each service, by project and service. A plain deployment is the service "".
 	Services    map[string]map[string]Offset `json:"services,omitempty"`
-	LastSubnet  Subnet                       `json:"last_subnet,omitempty"` // the most recently allocated service address
+	LastSubnet  Subnet                       `json:"last_subnet,omitempty"` // the most recently allocated subnet
 	LastService Offset                       `json:"last_service,omitempty"`
 	Indexes
 }

@@ -65,7 +65,7 @@ func (d *Deployment) newChild(service Service) *Deployment {
 	if c.Scheduling = service.Scheduling; c.Spec.Replicas > 1 {
 		c.Scale, c.Spec.Replicas, c.Spec.Container.ImageVolumes = int(c.Spec.Replicas), 1, ImageVolumesFresh
 	}
-	if c.OneShot { // the service must run on the same node as the services whose volumes it mounts
+	if c.OneShot { // a one-shot service runs at the same time as the services whose volumes it mounts
 		c.Spec.Container.Overlap = true
 	}
 	if c.Preview {

@@ -28,7 +28,7 @@ func (c *call) actor() string {
 // checkNewUser rejects a name that could be mistaken for another actor's. Only a cluster administrator may reuse a token's name.
 func (c *call) checkNewUser(state *fsm.State, name string) error {
 	if state.User(name) != nil {
-		return nil // Apply rejects it, or replays the request
+		return nil // Apply rejects the duplicate user, or replays a retried request
 	}
 	forms := skeletonsOf(name)
 	if strings.ContainsAny(forms.folded, ": ") || forms.folded == "" {
@@ -58,8 +58,8 @@ func similarUser(state *fsm.State, name string) *fsm.User {
 	return nil
 }
 
-// skeletons are the forms in which names are compared. There are two because a capital can pass for its own lower case or for
-// another letter: "Ian" for both "ian" and "lan".
+// skeletons are the forms in which names are compared. There are two because an upper-case letter can be mistaken for its
+// lower-case form or for another letter: "Ian" resembles both "ian" and "lan".
 type skeletons struct{ folded, shaped string }
 
 func (a skeletons) match(b skeletons) bool { return a.folded == b.folded || a.shaped == b.shaped }
@@ -67,7 +67,7 @@ func (a skeletons) match(b skeletons) bool { return a.folded == b.folded || a.sh
 func skeletonsOf(name string) skeletons {
 	name = strings.Map(func(r rune) rune {
 		if r > unicode.MaxASCII && unicode.In(r, unicode.Cf, unicode.Variation_Selector, unicode.Other_Default_Ignorable_Code_Point) {
-			return -1 // invisible
+			return -1 // skip invisible characters
 		}
 		return r
 	}, norm.NFKD.String(name))

@@ -24,7 +24,7 @@ var auditParams = []string{"who", "action", "object", "refused", "since", "until
 // auditFilter selects audit records. An empty field matches everything.
 type auditFilter struct {
 	who     string // actor, token or address
-	user    bool   // who is a username, so a token of the same name must not match
+	user    bool   // the filter names a user, so a token of the same name must not match
 	action  string // command kind, or its prefix before a dot
 	object  string // object or project
 	refused string // "true" or "false"
@@ -104,7 +104,7 @@ func (s *server) listAudit(c *call) error {
 // exportAudit writes all matching records in one response, newest first, as CSV or JSON lines.
 func (s *server) exportAudit(c *call, format string, wanted func(*fsm.Audit) bool) error {
 	c.extend(time.Time{}, time.Now().Add(longWrite))
-	defer c.extend(time.Time{}, time.Time{}) // the connection may serve other requests
+	defer c.extend(time.Time{}, time.Time{}) // clear the deadline: the connection may serve other requests
 	h := c.Writer.Header()
 	write := auditLines(c.Writer)
 	h.Set("Content-Type", api.ContentTypeJSONLines)

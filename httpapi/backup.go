@@ -41,7 +41,7 @@ func (s *server) makeBackup(c *call) error {
 		s.Logger.Warn("backup was interrupted", "error", err, "actor", c.actor(), "request_id", c.id)
 		panic(http.ErrAbortHandler)
 	}
-	c.extend(time.Time{}, time.Time{}) // the connection may serve other requests
+	c.extend(time.Time{}, time.Time{}) // clear the deadline: the connection may serve other requests
 	s.Logger.Info("backup created", "actor", c.actor(), "request_id", c.id)
 	return nil
 }

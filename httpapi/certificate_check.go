@@ -104,7 +104,7 @@ func readKey(text string) (crypto.Signer, error) {
 		case block.Type == "ENCRYPTED PRIVATE KEY" || block.Headers["DEK-Info"] != "":
 			return nil, badKey("the private key is encrypted with a password").WithHint("decrypt it first (the cluster stores it encrypted): openssl pkey -in <file> -out key.pem")
 		case !strings.HasSuffix(block.Type, "PRIVATE KEY"):
-			continue // parameters, or a certificate
+			continue // skip blocks that hold parameters or a certificate
 		}
 		for _, parse := range []func([]byte) (any, error){x509.ParsePKCS8PrivateKey,
 			func(der []byte) (any, error) { return x509.ParsePKCS1PrivateKey(der) }, func(der []byte) (any, error) { return x509.ParseECPrivateKey(der) }} {

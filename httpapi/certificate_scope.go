@@ -57,7 +57,7 @@ func (c *call) scopeCertificate(state *fsm.State, set *fsm.CertificateSet) error
 	hosts, projects := []string{set.Name}, []string{c.about}
 	for _, host := range state.CoveredHosts(set.Issued.Hosts) {
 		if c.foreignHost(state, host) {
-			// A host matched by a wildcard is not named: the caller may not know of it.
+			// Do not name a host that a wildcard matched: the caller may not be allowed to know about it.
 			if !slices.Contains(set.Issued.Hosts, host) {
 				_, parent, _ := strings.Cut(host, ".")
 				host = "*." + parent
@@ -71,7 +71,7 @@ func (c *call) scopeCertificate(state *fsm.State, set *fsm.CertificateSet) error
 	}
 	if recorded {
 		set.Projects = slices.Compact(slices.Sorted(slices.Values(projects)))
-	} else { // without a recorded scope it is served only for the hosts that the caller has now
+	} else { // without a recorded scope, the certificate is served only for the hosts that the caller has now
 		set.Issued.Hosts = hosts
 	}
 	return nil

@@ -105,7 +105,7 @@ func singleDocument(raw []byte) (sentJSON, error) {
 	if json.Valid(raw) {
 		return raw, checkValues(raw)
 	}
-	dec := json.NewDecoder(bytes.NewReader(raw)) // decode it to get a precise error
+	dec := json.NewDecoder(bytes.NewReader(raw)) // decode the input to get a precise error
 	var doc json.RawMessage
 	if err := dec.Decode(&doc); err != nil {
 		var syntax *json.SyntaxError

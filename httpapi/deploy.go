@@ -191,7 +191,8 @@ func (c *call) noQuery() error {
 	return nil
 }
 
-// resolve puts the request's spec into its command, over the defaults or the settings that it inherits, without variables.
+// resolve sets the command's spec: the request's settings applied over the defaults or the inherited settings. It does not
+// set variables.
 func (s *server) resolve(c *call, r *request, field string) (inheritance, error) {
 	base, err := s.inherited(c, r.Deploy)
 	if err == nil {
@@ -286,8 +287,8 @@ func (s *server) checkSource(c *call, source fsm.Source) error {
 	return s.Replica.State().CheckSource(c.Param("project"), source)
 }
 
-// inField attributes another package's error to a request field: the error's own field prefixed with object, or
-// otherwise if it names none.
+// inField attributes another package's error to a request field. It prefixes the error's own field with object,
+// or uses the argument otherwise if the error names no field.
 func inField(err error, object, otherwise string) error {
 	e := *errs.From(err)
 	if e.Field == "" {
@@ -306,7 +307,7 @@ func (s *server) beginUpload(c *call) (done func(), err error) {
 		return nil, errs.New(errs.TooMany, "this node is already receiving %d uploads", s.MaxUploads).WithHint("retry, or use another node")
 	}
 	return func() {
-		c.extend(time.Time{}, time.Time{}) // the connection may serve other requests
+		c.extend(time.Time{}, time.Time{}) // clear the deadline: the connection may serve other requests
 		s.uploads.Add(-1)
 	}, nil
 }

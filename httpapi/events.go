@@ -110,7 +110,7 @@ func (s *server) beginStream(c *call) (out *eventWriter, done func(), err error)
 	h.Set("X-Accel-Buffering", "no")
 	c.Writer.WriteHeader(http.StatusOK)
 	return &eventWriter{call: c, flush: http.NewResponseController(c.Writer)}, func() {
-		c.extend(time.Time{}, time.Time{}) // the connection may serve other requests
+		c.extend(time.Time{}, time.Time{}) // clear the deadline: the connection may serve other requests
 		s.streams.Add(-1)
 	}, nil
 }
@@ -121,7 +121,7 @@ type feed struct {
 	since   uint64
 	only    string // deployment ID; "" for all deployments
 	project string // limits the feed to one project; "" for all
-	number  uint64 // number of the deployment in only
+	number  uint64 // deployment number, if the feed is for one deployment
 	ended   bool   // no more events will follow
 }
 

@@ -10,15 +10,17 @@ import (
 	"kontiki/fsm"
 )
 
-// Fencer is the node's part in fencing after a recovery.
+// Fencer reads and changes a node's fencing state after a recovery.
 type Fencer interface {
 	// Fence returns the fence on this node, or nil.
 	Fence() *api.Fence
 	// Former returns the nodes that a recovery removed. Only the leader knows their state.
 	Former() []api.FormerNode
-	// Lift lifts the fence and returns the members that do not know yet; errs.Conflict if this node was never fenced.
+	// Lift lifts the fence and returns the members that have not received the change yet. It fails with
+	// errs.Conflict if this node was never fenced.
 	Lift(ctx context.Context) (pending []string, err error)
-	// Forget stops watching a former node and returns the members that do not know yet; errs.NotFound if there is no such node.
+	// Forget stops monitoring a former node and returns the members that have not received the change yet. It fails with
+	// errs.NotFound if there is no such node.
 	Forget(ctx context.Context, node string) (pending []string, err error)
 }
 

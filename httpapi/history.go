@@ -61,7 +61,7 @@ func (s *server) listDeployments(c *call) error {
 		return err
 	}
 	switch {
-	case c.canView(f.project): // for "", the caller sees all projects
+	case c.canView(f.project): // a role on "" (the cluster) covers all projects
 	case f.project != "":
 		return notFound("project", f.project)
 	default:
@@ -139,7 +139,7 @@ func keptPart(state *fsm.State, f filter, l listing) (p part) {
 func (s *server) pastPart(c *call, state *fsm.State, f filter, l listing, kept part) (past part, history *api.History) {
 	switch f.status {
 	case fsm.StatusQueued, fsm.StatusRunning, fsm.StatusActive:
-		return past, nil // these are never pruned
+		return past, nil // deployments with these statuses are never pruned
 	}
 	p := state.Project(f.project)
 	if p != nil && (l.after == "" && l.limit <= fsm.KeepDeployments && kept.floor != "" && f == filter{project: f.project} || complete(state, p)) {
@@ -190,8 +190,8 @@ func complete(state *fsm.State, p *fsm.Project) bool {
 	return kept+1 == p.NextNumber
 }
 
-// newest reports whether the first page of all deployments is complete without the mirror: no pruned deployment belongs
-// within it or, if it is the only page, after it.
+// newest reports whether the first page of all deployments is complete without the mirror. That is the case if no
+// pruned deployment would appear on the page or, if it is the only page, after it.
 func newest(state *fsm.State, kept part) bool {
 	since := uint64(0)
 	for i, d := range kept.found {
@@ -237,7 +237,7 @@ func (s *server) getDeployment(c *call) error {
 		return err
 	}
 	id := c.Param("id")
-	if d := state.Deployment(id); d != nil && d.IsParent() { // not cached: its services change without it
+	if d := state.Deployment(id); d != nil && d.IsParent() { // not cached: a parent's services can change while the parent does not
 		return c.reply(http.StatusOK, state.WithServices(d))
 	} else if d != nil {
 		return object(s, c, d)

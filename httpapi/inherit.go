@@ -10,14 +10,15 @@ import (
 	"kontiki/fsm"
 )
 
-// requested is the form of fsm.Origin.Requested.
+// requested is the JSON structure stored in fsm.Origin.Requested.
 type requested struct {
 	api.Spec
-	// Inherited stands in for fsm.Origin.Inherits below level 8.
+	// Inherited is used instead of fsm.Origin.Inherits below level 8.
 	Inherited bool `json:"inherited,omitempty"`
 }
 
-// inheritance is what a new deployment starts from before its request is applied.
+// inheritance holds the settings that a new deployment starts with, before the request's settings are
+// applied.
 type inheritance struct {
 	from  string // deployment ID; "" for the defaults
 	spec  fsm.Spec
@@ -70,7 +71,8 @@ func inherit(state *fsm.State, base *fsm.Deployment, preview bool) inheritance {
 	if state.CheckBuild(project.Name, spec.Build) != nil {
 		spec.Build.Credential, spec.Build.SSH = "", ""
 	}
-	// A domain that was removed from the project stays removed. Below level 8 any list would replace the project's.
+	// A domain that was removed from the project stays removed. Below level 8 an inherited list would replace
+	// all of the project's domains.
 	spec.Domains = slices.DeleteFunc(slices.Clone(spec.Domains), func(domain string) bool {
 		return !base.Status.InVain() && !base.Preview && !slices.Contains(project.Domains, domain) || state.CheckDomainClaim(project.Name, domain) != nil
 	})
@@ -101,7 +103,8 @@ func declared(d *fsm.Deployment) (fsm.Spec, fsm.SetBy) {
 	if d.SetBy != nil || d.Inherits != "" || d.Source.Type == fsm.SourceImage || json.Unmarshal(d.Requested, &asked) != nil || asked.Inherited {
 		return spec, setBy
 	}
-	// Nothing was recorded: what the request did not set came from the project file.
+	// The origins were not recorded, so assume that every setting that the request did not set came from the
+	// project file.
 	own := asked.WithDefaults()
 	for _, key := range own.ChangedKeys(fsm.DefaultSpec()) {
 		setBy[key] = fsm.SetByRequest
@@ -112,7 +115,8 @@ func declared(d *fsm.Deployment) (fsm.Spec, fsm.SetBy) {
 	return spec, setBy
 }
 
-// apply adds the inherited variables and origins to a command whose spec is the request over the inherited one.
+// apply adds the inherited variables and setting origins to a command. The command's spec already combines the
+// request with the inherited settings.
 func (h inheritance) apply(cmd *fsm.DeploymentCreate, level fsm.Level) {
 	if h.from == "" {
 		return

@@ -83,7 +83,7 @@ func (s *server) stuck(c *call) error {
 	if err != nil {
 		return err
 	}
-	out := api.StuckDeployments{Items: []api.StuckDeployment{}} // never null
+	out := api.StuckDeployments{Items: []api.StuckDeployment{}} // encode as [], not as null
 	for _, d := range found {
 		if c.canView(d.Project) {
 			out.Items = append(out.Items, d)

@@ -17,8 +17,8 @@ import (
 const (
 	// ledgerInterval is how long token uses are batched into one command.
 	ledgerInterval = 5 * time.Second
-	// At most maxDenials denied requests are recorded per caller and denialWindow, each route once, so that a caller
-	// cannot flood the audit log.
+	// At most maxDenials denied requests are recorded per caller in each denialWindow, and each route only once,
+	// so that a caller cannot flood the audit log.
 	maxDenials   = 10
 	denialWindow = fsm.Time(60 * 60 * 1000)
 )
@@ -83,7 +83,7 @@ func (l *Ledger) commit(ctx context.Context) error {
 		within, cancel := context.WithTimeout(ctx, waitForWrite)
 		result, err := l.replica.Propose(within, cmd)
 		cancel()
-		if err != nil && result.Err == nil { // Apply rejects a denial by design, which is what records it
+		if err != nil && result.Err == nil { // Apply always rejects this command; the rejection creates the audit record
 			return err
 		}
 	}

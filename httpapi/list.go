@@ -17,7 +17,7 @@ const (
 
 // listing holds the pagination parameters of a request.
 type listing struct {
-	kind  string // which list; another list's cursor is rejected
+	kind  string // identifies the list, so that a cursor from another list is rejected
 	limit int
 	after string // last position of the previous page; "" for the first page
 }

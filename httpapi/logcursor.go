@@ -18,13 +18,13 @@ import (
 // new streams resume at From. A line is skipped only if the node's clock is set back by more than logMargin.
 type logCursor struct {
 	Project string                 `json:"p"`
-	Since   fsm.Time               `json:"s,omitempty"` // for nodes that are not in Nodes
+	Since   fsm.Time               `json:"s,omitempty"` // start time for nodes that are not in Nodes
 	Nodes   map[string]*nodeCursor `json:"n,omitempty"`
 }
 
 type nodeCursor struct {
 	From   fsm.Time            `json:"f"`
-	Places map[string]logPlace `json:"s"` // by stream
+	Places map[string]logPlace `json:"s"` // keyed by stream
 }
 
 // logPlace is the position of a stream's last line and its time in milliseconds.
@@ -41,7 +41,7 @@ const (
 func (k *logCursor) String() string {
 	b, err := json.Marshal(k)
 	if err != nil {
-		panic(err) // strings and numbers only
+		panic(err) // cannot fail: the cursor holds only strings and numbers
 	}
 	return base64.RawURLEncoding.EncodeToString(b)
 }

@@ -39,7 +39,7 @@ func document(routes []route) []byte {
 	}
 	b, err := json.Marshal(doc)
 	if err != nil {
-		panic(err) // only maps, strings and lists get here
+		panic(err) // cannot happen: the document holds only maps, strings and lists
 	}
 	return b
 }

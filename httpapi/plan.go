@@ -42,20 +42,21 @@ func (s *server) planIn(c *call, state *fsm.State, in planRequest) api.Plan {
 	}
 	in.exclusive = in.exclusive || d.Keeping().Spec.Exclusive()
 	certain, possible := placement.Predict(state, s.hosts(c), in.queued, in.outcomes(live, plan.ImageData)...)
-	plan.Nodes = possible // any of them may have to stop a container
+	plan.Nodes = possible // the leader may choose any of these nodes, and a container may have to stop there
 	if project != nil {
 		plan.Number, plan.Domains = project.NextNumber, project.Domains
 		planAround(&plan, state, project)
 		planContainers(&plan, state, project, in)
 	}
 	if followsAnother(state, plan) && len(state.VolumeNodes(d.WithImageData(plan.ImageData))) == 0 && len(certain) < len(slices.Collect(state.Nodes())) {
-		certain = nil // placement will follow that of the earlier deployment
+		certain = nil // the nodes will depend on where the earlier deployment is placed
 	}
 	plan.Nodes, plan.NodesPending = append([]string{}, certain...), len(certain) < len(possible)
 	return plan
 }
 
-// hosts returns what the leader knows about disks and engines; nothing if it cannot be reached.
+// hosts returns the leader's information about the nodes' disks and engines, or nothing if the leader is
+// unreachable.
 func (s *server) hosts(c *call) map[string]placement.Host {
 	hosts := map[string]placement.Host{}
 	if leader, _ := s.leaderStatus(c.Request.Context()); leader != nil {
@@ -66,7 +67,8 @@ func (s *server) hosts(c *call) map[string]placement.Host {
 	return hosts
 }
 
-// outcomes returns the forms that the deployment may have once its artifact is known. imageData are the paths that it keeps.
+// outcomes returns the possible variants of the deployment once its artifact is known. imageData are the VOLUME paths whose
+// data it keeps.
 func (in planRequest) outcomes(live *fsm.Deployment, imageData []string) (all []*fsm.Deployment) {
 	if in.next.Artifact != nil {
 		return []*fsm.Deployment{in.next.Keeping()}
@@ -133,7 +135,7 @@ func planContainers(plan *api.Plan, state *fsm.State, project *fsm.Project, in p
 	for _, i := range active.Instances {
 		shared := stopFirst && slices.Contains(plan.Nodes, i.Node)
 		if plan.Preview && !shared {
-			continue // a preview replaces nothing; it still cannot share volumes
+			continue // a preview replaces no container, but cannot share exclusive volumes either
 		}
 		plan.Stops = append(plan.Stops, api.PlanContainer{Node: i.Node, Deployment: active.ID, Number: active.Number})
 		plan.StopFirst = plan.StopFirst || shared

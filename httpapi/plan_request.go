@@ -14,7 +14,7 @@ import (
 // planRequest is a deployment to plan.
 type planRequest struct {
 	queued *fsm.Deployment  // the deployment as queued, from which the leader chooses nodes
-	next   *fsm.Deployment  // with its project file, if that is known
+	next   *fsm.Deployment  // the deployment with its project file applied, if the file is known
 	kind   fsm.ArtifactKind // "" if unknown
 	// unread lists the kinds of change that a project file may still make once it is read. It is nil if there is no
 	// unread file.
@@ -77,7 +77,7 @@ func checkKind(kind fsm.ArtifactKind, image bool) error {
 	return nil
 }
 
-// placeholders stands in for variables whose values a plan does not need.
+// placeholders returns dummy values for variables, because a plan needs only their names.
 func placeholders(env map[string]string) map[string]fsm.Sealed {
 	out := map[string]fsm.Sealed{}
 	for name := range env {
@@ -118,8 +118,8 @@ func (r *request) draft(state *fsm.State, kind fsm.ArtifactKind, file *api.Spec)
 	return in
 }
 
-// assumeSameFile gives next what the live deployment got from its project file, so that an unchanged file causes no warnings.
-// Access rules are never assumed.
+// assumeSameFile copies the settings that the live deployment got from its project file to next, so that an unchanged file
+// causes no warnings. Access rules are never copied.
 func assumeSameFile(next, live *fsm.Deployment, asked api.Spec) {
 	spec, setBy := declared(live)
 	access := next.Spec.Edge.Access
@@ -138,8 +138,8 @@ func (in planRequest) changes(state *fsm.State) []api.PlanChange {
 	return append(plantext.Changes(state, in.next, in.unread...), plantext.LeftData(left)...)
 }
 
-// imageData splits the VOLUME paths of the live image into those whose data the new deployment keeps, provided that an unknown
-// image declares them too, and those whose data it does not get.
+// imageData splits the VOLUME paths of the live image into those whose data the new deployment keeps and those whose data it
+// does not get. If the new image is unknown, it is assumed to declare the same paths.
 func (in planRequest) imageData(live *fsm.Deployment) (kept, left []string) {
 	if live == nil || in.next.Preview {
 		return nil, nil
@@ -190,7 +190,7 @@ func (s *server) plan(c *call) error {
 		return noProject(name)
 	}
 	if live := state.ActiveOf(state.Project(name)); live != nil && (in.exclusive || in.unread != nil && !in.next.Preview && in.kind != fsm.ArtifactStatic) {
-		container := &in.next.Spec.Container // assume the live volumes
+		container := &in.next.Spec.Container // assume that the new deployment has the live deployment's volumes
 		container.Volumes, container.Overlap = live.Spec.Container.NamedVolumes(), !in.exclusive && live.Spec.Container.Overlap
 	}
 	plan := s.planIn(c, state, in)

@@ -16,7 +16,7 @@ import (
 )
 
 const (
-	maxLogLines = 1000            // per response
+	maxLogLines = 1000            // maximum lines per response
 	fetchLogs   = 3 * time.Second // timeout per node
 )
 
@@ -255,7 +255,7 @@ func (r *logReader) ended(state *fsm.State) bool {
 			continue
 		}
 		for _, w := range state.Workloads(d) {
-			if w.IsImage() && w.Serves(n.ID) && !w.Live() { // a live one was carried over, and belongs to a later deployment now
+			if w.IsImage() && w.Serves(n.ID) && !w.Live() { // a service that is still live belongs to a later deployment now
 				return false
 			}
 			for open := range state.PendingRepairs(n.ID) {

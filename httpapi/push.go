@@ -289,7 +289,7 @@ const pushAttempts = 16
 // deployment failed, the push is retried under the next ID.
 func (s *server) pushed(c *call, push fsm.HookPush) error {
 	sum := sha256.Sum256([]byte(push.Project + "\x00" + push.Delivery))
-	content := sha256.Sum256([]byte(push.Ref + "\x00" + push.Commit)) // keeps the result as long as for an idempotency key
+	content := sha256.Sum256([]byte(push.Ref + "\x00" + push.Commit)) // used as Command.Request, so that the result is kept for a day
 	for round := 0; ; round++ {
 		push.ID = fsm.NewID()
 		cmd := fsm.NewCommand(push, "webhook:"+push.Project)

@@ -103,7 +103,7 @@ type bodyCache struct {
 	mu    sync.RWMutex
 	young map[any][]byte
 	old   map[any][]byte
-	size  int // bytes in young
+	size  int // total size of the newer generation, in bytes
 }
 
 func (b *bodyCache) get(o any) ([]byte, bool) {

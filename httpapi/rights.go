@@ -90,8 +90,8 @@ func scopeName(project string) string {
 	return "project " + errs.Clip(project)
 }
 
-// requireRole returns nil if the role has covers the role needed, and otherwise an error that names the required role
-// and its scope.
+// requireRole returns nil if the caller's role covers the required role. Otherwise it returns an error that names the
+// required role and its scope.
 func requireRole(has, needed fsm.UserRole, of string) error {
 	if has.Covers(needed) && has != "" || needed == "" {
 		return nil

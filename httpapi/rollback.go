@@ -12,7 +12,8 @@ import (
 	"kontiki/internal/plantext"
 )
 
-// rollback runs an earlier deployment, a preview or the live one with the current variables, without pulling or building.
+// rollback handles a rollback, the promotion of a preview, or a redeploy of the live deployment with the current
+// variables. Nothing is pulled or built.
 func (s *server) rollback(c *call) error {
 	var in api.Rollback
 	if err := c.decodeJSON(&in); err != nil {
@@ -54,7 +55,7 @@ func (s *server) rollbackCommand(c *call, in api.Rollback) (b fsm.DeploymentRoll
 }
 
 func redeployment(d *fsm.Deployment) planRequest {
-	if d.Artifact == nil { // it has services
+	if d.Artifact == nil { // the target has services
 		return planRequest{queued: d, next: d, kind: fsm.ArtifactImage}
 	}
 	return planRequest{queued: d, next: d, kind: d.Artifact.Kind}
@@ -91,7 +92,7 @@ func (s *server) planRollback(c *call) error {
 	}
 	users := maps.Clone(target.Spec.Edge.Access.Users)
 	for name := range users {
-		users[name] = "" // a plan has no password hashes
+		users[name] = "" // a plan must not reveal password hashes
 	}
 	plan.Target.Spec.Edge.Access.Users = users
 	return c.reply(http.StatusOK, plan)

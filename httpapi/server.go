@@ -28,7 +28,7 @@ type server struct {
 	streams      atomic.Int64  // open streams
 	uploads      atomic.Int64  // uploads in progress
 	deliveries   atomic.Int64  // webhook deliveries being read
-	large        atomic.Int64  // those deliveries that exceed largeDelivery
+	large        atomic.Int64  // webhook deliveries being read that exceed largeDelivery
 	bodies       bodyCache
 	document     []byte // the OpenAPI document
 	exporter     *monitor.Exporter
@@ -76,7 +76,7 @@ func (s *server) engine() *gin.Engine {
 // route is one entry in the route table.
 type route struct {
 	method string
-	path   string // in gin's form
+	path   string // in gin's syntax, with :name parameters
 	about  string // one sentence for the OpenAPI document
 	query  []string
 	open   bool     // needs no API token
@@ -125,7 +125,7 @@ const longWrite = 2 * time.Minute
 // takeLong extends the response deadline to longWrite. Call done to clear it.
 func (c *call) takeLong() (done func()) {
 	c.extend(time.Time{}, time.Now().Add(longWrite))
-	return func() { c.extend(time.Time{}, time.Time{}) } // the connection may serve other requests
+	return func() { c.extend(time.Time{}, time.Time{}) } // clear the deadline: the connection may serve other requests
 }
 
 // serve wraps a route's handler with request IDs, authorisation, error handling and metrics.

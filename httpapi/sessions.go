@@ -20,7 +20,7 @@ func (s *server) listSessions(c *call) error {
 		if t.ID <= l.after || !t.Session || c.rights.User == nil || t.User != c.rights.User.Name {
 			continue
 		}
-		if _, err := state.RightsOf(t, now); err != nil { // expired, or its token was revoked
+		if _, err := state.RightsOf(t, now); err != nil { // the session has expired, or its token was revoked
 			continue
 		}
 		if !p.add(api.Session{ID: t.ID, This: c.session != nil && t.ID == c.session.ID, Address: t.Address, CreatedAt: t.CreatedAt, LastUsedAt: t.LastUsedAt, ExpiresAt: t.ExpiresAt}, t.ID) {

@@ -102,7 +102,7 @@ func loneSurrogate(doc []byte) int {
 		unit := escaped(doc[at:])
 		switch {
 		case unit < 0xd800 || unit > 0xdfff:
-			at++ // what is escaped may be a backslash
+			at++ // skip the escaped character, which may be a backslash
 		case unit < 0xdc00 && escaped(doc[at+6:])&^0x3ff == 0xdc00:
 			at += 11
 		default:
@@ -117,6 +117,6 @@ func escaped(text []byte) uint64 {
 	if len(text) < 6 || text[0] != '\\' || text[1] != 'u' {
 		return 0
 	}
-	unit, _ := strconv.ParseUint(string(text[2:6]), 16, 16) // valid JSON has digits there
+	unit, _ := strconv.ParseUint(string(text[2:6]), 16, 16) // cannot fail: valid JSON has four hex digits here
 	return unit
 }

@@ -27,7 +27,7 @@ func (s *server) signInWithToken(c *call) error {
 	}
 	secret, session, err := s.replicatedSession(c)
 	if errs.Transient(err) || errs.CodeOf(err) == errs.UpgradePending {
-		// The secret is a new one, because the failed proposal may still be committed.
+		// Use a new secret, because the failed proposal may still be committed.
 		secret, session = s.newTokenSession(c)
 		session.Session, session.CreatedAt = true, fsm.Now()
 		s.signInState.local.add(&session)

@@ -34,8 +34,8 @@ func (s *server) listTokens(c *call) error {
 	return p.answer(c)
 }
 
-// managesToken reports whether the caller may see and revoke a token. A cluster administrator governs all tokens. Other
-// callers govern their own tokens, those created with the current token, and those limited to projects that they
+// managesToken reports whether the caller may see and revoke a token. A cluster administrator manages all tokens. Other
+// callers manage their own tokens, those created with the current token, and those limited to projects that they
 // administer.
 func (c *call) managesToken(t *fsm.Token) bool {
 	switch {

@@ -225,7 +225,8 @@ func (s *server) setUser(c *call) error {
 	if err != nil {
 		return err
 	}
-	// A user without a role on the caller's projects can be given one, but has none to remove.
+	// The caller may give a role to a user who has none on the caller's projects, but there is no role to
+	// remove.
 	if u == nil || len(in.Grants) == 0 && len(c.ownGrants(u.Grants)) == 0 {
 		return notFound("user", c.Param("name"))
 	}

@@ -13,10 +13,11 @@ import (
 	"kontiki/fsm"
 )
 
-// VolumeData is what the API needs to restore missing volumes.
+// VolumeData restores missing volumes for the API.
 type VolumeData interface {
-	// Stage stores those of the named volumes that a volume archive contains on this node. They are kept until release is called, and
-	// afterwards for as long as the state refers to them. It returns errs.InvalidArchive if the archive is damaged or has none of them.
+	// Stage extracts the named volumes from a volume archive and stores them on this node, skipping any that the archive
+	// lacks. They are kept until release is called, and afterwards for as long as the state refers to them. It returns
+	// errs.InvalidArchive if the archive is damaged or has none of them.
 	Stage(ctx context.Context, archive io.Reader, names []string) (data fsm.KeptVolumes, release func(), err error)
 	// Manual returns the engine's name for a missing volume on a node, and the command that creates it there.
 	Manual(cluster, node string, p *fsm.Project, r fsm.VolumeRecord) (name, create string)
@@ -149,7 +150,7 @@ func (s *server) restoreVolumes(c *call) error {
 	for _, r := range missing {
 		names = append(names, r.Name)
 	}
-	body := &uploadBody{call: c, from: c.Request.Body, limit: math.MaxInt64} // the store refuses what the disk has no room for
+	body := &uploadBody{call: c, from: c.Request.Body, limit: math.MaxInt64} // no size limit is needed: the store rejects data that does not fit on the disk
 	data, release, err := s.VolumeData.Stage(c.Request.Context(), body, slices.Compact(names))
 	c.extend(time.Time{}, time.Now().Add(uploadResponseTimeout))
 	if err != nil {

@@ -5,7 +5,7 @@ import "slices"
 // Belongings lists the resources that a node owns on a Docker engine. They remain there if the node goes away.
 type Belongings struct {
 	Containers []Belonging `json:"containers"`
-	Volumes    []Belonging `json:"volumes"` // including their data
+	Volumes    []Belonging `json:"volumes"` // a volume's data belongs to the node too
 }
 
 // Belonging is one container or volume.

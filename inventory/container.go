@@ -7,21 +7,21 @@ import "time"
 type ContainerState struct {
 	Project    string
 	Deployment string
-	Container  string // ID
+	Container  string // container ID
 	Name       string
 	State      string // as the engine reports it: created, running, paused, restarting, removing, exited or dead
-	Running    bool   // and neither paused nor restarting
+	Running    bool   // running, and neither paused nor restarting
 	Unhealthy  bool   // the engine's health check is failing
 	Starting   bool   // the engine's health check has not passed yet
 	Copied     bool   // briefly paused while its volumes are copied
 	CutOff     bool   // running but disconnected from its network, so its port is not published
 	Restarts   int    // the engine's restart count
 	Started    time.Time
-	Image      string // ID
-	Config     string // digest of the configuration that it was created with
-	Reason     string // why it is not running
-	LastExit   string // how it last exited, even if it is running again; "" if no exit is known
-	Endpoint   string // URL at which this node reaches it; "" if it publishes no port or is disconnected
+	Image      string // image ID
+	Config     string // digest of the configuration that the container was created with
+	Reason     string // why the container is not running
+	LastExit   string // how the container last exited, even if it is running again; "" if no exit is known
+	Endpoint   string // URL at which this node reaches the container; "" if it publishes no port or is disconnected
 }
 
 // ContainerOrder is the desired state of a container, limited to what inspecting it can verify. Empty fields are
@@ -29,7 +29,7 @@ type ContainerState struct {
 type ContainerOrder struct {
 	Name   string
 	Config string // as in ContainerState
-	Image  string // ID; "" for a static file server, whose configuration names the image
+	Image  string // image ID; "" for a static file server, whose configuration names the image
 	// Listens reports whether the application has a port for incoming requests.
 	Listens bool
 }

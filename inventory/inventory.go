@@ -38,8 +38,8 @@ type Unserved struct {
 	Address string `json:"address"` // host:port, as configured
 }
 
-// Holding describes what a node has of a project whose live deployment it should serve. For a container deployment,
-// Release, Current and Webroot are always true.
+// Holding describes a project's files and container on a node that should serve its live deployment. For a
+// container deployment, Release, Current and Webroot are always true.
 type Holding struct {
 	Project    string     `json:"project"`
 	Deployment string     `json:"deployment"` // the live deployment at the time of the inspection
@@ -57,13 +57,13 @@ type Container struct {
 	State    string           `json:"state"` // missing, or as the engine reports it: created, running, paused, restarting, removing, exited or dead
 	Health   fsm.HealthStatus `json:"judged"`
 	Restarts int              `json:"restarts"` // the engine's restart count
-	Image    string           `json:"image"`    // ID
+	Image    string           `json:"image"`    // image ID
 	AsSpec   bool             `json:"as_spec"`  // image, configuration and name match the desired state
 	Reason   string           `json:"reason,omitempty"`
 	Ports    []string         `json:"ports,omitempty"`
-	// StartedAt is when it last started, by the engine's clock.
+	// StartedAt is when the container last started, by the engine's clock.
 	StartedAt fsm.Time `json:"started_at,omitzero"`
-	// LastExit describes how it last exited, even if it is running again.
+	// LastExit describes how the container last exited, even if it is running again.
 	LastExit string `json:"last_exit,omitempty"`
 
 	// Judged is a copy of Health in decoded values. It is never encoded.

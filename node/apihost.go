@@ -26,7 +26,7 @@ func (n *Node) apiOnIngress() http.Handler {
 			_ = conn.SetReadDeadline(now.Add(apiReadTimeout))
 		}
 		_ = conn.SetWriteDeadline(now.Add(apiWriteTimeout))
-		defer func() { _ = conn.SetWriteDeadline(time.Time{}) }() // the connection may serve other requests
+		defer func() { _ = conn.SetWriteDeadline(time.Time{}) }() // clear the deadline: the connection may serve other requests
 		ctx, cancel := context.WithCancel(r.Context())
 		defer cancel()
 		defer context.AfterFunc(n.apiCtx, cancel)()

@@ -30,8 +30,8 @@ func (n *Node) openKeys() error {
 		return fmt.Errorf("load the node's keys: %w", err)
 	}
 	if bundle.ID() != n.identity.NodeID || bundle.ClusterID() != n.identity.ClusterID {
-		return errs.New(errs.IdentityMismatch, "the keys in %s belong to node %q of cluster %s, and the data to node %q", n.cfg.path("tls"),
-			bundle.ID(), bundle.ClusterID(), n.identity.NodeID).WithHint("restore the directory as it was, or join again under a new ID")
+		return errs.New(errs.IdentityMismatch, "the keys in %s belong to node %q of cluster %s, but the data directory belongs to node %q", n.cfg.path("tls"),
+			bundle.ID(), bundle.ClusterID(), n.identity.NodeID).WithHint("restore the original directory, or join again under a new ID")
 	}
 	if err := claimLog(n.cfg.path("raft"), n.identity); err != nil {
 		return err

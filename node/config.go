@@ -34,18 +34,18 @@ type Config struct {
 	// IngressTLSAddr is the listen address for HTTPS traffic to projects. If empty, it is the host of IngressAddr with
 	// the port of DefaultIngressTLSAddr.
 	IngressTLSAddr string
-	Advertise      string            // host name or IP by which the others reach this node
+	Advertise      string            // host name or IP address at which other nodes reach this node
 	Peers          map[string]string // cluster addresses by node ID, for when all nodes have changed address
 	Trusted        []netip.Prefix    // proxies whose X-Forwarded headers and PROXY protocol are trusted
 	Engine         string            // EngineAuto, EngineEmbedded or EngineDocker
 	EmbeddedSites  bool              // serve static sites from this process even if the node has a Docker engine
 	EngineHint     string            // hint on how to get a Docker engine; "" for the default hint
 	DockerHost     string            // address of the Docker engine; "" for the default
-	Labels         map[string]string // for the placement constraints of services
+	Labels         map[string]string // node labels, matched by the placement constraints of services
 	Mirror         MirrorConfig
-	Settings       []byte         // what Init, Join and Restore write to SettingsFile; nil for nothing
-	MaxUpload      int64          // bytes, 0 for 512 MiB
-	Timing         cluster.Timing // of the Raft group; zero fields for the defaults
+	Settings       []byte         // settings that Init, Join and Restore write to SettingsFile; nil to write none
+	MaxUpload      int64          // maximum upload size in bytes; 0 for 512 MiB
+	Timing         cluster.Timing // Raft timeouts; zero fields use the defaults
 	Builds         int            // maximum concurrent image builds; 0 for half the cores
 	StopWithin     time.Duration  // graceful shutdown timeout; 0 for DefaultStopWithin
 	Logger         *slog.Logger
@@ -139,12 +139,12 @@ func (c Config) validate() error {
 	for _, a := range []struct{ field, addr string }{
 		{"cluster_addr", c.ClusterAddr}, {"api_addr", c.APIAddr}, {"ingress_addr", c.IngressAddr}, {"ingress_tls_addr", c.IngressTLSAddr},
 	} {
-		if a.addr == "" { // the default is skipped if its port is taken
+		if a.addr == "" { // the default HTTPS address is skipped if its port is in use
 			continue
 		}
 		_, port, err := net.SplitHostPort(a.addr)
 		if err != nil {
-			return errs.New(errs.Invalid, "%s is %q, which is not a listen address", a.field, a.addr).WithField(a.field).WithHint("use host:port or :port")
+			return errs.New(errs.Invalid, "%s: %q is not a valid listen address", a.field, a.addr).WithField(a.field).WithHint("use host:port or :port")
 		}
 		if other, taken := ports[port]; taken && port != "0" {
 			return errs.New(errs.Invalid, "%s and %s have the same port %s", other, a.field, port).WithField(a.field).WithHint("use a different port for each")
@@ -152,7 +152,7 @@ func (c Config) validate() error {
 		ports[port] = a.field
 	}
 	if c.Builds < 0 || c.Builds > 1000 {
-		return errs.New(errs.Invalid, "invalid builds %d", c.Builds).WithField("builds").WithHint("use 1 to 1000, or omit it for half the cores")
+		return errs.New(errs.Invalid, "invalid builds %d", c.Builds).WithField("builds").WithHint("use 1 to 1000, or omit it to use half the number of CPU cores")
 	}
 	switch c.Engine {
 	case EngineAuto, EngineEmbedded, EngineDocker:

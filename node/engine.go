@@ -57,7 +57,7 @@ func (n *Node) openEngine(ctx context.Context) (engine.SiteServers, error) {
 		case n.cfg.Engine == EngineDocker || n.identity.Docker:
 			return nil, err
 		default:
-			n.cfg.Logger.Warn("without a Docker engine the node serves only static sites; restart it when there is one",
+			n.cfg.Logger.Warn("without a Docker engine the node serves only static sites; restart the node once Docker is available",
 				"error", err)
 		}
 	}

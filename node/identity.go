@@ -19,14 +19,14 @@ import (
 type Identity struct {
 	ClusterID   string `json:"cluster_id"`
 	NodeID      string `json:"node_id"`
-	Incarnation string `json:"incarnation"`  // of this data directory
-	Fingerprint string `json:"fingerprint"`  // of the cluster's CA
+	Incarnation string `json:"incarnation"`  // unique ID of this data directory
+	Fingerprint string `json:"fingerprint"`  // fingerprint of the cluster's CA
 	ClusterAddr string `json:"cluster_addr"` // listen addresses
 	APIAddr     string `json:"api_addr"`
 	IngressAddr string `json:"ingress_addr"`
 	// IngressTLSAddr is "" if the default is used.
 	IngressTLSAddr string `json:"ingress_tls_addr,omitempty"`
-	Advertise      string `json:"advertise"` // host others reach this node by
+	Advertise      string `json:"advertise"` // host name or IP address at which other nodes reach this node
 	// Started is set once the node has had Raft state. From then on an empty log means data loss, not a new node.
 	Started bool `json:"started"`
 	// Served is set once the node has served traffic. From then on it starts even if another process holds its ingress
@@ -60,7 +60,7 @@ func LoadIdentity(dataDir string) (Identity, error) {
 		return id, fmt.Errorf("read identity: %w", err)
 	}
 	if err := json.Unmarshal(b, &id); err != nil || id.NodeID == "" || id.ClusterID == "" {
-		return id, errs.New(errs.StateCorrupt, "%s cannot be read", path).
+		return id, errs.New(errs.StateCorrupt, "the identity file %s is corrupt", path).
 			WithHint("move the data directory away, remove the node with kontiki peers remove on another node, and join again under a new ID")
 	}
 	return id, nil
@@ -111,9 +111,9 @@ func checkEmpty(dataDir string) error {
 	if len(entries) > 0 {
 		e := errs.New(errs.Exists, "the data directory %s is not empty", dataDir).WithField("data")
 		if _, err := LoadIdentity(dataDir); errs.CodeOf(err) == errs.NotFound {
-			return e.WithHint("choose another directory; this one belongs to no node, so if an interrupted kontiki init, join or restore left it, remove it and try again")
+			return e.WithHint("choose another directory; if this one was left by an interrupted kontiki init, join or restore, remove it and try again")
 		}
-		return e.WithHint("choose another one, or start the node that it belongs to: kontiki server --data %s", dataDir)
+		return e.WithHint("choose another directory, or start the node that owns this one: kontiki server --data %s", dataDir)
 	}
 	return nil
 }

@@ -22,7 +22,7 @@ import (
 // ingressListeners holds the ingress listeners and their servers.
 type ingressListeners struct {
 	plain, overTLS      ingressListener
-	ingress, ingressTLS *http.Server // they serve once the node has a state
+	ingress, ingressTLS *http.Server // the servers start once the node has state to serve from
 	// probes is a loopback address for health checks, used if another process held the HTTP port at startup; otherwise
 	// nil.
 	probes *listen.Reservation
@@ -62,7 +62,7 @@ func (n *Node) bind() error {
 	if n.apiListener, err = net.Listen("tcp", n.cfg.APIAddr); err != nil {
 		return listenError("api_addr", n.cfg.APIAddr, err)
 	}
-	n.onClose(func() { _ = n.apiListener.Close() }) // a server that ran has closed it already
+	n.onClose(func() { _ = n.apiListener.Close() }) // the listener is already closed if its server ran
 	switch err := n.reserve(&n.overTLS); {
 	case errors.Is(err, unix.EADDRINUSE):
 		n.reportPortInUse(&n.overTLS, err)
@@ -133,7 +133,7 @@ func (n *Node) startIngress(ctx context.Context, wg *sync.WaitGroup, fatal conte
 			continue
 		case !errors.Is(err, unix.EADDRINUSE) || e == &n.plain && n.probes == nil:
 			return err
-		case !reported: // two nodes that start at once can both have bound it
+		case !reported: // two nodes that start at the same time can both have bound the address
 			n.reportPortInUse(e, err)
 		}
 		wg.Go(func() {

@@ -45,6 +45,6 @@ func claimLog(dir string, id Identity) error {
 
 func logOwnerError(dir string, id Identity, problem string) error {
 	return errs.New(errs.IdentityMismatch, "the Raft log in %s %s, but this is node %q of cluster %s", dir, problem, id.NodeID, id.ClusterID).
-		WithHint("restore the directory as it was; if it is lost, move the data directory away, remove the node with "+
-			"kontiki peers remove %s on another one, and join again under a new ID", id.NodeID)
+		WithHint("restore the original directory; if it is lost, move the data directory away, remove the node with "+
+			"kontiki peers remove %s on another node, and join again under a new ID", id.NodeID)
 }

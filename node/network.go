@@ -19,7 +19,7 @@ func (n *Node) openNetwork(e network.Engine) error {
 	if err != nil {
 		return fmt.Errorf("find the data directory: %w", err)
 	}
-	host, _, _ := net.SplitHostPort(n.cfg.IngressAddr) // it was validated
+	host, _, _ := net.SplitHostPort(n.cfg.IngressAddr) // the address was validated earlier
 	n.network = network.NewManager(network.Config{Node: n.ID(), Dir: dir, Listen: n.cfg.ClusterAddr, PortHost: host, FSM: n.fsm, Engine: e,
 		Propose: func(ctx context.Context, cmd fsm.Command) (fsm.Result, error) { return n.cluster.Propose(ctx, cmd) },
 		Routes:  network.HostRoutes, Changed: func() { n.hints.Notify("", "the project network has changed") }, Logger: n.cfg.Logger})

@@ -42,7 +42,7 @@ import (
 // Node is one running node.
 type Node struct {
 	cfg      Config
-	identity Identity // as it was at the start
+	identity Identity // the identity at startup; see updateIdentity
 	stored   storedIdentity
 
 	// Raft and membership.

@@ -23,9 +23,9 @@ import (
 type Recovery struct {
 	Cluster  string   `json:"cluster"`
 	Node     string   `json:"node"`
-	Index    uint64   `json:"index"`    // of the last log entry
-	At       fsm.Time `json:"at"`       // time of that entry
-	Projects int      `json:"projects"` // in the state
+	Index    uint64   `json:"index"`    // index of the last log entry
+	At       fsm.Time `json:"at"`       // time of the last log entry
+	Projects int      `json:"projects"` // counts from the recovered state
 	Missing  []string `json:"missing"`  // digests of blobs that only other nodes had
 	Leave    []string `json:"leave"`    // nodes that the recovery removes and then rejects
 	// Volumes lists the volumes with data on the removed nodes. Their projects stay stopped until an operator decides.
@@ -58,7 +58,7 @@ func previewRecovery(ctx context.Context, dataDir, start string) (r Recovery, lc
 	if resync, err := cluster.ResyncPending(dir); err != nil {
 		return r, lc, err
 	} else if resync {
-		return r, lc, errs.New(errs.Conflict, "the state of node %q differed from that of the other nodes, and was about to be replaced", id.NodeID).
+		return r, lc, errs.New(errs.Conflict, "the state of node %q has diverged from the other nodes and was waiting for a resync", id.NodeID).
 			WithHint("recover the cluster on another node, or restore it from a backup: kontiki restore")
 	}
 	machine := fsm.New()
@@ -70,7 +70,7 @@ func previewRecovery(ctx context.Context, dataDir, start string) (r Recovery, lc
 	switch n := s.Node(id.NodeID); {
 	case n == nil:
 		return r, lc, errs.New(errs.RemovedPeer, "node %q is no longer a member of its cluster", id.NodeID).WithHint("recover the cluster on a node that is still a member")
-	case n.State == fsm.NodeLeaving: // it could not lead a cluster that it is about to leave
+	case n.State == fsm.NodeLeaving: // a node that is being removed cannot become the cluster's only member
 		return r, lc, errs.New(errs.Conflict, "node %q was being removed from its cluster", id.NodeID).WithHint("recover the cluster on another node, or restore it from a backup: kontiki restore")
 	}
 	r = describeRecovery(s, id)

@@ -102,7 +102,7 @@ func (o RestoreOptions) restore(ctx context.Context, m backup.Manifest) error {
 	}
 	machine := fsm.New()
 	err = withSingleVoter(ctx, o.Config, id, bundle, machine, restoreTimeout, func(ctx context.Context, c *cluster.Cluster) error {
-		if _, err := c.ReadIndex(ctx); err != nil { // wait until it leads and has applied the whole log
+		if _, err := c.ReadIndex(ctx); err != nil { // wait until the node is the leader and has applied the whole log
 			return err
 		}
 		return proposeAll(ctx, c, id, restoreCommands(machine.State(), id, m))

@@ -73,7 +73,7 @@ func (o RestoreOptions) dryRun(r io.Reader) (backup.Manifest, error) {
 func (o RestoreOptions) checkManifest(m backup.Manifest) error {
 	switch {
 	case m.Level > fsm.LevelNewest:
-		return errs.New(errs.UnknownCommand, "the backup is of a cluster at level %d, but this version supports only levels up to %d", m.Level, fsm.LevelNewest).
+		return errs.New(errs.UnknownCommand, "the backup is from a cluster at level %d, but this version supports only levels up to %d", m.Level, fsm.LevelNewest).
 			WithHint("restore it with version %s, which created it, or a later one", m.Version)
 	case slices.Contains(m.Nodes, o.NodeID):
 		return nodeIDTaken(o.NodeID)
@@ -82,7 +82,7 @@ func (o RestoreOptions) checkManifest(m backup.Manifest) error {
 }
 
 func nodeIDTaken(id string) error {
-	return errs.New(errs.Conflict, "a node %q is in the backup", id).WithField("node").
+	return errs.New(errs.Conflict, "node ID %q is already used in the backup", id).WithField("node").
 		WithHint("choose another ID: the former nodes may still be running, and the restored cluster rejects their IDs")
 }
 

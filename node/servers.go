@@ -35,7 +35,7 @@ func (s server) run(fatal context.CancelCauseFunc) {
 
 // serve registers a server for Run to start.
 func (n *Node) serve(name string, l net.Listener, h http.Handler) *http.Server {
-	n.onClose(func() { _ = l.Close() }) // a server that ran has closed it already
+	n.onClose(func() { _ = l.Close() }) // the listener is already closed if its server ran
 	s := n.httpServer(h)
 	n.servers = append(n.servers, server{name: name, listener: l, http: s})
 	return s
@@ -105,7 +105,7 @@ func listenError(field, addr string, err error) error {
 	return errs.New(errs.Invalid, "listen on %s: %w", addr, err).WithField(field).WithHint("if another process uses the port, choose another one")
 }
 
-// peers reaches the other nodes for the ingress.
+// peers implements ingress.Peers, which relays requests to other nodes.
 type peers struct{ n *Node }
 
 // Peer implements ingress.Peers.

@@ -11,7 +11,7 @@ import (
 
 // ErrResync is returned by Run when the leader has found that this node's state has diverged. The caller must open the
 // node again, in the same or a new process. It then starts with an empty log and receives the leader's snapshot.
-var ErrResync = errors.New("the node's state differs from that of the other nodes: it restarts to resync from the leader")
+var ErrResync = errors.New("the node's state differs from that of the other nodes; restarting to resync from the leader")
 
 // Run runs the node until ctx is cancelled or a fatal error occurs: a disk failure under the log, a log that this
 // version does not support, the node's removal, or the leader's command to resync (ErrResync). It returns nil only if ctx
@@ -81,7 +81,7 @@ func (n *Node) runWorkloads(ctx context.Context, fatal context.CancelCauseFunc) 
 		return
 	}
 	wg.Go(func() {
-		if n.readiness.IsCaughtUp() { // without a leader the node starts nothing, and serves what it has
+		if n.readiness.IsCaughtUp() { // without a leader the node starts no containers, but keeps serving the existing ones
 			n.readiness.AwaitProjects(ctx, n.agent.Settled, n.reconciled)
 		}
 		n.readiness.MarkServing()
@@ -126,8 +126,8 @@ func (n *Node) watchFatalErrors(ctx context.Context, fatal context.CancelCauseFu
 		n.cluster.SetStep(n.fsm.Timing())
 		n.admission.Tokens.Observe(n.fsm.State())
 		if c := n.fsm.State().Cluster(); c != nil && c.ID != n.identity.ClusterID {
-			fatal(errs.New(errs.IdentityMismatch, "this node belongs to cluster %s, and its log to cluster %s", n.identity.ClusterID, c.ID).
-				WithHint("restore %s as it was", n.cfg.path("raft")))
+			fatal(errs.New(errs.IdentityMismatch, "this node belongs to cluster %s, but its Raft log belongs to cluster %s", n.identity.ClusterID, c.ID).
+				WithHint("restore the original contents of %s", n.cfg.path("raft")))
 			return
 		}
 		if err := n.fsm.Halted(); err != nil {

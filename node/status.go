@@ -91,7 +91,7 @@ func (lc localClient) running(ctx context.Context) (upgrade.NodeStatus, error) {
 		out.Version, out.Unready, out.ClusterStatus, out.Level = response.Version, response.Unready, response.Group, response.Group.Upgrade.Level
 	case errs.CodeOf(err) != errs.NotFound:
 		out.Unready = err.Error()
-	case status.Leader == "": // an earlier version
+	case status.Leader == "": // the node runs an earlier version
 		out.Unready = "it has no leader"
 	}
 	out.Mirror = lc.mirror(ctx, out.ClusterStatus)

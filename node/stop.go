@@ -37,7 +37,7 @@ func (n *Node) stop() {
 	var wg sync.WaitGroup
 	wg.Go(func() { n.shutdown(inFlight, "ingress") })
 	wg.Go(func() {
-		leaving, cancelLeave := context.WithTimeout(inFlight, n.cfg.StopWithin/4) // a relayed stream would keep the other nodes from ever confirming
+		leaving, cancelLeave := context.WithTimeout(inFlight, n.cfg.StopWithin/4) // otherwise an open relayed stream would prevent the other nodes from confirming that they have stopped relaying
 		n.traffic.Leave(leaving)
 		cancelLeave()
 		go func() {

@@ -19,7 +19,7 @@ import (
 func (n *Node) openStorage() error {
 	store, err := blob.Open(n.cfg.path("blobs"))
 	if err != nil {
-		return fmt.Errorf("open the blobs: %w", err)
+		return fmt.Errorf("open the blob store: %w", err)
 	}
 	n.blobs = &replicate.Store{Node: n.ID(), Local: store, State: n.fsm.State, Voters: n.voters, Client: n.port.Client(),
 		ProposeAll: n.cluster.ProposeAll, Logger: n.cfg.Logger}
@@ -33,7 +33,7 @@ func (n *Node) openStorage() error {
 		return err
 	}
 	if n.local, err = static.Open(n.cfg.DataDir, syncer); err != nil {
-		return fmt.Errorf("open the releases: %w", err)
+		return fmt.Errorf("open the release store: %w", err)
 	}
 	n.onClose(n.local.Close)
 	return source.CleanClones(n.cfg.path(clonesDir))

@@ -11,13 +11,13 @@ import (
 	"kontiki/pki"
 )
 
-// owner returns the remover of a node's containers.
+// owner returns the component that lists and removes a node's containers.
 func (c Config) owner(clusterID, nodeID string) teardown.Owner {
 	return teardown.Owner{ClusterID: clusterID, NodeID: nodeID, DataDir: c.DataDir, Open: openContainerEngine, VolumeCommands: VolumeCommands, Logger: c.Logger}
 }
 
-// noteEngine records the engine that the node uses now. hadDocker means that it used one before; if the node no longer
-// has an engine and an older version did not record which, the configured one is assumed.
+// noteEngine records the engine that the node uses now. hadDocker means that it used an engine before. If it has none
+// now and an older version did not record the address, the configured address is assumed.
 func (n *Node) noteEngine(hadDocker bool) error {
 	switch {
 	case n.containers != nil:
@@ -59,7 +59,7 @@ func (n *Node) ownedResourcesOf(ctx context.Context, id string) (string, invento
 // CleanupOptions identifies the node whose containers to remove from this machine, without contacting the cluster. Set
 // either the data directory or the cluster and node IDs.
 type CleanupOptions struct {
-	Config            // DataDir, DockerHost and Logger
+	Config            // only DataDir, DockerHost and Logger are used
 	ClusterID, NodeID string
 }
 
@@ -92,10 +92,10 @@ func (o *CleanupOptions) identify() ([]string, error) {
 	}
 	if o.NodeID != "" && o.NodeID != id.NodeID || o.ClusterID != "" && o.ClusterID != id.ClusterID {
 		return nil, errs.New(errs.IdentityMismatch, "%s is the data directory of node %q of cluster %s", o.DataDir, id.NodeID, id.ClusterID).
-			WithHint("omit either --cluster and --node, or --data")
+			WithHint("pass either --data, or --cluster and --node, but not both")
 	}
 	o.ClusterID, o.NodeID = id.ClusterID, id.NodeID
-	if keys, err := pki.Load(o.path("tls")); err == nil && member.CheckDuplicateAt(id.NodeID, id.clusterAddr(), keys) != nil { // without keys it cannot run
+	if keys, err := pki.Load(o.path("tls")); err == nil && member.CheckDuplicateAt(id.NodeID, id.clusterAddr(), keys) != nil { // without its keys the node cannot be running
 		return nil, errs.New(errs.Conflict, "node %q is running and would restart its containers", id.NodeID).
 			WithHint("stop it first; to remove it from the cluster: kontiki peers remove %s", id.NodeID)
 	}

@@ -7,7 +7,8 @@ import (
 	"kontiki/internal/engine"
 )
 
-// watchEngine turns events of this node's serving containers into hints.
+// watchEngine sends the leader a hint for each engine event that affects one of this node's serving
+// containers.
 func (n *Node) watchEngine(ctx context.Context) {
 	if n.containers == nil {
 		return
@@ -35,8 +36,8 @@ func (n *Node) servesSite(project string) bool {
 	return false
 }
 
-// watchSites turns file changes in this node's live sites into hints. It verifies each change first, because the node
-// makes most of them itself.
+// watchSites sends the leader a hint when files in this node's live sites change. It verifies each change first,
+// because the node makes most of them itself.
 func (n *Node) watchSites(ctx context.Context) {
 	served := func() map[string]string {
 		out := map[string]string{}

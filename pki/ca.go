@@ -38,7 +38,7 @@ type CA struct {
 	cert    *x509.Certificate
 	key     *ecdsa.PrivateKey
 	derived map[string][]byte // derived keys inherited from the previous CA, by purpose
-	cross   [][]byte          // cross-certificates that lead from it to earlier CAs, newest first, DER
+	cross   [][]byte          // DER-encoded cross-certificates that link this CA to earlier ones, newest first
 }
 
 // NewCA creates the CA of a new cluster. clusterID becomes the host in every node's URI, so it must consist of up to

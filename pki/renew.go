@@ -33,7 +33,7 @@ type Span struct{ From, Until time.Time }
 
 func spanOf(c *x509.Certificate) Span { return Span{c.NotBefore.Add(backdate), c.NotAfter} }
 
-// Part returns the length of the span divided by of.
+// Part returns the span's length divided by the argument.
 func (s Span) Part(of int) time.Duration { return s.Until.Sub(s.From) / time.Duration(of) }
 
 // Left reports whether less than part remains until the span ends.
@@ -76,8 +76,8 @@ type Wish struct {
 	Hosts         []string // hosts that the node's certificate must be valid for
 }
 
-// Renewed returns the next bundle on the way to w, or b itself if nothing needs to change. It takes one step per call:
-// a CA is dropped only after the node's certificate has been reissued by another.
+// Renewed returns a bundle that is one step closer to the desired state w, or b itself if nothing needs to change. It
+// takes one step per call: a CA is dropped only after the node's certificate has been reissued by another.
 func (b *Bundle) Renewed(w Wish) (*Bundle, error) {
 	all := b.Authorities()
 	for _, ca := range w.Authorities {

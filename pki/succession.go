@@ -21,8 +21,8 @@ var succession = asn1.ObjectIdentifier{2, 25, 1637284510}
 
 // predecessor is the extension's content.
 type predecessor struct {
-	Certificate []byte // DER
-	Signature   []byte // by that CA, over the digest of its successor's public key
+	Certificate []byte // the predecessor's certificate, DER-encoded
+	Signature   []byte // the predecessor's signature over the digest of its successor's public key
 }
 
 // maxGenerations limits how many predecessors are followed.

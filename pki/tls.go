@@ -52,7 +52,8 @@ func APITLS(now func() *Bundle) *tls.Config {
 
 // PinnedTLS returns a client configuration for callers that have only the fingerprint of the cluster's CA, from a join
 // token or a context. It accepts only a server certificate signed by that CA or one of its successors. With any other
-// server the handshake fails with the error stranger. If only the validity period is wrong, the error says so instead.
+// server the handshake fails with the error passed as stranger. If only the validity period is wrong, the error says
+// so instead.
 func PinnedTLS(caFingerprint string, stranger error) *tls.Config {
 	return FollowingTLS(caFingerprint, stranger, func(string) {})
 }
@@ -145,7 +146,7 @@ func (b *Bundle) Signed(cs tls.ConnectionState) bool {
 }
 
 // verify checks that ca signed leaf, that both are currently valid, and that leaf names a node of the CA's cluster. It
-// returns an validityError if only the validity period is wrong.
+// returns a validityError if only the validity period is wrong.
 func verify(leaf, ca *x509.Certificate, usage x509.ExtKeyUsage) error {
 	roots := x509.NewCertPool()
 	roots.AddCert(ca)
