@@ -56,7 +56,8 @@ func TestSystemComposeRedeployAndRollback(t *testing.T) {
 		o.hosts, o.engines = append(o.hosts, h), append(o.engines, h.StartEngine(t, "").Host)
 	}
 	c := startCluster(t, 3, o)
-	tree, in := shopTree(t), api.Deploy{Spec: api.Spec{Env: map[string]string{"POSTGRES_IMAGE": postgresImage(t, c, o.engines[0])}}}
+	tree, in := shopTree(t), api.Deploy{Spec: api.Spec{Env: map[string]string{"CURRENCY": "EUR", "API_KEY": "hunter2",
+		"POSTGRES_IMAGE": postgresImage(t, c, o.engines[0])}}}
 	sql := func(query, want string) {
 		t.Helper()
 		c.serves(t, host("shop"), "/sql?q="+url.QueryEscape(query), want)
@@ -74,6 +75,7 @@ func TestSystemComposeRedeployAndRollback(t *testing.T) {
 
 	first := c.ends(t, c.upload(t, "shop", tree("v1", orders), in), fsm.StatusActive)
 	c.serves(t, host("shop"), "/", "v1")
+	c.serves(t, host("shop"), "/settings", "EUR hunter2 <nil>")
 	started, err := get(c.nodes[0], host("shop"), "/sql?q="+url.QueryEscape("SELECT pg_postmaster_start_time()"))
 	if err != nil {
 		t.Fatal(err)
@@ -124,6 +126,7 @@ func TestSystemComposeRedeployAndRollback(t *testing.T) {
 	})
 	t.Logf("%d requests", users.check(t))
 	sql(runs, "v1 v2 v3")
+	sql("SELECT string_agg(version, ' ' ORDER BY version) FROM hooks", "v1 v3")
 	sql("SELECT count(note) FROM orders", "0")
 	sql("SELECT pg_postmaster_start_time()", started)
 }

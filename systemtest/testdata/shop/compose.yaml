@@ -8,7 +8,9 @@ x-app: &app
 services:
   web:
     <<: *app
-    command: [web]
+    command: [web, "${CURRENCY}"]
+    pre_start: [{command: [record]}]
+    secrets: [api_key]
     ports: ["80:8080"]
     deploy: {replicas: 2}
   worker:
@@ -32,3 +34,6 @@ services:
 
 volumes:
   data:
+
+secrets:
+  api_key: {environment: API_KEY}

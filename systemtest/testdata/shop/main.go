@@ -1,8 +1,10 @@
 // Shop is the application of the compose tests. Its first argument selects the process:
 //
-//	web      adds an order for each request of /, and responds with VERSION; /sql?q= runs a query
+//	web      adds an order for each request of /, and responds with VERSION; /sql?q= runs a query, and /settings
+//	         returns the second argument and the secret api_key
 //	worker   marks orders as shipped by VERSION
 //	migrate  applies the new files in /migrations
+//	record   records that it ran for VERSION
 //	ping     exits with code 0 if the database accepts connections
 package main
 
@@ -37,6 +39,8 @@ func main() {
 		}
 	case "migrate":
 		err = migrate()
+	case "record":
+		_, err = query("CREATE TABLE IF NOT EXISTS hooks (version text); INSERT INTO hooks VALUES ('" + version + "')")
 	case "ping":
 		_, err = query("SELECT 1")
 	}
@@ -57,6 +61,10 @@ func web(ctx context.Context, version string) error {
 			return
 		}
 		fmt.Fprint(w, result)
+	})
+	http.HandleFunc("/settings", func(w http.ResponseWriter, _ *http.Request) {
+		key, err := os.ReadFile("/run/secrets/api_key")
+		fmt.Fprint(w, os.Args[2], " ", string(key), " ", err)
 	})
 	server, failed := &http.Server{Addr: ":8080"}, make(chan error, 1)
 	go func() { failed <- server.ListenAndServe() }()
