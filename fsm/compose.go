@@ -190,6 +190,9 @@ func (c *Compose) validateProcess() error {
 			return invalid("sysctls", "sysctl %q cannot be set for a container", clip(name)).
 				WithHint("only net.*, fs.mqueue.* and the kernel's IPC parameters are namespaced; set others on the node")
 		}
+		if strings.Contains(name, ".proxy_arp") || strings.HasSuffix(name, ".proxy_ndp") {
+			return invalid("sysctls", "sysctl %s would let the container answer for other containers' addresses", clip(name)).WithHint("remove it")
+		}
 	}
 	return nil
 }

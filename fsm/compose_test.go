@@ -11,6 +11,7 @@ func TestInvalidComposeSettings(t *testing.T) {
 	for name, c := range map[string]Compose{
 		"relative working directory": {WorkingDir: "app"},
 		"host sysctl":                {Sysctls: map[string]string{"vm.max_map_count": "1"}},
+		"proxy ARP":                  {Sysctls: map[string]string{"net.ipv4.conf.eth0.proxy_arp_pvlan": "1"}},
 		"ownership label":            {Labels: map[string]string{"kontiki.project": "other"}},
 		"prefixed capability":        {CapAdd: []string{"CAP_SYS_ADMIN"}},
 		"seccomp profile":            {SecurityOpt: []string{"seccomp={}"}},
