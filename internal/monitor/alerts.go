@@ -323,6 +323,9 @@ func contents(d *fsm.Deployment) (digests []string) {
 			digests = append(digests, digest)
 		}
 	}
+	if c := d.Spec.Container.Compose; c != nil && c.Files != "" {
+		digests = append(digests, c.Files)
+	}
 	return digests
 }
 

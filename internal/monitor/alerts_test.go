@@ -179,6 +179,15 @@ func TestLostContentIsCritical(t *testing.T) {
 	}
 }
 
+func TestLostMountedFilesAreReported(t *testing.T) {
+	d := new(fsm.Deployment)
+	d.Artifact = &fsm.Artifact{Content: "image"}
+	d.Spec.Container.Compose = &fsm.Compose{Files: "files"}
+	if got := contents(d); !cmp.Equal(got, []string{"image", "files"}) {
+		t.Errorf("the alert covers %v", got)
+	}
+}
+
 func TestUnhealthyProjectsRaiseAlerts(t *testing.T) {
 	for status, want := range map[fsm.HealthStatus]string{fsm.HealthUnhealthy: api.SeverityCritical, fsm.HealthDegraded: api.SeverityWarning,
 		fsm.HealthUnknown: api.SeverityCritical, fsm.HealthHealthy: "", fsm.HealthStarting: api.SeverityCritical, "": ""} {
