@@ -80,7 +80,7 @@ func Diff(before, after fsm.Spec, unread ...api.ChangeKind) []api.PlanChange {
 	d := diff{unread: unread}
 	d.volumes(before.Container.NamedVolumes(), after.Container.NamedVolumes())
 	d.names(api.ChangeDomain, "domain", before.Domains, after.Domains)
-	compare(&d, api.ChangeVariable, "variable", "update variable", before.Env, after.Env)
+	compare(&d, api.ChangeVariable, "variable", "update variable", withoutFiles(before.Env), withoutFiles(after.Env))
 	d.access(before.Edge.Access, after.Edge.Access)
 	custom := after.ChangedKeys(fsm.DefaultSpec())
 	for _, key := range before.ChangedKeys(after) {
@@ -93,6 +93,13 @@ func Diff(before, after fsm.Spec, unread ...api.ChangeKind) []api.PlanChange {
 		}
 	}
 	return d.changes
+}
+
+// withoutFiles removes the variables that hold a Compose application's env files and secret files.
+func withoutFiles(env map[string]fsm.Sealed) map[string]fsm.Sealed {
+	env = maps.Clone(env)
+	maps.DeleteFunc(env, func(name string, _ fsm.Sealed) bool { return strings.HasPrefix(name, fsm.PrivateVariable("")) })
+	return env
 }
 
 // Public is the change that removes all access rules.

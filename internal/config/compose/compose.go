@@ -27,6 +27,10 @@ const (
 	maxPorts     = 2048      // ports after expanding ranges
 )
 
+// maxDeclaration is the size limit in bytes of all services once they are sealed. They are proposed in one command, which is limited
+// to 256 KiB and also holds the project's settings.
+const maxDeclaration = 216 << 10
+
 // MaxSealedFile is the size limit in bytes of an env file, a config or a secret.
 const MaxSealedFile = 60 << 10
 

@@ -274,6 +274,7 @@ func TestLimits(t *testing.T) {
 		"expand to too much text":   {"compose.yaml": services(1), ".env": env},
 		"more than 1000 files":      {"compose.yaml": strings.Repeat("--- {}\n", 2*maxFiles)},
 		"more than 1024 entries":    {"compose.yaml": "services: {web: {image: a, expose: [" + strings.Repeat("1,", maxEntries+1) + "]}}"},
+		"the limit is 216 KiB":      {"compose.yaml": strings.ReplaceAll(services(5), "nginx", "nginx, env_file: .env"), ".env": "A=" + strings.Repeat("a", 50<<10)},
 		"larger than 1024 KiB":      {"compose.yaml": strings.Repeat("#", maxFileSize+1)},
 		"more than 2048 ports":      {"compose.yaml": "services: {web: {image: nginx, ports: ['1-65535:1-65535']}}"},
 		"more than 128 services":    {"compose.yaml": services(fsm.MaxServices + 1)},
@@ -283,7 +284,8 @@ func TestLimits(t *testing.T) {
 			t.Errorf("got %v, want an error with %q", err, want)
 		}
 	}
-	equal(t, "services", len(mustLoad(t, files{"compose.yaml": services(fsm.MaxServices)}, Options{}).Services), fsm.MaxServices)
+	most := strings.ReplaceAll(services(fsm.MaxServices), "nginx", "nginx, environment: [A=1, B=2, C=3, D=4, E=5, F=6, G=7, H=8]")
+	equal(t, "services", len(mustLoad(t, files{"compose.yaml": most}, Options{}).Services), fsm.MaxServices)
 }
 
 func TestSecretsStaySealed(t *testing.T) {

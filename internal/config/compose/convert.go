@@ -443,19 +443,33 @@ var fieldKeys = map[string]string{"env": "environment", "health": "healthcheck",
 	"resources.pids": "pids_limit", "replicas": "deploy.replicas", "overlap": "deploy.replicas", "links": extension,
 	"constraints": "deploy.placement.constraints", "reservations": "deploy.resources.reservations"}
 
+// sealedLike returns a stand-in that is as large as the sealed value: padded to 32 bytes, with a version, a nonce and a tag.
+func sealedLike(value string) fsm.Sealed {
+	return fsm.Sealed{Key: strings.Repeat("0", 32), Box: make([]byte, (len(value)/32+1)*32+29)}
+}
+
 // validate applies the cluster's checks, with stand-ins for what the builder adds later.
 func (c *converter) validate() {
 	var all []fsm.Service
 	for _, s := range c.services {
 		out, compose := s.out.Service, *s.compose
-		out.Input, out.Spec.Container.Compose = "unknown", &compose
+		out.Input, out.Spec.Container.Compose = strings.Repeat("0", 96), &compose
 		for name, value := range s.out.Env {
-			put(&out.Spec.Env, name, fsm.Sealed{Key: "unknown", Box: make([]byte, len(value)+1)})
+			put(&out.Spec.Env, name, sealedLike(value))
 		}
 		if len(compose.TreePaths()) > 0 {
 			compose.Files = "sha256:" + strings.Repeat("0", 64)
 		}
 		all = append(all, out)
+	}
+	report := fsm.StepReport{Services: all}
+	for name, value := range c.app.Generated {
+		put(&report.Generated, name, sealedLike(value))
+	}
+	if size := len(fsm.NewCommand(report, "").Encode()); size > maxDeclaration {
+		c.fail(c.origins.find(keyPath{"services"}), "give each service only the variables that it needs, mount large configs from the source, or split the application",
+			"the services and their encrypted variables, configs and secrets take %d KiB, and the limit is %d KiB", size>>10, maxDeclaration>>10)
+		return
 	}
 	e := errs.From(fsm.CheckServices(all))
 	if e == nil {

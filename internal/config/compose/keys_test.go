@@ -109,6 +109,7 @@ This page lists every key of the [Compose specification](https://docs.docker.com
 | Limit | Value |
 |---|---|
 | Services | %d |
+| All services with their variables, configs and secrets | %d KiB; a service takes about 0.5 KiB, and each of its variables 130 bytes or more |
 | Size of a compose file | %d MiB |
 | Size of an env file, config or secret | %d KiB |
 | Files and YAML documents read | %d |
@@ -117,7 +118,7 @@ This page lists every key of the [Compose specification](https://docs.docker.com
 | Values after expanding aliases, variables and `+"`extends`"+` | %d, and %d MiB |
 | Nesting | %d levels |
 | Ports after expanding ranges | %d |
-`, fsm.MaxServices, maxFileSize>>20, MaxSealedFile>>10, maxFiles, maxEntries, maxGenerated, maxValues, maxText>>20, maxDepth, maxPorts)
+`, fsm.MaxServices, maxDeclaration>>10, maxFileSize>>20, MaxSealedFile>>10, maxFiles, maxEntries, maxGenerated, maxValues, maxText>>20, maxDepth, maxPorts)
 	type section struct{ title, prefix string }
 	sections := []section{{"Top level", ""}, {"Services", inService}, {"Build", inBuild}, {"Deploy", inDeploy}, {"Hooks in pre_start", inHook},
 		{"Networks", "networks.*"}, {"Volumes", "volumes.*"}, {"Configs", "configs.*"}, {"Secrets", "secrets.*"}}
