@@ -99,7 +99,7 @@ func (a *Agent) removeApp(ctx context.Context, s *fsm.State, project, deployment
 	grace := a.graceOf(d)
 	if d == nil {
 		d = &fsm.Deployment{ID: deployment, Project: project}
-	} else if d.Status.InVain() && d.Tasks.Node == "" && !d.IsChild() { // migrations and services work before the switch
+	} else if d.Status.InVain() && d.Tasks.Node == "" && !d.IsChild() { // tasks and services may be working before they go live
 		grace = 0 // the container never received traffic
 	}
 	if err := fault.Point("agent.app.remove.before"); err != nil {

@@ -157,7 +157,7 @@ func isolatePreview(app *compose.App) {
 			n.Links, n.Ports = nil, nil
 		}
 		if s.OneShot || len(s.Spec.Container.Release) > 0 {
-			app.Warnings = append(app.Warnings, "service "+s.Name+" runs its one-time commands with the project's variables, so it also migrates any database outside the preview that they name")
+			app.Warnings = append(app.Warnings, "service "+s.Name+" runs its one-time commands with the project's variables: if those point to a database outside the preview, that database is migrated too")
 		}
 		if routed == nil && len(s.Routes) > 0 {
 			routed = s

@@ -25,7 +25,7 @@ import (
 type publisher struct {
 	host      string // address to listen on; "" for all
 	listeners map[listenerKey]io.Closer
-	taken     map[listenerKey]time.Time // when another process was last seen to have the port
+	taken     map[listenerKey]time.Time // when the port was last seen in use by another process
 	wg        sync.WaitGroup
 }
 

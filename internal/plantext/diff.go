@@ -11,8 +11,8 @@ import (
 	"kontiki/fsm"
 )
 
-// Changes compares a deployment that is not live yet with its project as it is now. unread lists the kinds of setting that a
-// project file, which no one has read yet, may still provide.
+// Changes compares a deployment that is not live yet with its project as it is now. unread lists the kinds of settings
+// that are still unknown because the project file has not been read.
 func Changes(s *fsm.State, next *fsm.Deployment, unread ...api.ChangeKind) []api.PlanChange {
 	project := s.Project(next.Project)
 	if project == nil {
@@ -21,7 +21,7 @@ func Changes(s *fsm.State, next *fsm.Deployment, unread ...api.ChangeKind) []api
 	live := s.ActiveOf(project)
 	before, after := next.Spec, next.Spec
 	switch {
-	case next.Preview: // replaces nothing
+	case next.Preview: // a preview replaces nothing
 		before.Env = nil
 		return Diff(before, after)
 	case live == nil:
@@ -74,8 +74,9 @@ func Warnings(changes []api.PlanChange) (messages []string) {
 	return messages
 }
 
-// Diff lists the differences between two specs whose Domains are the project's before and after. Removing a volume, a domain,
-// a variable or an access rule is a warning. Messages name variables, users and settings but never show their values.
+// Diff lists the differences between two specs. Their Domains must be the project's domains before and after the change.
+// Removing a volume, a domain, a variable or an access rule is a warning. Messages name variables, users and settings but
+// never show their values.
 func Diff(before, after fsm.Spec, unread ...api.ChangeKind) []api.PlanChange {
 	d := diff{unread: unread}
 	d.volumes(before.Container.NamedVolumes(), after.Container.NamedVolumes())
