@@ -52,7 +52,7 @@ func (d *demoCmd) run(ctx context.Context) error {
 		return configError(err)
 	}
 	kept, err := demo.Run(ctx, demo.Config{Engine: d.engine, Compose: d.compose, Keep: d.keep, Progress: d.app.say, Report: d.report,
-		Usable: func(ctx context.Context) error { return node.EngineUsable(ctx, "") }})
+		Usable: func(ctx context.Context) error { return node.EngineUsable(ctx, "") }, AwaitNetworkRemoval: node.AwaitNetworkRemoval})
 	if err != nil || kept == nil {
 		return err
 	}

@@ -217,7 +217,7 @@ func (s *serverCmd) serveDev(ctx context.Context, n *node.Node, out serverInfo) 
 	cleared := make(chan error, 1)
 	clear := context.AfterFunc(ctx, func() {
 		if out.Data == "" && n.Ready() == nil {
-			cleared <- s.clear(running, out)
+			cleared <- s.clear(running, n, out)
 		} else {
 			cleared <- nil // nothing was deployed, or the cluster is persistent
 		}
@@ -242,7 +242,7 @@ func (s *serverCmd) announce(out serverInfo) error {
 }
 
 // clear deletes all projects of a temporary node and waits until they are gone.
-func (s *serverCmd) clear(ctx context.Context, out serverInfo) error {
+func (s *serverCmd) clear(ctx context.Context, n *node.Node, out serverInfo) error {
 	c, err := contexts.Context{Servers: []string{"http://" + out.API}, Token: out.Token}.Client(time.Second)
 	if err != nil {
 		return err
@@ -251,5 +251,5 @@ func (s *serverCmd) clear(ctx context.Context, out serverInfo) error {
 	if err := c.ClearProjects(ctx); err != nil {
 		return fmt.Errorf("remove deployed projects (containers have the label kontiki.cluster=%s): %w", out.Cluster, err)
 	}
-	return nil
+	return n.AwaitNetworkRemoval(ctx)
 }

@@ -2,16 +2,37 @@ package node
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"io/fs"
 	"net"
+	"os"
 	"path/filepath"
+	"time"
 
+	"kontiki/client"
 	"kontiki/fsm"
 	"kontiki/internal/network"
 )
 
 // networkDir is shared with the node's network containers. It holds the WireGuard key, which backups do not include.
 const networkDir = "network"
+
+// AwaitNetworkRemoval waits until the running node with the given data directory has removed its network containers and firewall
+// rules, which it does once no project uses them.
+func AwaitNetworkRemoval(ctx context.Context, dataDir string) error {
+	ctx, cancel := context.WithTimeout(ctx, time.Minute)
+	defer cancel()
+	return client.Await(ctx, "the removal of the project network", func(context.Context) (bool, error) {
+		_, err := os.Stat(filepath.Join(dataDir, networkDir, network.KeyFile)) // it is removed last
+		return errors.Is(err, fs.ErrNotExist), nil
+	})
+}
+
+// AwaitNetworkRemoval is like the function of that name, for this node.
+func (n *Node) AwaitNetworkRemoval(ctx context.Context) error {
+	return AwaitNetworkRemoval(ctx, n.cfg.path(""))
+}
 
 // openNetwork creates the manager of the project networks, for a node that has a Docker engine.
 func (n *Node) openNetwork(e network.Engine) error {

@@ -30,6 +30,8 @@ type Config struct {
 	Progress func(format string, args ...any) // prints progress
 	Report   func(Report) error               // receives the results before they are checked
 	Usable   func(ctx context.Context) error  // returns an error if containers cannot run here
+	// AwaitNetworkRemoval waits until the node with that data directory has removed its project network.
+	AwaitNetworkRemoval func(ctx context.Context, dataDir string) error
 }
 
 // Run runs the demo. With cfg.Keep it returns how to reach the running cluster. After an error everything is cleaned
@@ -124,6 +126,9 @@ func (s *demoRun) clearEngine() {
 	c, err := s.client(s.nodes...)
 	if err == nil {
 		err = c.ClearProjects(context.Background())
+	}
+	if n := s.containerStage.node; err == nil && n != nil {
+		err = s.cfg.AwaitNetworkRemoval(context.Background(), n.dir)
 	}
 	if err != nil {
 		s.cfg.Progress("containers and images may be left in the Docker engine: %v", err)
