@@ -167,6 +167,7 @@ var importers = map[string]string{
 	"github.com/nicholas-fedor/shoutrrr":           "internal/monitor/notify",
 	"github.com/standard-webhooks":                 "internal/monitor/notify",
 	"github.com/wneessen/go-mail":                  "internal/monitor/notify",
+	"github.com/clipperhouse/displaywidth":         "cmd",
 	"golang.org/x/term":                            "cmd",
 	"github.com/klauspost/compress":                "internal/source",
 	"github.com/klauspost/compress/gzip":           "", // source reads and writes archives; static compresses responses

@@ -42,7 +42,7 @@ func TestAliasesSendTheSameRequests(t *testing.T) {
 		k.run(ExitOK, alias)
 		k.wantAsked(want...)
 	}
-	k.run(ExitUsage, "usage shop -p other", "accepts at most 1 arg(s)")
+	k.run(ExitUsage, "usage shop -p other", "the project is specified twice")
 	k.run(ExitNotFound, "logs -p a/b", `cannot be "a/b"`)
 }
 

@@ -27,7 +27,10 @@ func (a *app) outColor() colorizer { return colorizer(a.Screen && a.colorAllowed
 func (a *app) errColor() colorizer { return colorizer(a.ErrScreen && a.colorAllowed()) }
 
 // colorAllowed reports whether the environment permits color. See https://no-color.org.
-func (a *app) colorAllowed() bool { return a.Getenv("NO_COLOR") == "" && a.Getenv("TERM") != "dumb" }
+func (a *app) colorAllowed() bool { return a.Getenv("NO_COLOR") == "" && !a.dumbTerminal() }
+
+// dumbTerminal reports whether the terminal prints escape sequences instead of interpreting them.
+func (a *app) dumbTerminal() bool { return a.Getenv("TERM") == "dumb" }
 
 func (c colorizer) paint(s style, text string) string {
 	if !c || s == plain || text == "" {

@@ -10,14 +10,14 @@ import (
 	"kontiki/fsm"
 )
 
-// bar is a progress bar that is redrawn in place on a terminal. Without a terminal it draws nothing.
+// bar is a progress bar that is redrawn in place on a terminal. Without a terminal, or on a dumb one, it draws nothing.
 type bar struct {
 	out   io.Writer // nil for none
 	drawn bool
 }
 
 func (a *app) newBar() *bar {
-	if !a.Terminal || a.json {
+	if !a.Terminal || a.json || a.dumbTerminal() {
 		return &bar{}
 	}
 	return &bar{out: a.Err}

@@ -21,7 +21,7 @@ func TestTheBarIsDrawnOnTerminalsOnly(t *testing.T) {
 		{true, true, `{"type":"event"`, ""},
 	} {
 		var out, problems bytes.Buffer
-		a := &app{Env: Env{Out: &out, Err: &problems, Terminal: tt.terminal}, json: tt.json}
+		a := &app{Env: Env{Out: &out, Err: &problems, Terminal: tt.terminal, Getenv: func(string) string { return "" }}, json: tt.json}
 		w := &watcher{app: a, bar: a.newBar()}
 		if err := w.event(event); err != nil {
 			t.Fatal(err)
@@ -34,5 +34,15 @@ func TestTheBarIsDrawnOnTerminalsOnly(t *testing.T) {
 		if erased := problems.Len() > before; erased != (tt.terminal && !tt.json) {
 			t.Errorf("terminal %v, json %v: cleared %v", tt.terminal, tt.json, erased)
 		}
+	}
+}
+
+func TestDumbTerminalsGetNoBar(t *testing.T) {
+	var out bytes.Buffer
+	a := &app{Env: Env{Err: &out, Terminal: true, Getenv: func(key string) string { return map[string]string{"TERM": "dumb"}[key] }}}
+	b := a.newBar()
+	b.draw(50, "building")
+	if b.clear(); out.Len() > 0 {
+		t.Errorf("got %q", &out)
 	}
 }

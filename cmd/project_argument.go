@@ -49,6 +49,9 @@ func (a *app) acceptProject(c *cobra.Command) {
 			}
 		}
 		if err := validate(c, complete); err != nil {
+			if c.Flags().Changed("project") && len(args) > 0 && validate(c, args) == nil {
+				return usage("use either the argument or --project", "the project is specified twice: %q and --project %q", args[0], *project)
+			}
 			return err
 		}
 		return checkNameArgument(c, complete)

@@ -6,7 +6,8 @@ import (
 	"io"
 	"slices"
 	"strings"
-	"unicode/utf8"
+
+	"github.com/clipperhouse/displaywidth"
 )
 
 const (
@@ -92,7 +93,7 @@ func (t table) without(column int) table {
 func deleteAt[T any](s []T, i int) []T { return slices.Concat(s[:i], s[i+1:]) }
 
 // widths returns the width of each column without wrapping.
-func (t table) widths() []int { return t.measure(utf8.RuneCountInString) }
+func (t table) widths() []int { return t.measure(displaywidth.String) }
 
 // measure returns the largest size of a cell in each column, and at least the length of the column's name.
 func (t table) measure(size func(cell string) int) []int {
@@ -118,7 +119,7 @@ func (t table) wrappedWidths(width int) (widths []int, fits bool) {
 	least := t.measure(func(cell string) int {
 		n := minWrapWidth
 		for word := range strings.FieldsSeq(cell) {
-			n = max(n, utf8.RuneCountInString(word))
+			n = max(n, displaywidth.String(word))
 		}
 		return n
 	})
@@ -164,7 +165,7 @@ func (t table) format(widths []int) string {
 func (t table) writeRow(out *strings.Builder, row []string, widths []int, styleOf func(column int) style) {
 	cells, height := make([][]string, len(row)), 1
 	for i, cell := range row {
-		if cells[i] = []string{cell}; utf8.RuneCountInString(cell) > widths[i] {
+		if cells[i] = []string{cell}; displaywidth.String(cell) > widths[i] {
 			cells[i] = wrapWords(cell, widths[i])
 		}
 		height = max(height, len(cells[i]))
@@ -174,7 +175,7 @@ func (t table) writeRow(out *strings.Builder, row []string, widths []int, styleO
 		for i, cell := range cells {
 			if line < len(cell) {
 				out.WriteString(strings.Repeat(" ", max(padding, 0)) + t.color.paint(styleOf(i), cell[line]))
-				padding = -utf8.RuneCountInString(cell[line])
+				padding = -displaywidth.String(cell[line])
 			}
 			padding += widths[i] + columnGap
 		}
@@ -195,14 +196,14 @@ func (t table) formatAsLists(width int) string {
 	return strings.Join(lists, "\n")
 }
 
-// wrapWords breaks text into lines of at most width characters. A longer word gets its own line.
+// wrapWords breaks text into lines of at most width terminal columns. A longer word gets its own line.
 func wrapWords(text string, width int) []string {
 	lines := []string{""}
 	for _, word := range strings.Fields(text) {
 		switch last := &lines[len(lines)-1]; {
 		case *last == "":
 			*last = word
-		case utf8.RuneCountInString(*last+word)+1 <= width:
+		case displaywidth.String(*last+word)+1 <= width:
 			*last += " " + word
 		default:
 			lines = append(lines, word)

@@ -48,6 +48,15 @@ func TestTablesAdaptToTheTerminal(t *testing.T) {
 	}
 }
 
+func TestTablesAlignWideAndCombiningCharacters(t *testing.T) {
+	rows := [][]string{{"交換", "1"}, {"cafe\u0301", "2"}, {"🇩🇪", "3"}, {"ディスク ディスク ディスク", "4"}}
+	out, _ := printTable(t, Env{Screen: true, Width: 23}, noColor, []string{"reason", "n"}, rows)
+	want := "REASON                N\n交換                  1\ncafe\u0301                  2\n🇩🇪                    3\nディスク ディスク     4\nディスク\n"
+	if diff := cmp.Diff(want, out); diff != "" {
+		t.Errorf("(-want +got):\n%s", diff)
+	}
+}
+
 // Scripts get exactly what text/tabwriter prints. A terminal gets every word, unbroken, within its width.
 func TestTableProperties(t *testing.T) {
 	cell := rapid.Map(rapid.SliceOfN(rapid.StringOfN(rapid.RuneFrom([]rune("ab…")), 1, 40, -1), 0, 4), func(words []string) string { return strings.Join(words, " ") })

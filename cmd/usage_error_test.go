@@ -1,0 +1,17 @@
+package cmd
+
+import (
+	"strings"
+	"testing"
+)
+
+func TestUsageErrorsExplainTheMistake(t *testing.T) {
+	for args, want := range map[string]string{
+		"version --json=yes": "flag: expected true or false\n",
+		"audit --limit=many": "flag: not a valid number\n",
+	} {
+		if code, out, problems := (cmdline{args: strings.Fields(args)}).run(t); code != ExitUsage || !strings.Contains(out+problems, want) {
+			t.Errorf("%s: exit code %d, want %q in:\n%s%s", args, code, want, out, problems)
+		}
+	}
+}
