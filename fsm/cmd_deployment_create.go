@@ -105,7 +105,7 @@ func (t *tx) createDeployment(cmd Command, b DeploymentCreate, what string) (any
 	d.Inherits, d.SetBy = b.Inherits, b.SetBy
 	if p := s.Project(b.Project); p != nil {
 		d.Spec.Env = envOver(p.Env, b.Spec.Env)
-		if err := checkEnv(d.Spec.Env, t.level()); err != nil {
+		if err := d.Spec.validateEnv(t.level()); err != nil {
 			return nil, err
 		}
 	} else if !b.Create {

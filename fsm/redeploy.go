@@ -36,7 +36,7 @@ func (s *State) Redeployment(p *Project, b DeploymentRollback) (*Deployment, err
 	if live != nil && promotes {
 		d.keepFromLive(live, s.CurrentEnv(p, live))
 	}
-	return d, checkEnv(d.Spec.Env, s.Level())
+	return d, d.Spec.validateEnv(s.Level())
 }
 
 // redeployTarget returns the deployment whose artifact the command runs again.

@@ -28,7 +28,7 @@ func (s Spec) validateRelease() error {
 			return invalid("release", "invalid working directory %q", clip(r.WorkingDir)).WithHint("use an absolute path such as /app")
 		}
 		for _, name := range sortedKeys(r.Env) {
-			if _, set := s.Env[r.Env[name]]; !set || !envName.MatchString(name) {
+			if _, set := s.Env[r.Env[name]]; !set || s.checkEnvName(LevelNewest, "release", name) != nil {
 				return invalid("release", "invalid variable %q", clip(name)).WithHint("use a valid name, and set a value")
 			}
 		}

@@ -28,7 +28,7 @@ func (s *State) rebuild(p *Project, target *Deployment, id string) (*Deployment,
 			d.Spec.Edge.Access = live.Spec.Edge.Access
 		}
 	}
-	return d, checkEnv(d.Spec.Env, s.Level())
+	return d, d.Spec.validateEnv(s.Level())
 }
 
 // StatefulChanges returns the live services with exclusive volumes whose data the rollback d would open with a different

@@ -29,10 +29,13 @@ const (
 	maxRollbackFor = Millis(24 * 60 * 60 * 1000)
 )
 
-// Valid variable names: shell names and, from Level3 on, also names with dots, such as discovery.type.
+// Valid variable names: shell names and, from Level3 on, also names with dots, such as discovery.type. A Compose service
+// may also have names such as spring.jpa.hibernate.ddl-auto, Logging:Level or HOSTS[0].
 var (
 	shellName = regexp.MustCompile(`^[A-Za-z_][A-Za-z0-9_]{0,254}$`)
 	envName   = regexp.MustCompile(`^[A-Za-z_][A-Za-z0-9_.]{0,254}$`)
+
+	composeEnvName = regexp.MustCompile(`^[\pL\pN_][\pL\pN_.:\[\]-]{0,254}$`)
 )
 
 // CheckEnvName validates the name of an environment variable. field is the input field to name in the error.
@@ -47,6 +50,18 @@ func (l Level) checkEnvName(field, name string) error {
 	}
 	return invalid(field, "invalid variable name %q", clip(name)).
 		WithHint("use letters, digits, underscores and dots, beginning with a letter or an underscore, at most 255")
+}
+
+// checkEnvName validates the name of a variable of the spec's containers.
+func (s Spec) checkEnvName(level Level, field, name string) error {
+	if s.Container.Compose == nil {
+		return level.checkEnvName(field, name)
+	}
+	if composeEnvName.MatchString(name) {
+		return nil
+	}
+	return invalid(field, "invalid variable name %q", clip(name)).
+		WithHint("use at most 255 letters, digits and the characters _ . : - [ ], beginning with a letter, a digit or an underscore")
 }
 
 // checkShellName validates the name of a build argument.
@@ -78,7 +93,7 @@ func (s Spec) Validate() error { return s.validateAt(LevelNewest) }
 // validateAt is like Validate, with the rules of the given level.
 func (s Spec) validateAt(level Level) error {
 	for _, check := range []func() error{s.validateRun, s.Health.validate, s.Container.validate, s.Build.validate, s.Edge.validate, s.validateRelease, s.validateCompose, s.Network.Validate, s.Compose.validate,
-		func() error { return checkEnv(s.Env, level) }, func() error { return checkDomains(s.Domains) }, func() error { return s.Container.checkMemory(level) }} {
+		func() error { return s.validateEnv(level) }, func() error { return checkDomains(s.Domains) }, func() error { return s.Container.checkMemory(level) }} {
 		if err := check(); err != nil {
 			return err
 		}
@@ -277,13 +292,16 @@ func (b Build) validate() error {
 }
 
 // checkEnv rejects variables that are invalid for a container or too large for the log.
-func checkEnv(env map[string]Sealed, level Level) error {
+func checkEnv(env map[string]Sealed, level Level) error { return Spec{Env: env}.validateEnv(level) }
+
+func (s Spec) validateEnv(level Level) error {
+	env := s.Env
 	if len(env) > maxEnv {
 		return invalid("env", "too many environment variables: %d", len(env)).WithHint("the limit is %d", maxEnv)
 	}
 	size := 0
 	for _, name := range sortedKeys(env) {
-		if err := level.checkEnvName("env", name); err != nil {
+		if err := s.checkEnvName(level, "env", name); err != nil {
 			return err
 		}
 		if err := env[name].check("env", name); err != nil {

@@ -24,6 +24,8 @@ var (
 	// fileName matches the names of paths that are meant to be files.
 	fileName = regexp.MustCompile(`(?i)(^(caddy|docker|core|make|proc)file|\.(conf|cnf|cfg|config|ini|toml|ya?ml|json5?|xml|properties|env|sh|py|rb|php|js|ts|sql|txt|html?|css|` +
 		`pem|crt|cer|key|pub|sock|socket|db|sqlite3?|log|lua|vcl|hcl|template|tmpl|jar|htpasswd))$`)
+	// dotfileName matches the hidden names that are files. Others, such as .config or .ssh, are folders.
+	dotfileName = regexp.MustCompile(`^\.(env(\..+)?|ht(access|passwd|digest)|(npm|net|bash|yarn)rc|gitconfig|pgpass|.+\.(cnf|conf|ini|toml|ya?ml|json))$`)
 	placeholder = regexp.MustCompile(`^\.(gitkeep|keep|gitignore|placeholder|empty|DS_Store)$`)
 	nonWord     = regexp.MustCompile(`[^a-z0-9]+`)
 )
@@ -125,7 +127,7 @@ func (s *service) mountBind(v types.ServiceVolumeConfig, at origin) {
 		s.mountContent(fsm.Mount{Target: v.Target, ReadOnly: v.ReadOnly, Mode: uint32(mode)}, content, at)
 		return
 	}
-	isFile := fileName.MatchString(path.Base(v.Target)) && path.Base(v.Target)[0] != '.' || fileName.MatchString(path.Base(source)) && path.Base(source)[0] != '.' || path.Base(source) == ".env"
+	isFile := namesFile(v.Target) || namesFile(source) || v.Extensions[directoryKey] == false
 	if strings.HasSuffix(v.Source, "/") || v.Extensions[directoryKey] == true {
 		isFile = false
 	}
@@ -155,6 +157,15 @@ func (s *service) mountBind(v types.ServiceVolumeConfig, at origin) {
 		s.app.Inputs.Files = append(s.app.Inputs.Files, source)
 		s.compose.Mounts = append(s.compose.Mounts, fsm.Mount{Type: fsm.MountTree, Source: source, Target: v.Target, ReadOnly: v.ReadOnly})
 	}
+}
+
+// namesFile reports whether the last element of a path looks like the name of a file.
+func namesFile(p string) bool {
+	name := path.Base(p)
+	if name[0] == '.' {
+		return dotfileName.MatchString(name)
+	}
+	return fileName.MatchString(name)
 }
 
 // folderVolume mounts a managed volume in place of a folder.

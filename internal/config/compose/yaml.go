@@ -155,7 +155,11 @@ func (d *decoder) fill(out map[string]any, taken map[string]bool, n *yaml.Node, 
 			return err
 		}
 		if first, twice := lines[key.Value]; twice || key.Kind != yaml.ScalarNode {
-			return d.invalid(key, p, "use each key once", "invalid or duplicate key %q, first used at line %d", errs.Clip(key.Value), first)
+			hint := "use each key once"
+			if key.ShortTag() == "!!merge" {
+				hint = "merge several anchors with one list, such as <<: [*first, *second]"
+			}
+			return d.invalid(key, p, hint, "invalid or duplicate key %q, first used at line %d", errs.Clip(key.Value), first)
 		}
 		lines[key.Value] = key.Line
 		if key.ShortTag() == "!!merge" {
