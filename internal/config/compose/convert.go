@@ -16,6 +16,7 @@ import (
 
 	"kontiki/errs"
 	"kontiki/fsm"
+	"kontiki/internal/base/textfile"
 	"kontiki/internal/engine"
 )
 
@@ -289,6 +290,11 @@ func (s *service) serviceEnvFile(file types.EnvFile, variables lookup) map[strin
 		return nil
 	case file.Format == "raw":
 		content, _ := s.readSecret(at, name) // the problem is recorded
+		content, err := textfile.Decode(name, content)
+		if err != nil {
+			message, hint := hintOf(err)
+			s.fail(at, hint, "%s", message)
+		}
 		return rawVariables(string(content))
 	case file.Format != "":
 		s.fail(at, "use raw, or remove format", "unknown format %q", file.Format)

@@ -42,3 +42,8 @@ services:
 	equal(t, "names", app.get(t, "web").VariableNames(), []string{"2FA", "HOSTS[0]", "Logging:Level", "größe", "spring.jpa.hibernate.ddl-auto"})
 	wantInvalid(t, "services: {web: {image: nginx, environment: {a b: c}}}", `invalid variable name "a b"`)
 }
+
+func TestRawEnvFileMayStartWithAByteOrderMark(t *testing.T) {
+	app := mustLoad(t, files{"a.env": "\ufeffA=$b\r\n", "compose.yaml": "services: {web: {image: nginx, env_file: [{path: a.env, format: raw}]}}"}, Options{})
+	equal(t, "variables", app.get(t, "web").Env, map[string]string{"A": "$b"})
+}
