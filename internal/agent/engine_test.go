@@ -258,7 +258,7 @@ func (a apps) EnsureContainer(ctx context.Context, dep *fsm.Deployment, env map[
 		c.env = env
 		for _, v := range dep.Spec.Container.Volumes {
 			if !slices.ContainsFunc(d.volumes, func(o engine.Volume) bool { return o.Project == dep.Project && o.Name == v.Name }) {
-				d.volumes = append(d.volumes, engine.Volume{dep.Project, dep.ID, dep.CreateIndex, v.Name})
+				d.volumes = append(d.volumes, engine.Volume{Project: dep.Project, Deployment: dep.ID, Index: dep.CreateIndex, Name: v.Name})
 			}
 		}
 		if inst.Container = "c-" + dep.ID; !d.deaf[dep.ID] {
@@ -309,7 +309,7 @@ func (a apps) AdoptImageVolumes(ctx context.Context, dep *fsm.Deployment) error 
 	return a.d.call(ctx, "Containers.AdoptImageVolumes", func() {
 		for _, v := range dep.Spec.Container.ImageData() {
 			if a.d.containers[dep.Project+"/"+dep.ID] != nil && !slices.ContainsFunc(a.d.volumes, func(o engine.Volume) bool { return o.Project == dep.Project && o.Name == v.Name }) {
-				a.d.volumes = append(a.d.volumes, engine.Volume{dep.Project, dep.ID, dep.CreateIndex, v.Name})
+				a.d.volumes = append(a.d.volumes, engine.Volume{Project: dep.Project, Deployment: dep.ID, Index: dep.CreateIndex, Name: v.Name})
 			}
 		}
 	})

@@ -47,7 +47,7 @@ func (a *Agent) runTasks(ctx context.Context, d *fsm.Deployment, env map[string]
 			if blocker == nil {
 				return ctx.Err()
 			}
-			return errs.New(errs.Conflict, "the %s of #%d may still be running on node %s; if that node is permanently down, run `kontiki node remove %[3]s`",
+			return errs.New(errs.Conflict, "the %s of #%d may still be running on node %s; if that node is permanently down, run `kontiki peers remove %[3]s`",
 				taskName(blocker, blocker.Tasks.Done), blocker.Number, blocker.Tasks.Node)
 		}
 	}
