@@ -23,7 +23,7 @@ const (
 // SilenceSet is the body of PUT /api/alerts/silences. The response is the silence.
 type SilenceSet struct {
 	Kind   string     `json:"kind"`
-	Object string     `json:"object,omitempty"` // "" for every object
+	Object string     `json:"object,omitempty"` // "" matches every object
 	For    fsm.Millis `json:"for"`
 	Reason string     `json:"reason"`
 }

@@ -34,7 +34,7 @@ const (
 // The roles of a node in the Raft group.
 const (
 	RoleLeader   = "leader"
-	RoleFollower = "follower" // a voter
+	RoleFollower = "follower" // a voting member that is not the leader
 	RoleLearner  = "learner"  // receives the log but does not vote
 )
 
@@ -181,8 +181,8 @@ type PlanDeployment struct {
 type LogLine struct {
 	At      fsm.Time  `json:"at"`
 	Node    string    `json:"node"`
-	Phase   fsm.Phase `json:"phase,omitempty"`   // set for steps only
-	Attempt int       `json:"attempt,omitempty"` // set for steps only
+	Phase   fsm.Phase `json:"phase,omitempty"`   // set only for the output of a deployment step
+	Attempt int       `json:"attempt,omitempty"` // set only for the output of a deployment step
 	Line    string    `json:"line"`
 	Service string    `json:"service,omitempty"`
 	// Deployment and Stream are set only in a project's logs.

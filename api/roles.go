@@ -19,7 +19,7 @@ type Scope string
 
 // The scopes.
 const (
-	OfCluster Scope = ""        // the cluster
+	OfCluster Scope = ""        // the role is required on the whole cluster
 	OfProject Scope = "project" // the project in the path, or the project of the deployment in the path
 	OfAny     Scope = "any"     // the cluster or any project; the response is filtered for the caller
 )

@@ -240,7 +240,7 @@ type CredentialSet struct {
 
 // CredentialAllow is the body of PATCH /api/credentials/{name}.
 type CredentialAllow struct {
-	Projects []string `json:"projects"` // projects that may use it; [] for all
+	Projects []string `json:"projects"` // projects that may use the credential; [] for all
 }
 
 // HookSet is the body of PUT /api/projects/{project}/hook.

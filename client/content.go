@@ -12,7 +12,7 @@ var errDetached = errors.New("the request has ended")
 // it from consuming the next attempt's data.
 type content struct {
 	mu    sync.Mutex
-	from  io.Reader // nil when detached
+	from  io.Reader // nil after detach has been called
 	n     int64
 	touch func()
 	sent  func(int64)

@@ -16,7 +16,7 @@ type Alert struct {
 	Message  string `json:"message"`
 	Hint     string `json:"hint,omitempty"`
 	BeganAt  Time   `json:"began_at"`
-	EndedAt  Time   `json:"ended_at,omitzero"` // 0 while it is firing
+	EndedAt  Time   `json:"ended_at,omitzero"` // 0 while the alert is firing
 	// Told is the highest severity that channels were notified of, or "" for none. They are notified again when the
 	// alert is resolved, but not when its severity drops.
 	Told string `json:"told,omitempty"`
@@ -35,7 +35,7 @@ var severities = []string{SeverityInfo, SeverityWarning, SeverityCritical}
 // Silence suppresses notifications for alerts of one kind and object until a given time.
 type Silence struct {
 	Kind   string `json:"kind"`
-	Object string `json:"object,omitempty"` // "" for every object
+	Object string `json:"object,omitempty"` // "" matches every object
 	Until  Time   `json:"until"`
 	Reason string `json:"reason"`
 	By     string `json:"by"`

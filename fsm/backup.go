@@ -16,7 +16,7 @@ type Backup struct {
 	Left []string `json:"left,omitempty"`
 	// At is when the backup was scheduled, by the clock of the leader at the time.
 	At    Time        `json:"at"`
-	Asked string      `json:"asked,omitempty"` // who requested it; "" for a scheduled backup
+	Asked string      `json:"asked,omitempty"` // who requested the backup; "" for a scheduled backup
 	State BackupState `json:"state"`
 	Node  string      `json:"node,omitempty"` // the node assigned to create or remove the file
 	// Attempt is incremented each time the backup is assigned to a node. Only reports for the latest attempt
@@ -43,7 +43,7 @@ type BackupState string
 // The states of a backup.
 const (
 	BackupWaiting  BackupState = "waiting"  // waiting to be assigned to a node
-	BackupRunning  BackupState = "running"  // a node is creating it
+	BackupRunning  BackupState = "running"  // a node is creating the backup
 	BackupFailed   BackupState = "failed"   // the last attempt failed; it will be retried
 	BackupWhole    BackupState = "whole"    // complete, and verified by reading it back
 	BackupRemoving BackupState = "removing" // a node is removing the file

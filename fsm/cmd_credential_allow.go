@@ -3,7 +3,7 @@ package fsm
 // CredentialAllow sets which projects may use a credential.
 type CredentialAllow struct {
 	Name     string   `cbor:"name"`
-	Projects []string `cbor:"projects,omitempty"` // empty means all
+	Projects []string `cbor:"projects,omitempty"` // empty allows all projects
 }
 
 // Kind implements Body.

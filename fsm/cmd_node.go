@@ -22,7 +22,7 @@ type NodeUpdate struct {
 	Engine      string `cbor:"engine"`
 	Version     string `cbor:"version"`
 	Incarnation string `cbor:"incarnation"`
-	Platform    string `cbor:"platform,omitempty" level:"4"` // the platform of its Docker engine; see Node
+	Platform    string `cbor:"platform,omitempty" level:"4"` // the platform of the node's Docker engine; see Node
 }
 
 // Kind implements Body.

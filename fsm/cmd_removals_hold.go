@@ -6,7 +6,7 @@ import "kontiki/errs"
 type HeldRemovals struct {
 	Held    int  `json:"held"`              // objects that the state does not account for; 0 if nothing is held
 	Of      int  `json:"of"`                // total objects on the node: blobs, instances and orphans
-	Since   Time `json:"since,omitzero"`    // when the leader began holding them back
+	Since   Time `json:"since,omitzero"`    // when the leader began holding back the removals
 	Allowed int  `json:"allowed,omitempty"` // removals that are confirmed but not ordered yet
 }
 

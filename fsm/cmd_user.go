@@ -26,7 +26,7 @@ func (UserPut) Kind() Kind { return "user.put" }
 type UserPassword struct {
 	Name     string `cbor:"name"`
 	Invite   []byte `cbor:"invite,omitempty"`   // SHA-256 of the link's secret
-	Replaces string `cbor:"replaces,omitempty"` // the hash that was verified
+	Replaces string `cbor:"replaces,omitempty"` // the current password hash, which the caller verified
 	Password string `cbor:"password"`           // the new hash
 }
 
@@ -36,7 +36,7 @@ func (UserPassword) Kind() Kind { return "user.password" }
 // UserRemove removes a user with all of their tokens and sessions.
 type UserRemove struct {
 	Name string  `cbor:"name"`
-	Had  []Grant `cbor:"had,omitempty"` // as in UserPut
+	Had  []Grant `cbor:"had,omitempty"` // the roles that the authorization check saw; see UserPut
 }
 
 // Kind implements Body.

@@ -21,7 +21,7 @@ func (VolumesReport) Kind() Kind { return "volumes.report" }
 type VolumeAcceptEmpty struct {
 	Project string `cbor:"project"`
 	Name    string `cbor:"name,omitempty"` // empty for every missing volume
-	Node    string `cbor:"node,omitempty"` // empty for every node
+	Node    string `cbor:"node,omitempty"` // empty selects every node
 }
 
 // Kind implements Body.

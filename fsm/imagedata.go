@@ -21,7 +21,7 @@ const (
 
 // Declares holds what an image declares about its containers' data.
 type Declares struct {
-	Volumes []string `json:"volumes,omitempty"` // its VOLUME paths, sorted
+	Volumes []string `json:"volumes,omitempty"` // the image's VOLUME paths, sorted
 }
 
 // maxDeclared is the maximum number of VOLUME paths recorded per image.

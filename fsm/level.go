@@ -181,7 +181,7 @@ func levelOf(field reflect.StructField) Level {
 	return Level(n)
 }
 
-var taggedTypes sync.Map // reflect.Type to bool
+var taggedTypes sync.Map // caches the result of tagged, by reflect.Type
 
 // tagged reports whether a type has fields with a level, at any depth.
 func tagged(t reflect.Type) bool {

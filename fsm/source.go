@@ -142,7 +142,7 @@ func (d *Deployment) RoleIn(p Phase) Role {
 	role := p.row().role
 	switch {
 	case role == RoleBuilder && d.RollbackOf != "",
-		p == PhasePullingSource && d.IsChild() && d.Source.Type != SourceImage, // its parent has pulled the source
+		p == PhasePullingSource && d.IsChild() && d.Source.Type != SourceImage, // a child's parent has already pulled the source
 		role == RoleTarget && d.IsParent(),
 		p == PhaseBuilding && d.Source.Type == SourceImage,
 		p == PhaseCreatingSymlinks && d.IsImage():

@@ -32,7 +32,7 @@ type Replica interface {
 type Stored struct {
 	Digest string // sha256:<hex>
 	Size   int64
-	Nodes  []string // nodes that store it
+	Nodes  []string // nodes that store the upload
 }
 
 // Uploads stores uploaded archives.

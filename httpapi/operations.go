@@ -76,7 +76,7 @@ type Mirror interface {
 // PastQuery selects deployments in the mirror.
 type PastQuery struct {
 	ID      string // selects one deployment, with its timeline
-	Project string // "" for all
+	Project string // "" selects all projects
 	Before  string // only IDs lower than this; "" for all
 	Limit   int
 }

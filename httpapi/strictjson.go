@@ -26,7 +26,7 @@ func checkValues(doc []byte) error {
 // level holds only its own path segment, and the full path is built only for an error.
 type level struct {
 	seen  map[string]bool // the keys of an object, nil in an array
-	key   bool            // a key comes next
+	key   bool            // the next token is a key
 	name  string          // current field
 	index int             // current element
 }

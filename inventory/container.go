@@ -13,7 +13,7 @@ type ContainerState struct {
 	Running    bool   // running, and neither paused nor restarting
 	Unhealthy  bool   // the engine's health check is failing
 	Starting   bool   // the engine's health check has not passed yet
-	Copied     bool   // briefly paused while its volumes are copied
+	Copied     bool   // the container is briefly paused while its volumes are copied
 	CutOff     bool   // running but disconnected from its network, so its port is not published
 	Restarts   int    // the engine's restart count
 	Started    time.Time
@@ -28,7 +28,7 @@ type ContainerState struct {
 // unknown.
 type ContainerOrder struct {
 	Name   string
-	Config string // as in ContainerState
+	Config string // configuration digest; see ContainerState.Config
 	Image  string // image ID; "" for a static file server, whose configuration names the image
 	// Listens reports whether the application has a port for incoming requests.
 	Listens bool

@@ -9,7 +9,7 @@ import "kontiki/fsm"
 
 // Query selects what a node reports on.
 type Query struct {
-	Projects []string `json:"projects,omitempty"` // empty means all
+	Projects []string `json:"projects,omitempty"` // empty selects all projects
 	Deep     bool     `json:"deep,omitempty"`     // compare releases with their manifests byte by byte, and blobs with their digests
 }
 

@@ -89,7 +89,7 @@ const (
 type InitOptions struct {
 	Config
 	NodeID     string
-	BaseDomain string       // "" for the default
+	BaseDomain string       // "" uses the default base domain
 	Settings   fsm.Settings // zero for the defaults
 	Level      fsm.Level    // initial feature level; 0 for the newest
 }

@@ -24,7 +24,7 @@ func AwaitNetworkRemoval(ctx context.Context, dataDir string) error {
 	ctx, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()
 	return client.Await(ctx, "the removal of the project network", func(context.Context) (bool, error) {
-		_, err := os.Stat(filepath.Join(dataDir, networkDir, network.KeyFile)) // it is removed last
+		_, err := os.Stat(filepath.Join(dataDir, networkDir, network.KeyFile)) // the key file is removed last
 		return errors.Is(err, fs.ErrNotExist), nil
 	})
 }
