@@ -56,7 +56,7 @@ var SettingGroups = []SettingGroup{
 		{"on_demand", "on: a request to an old deployment's own hostname starts its container; off: it returns 404"},
 		{"wanted_idle", "idle time after which an on-demand container stops"},
 		{"sources.local", "true: allow deploying from git repositories on a node's local disk"},
-		{"sources.private", "true: allow git servers at loopback, private and link-local addresses"},
+		{"sources.private", "true: allow git servers at loopback and private addresses"},
 		{"sources.limit", "maximum size of a git clone in bytes"},
 	}},
 	{"limits", "Deployment timeouts", append(append([]Setting{

@@ -33,8 +33,8 @@ For Azure DevOps, create a web hook for the "Code pushed" event with basic authe
 A push to a matching branch deploys the pushed commit; duplicate deliveries are ignored. --branch selects the branches, and defaults to the
 branch in --ref or the repository's default branch.
 
-Pushes are deployed with the repository's kontiki.yaml and the overlay in --environment. Flags of earlier deployments do not apply: put them in
-that file.
+Pushes are deployed with the repository's kontiki.yaml and the overlay in --environment. Settings that the file does not mention are kept from
+the live deployment.
 
 Git servers do not trust node certificates, which are issued by the cluster's own CA. Set a domain with a public certificate for the webhook
 URL: kontiki settings set api_domain=kontiki.example.org. Or disable certificate verification on the git server; deliveries are authenticated

@@ -130,7 +130,7 @@ type Settings struct {
 // SourceRules restrict the sources of deployments.
 type SourceRules struct {
 	Local   bool  `json:"local"`   // allow git repositories on the builder's own disk
-	Private bool  `json:"private"` // allow git servers at loopback, private and link-local addresses
+	Private bool  `json:"private"` // allow git servers at loopback and private addresses
 	Limit   int64 `json:"limit"`   // maximum size of a clone, in bytes
 }
 

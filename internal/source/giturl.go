@@ -16,7 +16,7 @@ import (
 // GitRules define which repositories may be cloned, and the download limit.
 type GitRules struct {
 	Local   bool  // repositories on this node's own disk
-	Private bool  // servers at loopback, private, link-local and other addresses that are not public
+	Private bool  // servers at loopback, private and other addresses that are not public
 	Limit   int64 // bytes received for one clone, submodules and LFS included; 0 for 1 GiB
 }
 
