@@ -264,7 +264,7 @@ type JoinToken struct {
 type Blob struct {
 	Digest    string   `json:"digest"`
 	Size      int64    `json:"size"`  // bytes
-	Nodes     []string `json:"nodes"` // sorted
+	Nodes     []string `json:"nodes"` // nodes that store the blob, sorted
 	CreatedAt Time     `json:"created_at"`
 	Retired   bool     `json:"retired,omitempty"` // a deployment that referenced the blob has been pruned
 	Indexes

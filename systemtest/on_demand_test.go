@@ -61,7 +61,11 @@ func TestSupersededContainerStartsOnDemand(t *testing.T) {
 	}
 	c.serves(t, own, "/", "v1")
 	now, err := c.client(t).Deployment(t.Context(), first.ID)
-	if err != nil || now.Status != fsm.StatusSuperseded || !now.OnDemand() || len(now.Instances) != 1 || len(now.Events) != len(first.Events) || now.FinishedAt != first.FinishedAt {
+	replicas := 1
+	if len(now.Instances) > 1 && now.Serves(leader.name) {
+		replicas = 2 // the killed leader had the first order, and completed it after another node had replaced it
+	}
+	if err != nil || now.Status != fsm.StatusSuperseded || !now.OnDemand() || len(now.Instances) != replicas || len(now.Events) != len(first.Events) || now.FinishedAt != first.FinishedAt {
 		t.Errorf("it is %+v, %v", now, err)
 	}
 	c.gone(t, first.ID)
