@@ -18,7 +18,7 @@ var synonyms = [][]string{
 	{"volume", "volumes"}, {"webhook", "webhooks"},
 }
 
-// verbs maps the commands that list or remove under another name to the usual verb, whose synonyms they also accept.
+// verbs maps a command such as "env unset" to its usual verb, "remove". The command also accepts that verb's synonyms.
 var verbs = map[string]string{"settings get": "list", "env unset": "remove", "token revoke": "remove"}
 
 // listings are the commands that print a list and have no list subcommand. They accept list and ls as a redundant argument.
@@ -65,7 +65,7 @@ func (a *app) addConventions(parent *cobra.Command) {
 	}
 }
 
-// synonymsOf returns all the names for what c does, or nil if it has only its own.
+// synonymsOf returns the set of synonyms that applies to c, or nil if there is none.
 func synonymsOf(c *cobra.Command) []string {
 	for _, names := range synonyms {
 		if slices.Contains(names, c.Name()) || slices.Contains(names, verbs[commandPath(c)]) {

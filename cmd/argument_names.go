@@ -48,7 +48,7 @@ func isPathSegment(s string) bool {
 	return s != "" && s != "." && s != ".." && !strings.Contains(s, "/")
 }
 
-// invalidNameError returns the error for an argument that is not nameable. It has the same exit code as any unknown name.
+// invalidNameError returns the error for an argument that cannot be a name. Its exit code is the same as for an unknown name.
 func invalidNameError(what, given, next string) error {
 	err := errs.New(errs.NotFound, "%s cannot be %q", what, given)
 	if given == "" {

@@ -19,7 +19,7 @@ const (
 // resetStyle ends all styles.
 const resetStyle = "\x1b[0m"
 
-// colorizer styles text if it is true.
+// colorizer applies styles to text. A false colorizer leaves text unchanged.
 type colorizer bool
 
 // outColor and errColor return the colorizers for standard output and standard error.

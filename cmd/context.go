@@ -91,7 +91,7 @@ func runContextSet(ctx context.Context, a *app, tokenFile string) (err error) {
 		x.Servers = a.access.Servers
 	}
 	if len(a.access.Servers) > 0 || a.access.CA != "" {
-		x.Nodes = nil // they may be another cluster's
+		x.Nodes = nil // the cached node addresses may belong to another cluster
 	}
 	if len(a.access.Servers) > 0 && a.access.CA == "" && x.CA != "" && (contexts.Context{Servers: a.access.Servers, Roots: a.Roots}).IsPublic(ctx) {
 		x.CA = "" // otherwise the server would have to present the cluster's own CA

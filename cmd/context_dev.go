@@ -100,6 +100,6 @@ func (a *app) storedServer() (server, file string) {
 	if err != nil || len(stored.Servers) == 0 {
 		return "", ""
 	}
-	file, _ = a.contexts().Path() // it was just read
+	file, _ = a.contexts().Path() // the context file was just read successfully
 	return stored.Servers[0], file
 }

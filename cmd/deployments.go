@@ -16,7 +16,7 @@ type deploymentsCmd struct {
 	app     *app
 	filter  client.Filter
 	limit   int
-	missing string          // why older ones cannot be shown
+	missing string          // why older deployments cannot be shown
 	past    map[string]bool // IDs of deployments that exist only in the mirror
 }
 

@@ -93,7 +93,7 @@ func (g *gcCmd) others(found api.Garbage) {
 		bytes += b.Size * int64(len(b.Nodes))
 	}
 	if len(found.Blobs) > 0 {
-		g.app.say("the leader will remove %s no longer referenced, %s across all nodes", count(len(found.Blobs), "blob", "blobs"), size(bytes))
+		g.app.say("the leader will remove %s, freeing %s across all nodes", count(len(found.Blobs), "unreferenced blob", "unreferenced blobs"), size(bytes))
 	}
 	for _, node := range slices.Sorted(maps.Keys(found.Zombies)) {
 		var what []string

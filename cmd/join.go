@@ -62,7 +62,7 @@ func (j *joinCmd) run(ctx context.Context, server string) error {
 	return nil
 }
 
-// token finds the join token.
+// token returns the join token from the flags or the environment.
 func (j *joinCmd) token() (string, error) {
 	if j.tokenFile != "" {
 		text, err := j.app.secret(j.tokenFile, "join token", false)

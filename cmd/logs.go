@@ -24,9 +24,9 @@ type logsCmd struct {
 	noBuild bool
 	service string
 	tail    string
-	keep    int            // how many of the existing lines to print; negative for all, and once they are printed
-	held    []api.LogLine  // the last of those lines
-	shown   map[logKey]int // lines of each step's log that were printed
+	keep    int            // number of existing lines to print; negative for no limit, or after they were printed
+	held    []api.LogLine  // the most recent lines, buffered for --tail
+	shown   map[logKey]int // number of lines printed from each step's log
 }
 
 // logKey identifies the log of one attempt of a phase on one node.

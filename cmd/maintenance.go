@@ -67,7 +67,7 @@ func (m *maintenanceOnCmd) run(ctx context.Context, project string) error {
 	if err != nil {
 		return err
 	}
-	link, err := projectLink(ctx, c, project) // fetched first, because the pass is shown only once
+	link, err := projectLink(ctx, c, project) // get the URL first: the bypass link is shown only once
 	if err != nil {
 		return err
 	}

@@ -44,12 +44,12 @@ func mirrorRows(s api.MirrorStatus) [][]string {
 	}
 	rows = append(rows, []string{"index", fmt.Sprint(s.Applied)},
 		[]string{"behind", fmt.Sprintf("%s, %.1f s", count(int(s.LagEntries), "entry", "entries"), s.LagSeconds)},
-		[]string{"rows", fmt.Sprintf("%d in %s, %.0f a second", s.Rows, count(int(s.Transactions), "transaction", "transactions"), s.RowsPerSecond)})
+		[]string{"rows", fmt.Sprintf("%d in %s, %.0f rows/s", s.Rows, count(int(s.Transactions), "transaction", "transactions"), s.RowsPerSecond)})
 	if s.HistoryFrom > 0 {
 		rows = append(rows, []string{"history", fmt.Sprintf("complete from index %d", s.HistoryFrom)})
 	}
 	if v := s.Verified; v != nil {
-		rows = append(rows, []string{"verified", fmt.Sprintf("%s, %s in the last one, %s", count(int(v.Passes), "pass", "passes"), count(int(v.Rows), "row", "rows"), age(v.At))},
+		rows = append(rows, []string{"verified", fmt.Sprintf("%s, %s in the last pass, %s", count(int(v.Passes), "pass", "passes"), count(int(v.Rows), "row", "rows"), age(v.At))},
 			[]string{"found", findings(v.MirrorVerification)})
 	}
 	if e := s.LastError; e != nil {

@@ -25,9 +25,9 @@ func TestMirrorStatus(t *testing.T) {
 written by  n1
 index       812
 behind      30 entries, 2.0 s
-rows        4000 in 99 transactions, 13 a second
+rows        4000 in 99 transactions, 13 rows/s
 history     complete from index 12
-verified    2 passes, 500 rows in the last one, 0s ago
+verified    2 passes, 500 rows in the last pass, 0s ago
 found       corrected 0 missing, 1 differing, 0 foreign rows; 0 history rows were altered and cannot be restored
 last error  0s ago, write to database db at h:5432: it does not answer (unavailable)
             hint: look after it

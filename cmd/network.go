@@ -45,7 +45,7 @@ func newNetwork(a *app) *cobra.Command {
 	return c
 }
 
-// useLittleMemory returns what the program's initialization has used to the system, and keeps the heap small. Every node runs
+// useLittleMemory releases the memory used during initialization to the OS, and keeps the heap small. Every node runs
 // three of these processes.
 func useLittleMemory() {
 	debug.SetGCPercent(25)

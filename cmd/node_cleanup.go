@@ -48,7 +48,7 @@ Volumes are listed and kept. --volumes deletes them too, with all their data.`,
 type cleaned struct {
 	Cluster string               `json:"cluster"`
 	Node    string               `json:"node"`
-	Engines []teardown.Resources `json:"engines"` // what was found
+	Engines []teardown.Resources `json:"engines"` // the resources that were found
 	Volumes bool                 `json:"volumes"` // whether volumes were removed too
 }
 

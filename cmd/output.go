@@ -1,7 +1,6 @@
 package cmd
 
 import (
-	"bufio"
 	"encoding/json"
 	"fmt"
 	"strings"
@@ -83,28 +82,6 @@ func printList[T any](a *app, list []T, head []string, row func(T) []string) err
 		rows[i] = row(item)
 	}
 	return a.table(head, rows)
-}
-
-// confirm asks for confirmation of an irreversible action. Without a terminal it requires --yes.
-func (a *app) confirm(yes bool, question string) error {
-	if yes {
-		return nil
-	}
-	if !a.Terminal {
-		return usage("add --yes", "confirmation is required, but there is no terminal: %s", question)
-	}
-	fmt.Fprint(a.Err, question, " [y/N] ")
-	answer, _ := bufio.NewReader(a.In).ReadString('\n') // no input means no
-	switch strings.ToLower(strings.TrimSpace(answer)) {
-	case "y", "yes":
-		return nil
-	}
-	return &exitError{code: ExitFailed, err: fmt.Errorf("aborted: nothing was changed")}
-}
-
-// confirmOnTerminal is like confirm for commands that scripts run without --yes. It asks only on a terminal, and never with --json.
-func (a *app) confirmOnTerminal(yes bool, question string) error {
-	return a.confirm(yes || !a.Terminal || a.json, question)
 }
 
 // age formats the time since t, such as "5m ago".

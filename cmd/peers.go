@@ -2,6 +2,7 @@ package cmd
 
 import (
 	"context"
+	"fmt"
 
 	"github.com/spf13/cobra"
 
@@ -31,4 +32,18 @@ func runPeers(ctx context.Context, a *app) error {
 	}
 	a.cacheNodes(peers.Items)
 	return printList(a, peers.Items, peersHead, func(p api.Peer) []string { return peerRows([]api.Peer{p})[0] })
+}
+
+var peersHead = []string{"node", "role", "state", "health", "reachable", "index?", "lag?", "engine?", "version?", "api?", "ingress?"}
+
+func peerRows(peers []api.Peer) [][]string {
+	rows := make([][]string, len(peers))
+	for i, p := range peers {
+		reachable, index, lag := "yes", fmt.Sprint(p.MatchIndex), fmt.Sprint(p.Lag)
+		if !p.Reachable {
+			reachable, index, lag = "no", "-", "-"
+		}
+		rows[i] = []string{p.ID, p.Role, string(p.Shown()), orDash(string(p.Health.Status)), reachable, index, lag, orDash(p.Engine), orDash(p.Version), p.APIAddr, p.IngressAddr}
+	}
+	return rows
 }

@@ -117,7 +117,7 @@ func describeLoss(found node.Recovery) string {
 	for _, v := range found.Volumes {
 		projects = append(projects, v.Project)
 	}
-	projects = slices.Compact(projects) // they are sorted
+	projects = slices.Compact(projects) // the volumes are sorted by project
 	if more := len(projects) - maxProjectsInPrompt; more > 0 {
 		projects = append(projects[:maxProjectsInPrompt], fmt.Sprintf("%d more", more))
 	}

@@ -23,7 +23,7 @@ func replicasDiffer(d fsm.Deployment) bool {
 	return d.Status == fsm.StatusActive && len(d.Instances) != len(d.Targets)
 }
 
-// serving returns how many replicas of a deployment serve, of how many should. Without nodes, it goes by the committed state alone.
+// serving returns a deployment's serving and desired replica counts. Without nodes, it uses only the committed state.
 func serving(d fsm.Deployment, nodes []api.Peer) string {
 	if len(d.Targets) == 0 {
 		return "-"

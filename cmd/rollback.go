@@ -87,7 +87,7 @@ func (r *rollbackCmd) plan(ctx context.Context, c *client.Client, name string) (
 }
 
 func (r *rollbackCmd) showPlan(plan api.RollbackPlan) error {
-	if r.app.json && !r.detach { // as deploy does
+	if r.app.json && !r.detach { // as in deploy: with --detach, the deployment is the only JSON document
 		return r.app.printJSON(map[string]any{"plan": plan.Plan, "target": plan.Target.ID})
 	}
 	r.app.say("%s", strings.TrimSuffix(renderRollback(plan), "\n"))

@@ -23,7 +23,7 @@ type Env struct {
 	Getenv    func(string) string
 	Terminal  bool          // interactive: prompts and progress bars can be used
 	Screen    bool          // Out is a terminal
-	Width     int           // of that terminal, in columns; 0 if unknown
+	Width     int           // width of Out in columns; 0 if unknown
 	ErrScreen bool          // Err is a terminal
 	Attended  bool          // the process has a controlling terminal, even if its input and output are redirected
 	Patience  time.Duration // how long to keep trying to reach a node; 0 means 5 s

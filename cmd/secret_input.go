@@ -40,7 +40,7 @@ func (a *app) rawSecret(file, what string) (b []byte, err error) {
 // decodeSecret removes what an editor adds to a secret: a byte order mark, UTF-16 encoding and Windows line endings.
 func decodeSecret(raw []byte, what string, keep bool) (string, error) {
 	b, err := textfile.Decode(what, raw)
-	if err != nil { // its message would show a byte of the secret
+	if err != nil { // the original error would show a byte of the secret
 		return "", usage("save it as UTF-8; encode binary data with base64", "the %s is not UTF-8 or UTF-16 text", what)
 	}
 	text := string(b)

@@ -92,7 +92,7 @@ type serverInfo struct {
 	Node    string `json:"node"`
 	API     string `json:"api"`
 	Ingress string `json:"ingress"`
-	Secure  string `json:"ingress_tls,omitempty"` // the ingress over HTTPS
+	Secure  string `json:"ingress_tls,omitempty"` // HTTPS ingress address
 	Nodes   string `json:"nodes"`                 // listen address for the other nodes
 	Token   string `json:"token,omitempty"`
 	// Context is the file through which other commands find a running --dev node. Data is the directory that persists
@@ -100,7 +100,7 @@ type serverInfo struct {
 	Context string `json:"context,omitempty"`
 	Data    string `json:"data,omitempty"`
 
-	fingerprint string // of the cluster's CA
+	fingerprint string // fingerprint of the cluster's CA
 }
 
 // runWithResync runs a node, and reopens it whenever it has to resync from a snapshot.

@@ -71,7 +71,7 @@ func (s *serverCmd) runDev(ctx context.Context) (err error) {
 	s.node.WarnMissing(cfg.Logger)
 	n, err := node.Open(ctx, cfg)
 	if errs.CodeOf(err) == errs.IdentityMismatch && kept != "" {
-		return usage("use it, or stop it first: kontiki status", "the cluster in %s is already running: %s", kept, errs.From(err).Message)
+		return usage("use the running cluster (see kontiki status), or stop it first", "the cluster in %s is already running: %s", kept, errs.From(err).Message)
 	}
 	if err != nil {
 		return configError(err)

@@ -30,8 +30,7 @@ func newVolumeData(a *app) *cobra.Command {
 }
 
 // packVolumes writes a folder's content to standard output. Docker forwards a container's output for at most two
-// seconds after it exits, so with confirmed it waits until the reader closes standard input to confirm that it has
-// everything.
+// seconds after it exits, so if confirmed is set, packVolumes waits until the reader acknowledges the data by closing standard input.
 func packVolumes(a *app, folder string, confirmed bool) error {
 	out := &countingWriter{w: a.Out}
 	if err := volume.Pack(folder, out); err != nil || !confirmed {

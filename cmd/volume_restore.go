@@ -86,7 +86,7 @@ func (v *volumeRestoreCmd) upload(ctx context.Context, c *client.Client, project
 	if err != nil {
 		return configError(err)
 	}
-	sources := map[string]backup.VolumeData{} // by the node on which volumes are missing
+	sources := map[string]backup.VolumeData{} // keyed by the node on which volumes are missing
 	for _, lost := range missing {
 		data, err := m.DataFor(project, lost.Name, lost.Node, v.from)
 		if err != nil {
@@ -124,7 +124,7 @@ func (v *volumeRestoreCmd) await(ctx context.Context, c *client.Client, project 
 		if v.to != "" {
 			which.Node = v.to
 		}
-		left, _ := missingVolumes(project, volumes, which) // the error means that none is missing
+		left, _ := missingVolumes(project, volumes, which) // an error means that no volume is missing
 		left = slices.DeleteFunc(left, func(m api.Volume) bool { return !m.Needed })
 		blocked := slices.ContainsFunc(volumes.Items, func(m api.Volume) bool { return m.Needed && m.Status == api.VolumeMissing })
 		if len(left) > 0 && !blocked && time.Now().Before(deadline) {

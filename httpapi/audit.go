@@ -15,7 +15,7 @@ import (
 	"kontiki/fsm"
 )
 
-// allAudit is a limit larger than the audit log can ever be.
+// allAudit is a limit that exceeds the audit log's maximum size, so it selects all records.
 const allAudit = 1 << 20
 
 // auditParams are the query parameters of GET /api/audit, in addition to listParams.
@@ -150,7 +150,7 @@ func auditTable(w http.ResponseWriter) func(*fsm.Audit) error {
 			}
 		}
 		if err := out.Write(row); err != nil {
-			return errs.New(errs.Internal, "write a row: %w", err)
+			return errs.New(errs.Internal, "write a CSV row: %w", err)
 		}
 		out.Flush()
 		return out.Error()

@@ -31,7 +31,7 @@ func badKey(format string, args ...any) *errs.Error {
 }
 
 // checkCertificate returns an error if browsers would reject the certificate at the time now. Otherwise it returns the
-// form to store: a chain of certificates only, and the key as PKCS #8. roots are the CAs that this node trusts.
+// normalized values: a chain of certificates only, and the key as PKCS #8. roots are the CAs that this node trusts.
 func checkCertificate(name string, in api.CertificateSet, roots *x509.CertPool, now time.Time) (made fsm.Issued, key string, err error) {
 	chain, err := readChain(in.Chain)
 	if err != nil {

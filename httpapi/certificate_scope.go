@@ -62,7 +62,7 @@ func (c *call) scopeCertificate(state *fsm.State, set *fsm.CertificateSet) error
 				_, parent, _ := strings.Cut(host, ".")
 				host = "*." + parent
 			}
-			return errs.New(errs.Forbidden, "the certificate is also valid for %s, which reaches outside your projects", host).WithField("chain").
+			return errs.New(errs.Forbidden, "the certificate is also valid for %s, which covers hosts outside your projects", host).WithField("chain").
 				WithHint("use a certificate for your own hosts only, or ask a cluster operator to upload this one")
 		}
 		if owner := state.HostOwner(host); owner != "" && host != set.Name {

@@ -238,7 +238,7 @@ func (s *server) check(c *call, r *request, field string) error {
 	return nil
 }
 
-// checkGit validates a git source and returns the form to store.
+// checkGit validates a git source and returns it normalized.
 func (s *server) checkGit(c *call, g *fsm.Git) (*fsm.Git, error) {
 	switch {
 	case s.CheckGit == nil:
@@ -256,7 +256,7 @@ func (s *server) checkGit(c *call, g *fsm.Git) (*fsm.Git, error) {
 	return &kept, s.checkSource(c, fsm.Source{Type: fsm.SourceGit, Git: &kept})
 }
 
-// checkImage validates an image source and returns the form to store.
+// checkImage validates an image source and returns it normalized.
 func (s *server) checkImage(c *call, in *fsm.Image) (*fsm.Image, error) {
 	switch {
 	case s.NormalizeImage == nil:
@@ -288,7 +288,7 @@ func (s *server) checkSource(c *call, source fsm.Source) error {
 }
 
 // inField attributes another package's error to a request field. It prefixes the error's own field with object,
-// or uses the argument otherwise if the error names no field.
+// or uses the parameter named otherwise if the error has no field.
 func inField(err error, object, otherwise string) error {
 	e := *errs.From(err)
 	if e.Field == "" {

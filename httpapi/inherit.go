@@ -58,7 +58,7 @@ func upcoming(state *fsm.State, project string) *fsm.Deployment {
 	return nil
 }
 
-// inherit returns the settings of base, which may be nil, for a new deployment of the same project.
+// inherit returns the settings that a new deployment of the same project inherits from base, which may be nil.
 func inherit(state *fsm.State, base *fsm.Deployment, preview bool) inheritance {
 	if base == nil {
 		return inheritance{spec: fsm.DefaultSpec()}

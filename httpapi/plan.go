@@ -23,7 +23,7 @@ func (s *server) planIn(c *call, state *fsm.State, in planRequest) api.Plan {
 		Host:       d.Project + "." + state.Settings().BaseDomain,
 		PlanSource: api.PlanSource{Source: d.Source.Type, Kind: in.kind, Preview: d.Preview, Unread: in.unread != nil}}
 	if d.IsParent() || d.Rebuilds != "" || !d.IsImage() && d.Artifact == nil && in.kind != fsm.ArtifactStatic && live != nil && live.IsParent() {
-		// Each service is placed once its image is known, and Changes says which ones stop.
+		// Each service is scheduled once its image is known. Changes lists the services that stop.
 		plan.Number, plan.Domains, plan.Nodes, plan.NodesPending = project.NextNumber, project.Domains, []string{}, true
 		planAround(&plan, state, project)
 		return plan

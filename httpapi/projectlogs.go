@@ -117,8 +117,8 @@ func (p params) instant(name string) (fsm.Time, error) {
 		WithHint("use a duration such as 10m, or a time such as 2006-01-02T15:04:05Z")
 }
 
-// next queries all nodes concurrently and merges their lines by time, preserving each node's order. It stops where a
-// line that has not been fetched yet could come next.
+// next queries all nodes concurrently and merges their lines by time, preserving each node's order. It stops early if a
+// line that has not been fetched yet could be the next in time.
 func (r *logReader) next(ctx context.Context, state *fsm.State) logPart {
 	ctx, cancel := context.WithTimeout(ctx, fetchLogs)
 	defer cancel()

@@ -57,7 +57,7 @@ func (s *server) outdated() fsm.Millis {
 	return 0
 }
 
-// refreshState catches up with the leader and reports whether the state is now newer than the index than. Call it
+// refreshState catches up with the leader and reports whether the state's index now exceeds the parameter than. Call it
 // before reporting "not found", because the object may just have been created through another node. Without a leader it
 // returns false at once.
 func (s *server) refreshState(c *call, than uint64) bool {

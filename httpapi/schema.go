@@ -188,7 +188,7 @@ func (s schemas) fields(t reflect.Type, properties map[string]any, required *[]s
 			if _, again := properties[name]; !again && !strings.Contains(options, "omit") {
 				*required = append(*required, name)
 			}
-			properties[name] = s.of(f.Type) // a struct's own fields come after, and override, embedded ones
+			properties[name] = s.of(f.Type) // a struct's own fields are added last, so they override embedded fields
 		}
 	}
 }

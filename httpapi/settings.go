@@ -50,8 +50,8 @@ func (p phaseChange) over(old map[fsm.Phase]fsm.Millis) map[fsm.Phase]fsm.Millis
 }
 
 // updateSettings updates the settings in the body. It uses compare-and-swap and retries on conflict, so concurrent
-// changes to other settings are preserved. Each round has its own command ID, so a retry with the same idempotency key
-// replays the same rounds and gets the same response.
+// changes to other settings are preserved. Each attempt has its own command ID, so a request with the same idempotency key
+// replays the same attempts and gets the same response.
 func (s *server) updateSettings(c *call) error {
 	if err := s.catchUp(c); err != nil {
 		return err

@@ -43,7 +43,7 @@ func (s *server) from(c *call) string { return s.address(c.Request) }
 // client returns the key under which the client's attempts are rate-limited.
 func (s *server) client(c *call) string { return auth.Client(s.from(c)) }
 
-// wrongToken rate-limits clients that present many invalid tokens. It returns refused unless the limit is exceeded.
+// wrongToken rate-limits clients that present many invalid tokens. Below the limit it returns the original error, refused.
 func (s *server) wrongToken(c *call, refused error) error {
 	if errs.CodeOf(refused) != errs.Unauthorized {
 		return refused // the token could not be checked

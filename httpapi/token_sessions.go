@@ -66,7 +66,7 @@ type localSessions struct {
 	all []*fsm.Token
 }
 
-// maxLocalSessions bounds the sessions of one token; the oldest is ended.
+// maxLocalSessions limits the local sessions per token. At the limit, the oldest session is evicted.
 const maxLocalSessions = 50
 
 func (l *localSessions) add(session *fsm.Token) {

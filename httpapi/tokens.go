@@ -8,7 +8,6 @@ import (
 	"net/http"
 	"slices"
 	"strings"
-	"time"
 
 	"kontiki/api"
 	"kontiki/errs"
@@ -124,8 +123,9 @@ func (c *call) newToken(in api.TokenCreate, now fsm.Time) (fsm.Token, error) {
 	return t, nil
 }
 
-// bound ties a token to the calling user, and to the caller's token if that has its own limits, so that it becomes
-// invalid with them. A token that is created from a session, or from a CLI signed in with kontiki login, outlives that
+// bound ties a new token to the calling user, and to the caller's token if that token has its own limits. The new token
+// becomes invalid when they do. A token that is created from a session, or from a CLI signed in with kontiki login,
+// outlives that
 // sign-in.
 func (c *call) bound(t *fsm.Token) error {
 	t.User = c.token.User
@@ -174,7 +174,7 @@ func (c *call) roles() string {
 	return strings.Join(out, ", ")
 }
 
-// grantsOf returns the requested grants. None means that the token gets its creator's roles.
+// grantsOf returns the requested grants. If there are none, the token gets its creator's roles.
 func grantsOf(in api.TokenCreate) ([]fsm.Grant, error) {
 	switch {
 	case len(in.Grants) > 0 && (in.Role != "" || len(in.Projects) > 0):
@@ -241,36 +241,4 @@ func (c *call) managedToken(state *fsm.State, ref string) (*fsm.Token, error) {
 			WithHint("revoke one by its ID: kontiki token revoke <ID>")
 	}
 	return found, nil
-}
-
-const (
-	defaultJoinTTL   = fsm.Millis(60 * 60 * 1000)
-	minJoinTTL       = fsm.Millis(60 * 1000)
-	maxJoinTTL       = fsm.Millis(7 * 24 * 60 * 60 * 1000)
-	maxTokenLifetime = fsm.Millis(10 * 365 * 24 * 60 * 60 * 1000)
-)
-
-func (s *server) createJoinToken(c *call) error {
-	in := api.JoinTokenCreate{TTL: defaultJoinTTL}
-	if err := c.decodeJSON(&in); err != nil {
-		return err
-	}
-	if in.TTL < minJoinTTL || in.TTL > maxJoinTTL {
-		return errs.New(errs.Invalid, "invalid join token lifetime %s", in.TTL.Std()).WithField("ttl").
-			WithHint("use a duration from 1m to 168h")
-	}
-	secret, err := s.newSecret(c, "join token")
-	if err != nil {
-		return err
-	}
-	sum := sha256.Sum256([]byte(secret))
-	id := hex.EncodeToString(sum[:])
-	expires := fsm.Time(time.Now().UnixMilli()) + fsm.Time(in.TTL)
-	if _, err := s.propose(c, fsm.JoinTokenCreate{ID: id, ExpiresAt: expires}, c.doc); err != nil {
-		return err
-	}
-	if made := s.Replica.State().JoinToken(id); made != nil {
-		expires = made.ExpiresAt
-	}
-	return c.reply(http.StatusCreated, api.JoinTokenCreated{Token: s.JoinToken(secret), ExpiresAt: expires})
 }

@@ -33,7 +33,7 @@ func (c *call) administersAll(grants []fsm.Grant) bool {
 // ownGrants returns the part of the grants that the caller may change.
 func (c *call) ownGrants(grants []fsm.Grant) []fsm.Grant { return partOf(grants, c.administers) }
 
-// partOf returns the part of the grants whose projects satisfy in. The project "" stands for the cluster.
+// partOf restricts the grants to the projects for which the function in returns true. The project "" stands for the cluster.
 func partOf(grants []fsm.Grant, in func(project string) bool) (part []fsm.Grant) {
 	for _, g := range grants {
 		switch projects := slices.DeleteFunc(slices.Clone(g.Projects), func(p string) bool { return !in(p) }); {

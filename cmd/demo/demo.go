@@ -24,7 +24,7 @@ const (
 
 // Config configures a demo run.
 type Config struct {
-	Engine   string                           // what serves the site: embedded, docker or auto
+	Engine   string                           // engine that serves the site: embedded, docker or auto
 	Compose  string                           // folder of the example Compose application, with its program built; "" to skip it
 	Keep     bool                             // leave the cluster running
 	Progress func(format string, args ...any) // prints progress
@@ -54,7 +54,7 @@ type demoRun struct {
 	cfg            Config
 	dir            string
 	started        time.Time
-	nodes          []*process // three, and the one with the Docker engine
+	nodes          []*process // the three initial nodes, then the node with the Docker engine
 	token, ca      string
 	versions       [2]version
 	probe          *probe // for the site

@@ -13,7 +13,7 @@ import (
 
 const (
 	probeWorkers  = 8
-	probePause    = 25 * time.Millisecond // between two requests of one worker: 320 requests/s in all
+	probePause    = 25 * time.Millisecond // delay between a worker's requests, for a total of 320 requests/s
 	probePatience = 5 * time.Second
 )
 
@@ -33,7 +33,7 @@ type probe struct {
 
 	mu        sync.Mutex
 	failures  []string
-	release   map[string]int // release to the version it was seen with
+	release   map[string]int // the site version that each release served
 	responses map[string]int // responses per release
 
 	run struct {

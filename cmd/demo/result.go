@@ -19,8 +19,8 @@ type result struct {
 	term       uint64   // the term in which it was leader
 	killedIn   fsm.Phase
 	deployment string
-	failover   time.Duration // from the kill to the next acknowledged write
-	catchUp    time.Duration // from the killed node's start until it served the new release
+	failover   time.Duration // time from killing the leader to the next acknowledged write
+	catchUp    time.Duration // time from the killed node's restart until it served the new release
 	end        fsm.Deployment
 	hashes     api.Hashes
 	requests   int64    // total of all probes

@@ -24,8 +24,8 @@ const versionMark = `<meta name="edition" content="%s">`
 type version struct {
 	name  string
 	dir   string            // the folder to deploy
-	pages map[string][]byte // URL path to body, of every page that carries the version's mark
-	files map[string][]byte // URL path to body, of all files
+	pages map[string][]byte // bodies of the pages that contain the version mark, by URL path
+	files map[string][]byte // bodies of all files, by URL path
 }
 
 // newVersion writes the test site into a folder, its pages marked with the name.

@@ -1,4 +1,4 @@
-// Command kontiki is the whole of Kontiki: node, client, project server and demo in one binary.
+// Command kontiki contains the node, the client, the static site server and the demo in one binary.
 package main
 
 import (

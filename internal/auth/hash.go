@@ -26,8 +26,7 @@ type cost struct {
 	lanes  uint8
 }
 
-// present is the cost of new hashes, OWASP's recommended minimum. least and most are the lowest and highest costs accepted
-// in a stored hash.
+// currentCost is the cost of new hashes, OWASP's recommended minimum. minCost and maxCost bound the cost of a stored hash.
 var (
 	currentCost = cost{memory: 19 << 10, passes: 2, lanes: 1}
 	minCost     = cost{memory: 8, passes: 1, lanes: 1}

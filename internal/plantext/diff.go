@@ -11,7 +11,7 @@ import (
 	"kontiki/fsm"
 )
 
-// Changes compares a deployment that is not live yet with its project as it is now. unread lists the kinds of settings
+// Changes compares a pending deployment with the current state of its project. unread lists the kinds of settings
 // that are still unknown because the project file has not been read.
 func Changes(s *fsm.State, next *fsm.Deployment, unread ...api.ChangeKind) []api.PlanChange {
 	project := s.Project(next.Project)

@@ -14,7 +14,7 @@ var (
 	ErrNotRestarted     = errors.New("the new binary is installed, but the node was not restarted")
 )
 
-// classified is an error that also matches class, without including its message.
+// classified is an error for which errors.Is also matches class. The message of class is not included.
 type classified struct{ class, err error }
 
 func (c classified) Error() string   { return c.err.Error() }

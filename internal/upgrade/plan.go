@@ -26,7 +26,7 @@ type Plan struct {
 	Cluster   string    `json:"cluster,omitempty"`
 	Node      string    `json:"node,omitempty"`  // this machine's node
 	Level     fsm.Level `json:"level,omitempty"` // the cluster's level; omitted if no node reports it
-	OK        bool      `json:"ok"`              // whether no check has the result "refused"
+	OK        bool      `json:"ok"`              // true unless a check has the result "refused"
 	Checks    []Check   `json:"checks"`
 	Order     []Step    `json:"order"`             // the order in which to upgrade the nodes
 	Outcome   string    `json:"outcome,omitempty"` // set after a successful upgrade
@@ -147,7 +147,7 @@ func (p *Plan) checkLevel() {
 
 func (p *Plan) checkPlatform() {
 	if p.Installed.Platform != p.Binary.Platform {
-		p.add("platform", resultRefused, "download kontiki for "+p.Installed.Platform, "kontiki %s is built for %s, but the installed binary for %s", p.Binary.Version, p.Binary.Platform, p.Installed.Platform)
+		p.add("platform", resultRefused, "download kontiki for "+p.Installed.Platform, "kontiki %s is built for %s, but the installed binary is built for %s", p.Binary.Version, p.Binary.Platform, p.Installed.Platform)
 		return
 	}
 	p.add("platform", resultOK, "", "both binaries are for %s", p.Binary.Platform)
@@ -179,7 +179,7 @@ func (p *Plan) checkInstallDir(binary string, installed bool) {
 func (p *Plan) checkNodes() {
 	cluster := p.status.ClusterStatus
 	if len(cluster.Peers) == 0 {
-		p.add(nodesCheck, resultWarning, "to check them, pass an API token with --token", "cannot check the other nodes: the running version does not report them")
+		p.add(nodesCheck, resultWarning, "to check the other nodes, pass an API token with --token", "cannot check the other nodes: the running version does not report them")
 		return
 	}
 	if down := downNodes(cluster, p.Node); len(down) > 0 {
@@ -198,7 +198,7 @@ func (p *Plan) checkNodes() {
 	p.add(nodesCheck, resultOK, "", "no other node is down")
 }
 
-// downNodes returns the nodes that are unreachable or not ready, ignoring the node except.
+// downNodes returns the nodes that are unreachable or not ready, other than the node named by except.
 func downNodes(cluster api.ClusterStatus, except string) (names []string) {
 	for _, p := range cluster.Peers {
 		if p.ID != except && !isUp(cluster, p) {
@@ -232,7 +232,7 @@ func losesQuorum(cluster api.ClusterStatus, restarted string) bool {
 	return votes && up < majority && up+1 >= majority && voters-1 >= majority
 }
 
-// outdatedNodes returns the nodes that do not run the new version yet, ignoring the node except.
+// outdatedNodes returns the nodes that do not run the new version yet, other than the node named by except.
 func outdatedNodes(cluster api.ClusterStatus, binary Binary, except string) (names []string) {
 	for _, p := range cluster.Peers {
 		if p.ID != except && p.Version != binary.Version {

@@ -59,7 +59,7 @@ func (w *readiness) wait(ctx context.Context, rolledBack bool) error {
 	return errs.New(errs.Unavailable, "the node is not ready after %s: %s", timeout, why)
 }
 
-// whyNotReady returns why the node is not as ready as before, or "" if it is.
+// whyNotReady returns why the node has not regained the readiness it had before the restart, or "" if it has.
 func (w *readiness) whyNotReady(now NodeStatus, err error) string {
 	switch {
 	case errs.CodeOf(err) == errs.Unavailable:

@@ -12,7 +12,7 @@ import (
 type Swap struct {
 	Path       string // path of the binary that the node runs
 	New        string // binary to install, or "" if it is already installed
-	Previous   string // backup of the previous binary; if New is set, it is created and then removed on success
+	Previous   string // path of the previous binary's backup; if New is set, the backup is created, and removed on success
 	Supervisor Supervisor
 	// WaitReady waits until the node is ready after a restart, or times out with the reason. rolledBack is set after a
 	// rollback, when a process that was never restarted also counts.

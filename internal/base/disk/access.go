@@ -16,7 +16,7 @@ import (
 )
 
 // CheckAccess checks that this process can read the files, and list and modify the directories, at and below path within
-// root. Missing files are ignored. It returns Denied's error for the first inaccessible one.
+// root. Missing files are ignored. It returns a PermissionError for the first inaccessible file.
 func CheckAccess(root, path string) error {
 	return filepath.WalkDir(filepath.Join(root, path), func(at string, d fs.DirEntry, err error) error {
 		mode := uint32(unix.R_OK)

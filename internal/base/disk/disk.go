@@ -10,7 +10,7 @@ import (
 )
 
 // Reserved is the space, in bytes, that blobs and releases leave free. The Raft log shares the disk, and a node exits if
-// it cannot write it.
+// it cannot write the log.
 const Reserved = 32 << 20
 
 // Space returns the available and total bytes of the file system that holds dir.

@@ -121,7 +121,7 @@ func embeddedAddrs(ip netip.Addr) []netip.Addr {
 	}
 	last := [4]int{12, 13, 14, 15}
 	switch {
-	case nat64.Contains(ip), compatible.Contains(ip), b[9] == 0 && b[10] == 0x5e && b[11] == 0xfe: // the third is ISATAP
+	case nat64.Contains(ip), compatible.Contains(ip), b[9] == 0 && b[10] == 0x5e && b[11] == 0xfe: // the last condition matches ISATAP addresses
 		within(last)
 	case localNAT64.Contains(ip): // its prefix has 48, 56, 64 or 96 bits, and the ninth byte is never part of the address
 		within([4]int{6, 7, 9, 10}, [4]int{7, 9, 10, 11}, [4]int{9, 10, 11, 12}, last)

@@ -52,7 +52,7 @@ func New(parent, prefix string, clear func(path string) error) (*Dir, error) {
 		}
 		_ = os.Remove(path) // the other process removes it too
 	}
-	return nil, fmt.Errorf("create a directory under %s: none could be locked", parent)
+	return nil, fmt.Errorf("create a directory under %s: could not lock any new directory", parent)
 }
 
 const maxAttempts = 10

@@ -165,7 +165,7 @@ func (s *server) pastPart(c *call, state *fsm.State, f filter, l listing, kept p
 	rows, err := s.Mirror.Past(ctx, PastQuery{Project: f.project, Before: l.after, Limit: l.limit + 1})
 	if err != nil {
 		reason := errs.From(err).Message
-		if c.Request.Context().Err() == nil { // otherwise the client disconnected, and the mirror may be fine
+		if c.Request.Context().Err() == nil { // a client disconnect does not count as a mirror outage
 			s.mirrorOutage.begin(reason)
 		}
 		return past, &api.History{Reason: reason}

@@ -112,7 +112,7 @@ func (g *Guard) Succeeded(a Attempt) {
 	}
 }
 
-// pause returns the delay after that many failures.
+// pause returns the delay for the given number of failures.
 func pause(failed int) time.Duration {
 	if failed < free {
 		return 0
@@ -153,7 +153,7 @@ func (g *Guard) find(now time.Time, of ...string) *count {
 
 func key(of ...string) string { return strings.Join(of, "\x00") }
 
-// evict frees space by removing expired counters, then those with few failures, and finally all of them.
+// evict frees space by removing expired counters, then those with few failures, and finally all counters.
 func (g *Guard) evict(now time.Time) {
 	for _, dispensable := range []func(*count) bool{
 		func(c *count) bool { return now.Sub(c.last) >= forgetAfter },

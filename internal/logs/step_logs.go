@@ -116,8 +116,9 @@ func (l *Logs) readFrom(deployment string, from int64, since fsm.Time, fn func(l
 	}
 }
 
-// sweep removes the logs of deleted deployments. Once they exceed the retention, by file time and the local clock, it
-// also removes the logs of failed or cancelled deployments and all saved container output. Each call removes at most a
+// sweep removes the logs of deleted deployments. It also removes saved container output and the logs of failed or
+// cancelled deployments once their files are older than the retention period, by the local clock. Each call removes at
+// most a
 // fifth of the logs, or 5 if that is more. It removes nothing if the state has no deployments, because the state may
 // not have been replicated yet. It reads the state after the directory, so the state covers every listed log.
 func (l *Logs) sweep(state func() *fsm.State) error {

@@ -35,7 +35,7 @@ func (a *app) resolve() (contexts.Context, error) {
 	return a.resolveStored()
 }
 
-// resolveStored is resolve without --dev nodes.
+// resolveStored is like resolve, but ignores running --dev nodes.
 func (a *app) resolveStored() (contexts.Context, error) {
 	stored, err := a.loadContext()
 	if err != nil {

@@ -9,7 +9,7 @@ import (
 
 // The functions in this file filter cluster-wide data for callers whose roles are limited to some projects.
 
-// nodesFor filters nodes for the caller. Without a cluster role it sees only their addresses, their basic status and
+// nodesFor filters nodes for the caller. A caller without a cluster role sees only their addresses, their basic status and
 // whether they have Docker, which api.CountReplicas needs.
 func (c *call) nodesFor(all []api.Peer) []api.Peer {
 	if c.canView("") {
@@ -23,7 +23,7 @@ func (c *call) nodesFor(all []api.Peer) []api.Peer {
 	return out
 }
 
-// settingsFor filters settings for the caller. Without a cluster role it sees only those that affect deployments.
+// settingsFor filters settings for the caller. A caller without a cluster role sees only the settings that affect deployments.
 func (c *call) settingsFor(s fsm.Settings) fsm.Settings {
 	if c.canView("") {
 		return s

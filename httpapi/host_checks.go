@@ -8,7 +8,7 @@ import (
 	"kontiki/fsm"
 )
 
-// projectAt returns the project that is served at the host of a request on other ports, or "". Browsers share a host's cookies
+// projectAt returns the project that the ingress serves under the request's host name, or "". Browsers share a host's cookies
 // between its ports, so nobody may sign in there.
 func projectAt(state *fsm.State, host string) string {
 	if name, _, err := net.SplitHostPort(host); err == nil {

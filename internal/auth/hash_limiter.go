@@ -11,7 +11,7 @@ import (
 )
 
 const (
-	maxConcurrent = 4  // concurrent hashes: 76 MiB
+	maxConcurrent = 4  // concurrent hashes, which use 76 MiB in total
 	maxQueued     = 20 // queued requests per client
 	queueTimeout  = 10 * time.Second
 )
@@ -74,7 +74,7 @@ func errBusy() error {
 	return errs.New(errs.TooMany, "too many sign-in requests").WithHint("try again in a few seconds")
 }
 
-// wait adds more, which may be negative, to a client's count of pending requests. It returns false if that would exceed
+// wait adjusts a client's count of pending requests by more, which may be negative. It returns false if that would exceed
 // the limit.
 func (c *Checker) wait(client string, more int) bool {
 	c.mu.Lock()

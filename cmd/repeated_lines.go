@@ -7,7 +7,7 @@ import (
 	"strings"
 )
 
-// maxCycle is the length, in lines, of the longest block whose repetitions collapse finds.
+// maxCycle is the maximum length, in lines, of a repeated block that collapse detects.
 const maxCycle = 10
 
 // collapse replaces consecutive repetitions of a line, or of a block of lines as a crash loop prints it, with one copy and
@@ -17,7 +17,7 @@ func collapse(lines []string) []string { return collapsedTail(lines, len(lines))
 // collapsedTail returns the last n lines of collapse(lines), and more if that is needed to start at the beginning of a block.
 func collapsedTail(lines []string, n int) []string {
 	var out []string
-	var starts []int // of the blocks in out
+	var starts []int // start index of each block in out
 	for len(lines) > 0 {
 		length, times := cycle(lines)
 		starts, out = append(starts, len(out)), append(out, lines[:length]...)

@@ -1,0 +1,105 @@
+package cmd
+
+import (
+	"fmt"
+	"io"
+	"os"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"kontiki/errs"
+	"kontiki/internal/backup"
+	"kontiki/node"
+)
+
+func newBackupVerify(a *app) *cobra.Command {
+	var key keyFlags
+	c := &cobra.Command{
+		Use: "verify <file>", Short: "Check that a backup can be restored and show what it contains", Args: cobra.ExactArgs(1),
+		RunE: func(_ *cobra.Command, args []string) error {
+			with, err := a.openers(key)
+			if err != nil {
+				return err
+			}
+			return a.verify(args[0], with)
+		},
+	}
+	key.add(c)
+	return c
+}
+
+func (a *app) verify(file string, with backup.Openers) error {
+	f, err := os.Open(file)
+	if err != nil {
+		return usage("specify a file that kontiki backup created", "read the backup: %w", err)
+	}
+	defer f.Close()
+	m, err := node.VerifyBackup(f, with)
+	if err != nil {
+		return configError(err)
+	}
+	return a.printManifest(file, m)
+}
+
+// printManifest prints the manifest of a verified backup.
+func (a *app) printManifest(file string, m backup.Manifest) error {
+	if a.json {
+		return a.printJSON(m)
+	}
+	return a.showBackup(file, m)
+}
+
+// readBackup reads an entire backup and returns its manifest.
+func readBackup(r io.Reader, passphrase string) (backup.Manifest, error) {
+	with, err := backup.With(passphrase, "")
+	if err != nil {
+		return backup.Manifest{}, err
+	}
+	return backup.Read(r, with, backup.Visitor{})
+}
+
+// volumesIn summarizes the volume data in a backup.
+func volumesIn(m backup.Manifest) string {
+	var bytes int64
+	for _, d := range m.Data {
+		bytes += d.Size
+	}
+	switch {
+	case len(m.Data) > 0:
+		return fmt.Sprintf("data of %s, %d bytes", count(len(m.Data), "project and node", "projects and nodes"), bytes)
+	case len(m.Volumes) > 0:
+		return "no data"
+	}
+	return "none"
+}
+
+func (a *app) showBackup(file string, m backup.Manifest) error {
+	var size int64
+	for _, b := range m.Blobs {
+		size += b.Size
+	}
+	content := fmt.Sprintf("%d blobs, %d bytes", len(m.Blobs), size)
+	if m.StateOnly {
+		content = "none: --state-only"
+	}
+	state := "complete"
+	if m.Incomplete() {
+		state = "incomplete"
+	}
+	err := a.table(nil, [][]string{{"backup", file + ", " + state}, {"cluster", m.Cluster}, {"made", m.CreatedAt.Std().Local().Format(time.DateTime) + " by " + m.Version},
+		{"log index", fmt.Sprint(m.Index)}, {"projects", fmt.Sprint(m.Projects)}, {"content", content}, {"volumes", volumesIn(m)}, {"nodes", strings.Join(m.Nodes, ", ")}})
+	for _, v := range m.Volumes {
+		if !m.Has(v) {
+			a.say("not included: the data of volume %s of project %s, on %s", errs.Clip(v.Path), v.Project, strings.Join(v.Nodes, ", "))
+		}
+	}
+	for _, why := range m.DataMissing {
+		a.say("volume data could not be read: %s", why)
+	}
+	if len(m.Missing) > 0 {
+		a.say("not included: %d blobs that no node could provide; redeploy the affected projects", len(m.Missing))
+	}
+	return err
+}

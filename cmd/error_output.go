@@ -1,0 +1,75 @@
+package cmd
+
+import (
+	"cmp"
+	"crypto/x509"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"strings"
+
+	"kontiki/api"
+	"kontiki/errs"
+	"kontiki/internal/config/nodeconf"
+)
+
+// nextSteps are the default hints by error code.
+var nextSteps = map[errs.Code]string{
+	errs.Unauthorized: "store a valid token: kontiki context set --token-file -; if you have none, run on a node: sudo kontiki token create <name> --data <data directory>",
+	errs.NoLeader:     "check the nodes: kontiki peers",
+	errs.Unavailable:  "start the node: kontiki server --data …; or specify another one with --server",
+	errs.Timeout:      "before retrying, check whether it succeeded: kontiki status",
+	errs.Exists:       "list the projects: kontiki projects",
+	errs.QuorumLoss:   "list the voters: kontiki peers",
+	errs.KeyMissing:   "start the node that has the key; see which are missing: kontiki peers",
+	errs.Policy:       "see what the cluster allows: kontiki settings",
+}
+
+// hintForCLI rewrites an API hint that mentions the Idempotency-Key, which CLI users never see. Rerunning a command
+// uses a new key, so after a timeout the hint says to check the result instead of retrying.
+func hintForCLI(code errs.Code, hint string) string {
+	const again = "run the command again"
+	if !strings.Contains(hint, api.HeaderKey) {
+		return hint
+	}
+	if code == errs.Timeout {
+		return nextSteps[code]
+	}
+	for _, advice := range []string{"retry with", "retry under", "try again under"} { // the wording differs between versions
+		hint = strings.ReplaceAll(hint, advice+" the same "+api.HeaderKey, again)
+	}
+	if strings.Contains(hint, api.HeaderKey) {
+		return again
+	}
+	return hint
+}
+
+// showError prints an error to standard error, as text or JSON.
+func (a *app) showError(err error) {
+	e := *errs.From(err)
+	if errs.CodeOf(err) == errs.Internal {
+		e.Message = err.Error()
+	}
+	if errors.As(err, new(x509.UnknownAuthorityError)) { // most likely a node with a certificate from its cluster's CA
+		e.Hint = "specify the fingerprint of the cluster's CA with --ca, or store it: kontiki context set --ca …; to find it, run kontiki context on a machine that is already set up"
+	}
+	e.Hint = hintForCLI(e.Code, e.Hint)
+	next := nextSteps[e.Code]
+	if e.Code == errs.Unavailable && a.nodeSources().PackageConfig() != "" {
+		next = "check this machine's node: systemctl status " + nodeconf.PackageUnit + "; or specify another one with --server"
+	}
+	if e.Hint == "" || strings.Contains(e.Hint, "kontiki ") {
+		e.Hint, next = cmp.Or(e.Hint, next), ""
+	}
+	if a.json {
+		line, _ := json.Marshal(api.ErrorBody{Error: api.Error{Error: e}}) // plain strings always encode
+		fmt.Fprintln(a.Err, string(line))
+		return
+	}
+	fmt.Fprintln(a.Err, a.errColor().paint(red, "kontiki:"), strings.Join(collapse(strings.Split(e.Message, "\n")), "\n"))
+	for _, step := range []string{e.Hint, next} {
+		if step != "" {
+			fmt.Fprintln(a.Err, a.errColor().message("  next: "+step))
+		}
+	}
+}

@@ -1,0 +1,130 @@
+package cmd
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"time"
+
+	"kontiki/client"
+	"kontiki/fsm"
+)
+
+// sourceText describes a deployment's source, with the resolved commit or digest.
+func sourceText(s fsm.Source) string {
+	switch {
+	case s.Git != nil:
+		text := "git, " + s.Git.URL
+		if s.Git.Ref != "" {
+			text += " at " + s.Git.Ref
+		}
+		if s.Git.Commit != "" {
+			text += ", commit " + s.Git.Commit
+		}
+		return text
+	case s.Image != nil:
+		text := "image, " + s.Image.Reference
+		if s.Image.Digest != "" {
+			text += ", " + s.Image.Digest
+		}
+		return text
+	}
+	return fmt.Sprintf("%s, %s, %s", s.Type, s.Format, size(s.Size))
+}
+
+// originRows returns the rows that mark a deployment as a rollback, on-demand or garbage-collected.
+func originRows(d fsm.Deployment) [][]string {
+	var rows [][]string
+	if d.RollbackOf != "" {
+		how := "by " + d.Actor
+		if d.Automatic {
+			how = "automatic"
+		}
+		rows = append(rows, []string{"rollback", "to " + d.RollbackOf + ", " + how})
+	}
+	if d.OnDemand() {
+		rows = append(rows, []string{"on-demand", "starts when its own host is requested; last request " + age(d.WantedAt)})
+	}
+	if d.Collected {
+		rows = append(rows, []string{"collected", "its content was removed by retention: it cannot run again"})
+	}
+	return rows
+}
+
+// statusSummary summarizes a deployment's status.
+func statusSummary(d fsm.Deployment) string {
+	switch {
+	case d.Failure != nil:
+		return fmt.Sprintf("%s in %s: %s", d.Status, d.Failure.Phase, d.Failure.Message)
+	case d.Status == fsm.StatusRunning:
+		return fmt.Sprintf("is running: %s at %d %%, attempt %d", d.Phase, d.PhaseProgress, d.Attempt)
+	}
+	return "is " + string(d.Status)
+}
+
+func (s *statusCmd) deployment(ctx context.Context, c *client.Client, id string) error {
+	d, err := c.Deployment(ctx, id)
+	if err != nil {
+		return err
+	}
+	if s.app.json {
+		return s.app.printJSON(d)
+	}
+	rows := [][]string{{"deployment", d.ID}, {"project", fmt.Sprintf("%s, #%d", d.Project, d.Number)},
+		{"status", fmt.Sprintf("%s, %s at %d %%, attempt %d", d.Status, d.Phase, d.PhaseProgress, d.Attempt)},
+		{"source", sourceText(d.Source)}, {"nodes", serving(d, fetchNodes(ctx, c))}}
+	rows = append(append(rows, instanceRows(d)...), originRows(d)...)
+	if err := s.app.table(nil, rows); err != nil {
+		return err
+	}
+	if err := s.app.printServices(d, fetchNodes(ctx, c)); err != nil {
+		return err
+	}
+	fmt.Fprintln(s.app.Out)
+	if err := s.app.table(stepsHead, stepRows(d.Steps)); err != nil {
+		return err
+	}
+	if rows := failedAttemptRows(d.Events); len(rows) > 0 {
+		fmt.Fprintln(s.app.Out)
+		if err := s.app.table([]string{"failed attempt", "phase", "node", "reason"}, rows); err != nil {
+			return err
+		}
+	}
+	if d.Failure != nil {
+		fmt.Fprintln(s.app.Out)
+		writeFailure(s.app.Out, d.ID, d.Failure, containerTail(ctx, c, d))
+	}
+	return nil
+}
+
+var stepsHead = []string{"phase", "node", "attempt?", "state", "term?", "took", "message"}
+
+func stepRows(steps []fsm.Step) [][]string {
+	rows := make([][]string, len(steps))
+	for i, s := range steps {
+		took, message, state := "-", s.Message, string(s.State)
+		if s.State == fsm.StepPending { // a step stays pending until its node reports, but starts as soon as it is scheduled
+			state = "running"
+		}
+		if s.FinishedAt != 0 {
+			took = (time.Duration(s.FinishedAt-s.StartedAt) * time.Millisecond).String()
+		}
+		if s.Failure != nil {
+			message = s.Failure.Message
+		}
+		rows[i] = []string{string(s.Phase), orDash(s.Node), fmt.Sprint(s.Attempt), state, fmt.Sprint(s.Term), took, message}
+	}
+	return rows
+}
+
+// failedAttemptRows lists when and why attempts failed, because the steps table shows only the last attempt. They are the
+// timeline events that have a node, except those that announce a retry.
+func failedAttemptRows(events []fsm.Event) [][]string {
+	var rows [][]string
+	for _, e := range events {
+		if e.Node != "" && !strings.HasSuffix(e.Message, " follows") {
+			rows = append(rows, []string{e.At.Std().Local().Format(time.DateTime), string(e.Phase), e.Node, e.Message})
+		}
+	}
+	return rows
+}

@@ -1,0 +1,107 @@
+package cmd
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"kontiki/api"
+	"kontiki/client"
+	"kontiki/fsm"
+)
+
+// projectStatus is a project with its live and newest deployments.
+type projectStatus struct {
+	Project api.Project     `json:"project"`
+	Active  *fsm.Deployment `json:"active,omitempty"`
+	Newest  *fsm.Deployment `json:"newest,omitempty"`
+}
+
+func (s *statusCmd) project(ctx context.Context, c *client.Client, name string) error {
+	p, err := c.Project(ctx, name)
+	if err != nil {
+		return err
+	}
+	out := projectStatus{Project: p}
+	if p.Active != "" {
+		d, err := c.Deployment(ctx, p.Active)
+		if err != nil {
+			return err
+		}
+		out.Active = &d
+	}
+	newest, err := c.Deployments(ctx, client.Filter{Project: name, List: client.List{Limit: 1}})
+	if err != nil {
+		return err
+	}
+	if len(newest.Items) > 0 {
+		out.Newest = &newest.Items[0]
+	}
+	if s.app.json {
+		return s.app.printJSON(out)
+	}
+	nodes := fetchNodes(ctx, c)
+	rows := out.rows(nodes)
+	if out.Active != nil && out.Active.Listens() {
+		if link, err := projectLink(ctx, c, name); err == nil { // best effort: the status is useful without it
+			rows = append(rows, []string{"url", link.String()})
+		}
+	}
+	if err := s.app.table(nil, rows); err != nil || out.Active == nil {
+		return err
+	}
+	return s.app.printServices(*out.Active, nodes)
+}
+
+func (p projectStatus) rows(nodes []api.Peer) [][]string {
+	rows := [][]string{{"project", p.Project.Name}}
+	if m := p.Project.Maintenance; m != nil {
+		rows = append(rows, []string{"maintenance", fmt.Sprintf("since %s: users get status 503; end it with: kontiki maintenance off %s", m.Since.Std().Local().Format(time.DateTime), p.Project.Name)})
+	}
+	if waits := slices.DeleteFunc(slices.Clone(p.Project.Kept), func(k fsm.KeptVolumes) bool { return k.Done }); len(waits) > 0 {
+		rows = append(rows, []string{"volumes", fmt.Sprintf("%s on node %s, to be restored before the first container starts", count(len(waits), "backup copy is held", "backup copies are held"), waits[0].Holder)})
+	}
+	if p.Active == nil {
+		rows = append(rows, []string{"serving", "nothing yet"})
+	} else {
+		health := p.Project.Health
+		if now := api.CountReplicas(*p.Active, nodes).Confirm(health.Status); now != health.Status {
+			health = fsm.Condition{Status: now, Reason: "its nodes are unreachable"}
+		}
+		format := "#%d (%s) on %s nodes"
+		if p.Active.IsParent() {
+			format = "#%d (%s) with %s replicas"
+		}
+		rows = append(rows, []string{"serving", fmt.Sprintf(format, p.Active.Number, p.Active.ID, serving(*p.Active, nodes))},
+			[]string{"health", healthText(health)})
+		rows = append(rows, instanceRows(*p.Active)...)
+		rows = append(rows, networkRows(p.Active)...)
+	}
+	if p.Newest != nil && p.Newest.ID != p.Project.Active {
+		rows = append(rows, []string{"newest", fmt.Sprintf("#%d (%s) %s", p.Newest.Number, p.Newest.ID, statusSummary(*p.Newest))})
+	}
+	if r := p.Project.Rollback; r != nil {
+		rows = append(rows, []string{"rollback", fmt.Sprintf("%s is a rollback to %s: %s", r.Deployment, r.Target, r.Status)})
+	}
+	return rows
+}
+
+// instanceRows returns a row for each replica that is unhealthy or has restarted.
+func instanceRows(d fsm.Deployment) [][]string {
+	if d.IsParent() { // printServices shows the replicas of services
+		return nil
+	}
+	var rows [][]string
+	for _, i := range d.Instances {
+		if (i.Status == "" || i.Status == fsm.HealthHealthy) && i.Restarts == 0 {
+			continue
+		}
+		text := healthText(i.Condition)
+		if i.Restarts > 0 {
+			text += "; its container was restarted " + count(i.Restarts, "time", "times")
+		}
+		rows = append(rows, []string{"on " + i.Node, text})
+	}
+	return rows
+}
