@@ -27,3 +27,24 @@ type SilenceSet struct {
 	For    fsm.Millis `json:"for"`
 	Reason string     `json:"reason"`
 }
+
+// Alert severities. SeverityInfo does not affect the status.
+const (
+	SeverityInfo     = "info"
+	SeverityWarning  = "warning"
+	SeverityCritical = "critical"
+)
+
+// Alert is something an operator should look at.
+type Alert struct {
+	Severity string `json:"severity"`          // info, warning or critical
+	Kind     string `json:"kind"`              // such as node_lost, disk_low, engine_down, project_unhealthy, stuck, removals_held
+	Object   string `json:"object,omitempty"`  // name of the node or project, or ID of the deployment or repair
+	Project  string `json:"project,omitempty"` // the affected project; "" for the cluster
+	Message  string `json:"message"`
+	Hint     string `json:"hint,omitempty"`
+	// BeganAt is when the alert was recorded. It is 0 if the alert is not recorded yet, and always 0 below cluster level 6.
+	BeganAt fsm.Time `json:"began_at,omitzero"`
+	// Silenced is when the alert's silence expires, or 0 if it is not silenced.
+	Silenced fsm.Time `json:"silenced_until,omitzero"`
+}

@@ -17,7 +17,7 @@ type Backup struct {
 
 // IncompleteBackup returns the error for a backup that would lack requested content.
 func IncompleteBackup(lacks string) error {
-	return errs.New(errs.Conflict, "no backup was written because it would lack %s", errs.ClipTo(lacks, 1000)).WithField("allow_incomplete").
+	return errs.New(errs.Conflict, "no backup was written because this content is unavailable: %s", errs.ClipTo(lacks, 1000)).WithField("allow_incomplete").
 		WithHint("check the nodes with kontiki peers and kontiki alerts, then retry; or use --allow-incomplete with a new file name")
 }
 

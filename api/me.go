@@ -18,12 +18,12 @@ type Me struct {
 	Actions   []string                `json:"actions,omitempty"` // the token is limited to these actions
 	ExpiresAt fsm.Time                `json:"expires_at,omitzero"`
 	Level     fsm.Level               `json:"level"` // the cluster's feature level
-	// Taken names the project that is served at the request's host name on other ports. Browsers would send this
-	// host's cookies to that project.
+	// Taken names the project, if any, whose host name was used for this API request. Cookies are not scoped by port.
+	// Browsers would send this host's cookies to that project.
 	Taken string `json:"taken,omitempty"`
 }
 
-// In returns the role on a project, or on the cluster for "".
+// In returns the caller's role on a project, or on the cluster if project is "".
 func (m Me) In(project string) fsm.UserRole {
 	if r, ok := m.Projects[project]; ok && project != "" {
 		return r

@@ -16,7 +16,8 @@ const (
 type MirrorStatus struct {
 	State string `json:"state"`
 	Node  string `json:"node,omitempty"` // ID of the leader
-	// Life changes when the mirror is recreated or rolled back. Applied never decreases within one Life.
+	// Life identifies the generation of the mirror. It changes when the mirror is recreated or rolled back. Applied never
+	// decreases within a generation.
 	Life        string `json:"life,omitempty"`
 	Applied     uint64 `json:"applied_index"` // everything up to this log index is in the mirror
 	HistoryFrom uint64 `json:"history_from"`  // history before this log index may be incomplete
@@ -24,8 +25,8 @@ type MirrorStatus struct {
 	// LastError is the most recent error, even if the mirror has recovered since.
 	LastError *MirrorError    `json:"last_error,omitempty"`
 	Verified  *MirrorVerified `json:"verified,omitempty"`
-	// Reported is the mirror's position in the cluster state. History after it is retained. It is null if no mirror is
-	// registered.
+	// Reported is the mirror's position as recorded in the cluster state. The cluster retains all history after that
+	// position. It is null if no mirror is registered.
 	Reported *fsm.Mirrored `json:"reported"`
 	// Unknown is the reason why the leader is unreachable. The fields that come from the leader are then zero.
 	Unknown string `json:"unknown,omitempty"`
@@ -58,8 +59,8 @@ type MirrorVerified struct {
 	MirrorVerification
 }
 
-// MirrorVerification is the response to POST /api/mirror/verify: the differences found. All except Altered were
-// repaired.
+// MirrorVerification is the response to POST /api/mirror/verify: the differences found. All differences except those
+// counted in Altered were repaired.
 type MirrorVerification struct {
 	Missing   uint64 `json:"missing"`   // rows that were missing
 	Differing uint64 `json:"differing"` // rows that differed from the state

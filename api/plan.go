@@ -2,9 +2,6 @@ package api
 
 import "kontiki/fsm"
 
-// InheritLive is the value of Deploy.Inherit that keeps the project's current settings.
-const InheritLive = "live"
-
 // PlanRequest is the body of POST /api/projects/{project}/plan: a deployment request and what the caller knows about its files.
 // Only the names of variables matter; their values may be left empty.
 type PlanRequest struct {
@@ -48,8 +45,81 @@ const (
 	ChangeService  ChangeKind = "service"
 )
 
-// QueuedDeployment is the response to a request that queues a deployment.
-type QueuedDeployment struct {
-	fsm.Deployment
-	Warnings []string `json:"warnings,omitempty"` // warning messages from the deployment's plan
+// Plan is the response to GET and POST /api/projects/{project}/plan: what a deployment would do if it were created now.
+type Plan struct {
+	Project       string           `json:"project"`
+	CreateProject bool             `json:"create_project"`
+	Number        uint64           `json:"number"`
+	Replicas      fsm.Replicas     `json:"replicas"`
+	Nodes         []string         `json:"nodes"` // nodes that the deployment is certain to run on, sorted
+	Host          string           `json:"host"`  // the project's hostname
+	Replaces      *PlanDeployment  `json:"replaces,omitempty"`
+	Waits         []PlanDeployment `json:"waits,omitempty"`   // deployments that the new one waits for
+	Cancels       []PlanDeployment `json:"cancels,omitempty"` // queued deployments that the new one would replace
+	Domains       []string         `json:"domains,omitempty"` // the project's current domains
+	// Restricted is true if the live deployment has access rules, which apply only to that deployment.
+	Restricted bool `json:"restricted,omitempty"`
+	// NodesPending says that Nodes may be incomplete, because the choice depends on the build or on an earlier deployment.
+	NodesPending bool `json:"nodes_pending,omitempty"`
+	// Compared says that Changes lists the differences from the live deployment. It is false in the response to
+	// GET /api/projects/{project}/plan and in those of earlier versions.
+	Compared bool         `json:"compared,omitempty"`
+	Changes  []PlanChange `json:"changes,omitempty"`
+	PlanSource
+}
+
+// PlanSource is the part of a Plan that depends on what is deployed.
+type PlanSource struct {
+	Source fsm.SourceType   `json:"source"`
+	Kind   fsm.ArtifactKind `json:"kind,omitempty"` // "" if it depends on the source's files
+	// Preview is true if the live deployment keeps serving the project.
+	Preview bool `json:"preview,omitempty"`
+	// Stops lists the containers that the new deployment replaces. They stop after the switch, once they have drained.
+	Stops []PlanContainer `json:"stops,omitempty"`
+	// StopFirst is true if the containers on the new deployment's nodes must stop before it starts, because they share
+	// volumes.
+	StopFirst bool `json:"stop_first,omitempty"`
+	// Supposed is true if StopFirst is based on the live deployment's volumes. The new project file may list other
+	// volumes, but it is read only during the build.
+	Supposed bool `json:"supposed,omitempty"`
+	// ImageData lists the VOLUME paths of the live image. If the new image declares them too, both share that data, so
+	// the old container is stopped first (within StopGrace) unless the project allows overlap.
+	ImageData []string   `json:"image_data,omitempty"`
+	StopGrace fsm.Millis `json:"stop_grace,omitempty"`
+	// SharesImageData says that the new image is known to declare the paths in ImageData.
+	SharesImageData bool `json:"shares_image_data,omitempty"`
+	// Unread is true if the project file, if there is one, is read only during the build and may cause
+	// further changes.
+	Unread bool `json:"unread,omitempty"`
+	// LeavesData lists the VOLUME paths whose data the new deployment does not get. The data stays on its node until
+	// the project is deleted.
+	LeavesData []string `json:"leaves_data,omitempty"`
+	// Release lists the release commands that run before the new containers start.
+	Release []fsm.ReleaseCommand `json:"release,omitempty"`
+	// DownAtMost is the maximum downtime caused by StopFirst. It is 0 if containers on other nodes keep serving.
+	DownAtMost fsm.Millis `json:"down_at_most,omitempty"`
+}
+
+// RollbackPlan is the target and the plan of a rollback.
+type RollbackPlan struct {
+	Plan
+	Target fsm.Deployment `json:"target"`
+	// Stateful lists the services with exclusive volumes whose image would change. That requires Rollback.ConfirmStateful.
+	Stateful []string `json:"stateful,omitempty"`
+}
+
+// PlanContainer is a deployment's container on a node.
+type PlanContainer struct {
+	Node       string `json:"node"`
+	Deployment string `json:"deployment"`
+	Number     uint64 `json:"number"`
+}
+
+// PlanDeployment names a deployment in a plan.
+type PlanDeployment struct {
+	ID     string     `json:"id"`
+	Number uint64     `json:"number"`
+	Label  string     `json:"label,omitempty"`
+	Status fsm.Status `json:"status"`
+	Nodes  []string   `json:"nodes,omitempty"`
 }

@@ -21,7 +21,8 @@ func ReplicaHealth(i fsm.Instance, n Peer) fsm.HealthStatus {
 	return i.Status
 }
 
-// CountReplicas counts the replicas of a live deployment on the cluster's nodes. For a parent, it adds up its services.
+// CountReplicas counts the replicas of a live deployment on the cluster's nodes. For a deployment with several
+// services, it returns the sum over all services.
 func CountReplicas(d fsm.Deployment, nodes []Peer) ReplicaCount {
 	var c ReplicaCount
 	if len(d.Services) > 0 {
@@ -59,7 +60,7 @@ func CountReplicas(d fsm.Deployment, nodes []Peer) ReplicaCount {
 	return c
 }
 
-// CountService counts the containers of one child of a live deployment. A one-shot service has none.
+// CountService counts the containers of one service of a live deployment. A one-shot service has none.
 func CountService(s fsm.ServiceStatus, nodes []Peer) ReplicaCount {
 	if s.OneShot {
 		return ReplicaCount{}

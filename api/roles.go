@@ -17,7 +17,7 @@ type Rule struct {
 // Scope says whether a rule requires its role on the cluster or on a project.
 type Scope string
 
-// The scopes.
+// The values of Scope.
 const (
 	OfCluster Scope = ""        // the role is required on the whole cluster
 	OfProject Scope = "project" // the project in the path, or the project of the deployment in the path

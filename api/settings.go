@@ -266,16 +266,16 @@ func (x Setting) value(text string) (any, error) {
 		if _, err := strconv.ParseUint(text, 10, 64); err == nil {
 			return bad(fmt.Sprintf("write %ss or %sm", text, text), "%s=%s has no unit", x.Name, text)
 		}
-		return bad("write it with h, m or s, such as 30s or 1h30m", "%s: %q is not a duration", x.Name, errs.Clip(text))
+		return bad("use the units h, m or s, such as 30s or 1h30m", "%s: %q is not a duration", x.Name, errs.Clip(text))
 	case KindNumber:
 		n, err := strconv.ParseInt(text, 10, 64)
 		if err != nil {
-			return bad("write it in digits, such as "+x.Name+"="+cmp.Or(x.Default(), "8443"), "%s takes a whole number, not %q", x.Name, errs.Clip(text))
+			return bad("use digits only, such as "+x.Name+"="+cmp.Or(x.Default(), "8443"), "%s takes a whole number, not %q", x.Name, errs.Clip(text))
 		}
 		return n, nil
 	case KindSwitch:
 		if text != "true" && text != "false" {
-			return bad("write "+x.Name+"=true or "+x.Name+"=false", "%s takes true or false, not %q", x.Name, errs.Clip(text))
+			return bad("write "+x.Name+"=true or "+x.Name+"=false", "%s must be true or false, not %q", x.Name, errs.Clip(text))
 		}
 		return text == "true", nil
 	case KindList:

@@ -78,8 +78,8 @@ type RuntimeSpec struct {
 	Ulimits    map[string]fsm.Ulimit `json:"ulimits,omitzero"`
 }
 
-// Over returns base with the fields that s sets. Env is not applied, because it is plaintext in s and encrypted in
-// base.
+// Over returns a copy of base, overridden by the fields that are set in s. Env is not applied, because it is plaintext
+// in s and encrypted in base.
 func (s Spec) Over(base fsm.Spec) fsm.Spec {
 	set(&base.Replicas, s.Replicas)
 	set(&base.RollbackWindow, s.RollbackWindow)
@@ -192,68 +192,4 @@ func set[T any](to, from *T) {
 	if from != nil {
 		*to = *from
 	}
-}
-
-// Deploy is the body of POST /api/projects/{project}/deployments. For a git repository or an image it is sent as
-// application/json. For an upload it is the multipart/form-data part "deployment", followed by the part "archive".
-type Deploy struct {
-	Create      bool       `json:"create,omitempty"` // create the project if it does not exist
-	Label       string     `json:"label,omitempty"`
-	Preview     bool       `json:"preview,omitempty"`
-	Environment string     `json:"environment,omitempty"` // selects an environment overlay in the source's project file
-	Git         *fsm.Git   `json:"git,omitempty"`
-	Image       *fsm.Image `json:"image,omitempty"`
-	Spec        Spec       `json:"spec,omitzero"`
-	// Complete is true if Spec already includes the source's project file, which is then not read.
-	Complete bool `json:"complete,omitempty"`
-	// Inherit keeps every setting and variable that neither Spec nor the project file names. It is InheritLive, or the number or
-	// ID of the deployment to take them from; "" starts from the defaults.
-	Inherit string `json:"inherit,omitempty"`
-}
-
-// Rollback is the body of POST /api/projects/{project}/rollback.
-type Rollback struct {
-	Deployment string `json:"deployment,omitempty"` // ID or number; "" for the previously live deployment
-	// Variables redeploys the live deployment with the project's current variables. Deployment must then be empty.
-	Variables bool `json:"variables,omitempty"`
-	// ConfirmStateful allows the rollback to change the image of services with exclusive volumes.
-	ConfirmStateful bool `json:"confirm_stateful,omitempty"`
-}
-
-// EnvChange is the body of PATCH /api/projects/{project}/env. Values are never returned.
-type EnvChange struct {
-	Set   map[string]string `json:"set,omitempty"`
-	Unset []string          `json:"unset,omitempty"`
-	// File is the content of a .env file in Docker Compose syntax. Set takes precedence over it.
-	File string `json:"file,omitempty"`
-}
-
-// CredentialSet is the body of PUT /api/credentials/{name}. Secret is never returned.
-type CredentialSet struct {
-	Kind       fsm.CredentialKind `json:"kind"`
-	Server     string             `json:"server"`
-	Username   string             `json:"username,omitempty"`
-	Secret     string             `json:"secret"`
-	KnownHosts string             `json:"known_hosts,omitempty"`
-	Projects   []string           `json:"projects,omitempty"` // projects that may use it; if omitted, unchanged, or all for a new credential
-}
-
-// CredentialAllow is the body of PATCH /api/credentials/{name}.
-type CredentialAllow struct {
-	Projects []string `json:"projects"` // projects that may use the credential; [] for all
-}
-
-// HookSet is the body of PUT /api/projects/{project}/hook.
-type HookSet struct {
-	Git      fsm.Git  `json:"git"`
-	Branches []string `json:"branches,omitempty"`
-	Secret   string   `json:"secret,omitempty"` // generated if omitted
-	// Environment selects the overlay in the project file that push deployments use.
-	Environment string `json:"environment,omitempty"`
-}
-
-// HookCreated is the response to a HookSet. Secret is returned only once.
-type HookCreated struct {
-	Path   string `json:"path"` // URL path for the git server, on any node or the load balancer
-	Secret string `json:"secret"`
 }

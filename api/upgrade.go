@@ -16,7 +16,7 @@ type Upgrade struct {
 // Pending reports whether a node supports a higher level than the cluster's.
 func (u Upgrade) Pending() bool { return u.Newest > u.Level }
 
-// Lacking returns the IDs of the nodes whose Lacks equals what.
+// Lacking returns the IDs of the nodes that block the upgrade for the given reason, such as LacksContact.
 func (u Upgrade) Lacking(what string) (ids []string) {
 	for _, n := range u.Nodes {
 		if n.Lacks == what {

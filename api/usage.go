@@ -15,7 +15,7 @@ const UsageMinutes = 60
 type Usage struct {
 	Nodes      []NodeUsage      `json:"nodes"`      // sorted by ID; empty for a caller without a cluster role
 	Containers []ContainerUsage `json:"containers"` // running containers, sorted by project, deployment and node
-	// Unknown maps the nodes that reported no usage to the reason.
+	// Unknown holds, by node ID, the reason why a node reported no usage.
 	Unknown map[string]string `json:"unknown,omitempty"`
 }
 

@@ -6,7 +6,7 @@ import "kontiki/fsm"
 type SignIn struct {
 	Name     string `json:"name"`
 	Password string `json:"password"`
-	// Browser is the marker from an earlier sign-in in this browser. It exempts the client from rate limits that
+	// Browser is the token from an earlier sign-in in this browser. It exempts the client from rate limits that
 	// other clients have triggered for the username.
 	Browser string `json:"browser,omitempty"`
 }

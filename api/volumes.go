@@ -55,7 +55,7 @@ type VolumeSelector struct {
 	Node string `json:"node,omitempty"`
 }
 
-// VolumeAcceptEmpty gives up the data of missing volumes.
+// VolumeAcceptEmpty is a request to replace missing volumes with empty ones, abandoning their data.
 type VolumeAcceptEmpty struct {
 	VolumeSelector
 	Confirm string `json:"confirm"` // must be the project's name, as confirmation

@@ -6,7 +6,6 @@ import (
 	"net/url"
 
 	"kontiki/api"
-	"kontiki/fsm"
 )
 
 // Certificates lists hosts with their HTTPS certificates, sorted by host.
@@ -30,14 +29,3 @@ func (c *Client) RemoveCertificate(ctx context.Context, name string) error {
 }
 
 func certificatePath(name string) string { return "/api/certificates/" + url.PathEscape(name) }
-
-// BeginMaintenance enables maintenance mode: the project returns 503 on all nodes, except to visitors who have the
-// pass.
-func (c *Client) BeginMaintenance(ctx context.Context, project string, in api.MaintenanceSet) (fsm.Project, error) {
-	return send[fsm.Project](ctx, c, http.MethodPut, projectPath(project)+"/maintenance", in)
-}
-
-// EndMaintenance disables maintenance mode.
-func (c *Client) EndMaintenance(ctx context.Context, project string) error {
-	return c.remove(ctx, projectPath(project)+"/maintenance")
-}

@@ -112,7 +112,7 @@ func (c *Client) Close() { c.http.CloseIdleConnections() }
 // Index returns the highest log index that the Client has seen.
 func (c *Client) Index() uint64 { return c.index.Load() }
 
-// Observe makes later reads reflect at least the log index.
+// Observe ensures that later reads reflect all writes up to the given log index.
 func (c *Client) Observe(index uint64) {
 	for {
 		old := c.index.Load()

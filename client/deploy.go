@@ -11,6 +11,7 @@ import (
 	"net/http"
 	"net/textproto"
 	"net/url"
+	"strconv"
 
 	"kontiki/api"
 	"kontiki/errs"
@@ -47,7 +48,7 @@ func (c *Client) DeployUpload(ctx context.Context, u Upload) (fsm.Deployment, er
 	return out, err
 }
 
-// form is a multipart upload body. The archive is streamed; everything around it is kept in memory.
+// form is a multipart upload body. The archive is streamed; the rest of the form is kept in memory.
 type form struct {
 	head, tail []byte
 	archive    io.ReadSeeker
@@ -90,7 +91,7 @@ func newForm(deployment api.Deploy, archive io.ReadSeeker) (*form, string, error
 // Read implements io.Reader.
 func (f *form) Read(p []byte) (int, error) { return f.parts.Read(p) }
 
-// Seek implements io.Seeker, to the beginning only.
+// Seek implements io.Seeker. It supports only seeking to the start.
 func (f *form) Seek(offset int64, whence int) (int64, error) {
 	if offset != 0 || whence != io.SeekStart {
 		return 0, errors.New("can only seek to the start")
@@ -102,29 +103,65 @@ func (f *form) Seek(offset int64, whence int) (int64, error) {
 	return 0, nil
 }
 
-// RollbackPlan returns what Rollback would do now.
-func (c *Client) RollbackPlan(ctx context.Context, project, deployment string) (api.RollbackPlan, error) {
+// How holds the options of a deployment. Zero values select the defaults.
+type How struct {
+	Create   bool // create the project if it does not exist
+	Replicas fsm.Replicas
+	Label    string // a user-defined label for the deployment
+	Health   fsm.Health
+}
+
+func (h How) values() url.Values {
 	v := url.Values{}
-	setIf(v, "deployment", deployment)
-	return get[api.RollbackPlan](ctx, c, projectPath(project)+"/rollback", v)
+	if h.Create {
+		v.Set("create", "true")
+	}
+	switch h.Replicas {
+	case 0:
+	case fsm.ReplicasAll:
+		v.Set("replicas", "all")
+	default:
+		v.Set("replicas", strconv.Itoa(int(h.Replicas)))
+	}
+	setIf(v, "label", h.Label)
+	setIf(v, "health_path", h.Health.Path)
+	for name, m := range map[string]fsm.Millis{"health_interval": h.Health.Interval,
+		"health_timeout": h.Health.Timeout, "health_start_period": h.Health.StartPeriod} {
+		if m != 0 {
+			v.Set(name, m.Std().String())
+		}
+	}
+	if h.Health.Retries != 0 {
+		v.Set("health_retries", strconv.Itoa(h.Health.Retries))
+	}
+	return v
 }
 
-// ApplyEnvPlan returns the plan of ApplyEnv. Nodes of earlier versions return errs.Invalid for the field "variables".
-func (c *Client) ApplyEnvPlan(ctx context.Context, project string) (api.RollbackPlan, error) {
-	return get[api.RollbackPlan](ctx, c, projectPath(project)+"/rollback", url.Values{"variables": {"true"}})
+// DeployRequest is an archive to deploy.
+type DeployRequest struct {
+	Project     string
+	Archive     io.ReadSeeker // any supported format; streamed from the start, possibly more than once
+	ContentType string        // if empty, the server detects the format
+	How
+	OnSent func(sent int64) // optional; called with the bytes sent, restarting at 0 on a retry
 }
 
-// ApplyEnv redeploys the project's live deployment with the current variables.
-func (c *Client) ApplyEnv(ctx context.Context, project string) (fsm.Deployment, error) {
-	return send[fsm.Deployment](ctx, c, http.MethodPost, projectPath(project)+"/rollback", api.Rollback{Variables: true})
-}
-
-// Rollback redeploys an earlier deployment, given by ID or number, or the previously live one if deployment is "".
-func (c *Client) Rollback(ctx context.Context, project, deployment string) (fsm.Deployment, error) {
-	return c.RollbackWith(ctx, project, api.Rollback{Deployment: deployment})
-}
-
-// RollbackWith is like Rollback, with all options of the request.
-func (c *Client) RollbackWith(ctx context.Context, project string, in api.Rollback) (fsm.Deployment, error) {
-	return send[fsm.Deployment](ctx, c, http.MethodPost, projectPath(project)+"/rollback", in)
+// Deploy uploads an archive and queues its deployment; it returns when a majority of nodes holds the archive and the
+// deployment is committed.
+func (c *Client) Deploy(ctx context.Context, r DeployRequest) (fsm.Deployment, error) {
+	size, err := r.Archive.Seek(0, io.SeekEnd)
+	if err != nil {
+		return fsm.Deployment{}, errs.New(errs.Invalid, "find the archive's size: %w", err)
+	}
+	if r.ContentType == "" {
+		r.ContentType = "application/octet-stream"
+	}
+	header := http.Header{api.HeaderKey: {keyFor(ctx)}, "Content-Type": {r.ContentType}}
+	if size > 256<<10 {
+		header.Set("Expect", "100-continue") // lets a node reject the request before the archive is sent
+	}
+	var out fsm.Deployment
+	err = c.do(ctx, call{method: http.MethodPost, path: projectPath(r.Project) + "/deployments", query: r.How.values(),
+		header: header, body: r.Archive, size: size, sent: r.OnSent}, &out)
+	return out, err
 }

@@ -101,7 +101,7 @@ func (t *logTail) message(m streamed) error {
 	return nil
 }
 
-// streamed is one message of a stream of events; id is nil when it has none.
+// streamed is one server-sent event. id is nil if the event has no ID.
 type streamed struct{ id, event, data []byte }
 
 // readStream calls fn for each complete message until the stream ends or fn returns an error.

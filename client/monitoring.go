@@ -6,7 +6,6 @@ import (
 	"net/url"
 
 	"kontiki/api"
-	"kontiki/fsm"
 )
 
 // MonitoringHealth returns the cluster's health (ok, degraded or critical) and the reasons.
@@ -46,33 +45,7 @@ func (c *Client) Reconcile(ctx context.Context, dry bool) (api.Pass, error) {
 	return sendLong[api.Pass](ctx, c, path)
 }
 
-// AlertFilter selects alerts. An empty field matches everything.
-type AlertFilter struct {
-	State   string // api.AlertOpen or api.AlertOver
-	Kind    string
-	Project string
-	Since   string // a duration such as 10m, or an RFC 3339 time; open alerts always match
-	List
-}
-
-// Alerts lists alerts, open ones first. A cluster below level 6 returns errs.UpgradePending.
-func (c *Client) Alerts(ctx context.Context, f AlertFilter) (api.Alerts, error) {
-	v := f.values()
-	setIf(v, "state", f.State)
-	setIf(v, "kind", f.Kind)
-	setIf(v, "project", f.Project)
-	setIf(v, "since", f.Since)
-	return get[api.Alerts](ctx, c, "/api/alerts", v)
-}
-
-// Silence suppresses notifications for matching alerts for a given duration.
-func (c *Client) Silence(ctx context.Context, in api.SilenceSet) (fsm.Silence, error) {
-	return send[fsm.Silence](ctx, c, http.MethodPut, "/api/alerts/silences", in)
-}
-
-// EndSilence removes a silence.
-func (c *Client) EndSilence(ctx context.Context, kind, object string) error {
-	q := url.Values{"kind": {kind}}
-	setIf(q, "object", object)
-	return c.remove(ctx, "/api/alerts/silences?"+q.Encode())
+// SetLogLevel sets a node's log level and returns the level now in effect.
+func (c *Client) SetLogLevel(ctx context.Context, node string, l api.LogLevel) (api.LogLevel, error) {
+	return send[api.LogLevel](ctx, c, http.MethodPut, "/api/nodes/"+url.PathEscape(node)+"/log-level", l)
 }

@@ -2,62 +2,14 @@ package client
 
 import (
 	"context"
-	"iter"
 	"net/http"
 	"net/url"
-	"strconv"
 	"time"
 
 	"kontiki/api"
 	"kontiki/errs"
 	"kontiki/fsm"
 )
-
-// List selects one page of a list.
-type List struct {
-	Limit  int    // 1 to 200; 0 for the server's default
-	Cursor string // NextCursor of the previous page
-}
-
-func (l List) values() url.Values {
-	v := url.Values{}
-	if l.Limit != 0 {
-		v.Set("limit", strconv.Itoa(l.Limit))
-	}
-	setIf(v, "cursor", l.Cursor)
-	return v
-}
-
-func setIf(v url.Values, name, value string) {
-	if value != "" {
-		v.Set(name, value)
-	}
-}
-
-// All iterates over every item of a list and stops after an error. list fetches one page:
-//
-//	for p, err := range client.All(func(l client.List) (api.Page[fsm.Project], error) { return c.Projects(ctx, l) }) {
-func All[T any](list func(List) (api.Page[T], error)) iter.Seq2[T, error] {
-	return func(yield func(T, error) bool) {
-		l := List{Limit: 200}
-		for {
-			page, err := list(l)
-			if err != nil {
-				var zero T
-				yield(zero, err)
-				return
-			}
-			for _, item := range page.Items {
-				if !yield(item, nil) {
-					return
-				}
-			}
-			if l.Cursor = page.NextCursor; l.Cursor == "" {
-				return
-			}
-		}
-	}
-}
 
 // Projects lists projects by name.
 func (c *Client) Projects(ctx context.Context, l List) (api.Page[fsm.Project], error) {
@@ -112,7 +64,7 @@ func (c *Client) ClearProjects(ctx context.Context) error {
 			return err
 		}
 	}
-	return Await(ctx, "the removal of what was deployed", func(ctx context.Context) (bool, error) {
+	return Await(ctx, "the nodes to clean up the deleted projects", func(ctx context.Context) (bool, error) {
 		for r, err := range All(func(l List) (api.Page[fsm.Repair], error) {
 			return c.Repairs(ctx, RepairFilter{State: fsm.StepPending, List: l})
 		}) {

@@ -30,7 +30,7 @@ func (c *Client) AdoptVolumes(ctx context.Context, project string, in api.Volume
 }
 
 // RestoreVolumes uploads one node's volume data from a backup, for the volumes that are missing on which.Node. Volumes that are not missing
-// are left unchanged. The others have the status api.VolumeRestoring until their data is written.
+// are left unchanged. Missing volumes have the status api.VolumeRestoring until their data is written.
 func (c *Client) RestoreVolumes(ctx context.Context, project string, which api.VolumeSelector, data io.ReadSeeker, size int64) (api.Volumes, error) {
 	query := url.Values{"node": {which.Node}}
 	if which.Name != "" {

@@ -11,12 +11,12 @@ import (
 	"slices"
 )
 
-// bolt trusts its file. On damaged pages it either panics, sometimes on its own goroutines where the panic cannot be
-// recovered, or silently returns a smaller tree. So the file's structure is verified before bolt opens it, against the
-// rules that bolt follows when writing (go.etcd.io/bbolt/internal/common): both meta pages have valid checksums; every
-// page is reachable once, has a known type and carries its own number; elements are contiguous and sorted by key.
-// Checksums verify the contents of the elements (integrity.go), and the high-water mark verifies that the tree is the
-// newest one.
+// bolt does not validate its database file. On damaged pages it either panics, sometimes on its own goroutines where
+// the panic cannot be recovered, or silently returns a smaller tree. So the file's structure is verified before bolt
+// opens it, against the rules that bolt follows when writing (go.etcd.io/bbolt/internal/common): both meta pages have
+// valid checksums; every page is reachable once, has a known type and carries its own number; elements are contiguous
+// and sorted by key. Checksums verify the contents of the elements (integrity.go), and the high-water mark verifies
+// that the tree is the newest one.
 //
 // If the newer meta page is damaged, bolt falls back to the older one and loses the last write. A write torn by a power
 // failure looks the same as a flipped bit. Both are rejected here: a torn meta page is unlikely because it is far
@@ -54,7 +54,7 @@ func checkBolt(path string, expect bool) (err error) {
 	f, err := os.Open(path)
 	if errors.Is(err, fs.ErrNotExist) {
 		if expect {
-			return errors.New("the file is missing, but this node previously had state")
+			return errors.New("the file is missing, but this node has stored Raft data before")
 		}
 		return nil
 	}
@@ -68,7 +68,7 @@ func checkBolt(path string, expect bool) (err error) {
 	}
 	if info.Size() == 0 {
 		if expect {
-			return errors.New("the file is empty, but this node previously had state")
+			return errors.New("the file is empty, but this node has stored Raft data before")
 		}
 		return nil // the process died right after creating the file
 	}

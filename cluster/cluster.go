@@ -43,7 +43,7 @@ type lifecycle struct {
 
 	mu      sync.Mutex
 	closing bool
-	futures sync.WaitGroup // pending waits on Raft futures; none is added once closing is set
+	futures sync.WaitGroup // goroutines that wait on Raft futures; no new one starts once closing is set
 	over    chan struct{}  // closed when Raft has stopped; futures still pending then never resolve
 	done    sync.WaitGroup // the package's goroutines
 	ended   chan struct{}  // closed when shutdown is complete

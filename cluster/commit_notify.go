@@ -77,8 +77,8 @@ type commitNotice struct {
 	args   *raft.AppendEntriesRequest
 }
 
-// due returns the notifications to send, given the leader's term, last index and commit index. wait reports that more
-// will be due shortly.
+// due returns the notifications to send, given the leader's term, last index and commit index. wait is true if more
+// notifications will be due shortly.
 func (n *commitNotifier) due(term, last, commit uint64) (due []commitNotice, wait bool) {
 	n.mu.Lock()
 	defer n.mu.Unlock()

@@ -4,8 +4,6 @@ import (
 	"context"
 
 	"github.com/hashicorp/raft"
-
-	"kontiki/errs"
 )
 
 // Compact takes a snapshot and removes every entry that it covers from the log. A member with an empty log then
@@ -22,18 +20,4 @@ func (c *Cluster) Compact(ctx context.Context) error {
 		err = wrap("re-enable trailing log entries", back)
 	}
 	return err
-}
-
-// HandOver transfers leadership to the given voter and waits until the transfer succeeds or fails.
-func (c *Cluster) HandOver(ctx context.Context, to string) error {
-	for _, m := range c.Members() {
-		if m.ID == to && m.Voter {
-			err := c.await(ctx, c.raft.LeadershipTransferToServer(raft.ServerID(m.ID), serverAddress(m.ID, m.Addr)))
-			if !c.IsLeader() {
-				return nil
-			}
-			return wrap("transfer leadership to node "+to, err)
-		}
-	}
-	return errs.New(errs.Unavailable, "node %s is not a voter and cannot become the leader", to)
 }

@@ -91,7 +91,7 @@ type Snapshots struct {
 	// up to 256 KiB.
 	Threshold, Trailing uint64
 	// Interval is how often Threshold is checked. The default threshold is so high that snapshots are almost always
-	// triggered earlier, by the amount of log to replay at startup (backlog.go).
+	// triggered earlier, by the amount of log to replay at startup (snapshot_trigger.go).
 	Interval time.Duration
 	// Retain is the number of snapshots to keep. The default is two, so that there is a fallback if the newest is
 	// corrupt.

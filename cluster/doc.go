@@ -4,7 +4,7 @@
 //
 // Other packages use a Cluster and never Raft directly. Design trade-offs are documented where they apply: propose.go
 // (one entry in flight), forward.go (lost responses), integrity.go and highwater.go (corruption that bolt does not
-// detect) and stall.go (a leader whose disk hangs).
+// detect) and disk_stall.go (a leader whose disk hangs).
 //
 // All exported methods are safe for concurrent use, except that Run and ManageMembers are loops for one caller each. A
 // single goroutine, the dispatcher, passes commands to Raft or to the leader, in queue order. Once Close or Kill has

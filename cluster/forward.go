@@ -16,8 +16,8 @@ import (
 )
 
 const (
-	// maxForwards is the number of groups that a follower may have in flight to the leader: one being committed and the
-	// next in transit.
+	// maxForwards is the number of command groups (batches of proposals) that a follower may have in flight to the leader:
+	// one being committed and the next in transit.
 	maxForwards = 2
 	// maxResponseSize limits the size of the leader's response.
 	maxResponseSize = 8 << 20
@@ -32,8 +32,8 @@ const (
 	headerTerm = "X-Kontiki-Term"
 )
 
-// sendGroup sends the next group to the leader, if a slot is free and the queue is not empty. It reports whether it
-// sent one.
+// sendGroup sends the next group of commands to the leader, if a slot is free and the queue is not empty. It reports
+// whether it sent one.
 func (c *Cluster) sendGroup(leader Member, slots chan struct{}) bool {
 	select {
 	case slots <- struct{}{}:

@@ -14,8 +14,8 @@ import (
 )
 
 // highWater is the high-water mark of the Raft state: a small file beside raft.db with the highest index, snapshot and term
-// that were stored. Checksums prove that what is read was written. They do not show that something is missing, as when a
-// damaged page makes bolt answer from an older tree; a log below its high-water mark does.
+// that were stored. Checksums detect corrupt data but not missing data, such as when a damaged page makes bolt read
+// from an older tree. A log that ends below its high-water mark reveals that loss.
 //
 // The mark is written after the state that it describes is on disk, and is not synced. It is exact after kill -9 and may be
 // behind after a power cut, but is never ahead. When the log is truncated, the mark is lowered and synced first.
@@ -89,7 +89,7 @@ func (w *highWater) snapshot(index uint64) error {
 	return w.update(func(s *seen) { s.snapshot = max(s.snapshot, index) })
 }
 
-// set records the term and the vote, which must never go back. The keys are Raft's.
+// set records the term and the vote, which must never decrease. The keys are those that Raft uses in its stable store.
 func (w *highWater) set(key string, value []byte) error {
 	if len(value) != 8 || key != "CurrentTerm" && key != "LastVoteTerm" {
 		return nil

@@ -84,7 +84,7 @@ const transferAttempts = 5
 func (c *Cluster) TransferLeadership(ctx context.Context) (err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	defer context.AfterFunc(c.life.ctx, cancel)() // a stopped Raft (after a disk failure, say) may accept the request and never resolve it
+	defer context.AfterFunc(c.life.ctx, cancel)() // a stopped Raft instance (for example after a disk failure) may accept the request and never resolve it
 	for range transferAttempts {
 		if !c.IsLeader() {
 			return nil
@@ -114,4 +114,18 @@ func (c *Cluster) stepDown() {
 			c.log.Warn("the disk is slow, but leadership could not be transferred", "path", c.store.path, "err", err)
 		}
 	})
+}
+
+// HandOver transfers leadership to the given voter and waits until the transfer succeeds or fails.
+func (c *Cluster) HandOver(ctx context.Context, to string) error {
+	for _, m := range c.Members() {
+		if m.ID == to && m.Voter {
+			err := c.await(ctx, c.raft.LeadershipTransferToServer(raft.ServerID(m.ID), serverAddress(m.ID, m.Addr)))
+			if !c.IsLeader() {
+				return nil
+			}
+			return wrap("transfer leadership to node "+to, err)
+		}
+	}
+	return errs.New(errs.Unavailable, "node %s is not a voter and cannot become the leader", to)
 }

@@ -51,8 +51,8 @@ func (c *Cluster) ManageMembers(ctx context.Context, desired func() []DesiredMem
 	}
 }
 
-// idle waits until news returns true after a change, or for at most Timing.Try. It filters changes because most do not
-// affect the membership, and each pass sends a request to every non-voter.
+// idle waits for at most Timing.Try, and returns early if the callback news reports a relevant state change. It filters
+// changes because most do not affect the membership, and each pass sends a request to every non-voter.
 func (c *Cluster) idle(ctx context.Context, changed func() <-chan struct{}, news func() bool) {
 	timer := time.NewTimer(c.cfg.Timing.Try)
 	defer timer.Stop()

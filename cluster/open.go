@@ -67,7 +67,7 @@ func (g *guard) checkState(expect bool) error {
 		return asCorrupt(g.path, err)
 	}
 	if expect && last == 0 && snapshot == 0 {
-		return corrupt(g.path, errors.New("the log is empty, but this node previously had state"))
+		return corrupt(g.path, errors.New("the log is empty, but this node has stored Raft data before"))
 	}
 	if last > 0 && first > snapshot+1 {
 		return corrupt(g.path, fmt.Errorf("the log begins at entry %d, but the newest valid snapshot ends at %d", first, snapshot))

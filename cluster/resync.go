@@ -149,8 +149,8 @@ func (f *logFiles) writeResync(note resync) error {
 	return disk.Replace(f.path(resyncFile), text)
 }
 
-// recount updates the resync marker with what the node stored between the resync request and its shutdown. end is the
-// end of its log.
+// recount updates the resync marker to include the entries that the node stored between the resync request and its
+// shutdown. end is the end of its log.
 func (f *logFiles) recount(end logPos, log *slog.Logger) error {
 	if _, err := os.Stat(f.path("snapshots")); err == nil {
 		store, err := raft.NewFileSnapshotStoreWithLogger(f.dir, 1, raftLogger(log))

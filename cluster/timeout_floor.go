@@ -7,8 +7,8 @@ const (
 	lagCheckInterval = 50 * time.Millisecond
 	// lateChecks is the number of late checks after which a node moves to the next timeout tier.
 	lateChecks = 3
-	// floorHolds is how long a node keeps its local tier once there is a leader. The leader proposes a slower tier if
-	// one is needed.
+	// floorHolds is how long a node keeps its locally chosen timeout tier after a leader is elected. The leader proposes a
+	// slower tier if one is needed.
 	floorHolds = time.Minute
 )
 

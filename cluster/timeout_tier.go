@@ -14,8 +14,8 @@ import (
 )
 
 // timeoutTiers are the sets of Raft timeouts that a cluster can use, fastest first. The current tier is replicated
-// (fsm.ClusterTiming). The leader measures its followers' response times and moves to a slower tier before delays cost
-// it the leadership.
+// (fsm.ClusterTiming). The leader measures its followers' response times and moves to a slower tier before the delays
+// cause it to lose leadership.
 //
 // Nodes switch tiers at slightly different moments, so a leader always sends heartbeats often enough for every tier
 // (sendHeartbeats).

@@ -36,7 +36,7 @@ func later(a, b logPos) logPos {
 type voteGuard struct {
 	mu           sync.Mutex
 	open         bool     // the other members have responded or timed out; there is no timeout if the log was moved
-	lacks        logPos   // where this node's log once ended; zero if nothing was lost
+	lacks        logPos   // where this node's log ended before it lost entries; zero if nothing was lost
 	voted        uint64   // the last term in which this node voted, if its store has lost that vote
 	waits        []string // members that have not responded yet, while a quorum of responses is required
 	peerProgress peerProgress
@@ -104,7 +104,7 @@ func (b *voteGuard) intercept(rpc raft.RPC) bool {
 		last := logPos{r.LastLogTerm, r.LastLogIndex}
 		b.peerProgress.saw(string(r.ID), nodeProgress{Last: last})
 		if !b.mayVote(r.Term, last) {
-			rpc.Respond(&raft.RequestPreVoteResponse{RPCHeader: r.RPCHeader, Term: max(r.Term, b.votedIn())}, nil) // the candidate continues from this term
+			rpc.Respond(&raft.RequestPreVoteResponse{RPCHeader: r.RPCHeader, Term: max(r.Term, b.votedIn())}, nil) // tell the candidate which term to continue from
 			return true
 		}
 	case *raft.TimeoutNowRequest:

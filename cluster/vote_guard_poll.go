@@ -15,10 +15,10 @@ const (
 // waitLogInterval is how often a node whose log was moved or copied logs which members it is waiting for.
 const waitLogInterval = time.Minute
 
-// runVoteGuard asks the other members at startup how far they saw this node's log get, and allows voting once they have
-// responded. It does not wait for unreachable members: when all nodes start at once, the election must not be delayed,
-// and it takes longer than these requests anyway. A late response still counts, and restricts voting again if
-// necessary.
+// runVoteGuard asks the other members at startup for the last log position that they observed for this node, and allows
+// voting once they have responded. It does not wait for unreachable members: when all nodes start at once, the election
+// must not be delayed, and it takes longer than these requests anyway. A late response still counts, and restricts
+// voting again if necessary.
 //
 // If the log file is not the one from the last run (resync.go), it may be an older copy or may just have been moved.
 // The node then waits indefinitely for responses from a quorum of other voters, because one of them has every entry

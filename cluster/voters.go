@@ -8,7 +8,7 @@ func (c *Cluster) LeaderID() string {
 	return id
 }
 
-// Voters returns the IDs of the members that vote.
+// Voters returns the IDs of the voting members.
 func (c *Cluster) Voters() []string { return c.memberIDs(true) }
 
 // NonVoters returns the IDs of the members that do not vote.

@@ -2,6 +2,8 @@ package node
 
 import (
 	"context"
+	"crypto/rand"
+	"crypto/sha256"
 	"net/http"
 	"time"
 
@@ -48,7 +50,7 @@ func AdminToken(ctx context.Context, dataDir, name string) (token fsm.Token, sec
 // createAdminToken serves pathAdminToken.
 func (n *Node) createAdminToken(r *http.Request, in adminToken) (fsm.Token, error) {
 	if caller := pki.NodeID(*r.TLS); caller != n.ID() {
-		return fsm.Token{}, errs.New(errs.Forbidden, "node %q creates admin tokens only for its own machine, not for node %q", n.ID(), caller)
+		return fsm.Token{}, errs.New(errs.Forbidden, "node %q accepts admin token requests only from its own machine, not from node %q", n.ID(), caller)
 	}
 	token := fsm.Token{ID: fsm.NewID(), Name: in.Name, Role: fsm.TokenAdmin, Hash: in.Hash}
 	if _, err := n.cluster.Propose(r.Context(), fsm.NewCommand(fsm.TokenCreate{Token: token}, fsm.NodeActor(n.ID()))); err != nil {
@@ -59,4 +61,13 @@ func (n *Node) createAdminToken(r *http.Request, in adminToken) (fsm.Token, erro
 		token = *stored
 	}
 	return token, nil
+}
+
+// newTokenSecret generates the secret of an API token.
+func newTokenSecret() string { return "kt_" + rand.Text() }
+
+// hashSecret returns the hash under which a token is stored.
+func hashSecret(secret string) []byte {
+	sum := sha256.Sum256([]byte(secret))
+	return sum[:]
 }

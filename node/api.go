@@ -9,12 +9,14 @@ import (
 	"kontiki/httpapi"
 	"kontiki/internal/backup/create"
 	"kontiki/internal/build"
+	"kontiki/internal/engine"
 	"kontiki/internal/engine/teardown"
 	"kontiki/internal/ingress"
 	"kontiki/internal/leader"
 	"kontiki/internal/member"
 	"kontiki/internal/member/statecheck"
 	"kontiki/internal/monitor"
+	"kontiki/internal/reconcile"
 	"kontiki/internal/source"
 )
 
@@ -90,3 +92,10 @@ func (n *Node) Serves() error { return n.readiness.Serves() }
 
 // Leader returns the known leader and how stale the local state may be.
 func (n *Node) Leader() (string, time.Duration) { return n.readiness.Leader() }
+
+// apiApps returns the API's dependencies for git and image sources, containers and secrets.
+func (n *Node) apiApps() httpapi.Apps {
+	return httpapi.Apps{Secrets: n.secrets, ProjectLogs: n.logs, Channels: n.notify, Fingerprint: n.Fingerprint,
+		NormalizeImage: engine.NormalizeImage, CheckGit: build.CheckGit, Collectable: reconcile.Collectable,
+		Unneeded: reconcile.Unneeded, Obtainable: n.images.CheckAvailable}
+}

@@ -11,7 +11,6 @@ import (
 
 	"kontiki/cluster"
 	"kontiki/errs"
-	"kontiki/fsm"
 	"kontiki/internal/base/disk"
 	"kontiki/internal/config/nodeconf"
 )
@@ -85,33 +84,6 @@ const (
 	DefaultRaftLease     = cluster.DefaultLease
 )
 
-// InitOptions configures a new cluster.
-type InitOptions struct {
-	Config
-	NodeID     string
-	BaseDomain string       // "" uses the default base domain
-	Settings   fsm.Settings // zero for the defaults
-	Level      fsm.Level    // initial feature level; 0 for the newest
-}
-
-// InitResult describes the new cluster. Token is the first admin token, and is not stored anywhere.
-type InitResult struct {
-	ClusterID, NodeID, Token, Fingerprint string
-}
-
-// JoinOptions configures a node that joins an existing cluster.
-type JoinOptions struct {
-	Config
-	NodeID string
-	URL    string // API address of any node
-	Token  string // as printed by kontiki token join
-}
-
-// JoinResult identifies the node that joined.
-type JoinResult struct {
-	ClusterID, NodeID string
-}
-
 func (c Config) withDefaults() Config {
 	c.ClusterAddr = cmp.Or(c.ClusterAddr, DefaultClusterAddr)
 	c.APIAddr = cmp.Or(c.APIAddr, DefaultAPIAddr)
@@ -133,7 +105,7 @@ func (c Config) withDefaults() Config {
 // validate checks the configuration. Its errors have the code errs.Invalid and name the field.
 func (c Config) validate() error {
 	if c.DataDir == "" {
-		return errs.New(errs.Invalid, "a data directory is required").WithField("data").WithHint("specify one with --data")
+		return errs.New(errs.Invalid, "a data directory is required").WithField("data").WithHint("specify the directory with --data")
 	}
 	ports := map[string]string{}
 	for _, a := range []struct{ field, addr string }{

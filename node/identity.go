@@ -11,6 +11,7 @@ import (
 	"sync"
 
 	"kontiki/errs"
+	"kontiki/fsm"
 	"kontiki/internal/base/disk"
 )
 
@@ -111,9 +112,9 @@ func checkEmpty(dataDir string) error {
 	if len(entries) > 0 {
 		e := errs.New(errs.Exists, "the data directory %s is not empty", dataDir).WithField("data")
 		if _, err := LoadIdentity(dataDir); errs.CodeOf(err) == errs.NotFound {
-			return e.WithHint("choose another directory; if this one was left by an interrupted kontiki init, join or restore, remove it and try again")
+			return e.WithHint("choose another directory; if an interrupted kontiki init, join or restore left this directory behind, remove it and try again")
 		}
-		return e.WithHint("choose another directory, or start the node that owns this one: kontiki server --data %s", dataDir)
+		return e.WithHint("choose another directory, or start the node that owns this directory: kontiki server --data %s", dataDir)
 	}
 	return nil
 }
@@ -134,4 +135,17 @@ func (n *Node) saveAddresses() error {
 // clusterAddr returns the cluster address that the node advertised when it last ran.
 func (id Identity) clusterAddr() string {
 	return Config{Advertise: id.Advertise}.advertised(id.ClusterAddr)
+}
+
+func identityOf(cfg Config, clusterID, nodeID, fingerprint string) Identity {
+	return Identity{ClusterID: clusterID, NodeID: nodeID, Incarnation: fsm.NewID(), Fingerprint: fingerprint,
+		ClusterAddr: cfg.ClusterAddr, APIAddr: cfg.APIAddr, IngressAddr: cfg.IngressAddr,
+		IngressTLSAddr: cfg.IngressTLSAddr, Advertise: cfg.Advertise}
+}
+
+// node returns the identity as a node of the replicated state.
+func (id Identity) node(engine string) fsm.Node {
+	cfg := Config{Advertise: id.Advertise}
+	return fsm.Node{ID: id.NodeID, ClusterAddr: id.clusterAddr(), APIAddr: cfg.advertised(id.APIAddr),
+		IngressAddr: cfg.advertised(id.IngressAddr), Engine: engine, Version: Version, Incarnation: id.Incarnation}
 }

@@ -28,7 +28,8 @@ type Recovery struct {
 	Projects int      `json:"projects"` // counts from the recovered state
 	Missing  []string `json:"missing"`  // digests of blobs that only other nodes had
 	Leave    []string `json:"leave"`    // nodes that the recovery removes and then rejects
-	// Volumes lists the volumes with data on the removed nodes. Their projects stay stopped until an operator decides.
+	// Volumes lists the volumes with data on the removed nodes. Their projects stay stopped until an operator restores the
+	// data or accepts empty volumes.
 	Volumes []LostVolumes `json:"volumes"`
 	// Running lists the removed nodes that are still running, without a quorum.
 	Running []member.Survivor `json:"running"`
@@ -81,7 +82,7 @@ func previewRecovery(ctx context.Context, dataDir, start string) (r Recovery, lc
 	return r, lc, member.CheckQuorumLost(id.NodeID, log.Members, r.Running, start)
 }
 
-// describeRecovery summarises what survives on a node and what is lost with the others.
+// describeRecovery summarises the data that survives on this node and the data that is lost with the other nodes.
 func describeRecovery(s *fsm.State, id Identity) Recovery {
 	r := Recovery{Cluster: id.ClusterID, Node: id.NodeID, At: s.LogTime, Missing: []string{}, Leave: []string{}, Volumes: []LostVolumes{}}
 	for b := range s.Blobs() {
@@ -145,7 +146,7 @@ func Recover(ctx context.Context, dataDir, start string) (Recovery, error) {
 }
 
 // recoveryCommands returns the commands that make a recovered node the only member. The other nodes may return as a majority and continue as
-// the former cluster, so its backups are left alone, as after a restore.
+// the former cluster, so the recovered cluster disowns the existing backups and does not delete them, as after a restore.
 func recoveryCommands(s *fsm.State, id string) (out []fsm.Body) {
 	leave := removeOtherNodes(s, id, "the cluster permanently lost its quorum")
 	if len(leave) > 0 && s.Level() >= fsm.Level7 {

@@ -178,7 +178,7 @@ func removeOtherNodes(s *fsm.State, keep, reason string) (out []fsm.Body) {
 	return out
 }
 
-// stagingCommands returns the commands that record which volume data is waiting on a restored cluster's first node.
+// stagingCommands returns the commands that record which volume data is staged on a restored cluster's first node.
 func stagingCommands(holder string, data []backup.VolumeData) (out []fsm.Body) {
 	for _, d := range data {
 		kept := fsm.KeptVolumes{Digest: d.Digest, Size: d.Size, Names: d.Names, From: d.Node, Holder: holder}

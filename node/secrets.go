@@ -33,3 +33,17 @@ func (n *Node) Fingerprint(content []byte) []byte {
 	_, _ = mac.Write(content) // never fails
 	return mac.Sum(nil)
 }
+
+// saveKeys creates the keyring of a joining or restored node.
+func saveKeys(dir string, keys map[string][]byte) error {
+	ring, err := secret.Open(dir)
+	if err != nil {
+		return err
+	}
+	for id, key := range keys {
+		if err := ring.Add(id, key); err != nil {
+			return err
+		}
+	}
+	return nil
+}

@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// streamGrace is how long endless responses, such as event and log streams, may continue during shutdown.
+// streamGrace is how long streaming responses, such as event and log streams, may continue during shutdown.
 const streamGrace = 3 * time.Second
 
 // drainTraffic marks the node as not ready and keeps serving normally until load balancers have moved its traffic, for at
@@ -24,7 +24,7 @@ func (n *Node) drainTraffic(ctx context.Context) {
 
 // stop shuts the node down. It transfers leadership first, so that the cluster continues without delay, and tells the
 // other nodes to stop relaying to it. Requests in flight then get the other half of StopWithin. Raft is closed without
-// waiting for them, because a reachable node is expected to do work.
+// waiting for them, because the leader keeps assigning work to a node while it is reachable.
 func (n *Node) stop() {
 	n.readiness.MarkStopping()
 	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)

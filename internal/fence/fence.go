@@ -1,10 +1,11 @@
 // Package fence keeps the nodes that `kontiki recover` left behind from operating as a second cluster.
 //
 // The leader of the recovered cluster checks their addresses and orders those that respond to fence themselves. A fenced node refuses
-// changes through the API and does everything else as before.
+// changes through the API but otherwise keeps running normally.
 //
-// Both sides keep what they know in a file, which each member pushes to the others. It is deliberately not part of the replicated state:
-// a backup does not contain it, so a restored copy never fences anything, and it works at every level and without a quorum.
+// Both clusters keep a record of recoveries in a file, which each member pushes to the others. The record is
+// deliberately not part of the replicated state: a backup does not contain it, so a restored copy never fences
+// anything, and it works at every level and without a quorum.
 //
 // A Service is safe for concurrent use.
 package fence
@@ -69,7 +70,7 @@ func Open(cfg Config) (*Service, error) {
 	return s, nil
 }
 
-// update merges a change into the record, on disk first.
+// update merges a change into the record, and saves the result to disk before using it.
 func (s *Service) update(change record) error {
 	s.saving.Lock()
 	defer s.saving.Unlock()
@@ -152,7 +153,8 @@ func (s *Service) Serve(mux *http.ServeMux) {
 	mux.HandleFunc("POST "+pathRecord, peer.Take(1<<20, s.receiveRecord))
 }
 
-// orderRequest orders one node to fence itself. It names the node's data directory, so it has no effect on any other.
+// orderRequest orders one node to fence itself. It names the node's data directory, so it has no effect on another node
+// with the same ID.
 type orderRequest struct {
 	Recovery    recovery `json:"recovery"`
 	Incarnation string   `json:"incarnation"`
@@ -164,7 +166,7 @@ type orderResponse struct {
 
 func (s *Service) receiveOrder(_ *http.Request, in orderRequest) (out orderResponse, err error) {
 	if in.Incarnation != s.cfg.Incarnation {
-		return out, errs.New(errs.IdentityMismatch, "the fence is for a different node named %q", s.cfg.Node)
+		return out, errs.New(errs.IdentityMismatch, "the fence request is for another node that also has the ID %q", s.cfg.Node)
 	}
 	// A cluster that has removed the survivor has knowingly continued without it, and may itself be a recovered cluster.
 	if survivor := in.Recovery.Survivor; survivor == s.cfg.Node || s.cfg.State().Removed(survivor) {

@@ -32,7 +32,7 @@ func (a *Admission) Admit(ctx context.Context, r api.JoinRequest) (api.JoinAnswe
 		return api.JoinAnswer{}, err
 	}
 	if !a.knowsCA(fingerprint) {
-		return api.JoinAnswer{}, errs.New(errs.JoinToken, "the join token belongs to another cluster").WithHint("create one in this cluster with: kontiki token join")
+		return api.JoinAnswer{}, errs.New(errs.JoinToken, "the join token belongs to another cluster").WithHint("create a join token in this cluster: kontiki token join")
 	}
 	if r.Node.ClusterAddr == "" || len(r.CSR) == 0 {
 		return api.JoinAnswer{}, errs.New(errs.Invalid, "the joining node's addresses and certificate signing request are required").WithField("node")
@@ -101,21 +101,4 @@ func (a *Admission) checkJoinLevel(ctx context.Context, joiner fsm.Level) error 
 	}
 	return errs.New(errs.Conflict, "the cluster is at level %d, but the joining node supports only levels up to %d", level, joiner).
 		WithHint("install the version that node %s runs (kontiki %s), then join again with the same token", a.Node, a.Version)
-}
-
-// checkJoinToken validates a join token before anything is proposed, so that an invalid token cannot write to the log.
-// It returns the current time on the clock that the token's expiry is based on.
-func (a *Admission) checkJoinToken(ctx context.Context, id string) (fsm.Time, error) {
-	if a.Replica.State().JoinToken(id) == nil { // the token may just have been created through another node
-		if err := a.CatchUp(ctx); err != nil {
-			return 0, err
-		}
-	}
-	s := a.Replica.State()
-	tok := s.JoinToken(id)
-	if tok == nil {
-		return 0, errs.New(errs.JoinToken, "unknown join token: it belongs to another cluster or expired long ago").WithHint("create a new one: kontiki token join")
-	}
-	age, known := a.Tokens.age(s, id)
-	return checkExpiry(tok, age, known, fsm.Now(), a.Node)
 }

@@ -16,7 +16,7 @@ import (
 
 // Two processes that run as the same node, from a data directory and a copy of it, could both vote in one term. A node
 // therefore refuses to start while another process responds at its previous address, or at an address that the other
-// nodes have for it. A node that has moved or has no leader keeps checking (see move.go).
+// nodes have for it. A node that has moved or has no leader keeps checking (see address_change.go).
 
 // CheckDuplicateAt returns errs.IdentityMismatch if another process responds as the node at addr. It must be
 // called before this process listens.
@@ -26,7 +26,7 @@ func CheckDuplicateAt(node, addr string, keys *pki.Bundle) error {
 	defer cancel()
 	conn, err := d.DialContext(ctx, "tcp", addr)
 	if err != nil {
-		return nil // nothing listens there, or an unrelated process that binding will detect
+		return nil // no process listens there, or an unrelated one does, which Open detects when it binds the port
 	}
 	_ = conn.Close() // nothing was sent
 	return duplicateNodeError(node, addr)

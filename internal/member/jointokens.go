@@ -1,6 +1,7 @@
 package member
 
 import (
+	"context"
 	"crypto/sha256"
 	"encoding/hex"
 	"sync"
@@ -77,4 +78,21 @@ func clockTime(t fsm.Time) string { return t.Std().Format("2006-01-02 15:04:05 U
 func JoinTokenID(secret string) string {
 	sum := sha256.Sum256([]byte(secret))
 	return hex.EncodeToString(sum[:])
+}
+
+// checkJoinToken validates a join token before anything is proposed, so that an invalid token cannot write to the log.
+// It returns the current time, measured on the clock that the token's expiry is based on.
+func (a *Admission) checkJoinToken(ctx context.Context, id string) (fsm.Time, error) {
+	if a.Replica.State().JoinToken(id) == nil { // the token may just have been created through another node
+		if err := a.CatchUp(ctx); err != nil {
+			return 0, err
+		}
+	}
+	s := a.Replica.State()
+	tok := s.JoinToken(id)
+	if tok == nil {
+		return 0, errs.New(errs.JoinToken, "unknown join token: it belongs to another cluster or expired long ago").WithHint("create a new one: kontiki token join")
+	}
+	age, known := a.Tokens.age(s, id)
+	return checkExpiry(tok, age, known, fsm.Now(), a.Node)
 }

@@ -72,7 +72,7 @@ func (g *Group) raiseOnce(ctx context.Context, term uint64) error {
 	cmd := fsm.NewCommand(fsm.ClusterLevel{Level: up.Next}, fsm.NodeActor(g.Node))
 	cmd.Term = term
 	_, err := g.Raft.Propose(ctx, cmd)
-	if err == nil || errs.CodeOf(err) == errs.Conflict { // a conflict means that it was already raised
+	if err == nil || errs.CodeOf(err) == errs.Conflict { // a conflict means that the level was already raised
 		g.Logger.Info("all nodes are upgraded: raised the cluster's level", "level", up.Next, "term", term)
 		return nil
 	}

@@ -7,7 +7,8 @@ import (
 )
 
 const (
-	// pollInterval is how often a node asks for the commit index, and maxLag is how long it may take to reach it.
+	// pollInterval is how often a node asks for the commit index, and maxLag is how long the node may take to apply the
+	// log up to that index.
 	pollInterval = time.Second
 	maxLag       = 3 * time.Second
 )
@@ -55,7 +56,7 @@ func (t *Tracker) TrackLag(ctx context.Context) {
 				t.lag.behind.Store(&since)
 				next = &target{index, sent}
 			}
-		case t.Raft.Stats().DiskStalled: // a leader whose disk hangs may have a successor
+		case t.Raft.Stats().DiskStalled: // a leader whose disk hangs may already have been replaced
 			since := upToDate
 			t.lag.behind.Store(&since)
 		}

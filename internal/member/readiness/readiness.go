@@ -113,8 +113,8 @@ func (t *Tracker) Ready() error {
 }
 
 // Serves returns nil if the node can serve user traffic, and otherwise the reason why it cannot. Serving needs no
-// leader: without one nothing changes, so this node is as current as any other. Lag counts only while there is a
-// working leader.
+// leader: without a leader the state cannot change, so this node is as current as any other. Lag counts only while
+// there is a working leader.
 func (t *Tracker) Serves() error {
 	if t.stopping.Load() {
 		return errs.New(errs.Unavailable, "node %q is stopping", t.Node)

@@ -35,7 +35,7 @@ func (u *Uptime) Sample(serving bool) {
 	u.since.CompareAndSwap(nil, &now)
 }
 
-// Duration returns how long the node has continuously been able to serve, or 0 if it is not.
+// Duration returns how long the node has continuously been able to serve, or 0 if it cannot serve now.
 func (u *Uptime) Duration() time.Duration {
 	if since := u.since.Load(); since != nil {
 		return time.Since(*since)

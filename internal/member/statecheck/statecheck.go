@@ -62,15 +62,15 @@ const (
 )
 
 const (
-	interval      = 45 * time.Second // so that a difference is found within a minute
+	interval      = 45 * time.Second // time between comparisons; short enough to detect divergence within a minute
 	firstDelay    = 10 * time.Second // delay after the start of a term
 	retryInterval = 3 * time.Second  // interval after a difference was found
 	timeShare     = 100              // hashing takes at most 1/timeShare of a node's time
 	nodeTimeout   = 30 * time.Second // timeout per node
 	// resyncTime is how long a node may take to drain its traffic and resync.
 	resyncTime = time.Minute
-	// resyncCooldown is how long after a resync a node that diverges again is not resynced, because something else is wrong
-	// with it.
+	// resyncCooldown is the minimum time between two resyncs of one node. A node that diverges again sooner has a fault
+	// that a resync cannot fix.
 	resyncCooldown = time.Hour
 	// divergedFor is how long a node that diverged again stops serving after each notice from the leader. The notice is
 	// repeated at each comparison.
@@ -83,7 +83,7 @@ func (c *Checker) Lead(ctx context.Context) {
 	equalAt := uint64(0) // the last index at which all hashes were equal
 	wait, limit := min(firstDelay, c.nextDelay(0)), nodeTimeout
 	unreachable := c.verify(nil, "")
-	if len(unreachable) > 0 { // a node is waiting for its vote, and a hung node must not delay that
+	if len(unreachable) > 0 { // a node is waiting to become a voter, and an unresponsive node must not delay its promotion
 		wait, limit = 0, retryInterval
 	}
 	for {
@@ -137,7 +137,7 @@ func (c *Checker) inContact(id string) bool {
 }
 
 // nextDelay returns the delay before the next comparison, given the time spent hashing. Time spent waiting for other
-// nodes is free and does not count.
+// nodes uses no CPU and does not count.
 func (c *Checker) nextDelay(hashing time.Duration) time.Duration {
 	usual := interval
 	if full := c.Replica.State().Settings().FullPass.Std(); full > 0 {

@@ -22,7 +22,7 @@ const (
 	compactPause = 5 * time.Second
 )
 
-// backlog counts what has been applied since the latest snapshot.
+// backlog counts the entries and bytes applied since the latest snapshot.
 type backlog struct {
 	mu      sync.Mutex
 	entries int64

@@ -10,7 +10,8 @@ import (
 )
 
 const (
-	// Limits on the size of a group. Above them, waiting for the group costs more than sharing the write saves.
+	// Limits on the size of a group, a batch of commands that share one log entry. In larger groups, the added latency
+	// outweighs the disk writes saved.
 	maxGroupCommands = 200
 	maxGroupBytes    = 256 << 10
 	// maxQueued bounds memory use on a node whose proposals are not being committed.
@@ -41,7 +42,7 @@ type queue struct {
 	wake  chan struct{} // signals the dispatcher to check the queue
 }
 
-// add appends all of the proposals, or none.
+// add appends the proposals to the queue atomically: on error, none is added.
 func (q *queue) add(ps ...*proposal) error {
 	q.mu.Lock()
 	defer q.mu.Unlock()

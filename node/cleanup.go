@@ -16,8 +16,8 @@ func (c Config) owner(clusterID, nodeID string) teardown.Owner {
 	return teardown.Owner{ClusterID: clusterID, NodeID: nodeID, DataDir: c.DataDir, Open: openContainerEngine, VolumeCommands: VolumeCommands, Logger: c.Logger}
 }
 
-// noteEngine records the engine that the node uses now. hadDocker means that it used an engine before. If it has none
-// now and an older version did not record the address, the configured address is assumed.
+// noteEngine records the engine that the node uses now. hadDocker means that the node used an engine before. If the
+// node has no engine now and an older version did not record the address, the configured address is assumed.
 func (n *Node) noteEngine(hadDocker bool) error {
 	switch {
 	case n.containers != nil:

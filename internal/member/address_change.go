@@ -179,7 +179,7 @@ func (a *Announcer) Announce(ctx context.Context) (reached bool, err error) {
 		err = nil
 	}
 	if unreachable > 0 && unreachable == len(members) {
-		err = errs.From(err).WithHint("check that it is running and reachable; if all nodes have moved at once, start this one with --peers %s=<host>:<port>, using that node's new address", members[0].ID)
+		err = errs.From(err).WithHint("check that it is running and reachable; if all nodes have moved at once, start this node with --peers %s=<host>:<port>, using that node's new address", members[0].ID)
 	}
 	return reached, err
 }
@@ -224,10 +224,10 @@ func (a *Announcer) handleAnnouncement(r *http.Request, in announcement) (map[st
 	}
 	if found[in.Addr] == "" {
 		return nil, errs.New(errs.Unavailable, "node %q cannot reach node %q at %s", a.Node, id, in.Addr).
-			WithHint("check that this is its machine's address and that no firewall blocks it; otherwise start it with another --advertise or --cluster-addr")
+			WithHint("check that the address belongs to the node's machine and that no firewall blocks it; otherwise start the node with a different --advertise or --cluster-addr")
 	}
 	if !slices.Contains(known, in.Addr) {
-		a.Logger.Info("a node has moved", "peer", id, "addr", in.Addr, "from", known)
+		a.Logger.Info("a node has changed its address", "peer", id, "addr", in.Addr, "from", known)
 		a.Book.add(id, in.Addr)
 	}
 	out := map[string][]string{}

@@ -3,8 +3,6 @@ package node
 import (
 	"cmp"
 	"context"
-	"crypto/rand"
-	"crypto/sha256"
 	"errors"
 	"fmt"
 	"net"
@@ -12,8 +10,6 @@ import (
 	"reflect"
 	"time"
 
-	"kontiki/api"
-	"kontiki/client"
 	"kontiki/cluster"
 	"kontiki/errs"
 	"kontiki/fsm"
@@ -87,7 +83,8 @@ func initIn(ctx context.Context, o InitOptions, settings fsm.Settings) (InitResu
 	return InitResult{ClusterID: clusterID, NodeID: o.NodeID, Token: token, Fingerprint: ca.Fingerprint()}, nil
 }
 
-// firstEntries bootstraps the Raft group with this node as its one voter and commits the cluster, then its level.
+// firstEntries bootstraps the Raft group with this node as its only voter, and commits the commands that initialize the
+// cluster and set its feature level.
 func firstEntries(ctx context.Context, cfg Config, id Identity, bundle *pki.Bundle, body fsm.ClusterInit, level fsm.Level) error {
 	if err := claimLog(cfg.path("raft"), id); err != nil {
 		return err
@@ -132,101 +129,6 @@ func proposeAll(ctx context.Context, c *cluster.Cluster, id Identity, commands [
 	return nil
 }
 
-// Join sets up an empty data directory as a new node of an existing cluster. It does not start the node.
-func Join(ctx context.Context, o JoinOptions) (JoinResult, error) {
-	o.Config = o.Config.withDefaults()
-	if err := errors.Join(o.Config.validate(), fsm.CheckName("node", o.NodeID)); err != nil {
-		return JoinResult{}, errs.From(err)
-	}
-	fingerprint, _, err := pki.ParseJoinToken(o.Token)
-	if err != nil {
-		return JoinResult{}, err
-	}
-	if err := createDataDir(o.DataDir); err != nil {
-		return JoinResult{}, err
-	}
-	r, err := joinIn(ctx, o, fingerprint)
-	if err != nil {
-		clearDataDir(o.DataDir)
-	}
-	return r, err
-}
-
-func joinIn(ctx context.Context, o JoinOptions, fingerprint string) (JoinResult, error) {
-	key, err := pki.NewKey()
-	if err != nil {
-		return JoinResult{}, fmt.Errorf("generate a key: %w", err)
-	}
-	csr, err := pki.NewCSR(key, o.NodeID)
-	if err != nil {
-		return JoinResult{}, fmt.Errorf("create a certificate signing request: %w", err)
-	}
-	wrongCluster := errs.New(errs.JoinToken, "the server does not belong to the cluster that the join token names").
-		WithHint("check the address, or create a new token with `kontiki token join` on a node of the cluster")
-	c, err := client.New(client.Config{Addresses: []string{o.URL}, TLS: pki.PinnedTLS(fingerprint, wrongCluster)})
-	if err != nil {
-		return JoinResult{}, err
-	}
-	defer c.Close()
-	id := identityOf(o.Config, "", o.NodeID, fingerprint)
-	self := id.node("")
-	response, err := c.Join(ctx, api.JoinRequest{Token: o.Token, CSR: csr, Level: fsm.LevelNewest, Node: api.JoinNode{ID: self.ID, ClusterAddr: self.ClusterAddr,
-		APIAddr: self.APIAddr, IngressAddr: self.IngressAddr, Version: self.Version, Incarnation: self.Incarnation}})
-	if err != nil {
-		return JoinResult{}, fmt.Errorf("join the cluster at %s: %w", o.URL, err)
-	}
-	authorities, err := pki.ParseAuthorities(response.CACert, response.CAKey)
-	if err != nil {
-		return JoinResult{}, fmt.Errorf("read the cluster's CA: %w", err)
-	}
-	keyPEM, err := pki.EncodeKey(key)
-	if err != nil {
-		return JoinResult{}, fmt.Errorf("encode the key: %w", err)
-	}
-	bundle, err := pki.BundleOf(authorities, response.Certificate, keyPEM)
-	if err != nil {
-		return JoinResult{}, fmt.Errorf("read the node's certificate: %w", err)
-	}
-	if err := bundle.Save(o.path("tls")); err != nil {
-		return JoinResult{}, err
-	}
-	if err := saveKeys(o.path(secretsDir), response.SecretKeys); err != nil {
-		return JoinResult{}, err
-	}
-	if err := o.saveSettings(); err != nil {
-		return JoinResult{}, err
-	}
-	id.ClusterID, id.Fingerprint = response.ClusterID, bundle.CA.Fingerprint()
-	return JoinResult{ClusterID: id.ClusterID, NodeID: o.NodeID}, id.save(o.DataDir)
-}
-
-// saveKeys creates the keyring of a joining or restored node.
-func saveKeys(dir string, keys map[string][]byte) error {
-	ring, err := secret.Open(dir)
-	if err != nil {
-		return err
-	}
-	for id, key := range keys {
-		if err := ring.Add(id, key); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-func identityOf(cfg Config, clusterID, nodeID, fingerprint string) Identity {
-	return Identity{ClusterID: clusterID, NodeID: nodeID, Incarnation: fsm.NewID(), Fingerprint: fingerprint,
-		ClusterAddr: cfg.ClusterAddr, APIAddr: cfg.APIAddr, IngressAddr: cfg.IngressAddr,
-		IngressTLSAddr: cfg.IngressTLSAddr, Advertise: cfg.Advertise}
-}
-
-// node returns the identity as a node of the replicated state.
-func (id Identity) node(engine string) fsm.Node {
-	cfg := Config{Advertise: id.Advertise}
-	return fsm.Node{ID: id.NodeID, ClusterAddr: id.clusterAddr(), APIAddr: cfg.advertised(id.APIAddr),
-		IngressAddr: cfg.advertised(id.IngressAddr), Engine: engine, Version: Version, Incarnation: id.Incarnation}
-}
-
 // hosts returns the names for the node's certificate.
 func hosts(cfg Config) []string {
 	set := []string{cfg.Advertise}
@@ -238,11 +140,16 @@ func hosts(cfg Config) []string {
 	return set
 }
 
-// newTokenSecret generates the secret of an API token.
-func newTokenSecret() string { return "kt_" + rand.Text() }
+// InitOptions configures a new cluster.
+type InitOptions struct {
+	Config
+	NodeID     string
+	BaseDomain string       // "" uses the default base domain
+	Settings   fsm.Settings // zero for the defaults
+	Level      fsm.Level    // initial feature level; 0 for the newest
+}
 
-// hashSecret returns the hash under which a token is stored.
-func hashSecret(secret string) []byte {
-	sum := sha256.Sum256([]byte(secret))
-	return sum[:]
+// InitResult describes the new cluster. Token is the first admin token, and is not stored anywhere.
+type InitResult struct {
+	ClusterID, NodeID, Token, Fingerprint string
 }

@@ -126,8 +126,8 @@ func isResponse(err error) bool {
 	return errors.As(err, &e)
 }
 
-// finally returns the error with which the client gives up: an API error, a cancellation, or that no node was
-// reachable.
+// finally returns the error to report after the last attempt: an API error, a cancellation, or an error saying that no
+// node was reachable.
 func (c *Client) finally(ctx context.Context, last error) error {
 	var e *errs.Error
 	if errors.As(last, &e) {
@@ -233,7 +233,7 @@ func (c *Client) request(ctx context.Context, k call, node *url.URL, touch func(
 // refusal converts an unsuccessful response to an error.
 func refusal(res *http.Response, node *url.URL) error {
 	var body api.ErrorBody
-	b, _ := io.ReadAll(io.LimitReader(res.Body, 1<<20)) // a truncated body is handled like an unknown format
+	b, _ := io.ReadAll(io.LimitReader(res.Body, 1<<20)) // a read error leaves a truncated body, which fails to decode below
 	if err := json.Unmarshal(b, &body); err != nil || body.Error.Code == "" {
 		e := errs.New(errs.Unavailable, "%s responded with status %s, and does not look like a Kontiki node", node.Host, res.Status).
 			WithHint("check the address and the port of the node")
@@ -248,4 +248,11 @@ func maybeRetry(status int, e *errs.Error) error {
 		return retryable{e}
 	}
 	return e
+}
+
+// sendLong sends a POST without a body for a slow operation, with a longer timeout.
+func sendLong[T any](ctx context.Context, c *Client, path string) (T, error) {
+	var out T
+	err := c.do(ctx, call{method: http.MethodPost, path: path, header: http.Header{api.HeaderKey: {keyFor(ctx)}}, longer: 2 * time.Minute}, &out)
+	return out, err
 }

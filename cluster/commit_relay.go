@@ -81,8 +81,8 @@ func (r *relay) run() {
 	}
 }
 
-// latest returns the later of r.last and next. Commit notifications use their own connection, so one may arrive after
-// entries that were sent later.
+// latest returns whichever of r.last and next is further along in the log. Commit notifications use their own
+// connection, so a notification may arrive after entries that were sent later.
 func (r *relay) latest(next *raft.AppendEntriesRequest, entries int) *raft.AppendEntriesRequest {
 	if r.last != nil && entries == 0 && r.last.Term == next.Term && r.last.PrevLogEntry > next.PrevLogEntry {
 		return r.last

@@ -8,7 +8,7 @@ import (
 )
 
 // heartbeatAcks records the newest heartbeat that each follower has acknowledged. Heartbeats are numbered as they are sent, so
-// a reader can tell which of them left after its read began. The zero value is ready to use.
+// a reader can tell which heartbeats were sent after its read began. The zero value is ready to use.
 type heartbeatAcks struct {
 	mu      sync.Mutex
 	sent    uint64

@@ -16,10 +16,11 @@ type PeerRemoval struct {
 	Engine     string                `json:"engine,omitempty"` // address of the node's Docker engine; "" if it has none
 	Containers []inventory.Belonging `json:"containers"`
 	Volumes    []inventory.Belonging `json:"volumes"`
-	// Kept lists volume data from a restore that is still waiting on the node. It is lost with the node.
+	// Kept lists backup data that is staged on the node and not yet restored to volumes. Removing the node discards this data.
 	Kept []fsm.KeptData `json:"kept,omitempty"`
-	// Unknown is the reason why the node is unreachable. Its resources are then unknown, and it removes nothing until
-	// it is back. Cleanup is the command that removes them on its machine, or "" if none is needed.
+	// Unknown is the reason why the node is unreachable. The node's resources are then unknown, and stay in place until it
+	// is reachable again. Cleanup is the command that removes those resources on the node's machine, or "" if none is
+	// needed.
 	Unknown string `json:"unknown,omitempty"`
 	Cleanup string `json:"cleanup,omitempty"`
 }

@@ -70,7 +70,7 @@ func (m *MemoryNetwork) Partition(ids ...string) {
 	})
 }
 
-// Heal removes all cuts.
+// Heal restores traffic between all nodes.
 func (m *MemoryNetwork) Heal() { m.update(func() { clear(m.cut) }) }
 
 func (m *MemoryNetwork) update(change func()) {

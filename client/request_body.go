@@ -34,7 +34,7 @@ func (b *content) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// Close implements io.Closer; the content belongs to the caller.
+// Close implements io.Closer; it does not close the underlying reader, which the caller owns.
 func (b *content) Close() error { return nil }
 
 func (b *content) detach() {

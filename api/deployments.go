@@ -1,0 +1,55 @@
+package api
+
+import "kontiki/fsm"
+
+// Deploy is the body of POST /api/projects/{project}/deployments. For a git repository or an image it is sent as
+// application/json. For an upload it is the multipart/form-data part "deployment", followed by the part "archive".
+type Deploy struct {
+	Create      bool       `json:"create,omitempty"` // create the project if it does not exist
+	Label       string     `json:"label,omitempty"`
+	Preview     bool       `json:"preview,omitempty"`
+	Environment string     `json:"environment,omitempty"` // selects an environment overlay in the source's project file
+	Git         *fsm.Git   `json:"git,omitempty"`
+	Image       *fsm.Image `json:"image,omitempty"`
+	Spec        Spec       `json:"spec,omitzero"`
+	// Complete is true if Spec already includes the source's project file, which is then not read.
+	Complete bool `json:"complete,omitempty"`
+	// Inherit keeps every setting and variable that neither Spec nor the project file names. It is InheritLive, or the number or
+	// ID of the deployment to take them from; "" starts from the defaults.
+	Inherit string `json:"inherit,omitempty"`
+}
+
+// Rollback is the body of POST /api/projects/{project}/rollback.
+type Rollback struct {
+	Deployment string `json:"deployment,omitempty"` // ID or number; "" for the previously live deployment
+	// Variables redeploys the live deployment with the project's current variables. Deployment must then be empty.
+	Variables bool `json:"variables,omitempty"`
+	// ConfirmStateful allows the rollback to change the image of services with exclusive volumes.
+	ConfirmStateful bool `json:"confirm_stateful,omitempty"`
+}
+
+// InheritLive is the value of Deploy.Inherit that keeps the project's current settings.
+const InheritLive = "live"
+
+// QueuedDeployment is the response to a request that queues a deployment.
+type QueuedDeployment struct {
+	fsm.Deployment
+	Warnings []string `json:"warnings,omitempty"` // warning messages from the deployment's plan
+}
+
+// StuckDeployment is an item of GET /api/monitoring/deployments/stuck.
+type StuckDeployment struct {
+	Deployment string     `json:"deployment"`
+	Project    string     `json:"project"`
+	Phase      fsm.Phase  `json:"phase"`
+	Attempt    int        `json:"attempt"`
+	Nodes      []string   `json:"nodes"` // nodes with pending steps
+	Idle       fsm.Millis `json:"idle"`  // time without progress or a heartbeat, as observed by the leader
+	Limit      fsm.Millis `json:"limit"`
+	Times      int        `json:"times"` // number of times the deployment has been stuck
+}
+
+// StuckDeployments is the response to GET /api/monitoring/deployments/stuck.
+type StuckDeployments struct {
+	Items []StuckDeployment `json:"items"` // sorted by idle time, longest first
+}

@@ -1,0 +1,44 @@
+package api
+
+import (
+	"slices"
+
+	"kontiki/fsm"
+)
+
+// EnvNames is the response to GET and PATCH /api/projects/{project}/env. It never contains values.
+type EnvNames struct {
+	Items []EnvName `json:"items"` // sorted by name
+	// Removed lists recently removed variables.
+	Removed []EnvName `json:"removed,omitempty"`
+	// Deployment lists the variables that only the live deployment has, such as those from its project file.
+	Deployment []EnvName `json:"deployment,omitempty"`
+	// Warnings point out likely mistakes in an uploaded variables file.
+	Warnings []string `json:"warnings,omitempty"`
+}
+
+// Pending reports whether any change is not live yet.
+func (e EnvNames) Pending() bool {
+	pending := func(v EnvName) bool { return v.Pending }
+	return slices.ContainsFunc(e.Items, pending) || slices.ContainsFunc(e.Removed, pending)
+}
+
+// EnvName is a variable of a project's environment.
+type EnvName struct {
+	Name string `json:"name"`
+	Key  string `json:"key"` // ID of the key that encrypts the value; "" if the variable was removed
+	// By and At record who last changed the variable, and when. They are omitted for changes made before the
+	// cluster tracked this.
+	By string   `json:"by,omitempty"`
+	At fsm.Time `json:"at,omitzero"`
+	// Pending is true if the live deployment does not have the change yet.
+	Pending bool `json:"pending,omitempty"`
+}
+
+// EnvChange is the body of PATCH /api/projects/{project}/env. Values are never returned.
+type EnvChange struct {
+	Set   map[string]string `json:"set,omitempty"`
+	Unset []string          `json:"unset,omitempty"`
+	// File is the content of a .env file in Docker Compose syntax. Set takes precedence over it.
+	File string `json:"file,omitempty"`
+}

@@ -1,0 +1,77 @@
+package api
+
+import (
+	"kontiki/fsm"
+	"kontiki/inventory"
+)
+
+// LeaderStatus is the status that only the leader knows. It is exchanged between nodes and is not part of the public
+// API.
+type LeaderStatus struct {
+	Leader   string                 `json:"leader"`
+	Term     uint64                 `json:"term"`
+	Since    fsm.Time               `json:"since,omitzero"` // when the leader was elected; omitted by earlier versions
+	Pass     PassInfo               `json:"pass"`
+	Stuck    int                    `json:"stuck"`              // number of stuck deployments
+	Nodes    map[string]NodeSummary `json:"nodes"`              // summary of each node's latest full report
+	Draining map[string]fsm.Millis  `json:"draining,omitempty"` // how long each node has been draining, as seen by the leader
+	Silent   map[string]string      `json:"silent,omitempty"`   // nodes without a recent report, with the reason
+	Mirror   *MirrorStatus          `json:"mirror,omitempty"`   // nil if no mirror is configured
+	States   *StateCheck            `json:"states,omitempty"`   // nil if the leader runs an earlier version
+	Clocks   map[string]fsm.Millis  `json:"clocks,omitempty"`   // how far each node's clock is ahead of the leader's
+	Former   []FormerNode           `json:"former,omitempty"`   // nodes that a recovery removed
+}
+
+// StateCheck is the result of the leader's last comparison of state hashes.
+type StateCheck struct {
+	Index uint64 `json:"index"` // log index; 0 before the first comparison
+	// Differ maps each node that has diverged from the majority of the voters to the action taken. Split is true if no
+	// majority agrees.
+	Differ map[string]string `json:"differ,omitempty"`
+	Split  bool              `json:"split,omitempty"`
+	// Missing are the nodes that did not take part.
+	Missing []string `json:"missing,omitempty"`
+	// Replaced maps the nodes that this leader has resynced to the time of the resync.
+	Replaced map[string]fsm.Time `json:"replaced,omitempty"`
+}
+
+// Values of StateCheck.Differ.
+const (
+	StateFound     = "found"     // the divergence was detected but not repaired yet; below Level2 it is never repaired automatically
+	StateReplacing = "replacing" // the node is resyncing from the leader
+	StateAgain     = "again"     // the node diverged again soon after a resync; it neither votes nor serves traffic
+)
+
+// NodeSummary summarises a node's full inventory report.
+type NodeSummary struct {
+	Containers ContainerStats               `json:"containers"`
+	Zombies    map[inventory.ZombieKind]int `json:"strays,omitempty"`
+	Disk       inventory.Disk               `json:"disk"`
+	Engine     string                       `json:"engine,omitempty"`      // why the Docker engine cannot be used
+	EngineDown fsm.Millis                   `json:"engine_down,omitempty"` // how long the engine has been unusable, as observed by the leader
+	Damaged    int                          `json:"damaged,omitempty"`     // blobs that do not match their digest
+	Unserved   []inventory.Unserved         `json:"unserved,omitempty"`    // ingress addresses that another process holds
+	Network    *inventory.Network           `json:"network,omitempty"`     // nil while no project uses the project network
+	VerifiedAt fsm.Time                     `json:"verified_at,omitzero"`  // time of the node's last report to this leader that included a checksum check of every blob
+
+	// Strays is set to Zombies when a summary is decoded. It is never encoded.
+	//
+	// Deprecated: Use Zombies.
+	Strays map[inventory.ZombieKind]int `json:"-"`
+}
+
+// Summarise returns the summary of a report.
+func Summarise(r inventory.Report) NodeSummary {
+	r = withoutDeprecated(r)
+	out := NodeSummary{Zombies: map[inventory.ZombieKind]int{}, Disk: r.Disk, Engine: r.Engine, Damaged: len(r.Damaged), Unserved: r.Unserved, Network: r.Network}
+	for _, h := range r.Holdings {
+		if h.Container != nil {
+			out.Containers.count(h.Container)
+		}
+	}
+	for _, s := range r.Zombies {
+		out.Zombies[s.Kind]++
+	}
+	out.Strays = out.Zombies
+	return out
+}

@@ -1,0 +1,30 @@
+package client
+
+import (
+	"context"
+	"net/http"
+	"net/url"
+
+	"kontiki/api"
+	"kontiki/fsm"
+)
+
+// Env lists the names of a project's environment variables. Values cannot be read.
+func (c *Client) Env(ctx context.Context, project string) (api.EnvNames, error) {
+	return get[api.EnvNames](ctx, c, projectPath(project)+"/env", nil)
+}
+
+// ChangeEnv sets and removes environment variables for future deployments, and returns the resulting names.
+func (c *Client) ChangeEnv(ctx context.Context, project string, in api.EnvChange) (api.EnvNames, error) {
+	return send[api.EnvNames](ctx, c, http.MethodPatch, projectPath(project)+"/env", in)
+}
+
+// ApplyEnvPlan returns the plan of ApplyEnv. Nodes of earlier versions return errs.Invalid for the field "variables".
+func (c *Client) ApplyEnvPlan(ctx context.Context, project string) (api.RollbackPlan, error) {
+	return get[api.RollbackPlan](ctx, c, projectPath(project)+"/rollback", url.Values{"variables": {"true"}})
+}
+
+// ApplyEnv redeploys the project's live deployment with the current variables.
+func (c *Client) ApplyEnv(ctx context.Context, project string) (fsm.Deployment, error) {
+	return send[fsm.Deployment](ctx, c, http.MethodPost, projectPath(project)+"/rollback", api.Rollback{Variables: true})
+}

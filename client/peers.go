@@ -1,0 +1,57 @@
+package client
+
+import (
+	"context"
+	"net/http"
+	"net/url"
+
+	"kontiki/api"
+	"kontiki/errs"
+	"kontiki/fsm"
+)
+
+// Peers lists the nodes by ID.
+func (c *Client) Peers(ctx context.Context) (api.Page[api.Peer], error) {
+	return get[api.Page[api.Peer]](ctx, c, "/api/cluster/peers", nil)
+}
+
+// RemovePeer permanently removes a node from the cluster.
+func (c *Client) RemovePeer(ctx context.Context, id string) error {
+	return c.remove(ctx, "/api/cluster/peers/"+url.PathEscape(id))
+}
+
+// DiscardPeer is like RemovePeer, but also discards any backup data that is staged on the node and not yet restored to
+// volumes.
+func (c *Client) DiscardPeer(ctx context.Context, id string) error {
+	err := c.remove(ctx, "/api/cluster/peers/"+url.PathEscape(id)+"?discard_kept_volumes=true")
+	if errs.CodeOf(err) == errs.UnknownField {
+		return errs.From(err).WithHint("the node runs an earlier version, and has changed nothing: update it, or use another node")
+	}
+	return err
+}
+
+// PeerRemoval reports what happens, or has happened, to a node's containers and volumes when it is removed.
+func (c *Client) PeerRemoval(ctx context.Context, id string) (api.PeerRemoval, error) {
+	return get[api.PeerRemoval](ctx, c, "/api/cluster/peers/"+url.PathEscape(id)+"/removal", nil)
+}
+
+// ConfirmRemovals confirms the removals that are on hold for a node. count must match their number.
+func (c *Client) ConfirmRemovals(ctx context.Context, node string, count int) error {
+	_, err := send[api.RemovalsConfirm](ctx, c, http.MethodPost, "/api/cluster/peers/"+url.PathEscape(node)+"/removals", api.RemovalsConfirm{Count: count})
+	return err
+}
+
+// DrainPlan returns what a node serves and where a drain would move it.
+func (c *Client) DrainPlan(ctx context.Context, node string) (api.DrainPlan, error) {
+	return get[api.DrainPlan](ctx, c, "/api/cluster/peers/"+url.PathEscape(node)+"/drain", nil)
+}
+
+// Drain starts draining a node and returns the node. It does not wait for the drain to finish.
+func (c *Client) Drain(ctx context.Context, node string) (fsm.Node, error) {
+	return send[fsm.Node](ctx, c, http.MethodPost, "/api/cluster/peers/"+url.PathEscape(node)+"/drain", nil)
+}
+
+// Undrain resumes scheduling on a node.
+func (c *Client) Undrain(ctx context.Context, node string) (fsm.Node, error) {
+	return send[fsm.Node](ctx, c, http.MethodPost, "/api/cluster/peers/"+url.PathEscape(node)+"/undrain", nil)
+}

@@ -1,0 +1,27 @@
+package client
+
+import (
+	"context"
+	"net/http"
+	"net/url"
+
+	"kontiki/api"
+	"kontiki/fsm"
+)
+
+// RollbackPlan returns what Rollback would do now.
+func (c *Client) RollbackPlan(ctx context.Context, project, deployment string) (api.RollbackPlan, error) {
+	v := url.Values{}
+	setIf(v, "deployment", deployment)
+	return get[api.RollbackPlan](ctx, c, projectPath(project)+"/rollback", v)
+}
+
+// Rollback redeploys an earlier deployment, given by ID or number, or the previously live one if deployment is "".
+func (c *Client) Rollback(ctx context.Context, project, deployment string) (fsm.Deployment, error) {
+	return c.RollbackWith(ctx, project, api.Rollback{Deployment: deployment})
+}
+
+// RollbackWith is like Rollback, with all options of the request.
+func (c *Client) RollbackWith(ctx context.Context, project string, in api.Rollback) (fsm.Deployment, error) {
+	return send[fsm.Deployment](ctx, c, http.MethodPost, projectPath(project)+"/rollback", in)
+}
