@@ -43,12 +43,12 @@ type Apps struct {
 	Output     engine.Output
 	Secrets    Secrets
 	Peers      Peers
-	Traffic    Traffic // nil without an engine
+	Traffic    Traffic // nil if the node has no container engine
 	// PutBack restores backed-up data into the deployment's volumes before its first container starts on this node. It
 	// may be nil.
 	PutBack func(ctx context.Context, d *fsm.Deployment) error
-	// FindVolumes looks up a project's volumes in the engine and returns one result per name, in order. It is nil
-	// without an engine.
+	// FindVolumes looks up a project's volumes in the engine and returns one result per name, in order. It is nil if
+	// the node has no container engine.
 	FindVolumes func(ctx context.Context, project string, names []string) ([]fsm.FoundVolume, error)
 	// Mask returns a function that redacts the given secret values from a text. If Mask is nil, the whole text is
 	// redacted.
@@ -64,7 +64,7 @@ type Agent struct {
 	upkeep  *lock.Semaphore // limits repairs, separately so that they never block deployments
 	fetches *lock.Semaphore // limits repairs that must fetch an artifact first
 	copies  *lock.Semaphore // limits blob fetches and removals
-	drains  *lock.Semaphore // limits container drains and volume adoption, so that they block nothing else
+	drains  *lock.Semaphore // limits container drains and volume adoption, so that they do not block other jobs
 	builds  chan struct{}   // limits image builds
 	done    chan struct{}   // signals that a job has ended
 
@@ -135,7 +135,7 @@ func New(cfg Config) *Agent {
 		jobs: map[jobKey]*job{}, current: map[string]placementKey{}, kept: map[string]string{}, taskLocks: map[string]bool{}}
 }
 
-// Run works until ctx is done, then waits for its jobs.
+// Run starts the jobs assigned to this node until ctx is done, then waits for them to return.
 func (a *Agent) Run(ctx context.Context) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer a.drain()
@@ -205,7 +205,7 @@ func (a *Agent) sweepRepairs(ctx context.Context, s *fsm.State) {
 				return
 			}
 			switch r.Kind {
-			case fsm.RepairPlace, fsm.RepairRestart, fsm.RepairCleanup, fsm.RepairForget, fsm.RepairRemove: // these acquire a slot themselves, together with the project lock, which may take long
+			case fsm.RepairPlace, fsm.RepairRestart, fsm.RepairCleanup, fsm.RepairForget, fsm.RepairRemove: // these repairs acquire their own slot, together with the project lock, which can take a long time
 				a.runRepair(ctx, r)
 			case fsm.RepairRetire:
 				if a.awaitDrained(ctx, r.Deployment) != nil || a.awaitDependents(ctx, r.Deployment) != nil {
@@ -217,55 +217,6 @@ func (a *Agent) sweepRepairs(ctx context.Context, s *fsm.State) {
 			}
 		})
 	}
-}
-
-// placementKey identifies one placement of a deployment on this node. Retiring it and placing it again yields a different
-// value.
-type placementKey struct {
-	deployment string
-	at         uint64 // log index
-}
-
-// placementOf returns the placement of a deployment that this node serves.
-func (a *Agent) placementOf(d *fsm.Deployment) placementKey {
-	at := slices.IndexFunc(d.Instances, func(i fsm.Instance) bool { return i.Node == a.cfg.Node })
-	return placementKey{d.ID, d.Instances[at].PlacedIndex}
-}
-
-// sweepActive updates the current symlinks to match the routes. Routes switch with the log entry, and the symlink a
-// moment later. Containers have only a route.
-func (a *Agent) sweepActive(ctx context.Context, s *fsm.State) {
-	waits := uint64(0) // the first log index that must be examined again
-	for d := range s.DeploymentsSince(a.seen) {
-		if d.Status == fsm.StatusActive && d.IsParent() {
-			a.stopOrder.note(d)
-		}
-		if d.Status == fsm.StatusActive && !d.IsChild() && d.Serves(a.cfg.Node) && !a.sweepCurrent(ctx, d) && waits == 0 {
-			waits = d.ModifyIndex
-		}
-		a.seen = d.ModifyIndex
-	}
-	if waits > 0 {
-		a.seen = waits - 1
-	}
-}
-
-// sweepCurrent starts the switch to an active deployment on this node, unless that is already done. It returns false if
-// another switch of the project is in progress, and must then be called again after that one ends.
-func (a *Agent) sweepCurrent(ctx context.Context, d *fsm.Deployment) bool {
-	placed, project := a.placementOf(d), d.Project
-	if d.IsImage() {
-		a.settled.follows(d)
-	} else if a.current[project] != placed {
-		key := jobKey{kind: jobSwitch, id: project}
-		if a.jobs[key] != nil {
-			return false
-		}
-		a.settled.behind(project)
-		a.start(ctx, key, func(ctx context.Context) { a.runSwitch(ctx, project) })
-	}
-	a.current[project] = placed
-	return true
 }
 
 // start runs fn as a job unless one with that key exists, and reports whether it did.
@@ -299,7 +250,7 @@ func (a *Agent) propose(ctx context.Context, b fsm.Body) error {
 	for {
 		r, err := a.cfg.Proposer.Propose(ctx, cmd)
 		if r.Err != nil {
-			return r.Err // the state machine's result is final
+			return r.Err // the state machine has accepted or rejected the report, so do not retry
 		}
 		if err == nil || ctx.Err() != nil || !errs.Transient(err) && errs.CodeOf(err) != errs.TooMany {
 			return err

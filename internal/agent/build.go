@@ -16,7 +16,7 @@ import (
 	"kontiki/internal/secret/credential"
 )
 
-// maxWarning is the size limit in bytes for reported warnings. A metadata value holds at most 1,024.
+// maxWarning is the size limit in bytes for reported warnings. A metadata value holds at most 1,024 bytes.
 const maxWarning = 1000
 
 // ensureBuilt inspects the source tree, without trusting any earlier validation, and builds a site or an image from it.
@@ -89,7 +89,7 @@ func (st *step) buildSource(ctx context.Context, archive *os.File) (fsm.StepRepo
 	return report, nil
 }
 
-// sealed returns the spec from the source, with its environment encrypted for the log.
+// sealed returns the spec from the source, with its environment encrypted for the Raft log.
 func (st *step) sealed(ctx context.Context, found Inspection) (*fsm.Spec, error) {
 	spec := *found.Spec
 	if len(found.Env) == 0 {
@@ -177,8 +177,8 @@ func (st *step) build(ctx context.Context, archive *os.File, build fsm.Build, en
 	return ref, fault.Point("agent.build.after")
 }
 
-// baseCredential decrypts the registry credential for base images. The API checked it when this or an earlier
-// deployment was submitted, but it may have changed since, so it is checked again.
+// baseCredential decrypts the registry credential for base images. The API checked access to the credential when this
+// or an earlier deployment was submitted. Access may have changed since, so it is checked again.
 func (st *step) baseCredential(ctx context.Context, build fsm.Build) (credential.Credential, error) {
 	if err := st.a.cfg.Replica.State().CheckBuild(st.d.Project, build); err != nil {
 		return credential.Credential{}, err

@@ -27,7 +27,7 @@ func (st *step) buildSite(ctx context.Context, archive *os.File, found Inspectio
 	if m.Dated != nil && level >= fsm.Level4 {
 		before := st.manifestBefore(ctx)
 		encoded = m.Dated(before, st.d.CreatedAt.Std())
-		_ = before.Close() // opened read-only
+		_ = before.Close() // the file is read-only, so a close error loses no data
 	}
 	st.log.line("info", fmt.Sprintf("static site: %d files, %d bytes", m.Files, m.Bytes))
 	held, err := st.a.cfg.Blobs.Put(ctx, bytes.NewReader(encoded))
@@ -41,8 +41,8 @@ func (st *step) buildSite(ctx context.Context, archive *os.File, found Inspectio
 	return nil
 }
 
-// manifestBefore opens the manifest of the project's active deployment. It returns nil if that is not a site or its
-// manifest is unavailable; unchanged files then do not keep their earlier modification times.
+// manifestBefore opens the manifest of the project's active deployment. It returns nil if that deployment is not a
+// static site or its manifest is unavailable; unchanged files then do not keep their earlier modification times.
 func (st *step) manifestBefore(ctx context.Context) *os.File {
 	s := st.a.cfg.Replica.State()
 	active := s.ActiveOf(s.Project(st.d.Project))

@@ -13,8 +13,8 @@ import (
 	"kontiki/inventory"
 )
 
-// maxTries is the maximum number of consecutive failed checks before a container is unhealthy. It is low because the
-// leader is waiting for the response.
+// maxTries is the maximum number of consecutive failed checks before a container is unhealthy. The limit is low because
+// the leader is waiting for this node's inventory.
 const maxTries = 3
 
 const stateMissing = "missing" // state of a container that does not exist
@@ -101,8 +101,8 @@ func (a *Agent) serverHealth(ctx context.Context, d *fsm.Deployment, all []inven
 }
 
 // appHealth returns the health of a deployment's container, or false if it cannot be checked, for example while its
-// volumes are copied. A container that fails its checks within the start period, and has not passed one since it
-// started, is starting.
+// volumes are copied. A container is reported as starting if it is within its start period and has not yet passed a
+// check.
 func (a *Agent) appHealth(ctx context.Context, d *fsm.Deployment, all []inventory.ContainerState) (*inventory.Container, bool) {
 	o, err := a.cfg.Apps.Containers.ExpectedContainer(ctx, d)
 	if err != nil && errs.CodeOf(err) != errs.ImageMissing {

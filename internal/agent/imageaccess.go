@@ -54,7 +54,8 @@ func usersOf(s *fsm.State, project string, img engine.Image) (u imageUsers) {
 
 // authorizeImage is the access rule for images. It applies to the image that a name resolved to, so the spelling of the name does
 // not matter. A project may use its own images, images that an operator put on an engine, and images that it could pull itself with
-// the credential c. Any other image is errs.Policy, or errs.Unavailable while the registry that decides cannot be reached.
+// the credential c. For any other image it returns errs.Policy, or errs.Unavailable if the registry that must confirm
+// access is unreachable.
 func (st *step) authorizeImage(ctx context.Context, name string, img engine.Image, c credential.Credential) error {
 	s, project := st.a.cfg.Replica.State(), st.d.Project
 	u := usersOf(s, project, img)
@@ -98,8 +99,8 @@ func (st *step) authorizeImage(ctx context.Context, name string, img engine.Imag
 }
 
 // registryProvesAccess reports whether a registry's response proves access to the image. An engine does not download
-// content that it already has, so a registry run by the requesting user could claim to have any private image. Only an
-// operator can store a credential.
+// content that it already has, so a registry run by the requesting user could claim to have any private image. A
+// registry with a stored credential is trusted, because only an operator can store one.
 func (u imageUsers) registryProvesAccess(registry string, c credential.Credential) bool {
 	return !u.private || c.IsFor(registry) || !u.built && (registry == credential.DockerHub || slices.Contains(u.registries, registry))
 }

@@ -23,7 +23,7 @@ type Proposer interface {
 	Propose(ctx context.Context, cmd fsm.Command) (fsm.Result, error)
 }
 
-// Blobs is the node's content-addressed store, with access to those of other nodes.
+// Blobs is the node's content-addressed store. It can also fetch blobs from other nodes.
 type Blobs interface {
 	// Ensure fetches the blob from another node unless it is already here. It returns errs.BlobMissing if no node has
 	// it.
@@ -37,8 +37,8 @@ type Blobs interface {
 	// Verify checks the local blob against its digest at the rate that pace allows. It returns errs.NotFound if the
 	// blob is absent and errs.Digest if it is corrupt. Any other error is inconclusive.
 	Verify(ctx context.Context, digest string, pace Throttle) error
-	// Replace replaces a corrupt blob with another node's copy, keeping the old one until then. It returns
-	// errs.BlobMissing if no other node has it.
+	// Replace replaces a corrupt blob with another node's copy, keeping the local blob until the copy is complete. It
+	// returns errs.BlobMissing if no other node has it.
 	Replace(ctx context.Context, digest string) error
 }
 
@@ -87,7 +87,7 @@ type RequiredLevel struct {
 // Inspector inspects this node's disk without changing it.
 type Inspector interface {
 	// Inspect fills in every field of a Holding except Server. It checks only that the release exists, not its content.
-	// After an error the state is unknown.
+	// After an error, the state of the release is unknown.
 	Inspect(ctx context.Context, project, deployment string) (inventory.Holding, error)
 	// Verify compares a release with its manifest by name, size and mode. If pace is set, it also compares the content
 	// at that rate. It returns errs.Digest for a difference and errs.NotFound for a missing release. Any other error is
@@ -95,11 +95,11 @@ type Inspector interface {
 	Verify(ctx context.Context, d *fsm.Deployment, manifest *os.File, pace Throttle) error
 	// Releases returns the deployments that have a release on disk, by project.
 	Releases(ctx context.Context) (map[string][]string, error)
-	// Disk returns the total and free space for the node's data.
+	// Disk returns the total and free space of the disk that holds the node's data.
 	Disk() (inventory.Disk, error)
 }
 
-// Prober checks a deployment through the same path that its users take.
+// Prober checks a deployment through the same path that serves user requests.
 type Prober interface {
 	// Routed returns errs.Unhealthy unless this node's ingress routes the deployment's own hostname to this node.
 	Routed(ctx context.Context, d *fsm.Deployment) error
@@ -161,8 +161,8 @@ type Inspection struct {
 type Sources interface {
 	// Clone fetches the tree of a commit. It may return errs.GitFailed, errs.Policy or errs.TooLarge.
 	Clone(ctx context.Context, g fsm.Git, c credential.Credential, progress engine.ProgressFunc) (Tree, error)
-	// Inspect determines what a source archive builds: an image if it has a Dockerfile, a site if it has index.html or
-	// an output directory. Otherwise it returns errs.NoIndex with the names that it searched for.
+	// Inspect determines what to build from a source archive: an image if it has a Dockerfile, a site if it has
+	// index.html or an output directory. Otherwise it returns errs.NoIndex with the names that it searched for.
 	Inspect(ctx context.Context, archive *os.File, d *fsm.Deployment) (Inspection, error)
 	// Context writes the archive's tree, or the folder that a service is built from, as an uncompressed tar for use as a build context.
 	Context(ctx context.Context, archive *os.File, d *fsm.Deployment, w io.Writer) error

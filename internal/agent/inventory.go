@@ -26,15 +26,15 @@ type snapshot struct {
 
 // Inventory reports the status of everything that this node should serve in the given projects. A query for all
 // projects also reports orphans. Anything omitted has an unknown status: a project that cannot be inspected, one that
-// the agent is still resuming or switching, and containers while the engine is not responding. The error is the
-// context's, or Unavailable before the agent runs.
+// the agent is still resuming or switching, and containers while the engine is not responding. Inventory fails only if
+// ctx is done or, with errs.Unavailable, if the agent is not running yet.
 func (a *Agent) Inventory(ctx context.Context, q inventory.Query) (inventory.Report, error) {
 	r := inventory.Report{Projects: q.Projects, Holdings: []inventory.Holding{}}
 	if !a.settled.running() {
 		return r, errs.New(errs.Unavailable, "node %q is catching up", a.cfg.Node)
 	}
 	var differ verifyResult
-	if q.Deep { // first, because it is slow and the rest of the report must be current
+	if q.Deep { // verify first, because verification is slow and the rest of the report must be current
 		differ = a.verify(ctx, q.Projects)
 		r.Deep, r.Damaged = differ.whole, differ.blobs
 	}
@@ -184,7 +184,8 @@ func serves(c *inventory.Container) bool {
 	return c.Health == fsm.HealthHealthy || c.Health == fsm.HealthStarting
 }
 
-// matches reports whether the release matches its manifest. Without a manifest it is assumed to match.
+// matches reports whether the release matches its manifest. If the manifest is unavailable, the release is assumed to
+// match.
 func (a *Agent) matches(ctx context.Context, d *fsm.Deployment, pace Throttle) (bool, error) {
 	if d.Artifact == nil {
 		return true, nil
@@ -243,55 +244,4 @@ func (a *Agent) inspectApp(ctx context.Context, d *fsm.Deployment, all []invento
 		c = stopped
 	}
 	return &inventory.Holding{Project: d.Project, Deployment: d.ID, Release: true, Current: true, Webroot: true, Server: serves(c), Container: c}
-}
-
-// verifyRate limits how fast releases and blobs are read for verification, because users are served from the same disk.
-const verifyRate = 48 << 20 // bytes per second
-
-// newThrottle returns a Pace that allows rate bytes per second.
-func newThrottle(rate int) Throttle {
-	var mu sync.Mutex
-	var next time.Time
-	return func(ctx context.Context, bytes int) error {
-		mu.Lock()
-		now := time.Now()
-		if next.Before(now) {
-			next = now
-		}
-		next = next.Add(time.Duration(bytes) * time.Second / time.Duration(rate))
-		wait := next.Sub(now)
-		mu.Unlock()
-		if wait < 5*time.Millisecond {
-			return ctx.Err()
-		}
-		return backoff.For(ctx, wait)
-	}
-}
-
-// verified records when each release and blob was last verified, so that a deep poll continues where the previous one
-// stopped.
-type verified struct {
-	mu sync.Mutex
-	at map[string]time.Time
-}
-
-// order sorts the keys by their last verification, oldest first, starting with those never verified.
-func (v *verified) order(keys []string) []string {
-	v.mu.Lock()
-	defer v.mu.Unlock()
-	known := map[string]time.Time{}
-	for _, k := range keys {
-		if at, ok := v.at[k]; ok {
-			known[k] = at
-		}
-	}
-	v.at = known
-	slices.SortStableFunc(keys, func(x, y string) int { return known[x].Compare(known[y]) })
-	return keys
-}
-
-func (v *verified) done(key string) {
-	v.mu.Lock()
-	defer v.mu.Unlock()
-	v.at[key] = time.Now()
 }

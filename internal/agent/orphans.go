@@ -22,7 +22,7 @@ const orphanAge = 30 * time.Second
 // to use.
 type zombies struct {
 	mu    sync.Mutex
-	first map[[3]string]time.Time // by object, project and deployment
+	first map[[3]string]time.Time // keyed by object, project and deployment
 }
 
 // oldOrphans returns the orphans that are older than orphanAge, and whether there are younger ones. The age of an object that
@@ -48,13 +48,13 @@ func (s *zombies) oldOrphans(found []inventory.Zombie) (out []inventory.Zombie, 
 	return out, young
 }
 
-// findOrphans returns the objects that have been unaccounted for since orphanAge ago. If there are younger ones, it
-// asks the leader to poll again when they are old enough.
+// findOrphans returns the objects that have been unaccounted for during at least orphanAge. If there are younger ones,
+// it asks the leader to poll again when they are old enough.
 func (a *Agent) findOrphans(s *fsm.State, seen *snapshot) []inventory.Zombie {
 	found := slices.DeleteFunc(a.unaccounted(s, seen), func(x inventory.Zombie) bool { return a.accounted(s, x, "") != "" })
 	out, young := a.zombies.oldOrphans(found)
 	if young && a.cfg.Hint != nil {
-		time.AfterFunc(orphanAge+time.Second, func() { a.cfg.Hint("", "the node has orphans") })
+		time.AfterFunc(orphanAge+time.Second, func() { a.cfg.Hint("", "the node has orphaned containers, images or releases") })
 	}
 	return out
 }
@@ -83,14 +83,15 @@ func (a *Agent) runs(s *fsm.State, deployment string) bool {
 	return d != nil && d.Live() && d.Serves(a.cfg.Node)
 }
 
-// isDuplicate reports whether x is a duplicate of a better container for the same deployment or server.
+// isDuplicate reports whether x is a redundant container: best prefers another one for the same deployment or site
+// server.
 func (a *Agent) isDuplicate(all []inventory.ContainerState, x inventory.Zombie) bool {
 	c := best(all, x.Project, x.Deployment, "")
 	return c != nil && c.Container != x.ID && isOf(all, x.ID)
 }
 
-// accounted returns why the state accounts for an object or may do so soon, or "" if it is an orphan. The parameter but is
-// the ID of the calling repair, which is ignored.
+// accounted returns the reason why an object is, or may soon be, in use according to the state, or "" if the object is
+// an orphan. The parameter but is the ID of the calling repair, which is ignored.
 func (a *Agent) accounted(s *fsm.State, x inventory.Zombie, but string) string {
 	if !hasDeployments(s) {
 		return "the state has no deployments"
@@ -129,7 +130,7 @@ func hasDeployments(s *fsm.State) bool {
 	return false
 }
 
-// objectOf returns the name of an orphan in a repair.
+// objectOf returns the name by which a repair refers to an orphan.
 func objectOf(x inventory.Zombie) string { return string(x.Kind) + ":" + x.ID }
 
 // removeOrphan removes the orphan that a repair names, unless the state now accounts for it.
@@ -175,7 +176,7 @@ func (a *Agent) removeOrphan(ctx context.Context, r *fsm.Repair, report *fsm.Rep
 }
 
 // needed returns why an object must be kept, or "" if it can be removed. It is kept if the state accounts for it, or if
-// it is the only container of something that should run.
+// it is the only container of a deployment or site server that should be running.
 func (a *Agent) needed(ctx context.Context, x inventory.Zombie, repair string) (string, error) {
 	s := a.cfg.Replica.State()
 	if why := a.accounted(s, x, repair); why != "" {

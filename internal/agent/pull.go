@@ -84,8 +84,8 @@ func (st *step) pullImage(ctx context.Context) (fsm.StepReport, error) {
 		return fsm.StepReport{}, err
 	}
 	_, digest, _ := strings.Cut(img.Reference, "@")
-	st.log.line("info", fmt.Sprintf("%s is image %s, %s", st.d.Source.Image.Reference, img.ID,
-		cmp.Or(digest, "not from a registry")))
+	st.log.line("info", fmt.Sprintf("resolved %s to image ID %s (digest: %s)", st.d.Source.Image.Reference, img.ID,
+		cmp.Or(digest, "none")))
 	report := fsm.StepReport{Metadata: map[string]string{"kind": "image", "image": img.ID}, Resolved: &fsm.Resolved{ImageDigest: digest}}
 	if digest != "" {
 		report.Metadata["image_digest"] = digest
@@ -153,7 +153,8 @@ func (st *step) obtain(ctx context.Context) (obtained, error) {
 }
 
 // platforms returns the platforms that a registry image is available for. In a mixed-platform cluster it asks the
-// registry even if the engine already had the image. Without a prompt response it returns this node's platform.
+// registry even if the engine already had the image. If the registry does not respond quickly, it returns this node's
+// platform.
 func (st *step) platforms(ctx context.Context, ref fsm.ImageRef, c credential.Credential) []string {
 	s := st.a.cfg.Replica.State()
 	own := s.Node(st.a.cfg.Node)
@@ -172,7 +173,7 @@ func (st *step) platforms(ctx context.Context, ref fsm.ImageRef, c credential.Cr
 
 // obtainFromPeer fetches an image from another node's engine. pulled is the error of the failed pull.
 func (st *step) obtainFromPeer(ctx context.Context, reference string, c credential.Credential, pulled error) (obtained, error) {
-	st.log.line("info", fmt.Sprintf("%s; looking for it on other nodes", errs.From(pulled).Message))
+	st.log.line("info", fmt.Sprintf("%s; looking for the image on other nodes", errs.From(pulled).Message))
 	found, archive, err := st.a.cfg.Apps.Peers.FetchImage(ctx, reference)
 	if errs.CodeOf(err) == errs.ImageMissing {
 		code := errs.ImageMissing
@@ -236,7 +237,7 @@ func (st *step) ensureSaved(ctx context.Context, art *fsm.Artifact, img *obtaine
 			return fmt.Errorf("save image %s: %w", img.ID, err)
 		}
 		report.Held = append(report.Held, held)
-		st.log.line("info", fmt.Sprintf("saved the image as %s, %d bytes", held.Digest, held.Size))
+		st.log.line("info", fmt.Sprintf("saved the image as blob %s, %d bytes", held.Digest, held.Size))
 	} else {
 		st.log.line("info", fmt.Sprintf("the image is already stored as %s", held.Digest))
 		report.Held = append(report.Held, held)

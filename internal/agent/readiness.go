@@ -8,8 +8,9 @@ import (
 	"kontiki/internal/base/lock"
 )
 
-// awaitHealthy waits until a newly placed replica passes its health check, as in a deployment. Once it is reported,
-// traffic is routed here and the previous node may leave. The caller's slot is released during the wait.
+// awaitHealthy waits until a newly placed replica passes its health check, as in a deployment. Once the replica is
+// reported, traffic is routed to this node and the replica on the previous node may be removed. The caller's slot is
+// released during the wait.
 func (a *Agent) awaitHealthy(ctx context.Context, slots *lock.Semaphore, d *fsm.Deployment, log *stepLog) error {
 	work, stop := a.whileLive(ctx, d.ID)
 	defer stop()

@@ -5,11 +5,9 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"time"
 
 	"kontiki/errs"
 	"kontiki/fsm"
-	"kontiki/internal/base/backoff"
 	"kontiki/internal/base/fault"
 	"kontiki/internal/base/lock"
 )
@@ -32,7 +30,7 @@ func (a *Agent) runRepair(ctx context.Context, r *fsm.Repair) {
 	}
 }
 
-// withCode prefixes text with the error's code, because a repair report has no field for it.
+// withCode prefixes text with the error's code, because a repair report has no field for the code.
 func withCode(text string, err error) string {
 	if code := errs.CodeOf(err); code != errs.Internal {
 		return string(code) + ": " + text
@@ -113,12 +111,12 @@ func (a *Agent) place(ctx context.Context, r *fsm.Repair, log *stepLog, report *
 	if err := a.follow(ctx, r.Project); err != nil || d.IsImage() || r.Object != fsm.ObjectDeep {
 		return err
 	}
-	return a.repairRelease(ctx, d) // last, because service must be restored quickly and a large release is slow to read
+	return a.repairRelease(ctx, d) // compare the files last: service must be restored quickly, and a large release is slow to read
 }
 
 // ensureServed brings this node's instance of a live deployment to its expected state. If the deployment was replaced
-// while its container started, the container is stopped again, because the retire repair may have run before it
-// existed. The caller holds one of the slots.
+// while its container started, the container is stopped again, because the retire repair may have run before the
+// container existed. The caller holds one of the slots.
 func (a *Agent) ensureServed(ctx context.Context, slots *lock.Semaphore, d *fsm.Deployment, log *stepLog) (fsm.Instance, []fsm.Held, error) {
 	inst, held, err := a.ensureCopied(ctx, d, log)
 	if err != nil {
@@ -138,7 +136,7 @@ func (a *Agent) ensureServed(ctx context.Context, slots *lock.Semaphore, d *fsm.
 
 // cleanup removes this node's files, container and images of a deployment, unless the node serves it. It waits for
 // other work on the project, because a canceled step could otherwise recreate what was removed. The container is
-// stopped before that, so that its grace period does not block the project.
+// stopped before that wait, so that its grace period does not block the project.
 func (a *Agent) cleanup(ctx context.Context, r *fsm.Repair) error {
 	if err := a.endApp(ctx, r.Project, r.Deployment); err != nil {
 		return err
@@ -167,30 +165,6 @@ func (a *Agent) cleanup(ctx context.Context, r *fsm.Repair) error {
 	return nil
 }
 
-// leave points the current symlink to another release, or removes it, if this node no longer serves the project's
-// active deployment from disk. Nothing else would move the symlink away from the release that is being removed.
-func (a *Agent) leave(ctx context.Context, s *fsm.State, r *fsm.Repair) error {
-	if active := s.ActiveOf(s.Project(r.Project)); active != nil && active.Serves(a.cfg.Node) && !active.IsImage() {
-		return nil
-	}
-	for d := range s.DeploymentsOf(r.Project, 0) {
-		if d.ID != r.Deployment && !d.IsImage() && d.Serves(a.cfg.Node) && d.Status == fsm.StatusSuperseded {
-			err := a.cfg.Sites.EnsureCurrent(ctx, r.Project, d.ID)
-			if errs.CodeOf(err) == errs.NotFound {
-				continue // removed externally; superseded releases are not repaired
-			}
-			if err != nil {
-				return fmt.Errorf("point the current symlink to release %s: %w", d.ID, err)
-			}
-			return nil
-		}
-	}
-	if err := a.cfg.Sites.LeaveCurrent(ctx, r.Project, r.Deployment); err != nil {
-		return fmt.Errorf("remove the current symlink to release %s: %w", r.Deployment, err)
-	}
-	return nil
-}
-
 // usesServer reports whether the project's server is still needed on this node after the removal, now or by work in
 // progress. If that work fails, its own cleanup removes the server.
 func (a *Agent) usesServer(s *fsm.State, r *fsm.Repair) bool {
@@ -200,7 +174,7 @@ func (a *Agent) usesServer(s *fsm.State, r *fsm.Repair) bool {
 			continue
 		}
 		switch open.Kind {
-		case fsm.RepairPlace: // an obsolete placement does not count: two of them would each leave the server for the other to remove
+		case fsm.RepairPlace: // ignore obsolete placements; otherwise two cleanups would each leave the server for the other to remove
 			if d := s.Deployment(open.Deployment); d != nil && d.Live() && !d.IsImage() {
 				return true
 			}
@@ -223,7 +197,7 @@ func (a *Agent) prepares(d *fsm.Deployment) bool {
 	})
 }
 
-// forget removes everything of a deleted project from this node. It keeps what belongs to a new project of the same
+// forget removes all resources of a deleted project from this node. It keeps what belongs to a new project of the same
 // name.
 func (a *Agent) forget(ctx context.Context, r *fsm.Repair) error {
 	if err := a.endDeleted(ctx, r.Project); err != nil {
@@ -240,7 +214,7 @@ func (a *Agent) forget(ctx context.Context, r *fsm.Repair) error {
 	}
 	if !a.usesServer(s, r) {
 		if err := a.cfg.SiteServers.RemoveServer(ctx, r.Project); err != nil {
-			return fmt.Errorf("remove the server of project %s: %w", r.Project, err)
+			return fmt.Errorf("remove the static site server for project %s: %w", r.Project, err)
 		}
 	}
 	if err := a.cfg.Sites.Prune(ctx, r.Project, func(d string) bool { return s.Deployment(d) != nil }); err != nil {
@@ -249,94 +223,15 @@ func (a *Agent) forget(ctx context.Context, r *fsm.Repair) error {
 	return nil
 }
 
-// dropBlob removes a blob. If a deployment has started to use it since, the blob is kept and reported as held.
-func (a *Agent) dropBlob(ctx context.Context, r *fsm.Repair, report *fsm.RepairReport) error {
-	if d := a.deploymentUsing(r.Digest); d != nil {
-		report.Message, report.Digests = "deployment "+d.ID+" needs it", []string{r.Digest}
-		return a.cfg.Blobs.Ensure(ctx, r.Digest)
-	}
-	return a.cfg.Blobs.Drop(ctx, r.Digest)
-}
-
-// deploymentUsing returns a deployment that needs the blob, or nil.
-func (a *Agent) deploymentUsing(digest string) *fsm.Deployment {
-	for d := range a.cfg.Replica.State().Deployments("") {
-		if slices.Contains(d.Blobs(), digest) {
-			return d
-		}
-	}
-	return nil
-}
-
-// notifyAfter is the number of failed switches after which the leader is notified. Only the leader can order the repair
-// of a damaged release, and the switch keeps failing until then.
-const notifyAfter = 3
-
-// runSwitch points the project's current symlink to the active deployment. It retries until it succeeds or this node no
-// longer serves the project.
-func (a *Agent) runSwitch(ctx context.Context, project string) {
-	for try := 0; ; try++ {
-		err := a.follow(ctx, project)
-		if err == nil {
-			return
-		}
-		a.cfg.Logger.Warn("cannot switch the current symlink; retrying", "project", project, "error", err)
-		if try >= notifyAfter-1 {
-			a.reportStuckSwitch(project)
-		}
-		if backoff.For(ctx, backoff.Exponential(100*time.Millisecond, try+1, 10*time.Second)) != nil {
-			return
-		}
-	}
-}
-
-// reportStuckSwitch includes a project whose switch keeps failing in the inventory, and notifies the leader.
-func (a *Agent) reportStuckSwitch(project string) {
-	s := a.cfg.Replica.State()
-	d := s.ActiveOf(s.Project(project))
-	if d == nil || !d.Serves(a.cfg.Node) {
-		return
-	}
-	a.settled.follows(d)
-	if a.cfg.Hint != nil {
-		a.cfg.Hint(project, "current")
-	}
-}
-
-// follow points the current symlink to the active deployment. It checks the state again afterwards, so that after
-// concurrent calls the symlink points to the newest deployment.
-func (a *Agent) follow(ctx context.Context, project string) error {
-	for {
-		s := a.cfg.Replica.State()
-		d := s.ActiveOf(s.Project(project))
-		if d == nil || !d.Serves(a.cfg.Node) {
-			return nil
-		}
-		if d.IsImage() {
-			a.settled.follows(d)
-			return nil
-		}
-		if err := a.switchTo(ctx, d); err != nil {
-			return fmt.Errorf("point the current symlink to release %s: %w", d.ID, err)
-		}
-		if now := a.cfg.Replica.State().Project(project); now == nil || now.Active == d.ID {
-			a.settled.follows(d)
-			return nil
-		}
-	}
-}
-
-func (a *Agent) switchTo(ctx context.Context, d *fsm.Deployment) error {
+// repairRelease compares a release with its manifest byte by byte, and replaces it if it was modified.
+func (a *Agent) repairRelease(ctx context.Context, d *fsm.Deployment) error {
 	unlock, err := a.locks.Shared(ctx, d.Project, nil)
 	if err != nil {
 		return err
 	}
 	defer unlock()
-	if err := fault.Point("agent.switch.before"); err != nil {
-		return err
+	if now := a.cfg.Replica.State().Deployment(d.ID); now == nil || !now.Live() {
+		return nil
 	}
-	if err := a.cfg.Sites.EnsureCurrent(ctx, d.Project, d.ID); err != nil {
-		return err
-	}
-	return fault.Point("agent.switch.after")
+	return a.ensureRelease(ctx, d, a.cfg.Sites.RepairRelease)
 }

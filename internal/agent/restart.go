@@ -10,19 +10,6 @@ import (
 	"kontiki/internal/base/fault"
 )
 
-// repairRelease compares a release with its manifest byte by byte, and replaces it if it was modified.
-func (a *Agent) repairRelease(ctx context.Context, d *fsm.Deployment) error {
-	unlock, err := a.locks.Shared(ctx, d.Project, nil)
-	if err != nil {
-		return err
-	}
-	defer unlock()
-	if now := a.cfg.Replica.State().Deployment(d.ID); now == nil || !now.Live() {
-		return nil
-	}
-	return a.ensureRelease(ctx, d, a.cfg.Sites.RepairRelease)
-}
-
 // restart replaces an unhealthy server or container. It leaves a healthy one alone, because a repair runs again if its
 // report was lost.
 func (a *Agent) restart(ctx context.Context, r *fsm.Repair, log *stepLog, report *fsm.RepairReport) error {
@@ -76,32 +63,4 @@ func (a *Agent) stopUnhealthy(ctx context.Context, d *fsm.Deployment, log *stepL
 		return fmt.Errorf("stop the unhealthy container of deployment %s: %w", d.ID, err)
 	}
 	return fault.Point("agent.restart.after")
-}
-
-// fetchBlob copies a blob to this node. It gives up on an unavailable blob once nothing needs it, because the repair
-// has no project and so is not withdrawn when a project is deleted.
-func (a *Agent) fetchBlob(ctx context.Context, r *fsm.Repair, report *fsm.RepairReport) error {
-	err := a.ensureBlob(ctx, r)
-	if err != nil && ctx.Err() == nil && a.deploymentUsing(r.Digest) == nil {
-		report.Message = "no longer needed"
-		return nil
-	}
-	report.Digests = []string{r.Digest}
-	return err
-}
-
-// ensureBlob fetches the blob. If it was reported as corrupt, ensureBlob verifies it first and then replaces it with
-// another node's copy.
-func (a *Agent) ensureBlob(ctx context.Context, r *fsm.Repair) error {
-	if r.Object != fsm.ObjectDamaged {
-		return a.cfg.Blobs.Ensure(ctx, r.Digest)
-	}
-	err := a.cfg.Blobs.Verify(ctx, r.Digest, func(ctx context.Context, _ int) error { return ctx.Err() })
-	switch errs.CodeOf(err) {
-	case errs.Digest:
-		return a.cfg.Blobs.Replace(ctx, r.Digest)
-	case errs.NotFound:
-		return a.cfg.Blobs.Ensure(ctx, r.Digest)
-	}
-	return err
 }

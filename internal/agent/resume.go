@@ -10,7 +10,7 @@ import (
 )
 
 // resumeAll restores, once at startup, everything that this node should serve: after a reboot the files exist but no
-// containers run. What it cannot fix is left to the leader, which sees it in the inventory.
+// containers run. Remaining problems appear in the node's inventory, and the leader orders their repair.
 func (a *Agent) resumeAll(ctx context.Context, s *fsm.State) {
 	var projects []string
 	byID := map[string]string{} // deployment → project

@@ -60,7 +60,7 @@ func (a *Agent) retire(ctx context.Context, r *fsm.Repair, report *fsm.RepairRep
 		}
 		return a.cleanup(ctx, r)
 	}
-	if d != nil && d.OnProjectNetwork() && !d.Spec.Exclusive() { // other containers connect to it until their routers have switched
+	if d != nil && d.OnProjectNetwork() && !d.Spec.Exclusive() { // other containers still connect to this one until their routers are updated
 		if err := backoff.For(ctx, 2*routingDelay); err != nil {
 			return err
 		}

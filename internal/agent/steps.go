@@ -52,7 +52,7 @@ func (a *Agent) runStep(ctx context.Context, st *step) {
 	}
 	if err == nil {
 		if err = st.report(ctx, report); err != nil && !stale(err) && report.Then != nil {
-			report.Then = nil // if the early phase caused the rejection, it fails again as a regular step
+			report.Then = nil // if the phase that ran early caused the rejection, it fails again as a regular step
 			err = st.report(ctx, report)
 		}
 		if err == nil || stale(err) || ctx.Err() != nil {
@@ -113,7 +113,7 @@ func (st *step) attempt(ctx context.Context) (report fsm.StepReport, err error) 
 			}
 		}()
 	}
-	defer st.heartbeat(work)() // a removal may hold the project's lock for long, which must not look like a dead node
+	defer st.heartbeat(work)() // keep sending heartbeats: a removal may hold the project's lock for a long time
 	unlock, err := st.a.locks.Shared(work, st.d.Project, nil)
 	if err != nil {
 		return report, err
@@ -168,7 +168,7 @@ func (st *step) heartbeat(ctx context.Context) (stop func()) {
 }
 
 // ensure brings this node to the state that the phase requires. Each target phase first repeats the earlier ones, so a
-// node that is assigned late, or has lost something in between, catches up.
+// node that is assigned late, or has lost files or containers between phases, catches up.
 func (st *step) ensure(ctx context.Context) (fsm.StepReport, error) {
 	switch st.d.Phase {
 	case fsm.PhasePullingSource:

@@ -113,7 +113,7 @@ func (a *Agent) sweepTasks(ctx context.Context, s *fsm.State) {
 		case d == nil || d.Tasks.Node != a.cfg.Node:
 			delete(a.taskLocks, id)
 		case d.Status != fsm.StatusRunning || !slices.Contains(d.Targets, a.cfg.Node):
-			// A job for a running deployment is canceled, and replaced by another, when its status changes.
+			// A job for a running deployment is canceled and replaced when the deployment's status changes.
 			a.start(ctx, jobKey{kind: "task " + string(d.Status), id: id}, func(ctx context.Context) {
 				a.persist(ctx, "release the task lock of deployment "+id, func() error { return a.releaseTaskLock(ctx, d) })
 			})

@@ -4,10 +4,12 @@ import (
 	"context"
 	"maps"
 	"slices"
+	"sync"
 	"time"
 
 	"kontiki/errs"
 	"kontiki/fsm"
+	"kontiki/internal/base/backoff"
 )
 
 // verifyMargin is how long before its deadline a deep poll stops, so that its results still reach the leader.
@@ -98,4 +100,55 @@ func (a *Agent) isDropOrdered(digest string) bool {
 		}
 	}
 	return false
+}
+
+// verifyRate limits how fast releases and blobs are read for verification, because users are served from the same disk.
+const verifyRate = 48 << 20 // bytes per second
+
+// newThrottle returns a Throttle that allows rate bytes per second.
+func newThrottle(rate int) Throttle {
+	var mu sync.Mutex
+	var next time.Time
+	return func(ctx context.Context, bytes int) error {
+		mu.Lock()
+		now := time.Now()
+		if next.Before(now) {
+			next = now
+		}
+		next = next.Add(time.Duration(bytes) * time.Second / time.Duration(rate))
+		wait := next.Sub(now)
+		mu.Unlock()
+		if wait < 5*time.Millisecond {
+			return ctx.Err()
+		}
+		return backoff.For(ctx, wait)
+	}
+}
+
+// verified records when each release and blob was last verified, so that a deep poll continues where the previous one
+// stopped.
+type verified struct {
+	mu sync.Mutex
+	at map[string]time.Time
+}
+
+// order sorts the keys by their last verification, oldest first, starting with those never verified.
+func (v *verified) order(keys []string) []string {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	known := map[string]time.Time{}
+	for _, k := range keys {
+		if at, ok := v.at[k]; ok {
+			known[k] = at
+		}
+	}
+	v.at = known
+	slices.SortStableFunc(keys, func(x, y string) int { return known[x].Compare(known[y]) })
+	return keys
+}
+
+func (v *verified) done(key string) {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	v.at[key] = time.Now()
 }

@@ -67,8 +67,9 @@ func (a *Agent) reportVolumes(ctx context.Context, project string, c volumeCheck
 	return fault.Point("volume.report.after")
 }
 
-// requireVolumes returns an error if the deployment's container would get an empty volume in place of one that had data. It runs before
-// another container is stopped for it. The caller holds the deployment's start lock.
+// requireVolumes returns an error if the deployment's container would get an empty volume in place of one that had
+// data. It runs before any other container is stopped to make way for the new one. The caller holds the deployment's
+// start lock.
 func (a *Agent) requireVolumes(ctx context.Context, d *fsm.Deployment) error {
 	s := a.cfg.Replica.State()
 	if err := s.CheckVolumePlacement(d, a.cfg.Node); err != nil {
@@ -131,7 +132,7 @@ func (a *Agent) restoreVolumes(ctx context.Context, d *fsm.Deployment) error {
 // order the repair that stops the container and records the loss.
 func (a *Agent) withoutVolume(ctx context.Context, d *fsm.Deployment, c *inventory.Container) (*inventory.Container, error) {
 	records := a.recordsOf(a.cfg.Replica.State(), d)
-	if c.State == "running" { // an unidentified volume may still be an anonymous one that keepData has yet to take over
+	if c.State == "running" { // an unidentified volume may still be an anonymous one that keepData has not adopted yet
 		records = slices.DeleteFunc(records, func(r fsm.VolumeRecord) bool { return r.ID == "" || r.Missing != "" })
 	}
 	check, err := a.checkVolumes(ctx, d.Project, records)

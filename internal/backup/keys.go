@@ -11,7 +11,8 @@ import (
 	"kontiki/errs"
 )
 
-// minPassphrase is the minimum passphrase length in bytes. It is high because anyone with the file can guess offline.
+// minPassphrase is the minimum passphrase length in bytes. The minimum is high because anyone with the file can run an
+// offline brute-force attack.
 const minPassphrase = 12
 
 // For returns the recipients of a backup: one passphrase, or any number of public keys (age1…).
@@ -20,7 +21,7 @@ func For(passphrase string, keys []string) ([]age.Recipient, error) {
 	case passphrase != "" && len(keys) > 0:
 		return nil, errs.New(errs.Invalid, "a backup can be encrypted with a passphrase or with public keys, not both").WithField("passphrase").WithHint("specify only one of them")
 	case passphrase != "" && len(passphrase) < minPassphrase:
-		return nil, errs.New(errs.Invalid, "the passphrase has only %d bytes", len(passphrase)).WithField("passphrase").WithHint("use at least %d: the backup contains the keys to the whole cluster", minPassphrase)
+		return nil, errs.New(errs.Invalid, "the passphrase has only %d bytes", len(passphrase)).WithField("passphrase").WithHint("use at least %d bytes: the backup contains the keys to the whole cluster", minPassphrase)
 	case passphrase != "":
 		to, err := age.NewScryptRecipient(passphrase)
 		if err != nil {
@@ -65,7 +66,7 @@ func trimLines(text string) io.Reader {
 // Recipients are the keys that a backup is encrypted to, as returned by For.
 type Recipients = []age.Recipient
 
-// Openers decrypt a backup, as returned by With.
+// Openers are the identities that decrypt a backup, as returned by With.
 type Openers = []age.Identity
 
 // NewKey generates a key pair: the public key for For, and the content of a private key file for With.

@@ -7,9 +7,9 @@ import (
 	"kontiki/internal/base/disk"
 )
 
-// Hold pins blobs for a slow reader with hard links, so they stay readable if the store removes them. It uses no extra
-// space, but removed blobs are freed only on Release. A Hold is itself a Store: blobs that are put into it are deleted
-// with it. The next Open releases the holds of a killed process.
+// Hold pins blobs with hard links, so that a slow reader can still read them after the store removes them. It uses no
+// extra space, but removed blobs are freed only on Release. A Hold is itself a Store: blobs that are put into it are
+// deleted with it. The next Open releases the holds of a killed process.
 type Hold struct {
 	*Store
 	from *Store

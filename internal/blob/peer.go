@@ -62,8 +62,8 @@ func (h *handler) put(w http.ResponseWriter, r *http.Request, digest string) {
 		peer.Refuse(w, err)
 		return
 	}
-	// Do not use PutExpect, which skips an existing blob: a sender that has checked and still uploads is replacing a corrupt
-	// local copy.
+	// Do not use PutExpect, which skips an existing blob: the sender checks for the blob first, so an upload of an
+	// existing blob replaces a corrupt local copy.
 	ref, err := h.store.put(r.Context(), r.Body, want{digest: digest, size: r.ContentLength})
 	if err != nil {
 		peer.Refuse(w, err)

@@ -114,7 +114,7 @@ func (s *Store) Put(ctx context.Context, r io.Reader, limit int64) (Ref, error) 
 func (s *Store) PutExpect(ctx context.Context, digest string, size int64, r io.Reader) (Ref, error) {
 	ref, err := s.Stat(digest)
 	if err == nil {
-		return ref, s.touch(digest) // protect it from garbage collection
+		return ref, s.touch(digest) // protect the existing blob from garbage collection
 	}
 	if errs.CodeOf(err) != errs.NotFound {
 		return Ref{}, err
@@ -181,7 +181,7 @@ func (s *Store) fill(ctx context.Context, temp *os.File, r io.Reader, w want) (r
 	ref = Ref{Digest: prefix + hex.EncodeToString(hash.Sum(nil)), Size: size}
 	if w.digest != "" && ref.Digest != w.digest {
 		return Ref{}, errs.New(errs.Digest, "content of %d bytes has digest %s, not %s", size, ref.Digest, w.digest).
-			WithHint("it was corrupted in transit; upload it again")
+			WithHint("the content was corrupted in transit; upload it again")
 	}
 	if err := s.sync(ctx, temp.Sync); err != nil {
 		return Ref{}, disk.Error(err, "sync blob of %d bytes", size)
@@ -246,7 +246,7 @@ func (s *Store) Get(digest string) (*os.File, error) {
 	if err != nil {
 		return nil, err
 	}
-	// Never follow a link or block on a FIFO that something else put here.
+	// Never follow a link or block on a FIFO that another program put here.
 	f, err := os.OpenFile(path, os.O_RDONLY|syscall.O_NOFOLLOW|syscall.O_NONBLOCK, 0)
 	if err != nil {
 		return nil, absent(err, digest)
@@ -256,7 +256,7 @@ func (s *Store) Get(digest string) (*os.File, error) {
 		err = regular(info, digest)
 	}
 	if err != nil {
-		_ = f.Close() // opened read-only
+		_ = f.Close() // the file is read-only, so a close error loses no data
 		return nil, err
 	}
 	return f, nil

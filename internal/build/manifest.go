@@ -15,7 +15,7 @@ import (
 	"kontiki/internal/source"
 )
 
-// maxManifest bounds a manifest that is read back; 20,000 files with the longest names stay below it.
+// maxManifest is the size limit for reading a stored manifest. It fits 20,000 files with names of the maximum length.
 const maxManifest = 64 << 20
 
 // ManifestOf converts a site's manifest to the form that the agent stores.

@@ -27,7 +27,8 @@ var _ agent.Sources = Sources{}
 type Sources struct {
 	dir   string // directory for clones
 	rules func() fsm.SourceRules
-	// approved reports whether the project's live deployment was built with the credential. If nil, none is approved.
+	// approved reports whether the project's live deployment was built with the credential. If nil, no credential is
+	// approved.
 	approved func(project, credential string) bool
 	level    func() fsm.Level  // the cluster's level; nil disables the warnings that need it
 	state    func() *fsm.State // nil disables the checks and warnings that need it
@@ -41,8 +42,8 @@ func NewSources(dir string, state func() *fsm.State) Sources {
 		approved: func(project, credential string) bool { return builtWith(state(), project, credential) }}
 }
 
-// builtWith reports whether the project's live deployment was built with the credential, which means that its
-// request, or an earlier one, allowed it.
+// builtWith reports whether the project's live deployment was built with the credential, which means that this or an
+// earlier deployment request allowed the credential.
 func builtWith(s *fsm.State, project, credential string) bool {
 	active := s.ActiveOf(s.Project(project))
 	return active != nil && slices.Contains([]string{active.Spec.Build.Credential, active.Spec.Build.SSH}, credential)
@@ -180,7 +181,7 @@ func (s Sources) removals(found agent.Inspection, d *fsm.Deployment, unknown ...
 	if found.Spec != nil {
 		file := map[string]fsm.Sealed{}
 		for name := range found.Env {
-			file[name] = fsm.Sealed{} // only the names matter
+			file[name] = fsm.Sealed{} // only the variable names are compared
 		}
 		next.Spec = *found.Spec
 		next.Spec.Env, _ = d.MergeFileEnv(file, nil)

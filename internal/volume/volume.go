@@ -1,5 +1,5 @@
 // Package volume packs and unpacks directories, preserving ownership, modes, times, links, extended attributes and
-// sparse files. It skips devices, and sockets, which are useless without their process.
+// sparse files. It skips device files and sockets; a socket is useless without the process that created it.
 //
 // The format is tar. A sparse file stores only its data ranges, each preceded by its offset and length as 8 bytes each.
 package volume

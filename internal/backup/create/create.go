@@ -20,7 +20,7 @@ import (
 	"kontiki/pki"
 )
 
-// Secrets decrypts what a backup needs.
+// Secrets provides the encryption keys and decrypts the credentials that a backup needs.
 type Secrets interface {
 	// Needed returns the keys that the values in the state are encrypted with, by ID.
 	Needed(ctx context.Context, s *fsm.State) (map[string][]byte, error)
@@ -47,7 +47,7 @@ type Creator struct {
 	Volumes Volumes
 }
 
-// Backup prepares a backup of everything acknowledged before the call and returns the function that writes it. Nothing
+// Backup prepares a backup of all writes acknowledged before the call and returns the function that writes it. Nothing
 // is written during preparation, so errors and missing content can be reported first.
 func (c *Creator) Backup(ctx context.Context, in api.Backup) (write func(io.Writer) error, omitted string, err error) {
 	p, err := c.prepare(ctx, in, func() {})
@@ -89,7 +89,7 @@ func (p *prepared) size() int64 {
 	return size
 }
 
-// prepare collects the content of a backup. It calls progress whenever it makes progress.
+// prepare collects the content of a backup. It calls progress as the work advances.
 func (c *Creator) prepare(ctx context.Context, in api.Backup, progress func()) (*prepared, error) {
 	to, err := backup.For(in.Passphrase, in.Recipients)
 	if err != nil {
@@ -136,7 +136,7 @@ func (c *Creator) prepare(ctx context.Context, in api.Backup, progress func()) (
 // ContentOf returns a backup of a snapshot, without blobs or volume data.
 func ContentOf(snapshot *fsm.Snapshot, term uint64, version string, bundle *pki.Bundle, keys map[string][]byte) (backup.Content, error) {
 	state := snapshot.State()
-	size, err := snapshot.WriteTo(io.Discard) // measured first, because the tar header needs the size
+	size, err := snapshot.WriteTo(io.Discard) // measure the snapshot first, because the tar header needs its size
 	caCert, caKey := pki.JoinPEM(bundle.Authorities())
 	c := backup.Content{Keys: backup.Keys{CACert: caCert, CAKey: caKey, Secrets: keys}, State: snapshot, StateSize: size,
 		Manifest: backup.Manifest{Cluster: bundle.ClusterID(), CreatedAt: fsm.Now(), Version: version, Level: state.Level(), Index: state.Index, Term: term}}
@@ -161,8 +161,8 @@ func volumesOf(s *fsm.State, p *fsm.Project) (out []backup.Volume) {
 	return out
 }
 
-// addBlobs pins the blobs that deployments need until the hold is released. Writing a backup takes as long as its reader
-// does, and in that time deployments may be pruned and nodes may fail. Blobs that are not local are fetched first;
+// addBlobs pins the blobs that deployments need until the hold is released. A slow reader can keep a backup open for a
+// long time, during which deployments may be pruned and nodes may fail. Blobs that are not local are fetched first;
 // those that no node has are listed as missing in the backup.
 func addBlobs(ctx context.Context, blobs Blobs, s *fsm.State, c *backup.Content, progress func()) (*blob.Hold, error) {
 	if err := fault.Point("backup.hold.before"); err != nil {

@@ -86,8 +86,8 @@ func DescribeMissing(m backup.Manifest) string {
 	return strings.Join(parts, "; ")
 }
 
-// removePartial removes the partial files that abandoned attempts left at a backup's destination. It includes those of
-// other backups, because a directory may be local to this node.
+// removePartial removes the partial files that abandoned attempts left at a backup's destination. It also removes the
+// partial files of other backups, because only this node may have access to the directory.
 func (c *Creator) removePartial(ctx context.Context, at store.Store, b *fsm.Backup) error {
 	for other := range c.Replica.State().Backups() {
 		if other.Former || other.To != b.To || other.Service != b.Service {

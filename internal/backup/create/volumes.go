@@ -125,7 +125,7 @@ func nodesWithVolumes(s *fsm.State, p *fsm.Project, expected []fsm.VolumeRecord)
 	for _, d := range s.ActiveWorkloads(p) {
 		nodes = append(nodes, s.VolumeNodes(d.Keeping())...)
 	}
-	for _, r := range p.Volumes { // a rollback may bring back a removed service, whose data is on a node of its own
+	for _, r := range p.Volumes { // a rollback may bring back a removed service, whose data may be on a different node
 		if active := s.ActiveOf(p); active != nil && active.IsParent() && r.Missing == "" && !s.VolumeInUse(p.Name, r.Name) {
 			nodes = append(nodes, r.Node)
 		}
@@ -144,7 +144,8 @@ func nodesWithVolumes(s *fsm.State, p *fsm.Project, expected []fsm.VolumeRecord)
 	return slices.Compact(nodes)
 }
 
-// readVolumes copies a project's volume data from one node and fills in data. It does nothing if there is none.
+// readVolumes copies a project's volume data from one node and fills in data. It does nothing if the node has no such
+// data.
 func readVolumes(ctx context.Context, volumes Volumes, data *backup.VolumeData, hold *blob.Hold, progress func()) error {
 	r, names, err := volumes.Open(ctx, data.Node, data.Project)
 	if err != nil {

@@ -56,7 +56,7 @@ func (s *Schedule) leadOnce(ctx context.Context, term uint64, watch *watch) erro
 	return fault.Point("backup.order.after")
 }
 
-// watch tracks how long a backup has been unchanged, by the leader's clock.
+// watch tracks how long a backup has made no progress, by the leader's clock.
 type watch struct {
 	id    string
 	index uint64

@@ -14,8 +14,9 @@ const (
 	skewed            = 5 * time.Minute // tolerated clock skew between nodes
 )
 
-// Plan returns the order to commit now, or nil: a new backup, or the removal of one beyond the retention. stalled
-// reports whether a backup's node has made no progress for too long. The caller assigns the ID of a new backup.
+// Plan returns the order to commit now, or nil: a new backup, or the removal of a backup that exceeds the retention
+// limit. stalled reports whether a backup's node has made no progress for too long. The caller assigns the ID of a new
+// backup.
 func Plan(s *fsm.State, now fsm.Time, stalled func(*fsm.Backup) bool) *fsm.BackupOrder {
 	settings := s.Settings()
 	if settings.BackupTo == "" || len(settings.BackupRecipients) == 0 {
@@ -85,8 +86,8 @@ func choose(s *fsm.State, b *fsm.Backup) string {
 	return work[0]
 }
 
-// removal returns an order to remove the oldest removable backup if there are more than the retention allows. Backups
-// at other destinations, and those of a cluster that this one was restored from, are kept.
+// removal returns an order to remove the oldest removable backup if there are more backups than the retention limit
+// allows. Backups at other destinations, and those of a cluster that this one was restored from, are kept.
 func removal(s *fsm.State, now fsm.Time, stalled func(*fsm.Backup) bool) *fsm.BackupOrder {
 	settings := s.Settings()
 	var kept []*fsm.Backup

@@ -41,7 +41,8 @@ func oldest(sorted []*fsm.Backup) *fsm.Backup {
 	return nil
 }
 
-// listsAllVolumes reports whether b.Lacks names every volume that b lacks. A long text is truncated, and blobs come last in it.
+// listsAllVolumes reports whether b.Lacks names every volume that b lacks. b.Lacks is truncated if it is too long, and
+// lists volumes before blobs.
 func listsAllVolumes(b *fsm.Backup) bool {
 	return b.Missing == 0 || !strings.HasSuffix(b.Lacks, "…") || strings.Contains(b.Lacks, "the blob ")
 }

@@ -18,8 +18,8 @@ type Config struct {
 	Propose func(ctx context.Context, cmd fsm.Command) (fsm.Result, error)
 	// Renew is a read barrier: it returns once everything committed before the call has been applied locally.
 	Renew func(ctx context.Context) error
-	// Make creates the backup file. While it makes progress it calls alive with the bytes written so far, or 0. It
-	// calls final before giving the file its name, and must abort if that fails.
+	// Make creates the backup file. It reports progress by calling alive with the number of bytes written so far, or 0.
+	// It calls final before the file gets its final name, and must abort if final returns an error.
 	Make func(ctx context.Context, b *fsm.Backup, alive func(size int64), final func() error) (Created, error)
 	// Remove removes the backup's file.
 	Remove func(ctx context.Context, b *fsm.Backup) error

@@ -82,7 +82,7 @@ func (b *bucket) upload(ctx context.Context, key string, expected int64, write f
 	done := make(chan error, 1)
 	go func() {
 		err := write(to)
-		w.CloseWithError(err) // a nil error is EOF
+		w.CloseWithError(err) // a nil error closes the pipe with io.EOF
 		done <- err
 	}()
 	_, err := b.client.PutObject(ctx, b.name, key, r, -1, minio.PutObjectOptions{ContentType: "application/age-encryption", PartSize: partSize(expected)})
@@ -102,8 +102,8 @@ func (b *bucket) verify(ctx context.Context, key string, written File) error {
 	return same(ctx, in, b.alive, written, "s3://"+b.name+"/"+key)
 }
 
-// cleanUp removes the incomplete uploads of a file. Services that do not list them, or not for this access key, remove
-// them automatically or through a lifecycle rule.
+// cleanUp removes the incomplete uploads of a file. If the service does not let this access key list incomplete
+// uploads, they are left to its automatic cleanup or a lifecycle rule.
 func (b *bucket) cleanUp(ctx context.Context, key string) error {
 	err := b.client.RemoveIncompleteUpload(ctx, b.name, key)
 	switch minio.ToErrorResponse(err).StatusCode {
@@ -137,7 +137,7 @@ func (b *bucket) explain(what string, err error) error {
 	case "AccessDenied", "InvalidAccessKeyId", "SignatureDoesNotMatch":
 		hint = "store the correct key: kontiki credential set … --kind s3; it needs permission to read, write and delete objects there"
 	case "RequestTimeTooSkewed":
-		hint = "the node's clock is wrong: correct it"
+		hint = "the node's clock is wrong: synchronize it, for example with NTP"
 	default:
 		if strings.Contains(err.Error(), "HTTP response to HTTPS client") {
 			hint = "the service uses plain HTTP: kontiki settings set backup_endpoint=http://" + b.host

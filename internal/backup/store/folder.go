@@ -29,7 +29,7 @@ type folder struct {
 func (f *folder) partialPath(name string) string { return filepath.Join(f.dir, "."+name+".partial") }
 
 // check returns an error if the folder is missing or does not hold the expected backups. The folder is never created:
-// if a share is not mounted, it would end up on the node's own disk.
+// if a share is not mounted, backups would end up on the node's own disk.
 func (f *folder) check() error {
 	info, err := os.Stat(f.dir)
 	switch {

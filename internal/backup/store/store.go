@@ -22,8 +22,8 @@ type Destination struct {
 	// Known lists the files that this node wrote to the folder. If none of them exists, the folder is rejected, because
 	// its share is probably not mounted.
 	Known []string
-	// Others lists the files that other nodes wrote to this folder. A node without Known files must find one of them, unless
-	// the folder is marked as local: otherwise it cannot tell a new folder from an unmounted share.
+	// Others lists the files that other nodes wrote to this folder. If Known is empty, one of these files must exist,
+	// unless the folder is marked as local. Otherwise the node cannot tell a new folder from an unmounted share.
 	Others []string
 	// Alive, if not nil, is called to report progress while a file is verified.
 	Alive func()

@@ -31,8 +31,8 @@ func (b *Store) ReportOrphans(ctx context.Context) {
 	}
 }
 
-// ReportOrphansOnce reports the blobs in one batch. If the leader saw only a few of many, it would stay below its
-// removal limit and delete them without confirmation.
+// ReportOrphansOnce reports the orphan blobs in one batch. With smaller batches, each would stay below the leader's
+// removal limit, and a mass deletion would proceed without confirmation.
 func (b *Store) ReportOrphansOnce(ctx context.Context) error {
 	refs, err := b.Local.List()
 	if err != nil {

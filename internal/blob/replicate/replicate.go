@@ -85,7 +85,7 @@ func (b *Store) fetchFromPeers(ctx context.Context, digest string, fetch func(ur
 		WithHint("start a node that had it, or redeploy")
 }
 
-// peers lists the other nodes: ready ones that hold the digest first, then ready ones, then the rest.
+// peers lists the other nodes: first the ready nodes that hold the blob, then the other ready nodes, then the rest.
 func (b *Store) peers(digest string) []*fsm.Node {
 	s := b.State()
 	var holders []string
@@ -198,7 +198,7 @@ func (b *Store) Pin(ctx context.Context, held *blob.Hold, digest string, progres
 	})
 	if errs.CodeOf(err) == errs.DiskFull {
 		return blob.Ref{}, errs.New(errs.DiskFull, "node %s does not have enough disk space to copy %s from another node: %w", b.Node, digest, err).
-			WithHint("free disk space on it, or use --server to create the backup on another node")
+			WithHint("free disk space on that node, or use --server to create the backup on another node")
 	}
 	if err != nil {
 		return blob.Ref{}, err

@@ -65,7 +65,7 @@ type Request struct {
 	engine.Build
 	Tag         string
 	Labels      map[string]string
-	IdleTimeout time.Duration // how long BuildKit may be silent while it loads the source files
+	IdleTimeout time.Duration // idle timeout while BuildKit loads the source files
 }
 
 // Build runs the build and reports its output to progress. A failed build is errs.BuildFailed, and an unavailable base

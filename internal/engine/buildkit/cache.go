@@ -26,8 +26,8 @@ type cacheEntry struct {
 }
 
 // buildCache manages this node's share of the engine's build cache in the background. BuildKit does not record who owns
-// a cache entry, so the node lists in a file the entries that it can attribute to its own build steps. It drops an
-// entry from the list if it is used at any other time, because then someone else needs it too.
+// a cache entry, so the node lists in a file the entries that it can attribute to its own build steps. An entry that is
+// used outside this node's builds is dropped from the list, because another client of the engine needs it too.
 type buildCache struct {
 	index   sync.Mutex      // held while the index file is changed
 	mu      sync.Mutex      // guards the fields below

@@ -43,9 +43,9 @@ func (s span) creates(description string) bool {
 	return false
 }
 
-// createdBy returns the IDs of the cache entries that a build's steps created. Timing alone proves nothing, because others
-// build concurrently. An entry's description must match a step, and the number of such entries must equal the number of
-// such steps.
+// createdBy returns the IDs of the cache entries that a build's steps created. Timing alone proves nothing, because
+// other clients of the engine may build concurrently. An entry's description must match a step, and the number of such
+// entries must equal the number of such steps.
 func createdBy(steps []span, records []*control.UsageRecord) map[string]bool {
 	byDescription := map[string][]*control.UsageRecord{}
 	for _, r := range records {

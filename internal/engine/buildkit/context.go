@@ -107,7 +107,7 @@ func (t *buildContext) read(r io.Reader, dir string) error {
 		t.add(known, s, offset)
 	}
 	slices.SortFunc(t.entries, func(a, b contextEntry) int { return fsutil.ComparePath(a.stat.Path, b.stat.Path) })
-	_, err := io.Copy(io.Discard, r) // the archive's padding
+	_, err := io.Copy(io.Discard, r) // consume the padding at the end of the archive
 	return err
 }
 

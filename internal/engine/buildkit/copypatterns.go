@@ -78,7 +78,8 @@ func filterContext(def *pb.Definition, isDir func(name string) bool) error {
 	return nil
 }
 
-// addInput makes an action copy from another step. Indexes beyond the inputs refer to actions, so they shift by one.
+// addInput makes an action copy from another step. Indexes past the last input refer to actions, so adding an input
+// shifts them by one.
 func addInput(op *pb.Op, from *pb.FileAction, id string) {
 	n := int64(len(op.Inputs))
 	op.Inputs = append(op.Inputs, &pb.Input{Digest: id})

@@ -165,8 +165,8 @@ func (f frontend) buildBuiltin(ctx context.Context, c client.Client, ui *dockeru
 	return built.Finalize()
 }
 
-// buildCustom builds with the frontend that the Dockerfile names with # syntax=. It returns nil if that is the built-in
-// frontend or is unavailable.
+// buildCustom builds with the frontend that the Dockerfile names with # syntax=. It returns nil if the named frontend
+// is the built-in one or is unavailable.
 func (f frontend) buildCustom(ctx context.Context, c client.Client, dockerfile []byte) (*client.Result, error) {
 	name, command, found := engine.DockerfileSyntax(dockerfile)
 	if arg := f.opts[syntaxArgument]; arg != "" {
@@ -197,8 +197,8 @@ func (f frontend) buildCustom(ctx context.Context, c client.Client, dockerfile [
 	return c.Solve(ctx, client.SolveRequest{Frontend: "gateway.v0", FrontendOpt: opts})
 }
 
-// setLabels sets the labels of the built image, and adds a history entry that distinguishes it from images derived from it.
-// The rest of the image's configuration is preserved, including unknown fields.
+// setLabels sets the labels of the built image, and adds a history entry that distinguishes the image from those
+// derived from it. The rest of the image's configuration is preserved, including unknown fields.
 func setLabels(res *client.Result, labels map[string]string) error {
 	image, config, all := map[string]json.RawMessage{}, map[string]json.RawMessage{}, map[string]string{}
 	var history []json.RawMessage

@@ -23,8 +23,9 @@ const (
 	pollInterval = 20 * time.Millisecond // polling interval for steps without limits
 )
 
-// stepLimits holds the resource limits of a build step. BuildKit versions from 2026 enforce them. With older ones, the node
-// sets them in the cgroup that the engine creates for each step, and recognizes its own steps by their hostname prefix.
+// stepLimits holds the resource limits of a build step. BuildKit releases since 2026 enforce these limits. With older
+// ones, the node sets them in the cgroup that the engine creates for each step, and recognizes its own steps by their
+// hostname prefix.
 type stepLimits struct {
 	root   string // cgroup root, usually /sys/fs/cgroup
 	proc   string // usually /proc
@@ -82,7 +83,8 @@ func (b stepLimits) enforce(ctx context.Context) {
 	}
 }
 
-// scan scans the cgroups of build steps. The engine creates them under its own parent or, with systemd, side by side.
+// scan looks for the cgroups of build steps. The engine nests them under its own parent cgroup or, with systemd,
+// creates them side by side.
 func (b stepLimits) scan(done map[string]bool) {
 	_, memory, _ := b.hierarchies()
 	for _, pattern := range []string{"buildkit/*", "*/buildkit/*", "*.slice:docker:*"} {

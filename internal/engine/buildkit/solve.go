@@ -178,8 +178,8 @@ func sshKey(key string) (session.Attachable, error) {
 	return provider, nil
 }
 
-// follow forwards the build's status until it ends. The watchdog runs only while the engine loads files, when it
-// reports progress continuously.
+// follow forwards the build's status until it ends. The watchdog runs only while the engine loads files, because only
+// then does the engine report progress continuously.
 func follow(ctx context.Context, conn *grpc.ClientConn, id string, output *buildOutput, dog *engine.Watchdog) {
 	for {
 		stream, err := control.NewControlClient(conn).Status(ctx, &control.StatusRequest{Ref: id})
@@ -198,8 +198,8 @@ func follow(ctx context.Context, conn *grpc.ClientConn, id string, output *build
 	}
 }
 
-// isUnknownBuild reports whether the engine does not know a build that was started concurrently. The engine waits several
-// seconds before it returns this error.
+// isUnknownBuild reports whether the error means that the engine has not yet registered a build that was started
+// concurrently. The engine waits several seconds before it returns this error.
 func isUnknownBuild(err error) bool {
 	return err != nil && strings.Contains(err.Error(), "no such job")
 }

@@ -20,8 +20,8 @@ import (
 const (
 	labelSource = "kontiki.source" // digest of the tree's archive
 	labelParams = "kontiki.params" // digest of the other build parameters
-	// labelBuild has the value cluster/node/project, which is the same for all builds of a project on a node. Versions before
-	// BuildKit also set it on each intermediate image.
+	// labelBuild has the value cluster/node/project, which is the same for all builds of a project on a node. Kontiki
+	// versions that did not use BuildKit also set it on each intermediate image.
 	labelBuild = "kontiki.build"
 
 	roleBuild = "build" // role of the lock entry that serializes a project's builds
@@ -90,7 +90,8 @@ func (e *Engine) built(ctx context.Context, b engine.Build, labels map[string]st
 }
 
 // copiesLayers reports whether the engine uses the containerd image store. There, an image has its own copy of its
-// layers, so it survives without the cache, and even entries that BuildKit calls shared use extra space.
+// layers, so the image remains usable without the build cache, and even entries that BuildKit calls shared use extra
+// space.
 func (e *Engine) copiesLayers(ctx context.Context) (bool, error) {
 	info, err := e.api.Info(ctx)
 	return slices.Contains(info.DriverStatus, [2]string{"driver-type", "io.containerd.snapshotter.v1"}), err

@@ -92,8 +92,8 @@ func choose(have []container.InspectResponse, want blueprint) (keep *container.I
 const startRetryDelay = time.Second
 
 // revive starts the container that choose picked, unless it is running. If the start fails twice, revive removes the
-// container and returns nil: an engine crash during a start can leave one that never starts again, and a new one is always
-// as good. Its anonymous volumes are kept for manual recovery; the new container does not get them.
+// container and returns nil: an engine crash during a start can leave one that never starts again, and a new container
+// is always equivalent. Its anonymous volumes are kept for manual recovery; the new container does not get them.
 func (e *Engine) revive(ctx context.Context, p part, keep *container.InspectResponse, grace time.Duration) (*container.InspectResponse, error) {
 	if keep == nil || keep.State.Running {
 		return keep, nil
@@ -188,8 +188,8 @@ func (e *Engine) make(ctx context.Context, want blueprint, old []container.Inspe
 	return made.ID, fault.Point("docker.create.after")
 }
 
-// adopt returns the container with the wanted name after a failed create, whose response may have been lost. Only its
-// labels prove that it belongs to this node.
+// adopt returns the container with the wanted name after a failed create, whose response may have been lost. The
+// container is accepted only if its labels show that it belongs to this node.
 func (e *Engine) adopt(ctx context.Context, want blueprint, failed error) (string, error) {
 	c, err := e.inspect(ctx, want.name)
 	switch {
@@ -230,8 +230,8 @@ func (e *Engine) start(ctx context.Context, id string) error {
 	return fault.Point("docker.start.after")
 }
 
-// unpause resumes a part's paused containers, with their pending requests. One that cannot be resumed stays marked as
-// paused.
+// unpause resumes a part's paused containers, with their pending requests. A container that cannot be resumed stays
+// marked as paused.
 func (e *Engine) unpause(ctx context.Context, p part, all []container.InspectResponse) error {
 	for _, c := range all {
 		if !c.State.Paused {
@@ -260,8 +260,8 @@ func (e *Engine) remove(ctx context.Context, p part, id string, grace time.Durat
 	return e.removeWith(ctx, p, id, grace, true)
 }
 
-// removeWith is like remove, but removes anonymous volumes only if volumes is set. Those adopted by the project are
-// always kept.
+// removeWith is like remove, but removes anonymous volumes only if volumes is set. Volumes that the project has adopted
+// are always kept.
 func (e *Engine) removeWith(ctx context.Context, p part, id string, grace time.Duration, volumes bool) error {
 	if volumes && p.role == roleApp {
 		holds, err := e.holdsData(ctx, p, id)

@@ -48,7 +48,7 @@ type limits struct {
 	grace    time.Duration // grace period for a stopping server to finish its requests
 	again    time.Duration // minimum interval between address lookups of a container
 	output   time.Duration // timeout for saving a container's output before its removal
-	hasty    time.Duration // like output, for a removal without a grace period
+	hasty    time.Duration // the same timeout, for a removal without a grace period
 	idle     time.Duration // a transfer without progress for this long is aborted
 }
 
@@ -89,8 +89,8 @@ type tracked struct {
 
 func (t *tracked) release() { <-t.work }
 
-// Usable returns an error unless this program can serve with the engine at host (see Config.Host). The engine must
-// respond and run on this machine, and the program must be statically linked.
+// Usable returns an error unless this program can run containers on the engine at host (see Config.Host). The engine
+// must respond and run on this machine, and the program must be statically linked.
 func Usable(ctx context.Context, host string) error {
 	api, err := connectedClient(ctx, host, defaultLimits.ping)
 	if err != nil {
@@ -254,7 +254,8 @@ func engineFailed(action string, err error) error {
 	return errs.New(errs.DockerError, "%s: %w", action, err)
 }
 
-// tracked returns the entry of a part, creating it if necessary. It validates the project name, except for pulls.
+// tracked returns the in-memory state of a part, creating it if necessary. It validates the project name, except for
+// pulls.
 func (e *Engine) tracked(p part) (*tracked, error) {
 	if err := fsm.CheckName("project", p.project); err != nil && p.role != rolePull {
 		return nil, err

@@ -26,9 +26,9 @@ type goal struct {
 }
 
 // run ensures that one matching container of the part is running, and returns it. A matching container is kept: it is
-// started if stopped, resumed if paused, and renamed back if necessary. One that cannot be started, does not match or
-// is unhealthy is replaced. Its replacement is ready before it is stopped, unless the two must not overlap. If nothing
-// is replaced, run does not wait for readiness. The caller holds the part's work lock.
+// started if stopped, resumed if paused, and renamed back if necessary. A container that cannot be started, does not
+// match or is unhealthy is replaced. The replacement becomes ready before the old container is stopped, unless the two
+// must not overlap. If nothing is replaced, run does not wait for readiness. The caller holds the part's work lock.
 func (e *Engine) run(ctx context.Context, t *tracked, want goal) (c container.InspectResponse, err error) {
 	have, err := e.find(ctx, want.part)
 	if err != nil {
@@ -48,7 +48,7 @@ func (e *Engine) run(ctx context.Context, t *tracked, want goal) (c container.In
 	}
 	var serving, others []container.InspectResponse
 	for _, old := range rest {
-		if old.State.Running && !want.alone && want.network == nil { // two containers cannot have one address
+		if old.State.Running && !want.alone && want.network == nil { // two containers cannot share an IP address
 			serving = append(serving, old)
 		} else {
 			others = append(others, old)
@@ -68,7 +68,7 @@ func (e *Engine) run(ctx context.Context, t *tracked, want goal) (c container.In
 }
 
 // bring returns the container to keep, or else creates and starts one. If it replaces serving containers, bring waits
-// until it is ready; on failure it removes it and leaves the others running.
+// until the new container is ready; on failure it removes the new container and leaves the others running.
 func (e *Engine) bring(ctx context.Context, want goal, keep *container.InspectResponse, serving []container.InspectResponse) (c container.InspectResponse, err error) {
 	var id string
 	if keep != nil {

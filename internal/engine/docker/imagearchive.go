@@ -16,8 +16,9 @@ import (
 // maxManifest is the size limit of an archive's manifest.
 const maxManifest = 4 << 20
 
-// retagArchive returns the image archive with its tags replaced by name. Only this node may choose tags, and a tag that is
-// set by the load itself cannot be missing after a crash. stop releases the reader's resources.
+// retagArchive returns the image archive with its tags replaced by name. This keeps the archive from choosing its own
+// tags. It also makes loading and tagging one step, so a crash cannot leave the image untagged. stop releases the
+// reader's resources.
 //
 // After stop returns, holds contains the image's ID for each kind of image store: the digests of its configuration and its
 // manifest.

@@ -42,7 +42,7 @@ func identityOf(img image.InspectResponse) (string, error) {
 	return "sha256:" + hex.EncodeToString(sum[:]), nil
 }
 
-// nonNil turns a nil list into an empty one, because the stores differ in which they return.
+// nonNil turns a nil list into an empty one, because one image store returns nil where the other returns an empty list.
 func nonNil(list []string) []string { return append([]string{}, list...) }
 
 func pairs(set map[string]string) []string {

@@ -13,7 +13,7 @@ import (
 
 // Kontiki's image tags are specific to the cluster. An image has one tag per deployment that needs it. An image that
 // Kontiki pulled or loaded also has an ownership tag, which allows Kontiki to remove it. A pulled image gets a Kontiki tag
-// instead of its original one, so that the tags of the machine's users never change.
+// instead of its original one, so that tags created by other users of the machine never change.
 
 // appRepository returns the repository of the project's images.
 func (e *Engine) appRepository(project string) string {

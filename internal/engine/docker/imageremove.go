@@ -146,8 +146,8 @@ func (e *Engine) releaseImage(ctx context.Context, d *fsm.Deployment, img image.
 
 // inUse reports whether one of the cluster's containers uses an image that is no longer needed here. If the container is
 // this node's, inUse returns an error so that the caller retries: the container is awaiting removal, perhaps for another
-// project deleted at the same time, and without its tags the image would never be cleaned up. A container of another node
-// on the same engine is left to that node.
+// project deleted at the same time, and without its tags the image would never be cleaned up. If the container belongs
+// to another node on the same engine, that node removes the image.
 func (e *Engine) inUse(ctx context.Context, id string) (bool, error) {
 	found, err := e.containersOf(ctx, id, labelled(map[string]string{labelCluster: e.cfg.ClusterID, labelManaged: "true"}))
 	found = slices.DeleteFunc(found, func(c container.Summary) bool { return copied(c.Labels, c.ImageID) })

@@ -143,7 +143,7 @@ func (e *Engine) Load(ctx context.Context, r io.Reader, ref fsm.ImageRef) error 
 	if err != nil {
 		return err
 	}
-	there, err := e.Has(ctx, ref) // after the listing, because a concurrent load may have just finished
+	there, err := e.Has(ctx, ref) // check after listing the images, because a concurrent load may have just finished
 	if err != nil || there {
 		return err
 	}

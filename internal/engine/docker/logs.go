@@ -17,9 +17,9 @@ import (
 )
 
 // containerLogs calls fn for each line that the deployment's container has written since the given time. Lines come in
-// the engine's order, which may differ from the writer's across the two streams. With follow, it continues until the
-// container exits or ctx is done, neither of which is an error. It returns errs.NotFound for a missing container, and
-// any error from fn.
+// the engine's order, so stdout and stderr lines may not be interleaved as they were written. With follow, it continues
+// until the container exits or ctx is done, neither of which is an error. It returns errs.NotFound for a missing
+// container, and any error from fn.
 func (e *Engine) containerLogs(ctx context.Context, project, deployment string, since time.Time, follow bool,
 	fn func(at time.Time, stderr bool, line string) error) error {
 	p := application(project, deployment)

@@ -48,7 +48,7 @@ func (e *Engine) joinNetwork(ctx context.Context, d *fsm.Deployment, b *blueprin
 }
 
 // hostname returns a host name that stays the same across deployments. The engine's DNS server resolves host names for
-// all projects on the bridge before it asks the router, so it must not be a name that another project could be using.
+// all projects on the bridge before it asks the router, so the name must not be one that another project could use.
 func hostname(d *fsm.Deployment) string {
 	name := d.Service
 	if name == "" {

@@ -99,8 +99,8 @@ func (e *Engine) runNetwork(ctx context.Context, b blueprint, dir string) (c con
 	return e.await(ctx, want, c)
 }
 
-// networkBlueprint returns what the network containers have in common. They restart with the engine, so that containers
-// are connected even if the node does not start.
+// networkBlueprint returns what the network containers have in common. They restart with the engine, so that
+// application containers have network access even if the node does not start.
 func (e *Engine) networkBlueprint(role string, args ...string) blueprint {
 	p := part{role: role}
 	return blueprint{part: p, name: e.name(p), config: &container.Config{

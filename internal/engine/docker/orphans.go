@@ -78,8 +78,8 @@ func (e *Engine) namedImages(ctx context.Context) ([]inventory.Zombie, error) {
 	return out, nil
 }
 
-// buildLeftovers returns the build leftovers of projects that are not being built. They are kept as a cache while the
-// project has a tagged image, and while a container uses them.
+// buildLeftovers returns the build leftovers of projects that are not being built. Leftovers are omitted while a
+// container uses them, and while the project has a tagged image, because they serve as its build cache.
 func (e *Engine) buildLeftovers(ctx context.Context) ([]inventory.Zombie, error) {
 	images, err := e.dangling(ctx, "")
 	if err != nil {

@@ -64,8 +64,8 @@ func (e *Engine) provenance(ctx context.Context, img image.InspectResponse) (p e
 	return p, nil
 }
 
-// baseImage describes the image that BuildKit resolved a name to. digest is that of its manifest, or "" if BuildKit found the name
-// in the classic image store; configDigest is its ID in that store.
+// baseImage describes the image that BuildKit resolved a name to. digest is the image's manifest digest, or "" if
+// BuildKit found the name in the classic image store; configDigest is its ID in that store.
 func (e *Engine) baseImage(ctx context.Context, named engine.ImageName, digest, configDigest string) (base engine.Image, err error) {
 	if digest != "" {
 		base.Reference = named.Repository() + "@" + digest

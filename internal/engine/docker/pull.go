@@ -19,8 +19,8 @@ import (
 	"kontiki/internal/secret/credential"
 )
 
-// Pull pulls the image according to its pull policy and reports its progress. It resolves a tag to a digest and
-// pulls by that, so that the machine's own tags do not change. An unavailable image is errs.ImageMissing, which wraps
+// Pull pulls the image according to its pull policy and reports its progress. It resolves a tag to a digest and pulls
+// by digest, so that the machine's own tags do not change. An unavailable image is errs.ImageMissing, which wraps
 // errs.Unavailable if the registry is unreachable and a retry may help.
 func (e *Engine) Pull(ctx context.Context, src fsm.Image, auth credential.Credential, progress engine.ProgressFunc) (fsm.ImageRef, error) {
 	if engine.IsImageID(src.Reference) {
@@ -71,7 +71,7 @@ func (e *Engine) Pull(ctx context.Context, src fsm.Image, auth credential.Creden
 	return ref, err
 }
 
-// refTo returns the cluster's reference to an image. exact is its registry digest. If that is "", the image is
+// refTo returns the cluster's reference to an image. exact is its registry digest. If exact is "", the image is
 // available only for this engine's platform.
 func refTo(img image.InspectResponse, exact string) (fsm.ImageRef, error) {
 	same, err := identityOf(img)

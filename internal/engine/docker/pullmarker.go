@@ -61,8 +61,8 @@ func (i pullMarker) open() bool {
 	return err == nil
 }
 
-// begin records the start of a pull and returns the images that the engine had before it. For a repeated pull it
-// returns those in the marker, because the earlier attempt may have added images.
+// begin records the start of a pull and returns the images that the engine had before it. For a retried pull it returns
+// the images listed in the marker, because the earlier attempt may have added images.
 func (i pullMarker) begin(has []string) (before []string, err error) {
 	if i.open() {
 		before, err = i.before()

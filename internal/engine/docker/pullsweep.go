@@ -22,7 +22,7 @@ const (
 
 // SweepPulls cleans up the pulls of a killed process, whose images lack the tags that mark them as Kontiki's. It
 // removes such an image unless it is tagged for a deployment or keep, called with all its names, returns true. The
-// engine may still finish a pull later; CollectGarbage handles those.
+// engine may still finish a pull later; CollectGarbage cleans up such pulls.
 func (e *Engine) SweepPulls(ctx context.Context, keep func(names []string) bool) error {
 	return e.cleanUpPulls(ctx, 0, keep)
 }

@@ -84,7 +84,7 @@ var probeTransport = &http.Transport{DisableKeepAlives: true, DisableCompression
 // because the engine's proxy accepts it.
 func (e *Engine) checkResponds(ctx context.Context, endpoint string) error {
 	if endpoint == "" {
-		return errors.New("the server has no published port")
+		return errors.New("the static site server has no published port")
 	}
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()

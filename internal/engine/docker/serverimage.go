@@ -72,11 +72,11 @@ const creatingServerImage = "[1/1] create the site server image (not on this Doc
 // discardProgress discards progress.
 func discardProgress(string, int) {}
 
-// ensureImage ensures that the engine has this binary's image under its tag, and returns its ID. An image with
-// different content loses the tag.
+// ensureImage ensures that the engine has this binary's image under its tag, and returns its ID. If the tag points to
+// an image with different content, the tag is moved.
 func (e *Engine) ensureImage(ctx context.Context, progress engine.ProgressFunc) (id string, err error) {
 	if e.making.Load() {
-		progress(creatingServerImage, -1) // another project is creating it
+		progress(creatingServerImage, -1) // another project's server is creating the image
 	}
 	if err := acquire(ctx, e.image); err != nil {
 		return "", err
@@ -138,7 +138,8 @@ func (e *Engine) dropServerImage(ctx context.Context, id string) {
 	}
 }
 
-// dropUntagged removes this binary's images that have lost their tag. Nodes that start together each create one.
+// dropUntagged removes this binary's images that have lost their tag. This happens when nodes that share an engine each
+// import the image at the same time.
 func (e *Engine) dropUntagged(ctx context.Context) error {
 	found, err := e.listImages(ctx, image.ListOptions{Filters: filters.NewArgs(filters.Arg("dangling", "true"),
 		filters.Arg("label", labelBinary+"="+e.binary.digest))})

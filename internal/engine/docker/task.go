@@ -16,8 +16,8 @@ import (
 	"kontiki/internal/base/backoff"
 )
 
-// A task runs as the deployment's application container, with a different configuration. It is therefore found, logged and
-// removed like one, and the next task or the application itself replaces it.
+// A task runs as the deployment's application container, with a different configuration. It is therefore found, logged
+// and removed like any application container, and the next task or the application itself replaces it.
 const labelTask = "kontiki.task" // the task's index
 
 // taskRetries is how often the engine restarts a failed one-shot service with the restart policy on-failure.
@@ -109,7 +109,7 @@ func (e *Engine) WaitTask(ctx context.Context, project, deployment string, outpu
 	}
 	c, read := found[0], time.Time{}
 	for {
-		finished := ended(c.State) // checked before the output is read, so that none of it is missed
+		finished := ended(c.State) // check for the exit before reading the output, so that no output is missed
 		opts := logsOptions(read)
 		opts.Follow = !finished
 		err := e.readLogs(ctx, c.ID, opts, &logLines{since: read, fn: func(at time.Time, _ bool, line string) error {

@@ -30,8 +30,8 @@ func HostOf(host string) (string, error) {
 	return api.DaemonHost(), api.Close()
 }
 
-// OwnedResources lists this node's containers, in any state, and its volumes. It includes adopted anonymous volumes, which
-// hold the data that their project volume only points to.
+// OwnedResources lists this node's containers, in any state, and its volumes. It includes adopted anonymous volumes,
+// because they hold the data; the project volume is only a reference to them.
 func (e *Engine) OwnedResources(ctx context.Context) (inventory.Belongings, error) {
 	var out inventory.Belongings
 	containers, err := e.ownedContainers(ctx)

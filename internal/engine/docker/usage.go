@@ -17,7 +17,7 @@ import (
 const statsConcurrency = 32
 
 // Usage returns the resource usage of this node's running containers. A container that times out is listed without
-// figures.
+// usage values.
 func (e *Engine) Usage(ctx context.Context) (engine.Usage, error) {
 	var out engine.Usage
 	err := call(ctx, e.limits.call, "query the Docker engine's version", func(ctx context.Context) error {

@@ -168,7 +168,7 @@ func (e *Engine) stream(ctx context.Context, id string, in io.Reader, out io.Wri
 	defer stop()
 	waiting, cancel := context.WithCancel(ctx)
 	defer cancel()
-	exit := e.exitOf(waiting, id) // before the start, because the container is removed as soon as it exits
+	exit := e.exitOf(waiting, id) // wait before starting the container, because it is removed as soon as it exits
 	if err := e.start(ctx, id); err != nil {
 		return err
 	}
@@ -249,7 +249,7 @@ func (e *Engine) exitOf(ctx context.Context, id string) <-chan exit {
 	return out
 }
 
-// ended waits for a container that has closed its output to exit, and returns its failure, if any.
+// ended waits for the exit of a container that has closed its output, and returns its failure, if any.
 func (e *Engine) ended(ctx context.Context, end <-chan exit, r *copyOutput) error {
 	limit := time.NewTimer(e.limits.call)
 	defer limit.Stop()

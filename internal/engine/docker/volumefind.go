@@ -93,7 +93,7 @@ func ManualVolume(clusterID, node string, p *fsm.Project, r fsm.VolumeRecord) (n
 	}
 	labels := e.volumeLabels(p.Name)
 	labels[labelVolume], labels[labelIndex] = r.Name, strconv.FormatUint(p.CreateIndex, 10)
-	labels[labelVolumeID] = fmt.Sprintf("manual-%d", r.MissingAt) // differs from the record, so nothing starts before the copy is confirmed
+	labels[labelVolumeID] = fmt.Sprintf("manual-%d", r.MissingAt) // this ID differs from the recorded one, so no container starts until the operator confirms the copy
 	create = "docker volume create"
 	for _, key := range slices.Sorted(maps.Keys(labels)) {
 		create += " --label " + key + "=" + labels[key]

@@ -35,7 +35,7 @@ var errPauseEnded = errors.New("the copy was discarded because the pause ended e
 // HoldPaused pauses containers, writes one line to out, and resumes them when in is closed, when nothing is read from in for the
 // duration of the lease, or when ctx is canceled. It returns nil only if in was closed and no container ran in the meantime.
 func HoldPaused(ctx context.Context, ids []string, lease time.Duration, in io.Reader, out io.Writer) (err error) {
-	signal.Ignore(syscall.SIGPIPE) // writing to a dead node must not end this process
+	signal.Ignore(syscall.SIGPIPE) // a write to the pipe of a dead node must not kill this process
 	api, err := newClient("")
 	if err != nil {
 		return err
@@ -104,7 +104,8 @@ func (e *Engine) startTimes(ctx context.Context, ids []string) ([]string, error)
 	return times, nil
 }
 
-// resume unpauses any of the containers that are paused, even if ctx is canceled. It retries for the time limit of one call.
+// resume unpauses any of the containers that are paused, even if ctx is canceled. It retries until the timeout of one
+// engine call expires.
 func (e *Engine) resume(ctx context.Context, ids ...string) error {
 	ctx = context.WithoutCancel(ctx)
 	retry, cancel := context.WithTimeout(ctx, e.limits.call)
@@ -126,8 +127,8 @@ func (e *Engine) resume(ctx context.Context, ids ...string) error {
 	}
 }
 
-// whilePaused calls read while the containers are paused. Writes to the writer that read receives go to w and renew the lease.
-// If the pause ends early, read's context is canceled and the error wraps errPauseEnded.
+// whilePaused calls read while the containers are paused. read is given a writer that forwards to w and renews the
+// lease on each write. If the pause ends early, read's context is canceled and the error wraps errPauseEnded.
 func (e *Engine) whilePaused(ctx context.Context, ids []string, w io.Writer, read func(context.Context, io.Writer) error) error {
 	if len(ids) == 0 {
 		return read(ctx, w)
@@ -139,7 +140,7 @@ func (e *Engine) whilePaused(ctx context.Context, ids []string, w io.Writer, rea
 	defer ready()
 	cmd := exec.Command(e.binary.path, append([]string{"volume-data", "pause", "--lease", pauseLease.String()}, ids...)...)
 	cmd.Env = append(os.Environ(), "DOCKER_HOST="+e.Host())
-	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true} // signals to the node's process group do not reach it
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true} // signals to the node's process group must not reach the watchdog
 	cmd.Stdout, cmd.Stderr = writerFunc(func(b []byte) (int, error) { ready(); return len(b), nil }), &stderr
 	lease, err := cmd.StdinPipe()
 	if err == nil {

@@ -13,7 +13,7 @@ import (
 )
 
 // historyFile records the Docker engines that the node has used. The node must remove its containers from earlier engines,
-// which may be unreachable at the moment.
+// which may be temporarily unreachable.
 const historyFile = "engines.json"
 
 // History holds the addresses of the Docker engines that a node has used.

@@ -70,7 +70,7 @@ func (o Owner) CleanFormerEngines(ctx context.Context, current engine.Engine, sa
 	}
 }
 
-// clean removes this node's containers from the engine at host. It spares those that are also on the current
+// clean removes this node's containers from the engine at host. It skips containers that are also on the current
 // engine, which may be the same engine under another address. Volumes are kept and logged.
 func (o Owner) clean(ctx context.Context, host string, current engine.Engine, save saveFunc) error {
 	e, err := o.open(ctx, host, save)
@@ -78,7 +78,7 @@ func (o Owner) clean(ctx context.Context, host string, current engine.Engine, sa
 		return err
 	}
 	defer e.Close()
-	all, err := e.OwnedResources(ctx) // list these first, so that containers created later are never removed
+	all, err := e.OwnedResources(ctx) // list the former engine's containers first, so that containers created later are never removed
 	if err == nil && current != nil {
 		var owned inventory.Belongings
 		owned, err = current.OwnedResources(ctx)

@@ -48,7 +48,7 @@ const (
 	headerPlatform   = "Kontiki-Image-Platform"   // one value per available platform
 	headerProvenance = "Kontiki-Image-Provenance" // engine.Provenance as JSON
 	headerTimeout    = 10 * time.Second
-	firstByteTimeout = 3 * time.Minute // timeout for the first byte: the engine exports the whole image first, and has a shorter timeout
+	firstByteTimeout = 3 * time.Minute // timeout for the first byte: the engine exports the whole image first; its own timeout is shorter
 	idleTimeout      = time.Minute     // idle timeout after the first byte
 )
 
@@ -85,7 +85,7 @@ func (t *Images) serveImage(w http.ResponseWriter, r *http.Request) {
 	}
 	if err := t.Engine.Save(r.Context(), img, w); err != nil {
 		t.Logger.Warn("sending an image to another node was interrupted", "image", img.ID, "error", err)
-		panic(http.ErrAbortHandler) // a clean end would make the image look complete
+		panic(http.ErrAbortHandler) // ending the response normally would make a partial image look complete
 	}
 }
 
@@ -126,7 +126,7 @@ func (t *Images) fetch(ctx context.Context, node *fsm.Node, reference string) (e
 		timer.Stop()
 		cancel()
 		var text peer.Text
-		if errs.CodeOf(err) == errs.NoEngine || errors.As(err, &text) && text.Status == errs.Status(errs.ImageMissing) { // release 112726b sends no error code
+		if errs.CodeOf(err) == errs.NoEngine || errors.As(err, &text) && text.Status == errs.Status(errs.ImageMissing) { // version 112726b sends no error code
 			err = errs.New(errs.ImageMissing, "%w", err)
 		}
 		return engine.Image{}, nil, err

@@ -16,8 +16,8 @@ import (
 	"kontiki/internal/peer"
 )
 
-// Restore restores a deployment's volume data, for agent.Apps. The node claims the data in the state before it writes
-// any, and marks it as done only afterwards, so an interrupted restore is repeated.
+// Restore restores a deployment's volume data, for agent.Apps. The node claims the data in the state before it starts
+// writing, and marks the restore as done only afterwards, so an interrupted restore is repeated.
 func (t *Volumes) Restore(ctx context.Context, d *fsm.Deployment) error {
 	p := t.Replica.State().Project(d.Project)
 	if p == nil || len(p.Kept) == 0 {

@@ -85,7 +85,7 @@ func (t *Volumes) serveVolumes(w http.ResponseWriter, r *http.Request) {
 	names, err := t.Engine.ReadVolumes(r.Context(), r.PathValue("project"), deadlineWriter{w, http.NewResponseController(w)})
 	if err != nil {
 		t.Logger.Warn("failed to read volume data", "project", r.PathValue("project"), "error", err)
-		panic(http.ErrAbortHandler) // a clean end would make the data look complete
+		panic(http.ErrAbortHandler) // ending the response normally would make partial data look complete
 	}
 	w.Header().Set(headerVolumes, strings.Join(names, " "))
 }

@@ -145,7 +145,7 @@ func Load(t testing.TB, host string, i Image) string {
 	id := loaded(t, host, request(t, host, http.MethodPost, "/images/load?quiet=1", archive))
 	t.Cleanup(func() {
 		res, err := send(host, http.MethodDelete, "/images/"+url.PathEscape(id)+"?force=1", "", nil)
-		if err == nil { // the engine may be gone by now, and the image too
+		if err == nil { // the engine or the image may already be gone
 			_ = res.Body.Close()
 		}
 	})

@@ -64,7 +64,7 @@ func CreateStopped(t testing.TB, host, name, image string, labels map[string]str
 	}
 	t.Cleanup(func() {
 		res, err := send(host, http.MethodDelete, "/containers/"+name+"?force=1&v=1", "", nil)
-		if err == nil { // the engine may be gone by now, and the container too
+		if err == nil { // the engine or the container may already be gone
 			_ = res.Body.Close()
 		}
 	})

@@ -58,7 +58,8 @@ func InNamespace(t *testing.T, env ...string) bool {
 	return false
 }
 
-// Namespace is a network namespace of a test that runs InNamespace. The zero value is the test's own.
+// Namespace is a network namespace of a test that runs InNamespace. The zero value is the namespace of the test
+// process.
 type Namespace struct {
 	Path string     // file that opens the namespace; "" for the test's own
 	Addr netip.Addr // LAN address, for a namespace created by NewHost
@@ -146,7 +147,7 @@ func (n *Namespace) IP(t testing.TB, commands ...string) {
 	n.Run(t, strings.Join(commands, "\n"), "ip", "-batch", "-")
 }
 
-// Do calls f on a thread in the namespace. The sockets that f itself creates belong to it.
+// Do calls f on a thread in the namespace. Sockets that f creates on that thread belong to the namespace.
 func (n *Namespace) Do(f func() error) error {
 	if n.Path == "" {
 		return f()

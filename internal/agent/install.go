@@ -38,7 +38,7 @@ func (a *Agent) ensureSite(ctx context.Context, d *fsm.Deployment, log *stepLog)
 	}
 	inst.Endpoint, err = a.cfg.SiteServers.EnsureServer(ctx, d.Project, d.Spec.Health, log.progress)
 	if err != nil {
-		return inst, nil, fmt.Errorf("start the server of project %s: %w", d.Project, err)
+		return inst, nil, fmt.Errorf("start the static site server for project %s: %w", d.Project, err)
 	}
 	me := []string{a.cfg.Node}
 	return inst, []fsm.Held{{Digest: d.Artifact.Content, Nodes: me}, {Digest: d.Artifact.Manifest, Nodes: me}}, nil
@@ -89,12 +89,12 @@ func (a *Agent) hasArtifact(ctx context.Context, art *fsm.Artifact) bool {
 		if err != nil {
 			return false
 		}
-		_ = f.Close() // nothing was read
+		_ = f.Close() // the blob was opened but not read
 	}
 	return true
 }
 
-// ensureLinked creates the project's webroot symlink. Containers have none.
+// ensureLinked creates the project's webroot symlink. Container deployments have no webroot.
 func (a *Agent) ensureLinked(ctx context.Context, d *fsm.Deployment, _ *stepLog) error {
 	if d.IsImage() {
 		return nil
@@ -108,8 +108,8 @@ func (a *Agent) ensureLinked(ctx context.Context, d *fsm.Deployment, _ *stepLog)
 	return fault.Point("agent.creating_symlinks.after")
 }
 
-// ensureRouted verifies that this node's ingress routes the deployment's own hostname to it. The route is derived from
-// the committed state and has been in effect since the phase began.
+// ensureRouted verifies that this node's ingress routes the deployment's own hostname to this node. The route is
+// derived from the committed state and has been in effect since the phase began.
 func (a *Agent) ensureRouted(ctx context.Context, d *fsm.Deployment, _ *stepLog) error {
 	if err := fault.Point("agent.updating_routes.before"); err != nil {
 		return err

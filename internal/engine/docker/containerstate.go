@@ -23,7 +23,8 @@ func (e *Engine) Containers(ctx context.Context, projects ...string) ([]inventor
 }
 
 // Servers returns the state of this node's site servers for the given projects or for all, sorted by project and name.
-// After an error their state is unknown. itself is always false.
+// After an error their state is unknown. The result itself, which means that the node serves sites without containers,
+// is always false.
 func (e *Engine) Servers(ctx context.Context, projects ...string) (found []inventory.ContainerState, itself bool, err error) {
 	found, err = e.states(ctx, server(""), projects)
 	return found, false, err

@@ -53,9 +53,9 @@ func describeVolumes(d *fsm.Deployment) []string {
 	return []string{stays, "files that later images add at these paths are hidden by the volumes; if containers need them, set image_volumes: fresh"}
 }
 
-// sweepImages reports the declared volumes of images that were deployed below Level4. Once they are known, a
+// sweepImages reports the declared volumes of images that were deployed below Level4. Once the volumes are known, a
 // container's data on this node is moved into project volumes immediately, so that an operator who removes the node is
-// warned about it.
+// warned about that data.
 func (a *Agent) sweepImages(ctx context.Context, s *fsm.State) {
 	if s.Level() < fsm.Level4 || !a.hasEngine() {
 		return
@@ -86,7 +86,7 @@ func (a *Agent) persist(ctx context.Context, job string, do func() error) {
 		}
 		a.cfg.Logger.Warn("background job failed", "job", job, "error", err)
 		if errs.CodeOf(err) == errs.BadCommand || backoff.For(ctx, backoff.Exponential(time.Second, try, time.Minute)) != nil {
-			return // the state machine would reject it again
+			return // the state machine would reject a retry too
 		}
 	}
 }
@@ -128,13 +128,13 @@ func (a *Agent) told(ctx context.Context, d *fsm.Deployment) (*fsm.Deployment, e
 		return d.Keeping(), nil
 	}
 	volumes, err := a.cfg.Apps.Images.Volumes(ctx, *d.Artifact.Image)
-	if errs.CodeOf(err) == errs.ImageMissing { // without the image, this node has no container of it either
+	if errs.CodeOf(err) == errs.ImageMissing { // a node without the image has no container for the deployment either
 		return d, nil
 	}
 	if err != nil {
 		return nil, fmt.Errorf("inspect image %s: %w", d.Artifact.Image.ID, err)
 	}
-	c, artifact, image := *d, *d.Artifact, *d.Artifact.Image // shared with the state
+	c, artifact, image := *d, *d.Artifact, *d.Artifact.Image // copy the values, because they are shared with the state
 	image.Declares, artifact.Image, c.Artifact = fsm.Declared(volumes), &image, &artifact
 	return c.Keeping(), nil
 }
@@ -148,8 +148,8 @@ func (a *Agent) withKeptData(ctx context.Context, d *fsm.Deployment) (*fsm.Deplo
 }
 
 // keepData turns the anonymous volumes of a deployment's container into project volumes. Anonymous volumes are removed
-// with the container, so this must run before it is stopped. The active deployment is processed first, so that its data
-// wins if two deployments have such data.
+// with the container, so keepData must run before the container is stopped. The active deployment is processed first,
+// so that its data wins if two deployments have such data.
 func (a *Agent) keepData(ctx context.Context, d *fsm.Deployment) error {
 	if d == nil || d.IsChild() { // a service's image volumes are project volumes from the start
 		return nil

@@ -55,11 +55,11 @@ func (a *Agent) ensureApp(ctx context.Context, d *fsm.Deployment, log *stepLog) 
 }
 
 // startLock returns the key in Agent.starts of the deployment's service. The containers of a service start one at a time,
-// so that containers that must not run concurrently always detect each other.
+// so that a starting container always sees any other container that it must not overlap with.
 func startLock(d *fsm.Deployment) string { return d.Project + "/" + d.Service }
 
 // whenReady checks that a container of the deployment may start, prepares its volumes, and stops the containers that it must
-// not overlap with. It then calls start, with the start lock held and with the deployment to create the container from.
+// not overlap with. It then calls start with the start lock held, passing the deployment to create the container from.
 func (a *Agent) whenReady(ctx context.Context, d *fsm.Deployment, log *stepLog, start func(*fsm.Deployment) error) error {
 	release, err := a.starts.Exclusive(ctx, startLock(d), nil)
 	if err != nil {
@@ -169,8 +169,8 @@ func mustStop(s *fsm.State, d, other *fsm.Deployment) bool {
 	return other.Status != fsm.StatusRunning && other.Spec.SharesVolume(d.Spec) && (owner == nil || owner.Member(other.Service) == nil)
 }
 
-// apart reports whether two deployments may run concurrently even though one is exclusive. They may if they share no
-// volume and one of them is a preview or an on-demand deployment.
+// apart reports whether two deployments may run concurrently even though one is exclusive. This is allowed if they
+// share no volume and one of them is a preview or an on-demand deployment.
 func apart(d, other *fsm.Deployment) bool {
 	return other != nil && (d.OwnHostOnly() || other.OwnHostOnly()) && !d.Spec.SharesVolume(other.Spec)
 }

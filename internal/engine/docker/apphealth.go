@@ -92,8 +92,8 @@ func (e *Engine) check(ctx context.Context, d *fsm.Deployment, c container.Inspe
 	return false, e.checkSteady(p, c)
 }
 
-// checkSteady requires a container without a port or health check to have been running for a while, because even one
-// that crashes at startup is running for a moment.
+// checkSteady requires a container without a port or health check to have been running for a while, because even a
+// container that crashes at startup runs briefly.
 func (e *Engine) checkSteady(p part, c container.InspectResponse) error {
 	started, err := time.Parse(time.RFC3339Nano, c.State.StartedAt)
 	if up := time.Since(started); err == nil && up >= 0 && up < e.limits.steady {
@@ -153,8 +153,8 @@ func (e *Engine) execute(ctx context.Context, p part, c container.InspectRespons
 	return err
 }
 
-// checkStillRunning returns an error while a timed-out check is still running. The engine cannot kill it, so checks would pile
-// up.
+// checkStillRunning returns an error while a timed-out check is still running. The engine cannot kill a running check,
+// so new checks would pile up.
 func (e *Engine) checkStillRunning(ctx context.Context, p part, t *tracked) error {
 	id := t.check.Load()
 	if id == nil {
@@ -225,8 +225,8 @@ func command(c *container.Config) []string {
 // closes it if the application does not.
 const hold = 100 * time.Millisecond
 
-// checkTCP connects to the application, on the container's network if that is reachable, otherwise through the
-// published port.
+// checkTCP connects to the application, on the container's network if this node can reach that network, otherwise
+// through the published port.
 func (e *Engine) checkTCP(ctx context.Context, p part, c container.InspectResponse) error {
 	at, err := url.Parse(published(c))
 	if err != nil || at.Host == "" {

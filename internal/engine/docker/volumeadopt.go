@@ -14,8 +14,8 @@ import (
 
 // The engine stores data written to an image's VOLUME path in an anonymous volume, which is removed with the container.
 // A deployment that keeps such data has a project volume for each path. For older containers, the anonymous volume is
-// adopted in place: the project volume is created with labelData, which names it, and points to it from then on.
-// Nothing is copied, and the adoption is atomic because the label is set at creation.
+// adopted in place: the project volume is created with labelData set to the anonymous volume's name, and serves as a
+// reference to it. Nothing is copied, and the adoption is atomic because the label is set at creation.
 const labelData = "kontiki.data"
 
 // Volumes returns the paths that an image declares with VOLUME. It returns errs.ImageMissing if the image is absent.
@@ -63,8 +63,8 @@ func (e *Engine) AdoptImageVolumes(ctx context.Context, d *fsm.Deployment) error
 	return nil
 }
 
-// ensureMounts creates the deployment's volumes and adds the mounts for its image volumes to the blueprint. Those are
-// not part of the configuration digest, so a container with the data in an anonymous volume still matches.
+// ensureMounts creates the deployment's volumes and adds the mounts for its image volumes to the blueprint. These
+// mounts are not part of the configuration digest, so a container with the data in an anonymous volume still matches.
 func (e *Engine) ensureMounts(ctx context.Context, d *fsm.Deployment, want blueprint) error {
 	for _, v := range d.Spec.Container.Volumes {
 		made, err := e.createVolume(ctx, d, v.Name, "")

@@ -13,8 +13,8 @@ import (
 // sharedSyncThreshold is the number of concurrent writers above which one file system sync replaces their separate fsyncs.
 const sharedSyncThreshold = 2
 
-// ShareSyncs makes concurrent writers share syncer: one file system sync costs more than one fsync, but less than many.
-// It must be called before the store is used.
+// ShareSyncs makes concurrent writers share syncer: one file system sync costs more than one fsync, but less than many
+// fsyncs. It must be called before the store is used.
 func (s *Store) ShareSyncs(syncer *Syncer) { s.syncer = syncer }
 
 // sync makes a writer's data durable, by calling own or through the shared syncer.

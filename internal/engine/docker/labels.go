@@ -7,9 +7,9 @@ import (
 	"github.com/docker/docker/api/types/filters"
 )
 
-// Container labels. A part's labels prove ownership only if the container also runs the image that they name, because
-// an image committed from a container passes all its labels on. labelConfig shows whether the container matches its
-// spec.
+// Container labels. A part's labels prove ownership only if the container also runs the image named in labelImage,
+// because an image committed from a container passes all its labels on. labelConfig shows whether the container matches
+// its spec.
 const (
 	labelCluster    = "kontiki.cluster"
 	labelNode       = "kontiki.node"
@@ -25,7 +25,7 @@ const (
 )
 
 // part identifies a container's purpose: a project's site server or a deployment's application. An empty project or
-// deployment matches all.
+// deployment acts as a wildcard.
 type part struct{ role, project, deployment string }
 
 func server(project string) part { return part{role: roleStatic, project: project} }
@@ -54,8 +54,8 @@ func (p part) attrs(e *Engine, more ...any) []any {
 	return append([]any{"project", p.project, "deployment", p.deployment, "node", e.cfg.NodeID}, more...)
 }
 
-// clusterMark returns the last characters of the cluster's ID. The first ones are similar for IDs created at about the
-// same time.
+// clusterMark returns the last characters of the cluster's ID. The first characters are similar in IDs created at about
+// the same time.
 func (e *Engine) clusterMark() string { return tail(e.cfg.ClusterID, 6) }
 
 // tail returns the last n characters in lower case.
@@ -64,7 +64,7 @@ func tail(id string, n int) string { return strings.ToLower(id[max(0, len(id)-n)
 // name returns the container's name. It is deterministic, so that a retry after a lost response cannot create a
 // duplicate.
 func (e *Engine) name(p part) string {
-	if p.isNetwork() { // the underscore prevents collisions, because project names have none
+	if p.isNetwork() { // the underscore prevents collisions, because project names cannot contain one
 		return strings.ToLower("kontiki_" + p.role + "-" + e.cfg.NodeID + "-" + e.clusterMark())
 	}
 	what := "static"

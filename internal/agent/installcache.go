@@ -13,7 +13,7 @@ type copied struct {
 	ready map[string]fsm.Instance // keyed by deployment ID
 }
 
-// maxCopied bounds the cache. Far fewer deployments run at the same time.
+// maxCopied bounds the cache. The limit is far above the number of deployments that run at the same time.
 const maxCopied = 1024
 
 func (c *copied) get(deployment string) (fsm.Instance, bool) {
@@ -32,8 +32,8 @@ func (c *copied) put(deployment string, i fsm.Instance) {
 	c.ready[deployment] = i
 }
 
-// ensureCopied runs the copying_files phase, which is also the first part of every later phase. A later phase skips it
-// if this process has already done it, but not on a retry or after a restart.
+// ensureCopied runs the copying_files phase, which is also the first part of every later phase. The first attempt of a
+// later phase skips the copy if this process has already completed it.
 func (st *step) ensureCopied(ctx context.Context) (fsm.Instance, []fsm.Held, error) {
 	if st.d.Phase != fsm.PhaseCopyingFiles && st.key.Attempt == 1 {
 		if i, ok := st.a.copied.get(st.d.ID); ok {

@@ -22,9 +22,9 @@ import (
 	"kontiki/internal/source/treemount"
 )
 
-// A container's tree mounts, configs and secrets are bind mounts of the top-level entries of a volume that belongs to that
-// container alone. The engine writes and removes the files, so the node needs no privileges to set their owners or to delete
-// what the container has written.
+// Each container has its own volume for its mounted source files, configs and secrets. Every top-level entry of that
+// volume is bind-mounted into the container. The engine writes and removes the files, so the node needs no privileges
+// to set their owners or to delete what the container has written.
 //
 // The container also mounts the volume itself, so that the engine counts it as in use. That mount must be read-only: a container
 // that replaced an entry with a symbolic link would get the link's target on the host at its next start.
@@ -43,8 +43,9 @@ func hasFiles(d *fsm.Deployment) bool {
 // variableEntry returns the name of the entry for the nth mount, if its content is a variable.
 func variableEntry(n int) string { return "variable-" + strconv.Itoa(n) }
 
-// ensureFiles creates the volume with the deployment's files and adds their mounts to the blueprint. They are not part of the
-// configuration digest. The caller holds the part's work lock, and calls removeFiles before it releases it.
+// ensureFiles creates the volume with the deployment's files and adds their mounts to the blueprint. These mounts are
+// not part of the configuration digest. The caller holds the part's work lock, and calls removeFiles before it releases
+// the lock.
 func (e *Engine) ensureFiles(ctx context.Context, d *fsm.Deployment, env map[string]string, want blueprint) error {
 	if !hasFiles(d) {
 		return nil
@@ -116,7 +117,7 @@ func (e *Engine) fillFiles(ctx context.Context, d *fsm.Deployment, env map[strin
 // writeFiles writes the content of a files volume as a tar.
 func (e *Engine) writeFiles(w io.Writer, d *fsm.Deployment, env map[string]string) error {
 	c, archive := d.Spec.Container.Compose, tar.NewWriter(w)
-	modified := time.UnixMilli(int64(d.CreatedAt)) // the same on every replica, and newer than the files that it replaces
+	modified := time.UnixMilli(int64(d.CreatedAt)) // this time is the same on every replica, and later than that of the replaced files
 	if c.Files != "" {
 		blob, err := e.cfg.OpenBlob(c.Files)
 		if err != nil {

@@ -42,7 +42,8 @@ func CheckArchive(ctx context.Context, archive *os.File, in api.Deploy) error {
 	return application{s, archive, survey, d, *cmp.Or(found.Spec, &d.Spec)}.check(ctx, all)
 }
 
-// CheckHead rejects an upload that does not start like an archive in a format that every node at the level can read.
+// CheckHead rejects an upload that does not start like an archive in a format that every node can read at the given
+// cluster level.
 func CheckHead(head []byte, contentType string, level fsm.Level) error {
 	format, err := source.DetectHead(head, contentType)
 	if err == nil && level < fsm.Level4 && (format == source.TarXz || format == source.TarBzip2) {

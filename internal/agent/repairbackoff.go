@@ -44,8 +44,8 @@ func (b *backOff) look() (eased time.Time, again <-chan struct{}) {
 	return b.eased, b.again
 }
 
-// wait blocks until the repair's attempt may start. A failure report orders the next attempt immediately, so the
-// backoff happens here.
+// wait blocks until the repair's attempt may start. The next attempt is assigned as soon as a failure is reported, so
+// the agent applies the backoff itself.
 func (b *backOff) wait(ctx context.Context, r *fsm.Repair) error {
 	if r.Kind == fsm.RepairDropBlob {
 		return backoff.For(ctx, dropDelay)

@@ -20,7 +20,7 @@ func (e *Engine) StopContainer(ctx context.Context, project, deployment string, 
 	if err != nil {
 		return err
 	}
-	if err := e.unpause(ctx, p, found); err != nil { // so that it can finish its requests and receive the stop signal
+	if err := e.unpause(ctx, p, found); err != nil { // a paused container cannot finish its requests or receive the stop signal
 		return err
 	}
 	running := false

@@ -15,7 +15,7 @@ type settled struct {
 	followed map[string]string // project → deployment that its current symlink was switched to
 }
 
-// begin marks the agent as running and records what it resumes first.
+// begin marks the agent as running and records the projects and deployments that it resumes at startup.
 func (s *settled) begin(what []string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -68,8 +68,8 @@ func (s *settled) resumes(project string) bool {
 	return s.resuming[project]
 }
 
-// Settled reports whether the deployment is live on this node and the agent is not starting or switching to it. Any
-// change to it then has an external cause.
+// Settled reports whether the deployment is live on this node and the agent is not starting or switching to it. If so,
+// any change to its container or files was not made by the agent.
 func (a *Agent) Settled(project, deployment string) bool {
 	d := a.cfg.Replica.State().Deployment(deployment)
 	return d != nil && d.Project == project && d.Live() && d.Serves(a.cfg.Node) && a.settled.on(d)

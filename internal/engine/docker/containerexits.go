@@ -12,7 +12,7 @@ import (
 )
 
 // exits remembers how containers last exited, from the engine's events. Inspecting a container is not enough: the engine clears
-// the exit code when its restart policy starts the container again, 100 ms later. The zero value is ready.
+// the exit code when its restart policy starts the container again, 100 ms later. The zero value is ready to use.
 type exits struct {
 	mu sync.Mutex
 	by map[string]containerExit // keyed by container ID

@@ -20,8 +20,9 @@ const (
 	outputTail = 10                     // lines of container output that are logged for a failed check
 )
 
-// newServiceUptime is how long a service without a port or health check must run if it replaces nothing. It is shorter
-// than the engine's minimum uptime, because no working container is stopped as a result.
+// newServiceUptime is how long a service without a port or health check must run to count as healthy, if it does not
+// replace another container. It is shorter than the engine's minimum uptime, because passing does not stop a working
+// container.
 const newServiceUptime = time.Second
 
 // ensureHealthy checks the deployment through the real serving path until it passes.
@@ -58,8 +59,8 @@ func (a *Agent) ensureSiteHealthy(ctx context.Context, d *fsm.Deployment, _ *ste
 }
 
 // ensureAppHealthy checks the container frequently until it passes, so that a fast start goes live quickly. Failures
-// within the start period do not count. After it, one failure counts per interval, up to the spec's number of retries.
-// A container that has exited fails immediately.
+// within the start period do not count. After the start period, one failure counts per interval, up to the spec's
+// number of retries. A container that has exited fails immediately.
 func (a *Agent) ensureAppHealthy(ctx context.Context, d *fsm.Deployment, log *stepLog) error {
 	h, began := d.Spec.Health, time.Now()
 	failures, counts := 0, began.Add(h.StartPeriod.Std())
@@ -75,7 +76,7 @@ func (a *Agent) ensureAppHealthy(ctx context.Context, d *fsm.Deployment, log *st
 		if ctx.Err() != nil {
 			return a.interruptCheck(ctx, d, log, ended, err)
 		}
-		if wasInterrupted(err) { // the next attempt starts it again
+		if wasInterrupted(err) { // the step's next attempt restarts the container
 			return err
 		}
 		if now := time.Now(); !now.Before(counts) && !isYoung(err) {
@@ -103,7 +104,7 @@ func (a *Agent) ensureAppHealthy(ctx context.Context, d *fsm.Deployment, log *st
 }
 
 // explainCheck returns the container's crash as the cause of a failed check, if it has crashed. seen is the last exit that a
-// check observed, if any. Checks can miss every exit, because the engine restarts the container between two of them.
+// check observed, if any. Checks can miss every exit, because the engine restarts the container between two checks.
 func (a *Agent) explainCheck(ctx context.Context, d *fsm.Deployment, seen, failed error) error {
 	if seen == nil {
 		seen = a.lastExit(ctx, d)
@@ -144,8 +145,8 @@ func (a *Agent) interruptCheck(ctx context.Context, d *fsm.Deployment, log *step
 	return err
 }
 
-// pauseAfter returns the delay after a failed check; try counts from 0. The delay grows with the elapsed time but stays
-// a small fraction of it.
+// pauseAfter returns the delay after a failed check; try counts from 0. The delay grows, but stays a small fraction of
+// the time spent checking.
 func pauseAfter(try int, interval time.Duration) time.Duration {
 	return min(firstPause<<min(try/2, 10), maxPause, interval)
 }
@@ -186,8 +187,8 @@ func isYoung(err error) bool {
 	return errors.As(err, &e) && e.Young()
 }
 
-// logOutput copies the container's last output lines to the step's log, and thus to its failure. It does so even after
-// the step has timed out, because that is when users need them.
+// logOutput copies the container's last output lines to the step's log, and thus to the step's failure report. It does
+// so even after the step has timed out, because that is when users need them.
 func (a *Agent) logOutput(ctx context.Context, d *fsm.Deployment, log *stepLog) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), outputTime)
 	defer cancel()

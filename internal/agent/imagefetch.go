@@ -134,13 +134,13 @@ func (a *Agent) pullExact(ctx context.Context, d *fsm.Deployment, log *stepLog) 
 	if here, err := a.cfg.Apps.Images.Has(ctx, *img); err != nil {
 		return err
 	} else if !here {
-		return errs.New(errs.Digest, "%s is image %s, not %s", img.Reference, got.ID, img.ID)
+		return errs.New(errs.Digest, "%s resolved to image ID %s, expected %s", img.Reference, got.ID, img.ID)
 	}
 	return fault.Point("agent.fetch.after")
 }
 
 // claim tags an image for the deployment, so that cleanup can find it if the deployment ends before the image is
-// reported. For that reason it runs even if the step has just been canceled.
+// reported. For that reason the image is tagged even if the step has just been canceled.
 func (a *Agent) claim(ctx context.Context, d *fsm.Deployment, img fsm.ImageRef) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 20*time.Second)
 	defer cancel()
@@ -164,7 +164,7 @@ func (a *Agent) loadBlob(ctx context.Context, digest string, img fsm.ImageRef) e
 
 func (a *Agent) loadFromPeer(ctx context.Context, img fsm.ImageRef) error {
 	_, archive, err := a.cfg.Apps.Peers.FetchImage(ctx, img.ID)
-	if errs.CodeOf(err) == errs.ImageMissing && img.Reference != "" { // an engine with a different image store may know it only by its reference
+	if errs.CodeOf(err) == errs.ImageMissing && img.Reference != "" { // an engine with a different image store may know the image only by its reference
 		_, archive, err = a.cfg.Apps.Peers.FetchImage(ctx, img.Reference)
 	}
 	if err != nil {

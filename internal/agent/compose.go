@@ -13,8 +13,8 @@ import (
 	"kontiki/internal/base/fault"
 )
 
-// Declare converts the Compose application in a source archive into services. variables are the deployment's, in plain text.
-// It seals the services' variables and stores their mounted files.
+// Declare converts the Compose application in a source archive into services. variables holds the deployment's
+// variables in plain text. Declare encrypts the services' variables and stores their mounted files.
 type Declare func(ctx context.Context, variables map[string]string, secrets Secrets, put func(context.Context, io.Reader) (fsm.Held, error)) (Declaration, error)
 
 // Declaration is the result of Declare.
@@ -69,7 +69,7 @@ func (st *step) composeVariables(ctx context.Context, file *fsm.Spec) (map[strin
 	}
 	d.Spec.Env = map[string]fsm.Sealed{}
 	if p := st.a.cfg.Replica.State().Project(d.Project); p != nil {
-		for name, value := range p.Env { // another deployment may have generated them since this one was queued
+		for name, value := range p.Env { // another deployment may have generated the variables since this one was queued
 			if strings.HasPrefix(name, generatedPrefix) {
 				d.Spec.Env[name] = value
 			}
@@ -86,7 +86,7 @@ func (st *step) addDomains(report *fsm.StepReport, hosts []string) {
 		spec.Env = nil // Apply merges the deployment's variables
 		report.Spec, report.SetBy = &spec, maps.Clone(st.d.SetBy)
 	}
-	if len(report.Spec.Domains) == 0 { // record their origin, so that the next push does not inherit these domains
+	if len(report.Spec.Domains) == 0 { // record where the domains came from, so that the next push does not inherit these domains
 		if report.SetBy == nil {
 			report.SetBy = fsm.SetBy{}
 		}

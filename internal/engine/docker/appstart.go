@@ -93,7 +93,7 @@ func (e *Engine) keepImage(ctx context.Context, d *fsm.Deployment, img image.Ins
 }
 
 // supersededBuild returns the image that this node built for the deployment before the build was reassigned, or "".
-// Once its tag moves to the other builder's image, it could not be found for removal.
+// Once the tag moves to the image from the new builder, the old image could no longer be found and removed.
 func (e *Engine) supersededBuild(ctx context.Context, d *fsm.Deployment) (string, error) {
 	if d.Source.Type == fsm.SourceImage || d.RollbackOf != "" || d.Builder == e.cfg.NodeID {
 		return "", nil

@@ -32,7 +32,7 @@ func (e *Engine) dangling(ctx context.Context, project string) ([]image.Summary,
 }
 
 // isStep reports whether one of this node's builds created the image with these labels. Images committed from or built
-// on such an image inherit the labels, but their last instruction did not set them.
+// on such an image inherit the labels, but their last instruction did not set the labels.
 func (e *Engine) isStep(ctx context.Context, id string, labels map[string]string) (bool, error) {
 	if !strings.HasPrefix(labels[labelBuild], e.buildMark("")) {
 		return false, nil
@@ -62,7 +62,8 @@ func (e *Engine) history(ctx context.Context, name string) (history []image.Hist
 }
 
 // removeSteps removes the intermediate images in the history of an untagged image, as long as this node built them and
-// they are unused and untagged. The base image is kept: it may be a user's own, whose tag has moved to a newer image.
+// they are unused and untagged. The base image is kept: it may belong to a user, and be untagged only because its tag
+// has moved to a newer image.
 func (e *Engine) removeSteps(ctx context.Context, history []image.HistoryResponseItem) error {
 	for _, h := range history[min(1, len(history)):] {
 		if !engine.IsImageID(h.ID) {

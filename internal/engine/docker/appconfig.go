@@ -207,7 +207,7 @@ func (e *Engine) mounts(project string, volumes []fsm.Volume) []mount.Mount {
 	return out
 }
 
-// refused distinguishes an application spec that the engine rejects from an engine failure.
+// refused classifies an engine error: either the engine rejected the application's spec, or the engine itself failed.
 func refused(p part, err error) error {
 	switch {
 	case err == nil || errs.CodeOf(err) != errs.DockerError || p.role != roleApp:

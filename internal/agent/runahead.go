@@ -44,7 +44,7 @@ func (st *step) runAhead(ctx context.Context, report *fsm.StepReport) {
 	report.Then = &r
 }
 
-// ahead returns the work of the next phase if it may run early, or nil.
+// ahead returns the function that runs the next phase, or nil if that phase may not run early.
 func (st *step) ahead(next fsm.Phase) func(*step, context.Context) (fsm.StepReport, error) {
 	target := func(ensure func(context.Context, *fsm.Deployment, *stepLog) error) func(*step, context.Context) (fsm.StepReport, error) {
 		return func(next *step, ctx context.Context) (fsm.StepReport, error) {

@@ -24,16 +24,16 @@ func (a *Agent) removeVolumes(ctx context.Context, d *fsm.Deployment) error {
 	})
 }
 
-// fromFailedDeployment reports whether the volume was created for a failed or canceled deployment, recently enough that all later
-// deployments, which may also have used it, are still in the state.
+// fromFailedDeployment reports whether the volume was created for a failed or canceled deployment, and all later
+// deployments are still in the state. Those may have used the volume too, so they must be known.
 func (a *Agent) fromFailedDeployment(v engine.Volume) bool {
 	s := a.cfg.Replica.State()
 	p, maker := s.Project(v.Project), s.Deployment(v.Deployment)
 	return p != nil && maker != nil && maker.Status.InVain() && maker.Number+fsm.KeepDeployments >= p.NextNumber
 }
 
-// inUse reports whether a deployment of the project may have data in the volume: one that lists it and is live, was
-// live or has started on this node.
+// inUse reports whether a deployment of the project may have data in the volume. That is the case if the deployment
+// mounts the volume and is live, was live or has started on this node.
 func (a *Agent) inUse(v engine.Volume) bool {
 	for d := range a.cfg.Replica.State().WorkloadsOf(v.Project) {
 		under := d.Status == fsm.StatusQueued || d.Status == fsm.StatusRunning
@@ -49,9 +49,9 @@ func mounts(d *fsm.Deployment, v engine.Volume) bool {
 	return slices.ContainsFunc(d.Spec.Container.Volumes, func(o fsm.Volume) bool { return o.Name == v.Name })
 }
 
-// removeVolumesBefore removes the volumes of a deleted project. The log index distinguishes them from those of a new
-// project with the same name. Deployment IDs cannot, because old deployments are pruned while their volumes are still
-// in use.
+// removeVolumesBefore removes the volumes of a deleted project. The log index distinguishes them from the volumes of a
+// new project with the same name. Deployment IDs cannot be used for this, because old deployments are pruned while
+// their volumes are still in use.
 func (a *Agent) removeVolumesBefore(ctx context.Context, project string, index uint64) error {
 	err := a.cfg.Apps.Containers.RemoveVolumes(ctx, project, func(v engine.Volume) bool { return v.Index >= index })
 	if err != nil {

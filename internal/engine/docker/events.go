@@ -117,7 +117,7 @@ func (e *Engine) changed(ctx context.Context, m events.Message) (engine.Change, 
 	}
 	e.looks.forget(id)
 	action := string(m.Action)
-	if m.Action == events.ActionStart || m.Action == events.ActionConnect { // whoever started the container checks it
+	if m.Action == events.ActionStart || m.Action == events.ActionConnect { // the caller that started the container checks its health
 		return engine.Change{}, false
 	}
 	switch m.Action {

@@ -203,7 +203,7 @@ type Visitor struct {
 	Data     func(d VolumeData, r io.Reader) error
 }
 
-// Read reads and verifies a whole backup. What the visitor received is valid only if Read succeeds. The error is
+// Read reads and verifies a whole backup. The data passed to the visitor is valid only if Read succeeds. The error is
 // StateCorrupt for a corrupt or truncated file, and Invalid if the file is not a backup or the passphrase or key is
 // wrong.
 func Read(r io.Reader, with []age.Identity, v Visitor) (Manifest, error) {
@@ -312,7 +312,7 @@ func part(in *tar.Reader, name string, size int64, read func(io.Reader) error) e
 	return nil
 }
 
-// reader records a read error of the backup itself, which a visitor may wrap in its own errors.
+// reader records errors from reading the backup, so that they can be told apart from a visitor's own errors.
 type reader struct {
 	r   io.Reader
 	err error

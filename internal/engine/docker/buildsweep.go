@@ -16,8 +16,8 @@ import (
 )
 
 // SweepBuilds removes the dangling images of this node's builds, such as those of rebuilt deployments, and the
-// intermediate images of versions before BuildKit. It skips builds that are running in this process. It also records
-// the cache entries of interrupted builds.
+// intermediate images of Kontiki versions that did not use BuildKit. It skips builds that are running in this process.
+// It also records the cache entries of interrupted builds.
 func (e *Engine) SweepBuilds(ctx context.Context) error {
 	if err := e.removeStepContainers(ctx); err != nil { // containers must be removed before their images
 		return err
@@ -40,9 +40,9 @@ func (e *Engine) SweepBuilds(ctx context.Context) error {
 	return e.builder.TrimCache(ctx)
 }
 
-// removeStepContainers removes the build step containers that a killed Kontiki version from before BuildKit left behind.
-// Containers that users create from a built image have the same labels, so steps are recognized by their host
-// configuration.
+// removeStepContainers removes the build step containers left behind when an older Kontiki version, which did not use
+// BuildKit, was killed. Containers that users create from a built image have the same labels, so steps are recognized
+// by their host configuration.
 func (e *Engine) removeStepContainers(ctx context.Context) error {
 	var listed []container.Summary
 	err := call(ctx, e.limits.call, "list build step containers", func(ctx context.Context) (err error) {
