@@ -81,7 +81,7 @@ func (c *Certs) checkConfirmed(ctx context.Context, found func(*fsm.State) bool)
 	}
 }
 
-// renewed checks the state with found and, if that fails, checks again after a read barrier.
+// renewed calls found and, if it returns false, calls it again after a read barrier.
 func (c *Certs) renewed(ctx context.Context, found func(*fsm.State) bool) bool {
 	return found(c.cfg.State()) || c.cfg.Renew != nil && c.cfg.Renew(ctx) == nil && found(c.cfg.State())
 }

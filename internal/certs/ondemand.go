@@ -172,7 +172,8 @@ func (q *hostChecks) answer(ctx context.Context, mine *hostCheck, answer func(co
 	close(mine.done)
 }
 
-// forget makes room for one more host. It evicts expired results and, if that is not enough, all completed ones.
+// forget makes room in the cache for one more host. It evicts expired results and, if that is not enough, the results
+// of all completed checks.
 func (q *hostChecks) forget() {
 	if q.about == nil {
 		q.about = map[string]*hostCheck{}

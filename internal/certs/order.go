@@ -156,7 +156,7 @@ func (c *Certs) finalize(ctx context.Context, ca *acmeClient, account acme.Accou
 	if err != nil {
 		return nil, err
 	}
-	sealed, err := c.cfg.Seal(ctx, scopeCertificate(name), text) // first, so that a failure does not waste the CA's rate limit
+	sealed, err := c.cfg.Seal(ctx, scopeCertificate(name), text) // seal before finalizing, so that a failure does not waste a rate-limited certificate
 	if err != nil {
 		return nil, err
 	}

@@ -70,7 +70,7 @@ func (p *rfc2136) update(ctx context.Context, zone string, records []libdns.Reco
 	}
 	if answer.Rcode != dns.RcodeSuccess {
 		return errs.New(errs.Policy, "the DNS server %s refused to update the zone %s: %s", p.server, zone, dns.RcodeToString[answer.Rcode]).
-			WithHint("allow the key %s to update TXT records there", strings.TrimSuffix(p.key, "."))
+			WithHint("allow the key %s to update TXT records in that zone", strings.TrimSuffix(p.key, "."))
 	}
 	return nil
 }

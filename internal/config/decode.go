@@ -180,7 +180,7 @@ func volumes(d *decoder, it *item) error {
 	return nil
 }
 
-// variables reads a mapping of names to values. lengthen has already converted lists to mappings.
+// variables reads a mapping of names to values. expandShorthand has already converted lists to mappings.
 func (d *decoder) variables(it *item) (map[string]string, error) {
 	if it.form != mapping {
 		return nil, errForm(it, mapping)
@@ -257,7 +257,7 @@ func environmentFiles(d *decoder, it *item) error {
 	return nil
 }
 
-// ulimits reads names with a number, or two for soft and hard.
+// ulimits reads a mapping of limit names to a number, or to a soft and a hard limit.
 func ulimits(d *decoder, it *item) error {
 	if it.form != mapping {
 		return errForm(it, mapping)
@@ -280,7 +280,7 @@ func ulimits(d *decoder, it *item) error {
 		for to, from := range map[*int64]string{&u.Soft: soft, &u.Hard: hard} {
 			n, err := strconv.ParseInt(from, 10, 64)
 			if err != nil {
-				return invalid("write a number, or soft:hard", "%q is not a limit", s)
+				return invalid("write a number, or soft:hard", "%q is not a valid ulimit", s)
 			}
 			*to = n
 		}

@@ -68,7 +68,7 @@ func parseEnvFile(file string, content []byte, lookup func(name string) (string,
 			return nil, inFile(file, content[:at[2]], err)
 		}
 	}
-	if blank { // the name may be a part of a password
+	if blank { // the warning omits the variable's name, which may be part of a password
 		warn(file + ": a value refers to a variable that is not set, or is set only later in the file: it is replaced with an empty string. If the $ is part of the value, put the value in single quotes")
 	}
 	return env, nil

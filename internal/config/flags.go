@@ -12,7 +12,7 @@ type Flag struct {
 	Name  string
 	Short string // one letter, "" for none
 	Form  FlagForm
-	Help  string // the value's name is in backquotes
+	Help  string // help text, with the name of the value in backquotes
 
 	set func(d *decoder, it *item) error
 }
@@ -45,7 +45,8 @@ func flags(keys []key, above, prefix string) (all []Flag) {
 	return all
 }
 
-// Put applies the flag's value to p: one text, or any number for a List. Errors have code Invalid.
+// Put applies the flag's value to p. A List flag takes any number of values, and other flags take one. Errors have code
+// Invalid.
 func (f Flag) Put(p *Project, texts ...string) error {
 	it := &item{form: list}
 	for _, text := range texts {

@@ -99,7 +99,7 @@ func parseVolume(s string) (fsm.Volume, error) {
 // unambiguously.
 func parseWords(s string) ([]string, error) {
 	if strings.ContainsAny(s, "'\"\\$&|;<>*?()`~#") {
-		return nil, invalid(`write it as a list of words, such as ["sh", "-c", "…"]`, "%q needs a shell, and none is used here", s)
+		return nil, invalid(`write it as a list of words, such as ["sh", "-c", "…"]`, "%q contains shell syntax, but the command is not run in a shell", s)
 	}
 	words := strings.Fields(s)
 	if len(words) == 0 {

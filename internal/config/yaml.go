@@ -89,7 +89,7 @@ func parse(file string, content []byte, example string) (*item, error) {
 	}
 	tokens := lexer.Tokenize(string(content))
 	if line := limitError(tokens); line > 0 {
-		return nil, bad(file, line, "", "make it shorter and flatter", "the file has too many values")
+		return nil, bad(file, line, "", "remove values or reduce the nesting", "the file has too many values")
 	}
 	if i := slices.IndexFunc(tokens, replaced); i >= 0 {
 		return nil, bad(file, tokens[i].Position.Line, "", "write the character itself", "an escape with \\u is not a valid character")
@@ -179,7 +179,7 @@ func lineOf(n ast.Node) int {
 
 func (b *builder) build(n ast.Node, depth int) (*item, error) {
 	if b.nodes++; b.nodes > maxNodes || depth > maxNesting {
-		return nil, bad(b.file, lineOf(n), "", "make it shorter and flatter", "the file has too many values")
+		return nil, bad(b.file, lineOf(n), "", "remove values or reduce the nesting", "the file has too many values")
 	}
 	it := &item{line: lineOf(n)}
 	switch n := n.(type) {
@@ -218,7 +218,7 @@ func (b *builder) alias(n *ast.AliasNode, depth int) (*item, error) {
 	name := n.Value.GetToken().Value
 	value, ok := b.anchors[name]
 	if !ok || b.within[name] {
-		return nil, bad(b.file, lineOf(n), "", "quote a string that begins with *, or define the anchor &name before the alias *name", "a * refers to nothing")
+		return nil, bad(b.file, lineOf(n), "", "quote a string that begins with *, or define the anchor &name before the alias *name", "an alias (*) refers to an undefined anchor")
 	}
 	b.within[name] = true
 	defer delete(b.within, name)
@@ -266,7 +266,7 @@ func (b *builder) merge(it, from *item) error {
 		return nil
 	}
 	if from.form != mapping {
-		return bad(b.file, from.line, "<<", "refer to keys and values", "is %s", from.form)
+		return bad(b.file, from.line, "<<", "merge an alias of a mapping, such as <<: *defaults", "is %s", from.form)
 	}
 	for _, e := range from.entries {
 		if it.get(e.key) == nil {

@@ -16,7 +16,8 @@ type health struct {
 	router, guard Status
 }
 
-// restoredFor is how long restored rules are reported. It exceeds the time that an alert needs to reach its channels.
+// restoredFor is how long the report mentions that missing rules were restored. It exceeds the time that an alert needs
+// to reach its channels.
 const restoredFor = 10 * time.Minute
 
 // Report returns the state of the node's network, or nil while it is not in use.

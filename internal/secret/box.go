@@ -13,7 +13,7 @@ import (
 const (
 	boxVersion = 1
 	padding    = 32   // values are padded to a multiple of this many bytes
-	padMark    = 0x80 // ends the value; zeros follow
+	padMark    = 0x80 // marks the end of the value; zero bytes follow
 )
 
 // Seal encrypts a value for a scope with the given key. It returns KeyMissing if this node lacks the key.
@@ -55,7 +55,7 @@ func (k *Keyring) cipher(keyID string) (cipher.AEAD, error) {
 	return cipher.NewGCMWithRandomNonce(block)
 }
 
-// pad adds the mark and zeros up to the next multiple.
+// pad appends padMark to the value, then zero bytes up to the next multiple of padding.
 func pad(plain []byte) []byte {
 	out := make([]byte, (len(plain)/padding+1)*padding)
 	out[copy(out, plain)] = padMark

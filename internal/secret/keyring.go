@@ -94,7 +94,7 @@ func (k *Keyring) Make() (string, error) {
 // Add stores a key durably. Adding an existing key succeeds. If the key does not match id, Add returns Invalid.
 func (k *Keyring) Add(id string, key []byte) error {
 	if len(key) != KeySize || IDOf(key) != id {
-		return errs.New(errs.Invalid, "the key does not have the ID %q", errs.Clip(id)).WithField("key").WithHint("send the %d bytes of that key", KeySize)
+		return errs.New(errs.Invalid, "the key does not match the key ID %q", errs.Clip(id)).WithField("key").WithHint("send the %d bytes of that key", KeySize)
 	}
 	k.write.Lock()
 	defer k.write.Unlock()
@@ -122,7 +122,7 @@ func (k *Keyring) Drop(id string) error {
 	return nil
 }
 
-// change replaces the map, so that readers need no copy.
+// change modifies a copy of the key map and swaps it in, so that readers can use the map without copying it.
 func (k *Keyring) change(f func(keys map[string][]byte)) {
 	k.mu.Lock()
 	defer k.mu.Unlock()

@@ -63,7 +63,7 @@ func (m *Masker) Mask(text string) string {
 // span is a part of a text, [from, to).
 type span struct{ from, to int }
 
-// spans are in order and neither overlap nor touch.
+// spans is a sorted list of spans that neither overlap nor touch.
 type spans []span
 
 // add appends a span that ends after all others, merging as needed. An empty span is ignored.

@@ -61,7 +61,8 @@ func inside(dir, name string) (string, bool) {
 	return under(dir, name)
 }
 
-// ServiceContext is like Context for a folder of the tree. The Dockerfile has the name as in the result.
+// ServiceContext is like Context, but writes the build context of one service. The Dockerfile is stored in the result
+// under the name given by as.
 func ServiceContext(ctx context.Context, file *os.File, format Format, b BuildPaths, as string, w io.Writer) error {
 	return writeContext(ctx, file, format, w, func(name string) (string, bool) {
 		if suffix, ok := strings.CutPrefix(name, b.Dockerfile); ok && (suffix == "" || suffix == dockerignoreFile) {
@@ -158,7 +159,7 @@ func (f *Folder) digestEntry(out *tar.Writer, name string, entry fs.DirEntry) er
 
 // Selection describes what a Compose application uses in a folder, by paths relative to it.
 type Selection struct {
-	Files  []string // files and folders that are needed whole
+	Files  []string // files and folders that are needed with all their contents
 	Secret []string // files that are sent separately, unless a build or a mount needs them
 	Data   []string // folders whose git-ignored content is never needed
 	Builds []BuildPaths

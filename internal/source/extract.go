@@ -146,7 +146,7 @@ func (x *extraction) write(f File, r io.Reader) (err error) {
 		return disk.Error(err, "extract %q (the release needs %d bytes)", f.Path, x.bytes)
 	}
 	if sum := hex.EncodeToString(x.hash.Sum(nil)); size != f.Size || sum != f.SHA256 {
-		return errs.New(errs.Digest, "the archive's %q differs from its manifest", f.Path).WithField(f.Path).
+		return errs.New(errs.Digest, "the file %q in the archive differs from the manifest", f.Path).WithField(f.Path).
 			WithHint("%s", wrongArchive)
 	}
 	if err := out.Chmod(f.Mode); err != nil {

@@ -55,7 +55,8 @@ func OpenFolder(dir string) (*Folder, error) {
 	return f, nil
 }
 
-// Unpack writes the surveyed tree to a new folder below parent, which Close removes. After a crash, CleanClones does.
+// Unpack writes the surveyed tree to a new folder below parent. Close removes the folder; after a crash, CleanClones
+// removes it.
 func (s Survey) Unpack(ctx context.Context, file *os.File, format Format, parent string) (*Folder, error) {
 	if err := os.MkdirAll(parent, 0o700); err != nil {
 		return nil, disk.Error(err, "create %s", parent)

@@ -119,7 +119,7 @@ type clone struct {
 	dir    string
 	guard  *guard
 	hidden *strings.Replacer // redacts secrets
-	open   []io.Closer       // closed after packing
+	open   []io.Closer       // resources to close after packing
 	made   int               // directories created so far
 	where  string            // which submodule failed, for messages; "" for the repository itself
 	// number of tree entries and submodules seen so far

@@ -91,7 +91,7 @@ func (l *layout) keepOutput(root *treeNode) error {
 	return nil
 }
 
-// settings returns the named top-level file, following links, or nil.
+// settings returns the top-level file with the given name, following symbolic links, or nil if there is none.
 func (l *layout) settings(root *treeNode, name string) *treeNode {
 	file, err := follow(root, name, new(int))
 	if err != nil || file.dir {
@@ -100,7 +100,8 @@ func (l *layout) settings(root *treeNode, name string) *treeNode {
 	return file
 }
 
-// directory adds the files of dir. within lists the directories on the way here, for detecting link loops.
+// directory adds the files of dir. within lists the directories that were entered to reach dir, for detecting link
+// loops.
 func (l *layout) directory(at string, dir *treeNode, within []*treeNode) error {
 	for _, n := range dir.kids {
 		name := path.Join(at, n.name)
@@ -260,7 +261,7 @@ func (l *layout) file(out *tar.Writer, f archiveFile, buf []byte) error {
 		return disk.Error(err, "pack %q", f.path)
 	}
 	if n != f.node.size {
-		return fmt.Errorf("pack %q: it has %d bytes, not %d", f.path, n, f.node.size)
+		return fmt.Errorf("pack %q: read %d bytes, expected %d", f.path, n, f.node.size)
 	}
 	return nil
 }

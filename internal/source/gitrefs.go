@@ -23,13 +23,14 @@ func init() { transport.UnsupportedCapabilities = []capability.Capability{capabi
 // minSHALength is the minimum length of an abbreviated SHA, as in git.
 const minSHALength = 4
 
-// resolvedRef is a resolved ref: either an object to fetch, or a SHA prefix to search for among all objects.
+// resolvedRef is the result of looking up a ref: either an object to fetch, or a SHA prefix to search for among all
+// objects.
 type resolvedRef struct {
 	object plumbing.Hash
 	ask    plumbing.Hash // the object to request: the commit's annotated tag, or the object itself
-	prefix string        // abbreviated SHA of a commit or tag; replaces object and ask
+	prefix string        // abbreviated SHA of a commit or tag; if set, object and ask are unused
 	what   string        // description for messages
-	tip    bool          // the server advertised ask
+	tip    bool          // whether the server advertised the object in ask
 }
 
 func advertised(h plumbing.Hash, what string) resolvedRef {

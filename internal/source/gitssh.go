@@ -109,7 +109,7 @@ func (c *clone) sshError(u gitURL, err error) error {
 
 // knownHosts returns the host key callback and the key types to request, which are those of the known keys.
 func (c *clone) knownHosts(u gitURL, cred GitCredential) (ssh.HostKeyCallback, []string, error) {
-	hint := fmt.Sprintf("store the credential with the lines that ssh-keyscan %s prints, after checking them", u.host)
+	hint := fmt.Sprintf("run ssh-keyscan %s, verify the host keys, and add them to the credential", u.host)
 	unknown := func(why string) error {
 		return gitFailed("%s: %s", u, why).WithField("git.credential").WithHint("%s", hint)
 	}
@@ -118,7 +118,7 @@ func (c *clone) knownHosts(u gitURL, cred GitCredential) (ssh.HostKeyCallback, [
 	}
 	file := filepath.Join(c.dir, "known_hosts")
 	if err := os.WriteFile(file, []byte(cred.KnownHosts+"\n"), 0o600); err != nil {
-		return nil, nil, disk.Error(err, "check the git server's key")
+		return nil, nil, disk.Error(err, "write the known_hosts file")
 	}
 	check, err := knownhosts.New(file)
 	if err != nil {

@@ -21,8 +21,8 @@ import (
 const (
 	maxSubmodules     = 64
 	maxSubmoduleDepth = 4       // submodule nesting depth
-	maxLinkLength     = 4 << 10 // bytes of a symbolic link's target
-	smallFile         = 1 << 20 // bytes of .gitmodules or .kontikiignore
+	maxLinkLength     = 4 << 10 // maximum length of a symbolic link's target, in bytes
+	smallFile         = 1 << 20 // maximum size of .gitmodules or .kontikiignore, in bytes
 )
 
 // treeNode is a file, directory or link in a commit's tree, including submodules.
@@ -31,7 +31,7 @@ type treeNode struct {
 	parent *treeNode // nil for the root
 	dir    bool
 	kids   []*treeNode // a directory's children, sorted by name
-	link   string      // target, of a symbolic link
+	link   string      // the target, if the node is a symbolic link
 	mode   fs.FileMode
 	size   int64
 	blob   plumbing.Hash
@@ -69,12 +69,12 @@ func (n *treeNode) path() string {
 func (n *treeNode) open() (io.ReadCloser, error) {
 	o, err := n.repo.storage.EncodedObject(plumbing.BlobObject, n.blob)
 	if err != nil {
-		return nil, fmt.Errorf("read %q of the commit: %w", n.path(), err)
+		return nil, fmt.Errorf("read %q from the commit: %w", n.path(), err)
 	}
 	return o.Reader()
 }
 
-// read returns the content of a file of at most most bytes.
+// read returns the content of a file, or an error if it exceeds the given size in bytes.
 func (n *treeNode) read(most int64) ([]byte, error) {
 	if n.size > most {
 		return nil, badTree(n.path(), fmt.Sprintf("it is longer than %d bytes", most))
@@ -88,7 +88,7 @@ func (n *treeNode) read(most int64) ([]byte, error) {
 }
 
 func badTree(name, why string) *errs.Error {
-	return errs.New(errs.InvalidArchive, "the commit's %+q: %s", name, why).WithField(name).
+	return errs.New(errs.InvalidArchive, "invalid entry %+q in the commit: %s", name, why).WithField(name).
 		WithHint("change it in the repository, or exclude it with %s", ignoreFile)
 }
 
@@ -115,7 +115,7 @@ type treeWalk struct {
 	clone  *clone
 	repo   *repo
 	nested int
-	links  []*treeNode // gitlinks: where submodules belong
+	links  []*treeNode // submodule entries (gitlinks) found in the tree
 }
 
 func (w *treeWalk) directory(dir *treeNode, t *object.Tree, depth int) error {
@@ -158,7 +158,7 @@ func (w *treeWalk) entry(n *treeNode, e object.TreeEntry, t *object.Tree, depth 
 		n.dir = true
 		sub, err := object.GetTree(w.repo.storage, e.Hash)
 		if err != nil {
-			return fmt.Errorf("read %q of the commit: %w", n.path(), err)
+			return fmt.Errorf("read %q from the commit: %w", n.path(), err)
 		}
 		return w.directory(n, sub, depth+1)
 	case filemode.Submodule:
@@ -173,7 +173,7 @@ func (w *treeWalk) entry(n *treeNode, e object.TreeEntry, t *object.Tree, depth 
 	}
 	var err error
 	if n.size, err = w.repo.sizeOf(e.Hash); err != nil {
-		return fmt.Errorf("read %q of the commit: %w", n.path(), err)
+		return fmt.Errorf("read %q from the commit: %w", n.path(), err)
 	}
 	if e.Mode == filemode.Symlink {
 		target, err := n.read(maxLinkLength)

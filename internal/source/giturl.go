@@ -15,9 +15,9 @@ import (
 
 // GitRules define which repositories may be cloned, and the download limit.
 type GitRules struct {
-	Local   bool  // repositories on this node's own disk
-	Private bool  // servers at loopback, private and other addresses that are not public
-	Limit   int64 // bytes received for one clone, submodules and LFS included; 0 for 1 GiB
+	Local   bool  // allow repositories on this node's own disk
+	Private bool  // allow servers at loopback, private and other non-public addresses
+	Limit   int64 // maximum bytes received for one clone, including submodules and LFS; 0 means 1 GiB
 }
 
 const (

@@ -35,14 +35,14 @@ type rule struct {
 	elements []element // patterns for the elements of a path
 	negate   bool      // "!": re-include the path
 	dirOnly  bool      // a trailing slash
-	anywhere bool      // the pattern has no slash: the last element of a path decides
+	anywhere bool      // the pattern has no slash, so it is matched against the last element of a path
 }
 
 // ignores holds a tree's ignore rules; the last match wins. The zero value has no rules.
 type ignores struct {
 	rules []rule
-	exact map[string][]int // rules that match one name only, by that name, ascending
-	other []int            // the rest, ascending
+	exact map[string][]int // ascending indexes of the rules that match exactly one name, keyed by that name
+	other []int            // ascending indexes of all other rules
 }
 
 func newIgnores(rules []rule) ignores {
@@ -57,7 +57,7 @@ func newIgnores(rules []rule) ignores {
 	return all
 }
 
-// and returns these rules followed by more.
+// and returns the receiver's rules followed by the rules in more.
 func (all ignores) and(more ignores) ignores { return newIgnores(slices.Concat(all.rules, more.rules)) }
 
 // without returns these rules minus those that exclude folder, one of its parents, or all of its contents. Build output
@@ -88,7 +88,7 @@ func loadIgnores(dir string) (ignores, error) {
 func mustParse(lines ...string) ignores {
 	rules, err := parseIgnores([]byte(strings.Join(lines, "\n")))
 	if err != nil {
-		panic(err) // constants of this package
+		panic(err) // the lines are constants of this package
 	}
 	return rules
 }
@@ -171,7 +171,7 @@ func (all ignores) match(name string, dir bool) bool {
 	return r != nil && !r.negate
 }
 
-// lastMatch returns the rule that decides about a path, or nil.
+// lastMatch returns the last rule that matches a path, or nil.
 func (all ignores) lastMatch(name string, dir bool) *rule {
 	if len(all.rules) == 0 {
 		return nil
@@ -184,7 +184,7 @@ func (all ignores) lastMatch(name string, dir bool) *rule {
 	return nil
 }
 
-// last returns the index of the last matching rule, or after if no later rule matches.
+// last returns the index of the last matching rule. If no rule with an index above after matches, it returns after.
 func (all ignores) last(rules []int, after int, name, base string, dir bool) int {
 	for _, i := range slices.Backward(rules) {
 		if i < after {

@@ -78,7 +78,7 @@ func (l Listing) choose(dockerfile, output string, compose bool) (Chosen, error)
 	if out.Dockerfile == "" {
 		survey := surveyFiles(out.Files, func(name string) []byte { return l.Texts[name] })
 		out.Warnings = survey.Warnings(dockerfile, output)
-		kind, _ = survey.Decide(dockerfile, output) // an error is among the warnings
+		kind, _ = survey.Decide(dockerfile, output) // Warnings has already reported any error
 	}
 	has := func(name string) bool {
 		return slices.ContainsFunc(l.Files, func(f File) bool { return f.Path == name })

@@ -108,9 +108,9 @@ func (f File) check() error {
 	sum, err := hex.DecodeString(f.SHA256)
 	switch {
 	case err != nil || len(sum) != sha256.Size:
-		return fmt.Errorf("%q is not a SHA-256", f.SHA256)
+		return fmt.Errorf("%q is not a SHA-256 digest", f.SHA256)
 	case f.From != "" && checkName(f.From) != nil:
-		return fmt.Errorf("its content is in %q: %w", f.From, checkName(f.From))
+		return fmt.Errorf("invalid link source %q: %w", f.From, checkName(f.From))
 	case f.Size < 0:
 		return errors.New("the size is negative")
 	case f.Time != 0 && (f.Time < firstTime || f.Time > lastTime):

@@ -50,7 +50,7 @@ func list(l *lister, secret []string) (files []File, left []string, err error) {
 // packEntry is a file to be packed.
 type packEntry struct {
 	File
-	from string // on the disk
+	from string // path on disk
 	link string // the target, if the file is packed as a symbolic link
 	node inode
 	time time.Time
@@ -99,7 +99,7 @@ func (l *lister) look(secret []string) (err error) {
 	return nil
 }
 
-// list walks the directory at, whose path in the archive is rel.
+// list walks a directory. at is its path on disk, and rel is its path in the archive.
 func (l *lister) list(rel, at string) error {
 	entries, err := os.ReadDir(at)
 	if err != nil {

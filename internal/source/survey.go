@@ -36,7 +36,7 @@ type Survey struct {
 	Project []byte
 
 	ignores ignores // rules from the tree's ignore file
-	later   Later   // a feature that older versions reject
+	later   Later   // an archive feature that older Kontiki versions reject
 	heads   heads
 
 	first string          // top-level entry of the first file that is not hidden
@@ -51,7 +51,7 @@ type Survey struct {
 // Kind is what a tree is deployed as.
 type Kind string
 
-// The kinds.
+// The kinds of deployment.
 const (
 	KindImage   Kind = "image" // built from a Dockerfile
 	KindSite    Kind = "static"
@@ -152,10 +152,9 @@ func (s Survey) has(p string) bool {
 	return there
 }
 
-// Decide determines how to deploy the tree. In order: an output directory makes it a site, a Dockerfile (at the given
-// path, or the default for "") an image, index.html a site, and a compose file a Compose application.
-// Otherwise it returns a NoIndex error that lists what it
-// looked for.
+// Decide determines how to deploy the tree. The first rule that matches applies: with an output directory, the tree is
+// a site; with a Dockerfile (at the given path, or the default for ""), an image; with index.html, a site; with a
+// compose file, a Compose application. Otherwise Decide returns a NoIndex error that lists what it looked for.
 func (s Survey) Decide(dockerfile, output string) (Kind, error) {
 	if output != "" {
 		_, err := outputRoot(output, s.Root, s.has)
@@ -208,7 +207,7 @@ func topOf(paths func(yield func(string) bool)) []string {
 	return slices.Sorted(maps.Keys(top))
 }
 
-// wrapper returns the directory that contains everything else, or "".
+// wrapper returns the single top-level directory that contains the whole tree, or "" if there is none.
 func wrapper(top []string) string {
 	if len(top) != 1 {
 		return ""
@@ -238,7 +237,8 @@ func describeSearch(top, within []string) string {
 	return looked + ", which holds " + found
 }
 
-// outputRoot finds the directory that a site's output is in: in the tree, or else at the archive's top.
+// outputRoot returns the archive path of a site's output directory. It looks relative to the tree's root first, then
+// relative to the top of the archive.
 func outputRoot(output, root string, has func(path string) bool) (string, error) {
 	clean := path.Clean(output)
 	if clean != "." && checkName(clean) != nil || path.IsAbs(output) {

@@ -19,7 +19,7 @@ import (
 
 const (
 	tarBlock = 512
-	// maxWindow is the memory one zstd stream may ask for; only --ultra and --long ask for more.
+	// maxWindow is the maximum window size, and so memory, of a zstd stream. Only zstd --ultra and --long exceed it.
 	maxWindow = 32 << 20
 	// maxDictionary is the equivalent limit for xz; xz -9 needs all of it.
 	maxDictionary = 64 << 20
@@ -66,13 +66,13 @@ func (w *walk) tarEntry(h *tar.Header, r io.Reader) error {
 	switch h.Typeflag {
 	case tar.TypeXGlobalHeader: // git archive stores the commit SHA here
 		return nil
-	case typeLabel: // the name of the archive itself
+	case typeLabel: // a volume label names the archive itself, not a file
 		w.later = w.later.or(Later{4, "a tar with a label"})
 		return nil
 	case tar.TypeReg, tar.TypeDir, tar.TypeSymlink, tar.TypeChar, tar.TypeBlock, tar.TypeFifo:
 	case tar.TypeLink:
 		return w.hardLink(h, in)
-	case tar.TypeCont, tar.TypeGNUSparse: // files that were stored in a special way
+	case tar.TypeCont, tar.TypeGNUSparse: // sparse and contiguous files
 		in.later = Later{4, "files that are stored as sparse or contiguous"}
 	case typeDumpDir: // its content is a list for incremental backups
 		in.mode, in.size, r = fs.ModeDir|in.mode.Perm(), 0, nil
@@ -119,8 +119,8 @@ func (w *walk) hardLink(h *tar.Header, in header) error {
 	return w.visit(e, nil)
 }
 
-// tarEnd reads what follows the last entry: padding only, and the compression's checksum. A tar ends in zero blocks;
-// one without was cut off between two entries.
+// tarEnd reads the data after the last entry, which may only be padding and the compression checksum. A complete tar
+// ends in zero blocks; without them, the archive was truncated between two entries.
 func (w *walk) tarEnd(raw *rawReader) error {
 	marked := raw.zeros >= tarBlock
 	raw.ended = true

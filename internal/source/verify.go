@@ -21,7 +21,7 @@ func VerifyTree(dir string, manifest Manifest, deep bool) error {
 	return verifyTree(dir, manifest, &verification{deep: deep, through: func(r io.Reader) io.Reader { return r }})
 }
 
-// VerifyContent is VerifyTree with deep set. It wraps each file's reader with through.
+// VerifyContent is like VerifyTree with deep set. It calls through to wrap the reader of each file.
 func VerifyContent(dir string, manifest Manifest, through func(io.Reader) io.Reader) error {
 	return verifyTree(dir, manifest, &verification{deep: true, through: through})
 }

@@ -9,7 +9,7 @@ import (
 // element is a gitignore pattern for one path element.
 type element struct {
 	any  bool           // "**": any number of elements
-	form *regexp.Regexp // nil if text is enough
+	form *regexp.Regexp // nil if comparing with text is sufficient
 	text string
 	ends bool // text is a suffix, not the whole name
 }

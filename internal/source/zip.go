@@ -11,7 +11,7 @@ import (
 	"github.com/klauspost/compress/flate"
 )
 
-// directoryEntry is how many bytes of a zip's directory one entry may take on average.
+// directoryEntry is the average number of bytes allowed per entry in a zip's central directory.
 const directoryEntry = 512
 
 // zip walks a zip in the order of its directory.
@@ -46,7 +46,7 @@ func (w *walk) zipEntry(f *zip.File) error {
 	case err != nil || skip:
 		return err
 	case e.Dir && in.size != 0:
-		return refuseEntry(f.Name, errors.New("it is a directory with content"))
+		return refuseEntry(f.Name, errors.New("it is a directory entry with a non-zero size"))
 	case e.Dir || e.Link != "":
 		return w.visit(e, nil)
 	}

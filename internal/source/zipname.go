@@ -13,7 +13,7 @@ import (
 	"kontiki/errs"
 )
 
-// The systems that a zip's entry can come from, in the upper byte of CreatorVersion.
+// Operating systems that can have created a zip entry, as stored in the upper byte of CreatorVersion.
 const (
 	creatorFAT  = 0
 	creatorNTFS = 10

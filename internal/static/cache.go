@@ -8,7 +8,7 @@ import (
 )
 
 const (
-	memoryLimit = 64 << 20 // bytes of files and their compressed forms
+	memoryLimit = 64 << 20 // maximum bytes of cached files, including their compressed variants
 	// documentCost is a document's memory overhead, in addition to its content.
 	documentCost = 1 << 10
 )
@@ -19,7 +19,7 @@ type documentCache struct {
 	mu    sync.Mutex
 	most  int64
 	used  int64
-	order *simplelru.LRU[*document, struct{}] // bounded by most, not by count
+	order *simplelru.LRU[*document, struct{}] // limited by total size (the field most), not by entry count
 }
 
 func newDocumentCache() *documentCache {
@@ -50,8 +50,8 @@ func (m *documentCache) find(root *openRoot, name string) *document {
 	return d
 }
 
-// keep caches a document whose space is already reserved and that its builder is using. If two were built concurrently,
-// the later one wins.
+// keep adds a document to the cache. The caller has already reserved its space and holds a reference to it. If two
+// documents for one file were built concurrently, the later one wins.
 func (m *documentCache) keep(root *openRoot, d *document) {
 	m.mu.Lock()
 	defer m.mu.Unlock()

@@ -34,7 +34,7 @@ type document struct {
 	coded  [codings]atomic.Pointer[variant] // nil until that encoding is requested
 	making sync.Mutex
 
-	// The remaining fields are managed by memory.
+	// The remaining fields are managed by the documentCache.
 	root  *openRoot // nil if it is not cached
 	users int
 	cost  int64

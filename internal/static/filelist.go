@@ -65,8 +65,8 @@ func replace(file string, text []byte) error {
 	return err
 }
 
-// removeFileList removes the files that describe wrote. It runs before the release is removed, because nothing would find
-// them afterwards.
+// removeFileList removes the metadata files of a release. It runs before the release is removed, because nothing would
+// find them afterwards.
 func (s *Sites) removeFileList(project, deployment string) error {
 	names, marks := fileListPath(s.project(project), deployment), etagsFile(s.project(project), deployment)
 	for _, f := range []string{names, tempLink(names), marks, tempLink(marks)} {

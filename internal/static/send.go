@@ -18,7 +18,7 @@ var (
 	keepPrivate = []string{"private, max-age=31536000, immutable"} // authenticated responses must not be shared
 )
 
-// send responds with one form of a document. f is the document's open file, or nil if the form is in memory.
+// send responds with one variant of a document. f is the document's open file, or nil if the variant is in memory.
 func (a *responder) send(d *document, sent *variant, f *os.File) {
 	if sent.body == nil && sent.name != "" {
 		other, _, err := a.openExactly(sent.name)
@@ -71,9 +71,9 @@ func conditional(r *http.Request) bool {
 	return false
 }
 
-// comparable returns the request without the conditions that a timestamp cannot decide. All forms of a file share one
-// time, so a date in If-Range does not identify the form being resumed. And after a rollback, a file has changed
-// although it is older than the client's copy.
+// comparable returns the request without the date conditions that would give a wrong result. All encodings of a file
+// share one modification time, so a date in If-Range does not identify the encoding being resumed. After a rollback, a
+// file has changed although it is older than the client's copy, so If-Modified-Since must match exactly.
 func (a *responder) comparable(d *document, modified time.Time) *http.Request {
 	r := a.r
 	if begun := r.Header.Get("If-Range"); begun != "" && !strings.Contains(begun, `"`) && a.acceptedEncodings(d) != (accepted{}) {

@@ -14,9 +14,10 @@ import (
 	"kontiki/inventory"
 )
 
-// Verify compares a release's names, sizes and modes with its manifest, without modifying it. If through is not nil, it
-// also compares the contents, reading each file through it. It returns NotFound if the release is missing and Digest if
-// it differs; any other error means that the check could not be completed.
+// Verify compares a release's names, sizes and modes with its manifest, without modifying the release. If the function
+// through is not nil, Verify also compares the contents, and calls it to wrap the reader of each file. It returns
+// NotFound if the release is missing and Digest if it differs; any other error means that the check could not be
+// completed.
 func (s *Sites) Verify(project, deployment string, manifest source.Manifest, through func(io.Reader) io.Reader) error {
 	if err := checkNames(project, deployment); err != nil {
 		return err

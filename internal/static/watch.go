@@ -74,7 +74,7 @@ type watch struct {
 	fd     int               // -1 without inotify
 	serves map[string]string // the last result of served
 	found  map[string]bool
-	paths  map[string]int // → watch descriptor
+	paths  map[string]int // watch descriptors by path
 	wds    map[int]place
 	full   bool // the kernel's watch limit was reached
 }

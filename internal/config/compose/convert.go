@@ -26,10 +26,10 @@ type converter struct {
 	project  *types.Project
 	settings appSettings
 	services []*service        // sorted by name
-	volumes  map[string]string // what each volume name stands for, to detect collisions
+	volumes  map[string]string // source of each volume name, to detect collisions
 	folders  map[string]bool   // whether each mounted folder has content
 
-	bindsBySource map[string][]types.ServiceVolumeConfig // see binds
+	bindsBySource map[string][]types.ServiceVolumeConfig // cache for the binds method
 }
 
 // service is one service being converted.
@@ -38,8 +38,8 @@ type service struct {
 	in       types.ServiceConfig
 	settings serviceSettings
 	out      Service
-	spec     *fsm.Spec    // of out
-	compose  *fsm.Compose // of spec
+	spec     *fsm.Spec    // points into out
+	compose  *fsm.Compose // points into spec
 }
 
 func (l *loader) convert(project *types.Project) {
@@ -142,12 +142,12 @@ func (s *service) lifecycle() {
 	}
 }
 
-// awaited reports whether another service depends on this one with the condition.
+// awaited reports whether another service lists this service in depends_on with the given condition.
 func (s *service) awaited(condition string) bool {
 	return slices.ContainsFunc(s.services, func(other *service) bool { return other.in.DependsOn[s.in.Name].Condition == condition })
 }
 
-// serves reports whether the file shows that the service keeps running.
+// serves reports whether the compose file indicates that the service is long-running.
 func (s *service) serves() bool {
 	checked := s.in.HealthCheck != nil && !s.in.HealthCheck.Disable && len(s.in.HealthCheck.Test) > 1
 	for name := range s.in.Environment {
@@ -159,7 +159,7 @@ func (s *service) serves() bool {
 // image sets the image to pull, or how to build it.
 func (s *service) image() {
 	builder := s
-	if s.in.Build == nil { // it may use the image that another service builds
+	if s.in.Build == nil { // the service may use an image that another service builds
 		if i := slices.IndexFunc(s.services, func(o *service) bool { return o.in.Build != nil && o.in.Image == s.in.Image }); i >= 0 {
 			builder = s.services[i]
 		}
@@ -195,7 +195,7 @@ func (s *service) build(from *service) bool {
 	}
 	found := err == nil && info.Mode().IsRegular() && inTree(context) && !isRemote(b.Context) && !path.IsAbs(b.Dockerfile)
 	switch {
-	case b.DockerfileInline != "": // refused by the table
+	case b.DockerfileInline != "": // checkKeys has already reported the unsupported key
 		return true
 	case s.in.Image != "" && (from.in.PullPolicy == types.PullPolicyAlways || !found && from.in.PullPolicy != types.PullPolicyBuild):
 		s.note(s.at("image"), "the image is pulled instead of built, because pull_policy is always or the source has no Dockerfile for it")
@@ -220,7 +220,7 @@ func (s *service) build(from *service) bool {
 		s.out.Env[fsm.BuildSecretVariable(cmp.Or(ref.Target, ref.Source))] = s.content("secrets", ref.Source, types.FileObjectConfig(s.project.Secrets[ref.Source]))
 	}
 	if len(b.SSH) > 0 {
-		s.note(from.at("build", "ssh"), "the build uses the stored key that --build-ssh names")
+		s.note(from.at("build", "ssh"), "the build uses the stored SSH key given with --build-ssh")
 	}
 	return true
 }
@@ -289,7 +289,7 @@ func (s *service) serviceEnvFile(file types.EnvFile, variables lookup) map[strin
 	case !bool(file.Required) && !s.hasSecret(name):
 		return nil
 	case file.Format == "raw":
-		content, _ := s.readSecret(at, name) // the problem is recorded
+		content, _ := s.readSecret(at, name) // the error is already in the list of problems
 		content, err := textfile.Decode(name, content)
 		if err != nil {
 			message, hint := hintOf(err)
@@ -300,7 +300,7 @@ func (s *service) serviceEnvFile(file types.EnvFile, variables lookup) map[strin
 		s.fail(at, "use raw, or remove format", "unknown format %q", file.Format)
 		return nil
 	}
-	env, _ := s.envFile(at, name, variables) // the problem is recorded
+	env, _ := s.envFile(at, name, variables) // the error is already in the list of problems
 	for key := range env {
 		if value, ok := s.Variables[key]; ok && isDefault {
 			env[key] = value
@@ -355,7 +355,7 @@ func (s *service) process() {
 func (s *service) labels() {
 	labels := map[string]string{}
 	for _, file := range s.in.LabelFiles {
-		content, _ := s.read(s.at("label_file"), path.Clean(file), MaxSealedFile) // the problem is recorded
+		content, _ := s.read(s.at("label_file"), path.Clean(file), MaxSealedFile) // the error is already in the list of problems
 		s.app.Inputs.Files = append(s.app.Inputs.Files, path.Clean(file))
 		maps.Copy(labels, rawVariables(string(content)))
 	}
@@ -454,7 +454,8 @@ func sealedLike(value string) fsm.Sealed {
 	return fsm.Sealed{Key: strings.Repeat("0", 32), Box: make([]byte, (len(value)/32+1)*32+29)}
 }
 
-// validate applies the cluster's checks, with stand-ins for what the builder adds later.
+// validate runs the cluster's validation on the services, with placeholders for the fields that the build node fills in
+// later.
 func (c *converter) validate() {
 	var all []fsm.Service
 	for _, s := range c.services {

@@ -24,7 +24,7 @@ type coolify struct {
 	urls     []string          // identifiers of the URLs that are referenced
 }
 
-// Keys that carry Coolify's own keys past the schema.
+// Extension keys to which Coolify's own keys are renamed, so that they pass schema validation.
 const (
 	contentKey   = "x-kontiki-content"
 	directoryKey = "x-kontiki-directory"
@@ -194,7 +194,7 @@ func randomBytes(n int) []byte {
 func randomText(n int, alphabet string) string {
 	var text []byte
 	for len(text) < n {
-		if b := int(randomBytes(1)[0]); b < 256-256%len(alphabet) { // avoids a bias
+		if b := int(randomBytes(1)[0]); b < 256-256%len(alphabet) { // discard the other bytes to avoid modulo bias
 			text = append(text, alphabet[b%len(alphabet)])
 		}
 	}

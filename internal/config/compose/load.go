@@ -42,14 +42,14 @@ type loader struct {
 	unset, required map[string]origin // the variables that were missing, with their first use
 	template        *coolify          // nil unless a file is a Coolify template
 
-	files, values, text, ports, merged int // counted against the limits
+	files, values, text, ports, merged int // running totals, checked against the input limits
 }
 
 // scope is what a compose file's paths and variables are resolved against.
 type scope struct {
 	dir       string
 	variables lookup
-	including []string // the files that led here, to detect cycles
+	including []string // chain of files that include or extend this one, to detect cycles
 }
 
 // load returns the merged project, or nil after recording a problem.
@@ -91,8 +91,8 @@ func (l *loader) load() *types.Project {
 	return l.project(model.model, model.origins)
 }
 
-// mergeFiles merges compose files in order. from is the place that names them, if any. Relative paths in the result start at the
-// tree's root.
+// mergeFiles merges compose files in order. from is the position of the key that lists the files, if any. Relative
+// paths in the result start at the tree's root.
 func (l *loader) mergeFiles(from origin, files []string, s scope) (document, error) {
 	all := document{model: map[string]any{}, origins: origins{}}
 	for _, file := range files {
@@ -175,7 +175,7 @@ func (l *loader) documents(from origin, file string, s scope) ([]document, error
 
 func (l *loader) canonical(d *document, s scope) (err error) {
 	services := child(d.model, "services")
-	if len(services) > 4*fsm.MaxServices { // profiles may disable some
+	if len(services) > 4*fsm.MaxServices { // profiles may still disable some services
 		l.fail(d.origins.find(keyPath{"services"}), "split the application into several projects", "more than %d services", fsm.MaxServices)
 		return errReported
 	}
@@ -379,7 +379,7 @@ func (l *loader) countFile(at origin) error {
 	return nil
 }
 
-// read returns the content of a file of the tree. at is the place that names it.
+// read returns the content of a file of the tree. at is the position of the key that refers to the file.
 func (l *loader) read(at origin, name string, limit int) ([]byte, error) {
 	if err := l.countFile(at); err != nil {
 		return nil, err
@@ -416,7 +416,7 @@ func readRegular(tree fs.FS, name string, limit int) ([]byte, error) {
 
 // readSecret returns the content of an env file, config or secret. The CLI sends such files as sealed variables; see FileVariable.
 func (l *loader) readSecret(at origin, name string) ([]byte, error) {
-	if content, ok := l.Variables[FileVariable(name)]; ok && !l.inSource(name) { // a push inherits the variable, but may have the file
+	if content, ok := l.Variables[FileVariable(name)]; ok && !l.inSource(name) { // a git push inherits the variable from an earlier deployment, but a file in the source takes precedence
 		return []byte(content), nil
 	}
 	content, err := l.read(at, name, MaxSealedFile)
@@ -453,7 +453,7 @@ func (l *loader) envFile(at origin, name string, variables lookup) (map[string]s
 		}
 	})
 	if err != nil {
-		l.app.Incomplete = l.Partial // it may require a variable of the project
+		l.app.Incomplete = l.Partial // the file may require a variable that is set only on the cluster
 		message, hint := hintOf(err)
 		l.fail(at, hint, "%s", message)
 		return nil, errReported

@@ -21,7 +21,7 @@ import (
 var (
 	// systemPath matches paths that belong to the node, and so are never an application's data.
 	systemPath = regexp.MustCompile(`^/($|(proc|sys|dev|run|etc|lib|lib64|usr|bin|sbin|boot|var/(run|log|lib/docker|lib/containerd)|tmp/\.X11-unix)(/|$))`)
-	// fileName matches the names of paths that are meant to be files.
+	// fileName matches names that look like files rather than folders.
 	fileName = regexp.MustCompile(`(?i)(^(caddy|docker|core|make|proc)file|\.(conf|cnf|cfg|config|ini|toml|ya?ml|json5?|xml|properties|env|sh|py|rb|php|js|ts|sql|txt|html?|css|` +
 		`pem|crt|cer|key|pub|sock|socket|db|sqlite3?|log|lua|vcl|hcl|template|tmpl|jar|htpasswd))$`)
 	// dotfileName matches the hidden names that are files. Others, such as .config or .ssh, are folders.
@@ -72,13 +72,14 @@ func slug(text string) string {
 	return strings.Trim(nonWord.ReplaceAllString(strings.ToLower(text), "-"), "-")
 }
 
-// uniqueName returns a valid volume name that resembles text and that only text maps to. Stored volumes depend on it: do not change it.
+// uniqueName returns a valid volume name derived from text. Different texts give different names. Existing volumes
+// depend on the result: do not change it.
 func uniqueName(text string) string {
 	sum, name := sha256.Sum256([]byte(text)), slug(text)
 	return strings.TrimLeft(name[max(0, len(name)-40):]+"-"+hex.EncodeToString(sum[:3]), "-")
 }
 
-// addVolume mounts a managed volume. source is what the name stands for.
+// addVolume mounts a managed volume. source identifies what the volume name was derived from, to detect collisions.
 func (s *service) addVolume(name, source string, v types.ServiceVolumeConfig, at origin) {
 	if other, taken := s.volumes[name]; taken && other != source {
 		s.fail(at, "rename one of them", "%s and %s would both be the volume %s", other, source, name)
@@ -227,7 +228,7 @@ func (c *converter) hasContent(dir string) bool {
 		return found
 	}
 	written := c.isWritten(dir)
-	_ = fs.WalkDir(c.tree, dir, func(name string, entry fs.DirEntry, err error) error { // the function returns no errors
+	_ = fs.WalkDir(c.tree, dir, func(name string, entry fs.DirEntry, err error) error { // the callback returns no errors
 		switch {
 		case entry == nil:
 			return fs.SkipAll
@@ -245,9 +246,10 @@ func (c *converter) hasContent(dir string) bool {
 	return found
 }
 
-// overlap decides whether the service's old and new containers may use its data at the same time. Unless the file says so, they may
-// only if the same application already has concurrent writers: other replicas, or services with the same image. A sidecar that
-// mounts the volume proves nothing, and neither do read-only volumes, because the image may declare one of its own.
+// overlap decides whether the service's old and new containers may use its data at the same time. Unless the compose
+// file allows it explicitly, they may only if the data already has concurrent writers: other replicas, or services with
+// the same image. A sidecar that mounts the volume does not count as such a writer. Read-only mounts do not make
+// overlap safe either, because the image may declare a writable volume of its own.
 func (s *service) overlap() {
 	order, several := "", s.spec.Replicas > 1 || s.spec.Replicas == fsm.ReplicasAll
 	if d := s.in.Deploy; d != nil && d.UpdateConfig != nil {

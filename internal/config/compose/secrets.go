@@ -24,7 +24,7 @@ func FileVariable(name string) string {
 // sealer returns a function that replaces the sensitive values that were interpolated at a key with references to private variables,
 // so that the text can be stored unencrypted. The node expands them again.
 func (s *service) sealer(at origin) func(text string) string {
-	values := map[string]string{} // by private variable
+	values := map[string]string{} // secret values, keyed by private variable name
 	for _, name := range sortedSet(slices.Clone(at.variables)) {
 		value := s.used[name]
 		if value == "" || len(secret.SensitiveValues(map[string]string{name: value})) == 0 {
@@ -68,7 +68,7 @@ func (s *service) sealAll(words []string, at origin) (out []string) {
 var visibleKeys = []string{"image", "user", "group_add", "working_dir", "hostname", "container_name", "extra_hosts", "networks", "links", "sysctls",
 	"devices", "tmpfs", "security_opt", "dns", "deploy", extension}
 
-// hideSecrets refuses secrets in settings that the API shows.
+// hideSecrets rejects secret values in settings that are stored unencrypted and returned by the API.
 func (s *service) hideSecrets() {
 	for _, key := range visibleKeys {
 		s.refuseSecrets(s.at(key))
@@ -135,7 +135,7 @@ func (c *converter) content(kind, name string, object types.FileObjectConfig) st
 		}
 		return value
 	case object.File != "":
-		content, _ := c.readSecret(at, path.Clean(object.File)) // the problem is recorded
+		content, _ := c.readSecret(at, path.Clean(object.File)) // the error is already in the list of problems
 		return string(content)
 	}
 	return object.Content

@@ -174,7 +174,7 @@ func (d *decoder) fill(out map[string]any, taken map[string]bool, n *yaml.Node, 
 		taken[key.Value] = true
 		at := p.with(key.Value)
 		if len(p) == 0 && strings.HasPrefix(key.Value, "x-") && key.Value != extension {
-			continue // holds anchors, which are decoded where they are used
+			continue // an extension key only holds anchors, which are decoded where they are used
 		}
 		if err := d.record(key, at); err != nil {
 			return err
@@ -237,7 +237,7 @@ func (d *decoder) interpolate(n *yaml.Node, p keyPath) (any, error) {
 	}
 	at := d.at(n, p)
 	if d.use(p, e.used) > maxEntries || len(d.app.Generated) > maxGenerated {
-		return nil, d.invalid(n, p, "use fewer variables", "more than %d variables in one key, or %d to generate", maxEntries, maxGenerated)
+		return nil, d.invalid(n, p, "use fewer variables", "more than %d variables in one key, or more than %d generated variables", maxEntries, maxGenerated)
 	}
 	if err := d.spend(at, 0, e.out.Len()); err != nil {
 		return nil, err
@@ -258,8 +258,8 @@ func (d *decoder) interpolate(n *yaml.Node, p keyPath) (any, error) {
 	return e.out.String(), nil
 }
 
-// use records that the value at p comes from variables. They are recorded at the service's key, such as command. It
-// returns how many that key has.
+// use records that the value at p comes from variables. The variables are recorded under the enclosing service key,
+// such as command. It returns the number of variables recorded for that key.
 func (d *decoder) use(p keyPath, variables map[string]string) int {
 	if len(variables) == 0 || len(variables) > maxEntries {
 		return len(variables)
@@ -280,7 +280,7 @@ func (d *decoder) use(p keyPath, variables map[string]string) int {
 	return len(at.variables)
 }
 
-// partialValue returns what stands in for a value whose variables may be set on the cluster.
+// partialValue returns a placeholder for a value whose variables are not set locally but may be set on the cluster.
 func (d *decoder) partialValue(p keyPath, e *expansion) any {
 	if len(e.unset)+len(e.required) == 0 {
 		return e.out.String()

@@ -26,7 +26,7 @@ type Context struct {
 	Token   string
 	CA      string         // fingerprint of the cluster's CA, or a file with its certificate
 	Roots   *x509.CertPool // root CAs to trust if CA is empty; nil for the system's
-	// OnNewCA is called with the fingerprint of the CA that replaced CA. It may be nil.
+	// OnNewCA, if not nil, is called with the new fingerprint when the cluster's CA has been rotated.
 	OnNewCA func(fingerprint string)
 }
 
@@ -63,7 +63,7 @@ func (x Context) trust() (*tls.Config, error) {
 	if err != nil {
 		return nil, invalid("specify the fingerprint that kontiki init printed, or the file <data>/tls/ca.crt", "read the CA certificate: %w", err)
 	}
-	if fingerprint, ok := pki.FingerprintOf(pem); ok { // a copy of ca.crt follows a replaced CA, as its fingerprint does
+	if fingerprint, ok := pki.FingerprintOf(pem); ok { // pin it like a fingerprint, so that a copy of ca.crt keeps working after a CA rotation
 		return x.pin(fingerprint), nil
 	}
 	pool := x509.NewCertPool()

@@ -23,9 +23,9 @@ const (
 )
 
 // DevLock is the context file through which the user's commands find this process's --dev node. While the node starts,
-// the file has no server and commands wait. There is no file without a home directory.
+// the file names no server, and commands wait. No file is created if the user has no home directory.
 type DevLock struct {
-	File string // "" for none
+	File string // path of the context file; "" if there is none
 
 	mu       sync.Mutex
 	held     []*os.File // locks on the file and its earlier versions
@@ -126,7 +126,7 @@ func readDev(file string) (x *Context, runs bool) {
 	runs = errors.Is(syscall.Flock(int(f.Fd()), syscall.LOCK_SH|syscall.LOCK_NB), syscall.EWOULDBLOCK)
 	found, err := config.ReadFlat(file, keys, "kontiki server --dev")
 	if !runs {
-		_ = os.Remove(file) // it is never used again
+		_ = os.Remove(file) // the context file of a stopped node is never used again
 	}
 	if err != nil {
 		return nil, false

@@ -149,7 +149,7 @@ func (c *Config) Origin(key string) string { return c.values[key].Origin }
 func (c *Config) checkPorts() error {
 	keys := []string{"cluster_addr", "api_addr", "ingress_addr", "ingress_tls_addr"} // the default HTTPS port is not checked: the other listeners may use it
 	defaults := map[string]string{keys[0]: DefaultClusterAddr, keys[1]: DefaultAPIAddr, keys[2]: DefaultIngressAddr}
-	taken := map[string]string{} // by port, the setting that uses it
+	taken := map[string]string{} // setting key by port
 	for _, key := range keys {
 		v := c.values[key]
 		origin := v.Origin

@@ -79,8 +79,8 @@ func (c *Config) preferSaved(dir string) {
 	}
 }
 
-// ApplyFileEdits logs differences between the configuration file and the saved settings, and records that the
-// file now decides the settings that were edited in it.
+// ApplyFileEdits logs differences between the configuration file and the saved settings. For settings that were edited
+// in the file, it records that the file takes precedence from now on.
 func (c *Config) ApplyFileEdits(log *slog.Logger) {
 	settings := filepath.Join(c.Text("data"), SavedFile)
 	if c.fileErr != nil {

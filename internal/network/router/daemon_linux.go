@@ -60,7 +60,7 @@ func (d *daemon) run(ctx context.Context, wake <-chan struct{}) error {
 	for request := net.Conn(nil); ; {
 		err := d.check()
 		if request != nil {
-			_ = json.NewEncoder(request).Encode(d.status) // the node reports a missing response
+			_ = json.NewEncoder(request).Encode(d.status) // if the write fails, the node reports the missing response
 			_ = request.Close()
 			request = nil
 		}

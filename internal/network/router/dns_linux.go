@@ -134,7 +134,7 @@ func (r *resolver) respond(client netip.Addr, transport string, query *dns.Msg) 
 			response.Truncate(dns.MinMsgSize)
 		}
 		return response
-	case strings.HasSuffix(name, zones.reverse): // databases look up their clients, and would wait for the upstream server
+	case strings.HasSuffix(name, zones.reverse): // answer locally: databases look up their clients' addresses, and would otherwise wait for the upstream server
 		return response.SetRcode(query, dns.RcodeNameError)
 	case z.noMatch != dns.RcodeSuccess:
 		return response.SetRcode(query, z.noMatch)

@@ -57,7 +57,7 @@ type guard struct {
 	Config
 	current  guarded
 	rules    map[*nftables.Chain]int // nil before the first apply
-	restored time.Time               // when this process found that the rules were already missing at its start
+	restored time.Time               // when this process started and found the rules missing
 }
 
 // guarded is the part of a plan that the guard's rules depend on.
@@ -96,7 +96,7 @@ func (g *guard) apply(p *network.Plan) error {
 	}
 	g.current, g.rules = want, r.rules
 	if err := os.WriteFile(g.Marker, nil, 0o644); err != nil {
-		return fmt.Errorf("create the marker: %w", err)
+		return fmt.Errorf("create the guard's marker file: %w", err)
 	}
 	return nil
 }
@@ -191,7 +191,7 @@ func (g *guard) removeTables(r *ruleset) {
 // remove deletes the marker, and then the rules.
 func (g *guard) remove() error {
 	if err := os.Remove(g.Marker); err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return fmt.Errorf("remove the marker: %w", err)
+		return fmt.Errorf("remove the guard's marker file: %w", err)
 	}
 	r, err := newRuleset()
 	if err != nil {

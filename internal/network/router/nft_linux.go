@@ -28,7 +28,7 @@ func newRuleset() (*ruleset, error) {
 
 // largeBuffers lets a socket send a whole transaction, and receive an acknowledgement for each of its messages.
 func largeBuffers(c *mdnetlink.Conn) error {
-	const size = 64 << 20 // a limit, not an allocation
+	const size = 64 << 20 // the size is an upper limit; no memory is allocated up front
 	return errors.Join(c.SetWriteBuffer(size), c.SetReadBuffer(size))
 }
 
@@ -53,7 +53,7 @@ func (r *ruleset) rule(c *nftables.Chain, clauses ...clause) {
 
 func (r *ruleset) set(s *nftables.Set, elements []nftables.SetElement) *nftables.Set {
 	r.err = errors.Join(r.err, r.conn.AddSet(s, nil))
-	for chunk := range slices.Chunk(elements, 500) { // a netlink attribute holds 64 KiB
+	for chunk := range slices.Chunk(elements, 500) { // a netlink attribute holds at most 64 KiB
 		r.err = errors.Join(r.err, r.conn.SetAddElements(s, chunk))
 	}
 	return s

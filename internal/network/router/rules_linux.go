@@ -114,7 +114,7 @@ func filter(r *ruleset, t *nftables.Table, p *network.Plan) {
 		for _, addr := range w.Addresses {
 			for _, other := range w.Allowed {
 				pairs = append(pairs, nftables.SetElement{Key: pair(addr, other)})
-				if !subnet.Contains(other) || other == p.Router() { // a local container adds the other direction itself
+				if !subnet.Contains(other) || other == p.Router() { // a local peer's own workload adds the reverse direction
 					pairs = append(pairs, nftables.SetElement{Key: pair(other, addr)})
 				}
 			}
@@ -132,8 +132,8 @@ func filter(r *ruleset, t *nftables.Table, p *network.Plan) {
 	r.rule(forward, ipDst.is(gateway), isTranslated, isEstablished, allow)
 	r.rule(forward, ipSrc.within(subnet), isTCP, clause{&expr.Reject{Type: unix.NFT_REJECT_TCP_RST}})
 	r.rule(forward, ipSrc.within(subnet), clause{&expr.Reject{Type: unix.NFT_REJECT_ICMP_UNREACH, Code: portUnreachable}})
-	// Another node may have applied a log entry before this one. Its container retransmits, and gets through once this node
-	// has applied the entry too.
+	// Another node may have applied a log entry before this node. That node's container retransmits its packets, which
+	// are accepted once this node has applied the entry too.
 	r.rule(forward, drop)
 }
 

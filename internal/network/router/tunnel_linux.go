@@ -162,7 +162,7 @@ func (t *tunnel) configurePeers(p *network.Plan, want tunnelConfig, unreachable 
 		}
 		key, err := wgtypes.ParseKey(peer.PublicKey)
 		if err != nil {
-			return fmt.Errorf("the key of node %s: %w", peer.Node, err)
+			return fmt.Errorf("parse the WireGuard key of node %s: %w", peer.Node, err)
 		}
 		c := wgtypes.PeerConfig{PublicKey: key, PersistentKeepaliveInterval: &keepalive, AllowedIPs: []net.IPNet{*ipNet(p.Pool.Subnet(peer.Subnet))}}
 		if endpoint, err := netip.ParseAddrPort(peer.Endpoint); err == nil { // otherwise the peer has to start the handshake

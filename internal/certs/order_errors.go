@@ -1,0 +1,171 @@
+package certs
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net/url"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/mholt/acmez/v3/acme"
+
+	"kontiki/errs"
+	"kontiki/fsm"
+	"kontiki/internal/base/backoff"
+)
+
+// refusal is an order error with details about the CA's response.
+type refusal struct {
+	error
+	directory string
+	wait      time.Duration // the CA's Retry-After, or 0
+	down      bool          // the CA was unreachable or returned a 5xx
+	elsewhere string        // where the host resolves to, if that seems wrong
+}
+
+func (r *refusal) Unwrap() error { return r.error }
+
+// failure is what the state records about a failed order.
+type failure struct {
+	message, hint string
+	retry         time.Duration // delay before the next order of the same certificate
+	pause         time.Duration // delay before any other order
+	refused       bool          // the CA rejected the order
+}
+
+// explain turns an order error into a one-sentence message, a hint and retry delays.
+func explain(of *fsm.Certificate, err error) failure {
+	f := reason(of, err)
+	f.message, f.hint = errs.Line(errs.ClipTo(f.message, 1500)), errs.ClipTo(f.hint, 400)
+	f.retry, f.pause = min(f.retry, fsm.Longest.Std()), min(f.pause, fsm.Longest.Std())
+	return f
+}
+
+func reason(of *fsm.Certificate, err error) failure {
+	failures := of.Order.Failures + 1
+	var m *precheckError
+	if errors.As(err, &m) { // retry soon: a user may be waiting for a DNS change, and the CA is not contacted
+		return failure{message: m.message, hint: m.hint, retry: precheckBackoff(failures)}
+	}
+	var r *refusal
+	if !errors.As(err, &r) {
+		r = &refusal{error: err}
+	}
+	ca := "the certificate authority"
+	if u, err := url.Parse(r.directory); err == nil && u.Host != "" {
+		ca = u.Hostname()
+	}
+	var problem acme.Problem
+	var unreachable *url.Error
+	switch {
+	case errors.As(err, &unreachable) || errors.Is(err, context.DeadlineExceeded) || r.down:
+		wait := max(r.wait, backoff.Exponential(30*time.Second, failures, time.Hour))
+		return failure{message: fmt.Sprintf("%s is unavailable: %v", ca, plain(err)),
+			hint: "check that the nodes can reach it; existing certificates are still served", retry: wait, pause: max(r.wait, 30*time.Second)}
+	case errors.As(err, &problem):
+		f := refused(of.Name, ca, problem, r.wait, of.Order.Refusals+1)
+		f.refused, f.retry = true, max(f.retry, r.wait)
+		if r.elsewhere != "" {
+			f.message = r.elsewhere + "; " + f.message
+			f.hint = "change its DNS record; if that address is the cluster's load balancer, check that it forwards ports 80 and 443, and add it to the setting public_addresses"
+		}
+		return f
+	}
+	return failure{message: fmt.Sprintf("the certificate for %s was not issued: %v", of.Name, plain(err)), hint: errs.From(err).Hint,
+		retry: backoff.Exponential(30*time.Second, failures, time.Hour)}
+}
+
+// plain strips the method and URL from a network error.
+func plain(err error) error {
+	if u := (*url.Error)(nil); errors.As(err, &u) {
+		return u.Err
+	}
+	return err
+}
+
+// refused explains an ACME problem returned by the CA.
+func refused(name, ca string, p acme.Problem, wait time.Duration, refusals int) failure {
+	detail := strings.TrimRight(p.Detail, ".")
+	for _, sub := range p.Subproblems {
+		detail += "; " + strings.TrimRight(sub.Detail, ".")
+	}
+	f := failure{message: fmt.Sprintf("%s refused to issue a certificate for %s: %s", ca, name, detail), retry: backoff.Exponential(5*time.Minute, refusals, 12*time.Hour)}
+	switch strings.TrimPrefix(p.Type, acme.ProblemTypeNamespace) {
+	case "rateLimited":
+		f.hint, f.retry = "no action needed: the order is retried when "+ca+" allows it", cmp.Or(wait, time.Hour)
+		if !aboutName(name, detail) {
+			f.pause = f.retry
+		}
+	case "caa":
+		f.hint = fmt.Sprintf("add a CAA record for %s that allows %s, or remove the existing CAA records", strings.TrimPrefix(name, "*."), ca)
+	case "connection", "unauthorized", "tls", "incorrectResponse":
+		if strings.HasPrefix(name, "*.") {
+			f.hint = "check that all of the domain's DNS servers serve the record that the cluster creates with dns_credential"
+			break
+		}
+		f.hint, f.retry = "check that the cluster is publicly reachable under this name on ports 80 and 443", unreachableBackoff(refusals)
+	case "dns":
+		f.hint = fmt.Sprintf("check that the DNS servers of %s respond to A, AAAA and CAA queries", name)
+	case "externalAccountRequired":
+		f.hint = "store the CA's external account key as a credential of kind acme, and set acme_credential to its name"
+		f.pause, f.retry = f.retry, accountRetry
+	case "invalidContact", "unsupportedContact":
+		f.hint = "set acme_email to a different address"
+		f.pause, f.retry = f.retry, accountRetry
+	case "rejectedIdentifier", "unsupportedIdentifier":
+		f.hint, f.retry = "upload your own certificate for this name, or set acme_directory to a different CA", 12*time.Hour
+	default:
+		f.hint = "see the CA's documentation"
+	}
+	return f
+}
+
+// accountRetry is the retry delay for an order that failed because of the cluster's account. It can be short: every
+// order would fail the same way, so the cluster-wide pause is what protects the CA, and that pause ends when the
+// account settings change.
+const accountRetry = 10 * time.Second
+
+// precheckBackoff returns the retry delay for the given number of consecutive DNS precheck failures.
+func precheckBackoff(failures int) time.Duration {
+	return backoff.Exponential(5*time.Second, failures, time.Hour)
+}
+
+// canRetryEarly reports whether a failed order may be retried early, because its host resolved elsewhere or was unreachable.
+// Any other delay was requested by the CA, or the retry would fail again.
+func canRetryEarly(of *fsm.Certificate) bool {
+	waits := pauseOf(of)
+	return waits == precheckBackoff(of.Order.Failures) || of.Order.Refusals > 0 && of.Order.Refusals < maxValidationFailures && waits == unreachableBackoff(of.Order.Refusals)
+}
+
+// notReached reports whether the CA could not reach the cluster under the host's name.
+func notReached(p acme.Problem) bool {
+	return slices.Contains([]string{"connection", "unauthorized", "tls", "incorrectResponse"}, strings.TrimPrefix(p.Type, acme.ProblemTypeNamespace))
+}
+
+// maxValidationFailures is the number of failed validations for one host after which a CA temporarily rejects its orders.
+const maxValidationFailures = 5
+
+// unreachableBackoff returns the retry delay after the CA failed to reach the cluster that many times in a row. The first
+// retries are quick, because the next order uses the other challenge type, a failed node may be back, or a user may be
+// fixing a firewall. Later ones are slow, because CAs allow only about five such failures per hour.
+func unreachableBackoff(failures int) time.Duration {
+	soon := []time.Duration{2 * time.Second, 20 * time.Second, time.Minute}
+	if failures <= len(soon) {
+		return soon[failures-1]
+	}
+	return backoff.Exponential(20*time.Minute, failures-len(soon), 10*time.Hour)
+}
+
+// aboutName reports whether text mentions the host or a parent domain. A rate limit error that mentions one applies to
+// that domain, not to the whole account.
+func aboutName(name, text string) bool {
+	for domain := strings.TrimPrefix(name, "*."); strings.Contains(domain, "."); _, domain, _ = strings.Cut(domain, ".") {
+		if strings.Contains(text, domain) {
+			return true
+		}
+	}
+	return false
+}

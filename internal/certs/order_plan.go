@@ -1,0 +1,266 @@
+package certs
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+	"time"
+
+	"kontiki/fsm"
+)
+
+// letsEncrypt is the default ACME directory.
+const letsEncrypt = "https://acme-v02.api.letsencrypt.org/directory"
+
+const (
+	orderLimit    = 5 * time.Minute     // an order that has no result after this long is reassigned
+	maxNewOrders  = 8                   // concurrent orders for new certificates per node
+	maxRenewals   = 2                   // concurrent renewals per node, in addition to maxNewOrders
+	keepExpired   = 7 * 24 * time.Hour  // retention of an unused certificate after it expires
+	keepUnissued  = 24 * time.Hour      // retention of an unused order
+	keepCustomers = 14 * 24 * time.Hour // retention of a customer domain without a valid certificate; then its project is asked again
+)
+
+// Seen holds the leader's observations that are not in the state. Any field may be nil.
+type Seen struct {
+	// Age is how long each order has been in progress or failed, by the leader's clock; the key "" is the cluster-wide
+	// pause. Missing entries fall back to the times in the log, which come from other nodes' clocks.
+	Age    map[string]time.Duration
+	Mended map[string]bool     // hosts whose DNS was fixed since their last failed order, which can be retried now
+	Renew  map[string]fsm.Time // renewal times suggested by the CA, by name
+}
+
+// Plan returns the certificate commands to commit at time now: removals and orders, with new certificates before
+// renewals.
+func Plan(s *fsm.State, now fsm.Time, seen Seen) []fsm.Body {
+	settings := s.Settings()
+	p := planner{state: s, now: now, seen: seen, wanted: map[string]bool{}, load: map[string]*load{}, room: fsm.MaxCertificates}
+	var names []string
+	for w := range s.WantedCertificates() {
+		if !p.wanted[w.Name] {
+			p.wanted[w.Name] = true
+			names = append(names, w.Name)
+		}
+	}
+	out := p.removals()
+	if settings.ACMEEmail == "" || !p.countNodes() {
+		return out
+	}
+	if pause := s.Cluster().ACMEPause; pause != nil && p.age("", pause.At) < pause.For.Std() {
+		return out
+	}
+	most := len(names)
+	if a := s.Cluster().ACME; a == nil || !accountOf(a, settings) {
+		most = 1 - p.inProgress // the first order creates the account
+	}
+	for _, o := range p.due(names) {
+		if most <= 0 {
+			break
+		}
+		if node := p.place(o); node != "" {
+			out = append(out, fsm.CertificateOrdered{Name: o.name, Node: node, Attempt: o.attempt + 1})
+			most--
+		}
+	}
+	return out
+}
+
+// directoryOf returns the configured ACME directory URL.
+func directoryOf(s fsm.Settings) string { return cmp.Or(s.ACMEDirectory, letsEncrypt) }
+
+// accountOf reports whether the account matches the settings.
+func accountOf(a *fsm.ACMEAccount, s fsm.Settings) bool {
+	return a.Directory == directoryOf(s) && a.Email == s.ACMEEmail
+}
+
+type planner struct {
+	state      *fsm.State
+	now        fsm.Time
+	seen       Seen
+	wanted     map[string]bool
+	nodes      []string // nodes that can place orders
+	load       map[string]*load
+	inProgress int
+	room       int // number of certificates that can still be added
+}
+
+// load counts a node's orders in progress.
+type load struct{ first, renewals int }
+
+func (l *load) of(first bool) *int {
+	if first {
+		return &l.first
+	}
+	return &l.renewals
+}
+
+// countNodes finds the nodes that can place orders and counts their load. It returns false if there are none.
+func (p *planner) countNodes() bool {
+	var ready []string
+	for n := range p.state.Nodes() {
+		if n.State == fsm.NodeReady {
+			ready = append(ready, n.ID)
+		}
+		if n.TakesWork() {
+			p.nodes = append(p.nodes, n.ID)
+		}
+		p.load[n.ID] = &load{}
+	}
+	if len(p.nodes) == 0 {
+		p.nodes = ready // all nodes are drained, but certificates are still needed
+	}
+	for id, load := range p.load {
+		for c := range p.state.CertificateOrders(id) {
+			if p.ordering(c) {
+				*load.of(!c.Issued())++
+				p.inProgress++
+			}
+		}
+	}
+	return len(p.nodes) > 0
+}
+
+// ordering reports whether an order is in progress and can still succeed.
+func (p *planner) ordering(c *fsm.Certificate) bool {
+	n := p.state.Node(c.Order.Node)
+	return n != nil && n.State == fsm.NodeReady && p.age(c.Name, c.Order.At) < orderLimit
+}
+
+// waiting reports whether the last order failed and its retry delay has not passed.
+func (p *planner) waiting(c *fsm.Certificate) bool {
+	return c.Order.Failures > 0 && c.Order.Node == "" && !p.seen.Mended[c.Name] && p.age(c.Name, c.Order.At) < pauseOf(c)
+}
+
+// pauseOf returns the retry delay after a failed order.
+func pauseOf(c *fsm.Certificate) time.Duration { return fsm.Millis(c.Order.Retry - c.Order.At).Std() }
+
+// age returns how long the order for name has been in its current state, as observed by the leader. Without an
+// observation it returns the time since at.
+func (p *planner) age(name string, at fsm.Time) time.Duration {
+	if age, known := p.seen.Age[name]; known {
+		return age
+	}
+	return fsm.Millis(p.now - at).Std()
+}
+
+// order is a certificate order that is due.
+type order struct {
+	name    string
+	attempt uint64
+	first   bool
+	until   fsm.Time // expiry of the current certificate
+}
+
+// due returns the orders to place now, most urgent first.
+func (p *planner) due(names []string) []order {
+	var out []order
+	for _, name := range names {
+		c := p.state.Certificate(name)
+		known := c != nil
+		if !known {
+			c = &fsm.Certificate{Name: name}
+		}
+		if p.ordering(c) || p.waiting(c) || c.Issued() && !p.renewable(c) || !known && p.room <= 0 || p.covered(c) { // most expensive check last
+			continue
+		}
+		if !known {
+			p.room--
+		}
+		out = append(out, order{name, c.Order.Attempt, !c.Issued(), c.NotAfter})
+	}
+	slices.SortStableFunc(out, func(a, b order) int {
+		if a.first != b.first {
+			if a.first {
+				return -1
+			}
+			return 1
+		}
+		if a.first && (a.attempt == 0) != (b.attempt == 0) { // new hosts go before hosts that have already failed
+			if a.attempt == 0 {
+				return -1
+			}
+			return 1
+		}
+		return cmp.Or(cmp.Compare(a.until, b.until), cmp.Compare(a.name, b.name))
+	})
+	return out
+}
+
+// covered reports whether a name needs no certificate from the CA, because a user uploaded one or a valid wildcard
+// covers it.
+func (p *planner) covered(c *fsm.Certificate) bool {
+	if c.Own || p.state.HasOwnCertificate(c.Name) {
+		return true
+	}
+	_, parent, _ := strings.Cut(c.Name, ".")
+	name := "*." + parent
+	if name == c.Name {
+		return false
+	}
+	w := p.state.Certificate(name)
+	if w == nil || !w.Issued() {
+		return p.wanted[name] && (w == nil || w.Order.Failures == 0) // wait for the wildcard order
+	}
+	return w.NotAfter > p.now && (p.wanted[name] || !p.renewable(w))
+}
+
+// renewable reports whether at most a third of the certificate's lifetime is left, or the CA suggests renewing it.
+func (p *planner) renewable(c *fsm.Certificate) bool {
+	life := c.NotAfter - c.NotBefore
+	at := c.NotAfter - life/3
+	if early := p.seen.Renew[c.Name]; early != 0 {
+		at = min(at, max(early, c.NotBefore+life/10)) // guard against a CA that always suggests renewal
+	}
+	return p.now >= at
+}
+
+// place returns the node with the fewest orders, or "" if all are at their limit. A retry goes to a different node if
+// possible.
+func (p *planner) place(o order) string {
+	most, best := maxRenewals, ""
+	if o.first {
+		most = maxNewOrders
+	}
+	for i := range p.nodes {
+		id := p.nodes[(i+int(o.attempt%uint64(len(p.nodes))))%len(p.nodes)]
+		if n := *p.load[id].of(o.first); n < most && (best == "" || n < *p.load[best].of(o.first)) {
+			best = id
+		}
+	}
+	if best != "" {
+		*p.load[best].of(o.first)++
+	}
+	return best
+}
+
+// removals returns commands that remove unused certificates, and customer domains that have long had no valid
+// certificate.
+func (p *planner) removals() []fsm.Body {
+	var out []fsm.Body
+	for c := range p.state.Certificates() {
+		p.room--
+		if p.wanted[c.Name] && p.state.Abandoned(c) {
+			out = append(out, fsm.CertificateRemove{Name: c.Name})
+			continue
+		}
+		valid, keep := max(c.NotAfter, c.CreatedAt), keepUnissued
+		if c.Own || p.now < after(valid, keep) {
+			continue // too recent to remove in any case; skips the costlier checks
+		}
+		needed := p.wanted[c.Name] && !p.covered(c)
+		switch {
+		case needed && c.Project == "":
+			continue
+		case needed:
+			keep = keepCustomers
+		case c.Issued():
+			keep = keepExpired
+		}
+		if p.now >= after(valid, keep) {
+			out = append(out, fsm.CertificateRemove{Name: c.Name})
+		}
+	}
+	return out
+}
+
+func after(t fsm.Time, d time.Duration) fsm.Time { return t + fsm.Time(d.Milliseconds()) }

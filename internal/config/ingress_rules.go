@@ -1,0 +1,163 @@
+package config
+
+import (
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+
+	"kontiki/fsm"
+)
+
+// parseHTTPS parses the value of the https key. It accepts true and false, which some editors write for on and off.
+func parseHTTPS(s string) (fsm.HTTPSMode, error) {
+	switch s {
+	case "true":
+		return fsm.HTTPSOn, nil
+	case "false":
+		return fsm.HTTPSOff, nil
+	}
+	return oneOf(fsm.HTTPSOn, fsm.HTTPSOff, fsm.HTTPSOnly)(s)
+}
+
+// redirects reads a list of {from, to, status} entries, or a mapping of sources to destinations.
+func redirects(d *decoder, it *item) error {
+	all := []fsm.Redirect{}
+	switch it.form {
+	case mapping:
+		for _, e := range it.entries {
+			if userOwn(e.key) && !strings.ContainsAny(e.key, "./") { // a key with a dot or slash is a host or path, even if it begins with x-
+				continue
+			}
+			d.line, d.below = e.line, e.key
+			to, err := d.scalar(e.value)
+			if err != nil {
+				return err
+			}
+			all = append(all, fsm.Redirect{From: e.key, To: to})
+		}
+	case list:
+		for _, sub := range it.items {
+			r, err := d.redirect(sub)
+			if err != nil {
+				return err
+			}
+			all = append(all, r)
+		}
+	default:
+		return invalid("write from: to, or a list of {from: /old, to: /new}", "is %s", it.form)
+	}
+	d.below = ""
+	edge(d.p).Redirects = all
+	d.warnAboutHosts(all)
+	return nil
+}
+
+// warnAboutHosts warns about redirects from hosts that are not routed to the project. It runs after domains is decoded.
+func (d *decoder) warnAboutHosts(all []fsm.Redirect) {
+	domains := d.p.Spec.Domains
+	for _, r := range all {
+		host, _, _ := strings.Cut(r.From, "/")
+		if host != "" && len(domains) > 0 && !slices.Contains(domains, host) && !strings.HasPrefix(host, d.p.Name+".") {
+			d.warn(fmt.Sprintf("the redirect from %s works only if that host is routed to the project: add %s to domains", r.From, host))
+		}
+	}
+}
+
+func (d *decoder) redirect(it *item) (r fsm.Redirect, err error) {
+	const hint = "write {from: /old, to: /new, status: 301}"
+	if d.line = it.line; it.form != mapping {
+		return r, invalid(hint, "a redirect is %s", it.form)
+	}
+	for _, e := range it.entries {
+		if d.line = e.line; userOwn(e.key) {
+			continue
+		}
+		if !slices.Contains([]string{"from", "to", "status"}, e.key) {
+			return r, invalid(hint, "a redirect has the unknown key %q", e.key)
+		}
+		s, err := d.scalar(e.value)
+		if err != nil {
+			return r, err
+		}
+		switch e.key {
+		case "from":
+			r.From = s
+		case "to":
+			r.To = s
+		default:
+			if r.Status, err = strconv.Atoi(s); err != nil || r.Status == 0 {
+				return r, invalid("use 301, 302, 303, 307 or 308", "invalid redirect status %q", s)
+			}
+		}
+	}
+	if r.From == "" || r.To == "" {
+		return r, invalid(hint, "a redirect requires from and to")
+	}
+	return r, nil
+}
+
+// headers reads header names and values, for all paths or grouped by path. Names that begin with x- are headers here,
+// not ignored keys.
+func headers(d *decoder, it *item) error {
+	if it.form != mapping {
+		return invalid("write headers as Name: value, optionally nested under a path", "is %s", it.form)
+	}
+	everywhere, all := fsm.HeaderRule{Path: "/*", Set: map[string]string{}}, []fsm.HeaderRule{}
+	for _, e := range it.entries {
+		if strings.HasPrefix(e.key, "/") {
+			set, err := d.texts(e)
+			if err != nil {
+				return err
+			}
+			all = append(all, fsm.HeaderRule{Path: e.key, Set: set})
+			continue
+		}
+		var err error
+		d.below = e.key
+		if everywhere.Set[e.key], err = d.scalar(e.value); err != nil {
+			return err
+		}
+	}
+	if len(everywhere.Set) > 0 {
+		all = append([]fsm.HeaderRule{everywhere}, all...)
+	}
+	d.below = ""
+	edge(d.p).Headers = all
+	return nil
+}
+
+// texts reads a mapping with arbitrary keys.
+func (d *decoder) texts(e entry) (map[string]string, error) {
+	d.line, d.below = e.line, e.key
+	if e.value.form != mapping {
+		return nil, errForm(e.value, mapping)
+	}
+	all := map[string]string{}
+	for _, sub := range e.value.entries {
+		d.line, d.below = sub.line, join(e.key, sub.key)
+		s, err := d.scalar(sub.value)
+		if err != nil {
+			return nil, err
+		}
+		all[sub.key] = s
+	}
+	d.below = ""
+	return all, nil
+}
+
+// users reads usernames and password hashes. "$$", as Compose requires it, is read as "$"; no hash contains "$$".
+func users(d *decoder, it *item) error {
+	if it.form != mapping {
+		return invalid("write the user's name, a colon and the hash that kontiki hash-password prints", "is %s", it.form)
+	}
+	all, err := d.texts(entry{line: it.line, value: it})
+	if err != nil {
+		return err
+	}
+	for name, hash := range all {
+		all[name] = strings.ReplaceAll(hash, "$$", "$")
+	}
+	orNew(&edge(d.p).Access).Users = all
+	return nil
+}

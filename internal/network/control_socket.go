@@ -1,0 +1,116 @@
+package network
+
+import (
+	"bytes"
+	"context"
+	"crypto/ecdh"
+	"crypto/rand"
+	"crypto/sha256"
+	"encoding/base64"
+	"encoding/hex"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"net"
+	"os"
+	"path/filepath"
+	"time"
+
+	"kontiki/internal/base/disk"
+)
+
+// The node, the router and the guard share a directory. The node writes the plan and the private key there. The other two
+// each listen on a Unix socket in it: a connection makes them apply the plan, and they respond with their Status. Only the
+// node's user and root can enter the directory.
+const (
+	PlanFile = "plan.json"
+	KeyFile  = "wireguard.key"
+)
+
+// Status is the state of a router or a guard.
+type Status struct {
+	Plan  string `json:"plan"`            // digest of the plan that is in effect
+	Error string `json:"error,omitempty"` // why the newest plan is not in effect
+	// Restored is the time at which missing rules were last restored.
+	Restored time.Time `json:"restored,omitzero"`
+
+	// Tunnel is the WireGuard implementation in use, "kernel" or "userspace", or "" if no peer needs one.
+	Tunnel      string   `json:"tunnel,omitempty"`
+	TunnelError string   `json:"tunnel_error,omitempty"`
+	Unreachable []string `json:"unreachable,omitempty"` // IDs of the peers that do not respond to probes
+}
+
+// Digest identifies the content of a plan file.
+func Digest(plan []byte) string {
+	sum := sha256.Sum256(plan)
+	return hex.EncodeToString(sum[:])
+}
+
+// WritePlan replaces the plan in dir, and returns its digest.
+func WritePlan(dir string, p *Plan) (string, error) {
+	encoded, err := json.Marshal(p)
+	if err != nil {
+		return "", fmt.Errorf("encode the network plan: %w", err)
+	}
+	path := filepath.Join(dir, PlanFile)
+	if current, err := os.ReadFile(path); err == nil && bytes.Equal(current, encoded) {
+		return Digest(encoded), nil
+	}
+	// The file is not synced to disk: after a crash, the guard blocks all containers until the node has written the
+	// plan again.
+	if err = os.WriteFile(path+".new", encoded, 0o600); err == nil {
+		err = os.Rename(path+".new", path)
+	}
+	if err != nil {
+		return "", disk.Error(err, "write the network plan")
+	}
+	return Digest(encoded), nil
+}
+
+// syncTimeout limits how long a router or guard may take to apply a plan.
+const syncTimeout = 20 * time.Second
+
+// Sync makes the router or guard that listens on the socket in dir apply the current plan, and returns its status.
+func Sync(ctx context.Context, dir, socket string) (status Status, err error) {
+	ctx, cancel := context.WithTimeout(ctx, syncTimeout)
+	defer cancel()
+	d, err := os.Open(dir)
+	if err != nil {
+		return status, err
+	}
+	defer d.Close()
+	// The full path may exceed the 108 bytes of a socket address.
+	conn, err := new(net.Dialer).DialContext(ctx, "unix", fmt.Sprintf("/proc/self/fd/%d/%s", d.Fd(), socket))
+	if err != nil {
+		return status, fmt.Errorf("connect to %s: %w", socket, errors.Unwrap(err))
+	}
+	defer conn.Close()
+	defer context.AfterFunc(ctx, func() { _ = conn.Close() })()
+	if err := json.NewDecoder(conn).Decode(&status); err != nil {
+		return status, fmt.Errorf("read from %s: %w", socket, err)
+	}
+	return status, nil
+}
+
+// EnsureKey creates dir and the node's WireGuard key in it if necessary, and returns the public key.
+func EnsureKey(dir string) (string, error) {
+	if err := os.MkdirAll(dir, 0o700); err != nil {
+		return "", fmt.Errorf("create the network directory: %w", err)
+	}
+	path := filepath.Join(dir, KeyFile)
+	stored, err := os.ReadFile(path)
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return "", fmt.Errorf("read the WireGuard key: %w", err)
+	}
+	key, err := ecdh.X25519().NewPrivateKey(stored)
+	if err != nil { // missing or truncated; the peers learn the new key from the state
+		if key, err = ecdh.X25519().GenerateKey(rand.Reader); err == nil {
+			err = disk.Replace(path, key.Bytes())
+		}
+	}
+	if err != nil {
+		return "", fmt.Errorf("create the WireGuard key: %w", err)
+	}
+	return base64.StdEncoding.EncodeToString(key.PublicKey().Bytes()), nil
+}

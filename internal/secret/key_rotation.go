@@ -1,0 +1,253 @@
+package secret
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"kontiki/api"
+	"kontiki/errs"
+	"kontiki/fsm"
+	"kontiki/internal/base/fault"
+)
+
+const (
+	rotateTimeout  = 30 * time.Second // timeout from generating a key to activating it; far shorter than dropKeyAfter
+	resealInterval = time.Minute
+	// The maximum size of the old and new boxes in one command, and the number of concurrent commands.
+	resealBytes = 96 << 10
+	resealBatch = 16
+)
+
+// sealedObject is an object of the state with its sealed values by name.
+type sealedObject struct {
+	object string // the object's name in fsm.SecretReseal
+	values map[string]fsm.Sealed
+	scope  func(name string) string
+}
+
+// sealedObjects visits everything in the state that has sealed values.
+func sealedObjects(s *fsm.State) func(yield func(sealedObject) bool) {
+	single := func(object, scope string, v fsm.Sealed) sealedObject {
+		return sealedObject{object, map[string]fsm.Sealed{"": v}, func(string) string { return scope }}
+	}
+	return func(yield func(sealedObject) bool) {
+		for p := range s.Projects("") {
+			if len(p.Env) > 0 && !yield(sealedObject{"project:" + p.Name, p.Env, scopeEnv}) {
+				return
+			}
+			if p.Hook != nil && !yield(single("hook:"+p.Name, scopeHook(p.Name), p.Hook.Secret)) {
+				return
+			}
+		}
+		for d := range s.Deployments("") {
+			if len(d.Spec.Env) > 0 && !yield(sealedObject{"deployment:" + d.ID, d.Spec.Env, scopeEnv}) {
+				return
+			}
+		}
+		for c := range s.Credentials() {
+			if !yield(single("credential:"+c.Name, scopeCredential(c.Name), c.Secret)) {
+				return
+			}
+		}
+		for c := range s.Certificates() {
+			if c.Issued() && !yield(single("certificate:"+c.Name, ScopeCertificate(c.Name), c.Key)) {
+				return
+			}
+		}
+		for c := range s.Channels() {
+			if len(c.Secrets) > 0 && !yield(sealedObject{"channel:" + c.Name, c.Secrets, func(string) string { return ScopeChannel(c.Name) }}) {
+				return
+			}
+		}
+		c := s.Cluster()
+		if c == nil {
+			return
+		}
+		for _, a := range c.Authorities {
+			if !yield(single("authority:"+a.Fingerprint, ScopeAuthority, a.Key)) {
+				return
+			}
+		}
+		if c.ACME != nil {
+			yield(single("acme:", ScopeACME, c.ACME.Key))
+		}
+	}
+}
+
+// neededKeys returns the current key and all keys that a value is sealed with.
+func neededKeys(s *fsm.State) map[string]bool {
+	needed := map[string]bool{}
+	if c := s.Cluster(); c != nil && c.SecretKey != "" {
+		needed[c.SecretKey] = true
+	}
+	for o := range sealedObjects(s) {
+		for _, v := range o.values {
+			needed[v.Key] = true
+		}
+	}
+	return needed
+}
+
+// Rotate generates a key, sends it to a majority of the nodes, activates it and re-encrypts the state with it, on
+// behalf of actor. The leader retries any remaining values within a minute. Nodes delete the old key once it has been
+// unused for an hour. errs.Unavailable means that too few nodes received the key and nothing has changed.
+func (s *Sealer) Rotate(ctx context.Context, actor string) (api.SecretsRotated, error) {
+	id, err := s.newKey(ctx, actor)
+	if err != nil {
+		return api.SecretsRotated{}, fmt.Errorf("rotate the key: %w", err)
+	}
+	resealed, err := s.resealAll(ctx, id, 0)
+	if err != nil {
+		s.cfg.Logger.Warn("some values are not encrypted with the new key yet; the leader will retry", "key", id, "error", err)
+	}
+	return api.SecretsRotated{Key: id, Resealed: resealed}, nil
+}
+
+// newKey generates, distributes and activates a key. If it fails halfway, the unused key is deleted later.
+func (s *Sealer) newKey(ctx context.Context, actor string) (string, error) {
+	ctx, cancel := context.WithTimeout(ctx, rotateTimeout)
+	defer cancel()
+	id, err := s.cfg.Keys.Make()
+	if err != nil {
+		return "", err
+	}
+	if err := s.distribute(ctx, id); err != nil {
+		return "", err
+	}
+	if err := fault.Point("secret.rotate.before"); err != nil {
+		return "", err
+	}
+	if _, err := s.cfg.Propose(ctx, fsm.NewCommand(fsm.SecretKey{Key: id}, actor)); err != nil {
+		return "", err
+	}
+	return id, fault.Point("secret.rotate.after")
+}
+
+// Lead runs on the leader. It creates the first key of a cluster that predates encryption, and re-encrypts values that
+// still use an old key because a rotation was interrupted or the value was in flight during one.
+func (s *Sealer) Lead(ctx context.Context, term uint64) {
+	tick := time.NewTicker(resealInterval)
+	defer tick.Stop()
+	for {
+		if err := s.leadOnce(ctx, term); err != nil && ctx.Err() == nil {
+			s.cfg.Logger.Warn("some values are not encrypted with the current key", "term", term, "error", err)
+		}
+		select {
+		case <-tick.C:
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+func (s *Sealer) leadOnce(ctx context.Context, term uint64) error {
+	c := s.cfg.State().Cluster()
+	if c == nil {
+		return nil
+	}
+	if c.SecretKey == "" {
+		_, err := s.newKey(ctx, fsm.NodeActor(s.cfg.Node))
+		return err
+	}
+	count, err := s.resealAll(ctx, c.SecretKey, term)
+	if count > 0 {
+		s.cfg.Logger.Info("re-encrypted values with the current key", "key", c.SecretKey, "values", count, "term", term)
+	}
+	return err
+}
+
+// resealAll re-encrypts with key all values that use other keys and returns their number. It skips values that cannot
+// be decrypted and reports them in the error. If term is not 0, the commands apply only in that term.
+func (s *Sealer) resealAll(ctx context.Context, key string, term uint64) (int, error) {
+	if err := s.need(ctx, key); err != nil {
+		return 0, err
+	}
+	count, failed := 0, []error(nil)
+	var batch []fsm.SecretReseal
+	flush := func() {
+		done, err := s.commitReseals(ctx, batch, term)
+		count, batch = count+done, batch[:0]
+		failed = append(failed, err)
+	}
+	for o := range sealedObjects(s.cfg.State()) {
+		bodies, err := s.resealed(ctx, o, key)
+		failed = append(failed, err)
+		for _, b := range bodies {
+			if batch = append(batch, b); len(batch) == resealBatch {
+				flush()
+			}
+		}
+		if ctx.Err() != nil {
+			return count, ctx.Err()
+		}
+	}
+	flush()
+	return count, errors.Join(failed...)
+}
+
+// resealed returns the commands that re-encrypt an object's values with key, if any are needed.
+func (s *Sealer) resealed(ctx context.Context, o sealedObject, key string) ([]fsm.SecretReseal, error) {
+	var out []fsm.SecretReseal
+	var failed []error
+	size := resealBytes
+	for _, name := range slices.Sorted(maps.Keys(o.values)) {
+		old := o.values[name]
+		if old.Key == key {
+			continue
+		}
+		value, err := s.OpenSecret(ctx, o.scope(name), old)
+		if err != nil {
+			failed = append(failed, fmt.Errorf("%s: %w", o.object, err))
+			continue
+		}
+		sealed, err := s.seal(key, o.scope(name), value)
+		if err != nil {
+			return out, err
+		}
+		if size += len(old.Box) + len(sealed.Box); size > resealBytes {
+			size = len(old.Box) + len(sealed.Box)
+			out = append(out, fsm.SecretReseal{Object: o.object})
+		}
+		last := &out[len(out)-1]
+		last.Values = append(last.Values, fsm.Reseal{Name: name, Old: old, New: sealed})
+	}
+	return out, errors.Join(failed...)
+}
+
+// commitReseals proposes the commands concurrently, so that they share log entries, and returns the number of values
+// committed.
+func (s *Sealer) commitReseals(ctx context.Context, bodies []fsm.SecretReseal, term uint64) (int, error) {
+	if len(bodies) == 0 {
+		return 0, nil
+	}
+	if err := fault.Point("secret.reseal.before"); err != nil {
+		return 0, err
+	}
+	failed := make([]error, len(bodies))
+	var wg sync.WaitGroup
+	for i, b := range bodies {
+		wg.Go(func() {
+			cmd := fsm.NewCommand(b, fsm.NodeActor(s.cfg.Node))
+			cmd.Term = term
+			if _, err := s.cfg.Propose(ctx, cmd); err != nil {
+				failed[i] = fmt.Errorf("%s: %w", b.Object, err)
+			}
+		})
+	}
+	wg.Wait()
+	count := 0
+	for i, err := range failed {
+		switch {
+		case err == nil:
+			count += len(bodies[i].Values)
+		case errs.CodeOf(err) == errs.NotFound:
+			failed[i] = nil // it was deleted meanwhile
+		}
+	}
+	return count, errors.Join(append(failed, fault.Point("secret.reseal.after"))...)
+}

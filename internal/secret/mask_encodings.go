@@ -1,0 +1,95 @@
+package secret
+
+import (
+	"bytes"
+	"encoding/base64"
+	"encoding/json"
+	"net/url"
+	"strconv"
+	"strings"
+)
+
+// addNeedles adds the strings to search for in order to mask value.
+func addNeedles(needles map[string]bool, value string) {
+	parts := []string{value}
+	for line := range strings.Lines(value) {
+		parts = append(parts, strings.TrimSpace(line))
+	}
+	for _, part := range parts {
+		if len(part) < minSecretLength || strings.TrimSpace(part) == "" {
+			continue
+		}
+		for _, form := range forms(part) {
+			if len(form) >= minSecretLength {
+				needles[form] = true
+			}
+		}
+	}
+}
+
+// forms returns the encodings in which programs commonly print a value. The dumps type handles hex encodings.
+func forms(value string) []string {
+	out := []string{value, strconv.Quote(value), url.QueryEscape(value), url.PathEscape(value), url.User(value).String()}
+	out[1] = out[1][1 : len(out[1])-1]
+	for _, escaped := range out[2:5] {
+		out = append(out, lowerEscapes(escaped))
+	}
+	for _, html := range []bool{true, false} {
+		out = append(out, inJSON(value, html))
+	}
+	for _, enc := range []*base64.Encoding{base64.StdEncoding, base64.URLEncoding} {
+		out = append(out, enc.EncodeToString([]byte(value)))
+		for shift := range 3 {
+			out = append(out, inBase64(enc, value, shift))
+		}
+	}
+	for _, size := range []int{57, 48} { // base64 wraps lines at 76 characters, openssl at 64
+		for _, part := range broken(value, size) {
+			out = append(out, base64.StdEncoding.EncodeToString([]byte(part)))
+		}
+	}
+	return out
+}
+
+// broken splits a value into the size-byte chunks that an encoder writes per line. If the last chunk is too short to
+// search for, it is returned joined to the previous one, as in unwrapped output.
+func broken(value string, size int) []string {
+	var parts []string
+	for ; len(value) >= size+minSecretLength; value = value[size:] {
+		parts = append(parts, value[:size])
+	}
+	if len(value) > size {
+		parts = append(parts, value[:size])
+	}
+	return append(parts, value)
+}
+
+// lowerEscapes converts %2F to %2f, as some programs write it.
+func lowerEscapes(escaped string) string {
+	b := []byte(escaped)
+	for i := 0; i+2 < len(b); i++ {
+		if b[i] == '%' {
+			copy(b[i+1:i+3], bytes.ToLower(b[i+1:i+3]))
+		}
+	}
+	return string(b)
+}
+
+// inJSON returns value as a JSON string without the quotes.
+func inJSON(value string, escapeHTML bool) string {
+	var b bytes.Buffer
+	e := json.NewEncoder(&b)
+	e.SetEscapeHTML(escapeHTML)
+	_ = e.Encode(value) // encoding a string into a buffer never fails
+	text := strings.TrimSuffix(b.String(), "\n")
+	return text[1 : len(text)-1]
+}
+
+// inBase64 returns the base64 characters that depend only on value when it follows shift other bytes (modulo 3), like a
+// password in an HTTP basic authentication header.
+func inBase64(enc *base64.Encoding, value string, shift int) string {
+	digits := enc.WithPadding(base64.NoPadding).EncodeToString(append(make([]byte, shift), value...))
+	from := (shift*8 + 5) / 6
+	to := (shift + len(value)) * 8 / 6
+	return digits[from:to]
+}

@@ -1,0 +1,58 @@
+package source
+
+import (
+	"fmt"
+	"path"
+
+	"kontiki/errs"
+)
+
+// otherTools maps the marker files of other tools to an explanation and a hint, for trees that cannot be deployed. The
+// first match wins.
+var otherTools = []struct {
+	files      []string
+	what, next string
+}{
+	{[]string{"netlify.toml", "vercel.json", "firebase.json", "wrangler.toml", "amplify.yml"}, "is for a platform that builds the site, and Kontiki builds only with a Dockerfile", ""},
+	{[]string{"Procfile", "app.json", "heroku.yml", "project.toml", "nixpacks.toml", "railway.json", "railway.toml"}, "is for a platform that builds without a Dockerfile",
+		"add a Dockerfile that builds the application and starts it with the same command"},
+	{[]string{"fly.toml", "render.yaml", "captain-definition", "Chart.yaml", "kustomization.yaml"}, "is for another platform, and Kontiki does not read it",
+		"add a Dockerfile, or deploy the image that it names with kontiki deploy --image"},
+	{[]string{"hugo.toml", "hugo.yaml", "_config.yml", "mkdocs.yml", "conf.py", "book.toml"}, "shows that this is the source of a site, which is not built yet", ""},
+	{[]string{packageFile, "deno.json"}, "shows that this is the source of an application or a site, which is not built yet",
+		""},
+	{[]string{"go.mod", "requirements.txt", "pyproject.toml", "Pipfile", "manage.py", "Gemfile", "composer.json", "index.php", "pom.xml", "build.gradle", "build.gradle.kts",
+		"Cargo.toml", "mix.exs", "Package.swift"}, "shows that this is an application, and Kontiki builds those with a Dockerfile", "add a Dockerfile that builds and starts it"},
+}
+
+// nothing returns the error for a tree that has nothing to deploy.
+func (s Survey) nothing() error {
+	for _, known := range otherTools {
+		for _, name := range known.files {
+			if !s.has(path.Join(s.Root, name)) {
+				continue
+			}
+			next := known.next
+			if next == "" {
+				next = s.builtSite() + "; or add a Dockerfile that builds and serves it"
+			}
+			return errs.New(errs.NoIndex, "nothing to deploy: there is no %s and no %s, and %s %s", defaultDockerfile, indexFile, name, known.what).WithHint("%s", next)
+		}
+	}
+	return errs.New(errs.NoIndex, "nothing to deploy: looked for %s and %s %s", defaultDockerfile, indexFile, s.found()).
+		WithHint("add one of these files, or edit %s and set build.dockerfile (the Dockerfile's path) or build.output (the site's directory)", ProjectFile)
+}
+
+// Warnings returns the problems that can be detected before a folder is uploaded: there is nothing to deploy, or the
+// result would not work.
+func (s Survey) Warnings(dockerfile, output string) []string {
+	kind, err := s.Decide(dockerfile, output)
+	if err != nil {
+		e := errs.From(err)
+		return []string{fmt.Sprintf("%s: %s", e.Message, e.Hint)}
+	}
+	if said := s.UnbuiltWarning(output); kind == KindSite && said != "" {
+		return []string{said}
+	}
+	return nil
+}
