@@ -17,8 +17,8 @@ type Alert struct {
 	Hint     string `json:"hint,omitempty"`
 	BeganAt  Time   `json:"began_at"`
 	EndedAt  Time   `json:"ended_at,omitzero"` // 0 while the alert is firing
-	// Told is the highest severity that channels were notified of, or "" for none. They are notified again when the
-	// alert is resolved, but not when its severity drops.
+	// Told is the highest severity that channels were notified of, or "" if they were not notified. Channels are
+	// notified again when the alert is resolved, but not when its severity drops.
 	Told string `json:"told,omitempty"`
 	Indexes
 }

@@ -12,7 +12,7 @@ type Backup struct {
 	To   string `json:"to"`   // destination, in the format of the backup_to setting
 	// Service is the URL of the destination's S3 service; "" for a directory.
 	Service string `json:"service,omitempty"`
-	// Left lists files that may have been left behind, or may still be written, by nodes whose attempts were abandoned.
+	// Left lists the files of abandoned attempts. Their nodes may have left them behind, or may still be writing them.
 	Left []string `json:"left,omitempty"`
 	// At is when the backup was scheduled, by the clock of the leader at the time.
 	At    Time        `json:"at"`
@@ -32,7 +32,8 @@ type Backup struct {
 	FailedAt Time   `json:"failed_at,omitzero"`
 	Message  string `json:"message,omitempty"`
 	Hint     string `json:"hint,omitempty"`
-	// Former marks a backup of the cluster that this one was restored or recovered from. It is never removed.
+	// Former marks a backup of the cluster that this cluster was restored or recovered from. Such a backup is never
+	// removed.
 	Former bool `json:"former,omitzero"`
 	Indexes
 }
@@ -139,7 +140,8 @@ func (s *State) NextBackup(now Time) Time {
 	return first + ((at-first)/every+1)*every
 }
 
-// BackupDue returns the deadline for the next complete backup, including some time to create it; 0 without a schedule.
+// BackupDue returns the deadline for the next complete backup, which allows time to create the backup. It returns 0 if
+// there is no schedule.
 func (s *State) BackupDue() Time {
 	c := s.Cluster()
 	if c == nil || c.Backups.Every == 0 {

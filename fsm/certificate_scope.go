@@ -67,8 +67,9 @@ func (s *State) CoveredHosts(names []string) []string {
 	return hosts
 }
 
-// Abandoned reports whether c was uploaded for projects that no longer have any of its hosts, and is stored under a host that
-// has changed owner. It then only prevents a certificate from being ordered for that host.
+// Abandoned reports whether the uploaded certificate c is obsolete: the projects it was uploaded for no longer own any
+// of its hosts, and the host it is stored under has a new owner. Its only remaining effect is to block the ordering of
+// a certificate for that host.
 func (s *State) Abandoned(c *Certificate) bool {
 	inUse := func(host string) bool { return s.use(c, host) != useNever }
 	return !inUse(c.Name) && !slices.ContainsFunc(s.CoveredHosts(c.Hosts), inUse)

@@ -21,7 +21,7 @@ const (
 // The event types that a channel can subscribe to.
 const (
 	EventsAlerts   = "alerts"   // alerts that fire, escalate or are resolved
-	EventsDeployed = "deployed" // deployments that go live, and their failures afterwards
+	EventsDeployed = "deployed" // deployments that go live, and later failures of those deployments
 	EventsFailed   = "failed"   // deployments that failed
 )
 
@@ -151,8 +151,8 @@ func (t *tx) leave(c *Channel, n Notice) {
 	}
 }
 
-// notifyActiveAlerts notifies a new or changed channel of the firing alerts that it has not received yet, because it will be
-// notified when they are resolved.
+// notifyActiveAlerts sends a new or changed channel the firing alerts that it has not received yet. Otherwise the
+// channel would be told that an alert was resolved without ever being told that it fired.
 func (t *tx) notifyActiveAlerts(c, before *Channel) {
 	for _, a := range collect(t.state().OpenAlerts()) {
 		if n := a.notice(NoticeAlert); a.Told != "" && c.wants(n) && (before == nil || !before.wants(n)) {

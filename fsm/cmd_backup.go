@@ -129,7 +129,7 @@ func applyBackupAsk(t *tx, cmd Command, b BackupAsk) (any, error) {
 	return next, nil
 }
 
-// place updates a backup that is not running to the currently configured destination.
+// place points a backup that is not running at the currently configured destination.
 func (t *tx) place(b *Backup) {
 	if s := t.state().Settings().BackupSettings; s.BackupTo != "" {
 		b.To, b.Service = s.BackupTo, t.state().backupService(s)

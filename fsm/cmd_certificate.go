@@ -9,7 +9,7 @@ import (
 )
 
 // CertificateOrdered is the leader's assignment of a certificate order to a node. Attempt must be one more than the
-// certificate's last attempt, so that two leaders cannot both assign one.
+// certificate's last attempt, so that two leaders cannot both assign an order.
 type CertificateOrdered struct {
 	Name    string `cbor:"name"`
 	Node    string `cbor:"node"`
@@ -96,8 +96,8 @@ type ACMEAccountSet struct {
 // Kind implements Body.
 func (ACMEAccountSet) Kind() Kind { return "acme.account" }
 
-// Limits on certificates. Each on-demand TLS host counts as one. If a project approves every host, anyone can add
-// such hosts, so they have a lower limit that leaves room for configured domains.
+// Limits on certificates. Each on-demand TLS host counts as one certificate. If a project approves every host, anyone
+// can add such hosts, so they have a lower limit that leaves room for configured domains.
 const (
 	MaxCertificates = 10_000
 	maxCustomers    = MaxCertificates - 1000

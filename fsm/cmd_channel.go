@@ -10,8 +10,8 @@ import (
 
 // ChannelSet creates or replaces a channel. Its pending notifications are kept.
 type ChannelSet struct {
-	// From is the CreateIndex of the channel being replaced, or 0 for a new one. It ensures that the channel changed is
-	// the one that the caller was authorized for, not another with the same name.
+	// From is the CreateIndex of the channel being replaced, or 0 for a new channel. It ensures that the command
+	// changes the channel that the caller was authorized for, and not a different channel with the same name.
 	From    uint64            `cbor:"from,omitempty"`
 	Name    string            `cbor:"name"`
 	Project string            `cbor:"project,omitempty"`

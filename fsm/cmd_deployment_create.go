@@ -166,7 +166,7 @@ func (t *tx) room(project string) ([]*Deployment, error) {
 	return own, nil
 }
 
-// supersedeQueued cancels the project's older queued deployments. The newer one takes their position in the queue.
+// supersedeQueued cancels the project's older queued deployments. The new deployment takes their position in the queue.
 func (t *tx) supersedeQueued(older []*Deployment, newer *Deployment) {
 	for _, q := range older {
 		if q.Preview {

@@ -12,7 +12,7 @@ import (
 type DeploymentRollback struct {
 	ID        string `cbor:"id"` // ULID of the new deployment, chosen by the proposer
 	Project   string `cbor:"project"`
-	Target    string `cbor:"target,omitempty"` // deployment ID; "" for the previously live one
+	Target    string `cbor:"target,omitempty"` // deployment ID; "" selects the previous live deployment
 	Automatic bool   `cbor:"automatic,omitempty"`
 	Reason    string `cbor:"reason,omitempty"` // reason for the rollback, shown in the timeline
 	// From is the deployment that failed. If it is set, the rollback is rejected when a different deployment is live.
@@ -173,7 +173,7 @@ func (s *State) runnable(d *Deployment) bool {
 }
 
 // RollbackInto returns the queued or running rollback that needs the deployment's artifact, or nil. The artifact is not
-// garbage collected while there is one.
+// garbage collected while such a rollback exists.
 func (s *State) RollbackInto(id string) *Deployment {
 	for _, status := range []Status{StatusRunning, StatusQueued} {
 		for d := range s.DeploymentsIn(status) {
@@ -188,97 +188,4 @@ func (s *State) RollbackInto(id string) *Deployment {
 		}
 	}
 	return nil
-}
-
-// DeploymentCollect garbage collects a deployment's artifact and orders nodes to remove their copies.
-type DeploymentCollect struct {
-	ID     string `cbor:"id"`
-	Reason string `cbor:"reason"`
-}
-
-// Kind implements Body.
-func (DeploymentCollect) Kind() Kind { return "deployment.collect" }
-
-func init() {
-	register(true, applyDeploymentCollect, func(b DeploymentCollect) string { return b.ID })
-}
-
-func applyDeploymentCollect(t *tx, _ Command, b DeploymentCollect) (any, error) {
-	d := t.state().Deployment(b.ID)
-	if d == nil {
-		return nil, notFound("deployment", b.ID)
-	}
-	if err := d.collectable(t.state()); err != nil {
-		return nil, err
-	}
-	t.collect(d, b.Reason)
-	return nil, nil
-}
-
-func (t *tx) collect(d *Deployment, reason string) {
-	c := d.clone()
-	c.Collected, c.WantedAt = true, 0
-	t.event(c, "", "collected: "+reason)
-	put(t, tableDeployments, c, &c.Indexes)
-	t.orderCleanups(c, t.havingOf(c), reason)
-	if c.IsParent() {
-		t.collectMembers(c, reason)
-	}
-}
-
-// collectable returns nil if the deployment may be garbage collected, and otherwise the reason.
-func (d *Deployment) collectable(s *State) error {
-	switch {
-	case d.Collected:
-		return errs.New(errs.Exists, "deployment %s was already garbage collected", d.ID)
-	case d.IsChild():
-		return errs.New(errs.Conflict, "%s is a service, which is collected with the last deployment that includes it", d.ID)
-	case d.Status != StatusSuperseded && d.Status != StatusPreview:
-		return errs.New(errs.Conflict, "deployment %s is %s and cannot be garbage collected", d.ID, d.Status)
-	}
-	if r := s.RollbackInto(d.ID); r != nil {
-		return errs.New(errs.Conflict, "rollback %s still needs deployment %s", r.ID, d.ID)
-	}
-	return nil
-}
-
-// havingOf returns the nodes that may have data of the deployment: those that worked on it or serve it. For an image it
-// includes every node with a Docker engine, because the state does not record a node that ran a replica added later,
-// once that replica has been retired.
-func (t *tx) havingOf(d *Deployment) []string {
-	var nodes []string
-	for _, x := range d.Steps {
-		if x.Node != "" {
-			nodes = with(nodes, x.Node)
-		}
-	}
-	for _, i := range d.Instances {
-		nodes = with(nodes, i.Node)
-	}
-	for n := range t.state().Nodes() {
-		if d.IsImage() && n.HasDocker() {
-			nodes = with(nodes, n.ID)
-		}
-	}
-	return nodes
-}
-
-// orderCleanups orders each of the nodes that is still a member to remove its data of the deployment.
-func (t *tx) orderCleanups(d *Deployment, nodes []string, reason string) {
-	for _, n := range nodes {
-		t.orderOnce(&Repair{Kind: RepairCleanup, Node: n, Project: d.Project, Deployment: d.ID, Reason: reason})
-	}
-}
-
-// orderOnce orders a repair, unless the node is not a member or already has the same repair pending.
-func (t *tx) orderOnce(r *Repair) {
-	if t.state().Node(r.Node) != nil && !slices.ContainsFunc(collect(t.state().PendingRepairs(r.Node)), r.same) {
-		t.order(r)
-	}
-}
-
-// same reports whether two repairs request the same work from the same node.
-func (r *Repair) same(o *Repair) bool {
-	return r.Node == o.Node && r.Kind == o.Kind && r.Project == o.Project && r.Deployment == o.Deployment &&
-		r.Digest == o.Digest && r.Object == o.Object
 }

@@ -121,7 +121,7 @@ func applyDeploymentStart(t *tx, _ Command, b DeploymentStart) (any, error) {
 	}
 	c := d.clone()
 	c.Status, c.StartedAt, c.StartedIndex, c.Builder, c.Targets = StatusRunning, t.now, t.index, b.Builder, targets
-	if err := s.CheckStateful(c); err != nil { // the live deployment may have changed since this one was queued
+	if err := s.CheckStateful(c); err != nil { // the live deployment may have changed while this deployment was queued
 		t.giveUp(c, "", errs.From(err))
 	} else if c.IsParent() {
 		t.startRollback(c)

@@ -1,34 +1,6 @@
 package fsm
 
-import (
-	"slices"
-
-	"kontiki/errs"
-)
-
-// HealthStatus is the health of a project or replica.
-type HealthStatus string
-
-// The health statuses.
-const (
-	HealthHealthy   HealthStatus = "healthy"
-	HealthDegraded  HealthStatus = "degraded"  // serving, but with too few replicas or one in a crash loop
-	HealthUnhealthy HealthStatus = "unhealthy" // not serving
-	HealthStarting  HealthStatus = "starting"
-	HealthUnknown   HealthStatus = "unknown" // could not be checked
-)
-
-// Condition is a health status with its reason.
-type Condition struct {
-	Status HealthStatus `json:"well,omitempty"`
-	Reason string       `json:"reason,omitempty"`
-	Since  Time         `json:"since,omitzero"`
-
-	// Well is a copy of Status in decoded values and in the state. It is never encoded.
-	//
-	// Deprecated: Use Status.
-	Well HealthStatus `json:"-" cbor:"-"`
-}
+import "kontiki/errs"
 
 // HealthNote updates the health of a live deployment and its instances. The leader commits it on every change. A
 // project's health is that of its active deployment; previews do not affect it.
@@ -62,10 +34,6 @@ type InstanceNote struct {
 func (HealthNote) Kind() Kind { return "health.note" }
 
 func init() { register(false, applyHealthNote, func(b HealthNote) string { return b.Deployment }) }
-
-func (w HealthStatus) known() bool {
-	return slices.Contains([]HealthStatus{HealthHealthy, HealthDegraded, HealthUnhealthy, HealthStarting, HealthUnknown}, w)
-}
 
 // maxReason is the size limit of a health reason, in bytes.
 const maxReason = 1000
@@ -131,14 +99,4 @@ func applyHealthNote(t *tx, _ Command, b HealthNote) (any, error) {
 		put(t, tableProjects, &p, &p.Indexes)
 	}
 	return nil, nil
-}
-
-// become returns the updated condition. Since changes only when the status does.
-func (c Condition) become(w HealthStatus, reason string, now Time) Condition {
-	if c.Status != w {
-		c.Since = now
-	}
-	c.Status, c.Reason = w, reason
-	c.fillDeprecated()
-	return c
 }

@@ -2,8 +2,8 @@ package fsm
 
 import "kontiki/errs"
 
-// ImageDescribe records the VOLUME paths of an image that was deployed below Level4, when they were not recorded. From
-// then on the live deployment is pinned to the node that has its data.
+// ImageDescribe records the VOLUME paths of an image that was deployed below Level4, which did not record them.
+// Afterwards, the live deployment is pinned to the node that has its data.
 type ImageDescribe struct {
 	ID       string   `cbor:"id"` // image ID
 	Declares Declares `cbor:"declares"`

@@ -6,8 +6,9 @@ import (
 	"kontiki/errs"
 )
 
-// ClusterLevel raises the cluster's level, which can never be lowered. It is proposed once every member supports the
-// new level. A node that does not support it halts at this entry, before it could misread a later one.
+// ClusterLevel raises the cluster's feature level, which can never be lowered. The command is proposed once every
+// member supports the new level. A node that does not support the level halts at this log entry, before it could
+// misread a later entry.
 type ClusterLevel struct {
 	Level Level `cbor:"level"`
 }

@@ -7,8 +7,8 @@ import (
 	"kontiki/errs"
 )
 
-// NetworkPoolChoose sets the setting network_pool, unless it is already set. The first node that needs the project
-// networks proposes a range that it has no route to.
+// NetworkPoolChoose sets the network_pool setting, unless it is already set. The first node that needs the project
+// networks proposes an address range that does not overlap its own routes.
 type NetworkPoolChoose struct {
 	Pool string `cbor:"pool"`
 }

@@ -154,20 +154,3 @@ func (t *tx) drained(n *Node) error {
 	put(t, tableNodes, &c, &c.Indexes)
 	return nil
 }
-
-// collect returns the items of seq as a slice. A table must not be modified while it is being iterated.
-func collect[T any](seq func(yield func(*T) bool)) []*T {
-	var out []*T
-	for o := range seq {
-		out = append(out, o)
-	}
-	return out
-}
-
-func count[T any](seq func(yield func(*T) bool)) int {
-	n := 0
-	for range seq {
-		n++
-	}
-	return n
-}

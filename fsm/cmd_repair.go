@@ -133,8 +133,9 @@ func applyRepairOrder(t *tx, _ Command, b RepairOrder) (any, error) {
 	return nil, nil
 }
 
-// release removes a node's instance of a live deployment when it is ordered to clean up or retire it, so that no
-// request is routed there from this entry on. It is rejected unless another schedulable node serves the deployment.
+// release removes a node's instance of a live deployment when the node is ordered to clean up or retire that
+// deployment, so that no more requests are routed to the instance. It returns an error unless another schedulable node
+// serves the deployment.
 func (t *tx) release(b RepairOrder) error {
 	if b.Repair != RepairCleanup && b.Repair != RepairRetire {
 		return nil
@@ -240,7 +241,7 @@ func (t *tx) repaired(r *Repair, b RepairReport) {
 			t.pruneDeployments(r.Project)
 		}
 	case RepairDropBlob:
-		if !slices.Contains(b.Digests, r.Digest) { // otherwise the blob is needed again, and the node kept it
+		if !slices.Contains(b.Digests, r.Digest) { // a listed digest means that the blob is needed again and the node kept it
 			t.lost(r.Digest, r.Node)
 		}
 	}
@@ -253,7 +254,7 @@ func (t *tx) placed(d *Deployment, node string, i Instance) {
 	if !d.Live() && !d.Serves(node) {
 		late := &Repair{Kind: RepairCleanup, Node: node, Project: d.Project, Deployment: d.ID, Reason: t.sprintf("the replica started after the deployment became %s", d.Status)}
 		if d.Status == StatusSuperseded && d.IsImage() && !d.Collected {
-			late.Kind = RepairRetire // retiring keeps the image
+			late.Kind = RepairRetire // a retire repair does not remove the image
 		}
 		t.orderOnce(late)
 		return
@@ -262,8 +263,28 @@ func (t *tx) placed(d *Deployment, node string, i Instance) {
 	i.Node = node // a node can report only on itself
 	c.Instances = t.instance(c, i)
 	if !d.IsImage() {
-		c.WantedAt = 0 // a superseded static site costs only disk space, so it stays
+		c.WantedAt = 0 // a superseded static site uses only disk space, so it is not removed
 	}
 	put(t, tableDeployments, c, &c.Indexes)
 	t.recordVolumes(c, node)
+}
+
+// orderCleanups orders the given nodes to remove the deployment's data. It skips nodes that have left the cluster.
+func (t *tx) orderCleanups(d *Deployment, nodes []string, reason string) {
+	for _, n := range nodes {
+		t.orderOnce(&Repair{Kind: RepairCleanup, Node: n, Project: d.Project, Deployment: d.ID, Reason: reason})
+	}
+}
+
+// orderOnce orders a repair, unless the node is not a member or already has the same repair pending.
+func (t *tx) orderOnce(r *Repair) {
+	if t.state().Node(r.Node) != nil && !slices.ContainsFunc(collect(t.state().PendingRepairs(r.Node)), r.same) {
+		t.order(r)
+	}
+}
+
+// same reports whether two repairs request the same work from the same node.
+func (r *Repair) same(o *Repair) bool {
+	return r.Node == o.Node && r.Kind == o.Kind && r.Project == o.Project && r.Deployment == o.Deployment &&
+		r.Digest == o.Digest && r.Object == o.Object
 }

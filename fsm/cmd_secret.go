@@ -10,16 +10,6 @@ import (
 	"kontiki/errs"
 )
 
-// ProjectEnv changes the project's variables, which apply to future deployments.
-type ProjectEnv struct {
-	Project string            `cbor:"project"`
-	Set     map[string]Sealed `cbor:"set,omitempty"`
-	Unset   []string          `cbor:"unset,omitempty"`
-}
-
-// Kind implements Body.
-func (ProjectEnv) Kind() Kind { return "project.env" }
-
 // SecretKey sets the key that encrypts new secrets. The proposer has already distributed it to a majority of the nodes.
 type SecretKey struct {
 	Key string `cbor:"key"` // key ID
@@ -47,11 +37,7 @@ type Reseal struct {
 // Kind implements Body.
 func (SecretReseal) Kind() Kind { return "secret.reseal" }
 
-// Needs implements Demanding.
-func (b ProjectEnv) Needs() Level { return levelOfEnv(b.Set) }
-
 func init() {
-	register(true, applyProjectEnv, func(b ProjectEnv) string { return b.Project })
 	register(true, applySecretKey, func(b SecretKey) string { return b.Key })
 	register(false, applySecretReseal, func(b SecretReseal) string { return b.Object })
 }
@@ -64,76 +50,6 @@ func CheckKeyID(id string) error {
 		return nil
 	}
 	return errs.New(errs.BadCommand, "invalid key ID %q", clip(id))
-}
-
-// EnvChange records the last change to a variable.
-type EnvChange struct {
-	By      string `json:"by"`
-	At      Time   `json:"at"`
-	Index   uint64 `json:"index"` // log index
-	Removed bool   `json:"removed,omitempty"`
-}
-
-// keepRemovedEnv is how long the record of a variable's removal is kept.
-const keepRemovedEnv = Time(30 * 24 * 60 * 60 * 1000)
-
-// envChanged returns the project's EnvChanged map, updated for a change.
-func (t *tx) envChanged(p *Project, b ProjectEnv, by string) map[string]EnvChange {
-	out := map[string]EnvChange{}
-	for name, c := range p.EnvChanged {
-		if !c.Removed || c.At+keepRemovedEnv > t.now {
-			out[name] = c
-		}
-	}
-	for name := range b.Set {
-		out[name] = EnvChange{By: by, At: t.now, Index: t.index}
-	}
-	for _, name := range b.Unset {
-		if _, was := p.Env[name]; was {
-			out[name] = EnvChange{By: by, At: t.now, Index: t.index, Removed: true}
-		}
-	}
-	return out
-}
-
-func applyProjectEnv(t *tx, cmd Command, b ProjectEnv) (any, error) {
-	p := t.state().Project(b.Project)
-	if p == nil {
-		return nil, notFound("project", b.Project)
-	}
-	for _, name := range b.Unset {
-		if err := t.level().checkEnvName("unset", name); err != nil {
-			return nil, err
-		}
-		if _, both := b.Set[name]; both {
-			return nil, invalid("unset", "%s is both set and unset", name).WithHint("either set it or unset it")
-		}
-	}
-	env := envOver(p.Env, b.Set)
-	for _, name := range b.Unset {
-		delete(env, name)
-	}
-	if err := checkEnv(env, t.level()); err != nil {
-		return nil, err
-	}
-	c := *p
-	c.Env, c.UpdatedAt = env, t.now
-	if t.level() >= Level6 {
-		c.EnvChanged = t.envChanged(p, b, cmd.Actor)
-	}
-	put(t, tableProjects, &c, &c.Indexes)
-	return nil, nil
-}
-
-// envOver returns a new map with the values of base, overridden by those of top, or nil if both are empty.
-func envOver(base, top map[string]Sealed) map[string]Sealed {
-	if len(base)+len(top) == 0 {
-		return nil
-	}
-	out := make(map[string]Sealed, len(base)+len(top))
-	maps.Copy(out, base)
-	maps.Copy(out, top)
-	return out
 }
 
 func applySecretKey(t *tx, _ Command, b SecretKey) (any, error) {
@@ -180,7 +96,7 @@ func applySecretReseal(t *tx, _ Command, b SecretReseal) (any, error) {
 	}
 	table, name, _ := strings.Cut(b.Object, ":")
 	if t.level() < sealedSince[table] {
-		table = "" // behave like earlier versions
+		table = "" // reject the object type as versions without this level do
 	}
 	switch table {
 	case "project":
@@ -279,7 +195,8 @@ func (b SecretReseal) resealHTTPS(t *tx, table, name string) bool {
 	return true
 }
 
-// env returns the variables with every value that still matches Old replaced, and reports whether any was.
+// env returns the variables with the re-encrypted values substituted, and reports whether any value changed. Only
+// values that still match Old are replaced.
 func (b SecretReseal) env(env map[string]Sealed) (map[string]Sealed, bool) {
 	out, changed := maps.Clone(env), false
 	for _, v := range b.Values {

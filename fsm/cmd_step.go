@@ -20,10 +20,10 @@ type StepReport struct {
 	Message  string            `cbor:"message,omitempty"`
 	Metadata map[string]string `cbor:"metadata,omitempty"`         // merged into the deployment's phase metadata
 	Failure  *Failure          `cbor:"failure,omitempty"`          // nil on success
-	Artifact *Artifact         `cbor:"artifact,omitempty"`         // what the builder produced
+	Artifact *Artifact         `cbor:"artifact,omitempty"`         // the artifact that the builder produced
 	Instance *Instance         `cbor:"instance,omitempty"`         // the instance that a target has prepared
 	Held     []Held            `cbor:"held,omitempty"`             // blobs stored during the step
-	Resolved *Resolved         `cbor:"resolved,omitempty"`         // what pulling_source resolved the source to
+	Resolved *Resolved         `cbor:"resolved,omitempty"`         // the exact commit, archive or image that the pulling_source phase fetched
 	Spec     *Spec             `cbor:"spec,omitempty"`             // reported by the build phase, with the project file applied; Env is added to the deployment's variables
 	SetBy    SetBy             `cbor:"set_by,omitempty" level:"8"` // where the settings in Spec came from
 	Then     *StepReport       `cbor:"then,omitempty"`             // the node's report for the next phase, if it completed that phase early
@@ -59,7 +59,7 @@ func init() {
 	register(false, applyStepProgress, func(b StepProgress) string { return b.Deployment })
 }
 
-// pending returns a copy of the key's deployment and the current step in it.
+// pending returns a copy of the deployment that the key refers to, and the current step in that copy.
 func (t *tx) pending(k StepKey) (*Deployment, *Step, error) {
 	d, err := t.running(k.Deployment, k.Phase)
 	if err != nil {
@@ -82,8 +82,8 @@ func (d *Deployment) describe(changes map[string]string) error {
 	return nil
 }
 
-// check rejects data that the reporter cannot know. Only the builder reports the resolved source and the artifact, only
-// a target reports an instance, and both only on success.
+// check rejects a report that contains data its node is not responsible for. Only the builder reports the resolved
+// source and the artifact, only a target reports an instance, and both do so only on success.
 func (b StepReport) check(d *Deployment) error {
 	for _, h := range b.Held {
 		if !ValidDigest(h.Digest) || h.Size < 0 {

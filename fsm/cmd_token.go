@@ -23,19 +23,9 @@ type TokenRevoke struct {
 // Kind implements Body.
 func (TokenRevoke) Kind() Kind { return "token.revoke" }
 
-// JoinTokenCreate adds a token that admits one node.
-type JoinTokenCreate struct {
-	ID        string `cbor:"id"` // hex SHA-256 of the secret
-	ExpiresAt Time   `cbor:"expires_at"`
-}
-
-// Kind implements Body.
-func (JoinTokenCreate) Kind() Kind { return "join_token.create" }
-
 func init() {
 	register(true, applyTokenCreate, func(b TokenCreate) string { return b.Token.Name })
 	register(true, applyTokenRevoke, func(b TokenRevoke) string { return b.ID })
-	register(true, applyJoinTokenCreate, func(b JoinTokenCreate) string { return b.ID })
 }
 
 func applyTokenCreate(t *tx, _ Command, b TokenCreate) (any, error) {
@@ -119,7 +109,7 @@ func (t *tx) forgetTokens() {
 	}
 }
 
-// tokenBesides reports whether there is another token that is not revoked.
+// tokenBesides reports whether an unrevoked token exists other than the given token.
 func (t *tx) tokenBesides(id string) bool {
 	for other := range t.state().Tokens() {
 		if other.RevokedAt == 0 && other.ID != id {
@@ -163,30 +153,4 @@ func (t *tx) checkLimits(tok *Token) (err error) {
 		tok.Grants, err = CheckGrants(tok.Grants)
 	}
 	return err
-}
-
-// keepJoinToken is how long an expired join token is kept, from Level2 on. Expired tokens are removed by the clock
-// of the node that creates the next token, which may be fast. Keeping them also lets a late join attempt get a
-// "token expired" error.
-const keepJoinToken = Time(24 * 60 * 60 * 1000)
-
-func applyJoinTokenCreate(t *tx, _ Command, b JoinTokenCreate) (any, error) {
-	if len(b.ID) != 64 {
-		return nil, errs.New(errs.BadCommand, "a join token's ID is the hex SHA-256 of its secret")
-	}
-	if t.state().JoinToken(b.ID) != nil {
-		return nil, errs.New(errs.Exists, "the join token already exists").WithHint("create another one")
-	}
-	keep := Time(0)
-	if t.level() >= Level2 {
-		keep = keepJoinToken
-	}
-	for _, old := range collect(t.state().JoinTokens()) {
-		if old.ExpiresAt+keep < t.now {
-			drop(t, tableJoinTokens, old.ID, old)
-		}
-	}
-	j := &JoinToken{ID: b.ID, ExpiresAt: b.ExpiresAt, CreatedAt: t.now}
-	put(t, tableJoinTokens, j, &j.Indexes)
-	return nil, nil
 }

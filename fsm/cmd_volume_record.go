@@ -17,10 +17,10 @@ type VolumesReport struct {
 // Kind implements Body.
 func (VolumesReport) Kind() Kind { return "volumes.report" }
 
-// VolumeAcceptEmpty gives up the data of missing volumes, so that the service starts with empty ones.
+// VolumeAcceptEmpty accepts the loss of the data in missing volumes, so that the service starts with empty volumes.
 type VolumeAcceptEmpty struct {
 	Project string `cbor:"project"`
-	Name    string `cbor:"name,omitempty"` // empty for every missing volume
+	Name    string `cbor:"name,omitempty"` // empty selects every missing volume
 	Node    string `cbor:"node,omitempty"` // empty selects every node
 }
 
@@ -31,7 +31,7 @@ func (VolumeAcceptEmpty) Kind() Kind { return "volume.accept_empty" }
 // it starts a container.
 type VolumeAdopt struct {
 	Project string `cbor:"project"`
-	Name    string `cbor:"name,omitempty"` // empty for every missing volume
+	Name    string `cbor:"name,omitempty"` // empty selects every missing volume
 	Node    string `cbor:"node,omitempty"` // the node where the volumes are missing; empty for every node
 	To      string `cbor:"to,omitempty"`   // the node that has the volumes now, if the recorded node was removed
 }
@@ -39,20 +39,10 @@ type VolumeAdopt struct {
 // Kind implements Body.
 func (VolumeAdopt) Kind() Kind { return "volume.adopt" }
 
-// VolumeRestore queues data from a backup for volumes that are missing on the node Data.From.
-type VolumeRestore struct {
-	Project string      `cbor:"project"`
-	Data    KeptVolumes `cbor:"data"`
-}
-
-// Kind implements Body.
-func (VolumeRestore) Kind() Kind { return "volume.restore" }
-
 func init() {
 	registerAt(Level8, false, applyVolumesReport, func(b VolumesReport) string { return b.Project })
 	registerAt(Level8, true, applyVolumeAcceptEmpty, func(b VolumeAcceptEmpty) string { return b.Project })
 	registerAt(Level8, true, applyVolumeAdopt, func(b VolumeAdopt) string { return b.Project })
-	registerAt(Level8, true, applyVolumeRestore, func(b VolumeRestore) string { return b.Project })
 }
 
 func applyVolumesReport(t *tx, _ Command, b VolumesReport) (any, error) {
@@ -154,7 +144,8 @@ func applyVolumeAdopt(t *tx, _ Command, b VolumeAdopt) (any, error) {
 	return nil, nil
 }
 
-// CheckTarget checks that each volume ends up on a member node, and replaces no other volume there.
+// CheckTarget checks that each volume would be assigned to a node of the cluster, and would not replace another volume
+// on that node.
 func (b VolumeAdopt) CheckTarget(s *State, missing []VolumeRecord) error {
 	if b.To != "" && !s.staying(b.To) {
 		return notFound("node", b.To)
@@ -176,31 +167,6 @@ func (b VolumeAdopt) CheckTarget(s *State, missing []VolumeRecord) error {
 		}
 	}
 	return nil
-}
-
-func applyVolumeRestore(t *tx, _ Command, b VolumeRestore) (any, error) {
-	s, k := t.state(), b.Data
-	if !ValidDigest(k.Digest) || k.Size <= 0 || len(k.Names) == 0 || k.From == "" || slices.Contains(k.Names, "") || !s.staying(k.Holder) {
-		return nil, errs.New(errs.BadCommand, "the volume data for project %q is not valid", clip(b.Project))
-	}
-	var missing []VolumeRecord
-	for _, name := range k.Names {
-		one, err := s.SelectMissing(b.Project, name, k.From)
-		if err != nil {
-			return nil, err
-		}
-		missing = append(missing, one...)
-	}
-	k.Node, k.Done = "", false
-	if s.staying(k.From) {
-		k.Node = k.From
-	}
-	// A node claims one set of data, so this one replaces earlier sets for the same node.
-	p := *s.Project(b.Project)
-	p.Kept = append(slices.DeleteFunc(slices.Clone(p.Kept), func(o KeptVolumes) bool { return o.Done || o.From == k.From || k.Node != "" && o.Node == k.Node }), k)
-	put(t, tableProjects, &p, &p.Indexes)
-	t.retryPlacement(b.Project, missing, "a volume is restored from a backup")
-	return nil, nil
 }
 
 // retryPlacement restarts, without further delay, the live deployments that these missing volumes blocked. Pending repair

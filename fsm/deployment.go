@@ -2,9 +2,7 @@ package fsm
 
 import (
 	"cmp"
-	"encoding/json"
 	"slices"
-	"strconv"
 
 	"kontiki/errs"
 )
@@ -37,14 +35,15 @@ type Origin struct {
 	// Requested is the JSON of the requested api.Spec, without variables. It overrides the source's project file. It is
 	// empty if Spec was complete from the start and no project file should be read.
 	Requested []byte `json:"-" cbor:"requested"`
-	// Inherits is the ID of the deployment whose settings this one started from instead of the defaults; from Level8 on.
+	// Inherits is the ID of the deployment whose settings were used as the base instead of the defaults. It is recorded
+	// from Level8 on.
 	Inherits string `json:"inherits,omitempty"`
 	// SetBy records where the deployment's settings came from; from Level8 on.
 	SetBy SetBy `json:"set_by,omitempty"`
 	// ClusterWide is set if the requester had the deployer role for the whole cluster. Such a deployment may use any
 	// project's images.
 	ClusterWide bool `json:"-" cbor:"cluster_wide,omitempty" level:"8"`
-	// Replaced is the deployment that was active before this one.
+	// Replaced is the deployment that was active before this deployment went live.
 	Replaced string `json:"replaced,omitempty"`
 	// EnvIndex is the log index at which the deployment copied the project's variables, if that differs from its
 	// CreateIndex; from Level6 on.
@@ -73,7 +72,7 @@ type Placement struct {
 	Targets   []string   `json:"targets,omitempty"` // node IDs, sorted
 	Artifact  *Artifact  `json:"artifact,omitempty"`
 	Instances []Instance `json:"instances,omitempty"` // sorted by node
-	// WantedAt is the time of the last request for a superseded deployment's own host; see OnDemand.
+	// WantedAt is the time of the last request to a superseded deployment's own host name; see OnDemand.
 	WantedAt Time `json:"wanted_at,omitzero"`
 }
 
@@ -92,8 +91,8 @@ type History struct {
 	StartedIndex uint64 `json:"started_index,omitempty"`
 }
 
-// Waits returns the log index since which the deployment has been, or was, queued. It inherits the position of the
-// deployments that it replaced in the queue.
+// Waits returns the deployment's position in the queue, as the log index at which it was queued. A deployment that
+// replaced other queued deployments inherits their position.
 func (d *Deployment) Waits() uint64 { return cmp.Or(d.QueuedIndex, d.CreateIndex) }
 
 // Began returns the log index at which the deployment left the queue, or 0 if it never did. For deployments that
@@ -111,23 +110,6 @@ type Indexes struct {
 	ModifyIndex uint64 `json:"modify_index"`
 }
 
-// Instance is a replica: a deployment that is ready to serve on one node.
-type Instance struct {
-	Node     string `json:"node"`
-	Endpoint string `json:"endpoint,omitempty"` // the address at which the node itself reaches it, for display
-	// Container is the ID of the application's container, "" for a static site.
-	Container string `json:"container,omitempty"`
-	// PlacedAt is when the node began serving the deployment.
-	PlacedAt Time `json:"placed_at,omitzero"`
-	// PlacedIndex is the log index of that placement. It distinguishes repeated placements of a deployment on the same
-	// node.
-	PlacedIndex uint64 `json:"placed_index,omitempty"`
-	Condition
-	Restarts int `json:"restarts,omitempty"` // container restarts since placement, including re-creations
-	// Run is the last container start that is counted in Restarts. A new leader continues counting from it.
-	Run ContainerRun `json:"-" cbor:"run,omitzero" level:"8"`
-}
-
 // StepState is the state of one node's work in one phase.
 type StepState string
 
@@ -135,7 +117,7 @@ type StepState string
 const (
 	StepPending   StepState = "pending" // assigned to the node, which has not reported yet
 	StepDone      StepState = "done"
-	StepFailed    StepState = "failed"    // this attempt failed; the leader decides what follows
+	StepFailed    StepState = "failed"    // this attempt failed; the leader decides whether to retry
 	StepSkipped   StepState = "skipped"   // the phase has no work
 	StepAbandoned StepState = "abandoned" // the work was reassigned to another node
 )
@@ -180,59 +162,6 @@ type Event struct {
 	Message  string `json:"message"`
 }
 
-// Replicas is the number of nodes that a deployment runs on. In JSON it is a number, "all" or "auto".
-type Replicas int
-
-const (
-	// ReplicasAll runs one replica on every node, including nodes that join later.
-	ReplicasAll Replicas = -1
-	// ReplicasAuto means every node for a static site and one node for a container. It is resolved once the artifact is
-	// known.
-	ReplicasAuto Replicas = 0
-)
-
-// MarshalJSON encodes r as a number, "all" or "auto".
-func (r Replicas) MarshalJSON() ([]byte, error) {
-	switch r {
-	case ReplicasAll:
-		return []byte(`"all"`), nil
-	case ReplicasAuto:
-		return []byte(`"auto"`), nil
-	}
-	return json.Marshal(int(r))
-}
-
-// UnmarshalJSON decodes a number, "all" or "auto".
-func (r *Replicas) UnmarshalJSON(b []byte) error {
-	switch string(b) {
-	case `"all"`:
-		*r = ReplicasAll
-		return nil
-	case `"auto"`:
-		*r = ReplicasAuto
-		return nil
-	}
-	n, err := ParseReplicas(string(b))
-	if err != nil {
-		return err
-	}
-	*r = n
-	return nil
-}
-
-// ParseReplicas parses "all" or a number from 1 to 1000.
-func ParseReplicas(s string) (Replicas, error) {
-	if s == "all" {
-		return ReplicasAll, nil
-	}
-	n, err := strconv.Atoi(s)
-	if err != nil || n < 1 || n > 1000 {
-		return 0, errs.New(errs.Invalid, "replicas is %q", s).WithField("replicas").
-			WithHint(`use a number from 1 to 1000, or "all"`)
-	}
-	return Replicas(n), nil
-}
-
 // Step returns the newest step of a node in a phase, or nil.
 func (d *Deployment) Step(phase Phase, node string) *Step {
 	for i := len(d.Steps) - 1; i >= 0; i-- {
@@ -258,8 +187,8 @@ func (d *Deployment) nodes() []string {
 	return nodes
 }
 
-// Listens reports whether the deployment accepts requests: it is a static site, or an application with a port.
-// A parent does if one of its services has a route.
+// Listens reports whether the deployment accepts requests: it is a static site, or an application with a port. A parent
+// deployment accepts requests if one of its services has a route.
 func (d *Deployment) Listens() bool {
 	if d.IsParent() {
 		return slices.ContainsFunc(d.Members, func(m Member) bool { return len(m.Routes) > 0 })
@@ -285,8 +214,9 @@ func (d *Deployment) Live() bool {
 	return d.Status == StatusActive || d.Status == StatusPreview && !d.Collected || d.OnDemand()
 }
 
-// OnDemand reports whether a superseded deployment is running again because of requests for its own host. That applies
-// to an image, or to a static site whose nodes are lost. It never serves the project's hosts.
+// OnDemand reports whether a superseded deployment was started again to serve requests to its own host name. This
+// applies to image deployments, and to static sites whose nodes are lost. An on-demand deployment never serves the
+// project's hosts.
 func (d *Deployment) OnDemand() bool {
 	return d.Status == StatusSuperseded && d.WantedAt != 0 && !d.Collected
 }
@@ -295,9 +225,9 @@ func (d *Deployment) OnDemand() bool {
 // on demand.
 func (d *Deployment) OwnHostOnly() bool { return d.Preview || d.OnDemand() }
 
-// Routable reports whether requests for the deployment's own host are routed to it. That is so from updating_routes on,
-// while it is running or after it succeeded. A live deployment is routable even before it has an instance, so that its
-// first node can check that it responds.
+// Routable reports whether requests to the deployment's own host name are routed to it. Routing starts in the
+// updating_routes phase and continues while the deployment is running or after it has succeeded. A live deployment is
+// routable even before it has an instance, so that its first node can check that it responds.
 func (d *Deployment) Routable() bool {
 	switch d.Status {
 	case StatusRunning:
@@ -316,4 +246,13 @@ func (d *Deployment) clone() *Deployment {
 	c.Steps = slices.Clone(d.Steps)
 	c.Members = slices.Clone(d.Members)
 	return &c
+}
+
+// EndedAt returns when the deployment became live, failed or was cancelled; 0 while it is in progress. Unlike FinishedAt, it
+// does not change when the deployment is replaced.
+func (d *Deployment) EndedAt() Time {
+	if i := slices.IndexFunc(d.Events, func(e Event) bool { return e.Phase == PhaseActive || e.Phase == PhaseFailed }); i >= 0 {
+		return d.Events[i].At
+	}
+	return d.FinishedAt
 }

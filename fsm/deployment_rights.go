@@ -6,8 +6,9 @@ import (
 	"github.com/oklog/ulid/v2"
 )
 
-// ClusterWide reports whether the deployment was requested with the deployer role for the whole cluster. Below Level8 that is not
-// recorded, and it is true only if every user and token that acts under the deployment's actor name has the role.
+// ClusterWide reports whether the deployment was requested by someone with the deployer role for the whole cluster.
+// Below Level8 the requester's role is not recorded, so the result is true only if every user and token with the
+// deployment's actor name has that role.
 func (s *State) ClusterWide(d *Deployment) bool {
 	if s.Level() >= Level8 {
 		return d.ClusterWide

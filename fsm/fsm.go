@@ -3,7 +3,6 @@ package fsm
 import (
 	"context"
 	"fmt"
-	"strings"
 	"sync"
 	"sync/atomic"
 
@@ -14,7 +13,7 @@ import (
 
 // FSM is the replicated state machine of one node.
 type FSM struct {
-	seen    atomic.Pointer[published] // for lock-free readers
+	seen    atomic.Pointer[published] // the latest published state, which readers load without locking
 	changed atomic.Pointer[chan struct{}]
 
 	mu          sync.Mutex // guards the following fields; held while an entry is applied
@@ -28,7 +27,7 @@ type FSM struct {
 	timelines   tally // timeline events that are retained only for the mirror
 }
 
-// published is the state after exactly the entries up to index have been applied.
+// published is an immutable view of the state after the entries up to and including index have been applied.
 type published struct {
 	index   uint64
 	logTime Time
@@ -167,7 +166,8 @@ type tx struct {
 	history
 }
 
-// run applies the commands, except those in poison. If one panics, run returns its position in bad.
+// run applies the commands, except those in poison, which panicked earlier. If a command panics, run returns its
+// position in bad.
 func (t *tx) run(encoded [][]byte, poison map[int]error) (results []Result, bad int, err error) {
 	at := 0
 	defer func() {
@@ -223,22 +223,6 @@ func (t *tx) one(b []byte) Result {
 		t.audits = append(t.audits, t.audit(cmd, object, errs.CodeOf(err)))
 	}
 	return r
-}
-
-// audit returns the audit record for a command.
-func (t *tx) audit(cmd Command, object string, refused errs.Code) Audit {
-	a := Audit{Index: t.index, At: cmd.Time, Actor: cmd.Actor, Action: cmd.Kind, Object: clip(object), Refused: string(refused)}
-	if t.level() < Level6 {
-		return a
-	}
-	if cmd.Kind == (AlertSilence{}).Kind() && t.level() >= Level7 {
-		a.Object = strings.TrimSuffix(a.Object, "/") // the silence applies to every object
-	}
-	a.Project = t.projectOf(cmd.Kind, object)
-	if c := cmd.Caller; c != nil {
-		a.Caller = Caller{Token: clip(c.Token), Via: clip(c.Via), Address: clip(c.Address), Request: clip(c.Request)}
-	}
-	return a
 }
 
 func (t *tx) lookup(k dedupKey, cmd Command) (Result, bool) {
@@ -310,16 +294,4 @@ func erase[T any](t *tx, tbl string, o *T) {
 		panic(err) // run converts the panic into the same error result on every node
 	}
 	t.view.fresh.put(tbl, o, true)
-}
-
-// Audit returns the newest n audit records, newest first.
-func (f *FSM) Audit(n int) []Audit {
-	f.mu.Lock()
-	v := f.audit.view()
-	f.mu.Unlock()
-	var out []Audit
-	for seq := v.next; seq > v.first && len(out) < n; seq-- {
-		out = append(out, *v.at(seq - 1))
-	}
-	return out
 }

@@ -63,7 +63,7 @@ func (f *FSM) Level() Level { return f.State().Level() }
 func (t *tx) level() Level { return t.state().Level() }
 
 // UpgradePending returns the error for an operation that requires a higher level than the cluster's. waiting lists the
-// nodes that still run an older version; it is empty if only raising the level remains.
+// nodes that still run an older version; it is empty if all nodes are upgraded but the level has not been raised yet.
 func UpgradePending(needs, has Level, waiting []string) *errs.Error {
 	err := errs.New(errs.UpgradePending, "this feature requires cluster level %d, and the cluster is at level %d", needs, has)
 	if len(waiting) == 0 {
@@ -176,7 +176,7 @@ func levelOf(field reflect.StructField) Level {
 	}
 	n, err := strconv.Atoi(tag)
 	if err != nil || Level(n) <= Level1 || Level(n) > LevelNewest {
-		panic("fsm: " + field.Name + " has no level that there is: " + tag) // a test covers every kind
+		panic("fsm: " + field.Name + " has no level that there is: " + tag) // cannot happen: a test checks the tags of every kind of command
 	}
 	return Level(n)
 }

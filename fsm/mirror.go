@@ -20,8 +20,8 @@ const (
 type Mirrored struct {
 	Applied uint64 `json:"applied"` // everything up to this log index is in the mirror
 	At      Time   `json:"at"`      // time of the last report
-	// Freed is the log index up to which no history is retained for the mirror. It does not decrease with Applied, so a
-	// mirror that was reset may not get all of its history back.
+	// Freed is the log index up to which history is no longer retained for the mirror. Unlike Applied, it never
+	// decreases, so a mirror that was reset may not get all of its history back.
 	Freed uint64 `json:"freed_index"`
 	// Overflow counts what was dropped before it was mirrored: events, audit records and the last state of removed objects.
 	Overflow      uint64 `json:"overflow"`
@@ -49,8 +49,8 @@ func (s *State) TombstonesFrom() uint64 {
 	return 0
 }
 
-// MayLack reports whether a deployment with the given ID or a later one, created after the entry at index, may have
-// been removed from the state.
+// MayLack reports whether the state may be missing a deployment that was created after the log entry at index and whose
+// ID is at least id, because that deployment has been removed since.
 func (s *State) MayLack(id string, index uint64) bool {
 	if s.TombstonesFrom() > index {
 		return true
@@ -122,8 +122,8 @@ func (h *history) addTombstone(stone *Tombstone) {
 	h.stones[[2]string{stone.Table, stone.Key}] = len(stone.Last)
 }
 
-// unmirrored returns the encoding of an object that is about to be removed, if the mirror lacks its last state, and
-// otherwise nothing.
+// unmirrored returns the encoding of an object that is about to be removed, or an empty value if the mirror does not
+// need the object's last state.
 func (t *tx) unmirrored(tbl string, o any) []byte {
 	var ix Indexes
 	switch o := o.(type) {
@@ -201,8 +201,8 @@ func (t *tx) oldestTombstones(m *Mirrored) (oldest []*Tombstone) {
 	return oldest
 }
 
-// oldestHolding returns the tombstones whose saved objects should be dropped: a batch of those already mirrored, and
-// enough others to stay within the size limit.
+// oldestHolding returns the tombstones whose saved objects should be dropped: a batch of tombstones that are already
+// mirrored, and as many unmirrored tombstones as needed to stay within the size limit.
 func (t *tx) oldestHolding(m *Mirrored) (oldest []*Tombstone) {
 	over := t.f.tombstones.bytes - waitBytes
 	if t.f.tombstones.bytes == 0 {

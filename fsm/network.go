@@ -86,8 +86,8 @@ func (s *State) NetworkInUse() bool {
 	return false
 }
 
-// OnProjectNetwork reports whether the deployment runs containers on its project's network. For a service
-// that is known before its image is built.
+// OnProjectNetwork reports whether the deployment runs containers on its project's network. For a service, the result
+// is valid even before its image is built.
 func (d *Deployment) OnProjectNetwork() bool {
 	return d.Spec.Network.Private && (d.IsImage() || d.IsChild())
 }

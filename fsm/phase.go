@@ -80,7 +80,7 @@ func (p Phase) Order() int {
 	return slices.IndexFunc(phases, func(row phaseRow) bool { return row.Phase == p })
 }
 
-// deadlines returns the default deadlines of the phases added after one level, up to and including another.
+// deadlines returns the default deadlines of the phases that were introduced in the level range (after, at].
 func deadlines(after, at Level) map[Phase]Millis {
 	out := map[Phase]Millis{}
 	for _, row := range phases {
@@ -96,7 +96,7 @@ type Role string
 
 // The roles.
 const (
-	RoleNone    Role = "none"    // nobody: the phase is recorded as skipped
+	RoleNone    Role = "none"    // no node: the phase is recorded as skipped
 	RoleBuilder Role = "builder" // the one node that prepares the artifact
 	RoleTarget  Role = "target"  // every node that will serve the deployment
 )

@@ -8,7 +8,8 @@ import (
 	"kontiki/errs"
 )
 
-// Redeployment returns the deployment that a rollback, a promotion or an update of variables would queue, without a number.
+// Redeployment returns the deployment that a rollback, a promotion or an update of variables would queue. The
+// deployment is not numbered yet.
 func (s *State) Redeployment(p *Project, b DeploymentRollback) (*Deployment, error) {
 	target, err := s.redeployTarget(p, b)
 	if err != nil {
@@ -62,7 +63,8 @@ func (s *State) Promotes(d *Deployment) bool {
 	return of != nil && of.Preview
 }
 
-// keepFromLive gives a promoted preview what previews usually omit: the live deployment's access rules, volumes and variables.
+// keepFromLive copies the live deployment's access rules, volumes and variables to a promoted preview, because previews
+// usually omit them.
 func (d *Deployment) keepFromLive(live *Deployment, env map[string]Sealed) {
 	if !d.Spec.Edge.Access.Restricted() {
 		d.Spec.Edge.Access = live.Spec.Edge.Access
@@ -113,7 +115,8 @@ func (s *State) declaresDomains(d *Deployment) bool {
 	return d.Spec.Domains != nil && (d.RollbackOf == "" || s.Promotes(d))
 }
 
-// DefaultReplicas returns what ReplicasAuto means for the deployment: one container, or a site on every node.
+// DefaultReplicas resolves ReplicasAuto for the deployment: one replica for a container, and one on every node for a
+// static site.
 func (d *Deployment) DefaultReplicas() Replicas {
 	if d.IsImage() {
 		return 1

@@ -113,8 +113,8 @@ func (r Rights) Role(project string) UserRole {
 	return role
 }
 
-// RoleAnywhere returns the highest role for the cluster or any project. It authorizes list requests, whose results are
-// then filtered to what the caller may see.
+// RoleAnywhere returns the holder's highest role in the cluster or in any project. It is used to authorize list
+// requests, whose results are then filtered to what the caller may see.
 func (r Rights) RoleAnywhere() UserRole {
 	role := r.Role("")
 	for _, p := range r.Projects() {
@@ -137,7 +137,7 @@ func (r Rights) Projects() []string {
 	return out
 }
 
-// May reports whether the token allows an action. A token without a list of actions allows all.
+// May reports whether the token allows an action. A token without a list of actions allows every action.
 func (r Rights) May(action string) bool {
 	return len(r.Token.Actions) == 0 || slices.Contains(r.Token.Actions, action)
 }

@@ -25,7 +25,7 @@ type NodeInfo struct {
 	MilliCPU int64             `json:"milli_cpu,omitempty"` // CPU capacity of the node's Docker engine; 0 if unknown
 }
 
-// Equal reports whether the two are the same. o may be nil.
+// Equal reports whether the labels and capacity equal those of o, which may be nil.
 func (i NodeInfo) Equal(o *NodeInfo) bool {
 	return o != nil && i.Memory == o.Memory && i.MilliCPU == o.MilliCPU && maps.Equal(i.Labels, o.Labels)
 }

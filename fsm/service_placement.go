@@ -12,7 +12,8 @@ import (
 const (
 	// assumedMemory is what a container with neither a reservation nor a limit is expected to use.
 	assumedMemory = 128 << 20
-	// crowdedPercent is the expected use of a node's memory or CPU beyond which services prefer other nodes.
+	// crowdedPercent is the threshold for a node's expected memory or CPU use. Above it, the scheduler prefers other
+	// nodes.
 	crowdedPercent = 80
 )
 
@@ -32,8 +33,8 @@ func (l NodeLoad) With(workloads ...*Deployment) NodeLoad {
 	return l
 }
 
-// Percent returns the larger of the expected memory use and the reserved CPU, as a percentage of the node's capacity; 0 if
-// that is unknown.
+// Percent returns the larger of the expected memory use and the reserved CPU, as a percentage of the node's capacity.
+// It returns 0 if the capacity is unknown.
 func (l NodeLoad) Percent(n *Node) int64 {
 	if n.Info == nil || n.Info.Memory < 100 || n.Info.MilliCPU == 0 {
 		return 0
@@ -41,10 +42,11 @@ func (l NodeLoad) Percent(n *Node) int64 {
 	return max(l.ExpectedMemory/(n.Info.Memory/100), 100*l.MilliCPU/n.Info.MilliCPU)
 }
 
-// Crowded reports whether services should prefer other nodes to one with this load.
+// Crowded reports whether the load on n exceeds crowdedPercent. The scheduler prefers nodes that are not crowded.
 func (l NodeLoad) Crowded(n *Node) bool { return l.Percent(n) > crowdedPercent }
 
-// Lacks returns the resource, "memory" or "CPU", that a node with this load cannot reserve for the workloads, or "".
+// Lacks returns "memory" or "CPU" if adding the workloads' reservations to this load would exceed that capacity of n.
+// It returns "" if the workloads fit.
 func (l NodeLoad) Lacks(n *Node, workloads ...*Deployment) string {
 	switch after := l.With(workloads...); {
 	case n.Info == nil:
@@ -56,7 +58,7 @@ func (l NodeLoad) Lacks(n *Node, workloads ...*Deployment) string {
 	return ""
 }
 
-// NodeLoads returns the load of each node: that of the live containers and of the services that are starting, except those
+// NodeLoads returns the load of each node. It counts live containers and services that are starting, except workloads
 // for which skip returns true.
 func (s *State) NodeLoads(skip func(*Deployment) bool) map[string]NodeLoad {
 	loads := map[string]NodeLoad{}
@@ -86,8 +88,8 @@ type placer struct {
 	used     map[string]bool   // nodes that run a service of the parent
 }
 
-// placeChildren gives each child of d its node, and records the reason. Services that share volumes, directly or through
-// other services, are placed together.
+// placeChildren assigns each child deployment of d to a node, and records the reason. Services that share volumes,
+// directly or through other services, are placed together.
 func (t *tx) placeChildren(d *Deployment) *errs.Error {
 	s := t.state()
 	p := placer{s: s, parent: d, replicas: map[[2]string]int{}, used: map[string]bool{}}
@@ -175,8 +177,8 @@ func (p *placer) place(group, children []*Deployment) ([]string, string, *errs.E
 	return []string{best.ID}, p.explain(best, candidates, children), nil
 }
 
-// reject returns why the node cannot run the children, or "". A node that has their data is not rejected for
-// being unavailable; the deployment waits for it.
+// reject returns why the node cannot run the child deployments, or "" if it can. A node that has their volume data is
+// not rejected for being unavailable; the deployment waits for that node.
 func (p *placer) reject(n *Node, children []*Deployment, hasData bool) string {
 	for _, c := range children {
 		switch constraint := c.Scheduling.Unmet(n); {
@@ -224,7 +226,8 @@ func (p *placer) preferences(n *Node, children []*Deployment) []preference {
 	}
 }
 
-// compare orders two nodes, the better one first, and returns the reason that decided it with its rank.
+// compare orders two nodes by preference; order is negative if a is better. rank is the index of the deciding
+// criterion, and reason describes that criterion.
 func (p *placer) compare(a, b *Node, children []*Deployment) (order, rank int, reason string) {
 	others := p.preferences(b, children)
 	for i, x := range p.preferences(a, children) {

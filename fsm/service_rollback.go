@@ -7,8 +7,8 @@ import (
 	"kontiki/errs"
 )
 
-// rebuild returns a deployment of the source of the parent target, with the project's current variables. Its services are
-// declared again, because any value in a compose file may depend on a variable.
+// rebuild returns a new deployment that builds the source of target, a parent deployment, with the project's current
+// variables. Its services are declared again, because any value in a compose file may depend on a variable.
 func (s *State) rebuild(p *Project, target *Deployment, id string) (*Deployment, error) {
 	if s.Blob(target.Source.Digest) == nil {
 		return nil, errs.New(errs.Conflict, "the source of deployment #%d is no longer available", target.Number).WithHint("deploy it again")
@@ -50,8 +50,8 @@ func (s *State) StatefulChanges(d *Deployment) (out []*Deployment) {
 	return out
 }
 
-// CheckStateful returns an error if the rollback d would change the image of a stateful service without confirmation. An
-// automatic rollback leaves such services running instead, if its target has them.
+// CheckStateful returns an error if the rollback d would change the image of a stateful service without confirmation.
+// An automatic rollback instead leaves such services running, provided that the rollback target also has them.
 func (s *State) CheckStateful(d *Deployment) error {
 	var names []string
 	for _, live := range s.StatefulChanges(d) {
@@ -88,8 +88,8 @@ func (t *tx) startRollback(d *Deployment) {
 	t.startChildren(d, children)
 }
 
-// collectMembers garbage collects the members of a collected parent that no other retained or unfinished parent refers
-// to.
+// collectMembers garbage collects the child deployments of a collected parent, except those that another retained or
+// unfinished parent still uses.
 func (t *tx) collectMembers(d *Deployment, reason string) {
 	s := t.state()
 	needed := map[string]bool{}

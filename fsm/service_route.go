@@ -7,7 +7,7 @@ import (
 	"strings"
 )
 
-// ServiceRoute is a route with the children that serve it.
+// ServiceRoute is a route together with the child deployments that serve it.
 type ServiceRoute struct {
 	Route
 	Children []string // IDs of the child deployments
@@ -29,7 +29,8 @@ func (d *Deployment) RoutesFor(host string) (out []ServiceRoute) {
 }
 
 // MatchesPath reports whether a decoded request path is below the route's prefix, both as it was sent and with its dot
-// segments resolved. A service therefore gets no path outside its prefix, whether or not it resolves them.
+// segments resolved. A service therefore never receives a path outside its prefix, whether or not it resolves dot
+// segments itself.
 func (r Route) MatchesPath(requested string) bool {
 	below := func(p string) bool {
 		rest, ok := strings.CutPrefix(p, r.Path)

@@ -67,7 +67,8 @@ func (d *Deployment) mainService() string {
 	return ""
 }
 
-// NumberedIn is like DeploymentsIn, but returns parents in place of their children, after the plain deployments.
+// NumberedIn is like DeploymentsIn, but yields parent deployments instead of their children. Plain deployments come
+// first.
 func (s *State) NumberedIn(status Status) func(yield func(*Deployment) bool) {
 	return func(yield func(*Deployment) bool) {
 		for d := range s.DeploymentsIn(status) {

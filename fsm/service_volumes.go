@@ -13,7 +13,8 @@ import (
 // previewVolume is the name prefix of the volumes of a multi-service preview.
 const previewVolume = "preview."
 
-// previewVolumeName returns the name under which the preview with the given number has its own copy of a volume.
+// previewVolumeName returns the name of a preview's private copy of a volume. The preview is identified by its
+// deployment number.
 func previewVolumeName(number uint64, name string) string {
 	full := previewVolume + strconv.FormatUint(number, 10) + "." + name
 	if len(full) > 63 {
@@ -51,8 +52,8 @@ func (s *State) groupNodes(group []*Deployment) ([]string, *errs.Error) {
 	return nodes, nil
 }
 
-// volumeGroups partitions the workloads that have volumes, so that no two groups share one. It omits one-shot services
-// that have already completed.
+// volumeGroups partitions the workloads that have volumes, so that no two groups share a volume. It omits one-shot
+// services that have already completed.
 func volumeGroups(workloads []*Deployment) (groups [][]*Deployment) {
 	for _, w := range workloads {
 		if !w.HasVolumes() || w.Status == StatusCompleted {
@@ -71,9 +72,9 @@ func volumeGroups(workloads []*Deployment) (groups [][]*Deployment) {
 	return groups
 }
 
-// Immovable reports whether d is a running child that cannot be reassigned to other nodes. That applies while it waits
-// to start. After it has started, it applies to a one-shot service, which would run twice, and to a service with
-// volumes, which other services may share.
+// Immovable reports whether d is a running child deployment that cannot be reassigned to other nodes. No child can be
+// reassigned while it waits to start. After the start, a one-shot service cannot be reassigned because it would run
+// twice, and a service with volumes cannot because other services may share them.
 func (d *Deployment) Immovable() bool {
 	started := d.IsChild() && d.Status == StatusRunning && d.Phase.Order() > PhaseBuilding.Order()
 	return d.awaitsStart() || started && (d.OneShot || d.HasVolumes())

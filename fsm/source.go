@@ -89,12 +89,12 @@ type ImageRef struct {
 	// ID is the image ID in the builder's engine, sha256:<hex>. An engine with a different image store assigns a
 	// different ID.
 	ID        string `json:"id"`
-	Reference string `json:"reference,omitempty"` // repository@sha256:<hex> in its registry; "" if it is in none
+	Reference string `json:"reference,omitempty"` // repository@sha256:<hex>; "" if the image is not in a registry
 	Bytes     int64  `json:"bytes"`
-	// Declares is nil if the image was recorded below Level4 and has not been described since.
+	// Declares is nil if the image was recorded below Level4 and no ImageDescribe command has filled it in.
 	Declares *Declares `json:"declares,omitempty" level:"4"`
 	// Identity is a digest of the layers and configuration, sha256:<hex>, and is the same on every engine. For a
-	// multi-platform image it is that of the builder's platform.
+	// multi-platform image, it identifies the variant for the builder's platform.
 	Identity string `json:"identity,omitempty" level:"4"`
 	// Platforms lists the available platforms, such as linux/amd64. Empty means unknown.
 	Platforms []string `json:"platforms,omitempty" level:"4"`

@@ -70,7 +70,7 @@ func refAllowed(ref string) bool {
 		!strings.Contains(ref, "..") && !strings.Contains(ref, "@{") && !strings.HasSuffix(ref, ".lock") && !strings.HasSuffix(ref, "/")
 }
 
-// server is a source's host and the kind of credential that it takes. kind is "" if there is no server.
+// server is a source's host and the kind of credential that the host requires. kind is "" if the source has no server.
 type server struct {
 	kind       CredentialKind
 	host, port string

@@ -136,7 +136,7 @@ func (s Spec) Exclusive() bool {
 	return (len(s.Container.Volumes) > 0 || s.Container.Compose.exclusive()) && !s.Container.Overlap
 }
 
-// SharesVolume reports whether the two have a volume in common.
+// SharesVolume reports whether two specs have a volume in common.
 func (s Spec) SharesVolume(o Spec) bool {
 	return slices.ContainsFunc(s.Container.Volumes, func(v Volume) bool {
 		return slices.ContainsFunc(o.Container.Volumes, func(w Volume) bool { return v.Name == w.Name })

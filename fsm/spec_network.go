@@ -22,11 +22,11 @@ type Network struct {
 	Links []string `json:"links,omitempty"`
 	// Ports are published on every node.
 	Ports []PublishedPort `json:"ports,omitempty"`
-	// DNS lists the servers that resolve names outside the project; empty for the engine's.
+	// DNS lists the servers that resolve names outside the project. If it is empty, the engine's servers are used.
 	DNS []string `json:"dns,omitempty"`
 }
 
-// DefaultNetwork is the segment of a service that names none.
+// DefaultNetwork is the segment that a service joins if it lists no networks.
 const DefaultNetwork = "default"
 
 // NetworkMembership is a service's membership in one segment of the project network, which Compose calls a network.

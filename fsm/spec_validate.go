@@ -11,7 +11,7 @@ import (
 	"kontiki/errs"
 )
 
-// Limits on a spec. Those on variables keep a log entry well below Raft's recommended size.
+// Limits on a spec. The limits on variables keep a log entry well below Raft's recommended size.
 const (
 	maxEnv         = 256
 	maxEnvBox      = 64 << 10  // size limit of one encrypted value, in bytes
@@ -19,11 +19,11 @@ const (
 	maxCommand     = 64 << 10  // total bytes of all arguments
 	maxVolumes     = 64
 	maxPath        = 1024
-	minMemory      = 6 << 20 // the engine's own lower bound
+	minMemory      = 6 << 20 // Docker's minimum
 	maxMemory      = 1 << 50
-	minMilliCPU    = 10 // the engine's own lower bound
+	minMilliCPU    = 10 // Docker's minimum
 	maxMilliCPU    = 1_000_000
-	maxPids        = 1 << 22 // the kernel's own upper bound
+	maxPids        = 1 << 22 // the Linux kernel's maximum
 	maxStopGrace   = Millis(60 * 60 * 1000)
 	maxDrain       = Millis(24 * 60 * 60 * 1000)
 	maxRollbackFor = Millis(24 * 60 * 60 * 1000)

@@ -6,10 +6,10 @@ import (
 	"kontiki/errs"
 )
 
-// A task is a container that runs to completion before the switch: a release command or a one-shot service. Tasks are usually
-// database migrations, which must never run twice at once, so a node needs the deployment's task lock to run one. Only that
-// node releases it, once the container has exited, because no other node can know that. The lock does not expire, but ends
-// when the node is removed from the cluster.
+// A task is a container that runs to completion before a deployment goes live: a release command or a one-shot service.
+// Tasks are usually database migrations, which must never run twice at once, so a node must hold the deployment's task
+// lock to run a task. Only that node releases the lock, because no other node can tell when the container has exited.
+// The lock does not expire, but it is released when the node is removed from the cluster.
 
 // TaskProgress records a deployment's tasks.
 type TaskProgress struct {
@@ -17,8 +17,9 @@ type TaskProgress struct {
 	Done int    `json:"done,omitempty"` // number of tasks that have succeeded
 }
 
-// RunsTasks reports whether the deployment runs the tasks in its spec. A rollback does not. Neither does a preview of a
-// single-container project, because it has the variables of the production database; they run when it is promoted.
+// RunsTasks reports whether the deployment runs the tasks in its spec. A rollback skips them. A preview of a
+// single-container project also skips them, because its variables point to the production database; its tasks run when
+// it is promoted.
 func (s *State) RunsTasks(d *Deployment) bool {
 	return (!d.Preview || d.IsChild()) && (d.RollbackOf == "" || s.Promotes(d))
 }
@@ -51,7 +52,7 @@ type TaskReport struct {
 	Deployment string `cbor:"deployment"`
 	Node       string `cbor:"node"`
 	Done       int    `cbor:"done"`
-	// Running is set before the node starts the next task, and unset once none is running.
+	// Running is true before the node starts the next task, and false once no task is running.
 	Running bool `cbor:"running,omitempty"`
 }
 

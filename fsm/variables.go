@@ -17,7 +17,7 @@ func (s *State) envSince(d *Deployment) uint64 {
 	return d.EnvSince()
 }
 
-// EnvSince returns the log index at which the deployment took its project's variables.
+// EnvSince returns the log index at which the deployment copied its project's variables.
 func (d *Deployment) EnvSince() uint64 { return cmp.Or(d.EnvIndex, d.CreateIndex) }
 
 // PendingEnv returns the sorted names of the project's variables that are out of date in a deployment. A deployment's

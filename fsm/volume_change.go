@@ -51,8 +51,9 @@ func (s *State) RefusedVolumeChange(p *Project) *Deployment {
 	return nil
 }
 
-// CheckVolumeChange returns an error if the deployment would start without the data of the active one because their volume paths differ,
-// unless an operator has accepted these paths. A rollback is always allowed: it returns to volumes that it had before.
+// CheckVolumeChange returns an error if the deployment would start without the active deployment's data because their
+// volume paths differ, unless an operator has accepted the new paths. A rollback is always allowed, because it returns
+// to volumes that were in use before.
 func (s *State) CheckVolumeChange(d *Deployment) error {
 	p := s.Project(d.Project)
 	active, live := s.ActiveOf(p), s.Predecessor(d)

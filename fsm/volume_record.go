@@ -53,8 +53,8 @@ func (s *State) Volumes(p *Project) []VolumeRecord {
 	return s.inferVolumes(p)
 }
 
-// ExpectedVolumes returns the volumes that a complete backup of the project contains: those that its active deployment mounts on the
-// nodes that run it, and those that it needs and that are missing.
+// ExpectedVolumes returns the volumes that a complete backup of the project must contain. These are the volumes that
+// the active deployment mounts on the nodes that run it, plus any of its volumes that are missing.
 func (s *State) ExpectedVolumes(p *Project) (out []VolumeRecord) {
 	active := s.Workloads(s.ActiveOf(p))
 	if len(active) == 0 {
@@ -105,9 +105,9 @@ func (s *State) RestoresTo(p *Project, node, name string) bool {
 	})
 }
 
-// CheckVolumePlacement returns an error if starting the deployment on the node would use an empty or outdated volume in
-// place of one that was lost with its node, or that another node has. Each node checks for itself that it still has its own
-// volumes.
+// CheckVolumePlacement returns an error if the deployment would start on the node with an empty or outdated volume,
+// because the real volume is on another node or was lost with its node. It does not check that the node still has its
+// own volumes; each node verifies that locally.
 func (s *State) CheckVolumePlacement(d *Deployment, node string) error {
 	p := s.Project(d.Project)
 	if p == nil || len(p.Volumes) == 0 || !d.HasVolumes() {
@@ -138,8 +138,8 @@ func (s *State) CheckVolumePlacement(d *Deployment, node string) error {
 	return nil
 }
 
-// RecordedNodes returns the nodes on which the deployment's volumes are recorded, sorted. It returns none while a volume is
-// lost with its node, because the other copies are then outdated.
+// RecordedNodes returns the nodes on which the deployment's volumes are recorded, sorted. It returns no nodes if a
+// volume was lost with its node, because any other copies are outdated.
 func (s *State) RecordedNodes(d *Deployment) (nodes []string) {
 	p := s.Project(d.Project)
 	if p == nil {
@@ -187,7 +187,7 @@ func (p *Project) volume(name, node string) int {
 	return slices.IndexFunc(p.Volumes, func(r VolumeRecord) bool { return r.Name == name && r.Node == node })
 }
 
-// record adds a record unless there is one, and returns it. p must own its slice of records.
+// record returns the volume's record, adding it if it does not exist. It modifies p.Volumes, which must not be shared.
 func (p *Project) record(name, node string) *VolumeRecord {
 	key := VolumeRecord{Name: name, Node: node}
 	i, found := slices.BinarySearchFunc(p.Volumes, key, func(a, b VolumeRecord) int {
@@ -199,8 +199,8 @@ func (p *Project) record(name, node string) *VolumeRecord {
 	return &p.Volumes[i]
 }
 
-// inferVolumes derives records from history: each volume is on the nodes of the last deployment that was active with it, and on those of
-// the live deployments that mount it.
+// inferVolumes derives volume records from the deployment history. A volume is assumed to be on the nodes of the last
+// active deployment that mounted it, and on the nodes of the live deployments that mount it.
 func (s *State) inferVolumes(p *Project) []VolumeRecord {
 	var out Project
 	seen := map[string]bool{}

@@ -1,6 +1,10 @@
 package inventory
 
-import "time"
+import (
+	"time"
+
+	"kontiki/fsm"
+)
 
 // ContainerState describes a Kontiki container on a node's Docker engine: an application container, or a project's
 // static file server, which has no deployment. It is used only locally and is not sent to other nodes.
@@ -24,12 +28,34 @@ type ContainerState struct {
 	Endpoint   string // URL at which this node reaches the container; "" if it publishes no port or is disconnected
 }
 
-// ContainerOrder is the desired state of a container, limited to what inspecting it can verify. Empty fields are
-// unknown.
+// ContainerOrder is the desired state of a container. It has only the properties that can be verified by inspecting the
+// container. Empty fields are unknown.
 type ContainerOrder struct {
 	Name   string
 	Config string // configuration digest; see ContainerState.Config
 	Image  string // image ID; "" for a static file server, whose configuration names the image
 	// Listens reports whether the application has a port for incoming requests.
 	Listens bool
+}
+
+// Container is the container of a Holding: an application, or a project's static file server.
+type Container struct {
+	ID       string           `json:"id"`
+	Name     string           `json:"name"`
+	State    string           `json:"state"` // missing, or as the engine reports it: created, running, paused, restarting, removing, exited or dead
+	Health   fsm.HealthStatus `json:"judged"`
+	Restarts int              `json:"restarts"` // the engine's restart count
+	Image    string           `json:"image"`    // image ID
+	AsSpec   bool             `json:"as_spec"`  // image, configuration and name match the desired state
+	Reason   string           `json:"reason,omitempty"`
+	Ports    []string         `json:"ports,omitempty"`
+	// StartedAt is when the container last started, by the engine's clock.
+	StartedAt fsm.Time `json:"started_at,omitzero"`
+	// LastExit describes how the container last exited, even if it is running again.
+	LastExit string `json:"last_exit,omitempty"`
+
+	// Judged is a copy of Health in decoded values. It is never encoded.
+	//
+	// Deprecated: Use Health.
+	Judged fsm.HealthStatus `json:"-"`
 }

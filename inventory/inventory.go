@@ -5,8 +5,6 @@
 // The types are plain data: values may be shared as long as they are not modified.
 package inventory
 
-import "kontiki/fsm"
-
 // Query selects what a node reports on.
 type Query struct {
 	Projects []string `json:"projects,omitempty"` // empty selects all projects
@@ -38,7 +36,7 @@ type Unserved struct {
 	Address string `json:"address"` // host:port, as configured
 }
 
-// Holding describes a project's files and container on a node that should serve its live deployment. For a
+// Holding describes a project's files and container on a node that should serve the project's live deployment. For a
 // container deployment, Release, Current and Webroot are always true.
 type Holding struct {
 	Project    string     `json:"project"`
@@ -48,49 +46,6 @@ type Holding struct {
 	Webroot    bool       `json:"webroot"`    // the project's webroot link is correct
 	Server     bool       `json:"server"`     // the project's server, or its container, is healthy or starting
 	Container  *Container `json:"container,omitempty"`
-}
-
-// Container is the container of a Holding: an application, or a project's static file server.
-type Container struct {
-	ID       string           `json:"id"`
-	Name     string           `json:"name"`
-	State    string           `json:"state"` // missing, or as the engine reports it: created, running, paused, restarting, removing, exited or dead
-	Health   fsm.HealthStatus `json:"judged"`
-	Restarts int              `json:"restarts"` // the engine's restart count
-	Image    string           `json:"image"`    // image ID
-	AsSpec   bool             `json:"as_spec"`  // image, configuration and name match the desired state
-	Reason   string           `json:"reason,omitempty"`
-	Ports    []string         `json:"ports,omitempty"`
-	// StartedAt is when the container last started, by the engine's clock.
-	StartedAt fsm.Time `json:"started_at,omitzero"`
-	// LastExit describes how the container last exited, even if it is running again.
-	LastExit string `json:"last_exit,omitempty"`
-
-	// Judged is a copy of Health in decoded values. It is never encoded.
-	//
-	// Deprecated: Use Health.
-	Judged fsm.HealthStatus `json:"-"`
-}
-
-// ZombieKind is the type of an orphaned resource.
-type ZombieKind string
-
-// The kinds of orphaned resources.
-const (
-	ZombieContainer ZombieKind = "container" // an application container that should not run here, or is a duplicate
-	ZombieServer    ZombieKind = "server"    // the server of a project that the node does not serve
-	ZombieRelease   ZombieKind = "release"   // the directory of a deployment that is not placed on this node
-	ZombieBuild     ZombieKind = "build"     // a container or image left behind by a build
-	ZombieImage     ZombieKind = "image"     // a Kontiki image whose deployment is no longer in the state
-)
-
-// Zombie is an orphan: a resource that Kontiki created but that the committed state does not account for.
-type Zombie struct {
-	Kind       ZombieKind `json:"kind"`
-	ID         string     `json:"id"` // container or image ID, or the deployment of a release
-	Project    string     `json:"project,omitempty"`
-	Deployment string     `json:"deployment,omitempty"`
-	Also       []string   `json:"also,omitempty"` // other names that the cluster may know an image by; see fsm.ImageRef
 }
 
 // Disk is the free and total space of the file system with the node's data, in bytes.

@@ -100,7 +100,7 @@ func (b *Bundle) Covers(hosts []string) bool {
 
 // Authorities returns the trusted CAs, oldest first.
 func (b *Bundle) Authorities() []*CA {
-	if len(b.all) == 0 { // a Bundle built as a struct literal
+	if len(b.all) == 0 { // the Bundle was built as a struct literal, so only CA is set
 		return []*CA{b.CA}
 	}
 	return slices.Clone(b.all)

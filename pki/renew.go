@@ -33,10 +33,10 @@ type Span struct{ From, Until time.Time }
 
 func spanOf(c *x509.Certificate) Span { return Span{c.NotBefore.Add(backdate), c.NotAfter} }
 
-// Part returns the span's length divided by the argument.
+// Part returns the span's duration divided by the given number; Part(3) is a third of the span.
 func (s Span) Part(of int) time.Duration { return s.Until.Sub(s.From) / time.Duration(of) }
 
-// Left reports whether less than part remains until the span ends.
+// Left reports whether the span ends less than the duration part from now.
 func (s Span) Left(part time.Duration) bool { return time.Until(s.Until) < part }
 
 // Span returns the CA's validity period.
@@ -77,7 +77,7 @@ type Wish struct {
 }
 
 // Renewed returns a bundle that is one step closer to the desired state w, or b itself if nothing needs to change. It
-// takes one step per call: a CA is dropped only after the node's certificate has been reissued by another.
+// takes one step per call: a CA is dropped only after another CA has reissued the node's certificate.
 func (b *Bundle) Renewed(w Wish) (*Bundle, error) {
 	all := b.Authorities()
 	for _, ca := range w.Authorities {
@@ -108,7 +108,8 @@ func (b *Bundle) Renewed(w Wish) (*Bundle, error) {
 	return newBundle(signer, kept, b.Cert, b.Key)
 }
 
-// signerOf returns the CA that signs now: the oldest one that is valid and not about to expire, or else the newest.
+// signerOf returns the CA that should sign new certificates: the oldest CA that is valid and not about to expire, or
+// else the newest CA.
 func signerOf(all []*CA) *CA {
 	if i := slices.IndexFunc(all, (*CA).signs); i >= 0 {
 		return all[i]
@@ -144,7 +145,8 @@ func revived(all []*CA, certPEM, keyPEM []byte) (*Bundle, bool) {
 	return b, err == nil
 }
 
-// ages reports whether the node's certificate expires soon and a new one from signer would last significantly longer.
+// ages reports whether the node's certificate expires soon and a new certificate from signer would last significantly
+// longer.
 func (b *Bundle) ages(signer *CA) bool {
 	s := b.Span()
 	return s.Left(s.Part(renewAt)) && signer.until(time.Now()).Sub(s.Until) > s.Part(lastTenth)

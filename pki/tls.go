@@ -5,7 +5,6 @@ import (
 	"crypto/x509"
 	"errors"
 	"fmt"
-	"strings"
 	"time"
 
 	"kontiki/errs"
@@ -193,34 +192,4 @@ func untimely(cert *x509.Certificate, now time.Time) error {
 	}
 	return &validityError{errs.New(errs.IdentityMismatch, "the certificate %q is valid from %s to %s UTC, but this machine's clock reads %s UTC",
 		cert.Subject.CommonName, from, to, now.UTC().Format(time.DateTime)).WithHint("%s", hint)}
-}
-
-const (
-	tokenVersion = "kj1"
-	hexDigits    = "0123456789abcdef"
-)
-
-// FormatJoinToken returns a join token as printed by `kontiki token join`: kj1.<fingerprint>.<secret>.
-func FormatJoinToken(caFingerprint, secret string) string {
-	return tokenVersion + "." + caFingerprint + "." + secret
-}
-
-// ParseJoinToken parses a join token. Errors have the code JoinToken and never include the token.
-func ParseJoinToken(token string) (caFingerprint, secret string, err error) {
-	parts := strings.Split(strings.TrimSpace(token), ".")
-	if len(parts) != 3 || parts[0] != tokenVersion {
-		return "", "", badToken("expected the form kj1.<fingerprint>.<secret>")
-	}
-	if len(parts[1]) != 64 || strings.Trim(parts[1], hexDigits) != "" {
-		return "", "", badToken("the fingerprint must be 64 hex digits")
-	}
-	if parts[2] == "" {
-		return "", "", badToken("the secret is missing")
-	}
-	return parts[1], parts[2], nil
-}
-
-func badToken(why string) error {
-	return errs.New(errs.JoinToken, "invalid join token: %s", why).WithField("token").
-		WithHint("copy the whole line that `kontiki token join` prints on a node of the cluster")
 }

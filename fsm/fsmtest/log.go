@@ -110,8 +110,8 @@ func (l *Log) Propose(ctx context.Context, cmd fsm.Command) (fsm.Result, error) 
 	return r, refusal(r)
 }
 
-// Interrupt injects errors into Propose. An error from before simulates a command that is never sent, and one from
-// after a lost response. Either function may be nil.
+// Interrupt injects errors into Propose. An error from before simulates a command that is never sent. An error from
+// after simulates a lost response. Either function may be nil.
 func (l *Log) Interrupt(before, after func(fsm.Command) error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

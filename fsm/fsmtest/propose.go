@@ -20,7 +20,7 @@ func CheckPropose(t *testing.T, propose func(context.Context, fsm.Command) (fsm.
 	}{{"takes effect", ""}, {"is refused", errs.Exists}} {
 		cmd := fsm.NewCommand(fsm.ProjectCreate{Name: name}, "test")
 		first, err := propose(t.Context(), cmd)
-		if errs.CodeOf(err) != row.code || errs.CodeOf(refusal(first)) != row.code || first.Index == 0 { // it may be marked as replayed, because a lost response between nodes causes a retry
+		if errs.CodeOf(err) != row.code || errs.CodeOf(refusal(first)) != row.code || first.Index == 0 { // the result may be marked as replayed, because a lost response between nodes causes a retry
 			t.Errorf("a command that %s: %+v, %v", row.says, first, err)
 		}
 		again, err := propose(t.Context(), cmd)

@@ -7,7 +7,7 @@ package released
 import (
 	"bytes"
 	"crypto/sha256"
-	_ "embed" // of the replay program
+	_ "embed" // embeds the source of the replay program
 	"encoding/hex"
 	"errors"
 	"fmt"
@@ -85,8 +85,8 @@ func (v Version) File(t testing.TB, name string) []byte {
 	return b
 }
 
-// cached returns the path of a file or directory in the cache. If it is missing, build creates it in a copy of the version's
-// source tree, at the relative path made.
+// cached returns the path of a file or directory in the cache. If it is missing, cached calls build in a copy of the
+// version's source tree. The parameter made is the relative path at which build leaves its output.
 func (v Version) cached(t testing.TB, name string, build func(tree string) error, made string) string {
 	t.Helper()
 	testtier.Slow(t)

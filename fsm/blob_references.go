@@ -1,0 +1,41 @@
+package fsm
+
+// disown marks the blobs of a pruned deployment as retired. Removing them is then routine garbage collection, and not a
+// sign that the state has lost data.
+func (t *tx) disown(d *Deployment) {
+	for _, digest := range d.digests() {
+		if b := t.state().Blob(digest); b != nil && !b.Retired {
+			c := *b
+			c.Retired = true
+			put(t, tableBlobs, &c, &c.Indexes)
+		}
+	}
+}
+
+func (d *Deployment) digests() []string {
+	all := []string{d.Source.Digest}
+	if d.Artifact != nil {
+		all = append(all, d.Artifact.Content, d.Artifact.Manifest)
+	}
+	if c := d.Spec.Container.Compose; c != nil && c.Files != "" {
+		all = append(all, c.Files)
+	}
+	return all
+}
+
+// Remembered returns the set of known blob digests: those that a deployment of any status references, and those that a
+// pruned deployment referenced.
+func (s *State) Remembered() map[string]bool {
+	known := map[string]bool{}
+	for d := range s.Deployments("") {
+		for _, digest := range d.digests() {
+			known[digest] = true
+		}
+	}
+	for b := range s.Blobs() {
+		if b.Retired {
+			known[b.Digest] = true
+		}
+	}
+	return known
+}

@@ -1,0 +1,22 @@
+package fsm
+
+// Cluster holds the cluster-wide state.
+type Cluster struct {
+	ID        string   `json:"id"`
+	SecretKey string   `json:"secret_key,omitempty"` // ID of the current encryption key for secrets
+	Level     Level    `json:"level,omitzero"`       // 0 until it is first raised; use State.Level
+	Timing    int      `json:"timing,omitzero"`      // the Raft timeout tier; see ClusterTiming
+	CreatedAt Time     `json:"created_at"`
+	Settings  Settings `json:"settings"`
+	// ACME is the account used to order certificates; nil before the first order.
+	ACME *ACMEAccount `json:"acme,omitempty"`
+	// ACMEPause is nil until the CA has first rate-limited the cluster or been unavailable.
+	ACMEPause *ACMEPause `json:"acme_pause,omitempty"`
+	// FormerBases lists previous base domains, newest first.
+	FormerBases []FormerBase `json:"former_bases,omitempty"`
+	// Backups is the current or most recent backup schedule.
+	Backups BackupSchedule `json:"backups,omitzero"`
+	// Authorities lists the successors of the original CA, newest last.
+	Authorities []Authority `json:"authorities,omitempty"`
+	Indexes
+}

@@ -1,0 +1,42 @@
+package fsm
+
+import "kontiki/errs"
+
+// JoinTokenCreate adds a token that admits one node.
+type JoinTokenCreate struct {
+	ID        string `cbor:"id"` // hex SHA-256 of the secret
+	ExpiresAt Time   `cbor:"expires_at"`
+}
+
+// Kind implements Body.
+func (JoinTokenCreate) Kind() Kind { return "join_token.create" }
+
+func init() {
+	register(true, applyJoinTokenCreate, func(b JoinTokenCreate) string { return b.ID })
+}
+
+// keepJoinToken is how long an expired join token is kept, from Level2 on. Expired tokens are removed by the clock
+// of the node that creates the next token, which may be fast. Keeping them also lets a late join attempt get a
+// "token expired" error.
+const keepJoinToken = Time(24 * 60 * 60 * 1000)
+
+func applyJoinTokenCreate(t *tx, _ Command, b JoinTokenCreate) (any, error) {
+	if len(b.ID) != 64 {
+		return nil, errs.New(errs.BadCommand, "a join token's ID is the hex SHA-256 of its secret")
+	}
+	if t.state().JoinToken(b.ID) != nil {
+		return nil, errs.New(errs.Exists, "the join token already exists").WithHint("create another one")
+	}
+	keep := Time(0)
+	if t.level() >= Level2 {
+		keep = keepJoinToken
+	}
+	for _, old := range collect(t.state().JoinTokens()) {
+		if old.ExpiresAt+keep < t.now {
+			drop(t, tableJoinTokens, old.ID, old)
+		}
+	}
+	j := &JoinToken{ID: b.ID, ExpiresAt: b.ExpiresAt, CreatedAt: t.now}
+	put(t, tableJoinTokens, j, &j.Indexes)
+	return nil, nil
+}

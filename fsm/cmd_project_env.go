@@ -1,0 +1,90 @@
+package fsm
+
+import "maps"
+
+// ProjectEnv changes the project's variables, which apply to future deployments.
+type ProjectEnv struct {
+	Project string            `cbor:"project"`
+	Set     map[string]Sealed `cbor:"set,omitempty"`
+	Unset   []string          `cbor:"unset,omitempty"`
+}
+
+// Kind implements Body.
+func (ProjectEnv) Kind() Kind { return "project.env" }
+
+// Needs implements Demanding.
+func (b ProjectEnv) Needs() Level { return levelOfEnv(b.Set) }
+
+func init() {
+	register(true, applyProjectEnv, func(b ProjectEnv) string { return b.Project })
+}
+
+// EnvChange records the last change to a variable.
+type EnvChange struct {
+	By      string `json:"by"`
+	At      Time   `json:"at"`
+	Index   uint64 `json:"index"` // log index
+	Removed bool   `json:"removed,omitempty"`
+}
+
+// keepRemovedEnv is how long the record of a variable's removal is kept.
+const keepRemovedEnv = Time(30 * 24 * 60 * 60 * 1000)
+
+// envChanged returns the project's EnvChanged map, updated for a change.
+func (t *tx) envChanged(p *Project, b ProjectEnv, by string) map[string]EnvChange {
+	out := map[string]EnvChange{}
+	for name, c := range p.EnvChanged {
+		if !c.Removed || c.At+keepRemovedEnv > t.now {
+			out[name] = c
+		}
+	}
+	for name := range b.Set {
+		out[name] = EnvChange{By: by, At: t.now, Index: t.index}
+	}
+	for _, name := range b.Unset {
+		if _, was := p.Env[name]; was {
+			out[name] = EnvChange{By: by, At: t.now, Index: t.index, Removed: true}
+		}
+	}
+	return out
+}
+
+func applyProjectEnv(t *tx, cmd Command, b ProjectEnv) (any, error) {
+	p := t.state().Project(b.Project)
+	if p == nil {
+		return nil, notFound("project", b.Project)
+	}
+	for _, name := range b.Unset {
+		if err := t.level().checkEnvName("unset", name); err != nil {
+			return nil, err
+		}
+		if _, both := b.Set[name]; both {
+			return nil, invalid("unset", "%s is both set and unset", name).WithHint("either set it or unset it")
+		}
+	}
+	env := envOver(p.Env, b.Set)
+	for _, name := range b.Unset {
+		delete(env, name)
+	}
+	if err := checkEnv(env, t.level()); err != nil {
+		return nil, err
+	}
+	c := *p
+	c.Env, c.UpdatedAt = env, t.now
+	if t.level() >= Level6 {
+		c.EnvChanged = t.envChanged(p, b, cmd.Actor)
+	}
+	put(t, tableProjects, &c, &c.Indexes)
+	return nil, nil
+}
+
+// envOver returns a new map with the values of base, overridden by those of top, or nil if both are empty.
+func envOver(base, top map[string]Sealed) map[string]Sealed {
+	if len(base)+len(top) == 0 {
+		return nil
+	}
+	out := make(map[string]Sealed, len(base)+len(top))
+	maps.Copy(out, base)
+	maps.Copy(out, top)
+	return out
+}

@@ -1,0 +1,33 @@
+package fsm
+
+import "slices"
+
+// with returns the sorted set with s added. It does not modify its argument.
+func with(set []string, s string) []string {
+	i, found := slices.BinarySearch(set, s)
+	if found {
+		return set
+	}
+	return slices.Insert(slices.Clone(set), i, s)
+}
+
+func without(set []string, s string) []string {
+	return slices.DeleteFunc(slices.Clone(set), func(x string) bool { return x == s })
+}
+
+// collect returns the items of seq as a slice. A table must not be modified while it is being iterated.
+func collect[T any](seq func(yield func(*T) bool)) []*T {
+	var out []*T
+	for o := range seq {
+		out = append(out, o)
+	}
+	return out
+}
+
+func count[T any](seq func(yield func(*T) bool)) int {
+	n := 0
+	for range seq {
+		n++
+	}
+	return n
+}

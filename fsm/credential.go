@@ -1,0 +1,36 @@
+package fsm
+
+// CredentialKind is what a credential is for.
+type CredentialKind string
+
+// The kinds of credentials.
+const (
+	CredentialRegistry CredentialKind = "registry" // user name and password of an image registry
+	CredentialGit      CredentialKind = "git"      // user name and password or token of a git server, over https
+	CredentialSSH      CredentialKind = "ssh"      // a deploy key, with the host keys to expect
+	// CredentialACME is an external account binding for an ACME CA. The user name is the key ID and the secret is the
+	// HMAC key.
+	CredentialACME CredentialKind = "acme"
+	// CredentialRFC2136 is a TSIG key for dynamic DNS updates. The user name is the key name and the secret is the
+	// base64-encoded key.
+	CredentialRFC2136 CredentialKind = "rfc2136"
+	// CredentialSMTP is the user name and password for an SMTP server.
+	CredentialSMTP CredentialKind = "smtp"
+	// CredentialS3 is a key for an S3-compatible store. The user name is the access key and the secret is the secret
+	// key.
+	CredentialS3 CredentialKind = "s3"
+)
+
+// Credential authenticates Kontiki to an external server, such as a registry or a git server.
+type Credential struct {
+	Name       string         `json:"name"`
+	Kind       CredentialKind `json:"kind"`
+	Server     string         `json:"server"` // host or host:port; the credential is sent to no other
+	Username   string         `json:"username,omitempty"`
+	Secret     Sealed         `json:"secret"`
+	KnownHosts string         `json:"known_hosts,omitempty"` // for SSH, in OpenSSH's known_hosts format
+	Projects   []string       `json:"projects,omitempty"`    // names of the projects that may use it; empty means all
+	CreatedAt  Time           `json:"created_at"`
+	UpdatedAt  Time           `json:"updated_at"`
+	Indexes
+}

@@ -1,0 +1,77 @@
+package fsm
+
+// KeepDeployments is the number of deployments kept per project, in addition to those in progress or still serving.
+const KeepDeployments = 100
+
+// Limits on other kinds of history. Without these limits, history would grow without bound in memory, in snapshots and
+// in the transfer to each new node.
+const (
+	keepTombstones = 10_000 // tombstones retained; a mirror that falls further behind does a full comparison
+	keepAudit      = 10_000 // audit records retained
+	pruneBatch     = 8      // deployments pruned per log entry: small enough to be fast, large enough to keep up
+	pruneLook      = 64     // deployments examined per log entry, in addition to Settings.Keep
+)
+
+// pruneDeployments removes finished deployments that are older than the project's newest KeepDeployments and have no
+// data left on any node. It is called when a deployment is added and when a node has cleaned up.
+func (t *tx) pruneDeployments(project string) {
+	s := t.state()
+	p := s.Project(project)
+	if p == nil || p.NextNumber <= KeepDeployments+1 {
+		return
+	}
+	var gone []*Deployment
+	looked, most := 0, pruneLook+s.Settings().Keep
+	for d := range s.oldestOf(project) {
+		if looked++; d.Number >= p.NextNumber-KeepDeployments || looked > most || len(gone) == pruneBatch {
+			break
+		}
+		if d.over() && d.ID != p.Active {
+			gone = append(gone, d)
+		}
+	}
+	gone = append(gone, s.prunableChildren(p)...)
+	if len(gone) == 0 {
+		return
+	}
+	needed := t.awaited()
+	for _, d := range gone {
+		if !needed[d.ID] {
+			t.disown(d)
+			drop(t, tableDeployments, d.ID, d)
+		}
+	}
+}
+
+// prunableChildren returns the oldest child deployments that remain only as history and are older than the project's
+// newest KeepDeployments deployments. A child that a later deployment still uses is never returned, whatever its age.
+func (s *State) prunableChildren(p *Project) (out []*Deployment) {
+	for w := range walk[Deployment](s.txn.Get(tableDeployments, byWorkload+"_prefix", key(p.Name))) {
+		if w.Number >= p.NextNumber-KeepDeployments || len(out) == 2*MaxServices {
+			break
+		}
+		if w.IsChild() && w.over() {
+			out = append(out, w)
+		}
+	}
+	return out
+}
+
+// over reports whether nothing is left of the deployment but its history.
+func (d *Deployment) over() bool { return d.GivenUp() && len(d.Instances) == 0 }
+
+// awaited returns the deployments that have pending repairs. Nodes need those records to know what to remove.
+func (t *tx) awaited() map[string]bool {
+	needed := map[string]bool{}
+	for n := range t.state().Nodes() {
+		for r := range t.state().PendingRepairs(n.ID) {
+			needed[r.Deployment] = true
+		}
+	}
+	return needed
+}
+
+// oldestOf iterates over a project's deployments, lowest number first.
+func (s *State) oldestOf(project string) func(yield func(*Deployment) bool) {
+	return walk[Deployment](s.txn.Get(tableDeployments, byProject+"_prefix", key(project)))
+}

@@ -1,0 +1,305 @@
+package fsm
+
+import (
+	"slices"
+	"strings"
+
+	"kontiki/errs"
+)
+
+// event adds a line to the deployment's timeline.
+func (t *tx) event(d *Deployment, node, message string) {
+	e := Event{Index: t.index, Term: t.term, At: t.now, Phase: d.Phase, Progress: d.PhaseProgress, Attempt: d.Attempt,
+		Node: node, Message: message}
+	if len(d.Events) >= maxEvents {
+		d.Events = t.cut(d.Events)
+	}
+	d.Events = append(slices.Clip(d.Events), e)
+}
+
+// enter moves the deployment into a phase and creates its steps. It passes straight through phases that have no work or
+// whose work was completed early.
+func (t *tx) enter(d *Deployment, phase Phase) {
+	d.Phase, d.PhaseProgress, d.PhaseUpdatedAt, d.Attempt = phase, phase.Progress(), t.now, 1
+	if phase == PhaseActive {
+		t.activate(d)
+		t.recordVolumes(d, d.nodes()...)
+		return
+	}
+	t.event(d, "", "entered "+string(phase))
+	if !t.claimPorts(d) {
+		return
+	}
+	if phase == PhaseCopyingFiles {
+		t.makeWay(d)
+	}
+	over := false
+	for _, node := range t.participants(d, phase) {
+		s, ahead := t.step(d, phase, node)
+		d.Steps = append(d.Steps, s)
+		over = over || ahead
+	}
+	if d.RoleIn(phase) == RoleNone {
+		d.Steps = append(d.Steps, Step{Phase: phase, Attempt: 1, State: StepSkipped, StartedAt: t.now, FinishedAt: t.now, Term: t.term})
+		over = true
+	}
+	if over {
+		t.advance(d)
+	}
+}
+
+// makeWay prepares for a deployment that must stop the active deployment before it starts (see Spec.Exclusive). It
+// cancels pending repairs that would place the active deployment on the new deployment's targets, and stops on-demand
+// deployments that share the new deployment's volumes.
+func (t *tx) makeWay(d *Deployment) {
+	if !d.IsImage() || !d.Spec.Exclusive() {
+		return
+	}
+	t.stopOnDemandFor(d)
+	displaced := t.state().Displaced(d)
+	for _, n := range d.Targets {
+		for _, r := range collect(t.state().PendingRepairs(n)) {
+			other := t.state().Deployment(r.Deployment)
+			if other != nil && (other.IsChild() || d.IsChild() && !other.OwnHostOnly()) && !slices.Contains(displaced, other) {
+				continue // the active deployment keeps running
+			}
+			if r.Kind == RepairPlace && r.Project == d.Project && (other == nil || !other.OwnHostOnly() || d.Spec.SharesVolume(other.Spec)) {
+				c := *r
+				c.State, c.FinishedAt, c.Message = StepAbandoned, t.now, t.sprintf("replaced by the newer deployment %s", d.ID)
+				put(t, tableRepairs, &c, &c.Indexes)
+			}
+		}
+	}
+}
+
+// participants returns the nodes that work in a phase.
+func (t *tx) participants(d *Deployment, phase Phase) []string {
+	switch d.RoleIn(phase) {
+	case RoleBuilder:
+		return []string{d.Builder}
+	case RoleTarget:
+		return d.Targets
+	}
+	return nil
+}
+
+// advance moves the deployment to the next phase once every participant has reported success.
+func (t *tx) advance(d *Deployment) {
+	d.WaitingFor = ""
+	for i := range d.Steps {
+		if s := &d.Steps[i]; s.Phase == d.Phase && (s.State == StepPending || s.State == StepFailed) {
+			return
+		}
+	}
+	if !d.hold() {
+		t.enter(d, t.level().Next(d.Phase))
+	}
+}
+
+// activate makes the deployment live. From this log entry on, every node routes the project's requests to it.
+func (t *tx) activate(d *Deployment) {
+	d.FinishedAt = t.now
+	for i := range d.Instances { // each instance has just passed its health check
+		d.Instances[i].Condition = d.Instances[i].become(HealthHealthy, "", t.now)
+	}
+	if d.Preview {
+		d.Status = StatusPreview
+		t.event(d, "", "ready on "+strings.Join(d.Targets, ", "))
+		t.notifyDeployment(d, NoticeDeployed)
+		t.clearLeftOut(d)
+		return
+	}
+	p := *t.state().Project(d.Project)
+	if old := t.state().Deployment(p.Active); old != nil && old.ID != d.ID {
+		t.supersede(old, d)
+		d.Replaced = old.ID
+	}
+	if t.level() >= Level4 { // the image may have been recorded at an earlier level
+		d.Spec = d.Keeping().Spec
+	}
+	t.replacePreviews(d)
+	health, reason := HealthHealthy, ""
+	if d.IsParent() { // an unchanged service that kept running may be unhealthy
+		health, reason = t.state().servicesHealth(d)
+	}
+	p.Active, p.UpdatedAt, p.Health = d.ID, t.now, p.Health.become(health, reason, t.now)
+	d.Status = StatusActive
+	t.event(d, "", "active on "+strings.Join(d.Targets, ", "))
+	t.notifyDeployment(d, NoticeDeployed)
+	if d.Spec.Domains != nil {
+		p.Domains = t.free(&p, d)
+	}
+	put(t, tableProjects, &p, &p.Indexes)
+	t.clearLeftOut(d)
+}
+
+// supersede retires an active deployment. It also retires the services that next does not reuse, each before its
+// dependencies.
+func (t *tx) supersede(old, next *Deployment) {
+	c := old.clone()
+	t.finish(c, StatusSuperseded, "replaced by deployment "+next.ID)
+	if c.HasVolumes() && len(c.Instances) > 0 { // the deployment may have moved, and VolumeNodes relies on its targets from now on
+		c.Targets = c.nodes()
+	}
+	put(t, tableDeployments, c, &c.Indexes)
+	if c.IsImage() {
+		for _, i := range c.Instances {
+			t.retireOn(i.Node, c)
+		}
+	}
+	for _, m := range slices.Backward(StartOrder(old.Members)) {
+		for _, w := range t.state().replicas(m) {
+			if w.Status == StatusActive && !next.Includes(w) {
+				t.supersede(w, next)
+			}
+		}
+	}
+}
+
+// replacePreviews garbage collects the previews that were stopped for an exclusive deployment, because they cannot run
+// while it is live. A preview that is being promoted keeps its artifact, but stops serving.
+func (t *tx) replacePreviews(d *Deployment) {
+	for _, p := range t.stoppedPreviews(d, d.Targets) {
+		c := p.clone()
+		if d.RollbackOf == p.ID {
+			c.Instances = slices.DeleteFunc(c.Instances, func(i Instance) bool { return slices.Contains(d.Targets, i.Node) })
+			put(t, tableDeployments, c, &c.Indexes)
+			continue
+		}
+		reason := t.sprintf("deployment %s now uses its volumes", d.ID)
+		c.Collected = true
+		t.event(c, "", "collected: "+reason)
+		put(t, tableDeployments, c, &c.Indexes)
+		t.orderCleanups(c, t.havingOf(c), reason)
+	}
+}
+
+// stoppedPreviews returns the project's previews on the given nodes that cannot run alongside the deployment.
+func (t *tx) stoppedPreviews(d *Deployment, nodes []string) (out []*Deployment) {
+	if !d.IsImage() || !d.Spec.Exclusive() {
+		return nil
+	}
+	for p := range t.state().DeploymentsOf(d.Project, 0) {
+		if p.ID != d.ID && p.Status == StatusPreview && !p.Collected && p.IsImage() && d.Spec.SharesVolume(p.Spec) &&
+			slices.ContainsFunc(nodes, p.Serves) {
+			out = append(out, p)
+		}
+	}
+	return out
+}
+
+// free returns the domains that the project will have once d is live. It omits new domains that another project has
+// claimed in the meantime.
+func (t *tx) free(p *Project, d *Deployment) []string {
+	var out []string
+	for _, domain := range t.state().DomainsAfter(p, d) {
+		kept := t.level() >= Level8 && slices.Contains(p.Domains, domain)
+		if _, err := t.domains(d.Project, []string{domain}); err != nil && !kept {
+			t.event(d, "", t.sprintf("domain skipped: %s", t.worded(err).Message))
+			continue
+		}
+		out = with(out, domain)
+	}
+	return out
+}
+
+// retireOn orders a node to drain and stop the containers of a deployment that was replaced.
+func (t *tx) retireOn(node string, d *Deployment) {
+	t.orderOnce(&Repair{Kind: RepairRetire, Node: node, Project: d.Project, Deployment: d.ID, Reason: "the deployment was replaced"})
+}
+
+// clearLeftOut orders cleanup on nodes that were removed from the deployment's targets, because the state keeps no
+// other record that they have its data. If such a node has to serve the deployment later, a placement repair follows
+// the cleanup.
+func (t *tx) clearLeftOut(d *Deployment) {
+	var nodes []string
+	for i := range d.Steps {
+		s := &d.Steps[i]
+		if s.State == StepAbandoned && d.RoleIn(s.Phase) == RoleTarget && !slices.Contains(d.Targets, s.Node) {
+			nodes = with(nodes, s.Node)
+		}
+	}
+	t.orderCleanups(d, nodes, t.sprintf("the node is no longer a target of the deployment"))
+}
+
+// finish sets the deployment's final status. A superseded deployment stays in PhaseActive; every other status moves it
+// to PhaseFailed.
+func (t *tx) finish(d *Deployment, status Status, message string) {
+	d.Status, d.FinishedAt, d.PhaseUpdatedAt, d.WaitingFor = status, t.now, t.now, ""
+	if status != StatusSuperseded {
+		d.Phase, d.PhaseProgress = PhaseFailed, PhaseFailed.Progress()
+	}
+	t.event(d, "", message)
+}
+
+// abort ends an unsuccessful deployment and orders every node that took part to clean up.
+func (t *tx) abort(d *Deployment, status Status, message string) {
+	var nodes []string
+	for i := range d.Steps {
+		s := &d.Steps[i]
+		if s.Node != "" {
+			nodes = with(nodes, s.Node)
+		}
+		if s.State == StepPending {
+			s.State, s.FinishedAt = StepAbandoned, t.now
+		}
+	}
+	d.Instances = nil
+	t.finish(d, status, message)
+	if status == StatusFailed && !d.IsChild() {
+		t.notifyDeployment(d, NoticeFailed)
+	}
+	t.orderCleanups(d, nodes, "the deployment "+string(status))
+	t.bringBack(d)
+}
+
+// bringBack restarts the active deployment, and previews with the same volumes, on nodes where an aborted exclusive
+// deployment may have stopped their containers.
+func (t *tx) bringBack(d *Deployment) {
+	if !d.IsImage() || !d.Spec.Exclusive() {
+		return
+	}
+	var nodes []string
+	for i := range d.Steps {
+		if s := &d.Steps[i]; d.RoleIn(s.Phase) == RoleTarget && s.Node != "" {
+			nodes = with(nodes, s.Node)
+		}
+	}
+	for _, was := range append(t.stoppedPreviews(d, nodes), t.state().Displaced(d)...) {
+		for _, n := range nodes {
+			if was.Serves(n) {
+				t.orderOnce(&Repair{Kind: RepairPlace, Node: n, Project: d.Project, Deployment: was.ID,
+					Reason: t.sprintf("it was stopped for deployment %s, which did not go live", d.ID)})
+			}
+		}
+	}
+}
+
+// giveUp fails a deployment because of an error that Apply detected, rather than an error that a node reported.
+func (t *tx) giveUp(d *Deployment, node string, err *errs.Error) {
+	err = t.worded(err)
+	d.Failure = &Failure{Phase: d.Phase, Node: node, Code: err.Code, Message: err.Message, Hint: err.Hint}
+	t.abort(d, StatusFailed, "failed in "+string(d.Phase)+": "+err.Message)
+}
+
+// instance returns the deployment's instances, updated with one that a node reported. The reported health is ignored,
+// because only the leader sets it.
+func (t *tx) instance(d *Deployment, i Instance) []Instance {
+	i.PlacedAt, i.PlacedIndex, i.Condition, i.Restarts, i.Run = t.now, t.index, Condition{}, 0, ContainerRun{}
+	for _, old := range d.Instances {
+		if old.Node == i.Node {
+			i.PlacedAt, i.PlacedIndex, i.Condition, i.Restarts, i.Run = old.PlacedAt, old.PlacedIndex, old.Condition, old.Restarts, old.Run
+		}
+	}
+	return withInstance(d.Instances, i)
+}
+
+func withInstance(set []Instance, i Instance) []Instance {
+	out := append(withoutInstance(set, i.Node), i)
+	slices.SortFunc(out, func(a, b Instance) int { return strings.Compare(a.Node, b.Node) })
+	return out
+}
+
+func withoutInstance(set []Instance, node string) []Instance {
+	return slices.DeleteFunc(slices.Clone(set), func(i Instance) bool { return i.Node == node })
+}

@@ -1,0 +1,39 @@
+package fsm
+
+// Project is one site or service, identified by its name.
+type Project struct {
+	Name       string            `json:"name"`
+	Domains    []string          `json:"domains,omitempty"`  // custom domains, sorted
+	Metadata   map[string]string `json:"metadata,omitempty"` // user-defined
+	Env        map[string]Sealed `json:"env,omitempty"`      // variables for all future deployments
+	Hook       *Hook             `json:"hook,omitempty"`
+	Health     Condition         `json:"health,omitzero"`  // health of the live deployment
+	Active     string            `json:"active,omitempty"` // ID of the live deployment
+	NextNumber uint64            `json:"next_number"`
+	// EnvChanged records the last change to each variable, by name; from Level6 on. Removed variables stay in it for a
+	// while.
+	EnvChanged map[string]EnvChange `json:"env_changed,omitempty"`
+	// Maintenance is nil unless the project is in maintenance mode.
+	Maintenance *Maintenance `json:"maintenance,omitempty"`
+	// Volumes are the recorded volumes, sorted by name and node; from Level8 on. Use State.Volumes to read them.
+	Volumes []VolumeRecord `json:"volumes,omitempty"`
+	// VolumeChange is the ID of the refused deployment whose volume paths an operator has accepted.
+	VolumeChange string `json:"volume_change,omitempty"`
+	// HostRights are the host rights that an administrator has granted, sorted; from Level8 on. See Spec.HostRights.
+	HostRights []string `json:"host_rights,omitempty"`
+	// Kept is the volume data from a backup that is waiting to be restored.
+	Kept      []KeptVolumes `json:"kept_volumes,omitempty"`
+	CreatedAt Time          `json:"created_at"`
+	UpdatedAt Time          `json:"updated_at"`
+	Indexes
+}
+
+// Hook lets a git server deploy the project with a webhook.
+type Hook struct {
+	Secret   Sealed   `json:"secret"`
+	Git      Git      `json:"git"`
+	Branches []string `json:"branches,omitempty"` // path patterns; empty means only the configured branch
+	Seen     []string `json:"seen,omitempty"`     // the newest delivery IDs, oldest first
+	// Environment selects the overlay in the pushed project file.
+	Environment string `json:"environment,omitempty"`
+}

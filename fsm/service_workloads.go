@@ -1,0 +1,164 @@
+package fsm
+
+import "slices"
+
+// A project with several services is deployed as a parent deployment, with one child deployment per service replica.
+// Any other deployment is a plain deployment. A workload is a deployment that runs something: a plain deployment or a
+// child. Containers, steps, repairs and logs belong to workloads. Deployment numbers, the queue and Project.Active
+// refer to plain deployments and parents.
+
+// Workloads returns the child deployments of d, sorted by service and replica, or d itself if it is not a parent. It
+// returns nil if d is nil.
+func (s *State) Workloads(d *Deployment) []*Deployment {
+	if d == nil {
+		return nil
+	}
+	if !d.IsParent() {
+		return []*Deployment{d}
+	}
+	out := make([]*Deployment, 0, len(d.Members))
+	for _, m := range d.Members {
+		out = append(out, s.replicas(m)...)
+	}
+	return out
+}
+
+// replicas returns the child deployments that run a service's replicas, omitting any that have been pruned.
+func (s *State) replicas(m Member) (out []*Deployment) {
+	for _, id := range m.Children() {
+		if w := s.Deployment(id); w != nil {
+			out = append(out, w)
+		}
+	}
+	return out
+}
+
+// ActiveWorkloads returns the workloads of the project's active deployment, without one-shot services.
+func (s *State) ActiveWorkloads(p *Project) []*Deployment {
+	return slices.DeleteFunc(s.Workloads(s.ActiveOf(p)), func(w *Deployment) bool { return w.OneShot })
+}
+
+// Workload returns the workload of d that runs the first replica of a service, or nil. A plain deployment runs the service "". d may be nil.
+func (s *State) Workload(d *Deployment, service string) *Deployment {
+	if d == nil {
+		return nil
+	}
+	if m := d.Member(service); m != nil {
+		return s.Deployment(m.Deployment)
+	}
+	if d.IsParent() || d.Service != service {
+		return nil
+	}
+	return d
+}
+
+// ActiveFor returns the active workload of the same project and service as w, which may be w itself, or nil. It picks
+// the replica with the same index as w, or the first replica if the active service has no such index.
+func (s *State) ActiveFor(w *Deployment) *Deployment {
+	owner := s.ActiveOf(s.Project(w.Project))
+	active := s.Workload(owner, w.Service)
+	if active == nil || active.OneShot {
+		return nil
+	}
+	if w.Replica > 0 && w.Replica < active.Scale {
+		return s.Deployment(owner.Member(w.Service).Children()[w.Replica])
+	}
+	return active
+}
+
+// WorkloadsOf iterates over a project's workloads, highest number first.
+func (s *State) WorkloadsOf(project string) func(yield func(*Deployment) bool) {
+	return walk[Deployment](s.txn.GetReverse(tableDeployments, byWorkload+"_prefix", key(project)))
+}
+
+// ParentsIn iterates over the parents that are running, active or retained previews, oldest first. DeploymentsIn returns
+// their children instead. A queued parent has no children yet, and is returned by DeploymentsIn.
+func (s *State) ParentsIn(status Status) func(yield func(*Deployment) bool) {
+	return walk[Deployment](s.txn.Get(tableDeployments, byStatus+"_prefix", key(parentPrefix+string(status))))
+}
+
+// Owner returns the deployment that workload w currently belongs to. In order of preference, that is the active parent
+// if it includes w, the newest superseded parent that includes w, or the parent that created w. A plain deployment is
+// its own owner.
+func (s *State) Owner(w *Deployment) *Deployment {
+	if !w.IsChild() {
+		return w
+	}
+	if active := s.ActiveOf(s.Project(w.Project)); active.Includes(w) {
+		return active
+	}
+	if w.Status == StatusSuperseded {
+		for d := range s.DeploymentsOf(w.Project, 0) {
+			if d.Status == StatusSuperseded && d.Includes(w) {
+				return d
+			}
+		}
+	}
+	return s.Deployment(w.Parent)
+}
+
+// Peer is a service replica that a workload's containers can reach; see View.
+type Peer struct {
+	ServiceConfig
+	Workload *Deployment
+}
+
+// View returns the services that w's containers can reach, including its own, sorted by name; nil for a plain
+// deployment. They are the members of its owner, so new services see each other before the switch and old ones do not
+// see them. There are two exceptions. A service that was stopped for its successor resolves to that successor once it
+// is healthy. And for a workload that is draining, a service that has already stopped resolves to the active one.
+func (s *State) View(w *Deployment) []Peer {
+	owner := s.Owner(w)
+	if owner == nil {
+		return nil
+	}
+	var next *Deployment
+	for d := range s.ParentsIn(StatusRunning) {
+		if d.Project == w.Project && !d.Preview && !w.Preview {
+			next = d
+		}
+	}
+	active := s.ActiveOf(s.Project(w.Project))
+	var out []Peer
+	for _, m := range owner.Members {
+		peers := s.replicas(m)
+		stopped := func(w *Deployment) bool {
+			return w.Status == StatusSuperseded && (len(w.Instances) == 0 || w.Spec.Exclusive())
+		}
+		if n := s.Workload(active, m.Name); n != nil && active.IsParent() && !n.OneShot && every(peers, stopped) {
+			peers = s.replicas(*active.Member(m.Name))
+		}
+		if n := s.Workload(next, m.Name); n != nil && n.Spec.Exclusive() && !n.OneShot && (n.awaitsSwitch() || n.Rechecked && n.Status == StatusRunning) {
+			peers = []*Deployment{n}
+		}
+		for _, peer := range peers {
+			out = append(out, Peer{m.ServiceConfig, peer})
+		}
+	}
+	return out
+}
+
+// awaitsSwitch reports whether a child deployment has passed its health check, or run to completion, and is waiting for
+// the other services so that all go live together.
+func (d *Deployment) awaitsSwitch() bool {
+	return d.Status == StatusRunning && d.Phase == PhaseHealthCheck && d.WaitingFor != ""
+}
+
+// Displaced returns the active workloads that must stop before w starts, because w needs exclusive use of its volumes.
+// These are the workloads of the same service, and the workloads of other services that hand a volume over to w: they
+// mount it now, but not in the new deployment. An unchanged service that keeps running is never returned. Displaced
+// returns nil if w is a one-shot service or a child of a preview.
+func (s *State) Displaced(w *Deployment) (out []*Deployment) {
+	if !w.IsImage() || !w.Spec.Exclusive() || w.OneShot || w.IsChild() && w.Preview {
+		return nil
+	}
+	owner := s.Owner(w)
+	for _, old := range s.ActiveWorkloads(s.Project(w.Project)) {
+		next := s.Workload(owner, old.Service)
+		handsOver := old.Spec.SharesVolume(w.Spec) && (next == nil || !next.Spec.SharesVolume(w.Spec))
+		if old.ID != w.ID && old.IsImage() && (old.Service == w.Service || handsOver) {
+			out = append(out, old)
+		}
+	}
+	return out
+}

@@ -1,0 +1,72 @@
+package fsm
+
+import "slices"
+
+// HasVolumes reports whether the deployment's containers keep data on their nodes.
+func (d *Deployment) HasVolumes() bool { return d.IsImage() && len(d.Spec.Container.Volumes) > 0 }
+
+// VolumeNodes returns the nodes that have the deployment's volume data, sorted, or no nodes if it starts with empty
+// volumes. These are the nodes of the project's last successful deployment that shared a volume with it, excluding
+// nodes that are leaving. If the deployment history names no node, the volume records are used instead.
+func (s *State) VolumeNodes(d *Deployment) (nodes []string) {
+	if len(d.Spec.Container.Volumes) == 0 || d.Artifact != nil && !d.IsImage() {
+		return nil
+	}
+	if nodes = slices.DeleteFunc(s.lastNodes(d), func(n string) bool { return !s.staying(n) }); len(nodes) > 0 {
+		return nodes
+	}
+	return s.RecordedNodes(d)
+}
+
+// lastNodes returns the members that ran the project's last working deployment with one of d's volumes, sorted.
+func (s *State) lastNodes(d *Deployment) (nodes []string) {
+	for _, live := range s.ActiveWorkloads(s.Project(d.Project)) { // an unchanged service that kept running may be older than superseded ones
+		if live.IsChild() && len(live.Instances) > 0 && live.Spec.SharesVolume(d.Spec) {
+			return live.nodes()
+		}
+	}
+	for last := range s.WorkloadsOf(d.Project) {
+		worked := last.Status == StatusActive || last.Status == StatusSuperseded || last.ID == d.RollbackOf // the rollback target may be a preview
+		if !worked || !last.HasVolumes() || !last.Spec.SharesVolume(d.Spec) {
+			continue
+		}
+		for n := range s.Nodes() {
+			// A superseded deployment's containers have been retired, so only its targets show where it ran.
+			had := last.Serves(n.ID) || last.Status == StatusSuperseded && slices.Contains(last.Targets, n.ID)
+			if had {
+				nodes = append(nodes, n.ID)
+			}
+		}
+		return nodes
+	}
+	return nil
+}
+
+// Parted reports whether the deployment would start with empty volumes on these nodes, although other nodes have its
+// data.
+func (s *State) Parted(d *Deployment, nodes ...string) bool {
+	have := s.VolumeNodes(d)
+	return len(have) > 0 && !slices.ContainsFunc(nodes, func(n string) bool { return slices.Contains(have, n) })
+}
+
+// VolumesOn returns the sorted names of a project's volumes that have data on a node: those that its next deployment
+// may reuse, and those waiting there to be restored.
+func (s *State) VolumesOn(node string, p *Project) (names []string) {
+	looked := map[string]bool{}
+	for d := range s.WorkloadsOf(p.Name) {
+		for _, v := range d.Spec.Container.Volumes {
+			next := &Deployment{Project: p.Name, Spec: Spec{Container: Container{Volumes: []Volume{v}}}}
+			if !looked[v.Name] && slices.Contains(s.VolumeNodes(next), node) {
+				names = append(names, v.Name)
+			}
+			looked[v.Name] = true
+		}
+	}
+	for _, k := range p.Kept {
+		if k.waits() && k.Holder == node {
+			names = append(names, k.Names...)
+		}
+	}
+	slices.Sort(names)
+	return slices.Compact(names)
+}
