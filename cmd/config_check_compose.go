@@ -63,7 +63,7 @@ func (k *configCheckCmd) runCompose(flags *pflag.FlagSet, path string) (bool, er
 // checkCompose shows the services of the Compose application in a folder.
 func (k *configCheckCmd) checkCompose(folder *source.Folder, p config.Project, warnings []string) error {
 	spec := p.Spec.WithDefaults()
-	app, err := compose.Load(folder, compose.Options{ComposeOptions: spec.Compose, Project: p.Name, Variables: p.Spec.Env, URL: compose.ExampleURL})
+	app, err := compose.Load(folder, compose.Options{ComposeOptions: spec.Compose, Project: p.Name, Access: spec.Edge.Access, Variables: p.Spec.Env, URL: compose.ExampleURL})
 	if err != nil {
 		return configError(err)
 	}

@@ -209,7 +209,7 @@ func (s *State) WantedCertificates() func(yield func(WantedCertificate) bool) {
 				return
 			}
 			for _, host := range p.Domains {
-				if served(host) && !yield(WantedCertificate{host, p.Name}) {
+				if served(host) && s.PassthroughOwner(host) == nil && !yield(WantedCertificate{host, p.Name}) {
 					return
 				}
 			}

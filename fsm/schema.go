@@ -44,7 +44,8 @@ const (
 	byHeld    = "held"
 	byHost    = "host"
 
-	byWorkload = "workload"
+	byWorkload    = "workload"
+	byPassthrough = "passthrough"
 )
 
 // key builds the key of a string index. Each part is terminated, so that a prefix search for "a" does not match "ab".
@@ -135,7 +136,7 @@ func schema() *memdb.DBSchema {
 			unique(byID, func(d *Deployment) []byte { return key(d.ID) }),
 			&memdb.IndexSchema{Name: byProject, Unique: true, AllowMissing: true, Indexer: index[Deployment]{key: numberKey}},
 			maybe(byWorkload, workloadKey),
-			maybe(byStatus, statusKey),
+			maybe(byStatus, statusKey), maybe(byPassthrough, passthroughKey),
 			unique(byModify, modifyKey), maybe(byLong, longKey)),
 		table(tableNodes, unique(byID, func(n *Node) []byte { return key(n.ID) })),
 		table(tableRemoved, unique(byID, func(n *RemovedNode) []byte { return key(n.ID) })),

@@ -37,6 +37,8 @@ type ServiceConfig struct {
 	OneShot bool `json:"one_shot,omitempty"`
 	// Routes send HTTP requests to the service's Spec.Container.Port.
 	Routes []Route `json:"routes,omitempty"`
+	// Passthrough sends TLS connections to the service without decrypting them.
+	Passthrough Passthrough `json:"passthrough,omitzero"`
 }
 
 // Dependency delays the start of a service until another one meets a condition.

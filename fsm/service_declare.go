@@ -36,7 +36,7 @@ func (t *tx) declare(d *Deployment, b StepReport) error {
 		if err := s.CheckHostRights(c); err != nil {
 			return err
 		}
-		err := cmp.Or(checkNewID(s, c.ID), s.CheckBuild(d.Project, c.Spec.Build))
+		err := cmp.Or(checkNewID(s, c.ID), s.allowsPassthrough(d, service.Passthrough), s.CheckBuild(d.Project, c.Spec.Build))
 		if service.Image != nil {
 			err = cmp.Or(err, s.CheckSource(d.Project, c.Source))
 		}

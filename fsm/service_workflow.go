@@ -285,7 +285,7 @@ func (t *tx) activateChild(c *Deployment) {
 func (s *State) servicesHealth(d *Deployment) (HealthStatus, string) {
 	essential := map[string]bool{}
 	for _, m := range slices.Backward(StartOrder(d.Members)) {
-		if len(m.Routes) > 0 || essential[m.Name] {
+		if len(m.Routes) > 0 || m.Passthrough.Enabled() || essential[m.Name] {
 			essential[m.Name] = true
 			for _, dep := range m.DependsOn {
 				essential[dep.Service] = true

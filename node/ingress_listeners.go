@@ -2,7 +2,6 @@ package node
 
 import (
 	"context"
-	"crypto/tls"
 	"errors"
 	"net"
 	"net/http"
@@ -161,7 +160,7 @@ func (n *Node) startListening(e *ingressListener) (s server, err error) {
 	e.reservation.Store(r)
 	s = server{name: "ingress", http: n.ingress, listener: ingress.Listener(l, n.cfg.Trusted)}
 	if e == &n.overTLS {
-		s.http, s.listener = n.ingressTLS, tls.NewListener(s.listener, n.certs.TLS())
+		s.http, s.listener = n.ingressTLS, n.traffic.TLSListener(s.listener, n.certs.TLS(), n.forwardTLS)
 	}
 	return s, nil
 }

@@ -12,6 +12,7 @@ import (
 
 	"kontiki/client"
 	"kontiki/fsm"
+	"kontiki/internal/ingress"
 	"kontiki/internal/network"
 )
 
@@ -49,6 +50,14 @@ func (n *Node) openNetwork(e network.Engine) error {
 
 func (n *Node) attachToNetwork(ctx context.Context, deployment string) (network.Attachment, error) {
 	return n.network.Attach(ctx, deployment)
+}
+
+// forwardTLS implements ingress.Forwarder.
+func (n *Node) forwardTLS(ctx context.Context, project, host string, client *ingress.ClientConn) error {
+	if n.network == nil {
+		return errors.New("this node has no Docker engine")
+	}
+	return n.network.ForwardTLS(ctx, project, host, client)
 }
 
 func (n *Node) runNetwork(ctx context.Context) {

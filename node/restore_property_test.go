@@ -48,6 +48,9 @@ func TestARandomClusterSurvivesBackupAndRestore(t *testing.T) {
 		restored := openRestored(t, cfg)
 		if level == fsm.LevelNewest {
 			requireEverySpecField(t, restored.State())
+			if restored.State().PassthroughOwner("tls.example.org") == nil || !restored.State().HasPassthrough() {
+				t.Error("the passthrough route was not restored")
+			}
 		}
 		compareTables(t, source.FSM, restored)
 		compareFiles(t, source, restored.State(), cfg)
@@ -139,7 +142,7 @@ func compareTables(t *testing.T, before, after *fsm.FSM) {
 		},
 		"Deployments": func(s *fsm.State) any {
 			return viewsOf(s.Deployments(""), func(d fsm.Deployment) any {
-				return []any{d.ID, d.Project, d.Number, d.Status, d.Source, d.Spec, d.Artifact}
+				return []any{d.ID, d.Project, d.Number, d.Status, d.Source, d.Spec, d.Artifact, d.Members}
 			})
 		},
 		"Blobs": func(s *fsm.State) any {

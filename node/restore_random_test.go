@@ -94,6 +94,14 @@ func newRandomCluster(t *testing.T, r *rand.Rand, level fsm.Level) *randomCluste
 		}
 		c.Must(t, fsm.ProjectEnv{Project: name, Set: map[string]fsm.Sealed{"LATER": c.sealed()}})
 	}
+	if c.State().Level() >= fsm.Level8 {
+		id, spec := fsm.NewID(), fsm.DefaultSpec()
+		spec.Domains = []string{"tls.example.org"}
+		c.Must(t, fsm.DeploymentCreate{ID: id, Project: "passthrough", Create: true, Spec: spec, Nodes: []string{"n1"},
+			Source: fsm.Source{Type: fsm.SourceUpload, Digest: c.blob.Digest, Size: c.blob.Size, Format: "tar"}},
+			fsm.DeploymentStart{ID: id, Builder: "n1", Targets: []string{"n1"}})
+		c.FinishServices(t, id, fsmtest.PassthroughService(spec.Domains[0]))
+	}
 	settings, backupID, later := c.State().Settings(), fsm.NewID(), fsm.Now()+3_600_000
 	settings.BackupTo, settings.BackupRecipients = "/"+c.word(), []string{"age1" + c.word()}
 	c.Must(t, fsm.SettingsPut{From: c.State().Cluster().ModifyIndex, Settings: settings},

@@ -1,7 +1,10 @@
 package systemtest
 
 import (
+	"crypto/tls"
 	"fmt"
+	"io"
+	"net/http"
 	"net/url"
 	"os"
 	"os/exec"
@@ -73,9 +76,29 @@ func TestSystemComposeRedeployAndRollback(t *testing.T) {
 		sql("SELECT shipped_by FROM orders WHERE shipped_by IS NOT NULL ORDER BY id DESC LIMIT 1", version)
 	}
 
+	passesThrough := func(version string) {
+		t.Helper()
+		client := &http.Client{Timeout: 10 * time.Second, Transport: &http.Transport{DisableKeepAlives: true,
+			TLSClientConfig: &tls.Config{ServerName: "tls.shop.example", InsecureSkipVerify: true}}} // the shop's certificate is self-signed
+		for _, n := range c.nodes {
+			await(t, "TLS passthrough on "+n.name, time.Minute, func() error {
+				res, err := client.Get("https://" + n.secure)
+				if err != nil {
+					return err
+				}
+				defer res.Body.Close()
+				if body, err := io.ReadAll(res.Body); string(body) != version+" over TLS" {
+					return fmt.Errorf("got %q, %v", body, err)
+				}
+				return nil
+			})
+		}
+	}
+
 	first := c.ends(t, c.upload(t, "shop", tree("v1", orders), in), fsm.StatusActive)
 	c.serves(t, host("shop"), "/", "v1")
 	c.serves(t, host("shop"), "/settings", "EUR hunter2 <nil>")
+	passesThrough("v1")
 	started, err := get(c.nodes[0], host("shop"), "/sql?q="+url.QueryEscape("SELECT pg_postmaster_start_time()"))
 	if err != nil {
 		t.Fatal(err)
@@ -101,6 +124,7 @@ func TestSystemComposeRedeployAndRollback(t *testing.T) {
 	c.ends(t, second, fsm.StatusActive)
 	c.serves(t, host("shop"), "/", "v3")
 	shipsWith("v3")
+	passesThrough("v3")
 
 	leader = c.leader(t)
 	back, err := c.client(t).Rollback(t.Context(), "shop", "")

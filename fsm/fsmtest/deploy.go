@@ -41,6 +41,13 @@ func (l *Log) DeployServices(t testing.TB, project, node string, spec fsm.Spec, 
 	l.Must(t, fsm.DeploymentCreate{ID: id, Project: project, Create: true, Spec: spec, Nodes: []string{node},
 		Source: fsm.Source{Type: fsm.SourceUpload, Digest: digestOf(id), Size: 5, Format: "tar"}},
 		fsm.DeploymentStart{ID: id, Builder: node, Targets: []string{node}})
+	l.FinishServices(t, id, services...)
+	return id
+}
+
+// FinishServices reports every step of a started multi-service deployment, until it is live.
+func (l *Log) FinishServices(t testing.TB, id string, services ...fsm.Service) {
+	t.Helper()
 	for l.State().Deployment(id).Status == fsm.StatusRunning {
 		for _, w := range l.State().Workloads(l.State().Deployment(id)) {
 			if reports := ServiceReports(w, services); len(reports) > 0 {
@@ -52,7 +59,20 @@ func (l *Log) DeployServices(t testing.TB, project, node string, spec fsm.Spec, 
 	if d := l.State().Deployment(id); d.Status != fsm.StatusActive {
 		t.Fatalf("the deployment is %s: %+v", d.Status, d.Failure)
 	}
-	return id
+}
+
+// PassthroughService returns a service named proxy that receives a host's TLS connections on port 443, and all HTTP requests.
+func PassthroughService(host string) fsm.Service {
+	s := Service("proxy", "1", fsm.Route{})
+	s.Passthrough, s.Spec.Network.Private = fsm.Passthrough{Hosts: []string{host}, Port: 443}, true
+	return s
+}
+
+// DeployPassthrough is like DeployServices for a PassthroughService. The host becomes the project's domain.
+func (l *Log) DeployPassthrough(t testing.TB, project, node string, spec fsm.Spec, host string) string {
+	t.Helper()
+	spec.Domains = []string{host}
+	return l.DeployServices(t, project, node, spec, PassthroughService(host))
 }
 
 // ServiceReports returns a successful report for each pending step of a child, or of a deployment that is about to declare

@@ -55,7 +55,7 @@ type application struct {
 
 // load unpacks the source and converts it. The caller must close the folder unless there is an error.
 func (a application) load(ctx context.Context, o compose.Options) (*compose.App, *source.Folder, error) {
-	o.Project, o.ComposeOptions, o.Files = a.d.Project, a.spec.Compose, slices.Clone(a.spec.Compose.Files)
+	o.Project, o.Access, o.ComposeOptions, o.Files = a.d.Project, a.spec.Edge.Access, a.spec.Compose, slices.Clone(a.spec.Compose.Files)
 	for i, file := range o.Files {
 		// A source with a single top-level folder is deployed from that folder, but the user's paths may still include it.
 		if inner, ok := strings.CutPrefix(file, a.survey.Root+"/"); ok && !a.survey.Has(file) {
@@ -145,8 +145,8 @@ func (a application) applyProjectSettings(state *fsm.State, s *fsm.Service) {
 	}
 }
 
-// isolatePreview removes the settings that only the live deployment may have: links, published ports and host-based
-// routes.
+// isolatePreview removes the settings that only the live deployment may have: links, published ports, TLS passthrough
+// and host-based routes.
 func isolatePreview(app *compose.App) {
 	var routed *compose.Service
 	catchAll := false
@@ -155,6 +155,10 @@ func isolatePreview(app *compose.App) {
 		if n := &s.Spec.Network; len(n.Links)+len(n.Ports) > 0 {
 			app.Notes = append(app.Notes, "service "+s.Name+": a preview has no links and no published ports")
 			n.Links, n.Ports = nil, nil
+		}
+		if s.Passthrough.Enabled() {
+			app.Notes = append(app.Notes, "service "+s.Name+": a preview has no TLS passthrough")
+			s.Passthrough = fsm.Passthrough{}
 		}
 		if s.OneShot || len(s.Spec.Container.Release) > 0 {
 			app.Warnings = append(app.Warnings, "service "+s.Name+" runs its one-time commands with the project's variables: if those point to a database outside the preview, that database is migrated too")
@@ -243,7 +247,7 @@ func (a application) publicURL(state *fsm.State) string {
 		live := state.ActiveOf(p)
 		domains = slices.DeleteFunc(slices.Clone(p.Domains), func(domain string) bool {
 			return live != nil && slices.ContainsFunc(live.Members, func(m fsm.Member) bool {
-				return slices.ContainsFunc(m.Routes, func(r fsm.Route) bool { return r.Host == domain })
+				return slices.Contains(m.Passthrough.Hosts, domain) || slices.ContainsFunc(m.Routes, func(r fsm.Route) bool { return r.Host == domain })
 			})
 		})
 	}

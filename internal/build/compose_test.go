@@ -130,6 +130,22 @@ func TestAPreviewHasNoLinksOrPublishedPorts(t *testing.T) {
 	}
 }
 
+func TestPassthroughRestartsNothingAndIsNotForPreviews(t *testing.T) {
+	tree := maps.Clone(shopTree)
+	tree["compose.yaml"] = strings.Replace(tree["compose.yaml"], "links: [other]", "links: [other], routes: [{host: tls.example.org, passthrough: true}]", 1)
+	log := composeCluster(t)
+	live := declareIn(t, log, uploadOf(t, "", nil), shopTree, nil).Services
+	log.DeployServices(t, "p", "n1", fsm.DefaultSpec(), live...)
+	for _, preview := range []bool{false, true} {
+		d := uploadOf(t, "", nil)
+		d.Preview = preview
+		got := declareIn(t, log, d, tree, nil)
+		if web := got.Services[1]; web.Passthrough.Enabled() == preview || slices.Contains(got.Hosts, "tls.example.org") == preview || !preview && web.Input != live[1].Input {
+			t.Errorf("preview %t: passthrough %v, hosts %v, input %s after %s", preview, web.Passthrough, got.Hosts, web.Input, live[1].Input)
+		}
+	}
+}
+
 func TestADockerfileReplacesServicesOnlyOnRequest(t *testing.T) {
 	log, tree := composeCluster(t), maps.Clone(shopTree)
 	tree["Dockerfile"] = "FROM scratch"

@@ -102,7 +102,7 @@ func expected(s *fsm.State, host string) bool {
 		return true
 	}
 	d := s.ActiveOf(projectOf(s, host))
-	return d != nil && d.Spec.Edge.HTTPS != fsm.HTTPSOff
+	return d != nil && d.Spec.Edge.HTTPS != fsm.HTTPSOff && s.PassthroughOwner(host) == nil
 }
 
 // projectOf returns the project that serves a host, including hosts under the base domain, or nil.

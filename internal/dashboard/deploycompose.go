@@ -80,7 +80,7 @@ func (v *request) currentSettings(f deployForm) (c currentSettings, err error) {
 // describeCompose adds a Compose application's services, warnings and missing variables to the plan. The values of the project's
 // variables are sealed, so a problem that may depend on one, or on a file that the browser did not send, is left to the build node.
 func describeCompose(content *plantext.Content, tree *source.ListingTree, project string, spec fsm.Spec, variables map[string]string, current currentSettings) error {
-	o := compose.Options{ComposeOptions: spec.Compose, Project: project, Variables: map[string]string{}, URL: compose.ExampleURL, Volumes: current.volumes}
+	o := compose.Options{ComposeOptions: spec.Compose, Project: project, Access: spec.Edge.Access, Variables: map[string]string{}, URL: compose.ExampleURL, Volumes: current.volumes}
 	for _, name := range current.variables {
 		o.Variables[name] = "${" + name + "}"
 	}

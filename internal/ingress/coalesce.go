@@ -77,16 +77,24 @@ type connKey struct{}
 
 // ConnContext enables write coalescing. Set it on the http.Server of a Listener.
 func ConnContext(ctx context.Context, c net.Conn) context.Context {
+	if under := unwrap(c); under != nil {
+		return context.WithValue(ctx, connKey{}, under)
+	}
+	return ctx
+}
+
+// unwrap returns the TCP connection below a connection of a Listener, or nil.
+func unwrap(c net.Conn) *conn {
 	for {
 		switch under := c.(type) {
 		case *conn:
-			return context.WithValue(ctx, connKey{}, under)
-		case interface{ NetConn() net.Conn }: // a TLS connection
+			return under
+		case interface{ NetConn() net.Conn }: // a TLS connection, or a ClientConn
 			c = under.NetConn()
 		case interface{ Raw() net.Conn }: // a PROXY protocol connection
 			c = under.Raw()
 		default:
-			return ctx
+			return nil
 		}
 	}
 }

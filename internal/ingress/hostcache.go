@@ -1,6 +1,7 @@
 package ingress
 
 import (
+	"math"
 	"net/http"
 	"strconv"
 	"strings"
@@ -24,6 +25,8 @@ type place struct {
 	closed *fsm.Maintenance // the project's maintenance mode; nil if it is off
 	rules  *rules.Rules     // nil if the deployment has no rules
 	limits fsm.EdgeLimits
+	// passthrough is set if the host's service terminates TLS itself.
+	passthrough bool
 	// services holds the place of each entry in Route.Services.
 	services []*place
 }
@@ -110,6 +113,11 @@ func (g *Ingress) look(s *fsm.State, host string) *place {
 		active = d
 	}
 	p.https, p.until, p.closed, p.limits = active.Spec.Edge.HTTPS.Effective(), certified(s, p.name), project.Maintenance, d.Spec.Edge.Limits
+	if p.passthrough = s.PassthroughOwner(p.name) != nil; p.passthrough {
+		if p.until = math.MaxInt64; p.https != fsm.HTTPSOnly { // the service has the certificate, and decides whether to redirect
+			p.https = fsm.HTTPSOff
+		}
+	}
 	if age := d.Spec.Edge.HSTS; age > 0 {
 		p.hsts = rules.New(fsm.Edge{Headers: []fsm.HeaderRule{{Path: "/*", Set: map[string]string{
 			"Strict-Transport-Security": "max-age=" + strconv.FormatInt(int64(age.Std()/time.Second), 10)}}}})

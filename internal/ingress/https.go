@@ -17,6 +17,10 @@ const challengePath = "/.well-known/acme-challenge/"
 // enforceHTTPS redirects a request to HTTPS, or rejects it if the host requires HTTPS and has no certificate. It reports
 // whether it has responded.
 func (g *Ingress) enforceHTTPS(w http.ResponseWriter, r *http.Request, to *place, by sender) bool {
+	if to.passthrough && r.TLS != nil { // the client reused a connection for another host, and retries on a new one
+		http.Error(w, "This host requires its own TLS connection.", http.StatusMisdirectedRequest)
+		return true
+	}
 	if by.scheme == schemeHTTPS || to.https == fsm.HTTPSOff {
 		return false
 	}
@@ -26,7 +30,7 @@ func (g *Ingress) enforceHTTPS(w http.ResponseWriter, r *http.Request, to *place
 		return true
 	}
 	switch {
-	case to.https != fsm.HTTPSOnly, to.api && isLocal(by.user):
+	case to.https != fsm.HTTPSOnly, to.api && isLocal(by.user), challenge && to.passthrough:
 		return false
 	case challenge:
 		g.reject(w, r, errs.New(errs.NotFound, "unknown ACME challenge token").WithHint("check pending orders: kontiki certificates"))

@@ -87,6 +87,9 @@ func unordered(s *fsm.State, name string, p *fsm.Project) host {
 		case d == nil:
 			h.unwanted, h.hint = "its project has no live deployment", "deploy it: kontiki deploy … --project "+p.Name
 			return h
+		case s.PassthroughOwner(name) != nil:
+			h.unwanted, h.hint = "it uses TLS passthrough, so its service provides the certificate", "no action needed"
+			return h
 		case d.Spec.Edge.HTTPS == fsm.HTTPSOff:
 			h.unwanted, h.hint = "its project has https: off", "set https: on in its kontiki.yaml, and deploy it"
 			return h

@@ -42,6 +42,7 @@ type Manager struct {
 	cfg    Config
 	health atomic.Pointer[health] // nil while the network is not in use
 	plan   atomic.Pointer[Plan]   // the plan that is in effect
+	next   atomic.Pointer[Plan]   // the newest plan that the router may have applied
 	report atomic.Pointer[inventory.Network]
 
 	mu      sync.Mutex // held during a pass; guards the fields below
@@ -257,6 +258,7 @@ func (m *Manager) writePlan(ctx context.Context, s *fsm.State) (*Plan, string, e
 		}
 		plan.Peers[i].Endpoint = known.addr
 	}
+	m.next.Store(plan)
 	digest, err := WritePlan(m.cfg.Dir, plan)
 	return plan, digest, err
 }

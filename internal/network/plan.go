@@ -55,6 +55,8 @@ type Port struct {
 	fsm.PublishedPort
 	Project  string       `json:"project"`
 	Backends []netip.Addr `json:"backends,omitempty"`
+	// Hosts is set for TLS passthrough. The node then does not listen on the port, but forwards these hosts' connections to it.
+	Hosts []string `json:"hosts,omitempty"`
 }
 
 // Router returns the address of the node's router.
@@ -108,6 +110,7 @@ func PlanFor(s *fsm.State, node string) *Plan {
 		}
 		p.Ports = append(p.Ports, t.ports(project)...)
 	}
+	p.Ports = t.withPassthrough(p.Ports)
 	slices.SortStableFunc(p.Ports, func(a, b Port) int { return comparePorts(a.PublishedPort, b.PublishedPort) })
 	return p
 }
@@ -203,7 +206,7 @@ func (t *topology) allowed(g *group) (out []netip.Addr) {
 			}
 		}
 	}
-	if len(g.Spec.Network.Ports) > 0 && !g.OwnHostOnly() {
+	if (len(g.Spec.Network.Ports) > 0 || t.hasPassthrough(g.Deployment)) && !g.OwnHostOnly() {
 		out = append(out, t.routers...)
 	}
 	slices.SortFunc(out, netip.Addr.Compare)
@@ -311,7 +314,7 @@ func (t *topology) ports(project string) (out []Port) {
 	}
 	for _, replicas := range t.live(project) {
 		for _, port := range replicas[0].Spec.Network.Ports {
-			out = append(out, Port{port, project, t.backends(replicas)})
+			out = append(out, Port{PublishedPort: port, Project: project, Backends: t.backends(replicas)})
 		}
 	}
 	return out

@@ -43,7 +43,9 @@ func (p *publisher) update(ctx context.Context, plan *Plan) (failed []inventory.
 	want := map[listenerKey]Port{}
 	if plan != nil {
 		for _, port := range plan.Ports {
-			want[listenerKey{port.Protocol, netip.AddrPortFrom(plan.Router(), uint16(port.Port))}] = port
+			if len(port.Hosts) == 0 {
+				want[listenerKey{port.Protocol, netip.AddrPortFrom(plan.Router(), uint16(port.Port))}] = port
+			}
 		}
 	}
 	maps.DeleteFunc(p.listeners, func(key listenerKey, l io.Closer) bool {
@@ -124,7 +126,10 @@ func forwardTCP(ctx context.Context, l net.Listener, upstream netip.AddrPort) {
 		case slots <- struct{}{}:
 			wg.Go(func() {
 				defer func() { <-slots }()
-				splice(ctx, client.(*net.TCPConn), upstream)
+				defer client.Close()
+				if server, err := dial(ctx, upstream); err == nil {
+					splice(ctx, client.(*net.TCPConn), server)
+				}
 			})
 		default:
 			_ = client.Close() // nothing was written
@@ -132,17 +137,22 @@ func forwardTCP(ctx context.Context, l net.Listener, upstream netip.AddrPort) {
 	}
 }
 
-// splice copies in both directions until both have ended or one fails.
-func splice(ctx context.Context, client *net.TCPConn, upstream netip.AddrPort) {
-	defer client.Close()
-	server, err := (&net.Dialer{Timeout: dialTimeout}).DialTCP(ctx, "tcp4", netip.AddrPort{}, upstream)
-	if err != nil {
-		return
-	}
+func dial(ctx context.Context, upstream netip.AddrPort) (*net.TCPConn, error) {
+	return (&net.Dialer{Timeout: dialTimeout}).DialTCP(ctx, "tcp4", netip.AddrPort{}, upstream)
+}
+
+// Stream is a connection that can be half-closed.
+type Stream interface {
+	io.ReadWriteCloser
+	CloseWrite() error
+}
+
+// splice copies in both directions until both have ended or one fails, and closes server.
+func splice(ctx context.Context, client, server Stream) {
 	defer server.Close()
 	abort := func() { _, _ = client.Close(), server.Close() }
 	defer context.AfterFunc(ctx, abort)()
-	pipe := func(to, from *net.TCPConn) {
+	pipe := func(to, from Stream) {
 		if _, err := io.Copy(to, from); err != nil || to.CloseWrite() != nil {
 			abort()
 		}

@@ -48,7 +48,7 @@ func (c *Content) ScanFolder(project string, spec *api.Spec) error {
 
 func (c *Content) scanCompose(folder *source.Folder, project string, spec *api.Spec) error {
 	full := spec.WithDefaults()
-	app, err := compose.Load(folder, compose.Options{ComposeOptions: full.Compose, Project: project, Variables: spec.Env, Partial: true, URL: compose.ExampleURL})
+	app, err := compose.Load(folder, compose.Options{ComposeOptions: full.Compose, Project: project, Access: full.Edge.Access, Variables: spec.Env, Partial: true, URL: compose.ExampleURL})
 	if err != nil && !app.Incomplete {
 		return err
 	}

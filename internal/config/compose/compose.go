@@ -46,6 +46,8 @@ type Tree interface {
 type Options struct {
 	fsm.ComposeOptions
 	Project string
+	// Access holds the project's access rules, which rule out TLS passthrough.
+	Access fsm.Access
 	// Variables are the project's variables. They take precedence over the .env file.
 	Variables map[string]string
 	// Partial means that the cluster may have more variables than Variables. Settings that depend on an unset variable are
@@ -115,6 +117,7 @@ func (a *App) Names() (names []string) {
 // Hosts returns the sorted host names of the application's routes.
 func (a *App) Hosts() (hosts []string) {
 	for _, s := range a.Services {
+		hosts = append(hosts, s.Passthrough.Hosts...)
 		for _, r := range s.Routes {
 			if r.Host != "" {
 				hosts = append(hosts, r.Host)

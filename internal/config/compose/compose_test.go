@@ -375,6 +375,30 @@ func TestRoutes(t *testing.T) {
 	equal(t, "ports", app.Services[0].Spec.Network.Ports, []fsm.PublishedPort{{Port: 15432, Target: 5432, Protocol: fsm.TCP}})
 }
 
+func TestPassthroughRoutes(t *testing.T) {
+	const route = "{host: TLS.example.org, port: 444, passthrough: true}"
+	file := func(routes string) files {
+		return files{"compose.yaml": "services: {proxy: {image: caddy, ports: ['8080:8080', '443:444'], x-kontiki: {routes: [" + routes + "]}}}"}
+	}
+	for _, routes := range []string{route, "{}, " + route} {
+		equal(t, routes, mustLoad(t, file(routes), Options{}).Services[0].Details(),
+			[]string{"image caddy:latest", "routes / to port 8080", "TLS passthrough to port 444 for tls.example.org"})
+	}
+	for routes, want := range map[string]string{
+		"{passthrough: true}":                                   "requires a host",
+		"{host: a.example.org, path: /a, passthrough: true}":    "cannot have a path",
+		"{host: '*.example.org', port: 444, passthrough: true}": "not a valid host name",
+		route + ", {host: b.example.org, passthrough: true}":    "the ports 444 and 443",
+	} {
+		if _, err := Load(file(routes).tree(), Options{}); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%s: got %v, want %q", routes, err, want)
+		}
+	}
+	if _, err := Load(file(route).tree(), Options{Access: fsm.Access{Networks: []string{"192.0.2.0/24"}}}); err == nil || !strings.Contains(err.Error(), "access rules") {
+		t.Errorf("with access rules: %v", err)
+	}
+}
+
 func TestBindMounts(t *testing.T) {
 	f := files{"conf/a.conf": "a", "logs/.gitkeep": "", "ignored/data.bin": "a", "old/seed.sql": "a"}
 	for mount, want := range map[string]string{

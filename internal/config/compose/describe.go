@@ -53,6 +53,7 @@ func (s Service) Details() []string {
 		after = append(after, d.Service)
 	}
 	add("routes", routes)
+	add("TLS passthrough to port "+strconv.Itoa(s.Passthrough.Port)+" for", s.Passthrough.Hosts)
 	add("publishes", ports)
 	add("volumes", sortedSet(volumes))
 	add("after", after)

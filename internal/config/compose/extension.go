@@ -30,6 +30,8 @@ type routeSetting struct {
 	Host string     `json:"host"`
 	Path string     `json:"path"`
 	Port portNumber `json:"port"`
+	// Passthrough makes this a route for the host's TLS connections instead of its HTTP requests.
+	Passthrough bool `json:"passthrough"`
 }
 
 // portNumber is a port, which is a string if it comes from a variable.

@@ -78,7 +78,7 @@ var table = []row{
 		refused, "a hook runs once, with the settings of its service", "use a one-shot service and depends_on"},
 	{inService, "post_start pre_stop", refused, "commands cannot be run inside a service's container", "use pre_start, or the entrypoint"},
 
-	{inService, "ports", adapted, "The routed port is served by the ingress. Others listen on every node, or stay private: see [Ports](../COMPOSE.md#routes-and-ports).", ""},
+	{inService, "ports", adapted, "The routed port and the port for TLS passthrough are served by the ingress. Others listen on every node, or stay private: see [Ports](../COMPOSE.md#routes-and-ports).", ""},
 	{inService + ".ports.[]", "target published protocol host_ip", supported, "", ""},
 	{inService + ".ports.[]", "mode", adapted, "Both modes listen on every node.", ""},
 	{inService + ".ports.[]", "name app_protocol", noEffect, "it only documents the port", ""},

@@ -93,10 +93,11 @@ func isBound(p types.ServicePortConfig) bool {
 	return p.HostIP != "" && (err != nil || !address.IsUnspecified())
 }
 
-// endpoints returns the TCP ports that the service publishes or exposes, without those of datastores and other protocols.
+// endpoints returns the TCP ports that the service publishes or exposes, without those of datastores, TLS passthrough
+// and other protocols.
 func (s *service) endpoints() (all []endpoint) {
 	add := func(e endpoint) {
-		if !e.on80 && (s.isDatastore() || slices.Contains(datastorePorts, e.port) || slices.Contains(otherProtocols, e.port)) {
+		if e.port == s.out.Passthrough.Port || !e.on80 && (s.isDatastore() || slices.Contains(datastorePorts, e.port) || slices.Contains(otherProtocols, e.port)) {
 			return
 		}
 		i := slices.IndexFunc(all, func(o endpoint) bool { return o.port == e.port })
@@ -137,6 +138,22 @@ func (s *service) addRoute(r fsm.Route, port int, at origin) {
 	}
 }
 
+// addPassthrough sends the TLS connections for a route's host to a port of the service.
+func (s *service) addPassthrough(r routeSetting) {
+	at, p, port := s.at(extension), &s.out.Passthrough, cmp.Or(int(r.Port), 443)
+	switch {
+	case r.Host == "" || strings.Trim(r.Path, "/") != "":
+		s.fail(at, "write it like {host: example.org, port: 443, passthrough: true}", "a passthrough route requires a host, and cannot have a path")
+	case s.Access.Restricted():
+		s.fail(at, "remove passthrough, or access in kontiki.yaml", "TLS passthrough would bypass the project's access rules")
+	case p.Enabled() && p.Port != port:
+		s.fail(at, "use one port for all hosts", "service %s has passthrough routes to the ports %d and %d", s.in.Name, p.Port, port)
+	default:
+		p.Hosts, p.Port = sortedSet(append(p.Hosts, strings.ToLower(r.Host))), port
+		s.note(at, "TLS passthrough for %s: no certificate is ordered, and the project's ingress rules do not apply to these connections", errs.Clip(r.Host))
+	}
+}
+
 func listEndpoints(all []endpoint) string {
 	var names []string
 	for _, e := range all {
@@ -151,9 +168,16 @@ const routeHint = "choose one with --route SERVICE:PORT or compose.route in kont
 func (c *converter) route() {
 	at, explicit := c.origins.find(keyPath{"services"}), false
 	for _, s := range c.services {
+		for _, r := range s.settings.Routes { // first, so that no HTTP route defaults to the TLS port
+			if r.Passthrough {
+				s.addPassthrough(r)
+			}
+		}
 		for _, r := range s.settings.Routes {
-			s.addRoute(fsm.Route{Host: r.Host, Path: r.Path}, int(r.Port), s.at(extension))
-			explicit = true
+			if !r.Passthrough {
+				s.addRoute(fsm.Route{Host: r.Host, Path: r.Path}, int(r.Port), s.at(extension))
+				explicit = true
+			}
 		}
 	}
 	name, port := c.RouteTarget()
@@ -272,6 +296,8 @@ func (s *service) publish() {
 			s.fail(at, "use a number from 1 to 65535", "invalid published port %q", p.Published)
 		case port.Protocol == fsm.TCP && port.Target == s.spec.Container.Port && !optedIn:
 			reason = "the ingress serves it at the project's URL"
+		case port.Protocol == fsm.TCP && port.Target == s.out.Passthrough.Port && !optedIn:
+			reason = "the ingress passes TLS connections through to it"
 		case published == 0:
 			reason = "no port of the node is named"
 		case isBound(p):

@@ -13,6 +13,8 @@ services:
     secrets: [api_key]
     ports: ["80:8080"]
     deploy: {replicas: 2}
+    x-kontiki:
+      routes: [{host: tls.shop.example, port: 8443, passthrough: true}]
   worker:
     <<: *app
     command: [worker]

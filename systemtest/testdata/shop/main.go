@@ -1,7 +1,7 @@
 // Shop is the application of the compose tests. Its first argument selects the process:
 //
 //	web      adds an order for each request of /, and responds with VERSION; /sql?q= runs a query, and /settings
-//	         returns the second argument and the secret api_key
+//	         returns the second argument and the secret api_key; port 8443 responds with VERSION over TLS
 //	worker   marks orders as shipped by VERSION
 //	migrate  applies the new files in /migrations
 //	record   records that it ran for VERSION
@@ -17,6 +17,7 @@ import (
 	"log"
 	"net"
 	"net/http"
+	"net/http/httptest"
 	"os"
 	"os/signal"
 	"path/filepath"
@@ -66,6 +67,12 @@ func web(ctx context.Context, version string) error {
 		key, err := os.ReadFile("/run/secrets/api_key")
 		fmt.Fprint(w, os.Args[2], " ", string(key), " ", err)
 	})
+	l, err := net.Listen("tcp", ":8443")
+	if err != nil {
+		return err
+	}
+	overTLS := http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, version, " over TLS") })
+	(&httptest.Server{Listener: l, Config: &http.Server{Handler: overTLS}}).StartTLS()
 	server, failed := &http.Server{Addr: ":8080"}, make(chan error, 1)
 	go func() { failed <- server.ListenAndServe() }()
 	select {

@@ -1,0 +1,73 @@
+package fsm
+
+import "slices"
+
+// Passthrough selects, by server name, the TLS connections that a service terminates itself.
+type Passthrough struct {
+	Hosts []string `json:"hosts,omitempty"` // domains of the project
+	Port  int      `json:"port,omitempty"`  // port in the container
+}
+
+// Enabled reports whether any host is passed through.
+func (p Passthrough) Enabled() bool { return len(p.Hosts) > 0 }
+
+// checkPassthrough validates the service's passthrough settings. No host may belong to one of the other services.
+func (s Service) checkPassthrough(others []Service) error {
+	switch p := s.Passthrough; {
+	case !p.Enabled():
+		return nil
+	case len(p.Hosts) > maxRoutes:
+		return invalid("routes", "it has %d passthrough routes, and the limit is %d", len(p.Hosts), maxRoutes)
+	case p.Port < 1 || p.Port > 65535:
+		return invalid("routes", "%d is not a valid port", p.Port)
+	case s.OneShot || !s.Spec.Network.Private:
+		return invalid("routes", "TLS passthrough requires a long-running service on the project network").WithHint("remove the passthrough route")
+	}
+	for _, host := range s.Passthrough.Hosts {
+		if CheckDomain(host) != nil {
+			return invalid("routes", "%q is not a valid host name", clip(host)).WithHint("use a lower-case name such as api.example.org")
+		}
+		for _, other := range others {
+			if slices.Contains(other.Passthrough.Hosts, host) {
+				return invalid("routes", "service %s already has a passthrough route for %s", other.Name, host).WithHint("remove one of the routes")
+			}
+		}
+	}
+	return nil
+}
+
+// allowsPassthrough returns an error if a service of the parent d may not have the passthrough settings.
+func (s *State) allowsPassthrough(d *Deployment, p Passthrough) error {
+	if p.Enabled() && d.Spec.Edge.Access.Restricted() {
+		return invalid("routes", "TLS passthrough would bypass the project's access rules").WithHint("remove the passthrough route or the access rules")
+	}
+	if i := slices.IndexFunc(p.Hosts, s.ReservedHost); i >= 0 {
+		return invalid("routes", "%s is an address of the cluster, and cannot use TLS passthrough", p.Hosts[i]).WithHint("use another host name")
+	}
+	return nil
+}
+
+// passthroughKey indexes the live deployments that have a passthrough route.
+func passthroughKey(d *Deployment) []byte {
+	if d.Status != StatusActive || !slices.ContainsFunc(d.Members, func(m Member) bool { return m.Passthrough.Enabled() }) {
+		return nil
+	}
+	return key("live")
+}
+
+// HasPassthrough reports whether any live deployment has a passthrough route.
+func (s *State) HasPassthrough() bool {
+	return get[Deployment](s, tableDeployments, byPassthrough, key("live")) != nil
+}
+
+// PassthroughOwner returns the project whose live deployment has a passthrough route for host, or nil. A route has no effect
+// unless the project owns the host, or once the host has become an address of the cluster.
+func (s *State) PassthroughOwner(host string) *Project {
+	p := s.ProjectByDomain(host)
+	d := s.ActiveOf(p)
+	if d == nil || !slices.ContainsFunc(d.Members, func(m Member) bool { return slices.Contains(m.Passthrough.Hosts, host) }) ||
+		s.HostOwner(host) != p.Name || s.ReservedHost(host) {
+		return nil
+	}
+	return p
+}

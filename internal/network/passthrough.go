@@ -1,0 +1,82 @@
+package network
+
+import (
+	"context"
+	"errors"
+	"maps"
+	"net/netip"
+	"slices"
+
+	"kontiki/fsm"
+)
+
+// hasPassthrough reports whether a workload's service has a passthrough route in the live deployment or in the one that
+// created the workload. A container is thus reachable before the switch, and keeps its connections while it drains.
+func (t *topology) hasPassthrough(d *fsm.Deployment) bool {
+	return d.IsChild() && (passthroughOf(t.s.Deployment(d.Parent), d.Service).Enabled() ||
+		passthroughOf(t.s.ActiveOf(t.s.Project(d.Project)), d.Service).Enabled())
+}
+
+// passthroughOf returns the passthrough settings of a parent's service. parent may be nil.
+func passthroughOf(parent *fsm.Deployment, service string) fsm.Passthrough {
+	if parent == nil || parent.Member(service) == nil {
+		return fsm.Passthrough{}
+	}
+	return parent.Member(service).Passthrough
+}
+
+// withPassthrough adds a port of the router for each live service with a passthrough route. Its number is the offset of the
+// service's address, which is unique and stable, or else the next lower one that is free.
+func (t *topology) withPassthrough(ports []Port) []Port {
+	if !t.s.HasPassthrough() {
+		return ports
+	}
+	used := map[int]bool{}
+	for _, p := range ports {
+		used[p.Port] = true
+	}
+	for _, project := range slices.Sorted(maps.Keys(t.byProject)) {
+		for _, replicas := range t.live(project) {
+			service := replicas[0].Service
+			p, number := passthroughOf(t.s.ActiveOf(t.s.Project(project)), service), int(t.s.Network().Services[project][service])
+			for used[number] {
+				number--
+			}
+			if p.Enabled() && number > 0 {
+				used[number] = true
+				ports = append(ports, Port{fsm.PublishedPort{Port: number, Target: p.Port, Protocol: fsm.TCP}, project, t.backends(replicas), p.Hosts})
+			}
+		}
+	}
+	return ports
+}
+
+// passthroughAddr returns the router's address for a host of a project, or the zero value. p may be nil.
+func (p *Plan) passthroughAddr(project, host string) netip.AddrPort {
+	if p != nil {
+		for _, port := range p.Ports {
+			if port.Project == project && slices.Contains(port.Hosts, host) {
+				return netip.AddrPortFrom(p.Router(), uint16(port.Port))
+			}
+		}
+	}
+	return netip.AddrPort{}
+}
+
+// ForwardTLS connects a client to the project's service that has a passthrough route for host. It returns once the
+// connection has ended or ctx is done.
+func (m *Manager) ForwardTLS(ctx context.Context, project, host string, client Stream) error {
+	upstream := m.plan.Load().passthroughAddr(project, host)
+	if !upstream.IsValid() {
+		return errors.New("this node's project network has no route for the host")
+	}
+	server, err := dial(ctx, upstream)
+	if err != nil {
+		return err
+	}
+	if m.next.Load().passthroughAddr(project, host) != upstream { // the port may already lead to another service
+		return errors.Join(errors.New("the route has changed"), server.Close())
+	}
+	splice(ctx, client, server)
+	return nil
+}
