@@ -16,7 +16,7 @@ import (
 
 // alertsPage shows alerts, items that need attention and automatic repairs.
 type alertsPage struct {
-	Alerts     []alertRow // silenced ones last
+	Alerts     []alertRow // silenced alerts come last
 	Silenced   int        // number of silenced alerts
 	Resolved   []api.AlertItem
 	Reconciled *api.Pass     // result of the reconciliation that was just requested
@@ -95,7 +95,7 @@ func alerts(v *request) (view, error) {
 	return view{name: "alerts", title: "Alerts", data: p, refresh: 10 * time.Second}, nil
 }
 
-// list fills in the active alerts and those resolved in the last 24 hours. Clusters below level 6 keep no alert
+// list fills in the active alerts and the alerts resolved in the last 24 hours. Clusters below level 6 keep no alert
 // history.
 func (p *alertsPage) list(v *request, now []api.Alert) error {
 	var past api.Alerts

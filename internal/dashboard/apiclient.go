@@ -28,7 +28,7 @@ type apiClient struct {
 	sent           int           // number of requests sent with that key
 	index          string        // log index of the last change
 	node           string        // node that responded
-	stale          time.Duration // maximum age of that node's state
+	stale          time.Duration // maximum age of the responding node's state
 
 	earliest, latest uint64 // lowest and highest log index of the responses; 0 before the first
 }
@@ -122,7 +122,7 @@ func (a *apiClient) request(path string, query url.Values) (*http.Request, error
 	return r, nil
 }
 
-// record records the node, log index and staleness from the response headers.
+// record saves the node, log index and staleness from the response headers.
 func (a *apiClient) record(h http.Header) {
 	if node := h.Get(api.HeaderNode); node != "" {
 		a.node = node

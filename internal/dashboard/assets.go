@@ -2,21 +2,19 @@ package dashboard
 
 import (
 	"bytes"
-	"compress/gzip"
 	"crypto/sha256"
 	"encoding/hex"
 	"io/fs"
 	"net/http"
 	"path"
 	"slices"
-	"strings"
 	"sync"
 )
 
 // asset is a static file: a stylesheet, script or icon.
 type asset struct {
 	kind             string // media type
-	full, compressed []byte // small is compressed
+	full, compressed []byte // the content, uncompressed and gzipped
 	version          string // changes with the content
 }
 
@@ -29,14 +27,14 @@ var assets = sync.OnceValue(readAssets)
 func readAssets() map[string]asset {
 	files, err := fs.Glob(web, "web/*")
 	if err != nil {
-		panic(err) // the pattern is a constant
+		panic(err) // cannot fail: the pattern is a constant
 	}
 	const first = "web/style.css"
 	content := map[string][]byte{}
 	for _, f := range append([]string{first}, slices.DeleteFunc(files, func(f string) bool { return f == first || kinds[path.Ext(f)] == "" })...) {
 		part, err := web.ReadFile(f)
 		if err != nil {
-			panic(err) // the files are embedded
+			panic(err) // cannot fail: the files are embedded
 		}
 		name := path.Base(f)
 		if path.Ext(name) == ".css" {
@@ -78,40 +76,4 @@ func (s *server) asset(w http.ResponseWriter, r *http.Request) {
 		content = a.compressed
 	}
 	_, _ = w.Write(content) // fails only if the client has disconnected
-}
-
-// acceptsGzip reports whether the client accepts gzip.
-func acceptsGzip(r *http.Request) bool {
-	for kind := range strings.SplitSeq(r.Header.Get("Accept-Encoding"), ",") {
-		if name, rank, _ := strings.Cut(strings.TrimSpace(kind), ";"); name == "gzip" {
-			return strings.TrimRight(strings.TrimSpace(rank), "0.") != "q="
-		}
-	}
-	return false
-}
-
-// gzipWriters pools gzip writers, because a new one allocates more than a whole page.
-var gzipWriters = sync.Pool{New: func() any {
-	z, err := gzip.NewWriterLevel(nil, gzip.BestSpeed)
-	if err != nil {
-		panic(err) // the level is a constant
-	}
-	return z
-}}
-
-// writePage writes a page, compressed if zips is true.
-func writePage(w http.ResponseWriter, content []byte, compressed bool) {
-	if compressed {
-		compress(w, content)
-		return
-	}
-	_, _ = w.Write(content) // fails only if the client has disconnected
-}
-
-func compress(w interface{ Write([]byte) (int, error) }, content []byte) {
-	z := gzipWriters.Get().(*gzip.Writer)
-	defer gzipWriters.Put(z)
-	z.Reset(w)
-	_, _ = z.Write(content) // fails only if the client has disconnected
-	_ = z.Close()
 }

@@ -17,7 +17,7 @@ type auditPage struct {
 	First       bool
 	Who, Object string
 	What        string   // one of auditKinds
-	Kinds       []choice // URL is the value
+	Kinds       []choice // each choice's URL field holds the filter value
 	Span        string
 	Spans       []choice
 	CSV, Lines  string // export URLs
@@ -26,7 +26,7 @@ type auditPage struct {
 // deniedOnly is the filter for denied requests of any kind.
 const deniedOnly = "refused"
 
-// auditKinds are the action filters. Each URL is a prefix of command kinds.
+// auditKinds are the action filters. The URL field of each holds a prefix of command kinds.
 var auditKinds = []choice{{Name: "Everything"}, {Name: "Deployments", URL: "deployment"}, {Name: "Projects and variables", URL: "project"}, {Name: "Nodes", URL: "node"},
 	{Name: "Users", URL: "user"}, {Name: "Sessions", URL: "session"}, {Name: "Tokens", URL: "token"}, {Name: "Settings", URL: "settings"}, {Name: "Denied", URL: deniedOnly}}
 

@@ -19,10 +19,10 @@ const sharedReadTimeout = 30 * time.Second
 // does not grow with the number of pages and no caller gets data older than its request. Results are shared and must
 // not be modified.
 type sharedRead[T any] struct {
-	group coalesce.Group[string, T] // by token, because responses depend on permissions
+	group coalesce.Group[string, T] // keyed by token, because responses depend on permissions
 }
 
-// cacheKey identifies the callers that get the same answers: all sessions of one API token do.
+// cacheKey identifies the callers that get the same API responses. All sessions of one API token share a key.
 func (a *apiClient) cacheKey() string { return cmp.Or(a.tokenID, "secret "+a.token) }
 
 // cachedResponse returns a function that fetches one API path.
@@ -59,10 +59,10 @@ func (r *sharedRead[T]) get(v *request, read func(*apiClient) (T, error)) (T, er
 type cachedRead[T any] struct {
 	reads sharedRead[indexed[T]]
 	mu    sync.Mutex
-	by    map[string]indexed[T] // by token
+	by    map[string]indexed[T] // keyed by token
 }
 
-// indexed is a result read at the given log index or later.
+// indexed is a cached result that reflects at least the given log index.
 type indexed[T any] struct {
 	found T
 	index uint64

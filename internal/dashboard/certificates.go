@@ -88,8 +88,8 @@ type certificateList struct {
 	Alerts        []api.Alert // nodes whose HTTP or HTTPS port is in use by another process
 }
 
-// extractCommonReason clears the most common reason for a missing certificate from the rows and returns one row with it, so that
-// it is shown only once.
+// extractCommonReason finds the most common reason for a missing certificate, clears it from the rows and returns one
+// row that has it. The page then shows that reason only once.
 func extractCommonReason(rows []hostRow) hostRow {
 	n, most := map[string]int{}, hostRow{}
 	for _, r := range rows {

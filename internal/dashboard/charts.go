@@ -10,7 +10,7 @@ import (
 
 // chart is a current value and its history for the last hour.
 type chart struct {
-	Now   string // "?" when it was not measured in the last minute
+	Now   string // current value; "?" if there is no sample from the last minute
 	Peak  string // peak in the last hour; "" if never measured
 	Parts []segment
 }
@@ -23,7 +23,7 @@ type segment struct {
 	Line     string // SVG path data, in the chart's 59 by 24 units
 }
 
-// chartHeight and wide are the chart's height and the x coordinate of the last minute.
+// chartHeight is the chart's height, and chartWidth is the x coordinate of the last minute.
 const chartHeight, chartWidth = 24, api.UsageMinutes - 1
 
 // draw builds a chart. Values above top are clipped.
@@ -54,7 +54,7 @@ func segmentOf(series []*float64, first, last int, top float64) segment {
 	from, line := fmt.Sprint(first), ""
 	for i := first; i <= last; i++ {
 		y := chartHeight * (1 - min(*series[i]/top, 1))
-		if first == last { // a single minute is a short line
+		if first == last { // draw a single sample as a short line
 			from = fmt.Sprint(max(float64(i)-0.5, 0))
 			line = fmt.Sprintf("%s %.1f", from, y)
 		}
@@ -68,7 +68,8 @@ func emptyChart() chart {
 	return draw(api.Measured{Series: make([]*float64, api.UsageMinutes)}, 1, nil)
 }
 
-// drawCPU draws a percentage, scaled to the limit or, without one, to the whole machine or one core.
+// drawCPU draws CPU usage in percent. The chart is scaled to the CPU limit or, if there is no limit, to the whole
+// machine or one core.
 func drawCPU(m api.Measured) chart {
 	top := m.Limit
 	if top == 0 {
@@ -80,7 +81,8 @@ func drawCPU(m api.Measured) chart {
 	return draw(m, top, func(v float64) string { return fmt.Sprintf("%.0f %%", v) })
 }
 
-// drawMemory draws bytes, scaled to the limit or, without one, to slightly above the peak.
+// drawMemory draws memory usage in bytes. The chart is scaled to the memory limit or, if there is no limit, to slightly
+// above the peak.
 func drawMemory(m api.Measured) chart {
 	top := m.Limit
 	if top == 0 && m.Max != nil {

@@ -25,7 +25,7 @@ type deployForm struct {
 	Git, Ref, Image, Port, Pull    string
 	Credential, Label, Environment string
 	Replicas, HealthPath           string
-	ComposeFiles, Profiles, Route  string // the first two are lists
+	ComposeFiles, Profiles, Route  string // ComposeFiles and Profiles each hold a list
 	Preview, Submodules, LFS       bool
 	// Inherit is the deployment whose settings are kept, as in api.Deploy; "" to start from the defaults.
 	Inherit string

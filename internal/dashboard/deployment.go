@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"kontiki/api"
-	"kontiki/errs"
 	"kontiki/fsm"
 )
 
@@ -21,48 +20,13 @@ type deploymentPage struct {
 	Progress    []serviceProgress // nil without services
 	Ended       fsm.Time          // 0 while it is in progress
 	Took        time.Duration
-	Live        *fsm.Deployment // the live deployment, if it is another one
+	Live        *fsm.Deployment // the project's live deployment, unless this deployment is live
 	Failure     *failure
 	Baseline    string // ID of the deployment to compare with; "" for none
 	RedeployURL string // URL that redeploys from the same source
 	Command     string // the equivalent CLI command
 	Host        string // the deployment's own URL, while it is retained
 	deploymentLog
-}
-
-// failure describes a failure, the most useful information first.
-type failure struct {
-	*fsm.Failure
-	Text    string
-	Output  []string // last lines of the failed program's output
-	Service string   // "" if no single service failed
-}
-
-func failureOf(f *fsm.Failure, services []serviceProgress) *failure {
-	out := &failure{Failure: f, Text: summarize(f), Output: output(f.LogTail)}
-	if i := slices.IndexFunc(services, func(s serviceProgress) bool { return s.Child.Failure != nil }); i >= 0 {
-		out.Service = services[i].Name
-	}
-	if lines := strings.Split(strings.TrimSuffix(f.Message, " ("+f.Hint+")"), "\n"); len(lines) > 1 && f.Code == errs.Invalid { // one problem per line
-		out.Output = lines
-	}
-	return out
-}
-
-// output extracts a program's output from the log of the step that ran it. If there is none, it returns the step's own
-// log, unless that only says that the step started.
-func output(log []string) []string {
-	var out []string
-	for _, line := range log {
-		if text, of := strings.CutPrefix(line, "| "); of {
-			text, _ = sanitize(text)
-			out = append(out, text)
-		}
-	}
-	if out == nil && (len(log) != 1 || !strings.HasPrefix(log[0], "started ")) {
-		return log
-	}
-	return out
 }
 
 // phaseStep summarizes one phase across nodes.
@@ -218,7 +182,7 @@ func cancelDeploy(v *request) (string, error) {
 // deploymentURL returns the deployment's own URL, or "" if it is not served there.
 func (v *request) deploymentURL(d fsm.Deployment) string {
 	served := d.Live() || d.Status == fsm.StatusSuperseded && !d.Collected && (!d.IsImage() || v.layout.settings.OnDemand != "off")
-	if d.IsParent() { // old services are not started on demand
+	if d.IsParent() { // the services of a replaced deployment are not started on demand
 		served = d.Live() && slices.ContainsFunc(d.Members, func(m fsm.Member) bool { return len(m.Routes) > 0 })
 	} else if d.Status != fsm.StatusSuperseded && !d.Listens() {
 		served = false

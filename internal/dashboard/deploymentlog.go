@@ -15,7 +15,7 @@ type deploymentLog struct {
 	Lines   []logRow
 	Omitted int    // number of earlier lines omitted
 	LogGone string // why the log is unavailable
-	Cursor  string // where an open page continues reading; logEnd when the log is complete
+	Cursor  string // cursor from which an open page continues reading; logEnd when the log is complete
 }
 
 const (

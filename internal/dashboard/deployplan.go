@@ -63,8 +63,8 @@ type uploadInfo struct {
 	content plantext.Content
 	file    config.Project
 	listed  bool             // the folder's files are known
-	hasFile bool             // one of them is a project file
-	kind    fsm.ArtifactKind // "" when only the builder can tell
+	hasFile bool             // the files include a project file
+	kind    fsm.ArtifactKind // "" if only the build node can determine it
 	send    string
 }
 

@@ -143,7 +143,7 @@ func (v *request) forwardUpload(to string, in api.Deploy, files *folderParts, ma
 	err := v.api.stream(http.MethodPost, to, nil, body.FormDataContentType(), from, made)
 	_ = from.CloseWithError(errUploadRejected) // never fails
 	if problem := <-packed; problem != nil && !errors.Is(problem, errUploadRejected) {
-		return problem // the API only saw a truncated body
+		return problem // report the read error: the API saw only a truncated body
 	}
 	return err
 }
@@ -207,7 +207,7 @@ func (f *folderParts) writeTo(w io.Writer) error {
 func (f *folderParts) name(i int) (string, time.Time, error) {
 	if f.names != nil {
 		if i >= len(f.names) {
-			return "", time.Time{}, errs.New(errs.Invalid, "the form has more files than names")
+			return "", time.Time{}, errs.New(errs.Invalid, "the upload has more files than its list of file names")
 		}
 		return f.names[i].Path, time.UnixMilli(f.names[i].Changed), nil
 	}

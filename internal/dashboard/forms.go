@@ -14,9 +14,9 @@ import (
 // maxActionSize is the maximum size of a form in bytes. File uploads are streamed by upload instead.
 const maxActionSize = 1 << 20
 
-// handleForm registers a form handler that calls the API as the user and then redirects to another page. Forms include the
-// "once" template, which makes resubmitting safe. An error is shown next to the form with JavaScript, and as a page
-// without.
+// handleForm registers a form handler that calls the API as the user and then redirects to another page. Forms include
+// the "once" template, which makes resubmitting safe. With JavaScript, an error is shown next to the form; otherwise it
+// is shown on a separate page.
 func (s *server) handleForm(pattern string, do func(*request) (next string, err error)) {
 	s.pages.HandleFunc(pattern, func(w http.ResponseWriter, r *http.Request) {
 		r.Body = http.MaxBytesReader(w, r.Body, maxActionSize)

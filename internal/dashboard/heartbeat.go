@@ -19,14 +19,14 @@ const (
 	heartbeatTimeout  = 10 * time.Second // slower readers are disconnected
 )
 
-// heartbeat is the payload of a heartbeat. A page with a different Pulse is out of date.
+// heartbeat is the payload of a heartbeat event. A page with a different Fingerprint is out of date.
 type heartbeat struct {
 	Fingerprint string `json:"pulse"`
 	AsOf        string `json:"as_of"` // formatted for the footer
 }
 
-// fingerprintOf returns a fingerprint of the log index and the cluster's health. It excludes constantly changing numbers;
-// pages that show those set view.every.
+// fingerprintOf returns a fingerprint of the log index and the cluster's health. It excludes constantly changing
+// numbers; pages that show those set view.refresh.
 func fingerprintOf(a *apiClient, h api.MonitoringHealth) string {
 	h.Nodes = slices.Clone(h.Nodes)
 	for i := range h.Nodes {
@@ -55,8 +55,8 @@ func readHeartbeat(a *apiClient) (heartbeat, error) {
 	return heartbeat{Fingerprint: fingerprintOf(a, h), AsOf: clock(asOf)}, nil
 }
 
-// sendHeartbeats writes a pulse immediately and then at every beat. Beats are aligned across streams, so that they share one
-// read.
+// sendHeartbeats writes a heartbeat immediately and then every heartbeatInterval. All streams send at the same time, so
+// that they share one read of the cluster's health.
 func (s *server) sendHeartbeats(v *request, out *stream) {
 	select {
 	case <-out.started:
@@ -122,10 +122,10 @@ func (w *stream) send(message []byte) error {
 	conn := http.NewResponseController(w.ResponseWriter)
 	_ = conn.SetWriteDeadline(time.Now().Add(heartbeatTimeout)) // ignored if deadlines are unsupported
 	if _, err := w.ResponseWriter.Write(message); err != nil {
-		return fmt.Errorf("write the pulse: %w", err)
+		return fmt.Errorf("write the heartbeat: %w", err)
 	}
 	if err := conn.Flush(); err != nil {
-		return fmt.Errorf("flush the pulse: %w", err)
+		return fmt.Errorf("flush the heartbeat: %w", err)
 	}
 	return nil
 }

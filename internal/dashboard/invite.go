@@ -41,8 +41,8 @@ func (s *server) setPassword(w http.ResponseWriter, r *http.Request) {
 	http.Redirect(w, r, "/", http.StatusSeeOther)
 }
 
-// newPassword checks the confirmation and sets the password. That ends all of the user's sessions, so it starts a new
-// one.
+// newPassword checks the confirmation and sets the password. Setting a password ends all of the user's sessions, so
+// newPassword also starts a new session.
 func (s *server) newPassword(w http.ResponseWriter, r *http.Request, set api.PasswordSet) error {
 	if set.Password = r.PostFormValue("password"); set.Password != r.PostFormValue("again") {
 		return errs.New(errs.Invalid, "the passwords do not match").WithField("again").WithHint("enter the same password in both fields")

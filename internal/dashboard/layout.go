@@ -19,14 +19,14 @@ var web embed.FS
 
 // layout holds the data of the layout that all pages share.
 type layout struct {
-	Theme          string // light, dark or "" for the browser's
+	Theme          string // light, dark, or "" for the browser's preference
 	Cluster        string // the cluster's base domain
 	Status         overallStatus
 	Name           string // template name
 	Title          string
 	Section        string // current navigation section
 	Events         string
-	RefreshSeconds int64  // refresh interval in seconds; see view.every
+	RefreshSeconds int64  // refresh interval in seconds; see view.refresh
 	Fingerprint    string // fingerprint of the state that the page shows
 	Node           string // node that rendered the page
 	AsOf           time.Time
@@ -78,7 +78,7 @@ var templates = sync.OnceValue(parse)
 func parse() map[string]*template.Template {
 	files, err := web.ReadDir("web")
 	if err != nil {
-		panic(err) // the files are embedded
+		panic(err) // cannot fail: the files are embedded
 	}
 	out := map[string]*template.Template{}
 	for _, f := range files {

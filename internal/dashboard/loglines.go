@@ -21,7 +21,7 @@ const (
 type logRow struct {
 	At            fsm.Time
 	Node          string
-	From          string // deployment and step that wrote it
+	From          string // deployment and step that wrote the line
 	StartsMidLine bool   // Parts starts mid-line, near the search match
 	Parts         []textPart
 	Rest          []textPart // the collapsed remainder
@@ -44,7 +44,7 @@ var escapes = regexp.MustCompile("\x1b(\\[[0-9;?]*[ -/]*[@-~]|\\][^\a\x1b]*(\a|\
 func sanitize(line string) (string, bool) {
 	line = escapes.ReplaceAllString(line, "")
 	if i := strings.LastIndexByte(strings.TrimRight(line, "\r"), '\r'); i >= 0 {
-		line = line[i+1:] // a terminal shows what was written last
+		line = line[i+1:] // like a terminal, show only the text that was written last
 	}
 	invalid := 0
 	line = strings.Map(func(r rune) rune {

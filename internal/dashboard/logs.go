@@ -59,7 +59,7 @@ type logQuery struct {
 	since           string // value of the API's since parameter
 	until           fsm.Time
 	cursor          string
-	node, version   string // ID, "" for all
+	node, version   string // node ID and deployment ID; "" matches all
 	service         string
 	by              string // byContainers, bySteps or ""
 }

@@ -10,8 +10,8 @@ import (
 	"kontiki/errs"
 )
 
-// beginMaintenance enables maintenance mode and shows the bypass link. The pass is derived from the form's secret
-// idempotency key, so resubmitting the form yields the same pass.
+// beginMaintenance enables maintenance mode and shows the bypass link. The bypass token is derived from the form's
+// secret idempotency key, so resubmitting the form yields the same token.
 func beginMaintenance(v *request) (string, error) {
 	if len(v.PostForm.Get("once")) < minKeyLength {
 		return "", errs.New(errs.Invalid, "the form is incomplete").WithHint("reload the page")
@@ -26,7 +26,7 @@ func beginMaintenance(v *request) (string, error) {
 	return "", v.redisplay(func(p *projectPage) { p.Pass = p.Hosts[0].URL + "?" + url.Values{"kontiki-pass": {pass}}.Encode() })
 }
 
-// minKeyLength is the minimum length at which the key cannot be guessed.
+// minKeyLength is the minimum length at which an idempotency key cannot be guessed.
 const minKeyLength = 20
 
 func endMaintenance(v *request) (string, error) {

@@ -66,7 +66,7 @@ func linksOf(services []service) (projects []string) {
 	return slices.Compact(projects)
 }
 
-// readLink finds out whether the project to links back to from.
+// readLink checks whether the linked project (to) also links to this project (from).
 func (v *request) readLink(from, to string) (link, error) {
 	if v.layout.Lacks("GET /api/projects/:project", to) != "" {
 		return link{Project: to, State: "unknown", Label: "active if it links back"}, nil

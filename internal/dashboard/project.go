@@ -24,7 +24,7 @@ type projectPage struct {
 	Newest        string // URL of the first page; "" on the first page
 	CanRollBack   bool   // there is a deployment to roll back to
 	Rollback      *rollback
-	EnvPlan       *rollback // the plan of env apply; nil if no variable is pending
+	EnvPlan       *rollback // the plan for redeploying with the changed variables; nil if no change is pending
 	Env           api.EnvNames
 	Hook          *hookPart
 	Pass          string // maintenance bypass link, shown only once
@@ -148,8 +148,8 @@ func (v *request) readDeployments(p *projectPage) error {
 	return nil
 }
 
-// addTimelines reads the timelines of replaced deployments, which lists omit: only they say when such a deployment became live.
-// One that cannot be read is shown without a duration.
+// addTimelines loads the timelines of replaced deployments, which list responses omit. Only the timeline records when
+// such a deployment went live. If it cannot be loaded, the deployment is shown without a duration.
 func (v *request) addTimelines(list []fsm.Deployment) {
 	for i := range list {
 		d := &list[i]
@@ -206,29 +206,6 @@ func createProject(v *request) (string, error) {
 // splitList splits text at commas and white space.
 func splitList(text string) []string {
 	return strings.FieldsFunc(text, func(r rune) bool { return r == ',' || r == ' ' || r == '\n' || r == '\r' || r == '\t' })
-}
-
-// changeDomains adds the entered domains and removes the selected ones. Domains added since the page was loaded are
-// kept.
-func changeDomains(v *request) (string, error) {
-	var p api.Project
-	if err := v.api.get(projectPath(v), nil, &p); err != nil {
-		return "", err
-	}
-	add, remove := splitList(v.PostForm.Get("add")), v.PostForm["remove"]
-	if len(add)+len(remove) == 0 {
-		return "", errs.New(errs.Invalid, "no domains were entered").WithHint("enter a domain, or select one to remove")
-	}
-	domains := slices.DeleteFunc(append([]string{}, p.Domains...), func(d string) bool { return slices.Contains(remove, d) })
-	for _, d := range add {
-		if !slices.Contains(domains, d) {
-			domains = append(domains, d)
-		}
-	}
-	if err := v.api.send(http.MethodPatch, projectPath(v), nil, api.ProjectUpdate{Domains: &domains}, nil); err != nil {
-		return "", err
-	}
-	return projectURL(v), nil
 }
 
 // deleteProject requires the project's name as confirmation, because deletion is permanent.

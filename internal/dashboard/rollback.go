@@ -25,7 +25,7 @@ func (r *rollback) Rebuilds() bool {
 	return r.Plan.Target.IsParent() && (r.Plan.Target.Preview || r.Plan.Target.Status == fsm.StatusActive)
 }
 
-// previousDeployment lets the cluster select the previous deployment.
+// previousDeployment is the rollback target that lets the cluster select the previous deployment.
 const previousDeployment = "before"
 
 func (v *request) planRollback(to string) *rollback {

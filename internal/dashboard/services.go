@@ -12,7 +12,7 @@ import (
 	"kontiki/fsm"
 )
 
-// service is one service of a deployment. A deployment without services has a single one without a name.
+// service is one service of a deployment. A deployment that defines no services is shown as one unnamed service.
 type service struct {
 	fsm.Deployment // the deployment of the service's first replica
 	Name           string
@@ -56,8 +56,8 @@ func shortImage(reference string) string {
 	return strings.TrimPrefix(strings.TrimPrefix(reference, "docker.io/"), "library/")
 }
 
-// readNumbered loads a deployment. Alerts and node pages link to the children that run services; for those it loads the parent or, if
-// the child has outlived it, the live deployment.
+// readNumbered loads a deployment. Alerts and node pages link to the child deployments that run services. For such a
+// child, it loads the parent or, if the child has outlived its parent, the live deployment.
 func (v *request) readNumbered(id string) (d fsm.Deployment, err error) {
 	if err := v.api.get("/api/deployments/"+url.PathEscape(id), nil, &d); err != nil || !d.IsChild() {
 		return d, err

@@ -2,10 +2,8 @@ package dashboard
 
 import (
 	"net/http"
-	"net/url"
 	"slices"
 	"strings"
-	"unicode"
 
 	"kontiki/api"
 	"kontiki/errs"
@@ -172,51 +170,4 @@ func (v *request) redisplaySettings(group api.SettingGroup, now fsm.Settings, pr
 	}
 	v.result = &page
 	return first
-}
-
-// credentials is the page of credentials for external services.
-func credentials(v *request) (view, error) {
-	if lacks := v.layout.Lacks("GET /api/credentials", ""); lacks != "" {
-		return view{}, errs.New(errs.Forbidden, "you need the %s role to view credentials", lacks).WithHint("ask an admin for access")
-	}
-	found, err := all[fsm.Credential](v.api, "/api/credentials", nil)
-	if err != nil {
-		return view{}, err
-	}
-	return view{name: "credentials", title: "Credentials", data: found}, nil
-}
-
-func storeCredential(v *request) (string, error) {
-	in := api.CredentialSet{Kind: fsm.CredentialKind(v.PostForm.Get("kind")), Server: strings.TrimSpace(v.PostForm.Get("server")), Username: strings.TrimSpace(v.PostForm.Get("username")),
-		Secret: strings.ReplaceAll(v.PostForm.Get("secret"), "\r\n", "\n"), KnownHosts: strings.ReplaceAll(v.PostForm.Get("known_hosts"), "\r\n", "\n"),
-		Projects: strings.FieldsFunc(v.PostForm.Get("projects"), func(r rune) bool { return r == ',' || unicode.IsSpace(r) })}
-	if in.Kind != fsm.CredentialSSH {
-		in.Secret = strings.TrimRight(in.Secret, "\n")
-	}
-	name := strings.TrimSpace(v.PostForm.Get("name"))
-	if name == "" {
-		return "", errs.New(errs.Invalid, "a credential name is required").WithField("name").WithHint("enter a name, such as registry")
-	}
-	return "/settings/credentials", v.api.send(http.MethodPut, "/api/credentials/"+url.PathEscape(name), nil, in, nil)
-}
-
-func removeCredential(v *request) (string, error) {
-	name := v.PostForm.Get("name")
-	if name == "" {
-		return "", errs.New(errs.Invalid, "no credential is selected").WithField("name").WithHint("select a credential")
-	}
-	return "/settings/credentials", v.api.send(http.MethodDelete, "/api/credentials/"+url.PathEscape(name), nil, nil, nil)
-}
-
-// upgrade is the page that shows each node's version.
-func upgrade(v *request) (view, error) {
-	var up api.Upgrade
-	if err := v.api.get("/api/cluster/upgrade", nil, &up); err != nil {
-		return view{}, err
-	}
-	return view{name: "upgrade", title: "Upgrade", data: up}, nil
-}
-
-func finishUpgrade(v *request) (string, error) {
-	return "/settings/upgrade", v.api.send(http.MethodPost, "/api/cluster/upgrade", nil, nil, nil)
 }

@@ -11,8 +11,8 @@ import (
 	"kontiki/fsm"
 )
 
-// A phase is late when it takes longer than twice its usual duration plus slowMargin. The usual duration is the median of
-// recent successful deployments.
+// A phase counts as slow when it takes longer than twice its usual duration plus slowMargin. The usual duration is the
+// median of recent successful deployments.
 const (
 	slowMargin = 10 * time.Second
 	sampleSize = 3

@@ -6,7 +6,8 @@ import (
 	"kontiki/api"
 )
 
-// readVolumes reads the project's volumes. The page omits them if the node that answers does not have the route yet.
+// readVolumes reads the project's volumes. The page omits them if the responding node runs an older version without
+// this API route.
 func (v *request) readVolumes(p *projectPage) error {
 	return v.api.get(projectPath(v)+"/volumes", nil, &p.VolumeList)
 }

@@ -6,7 +6,6 @@ import (
 	"crypto/rand"
 	"crypto/subtle"
 	"errors"
-	"fmt"
 	"log/slog"
 	"maps"
 	"net/http"
@@ -20,10 +19,8 @@ import (
 )
 
 const (
-	maxTries   = 3               // maximum number of replicas tried per request
-	patience   = time.Second     // wait before a silent node is pinged, and timeout of the ping
+	patience   = time.Second     // delay before an unresponsive node is pinged, and the ping's timeout
 	suspectFor = 3 * time.Second // how long a failed replica is tried last
-	mostLag    = time.Second     // maximum wait for the log entry that moved a deployment
 )
 
 // States provides the committed state; *fsm.FSM implements it.
@@ -227,7 +224,7 @@ func (g *Ingress) admit(w http.ResponseWriter, r *http.Request, to *place, chang
 		w = to.rules.Headers(w, r)
 	}
 	g.dispatch(w, r, to, changed, func(body *kept, next *place, changed <-chan struct{}) {
-		if password != nil { // the previous deployment's rules may have removed it
+		if password != nil { // the previous deployment's access rules may have removed the header
 			original.Header["Authorization"] = password
 		}
 		g.admit(conn, body.rewind(original), next, changed, by)
@@ -238,147 +235,6 @@ func (g *Ingress) admit(w http.ResponseWriter, r *http.Request, to *place, chang
 func (g *Ingress) isProbe(r *http.Request) bool {
 	got := r.Header.Get(headerProbe)
 	return got != "" && subtle.ConstantTimeCompare([]byte(got), []byte(g.secret)) == 1
-}
-
-// dispatch sends the request to a replica. If the routed nodes no longer have the deployment, this node's state is
-// behind: it waits for the new route and retries, unless changed is nil. admit, if not nil, applies the rules of the
-// new deployment.
-func (g *Ingress) dispatch(w http.ResponseWriter, r *http.Request, to *place, changed <-chan struct{},
-	admit func(body *kept, next *place, changed <-chan struct{})) {
-	body := keep(r)
-	route, changed, err := g.awaitStart(r, to.Route, changed)
-	if err == nil {
-		err = g.try(w, r, route, body)
-	}
-	if err == nil {
-		return
-	}
-	for limit := time.Now().Add(g.lag); changed != nil && body.replayable() && behind(r, err); {
-		var moved bool
-		if route, changed, moved = g.follow(r, route, changed, limit); !moved {
-			break
-		}
-		if next, since := g.placeOf(r); admit != nil && next.found && !next.sameRules(to) {
-			admit(body, next, since)
-			return
-		}
-		g.retries.Add(1)
-		if route, changed, err = g.awaitStart(r, route, changed); err == nil {
-			err = g.try(w, r, route, body)
-		}
-	}
-	if err != nil {
-		g.fail(w, r, route, to.limits, err)
-	}
-}
-
-// follow waits until the host's route changes, and returns the new route and the channel for the next change. It
-// returns false at the time limit.
-func (g *Ingress) follow(r *http.Request, was Route, changed <-chan struct{}, limit time.Time) (Route, <-chan struct{}, bool) {
-	timer := time.NewTimer(time.Until(limit))
-	defer timer.Stop()
-	for {
-		select {
-		case <-changed:
-		case <-timer.C:
-			return was, nil, false
-		case <-r.Context().Done():
-			_ = gone(r) // the caller reports the earlier failure
-			return was, nil, false
-		}
-		changed = g.cfg.States.Changed()
-		now, ok := resolveRequest(g.cfg.States.State(), r)
-		if !ok {
-			return was, nil, false
-		}
-		if !now.sameDestination(was) {
-			return now, changed, true
-		}
-	}
-}
-
-// behind reports whether a failed request is safe to retry and may succeed with a newer state.
-func behind(r *http.Request, err error) bool {
-	return (errors.Is(err, errNotHere) || errors.Is(err, errUnsent)) && (repeatable(r) || !errors.Is(err, errSent))
-}
-
-// try sends the request to the route's replicas in turn. If it returns an error, nothing was written.
-func (g *Ingress) try(w http.ResponseWriter, r *http.Request, route Route, body *kept) error {
-	var failures []error
-	nodes, replicas := g.destinations(route)
-	if len(nodes) == 0 {
-		return errors.New("the route has no replicas")
-	}
-	for i, tries := 0, 0; i < len(nodes) && tries < maxTries; i++ {
-		if tries++; tries > 1 {
-			g.retries.Add(1)
-		}
-		last := tries == maxTries || i == len(nodes)-1
-		if replicas != nil {
-			route = *replicas[i]
-		}
-		err := g.attempt(w, body.rewind(r), attempt{Route: route, node: nodes[i], last: last})
-		if err == nil {
-			return nil
-		}
-		if r.Context().Err() != nil {
-			return gone(r)
-		}
-		failures = append(failures, err)
-		if errors.Is(err, errSent) && !repeatable(r) || !body.replayable() || wasSlow(err) != nil {
-			break
-		}
-		if errors.Is(err, errUnsent) {
-			tries--
-		}
-	}
-	return errors.Join(failures...)
-}
-
-// repeatable reports whether the request is safe to send twice.
-func repeatable(r *http.Request) bool {
-	switch r.Method {
-	case http.MethodGet, http.MethodHead, http.MethodOptions:
-		return r.ContentLength == 0 && (r.Body == nil || r.Body == http.NoBody)
-	}
-	return false
-}
-
-// attempt is one try of a request on one node.
-type attempt struct {
-	Route
-	node string
-	last bool // whether no other node is left to try
-}
-
-// attempt serves the request from one node. If it returns an error, nothing was written.
-func (g *Ingress) attempt(w http.ResponseWriter, r *http.Request, a attempt) error {
-	if a.node != g.cfg.NodeID {
-		way := g.ways.enter(a.node, a.last)
-		if way == nil {
-			return fmt.Errorf("node %q is shutting down: %w", a.node, errUnsent)
-		}
-		defer way.Add(-1)
-	}
-	who := suspect{node: a.node, deployment: a.Deployment}
-	var err error
-	if a.node == g.cfg.NodeID {
-		switch err = g.serveLocal(w, r, a.Project, a.Deployment); {
-		case err == nil:
-		case wasSent(err):
-			err = fmt.Errorf("%w: %w", errSent, err)
-		case a.Drains:
-			err = fmt.Errorf("%w: %w", errNotHere, err)
-		}
-	} else {
-		if err = g.forward(w, r, a); !errors.Is(err, errNotHere) {
-			who.deployment = ""
-		}
-	}
-	if err != nil && wasSlow(err) == nil && !errors.Is(err, errTooLarge) && r.Context().Err() == nil {
-		g.suspects.add(who, time.Now().Add(suspectFor))
-	}
-	return err
 }
 
 // serveLocal serves the request from the local replica. On error it restores the response headers.

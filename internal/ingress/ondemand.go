@@ -25,8 +25,8 @@ type starts struct {
 	asked chan string // deployments that Run should start
 
 	mu        sync.Mutex
-	requested map[string]time.Time // deployment → its last start request
-	used      map[string]int       // deployment → in-flight requests
+	requested map[string]time.Time // time of the last start request, by deployment
+	used      map[string]int       // number of in-flight requests, by deployment
 }
 
 func newStarts() *starts {

@@ -9,7 +9,7 @@ import (
 	"kontiki/fsm"
 )
 
-// maxHost is the longest host name that is looked up, in bytes; DNS allows no longer one.
+// maxHost is the maximum length of a host name in bytes, as limited by DNS.
 const maxHost = 253
 
 // Route is the destination of a host.
@@ -19,13 +19,13 @@ type Route struct {
 	Instances  []string // IDs of the nodes with a replica: ready nodes first, each group sorted
 	Ready      int      // number of leading Instances on ready nodes
 	OnDemand   bool     // whether this is a replaced deployment that runs only while requested; it must be started if Instances is empty
-	Drains     bool     // whether the containers are stopping, so that a missing one will soon leave Instances
+	Drains     bool     // whether the containers are stopping; a node whose container is gone will soon be removed from Instances
 	// Private is set for a service's own host, which only health checks may use.
 	Private bool
 	// Services are the routes of a deployment with services, in order of precedence. Such a deployment has no Instances
 	// itself.
 	Services []ServiceRoute
-	// Replicas is set for a service with several child deployments. The other fields then describe the first one.
+	// Replicas is set for a service with several child deployments. The other fields then describe the first child.
 	Replicas []Route
 }
 
@@ -143,7 +143,7 @@ func findRelease(s *fsm.State, project, name string) *fsm.Deployment {
 
 // hostRoute returns the route of one of a deployment's hosts. It returns false if no service has a route for that host.
 func hostRoute(s *fsm.State, d *fsm.Deployment, host string) (Route, bool) {
-	if !d.IsParent() || d.Status == fsm.StatusSuperseded { // starting a superseded parent fails with an explanation
+	if !d.IsParent() || d.Status == fsm.StatusSuperseded { // a replaced deployment with services cannot be started; the attempt returns the reason
 		route := routeTo(s, d)
 		route.Private = d.IsChild()
 		return route, true

@@ -82,7 +82,7 @@ type peerRequests struct {
 }
 
 // enter counts a request to the node and returns the counter, which the caller decrements when done. It returns nil if
-// the node is shutting down, unless the node is the last option.
+// the node is shutting down, unless no other node is left to try.
 func (w *peerRequests) enter(node string, last bool) *atomic.Int64 {
 	w.mu.Lock()
 	defer w.mu.Unlock()

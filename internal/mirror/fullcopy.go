@@ -99,11 +99,11 @@ func afterFullCopy(table string) error {
 	return nil
 }
 
-// records returns the audit records after from, which is after or, if older records were dropped, the index from which
-// they are complete.
+// records returns the audit records that follow the log index from. Normally from equals the argument after. If older
+// records were dropped, from is the index after which all records are still available.
 func (s *session) records(state *fsm.State, after uint64) (records []record, from uint64) {
 	all := s.m.cfg.Source.AuditSince(after)
-	from = max(after, s.m.cfg.Source.AuditFrom()) // read second, because records may be dropped in between
+	from = max(after, s.m.cfg.Source.AuditFrom()) // call AuditFrom after AuditSince, because records may be dropped between the calls
 	first := slices.IndexFunc(all, func(a fsm.Audit) bool { return a.Index > from })
 	if first < 0 {
 		return nil, from

@@ -14,11 +14,12 @@ import (
 	"kontiki/fsm"
 )
 
-// Source is the committed state of this node. *fsm.FSM is one.
+// Source is the committed state of this node. *fsm.FSM implements it.
 type Source interface {
 	// State returns a snapshot of the committed state at one index.
 	State() *fsm.State
-	// Changed returns a channel that is closed when the next entry is applied. Call it before State to miss nothing.
+	// Changed returns a channel that is closed when the next entry is applied. Call it before State, so that no change
+	// is missed.
 	Changed() <-chan struct{}
 	// AuditSince returns the audit records of the entries after index, oldest first.
 	AuditSince(index uint64) []fsm.Audit
@@ -58,7 +59,7 @@ type Mirror struct {
 	open context.Context // cancelled by Close
 	shut context.CancelFunc
 	pass pass       // used only by Run's goroutine
-	mu   sync.Mutex // guards what follows
+	mu   sync.Mutex // guards the fields below
 	now  progress
 }
 
@@ -109,7 +110,7 @@ func (m *Mirror) settings(name string) map[string]string {
 // lockTimeout returns how long a leader waits for its predecessor to release the lock.
 func (m *Mirror) lockTimeout() time.Duration { return m.cfg.Patience / 10 }
 
-// dial connects. The error is of code Unavailable.
+// dial connects to the database. Errors have the code Unavailable.
 func (m *Mirror) dial(ctx context.Context, name string) (*pgx.Conn, error) {
 	conf := m.conn.Copy()
 	for k, v := range m.settings(name) {

@@ -44,8 +44,9 @@ func settled(conf *pgx.ConnConfig) {
 }
 
 // keepsSessions rejects a pooler in transaction mode. A pooler is present if the backend PID differs from the one
-// announced at start-up. Sessions are shared if a second connection then gets the same backend, or this one gets a
-// different one. If the second connection gets no backend at all, this one's is dedicated.
+// announced at start-up. Sessions are shared if a second connection then gets the same backend, or if the first
+// connection's backend changes. If the second connection gets no backend at all, the first connection's backend is
+// dedicated.
 func keepsSessions(ctx context.Context, c *pgconn.PgConn, conf *pgconn.Config) error {
 	mine, err := backend(ctx, c)
 	if err != nil || strings.HasPrefix(mine, fmt.Sprint(c.PID(), " ")) {

@@ -12,9 +12,9 @@ import (
 // immediately.
 const initialRetryDelay = 100 * time.Millisecond
 
-// job is work for the goroutine of Run.
+// job is a verification or rebuild request, executed by Run's goroutine.
 type job struct {
-	rebuildAll bool // rebuild, whatever state the mirror is in; otherwise verify
+	rebuildAll bool // true for a rebuild, which runs in any mirror state; false for a verification
 	reply      chan outcome
 }
 
@@ -41,7 +41,7 @@ func (m *Mirror) repeat(ctx context.Context, term uint64) {
 	for ctx.Err() == nil {
 		began := time.Now()
 		first := next
-		next = nil // the session always replies to it
+		next = nil // the session always replies to the job
 		err := m.session(ctx, term, first)
 		if ctx.Err() != nil {
 			break
@@ -63,7 +63,8 @@ func (m *Mirror) repeat(ctx context.Context, term uint64) {
 	}
 }
 
-// rest waits for d. A verify job fails with because; a rebuild job ends the wait and is returned.
+// rest waits for the duration d. A verification job that arrives meanwhile fails with the given error. A rebuild job
+// ends the wait and is returned.
 func (m *Mirror) rest(ctx context.Context, d time.Duration, because error) *job {
 	timer := time.NewTimer(d)
 	defer timer.Stop()
@@ -111,26 +112,4 @@ func (m *Mirror) ask(ctx context.Context, rebuildAll bool) (outcome, error) {
 	case <-ctx.Done():
 		return outcome{}, m.failure("wait for", ctx.Err())
 	}
-}
-
-// Verify compares the whole mirror with the state, repairs differences and returns what it found. It returns NotLeader
-// if Run is not running and Unavailable if the database is unreachable.
-func (m *Mirror) Verify(ctx context.Context) (Verification, error) {
-	o, err := m.ask(ctx, false)
-	return o.found, err
-}
-
-// Rebuilt is the result of Rebuild.
-type Rebuilt struct {
-	Applied uint64  `json:"applied_index"`
-	Rows    int     `json:"rows"` // rows in the state; those that were correct are not rewritten
-	Took    float64 `json:"took"` // seconds
-}
-
-// Rebuild rewrites the whole state in one transaction, keeping the rows of deleted objects. It also resets a mirror
-// that is ahead of a cluster restored from an older backup. It returns Verify's errors, or ForeignMirror or
-// SchemaMismatch if the database must not be written to.
-func (m *Mirror) Rebuild(ctx context.Context) (Rebuilt, error) {
-	o, err := m.ask(ctx, true)
-	return o.rebuilt, err
 }

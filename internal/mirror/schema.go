@@ -31,7 +31,7 @@ const migrating = "hashtextextended('kontiki mirror ' || current_schema(), 0)"
 // newest is the version of the last migration.
 const newest = 3
 
-// ours are the names of all tables and views.
+// ours lists the tables and views that Kontiki creates.
 var ours = []string{"projects", "deployments", "deployment_events", "nodes", "repairs", "audit", "mirror_state", "v_active", "v_stuck", "v_success_rate", "v_services"}
 
 // prepare migrates the schema to this version, or returns why the database must not be modified.
@@ -46,7 +46,7 @@ func (m *Mirror) prepare(ctx context.Context, conn *pgx.Conn) error {
 		return err
 	}
 	if version < newest {
-		making, cancel := context.WithTimeout(ctx, 10*m.cfg.Patience) // a migration has many statements
+		making, cancel := context.WithTimeout(ctx, 10*m.cfg.Patience) // allow more time, because a migration has many statements
 		defer cancel()
 		if err := m.migrate(making, conn); err != nil {
 			return err
@@ -101,7 +101,7 @@ func (m *Mirror) migrate(ctx context.Context, conn *pgx.Conn) (err error) {
 		return err
 	}
 	if _, err := conn.Exec(ctx, "SELECT pg_advisory_lock("+migrating+")"); err != nil {
-		return err // the caller inspects it
+		return err // not wrapped: the caller inspects the PostgreSQL error
 	}
 	defer func() {
 		if _, failed := conn.Exec(ctx, "SELECT pg_advisory_unlock("+migrating+")"); err == nil {

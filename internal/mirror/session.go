@@ -27,8 +27,8 @@ type session struct {
 	backend uint32          // server PID of this session; 0 before the first transaction
 }
 
-// session connects, claims the mirror for the term and writes until an error occurs. It runs the job first, if any,
-// before streaming.
+// session connects, claims the mirror for the term and writes until an error occurs. If a job is given, it runs before
+// streaming starts.
 func (m *Mirror) session(ctx context.Context, term uint64, first *job) (err error) {
 	defer func() {
 		if first != nil { // the job did not run
@@ -51,7 +51,7 @@ func (m *Mirror) session(ctx context.Context, term uint64, first *job) (err erro
 		return err
 	}
 	defer func() {
-		closing, cancel := context.WithTimeout(context.Background(), 100*time.Millisecond) // the next leader waits for this
+		closing, cancel := context.WithTimeout(context.Background(), 100*time.Millisecond) // keep it short: the next leader waits for this connection to close
 		defer cancel()
 		_ = conn.Close(closing) // any error has been reported already
 	}()

@@ -10,7 +10,7 @@ import (
 // State is the state of this process's mirror writer.
 type State string
 
-// The states.
+// States of the mirror writer.
 const (
 	StateIdle       State = "idle"        // this node is not the leader: it writes nothing
 	StateConnecting State = "connecting"  // the database is unreachable or returns errors; retrying
@@ -28,10 +28,10 @@ type Status struct {
 	Life        string  `json:"life,omitempty"`
 	Applied     uint64  `json:"applied_index"`
 	HistoryFrom uint64  `json:"history_from"`    // objects created and deleted before this log index may be missing
-	LagEntries  uint64  `json:"lag_entries"`     // committed and not mirrored
+	LagEntries  uint64  `json:"lag_entries"`     // log entries that are committed but not yet mirrored
 	LagSeconds  float64 `json:"lag_seconds"`     // age of the oldest unmirrored entry
-	Rows        uint64  `json:"rows"`            // written since this node became leader
-	PerSecond   float64 `json:"rows_per_second"` // over the last seconds
+	Rows        uint64  `json:"rows"`            // rows written since this node became leader
+	PerSecond   float64 `json:"rows_per_second"` // average write rate over the last few seconds
 	// Transactions and Failures are counted since this node became leader.
 	Transactions uint64     `json:"transactions"`
 	Failures     uint64     `json:"failures"`
@@ -52,7 +52,7 @@ type Verified struct {
 	Passes uint64    `json:"passes"`      // completed passes
 	At     time.Time `json:"at,omitzero"` // end of the last pass
 	Took   float64   `json:"took"`        // duration of the last pass in seconds
-	Rows   uint64    `json:"rows"`        // rows that it compared
+	Rows   uint64    `json:"rows"`        // rows compared in the last pass
 	Verification
 }
 
@@ -73,7 +73,7 @@ type progress struct {
 	Status
 	behind time.Time // when the mirror fell behind; zero if it is up to date
 	rate   rate
-	over   chan struct{} // closed when Run ends; nil while it does not run
+	over   chan struct{} // closed when Run ends; nil while Run is not running
 }
 
 // Status returns the mirror's current status.
@@ -91,7 +91,7 @@ func (m *Mirror) Status() Status {
 	}
 	if index > s.Applied {
 		s.LagEntries = index - s.Applied
-		if m.now.behind.IsZero() { // the writer is busy and has not noticed
+		if m.now.behind.IsZero() { // the writer is busy and has not recorded the lag yet
 			m.now.behind = time.Now()
 		}
 		s.LagSeconds = time.Since(m.now.behind).Seconds()
@@ -172,7 +172,7 @@ func (m *Mirror) markBehind() {
 	})
 }
 
-// rate counts rows over the last seconds.
+// rate measures the rows written per second over the last rateSeconds seconds.
 type rate struct {
 	second [rateSeconds]int64
 	rows   [rateSeconds]uint64

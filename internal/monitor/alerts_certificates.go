@@ -19,7 +19,8 @@ func (o View) certificateAlerts() []api.Alert {
 	return append(append(summarizeExcess(ends), summarizeExcess(fails)...), authorityAlerts(o.State, o.now())...)
 }
 
-// hostAlerts returns an alert for every certificate that expires, the worst first, and for every one that cannot be ordered.
+// hostAlerts returns the alerts for expiring certificates, most severe first, and the alerts for certificates that
+// cannot be ordered.
 func (o View) hostAlerts() (ends, fails []api.Alert) {
 	now := o.now()
 	told := map[string]bool{} // one certificate may serve many hosts
@@ -56,7 +57,7 @@ func (o View) hostAlerts() (ends, fails []api.Alert) {
 	return ends, fails
 }
 
-// summarizeExcess keeps the first alerts of a list sorted by severity, and summarizes the rest in one.
+// summarizeExcess keeps the first alerts of a list sorted by severity, and replaces the rest with one summary alert.
 func summarizeExcess(all []api.Alert) []api.Alert {
 	if len(all) <= namesInAlert {
 		return all
@@ -78,7 +79,7 @@ func authorityAlerts(s *fsm.State, now fsm.Time) []api.Alert {
 	}
 	until := c.ACMEPause.Until()
 	away := until > now
-	for o := range s.Certificates() { // an order that failed then and has had no result since
+	for o := range s.Certificates() { // look for an order that failed before the pause ended and has had no result since
 		away = away || o.Order.Failures > 0 && (o.Order.Node != "" || o.UpdatedAt <= until)
 	}
 	if !away {

@@ -24,7 +24,7 @@ func (o View) clockAlerts() []api.Alert {
 	}
 	ahead := map[string]fsm.Millis{o.Leader.Leader: 0}
 	for node, by := range o.Leader.Clocks {
-		if o.State.Node(node) != nil { // it may have been removed a moment ago
+		if o.State.Node(node) != nil { // the node may have just been removed
 			ahead[node] = by
 		}
 	}

@@ -9,7 +9,8 @@ import (
 	"kontiki/fsm"
 )
 
-// fenceAlerts reports that two clusters are running after a recovery, on either side.
+// fenceAlerts reports that the old and the recovered cluster are both running after a recovery. Both clusters raise an
+// alert.
 func (o View) fenceAlerts() (out []api.Alert) {
 	if f := o.Group.Fence; f != nil {
 		out = append(out, api.Alert{Severity: api.SeverityCritical, Kind: api.AlertFenced, Message: f.Message(), Hint: f.Hint()})

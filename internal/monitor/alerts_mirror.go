@@ -12,7 +12,7 @@ import (
 
 // Thresholds for mirror alerts.
 const (
-	maxMirrorLag = 30                                   // seconds behind
+	maxMirrorLag = 30                                   // lag in seconds that raises an alert
 	freshDamage  = fsm.Time(60 * 60 * 1000)             // how long modified rows are reported
 	mirrorHint   = "check the PostgreSQL server's logs" // default hint
 )

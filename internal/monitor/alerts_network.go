@@ -18,7 +18,7 @@ func (o View) networkAlerts(node string, summary api.NodeSummary, add func(sever
 	if n == nil {
 		return
 	}
-	if n.Error != "" && summary.Engine == "" { // otherwise engine_down has the cause
+	if n.Error != "" && summary.Engine == "" { // if the engine is down, the engine_down alert reports the cause
 		add(api.SeverityCritical, "network_down", "check the node's log, and the logs of its containers kontiki_router and kontiki_guard",
 			"cannot run the project network: %s", n.Error)
 	}
@@ -29,9 +29,9 @@ func (o View) networkAlerts(node string, summary api.NodeSummary, add func(sever
 	var blocked []string
 	for _, id := range n.Unreachable {
 		report := o.Leader.Nodes[id].Network
-		// A peer that is down, or whose network is, has its own alert.
+		// A peer that is down, or whose project network is down, has its own alert.
 		if peer := o.State.Node(id); peer != nil && peer.State == fsm.NodeReady && report != nil && report.Error == "" {
-			host, port, _ := net.SplitHostPort(peer.ClusterAddr) // validated when the node joined
+			host, port, _ := net.SplitHostPort(peer.ClusterAddr) // the address was validated when the node joined
 			blocked = append(blocked, fmt.Sprintf("node %s at %s on UDP port %s", id, host, port))
 		}
 	}

@@ -40,7 +40,7 @@ func unserved(where []inventory.Unserved) string {
 func freePorts(node string, where []inventory.Unserved) string {
 	var ports, settings []string
 	for _, u := range where {
-		_, port, _ := net.SplitHostPort(u.Address) // validated by the node
+		_, port, _ := net.SplitHostPort(u.Address) // the node has validated the address
 		ports = append(ports, "sport = :"+port)
 		settings = append(settings, map[string]string{"http": "ingress_addr", "https": "ingress_tls_addr"}[u.Scheme])
 	}

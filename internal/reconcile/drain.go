@@ -7,12 +7,6 @@ import (
 	"kontiki/internal/reconcile/placement"
 )
 
-// counts reports whether the node's instances count as replicas. They do not if the node is lost, leaving or draining,
-// or if its Docker engine has been down for the node-lost timeout.
-func (p *planner) counts(n *fsm.Node) bool {
-	return placement.Retained(n) && n.Drain == "" && !p.o.Hosts[n.ID].EngineDownFor(p.settings.NodeLost.Std())
-}
-
 // planDrains retires the instances of draining nodes once other nodes have taken over, and marks empty nodes as
 // drained.
 func (p *planner) planDrains(r *removals) {
@@ -34,7 +28,7 @@ func (p *planner) planDrains(r *removals) {
 }
 
 // planEngines retires container instances from nodes that were started without Docker, or that no longer satisfy their
-// constraints, once another node serves them. Instances with volumes stay.
+// constraints, once another node serves the deployment. Instances with volumes are never moved.
 func (p *planner) planEngines(r *removals) {
 	for _, d := range p.examined() {
 		if !d.IsImage() || p.displaced(d) {
@@ -89,8 +83,8 @@ func (p *planner) startingOn(d *fsm.Deployment) []string {
 	return nodes
 }
 
-// isBusy reports whether the node has a pending instance repair, gets one from this plan, or takes part in a running
-// deployment.
+// isBusy reports whether the node has a pending instance repair, is assigned a repair by this plan, or takes part in a
+// running deployment.
 func (p *planner) isBusy(node string) bool {
 	for id := range p.ended {
 		if p.s.Deployment(id).Serves(node) {
@@ -109,11 +103,6 @@ func (p *planner) isBusy(node string) bool {
 		}
 	}
 	return false
-}
-
-// keeps reports whether the deployment's instance on the node counts as a replica.
-func (p *planner) keeps(d *fsm.Deployment, n *fsm.Node) bool {
-	return n != nil && (p.counts(n) && placement.Fits(d, n) || placement.Pinned(d, n))
 }
 
 // replicas returns the number of the deployment's instances that count as replicas.
@@ -157,79 +146,4 @@ func (p *planner) retire(d *fsm.Deployment, node, reason string, r *removals) {
 	}
 	order.Repair = fsm.RepairCleanup
 	r.add(node, order)
-}
-
-// planBalance retires surplus replicas, for example when a node returns after others took over for it. It relies on the
-// nodes' reports of the remaining replicas, because a node that has just returned may have nothing running.
-func (p *planner) planBalance(r *removals) {
-	if len(p.o.Inventories) == 0 {
-		return
-	}
-	for _, d := range p.examined() {
-		want := p.desired(d)
-		if d.Status != fsm.StatusActive || len(d.Instances) <= want || d.Artifact == nil || p.displaced(d) {
-			continue
-		}
-		if surplus := p.replicas(d) - want; surplus > 0 {
-			p.trim(d, surplus, r)
-		}
-	}
-}
-
-// trim retires surplus replicas, first from a node with a much higher load than another, otherwise the newest ones.
-// With volumes it always retires the newest, because the others hold the original data.
-func (p *planner) trim(d *fsm.Deployment, surplus int, r *removals) {
-	if len(p.placing(d)) > 0 || len(p.running()[d.Project]) > 0 {
-		return
-	}
-	var all []fsm.Instance
-	for _, i := range d.Instances {
-		n := p.node(i.Node)
-		if !p.keeps(d, n) {
-			continue
-		}
-		if !n.TakesWork() || !p.o.Whole[n.ID][d.ID] || p.repairing(n.ID, d.ID) {
-			return
-		}
-		all = append(all, i)
-	}
-	for range surplus {
-		i := p.bestToRetire(all, d.HasVolumes())
-		p.serving()[all[i].Node]--
-		p.retire(d, all[i].Node, "more replicas than desired", r)
-		all = slices.Delete(all, i, i+1)
-	}
-}
-
-// bestToRetire returns the index of the best instance to retire.
-func (p *planner) bestToRetire(all []fsm.Instance, volumes bool) int {
-	load, most, last, lowest := p.serving(), 0, 0, 0
-	for i, x := range all {
-		if load[x.Node] > load[all[most].Node] {
-			most = i
-		}
-		if load[x.Node] < load[all[lowest].Node] {
-			lowest = i
-		}
-		if x.PlacedIndex > all[last].PlacedIndex {
-			last = i
-		}
-	}
-	if !volumes && load[all[most].Node]-load[all[lowest].Node] > 1 {
-		return most
-	}
-	return last
-}
-
-// serving counts the active deployments on each node.
-func (p *planner) serving() map[string]int {
-	if p.loads == nil {
-		p.loads = map[string]int{}
-		for _, d := range p.actives() {
-			for _, i := range d.Instances {
-				p.loads[i.Node]++
-			}
-		}
-	}
-	return p.loads
 }

@@ -60,8 +60,9 @@ func (p *planner) markStopped(d *fsm.Deployment, instances []fsm.Instance) (stop
 	return stopped
 }
 
-// requireObservation sets the health of the serving instances to unknown if none of them can be observed. As long as one
-// can, requests succeed, and a short outage of another node is not worth a log entry for each of its deployments.
+// requireObservation sets the health of the serving instances to unknown if none of them can be observed. While at
+// least one instance can be observed, requests succeed, and a short outage of another node is not worth a log entry for
+// each of its deployments.
 func (p *planner) requireObservation(instances []fsm.Instance) {
 	if slices.ContainsFunc(instances, func(x fsm.Instance) bool { return x.Status.Serving() && p.unobservable(x.Node) == "" }) {
 		return

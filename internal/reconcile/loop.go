@@ -275,7 +275,7 @@ func (l *Loop) commit(ctx context.Context, bodies []fsm.Body) bool {
 		})
 	}
 	wg.Wait()
-	_ = fault.Point("reconcile.commit.after") // the commands are committed: there is nothing left to fail
+	_ = fault.Point("reconcile.commit.after") // ignore the error: the commands are already committed
 	for i, b := range bodies {
 		if at[i] > 0 {
 			l.watch.ordered(b, time.Now())

@@ -6,8 +6,8 @@ import (
 	"kontiki/fsm"
 )
 
-// planOnDemand stops idle on-demand deployments (all of them if the setting is off) and places those that are not
-// serving yet. It runs in every pass, because users are waiting for them and there are few.
+// planOnDemand stops idle on-demand deployments (all of them if the setting is off) and places the requested ones that
+// are not serving yet. It runs in every pass, because users are waiting and there are few such deployments.
 func (p *planner) planOnDemand() {
 	for d := range p.s.OnDemand() {
 		if p.settings.OnDemand == "off" {

@@ -11,8 +11,8 @@ import (
 func objectOf(x inventory.Zombie) string { return string(x.Kind) + ":" + x.ID }
 
 // planOrphans orders the removal of orphans: objects with Kontiki's labels that the state does not account for. Orphans
-// of unknown deployments count as unexplained, because an empty or outdated state knows almost nothing that the nodes
-// have.
+// of unknown deployments count as unexplained, because an empty or outdated state has no record of most objects on the
+// nodes.
 func (p *planner) planOrphans(r *removals) {
 	for range p.s.Projects("") {
 		for _, n := range p.nodes {

@@ -92,7 +92,7 @@ func (v *poller) ask(ctx context.Context, node string, l lane, q inventory.Query
 	return true
 }
 
-// ended records a finished poll, and starts another if one was requested in the meantime.
+// ended records a finished poll, and starts another poll if one was requested in the meantime.
 func (v *poller) ended(ctx context.Context, a answer) {
 	delete(v.busy, pollKey{a.node, a.lane})
 	if a.err != nil && ctx.Err() == nil {

@@ -14,8 +14,8 @@ import (
 // log.
 const notePause = time.Second
 
-// maxPollInterval is the maximum polling interval for an instance that stays unhealthy. maxEnginePollInterval is the maximum for a
-// node whose engine is down, which gets no new work in the meantime.
+// maxPollInterval is the maximum polling interval for an instance that stays unhealthy. maxEnginePollInterval is the
+// maximum interval for a node whose engine is down, which gets no new work in the meantime.
 const (
 	maxPollInterval       = 30 * time.Second
 	maxEnginePollInterval = 8 * time.Second
@@ -24,13 +24,13 @@ const (
 // pollSchedule schedules polls of nodes and tracks delayed health updates. The zero value is ready to use. Only the loop's
 // goroutine may use it.
 type pollSchedule struct {
-	at        map[string]map[string]time.Time // node → project, or "" for all → when
-	notes     map[string]time.Time            // deployment → time of its last health update
-	again     map[string]time.Time            // project → when its delayed health update is due
+	at        map[string]map[string]time.Time // poll times by node and project; the project "" means all projects
+	notes     map[string]time.Time            // time of the last health update, by deployment
+	again     map[string]time.Time            // time at which a delayed health update is due, by project
 	unhealthy streak[InstanceID]              // consecutive unhealthy polls, by instance
-	own       map[string]uint64               // deployment → log index of its last health update
+	own       map[string]uint64               // log index of the last health update, by deployment
 	sick      streak[string]                  // consecutive reports of a failing engine, by node
-	heal      map[string]time.Time            // node with a failing engine → time of its next full poll
+	heal      map[string]time.Time            // time of the next full poll, by node with a failing engine
 }
 
 // engine records the engine status that a node reported. A failing engine blocks new work on the node, so the node is

@@ -77,9 +77,9 @@ func (r *removals) holds() map[string]int {
 	return holds
 }
 
-// unlessTooMany returns the unexplained removals on a node if they are within the limit, together with those of the last
-// removalWindow. Otherwise it returns none, orders only the removals that an operator has confirmed, and records how many
-// are held back.
+// unlessTooMany returns a node's unexplained removals if their number, added to the removals of the last removalWindow,
+// is within the limit. Otherwise it returns nothing, orders only the removals that an operator has confirmed, and
+// records how many are held back.
 func (r *removals) unlessTooMany(n *fsm.Node, holds, limit int) (orders []fsm.Body) {
 	unknown, was := r.unknown[n.ID], n.Removals
 	stillHeld := was.Held > 0 && len(unknown) >= was.Held // held removals are not released just because time has passed

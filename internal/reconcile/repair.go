@@ -16,7 +16,7 @@ type finding struct {
 	status fsm.HealthStatus
 	reason string
 	repair fsm.RepairKind
-	part   string // one of the objects of fsm.RepairPlace
+	part   string // the part to repair, as the Object of an fsm.RepairPlace order
 }
 
 // assess returns the health of an instance from its node's report.
@@ -47,7 +47,8 @@ func firstWrong(h *inventory.Holding) string {
 	return fsm.ObjectWebroot
 }
 
-// assessContainer returns the health of a container. works is whether the node reports it as healthy or starting.
+// assessContainer returns the health of a container. works is true if the node reports the container as healthy or
+// starting.
 func assessContainer(c *inventory.Container, works bool) finding {
 	said := func(words string) string {
 		if c.Reason != "" {

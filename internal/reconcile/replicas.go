@@ -31,8 +31,8 @@ func (p *planner) membersFor(d *fsm.Deployment) int {
 }
 
 // planPlacement starts replicas for active deployments that have too few, and for previews that have none. A replica
-// counts as gone if its node is lost, leaving or draining, or its engine has been down for the node-lost timeout. It
-// still counts if the node is only away or has its volumes.
+// counts as gone if its node is lost, leaving or draining, or its engine has been down for the node-lost timeout. The
+// replica still counts if its node is only away or holds the deployment's volumes.
 func (p *planner) planPlacement() {
 	for _, d := range p.placed() {
 		p.replenish(d)
@@ -45,7 +45,8 @@ func (p *planner) planPlacement() {
 	}
 }
 
-// desired returns the desired number of replicas of a live deployment. One that is not active needs only one.
+// desired returns the desired number of replicas of a live deployment. A preview or on-demand deployment needs only one
+// replica.
 func (p *planner) desired(d *fsm.Deployment) int {
 	if d.Status != fsm.StatusActive {
 		return 1
@@ -64,7 +65,7 @@ func (p *planner) replenish(d *fsm.Deployment) {
 }
 
 // placing returns the nodes that are starting a replica of the deployment and are likely to succeed. Users are waiting
-// for an on-demand deployment, so for those a node that cannot accept new work does not count.
+// for an on-demand deployment, so for such a deployment it excludes nodes that cannot accept new work.
 func (p *planner) placing(d *fsm.Deployment) (nodes []string) {
 	for _, n := range p.nodes {
 		if d.Serves(n.ID) || !p.counts(n) || d.OnDemand() && !p.scheduler().Schedulable(n) {
@@ -101,60 +102,5 @@ func (p *planner) place(d *fsm.Deployment, n int) {
 	}
 	for _, node := range free[:min(n, len(free))] {
 		p.emit(fsm.RepairOrder{Repair: fsm.RepairPlace, Node: node, Project: d.Project, Deployment: d.ID, Reason: reason})
-	}
-}
-
-// planBlobs drops unneeded blobs and copies those that too few nodes hold.
-func (p *planner) planBlobs(r *removals) {
-	needed, remembered := p.needed(), map[string]bool(nil)
-	for b := range p.s.Blobs() {
-		if needed[b.Digest] {
-			p.copies(b)
-			continue
-		}
-		for _, n := range b.Nodes {
-			if !p.ready(n) || p.open(n, fsm.RepairDropBlob, "", b.Digest) {
-				continue
-			}
-			order := fsm.RepairOrder{Repair: fsm.RepairDropBlob, Node: n, Digest: b.Digest, Reason: "no deployment uses it"}
-			if remembered == nil {
-				remembered = p.s.Remembered()
-			}
-			if remembered[b.Digest] {
-				r.add(n, order)
-			} else {
-				r.addUnexplained(n, order)
-			}
-		}
-	}
-}
-
-// copies orders more nodes to fetch a blob until a majority holds it, not counting lost and leaving nodes.
-func (p *planner) copies(b *fsm.Blob) {
-	have := 0
-	for _, n := range b.Nodes {
-		if placement.Retained(p.node(n)) {
-			have++
-		}
-	}
-	want := fsm.Majority(p.members())
-	if have >= want {
-		return
-	}
-	holds := func(n string) bool { return slices.Contains(b.Nodes, n) }
-	for _, n := range p.nodes {
-		if n.State == fsm.NodeReady && !holds(n.ID) && p.repairExpected(n.ID, fsm.RepairFetchBlob, "", b.Digest) {
-			have++ // the node is already fetching it
-		}
-	}
-	for _, n := range p.nodes {
-		if have >= want {
-			return
-		}
-		if holds(n.ID) || n.State != fsm.NodeReady || p.o.Hosts[n.ID].Full() || p.open(n.ID, fsm.RepairFetchBlob, "", b.Digest) {
-			continue
-		}
-		have++
-		p.emit(fsm.RepairOrder{Repair: fsm.RepairFetchBlob, Node: n.ID, Digest: b.Digest, Reason: "too few nodes have a copy"})
 	}
 }

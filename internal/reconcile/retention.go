@@ -31,8 +31,8 @@ func Unneeded(s *fsm.State) []*fsm.Blob {
 	return out
 }
 
-// planRetention collects the deployments and previews beyond the retention limit. Each counts against the removal limit
-// of one node that has its files.
+// planRetention collects the deployments and previews beyond the retention limit. Each removal counts against the
+// removal limit of one node that has its files.
 func (p *planner) planRetention(r *removals) {
 	for project := range p.s.Projects("") {
 		for _, c := range p.collectable(project) {
@@ -77,7 +77,7 @@ func (p *planner) collectable(project *fsm.Project) (out []fsm.DeploymentCollect
 			out = append(out, fsm.DeploymentCollect{ID: d.ID, Reason: fmt.Sprintf("retention keeps only the newest %d %s", p.settings.Keep, what)})
 		}
 	}
-	slices.SortFunc(out, func(a, b fsm.DeploymentCollect) int { return cmp.Compare(a.ID, b.ID) }) // the oldest first
+	slices.SortFunc(out, func(a, b fsm.DeploymentCollect) int { return cmp.Compare(a.ID, b.ID) }) // collect the oldest deployments first
 	return out
 }
 

@@ -26,7 +26,7 @@ func (p *Proxy) forwardToSite(w http.ResponseWriter, r *http.Request, endpoint, 
 			if got := res.Header.Get(HeaderRelease); got != deployment {
 				return fmt.Errorf("the server at %s received a request for release %s but responded %s for release %q", endpoint, deployment, res.Status, got)
 			}
-			w.Header().Del(HeaderRelease) // replaced by the response's header
+			w.Header().Del(HeaderRelease) // the proxied response sets this header
 			return nil
 		},
 	})
@@ -62,7 +62,7 @@ func (p *Proxy) forwardToApp(w http.ResponseWriter, r *http.Request, endpoint st
 		FlushInterval: FlushInterval,
 		ModifyResponse: func(res *http.Response) error {
 			responded.Store(true)
-			w.Header().Del(HeaderRelease) // replaced by the response's header
+			w.Header().Del(HeaderRelease) // the proxied response sets this header
 			res.Header.Set(HeaderRelease, d.ID)
 			return nil
 		},

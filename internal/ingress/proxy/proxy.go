@@ -18,7 +18,7 @@ import (
 const HeaderRelease = "Kontiki-Release"
 
 // FlushInterval applies to responses of known length, which may also be streams. Responses of unknown length are
-// flushed immediately, and those that arrive in one piece cost one write.
+// flushed immediately. A response that arrives in one piece needs only one write.
 const FlushInterval = 10 * time.Millisecond
 
 // ForwardedHeaders describe the original request to applications. The ingress always sets all of them.

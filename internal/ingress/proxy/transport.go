@@ -16,7 +16,8 @@ const (
 	idleConnTimeout = 30 * time.Second
 )
 
-// newHTTP1Transport returns a transport with the given response header timeout; 0 leaves it to the caller.
+// newHTTP1Transport returns a transport with the given response header timeout; with 0, the caller must enforce its own
+// timeout.
 func newHTTP1Transport(headerTimeout time.Duration) *http.Transport {
 	dialer := &net.Dialer{Timeout: dialTimeout}
 	dial := func(ctx context.Context, network, addr string) (net.Conn, error) {

@@ -34,8 +34,8 @@ func newAccess(a fsm.Access) access {
 	return out
 }
 
-// admitsAll reports whether every set of rules admits the request, and responds otherwise. It removes a password that
-// one of them accepted.
+// admitsAll reports whether every set of access rules allows the request. If not, it writes the error response. An
+// accepted password is removed from the request.
 func admitsAll(all []access, w http.ResponseWriter, req *http.Request, host string, client netip.Addr) bool {
 	used := false
 	for _, a := range all {
@@ -51,13 +51,13 @@ func admitsAll(all []access, w http.ResponseWriter, req *http.Request, host stri
 	return true
 }
 
-// admits reports whether the request may proceed, and responds otherwise.
+// admits reports whether the request may proceed. If not, it writes the error response.
 func (a access) admits(w http.ResponseWriter, req *http.Request, host string, client netip.Addr) (admitted, byPassword bool) {
 	client = client.Unmap().WithZone("")
 	inside := slices.ContainsFunc(a.networks, func(n netip.Prefix) bool { return n.Contains(client) })
 	name, password, given := req.BasicAuth()
 	hash, known := a.users[name]
-	if given && len(a.users) > 0 && (known || !inside) { // from an allowed network, an unknown user may be meant for the application
+	if given && len(a.users) > 0 && (known || !inside) { // on an allowed network, credentials with an unknown username may be meant for the application
 		if !known {
 			hash = a.nobody
 		}

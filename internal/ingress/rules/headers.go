@@ -30,7 +30,7 @@ var privateCaching = headerRule{changes: []change{{name: "Cache-Control", closed
 
 func newHeaderRule(r fsm.HeaderRule) headerRule {
 	out := headerRule{}
-	out.from, _ = newPattern("", r.Path, false) // the state has validated the path
+	out.from, _ = newPattern("", r.Path, false) // the path was validated before it was committed
 	for _, name := range slices.Sorted(maps.Keys(r.Set)) {
 		out.changes = append(out.changes, change{name: http.CanonicalHeaderKey(name), value: r.Set[name]})
 	}
@@ -73,7 +73,7 @@ func withHeaders(w http.ResponseWriter, rules []headerRule, host string, req *ht
 }
 
 // Header implements http.ResponseWriter. After a hijack, the proxy adds the application's headers and then reads them
-// back, so the changes are reapplied on each call.
+// back, so Header reapplies the header rules on every call.
 func (w *headerWriter) Header() http.Header {
 	if w.taken {
 		w.made = false
@@ -82,7 +82,7 @@ func (w *headerWriter) Header() http.Header {
 	return w.ResponseWriter.Header()
 }
 
-// change applies the changes once.
+// change applies the header rules to the response, at most once.
 func (w *headerWriter) change(status int) {
 	if w.made {
 		return

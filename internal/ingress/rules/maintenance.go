@@ -19,7 +19,7 @@ const BypassName = "kontiki-pass"
 // defaultRetryAfter is the default Retry-After during maintenance.
 const defaultRetryAfter = 5 * time.Minute
 
-// Closed serves the maintenance page unless the request has the pass. It reports whether it has responded.
+// Closed serves the maintenance page unless the request has the bypass token. It reports whether it has responded.
 func Closed(w http.ResponseWriter, req *http.Request, m *fsm.Maintenance) bool {
 	if m == nil {
 		return false
@@ -28,7 +28,7 @@ func Closed(w http.ResponseWriter, req *http.Request, m *fsm.Maintenance) bool {
 	if pass := query.Get(BypassName); pass != "" && opens(m, pass) && (req.Method == http.MethodGet || req.Method == http.MethodHead) {
 		http.SetCookie(w, &http.Cookie{Name: BypassName, Value: pass, Path: "/", HttpOnly: true, SameSite: http.SameSiteLaxMode,
 			Secure: req.TLS != nil || strings.EqualFold(req.Header.Get("X-Forwarded-Proto"), "https")})
-		w.Header().Set("Referrer-Policy", "no-referrer") // the URL contains the pass
+		w.Header().Set("Referrer-Policy", "no-referrer") // the URL contains the bypass token
 		lead(w, http.StatusSeeOther, withoutBypass(req))
 		return true
 	}
@@ -56,7 +56,7 @@ func opens(m *fsm.Maintenance, pass string) bool {
 	return subtle.ConstantTimeCompare(sum[:], m.Pass) == 1
 }
 
-// withoutBypass returns the request's path and query without the pass. The rest of the query is unchanged.
+// withoutBypass returns the request's path and query without the bypass token. The rest of the query is unchanged.
 func withoutBypass(req *http.Request) string {
 	var kept []string
 	for part := range strings.SplitSeq(req.URL.RawQuery, "&") {

@@ -30,7 +30,7 @@ const (
 func HashPassword(password string) (string, error) {
 	hash, err := bcrypt.GenerateFromPassword([]byte(password), bcrypt.DefaultCost)
 	if errors.Is(err, bcrypt.ErrPasswordTooLong) {
-		return "", errs.New(errs.Invalid, "the password is %d bytes long, but bcrypt allows at most 72", len(password)).WithHint("choose a shorter one")
+		return "", errs.New(errs.Invalid, "the password is %d bytes long, but bcrypt allows at most 72", len(password)).WithHint("choose a shorter password")
 	}
 	if err != nil {
 		return "", fmt.Errorf("hash the password: %w", err)
@@ -140,7 +140,8 @@ func (c *checker) remember(digest [sha256.Size]byte, right bool) {
 	c.known[digest] = verdict{right, now.Add(cacheTTL)}
 }
 
-// wait adds more to a client's pending checks, and reports false if that would exceed the limit.
+// wait changes the client's number of pending checks by the given amount. It reports false if that would exceed the
+// limit.
 func (c *checker) wait(who string, more int) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -22,7 +22,7 @@ func newRedirect(r fsm.Redirect) redirect {
 	host, path, below := strings.Cut(r.From, "/")
 	out := redirect{from: pattern{host: strings.ToLower(host)}, to: r.To, status: cmp.Or(r.Status, http.StatusPermanentRedirect)}
 	if below {
-		out.from, _ = newPattern(host, "/"+path, false) // the state has validated the path
+		out.from, _ = newPattern(host, "/"+path, false) // the path was validated before it was committed
 	} else {
 		_, target, _ := strings.Cut(r.To, "://")
 		_, path, _ = strings.Cut(target, "/")
@@ -36,8 +36,8 @@ func (r redirect) redirectsAll() bool {
 	return r.from.host != "" && (len(r.from.parts) == 0 || len(r.from.parts) == 2 && r.from.parts[0].text == "/" && r.from.parts[1].deep)
 }
 
-// location returns the redirect target for a matching request, or false if the request is already there. The query is
-// ignored in that comparison, because the rule would match again.
+// location returns the redirect target for a matching request, or false if the request URL is already the target. The
+// query is ignored in that comparison, because the rule would match again.
 func (r redirect) location(req *http.Request, host, path string, found []variable) (string, bool) {
 	target, fragment, _ := strings.Cut(r.to, "#")
 	target, query, _ := strings.Cut(target, "?")

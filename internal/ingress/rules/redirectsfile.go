@@ -166,7 +166,8 @@ func wholeVariable(s string) string {
 	return ""
 }
 
-// match matches a request, and returns it without the query parameters that the rule consumed.
+// match matches a request against the rule, and returns the request without the query parameters that the rule
+// consumed.
 func (r fileRule) match(req *http.Request, host, path string) ([]variable, *http.Request, bool) {
 	found, ok := r.from.match(host, path)
 	if !ok || len(r.params) == 0 {

@@ -12,10 +12,11 @@ import (
 type Rules struct {
 	redirects []redirect
 	headers   []headerRule
-	access    []access // a request must pass all of them
+	access    []access // a request must pass every set of access rules
 }
 
-// New returns the rules of a deployment. A request must pass the deployment's access rules and any additional ones.
+// New returns the rules of a deployment. A request must pass the deployment's access rules and any additional access
+// rules passed to New.
 func New(e fsm.Edge, further ...fsm.Access) *Rules {
 	r := &Rules{}
 	for _, a := range append(slices.Clip(further), e.Access) {

@@ -88,7 +88,7 @@ func Programs() (string, error) {
 		if err != nil {
 			return "", err
 		}
-		slices.Reverse(dirs) // the newest first
+		slices.Reverse(dirs) // try the newest version first
 		found = append(found, dirs...)
 	}
 	found = append(found, filepath.SplitList(os.Getenv("PATH"))...)
@@ -129,7 +129,7 @@ func unprivileged() (*syscall.Credential, error) {
 	return &syscall.Credential{Uid: uint32(uid), Gid: uint32(gid)}, nil
 }
 
-// make initialises the server's data and starts it.
+// make initializes the data directory and starts the server.
 func (s *Server) make() error {
 	if s.as != nil {
 		if err := os.Chown(s.dir, int(s.as.Uid), int(s.as.Gid)); err != nil {
@@ -143,10 +143,10 @@ func (s *Server) make() error {
 	return s.Launch()
 }
 
-// Data is the folder of the server's data.
+// Data returns the server's data directory.
 func (s *Server) Data() string { return filepath.Join(s.dir, "data") }
 
-// Dir is the folder of the server's socket.
+// Dir returns the directory of the server's socket.
 func (s *Server) Dir() string { return s.dir }
 
 // Command returns a command that runs a PostgreSQL program as the server's user.
@@ -179,7 +179,7 @@ func (s *Server) Launch() error {
 	}
 	s.cmd = s.Command("postgres", args...)
 	s.cmd.Stdout, s.cmd.Stderr = log, log
-	s.cmd.SysProcAttr.Pdeathsig = syscall.SIGQUIT // stop it if this process dies
+	s.cmd.SysProcAttr.Pdeathsig = syscall.SIGQUIT // stop the server if this process dies
 	if err := s.cmd.Start(); err != nil {
 		return fmt.Errorf("start postgres: %w", err)
 	}

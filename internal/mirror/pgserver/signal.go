@@ -16,18 +16,18 @@ func (s *Server) Stop() { s.end(syscall.SIGINT) }
 func (s *Server) Kill() { s.end(syscall.SIGQUIT) }
 
 func (s *Server) end(signal syscall.Signal) {
-	_ = s.cmd.Process.Signal(signal) // it may have exited already
+	_ = s.cmd.Process.Signal(signal) // the process may have exited already
 	select {
 	case <-s.done:
 	case <-time.After(30 * time.Second):
-		_ = s.cmd.Process.Signal(syscall.SIGQUIT) // it may have exited already
+		_ = s.cmd.Process.Signal(syscall.SIGQUIT) // the process may have exited already
 		<-s.done
 	}
 }
 
 // Pause freezes all server processes. Connections stay open but get no response.
 func (s *Server) Pause() {
-	_ = s.cmd.Process.Signal(syscall.SIGSTOP) // first, so that it starts no new children
+	_ = s.cmd.Process.Signal(syscall.SIGSTOP) // stop the main process first, so that it starts no new children
 	for _, pid := range s.children() {
 		_ = syscall.Kill(pid, syscall.SIGSTOP)
 	}
@@ -50,7 +50,7 @@ func (s *Server) children() (pids []int) {
 	for _, name := range entries {
 		text, err := os.ReadFile(name)
 		if err != nil {
-			continue // it has exited
+			continue // the process has exited
 		}
 		_, rest, _ := strings.Cut(string(text), ") ") // the program name may contain spaces
 		if f := strings.Fields(rest); len(f) > 1 && f[1] == strconv.Itoa(s.cmd.Process.Pid) {

@@ -18,7 +18,7 @@ var shared struct {
 	err    error
 }
 
-// Options are those of pgserver.
+// Options configure a test server; see pgserver.Options.
 type Options = pgserver.Options
 
 // Server is a PostgreSQL server for tests.

@@ -69,7 +69,7 @@ func (p *Pooler) Start(t testing.TB) {
 	defer log.Close()
 	cmd := p.server.other(p.cmd.Path, p.cmd.Args[1:]...)
 	cmd.Stdout, cmd.Stderr = log, log
-	cmd.SysProcAttr.Pdeathsig = syscall.SIGKILL // stop it if this process dies
+	cmd.SysProcAttr.Pdeathsig = syscall.SIGKILL // stop the pooler if this process dies
 	if err := cmd.Start(); err != nil {
 		t.Fatal(err)
 	}

@@ -34,7 +34,7 @@ func (l *Setter) set(in api.LogLevel) (api.LogLevel, error) {
 		return in, errs.New(errs.Unavailable, "the log level of this node cannot be changed while it runs")
 	}
 	if err := level.UnmarshalText([]byte(in.Level)); err != nil || in.For < 0 {
-		return in, errs.New(errs.Invalid, "%q for %d ms is not a valid log level", in.Level, in.For).WithField("level").
+		return in, errs.New(errs.Invalid, "invalid log level %q or duration %d ms", in.Level, in.For).WithField("level").
 			WithHint("use debug, info, warn or error")
 	}
 	l.mu.Lock()
@@ -84,7 +84,7 @@ func (l *Setter) Set(ctx context.Context, node string, level api.LogLevel) (out 
 func (l *Setter) setLocal(level api.LogLevel) (api.LogLevel, error) {
 	out, err := l.set(level)
 	if err == nil {
-		l.Logger.Warn("the log level was changed", "level", out.Level, "for", out.For.Std()) // a warning, so that every level except error logs it
+		l.Logger.Warn("the log level was changed", "level", out.Level, "for", out.For.Std()) // logged as a warning, so that it appears at every level except error
 	}
 	return out, err
 }

@@ -141,8 +141,8 @@ func begin(s types.Service, u *url.URL, call *caller) error {
 	return err
 }
 
-// chat sends a message to a chat service. The caller decides whether it was delivered, because the library reports some
-// failures as success.
+// chat sends a message to a chat service. The HTTP client (type caller) determines whether the message was delivered,
+// because the library reports some failures as success.
 func (n *Notifier) chat(ctx context.Context, c *fsm.Channel, m message) error {
 	raw, err := n.secret(ctx, c, "url")
 	if err != nil {

@@ -39,7 +39,7 @@ func take(state *fsm.State, c *fsm.Channel) (out []*fsm.Notice) {
 
 // message is one batch of notices for a channel.
 type message struct {
-	id      string // the same whenever the same notices are sent
+	id      string // derived from the notices, so that it is stable across retries
 	cluster string // the cluster's base domain; "" for none
 	notices []*fsm.Notice
 	title   string // only counts and a project name, so it needs no escaping
@@ -141,7 +141,8 @@ func title(notices []*fsm.Notice) string {
 	return "Kontiki: " + text
 }
 
-// describe formats a notice. all holds the message's notices, which show whether an alert was raised in the same batch.
+// describe formats a notice. The parameter all holds the message's notices, which show whether an alert was raised in
+// the same batch.
 func describe(n *fsm.Notice, all []*fsm.Notice) item {
 	it := item{next: n.Hint}
 	version := fmt.Sprintf("deployment #%d", n.Number)

@@ -41,7 +41,7 @@ type Event struct {
 	Severity string   `json:"severity,omitempty"`
 	Project  string   `json:"project,omitempty"`
 	Message  string   `json:"message,omitempty"`
-	Next     string   `json:"next,omitempty"` // what to do
+	Next     string   `json:"next,omitempty"` // suggested next step
 	// Set for alerts.
 	Kind   string   `json:"kind,omitempty"`
 	Object string   `json:"object,omitempty"`

@@ -34,7 +34,7 @@ func sampleMachine() (machine, error) {
 		return machine{}, fmt.Errorf("read memory statistics: %w", err)
 	}
 	c := stat.CPUTotal
-	busy := c.User + c.Nice + c.System + c.IRQ + c.SoftIRQ + c.Steal // guests are part of User and Nice
+	busy := c.User + c.Nice + c.System + c.IRQ + c.SoftIRQ + c.Steal // guest time is already included in User and Nice
 	return machine{at: time.Now(), busy: busy, all: busy + c.Idle + c.Iowait, cores: len(stat.CPU),
 		memory: int64(*mem.MemTotalBytes - min(*mem.MemAvailableBytes, *mem.MemTotalBytes)), memAll: int64(*mem.MemTotalBytes)}, nil
 }

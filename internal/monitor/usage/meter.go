@@ -37,7 +37,7 @@ type Engine interface {
 // Config configures a Meter.
 type Config struct {
 	Node   string
-	Engine Engine // nil without one
+	Engine Engine // nil if the node has no container engine
 	Logger *slog.Logger
 }
 

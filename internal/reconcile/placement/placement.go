@@ -106,8 +106,8 @@ func DesiredReplicas(d *fsm.Deployment, nodes int) int {
 	return nodes
 }
 
-// Retained reports whether the node's replicas and blobs still count. They do while it is away, but not once it is lost or
-// leaving.
+// Retained reports whether the node's replicas and blobs still count. They count while the node is away, but not once
+// it is lost or leaving.
 func Retained(n *fsm.Node) bool {
 	return n != nil && n.State != fsm.NodeLost && n.State != fsm.NodeLeaving
 }

@@ -1,0 +1,179 @@
+package ingress
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net"
+	"net/http"
+	"net/http/httputil"
+	"net/url"
+
+	"kontiki/errs"
+	"kontiki/fsm"
+	"kontiki/internal/ingress/proxy"
+)
+
+// Kontiki's own headers. Responses carry HeaderRelease and HeaderNode; the others are used only between nodes. All are
+// stripped from client requests.
+const (
+	HeaderRelease = proxy.HeaderRelease // ID of the responding deployment, or, in a relayed request, of the requested deployment
+	HeaderNode    = "Kontiki-Node"      // ID of the responding node
+
+	headerPrefix  = "Kontiki-"
+	headerProject = "Kontiki-Project" // the deployment's project
+	headerHost    = "Kontiki-Host"    // the original Host; marks a relayed request
+	headerNotHere = "Kontiki-Not-Here"
+	headerSent    = "Kontiki-Sent" // set with headerNotHere if an application may have received the request
+	headerProbe   = "Kontiki-Probe"
+	headerNote    = "Kontiki-Note" // marks a control message between ingresses
+
+	noteThere  = "there"  // liveness ping
+	noteLeaves = "leaves" // the sender is shutting down: prefer other nodes
+)
+
+var (
+	errUnsent  = errors.New("nothing was sent")
+	errNotHere = errors.New("the deployment is not on that node")
+	errSent    = errors.New("an application may have received the request")
+	errHangs   = errors.New("the node accepts requests but does not respond")
+)
+
+// forward proxies a request to another node.
+func (g *Ingress) forward(w http.ResponseWriter, r *http.Request, a attempt) error {
+	base, transport, ok := g.cfg.Peers.Peer(a.node)
+	if !ok {
+		return fmt.Errorf("unknown node %q: %w", a.node, errUnsent)
+	}
+	target, err := url.Parse(base)
+	if err != nil {
+		return fmt.Errorf("address of node %q: %w: %w", a.node, errUnsent, err)
+	}
+	ctx, cancel := context.WithCancelCause(r.Context())
+	defer cancel(nil)
+	begins := func() bool { return true }
+	if !a.last && repeatable(r) {
+		begins = g.watchLiveness(ctx, a.node, func() { cancel(errHangs) })
+		defer begins()
+	}
+	proxy := httputil.ReverseProxy{
+		Rewrite:       func(pr *httputil.ProxyRequest) { address(pr, target, a.Route) },
+		Transport:     transport,
+		BufferPool:    proxy.Buffers,
+		FlushInterval: proxy.FlushInterval,
+		ErrorLog:      slog.NewLogLogger(g.cfg.Logger.Handler(), slog.LevelDebug),
+		ModifyResponse: func(res *http.Response) error {
+			if !begins() {
+				return errHangs
+			}
+			return checkRelayed(res, a)
+		},
+		ErrorHandler: func(_ http.ResponseWriter, _ *http.Request, failed error) { err = failed },
+	}
+	proxy.ServeHTTP(w, r.WithContext(ctx))
+	if err != nil && errors.Is(context.Cause(ctx), errHangs) {
+		err = errHangs
+	}
+	var dial *net.OpError
+	switch {
+	case err == nil:
+		return nil
+	case errors.As(err, &dial) && dial.Op == "dial":
+	case !errors.Is(err, errNotHere): // only the other node can confirm that no application received the request
+		err = fmt.Errorf("%w: %w", errSent, err)
+	}
+	return fmt.Errorf("relay to node %q: %w", a.node, err)
+}
+
+// wasSent reports whether an application may have received a request for which Local returned err.
+func wasSent(err error) bool {
+	var e interface{ Sent() bool }
+	return errors.As(err, &e) && e.Sent()
+}
+
+// wasSlow returns the timeout error if an application received the request but did not start responding in time,
+// otherwise nil. Such a request is not retried: it would be as slow elsewhere, and repeat the work.
+func wasSlow(err error) *errs.Error {
+	var e interface {
+		error
+		Slow() bool
+	}
+	if errors.As(err, &e) && e.Slow() {
+		return errs.From(e)
+	}
+	return nil
+}
+
+// address rewrites a request for another node's relay. The path and query are kept; the route and host go into headers.
+func address(pr *httputil.ProxyRequest, target *url.URL, route Route) {
+	out := pr.Out
+	out.URL.Scheme, out.URL.User, out.URL.Host, out.Host = target.Scheme, target.User, target.Host, target.Host
+	out.URL.RawQuery = pr.In.URL.RawQuery
+	for _, name := range proxy.ForwardedHeaders {
+		out.Header[name] = pr.In.Header[name]
+	}
+	out.Header.Set(headerProject, route.Project)
+	out.Header.Set(HeaderRelease, route.Deployment)
+	out.Header.Set(headerHost, pr.In.Host)
+}
+
+// checkRelayed accepts a relayed response only if it came from the requested deployment.
+func checkRelayed(res *http.Response, a attempt) error {
+	switch {
+	case res.Header.Get(headerNotHere) != "" && res.Header.Get(headerSent) != "":
+		return fmt.Errorf("%w: %w", errNotHere, errSent)
+	case res.Header.Get(headerNotHere) != "":
+		return errNotHere
+	}
+	if got := res.Header.Get(HeaderRelease); got != a.Deployment {
+		return fmt.Errorf("requested deployment %s, but the response came from deployment %q: %w: %w", a.Deployment, got, errNotHere, errSent)
+	}
+	res.Header = withoutOwn(res.Header)
+	res.Header.Set(HeaderRelease, a.Deployment)
+	res.Header.Set(HeaderNode, a.node)
+	return nil
+}
+
+// IsRelayed reports whether a request on the peer listener is for the RelayHandler. Relayed requests keep the client's
+// path, so call it before routing by path.
+func IsRelayed(r *http.Request) bool {
+	return r.Header.Get(headerHost) != "" || r.Header.Get(headerNote) != ""
+}
+
+// RelayHandler serves requests relayed by other nodes, using only local replicas, so a request is never relayed twice.
+// It trusts the headers and must be reachable only by authenticated nodes.
+func (g *Ingress) RelayHandler() http.Handler { return http.HandlerFunc(g.relay) }
+
+func (g *Ingress) relay(w http.ResponseWriter, r *http.Request) {
+	if note := r.Header.Get(headerNote); note != "" {
+		g.handleControl(r.Context(), r.Header.Get(HeaderNode), note)
+		w.WriteHeader(http.StatusNoContent)
+		return
+	}
+	g.here.under.Add(1)
+	defer g.here.under.Add(-1)
+	g.relayed.Add(1)
+	project, deployment, host := r.Header.Get(headerProject), r.Header.Get(HeaderRelease), r.Header.Get(headerHost)
+	if fsm.CheckName("project", project) != nil || !fsm.ValidID(deployment) || host == "" {
+		refuse(w, r, errs.New(errs.Invalid, "a relayed request requires a project, deployment and host").
+			WithHint("upgrade all nodes to the same version of kontiki"))
+		return
+	}
+	out := r.WithContext(r.Context())
+	out.Header, out.Host = withoutOwn(r.Header), host
+	defer duplex(w, out)()
+	err := g.serveLocal(w, out, project, deployment)
+	if slow := wasSlow(err); slow != nil { // a final response: the sender must not retry
+		w.Header().Set(HeaderRelease, deployment)
+		g.reject(w, r, slow)
+		return
+	}
+	if err != nil {
+		w.Header().Set(headerNotHere, deployment)
+		if wasSent(err) {
+			w.Header().Set(headerSent, deployment)
+		}
+		refuse(w, r, errs.New(errs.Unavailable, "deployment %s of project %q is not served on node %q: %w", deployment, project, g.cfg.NodeID, err))
+	}
+}

@@ -1,0 +1,68 @@
+package monitor
+
+import (
+	"fmt"
+	"slices"
+
+	"kontiki/api"
+	"kontiki/fsm"
+)
+
+// blobAlerts reports blobs of live deployments that have too few copies.
+func (o View) blobAlerts() []api.Alert {
+	staying := map[string]bool{}
+	for n := range o.State.Nodes() {
+		if n.State != fsm.NodeLost && n.State != fsm.NodeLeaving {
+			staying[n.ID] = true
+		}
+	}
+	few, none := map[string]bool{}, map[string]bool{}
+	for d := range o.State.DeploymentsIn(fsm.StatusActive) {
+		for _, digest := range contents(d) {
+			have := 0
+			if b := o.State.Blob(digest); b != nil {
+				for _, n := range b.Nodes {
+					if staying[n] {
+						have++
+					}
+				}
+			}
+			switch {
+			case have == 0:
+				none[digest] = true
+			case have < fsm.Majority(len(staying)):
+				few[digest] = true
+			}
+		}
+	}
+	return append(scarce(none, api.SeverityCritical, "blob_lost", "no available node has", "restart the lost nodes, or redeploy the projects"),
+		scarce(few, api.SeverityWarning, "blob_under_replicated", "fewer than a majority of nodes have", "they are copied to more nodes automatically: kontiki repairs")...)
+}
+
+func contents(d *fsm.Deployment) (digests []string) {
+	if d.Artifact == nil {
+		return nil
+	}
+	for _, digest := range []string{d.Artifact.Content, d.Artifact.Manifest} {
+		if digest != "" {
+			digests = append(digests, digest)
+		}
+	}
+	if c := d.Spec.Container.Compose; c != nil && c.Files != "" {
+		digests = append(digests, c.Files)
+	}
+	return digests
+}
+
+func scarce(digests map[string]bool, severity, kind, what, hint string) []api.Alert {
+	if len(digests) == 0 {
+		return nil
+	}
+	names := make([]string, 0, len(digests))
+	for d := range digests {
+		names = append(names, d)
+	}
+	slices.Sort(names)
+	message := fmt.Sprintf("%s %d blobs of live deployments: %v", what, len(names), names[:min(len(names), namesInAlert)])
+	return []api.Alert{{Severity: severity, Kind: kind, Message: message, Hint: hint}}
+}

@@ -1,0 +1,60 @@
+package monitor
+
+import (
+	"fmt"
+
+	"kontiki/api"
+	"kontiki/fsm"
+)
+
+// trustAlerts reports a cluster CA or node certificate that is expiring without a replacement. The CA is replaced when
+// a third of its lifetime remains and reachable nodes get it immediately, so less than a quarter remaining indicates a
+// problem.
+func (o View) trustAlerts() (out []api.Alert) {
+	now := o.now()
+	newest, reported := o.newestAuthority()
+	if !reported {
+		return nil // the CA was just created
+	}
+	if severity := lifetimeSeverity(newest.LatestFrom, newest.LatestUntil, now); severity != "" {
+		out = append(out, api.Alert{Severity: severity, Kind: "authority_ends",
+			Message: fmt.Sprintf("the cluster's certificate authority expires on %s and has not been replaced; after that, nodes cannot authenticate each other", minute(newest.LatestUntil)),
+			Hint:    "check the leader's log for the cause; replace it now: kontiki authority replace"})
+	}
+	for n := range o.State.Nodes() {
+		has := n.Certificate
+		severity := lifetimeSeverity(has.From, has.Until, now)
+		if severity == "" || has.Latest == newest.Latest && (len(out) > 0 && out[0].Kind == "authority_ends" || has.Until-now > min(renewedBy, (has.Until-has.From)/20)) {
+			continue // the node has the new CA and switches to it shortly before the old one expires
+		}
+		out = append(out, api.Alert{Severity: severity, Kind: "node_certificate_ends", Object: n.ID,
+			Message: fmt.Sprintf("the certificate of node %s expires on %s and has not been renewed", n.ID, minute(has.Until)),
+			Hint:    "start the node before then, or check its log if it is running; after expiry it must rejoin under a new ID"})
+	}
+	return out
+}
+
+// newestAuthority returns the report of the node that has the newest CA, and whether that is the cluster's current CA.
+func (o View) newestAuthority() (newest fsm.NodeCertificate, current bool) {
+	for n := range o.State.Nodes() {
+		if n.Certificate.LatestFrom >= newest.LatestFrom {
+			newest = n.Certificate
+		}
+	}
+	last := o.State.Authority()
+	return newest, last == nil || last.Fingerprint == newest.Latest
+}
+
+// renewedBy is the remaining lifetime by which a node certificate should have been renewed.
+const renewedBy = 12 * hour
+
+// lifetimeSeverity returns the severity of a certificate's remaining lifetime, or "".
+func lifetimeSeverity(from, until, now fsm.Time) string {
+	switch life := until - from; {
+	case until == 0 || until-now > life/4:
+		return ""
+	case until-now > life/20:
+		return api.SeverityWarning
+	}
+	return api.SeverityCritical
+}

@@ -1,0 +1,112 @@
+package monitor
+
+import (
+	"fmt"
+	"time"
+
+	"kontiki/api"
+	"kontiki/fsm"
+	"kontiki/internal/base/bytesize"
+	"kontiki/inventory"
+)
+
+// low returns the severity of a disk's free space, or "" if there is enough.
+func low(r fsm.AlertRules, d inventory.Disk) string {
+	switch {
+	case d.Total <= 0: // the node has not reported its disk space
+		return ""
+	case d.Free < min(d.Total/100*int64(r.DiskFull), r.DiskFullBytes):
+		return api.SeverityCritical
+	case d.Free < min(d.Total/100*int64(r.DiskLow), r.DiskLowBytes):
+		return api.SeverityWarning
+	}
+	return ""
+}
+
+// draining returns how long a node has been draining. It takes the longer of two measures: the log's clock stops while
+// nothing is committed, and the leader's timer restarts with each new leader.
+func (o View) draining(p *api.Peer) fsm.Millis {
+	var long fsm.Millis
+	if p.DrainAt > 0 {
+		long = fsm.Millis(o.State.LogTime - p.DrainAt)
+	}
+	if o.Leader != nil {
+		long = max(long, o.Leader.Draining[p.ID])
+	}
+	return long
+}
+
+func (o View) nodeAlerts(p *api.Peer, rules fsm.AlertRules) []api.Alert {
+	var out []api.Alert
+	add := func(severity, kind, hint, format string, args ...any) {
+		out = append(out, api.Alert{Severity: severity, Kind: kind, Object: p.ID, Hint: hint, Message: fmt.Sprintf("node %s ", p.ID) + fmt.Sprintf(format, args...)})
+	}
+	switch p.State {
+	case fsm.NodeLost:
+		add(api.SeverityCritical, "node_lost", "start the node, or remove it permanently: kontiki peers remove "+p.ID, "is lost: %s", p.Reason)
+	case fsm.NodeAway:
+		add(api.SeverityWarning, "node_away", "check that the node is running and reachable from the other nodes", "is away: %s", p.Reason)
+	case fsm.NodeLeaving:
+		add(api.SeverityInfo, "node_leaving", "", "is leaving: it will be removed once other nodes have taken over its deployments")
+	}
+	switch p.Drain {
+	case fsm.NodeDraining:
+		severity, since := api.SeverityInfo, ""
+		if long := o.draining(p); long >= rules.LongDrain {
+			severity, since = api.SeverityWarning, fmt.Sprintf(" slowly (%s so far)", long.Std().Round(time.Minute))
+		}
+		add(severity, "node_draining", "see what remains and where it can move: kontiki node drain "+p.ID+"; stop draining: kontiki node undrain "+p.ID,
+			"is draining%s: it still serves %d deployments", since, p.Serves)
+	case fsm.NodeDrained:
+		add(api.SeverityInfo, "node_drained", "resume scheduling: kontiki node undrain "+p.ID, "is drained: it has no deployments")
+	}
+	if p.Reachable && p.Lag > uint64(rules.Behind) {
+		add(api.SeverityWarning, "node_behind", "check the node's disk and network", "is %d log entries behind", p.Lag)
+	}
+	if slow := slowDisk(p, rules); slow != "" {
+		add(api.SeverityWarning, "disk_slow", "check what else uses the disk; kontiki's data directory should be on a dedicated disk", "%s", slow)
+	}
+	if p.Removals.Held > 0 {
+		add(api.SeverityWarning, "removals_held", "list them: kontiki removals; to remove them: kontiki removals --confirm "+p.ID,
+			"has many objects that are not in the cluster state: %d of %d blobs, containers, releases and images; they are kept until an operator confirms their removal (%d confirmed)",
+			p.Removals.Held, p.Removals.Of, p.Removals.Allowed)
+	}
+	if o.Leader != nil {
+		o.reportAlerts(p.ID, rules, add)
+	}
+	return out
+}
+
+// slowDisk describes a problem with the disk that holds a node's Raft log, or returns "".
+func slowDisk(p *api.Peer, rules fsm.AlertRules) string {
+	switch {
+	case p.LogStalled:
+		return "has a stalled disk: a Raft log write is not completing"
+	case p.LogWrite >= rules.SlowWrite:
+		return fmt.Sprintf("has a slow disk: a Raft log write takes %s", p.LogWrite.Std())
+	}
+	return ""
+}
+
+// reportAlerts adds the alerts that follow from the node's own report to the leader.
+func (o View) reportAlerts(node string, rules fsm.AlertRules, add func(severity, kind, hint, format string, args ...any)) {
+	told, ok := o.Leader.Nodes[node]
+	if !ok {
+		return
+	}
+	if told.Engine != "" {
+		add(api.SeverityWarning, "engine_down", "check Docker on that node: systemctl status docker", "cannot use its Docker engine: %s", told.Engine)
+	}
+	if severity := portTaken(o.State, told.Unserved); severity != "" {
+		add(severity, "port_taken", freePorts(node, told.Unserved), "cannot serve traffic %s: the port is in use by another process", unserved(told.Unserved))
+	}
+	o.networkAlerts(node, told, add)
+	if severity := low(rules, told.Disk); severity != "" {
+		add(severity, "disk_low", "free disk space, or retain fewer deployments: kontiki settings set keep=…; kontiki gc",
+			"is low on disk space: %s of %s free", bytesize.Format(told.Disk.Free), bytesize.Format(told.Disk.Total))
+	}
+	if told.Damaged > 0 {
+		add(api.SeverityWarning, "blob_damaged", "check the node's disk; intact copies are fetched from other nodes automatically: kontiki repairs --node "+node,
+			"has %d corrupt blobs: their content does not match their digests", told.Damaged)
+	}
+}

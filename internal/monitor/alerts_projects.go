@@ -1,0 +1,45 @@
+package monitor
+
+import (
+	"cmp"
+	"fmt"
+
+	"kontiki/api"
+	"kontiki/fsm"
+)
+
+func (o View) projectAlerts() []api.Alert {
+	var out []api.Alert
+	for p := range o.State.Projects("") {
+		if a, is := projectAlert(p); is {
+			out = append(out, a)
+		}
+	}
+	return out
+}
+
+// projectAlert returns the alert for a project's health. It is critical when no replica is known to serve requests.
+func projectAlert(p *fsm.Project) (api.Alert, bool) {
+	severity, kind := api.SeverityCritical, "project_"+string(p.Health.Status)
+	switch {
+	case p.Active == "" || p.Health.Status == "" || p.Health.Status == fsm.HealthHealthy:
+		return api.Alert{}, false
+	case p.Health.Status == fsm.HealthDegraded:
+		severity = api.SeverityWarning
+	case p.Health.Status == fsm.HealthStarting: // raise one alert per outage, however often the container restarts during it
+		kind = "project_unhealthy"
+	}
+	return api.Alert{Severity: severity, Kind: kind, Object: p.Name, Project: p.Name,
+		Message: fmt.Sprintf("project %s is %s: %s", p.Name, p.Health.Status, cmp.Or(p.Health.Reason, "reason unknown")),
+		Hint:    fmt.Sprintf("investigate: kontiki status %s; kontiki logs %s; kontiki repairs --project %s", p.Name, p.Name, p.Name)}, true
+}
+
+func (o View) stuckAlerts() []api.Alert {
+	var out []api.Alert
+	for _, d := range o.Stuck {
+		out = append(out, api.Alert{Severity: api.SeverityWarning, Kind: "stuck", Object: d.Deployment, Project: d.Project,
+			Message: fmt.Sprintf("a deployment of project %s is stuck: no progress in phase %s for %s", d.Project, d.Phase, d.Idle.Std()),
+			Hint:    "it is retried automatically; check the log: kontiki logs " + d.Deployment + "; or cancel it: kontiki cancel " + d.Deployment})
+	}
+	return out
+}

@@ -1,0 +1,72 @@
+package monitor
+
+import (
+	"cmp"
+	"fmt"
+	"net/http"
+	"strings"
+
+	"kontiki/api"
+	"kontiki/errs"
+	"kontiki/fsm"
+	"kontiki/internal/plantext"
+)
+
+// instance is a deployment on a node.
+type instance struct{ project, deployment, node string }
+
+// repairAlerts reports restart loops and repairs that keep failing.
+func (o View) repairAlerts(rules fsm.AlertRules) []api.Alert {
+	var out []api.Alert
+	again := map[instance]int{}
+	for r := range o.State.Repairs() {
+		if r.State == fsm.StepPending && r.Attempt > rules.RepairAttempts {
+			out = append(out, api.Alert{Severity: api.SeverityWarning, Kind: "repair_failing", Object: r.ID, Project: r.Project,
+				Message: fmt.Sprintf("%s cannot %s: %s; tried %s", r.Node, plantext.Repair(r), cmp.Or(withoutCode(r.Message), r.Reason), times(r.Attempt-1)), Hint: "the repair is retried automatically; for details, check the log of node " + r.Node})
+		}
+		mends := r.Kind == fsm.RepairRestart || r.Kind == fsm.RepairPlace
+		if mends && r.State != fsm.StepAbandoned && o.now()-r.OrderedAt <= fsm.Time(rules.RestartsWithin) {
+			again[instance{r.Project, r.Deployment, r.Node}]++
+		}
+	}
+	for d := range o.State.DeploymentsIn(fsm.StatusActive) {
+		for _, x := range d.Instances {
+			// The Docker engine restarts containers without a repair.
+			if i := (instance{d.Project, d.ID, x.Node}); x.InCrashLoop() && x.Restarts >= rules.Restarts && again[i] < rules.Restarts {
+				out = append(out, restartLoop(d, i.node, times(x.Restarts)))
+			}
+		}
+	}
+	for i, n := range again {
+		if d := o.State.Deployment(i.deployment); n >= rules.Restarts && d != nil && d.Status == fsm.StatusActive {
+			out = append(out, restartLoop(d, i.node, fmt.Sprintf("%d times in %s", n, rules.RestartsWithin.Std())))
+		}
+	}
+	return out
+}
+
+// restartLoop returns the crash loop alert for a replica. count describes how often it was restarted.
+func restartLoop(d *fsm.Deployment, node, count string) api.Alert {
+	what, logs := "project "+d.Project, d.Project
+	if d.IsChild() {
+		what, logs = "service "+d.Service+" of "+what, logs+" --service "+d.Service
+	}
+	return api.Alert{Severity: api.SeverityWarning, Kind: "restart_loop", Object: d.Project, Project: d.Project,
+		Message: fmt.Sprintf("%s was restarted %s on node %s", what, count, node),
+		Hint:    fmt.Sprintf("see why it stops: kontiki logs %s; or roll back: kontiki rollback %s", logs, d.Project)}
+}
+
+// withoutCode strips the error code that nodes prefix to a repair's message.
+func withoutCode(message string) string {
+	if code, text, is := strings.Cut(message, ": "); is && errs.Status(errs.Code(code)) != http.StatusInternalServerError {
+		return text
+	}
+	return message
+}
+
+func times(n int) string {
+	if n == 1 {
+		return "once"
+	}
+	return fmt.Sprintf("%d times", n)
+}

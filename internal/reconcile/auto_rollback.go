@@ -1,0 +1,187 @@
+package reconcile
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"kontiki/fsm"
+	"kontiki/inventory"
+)
+
+const (
+	// windowPause is the polling interval for a deployment in its rollback window.
+	windowPause = time.Second
+	// unhealthyRounds is the number of consecutive unhealthy reports from one node that triggers a rollback.
+	unhealthyRounds = 2
+	// refusedRounds is the number of unhealthy reports after which the container is also restarted. By then the
+	// rollback must have been rejected, for example by a full queue.
+	refusedRounds = 5
+)
+
+// windows tracks the rollback windows of active deployments on this leader's clock. The zero value is ready to use.
+// Only the loop's goroutine may use it.
+type windows struct {
+	of    map[string]*window // keyed by deployment ID
+	asked time.Time
+}
+
+// window is the rollback window of one deployment.
+type window struct {
+	since     time.Time      // when this leader saw the deployment become active
+	over      bool           // whether the window has closed; it never reopens
+	unhealthy streak[string] // consecutive unhealthy reports, by node
+	told      map[string]time.Time
+}
+
+// note opens the window of a deployment that became active. If it was active before this leader's first pass, the
+// window starts now, unless it has expired by the log's time. Clock skew can only close such a window early or restart
+// it.
+func (t *windows) note(s *fsm.State, d *fsm.Deployment, now time.Time, first bool) {
+	length := rollbackWindow(s, d)
+	if length <= 0 {
+		delete(t.of, d.ID)
+		return
+	}
+	if t.of[d.ID] != nil {
+		return
+	}
+	if t.of == nil {
+		t.of = map[string]*window{}
+	}
+	t.of[d.ID] = &window{since: now, told: map[string]time.Time{},
+		over: first && s.LogTime-d.FinishedAt > fsm.Time(length)}
+}
+
+// due returns the deployments with open windows if it is time to poll their nodes, and nil otherwise.
+func (t *windows) due(s *fsm.State, now time.Time) (out []*fsm.Deployment) {
+	if now.Sub(t.asked) < windowPause {
+		return nil
+	}
+	for id, x := range t.of {
+		if d := s.Deployment(id); d != nil && !x.over {
+			t.asked = now
+			out = append(out, d)
+		}
+	}
+	return out
+}
+
+// open returns the deployments with open windows, except those that have been unhealthy for refusedRounds.
+func (t *windows) open() map[string]bool {
+	out := map[string]bool{}
+	for id, x := range t.of {
+		rounds := 0
+		for _, n := range x.unhealthy {
+			rounds = max(rounds, n)
+		}
+		if !x.over && rounds < refusedRounds {
+			out[id] = true
+		}
+	}
+	return out
+}
+
+// failing closes expired windows and returns the deployments to roll back, each with its reason.
+func (t *windows) failing(s *fsm.State, now time.Time, inventories map[string]inventory.Report) map[string]string {
+	out := map[string]string{}
+	for id, x := range t.of {
+		d := s.Deployment(id)
+		if d == nil || rollbackWindow(s, d) <= 0 {
+			delete(t.of, id)
+			continue
+		}
+		x.over = x.over || now.Sub(x.since) > rollbackWindow(s, d).Std()
+		if reason := x.round(id, now, inventories); reason != "" && !x.over {
+			out[id] = reason
+		}
+	}
+	return out
+}
+
+// round counts the nodes' reports of one deployment and returns the reason to roll it back, or "". A report that omits
+// the deployment changes nothing. Two reports within half a windowPause count as one.
+func (x *window) round(id string, now time.Time, inventories map[string]inventory.Report) (reason string) {
+	for _, node := range slices.Sorted(maps.Keys(inventories)) {
+		for _, h := range inventories[node].Holdings {
+			if h.Deployment != id {
+				continue
+			}
+			switch {
+			case h.Server && h.Container != nil && h.Container.Health == fsm.HealthStarting:
+				// Not healthy yet: a container that starts again after a failure or a restart keeps its unhealthy count.
+			case h.Server:
+				delete(x.unhealthy, node)
+			case now.Sub(x.told[node]) >= windowPause/2:
+				x.unhealthy.bad(node)
+				x.told[node] = now
+			}
+			if x.unhealthy[node] >= unhealthyRounds && reason == "" {
+				reason = fmt.Sprintf("stopped or unhealthy on node %s within its rollback window", node)
+			}
+		}
+	}
+	return reason
+}
+
+// planRollbacks orders one rollback for each active deployment that failed in its rollback window. The loop assigns the
+// new deployment's ID.
+func (p *planner) planRollbacks() {
+	ordered := map[string]bool{} // keyed by project, because several of its services may fail at once
+	for _, id := range slices.Sorted(maps.Keys(p.o.Failing)) {
+		d := p.s.Deployment(id)
+		target := p.rollbackTarget(d)
+		if target == nil || ordered[d.Project] {
+			continue
+		}
+		ordered[d.Project] = true
+		reason := p.o.Failing[id]
+		if d.IsChild() {
+			reason = d.DisplayName() + " " + reason
+		}
+		p.emit(fsm.DeploymentRollback{Project: d.Project, Target: target.ID, Automatic: true, From: p.s.Owner(d).ID,
+			Reason: fmt.Sprintf("queued to roll back from deployment %d: %s", d.Number, reason)})
+	}
+}
+
+// rollbackTarget returns the target for an automatic rollback of the deployment, or nil. A rollback is never rolled
+// back, because that would return to the deployment that failed. A deployment that is about to be replaced by a newer
+// deployment is not rolled back either.
+func (p *planner) rollbackTarget(d *fsm.Deployment) *fsm.Deployment {
+	if d == nil || d.Status != fsm.StatusActive {
+		return nil
+	}
+	if owner := p.s.Owner(d); p.isRollback(owner) || p.hasNewer(owner) {
+		return nil
+	}
+	project := p.s.Project(d.Project)
+	if next, err := p.s.Redeployment(project, fsm.DeploymentRollback{Automatic: true}); err == nil {
+		if p.s.CheckStateful(next) != nil || slices.Contains(p.s.StatefulChanges(next), d) {
+			return nil // changing the image of a stateful service requires confirmation
+		}
+	}
+	return p.s.RollbackTarget(project)
+}
+
+// isRollback reports whether the deployment restores one that was active before. Promoting a preview is not a rollback.
+func (p *planner) isRollback(d *fsm.Deployment) bool {
+	if d.RollbackOf == "" {
+		return false
+	}
+	of := p.s.Deployment(d.RollbackOf)
+	return of == nil || of.Status != fsm.StatusPreview
+}
+
+// hasNewer reports whether a newer deployment of the project is in progress, or an automatic rollback has been tried.
+func (p *planner) hasNewer(d *fsm.Deployment) bool {
+	for newer := range p.s.DeploymentsOf(d.Project, 0) {
+		if newer.Number <= d.Number {
+			return false
+		}
+		if newer.Automatic || !newer.Preview && !newer.Status.Terminal() {
+			return true
+		}
+	}
+	return false
+}

@@ -1,0 +1,93 @@
+package reconcile
+
+import (
+	"cmp"
+	"slices"
+
+	"kontiki/fsm"
+	"kontiki/internal/reconcile/placement"
+)
+
+// startQueued starts queued deployments, round-robin by project, within each builder's build limit.
+func (p *planner) startQueued() {
+	for _, d := range p.nextQueued() {
+		if failure := p.unschedulable(d); failure != nil {
+			p.emit(fsm.DeploymentFail{ID: d.ID, Phase: d.Phase, Failure: *failure})
+			continue
+		}
+		if d.RollbackOf == "" && len(p.withRoom(d)) == 0 {
+			continue // skip early, so that a long queue stays cheap to scan
+		}
+		targets := p.scheduler().Targets(d)
+		builder := p.pickBuilder(d, targets)
+		if len(targets) > 0 && d.RollbackOf != "" {
+			builder = targets[0] // there is nothing to build
+		}
+		if builder == "" || len(targets) == 0 {
+			continue
+		}
+		if d.RoleIn(fsm.PhasePullingSource) == fsm.RoleBuilder {
+			p.load[builder]++
+		}
+		p.emit(fsm.DeploymentStart{ID: d.ID, Builder: builder, Targets: targets})
+	}
+}
+
+// nextQueued returns the oldest queued deployment of each project that has none running, longest-waiting project first.
+func (p *planner) nextQueued() []*fsm.Deployment {
+	type turn struct {
+		d     *fsm.Deployment
+		since uint64
+	}
+	var turns []turn
+	var passed map[string]bool
+	for d := range p.s.DeploymentsIn(fsm.StatusQueued) {
+		if passed == nil {
+			passed = p.stoppingOneShots()
+		}
+		if passed[d.Project] || len(p.running()[d.Project]) > 0 {
+			continue
+		}
+		passed[d.Project] = true
+		turns = append(turns, turn{d, p.waiting(d)})
+	}
+	slices.SortStableFunc(turns, func(a, b turn) int { return cmp.Compare(a.since, b.since) })
+	out := make([]*fsm.Deployment, len(turns))
+	for i, t := range turns {
+		out[i] = t.d
+	}
+	return out
+}
+
+// waiting returns the log index since which a project has been waiting: its last start or the time it was queued,
+// whichever is later. A busy project thus gets one turn per round, and newcomers cannot starve those already waiting.
+func (p *planner) waiting(d *fsm.Deployment) uint64 {
+	for older := range p.s.DeploymentsOf(d.Project, d.Number) { // bounded by the project's retained history
+		if began := older.Began(); began > 0 {
+			return max(d.Waits(), began)
+		}
+	}
+	return d.Waits()
+}
+
+// pickBuilder chooses a builder with a free build slot, or returns "" if there is none. It prefers a node that has the
+// source or will run the image, then the lowest load, then the first name.
+func (p *planner) pickBuilder(d *fsm.Deployment, targets []string) string {
+	var held []string
+	if d.IsImage() {
+		held = targets
+	} else if b := p.s.Blob(d.Source.Digest); b != nil {
+		held = b.Nodes
+	}
+	room := p.withRoom(d)
+	if len(room) == 0 {
+		return ""
+	}
+	placement.Rank(room, placement.In(held), func(n *fsm.Node) uint64 { return uint64(p.load[n.ID]) })
+	return room[0].ID
+}
+
+// withRoom returns the builders with a free build slot.
+func (p *planner) withRoom(d *fsm.Deployment) []*fsm.Node {
+	return slices.DeleteFunc(p.scheduler().Builders(d), func(n *fsm.Node) bool { return p.load[n.ID] >= p.settings.Builds })
+}

@@ -1,0 +1,89 @@
+package reconcile
+
+import (
+	"slices"
+	"time"
+
+	"kontiki/fsm"
+	"kontiki/internal/reconcile/placement"
+)
+
+// leaveTime is the minimum time that a node stays in the cluster after its removal begins. Other nodes stop relaying
+// for it once it has left, so its traffic must have moved by then. This allows a load balancer three failed readiness
+// checks, two seconds apart.
+const leaveTime = 7 * time.Second
+
+// planLeaving completes the removal of leaving nodes that are no longer needed.
+func (p *planner) planLeaving() {
+	for _, n := range p.nodes {
+		if n.State == fsm.NodeLeaving && p.canLeave(n) {
+			p.emit(fsm.NodeLeft{ID: n.ID})
+		}
+	}
+}
+
+// canLeave reports whether a leaving node can be removed: it has no sole replica or blob copy, its traffic has moved,
+// and it is no longer a voter (a cluster of two would otherwise lose the quorum that it needs to demote it). It does
+// not wait if the node is unreachable, or if no other node is ready to take over.
+func (p *planner) canLeave(n *fsm.Node) bool {
+	if silent, known := p.o.Silent[n.ID]; known && silent >= p.settings.NodeAway.Std() {
+		return true
+	}
+	if slices.Contains(p.o.Voters, n.ID) || p.o.Leaving[n.ID] < leaveTime {
+		return false
+	}
+	ready := 0
+	for _, other := range p.nodes {
+		if other.TakesWork() {
+			ready++
+		}
+	}
+	if ready == 0 {
+		return true
+	}
+	for d := range p.s.DeploymentsIn(fsm.StatusActive) {
+		if d.Serves(n.ID) && !p.serves(d) && p.placeable(d) {
+			return false
+		}
+	}
+	return !p.holdsAlone(n)
+}
+
+// placeable reports whether any ready node could run the deployment.
+func (p *planner) placeable(d *fsm.Deployment) bool {
+	for _, n := range p.nodes {
+		if p.scheduler().Eligible(d, n) && p.s.CheckVolumePlacement(d, n.ID) == nil {
+			return true
+		}
+	}
+	return false
+}
+
+// serves reports whether a schedulable node with a working engine serves the deployment.
+func (p *planner) serves(d *fsm.Deployment) bool {
+	for _, i := range d.Instances {
+		if n := p.node(i.Node); n != nil && n.TakesWork() && p.o.Hosts[n.ID].Engine == "" {
+			return true
+		}
+	}
+	return false
+}
+
+// holdsAlone reports whether the node has the only copy of a blob that is needed.
+func (p *planner) holdsAlone(n *fsm.Node) bool {
+	needed := p.needed()
+	for b := range p.s.Blobs() {
+		if !needed[b.Digest] {
+			continue
+		}
+		holds, others := false, false
+		for _, holder := range b.Nodes {
+			holds = holds || holder == n.ID
+			others = others || placement.Retained(p.node(holder))
+		}
+		if holds && !others {
+			return true
+		}
+	}
+	return false
+}

@@ -1,0 +1,47 @@
+package reconcile
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+
+	"kontiki/errs"
+	"kontiki/fsm"
+	"kontiki/internal/reconcile/placement"
+)
+
+// unschedulable returns why a queued deployment can never run, or nil if it can. Either its volumes are unavailable, or it
+// is an image and no node has a Docker engine for its platform. A node's engine is unknown until the node has started.
+func (p *planner) unschedulable(d *fsm.Deployment) *fsm.Failure {
+	if failure := p.volumesUnavailable(d); failure != nil {
+		return failure
+	}
+	if !d.IsImage() || slices.ContainsFunc(p.nodes, func(n *fsm.Node) bool { return n.Engine == "" || placement.Fits(d, n) }) {
+		return nil
+	}
+	if slices.ContainsFunc(p.nodes, (*fsm.Node).HasDocker) {
+		return &fsm.Failure{Phase: d.Phase, Code: errs.NoEngine, Message: "no node can run the image, which is built for " + strings.Join(d.Artifact.Image.Platforms, ", "),
+			Hint: "add a node with that platform, or deploy an image for the platform of your nodes"}
+	}
+	return &fsm.Failure{Phase: d.Phase, Code: errs.NoEngine, Message: "no node can run the image: none has a Docker engine",
+		Hint: cmp.Or(p.o.EngineHint, "install Docker on a node and restart its kontiki server, or deploy a static site")}
+}
+
+// displaced reports whether a running deployment has stopped, or is about to stop, the containers of a live deployment
+// because the two must not run at the same time. If the new deployment fails, Apply orders those containers to be
+// started again.
+func (p *planner) displaced(d *fsm.Deployment) bool {
+	return slices.ContainsFunc(p.running()[d.Project], func(next *fsm.Deployment) bool { return p.displaces(next, d) })
+}
+
+func (p *planner) displaces(next, d *fsm.Deployment) bool {
+	switch {
+	case !next.IsImage() || !next.Spec.Exclusive() || next.Phase.Order() <= fsm.PhaseBuilding.Order():
+		return false
+	case !next.IsChild() && !d.IsChild():
+		return true
+	case d.OwnHostOnly():
+		return !d.IsChild() && next.Spec.SharesVolume(d.Spec)
+	}
+	return slices.Contains(p.s.Displaced(next), d)
+}
