@@ -11,8 +11,9 @@ type Certificate struct {
 	Name string `json:"name"` // the host that it was ordered or uploaded for, or *.<domain>
 	// Own marks a certificate that a user uploaded. No certificate is ordered for its hosts.
 	Own bool `json:"own,omitempty"`
-	// ClusterWide and Projects are the scope of an uploaded certificate, recorded from Level8 on: it is served for any host that it is
-	// valid for, or only for the hosts of these projects.
+	// ClusterWide and Projects are the scope of an uploaded certificate, recorded from Level8 on. If ClusterWide is
+	// set, the certificate is served for any host that it is valid for. Otherwise it is served only for the hosts of
+	// Projects.
 	ClusterWide bool     `json:"cluster_wide,omitempty"`
 	Projects    []string `json:"projects,omitempty"`
 	// Project is the project that approved this host through on-demand TLS; the host routes to it. It is "" for
@@ -117,8 +118,8 @@ func (c *Certificate) names(host string) bool {
 	return c.Name == host || slices.Contains(c.Hosts, host)
 }
 
-// CertificatesFor iterates over the certificates that may be served for a host, including expired ones. One that names
-// both the host and *.<domain> is yielded twice.
+// CertificatesFor iterates over the certificates that may be served for a host, including expired ones. A certificate
+// that names both the host and *.<domain> is yielded twice.
 func (s *State) CertificatesFor(host string) func(yield func(*Certificate) bool) {
 	return func(yield func(*Certificate) bool) {
 		names := []string{host}
@@ -186,9 +187,9 @@ type WantedCertificate struct {
 	Project string // the project that owns the host; "" for the cluster's own hosts
 }
 
-// WantedCertificates iterates over the names that need a certificate, each once, whether or not they have one: the
-// custom domains and on-demand TLS hosts of projects that use HTTPS, the hosts under the base domain, and the API
-// domain. Nothing is ordered for them until acme_email is set.
+// WantedCertificates iterates over the distinct names that need a certificate, including names that already have one:
+// the custom domains and on-demand TLS hosts of projects that use HTTPS, the hosts under the base domain, and the API
+// domain. No certificate is ordered until acme_email is set.
 func (s *State) WantedCertificates() func(yield func(WantedCertificate) bool) {
 	settings := s.Settings()
 	wanted := func(host string) bool { return len(host) <= maxDomain && CertifiableHost(host) }

@@ -195,8 +195,8 @@ const parentPrefix = "parent "
 // onDemand is the status under which superseded deployments that run on demand are indexed.
 const onDemand = "wanted"
 
-// statusKey orders deployments of one status by age, for queues. Superseded deployments that do not run on demand, failed,
-// cancelled and collected ones are not in that index.
+// statusKey orders the deployments of one status by age, for queues. The index omits failed, cancelled and garbage
+// collected deployments, and superseded deployments that do not run on demand.
 func statusKey(d *Deployment) []byte {
 	status := string(d.Status)
 	if d.IsParent() && d.Status != StatusQueued {

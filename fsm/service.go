@@ -29,11 +29,12 @@ type Service struct {
 	Input string `json:"input"`
 }
 
-// ServiceConfig is the part of a service that is stored on the parent, and can change without restarting the service.
+// ServiceConfig is the part of a service that is stored in the parent deployment. It can change without restarting the
+// service.
 type ServiceConfig struct {
 	Name      string       `json:"name"`
 	DependsOn []Dependency `json:"depends_on,omitempty"`
-	// OneShot services run to completion once per deployment, before the switch. A rollback does not run them.
+	// OneShot services run to completion once per deployment, before it goes live. A rollback does not run them.
 	OneShot bool `json:"one_shot,omitempty"`
 	// Routes send HTTP requests to the service's Spec.Container.Port.
 	Routes []Route `json:"routes,omitempty"`
@@ -82,9 +83,10 @@ type Member struct {
 // Children returns the IDs of the member's children, one per replica.
 func (m Member) Children() []string { return append([]string{m.Deployment}, m.Replicas...) }
 
-// Membership links the deployments of a multi-service project; from Level8 on. A parent has the number, the source and
-// the project's settings, and runs nothing. Each child runs one replica of a service, or a
-// service with ReplicasAll on every node. Plain deployments have none of these fields.
+// Membership links the deployments of a multi-service project; from Level8 on. The parent deployment holds the
+// deployment number, the source and the project's settings, and runs no containers. Each child deployment runs one
+// replica of a service or, for a service with ReplicasAll, one replica on every node. Plain deployments have none of
+// these fields.
 type Membership struct {
 	Members []Member `json:"members,omitempty"` // a parent's services, sorted by name
 	// Services is set only in API responses; see State.WithServices.
@@ -98,13 +100,13 @@ type Membership struct {
 	Scale      int        `json:"scale,omitempty"`
 	Replica    int        `json:"replica,omitempty"`
 	Scheduling Scheduling `json:"scheduling,omitzero"`
-	// PlacementReason says why the child's deployment chose its node.
+	// PlacementReason says why the scheduler chose the child deployment's node.
 	PlacementReason string `json:"placement_reason,omitempty"`
 	// WaitingFor describes what blocks a running child that has finished its current phase, or is "".
 	WaitingFor string `json:"waiting_for,omitempty"`
-	// Rechecked is set once a child has been asked to repeat its health check before the switch.
+	// Rechecked is set once a child deployment has been asked to repeat its health check before going live.
 	Rechecked bool `json:"-" cbor:"rechecked,omitempty"`
-	// Health is the health of a live child as a whole.
+	// Health is the overall health of a live child deployment, across its instances.
 	Health Condition `json:"health,omitzero"`
 	// Rebuilds is the ID of the parent whose source this deployment builds again, to promote a preview or to
 	// apply changed variables.
@@ -127,7 +129,7 @@ func (d *Deployment) DisplayName() string {
 	return "project " + d.Project
 }
 
-// Member returns the parent's member for a service, or nil.
+// Member returns the named service of a parent deployment, or nil.
 func (d *Deployment) Member(service string) *Member {
 	i, found := slices.BinarySearchFunc(d.Members, service, func(m Member, name string) int { return strings.Compare(m.Name, name) })
 	if !found {
@@ -136,7 +138,7 @@ func (d *Deployment) Member(service string) *Member {
 	return &d.Members[i]
 }
 
-// Includes reports whether w is d itself or one of its members. d may be nil.
+// Includes reports whether w is d itself or runs one of d's services. d may be nil.
 func (d *Deployment) Includes(w *Deployment) bool {
 	if d == nil {
 		return false

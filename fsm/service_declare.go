@@ -23,7 +23,7 @@ func (b StepReport) checkServices(d *Deployment) error {
 	return nil
 }
 
-// declare makes d a parent. It creates a child for each new or changed service.
+// declare turns d into a parent deployment and creates a child deployment for each new or changed service.
 func (t *tx) declare(d *Deployment, b StepReport) error {
 	s := t.state()
 	if err := CheckServices(b.Services); err != nil {
@@ -97,8 +97,8 @@ func (t *tx) addGenerated(d *Deployment, generated map[string]Sealed) error {
 	return nil
 }
 
-// startChildren completes the members of a parent. children holds a candidate for each service that may have to start. A
-// candidate is discarded if the live child of its service is unchanged and can keep running.
+// startChildren assigns a child deployment to each service of a parent. children holds a candidate for each service
+// that may have to start. A candidate is discarded if its service is unchanged and the live child can keep running.
 func (t *tx) startChildren(d *Deployment, children map[string]*Deployment) {
 	for _, m := range StartOrder(d.Members) {
 		c := children[m.Name]
@@ -129,7 +129,8 @@ func (t *tx) startChild(d, c *Deployment) {
 	put(t, tableDeployments, c, &c.Indexes)
 }
 
-// addReplicas creates the children for the further replicas of d's new services. They reuse the first replica's image.
+// addReplicas creates a child deployment for each additional replica of d's new services. The additional replicas reuse
+// the first replica's image.
 func (t *tx) addReplicas(d *Deployment) {
 	for _, first := range t.state().children(d) {
 		m := d.Member(first.Service)
@@ -150,8 +151,8 @@ func (t *tx) carryOver(d *Deployment, service, why string) {
 	t.event(d, "", "service "+service+" "+why)
 }
 
-// Unchanged returns the live child that runs exactly what c would run, or nil. It also returns nil if that depends on an
-// image that c has not pulled yet.
+// Unchanged returns the live child deployment that runs exactly what c would run, or nil. It also returns nil if the
+// answer depends on an image that c has not pulled yet.
 func (s *State) Unchanged(c *Deployment) *Deployment {
 	live := s.ActiveFor(c)
 	switch {
@@ -174,7 +175,8 @@ func sameImage(a, b *Deployment) bool {
 	return x.ID == y.ID || x.Identity != "" && x.Identity == y.Identity || x.Reference != "" && x.Reference == y.Reference
 }
 
-// restarts reports whether d replaces a long-running service whose replacement also replaces m.
+// restarts reports whether m must be replaced because d replaces a long-running service that m depends on with
+// Dependency.Restart set.
 func (d *Deployment) restarts(m Member) bool {
 	return slices.ContainsFunc(m.DependsOn, func(dep Dependency) bool {
 		other := d.Member(dep.Service)
@@ -185,7 +187,7 @@ func (d *Deployment) restarts(m Member) bool {
 // Replaces reports whether d created the member's child, rather than reusing it from an earlier deployment.
 func (d *Deployment) Replaces(m Member) bool { return m.Deployment == ChildID(d.ID, m.Name) }
 
-// children returns the members that d created, in start order.
+// children returns the child deployments that d created, in start order.
 func (s *State) children(d *Deployment) (out []*Deployment) {
 	for _, m := range StartOrder(d.Members) {
 		if d.Replaces(m) {

@@ -12,7 +12,8 @@ const (
 	waitingForSwitch = "the other services"
 )
 
-// store saves a deployment that was queued or running, and lets its parent and the parent's children react to the change.
+// store saves a deployment that was queued or running. If it is part of a multi-service deployment, store then advances
+// the parent and its children.
 func (t *tx) store(d *Deployment) {
 	put(t, tableDeployments, d, &d.Indexes)
 	switch {
@@ -23,8 +24,8 @@ func (t *tx) store(d *Deployment) {
 	}
 }
 
-// hold pauses a child that has finished its phase but must wait for other services, and reports whether it did. Only
-// coordinate resumes it.
+// hold pauses a child deployment that has finished its phase but must wait for other services, and reports whether it
+// paused the child. Only coordinate resumes a paused child.
 func (d *Deployment) hold() bool {
 	switch {
 	case d.IsChild() && d.Phase == PhaseBuilding:
@@ -40,7 +41,8 @@ func (d *Deployment) awaitsStart() bool {
 	return d.Status == StatusRunning && d.Phase == PhaseBuilding && d.WaitingFor != ""
 }
 
-// coordinate advances a parent after a change to it or to one of its children. d must be a copy.
+// coordinate advances the parent deployment d after a change to d or to one of its children. d is modified, so it must
+// be a copy.
 func (t *tx) coordinate(d *Deployment) {
 	s := t.state()
 	if d.Status == StatusRunning {
@@ -59,7 +61,7 @@ func (t *tx) coordinate(d *Deployment) {
 		}
 	default:
 		t.openGates(d)
-		if t.failWithChild(d); d.Status.InVain() { // a child can fail as it starts, and no report would follow
+		if t.failWithChild(d); d.Status.InVain() { // a child deployment can fail while it is being started, and no node would report that failure
 			t.abortChildren(d)
 		} else {
 			t.followChildren(d)
@@ -71,7 +73,7 @@ func (t *tx) coordinate(d *Deployment) {
 	put(t, tableDeployments, d, &d.Indexes)
 }
 
-// schedule decides, once all images are known, which children run and where.
+// schedule decides which child deployments run and on which nodes, once all of their images are known.
 func (t *tx) schedule(d *Deployment) {
 	t.dropUnchanged(d)
 	t.addReplicas(d)
@@ -106,8 +108,8 @@ func (t *tx) failWithChild(d *Deployment) {
 	}
 }
 
-// abortChildren cancels the children of a parent that has ended, dependents first. Services reused from an earlier
-// deployment are not affected.
+// abortChildren cancels the child deployments of a parent that has ended, each before its dependencies. Services reused
+// from an earlier deployment are not affected.
 func (t *tx) abortChildren(d *Deployment) {
 	for _, c := range slices.Backward(t.state().children(d)) {
 		if c.Status == StatusRunning {
@@ -118,7 +120,8 @@ func (t *tx) abortChildren(d *Deployment) {
 	}
 }
 
-// dropUnchanged keeps the live children of services whose pulled image is the one that is already running.
+// dropUnchanged cancels the new child deployment of each service that turns out to be unchanged once its image is
+// pulled. The service's live containers keep running.
 func (t *tx) dropUnchanged(d *Deployment) {
 	for _, c := range t.state().children(d) {
 		if live := t.state().Unchanged(c); live != nil && !d.restarts(*d.Member(c.Service)) {
@@ -130,8 +133,8 @@ func (t *tx) dropUnchanged(d *Deployment) {
 	}
 }
 
-// openGates starts the children whose dependencies are met. An unchanged service that keeps running meets every condition
-// once its own dependencies do.
+// openGates starts the child deployments whose dependencies are met. An unchanged service that keeps running satisfies
+// every depends_on condition as soon as its own dependencies are met.
 func (t *tx) openGates(d *Deployment) {
 	s := t.state()
 	blocked := map[string]string{} // what each service waits for
@@ -157,7 +160,7 @@ func (t *tx) openGates(d *Deployment) {
 	}
 }
 
-// setGate starts a waiting child of d, unless it is still blocked.
+// setGate starts the waiting child c of d if waitingFor is "". Otherwise it records what c is waiting for.
 func (t *tx) setGate(d, c *Deployment, waitingFor string) {
 	if !c.awaitsStart() || c.WaitingFor == waitingFor {
 		return
@@ -191,7 +194,7 @@ func (s *State) unmet(d *Deployment, dep Dependency) string {
 	return ""
 }
 
-// followChildren gives a parent the phase of its slowest child.
+// followChildren moves a parent deployment to the phase of its least advanced child.
 func (t *tx) followChildren(d *Deployment) {
 	slowest := PhaseHealthCheck
 	for _, c := range t.state().children(d) {
@@ -202,7 +205,8 @@ func (t *tx) followChildren(d *Deployment) {
 	t.follow(d, slowest)
 }
 
-// follow moves a parent forward through the phases up to the given one. A parent has no steps of its own in them.
+// follow advances a parent deployment to the given phase. A parent has no steps of its own in the phases that it passes
+// through.
 func (t *tx) follow(d *Deployment, to Phase) {
 	for d.Phase.Order() < to.Order() {
 		d.Phase, d.Attempt = t.level().Next(d.Phase), 1
@@ -211,11 +215,12 @@ func (t *tx) follow(d *Deployment, to Phase) {
 	}
 }
 
-// staleCheck is the age, in milliseconds, beyond which a health check does not count for the switch.
+// staleCheck is the age, in milliseconds, after which a passed health check is too old for the services to go live.
 const staleCheck = 5_000
 
-// recheck repeats the health checks of the children that have waited long for the others, because they may have crashed
-// since. It reports whether there are any. Each child is rechecked at most once, so the switch cannot be put off forever.
+// recheck repeats the health check of each child deployment that has waited longer than staleCheck for the other
+// services, because it may have crashed in the meantime. It reports whether any check is repeated. Each child is
+// rechecked at most once, so going live cannot be postponed forever.
 func (t *tx) recheck(d *Deployment) (started bool) {
 	for _, c := range t.state().children(d) {
 		if c.OneShot || c.Rechecked {
@@ -254,7 +259,7 @@ func (t *tx) switchServices(d *Deployment) {
 	t.enter(d, PhaseActive)
 }
 
-// activateChild gives a child that awaits the switch its final status.
+// activateChild sets the final status of a child deployment that was waiting for all services to go live.
 func (t *tx) activateChild(c *Deployment) {
 	c.Phase, c.PhaseProgress, c.PhaseUpdatedAt, c.FinishedAt, c.WaitingFor = PhaseActive, PhaseActive.Progress(), t.now, t.now, ""
 	t.recordVolumes(c, c.nodes()...)
@@ -280,8 +285,9 @@ func (t *tx) activateChild(c *Deployment) {
 	t.event(c, "", "ready on "+strings.Join(c.Targets, ", "))
 }
 
-// servicesHealth returns the health of a parent: the worst of its services. If some services handle requests, directly
-// or as a dependency, the other services can make the parent degraded at worst.
+// servicesHealth returns the health of a parent deployment, which is the worst health of its services. If some services
+// handle requests, directly or as a dependency, a failure of any other service makes the parent degraded but not
+// unhealthy.
 func (s *State) servicesHealth(d *Deployment) (HealthStatus, string) {
 	essential := map[string]bool{}
 	for _, m := range slices.Backward(StartOrder(d.Members)) {
