@@ -127,6 +127,13 @@ func TestErrorsKeepTheirCode(t *testing.T) {
 	}
 }
 
+func TestEveryNodeIsTriedBeforeGivingUp(t *testing.T) {
+	working := start(t, func(w http.ResponseWriter, _ *http.Request) { _, _ = io.WriteString(w, "{}") })
+	if _, err := newClient(t, Config{Patience: time.Nanosecond}, dead(t), dead(t), working).Version(t.Context()); err != nil {
+		t.Error(err)
+	}
+}
+
 func TestPatienceEnds(t *testing.T) {
 	c := newClient(t, Config{Patience: time.Millisecond}, dead(t), dead(t))
 	_, err := c.Project(t.Context(), "x")

@@ -87,7 +87,8 @@ func (c *Client) do(ctx context.Context, k call, out any) error {
 	return nil
 }
 
-// ask tries the nodes in turn until one succeeds or fails permanently, or the retry time runs out.
+// ask tries the nodes in turn until one succeeds or fails permanently, or the retry time runs out. Every node is
+// tried at least once, however long the others took to fail.
 func (c *Client) ask(ctx context.Context, k call) (*answer, error) {
 	first := int(c.first.Load())
 	var giveUp time.Time
@@ -114,7 +115,7 @@ func (c *Client) ask(ctx context.Context, k call) (*answer, error) {
 				return nil, c.finally(ctx, why)
 			}
 		}
-		if ctx.Err() != nil || time.Now().After(giveUp) {
+		if triedAll := try+1 >= len(c.nodes); ctx.Err() != nil || triedAll && time.Now().After(giveUp) {
 			return nil, c.finally(ctx, why)
 		}
 	}

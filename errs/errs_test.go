@@ -53,7 +53,7 @@ func TestStackShowsWhereTheErrorWasCreated(t *testing.T) {
 			t.Errorf("%q tells the machine's folders", line)
 		}
 	}
-	if got := From(fmt.Errorf("foreign: %w", io.EOF)).Stack(); !strings.Contains(got, "TestStackNames") {
+	if got := From(fmt.Errorf("foreign: %w", io.EOF)).Stack(); !strings.Contains(got, "TestStackShows") {
 		t.Errorf("of a foreign error: %s", got)
 	}
 	if got := (&Error{Code: Internal}).Stack(); got != "" {
