@@ -154,7 +154,8 @@ func TestAPublishedPortHasOneOwner(t *testing.T) {
 		}
 		return false
 	}
-	if !deploys("git", tcp(2222)) || !deploys("git", tcp(2222)) || !deploys("vpn", udp(2222), udp(22), udp(443), udp(7400)) {
+	first := deploys("git", tcp(2222))
+	if again := deploys("git", tcp(2222)); !first || !again || !deploys("vpn", udp(2222), udp(22), udp(443), udp(7400)) {
 		t.Error("a free port or the project's own was refused")
 	}
 	for _, taken := range []fsm.PublishedPort{tcp(2222), tcp(22), tcp(80), tcp(443), tcp(7400), tcp(7401), udp(7401), tcp(7480)} {
