@@ -34,7 +34,7 @@ secrets:
 
 // A folder is deployed with the CLI, redeployed with a changed variable after a key rotation, and deployed again from its
 // repository. Only the services that changed are replaced, and no secret is stored or shown in clear.
-func TestSystemComposeFromAFolderAndARepository(t *testing.T) {
+func TestComposeFromAFolderAndARepository(t *testing.T) {
 	if !inNamespace(t) {
 		return
 	}

@@ -130,7 +130,7 @@ func TestContainerIsCreatedOnceAndHardened(t *testing.T) {
 	}
 }
 
-func TestAnApplicationIsReplacedWhenItDiffers(t *testing.T) {
+func TestSystemAnApplicationIsReplacedWhenItDiffers(t *testing.T) {
 	t.Parallel()
 	e := open(t)
 	d := e.deploy(t, serving)
@@ -163,7 +163,7 @@ func TestAnApplicationIsReplacedWhenItDiffers(t *testing.T) {
 }
 
 // The node, not the engine, decides which HTTP request to send and what counts as healthy.
-func TestASuccessorTakesOverWhenItsHealthCheckPasses(t *testing.T) {
+func TestSystemASuccessorTakesOverWhenItsHealthCheckPasses(t *testing.T) {
 	t.Parallel()
 	var asked []string
 	healthy := false
@@ -194,7 +194,7 @@ func TestASuccessorTakesOverWhenItsHealthCheckPasses(t *testing.T) {
 	}
 }
 
-func TestAReplacementThatWasCutOffWaitsForItsSuccessor(t *testing.T) {
+func TestSystemAReplacementThatWasCutOffWaitsForItsSuccessor(t *testing.T) {
 	t.Parallel()
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
@@ -299,7 +299,7 @@ func TestAForeignContainerWithTheApplicationsNameStays(t *testing.T) {
 	}
 }
 
-func TestInvalidContainerInputs(t *testing.T) {
+func TestSystemInvalidContainerInputs(t *testing.T) {
 	t.Parallel()
 	e := open(t)
 	many := dockertest.Image{Ports: []string{"9090/tcp", "8080/tcp", "53/udp"}}
@@ -352,7 +352,7 @@ func TestTheSpecsPortAndCommand(t *testing.T) {
 	}
 }
 
-func TestAWorkerHasNoPort(t *testing.T) {
+func TestSystemAWorkerHasNoPort(t *testing.T) {
 	t.Parallel()
 	e := open(t)
 	d := e.deploy(t, dockertest.Image{Cmd: []string{"sleep"}})
@@ -377,7 +377,7 @@ func TestAWorkerHasNoPort(t *testing.T) {
 	}
 }
 
-func TestContainersReportsTheirState(t *testing.T) {
+func TestSystemContainersReportsTheirState(t *testing.T) {
 	t.Parallel()
 	e := open(t)
 	well := e.deploy(t, serving)

@@ -70,7 +70,7 @@ func TestChecks(t *testing.T) {
 	}
 }
 
-func TestTheChecksTimeAndTheEnginesOwnResult(t *testing.T) {
+func TestSystemTheChecksTimeAndTheEnginesOwnResult(t *testing.T) {
 	t.Parallel()
 	e := open(t)
 	d := e.deploy(t, serving, func(s *fsm.Spec) {
@@ -144,7 +144,7 @@ func TestAContainerThatHasEndedFailsAtOnce(t *testing.T) {
 }
 
 // The worker runs briefly after each start, but never counts as healthy.
-func TestAWorkerThatFailsAsItStartsIsNeverHealthy(t *testing.T) {
+func TestSystemAWorkerThatFailsAsItStartsIsNeverHealthy(t *testing.T) {
 	t.Parallel()
 	e := open(t)
 	d := e.deploy(t, dockertest.Image{Cmd: []string{"crash", "2", "no configuration"}})
@@ -160,7 +160,7 @@ func TestAWorkerThatFailsAsItStartsIsNeverHealthy(t *testing.T) {
 	})
 }
 
-func TestAContainerThatIsStartedAgainHasNotEnded(t *testing.T) {
+func TestSystemAContainerThatIsStartedAgainHasNotEnded(t *testing.T) {
 	t.Parallel()
 	e := open(t)
 	d := e.deploy(t, serving)
@@ -183,7 +183,7 @@ func TestAContainerThatIsStartedAgainHasNotEnded(t *testing.T) {
 	}
 }
 
-func TestAPausedContainerIsUnhealthy(t *testing.T) {
+func TestSystemAPausedContainerIsUnhealthy(t *testing.T) {
 	t.Parallel()
 	e := open(t)
 	d := e.deploy(t, serving)
@@ -201,7 +201,7 @@ func TestAPausedContainerIsUnhealthy(t *testing.T) {
 	eventually(t, "the container runs", func() bool { s := e.onlyApp(t).State; return s.Running && !s.Paused })
 }
 
-func TestATCPCheckOfAnEngineThatMayBeElsewhere(t *testing.T) {
+func TestSystemATCPCheckOfAnEngineThatMayBeElsewhere(t *testing.T) {
 	t.Parallel()
 	real := realEngine(t)
 	f := newEngine(t, "1.41", real.ServeHTTP)

@@ -158,7 +158,7 @@ func TestACancelledBuildEnds(t *testing.T) {
 	}
 }
 
-func TestWhatDoesNotBuild(t *testing.T) {
+func TestSystemWhatDoesNotBuild(t *testing.T) {
 	t.Parallel()
 	e := open(t)
 	broken := errors.New("the archive is broken")

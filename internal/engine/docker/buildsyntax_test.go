@@ -15,7 +15,7 @@ import (
 )
 
 // A Dockerfile behaves as with a current docker build, whichever frontend the engine has.
-func TestEveryEngineKnowsTheSyntaxOfToday(t *testing.T) {
+func TestSystemEveryEngineKnowsTheSyntaxOfToday(t *testing.T) {
 	t.Parallel()
 	e := open(t)
 	b := tree(t, `# syntax=docker/dockerfile:1

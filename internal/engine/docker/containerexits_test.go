@@ -7,7 +7,7 @@ import (
 )
 
 // The engine resets the exit code when the container restarts. The node gets it from events, including past ones.
-func TestTheLastExitOfARunningContainerIsKnown(t *testing.T) {
+func TestSystemTheLastExitOfARunningContainerIsKnown(t *testing.T) {
 	t.Parallel()
 	for _, watchFirst := range []bool{true, false} {
 		e := open(t)

@@ -60,7 +60,7 @@ func TestServerIsCreatedOnceAndHardened(t *testing.T) {
 	}
 }
 
-func TestDamagedServerIsRepaired(t *testing.T) {
+func TestSystemDamagedServerIsRepaired(t *testing.T) {
 	t.Parallel()
 	e := open(t)
 	e.release(t, "shop", "r1")
@@ -132,7 +132,7 @@ func (e *Engine) dropImage(t *testing.T) error {
 	return err
 }
 
-func TestAnUnhealthyServerIsReplaced(t *testing.T) {
+func TestSystemAnUnhealthyServerIsReplaced(t *testing.T) {
 	t.Parallel()
 	e := open(t, func(c *engine.Config) { c.Check = []string{"fail"} })
 	quick := health
@@ -156,7 +156,7 @@ func TestAnUnhealthyServerIsReplaced(t *testing.T) {
 	}
 }
 
-func TestAnotherConfigurationReplacesTheServerWithoutAGap(t *testing.T) {
+func TestSystemAnotherConfigurationReplacesTheServerWithoutAGap(t *testing.T) {
 	t.Parallel()
 	e := open(t)
 	e.release(t, "shop", "r1")
@@ -205,7 +205,7 @@ func TestAnotherConfigurationReplacesTheServerWithoutAGap(t *testing.T) {
 	}
 }
 
-func TestASuccessorThatDoesNotComeUpLeavesTheOldServer(t *testing.T) {
+func TestSystemASuccessorThatDoesNotComeUpLeavesTheOldServer(t *testing.T) {
 	t.Parallel()
 	e := open(t)
 	e.release(t, "shop", "r1")

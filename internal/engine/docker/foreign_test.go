@@ -63,7 +63,7 @@ func (e *Engine) buildAs(t *testing.T, dockerfile, name string) string {
 }
 
 // An image committed from one of our containers inherits its labels, and so do containers run from that image.
-func TestACopyOfAContainerIsNotOurs(t *testing.T) {
+func TestSystemACopyOfAContainerIsNotOurs(t *testing.T) {
 	t.Parallel()
 	e := open(t)
 	e.release(t, "shop", "r1")

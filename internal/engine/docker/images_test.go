@@ -259,7 +259,7 @@ func TestFindImage(t *testing.T) {
 	}
 }
 
-func TestStalledTransferTimesOut(t *testing.T) {
+func TestSystemStalledTransferTimesOut(t *testing.T) {
 	t.Parallel()
 	real := realEngine(t)
 	var stuck atomic.Int32

@@ -97,7 +97,7 @@ func (e *Engine) usersOwn(t *testing.T, r *dockertest.Registry, img dockertest.I
 	e.forget(t, img.Tag)
 }
 
-func TestAnImageThatWasThereIsNotOursAfterAPull(t *testing.T) {
+func TestSystemAnImageThatWasThereIsNotOursAfterAPull(t *testing.T) {
 	t.Parallel()
 	e := open(t)
 	r := dockertest.NewRegistry(t)
@@ -117,7 +117,7 @@ func TestAnImageThatWasThereIsNotOursAfterAPull(t *testing.T) {
 	}
 }
 
-func TestAnImageThatWasPulledAndNotReportedIsRemoved(t *testing.T) {
+func TestSystemAnImageThatWasPulledAndNotReportedIsRemoved(t *testing.T) {
 	t.Parallel()
 	e := open(t)
 	r := dockertest.NewRegistry(t)
@@ -160,7 +160,7 @@ func mustParse(t *testing.T, ref string) engine.ImageName {
 	return named
 }
 
-func TestOneImageIsPulledByManyAtATime(t *testing.T) {
+func TestSystemOneImageIsPulledByManyAtATime(t *testing.T) {
 	t.Parallel()
 	e := open(t)
 	r := dockertest.NewRegistry(t)
@@ -208,7 +208,7 @@ func TestTheUsualPortOfARegistryNeedNotBeNamed(t *testing.T) {
 	}
 }
 
-func TestCredentialsAreShownToTheirRegistryOnly(t *testing.T) {
+func TestSystemCredentialsAreShownToTheirRegistryOnly(t *testing.T) {
 	t.Parallel()
 	e := open(t)
 	r := dockertest.NewRegistry(t)
@@ -236,7 +236,7 @@ func TestCredentialsAreShownToTheirRegistryOnly(t *testing.T) {
 	}
 }
 
-func TestWhatCannotBePulled(t *testing.T) {
+func TestSystemWhatCannotBePulled(t *testing.T) {
 	t.Parallel()
 	e := open(t)
 	r := dockertest.NewRegistry(t)
@@ -416,7 +416,7 @@ func TestCheckRegistry(t *testing.T) {
 	}
 }
 
-func TestACancelledPullEnds(t *testing.T) {
+func TestSystemACancelledPullEnds(t *testing.T) {
 	t.Parallel()
 	e := open(t)
 	r := dockertest.NewRegistry(t)

@@ -157,7 +157,7 @@ func TestSystemRepeatedPullClaimsNothing(t *testing.T) {
 }
 
 // A node removes the image that it built if the build was reassigned to another node.
-func TestReassignedBuildIsRemoved(t *testing.T) {
+func TestSystemReassignedBuildIsRemoved(t *testing.T) {
 	t.Parallel()
 	e := open(t)
 	b := tree(t, "FROM scratch\nCOPY app /app\nENV VERSION=mine\nEXPOSE 8080\nENTRYPOINT [\"/app\"]\n", nil)

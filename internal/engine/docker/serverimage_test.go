@@ -21,7 +21,7 @@ func (e *Engine) binaryImages(t *testing.T) []image.Summary {
 }
 
 // The old binary's image is removed after an upgrade, and the server image is removed with the last site.
-func TestTheServersImageGoesWithTheLastServer(t *testing.T) {
+func TestSystemTheServersImageGoesWithTheLastServer(t *testing.T) {
 	t.Parallel()
 	old := open(t)
 	old.release(t, "shop", "r1")
