@@ -55,7 +55,7 @@ bench: ALSO := web chromium haproxy
 bench: ## run the benchmarks, each beside its baseline
 	$(ENGINE) go test -tags bench -count=1 -p 1 -timeout 60m -v -run '^TestBench' ./...
 
-faults: ALSO := chromium newer debian haproxy emulator kernel
+faults: ALSO := chromium newer debian haproxy emulator kernel images
 faults: ## the system tests in full: kill nodes at every fault point of every source, damage their files and containers, disturb engines, stop and start Postgres at random (KONTIKI_SEED=n repeats a run), fill disks; `make test-system` has a sample
 	KONTIKI_FAULTS=all go test -count=1 -v ./fsm -run '^Test(The|System)ReleasedVersion'
 	$(ENGINE) KONTIKI_FAULTS=all go test -count=1 -timeout 90m -v ./internal/engine/docker -run '^TestSystemImagesOnNewerEngines'

@@ -45,6 +45,17 @@ func shopTree(t *testing.T) func(version string, migrations ...string) []byte {
 	}
 }
 
+// separateHosts returns the options for unprivileged nodes that each have their own host and engine.
+func separateHosts(t *testing.T, count int) options {
+	t.Helper()
+	o := options{unprivileged: true}
+	for range count {
+		h := dockertest.NewHost(t)
+		o.hosts, o.engines = append(o.hosts, h), append(o.engines, h.StartEngine(t, "").Host)
+	}
+	return o
+}
+
 // A web application with a worker, a migration and PostgreSQL is deployed from its compose file with default settings, on
 // three unprivileged nodes with their own engines. It is redeployed with a migration and rolled back under load, and the
 // leader is killed during each. No request fails, no migration runs twice, and the database is never restarted.
@@ -53,11 +64,7 @@ func TestSystemComposeRedeployAndRollback(t *testing.T) {
 	if !inNamespace(t) {
 		return
 	}
-	o := options{unprivileged: true}
-	for range 3 {
-		h := dockertest.NewHost(t)
-		o.hosts, o.engines = append(o.hosts, h), append(o.engines, h.StartEngine(t, "").Host)
-	}
+	o := separateHosts(t, 3)
 	c := startCluster(t, 3, o)
 	tree, in := shopTree(t), api.Deploy{Spec: api.Spec{Env: map[string]string{"CURRENCY": "EUR", "API_KEY": "hunter2",
 		"POSTGRES_IMAGE": postgresImage(t, c, o.engines[0])}}}

@@ -1,0 +1,4 @@
+set -e
+ln -sf /dev/stdout /var/log/nginx/access.log
+ln -sf /dev/stderr /var/log/nginx/error.log
+exec "$@"
