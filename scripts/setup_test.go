@@ -68,6 +68,7 @@ for name; do
 	git) printf '#!/bin/sh\necho "$BIN"\n' >"$BIN/git"; chmod +x "$BIN/git"; ln -sf /bin/true "$BIN/git-http-backend" ;;
 	curl) printf '#!/bin/sh\ncase "$*" in *"$KONTIKI_SETUP_DIR"*) exec "$CURL" "$@" ;; esac\nexit 7\n' >"$BIN/curl"; chmod +x "$BIN/curl" ;;
 	docker.io) ln -sf "$SELF" "$BIN/dockerd" ;;
+	nftables) ln -sf /bin/true "$BIN/nft" ;;
 	iproute2) printf '#!/bin/sh\necho "ip $*" >>"$ASKED"\n[ "$2" != show ]\n' >"$BIN/ip"; chmod +x "$BIN/ip" ;;
 	esac
 done
@@ -156,12 +157,13 @@ func (m *machine) ordered(t *testing.T) string {
 }
 
 func TestWhatIsMissingIsInstalledAndFoundTheNextTime(t *testing.T) {
-	for part, asked := range map[string]string{"compiler": "gcc libc6-dev", "git": "git", "engines": "docker.io iptables iproute2"} {
+	for part, asked := range map[string][]string{"compiler": {"gcc libc6-dev"}, "git": {"git"}, "engines": {"docker.io iptables iproute2", "nftables"}} {
 		t.Run(part, func(t *testing.T) {
 			m := newMachine(t, "0").debian(t)
 			_, said, ok := m.setup(t, part)
-			want := "apt-get update -qq\napt-get install -y -qq --no-install-recommends " + asked + "\n"
-			if got := m.ordered(t); !ok || got != want || !strings.Contains(said, "installing "+asked) {
+			const install = "\napt-get install -y -qq --no-install-recommends "
+			want := "apt-get update -qq" + install + strings.Join(asked, install) + "\n"
+			if got := m.ordered(t); !ok || got != want || !strings.Contains(said, "installing "+strings.Join(asked, "\nsetup: installing ")) {
 				t.Errorf("asked for\n%swant\n%ssaid %s", got, want, said)
 			}
 			if _, said, ok := m.setup(t, part); !ok || m.ordered(t) != "" || said != "" {
@@ -232,7 +234,7 @@ func TestAPrivateEngineIsInstalledStartedFoundAndStopped(t *testing.T) {
 
 // If DOCKER_HOST names an engine, the tests use that engine.
 func TestTheEngineOfDockerHostIsUsed(t *testing.T) {
-	m := newMachine(t, "0", "curl", "docker.io", "iproute2")
+	m := newMachine(t, "0", "curl", "docker.io", "iproute2", "nftables")
 	if err := os.MkdirAll(m.state, 0o755); err != nil {
 		t.Fatal(err)
 	}
@@ -252,7 +254,7 @@ func TestTheEngineOfDockerHostIsUsed(t *testing.T) {
 
 // A killed engine leaves its PID file behind, and another process may have reused the PID.
 func TestAPrivateEngineIsStartedAfterItWasKilled(t *testing.T) {
-	m := newMachine(t, "0", "curl", "docker.io", "iproute2")
+	m := newMachine(t, "0", "curl", "docker.io", "iproute2", "nftables")
 	defer m.setup(t, "stop")
 	out, said, ok := m.setup(t, "docker")
 	if !ok {
