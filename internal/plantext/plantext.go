@@ -147,8 +147,12 @@ func planSource(b *lines, plan api.Plan, content Content) {
 	for _, note := range content.Notes {
 		b.add(Note, "%s", note)
 	}
+	mark := Note // the services may exist already, and are compared with the live ones only during the deployment
+	if plan.CreateProject {
+		mark = New
+	}
 	for _, service := range content.Services {
-		b.add(New, "service %s", service)
+		b.add(mark, "service %s", service)
 	}
 	if content.Image == nil && len(content.Services) == 0 && plan.Kind == fsm.ArtifactImage {
 		b.add(New, "build an image from it")
