@@ -16,7 +16,8 @@ func TestAuditRecordsTheCaller(t *testing.T) {
 	stop := running(t, first, 1)
 	caught(t, first, m)
 	stop()
-	db.Exec(t, "ALTER TABLE audit DROP COLUMN project, DROP COLUMN token, DROP COLUMN via, DROP COLUMN address, DROP COLUMN request; DELETE FROM kontiki_schema_version WHERE version_id = 2")
+	db.Exec(t, "ALTER TABLE audit DROP COLUMN project, DROP COLUMN token, DROP COLUMN via, DROP COLUMN address, DROP COLUMN request; "+
+		"DROP VIEW v_services; ALTER TABLE deployments DROP COLUMN parent CASCADE, DROP COLUMN service; DELETE FROM kontiki_schema_version WHERE version_id >= 2")
 
 	m.ok(fsm.ClusterLevel{Level: fsm.Level6})
 	cmd := fsm.NewCommand(fsm.ProjectCreate{Name: "shop"}, "vera")
