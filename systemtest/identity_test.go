@@ -101,7 +101,7 @@ func TestSystemRemovedNodeCannotRejoin(t *testing.T) {
 	}
 	n.env = []string{"KONTIKI_JOIN_TOKEN=" + token.Token}
 	join := append([]string{"join", "--json", "http://" + c.nodes[0].api}, n.flags()...)
-	wantText(t, n.refused(t, 5, join...), string(errs.RemovedPeer), "under a new ID")
+	wantText(t, n.refused(t, 5, join...), string(errs.RemovedPeer), "with a new node ID")
 	c.nodes = c.nodes[:2]
 	c.awaitMembers(t)
 	c.awaitEqual(t)
