@@ -50,7 +50,7 @@ var arrows = map[string][]string{
 	"internal/reconcile/placement":       {"fsm", "inventory"},
 	"internal/agent":                     {"errs", "internal/base/fault", "fsm", "inventory", "internal/base/lock", "internal/base/backoff", "internal/engine", "internal/secret", "internal/secret/credential"},
 	"internal/agent/sites":               {"fsm", "internal/agent", "internal/build", "internal/engine", "internal/source", "internal/static", "inventory"},
-	"internal/engine":                    {"errs", "fsm", "inventory", "internal/secret/credential", "internal/network"},
+	"internal/engine":                    {"internal/base/disk", "errs", "fsm", "inventory", "internal/secret/credential", "internal/network"},
 	"internal/engine/docker":             {"internal/source/treemount", "internal/engine", "errs", "internal/base/fault", "fsm", "inventory", "internal/base/backoff", "internal/secret/credential", "internal/engine/buildkit", "internal/base/disk", "internal/network"},
 	"internal/engine/buildkit":           {"errs", "fsm", "internal/base/disk", "internal/base/fault", "internal/engine", "internal/secret/credential"},
 	"internal/backup":                    {"errs", "fsm"},

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"io"
 	"maps"
-	"os"
 	"slices"
 	"strings"
 
@@ -45,7 +44,7 @@ func (st *step) ensureBuilt(ctx context.Context) (fsm.StepReport, error) {
 }
 
 // buildSource builds a site or an image from the source tree, or declares its services.
-func (st *step) buildSource(ctx context.Context, archive *os.File) (fsm.StepReport, error) {
+func (st *step) buildSource(ctx context.Context, archive Blob) (fsm.StepReport, error) {
 	found, err := st.a.cfg.Apps.Sources.Inspect(ctx, archive, st.d)
 	if err != nil {
 		return fsm.StepReport{}, fmt.Errorf("inspect the source: %w", err)
@@ -115,7 +114,7 @@ func (st *step) requireLevel(l RequiredLevel) error {
 
 // buildImage builds the image in a build slot and saves it as a blob, because no registry has it. Build steps can read the
 // deployment's variables and env (the project file's variables) as secrets.
-func (st *step) buildImage(ctx context.Context, archive *os.File, spec fsm.Spec, env map[string]string, report *fsm.StepReport) error {
+func (st *step) buildImage(ctx context.Context, archive Blob, spec fsm.Spec, env map[string]string, report *fsm.StepReport) error {
 	ref, err := st.build(ctx, archive, spec.Build, env)
 	if err != nil {
 		return fmt.Errorf("build the image: %w", err)
@@ -134,7 +133,7 @@ func (st *step) buildImage(ctx context.Context, archive *os.File, spec fsm.Spec,
 	return nil
 }
 
-func (st *step) build(ctx context.Context, archive *os.File, build fsm.Build, env map[string]string) (fsm.ImageRef, error) {
+func (st *step) build(ctx context.Context, archive Blob, build fsm.Build, env map[string]string) (fsm.ImageRef, error) {
 	if err := st.acquireBuildSlot(ctx); err != nil {
 		return fsm.ImageRef{}, err
 	}

@@ -3,7 +3,6 @@ package agent
 import (
 	"fmt"
 	"io"
-	"os"
 	"strings"
 	"testing"
 	"time"
@@ -98,7 +97,7 @@ func TestATreeWithLinksWaitsForTheUpgrade(t *testing.T) {
 // using the live deployment's manifest.
 func TestAManifestHasTimesFromItsLevelOn(t *testing.T) {
 	onStage(t, nil, func(s *stage) {
-		seen := Manifest{Encoded: []byte("plain"), Dated: func(before *os.File, made time.Time) []byte {
+		seen := Manifest{Encoded: []byte("plain"), Dated: func(before Blob, made time.Time) []byte {
 			text := []byte("none")
 			if before != nil {
 				text, _ = io.ReadAll(before)

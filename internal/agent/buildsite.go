@@ -4,14 +4,13 @@ import (
 	"bytes"
 	"context"
 	"fmt"
-	"os"
 
 	"kontiki/fsm"
 )
 
 // buildSite writes the manifest and stores it on a majority of nodes. The source archive serves as the content:
 // together with the manifest, it produces the same release on every node.
-func (st *step) buildSite(ctx context.Context, archive *os.File, found Inspection, root string, report *fsm.StepReport) error {
+func (st *step) buildSite(ctx context.Context, archive Blob, found Inspection, root string, report *fsm.StepReport) error {
 	src, m := st.d.Source, found.Site
 	if m == nil {
 		read, err := st.a.cfg.Sites.Manifest(ctx, archive, src.Format, root)
@@ -27,7 +26,9 @@ func (st *step) buildSite(ctx context.Context, archive *os.File, found Inspectio
 	if m.Dated != nil && level >= fsm.Level4 {
 		before := st.manifestBefore(ctx)
 		encoded = m.Dated(before, st.d.CreatedAt.Std())
-		_ = before.Close() // the file is read-only, so a close error loses no data
+		if before != nil {
+			_ = before.Close() // the file is read-only, so a close error loses no data
+		}
 	}
 	st.log.line("info", fmt.Sprintf("static site: %d files, %d bytes", m.Files, m.Bytes))
 	held, err := st.a.cfg.Blobs.Put(ctx, bytes.NewReader(encoded))
@@ -43,7 +44,7 @@ func (st *step) buildSite(ctx context.Context, archive *os.File, found Inspectio
 
 // manifestBefore opens the manifest of the project's active deployment. It returns nil if that deployment is not a
 // static site or its manifest is unavailable; unchanged files then do not keep their earlier modification times.
-func (st *step) manifestBefore(ctx context.Context) *os.File {
+func (st *step) manifestBefore(ctx context.Context) Blob {
 	s := st.a.cfg.Replica.State()
 	active := s.ActiveOf(s.Project(st.d.Project))
 	if active == nil || active.Artifact == nil || active.Artifact.Manifest == "" || st.a.cfg.Blobs.Ensure(ctx, active.Artifact.Manifest) != nil {

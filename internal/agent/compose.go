@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"io"
 	"maps"
-	"os"
 	"slices"
 	"strings"
 
@@ -96,7 +95,7 @@ func (st *step) addDomains(report *fsm.StepReport, hosts []string) {
 }
 
 // buildService builds the image of a child deployment from its folder of the parent's source.
-func (st *step) buildService(ctx context.Context, archive *os.File) (report fsm.StepReport, err error) {
+func (st *step) buildService(ctx context.Context, archive Blob) (report fsm.StepReport, err error) {
 	if st.early() {
 		return report, errDeferred
 	}

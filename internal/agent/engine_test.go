@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io"
 	"maps"
-	"os"
 	"slices"
 	"strings"
 	"time"
@@ -113,13 +112,13 @@ func (a apps) Clone(ctx context.Context, g fsm.Git, c credential.Credential, pro
 }
 
 // Inspect implements Sources.
-func (a apps) Inspect(ctx context.Context, _ *os.File, _ *fsm.Deployment) (f Inspection, err error) {
+func (a apps) Inspect(ctx context.Context, _ Blob, _ *fsm.Deployment) (f Inspection, err error) {
 	err = a.d.call(ctx, "Sources.Inspect", func() { f = a.d.found })
 	return f, err
 }
 
 // Context implements Sources.
-func (a apps) Context(ctx context.Context, archive *os.File, _ *fsm.Deployment, w io.Writer) error {
+func (a apps) Context(ctx context.Context, archive Blob, _ *fsm.Deployment, w io.Writer) error {
 	if err := a.d.call(ctx, "Sources.Context", func() {}); err != nil {
 		return err
 	}

@@ -149,7 +149,7 @@ func (d *disk) Ensure(ctx context.Context, digest string) (err error) {
 }
 
 // Open implements Blobs.
-func (d *disk) Open(digest string) (*os.File, error) {
+func (d *disk) Open(digest string) (Blob, error) {
 	var there bool
 	if err := d.call(context.Background(), "Blobs.Open", func() { there = d.blobs[digest] }); err != nil {
 		return nil, err
@@ -219,17 +219,17 @@ func (d store) Replace(ctx context.Context, digest string) (err error) {
 }
 
 // Manifest implements Sites.
-func (d *disk) Manifest(ctx context.Context, _ *os.File, _, root string) (Manifest, error) {
+func (d *disk) Manifest(ctx context.Context, _ Blob, _, root string) (Manifest, error) {
 	return Manifest{Encoded: []byte("manifest"), Files: 2, Bytes: 20}, d.call(ctx, "Sites.Manifest", func() { d.roots = append(d.roots, root) })
 }
 
 // EnsureRelease implements Sites.
-func (d *disk) EnsureRelease(ctx context.Context, dep *fsm.Deployment, _, _ *os.File) error {
+func (d *disk) EnsureRelease(ctx context.Context, dep *fsm.Deployment, _, _ Blob) error {
 	return d.call(ctx, "Sites.EnsureRelease", func() { d.releases[dep.Project+"/"+dep.ID] = true })
 }
 
 // RepairRelease implements Sites.
-func (d *disk) RepairRelease(ctx context.Context, dep *fsm.Deployment, _, _ *os.File) error {
+func (d *disk) RepairRelease(ctx context.Context, dep *fsm.Deployment, _, _ Blob) error {
 	return d.call(ctx, "Sites.RepairRelease", func() { d.releases[dep.Project+"/"+dep.ID] = true; delete(d.altered, dep.ID) })
 }
 
@@ -326,7 +326,7 @@ func (d *disk) Inspect(ctx context.Context, project, deployment string) (h inven
 }
 
 // Verify implements Inspector.
-func (d *disk) Verify(ctx context.Context, dep *fsm.Deployment, _ *os.File, pace Throttle) (err error) {
+func (d *disk) Verify(ctx context.Context, dep *fsm.Deployment, _ Blob, pace Throttle) (err error) {
 	if pace != nil {
 		if err := pace(ctx, 1<<20); err != nil {
 			return err

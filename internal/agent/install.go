@@ -3,7 +3,6 @@ package agent
 import (
 	"context"
 	"fmt"
-	"os"
 
 	"kontiki/errs"
 	"kontiki/fsm"
@@ -46,7 +45,7 @@ func (a *Agent) ensureSite(ctx context.Context, d *fsm.Deployment, log *stepLog)
 
 // ensureRelease fetches and opens the artifact and its manifest, and passes them to ensure.
 func (a *Agent) ensureRelease(ctx context.Context, d *fsm.Deployment,
-	ensure func(ctx context.Context, d *fsm.Deployment, archive, manifest *os.File) error) error {
+	ensure func(ctx context.Context, d *fsm.Deployment, archive, manifest Blob) error) error {
 	for _, digest := range []string{d.Artifact.Manifest, d.Artifact.Content} {
 		if err := a.cfg.Blobs.Ensure(ctx, digest); err != nil {
 			return fmt.Errorf("fetch the artifact: %w", err)

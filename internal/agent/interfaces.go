@@ -3,7 +3,6 @@ package agent
 import (
 	"context"
 	"io"
-	"os"
 	"time"
 
 	"kontiki/fsm"
@@ -29,7 +28,7 @@ type Blobs interface {
 	// it.
 	Ensure(ctx context.Context, digest string) error
 	// Open opens a local blob. It returns errs.NotFound if the blob is absent.
-	Open(digest string) (*os.File, error)
+	Open(digest string) (Blob, error)
 	// Put stores r's content on a majority of nodes, including this one, and returns which nodes have it.
 	Put(ctx context.Context, r io.Reader) (fsm.Held, error)
 	// Drop removes the local blob. A missing blob is not an error.
@@ -42,6 +41,9 @@ type Blobs interface {
 	Replace(ctx context.Context, digest string) error
 }
 
+// Blob is an open blob.
+type Blob = engine.Blob
+
 // Throttle limits a read rate. It is called with the number of bytes read and blocks until more may be read.
 type Throttle func(ctx context.Context, bytes int) error
 
@@ -49,12 +51,12 @@ type Throttle func(ctx context.Context, bytes int) error
 type Sites interface {
 	// Manifest reads an archive of the given format and returns the manifest of its release. root is the site's
 	// directory in the tree; if it is "", the directory with index.html is used.
-	Manifest(ctx context.Context, archive *os.File, format, root string) (Manifest, error)
+	Manifest(ctx context.Context, archive Blob, format, root string) (Manifest, error)
 	// EnsureRelease extracts the files in the manifest from the archive, so that the release's directory is complete
 	// and durable.
-	EnsureRelease(ctx context.Context, d *fsm.Deployment, archive, manifest *os.File) error
+	EnsureRelease(ctx context.Context, d *fsm.Deployment, archive, manifest Blob) error
 	// RepairRelease is like EnsureRelease but compares every existing byte, for a release that may have been modified.
-	RepairRelease(ctx context.Context, d *fsm.Deployment, archive, manifest *os.File) error
+	RepairRelease(ctx context.Context, d *fsm.Deployment, archive, manifest Blob) error
 	// EnsureWebroot creates the project's webroot symlink.
 	EnsureWebroot(ctx context.Context, project string) error
 	// EnsureCurrent atomically points the project's current symlink to the deployment.
@@ -75,7 +77,7 @@ type Manifest struct {
 	Rules    bool // whether the site has serving rules, which apply from Level5
 	// Dated returns Encoded with modification times added, which is the format from Level4 on. made is the deployment's
 	// creation time. before is the manifest of the active deployment, or nil.
-	Dated func(before *os.File, made time.Time) []byte
+	Dated func(before Blob, made time.Time) []byte
 }
 
 // RequiredLevel describes a feature of a source that older nodes cannot build or serve.
@@ -92,7 +94,7 @@ type Inspector interface {
 	// Verify compares a release with its manifest by name, size and mode. If pace is set, it also compares the content
 	// at that rate. It returns errs.Digest for a difference and errs.NotFound for a missing release. Any other error is
 	// inconclusive.
-	Verify(ctx context.Context, d *fsm.Deployment, manifest *os.File, pace Throttle) error
+	Verify(ctx context.Context, d *fsm.Deployment, manifest Blob, pace Throttle) error
 	// Releases returns the deployments that have a release on disk, by project.
 	Releases(ctx context.Context) (map[string][]string, error)
 	// Disk returns the total and free space of the disk that holds the node's data.
@@ -163,9 +165,9 @@ type Sources interface {
 	Clone(ctx context.Context, g fsm.Git, c credential.Credential, progress engine.ProgressFunc) (Tree, error)
 	// Inspect determines what to build from a source archive: an image if it has a Dockerfile, a site if it has
 	// index.html or an output directory. Otherwise it returns errs.NoIndex with the names that it searched for.
-	Inspect(ctx context.Context, archive *os.File, d *fsm.Deployment) (Inspection, error)
+	Inspect(ctx context.Context, archive Blob, d *fsm.Deployment) (Inspection, error)
 	// Context writes the archive's tree, or the folder that a service is built from, as an uncompressed tar for use as a build context.
-	Context(ctx context.Context, archive *os.File, d *fsm.Deployment, w io.Writer) error
+	Context(ctx context.Context, archive Blob, d *fsm.Deployment, w io.Writer) error
 }
 
 // Peers fetches images from other nodes.

@@ -241,7 +241,7 @@ func readError(err error, size int64) error {
 }
 
 // Get opens a blob for reading; the caller closes it. NotFound means that it definitely does not exist.
-func (s *Store) Get(digest string) (*os.File, error) {
+func (s *Store) Get(digest string) (disk.File, error) {
 	path, err := s.path(digest)
 	if err != nil {
 		return nil, err

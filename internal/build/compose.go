@@ -47,7 +47,7 @@ func (s Sources) isCompose(survey source.Survey, spec fsm.Spec, d *fsm.Deploymen
 // application is a Compose application in a deployment's source.
 type application struct {
 	Sources
-	archive *os.File
+	archive agent.Blob
 	survey  source.Survey
 	d       *fsm.Deployment
 	spec    fsm.Spec // d's spec, merged with its project file

@@ -5,7 +5,6 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"os"
 	"path"
 	"time"
 
@@ -21,7 +20,7 @@ const maxManifest = 64 << 20
 // ManifestOf converts a site's manifest to the form that the agent stores.
 func ManifestOf(m source.Manifest) *agent.Manifest {
 	return &agent.Manifest{Encoded: m.WithoutModTimes().Encode(), Files: len(m.Files), Bytes: m.Bytes(), Requires: requiredLevel(m.Later), Rules: len(ruleFiles(m)) > 0,
-		Dated: func(before *os.File, created time.Time) []byte {
+		Dated: func(before agent.Blob, created time.Time) []byte {
 			old := source.Manifest{}
 			if before != nil {
 				old, _ = ReadManifest(before) // on failure, each file keeps its own modification time
@@ -31,7 +30,7 @@ func ManifestOf(m source.Manifest) *agent.Manifest {
 }
 
 // ReadManifest reads a stored manifest.
-func ReadManifest(f *os.File) (source.Manifest, error) {
+func ReadManifest(f agent.Blob) (source.Manifest, error) {
 	b, err := io.ReadAll(io.LimitReader(f, maxManifest))
 	if err != nil {
 		return source.Manifest{}, fmt.Errorf("read the manifest: %w", err)
@@ -58,7 +57,7 @@ func ruleFiles(site source.Manifest) map[string]string {
 }
 
 // ruleWarnings returns a warning for each invalid line in a site's rules.
-func ruleWarnings(ctx context.Context, archive *os.File, format source.Format, site source.Manifest) ([]string, error) {
+func ruleWarnings(ctx context.Context, archive agent.Blob, format source.Format, site source.Manifest) ([]string, error) {
 	entries, texts := ruleFiles(site), map[string]string{}
 	limits := source.DefaultLimits
 	limits.Links = true // the same limits as in the inspection

@@ -7,7 +7,6 @@ import (
 	"context"
 	"encoding/json"
 	"io"
-	"os"
 	"slices"
 
 	"kontiki/api"
@@ -73,7 +72,7 @@ func outputOf(text []byte) string {
 }
 
 // Inspect implements agent.Sources. One pass over the archive both decides its kind and builds a site's manifest.
-func (s Sources) Inspect(ctx context.Context, archive *os.File, d *fsm.Deployment) (agent.Inspection, error) {
+func (s Sources) Inspect(ctx context.Context, archive agent.Blob, d *fsm.Deployment) (agent.Inspection, error) {
 	survey, err := source.SurveyArchive(ctx, archive, source.Format(d.Source.Format), source.DefaultLimits)
 	if err != nil {
 		return agent.Inspection{}, err
@@ -210,7 +209,7 @@ func (s Sources) checkCredential(found agent.Inspection, d *fsm.Deployment) erro
 }
 
 // Context implements agent.Sources.
-func (s Sources) Context(ctx context.Context, archive *os.File, d *fsm.Deployment, w io.Writer) error {
+func (s Sources) Context(ctx context.Context, archive agent.Blob, d *fsm.Deployment, w io.Writer) error {
 	format, build := source.Format(d.Source.Format), d.Spec.Build
 	if d.IsChild() {
 		return source.ServiceContext(ctx, archive, format, source.BuildPaths{Context: build.Context, Dockerfile: build.Dockerfile}, build.DockerfileInContext(), w)

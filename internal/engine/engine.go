@@ -17,10 +17,10 @@ import (
 	"context"
 	"io"
 	"log/slog"
-	"os"
 	"time"
 
 	"kontiki/fsm"
+	"kontiki/internal/base/disk"
 	"kontiki/internal/network"
 	"kontiki/inventory"
 )
@@ -110,7 +110,7 @@ type Config struct {
 	// for deployments that use that network.
 	Attach func(ctx context.Context, deployment string) (network.Attachment, error)
 	// OpenBlob opens a local blob: the archive of a service's mounted files.
-	OpenBlob func(digest string) (*os.File, error)
+	OpenBlob func(digest string) (Blob, error)
 
 	Lazy  bool // do not require the engine to respond yet; operations fail until it does
 	Leave bool // open only to remove the node's objects; DataDir and Binary are not needed
@@ -145,3 +145,6 @@ type FinalOutput struct {
 	Container           string // container ID
 	Lines               []Line // the last lines, at most MaxSavedLines and MaxSavedBytes
 }
+
+// Blob is an open blob.
+type Blob = disk.File

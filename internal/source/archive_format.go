@@ -7,9 +7,9 @@ import (
 	"fmt"
 	"io"
 	"mime"
-	"os"
 
 	"kontiki/errs"
+	"kontiki/internal/base/disk"
 )
 
 // Format is the archive format of an upload.
@@ -39,7 +39,7 @@ var declared = map[string]Format{
 
 // Detect determines the format from a file's first bytes. contentType, which may be empty, identifies archives that
 // start with other data, such as a self-extracting zip. An unknown format is an InvalidArchive error.
-func Detect(file *os.File, contentType string) (Format, error) {
+func Detect(file disk.File, contentType string) (Format, error) {
 	head := make([]byte, 512)
 	n, err := file.ReadAt(head, 0)
 	if err != nil && !errors.Is(err, io.EOF) {

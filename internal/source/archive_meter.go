@@ -5,9 +5,9 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"os"
 
 	"kontiki/errs"
+	"kontiki/internal/base/disk"
 )
 
 // entryOverhead is the number of bytes of headers and padding allowed per tar entry, in addition to its content.
@@ -16,7 +16,7 @@ const entryOverhead = 8 << 10
 // meter monitors one pass over an archive for cancellation, disk errors and the unpacked size.
 type meter struct {
 	ctx     context.Context
-	file    *os.File
+	file    disk.File
 	packed  int64 // size of the archive in bytes
 	limits  Limits
 	content int64 // bytes of file content returned so far

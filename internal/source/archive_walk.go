@@ -6,11 +6,11 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
-	"os"
 	"strings"
 	"time"
 
 	"kontiki/errs"
+	"kontiki/internal/base/disk"
 )
 
 // Limits bound what an archive may hold.
@@ -63,7 +63,7 @@ func (l Later) or(other Later) Later {
 //
 // An archive that is unsafe, corrupt or over the limits is rejected with code InvalidArchive, naming the entry and the
 // reason. An error from fn stops the walk and is returned unchanged.
-func Walk(ctx context.Context, file *os.File, format Format, limits Limits, fn func(Entry, io.Reader) error) error {
+func Walk(ctx context.Context, file disk.File, format Format, limits Limits, fn func(Entry, io.Reader) error) error {
 	info, err := file.Stat()
 	if err != nil {
 		return fmt.Errorf("read archive: %w", err)

@@ -6,18 +6,19 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
-	"os"
+
+	"kontiki/internal/base/disk"
 )
 
 // Context writes an archive's tree as a plain tar for an image build, stripping a single top-level directory. It does
 // not apply .dockerignore: the builder does that, because it knows which file is the Dockerfile. Context returns the
 // errors of Walk and of w.
-func Context(ctx context.Context, file *os.File, format Format, w io.Writer) error {
+func Context(ctx context.Context, file disk.File, format Format, w io.Writer) error {
 	return writeContext(ctx, file, format, w, func(name string) (string, bool) { return name, true })
 }
 
 // writeContext writes the paths of the tree that rename accepts, under the names that it returns.
-func writeContext(ctx context.Context, file *os.File, format Format, w io.Writer, rename func(string) (string, bool)) error {
+func writeContext(ctx context.Context, file disk.File, format Format, w io.Writer, rename func(string) (string, bool)) error {
 	s, err := SurveyArchive(ctx, file, format, DefaultLimits)
 	if err != nil {
 		return err
@@ -40,7 +41,7 @@ func writeContext(ctx context.Context, file *os.File, format Format, w io.Writer
 
 // walkTree calls fn for each entry of the tree that is not ignored and that rename accepts. The Same field of an entry is a name that
 // was passed to fn earlier.
-func (s Survey) walkTree(ctx context.Context, file *os.File, format Format, rename func(string) (string, bool), fn func(string, Entry, io.Reader) error) error {
+func (s Survey) walkTree(ctx context.Context, file disk.File, format Format, rename func(string) (string, bool), fn func(string, Entry, io.Reader) error) error {
 	limits := DefaultLimits
 	limits.Links = true
 	rules := s.ignores.ignoreMatcher()

@@ -8,10 +8,11 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
-	"os"
 	"path"
 	"slices"
 	"strings"
+
+	"kontiki/internal/base/disk"
 )
 
 // FindCompose returns the default compose file of a tree and its override file, as Docker Compose chooses them, or nil.
@@ -63,7 +64,7 @@ func inside(dir, name string) (string, bool) {
 
 // ServiceContext is like Context, but writes the build context of one service. The Dockerfile is stored in the result
 // under the name given by as.
-func ServiceContext(ctx context.Context, file *os.File, format Format, b BuildPaths, as string, w io.Writer) error {
+func ServiceContext(ctx context.Context, file disk.File, format Format, b BuildPaths, as string, w io.Writer) error {
 	return writeContext(ctx, file, format, w, func(name string) (string, bool) {
 		if suffix, ok := strings.CutPrefix(name, b.Dockerfile); ok && (suffix == "" || suffix == dockerignoreFile) {
 			return as + suffix, true

@@ -24,7 +24,7 @@ const copySize = 128 << 10 // bytes per read and write
 // Extract writes exactly the files in the manifest to dst, which must not exist or be an empty directory. It verifies
 // each file's size and hash while writing. It returns Walk's errors, Digest if the archive does not match the manifest,
 // or DiskFull; the caller must then remove the partial output. Extract does not sync.
-func Extract(ctx context.Context, file *os.File, format Format, manifest Manifest, dst string) error {
+func Extract(ctx context.Context, file disk.File, format Format, manifest Manifest, dst string) error {
 	if err := manifest.check(); err != nil {
 		return err
 	}

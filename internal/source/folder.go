@@ -57,7 +57,7 @@ func OpenFolder(dir string) (*Folder, error) {
 
 // Unpack writes the surveyed tree to a new folder below parent. Close removes the folder; after a crash, CleanClones
 // removes it.
-func (s Survey) Unpack(ctx context.Context, file *os.File, format Format, parent string) (*Folder, error) {
+func (s Survey) Unpack(ctx context.Context, file disk.File, format Format, parent string) (*Folder, error) {
 	if err := os.MkdirAll(parent, 0o700); err != nil {
 		return nil, disk.Error(err, "create %s", parent)
 	}

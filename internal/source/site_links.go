@@ -7,13 +7,13 @@ import (
 	"fmt"
 	"io"
 	"maps"
-	"os"
 	"path"
 	"slices"
 	"strings"
 
 	"kontiki/errs"
 	"kontiki/internal/base/bytesize"
+	"kontiki/internal/base/disk"
 )
 
 // Reasons for rejecting a symbolic link in a site.
@@ -214,7 +214,7 @@ func (s archivePath) target() string { return s.in.to[s.path] }
 func parent(name string) string { return name[:max(0, strings.LastIndexByte(name, '/'))] }
 
 // linkedTexts reads the project and ignore files that are links to other files.
-func (s Survey) linkedTexts(ctx context.Context, file *os.File, format Format, texts map[string][]byte) error {
+func (s Survey) linkedTexts(ctx context.Context, file disk.File, format Format, texts map[string][]byte) error {
 	for _, name := range []string{ProjectFile, ProjectFileShort, ignoreFile} {
 		at := path.Join(s.Root, name)
 		f, there := s.files[at]

@@ -3,12 +3,12 @@ package source
 import (
 	"context"
 	"maps"
-	"os"
 	"path"
 	"slices"
 	"strings"
 
 	"kontiki/errs"
+	"kontiki/internal/base/disk"
 )
 
 const indexFile = "index.html"
@@ -20,7 +20,7 @@ const macResources = "__MACOSX"
 // Otherwise the site root is the top of the archive if index.html is there, or else the only top-level directory,
 // provided it contains index.html and has only hidden files next to it. The project file is not part of a site. Build
 // returns Walk's errors, NoIndex, or Invalid if output is not a valid path.
-func Build(ctx context.Context, file *os.File, format Format, limits Limits, output string) (Manifest, error) {
+func Build(ctx context.Context, file disk.File, format Format, limits Limits, output string) (Manifest, error) {
 	s, err := SurveyArchive(ctx, file, format, limits)
 	if err != nil {
 		return Manifest{}, err

@@ -8,12 +8,12 @@ import (
 	"fmt"
 	"io"
 	"maps"
-	"os"
 	"path"
 	"slices"
 	"strings"
 
 	"kontiki/errs"
+	"kontiki/internal/base/disk"
 )
 
 // ProjectFile, at the top of a tree, configures its deployment.
@@ -59,7 +59,7 @@ const (
 )
 
 // SurveyArchive surveys an archive in one pass and hashes each file. It returns Walk's errors.
-func SurveyArchive(ctx context.Context, file *os.File, format Format, limits Limits) (Survey, error) {
+func SurveyArchive(ctx context.Context, file disk.File, format Format, limits Limits) (Survey, error) {
 	limits.Links = true
 	s := Survey{files: map[string]File{}, same: map[string][]string{}}
 	s.links = links{files: s.files, to: map[string]string{}, dirs: map[string]bool{}, limits: limits}

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"io"
-	"os"
 
 	"kontiki/fsm"
 	"kontiki/internal/agent"
@@ -27,11 +26,11 @@ func (uploads) Clone(context.Context, fsm.Git, credential.Credential, engine.Pro
 }
 
 // Inspect implements agent.Sources.
-func (u uploads) Inspect(ctx context.Context, _ *os.File, _ *fsm.Deployment) (agent.Inspection, error) {
+func (u uploads) Inspect(ctx context.Context, _ agent.Blob, _ *fsm.Deployment) (agent.Inspection, error) {
 	return agent.Inspection{Kind: fsm.ArtifactStatic}, u.d.do(ctx, func() error { return nil })
 }
 
 // Context implements agent.Sources.
-func (uploads) Context(context.Context, *os.File, *fsm.Deployment, io.Writer) error {
+func (uploads) Context(context.Context, agent.Blob, *fsm.Deployment, io.Writer) error {
 	return errNoSuchSource
 }

@@ -66,7 +66,7 @@ func (b *blobs) ask(ctx context.Context, method, other, digest string, body []by
 }
 
 // Open implements agent.Blobs. The simulation never reads the content.
-func (b *blobs) Open(digest string) (*os.File, error) {
+func (b *blobs) Open(digest string) (agent.Blob, error) {
 	if !b.n.disk.has(digest) {
 		return nil, errs.New(errs.NotFound, "no blob %s", digest)
 	}

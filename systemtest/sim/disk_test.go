@@ -6,7 +6,6 @@ import (
 	"io"
 	"math/rand/v2"
 	"net/http"
-	"os"
 	"slices"
 	"strings"
 	"sync"
@@ -82,7 +81,7 @@ func (d *disk) do(ctx context.Context, effect func() error) error {
 }
 
 // Manifest implements agent.Sites.
-func (d *disk) Manifest(ctx context.Context, _ *os.File, _, _ string) (agent.Manifest, error) {
+func (d *disk) Manifest(ctx context.Context, _ agent.Blob, _, _ string) (agent.Manifest, error) {
 	return agent.Manifest{Encoded: []byte("manifest"), Files: 1, Bytes: 1}, d.do(ctx, func() error {
 		if d.rng.IntN(30) == 0 && !d.calm {
 			return errs.New(errs.InvalidArchive, "the archive is damaged")
@@ -92,7 +91,7 @@ func (d *disk) Manifest(ctx context.Context, _ *os.File, _, _ string) (agent.Man
 }
 
 // EnsureRelease implements agent.Sites. It creates a partial release first, and recreates an incomplete one.
-func (d *disk) EnsureRelease(ctx context.Context, dep *fsm.Deployment, _, _ *os.File) error {
+func (d *disk) EnsureRelease(ctx context.Context, dep *fsm.Deployment, _, _ agent.Blob) error {
 	key := [2]string{dep.Project, dep.ID}
 	for _, complete := range []bool{false, true} {
 		if err := d.do(ctx, func() error {
@@ -108,7 +107,7 @@ func (d *disk) EnsureRelease(ctx context.Context, dep *fsm.Deployment, _, _ *os.
 }
 
 // RepairRelease implements agent.Sites.
-func (d *disk) RepairRelease(ctx context.Context, dep *fsm.Deployment, archive, manifest *os.File) error {
+func (d *disk) RepairRelease(ctx context.Context, dep *fsm.Deployment, archive, manifest agent.Blob) error {
 	return d.EnsureRelease(ctx, dep, archive, manifest)
 }
 
@@ -206,7 +205,7 @@ func (d *disk) Inspect(ctx context.Context, project, deployment string) (h inven
 }
 
 // Verify implements agent.Inspector.
-func (d *disk) Verify(ctx context.Context, dep *fsm.Deployment, _ *os.File, _ agent.Throttle) error {
+func (d *disk) Verify(ctx context.Context, dep *fsm.Deployment, _ agent.Blob, _ agent.Throttle) error {
 	return d.do(ctx, func() error {
 		if !d.releases[[2]string{dep.Project, dep.ID}] {
 			return errs.New(errs.NotFound, "release %s is not here", dep.ID)

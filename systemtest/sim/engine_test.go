@@ -4,7 +4,6 @@ import (
 	"context"
 	"io"
 	"maps"
-	"os"
 	"slices"
 	"strings"
 	"sync"
@@ -217,7 +216,7 @@ func (nodeEngine) ExpectedContainer(_ context.Context, d *fsm.Deployment) (inven
 type composeUploads struct{ uploads }
 
 // Inspect implements agent.Sources.
-func (u composeUploads) Inspect(ctx context.Context, _ *os.File, d *fsm.Deployment) (agent.Inspection, error) {
+func (u composeUploads) Inspect(ctx context.Context, _ agent.Blob, d *fsm.Deployment) (agent.Inspection, error) {
 	app, db, _ := strings.Cut(d.Source.Label, " ")
 	declare := func(context.Context, map[string]string, agent.Secrets, func(context.Context, io.Reader) (fsm.Held, error)) (agent.Declaration, error) {
 		return agent.Declaration{Services: shopServices(app, db)}, nil

@@ -6,7 +6,6 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"os"
 	"slices"
 
 	"kontiki/fsm"
@@ -26,7 +25,7 @@ var (
 type Store struct{ *static.Sites }
 
 // Manifest implements agent.Sites.
-func (s Store) Manifest(ctx context.Context, archive *os.File, format, root string) (agent.Manifest, error) {
+func (s Store) Manifest(ctx context.Context, archive agent.Blob, format, root string) (agent.Manifest, error) {
 	m, err := source.Build(ctx, archive, source.Format(format), source.DefaultLimits, root)
 	if err != nil {
 		return agent.Manifest{}, err
@@ -35,16 +34,16 @@ func (s Store) Manifest(ctx context.Context, archive *os.File, format, root stri
 }
 
 // EnsureRelease implements agent.Sites.
-func (s Store) EnsureRelease(ctx context.Context, d *fsm.Deployment, archive, manifest *os.File) error {
+func (s Store) EnsureRelease(ctx context.Context, d *fsm.Deployment, archive, manifest agent.Blob) error {
 	return extractRelease(ctx, d, archive, manifest, s.Sites.EnsureRelease)
 }
 
 // RepairRelease implements agent.Sites.
-func (s Store) RepairRelease(ctx context.Context, d *fsm.Deployment, archive, manifest *os.File) error {
+func (s Store) RepairRelease(ctx context.Context, d *fsm.Deployment, archive, manifest agent.Blob) error {
 	return extractRelease(ctx, d, archive, manifest, s.Sites.RepairRelease)
 }
 
-func extractRelease(ctx context.Context, d *fsm.Deployment, archive, manifest *os.File,
+func extractRelease(ctx context.Context, d *fsm.Deployment, archive, manifest agent.Blob,
 	ensure func(ctx context.Context, project, deployment string, m source.Manifest, extract func(dst string) error) error) error {
 	m, err := build.ReadManifest(manifest)
 	if err != nil {
@@ -92,7 +91,7 @@ func (s Store) Inspect(_ context.Context, project, deployment string) (inventory
 }
 
 // Verify implements agent.Inspector.
-func (s Store) Verify(ctx context.Context, d *fsm.Deployment, manifest *os.File, pace agent.Throttle) error {
+func (s Store) Verify(ctx context.Context, d *fsm.Deployment, manifest agent.Blob, pace agent.Throttle) error {
 	m, err := build.ReadManifest(manifest)
 	if err != nil {
 		return err

@@ -9,7 +9,6 @@ import (
 	"io"
 	"log/slog"
 	"net/http"
-	"os"
 	"slices"
 	"time"
 
@@ -103,7 +102,7 @@ func (b *Store) peers(digest string) []*fsm.Node {
 }
 
 // Open implements agent.Blobs.
-func (b *Store) Open(digest string) (*os.File, error) { return b.Local.Get(digest) }
+func (b *Store) Open(digest string) (agent.Blob, error) { return b.Local.Get(digest) }
 
 // Drop implements agent.Blobs. It refuses to remove a blob that was just stored: an upload is stored before its
 // deployment is committed, and may have the same content as an unused blob.

@@ -58,7 +58,7 @@ func mountedFiles(t *testing.T) func(*engine.Config) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	return func(c *engine.Config) { c.OpenBlob = func(string) (*os.File, error) { return os.Open(blob.Name()) } }
+	return func(c *engine.Config) { c.OpenBlob = func(string) (engine.Blob, error) { return os.Open(blob.Name()) } }
 }
 
 func TestComposeServiceGetsItsFilesAndDockersDefaults(t *testing.T) {
