@@ -1,10 +1,9 @@
 package api
 
 import (
-	"golang.org/x/net/idna"
-
 	"kontiki/errs"
 	"kontiki/fsm"
+	"kontiki/internal/base/input"
 )
 
 // CheckDomain is fsm.CheckDomain for user input. For an internationalised name, the hint suggests its Punycode form.
@@ -13,7 +12,7 @@ func CheckDomain(domain string) error {
 	if err == nil {
 		return nil
 	}
-	if ascii, bad := idna.Lookup.ToASCII(domain); bad == nil && ascii != domain && fsm.CheckDomain(ascii) == nil {
+	if ascii := input.Domain(domain); ascii != domain && fsm.CheckDomain(ascii) == nil {
 		return errs.From(err).WithHint("write it as %s", ascii)
 	}
 	return err

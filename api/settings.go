@@ -2,17 +2,16 @@ package api
 
 import (
 	"bytes"
-	"cmp"
 	"encoding/json"
 	"fmt"
 	"reflect"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
 	"kontiki/errs"
 	"kontiki/fsm"
+	"kontiki/internal/base/input"
 )
 
 // SettingGroup is a group of related settings.
@@ -57,7 +56,7 @@ var SettingGroups = []SettingGroup{
 		{"wanted_idle", "idle time after which an on-demand container stops"},
 		{"sources.local", "true: allow deploying from git repositories on a node's local disk"},
 		{"sources.private", "true: allow git servers at loopback and private addresses"},
-		{"sources.limit", "maximum size of a git clone in bytes"},
+		{"sources.limit", "maximum size of a git clone, such as 2GiB"},
 	}},
 	{"limits", "Deployment timeouts", append(append([]Setting{
 		{"stuck", "time without progress after which a deployment counts as stuck"},
@@ -248,38 +247,57 @@ func (x Setting) Unset() bool {
 
 // value converts text to the setting's JSON value.
 func (x Setting) value(text string) (any, error) {
-	bad := func(hint, format string, args ...any) (any, error) {
-		return nil, errs.New(errs.Invalid, format, args...).WithField(x.Name).WithHint("%s", hint)
-	}
-	kind := x.Kind()
+	kind, trimmed := x.Kind(), input.Trim(text)
 	switch {
-	case text == "" && x.OfPhase():
+	case trimmed == "" && x.OfPhase():
 		return nil, nil
-	case text == "" && x.Unset():
+	case trimmed == "" && x.Unset():
 		return map[Kind]any{KindText: "", KindNumber: 0, KindDuration: "0s", KindSwitch: false}[kind], nil
+	case x.Name == "acme_ca": // PEM keeps its final newline
+		return text, nil
 	}
-	switch kind {
-	case KindDuration:
-		if _, err := time.ParseDuration(text); err == nil {
-			return text, nil
-		}
-		if _, err := strconv.ParseUint(text, 10, 64); err == nil {
-			return bad(fmt.Sprintf("write %ss or %sm", text, text), "%s=%s has no unit", x.Name, text)
-		}
-		return bad("use the units h, m or s, such as 30s or 1h30m", "%s: %q is not a duration", x.Name, errs.Clip(text))
-	case KindNumber:
-		n, err := strconv.ParseInt(text, 10, 64)
-		if err != nil {
-			return bad("use digits only, such as "+x.Name+"="+cmp.Or(x.Default(), "8443"), "%s takes a whole number, not %q", x.Name, errs.Clip(text))
-		}
-		return n, nil
-	case KindSwitch:
-		if text != "true" && text != "false" {
-			return bad("write "+x.Name+"=true or "+x.Name+"=false", "%s must be true or false, not %q", x.Name, errs.Clip(text))
-		}
-		return text == "true", nil
-	case KindList:
-		return strings.FieldsFunc(text, func(r rune) bool { return r == ',' || r == ' ' }), nil
+	value, err := x.parse(trimmed)
+	if err != nil {
+		e := errs.From(err)
+		return nil, errs.New(errs.Invalid, "%s: %s", x.Name, e.Message).WithField(x.Name).WithHint("%s", e.Hint)
 	}
-	return text, nil
+	return value, nil
+}
+
+func (x Setting) parse(text string) (any, error) {
+	switch kind := x.Kind(); {
+	case kind == KindDuration:
+		d, err := input.Duration(text)
+		return d.String(), err
+	case kind == KindSwitch:
+		return input.Bool(text)
+	case kind == KindList:
+		return input.List(text), nil
+	case x.Name == "sources.limit", strings.HasSuffix(x.Name, "_bytes"):
+		return input.Size(text)
+	case x.Name == "alerts.disk_low", x.Name == "alerts.disk_full":
+		return input.Int(strings.TrimSuffix(text, "%"))
+	case kind == KindNumber:
+		return input.Int(text)
+	}
+	return x.normalize(text), nil
+}
+
+// normalize converts the value of a text setting to the form that the cluster stores.
+func (x Setting) normalize(text string) string {
+	switch x.Name {
+	case "base_domain", "api_domain":
+		return input.Domain(text)
+	case "queue", "mail_server", "resolver":
+		return input.Keyword(text)
+	case "on_demand":
+		if on, err := input.Bool(text); err == nil {
+			return map[bool]string{true: "on", false: "off"}[on]
+		}
+	case "backup_at":
+		if at, err := time.Parse("15:04", text); err == nil {
+			return at.Format("15:04")
+		}
+	}
+	return text
 }

@@ -71,7 +71,7 @@ func TestEverySettingIsExplainedAndCanBeTyped(t *testing.T) {
 }
 
 func TestSettingErrorsNameTheExpectedValue(t *testing.T) {
-	for name, texts := range map[string][]string{"keep": {"", "x", "1.5"}, "node_lost": {"", "5", "soon"}, "sources.local": {"", "yes"}, "alerts.hold": {"5"}, "https_port": {"http"}} {
+	for name, texts := range map[string][]string{"keep": {"", "x", "1.5"}, "node_lost": {"", "5", "soon"}, "sources.local": {"", "maybe"}, "alerts.hold": {"5"}, "https_port": {"http"}} {
 		x, _ := api.SettingNamed(name)
 		for _, text := range texts {
 			changes := map[string]any{}

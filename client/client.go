@@ -22,6 +22,8 @@ import (
 	"time"
 
 	"kontiki/errs"
+	"kontiki/fsm"
+	"kontiki/internal/base/input"
 )
 
 // Config configures a Client.
@@ -55,9 +57,13 @@ type Client struct {
 
 // New returns a Client without connecting. Its errors have the code errs.Invalid.
 func New(cfg Config) (*Client, error) {
-	c := &Client{token: cfg.Token, http: cfg.HTTPClient, patience: cfg.Patience, idle: cfg.Idle}
+	c := &Client{token: input.Trim(cfg.Token), http: cfg.HTTPClient, patience: cfg.Patience, idle: cfg.Idle}
+	if !fsm.Printable(c.token) {
+		return nil, errs.New(errs.Invalid, "the token contains a line break or another control character").WithField("token").
+			WithHint("specify only the token, on one line")
+	}
 	for _, a := range cfg.Addresses {
-		u, err := parseAddress(a)
+		u, err := parseAddress(input.Trim(a))
 		if err != nil {
 			return nil, err
 		}

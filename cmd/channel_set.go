@@ -10,6 +10,7 @@ import (
 	"kontiki/api"
 	"kontiki/errs"
 	"kontiki/fsm"
+	"kontiki/internal/base/input"
 )
 
 // envChannelURL is the environment variable that provides a channel's URL without a file or prompt.
@@ -100,7 +101,7 @@ func (k *channelSetCmd) target(name string) (err error) {
 	if given > 1 {
 		return usage("kontiki channel set "+name+" --email ops@example.org", "a channel has one destination: specify only one of --email, --webhook, --webhook-file and --chat-file")
 	}
-	env := k.app.Getenv(envChannelURL)
+	env := input.Trim(k.app.Getenv(envChannelURL))
 	switch {
 	case len(k.in.To) > 0:
 		k.in.Kind = fsm.ChannelEmail

@@ -10,7 +10,7 @@ import (
 
 	"kontiki/api"
 	"kontiki/client"
-	"kontiki/internal/config"
+	"kontiki/internal/base/input"
 	"kontiki/internal/config/contexts"
 )
 
@@ -44,10 +44,11 @@ func (a *app) resolveStored() (contexts.Context, error) {
 	x := a.access
 	x.Roots = a.Roots
 	if len(x.Servers) == 0 {
-		x.Servers = config.SplitList(cmp.Or(a.Getenv("KONTIKI_SERVER"), strings.Join(slices.Concat(stored.Servers, stored.Nodes), ","), localServer))
+		x.Servers = input.List(cmp.Or(a.Getenv("KONTIKI_SERVER"), strings.Join(slices.Concat(stored.Servers, stored.Nodes), ","), localServer))
 	}
 	x.Token = cmp.Or(x.Token, a.Getenv("KONTIKI_TOKEN"), stored.Token)
 	x.CA = cmp.Or(x.CA, a.Getenv("KONTIKI_CA"), stored.CA)
+	x = x.Normalized()
 	x.OnNewCA = func(ca string) { a.contexts().ReplaceCA(x.CA, ca) }
 	return x, nil
 }

@@ -79,6 +79,7 @@ func runContextSet(ctx context.Context, a *app, tokenFile string) (err error) {
 		if a.access.Token, err = a.secret(tokenFile, "API token", false); err != nil {
 			return err
 		}
+		a.access = a.access.Normalized()
 	}
 	if len(a.access.Servers) == 0 && a.access.Token == "" && a.access.CA == "" {
 		return usage("kontiki context set --server https://… --ca … --token-file -", "one of --server, --token and --ca is required")

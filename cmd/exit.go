@@ -75,9 +75,7 @@ func usageError(err error, root *cobra.Command, args []string) error {
 		at = c
 	}
 	message := strings.TrimRight(strings.ReplaceAll(err.Error(), "\n\n", "\n"), "\n")
-	if before, _, ok := strings.Cut(message, "strconv.ParseBool: "); ok {
-		message = before + "expected true or false"
-	} else if before, _, ok := strings.Cut(message, "strconv.Parse"); ok {
+	if before, _, ok := strings.Cut(message, "strconv.Parse"); ok {
 		message = before + "not a valid number"
 	}
 	return usage(at.CommandPath()+" --help", "%s", message)

@@ -7,6 +7,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"kontiki/internal/base/input"
 	"kontiki/internal/config/contexts"
 	"kontiki/node"
 )
@@ -62,7 +63,7 @@ func (i *initCmd) run(ctx context.Context) error {
 		return err
 	}
 	owner := i.node.Owner()
-	created, err := node.Init(ctx, node.InitOptions{Config: cfg, NodeID: i.node.Text("node"), BaseDomain: i.baseDomain})
+	created, err := node.Init(ctx, node.InitOptions{Config: cfg, NodeID: i.node.Text("node"), BaseDomain: input.Domain(i.baseDomain)})
 	if err != nil {
 		return configError(err)
 	}

@@ -3,10 +3,10 @@ package cmd
 import (
 	"cmp"
 	"context"
-	"strings"
 
 	"github.com/spf13/cobra"
 
+	"kontiki/internal/base/input"
 	"kontiki/node"
 )
 
@@ -66,9 +66,9 @@ func (j *joinCmd) run(ctx context.Context, server string) error {
 func (j *joinCmd) token() (string, error) {
 	if j.tokenFile != "" {
 		text, err := j.app.secret(j.tokenFile, "join token", false)
-		return strings.TrimSpace(text), err
+		return input.Trim(text), err
 	}
-	if token := cmp.Or(j.app.access.Token, j.app.Getenv("KONTIKI_JOIN_TOKEN")); token != "" {
+	if token := input.Trim(cmp.Or(j.app.access.Token, j.app.Getenv("KONTIKI_JOIN_TOKEN"))); token != "" {
 		return token, nil
 	}
 	return "", usage("create one on the cluster with kontiki token join, and pass it with --token-file", "a join token is required")

@@ -108,7 +108,7 @@ nodes form a Raft group: if one fails, the others continue.
 			if err := checkNameArgument(c, args); err != nil {
 				return err
 			}
-			a.started = true
+			a.started, a.access = true, a.access.Normalized()
 			return nil
 		},
 		CompletionOptions: cobra.CompletionOptions{DisableDefaultCmd: true},
@@ -125,6 +125,7 @@ nodes form a Raft group: if one fails, the others continue.
 	addTo(root, "node", newInit(a), newJoin(a), newRestore(a), newRecover(a), newServer(a), newServe(a), newVolumeData(a), newNetwork(a), newDemo(a))
 	root.AddCommand(newVersion(a), newCompletion(), newManual(), newExitCodes(), newRoles())
 	a.addConventions(root)
+	acceptCommonValues(root)
 	root.SetHelpCommandGroupID("")
 	root.SetHelpFunc(showHelp)
 	return root

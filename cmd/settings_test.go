@@ -42,13 +42,13 @@ func TestDurationSettingsRequireAUnit(t *testing.T) {
 	if _, err := settingChanges([]string{"node_lost=soon"}); exitCode(err) != ExitUsage {
 		t.Error(err)
 	}
-	if changes, err := settingChanges([]string{"keep_logs=0"}); err != nil || changes["keep_logs"] != "0" {
+	if changes, err := settingChanges([]string{"keep_logs=0"}); err != nil || changes["keep_logs"] != "0s" {
 		t.Errorf("%v, %v", changes, err)
 	}
 }
 
 func TestSettingOfTheWrongTypeIsRejectedWithAHint(t *testing.T) {
-	for arg, want := range map[string]string{"keep=abc": "keep takes a whole number", "keep=": "such as keep=", "keep=1.5": "whole number", "sources.local=yes": "write sources.local=true or sources.local=false"} {
+	for arg, want := range map[string]string{"keep=abc": `keep: "abc" is not a whole number`, "keep=": "whole number", "keep=1.5": "whole number", "sources.local=maybe": "write true or false"} {
 		if _, err := settingChanges([]string{arg}); exitCode(err) != ExitFailed || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: %v", arg, err)
 		}

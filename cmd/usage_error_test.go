@@ -7,8 +7,8 @@ import (
 
 func TestUsageErrorsExplainTheMistake(t *testing.T) {
 	for args, want := range map[string]string{
-		"version --json=yes": "flag: expected true or false\n",
-		"audit --limit=many": "flag: not a valid number\n",
+		"version --json=maybe": "write true or false\n",
+		"audit --limit=many":   "flag: not a valid number\n",
 	} {
 		if code, out, problems := (cmdline{args: strings.Fields(args)}).run(t); code != ExitUsage || !strings.Contains(out+problems, want) {
 			t.Errorf("%s: exit code %d, want %q in:\n%s%s", args, code, want, out, problems)

@@ -12,7 +12,7 @@ import (
 	"kontiki/api"
 	"kontiki/client"
 	"kontiki/fsm"
-	"kontiki/internal/config"
+	"kontiki/internal/base/input"
 )
 
 func newUser(a *app) *cobra.Command {
@@ -78,7 +78,7 @@ func (r *roleFlags) grants() ([]fsm.Grant, error) {
 	open := 0
 	for _, text := range r.roles {
 		role, projects, some := strings.Cut(text, ":")
-		g := fsm.Grant{Role: fsm.UserRole(role), Projects: config.SplitList(projects)}
+		g := fsm.Grant{Role: fsm.UserRole(role), Projects: input.List(projects)}
 		if !slices.Contains(fsm.UserRoles, g.Role) || some && len(g.Projects) == 0 {
 			return nil, usage("use viewer, deployer, operator or admin, optionally with projects: deployer:shop,docs", "--role is %q", text)
 		}

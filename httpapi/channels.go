@@ -13,6 +13,7 @@ import (
 	"kontiki/api"
 	"kontiki/errs"
 	"kontiki/fsm"
+	"kontiki/internal/base/input"
 )
 
 // Channels validates and tests notification channels.
@@ -95,6 +96,7 @@ func (s *server) putChannel(c *call) error {
 	if err := c.decodeJSON(&in); err != nil {
 		return err
 	}
+	in.URL, in.SigningKey, in.To = input.Trim(in.URL), input.Trim(in.SigningKey), input.List(strings.Join(in.To, ","))
 	name := c.Param("name")
 	if err := checkName("name", "channel", name); err != nil {
 		return err

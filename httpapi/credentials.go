@@ -9,6 +9,7 @@ import (
 	"kontiki/api"
 	"kontiki/errs"
 	"kontiki/fsm"
+	"kontiki/internal/base/input"
 )
 
 var credentialKinds = []fsm.CredentialKind{fsm.CredentialRegistry, fsm.CredentialGit, fsm.CredentialSSH, fsm.CredentialACME, fsm.CredentialRFC2136, fsm.CredentialSMTP, fsm.CredentialS3}
@@ -53,6 +54,10 @@ func (s *server) putCredential(c *call) error {
 		return err
 	}
 	name := c.Param("name")
+	in.Server, in.Username = input.Domain(in.Server), input.Trim(in.Username)
+	if in.Kind == fsm.CredentialS3 { // unlike a password, a secret key cannot contain spaces
+		in.Secret = input.Trim(in.Secret)
+	}
 	if err := checkCredential(name, in); err != nil {
 		return err
 	}

@@ -194,6 +194,7 @@ func (c *call) noQuery() error {
 // resolve sets the command's spec: the request's settings applied over the defaults or the inherited settings. It does not
 // set variables.
 func (s *server) resolve(c *call, r *request, field string) (inheritance, error) {
+	r.Spec.Normalize()
 	base, err := s.inherited(c, r.Deploy)
 	if err == nil {
 		r.cmd.Spec, err = checkSpec(field, r.Spec, base.spec)

@@ -206,7 +206,7 @@ func TestBadSourcesAreRefusedAtTheDoor(t *testing.T) {
 		{"env value too long", image(`"env":{"A":"` + strings.Repeat("x", 32<<10+1) + `"}`), errs.Invalid, "spec.env.A", "32768"},
 		{"env value with a zero byte", image(`"env":{"A":"` + canary + `\u0000"}`), errs.Invalid, "spec.env.A", "NUL byte"},
 		{"env value that is a number", image(`"env":{"A":1}`), errs.InvalidJSON, "spec.env", "string"},
-		{"health path", image(`"health":{"path":"healthz"}`), errs.Invalid, "spec.health.path", "slash"},
+		{"health path", image(`"health":{"path":"http://localhost/healthz"}`), errs.Invalid, "spec.health.path", "slash"},
 		{"zero timeout", image(`"health":{"timeout":"0s"}`), errs.Invalid, "spec.health", "above zero"},
 		{"zero interval", image(`"health":{"interval":"0s"}`), errs.Invalid, "spec.health", "above zero"},
 		{"zero retries", image(`"health":{"retries":0}`), errs.Invalid, "spec.health", "above zero"},

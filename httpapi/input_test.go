@@ -123,7 +123,7 @@ func TestBadInputIsRefusedAtTheDoor(t *testing.T) {
 		{"no archive", "POST", deploys, "hello", gzip, errs.InvalidArchive, "", "not an archive"},
 		{"unknown project", "POST", "/api/projects/nobody/deployments", "x", gzip, errs.NotFound, "", "create=true"},
 		{"replicas", "POST", deploys + "?replicas=0", "x", gzip, errs.Invalid, "replicas", "1 to 1000"},
-		{"health path", "POST", deploys + "?health_path=x", "x", gzip, errs.Invalid, "health.path", "slash"},
+		{"health path", "POST", deploys + "?health_path=http://x", "x", gzip, errs.Invalid, "health.path", "slash"},
 		{"zero timeout", "POST", deploys + "?health_timeout=0s", "x", gzip, errs.Invalid, "health_timeout", "30s"},
 		{"health interval", "POST", deploys + "?health_interval=x", "x", gzip, errs.Invalid, "health_interval", "30s"},
 		{"start period", "POST", deploys + "?health_start_period=-1s", "x", gzip, errs.Invalid, "health_start_period", "30s"},

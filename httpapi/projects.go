@@ -7,6 +7,7 @@ import (
 	"kontiki/api"
 	"kontiki/errs"
 	"kontiki/fsm"
+	"kontiki/internal/base/input"
 )
 
 func notFound(what, name string) *errs.Error { return fsm.NotFound(what, name) }
@@ -82,7 +83,7 @@ func (s *server) createProject(c *call) error {
 	if err := fsm.CheckMetadata(in.Metadata); err != nil {
 		return err
 	}
-	if err := checkDomains(in.Domains); err != nil {
+	if err := normalizeDomains(in.Domains); err != nil {
 		return err
 	}
 	if _, err := s.propose(c, fsm.ProjectCreate{Name: in.Name, Domains: in.Domains, Metadata: in.Metadata}, c.doc); err != nil {
@@ -100,9 +101,11 @@ func checkName(field, what, name string) error {
 	return nil
 }
 
-func checkDomains(domains []string) error {
-	for _, d := range domains {
-		if err := api.CheckDomain(d); err != nil {
+// normalizeDomains normalizes the domains in place and validates them.
+func normalizeDomains(domains []string) error {
+	for i := range domains {
+		domains[i] = input.Domain(domains[i])
+		if err := api.CheckDomain(domains[i]); err != nil {
 			return err
 		}
 	}
@@ -129,7 +132,7 @@ func (s *server) updateProject(c *call) error {
 		return err
 	}
 	if in.Domains != nil {
-		if err := checkDomains(*in.Domains); err != nil {
+		if err := normalizeDomains(*in.Domains); err != nil {
 			return err
 		}
 	}

@@ -9,6 +9,7 @@ import (
 
 	"kontiki/errs"
 	"kontiki/fsm"
+	"kontiki/internal/base/input"
 )
 
 // params holds the query parameters. Each may appear only once.
@@ -88,7 +89,7 @@ func (p params) duration(name string, def fsm.Millis) (fsm.Millis, error) {
 	if !ok {
 		return def, nil
 	}
-	d, err := time.ParseDuration(s)
+	d, err := input.Duration(s)
 	if err != nil || d < time.Millisecond {
 		return 0, errs.New(errs.Invalid, "invalid %s %q", name, errs.Clip(s)).WithField(name).WithHint("use a duration such as 30s")
 	}

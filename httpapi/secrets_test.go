@@ -183,7 +183,7 @@ func TestBadSecretsAreRefusedAtTheDoor(t *testing.T) {
 		{"name to remove", "PATCH", "/api/projects/app/env", `{"unset":["-"]}`, errs.Invalid, "unset"},
 		{"credential's name", "PUT", "/api/credentials/A%20b", credential(""), errs.Invalid, "name"},
 		{"credential's kind", "PUT", "/api/credentials/hub", `{"kind":"ftp","server":"r.example.org","secret":"` + canary + `"}`, errs.Invalid, "kind"},
-		{"credential's server", "PUT", "/api/credentials/hub", `{"kind":"git","server":"https://r.example.org","secret":"` + canary + `"}`, errs.Invalid, "server"},
+		{"credential's server", "PUT", "/api/credentials/hub", `{"kind":"git","server":"https://r.example.org/team","secret":"` + canary + `"}`, errs.Invalid, "server"},
 		{"no server", "PUT", "/api/credentials/hub", `{"kind":"git","secret":"` + canary + `"}`, errs.Invalid, "server"},
 		{"no secret", "PUT", "/api/credentials/hub", `{"kind":"git","server":"r.example.org"}`, errs.Invalid, "secret"},
 		{"long secret", "PUT", "/api/credentials/hub", `{"kind":"git","server":"r.example.org","secret":"` + strings.Repeat("x", 16<<10+1) + `"}`, errs.Invalid, "secret"},

@@ -9,6 +9,7 @@ import (
 	"kontiki/api"
 	"kontiki/errs"
 	"kontiki/fsm"
+	"kontiki/internal/base/input"
 )
 
 // decoder reads the merged keys into a Project.
@@ -138,8 +139,12 @@ func domains(d *decoder, it *item) error {
 	if err != nil {
 		return err
 	}
-	for _, one := range all {
-		if err := api.CheckDomain(one); err != nil {
+	if it.form == scalar && input.Trim(all[0]) != "" {
+		all = input.List(all[0])
+	}
+	for i := range all {
+		all[i] = input.Domain(all[i])
+		if err := api.CheckDomain(all[i]); err != nil {
 			return err
 		}
 	}

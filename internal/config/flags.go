@@ -56,6 +56,7 @@ func (f Flag) Put(p *Project, texts ...string) error {
 		it = it.items[0]
 	}
 	err := f.set(&decoder{p: p, flag: true}, it)
+	p.Spec.Normalize()
 	var e *errs.Error
 	if errors.As(err, &e) {
 		return invalid(e.Hint, "--%s: %s", f.Name, e.Message)

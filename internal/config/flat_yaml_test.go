@@ -69,12 +69,12 @@ func TestFlatRoundTrip(t *testing.T) {
 }
 
 func TestParseSize(t *testing.T) {
-	for text, want := range map[string]int64{"1": 1, "1048576": 1 << 20, "512MiB": 512 << 20, "2 GB": 2e9, "3kB": 3000, "1024GiB": 1 << 40} {
+	for text, want := range map[string]int64{"1": 1, "1048576": 1 << 20, "512MiB": 512 << 20, "2 GB": 2e9, "3kB": 3000, "1.5GiB": 3 << 29, "1024GiB": 1 << 40} {
 		if got, err := ParseSize(text); err != nil || got != want {
 			t.Errorf("%q is %d, %v; want %d", text, got, err, want)
 		}
 	}
-	for _, text := range []string{"", "0", "-1", "MiB", "1.5GiB", "1 PiB", "1025GiB", "9999999999999999999", "5x"} {
+	for _, text := range []string{"", "0", "-1", "MiB", "1,5GiB", "1 PiB", "1025GiB", "9999999999999999999", "5x"} {
 		if got, err := ParseSize(text); err == nil {
 			t.Errorf("%q is taken as %d", text, got)
 		}

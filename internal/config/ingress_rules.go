@@ -7,15 +7,13 @@ import (
 	"strings"
 
 	"kontiki/fsm"
+	"kontiki/internal/base/input"
 )
 
 // parseHTTPS parses the value of the https key. It accepts true and false, which some editors write for on and off.
 func parseHTTPS(s string) (fsm.HTTPSMode, error) {
-	switch s {
-	case "true":
-		return fsm.HTTPSOn, nil
-	case "false":
-		return fsm.HTTPSOff, nil
+	if on, err := input.Bool(s); err == nil {
+		return map[bool]fsm.HTTPSMode{true: fsm.HTTPSOn, false: fsm.HTTPSOff}[on], nil
 	}
 	return oneOf(fsm.HTTPSOn, fsm.HTTPSOff, fsm.HTTPSOnly)(s)
 }
@@ -58,7 +56,7 @@ func (d *decoder) warnAboutHosts(all []fsm.Redirect) {
 	domains := d.p.Spec.Domains
 	for _, r := range all {
 		host, _, _ := strings.Cut(r.From, "/")
-		if host != "" && len(domains) > 0 && !slices.Contains(domains, host) && !strings.HasPrefix(host, d.p.Name+".") {
+		if host != "" && len(domains) > 0 && !slices.Contains(domains, input.Domain(host)) && !strings.HasPrefix(host, d.p.Name+".") {
 			d.warn(fmt.Sprintf("the redirect from %s works only if that host is routed to the project: add %s to domains", r.From, host))
 		}
 	}

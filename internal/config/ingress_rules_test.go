@@ -67,7 +67,7 @@ environments:
 func TestBadRulesNameFileLineAndKey(t *testing.T) {
 	for _, tt := range []struct{ content, want, hint string }{
 		{"https: maybe", ":1:https: \"maybe\" is not one of on, off, only", "one of these"},
-		{"hsts: 1y", ":1:hsts: \"1y\" is not a duration", "30s"},
+		{"hsts: long", ":1:hsts: \"long\" is not a duration", "30s"},
 		{"https: off\nhsts: 1h", ":2:hsts: hsts requires https", "one of the two"},
 		{"redirects: /a", ":1:redirects: is a single value", "from: to"},
 		{"redirects: [/a]", ":1:redirects: a redirect is a single value", "{from"},
@@ -90,10 +90,10 @@ func TestBadRulesNameFileLineAndKey(t *testing.T) {
 		{"access: {users: {}, networks: []}", ":1:access: names neither", "remove access"},
 		{"access: {networks: [home]}", ":1:access.networks: invalid network \"home\"", "10.0.0.0/8"},
 		{"limits: {body: 0}", ":1:limits.body: \"0\" is not a size", "MiB"},
-		{"domains: gültig.example.org", ":1:domains: \"gültig.example.org\" is not a valid domain", "xn--gltig-kva.example.org"},
+		{"domains: example.org/shop", ":1:domains: \"example.org/shop\" is not a valid domain", "host name"},
 		{"protocol: h3", ":1:protocol: \"h3\" is not one of http1, h2c", "one of these"},
 		{"basic_auth: {}", ":1:basic_auth: unknown key", "access.users"},
-		{"not_found: 404.html", ":1:not_found:", "/errors/404.html"},
+		{"not_found: https://example.org/404.html", ":1:not_found:", "/errors/404.html"},
 	} {
 		_, err := ReadProject([]byte(tt.content), here("", nil))
 		if e := errs.From(err); err == nil || e.Code != errs.Invalid || !strings.Contains(e.Message, tt.want) || !strings.Contains(e.Hint, tt.hint) || strings.Contains(err.Error(), "hunter2") {

@@ -6,6 +6,7 @@ import (
 
 	"kontiki/api"
 	"kontiki/fsm"
+	"kontiki/internal/base/input"
 )
 
 // key describes one key of the project file and how to decode it. The key table is the single source of truth: any
@@ -63,7 +64,7 @@ func versionKeys() []key {
 			set:  value(parseReplicas, func(p *Project, v fsm.Replicas) { p.Spec.Replicas = &v })},
 		{name: "port", form: "number", doc: "Port that the container listens on. Default: the one that its image exposes.",
 			flag: Flag{Name: "port", Form: Number, Help: "`port` that the container listens on (default the one that its image exposes)"},
-			set:  value(parseInt, func(p *Project, v int) { p.Spec.Port = &v })},
+			set:  value(input.Int, func(p *Project, v int) { p.Spec.Port = &v })},
 		{name: "command", form: "list or text", doc: "Command of the container, instead of the image's own.",
 			set: words(func(p *Project, v []string) { p.Spec.Command = v })},
 		{name: "release", form: "list or text", doc: "Command that runs once in the new image before its containers start, such as a database migration. If it fails, the deployment fails. Rollbacks and previews skip it.",
@@ -96,15 +97,15 @@ func versionKeys() []key {
 		{name: "user", form: "text", doc: "User that the container runs as, instead of the image's own: a name or a number, optionally with :group.",
 			set: value(text, func(p *Project, v string) { runs(p).User = &v })},
 		{name: "init", form: "true or false", doc: "Run an init process in the container. It forwards signals and reaps zombie processes.",
-			set: value(parseBool, func(p *Project, v bool) { runs(p).Init = &v })},
+			set: value(input.Bool, func(p *Project, v bool) { runs(p).Init = &v })},
 		{name: "read_only", form: "true or false", doc: "Make the container's file system read-only. Volumes and tmpfs stay writable.",
-			set: value(parseBool, func(p *Project, v bool) { runs(p).ReadOnly = &v })},
+			set: value(input.Bool, func(p *Project, v bool) { runs(p).ReadOnly = &v })},
 		{name: "tmpfs", form: "list or text", doc: "Paths in the container that are kept in memory, such as /tmp.",
 			set: texts(func(p *Project, v []string) { runs(p).Tmpfs = v })},
 		{name: "shm_size", form: "size", doc: "Size of /dev/shm. Default 64MiB.", set: value(ParseSize, func(p *Project, v int64) { runs(p).ShmSize = &v })},
 		{name: "ulimits", form: "name: number, or soft:hard", doc: "Limits of each process, such as nofile: 65536.", set: ulimits},
 		{name: "overlap", form: "true or false", doc: "Let the old and the new container run at the same time, although they share volumes.",
-			set: value(parseBool, func(p *Project, v bool) { p.Spec.Overlap = &v })},
+			set: value(input.Bool, func(p *Project, v bool) { p.Spec.Overlap = &v })},
 		{name: "network", form: "keys", doc: "The project's private network, its links to other projects, and published ports.", keys: networkKeys()},
 		{name: "build", form: "keys", doc: "How the source is built into an image or a site.", keys: buildKeys()},
 		{name: "rollback_window", form: "duration", doc: "Roll back automatically if the deployment becomes unhealthy within this time after going live. Default: never.",
@@ -118,14 +119,14 @@ func edgeKeys() []key {
 	return []key{
 		{name: "https", form: "on, off or only", example: "https: only", doc: "How plain HTTP requests are handled. on (the default): redirected to HTTPS once the host has a certificate. off: served, and no certificate is requested. only: content is never served over HTTP.",
 			set: value(parseHTTPS, func(p *Project, v fsm.HTTPSMode) { edge(p).HTTPS = &v })},
-		{name: "hsts", form: "duration", example: "hsts: 8760h", doc: "How long browsers use only HTTPS after a visit, such as 8760h (one year). It cannot be revoked in browsers that have seen it. Default: no HSTS header.",
+		{name: "hsts", form: "duration", example: "hsts: 365d", doc: "How long browsers use only HTTPS after a visit, such as 365d. It cannot be revoked in browsers that have seen it. Default: no HSTS header.",
 			set: value(parseDuration, func(p *Project, v fsm.Millis) { edge(p).HSTS = &v })},
 		{name: "redirects", form: "from: to, or a list of {from, to, status}", example: "redirects: {www.example.org: https://example.org, /old/*: /new/:splat}", doc: "Redirects; the first match applies. from is a path, a host, or a host and path; hosts must be in domains. A path may end in *, and :splat in to is replaced with what * matched. " +
 			"The query string is kept. A redirect from a host to a host without a path also keeps the path. Default status 308.", set: redirects},
 		{name: "headers", form: "path: {Name: value}, or Name: value", example: "headers: {/assets/*: {Cache-Control: \"public, max-age=86400\"}}", doc: "Response headers by path, which may end in *; headers without a path apply to all. An empty value (\"\") removes the header. Errors and redirects keep their own Cache-Control.", set: headers},
 		{name: "spa", form: "true or false", example: "spa: true", doc: "For a site that is a single-page application: unknown paths without a file extension get index.html with status 200.",
 			flag: Flag{Name: "spa", Form: Switch, Help: "the site is a single-page application: unknown paths without a file extension get index.html"},
-			set:  value(parseBool, func(p *Project, v bool) { edge(p).SPA = &v })},
+			set:  value(input.Bool, func(p *Project, v bool) { edge(p).SPA = &v })},
 		{name: "not_found", form: "text", example: "not_found: /errors/404.html", doc: "Path of the site's 404 page. Default /404.html.",
 			set: value(text, func(p *Project, v string) { edge(p).NotFound = &v })},
 		{name: "access", form: "keys", example: "access: {networks: [10.0.0.0/8]}", doc: "Restricts the project, its previews and its old deployments to users with a password and to clients in the networks. Default: public.", keys: []key{
@@ -178,10 +179,10 @@ func gitKeys() []key {
 			set:  value(text, func(p *Project, v string) { git(p).Credential = v })},
 		{name: "submodules", form: "true or false", doc: "Clone submodules too.",
 			flag: Flag{Name: "submodules", Form: Switch, Help: "for --git: clone its submodules too"},
-			set:  value(parseBool, func(p *Project, v bool) { git(p).Submodules = v })},
+			set:  value(input.Bool, func(p *Project, v bool) { git(p).Submodules = v })},
 		{name: "lfs", form: "true or false", doc: "Fetch the files in git LFS too.",
 			flag: Flag{Name: "lfs", Form: Switch, Help: "for --git: fetch its LFS files too"},
-			set:  value(parseBool, func(p *Project, v bool) { git(p).LFS = v })},
+			set:  value(input.Bool, func(p *Project, v bool) { git(p).LFS = v })},
 	}
 }
 
@@ -206,7 +207,7 @@ func healthKeys() []key {
 			set:  value(parseDuration, func(p *Project, v fsm.Millis) { health(p).Timeout = &v })},
 		{name: "retries", form: "number", doc: "Number of consecutive failed checks before the container is unhealthy. Default 3.",
 			flag: Flag{Name: "health-retries", Form: Number, Help: "number of consecutive failed checks before the container is unhealthy (default 3)"},
-			set:  value(parseInt, func(p *Project, v int) { health(p).Retries = &v })},
+			set:  value(input.Int, func(p *Project, v int) { health(p).Retries = &v })},
 		{name: "start_period", form: "duration", doc: "Time after startup during which failed checks are ignored. Default 40s.",
 			flag: Flag{Name: "health-start-period", Form: Duration, Help: "time after startup during which failed checks are ignored (default 40s)"},
 			set:  value(parseDuration, func(p *Project, v fsm.Millis) { health(p).StartPeriod = &v })},
@@ -218,7 +219,7 @@ func resourceKeys() []key {
 	return []key{
 		{name: "memory", form: "size", doc: "Memory, such as 512MiB.", set: value(ParseSize, func(p *Project, v int64) { resources(p).Memory = v })},
 		{name: "cpus", form: "number", doc: "Number of cores, such as 1.5.", set: value(parseCPUs, func(p *Project, v int64) { resources(p).MilliCPU = v })},
-		{name: "pids", form: "number", doc: "Number of processes and threads.", set: value(parseInt, func(p *Project, v int) { resources(p).Pids = int64(v) })},
+		{name: "pids", form: "number", doc: "Number of processes and threads.", set: value(input.Int, func(p *Project, v int) { resources(p).Pids = int64(v) })},
 	}
 }
 
@@ -229,7 +230,7 @@ func buildKeys() []key {
 			set: value(text, func(p *Project, v string) { build(p).Dockerfile = v })},
 		{name: "target", form: "text", doc: "Stage of the Dockerfile to build.", set: value(text, func(p *Project, v string) { build(p).Target = v })},
 		{name: "args", form: "name: value, or a list of NAME=VALUE", doc: "Build arguments. Do not use them for secrets: they are visible in the image.", set: arguments},
-		{name: "no_cache", form: "true or false", doc: "Build without the cache.", set: value(parseBool, func(p *Project, v bool) { build(p).NoCache = v })},
+		{name: "no_cache", form: "true or false", doc: "Build without the cache.", set: value(input.Bool, func(p *Project, v bool) { build(p).NoCache = v })},
 		{name: "credential", form: "text", doc: "Name of the stored credential for the registry of private base images. If a node reads this file, you must name the credential with --build-credential too.",
 			flag: Flag{Name: "build-credential", Help: "name of the stored `credential` for the registry of private base images; a kontiki.yaml that a node reads may only use the one given here"},
 			set:  value(text, func(p *Project, v string) { build(p).Credential = cmp.Or(v, build(p).Credential) })},
@@ -252,7 +253,7 @@ func orNew[T any](p **T) *T {
 var errEmpty = invalid("set a value, or remove the key", "is empty")
 
 func text(s string) (string, error) {
-	if s == "" {
+	if s = input.Trim(s); s == "" {
 		return "", errEmpty
 	}
 	return s, nil
@@ -265,7 +266,7 @@ func oneOf[T ~string](all ...T) func(string) (T, error) {
 		}
 		var known []string
 		for _, v := range all {
-			if string(v) == s {
+			if string(v) == input.Keyword(s) {
 				return v, nil
 			}
 			known = append(known, string(v))

@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"kontiki/fsm"
+	"kontiki/internal/base/input"
 )
 
 // networkKeys returns the keys below network. Each of them attaches the container to the project network, unless private
@@ -12,7 +13,7 @@ import (
 func networkKeys() []key {
 	return []key{
 		{name: "private", form: "true or false", doc: "Attach the container to the project's own network instead of the shared bridge. Default: true if links or ports are set, otherwise false.",
-			set: value(parseBool, func(p *Project, v bool) { projectNetwork(p).Private = v })},
+			set: value(input.Bool, func(p *Project, v bool) { projectNetwork(p).Private = v })},
 		{name: "links", form: "list or text", doc: "Projects that the container may connect to, and accept connections from. They must list this project too.",
 			set: texts(func(p *Project, v []string) { projectNetwork(p).Links = v })},
 		{name: "ports", form: "list of port[:container port][/udp]", doc: "TCP or UDP ports that every node listens on and forwards to the container.", set: publishedPorts},

@@ -53,6 +53,7 @@ func ReadProject(content []byte, r Reading) (Project, error) {
 	if err := (&decoder{Reading: r, p: &p}).keys(projectKeys, root, ""); err != nil {
 		return Project{}, err
 	}
+	p.Spec.Normalize()
 	return p, p.check(r.File, root)
 }
 

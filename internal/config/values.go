@@ -8,18 +8,16 @@ import (
 
 	"kontiki/errs"
 	"kontiki/fsm"
+	"kontiki/internal/base/input"
 )
 
-// ParseSize reads bytes such as 1048576, 512MiB or 2GB, up to 1024GiB.
+// ParseSize parses a size from 1 byte to 1024GiB.
 func ParseSize(s string) (int64, error) {
-	digits := strings.TrimRight(s, "kKMGTiB ")
-	n, err := strconv.ParseInt(digits, 10, 64)
-	units := map[string]int64{"": 1, "B": 1, "KB": 1e3, "kB": 1e3, "MB": 1e6, "GB": 1e9, "KiB": 1 << 10, "MiB": 1 << 20, "GiB": 1 << 30}
-	unit, known := units[strings.TrimSpace(s[len(digits):])]
-	if err != nil || !known || n < 1 || n > 1<<40/unit {
+	n, err := input.Size(s)
+	if err != nil || n < 1 || n > 1<<40 {
 		return 0, invalid("specify bytes, or a number with KiB, MiB or GiB, up to 1024GiB", "%q is not a size", s)
 	}
-	return n * unit, nil
+	return n, nil
 }
 
 func invalid(hint, format string, args ...any) error {
@@ -27,8 +25,11 @@ func invalid(hint, format string, args ...any) error {
 }
 
 func parseDuration(s string) (fsm.Millis, error) {
-	d, err := time.ParseDuration(s)
-	if err != nil || d < 0 || d%time.Millisecond != 0 {
+	d, err := input.Duration(s)
+	if err != nil {
+		return 0, err
+	}
+	if d < 0 || d%time.Millisecond != 0 {
 		return 0, invalid("write it as 30s, 1m30s or 500ms", "%q is not a duration", s)
 	}
 	return fsm.Millis(d.Milliseconds()), nil
@@ -36,7 +37,10 @@ func parseDuration(s string) (fsm.Millis, error) {
 
 // parseCPUs reads cores with at most three decimals, as thousandths.
 func parseCPUs(s string) (int64, error) {
-	whole, part, dotted := strings.Cut(s, ".")
+	whole, part, dotted := strings.Cut(input.Trim(s), ".")
+	if whole == "" && dotted {
+		whole = "0"
+	}
 	n, err := strconv.ParseUint(whole, 10, 16)
 	if err == nil && dotted {
 		var fraction uint64
@@ -51,26 +55,8 @@ func parseCPUs(s string) (int64, error) {
 	return int64(n), nil
 }
 
-func parseInt(s string) (int, error) {
-	n, err := strconv.Atoi(s)
-	if err != nil {
-		return 0, invalid("write it in digits", "%q is not a whole number", s)
-	}
-	return n, nil
-}
-
-func parseBool(s string) (bool, error) {
-	switch s {
-	case "true":
-		return true, nil
-	case "false":
-		return false, nil
-	}
-	return false, invalid("write true or false", "%q is neither true nor false", s)
-}
-
 func parseReplicas(s string) (fsm.Replicas, error) {
-	if s == "auto" {
+	if s = input.Keyword(s); s == "auto" {
 		return fsm.ReplicasAuto, nil
 	}
 	n, err := fsm.ParseReplicas(s)

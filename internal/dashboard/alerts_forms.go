@@ -4,11 +4,11 @@ import (
 	"net/http"
 	"net/url"
 	"strconv"
-	"time"
 
 	"kontiki/api"
 	"kontiki/errs"
 	"kontiki/fsm"
+	"kontiki/internal/base/input"
 )
 
 // alertActions registers the forms of the alerts page.
@@ -24,7 +24,7 @@ func (s *server) alertActions() {
 }
 
 func silence(v *request) (string, error) {
-	lasts, err := time.ParseDuration(v.PostForm.Get("for"))
+	lasts, err := input.Duration(v.PostForm.Get("for"))
 	if err != nil {
 		return "", errs.New(errs.Invalid, "a duration is required").WithField("for").WithHint("select how long to silence the alert")
 	}

@@ -10,6 +10,7 @@ import (
 	"kontiki/api"
 	"kontiki/errs"
 	"kontiki/fsm"
+	"kontiki/internal/base/input"
 )
 
 // Values of the form's "from" field.
@@ -98,7 +99,7 @@ func (f deployForm) Command() string {
 			args = append(args, "--"+one.Name)
 		case "compose", "profile":
 			flag := map[string]string{"compose": "-f ", "profile": "--profile "}[one.Name]
-			for _, value := range splitList(one.Value) {
+			for _, value := range input.List(one.Value) {
 				args = append(args, flag+shellQuote(value))
 			}
 		default:

@@ -6,6 +6,7 @@ import (
 
 	"kontiki/api"
 	"kontiki/errs"
+	"kontiki/internal/base/input"
 )
 
 // changeDomains adds the entered domains and removes the selected ones. Domains added since the page was loaded are
@@ -15,13 +16,13 @@ func changeDomains(v *request) (string, error) {
 	if err := v.api.get(projectPath(v), nil, &p); err != nil {
 		return "", err
 	}
-	add, remove := splitList(v.PostForm.Get("add")), v.PostForm["remove"]
+	add, remove := input.List(v.PostForm.Get("add")), v.PostForm["remove"]
 	if len(add)+len(remove) == 0 {
 		return "", errs.New(errs.Invalid, "no domains were entered").WithHint("enter a domain, or select one to remove")
 	}
 	domains := slices.DeleteFunc(append([]string{}, p.Domains...), func(d string) bool { return slices.Contains(remove, d) })
 	for _, d := range add {
-		if !slices.Contains(domains, d) {
+		if d = input.Domain(d); !slices.Contains(domains, d) {
 			domains = append(domains, d)
 		}
 	}

@@ -10,6 +10,7 @@ import (
 	"kontiki/api"
 	"kontiki/errs"
 	"kontiki/fsm"
+	"kontiki/internal/base/input"
 )
 
 // projectPage shows a project and its deployments.
@@ -196,7 +197,7 @@ func (s *server) projectActions() {
 func newProject(*request) (view, error) { return view{name: "new", title: "New project"}, nil }
 
 func createProject(v *request) (string, error) {
-	in := api.ProjectCreate{Name: strings.TrimSpace(v.PostForm.Get("name")), Domains: splitList(v.PostForm.Get("domains"))}
+	in := api.ProjectCreate{Name: strings.TrimSpace(v.PostForm.Get("name")), Domains: input.List(v.PostForm.Get("domains"))}
 	if err := v.api.send(http.MethodPost, "/api/projects", nil, in, nil); err != nil {
 		return "", err
 	}
@@ -204,9 +205,7 @@ func createProject(v *request) (string, error) {
 }
 
 // splitList splits text at commas and white space.
-func splitList(text string) []string {
-	return strings.FieldsFunc(text, func(r rune) bool { return r == ',' || r == ' ' || r == '\n' || r == '\r' || r == '\t' })
-}
+func splitList(text string) []string { return input.List(text) }
 
 // deleteProject requires the project's name as confirmation, because deletion is permanent.
 func deleteProject(v *request) (string, error) {

@@ -119,9 +119,9 @@ func TestProjectLifecycleWithoutJavaScript(t *testing.T) {
 		t.Errorf("its domains are %v", got)
 	}
 	res, body = c.submit(t, me, "/projects/shop", "/projects/shop/domains", url.Values{"add": {"दुकान.example.org"}})
-	check(t, "a domain in another script", http.StatusBadRequest, res, body)
-	if !strings.Contains(body, "xn--") {
-		t.Errorf("the error lacks the Punycode form:\n%s", body)
+	wantRedirect(t, "an international domain", res, body, "/projects/shop")
+	if got := c.State().Project("shop").Domains; len(got) != 3 || !strings.HasPrefix(got[2], "xn--") {
+		t.Errorf("the domain is not stored in Punycode: %v", got)
 	}
 	res, body = c.submit(t, me, "/projects/shop", "/projects/shop/delete", url.Values{"name": {"shopp"}})
 	check(t, "another name", http.StatusBadRequest, res, body)

@@ -7,6 +7,7 @@ import (
 
 	"kontiki/api"
 	"kontiki/errs"
+	"kontiki/internal/base/input"
 )
 
 const (
@@ -35,7 +36,7 @@ func showSignIn(w http.ResponseWriter, r *http.Request, status int, form signInF
 func (s *server) signIn(w http.ResponseWriter, r *http.Request) {
 	form, err := s.openForm(w, r)
 	if err == nil && form.Token {
-		err = s.signInWithToken(w, r, strings.TrimSpace(r.PostFormValue("token")))
+		err = s.signInWithToken(w, r, input.Trim(r.PostFormValue("token")))
 	} else if err == nil {
 		err = s.signInAs(w, r, form.Name, r.PostFormValue("password"))
 	}

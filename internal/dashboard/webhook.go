@@ -8,6 +8,7 @@ import (
 	"kontiki/api"
 	"kontiki/errs"
 	"kontiki/fsm"
+	"kontiki/internal/base/input"
 )
 
 // hookPart is the project's webhook.
@@ -54,7 +55,7 @@ func (h hookPart) Repository() string {
 }
 
 func setHook(v *request) (string, error) {
-	in := api.HookSet{Git: fsm.Git{URL: strings.TrimSpace(v.PostForm.Get("url")), Credential: v.PostForm.Get("credential")}, Branches: splitList(v.PostForm.Get("branches")),
+	in := api.HookSet{Git: fsm.Git{URL: strings.TrimSpace(v.PostForm.Get("url")), Credential: v.PostForm.Get("credential")}, Branches: input.List(v.PostForm.Get("branches")),
 		Environment: strings.TrimSpace(v.PostForm.Get("environment"))}
 	var made api.HookCreated
 	if err := v.api.send(http.MethodPut, projectPath(v)+"/hook", nil, in, &made); err != nil {

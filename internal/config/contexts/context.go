@@ -15,6 +15,7 @@ import (
 
 	"kontiki/client"
 	"kontiki/errs"
+	"kontiki/internal/base/input"
 	"kontiki/internal/base/textfile"
 	"kontiki/pki"
 )
@@ -34,6 +35,19 @@ type Context struct {
 const probeTimeout = 5 * time.Second
 
 var fingerprintPattern = regexp.MustCompile(`^[0-9a-f]{64}$`)
+
+// Normalized returns the context without the whitespace that pasting adds. A fingerprint may be written as OpenSSL
+// prints it, in uppercase and with colons.
+func (x Context) Normalized() Context {
+	if len(x.Servers) > 0 {
+		x.Servers = input.List(strings.Join(x.Servers, ","))
+	}
+	x.Token, x.CA = input.Trim(x.Token), input.Trim(x.CA)
+	if digits := strings.ReplaceAll(strings.TrimPrefix(strings.ToLower(x.CA), "sha256:"), ":", ""); fingerprintPattern.MatchString(digits) {
+		x.CA = digits
+	}
+	return x
+}
 
 // Client returns a client that keeps trying to reach a node for retryFor.
 func (x Context) Client(retryFor time.Duration) (*client.Client, error) {

@@ -10,6 +10,7 @@ import (
 	"syscall"
 	"time"
 
+	"kontiki/internal/base/input"
 	"kontiki/internal/config"
 )
 
@@ -131,5 +132,5 @@ func readDev(file string) (x *Context, runs bool) {
 	if err != nil {
 		return nil, false
 	}
-	return &Context{Servers: config.SplitList(found["server"].Text), Token: found["token"].Text, CA: found["ca"].Text}, runs
+	return &Context{Servers: input.List(found["server"].Text), Token: found["token"].Text, CA: found["ca"].Text}, runs
 }

@@ -11,6 +11,7 @@ import (
 
 	"kontiki/api"
 	"kontiki/internal/base/disk"
+	"kontiki/internal/base/input"
 	"kontiki/internal/config"
 )
 
@@ -51,11 +52,11 @@ func (s Store) Load() (Context, error) {
 	if _, err := os.Stat(file); os.IsNotExist(err) {
 		return Context{}, nil
 	}
-	found, err := config.ReadFlat(file, keys, "kontiki context set")
+	found, err := config.ReadFlat(file, keys, "kontiki context set", "server", "nodes")
 	if err != nil {
 		return Context{}, err
 	}
-	return Context{Servers: config.SplitList(found["server"].Text), Nodes: config.SplitList(found["nodes"].Text), Token: found["token"].Text, CA: found["ca"].Text}, nil
+	return Context{Servers: input.List(found["server"].Text), Nodes: input.List(found["nodes"].Text), Token: found["token"].Text, CA: found["ca"].Text}.Normalized(), nil
 }
 
 // Save atomically replaces the context file, readable only by its owner, and returns its path.

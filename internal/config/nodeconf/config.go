@@ -98,7 +98,7 @@ func (c *Config) readFile(keys []string) error {
 	if c.file == "" {
 		return nil
 	}
-	found, err := config.ReadFlat(c.file, keys, "kontiki.example.yaml")
+	found, err := config.ReadFlat(c.file, keys, "kontiki.example.yaml", listKeys...)
 	if err != nil {
 		return err
 	}
@@ -122,6 +122,8 @@ func (c *Config) resolve(s Setting) error {
 		return nil
 	}
 	v := c.values[s.Key]
+	v.Text = normalize(s.Key, v.Text)
+	c.values[s.Key] = v
 	if s.check == nil {
 		return nil
 	}

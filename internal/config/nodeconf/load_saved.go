@@ -10,6 +10,7 @@ import (
 
 	"kontiki/errs"
 	"kontiki/internal/base/disk"
+	"kontiki/internal/base/input"
 	"kontiki/internal/config"
 )
 
@@ -34,7 +35,7 @@ func (c *Config) loadSaved(keys []string) error {
 	for _, key := range keys {
 		known = append(known, keyOriginal+key)
 	}
-	saved, err := config.ReadFlat(file, known, "kontiki.example.yaml")
+	saved, err := config.ReadFlat(file, known, "kontiki.example.yaml", listKeys...)
 	if err != nil {
 		return err
 	}
@@ -61,7 +62,7 @@ func (c *Config) preferSaved(dir string) {
 			c.saved[identityKeys[i]] = config.Value{Text: text, Origin: filepath.Join(dir, "identity.json") + ":" + identityKeys[i]}
 		}
 	}
-	unsaved := config.SplitList(c.saved[keyUnsaved].Text)
+	unsaved := input.List(c.saved[keyUnsaved].Text)
 	for _, name := range slices.Sorted(maps.Keys(c.saved)) {
 		key, ok := strings.CutPrefix(name, keyOriginal)
 		if !ok {
@@ -124,7 +125,7 @@ func (c *Config) dropOriginals(settings string) error {
 
 // missingSecrets returns the settings that were not saved because they contain a password, and were not passed again.
 func (c *Config) missingSecrets() (keys []string) {
-	for _, key := range config.SplitList(c.saved[keyUnsaved].Text) {
+	for _, key := range input.List(c.saved[keyUnsaved].Text) {
 		if c.Text(key) == "" {
 			keys = append(keys, key)
 		}

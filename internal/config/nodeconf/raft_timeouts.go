@@ -5,6 +5,7 @@ import (
 
 	"kontiki/cluster"
 	"kontiki/errs"
+	"kontiki/internal/base/input"
 )
 
 // minRaftTimeout and maxRaftTimeout bound the Raft timeouts. With shorter ones, pauses on a busy machine look like a leader
@@ -18,7 +19,7 @@ const (
 var raftOrder = []string{"raft_lease", "raft_heartbeat", "raft_election"}
 
 func checkRaft(s string) error {
-	d, err := time.ParseDuration(s)
+	d, err := input.Duration(s)
 	if err == nil && d >= minRaftTimeout && d <= maxRaftTimeout {
 		return nil
 	}
@@ -45,6 +46,6 @@ func (c *Config) checkRaftOrder() error {
 
 // Duration returns the value of a duration setting.
 func (c *Config) Duration(key string) time.Duration {
-	d, _ := time.ParseDuration(c.Text(key)) // already validated
+	d, _ := input.Duration(c.Text(key)) // already validated
 	return d
 }

@@ -6,6 +6,7 @@ import (
 
 	"kontiki/cluster"
 	"kontiki/fsm"
+	"kontiki/internal/base/input"
 	"kontiki/internal/config"
 )
 
@@ -56,6 +57,20 @@ var Settings = []Setting{
 	{"raft_lease", "how long a leader keeps leading without contact with a quorum", cluster.DefaultLease.String(), checkRaft},
 	{"log_level", "debug, info, warn or error", "info", OneOf("debug", "info", "warn", "error")},
 	{"log_format", "text, json, or auto, which is text on a terminal and json elsewhere", "auto", OneOf("auto", "text", "json")},
+}
+
+// listKeys are the settings that the configuration file can also write as a YAML list or mapping.
+var listKeys = []string{"peers", "trusted_proxies", "labels"}
+
+// normalize returns a setting's value in the form that the node uses.
+func normalize(key, text string) string {
+	switch key {
+	case "data": // used as written to find the saved settings
+		return text
+	case "engine", "log_level", "log_format":
+		return input.Keyword(text)
+	}
+	return input.Trim(text)
 }
 
 // FlagName returns the name of the flag for a setting.

@@ -11,13 +11,13 @@ import (
 
 	"kontiki/errs"
 	"kontiki/fsm"
-	"kontiki/internal/config"
+	"kontiki/internal/base/input"
 )
 
 // ParseNetworks parses comma-separated IP addresses and CIDR networks. An address becomes a single-host network.
 func ParseNetworks(s string) ([]netip.Prefix, error) {
 	var out []netip.Prefix
-	for _, text := range config.SplitList(s) {
+	for _, text := range input.List(s) {
 		network, err := netip.ParsePrefix(text)
 		if ip, ipErr := netip.ParseAddr(text); ipErr == nil {
 			network, err = ip.Prefix(ip.BitLen())
@@ -33,7 +33,7 @@ func ParseNetworks(s string) ([]netip.Prefix, error) {
 // ParsePeers parses a list of name=host:port pairs.
 func ParsePeers(s string) (map[string]string, error) {
 	out := map[string]string{}
-	for _, text := range config.SplitList(s) {
+	for _, text := range input.List(s) {
 		name, addr, _ := strings.Cut(text, "=")
 		host, port, err := net.SplitHostPort(addr)
 		if err == nil {
@@ -48,14 +48,14 @@ func ParsePeers(s string) (map[string]string, error) {
 }
 
 func checkStop(s string) error {
-	if d, err := time.ParseDuration(s); err != nil || d < time.Second || d > time.Hour {
+	if d, err := input.Duration(s); err != nil || d < time.Second || d > time.Hour {
 		return errs.New(errs.Invalid, "%q is not a valid shutdown timeout", s).WithHint("specify a duration from 1s to 1h, such as 30s")
 	}
 	return nil
 }
 
 func checkBuilds(s string) error {
-	if n, err := strconv.Atoi(s); err != nil || n < 1 || n > 1000 {
+	if n, err := input.Int(s); err != nil || n < 1 || n > 1000 {
 		return invalid("specify 1 to 1000, or omit it to use half the cores", "%q is not a number of builds", s)
 	}
 	return nil
