@@ -35,7 +35,8 @@ var (
 	shellName = regexp.MustCompile(`^[A-Za-z_][A-Za-z0-9_]{0,254}$`)
 	envName   = regexp.MustCompile(`^[A-Za-z_][A-Za-z0-9_.]{0,254}$`)
 
-	composeEnvName = regexp.MustCompile(`^[\pL\pN_][\pL\pN_.:\[\]-]{0,254}$`)
+	// The length is checked separately: repeating a Unicode class 254 times compiles to about 10 MB in every process.
+	composeEnvName = regexp.MustCompile(`^[\pL\pN_][\pL\pN_.:\[\]-]*$`)
 )
 
 // CheckEnvName validates the name of an environment variable. field is the input field to name in the error.
@@ -57,7 +58,7 @@ func (s Spec) checkEnvName(level Level, field, name string) error {
 	if s.Container.Compose == nil {
 		return level.checkEnvName(field, name)
 	}
-	if composeEnvName.MatchString(name) {
+	if utf8.RuneCountInString(name) <= 255 && composeEnvName.MatchString(name) {
 		return nil
 	}
 	return invalid(field, "invalid variable name %q", clip(name)).
