@@ -97,7 +97,11 @@ func (a *Agent) ensureAppHealthy(ctx context.Context, d *fsm.Deployment, log *st
 			}
 			return err
 		}
-		if err := backoff.For(ctx, pauseAfter(try, h.Interval.Std())); err != nil {
+		pause := pauseAfter(try, h.Interval.Std())
+		if left := newServiceUptime - time.Since(began); isYoung(err) && left > 0 {
+			pause = min(pause, left)
+		}
+		if err := backoff.For(ctx, pause); err != nil {
 			return a.interruptCheck(ctx, d, log, ended, err)
 		}
 	}
