@@ -98,6 +98,7 @@ func (c *Cluster) begin() {
 	c.life.done.Go(c.runCommitNotifier)
 	c.life.done.Go(c.runSnapshots)
 	c.life.done.Go(c.runHeartbeats)
+	c.life.done.Go(c.runLeaderProbe)
 }
 
 // Bootstrap creates the Raft group with this node as its only voter; peers reach it at addr. Only `kontiki init` calls

@@ -65,6 +65,8 @@ type tierState struct {
 	committed int
 	floor     int // chosen locally while there is no leader (timeout_floor.go)
 	leading   bool
+	// leaderExited is set during the election after the leader's process has exited (leader_probe.go).
+	leaderExited bool
 }
 
 // timing returns this node's effective timeouts.
@@ -133,6 +135,8 @@ func (c *Cluster) applyTiming() {
 			t.Lease = t.Heartbeat
 		}
 		t = t.leading()
+	} else if c.tierState.leaderExited {
+		t = exitedTiming
 	}
 	if err := changeTiming(c.raft, t); err != nil {
 		c.log.Error("cannot change the Raft timeouts", "err", err)
