@@ -62,7 +62,7 @@ var SettingGroups = []SettingGroup{
 		{"stuck", "time without progress after which a deployment counts as stuck"},
 	}, ofPhases("stuck_phases", "overrides stuck for the %s phase")...), ofPhases("deadlines", "timeout for the %s phase")...)},
 	{"nodes", "Nodes", []Setting{
-		{"node_away", "time without contact after which a running deployment continues without the node"},
+		{"node_away", "time without contact after which a running deployment continues without the node, and the only replica of a stateless web service is replaced"},
 		{"node_lost", "time without contact after which a node's replicas are rescheduled"},
 		{"full_pass", "interval at which the leader checks the inventory of every node"},
 		{"deep_pass", "interval at which site files and blobs are verified byte by byte"},

@@ -21,10 +21,11 @@ import (
 // ingressListeners holds the ingress listeners and their servers.
 type ingressListeners struct {
 	plain, overTLS      ingressListener
-	ingress, ingressTLS *http.Server // the servers start once the node has state to serve from
+	ingress, ingressTLS *listen.Server // the servers start once the node has state to serve from
 	// probes is a loopback address for health checks, used if another process held the HTTP port at startup; otherwise
 	// nil.
-	probes *listen.Reservation
+	probes  *listen.Reservation
+	sockets *listen.Store // keeps the ingress sockets open across a restart
 }
 
 // ingressListener is an HTTP or HTTPS ingress address.
@@ -32,6 +33,7 @@ type ingressListener struct {
 	scheme      string
 	configured  string                             // configured host:port
 	reservation atomic.Pointer[listen.Reservation] // nil while another process holds the address
+	listener    atomic.Pointer[net.Listener]       // nil until it accepts connections
 }
 
 // addr returns the bound address, or "" while another process holds it.
@@ -48,6 +50,7 @@ func (e *ingressListener) addr() string {
 func (n *Node) bind() error {
 	n.plain.scheme, n.plain.configured = "http", n.cfg.IngressAddr
 	n.overTLS.scheme, n.overTLS.configured = "https", n.cfg.tlsAddr()
+	n.inheritSockets()
 	err := n.reserve(&n.plain)
 	if errors.Is(err, unix.EADDRINUSE) && n.identity.Served {
 		n.reportPortInUse(&n.plain, err)
@@ -71,8 +74,42 @@ func (n *Node) bind() error {
 	return nil
 }
 
-// reserve reserves a listener's address. It fails with EADDRINUSE if another process holds it.
+// openSocketStore takes over the sockets of the previous process. It runs first, so that they are closed if the node fails
+// to start.
+func (n *Node) openSocketStore() {
+	var err error
+	if n.sockets, err = listen.OpenStore(); err != nil {
+		n.cfg.Logger.Warn("cannot remove the ingress sockets from systemd's file descriptor store", "error", err)
+	}
+	n.onClose(n.sockets.Close)
+}
+
+// inheritSockets uses the previous process's sockets for the addresses that have not changed, and closes the others.
+func (n *Node) inheritSockets() {
+	defer n.sockets.Close()
+	for _, e := range []*ingressListener{&n.plain, &n.overTLS} {
+		if r := n.sockets.Take(e.configured); r != nil {
+			e.reservation.Store(r)
+			n.onClose(r.Close)
+		}
+	}
+}
+
+// storeSockets keeps the ingress sockets open for the next process, so that a restart refuses no connection.
+func (n *Node) storeSockets() {
+	for _, e := range []*ingressListener{&n.plain, &n.overTLS} {
+		if l := e.listener.Load(); l != nil {
+			n.warn("keep the "+e.scheme+" socket open", n.sockets.Put(e.configured, *l))
+		}
+	}
+}
+
+// reserve reserves a listener's address, unless its socket was inherited. It fails with EADDRINUSE if another process holds
+// it.
 func (n *Node) reserve(e *ingressListener) error {
+	if e.addr() != "" {
+		return nil
+	}
 	r, err := listen.Reserve(e.configured)
 	if err == nil {
 		e.reservation.Store(r)
@@ -158,6 +195,7 @@ func (n *Node) startListening(e *ingressListener) (s server, err error) {
 		return s, err
 	}
 	e.reservation.Store(r)
+	e.listener.Store(&l)
 	s = server{name: "ingress", http: n.ingress, listener: ingress.Listener(l, n.cfg.Trusted)}
 	if e == &n.overTLS {
 		s.http, s.listener = n.ingressTLS, n.traffic.TLSListener(s.listener, n.certs.TLS(), n.forwardTLS)

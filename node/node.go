@@ -126,6 +126,7 @@ func Open(ctx context.Context, cfg Config) (*Node, error) {
 }
 
 func (n *Node) open(ctx context.Context) error {
+	n.openSocketStore()
 	if err := n.openMirror(); err != nil {
 		return err
 	}

@@ -46,6 +46,9 @@ func (n *Node) Run(ctx context.Context) error {
 
 	select {
 	case <-ctx.Done():
+		if n.Ready() == nil { // otherwise the next process may take long to serve, or be a rollback to a version that cannot inherit sockets
+			n.storeSockets()
+		}
 		n.drainTraffic(run)
 		cancel(nil)
 	case <-n.resync:

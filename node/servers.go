@@ -13,6 +13,7 @@ import (
 	"kontiki/cluster"
 	"kontiki/errs"
 	"kontiki/fsm"
+	"kontiki/internal/base/listen"
 	"kontiki/internal/blob"
 	"kontiki/internal/engine/teardown"
 	"kontiki/internal/ingress"
@@ -22,7 +23,7 @@ import (
 // server is an HTTP server with the listener it serves.
 type server struct {
 	name     string
-	http     *http.Server
+	http     *listen.Server
 	listener net.Listener
 }
 
@@ -34,7 +35,7 @@ func (s server) run(fatal context.CancelCauseFunc) {
 }
 
 // serve registers a server for Run to start.
-func (n *Node) serve(name string, l net.Listener, h http.Handler) *http.Server {
+func (n *Node) serve(name string, l net.Listener, h http.Handler) *listen.Server {
 	n.onClose(func() { _ = l.Close() }) // the listener is already closed if its server ran
 	s := n.httpServer(h)
 	n.servers = append(n.servers, server{name: name, listener: l, http: s})
@@ -43,9 +44,9 @@ func (n *Node) serve(name string, l net.Listener, h http.Handler) *http.Server {
 
 // httpServer returns a server with header and idle limits. Bodies have no timeout, because uploads and streams can be
 // long.
-func (n *Node) httpServer(h http.Handler) *http.Server {
-	return &http.Server{Handler: h, ReadHeaderTimeout: 10 * time.Second, IdleTimeout: 2 * time.Minute, MaxHeaderBytes: 64 << 10,
-		ErrorLog: debugLogger(n.cfg.Logger)}
+func (n *Node) httpServer(h http.Handler) *listen.Server {
+	return listen.NewServer(&http.Server{Handler: h, ReadHeaderTimeout: 10 * time.Second, IdleTimeout: 2 * time.Minute, MaxHeaderBytes: 64 << 10,
+		ErrorLog: debugLogger(n.cfg.Logger)})
 }
 
 // debugLogger returns a logger that sends net/http's errors, which are mostly client disconnects, to the debug log.

@@ -36,7 +36,7 @@ func TestSlowResponsesPassThroughTheIngress(t *testing.T) {
 					n.api, h = h, n.apiOnIngress()
 				}
 				n.createIngressServers(h)
-				res, err := serve(n.ingress).Get("http://kontiki.example.org/")
+				res, err := serve(n.ingress.Server).Get("http://kontiki.example.org/")
 				if err != nil {
 					t.Fatal(err)
 				}

@@ -2,13 +2,24 @@ package node
 
 import (
 	"context"
+	"net"
+	"net/http"
 	"slices"
 	"sync"
 	"time"
+
+	"kontiki/errs"
+	"kontiki/internal/base/listen"
+	"kontiki/internal/peer"
+	"kontiki/pki"
 )
 
 // streamGrace is how long streaming responses, such as event and log streams, may continue during shutdown.
 const streamGrace = 3 * time.Second
+
+// reportStoppingAfter is how long the API port refuses connections before reportStopping opens it again. Most shutdowns
+// end sooner, and a load balancer can retry a refused request on another node.
+const reportStoppingAfter = 500 * time.Millisecond
 
 // drainTraffic marks the node as not ready and keeps serving normally until load balancers have moved its traffic, for at
 // most half of StopWithin.
@@ -36,6 +47,7 @@ func (n *Node) stop() {
 	defer abort()
 	var wg sync.WaitGroup
 	wg.Go(func() { n.shutdown(inFlight, "ingress") })
+	defer n.reportStopping()()
 	wg.Go(func() {
 		leaving, cancelLeave := context.WithTimeout(inFlight, n.cfg.StopWithin/4) // otherwise an open relayed stream would prevent the other nodes from confirming that they have stopped relaying
 		n.traffic.Leave(leaving)
@@ -52,6 +64,37 @@ func (n *Node) stop() {
 	n.cancelAPI()
 	n.warn("close the cluster", n.cluster.Close(ctx))
 	wg.Wait()
+}
+
+// reportStopping takes over the API port and responds 503 to every request, until the returned function is called. A load
+// balancer can then tell a node that is finishing its requests from a dead one, whose connections it closes.
+func (n *Node) reportStopping() (done func()) {
+	for _, s := range n.servers {
+		if s.name == "api" {
+			s.http.StopAccepting()
+		}
+	}
+	s := n.httpServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		w.Header().Set("Connection", "close")
+		peer.Refuse(w, errs.New(errs.Unavailable, "node %q is stopping", n.ID()).WithHint("try another node"))
+	}))
+	var wg sync.WaitGroup
+	wg.Add(1)
+	start := time.AfterFunc(reportStoppingAfter, func() {
+		defer wg.Done()
+		l, err := net.Listen("tcp", n.apiListener.Addr().String())
+		if n.warn("listen for health checks", err); err == nil {
+			_ = s.Serve(listen.TLSOrLoopback(l, pki.APITLS(n.bundle))) // returns once the listener is closed
+		}
+	})
+	return func() {
+		if start.Stop() {
+			return
+		}
+		s.StopAccepting()
+		wg.Wait()
+		n.warn("close connections of health checks", s.Close())
+	}
 }
 
 // shutdown gracefully shuts down the named servers, and closes any connections that remain when ctx ends.

@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"regexp"
 	"strings"
+	"sync"
 	"syscall"
 	"testing"
 	"time"
@@ -30,6 +31,20 @@ func backendIn(t *testing.T, guide []byte) string {
 // throughHAProxy starts HAProxy in front of a node, waits for the result of its first health check, and requests a project's page.
 func throughHAProxy(t *testing.T, backend, caFile string, n *node, project string) (string, error) {
 	t.Helper()
+	h := startHAProxy(t, backend+"  timeout check 10s\n", caFile, n) // the machine may be busy
+	defer h.stop()
+	return get(&node{ports: h.ports}, host(project), "/")
+}
+
+// haproxy is a running HAProxy. Its frontend is at the ingress address, and its stats socket at the API address.
+type haproxy struct {
+	ports
+	stop func()
+}
+
+// startHAProxy starts HAProxy with the nodes as the servers of the backend, and waits until their health checks pass.
+func startHAProxy(t *testing.T, backend, caFile string, nodes ...*node) haproxy {
+	t.Helper()
 	program := cmp.Or(os.Getenv("KONTIKI_HAPROXY"), "haproxy")
 	if _, err := exec.LookPath(program); err != nil {
 		found, _ := filepath.Glob("/var/tmp/kontiki-setup-*/haproxy/usr/sbin/haproxy")
@@ -39,11 +54,14 @@ func throughHAProxy(t *testing.T, backend, caFile string, n *node, project strin
 		program = found[0]
 	}
 	dir, ports := t.TempDir(), freePorts(t)
-	_, apiPort, _ := net.SplitHostPort(n.api)
-	backend = regexp.MustCompile(`(?m)^  server n[23] .*\n`).ReplaceAllString(backend, "")
-	backend = strings.NewReplacer("10.0.0.1:7480", n.ingress, "port 7400", "port "+apiPort, "/etc/haproxy/kontiki-ca.crt", caFile).Replace(backend)
+	backend = regexp.MustCompile(`(?m)^  server n\d .*\n`).ReplaceAllString(backend, "")
+	backend = strings.ReplaceAll(backend, "/etc/haproxy/kontiki-ca.crt", caFile)
+	for _, n := range nodes {
+		_, apiPort, _ := net.SplitHostPort(n.api)
+		backend += fmt.Sprintf("  server %s %s port %s\n", n.name, n.ingress, apiPort)
+	}
 	config := fmt.Sprintf("global\n  stats socket ipv4@%s\ndefaults\n  mode http\n  timeout connect 10s\n  timeout client 10s\n  timeout server 10s\n"+
-		"  timeout check 10s\nfrontend in\n  bind %s\n  default_backend users\n%s", ports.api, ports.ingress, backend)
+		"frontend in\n  bind %s\n  default_backend users\n%s", ports.api, ports.ingress, backend)
 	path := filepath.Join(dir, "haproxy.cfg")
 	if err := os.WriteFile(path, []byte(config), 0o600); err != nil {
 		t.Fatal(err)
@@ -53,9 +71,17 @@ func throughHAProxy(t *testing.T, backend, caFile string, n *node, project strin
 	if err := cmd.Start(); err != nil {
 		t.Fatal(err)
 	}
-	defer func() { _, _ = cmd.Process.Kill(), cmd.Wait() }()
+	h := haproxy{ports, sync.OnceFunc(func() { _, _ = cmd.Process.Kill(), cmd.Wait() })}
+	t.Cleanup(h.stop)
+	h.awaitUp(t, len(nodes))
+	return h
+}
+
+// awaitUp waits until the health checks of that many servers pass.
+func (h haproxy) awaitUp(t *testing.T, servers int) {
+	t.Helper()
 	await(t, "HAProxy's health check passes", 20*time.Second, func() error { // a server counts as up until it has been checked
-		conn, err := net.Dial("tcp", ports.api)
+		conn, err := net.Dial("tcp", h.api)
 		if err != nil {
 			return err
 		}
@@ -63,12 +89,11 @@ func throughHAProxy(t *testing.T, backend, caFile string, n *node, project strin
 		if _, err := io.WriteString(conn, "show stat\n"); err != nil {
 			return err
 		}
-		if stats, err := io.ReadAll(conn); !strings.Contains(string(stats), ",L7OK,200,") {
-			return fmt.Errorf("%v: %s", err, regexp.MustCompile(`users,n1,.*`).Find(stats))
+		if stats, err := io.ReadAll(conn); strings.Count(string(stats), ",L7OK,200,") < servers {
+			return fmt.Errorf("%v: %s", err, regexp.MustCompile(`users,n.*`).FindAll(stats, -1))
 		}
 		return nil
 	})
-	return get(&node{ports: ports}, host(project), "/")
 }
 
 // The cluster is created by 95c9a5f, whose manual had operators copy ca.crt for HAProxy, and whose CA allows no intermediate certificates.

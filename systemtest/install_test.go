@@ -3,6 +3,7 @@ package systemtest
 import (
 	"bytes"
 	"fmt"
+	"net/http"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -138,8 +139,8 @@ systemctl is-enabled kontiki; test "$(systemctl is-system-running)" = running`
 	m.Run(t, calm)
 }
 
-// The README's three commands fully install the package. An upgrade restarts the node, removing the package keeps its
-// data, and purging it reports what is left.
+// The README's three commands fully install the package. An upgrade restarts the node without a failed request,
+// removing the package keeps its data, and purging it reports what is left.
 func TestSystemPackageOnCleanDebian(t *testing.T) {
 	t.Parallel()
 	m := installed(t, "n1")
@@ -156,8 +157,10 @@ func TestSystemPackageOnCleanDebian(t *testing.T) {
 	has(t, m.Run(t, site+`stat -c %U /proc/$(systemctl show -P MainPID kontiki)`), "ahoy", "kontiki")
 
 	nextVersion(t, m)
+	load := startRequests(t, "hello", []string{m.Address + ":80"}, http.MethodGet)
 	out := m.Run(t, "before=$(systemctl show -P MainPID kontiki); dpkg -i kontiki.deb 2>&1; test $before != $(systemctl show -P MainPID kontiki); "+site)
 	has(t, out, "ahoy", "is ready and runs kontiki")
+	load.finish(t)
 
 	m.Run(t, "dpkg -r kontiki; ! test -e /usr/bin/kontiki; test -e /var/lib/kontiki/identity.json; dpkg -i kontiki.deb; systemctl start kontiki")
 	awaitReady(t, m)

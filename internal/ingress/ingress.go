@@ -96,6 +96,7 @@ type Ingress struct {
 	starts   *starts
 	here     traffic
 	ways     peerRequests
+	outages  outages
 	places   places
 	rules    ruleCache
 

@@ -2,6 +2,7 @@ package ingress
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net/http"
 	"sync/atomic"
@@ -10,15 +11,19 @@ import (
 
 // watchLiveness monitors the liveness of another node until its response starts. There is no response timeout here, because a
 // retry would make a slow application repeat its work. But a hung node accepts requests and never responds, so the node
-// is pinged, and giveUp is called if it does not reply. The returned function stops monitoring and reports false if
-// giveUp was called.
-func (g *Ingress) watchLiveness(ctx context.Context, node string, giveUp func()) (end func() bool) {
+// is pinged, and giveUp is called if it does not reply. The last node of a route is given up only once it has been
+// replaced. The returned function stops monitoring and reports false if giveUp was called.
+func (g *Ingress) watchLiveness(ctx context.Context, r *http.Request, a attempt, giveUp func()) (end func() bool) {
 	ctx, cancel := context.WithCancel(ctx)
 	var over atomic.Bool // set by whichever comes first: the response or giveUp
 	first := time.AfterFunc(g.patience, func() {
-		for g.ping(ctx, node) {
+		interval := g.patience
+		if a.last {
+			interval = holdRetry
+		}
+		for a.last && !g.replaced(r, a.node) || !a.last && g.ping(ctx, a.node) {
 			select {
-			case <-time.After(g.patience):
+			case <-time.After(interval):
 			case <-ctx.Done():
 				return
 			}
@@ -37,10 +42,18 @@ func (g *Ingress) watchLiveness(ctx context.Context, node string, giveUp func())
 
 // ping reports whether the node replies to a ping within the timeout.
 func (g *Ingress) ping(ctx context.Context, node string) bool {
+	err := g.askStatus(ctx, node)
+	return err == nil || errors.Is(err, errStopping)
+}
+
+// askStatus pings a node. It returns errStopping if the node is shutting down.
+func (g *Ingress) askStatus(ctx context.Context, node string) error {
 	ctx, cancel := context.WithTimeout(ctx, g.patience)
 	defer cancel()
-	return g.sendControl(ctx, node, noteThere) == nil
+	return g.sendControl(ctx, node, noteThere)
 }
+
+var errStopping = errors.New("the node is shutting down")
 
 // sendControl sends a control message to another node's ingress and waits for the reply.
 func (g *Ingress) sendControl(ctx context.Context, node, note string) error {
@@ -58,5 +71,8 @@ func (g *Ingress) sendControl(ctx context.Context, node, note string) error {
 	if err != nil {
 		return fmt.Errorf("notify node %q: %w", node, err)
 	}
-	return res.Body.Close()
+	if err = res.Body.Close(); res.StatusCode == http.StatusServiceUnavailable {
+		return errStopping
+	}
+	return err
 }

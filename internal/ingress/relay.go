@@ -53,8 +53,8 @@ func (g *Ingress) forward(w http.ResponseWriter, r *http.Request, a attempt) err
 	ctx, cancel := context.WithCancelCause(r.Context())
 	defer cancel(nil)
 	begins := func() bool { return true }
-	if !a.last && repeatable(r) {
-		begins = g.watchLiveness(ctx, a.node, func() { cancel(errHangs) })
+	if repeatable(r) {
+		begins = g.watchLiveness(ctx, r, a, func() { cancel(errHangs) })
 		defer begins()
 	}
 	proxy := httputil.ReverseProxy{
@@ -147,8 +147,7 @@ func (g *Ingress) RelayHandler() http.Handler { return http.HandlerFunc(g.relay)
 
 func (g *Ingress) relay(w http.ResponseWriter, r *http.Request) {
 	if note := r.Header.Get(headerNote); note != "" {
-		g.handleControl(r.Context(), r.Header.Get(HeaderNode), note)
-		w.WriteHeader(http.StatusNoContent)
+		w.WriteHeader(g.handleControl(r.Context(), r.Header.Get(HeaderNode), note))
 		return
 	}
 	g.here.under.Add(1)

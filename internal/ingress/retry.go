@@ -12,8 +12,8 @@ const maxTries = 3 // maximum number of replicas tried per request
 const mostLag = time.Second // maximum wait for the log entry that moved a deployment
 
 // dispatch sends the request to a replica. If the routed nodes no longer have the deployment, this node's state is
-// behind: it waits for the new route and retries, unless changed is nil. admit, if not nil, applies the rules of the
-// new deployment.
+// behind: it waits for the new route and retries, unless changed is nil. It does the same while their nodes restart or are
+// replaced (hold.go). admit, if not nil, applies the rules of the new deployment.
 func (g *Ingress) dispatch(w http.ResponseWriter, r *http.Request, to *place, changed <-chan struct{},
 	admit func(body *kept, next *place, changed <-chan struct{})) {
 	body := keep(r)
@@ -24,9 +24,14 @@ func (g *Ingress) dispatch(w http.ResponseWriter, r *http.Request, to *place, ch
 	if err == nil {
 		return
 	}
-	for limit := time.Now().Add(g.lag); changed != nil && body.replayable() && behind(r, err); {
-		var moved bool
-		if route, changed, moved = g.follow(r, route, changed, limit); !moved {
+	for failed := time.Now(); changed != nil && body.replayable(); {
+		again := false
+		if errors.Is(err, errHold) && time.Since(failed) < restartHold {
+			route, changed, again = g.hold(r, route, changed)
+		} else if behind(r, err) {
+			route, changed, again = g.follow(r, route, changed, failed.Add(g.lag))
+		}
+		if !again {
 			break
 		}
 		if next, since := g.placeOf(r); admit != nil && next.found && !next.sameRules(to) {
@@ -70,12 +75,13 @@ func (g *Ingress) follow(r *http.Request, was Route, changed <-chan struct{}, li
 
 // behind reports whether a failed request is safe to retry and may succeed with a newer state.
 func behind(r *http.Request, err error) bool {
-	return (errors.Is(err, errNotHere) || errors.Is(err, errUnsent)) && (repeatable(r) || !errors.Is(err, errSent))
+	return (errors.Is(err, errNotHere) || errors.Is(err, errUnsent) || errors.Is(err, errHangs)) && (repeatable(r) || !errors.Is(err, errSent))
 }
 
 // try sends the request to the route's replicas in turn. If it returns an error, nothing was written.
 func (g *Ingress) try(w http.ResponseWriter, r *http.Request, route Route, body *kept) error {
 	var failures []error
+	hold := true // whether every replica that failed is worth waiting for
 	nodes, replicas := g.destinations(route)
 	if len(nodes) == 0 {
 		return errors.New("the route has no replicas")
@@ -88,7 +94,8 @@ func (g *Ingress) try(w http.ResponseWriter, r *http.Request, route Route, body 
 		if replicas != nil {
 			route = *replicas[i]
 		}
-		err := g.attempt(w, body.rewind(r), attempt{Route: route, node: nodes[i], last: last})
+		a := attempt{Route: route, node: nodes[i], last: last}
+		err := g.attempt(w, body.rewind(r), a)
 		if err == nil {
 			return nil
 		}
@@ -96,12 +103,16 @@ func (g *Ingress) try(w http.ResponseWriter, r *http.Request, route Route, body 
 			return gone(r)
 		}
 		failures = append(failures, err)
+		hold = a.node != g.cfg.NodeID && !errors.Is(err, errTooLarge) && g.mayHold(r, a, err) && hold
 		if errors.Is(err, errSent) && !repeatable(r) || !body.replayable() || wasSlow(err) != nil {
 			break
 		}
 		if errors.Is(err, errUnsent) {
 			tries--
 		}
+	}
+	if hold {
+		failures = append(failures, errHold)
 	}
 	return errors.Join(failures...)
 }
@@ -125,7 +136,7 @@ type attempt struct {
 // attempt serves the request from one node. If it returns an error, nothing was written.
 func (g *Ingress) attempt(w http.ResponseWriter, r *http.Request, a attempt) error {
 	if a.node != g.cfg.NodeID {
-		way := g.ways.enter(a.node, a.last)
+		way := g.enter(r, a)
 		if way == nil {
 			return fmt.Errorf("node %q is shutting down: %w", a.node, errUnsent)
 		}
@@ -144,6 +155,9 @@ func (g *Ingress) attempt(w http.ResponseWriter, r *http.Request, a attempt) err
 	} else {
 		if err = g.forward(w, r, a); !errors.Is(err, errNotHere) {
 			who.deployment = ""
+		}
+		if err == nil {
+			g.outages.served(a.node)
 		}
 	}
 	if err != nil && wasSlow(err) == nil && !errors.Is(err, errTooLarge) && r.Context().Err() == nil {

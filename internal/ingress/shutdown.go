@@ -2,6 +2,7 @@ package ingress
 
 import (
 	"context"
+	"net/http"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -19,9 +20,10 @@ const (
 
 // traffic tracks current traffic, for graceful shutdown.
 type traffic struct {
-	began time.Time
-	asked atomic.Int64 // time of the last client request, as an offset from began; 0 if there was none
-	under atomic.Int64 // in-flight requests, including relayed ones
+	began   time.Time
+	asked   atomic.Int64 // time of the last client request, as an offset from began; 0 if there was none
+	under   atomic.Int64 // in-flight requests, including relayed ones
+	leaving atomic.Bool  // whether Leave has been called
 }
 
 func (p *traffic) user() { p.asked.Store(int64(time.Since(p.began))) }
@@ -42,9 +44,10 @@ func (g *Ingress) AwaitDeparture(ctx context.Context) {
 	}
 }
 
-// Leave tells the other nodes to stop relaying requests here if they have an alternative. If it returns before ctx
-// ends, their in-flight requests have completed and the peer connections can be closed.
+// Leave tells the other nodes to use other replicas, or else to hold their requests until this node is back. If it returns
+// before ctx ends, their in-flight requests have completed and the peer connections can be closed.
 func (g *Ingress) Leave(ctx context.Context) {
+	g.here.leaving.Store(true)
 	var wg sync.WaitGroup
 	for n := range g.cfg.States.State().Nodes() {
 		if n.ID == g.cfg.NodeID || n.State == fsm.NodeAway || n.State == fsm.NodeLost {
@@ -64,12 +67,31 @@ func (g *Ingress) Finish(ctx context.Context) {
 	await(ctx, func() bool { return g.here.under.Load() == 0 })
 }
 
-// handleControl handles a control message from another node's ingress.
-func (g *Ingress) handleControl(ctx context.Context, node, note string) {
+// handleControl handles a control message from another node's ingress and returns the response status. Older versions
+// neither send nor check the status 503.
+func (g *Ingress) handleControl(ctx context.Context, node, note string) (status int) {
+	if note == noteThere && g.here.leaving.Load() {
+		return http.StatusServiceUnavailable
+	}
 	if note == noteLeaves {
+		g.outages.announce(node)
 		g.suspects.add(suspect{node: node}, time.Now().Add(suspectFor))
 		g.ways.close(ctx, node)
 	}
+	return http.StatusNoContent
+}
+
+// enter counts a request to another node and returns the counter, which the caller decrements when done. It returns nil
+// if the node is shutting down, unless it is the last one to try and either the request can be retried or the node has
+// restarted.
+func (g *Ingress) enter(r *http.Request, a attempt) *atomic.Int64 {
+	if counter := g.ways.enter(a.node, false); counter != nil || !a.last {
+		return counter
+	}
+	if !repeatable(r) && g.askStatus(r.Context(), a.node) != nil {
+		return nil
+	}
+	return g.ways.enter(a.node, true)
 }
 
 // peerRequests tracks in-flight requests to other nodes, and which nodes are shutting down. A stopping node closes idle
@@ -82,11 +104,11 @@ type peerRequests struct {
 }
 
 // enter counts a request to the node and returns the counter, which the caller decrements when done. It returns nil if
-// the node is shutting down, unless no other node is left to try.
-func (w *peerRequests) enter(node string, last bool) *atomic.Int64 {
+// the node is shutting down, unless force is set.
+func (w *peerRequests) enter(node string, force bool) *atomic.Int64 {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if until, ok := w.closed[node]; ok && !last && time.Now().Before(until) {
+	if until, ok := w.closed[node]; ok && !force && time.Now().Before(until) {
 		return nil
 	}
 	if w.under == nil {

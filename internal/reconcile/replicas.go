@@ -32,7 +32,7 @@ func (p *planner) membersFor(d *fsm.Deployment) int {
 
 // planPlacement starts replicas for active deployments that have too few, and for previews that have none. A replica
 // counts as gone if its node is lost, leaving or draining, or its engine has been down for the node-lost timeout. The
-// replica still counts if its node is only away or holds the deployment's volumes.
+// replica still counts if its node is only away or holds the deployment's volumes, but see failOver.
 func (p *planner) planPlacement() {
 	for _, d := range p.placed() {
 		p.replenish(d)
@@ -62,6 +62,7 @@ func (p *planner) replenish(d *fsm.Deployment) {
 	if lacking := p.desired(d) - p.replicas(d); lacking > 0 {
 		p.place(d, lacking-len(p.placing(d)))
 	}
+	p.failOver(d)
 }
 
 // placing returns the nodes that are starting a replica of the deployment and are likely to succeed. Users are waiting

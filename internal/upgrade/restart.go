@@ -37,6 +37,12 @@ func (u Unit) Restart(ctx context.Context) error {
 	return run(ctx, "systemctl", "restart", string(u))
 }
 
+// stop stops the service. Unlike a restart, this closes the sockets in its file descriptor store, which an older version
+// could neither inherit nor bind.
+func (u Unit) stop(ctx context.Context) {
+	_ = run(ctx, "systemctl", "stop", string(u)) // the restart that follows reports any problem
+}
+
 // String implements Supervisor.
 func (u Unit) String() string { return "systemctl restart " + string(u) }
 

@@ -96,6 +96,9 @@ func (s Swap) rollBack(ctx context.Context, cause error) error {
 		return err
 	}
 	s.Progress("restored the previous binary at %s", s.Path)
+	if unit, ok := s.Supervisor.(Unit); ok {
+		unit.stop(ctx)
+	}
 	restarted := s.restart(ctx) // if the first restart failed, the previous version may still be running
 	if err := s.WaitReady(ctx, true); err != nil {
 		return errs.New(errs.Unhealthy, "the node did not become ready with the new version or with the previous one, which was restored at %s: %w", s.Path, errs.Join(cause, restarted, err)).

@@ -1,5 +1,6 @@
 // Package listen provides TCP listeners with special needs: an address that is reserved before it accepts connections,
-// and a port that serves both TLS and local plain HTTP.
+// sockets that stay open across a restart, a port that serves both TLS and local plain HTTP, and an HTTP server that
+// drops no accepted connection when it shuts down.
 package listen
 
 import (
@@ -13,7 +14,8 @@ import (
 )
 
 // Reservation is a TCP socket that is bound but not yet listening. No other process can take the address, and a load
-// balancer is refused at once and tries the next node, instead of being served from a stale state.
+// balancer is refused at once and tries the next node, instead of being served from a stale state. A socket from a
+// Store is already listening, and its connections wait.
 type Reservation struct {
 	file *os.File
 	addr net.Addr

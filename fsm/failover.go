@@ -1,0 +1,44 @@
+package fsm
+
+// FailsOver reports whether d is replaced as soon as none of its replicas is reachable, without waiting for their nodes to
+// be lost. An unreachable replica may still be running, so this applies only where two copies are harmless: to a live
+// site or web service that has no data or host access, and that already overlaps with its successor during a
+// deployment. It requires Level8. d may be nil.
+func (s *State) FailsOver(d *Deployment) bool {
+	if d == nil || d.Status != StatusActive || d.IsParent() || d.OneShot || s.Level() < Level8 || !d.Listens() {
+		return false
+	}
+	if !d.IsImage() {
+		return true
+	}
+	if d.IsChild() {
+		if m := s.memberOf(d); m == nil || len(m.Routes) == 0 {
+			return false
+		}
+	}
+	if d.Undescribed() { // the image may declare volumes
+		return false
+	}
+	return !d.Keeping().HasVolumes() && !d.Spec.Exclusive() && len(d.Spec.HostRights()) == 0
+}
+
+// memberOf returns the service that a child deployment runs, or nil.
+func (s *State) memberOf(d *Deployment) *Member {
+	if owner := s.Owner(d); owner != nil {
+		return owner.Member(d.Service)
+	}
+	return nil
+}
+
+// Siblings returns the deployments that run the replicas of d's service, including d.
+func (s *State) Siblings(d *Deployment) []*Deployment {
+	all := []*Deployment{d}
+	if m := s.memberOf(d); d.IsChild() && m != nil {
+		for _, id := range m.Children() {
+			if w := s.Deployment(id); w != nil && id != d.ID {
+				all = append(all, w)
+			}
+		}
+	}
+	return all
+}

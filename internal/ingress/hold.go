@@ -1,0 +1,139 @@
+package ingress
+
+import (
+	"errors"
+	"net/http"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"kontiki/fsm"
+)
+
+// A request whose replicas are all on unreachable nodes is held instead of rejected if service is about to resume:
+// the node announced its shutdown and is probably restarting, or the leader is starting a replacement. The limits are
+// measured from the start of the outage, so requests fail immediately once it has lasted too long.
+const (
+	restartHold  = 20 * time.Second
+	failoverHold = 10 * time.Second
+	holdRetry    = 200 * time.Millisecond // interval between the attempts of a held request
+	maxHeld      = 1024                   // maximum number of held requests per node
+	outageMemory = time.Minute            // how long an outage is remembered after its last failure
+)
+
+// errHold marks a failed request that is safe to retry and should be held.
+var errHold = errors.New("the node may be back or replaced soon")
+
+// outages tracks the nodes that cannot be reached.
+type outages struct {
+	held  atomic.Int32 // number of held requests
+	count atomic.Int32 // len(nodes), so that the usual case takes no lock
+	mu    sync.Mutex
+	nodes map[string]outage
+}
+
+type outage struct {
+	began, last time.Time // times of the first and the latest failure; zero if there was none yet
+	announced   time.Time // when the node announced its shutdown; zero if it did not
+}
+
+func (o outage) restarting() bool { return time.Since(o.announced) < outageMemory }
+
+// update changes a node's outage and returns it. An outage that is left zero is deleted.
+func (o *outages) update(node string, change func(*outage)) outage {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	x := o.nodes[node]
+	if time.Since(x.last) > outageMemory {
+		x.began, x.last = time.Time{}, time.Time{}
+	}
+	if !x.restarting() {
+		x.announced = time.Time{}
+	}
+	if change(&x); x == (outage{}) {
+		delete(o.nodes, node)
+	} else {
+		if o.nodes == nil {
+			o.nodes = map[string]outage{}
+		}
+		o.nodes[node] = x
+	}
+	o.count.Store(int32(len(o.nodes)))
+	return x
+}
+
+// announce records that a node is shutting down.
+func (o *outages) announce(node string) {
+	o.update(node, func(x *outage) { *x = outage{announced: time.Now()} })
+}
+
+// served records that a node has served a request. An announcement stays, because a stopping node still serves.
+func (o *outages) served(node string) {
+	if o.count.Load() > 0 {
+		o.update(node, func(x *outage) { x.began, x.last = time.Time{}, time.Time{} })
+	}
+}
+
+// failed records a failed attempt and returns the node's outage. A node that responds without having the deployment
+// does not start an outage, but continues one: it may still be loading its state or starting its containers.
+func (o *outages) failed(node string, responded bool) outage {
+	return o.update(node, func(x *outage) {
+		switch {
+		case !responded && x.began.IsZero():
+			x.began, x.last = time.Now(), time.Now()
+		case !responded:
+			x.last = time.Now()
+		}
+	})
+}
+
+// mayHold records a failed attempt on another node, and reports whether the request should wait for that node or its
+// replacement.
+func (g *Ingress) mayHold(r *http.Request, a attempt, err error) bool {
+	responded := errors.Is(err, errNotHere)
+	if !responded && errors.Is(err, errSent) && !errors.Is(err, errHangs) && (!repeatable(r) || a.last && g.askStatus(r.Context(), a.node) == nil) {
+		return false // the request cannot be retried, or it failed although the node works
+	}
+	x := g.outages.failed(a.node, responded)
+	if x.began.IsZero() || responded && errors.Is(err, errSent) {
+		return false
+	}
+	s := g.cfg.States.State()
+	if n := s.Node(a.node); n == nil || n.State == fsm.NodeLost {
+		return false
+	}
+	lasted := time.Since(x.began)
+	return x.restarting() && lasted < restartHold || lasted < failoverHold && s.FailsOver(s.Deployment(a.Deployment))
+}
+
+// hold waits until the request should be tried again, and returns its current route and the channel for the next
+// change. It returns false if the request should fail instead.
+func (g *Ingress) hold(r *http.Request, was Route, changed <-chan struct{}) (Route, <-chan struct{}, bool) {
+	defer g.outages.held.Add(-1)
+	if g.outages.held.Add(1) > maxHeld {
+		return was, nil, false
+	}
+	if route, next, moved := g.follow(r, was, changed, time.Now().Add(holdRetry)); moved {
+		return route, next, true
+	}
+	changed = g.cfg.States.Changed()
+	route, ok := resolveRequest(g.cfg.States.State(), r)
+	if !ok || r.Context().Err() != nil {
+		return was, nil, false
+	}
+	return route, changed, true
+}
+
+// replaced reports whether the leader has found the node unreachable, and the request now has a replica on a ready node.
+func (g *Ingress) replaced(r *http.Request, node string) bool {
+	s := g.cfg.States.State()
+	if n := s.Node(node); n != nil && n.State != fsm.NodeAway && n.State != fsm.NodeLost {
+		return false
+	}
+	route, _ := resolveRequest(s, r)
+	ready := route.Ready
+	for _, replica := range route.Replicas {
+		ready += replica.Ready
+	}
+	return ready > 0
+}
