@@ -80,11 +80,13 @@ func (f *logFiles) path(name ...string) string {
 	return filepath.Join(append([]string{f.dir}, name...)...)
 }
 
-// inode identifies the log file by inode number and creation time, which differ for a copy. It returns "" if the file
-// does not exist.
-func (f *logFiles) inode() string {
+func (f *logFiles) inode() string { return inodeOf(f.path(boltFile)) }
+
+// inodeOf identifies a file by inode number and creation time, which differ for a copy and survive a rename. It returns
+// "" if the file does not exist.
+func inodeOf(path string) string {
 	var s unix.Statx_t
-	if err := unix.Statx(unix.AT_FDCWD, f.path(boltFile), 0, unix.STATX_INO|unix.STATX_BTIME, &s); err != nil {
+	if err := unix.Statx(unix.AT_FDCWD, path, 0, unix.STATX_INO|unix.STATX_BTIME, &s); err != nil {
 		return ""
 	}
 	return fmt.Sprintf("%d %d.%09d\n", s.Ino, s.Btime.Sec, s.Btime.Nsec)
@@ -196,12 +198,18 @@ func (f *logFiles) setAside(log *slog.Logger) error {
 	return errors.Join(disk.SyncDir(aside), f.install(fresh), f.pruneArchives())
 }
 
-// install renames the fresh log into place, unless that was already done.
+// install records the fresh log as the original and renames it into place. If that was already done, the record is left
+// alone, so that a copy made during the resync is still detected.
 func (f *logFiles) install(fresh string) error {
-	if err := os.Rename(fresh, f.path(boltFile)); err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return err
+	if inode := inodeOf(fresh); inode != "" {
+		if err := os.WriteFile(f.path(inodeFile), []byte(inode), 0o600); err != nil {
+			return err
+		}
+		if err := os.Rename(fresh, f.path(boltFile)); err != nil {
+			return err
+		}
 	}
-	return errors.Join(os.WriteFile(f.path(inodeFile), []byte(f.inode()), 0o600), disk.SyncDir(f.dir))
+	return disk.SyncDir(f.dir)
 }
 
 // pruneArchives removes all but the newest maxAside archives. Their names are timestamps.

@@ -2,6 +2,9 @@ package cluster
 
 import (
 	"fmt"
+	"log/slog"
+	"os"
+	"path/filepath"
 	"testing"
 
 	"kontiki/internal/base/testtier"
@@ -31,4 +34,31 @@ func TestResyncedLogHasAllEntries(t *testing.T) {
 	if no := again.Status().NoVote; no == nil || no.Ends != 0 || no.Went < had.Index {
 		t.Errorf("it had entries up to %+v, and says %+v", had, no)
 	}
+}
+
+func TestCopyMadeDuringResyncIsDetected(t *testing.T) {
+	dir, copied := t.TempDir(), t.TempDir()
+	store, err := openBolt(filepath.Join(dir, boltFile))
+	if err == nil {
+		err = store.Close()
+	}
+	if err == nil {
+		err = (&logFiles{dir: dir}).writeResync(resync{Aside: "1"})
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	wantMoved := func(dir string, want bool) {
+		t.Helper()
+		files, err := openFiles(dir, slog.New(slog.DiscardHandler))
+		if err != nil || files.moved != want || !files.inProgress() {
+			t.Fatalf("openFiles = %+v, %v; want a resync in progress with moved = %t", files, err, want)
+		}
+	}
+	wantMoved(dir, false) // archives the old log
+	wantMoved(dir, false) // a restart during the resync
+	if err := os.CopyFS(copied, os.DirFS(dir)); err != nil {
+		t.Fatal(err)
+	}
+	wantMoved(copied, true)
 }

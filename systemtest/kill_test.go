@@ -216,6 +216,8 @@ func TestSystemKillLeaderDuringJoin(t *testing.T) {
 			name := fmt.Sprintf("n%d", 4+i)
 			joiner := b.addNode(t, filepath.Join(filepath.Dir(leader.dir), name), name)
 			b.nodes = b.nodes[:len(b.nodes)-1] // it is counted when it has joined
+			// The first joiner may be the leader in the second round.
+			joiner.env = joiner.faultEnv(t, map[string]string{"cluster.members.after": "kill"})
 			leader.arm(t, point)
 			b.join(t, joiner)
 			joiner.addForeignFiles(t, mainProject)
