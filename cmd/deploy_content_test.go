@@ -117,7 +117,7 @@ func TestInvalidSources(t *testing.T) {
 		{"pull without image", []string{site, "--pull", "always"}, "is for --image"},
 		{"credential for a folder", []string{site, "--credential", "hub"}, "for --git and --image"},
 		{"port", []string{"--image", "nginx", "--port", "70000"}, "port is 70000"},
-		{"health path", []string{site, "--health-path", "x"}, "slash"},
+		{"health path", []string{site, "--health-path", "http://x"}, "slash"},
 		{"zero timeout", []string{site, "--health-timeout", "0s"}, "above zero"},
 		{"health", []string{"--image", "nginx", "--health", "ping"}, "http, tcp"},
 		{"domain", []string{site, "--domain", "nodots"}, "not a valid domain"},

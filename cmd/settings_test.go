@@ -20,7 +20,7 @@ func TestSettingChanges(t *testing.T) {
 			t.Errorf("%s is %v, want %s", name, got, text)
 		}
 	}
-	for group, want := range map[string]string{"deadlines": `{"building":"45m","copying_files":null}`, "stuck_phases": `{"building":null}`, "sources": `{"local":true}`, "alerts": `{"disk_low":5,"hold":"0s"}`} {
+	for group, want := range map[string]string{"deadlines": `{"building":"45m0s","copying_files":null}`, "stuck_phases": `{"building":null}`, "sources": `{"local":true}`, "alerts": `{"disk_low":5,"hold":"0s"}`} {
 		if sent, err := json.Marshal(changes[group]); err != nil || string(sent) != want {
 			t.Errorf("%s are sent as %s, %v", group, sent, err)
 		}

@@ -104,7 +104,7 @@ func TestCredentialsAreNeverShown(t *testing.T) {
 	if !strings.Contains(body, "registry.example.org") || strings.Contains(body, "s3cr3t") {
 		t.Errorf("the list is\n%s", body)
 	}
-	res, body = c.submit(t, me, "/settings/credentials", "/settings/credentials", url.Values{"name": {"x"}, "kind": {"registry"}, "server": {"https://x"}, "secret": {"s3cr3t"}})
+	res, body = c.submit(t, me, "/settings/credentials", "/settings/credentials", url.Values{"name": {"x"}, "kind": {"registry"}, "server": {"https://x/team"}, "secret": {"s3cr3t"}})
 	check(t, "a bad server", http.StatusBadRequest, res, body)
 	if strings.Contains(body, "s3cr3t") {
 		t.Error("the error contains the secret")
