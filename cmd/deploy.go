@@ -71,6 +71,7 @@ func (d *deployCmd) request(c *cobra.Command, args []string) (api.Deploy, upload
 	if err := applyFieldFlags(c.Flags(), "", &p); err != nil {
 		return in, upload.Content{}, err
 	}
+	emptyProject := c.Flags().Changed("project") && p.Name == "" // usually an unset shell variable
 	if len(args) == 0 && c.Flags().Changed("file") && p.Git.URL+p.Image.Reference == "" {
 		args = []string{"."}
 	}
@@ -90,7 +91,12 @@ func (d *deployCmd) request(c *cobra.Command, args []string) (api.Deploy, upload
 		return in, content, err
 	}
 	in.Git, in.Image, in.Spec, d.project = content.Git, content.Image, p.Spec, p.Name
-	if d.project == "" {
+	switch {
+	case emptyProject && d.project != "": // released scripts rely on this
+		d.app.warn("--project is empty, so the folder's kontiki.yaml selects project " + d.project)
+	case emptyProject:
+		return in, content, usage(fmt.Sprintf("kontiki deploy %s --project <name>", sourceArgs(content)), "no project specified: --project is empty")
+	case d.project == "":
 		if d.project, err = d.app.defaultProject(c); err != nil {
 			return in, content, err
 		}

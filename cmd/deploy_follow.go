@@ -53,6 +53,7 @@ func (a *app) followToEnd(ctx context.Context, c *client.Client, created fsm.Dep
 		return w.event(e)
 	})
 	steps.end()
+	w.flush()
 	w.bar.clear()
 	if err != nil {
 		return err

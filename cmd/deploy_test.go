@@ -198,3 +198,18 @@ func TestAPasswordInAGitURLIsNotShown(t *testing.T) {
 		}
 	}
 }
+
+func TestAnEmptyProjectFlagIsNotIgnoredSilently(t *testing.T) {
+	dir := siteFolder(t, map[string]string{"kontiki.yaml": "project: shop", "index.html": "hello"})
+	t.Chdir(dir)
+	node := &fakeNode{t: t, end: fsm.Deployment{ID: fsm.NewID(), Number: 1}}
+	server := httptest.NewServer(node)
+	defer server.Close()
+	deploy := []string{"deploy", "--detach", "--server", server.URL, "-p", ""}
+	if code, _, stderr := (cmdline{args: append(deploy, "--image", "nginx")}).run(t); code != ExitUsage || !strings.Contains(stderr, "--project is empty") || node.to != "" {
+		t.Errorf("an image: exit code %d, deployed to %q:\n%s", code, node.to, stderr)
+	}
+	if code, _, stderr := (cmdline{args: append(deploy, ".")}).run(t); code != ExitOK || !strings.Contains(stderr, "--project is empty") || node.to != "shop" {
+		t.Errorf("a folder: exit code %d, deployed to %q:\n%s", code, node.to, stderr)
+	}
+}

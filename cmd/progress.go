@@ -56,6 +56,7 @@ type watcher struct {
 	bar    *bar
 	at     api.Event // the latest event
 	errors repeatedErrors
+	failed *fsm.Event // a failed attempt that is not printed yet
 }
 
 func (w *watcher) event(e api.Event) error {
@@ -66,12 +67,40 @@ func (w *watcher) event(e api.Event) error {
 	defer w.mu.Unlock()
 	w.at = e
 	if e.Type == api.EventLine && e.Event != nil {
-		w.line(*e.Event)
+		w.timeline(*e.Event)
 	}
 	if e.Type != api.EventEnd {
 		w.bar.draw(e.PhaseProgress, describePhase(e))
 	}
 	return nil
+}
+
+// timeline prints an event of the deployment. The error that ends the deployment is left to the summary, so a failed attempt is
+// printed only once the next event shows whether it was the last.
+func (w *watcher) timeline(e fsm.Event) {
+	parts := failureEvent.FindStringSubmatch(e.Message)
+	final := parts != nil && !strings.HasPrefix(parts[1], "attempt")
+	if final && w.failed != nil {
+		w.failed.Message = strings.TrimSuffix(w.failed.Message, ": "+parts[2])
+	}
+	w.flush()
+	switch {
+	case final:
+		e.Message = parts[1]
+		w.line(e)
+	case parts != nil:
+		w.failed = &e
+	default:
+		w.line(e)
+	}
+}
+
+// flush prints the failed attempt that timeline has held back, if any.
+func (w *watcher) flush() {
+	if w.failed != nil {
+		w.line(*w.failed)
+		w.failed = nil
+	}
 }
 
 // line prints a permanent line.

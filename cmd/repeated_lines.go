@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"regexp"
 	"slices"
-	"strings"
 )
 
 // maxCycle is the maximum length, in lines, of a repeated block that collapse detects.
@@ -54,7 +53,7 @@ func cycle(lines []string) (length, times int) {
 }
 
 // failureEvent matches the event for a failed attempt or a failed deployment, and captures its two parts.
-var failureEvent = regexp.MustCompile(`(?s)^(attempt \d+ failed|failed in \w+): (.+)$`)
+var failureEvent = regexp.MustCompile(`(?s)^(attempt \d+ failed|(?:service \S+ )?failed in \w+): (.+)$`)
 
 // repeatedErrors shortens the events that report the same error as the previous failure.
 type repeatedErrors struct {
@@ -71,8 +70,6 @@ func (r *repeatedErrors) shorten(message string) string {
 	case parts[2] != r.last:
 		r.last, r.times = parts[2], 1
 		return message
-	case strings.HasPrefix(message, "failed"): // the result of the last attempt, not another occurrence
-		return parts[1]
 	}
 	r.times++
 	return fmt.Sprintf("%s: same error (repeated %d times)", parts[1], r.times)

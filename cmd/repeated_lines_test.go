@@ -53,9 +53,10 @@ func TestRetriesPrintTheirErrorOnce(t *testing.T) {
 	a := &app{Env: Env{Err: &out}}
 	w := &watcher{app: a, bar: a.newBar()}
 	for _, message := range []string{"attempt 1 failed: refused", "attempt 2 of 4 follows", "attempt 2 failed: refused", "attempt 3 failed: refused", "attempt 4 failed: timed out", "failed in building: timed out"} {
-		w.line(fsm.Event{Message: message})
+		w.timeline(fsm.Event{Message: message})
 	}
-	if got := out.String(); strings.Count(got, "refused") != 1 || !strings.Contains(got, "attempt 3 failed: same error (repeated 3 times)") || strings.Count(got, "timed out") != 1 {
+	if got := out.String(); strings.Count(got, "refused") != 1 || !strings.Contains(got, "attempt 3 failed: same error (repeated 3 times)") ||
+		strings.Contains(got, "timed out") || !strings.Contains(got, "attempt 4 failed\n") { // the summary prints the last error
 		t.Errorf("output:\n%s", got)
 	}
 }

@@ -27,6 +27,12 @@ func (a *app) printServices(d fsm.Deployment, nodes []api.Peer) error {
 			routes = append(routes, r.String())
 		}
 		status, details := serviceState(s, nodes)
+		for _, r := range s.Passthrough {
+			routes = append(routes, "tls://"+r.Host)
+			if r.Blocked != "" {
+				details = strings.TrimPrefix(details+"; TLS passthrough for "+r.Host+" is off: "+r.Blocked, "; ")
+			}
+		}
 		rows = append(rows, []string{s.Name, fmt.Sprintf("#%d", s.Number), status, orDash(strings.Join(on, " ")), fmt.Sprint(restarts),
 			orDash(strings.Join(routes, " ")), orDash(details)})
 	}

@@ -1,6 +1,7 @@
 package cmd
 
 import (
+	"strings"
 	"testing"
 
 	"kontiki/api"
@@ -20,6 +21,21 @@ func TestTheStateOfAServiceIsShown(t *testing.T) {
 	} {
 		if status, details := serviceState(s, nodes); [2]string{status, details} != want {
 			t.Errorf("%+v is shown as %q, %q, want %q", s, status, details, want)
+		}
+	}
+}
+
+func TestStatusShowsTLSPassthrough(t *testing.T) {
+	var out strings.Builder
+	d := fsm.Deployment{}
+	d.Services = []fsm.ServiceStatus{{Name: "proxy", Status: fsm.StatusCompleted, Routes: []fsm.Route{{}},
+		Passthrough: []fsm.PassthroughRoute{{Host: "a.example.org"}, {Host: "b.example.org", Blocked: "the project has access rules"}}}}
+	if err := (&app{Env: Env{Out: &out}}).printServices(d, nil); err != nil {
+		t.Fatal(err)
+	}
+	for _, want := range []string{"*/ tls://a.example.org tls://b.example.org", "  TLS passthrough for b.example.org is off: the project has access rules"} {
+		if !strings.Contains(out.String(), want) {
+			t.Errorf("%q is missing in:\n%s", want, &out)
 		}
 	}
 }

@@ -90,7 +90,7 @@ func (t *tx) learn(d *Deployment, b StepReport) *errs.Error {
 	}
 	a := *b.Artifact
 	a.Kind = cmp.Or(a.Kind, ArtifactStatic)
-	d.Artifact = &a
+	d.Artifact, d.NodeUsage = &a, nil
 	return t.fixTargets(d)
 }
 
@@ -133,6 +133,9 @@ func (d *Deployment) resolve(r Resolved) {
 func (t *tx) fixTargets(d *Deployment) *errs.Error {
 	if d.Artifact == nil {
 		return nil
+	}
+	if err := d.checkTreeMounts(); err != nil {
+		return err
 	}
 	if d.IsImage() && t.level() >= Level4 {
 		t.keepImageData(d)

@@ -11,6 +11,8 @@ type DeploymentStart struct {
 	ID      string   `cbor:"id"`
 	Builder string   `cbor:"builder"`
 	Targets []string `cbor:"targets"`
+	// Usage is the nodes' measured resource usage, by node ID. It is used to place services.
+	Usage map[string]NodeUsage `cbor:"usage,omitempty" level:"8"`
 }
 
 // Kind implements Body.
@@ -121,6 +123,7 @@ func applyDeploymentStart(t *tx, _ Command, b DeploymentStart) (any, error) {
 	}
 	c := d.clone()
 	c.Status, c.StartedAt, c.StartedIndex, c.Builder, c.Targets = StatusRunning, t.now, t.index, b.Builder, targets
+	c.NodeUsage = b.Usage
 	if err := s.CheckStateful(c); err != nil { // the live deployment may have changed while this deployment was queued
 		t.giveUp(c, "", errs.From(err))
 	} else if c.IsParent() {
@@ -171,6 +174,9 @@ func applyDeploymentAssign(t *tx, _ Command, b DeploymentAssign) (any, error) {
 	}
 	d.PhaseUpdatedAt = t.now
 	t.event(d, "", "reassigned: "+b.Reason)
+	if t.state().holdsTaskLock(d) && !slices.Contains(targets, d.Tasks.Node) {
+		t.event(d, "", "waiting: "+d.TaskLockError().Error())
+	}
 	t.advance(d)
 	t.store(d)
 	return nil, nil

@@ -32,6 +32,8 @@ type StepReport struct {
 	Services []Service `cbor:"services,omitempty" level:"8"`
 	// Generated holds new variables that the services use. They are added to the project.
 	Generated map[string]Sealed `cbor:"generated,omitempty" level:"8"`
+	// SealedSource is reported with Services if the source archive contains env files, configs or secrets.
+	SealedSource *SealedSource `cbor:"sealed_source,omitempty" level:"8"`
 }
 
 // Held is a blob and the nodes that are known to have it.

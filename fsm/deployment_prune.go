@@ -36,7 +36,7 @@ func (t *tx) pruneDeployments(project string) {
 	}
 	needed := t.awaited()
 	for _, d := range gone {
-		if !needed[d.ID] {
+		if !needed[d.ID] && !s.holdsTaskLock(d) {
 			t.disown(d)
 			drop(t, tableDeployments, d.ID, d)
 		}

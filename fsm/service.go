@@ -102,6 +102,8 @@ type Membership struct {
 	Scheduling Scheduling `json:"scheduling,omitzero"`
 	// PlacementReason says why the scheduler chose the child deployment's node.
 	PlacementReason string `json:"placement_reason,omitempty"`
+	// NodeUsage is DeploymentStart.Usage. It is cleared once the deployment has been placed.
+	NodeUsage map[string]NodeUsage `json:"-" cbor:"node_usage,omitempty"`
 	// WaitingFor describes what blocks a running child that has finished its current phase, or is "".
 	WaitingFor string `json:"waiting_for,omitempty"`
 	// Rechecked is set once a child deployment has been asked to repeat its health check before going live.

@@ -13,12 +13,14 @@ import (
 // checkServices rejects a report that declares services when it is not allowed to.
 func (b StepReport) checkServices(d *Deployment) error {
 	switch {
-	case len(b.Services) == 0 && len(b.Generated) > 0:
-		return errs.New(errs.BadCommand, "generated variables require services")
+	case len(b.Services) == 0 && (len(b.Generated) > 0 || b.SealedSource != nil):
+		return errs.New(errs.BadCommand, "generated variables and a sealed source require services")
 	case len(b.Services) > 0 && (b.Phase != PhaseBuilding || b.Failure != nil || b.Artifact != nil || d.IsChild()):
 		return errs.New(errs.BadCommand, "services are declared by a successful build of a parent, without an artifact")
 	case d.IsChild() && (b.Spec != nil || b.Artifact != nil && b.Artifact.Kind != ArtifactImage):
 		return errs.New(errs.BadCommand, "the builder of a service reports only an image")
+	case b.SealedSource != nil:
+		return b.SealedSource.check()
 	}
 	return nil
 }
@@ -27,6 +29,9 @@ func (b StepReport) checkServices(d *Deployment) error {
 func (t *tx) declare(d *Deployment, b StepReport) error {
 	s := t.state()
 	if err := CheckServices(b.Services); err != nil {
+		return err
+	}
+	if err := t.sealSource(d, b.SealedSource); err != nil {
 		return err
 	}
 	children := make(map[string]*Deployment, len(b.Services))

@@ -71,3 +71,39 @@ func (s *State) PassthroughOwner(host string) *Project {
 	}
 	return p
 }
+
+// PassthroughBlocked returns why the project does not receive the TLS connections of a host, or "" if it does.
+func (s *State) PassthroughBlocked(project, host string) string {
+	switch p := s.PassthroughOwner(host); {
+	case s.ReservedHost(host):
+		return "the host is an address of the cluster"
+	case p == nil || p.Name != project:
+		return "the host is not a domain of the project"
+	case p.Maintenance != nil:
+		return "the project is in maintenance mode"
+	case s.ActiveOf(p).Spec.Edge.Access.Restricted(): // an automatic rollback keeps the rules of the deployment that it replaces
+		return "the project has access rules"
+	}
+	return ""
+}
+
+// PassthroughRoute describes one passthrough host of a service in API responses.
+type PassthroughRoute struct {
+	Host string `json:"host"`
+	Port int    `json:"port"` // port in the container
+	// Blocked says why a live deployment does not receive the host's connections, or is "".
+	Blocked string `json:"blocked,omitempty"`
+}
+
+// passthroughRoutes returns the passthrough routes of a parent's service.
+func (s *State) passthroughRoutes(d *Deployment, service string) (routes []PassthroughRoute) {
+	p := d.Member(service).Passthrough
+	for _, host := range p.Hosts {
+		r := PassthroughRoute{Host: host, Port: p.Port}
+		if d.Status == StatusActive {
+			r.Blocked = s.PassthroughBlocked(d.Project, host)
+		}
+		routes = append(routes, r)
+	}
+	return routes
+}

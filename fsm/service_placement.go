@@ -84,15 +84,17 @@ type placer struct {
 	s        *State
 	parent   *Deployment
 	loads    map[string]NodeLoad
-	replicas map[[2]string]int // containers placed so far, by service and node
-	used     map[string]bool   // nodes that run a service of the parent
+	added    map[string]NodeLoad // the part of loads that has been placed so far
+	lowest   lowestUsage         // of the nodes that are eligible for the group being placed
+	replicas map[[2]string]int   // containers placed so far, by service and node
+	used     map[string]bool     // nodes that run a service of the parent
 }
 
 // placeChildren assigns each child deployment of d to a node, and records the reason. Services that share volumes,
 // directly or through other services, are placed together.
 func (t *tx) placeChildren(d *Deployment) *errs.Error {
 	s := t.state()
-	p := placer{s: s, parent: d, replicas: map[[2]string]int{}, used: map[string]bool{}}
+	p := placer{s: s, parent: d, added: map[string]NodeLoad{}, replicas: map[[2]string]int{}, used: map[string]bool{}}
 	p.loads = s.NodeLoads(func(w *Deployment) bool { // do not count the workloads that d replaces
 		return w.Parent == d.ID || w.Project == d.Project && w.Status == StatusActive && !d.Preview && !d.Includes(w)
 	})
@@ -129,7 +131,7 @@ func (t *tx) placeChildren(d *Deployment) *errs.Error {
 func (p *placer) record(c *Deployment) {
 	for _, node := range c.Targets {
 		if !c.OneShot {
-			p.loads[node] = p.loads[node].With(c)
+			p.loads[node], p.added[node] = p.loads[node].With(c), p.added[node].With(c)
 		}
 		p.replicas[[2]string{c.Service, node}]++
 		p.used[node] = true
@@ -155,6 +157,7 @@ func (p *placer) place(group, children []*Deployment) ([]string, string, *errs.E
 		}
 	}
 	c := children[0]
+	p.lowest = p.lowestUsage(candidates, children)
 	switch {
 	case len(candidates) == 0 && data != nil:
 		return nil, "", errs.New(errs.Conflict, "service %s must run where its volumes are, but %s", c.Service, strings.Join(rejected, "; ")).
@@ -214,15 +217,21 @@ func (p *placer) preferences(n *Node, children []*Deployment) []preference {
 		return preference{1, reason}
 	}
 	c, load := children[0], p.loads[n.ID].With(children...)
-	live := p.s.ActiveFor(c)
+	live, usage, measured := p.s.ActiveFor(c), p.usage(n, children), ""
+	if u, ok := p.parent.NodeUsage[n.ID]; ok {
+		measured = " (" + n.ID + " has " + u.String() + ")"
+	}
 	return []preference{
 		prefer(slices.Contains(p.parent.Targets, n.ID), "the other nodes were not available when the deployment started"),
 		{int64(p.replicas[[2]string{c.Service, n.ID}]), "the node has the fewest replicas of the service"},
-		prefer(!load.Crowded(n), "the other nodes are short of memory or CPU"),
+		prefer(!shortOf(usage.Memory, p.lowest.Memory), "the other nodes are short of memory"+measured),
+		prefer(!load.Crowded(n), "the other nodes' memory or CPU is mostly reserved"),
+		prefer(!shortOf(usage.CPU, p.lowest.CPU), "the other nodes are short of CPU"+measured),
 		prefer(live != nil && live.Serves(n.ID), "the service already runs there"),
 		prefer(p.used[n.ID] && !load.Crowded(n), "other services of the project run there"),
 		prefer(n.ID == c.Builder && !load.Crowded(n), "the node already has the image"),
-		{load.Percent(n), "the node has the most free memory and CPU"},
+		{(usage.peak() - p.lowest.peak) / usageTolerance, "the node has the most free memory and CPU" + measured},
+		{load.Percent(n), "the node has the most unreserved memory and CPU"},
 	}
 }
 

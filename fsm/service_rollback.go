@@ -28,6 +28,7 @@ func (s *State) rebuild(p *Project, target *Deployment, id string) (*Deployment,
 			d.Spec.Edge.Access = live.Spec.Edge.Access
 		}
 	}
+	d.Spec.Env = withSourceFiles(d.Spec.Env, target)
 	return d, d.Spec.validateEnv(s.Level())
 }
 

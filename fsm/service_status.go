@@ -9,18 +9,19 @@ type ServiceStatus struct {
 	Deployment string `json:"deployment"`        // ID of the child
 	// Number is the number of the deployment that created the child. It is lower than the parent's if the child was
 	// carried over.
-	Number          uint64     `json:"number"`
-	OneShot         bool       `json:"one_shot,omitempty"`
-	Image           string     `json:"image,omitempty"` // "" if the image is built from the source
-	Routes          []Route    `json:"routes,omitempty"`
-	Volumes         []Volume   `json:"volumes,omitempty"`
-	Global          bool       `json:"global,omitempty"` // the service runs on every eligible node
-	Status          Status     `json:"status"`
-	Phase           Phase      `json:"phase"`
-	WaitingFor      string     `json:"waiting_for,omitempty"`
-	Health          Condition  `json:"health,omitzero"`
-	Instances       []Instance `json:"instances,omitempty"`
-	PlacementReason string     `json:"placement_reason,omitempty"`
+	Number          uint64             `json:"number"`
+	OneShot         bool               `json:"one_shot,omitempty"`
+	Image           string             `json:"image,omitempty"` // "" if the image is built from the source
+	Routes          []Route            `json:"routes,omitempty"`
+	Passthrough     []PassthroughRoute `json:"passthrough,omitempty"`
+	Volumes         []Volume           `json:"volumes,omitempty"`
+	Global          bool               `json:"global,omitempty"` // the service runs on every eligible node
+	Status          Status             `json:"status"`
+	Phase           Phase              `json:"phase"`
+	WaitingFor      string             `json:"waiting_for,omitempty"`
+	Health          Condition          `json:"health,omitzero"`
+	Instances       []Instance         `json:"instances,omitempty"`
+	PlacementReason string             `json:"placement_reason,omitempty"`
 }
 
 // WithServices returns a deployment as the API shows it. For a parent it returns a copy with Services filled in. Clients
@@ -34,6 +35,7 @@ func (s *State) WithServices(d *Deployment) *Deployment {
 		status := ServiceStatus{Name: w.Service, Replica: w.Replica, Deployment: w.ID, Number: w.Number, OneShot: w.OneShot,
 			Routes: d.Member(w.Service).Routes, Volumes: w.Spec.Container.Volumes, Global: w.Spec.Replicas == ReplicasAll, Status: w.Status,
 			Phase: w.Phase, WaitingFor: w.WaitingFor, Health: w.Health, Instances: w.Instances, PlacementReason: w.PlacementReason}
+		status.Passthrough = s.passthroughRoutes(d, w.Service)
 		if w.Source.Image != nil {
 			status.Image = w.Source.Image.Reference
 		}

@@ -453,7 +453,7 @@ func TestPlacementUsesLabelsAndCapacity(t *testing.T) {
 		want       string
 	}{
 		{want: "n1: the node already has the image"},
-		{limit: 2 * gib, want: "n3: the node has the most free memory and CPU"},
+		{limit: 2 * gib, want: "n3: the node has the most unreserved memory and CPU"},
 		{scheduling: Scheduling{Constraints: []string{"node.labels.disk == SSD", "node.role==manager"}}, want: "n2: it is the only eligible node"},
 		{scheduling: Scheduling{Constraints: []string{"node.hostname!=n1", "node.labels.disk!=ssd"}}, want: "n3: it is the only eligible node"},
 		{scheduling: Scheduling{MilliCPU: 3000}, want: "n3: it is the only eligible node"},

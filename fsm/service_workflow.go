@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"slices"
 	"strings"
+
+	"kontiki/errs"
 )
 
 // Values of WaitingFor that do not name a dependency.
@@ -80,7 +82,14 @@ func (t *tx) schedule(d *Deployment) {
 	if t.failWithChild(d); d.Status != StatusRunning {
 		return
 	}
-	if err := t.placeChildren(d); err != nil {
+	var err *errs.Error
+	if s := t.state(); slices.ContainsFunc(s.children(d), func(c *Deployment) bool { return s.TaskCount(c) > 0 }) {
+		err = s.CheckTaskLock(d) // fail before a database stops for a deployment that cannot finish
+	}
+	if err == nil {
+		err = t.placeChildren(d)
+	}
+	if d.NodeUsage = nil; err != nil {
 		t.giveUp(d, "", err)
 		return
 	}

@@ -16,6 +16,8 @@ type Compose struct {
 	// Worker means that the service receives no HTTP requests, whichever ports its image exposes. Port must be 0.
 	Worker  bool          `json:"worker,omitempty"`
 	Restart RestartPolicy `json:"restart,omitempty"`
+	// PreviewTasks sets how a preview runs the service's tasks.
+	PreviewTasks PreviewTasks `json:"preview_tasks,omitempty"`
 	// NoImageHealthcheck disables the image's HEALTHCHECK.
 	NoImageHealthcheck bool `json:"no_image_healthcheck,omitempty"`
 
@@ -84,6 +86,9 @@ type Mount struct {
 	Source   string    `json:"source,omitempty"`
 	Target   string    `json:"target"`
 	ReadOnly bool      `json:"read_only,omitempty"`
+	// MayHoldData marks a writable directory of the source tree whose writes the compose file has not declared
+	// disposable. It must not be mounted where the image stores data.
+	MayHoldData bool `json:"may_hold_data,omitempty"`
 	// UID, GID and Mode apply to MountVariable. Mode 0 means 0444.
 	UID  int    `json:"uid,omitempty"`
 	GID  int    `json:"gid,omitempty"`
@@ -156,6 +161,8 @@ func (s Spec) validateCompose() error {
 		return invalid("compose", "a setting of the service has more than %d entries", maxComposeItems).WithHint("remove some of them")
 	case !slices.Contains([]RestartPolicy{RestartAlways, RestartNo, RestartOnFailure}, c.Restart):
 		return invalid("restart", "unknown restart policy %q", clip(string(c.Restart))).WithHint("use no or on-failure, or omit it")
+	case !slices.Contains([]PreviewTasks{"", PreviewTasksSkip, PreviewTasksUnrestricted}, c.PreviewTasks):
+		return invalid("preview_tasks", "unknown preview_tasks value %q", clip(string(c.PreviewTasks))).WithHint("use isolated, skip or unrestricted")
 	case c.Worker && s.Container.Port != 0:
 		return invalid("port", "a worker cannot have a routed port").WithHint("remove the port")
 	case s.Container.OneShot() && (!c.Worker || s.Replicas > 1 || s.Replicas == ReplicasAll):

@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"fmt"
 	"slices"
 
 	"kontiki/errs"
@@ -17,11 +18,33 @@ type TaskProgress struct {
 	Done int    `json:"done,omitempty"` // number of tasks that have succeeded
 }
 
+// PreviewTasks sets how a preview runs a service's tasks. A preview gets the project's variables, which may name a
+// production database. By default its tasks are therefore isolated: they can reach only the preview's own services.
+type PreviewTasks string
+
+// The alternatives to the default.
+const (
+	PreviewTasksSkip         PreviewTasks = "skip"         // the tasks do not run
+	PreviewTasksUnrestricted PreviewTasks = "unrestricted" // the tasks have the service's usual network access
+)
+
+func (d *Deployment) previewTasks() PreviewTasks {
+	if c := d.Spec.Container.Compose; c != nil {
+		return c.PreviewTasks
+	}
+	return ""
+}
+
+// TasksIsolated reports whether d is a preview's service with unfinished tasks, which must not reach anything outside the preview.
+func (s *State) TasksIsolated(d *Deployment) bool {
+	return d.Preview && d.previewTasks() == "" && d.Tasks.Done < s.TaskCount(d)
+}
+
 // RunsTasks reports whether the deployment runs the tasks in its spec. A rollback skips them. A preview of a
 // single-container project also skips them, because its variables point to the production database; its tasks run when
 // it is promoted.
 func (s *State) RunsTasks(d *Deployment) bool {
-	return (!d.Preview || d.IsChild()) && (d.RollbackOf == "" || s.Promotes(d))
+	return (!d.Preview || d.IsChild() && d.previewTasks() != PreviewTasksSkip) && (d.RollbackOf == "" || s.Promotes(d))
 }
 
 // TaskCount returns the number of tasks that must succeed before the deployment's containers start: its release commands,
@@ -40,8 +63,47 @@ func (s *State) TaskCount(d *Deployment) int {
 // another node holds its lock, or an earlier deployment of the project whose task may still be running.
 func (s *State) TaskBlocker(d *Deployment, node string) *Deployment {
 	for w := range s.WorkloadsOf(d.Project) {
-		if w.Tasks.Node != "" && s.Node(w.Tasks.Node) != nil && (w.Number != d.Number || w.ID == d.ID && w.Tasks.Node != node) {
+		if s.holdsTaskLock(w) && (w.Number != d.Number || w.ID == d.ID && w.Tasks.Node != node) {
 			return w
+		}
+	}
+	return nil
+}
+
+// holdsTaskLock reports whether a member of the cluster holds the task lock of d.
+func (s *State) holdsTaskLock(d *Deployment) bool {
+	return d.Tasks.Node != "" && s.Node(d.Tasks.Node) != nil
+}
+
+// TaskName describes the deployment's nth task for messages.
+func (d *Deployment) TaskName(n int) string {
+	switch {
+	case !d.IsChild():
+		return "release command"
+	case n < len(d.Spec.Container.Release):
+		return fmt.Sprintf("pre_start step %d of service %s", n+1, d.Service)
+	}
+	return "one-shot service " + d.Service
+}
+
+// TaskLockError returns the error for a task that cannot start because d holds a task lock.
+func (d *Deployment) TaskLockError() *errs.Error {
+	return errs.New(errs.Conflict, "the %s of #%d may still be running on node %s, and migrations never run twice at once", d.TaskName(d.Tasks.Done), d.Number, d.Tasks.Node).
+		WithHint("%s", TaskLockHint(d.Tasks.Node))
+}
+
+// TaskLockHint explains how to release a task lock that an unreachable node holds.
+func TaskLockHint(node string) string {
+	return "bring node " + node + " back; or, if it is permanently down, make sure that it is powered off and run `kontiki peers remove " + node +
+		"`. Then check that the interrupted migration left the data consistent, and deploy again"
+}
+
+// CheckTaskLock returns an error if a lost node holds the task lock of another deployment of d's project. d can then run
+// no task until an operator intervenes.
+func (s *State) CheckTaskLock(d *Deployment) *errs.Error {
+	for w := range s.WorkloadsOf(d.Project) {
+		if w.Number != d.Number && s.holdsTaskLock(w) && s.Node(w.Tasks.Node).State == NodeLost {
+			return w.TaskLockError()
 		}
 	}
 	return nil

@@ -80,6 +80,7 @@ func inherit(state *fsm.State, base *fsm.Deployment, preview bool) inheritance {
 		spec.Domains = nil
 	}
 	spec.Env = state.CurrentEnv(project, base)
+	maps.DeleteFunc(spec.Env, func(name string, _ fsm.Sealed) bool { return fsm.IsSourceFile(name) })
 	for name := range spec.Env {
 		key := fsm.EnvKey(name)
 		if _, ofProject := project.Env[name]; ofProject {

@@ -51,7 +51,9 @@ func (s *server) planDeploy(c *call) error {
 	base.apply(&r.cmd, state.Level())
 	r.cmd.Source.Type = sourceType(in.Deploy)
 	plan := s.planIn(c, state, r.draft(state, in.Kind, in.File))
-	if !in.Preview {
+	if in.Preview {
+		plan.Changes = plantext.WithPreviewServices(plan.Changes, in.Services)
+	} else {
 		plan.Changes = plantext.WithServices(plan.Changes, state.ActiveOf(state.Project(r.cmd.Project)), in.Services)
 	}
 	return c.reply(http.StatusOK, plan)

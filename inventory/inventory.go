@@ -5,6 +5,8 @@
 // The types are plain data: values may be shared as long as they are not modified.
 package inventory
 
+import "kontiki/fsm"
+
 // Query selects what a node reports on.
 type Query struct {
 	Projects []string `json:"projects,omitempty"` // empty selects all projects
@@ -22,7 +24,9 @@ type Report struct {
 	Damaged  []string  `json:"damaged,omitempty"`
 	// Unserved lists the ingress addresses that the node cannot listen on because another process has the port.
 	Unserved []Unserved `json:"unserved,omitempty"`
-	Network  *Network   `json:"network,omitempty"` // nil while no project uses the project network
+	// Usage is the node's measured resource usage, or nil if it is unknown; from level 8 on.
+	Usage   *fsm.NodeUsage `json:"usage,omitempty"`
+	Network *Network       `json:"network,omitempty"` // nil while no project uses the project network
 
 	// Strays is a copy of Zombies in decoded values. It is never encoded.
 	//

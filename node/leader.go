@@ -27,6 +27,11 @@ func (n *Node) openLeader() {
 func (n *Node) localInventory(ctx context.Context, q inventory.Query) (inventory.Report, error) {
 	out, err := n.agent.Inventory(ctx, q)
 	out.Unserved = n.unserved()
+	if s := n.fsm.State(); s.Level() >= fsm.Level8 {
+		if self := s.Node(n.ID()); self != nil && self.Info != nil {
+			out.Usage = n.usage.Current(self.Info.Memory)
+		}
+	}
 	if n.network != nil {
 		out.Network = n.network.Report()
 	}

@@ -13,17 +13,18 @@ import (
 )
 
 // Declare converts the Compose application in a source archive into services. variables holds the deployment's
-// variables in plain text. Declare encrypts the services' variables and stores their mounted files.
+// variables in plain text. Declare encrypts the services' variables and the source's secret files, and stores the mounted files.
 type Declare func(ctx context.Context, variables map[string]string, secrets Secrets, put func(context.Context, io.Reader) (fsm.Held, error)) (Declaration, error)
 
 // Declaration is the result of Declare.
 type Declaration struct {
-	Services  []fsm.Service
-	Generated map[string]fsm.Sealed // new variables of the project
-	Held      []fsm.Held            // the blobs with the mounted files
-	Hosts     []string              // hostnames used by the routes
-	Notes     []string              // messages about Compose settings that were adapted
-	Warnings  []string
+	Services     []fsm.Service
+	Generated    map[string]fsm.Sealed // new variables of the project
+	SealedSource *fsm.SealedSource     // nil if the source has no file to seal
+	Held         []fsm.Held            // the blobs with the mounted files, and that of SealedSource
+	Hosts        []string              // hostnames used by the routes
+	Notes        []string              // messages about Compose settings that were adapted
+	Warnings     []string
 }
 
 // generatedPrefix is the name prefix of the variables that Declare may generate.
@@ -54,7 +55,7 @@ func (st *step) declareServices(ctx context.Context, declare Declare, report *fs
 	if len(app.Hosts) > 0 {
 		st.addDomains(report, app.Hosts)
 	}
-	report.Services, report.Generated, report.Held = app.Services, app.Generated, app.Held
+	report.Services, report.Generated, report.SealedSource, report.Held = app.Services, app.Generated, app.SealedSource, app.Held
 	report.Metadata = map[string]string{"kind": "compose", "services": fmt.Sprint(len(app.Services))}
 	return app.Warnings, fault.Point("agent.declare.after")
 }

@@ -34,6 +34,9 @@ func (a *Agent) ensureApp(ctx context.Context, d *fsm.Deployment, log *stepLog) 
 		return inst, nil, err
 	}
 	if d.Status == fsm.StatusRunning && d.Tasks.Done < s.TaskCount(d) {
+		if _, _, err := a.awaitTaskLock(ctx, d, log); err != nil { // before whenReady, which may stop the live container
+			return inst, nil, err
+		}
 		// The tasks run without the start lock, so that the live container can be repaired meanwhile.
 		if err := a.whenReady(ctx, d, log, func(*fsm.Deployment) error { return nil }); err != nil {
 			return inst, nil, err

@@ -20,35 +20,51 @@ func (a *Agent) runTasks(ctx context.Context, d *fsm.Deployment, env map[string]
 		return err
 	}
 	defer unlock()
-	var waitingFor *fsm.Deployment
-	for {
-		changed, s := a.cfg.Replica.Changed(), a.cfg.Replica.State()
-		now := s.Deployment(d.ID)
-		if now == nil || now.Status != fsm.StatusRunning {
-			return errNotNeeded
+	for ran := false; ; {
+		changed := a.cfg.Replica.Changed()
+		done, total, err := a.awaitTaskLock(ctx, d, log)
+		if err != nil || done >= total { // return only once the local state has the result, which ends a preview's isolation
+			return err
 		}
-		total := s.TaskCount(now)
-		if now.Tasks.Done >= total {
-			return nil
-		}
-		blocker := s.TaskBlocker(now, a.cfg.Node)
-		if blocker == nil {
+		if !ran {
 			// The local state may be out of date, in which case the first report is rejected.
-			if err := a.runTasksFrom(ctx, d, now.Tasks.Done, total, env, log); errs.CodeOf(err) != errs.StaleReport {
+			err := a.runTasksFrom(ctx, d, done, total, env, log)
+			if ran = err == nil; !ran && errs.CodeOf(err) != errs.StaleReport {
 				return err
 			}
-		} else if waitingFor == nil || blocker.ID != waitingFor.ID {
-			log.line("info", fmt.Sprintf("waiting for the %s of #%d on node %s", taskName(blocker, blocker.Tasks.Done), blocker.Number, blocker.Tasks.Node))
 		}
-		waitingFor = blocker
 		select {
 		case <-changed:
 		case <-ctx.Done():
-			if blocker == nil {
-				return ctx.Err()
-			}
-			return errs.New(errs.Conflict, "the %s of #%d may still be running on node %s; if that node is permanently down, run `kontiki peers remove %[3]s`",
-				taskName(blocker, blocker.Tasks.Done), blocker.Number, blocker.Tasks.Node)
+			return ctx.Err()
+		}
+	}
+}
+
+// awaitTaskLock waits until the deployment's tasks are done or this node may run them, and returns their progress. It fails
+// at once if a lost node holds the lock for another deployment.
+func (a *Agent) awaitTaskLock(ctx context.Context, d *fsm.Deployment, log *stepLog) (done, total int, err error) {
+	for waitingFor := ""; ; {
+		changed, s := a.cfg.Replica.Changed(), a.cfg.Replica.State()
+		now := s.Deployment(d.ID)
+		if now == nil || now.Status != fsm.StatusRunning {
+			return 0, 0, errNotNeeded
+		}
+		blocker, total := s.TaskBlocker(now, a.cfg.Node), s.TaskCount(now)
+		if blocker == nil || now.Tasks.Done >= total {
+			return now.Tasks.Done, total, nil
+		}
+		if err := s.CheckTaskLock(now); err != nil {
+			return 0, 0, &finalError{err}
+		}
+		if blocker.ID != waitingFor {
+			waitingFor = blocker.ID
+			log.line("info", fmt.Sprintf("waiting for the %s of #%d on node %s", blocker.TaskName(blocker.Tasks.Done), blocker.Number, blocker.Tasks.Node))
+		}
+		select {
+		case <-changed:
+		case <-ctx.Done():
+			return 0, 0, blocker.TaskLockError()
 		}
 	}
 }
@@ -66,7 +82,7 @@ func (a *Agent) runTasksFrom(ctx context.Context, d *fsm.Deployment, first, tota
 		if err := fault.Point("agent.task.report.after"); err != nil || n == total {
 			return err
 		}
-		name := taskName(d, n)
+		name := d.TaskName(n)
 		log.line("info", "running the "+name)
 		if err := a.cfg.Apps.Containers.StartTask(ctx, d, n, env); err != nil {
 			return fmt.Errorf("start the %s: %w", name, err)
@@ -76,7 +92,7 @@ func (a *Agent) runTasksFrom(ctx context.Context, d *fsm.Deployment, first, tota
 		}
 		err := a.cfg.Apps.Containers.WaitTask(ctx, d.Project, d.ID, func(line string) { log.line("info", "| "+line) })
 		if hasEnded(err) {
-			return &finalError{errs.New(errs.Unhealthy, "the %s failed: %w", name, err).WithHint("fix the error in its output and redeploy")}
+			return &finalError{errs.New(errs.Unhealthy, "the %s failed: %w", name, err).WithHint("%s", a.taskHint(d))}
 		}
 		if err != nil {
 			return fmt.Errorf("wait for the %s: %w", name, err)
@@ -87,15 +103,13 @@ func (a *Agent) runTasksFrom(ctx context.Context, d *fsm.Deployment, first, tota
 	}
 }
 
-// taskName describes a deployment's nth task for messages.
-func taskName(d *fsm.Deployment, n int) string {
-	switch {
-	case !d.IsChild():
-		return "release command"
-	case n < len(d.Spec.Container.Release):
-		return fmt.Sprintf("pre_start step %d of service %s", n+1, d.Service)
+// taskHint returns the hint for a task of d that has failed.
+func (a *Agent) taskHint(d *fsm.Deployment) string {
+	if a.cfg.Replica.State().TasksIsolated(d) {
+		return "fix the error in its output and redeploy; in a preview it can reach only the preview's own services, " +
+			"unless the service sets x-kontiki.preview_tasks to skip or unrestricted"
 	}
-	return "one-shot service " + d.Service
+	return "fix the error in its output and redeploy"
 }
 
 // taskLock returns the key in Agent.starts that is held while this process works on the deployment's tasks.
@@ -125,7 +139,7 @@ func (a *Agent) sweepTasks(ctx context.Context, s *fsm.State) {
 // node, the task may finish first.
 func (a *Agent) releaseTaskLock(ctx context.Context, d *fsm.Deployment) error {
 	if !a.hasEngine() {
-		return errs.New(errs.NoEngine, "cannot check whether the %s is still running without a Docker engine", taskName(d, d.Tasks.Done))
+		return errs.New(errs.NoEngine, "cannot check whether the %s is still running without a Docker engine", d.TaskName(d.Tasks.Done))
 	}
 	unlock, err := a.starts.Exclusive(ctx, taskLock(d), nil)
 	if err != nil {

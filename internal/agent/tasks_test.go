@@ -136,7 +136,12 @@ func TestReleaseCommandWaitsForAnotherNodesTask(t *testing.T) {
 			t.Errorf("failure: %s", f.Message)
 		}
 		s.retry(2)
+		s.must(fsm.NodeStatus{ID: "n2", State: fsm.NodeLost})
+		if f := s.failed(2, errs.Conflict); f.Transient || !strings.Contains(f.Hint, "kontiki peers remove n2") {
+			t.Errorf("once the node is lost: %+v", f)
+		}
 		s.must(fsm.TaskReport{Deployment: id(1), Node: "n2"})
+		s.retry(2)
 		s.wantTasks("#2  0")
 	})
 }

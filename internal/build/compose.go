@@ -105,9 +105,9 @@ func (a application) declare(ctx context.Context, variables map[string]string, s
 	for _, s := range app.Services {
 		a.applyProjectSettings(state, &s.Service)
 		if paths := s.Spec.Container.Compose.TreePaths(); len(paths) > 0 {
-			held, err := storeMounts(ctx, tree, paths, put)
+			held, err := putBlob(put).from(ctx, func(w io.Writer) error { return treemount.Pack(w, tree.Root, paths) })
 			if err != nil {
-				return out, err
+				return out, fmt.Errorf("store the mounted files: %w", err)
 			}
 			s.Spec.Container.Compose.Files, out.Held = held.Digest, append(out.Held, held)
 		}
@@ -128,7 +128,11 @@ func (a application) declare(ctx context.Context, variables map[string]string, s
 	if out.Generated, err = secrets.SealEnv(ctx, app.Generated); err != nil {
 		return out, fmt.Errorf("encrypt the generated variables: %w", err)
 	}
-	return out, fsm.CheckServices(out.Services)
+	if err := fsm.CheckServices(out.Services); err != nil {
+		return out, err
+	}
+	err = a.sealSource(ctx, app, tree, secrets, put, &out)
+	return out, err
 }
 
 // applyProjectSettings copies the settings of kontiki.yaml that apply to individual services.
@@ -161,7 +165,7 @@ func isolatePreview(app *compose.App) {
 			s.Passthrough = fsm.Passthrough{}
 		}
 		if s.OneShot || len(s.Spec.Container.Release) > 0 {
-			app.Warnings = append(app.Warnings, "service "+s.Name+" runs its one-time commands with the project's variables: if those point to a database outside the preview, that database is migrated too")
+			describePreviewTasks(app, s)
 		}
 		if routed == nil && len(s.Routes) > 0 {
 			routed = s
@@ -174,21 +178,17 @@ func isolatePreview(app *compose.App) {
 	}
 }
 
-// storeMounts stores the mounted paths of a service as a blob.
-func storeMounts(ctx context.Context, tree *source.Folder, paths []string, put func(context.Context, io.Reader) (fsm.Held, error)) (fsm.Held, error) {
-	r, w := io.Pipe()
-	done := make(chan struct{})
-	go func() {
-		defer close(done)
-		_ = w.CloseWithError(treemount.Pack(w, tree.Root, paths)) // never fails for a pipe
-	}()
-	held, err := put(ctx, r)
-	_ = r.Close() // never fails for a pipe
-	<-done
-	if err != nil {
-		return held, fmt.Errorf("store the mounted files: %w", err)
+// describePreviewTasks reports how a preview runs a one-shot service, or a service's pre_start steps.
+func describePreviewTasks(app *compose.App, s *compose.Service) {
+	prefix := "service " + s.Name + ": in a preview, its migrations "
+	switch s.Spec.Container.Compose.PreviewTasks {
+	case fsm.PreviewTasksSkip:
+		app.Notes = append(app.Notes, prefix+"are skipped")
+	case fsm.PreviewTasksUnrestricted:
+		app.Warnings = append(app.Warnings, prefix+"can reach any database that the project's variables name, because preview_tasks is unrestricted")
+	default:
+		app.Notes = append(app.Notes, prefix+"can reach only the preview's own services")
 	}
-	return held, nil
 }
 
 // input returns fsm.Service.Input: a digest of everything except the values of the variables, followed by the ID of the deployment

@@ -72,7 +72,9 @@ func (v *request) currentSettings(f deployForm) (c currentSettings, err error) {
 	c.hasServices = d.IsParent()
 	c.compose = d.Spec.WithKeys(fsm.DefaultSpec(), d.SetBy.Keys(fsm.SetByFile)...).Compose // the new project file replaces the old one
 	for name := range d.Spec.Env {
-		c.variables = append(c.variables, name)
+		if !fsm.IsSourceFile(name) {
+			c.variables = append(c.variables, name)
+		}
 	}
 	return c, nil
 }
@@ -88,11 +90,6 @@ func describeCompose(content *plantext.Content, tree *source.ListingTree, projec
 		o.Variables[name] = value
 	}
 	app, err := compose.Load(tree, o)
-	for _, name := range app.Inputs.Secret {
-		if _, err := tree.Stat(name); err == nil {
-			content.Warnings = append(content.Warnings, name+" is uploaded unencrypted; to encrypt it, use kontiki deploy or project variables")
-		}
-	}
 	content.Warnings = append(content.Warnings, compose.UnusedSettings(spec)...)
 	certain := !slices.ContainsFunc(tree.Unknown, func(name string) bool { return path.Base(name) == ".env" || !slices.Contains(app.Inputs.Secret, name) })
 	switch {

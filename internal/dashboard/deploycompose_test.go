@@ -55,7 +55,7 @@ func TestPlanOfAComposeFolder(t *testing.T) {
 			http.StatusOK, []string{"upload 3 files", "service web"}},
 		{"missing variables", "shop", "", "", map[string]string{"compose.yaml": secrets}, http.StatusBadRequest,
 			[]string{"are not set: TOKEN (compose.yaml:7), USER (compose.yaml:8).", "under Variables"}},
-		{"variables in .env", "shop", "", "", map[string]string{"compose.yaml": secrets, ".env": "TOKEN=a\nUSER=b\n"}, http.StatusOK, []string{"service web", ".env is uploaded unencrypted"}},
+		{"variables in .env", "shop", "", "", map[string]string{"compose.yaml": secrets, ".env": "TOKEN=a\nUSER=b\n"}, http.StatusOK, []string{"service web"}},
 		{"an unread .env", "shop", "", "", map[string]string{"compose.yaml": secrets, ".env": unsent}, http.StatusOK, []string{later}},
 		{"a sealed value decides", "shop", "", "", map[string]string{"compose.yaml": web + "    expose: [\"${SECRET}\"]\n    mem_limit: ${SECRET}\n"}, http.StatusOK, []string{later}},
 		{"an invalid file", "shop", "", "", map[string]string{"compose.yaml": web + "    volumes: [./nginx.conf:/etc/nginx.conf]\n"}, http.StatusBadRequest, []string{"compose.yaml:5", "nginx.conf"}},

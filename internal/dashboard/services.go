@@ -17,6 +17,7 @@ type service struct {
 	fsm.Deployment // the deployment of the service's first replica
 	Name           string
 	Routes         []fsm.Route
+	Passthrough    []fsm.PassthroughRoute
 	Children       []fsm.Deployment
 }
 
@@ -27,6 +28,9 @@ func (v *request) readServices(d fsm.Deployment) (out []service, err error) {
 	}
 	for _, m := range d.Members {
 		s := service{Name: m.Name, Routes: m.Routes}
+		if i := slices.IndexFunc(d.Services, func(status fsm.ServiceStatus) bool { return status.Name == m.Name }); i >= 0 {
+			s.Passthrough = d.Services[i].Passthrough
+		}
 		for _, id := range m.Children() {
 			var child fsm.Deployment
 			if err := v.api.get("/api/deployments/"+url.PathEscape(id), nil, &child); errs.CodeOf(err) == errs.NotFound {

@@ -239,3 +239,13 @@ func TestGrantAndRevokeHostRights(t *testing.T) {
 		t.Errorf("the project has the rights %v", got)
 	}
 }
+
+func TestProjectPageShowsTLSPassthrough(t *testing.T) {
+	c := newServicesCluster(t)
+	c.DeployPassthrough(t, "shop", "n1", fsm.DefaultSpec(), "tls.example.org")
+	page := c.text(t, c.signIn(t), "/projects/shop")
+	wantText(t, "the project", page, "TLS passthrough tls.example.org")
+	wantNoText(t, "the project", page, "(off:")
+	c.DeployServices(t, "blog", "n1", fsm.DefaultSpec(), fsmtest.PassthroughService("tls.example.org"))
+	wantText(t, "a project without the domain", c.text(t, c.signIn(t), "/projects/blog"), "tls.example.org (off: the host is not a domain of the project)")
+}

@@ -7,8 +7,6 @@ import (
 	"fmt"
 	"net"
 	"time"
-
-	"kontiki/fsm"
 )
 
 // recheckDelay is the minimum delay between two checks of whether a passthrough connection is still allowed.
@@ -50,8 +48,8 @@ func (g *Ingress) TLSListener(l net.Listener, config *tls.Config, forward Forwar
 func (g *Ingress) passThrough(ctx context.Context, project, host string, c *ClientConn, forward Forwarder) error {
 	g.here.user()
 	changed := g.cfg.States.Changed()
-	if !passesThrough(g.cfg.States.State(), project, host) {
-		return errors.New("the project is in maintenance mode or has access rules")
+	if reason := g.cfg.States.State().PassthroughBlocked(project, host); reason != "" {
+		return errors.New(reason)
 	}
 	if err := c.SetDeadline(time.Time{}); err != nil {
 		return err
@@ -66,20 +64,13 @@ func (g *Ingress) passThrough(ctx context.Context, project, host string, c *Clie
 			case <-ctx.Done():
 				return
 			}
-			if changed = g.cfg.States.Changed(); !passesThrough(g.cfg.States.State(), project, host) {
+			if changed = g.cfg.States.Changed(); g.cfg.States.State().PassthroughBlocked(project, host) != "" {
 				return
 			}
 			time.Sleep(recheckDelay)
 		}
 	}()
 	return forward(ctx, project, host, c)
-}
-
-// passesThrough reports whether the project may receive the host's connections. A live deployment has both a passthrough
-// route and access rules if it inherited the rules, as an automatic rollback does.
-func passesThrough(s *fsm.State, project, host string) bool {
-	p := s.PassthroughOwner(host)
-	return p != nil && p.Name == project && p.Maintenance == nil && !s.ActiveOf(p).Spec.Edge.Access.Restricted()
 }
 
 // recordingListener returns ClientConns while the cluster has a passthrough route, and unchanged connections otherwise.

@@ -6,6 +6,7 @@ import (
 	"maps"
 	"net/netip"
 	"slices"
+	"time"
 
 	"kontiki/fsm"
 )
@@ -63,9 +64,15 @@ func (p *Plan) passthroughAddr(project, host string) netip.AddrPort {
 	return netip.AddrPort{}
 }
 
+// Conn is a client's connection.
+type Conn interface {
+	Stream
+	SetReadDeadline(time.Time) error
+}
+
 // ForwardTLS connects a client to the project's service that has a passthrough route for host. It returns once the
 // connection has ended or ctx is done.
-func (m *Manager) ForwardTLS(ctx context.Context, project, host string, client Stream) error {
+func (m *Manager) ForwardTLS(ctx context.Context, project, host string, client Conn) error {
 	upstream := m.plan.Load().passthroughAddr(project, host)
 	if !upstream.IsValid() {
 		return errors.New("this node's project network has no route for the host")
@@ -77,6 +84,18 @@ func (m *Manager) ForwardTLS(ctx context.Context, project, host string, client S
 	if m.next.Load().passthroughAddr(project, host) != upstream { // the port may already lead to another service
 		return errors.Join(errors.New("the route has changed"), server.Close())
 	}
-	splice(ctx, client, server)
+	splice(ctx, lingering{client}, server)
 	return nil
+}
+
+// clientCloseTimeout is how long a TLS client may keep its side of a connection open after the service has closed its own.
+const clientCloseTimeout = 30 * time.Second
+
+// lingering is a client that is disconnected clientCloseTimeout after the service has finished. Otherwise any client could
+// hold a connection of the HTTPS port forever, regardless of the service's own timeouts.
+type lingering struct{ Conn }
+
+// CloseWrite implements Stream.
+func (c lingering) CloseWrite() error {
+	return errors.Join(c.Conn.CloseWrite(), c.SetReadDeadline(time.Now().Add(clientCloseTimeout)))
 }

@@ -105,7 +105,7 @@ func PlanFor(s *fsm.State, node string) *Plan {
 		for _, g := range t.byProject[project] {
 			if local := g.addresses(func(e endpoint) bool { return e.node.ID == node }); len(local) > 0 {
 				p.Workloads = append(p.Workloads, Workload{Addresses: local, Allowed: t.allowed(g), Services: t.services(g),
-					Internal: g.Spec.Network.Internal(), OwnDNS: len(g.Spec.Network.DNS) > 0})
+					Internal: g.Spec.Network.Internal() || s.TasksIsolated(g.Deployment), OwnDNS: len(g.Spec.Network.DNS) > 0})
 			}
 		}
 		p.Ports = append(p.Ports, t.ports(project)...)

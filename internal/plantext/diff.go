@@ -23,7 +23,7 @@ func Changes(s *fsm.State, next *fsm.Deployment, unread ...api.ChangeKind) []api
 	switch {
 	case next.Preview: // a preview replaces nothing
 		before.Env = nil
-		return Diff(before, after)
+		return slices.Concat(Diff(before, after), previewTasks(live, next), taskLock(s, next))
 	case live == nil:
 		before.Env, before.Container.Volumes, before.Edge.Access = nil, nil, fsm.Access{}
 	default:
@@ -46,6 +46,7 @@ func Changes(s *fsm.State, next *fsm.Deployment, unread ...api.ChangeKind) []api
 			changes[i].Warning, changes[i].Message = true, c.Message+": nobody can sign in to the dashboard at this host"
 		}
 	}
+	changes = append(changes, taskLock(s, next)...)
 	if live == nil {
 		return changes
 	}

@@ -29,7 +29,7 @@ func (p *planner) startQueued() {
 		if d.RoleIn(fsm.PhasePullingSource) == fsm.RoleBuilder {
 			p.load[builder]++
 		}
-		p.emit(fsm.DeploymentStart{ID: d.ID, Builder: builder, Targets: targets})
+		p.emit(fsm.DeploymentStart{ID: d.ID, Builder: builder, Targets: targets, Usage: p.scheduler().Usage(d)})
 	}
 }
 

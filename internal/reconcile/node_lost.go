@@ -149,12 +149,12 @@ func (p *planner) planImmovable(d *fsm.Deployment) {
 		if placement.Retained(p.node(id)) || d.OneShot && d.WaitingFor != "" {
 			continue
 		}
-		why := "the node has its volumes"
+		why, hint := "the node has its volumes", recoveryHint(id)
 		if d.OneShot {
-			why = "it may still be running there"
+			why, hint = "it may still be running there", fsm.TaskLockHint(id)
 		}
 		p.emit(fsm.DeploymentFail{ID: d.ID, Phase: d.Phase, Failure: fsm.Failure{Phase: d.Phase, Node: id, Code: errs.NodeLost,
-			Message: fmt.Sprintf("node %s is lost or being removed, and the service cannot move: %s", id, why), Hint: recoveryHint(id)}})
+			Message: fmt.Sprintf("node %s is lost or being removed, and the service cannot move: %s", id, why), Hint: hint}})
 		return
 	}
 	p.planSteps(d)

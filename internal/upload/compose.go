@@ -2,7 +2,6 @@ package upload
 
 import (
 	"context"
-	"fmt"
 	"io"
 	"io/fs"
 	"slices"
@@ -66,8 +65,8 @@ func (c *Content) scanCompose(folder *source.Folder, project string, spec *api.S
 		if err != nil {
 			return invalid("check the file's permissions", "read %s: %w", name, err)
 		}
-		if contents[name] = string(content); !utf8.Valid(content) || strings.ContainsRune(contents[name], 0) {
-			c.selection.Files = append(c.selection.Files, name) // a variable can only hold text
+		if contents[name] = string(content); !isText(contents[name]) {
+			c.selection.Files = append(c.selection.Files, name) // a request's variable can only hold text, so the build node seals it
 		}
 	}
 	files, excluded, err := folder.ListCompose(*c.selection, c.EnvFiles...)
@@ -76,8 +75,9 @@ func (c *Content) scanCompose(folder *source.Folder, project string, spec *api.S
 	}
 	for _, name := range app.Inputs.Secret {
 		if slices.ContainsFunc(files, func(f source.File) bool { return f.Path == name }) {
-			c.Warnings = append(c.Warnings, fmt.Sprintf("%s is uploaded unencrypted, because it is in a build context or a mounted folder, or is not text; "+
-				"add it to .dockerignore if the build does not need it", name))
+			if isText(contents[name]) {
+				c.Warnings = append(c.Warnings, compose.UnencryptedWarning(name))
+			}
 			continue
 		}
 		if spec.Env == nil {
@@ -100,6 +100,10 @@ func (c *Content) scanCompose(folder *source.Folder, project string, spec *api.S
 			"see them with kontiki config check --env NAME=VALUE. A changed service with a volume stops before it is replaced")
 	}
 	return nil
+}
+
+func isText(content string) bool {
+	return utf8.ValidString(content) && !strings.ContainsRune(content, 0)
 }
 
 func (c Content) packCompose(ctx context.Context, w io.Writer) error {

@@ -65,9 +65,11 @@ type App struct {
 	Services []Service // sorted by name
 	// Generated holds new values for SERVICE_* variables. The caller must store them in the project.
 	Generated map[string]string
-	Notes     []string // how settings were adapted
-	Warnings  []string // likely mistakes
-	Inputs    Inputs
+	// SecretFiles holds the content of the files in Inputs.Secret.
+	SecretFiles map[string]string
+	Notes       []string // how settings were adapted
+	Warnings    []string // likely mistakes
+	Inputs      Inputs
 	// Incomplete reports that Options.Partial caused settings to be skipped.
 	Incomplete bool
 }

@@ -53,7 +53,8 @@ func (l *loader) convert(project *types.Project) {
 		}
 		s.out.Name, s.out.Env, s.out.Spec, s.spec = name, map[string]string{}, fsm.DefaultSpec(), &s.out.Spec
 		s.spec.Container.Compose = s.compose
-		l.settings(s.in.Extensions, keyPath{"services", name}, "{routes: [{host: example.org, path: /api, port: 8080}], publish: [5432], links: [other], one_shot: true}", &s.settings)
+		l.settings(s.in.Extensions, keyPath{"services", name}, "{routes: [{host: example.org, path: /api, port: 8080}], publish: [5432], links: [other], one_shot: true, "+
+			"preview_tasks: skip, discard_writes: [/cache]}", &s.settings)
 		c.services = append(c.services, s)
 	}
 	if len(c.services) > fsm.MaxServices {
@@ -120,6 +121,9 @@ func (s *service) lifecycle() {
 	}
 	if s.in.Extensions[excludedKey] == true {
 		s.note(s.at("exclude_from_hc"), "has no effect: every long-running service must be healthy")
+	}
+	if s.settings.PreviewTasks != "isolated" {
+		s.compose.PreviewTasks = fsm.PreviewTasks(s.settings.PreviewTasks)
 	}
 	never := restart == "no" || restart == "none"
 	switch {
@@ -446,7 +450,7 @@ func (s *service) privileges() {
 // fieldKeys maps the fields in fsm's errors to compose keys, where they differ.
 var fieldKeys = map[string]string{"env": "environment", "health": "healthcheck", "health.command": "healthcheck", "stop_grace": "stop_grace_period",
 	"release": "pre_start", "routes": extension, "aliases": "networks", "resources.memory": "mem_limit", "resources.milli_cpu": "cpus",
-	"resources.pids": "pids_limit", "replicas": "deploy.replicas", "overlap": "deploy.replicas", "links": extension,
+	"resources.pids": "pids_limit", "replicas": "deploy.replicas", "overlap": "deploy.replicas", "links": extension, "preview_tasks": extension,
 	"constraints": "deploy.placement.constraints", "reservations": "deploy.resources.reservations"}
 
 // sealedLike returns a stand-in that is as large as the sealed value: padded to 32 bytes, with a version, a nonce and a tag.
@@ -472,6 +476,10 @@ func (c *converter) validate() {
 	report := fsm.StepReport{Services: all}
 	for name, value := range c.app.Generated {
 		put(&report.Generated, name, sealedLike(value))
+	}
+	report.SealedSource = &fsm.SealedSource{}
+	for name, content := range c.app.SecretFiles {
+		put(&report.SealedSource.Files, SourceFileVariable(name), sealedLike(content))
 	}
 	if size := len(fsm.NewCommand(report, "").Encode()); size > maxDeclaration {
 		c.fail(c.origins.find(keyPath{"services"}), "give each service only the variables that it needs, mount large configs from the source, or split the application",

@@ -24,6 +24,9 @@ type serviceSettings struct {
 	Publish []portNumber   `json:"publish"` // container ports to publish even though they are a database's
 	Links   []string       `json:"links"`   // other projects
 	OneShot *bool          `json:"one_shot"`
+	// DiscardWrites lists the container paths of mounts from the source whose writes may be lost.
+	DiscardWrites []string `json:"discard_writes"`
+	PreviewTasks  string   `json:"preview_tasks"` // isolated, or an fsm.PreviewTasks
 }
 
 type routeSetting struct {

@@ -416,12 +416,16 @@ func readRegular(tree fs.FS, name string, limit int) ([]byte, error) {
 
 // readSecret returns the content of an env file, config or secret. The CLI sends such files as sealed variables; see FileVariable.
 func (l *loader) readSecret(at origin, name string) ([]byte, error) {
+	if content, ok := l.Variables[SourceFileVariable(name)]; ok {
+		return []byte(content), nil
+	}
 	if content, ok := l.Variables[FileVariable(name)]; ok && !l.inSource(name) { // a git push inherits the variable from an earlier deployment, but a file in the source takes precedence
 		return []byte(content), nil
 	}
 	content, err := l.read(at, name, MaxSealedFile)
 	if err == nil {
 		l.app.Inputs.Secret = append(l.app.Inputs.Secret, name)
+		put(&l.app.SecretFiles, name, string(content))
 	}
 	return content, err
 }

@@ -15,6 +15,7 @@ import (
 
 	"github.com/compose-spec/compose-go/v2/types"
 
+	"kontiki/errs"
 	"kontiki/fsm"
 )
 
@@ -26,8 +27,11 @@ var (
 		`pem|crt|cer|key|pub|sock|socket|db|sqlite3?|log|lua|vcl|hcl|template|tmpl|jar|htpasswd))$`)
 	// dotfileName matches the hidden names that are files. Others, such as .config or .ssh, are folders.
 	dotfileName = regexp.MustCompile(`^\.(env(\..+)?|ht(access|passwd|digest)|(npm|net|bash|yarn)rc|gitconfig|pgpass|.+\.(cnf|conf|ini|toml|ya?ml|json))$`)
-	placeholder = regexp.MustCompile(`^\.(gitkeep|keep|gitignore|placeholder|empty|DS_Store)$`)
-	nonWord     = regexp.MustCompile(`[^a-z0-9]+`)
+	// configPath matches the folders in which a database reads its configuration, certificates and initialization scripts.
+	configPath   = regexp.MustCompile(`(?i)initdb|(^|[/_.-])(etc|conf|configs?|init|certs?|ssl|tls|secrets|scripts?|sql|schemas?|seeds?|migrations?|plugins|modules)($|[/_.-])`)
+	databaseFile = regexp.MustCompile(`(?i)\.(db3?|sqlite3?|rdb|duckdb)$`)
+	placeholder  = regexp.MustCompile(`^\.(gitkeep|keep|gitignore|placeholder|empty|DS_Store)$`)
+	nonWord      = regexp.MustCompile(`[^a-z0-9]+`)
 )
 
 func (s *service) mounts() {
@@ -64,6 +68,11 @@ func (s *service) mounts() {
 			put(&m.Options, name, value)
 		}
 		s.compose.Mounts = append(s.compose.Mounts, m)
+	}
+	for _, p := range s.settings.DiscardWrites {
+		if !slices.ContainsFunc(s.in.Volumes, func(v types.ServiceVolumeConfig) bool { return path.Clean(v.Target) == path.Clean(p) }) {
+			s.fail(s.at(extension), "list the container's side of an entry in volumes", "discard_writes lists %s, which is not in volumes", errs.Clip(p))
+		}
 	}
 	slices.SortFunc(s.spec.Container.Volumes, func(a, b fsm.Volume) int { return strings.Compare(a.Path, b.Path) })
 }
@@ -152,12 +161,28 @@ func (s *service) mountBind(v types.ServiceVolumeConfig, at origin) {
 	case err != nil || info.IsDir() && (slices.Contains(s.Volumes, name) || !s.hasContent(source)):
 		s.folderVolume(name, source, v, at)
 	default:
-		if !v.ReadOnly {
-			s.warn(at, "%s is copied from the source, so a redeploy discards what the service writes to it; add :ro, or use a named volume for data", source)
-		}
-		s.app.Inputs.Files = append(s.app.Inputs.Files, source)
-		s.compose.Mounts = append(s.compose.Mounts, fsm.Mount{Type: fsm.MountTree, Source: source, Target: v.Target, ReadOnly: v.ReadOnly})
+		s.mountTree(source, info.IsDir(), v, at)
 	}
+}
+
+// mountTree mounts a copy of a file or folder of the source. Writes to it are lost with the container, so it refuses a mount
+// that looks like a database's data. The cluster makes a similar check once it knows the image's VOLUME paths.
+func (s *service) mountTree(source string, isDir bool, v types.ServiceVolumeConfig, at origin) {
+	m := fsm.Mount{Type: fsm.MountTree, Source: source, Target: v.Target, ReadOnly: v.ReadOnly}
+	switch {
+	case v.ReadOnly || slices.ContainsFunc(s.settings.DiscardWrites, func(p string) bool { return path.Clean(p) == path.Clean(v.Target) }):
+	case isDir && s.isDatastore() && !configPath.MatchString(v.Target):
+		s.fail(at, fsm.DiscardedWritesHint, "data written to %s would be lost on redeploy: the service is a database, and %s is copied from the source", v.Target, source)
+	case !isDir && (databaseFile.MatchString(source) || databaseFile.MatchString(v.Target)):
+		s.fail(at, "to keep the data, store the file in a folder that is a named volume; if the service only reads it, add :ro; "+
+			"to allow the loss, list the container path in the service's x-kontiki.discard_writes",
+			"data written to %s would be lost on redeploy: the database file %s is copied from the source", v.Target, source)
+	default:
+		m.MayHoldData = isDir
+		s.warn(at, "%s is copied from the source, so a redeploy discards what the service writes to it; add :ro, or use a named volume for data", source)
+	}
+	s.app.Inputs.Files = append(s.app.Inputs.Files, source)
+	s.compose.Mounts = append(s.compose.Mounts, m)
 }
 
 // namesFile reports whether the last element of a path looks like the name of a file.

@@ -18,8 +18,18 @@ import (
 // FileVariable returns the name of the variable that stands in for a file of Inputs.Secret. A client sends such files as variables, so
 // that they are sealed instead of being stored in the source archive.
 func FileVariable(name string) string {
-	return fsm.PrivateVariable("file." + strings.ReplaceAll(uniqueName(name), "-", "_"))
+	return fsm.PrivateVariable("file." + fileID(name))
 }
+
+// SourceFileVariable is like FileVariable for a file that a node has emptied in the source archive; see fsm.SealedSource.
+func SourceFileVariable(name string) string { return fsm.SourceFileVariable(fileID(name)) }
+
+// UnencryptedWarning returns the warning for a file of Inputs.Secret that cannot be sealed.
+func UnencryptedWarning(name string) string {
+	return name + " is stored unencrypted, because it is in a build context or a mounted folder; add it to .dockerignore if the build does not need it"
+}
+
+func fileID(name string) string { return strings.ReplaceAll(uniqueName(name), "-", "_") }
 
 // sealer returns a function that replaces the sensitive values that were interpolated at a key with references to private variables,
 // so that the text can be stored unencrypted. The node expands them again.

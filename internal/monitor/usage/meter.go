@@ -184,3 +184,26 @@ func (m *Meter) Report(project string) api.Usage {
 	out.Sort()
 	return out
 }
+
+// cpuMinutes is the period over which Current averages the CPU utilization.
+const cpuMinutes = 5
+
+// Current returns the machine's recent usage for placement, or nil if it is unknown. engineMemory is the total memory that
+// the Docker engine reports. If that is not the machine's, the engine runs elsewhere and the measurements do not apply.
+func (m *Meter) Current(engineMemory int64) *fsm.NodeUsage {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if engineMemory == 0 || engineMemory != m.machine.memAll {
+		return nil
+	}
+	var sum, count float64
+	for _, value := range m.cpu.until(m.minute, 1, 0).Series[api.UsageMinutes-cpuMinutes:] {
+		if value != nil {
+			sum, count = sum+*value, count+1
+		}
+	}
+	if count == 0 {
+		return nil
+	}
+	return &fsm.NodeUsage{Memory: 100 * m.machine.memory / m.machine.memAll, CPU: int64(sum / count)}
+}

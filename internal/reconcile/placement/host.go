@@ -3,23 +3,25 @@ package placement
 import (
 	"time"
 
+	"kontiki/fsm"
 	"kontiki/inventory"
 )
 
-// Host is a node's disk and engine status.
+// Host is a node's disk, resource usage and engine status.
 type Host struct {
 	Disk      inventory.Disk
-	Engine    string        // why the engine cannot be used
-	Down      time.Duration // how long the engine had been down at the last report; reset when the node is unreachable
-	WasFull   bool          // whether the disk was full at the previous report
-	downSince time.Time     // when the outage measured by Down started
-	recovered time.Time     // when the engine last recovered
-	Polled    time.Time     // when the last report was requested
+	Usage     *fsm.NodeUsage // nil if unknown
+	Engine    string         // why the engine cannot be used
+	Down      time.Duration  // how long the engine had been down at the last report; reset when the node is unreachable
+	WasFull   bool           // whether the disk was full at the previous report
+	downSince time.Time      // when the outage measured by Down started
+	recovered time.Time      // when the engine last recovered
+	Polled    time.Time      // when the last report was requested
 }
 
 // Next returns the host's status after report r, which was requested at polled and received at now.
 func (h Host) Next(r inventory.Report, polled, now time.Time) Host {
-	next := Host{Disk: r.Disk, Engine: r.Engine, WasFull: h.Full(), recovered: h.recovered, Polled: polled}
+	next := Host{Disk: r.Disk, Usage: r.Usage, Engine: r.Engine, WasFull: h.Full(), recovered: h.recovered, Polled: polled}
 	if h.Engine != "" && r.Engine == "" {
 		next.recovered = now
 	}

@@ -91,8 +91,25 @@ func (s Scheduler) Order(d *fsm.Deployment, nodes []*fsm.Node, preferred []strin
 	}
 	nodes = slices.DeleteFunc(nodes, func(n *fsm.Node) bool { return loads[n.ID].Lacks(n, d) != "" })
 	Rank(nodes, func(n *fsm.Node) uint64 { return replicas[n.ID] }, Prefer(func(n *fsm.Node) bool { return !loads[n.ID].With(d).Crowded(n) }),
-		In(preferred), Spread(d.Project+strings.Repeat("#", d.Replica)))
+		In(preferred), Prefer(func(n *fsm.Node) bool { u := s.Hosts[n.ID].Usage; return u == nil || !u.Crowded() }),
+		Spread(d.Project+strings.Repeat("#", d.Replica)))
 	return nodes
+}
+
+// Usage returns the measured usage of the nodes for placing the services of d, or nil if d cannot have services.
+func (s Scheduler) Usage(d *fsm.Deployment) (all map[string]fsm.NodeUsage) {
+	if s.State.Level() < fsm.Level8 || !d.IsParent() && (d.IsImage() || d.RollbackOf != "") {
+		return nil
+	}
+	for _, n := range s.Nodes {
+		if u := s.Hosts[n.ID].Usage; u != nil {
+			if all == nil {
+				all = map[string]fsm.NodeUsage{}
+			}
+			all[n.ID] = *u
+		}
+	}
+	return all
 }
 
 // DesiredReplicas returns the deployment's desired number of replicas, given the number of eligible nodes.

@@ -1,0 +1,60 @@
+package fsm
+
+import (
+	"maps"
+	"strings"
+
+	"kontiki/errs"
+)
+
+// sourceFilePrefix starts the names of a parent's variables that hold files of its source; see SealedSource.
+const sourceFilePrefix = privatePrefix + "source."
+
+// SourceFileVariable returns the key in a parent's Spec.Env for a file of SealedSource. id must be valid in a variable's name.
+func SourceFileVariable(id string) string { return sourceFilePrefix + id }
+
+// IsSourceFile reports whether a variable holds a file of its deployment's source. Such a variable stays with that
+// source, and is never inherited.
+func IsSourceFile(variable string) bool { return strings.HasPrefix(variable, sourceFilePrefix) }
+
+// SealedSource replaces a parent's source archive with a copy in which the env files, configs and secrets are empty. The
+// original archive is then garbage collected.
+type SealedSource struct {
+	Digest string            `cbor:"digest"`
+	Size   int64             `cbor:"size"`
+	Format string            `cbor:"format"`
+	Files  map[string]Sealed `cbor:"files"` // the content of the emptied files, by SourceFileVariable
+}
+
+func (r SealedSource) check() error {
+	valid := ValidDigest(r.Digest) && r.Size >= 0 && r.Format != "" && len(r.Format) <= 32
+	for name := range r.Files {
+		valid = valid && IsSourceFile(name)
+	}
+	if !valid {
+		return errs.New(errs.BadCommand, "invalid sealed source %q", clip(r.Digest))
+	}
+	return nil
+}
+
+// sealSource replaces the source archive of d. r may be nil.
+func (t *tx) sealSource(d *Deployment, r *SealedSource) error {
+	if r == nil {
+		return nil
+	}
+	env := envOver(d.Spec.Env, r.Files)
+	if err := checkEnv(env, t.level()); err != nil {
+		return err
+	}
+	t.disown(d)
+	d.Spec.Env, d.Source.Digest, d.Source.Size, d.Source.Format = env, r.Digest, r.Size, r.Format
+	return nil
+}
+
+// withSourceFiles returns env with its source files replaced by those of the deployment from.
+func withSourceFiles(env map[string]Sealed, from *Deployment) map[string]Sealed {
+	files := maps.Clone(from.Spec.Env)
+	maps.DeleteFunc(files, func(name string, _ Sealed) bool { return !IsSourceFile(name) })
+	maps.DeleteFunc(env, func(name string, _ Sealed) bool { return IsSourceFile(name) })
+	return envOver(env, files)
+}

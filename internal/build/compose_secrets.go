@@ -1,0 +1,72 @@
+package build
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"maps"
+	"slices"
+
+	"kontiki/fsm"
+	"kontiki/internal/agent"
+	"kontiki/internal/config/compose"
+	"kontiki/internal/source"
+)
+
+// sealSource moves the env files, configs and secrets of the source archive into sealed variables, and adds the archive
+// without them to out. A file that a build or a mount needs stays in the archive, with a warning.
+func (a application) sealSource(ctx context.Context, app *compose.App, tree *source.Folder, secrets agent.Secrets, put putBlob, out *agent.Declaration) error {
+	selected := source.Selection{Files: app.Inputs.Files}
+	selected.Secret = slices.DeleteFunc(slices.Clone(app.Inputs.Secret), func(name string) bool { return app.SecretFiles[name] == "" })
+	if len(selected.Secret) == 0 {
+		return nil
+	}
+	for _, b := range app.Inputs.Builds {
+		selected.Builds = append(selected.Builds, source.BuildPaths{Context: b.Context, Dockerfile: b.Dockerfile})
+	}
+	entries, err := a.survey.Redactable(tree, selected)
+	if err != nil {
+		return err
+	}
+	files := map[string]string{}
+	for _, name := range selected.Secret {
+		if _, ok := entries[name]; ok {
+			files[compose.SourceFileVariable(name)] = app.SecretFiles[name]
+		} else {
+			out.Warnings = append(out.Warnings, compose.UnencryptedWarning(name))
+		}
+	}
+	if len(files) == 0 {
+		return nil
+	}
+	sealed, err := secrets.SealEnv(ctx, files)
+	if err != nil {
+		return fmt.Errorf("encrypt the env files, configs and secrets: %w", err)
+	}
+	held, err := put.from(ctx, func(w io.Writer) error {
+		return source.Redact(ctx, a.archive, source.Format(a.d.Source.Format), slices.Collect(maps.Values(entries)), w)
+	})
+	if err != nil {
+		return fmt.Errorf("store the source without its secrets: %w", err)
+	}
+	out.Held = append(out.Held, held)
+	out.SealedSource = &fsm.SealedSource{Digest: held.Digest, Size: held.Size, Format: string(source.Tar), Files: sealed}
+	return nil
+}
+
+// putBlob stores a blob in the cluster.
+type putBlob func(context.Context, io.Reader) (fsm.Held, error)
+
+// from stores the output of write.
+func (put putBlob) from(ctx context.Context, write func(io.Writer) error) (fsm.Held, error) {
+	r, w := io.Pipe()
+	done := make(chan struct{})
+	go func() {
+		defer close(done)
+		_ = w.CloseWithError(write(w)) // never fails for a pipe
+	}()
+	held, err := put(ctx, r)
+	_ = r.Close() // never fails for a pipe
+	<-done
+	return held, err
+}

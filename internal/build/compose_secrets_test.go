@@ -1,0 +1,92 @@
+package build
+
+import (
+	"archive/tar"
+	"bytes"
+	"context"
+	"io"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"kontiki/fsm"
+	"kontiki/internal/agent"
+	"kontiki/internal/config/compose"
+)
+
+func TestSecretFilesAreMovedOutOfTheSourceArchive(t *testing.T) {
+	var original bytes.Buffer
+	w := tar.NewWriter(&original)
+	for _, e := range []struct {
+		name, content, link string
+		kind                byte
+	}{
+		{name: "compose.yaml", content: `
+services:
+  web: {build: web, env_file: [web.env, web/built.env], secrets: [key, copy], environment: [FROM_DOTENV]}
+secrets: {key: {file: keys/key.bin}, copy: {file: keys/copy}}`},
+		{name: "web/Dockerfile", content: "FROM scratch"}, {name: "web/built.env", content: "BUILT=visible"},
+		{name: ".env", content: "FROM_DOTENV=hidden-1"}, {name: "keys/key.bin", content: "hidden-2\x00\xff"},
+		{name: "envs/production", content: "WEB=hidden-3"}, {name: "web.env", link: "envs/production", kind: tar.TypeSymlink},
+		{name: "keys/first", content: "hidden-4"}, {name: "keys/copy", link: "shop/keys/first", kind: tar.TypeLink},
+	} {
+		if err := w.WriteHeader(&tar.Header{Typeflag: e.kind, Name: "shop/" + e.name, Linkname: e.link, Mode: 0o644, Size: int64(len(e.content))}); err != nil {
+			t.Fatal(err)
+		}
+		if _, err := io.WriteString(w, e.content); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if err := w.Close(); err != nil {
+		t.Fatal(err)
+	}
+	log, secrets, stored := composeCluster(t), plainSecrets{key: "k"}, []byte(nil)
+	declare := func(archive []byte, variables map[string]string) agent.Declaration {
+		t.Helper()
+		name := filepath.Join(t.TempDir(), "source.tar")
+		if err := os.WriteFile(name, archive, 0o600); err != nil {
+			t.Fatal(err)
+		}
+		f, err := os.Open(name)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer f.Close()
+		found, err := NewSources(t.TempDir(), log.State).Inspect(t.Context(), f, uploadOf(t, "", nil))
+		if err != nil {
+			t.Fatal(err)
+		}
+		declared, err := found.Declare(t.Context(), variables, secrets, func(ctx context.Context, r io.Reader) (held fsm.Held, err error) {
+			if stored, err = io.ReadAll(r); err != nil {
+				return held, err
+			}
+			return hashBlob(ctx, bytes.NewReader(stored))
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+		return declared
+	}
+
+	first := declare(original.Bytes(), nil)
+	if first.SealedSource == nil || len(first.SealedSource.Files) != 4 || first.SealedSource.Digest != first.Held[0].Digest || bytes.Contains(stored, []byte("hidden")) {
+		t.Fatalf("sealed source %+v:\n%s", first.SealedSource, strings.ReplaceAll(string(stored), "\x00", ""))
+	}
+	if !slices.Contains(first.Warnings, compose.UnencryptedWarning("web/built.env")) {
+		t.Errorf("warnings %q", first.Warnings)
+	}
+
+	// Building the stored source again, as a change of variables does, gives an unchanged service.
+	log.DeployServices(t, "p", "n1", fsm.DefaultSpec(), first.Services...)
+	variables, _ := secrets.Env(t.Context(), first.SealedSource.Files)
+	variables[compose.FileVariable(".env")] = "FROM_DOTENV=inherited"
+	again := declare(stored, variables)
+	before, _ := secrets.Env(t.Context(), first.Services[0].Spec.Env)
+	after, _ := secrets.Env(t.Context(), again.Services[0].Spec.Env)
+	if again.SealedSource != nil || !maps.Equal(before, after) || after["WEB"] != "hidden-3" || again.Services[0].Input != first.Services[0].Input {
+		t.Errorf("variables %q, were %q; sealed again: %t", after, before, again.SealedSource != nil)
+	}
+}

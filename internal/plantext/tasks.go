@@ -1,0 +1,42 @@
+package plantext
+
+import (
+	"slices"
+
+	"kontiki/api"
+	"kontiki/fsm"
+)
+
+var isolateTasks = api.PlanChange{Action: api.PlanUpdate, Kind: api.ChangeService,
+	Message: "run one-shot services and pre_start steps without access to anything outside the preview, unless they set x-kontiki.preview_tasks; " +
+		"the other services can reach whatever the project's variables name"}
+
+// previewTasks describes what the preview next does with its migrations. live may be nil.
+func previewTasks(live, next *fsm.Deployment) []api.PlanChange {
+	switch {
+	case len(next.Spec.Container.Release) > 0:
+		return []api.PlanChange{{Action: api.PlanUpdate, Kind: api.ChangeSetting, Name: "release",
+			Message: "skip the release command, because a preview has the project's variables; it runs when the preview is promoted"}}
+	case live != nil && live.IsParent() && !next.IsImage():
+		return []api.PlanChange{isolateTasks}
+	}
+	return nil
+}
+
+// WithPreviewServices completes the changes of a preview that is not built yet with the names of its services.
+func WithPreviewServices(changes []api.PlanChange, services []string) []api.PlanChange {
+	if len(services) == 0 || slices.Contains(changes, isolateTasks) {
+		return changes
+	}
+	return append(changes, isolateTasks)
+}
+
+// taskLock returns a warning if a migration on a lost node blocks those of next.
+func taskLock(s *fsm.State, next *fsm.Deployment) []api.PlanChange {
+	err := s.CheckTaskLock(next)
+	if err == nil || next.RollbackOf != "" && !s.Promotes(next) {
+		return nil
+	}
+	return []api.PlanChange{{Action: api.PlanUpdate, Kind: api.ChangeService, Warning: true,
+		Message: "the deployment fails if it has a migration: " + err.Message + "; " + err.Hint}}
+}
