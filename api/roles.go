@@ -60,6 +60,7 @@ var Rules = map[string]Rule{
 	"GET /api/projects/:project/plan":           {Role: fsm.Viewer, Of: OfProject, Action: ActionDeploy},
 	"POST /api/projects/:project/plan":          {Role: fsm.Viewer, Of: OfProject, Action: ActionDeploy},
 	"GET /api/projects/:project/deployments":    {Role: fsm.Viewer, Of: OfProject, Action: ActionDeploy, Commands: []string{"previews"}},
+	"GET /api/projects/:project/chunks":         {Role: fsm.Deployer, Of: OfProject, Action: ActionDeploy},
 	"POST /api/projects/:project/deployments":   {Role: fsm.Deployer, Of: OfProject, Action: ActionDeploy, Commands: []string{"deploy"}},
 	"GET /api/projects/:project/rollback":       {Role: fsm.Viewer, Of: OfProject},
 	"POST /api/projects/:project/rollback":      {Role: fsm.Deployer, Of: OfProject, Commands: []string{"rollback", "env apply"}},

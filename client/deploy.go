@@ -12,6 +12,7 @@ import (
 	"net/textproto"
 	"net/url"
 	"strconv"
+	"time"
 
 	"kontiki/api"
 	"kontiki/errs"
@@ -34,8 +35,24 @@ type Upload struct {
 // DeployUpload uploads an archive and queues its deployment. It returns once a majority of the nodes holds the archive
 // and the deployment is committed. A retry resends the whole upload with the same idempotency key.
 func (c *Client) DeployUpload(ctx context.Context, u Upload) (fsm.Deployment, error) {
+	return c.upload(ctx, u, "application/octet-stream", 0)
+}
+
+// Chunks lists the chunks that an incremental upload to the project can omit.
+func (c *Client) Chunks(ctx context.Context, project string) (api.Chunks, error) {
+	return get[api.Chunks](ctx, c, projectPath(project)+"/chunks", nil)
+}
+
+// DeployDelta is like DeployUpload, but u.Archive is a delta that describes an archive of size bytes. It fails with
+// errs.Conflict if the node lacks a chunk that the delta omits.
+func (c *Client) DeployDelta(ctx context.Context, u Upload, size int64) (fsm.Deployment, error) {
+	return c.upload(ctx, u, api.ContentTypeDelta, time.Duration(size/slowest)*time.Second)
+}
+
+// upload sends an archive of the given media type, and allows extra time for the response.
+func (c *Client) upload(ctx context.Context, u Upload, media string, extra time.Duration) (fsm.Deployment, error) {
 	var out fsm.Deployment
-	body, contentType, err := newForm(u.Deploy, u.Archive)
+	body, contentType, err := newForm(u.Deploy, u.Archive, media)
 	if err != nil {
 		return out, err
 	}
@@ -44,7 +61,7 @@ func (c *Client) DeployUpload(ctx context.Context, u Upload) (fsm.Deployment, er
 		header.Set("Expect", "100-continue") // lets a node reject the request before the archive is sent
 	}
 	err = c.do(ctx, call{method: http.MethodPost, path: projectPath(u.Project) + "/deployments", header: header, body: body,
-		size: body.size, sent: u.OnSent}, &out)
+		size: body.size, sent: u.OnSent, longer: extra}, &out)
 	return out, err
 }
 
@@ -56,7 +73,7 @@ type form struct {
 	parts      io.Reader
 }
 
-func newForm(deployment api.Deploy, archive io.ReadSeeker) (*form, string, error) {
+func newForm(deployment api.Deploy, archive io.ReadSeeker, media string) (*form, string, error) {
 	size, err := archive.Seek(0, io.SeekEnd)
 	if err != nil {
 		return nil, "", errs.New(errs.Invalid, "find the archive's size: %w", err)
@@ -70,7 +87,7 @@ func newForm(deployment api.Deploy, archive io.ReadSeeker) (*form, string, error
 	for _, part := range []struct {
 		name, kind string
 		content    []byte
-	}{{"deployment", api.ContentTypeJSON, doc}, {"archive", "application/octet-stream", nil}} {
+	}{{"deployment", api.ContentTypeJSON, doc}, {"archive", media, nil}} {
 		header := textproto.MIMEHeader{"Content-Disposition": {fmt.Sprintf(`form-data; name=%q`, part.name)}, "Content-Type": {part.kind}}
 		to, err := w.CreatePart(header)
 		if err == nil {

@@ -3,7 +3,6 @@ package cmd
 import (
 	"context"
 	"fmt"
-	"io"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -168,19 +167,18 @@ func (d *deployCmd) send(ctx context.Context, c *client.Client, content upload.C
 	if content.Path == "" {
 		return c.DeploySource(ctx, d.project, in)
 	}
-	archive, done, err := content.Open(ctx)
-	if err != nil {
-		return fsm.Deployment{}, err
-	}
-	defer done()
 	bar := d.app.newBar()
 	defer bar.clear()
-	total, err := archive.Seek(0, io.SeekEnd)
-	if err != nil {
-		return fsm.Deployment{}, fmt.Errorf("measure archive: %w", err)
+	return content.Send(ctx, c, d.project, in, func(p upload.Progress) { bar.draw(int(100*p.Done/max(p.Total, 1)), uploadText(p)) })
+}
+
+// uploadText returns the label of an upload's progress bar.
+func uploadText(p upload.Progress) string {
+	switch {
+	case p.Packing:
+		return fmt.Sprintf("reading files, %s of %s", size(p.Done), size(p.Total))
+	case p.Reused > 0:
+		return fmt.Sprintf("uploading, %s of %s (%s unchanged)", size(p.Done), size(p.Total), size(p.Reused))
 	}
-	sent := func(n int64) {
-		bar.draw(int(100*min(n, total)/max(total, 1)), fmt.Sprintf("uploading, %s of %s", size(min(n, total)), size(total)))
-	}
-	return c.DeployUpload(ctx, client.Upload{Project: d.project, Archive: archive, Deploy: in, OnSent: sent})
+	return fmt.Sprintf("uploading, %s of %s", size(p.Done), size(p.Total))
 }

@@ -143,6 +143,12 @@ func (r *replica) StoreUpload(_ context.Context, body io.Reader, limit int64) (h
 	return httpapi.Stored{Digest: digest, Size: int64(len(b)), Nodes: []string{r.id}}, nil
 }
 
+func (r *replica) StoreDelta(context.Context, io.Reader, []string) (httpapi.Stored, error) {
+	return httpapi.Stored{}, errs.New(errs.Conflict, "no chunks are stored")
+}
+
+func (r *replica) Chunks([]string) (api.Chunks, error) { return api.Chunks{}, nil }
+
 func (r *replica) CheckHead(head []byte, _ string) error {
 	if len(head) == 0 {
 		return errs.New(errs.InvalidArchive, "the upload is empty")

@@ -22,6 +22,12 @@ import (
 // failing is a node on which nothing works.
 type failing struct{ err error }
 
+func (f failing) StoreDelta(ctx context.Context, delta io.Reader, _ []string) (httpapi.Stored, error) {
+	return f.StoreUpload(ctx, delta, 0)
+}
+
+func (f failing) Chunks([]string) (api.Chunks, error) { return api.Chunks{}, nil }
+
 func (f failing) StoreUpload(_ context.Context, body io.Reader, _ int64) (httpapi.Stored, error) {
 	_, _ = io.Copy(io.Discard, body)
 	return httpapi.Stored{}, f.err

@@ -16,7 +16,7 @@ import (
 
 // archiveTypes are the media types accepted for archives. The actual format is detected from the content.
 var archiveTypes = []string{"application/gzip", "application/x-gzip", "application/x-tar", "application/tar", "application/x-gtar",
-	"application/zstd", "application/x-zstd", "application/x-xz", "application/x-bzip2", "application/x-bzip", "application/zip", "application/x-zip-compressed", "application/octet-stream"}
+	"application/zstd", "application/x-zstd", "application/x-xz", "application/x-bzip2", "application/x-bzip", "application/zip", "application/x-zip-compressed", "application/octet-stream", api.ContentTypeDelta}
 
 // uploadIdleTimeout is how long an upload may stall, and uploadResponseTimeout is how long its response may take.
 const (
@@ -140,6 +140,9 @@ func (s *server) storeSource(c *call, r *request, archive io.Reader, media strin
 // store checks that the upload starts like an archive and then stores it, so an upload rejected by that check leaves
 // nothing on any node. An error from reading the body takes precedence over the store's error.
 func (s *server) store(c *call, archive io.Reader, media string) (Stored, error) {
+	if media == api.ContentTypeDelta {
+		return s.storeDelta(c, archive)
+	}
 	body := &uploadBody{call: c, from: archive, limit: s.MaxUpload, over: s.overLimit}
 	head := make([]byte, HeadSize)
 	n, _ := io.ReadFull(body, head) // body records any read error; a short upload is not an error

@@ -5,6 +5,7 @@ import (
 	"io"
 	"time"
 
+	"kontiki/api"
 	"kontiki/fsm"
 	"kontiki/httpapi"
 	"kontiki/internal/backup/create"
@@ -36,6 +37,18 @@ func (r replica) ReadIndex(ctx context.Context) (uint64, error) { return r.n.clu
 func (n *Node) StoreUpload(ctx context.Context, body io.Reader, limit int64) (httpapi.Stored, error) {
 	held, err := n.blobs.PutLimited(ctx, body, limit)
 	return httpapi.Stored{Digest: held.Digest, Size: held.Size, Nodes: held.Nodes}, err
+}
+
+// StoreDelta is like StoreUpload for an archive that is sent as a delta.
+func (n *Node) StoreDelta(ctx context.Context, delta io.Reader, bases []string) (httpapi.Stored, error) {
+	held, err := n.blobs.PutDelta(ctx, delta, bases, source.DefaultLimits.TarBytes())
+	return httpapi.Stored{Digest: held.Digest, Size: held.Size, Nodes: held.Nodes}, err
+}
+
+// Chunks lists this node's chunks of the given archives.
+func (n *Node) Chunks(digests []string) (api.Chunks, error) {
+	set, err := n.blobs.Local.Chunks(digests...)
+	return api.Chunks{Sums: set.Encode()}, err
 }
 
 // CheckHead rejects content that does not start like an archive.

@@ -72,6 +72,7 @@ func (o RestoreOptions) restore(ctx context.Context, m backup.Manifest) error {
 	if err != nil {
 		return fmt.Errorf("create the blob store: %w", err)
 	}
+	store.EnableChunking(func() bool { return m.Level >= fsm.Level8 })
 	var bundle *pki.Bundle
 	var id Identity
 	write := backup.Visitor{

@@ -29,6 +29,7 @@ func (n *Node) openStorage() error {
 	}
 	n.onClose(func() { n.warn("close the syncer", syncer.Close()) })
 	store.ShareSyncs(syncer)
+	store.EnableChunking(func() bool { return n.fsm.Level() >= fsm.Level8 })
 	if n.staging, err = volumetransfer.OpenStaging(n.cfg.path(stagingDir), n.ID()); err != nil {
 		return err
 	}

@@ -23,6 +23,8 @@ var covered = map[string]string{
 	"agent.declare.":    "internal/agent.TestFaultWhileServicesAreDeclared",
 	"agent.task.stop.":  "internal/agent.TestFaultAtEveryPointOfTasks",
 	"docker.files.":     "internal/engine/docker.TestInterruptedFileCopyLeavesNoVolume",
+	"artifact.chunk.":   "internal/blob.TestCrashAtEveryChunkFaultPoint",
+	"static.shared.":    "internal/static.TestDamagedSharedFileIsRepairedInAllReleases",
 	"artifact.refetch.": "internal/blob.TestInjectedFaultsBetweenNodes",
 	"authority.":        "node.TestCAIsReplacedImmediately",
 	"backup.file.":      "internal/backup/store.TestAFileIsPutWhereverTheLastOneDied",
@@ -121,7 +123,7 @@ func TestEveryFaultPointIsReachedOrCovered(t *testing.T) {
 
 // incidental lists prefixes of points that a node may reach in any scenario: the Raft log, requests from other nodes,
 // startup checks and retention.
-var incidental = []string{"cluster.", "artifact.fetch.", "artifact.put.", "agent.report.", "agent.repair.", "agent.switch.",
+var incidental = []string{"cluster.", "artifact.chunk.", "artifact.fetch.", "artifact.put.", "agent.report.", "agent.repair.", "agent.switch.",
 	"agent.creating_symlinks.", "agent.app.", "artifact.remove.", "docker.untag.", "docker.remove.", "logs.output.", "static.remove."}
 
 // TestSystemScenariosReachTheirFaultPoints runs every scenario without a fault. The executor reaches all of the scenario's

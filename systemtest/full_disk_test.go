@@ -3,6 +3,8 @@
 package systemtest
 
 import (
+	"bytes"
+	"crypto/rand"
 	"errors"
 	"fmt"
 	"os"
@@ -151,7 +153,8 @@ func TestADiskThatIsFullUnderReleasesAndBlobs(t *testing.T) {
 		if !t.Run(part, func(t *testing.T) {
 			before := victim.remains(t, "blog")
 			victim.arm(t, point)
-			archive := siteWith(t, part, ballast)
+			archive, page := siteWith(t, part, ballast), largePage(part, ballast)
+			_, _ = rand.Read(archive[bytes.Index(archive, page):][:len(page)]) // never fails; repeated content would be stored once
 			ordered := c.upload(t, "blog", archive, api.Deploy{})
 			victim.awaitFired(t, point)
 			d, err := c.client(t).Deployment(t.Context(), ordered.ID)
@@ -161,10 +164,10 @@ func TestADiskThatIsFullUnderReleasesAndBlobs(t *testing.T) {
 			await(t, "the archive on node "+victim.name, 20*time.Second, func() error { return victim.holds(d) })
 			need := d.Artifact.Bytes
 			if part == "blobs" { // then it has to fetch the archive
-				if err := os.Remove(victim.blobFile(d.Artifact.Content)); err != nil {
+				if err := victim.removeBlob(d.Artifact.Content); err != nil {
 					t.Fatal(err)
 				}
-				need = int64(len(archive))
+				need = 0 // the error names the size of one chunk
 			}
 			disks[victim].leaveFree(t, spare+ballast/2)
 			victim.touch(t, point, "release")

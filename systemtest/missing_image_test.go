@@ -5,6 +5,7 @@ package systemtest
 import (
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"path/filepath"
 	"slices"
@@ -15,6 +16,7 @@ import (
 	"kontiki/api"
 	"kontiki/client"
 	"kontiki/fsm"
+	blobstore "kontiki/internal/blob"
 	"kontiki/internal/engine/docker/dockertest"
 )
 
@@ -22,6 +24,32 @@ import (
 func (n *node) blobFile(digest string) string {
 	digits := strings.TrimPrefix(digest, "sha256:")
 	return n.data("blobs", "sha256", digits[:2], digits)
+}
+
+// removeBlob deletes a blob and the node's index of chunks, so that none of its content can be reused.
+func (n *node) removeBlob(digest string) error {
+	return errors.Join(os.RemoveAll(n.blobFile(digest)), os.RemoveAll(n.data("blobs", "chunks")))
+}
+
+// readBlob returns the content of a blob on a running node. It reads a copy, because opening a store cleans it up.
+func (n *node) readBlob(t *testing.T, digest string) ([]byte, error) {
+	path, dir := n.blobFile(digest), t.TempDir()
+	if info, err := os.Stat(path); err != nil || !info.IsDir() {
+		return os.ReadFile(path)
+	}
+	if err := os.CopyFS(filepath.Join(dir, strings.TrimPrefix(path, n.data("blobs"))), os.DirFS(path)); err != nil {
+		return nil, err
+	}
+	store, err := blobstore.Open(dir)
+	if err != nil {
+		return nil, err
+	}
+	f, err := store.Get(digest)
+	if err != nil {
+		return nil, err
+	}
+	defer f.Close()
+	return io.ReadAll(f)
 }
 
 // without removes the only container of a deployment, its image from all engines, and the image's blob from all nodes. The
@@ -43,13 +71,12 @@ func (c *cluster) without(t *testing.T, d fsm.Deployment) (blob []byte, victim *
 			dockertest.RemoveImage(t, n.engineHost, strings.TrimPrefix(d.Artifact.Image.ID, "sha256:"))
 			images++
 		}
-		path := n.blobFile(d.Artifact.Content)
-		b, err := os.ReadFile(path)
+		b, err := n.readBlob(t, d.Artifact.Content)
 		if errors.Is(err, os.ErrNotExist) {
 			continue
 		}
 		if err == nil {
-			err = os.Remove(path)
+			err = n.removeBlob(d.Artifact.Content)
 		}
 		if err != nil {
 			t.Fatal(err)

@@ -239,6 +239,9 @@ func (n *node) linked(project, id string) error {
 
 func (n *node) sameBlobs(known map[string]bool) error {
 	return filepath.WalkDir(n.data("blobs"), func(path string, d fs.DirEntry, err error) error {
+		if err == nil && d.IsDir() && (known["sha256:"+d.Name()] || d.Name() == "chunks") { // a chunked blob, or the links to all chunks
+			return fs.SkipDir
+		}
 		if err != nil || d.IsDir() || d.Name() == "notes.txt" {
 			return err
 		}

@@ -3,6 +3,7 @@
 //
 // The plaintext is a tar archive. It starts with manifest.json, which lists the contents, followed by the keys, a state
 // machine snapshot, and the blobs by digest. A truncated, corrupt or incomplete file is always detected.
+// Everything after the manifest is compressed with zstd, so any version can read the manifest and its format.
 //
 // The package is stateless and safe for concurrent use.
 package backup
@@ -22,16 +23,23 @@ import (
 	"time"
 
 	"filippo.io/age"
+	"github.com/klauspost/compress/zstd"
 
 	"kontiki/errs"
 	"kontiki/fsm"
 )
 
-// Format is the current format version. A backup without volume data is written as format 1, which older versions can
-// read.
+// Format is the current format version. Below cluster level 8, a backup is written in the oldest format that fits, so
+// that the earlier versions in the cluster can read it.
 const (
-	Format      = 2
-	formatPlain = 1
+	Format        = 3 // compressed
+	formatVolumes = 2 // with volume data
+	formatPlain   = 1
+)
+
+const (
+	tarBlock  = 512
+	maxWindow = 8 << 20 // bounds the decompressor's memory
 )
 
 // Manifest lists the contents of a backup.
@@ -127,10 +135,24 @@ func Write(w io.Writer, to []age.Recipient, c Content) error {
 		return fmt.Errorf("encrypt the backup: %w", err)
 	}
 	t := &writer{tar: tar.NewWriter(sealed), at: c.CreatedAt.Std()}
-	if c.Format = formatPlain; len(c.Data) > 0 {
+	switch {
+	case c.Level >= fsm.Level8:
 		c.Format = Format
+	case len(c.Data) > 0:
+		c.Format = formatVolumes
+	default:
+		c.Format = formatPlain
 	}
 	t.json(nameManifest, c.Manifest)
+	finish := sealed.Close
+	if c.Format == Format {
+		z, err := zstd.NewWriter(sealed, zstd.WithEncoderLevel(zstd.SpeedFastest), zstd.WithEncoderConcurrency(1), zstd.WithWindowSize(maxWindow))
+		if err != nil {
+			return fmt.Errorf("compress the backup: %w", err)
+		}
+		t.err = cmp.Or(t.err, t.tar.Flush())
+		t.tar, finish = tar.NewWriter(z), func() error { return errors.Join(z.Close(), sealed.Close()) }
+	}
 	t.json(nameKeys, c.Keys)
 	t.part(nameState, c.StateSize, c.State.WriteTo)
 	for _, b := range c.Blobs {
@@ -142,7 +164,7 @@ func Write(w io.Writer, to []age.Recipient, c Content) error {
 	if t.err != nil {
 		return t.err
 	}
-	return errors.Join(t.tar.Close(), sealed.Close()) // the trailers mark the backup as complete
+	return errors.Join(t.tar.Close(), finish()) // the trailers mark the backup as complete
 }
 
 type writer struct {
@@ -212,11 +234,12 @@ func Read(r io.Reader, with []age.Identity, v Visitor) (Manifest, error) {
 	if err != nil {
 		return m, opened(err)
 	}
-	in := tar.NewReader(plain)
+	head := &reader{r: plain}
+	in := tar.NewReader(head)
 	if err := readJSON(in, nameManifest, &m); err != nil {
 		return m, err
 	}
-	if m.Format != Format && m.Format != formatPlain {
+	if m.Format < formatPlain || m.Format > Format {
 		return m, errs.New(errs.Invalid, "the backup has format %d, but this version supports up to format %d", m.Format, Format).WithHint("restore it with the version that created it: %s", m.Version)
 	}
 	if v.Manifest != nil {
@@ -224,13 +247,29 @@ func Read(r io.Reader, with []age.Identity, v Visitor) (Manifest, error) {
 			return m, err
 		}
 	}
+	if m.Format == Format {
+		if _, err := io.CopyN(io.Discard, plain, (tarBlock-head.n%tarBlock)%tarBlock); err != nil { // the manifest's padding
+			return m, damaged(err)
+		}
+		z, err := zstd.NewReader(plain, zstd.WithDecoderConcurrency(1), zstd.WithDecoderMaxWindow(maxWindow))
+		if err != nil {
+			return m, fmt.Errorf("decompress the backup: %w", err)
+		}
+		defer z.Close()
+		return m, readParts(tar.NewReader(z), io.MultiReader(z, plain), m, v)
+	}
+	return m, readParts(in, plain, m, v)
+}
+
+// readParts reads the parts after the manifest from in, and then the rest of the file.
+func readParts(in *tar.Reader, rest io.Reader, m Manifest, v Visitor) error {
 	var keys Keys
 	if err := readJSON(in, nameKeys, &keys); err != nil {
-		return m, err
+		return err
 	}
 	if v.Keys != nil {
 		if err := v.Keys(keys); err != nil {
-			return m, err
+			return err
 		}
 	}
 	if err := part(in, nameState, -1, func(r io.Reader) error {
@@ -239,29 +278,29 @@ func Read(r io.Reader, with []age.Identity, v Visitor) (Manifest, error) {
 		}
 		return v.State(r)
 	}); err != nil {
-		return m, err
+		return err
 	}
 	for _, b := range m.Blobs {
 		if err := part(in, blobsDir+b.Digest, b.Size, func(r io.Reader) error {
 			return verified(b.Digest, r, func(r io.Reader) error { return visit(v.Blob, b, r) })
 		}); err != nil {
-			return m, err
+			return err
 		}
 	}
 	for _, d := range m.Data {
 		if err := part(in, volumesDir+d.Digest, d.Size, func(r io.Reader) error {
 			return verified(d.Digest, r, func(r io.Reader) error { return visit(v.Data, d, r) })
 		}); err != nil {
-			return m, err
+			return err
 		}
 	}
 	if _, err := in.Next(); !errors.Is(err, io.EOF) {
-		return m, damaged(errors.New("unexpected data after the last part"))
+		return damaged(errors.New("unexpected data after the last part"))
 	}
-	if _, err := io.Copy(io.Discard, plain); err != nil {
-		return m, damaged(err)
+	if _, err := io.Copy(io.Discard, rest); err != nil {
+		return damaged(err)
 	}
-	return m, nil
+	return nil
 }
 
 // visit calls a visitor's function, if there is one.
@@ -315,11 +354,13 @@ func part(in *tar.Reader, name string, size int64, read func(io.Reader) error) e
 // reader records errors from reading the backup, so that they can be told apart from a visitor's own errors.
 type reader struct {
 	r   io.Reader
+	n   int64 // bytes read
 	err error
 }
 
 func (r *reader) Read(b []byte) (int, error) {
 	n, err := r.r.Read(b)
+	r.n += int64(n)
 	if err != nil && !errors.Is(err, io.EOF) {
 		r.err = err
 	}

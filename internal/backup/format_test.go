@@ -11,6 +11,7 @@ import (
 	"filippo.io/age"
 
 	"kontiki/errs"
+	"kontiki/fsm"
 	"kontiki/internal/backup"
 )
 
@@ -82,7 +83,7 @@ func TestTheDataOfVolumesAreRead(t *testing.T) {
 		got = d.Project + " " + string(text)
 		return err
 	}})
-	if err != nil || m.Format != backup.Format || got != "shop data" {
+	if err != nil || m.Format != 2 || got != "shop data" {
 		t.Errorf("format %d, %q: %v", m.Format, got, err)
 	}
 	if !m.Has(backup.Volume{Project: "shop", Nodes: []string{"n1"}}) || m.Has(backup.Volume{Project: "shop", Nodes: []string{"n1", "n2"}}) {
@@ -153,5 +154,28 @@ func TestWhoMayOpenIt(t *testing.T) {
 	}
 	if _, err := backup.With("", other.String()); err != nil {
 		t.Error(err)
+	}
+}
+
+func TestBackupIsCompressedFromLevel8(t *testing.T) {
+	id, err := age.GenerateX25519Identity()
+	if err != nil {
+		t.Fatal(err)
+	}
+	text, with := strings.Repeat("a line of text\n", 10_000), []age.Identity{id}
+	for level, format := range map[fsm.Level]int{fsm.Level7: 1, fsm.Level8: backup.Format} {
+		c := backup.Content{Manifest: backup.Manifest{Level: level, Blobs: []backup.Blob{{digest(text), int64(len(text))}}}, State: strings.NewReader(""),
+			Blob: func(backup.Blob) (io.ReadCloser, error) { return io.NopCloser(strings.NewReader(text)), nil }}
+		var out bytes.Buffer
+		if err := backup.Write(&out, []age.Recipient{id.Recipient()}, c); err != nil {
+			t.Fatal(err)
+		}
+		file := out.Bytes()
+		if m, err := backup.Read(bytes.NewReader(file), with, backup.Visitor{}); err != nil || m.Format != format || len(file) < len(text)/10 != (level == fsm.Level8) {
+			t.Errorf("level %d: format %d, %d bytes: %v", level, m.Format, len(file), err)
+		}
+		if _, err := backup.Read(bytes.NewReader(file[:len(file)-1]), with, backup.Visitor{}); errs.CodeOf(err) != errs.StateCorrupt {
+			t.Errorf("level %d, truncated: %v", level, err)
+		}
 	}
 }

@@ -25,6 +25,18 @@ func (s *Store) sync(ctx context.Context, own func() error) error {
 	return s.syncer.Sync(ctx)
 }
 
+// syncAll makes everything in the store durable.
+func (s *Store) syncAll(ctx context.Context) error {
+	if s.syncer != nil {
+		return s.syncer.Sync(ctx)
+	}
+	syncer, err := NewSyncer(s.dir)
+	if err != nil {
+		return err
+	}
+	return errors.Join(syncer.Sync(ctx), syncer.Close())
+}
+
 // folder creates one of the 256 shard directories on first use. It syncs the parent even if the directory exists,
 // because a previous process may have crashed before doing so.
 func (s *Store) folder(path string) error {

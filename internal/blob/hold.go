@@ -4,11 +4,14 @@ import (
 	"os"
 	"path/filepath"
 
+	"golang.org/x/sys/unix"
+
 	"kontiki/internal/base/disk"
 )
 
 // Hold pins blobs with hard links, so that a slow reader can still read them after the store removes them. It uses no
-// extra space, but removed blobs are freed only on Release. A Hold is itself a Store: blobs that are put into it are
+// extra space, but removed blobs are freed only on Release, and their chunks by the next SweepChunks.
+// A Hold is itself a Store: blobs that are put into it are
 // deleted with it. The next Open releases the holds of a killed process.
 type Hold struct {
 	*Store
@@ -26,7 +29,7 @@ func (s *Store) Hold() (*Hold, error) {
 			return nil, disk.Error(err, "hold blobs")
 		}
 	}
-	return &Hold{Store: &Store{dir: dir, durable: map[string]bool{}}, from: s}, nil
+	return &Hold{Store: newStore(dir), from: s}, nil
 }
 
 // Add pins a blob. NotFound means that the store definitely does not have it.
@@ -42,8 +45,42 @@ func (h *Hold) Add(digest string) error {
 	if err := os.MkdirAll(filepath.Dir(to), 0o700); err != nil {
 		return disk.Error(err, "hold blob %s", digest)
 	}
-	if err := os.Link(from, to); err != nil {
+	h.from.entries.Lock()
+	info, err := os.Lstat(from)
+	if err == nil && !info.IsDir() {
+		err = os.Link(from, to)
+	}
+	h.from.entries.Unlock()
+	if err != nil {
 		return absent(err, digest)
+	}
+	if info.IsDir() {
+		return h.addChunked(from, to, digest)
+	}
+	return nil
+}
+
+// addChunked links the files of a chunked blob. The lease keeps them in place, though the directory may move.
+func (h *Hold) addChunked(from, to, digest string) error {
+	f, err := h.from.openChunked(from, digest)
+	if err != nil {
+		return err
+	}
+	defer f.Close()
+	dir, err := f.root.Open(".")
+	if err != nil {
+		return absent(err, digest)
+	}
+	defer dir.Close()
+	names, err := dir.Readdirnames(-1)
+	if err == nil {
+		err = os.Mkdir(to, 0o700)
+	}
+	for i := 0; err == nil && i < len(names); i++ {
+		err = unix.Linkat(int(dir.Fd()), names[i], unix.AT_FDCWD, filepath.Join(to, names[i]), 0)
+	}
+	if err != nil {
+		return disk.Error(err, "hold blob %s", digest)
 	}
 	return nil
 }

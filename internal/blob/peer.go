@@ -1,6 +1,7 @@
 package blob
 
 import (
+	"bytes"
 	"context"
 	"fmt"
 	"io"
@@ -10,14 +11,31 @@ import (
 
 	"kontiki/errs"
 	"kontiki/internal/base/fault"
+	"kontiki/internal/blob/chunk"
 	"kontiki/internal/peer"
 )
 
 // blobPath is the URL path prefix under which a node serves blobs to other nodes, by digest.
 const blobPath = "/blobs/"
 
-// Handler serves GET, HEAD and PUT of /blobs/<digest> to other nodes. The caller must authenticate the requests. A PUT
-// responds once the content is verified and durable.
+// A chunked blob is copied in two requests, so that only the missing chunks are sent:
+//
+//	fetch  GET ?form=chunks returns its chunks; POST ?form=delta with the missing ones returns a delta
+//	push   POST ?form=missing with its chunks returns the missing ones; PUT ?form=delta stores a delta
+//
+// For any other blob, and from earlier versions, GET ?form=chunks returns the content.
+const (
+	formChunks  = "chunks"
+	formMissing = "missing"
+	formDelta   = "delta"
+
+	typeChunks = "application/vnd.kontiki.chunks"
+)
+
+func pathOf(digest, form string) string { return blobPath + digest + "?form=" + form }
+
+// Handler serves /blobs/<digest> to other nodes. The caller must authenticate the requests. A PUT responds once the
+// content is verified and durable.
 func Handler(store *Store) http.Handler { return &handler{store} }
 
 type handler struct{ store *Store }
@@ -28,16 +46,18 @@ func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		peer.Refuse(w, errs.New(errs.NotFound, "no such path"))
 		return
 	}
-	switch r.Method {
-	case http.MethodHead: // a node is about to use the blob, so protect it from garbage collection
+	switch form := r.URL.Query().Get("form"); {
+	case r.Method == http.MethodPost && (form == formMissing || form == formDelta):
+		h.post(w, r, digest, form)
+	case r.Method == http.MethodHead: // a node is about to use the blob, so protect it from garbage collection
 		if err := h.store.touch(digest); err != nil {
 			peer.Refuse(w, err)
 			return
 		}
 		h.get(w, r, digest)
-	case http.MethodGet:
+	case r.Method == http.MethodGet:
 		h.get(w, r, digest)
-	case http.MethodPut:
+	case r.Method == http.MethodPut:
 		h.put(w, r, digest)
 	default:
 		w.Header().Set("Allow", "GET, HEAD, PUT")
@@ -47,14 +67,49 @@ func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 
 func (h *handler) get(w http.ResponseWriter, r *http.Request, digest string) {
 	f, err := h.store.Get(digest)
+	if errs.CodeOf(err) == errs.Digest && r.Method == http.MethodHead { // makes a sender replace the damaged copy
+		err = errs.New(errs.NotFound, "%v", err)
+	}
 	if err != nil {
 		peer.Refuse(w, err)
 		return
 	}
 	defer f.Close()
+	if chunked, ok := f.(*chunkedFile); ok && r.URL.Query().Get("form") == formChunks {
+		w.Header().Set("Content-Type", typeChunks)
+		_, _ = w.Write(chunked.sums().Encode()) // the client detects an incomplete response
+		return
+	}
 	w.Header().Set("Content-Type", "application/octet-stream")
 	w.Header().Set("ETag", `"`+digest+`"`)
 	http.ServeContent(w, r, "", time.Time{}, f)
+}
+
+// post handles the requests whose body is a set of chunks.
+func (h *handler) post(w http.ResponseWriter, r *http.Request, digest, form string) {
+	set, err := chunk.ReadSet(r.Body)
+	if err != nil {
+		peer.Refuse(w, err)
+		return
+	}
+	if form == formMissing {
+		_, _ = w.Write(h.store.missing(set).Encode()) // the client detects an incomplete response
+		return
+	}
+	f, err := h.store.Get(digest)
+	if err != nil {
+		peer.Refuse(w, err)
+		return
+	}
+	defer f.Close()
+	chunked, ok := f.(*chunkedFile)
+	if !ok {
+		peer.Refuse(w, errs.New(errs.Conflict, "blob %s is not chunked", digest))
+		return
+	}
+	if chunked.writeDelta(w, set) != nil {
+		panic(http.ErrAbortHandler) // the status may have been sent
+	}
 }
 
 func (h *handler) put(w http.ResponseWriter, r *http.Request, digest string) {
@@ -64,7 +119,16 @@ func (h *handler) put(w http.ResponseWriter, r *http.Request, digest string) {
 	}
 	// Do not use PutExpect, which skips an existing blob: the sender checks for the blob first, so an upload of an
 	// existing blob replaces a corrupt local copy.
-	ref, err := h.store.put(r.Context(), r.Body, want{digest: digest, size: r.ContentLength})
+	var ref Ref
+	var err error
+	if r.URL.Query().Get("form") == formDelta {
+		ref, err = h.store.putDelta(r.Context(), r.Body, want{digest: digest}, anyChunk)
+	} else {
+		ref, err = h.store.put(r.Context(), r.Body, want{digest: digest, size: r.ContentLength})
+	}
+	if errs.CodeOf(err) == errs.Conflict {
+		_, _ = io.Copy(io.Discard, r.Body) // a sender that is still writing could miss the response
+	}
 	if err != nil {
 		peer.Refuse(w, err)
 		return
@@ -81,16 +145,45 @@ func (s *Store) Fetch(ctx context.Context, client *http.Client, baseURL, digest 
 	if err := fault.Point("artifact.fetch.before"); err != nil {
 		return Ref{}, err
 	}
-	res, err := call(ctx, client, baseURL, peer.Call{Path: blobPath + digest})
-	if err != nil {
-		return Ref{}, fmt.Errorf("fetch blob: %w", err)
+	ref, err := s.fetch(ctx, client, baseURL, digest, s.chunks())
+	if errs.CodeOf(err) == errs.Conflict { // a local chunk was removed or is damaged
+		ref, err = s.fetch(ctx, client, baseURL, digest, false)
 	}
-	defer res.Body.Close()
-	ref, err := s.PutExpect(ctx, digest, res.ContentLength, res.Body)
 	if err != nil {
 		return Ref{}, fmt.Errorf("fetch blob: %w", err)
 	}
 	return ref, fault.Point("artifact.fetch.after")
+}
+
+// fetch stores another node's copy of a blob. If incremental is set, it requests only the missing chunks.
+func (s *Store) fetch(ctx context.Context, client *http.Client, baseURL, digest string, incremental bool) (Ref, error) {
+	path := blobPath + digest
+	if incremental {
+		path = pathOf(digest, formChunks)
+	}
+	res, err := call(ctx, client, baseURL, peer.Call{Path: path})
+	if err != nil {
+		return Ref{}, err
+	}
+	defer res.Body.Close()
+	if res.Header.Get("Content-Type") != typeChunks {
+		return s.put(ctx, res.Body, want{digest: digest, size: res.ContentLength})
+	}
+	set, err := chunk.ReadSet(&transfer{r: res.Body})
+	if err != nil {
+		return Ref{}, err
+	}
+	delta, err := postSet(ctx, client, baseURL, pathOf(digest, formDelta), s.missing(set))
+	if err != nil {
+		return Ref{}, err
+	}
+	defer delta.Body.Close()
+	return s.putDelta(ctx, delta.Body, want{digest: digest}, anyChunk)
+}
+
+func postSet(ctx context.Context, client *http.Client, baseURL, path string, set chunk.Set) (*http.Response, error) {
+	body := set.Encode()
+	return call(ctx, client, baseURL, peer.Call{Method: http.MethodPost, Path: path, Body: bytes.NewReader(body), Size: int64(len(body))})
 }
 
 // Push copies a blob to the node at baseURL, unless that node has it. On success the content is verified and durable
@@ -112,12 +205,42 @@ func (s *Store) Push(ctx context.Context, client *http.Client, baseURL, digest s
 	if err := fault.Point("artifact.push.before"); err != nil {
 		return err
 	}
-	res, err := call(ctx, client, baseURL, peer.Call{Method: http.MethodPut, Path: blobPath + digest, Body: io.NewSectionReader(f, 0, info.Size()), Size: info.Size()})
+	chunked, ok := f.(*chunkedFile)
+	if ok {
+		err = pushDelta(ctx, client, baseURL, chunked)
+	}
+	// On Conflict, a chunk on that node was removed or is damaged. The complete content also repairs it.
+	if code := errs.CodeOf(err); !ok || code == errs.Conflict || code == errs.MethodNotAllowed {
+		err = upload(ctx, client, baseURL, blobPath+digest, io.NewSectionReader(f, 0, info.Size()), info.Size())
+	}
 	if err != nil {
 		return fmt.Errorf("push blob: %w", err)
 	}
-	peer.Discard(res)
 	return fault.Point("artifact.push.after")
+}
+
+// pushDelta sends a blob without the chunks that the node has.
+func pushDelta(ctx context.Context, client *http.Client, baseURL string, f *chunkedFile) error {
+	res, err := postSet(ctx, client, baseURL, pathOf(f.digest, formMissing), f.sums())
+	if err != nil {
+		return err
+	}
+	defer res.Body.Close()
+	missing, err := chunk.ReadSet(&transfer{r: res.Body})
+	if err != nil {
+		return err
+	}
+	return f.sendDelta(missing, func(delta io.Reader) error {
+		return upload(ctx, client, baseURL, pathOf(f.digest, formDelta), delta, -1)
+	})
+}
+
+func upload(ctx context.Context, client *http.Client, baseURL, path string, body io.Reader, size int64) error {
+	res, err := call(ctx, client, baseURL, peer.Call{Method: http.MethodPut, Path: path, Body: body, Size: size})
+	if err == nil {
+		peer.Discard(res)
+	}
+	return err
 }
 
 // statTimeout is the timeout for checking whether a node has a blob. A frozen node accepts connections but never responds.

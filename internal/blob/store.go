@@ -4,11 +4,15 @@
 // appears under its name only once it is complete, verified and durable, and never changes afterwards. An existing blob
 // can therefore be trusted, except for disk corruption, which Verify detects.
 //
+// A large blob is a directory instead of a file. It has an index and a hard link to each of its chunks, so blobs share
+// disk space, but removing one can never affect another.
+//
 // The package is safe for concurrent use by one process per directory. Writers of the same content do not wait for each
-// other: the last rename wins, with identical bytes. A file returned by Get stays readable after Remove.
+// other. A file returned by Get stays readable after Remove.
 package blob
 
 import (
+	"bytes"
 	"context"
 	"crypto/sha256"
 	"encoding/hex"
@@ -27,6 +31,7 @@ import (
 	"kontiki/errs"
 	"kontiki/internal/base/disk"
 	"kontiki/internal/base/fault"
+	"kontiki/internal/blob/chunk"
 )
 
 const (
@@ -48,13 +53,21 @@ type Store struct {
 	mu      sync.Mutex
 	durable map[string]bool // shard directories known to be durable
 
+	entries  sync.Mutex        // guards leases, and orders publishing, touching and removing blobs
+	leases   map[string]*lease // by digest
+	chunking func() bool
+
 	syncer  *Syncer      // if nil, each writer syncs its own file
 	writers atomic.Int32 // writes in progress
 }
 
+func newStore(dir string) *Store {
+	return &Store{dir: dir, durable: map[string]bool{}, leases: map[string]*lease{}}
+}
+
 // Open prepares dir and removes the temporary files of killed writers. It returns only file system errors.
 func Open(dir string) (*Store, error) {
-	s := &Store{dir: dir, durable: map[string]bool{}}
+	s := newStore(dir)
 	if err := os.RemoveAll(filepath.Join(dir, tempDir)); err != nil {
 		return nil, fmt.Errorf("remove leftover temporary blobs: %w", err)
 	}
@@ -129,15 +142,59 @@ type want struct {
 	limit  int64  // maximum size in bytes; 0 for no limit
 }
 
+// check verifies the digest of written content.
+func (w want) check(ref Ref) error {
+	if w.digest != "" && ref.Digest != w.digest {
+		return errs.New(errs.Digest, "content of %d bytes has digest %s, not %s", ref.Size, ref.Digest, w.digest).
+			WithHint("the content was corrupted in transit; upload it again")
+	}
+	return nil
+}
+
 func (s *Store) put(ctx context.Context, r io.Reader, w want) (Ref, error) {
+	return s.write(func() (Ref, error) { return s.putContent(ctx, r, w) })
+}
+
+// write calls put as one of the store's writers.
+func (s *Store) write(put func() (Ref, error)) (Ref, error) {
 	if err := fault.Point("artifact.put.before"); err != nil {
 		return Ref{}, err
 	}
 	s.writers.Add(1)
 	defer s.writers.Add(-1)
+	ref, err := put()
+	if err != nil {
+		return Ref{}, err
+	}
+	return ref, fault.Point("artifact.put.after")
+}
+
+// putContent stores a blob as chunks if that is enabled and the blob is large, and otherwise as one file.
+func (s *Store) putContent(ctx context.Context, r io.Reader, w want) (Ref, error) {
 	if err := disk.CheckSpace(s.dir, max(0, w.size)); err != nil {
 		return Ref{}, fmt.Errorf("not enough disk space for the blob: %w", err)
 	}
+	if !s.chunks() {
+		return s.putFile(ctx, r, w)
+	}
+	var head bytes.Buffer
+	if _, err := copyLimited(ctx, &head, io.LimitReader(r, chunk.Threshold), w.limit); err != nil {
+		return Ref{}, err
+	}
+	if head.Len() < chunk.Threshold {
+		return s.putFile(ctx, &head, w)
+	}
+	return s.putChunks(ctx, w, func(add func(chunk.Chunk) error) error {
+		split := chunk.NewSplitter(add)
+		if _, err := copyLimited(ctx, split, io.MultiReader(&head, r), w.limit); err != nil {
+			return err
+		}
+		return split.Close()
+	})
+}
+
+// putFile stores a blob as one file.
+func (s *Store) putFile(ctx context.Context, r io.Reader, w want) (Ref, error) {
 	temp, err := os.CreateTemp(filepath.Join(s.dir, tempDir), "put-")
 	if err != nil {
 		return Ref{}, disk.Error(err, "create temporary blob")
@@ -146,11 +203,8 @@ func (s *Store) put(ctx context.Context, r io.Reader, w want) (Ref, error) {
 	if err == nil {
 		err = s.publish(ctx, temp.Name(), ref.Digest)
 	}
-	if err != nil {
-		_ = os.Remove(temp.Name()) // if this fails, the next Open removes the file
-		return Ref{}, err
-	}
-	return ref, fault.Point("artifact.put.after")
+	_ = os.Remove(temp.Name()) // fails if temp was published; the next Open removes any other leftovers
+	return ref, err
 }
 
 // spaceCheckWriter is a writer that fails instead of using the reserved space on dir's disk.
@@ -179,9 +233,8 @@ func (s *Store) fill(ctx context.Context, temp *os.File, r io.Reader, w want) (r
 		return Ref{}, err
 	}
 	ref = Ref{Digest: prefix + hex.EncodeToString(hash.Sum(nil)), Size: size}
-	if w.digest != "" && ref.Digest != w.digest {
-		return Ref{}, errs.New(errs.Digest, "content of %d bytes has digest %s, not %s", size, ref.Digest, w.digest).
-			WithHint("the content was corrupted in transit; upload it again")
+	if err := w.check(ref); err != nil {
+		return Ref{}, err
 	}
 	if err := s.sync(ctx, temp.Sync); err != nil {
 		return Ref{}, disk.Error(err, "sync blob of %d bytes", size)
@@ -189,6 +242,7 @@ func (s *Store) fill(ctx context.Context, temp *os.File, r io.Reader, w want) (r
 	return ref, nil
 }
 
+// publish renames a synced file or directory to the blob's path, unless an intact blob is in the way.
 func (s *Store) publish(ctx context.Context, temp, digest string) error {
 	path, err := s.path(digest)
 	if err != nil {
@@ -200,10 +254,44 @@ func (s *Store) publish(ctx context.Context, temp, digest string) error {
 	if err := fault.Point("artifact.put.rename"); err != nil {
 		return err
 	}
-	if err := os.Rename(temp, path); err != nil {
+	err = s.rename(temp, path, digest, false)
+	if errors.Is(err, fs.ErrExist) || errors.Is(err, syscall.ENOTDIR) || errors.Is(err, syscall.EISDIR) { // only a file can replace a file
+		if err = s.Verify(ctx, digest, nil); err == nil {
+			err = s.touch(digest)
+		}
+		switch code := errs.CodeOf(err); {
+		case code == errs.NotFound: // it was just removed
+			return s.publish(ctx, temp, digest)
+		case code == errs.Digest || errors.Is(err, syscall.EIO):
+			err = s.rename(temp, path, digest, true)
+		}
+	}
+	if err != nil {
 		return disk.Error(err, "rename blob")
 	}
 	return s.sync(ctx, func() error { return disk.SyncDir(filepath.Dir(path)) })
+}
+
+// rename moves temp to a blob's path. With replace, it first removes what is there.
+func (s *Store) rename(temp, path, digest string, replace bool) (err error) {
+	finish := func() error { return nil }
+	s.entries.Lock()
+	if info, missing := os.Lstat(path); replace && missing == nil {
+		finish, err = s.unlink(path, digest, info)
+	}
+	if err == nil {
+		err = os.Chtimes(temp, time.Now(), time.Now()) // the sync may have taken long
+	}
+	if err == nil {
+		err = os.Rename(temp, path)
+	}
+	s.entries.Unlock()
+	return errors.Join(err, finish())
+}
+
+func overLimit(limit int64) error {
+	return errs.New(errs.TooLarge, "content is over the limit of %d bytes", limit).
+		WithHint("upload less, or raise the limit in the node's configuration")
 }
 
 // copyLimited copies until the end of r, an error, the end of ctx, or one byte over the limit.
@@ -217,8 +305,7 @@ func copyLimited(ctx context.Context, w io.Writer, r io.Reader, limit int64) (in
 		n, rerr := r.Read(buf)
 		size += int64(n)
 		if limit > 0 && size > limit {
-			return size, errs.New(errs.TooLarge, "content is over the limit of %d bytes", limit).
-				WithHint("upload less, or raise the limit in the node's configuration")
+			return size, overLimit(limit)
 		}
 		if _, err := w.Write(buf[:n]); err != nil {
 			return size, disk.Error(err, "write blob after %d bytes", size)
@@ -252,23 +339,43 @@ func (s *Store) Get(digest string) (disk.File, error) {
 		return nil, absent(err, digest)
 	}
 	info, err := f.Stat()
-	if err == nil {
-		err = regular(info, digest)
+	if err == nil && info.Mode().IsRegular() {
+		return f, nil
 	}
+	_ = f.Close() // the file is read-only, so a close error loses no data
 	if err != nil {
-		_ = f.Close() // the file is read-only, so a close error loses no data
+		return nil, absent(err, digest)
+	}
+	if err := checkType(info, digest); err != nil {
 		return nil, err
 	}
-	return f, nil
+	chunked, err := s.openChunked(path, digest)
+	if err != nil {
+		return nil, err
+	}
+	return chunked, nil
 }
 
 // Stat returns a blob's size. NotFound means that it definitely does not exist.
 func (s *Store) Stat(digest string) (Ref, error) {
+	path, err := s.path(digest)
+	if err != nil {
+		return Ref{}, err
+	}
+	s.entries.Lock()
+	defer s.entries.Unlock()
 	info, err := s.lstat(digest)
 	if err != nil {
 		return Ref{}, err
 	}
-	return Ref{Digest: digest, Size: info.Size()}, nil
+	if !info.IsDir() {
+		return Ref{Digest: digest, Size: info.Size()}, nil
+	}
+	index, size, err := openIndex(path, digest)
+	if err != nil {
+		return Ref{}, err
+	}
+	return Ref{Digest: digest, Size: size}, index.Close()
 }
 
 // touch updates the time that Stored returns.
@@ -277,6 +384,8 @@ func (s *Store) touch(digest string) error {
 	if err != nil {
 		return err
 	}
+	s.entries.Lock()
+	defer s.entries.Unlock()
 	now := time.Now()
 	if err := os.Chtimes(path, now, now); err != nil {
 		return absent(err, digest)
@@ -302,11 +411,14 @@ func (s *Store) lstat(digest string) (fs.FileInfo, error) {
 	if err != nil {
 		return nil, absent(err, digest)
 	}
-	return info, regular(info, digest)
+	return info, checkType(info, digest)
 }
 
 // Remove deletes a blob. Removing a missing blob succeeds.
-func (s *Store) Remove(digest string) error {
+func (s *Store) Remove(digest string) error { return s.RemoveOlder(digest, 0) }
+
+// RemoveOlder is like Remove, but returns Conflict if the blob was stored less than minAge ago.
+func (s *Store) RemoveOlder(digest string, minAge time.Duration) error {
 	path, err := s.path(digest)
 	if err != nil {
 		return err
@@ -314,8 +426,22 @@ func (s *Store) Remove(digest string) error {
 	if err := fault.Point("artifact.remove.before"); err != nil {
 		return err
 	}
-	if err := os.Remove(path); err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return fmt.Errorf("remove blob: %w", err)
+	finish := func() error { return nil }
+	s.entries.Lock()
+	info, err := os.Lstat(path)
+	if err == nil {
+		if age := time.Since(info.ModTime()); minAge > 0 && age < minAge {
+			err = errs.New(errs.Conflict, "%s was stored only %s ago and may still be needed", digest, age.Round(time.Second))
+		} else {
+			finish, err = s.unlink(path, digest, info)
+		}
+	}
+	s.entries.Unlock()
+	if err == nil {
+		err = finish()
+	}
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return fmt.Errorf("cannot remove blob: %w", err)
 	}
 	return fault.Point("artifact.remove.after")
 }
@@ -343,7 +469,7 @@ func (s *Store) List() ([]Ref, error) {
 			switch errs.CodeOf(err) {
 			case "":
 				refs = append(refs, ref)
-			case errs.Invalid, errs.NotFound, errs.StateCorrupt: // not a blob, or just removed
+			case errs.Invalid, errs.NotFound, errs.StateCorrupt, errs.Digest: // not a blob, or just removed
 			default:
 				return nil, err
 			}
@@ -359,8 +485,8 @@ func absent(err error, digest string) error {
 	return fmt.Errorf("open blob %s: %w", digest, err)
 }
 
-func regular(info fs.FileInfo, digest string) error {
-	if !info.Mode().IsRegular() {
+func checkType(info fs.FileInfo, digest string) error {
+	if !info.Mode().IsRegular() && !info.IsDir() {
 		return errs.New(errs.StateCorrupt, "blob %s is a %s, not a file", digest, info.Mode().Type()).
 			WithHint("another program wrote to the blob directory; move that entry out of it")
 	}

@@ -10,7 +10,6 @@ import (
 
 	"kontiki/errs"
 	"kontiki/internal/base/fault"
-	"kontiki/internal/peer"
 )
 
 // Verify reads a blob and returns a Digest error if its content does not match its digest. pace, if not nil, is called
@@ -47,17 +46,13 @@ func (p paced) Read(b []byte) (int, error) {
 	return n, err
 }
 
-// Refetch replaces a corrupt local blob with another node's copy, once that is complete and verified.
+// Refetch replaces a corrupt local blob with another node's copy, once that is complete and verified. This also
+// repairs the other blobs that share a damaged chunk with it.
 func (s *Store) Refetch(ctx context.Context, client *http.Client, baseURL, digest string) error {
 	if err := fault.Point("artifact.refetch.before"); err != nil {
 		return err
 	}
-	res, err := call(ctx, client, baseURL, peer.Call{Path: blobPath + digest})
-	if err != nil {
-		return fmt.Errorf("fetch blob: %w", err)
-	}
-	defer res.Body.Close()
-	if _, err := s.put(ctx, res.Body, want{digest: digest, size: res.ContentLength}); err != nil {
+	if _, err := s.fetch(ctx, client, baseURL, digest, false); err != nil {
 		return fmt.Errorf("fetch blob: %w", err)
 	}
 	return fault.Point("artifact.refetch.after")

@@ -14,8 +14,8 @@ import (
 	"kontiki/internal/source"
 )
 
-// maxManifest is the size limit for reading a stored manifest. It fits 20,000 files with names of the maximum length.
-const maxManifest = 64 << 20
+// maxManifest is the size limit for reading a stored manifest. It fits 200,000 files with names of the maximum length.
+const maxManifest = 640 << 20
 
 // ManifestOf converts a site's manifest to the form that the agent stores.
 func ManifestOf(m source.Manifest) *agent.Manifest {

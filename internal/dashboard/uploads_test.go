@@ -12,6 +12,7 @@ import (
 	"sync"
 	"testing"
 
+	"kontiki/api"
 	"kontiki/errs"
 	"kontiki/fsm"
 	"kontiki/fsm/fsmtest"
@@ -53,6 +54,12 @@ func (u *uploads) StoreUpload(_ context.Context, body io.Reader, _ int64) (httpa
 	u.all = append(u.all, "sha256:"+sum)
 	return httpapi.Stored{Digest: "sha256:" + sum, Size: n, Nodes: []string{"n1"}}, os.Rename(f.Name(), filepath.Join(u.dir, sum))
 }
+
+func (u *uploads) StoreDelta(context.Context, io.Reader, []string) (httpapi.Stored, error) {
+	return httpapi.Stored{}, errs.New(errs.Conflict, "no chunks are stored")
+}
+
+func (u *uploads) Chunks([]string) (api.Chunks, error) { return api.Chunks{}, nil }
 
 func (u *uploads) CheckHead(head []byte, kind string) error {
 	_, err := source.DetectHead(head, kind)

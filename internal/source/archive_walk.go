@@ -22,11 +22,15 @@ type Limits struct {
 }
 
 // DefaultLimits apply unless a node is configured otherwise.
-var DefaultLimits = Limits{Files: 20_000, Bytes: 1 << 30}
+var DefaultLimits = Limits{Files: 200_000, Bytes: 1 << 30}
+
+// TarBytes returns the maximum size of an uncompressed tar within the limits.
+func (l Limits) TarBytes() int64 { return l.Bytes + int64(l.Files+1)*entryOverhead }
 
 const (
-	maxRatio  = 200      // maximum compression ratio
-	freeRatio = 10 << 20 // unpacked size in bytes below which the ratio is not checked
+	maxRatio       = 200      // maximum compression ratio
+	formerMaxFiles = 20_000   // the file limit below cluster level 8
+	freeRatio      = 10 << 20 // unpacked size in bytes below which the ratio is not checked
 )
 
 // Entry is a validated file or directory of an archive.
@@ -132,6 +136,9 @@ func (w *walk) admit(h header) (e Entry, skip bool, err error) {
 	later := h.later.or(w.later)
 	if plainName(h.name, h.mode.IsDir()) != name {
 		later = later.or(Later{4, "names that begin with a slash or have an empty element"})
+	}
+	if w.entries > formerMaxFiles {
+		later = later.or(Later{8, "an archive with more than 20,000 entries"})
 	}
 	if h.mode&allowedModeBits != 0 {
 		later = later.or(Later{4, "folders and files that are setgid or sticky"})

@@ -24,7 +24,9 @@ const copySize = 128 << 10 // bytes per read and write
 // Extract writes exactly the files in the manifest to dst, which must not exist or be an empty directory. It verifies
 // each file's size and hash while writing. It returns Walk's errors, Digest if the archive does not match the manifest,
 // or DiskFull; the caller must then remove the partial output. Extract does not sync.
-func Extract(ctx context.Context, file disk.File, format Format, manifest Manifest, dst string) error {
+//
+// Files that are identical in one of the directories in reuse become hard links to those.
+func Extract(ctx context.Context, file disk.File, format Format, manifest Manifest, dst string, reuse ...string) error {
 	if err := manifest.check(); err != nil {
 		return err
 	}
@@ -33,6 +35,14 @@ func Extract(ctx context.Context, file disk.File, format Format, manifest Manife
 		return err
 	}
 	defer x.root.Close()
+	files, err := x.reuse(ctx, manifest.Files, reuse)
+	if err != nil || len(files) == 0 && len(reuse) > 0 {
+		return err
+	}
+	for _, f := range files {
+		from := cmp.Or(f.From, path.Join(manifest.Root, f.Path))
+		x.missing[from] = append(x.missing[from], f)
+	}
 	// The limits were enforced when the manifest was built; only the compression ratio is checked here.
 	unbounded := Limits{Files: math.MaxInt32, Bytes: math.MaxInt64 / 2, Links: true, Known: true}
 	if err := Walk(ctx, file, format, unbounded, x.entry); err != nil {
@@ -72,13 +82,8 @@ func newExtraction(m Manifest, dst string) (*extraction, error) {
 	if err != nil {
 		return nil, fmt.Errorf("extract: %w", err)
 	}
-	x := &extraction{root: root, missing: make(map[string][]File, len(m.Files)),
-		dirs: map[string]bool{".": true}, bytes: m.Bytes(), hash: sha256.New(), buf: make([]byte, copySize)}
-	for _, f := range m.Files {
-		from := cmp.Or(f.From, path.Join(m.Root, f.Path))
-		x.missing[from] = append(x.missing[from], f)
-	}
-	return x, nil
+	return &extraction{root: root, missing: map[string][]File{}, dirs: map[string]bool{".": true}, bytes: m.Bytes(), hash: sha256.New(),
+		buf: make([]byte, copySize)}, nil
 }
 
 func (x *extraction) entry(e Entry, r io.Reader) error {

@@ -184,38 +184,28 @@ func (l *layout) follow(n *treeNode) (*treeNode, error) {
 	return to, err
 }
 
-// pack writes the tree's archive. It is compressed unless the ratio would be so high that Walk would reject it as a
-// decompression bomb.
+// pack writes the tree's archive. A large one is not compressed, so that it shares chunks with earlier commits.
 func (c *clone) pack(root *treeNode) (*GitTree, error) {
 	l, err := c.layout(root)
 	if err != nil {
 		return nil, err
 	}
-	for _, format := range []Format{TarZstd, Tar} {
-		f, err := os.Create(filepath.Join(c.dir, "tree."+string(format)))
-		if err != nil {
-			return nil, disk.Error(err, "pack the clone")
-		}
-		err = l.write(f, format)
-		var size int64
-		if err == nil {
-			size, err = f.Seek(0, io.SeekCurrent)
-		}
-		if err == nil {
-			_, err = f.Seek(0, io.SeekStart)
-		}
-		if err != nil {
-			_ = f.Close()
-			return nil, err
-		}
-		if raw := l.bytes + int64(len(l.files))*entryOverhead; format == Tar || raw < freeRatio || raw/(maxRatio/2) <= size {
-			return &GitTree{File: f, Format: format, Files: len(l.files), Bytes: l.bytes}, nil
-		}
-		if err := errors.Join(f.Close(), os.Remove(f.Name())); err != nil {
-			return nil, fmt.Errorf("pack the clone: %w", err)
-		}
+	format := TarZstd
+	if Chunked(len(l.files), l.bytes) {
+		format = Tar
 	}
-	panic("unreachable: a plain tar is always accepted")
+	f, err := os.Create(filepath.Join(c.dir, "tree."+string(format)))
+	if err != nil {
+		return nil, disk.Error(err, "pack the clone")
+	}
+	if err = l.write(f, format); err == nil {
+		_, err = f.Seek(0, io.SeekStart)
+	}
+	if err != nil {
+		_ = f.Close()
+		return nil, err
+	}
+	return &GitTree{File: f, Format: format, Files: len(l.files), Bytes: l.bytes}, nil
 }
 
 func (l *layout) write(w io.Writer, format Format) error {

@@ -88,7 +88,9 @@ func TestLinksThatMultiply(t *testing.T) {
 		}
 	}
 	s.repo(t, "x").commit(files)
-	refused(t, s.request(t, "x", ""), errs.TooLarge, "20000 files")
+	r := s.request(t, "x", "")
+	r.Limits = Limits{Files: 20_000, Bytes: DefaultLimits.Bytes}
+	refused(t, r, errs.TooLarge, "20000 files")
 }
 
 // Resolving links must also take bounded time, for one long chain or many paths together, and must stop on

@@ -68,6 +68,9 @@ func TestListingIsFilteredLikeAFolder(t *testing.T) {
 }
 
 func TestWhatNoListingMayHave(t *testing.T) {
+	usual := DefaultLimits
+	defer func() { DefaultLimits = usual }()
+	DefaultLimits.Files = 500
 	many := make([]File, DefaultLimits.Files+1)
 	for i := range many {
 		many[i].Path = "f" + strings.Repeat("x", i%200) + string(rune('a'+i%26)) + filepath.Join("d", strings.Repeat("y", i/200))

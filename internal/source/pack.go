@@ -18,6 +18,7 @@ import (
 	"github.com/klauspost/compress/gzip"
 
 	"kontiki/errs"
+	"kontiki/internal/blob/chunk"
 )
 
 // PackInfo summarises what was packed.
@@ -195,6 +196,13 @@ func overLimits(dir string, files int, bytes int64) error {
 	return errs.New(errs.Invalid, "%s has %s", dir, problem).WithHint("exclude unneeded files, such as node_modules/, in %s", ignoreFile)
 }
 
+// Chunked reports whether a tar of this many files and bytes is large enough to be stored in chunks.
+func Chunked(files int, bytes int64) bool { return bytes+int64(files)*tarBlock >= chunk.Threshold }
+
+// Uncompressed marks a writer to which a folder is packed as a tar instead of a tar.gz. It is closed once the tar is
+// complete.
+type Uncompressed struct{ io.WriteCloser }
+
 // Pack writes a folder to w as a tar.gz. The output is deterministic: names are sorted and owners omitted. It packs and
 // rejects the same files as List, and returns Conflict if a file changes during packing.
 func Pack(ctx context.Context, dir, output string, w io.Writer, secret ...string) (PackInfo, error) {
@@ -205,18 +213,18 @@ func pack(ctx context.Context, l *lister, w io.Writer, secret []string) (PackInf
 	if err := l.look(secret); err != nil {
 		return PackInfo{}, err
 	}
-	z, err := gzip.NewWriterLevel(w, gzip.BestSpeed)
+	z, err := compress(w)
 	if err != nil {
 		return PackInfo{}, fmt.Errorf("pack: %w", err)
 	}
-	out := tar.NewWriter(z)
+	out, buf := tar.NewWriter(z), make([]byte, copySize)
 	info := PackInfo{}
 	for _, f := range l.files {
 		if err := ctx.Err(); err != nil {
 			return PackInfo{}, fmt.Errorf("pack: %w", err)
 		}
 		f.Path = path.Join(l.root, f.Path)
-		if err := packFile(out, f); err != nil {
+		if err := packFile(out, f, buf); err != nil {
 			return PackInfo{}, err
 		}
 		if !f.Mode.IsDir() {
@@ -229,7 +237,14 @@ func pack(ctx context.Context, l *lister, w io.Writer, secret []string) (PackInf
 	return info, nil
 }
 
-func packFile(out *tar.Writer, f packEntry) error {
+func compress(w io.Writer) (io.WriteCloser, error) {
+	if plain, ok := w.(Uncompressed); ok {
+		return plain, nil
+	}
+	return gzip.NewWriterLevel(w, gzip.BestSpeed)
+}
+
+func packFile(out *tar.Writer, f packEntry, buf []byte) error {
 	h := &tar.Header{Typeflag: tar.TypeReg, Name: f.Path, Size: f.Size, Mode: int64(f.Mode.Perm()), ModTime: f.time}
 	switch {
 	case f.link != "":
@@ -258,10 +273,12 @@ func packFile(out *tar.Writer, f packEntry) error {
 	if err := out.WriteHeader(h); err != nil {
 		return fmt.Errorf("pack %q: %w", f.Path, err)
 	}
-	if _, err := io.CopyN(out, in, f.Size); errors.Is(err, io.EOF) {
-		return changed(f.Path)
-	} else if err != nil {
+	n, err := io.CopyBuffer(out, io.LimitReader(in, f.Size), buf)
+	if err != nil {
 		return fmt.Errorf("pack %q: %w", f.Path, err)
+	}
+	if n < f.Size {
+		return changed(f.Path)
 	}
 	return nil
 }

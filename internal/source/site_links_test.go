@@ -59,7 +59,7 @@ func TestLinksThatMultiplyEnd(t *testing.T) {
 	for i := range 30 {
 		items = append(items, linkItem(fmt.Sprintf("d%d/a", i), fmt.Sprintf("../d%d", i+1)), linkItem(fmt.Sprintf("d%d/b", i), fmt.Sprintf("../d%d", i+1)))
 	}
-	_, err := Build(t.Context(), asFile(t, tarOf(t, items...)), Tar, DefaultLimits, "")
+	_, err := Build(t.Context(), asFile(t, tarOf(t, items...)), Tar, Limits{Files: 20_000, Bytes: DefaultLimits.Bytes}, "")
 	if errs.CodeOf(err) != errs.InvalidArchive || !strings.Contains(err.Error(), "too many") {
 		t.Error(err)
 	}

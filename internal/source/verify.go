@@ -42,6 +42,9 @@ func verifyTree(dir string, manifest Manifest, v *verification) error {
 		missing[f.Path] = f
 	}
 	v.dir, v.missing = dir, missing
+	if v.deep {
+		v.buf = make([]byte, 32<<10)
+	}
 	if err := filepath.WalkDir(dir, v.visit); err != nil {
 		return err
 	}
@@ -60,6 +63,7 @@ type verification struct {
 	missing map[string]File
 	deep    bool
 	through func(io.Reader) io.Reader
+	buf     []byte
 }
 
 func (v *verification) visit(path string, d fs.DirEntry, err error) error {
@@ -119,7 +123,7 @@ func (v *verification) hashFile(path string) (string, error) {
 	}
 	defer f.Close()
 	h := sha256.New()
-	if _, err := io.Copy(h, v.through(f)); err != nil {
+	if _, err := io.CopyBuffer(h, struct{ io.Reader }{v.through(f)}, v.buf); err != nil {
 		return "", err
 	}
 	return hex.EncodeToString(h.Sum(nil)), nil

@@ -9,6 +9,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"kontiki/internal/source"
 )
 
 // etagsDir holds one file per release with the content hash (the ETag) and modification time of each file. These are
@@ -26,11 +28,7 @@ func etagsFile(project, deployment string) string {
 func (s *Sites) writeETags(want release) {
 	var text bytes.Buffer
 	for _, f := range want.manifest.Files {
-		text.WriteString(f.SHA256[:etagSize])
-		if f.Time != 0 {
-			fmt.Fprintf(&text, ",%d", f.Time)
-		}
-		fmt.Fprintf(&text, " %s\n", f.Path)
+		text.WriteString(etagLine(f))
 	}
 	file := etagsFile(s.project(want.project), want.deployment)
 	if was, err := os.ReadFile(file); err == nil && bytes.Equal(was, text.Bytes()) {
@@ -39,6 +37,14 @@ func (s *Sites) writeETags(want release) {
 	if err := replace(file, text.Bytes()); err != nil {
 		slog.Warn("failed to store the checksums of a release's files", "project", want.project, "deployment", want.deployment, "error", err)
 	}
+}
+
+// etagLine returns a file's line in the ETags file.
+func etagLine(f source.File) string {
+	if f.Time == 0 {
+		return fmt.Sprintf("%s %s\n", f.SHA256[:etagSize], f.Path)
+	}
+	return fmt.Sprintf("%s,%d %s\n", f.SHA256[:etagSize], f.Time, f.Path)
 }
 
 // fileMeta is a file's ETag and modification time.

@@ -60,7 +60,11 @@ func (s *Sites) ensureRelease(ctx context.Context, want release, extract func(ds
 	default:
 		return err // the check failed, so do not replace a release that may be fine
 	}
+	damaged := errs.CodeOf(err) == errs.Digest
 	temp, err := s.extract(ctx, want, extract)
+	if err == nil && damaged {
+		err = s.repairShared(ctx, want, temp)
+	}
 	if err == nil {
 		err = s.publish(temp, final)
 	}

@@ -1,9 +1,10 @@
-// Package upload prepares a deployment on the client: it scans and validates a local folder, and packs it into an archive.
+// Package upload prepares a deployment on the client: it scans and validates a local folder, packs it and sends it.
 package upload
 
 import (
 	"context"
 	"fmt"
+	"io"
 	"os"
 	"path"
 	"path/filepath"
@@ -167,24 +168,36 @@ func (c Content) Open(ctx context.Context) (archive *os.File, done func(), err e
 		}
 		return f, func() { _ = f.Close() }, nil // opened read-only
 	}
-	f, err := os.CreateTemp("", "kontiki-upload-*.tar.gz")
+	f, done, err := createTemp()
 	if err != nil {
-		return nil, nil, fmt.Errorf("create temporary archive: %w", err)
+		return nil, nil, err
 	}
-	done = func() { _, _ = f.Close(), os.Remove(f.Name()) } // best-effort cleanup
-	switch {
-	case c.selection != nil:
-		err = c.packCompose(ctx, f)
-	case c.dockerfile != "":
-		_, err = source.PackContext(ctx, c.Path, c.dockerfile, f, c.EnvFiles...)
-	default:
-		_, err = source.Pack(ctx, c.Path, c.output, f, c.EnvFiles...)
-	}
-	if err != nil {
+	if err := c.pack(ctx, f); err != nil {
 		done()
 		return nil, nil, err
 	}
 	return f, done, nil
+}
+
+// createTemp returns a temporary file, and a function that removes it.
+func createTemp() (f *os.File, done func(), err error) {
+	if f, err = os.CreateTemp("", "kontiki-upload-*"); err != nil {
+		return nil, nil, fmt.Errorf("create temporary archive: %w", err)
+	}
+	return f, func() { _, _ = f.Close(), os.Remove(f.Name()) }, nil // best-effort cleanup
+}
+
+// pack writes the folder's archive.
+func (c Content) pack(ctx context.Context, w io.Writer) (err error) {
+	switch {
+	case c.selection != nil:
+		err = c.packCompose(ctx, w)
+	case c.dockerfile != "":
+		_, err = source.PackContext(ctx, c.Path, c.dockerfile, w, c.EnvFiles...)
+	default:
+		_, err = source.Pack(ctx, c.Path, c.output, w, c.EnvFiles...)
+	}
+	return err
 }
 
 // invalid returns an error with the code Invalid and a hint.

@@ -35,22 +35,22 @@ func (s Store) Manifest(ctx context.Context, archive agent.Blob, format, root st
 
 // EnsureRelease implements agent.Sites.
 func (s Store) EnsureRelease(ctx context.Context, d *fsm.Deployment, archive, manifest agent.Blob) error {
-	return extractRelease(ctx, d, archive, manifest, s.Sites.EnsureRelease)
+	return s.extractRelease(ctx, d, archive, manifest, s.Sites.EnsureRelease)
 }
 
 // RepairRelease implements agent.Sites.
 func (s Store) RepairRelease(ctx context.Context, d *fsm.Deployment, archive, manifest agent.Blob) error {
-	return extractRelease(ctx, d, archive, manifest, s.Sites.RepairRelease)
+	return s.extractRelease(ctx, d, archive, manifest, s.Sites.RepairRelease)
 }
 
-func extractRelease(ctx context.Context, d *fsm.Deployment, archive, manifest agent.Blob,
+func (s Store) extractRelease(ctx context.Context, d *fsm.Deployment, archive, manifest agent.Blob,
 	ensure func(ctx context.Context, project, deployment string, m source.Manifest, extract func(dst string) error) error) error {
 	m, err := build.ReadManifest(manifest)
 	if err != nil {
 		return err
 	}
 	return ensure(ctx, d.Project, d.ID, m, func(dst string) error {
-		return source.Extract(ctx, archive, source.Format(d.Artifact.Format), m, dst)
+		return source.Extract(ctx, archive, source.Format(d.Artifact.Format), m, dst, s.Reusable(d.Project, d.ID)...)
 	})
 }
 

@@ -17,11 +17,15 @@ const (
 	maxOrphans     = 1000             // maximum number of orphans per report
 )
 
-// ReportOrphans periodically reports local blobs that are not in the state, until ctx is cancelled.
+// ReportOrphans periodically reports local blobs that are not in the state and frees unused chunks, until ctx is
+// cancelled.
 func (b *Store) ReportOrphans(ctx context.Context) {
 	for {
 		if err := b.ReportOrphansOnce(ctx); err != nil && ctx.Err() == nil {
 			b.Logger.Warn("failed to report orphan blobs", "error", err)
+		}
+		if err := b.Local.SweepChunks(); err != nil {
+			b.Logger.Warn("failed to remove unused chunks", "error", err)
 		}
 		select {
 		case <-time.After(orphanInterval):

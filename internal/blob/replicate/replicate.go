@@ -107,17 +107,7 @@ func (b *Store) Open(digest string) (agent.Blob, error) { return b.Local.Get(dig
 // Drop implements agent.Blobs. It refuses to remove a blob that was just stored: an upload is stored before its
 // deployment is committed, and may have the same content as an unused blob.
 func (b *Store) Drop(_ context.Context, digest string) error {
-	at, err := b.Local.Stored(digest)
-	if errs.CodeOf(err) == errs.NotFound {
-		return nil
-	}
-	if err != nil {
-		return err
-	}
-	if age := time.Since(at); age < minDropAge {
-		return errs.New(errs.Conflict, "cannot remove blob %s: it was stored only %s ago and may still be needed", digest, age.Round(time.Second))
-	}
-	return b.Local.Remove(digest)
+	return b.Local.RemoveOlder(digest, minDropAge)
 }
 
 // Put implements agent.Blobs.
@@ -131,6 +121,23 @@ func (b *Store) PutLimited(ctx context.Context, r io.Reader, limit int64) (fsm.H
 	if err != nil {
 		return fsm.Held{}, err
 	}
+	return b.replicated(ctx, ref)
+}
+
+// PutDelta is like PutLimited for a delta, which may refer to the chunks of the base blobs.
+func (b *Store) PutDelta(ctx context.Context, delta io.Reader, bases []string, limit int64) (fsm.Held, error) {
+	allowed, err := b.Local.Chunks(bases...)
+	if err != nil {
+		return fsm.Held{}, err
+	}
+	ref, err := b.Local.PutDelta(ctx, delta, allowed, limit)
+	if err != nil {
+		return fsm.Held{}, err
+	}
+	return b.replicated(ctx, ref)
+}
+
+func (b *Store) replicated(ctx context.Context, ref blob.Ref) (fsm.Held, error) {
 	nodes, err := b.replicate(ctx, ref.Digest)
 	return fsm.Held{Digest: ref.Digest, Size: ref.Size, Nodes: nodes}, err
 }

@@ -1,0 +1,62 @@
+package httpapi
+
+import (
+	"io"
+	"net/http"
+	"slices"
+	"time"
+
+	"kontiki/errs"
+	"kontiki/fsm"
+)
+
+// maxDeltaBases is the number of a project's most recent source archives whose chunks a delta may refer to.
+const maxDeltaBases = 8
+
+// deltaBases returns the digests of the archives whose chunks the caller may use. They all belong to the project in the
+// path, so knowing the digest of another project's content is of no use.
+func (s *server) deltaBases(c *call) (digests []string, err error) {
+	state := s.Replica.State()
+	if level := state.Level(); level < fsm.Level8 {
+		return nil, fsm.UpgradePending(fsm.Level8, level, nil).WithHint("upload the complete archive until all nodes are upgraded")
+	}
+	for d := range state.DeploymentsOf(c.Param("project"), 0) {
+		if digest := d.Source.Digest; digest != "" && state.Blob(digest) != nil && !slices.Contains(digests, digest) {
+			if digests = append(digests, digest); len(digests) == maxDeltaBases {
+				break
+			}
+		}
+	}
+	return digests, nil
+}
+
+// listChunks responds with the chunks that an upload to the project can omit.
+func (s *server) listChunks(c *call) error {
+	bases, err := s.deltaBases(c)
+	if err != nil {
+		return err
+	}
+	chunks, err := s.Uploads.Chunks(bases)
+	if err != nil {
+		return err
+	}
+	return c.reply(http.StatusOK, chunks)
+}
+
+// storeDelta stores the archive that a delta describes.
+func (s *server) storeDelta(c *call, delta io.Reader) (Stored, error) {
+	bases, err := s.deltaBases(c)
+	if err != nil {
+		return Stored{}, err
+	}
+	body := &uploadBody{call: c, from: delta, limit: s.MaxUpload, over: s.overLimit}
+	stored, err := s.Uploads.StoreDelta(c.Request.Context(), body, bases)
+	if errs.CodeOf(err) == errs.Conflict {
+		_, _ = io.Copy(io.Discard, body) // a client that is still sending could miss the response; body records an error
+	}
+	c.extend(time.Time{}, time.Now().Add(uploadResponseTimeout))
+	if body.err != nil {
+		return Stored{}, body.err
+	}
+	return stored, err
+}

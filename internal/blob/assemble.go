@@ -1,0 +1,179 @@
+package blob
+
+import (
+	"bytes"
+	"context"
+	"crypto/sha256"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"syscall"
+
+	"kontiki/errs"
+	"kontiki/internal/base/disk"
+	"kontiki/internal/base/fault"
+	"kontiki/internal/blob/chunk"
+)
+
+// putChunks stores the chunks that produce passes to add as a blob. A chunk without data is taken from the pool.
+func (s *Store) putChunks(ctx context.Context, w want, produce func(add func(chunk.Chunk) error) error) (Ref, error) {
+	if err := os.MkdirAll(filepath.Join(s.dir, poolDir), 0o700); err != nil {
+		return Ref{}, disk.Error(err, "create chunk directory")
+	}
+	temp, err := os.MkdirTemp(filepath.Join(s.dir, tempDir), "put-")
+	if err != nil {
+		return Ref{}, disk.Error(err, "create temporary blob")
+	}
+	ref, err := s.assemble(ctx, temp, w, produce)
+	if err == nil {
+		err = s.syncAll(ctx) // this also covers shared chunks that another writer has not synced yet
+	}
+	if err == nil {
+		err = s.publish(ctx, temp, ref.Digest)
+	}
+	_ = s.purge(temp) // fails if temp was published; the next Open removes any other leftovers
+	return ref, err
+}
+
+// assemble fills dir with the chunks and their index, and verifies the content.
+func (s *Store) assemble(ctx context.Context, dir string, w want, produce func(add func(chunk.Chunk) error) error) (Ref, error) {
+	var index bytes.Buffer
+	a := &assembly{store: s, dir: dir, linked: chunk.Set{}, buf: make([]byte, chunk.MaxSize+1)}
+	list, content := chunk.NewWriter(&index), newContentHash()
+	var size int64
+	err := produce(func(c chunk.Chunk) (err error) {
+		if err := ctx.Err(); err != nil {
+			return fmt.Errorf("store blob: %w", err)
+		}
+		if size += int64(c.Size); w.limit > 0 && size > w.limit {
+			return overLimit(w.limit)
+		}
+		if c.Data, err = a.add(c); err != nil {
+			return err
+		}
+		content.add(c)
+		c.Data = nil
+		return errors.Join(list.Write(c), fault.Point("artifact.chunk.added"))
+	})
+	ref := Ref{Digest: content.digest(), Size: size}
+	if err == nil {
+		err = errors.Join(list.Close(), w.check(ref))
+	}
+	if err != nil {
+		return Ref{}, err
+	}
+	if err := os.WriteFile(filepath.Join(dir, indexFile), append(binary.BigEndian.AppendUint64(nil, uint64(size)), index.Bytes()...), 0o600); err != nil {
+		return Ref{}, disk.Error(err, "write blob index")
+	}
+	return ref, nil
+}
+
+// assembly is the directory of a chunked blob that is being written.
+type assembly struct {
+	store  *Store
+	dir    string
+	linked chunk.Set // chunks in dir
+	buf    []byte
+}
+
+// add puts a verified copy of the chunk in the directory, and returns its data.
+func (a *assembly) add(c chunk.Chunk) ([]byte, error) {
+	path, pooled := filepath.Join(a.dir, c.Sum.String()), a.store.pooled(c.Sum.String())
+	present := a.linked[c.Sum] || os.Link(pooled, path) == nil
+	a.linked[c.Sum] = true
+	if c.Data == nil {
+		if stored := a.read(path); present && len(stored) == c.Size && sha256.Sum256(stored) == c.Sum {
+			return stored, nil
+		}
+		return nil, missingChunk(c.Sum)
+	}
+	if present {
+		if bytes.Equal(a.read(path), c.Data) {
+			return c.Data, nil
+		}
+		// Overwriting the damaged file repairs every blob that shares it.
+		if err := fault.Point("artifact.chunk.repair"); err != nil {
+			return nil, err
+		}
+		if writeChunk(path, 0, c.Data) == nil {
+			return c.Data, nil
+		}
+		_, _ = os.Remove(path), os.Remove(pooled) // if path remains, creating it fails below
+	}
+	if err := disk.CheckSpace(a.dir, int64(c.Size)); err != nil {
+		return nil, err
+	}
+	if err := writeChunk(path, os.O_CREATE|os.O_EXCL, c.Data); err != nil {
+		return nil, disk.Error(err, "write chunk")
+	}
+	_ = os.Link(path, pooled) // on failure the chunk is not shared
+	return c.Data, nil
+}
+
+func missingChunk(sum chunk.Sum) error {
+	return errs.New(errs.Conflict, "chunk %s is not available on this node", sum).WithField(chunk.Field).WithHint("send the complete content")
+}
+
+// read returns the content of a chunk file, which is valid until the next call, or nil if it cannot be read.
+func (a *assembly) read(path string) []byte {
+	f, err := os.OpenFile(path, os.O_RDONLY|syscall.O_NOFOLLOW|syscall.O_NONBLOCK, 0)
+	if err != nil {
+		return nil
+	}
+	defer f.Close()
+	n, err := f.ReadAt(a.buf, 0)
+	if err != io.EOF {
+		return nil
+	}
+	return a.buf[:n]
+}
+
+func writeChunk(path string, flags int, data []byte) error {
+	f, err := os.OpenFile(path, flags|os.O_WRONLY|syscall.O_NOFOLLOW|syscall.O_NONBLOCK, 0o600)
+	if err != nil {
+		return err
+	}
+	_, err = f.WriteAt(data, 0)
+	if err == nil && flags&os.O_CREATE == 0 {
+		err = f.Truncate(int64(len(data)))
+	}
+	return errors.Join(err, f.Close())
+}
+
+// contentHash computes a blob's digest in its own goroutine, while the caller hashes and writes the chunks.
+type contentHash struct {
+	pending, free chan []byte
+	result        chan string
+}
+
+func newContentHash() *contentHash {
+	const buffers = 8
+	h := &contentHash{pending: make(chan []byte, buffers), free: make(chan []byte, buffers), result: make(chan string)}
+	for range buffers {
+		h.free <- nil
+	}
+	go func() {
+		hash := sha256.New()
+		for b := range h.pending {
+			hash.Write(b)
+			h.free <- b
+		}
+		h.result <- fmt.Sprintf("%s%x", prefix, hash.Sum(nil))
+	}()
+	return h
+}
+
+func (h *contentHash) add(c chunk.Chunk) {
+	b := append((<-h.free)[:0], c.Data...)
+	c.Apply(b, 0)
+	h.pending <- b
+}
+
+// digest ends the goroutine and returns the digest.
+func (h *contentHash) digest() string {
+	close(h.pending)
+	return <-h.result
+}

@@ -1,0 +1,100 @@
+package upload
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"io"
+	"os"
+
+	"kontiki/api"
+	"kontiki/client"
+	"kontiki/errs"
+	"kontiki/fsm"
+	"kontiki/internal/blob/chunk"
+	"kontiki/internal/source"
+)
+
+// Progress is the state of an upload.
+type Progress struct {
+	Packing     bool  // the files are still being read; nothing has been sent
+	Done, Total int64 // bytes
+	Reused      int64 // bytes of the archive that are not sent, because the cluster has them
+}
+
+// Send uploads a scanned folder or an archive and queues its deployment. Of a large folder it sends only the chunks that
+// the project does not have.
+func (c Content) Send(ctx context.Context, to *client.Client, project string, in api.Deploy, progress func(Progress)) (fsm.Deployment, error) {
+	u := client.Upload{Project: project, Deploy: in}
+	if c.Archive || !source.Chunked(c.Files, c.Bytes) {
+		return c.sendArchive(ctx, to, u, progress)
+	}
+	chunks, err := to.Chunks(ctx, project)
+	if code := errs.CodeOf(err); code == errs.NotFound || code == errs.UpgradePending { // a node of an earlier version
+		return c.sendArchive(ctx, to, u, progress)
+	}
+	if err != nil {
+		return fsm.Deployment{}, err
+	}
+	stored, err := chunk.ReadSet(bytes.NewReader(chunks.Sums))
+	if err != nil {
+		return fsm.Deployment{}, fmt.Errorf("read the project's chunks: %w", err)
+	}
+	d, err := c.sendDelta(ctx, to, u, stored, progress)
+	if errs.CodeOf(err) == errs.Conflict && errs.From(err).Field == chunk.Field { // a chunk is gone or damaged, or another node responded
+		return c.sendDelta(ctx, to, u, chunk.Set{}, progress)
+	}
+	return d, err
+}
+
+func (c Content) sendArchive(ctx context.Context, to *client.Client, u client.Upload, progress func(Progress)) (fsm.Deployment, error) {
+	archive, done, err := c.Open(ctx)
+	if err != nil {
+		return fsm.Deployment{}, err
+	}
+	defer done()
+	if u, err = withBody(u, archive, 0, progress); err != nil {
+		return fsm.Deployment{}, err
+	}
+	return to.DeployUpload(ctx, u)
+}
+
+// sendDelta sends the folder without the stored chunks. It adds the other chunks to the set.
+func (c Content) sendDelta(ctx context.Context, to *client.Client, u client.Upload, stored chunk.Set, progress func(Progress)) (fsm.Deployment, error) {
+	f, done, err := createTemp()
+	if err != nil {
+		return fsm.Deployment{}, err
+	}
+	defer done()
+	var size, reused int64
+	delta := chunk.NewWriter(f)
+	split := chunk.NewSplitter(func(part chunk.Chunk) error {
+		if size += int64(part.Size); stored[part.Sum] {
+			part.Data, reused = nil, reused+int64(part.Size)
+		}
+		stored[part.Sum] = true
+		progress(Progress{Packing: true, Done: min(size, c.Bytes), Total: c.Bytes})
+		return delta.Write(part)
+	})
+	if err := c.pack(ctx, source.Uncompressed{WriteCloser: split}); err != nil {
+		return fsm.Deployment{}, err
+	}
+	if err := delta.Close(); err != nil {
+		return fsm.Deployment{}, fmt.Errorf("write temporary archive: %w", err)
+	}
+	if u, err = withBody(u, f, reused, progress); err != nil {
+		return fsm.Deployment{}, err
+	}
+	return to.DeployDelta(ctx, u, size)
+}
+
+// withBody returns the upload with its body and a function that reports its progress.
+func withBody(u client.Upload, body *os.File, reused int64, progress func(Progress)) (client.Upload, error) {
+	total, err := body.Seek(0, io.SeekEnd)
+	if err != nil {
+		return u, fmt.Errorf("measure archive: %w", err)
+	}
+	u.Archive = body
+	u.OnSent = func(sent int64) { progress(Progress{Done: min(sent, total), Total: total, Reused: reused}) }
+	return u, nil
+}
