@@ -2,6 +2,7 @@ package dockertest
 
 import (
 	"errors"
+	"flag"
 	"fmt"
 	"net/netip"
 	"os"
@@ -42,7 +43,8 @@ func InNamespace(t *testing.T, env ...string) bool {
 		(&Namespace{}).IP(t, "link set lo up", "link add lan address 02:42:00:00:00:02 type bridge", "addr add "+LANGateway.String()+"/24 dev lan", "link set lan up")
 		return true
 	}
-	args := []string{"-test.run=^" + t.Name() + "$", "-test.count=1", fmt.Sprint("-test.v=", testing.Verbose())}
+	args := []string{"-test.run=^" + t.Name() + "$", "-test.count=1", fmt.Sprint("-test.v=", testing.Verbose()),
+		"-test.skip=" + flag.Lookup("test.skip").Value.String()}
 	if end, ok := t.Deadline(); ok {
 		args = append(args, "-test.timeout="+(time.Until(end)*9/10).String()) // time out first, so that the child prints where it hangs
 	}
