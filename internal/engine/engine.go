@@ -17,6 +17,7 @@ import (
 	"context"
 	"io"
 	"log/slog"
+	"net"
 	"time"
 
 	"kontiki/fsm"
@@ -38,6 +39,9 @@ type Engine interface {
 	// It returns errs.Unavailable if that is not running. Endpoints are cached until the container changes. To look one
 	// up again after a failed request, pass it as stale; such lookups are rate limited.
 	Endpoint(ctx context.Context, project, deployment, stale string) (string, error)
+	// Dial connects to the container behind an endpoint's host:port, by the shortest route that is certain to reach it.
+	// Every error is a *net.OpError with Op "dial".
+	Dial(ctx context.Context, project, deployment, addr string) (net.Conn, error)
 
 	// FindImage returns the image with the given name or ID, or errs.ImageMissing.
 	FindImage(ctx context.Context, name string) (fsm.ImageRef, error)

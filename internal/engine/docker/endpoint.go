@@ -17,6 +17,7 @@ type endpointCache struct {
 	turn   chan struct{} // held during a lookup; guards the fields below
 	asked  time.Time
 	failed error
+	direct routeCache
 }
 
 // endpoint returns the URL, or "" if it is unknown.
@@ -35,12 +36,17 @@ func (p *endpointCache) forget() {
 	p.set("")
 }
 
+// endpointPart returns the deployment's application, or the project's site server if deployment is "".
+func endpointPart(project, deployment string) part {
+	if deployment == "" {
+		return server(project)
+	}
+	return application(project, deployment)
+}
+
 // Endpoint implements engine.Engine.
 func (e *Engine) Endpoint(ctx context.Context, project, deployment, stale string) (string, error) {
-	p := application(project, deployment)
-	if deployment == "" {
-		p = server(project)
-	}
+	p := endpointPart(project, deployment)
 	t, err := e.tracked(p)
 	if err != nil {
 		return "", err

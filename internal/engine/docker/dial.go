@@ -1,0 +1,155 @@
+package docker
+
+import (
+	"context"
+	"errors"
+	"net"
+	"net/netip"
+	"sync"
+	"syscall"
+	"time"
+
+	"github.com/docker/docker/api/types/container"
+
+	"kontiki/internal/network/veth"
+)
+
+const (
+	dialTimeout = 2 * time.Second
+	// directTimeout is the timeout for looking up or connecting to a container's own address. It allows for one
+	// retransmission.
+	directTimeout = 1500 * time.Millisecond
+	// retryDirect is how long the published port is used after the container's own address has failed.
+	retryDirect = 30 * time.Second
+)
+
+var (
+	errDetached  = errors.New("the container is no longer attached to its network")
+	errPortMoved = errors.New("the container no longer publishes this port")
+)
+
+// route describes how to reach the container behind a published port.
+type route struct {
+	published string    // host:port on this machine
+	address   string    // host:port on the container's network; "" to use the published port
+	link      veth.Link // while it exists, the address belongs to the container
+	err       error     // set if the port must not be used
+	expires   time.Time // zero if the route is valid as long as its link
+}
+
+// routeCache holds the route to one server or application.
+type routeCache struct {
+	mu      sync.Mutex // held during a lookup
+	current *route
+}
+
+// Dial implements engine.Engine. It connects to the container's own address, which bypasses the engine's userland proxy,
+// and falls back to the published port.
+func (e *Engine) Dial(ctx context.Context, project, deployment, addr string) (net.Conn, error) {
+	p := endpointPart(project, deployment)
+	t, err := e.tracked(p)
+	if err != nil {
+		return nil, &net.OpError{Op: "dial", Net: "tcp", Err: err}
+	}
+	var stale *route
+	for range 2 { // a restarted container may have the same port, but a new link
+		r := e.routeTo(ctx, p, &t.cached.direct, addr, stale)
+		if r.err != nil {
+			return nil, &net.OpError{Op: "dial", Net: "tcp", Err: r.err}
+		}
+		if r.address == "" {
+			break
+		}
+		conn, err := r.dial(ctx)
+		if err == nil || ctx.Err() != nil {
+			return conn, err
+		}
+		if errors.Is(err, errDetached) {
+			stale = r
+			continue
+		}
+		if !errors.Is(err, syscall.ECONNREFUSED) { // a refusal is immediate, and usually means that the application is starting
+			e.cfg.Logger.Debug("cannot reach a container's address; using its published port", "project", project, "address", r.address, "error", err)
+			t.cached.direct.replace(r, &route{published: addr, expires: time.Now().Add(retryDirect)})
+		}
+		break
+	}
+	return (&net.Dialer{Timeout: dialTimeout}).DialContext(ctx, "tcp", addr)
+}
+
+// dial connects to the container's own address. It checks the link again once the connection is established and before
+// any data is sent, because another container may have been given the address in between.
+func (r *route) dial(ctx context.Context) (net.Conn, error) {
+	var socket syscall.RawConn
+	dialer := net.Dialer{Timeout: directTimeout, Control: func(_, _ string, c syscall.RawConn) error {
+		if socket = c; !r.link.Exists(socket) {
+			return errDetached
+		}
+		return nil
+	}}
+	conn, err := dialer.DialContext(ctx, "tcp", r.address)
+	if err == nil && !r.link.Exists(socket) {
+		_ = conn.Close() // nothing was sent
+		return nil, &net.OpError{Op: "dial", Net: "tcp", Err: errDetached}
+	}
+	return conn, err
+}
+
+func (c *routeCache) replace(old, with *route) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.current == old {
+		c.current = with
+	}
+}
+
+// routeTo returns the cached route for a published port, or looks it up if it has expired or is the stale one.
+func (e *Engine) routeTo(ctx context.Context, p part, cache *routeCache, addr string, stale *route) *route {
+	cache.mu.Lock()
+	defer cache.mu.Unlock()
+	if r := cache.current; r != nil && r != stale && r.published == addr && (r.expires.IsZero() || time.Now().Before(r.expires)) {
+		return r
+	}
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), directTimeout) // other requests share the result
+	defer cancel()
+	r, err := e.findRoute(ctx, p, addr)
+	switch {
+	case errors.Is(err, errPortMoved):
+		r = &route{published: addr, err: err, expires: time.Now().Add(e.limits.again)}
+	case err != nil:
+		e.cfg.Logger.Debug("no direct route to a container; using its published port", "project", p.project, "error", err)
+		r = &route{published: addr, expires: time.Now().Add(retryDirect)}
+	}
+	cache.current = r
+	return r
+}
+
+// findRoute returns the direct route to the part's container that publishes addr.
+func (e *Engine) findRoute(ctx context.Context, p part, addr string) (*route, error) {
+	found, err := e.list(ctx, p, "")
+	if err != nil {
+		return nil, err
+	}
+	for _, listed := range found {
+		if endpointOf(listed) != "http://"+addr {
+			continue
+		}
+		c, err := e.inspect(ctx, listed.ID)
+		if err != nil {
+			return nil, err
+		}
+		if published(c) == "http://"+addr {
+			return e.directRoute(c, addr)
+		}
+	}
+	return nil, errPortMoved
+}
+
+func (e *Engine) directRoute(c container.InspectResponse, addr string) (*route, error) {
+	inside, err := netip.ParseAddrPort(e.inside(c))
+	if err != nil {
+		return nil, errors.New("the container has no address of its own on this machine")
+	}
+	link, err := veth.Find(c.State.Pid, inside.Addr())
+	return &route{published: addr, address: inside.String(), link: link}, err
+}

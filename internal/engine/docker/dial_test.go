@@ -1,0 +1,55 @@
+package docker
+
+import (
+	"errors"
+	"net"
+	"strings"
+	"testing"
+
+	"github.com/docker/docker/api/types/container"
+)
+
+func TestDialUsesTheContainersAddress(t *testing.T) {
+	t.Parallel()
+	e := open(t)
+	d := e.deploy(t, serving)
+	inst := e.ensureApp(t, d, nil)
+	port, inside := strings.TrimPrefix(inst.Endpoint, "http://"), e.inside(e.onlyApp(t))
+	expect := func(when, want string) {
+		t.Helper()
+		conn, err := e.Dial(t.Context(), d.Project, d.ID, port)
+		if err != nil {
+			t.Fatalf("%s: %v", when, err)
+		}
+		defer conn.Close()
+		if got := conn.RemoteAddr().String(); got != want {
+			t.Errorf("%s: connected to %s, want %s", when, got, want)
+		}
+	}
+	if rec, err := e.get(d, "/"); err != nil {
+		t.Fatal(rec, err)
+	}
+	expect("running", inside)
+
+	tracked, _ := e.tracked(application(d.Project, d.ID))
+	cache := &tracked.cached.direct
+	direct := *cache.current
+	cache.current = &route{published: port, address: "127.0.0.1:0", link: direct.link}
+	expect("its address is unreachable", port)
+
+	// The container stops, and another server gets its address before the node sees the event.
+	other, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer other.Close()
+	if err := e.api.ContainerRemove(t.Context(), inst.Container, container.RemoveOptions{Force: true}); err != nil {
+		t.Fatal(err)
+	}
+	direct.address = other.Addr().String()
+	cache.current = &direct
+	_, err = e.Dial(t.Context(), d.Project, d.ID, port)
+	if op := (*net.OpError)(nil); !errors.As(err, &op) || op.Op != "dial" || !errors.Is(err, errPortMoved) {
+		t.Errorf("after its address was reused: got %v", err)
+	}
+}
