@@ -33,8 +33,8 @@ ingress_tls_addr: ":7443"
 trusted_proxies: ""
 #trusted_proxies: 10.0.0.5, 192.168.0.0/16
 
-# The engine that runs deployments. docker: everything runs in containers, including sites. embedded: the node serves
-# sites itself and runs no containers. auto: docker from the first start at which an engine is reachable, otherwise embedded.
+# The engine that runs deployments. auto: the node serves sites itself, and runs containers from the first start at which
+# Docker is reachable. docker: everything runs in containers, including sites. embedded: the node runs no containers.
 engine: auto
 
 # Address of the Docker engine, such as unix:///var/run/docker.sock. Default: DOCKER_HOST, or that socket.
@@ -71,6 +71,10 @@ stop_within: 30s
 #raft_heartbeat: 150ms
 #raft_election: 150ms
 #raft_lease: 120ms
+
+# A file to which the node appends one JSON line for each request to a project. Rotate it by renaming it.
+access_log: ""
+#access_log: /var/lib/kontiki/access.log
 
 # Logging to standard error. Levels: debug, info, warn, error. Formats: text, json, or auto, which is text
 # on a terminal.

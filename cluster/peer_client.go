@@ -4,7 +4,9 @@ import (
 	"context"
 	"net"
 	"net/http"
+	"net/url"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"kontiki/internal/base/halfopen"
@@ -14,6 +16,8 @@ import (
 // node never uses a connection to another.
 type peerClient struct {
 	dial func(ctx context.Context, id, addr string) (net.Conn, error)
+	// generation counts the calls of CloseIdleConnections.
+	generation atomic.Uint64
 
 	mu    sync.Mutex
 	peers map[[2]string]*http.Transport
@@ -39,6 +43,14 @@ func (p *peerClient) RoundTrip(r *http.Request) (*http.Response, error) {
 	}
 	return p.transport(id, r.URL.Host).RoundTrip(clean)
 }
+
+// DialPeer opens an HTTP/1.1 connection to the node of a URL built by PeerURL, for a caller with its own connection pool.
+func (p *peerClient) DialPeer(ctx context.Context, base *url.URL) (net.Conn, error) {
+	return p.dial(ctx, base.User.Username(), base.Host)
+}
+
+// Generation changes when the connections from DialPeer must no longer be reused, such as after a certificate renewal.
+func (p *peerClient) Generation() uint64 { return p.generation.Load() }
 
 func (p *peerClient) transport(id, addr string) *http.Transport {
 	p.mu.Lock()
@@ -68,6 +80,7 @@ func (p *peerClient) transport(id, addr string) *http.Transport {
 
 // CloseIdleConnections closes the idle connections to all peers. http.Client calls it.
 func (p *peerClient) CloseIdleConnections() {
+	p.generation.Add(1)
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for _, t := range p.peers {

@@ -74,7 +74,7 @@ func (n *nodeConfig) config() (node.Config, error) {
 	cfg := node.Config{
 		DataDir: n.Text("data"), Advertise: n.Text("advertise"), Engine: n.Text("engine"), DockerHost: n.Text("docker_host"),
 		ClusterAddr: n.Text("cluster_addr"), APIAddr: n.Text("api_addr"), IngressAddr: n.Text("ingress_addr"),
-		IngressTLSAddr: n.Text("ingress_tls_addr"), MaxUpload: maxUpload, StopWithin: n.Duration("stop_within"), Settings: n.SavedContent(), Logger: n.logger(level), LogLevel: level, Mirror: node.MirrorConfig(n.Mirror),
+		IngressTLSAddr: n.Text("ingress_tls_addr"), AccessLog: n.Text("access_log"), MaxUpload: maxUpload, StopWithin: n.Duration("stop_within"), Settings: n.SavedContent(), Logger: n.logger(level), LogLevel: level, Mirror: node.MirrorConfig(n.Mirror),
 	}
 	if cfg.Labels, err = nodeconf.ParseLabels(n.Text("labels")); err != nil {
 		return node.Config{}, err

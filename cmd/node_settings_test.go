@@ -44,7 +44,7 @@ func TestExampleNodeConfigurationIsValid(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	unset := []string{"peers", "labels", "docker_host", "trusted_proxies", "builds", "postgres", "postgres_password_file", "raft_heartbeat", "raft_election", "raft_lease"}
+	unset := []string{"access_log", "peers", "labels", "docker_host", "trusted_proxies", "builds", "postgres", "postgres_password_file", "raft_heartbeat", "raft_election", "raft_lease"}
 	for _, s := range nodeconf.Settings {
 		if !strings.Contains(n.Origin(s.Key), "kontiki.example.yaml:") && !slices.Contains(unset, s.Key) {
 			t.Errorf("the example does not show %s (it comes from %q)", s.Key, n.Origin(s.Key))

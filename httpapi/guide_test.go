@@ -36,6 +36,7 @@ func TestTheGuideNamesEveryMetric(t *testing.T) {
 	g.scrape(t, 0)
 	g.bring(t, deploy(t, c, "hello", "one").ID)
 	g.scrape(t, 0)
+	m.ProjectRequest("hello", 200, time.Millisecond)
 	families := g.scrape(t, 0)
 	optional := []string{"kontiki_project_ill", "kontiki_service_replica", "kontiki_container_restarts_total"} // no project is unhealthy, and none runs in a container
 	named := regexp.MustCompile(`kontiki_[a-z_]+`).FindAllString(string(guide), -1)

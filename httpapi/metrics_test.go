@@ -119,6 +119,21 @@ func TestMetricsOfTheLeader(t *testing.T) {
 	wantMetrics(t, g.scrape(t, 0), map[string]float64{`kontiki_zombies{kind="container"}`: -1, `kontiki_raft_is_leader`: 1})
 }
 
+func TestProjectRequestMetrics(t *testing.T) {
+	m := monitor.NewNodeMetrics()
+	g := monitored(t, twoNodesReport(), func(d *httpapi.Deps) { d.Metrics = m })
+	deploy(t, g.client(t, adminSecret, 0), "hello", "one")
+	for _, status := range []int{200, 204, 503} {
+		m.ProjectRequest("hello", status, time.Millisecond)
+		m.ProjectRequest("deleted", status, time.Millisecond)
+	}
+	wantMetrics(t, g.scrape(t, 0), map[string]float64{
+		`kontiki_project_requests_total{class="2xx",project="hello"}`: 2, `kontiki_project_requests_total{class="5xx",project="hello"}`: 1,
+		`kontiki_project_response_seconds{project="hello"}`:             3,
+		`kontiki_project_requests_total{class="2xx",project="deleted"}`: -1, `kontiki_project_response_seconds{project="deleted"}`: -1,
+	})
+}
+
 // Every node counts events from its first scrape on, and none from before.
 func TestMetricsCountWhatHappens(t *testing.T) {
 	testtier.Slow(t)

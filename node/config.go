@@ -47,6 +47,7 @@ type Config struct {
 	Timing         cluster.Timing // Raft timeouts; zero fields use the defaults
 	Builds         int            // maximum concurrent image builds; 0 for half the cores
 	StopWithin     time.Duration  // graceful shutdown timeout; 0 for DefaultStopWithin
+	AccessLog      string         // path of the access log; "" for none
 	Logger         *slog.Logger
 	LogLevel       *slog.LevelVar // Logger's level, adjustable at run time; nil if it is fixed
 	FullPass       time.Duration  // interval of the leader's full reconciliation pass; 0 for one minute
@@ -56,7 +57,7 @@ type Config struct {
 
 // Values of Config.Engine.
 const (
-	EngineAuto     = nodeconf.EngineAuto     // docker if it is reachable or the node has used it before, otherwise embedded
+	EngineAuto     = nodeconf.EngineAuto     // sites in this process; containers if Docker is reachable or the node has used it before
 	EngineEmbedded = nodeconf.EngineEmbedded // static sites, served by the node itself
 	EngineDocker   = nodeconf.EngineDocker
 )

@@ -175,10 +175,18 @@ func (n *Node) output() logs.Engine {
 
 // openServers creates the HTTP handlers and the agent.
 func (n *Node) openServers(servers engine.SiteServers) error {
+	var accessLog *ingress.AccessLog
+	if n.cfg.AccessLog != "" {
+		var err error
+		if accessLog, err = ingress.OpenAccessLog(n.cfg.AccessLog, n.cfg.Logger); err != nil {
+			return err
+		}
+	}
 	in := ingress.New(ingress.Config{NodeID: n.ID(), States: n.fsm, Local: n.localServer(), Peers: peers{n}, Start: n.startOnDemand, Renew: n.Renew,
 		Trusted: n.cfg.Trusted, TLSPort: n.tlsPort, Challenge: n.certs.ServeChallenge, Vouch: n.certs.CheckOnDemand,
-		API: n.apiOnIngress(), Logger: n.cfg.Logger})
+		API: n.apiOnIngress(), Observe: n.metrics.ProjectRequest, AccessLog: accessLog, Logger: n.cfg.Logger})
 	n.traffic = in
+	n.onClose(in.Close)
 	n.createIngressServers(in.Handler())
 	n.ledger = httpapi.NewLedger(replica{n.fsm, n}, n.cfg.Logger)
 	n.api = dashboard.New(httpapi.New(httpapi.Deps{Replica: replica{n.fsm, n}, Uploads: n, Members: members{n.admission, n.group, n.stateCheck}, Ledger: n.ledger, Fencer: n.fence,

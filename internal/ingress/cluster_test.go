@@ -1,11 +1,14 @@
 package ingress
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"log/slog"
+	"net"
 	"net/http"
 	"net/http/httptest"
+	"net/url"
 	"sync"
 	"testing"
 
@@ -172,6 +175,16 @@ func (n *network) RoundTrip(r *http.Request) (*http.Response, error) {
 	return n.transport.RoundTrip(r)
 }
 
+// DialPeer implements peerDialer, so that relayed requests take the same path as in a cluster.
+func (n *network) DialPeer(ctx context.Context, base *url.URL) (net.Conn, error) {
+	if n.transport.DialContext != nil {
+		return n.transport.DialContext(ctx, "tcp", base.Host)
+	}
+	return new(net.Dialer).DialContext(ctx, "tcp", base.Host)
+}
+
+func (*network) Generation() uint64 { return 0 }
+
 // node is one node's ingress with a listener for users and one for the other nodes.
 type node struct {
 	*Ingress
@@ -191,6 +204,7 @@ func (w *world) nodes(ids ...string) map[string]*node {
 		n.Ingress = New(Config{Logger: slog.New(rejections), NodeID: id, States: w.fsm, Local: n.site, Peers: net})
 		n.users = httptest.NewServer(n.Handler())
 		n.peers = httptest.NewServer(n.RelayHandler())
+		w.t.Cleanup(n.Close)
 		w.t.Cleanup(n.users.Close)
 		w.t.Cleanup(n.peers.Close)
 		net.addrs[id] = n.peers.Listener.Addr().String()

@@ -15,6 +15,9 @@ func duplex(w http.ResponseWriter, r *http.Request) (end func()) {
 	if r.ProtoMajor != 1 || short || http.NewResponseController(w).EnableFullDuplex() != nil {
 		return func() {}
 	}
+	if rec, ok := w.(*recorder); ok {
+		w = rec.ResponseWriter // MaxBytesReader requires the server's own writer
+	}
 	body := &endingBody{ReadCloser: r.Body}
 	r.Body = body
 	return func() {

@@ -55,6 +55,10 @@ func (e fixedEndpoint) Endpoint(context.Context, string, string, string) (string
 	return string(e), nil
 }
 
+func (fixedEndpoint) Dial(ctx context.Context, _, _, addr string) (net.Conn, error) {
+	return new(net.Dialer).DialContext(ctx, "tcp", addr)
+}
+
 // h2cProxy returns a function that forwards requests to the h2c server at addr.
 func h2cProxy(t *testing.T, addr string, timeout time.Duration) func(w http.ResponseWriter, r *http.Request, deployment string) error {
 	p := proxy.New(fixedEndpoint("http://"+addr), slog.New(slog.DiscardHandler))

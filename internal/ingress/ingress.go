@@ -15,6 +15,7 @@ import (
 
 	"kontiki/errs"
 	"kontiki/fsm"
+	"kontiki/internal/ingress/proxy"
 	"kontiki/internal/ingress/rules"
 )
 
@@ -70,8 +71,11 @@ type Config struct {
 	// and errs.NotFound if no project claims it. It must tolerate a flood of calls.
 	Vouch func(ctx context.Context, host string) error
 	// API handles requests for the api_domain host.
-	API    http.Handler
-	Logger *slog.Logger // slog.Default when nil
+	API http.Handler
+	// Observe, if not nil, is called after each request to a project, with the time until the response started.
+	Observe   func(project string, status int, latency time.Duration)
+	AccessLog *AccessLog   // nil for none
+	Logger    *slog.Logger // slog.Default when nil
 }
 
 // Stats holds counters since the process started.
@@ -99,6 +103,7 @@ type Ingress struct {
 	outages  outages
 	places   places
 	rules    ruleCache
+	relays   *proxy.Forwarder
 
 	requests, unknown, retries, failures, relayed atomic.Uint64
 }
@@ -109,11 +114,19 @@ func New(cfg Config) *Ingress {
 		cfg.Logger = slog.Default()
 	}
 	return &Ingress{cfg: cfg, node: []string{cfg.NodeID}, secret: rand.Text(), patience: patience, lag: mostLag, await: startPatience, starts: newStarts(),
-		here: traffic{began: time.Now()}}
+		relays: proxy.NewForwarder(cfg.Logger), here: traffic{began: time.Now()}}
 }
 
 // Handler returns the handler for user traffic.
 func (g *Ingress) Handler() http.Handler { return http.HandlerFunc(g.serve) }
+
+// Close closes idle connections to other nodes and flushes the access log. Call it after the last request.
+func (g *Ingress) Close() {
+	g.relays.Close()
+	if g.cfg.AccessLog != nil {
+		g.cfg.AccessLog.Flush()
+	}
+}
 
 // Stats returns the counters.
 func (g *Ingress) Stats() Stats {
@@ -154,14 +167,18 @@ func (g *Ingress) serve(w http.ResponseWriter, r *http.Request) {
 		g.redirectMoved(w, r, to.moved, by)
 		return
 	}
-	if g.enforceHTTPS(w, r, to, by) {
-		return
-	}
 	if to.api {
-		g.cfg.API.ServeHTTP(w, r)
+		if !g.enforceHTTPS(w, r, to, by) {
+			g.cfg.API.ServeHTTP(w, r)
+		}
 		return
 	}
-	g.admit(w, r, to, changed, by)
+	rec := &recorder{ResponseWriter: w, start: time.Now()}
+	defer g.observe(rec, r, to.Project, by.user)
+	if !g.enforceHTTPS(rec, r, to, by) {
+		g.admit(rec, r, to, changed, by)
+	}
+	rec.returned = true
 }
 
 // seek retries the lookup of an unknown host: this node's state may be behind, or a project may claim the host on

@@ -4,10 +4,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"log/slog"
+	"maps"
 	"net"
 	"net/http"
-	"net/http/httputil"
 	"net/url"
 
 	"kontiki/errs"
@@ -57,21 +56,14 @@ func (g *Ingress) forward(w http.ResponseWriter, r *http.Request, a attempt) err
 		begins = g.watchLiveness(ctx, r, a, func() { cancel(errHangs) })
 		defer begins()
 	}
-	proxy := httputil.ReverseProxy{
-		Rewrite:       func(pr *httputil.ProxyRequest) { address(pr, target, a.Route) },
-		Transport:     transport,
-		BufferPool:    proxy.Buffers,
-		FlushInterval: proxy.FlushInterval,
-		ErrorLog:      slog.NewLogLogger(g.cfg.Logger.Handler(), slog.LevelDebug),
-		ModifyResponse: func(res *http.Response) error {
-			if !begins() {
-				return errHangs
-			}
-			return checkRelayed(res, a)
-		},
-		ErrorHandler: func(_ http.ResponseWriter, _ *http.Request, failed error) { err = failed },
+	up := relayUpstream(target, transport, r, a.Route)
+	up.Accept = func(res *http.Response) error {
+		if !begins() {
+			return errHangs
+		}
+		return checkRelayed(res, a)
 	}
-	proxy.ServeHTTP(w, r.WithContext(ctx))
+	err = g.relays.Forward(w, r.WithContext(ctx), up)
 	if err != nil && errors.Is(context.Cause(ctx), errHangs) {
 		err = errHangs
 	}
@@ -105,17 +97,23 @@ func wasSlow(err error) *errs.Error {
 	return nil
 }
 
-// address rewrites a request for another node's relay. The path and query are kept; the route and host go into headers.
-func address(pr *httputil.ProxyRequest, target *url.URL, route Route) {
-	out := pr.Out
-	out.URL.Scheme, out.URL.User, out.URL.Host, out.Host = target.Scheme, target.User, target.Host, target.Host
-	out.URL.RawQuery = pr.In.URL.RawQuery
-	for _, name := range proxy.ForwardedHeaders {
-		out.Header[name] = pr.In.Header[name]
+// peerDialer is implemented by a Peers transport that can also open connections for the proxy's fast path.
+type peerDialer interface {
+	// DialPeer connects to the node of a base URL. Every error is a *net.OpError with Op "dial".
+	DialPeer(ctx context.Context, base *url.URL) (net.Conn, error)
+	// Generation changes when existing connections must no longer be reused.
+	Generation() uint64
+}
+
+// relayUpstream returns the Upstream for another node's relay. The route and the client's host are sent as headers.
+func relayUpstream(target *url.URL, transport http.RoundTripper, r *http.Request, route Route) *proxy.Upstream {
+	up := &proxy.Upstream{URL: *target, Host: target.Host, Transport: transport, Header: []proxy.Field{
+		{Name: headerProject, Value: route.Project}, {Name: HeaderRelease, Value: route.Deployment}, {Name: headerHost, Value: r.Host}}}
+	if d, ok := transport.(peerDialer); ok {
+		up.Pool = proxy.PoolKey{Addr: target.Host, Owner: target.User.Username(), Generation: d.Generation()}
+		up.Dial = func(ctx context.Context) (net.Conn, error) { return d.DialPeer(ctx, target) }
 	}
-	out.Header.Set(headerProject, route.Project)
-	out.Header.Set(HeaderRelease, route.Deployment)
-	out.Header.Set(headerHost, pr.In.Host)
+	return up
 }
 
 // checkRelayed accepts a relayed response only if it came from the requested deployment.
@@ -129,7 +127,7 @@ func checkRelayed(res *http.Response, a attempt) error {
 	if got := res.Header.Get(HeaderRelease); got != a.Deployment {
 		return fmt.Errorf("requested deployment %s, but the response came from deployment %q: %w: %w", a.Deployment, got, errNotHere, errSent)
 	}
-	res.Header = withoutOwn(res.Header)
+	maps.DeleteFunc(res.Header, func(name string, _ []string) bool { return isOwn(name) })
 	res.Header.Set(HeaderRelease, a.Deployment)
 	res.Header.Set(HeaderNode, a.node)
 	return nil

@@ -17,6 +17,7 @@ type NodeMetrics struct {
 	passes   *prometheus.HistogramVec
 	sync     *prometheus.HistogramVec
 	synced   sync.Once
+	projects *projectMetrics
 	series   sync.Map // caches a prometheus.Observer per series: a label lookup costs more than many requests do
 }
 
@@ -46,6 +47,7 @@ func NewNodeMetrics() *NodeMetrics {
 		sync:     newHistograms("kontiki_log_sync_duration_seconds", fastBuckets),
 	}
 	m.registry.MustRegister(m.requests, m.passes, collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
+	m.projects = newProjectMetrics(m.registry)
 	m.passes.WithLabelValues(passFull)
 	m.passes.WithLabelValues(passChanges)
 	return m

@@ -50,6 +50,8 @@ var Metrics = []Metric{
 	{"kontiki_node_memory_bytes", TypeGauge, "Total memory of the machine.", UnitBytes, OfNode, []string{"node"}},
 	{"kontiki_node_memory_used_bytes", TypeGauge, "Memory in use on the machine: total minus available.", UnitBytes, OfNode, []string{"node"}},
 	{"kontiki_pass_duration_seconds", TypeHistogram, "Duration of the reconciliation passes that this node ran as leader.", UnitSeconds, OfNode, []string{"kind"}},
+	{"kontiki_project_requests_total", TypeCounter, "Requests to a project that this node received, by status class.", "", OfNode, []string{"project", "class"}},
+	{"kontiki_project_response_seconds", TypeHistogram, "Time from receiving a request to a project until its response starts.", UnitSeconds, OfNode, []string{"project"}},
 	{"kontiki_raft_applied_index", TypeGauge, "The last log entry this node has applied.", "", OfNode, nil},
 	{"kontiki_raft_commit_index", TypeGauge, "The last log entry this node knows to be committed.", "", OfNode, nil},
 	{"kontiki_raft_is_leader", TypeGauge, "Whether this node is the leader.", UnitBool, OfNode, nil},

@@ -35,6 +35,8 @@ var panels = []struct {
 	{"Machines", "Memory by container", []string{"kontiki_container_memory_used_bytes"}},
 	{"Users", "Requests", []string{"kontiki_ingress_requests_total", "kontiki_ingress_relayed_total"}},
 	{"Users", "Failed and retried requests", []string{"kontiki_ingress_failures_total", "kontiki_ingress_retries_total", "kontiki_ingress_unknown_total"}},
+	{"Users", "Requests by project and status", []string{"kontiki_project_requests_total"}},
+	{"Users", "Response time by project", []string{"kontiki_project_response_seconds"}},
 	{"Users", "Certificate expiry", []string{"kontiki_certificate_expiry_timestamp_seconds"}},
 	{"Backups", "Time since last backup", []string{"kontiki_backup_last_success_timestamp_seconds"}},
 	{"Backups", "Size of the last backup", []string{"kontiki_backup_last_size_bytes"}},

@@ -73,7 +73,7 @@ func (c *Config) SavedContent() []byte {
 	secrets := c.secrets()
 	for _, key := range c.toSave() {
 		text := c.Text(key)
-		if key == "postgres_password_file" && text != "" {
+		if (key == "postgres_password_file" || key == "access_log") && text != "" {
 			text = absolute(text)
 		}
 		if !slices.Contains(secrets, key) {

@@ -44,7 +44,7 @@ var Settings = []Setting{
 	{"ingress_addr", "HTTP listen address for deployed projects (default " + DefaultIngressAddr + ")", "", checkAddress},
 	{"ingress_tls_addr", "HTTPS listen address for deployed projects (default port 7443 on the host of ingress_addr)", "", checkAddress},
 	{"trusted_proxies", "proxies whose X-Forwarded headers and PROXY protocol are trusted: IPs or networks, separated by commas", "", func(s string) error { _, err := ParseNetworks(s); return err }},
-	{"engine", "engine that runs deployments: docker, embedded (static sites only), or auto (docker if available)", EngineAuto, OneOf(EngineAuto, EngineEmbedded, EngineDocker)},
+	{"engine", "engine that runs deployments: auto (containers on Docker if available), docker (sites in containers too), or embedded (static sites only)", EngineAuto, OneOf(EngineAuto, EngineEmbedded, EngineDocker)},
 	{"docker_host", "address of the Docker engine", "", nil},
 	{"labels", "labels for the placement constraints of services: name=value, separated by commas", "", func(s string) error { _, err := ParseLabels(s); return err }},
 	{"postgres", "URL of the PostgreSQL mirror, without a password: postgres://user@host/name?sslmode=verify-full", "", nil},
@@ -55,6 +55,7 @@ var Settings = []Setting{
 	{"raft_heartbeat", "how long a follower waits for the leader before it starts an election", cluster.DefaultHeartbeat.String(), checkRaft},
 	{"raft_election", "how long a candidate waits for votes", cluster.DefaultElection.String(), checkRaft},
 	{"raft_lease", "how long a leader keeps leading without contact with a quorum", cluster.DefaultLease.String(), checkRaft},
+	{"access_log", "file to append a JSON line to for each request to a project (default none)", "", nil},
 	{"log_level", "debug, info, warn or error", "info", OneOf("debug", "info", "warn", "error")},
 	{"log_format", "text, json, or auto, which is text on a terminal and json elsewhere", "auto", OneOf("auto", "text", "json")},
 }

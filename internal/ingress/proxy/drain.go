@@ -61,7 +61,9 @@ func (t *traffic) add(deployment string, requests, drains int) {
 		delete(t.counters, deployment)
 		return
 	}
-	c.changed = time.Now()
+	if c.drains > 0 { // only Drain reads it
+		c.changed = time.Now()
+	}
 	t.counters[deployment] = c
 }
 

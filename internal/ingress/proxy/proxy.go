@@ -1,15 +1,15 @@
 // Package proxy forwards requests to the containers on this node, over HTTP/1.1 or cleartext HTTP/2 (h2c). It counts
-// the requests in flight, so that a container can be drained before it is stopped.
+// the requests in flight, so that a container can be drained before it is stopped. Its Forwarder also relays requests to
+// other nodes.
 //
-// A Proxy is safe for concurrent use.
+// Proxy and Forwarder are safe for concurrent use.
 package proxy
 
 import (
 	"context"
-	"log"
 	"log/slog"
+	"net"
 	"net/http"
-	"time"
 
 	"kontiki/fsm"
 )
@@ -17,23 +17,19 @@ import (
 // HeaderRelease names the requested deployment in a request to a site server, and the responding one in a response.
 const HeaderRelease = "Kontiki-Release"
 
-// FlushInterval applies to responses of known length, which may also be streams. Responses of unknown length are
-// flushed immediately. A response that arrives in one piece needs only one write.
-const FlushInterval = 10 * time.Millisecond
-
 // ForwardedHeaders describe the original request to applications. The ingress always sets all of them.
 var ForwardedHeaders = []string{"X-Forwarded-For", "X-Forwarded-Host", "X-Forwarded-Proto", "X-Forwarded-Port", "X-Real-Ip"}
 
 // Endpoints finds containers. See engine.Engine.
 type Endpoints interface {
 	Endpoint(ctx context.Context, project, deployment, stale string) (string, error)
+	Dial(ctx context.Context, project, deployment, addr string) (net.Conn, error)
 }
 
 // Proxy forwards requests to applications and site servers.
 type Proxy struct {
 	endpoints Endpoints
-	errorLog  *log.Logger
-	sites     *http.Transport
+	forwarder *Forwarder
 	http1     *http.Transport
 	h2c       *http.Transport
 	traffic   traffic
@@ -43,9 +39,8 @@ type Proxy struct {
 func New(endpoints Endpoints, logger *slog.Logger) *Proxy {
 	return &Proxy{
 		endpoints: endpoints,
-		errorLog:  slog.NewLogLogger(logger.Handler(), slog.LevelDebug),
-		sites:     newHTTP1Transport(10 * time.Second),
-		http1:     newHTTP1Transport(0),
+		forwarder: NewForwarder(logger),
+		http1:     newHTTP1Transport(),
 		h2c:       newH2CTransport(),
 		traffic:   traffic{counters: map[string]counter{}},
 	}
@@ -53,7 +48,7 @@ func New(endpoints Endpoints, logger *slog.Logger) *Proxy {
 
 // Close closes idle connections.
 func (p *Proxy) Close() {
-	p.sites.CloseIdleConnections()
+	p.forwarder.Close()
 	p.http1.CloseIdleConnections()
 	p.h2c.CloseIdleConnections()
 }
@@ -66,9 +61,9 @@ func (p *Proxy) ServeRelease(w http.ResponseWriter, r *http.Request, project, de
 	if err != nil {
 		return err
 	}
-	if err = p.forwardToSite(w, r, endpoint, deployment); err != nil {
+	if err = p.forwardToSite(w, r, endpoint, project, deployment); err != nil {
 		if moved := p.moved(r, project, "", endpoint); moved != "" && repeatable(r) {
-			return p.forwardToSite(w, r, moved, deployment)
+			return p.forwardToSite(w, r, moved, project, deployment)
 		}
 	}
 	return err

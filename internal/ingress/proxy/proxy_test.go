@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
+	"net"
 	"net/http"
 	"net/http/httptest"
 	"testing"
@@ -21,6 +22,10 @@ func (m *movable) Endpoint(_ context.Context, _, _, stale string) (string, error
 		m.cached = m.current
 	}
 	return m.cached, nil
+}
+
+func (*movable) Dial(ctx context.Context, _, _, addr string) (net.Conn, error) {
+	return new(net.Dialer).DialContext(ctx, "tcp", addr)
 }
 
 // startApp starts a server that supports only the given protocol.

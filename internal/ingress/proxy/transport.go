@@ -4,36 +4,35 @@ import (
 	"context"
 	"net"
 	"net/http"
-	"net/http/httputil"
 	"sync"
 	"time"
 
 	"kontiki/internal/base/halfopen"
 )
 
-const (
-	dialTimeout     = 2 * time.Second
-	idleConnTimeout = 30 * time.Second
-)
+const idleConnTimeout = 30 * time.Second
 
-// newHTTP1Transport returns a transport with the given response header timeout; with 0, the caller must enforce its own
-// timeout.
-func newHTTP1Transport(headerTimeout time.Duration) *http.Transport {
-	dialer := &net.Dialer{Timeout: dialTimeout}
+// upstreamKey is the context key of a request's Upstream.
+type upstreamKey struct{}
+
+func dialUpstream(ctx context.Context, _, _ string) (net.Conn, error) {
+	return ctx.Value(upstreamKey{}).(*Upstream).Dial(ctx)
+}
+
+func newHTTP1Transport() *http.Transport {
 	dial := func(ctx context.Context, network, addr string) (net.Conn, error) {
-		conn, err := dialer.DialContext(ctx, network, addr)
+		conn, err := dialUpstream(ctx, network, addr)
 		if err != nil {
 			return nil, err
 		}
 		return halfopen.Conn(conn), nil
 	}
 	return &http.Transport{DialContext: dial, DisableCompression: true, MaxIdleConns: 512, MaxIdleConnsPerHost: 64,
-		ExpectContinueTimeout: time.Second, IdleConnTimeout: idleConnTimeout, ResponseHeaderTimeout: headerTimeout}
+		ExpectContinueTimeout: time.Second, IdleConnTimeout: idleConnTimeout, MaxResponseHeaderBytes: maxResponseHeader}
 }
 
 func newH2CTransport() *http.Transport {
-	return &http.Transport{DialContext: (&net.Dialer{Timeout: dialTimeout}).DialContext, DisableCompression: true,
-		IdleConnTimeout: idleConnTimeout, Protocols: OnlyH2C()}
+	return &http.Transport{DialContext: dialUpstream, DisableCompression: true, IdleConnTimeout: idleConnTimeout, Protocols: OnlyH2C()}
 }
 
 // OnlyH2C returns the protocol set that has only cleartext HTTP/2.
@@ -43,17 +42,19 @@ func OnlyH2C() *http.Protocols {
 	return p
 }
 
-// Buffers is the buffer pool for all proxied responses.
-var Buffers httputil.BufferPool = &bufferPool{}
+const bufferSize = 32 << 10
 
-// bufferPool is a pool of 32 KiB buffers.
+// buffers is the buffer pool for all proxied messages.
+var buffers = &bufferPool{}
+
+// bufferPool implements httputil.BufferPool.
 type bufferPool struct{ pool sync.Pool }
 
 func (p *bufferPool) Get() []byte {
-	if b, ok := p.pool.Get().(*[]byte); ok {
-		return *b
+	if b, ok := p.pool.Get().(*[bufferSize]byte); ok {
+		return b[:]
 	}
-	return make([]byte, 32<<10)
+	return make([]byte, bufferSize)
 }
 
-func (p *bufferPool) Put(b []byte) { p.pool.Put(&b) }
+func (p *bufferPool) Put(b []byte) { p.pool.Put((*[bufferSize]byte)(b)) }

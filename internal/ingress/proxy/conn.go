@@ -1,0 +1,136 @@
+package proxy
+
+import (
+	"context"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"net"
+	"os"
+	"syscall"
+	"time"
+)
+
+// watchAfter is how long a request runs before its context is watched. Most requests end sooner, and save that cost.
+const watchAfter = 100 * time.Millisecond
+
+var errStale = errors.New("the upstream closed an idle connection or sent unrequested data")
+
+// conn is an upstream connection of the fast path. One request uses it at a time.
+//
+// Its deadline is at first only a reminder: when it passes, the connection starts watching the request's context and
+// switches to the real deadline. A busy connection thus resets its timer a few times per second, not for each request.
+type conn struct {
+	net.Conn
+	socket   syscall.RawConn
+	used     time.Time // when the last request started; zero for a new connection
+	reminder time.Time // the deadline that is set while no context is watched
+
+	ctx      context.Context
+	deadline time.Time   // of the response's header; zero for none
+	unwatch  func() bool // nil unless ctx is watched
+
+	// State of send, kept here so that its callback is allocated only once.
+	onReadable func(fd uintptr) bool
+	unsent     []byte
+	sendErr    error
+}
+
+func newConn(c net.Conn) (*conn, error) {
+	under := c
+	if secure, ok := c.(*tls.Conn); ok {
+		under = secure.NetConn()
+	}
+	tcp, ok := under.(syscall.Conn)
+	if !ok {
+		return nil, errors.Join(fmt.Errorf("unsupported connection type %T", under), c.Close())
+	}
+	socket, err := tcp.SyscallConn()
+	if err != nil {
+		return nil, errors.Join(err, c.Close())
+	}
+	out := &conn{Conn: c, socket: socket}
+	out.onReadable = out.sendIfIdle
+	return out, nil
+}
+
+func (c *conn) close() { _ = c.Conn.Close() } // the connection is discarded either way
+
+// send starts a request. It returns errStale, having sent nothing, if a reused connection is no longer usable. Call
+// finish afterwards, even after an error.
+func (c *conn) send(ctx context.Context, request []byte, timeout time.Duration) error {
+	now, reused := time.Now(), !c.used.IsZero()
+	c.used, c.ctx, c.deadline = now, ctx, time.Time{}
+	if timeout > 0 {
+		c.deadline = now.Add(timeout)
+	}
+	if c.reminder.Sub(now) < watchAfter/2 {
+		c.reminder = now.Add(watchAfter)
+		_ = c.SetReadDeadline(c.reminder) // on a closed connection, the next call fails too
+		_ = c.SetWriteDeadline(now.Add(writeTimeout))
+	}
+	if !reused { // a TLS server may already have sent a session ticket
+		_, err := c.Write(request)
+		return err
+	}
+	c.unsent, c.sendErr = request, nil
+	err := c.socket.Read(c.onReadable)
+	switch {
+	case c.unsent != nil:
+		c.unsent = nil
+		return errStale
+	case c.sendErr != nil || errors.Is(err, os.ErrDeadlineExceeded): // Read handles the deadline
+		return c.sendErr
+	}
+	return err
+}
+
+// writeTimeout bounds the write of a request, which blocks only if the upstream's socket buffers are unusually small.
+const writeTimeout = 10 * time.Second
+
+// sendIfIdle is the callback of syscall.RawConn.Read. The first call checks that the upstream has neither closed the
+// connection nor sent anything, writes the request, and waits for the response. The check costs no extra system call,
+// because it replaces the read that would fail before the wait.
+func (c *conn) sendIfIdle(fd uintptr) (done bool) {
+	if c.unsent == nil {
+		return true
+	}
+	var probe [1]byte
+	if _, err := syscall.Read(int(fd), probe[:]); !errors.Is(err, syscall.EAGAIN) {
+		return true
+	}
+	_, c.sendErr = c.Write(c.unsent)
+	c.unsent = nil
+	return c.sendErr != nil
+}
+
+// Read implements io.Reader. It fails when the request is cancelled or the response's header is late.
+func (c *conn) Read(p []byte) (int, error) {
+	for {
+		n, err := c.Conn.Read(p)
+		switch {
+		case err == nil || !errors.Is(err, os.ErrDeadlineExceeded):
+			return n, err
+		case n > 0:
+			return n, nil
+		case c.ctx.Err() != nil:
+			return 0, context.Cause(c.ctx)
+		case !c.deadline.IsZero() && !time.Now().Before(c.deadline):
+			return 0, errResponseTimeout
+		}
+		_ = c.SetReadDeadline(c.deadline) // on a closed connection, the next call fails too
+		if c.unwatch == nil {
+			c.reminder, c.unwatch = time.Time{}, context.AfterFunc(c.ctx, func() { _ = c.SetReadDeadline(time.Unix(1, 0)) })
+		}
+		if c.ctx.Err() != nil { // the cancellation's deadline may just have been overwritten
+			return 0, context.Cause(c.ctx)
+		}
+	}
+}
+
+// finish ends the request, and reports whether no cancellation can affect the next one.
+func (c *conn) finish() bool {
+	clean := c.unwatch == nil || c.unwatch()
+	c.ctx, c.unwatch = nil, nil
+	return clean
+}

@@ -1,0 +1,220 @@
+package proxy
+
+import (
+	"bufio"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"net/http"
+	"net/textproto"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+)
+
+// maxResponseHeader limits the total size of a response's header and the informational responses before it.
+const maxResponseHeader = 10 << 20
+
+// exchange is one request on the fast path. It runs entirely in the request's goroutine, whereas http.Transport passes
+// each request through two more. Responses are parsed by net/http, as on the general path.
+type exchange struct {
+	w         http.ResponseWriter
+	conn      *conn
+	in        *bufio.Reader // reads from the exchange itself
+	received  int           // bytes read before the end of the header
+	inBody    bool          // whether the header has been read
+	unflushed bool          // whether w has output that the client has not received
+}
+
+var exchanges = sync.Pool{New: func() any {
+	x := new(exchange)
+	x.in = bufio.NewReaderSize(x, 16<<10)
+	return x
+}}
+
+// Read implements io.Reader. It flushes the response before it waits for more, so a stream is never delayed, and a
+// response that arrives in one piece is sent in one piece.
+func (x *exchange) Read(p []byte) (int, error) {
+	if x.inBody {
+		x.flush()
+		return x.conn.Read(p)
+	}
+	if x.received > maxResponseHeader {
+		return 0, errors.New("the response header is too large")
+	}
+	n, err := x.conn.Read(p)
+	x.received += n
+	return n, err
+}
+
+func (x *exchange) flush() {
+	if x.unflushed {
+		x.unflushed = false
+		_ = http.NewResponseController(x.w).Flush() // a broken connection also fails the next write
+	}
+}
+
+// fast forwards a request whose header encodeHead has written to the start of a buffer.
+func (f *Forwarder) fast(w http.ResponseWriter, r *http.Request, up *Upstream, head []byte) error {
+	request := head[:len(head)+int(r.ContentLength)]
+	x, reusable := exchanges.Get().(*exchange), false
+	x.w = w
+	defer func() {
+		if reusable = x.conn != nil && x.conn.finish() && reusable; reusable {
+			f.idle.put(up.Pool, x.conn)
+		} else if x.conn != nil {
+			x.conn.close()
+		}
+		*x = exchange{in: x.in}
+		exchanges.Put(x)
+	}()
+	if r.ContentLength > 0 {
+		if _, err := io.ReadFull(r.Body, request[len(head):]); err != nil {
+			return fmt.Errorf("read the request body: %w", err)
+		}
+	}
+	res, sent, err := f.roundTrip(x, r, up, request)
+	if err != nil {
+		return err
+	}
+	removeHopByHop(res.Header)
+	if err := up.accept(w, res); err != nil {
+		return err
+	}
+	if err := x.copyResponse(res, head[:cap(head)]); err != nil {
+		f.errorLog.Printf("copy the response from %s: %v", up.Pool.Addr, err)
+		panic(http.ErrAbortHandler)
+	}
+	reusable = sent && !res.Close && x.in.Buffered() == 0 // extra data would become the response to another request
+	return nil
+}
+
+// roundTrip sends the request and reads the final response's header. sent is false if the upstream responded without
+// reading the whole request.
+func (f *Forwarder) roundTrip(x *exchange, r *http.Request, up *Upstream, request []byte) (res *http.Response, sent bool, err error) {
+	for reuse := true; ; {
+		if r.Context().Err() != nil {
+			return nil, false, context.Cause(r.Context())
+		}
+		if reuse {
+			x.conn = f.idle.get(up.Pool)
+		}
+		if reuse = x.conn != nil; !reuse {
+			if x.conn, err = dial(r.Context(), up); err != nil {
+				return nil, false, err
+			}
+		}
+		x.in.Reset(x)
+		sendErr := x.conn.send(r.Context(), request, up.Timeout)
+		if !errors.Is(sendErr, errStale) {
+			if res, err = x.readHeader(r); err == nil {
+				return res, sendErr == nil, nil
+			}
+			// The upstream may have closed an idle connection just as the request was sent. Retry once, on a new one.
+			if !reuse || x.received > 0 || !repeatable(r) || errors.Is(err, errResponseTimeout) {
+				return nil, false, err
+			}
+			reuse = false
+		}
+		x.conn.finish()
+		x.conn.close()
+		x.conn = nil
+	}
+}
+
+func dial(ctx context.Context, up *Upstream) (*conn, error) {
+	c, err := up.Dial(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return newConn(c)
+}
+
+// readHeader forwards informational responses and returns the final one.
+func (x *exchange) readHeader(r *http.Request) (*http.Response, error) {
+	for {
+		if _, err := x.in.Peek(1); err != nil {
+			return nil, err
+		}
+		res, err := http.ReadResponse(x.in, r)
+		switch {
+		case err != nil && !x.conn.deadline.IsZero() && !time.Now().Before(x.conn.deadline): // the parser reports a partial line instead
+			return nil, errResponseTimeout
+		case err != nil:
+			return nil, fmt.Errorf("read the response: %w", cmp.Or(context.Cause(r.Context()), err))
+		case res.StatusCode == http.StatusSwitchingProtocols:
+			return nil, errors.New("the upstream switched protocols without a request to upgrade")
+		case res.StatusCode/100 != 1:
+			x.inBody, x.conn.deadline = true, time.Time{}
+			return res, nil
+		}
+		h := x.w.Header()
+		before := maps.Clone(h)
+		addHeaders(h, res.Header)
+		x.w.WriteHeader(res.StatusCode)
+		clear(h)
+		maps.Copy(h, before)
+	}
+}
+
+// copyResponse writes the response's header, body and trailers.
+func (x *exchange) copyResponse(res *http.Response, buf []byte) error {
+	h, announced := x.w.Header(), len(res.Trailer)
+	addHeaders(h, res.Header)
+	if announced > 0 {
+		h.Add("Trailer", strings.Join(slices.Collect(maps.Keys(res.Trailer)), ", "))
+	}
+	x.w.WriteHeader(res.StatusCode)
+	x.unflushed = true
+	for ended := false; !ended; {
+		n, err := res.Body.Read(buf)
+		if n > 0 {
+			if _, err := x.w.Write(buf[:n]); err != nil {
+				return err
+			}
+			x.unflushed = true
+		}
+		if ended = err == io.EOF; err != nil && !ended {
+			return err
+		}
+	}
+	if len(res.Trailer) == 0 {
+		return nil
+	}
+	x.flush() // otherwise net/http would send a short body with Content-Length, and no trailers
+	prefix := ""
+	if len(res.Trailer) != announced {
+		prefix = http.TrailerPrefix
+	}
+	h = x.w.Header()
+	for name, values := range res.Trailer {
+		h[prefix+name] = append(slices.Clip(h[prefix+name]), values...)
+	}
+	return nil
+}
+
+// addHeaders adds the headers of src to dst, which takes over the value slices.
+func addHeaders(dst, src http.Header) {
+	for name, values := range src {
+		if old := dst[name]; len(old) > 0 {
+			values = slices.Concat(old, values)
+		}
+		dst[name] = values
+	}
+}
+
+func removeHopByHop(h http.Header) {
+	for _, list := range h["Connection"] {
+		if strings.EqualFold(list, "keep-alive") {
+			continue
+		}
+		for name := range strings.SplitSeq(list, ",") {
+			h.Del(textproto.TrimString(name))
+		}
+	}
+	maps.DeleteFunc(h, func(name string, _ []string) bool { return isHopByHop(name) })
+}
