@@ -3,54 +3,104 @@
 package systemtest
 
 import (
+	"crypto/rand"
 	"fmt"
+	"net"
+	"strings"
 	"testing"
 	"time"
 
+	docker "github.com/docker/docker/client"
+
 	"kontiki/api"
 	"kontiki/fsm"
+	"kontiki/internal/engine/docker/dockertest"
 )
 
 const (
-	proxyTarget = 1.0              // relative to the rate of an nginx proxy
-	relayTarget = time.Millisecond // added latency compared with the node that has the release
+	proxyTarget      = 0.7              // relative to the rate of an nginx proxy
+	caddyTarget      = 1.5              // relative to the rate of a Caddy proxy
+	relayTarget      = time.Millisecond // added latency compared with the node that has the release
+	relayShareTarget = 0.5              // relative to the rate of the node that has the replica
 
-	proxyTakes = "httputil.ReverseProxy and http.Transport, which copy the headers twice and hand each request through three goroutines"
+	proxyTakes = "the kernel's calls, then net/http's server and its header parser"
+	relayTakes = "two nodes handle each request, with TLS between them"
 )
 
+// deployKilobyte deploys one replica of an application that responds with 1 KiB.
+func deployKilobyte(t *testing.T, c *cluster) fsm.Instance {
+	t.Helper()
+	name := "kontiki-systemtest/app-" + strings.ToLower(rand.Text()[:8]) + ":1k"
+	dockertest.Load(t, "", dockertest.Image{Tag: name, Env: []string{"VERSION=" + strings.Repeat("x", 1<<10)}, Ports: []string{"8080/tcp"},
+		Labels: map[string]string{"of": name}})
+	return c.ends(t, c.image(t, "app", name, api.Spec{Port: ptr(8080), Health: quick()}), fsm.StatusActive).Instances[0]
+}
+
+// containerAddress returns the application's address on the container's own network.
+func containerAddress(t *testing.T, app fsm.Instance) string {
+	t.Helper()
+	engine, err := docker.NewClientWithOpts(docker.FromEnv, docker.WithAPIVersionNegotiation())
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer engine.Close()
+	found, err := engine.ContainerInspect(t.Context(), app.Container)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return net.JoinHostPort(found.NetworkSettings.Networks["bridge"].IPAddress, "8080")
+}
+
+func ingressOf(n *node, project string, others ...*node) *server {
+	s := &server{address: n.ingress, host: host(project)}
+	for _, m := range append(others, n) {
+		s.pids = append(s.pids, m.cmd.Process.Pid)
+	}
+	return s
+}
+
 func TestBenchContainerAgainstNginx(t *testing.T) {
-	c := startCluster(t, 1, options{engines: []string{""}})
-	app := c.ends(t, c.image(t, "app", appImage(t, "v1"), api.Spec{Port: ptr(8080), Health: quick()}), fsm.StatusActive)
-	endpoint := app.Instances[0].Endpoint
-	nginx, workers := startNginx(t, fmt.Sprintf(`upstream app { server %s; keepalive 64; }
+	c := startCluster(t, 1, withDefaults(1))
+	upstream := containerAddress(t, deployKilobyte(t, c))
+	nginx, workers := startNginx(t, fmt.Sprintf(`upstream app { server %s; keepalive 64; keepalive_requests 1000000; }
 	server { listen ADDRESS; location / { proxy_pass http://app; proxy_http_version 1.1; proxy_set_header Connection ""; proxy_set_header Host $host;
-		proxy_set_header X-Forwarded-For $remote_addr; proxy_set_header X-Forwarded-Proto $scheme; } }`, endpoint[len("http://"):]))
-	header(fmt.Sprintf("A container's answer, %d connections by wrk, load %s; target %.2fx of nginx as proxy, which keeps its connections", ingressClients, load(), proxyTarget),
-		"kontiki", "nginx", "ratio", "CPU each", "nginx CPU")
-	ours := &server{address: c.nodes[0].ingress, host: host("app"), pids: []int{c.nodes[0].cmd.Process.Pid}}
-	theirs := &server{address: nginx, host: "x", pids: workers}
-	takeTurns(t, ask{path: "/"}, webRounds, ours, theirs)
-	row(perSecond(ours), perSecond(theirs), shareOf(ours, theirs), ours.eachAnswer(), theirs.eachAnswer())
-	ours.atLeast(t, "a container's answer", proxyTarget, theirs, proxyTakes)
+		proxy_set_header X-Forwarded-For $remote_addr; proxy_set_header X-Forwarded-Proto $scheme; } }`, upstream))
+	caddy, caddyPIDs := startCaddy(t, "reverse_proxy "+upstream+" {\ntransport http {\nkeepalive_idle_conns_per_host 64\ncompression off\n}\n}")
+	header(fmt.Sprintf("1 KiB from a container, %d connections by wrk, load %s; targets %.2fx nginx and %.2fx Caddy, both connected to the container's address", ingressClients, load(), proxyTarget, caddyTarget),
+		"kontiki", "nginx", "ratio", "Caddy", "ratio", "CPU each", "nginx CPU", "Caddy CPU")
+	ours, theirs, third := ingressOf(c.nodes[0], "app"), &server{address: nginx, host: "x", pids: workers}, &server{address: caddy, host: "x", pids: caddyPIDs}
+	takeTurns(t, ask{path: "/"}, webRounds, ours, theirs, third)
+	row(perSecond(ours), perSecond(theirs), shareOf(ours, theirs), perSecond(third), shareOf(ours, third), ours.eachAnswer(), theirs.eachAnswer(), third.eachAnswer())
+	ours.atLeast(t, "relative to nginx", proxyTarget, theirs, proxyTakes)
+	ours.atLeast(t, "relative to Caddy", caddyTarget, third, proxyTakes)
 }
 
 func TestBenchRelay(t *testing.T) {
-	c := startCluster(t, 2, options{})
+	c := startCluster(t, 2, withDefaults(2))
 	one := fsm.Replicas(1)
-	d := c.ends(t, c.upload(t, "site", siteWith(t, "v1", pageSize), api.Deploy{Spec: api.Spec{Replicas: &one}}), fsm.StatusActive)
-	has, relays := c.nodes[0], c.nodes[1]
-	if d.Instances[0].Node != has.name {
-		has, relays = relays, has
-	}
-	header(fmt.Sprintf("A page of %d KiB from the node that has it and through the other one, p50, load %s; target for one connection: %s more", pageSize>>10, load(), relayTarget),
-		"connections", "directly", "relayed", "more")
-	for _, clients := range []int{1, ingressClients} {
-		near, far := &server{address: has.ingress, host: host("site")}, &server{address: relays.ingress, host: host("site")}
-		takeTurns(t, ask{path: "/large.txt", clients: clients}, webRounds, near, far)
-		more := far.p50() - near.p50()
-		row(clients, near.p50(), far.p50(), more)
-		if clients == 1 {
-			atMost(t, "what a relay takes", more, relayTarget)
+	site := c.ends(t, c.upload(t, "site", siteWith(t, "v1", pageSize), api.Deploy{Spec: api.Spec{Replicas: &one}}), fsm.StatusActive).Instances[0]
+	app := deployKilobyte(t, c)
+	header(fmt.Sprintf("From the node that has the replica and through the other one, load %s; targets %s more for one connection, %.2fx the rate for %d", load(), relayTarget, relayShareTarget, ingressClients),
+		"", "connections", "local/s", "relayed/s", "ratio", "local p50", "relayed p50", "local CPU", "relayed CPU")
+	for _, what := range []struct {
+		project, node string
+		ask           ask
+	}{
+		{"site", site.Node, ask{path: "/large.txt", clients: 1}},
+		{"site", site.Node, ask{path: "/large.txt", clients: ingressClients}},
+		{"app", app.Node, ask{path: "/", clients: ingressClients}},
+	} {
+		has, relays := c.nodes[0], c.nodes[1]
+		if what.node != has.name {
+			has, relays = relays, has
+		}
+		near, far := ingressOf(has, what.project), ingressOf(relays, what.project, has)
+		takeTurns(t, what.ask, webRounds, near, far)
+		row(what.project, what.ask.clients, perSecond(near), perSecond(far), shareOf(far, near), near.p50(), far.p50(), near.eachAnswer(), far.eachAnswer())
+		if what.ask.clients == 1 {
+			atMost(t, "the latency that a relay adds", far.p50()-near.p50(), relayTarget)
+		} else {
+			far.atLeast(t, "relayed "+what.project, relayShareTarget, near, relayTakes)
 		}
 	}
 }

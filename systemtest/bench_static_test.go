@@ -14,42 +14,54 @@ import (
 
 const (
 	pageSize        = 10 << 10
-	pageRounds      = 9   // per server, interleaved
+	pageTarget      = 0.8 // relative to nginx's rate
 	staticTarget    = 0.9 // of the rate at which net/http sends the page from memory
 	handshakeTarget = 0.9 // relative to nginx's rate
 
-	pageTakes      = "the kernel's calls, then the ten headers, for which net/http's map grows and is copied"
+	pageTakes      = "the kernel's calls, then net/http's server and the response headers"
 	handshakeTakes = "Go's X25519, a quarter of the work, and what net/http and crypto/tls set up for each connection"
 )
 
+// withDefaults configures nodes that have Docker and the default engine setting.
+func withDefaults(nodes int) options {
+	return options{engines: make([]string, nodes), autoEngine: true}
+}
+
 func TestBenchStatic(t *testing.T) {
-	c := startCluster(t, 1, options{})
+	c := startCluster(t, 1, withDefaults(1))
 	d := c.ends(t, c.upload(t, "site", siteWith(t, "v1", pageSize), api.Deploy{}), fsm.StatusActive)
 	folder := c.nodes[0].data("static", "site", "releases", d.ID)
 	bare, pid := bareProcess(t, benchPage+"="+filepath.Join(folder, "large.txt"))
 	nginx, workers := startNginx(t, fmt.Sprintf("server { listen ADDRESS; root %s; }", folder))
+	caddy, caddyPIDs := startCaddy(t, "root * "+folder+"\nencode gzip\nfile_server")
 
-	header(fmt.Sprintf("A page of %d KiB, %d connections by wrk, answers a second, load %s; target %.2fx of net/http from memory", pageSize>>10, ingressClients, load(), staticTarget),
-		"", "kontiki", "net/http", "ratio", "nginx", "ratio", "CPU each", "net/http CPU", "nginx CPU")
+	header(fmt.Sprintf("A page of %d KiB, %d connections by wrk, responses per second, load %s; targets %.2fx nginx, %.2fx net/http from memory", pageSize>>10, ingressClients, load(), pageTarget, staticTarget),
+		"", "kontiki", "net/http", "ratio", "nginx", "ratio", "Caddy", "ratio", "CPU each", "net/http CPU", "nginx CPU", "Caddy CPU")
 	for _, what := range []struct {
-		name   string
-		ask    ask
-		target float64
+		name string
+		ask  ask
 	}{
-		{"as it is", ask{path: "/large.txt"}, staticTarget},
-		{"with gzip", ask{path: "/large.txt", headers: []string{"Accept-Encoding: gzip"}}, 0}, // the bare server does not compress
+		{"plain", ask{path: "/large.txt"}},
+		{"with gzip", ask{path: "/large.txt", headers: []string{"Accept-Encoding: gzip"}}},
 	} {
 		ours := &server{address: c.nodes[0].ingress, host: host("site"), pids: []int{c.nodes[0].cmd.Process.Pid}}
 		plain, theirs := &server{address: bare, host: "x", pids: []int{pid}}, &server{address: nginx, host: "x", pids: workers}
-		takeTurns(t, what.ask, pageRounds, ours, plain, theirs)
-		row(what.name, perSecond(ours), perSecond(plain), shareOf(ours, plain), perSecond(theirs), shareOf(ours, theirs), ours.eachAnswer(), plain.eachAnswer(), theirs.eachAnswer())
-		ours.atLeast(t, what.name, what.target, plain, pageTakes)
+		third := &server{address: caddy, host: "x", pids: caddyPIDs}
+		takeTurns(t, what.ask, webRounds, ours, plain, theirs, third)
+		row(what.name, perSecond(ours), perSecond(plain), shareOf(ours, plain), perSecond(theirs), shareOf(ours, theirs), perSecond(third), shareOf(ours, third),
+			ours.eachAnswer(), plain.eachAnswer(), theirs.eachAnswer(), third.eachAnswer())
+		if what.ask.headers == nil { // the bare server does not compress
+			ours.atLeast(t, "relative to net/http", staticTarget, plain, pageTakes)
+			ours.atLeast(t, "relative to nginx", pageTarget, theirs, pageTakes)
+		}
 	}
 }
 
 func TestBenchHTTPS(t *testing.T) {
 	secure := acmetest.Address(t)
-	c := startCluster(t, 1, options{env: func(*node) []string { return []string{"KONTIKI_INGRESS_TLS_ADDR=" + secure} }})
+	o := withDefaults(1)
+	o.env = func(*node) []string { return []string{"KONTIKI_INGRESS_TLS_ADDR=" + secure} }
+	c := startCluster(t, 1, o)
 	d := c.ends(t, c.upload(t, "site", siteWith(t, "v1", pageSize), api.Deploy{}), fsm.StatusActive)
 	folder, name := c.nodes[0].data("static", "site", "releases", d.ID), host("site")
 	pair := certificateFor(t, name)
@@ -57,7 +69,7 @@ func TestBenchHTTPS(t *testing.T) {
 		t.Fatal(err)
 	}
 	bare, pid := bareProcess(t, benchPage+"="+filepath.Join(folder, "large.txt"), benchChain+"="+pair.chainFile, benchKey+"="+pair.keyFile)
-	nginx, workers := startNginx(t, fmt.Sprintf("server { listen ADDRESS ssl; ssl_certificate %s; ssl_certificate_key %s; root %s; }", pair.chainFile, pair.keyFile, folder))
+	nginx, workers := startNginx(t, fmt.Sprintf("server { listen ADDRESS ssl http2; ssl_certificate %s; ssl_certificate_key %s; root %s; }", pair.chainFile, pair.keyFile, folder))
 
 	header(fmt.Sprintf("The same over HTTPS, load %s; targets %.2fx of net/http for pages, %.2fx of nginx for handshakes", load(), staticTarget, handshakeTarget),
 		"", "kontiki", "net/http", "ratio", "nginx", "ratio", "CPU each", "net/http CPU", "nginx CPU")
@@ -66,6 +78,7 @@ func TestBenchHTTPS(t *testing.T) {
 		ask  ask
 	}{
 		{"pages", ask{path: "/large.txt", secure: true}},
+		{"pages, HTTP/2", ask{path: "/large.txt", http2: true}},
 		{"handshakes", ask{path: "/index.html", secure: true, openssl: withoutSessions, headers: []string{"Connection: close"}}},
 	} {
 		ours := &server{address: secure, host: name, pids: []int{c.nodes[0].cmd.Process.Pid}}

@@ -94,13 +94,7 @@ http {
 		_ = cmd.Process.Signal(syscall.SIGTERM) // SIGTERM also stops the workers
 		_ = cmd.Wait()
 	})
-	await(t, "nginx listens", 30*time.Second, func() error {
-		conn, err := net.Dial("tcp", address)
-		if err != nil {
-			return err
-		}
-		return conn.Close()
-	})
+	awaitListening(t, "nginx", address)
 	await(t, "nginx has its workers", 30*time.Second, func() error {
 		text, err := os.ReadFile(fmt.Sprintf("/proc/%[1]d/task/%[1]d/children", cmd.Process.Pid))
 		pids = nil
@@ -116,11 +110,52 @@ http {
 	return address, pids
 }
 
+// startCaddy starts Caddy with one site block, and returns its address and process ID.
+func startCaddy(t *testing.T, site string) (address string, pids []int) {
+	t.Helper()
+	program := os.Getenv("KONTIKI_CADDY")
+	if program == "" {
+		t.Fatal("this benchmark needs Caddy: eval \"$(scripts/setup web)\"")
+	}
+	address = acmetest.Address(t)
+	ip, port, _ := net.SplitHostPort(address)
+	dir := runDir(t)
+	conf := filepath.Join(dir, "Caddyfile")
+	text := fmt.Sprintf("{\nadmin off\nauto_https off\nlog {\noutput discard\n}\n}\n:%s {\nbind %s\n%s\n}\n", port, ip, site)
+	if err := os.WriteFile(conf, []byte(text), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	cmd := exec.Command(program, "run", "--config", conf)
+	cmd.Env = append(os.Environ(), "HOME="+dir, "XDG_CONFIG_HOME="+dir, "XDG_DATA_HOME="+dir)
+	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
+	if err := cmd.Start(); err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() {
+		_ = cmd.Process.Kill() // it may have exited
+		_ = cmd.Wait()
+	})
+	awaitListening(t, "Caddy", address)
+	return address, []int{cmd.Process.Pid}
+}
+
+func awaitListening(t *testing.T, name, address string) {
+	t.Helper()
+	await(t, name+" listens", 30*time.Second, func() error {
+		conn, err := net.Dial("tcp", address)
+		if err != nil {
+			return err
+		}
+		return conn.Close()
+	})
+}
+
 // ask describes the request that wrk sends.
 type ask struct {
 	path    string
 	headers []string
 	secure  bool   // over TLS
+	http2   bool   // over TLS and HTTP/2, with h2load
 	openssl string // extra OpenSSL configuration
 	clients int    // connections; 0 for ingressClients
 }
@@ -190,6 +225,23 @@ func (s *server) wrk(t *testing.T, a ask) {
 	s.rounds, s.halves, s.answers, s.cpu = append(s.rounds, rate), append(s.halves, half), s.answers+answers, s.cpu+s.used(t)-before
 }
 
+// h2load runs h2load against the server for one second, with four streams on each connection.
+func (s *server) h2load(t *testing.T, a ask) {
+	t.Helper()
+	_, port, _ := net.SplitHostPort(s.address)
+	cmd := exec.Command("h2load", "-D1", "-m4", "-c"+strconv.Itoa(ingressClients/4), "--connect-to", s.address, "https://"+s.host+":"+port+a.path)
+	cmd.Env = opensslEnv(t, a.openssl)
+	before := s.used(t)
+	out, err := cmd.CombinedOutput()
+	text := string(out)
+	responses, err1 := strconv.Atoi(wordBefore(text, " succeeded,"))
+	rate, err2 := strconv.ParseFloat(wordBefore(text, " req/s,"), 64)
+	if err := errors.Join(err, err1, err2); err != nil || wordAfter(text, "Application protocol:") != "h2" || wordBefore(text, " failed,") != "0" {
+		t.Fatalf("h2load: %v\n%s", err, text)
+	}
+	s.rounds, s.answers, s.cpu = append(s.rounds, rate), s.answers+responses, s.cpu+s.used(t)-before
+}
+
 func wordBefore(text, mark string) string {
 	head, _, _ := strings.Cut(text, mark)
 	return head[strings.LastIndexAny(head, " \n")+1:]
@@ -205,7 +257,11 @@ func takeTurns(t *testing.T, a ask, rounds int, all ...*server) {
 	t.Helper()
 	for i := range rounds + 1 {
 		for _, s := range all {
-			if s.wrk(t, a); i == 0 { // the first round warms up connections and caches
+			run := s.wrk
+			if a.http2 {
+				run = s.h2load
+			}
+			if run(t, a); i == 0 { // the first round warms up connections and caches
 				s.rounds, s.halves, s.answers, s.cpu = nil, nil, 0, 0
 			}
 		}

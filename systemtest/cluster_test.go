@@ -42,6 +42,7 @@ type options struct {
 	hosts        []*dockertest.Namespace // the host of each node, in a test that is inNamespace
 	unprivileged bool                    // run the nodes as a user other than root; requires engines
 	engines      []string                // host of each node's Docker engine, "" for the machine's; none for embedded nodes
+	autoEngine   bool                    // with engines: use the default engine setting, which serves sites without containers
 }
 
 // startCluster starts a cluster of n nodes and waits until all are ready.
@@ -68,6 +69,9 @@ func startCluster(t *testing.T, n int, o options) *cluster {
 		}
 		if o.engines != nil {
 			c.onDocker(t, m, o.engines[i])
+		}
+		if o.autoEngine {
+			m.engine[1] = "auto"
 		}
 	}
 	first := c.nodes[0]
