@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"sync"
 	"time"
 
 	"kontiki/fsm"
@@ -64,11 +65,14 @@ func (n *Node) openEngine(ctx context.Context) (engine.SiteServers, error) {
 	if err := errors.Join(n.noteEngine(n.identity.Docker), n.rememberEngine()); err != nil {
 		return nil, err
 	}
-	if n.containers == nil || n.cfg.EmbeddedSites {
+	if !n.usesSiteContainers() {
 		return sites.Embedded{}, nil
 	}
 	return n.containers, nil
 }
+
+// usesSiteContainers reports whether static sites are served by containers instead of this process.
+func (n *Node) usesSiteContainers() bool { return n.cfg.Engine == EngineDocker && !n.cfg.EmbeddedSites }
 
 // rememberEngine records whether the node uses Docker, for the next start.
 func (n *Node) rememberEngine() error {
@@ -109,7 +113,7 @@ func (n *Node) agentApps() agent.Apps {
 
 // localServer returns the server for the deployments on this node.
 func (n *Node) localServer() *local.Server {
-	cfg := local.Config{States: n.fsm, Files: n.local.Server(), AgentStarted: n.readiness.IsCaughtUp, EmbeddedSites: n.cfg.EmbeddedSites}
+	cfg := local.Config{States: n.fsm, Files: n.local.Server(), AgentStarted: n.readiness.IsCaughtUp, EmbeddedSites: !n.usesSiteContainers()}
 	if n.proxy != nil {
 		cfg.Containers = n.proxy
 	}
@@ -137,9 +141,15 @@ func (n *Node) sweepCopies(ctx context.Context) {
 	}
 }
 
-// tidyEngine removes the leftovers of interrupted builds and pulls, until ctx is cancelled.
+// tidyEngine removes unused site containers and the leftovers of interrupted builds and pulls, until ctx is cancelled.
 func (n *Node) tidyEngine(ctx context.Context) {
-	if n.containers != nil {
-		n.containers.CollectGarbage(ctx, n.agent.NeedsImage)
+	if n.containers == nil {
+		return
 	}
+	var wg sync.WaitGroup
+	if !n.usesSiteContainers() {
+		wg.Go(func() { sites.RemoveContainers(ctx, n.containers, n.cfg.Logger) })
+	}
+	n.containers.CollectGarbage(ctx, n.agent.NeedsImage)
+	wg.Wait()
 }

@@ -282,3 +282,33 @@ func TestSystemEngineStartsAfterNode(t *testing.T) {
 		t.Errorf("it is %s now", got)
 	}
 }
+
+// With the default engine setting, a node serves its sites itself and removes the containers that served them before.
+func TestSystemSitesLeaveTheirContainers(t *testing.T) {
+	t.Parallel()
+	c := startCluster(t, 1, options{engines: []string{""}})
+	n := c.nodes[0]
+	servers := func() []string { return dockertest.Containers(t, "", "kontiki.cluster="+c.id, "kontiki.role=static") }
+	c.ends(t, c.upload(t, "blog", siteWith(t, "v1", 0), api.Deploy{}), fsm.StatusActive)
+	if len(servers()) != 1 {
+		t.Fatalf("with engine docker, the site containers are %v", servers())
+	}
+	n.stop(t)
+	n.engine[1] = "auto"
+	n.start(t)
+	c.awaitReady(t, n)
+	await(t, "the site container to be removed", time.Minute, func() error {
+		if body, err := get(n, host("blog"), "/"); err != nil || body != "v1" {
+			t.Fatalf("got %q, %v", body, err)
+		}
+		if left := servers(); len(left) > 0 {
+			return fmt.Errorf("%v is left", left)
+		}
+		return nil
+	})
+	c.ends(t, c.upload(t, "blog", siteWith(t, "v2", 0), api.Deploy{}), fsm.StatusActive)
+	awaitPage(t, n, "blog", "v2", time.Now())
+	if left := servers(); len(left) > 0 {
+		t.Errorf("a redeploy created %v", left)
+	}
+}
