@@ -51,14 +51,15 @@ var arrows = map[string][]string{
 	"internal/reconcile":                 {"errs", "internal/base/fault", "fsm", "inventory", "internal/base/backoff", "internal/reconcile/placement"},
 	"internal/reconcile/placement":       {"fsm", "inventory"},
 	"internal/agent":                     {"errs", "internal/base/fault", "fsm", "inventory", "internal/base/lock", "internal/base/backoff", "internal/engine", "internal/secret", "internal/secret/credential"},
-	"internal/agent/sites":               {"fsm", "internal/agent", "internal/build", "internal/engine", "internal/source", "internal/static", "inventory"},
+	"internal/agent/sites":               {"internal/base/backoff", "fsm", "internal/agent", "internal/build", "internal/engine", "internal/source", "internal/static", "inventory"},
 	"internal/engine":                    {"internal/base/disk", "errs", "fsm", "inventory", "internal/secret/credential", "internal/network"},
-	"internal/engine/docker":             {"internal/source/treemount", "internal/engine", "errs", "internal/base/fault", "fsm", "inventory", "internal/base/backoff", "internal/secret/credential", "internal/engine/buildkit", "internal/base/disk", "internal/network"},
+	"internal/engine/docker":             {"internal/network/veth", "internal/source/treemount", "internal/engine", "errs", "internal/base/fault", "fsm", "inventory", "internal/base/backoff", "internal/secret/credential", "internal/engine/buildkit", "internal/base/disk", "internal/network"},
 	"internal/engine/buildkit":           {"errs", "fsm", "internal/base/disk", "internal/base/fault", "internal/engine", "internal/secret/credential"},
 	"internal/backup":                    {"errs", "fsm"},
 	"internal/backup/schedule":           {"errs", "internal/base/fault", "fsm", "internal/base/backoff"},
 	"internal/network":                   {"errs", "fsm", "inventory", "internal/base/backoff", "internal/base/disk", "internal/base/fault"},
 	"internal/network/router":            {"fsm", "internal/network"},
+	"internal/network/veth":              {},
 	"internal/backup/store":              {"internal/base/disk", "errs", "internal/base/fault"},
 	"internal/volume":                    {},
 	"internal/certs":                     {"errs", "internal/base/fault", "fsm", "internal/base/backoff"},
@@ -180,8 +181,9 @@ var importers = map[string]string{
 	"github.com/pressly/goose":                     "internal/mirror",
 	"golang.org/x/net/idna":                        "internal/base/input",
 	"golang.org/x/net/ipv4":                        "internal/network",
+	"golang.org/x/net/http/httpguts":               "internal/ingress/proxy",
 	"github.com/google/nftables":                   "internal/network/router",
-	"github.com/vishvananda/netlink":               "internal/network/router",
+	"github.com/vishvananda/netlink":               "internal/network/router internal/network/veth",
 	"github.com/mdlayher/netlink":                  "internal/network/router",
 	"golang.zx2c4.com/wireguard":                   "internal/network/router",
 	"golang.org/x/net/html":                        "test",
@@ -262,7 +264,7 @@ func checkLibrary(t *testing.T, f sourceFile, library string) {
 	switch {
 	case longest == "":
 		t.Errorf("%s imports %s, which has no importer in the table: every library has exactly one", f.name, library)
-	case !f.test && importer != "" && importer != f.dir: // tests may use any listed library
+	case !f.test && importer != "" && !slices.Contains(strings.Fields(importer), f.dir): // tests may use any listed library
 		t.Errorf("%s imports %s, which is for package %s", f.name, library, importer)
 	}
 }
