@@ -317,19 +317,21 @@ mkdir -p "$3/usr/sbin" && ln -sf /bin/true "$3/usr/sbin/dockerd" && ln -sf /bin/
 	}
 }
 
-// nginx is unpacked instead of installed, because its package would start a server. wrk is installed.
-func TestNginxIsOnlyUnpacked(t *testing.T) {
+// nginx and Caddy are unpacked instead of installed, because their packages would start servers. The clients are installed.
+func TestWebServersAreOnlyUnpacked(t *testing.T) {
 	m := newMachine(t, "0")
 	m.write(t, "apt-get", `echo "apt-get $*" >>"$ASKED"
 case "$*" in
 *install*wrk*) printf '#!/bin/sh\n' >"$BIN/wrk"; chmod +x "$BIN/wrk" ;;
+*install*nghttp2-client*) printf '#!/bin/sh\n' >"$BIN/h2load"; chmod +x "$BIN/h2load" ;;
 *download*nginx*) echo >nginx_1.deb ;;
+*download*caddy*) echo >caddy_1.deb ;;
 esac`)
 	m.write(t, "chmod", `PATH=/usr/bin:/bin exec chmod "$@"`)
-	m.write(t, "dpkg", `mkdir -p "$3/usr/sbin" && printf '#!/bin/sh\n' >"$3/usr/sbin/nginx" && chmod +x "$3/usr/sbin/nginx"`)
+	m.write(t, "dpkg", `mkdir -p "$3/usr/sbin" "$3/usr/bin" && for p in sbin/nginx bin/caddy; do printf '#!/bin/sh\n' >"$3/usr/$p" && chmod +x "$3/usr/$p"; done`)
 	for round := range 2 {
 		out, said, ok := m.setup(t, "web")
-		if !ok || out != "export KONTIKI_NGINX='"+m.state+"/nginx/usr/sbin/nginx'\n" {
+		if !ok || out != "export KONTIKI_NGINX='"+m.state+"/nginx/usr/sbin/nginx'\nexport KONTIKI_CADDY='"+m.state+"/caddy/usr/bin/caddy'\n" {
 			t.Fatalf("it prints %s and says %s", out, said)
 		}
 		if asked := m.ordered(t); strings.Contains(asked, "download") != (round == 0) || strings.Contains(asked, "install -y -qq --no-install-recommends nginx") {
