@@ -65,7 +65,7 @@ func runChannelTest(ctx context.Context, a *app, name string) error {
 		return err
 	}
 	if !result.Delivered {
-		return errs.New(errs.Unavailable, "the test message was not delivered: %s", result.Error).WithHint("%s", result.Hint)
+		return errs.New(errs.Unavailable, "the test failed: %s", result.Error).WithHint("%s", cmp.Or(result.Hint, "check the channel: kontiki channel list"))
 	}
 	if a.json {
 		return a.printJSON(result)

@@ -35,7 +35,8 @@ func newChannelSet(a *app) *cobra.Command {
   --chat-file   file containing the secret URL of a chat service
 
 Supported chat services are discord, googlechat, gotify, matrix, mattermost, ntfy, opsgenie, pagerduty, pushover, rocketchat, slack, teams
-and telegram. For their URL formats, see https://shoutrrr.nickfedor.com/services/overview/
+and telegram. Use the webhook URL that Slack, Discord, Teams, Google Chat or Mattermost issued, or a URL in the formats at
+https://shoutrrr.nickfedor.com/services/overview/
 
 A URL that contains a secret cannot be passed as an argument, because other users of the machine could see it. Provide it in a file, on
 standard input with -, or in the environment variable ` + envChannelURL + `.

@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"net"
 	"strings"
 
 	"kontiki/api"
@@ -57,6 +58,9 @@ func (a *app) showError(err error) {
 	next := nextSteps[e.Code]
 	if e.Code == errs.Unavailable && a.nodeSources().PackageConfig() != "" {
 		next = "check this machine's node: systemctl status " + nodeconf.PackageUnit + "; or specify another one with --server"
+	}
+	if e.Code == errs.Unavailable && e.Hint != "" && !errors.As(err, new(net.Error)) {
+		next = "" // a node responded: something else is unavailable
 	}
 	if e.Hint == "" || strings.Contains(e.Hint, "kontiki ") {
 		e.Hint, next = cmp.Or(e.Hint, next), ""

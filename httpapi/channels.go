@@ -21,6 +21,8 @@ type Channels interface {
 	// CheckURL validates the URL of a project's channel ("" for the cluster), without network access, and returns a
 	// form that is safe to display. It can fail with errs.Invalid or errs.Policy.
 	CheckURL(kind fsm.ChannelKind, url, project string) (string, error)
+	// ChatURL converts a webhook URL that a chat service issued to the URL of a chat channel. ok is false for other URLs.
+	ChatURL(kind fsm.ChannelKind, url string) (converted string, ok bool)
 	// Test sends a test message to the channel and returns any delivery error.
 	Test(ctx context.Context, c *fsm.Channel) error
 }
@@ -102,6 +104,15 @@ func (s *server) putChannel(c *call) error {
 		return err
 	}
 	old := s.Replica.State().Channel(name)
+	kind := in.Kind
+	if old != nil {
+		kind = cmp.Or(kind, old.Kind)
+	}
+	if s.Channels != nil {
+		if converted, ok := s.Channels.ChatURL(kind, in.URL); ok {
+			in.Kind, in.URL = fsm.ChannelChat, converted
+		}
+	}
 	cmd, err := c.channelSet(name, in, old)
 	if err != nil {
 		return err

@@ -89,6 +89,16 @@ func TestChannelLifecycle(t *testing.T) {
 }
 
 // A project's operator manages that project's channels, and can neither see nor take over others.
+func TestSlackWebhookURLCreatesAChatChannel(t *testing.T) {
+	c := channelGroup(t).client(t, adminSecret, 0)
+	for _, kind := range []fsm.ChannelKind{fsm.ChannelChat, fsm.ChannelWebhook} {
+		in := api.ChannelSet{Kind: kind, URL: " https://hooks.slack.com/services/T00000000/B00000000/" + strings.Repeat("x", 24) + "\r\n"}
+		if got, err := c.SetChannel(t.Context(), string(kind), in); err != nil || got.Kind != fsm.ChannelChat || got.Host != "slack" || got.SigningKey != "" {
+			t.Errorf("as %s: %+v, %v", kind, got, err)
+		}
+	}
+}
+
 func TestAProjectsOperatorHasItsChannelsOnly(t *testing.T) {
 	g := channelGroup(t)
 	all, shop, ctx := g.client(t, adminSecret, 0), g.operator(t, "shop"), t.Context()

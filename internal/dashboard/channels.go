@@ -132,7 +132,7 @@ func (s *server) channelActions() {
 			return "", err
 		}
 		if !went.Delivered {
-			return "", errs.New(errs.Conflict, "the test message was not delivered: %s", went.Error).WithHint("%s", went.Hint)
+			return "", errs.New(errs.Conflict, "the test failed: %s", went.Error).WithHint("%s", went.Hint)
 		}
 		return "/channels?tried=" + url.QueryEscape(name), nil
 	})

@@ -17,7 +17,6 @@ import (
 	"github.com/nicholas-fedor/shoutrrr/pkg/services/chat/teams"
 	"github.com/nicholas-fedor/shoutrrr/pkg/services/chat/telegram"
 	"github.com/nicholas-fedor/shoutrrr/pkg/services/incident/opsgenie"
-	"github.com/nicholas-fedor/shoutrrr/pkg/services/incident/pagerduty"
 	"github.com/nicholas-fedor/shoutrrr/pkg/services/push/gotify"
 	"github.com/nicholas-fedor/shoutrrr/pkg/services/push/ntfy"
 	"github.com/nicholas-fedor/shoutrrr/pkg/services/push/pushover"
@@ -42,12 +41,12 @@ type service struct {
 var services = map[string]service{
 	"discord":    {func() types.Service { return &discord.Service{} }, code, discordParams, 1900},
 	"googlechat": {func() types.Service { return &googlechat.Service{} }, code, nil, 3900},
-	"gotify":     {func() types.Service { return &gotify.Service{} }, bare, gotifyParams, 8000},
+	"gotify":     {func() types.Service { return &gotifyService{} }, bare, gotifyParams, 8000},
 	"matrix":     {func() types.Service { return &matrix.Service{} }, bare, nil, 8000},
 	"mattermost": {func() types.Service { return &mattermost.Service{} }, code, titled, 3900},
 	"ntfy":       {func() types.Service { return &ntfy.Service{} }, bare, ntfyParams, 3900},
-	"opsgenie":   {func() types.Service { return &opsgenie.Service{} }, bare, titled, 8000},
-	"pagerduty":  {func() types.Service { return &pagerduty.Service{} }, bare, pagerdutyParams, 1000},
+	"opsgenie":   {func() types.Service { return &opsgenie.Service{} }, bare, opsgenieParams, 8000},
+	"pagerduty":  {func() types.Service { return &pagerdutyService{} }, bare, pagerdutyParams, 1000},
 	"pushover":   {func() types.Service { return &pushover.Service{} }, bare, titled, 1000},
 	"rocketchat": {func() types.Service { return &rocketchat.Service{} }, code, nil, 3900},
 	"slack":      {func() types.Service { return &slack.Service{} }, slackCode, titled, 3900},
@@ -77,17 +76,16 @@ func telegramParams(m message) types.Params {
 	return types.Params{types.TitleKey: m.title, "parsemode": "HTML", "preview": "no"}
 }
 
-// pagerdutyParams opens an incident for an alert and resolves it with the alert.
-func pagerdutyParams(m message) types.Params {
-	p := types.Params{"severity": m.worst, "action": "trigger"}
-	if len(m.notices) == 1 && m.notices[0].Kind != "" {
-		n := m.notices[0]
-		p["dedup_key"] = digest(n.Kind, n.Object)
-		if n.Event == fsm.NoticeOver {
-			p["action"] = "resolve"
-		}
+// gotifyService corrects the library's double slash for a server below a path.
+type gotifyService struct{ gotify.Service }
+
+// Initialize implements types.Service.
+func (s *gotifyService) Initialize(u *url.URL, logger types.StdLogger) error {
+	if err := s.Service.Initialize(u, logger); err != nil {
+		return err
 	}
-	return p
+	s.Config.Path = strings.TrimSuffix(s.Config.Path, "/")
+	return nil
 }
 
 // errNotSent stops URL validation from contacting any server.
@@ -119,8 +117,17 @@ func chatURL(raw string) (*url.URL, service, error) {
 		return nil, service{}, badChat("invalid URL")
 	}
 	s, known := services[u.Scheme]
+	if u.Scheme == "https" || u.Scheme == "http" {
+		return nil, service{}, badChat("this is not a webhook URL of Slack, Discord, Teams, Google Chat, Mattermost, Telegram or ntfy.sh; other services need a URL with their own scheme")
+	}
+	if u.Scheme == "pagerduty" && !routingKey.MatchString(u.Path) {
+		return nil, service{}, badChat("PagerDuty requires the 32-character integration key of an Events API v2 integration, not an API key: pagerduty:///<key>")
+	}
 	if !known {
 		return nil, service{}, errs.New(errs.Invalid, "unsupported chat service %q", errs.Clip(u.Scheme)).WithField("url").WithHint("use a URL that starts with one of %s", strings.Join(ChatServices(), "://, ")+"://")
+	}
+	if u.Host == "" { // the library documents these defaults, but does not apply them
+		u.Host = map[string]string{"pagerduty": "events.pagerduty.com", "opsgenie": "api.opsgenie.com"}[u.Scheme]
 	}
 	if u.Scheme == "discord" && (u.Path != "" || strings.Contains(strings.ToLower(u.RawQuery), "json")) {
 		return nil, service{}, badChat("the URL selects a custom message format, which is not supported")
@@ -152,9 +159,24 @@ func (n *Notifier) chat(ctx context.Context, c *fsm.Channel, m message) error {
 	if err != nil {
 		return err
 	}
+	if !isPager(u.Scheme) {
+		return n.post(ctx, c, raw, u, s, m)
+	}
+	for _, one := range incidents(m) {
+		if err := n.post(ctx, c, raw, u, s, one); err != nil {
+			return err // the retry repeats the earlier requests, which their keys make harmless
+		}
+	}
+	return nil
+}
+
+// post sends one message to the service at u, which is raw parsed.
+func (n *Notifier) post(ctx context.Context, c *fsm.Channel, raw string, u *url.URL, s service, m message) error {
 	call, made := n.caller(ctx, c), s.make()
-	err = begin(made, u, call)
-	if err == nil {
+	err := begin(made, u, call)
+	if genie, is := made.(*opsgenie.Service); is && err == nil && m.resolves {
+		closeOpsgenieAlert(call, genie.Config, m.incident)
+	} else if err == nil {
 		var params types.Params
 		if s.params != nil {
 			params = s.params(m)
@@ -164,7 +186,7 @@ func (n *Notifier) chat(ctx context.Context, c *fsm.Channel, m message) error {
 	}
 	switch {
 	case call.failed != nil:
-		return masked(call.failed, raw, call.answer)
+		return call.delayed(masked(call.failed, raw, call.answer))
 	case err != nil && call.answer != "":
 		return masked(errs.New(errs.Unavailable, "%s rejected the message", u.Scheme), raw, call.answer)
 	case err != nil || !call.asked:

@@ -26,17 +26,20 @@ func (s service) write(m message) string {
 	if m.cluster != "" {
 		lines = append(lines, s.text(footer(m)))
 	}
-	out := ""
+	out, link := "", m.link()
+	if link != "" {
+		link = "\n" + link
+	}
 	for i, l := range lines {
-		if i > 0 && len(out)+len(l)+len("\n…") > s.most {
-			return out + "\n…"
+		if i > 0 && len(out)+len(l)+len("\n…")+len(link) > s.most {
+			return out + "\n…" + link
 		}
 		if i > 0 {
 			out += "\n"
 		}
 		out += l
 	}
-	return out
+	return out + link
 }
 
 // unlinked stops chat clients from detecting mentions and links in a text.

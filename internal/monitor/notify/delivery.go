@@ -3,6 +3,7 @@ package notify
 import (
 	"cmp"
 	"context"
+	"errors"
 	"sync"
 	"time"
 
@@ -155,13 +156,23 @@ func (t *turn) run(ctx context.Context, l *leading) {
 		return
 	}
 	report := fsm.ChannelReport{Name: t.channel.Name, UpTo: t.notices[len(t.notices)-1].ID}
-	if err != nil {
-		pause := backoff.Exponential(initialRetryDelay, t.channel.Delivery.Failures+1, maxRetryDelay)
-		report = fsm.ChannelReport{Name: t.channel.Name, Error: errs.Line(err.Error()), RetryAt: fsm.Now() + fsm.Time(pause.Milliseconds())}
-		l.cfg.Logger.Warn("notification delivery failed", "channel", t.channel.Name, "term", l.term, "error", err, "retry_in", pause)
-	} else {
+	var partial partialError
+	if err == nil || errors.As(err, &partial) {
 		t.notices = nil
+		l.report(ctx, report)
 	}
+	if err == nil {
+		return
+	}
+	report = fsm.ChannelReport{Name: t.channel.Name, Error: errs.Line(err.Error())}
+	var pause time.Duration // a partial delivery is shown in the channel's status, but not repeated
+	if t.notices != nil {
+		var requested delayedError
+		errors.As(err, &requested)
+		pause = max(requested.delay, backoff.Exponential(initialRetryDelay, t.channel.Delivery.Failures+1, maxRetryDelay))
+		report.RetryAt = fsm.Now() + fsm.Time(pause.Milliseconds())
+	}
+	l.cfg.Logger.Warn("notification delivery failed", "channel", t.channel.Name, "term", l.term, "error", err, "retry_in", pause)
 	l.report(ctx, report)
 }
 

@@ -4,12 +4,14 @@ import (
 	"bytes"
 	"context"
 	"crypto/tls"
+	"encoding/json"
 	"errors"
 	"io"
 	"net"
 	"net/http"
 	"net/netip"
 	"net/url"
+	"strconv"
 	"syscall"
 	"time"
 
@@ -26,29 +28,54 @@ const (
 // caller is the HTTP client for one message. It follows no redirects, limits the response size and keeps the URL out of
 // errors.
 type caller struct {
-	ctx    context.Context // the message's context; the chat library does not pass ours to requests
-	http   *http.Client
-	refuse error // if set, returned instead of sending
-	asked  bool
-	failed error // the last failure
-	answer string
+	ctx        context.Context // the message's context; the chat library does not pass ours to requests
+	notifier   *Notifier
+	guarded    bool  // a project's channel, which must not reach the nodes' private network
+	refuse     error // if set, returned instead of sending
+	asked      bool
+	failed     error // the last failure
+	answer     string
+	retryAfter time.Duration // the delay that the last failed response requested
 }
 
-// caller returns the client for one message to a channel. A project's channel must not reach the nodes' private
-// network.
+// caller returns the client for one message to a channel.
 func (n *Notifier) caller(ctx context.Context, c *fsm.Channel) *caller {
-	dial := n.dial
-	if dial == nil {
-		d := &net.Dialer{Timeout: connectTimeout}
-		if c.Project != "" {
-			d.Control = n.admit
-		}
-		dial = d.DialContext
+	return &caller{ctx: ctx, notifier: n, guarded: c.Project != ""}
+}
+
+// roundTrip sends a request directly, or through the proxy in HTTPS_PROXY or HTTP_PROXY.
+func (c *caller) roundTrip(r *http.Request) (*http.Response, error) {
+	n, dialer := c.notifier, &net.Dialer{Timeout: connectTimeout}
+	proxy, err := n.proxy(r)
+	if err != nil {
+		return nil, errs.New(errs.Invalid, "the node's proxy setting is invalid").WithHint("check HTTPS_PROXY and HTTP_PROXY in the node's environment")
 	}
-	return &caller{ctx: ctx, http: &http.Client{
-		Transport:     &http.Transport{DialContext: dial, DisableKeepAlives: true, TLSHandshakeTimeout: connectTimeout, MaxResponseHeaderBytes: maxResponseSize, TLSClientConfig: &tls.Config{RootCAs: n.roots, MinVersion: tls.VersionTLS12}},
-		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
-	}}
+	if c.guarded && proxy == nil {
+		dialer.Control = n.admit
+	} else if c.guarded { // the proxy itself is usually private, so check the destination
+		if err := n.admitHost(c.ctx, r.URL.Hostname()); err != nil {
+			return nil, err
+		}
+	}
+	transport := &http.Transport{Proxy: http.ProxyURL(proxy), DialContext: dialer.DialContext, DisableKeepAlives: true, TLSHandshakeTimeout: connectTimeout,
+		MaxResponseHeaderBytes: maxResponseSize, TLSClientConfig: &tls.Config{RootCAs: n.roots, MinVersion: tls.VersionTLS12}}
+	if n.dial != nil {
+		transport.DialContext = n.dial
+	}
+	client := http.Client{Transport: transport, CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}
+	return client.Do(r.WithContext(c.ctx))
+}
+
+// admitHost checks every address of a host that is reached through a proxy. A host that this node cannot resolve is
+// rejected.
+func (n *Notifier) admitHost(ctx context.Context, host string) error {
+	all, err := net.DefaultResolver.LookupNetIP(ctx, "ip", host)
+	for _, ip := range all {
+		if err := n.admit("", netip.AddrPortFrom(ip.Unmap(), 0).String(), nil); err != nil {
+			return err
+		}
+	}
+	return err
 }
 
 // admit checks an address after DNS resolution and before connecting.
@@ -73,7 +100,7 @@ func (c *caller) Do(r *http.Request) (*http.Response, error) {
 	if c.refuse != nil {
 		return nil, c.refuse
 	}
-	res, err := c.http.Do(r.WithContext(c.ctx))
+	res, err := c.roundTrip(r)
 	if err != nil {
 		c.failed = requestFailure(r.URL.Hostname(), err)
 		return nil, errCall
@@ -87,6 +114,7 @@ func (c *caller) Do(r *http.Request) (*http.Response, error) {
 	c.answer = string(body)
 	if res.StatusCode < 200 || res.StatusCode > 299 {
 		c.failed = errs.New(errs.Unavailable, "%s responded with status %s", r.URL.Hostname(), errs.Line(res.Status)).WithHint("%s", advice(res.StatusCode))
+		c.retryAfter = retryAfter(res.Header.Get("Retry-After"), body, time.Now())
 		return nil, errCall
 	}
 	res.Body = io.NopCloser(bytes.NewReader(body))
@@ -114,7 +142,41 @@ func requestFailure(host string, err error) error {
 		err = e.Err
 	}
 	if errors.Is(err, context.DeadlineExceeded) {
-		return errs.New(errs.Unavailable, "the request to %s timed out", host)
+		return errs.New(errs.Unavailable, "the request to %s timed out", host).WithHint(unreachableHint)
 	}
-	return errs.New(errs.Unavailable, "cannot reach %s: %s", host, errs.Line(err.Error()))
+	return errs.New(errs.Unavailable, "cannot reach %s: %s", host, errs.Line(err.Error())).WithHint(unreachableHint)
 }
+
+const unreachableHint = "check the channel's URL, and that the nodes can reach its server, directly or through HTTPS_PROXY"
+
+// retryAfter returns the delay that a response requests, up to maxRetryDelay: the Retry-After header, in seconds or as a
+// date, or else the retry_after field of Discord and Telegram.
+func retryAfter(header string, body []byte, now time.Time) time.Duration {
+	var fields struct {
+		RetryAfter float64 `json:"retry_after"`
+		Parameters struct {
+			RetryAfter float64 `json:"retry_after"`
+		}
+	}
+	seconds, err := strconv.ParseFloat(header, 64)
+	if at, dateErr := http.ParseTime(header); dateErr == nil {
+		seconds = at.Sub(now).Seconds()
+	} else if err != nil && json.Unmarshal(body, &fields) == nil {
+		seconds = max(fields.RetryAfter, fields.Parameters.RetryAfter)
+	}
+	if !(seconds > 0) { // also NaN
+		return 0
+	}
+	return time.Duration(min(seconds, maxRetryDelay.Seconds()) * float64(time.Second))
+}
+
+// delayedError is a failure after which the server requested a delay before the retry.
+type delayedError struct {
+	error
+	delay time.Duration
+}
+
+func (e delayedError) Unwrap() error { return e.error }
+
+// delayed adds the delay that the server requested, which may be zero, to err.
+func (c *caller) delayed(err error) error { return delayedError{err, c.retryAfter} }

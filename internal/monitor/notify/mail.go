@@ -1,6 +1,7 @@
 package notify
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -36,16 +37,57 @@ func (n *Notifier) mail(ctx context.Context, c *fsm.Channel, m message) error {
 	if err != nil {
 		return err
 	}
-	if err = client.DialWithContext(ctx); err == nil {
-		err = client.Send(written)
-		_ = client.Close() // the message was already accepted or rejected
-	}
-	if err != nil && !written.IsDelivered() {
-		text := secret.NewMasker([]string{password}).Mask(err.Error())
-		return errs.New(errs.Unavailable, "cannot send through mail server %s: %s", s.MailServer, errs.Line(text)).
+	rejected, err := transmit(ctx, client, written)
+	text := func(err error) string { return errs.Line(secret.NewMasker([]string{password}).Mask(err.Error())) }
+	switch {
+	case err != nil:
+		return errs.New(errs.Unavailable, "cannot send through mail server %s: %s", s.MailServer, text(err)).
 			WithHint("check the settings mail_server, mail_from and mail_credential, and the channel's addresses")
+	case rejected != nil:
+		return partialError{errs.New(errs.Invalid, "mail server %s accepted the message for the other recipients, but rejected %s", s.MailServer, text(rejected)).
+			WithHint("correct the addresses: kontiki channel set %s --email …", c.Name)}
 	}
 	return nil
+}
+
+// partialError reports a message that reached only some of its recipients.
+type partialError struct{ error }
+
+func (e partialError) Unwrap() error { return e.error }
+
+// transmit sends the email to the recipients that the server accepts, and returns the server's responses for the
+// others. The library's own Send gives up if one recipient is rejected.
+func transmit(ctx context.Context, client *mail.Client, email *mail.Msg) (rejected, err error) {
+	from, fromErr := email.GetSender(false)
+	recipients, err := email.GetRecipients()
+	if err := cmp.Or(fromErr, err); err != nil {
+		return nil, err
+	}
+	session, err := client.DialToSMTPClientWithContext(ctx)
+	if err != nil {
+		return nil, err
+	}
+	defer func() { _ = client.CloseWithSMTPClient(session) }() // the message was already accepted or rejected
+	if err := session.Mail(from); err != nil {
+		return nil, fmt.Errorf("sender %s: %w", from, err)
+	}
+	var refusals []error
+	for _, to := range recipients {
+		if err := session.Rcpt(to); err != nil {
+			refusals = append(refusals, fmt.Errorf("%s: %w", to, err))
+		}
+	}
+	if rejected = errors.Join(refusals...); len(refusals) == len(recipients) {
+		return nil, rejected
+	}
+	body, err := session.Data()
+	if err != nil {
+		return nil, err
+	}
+	if _, err := email.WriteTo(body); err != nil {
+		return nil, err
+	}
+	return rejected, body.Close()
 }
 
 // mailClient returns a client for the configured server. TLS is required unless the server is on this machine.

@@ -13,7 +13,8 @@ var page = template.Must(template.New("mail").Parse(`<!doctype html>
 <ul>{{range .Items}}
 <li><bdi>{{.Text}}</bdi>{{with .Next}}<br>Next: <bdi>{{.}}</bdi>{{end}}</li>{{end}}
 </ul>{{with .More}}
-<p>{{.}}</p>{{end}}
+<p>{{.}}</p>{{end}}{{with .Link}}
+<p><a href="{{.}}">Open the dashboard</a></p>{{end}}
 <p style="color:#666">{{.From}}</p>
 </body></html>
 `))
@@ -22,9 +23,9 @@ var page = template.Must(template.New("mail").Parse(`<!doctype html>
 func bodies(m message) (text, html string, err error) {
 	type line struct{ Text, Next string }
 	data := struct {
-		Title, More, From string
-		Items             []line
-	}{Title: m.title, More: m.more, From: footer(m)}
+		Title, More, Link, From string
+		Items                   []line
+	}{Title: m.title, More: m.more, Link: m.link(), From: footer(m)}
 	lines := []string{m.title, ""}
 	for _, it := range m.items {
 		data.Items = append(data.Items, line{it.text, it.next})
@@ -35,6 +36,9 @@ func bodies(m message) (text, html string, err error) {
 	}
 	if m.more != "" {
 		lines = append(lines, "", m.more)
+	}
+	if data.Link != "" {
+		lines = append(lines, "", data.Link)
 	}
 	var out strings.Builder
 	err = page.Execute(&out, data)

@@ -28,6 +28,8 @@ func take(state *fsm.State, c *fsm.Channel) (out []*fsm.Notice) {
 	most := maxNotice
 	if c.Kind == fsm.ChannelWebhook {
 		most = maxEvents
+	} else if c.Kind == fsm.ChannelChat && isPager(c.Host) {
+		most = maxIncidents
 	}
 	for n := range state.Notices(c.Name) {
 		if out = append(out, n); len(out) == most {
@@ -39,13 +41,17 @@ func take(state *fsm.State, c *fsm.Channel) (out []*fsm.Notice) {
 
 // message is one batch of notices for a channel.
 type message struct {
-	id      string // derived from the notices, so that it is stable across retries
-	cluster string // the cluster's base domain; "" for none
-	notices []*fsm.Notice
-	title   string // only counts and a project name, so it needs no escaping
-	items   []item // the most severe first
-	more    string // summary of the omitted items; "" for none
-	worst   string // highest severity among the items
+	id        string // derived from the notices, so that it is stable across retries
+	cluster   string // the cluster's base domain; "" for none
+	notices   []*fsm.Notice
+	title     string // only counts and a project name, so it needs no escaping
+	items     []item // the most severe first
+	more      string // summary of the omitted items; "" for none
+	worst     string // highest severity among the items
+	dashboard string // the dashboard's URL; "" if it is unknown
+	// Set for paging services, which get one message per incident.
+	incident string // the incident's key
+	resolves bool
 }
 
 // item is one event and its hint. Both may contain user-supplied text.
@@ -71,6 +77,22 @@ func compose(state *fsm.State, c *fsm.Channel, notices []*fsm.Notice) message {
 		m.more = strings.TrimPrefix(fmt.Sprintf("%s. Older events dropped because the queue was full: %d", strings.TrimSuffix(m.more, "."), n), ". ")
 	}
 	return m
+}
+
+// link returns the URL of the dashboard page for the message, or "".
+func (m message) link() string {
+	first := m.notices[0]
+	switch {
+	case m.dashboard == "":
+		return ""
+	case slices.ContainsFunc(m.notices, func(n *fsm.Notice) bool { return n.Kind != "" }):
+		return m.dashboard + "/alerts"
+	case len(m.notices) == 1 && first.Deployment != "":
+		return m.dashboard + "/deployments/" + first.Deployment
+	case first.Project != "" && !slices.ContainsFunc(m.notices, func(n *fsm.Notice) bool { return n.Project != first.Project }):
+		return m.dashboard + "/projects/" + first.Project
+	}
+	return m.dashboard + "/"
 }
 
 func digest(parts ...string) string {

@@ -18,6 +18,9 @@ import (
 	"crypto/x509"
 	"log/slog"
 	"net"
+	"net/http"
+	"net/url"
+	"strconv"
 	"time"
 
 	"kontiki/errs"
@@ -38,14 +41,15 @@ type Config struct {
 
 // Notifier sends messages to channels.
 type Notifier struct {
-	cfg Config
+	cfg   Config
+	proxy func(*http.Request) (*url.URL, error)
 	// Tests set dial and roots to redirect connections to their own servers. Zero values use the real network.
 	dial  func(ctx context.Context, network, address string) (net.Conn, error)
 	roots *x509.CertPool
 }
 
 // New returns a Notifier.
-func New(cfg Config) *Notifier { return &Notifier{cfg: cfg} }
+func New(cfg Config) *Notifier { return &Notifier{cfg: cfg, proxy: http.ProxyFromEnvironment} }
 
 // sendTimeout is the timeout for delivering one message.
 const sendTimeout = 25 * time.Second
@@ -61,6 +65,7 @@ func (n *Notifier) Test(ctx context.Context, c *fsm.Channel) error {
 func (n *Notifier) send(ctx context.Context, c *fsm.Channel, m message) error {
 	ctx, cancel := context.WithTimeout(ctx, sendTimeout)
 	defer cancel()
+	m.dashboard = n.dashboardURL(c)
 	switch c.Kind {
 	case fsm.ChannelWebhook:
 		return n.webhook(ctx, c, m)
@@ -70,6 +75,24 @@ func (n *Notifier) send(ctx context.Context, c *fsm.Channel, m message) error {
 		return n.chat(ctx, c, m)
 	}
 	return errs.New(errs.Invalid, "this version of Kontiki does not support channel kind %q", c.Kind).WithHint("upgrade this node")
+}
+
+// dashboardURL returns the dashboard's URL at api_domain. Without that setting, it returns this node's own address, except
+// for a project's channel, whose readers may not see node addresses.
+func (n *Notifier) dashboardURL(c *fsm.Channel) string {
+	state := n.cfg.State()
+	switch s := state.Settings(); {
+	case s.APIDomain != "" && (s.HTTPSPort == 0 || s.HTTPSPort == 443):
+		return "https://" + s.APIDomain
+	case s.APIDomain != "":
+		return "https://" + net.JoinHostPort(s.APIDomain, strconv.Itoa(s.HTTPSPort))
+	}
+	if node := state.Node(n.cfg.Node); node != nil && c.Project == "" {
+		if host, _, _ := net.SplitHostPort(node.APIAddr); host != "" && !isLocalHost(host) {
+			return "https://" + node.APIAddr
+		}
+	}
+	return ""
 }
 
 // secret decrypts one of the channel's secrets.

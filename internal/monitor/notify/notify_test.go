@@ -12,6 +12,7 @@ import (
 	"maps"
 	"math/big"
 	"net"
+	"net/http"
 	"testing"
 	"time"
 
@@ -35,10 +36,12 @@ func cluster(t *testing.T) (*fsmtest.Log, *Notifier) {
 	settings.BaseDomain = "apps.example.org"
 	log := fsmtest.New(t, settings, fsm.Node{ID: "n1", ClusterAddr: "127.0.0.1:1", APIAddr: "127.0.0.1:2"})
 	log.Must(t, fsm.ClusterLevel{Level: fsm.Level6}, fsm.ProjectCreate{Name: "shop"}, fsm.SecretKey{Key: "k"})
-	return log, New(Config{Node: "n1", State: log.State, Changed: log.Changed, Propose: log.Propose, Logger: slog.New(slog.DiscardHandler),
+	n := New(Config{Node: "n1", State: log.State, Changed: log.Changed, Propose: log.Propose, Logger: slog.New(slog.DiscardHandler),
 		Open: func(_ context.Context, scope string, s fsm.Sealed) (string, error) {
 			return string(s.Box[len(scope)+1:]), nil
 		}})
+	n.proxy = http.ProxyURL(nil) // ignore the environment
+	return log, n
 }
 
 func sealed(scope, value string) fsm.Sealed {

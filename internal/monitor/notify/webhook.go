@@ -29,6 +29,7 @@ type Webhook struct {
 type WebhookData struct {
 	Cluster string  `json:"cluster,omitempty"` // the cluster's base domain
 	Channel string  `json:"channel"`
+	URL     string  `json:"url,omitempty"`     // the dashboard page for the events
 	Events  []Event `json:"events"`            // the oldest first
 	Dropped int     `json:"dropped,omitempty"` // older events dropped because the queue was full
 }
@@ -88,13 +89,13 @@ func (n *Notifier) webhook(ctx context.Context, c *fsm.Channel, m message) error
 	r.Header.Set(standardwebhooks.HeaderWebhookSignature, signature)
 	call := n.caller(ctx, c)
 	if _, err := call.Do(r); err != nil {
-		return call.failed
+		return call.delayed(call.failed)
 	}
 	return nil
 }
 
 func webhookOf(c *fsm.Channel, m message) Webhook {
-	out := Webhook{Type: TypeEvents, Data: WebhookData{Cluster: m.cluster, Channel: c.Name, Dropped: c.Delivery.Dropped}}
+	out := Webhook{Type: TypeEvents, Data: WebhookData{Cluster: m.cluster, Channel: c.Name, URL: m.link(), Dropped: c.Delivery.Dropped}}
 	for _, x := range m.notices {
 		out.Timestamp = max(out.Timestamp, x.At)
 		out.Data.Events = append(out.Data.Events, Event{ID: digest(x.ID), Event: x.Event, At: x.At, Severity: x.Severity, Project: x.Project, Message: x.Message, Next: x.Hint,

@@ -1,0 +1,89 @@
+package notify
+
+import (
+	"fmt"
+	"net/http"
+	"net/url"
+	"regexp"
+	"strconv"
+	"strings"
+
+	"github.com/nicholas-fedor/shoutrrr/pkg/services/incident/opsgenie"
+	"github.com/nicholas-fedor/shoutrrr/pkg/services/incident/pagerduty"
+	"github.com/nicholas-fedor/shoutrrr/pkg/types"
+
+	"kontiki/errs"
+	"kontiki/fsm"
+)
+
+// maxIncidents is the number of notices per batch for a paging service. Each is one request, and all must fit into
+// sendTimeout and the service's rate limit.
+const maxIncidents = 20
+
+// isPager reports whether a service tracks incidents, which stay open until they are resolved by their key.
+func isPager(service string) bool { return service == "opsgenie" || service == "pagerduty" }
+
+// incidents splits a message into one per event. An alert has its own incident. A project's failed deployments share
+// one, which its next successful deployment resolves.
+func incidents(m message) (all []message) {
+	for _, n := range settled(m.notices) {
+		one := message{cluster: m.cluster, dashboard: m.dashboard, notices: []*fsm.Notice{n}, items: []item{describe(n, m.notices)}, worst: fsm.SeverityInfo,
+			resolves: n.Event == fsm.NoticeOver || n.Event == fsm.NoticeDeployed}
+		if one.title = title(one.notices); weight(n) > 0 {
+			one.worst = n.Severity
+		}
+		switch {
+		case n.Kind != "":
+			one.incident = digest(n.Kind, n.Object)
+		case n.Event == EventTest:
+			one.incident = digest(n.ID)
+		default:
+			one.incident = digest("deployment", m.cluster, n.Project, strconv.FormatBool(n.Preview))
+		}
+		all = append(all, one)
+	}
+	return all
+}
+
+func pagerdutyParams(m message) types.Params {
+	p := types.Params{"severity": m.worst, "action": "trigger", "dedup_key": m.incident}
+	if m.resolves {
+		p["action"] = "resolve"
+	}
+	return p
+}
+
+// routingKey matches the path of a PagerDuty URL.
+var routingKey = regexp.MustCompile(`^/[A-Za-z0-9]{32}$`)
+
+// pagerdutyService also accepts the keys of Event Orchestrations, which the library rejects for not being hexadecimal.
+type pagerdutyService struct{ pagerduty.Service }
+
+// Initialize implements types.Service.
+func (s *pagerdutyService) Initialize(u *url.URL, logger types.StdLogger) error {
+	hexadecimal := *u
+	hexadecimal.Path = "/" + strings.Repeat("0", 32)
+	if err := s.Service.Initialize(&hexadecimal, logger); err != nil {
+		return err
+	}
+	s.Config.IntegrationKey = strings.TrimPrefix(u.Path, "/")
+	return nil
+}
+
+// opsgenieParams names the event in the alert's message, which is limited to 130 characters.
+func opsgenieParams(m message) types.Params {
+	headline := m.title + ": " + bare(domainless(unlinked(m.items[0].text)))
+	return types.Params{types.TitleKey: errs.ClipTo(headline, opsgenie.MaxMessageLength-len("…")), "alias": m.incident}
+}
+
+// closeOpsgenieAlert closes the alert with the given alias, which the library cannot do. call records the result.
+func closeOpsgenieAlert(call *caller, to *opsgenie.Config, alias string) {
+	target := fmt.Sprintf("https://%s:%d/v2/alerts/%s/close?identifierType=alias", to.Host, to.Port, alias)
+	r, err := http.NewRequest(http.MethodPost, target, strings.NewReader(`{"source":"Kontiki"}`))
+	if err != nil {
+		return // call.asked stays false, which reports an invalid URL
+	}
+	r.Header.Set("Authorization", "GenieKey "+to.APIKey)
+	r.Header.Set("Content-Type", "application/json")
+	_, _ = call.Do(r) // the response is already read and closed
+}
