@@ -206,6 +206,16 @@ func TestWhenTheNextBackupIsDue(t *testing.T) {
 	}
 }
 
+func TestBackupEndpointMayHaveAPathFromLevel8(t *testing.T) {
+	for path, ok := range map[string]bool{"/storage/v1/s3": true, "/s3/": true, "/../x": false, "//x": false, "/a?b": false, "/a b": false} {
+		s := DefaultSettings()
+		s.BackupEndpoint = "https://s3.example.org" + path
+		if err := s.Validate(Level8); (err == nil) != ok || s.Validate(Level7) == nil {
+			t.Errorf("%s: %v at level 8, %v at level 7", path, err, s.Validate(Level7))
+		}
+	}
+}
+
 func TestSettingsForBackupsAreChecked(t *testing.T) {
 	good := BackupSettings{BackupEvery: 86_400_000, BackupAt: "02:30", BackupTo: "s3://backups/kontiki/prod", BackupCredential: "s3", BackupEndpoint: "http://minio:9000", BackupRecipients: []string{recipient}}
 	for field, change := range map[string]func(*BackupSettings){

@@ -100,7 +100,7 @@ func (s Settings) Validate(level Level) error {
 	if err := s.HTTPSSettings.validate(s.BaseDomain, bad); err != nil {
 		return err
 	}
-	if err := cmp.Or(s.Alerts.validate(bad), s.MailSettings.validate(bad), s.BackupSettings.validate(bad)); err != nil {
+	if err := cmp.Or(s.Alerts.validate(bad), s.MailSettings.validate(bad), s.BackupSettings.validate(level, bad)); err != nil {
 		return err
 	}
 	if err := validatePhases("deadlines", s.Deadlines, level, bad); err != nil {

@@ -16,7 +16,7 @@ type BackupSettings struct {
 	BackupKeep  int    `json:"backup_keep,omitempty" level:"7"`  // number of backups to keep; 0 for DefaultBackupKeep
 	// BackupTo is a directory on the nodes, or s3://<bucket>/<prefix>.
 	BackupTo string `json:"backup_to,omitempty" level:"7"`
-	// BackupEndpoint is the URL of the S3 service. The default is the credential's server, over HTTPS.
+	// BackupEndpoint is the URL of the S3 service, which may have a path from Level8 on. The default is the credential's server, over HTTPS.
 	BackupEndpoint string `json:"backup_endpoint,omitempty" level:"7"`
 	// BackupCredential is the name of the s3 credential for that service.
 	BackupCredential string `json:"backup_credential,omitempty" level:"7"`
@@ -38,10 +38,11 @@ const (
 
 var (
 	bucketForm    = regexp.MustCompile(`^[a-z0-9][a-z0-9.-]{1,61}[a-z0-9]$`)
+	endpointPath  = regexp.MustCompile(`^(https?://[^/]+)(/[\w~:-][\w.~:-]{0,63}){1,8}/?$`)
 	recipientForm = regexp.MustCompile(`^age1[a-z0-9]+$`)
 )
 
-func (s BackupSettings) validate(bad func(field, hint string) error) error {
+func (s BackupSettings) validate(level Level, bad func(field, hint string) error) error {
 	switch {
 	case s.BackupEvery != 0 && (s.BackupEvery < minBackupInterval || s.BackupEvery > Longest):
 		return bad("backup_every", "use a duration from 10m to 720h, such as 24h")
@@ -51,7 +52,9 @@ func (s BackupSettings) validate(bad func(field, hint string) error) error {
 		return bad("backup_keep", "use a number from 1 to 1000")
 	case s.BackupTo != "" && !backupPlace(s.BackupTo):
 		return bad("backup_to", "use a directory that exists on the nodes, such as /mnt/backups/kontiki, or s3://<bucket>/<prefix>")
-	case s.BackupEndpoint != "" && !endpoint(s.BackupEndpoint):
+	case s.BackupEndpoint != "" && level >= Level8 && !endpoint(endpointPath.ReplaceAllString(s.BackupEndpoint, "$1")):
+		return bad("backup_endpoint", "use the URL of the S3 service, such as http://minio.example.org:9000 or https://example.org/storage/v1/s3")
+	case s.BackupEndpoint != "" && level < Level8 && !endpoint(s.BackupEndpoint):
 		return bad("backup_endpoint", "use the URL of the S3 service without a path, such as http://minio.example.org:9000")
 	case s.BackupCredential != "" && CheckName("credential", s.BackupCredential) != nil:
 		return bad("backup_credential", "use the name of an s3 credential")

@@ -7,11 +7,14 @@ import (
 	"io"
 	"net/http"
 	"net/url"
+	"regexp"
 	"strings"
 	"time"
 
 	"github.com/minio/minio-go/v7"
 	"github.com/minio/minio-go/v7/pkg/credentials"
+	"github.com/minio/minio-go/v7/pkg/s3utils"
+	"github.com/minio/minio-go/v7/pkg/signer"
 
 	"kontiki/errs"
 	"kontiki/internal/base/fault"
@@ -20,6 +23,7 @@ import (
 // bucket stores files in an S3-compatible service. A file appears atomically when its multipart upload completes.
 type bucket struct {
 	client       *minio.Client
+	put          minio.PutObjectOptions
 	name, prefix string
 	host         string
 	alive        func()
@@ -37,11 +41,39 @@ func openBucket(p Destination, name, prefix string) (Store, error) {
 	if err != nil || at.Host == "" {
 		return nil, errs.New(errs.Invalid, "%q is not a valid S3 endpoint", errs.Clip(p.Endpoint)).WithField("backup_endpoint").WithHint("specify a URL, such as https://s3.example.org")
 	}
-	client, err := minio.New(at.Host, &minio.Options{Creds: credentials.NewStaticV4(p.AccessKey, p.Secret, ""), Secure: at.Scheme == "https", Transport: transport(), MaxRetries: 5})
+	options := &minio.Options{Creds: credentials.NewStaticV4(p.AccessKey, p.Secret, ""), Secure: at.Scheme == "https", Transport: transport(), MaxRetries: 5}
+	// Object Lock requires a checksum. For Google Cloud Storage the library sends one stream, which cannot have it.
+	put := minio.PutObjectOptions{ContentType: "application/age-encryption", SendContentMd5: !s3utils.IsGoogleEndpoint(*at)}
+	// Some dashboards, such as Cloudflare's, show the endpoint with the bucket's name appended.
+	if base := strings.TrimSuffix(at.Path, "/"); base != "" && base != "/"+name {
+		options.Transport, options.BucketLookup = belowPath{options.Transport, base, p.AccessKey, p.Secret}, minio.BucketLookupPath
+		put.DisableContentSha256 = true // chunk signatures would depend on the signature that belowPath replaces
+	}
+	client, err := minio.New(at.Host, options)
 	if err != nil {
 		return nil, errs.New(errs.Invalid, "the S3 service at %s cannot be used: %w", at.Host, err).WithField("backup_endpoint")
 	}
-	return &bucket{client: client, name: name, prefix: prefix, host: at.Host, alive: p.Alive}, nil
+	return &bucket{client: client, put: put, name: name, prefix: prefix, host: at.Host, alive: p.Alive}, nil
+}
+
+// belowPath is the transport for an endpoint with a path, which the library does not support. It adds the path to each
+// request and signs it again, because the signature covers the full path.
+type belowPath struct {
+	next                    http.RoundTripper
+	path, accessKey, secret string
+}
+
+// signedRegion extracts the region from the credential scope of an Authorization header.
+var signedRegion = regexp.MustCompile(`/\d{8}/([^/]*)/s3/aws4_request`)
+
+// RoundTrip implements http.RoundTripper.
+func (t belowPath) RoundTrip(r *http.Request) (*http.Response, error) {
+	r = r.Clone(r.Context())
+	r.URL.Path, r.URL.RawPath = t.path+r.URL.Path, t.path+r.URL.EscapedPath()
+	if scope := signedRegion.FindStringSubmatch(r.Header.Get("Authorization")); scope != nil {
+		r = signer.SignV4(*r, t.accessKey, t.secret, "", scope[1])
+	}
+	return t.next.RoundTrip(r)
 }
 
 // partSize returns the part size for a file of about expected bytes, so that it stays within the limit on parts.
@@ -85,7 +117,9 @@ func (b *bucket) upload(ctx context.Context, key string, expected int64, write f
 		w.CloseWithError(err) // a nil error closes the pipe with io.EOF
 		done <- err
 	}()
-	_, err := b.client.PutObject(ctx, b.name, key, r, -1, minio.PutObjectOptions{ContentType: "application/age-encryption", PartSize: partSize(expected)})
+	options := b.put
+	options.PartSize = partSize(expected)
+	_, err := b.client.PutObject(ctx, b.name, key, r, -1, options)
 	r.CloseWithError(cmp.Or(err, io.ErrClosedPipe))
 	if own := <-done; own != nil && !errors.Is(own, cmp.Or(err, io.ErrClosedPipe)) {
 		return File{}, own // the write error caused the upload to fail
@@ -141,6 +175,9 @@ func (b *bucket) explain(what string, err error) error {
 	default:
 		if strings.Contains(err.Error(), "HTTP response to HTTPS client") {
 			hint = "the service uses plain HTTP: kontiki settings set backup_endpoint=http://" + b.host
+		}
+		if answer.StatusCode/100 == 3 {
+			hint = "the service redirects requests: use https:// and the endpoint of the bucket's region: kontiki settings set backup_endpoint=…"
 		}
 	}
 	return errs.New(errs.Unavailable, "%s in the bucket %s at %s: %w", what, b.name, b.host, err).WithHint("%s", hint)
