@@ -58,10 +58,14 @@ func (b *Builder) buildError(ctx context.Context, req Request, output *buildOutp
 			at = location
 		}
 	}
+	pulling := step == "" || fromLine.MatchString(step) || internalStep.MatchString(step)
 	switch {
 	case strings.Contains(text, "no space left on device"):
 		return b.cfg.WrapError(action, err)
-	case isPullFailure(text) && (step == "" || fromLine.MatchString(step) || internalStep.MatchString(step)):
+	case pulling && engine.IsRateLimit(text):
+		return errs.New(errs.ImageMissing, "%sthe base image's registry is rate limiting pulls: %s", at, text).
+			WithHint("wait for the limit to reset, or raise it by authenticating: set build.credential to a stored credential")
+	case pulling && isPullFailure(text):
 		return errs.New(errs.ImageMissing, "%s%s", at, text).
 			WithHint("check the base image's name and that this machine can reach its registry; for a private registry, set build.credential to a stored credential")
 	case isEngineError(err):
@@ -124,7 +128,7 @@ func isEngineError(err error) bool {
 func isPullFailure(text string) bool {
 	text = strings.ToLower(text)
 	for _, part := range []string{"pull access denied", "manifest unknown", "blob unknown", "unknown blob", "not found", "repository does not exist", "dial tcp", "no such host",
-		"i/o timeout", "tls handshake", "unauthorized", "no basic auth credentials", "client.timeout", "toomanyrequests", "denied", "failed to do request", "failed with status code", "authorization failed"} {
+		"i/o timeout", "tls handshake", "unauthorized", "no basic auth credentials", "client.timeout", "denied", "failed to do request", "failed with status code", "authorization failed"} {
 		if strings.Contains(text, part) {
 			return true
 		}

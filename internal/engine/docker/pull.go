@@ -193,7 +193,7 @@ func (e *Engine) pull(ctx context.Context, named engine.ImageName, exact, shown 
 	return img, intent.end()
 }
 
-// registryError classifies a registry error: access denied, unreachable or not found.
+// registryError classifies a registry error: rate limited, access denied, unreachable or not found.
 func registryError(named engine.ImageName, err error) error {
 	at := named.Registry()
 	if c := errs.CodeOf(err); c == errs.DiskFull {
@@ -204,12 +204,15 @@ func registryError(named engine.ImageName, err error) error {
 		return slices.ContainsFunc(parts, func(part string) bool { return strings.Contains(text, part) })
 	}
 	switch {
+	case engine.IsRateLimit(text):
+		return errs.New(errs.ImageMissing, "the registry %s is rate limiting pulls: %w", at, errs.New(errs.Unavailable, "%w", err)).
+			WithHint("wait for the limit to reset, or raise it by authenticating: store a credential for %s and deploy with --credential", at)
 	case cerrdefs.IsUnauthorized(err) || cerrdefs.IsPermissionDenied(err) ||
 		has("unauthorized", "denied", "authentication required", "no basic auth", "incorrect username or password", "forbidden"):
 		return errs.New(errs.ImageMissing, "the registry %s denied access to %s: %w", at, named, err).
 			WithHint("check the name: some registries also deny access to images that do not exist; for a private image, store a credential for %s and deploy with it", at)
 	case has("dial tcp", "no such host", "i/o timeout", "connection refused", "connection reset", "tls handshake", "network is unreachable",
-		"no route to host", "client.timeout", "deadline exceeded", "request canceled", "unexpected eof", "toomanyrequests", "server error", "bad gateway",
+		"no route to host", "client.timeout", "deadline exceeded", "request canceled", "unexpected eof", "server error", "bad gateway",
 		"service unavailable", "no answer within", "certificate", "server gave http response"):
 		return errs.New(errs.ImageMissing, "the registry %s cannot be reached: %w", at,
 			errs.New(errs.Unavailable, "%w", err)).WithHint("check that this machine can reach %s, then deploy again", at)
