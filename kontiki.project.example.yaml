@@ -85,6 +85,8 @@ shm_size: 256MiB
 ulimits:
   nofile: 65536
   core: 0:0
+# NET_RAW and capabilities beyond Docker's defaults require a host right.
+cap_add: [FSETID]
 
 # Roll back automatically if the deployment becomes unhealthy within this time after going live.
 rollback_window: 5m
@@ -142,6 +144,8 @@ network:
 
 # How the source is built into an image.
 build:
+  # The folder to build from. The Dockerfile's path is relative to it.
+  context: .
   dockerfile: deploy/Dockerfile
   target: release
   args:

@@ -76,6 +76,7 @@ type RuntimeSpec struct {
 	Tmpfs      []string              `json:"tmpfs,omitzero"`
 	ShmSize    *int64                `json:"shm_size,omitempty"`
 	Ulimits    map[string]fsm.Ulimit `json:"ulimits,omitzero"`
+	CapAdd     []string              `json:"cap_add,omitzero"`
 }
 
 // Over returns a copy of base, overridden by the fields that are set in s. Env is not applied, because it is plaintext
@@ -152,6 +153,9 @@ func (r RuntimeSpec) over(base *fsm.Runtime) {
 	}
 	if r.Ulimits != nil {
 		base.Ulimits = r.Ulimits
+	}
+	if r.CapAdd != nil {
+		base.CapAdd = r.CapAdd
 	}
 }
 

@@ -7,7 +7,7 @@ import (
 	"kontiki/internal/base/input"
 )
 
-// Normalize rewrites domains and paths to the form that the cluster stores, such as dist for ./dist. It does not
+// Normalize rewrites domains, paths and capabilities to the form that the cluster stores, such as dist for ./dist. It does not
 // validate them. The server normalizes every request, so clients need not call it.
 func (s *Spec) Normalize() {
 	each(s.Domains, input.Domain)
@@ -15,7 +15,13 @@ func (s *Spec) Normalize() {
 		s.Volumes[i].Path = containerPath(s.Volumes[i].Path)
 	}
 	if b := s.Build; b != nil {
-		b.Dockerfile, b.Output = input.Path(b.Dockerfile), input.Path(b.Output)
+		b.Context, b.Dockerfile, b.Output = input.Path(b.Context), input.Path(b.Dockerfile), input.Path(b.Output)
+		if b.Context == "." || b.Output != "" { // a site has no build context
+			b.Context = ""
+		}
+		if b.Context != "" && b.Dockerfile == "" {
+			b.Dockerfile = path.Join(b.Context, "Dockerfile")
+		}
 	}
 	if h := s.Health; h != nil {
 		update(h.Host, input.Domain)
@@ -32,6 +38,7 @@ func (s *Spec) Normalize() {
 	}
 	if r := s.Runtime; r != nil {
 		each(r.Tmpfs, containerPath)
+		each(r.CapAdd, func(name string) string { return strings.TrimPrefix(strings.ToUpper(input.Trim(name)), "CAP_") })
 	}
 }
 

@@ -17,7 +17,7 @@ func newHostRights(a *app) *cobra.Command {
 	}
 	grant := &cobra.Command{
 		Use: "grant <project> <right>...", Short: "Allow a project's services to access their node", Args: cobra.MinimumNArgs(2),
-		Long: `Grants host rights to a project. A compose service that requires a right which its project does not have is not deployed.
+		Long: `Grants host rights to a project. A container that requires a right which its project does not have is not deployed.
 
 Most rights give root access to the node, and thus to every project's data and secrets, to anyone who can deploy the project.
 

@@ -3,13 +3,14 @@ package fsm
 import (
 	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 
 	"kontiki/errs"
 )
 
 // DefaultCapabilities are the capabilities of a compose service: Docker's defaults except NET_RAW, which would let a
-// container use another container's address.
+// container use another container's address. Other containers can add them without a host right.
 var DefaultCapabilities = []string{"AUDIT_WRITE", "CHOWN", "DAC_OVERRIDE", "FOWNER", "FSETID", "KILL", "MKNOD", "NET_BIND_SERVICE",
 	"SETFCAP", "SETGID", "SETPCAP", "SETUID", "SYS_CHROOT"}
 
@@ -18,14 +19,17 @@ var DefaultCapabilities = []string{"AUDIT_WRITE", "CHOWN", "DAC_OVERRIDE", "FOWN
 func (s Spec) HostRights() (rights []string) {
 	c := s.Container.Compose
 	if c == nil {
-		return nil
+		if len(s.Container.Runtime.CapAdd) == 0 {
+			return nil
+		}
+		c = &Compose{}
 	}
 	for right, used := range map[string]bool{"privileged": c.Privileged, "host-network": c.HostNetwork, "host-pid": c.HostPID, "host-ipc": c.HostIPC} {
 		if used {
 			rights = append(rights, right)
 		}
 	}
-	for _, name := range c.CapAdd {
+	for _, name := range slices.Concat(c.CapAdd, s.Container.Runtime.CapAdd) {
 		if !slices.Contains(DefaultCapabilities, name) {
 			rights = append(rights, "capability:"+name)
 		}
@@ -83,12 +87,16 @@ func (p *Project) MissingHostRights(spec Spec) []string {
 // CheckHostRights returns a Policy error if the workload requires a host right that its project lacks. Previews never have
 // host rights.
 func (s *State) CheckHostRights(d *Deployment) *errs.Error {
+	workload, file := "the container", "project file"
+	if d.Service != "" {
+		workload, file = "service "+strconv.Quote(d.Service), "compose file"
+	}
 	if required := d.Spec.HostRights(); d.Preview && len(required) > 0 {
-		return errs.New(errs.Policy, "service %q requires host rights, which a preview cannot have: %s", d.Service, strings.Join(required, ", ")).
-			WithHint("remove these settings from the preview's compose file")
+		return errs.New(errs.Policy, "%s requires host rights, which a preview cannot have: %s", workload, strings.Join(required, ", ")).
+			WithHint("remove these settings from the preview's %s", file)
 	}
 	if missing := s.Project(d.Project).MissingHostRights(d.Spec); len(missing) > 0 {
-		return errs.New(errs.Policy, "service %q requires host rights that project %q does not have: %s", d.Service, d.Project, strings.Join(missing, ", ")).
+		return errs.New(errs.Policy, "%s requires host rights that project %q does not have: %s", workload, d.Project, strings.Join(missing, ", ")).
 			WithHint("an administrator can grant them: kontiki host-rights grant %s %s", d.Project, strings.Join(missing, " "))
 	}
 	return nil

@@ -25,6 +25,27 @@ func TestHostRightsOfASpec(t *testing.T) {
 	}
 }
 
+func TestCapabilitiesOfASingleContainerRequireAGrant(t *testing.T) {
+	m := atLevel(t, Level8)
+	m.ok(ProjectCreate{Name: "ping"})
+	d := &Deployment{Project: "ping", Spec: DefaultSpec()}
+	d.Spec.Container.Runtime.CapAdd = []string{"FSETID"}
+	if err := m.f.State().CheckHostRights(d); err != nil || d.Spec.Needs() != Level8 {
+		t.Errorf("one of Docker's defaults: %v, level %d", err, d.Spec.Needs())
+	}
+	d.Spec.Container.Runtime.CapAdd = []string{"FSETID", "NET_RAW"}
+	if err := m.f.State().CheckHostRights(d); err == nil || !strings.HasSuffix(err.Hint, "kontiki host-rights grant ping capability:NET_RAW") {
+		t.Errorf("without a grant: %v", err)
+	}
+	m.ok(HostRightGrant{Project: "ping", Right: "capability:NET_RAW"})
+	if err := m.f.State().CheckHostRights(d); err != nil {
+		t.Errorf("with a grant: %v", err)
+	}
+	if d.Preview = true; m.f.State().CheckHostRights(d) == nil {
+		t.Error("a preview has the capability")
+	}
+}
+
 func TestHostRightsRequireAGrant(t *testing.T) {
 	m := atLevel(t, Level8)
 	media := []Service{service("web", 1, func(s *Service) {

@@ -94,7 +94,7 @@ type Build struct {
 	Output     string            `json:"output,omitempty"`     // directory of the tree that is the static site
 	// SSH is the name of a stored key that build steps may use with RUN --mount=type=ssh.
 	SSH string `json:"ssh,omitempty" level:"3"`
-	// Context is the folder of the tree that a service is built from. Dockerfile is still relative to the tree's root.
+	// Context is the folder of the tree that the image is built from. Dockerfile is still relative to the tree's root.
 	Context string `json:"context,omitempty" level:"8"`
 }
 

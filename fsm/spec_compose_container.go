@@ -187,10 +187,8 @@ func (c *Compose) validateProcess() error {
 			return invalid("group_add", "invalid group %q", clip(g)).WithHint("use a group name or ID")
 		}
 	}
-	for _, name := range slices.Concat(c.CapAdd, c.CapDrop) {
-		if !capabilityForm.MatchString(name) || strings.HasPrefix(name, "CAP_") {
-			return invalid("cap_add", "invalid capability %q", clip(name)).WithHint("use a name such as NET_ADMIN")
-		}
+	if err := checkCapabilities(slices.Concat(c.CapAdd, c.CapDrop)); err != nil {
+		return err
 	}
 	for _, name := range sortedKeys(c.Sysctls) {
 		if !sysctlForm.MatchString(name) || !shortText(name+c.Sysctls[name]) {

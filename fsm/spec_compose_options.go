@@ -61,7 +61,7 @@ func (c ComposeOptions) validate() error {
 	return nil
 }
 
-// DockerfileInContext returns the path of a service's Dockerfile in its build context. A Dockerfile from elsewhere in the source is
+// DockerfileInContext returns the path of the Dockerfile in the build context. A Dockerfile from elsewhere in the source is
 // added to the context under a reserved name.
 func (b Build) DockerfileInContext() string {
 	if b.Context == "" || b.Context == "." {

@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"cmp"
 	"path"
 	"regexp"
 	"strings"
@@ -15,6 +16,8 @@ type Runtime struct {
 	Tmpfs      []string          `json:"tmpfs,omitempty"`      // paths to mount as tmpfs
 	ShmSize    int64             `json:"shm_size,omitempty"`   // size of /dev/shm in bytes
 	Ulimits    map[string]Ulimit `json:"ulimits,omitempty"`    // keyed by name, such as nofile
+	// CapAdd lists additional Linux capabilities, in upper case and without CAP_; see Spec.HostRights.
+	CapAdd []string `json:"cap_add,omitempty" level:"8"`
 }
 
 // Ulimit is a per-process resource limit.
@@ -59,5 +62,17 @@ func (r Runtime) validate() error {
 			return invalid("ulimits", "invalid value for ulimit %s: %d:%d", name, u.Soft, u.Hard).WithHint("use soft:hard, with soft no higher than hard; -1 means unlimited")
 		}
 	}
-	return checkCommand("entrypoint", r.Entrypoint)
+	return cmp.Or(checkCapabilities(r.CapAdd), checkCommand("entrypoint", r.Entrypoint))
+}
+
+func checkCapabilities(names []string) error {
+	if len(names) > 2*maxComposeItems { // a service's cap_add and cap_drop together
+		return invalid("cap_add", "too many capabilities: %d", len(names)).WithHint("remove some of them")
+	}
+	for _, name := range names {
+		if !capabilityForm.MatchString(name) || strings.HasPrefix(name, "CAP_") {
+			return invalid("cap_add", "invalid capability %q", clip(name)).WithHint("use a name such as NET_ADMIN")
+		}
+	}
+	return nil
 }

@@ -30,6 +30,8 @@ var (
 func forbidden(t reflect.Type, name, path string) error {
 	plain := strings.ToLower(strings.NewReplacer("_", "", "-", "").Replace(name))
 	switch {
+	case t == specType && plain == "capadd":
+		return errs.From(policyError(path)).WithHint("use runtime.cap_add, which requires a host right for privileged capabilities")
 	case (t == specType || t == deployType) && slices.Contains(hostRights, plain), t == volumeType && slices.Contains(volumeRights, plain):
 		return policyError(path)
 	}

@@ -20,7 +20,7 @@ func FullSpecs(t testing.TB) []fsm.Spec {
 			ImageVolumes: fsm.ImageVolumesFresh, Release: []fsm.ReleaseCommand{{Command: []string{"migrate"}}},
 			Compose: &fsm.Compose{WorkingDir: "/app", Labels: map[string]string{"team": "shop"},
 				Mounts: []fsm.Mount{{Type: fsm.MountTmpfs, Target: "/cache"}}},
-			Runtime: fsm.Runtime{Entrypoint: []string{"init"}, User: "app", Init: true, ReadOnly: true, Tmpfs: []string{"/tmp"}, ShmSize: 64 << 20,
+			Runtime: fsm.Runtime{Entrypoint: []string{"init"}, User: "app", Init: true, ReadOnly: true, Tmpfs: []string{"/tmp"}, ShmSize: 64 << 20, CapAdd: []string{"FSETID"},
 				Ulimits: map[string]fsm.Ulimit{"nofile": {Soft: 1024, Hard: 2048}}}},
 		Network: fsm.Network{Private: true, Networks: []fsm.NetworkMembership{{Name: "back", Aliases: []string{"api"}, Internal: true}}, Aliases: []string{"www"},
 			Links: []string{"billing"}, Ports: []fsm.PublishedPort{{Port: 2222, Target: 22, Protocol: fsm.TCP}}, DNS: []string{"192.0.2.53"}},

@@ -158,9 +158,10 @@ func (st *step) build(ctx context.Context, archive Blob, build fsm.Build, env ma
 	if err := fault.Point("agent.build.before"); err != nil {
 		return fsm.ImageRef{}, err
 	}
-	src := st.d.Source
-	b := engine.Build{Project: st.d.Project, Deployment: st.d.ID, Source: src.Digest, Spec: build, Credential: c, Key: key.Secret, Secrets: secrets,
-		Context: func(w io.Writer) error { return st.a.cfg.Apps.Sources.Context(ctx, archive, st.d, w) }}
+	resolved := *st.d // the project file may have changed the build settings
+	resolved.Spec.Build, build.Dockerfile = build, build.DockerfileInContext()
+	b := engine.Build{Project: st.d.Project, Deployment: st.d.ID, Source: st.d.Source.Digest, Spec: build, Credential: c, Key: key.Secret, Secrets: secrets,
+		Context: func(w io.Writer) error { return st.a.cfg.Apps.Sources.Context(ctx, archive, &resolved, w) }}
 	if p := st.a.cfg.Replica.State().Project(st.d.Project); p != nil {
 		b.ProjectIndex = p.CreateIndex
 	}

@@ -105,7 +105,7 @@ func (st *step) buildService(ctx context.Context, archive Blob) (report fsm.Step
 		return report, err
 	}
 	spec := st.d.Spec
-	spec.Build.Dockerfile, spec.Build.Args = spec.Build.DockerfileInContext(), maps.Clone(spec.Build.Args)
+	spec.Build.Args = maps.Clone(spec.Build.Args)
 	for name, value := range spec.Build.Args {
 		spec.Build.Args[name] = fsm.ExpandPrivate(value, env)
 	}

@@ -211,7 +211,7 @@ func (s Sources) checkCredential(found agent.Inspection, d *fsm.Deployment) erro
 // Context implements agent.Sources.
 func (s Sources) Context(ctx context.Context, archive agent.Blob, d *fsm.Deployment, w io.Writer) error {
 	format, build := source.Format(d.Source.Format), d.Spec.Build
-	if d.IsChild() {
+	if build.Context != "" {
 		return source.ServiceContext(ctx, archive, format, source.BuildPaths{Context: build.Context, Dockerfile: build.Dockerfile}, build.DockerfileInContext(), w)
 	}
 	return source.Context(ctx, archive, format, w)

@@ -164,6 +164,31 @@ func TestProjectFileSelectsArtifactKind(t *testing.T) {
 	}
 }
 
+func TestBuildContextIsTheSubfolder(t *testing.T) {
+	tree := treeOf(t, map[string]string{"kontiki.yaml": "build: ./api", "Dockerfile": "other", "api/Dockerfile": "x", "api/main.go": "x", "web/index.html": "x"})
+	d := uploadOf(t, "", &api.Spec{})
+	found, err := Sources{}.Inspect(t.Context(), tree, d)
+	if err != nil || found.Kind != fsm.ArtifactImage || found.Spec.Build.DockerfileInContext() != "Dockerfile" {
+		t.Fatalf("%+v, %v", found, err)
+	}
+	var packed bytes.Buffer
+	d.Spec = *found.Spec
+	if err := (Sources{}).Context(t.Context(), tree, d, &packed); err != nil {
+		t.Fatal(err)
+	}
+	var names []string
+	for r := tar.NewReader(&packed); ; {
+		h, err := r.Next()
+		if err != nil {
+			break
+		}
+		names = append(names, h.Name)
+	}
+	if slices.Sort(names); !slices.Equal(names, []string{"Dockerfile", "main.go"}) {
+		t.Errorf("the context has %q", names)
+	}
+}
+
 func TestCloneFetchesResolvedCommit(t *testing.T) {
 	testtier.Slow(t)
 	dir, clones := t.TempDir(), filepath.Join(t.TempDir(), "clones")

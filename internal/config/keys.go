@@ -2,6 +2,7 @@ package config
 
 import (
 	"cmp"
+	"path"
 	"strings"
 
 	"kontiki/api"
@@ -104,10 +105,12 @@ func versionKeys() []key {
 			set: texts(func(p *Project, v []string) { runs(p).Tmpfs = v })},
 		{name: "shm_size", form: "size", doc: "Size of /dev/shm. Default 64MiB.", set: value(ParseSize, func(p *Project, v int64) { runs(p).ShmSize = &v })},
 		{name: "ulimits", form: "name: number, or soft:hard", doc: "Limits of each process, such as nofile: 65536.", set: ulimits},
+		{name: "cap_add", form: "list or text", doc: "Linux capabilities to add, such as NET_RAW for ping. NET_RAW and those beyond Docker's defaults require a host right: see kontiki host-rights grant.",
+			set: texts(func(p *Project, v []string) { runs(p).CapAdd = v })},
 		{name: "overlap", form: "true or false", doc: "Let the old and the new container run at the same time, although they share volumes.",
 			set: value(input.Bool, func(p *Project, v bool) { p.Spec.Overlap = &v })},
 		{name: "network", form: "keys", doc: "The project's private network, its links to other projects, and published ports.", keys: networkKeys()},
-		{name: "build", form: "keys", doc: "How the source is built into an image or a site.", keys: buildKeys()},
+		{name: "build", form: "text or keys", doc: "How the source is built into an image or a site. A string is used as the context.", keys: buildKeys()},
 		{name: "rollback_window", form: "duration", doc: "Roll back automatically if the deployment becomes unhealthy within this time after going live. Default: never.",
 			flag: Flag{Name: "rollback-window", Form: Duration, Help: "roll back automatically if the deployment becomes unhealthy within this time after going live"},
 			set:  value(parseDuration, func(p *Project, v fsm.Millis) { p.Spec.RollbackWindow = &v })},
@@ -225,9 +228,17 @@ func resourceKeys() []key {
 
 func buildKeys() []key {
 	build := func(p *Project) *fsm.Build { return orNew(&p.Spec.Build) }
+	inContext := func(p *Project, name string) string {
+		if name = input.Path(name); path.IsAbs(name) {
+			return name // rejected later
+		}
+		return path.Join(input.Path(build(p).Context), name)
+	}
 	return []key{
-		{name: "dockerfile", form: "text", doc: "Path of the Dockerfile in the source. Default Dockerfile.",
-			set: value(text, func(p *Project, v string) { build(p).Dockerfile = v })},
+		{name: "context", form: "text", doc: "Folder of the source to build from, such as services/api. dockerfile and output are relative to it. Default: the whole source.",
+			set: value(text, func(p *Project, v string) { build(p).Context = v })},
+		{name: "dockerfile", form: "text", doc: "Path of the Dockerfile. Default Dockerfile.",
+			set: value(text, func(p *Project, v string) { build(p).Dockerfile = inContext(p, v) })},
 		{name: "target", form: "text", doc: "Stage of the Dockerfile to build.", set: value(text, func(p *Project, v string) { build(p).Target = v })},
 		{name: "args", form: "name: value, or a list of NAME=VALUE", doc: "Build arguments. Do not use them for secrets: they are visible in the image.", set: arguments},
 		{name: "no_cache", form: "true or false", doc: "Build without the cache.", set: value(input.Bool, func(p *Project, v bool) { build(p).NoCache = v })},
@@ -238,7 +249,7 @@ func buildKeys() []key {
 			flag: Flag{Name: "build-ssh", Help: "name of a stored `credential` of kind ssh, for build steps with RUN --mount=type=ssh; a kontiki.yaml that a node reads may only use the one given here"},
 			set:  value(text, func(p *Project, v string) { build(p).SSH = cmp.Or(v, build(p).SSH) })},
 		{name: "output", form: "text", doc: "Directory of the source that is the static site. A Dockerfile is then ignored.",
-			set: value(text, func(p *Project, v string) { build(p).Output = v })},
+			set: value(text, func(p *Project, v string) { build(p).Output = inContext(p, v) })},
 	}
 }
 

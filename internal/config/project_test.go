@@ -59,7 +59,7 @@ func TestTheExampleIsGoodAndComplete(t *testing.T) {
 		Volumes:      []fsm.Volume{{Name: "data", Path: "/var/lib/shop"}, {Name: "assets", Path: "/srv/assets", ReadOnly: true}},
 		ImageVolumes: ptr(fsm.ImageVolumesFresh),
 		Domains:      []string{"shop.example.org", "www.shop.example.org"}, StopGrace: ptr(fsm.Millis(15_000)), ResponseTimeout: ptr(fsm.Millis(120_000)), Drain: ptr(fsm.Millis(600_000)), Overlap: ptr(true),
-		Runtime: &api.RuntimeSpec{Entrypoint: []string{"/usr/bin/shop"}, User: ptr("1000:1000"), Init: ptr(true), ReadOnly: ptr(true), Tmpfs: []string{"/tmp"}, ShmSize: ptr(int64(256 << 20)),
+		Runtime: &api.RuntimeSpec{Entrypoint: []string{"/usr/bin/shop"}, User: ptr("1000:1000"), Init: ptr(true), ReadOnly: ptr(true), Tmpfs: []string{"/tmp"}, ShmSize: ptr(int64(256 << 20)), CapAdd: []string{"FSETID"},
 			Ulimits: map[string]fsm.Ulimit{"nofile": {Soft: 65536, Hard: 65536}, "core": {}}},
 		Build:          &fsm.Build{Dockerfile: "deploy/Dockerfile", Target: "release", Args: map[string]string{"EDITION": "full"}, Credential: "base-images", SSH: "deploy-key"},
 		RollbackWindow: ptr(fsm.Millis(300_000)),

@@ -13,6 +13,10 @@ func TestCommonSpellingsAreAccepted(t *testing.T) {
 	for written, canonical := range map[string]string{
 		"build: {output: ./dist/}":                       "build: {output: dist}",
 		`build: {dockerfile: .\deploy\Dockerfile}`:       "build: {dockerfile: deploy/Dockerfile}",
+		"build: ./services/api/":                         "build: {context: services/api, dockerfile: Dockerfile}",
+		"build: {context: web, output: ./dist}":          "build: {output: web/dist}",
+		"build: {context: ., dockerfile: a/Dockerfile}":  "build: {dockerfile: a/Dockerfile}",
+		"cap_add: cap_net_raw":                           "cap_add: [NET_RAW]",
 		"resources: {memory: 512m, cpus: .5}":            "resources: {memory: 512MiB, cpus: 0.5}",
 		"shm_size: 1.5G\nlimits: {body: 10mb, time: 1D}": "shm_size: 1536MiB\nlimits: {body: 10MB, time: 24h}",
 		"spa: True\ninit: yes\nread_only: OFF":           "spa: true\ninit: true\nread_only: false",

@@ -16,7 +16,8 @@ var called = map[string]string{
 	"memory": "resources.memory", "mem_limit": "resources.memory", "cpu": "resources.cpus", "cpus": "resources.cpus", "pids_limit": "resources.pids",
 	"pull_policy": "image.pull", "image.name": "image.reference", "image.pull_policy": "image.pull",
 	"repo": "git.url", "repository": "git.url", "branch": "git.ref", "git.repo": "git.url", "git.repository": "git.url", "git.branch": "git.ref",
-	"dockerfile": "build.dockerfile", "args": "build.args", "build.file": "build.dockerfile", "build.build_args": "build.args",
+	"dockerfile": "build.dockerfile", "context": "build.context", "base": "build.context", "build.base": "build.context", "capabilities": "cap_add",
+	"args": "build.args", "build.file": "build.dockerfile", "build.build_args": "build.args",
 	"redirect": "redirects", "rewrites": "redirects", "header": "headers", "response_headers": "headers", "error_page": "not_found", "404": "not_found", "single_page": "spa",
 	"ssl": "https", "tls": "https", "force_https": "https", "force_ssl": "https", "strict_transport_security": "hsts",
 	"auth": "access.users", "basic_auth": "access.users", "basicauth": "access.users", "users": "access.users", "access.user": "access.users",
@@ -42,16 +43,10 @@ var unsupportedKeyHints = map[string]string{
 	"labels":         "remove it, or begin the key with x-",
 	"logging":        "remove it: kontiki logs shows the container's output",
 	"working_dir":    "use WORKDIR in the Dockerfile",
-	"build.context":  "remove it: the folder or repository that is deployed is the context; build.dockerfile is the Dockerfile's path in it",
 	"build.command":  "build the site before you deploy it, or build it in a Dockerfile",
 	"health.disable": "remove it: a deployment goes live only after a check has passed; health.type: tcp requires only an open port",
 	"buildpacks":     "write a Dockerfile",
 	"buildpack":      "write a Dockerfile",
-}
-
-// malformed holds the hints for known keys whose value is written in another tool's syntax.
-var malformed = map[string]string{
-	"build": "remove it: the folder or repository that is deployed is the context; build.dockerfile is the Dockerfile's path in it",
 }
 
 // plain returns a key's path in lower case, without its environment prefix.

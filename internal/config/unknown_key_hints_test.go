@@ -17,8 +17,7 @@ func TestKeysOfOtherToolsLeadToOurs(t *testing.T) {
 		"depends_on: [db]":                                "in compose.yaml",
 		"healthcheck: {test: x}":                          "it is called health here",
 		"health: {test: x}":                               "it is called health.command here",
-		"build: {context: .}":                             ":1:build.context: unknown key (remove it",
-		"build: .":                                        ":1:build: is a single value (remove it",
+		"build: {base: web}":                              ":1:build.base: unknown key (it is called build.context",
 		"services: {web: {image: x}}":                     "define services in compose.yaml",
 		"environmnt: {}":                                  "did you mean environments?",
 	} {
@@ -39,11 +38,6 @@ func TestWhatOtherToolsKeysAreCalledHereIsThere(t *testing.T) {
 	for theirs := range unsupportedKeyHints {
 		if ours[theirs] {
 			t.Errorf("there is a key %s", theirs)
-		}
-	}
-	for known := range malformed {
-		if !ours[known] {
-			t.Errorf("there is no key %s", known)
 		}
 	}
 }

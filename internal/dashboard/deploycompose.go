@@ -9,6 +9,7 @@ import (
 	"kontiki/api"
 	"kontiki/errs"
 	"kontiki/fsm"
+	"kontiki/internal/base/input"
 	"kontiki/internal/config/compose"
 	"kontiki/internal/plantext"
 	"kontiki/internal/source"
@@ -16,7 +17,7 @@ import (
 
 // composeOptions returns the form's Compose fields, or nil if they are empty or do not apply to its source.
 func (f deployForm) composeOptions() *fsm.ComposeOptions {
-	o := fsm.ComposeOptions{Files: splitList(f.ComposeFiles), Profiles: splitList(f.Profiles), Route: f.Route}
+	o := fsm.ComposeOptions{Files: input.List(f.ComposeFiles), Profiles: input.List(f.Profiles), Route: f.Route}
 	if f.From == fromImage || !o.IsSet() {
 		return nil
 	}

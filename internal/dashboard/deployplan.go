@@ -161,6 +161,10 @@ func chooseFiles(folder source.Listing, spec fsm.Spec, hasServices bool) (source
 		chosen, err := folder.ChooseCompose()
 		return chosen, source.KindCompose, err
 	}
+	if spec.Build.Context != "" { // the build node applies the context's own .dockerignore
+		chosen, err := folder.ChooseCompose()
+		return chosen, source.KindImage, err
+	}
 	chosen, err := folder.Choose(spec.Build.Dockerfile, spec.Build.Output)
 	switch has := in(chosen.Files); {
 	case spec.Build.Output == "" && chosen.Dockerfile != "":

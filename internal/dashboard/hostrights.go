@@ -1,6 +1,7 @@
 package dashboard
 
 import (
+	"cmp"
 	"net/http"
 	"slices"
 	"strings"
@@ -21,7 +22,7 @@ func hostRightsOf(p fsm.Project, services []service) (out []hostRight) {
 		revoked.HostRights = slices.Delete(slices.Clone(p.HostRights), i, i+1)
 		for _, s := range services {
 			if len(revoked.MissingHostRights(s.Spec)) > len(p.MissingHostRights(s.Spec)) {
-				row.UsedBy = append(row.UsedBy, s.Name)
+				row.UsedBy = append(row.UsedBy, cmp.Or(s.Name, p.Name))
 			}
 		}
 		out = append(out, row)

@@ -204,9 +204,6 @@ func createProject(v *request) (string, error) {
 	return "/projects/" + url.PathEscape(in.Name), nil
 }
 
-// splitList splits text at commas and white space.
-func splitList(text string) []string { return input.List(text) }
-
 // deleteProject requires the project's name as confirmation, because deletion is permanent.
 func deleteProject(v *request) (string, error) {
 	if name := v.PathValue("project"); v.PostForm.Get("name") != name {

@@ -38,11 +38,34 @@ func (c *Content) ScanFolder(project string, spec *api.Spec) error {
 	if uses {
 		return c.scanCompose(folder, project, spec)
 	}
+	if spec.Build != nil && spec.Build.Context != "" {
+		return c.scanContext(folder, *spec.Build)
+	}
 	err = c.Scan(spec.Build)
 	if unused := source.UnusedCompose(files); unused != "" && !slices.Contains(c.Warnings, unused) {
 		c.Warnings = append(c.Warnings, unused)
 	}
 	return err
+}
+
+// scanContext selects the files for a build from a subfolder, in the same way as for a Compose service.
+func (c *Content) scanContext(folder *source.Folder, build fsm.Build) error {
+	if c.dockerfile = build.Dockerfile; !folder.Has(c.dockerfile) {
+		return invalid("check build.context; build.dockerfile is relative to it", "no Dockerfile: %s does not exist in %s", c.dockerfile, c.Path)
+	}
+	if err := c.checkDockerfile(); err != nil {
+		return err
+	}
+	c.selection = &source.Selection{Builds: []source.BuildPaths{{Context: build.Context, Dockerfile: build.Dockerfile}}}
+	files, excluded, err := folder.ListCompose(*c.selection, c.EnvFiles...)
+	if err != nil {
+		return err
+	}
+	c.Kind, c.Files, c.Excluded, c.LFSPointers = fsm.ArtifactImage, len(files), excluded, source.Pointers(c.Path, files)
+	for _, f := range files {
+		c.Bytes += f.Size
+	}
+	return nil
 }
 
 func (c *Content) scanCompose(folder *source.Folder, project string, spec *api.Spec) error {

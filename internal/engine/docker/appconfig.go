@@ -83,6 +83,11 @@ func hasVariable(img image.InspectResponse, name string) bool {
 func (b blueprint) run(r fsm.Runtime) {
 	b.config.Entrypoint, b.config.User = r.Entrypoint, r.User
 	b.host.ReadonlyRootfs, b.host.ShmSize = r.ReadOnly, r.ShmSize
+	if slices.Contains(r.CapAdd, "ALL") {
+		b.host.CapAdd, b.host.CapDrop = []string{"ALL"}, nil
+	} else if len(r.CapAdd) > 0 {
+		b.host.CapAdd = slices.Compact(slices.Sorted(slices.Values(slices.Concat(b.host.CapAdd, r.CapAdd))))
+	}
 	if r.Init {
 		b.host.Init = &r.Init
 	}
