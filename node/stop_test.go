@@ -36,10 +36,10 @@ func threeVoters(t *testing.T) (*client.Client, []*started) {
 	return c, nodes
 }
 
-// placed deploys a site on two nodes and returns all nodes, starting with the one that lacks the site.
-func placed(t *testing.T, c *client.Client, nodes []*started, archive io.ReadSeeker) []*started {
+// placed deploys a site on some of the nodes and returns all nodes, starting with those that lack the site.
+func placed(t *testing.T, c *client.Client, nodes []*started, archive io.ReadSeeker, replicas int) []*started {
 	t.Helper()
-	d, err := c.Deploy(t.Context(), client.DeployRequest{Project: "hello", Archive: archive, How: client.How{Create: true, Replicas: 2}})
+	d, err := c.Deploy(t.Context(), client.DeployRequest{Project: "hello", Archive: archive, How: client.How{Create: true, Replicas: fsm.Replicas(replicas)}})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -47,7 +47,7 @@ func placed(t *testing.T, c *client.Client, nodes []*started, archive io.ReadSee
 	await(t, "the deployment to be active everywhere", func() error {
 		for _, n := range nodes {
 			now := n.fsm.State().Deployment(d.ID)
-			if now == nil || now.Status != fsm.StatusActive || len(now.Instances) != 2 {
+			if now == nil || now.Status != fsm.StatusActive || len(now.Instances) != replicas {
 				return fmt.Errorf("on %s it is %+v", n.ID(), now)
 			}
 			d = *now
@@ -64,11 +64,18 @@ func placed(t *testing.T, c *client.Client, nodes []*started, archive io.ReadSee
 	return out
 }
 
-// Non-idempotent requests relayed to a stopping node are not lost if another node can serve them.
+// Non-idempotent requests relayed to a stopping node are not lost: another replica serves them, or they wait for the restart.
 func TestAStoppingNodeDropsNoRelayedRequest(t *testing.T) {
 	t.Parallel()
+	for replicas := 1; replicas <= 2; replicas++ {
+		t.Run(fmt.Sprint(replicas, " replicas"), func(t *testing.T) { restartUnderLoad(t, replicas) })
+	}
+}
+
+func restartUnderLoad(t *testing.T, replicas int) {
+	t.Parallel()
 	c, nodes := threeVoters(t)
-	nodes = placed(t, c, nodes, site(t, "first"))
+	nodes = placed(t, c, nodes, site(t, "first"), replicas)
 	entry := nodes[0]
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
@@ -84,11 +91,11 @@ func TestAStoppingNodeDropsNoRelayedRequest(t *testing.T) {
 		})
 	}
 	for range 3 {
-		cfg := nodes[1].cfg
-		if err := nodes[1].stop(); err != nil {
+		cfg := nodes[2].cfg
+		if err := nodes[2].stop(); err != nil {
 			t.Error(err)
 		}
-		nodes[1] = start(t, cfg)
+		nodes[2] = start(t, cfg)
 	}
 	cancel()
 	wg.Wait()
@@ -124,7 +131,7 @@ func TestStoppingNodeFinishesItsResponses(t *testing.T) {
 	if err = errors.Join(err, z.Close()); err != nil {
 		t.Fatal(err)
 	}
-	nodes = placed(t, c, nodes, bytes.NewReader(archive.Bytes()))
+	nodes = placed(t, c, nodes, bytes.NewReader(archive.Bytes()), 2)
 	var responses []*http.Response
 	for _, n := range nodes[:2] { // one relayed request and one served locally
 		req, err := http.NewRequestWithContext(t.Context(), http.MethodGet, "http://"+n.ingress+"/", nil)

@@ -2,6 +2,7 @@ package ingress
 
 import (
 	"errors"
+	"math/rand/v2"
 	"net/http"
 	"sync"
 	"sync/atomic"
@@ -16,7 +17,8 @@ import (
 const (
 	restartHold  = 20 * time.Second
 	failoverHold = 10 * time.Second
-	holdRetry    = 200 * time.Millisecond // interval between the attempts of a held request
+	holdRetry    = 200 * time.Millisecond // minimum interval between the attempts of a held request
+	holdSpread   = 2 * time.Millisecond   // jitter per held request, so that they do not overload a node that is starting
 	maxHeld      = 1024                   // maximum number of held requests per node
 	outageMemory = time.Minute            // how long an outage is remembered after its last failure
 )
@@ -110,10 +112,12 @@ func (g *Ingress) mayHold(r *http.Request, a attempt, err error) bool {
 // change. It returns false if the request should fail instead.
 func (g *Ingress) hold(r *http.Request, was Route, changed <-chan struct{}) (Route, <-chan struct{}, bool) {
 	defer g.outages.held.Add(-1)
-	if g.outages.held.Add(1) > maxHeld {
+	held := g.outages.held.Add(1)
+	if held > maxHeld {
 		return was, nil, false
 	}
-	if route, next, moved := g.follow(r, was, changed, time.Now().Add(holdRetry)); moved {
+	delay := holdRetry + rand.N(time.Duration(held)*holdSpread)
+	if route, next, moved := g.follow(r, was, changed, time.Now().Add(delay)); moved {
 		return route, next, true
 	}
 	changed = g.cfg.States.Changed()

@@ -88,10 +88,12 @@ func (g *Ingress) enter(r *http.Request, a attempt) *atomic.Int64 {
 	if counter := g.ways.enter(a.node, false); counter != nil || !a.last {
 		return counter
 	}
+	counter := g.ways.enter(a.node, true) // before the ping, so that a shutdown that begins after it waits for this request
 	if !repeatable(r) && g.askStatus(r.Context(), a.node) != nil {
+		counter.Add(-1)
 		return nil
 	}
-	return g.ways.enter(a.node, true)
+	return counter
 }
 
 // peerRequests tracks in-flight requests to other nodes, and which nodes are shutting down. A stopping node closes idle
