@@ -48,8 +48,8 @@ func init() {
 const keepRepairs = 1000
 
 // check validates a repair order. The names in it become paths on the node's disk.
-func (b RepairOrder) check() error {
-	if b.named() && b.objectFits() {
+func (b RepairOrder) check(level Level) error {
+	if b.named() && b.objectFits() && (b.Repair != RepairFetchImage || level >= Level8) {
 		return nil
 	}
 	return errs.New(errs.BadCommand, "invalid repair %q (project %q, deployment %q, blob %q, object %q)", clip(string(b.Repair)),
@@ -58,7 +58,7 @@ func (b RepairOrder) check() error {
 
 func (b RepairOrder) named() bool {
 	switch b.Repair {
-	case RepairPlace, RepairRestart, RepairCleanup, RepairRetire:
+	case RepairPlace, RepairRestart, RepairCleanup, RepairRetire, RepairFetchImage:
 		return CheckName("project", b.Project) == nil && ValidID(b.Deployment)
 	case RepairForget:
 		return CheckName("project", b.Project) == nil
@@ -108,7 +108,7 @@ func (b RepairOrder) objectFits() bool {
 }
 
 func applyRepairOrder(t *tx, _ Command, b RepairOrder) (any, error) {
-	if err := b.check(); err != nil {
+	if err := b.check(t.level()); err != nil {
 		return nil, err
 	}
 	if t.state().Node(b.Node) == nil {
@@ -239,6 +239,12 @@ func (t *tx) repaired(r *Repair, b RepairReport) {
 		}
 		if r.Project != "" {
 			t.pruneDeployments(r.Project)
+		}
+	case RepairFetchImage:
+		if d := t.state().Deployment(r.Deployment); d != nil && d.Status == StatusActive {
+			c := d.clone()
+			c.Standby = r.Node
+			put(t, tableDeployments, c, &c.Indexes)
 		}
 	case RepairDropBlob:
 		if !slices.Contains(b.Digests, r.Digest) { // a listed digest means that the blob is needed again and the node kept it

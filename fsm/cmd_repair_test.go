@@ -16,6 +16,7 @@ func TestRepairOrderRefusals(t *testing.T) {
 	m.refuse(errs.Exists, good)
 	for _, b := range []RepairOrder{
 		{Repair: "dance", Node: "n1"},
+		{Repair: RepairFetchImage, Node: "n1", Project: "blog", Deployment: nth(1)}, // below Level8
 		{Repair: RepairFetchBlob, Node: "n1", Digest: "x"},
 		{Repair: RepairDropBlob, Node: "n1"},
 		{Repair: RepairForget, Node: "n1", Project: "../.."},

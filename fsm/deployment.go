@@ -74,6 +74,8 @@ type Placement struct {
 	Instances []Instance `json:"instances,omitempty"` // sorted by node
 	// WantedAt is the time of the last request to a superseded deployment's own host name; see OnDemand.
 	WantedAt Time `json:"wanted_at,omitzero"`
+	// Standby is the node that last fetched the image in case of a failover; see State.FailsOver. From Level8 on.
+	Standby string `json:"standby,omitempty"`
 }
 
 // History is the deployment's timeline.

@@ -13,6 +13,8 @@ const (
 	RepairRestart   RepairKind = "restart"    // replace an unhealthy container or server
 	RepairRemove    RepairKind = "remove"     // remove an orphan, which Object names as kind:id
 	RepairRetire    RepairKind = "retire"     // drain and stop a superseded deployment's containers; keep its image
+
+	RepairFetchImage RepairKind = "fetch_image" // hold a live deployment's image in case of a failover; from Level8 on
 )
 
 // Repair is an order to one node, outside of a deployment's phases. It is committed before the node acts, and the node

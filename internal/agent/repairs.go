@@ -58,6 +58,8 @@ func (a *Agent) repair(ctx context.Context, r *fsm.Repair, log *stepLog, report 
 		err = a.removeOrphan(ctx, r, report)
 	case fsm.RepairFetchBlob:
 		err = a.fetchBlob(ctx, r, report)
+	case fsm.RepairFetchImage:
+		err = a.fetchImage(ctx, r, log, report)
 	case fsm.RepairDropBlob:
 		err = a.dropBlob(ctx, r, report)
 	default:

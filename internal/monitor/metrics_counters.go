@@ -9,7 +9,7 @@ import (
 )
 
 var RepairKinds = []fsm.RepairKind{fsm.RepairPlace, fsm.RepairCleanup, fsm.RepairForget, fsm.RepairFetchBlob, fsm.RepairDropBlob,
-	fsm.RepairRestart, fsm.RepairRemove, fsm.RepairRetire}
+	fsm.RepairRestart, fsm.RepairRemove, fsm.RepairRetire, fsm.RepairFetchImage}
 
 // The outcomes of deployments and repairs.
 const (

@@ -17,6 +17,8 @@ func Repair(r *fsm.Repair) string {
 		return "remove the files of the deleted project " + r.Project
 	case fsm.RepairFetchBlob:
 		return "fetch blob " + r.Digest
+	case fsm.RepairFetchImage:
+		return "fetch the image of " + r.Project
 	case fsm.RepairDropBlob:
 		return "remove blob " + r.Digest
 	}

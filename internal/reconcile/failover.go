@@ -2,8 +2,10 @@ package reconcile
 
 import (
 	"slices"
+	"time"
 
 	"kontiki/fsm"
+	"kontiki/internal/reconcile/placement"
 )
 
 // failOver starts one replacement for a stateless deployment that has no reachable replica. The unreachable replicas
@@ -24,4 +26,29 @@ func (p *planner) reachable(d *fsm.Deployment) bool {
 		n := p.node(i.Node)
 		return n != nil && n.State != fsm.NodeAway && n.State != fsm.NodeLost
 	})
+}
+
+// standbyAfter is how long a deployment must be live before its image is copied, so that a quick succession of
+// deployments causes no copies.
+const standbyAfter = time.Minute
+
+// planStandby copies the image of a stateless deployment that runs on only one node to the node that would replace it, so
+// that a failover does not wait for a download.
+func (p *planner) planStandby(d *fsm.Deployment) {
+	if !d.IsImage() || len(d.Instances) != 1 || p.o.Now-d.EndedAt() < fsm.Time(standbyAfter.Milliseconds()) || !p.reachable(d) {
+		return
+	}
+	usable := func(n *fsm.Node) bool { return n != nil && p.counts(n) && placement.Fits(d, n) && !d.Serves(n.ID) }
+	if usable(p.node(d.Standby)) || !p.s.FailsOver(d) || len(p.running()[d.Project]) > 0 || len(p.startingOn(d)) > 0 {
+		return
+	}
+	elsewhere := func(w *fsm.Deployment) bool { return !w.Serves(d.Instances[0].Node) }
+	fetching := func(n *fsm.Node) bool { return usable(n) && p.open(n.ID, fsm.RepairFetchImage, d.ID, "") }
+	if slices.ContainsFunc(p.s.Siblings(d), elsewhere) || slices.ContainsFunc(p.nodes, fetching) {
+		return
+	}
+	if free := p.free(d); len(free) > 0 {
+		p.emit(fsm.RepairOrder{Repair: fsm.RepairFetchImage, Node: free[0], Project: d.Project, Deployment: d.ID,
+			Reason: "this node takes over if the only replica fails"})
+	}
 }

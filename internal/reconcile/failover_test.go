@@ -3,6 +3,7 @@ package reconcile
 import (
 	"slices"
 	"testing"
+	"time"
 
 	"kontiki/fsm"
 	"kontiki/fsm/fsmtest"
@@ -90,5 +91,33 @@ func TestFailoverIsUndoneAfterAPartition(t *testing.T) {
 	o.Whole[original] = map[string]bool{d.ID: true}
 	if s.pass(o); len(s.live("web").Instances) != 1 || !s.live("web").Serves(original) {
 		t.Errorf("the instances are %+v, want only the original on %s", s.live("web").Instances, original)
+	}
+}
+
+func TestImageIsKeptOnTheNodeThatTakesOver(t *testing.T) {
+	s := runService(t, webService())
+	fetches := func(after time.Duration) (nodes []string) {
+		for _, b := range s.pass(Observation{Now: s.live("web").EndedAt() + fsm.Time(after.Milliseconds())}) {
+			if o, ok := b.(fsm.RepairOrder); ok && o.Repair == fsm.RepairFetchImage {
+				nodes = append(nodes, o.Node)
+			}
+		}
+		return nodes
+	}
+	if got := fetches(standbyAfter - time.Second); len(got) > 0 {
+		t.Errorf("the image of a new deployment is copied to %v", got)
+	}
+	first := append(fetches(standbyAfter), fetches(standbyAfter)...)
+	s.settle()
+	if again := fetches(standbyAfter); len(first) != 1 || len(again) > 0 || s.live("web").Standby != first[0] {
+		t.Fatalf("the image is copied to %v and then to %v, and the standby is %q", first, again, s.live("web").Standby)
+	}
+	s.must(fsm.NodeDrain{ID: first[0]})
+	second := fetches(standbyAfter)
+	s.settle()
+	s.must(fsm.NodeDrain{ID: first[0], Undrain: true})
+	s.away(s.live("web").Instances[0].Node)
+	if placed := placements(s.pass(Observation{})); len(second) != 1 || second[0] == first[0] || !slices.Equal(placed, second) {
+		t.Errorf("after node %s was drained, the image is copied to %v and the replacement starts on %v", first[0], second, placed)
 	}
 }

@@ -63,6 +63,7 @@ func (p *planner) replenish(d *fsm.Deployment) {
 		p.place(d, lacking-len(p.placing(d)))
 	}
 	p.failOver(d)
+	p.planStandby(d)
 }
 
 // placing returns the nodes that are starting a replica of the deployment and are likely to succeed. Users are waiting
@@ -86,7 +87,7 @@ func (p *planner) free(d *fsm.Deployment) []string {
 		return !p.scheduler().Eligible(d, n) || d.Serves(n.ID) || p.repairing(n.ID, d.ID) || len(d.Instances) == 0 && p.s.Parted(d, n.ID) ||
 			p.s.CheckVolumePlacement(d, n.ID) != nil
 	})
-	return placement.IDs(p.scheduler().Order(d, free, p.s.RecordedNodes(d)))
+	return placement.IDs(p.scheduler().Order(d, free, append(slices.Clip(p.s.RecordedNodes(d)), d.Standby)))
 }
 
 // place orders up to n more nodes to serve the deployment.

@@ -1,0 +1,30 @@
+package agent
+
+import (
+	"context"
+
+	"kontiki/fsm"
+)
+
+// fetchImage puts a live deployment's image on this node's engine, so that a replacement replica can start quickly. The
+// image is removed with the deployment, like that of a replica.
+func (a *Agent) fetchImage(ctx context.Context, r *fsm.Repair, log *stepLog, report *fsm.RepairReport) error {
+	unlock, err := a.locks.Shared(ctx, r.Project, nil)
+	if err != nil {
+		return err
+	}
+	defer unlock()
+	d := a.cfg.Replica.State().Deployment(r.Deployment) // read under the lock, because a removal may have run first
+	if d == nil || d.Status != fsm.StatusActive || !d.IsImage() || !a.hasEngine() {
+		report.Message = "no longer needed"
+		return nil
+	}
+	held, err := a.ensureImage(ctx, d, log)
+	if err != nil {
+		return err
+	}
+	for _, h := range held {
+		report.Digests = append(report.Digests, h.Digest)
+	}
+	return a.claim(ctx, d, *d.Artifact.Image)
+}
