@@ -40,9 +40,7 @@ func TestSystemCrashLoopStatus(t *testing.T) {
 	}
 	for crashes, before := range []fsm.HealthStatus{"healthy", "healthy", "healthy", "healthy", "healthy", "degraded", "degraded", "degraded"} {
 		reported(before, crashes)
-		if _, err := get(home, host("shop"), "/exit?code=3"); err == nil {
-			t.Fatal("the application did not exit")
-		}
+		crash(t, home, "shop")
 	}
 	if replica := reported(fsm.HealthUnhealthy, 7); replica.Reason != "crash loop: container exited with code 3" {
 		t.Errorf("the reason is %q", replica.Reason)
@@ -57,6 +55,25 @@ func TestSystemCrashLoopStatus(t *testing.T) {
 	}
 	if replica := reported(fsm.HealthDegraded, 8); !replica.InCrashLoop() {
 		t.Errorf("under the next leader it is %+v", replica)
+	}
+}
+
+// crash makes a project's application exit once. It sends a POST, because the ingress would retry a GET on the restarted
+// container.
+func crash(t *testing.T, n *node, project string) {
+	t.Helper()
+	req, err := http.NewRequest(http.MethodPost, "http://"+n.ingress+"/exit?code=3", nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	req.Host = host(project)
+	res, err := noKeepAlive.Do(req)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer res.Body.Close()
+	if res.StatusCode < http.StatusInternalServerError {
+		t.Fatalf("the application did not exit: status %d", res.StatusCode)
 	}
 }
 
