@@ -132,6 +132,13 @@ func (a *Agent) appHealth(ctx context.Context, d *fsm.Deployment, all []inventor
 		c.Health = fsm.HealthHealthy
 		return c, true
 	}
+	// If the container exited or restarted during the check, the failure belongs to another run than the one in the list.
+	// Reporting the two together would make the leader order a needless restart.
+	if fresh, err := a.cfg.Apps.Containers.Containers(ctx, d.Project); err == nil {
+		if now := best(fresh, d.Project, d.ID, o.Name); now == nil || !now.Running || !now.Started.Equal(found.Started) {
+			return a.appHealth(ctx, d, fresh)
+		}
+	}
 	c.Reason = errs.ClipTo(a.maskedFor(ctx, d, failed.Error()), 500)
 	if up := time.Since(found.Started); isYoung(failed) || !found.Unhealthy && !hasEnded(failed) && up < d.Spec.Health.StartPeriod.Std() && !a.passed.within(d.ID, up) {
 		c.Health = fsm.HealthStarting

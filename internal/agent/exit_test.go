@@ -7,6 +7,7 @@ import (
 
 	"kontiki/errs"
 	"kontiki/fsm"
+	"kontiki/inventory"
 )
 
 // The engine restarts the container between two checks, so every check finds it running and refusing connections.
@@ -26,4 +27,19 @@ func TestACrashBetweenChecksIsReported(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestExitDuringAHealthCheckIsReportedAsAnExit(t *testing.T) {
+	onStage(t, nil, func(s *stage) {
+		s.run(1)
+		s.disk.set(func() {
+			s.disk.check = func(c *appContainer) error {
+				c.Running, c.State = false, "exited"
+				return errs.New(errs.Unhealthy, "connection reset")
+			}
+		})
+		if c := s.look(inventory.Query{}).Holdings[0].Container; c.State != "exited" {
+			t.Errorf("the container is reported as %+v", c)
+		}
+	})
 }

@@ -31,7 +31,7 @@ func (r Restarts) observe(c *inventory.Container) (next Restarts, byEngine int) 
 	run, last := runOf(c), r.Run
 	switch {
 	case last == fsm.ContainerRun{}:
-		return Restarts{max(r.Total, run.Restarts), run}, 0
+		return Restarts{max(r.Total, run.Restarts), run}, max(0, run.Restarts-r.Total)
 	case run == last || c.State == "missing" || c.State == "created":
 		return r, 0
 	case run.StartedAt != 0 && run.StartedAt < last.StartedAt:

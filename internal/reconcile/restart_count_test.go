@@ -18,7 +18,7 @@ func TestRestartsAreCountedOnce(t *testing.T) {
 		started               fsm.Time
 		engine, total, failed int
 	}{
-		{"first observation", "a", "running", 10, 1, 1, 0},
+		{"first observation", "a", "running", 10, 1, 1, 1},
 		{"no change", "a", "running", 10, 1, 1, 0},
 		{"crashed", "a", "restarting", 10, 2, 1, 0},
 		{"restarted by the engine", "a", "running", 20, 2, 2, 1},
