@@ -43,7 +43,9 @@ type PortConfig struct {
 	Authorize func(nodeID string) error
 	// Elsewhere, if not nil, returns additional addresses to try for a node, in case it has moved.
 	Elsewhere func(nodeID string) []string
-	Logger    *slog.Logger
+	// Wrap, if not nil, wraps the TCP listener, below TLS.
+	Wrap   func(net.Listener) net.Listener
+	Logger *slog.Logger
 }
 
 // Port is a node's cluster port: one mutual-TLS listener that uses ALPN to separate Raft from HTTP.
@@ -67,6 +69,9 @@ func NewPort(cfg PortConfig) (*Port, error) {
 	if err != nil {
 		return nil, errs.New(errs.Invalid, "listen for peers on %s: %w", cfg.Bind, err).WithField("cluster_addr").
 			WithHint("if another process uses the port, choose another one")
+	}
+	if cfg.Wrap != nil {
+		listener = cfg.Wrap(listener)
 	}
 	if cfg.Authorize == nil {
 		cfg.Authorize = func(string) error { return nil }

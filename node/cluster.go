@@ -11,6 +11,7 @@ import (
 	"kontiki/internal/base/disk"
 	"kontiki/internal/carotate"
 	"kontiki/internal/engine/teardown"
+	"kontiki/internal/ingress"
 	"kontiki/internal/member"
 	"kontiki/internal/member/readiness"
 	"kontiki/internal/member/statecheck"
@@ -73,7 +74,7 @@ func (n *Node) openCluster(ctx context.Context) (err error) {
 	n.gate = &member.Gate{State: n.fsm.State, Fenced: n.fence.Removed, Trusted: n.ca.Trusts,
 		CleanupLine: func(node string) string { return teardown.CleanupLine(n.identity.ClusterID, node) }}
 	n.port, err = cluster.NewPort(cluster.PortConfig{Bind: n.cfg.ClusterAddr, Advertise: addr, Bundle: n.bundle(),
-		Authorize: n.gate.Authorize, Elsewhere: n.addresses.Candidates, Logger: n.cfg.Logger})
+		Authorize: n.gate.Authorize, Elsewhere: n.addresses.Candidates, Wrap: ingress.Coalescing, Logger: n.cfg.Logger})
 	if err != nil {
 		return err
 	}

@@ -195,7 +195,7 @@ func (n *Node) openServers(servers engine.SiteServers) error {
 		JoinToken: func(secret string) string { return pki.FormatJoinToken(n.bundle().CA.Fingerprint(), secret) }}))
 	apiServer := n.serve("api", listen.TLSOrLoopback(n.apiListener, pki.APITLS(n.bundle)), n.api)
 	apiServer.ReadTimeout, apiServer.WriteTimeout = apiReadTimeout, apiWriteTimeout
-	n.serve("cluster", n.port.HTTP(), n.peerHandler(in))
+	n.serve("cluster", n.port.HTTP(), n.peerHandler(in)).ConnContext = ingress.ConnContext
 	store := sites.Store{Sites: n.local}
 	n.agent = agent.New(agent.Config{Node: n.ID(), Replica: n.fsm, Proposer: n.cluster, Blobs: n.blobs, Sites: store, SiteServers: servers,
 		Inspector: store, Prober: in.Prober(n.probeAddr()), Logs: n.logs, Apps: n.agentApps(), Hint: n.hints.Notify, Logger: n.cfg.Logger})

@@ -61,6 +61,9 @@ func (c *conn) release() error {
 	return err
 }
 
+// Coalescing returns a listener whose connections can coalesce writes. The server should use ConnContext.
+func Coalescing(l net.Listener) net.Listener { return joining{l} }
+
 // joining is a listener whose connections can coalesce writes.
 type joining struct{ net.Listener }
 

@@ -15,7 +15,7 @@ const headerWithin = 10 * time.Second
 // Listener wraps a listener for user traffic. It accepts an optional PROXY protocol header (version 1 or 2) from
 // trusted addresses only. The server should use ConnContext.
 func Listener(l net.Listener, trusted []netip.Prefix) net.Listener {
-	l = joining{l}
+	l = Coalescing(l)
 	if len(trusted) == 0 {
 		return l
 	}

@@ -160,7 +160,7 @@ func (g *Ingress) relay(w http.ResponseWriter, r *http.Request) {
 	out := r.WithContext(r.Context())
 	out.Header, out.Host = withoutOwn(r.Header), host
 	defer duplex(w, out)()
-	err := g.serveLocal(w, out, project, deployment)
+	err := g.serveLocal(coalesceWrites(w, r), out, project, deployment)
 	if slow := wasSlow(err); slow != nil { // a final response: the sender must not retry
 		w.Header().Set(HeaderRelease, deployment)
 		g.reject(w, r, slow)

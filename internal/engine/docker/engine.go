@@ -257,13 +257,13 @@ func engineFailed(action string, err error) error {
 // tracked returns the in-memory state of a part, creating it if necessary. It validates the project name, except for
 // pulls.
 func (e *Engine) tracked(p part) (*tracked, error) {
-	if err := fsm.CheckName("project", p.project); err != nil && p.role != rolePull {
-		return nil, err
-	}
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	t := e.parts[p]
 	if t == nil {
+		if err := fsm.CheckName("project", p.project); err != nil && p.role != rolePull {
+			return nil, err
+		}
 		t = &tracked{work: make(chan struct{}, 1), cached: endpointCache{turn: make(chan struct{}, 1)}}
 		maps.DeleteFunc(e.parts, func(_ part, t *tracked) bool { return t.absent() })
 		e.parts[p] = t

@@ -128,6 +128,12 @@ func (c *conn) Read(p []byte) (int, error) {
 	}
 }
 
+// remindAt makes reads time out at t, until Read restores the real deadline.
+func (c *conn) remindAt(t time.Time) {
+	c.reminder = time.Time{}
+	_ = c.SetReadDeadline(t) // on a closed connection, the next call fails too
+}
+
 // finish ends the request, and reports whether no cancellation can affect the next one.
 func (c *conn) finish() bool {
 	clean := c.unwatch == nil || c.unwatch()

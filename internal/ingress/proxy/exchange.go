@@ -10,6 +10,7 @@ import (
 	"maps"
 	"net/http"
 	"net/textproto"
+	"os"
 	"slices"
 	"strings"
 	"sync"
@@ -22,12 +23,16 @@ const maxResponseHeader = 10 << 20
 // exchange is one request on the fast path. It runs entirely in the request's goroutine, whereas http.Transport passes
 // each request through two more. Responses are parsed by net/http, as on the general path.
 type exchange struct {
-	w         http.ResponseWriter
-	conn      *conn
-	in        *bufio.Reader // reads from the exchange itself
-	received  int           // bytes read before the end of the header
-	inBody    bool          // whether the header has been read
-	unflushed bool          // whether w has output that the client has not received
+	w        http.ResponseWriter
+	conn     *conn
+	in       *bufio.Reader // reads from the exchange itself
+	received int           // bytes read before the end of the header
+	inBody   bool          // whether the header has been read
+
+	sized     bool   // whether the body has a known length
+	pending   []byte // body data that has not been written to w
+	unflushed bool   // whether there is output that the client has not received
+	lingering bool   // whether the connection's deadline is the time to flush
 }
 
 var exchanges = sync.Pool{New: func() any {
@@ -36,12 +41,10 @@ var exchanges = sync.Pool{New: func() any {
 	return x
 }}
 
-// Read implements io.Reader. It flushes the response before it waits for more, so a stream is never delayed, and a
-// response that arrives in one piece is sent in one piece.
+// Read implements io.Reader, for the response parser.
 func (x *exchange) Read(p []byte) (int, error) {
 	if x.inBody {
-		x.flush()
-		return x.conn.Read(p)
+		return x.readBody(p)
 	}
 	if x.received > maxResponseHeader {
 		return 0, errors.New("the response header is too large")
@@ -51,11 +54,44 @@ func (x *exchange) Read(p []byte) (int, error) {
 	return n, err
 }
 
-func (x *exchange) flush() {
-	if x.unflushed {
-		x.unflushed = false
-		_ = http.NewResponseController(x.w).Flush() // a broken connection also fails the next write
+// readBody flushes the response before it waits for more, so a stream is never delayed, and a response that arrives in
+// one piece is sent in one piece. The rest of a body of known length usually follows at once, so it gets flushInterval
+// to arrive.
+func (x *exchange) readBody(p []byte) (int, error) {
+	if x.unflushed && x.sized {
+		if !x.lingering {
+			x.lingering = true
+			x.conn.remindAt(time.Now().Add(flushInterval))
+		}
+		if n, err := x.conn.Conn.Read(p); n > 0 {
+			return n, nil // an error is returned again by the next call
+		} else if !errors.Is(err, os.ErrDeadlineExceeded) {
+			return 0, err
+		}
 	}
+	if err := x.flush(); err != nil {
+		return 0, err
+	}
+	return x.conn.Read(p)
+}
+
+// write passes the pending data to w.
+func (x *exchange) write() (err error) {
+	if len(x.pending) > 0 {
+		_, err = x.w.Write(x.pending)
+		x.pending = x.pending[len(x.pending):]
+	}
+	return err
+}
+
+func (x *exchange) flush() error {
+	if !x.unflushed {
+		return nil
+	}
+	x.unflushed, x.lingering = false, false
+	err := x.write()
+	_ = http.NewResponseController(x.w).Flush() // a broken connection also fails the next write
+	return err
 }
 
 // fast forwards a request whose header encodeHead has written to the start of a buffer.
@@ -169,23 +205,12 @@ func (x *exchange) copyResponse(res *http.Response, buf []byte) error {
 		h.Add("Trailer", strings.Join(slices.Collect(maps.Keys(res.Trailer)), ", "))
 	}
 	x.w.WriteHeader(res.StatusCode)
-	x.unflushed = true
-	for ended := false; !ended; {
-		n, err := res.Body.Read(buf)
-		if n > 0 {
-			if _, err := x.w.Write(buf[:n]); err != nil {
-				return err
-			}
-			x.unflushed = true
-		}
-		if ended = err == io.EOF; err != nil && !ended {
-			return err
-		}
+	if err := x.copyBody(res, buf); err != nil || len(res.Trailer) == 0 {
+		return err
 	}
-	if len(res.Trailer) == 0 {
-		return nil
+	if err := x.flush(); err != nil { // otherwise net/http would send a short body with Content-Length, and no trailers
+		return err
 	}
-	x.flush() // otherwise net/http would send a short body with Content-Length, and no trailers
 	prefix := ""
 	if len(res.Trailer) != announced {
 		prefix = http.TrailerPrefix
@@ -195,6 +220,26 @@ func (x *exchange) copyResponse(res *http.Response, buf []byte) error {
 		h[prefix+name] = append(slices.Clip(h[prefix+name]), values...)
 	}
 	return nil
+}
+
+// copyBody collects the body in buf, and writes it when buf is full or the body ends. Reading may also flush it.
+func (x *exchange) copyBody(res *http.Response, buf []byte) error {
+	x.sized, x.unflushed, x.pending = res.ContentLength >= 0, true, buf[:0]
+	for {
+		n, err := res.Body.Read(x.pending[len(x.pending):cap(x.pending)])
+		x.pending, x.unflushed = x.pending[:len(x.pending)+n], x.unflushed || n > 0
+		switch {
+		case err == io.EOF:
+			return x.write()
+		case err != nil:
+			return err
+		case len(x.pending) == cap(x.pending):
+			if err := x.write(); err != nil {
+				return err
+			}
+			x.pending = buf[:0]
+		}
+	}
 }
 
 // addHeaders adds the headers of src to dst, which takes over the value slices.

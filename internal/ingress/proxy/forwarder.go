@@ -19,7 +19,7 @@ import (
 	"kontiki/internal/base/halfopen"
 )
 
-// flushInterval applies to responses of known length on the general path, which may also be streams. Responses of
+// flushInterval applies to responses of known length, which may also be streams. Responses of
 // unknown length are flushed immediately.
 const flushInterval = 10 * time.Millisecond
 
