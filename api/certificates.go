@@ -25,10 +25,14 @@ type Certificate struct {
 	Hint   string `json:"hint,omitempty"`
 	// Order is the progress of the ACME order. It is omitted if there is none.
 	Order fsm.CertificateOrder `json:"order,omitzero"`
+	// Warning is set in the response to an upload if some clients will not trust the certificate.
+	Warning string `json:"warning,omitempty"`
 }
 
-// CertificateSet is the body of PUT /api/certificates/{name}.
+// CertificateSet is the body of PUT /api/certificates/{name}. Chain and Key are PEM text, or a base64-encoded PEM, DER,
+// P7B or PFX file.
 type CertificateSet struct {
-	Chain string `json:"chain"` // PEM certificate chain, starting with the host's certificate
-	Key   string `json:"key"`   // unencrypted private key in PEM format
+	Chain    string `json:"chain"`              // the host's certificate and its intermediates, in any order
+	Key      string `json:"key"`                // unencrypted private key; "" if Chain contains it
+	Password string `json:"password,omitempty"` // password of a PFX file
 }

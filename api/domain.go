@@ -6,13 +6,13 @@ import (
 	"kontiki/internal/base/input"
 )
 
-// CheckDomain is fsm.CheckDomain for user input. For an internationalised name, the hint suggests its Punycode form.
+// CheckDomain is fsm.CheckProjectDomain for user input. For an internationalised name, the hint suggests its Punycode form.
 func CheckDomain(domain string) error {
-	err := fsm.CheckDomain(domain)
+	err := fsm.CheckProjectDomain(domain)
 	if err == nil {
 		return nil
 	}
-	if ascii := input.Domain(domain); ascii != domain && fsm.CheckDomain(ascii) == nil {
+	if ascii := input.Domain(domain); ascii != domain && fsm.CheckProjectDomain(ascii) == nil {
 		return errs.From(err).WithHint("write it as %s", ascii)
 	}
 	return err

@@ -43,7 +43,7 @@ var SettingGroups = []SettingGroup{
 		{"acme_directory", "ACME directory URL of a CA other than Let's Encrypt"},
 		{"acme_ca", "root certificate (PEM) to trust when connecting to that ACME server"},
 		{"acme_credential", "acme credential, for CAs that require external account binding"},
-		{"dns_credential", "rfc2136 credential, used to get one wildcard certificate for base_domain"},
+		{"dns_credential", "cloudflare, route53 or rfc2136 credential, used to get wildcard certificates for base_domain and wildcard domains"},
 	}},
 	{"deployments", "Deployments", []Setting{
 		{"queue", "latest: a new deployment replaces the project's older queued ones; all: run every one"},

@@ -6,6 +6,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"kontiki/api"
+	"kontiki/internal/base/input"
 )
 
 type certificateRemoveCmd struct {
@@ -26,6 +27,7 @@ issued, the host is served with another matching certificate, or without HTTPS.`
 }
 
 func (k *certificateRemoveCmd) run(ctx context.Context, host string) error {
+	host = input.Domain(host)
 	c, err := k.app.client()
 	if err != nil {
 		return err

@@ -19,6 +19,8 @@ import (
 	"testing"
 	"time"
 
+	"software.sslmate.com/src/go-pkcs12"
+
 	"kontiki/api"
 	"kontiki/fsm"
 )
@@ -63,6 +65,19 @@ func TestHTTPSAgainstARunningNode(t *testing.T) {
 		t.Errorf("it prints:\n%s", messages)
 	}
 	l.run(ExitUsage, "certificate", "set", "www.example.org", "--cert-file", certFile)
+
+	pair, err := tls.X509KeyPair([]byte(cert), []byte(key))
+	if err != nil {
+		t.Fatal(err)
+	}
+	pfx, err := pkcs12.Modern2023.Encode(pair.PrivateKey, pair.Leaf, nil, "secret")
+	if err != nil {
+		t.Fatal(err)
+	}
+	pfxFile := writeFile(t, "shop.pfx", string(pfx))
+	l.run(ExitUsage, "certificate", "set", "shop.example.org", "--cert-file", pfxFile)
+	l.run(ExitFailed, "certificate", "set", "shop.example.org", "--cert-file", pfxFile, "--password-file", writeFile(t, "wrong", "guess"))
+	l.run(ExitOK, "certificate", "set", "shop.example.org", "--cert-file", pfxFile, "--password-file", writeFile(t, "password", "secret\r\n"))
 
 	t.Run("maintenance", func(t *testing.T) { maintenance(t, live{t, env}) })
 	t.Run("settings", func(t *testing.T) { checkHTTPSSettings(t, live{t, env}, certFile) })

@@ -29,19 +29,21 @@ type credentialSetCmd struct {
 func newCredentialSet(a *app) *cobra.Command {
 	k := &credentialSetCmd{app: a}
 	c := &cobra.Command{
-		Use: "set <name> --kind <kind> --host <host>", Short: "Create or replace a credential", Args: cobra.ExactArgs(1),
+		Use: "set <name> --kind <kind> [--host <host>]", Short: "Create or replace a credential", Args: cobra.ExactArgs(1),
 		Long: `Stores a credential: a password or token for a registry or an HTTPS git server, or an SSH deploy key. It is stored encrypted, sent only to
 the server in --host, and never shown again. Anyone who can deploy a project can use that project's credentials; use --project to restrict
 it to specific projects.
 
-Two kinds are used for certificates. Their keys sign requests and are never sent:
+These kinds are used for certificates:
 
-  acme     external account binding, for CAs that require an account:
-           --username is the key ID, the secret is the HMAC key in base64url,
-           --host is the host of the CA's directory URL
-  rfc2136  a TSIG key for the DNS server of the base domain:
-           --username is the key name, prefixed with "<algorithm>:" unless that is
-           hmac-sha256, the secret is the key in base64, --host is the DNS server
+  acme        external account binding, for CAs that require an account:
+              --username is the key ID, the secret is the HMAC key in base64url,
+              --host is the host of the CA's directory URL
+  cloudflare  an API token with Zone:Read and DNS:Edit; omit --host
+  route53     an AWS access key: --username is the access key ID; omit --host
+  rfc2136     a TSIG key for a DNS server with dynamic updates:
+              --username is the key name, prefixed with "<algorithm>:" unless that is
+              hmac-sha256, the secret is the key in base64, --host is the DNS server
 
 The kind smtp is the username and password for the server in the mail_server setting.
 
@@ -54,11 +56,12 @@ machine could see it.`,
   kontiki credential set code --kind ssh --host git.example.org --secret-file id_ed25519 --known-hosts hosts
   kontiki credential set ca --kind acme --host acme.example.org --username kid-1 --secret-file hmac
   kontiki credential set mail --kind smtp --host mail.example.org --username kontiki --secret-file password
+  kontiki credential set dns --kind cloudflare --secret-file token
   kontiki credential set dns --kind rfc2136 --host ns1.example.org:53 --username kontiki. --secret-file tsig`,
 		RunE: func(c *cobra.Command, args []string) error { return k.run(c.Context(), args[0]) },
 	}
 	f := c.Flags()
-	f.StringVar((*string)(&k.in.Kind), "kind", "", "registry, git, ssh, acme, rfc2136, smtp or s3")
+	f.StringVar((*string)(&k.in.Kind), "kind", "", "registry, git, ssh, acme, rfc2136, cloudflare, route53, smtp or s3")
 	f.StringVar(&k.in.Server, "host", "", "the only server that receives the secret, as host or host:port")
 	f.StringVar(&k.in.Username, "username", "", "username on that server")
 	f.StringVar(&k.secretFile, "secret-file", "", "`file` with the password, token or private key, - for standard input")
@@ -68,7 +71,7 @@ machine could see it.`,
 }
 
 func (k *credentialSetCmd) run(ctx context.Context, name string) error {
-	if k.in.Kind == "" || k.in.Server == "" {
+	if k.in.Kind == "" || k.in.Server == "" && k.in.Kind.FixedServer() == "" {
 		return usage("kontiki credential set "+name+" --kind registry --host registry.example.org", "--kind and --host are required")
 	}
 	if k.knownHosts != "" {
@@ -96,7 +99,7 @@ func (k *credentialSetCmd) run(ctx context.Context, name string) error {
 	switch created.Kind {
 	case fsm.CredentialACME:
 		next = "kontiki settings set acme_credential=" + created.Name
-	case fsm.CredentialRFC2136:
+	case fsm.CredentialRFC2136, fsm.CredentialCloudflare, fsm.CredentialRoute53:
 		next = "kontiki settings set dns_credential=" + created.Name
 	case fsm.CredentialSMTP:
 		next = "kontiki settings set mail_credential=" + created.Name
@@ -156,7 +159,7 @@ func (k *credentialRemoveCmd) run(ctx context.Context, name string) error {
 		return err
 	}
 	what := "deployments"
-	if o.Kind == fsm.CredentialACME || o.Kind == fsm.CredentialRFC2136 {
+	if o.Kind == fsm.CredentialACME || o.Kind.ForDNS() {
 		what = "certificate requests"
 	} else if o.Kind == fsm.CredentialSMTP {
 		what = "emails"

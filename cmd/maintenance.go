@@ -130,7 +130,7 @@ func projectLink(ctx context.Context, c *client.Client, name string) (*url.URL, 
 	}
 	own := name + "." + settings.BaseDomain
 	for _, host := range append([]string{own}, p.Domains...) {
-		if o, err := c.Certificate(ctx, host); err == nil && o.From != api.CertificateNone {
+		if o, err := c.Certificate(ctx, host); err == nil && o.From != api.CertificateNone && !fsm.IsWildcard(host) {
 			return secureURL(host, settings), nil
 		}
 	}

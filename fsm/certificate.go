@@ -23,6 +23,7 @@ type Certificate struct {
 	Key       Sealed           `json:"-" cbor:"key,omitzero"`
 	Hosts     []string         `json:"hosts,omitempty"` // the names that the leaf is valid for, including wildcards
 	Issuer    string           `json:"issuer,omitempty"`
+	Directory string           `json:"directory,omitempty"` // ACME directory of the issuing CA, recorded from Level8 on
 	NotBefore Time             `json:"not_before,omitzero"`
 	NotAfter  Time             `json:"not_after,omitzero"`
 	Order     CertificateOrder `json:"order,omitzero"`
@@ -147,8 +148,17 @@ func (s *State) HasOwnCertificate(host string) bool {
 	return false
 }
 
-// ProjectOfHost returns the project that has host as a custom domain or as an on-demand TLS host, or nil.
+// ProjectOfHost returns the project that has host as a custom domain, as an on-demand TLS host or, failing those, under a
+// wildcard domain. It returns nil if there is none.
 func (s *State) ProjectOfHost(host string) *Project {
+	if p := s.ProjectOfExactHost(host); p != nil {
+		return p
+	}
+	return s.wildcardOwner(host)
+}
+
+// ProjectOfExactHost is like ProjectOfHost, but does not expand wildcard domains.
+func (s *State) ProjectOfExactHost(host string) *Project {
 	if p := s.ProjectByDomain(host); p != nil {
 		return p
 	}
@@ -183,13 +193,14 @@ func hostKeys(c *Certificate) [][]byte {
 
 // WantedCertificate is a name for which the cluster needs a certificate.
 type WantedCertificate struct {
-	Name    string // a host, or *.<base domain>
+	Name    string // a host, or *.<domain>
 	Project string // the project that owns the host; "" for the cluster's own hosts
 }
 
 // WantedCertificates iterates over the distinct names that need a certificate, including names that already have one:
 // the custom domains and on-demand TLS hosts of projects that use HTTPS, the hosts under the base domain, and the API
-// domain. No certificate is ordered until acme_email is set.
+// domain. Wildcards require dns_credential. The wildcard of the base domain replaces the hosts under it, except while
+// its orders fail. No certificate is ordered until acme_email is set.
 func (s *State) WantedCertificates() func(yield func(WantedCertificate) bool) {
 	settings := s.Settings()
 	wanted := func(host string) bool { return len(host) <= maxDomain && CertifiableHost(host) }
@@ -202,15 +213,17 @@ func (s *State) WantedCertificates() func(yield func(WantedCertificate) bool) {
 		if wildcard && wanted(settings.BaseDomain) && !yield(WantedCertificate{Name: "*." + settings.BaseDomain}) {
 			return
 		}
+		base := s.Certificate("*." + settings.BaseDomain)
+		perHost := !wildcard || base != nil && base.Order.Failures > 0
 		for p := range s.Projects("") {
 			if !s.overHTTPS(p) {
 				continue
 			}
-			if host := p.Name + "." + settings.BaseDomain; !wildcard && served(host) && !yield(WantedCertificate{host, p.Name}) {
+			if host := p.Name + "." + settings.BaseDomain; perHost && served(host) && !yield(WantedCertificate{host, p.Name}) {
 				return
 			}
 			for _, host := range p.Domains {
-				if served(host) && s.PassthroughOwner(host) == nil && !yield(WantedCertificate{host, p.Name}) {
+				if served(host) && (wildcard || !IsWildcard(host)) && s.PassthroughOwner(host) == nil && !yield(WantedCertificate{host, p.Name}) {
 					return
 				}
 			}

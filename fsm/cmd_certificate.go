@@ -44,8 +44,10 @@ type CertificateReport struct {
 	Name    string  `cbor:"name"`
 	Attempt uint64  `cbor:"attempt"`
 	Issued  *Issued `cbor:"issued,omitempty"`
-	Message string  `cbor:"message,omitempty"`
-	Hint    string  `cbor:"hint,omitempty"`
+	// Directory is the ACME directory of the CA that issued the certificate.
+	Directory string `cbor:"directory,omitempty" level:"8"`
+	Message   string `cbor:"message,omitempty"`
+	Hint      string `cbor:"hint,omitempty"`
 	// Refused means that the CA rejected the order.
 	Refused bool `cbor:"refused,omitempty"`
 	// RetryAfter is the delay before the next attempt for this certificate. PauseAll is how long the CA accepts no
@@ -219,7 +221,7 @@ func applyCertificateReport(t *tx, _ Command, b CertificateReport) (any, error) 
 	if err != nil {
 		return nil, err
 	}
-	if b.RetryAfter < 0 || b.RetryAfter > maxRetry || b.PauseAll < 0 || b.PauseAll > maxRetry || len(b.Message)+len(b.Hint) > maxOrderText {
+	if b.RetryAfter < 0 || b.RetryAfter > maxRetry || b.PauseAll < 0 || b.PauseAll > maxRetry || len(b.Message)+len(b.Hint) > maxOrderText || len(b.Directory) > maxPath || !Printable(b.Directory) {
 		return nil, errs.New(errs.BadCommand, "the certificate order report for %s is invalid", b.Name)
 	}
 	done := CertificateOrder{Attempt: b.Attempt}
@@ -228,6 +230,7 @@ func applyCertificateReport(t *tx, _ Command, b CertificateReport) (any, error) 
 			return nil, err
 		}
 		b.Issued.into(c)
+		c.Directory = b.Directory
 	} else {
 		done.At, done.Failures, done.Refusals = t.now, c.Order.Failures+1, c.Order.Refusals
 		done.Message, done.Hint, done.Retry = b.Message, b.Hint, t.now+Time(b.RetryAfter)
@@ -259,7 +262,7 @@ func applyCertificateSet(t *tx, _ Command, b CertificateSet) (any, error) {
 		}
 	}
 	b.Issued.into(c)
-	c.ClusterWide, c.Projects = b.ClusterWide, b.Projects
+	c.ClusterWide, c.Projects, c.Directory = b.ClusterWide, b.Projects, ""
 	c.Own, c.Order = true, CertificateOrder{Attempt: c.Order.Attempt}
 	put(t, tableCertificates, c, &c.Indexes)
 	return nil, nil
@@ -296,7 +299,7 @@ func applyCertificateVouch(t *tx, _ Command, b CertificateVouch) (any, error) {
 		return nil, errs.New(errs.Exists, "%s is reserved for the cluster", b.Host)
 	}
 	if t.level() >= Level8 {
-		if err := cmp.Or(s.checkReserved(b.Project, b.Host), s.CheckDomainClaim(b.Project, b.Host)); err != nil {
+		if err := cmp.Or(s.checkReserved(b.Project, b.Host), s.CheckDomainClaim(b.Project, b.Host), s.checkWildcardClaim(b.Project, b.Host)); err != nil {
 			return nil, err
 		}
 	}
@@ -332,6 +335,31 @@ func (t *tx) releaseCustomers(project string) {
 		if c.Project == project {
 			next := *c
 			next.Project, next.UpdatedAt = "", t.now
+			put(t, tableCertificates, &next, &next.Indexes)
+		}
+	}
+}
+
+// switchCA prepares the certificates for a change from the ACME directory former to another. It records where the
+// certificates issued below Level8 came from, and ends the retry delays, which applied to the former CA.
+func (t *tx) switchCA(former string) {
+	for _, c := range collect(t.state().Certificates()) {
+		next := *c
+		if next.Order.Retry = min(c.Order.Retry, c.Order.At); c.Issued() && !c.Own && c.Directory == "" {
+			next.Directory = former
+		}
+		if next.Order.Retry != c.Order.Retry || next.Directory != c.Directory {
+			put(t, tableCertificates, &next, &next.Indexes)
+		}
+	}
+}
+
+// retryWildcards ends the retry delays of wildcard certificates, after a change of the DNS credential.
+func (t *tx) retryWildcards() {
+	for _, c := range collect(t.state().Certificates()) {
+		if IsWildcard(c.Name) && c.Order.Retry > c.Order.At {
+			next := *c
+			next.Order.Retry = c.Order.At
 			put(t, tableCertificates, &next, &next.Indexes)
 		}
 	}

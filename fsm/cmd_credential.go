@@ -57,6 +57,8 @@ func (b CredentialSet) Needs() Level {
 		return Level6
 	case CredentialS3:
 		return Level7
+	case CredentialCloudflare, CredentialRoute53:
+		return Level8
 	}
 	return 0
 }
@@ -143,6 +145,9 @@ func applyCredentialSet(t *tx, _ Command, b CredentialSet) (any, error) {
 	settings := t.state().Settings().BackupSettings
 	service := t.state().backupService(settings)
 	put(t, tableCredentials, c, &c.Indexes)
+	if t.level() >= Level8 && b.Name == t.state().Settings().DNSCredential {
+		t.retryWildcards()
+	}
 	if t.state().backupService(settings) != service {
 		next := *t.state().Cluster()
 		next.reschedule(settings, settings, true, t.now)

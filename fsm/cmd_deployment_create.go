@@ -40,7 +40,9 @@ type DeploymentCreate struct {
 func (DeploymentCreate) Kind() Kind { return "deployment.create" }
 
 // Needs implements Demanding.
-func (b DeploymentCreate) Needs() Level { return levelOfEnv(b.Spec.Env) }
+func (b DeploymentCreate) Needs() Level {
+	return max(levelOfEnv(b.Spec.Env), levelOfDomains(b.Spec.Domains))
+}
 
 // DeploymentCreated is the result of DeploymentCreate.
 type DeploymentCreated struct {

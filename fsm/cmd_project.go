@@ -14,6 +14,9 @@ type ProjectCreate struct {
 	Metadata map[string]string `cbor:"metadata,omitempty"`
 }
 
+// Needs implements Demanding.
+func (b ProjectCreate) Needs() Level { return levelOfDomains(b.Domains) }
+
 // Kind implements Body.
 func (ProjectCreate) Kind() Kind { return "project.create" }
 
@@ -23,6 +26,14 @@ type ProjectUpdate struct {
 	Name     string            `cbor:"name"`
 	Domains  *[]string         `cbor:"domains,omitempty"`
 	Metadata map[string]string `cbor:"metadata,omitempty"`
+}
+
+// Needs implements Demanding.
+func (b ProjectUpdate) Needs() Level {
+	if b.Domains == nil {
+		return 0
+	}
+	return levelOfDomains(*b.Domains)
 }
 
 // Kind implements Body.
@@ -77,7 +88,7 @@ func (t *tx) domains(project string, in []string) ([]string, error) {
 	}
 	base := s.Settings().BaseDomain
 	for _, d := range out {
-		if err := CheckDomain(d); err != nil {
+		if err := checkProjectDomain(d, t.level()); err != nil {
 			return nil, err
 		}
 		if d == base || strings.HasSuffix(d, "."+base) {

@@ -43,6 +43,12 @@ func applySettingsPut(t *tx, _ Command, b SettingsPut) (any, error) {
 	if now := b.Settings; now.ACMEDirectory != old.Settings.ACMEDirectory || now.ACMEEmail != old.Settings.ACMEEmail || now.ACMECredential != old.Settings.ACMECredential {
 		c.ACMEPause = nil // the pause applied to a different account or CA
 	}
+	if former := old.Settings.DirectoryURL(); t.level() >= Level8 && b.Settings.DirectoryURL() != former {
+		t.switchCA(former)
+	}
+	if t.level() >= Level8 && b.Settings.DNSCredential != old.Settings.DNSCredential {
+		t.retryWildcards()
+	}
 	was, now := old.Settings.BackupSettings, b.Settings.BackupSettings
 	c.reschedule(was, now, t.state().backupService(was) != t.state().backupService(now), t.now)
 	c.Settings = b.Settings

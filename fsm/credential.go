@@ -19,7 +19,28 @@ const (
 	// CredentialS3 is a key for an S3-compatible store. The user name is the access key and the secret is the secret
 	// key.
 	CredentialS3 CredentialKind = "s3"
+	// CredentialCloudflare is a Cloudflare API token for DNS-01 challenges. It has no user name.
+	CredentialCloudflare CredentialKind = "cloudflare"
+	// CredentialRoute53 is an AWS key for DNS-01 challenges in Route 53. The user name is the access key ID and the secret
+	// is the secret access key.
+	CredentialRoute53 CredentialKind = "route53"
 )
+
+// ForDNS reports whether the setting dns_credential accepts this kind.
+func (k CredentialKind) ForDNS() bool {
+	return k == CredentialRFC2136 || k == CredentialCloudflare || k == CredentialRoute53
+}
+
+// FixedServer returns the only server that this kind is for, or "" if the user chooses the server.
+func (k CredentialKind) FixedServer() string {
+	switch k {
+	case CredentialCloudflare:
+		return "api.cloudflare.com"
+	case CredentialRoute53:
+		return "route53.amazonaws.com"
+	}
+	return ""
+}
 
 // Credential authenticates Kontiki to an external server, such as a registry or a git server.
 type Credential struct {

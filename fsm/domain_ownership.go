@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"cmp"
 	"net"
 	"slices"
 	"strings"
@@ -47,15 +48,26 @@ func isIPv4(host string) bool {
 }
 
 // HostOwner returns the name of the project that host belongs to, or "" if there is none. A project owns its domains, its
-// on-demand TLS hosts, and its default and deployment hosts below the current or a former base domain. It never owns
-// api_domain.
+// on-demand TLS hosts, its default and deployment hosts below the current or a former base domain, and the remaining hosts
+// under its wildcard domains. It never owns api_domain.
 func (s *State) HostOwner(host string) string {
+	if owner := s.exactOwner(host); owner != "" {
+		return owner
+	}
+	if p := s.wildcardOwner(host); p != nil {
+		return p.Name
+	}
+	return ""
+}
+
+// exactOwner is like HostOwner, but does not expand wildcard domains.
+func (s *State) exactOwner(host string) string {
 	if host == s.Settings().APIDomain {
 		return ""
 	}
 	p := s.projectBelow(host, s.Settings().BaseDomain)
 	if p == nil {
-		p = s.ProjectOfHost(host)
+		p = s.ProjectOfExactHost(host)
 	}
 	if former := s.FormerBase(host); p == nil && former != "" {
 		p = s.projectBelow(host, former)
@@ -79,8 +91,9 @@ func (s *State) projectBelow(host, base string) *Project {
 }
 
 // CheckDomainClaim returns an error if domain belongs to a project other than the given one. Apply enforces it from Level8 on.
+// Another project's wildcard domain is no conflict here, because a cluster deployer may override it.
 func (s *State) CheckDomainClaim(project, domain string) error {
-	if owner := s.HostOwner(domain); owner != "" && owner != project {
+	if owner := s.exactOwner(domain); owner != "" && owner != project {
 		return errs.New(errs.Exists, "%s belongs to another project", clip(domain)).WithField("domains").
 			WithHint("use another domain, or ask a cluster operator, who can find its owner with: kontiki certificates")
 	}
@@ -92,7 +105,7 @@ func (s *State) CheckDomainClaim(project, domain string) error {
 func (s *State) CheckNewDomains(project string, domains []string, clusterWide bool) error {
 	for _, domain := range domains {
 		if !clusterWide {
-			if err := s.checkReserved(project, domain); err != nil {
+			if err := cmp.Or(s.checkReserved(project, domain), s.checkWildcardClaim(project, domain)); err != nil {
 				return err
 			}
 		}

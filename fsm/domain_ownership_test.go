@@ -28,7 +28,7 @@ func TestReservedHostsCannotBeClaimed(t *testing.T) {
 		}
 		m.refuse(errs.Exists, CertificateVouch{Host: host, Project: "shop"})
 	}
-	for _, host := range []string{"localhost", "*.example.org", "NODE1.example.org", "node1.example.org.", "node1.example.org:7400", "::1", "[::1]", "2130706433"} {
+	for _, host := range []string{"localhost", "*.org", "NODE1.example.org", "node1.example.org.", "node1.example.org:7400", "::1", "[::1]", "2130706433"} {
 		m.refuse(errs.Invalid, ProjectUpdate{Name: "shop", Domains: &[]string{host}})
 	}
 	m.ok(ProjectUpdate{Name: "shop", Domains: &[]string{"example.org", "www.node1.example.org", "10.0.0.1.example.org", "shop.localhost"}})

@@ -115,7 +115,7 @@ func needs(body Body) Level {
 // Needs returns the lowest level that accepts the spec, or 0 for any. A node checks it before reporting a spec that it
 // read from a project file.
 func (s Spec) Needs() Level {
-	level := levelOfEnv(s.Env)
+	level := max(levelOfEnv(s.Env), levelOfDomains(s.Domains))
 	visit(reflect.ValueOf(s), func(field reflect.Value, of Level) {
 		if !field.IsZero() {
 			level = max(level, of)

@@ -115,7 +115,7 @@ func (s Service) checkRoutes(routed map[Route]string) error {
 		switch {
 		case s.OneShot:
 			return invalid("routes", "a one-shot service cannot have a route").WithHint("remove the route")
-		case r.Host != "" && CheckDomain(r.Host) != nil:
+		case r.Host != "" && CheckProjectDomain(r.Host) != nil:
 			return invalid("routes", "%q is not a valid host name", clip(r.Host)).WithHint("use a lower-case name such as api.example.org")
 		case r.Path != "" && (r.Path[0] != '/' || r.Path == "/" || path.Clean(r.Path) != r.Path || len(r.Path) > maxPath || !Printable(r.Path)):
 			return invalid("routes", "%q is not a valid path prefix", clip(r.Path)).WithHint("use a path such as /api, or none to match all paths")

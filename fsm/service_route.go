@@ -17,15 +17,26 @@ type ServiceRoute struct {
 func (d *Deployment) RoutesFor(host string) (out []ServiceRoute) {
 	for _, m := range d.Members {
 		for _, r := range m.Routes {
-			if r.Host == "" || r.Host == host {
+			if r.Host == "" || r.Host == host || r.Host == WildcardFor(host) {
 				out = append(out, ServiceRoute{r, m.Children()})
 			}
 		}
 	}
 	slices.SortStableFunc(out, func(a, b ServiceRoute) int {
-		return cmp.Or(cmp.Compare(len(b.Host), len(a.Host)), cmp.Compare(len(b.Path), len(a.Path)))
+		return cmp.Or(cmp.Compare(specificity(b.Host), specificity(a.Host)), cmp.Compare(len(b.Path), len(a.Path)))
 	})
 	return out
+}
+
+// specificity ranks a route's host: a name takes precedence over a wildcard, and a wildcard over no host.
+func specificity(host string) int {
+	switch {
+	case host == "":
+		return 0
+	case IsWildcard(host):
+		return 1
+	}
+	return 2
 }
 
 // MatchesPath reports whether a decoded request path is below the route's prefix, both as it was sent and with its dot

@@ -9,7 +9,7 @@ import (
 // checkOwnHosts rejects settings that would make a project's host one of the cluster's own hosts.
 func (s *State) checkOwnHosts(now, old Settings) error {
 	if now.APIDomain != "" && now.APIDomain != old.APIDomain {
-		if p := s.ProjectOfHost(now.APIDomain); p != nil {
+		if p := s.ProjectOfExactHost(now.APIDomain); p != nil {
 			return errs.New(errs.Exists, "%s is already routed to project %q", now.APIDomain, p.Name).WithField("api_domain").
 				WithHint("choose another host, or remove it from that project first: kontiki projects domains %s", p.Name)
 		}

@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"cmp"
 	"net"
 	"net/netip"
 	"slices"
@@ -14,8 +15,8 @@ type HTTPSSettings struct {
 	ACMEDirectory  string `json:"acme_directory,omitempty" level:"5"`  // ACME directory URL; "" for Let's Encrypt
 	ACMECA         string `json:"acme_ca,omitempty" level:"5"`         // PEM roots to trust for that server, in addition to the system's
 	ACMECredential string `json:"acme_credential,omitempty" level:"5"` // name of the credential for external account binding
-	// DNSCredential is the name of the credential for the base domain's DNS server. It enables one wildcard certificate
-	// for *.<base domain>.
+	// DNSCredential is the name of the credential for the DNS provider. It enables wildcard certificates for
+	// *.<base domain> and for the projects' wildcard domains.
 	DNSCredential string `json:"dns_credential,omitempty" level:"5"`
 	// Resolver is the host:port of the DNS server used to check domains; "" for each machine's own resolver.
 	Resolver string `json:"resolver,omitempty" level:"5"`
@@ -29,6 +30,11 @@ type HTTPSSettings struct {
 	HTTPSPort int `json:"https_port,omitempty" level:"5"`
 }
 
+// DirectoryURL returns the ACME directory in effect.
+func (s HTTPSSettings) DirectoryURL() string {
+	return cmp.Or(s.ACMEDirectory, "https://acme-v02.api.letsencrypt.org/directory")
+}
+
 func (s HTTPSSettings) validate(base string, bad func(field, hint string) error) error {
 	switch {
 	case s.ACMEEmail != "" && !mailAddress(s.ACMEEmail):
@@ -40,7 +46,7 @@ func (s HTTPSSettings) validate(base string, bad func(field, hint string) error)
 	case s.ACMECredential != "" && CheckName("credential", s.ACMECredential) != nil:
 		return bad("acme_credential", "use the name of an acme credential")
 	case s.DNSCredential != "" && CheckName("credential", s.DNSCredential) != nil:
-		return bad("dns_credential", "use the name of an rfc2136 credential")
+		return bad("dns_credential", "use the name of a cloudflare, route53 or rfc2136 credential")
 	case s.Resolver != "" && !hostPort(s.Resolver):
 		return bad("resolver", "use the host:port of a DNS server, such as 10.0.0.53:53")
 	case len(s.PublicAddresses) > 100 || slices.ContainsFunc(s.PublicAddresses, func(a string) bool { _, err := netip.ParseAddr(a); return err != nil && CheckDomain(a) != nil }):

@@ -94,7 +94,7 @@ func (s Spec) Validate() error { return s.validateAt(LevelNewest) }
 // validateAt is like Validate, with the rules of the given level.
 func (s Spec) validateAt(level Level) error {
 	for _, check := range []func() error{s.validateRun, s.Health.validate, s.Container.validate, s.Build.validate, s.Edge.validate, s.validateRelease, s.validateCompose, s.Network.Validate, s.Compose.validate,
-		func() error { return s.validateEnv(level) }, func() error { return checkDomains(s.Domains) }, func() error { return s.Container.checkMemory(level) }} {
+		func() error { return s.validateEnv(level) }, func() error { return checkDomains(s.Domains, level) }, func() error { return s.Container.checkMemory(level) }} {
 		if err := check(); err != nil {
 			return err
 		}
@@ -327,12 +327,12 @@ func (v Sealed) check(field, name string) error {
 	return nil
 }
 
-func checkDomains(domains []string) error {
+func checkDomains(domains []string, level Level) error {
 	if len(domains) > 100 {
 		return invalid("domains", "too many domains for one project: %d", len(domains)).WithHint("the limit is 100")
 	}
 	for _, d := range domains {
-		if err := CheckDomain(d); err != nil {
+		if err := checkProjectDomain(d, level); err != nil {
 			return err
 		}
 	}

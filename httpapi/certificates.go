@@ -8,6 +8,7 @@ import (
 	"kontiki/api"
 	"kontiki/errs"
 	"kontiki/fsm"
+	"kontiki/internal/base/input"
 	"kontiki/internal/monitor"
 )
 
@@ -34,18 +35,22 @@ func (s *server) getCertificate(c *call) error {
 	if err != nil {
 		return err
 	}
-	return currentCertificate(c, state, c.Param("name"))
+	o, err := currentCertificate(c, state, input.Domain(c.Param("name")))
+	if err != nil {
+		return err
+	}
+	return c.reply(http.StatusOK, o)
 }
 
-// currentCertificate responds with the certificate that is served for host.
-func currentCertificate(c *call, state *fsm.State, host string) error {
+// currentCertificate returns the certificate that is served for host.
+func currentCertificate(c *call, state *fsm.State, host string) (api.Certificate, error) {
 	for o := range monitor.CertificatesFrom(state, host, fsm.Now()) {
 		if o.Host != host || !c.canView(o.Project) {
 			break
 		}
-		return c.reply(http.StatusOK, o)
+		return o, nil
 	}
-	return noHost(host)
+	return api.Certificate{}, noHost(host)
 }
 
 func noHost(host string) error {
@@ -59,7 +64,7 @@ func (s *server) putCertificate(c *call) error {
 	if err := c.decodeJSON(&in); err != nil {
 		return err
 	}
-	name := c.Param("name")
+	name := input.Domain(c.Param("name"))
 	if err := fsm.CheckCertificateName(name); err != nil {
 		return err
 	}
@@ -70,11 +75,11 @@ func (s *server) putCertificate(c *call) error {
 	if err != nil { // the system has no CA bundle
 		roots = x509.NewCertPool()
 	}
-	made, key, err := checkCertificate(name, in, roots, time.Now())
+	checked, err := checkCertificate(name, in, roots, time.Now())
 	if err != nil {
 		return err
 	}
-	set := fsm.CertificateSet{Name: name, Issued: made}
+	set := fsm.CertificateSet{Name: name, Issued: checked.Issued}
 	if err := c.scopeCertificate(s.Replica.State(), &set); err != nil {
 		return err
 	}
@@ -82,20 +87,26 @@ func (s *server) putCertificate(c *call) error {
 	if err != nil {
 		return err
 	}
-	if set.Issued.Key, err = secrets.SealSecret(c.Request.Context(), "certificate/"+name, key); err != nil {
+	if set.Issued.Key, err = secrets.SealSecret(c.Request.Context(), "certificate/"+name, checked.PrivateKey); err != nil {
 		return err
 	}
 	if _, err := s.propose(c, set, confidential{c.doc}); err != nil {
 		return err
 	}
-	return currentCertificate(c, s.Replica.State(), name)
+	stored, err := currentCertificate(c, s.Replica.State(), name)
+	if err != nil {
+		return err
+	}
+	stored.Warning = checked.Warning
+	return c.reply(http.StatusOK, stored)
 }
 
 func (s *server) deleteCertificate(c *call) error {
-	if err := s.mayCertificate(c, c.Param("name")); err != nil {
+	name := input.Domain(c.Param("name"))
+	if err := s.mayCertificate(c, name); err != nil {
 		return err
 	}
-	if _, err := s.propose(c, fsm.CertificateRemove{Name: c.Param("name")}, nil); err != nil {
+	if _, err := s.propose(c, fsm.CertificateRemove{Name: name}, nil); err != nil {
 		return err
 	}
 	return c.empty()

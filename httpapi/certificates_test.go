@@ -99,6 +99,9 @@ func TestCertificatesAreCheckedAsBrowsersWill(t *testing.T) {
 	forClients := between.issue(t, "", func(c *x509.Certificate) {
 		c.DNSNames, c.ExtKeyUsage = []string{"shop.example.org"}, []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth}
 	})
+	public := between.issue(t, "", func(c *x509.Certificate) {
+		c.DNSNames, c.ExtraExtensions = []string{"shop.example.org"}, []pkix.Extension{{Id: []int{1, 3, 6, 1, 4, 1, 11129, 2, 4, 2}, Value: []byte{4, 0}}}
+	})
 	nameless := between.issue(t, "shop.example.org", nil)
 	for _, tt := range []struct {
 		name, host string
@@ -115,10 +118,9 @@ func TestCertificatesAreCheckedAsBrowsersWill(t *testing.T) {
 		{"signed by itself", "shop.example.org", chainOf(alone), alone.keyText(t), known, "", ""},
 		{"on a node that knows no authority", "shop.example.org", chainOf(leaf, between), leaf.keyText(t), none, "", ""},
 		{"both in one file", "shop.example.org", leaf.keyText(t) + chainOf(leaf, between), chainOf(leaf) + leaf.keyText(t), known, "", ""},
-		{"in the wrong order", "shop.example.org", chainOf(between, leaf), leaf.keyText(t), known, "chain", "wrong order: the certificate for shop.example.org is at position 2"},
-		{"with the root before the intermediate", "shop.example.org", chainOf(leaf, root, between), leaf.keyText(t), known, "chain", "wrong order: Test Root follows shop.example.org"},
-		{"without its intermediate", "shop.example.org", chainOf(leaf), leaf.keyText(t), known, "chain", "an intermediate certificate is missing: shop.example.org was issued by Test R1"},
+		{"from a public CA without its intermediate", "shop.example.org", chainOf(public), public.keyText(t), known, "chain", "an intermediate certificate is missing: shop.example.org was issued by Test R1"},
 		{"with a gap", "shop.example.org", chainOf(leaf, root), leaf.keyText(t), known, "chain", "has a gap: shop.example.org was issued by Test R1"},
+		{"only the CA bundle", "shop.example.org", chainOf(between, root), leaf.keyText(t), known, "chain", "only CA certificates"},
 		{"for another host", "www.example.com", chainOf(leaf, between), leaf.keyText(t), known, "chain", "for shop.example.org, *.Example.org, not for www.example.com"},
 		{"for no host", "shop.example.org", chainOf(nameless, between), nameless.keyText(t), known, "chain", "subjectAltName"},
 		{"ended", "shop.example.org", chainOf(ended, between), ended.keyText(t), known, "chain", "expired on 20"},
@@ -131,12 +133,12 @@ func TestCertificatesAreCheckedAsBrowsersWill(t *testing.T) {
 		{"without a certificate", "shop.example.org", leaf.keyText(t), leaf.keyText(t), known, "chain", "no certificate"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			made, key, err := httpapi.CheckCertificate(tt.host, api.CertificateSet{Chain: tt.chain, Key: tt.key}, tt.roots, time.Now())
+			made, err := httpapi.CheckCertificate(tt.host, api.CertificateSet{Chain: tt.chain, Key: tt.key}, tt.roots, time.Now())
 			if tt.field == "" {
 				if err != nil {
 					t.Fatalf("%v", err)
 				}
-				if _, err := tls.X509KeyPair(made.Chain, []byte(key)); err != nil || strings.Contains(string(made.Chain), "PRIVATE") {
+				if _, err := tls.X509KeyPair(made.Chain, []byte(made.PrivateKey)); err != nil || strings.Contains(string(made.Chain), "PRIVATE") {
 					t.Errorf("it cannot be served: %v\n%s", err, made.Chain)
 				}
 				return
@@ -146,9 +148,58 @@ func TestCertificatesAreCheckedAsBrowsersWill(t *testing.T) {
 			}
 		})
 	}
-	made, _, err := httpapi.CheckCertificate("shop.example.org", api.CertificateSet{Chain: chainOf(leaf, between), Key: leaf.keyText(t)}, known, time.Now())
+	made, err := httpapi.CheckCertificate("shop.example.org", api.CertificateSet{Chain: chainOf(leaf, between), Key: leaf.keyText(t)}, known, time.Now())
 	if err != nil || !cmp.Equal(made.Hosts, []string{"shop.example.org", "*.example.org"}) || made.Issuer != "Test R1" {
 		t.Errorf("%v by %s, %v", made.Hosts, made.Issuer, err)
+	}
+}
+
+// reissue returns a certificate with the subject and key of c, signed by the receiver and valid for the given time from now.
+func (by issued) reissue(t testing.TB, c issued, left time.Duration) issued {
+	t.Helper()
+	template := *c.Certificate
+	template.NotBefore, template.NotAfter = time.Now().Add(-48*time.Hour), time.Now().Add(left)
+	der, err := x509.CreateCertificate(rand.Reader, &template, by.Certificate, &c.key.PublicKey, by.key)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if c.Certificate, err = x509.ParseCertificate(der); err != nil {
+		t.Fatal(err)
+	}
+	return c
+}
+
+func TestCertificateChainIsBuiltFromAnyOrder(t *testing.T) {
+	root, oldRoot := issued{}.issue(t, "Test Root", authority), issued{}.issue(t, "Old Root", authority)
+	r1 := root.issue(t, "Test R1", authority)
+	leaf := r1.issue(t, "", forHosts("shop.example.org"))
+	cross, expiredCross, expiredR1 := oldRoot.reissue(t, root, time.Hour), oldRoot.reissue(t, root, -time.Hour), root.reissue(t, r1, -time.Hour)
+	for _, tt := range []struct {
+		name           string
+		uploaded, want []issued
+		trusted        issued
+		message        string // part of the warning, or of the error if want is nil
+	}{
+		{"root first", []issued{root, r1, leaf}, []issued{leaf, r1, root}, oldRoot, ""},
+		{"duplicates", []issued{leaf, r1, leaf, r1}, []issued{leaf, r1}, root, ""},
+		{"unrelated root", []issued{oldRoot, r1, leaf}, []issued{leaf, r1}, root, ""},
+		{"cross-signed root", []issued{cross, leaf, r1}, []issued{leaf, r1, cross}, root, ""},
+		{"expired cross-signed root", []issued{leaf, r1, expiredCross}, []issued{leaf, r1}, root, ""},
+		{"renewed with the same key", []issued{r1.reissue(t, leaf, time.Hour), expiredR1, leaf, r1}, []issued{leaf, r1}, root, ""},
+		{"origin certificate", []issued{leaf}, []issued{leaf}, oldRoot, "does not trust the issuer Test R1"},
+		{"company certificate", []issued{r1, leaf}, []issued{leaf, r1}, oldRoot, "does not trust the issuer Test Root"},
+		{"expired intermediate", []issued{leaf, expiredR1}, nil, root, "Test R1 in the chain has expired"},
+	} {
+		roots := x509.NewCertPool()
+		roots.AddCert(tt.trusted.Certificate)
+		got, err := httpapi.CheckCertificate("shop.example.org", api.CertificateSet{Chain: chainOf(tt.uploaded...) + leaf.keyText(t)}, roots, time.Now())
+		message := got.Warning
+		if err != nil {
+			message = err.Error()
+		}
+		if string(got.Chain) != chainOf(tt.want...) || !strings.Contains(message, tt.message) || tt.message == "" && message != "" {
+			t.Errorf("%s: %d certificates, %q", tt.name, strings.Count(string(got.Chain), "BEGIN"), message)
+		}
 	}
 }
 
@@ -266,6 +317,27 @@ func TestCredentialsForSigning(t *testing.T) {
 	wantCode(t, c.DeleteCredential(ctx, "dns"), errs.Conflict)
 	if err := c.DeleteCredential(ctx, "ca"); err != nil {
 		t.Error(err)
+	}
+}
+
+func TestDNSProviderCredentials(t *testing.T) {
+	g := newGroup(t, 1, nil)
+	c := g.client(t, adminSecret, 0)
+	token := api.CredentialSet{Kind: fsm.CredentialCloudflare, Secret: "token"}
+	g.must(t, fsm.ClusterLevel{Level: fsm.Level7})
+	_, err := c.SetCredential(t.Context(), "dns", token)
+	wantCode(t, err, errs.UpgradePending)
+	g.must(t, fsm.ClusterLevel{Level: fsm.Level8})
+	if stored, err := c.SetCredential(t.Context(), "dns", token); err != nil || stored.Server != "api.cloudflare.com" {
+		t.Fatalf("%+v, %v", stored, err)
+	}
+	if _, err := c.UpdateSettings(t.Context(), map[string]any{"dns_credential": "dns"}); err != nil {
+		t.Error(err)
+	}
+	for field, bad := range map[string]api.CredentialSet{"server": {Kind: fsm.CredentialCloudflare, Server: "example.org", Secret: "token"}, "username": {Kind: fsm.CredentialRoute53, Secret: "key"}} {
+		if _, err := c.SetCredential(t.Context(), "dns", bad); errs.CodeOf(err) != errs.Invalid || errs.From(err).Field != field {
+			t.Errorf("invalid %s: %v", field, err)
+		}
 	}
 }
 

@@ -1,6 +1,7 @@
 package httpapi
 
 import (
+	"cmp"
 	"encoding/base64"
 	"net/http"
 	"slices"
@@ -12,7 +13,8 @@ import (
 	"kontiki/internal/base/input"
 )
 
-var credentialKinds = []fsm.CredentialKind{fsm.CredentialRegistry, fsm.CredentialGit, fsm.CredentialSSH, fsm.CredentialACME, fsm.CredentialRFC2136, fsm.CredentialSMTP, fsm.CredentialS3}
+var credentialKinds = []fsm.CredentialKind{fsm.CredentialRegistry, fsm.CredentialGit, fsm.CredentialSSH, fsm.CredentialACME, fsm.CredentialRFC2136,
+	fsm.CredentialCloudflare, fsm.CredentialRoute53, fsm.CredentialSMTP, fsm.CredentialS3}
 
 // maxSecret limits the size of a credential's secret and known hosts. A deploy key is far smaller.
 const maxSecret = 16 << 10
@@ -58,6 +60,7 @@ func (s *server) putCredential(c *call) error {
 	if in.Kind == fsm.CredentialS3 { // unlike a password, a secret key cannot contain spaces
 		in.Secret = input.Trim(in.Secret)
 	}
+	in.Server = cmp.Or(in.Server, in.Kind.FixedServer())
 	if err := checkCredential(name, in); err != nil {
 		return err
 	}
@@ -107,10 +110,14 @@ func checkCredential(name string, in api.CredentialSet) error {
 	switch {
 	case !slices.Contains(credentialKinds, in.Kind):
 		return errs.New(errs.Invalid, "unknown credential kind %q", errs.Clip(string(in.Kind))).WithField("kind").
-			WithHint("use registry, git, ssh, acme, rfc2136, smtp or s3")
+			WithHint("use registry, git, ssh, acme, rfc2136, cloudflare, route53, smtp or s3")
 	case !serverName(in.Server):
 		return errs.New(errs.Invalid, "invalid server name %q", errs.Clip(in.Server)).WithField("server").
 			WithHint("use a host or host:port, such as registry.example.org:5000, without a scheme, path or user")
+	case in.Kind.FixedServer() != "" && in.Server != in.Kind.FixedServer():
+		return errs.New(errs.Invalid, "a %s credential is always for %s", in.Kind, in.Kind.FixedServer()).WithField("server").WithHint("omit the server")
+	case in.Kind == fsm.CredentialRoute53 && in.Username == "":
+		return errs.New(errs.Invalid, "the access key ID is required").WithField("username").WithHint("use the AWS access key ID as the username")
 	case len(in.Username) > 256 || !fsm.Printable(in.Username):
 		return errs.New(errs.Invalid, "the username is too long or contains control characters").WithField("username").WithHint("use at most 256 bytes, without control characters")
 	case in.Secret == "" || len(in.Secret) > maxSecret || strings.ContainsRune(in.Secret, 0):

@@ -2,11 +2,13 @@ package httpapi_test
 
 import (
 	"encoding/json"
+	"errors"
 	"slices"
 	"strings"
 	"testing"
 
 	"kontiki/api"
+	"kontiki/client"
 	"kontiki/errs"
 	"kontiki/fsm"
 )
@@ -48,6 +50,40 @@ func TestAClusterRoleCanGiveAProjectAnAddressOfTheCluster(t *testing.T) {
 		}
 		if _, err := x.admin.UpdateSettings(t.Context(), map[string]any{"public_addresses": []string{"lb.example.com", "blog.example.org"}}); err != nil {
 			t.Errorf("a project's domain as public address: %v", err)
+		}
+	})
+}
+
+func TestWildcardDomainsRequireAClusterRole(t *testing.T) {
+	forEachLevel(t, func(t *testing.T, x tenants) {
+		update := func(c *client.Client, project string, domains ...string) error {
+			_, err := c.UpdateProject(t.Context(), project, api.ProjectUpdate{Domains: &domains})
+			return err
+		}
+		if x.replicas[0].State().Level() < fsm.Level8 {
+			wantCode(t, update(x.admin, "shop", "*.teams.example.org"), errs.UpgradePending)
+			return
+		}
+		wantCode(t, update(x.shop, "shop", "*.teams.example.org"), errs.Forbidden)
+		if err := errors.Join(update(x.admin, "shop", "*.teams.example.org"), update(x.admin, "blog", "*.blogs.example.org")); err != nil {
+			t.Fatal(err)
+		}
+		if err := update(x.shop, "shop", "*.teams.example.org", "red.teams.example.org"); err != nil {
+			t.Errorf("the project cannot keep its wildcard, or add a host under it: %v", err)
+		}
+		wantCode(t, update(x.shop, "shop", "red.blogs.example.org"), errs.Exists)
+		upload := func(hosts ...string) error {
+			own := issued{}.issue(t, "", forHosts(hosts...))
+			_, err := x.shop.SetCertificate(t.Context(), hosts[0], api.CertificateSet{Chain: chainOf(own), Key: own.keyText(t)})
+			return err
+		}
+		if err := upload("*.teams.example.org"); err != nil || x.replicas[0].State().CertificateFor("blue.teams.example.org", fsm.Now()) == nil {
+			t.Errorf("the project's certificate is not served under its wildcard: %v", err)
+		}
+		wantCode(t, upload("red.teams.example.org", "red.blogs.example.org"), errs.Forbidden)
+		wantCode(t, upload("red.teams.example.org", "*.blogs.example.org"), errs.Forbidden)
+		if err := update(x.admin, "blog", "news.teams.example.org"); err != nil || x.replicas[0].State().CertificateFor("news.teams.example.org", fsm.Now()) != nil {
+			t.Errorf("a host given to another project is served with the wildcard's certificate, or is rejected: %v", err)
 		}
 	})
 }

@@ -127,10 +127,13 @@ func (s *server) checkCredentials(old, now fsm.Settings) error {
 			continue
 		}
 		hint := "create it first: kontiki credential set " + x.now + " --kind " + string(x.kind) + " …"
+		if x.kind.ForDNS() {
+			hint += ", or with the kind cloudflare or route53"
+		}
 		switch c := s.Replica.State().Credential(x.now); {
 		case c == nil:
 			return errs.New(errs.Invalid, "%s refers to the credential %q, which does not exist", x.field, x.now).WithField(x.field).WithHint("%s", hint)
-		case c.Kind != x.kind:
+		case c.Kind != x.kind && !(c.Kind.ForDNS() && x.kind.ForDNS()):
 			return errs.New(errs.Invalid, "%s refers to the credential %q, which has the wrong kind (%s)", x.field, x.now, c.Kind).WithField(x.field).WithHint("%s", hint)
 		}
 	}

@@ -251,6 +251,7 @@ func (a application) publicURL(state *fsm.State) string {
 			})
 		})
 	}
+	domains = slices.DeleteFunc(slices.Clone(domains), fsm.IsWildcard)
 	switch {
 	case a.d.Preview:
 		host = strings.ToLower(a.d.ID) + "--" + host

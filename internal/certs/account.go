@@ -42,7 +42,7 @@ func (c *Certs) account(ctx context.Context, ca *acmeClient) (acme.Account, erro
 	if err := fault.Point("certs.account.after"); err != nil {
 		return account, err
 	}
-	next := fsm.ACMEAccount{Directory: directoryOf(settings), Email: settings.ACMEEmail, URL: account.Location}
+	next := fsm.ACMEAccount{Directory: settings.DirectoryURL(), Email: settings.ACMEEmail, URL: account.Location}
 	if next.Key, err = c.cfg.Seal(ctx, scopeACME, text); err != nil {
 		return account, err
 	}

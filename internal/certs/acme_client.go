@@ -33,7 +33,7 @@ func newACMEClient(s fsm.Settings) (*acmeClient, error) {
 	}
 	a := &acmeClient{transport: &http.Transport{Proxy: http.ProxyFromEnvironment, ForceAttemptHTTP2: true, TLSHandshakeTimeout: 10 * time.Second,
 		TLSClientConfig: &tls.Config{RootCAs: roots, MinVersion: tls.VersionTLS12}}}
-	a.Client = &acme.Client{Directory: directoryOf(s), UserAgent: "kontiki", HTTPClient: &http.Client{Transport: a, Timeout: 30 * time.Second}}
+	a.Client = &acme.Client{Directory: s.DirectoryURL(), UserAgent: "kontiki", HTTPClient: &http.Client{Transport: a, Timeout: 30 * time.Second}}
 	return a, nil
 }
 

@@ -3,7 +3,7 @@ package certs
 import (
 	"context"
 	"fmt"
-	"slices"
+	"net/http"
 	"strings"
 	"time"
 
@@ -13,27 +13,38 @@ import (
 
 	"kontiki/errs"
 	"kontiki/fsm"
-	"kontiki/internal/base/backoff"
+	"kontiki/internal/base/fault"
 )
 
 const (
-	propagationTimeout = 30 * time.Second // how long to wait for a DNS record to propagate
-	recordTTL          = time.Minute
+	recordTTL       = time.Minute
+	providerTimeout = 30 * time.Second // timeout for a request to a DNS provider
+	maxCNAMEs       = 8                // longest CNAME chain that is followed
 )
 
 // provider changes the records of DNS zones.
 type provider interface {
 	libdns.RecordAppender
 	libdns.RecordDeleter
+	// findZone returns the zone that contains name, and must be called first. It returns errs.NotFound if there is none.
+	findZone(ctx context.Context, name string) (zone, error)
 }
 
-// providers maps a credential kind to the constructor of its DNS provider.
-var providers = map[fsm.CredentialKind]func(server, username, secret string) (provider, error){
-	fsm.CredentialRFC2136: func(server, username, secret string) (provider, error) { return newRFC2136(server, username, secret) },
+// zone is a DNS zone at a provider.
+type zone struct {
+	name        string        // in the form that the provider's methods expect
+	nameservers []string      // host:port of its authoritative servers
+	settle      time.Duration // additional delay for anycast servers, of which a node can query only the nearest
+	synchronous bool          // AppendRecords returns only after the record has propagated
 }
 
-// publish creates the TXT record for a DNS-01 challenge. done removes it.
-func (c *Certs) publish(ctx context.Context, challenge acme.Challenge) (done func(), err error) {
+// dnsError is a failure to publish a challenge record. It does not involve the CA.
+type dnsError struct{ error }
+
+func (e dnsError) Unwrap() error { return e.error }
+
+// openProvider returns the provider for the setting dns_credential.
+func (c *Certs) openProvider(ctx context.Context) (provider, error) {
 	s := c.cfg.State()
 	name := s.Settings().DNSCredential
 	credential := s.Credential(name)
@@ -41,76 +52,142 @@ func (c *Certs) publish(ctx context.Context, challenge acme.Challenge) (done fun
 		return nil, errs.New(errs.NotFound, "DNS credential %q not found", name).
 			WithHint("store it with kontiki credential set, or change the setting dns_credential")
 	}
-	open := providers[credential.Kind]
-	if open == nil {
-		return nil, errs.New(errs.Invalid, "the credential %q has kind %s, which cannot be used for DNS updates", name, credential.Kind).
-			WithHint("set dns_credential to a credential of kind rfc2136")
-	}
 	server, username, secret, err := c.cfg.Secret(ctx, name)
 	if err != nil {
 		return nil, fmt.Errorf("open the credential %q: %w", name, err)
 	}
-	at, err := open(server, username, secret)
+	switch secret = strings.TrimSpace(secret); credential.Kind {
+	case fsm.CredentialRFC2136:
+		return newRFC2136(server, username, secret)
+	case fsm.CredentialCloudflare:
+		return newCloudflare(&http.Client{Timeout: providerTimeout}, secret), nil
+	case fsm.CredentialRoute53:
+		return newRoute53(ctx, username, secret)
+	}
+	return nil, errs.New(errs.Invalid, "the credential %q has kind %s, which cannot be used for DNS updates", name, credential.Kind).
+		WithHint("set dns_credential to a credential of kind cloudflare, route53 or rfc2136")
+}
+
+// publish creates the TXT record for a DNS-01 challenge and waits for it to propagate. done removes it.
+func (c *Certs) publish(ctx context.Context, of *fsm.Certificate, challenge acme.Challenge) (done func(), err error) {
+	p, err := c.openProvider(ctx)
 	if err != nil {
 		return nil, err
 	}
-	full := strings.TrimSuffix(challenge.DNS01TXTRecordName(), ".")
-	zone, err := zoneOf(ctx, withPort(server), full)
-	if err != nil {
+	resolver := c.cfg.State().Settings().Resolver
+	record := &txtRecord{provider: p, value: challenge.DNS01KeyAuthorization()}
+	if record.name, err = followDelegation(ctx, resolver, challenge.DNS01TXTRecordName()); err != nil {
 		return nil, err
 	}
-	records := []libdns.Record{libdns.TXT{Name: libdns.RelativeName(full+".", zone), TTL: recordTTL, Text: challenge.DNS01KeyAuthorization()}}
-	if _, err := at.AppendRecords(ctx, zone, records); err != nil {
+	if err := record.create(ctx); err != nil {
 		return nil, err
 	}
-	awaitRecord(ctx, s.Settings().Resolver, full, challenge.DNS01KeyAuthorization())
-	return func() {
-		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 10*time.Second)
-		defer cancel()
-		if _, err := at.DeleteRecords(ctx, zone, records); err != nil {
-			c.cfg.Logger.Warn("failed to remove the DNS challenge record", "name", full, "error", err)
-		}
-	}, nil
-}
-
-// zoneOf queries a DNS server for the zone that contains name.
-func zoneOf(ctx context.Context, server, name string) (string, error) {
-	for domain := name; domain != ""; _, domain, _ = strings.Cut(domain, ".") {
-		answer, err := query(ctx, server, domain, dns.TypeSOA)
-		if err != nil {
-			return "", fmt.Errorf("query the DNS server %s for the zone of %s: %w", server, name, err)
-		}
-		for _, rr := range slices.Concat(answer.Answer, answer.Ns) {
-			if soa, ok := rr.(*dns.SOA); ok && answer.Authoritative {
-				return soa.Hdr.Name, nil
-			}
+	if err := fault.Point("certs.record.after"); err != nil {
+		return nil, err
+	}
+	done = func() {
+		if err := record.remove(context.WithoutCancel(ctx)); err != nil {
+			c.cfg.Logger.Warn("failed to remove the DNS challenge record", "name", record.name, "error", err)
 		}
 	}
-	return "", errs.New(errs.NotFound, "the DNS server %s has no zone for %s", server, name).
-		WithHint("set dns_credential to the credential for the domain's primary DNS server")
+	assigned := func() bool {
+		now := c.cfg.State().Certificate(of.Name)
+		return now != nil && now.Order.Node == c.cfg.Node && now.Order.Attempt == of.Order.Attempt
+	}
+	visible := record.await(ctx, resolver, assigned)
+	if !assigned() {
+		done()
+		return nil, errs.New(errs.StaleReport, "the order was cancelled or reassigned")
+	}
+	if !visible { // with split-horizon DNS the CA may still see it
+		c.cfg.Logger.Warn("the DNS challenge record is not visible from this node; requesting validation anyway", "name", record.name)
+	}
+	return done, nil
 }
 
-// awaitRecord waits up to propagationTimeout for the record to resolve, because secondary servers lag behind the primary.
-func awaitRecord(ctx context.Context, resolver, name, value string) {
-	if resolver == "" {
-		config, err := dns.ClientConfigFromFile("/etc/resolv.conf")
-		if err != nil || len(config.Servers) == 0 {
-			return
-		}
-		resolver = withPort(config.Servers[0])
+// txtRecord is a challenge record.
+type txtRecord struct {
+	provider    provider
+	name, value string // name has no trailing dot
+	zone        zone   // set by create
+}
+
+// create adds the record, and leaves other values of the same name in place.
+func (r *txtRecord) create(ctx context.Context) (err error) {
+	if r.zone, err = r.provider.findZone(ctx, r.name); err != nil {
+		return err
 	}
-	ctx, cancel := context.WithTimeout(ctx, propagationTimeout)
+	// The CA reuses a pending challenge, so an interrupted order may have left the same record. Providers reject duplicates.
+	if err := r.remove(ctx); err != nil {
+		return err
+	}
+	if _, err = r.provider.AppendRecords(ctx, r.zone.name, r.records()); err != nil {
+		_ = r.remove(context.WithoutCancel(ctx)) // the change may have been applied anyway
+	}
+	return err
+}
+
+func (r *txtRecord) remove(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, providerTimeout)
 	defer cancel()
-	for {
-		if answer, err := query(ctx, resolver, name, dns.TypeTXT); err == nil {
-			for _, rr := range answer.Answer {
-				if txt, ok := rr.(*dns.TXT); ok && strings.Join(txt.Txt, "") == value {
-					return
-				}
-			}
+	_, err := r.provider.DeleteRecords(ctx, r.zone.name, r.records())
+	return err
+}
+
+func (r *txtRecord) records() []libdns.Record {
+	return []libdns.Record{libdns.TXT{Name: libdns.RelativeName(dns.Fqdn(r.name), dns.Fqdn(r.zone.name)), TTL: recordTTL, Text: r.value}}
+}
+
+// followDelegation returns the name at the end of the CNAME chain that starts at name, which is where the CA looks for the
+// record. A CNAME that comes from a wildcard record is not a delegation: a TXT record at the name overrides it.
+func followDelegation(ctx context.Context, resolver, name string) (string, error) {
+	first := strings.TrimSuffix(name, ".")
+	name = first
+	for range maxCNAMEs {
+		target := cnameOf(ctx, resolver, name)
+		_, parent, _ := strings.Cut(name, ".")
+		if target == "" || target == cnameOf(ctx, resolver, "_kontiki-wildcard-check."+parent) {
+			return name, nil
 		}
-		if backoff.For(ctx, 2*time.Second) != nil {
-			return
+		name = target
+	}
+	return "", errs.New(errs.Invalid, "the CNAME records at %s form a loop, or a chain of %d or more", first, maxCNAMEs).WithHint("point the CNAME record directly to its final name")
+}
+
+// cnameOf returns the target of the CNAME record at name, or "" if there is none or the query fails.
+func cnameOf(ctx context.Context, resolver, name string) string {
+	response, err := query(ctx, orSystemResolver(resolver), name, dns.TypeCNAME)
+	if err != nil {
+		return ""
+	}
+	for _, rr := range response.Answer {
+		if cname, ok := rr.(*dns.CNAME); ok && strings.EqualFold(cname.Hdr.Name, dns.Fqdn(name)) {
+			return strings.ToLower(strings.TrimSuffix(cname.Target, "."))
 		}
 	}
+	return ""
+}
+
+// orSystemResolver returns resolver or, if that is "", the host:port of the machine's first DNS server.
+func orSystemResolver(resolver string) string {
+	if resolver != "" {
+		return resolver
+	}
+	if config, err := dns.ClientConfigFromFile("/etc/resolv.conf"); err == nil && len(config.Servers) > 0 {
+		return withPort(config.Servers[0])
+	}
+	return withPort("localhost") // the default in resolv.conf(5)
+}
+
+// zoneCandidates returns name and its parent domains, longest first.
+func zoneCandidates(name string) (out []string) {
+	for ; name != ""; _, name, _ = strings.Cut(name, ".") {
+		out = append(out, name)
+	}
+	return out
+}
+
+func noZone(provider, name string) error {
+	return errs.New(errs.NotFound, "%s has no zone for %s", provider, name).
+		WithHint("give dns_credential access to the zone, or delegate the challenge with a CNAME record at _acme-challenge that points into a zone it can edit")
 }

@@ -17,17 +17,35 @@ import (
 
 const lookupTimeout = 10 * time.Second // timeout for resolving a host
 
-// precheckError is a precheck failure: DNS shows that an order for the host cannot succeed yet.
-type precheckError struct{ message, hint string }
+// precheckError is a DNS problem that prevents the validation of a host.
+type precheckError struct {
+	message, hint string
+	elsewhere     bool // the host resolves, but to none of the cluster's addresses
+}
 
 func (m *precheckError) Error() string { return m.message }
 
-// mayOrder checks, before the CA is contacted, that it would reach the cluster under the certificate's name.
-func (c *Certs) mayOrder(ctx context.Context, of *fsm.Certificate) error {
+// proxiedEvery is the number of attempts per order for a host that resolves elsewhere. With precheckBackoff, that is at most
+// three failed validations per hour; Let's Encrypt allows five.
+const proxiedEvery = 4
+
+// mayOrder checks, before the CA is contacted, that it can reach the cluster under the certificate's name.
+//
+// A host that resolves elsewhere may be behind a CDN, which only an order can show. Some attempts therefore pass, with
+// proxied set. New on-demand hosts never do, because any client can name one.
+func (c *Certs) mayOrder(ctx context.Context, of *fsm.Certificate) (proxied bool, err error) {
 	s := c.cfg.State()
-	if err := c.look(ctx, s, of.Name, func() ([]netip.Addr, error) { return ourAddresses(ctx, s) }); err != nil {
-		return err
+	if problem := precheck(ctx, s, of.Name, func() ([]netip.Addr, error) { return ourAddresses(ctx, s) }); problem != nil {
+		if !problem.elsewhere || of.Order.Failures%proxiedEvery != 0 || of.Project != "" && !of.Issued() {
+			return false, problem
+		}
+		proxied = true
 	}
+	return proxied, c.checkCustomer(ctx, s, of)
+}
+
+// checkCustomer returns an error if of is due for renewal and its project no longer accepts it as a customer domain.
+func (c *Certs) checkCustomer(ctx context.Context, s *fsm.State, of *fsm.Certificate) error {
 	if of.Project == "" || !of.Issued() || c.cfg.Ask == nil {
 		return nil
 	}
@@ -36,14 +54,14 @@ func (c *Certs) mayOrder(ctx context.Context, of *fsm.Certificate) error {
 		return nil
 	}
 	if status, err := c.cfg.Ask(ctx, of.Project, checkPath(d, of.Name)); err == nil && status >= 400 && status < 500 {
-		return &precheckError{fmt.Sprintf("project %s no longer accepts %s as a customer domain", of.Project, of.Name), "no action needed if the customer has left"}
+		return &precheckError{message: fmt.Sprintf("project %s no longer accepts %s as a customer domain", of.Project, of.Name), hint: "no action needed if the customer has left"}
 	}
 	return nil
 }
 
-// look resolves a host and compares the result with the cluster's addresses, which the function ours returns. It
-// returns an error only if the CA certainly would not reach the cluster.
-func (c *Certs) look(ctx context.Context, s *fsm.State, host string, ours func() ([]netip.Addr, error)) error {
+// precheck resolves a host and compares the result with the cluster's addresses, which the function ours returns. It
+// returns a problem if the host does not exist or, with public_addresses set, resolves elsewhere.
+func precheck(ctx context.Context, s *fsm.State, host string, ours func() ([]netip.Addr, error)) *precheckError {
 	if strings.HasPrefix(host, "*.") {
 		return nil // wildcards are validated through DNS
 	}
@@ -53,7 +71,7 @@ func (c *Certs) look(ctx context.Context, s *fsm.State, host string, ours func()
 	found, err := lookup(ctx, settings.Resolver, host)
 	var failed *net.DNSError
 	if errors.As(err, &failed) && failed.IsNotFound {
-		return &precheckError{host + " does not exist in DNS, or has no address", "create an A or AAAA record for it that points to " + expectedTarget(s)}
+		return &precheckError{message: host + " does not exist in DNS, or has no address", hint: "create an A or AAAA record for it that points to " + expectedTarget(s)}
 	}
 	if err != nil || len(settings.PublicAddresses) == 0 {
 		return nil // not conclusive: the lookup may succeed for the CA, or the address may be the cluster's load balancer
@@ -62,28 +80,45 @@ func (c *Certs) look(ctx context.Context, s *fsm.State, host string, ours func()
 	if err != nil || slices.ContainsFunc(found, func(a netip.Addr) bool { return slices.Contains(known, a) }) {
 		return nil
 	}
-	return &precheckError{wrongAddressMessage(host, found),
-		"change its DNS record to point to " + expectedTarget(s)}
+	return &precheckError{message: wrongAddressMessage(host, found), elsewhere: true,
+		hint: "change its DNS record to point to " + expectedTarget(s) + "; if it is behind a CDN, " + proxyAdvice}
 }
 
-// elsewhere returns a message if host resolves to none of the cluster's known addresses, and otherwise "". Without
-// public_addresses the host may point to a load balancer, so this does not block an order.
-func (c *Certs) elsewhere(ctx context.Context, host string) string {
+const proxyAdvice = "check that /.well-known/acme-challenge/ is forwarded to the cluster over plain HTTP"
+
+// diagnose returns what may be wrong with a host's addresses after a failed validation, or nil. An unknown address may
+// belong to a load balancer or a node, so this does not block an order.
+func diagnose(ctx context.Context, s *fsm.State, host string) *precheckError {
 	if strings.HasPrefix(host, "*.") {
-		return "" // wildcards are validated through DNS
+		return nil // wildcards are validated through DNS
 	}
-	s := c.cfg.State()
 	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
 	defer cancel()
 	found, err := lookup(ctx, s.Settings().Resolver, host)
 	if err != nil {
-		return ""
+		return nil
 	}
 	ours, err := ourAddresses(ctx, s)
-	if err != nil || slices.ContainsFunc(found, func(a netip.Addr) bool { return slices.Contains(ours, a) }) {
-		return ""
+	if err != nil {
+		return nil
 	}
-	return wrongAddressMessage(host, found)
+	slices.SortFunc(found, netip.Addr.Compare)
+	unknown := slices.DeleteFunc(slices.Clone(found), func(a netip.Addr) bool { return slices.Contains(ours, a) })
+	switch ipv6 := slices.IndexFunc(unknown, netip.Addr.Is6); {
+	case len(unknown) == 0:
+		return nil
+	case len(unknown) == len(found):
+		hint := "change its DNS record; if that address is the cluster's load balancer, check that it forwards ports 80 and 443, and add it to the setting public_addresses; if it is a CDN, " + proxyAdvice
+		if ipv6 > 0 {
+			hint += "; CAs try the AAAA record first"
+		}
+		return &precheckError{message: wrongAddressMessage(host, found), hint: hint}
+	case ipv6 >= 0:
+		return &precheckError{message: fmt.Sprintf("%s has an AAAA record for %s, which is not one of this cluster's nodes or public_addresses", host, join(unknown[ipv6:])),
+			hint: "remove or correct the AAAA record: CAs try IPv6 first, even if the A record is correct"}
+	}
+	return &precheckError{message: fmt.Sprintf("%s also has an A record for %s, which is not one of this cluster's nodes or public_addresses", host, join(unknown)),
+		hint: "remove or correct that record: the CA may use any of the host's addresses"}
 }
 
 func wrongAddressMessage(host string, found []netip.Addr) string {
@@ -140,18 +175,18 @@ func hostsOf(n *fsm.Node) []string {
 	return out
 }
 
-// absent returns an error if one of the host's addresses belongs to a node that is not ready. The CA may have tried
+// absent returns a problem if one of the host's addresses belongs to a node that is not ready. The CA may have tried
 // that node.
-func (c *Certs) absent(ctx context.Context, s *fsm.State, host string) error {
+func absent(ctx context.Context, s *fsm.State, host string) *precheckError {
 	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
 	defer cancel()
 	found, err := lookup(ctx, s.Settings().Resolver, host)
 	if err != nil {
-		return nil // lookup errors are reported by the look method
+		return nil // lookup errors are reported by precheck
 	}
 	for n := range s.Nodes() {
 		if n.State != fsm.NodeReady && slices.ContainsFunc(found, func(a netip.Addr) bool { return slices.Contains(hostsOf(n), a.String()) }) {
-			return &precheckError{fmt.Sprintf("%s also resolves to node %s, which is %s", host, n.ID, n.State), "start the node"}
+			return &precheckError{message: fmt.Sprintf("%s also resolves to node %s, which is %s", host, n.ID, n.State), hint: "start the node"}
 		}
 	}
 	return nil

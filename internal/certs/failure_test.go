@@ -4,7 +4,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net"
 	"net/http"
+	"net/http/httputil"
+	"net/url"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -43,9 +46,9 @@ func TestWrongDNSRecordIsReportedWithoutContactingTheCA(t *testing.T) {
 	if o := r.failed("shop.example.org"); o.Message != "shop.example.org does not exist in DNS, or has no address" || !strings.Contains(o.Hint, "198.51.100.1 or lb.example.org") {
 		t.Errorf("without a record the order is %+v", o)
 	}
-	r.dns.Lead("shop.example.org", "203.0.113.9")
+	r.dns.Lead("shop.example.org", "127.0.0.77")
 	r.await("the record is found to be wrong", 20*time.Second, func(s *fsm.State) error {
-		if o := s.Certificate("shop.example.org").Order; o.Message != "shop.example.org resolves to 203.0.113.9, which is not one of this cluster's nodes or public_addresses" {
+		if o := s.Certificate("shop.example.org").Order; o.Message != "shop.example.org resolves to 127.0.0.77, which is not one of this cluster's nodes or public_addresses" {
 			return errors.New(o.Message)
 		}
 		return nil
@@ -82,7 +85,7 @@ func TestCARateLimitSurvivesALeaderChange(t *testing.T) {
 	r.settings(func(s *fsm.Settings) { s.APIDomain = "first.example.org" })
 	var refuse atomic.Bool
 	refuse.Store(true)
-	directory := r.ca.Front(t, refuseOrders(&refuse, http.StatusTooManyRequests, "rateLimited", "too many new orders from this account", http.Header{"Retry-After": {"4"}}))
+	directory := r.ca.Front(t, refuseOrders(&refuse, http.StatusTooManyRequests, "rateLimited", "too many new orders (300) from this account in the last 3h0m0s", http.Header{"Retry-After": {"4"}}))
 	r.order()
 	r.settings(func(s *fsm.Settings) { s.ACMEDirectory = directory })
 	r.run()
@@ -233,4 +236,26 @@ func TestWrongDNSRecordIsReportedWithoutPublicAddresses(t *testing.T) {
 	}
 	r.dns.Lead("shop.example.org", "127.0.0.1")
 	r.issued("shop.example.org", 0)
+}
+
+func TestHostBehindACDNGetsACertificate(t *testing.T) {
+	t.Parallel()
+	r := newRig(t, 1, acmetest.Options{})
+	l, err := net.Listen("tcp", fmt.Sprintf("127.0.0.77:%d", r.http))
+	if err != nil {
+		t.Fatal(err)
+	}
+	cdn := &http.Server{Handler: httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: fmt.Sprintf("127.0.0.1:%d", r.http)})}
+	go func() { _ = cdn.Serve(l) }()
+	t.Cleanup(func() { _ = cdn.Close() })
+	r.dns.Lead("*.example.org", "127.0.0.77")
+	r.settings(func(s *fsm.Settings) { s.PublicAddresses = []string{"127.0.0.1"} })
+	r.project("shop", fsm.Edge{}, "shop.example.org")
+	r.Must(t, fsm.CertificateVouch{Host: "customer.example.org", Project: "shop"})
+	r.order()
+	r.run()
+	r.issued("shop.example.org", 0)
+	if o := r.failed("customer.example.org"); o.Refusals != 0 || !strings.Contains(o.Message, "resolves to 127.0.0.77") {
+		t.Errorf("the order for an on-demand host is %+v", o)
+	}
 }

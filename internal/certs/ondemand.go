@@ -21,12 +21,13 @@ const (
 	maxCachedHosts      = 10_000          // maximum number of cached hosts
 )
 
-// CheckOnDemand is the on-demand TLS check: it asks the projects with a domain_check whether host is a customer domain. It
+// CheckOnDemand is the on-demand TLS check: it asks the projects with a domain_check whether host is a customer domain.
+// For a host under a wildcard domain, it asks only that domain's project. It
 // returns nil once the host is routed to a project, which triggers its certificate order. It returns errs.NotFound if
 // no project accepts the host, and errs.TooMany if too many checks are running.
 func (c *Certs) CheckOnDemand(ctx context.Context, host string) error {
 	host = hostName(host)
-	if c.cfg.State().ProjectOfHost(host) != nil {
+	if c.cfg.State().ProjectOfExactHost(host) != nil {
 		return nil
 	}
 	if c.cfg.Ask == nil || fsm.CheckDomain(host) != nil || c.cfg.State().ReservedHost(host) {
@@ -51,7 +52,7 @@ func (c *Certs) checkOnDemand(ctx context.Context, host string) error {
 	if _, err := c.cfg.Propose(ctx, c.command(fsm.CertificateVouch{Host: host, Project: project})); err != nil {
 		return err
 	}
-	c.renewed(ctx, func(s *fsm.State) bool { return s.ProjectOfHost(host) != nil })
+	c.renewed(ctx, func(s *fsm.State) bool { return s.ProjectOfExactHost(host) != nil })
 	return nil
 }
 
@@ -64,9 +65,10 @@ func (c *Certs) findProject(ctx context.Context, s *fsm.State, host string) (pro
 	defer asking.Wait()
 	defer cancel() // cancel the remaining requests before waiting
 	answers, places, asked := make(chan answer), make(chan struct{}, maxConcurrentChecks), 0
+	owner := s.HostOwner(host)
 	for p := range s.Projects("") {
 		d := s.ActiveOf(p)
-		if d == nil || d.Spec.Edge.DomainCheck == "" {
+		if d == nil || d.Spec.Edge.DomainCheck == "" || owner != "" && owner != p.Name {
 			continue
 		}
 		asked++

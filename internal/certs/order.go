@@ -16,14 +16,18 @@ import (
 	"kontiki/internal/base/fault"
 )
 
-// orderTimeout is the timeout for one order. It expires before the leader reassigns the order.
-const orderTimeout = orderLimit - 30*time.Second
+// issuance is the result of a successful order.
+type issuance struct {
+	*fsm.Issued
+	directory string
+}
 
 // order obtains a certificate from the CA.
-func (c *Certs) order(ctx context.Context, of *fsm.Certificate) (*fsm.Issued, error) {
-	ctx, cancel := context.WithTimeout(ctx, orderTimeout)
+func (c *Certs) order(ctx context.Context, of *fsm.Certificate) (*issuance, error) {
+	ctx, cancel := context.WithTimeout(ctx, orderLimitOf(of.Name)-30*time.Second) // before the leader reassigns the order
 	defer cancel()
-	if err := c.mayOrder(ctx, of); err != nil {
+	proxied, err := c.mayOrder(ctx, of)
+	if err != nil {
 		return nil, err
 	}
 	ca, err := newACMEClient(c.cfg.State().Settings())
@@ -31,18 +35,18 @@ func (c *Certs) order(ctx context.Context, of *fsm.Certificate) (*fsm.Issued, er
 		return nil, err
 	}
 	defer ca.close()
-	issued, err := c.orderFrom(ctx, ca, of)
+	issued, err := c.orderFrom(ctx, ca, of, proxied)
 	if err != nil {
-		r := &refusal{error: err, directory: ca.Directory, wait: time.Duration(ca.wait.Load()), down: ca.down.Load()}
+		r := &refusal{error: err, directory: ca.Directory, wait: time.Duration(ca.wait.Load()), down: ca.down.Load(), proxied: proxied}
 		if problem := (acme.Problem{}); errors.As(err, &problem) && notReached(problem) {
-			r.elsewhere = c.elsewhere(ctx, of.Name)
+			r.misrouted = diagnose(ctx, c.cfg.State(), of.Name)
 		}
 		return nil, r
 	}
-	return issued, nil
+	return &issuance{issued, ca.Directory}, nil
 }
 
-func (c *Certs) orderFrom(ctx context.Context, ca *acmeClient, of *fsm.Certificate) (*fsm.Issued, error) {
+func (c *Certs) orderFrom(ctx context.Context, ca *acmeClient, of *fsm.Certificate, proxied bool) (*fsm.Issued, error) {
 	account, err := c.account(ctx, ca)
 	if err != nil {
 		return nil, err
@@ -58,7 +62,7 @@ func (c *Certs) orderFrom(ctx context.Context, ca *acmeClient, of *fsm.Certifica
 		return nil, err
 	}
 	for _, url := range order.Authorizations {
-		if err := c.authorize(ctx, ca, account, of, url); err != nil {
+		if err := c.authorize(ctx, ca, account, of, url, proxied); err != nil {
 			return nil, err
 		}
 	}
@@ -69,7 +73,7 @@ func (c *Certs) orderFrom(ctx context.Context, ca *acmeClient, of *fsm.Certifica
 // certificate it replaces, which exempts it from some CAs' rate limits.
 func (c *Certs) newOrder(ctx context.Context, ca *acmeClient, account acme.Account, of *fsm.Certificate) (acme.Account, acme.Order, error) {
 	want := acme.Order{Identifiers: []acme.Identifier{{Type: "dns", Value: of.Name}}}
-	if dir, err := ca.GetDirectory(ctx); err == nil && dir.RenewalInfo != "" && of.Issued() && !of.Own {
+	if dir, err := ca.GetDirectory(ctx); err == nil && dir.RenewalInfo != "" && of.Issued() && !of.Own && !fromFormerCA(of, ca.Directory) {
 		if leaf, err := leafOf(of.Chain); err == nil {
 			want.Replaces, _ = acme.ARIUniqueIdentifier(leaf) // on error, place an ordinary order
 		}
@@ -94,12 +98,12 @@ func (c *Certs) newOrder(ctx context.Context, ca *acmeClient, account acme.Accou
 }
 
 // authorize proves to the CA that the cluster controls the name.
-func (c *Certs) authorize(ctx context.Context, ca *acmeClient, account acme.Account, of *fsm.Certificate, url string) error {
+func (c *Certs) authorize(ctx context.Context, ca *acmeClient, account acme.Account, of *fsm.Certificate, url string, proxied bool) error {
 	authorization, err := ca.GetAuthorization(ctx, account, url)
 	if err != nil || authorization.Status == acme.StatusValid {
 		return err
 	}
-	challenge, err := choose(authorization.Challenges, of)
+	challenge, err := choose(authorization.Challenges, of, proxied)
 	if err != nil {
 		return err
 	}
@@ -107,9 +111,9 @@ func (c *Certs) authorize(ctx context.Context, ca *acmeClient, account acme.Acco
 		return err
 	}
 	if challenge.Type == acme.ChallengeTypeDNS01 {
-		done, err := c.publish(ctx, challenge)
+		done, err := c.publish(ctx, of, challenge)
 		if err != nil {
-			return err
+			return dnsError{err}
 		}
 		defer done()
 	} else if err := c.commit(ctx, fsm.CertificateChallenge{Name: of.Name, Attempt: of.Order.Attempt,
@@ -127,10 +131,10 @@ func (c *Certs) authorize(ctx context.Context, ca *acmeClient, account acme.Acco
 }
 
 // choose selects a challenge. It alternates between HTTP-01 and TLS-ALPN-01 after each failure, because a firewall may
-// allow only one of them.
-func choose(offered []acme.Challenge, of *fsm.Certificate) (acme.Challenge, error) {
+// allow only one of them. A CDN terminates TLS, so a proxied host can only use HTTP-01.
+func choose(offered []acme.Challenge, of *fsm.Certificate, proxied bool) (acme.Challenge, error) {
 	kinds := []string{acme.ChallengeTypeHTTP01, acme.ChallengeTypeTLSALPN01}
-	if of.Order.Refusals%2 == 1 {
+	if of.Order.Refusals%2 == 1 && !proxied {
 		kinds[0], kinds[1] = kinds[1], kinds[0]
 	}
 	if strings.HasPrefix(of.Name, "*.") {

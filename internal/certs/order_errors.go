@@ -21,9 +21,10 @@ import (
 type refusal struct {
 	error
 	directory string
-	wait      time.Duration // the CA's Retry-After, or 0
-	down      bool          // the CA was unreachable or returned a 5xx
-	elsewhere string        // where the host resolves to, if that seems wrong
+	wait      time.Duration  // the CA's Retry-After, or 0
+	down      bool           // the CA was unreachable or returned a 5xx
+	misrouted *precheckError // what seems wrong with the host's addresses, or nil
+	proxied   bool           // the order was placed although the host resolves elsewhere
 }
 
 func (r *refusal) Unwrap() error { return r.error }
@@ -50,6 +51,11 @@ func reason(of *fsm.Certificate, err error) failure {
 	if errors.As(err, &m) { // retry soon: a user may be waiting for a DNS change, and the CA is not contacted
 		return failure{message: m.message, hint: m.hint, retry: precheckBackoff(failures)}
 	}
+	if d := (dnsError{}); errors.As(err, &d) {
+		return failure{message: fmt.Sprintf("cannot create the DNS challenge record for %s: %v", of.Name, d.error),
+			hint:  cmp.Or(errs.From(d.error).Hint, "check that the nodes can reach the DNS provider, and that dns_credential may edit the zone's records"),
+			retry: backoff.Exponential(30*time.Second, failures, time.Hour)}
+	}
 	var r *refusal
 	if !errors.As(err, &r) {
 		r = &refusal{error: err}
@@ -68,9 +74,11 @@ func reason(of *fsm.Certificate, err error) failure {
 	case errors.As(err, &problem):
 		f := refused(of.Name, ca, problem, r.wait, of.Order.Refusals+1)
 		f.refused, f.retry = true, max(f.retry, r.wait)
-		if r.elsewhere != "" {
-			f.message = r.elsewhere + "; " + f.message
-			f.hint = "change its DNS record; if that address is the cluster's load balancer, check that it forwards ports 80 and 443, and add it to the setting public_addresses"
+		if r.misrouted != nil {
+			f.message, f.hint = r.misrouted.message+"; "+f.message, r.misrouted.hint
+		}
+		if r.proxied && notReached(problem) { // the precheck spaces out these orders
+			f.retry = max(precheckBackoff(failures), r.wait)
 		}
 		return f
 	}
@@ -96,8 +104,11 @@ func refused(name, ca string, p acme.Problem, wait time.Duration, refusals int) 
 	switch strings.TrimPrefix(p.Type, acme.ProblemTypeNamespace) {
 	case "rateLimited":
 		f.hint, f.retry = "no action needed: the order is retried when "+ca+" allows it", cmp.Or(wait, time.Hour)
-		if !aboutName(name, detail) {
+		switch {
+		case limitsAccount(detail):
 			f.pause = f.retry
+		case strings.Contains(detail, "/unpause"):
+			f.hint = "the CA paused this host after repeated failures: fix its DNS records, then open the link in the message"
 		}
 	case "caa":
 		f.hint = fmt.Sprintf("add a CAA record for %s that allows %s, or remove the existing CAA records", strings.TrimPrefix(name, "*."), ca)
@@ -159,13 +170,10 @@ func unreachableBackoff(failures int) time.Duration {
 	return backoff.Exponential(20*time.Minute, failures-len(soon), 10*time.Hour)
 }
 
-// aboutName reports whether text mentions the host or a parent domain. A rate limit error that mentions one applies to
-// that domain, not to the whole account.
-func aboutName(name, text string) bool {
-	for domain := strings.TrimPrefix(name, "*."); strings.Contains(domain, "."); _, domain, _ = strings.Cut(domain, ".") {
-		if strings.Contains(text, domain) {
-			return true
-		}
-	}
-	return false
+// limitsAccount reports whether a rate limit applies to all orders. ACME has no field for the scope of a limit, so this
+// matches Let's Encrypt's messages. Any other limit delays only its own certificate: a wrong guess then costs one rejected
+// request per host, and does not hold up renewals.
+func limitsAccount(detail string) bool {
+	return slices.ContainsFunc([]string{"too many new orders", "too many new registrations", "too many registrations", "too many requests", "service busy"},
+		func(limit string) bool { return strings.Contains(strings.ToLower(detail), limit) })
 }

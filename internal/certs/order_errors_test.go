@@ -11,6 +11,7 @@ import (
 
 	"kontiki/errs"
 	"kontiki/fsm"
+	"kontiki/internal/certs/acmetest"
 )
 
 func TestWhyThereIsNoCertificate(t *testing.T) {
@@ -30,6 +31,12 @@ func TestWhyThereIsNoCertificate(t *testing.T) {
 		{"then by the other", 1, &refusal{error: problem("unauthorized", "no"), directory: ca}, "ca.example.org refused", "ports 80 and 443", 20 * time.Second, 0},
 		{"and once more", 4, &refusal{error: problem("unauthorized", "no")}, "", "", 40 * time.Minute, 0},
 		{"a limit for the domain", 0, &refusal{error: problem("rateLimited", "too many certificates already issued for example.org"), wait: 3 * time.Hour}, "", "no action needed", 3 * time.Hour, 0},
+		{"a duplicate certificate", 0, &refusal{error: problem("rateLimited", "too many certificates (5) already issued for this exact set of identifiers in the last 168h0m0s, retry after 2026-06-26 18:48:37 UTC"), wait: 33 * time.Hour}, "", "no action needed", 33 * time.Hour, 0},
+		{"a paused host", 0, &refusal{error: problem("rateLimited", "Your account is temporarily prevented from requesting certificates for shop.example.org and possibly others. Please visit: https://ca.example.org/sfe/v1/unpause?jwt=x")}, "unpause?jwt=x", "open the link", time.Hour, 0},
+		{"a limit for the address", 0, &refusal{error: problem("rateLimited", "too many new registrations (10) from this IP address in the last 3h0m0s"), wait: time.Minute}, "", "", time.Minute, time.Minute},
+		{"an overloaded CA", 0, &refusal{error: problem("rateLimited", "Service busy; retry later."), wait: time.Minute}, "", "", time.Minute, time.Minute},
+		{"an unreachable DNS provider", 0, &refusal{error: dnsError{&url.Error{Op: "Get", Err: errors.New("timeout")}}}, "cannot create the DNS challenge record", "DNS provider", 30 * time.Second, 0},
+		{"a host behind a CDN", 8, &refusal{error: problem("unauthorized", "403"), proxied: true}, "", "", 1280 * time.Second, 0},
 		{"a limit for the account", 0, &refusal{error: problem("rateLimited", "too many new orders"), wait: time.Minute}, "", "", time.Minute, time.Minute},
 		{"a limit without a time", 0, &refusal{error: problem("rateLimited", "too many new orders")}, "", "", time.Hour, time.Hour},
 		{"CAA records", 0, &refusal{error: problem("caa", "no"), directory: ca}, "", "add a CAA record for shop.example.org that allows ca.example.org", 5 * time.Minute, 0},
@@ -39,7 +46,7 @@ func TestWhyThereIsNoCertificate(t *testing.T) {
 		{"for days", 50, &refusal{error: errors.New("HTTP 502: Bad Gateway"), down: true}, "", "", time.Hour, 30 * time.Second},
 		{"one that says for how long", 0, &refusal{error: errors.New("HTTP 503"), down: true, wait: 2 * time.Hour}, "", "", 2 * time.Hour, 2 * time.Hour},
 		{"one that wants to be left alone for years", 0, &refusal{error: errors.New("HTTP 503"), down: true, wait: 20000 * time.Hour}, "", "", fsm.Longest.Std(), fsm.Longest.Std()},
-		{"a wrong record", 2, &precheckError{"shop.example.org leads elsewhere", "change it"}, "shop.example.org leads elsewhere", "change it", 20 * time.Second, 0},
+		{"a wrong record", 2, &precheckError{message: "shop.example.org leads elsewhere", hint: "change it"}, "shop.example.org leads elsewhere", "change it", 20 * time.Second, 0},
 		{"something of ours", 0, errs.New(errs.KeyMissing, "no node has the key").WithHint("start them"), "the certificate for shop.example.org was not issued: no node has the key", "start them", 30 * time.Second, 0},
 	} {
 		f := explain(&fsm.Certificate{Name: "shop.example.org", Order: fsm.CertificateOrder{Failures: tt.failures, Refusals: tt.failures}}, tt.err)
@@ -72,7 +79,7 @@ func TestOnlyOurOwnPausesAreCutShort(t *testing.T) {
 		err  error
 		want bool
 	}{
-		{&precheckError{"shop.example.org leads elsewhere", "change it"}, true},
+		{&precheckError{message: "shop.example.org leads elsewhere", hint: "change it"}, true},
 		{&refusal{error: acme.Problem{Type: acme.ProblemTypeConnection}}, true}, // up to four times
 		{&refusal{error: acme.Problem{Type: acme.ProblemTypeConnection}, wait: 24 * time.Hour}, false},
 		{&refusal{error: acme.Problem{Type: acme.ProblemTypeRateLimited}, wait: 7 * time.Minute}, false},
@@ -91,6 +98,20 @@ func TestOnlyOurOwnPausesAreCutShort(t *testing.T) {
 			if got := canRetryEarly(&of); got != want {
 				t.Errorf("after %d failures by %+v: %v", failures+1, tt.err, got)
 			}
+		}
+	}
+}
+
+func TestStaleAddressRecordsAreDiagnosed(t *testing.T) {
+	server := acmetest.StartDNS(t)
+	p := newPlanned(t, func(s *fsm.Settings) {
+		s.Resolver, s.PublicAddresses = server.Addr, []string{"192.0.2.1", "2001:db8::1"}
+	})
+	for addrs, want := range map[string]string{"192.0.2.1 2001:db8::1": "", "192.0.2.1 2001:db8::9": "has an AAAA record for 2001:db8::9,",
+		"192.0.2.1 192.0.2.9": "also has an A record for 192.0.2.9,", "192.0.2.9": "resolves to 192.0.2.9,"} {
+		server.Lead("shop.example.org", strings.Fields(addrs)...)
+		if got := diagnose(t.Context(), p.State(), "shop.example.org"); (got == nil) != (want == "") || got != nil && !strings.Contains(got.message, want) {
+			t.Errorf("%s: got %v, want %q", addrs, got, want)
 		}
 	}
 }

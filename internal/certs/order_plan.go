@@ -9,17 +9,22 @@ import (
 	"kontiki/fsm"
 )
 
-// letsEncrypt is the default ACME directory.
-const letsEncrypt = "https://acme-v02.api.letsencrypt.org/directory"
-
 const (
-	orderLimit    = 5 * time.Minute     // an order that has no result after this long is reassigned
+	orderLimit    = 5 * time.Minute     // time limit for an order, without DNS propagation
 	maxNewOrders  = 8                   // concurrent orders for new certificates per node
 	maxRenewals   = 2                   // concurrent renewals per node, in addition to maxNewOrders
 	keepExpired   = 7 * 24 * time.Hour  // retention of an unused certificate after it expires
 	keepUnissued  = 24 * time.Hour      // retention of an unused order
 	keepCustomers = 14 * 24 * time.Hour // retention of a customer domain without a valid certificate; then its project is asked again
 )
+
+// orderLimitOf returns the time after which an order without a result is reassigned.
+func orderLimitOf(name string) time.Duration {
+	if fsm.IsWildcard(name) {
+		return orderLimit + propagationTimeout
+	}
+	return orderLimit
+}
 
 // Seen holds the leader's observations that are not in the state. Any field may be nil.
 type Seen struct {
@@ -34,7 +39,7 @@ type Seen struct {
 // renewals.
 func Plan(s *fsm.State, now fsm.Time, seen Seen) []fsm.Body {
 	settings := s.Settings()
-	p := planner{state: s, now: now, seen: seen, wanted: map[string]bool{}, load: map[string]*load{}, room: fsm.MaxCertificates}
+	p := planner{state: s, directory: settings.DirectoryURL(), now: now, seen: seen, wanted: map[string]bool{}, load: map[string]*load{}, room: fsm.MaxCertificates}
 	var names []string
 	for w := range s.WantedCertificates() {
 		if !p.wanted[w.Name] {
@@ -65,16 +70,26 @@ func Plan(s *fsm.State, now fsm.Time, seen Seen) []fsm.Body {
 	return out
 }
 
-// directoryOf returns the configured ACME directory URL.
-func directoryOf(s fsm.Settings) string { return cmp.Or(s.ACMEDirectory, letsEncrypt) }
+// fromFormerCA reports whether a certificate must be replaced because acme_directory has changed. Switching to a staging
+// CA replaces nothing, because browsers would reject the new certificates.
+func fromFormerCA(c *fsm.Certificate, directory string) bool {
+	switch {
+	case c.Own || !c.Issued() || strings.Contains(directory, "staging") || strings.Contains(directory, ".test-api."):
+		return false
+	case c.Directory == "": // issued below Level8
+		return strings.Contains(c.Issuer, "(STAGING)")
+	}
+	return c.Directory != directory
+}
 
 // accountOf reports whether the account matches the settings.
 func accountOf(a *fsm.ACMEAccount, s fsm.Settings) bool {
-	return a.Directory == directoryOf(s) && a.Email == s.ACMEEmail
+	return a.Directory == s.DirectoryURL() && a.Email == s.ACMEEmail
 }
 
 type planner struct {
 	state      *fsm.State
+	directory  string
 	now        fsm.Time
 	seen       Seen
 	wanted     map[string]bool
@@ -123,7 +138,7 @@ func (p *planner) countNodes() bool {
 // ordering reports whether an order is in progress and can still succeed.
 func (p *planner) ordering(c *fsm.Certificate) bool {
 	n := p.state.Node(c.Order.Node)
-	return n != nil && n.State == fsm.NodeReady && p.age(c.Name, c.Order.At) < orderLimit
+	return n != nil && n.State == fsm.NodeReady && p.age(c.Name, c.Order.At) < orderLimitOf(c.Name)
 }
 
 // waiting reports whether the last order failed and its retry delay has not passed.
@@ -187,7 +202,7 @@ func (p *planner) due(names []string) []order {
 }
 
 // covered reports whether a name needs no certificate from the CA, because a user uploaded one or a valid wildcard
-// covers it.
+// covers it. A wildcard whose renewal fails stops covering its hosts in the last sixth of its lifetime.
 func (p *planner) covered(c *fsm.Certificate) bool {
 	if c.Own || p.state.HasOwnCertificate(c.Name) {
 		return true
@@ -201,17 +216,24 @@ func (p *planner) covered(c *fsm.Certificate) bool {
 	if w == nil || !w.Issued() {
 		return p.wanted[name] && (w == nil || w.Order.Failures == 0) // wait for the wildcard order
 	}
+	if w.Order.Failures > 0 && (p.now >= w.NotAfter-(w.NotAfter-w.NotBefore)/6 || fromFormerCA(w, p.directory)) {
+		return false
+	}
+	if c.Project != "" && fromFormerCA(c, p.directory) {
+		return false // it takes precedence over the wildcard, and removing it would also remove the host's route
+	}
 	return w.NotAfter > p.now && (p.wanted[name] || !p.renewable(w))
 }
 
-// renewable reports whether at most a third of the certificate's lifetime is left, or the CA suggests renewing it.
+// renewable reports whether at most a third of the certificate's lifetime is left, the CA suggests renewing it, or
+// it is from a former CA.
 func (p *planner) renewable(c *fsm.Certificate) bool {
 	life := c.NotAfter - c.NotBefore
 	at := c.NotAfter - life/3
 	if early := p.seen.Renew[c.Name]; early != 0 {
 		at = min(at, max(early, c.NotBefore+life/10)) // guard against a CA that always suggests renewal
 	}
-	return p.now >= at
+	return p.now >= at || fromFormerCA(c, p.directory)
 }
 
 // place returns the node with the fewest orders, or "" if all are at their limit. A retry goes to a different node if
@@ -239,7 +261,7 @@ func (p *planner) removals() []fsm.Body {
 	var out []fsm.Body
 	for c := range p.state.Certificates() {
 		p.room--
-		if p.wanted[c.Name] && p.state.Abandoned(c) {
+		if p.wanted[c.Name] && p.state.Abandoned(c) || p.superseded(c) {
 			out = append(out, fsm.CertificateRemove{Name: c.Name})
 			continue
 		}
@@ -261,6 +283,19 @@ func (p *planner) removals() []fsm.Body {
 		}
 	}
 	return out
+}
+
+// superseded reports whether c is from a former CA, will not be renewed, and hides a certificate that also covers its host.
+func (p *planner) superseded(c *fsm.Certificate) bool {
+	if !fromFormerCA(c, p.directory) || c.Project != "" || !p.covered(c) {
+		return false
+	}
+	for other := range p.state.CertificatesFor(c.Name) {
+		if other.NotAfter > p.now && !fromFormerCA(other, p.directory) {
+			return true
+		}
+	}
+	return false
 }
 
 func after(t fsm.Time, d time.Duration) fsm.Time { return t + fsm.Time(d.Milliseconds()) }

@@ -202,3 +202,57 @@ func TestOrdersRespectTheCertificateLimit(t *testing.T) {
 		t.Errorf("with room for one %+v is due", got)
 	}
 }
+
+func (p planned) set(change func(*fsm.Settings)) {
+	p.t.Helper()
+	s := p.State().Settings()
+	change(&s)
+	p.Must(p.t, fsm.SettingsPut{From: p.State().Cluster().ModifyIndex, Settings: s})
+}
+
+// fails records a failed order with a long retry delay.
+func (p planned) fails(name string, attempt uint64) {
+	p.t.Helper()
+	p.Must(p.t, fsm.CertificateOrdered{Name: name, Node: "n1", Attempt: attempt}, fsm.CertificateReport{Name: name, Attempt: attempt, Message: "no", RetryAfter: fsm.Millis(12 * hour)})
+}
+
+func TestChangingTheCAReplacesCertificates(t *testing.T) {
+	p, now := newPlanned(t, func(s *fsm.Settings) { s.APIDomain = "api.example.org" }), fsm.Now()
+	p.has("api.example.org", now, now+hour)
+	p.fails("api.example.org", 2)
+	p.Must(t, fsm.ClusterLevel{Level: fsm.Level8})
+	for _, step := range []struct {
+		directory string
+		want      []string
+	}{{"https://acme-staging-v02.example.org/dir", nil}, {"https://other.example.org/dir", []string{"api.example.org>n3"}}, {"https://ca.example.org/dir", nil}} {
+		p.set(func(s *fsm.Settings) { s.ACMEDirectory = step.directory })
+		expect(t, step.directory, p.plan(now, Seen{}), step.want...)
+	}
+	if !fromFormerCA(&fsm.Certificate{Chain: []byte("PEM"), Issuer: "(STAGING) Let's Encrypt (STAGING) Pseudo Plum E5"}, fsm.HTTPSSettings{}.DirectoryURL()) {
+		t.Error("a staging certificate without a recorded directory is kept")
+	}
+}
+
+func TestCertificateFromAFormerCADoesNotHideAWildcard(t *testing.T) {
+	p, now := newPlanned(t, func(s *fsm.Settings) { s.BaseDomain, s.DNSCredential = "apps.example.org", "dns" }), fsm.Now()
+	p.has("shop.apps.example.org", now, now+hour)
+	p.Must(t, fsm.ClusterLevel{Level: fsm.Level8})
+	p.set(func(s *fsm.Settings) { s.ACMEDirectory = "https://other.example.org/dir" })
+	expect(t, "before the wildcard is issued", p.plan(now, Seen{}), "*.apps.example.org>n1")
+	p.has("*.apps.example.org", now, now+hour)
+	expect(t, "afterwards", p.plan(now, Seen{}), "-shop.apps.example.org")
+}
+
+func TestHostsAreOrderedBeforeAFailingWildcardExpires(t *testing.T) {
+	const wildcard = "*.apps.example.org"
+	p, now := newPlanned(t, func(s *fsm.Settings) { s.BaseDomain, s.DNSCredential = "apps.example.org", "dns" }), fsm.Now()
+	p.vouched(0)
+	p.Must(t, fsm.CertificateOrdered{Name: wildcard, Node: "n1", Attempt: 1})
+	expect(t, "while the record propagates", p.plan(now+hour/3, Seen{}))
+	p.has(wildcard, now, now+hour)
+	p.fails(wildcard, 3)
+	expect(t, "with a quarter of its lifetime left", p.plan(now+hour*3/4, Seen{}))
+	expect(t, "with a tenth left", p.plan(now+hour*9/10, Seen{}), "shop.apps.example.org>n1")
+	p.Must(t, fsm.ClusterLevel{Level: fsm.Level8}, fsm.CredentialSet{Name: "dns", Type: fsm.CredentialCloudflare, Server: "api.cloudflare.com", Secret: fsm.Sealed{Key: "k", Box: []byte("token")}})
+	expect(t, "after the credential is replaced", p.plan(now+hour*3/4, Seen{}), wildcard+">n1")
+}

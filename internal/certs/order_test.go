@@ -1,8 +1,10 @@
 package certs_test
 
 import (
+	"context"
 	"crypto/tls"
 	"fmt"
+	"net/http"
 	"strings"
 	"testing"
 	"time"
@@ -84,20 +86,66 @@ func TestACertificateIsRenewedBeforeItEnds(t *testing.T) {
 
 func TestAWildcardIsOneCertificateForAllProjects(t *testing.T) {
 	t.Parallel()
-	bind := acmetest.StartBind(t, "example.org")
+	bind := acmetest.StartBind(t, "example.org", "_acme-challenge.teams IN CNAME teams.acme", "*.apps IN CNAME lb", "lb IN A 127.0.0.1")
 	r := newRig(t, 1, acmetest.Options{DNS: bind})
 	r.credentials["dns"] = [3]string{bind, acmetest.BindKey, acmetest.BindSecret}
 	r.Must(t, fsm.CredentialSet{Name: "dns", Type: fsm.CredentialRFC2136, Server: bind, Username: acmetest.BindKey, Secret: fsm.Sealed{Key: r.key, Box: []byte("box")}})
 	r.settings(func(s *fsm.Settings) { s.DNSCredential = "dns" })
 	r.project("shop", fsm.Edge{})
-	r.project("blog", fsm.Edge{})
+	r.Must(t, fsm.ClusterLevel{Level: fsm.Level8})
+	r.project("blog", fsm.Edge{}, "*.teams.example.org", "*.example.com")
 	r.order()
 	r.run()
 	r.issued("*.apps.example.org", 0)
-	for _, host := range []string{"shop.apps.example.org", "blog.apps.example.org"} {
+	r.issued("*.teams.example.org", 0)
+	if o := r.failed("*.example.com"); !strings.Contains(o.Message, "has no zone for _acme-challenge.example.com") || r.State().Cluster().ACMEPause != nil {
+		t.Errorf("the order for a domain in another zone is %+v", o)
+	}
+	for _, host := range []string{"shop.apps.example.org", "blog.apps.example.org", "red.teams.example.org"} {
 		if _, err := r.members[0].user(host, r.ca.Roots(t), nil); err != nil {
 			t.Error(err)
 		}
+	}
+}
+
+// The DNS credential is missing, so the hosts under the base domain and the approved hosts under a wildcard domain get
+// their own certificates. After a change of CA, they are replaced.
+func TestFailingWildcardFallsBackToHostCertificates(t *testing.T) {
+	t.Parallel()
+	r := newRig(t, 1, acmetest.Options{})
+	r.Must(t, fsm.ClusterLevel{Level: fsm.Level8})
+	r.dns.Lead("*.teams.example.org", "127.0.0.1")
+	r.ask = func(_ context.Context, project, path string) (int, error) {
+		if project == "blog" || path == "/domains?domain=red.teams.example.org" {
+			return http.StatusOK, nil
+		}
+		return http.StatusNotFound, nil
+	}
+	r.project("blog", fsm.Edge{DomainCheck: "/domains"})
+	r.project("shop", fsm.Edge{DomainCheck: "/domains"}, "*.teams.example.org")
+	r.settings(func(s *fsm.Settings) { s.DNSCredential = "missing" })
+	r.order()
+	r.run()
+	r.failed("*.teams.example.org")
+	r.issued("shop.apps.example.org", 0)
+	if err := r.members[0].now().CheckOnDemand(t.Context(), "red.teams.example.org"); err != nil {
+		t.Fatal(err)
+	}
+	r.issued("red.teams.example.org", 0)
+	if _, err := r.members[0].user("blue.teams.example.org", r.ca.Roots(t), nil); err == nil || r.State().Certificate("blue.teams.example.org") != nil {
+		t.Error("a host that only another project approves gets a certificate")
+	}
+
+	next := acmetest.Start(t, acmetest.Options{DNS: r.resolver, HTTPPort: r.http, TLSPort: r.tls})
+	r.settings(func(s *fsm.Settings) { s.ACMEDirectory, s.ACMECA = next.Directory, next.CA })
+	r.await("a certificate from the next CA", 30*time.Second, func(s *fsm.State) error {
+		if c := s.Certificate("shop.apps.example.org"); c.Directory != next.Directory {
+			return fmt.Errorf("the order is %+v", c.Order)
+		}
+		return nil
+	})
+	if _, err := r.members[0].user("shop.apps.example.org", next.Roots(t), nil); err != nil {
+		t.Error(err)
 	}
 }
 

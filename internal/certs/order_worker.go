@@ -73,7 +73,10 @@ func (c *Certs) place(ctx context.Context, of *fsm.Certificate) {
 		report.RetryAfter, report.PauseAll = fsm.Millis(f.retry.Milliseconds()), fsm.Millis(f.pause.Milliseconds())
 		log.Warn("certificate order failed", "error", err, "retry", f.retry)
 	} else {
-		report.Issued = issued
+		report.Issued = issued.Issued
+		if c.cfg.State().Level() >= fsm.Level8 {
+			report.Directory = issued.directory
+		}
 		log.Info("certificate issued", "issuer", issued.Issuer, "until", issued.NotAfter.Std())
 	}
 	if err := fault.Point("certs.report.before"); err != nil {

@@ -1,6 +1,7 @@
 package certs
 
 import (
+	"cmp"
 	"context"
 	"maps"
 	"net/netip"
@@ -32,7 +33,7 @@ type watch struct {
 	orderAges map[string]orderAge // keyed by certificate name, with "" for the cluster-wide pause; nil until first used
 	last      string              // last host polled; "" starts from the beginning
 	looked    map[string]time.Time
-	misrouted map[string]bool          // hosts that failed the latest DNS check
+	misrouted map[string]string        // the problem found by the latest DNS check of each host, or ""
 	mended    map[string]uint64        // hosts whose DNS was fixed, mapped to the failed attempt whose retry delay can be skipped
 	advised   map[string]renewalAdvice // keyed by certificate name
 
@@ -62,7 +63,7 @@ type renewalAdvice struct {
 
 func newWatch(c *Certs) *watch {
 	ctx, cancel := context.WithCancel(context.Background())
-	w := &watch{c: c, news: make(chan struct{}, 1), looked: map[string]time.Time{}, misrouted: map[string]bool{}, mended: map[string]uint64{}, advised: map[string]renewalAdvice{}}
+	w := &watch{c: c, news: make(chan struct{}, 1), looked: map[string]time.Time{}, misrouted: map[string]string{}, mended: map[string]uint64{}, advised: map[string]renewalAdvice{}}
 	var wg sync.WaitGroup
 	wg.Go(func() { w.run(ctx, w.look) })
 	wg.Go(func() { w.run(ctx, w.ask) }) // in its own goroutine, because a request to an unreachable CA can block for a long time
@@ -132,26 +133,26 @@ func (w *watch) run(ctx context.Context, look func(context.Context) (news bool))
 }
 
 // look repeats the DNS check for hosts whose last order failed. It reports whether a host now passes the check after it
-// had resolved outside the cluster or to a node that was down.
+// had resolved to an unknown address or to a node that was down.
 func (w *watch) look(ctx context.Context) (news bool) {
 	ctx, cancel := context.WithTimeout(ctx, pollTimeout)
 	defer cancel()
 	s := w.c.cfg.State()
 	ours := sync.OnceValues(func() ([]netip.Addr, error) { return ourAddresses(ctx, s) })
 	for _, of := range w.failed(s) {
-		err := w.c.look(ctx, s, of.Name, ours)
-		if err == nil {
-			err = w.c.absent(ctx, s, of.Name)
+		blocking, problem := cmp.Or(precheck(ctx, s, of.Name, ours), absent(ctx, s, of.Name)), ""
+		if found := cmp.Or(blocking, diagnose(ctx, s, of.Name)); found != nil {
+			problem = found.message
 		}
 		if ctx.Err() != nil {
 			return news
 		}
 		w.mu.Lock()
-		if err == nil && w.misrouted[of.Name] {
+		if before := w.misrouted[of.Name]; blocking == nil && before != "" && before != problem {
 			w.mended[of.Name] = of.Order.Attempt
 			news = true
 		}
-		w.misrouted[of.Name], w.looked[of.Name] = err != nil, time.Now()
+		w.misrouted[of.Name], w.looked[of.Name] = problem, time.Now()
 		w.mu.Unlock()
 	}
 	return news
@@ -161,7 +162,7 @@ func (w *watch) look(ctx context.Context) (news bool) {
 func (w *watch) failed(s *fsm.State) []*fsm.Certificate {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	maps.DeleteFunc(w.misrouted, func(host string, _ bool) bool { return s.Certificate(host) == nil })
+	maps.DeleteFunc(w.misrouted, func(host, _ string) bool { return s.Certificate(host) == nil })
 	maps.DeleteFunc(w.looked, func(host string, _ time.Time) bool { return s.Certificate(host) == nil })
 	var out []*fsm.Certificate
 	for of := range s.Certificates() {
@@ -186,7 +187,7 @@ func recheckDelay(failures int) time.Duration {
 // ask requests suggested renewal times (RFC 9773) if the CA supports them, and reports whether it got any.
 func (w *watch) ask(ctx context.Context) (news bool) {
 	s := w.c.cfg.State()
-	directory := directoryOf(s.Settings())
+	directory := s.Settings().DirectoryURL()
 	if s.Settings().ACMEEmail == "" || s.Cluster().ACMEPause.Until() > fsm.Now() || w.failedLookup.directory == directory && time.Since(w.failedLookup.at) < renewalInfoRetry {
 		return false
 	}

@@ -2,8 +2,10 @@ package certs
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net"
+	"slices"
 	"strings"
 	"time"
 
@@ -28,7 +30,7 @@ func newRFC2136(server, username, secret string) (*rfc2136, error) {
 	if name == "" {
 		return nil, errs.New(errs.Invalid, "the credential for the DNS server %s has no key name", server).WithHint("use the TSIG key name as the username")
 	}
-	return &rfc2136{server: withPort(server), key: dns.Fqdn(strings.ToLower(name)), algorithm: dns.Fqdn(strings.ToLower(algorithm)), secret: strings.TrimSpace(secret)}, nil
+	return &rfc2136{server: withPort(server), key: dns.Fqdn(strings.ToLower(name)), algorithm: dns.Fqdn(strings.ToLower(algorithm)), secret: secret}, nil
 }
 
 func withPort(server string) string {
@@ -36,6 +38,40 @@ func withPort(server string) string {
 		return server
 	}
 	return net.JoinHostPort(strings.Trim(server, "[]"), "53")
+}
+
+// findZone implements provider.
+func (p *rfc2136) findZone(ctx context.Context, name string) (zone, error) {
+	for _, domain := range zoneCandidates(name) {
+		response, err := query(ctx, p.server, domain, dns.TypeSOA)
+		if refused := new(net.DNSError); errors.As(err, &refused) && refused.Err == dns.RcodeToString[dns.RcodeRefused] {
+			break // the server is not authoritative for the name
+		} else if err != nil {
+			return zone{}, fmt.Errorf("query the DNS server %s for the zone of %s: %w", p.server, name, err)
+		}
+		for _, rr := range slices.Concat(response.Answer, response.Ns) {
+			// After a CNAME, the SOA record is that of the target's zone.
+			if soa, ok := rr.(*dns.SOA); ok && response.Authoritative && dns.IsSubDomain(soa.Hdr.Name, dns.Fqdn(name)) {
+				apex := strings.ToLower(soa.Hdr.Name)
+				return zone{name: apex, nameservers: p.nameservers(ctx, apex)}, nil
+			}
+		}
+	}
+	return zone{}, noZone("the DNS server "+p.server, name)
+}
+
+// nameservers returns the host:port of the zone's nameservers, or nil if the query fails.
+func (p *rfc2136) nameservers(ctx context.Context, apex string) (out []string) {
+	response, err := query(ctx, p.server, apex, dns.TypeNS)
+	if err != nil {
+		return nil
+	}
+	for _, rr := range response.Answer {
+		if ns, ok := rr.(*dns.NS); ok {
+			out = append(out, withPort(strings.TrimSuffix(ns.Ns, ".")))
+		}
+	}
+	return out
 }
 
 // AppendRecords implements libdns.RecordAppender.

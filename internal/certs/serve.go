@@ -105,12 +105,13 @@ func expected(s *fsm.State, host string) bool {
 	return d != nil && d.Spec.Edge.HTTPS != fsm.HTTPSOff && s.PassthroughOwner(host) == nil
 }
 
-// projectOf returns the project that serves a host, including hosts under the base domain, or nil.
+// projectOf returns the project that serves a host, including hosts under the base domain, or nil. It ignores wildcard
+// domains, whose hosts get a certificate of their own only through the on-demand TLS check.
 func projectOf(s *fsm.State, host string) *fsm.Project {
 	if name, below := strings.CutSuffix(host, "."+s.Settings().BaseDomain); below {
 		return s.Project(name)
 	}
-	return s.ProjectOfHost(host)
+	return s.ProjectOfExactHost(host)
 }
 
 // cache holds decrypted certificates by name until they change in the state.

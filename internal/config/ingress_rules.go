@@ -56,7 +56,7 @@ func (d *decoder) warnAboutHosts(all []fsm.Redirect) {
 	domains := d.p.Spec.Domains
 	for _, r := range all {
 		host, _, _ := strings.Cut(r.From, "/")
-		if host != "" && len(domains) > 0 && !slices.Contains(domains, input.Domain(host)) && !strings.HasPrefix(host, d.p.Name+".") {
+		if host != "" && len(domains) > 0 && !slices.Contains(domains, input.Domain(host)) && !slices.Contains(domains, fsm.WildcardFor(input.Domain(host))) && !strings.HasPrefix(host, d.p.Name+".") {
 			d.warn(fmt.Sprintf("the redirect from %s works only if that host is routed to the project: add %s to domains", r.From, host))
 		}
 	}

@@ -83,7 +83,7 @@ func versionKeys() []key {
 			set: volumes},
 		{name: "image_volumes", form: "keep or fresh", doc: "What happens to data in the image's VOLUME paths. keep (the default for one replica): it is kept until the project is deleted, like a named volume. fresh (the default for several replicas and for previews): each container starts with the image's files.",
 			set: value(oneOf(fsm.ImageVolumesKeep, fsm.ImageVolumesFresh), func(p *Project, v fsm.ImageVolumes) { p.Spec.ImageVolumes = &v })},
-		{name: "domains", form: "list or text", doc: "Domains of the project, in addition to <project>.<base domain>. Those added with kontiki projects domains are kept.",
+		{name: "domains", form: "list or text", doc: "Domains of the project, in addition to <project>.<base domain>. A wildcard such as *.example.org matches one label. Those added with kontiki projects domains are kept.",
 			flag: Flag{Name: "domain", Form: List, Help: "`host` name of the project, starting with this deployment; repeatable"},
 			set:  domains},
 		{name: "stop_grace", form: "duration", doc: "Time between the stop signal and killing the container. Default 10s.",

@@ -1,6 +1,7 @@
 package dashboard
 
 import (
+	"cmp"
 	"net/http"
 	"net/url"
 	"slices"
@@ -10,6 +11,7 @@ import (
 	"kontiki/api"
 	"kontiki/errs"
 	"kontiki/fsm"
+	"kontiki/internal/certs/certfile"
 )
 
 // expiringWithin is how long before expiry a certificate is shown as expiring. Automatic certificates are renewed much
@@ -52,7 +54,10 @@ func (v *request) hosts(p fsm.Project, certificates map[string]api.Certificate) 
 }
 
 func (v *request) host(name string, c api.Certificate) hostRow {
-	row := hostRow{Name: name, Certificate: c, URL: siteURL(name, &c, v.layout.settings, v.layout.health.Nodes)}
+	row := hostRow{Name: name, Certificate: c}
+	if !fsm.IsWildcard(name) {
+		row.URL = siteURL(name, &c, v.layout.settings, v.layout.health.Nodes)
+	}
 	row.State, row.Text = certificateState(c, v.now)
 	return row
 }
@@ -86,6 +91,7 @@ type certificateList struct {
 	Custom        []string    // names of custom certificates
 	CommonProblem hostRow     // the reason that several hosts have no certificate
 	Alerts        []api.Alert // nodes whose HTTP or HTTPS port is in use by another process
+	Warning       string      // about the certificate that was just uploaded
 }
 
 // extractCommonReason finds the most common reason for a missing certificate, clears it from the rows and returns one
@@ -108,12 +114,14 @@ func extractCommonReason(rows []hostRow) hostRow {
 	return most
 }
 
-func certificates(v *request) (view, error) {
+func certificates(v *request) (view, error) { return certificatesPage(v, "") }
+
+func certificatesPage(v *request, warning string) (view, error) {
 	found, err := v.allCertificates()
 	if err != nil {
 		return view{}, err
 	}
-	list := certificateList{Search: strings.TrimSpace(v.URL.Query().Get("q")), Total: len(found)}
+	list := certificateList{Search: strings.TrimSpace(v.URL.Query().Get("q")), Total: len(found), Warning: warning}
 	for _, c := range found {
 		if c.From == api.CertificateOwn && !slices.Contains(list.Custom, c.Name) {
 			list.Custom = append(list.Custom, c.Name)
@@ -142,8 +150,22 @@ func storeCertificate(v *request) (string, error) {
 	if name == "" {
 		return "", errs.New(errs.Invalid, "a host is required").WithField("name").WithHint("enter the host that the certificate is for, such as shop.example.org")
 	}
-	in := api.CertificateSet{Chain: v.PostForm.Get("chain"), Key: v.PostForm.Get("key")}
-	return "/certificates", v.api.send(http.MethodPut, "/api/certificates/"+url.PathEscape(name), nil, in, nil)
+	file := func(field string) string { // a selected file takes precedence over pasted text
+		return certfile.Encode([]byte(cmp.Or(v.PostForm.Get(field+"_file"), v.PostForm.Get(field))))
+	}
+	in := api.CertificateSet{Chain: file("chain"), Key: file("key"), Password: v.PostForm.Get("password")}
+	var stored api.Certificate
+	if err := v.api.send(http.MethodPut, "/api/certificates/"+url.PathEscape(name), nil, in, &stored); err != nil || stored.Warning == "" {
+		return "/certificates", err
+	}
+	if _, err := v.loadLayout(); err != nil {
+		return "", err
+	}
+	page, err := certificatesPage(v, stored.Warning)
+	if err == nil {
+		v.result = &page
+	}
+	return "", err
 }
 
 func removeCertificate(v *request) (string, error) {

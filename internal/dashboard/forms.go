@@ -3,6 +3,8 @@ package dashboard
 import (
 	"crypto/sha256"
 	"encoding/hex"
+	"errors"
+	"io"
 	"net/http"
 	"net/url"
 	"strconv"
@@ -11,7 +13,7 @@ import (
 	"kontiki/errs"
 )
 
-// maxActionSize is the maximum size of a form in bytes. File uploads are streamed by upload instead.
+// maxActionSize is the maximum size of a form in bytes. Deployment files are streamed by upload instead.
 const maxActionSize = 1 << 20
 
 // handleForm registers a form handler that calls the API as the user and then redirects to another page. Forms include
@@ -21,13 +23,39 @@ func (s *server) handleForm(pattern string, do func(*request) (next string, err 
 	s.pages.HandleFunc(pattern, func(w http.ResponseWriter, r *http.Request) {
 		r.Body = http.MaxBytesReader(w, r.Body, maxActionSize)
 		s.serveForm(w, r, func(v *request) (string, error) {
-			if err := r.ParseForm(); err != nil {
+			if err := parseForm(r); err != nil {
 				return "", errs.New(errs.Invalid, "cannot parse the form: %w", err)
 			}
 			v.api.idempotencyKey = idempotencyKeyOf(r.PostForm)
 			return do(v)
 		})
 	})
+}
+
+// parseForm fills r.PostForm. The value of a file field is the file's content.
+func parseForm(r *http.Request) error {
+	if err := r.ParseForm(); err != nil {
+		return err
+	}
+	parts, err := r.MultipartReader()
+	if errors.Is(err, http.ErrNotMultipart) {
+		return nil
+	} else if err != nil {
+		return err
+	}
+	for {
+		part, err := parts.NextPart()
+		if err == io.EOF { // a wrapped EOF is a truncated form
+			return nil
+		} else if err != nil {
+			return err
+		}
+		value, err := io.ReadAll(part)
+		if err != nil {
+			return err
+		}
+		r.PostForm.Add(part.FormName(), string(value))
+	}
 }
 
 // idempotencyKeyOf returns the idempotency key of a form. The key changes when the form's content does.

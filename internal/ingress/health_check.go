@@ -7,6 +7,7 @@ import (
 	"net"
 	"net/http"
 	"net/url"
+	"slices"
 	"strings"
 	"time"
 
@@ -152,6 +153,7 @@ func shownHost(s *fsm.State, d *fsm.Deployment) string {
 	if p := s.Project(d.Project); domains == nil && p != nil {
 		domains = p.Domains
 	}
+	domains = slices.DeleteFunc(slices.Clone(domains), fsm.IsWildcard)
 	switch {
 	case d.Spec.Health.Host != "":
 		return d.Spec.Health.Host

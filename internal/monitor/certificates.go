@@ -64,6 +64,10 @@ func hostsOf(s *fsm.State) []host {
 	}
 	for c := range s.Certificates() {
 		p := s.Project(c.Project)
+		if owner := s.HostOwner(c.Name); p == nil && settings.DNSCredential != "" && c.Name == owner+"."+settings.BaseDomain {
+			add(host{name: c.Name, project: owner}) // the wildcard takes over when its certificate expires
+			continue
+		}
 		if p == nil {
 			add(host{name: c.Name, project: s.HostOwner(c.Name), unwanted: "no project uses this host, so its certificate is not renewed", hint: "no action needed; to remove it now: kontiki certificate remove '" + c.Name + "'"})
 			continue
@@ -92,6 +96,13 @@ func unordered(s *fsm.State, name string, p *fsm.Project) host {
 			return h
 		case d.Spec.Edge.HTTPS == fsm.HTTPSOff:
 			h.unwanted, h.hint = "its project has https: off", "set https: on in its kontiki.yaml, and deploy it"
+			return h
+		case fsm.IsWildcard(name) && fsm.CertifiableHost(name) && d.Spec.Edge.DomainCheck != "":
+			h.unwanted, h.hint = "dns_credential is not set, so each host that passes domain_check gets its own certificate", "no action needed"
+			return h
+		case fsm.IsWildcard(name) && fsm.CertifiableHost(name):
+			h.unwanted = "a wildcard certificate requires access to the DNS provider, and dns_credential is not set"
+			h.hint = "set dns_credential, upload a certificate, or set domain_check in kontiki.yaml to get one certificate per host"
 			return h
 		}
 	}

@@ -21,8 +21,9 @@ const (
 	BindSecret = "c2VjcmV0IG9mIGEgdGVzdCB3aGljaCBub2JvZHkgaGFzIHRvIGtub3c="
 )
 
-// StartBind runs BIND until the test ends, with a zone that BindKey may update, and returns its host:port.
-func StartBind(t testing.TB, zone string) string {
+// StartBind runs BIND until the test ends, with a zone that BindKey may update, and returns its host:port. records
+// are additional lines of the zone file. The zone's NS record does not resolve, because BIND does not listen on port 53.
+func StartBind(t testing.TB, zone string, records ...string) string {
 	t.Helper()
 	testtier.Slow(t)
 	program, err := exec.LookPath("named")
@@ -34,7 +35,7 @@ func StartBind(t testing.TB, zone string) string {
 	dir, addr := t.TempDir(), Address(t)
 	_, port, _ := strings.Cut(addr, ":")
 	files := map[string]string{
-		"zone": fmt.Sprintf("$TTL 1\n@ IN SOA ns.%[1]s. admin.%[1]s. 1 60 60 600 1\n@ IN NS ns.%[1]s.\nns IN A 127.0.0.1\n", zone),
+		"zone": fmt.Sprintf("$TTL 1\n@ IN SOA ns.%[1]s. admin.%[1]s. 1 60 60 600 1\n@ IN NS ns.invalid.\n%[2]s\n", zone, strings.Join(records, "\n")),
 		"named.conf": fmt.Sprintf(`options { directory %[1]q; listen-on port %[2]s { 127.0.0.1; }; listen-on-v6 { none; }; recursion no; pid-file none;
   session-keyfile none; dnssec-validation no; notify no; allow-transfer { none; }; };
 controls { };

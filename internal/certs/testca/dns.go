@@ -76,6 +76,8 @@ func (d *DNS) answer(w dns.ResponseWriter, q *dns.Msg) {
 	for _, addr := range addrs {
 		if ip := net.ParseIP(addr); q.Question[0].Qtype == dns.TypeA && ip.To4() != nil {
 			reply.Answer = append(reply.Answer, &dns.A{Hdr: dns.RR_Header{Name: q.Question[0].Name, Rrtype: dns.TypeA, Class: dns.ClassINET, Ttl: 1}, A: ip})
+		} else if q.Question[0].Qtype == dns.TypeAAAA && ip.To4() == nil {
+			reply.Answer = append(reply.Answer, &dns.AAAA{Hdr: dns.RR_Header{Name: q.Question[0].Name, Rrtype: dns.TypeAAAA, Class: dns.ClassINET, Ttl: 1}, AAAA: ip})
 		}
 	}
 	_ = w.WriteMsg(reply) // the client will retry
