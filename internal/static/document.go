@@ -129,7 +129,8 @@ func (d *document) describe(root *openRoot, known fileMeta, tag string, size int
 // isText reports whether files of the type are text.
 func isText(contentType string) bool {
 	kind, _, _ := strings.Cut(contentType, ";")
-	return strings.HasPrefix(kind, "text/") || strings.HasSuffix(kind, "json") || strings.HasSuffix(kind, "xml") || strings.HasSuffix(kind, "mpegurl")
+	return strings.HasPrefix(kind, "text/") || strings.HasSuffix(kind, "json") || strings.HasSuffix(kind, "xml") || strings.HasSuffix(kind, "mpegurl") ||
+		slices.Contains([]string{"application/json5", "application/sql", "application/toml", "model/mtl", "model/obj", "model/stl"}, kind)
 }
 
 // matchesETag reports whether a file has the given size and tag.

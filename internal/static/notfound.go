@@ -12,7 +12,8 @@ import (
 
 // Nodes use these request headers to pass on a site's not-found settings. Clients must not be able to set them.
 const (
-	// SPAHeader, if set, serves index.html with status 200 for unknown paths without a file extension.
+	// SPAHeader, if set, serves index.html with status 200 for unknown paths that have no file extension or
+	// that a browser navigates to.
 	SPAHeader = "Kontiki-Spa"
 	// NotFoundHeader is the path of the site's custom 404 page.
 	NotFoundHeader = "Kontiki-Not-Found"
@@ -44,6 +45,7 @@ func (a *responder) notFound(names ...string) error {
 			return fs.ErrNotExist
 		}
 		if page == indexFile && a.isSPARoute() {
+			a.w.Header().Set("Content-Location", "/"+page) // marks the response as a fallback for the header rules
 			a.content(f, info, page)
 			return nil
 		}
@@ -83,5 +85,11 @@ func (a *responder) fallbackPages() (pages []string) {
 
 // isSPARoute reports whether the path is a route of a single-page application.
 func (a *responder) isSPARoute() bool {
-	return a.pinned && a.r.Header.Get(SPAHeader) != "" && path.Ext(path.Clean(a.r.URL.Path)) == ""
+	return a.pinned && a.r.Header.Get(SPAHeader) != "" && (path.Ext(path.Clean(a.r.URL.Path)) == "" || isNavigation(a.r))
+}
+
+// isNavigation reports whether a browser requests a page rather than a script or image. Browsers send Sec-Fetch-Mode
+// only over HTTPS, and a service worker changes it, so Accept counts as well.
+func isNavigation(r *http.Request) bool {
+	return r.Header.Get("Sec-Fetch-Mode") == "navigate" || strings.HasPrefix(r.Header.Get("Accept"), "text/html")
 }

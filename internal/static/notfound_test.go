@@ -28,6 +28,10 @@ func TestSiteResponsesForMissingFiles(t *testing.T) {
 		{"/docs/", []string{spa, "true"}, 200, "home"},
 		{"/gone.js", []string{spa, "true"}, 404, "lost"},
 		{"/users/logo.png", []string{spa, "true"}, 404, "lost"},
+		{"/people/ann.berg", []string{spa, "true", "Sec-Fetch-Mode", "navigate"}, 200, "home"},
+		{"/confirm/ann@example.org", []string{spa, "true", "Accept", "text/html,*/*;q=0.8"}, 200, "home"},
+		{"/people/ann.berg", []string{"Sec-Fetch-Mode", "navigate"}, 404, "lost"},
+		{"/gone.js", []string{spa, "true", "Sec-Fetch-Mode", "no-cors", "Accept", "*/*"}, 404, "lost"},
 		{"/app.js", []string{spa, "true"}, 200, "app"},
 		{"/users/7", []string{other, "/errors/404.html"}, 404, "own"},
 		{"/users/7", []string{other, "/errors/404"}, 404, "own"},
@@ -43,6 +47,9 @@ func TestSiteResponsesForMissingFiles(t *testing.T) {
 		r := ask("GET", c.path, c.headers...)
 		if r.status != c.status || r.body != c.body || r.header.Get("Cache-Control") != "no-cache" {
 			t.Errorf("%s with %v: %d %q %v", c.path, c.headers, r.status, r.body, r.header)
+		}
+		if fallback := c.status == 200 && c.body == "home"; fallback != (r.header.Get("Content-Location") == "/index.html") {
+			t.Errorf("%s with %v: Content-Location is %q", c.path, c.headers, r.header.Get("Content-Location"))
 		}
 		if r := ask("HEAD", c.path, c.headers...); r.status != c.status || r.length != int64(len(c.body)) {
 			t.Errorf("HEAD %s with %v: %d %d", c.path, c.headers, r.status, r.length)

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"io"
 	"io/fs"
-	"net/http"
 	"os"
 	"path"
 	"regexp"
@@ -117,7 +116,7 @@ func typeOf(f io.ReaderAt, name string) (contentType, coding string) {
 	if t == "" {
 		head := make([]byte, 512) // all that DetectContentType uses
 		n, _ := f.ReadAt(head, 0) // a read error surfaces when the file is sent
-		return http.DetectContentType(head[:n]), ""
+		return detectType(name, ending, head[:n]), ""
 	}
 	if plain, is := strings.CutSuffix(t, utf8Only); is && !readsAsUTF8(f) {
 		t = plain

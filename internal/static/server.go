@@ -129,6 +129,10 @@ func (s *Server) respond(w http.ResponseWriter, r *http.Request, root *openRoot,
 	h["X-Content-Type-Options"] = nosniff
 	h["Cache-Control"] = revalidate
 	if r.Method != http.MethodGet && r.Method != http.MethodHead {
+		if r.Method == http.MethodOptions && r.Header.Get("Access-Control-Request-Method") != "" {
+			w.WriteHeader(http.StatusNoContent) // a CORS preflight; the site's header rules decide what it allows
+			return nil
+		}
 		h.Set("Allow", "GET, HEAD")
 		http.Error(w, "405 method not allowed", http.StatusMethodNotAllowed)
 		return nil
