@@ -82,7 +82,13 @@ type Artifact struct {
 	// Rules is set if the site's _redirects and _headers files are applied. Sites built below Level5 serve them as
 	// ordinary files.
 	Rules bool `json:"rules,omitempty" level:"5"`
+	// RulesVersion is RulesVersion2 for a site with rules that was built from Level8 on, and otherwise 0. A site keeps
+	// the version that it was built with, so that an upgrade does not activate rules that had no effect.
+	RulesVersion int `json:"rules_version,omitempty" level:"8"`
 }
+
+// RulesVersion2 also applies the rules in netlify.toml, and compares the scheme of a URL in a rule.
+const RulesVersion2 = 2
 
 // ImageRef names one image exactly.
 type ImageRef struct {

@@ -18,8 +18,9 @@ import (
 
 var ruledSite = map[string]string{
 	"index.html": "start", "new.html": "new", "dist/x.js": "x", "kontiki.yaml": "spa: true",
-	"_redirects": "/old /new\n/api/* https://api.example.org/:splat 200\n/new /old 302\n",
-	"_headers":   "/dist/*\n  Cache-Control: max-age=600\n  Basic-Auth: team:hunter2\n",
+	"_redirects":   "/old /new\n/api/* https://api.example.org/:splat 200\n/new /old 302\n",
+	"netlify.toml": "[[redirects]]\nfrom = '/drafts/*'\nto = '/new.html'\nstatus = 404\nforce = true", "drafts/a.html": "private",
+	"_headers": "/dist/*\n  Cache-Control: max-age=600\n  Content-Length: hunter2\n",
 }
 
 func TestDeployedSiteAppliesItsRules(t *testing.T) {
@@ -39,7 +40,7 @@ func TestDeployedSiteAppliesItsRules(t *testing.T) {
 	}
 	get := &http.Client{CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}
 	for path, want := range map[string]string{"/old?a=1": "301 /new?a=1", "/new": "200 ", "/any/thing": "200 ", "/dist/x.js": "200  max-age=600", "/dist/y.js": "404 ",
-		"/_redirects": "200 ", "/_headers.txt": "404 "} {
+		"/_redirects": "200 ", "/_headers.txt": "404 ", "/drafts/a": "404 ", "//drafts%2Fa.html": "404 ", "/netlify.toml": "200 "} {
 		req, err := http.NewRequest(http.MethodGet, "http://"+n.ingress+path, nil)
 		if err != nil {
 			t.Fatal(err)
@@ -58,8 +59,10 @@ func TestDeployedSiteAppliesItsRules(t *testing.T) {
 			t.Errorf("%s: got %q, want %q", path, got, want)
 		}
 	}
-	if text, err := browse(n, "shop.kontiki.localhost", "/_redirects"); text != "start" {
-		t.Errorf("the rules are published: %q, %v", text, err)
+	for _, path := range []string{"/_redirects", "/netlify.toml"} {
+		if text, err := browse(n, "shop.kontiki.localhost", path); text != "start" {
+			t.Errorf("%s is published: %q, %v", path, text, err)
+		}
 	}
 
 	logs, err := c.Logs(t.Context(), d.ID)

@@ -36,7 +36,7 @@ func (st *step) buildSite(ctx context.Context, archive Blob, found Inspection, r
 		return fmt.Errorf("store the manifest: %w", err)
 	}
 	report.Artifact = &fsm.Artifact{Kind: fsm.ArtifactStatic, Content: src.Digest, Format: src.Format, Manifest: held.Digest,
-		Files: m.Files, Bytes: m.Bytes, Rules: m.Rules && level >= fsm.Level5}
+		Files: m.Files, Bytes: m.Bytes, Rules: m.Rules && level >= fsm.Level5, RulesVersion: m.RulesVersion}
 	report.Held = []fsm.Held{held}
 	report.Metadata = map[string]string{"files": fmt.Sprint(m.Files), "bytes": fmt.Sprint(m.Bytes), "kind": "static"}
 	return nil

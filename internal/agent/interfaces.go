@@ -70,11 +70,12 @@ type Sites interface {
 
 // Manifest is the result of Sites.Manifest.
 type Manifest struct {
-	Encoded  []byte
-	Files    int
-	Bytes    int64
-	Requires RequiredLevel
-	Rules    bool // whether the site has serving rules, which apply from Level5
+	Encoded      []byte
+	Files        int
+	Bytes        int64
+	Requires     RequiredLevel
+	Rules        bool // whether the site has serving rules, which apply from Level5
+	RulesVersion int  // see fsm.Artifact
 	// Dated returns Encoded with modification times added, which is the format from Level4 on. made is the deployment's
 	// creation time. before is the manifest of the active deployment, or nil.
 	Dated func(before Blob, made time.Time) []byte

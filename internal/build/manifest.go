@@ -1,16 +1,12 @@
 package build
 
 import (
-	"cmp"
-	"context"
 	"fmt"
 	"io"
-	"path"
 	"time"
 
 	"kontiki/fsm"
 	"kontiki/internal/agent"
-	"kontiki/internal/ingress/rules"
 	"kontiki/internal/source"
 )
 
@@ -40,43 +36,4 @@ func ReadManifest(f agent.Blob) (source.Manifest, error) {
 
 func requiredLevel(l source.Later) agent.RequiredLevel {
 	return agent.RequiredLevel{What: l.What, Level: fsm.Level(l.Level)}
-}
-
-// ruleFiles maps the names of a site's rules files to their archive entries.
-func ruleFiles(site source.Manifest) map[string]string {
-	var found map[string]string
-	for _, f := range site.Files {
-		if f.Path == rules.RedirectsFile || f.Path == rules.HeadersFile {
-			if found == nil {
-				found = map[string]string{}
-			}
-			found[f.Path] = cmp.Or(f.From, path.Join(site.Root, f.Path))
-		}
-	}
-	return found
-}
-
-// ruleWarnings returns a warning for each invalid line in a site's rules.
-func ruleWarnings(ctx context.Context, archive agent.Blob, format source.Format, site source.Manifest) ([]string, error) {
-	entries, texts := ruleFiles(site), map[string]string{}
-	limits := source.DefaultLimits
-	limits.Links = true // the same limits as in the inspection
-	err := source.Walk(ctx, archive, format, limits, func(e source.Entry, r io.Reader) error {
-		for name, entry := range entries {
-			if e.Name != entry {
-				continue
-			}
-			text, err := io.ReadAll(io.LimitReader(r, rules.MaxFileBytes+1))
-			if err != nil {
-				return err
-			}
-			texts[name] = string(text)
-		}
-		return nil
-	})
-	if err != nil {
-		return nil, err
-	}
-	_, notes := rules.ReadSite(texts[rules.RedirectsFile], texts[rules.HeadersFile])
-	return notes, nil
 }

@@ -114,18 +114,16 @@ func (s Sources) Inspect(ctx context.Context, archive agent.Blob, d *fsm.Deploym
 	if err != nil {
 		return agent.Inspection{}, err
 	}
-	found.Kind, found.Site = fsm.ArtifactStatic, ManifestOf(site)
+	manifest, ruleWarnings, err := s.siteWithRules(ctx, archive, source.Format(d.Source.Format), survey, site)
+	if err != nil {
+		return agent.Inspection{}, err
+	}
+	found.Kind, found.Site = fsm.ArtifactStatic, manifest
 	found.Warnings = slices.Concat(s.removals(found, d), lfsWarnings(survey, &site, d), found.Warnings)
 	if message := survey.UnbuiltWarning(build.Output); message != "" {
 		found.Warnings = append(found.Warnings, message)
 	}
-	if found.Site.Rules && s.level != nil && s.level() >= fsm.Level5 {
-		invalid, err := ruleWarnings(ctx, archive, source.Format(d.Source.Format), site)
-		if err != nil {
-			return agent.Inspection{}, err
-		}
-		found.Warnings = append(found.Warnings, invalid...)
-	}
+	found.Warnings = append(found.Warnings, ruleWarnings...)
 	return found, nil
 }
 

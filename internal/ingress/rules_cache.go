@@ -52,7 +52,11 @@ func (b *ruleCache) of(s *fsm.State, d, active *fsm.Deployment) *rules.Rules {
 		}
 		b.most = max(mostRules, 2*len(b.made))
 	}
-	r := rules.New(e, current)
+	compile := rules.New
+	if d.Artifact != nil && d.Artifact.Kind == fsm.ArtifactStatic {
+		compile = rules.NewForSite
+	}
+	r := compile(e, current)
 	b.made[who] = r
 	return r
 }

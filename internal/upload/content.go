@@ -6,18 +6,14 @@ import (
 	"fmt"
 	"io"
 	"os"
-	"path"
 	"path/filepath"
-	"slices"
 
 	"kontiki/api"
 	"kontiki/errs"
 	"kontiki/fsm"
-	"kontiki/internal/base/textfile"
 	"kontiki/internal/config"
 	"kontiki/internal/config/compose"
 	"kontiki/internal/engine"
-	"kontiki/internal/ingress/rules"
 	"kontiki/internal/source"
 )
 
@@ -121,7 +117,11 @@ func (c *Content) Scan(build *fsm.Build) error {
 	}
 	c.Files, c.Excluded, c.LFSPointers = len(files), excluded, source.Pointers(c.Path, files)
 	if c.dockerfile == "" {
-		c.Warnings = append(source.SurveyFolder(c.Path, files).Warnings(build.Dockerfile, build.Output), c.ruleWarnings(files)...)
+		warnings, err := c.checkRules(files)
+		if err != nil {
+			return err
+		}
+		c.Warnings = append(source.SurveyFolder(c.Path, files).Warnings(build.Dockerfile, build.Output), warnings...)
 	}
 	for _, f := range files {
 		c.Bytes += f.Size
@@ -130,24 +130,6 @@ func (c *Content) Scan(build *fsm.Build) error {
 		}
 	}
 	return nil
-}
-
-// ruleWarnings returns warnings for the lines in a site's _redirects and _headers that have no effect.
-func (c *Content) ruleWarnings(files []source.File) []string {
-	var texts [2]string
-	for i, name := range []string{rules.RedirectsFile, rules.HeadersFile} {
-		name = path.Join(c.output, name)
-		if !slices.ContainsFunc(files, func(f source.File) bool { return f.Path == name }) {
-			continue
-		}
-		text, err := textfile.ReadRaw(filepath.Join(c.Path, filepath.FromSlash(name)))
-		if err != nil {
-			return []string{fmt.Sprintf("cannot check %s: %v", name, err)}
-		}
-		texts[i] = string(text)
-	}
-	_, notes := rules.ReadSite(texts[0], texts[1])
-	return notes
 }
 
 // checkDockerfile rejects an invalid Dockerfile before the upload.

@@ -1,5 +1,5 @@
 // Package local serves the deployments that run on this node: applications from their containers, and static sites
-// from their site server, with the rules in their _redirects and _headers files.
+// from their site server, with the rules in their _redirects, _headers and netlify.toml.
 package local
 
 import (

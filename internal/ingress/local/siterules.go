@@ -23,7 +23,7 @@ const (
 	siteOverhead  = 200      // fixed overhead in bytes per site
 )
 
-// siteRules applies the rules in a site's _redirects and _headers files. A release is immutable, so its rules are
+// siteRules applies the rules in a site's rule files. A release is immutable, so its rules are
 // parsed once and cached up to maxCacheBytes.
 type siteRules struct {
 	files   ingress.Local // serves files without applying rules
@@ -70,15 +70,13 @@ func (s *siteRules) load(ctx context.Context, d *fsm.Deployment) (*rules.Site, e
 	if site := s.cached(d.ID); site != nil { // a concurrent request has loaded the rules
 		return site, nil
 	}
-	var texts [2]string
-	for i, name := range []string{rules.RedirectsFile, rules.HeadersFile} {
-		text, err := s.read(ctx, d, name)
-		if err != nil {
+	files, version := rules.Files{}, d.Artifact.RulesVersion
+	for _, name := range rules.FileNames(version) {
+		if files[name], err = s.read(ctx, d, name); err != nil {
 			return nil, fmt.Errorf("read %s of release %s: %w", name, d.ID, err)
 		}
-		texts[i] = text
 	}
-	site, _ := rules.ReadSite(texts[0], texts[1]) // invalid lines were reported at build time
+	site := rules.ReadSite(files, version)
 	s.store(d.ID, cacheEntry{site, siteOverhead + site.Size()})
 	return site, nil
 }

@@ -34,6 +34,15 @@ func newAccess(a fsm.Access) access {
 	return out
 }
 
+// contains reports whether the client is on an allowed network.
+func (a access) contains(client netip.Addr) bool {
+	client = client.Unmap().WithZone("")
+	return slices.ContainsFunc(a.networks, func(n netip.Prefix) bool { return n.Contains(client) })
+}
+
+// excludes reports whether the client is rejected regardless of its password.
+func (a access) excludes(client netip.Addr) bool { return len(a.users) == 0 && !a.contains(client) }
+
 // admitsAll reports whether every set of access rules allows the request. If not, it writes the error response. An
 // accepted password is removed from the request.
 func admitsAll(all []access, w http.ResponseWriter, req *http.Request, host string, client netip.Addr) bool {
@@ -54,7 +63,7 @@ func admitsAll(all []access, w http.ResponseWriter, req *http.Request, host stri
 // admits reports whether the request may proceed. If not, it writes the error response.
 func (a access) admits(w http.ResponseWriter, req *http.Request, host string, client netip.Addr) (admitted, byPassword bool) {
 	client = client.Unmap().WithZone("")
-	inside := slices.ContainsFunc(a.networks, func(n netip.Prefix) bool { return n.Contains(client) })
+	inside := a.contains(client)
 	name, password, given := req.BasicAuth()
 	hash, known := a.users[name]
 	if given && len(a.users) > 0 && (known || !inside) { // on an allowed network, credentials with an unknown username may be meant for the application

@@ -6,6 +6,7 @@ import (
 	"maps"
 	"net"
 	"net/http"
+	"path"
 	"slices"
 	"strings"
 
@@ -14,62 +15,100 @@ import (
 
 // headerRule changes the response headers for matching paths.
 type headerRule struct {
-	from    pattern
-	changes []change
+	from     pattern
+	or       []pattern // further alternatives
+	httpOnly bool
+	changes  []change
 }
 
 // change modifies one header.
 type change struct {
 	name, value string // an empty value removes the header
-	more        bool   // append to the value set by earlier rules
+	more        bool   // from a site's files: combines with the value set by earlier rules
 	closed      bool   // mark the response as private for caches
+
+	rule *headerRule // set for a request
 }
 
 // privateCaching keeps the responses of a restricted deployment out of shared caches.
 var privateCaching = headerRule{changes: []change{{name: "Cache-Control", closed: true}}}
 
 func newHeaderRule(r fsm.HeaderRule) headerRule {
-	out := headerRule{}
-	out.from, _ = newPattern("", r.Path, false) // the path was validated before it was committed
+	out := headerRule{from: committedPattern("", r.Path)}
 	for _, name := range slices.Sorted(maps.Keys(r.Set)) {
 		out.changes = append(out.changes, change{name: http.CanonicalHeaderKey(name), value: r.Set[name]})
 	}
 	return out
 }
 
-// caching lists the headers that are not set on errors and redirects, because browsers would cache those for as long as
-// the page.
-var caching = []string{"Cache-Control", "Expires"}
+func (r *headerRule) match(a address) ([]variable, bool) {
+	if r.httpOnly && a.scheme != "http" {
+		return nil, false
+	}
+	found, ok := a.match(r.from)
+	for i := 0; !ok && i < len(r.or); i++ {
+		found, ok = a.match(r.or[i])
+	}
+	return found, ok
+}
+
+// isCaching reports whether a header sets how long a response is cached.
+func isCaching(name string) bool {
+	return strings.HasSuffix(name, "Cache-Control") || name == "Expires" || name == "Surrogate-Control"
+}
+
+// describesFile reports whether a header would make a browser misread another body, such as an error page.
+func describesFile(name string) bool {
+	return name == "Content-Type" || name == "Content-Encoding" || name == "Content-Disposition"
+}
+
+// singleValued lists the headers, besides those of isCaching and describesFile, that become invalid if their values are
+// joined.
+var singleValued = []string{
+	"Access-Control-Allow-Credentials", "Access-Control-Allow-Origin", "Access-Control-Max-Age", "Age", "Content-Location",
+	"Cross-Origin-Embedder-Policy", "Cross-Origin-Embedder-Policy-Report-Only", "Cross-Origin-Opener-Policy",
+	"Cross-Origin-Opener-Policy-Report-Only", "Cross-Origin-Resource-Policy", "Etag", "Last-Modified", "Location",
+	"Onion-Location", "Origin-Agent-Cluster", "Refresh", "Retry-After", "Server", "Service-Worker-Allowed", "Sourcemap",
+	"Strict-Transport-Security", "X-Content-Type-Options", "X-Dns-Prefetch-Control", "X-Download-Options", "X-Frame-Options",
+	"X-Permitted-Cross-Domain-Policies", "X-Xss-Protection",
+}
+
+// appendValue adds a value to a comma-separated list, unless the list already has it.
+func appendValue(list, value string) string {
+	if strings.Contains(", "+list+", ", ", "+value+", ") {
+		return list
+	}
+	return joined(list, ", ", value)
+}
 
 // headerWriter applies changes when the response headers are written.
 type headerWriter struct {
 	http.ResponseWriter
 	changes []change
+	asked   address
+	site    bool // whether the response comes from a static site
 	made    bool
 	taken   bool // whether the connection was hijacked
 }
 
 // withHeaders returns a writer that applies the matching rules, or w if none match.
-func withHeaders(w http.ResponseWriter, rules []headerRule, host string, req *http.Request) http.ResponseWriter {
-	if len(rules) == 0 {
-		return w
-	}
+func withHeaders(w http.ResponseWriter, rules []headerRule, a address, site bool) http.ResponseWriter {
 	var changes []change
-	path := pathOf(req)
-	for _, r := range rules {
-		found, ok := r.from.match(host, path)
+	for i := range rules {
+		found, ok := rules[i].match(a)
 		if !ok {
 			continue
 		}
-		for _, c := range r.changes {
-			c.value = fill(c.value, found, verbatim)
+		changes = slices.Grow(changes, len(rules[i].changes))
+		for _, c := range rules[i].changes {
+			c.value, c.rule = fill(c.value, found, verbatim), &rules[i]
 			changes = append(changes, c)
 		}
 	}
 	if len(changes) == 0 {
 		return w
 	}
-	return &headerWriter{ResponseWriter: w, changes: changes}
+	return &headerWriter{ResponseWriter: w, changes: changes, asked: a, site: site}
 }
 
 // Header implements http.ResponseWriter. After a hijack, the proxy adds the application's headers and then reads them
@@ -88,8 +127,13 @@ func (w *headerWriter) change(status int) {
 		return
 	}
 	w.made = true
-	h, ours := w.ResponseWriter.Header(), map[string]bool{}
+	h, ours := w.ResponseWriter.Header(), map[string]*headerRule{}
+	fallback := ""
+	if location := h["Content-Location"]; w.site && len(location) > 0 {
+		fallback = location[0]
+	}
 	for _, c := range w.changes {
+		earlier := ours[c.name]
 		switch {
 		case c.closed:
 			h.Set(c.name, private(h[c.name]))
@@ -98,23 +142,44 @@ func (w *headerWriter) change(status int) {
 			h.Del(c.name)
 			delete(ours, c.name)
 			continue
-		case status >= http.StatusMultipleChoices && status != http.StatusNotModified && slices.Contains(caching, c.name):
+		case !w.applies(c, status, fallback):
 			continue
-		case c.name == "Vary": // keep the response's own Vary values
+		case c.name == "Vary" || c.name == "Set-Cookie": // keep the response's own values, each on its own line
 			if !slices.Contains(h[c.name], c.value) {
 				h.Add(c.name, c.value)
 			}
-		case c.name == "Set-Cookie": // one header line per cookie
-			if !slices.Contains(h[c.name], c.value) {
-				h.Add(c.name, c.value)
-			}
-		case c.more && ours[c.name]:
-			h.Set(c.name, h.Get(c.name)+", "+c.value)
+		case !c.more || earlier == nil:
+			h.Set(c.name, c.value)
+		case !isCaching(c.name) && !describesFile(c.name) && !slices.Contains(singleValued, c.name):
+			h.Set(c.name, appendValue(h.Get(c.name), c.value))
+		case c.rule.from.specificity() < earlier.from.specificity():
+			continue
 		default:
 			h.Set(c.name, c.value)
 		}
-		ours[c.name] = true
+		ours[c.name] = c.rule
 	}
+}
+
+// applies reports whether a header belongs on the response. Headers that are meant for the requested file must not be
+// set on an error, a redirect or a fallback page: browsers would cache HTML under the name of a script. fallback is the
+// path of the page that a site serves in place of a missing file, or "".
+func (w *headerWriter) applies(c change, status int, fallback string) bool {
+	switch {
+	case !isCaching(c.name) && !(w.site && describesFile(c.name)):
+		return true
+	case status >= http.StatusMultipleChoices && status != http.StatusNotModified:
+		return false
+	case fallback == "" || strings.Contains(c.value, "no-store"):
+		return true
+	}
+	page := w.asked
+	page.path, page.raw = fallback, fallback
+	_, forPage := c.rule.match(page)
+	if isCaching(c.name) {
+		return forPage && path.Ext(w.asked.path) == ""
+	}
+	return forPage || status != http.StatusNotModified && !strings.HasPrefix(w.ResponseWriter.Header().Get("Content-Type"), "text/html")
 }
 
 // private returns a Cache-Control value that forbids shared caching and keeps the other directives.

@@ -14,8 +14,12 @@ type held struct {
 	back   int  // the status to discard
 	status int  // replaces status 200; 0 keeps it
 	silent bool // discard every response, and only record whether it had the status
-	held   bool
-	begun  bool
+	// rewritten is set if the file has another name than the request, so that a hash in its name must not make the
+	// response immutable.
+	rewritten bool
+	fallback  string // sent as Content-Location; see headerWriter.applies
+	held      bool
+	begun     bool
 }
 
 func newHeld(w http.ResponseWriter, back int) *held {
@@ -44,6 +48,12 @@ func (h *held) WriteHeader(status int) {
 		for _, name := range []string{"ETag", "Last-Modified", "Accept-Ranges"} { // error responses have no cache validators
 			h.Header().Del(name)
 		}
+	}
+	if h.rewritten {
+		h.Header().Set("Cache-Control", "no-cache")
+	}
+	if h.fallback != "" && (status < http.StatusMultipleChoices || status == http.StatusNotModified) {
+		h.Header().Set("Content-Location", h.fallback)
 	}
 	to := h.ResponseWriter.Header()
 	clear(to)

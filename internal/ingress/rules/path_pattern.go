@@ -1,20 +1,25 @@
 package rules
 
 import (
-	"net/http"
 	"net/url"
 	"strings"
 )
 
-// splat is the name of the variable that * captures.
+// splat is the name of the variable that the first * captures.
 const splat = "splat"
+
+// unnamed is the name of any further *. No target can refer to it.
+const unnamed = "*"
 
 // maxParts limits the size of a pattern.
 const maxParts = 50
 
+// maxBacktrack is the length of the longest path on which matching backtracks. No file has a longer one.
+const maxBacktrack = 4096
+
 // pattern matches a path with variables and, optionally, a host.
 type pattern struct {
-	host  string // "" matches any host
+	host  []part // empty matches every host; see hostParts
 	parts []part // empty matches every path
 }
 
@@ -28,36 +33,66 @@ type part struct {
 // variable is a captured value in canonical form.
 type variable struct{ name, value string }
 
-// newPattern parses a path in which * matches anything and, if names is set, :name matches one segment. It reports
-// false for adjacent, duplicate or too many variables.
-func newPattern(host, path string, names bool) (pattern, bool) {
-	p := pattern{host: strings.ToLower(host)}
-	from := 0 // start of the current literal
-	text := func(to int) {
-		if from < to {
-			p.parts = append(p.parts, part{text: canonical(path[from:to])})
+// newPattern parses a host and a path, in which * matches anything and :name matches one label or segment. Directly
+// after a letter or digit, as in /wiki/Talk:Home, :name is a variable only if target uses it. newPattern reports false
+// for adjacent, duplicate or too many variables.
+func newPattern(host, path, target string) (p pattern, ok bool) {
+	if p.host, ok = parseParts(hostParts(host), target, strings.ToLower); !ok {
+		return p, false
+	}
+	for i := range p.host {
+		if p.host[i].deep { // :splat refers to the path
+			p.host[i].name = unnamed
 		}
 	}
-	for i := 0; i < len(path); {
-		v, size := part{name: splat, deep: true}, 1
-		if path[i] != '*' {
-			v = part{name: variableAt(path[i:])}
-			size += len(v.name)
+	p.parts, ok = parseParts(path, target, func(s string) string { return canonical(composed(s)) })
+	return p, ok
+}
+
+// hostParts replaces the dots in a host with slashes, so that labels match like path segments.
+func hostParts(host string) string { return strings.ReplaceAll(host, ".", "/") }
+
+func parseParts(text, target string, literal func(string) string) ([]part, bool) {
+	var p pattern
+	from := 0 // start of the current literal
+	flush := func(to int) {
+		if from < to {
+			p.parts = append(p.parts, part{text: literal(text[from:to])})
 		}
-		if v.name == "" || !v.deep && !names {
+	}
+	for i := 0; i < len(text); {
+		v, size := part{name: splat, deep: true}, 1
+		if text[i] != '*' {
+			v = part{name: variableAt(text[i:])}
+			size += len(v.name)
+		} else if p.has(splat) {
+			v.name = unnamed
+		}
+		if v.name == "" || !v.deep && i > from && alphanumeric(text[i-1]) && !uses(target, v.name) {
 			i++
 			continue
 		}
-		text(i)
-		if n := len(p.parts); n > maxParts || n > 0 && p.parts[n-1].name != "" || p.has(v.name) {
-			return p, false
+		flush(i)
+		if n := len(p.parts); n > maxParts || n > 0 && p.parts[n-1].name != "" || v.name != unnamed && p.has(v.name) {
+			return nil, false
 		}
 		p.parts = append(p.parts, v)
 		i += size
 		from = i
 	}
-	text(len(path))
-	return p, true
+	flush(len(text))
+	return p.parts, true
+}
+
+// uses reports whether text refers to the variable.
+func uses(text, name string) bool {
+	for {
+		i := strings.Index(text, ":"+name)
+		if i < 0 || variableAt(text[i:]) == name {
+			return i >= 0
+		}
+		text = text[i+1:]
+	}
 }
 
 // has reports whether one of the variables has the name.
@@ -76,7 +111,7 @@ func variableAt(s string) string {
 		return ""
 	}
 	n := 2
-	for n < len(s) && (letter(s[n]) || s[n] == '_' || s[n] >= '0' && s[n] <= '9') {
+	for n < len(s) && (alphanumeric(s[n]) || s[n] == '_') {
 		n++
 	}
 	return s[1:n]
@@ -84,13 +119,24 @@ func variableAt(s string) string {
 
 func letter(c byte) bool { return c|0x20 >= 'a' && c|0x20 <= 'z' }
 
+func alphanumeric(c byte) bool { return letter(c) || c >= '0' && c <= '9' }
+
 // match matches a host and a canonical path, ignoring a trailing slash.
 func (p pattern) match(host, path string) ([]variable, bool) {
-	if p.host != "" && p.host != host {
-		return nil, false
+	found, ok := p.matchPath(path)
+	if !ok || len(p.host) == 0 {
+		return found, ok
 	}
+	labels, ok := match(p.host, hostParts(host))
+	return append(found, labels...), ok
+}
+
+func (p pattern) matchPath(path string) ([]variable, bool) {
 	if len(p.parts) == 0 {
 		return nil, true
+	}
+	if first := p.parts[0].text; len(first) > 1 && !strings.HasPrefix(path, first[:len(first)-1]) {
+		return nil, false // the usual case, without an allocation
 	}
 	found, ok := match(p.parts, path)
 	if ok || path == "/" {
@@ -102,43 +148,107 @@ func (p pattern) match(host, path string) ([]variable, bool) {
 	return match(p.parts, path+"/")
 }
 
-// match runs in linear time, without backtracking: a variable ends at the first occurrence of the next literal, and a
-// final literal is anchored at the end.
+// match matches a whole path. A variable ends at the first occurrence of the next literal, and a final literal is
+// anchored at the end. After a mismatch only the most recent * is extended, so matching never takes exponential time.
 func match(parts []part, path string) (found []variable, ok bool) {
-	for i := 0; i < len(parts); i++ {
-		v := parts[i]
-		if v.name == "" {
-			if path, ok = strings.CutPrefix(path, v.text); !ok {
+	star, starAt, starFound, skip := -1, 0, 0, 0 // the most recent *, and its minimum length
+	for i, at := 0, 0; ; {
+		if i == len(parts) && at == len(path) {
+			return found, true
+		}
+		size := -1
+		switch {
+		case i == len(parts):
+		case parts[i].name == "":
+			if strings.HasPrefix(path[at:], parts[i].text) {
+				size = len(parts[i].text)
+			}
+		case parts[i].deep:
+			if i != star {
+				star, starAt, starFound, skip = i, at, len(found), 0
+			}
+			if size = variableSize(parts[i+1:], path[at:], skip); size < 0 {
 				return nil, false
 			}
-			continue
-		}
-		value, rest := path, ""
-		if i+1 < len(parts) {
-			next := parts[i+1].text
-			at := strings.Index(path, next)
-			if i+2 == len(parts) {
-				at = len(path) - len(next)
+			skip = size + 1
+		default:
+			if size = variableSize(parts[i+1:], path[at:], 1); size > 0 && strings.Contains(path[at:at+size], "/") {
+				size = -1
 			}
-			if at < 0 || !strings.HasPrefix(path[at:], next) {
-				return nil, false
-			}
-			value, rest = path[:at], path[at+len(next):]
-			i++
 		}
-		if !v.deep && (value == "" || strings.Contains(value, "/")) {
+		switch {
+		case size >= 0:
+			if parts[i].name != "" {
+				found = append(found, variable{parts[i].name, path[at : at+size]})
+			}
+			i, at = i+1, at+size
+		case star < 0 || len(path) > maxBacktrack:
 			return nil, false
+		default:
+			i, at, found = star, starAt, found[:starFound]
 		}
-		found, path = append(found, variable{v.name, value}), rest
 	}
-	return found, path == ""
+}
+
+// variableSize returns the length, at least least, of the variable at the start of path, or -1. rest holds the parts
+// that follow the variable.
+func variableSize(rest []part, path string, least int) int {
+	size := len(path)
+	switch {
+	case least > len(path):
+		return -1
+	case len(rest) == 1:
+		size -= len(rest[0].text)
+	case len(rest) > 1:
+		if size = strings.Index(path[least:], rest[0].text); size >= 0 {
+			size += least
+		}
+	}
+	if size < least {
+		return -1
+	}
+	return size
+}
+
+// anySegment stands for an arbitrary segment in an example path. No literal matches it.
+const anySegment = "%00"
+
+// example returns a path that stands for all that the parts match, and the values of its variables.
+func example(parts []part) (path string, found []variable) {
+	for _, x := range parts {
+		value := x.text
+		if x.name != "" {
+			if value = anySegment; x.deep {
+				value += strings.Repeat("/"+anySegment, 7) // more segments than any likely pattern has
+			}
+			found = append(found, variable{x.name, value})
+		}
+		path += value
+	}
+	return path, found
+}
+
+// covers reports whether p matches everything that other matches.
+func (p pattern) covers(other pattern) bool {
+	host, _ := example(other.host)
+	path, _ := example(other.parts)
+	_, ok := p.match(host, path)
+	return ok && (len(other.parts) > 0 || len(p.parts) == 0)
+}
+
+// specificity is the length of the pattern's literals.
+func (p pattern) specificity() (n int) {
+	for _, parts := range [][]part{p.host, p.parts} {
+		for _, x := range parts {
+			n += len(x.text)
+		}
+	}
+	return n
 }
 
 // canonical normalizes the escaping of a path, so that equal paths compare equal. Escaped slashes stay escaped.
 func canonical(path string) string {
-	if strings.IndexFunc(path, func(r rune) bool {
-		return r >= 0x80 || !letter(byte(r)) && !strings.ContainsRune("0123456789-_.~/$&+,:;=@", r)
-	}) < 0 {
+	if needsNoEscaping(path) {
 		return path
 	}
 	parts := strings.Split(path, "/")
@@ -152,7 +262,14 @@ func canonical(path string) string {
 	return strings.Join(parts, "/")
 }
 
-func pathOf(r *http.Request) string { return canonical(r.URL.EscapedPath()) }
+func needsNoEscaping(path string) bool {
+	for i := range len(path) {
+		if c := path[i]; c >= 0x80 || !alphanumeric(c) && strings.IndexByte("/.-_~$&+,:;=@", c) < 0 {
+			return false
+		}
+	}
+	return true
+}
 
 // fill substitutes escaped variables into text. Unknown names are left unchanged.
 func fill(text string, found []variable, escape func(string) string) string {
@@ -181,9 +298,4 @@ func fill(text string, found []variable, escape func(string) string) string {
 func verbatim(s string) string { return s }
 
 // forQuery re-escapes a canonical value for a query string.
-func forQuery(s string) string {
-	if plain, err := url.PathUnescape(s); err == nil {
-		s = plain
-	}
-	return url.QueryEscape(s)
-}
+func forQuery(s string) string { return url.QueryEscape(unescaped(s)) }

@@ -3,7 +3,6 @@ package rules
 import (
 	"fmt"
 	"regexp"
-	"strings"
 	"testing"
 
 	"pgregory.net/rapid"
@@ -30,9 +29,14 @@ func TestPatterns(t *testing.T) {
 		{"/:a:b", "/x", "refused"},
 		{"/:a*", "/x", "refused"},
 		{"/:a/:a", "/x", "refused"},
-		{"/*/*", "/x", "refused"},
+		{"/wiki/Talk:Home", "/wiki/Talk:Home", "[]"},
+		{"/wiki/Talk:Home", "/wiki/Talk:Other", ""},
+		{"/*/chunks/*", "/en/chunks/a/b.js", "[{splat en} {* a/b.js}]"},
+		{"/*/:file.js", "/a/b/c.js", "[{splat a/b} {file c}]"},
+		{"/gr%C3%BC%C3%9Fe", "/grüße", "[]"},
+		{"/gru\u0308ße", "/grüße", "[]"},
 	} {
-		p, ok := newPattern("", tt.pattern, true)
+		p, ok := newPattern("", tt.pattern, "/:b")
 		got := "refused"
 		if ok {
 			got = ""
@@ -46,19 +50,27 @@ func TestPatterns(t *testing.T) {
 	}
 }
 
-// A * matches what a regular expression would match.
+// Variables match what a regular expression would match.
 func TestAPatternAgreesWithItsRegularExpression(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		text := rapid.StringMatching(`/[ab/]{0,4}`)
-		before, after, path := text.Draw(t, "before"), text.Draw(t, "after"), "/"+rapid.StringMatching(`[ab/]{0,10}`).Draw(t, "path")
-		p, ok := newPattern("", before+"*"+after, true)
+		literal := rapid.StringMatching(`[-/][ab/]{0,2}`)
+		text, expr := "/", "^/"
+		for i := range rapid.IntRange(1, 3).Draw(t, "variables") {
+			name, class := "*", ".*"
+			if rapid.Bool().Draw(t, "segment") {
+				name, class = fmt.Sprint(":v", i), "[^/]+"
+			}
+			before := literal.Draw(t, "literal")
+			text, expr = text+before+name, expr+before+class
+		}
+		end := rapid.OneOf(literal, rapid.Just("")).Draw(t, "end")
+		path := "/" + rapid.StringMatching(`[-/][-ab/]{0,10}`).Draw(t, "path")
+		p, ok := newPattern("", text+end, text)
 		if !ok {
 			t.Fatal("refused")
 		}
-		same := regexp.MustCompile("^" + before + "(.*)" + after + "$")
-		want := same.MatchString(path) || path != "/" && same.MatchString(strings.TrimSuffix(path, "/")) || same.MatchString(path+"/") && !strings.HasSuffix(path, "/")
-		if _, got := p.match("", path); got != want {
-			t.Fatalf("%s*%s with %s: %v", before, after, path, got)
+		if _, got := match(p.parts, path); got != regexp.MustCompile(expr+end+"$").MatchString(path) {
+			t.Fatalf("%s with %s: %v", text+end, path, got)
 		}
 	})
 }

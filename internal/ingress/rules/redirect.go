@@ -20,29 +20,41 @@ type redirect struct {
 
 func newRedirect(r fsm.Redirect) redirect {
 	host, path, below := strings.Cut(r.From, "/")
-	out := redirect{from: pattern{host: strings.ToLower(host)}, to: r.To, status: cmp.Or(r.Status, http.StatusPermanentRedirect)}
+	out := redirect{to: r.To, status: cmp.Or(r.Status, http.StatusPermanentRedirect)}
 	if below {
-		out.from, _ = newPattern(host, "/"+path, false) // the path was validated before it was committed
+		path = "/" + path
 	} else {
 		_, target, _ := strings.Cut(r.To, "://")
-		_, path, _ = strings.Cut(target, "/")
-		out.keeps = target != "" && path == "" && !strings.ContainsAny(target, "?#")
+		_, targetPath, _ := strings.Cut(target, "/")
+		out.keeps = target != "" && targetPath == "" && !strings.ContainsAny(target, "?#")
 	}
+	out.from = committedPattern(host, path)
 	return out
+}
+
+// committedPattern parses a path from a deployment's settings. Those may contain invalid variables, which match
+// literally.
+func committedPattern(host, path string) pattern {
+	p, ok := newPattern(host, path, "")
+	if !ok {
+		p, _ = newPattern(host, strings.ReplaceAll(path, ":", "%3A"), "")
+	}
+	return p
 }
 
 // redirectsAll reports whether all requests to a host are redirected.
 func (r redirect) redirectsAll() bool {
-	return r.from.host != "" && (len(r.from.parts) == 0 || len(r.from.parts) == 2 && r.from.parts[0].text == "/" && r.from.parts[1].deep)
+	return len(r.from.host) > 0 && (len(r.from.parts) == 0 || len(r.from.parts) == 2 && r.from.parts[0].text == "/" && r.from.parts[1].deep)
 }
 
-// location returns the redirect target for a matching request, or false if the request URL is already the target. The
-// query is ignored in that comparison, because the rule would match again.
-func (r redirect) location(req *http.Request, host, path string, found []variable) (string, bool) {
+// location returns the redirect target for a matching request, and false if the request's host and path are already
+// those of the target. The scheme and query are ignored in that comparison, because the rule would match again.
+func (r redirect) location(req *http.Request, a address, found []variable) (string, bool) {
 	target, fragment, _ := strings.Cut(r.to, "#")
 	target, query, _ := strings.Cut(target, "?")
-	scheme, rest, absolute := strings.Cut(target, "://")
-	at, base := host, ""
+	scheme, rest, _ := strings.Cut(target, "://")
+	absolute := rest != "" && !strings.HasPrefix(target, "/")
+	at, base := a.host, ""
 	if absolute {
 		name, below, _ := strings.Cut(rest, "/")
 		at, base, target = bareHost(name), scheme+"://"+name, "/"+below
@@ -54,17 +66,15 @@ func (r redirect) location(req *http.Request, host, path string, found []variabl
 	if !absolute {
 		target = "/" + strings.TrimLeft(target, "/") // "//" would start a URL on another host
 	}
-	if at == host && (canonical(target) == path || r.wouldLoop(host, path, wanted, target)) {
-		return "", false
-	}
+	same := at == a.host && (canonical(target) == a.raw || r.wouldLoop(a.host, a.raw, wanted, target))
 	out := base + target
-	if all := joined(fill(query, found, forQuery), req.URL.RawQuery); all != "" {
+	if all := joined(fill(query, found, forQuery), "&", req.URL.RawQuery); all != "" {
 		out += "?" + all
 	}
 	if fragment != "" {
 		out += "#" + fill(fragment, found, verbatim)
 	}
-	return out, true
+	return out, !same
 }
 
 // wouldLoop reports whether path is already a target of the rule and would redirect forever, such as /en/a for a rule
@@ -73,7 +83,7 @@ func (r redirect) wouldLoop(host, path, wanted, target string) bool {
 	if _, again := r.from.match(host, target); !again || len(target) <= len(path) {
 		return false
 	}
-	led, ok := newPattern("", wanted, true)
+	led, ok := newPattern("", wanted, wanted)
 	for i, x := range led.parts {
 		led.parts[i].deep = x.name == splat
 	}
@@ -84,17 +94,19 @@ func (r redirect) wouldLoop(host, path, wanted, target string) bool {
 	return ok && is
 }
 
-func joined(a, b string) string {
+func joined(a, separator, b string) string {
 	if a == "" || b == "" {
 		return a + b
 	}
-	return a + "&" + b
+	return a + separator + b
 }
 
 // bareHost returns a host in lower case, without its port.
 func bareHost(host string) string {
-	if name, _, err := net.SplitHostPort(host); err == nil {
-		host = name
+	if strings.Contains(host, ":") {
+		if name, _, err := net.SplitHostPort(host); err == nil {
+			host = name
+		}
 	}
 	return strings.ToLower(strings.TrimSuffix(host, "."))
 }

@@ -4,6 +4,7 @@ import (
 	"net/http"
 	"net/netip"
 	"slices"
+	"strings"
 
 	"kontiki/fsm"
 )
@@ -12,7 +13,9 @@ import (
 type Rules struct {
 	redirects []redirect
 	headers   []headerRule
-	access    []access // a request must pass every set of access rules
+	cors      []headerRule // the CORS headers among headers, for responses that Apply writes
+	access    []access     // a request must pass every set of access rules
+	site      bool
 }
 
 // New returns the rules of a deployment. A request must pass the deployment's access rules and any additional access
@@ -31,8 +34,20 @@ func New(e fsm.Edge, further ...fsm.Access) *Rules {
 		r.headers = append(r.headers, privateCaching)
 	}
 	for _, x := range e.Headers {
-		r.headers = append(r.headers, newHeaderRule(x))
+		rule := newHeaderRule(x)
+		r.headers = append(r.headers, rule)
+		rule.changes = slices.DeleteFunc(slices.Clone(rule.changes), func(c change) bool { return !strings.HasPrefix(c.name, "Access-Control-") })
+		if len(rule.changes) > 0 {
+			r.cors = append(r.cors, rule)
+		}
 	}
+	return r
+}
+
+// NewForSite is New for a static site.
+func NewForSite(e fsm.Edge, further ...fsm.Access) *Rules {
+	r := New(e, further...)
+	r.site = true
 	return r
 }
 
@@ -43,28 +58,49 @@ func New(e fsm.Edge, further ...fsm.Access) *Rules {
 // before authentication, so that a browser prompts only once. Other redirects come after it, because their targets may
 // be private.
 func (r *Rules) Apply(w http.ResponseWriter, req *http.Request, host string, client netip.Addr) bool {
-	status, to, early := r.redirect(req, bareHost(host))
-	if !early && !admitsAll(r.access, w, req, bareHost(host), client) {
+	if len(r.redirects)+len(r.access) == 0 {
+		return false
+	}
+	a := addressOf(req, host)
+	status, to, early := r.redirect(req, a)
+	if to == "" && len(r.access) == 0 {
+		return false
+	}
+	out := withHeaders(w, r.cors, a, false)
+	_, cors := out.(*headerWriter)
+	if isPreflight(req) && !slices.ContainsFunc(r.access, func(x access) bool { return x.excludes(client) }) {
+		// Browsers send no password with a preflight, and do not follow its redirect. An application never receives one
+		// unauthenticated, because it might handle OPTIONS like GET.
+		switch {
+		case r.site:
+			return false // a site responds to every preflight with an empty 204
+		case cors && (to != "" || slices.ContainsFunc(r.access, func(x access) bool { return !x.contains(client) })):
+			out.WriteHeader(http.StatusNoContent)
+			return true
+		}
+	}
+	if !early && !admitsAll(r.access, out, req, a.host, client) {
 		return true
 	}
 	if to != "" {
-		lead(w, status, to)
+		lead(out, status, to)
 	}
 	return to != ""
 }
 
+// isPreflight reports whether a request is a CORS preflight.
+func isPreflight(r *http.Request) bool {
+	return r.Method == http.MethodOptions && r.Header.Get("Origin") != "" && r.Header.Get("Access-Control-Request-Method") != ""
+}
+
 // redirect returns the target of the first matching redirect, or "". early reports whether it redirects a whole host.
-func (r *Rules) redirect(req *http.Request, host string) (status int, to string, early bool) {
-	if len(r.redirects) == 0 {
-		return 0, "", false
-	}
-	path := pathOf(req)
+func (r *Rules) redirect(req *http.Request, a address) (status int, to string, early bool) {
 	for _, x := range r.redirects {
-		found, ok := x.from.match(host, path)
+		found, ok := a.match(x.from)
 		if !ok {
 			continue
 		}
-		if to, elsewhere := x.location(req, host, path, found); elsewhere {
+		if to, elsewhere := x.location(req, a, found); elsewhere {
 			return x.status, to, x.redirectsAll()
 		}
 	}
@@ -73,5 +109,8 @@ func (r *Rules) redirect(req *http.Request, host string) (status int, to string,
 
 // Headers returns a response writer that applies the header rules.
 func (r *Rules) Headers(w http.ResponseWriter, req *http.Request) http.ResponseWriter {
-	return withHeaders(w, r.headers, "", req)
+	if len(r.headers) == 0 {
+		return w
+	}
+	return withHeaders(w, r.headers, addressOf(req, ""), r.site)
 }

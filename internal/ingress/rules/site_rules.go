@@ -1,46 +1,94 @@
 package rules
 
-import (
-	"fmt"
-	"net/http"
-	"path"
-	"strings"
+import "kontiki/fsm"
 
-	"kontiki/internal/base/textfile"
+// The rule files of a static site, in the formats of Netlify and Cloudflare Pages.
+const (
+	RedirectsFile = "_redirects"
+	HeadersFile   = "_headers"
+	NetlifyFile   = "netlify.toml"
 )
 
-// Site holds the rules from a static site's _redirects and _headers files.
-type Site struct {
-	redirects []fileRule
-	headers   []headerRule
+// MaxFileBytes is the size limit of a rule file. Callers read one byte more, so that a larger file is detected.
+const MaxFileBytes = 1 << 20
+
+const maxFileRules = 10_000
+
+const version2 = fsm.RulesVersion2
+
+// FileNames returns the names of the rule files in a version of the rules; see fsm.Artifact.RulesVersion.
+func FileNames(version int) []string {
+	all := []string{RedirectsFile, HeadersFile, NetlifyFile}
+	if version < version2 {
+		return all[:2]
+	}
+	return all
 }
 
-// ReadSite parses the contents of both files; pass "" for a missing one. notes describes each ignored line.
-func ReadSite(redirects, headers string) (s *Site, notes []string) {
-	noteFor := func(file string) func(int, string) {
-		return func(line int, what string) {
-			notes = append(notes, fmt.Sprintf("line %d of %s is ignored: %s", line, file, what))
+// Files holds the contents of a site's rule files by name.
+type Files map[string]string
+
+// Site holds the rules of a static site.
+type Site struct {
+	version   int
+	redirects []fileRule
+	blocking  []*fileRule // the redirects that deny access
+	headers   []headerRule
+	hidden    []string // the paths of the rule files
+}
+
+// parser reads rule files into a site.
+type parser struct {
+	report
+	site          *Site
+	headers       int        // number of header lines so far
+	patterns      int        // number of header patterns so far
+	ignoredForced []fileRule // unsupported rules that would hide any files that they match
+}
+
+// ReadSite returns the valid rules in a site's files. It never fails, because a release that was deployed must be served
+// even if CheckSite would now reject it.
+func ReadSite(files Files, version int) *Site { return parse(files, version).site }
+
+func parse(files Files, version int) *parser {
+	s := &Site{version: version}
+	p := &parser{site: s}
+	readers := map[string]func(string){RedirectsFile: p.readRedirects, HeadersFile: p.readHeaders, NetlifyFile: p.readNetlify}
+	for _, name := range FileNames(version) { // as on Netlify, the rules in netlify.toml come last
+		readers[name](p.decode(name, files[name]))
+		s.hidden = append(s.hidden, "/"+name)
+	}
+	for i := range s.redirects {
+		if s.redirects[i].blocks() {
+			s.blocking = append(s.blocking, &s.redirects[i])
 		}
 	}
-	redirects, headers = decoded(redirects, noteFor(RedirectsFile)), decoded(headers, noteFor(HeadersFile))
-	s = &Site{redirects: readRedirects(redirects, noteFor(RedirectsFile)), headers: readHeaders(headers, noteFor(HeadersFile))}
-	return s, notes
+	return p
+}
+
+// HasNetlifyRules reports whether the content of a netlify.toml has any valid rule.
+func HasNetlifyRules(text string) bool {
+	s := ReadSite(Files{NetlifyFile: text}, version2)
+	return len(s.redirects)+len(s.headers) > 0
 }
 
 // Approximate memory overhead of a rule and of each part, in bytes.
 const (
-	ruleCost = 150
-	partCost = 40
+	ruleCost = 190
+	partCost = 44
 )
 
 // Size estimates the memory used by the rules, in bytes.
 func (s *Site) Size() int {
 	size := 0
 	for _, r := range s.redirects {
-		size += ruleCost + partCost*(cap(r.from.parts)+len(r.params)) + len(r.to)
+		size += ruleCost + r.from.size() + partCost*len(r.params) + len(r.to)
 	}
 	for _, r := range s.headers {
-		size += ruleCost + partCost*(cap(r.from.parts)+cap(r.changes))
+		size += ruleCost + r.from.size() + partCost*cap(r.changes)
+		for _, p := range r.or {
+			size += partCost + p.size()
+		}
 		for _, c := range r.changes {
 			size += len(c.value)
 		}
@@ -48,107 +96,4 @@ func (s *Site) Size() int {
 	return size
 }
 
-// decoded converts a file to UTF-8. Legacy encodings are left unchanged, because their special characters are mostly in
-// comments.
-func decoded(text string, note func(line int, what string)) string {
-	plain, err := textfile.Decode("", []byte(text))
-	switch {
-	case err == nil:
-		return string(plain)
-	case strings.HasPrefix(text, "\xff\xfe") || strings.HasPrefix(text, "\xfe\xff"):
-		note(1, "invalid or truncated UTF-16, so the whole file is ignored; save it as UTF-8, at most 1 MiB")
-		return ""
-	}
-	return text
-}
-
-// ServeFunc serves a request from a site's files. If it returns an error, nothing was written. If fallback is false, a
-// missing file is a plain 404, without a fallback page.
-type ServeFunc func(w http.ResponseWriter, r *http.Request, fallback bool) error
-
-// Serve serves a request according to the rules. Errors come from the ServeFunc and mean that nothing was written.
-//
-// The first matching rule applies, but only if the site has no such file or the rule is forced.
-func (s *Site) Serve(w http.ResponseWriter, r *http.Request, give ServeFunc) error {
-	host := bareHost(r.Host)
-	w = withHeaders(w, s.headers, host, r)
-	rule, to := s.find(r, host)
-	r = published(r)
-	if rule == nil {
-		return give(w, r, true)
-	}
-	if !rule.force {
-		if answered, err := own(w, r, give); answered || err != nil {
-			return err
-		}
-	}
-	if rule.leads() {
-		lead(w, rule.status, to)
-		return nil
-	}
-	return serveOther(w, r, to, rule.status, give)
-}
-
-// find returns the first matching rule and its target, or nil.
-func (s *Site) find(r *http.Request, host string) (*fileRule, string) {
-	if len(s.redirects) == 0 {
-		return nil, ""
-	}
-	at := pathOf(r)
-	for i := range s.redirects {
-		rule := &s.redirects[i]
-		found, asked, ok := rule.match(r, host, at)
-		if !ok {
-			continue
-		}
-		if to, elsewhere := rule.location(asked, host, at, found); elsewhere {
-			return rule, to
-		}
-	}
-	return nil, ""
-}
-
-// published hides the two rule files by rewriting requests for them to a path that cannot exist.
-func published(r *http.Request) *http.Request {
-	if name := path.Clean("/" + r.URL.Path); name != "/"+RedirectsFile && name != "/"+HeadersFile {
-		return r
-	}
-	return moved(r, "/"+RedirectsFile+"/-", r.URL.RawQuery)
-}
-
-// own serves the site's file for the request, and reports whether there is one.
-func own(w http.ResponseWriter, r *http.Request, give ServeFunc) (bool, error) {
-	try := newHeld(w, http.StatusNotFound)
-	if r.Method == http.MethodGet || r.Method == http.MethodHead {
-		err := give(try, r, false)
-		return !try.held, err
-	}
-	look := r.Clone(r.Context()) // probe with HEAD: sites reject other methods for every path
-	look.Method, look.Body, look.ContentLength = http.MethodHead, http.NoBody, 0
-	try.silent = true
-	if err := give(try, look, false); err != nil || try.held {
-		return false, err
-	}
-	return true, give(w, r, false)
-}
-
-// serveOther serves another path of the site with the given status.
-func serveOther(w http.ResponseWriter, r *http.Request, to string, status int, give ServeFunc) error {
-	to, _, _ = strings.Cut(to, "#")
-	to, query, _ := strings.Cut(to, "?")
-	r = published(moved(r, to, query))
-	if status != http.StatusOK {
-		r.Header = r.Header.Clone()
-		for _, name := range []string{"If-None-Match", "If-Modified-Since", "If-Match", "If-Unmodified-Since", "If-Range", "Range"} {
-			r.Header.Del(name)
-		}
-	}
-	try := newHeld(w, http.StatusMovedPermanently) // hide the redirect that adds a directory's trailing slash
-	try.status = status
-	if err := give(try, r, true); err != nil || !try.held {
-		return err
-	}
-	try = newHeld(w, 0)
-	try.status = status
-	return give(try, moved(r, strings.TrimSuffix(to, "/")+"/", query), true)
-}
+func (p pattern) size() int { return partCost*(cap(p.host)+cap(p.parts)) + p.specificity() }
