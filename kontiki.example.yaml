@@ -52,7 +52,7 @@ postgres: ""
 postgres_password_file: ""
 #postgres_password_file: /etc/kontiki/db-password
 
-# Maximum size of an archive uploaded through this node. Unpacked, it may contain at most 20,000 files and 1 GiB.
+# Maximum size of an archive uploaded through this node. Unpacked, it may contain at most 200,000 files and 1 GiB.
 max_upload: 512MiB
 
 # Maximum number of concurrent image builds on this node. Default: half its cores.

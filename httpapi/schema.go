@@ -103,6 +103,7 @@ var shapes = map[string]shape{
 	"POST /api/mirror/verify":                 {out: of[api.MirrorVerification]()},
 	"POST /api/mirror/rebuild":                {out: of[api.MirrorRebuilt]()},
 
+	"GET /api/projects/:project/chunks":                 {out: of[api.Chunks]()},
 	"GET /api/projects/:project/volumes":                {out: of[api.Volumes]()},
 	"POST /api/projects/:project/volumes/restore":       {out: of[api.Volumes]()},
 	"POST /api/projects/:project/volumes/adopt":         {of[api.VolumeAdopt](), of[api.Volumes]()},

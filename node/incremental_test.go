@@ -22,11 +22,12 @@ import (
 // largeSiteSize is the size in bytes of the files that deployLargeSite does not change.
 const largeSiteSize = 2 << 20
 
-// deployLargeSite deploys a fresh copy of a folder as the CLI does, and returns the size of each upload.
+// deployLargeSite deploys a fresh copy of a folder as the CLI does, and returns the size of each upload. The
+// files' times depend on the page.
 func deployLargeSite(t *testing.T, c *client.Client, project, page string) (d fsm.Deployment, uploads []int64) {
 	t.Helper()
 	dir, random, file := t.TempDir(), rand.NewChaCha8([32]byte{}), make([]byte, largeSiteSize/64)
-	err := os.WriteFile(filepath.Join(dir, "index.html"), []byte(page), 0o644)
+	err := os.WriteFile(filepath.Join(dir, "index.html"), []byte("index.html "+page), 0o644)
 	modified := time.Now().Add(-time.Duration(len(page)) * time.Hour)
 	for i := range 64 {
 		_, _ = random.Read(file) // never fails

@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"os"
 	"path/filepath"
 	"syscall"
@@ -90,27 +91,44 @@ func (a *assembly) add(c chunk.Chunk) ([]byte, error) {
 		}
 		return nil, missingChunk(c.Sum)
 	}
-	if present {
-		if bytes.Equal(a.read(path), c.Data) {
-			return c.Data, nil
-		}
-		// Overwriting the damaged file repairs every blob that shares it.
-		if err := fault.Point("artifact.chunk.repair"); err != nil {
+	if !present {
+		if err := a.create(path, c.Data); err != nil {
 			return nil, err
 		}
-		if writeChunk(path, 0, c.Data) == nil {
+		// If a concurrent writer was first, use its copy. After any other failure, the chunk is merely not shared.
+		if !errors.Is(os.Link(path, pooled), fs.ErrExist) || os.Link(pooled, path+".shared") != nil {
 			return c.Data, nil
 		}
-		_, _ = os.Remove(path), os.Remove(pooled) // if path remains, creating it fails below
+		if err := os.Rename(path+".shared", path); err != nil {
+			return nil, disk.Error(err, "share chunk")
+		}
 	}
-	if err := disk.CheckSpace(a.dir, int64(c.Size)); err != nil {
-		return nil, err
+	if bytes.Equal(a.read(path), c.Data) {
+		return c.Data, nil
 	}
-	if err := writeChunk(path, os.O_CREATE|os.O_EXCL, c.Data); err != nil {
-		return nil, disk.Error(err, "write chunk")
+	return c.Data, a.repair(path, pooled, c.Data)
+}
+
+func (a *assembly) create(path string, data []byte) error {
+	if err := disk.CheckSpace(a.dir, int64(len(data))); err != nil {
+		return err
 	}
-	_ = os.Link(path, pooled) // on failure the chunk is not shared
-	return c.Data, nil
+	if err := writeChunk(path, os.O_CREATE|os.O_EXCL, data); err != nil {
+		return disk.Error(err, "write chunk")
+	}
+	return nil
+}
+
+// repair overwrites a damaged chunk, which repairs every blob that shares it. If that fails, it creates a separate copy.
+func (a *assembly) repair(path, pooled string, data []byte) error {
+	if err := fault.Point("artifact.chunk.repair"); err != nil {
+		return err
+	}
+	if writeChunk(path, 0, data) == nil {
+		return nil
+	}
+	_, _ = os.Remove(path), os.Remove(pooled) // if path remains, creating it fails
+	return a.create(path, data)
 }
 
 func missingChunk(sum chunk.Sum) error {

@@ -154,6 +154,33 @@ func TestVersionsShareChunksUntilTheLastIsRemoved(t *testing.T) {
 	wantNoTemps(t, s)
 }
 
+// Services with the same build save their images at the same time.
+func TestConcurrentWritersShareChunks(t *testing.T) {
+	s := chunkingStore(t, t.TempDir())
+	var writers sync.WaitGroup
+	for n := range 4 {
+		writers.Go(func() {
+			if _, err := s.Put(t.Context(), strings.NewReader(version(n%3)), 0); err != nil {
+				t.Error(err)
+			}
+		})
+	}
+	writers.Wait()
+	for n := range 3 {
+		wantContent(t, s, version(n))
+		dir := filepath.Dir(firstChunk(t, s, version(n)))
+		entries, err := os.ReadDir(dir)
+		must(t, err)
+		for _, e := range entries {
+			own, _ := e.Info()
+			if pooled, _ := os.Stat(s.pooled(e.Name())); e.Name() != indexFile && !os.SameFile(own, pooled) {
+				t.Errorf("version %d has its own copy of chunk %s", n, e.Name())
+			}
+		}
+	}
+	wantNoTemps(t, s)
+}
+
 func TestFailedChunkedWriteLeavesNothing(t *testing.T) {
 	s := chunkingStore(t, t.TempDir())
 	_, err := s.PutExpect(t.Context(), digestOf("other"), -1, strings.NewReader(version(1)))

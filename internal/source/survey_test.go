@@ -7,12 +7,14 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"strconv"
 	"strings"
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
 
 	"kontiki/errs"
+	"kontiki/internal/base/testtier"
 )
 
 func archiveOf(t *testing.T, files map[string]string) *os.File {
@@ -217,5 +219,17 @@ func TestOnlySettingsThatMayCountAreKept(t *testing.T) {
 	archive := asFile(t, tarOf(t, item{name: "index.html", body: "x"}, item{name: "b/kontiki.yaml", body: long}, item{name: "c/.kontikiignore", body: long}))
 	if _, err := SurveyArchive(t.Context(), archive, Tar, DefaultLimits); err != nil {
 		t.Errorf("a long file that is no project file: %v", err)
+	}
+}
+
+// Earlier versions reject such an archive, so it must not be accepted while one of them may build it.
+func TestManyFilesRequireLevel8(t *testing.T) {
+	testtier.Slow(t)
+	items := []item{{name: "index.html"}}
+	for len(items) <= formerMaxFiles {
+		items = append(items, item{name: strconv.Itoa(len(items))})
+	}
+	if m := mustBuild(t, asFile(t, tarOf(t, items...)), Tar); len(m.Files) != len(items) || m.Later.Level != 8 {
+		t.Errorf("%d files require level %d", len(m.Files), m.Later.Level)
 	}
 }
