@@ -41,6 +41,45 @@ type route struct {
 type routeCache struct {
 	mu      sync.Mutex // held during a lookup
 	current *route
+	open    directConns
+}
+
+// directConns tracks the connections to a container's own address. If the container is detached from its network, no
+// packet ends them, and their requests would hang.
+type directConns struct {
+	mu    sync.Mutex
+	links map[*net.TCPConn]veth.Link
+	limit int // size at which closed connections are dropped
+}
+
+func (d *directConns) add(conn *net.TCPConn, link veth.Link) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.links == nil {
+		d.links = map[*net.TCPConn]veth.Link{}
+	}
+	d.links[conn] = link
+	if len(d.links) > d.limit {
+		d.sweep()
+	}
+}
+
+// endDetached ends the connections whose link is gone.
+func (d *directConns) endDetached() {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.sweep()
+}
+
+// sweep drops the connections that are closed or detached. The caller must hold mu.
+func (d *directConns) sweep() {
+	for conn, link := range d.links {
+		if socket, err := conn.SyscallConn(); err != nil || !link.Exists(socket) {
+			_, _ = conn.CloseRead(), conn.CloseWrite() // unlike Close, this keeps received data readable
+			delete(d.links, conn)
+		}
+	}
+	d.limit = 2*len(d.links) + 16
 }
 
 // Dial implements engine.Engine. It connects to the container's own address, which bypasses the engine's userland proxy,
@@ -61,6 +100,9 @@ func (e *Engine) Dial(ctx context.Context, project, deployment, addr string) (ne
 			break
 		}
 		conn, err := r.dial(ctx)
+		if err == nil {
+			t.cached.direct.open.add(conn.(*net.TCPConn), r.link)
+		}
 		if err == nil || ctx.Err() != nil {
 			return conn, err
 		}

@@ -2,11 +2,11 @@ package docker
 
 import (
 	"errors"
+	"io"
 	"net"
 	"strings"
 	"testing"
-
-	"github.com/docker/docker/api/types/container"
+	"time"
 )
 
 func TestDialUsesTheContainersAddress(t *testing.T) {
@@ -31,19 +31,25 @@ func TestDialUsesTheContainersAddress(t *testing.T) {
 	}
 	expect("running", inside)
 
+	waiting, err := e.Dial(t.Context(), d.Project, d.ID, port)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer waiting.Close()
+
 	tracked, _ := e.tracked(application(d.Project, d.ID))
 	cache := &tracked.cached.direct
 	direct := *cache.current
 	cache.current = &route{published: port, address: "127.0.0.1:0", link: direct.link}
 	expect("its address is unreachable", port)
 
-	// The container stops, and another server gets its address before the node sees the event.
+	// The container is disconnected, and another server gets its address before the node sees the event.
 	other, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer other.Close()
-	if err := e.api.ContainerRemove(t.Context(), inst.Container, container.RemoveOptions{Force: true}); err != nil {
+	if err := e.api.NetworkDisconnect(t.Context(), "bridge", inst.Container, true); err != nil {
 		t.Fatal(err)
 	}
 	direct.address = other.Addr().String()
@@ -51,5 +57,11 @@ func TestDialUsesTheContainersAddress(t *testing.T) {
 	_, err = e.Dial(t.Context(), d.Project, d.ID, port)
 	if op := (*net.OpError)(nil); !errors.As(err, &op) || op.Op != "dial" || !errors.Is(err, errPortMoved) {
 		t.Errorf("after its address was reused: got %v", err)
+	}
+
+	e.invalidateEndpoint(application(d.Project, d.ID)) // as the event does
+	_ = waiting.SetReadDeadline(time.Now().Add(time.Minute))
+	if _, err := waiting.Read(make([]byte, 1)); err != io.EOF {
+		t.Errorf("a connection to the disconnected container: got %v, want EOF", err)
 	}
 }

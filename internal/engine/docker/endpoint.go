@@ -34,6 +34,7 @@ func (p *endpointCache) set(endpoint string) { p.url.Store(&endpoint) }
 func (p *endpointCache) forget() {
 	p.stale.Store(true)
 	p.set("")
+	p.direct.open.endDetached()
 }
 
 // endpointPart returns the deployment's application, or the project's site server if deployment is "".
