@@ -19,6 +19,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"kontiki/errs"
+	"kontiki/internal/base/rawconn"
 	"kontiki/internal/peer"
 	"kontiki/pki"
 )
@@ -288,9 +289,15 @@ func (p *Port) dialAt(ctx context.Context, id, addr, proto string) (net.Conn, er
 
 // dialWith connects to a node, authenticating with the given bundle.
 func dialWith(ctx context.Context, keys *pki.Bundle, id, addr, proto string, within time.Duration) (net.Conn, error) {
-	dialer := tls.Dialer{NetDialer: &net.Dialer{Timeout: within}, Config: keys.ClientTLS(id, proto)}
-	conn, err := dialer.DialContext(ctx, "tcp", addr)
+	ctx, cancel := context.WithTimeout(ctx, within)
+	defer cancel()
+	raw, err := new(net.Dialer).DialContext(ctx, "tcp", addr)
 	if err != nil {
+		return nil, notDialed(id, addr, err)
+	}
+	conn := tls.Client(rawconn.Wrap(raw), keys.ClientTLS(id, proto))
+	if err := conn.HandshakeContext(ctx); err != nil {
+		_ = raw.Close() // the handshake's error matters
 		return nil, notDialed(id, addr, err)
 	}
 	return conn, nil

@@ -8,6 +8,8 @@ import (
 	"net"
 	"net/http"
 	"sync"
+
+	"kontiki/internal/base/rawconn"
 )
 
 // net/http writes a response's header with the first 4 KiB of the body, and the rest separately. For a page of a few
@@ -24,7 +26,7 @@ var joiners = sync.Pool{New: func() any { return bufio.NewWriterSize(nil, joined
 
 // conn is a client connection that can coalesce writes.
 type conn struct {
-	*net.TCPConn
+	*rawconn.Conn
 	mu   sync.Mutex
 	join *bufio.Writer // nil unless coalescing
 }
@@ -36,7 +38,7 @@ func (c *conn) Write(p []byte) (int, error) {
 	if c.join != nil {
 		return c.join.Write(p)
 	}
-	return c.TCPConn.Write(p)
+	return c.Conn.Write(p)
 }
 
 // hold buffers writes until release.
@@ -44,7 +46,7 @@ func (c *conn) hold() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.join = joiners.Get().(*bufio.Writer)
-	c.join.Reset(c.TCPConn)
+	c.join.Reset(c.Conn)
 }
 
 // release flushes the buffer. On failure it closes the connection, because the server believes that the data was sent.
@@ -71,7 +73,7 @@ type joining struct{ net.Listener }
 func (l joining) Accept() (net.Conn, error) {
 	c, err := l.Listener.Accept()
 	if tcp, ok := c.(*net.TCPConn); ok && err == nil {
-		return &conn{TCPConn: tcp}, nil
+		return &conn{Conn: rawconn.New(tcp)}, nil
 	}
 	return c, err
 }

@@ -9,6 +9,8 @@ import (
 	"os"
 	"syscall"
 	"time"
+
+	"kontiki/internal/base/rawconn"
 )
 
 // watchAfter is how long a request runs before its context is watched. Most requests end sooner, and save that cost.
@@ -49,7 +51,7 @@ func newConn(c net.Conn) (*conn, error) {
 	if err != nil {
 		return nil, errors.Join(err, c.Close())
 	}
-	out := &conn{Conn: c, socket: socket}
+	out := &conn{Conn: rawconn.Wrap(c), socket: socket}
 	out.onReadable = out.sendIfIdle
 	return out, nil
 }
@@ -96,7 +98,7 @@ func (c *conn) sendIfIdle(fd uintptr) (done bool) {
 		return true
 	}
 	var probe [1]byte
-	if _, err := syscall.Read(int(fd), probe[:]); !errors.Is(err, syscall.EAGAIN) {
+	if _, err := rawconn.Read(fd, probe[:]); !errors.Is(err, syscall.EAGAIN) {
 		return true
 	}
 	_, c.sendErr = c.Write(c.unsent)
