@@ -232,7 +232,7 @@ func (x *exchange) copyBody(res *http.Response, buf []byte) error {
 		case err == io.EOF:
 			return x.write()
 		case err != nil:
-			return err
+			return errors.Join(err, x.flush()) // the client receives everything up to the failure
 		case len(x.pending) == cap(x.pending):
 			if err := x.write(); err != nil {
 				return err
