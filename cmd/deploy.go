@@ -34,7 +34,7 @@ func newDeploy(a *app) *cobra.Command {
 the files and reports each phase until the deployment is live. The previous deployment keeps serving until then.
 
 A source with a Dockerfile is built into an image. A source with an index.html, or with build.output set in its kontiki.yaml, is a static
-site. A source with neither but with a compose file, or with -f, is deployed as a Compose application. A source may contain at most 20,000
+site. A source with neither but with a compose file, or with -f, is deployed as a Compose application. A source may contain at most 200,000
 files and 1 GiB.
 
 Uploads exclude .git, paths listed in .kontikiignore, and env files. Files that the cluster would reject are reported before the upload.

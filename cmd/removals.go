@@ -25,7 +25,7 @@ func newRemovals(a *app) *cobra.Command {
 		Use: "removals", Short: "List and confirm removals that need approval", Args: cobra.NoArgs,
 		Long: `Lists removals that need an operator's approval. Nodes remove unreferenced blobs, containers, releases and images. If a node has many that
 the cluster does not know, for example after the cluster's state was lost or restored, it removes none until you confirm here. The objects are
-listed first: the blob sha256:abcd… is the file blobs/sha256/ab/abcd… in the node's data directory. A confirmation is valid once, for the
+listed first: the blob sha256:abcd… is found at blobs/sha256/ab/abcd… in the node's data directory. A confirmation is valid once, for the
 number of removals shown.`,
 		Example: "  kontiki removals\n  kontiki removals --confirm n1",
 		RunE:    func(c *cobra.Command, _ []string) error { return r.run(c.Context()) },
