@@ -81,7 +81,7 @@ func TestVersionFlag(t *testing.T) {
 
 func TestInternalCommandsAreHidden(t *testing.T) {
 	_, out, _ := kontiki(t, "--help")
-	for _, name := range []string{"serve", "volume-data", "manual"} {
+	for _, name := range []string{"serve", "volume-data", "build-limits", "manual"} {
 		if strings.Contains(out, "\n  "+name+" ") {
 			t.Errorf("the help lists %s", name)
 		}

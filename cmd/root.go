@@ -122,7 +122,7 @@ nodes form a Raft group: if one fails, the others continue.
 		newPreviews(a), newMaintenance(a), newVolume(a), newEnv(a), newConfig(a), newHashPassword(a), newWebhook(a))
 	addTo(root, "operate", newPeers(a), newUser(a), newToken(a), newSettings(a), newCertificate(a), newChannel(a), newCredential(a), newHostRights(a), newSecrets(a), newAuthority(a), newFence(a), newGC(a), newRemovals(a), newRepairs(a),
 		newReconcile(a), newAlerts(a), newStuck(a), newMirror(a), newStats(a), newUsage(a), newNode(a), newUpgrade(a), newBackup(a), newLogLevel(a), newHashes(a), newAudit(a), newContext(a), newLogin(a), newLogout(a))
-	addTo(root, "node", newInit(a), newJoin(a), newRestore(a), newRecover(a), newServer(a), newServe(a), newVolumeData(a), newNetwork(a), newDemo(a))
+	addTo(root, "node", newInit(a), newJoin(a), newRestore(a), newRecover(a), newServer(a), newServe(a), newVolumeData(a), newBuildLimits(a), newNetwork(a), newDemo(a))
 	root.AddCommand(newVersion(a), newCompletion(), newManual(), newExitCodes(), newRoles())
 	a.addConventions(root)
 	acceptCommonValues(root)

@@ -40,6 +40,11 @@ var manualVolume = docker.ManualVolume
 // VolumeCommands returns the commands that inspect and remove a volume on the engine at host.
 func VolumeCommands(host, id string) (inspect, remove string) { return docker.VolumeCommands(host, id) }
 
+// EnforceBuildLimits is the process that limits build steps for a node without root; see docker.EnforceBuildLimits.
+func EnforceBuildLimits(ctx context.Context, args []string, in io.Reader, out io.Writer) error {
+	return docker.EnforceBuildLimits(ctx, args, in, out)
+}
+
 // HoldPaused is the watchdog process that keeps containers paused while their volumes are copied; see docker.HoldPaused.
 func HoldPaused(ctx context.Context, ids []string, lease time.Duration, in io.Reader, out io.Writer) error {
 	return docker.HoldPaused(ctx, ids, lease, in, out)

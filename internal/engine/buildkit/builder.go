@@ -40,6 +40,9 @@ type Config struct {
 	BaseImage func(ctx context.Context, name engine.ImageName, manifest, config string) (engine.Image, error)
 	// CopiesLayers reports whether images have their own copy of their layers, separate from the build cache.
 	CopiesLayers func(ctx context.Context) (bool, error)
+	// StartLimiter runs EnforceLimits with the arguments as root on the engine's machine, until ctx is done. It returns
+	// once the limits are enforced. wait, which is never nil, returns when it has ended.
+	StartLimiter func(ctx context.Context, args []string) (wait func(), err error)
 }
 
 // Builder runs one node's builds and manages its share of the build cache.

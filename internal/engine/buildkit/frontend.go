@@ -30,15 +30,16 @@ const syntaxArgument = "build-arg:BUILDKIT_SYNTAX"
 
 // frontend translates a Dockerfile into build steps, as the docker/dockerfile image does for docker build.
 type frontend struct {
-	conn       *grpc.ClientConn
-	session    string
-	opts       map[string]string
-	labels     map[string]string      // labels of the built image
-	isDir      func(name string) bool // reports whether a path in the build context is a directory
-	stepLimits stepLimits
-	work       func(f func(context.Context)) // runs f in the background until the build ends
-	output     *buildOutput
-	guard      *imageGuard // nil for a build that may read any image
+	conn         *grpc.ClientConn
+	session      string
+	opts         map[string]string
+	labels       map[string]string      // labels of the built image
+	isDir        func(name string) bool // reports whether a path in the build context is a directory
+	stepLimits   stepLimits
+	work         func(f func(context.Context))                // runs f in the background until the build ends
+	startLimiter func(args []string) (wait func(), err error) // Config.StartLimiter, until the build ends
+	output       *buildOutput
+	guard        *imageGuard // nil for a build that may read any image
 }
 
 // projectKey identifies a project on this node.
@@ -116,17 +117,22 @@ func (f frontend) build(ctx context.Context, c client.Client) (*client.Result, e
 	return res, setLabels(res, f.labels)
 }
 
-// applyLimits makes this process enforce the build's resource limits if the engine cannot.
+// applyLimits enforces the build's resource limits if the engine cannot: in this process if it runs as root, and
+// otherwise in a container.
 func (f frontend) applyLimits(c client.Client) {
 	caps := c.BuildOpts().LLBCaps
 	if caps.Supports(pb.CapExecMetaLinuxResources) == nil {
 		return
 	}
-	if err := f.stepLimits.checkWritable(); err != nil {
-		f.output.note(fmt.Sprintf("warning: this build has no memory or CPU limit: the Docker engine does not support build limits, and the node lacks permission to set them: %s", err))
+	if f.stepLimits.checkWritable() == nil {
+		f.work(f.stepLimits.enforce)
 		return
 	}
-	f.work(f.stepLimits.enforce)
+	wait, err := f.startLimiter(f.stepLimits.args())
+	f.work(func(context.Context) { wait() })
+	if err != nil {
+		f.output.note(fmt.Sprintf("warning: this build has no memory or CPU limit: the Docker engine does not support build limits, and the container that sets them failed: %s", err))
+	}
 }
 
 // buildBuiltin builds with the built-in Dockerfile frontend.

@@ -2,11 +2,13 @@ package buildkit
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"encoding/hex"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -49,6 +51,31 @@ func (b *Builder) stepHost(req Request) string {
 func (b stepLimits) options() map[string]string {
 	return map[string]string{"memory": fmt.Sprint(b.memory), "memswap": fmt.Sprint(b.memory),
 		"cpuperiod": fmt.Sprint(buildPeriod), "cpuquota": fmt.Sprint(b.quota)}
+}
+
+// args returns the limits as arguments for EnforceLimits.
+func (b stepLimits) args() []string {
+	return []string{b.host, fmt.Sprint(b.memory), fmt.Sprint(b.quota)}
+}
+
+// EnforceLimits limits build steps on behalf of a node that does not run as root, until in is closed or ctx is done.
+// root is the machine's cgroup root, and args are those that Config.StartLimiter received. It first writes a line to out:
+// an empty one, or the reason why it cannot set limits.
+func EnforceLimits(ctx context.Context, root string, args []string, in io.Reader, out io.Writer) error {
+	b := stepLimits{root: root, proc: "/proc"}
+	_, err := fmt.Sscan(strings.Join(args, " "), &b.host, &b.memory, &b.quota)
+	if err = cmp.Or(err, b.checkWritable()); err != nil {
+		fmt.Fprintln(out, err)
+		return err
+	}
+	fmt.Fprintln(out)
+	ctx, stop := context.WithCancel(ctx)
+	go func() {
+		defer stop()
+		_, _ = io.Copy(io.Discard, in) // an error also means that the node is gone
+	}()
+	b.enforce(ctx)
+	return nil
 }
 
 // checkWritable returns an error if this process cannot set the limits.

@@ -89,3 +89,19 @@ func TestStepLimitsInCgroupV1(t *testing.T) {
 		}
 	}
 }
+
+// The limiter reports whether it can work before the build starts, and ends when the node closes its input.
+func TestEnforceLimitsReportsReadiness(t *testing.T) {
+	root, args := t.TempDir(), stepLimits{host: "build-abc", memory: 1 << 30, quota: 50_000}.args()
+	var out strings.Builder
+	if err := EnforceLimits(t.Context(), root, args, strings.NewReader(""), &out); err == nil || !strings.HasPrefix(out.String(), "write to ") {
+		t.Errorf("without cgroups: %q, %v", out.String(), err)
+	}
+	if err := os.WriteFile(filepath.Join(root, "cgroup.controllers"), nil, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	out.Reset()
+	if err := EnforceLimits(t.Context(), root, args, strings.NewReader(""), &out); err != nil || out.String() != "\n" {
+		t.Errorf("with cgroups: %q, %v", out.String(), err)
+	}
+}

@@ -91,7 +91,8 @@ func (b *Builder) solve(ctx context.Context, req Request, tree *buildContext, ou
 	work.Go(func() {
 		defer close(built)
 		f := frontend{conn: conn, session: sess.ID(), opts: b.frontendOptions(req), labels: req.Labels, output: output, isDir: tree.isDir, stepLimits: b.stepLimits(),
-			work: func(f func(context.Context)) { work.Go(func() { f(ctx) }) }}
+			startLimiter: func(args []string) (func(), error) { return b.cfg.StartLimiter(ctx, args) },
+			work:         func(f func(context.Context)) { work.Go(func() { f(ctx) }) }}
 		if req.Authorize != nil {
 			f.guard = &imageGuard{describe: b.cfg.BaseImage, authorize: req.Authorize}
 		}

@@ -102,7 +102,7 @@ func (e *Engine) newBuilder() *buildkit.Builder {
 	return buildkit.New(buildkit.Config{
 		DataDir: e.cfg.DataDir, Owner: e.cfg.ClusterID + "/" + e.cfg.NodeID, HostPrefix: "build-" + e.clusterMark(),
 		MemoryLimit: e.cfg.BuildMemory, CacheLimit: e.cfg.BuildCache, Logger: e.cfg.Logger,
-		Dial: e.upgrade, WrapError: engineFailed, BaseImage: e.baseImage, CopiesLayers: e.copiesLayers,
+		Dial: e.upgrade, WrapError: engineFailed, BaseImage: e.baseImage, CopiesLayers: e.copiesLayers, StartLimiter: e.startLimiter,
 		Call: func(ctx context.Context, action string, f func(context.Context) error) error {
 			return call(ctx, e.limits.image, action, f)
 		},

@@ -119,11 +119,16 @@ func (e *Engine) copyVolumes(ctx context.Context, project, what string, mounts [
 
 // withCopier creates a container for `kontiki volume-data`, calls run with its ID, and removes it.
 func (e *Engine) withCopier(ctx context.Context, project, what string, mounts []mount.Mount, run func(id string) error) error {
+	return e.withHelper(ctx, func(img string) (string, error) { return e.createCopier(ctx, project, img, what, mounts) }, run)
+}
+
+// withHelper creates a container from this binary's image, calls run with its ID, and removes it.
+func (e *Engine) withHelper(ctx context.Context, create func(img string) (id string, err error), run func(id string) error) error {
 	img, err := e.ensureImage(ctx, discardProgress)
 	if err != nil {
 		return err
 	}
-	id, err := e.createCopier(ctx, project, img, what, mounts)
+	id, err := create(img)
 	if err != nil {
 		return err
 	}
@@ -131,7 +136,7 @@ func (e *Engine) withCopier(ctx context.Context, project, what string, mounts []
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), e.limits.call)
 		defer cancel()
 		if err := e.api.ContainerRemove(ctx, id, container.RemoveOptions{Force: true}); err != nil && !cerrdefs.IsNotFound(err) && !cerrdefs.IsConflict(err) {
-			e.cfg.Logger.Warn("cannot remove a volume copy container", "container", id, "node", e.cfg.NodeID, "error", err)
+			e.cfg.Logger.Warn("cannot remove a helper container", "container", id, "node", e.cfg.NodeID, "error", err)
 		}
 		e.dropServerImage(ctx, img)
 	}()
