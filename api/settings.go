@@ -294,6 +294,10 @@ func (x Setting) normalize(text string) string {
 		if on, err := input.Bool(text); err == nil {
 			return map[bool]string{true: "on", false: "off"}[on]
 		}
+	case "backup_endpoint":
+		if !strings.Contains(text, "://") {
+			return "https://" + text
+		}
 	case "backup_at":
 		if at, err := time.Parse("15:04", text); err == nil {
 			return at.Format("15:04")

@@ -35,7 +35,7 @@ type Content struct {
 	// App is the folder's Compose application. It is nil if there is none, or if it depends on the project's variables.
 	App *compose.App
 
-	selection  *source.Selection // the files to upload, for a Compose application
+	selection  *source.Selection // the files to upload, for a Compose application or a build from a subfolder
 	output     string            // the directory that is published; "" for the entire folder
 	dockerfile string            // path of the Dockerfile in the folder; "" if no image is built
 }
