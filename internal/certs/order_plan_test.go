@@ -226,7 +226,7 @@ func TestChangingTheCAReplacesCertificates(t *testing.T) {
 		want      []string
 	}{{"https://acme-staging-v02.example.org/dir", nil}, {"https://other.example.org/dir", []string{"api.example.org>n3"}}, {"https://ca.example.org/dir", nil}} {
 		p.set(func(s *fsm.Settings) { s.ACMEDirectory = step.directory })
-		expect(t, step.directory, p.plan(now, Seen{}), step.want...)
+		expect(t, step.directory, p.plan(now+hour/2, Seen{}), step.want...)
 	}
 	if !fromFormerCA(&fsm.Certificate{Chain: []byte("PEM"), Issuer: "(STAGING) Let's Encrypt (STAGING) Pseudo Plum E5"}, fsm.HTTPSSettings{}.DirectoryURL()) {
 		t.Error("a staging certificate without a recorded directory is kept")
