@@ -8,6 +8,7 @@ import (
 
 	"kontiki/fsm"
 	"kontiki/internal/base/input"
+	"kontiki/internal/ingress/rules"
 )
 
 // parseHTTPS parses the value of the https key. It accepts true and false, which some editors write for on and off.
@@ -48,6 +49,9 @@ func redirects(d *decoder, it *item) error {
 	d.below = ""
 	edge(d.p).Redirects = all
 	d.warnAboutHosts(all)
+	for _, warning := range rules.CheckRedirects(all) {
+		d.warn(warning)
+	}
 	return nil
 }
 

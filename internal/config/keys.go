@@ -124,10 +124,10 @@ func edgeKeys() []key {
 			set: value(parseHTTPS, func(p *Project, v fsm.HTTPSMode) { edge(p).HTTPS = &v })},
 		{name: "hsts", form: "duration", example: "hsts: 365d", doc: "How long browsers use only HTTPS after a visit, such as 365d. It cannot be revoked in browsers that have seen it. Default: no HSTS header.",
 			set: value(parseDuration, func(p *Project, v fsm.Millis) { edge(p).HSTS = &v })},
-		{name: "redirects", form: "from: to, or a list of {from, to, status}", example: "redirects: {www.example.org: https://example.org, /old/*: /new/:splat}", doc: "Redirects; the first match applies. from is a path, a host, or a host and path; hosts must be in domains. A path may end in *, and :splat in to is replaced with what * matched. " +
+		{name: "redirects", form: "from: to, or a list of {from, to, status}", example: "redirects: {www.example.org: https://example.org, /old/*: /new/:splat}", doc: "Redirects; the first match applies. from is a path, a host, or a host and path; hosts must be in domains. A path may end in *, and :splat in to is replaced with what * matched; :name matches one segment. " +
 			"The query string is kept. A redirect from a host to a host without a path also keeps the path. Default status 308.", set: redirects},
 		{name: "headers", form: "path: {Name: value}, or Name: value", example: "headers: {/assets/*: {Cache-Control: \"public, max-age=86400\"}}", doc: "Response headers by path, which may end in *; headers without a path apply to all. An empty value (\"\") removes the header. Errors and redirects keep their own Cache-Control.", set: headers},
-		{name: "spa", form: "true or false", example: "spa: true", doc: "For a site that is a single-page application: unknown paths without a file extension get index.html with status 200.",
+		{name: "spa", form: "true or false", example: "spa: true", doc: "For a site that is a single-page application: unknown paths that have no file extension, or that a browser navigates to, get index.html with status 200.",
 			flag: Flag{Name: "spa", Form: Switch, Help: "the site is a single-page application: unknown paths without a file extension get index.html"},
 			set:  value(input.Bool, func(p *Project, v bool) { edge(p).SPA = &v })},
 		{name: "not_found", form: "text", example: "not_found: /errors/404.html", doc: "Path of the site's 404 page. Default /404.html.",
