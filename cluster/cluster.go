@@ -16,21 +16,22 @@ import (
 
 // Cluster is a node's membership in its Raft group. Use Open to create one.
 type Cluster struct {
-	cfg       Config
-	process   string // random ID of this process
-	log       *slog.Logger
-	raft      *raft.Raft
-	transport *transport
-	store     *guard
-	machine   *machine
-	stopRaft  func() raft.Future // waits for Raft to shut down; Raft itself returns its shutdown future only to the first caller
-	queue     queue
-	view      view
-	tierState tierState
-	reads     reads
-	voteGuard voteGuard
-	backlog   *backlog
-	life      lifecycle
+	cfg        Config
+	process    string // random ID of this process
+	log        *slog.Logger
+	raft       *raft.Raft
+	transport  *transport
+	store      *guard
+	machine    *machine
+	peerClosed chan struct{}      // signaled when an incoming Raft connection is closed
+	stopRaft   func() raft.Future // waits for Raft to shut down; Raft itself returns its shutdown future only to the first caller
+	queue      queue
+	view       view
+	tierState  tierState
+	reads      reads
+	voteGuard  voteGuard
+	backlog    *backlog
+	life       lifecycle
 }
 
 // lifecycle holds the state needed for shutdown.
@@ -79,6 +80,7 @@ func newCluster(cfg Config) *Cluster {
 	c.life.failed, c.life.ended, c.life.over = make(chan error, 1), make(chan struct{}), make(chan struct{})
 	c.stopRaft = sync.OnceValue(func() raft.Future { return c.raft.Shutdown() })
 	c.queue.wake = make(chan struct{}, 1)
+	c.peerClosed = make(chan struct{}, 1)
 	c.view.init()
 	c.store = &guard{fail: c.fail, synced: cfg.Synced, stall: &stallWatch{after: cfg.Timing.Stall, ended: c.stepDown}}
 	return c

@@ -3,8 +3,11 @@ package cluster
 import (
 	"errors"
 	"math/rand/v2"
+	"net"
 	"syscall"
 	"time"
+
+	"github.com/hashicorp/raft"
 )
 
 // The slower timeout tiers protect a leader that is alive but overloaded. They only delay the election when its process
@@ -18,18 +21,52 @@ var exitedTiming = Timing{Heartbeat: 100 * time.Millisecond, Election: DefaultEl
 // exitedFor limits how long exitedTiming applies, because overloaded nodes may need their tier's timeouts to elect a leader.
 const exitedFor = time.Second
 
-// runLeaderProbe watches for the exit of the leader's process while a slower tier applies, until the cluster stops.
+// closeWatcher is a stream layer that signals when an accepted connection is closed. Raft closes one when its peer has.
+type closeWatcher struct {
+	raft.StreamLayer
+	closed chan<- struct{}
+}
+
+// Accept implements net.Listener.
+func (w closeWatcher) Accept() (net.Conn, error) {
+	conn, err := w.StreamLayer.Accept()
+	if err != nil {
+		return nil, err
+	}
+	return watchedConn{conn, w.closed}, nil
+}
+
+type watchedConn struct {
+	net.Conn
+	closed chan<- struct{}
+}
+
+// Close implements net.Conn.
+func (c watchedConn) Close() error {
+	select {
+	case c.closed <- struct{}{}:
+	default:
+	}
+	return c.Conn.Close()
+}
+
+// runLeaderProbe checks whether the leader has exited whenever a peer closes a connection, until the cluster stops. Silence
+// alone triggers no check, because the handshakes would add to the load of a leader that is merely slow.
 func (c *Cluster) runLeaderProbe() {
-	for c.life.ctx.Err() == nil {
+	for {
+		select {
+		case <-c.peerClosed:
+		case <-c.life.ctx.Done():
+			return
+		}
 		leader, _, changed := c.view.current()
 		if c.tierState.step.Load() == 0 || leader.ID == "" || leader.ID == c.cfg.NodeID {
-			c.pause(c.life.ctx, changed, followerCheckInterval)
 			continue
 		}
-		if c.LeaderContact() >= exitedTiming.Heartbeat && c.refuses(leader) {
+		c.pause(c.life.ctx, changed, exitedTiming.Heartbeat+rand.N(exitedTiming.Heartbeat)) // jitter avoids split votes
+		if now, _, _ := c.view.current(); now.ID == leader.ID && c.LeaderContact() >= exitedTiming.Heartbeat && c.refuses(leader) {
 			c.electEarly(leader)
 		}
-		c.pause(c.life.ctx, changed, exitedTiming.Heartbeat/4+rand.N(exitedTiming.Heartbeat)) // jitter avoids split votes
 	}
 }
 

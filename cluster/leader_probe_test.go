@@ -37,7 +37,7 @@ func TestExitedLeaderIsReplacedEarly(t *testing.T) {
 			for _, n := range g.nodes {
 				n.SetStep(tier)
 			}
-			time.Sleep(2 * followerCheckInterval)
+			time.Sleep(time.Second) // let the new timeouts take effect
 			old, began := g.leader(), time.Now()
 			if exited {
 				g.kill(old.id)

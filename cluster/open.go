@@ -110,7 +110,7 @@ func asCorrupt(path string, err error) error {
 func (c *Cluster) start() error {
 	t, log := c.cfg.Timing, raftLogger(c.cfg.Logger)
 	c.transport = newTransport(raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
-		Stream:  c.cfg.Network.Raft(),
+		Stream:  closeWatcher{c.cfg.Network.Raft(), c.peerClosed},
 		Logger:  log,
 		MaxPool: 4,
 		// With pipelining, one failed write to a follower's store can block that follower permanently. Sending one
