@@ -51,7 +51,7 @@ demo: build ## nodes, a redeploy, a killed leader, HTTPS and, with Docker, conta
 screenshots: ## retake the screenshots in docs/images, using a temporary cluster
 	env=$$(scripts/setup chromium) && eval "$$env" && go test -tags screenshots -count=1 -v -run '^TestScreenshots' ./systemtest
 
-bench: ALSO := web chromium haproxy compose
+bench: ALSO := web chromium debian haproxy compose
 bench: ## run the benchmarks, each beside its baseline
 	$(ENGINE) go test -tags bench -count=1 -p 1 -timeout 60m -v -run '^TestBench' ./...
 

@@ -19,14 +19,16 @@ import (
 
 	"kontiki/internal/base/loopback"
 	"kontiki/pki"
+	"kontiki/systemtest/released"
 )
 
 // benchGroup is three processes.
 type benchGroup struct {
-	t     *testing.T
-	bare  bool
-	dir   string
-	procs map[string]*benchProc
+	t       *testing.T
+	bare    bool
+	program string // test binary that runs the nodes
+	dir     string
+	procs   map[string]*benchProc
 }
 
 type benchProc struct {
@@ -38,7 +40,24 @@ type benchProc struct {
 
 func startBench(t *testing.T, bare bool) *benchGroup {
 	t.Helper()
-	g := &benchGroup{t: t, bare: bare, dir: t.TempDir(), procs: map[string]*benchProc{}}
+	return startBenchOf(t, os.Args[0], bare)
+}
+
+// startReleasedBench starts the benchmark nodes of the first release, which accept the same commands.
+func startReleasedBench(t *testing.T) *benchGroup {
+	t.Helper()
+	program := filepath.Join(t.TempDir(), "released")
+	build := exec.Command("go", "test", "-c", "-tags", "bench", "-o", program, "./cluster")
+	build.Dir = released.First.Source(t)
+	if out, err := build.CombinedOutput(); err != nil {
+		t.Fatalf("build the nodes of %s: %v\n%s", released.First.Commit, err, out)
+	}
+	return startBenchOf(t, program, false)
+}
+
+func startBenchOf(t *testing.T, program string, bare bool) *benchGroup {
+	t.Helper()
+	g := &benchGroup{t: t, bare: bare, program: program, dir: t.TempDir(), procs: map[string]*benchProc{}}
 	t.Cleanup(g.stop)
 	ca, err := pki.NewCA("bench")
 	g.must(err)
@@ -75,7 +94,7 @@ func (g *benchGroup) start(spec benchSpec) benchReply {
 	g.t.Helper()
 	text, err := json.Marshal(spec)
 	g.must(err)
-	cmd := exec.Command(os.Args[0])
+	cmd := exec.Command(g.program)
 	cmd.Env = append(os.Environ(), benchEnv+"="+string(text))
 	cmd.Stderr = os.Stderr
 	in, err := cmd.StdinPipe()
@@ -184,18 +203,18 @@ func syncRate(t *testing.T) float64 {
 }
 
 func TestBenchPropose(t *testing.T) {
-	ours, bare := startBench(t, false), startBench(t, true)
+	first, ours, bare := startReleasedBench(t), startBench(t, false), startBench(t, true)
 	fmt.Printf("\nPropose, 300-byte commands, 3 processes, synced, in the leader's process; best of 3 rounds, %d cores\n", runtime.NumCPU())
 	fmt.Printf("raw write+fdatasync of 4 KiB: %.0f/s\n", syncRate(t))
-	fmt.Printf("%10s %14s %12s %12s %14s %12s %12s %8s %8s\n", "proposers", "kontiki/s", "p50", "p99", "bare raft/s", "p50", "p99", "ratio", "target")
+	fmt.Printf("%10s %14s %12s %12s %14s %12s %12s %8s %8s %8s\n", "proposers", "kontiki/s", "p50", "p99", "bare raft/s", "p50", "p99", "ratio", "target", released.First.Commit)
 	for _, c := range []struct {
 		proposers int
 		target    float64
 	}{{1, 0.95}, {64, 1.7}, {256, 2.8}} {
-		var best [2]benchReply
+		var best [3]benchReply
 		rate := func(r benchReply) float64 { return float64(r.Count) / max(r.Seconds, 1e-9) }
 		for range 3 {
-			for i, g := range []*benchGroup{ours, bare} {
+			for i, g := range []*benchGroup{ours, bare, first} {
 				r := g.ask(g.leader(), fmt.Sprintf("load %d 2000", c.proposers))
 				if rate(r) > rate(best[i]) {
 					best[i] = r
@@ -203,8 +222,8 @@ func TestBenchPropose(t *testing.T) {
 			}
 		}
 		ratio := rate(best[0]) / rate(best[1])
-		fmt.Printf("%10d %14.0f %12s %12s %14.0f %12s %12s %7.2fx %7.2fx\n", c.proposers,
-			rate(best[0]), round(best[0].P50), round(best[0].P99), rate(best[1]), round(best[1].P50), round(best[1].P99), ratio, c.target)
+		fmt.Printf("%10d %14.0f %12s %12s %14.0f %12s %12s %7.2fx %7.2fx %7.2fx\n", c.proposers,
+			rate(best[0]), round(best[0].P50), round(best[0].P99), rate(best[1]), round(best[1].P50), round(best[1].P99), ratio, c.target, rate(best[2])/rate(best[1]))
 		if ratio < c.target {
 			t.Errorf("%d proposers: %.2fx of bare raft, the target is %.2fx", c.proposers, ratio, c.target)
 		}

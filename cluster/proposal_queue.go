@@ -12,7 +12,7 @@ import (
 const (
 	// Limits on the size of a group, a batch of commands that share one log entry. In larger groups, the added latency
 	// outweighs the disk writes saved.
-	maxGroupCommands = 200
+	maxGroupCommands = 400
 	maxGroupBytes    = 256 << 10
 	// maxQueued bounds memory use on a node whose proposals are not being committed.
 	maxQueued = 16384
@@ -102,8 +102,8 @@ func (q *queue) take() []*proposal {
 }
 
 // gather lets callers that have just received a result submit their next command before the next group is taken.
-// Without it, two half-size groups alternate. It raised the commands per entry from 32 to 55 with 64 proposers, and
-// from 131 to 174 with 256. It yields only to runnable goroutines, and only while the queue keeps growing.
+// Without it, two half-size groups alternate. It raised the commands per entry from 32 to 55 with 64 proposers.
+// It yields only to runnable goroutines, and only while the queue keeps growing.
 func (q *queue) gather() {
 	for before, now := -1, q.len(); now > before && now < maxGroupCommands; now = q.len() {
 		before = now

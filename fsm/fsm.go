@@ -33,6 +33,7 @@ type published struct {
 	logTime Time
 	stones  int // number of tombstones in the state
 	db      *memdb.MemDB
+	cluster *Cluster
 }
 
 // New returns an empty state machine.
@@ -55,7 +56,7 @@ func newDB() *memdb.MemDB {
 // State returns a view of the state that this node has applied.
 func (f *FSM) State() *State {
 	p := f.seen.Load()
-	return &State{Index: p.index, LogTime: p.logTime, stones: p.stones, txn: p.db.Txn(false)}
+	return &State{Index: p.index, LogTime: p.logTime, stones: p.stones, txn: p.db.Txn(false), cluster: p.cluster}
 }
 
 // Applied returns the index of the last applied entry.
@@ -105,7 +106,8 @@ func (f *FSM) Apply(index, term uint64, entry []byte) []Result {
 // publish makes the current state visible to readers. The caller holds f.mu, because the mirror relies on a State
 // containing exactly the objects of its index.
 func (f *FSM) publish(index uint64) {
-	f.seen.Store(&published{index: index, logTime: f.now, stones: f.tombstones.number, db: f.db.Snapshot()})
+	db := f.db.Snapshot()
+	f.seen.Store(&published{index: index, logTime: f.now, stones: f.tombstones.number, db: db, cluster: (&State{txn: db.Txn(false)}).Cluster()})
 	next := make(chan struct{})
 	close(*f.changed.Swap(&next))
 }

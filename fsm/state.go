@@ -14,6 +14,7 @@ type State struct {
 	LogTime Time
 	stones  int // number of tombstones in the state
 	txn     *memdb.Txn
+	cluster *Cluster // cached in published states, because every request reads the level and the settings; may be nil
 
 	// Set only inside Apply: the state before the entry, and the entry's writes so far.
 	before *memdb.Txn
@@ -55,7 +56,12 @@ func all[T any](s *State, tbl string) func(yield func(*T) bool) {
 }
 
 // Cluster returns the cluster object, or nil before the first command.
-func (s *State) Cluster() *Cluster { return get[Cluster](s, tableCluster, byID, "cluster") }
+func (s *State) Cluster() *Cluster {
+	if s.cluster != nil {
+		return s.cluster
+	}
+	return get[Cluster](s, tableCluster, byID, "cluster")
+}
 
 // Settings returns the effective settings, or the defaults before the first command.
 func (s *State) Settings() Settings {

@@ -25,6 +25,7 @@ import (
 	"kontiki/api"
 	"kontiki/client"
 	"kontiki/errs"
+	"kontiki/systemtest/released"
 )
 
 // benchFor is how long a rate is measured.
@@ -180,27 +181,36 @@ func send(c *http.Client, method, url, token string, body []byte) error {
 	return err
 }
 
-func TestBenchHTTPWrites(t *testing.T) {
-	c, bare := startCluster(t, 3, options{}), startBare(t)
-	url := bare.leaderURL()
+// writeLoad creates a project per client, and returns a function that measures the rate of updates through all nodes.
+func writeLoad(t *testing.T, c *cluster) func() float64 {
 	hc := benchClient()
 	for w := range 32 {
 		if err := send(hc, http.MethodPost, "http://"+c.nodes[0].api+"/api/projects", c.token, fmt.Appendf(nil, `{"name":"p%d"}`, w)); err != nil {
 			t.Fatal(err)
 		}
 	}
-	var best [2]float64
-	for range 2 {
-		best[0] = max(best[0], rate(t, 32, func(w, i int) error {
+	return func() float64 {
+		return rate(t, 32, func(w, i int) error {
 			n := c.nodes[w%len(c.nodes)]
 			return send(hc, http.MethodPatch, fmt.Sprintf("http://%s/api/projects/p%d", n.api, w), c.token, fmt.Appendf(nil, `{"metadata":{"count":"%d"}}`, i))
-		}))
+		})
+	}
+}
+
+func TestBenchHTTPWrites(t *testing.T) {
+	first := writeLoad(t, startCluster(t, 3, options{binary: released.First.Binary(t)}))
+	ours, url, hc := writeLoad(t, startCluster(t, 3, options{})), startBare(t).leaderURL(), benchClient()
+	var best [3]float64
+	for range 2 {
+		best[0] = max(best[0], ours())
 		best[1] = max(best[1], rate(t, 32, func(w, i int) error {
 			return send(hc, http.MethodPost, url, "", fmt.Appendf(nil, `{"metadata":{"count":"%d"}}`, i))
 		}))
+		best[2] = max(best[2], first())
 	}
-	header("HTTP writes acknowledged, 32 clients: any node's API against net/http + raft.Apply on the leader; best of 2", "kontiki/s", "bare/s", "ratio", "target")
-	row(fmt.Sprintf("%.0f", best[0]), fmt.Sprintf("%.0f", best[1]), fmt.Sprintf("%.2fx", best[0]/best[1]), "0.90x")
+	header("HTTP writes acknowledged, 32 clients: any node's API against net/http + raft.Apply on the leader; best of 2", "kontiki/s", "bare/s", "ratio", "target",
+		released.First.Commit)
+	row(fmt.Sprintf("%.0f", best[0]), fmt.Sprintf("%.0f", best[1]), fmt.Sprintf("%.2fx", best[0]/best[1]), "0.90x", fmt.Sprintf("%.2fx", best[2]/best[1]))
 	if best[0] < 0.9*best[1] {
 		t.Errorf("%.2fx of bare, the target is 0.90x", best[0]/best[1])
 	}
@@ -311,8 +321,10 @@ func TestBenchDeployLatency(t *testing.T) {
 	}
 }
 
-func TestBenchDeployThroughput(t *testing.T) {
-	c := startCluster(t, 3, options{})
+// deployRate returns the deployments per second of a new cluster, and the log entries per deployment.
+func deployRate(t *testing.T, o options) (perSecond float64, entries string) {
+	c := startCluster(t, 3, o)
+	defer c.end(t)
 	clients := make([]*client.Client, 64)
 	for w := range clients {
 		order := append(slices.Clone(c.nodes[w%3:]), c.nodes[:w%3]...)
@@ -325,8 +337,14 @@ func TestBenchDeployThroughput(t *testing.T) {
 		_, err := deployToEnd(t, clients[w], fmt.Sprint("p", w), fmt.Sprint("v", w, ".", i))
 		return err
 	})
-	header("Complete static deployments, 20 files, three replicas, 64 clients through all nodes", "deployments/s", "entries each", "target")
-	row(fmt.Sprintf("%.0f", got), entriesEach(t, clients[0], since, int(ended.Load())), "100")
+	return got, entriesEach(t, clients[0], since, int(ended.Load()))
+}
+
+func TestBenchDeployThroughput(t *testing.T) {
+	first, _ := deployRate(t, options{binary: released.First.Binary(t)})
+	got, entries := deployRate(t, options{})
+	header("Complete static deployments, 20 files, three replicas, 64 clients through all nodes", "deployments/s", "entries each", "target", released.First.Commit)
+	row(fmt.Sprintf("%.0f", got), entries, "100", fmt.Sprintf("%.0f", first))
 	if got < 100 {
 		t.Errorf("%.0f/s, the target is 100/s", got)
 	}

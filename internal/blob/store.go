@@ -294,9 +294,14 @@ func overLimit(limit int64) error {
 		WithHint("upload less, or raise the limit in the node's configuration")
 }
 
+// copyBuffers avoids clearing a large buffer for every small blob.
+var copyBuffers = sync.Pool{New: func() any { return new([copySize]byte) }}
+
 // copyLimited copies until the end of r, an error, the end of ctx, or one byte over the limit.
 func copyLimited(ctx context.Context, w io.Writer, r io.Reader, limit int64) (int64, error) {
-	buf := make([]byte, copySize)
+	pooled := copyBuffers.Get().(*[copySize]byte)
+	defer copyBuffers.Put(pooled)
+	buf := pooled[:]
 	var size int64
 	for {
 		if err := ctx.Err(); err != nil {
