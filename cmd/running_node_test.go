@@ -168,6 +168,10 @@ func failingDeployment(t *testing.T, l live, ingress string) {
 			t.Errorf("%q is missing from:\n%s", want, messages)
 		}
 	}
+	_, failure, _ := strings.Cut(messages, "failed in building on node dev: ")
+	if failure, _, _ = strings.Cut(failure, "\n"); strings.Count(messages, failure) != 1 {
+		t.Errorf("the error is not printed exactly once:\n%s", messages)
+	}
 	wantPage(t, ingress, "hello.kontiki.localhost", "<h1>hello</h1>")
 
 	notAnArchive := writeFile(t, "site.zip", "this is no archive")

@@ -174,9 +174,7 @@ func applyDeploymentAssign(t *tx, _ Command, b DeploymentAssign) (any, error) {
 	}
 	d.PhaseUpdatedAt = t.now
 	t.event(d, "", "reassigned: "+b.Reason)
-	if t.state().holdsTaskLock(d) && !slices.Contains(targets, d.Tasks.Node) {
-		t.event(d, "", "waiting: "+d.TaskLockError().Error())
-	}
+	t.explainTaskLock(d)
 	t.advance(d)
 	t.store(d)
 	return nil, nil

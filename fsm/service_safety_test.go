@@ -137,3 +137,16 @@ func TestSealedFilesStayWithTheirSource(t *testing.T) {
 		t.Errorf("the promotion has the variables %s and the source %s", got, promoted.Source.Digest)
 	}
 }
+
+func TestAReassignedServiceSaysThatItWaitsForItsMigration(t *testing.T) {
+	m, web := forServices(t), service("web", 1)
+	web.Spec.Container.Release = []ReleaseCommand{{Command: []string{"migrate"}}}
+	id := m.declare(creation(1, "shop"), []Service{web})
+	m.runServices(id, "web")
+	c := m.member(id, "web")
+	m.ok(TaskReport{Deployment: c.ID, Node: "n1", Running: true})
+	m.ok(DeploymentAssign{ID: c.ID, Phase: c.Phase, Builder: "n2", Targets: []string{"n2"}})
+	if got := m.lastEvent(id); !strings.Contains(got, "pre_start step 1 of service web of #1 may still be running on node n1") || !strings.Contains(got, "kontiki peers remove n1") {
+		t.Errorf("the last event is %q", got)
+	}
+}

@@ -109,6 +109,23 @@ func (s *State) CheckTaskLock(d *Deployment) *errs.Error {
 	return nil
 }
 
+// explainTaskLock adds an event to a reassigned deployment that must wait for a task on its former node. For a service the
+// event goes to the parent, whose timeline users follow.
+func (t *tx) explainTaskLock(d *Deployment) {
+	if !t.state().holdsTaskLock(d) || slices.Contains(d.Targets, d.Tasks.Node) {
+		return
+	}
+	err := d.TaskLockError()
+	message := "waiting: " + err.Message + "; " + err.Hint
+	if !d.IsChild() {
+		t.event(d, "", message)
+		return
+	}
+	parent := t.state().Deployment(d.Parent).clone()
+	t.event(parent, "", message)
+	put(t, tableDeployments, parent, &parent.Indexes)
+}
+
 // TaskReport acquires, keeps or releases a deployment's task lock, and records how many tasks have succeeded.
 type TaskReport struct {
 	Deployment string `cbor:"deployment"`
