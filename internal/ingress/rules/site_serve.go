@@ -17,7 +17,7 @@ const missingPath = "/" + RedirectsFile + "/-"
 // Serve serves a request according to the rules. Errors come from the ServeFunc and mean that nothing was written.
 //
 // The first matching rule applies, but only if the site has no such file or the rule is forced. A file that a forced 4xx
-// rule matches is served only if a narrower rule precedes that rule, or if a rewrite names the file as its target.
+// rule matches is served only if a narrower 200 rule precedes that rule, or if a rewrite names the file as its target.
 func (s *Site) Serve(w http.ResponseWriter, r *http.Request, serve ServeFunc) error {
 	a := addressOf(r, r.Host)
 	w = withHeaders(w, s.headers, a, true)
@@ -48,7 +48,9 @@ func (s *Site) apply(w http.ResponseWriter, r *http.Request, a address, h hit, s
 		h.force = h.force && !try.held
 	}
 	if !h.force {
-		block, blocked := s.blocker(r, a, func(b *fileRule) bool { return b.covers(h.rule) && !h.rule.covers(b) })
+		block, blocked := s.blocker(r, a, func(b *fileRule) bool {
+			return h.rule.status == http.StatusOK && b.covers(h.rule) && !h.rule.covers(b)
+		})
 		exists, err := serveExisting(w, s.published(r, a.path), !blocked, serve)
 		if err != nil || exists && !blocked {
 			return err
