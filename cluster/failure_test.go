@@ -218,7 +218,8 @@ func compact(g *group, n *node) {
 	for i := range 10 {
 		g.propose(g.leader(), fmt.Sprint("more-", i))
 	}
-	n.Snapshot(soon(g.t)) // expected to fail when it truncates the log
+	g.until("the node has applied the entries", func() bool { return len(n.machine.ids()) >= 10 }) // or there is nothing to snapshot
+	n.Snapshot(soon(g.t))                                                                          // expected to fail when it truncates the log
 }
 
 // A leader whose disk hangs is replaced, although it cannot report the problem.
