@@ -145,7 +145,7 @@ func (c *randomCluster) spec(project string, command bool) fsm.Spec {
 		Container: fsm.Container{Port: int(number()), Command: []string{c.word()}, StopGrace: millis(), Overlap: true, Drain: millis(), ResponseTimeout: millis(),
 			Resources: fsm.Resources{Memory: number() << 20, MilliCPU: number(), Pids: number()}, ImageVolumes: fsm.ImageVolumesKeep,
 			Volumes: []fsm.Volume{{Name: c.word(), Path: "/" + c.word()}, {Name: c.word(), Path: "/" + c.word(), ReadOnly: true}},
-			Runtime: fsm.Runtime{Entrypoint: []string{c.word()}, User: c.word(), Init: true, ReadOnly: true, Tmpfs: []string{"/tmp"}, ShmSize: number() << 20,
+			Runtime: fsm.Runtime{Entrypoint: []string{c.word()}, User: c.word(), Init: true, ReadOnly: true, CapAdd: []string{"FSETID"}, Tmpfs: []string{"/tmp"}, ShmSize: number() << 20,
 				Ulimits: map[string]fsm.Ulimit{"nofile": {Soft: number(), Hard: 1000}}}},
 		Build:   fsm.Build{Dockerfile: c.word(), Target: c.word(), Args: map[string]string{"ARG": c.word()}, NoCache: true, Credential: "hub", Output: c.word(), SSH: "key", Context: c.word()},
 		Compose: fsm.ComposeOptions{Files: []string{c.word()}, Profiles: []string{c.word()}, Route: c.word()},
