@@ -68,7 +68,7 @@ func TestBenchDeletedCurrent(t *testing.T) {
 // TestBenchLostNode measures how long it takes until another node serves a project whose only replica was on a killed node.
 func TestBenchLostNode(t *testing.T) {
 	const grace = 3 * time.Second
-	c := startCluster(t, 3, options{engines: machine, settings: map[string]any{"node_away": "1s", "node_lost": grace.String()}})
+	c := startCluster(t, 3, options{engines: machine, settings: map[string]any{"node_away": grace.String(), "node_lost": grace.String()}}) // no early failover
 	shop, _ := c.deployOne(t, "", "shop", c.slowImage(t, ""))
 	var took []time.Duration
 	for range 7 {

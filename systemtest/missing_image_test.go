@@ -126,7 +126,7 @@ func (c *cluster) saysMissing(t *testing.T, d fsm.Deployment) error {
 // raises an alert. Another application can still be redeployed. The application recovers automatically when the image
 // or its blob is restored.
 func TestAnImageThatIsGoneEverywhere(t *testing.T) {
-	var o options
+	o := options{settings: map[string]any{"node_away": "30s"}} // pausing the node must not move the replica
 	for range 3 {
 		o.engines = append(o.engines, dockertest.Start(t).Host)
 	}
