@@ -21,7 +21,7 @@ func (a *app) printServices(d fsm.Deployment, nodes []api.Peer) error {
 		var on, routes []string
 		restarts := 0
 		for _, i := range s.Instances {
-			on, restarts = append(on, i.Node), restarts+i.Restarts
+			on, restarts = append(on, instanceNode(i, nodes)), restarts+i.Restarts
 		}
 		for _, r := range s.Routes {
 			routes = append(routes, r.String())
@@ -38,6 +38,17 @@ func (a *app) printServices(d fsm.Deployment, nodes []api.Peer) error {
 	}
 	fmt.Fprintln(a.Out)
 	return a.table(servicesHead, rows)
+}
+
+// instanceNode returns the ID of an instance's node, with its state if it is away or lost. A rescheduled replica keeps
+// its instance on such a node until the node returns or is removed.
+func instanceNode(i fsm.Instance, nodes []api.Peer) string {
+	for _, n := range nodes {
+		if n.ID == i.Node && (n.State == fsm.NodeAway || n.State == fsm.NodeLost) {
+			return fmt.Sprintf("%s (%s)", n.ID, n.State)
+		}
+	}
+	return i.Node
 }
 
 // serviceState returns the health of a live service, or else its status or phase, with an explanation.

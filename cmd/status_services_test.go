@@ -25,6 +25,15 @@ func TestTheStateOfAServiceIsShown(t *testing.T) {
 	}
 }
 
+func TestStatusMarksTheLostNodeOfAService(t *testing.T) {
+	nodes := []api.Peer{{Node: fsm.Node{ID: "n1", State: fsm.NodeReady}}, {Node: fsm.Node{ID: "n2", State: fsm.NodeLost}}}
+	for node, want := range map[string]string{"n1": "n1", "n2": "n2 (lost)", "n3": "n3"} {
+		if got := instanceNode(fsm.Instance{Node: node}, nodes); got != want {
+			t.Errorf("%s is shown as %q, want %q", node, got, want)
+		}
+	}
+}
+
 func TestStatusShowsTLSPassthrough(t *testing.T) {
 	var out strings.Builder
 	d := fsm.Deployment{}
