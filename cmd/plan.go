@@ -23,6 +23,9 @@ func fetchPlan(ctx context.Context, c *client.Client, project string, in api.Dep
 	if in.Inherit != "" {
 		return plan, errs.New(errs.UpgradePending, "--inherit is not supported by this node's version").WithHint("upgrade the cluster, or omit --inherit")
 	}
+	if in.Spec.Compose != nil {
+		return plan, errs.New(errs.UpgradePending, "compose files are not supported by this node's version").WithHint("upgrade all nodes first: see `kontiki upgrade`")
+	}
 	// A node of an earlier version reports no changes, only the domains and whether there are access rules.
 	if plan, err = c.Plan(ctx, project, legacyPlanRequest(in, content)); err != nil || plan.Preview {
 		return plan, err
