@@ -3,6 +3,7 @@ package ingress
 import (
 	"net/http"
 	"net/http/httptest"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -75,9 +76,9 @@ func TestRequestLeavesAFrozenNodeOnceItIsReplaced(t *testing.T) {
 	t.Parallel()
 	w, n, id := oneReplica(t, fsm.Level8)
 	arrived := make(chan struct{})
-	n["n1"].patience = time.Millisecond
+	signal := sync.OnceFunc(func() { close(arrived) })
 	n["n2"].site.handle = func(_ http.ResponseWriter, r *http.Request, _ string) {
-		close(arrived)
+		signal()
 		<-r.Context().Done()
 	}
 	response := make(chan *http.Response)
