@@ -54,3 +54,20 @@ func awaitFile(t *testing.T, path string) {
 		}
 	}
 }
+
+func TestOrderInterruptedAfterCreatingItsDNSRecordIsResumed(t *testing.T) {
+	bind, dir := acmetest.StartBind(t, "example.org"), t.TempDir()
+	r := newRig(t, 1, acmetest.Options{DNS: bind})
+	r.credentials["dns"] = [3]string{bind, acmetest.BindKey, acmetest.BindSecret}
+	r.Must(t, fsm.CredentialSet{Name: "dns", Type: fsm.CredentialRFC2136, Server: bind, Username: acmetest.BindKey, Secret: fsm.Sealed{Key: r.key, Box: []byte("box")}})
+	r.settings(func(s *fsm.Settings) { s.DNSCredential = "dns" })
+	r.order()
+	if err := fault.Arm("certs.record.after=error", dir); err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = fault.Arm("", "") })
+	r.run()
+	awaitFile(t, filepath.Join(dir, "certs.record.after.fired"))
+	r.replace()
+	r.issued("*.apps.example.org", 0)
+}
