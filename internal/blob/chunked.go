@@ -64,7 +64,7 @@ func openIndex(dir, digest string) (*os.File, int64, error) {
 // lease counts the readers of a chunked blob, which open its chunks on demand. Store.entries guards it.
 type lease struct {
 	readers int
-	removed string // where the blob was moved when it was removed; the last reader deletes it
+	finish  func() error // set once the blob is removed; the last reader calls it to delete the chunks
 }
 
 // chunkedFile is an open chunked blob.
@@ -200,13 +200,13 @@ func (f *chunkedFile) Close() error {
 	s := f.store
 	s.entries.Lock()
 	f.lease.readers--
-	last, removed := f.lease.readers == 0, f.lease.removed
-	if last && removed == "" {
+	last, finish := f.lease.readers == 0, f.lease.finish
+	if last && finish == nil {
 		delete(s.leases, f.digest)
 	}
 	s.entries.Unlock()
-	if last && removed != "" {
-		return s.purge(removed)
+	if last && finish != nil {
+		return finish()
 	}
 	return nil
 }
@@ -221,18 +221,19 @@ func (s *Store) unlink(path, digest string, info fs.FileInfo) (finish func() err
 	if err := os.Rename(path, removed); err != nil {
 		return finish, err
 	}
-	if l := s.leases[digest]; l != nil {
-		l.removed = removed
-		delete(s.leases, digest)
-		return finish, nil
-	}
-	return func() error {
+	deleteChunks := func() error {
 		// Without the sync, a power cut could bring back the blob without its chunks.
 		if err := errors.Join(disk.SyncDir(filepath.Dir(path)), fault.Point("artifact.chunk.remove")); err != nil {
 			return err
 		}
 		return s.purge(removed)
-	}, nil
+	}
+	if l := s.leases[digest]; l != nil {
+		l.finish = deleteChunks
+		delete(s.leases, digest)
+		return finish, nil
+	}
+	return deleteChunks, nil
 }
 
 // purge deletes an unpublished blob directory, and the chunks that no other blob has.

@@ -313,6 +313,42 @@ func TestRefetchRepairsAChunkedBlob(t *testing.T) {
 	}
 }
 
+func TestFetchReplacesABlobWithoutAnIndex(t *testing.T) {
+	good, s := chunkingStore(t, t.TempDir()), chunkingStore(t, t.TempDir())
+	url, _ := metered(t, Handler(good))
+	digest := mustPut(t, good, version(1)).Digest
+	path, err := s.path(digest)
+	must(t, errors.Join(err, os.MkdirAll(path, 0o700)))
+	_, err = s.Fetch(t.Context(), http.DefaultClient, url, digest)
+	must(t, err)
+	wantContent(t, s, version(1))
+	wantNoTemps(t, s)
+}
+
+// The fault point follows the sync that makes the removal durable, and precedes the deletion of the chunks.
+func TestLastReaderSyncsARemovalBeforeDeletingChunks(t *testing.T) {
+	if dir := os.Getenv("KONTIKI_TEST_STORE"); dir != "" {
+		s := chunkingStore(t, dir)
+		digest := mustPut(t, s, version(1)).Digest
+		f, err := s.Get(digest)
+		must(t, err)
+		must(t, errors.Join(s.Remove(digest), f.Close()))
+		return
+	}
+	const point = "artifact.chunk.remove"
+	s, marks := chunkingStore(t, t.TempDir()), t.TempDir()
+	child := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^"+t.Name()+"$")
+	child.Env = append(os.Environ(), "KONTIKI_TEST_STORE="+s.dir, "KONTIKI_FAULT="+point+"=kill", "KONTIKI_FAULT_DIR="+marks)
+	out, err := child.CombinedOutput()
+	if _, fired := os.Stat(filepath.Join(marks, point+".fired")); err == nil || fired != nil {
+		t.Fatalf("%s did not fire: %v\n%s", point, err, out)
+	}
+	s = chunkingStore(t, s.dir)
+	_, err = s.Stat(digestOf(version(1)))
+	wantCode(t, err, errs.NotFound)
+	wantNoTemps(t, s)
+}
+
 // A delta may be rejected when its base is removed, but a blob that was stored is always complete.
 func TestGarbageCollectionDuringUploads(t *testing.T) {
 	s := chunkingStore(t, t.TempDir())

@@ -136,10 +136,16 @@ func (h *handler) put(w http.ResponseWriter, r *http.Request, digest string) {
 	peer.Respond(w, ref)
 }
 
+// NeedsFetch reports whether an error from Stat means that the blob must be fetched: it is missing, or its index is.
+func NeedsFetch(err error) bool {
+	code := errs.CodeOf(err)
+	return code == errs.NotFound || code == errs.Digest
+}
+
 // Fetch copies a blob from the node at baseURL, unless it is already stored here. It returns NotFound if that node
 // lacks it, Digest if the content is wrong, and Unavailable if the node is unreachable or the transfer is interrupted.
 func (s *Store) Fetch(ctx context.Context, client *http.Client, baseURL, digest string) (Ref, error) {
-	if ref, err := s.Stat(digest); err == nil || errs.CodeOf(err) != errs.NotFound {
+	if ref, err := s.Stat(digest); !NeedsFetch(err) {
 		return ref, err
 	}
 	if err := fault.Point("artifact.fetch.before"); err != nil {

@@ -42,8 +42,7 @@ const (
 
 // Ensure implements agent.Blobs. It tries the nodes known to hold the blob first.
 func (b *Store) Ensure(ctx context.Context, digest string) error {
-	_, err := b.Local.Stat(digest)
-	if err == nil || errs.CodeOf(err) != errs.NotFound {
+	if _, err := b.Local.Stat(digest); !blob.NeedsFetch(err) {
 		return err
 	}
 	return b.fetchFromPeers(ctx, digest, func(url string) error {
