@@ -31,7 +31,18 @@ const (
 	maxRatio       = 200      // maximum compression ratio
 	formerMaxFiles = 20_000   // the file limit below cluster level 8
 	freeRatio      = 10 << 20 // unpacked size in bytes below which the ratio is not checked
+	// maxPathBytes limits the total length of the paths and link targets, which are kept in memory. It applies only
+	// above formerMaxFiles entries, so that every archive that was accepted before still is.
+	maxPathBytes = 64 << 20
 )
+
+// checkPathBytes returns an error if the paths of this many entries take too much memory.
+func checkPathBytes(entries, bytes int) error {
+	if entries > formerMaxFiles && bytes > maxPathBytes {
+		return limitError("the archive's paths and link targets take more than %d MiB in total", maxPathBytes>>20)
+	}
+	return nil
+}
 
 // Entry is a validated file or directory of an archive.
 type Entry struct {
@@ -102,6 +113,7 @@ type walk struct {
 	meter   *meter
 	later   Later // feature required by tar headers that are not entries, such as a label
 	entries int
+	paths   int // total length of the names and link targets so far
 	files   int
 	bytes   int64 // total size declared by the entries so far
 }
@@ -121,6 +133,10 @@ type header struct {
 func (w *walk) admit(h header) (e Entry, skip bool, err error) {
 	if w.entries++; w.entries > w.limits.Files {
 		return Entry{}, false, limitError("the archive has more than %d entries", w.limits.Files)
+	}
+	w.paths += len(h.name) + len(h.link)
+	if err := checkPathBytes(w.entries, w.paths); err != nil {
+		return Entry{}, false, err
 	}
 	name, err := cleanName(h.name, h.mode.IsDir())
 	link := w.limits.Links && h.link != "" && h.mode&fs.ModeSymlink != 0

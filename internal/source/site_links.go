@@ -44,6 +44,7 @@ type linkExpander struct {
 	found    []File
 	within   []string // the linked folders entered so far, for detecting loops
 	bytes    int64
+	paths    int // total length of the paths in found
 	followed int // number of links followed
 	seen     int // names visited in linked folders
 }
@@ -142,8 +143,8 @@ func (l *linkExpander) add(as string, f File) error {
 	if l.bytes += f.Size; l.bytes > l.limits.Bytes || len(l.files)+len(l.found) >= l.limits.Files {
 		err = errors.New("the archive exceeds the limits when link targets are included")
 	}
-	l.found = append(l.found, f.named(as))
-	return refuseEntry(as, err)
+	l.found, l.paths = append(l.found, f.named(as)), l.paths+len(as)+len(f.content())
+	return cmp.Or(refuseEntry(as, err), checkPathBytes(len(l.found), l.paths))
 }
 
 // named returns a copy of f with another name and the same content.
