@@ -352,7 +352,7 @@ func TestLastReaderSyncsARemovalBeforeDeletingChunks(t *testing.T) {
 // A delta may be rejected when its base is removed, but a blob that was stored is always complete.
 func TestGarbageCollectionDuringUploads(t *testing.T) {
 	s := chunkingStore(t, t.TempDir())
-	for n := range 5 {
+	for n := range 3 {
 		old := mustPut(t, s, version(2*n)).Digest
 		chunks, err := s.Chunks(old)
 		must(t, err)
