@@ -225,11 +225,12 @@ func (s *server) wrk(t *testing.T, a ask) {
 	s.rounds, s.halves, s.answers, s.cpu = append(s.rounds, rate), append(s.halves, half), s.answers+answers, s.cpu+s.used(t)-before
 }
 
-// h2load runs h2load against the server for one second, with four streams on each connection.
+// h2load sends 10,000 requests to the server, with four streams on each connection. A fixed duration would be simpler, but
+// h2load has hung in that mode on an overloaded machine.
 func (s *server) h2load(t *testing.T, a ask) {
 	t.Helper()
 	_, port, _ := net.SplitHostPort(s.address)
-	cmd := exec.Command("h2load", "-D1", "-m4", "-c"+strconv.Itoa(ingressClients/4), "--connect-to", s.address, "https://"+s.host+":"+port+a.path)
+	cmd := exec.Command("h2load", "-n10000", "-T60s", "-m4", "-c"+strconv.Itoa(ingressClients/4), "--connect-to", s.address, "https://"+s.host+":"+port+a.path)
 	cmd.Env = opensslEnv(t, a.openssl)
 	before := s.used(t)
 	out, err := cmd.CombinedOutput()
