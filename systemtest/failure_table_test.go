@@ -16,7 +16,7 @@ func TestEveryRowOfWhatGoesWrongIsTried(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	_, table, found := strings.Cut(string(text), "\n## What goes wrong, and where that is tried\n")
+	_, table, found := strings.Cut(string(text), "\n## Failure modes and their tests\n")
 	table, _, ended := strings.Cut(table, "\n## ")
 	if !found || !ended {
 		t.Fatal("there is no such table")

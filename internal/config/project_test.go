@@ -257,7 +257,7 @@ func TestBadValuesNameFileLineAndKey(t *testing.T) {
 		{"env:\n- [A]", ":2:env: is a list", "NAME=VALUE"},
 		{"env:\n  B: x\n  A: ${UNSET}", ":3:env.A: UNSET is not set", "${UNSET:-default}"},
 		{"env:\n  A: x${", ":2:env.A: a ${ has no closing }", "$${"},
-		{"env:\n  A: ${1}", ":2:env.A: no variable name follows a ${", "$${"},
+		{"env:\n  A: ${1}", ":2:env.A: missing or invalid variable name after ${", "$${"},
 		{"env:\n- UNSET", ":2:env.UNSET: UNSET is not set", ""},
 		{"env_file: c.env", ":1:env_file: no such file c.env", "in the project file's folder"},
 		{"image: \"\"", ":1:image.reference: is empty", "set a value"},

@@ -139,7 +139,7 @@ func interpolate(s string, lookup func(name string) (string, bool)) (string, err
 			return "", invalid("write ${NAME} or ${NAME:-default}; write $${ for a plain ${", "a ${ has no closing }")
 		}
 		if fsm.CheckEnvName("", name) != nil {
-			return "", invalid("write ${NAME} or ${NAME:-default}; write $${ for a plain ${", "no variable name follows a ${")
+			return "", invalid("write ${NAME} or ${NAME:-default}; write $${ for a plain ${", "missing or invalid variable name after ${")
 		}
 		value, err := fromEnvironment(name, fallback, hasFallback, lookup)
 		if err != nil {

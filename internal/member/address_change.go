@@ -96,7 +96,7 @@ func (a *Announcer) Run(ctx context.Context) error {
 	warn := func(err error) { // do not log the same error twice in a row
 		if err != nil && err.Error() != logged && ctx.Err() == nil {
 			logged = err.Error()
-			a.Logger.Warn("this node has changed address or has no leader", "addr", a.Port.Addr(), "error", err)
+			a.Logger.Warn("cannot announce the address of this node to its peers", "addr", a.Port.Addr(), "error", err)
 		}
 	}
 	for {

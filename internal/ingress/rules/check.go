@@ -218,7 +218,7 @@ func (c *ruleChecker) checkShadowed(r *fileRule) {
 	switch {
 	case page == "":
 	case r.denies():
-		c.unenforced(r.at, "it is not forced, and "+unescaped(page)+" exists", fix)
+		c.unenforced(r.at, "the file "+unescaped(page)+" takes precedence over a rule that is not forced", fix)
 	default:
 		c.warn("%s does not apply to %s, because the site has a file for that path: %s", r.at, unescaped(page), fix)
 	}
