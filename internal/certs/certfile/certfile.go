@@ -8,13 +8,11 @@ import (
 	"crypto/x509"
 	"encoding/asn1"
 	"encoding/base64"
-	"errors"
 	"slices"
 	"strings"
 	"unicode/utf8"
 
 	"github.com/smallstep/pkcs7"
-	"software.sslmate.com/src/go-pkcs12"
 
 	"kontiki/errs"
 )
@@ -37,7 +35,7 @@ func Encode(file []byte) string {
 }
 
 // Read returns the certificates and keys in a file. Both are empty if the format is unknown. password decrypts a
-// PKCS #12 file. Errors have the code Invalid, and the field "password" if that is missing or incorrect.
+// PKCS #12 file. Errors in the file have the code Invalid, and the field "password" if that is missing or incorrect.
 func Read(file, password string) (Contents, error) {
 	r := reader{password: password}
 	data := []byte(file)
@@ -58,7 +56,8 @@ func Read(file, password string) (Contents, error) {
 
 type reader struct {
 	Contents
-	password string
+	password   string
+	iterations int64 // key derivation iterations so far
 }
 
 func invalid(format string, args ...any) *errs.Error { return errs.New(errs.Invalid, format, args...) }
@@ -135,32 +134,6 @@ func (r *reader) readDER(der []byte) error {
 		return r.add(p7.Certificates)
 	}
 	return invalid("cannot parse certificate %d: %w", len(r.Certificates)+1, err).WithHint("download the file from your CA again")
-}
-
-// isPKCS12 reports whether der is a sequence that starts with the version number 3.
-func isPKCS12(der []byte) bool {
-	if len(der) < 2 || der[0] != 0x30 || der[1] < 0x80 {
-		return false
-	}
-	header := 2 + int(der[1]&0x7f)
-	return len(der) > header && bytes.HasPrefix(der[header:], []byte{asn1.TagInteger, 1, 3})
-}
-
-func (r *reader) readPKCS12(der []byte) error {
-	key, first, others, err := pkcs12.DecodeChain(der, r.password)
-	switch {
-	case errors.Is(err, pkcs12.ErrIncorrectPassword) && r.password == "":
-		return invalid("the PFX file requires a password").WithField("password").WithHint("provide the password that was set when the file was exported")
-	case errors.Is(err, pkcs12.ErrIncorrectPassword):
-		return invalid("incorrect password for the PFX file").WithField("password").WithHint("provide the password that was set when the file was exported")
-	case err != nil:
-		return invalid("cannot read the PFX file: %w", err).
-			WithHint("export it again with its private key, or convert it to PEM: openssl pkcs12 -legacy -nodes -in <file> -out bundle.pem")
-	}
-	if signer, ok := key.(crypto.Signer); ok {
-		r.Keys = append(r.Keys, signer)
-	}
-	return r.add(append([]*x509.Certificate{first}, others...))
 }
 
 // readKey reads a PKCS #8, PKCS #1 or SEC 1 private key, and reports whether der is one.

@@ -6,6 +6,7 @@ import (
 	"crypto/elliptic"
 	"crypto/rand"
 	"crypto/x509"
+	"encoding/asn1"
 	"encoding/base64"
 	"encoding/json"
 	"encoding/pem"
@@ -133,6 +134,31 @@ func TestReadNamesTheCause(t *testing.T) {
 		if err == nil || !strings.Contains(err.Error(), tt.want) || errs.From(err).Hint == "" {
 			t.Errorf("got %v, want %q with a hint", err, tt.want)
 		}
+	}
+}
+
+func TestReadLimitsPFXIterations(t *testing.T) {
+	f := newFixture()
+	for name, e := range map[string]*pkcs12.Encoder{"DES": pkcs12.LegacyDES, "AES": pkcs12.Modern2023, "PBMAC1": pkcs12.Modern2026} {
+		pfx := must(e.WithIterations(100).Encode(f.key, f.certificates[0], nil, "secret"))
+		if got := iterations(pfx, maxDepth); got < 300 || got > 301 { // PBMAC1 may have an unused count of 1
+			t.Errorf("%s: %d iterations, want 100 each for the MAC, the certificates and the key", name, got)
+		}
+	}
+	type macData struct {
+		Digest     asn1.RawValue
+		Salt       []byte
+		Iterations int `asn1:"optional"`
+	}
+	var pfx struct {
+		Version int
+		Content asn1.RawValue
+		MAC     macData
+	}
+	must(asn1.Unmarshal([]byte(f.pfx(pkcs12.Modern2023, "secret")), &pfx))
+	pfx.MAC.Iterations = maxIterations + 1
+	if _, err := Read(Encode(must(asn1.Marshal(pfx))), "secret"); err == nil || !strings.Contains(err.Error(), "key derivation iterations") {
+		t.Errorf("got %v, want an error about the iterations", err)
 	}
 }
 
