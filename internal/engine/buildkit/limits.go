@@ -23,6 +23,7 @@ import (
 const (
 	buildPeriod  = 100_000               // CPU quota period in microseconds
 	pollInterval = 20 * time.Millisecond // polling interval for steps without limits
+	maxHostsSize = 64 << 10              // bytes read from a step's hosts file
 )
 
 // stepLimits holds the resource limits of a build step. BuildKit releases since 2026 enforce these limits. With older
@@ -135,7 +136,7 @@ func (b stepLimits) owned(dir string) (owned, known bool) {
 		return false, false
 	}
 	for id := range bytes.FieldsSeq(procs) {
-		hosts, err := os.ReadFile(filepath.Join(b.proc, string(id), "root/etc/hosts"))
+		hosts, err := readHosts(filepath.Join(b.proc, string(id), "root/etc/hosts"))
 		if err != nil {
 			continue
 		}
@@ -145,6 +146,20 @@ func (b stepLimits) owned(dir string) (owned, known bool) {
 		known = bytes.Contains(hosts, []byte("buildkitsandbox"))
 	}
 	return false, known
+}
+
+// readHosts reads the start of a step's hosts file. A step that changes its root directory controls what is at that path,
+// so only a regular file is read: a FIFO would block the limits of all builds, and /dev/zero would exhaust memory.
+func readHosts(name string) ([]byte, error) {
+	f, err := os.OpenFile(name, os.O_RDONLY|unix.O_NOFOLLOW|unix.O_NONBLOCK, 0)
+	if err != nil {
+		return nil, err
+	}
+	defer f.Close()
+	if info, err := f.Stat(); err != nil || !info.Mode().IsRegular() {
+		return nil, cmp.Or(err, fs.ErrInvalid)
+	}
+	return io.ReadAll(io.LimitReader(f, maxHostsSize))
 }
 
 // set applies the limits to a step and reports whether it succeeded. A step that already exceeds them is killed.

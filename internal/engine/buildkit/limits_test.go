@@ -1,11 +1,13 @@
 package buildkit
 
 import (
+	"errors"
 	"maps"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
+	"syscall"
 	"testing"
 )
 
@@ -87,6 +89,20 @@ func TestStepLimitsInCgroupV1(t *testing.T) {
 		if got := b.value(file); got != want || !done[group] {
 			t.Errorf("%s is %q, not %q; done are %v", file, got, want, done)
 		}
+	}
+}
+
+func TestStepLimitsSkipSpecialHostsFiles(t *testing.T) {
+	t.Parallel()
+	const fifo, normal = "buildkit/a", "buildkit/b"
+	b := fakeCgroups(t, []string{"cgroup.controllers", normal + "/cpu.max", normal + "/memory.max"}, map[string]string{fifo: "build-ours-1", normal: "build-ours-2"})
+	hosts := filepath.Join(b.proc, "100/root/etc/hosts")
+	if err := errors.Join(os.Remove(hosts), syscall.Mkfifo(hosts, 0o600)); err != nil {
+		t.Fatal(err)
+	}
+	b.scan(map[string]bool{})
+	if got := b.value(normal + "/memory.max"); got != "268435456" {
+		t.Errorf("memory.max of the other step is %q", got)
 	}
 }
 
