@@ -23,7 +23,9 @@ func (p *Proxy) container(r *http.Request, endpoint, project, deployment string)
 	addr := strings.TrimPrefix(endpoint, "http://")
 	up := &Upstream{Host: r.Host, Transport: p.http1, Pool: PoolKey{Addr: addr, Owner: project},
 		Dial: func(ctx context.Context) (net.Conn, error) { return p.endpoints.Dial(ctx, project, deployment, addr) }}
-	up.URL.Scheme, up.URL.Host = "http", addr
+	// The transports pool connections by this host, and never resolve it. Without the project, a request to an outdated
+	// port could reuse a connection to the other project that has the port now.
+	up.URL.Scheme, up.URL.Host = "http", project+"."+addr
 	return up
 }
 

@@ -1,8 +1,11 @@
 package proxy
 
 import (
+	"bytes"
 	"context"
+	"errors"
 	"fmt"
+	"io"
 	"log/slog"
 	"net"
 	"net/http"
@@ -120,5 +123,33 @@ func TestRetryAfterAContainerMoved(t *testing.T) {
 				t.Errorf("second request: got %q", got)
 			}
 		})
+	}
+}
+
+// reassigned is a port that now belongs to the project "blog", but is still cached for other projects.
+type reassigned struct{ movable }
+
+func (e *reassigned) Dial(ctx context.Context, project, deployment, addr string) (net.Conn, error) {
+	if project != "blog" {
+		return nil, &net.OpError{Op: "dial", Err: errors.New("the container no longer publishes this port")}
+	}
+	return e.movable.Dial(ctx, project, deployment, addr)
+}
+
+func TestConnectionsAreNotSharedBetweenProjects(t *testing.T) {
+	for name, tt := range map[string]struct {
+		protocol fsm.Protocol
+		body     int
+	}{"fast path": {}, "general path": {body: 2 * bufferSize}, "h2c": {protocol: fsm.ProtocolH2C}} {
+		app := startApp(t, tt.protocol, func(_ http.ResponseWriter, r *http.Request) { _, _ = io.Copy(io.Discard, r.Body) })
+		p, _ := newClient(t, &reassigned{movable{cached: app.URL, current: app.URL}}, tt.protocol)
+		for _, project := range []string{"blog", "shop"} {
+			d := &fsm.Deployment{ID: project, Project: project}
+			d.Spec.Edge.Protocol = tt.protocol
+			r := httptest.NewRequest(http.MethodPost, "/", bytes.NewReader(make([]byte, tt.body)))
+			if err := p.ServeApp(httptest.NewRecorder(), r, d); (err == nil) != (project == "blog") {
+				t.Errorf("%s: the request for %s returned %v, but only blog has the port", name, project, err)
+			}
+		}
 	}
 }
