@@ -68,7 +68,7 @@ var arrows = map[string][]string{
 	"internal/certs/testca":              {"internal/base/loopback"},
 	"internal/certs/acmetest":            {"internal/certs/testca", "internal/base/loopback", "internal/base/testtier"},
 	"internal/ingress/rules":             {"errs", "fsm", "internal/base/lock", "internal/base/textfile"},
-	"internal/ingress":                   {"internal/base/rawconn", "internal/ingress/rules", "errs", "internal/base/fault", "fsm", "internal/ingress/proxy"},
+	"internal/ingress":                   {"internal/base/coalesce", "internal/base/rawconn", "internal/ingress/rules", "errs", "internal/base/fault", "fsm", "internal/ingress/proxy"},
 	"internal/ingress/local":             {"errs", "fsm", "internal/base/lock", "internal/ingress", "internal/ingress/rules", "internal/static"},
 	"internal/ingress/proxy":             {"internal/base/rawconn", "errs", "fsm", "internal/base/halfopen"},
 	"api":                                {"errs", "fsm", "inventory", "internal/base/input"},

@@ -77,11 +77,12 @@ func (o *outages) served(node string) {
 }
 
 // failed records a failed attempt and returns the node's outage. A node that responds without having the deployment
-// does not start an outage, but continues one: it may still be loading its state or starting its containers.
+// may still be loading its state or starting its containers. That continues an outage, but starts one only shortly after
+// the node announced its shutdown.
 func (o *outages) failed(node string, responded bool) outage {
 	return o.update(node, func(x *outage) {
 		switch {
-		case !responded && x.began.IsZero():
+		case x.began.IsZero() && (!responded || time.Since(x.announced) < restartHold):
 			x.began, x.last = time.Now(), time.Now()
 		case !responded:
 			x.last = time.Now()

@@ -6,6 +6,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"kontiki/fsm"
@@ -116,4 +117,51 @@ func TestRequestThatMayHaveArrivedIsNotHeld(t *testing.T) {
 			t.Errorf("request %d: got %s, and %d requests arrived", i+1, res.Status, n["n2"].site.count())
 		}
 	}
+}
+
+// A quiet project's first request may arrive when the new process already runs, but has not loaded its state.
+func TestRequestIsHeldWhileARestartedNodeLoadsItsState(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t, "n1", "n2")
+	id := w.deploy("shop", fsm.PhaseActive, "n2")
+	n := w.nodes("n1", "n2")
+	n["n1"].outages.announce("n2")
+	response := n["n1"].heldRequest(t)
+	n["n2"].site.add(id)
+	wantServedBy(t, <-response, "n2")
+}
+
+// slowPeer is a node that counts its requests, and responds to them once release is closed.
+type slowPeer struct {
+	requests atomic.Int32
+	release  chan struct{}
+}
+
+func (p *slowPeer) Peer(string) (string, http.RoundTripper, bool) { return "http://n2", p, true }
+
+func (p *slowPeer) RoundTrip(*http.Request) (*http.Response, error) {
+	p.requests.Add(1)
+	<-p.release
+	return &http.Response{StatusCode: http.StatusNoContent, Body: http.NoBody}, nil
+}
+
+func TestHeldRequestsShareAPing(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		peer := &slowPeer{release: make(chan struct{})}
+		g := New(Config{NodeID: "n1", Peers: peer})
+		var wg sync.WaitGroup
+		for range 50 {
+			wg.Go(func() {
+				if err := g.askStatus(t.Context(), "n2"); err != nil {
+					t.Error(err)
+				}
+			})
+			synctest.Wait()
+		}
+		close(peer.release)
+		wg.Wait()
+		if got := peer.requests.Load(); got != 2 {
+			t.Errorf("%d pings were sent, want one for the first caller and one for those that arrived meanwhile", got)
+		}
+	})
 }

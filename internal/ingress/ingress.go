@@ -15,6 +15,7 @@ import (
 
 	"kontiki/errs"
 	"kontiki/fsm"
+	"kontiki/internal/base/coalesce"
 	"kontiki/internal/ingress/proxy"
 	"kontiki/internal/ingress/rules"
 )
@@ -101,6 +102,7 @@ type Ingress struct {
 	here     traffic
 	ways     peerRequests
 	outages  outages
+	pings    coalesce.Group[string, struct{}] // by node
 	places   places
 	rules    ruleCache
 	relays   *proxy.Forwarder

@@ -42,12 +42,19 @@ func (g *Ingress) watchLiveness(ctx context.Context, r *http.Request, a attempt,
 
 // ping reports whether the node replies to a ping within the timeout.
 func (g *Ingress) ping(ctx context.Context, node string) bool {
-	err := g.askStatus(ctx, node)
+	err := g.sendPing(ctx, node)
 	return err == nil || errors.Is(err, errStopping)
 }
 
-// askStatus pings a node. It returns errStopping if the node is shutting down.
+// askStatus returns the result of a ping that is sent after the call. Concurrent callers share one, because a TLS handshake
+// for each held request would overload a node that is starting.
 func (g *Ingress) askStatus(ctx context.Context, node string) error {
+	_, err := g.pings.Do(ctx, node, func() (struct{}, error) { return struct{}{}, g.sendPing(context.Background(), node) })
+	return err
+}
+
+// sendPing pings a node. It returns errStopping if the node is shutting down.
+func (g *Ingress) sendPing(ctx context.Context, node string) error {
 	ctx, cancel := context.WithTimeout(ctx, g.patience)
 	defer cancel()
 	return g.sendControl(ctx, node, noteThere)
