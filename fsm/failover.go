@@ -1,5 +1,8 @@
 package fsm
 
+// ReasonFailover is the reason of a placement that replaces unreachable replicas; see FailsOver.
+const ReasonFailover = "no replica is reachable"
+
 // FailsOver reports whether d is replaced as soon as none of its replicas is reachable, without waiting for their nodes to
 // be lost. An unreachable replica may still be running, so this applies only where two copies are harmless: to a live
 // site or web service that has no data or host access, and that already overlaps with its successor during a

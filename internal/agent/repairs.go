@@ -73,7 +73,7 @@ func (a *Agent) repair(ctx context.Context, r *fsm.Repair, log *stepLog, report 
 
 // place makes this node serve a live deployment, using the same steps as the deployment's phases. If the node already
 // serves it, the current symlink is fixed too; otherwise the symlink switches after the report. If the deployment has
-// been replaced in the meantime, place removes what earlier attempts created.
+// been replaced in the meantime, or a failover is obsolete, place removes what earlier attempts created.
 func (a *Agent) place(ctx context.Context, r *fsm.Repair, log *stepLog, report *fsm.RepairReport) error {
 	slots := a.slotsFor(ctx, r.Deployment)
 	unlock, err := a.locks.Shared(ctx, r.Project, slots)
@@ -81,9 +81,11 @@ func (a *Agent) place(ctx context.Context, r *fsm.Repair, log *stepLog, report *
 		return err
 	}
 	d := a.cfg.Replica.State().Deployment(r.Deployment) // read under the lock, because a removal may have run first
-	if d == nil || !d.Live() {
+	if ended := d == nil || !d.Live(); ended || a.failoverObsolete(r, d) {
 		unlock()
-		report.Message = "no longer active"
+		if report.Message = "no longer active"; !ended {
+			report.Message = "no longer needed: another replica is reachable"
+		}
 		if d != nil && d.Serves(a.cfg.Node) {
 			return nil
 		}

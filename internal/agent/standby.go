@@ -2,6 +2,7 @@ package agent
 
 import (
 	"context"
+	"slices"
 
 	"kontiki/fsm"
 )
@@ -27,4 +28,19 @@ func (a *Agent) fetchImage(ctx context.Context, r *fsm.Repair, log *stepLog, rep
 		report.Digests = append(report.Digests, h.Digest)
 	}
 	return a.claim(ctx, d, *d.Artifact.Image)
+}
+
+// failoverObsolete reports whether r is a failover that has failed here, and a replica is reachable again. Retrying it
+// indefinitely would keep this node from being drained.
+func (a *Agent) failoverObsolete(r *fsm.Repair, d *fsm.Deployment) bool {
+	if r.Reason != fsm.ReasonFailover || r.Attempt == 1 || d.Serves(a.cfg.Node) {
+		return false
+	}
+	s := a.cfg.Replica.State()
+	return slices.ContainsFunc(s.Siblings(d), func(w *fsm.Deployment) bool {
+		return slices.ContainsFunc(w.Instances, func(i fsm.Instance) bool {
+			n := s.Node(i.Node)
+			return n != nil && n.State == fsm.NodeReady
+		})
+	})
 }

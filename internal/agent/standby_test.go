@@ -2,6 +2,8 @@ package agent
 
 import (
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"kontiki/fsm"
 )
@@ -24,4 +26,26 @@ func TestFetchImageStartsNoContainer(t *testing.T) {
 		}
 		s.wantDone(s.order(fsm.RepairOrder{Repair: fsm.RepairFetchImage, Project: "shop", Deployment: id(2)})) // a deleted deployment
 	})
+}
+
+func TestFailedFailoverEndsWhenAReplicaIsReachable(t *testing.T) {
+	for state, wantPlaced := range map[fsm.NodeState]bool{fsm.NodeAway: true, fsm.NodeReady: false} {
+		onStage(t, nil, func(s *stage) {
+			s.elsewhere(1, "blog")
+			s.stop()
+			s.must(fsm.NodeStatus{ID: "n2", State: fsm.NodeAway, Reason: "test"})
+			r := s.order(fsm.RepairOrder{Repair: fsm.RepairPlace, Project: "blog", Deployment: id(1), Reason: fsm.ReasonFailover})
+			s.must(fsm.RepairReport{ID: r.ID, Node: "n1", Attempt: 1, Failed: true})
+			if state == fsm.NodeReady {
+				s.must(fsm.NodeStatus{ID: "n2", State: state})
+			}
+			s.start()
+			time.Sleep(time.Minute) // fake time, for the retry's backoff
+			synctest.Wait()
+			s.wantDone(r)
+			if got := s.get(1).Serves("n1"); got != wantPlaced {
+				t.Errorf("the original node is %s, and the replacement was placed: %t", state, got)
+			}
+		})
+	}
 }

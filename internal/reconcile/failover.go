@@ -16,7 +16,7 @@ func (p *planner) failOver(d *fsm.Deployment) {
 		return
 	}
 	if free := p.free(d); len(free) > 0 {
-		p.emit(fsm.RepairOrder{Repair: fsm.RepairPlace, Node: free[0], Project: d.Project, Deployment: d.ID, Reason: "no replica is reachable"})
+		p.emit(fsm.RepairOrder{Repair: fsm.RepairPlace, Node: free[0], Project: d.Project, Deployment: d.ID, Reason: fsm.ReasonFailover})
 	}
 }
 
