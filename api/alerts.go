@@ -35,7 +35,7 @@ const (
 	SeverityCritical = "critical"
 )
 
-// Alert is something an operator should look at.
+// Alert is a problem that needs an operator's attention.
 type Alert struct {
 	Severity string `json:"severity"`          // info, warning or critical
 	Kind     string `json:"kind"`              // such as node_lost, disk_low, engine_down, project_unhealthy, stuck, removals_held

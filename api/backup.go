@@ -11,7 +11,8 @@ type Backup struct {
 	StateOnly bool `json:"state_only,omitempty"`
 	// Volumes includes volume data. Containers are paused while their volumes are read.
 	Volumes bool `json:"volumes,omitempty"`
-	// AllowIncomplete accepts a backup that lacks volumes or blobs that cannot be read. Without it the request fails.
+	// AllowIncomplete accepts a backup from which unreadable volumes or blobs are missing. If it is false, the request fails
+	// when any content cannot be read.
 	AllowIncomplete bool `json:"allow_incomplete,omitempty"`
 }
 

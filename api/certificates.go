@@ -14,7 +14,8 @@ type Certificate struct {
 	Host    string `json:"host"`              // a host name or *.<domain>
 	Project string `json:"project,omitempty"` // owner of the host; "" for the cluster's hosts and unused hosts
 	From    string `json:"from"`              // own, acme or none
-	// Name identifies the certificate for replacement or removal. It may be another host, or *.<domain>.
+	// Name identifies the certificate for replacement or removal. It may differ from Host: it can be another host name, or
+	// *.<domain>.
 	Name      string   `json:"name,omitempty"`
 	Issuer    string   `json:"issuer,omitempty"`
 	NotBefore fsm.Time `json:"not_before,omitzero"`

@@ -1,6 +1,7 @@
 package api
 
-// ContentTypeDelta is the media type of an archive that is uploaded without the chunks that its project already has.
+// ContentTypeDelta is the media type of an incremental upload: an archive without the chunks that the cluster already has
+// for the project.
 const ContentTypeDelta = "application/vnd.kontiki.delta"
 
 // Chunks lists the chunks that an upload to a project can omit.

@@ -16,9 +16,10 @@ type ClusterStatus struct {
 	// leader.
 	Stale fsm.Millis `json:"stale,omitempty"`
 	Peers []Peer     `json:"peers"` // sorted by ID
-	// Upgrade reports the nodes' versions. Release 112726b omits it.
+	// Upgrade reports the nodes' versions. The version at commit 112726b omits this field.
 	Upgrade Upgrade `json:"upgrade,omitzero"`
-	// Fence is set if the responding node is fenced.
+	// Fence is set if the responding node is fenced, which means that it rejects writes because its cluster was recovered on
+	// another node.
 	Fence *Fence `json:"fence,omitempty"`
 	// FormerBases are earlier base domains whose hosts still redirect to the current one, newest first.
 	FormerBases []fsm.FormerBase `json:"former_bases,omitempty"`

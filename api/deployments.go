@@ -14,8 +14,8 @@ type Deploy struct {
 	Spec        Spec       `json:"spec,omitzero"`
 	// Complete is true if Spec already includes the source's project file, which is then not read.
 	Complete bool `json:"complete,omitempty"`
-	// Inherit keeps every setting and variable that neither Spec nor the project file names. It is InheritLive, or the number or
-	// ID of the deployment to take them from; "" starts from the defaults.
+	// Inherit names the deployment that supplies every setting and variable that neither Spec nor the project file sets. It
+	// is InheritLive, or a deployment's number or ID. If it is "", the defaults are used.
 	Inherit string `json:"inherit,omitempty"`
 }
 

@@ -24,7 +24,8 @@ func (s *NodeSummary) UnmarshalJSON(b []byte) error {
 	return err
 }
 
-// withoutDeprecated returns a copy of the report in which empty fields have the values of the deprecated fields they replace.
+// withoutDeprecated returns a copy of the report in which each empty field is filled in from the deprecated field that it
+// replaces.
 func withoutDeprecated(r inventory.Report) inventory.Report {
 	if r.Zombies == nil {
 		for _, s := range r.Strays {

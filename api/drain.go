@@ -2,12 +2,12 @@ package api
 
 import "kontiki/fsm"
 
-// DrainPlan is the response to GET /api/cluster/peers/{id}/drain: what the node serves, and where a drain would move
-// it.
+// DrainPlan is the response to GET /api/cluster/peers/{id}/drain: the deployments that the node serves, and where a drain
+// would move them.
 type DrainPlan struct {
 	Node  string        `json:"node"`
 	State fsm.NodeState `json:"state"`           // the node's state, as shown to users
-	Drain fsm.NodeState `json:"drain,omitempty"` // draining or drained, even if the node is unreachable; "" if it is schedulable
+	Drain fsm.NodeState `json:"drain,omitempty"` // draining or drained, even if the node is unreachable; "" if no drain was requested
 	Moves []DrainMove   `json:"moves"`           // sorted by project; empty when the node serves nothing
 }
 

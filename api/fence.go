@@ -18,7 +18,8 @@ type Fencing struct {
 	Pending []string `json:"pending,omitempty"`
 }
 
-// Fence says why a node rejects writes: its cluster was recovered on another node and now runs there.
+// Fence says why a node rejects writes: the node's cluster was recovered on another node with `kontiki recover`, and now
+// runs on that other node.
 type Fence struct {
 	RecoveredOn string   `json:"recovered_on"` // node ID
 	RecoveredAt fsm.Time `json:"recovered_at"`

@@ -4,12 +4,12 @@ import "kontiki/fsm"
 
 // Hook is the response to GET /api/projects/{project}/hook. It omits the secret.
 type Hook struct {
-	Path     string   `json:"path"` // path of the URL to enter on the git server
+	Path     string   `json:"path"` // path of the webhook URL to configure on the git server
 	Git      fsm.Git  `json:"git"`
 	Branches []string `json:"branches,omitempty"`
 	Key      string   `json:"key"` // ID of the key that encrypts the secret
 
-	Environment string `json:"environment,omitempty"` // the project file environment that push deployments use
+	Environment string `json:"environment,omitempty"` // the overlay in the project file that is used for deployments triggered by a push
 }
 
 // HookAnswer is the response to POST /hooks/{project}. With status 202 it names the deployment, and Ignored is set if
@@ -24,12 +24,12 @@ type HookSet struct {
 	Git      fsm.Git  `json:"git"`
 	Branches []string `json:"branches,omitempty"`
 	Secret   string   `json:"secret,omitempty"` // generated if omitted
-	// Environment selects the overlay in the project file that push deployments use.
+	// Environment selects the overlay in the project file that is used for deployments triggered by a push.
 	Environment string `json:"environment,omitempty"`
 }
 
 // HookCreated is the response to a HookSet. Secret is returned only once.
 type HookCreated struct {
-	Path   string `json:"path"` // URL path for the git server, on any node or the load balancer
+	Path   string `json:"path"` // path of the webhook URL to configure on the git server; the host can be any node or the load balancer
 	Secret string `json:"secret"`
 }

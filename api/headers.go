@@ -10,7 +10,7 @@ const (
 	HeaderRequestID  = "X-Request-Id"           // request and response header: identifies the request in logs and errors
 	HeaderKey        = "Idempotency-Key"        // request header: makes a write safe to retry
 	HeaderReplayed   = "Idempotency-Replayed"   // response header: "true" if the write had already been applied
-	HeaderHistory    = "X-Kontiki-History"      // response header: mirror or unavailable, see History; absent if the cluster state holds all requested items
+	HeaderHistory    = "X-Kontiki-History"      // response header: HistoryMirror or HistoryUnavailable; absent if the cluster state holds all requested items
 	HeaderLastEvent  = "Last-Event-ID"          // request header: resume an event stream after this log index
 	HeaderLacks      = "X-Kontiki-Lacks"        // backup response header: what the backup does not contain; absent if it is complete
 	HeaderLevel      = "X-Kontiki-Level"        // join request header: the highest level that the node supports; absent means 1

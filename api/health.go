@@ -30,7 +30,8 @@ type MonitoringHealth struct {
 	Pass   *PassInfo `json:"pass"` // null if the leader is unreachable
 	// Backup is the status of the scheduled backups. It is omitted if no destination is configured.
 	Backup *BackupSummary `json:"backup,omitempty"`
-	// SharedBridge lists the projects whose live containers are on the engine's shared bridge, where they can reach each other.
+	// SharedBridge lists the projects whose live containers are on the engine's shared bridge network, where containers of
+	// different projects can reach each other.
 	SharedBridge []string `json:"shared_bridge,omitempty"`
 	// Unknown is the reason why the leader is unreachable. Alerts that depend on the leader are then missing.
 	Unknown string `json:"unknown,omitempty"`

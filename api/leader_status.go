@@ -25,11 +25,11 @@ type LeaderStatus struct {
 // StateCheck is the result of the leader's last comparison of state hashes.
 type StateCheck struct {
 	Index uint64 `json:"index"` // log index; 0 before the first comparison
-	// Differ maps each node that has diverged from the majority of the voters to the action taken. Split is true if no
-	// majority agrees.
+	// Differ lists the nodes whose state has diverged from that of the majority of the voters. It maps each node ID to the
+	// action taken. Split is true if there is no majority with the same state.
 	Differ map[string]string `json:"differ,omitempty"`
 	Split  bool              `json:"split,omitempty"`
-	// Missing are the nodes that did not take part.
+	// Missing lists the nodes that did not take part in the comparison.
 	Missing []string `json:"missing,omitempty"`
 	// Replaced maps the nodes that this leader has resynced to the time of the resync.
 	Replaced map[string]fsm.Time `json:"replaced,omitempty"`

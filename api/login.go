@@ -5,8 +5,8 @@ import (
 	"encoding/hex"
 )
 
-// LoginCode returns the code that a user compares between the terminal and the browser. hash is the hex-encoded SHA-256
-// that is sent to POST /api/tokens. It returns "" if hash is invalid.
+// LoginCode returns the confirmation code that both the terminal and the browser show during kontiki login, for the user to
+// compare. hash is the hex-encoded SHA-256 that is sent to POST /api/tokens. LoginCode returns "" if hash is invalid.
 func LoginCode(hash string) string {
 	b, err := hex.DecodeString(hash)
 	if err != nil || len(b) != 32 {

@@ -35,13 +35,14 @@ type Logs struct {
 type ProjectLogs struct {
 	Project string    `json:"project"`
 	Lines   []LogLine `json:"lines"`
-	// Cursor resumes after these lines. Each line is delivered exactly once, in its node's order, even if timestamps
-	// are equal. A line can be skipped only if its node's clock is set back by ten minutes or more.
+	// Cursor is the position after these lines, from which the next request can resume. Each line is delivered exactly once,
+	// in the order in which its node wrote it, even if timestamps are equal. A line can be skipped only if its node's clock
+	// is set back by ten minutes or more.
 	Cursor string `json:"cursor"`
 	// More is true if more lines are available now.
 	More bool `json:"more,omitempty"`
-	// Silent holds the error for each unreachable node, by node ID. The cursor does not advance for them, so their lines
-	// arrive later.
+	// Silent holds the error for each unreachable node, by node ID. The cursor does not advance for those nodes, so their
+	// lines are returned by a later request.
 	Silent map[string]string `json:"silent,omitempty"`
 }
 

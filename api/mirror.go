@@ -94,7 +94,8 @@ type History struct {
 	Items []string `json:"items,omitempty"`
 }
 
-// PastDeployment is a deployment that may come from the mirror. History is omitted if it comes from the state.
+// PastDeployment is a deployment that may come from the mirror. History is omitted if the deployment comes from the cluster
+// state.
 type PastDeployment struct {
 	fsm.Deployment
 	History History `json:"history,omitzero"`

@@ -1,6 +1,6 @@
 package api
 
-// Page is one page of a list. NextCursor requests the next page, and is empty on the last one.
+// Page is one page of a list. NextCursor is the cursor for requesting the next page, and is empty on the last page.
 type Page[T any] struct {
 	Items      []T    `json:"items"`
 	NextCursor string `json:"next_cursor,omitempty"`

@@ -7,7 +7,7 @@ import "kontiki/fsm"
 type PlanRequest struct {
 	Deploy
 	Kind fsm.ArtifactKind `json:"kind,omitempty"` // "" if unknown
-	// File is the project file of an upload that is not Complete, if the caller has read it.
+	// File is the content of the upload's project file, if the caller has read the file and Deploy.Complete is false.
 	File *Spec `json:"file,omitempty"`
 	// Services names the services in the source's compose file, if the caller has read it.
 	Services []string `json:"services,omitempty"`
@@ -57,12 +57,13 @@ type Plan struct {
 	Waits         []PlanDeployment `json:"waits,omitempty"`   // deployments that the new one waits for
 	Cancels       []PlanDeployment `json:"cancels,omitempty"` // queued deployments that the new one would replace
 	Domains       []string         `json:"domains,omitempty"` // the project's current domains
-	// Restricted is true if the live deployment has access rules, which apply only to that deployment.
+	// Restricted is true if the live deployment has access rules. The rules belong to that deployment, not to the project.
 	Restricted bool `json:"restricted,omitempty"`
-	// NodesPending says that Nodes may be incomplete, because the choice depends on the build or on an earlier deployment.
+	// NodesPending is true if Nodes may be incomplete, because the choice of nodes depends on the build or on an earlier
+	// deployment.
 	NodesPending bool `json:"nodes_pending,omitempty"`
-	// Compared says that Changes lists the differences from the live deployment. It is false in the response to
-	// GET /api/projects/{project}/plan and in those of earlier versions.
+	// Compared is true if Changes lists the differences from the live deployment. It is false in the response to GET
+	// /api/projects/{project}/plan, and in responses from earlier versions.
 	Compared bool         `json:"compared,omitempty"`
 	Changes  []PlanChange `json:"changes,omitempty"`
 	PlanSource
@@ -72,26 +73,28 @@ type Plan struct {
 type PlanSource struct {
 	Source fsm.SourceType   `json:"source"`
 	Kind   fsm.ArtifactKind `json:"kind,omitempty"` // "" if it depends on the source's files
-	// Preview is true if the live deployment keeps serving the project.
+	// Preview is true if the planned deployment is a preview, so the live deployment keeps serving the project.
 	Preview bool `json:"preview,omitempty"`
-	// Stops lists the containers that the new deployment replaces. They stop after the switch, once they have drained.
+	// Stops lists the containers that the new deployment replaces. They stop after the new deployment has gone live, once
+	// they have drained.
 	Stops []PlanContainer `json:"stops,omitempty"`
-	// StopFirst is true if the containers on the new deployment's nodes must stop before it starts, because they share
-	// volumes.
+	// StopFirst is true if the old containers on the new deployment's nodes must stop before the new containers start,
+	// because they share volumes.
 	StopFirst bool `json:"stop_first,omitempty"`
-	// Supposed is true if StopFirst is based on the live deployment's volumes. The new project file may list other
-	// volumes, but it is read only during the build.
+	// Supposed is true if StopFirst is only an assumption, based on the live deployment's volumes. The new project file may
+	// list other volumes, but that file is read only during the build.
 	Supposed bool `json:"supposed,omitempty"`
-	// ImageData lists the VOLUME paths of the live image. If the new image declares them too, both share that data, so
-	// the old container is stopped first (within StopGrace) unless the project allows overlap.
+	// ImageData lists the VOLUME paths of the live image. If the new image also declares those paths, the old and new
+	// containers share that data, so the old container is stopped first (within StopGrace) unless the project allows
+	// overlap.
 	ImageData []string   `json:"image_data,omitempty"`
 	StopGrace fsm.Millis `json:"stop_grace,omitempty"`
 	// SharesImageData says that the new image is known to declare the paths in ImageData.
 	SharesImageData bool `json:"shares_image_data,omitempty"`
-	// Unread is true if the project file, if there is one, is read only during the build and may cause
-	// further changes.
+	// Unread is true if the source's project file has not been read yet. If the source has such a file, it is read during
+	// the build and may cause further changes.
 	Unread bool `json:"unread,omitempty"`
-	// LeavesData lists the VOLUME paths whose data the new deployment does not get. The data stays on its node until
+	// LeavesData lists the VOLUME paths whose data is not passed on to the new deployment. The data stays on its node until
 	// the project is deleted.
 	LeavesData []string `json:"leaves_data,omitempty"`
 	// Release lists the release commands that run before the new containers start.
@@ -104,7 +107,8 @@ type PlanSource struct {
 type RollbackPlan struct {
 	Plan
 	Target fsm.Deployment `json:"target"`
-	// Stateful lists the services with exclusive volumes whose image would change. That requires Rollback.ConfirmStateful.
+	// Stateful lists the services with exclusive volumes whose image would change. A rollback with such a change requires
+	// Rollback.ConfirmStateful.
 	Stateful []string `json:"stateful,omitempty"`
 }
 

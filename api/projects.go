@@ -5,7 +5,7 @@ import "kontiki/fsm"
 // Project is the response to GET /api/projects/{project}.
 type Project struct {
 	fsm.Project
-	// Rollback is the rollback in progress, if any. Nothing that it needs is garbage-collected.
+	// Rollback is the rollback in progress, if any. The artifacts that it needs are protected from garbage collection.
 	Rollback *RollbackAtWork `json:"rollback,omitempty"`
 }
 

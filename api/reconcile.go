@@ -36,7 +36,7 @@ type PlannedCommand struct {
 // HeldRemoval is an orphaned resource on a node. It is kept until an operator confirms its removal.
 type HeldRemoval struct {
 	Node       string `json:"node"`
-	Object     string `json:"object"`               // digest of a blob, or container:, server:, release: or image: with its ID
+	Object     string `json:"object"`               // the digest of a blob, or <kind>:<ID>, where kind is container, server, release or image
 	Bytes      int64  `json:"bytes,omitempty"`      // size of a blob in bytes
 	Project    string `json:"project,omitempty"`    // from the resource's labels; "" for a blob
 	Deployment string `json:"deployment,omitempty"` // from the resource's labels; "" for a blob

@@ -66,7 +66,7 @@ func CountService(s fsm.ServiceStatus, nodes []Peer) ReplicaCount {
 		return ReplicaCount{}
 	}
 	d := fsm.Deployment{Source: fsm.Source{Type: fsm.SourceImage}, Spec: fsm.Spec{Replicas: 1}}
-	if d.Instances = s.Instances; s.Global { // constraints may exclude nodes
+	if d.Instances = s.Instances; s.Global { // placement constraints may exclude nodes, so count only the nodes that have an instance
 		d.Spec.Replicas = fsm.Replicas(max(1, len(s.Instances)))
 	}
 	return CountReplicas(d, nodes)
@@ -80,8 +80,8 @@ func (c ReplicaCount) String() string {
 	return fmt.Sprintf("%d of %d", c.Serving, c.Wanted)
 }
 
-// Confirm returns a project's committed health, or unknown when none of its replicas can be observed any more. Without a
-// leader, nothing updates the committed health.
+// Confirm returns health, which is a project's committed health, or unknown if none of the project's replicas can be
+// observed any more. This check is needed because nothing updates the committed health while there is no leader.
 func (c ReplicaCount) Confirm(health fsm.HealthStatus) fsm.HealthStatus {
 	if c.Serving == 0 && c.Unknown > 0 && health != fsm.HealthUnhealthy {
 		return fsm.HealthUnknown

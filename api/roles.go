@@ -4,7 +4,7 @@ import "kontiki/fsm"
 
 // Rule defines who may call a route.
 type Rule struct {
-	// Role is the minimum role. It is "" if any valid token may call the route, or none is needed.
+	// Role is the minimum role. It is "" if any valid token may call the route, or if the route needs no token.
 	Role fsm.UserRole
 	Of   Scope
 	// Action names the action that permits this route; see Actions. If it is "", tokens that are limited to actions

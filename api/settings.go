@@ -127,7 +127,8 @@ func SettingNamed(name string) (x Setting, ok bool) {
 	return all[i], true
 }
 
-// SettingTexts returns the values of the settings by name, formatted as a user would type them. Unset ones are omitted.
+// SettingTexts returns the values of the settings by name, formatted as a user would type them. Settings without a value are
+// omitted.
 func SettingTexts(s fsm.Settings) (map[string]string, error) {
 	encoded, err := json.Marshal(s)
 	if err != nil {
@@ -221,8 +222,8 @@ func (x Setting) OfPhase() bool {
 	return strings.HasPrefix(x.Name, "deadlines.") || strings.HasPrefix(x.Name, "stuck_phases.")
 }
 
-// SettingsChange parses text and adds it to changes, a body for PATCH /api/cluster/settings. Empty text unsets the
-// setting.
+// SettingsChange parses text as the setting's value and adds the value to changes, which is a request body for PATCH
+// /api/cluster/settings. Empty text unsets the setting.
 func (x Setting) SettingsChange(changes map[string]any, text string) error {
 	value, err := x.value(text)
 	if err != nil {

@@ -7,9 +7,10 @@ import (
 	"kontiki/fsm"
 )
 
-// Spec holds the settings of a deployment request or of kontiki.yaml. Omitted fields fall back to the project file,
-// then to the defaults. An empty list counts as omitted here and in Health, because clients written for release 112726b
-// send one in that case. In Runtime, an empty list clears the project file's value.
+// Spec holds the settings of a deployment request or of kontiki.yaml. Omitted fields fall back to the project file, then to
+// the defaults. An empty list counts as omitted in this struct (except for Release) and in Health, because clients written
+// for the version at commit 112726b send an empty list for an omitted field. In Runtime, an empty list clears the project
+// file's value.
 type Spec struct {
 	Replicas  *fsm.Replicas     `json:"replicas,omitempty"`
 	Port      *int              `json:"port,omitempty"`
@@ -172,8 +173,8 @@ func (h HealthSpec) over(base *fsm.Health) {
 	}
 }
 
-// overBuild replaces the build settings as a whole. If s sets only credentials, it replaces only those, so that the
-// rest still comes from the project file.
+// overBuild replaces the build settings in base as a whole. If s.Build sets only credentials, only the credentials are
+// replaced, so that the other build settings still come from the project file.
 func (s Spec) overBuild(base *fsm.Build) {
 	if s.Build != nil && s.Build.Credential+s.Build.SSH != "" && reflect.DeepEqual(*s.Build, fsm.Build{Credential: s.Build.Credential, SSH: s.Build.SSH}) {
 		base.Credential, base.SSH = cmp.Or(s.Build.Credential, base.Credential), cmp.Or(s.Build.SSH, base.SSH)

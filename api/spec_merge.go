@@ -6,9 +6,10 @@ import "kontiki/fsm"
 // every other field. Like Over, it does not apply Env.
 func (s Spec) WithDefaults() fsm.Spec { return s.Over(fsm.DefaultSpec()) }
 
-// OverFile returns the spec of d once its project file is read, without variables, and where its settings came from. s is
-// the request that created d. From lowest to highest precedence the layers are: the spec of d without what an earlier project
-// file set, the new file, inherited overrides of the earlier file, and s.
+// OverFile returns the spec that d has once its project file has been read, without variables, and the origin of each
+// setting. s is the request that created d. The layers are, from lowest to highest precedence: the spec of d without the
+// settings that came from an earlier project file; the new file; the inherited settings with which an earlier request
+// overrode the earlier file; and s.
 func (s Spec) OverFile(file Spec, d *fsm.Deployment) (fsm.Spec, fsm.SetBy) {
 	defaults := fsm.DefaultSpec()
 	withFile := file.Over(d.Spec.WithKeys(defaults, d.SetBy.Keys(fsm.SetByFile)...))

@@ -42,7 +42,8 @@ func (s *Spec) Normalize() {
 	}
 }
 
-// containerPath removes a trailing slash from a mount path. Paths with other redundant parts are left to be rejected.
+// containerPath removes a trailing slash from a mount path. A path with other redundant parts is returned unchanged, so that
+// validation rejects it.
 func containerPath(p string) string {
 	if clean := path.Clean(p); clean+"/" == p {
 		return clean

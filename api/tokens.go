@@ -11,8 +11,8 @@ type TokenCreate struct {
 	Grants   []fsm.Grant `json:"grants,omitempty"`   // several roles at once, instead of Role and Projects
 	Actions  []string    `json:"actions,omitempty"`  // limits the token to these keys of Actions; empty for no limit
 	TTL      fsm.Millis  `json:"ttl,omitempty"`      // 1m to 87600h; the token never expires if omitted
-	// Hash is the hex-encoded SHA-256 of a secret that kontiki login generated. The token then belongs to the caller,
-	// and the response has no secret.
+	// Hash is the hex-encoded SHA-256 of a secret that kontiki login generated. If Hash is set, the token belongs to the
+	// caller, and the response has no secret.
 	Hash string `json:"hash,omitempty"`
 }
 

@@ -32,7 +32,7 @@ type UpgradingNode struct {
 	Version string     `json:"version,omitempty"` // the version that the node reported when it joined or last started
 	Level   fsm.Level  `json:"level,omitempty"`   // the highest level that the node supports; 0 if it is unreachable
 	Ready   fsm.Millis `json:"ready"`             // how long the node has been continuously ready
-	Lacks   string     `json:"lacks,omitempty"`   // what a pending upgrade waits for: contact, update or time
+	Lacks   string     `json:"lacks,omitempty"`   // what a pending upgrade is waiting for on this node: LacksContact, LacksUpdate or LacksTime
 }
 
 // Values of UpgradingNode.Lacks.

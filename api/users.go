@@ -53,7 +53,8 @@ type UserSet struct {
 	Grants []fsm.Grant `json:"grants"`
 }
 
-// Invited is the response to adding or inviting a user. Link sets the password, works once and is returned only once.
+// Invited is the response to adding or inviting a user. Link is a one-time link at which the user sets a password. It is
+// returned only once.
 type Invited struct {
 	User fsm.User `json:"user"`
 	Link string   `json:"link"`

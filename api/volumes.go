@@ -5,7 +5,8 @@ import "kontiki/fsm"
 // Volumes lists the volumes of a project.
 type Volumes struct {
 	Items []Volume `json:"items"` // sorted by name and node
-	// Change is set if a deployment was refused because its volume paths would leave the live data behind.
+	// Change is set if a deployment was refused because, with its volume paths, it would start without the live deployment's
+	// data.
 	Change *VolumeChange `json:"change,omitempty"`
 }
 
@@ -27,7 +28,8 @@ type Volume struct {
 	Needed    bool     `json:"needed"`
 	Reason    string   `json:"reason,omitempty"` // why the volume is missing
 	MissingAt fsm.Time `json:"missing_at,omitzero"`
-	// Manual says how to restore a missing volume manually: on its node, or on any node with an engine if that one was removed.
+	// Manual says how to restore a missing volume manually: on the volume's node or, if that node was removed, on any node
+	// with a Docker engine.
 	Manual []ManualVolume `json:"manual,omitempty"`
 }
 

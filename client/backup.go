@@ -55,7 +55,7 @@ func (c *Client) requestBackup(ctx context.Context, in api.Backup) (*answer, err
 		body: bytes.NewReader(body), size: int64(len(body)), longer: prepareBackup})
 }
 
-// sink records a write error, so that it is not blamed on the node.
+// sink records a write error, so that a local write failure is not reported as a failure of the node.
 type sink struct {
 	w   io.Writer
 	err error

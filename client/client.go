@@ -130,8 +130,8 @@ func (c *Client) Observe(index uint64) {
 
 type keyOfContext struct{}
 
-// WithKey returns a context whose write uses the given Idempotency-Key instead of a generated one, for example to retry
-// a write of an earlier process. Use each key for only one write.
+// WithKey returns a context that makes a write use the given Idempotency-Key instead of a generated key, for example to
+// retry a write of an earlier process. Use each key for only one write.
 func WithKey(ctx context.Context, key string) context.Context {
 	return context.WithValue(ctx, keyOfContext{}, key)
 }

@@ -8,8 +8,8 @@ import (
 	"kontiki/fsm"
 )
 
-// BeginMaintenance enables maintenance mode: the project returns 503 on all nodes, except to visitors who have the
-// pass.
+// BeginMaintenance enables maintenance mode: the project returns 503 on all nodes, except to visitors who have the bypass
+// secret; see api.MaintenanceSet.
 func (c *Client) BeginMaintenance(ctx context.Context, project string, in api.MaintenanceSet) (fsm.Project, error) {
 	return send[fsm.Project](ctx, c, http.MethodPut, projectPath(project)+"/maintenance", in)
 }

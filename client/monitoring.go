@@ -35,8 +35,8 @@ func (c *Client) Stuck(ctx context.Context) ([]api.StuckDeployment, error) {
 	return found.Items, err
 }
 
-// Reconcile runs a full reconciliation pass on the leader now, and returns its findings and commands. With dry, it
-// changes nothing.
+// Reconcile runs a full reconciliation pass on the leader now, and returns its findings and commands. If dry is true, the
+// pass changes nothing.
 func (c *Client) Reconcile(ctx context.Context, dry bool) (api.Pass, error) {
 	path := "/api/monitoring/reconcile/trigger"
 	if dry {

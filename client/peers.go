@@ -35,13 +35,13 @@ func (c *Client) PeerRemoval(ctx context.Context, id string) (api.PeerRemoval, e
 	return get[api.PeerRemoval](ctx, c, "/api/cluster/peers/"+url.PathEscape(id)+"/removal", nil)
 }
 
-// ConfirmRemovals confirms the removals that are on hold for a node. count must match their number.
+// ConfirmRemovals confirms the removals that are on hold for a node. count must equal the number of removals on hold.
 func (c *Client) ConfirmRemovals(ctx context.Context, node string, count int) error {
 	_, err := send[api.RemovalsConfirm](ctx, c, http.MethodPost, "/api/cluster/peers/"+url.PathEscape(node)+"/removals", api.RemovalsConfirm{Count: count})
 	return err
 }
 
-// DrainPlan returns what a node serves and where a drain would move it.
+// DrainPlan returns the deployments that a node serves, and where a drain would move them.
 func (c *Client) DrainPlan(ctx context.Context, node string) (api.DrainPlan, error) {
 	return get[api.DrainPlan](ctx, c, "/api/cluster/peers/"+url.PathEscape(node)+"/drain", nil)
 }

@@ -33,7 +33,7 @@ func (c *Client) Plan(ctx context.Context, project string, r PlanRequest) (api.P
 			v.Set(name, "true")
 		}
 	}
-	if r.Overlap && !r.Exclusive { // earlier versions would reject a separate parameter
+	if r.Overlap && !r.Exclusive { // send overlap as exclusive=false, because earlier versions would reject a separate parameter
 		v.Set("exclusive", "false")
 	}
 	return get[api.Plan](ctx, c, projectPath(project)+"/plan", v)

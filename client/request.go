@@ -42,12 +42,13 @@ func get[T any](ctx context.Context, c *Client, path string, query url.Values) (
 	return out, err
 }
 
-// send sends a write with an idempotency key and in as its JSON body (nil for none), and decodes the response.
+// send sends a write request with an idempotency key, and decodes the response. The argument in is the JSON body, or nil for
+// no body.
 func send[T any](ctx context.Context, c *Client, method, path string, in any) (T, error) {
 	return sendWith[T](ctx, c, method, path, in, http.Header{})
 }
 
-// sendWith is send with more headers.
+// sendWith is like send, with additional headers.
 func sendWith[T any](ctx context.Context, c *Client, method, path string, in any, header http.Header) (T, error) {
 	var out T
 	header[api.HeaderKey] = []string{keyFor(ctx)}
@@ -87,8 +88,8 @@ func (c *Client) do(ctx context.Context, k call, out any) error {
 	return nil
 }
 
-// ask tries the nodes in turn until one succeeds or fails permanently, or the retry time runs out. Every node is
-// tried at least once, however long the others took to fail.
+// ask tries the nodes in turn until the request succeeds or fails permanently, or the retry time runs out. Every node is
+// tried at least once, no matter how long the other nodes took to fail.
 func (c *Client) ask(ctx context.Context, k call) (*answer, error) {
 	first := int(c.first.Load())
 	var giveUp time.Time
@@ -146,7 +147,8 @@ type retryable struct{ error }
 // Unwrap returns the underlying error.
 func (r retryable) Unwrap() error { return r.error }
 
-// retryDelay returns the delay after a round in which every node failed. An election takes a few tenths of a second.
+// retryDelay returns the delay after a round in which every node failed. The first delays are short because a leader
+// election takes only a few tenths of a second.
 func retryDelay(round int) time.Duration {
 	return backoff.Exponential(50*time.Millisecond, round, time.Second)
 }

@@ -8,8 +8,8 @@ import (
 
 var errDetached = errors.New("the request has ended")
 
-// content is the request body for one attempt. The HTTP transport may keep reading after the attempt ends; detach stops
-// it from consuming the next attempt's data.
+// content is the request body for one attempt. The HTTP transport may keep reading after the attempt ends; detach stops the
+// transport from consuming the next attempt's data.
 type content struct {
 	mu    sync.Mutex
 	from  io.Reader // nil after detach has been called

@@ -62,7 +62,7 @@ const (
 	MirrorAhead      Code = "mirror_ahead"       // the mirror has a later state or term than the cluster
 	StateCorrupt     Code = "state_corrupt"      // stored state failed verification
 	UpgradePending   Code = "upgrade_pending"    // a higher cluster level is required: see kontiki upgrade
-	Fenced           Code = "fenced"             // the cluster was recovered on another node, and this one refuses changes
+	Fenced           Code = "fenced"             // the cluster was recovered on another node, so this node refuses changes
 	UnknownCommand   Code = "unknown_command"    // a log entry of a kind this version does not know
 	BadCommand       Code = "bad_command"        // a log entry that cannot be decoded
 	Internal         Code = "internal"           // a bug in Kontiki

@@ -2,8 +2,8 @@ package errs
 
 import "strings"
 
-// Nearest returns the known name that is closest to a misspelled one, for a "did you mean" hint. It ignores case and
-// allows one edit per three bytes of the known name, and at least one. It returns "" if no name is that close.
+// Nearest returns the known name that is closest to a misspelled name, for a "did you mean" hint. It ignores case. It allows
+// one edit per three bytes of the known name, and always allows at least one edit. It returns "" if no name is that close.
 func Nearest(name string, known []string) string {
 	if len(name) > 64 {
 		return ""

@@ -5,8 +5,8 @@ import (
 	"slices"
 )
 
-// Alert is a problem that needs attention, from when it fires until it is resolved. The leader commits it, so it is the
-// same on every node and survives a leader change.
+// Alert is a problem that needs attention, from when it fires until it is resolved. The leader commits alerts to the Raft
+// log, so they are the same on every node and survive a leader change.
 type Alert struct {
 	ID       string `json:"id"`
 	Severity string `json:"severity"` // SeverityInfo, SeverityWarning or SeverityCritical

@@ -12,7 +12,8 @@ type Backup struct {
 	To   string `json:"to"`   // destination, in the format of the backup_to setting
 	// Service is the URL of the destination's S3 service; "" for a directory.
 	Service string `json:"service,omitempty"`
-	// Left lists the files of abandoned attempts. Their nodes may have left them behind, or may still be writing them.
+	// Left lists the file names of abandoned attempts. The nodes that made those attempts may have left the files behind, or
+	// may still be writing them.
 	Left []string `json:"left,omitempty"`
 	// At is when the backup was scheduled, by the clock of the leader at the time.
 	At    Time        `json:"at"`
@@ -108,11 +109,13 @@ func (s *State) lastBackup(incomplete bool) *Backup {
 // skewed is the tolerated clock skew between nodes. A timestamp further in the future is treated as wrong.
 const skewed = Time(5 * 60 * 1000)
 
-// sunday is the first Sunday of 1970, the origin of the schedule for backup_at.
+// sunday is the first Sunday of 1970. Backups that are scheduled with backup_at are aligned to multiples of the backup
+// interval from that day.
 const sunday = Time(3 * 24 * 60 * 60 * 1000)
 
-// NextBackup returns when the next scheduled backup starts, or 0 without a schedule. now is the caller's time; it keeps
-// another node's wrong clock from postponing the backup for long.
+// NextBackup returns when the next scheduled backup starts, or 0 if there is no schedule. now is the caller's time. If the
+// last backup is dated too far after now, the clock that dated it is assumed to be wrong, and the next backup starts
+// immediately.
 func (s *State) NextBackup(now Time) Time {
 	settings, c := s.Settings(), s.Cluster()
 	if settings.BackupEvery == 0 || c == nil {
@@ -140,8 +143,8 @@ func (s *State) NextBackup(now Time) Time {
 	return first + ((at-first)/every+1)*every
 }
 
-// BackupDue returns the deadline for the next complete backup, which allows time to create the backup. It returns 0 if
-// there is no schedule.
+// BackupDue returns the deadline for the next complete backup. The deadline includes a grace period for creating the backup.
+// BackupDue returns 0 if there is no schedule.
 func (s *State) BackupDue() Time {
 	c := s.Cluster()
 	if c == nil || c.Backups.Every == 0 {

@@ -115,7 +115,8 @@ func (t *tx) learnSpec(d *Deployment, spec Spec, setBy SetBy) error {
 	return nil
 }
 
-// resolve records the resolved source. It copies what Source points to, which other views of the state may share.
+// resolve records the resolved source. It modifies a copy of Source.Git or Source.Image, because other views of the state
+// may share the original.
 func (d *Deployment) resolve(r Resolved) {
 	switch d.Source.Type {
 	case SourceGit:
@@ -143,8 +144,9 @@ func (t *tx) fixTargets(d *Deployment) *errs.Error {
 	return t.state().FixTargets(d)
 }
 
-// FixTargets resolves the replica count of d and narrows its targets to the nodes that will run it. d must have an artifact
-// and must not be part of the state. Plans call it to predict what Apply will decide.
+// FixTargets resolves the replica count of d and narrows its targets to the nodes that will run it. d must have an artifact.
+// It is modified, so it must not be an object that is stored in the state. Deployment plans call FixTargets to predict what
+// Apply will decide.
 func (s *State) FixTargets(d *Deployment) *errs.Error {
 	if err := s.CheckHostRights(d); err != nil { // every workload is checked here, including those of a rollback
 		return err

@@ -97,8 +97,9 @@ func (s *State) CertificateFor(host string, now Time) *Certificate {
 	return best
 }
 
-// preferred reports whether host is served with c rather than o. The order of preference is: not expired, not a fallback, naming the host
-// rather than a wildcard, uploaded, expiring last.
+// preferred reports whether host should be served with c rather than o. The criteria are, in order: the certificate has not
+// expired, it is not a fallback, it names the host instead of matching it with a wildcard, it was uploaded, and it expires
+// later.
 func (s *State) preferred(c, o *Certificate, host string, now Time) bool {
 	if valid := c.NotAfter > now; valid != (o.NotAfter > now) {
 		return valid
@@ -197,10 +198,11 @@ type WantedCertificate struct {
 	Project string // the project that owns the host; "" for the cluster's own hosts
 }
 
-// WantedCertificates iterates over the distinct names that need a certificate, including names that already have one:
-// the custom domains and on-demand TLS hosts of projects that use HTTPS, the hosts under the base domain, and the API
-// domain. Wildcards require dns_credential. The wildcard of the base domain replaces the hosts under it, except while
-// its orders fail. No certificate is ordered until acme_email is set.
+// WantedCertificates iterates over the distinct names that need a certificate, including names that already have one: the
+// custom domains and on-demand TLS hosts of projects that use HTTPS, the hosts under the base domain, and the API domain.
+// Wildcards require dns_credential. A wildcard certificate for the base domain replaces the certificates for the individual
+// hosts under that domain, except while orders for the wildcard are failing. No certificate is ordered until acme_email is
+// set.
 func (s *State) WantedCertificates() func(yield func(WantedCertificate) bool) {
 	settings := s.Settings()
 	wanted := func(host string) bool { return len(host) <= maxDomain && CertifiableHost(host) }

@@ -14,8 +14,8 @@ const (
 	useAlways
 )
 
-// use applies the scope of an uploaded certificate. It is evaluated against the host's current owner, so a certificate does not
-// follow a domain to another project.
+// use reports whether c may be served for host, based on the scope of an uploaded certificate. The scope is compared with
+// the host's current owner, so a certificate stops being served when its domain moves to another project.
 func (s *State) use(c *Certificate, host string) certificateUse {
 	if !c.Own || c.ClusterWide {
 		return useAlways

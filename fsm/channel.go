@@ -107,7 +107,7 @@ var afterDeployed = []string{"project_unhealthy", "project_degraded", "restart_l
 // AlertChannelFailing is the kind of the alert for a channel whose deliveries fail.
 const AlertChannelFailing = "channel_failing"
 
-// wants reports whether the channel should receive the notice. A channel is not notified of its own failure.
+// wants reports whether the channel should receive the notice. A channel is not notified of its own delivery failures.
 func (c *Channel) wants(n Notice) bool {
 	if c.Project != "" && c.Project != n.Project || n.Kind == AlertChannelFailing && n.Object == c.Name {
 		return false

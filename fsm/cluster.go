@@ -16,7 +16,7 @@ type Cluster struct {
 	FormerBases []FormerBase `json:"former_bases,omitempty"`
 	// Backups is the current or most recent backup schedule.
 	Backups BackupSchedule `json:"backups,omitzero"`
-	// Authorities lists the successors of the original CA, newest last.
+	// Authorities lists the CAs that replaced the cluster's original CA, newest last.
 	Authorities []Authority `json:"authorities,omitempty"`
 	Indexes
 }

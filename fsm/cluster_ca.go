@@ -7,7 +7,7 @@ type Authority struct {
 	Cert        []byte `json:"-" cbor:"cert"` // PEM
 	Key         Sealed `json:"-" cbor:"key"`
 	CreatedAt   Time   `json:"created_at"`
-	// AtOnce makes nodes switch to this CA immediately, instead of when the previous one is about to expire.
+	// AtOnce makes nodes switch to this CA immediately, instead of when the previous CA is about to expire.
 	AtOnce bool `json:"at_once,omitempty"`
 	// Alone makes nodes stop trusting all other CAs.
 	Alone bool `json:"alone,omitempty"`

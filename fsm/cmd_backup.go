@@ -18,8 +18,8 @@ type BackupAsk struct {
 // Kind implements Body.
 func (BackupAsk) Kind() Kind { return "backup.ask" }
 
-// BackupOrder is the leader's order to a node to create or remove a backup. Attempt must be one more than the backup's
-// last attempt, so that two leaders cannot both issue an order.
+// BackupOrder is the leader's instruction to a node to create or delete a backup file. Attempt must be one more than the
+// backup's last attempt, so that two leaders cannot both assign the same attempt.
 type BackupOrder struct {
 	ID      string `cbor:"id"`
 	At      Time   `cbor:"at,omitempty"` // creation time of a new backup, by the leader's clock
@@ -41,7 +41,7 @@ type BackupProgress struct {
 // Kind implements Body.
 func (BackupProgress) Kind() Kind { return "backup.progress" }
 
-// BackupReport completes an order: the file was created or removed, or Message says why it failed.
+// BackupReport records the result of creating or deleting a backup file. On failure, Message holds the error.
 type BackupReport struct {
 	ID      string `cbor:"id"`
 	Attempt uint64 `cbor:"attempt"`
@@ -129,7 +129,7 @@ func applyBackupAsk(t *tx, cmd Command, b BackupAsk) (any, error) {
 	return next, nil
 }
 
-// place points a backup that is not running at the currently configured destination.
+// place sets the destination of a backup that is not running to the currently configured destination.
 func (t *tx) place(b *Backup) {
 	if s := t.state().Settings().BackupSettings; s.BackupTo != "" {
 		b.To, b.Service = s.BackupTo, t.state().backupService(s)
@@ -173,7 +173,7 @@ func applyBackupOrder(t *tx, _ Command, b BackupOrder) (any, error) {
 	return nil, nil
 }
 
-// orderedBackup returns a copy of a backup, if a node is working on the given attempt.
+// orderedBackup returns a copy of a backup, or an error unless a node is currently working on the given attempt.
 func (t *tx) orderedBackup(id string, attempt uint64) (*Backup, error) {
 	old := t.state().Backup(id)
 	if old == nil {
@@ -226,7 +226,7 @@ func applyBackupReport(t *tx, _ Command, b BackupReport) (any, error) {
 func applyBackupDisown(t *tx, _ Command, _ BackupDisown) (any, error) {
 	for _, b := range collect(t.state().Backups()) {
 		if !b.Made() {
-			erase(t, tableBackups, b) // this may be the file that the cluster is being restored from
+			erase(t, tableBackups, b) // this unfinished backup may be the very file that the cluster is being restored from
 			continue
 		}
 		next := *b

@@ -39,7 +39,8 @@ type Issued struct {
 	NotAfter  Time     `cbor:"not_after"`
 }
 
-// CertificateReport completes an order, with either the certificate or the reason for the failure.
+// CertificateReport records the result of a certificate order. On success, Issued holds the certificate. On failure, Message
+// holds the error.
 type CertificateReport struct {
 	Name    string  `cbor:"name"`
 	Attempt uint64  `cbor:"attempt"`
@@ -98,8 +99,8 @@ type ACMEAccountSet struct {
 // Kind implements Body.
 func (ACMEAccountSet) Kind() Kind { return "acme.account" }
 
-// Limits on certificates. Each on-demand TLS host counts as one certificate. If a project approves every host, anyone
-// can add such hosts, so they have a lower limit that leaves room for configured domains.
+// Limits on certificates. Each on-demand TLS host counts as one certificate. If a project approves every host, anyone can
+// add such hosts, so these hosts have a lower limit, maxCustomers, that leaves room for configured domains.
 const (
 	MaxCertificates = 10_000
 	maxCustomers    = MaxCertificates - 1000
@@ -184,7 +185,7 @@ func applyCertificateOrdered(t *tx, _ Command, b CertificateOrdered) (any, error
 	return nil, nil
 }
 
-// ordered returns a copy of a certificate, if the given attempt is its current order.
+// ordered returns a copy of a certificate, or an error unless the given attempt is the order that is currently in progress.
 func (t *tx) ordered(name string, attempt uint64) (*Certificate, error) {
 	old := t.state().Certificate(name)
 	if old == nil {
@@ -277,8 +278,8 @@ func applyCertificateRemove(t *tx, _ Command, b CertificateRemove) (any, error) 
 		drop(t, tableCertificates, c.Name, c)
 		return nil, nil
 	}
-	// A node is still working on the order. Keep the attempt number, so that its report is not mistaken for that of the
-	// next order.
+	// A node is still working on the order. Keep the attempt number, so that the node's report is not mistaken for a report
+	// on the next order.
 	next := &Certificate{Name: c.Name, Order: CertificateOrder{Attempt: c.Order.Attempt}, CreatedAt: t.now, UpdatedAt: t.now, Indexes: c.Indexes}
 	put(t, tableCertificates, next, &next.Indexes)
 	return nil, nil
@@ -340,8 +341,9 @@ func (t *tx) releaseCustomers(project string) {
 	}
 }
 
-// switchCA prepares the certificates for a change from the ACME directory former to another. It records where the
-// certificates issued below Level8 came from, and ends the retry delays, which applied to the former CA.
+// switchCA updates the certificates when the ACME directory changes. former is the previous directory. switchCA records it
+// as the directory of the certificates that were issued below Level8, and ends the retry delays, which applied only to the
+// previous CA.
 func (t *tx) switchCA(former string) {
 	for _, c := range collect(t.state().Certificates()) {
 		next := *c

@@ -17,7 +17,7 @@ type CredentialSet struct {
 	Username   string         `cbor:"username,omitempty"`
 	Secret     Sealed         `cbor:"secret"`
 	KnownHosts string         `cbor:"known_hosts,omitempty"`
-	Projects   []string       `cbor:"projects,omitempty" level:"7"` // projects that may use it; empty keeps the current list, or allows all for a new credential
+	Projects   []string       `cbor:"projects,omitempty" level:"7"` // projects that may use the credential; empty keeps the current list, or allows all projects if the credential is new
 }
 
 // Kind implements Body.

@@ -38,7 +38,7 @@ func (t *tx) collect(d *Deployment, reason string) {
 	}
 }
 
-// collectable returns nil if the deployment may be garbage collected, and otherwise the reason.
+// collectable returns nil if the deployment may be garbage collected, and otherwise an error that explains why not.
 func (d *Deployment) collectable(s *State) error {
 	switch {
 	case d.Collected:

@@ -27,7 +27,7 @@ type DeploymentCreate struct {
 	Source  Source   `cbor:"source"`
 	Spec    Spec     `cbor:"spec"`  // variables in the spec override the project's
 	Nodes   []string `cbor:"nodes"` // the nodes that hold the upload
-	// See Origin for the following fields.
+	// The following fields are documented on Origin.
 	Preview     bool   `cbor:"preview,omitempty"`
 	Environment string `cbor:"environment,omitempty"`
 	Requested   []byte `cbor:"requested,omitempty"`
@@ -54,7 +54,7 @@ func init() {
 	register(true, applyDeploymentCreate, func(b DeploymentCreate) string { return b.Project })
 }
 
-// maxRequested is the size limit of Requested, in bytes.
+// maxRequested is the size limit of DeploymentCreate.Requested, in bytes.
 const maxRequested = 64 << 10
 
 func (b DeploymentCreate) check(s *State) error {
@@ -96,7 +96,7 @@ func applyDeploymentCreate(t *tx, cmd Command, b DeploymentCreate) (any, error) 
 	return t.createDeployment(cmd, b, "queued")
 }
 
-// createDeployment queues a deployment. what is the first event in its timeline.
+// createDeployment queues a deployment. The argument what is the message of the first event in the deployment's timeline.
 func (t *tx) createDeployment(cmd Command, b DeploymentCreate, what string) (any, error) {
 	s := t.state()
 	if err := b.check(s); err != nil {

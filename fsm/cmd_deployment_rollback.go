@@ -17,8 +17,8 @@ type DeploymentRollback struct {
 	Reason    string `cbor:"reason,omitempty"` // reason for the rollback, shown in the timeline
 	// From is the deployment that failed. If it is set, the rollback is rejected when a different deployment is live.
 	From string `cbor:"from,omitempty"`
-	// Missing, if set, is a deployment whose image the proposer found to be unavailable, and Because says what was
-	// tried. A rollback to that deployment is rejected.
+	// Missing, if set, is the ID of a deployment whose image the proposer found to be unavailable. Because describes the
+	// attempts to find the image. A rollback to that deployment is rejected.
 	Missing string `cbor:"missing,omitempty"`
 	Because string `cbor:"because,omitempty"`
 	// Variables redeploys the live deployment with the project's current variables. Target must then be "".

@@ -1,12 +1,14 @@
 package fsm
 
-// FenceLift records in the audit log that an operator lifted the fence on this cluster. The fence itself is not part of the state.
+// FenceLift records in the audit log that an operator lifted the fence, which blocks changes to a cluster that a recovered
+// copy may have replaced. The fence itself is not part of the replicated state.
 type FenceLift struct{}
 
 // Kind implements Body.
 func (FenceLift) Kind() Kind { return "fence.lift" }
 
-// FenceForget records in the audit log that an operator stopped monitoring a node that a recovery removed.
+// FenceForget records in the audit log that an operator stopped the monitoring of a node that was removed during a cluster
+// recovery.
 type FenceForget struct {
 	Node string `cbor:"node"`
 }

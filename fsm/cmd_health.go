@@ -2,13 +2,13 @@ package fsm
 
 import "kontiki/errs"
 
-// HealthNote updates the health of a live deployment and its instances. The leader commits it on every change. A
-// project's health is that of its active deployment; previews do not affect it.
+// HealthNote updates the health of a live deployment and its instances. The leader commits a HealthNote whenever the health
+// changes. A project has the health of its active deployment; previews do not affect the project's health.
 type HealthNote struct {
 	Deployment string         `cbor:"deployment"`
 	Status     HealthStatus   `cbor:"well"`
 	Reason     string         `cbor:"reason,omitempty"`
-	Instances  []InstanceNote `cbor:"instances,omitempty"` // keyed by node ID
+	Instances  []InstanceNote `cbor:"instances,omitempty"` // each element identifies its instance by node ID
 
 	// Well is used by NewCommand if Status is empty.
 	//

@@ -15,9 +15,9 @@ func init() {
 	register(true, applyJoinTokenCreate, func(b JoinTokenCreate) string { return b.ID })
 }
 
-// keepJoinToken is how long an expired join token is kept, from Level2 on. Expired tokens are removed by the clock
-// of the node that creates the next token, which may be fast. Keeping them also lets a late join attempt get a
-// "token expired" error.
+// keepJoinToken is how long an expired join token is kept, from Level2 on. Expired tokens are removed when the next token is
+// created, based on the clock of the node that creates it, and that clock may be ahead. Keeping expired tokens also lets a
+// late join attempt get a "token expired" error.
 const keepJoinToken = Time(24 * 60 * 60 * 1000)
 
 func applyJoinTokenCreate(t *tx, _ Command, b JoinTokenCreate) (any, error) {

@@ -48,8 +48,8 @@ func applyClusterLevel(t *tx, _ Command, b ClusterLevel) (any, error) {
 	return nil, nil
 }
 
-// migratePhases prepares the state for the phases that the new level adds. They get their default deadlines. Phases
-// that nodes completed early are repeated, because those nodes skipped the new phases.
+// migratePhases prepares the state for the phases that the new level adds. The new phases get their default deadlines.
+// Phases that nodes completed early are repeated, because those nodes skipped the new phases.
 func (t *tx) migratePhases(c *Cluster, before Level) {
 	if len(c.Level.Phases()) == len(before.Phases()) {
 		return

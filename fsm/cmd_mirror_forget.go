@@ -1,6 +1,6 @@
 package fsm
 
-// MirrorForget records that the mirror is gone, so that history is no longer retained for it.
+// MirrorForget records that the PostgreSQL mirror is no longer used, so that history is no longer retained for it.
 type MirrorForget struct{}
 
 // Kind implements Body.

@@ -3,8 +3,8 @@ package fsm
 import "kontiki/errs"
 
 // MirrorReport records the progress of the PostgreSQL mirror. From the first report on, history is retained until it is
-// mirrored. The leader proposes it, fenced by its term. It is replicated because it determines what every node prunes
-// from the state.
+// mirrored. The leader proposes the report with Command.Term set, so a deposed leader's report is rejected. The progress is
+// replicated because it determines what every node prunes from the state.
 type MirrorReport struct {
 	Applied uint64 `cbor:"applied"` // everything up to this log index is in the mirror
 	// Reset means that the mirror is behind its last report, because its database was emptied or restored from a

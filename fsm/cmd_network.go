@@ -35,7 +35,7 @@ type NetworkAttach struct {
 // Kind implements Body.
 func (NetworkAttach) Kind() Kind { return "network.attach" }
 
-// NetworkRelease releases the addresses of containers that a node no longer has. It keeps those for which
+// NetworkRelease releases the addresses of containers that a node no longer has. It keeps the addresses for which
 // State.NeedsAddress is true.
 type NetworkRelease struct {
 	Node      string     `cbor:"node"`
@@ -65,7 +65,8 @@ func applyNetworkPoolChoose(t *tx, _ Command, b NetworkPoolChoose) (any, error) 
 	return nil, nil
 }
 
-// checkPoolChange rejects an invalid pool, and a change while a container has an address in the current one.
+// checkPoolChange rejects an invalid pool. It also rejects any change of the pool while a container has an address in the
+// current pool.
 func (s *State) checkPoolChange(pool string) error {
 	current := s.Settings().NetworkPool
 	if pool == current {

@@ -2,10 +2,10 @@ package fsm
 
 import "kontiki/errs"
 
-// NodeJoin admits a node and consumes its join token. The same node may retry with the same token, even from a new
-// empty data directory, because the first response may have been lost. Retries are rejected once the node has contacted
-// the leader. It may then hold entries or have cast votes that the cluster relies on, so it can rejoin under the same
-// ID only with the same data.
+// NodeJoin admits a node and consumes its join token. The same node may retry with the same token, even from a new empty
+// data directory, because the first response may have been lost. Retries are rejected once the node has contacted the
+// leader. From then on, the node may hold log entries or have cast votes that the cluster relies on, so it can rejoin under
+// the same ID only with the same data.
 type NodeJoin struct {
 	TokenID string `cbor:"token_id"`
 	Node    Node   `cbor:"node"`
@@ -102,7 +102,7 @@ func applyNodeUpdate(t *tx, _ Command, b NodeUpdate) (any, error) {
 	}
 	c := *n
 	c.APIAddr, c.IngressAddr, c.Engine, c.Version, c.Incarnation = b.APIAddr, b.IngressAddr, b.Engine, b.Version, b.Incarnation
-	if b.Platform != "" { // empty until the engine has reported it
+	if b.Platform != "" { // Platform is empty until the node's engine has reported it
 		c.Platform = b.Platform
 	}
 	put(t, tableNodes, &c, &c.Indexes)

@@ -6,9 +6,9 @@ import (
 	"kontiki/errs"
 )
 
-// NodeMove changes a node's cluster address. The node proposes it when it runs at a different address than the recorded
-// one and has been reached there. The address may still be recorded for another node that has also moved. That is safe,
-// because both ends of every connection authenticate.
+// NodeMove changes a node's cluster address. A node proposes this command when it runs at an address other than the recorded
+// address and has been reached at the new address. The new address may still be recorded for another node that has also
+// moved. That is safe, because both ends of every connection authenticate.
 type NodeMove struct {
 	ID          string `cbor:"id"`
 	Incarnation string `cbor:"incarnation"`

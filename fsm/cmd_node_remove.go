@@ -53,7 +53,8 @@ func applyNodeRemove(t *tx, _ Command, b NodeRemove) (any, error) {
 	return nil, nil
 }
 
-// CheckLast rejects the removal of the last node that is not leaving.
+// CheckLast returns an error if removing the node would leave the cluster empty. Nodes that are already being removed are
+// not counted.
 func (s *State) CheckLast(id string) error {
 	staying := 0
 	for other := range s.Nodes() {

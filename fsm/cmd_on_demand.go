@@ -11,9 +11,9 @@ import (
 // the ingress can start one.
 const maxOnDemand = 2
 
-// ReleaseWanted reports requests to a superseded deployment's own host name, and starts that deployment on demand with
-// one container. A static site runs on demand only if all nodes that had it are lost or removed; once it is placed on
-// another node, it stays there. Repeating the command only refreshes WantedAt.
+// ReleaseWanted reports requests to a superseded deployment's own host name, and starts that deployment on demand with one
+// container. A static site is started on demand only if all nodes that had it are lost or removed; once the site is placed
+// on another node, it stays there. Repeating the command only refreshes WantedAt.
 type ReleaseWanted struct {
 	ID string `cbor:"id"`
 }
@@ -66,7 +66,7 @@ func applyReleaseUnwanted(t *tx, _ Command, b ReleaseUnwanted) (any, error) {
 	return nil, nil
 }
 
-// stopOnDemand stops an on-demand deployment. From this entry on its containers get no requests, and they drain and
+// stopOnDemand stops an on-demand deployment. From this log entry on, its containers get no new requests, and they drain and
 // stop. The deployment stays superseded and keeps its history. A static site stays on its nodes.
 func (t *tx) stopOnDemand(d *Deployment, reason string) {
 	c := d.clone()
@@ -91,9 +91,10 @@ func (t *tx) stopOnDemandFor(d *Deployment) {
 	}
 }
 
-// CheckOnDemand returns nil if a deployment can run on demand or already does. The error code is StaleReport while its
-// last containers are draining on reachable nodes, and Unavailable while the project already runs maxOnDemand others.
-// Those are not stopped to make room, because alternating requests would then restart them constantly.
+// CheckOnDemand returns nil if a deployment can run on demand or already does. The error code is StaleReport while the
+// deployment's last containers are draining on reachable nodes, and Unavailable while the project already runs maxOnDemand
+// other deployments on demand. Those deployments are not stopped to make room, because alternating requests would then
+// restart them constantly.
 func (s *State) CheckOnDemand(d *Deployment) error {
 	switch {
 	case d.IsParent() || d.IsChild():

@@ -2,8 +2,8 @@ package fsm
 
 import "kontiki/errs"
 
-// RemovalsConfirm is an operator's approval of the removals held back for a node. Count must match the number held.
-// Each removal order consumes one approval.
+// RemovalsConfirm is an operator's approval of the removals that are held back for a node; see HeldRemovals. Count must
+// match the number of held removals. Each removal that the leader then orders uses up one of the Count approvals.
 type RemovalsConfirm struct {
 	Node  string `cbor:"node"`
 	Count int    `cbor:"count"`

@@ -4,7 +4,7 @@ import "kontiki/errs"
 
 // HeldRemovals counts the removals on a node that the leader holds back until an operator confirms them.
 type HeldRemovals struct {
-	Held    int  `json:"held"`              // objects that the state does not account for; 0 if nothing is held
+	Held    int  `json:"held"`              // objects on the node that the state has no record of; 0 if no removals are held
 	Of      int  `json:"of"`                // total objects on the node: blobs, instances and orphans
 	Since   Time `json:"since,omitzero"`    // when the leader began holding back the removals
 	Allowed int  `json:"allowed,omitempty"` // removals that are confirmed but not ordered yet

@@ -70,15 +70,15 @@ func (b RepairOrder) named() bool {
 	return false
 }
 
-// Values of Repair.Object, except for RepairRemove, where it names an orphaned resource. For RepairPlace they
-// name the part to repair; "" means that nothing is placed yet. ObjectDeep and ObjectDamaged modify how a repair
+// Values of Repair.Object. They do not apply to RepairRemove, whose Object names an orphaned resource. For RepairPlace,
+// Object names the part to repair, and "" means that nothing is placed yet. ObjectDeep and ObjectDamaged modify how a repair
 // is performed.
 const (
 	ObjectRelease   = "release"
 	ObjectCurrent   = "current"
 	ObjectWebroot   = "webroot"
 	ObjectContainer = "container" // the container or the embedded server
-	ObjectDeep      = "deep"      // the release, compared with its manifest byte by byte
+	ObjectDeep      = "deep"      // the release directory, compared with its manifest byte by byte
 	ObjectDamaged   = "damaged"
 )
 
@@ -217,12 +217,12 @@ func (t *tx) repaired(r *Repair, b RepairReport) {
 	}
 	switch r.Kind {
 	case RepairPlace, RepairRestart:
-		// No instance means that nothing was placed, because the deployment was replaced in the meantime.
+		// A report without an instance means that nothing was placed, because the deployment was replaced in the meantime.
 		if d := t.state().Deployment(r.Deployment); d != nil && b.Instance.Node != "" {
 			t.placed(d, r.Node, b.Instance)
 		}
 	case RepairRetire:
-		// The deployment's containers are gone. If it now runs on demand, it will be placed again. An active
+		// The deployment's containers are gone. If the deployment now runs on demand, it will be placed again. An active
 		// deployment is never retired.
 		if d := t.state().Deployment(r.Deployment); d != nil && d.Status == StatusSuperseded && d.Serves(r.Node) {
 			c := d.clone()
@@ -253,9 +253,9 @@ func (t *tx) repaired(r *Repair, b RepairReport) {
 	}
 }
 
-// placed records that a node serves a deployment that it was ordered to place. If the deployment has been replaced
-// since, this may be a late report from a killed process whose successor has already cleaned up. The node is then not
-// recorded as serving it, and is ordered to remove any leftovers.
+// placed records that a node serves a deployment that it was ordered to place. If the deployment has been replaced in the
+// meantime, the report may be a late one from a node process that was killed, and the restarted process may already have
+// cleaned up. In that case the node is not recorded as serving the deployment, and is ordered to remove any leftovers.
 func (t *tx) placed(d *Deployment, node string, i Instance) {
 	if !d.Live() && !d.Serves(node) {
 		late := &Repair{Kind: RepairCleanup, Node: node, Project: d.Project, Deployment: d.ID, Reason: t.sprintf("the replica started after the deployment became %s", d.Status)}

@@ -10,7 +10,7 @@ import (
 	"kontiki/errs"
 )
 
-// SecretKey sets the key that encrypts new secrets. The proposer has already distributed it to a majority of the nodes.
+// SecretKey sets the key that encrypts new secrets. The proposer has already distributed the key to a majority of the nodes.
 type SecretKey struct {
 	Key string `cbor:"key"` // key ID
 }
@@ -96,7 +96,7 @@ func applySecretReseal(t *tx, _ Command, b SecretReseal) (any, error) {
 	}
 	table, name, _ := strings.Cut(b.Object, ":")
 	if t.level() < sealedSince[table] {
-		table = "" // reject the object type as versions without this level do
+		table = "" // reject the object type in the same way as versions that do not support its level
 	}
 	switch table {
 	case "project":
@@ -207,7 +207,8 @@ func (b SecretReseal) env(env map[string]Sealed) (map[string]Sealed, bool) {
 	return out, changed
 }
 
-// only returns an object's single secret, replaced with the new value if it still matches Old.
+// only replaces an object's single secret, *now, with the new value if the secret still matches Old. It reports whether the
+// secret was replaced.
 func (b SecretReseal) only(now *Sealed) bool {
 	for _, v := range b.Values {
 		if v.Name == "" && now.equal(v.Old) {

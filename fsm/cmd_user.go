@@ -42,7 +42,7 @@ type UserRemove struct {
 // Kind implements Body.
 func (UserRemove) Kind() Kind { return "user.remove" }
 
-// maxPasswordHash is in bytes.
+// maxPasswordHash is the size limit of a password hash, in bytes.
 const maxPasswordHash = 512
 
 func init() {

@@ -58,7 +58,7 @@ func applyVolumesReport(t *tx, _ Command, b VolumesReport) (any, error) {
 		return nil, errs.New(errs.BadCommand, "the volume report for project %q is not valid", b.Project)
 	}
 	t.editVolumes(b.Project, func(p *Project) {
-		if d := s.ActiveOf(p); d != nil && d.Serves(b.Node) { // services were added after ImageDescribe and never need it
+		if d := s.ActiveOf(p); d != nil && d.Serves(b.Node) { // services need no such check: they were introduced after ImageDescribe and never need that command
 			for _, v := range d.Spec.Container.ImageData() { // ImageDescribe may have added the volume since the deployment went live
 				if slices.ContainsFunc(b.Volumes, func(f FoundVolume) bool { return f.Name == v.Name && f.ID != "" }) {
 					p.record(v.Name, b.Node).Path = v.Path

@@ -29,7 +29,7 @@ type VolumesKeep struct {
 // Kind implements Body.
 func (VolumesKeep) Kind() Kind { return "volumes.keep" }
 
-// Needs implements Demanding: Level7 rejects the names of image volumes.
+// Needs implements Demanding. The generated names of image volumes require Level8, because Level7 rejects them.
 func (b VolumesKeep) Needs() Level {
 	for _, k := range b.Kept {
 		if slices.ContainsFunc(k.Names, imageVolumeName.MatchString) {
@@ -50,12 +50,14 @@ func CheckVolumeName(name string) error {
 	return CheckName("volume", name)
 }
 
-// VolumesClaim claims the data that a node must restore before it starts the project's first container. Each node gets
-// a different set. The result is a KeptVolumes, with an empty digest if there is no data for the node.
+// VolumesClaim assigns to a node the backed-up volume data that the node must restore before it starts the project's first
+// container. Each node gets a different data set. The result is a KeptVolumes, with an empty digest if there is no data for
+// the node.
 type VolumesClaim struct {
 	Project string `cbor:"project"`
 	Node    string `cbor:"node"`
-	// Fresh means that the node has no volumes of the project yet. Otherwise it gets only data that it claimed earlier.
+	// Fresh means that the node has no volumes of the project yet. If Fresh is false, the node gets only data that it
+	// claimed earlier.
 	Fresh bool `cbor:"fresh,omitempty"`
 	// Volume limits the claim to a data set that contains this volume. Services keep different volumes on different
 	// nodes, so one node may claim several sets.

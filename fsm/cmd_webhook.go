@@ -26,8 +26,8 @@ type HookPush struct {
 	Delivery string `cbor:"delivery"`
 	Ref      string `cbor:"ref"`    // branch that was pushed
 	Commit   string `cbor:"commit"` // commit SHA
-	// Spec holds the settings inherited from the deployment named by Inherits, or nil for the defaults. See Origin for
-	// Inherits and SetBy.
+	// Spec holds the settings inherited from the deployment named by Inherits, or nil for the defaults. Inherits and SetBy
+	// are documented on Origin.
 	Spec     *Spec  `cbor:"spec,omitempty" level:"8"`
 	Inherits string `cbor:"inherits,omitempty" level:"8"`
 	SetBy    *SetBy `cbor:"set_by,omitempty" level:"8"`
@@ -157,8 +157,8 @@ func (s *State) newestOfGit(project string) *Deployment {
 	return nil
 }
 
-// LastPush returns the project's newest git deployment if it deploys the given commit, and otherwise nil. A redelivered
-// push must not replace a newer deployment.
+// LastPush returns the project's newest git deployment if it deploys the given commit, and otherwise nil. Older deployments
+// are not considered, because a redelivered push must not replace a newer deployment.
 func (s *State) LastPush(project, commit string) *Deployment {
 	for d := range s.DeploymentsOf(project, 0) {
 		if d.Source.Git == nil || d.Preview {

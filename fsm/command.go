@@ -28,8 +28,8 @@ type Command struct {
 	Request []byte `cbor:"6,keyasint,omitempty"`
 	// Optional lets a version that does not know Kind skip the command. Otherwise such a node halts.
 	Optional bool `cbor:"7,keyasint,omitempty"`
-	// Term fences a leader's decision. If it is not 0, the command takes effect only in an entry of that Raft term, so
-	// a deposed leader's decision is rejected however it reaches the log.
+	// Term protects against decisions by a deposed leader. If Term is not 0, the command takes effect only in a log entry of
+	// that Raft term, so a deposed leader's decision is rejected no matter how it reaches the log.
 	Term uint64 `cbor:"8,keyasint,omitempty"`
 	// Caller describes the origin of a user's command, for the audit log. It is sent from Level6 on.
 	Caller *Caller `cbor:"9,keyasint,omitempty"`
@@ -105,7 +105,7 @@ func decode(b []byte, out any) error {
 	if err := decMode.Unmarshal(b, out); err != nil {
 		var wrong *cbor.UnmarshalTypeError
 		if errors.As(err, &wrong) && wrong.GoType == "fsm.HealthStatus" {
-			wrong.GoType = "fsm.Well" // the type's name in commit 112726b: at Level1 the error text is part of the state
+			wrong.GoType = "fsm.Well" // keep the type's name from commit 112726b, because at Level1 the error text is part of the state
 		}
 		return errs.New(errs.BadCommand, "decode: %w", err)
 	}

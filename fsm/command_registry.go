@@ -30,8 +30,8 @@ type handler struct {
 var handlers = map[Kind]handler{}
 
 // register registers a kind of command that every version supports. apply must validate everything before it changes
-// anything; it returns the result (nil for none) or why the command is rejected. object names the subject of an audited
-// command.
+// anything. It returns the result (nil for none), or an error if the command is rejected. object returns the name of the
+// affected object, for the audit log.
 func register[T Body](audited bool, apply func(t *tx, cmd Command, b T) (any, error), object func(b T) string) {
 	registerAt(Level1, audited, apply, object)
 }

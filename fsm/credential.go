@@ -46,7 +46,7 @@ func (k CredentialKind) FixedServer() string {
 type Credential struct {
 	Name       string         `json:"name"`
 	Kind       CredentialKind `json:"kind"`
-	Server     string         `json:"server"` // host or host:port; the credential is sent to no other
+	Server     string         `json:"server"` // host or host:port; the credential is never sent to any other server
 	Username   string         `json:"username,omitempty"`
 	Secret     Sealed         `json:"secret"`
 	KnownHosts string         `json:"known_hosts,omitempty"` // for SSH, in OpenSSH's known_hosts format

@@ -66,7 +66,7 @@ type Progress struct {
 	Tasks          TaskProgress      `json:"tasks,omitzero"`  // from Level8 on
 }
 
-// Placement lists the nodes that work on a deployment, and what they produced.
+// Placement lists the nodes that work on a deployment, and the artifact and instances that they produced.
 type Placement struct {
 	Builder   string     `json:"builder,omitempty"` // node ID
 	Targets   []string   `json:"targets,omitempty"` // node IDs, sorted
@@ -74,7 +74,8 @@ type Placement struct {
 	Instances []Instance `json:"instances,omitempty"` // sorted by node
 	// WantedAt is the time of the last request to a superseded deployment's own host name; see OnDemand.
 	WantedAt Time `json:"wanted_at,omitzero"`
-	// Standby is the node that last fetched the image in case of a failover; see State.FailsOver. From Level8 on.
+	// Standby is the node that most recently fetched the image in advance, to be ready for a failover; see State.FailsOver.
+	// It is recorded from Level8 on.
 	Standby string `json:"standby,omitempty"`
 }
 
@@ -229,7 +230,7 @@ func (d *Deployment) OwnHostOnly() bool { return d.Preview || d.OnDemand() }
 
 // Routable reports whether requests to the deployment's own host name are routed to it. Routing starts in the
 // updating_routes phase and continues while the deployment is running or after it has succeeded. A live deployment is
-// routable even before it has an instance, so that its first node can check that it responds.
+// routable even before it has an instance, so that the first node to run it can check that it responds.
 func (d *Deployment) Routable() bool {
 	switch d.Status {
 	case StatusRunning:

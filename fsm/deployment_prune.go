@@ -6,14 +6,14 @@ const KeepDeployments = 100
 // Limits on other kinds of history. Without these limits, history would grow without bound in memory, in snapshots and
 // in the transfer to each new node.
 const (
-	keepTombstones = 10_000 // tombstones retained; a mirror that falls further behind does a full comparison
+	keepTombstones = 10_000 // tombstones retained; a mirror that falls further behind must compare its whole database with the state
 	keepAudit      = 10_000 // audit records retained
 	pruneBatch     = 8      // deployments pruned per log entry: small enough to be fast, large enough to keep up
 	pruneLook      = 64     // deployments examined per log entry, in addition to Settings.Keep
 )
 
-// pruneDeployments removes finished deployments that are older than the project's newest KeepDeployments and have no
-// data left on any node. It is called when a deployment is added and when a node has cleaned up.
+// pruneDeployments removes finished deployments that are older than the project's newest KeepDeployments deployments and
+// have no data left on any node. It is called when a deployment is added and when a node has cleaned up.
 func (t *tx) pruneDeployments(project string) {
 	s := t.state()
 	p := s.Project(project)
@@ -60,7 +60,8 @@ func (s *State) prunableChildren(p *Project) (out []*Deployment) {
 // over reports whether nothing is left of the deployment but its history.
 func (d *Deployment) over() bool { return d.GivenUp() && len(d.Instances) == 0 }
 
-// awaited returns the deployments that have pending repairs. Nodes need those records to know what to remove.
+// awaited returns the IDs of the deployments that have pending repairs. Nodes need the records of those deployments to know
+// what to remove.
 func (t *tx) awaited() map[string]bool {
 	needed := map[string]bool{}
 	for n := range t.state().Nodes() {

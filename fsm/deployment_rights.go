@@ -31,11 +31,12 @@ func (s *State) ClusterWide(d *Deployment) bool {
 	return found
 }
 
-// PredatesProject reports whether a deployment ID is older than the project, which means that it belonged to a deleted project of the
-// same name.
+// PredatesProject reports whether a deployment ID is older than the project, which means that the deployment belonged to a
+// deleted project of the same name.
 func (s *State) PredatesProject(project, deployment string) bool {
 	p := s.Project(project)
 	id, err := ulid.ParseStrict(deployment)
-	// The ID of the deployment that creates a project is slightly older than the project.
+	// The ID of the deployment that creates a project is slightly older than the project, so a deployment that is still in
+	// the state is excluded.
 	return p != nil && err == nil && Time(id.Time()) < p.CreatedAt && s.Deployment(deployment) == nil
 }

@@ -138,7 +138,7 @@ func (t *tx) activate(d *Deployment) {
 func (t *tx) supersede(old, next *Deployment) {
 	c := old.clone()
 	t.finish(c, StatusSuperseded, "replaced by deployment "+next.ID)
-	if c.HasVolumes() && len(c.Instances) > 0 { // the deployment may have moved, and VolumeNodes relies on its targets from now on
+	if c.HasVolumes() && len(c.Instances) > 0 { // the replicas may have moved to other nodes, and from now on VolumeNodes uses Targets to find the volumes
 		c.Targets = c.nodes()
 	}
 	put(t, tableDeployments, c, &c.Indexes)
@@ -156,8 +156,8 @@ func (t *tx) supersede(old, next *Deployment) {
 	}
 }
 
-// replacePreviews garbage collects the previews that were stopped for an exclusive deployment, because they cannot run
-// while it is live. A preview that is being promoted keeps its artifact, but stops serving.
+// replacePreviews garbage collects the previews that were stopped for the exclusive deployment d (see Spec.Exclusive),
+// because they cannot run while d is live. A preview that is being promoted keeps its artifact, but stops serving.
 func (t *tx) replacePreviews(d *Deployment) {
 	for _, p := range t.stoppedPreviews(d, d.Targets) {
 		c := p.clone()
@@ -208,9 +208,9 @@ func (t *tx) retireOn(node string, d *Deployment) {
 	t.orderOnce(&Repair{Kind: RepairRetire, Node: node, Project: d.Project, Deployment: d.ID, Reason: "the deployment was replaced"})
 }
 
-// clearLeftOut orders cleanup on nodes that were removed from the deployment's targets, because the state keeps no
-// other record that they have its data. If such a node has to serve the deployment later, a placement repair follows
-// the cleanup.
+// clearLeftOut orders cleanup on nodes that were removed from the deployment's targets, because the state keeps no other
+// record that those nodes have the deployment's data. If such a node has to serve the deployment later, a placement repair
+// follows the cleanup.
 func (t *tx) clearLeftOut(d *Deployment) {
 	var nodes []string
 	for i := range d.Steps {
@@ -282,8 +282,8 @@ func (t *tx) giveUp(d *Deployment, node string, err *errs.Error) {
 	t.abort(d, StatusFailed, "failed in "+string(d.Phase)+": "+err.Message)
 }
 
-// instance returns the deployment's instances, updated with one that a node reported. The reported health is ignored,
-// because only the leader sets it.
+// instance returns the deployment's instances, updated with the instance i that a node reported. The reported health is
+// ignored, because only the leader sets the health.
 func (t *tx) instance(d *Deployment, i Instance) []Instance {
 	i.PlacedAt, i.PlacedIndex, i.Condition, i.Restarts, i.Run = t.now, t.index, Condition{}, 0, ContainerRun{}
 	for _, old := range d.Instances {

@@ -6,8 +6,8 @@ import (
 	"slices"
 )
 
-// This file keeps the names of commit 112726b available. Deprecated fields are never encoded, so they are not part of the log,
-// of snapshots or of the state hash, and Apply must not read them.
+// This file keeps the exported names from commit 112726b available under their old spelling. Deprecated fields are never
+// encoded, so they are not part of the log, of snapshots or of the state hash, and Apply must not read them.
 
 // Well is the former name of HealthStatus.
 //
@@ -58,7 +58,8 @@ func (c *Condition) UnmarshalJSON(b []byte) error {
 	return err
 }
 
-// UnmarshalJSON decodes the whole instance. Without it, the method of the embedded Condition would decode only that part.
+// UnmarshalJSON decodes the whole instance. Without this method, the promoted method of the embedded Condition would be
+// used, and would decode only the Condition.
 func (i *Instance) UnmarshalJSON(b []byte) error {
 	type plain Instance
 	err := json.Unmarshal(b, &struct {

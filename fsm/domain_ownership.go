@@ -12,8 +12,8 @@ import (
 // ReservedHost reports whether host is an address of the cluster itself: an IP address, the host name of a node, one of
 // public_addresses, or api_domain. host is in lower case, without a port or a trailing dot.
 //
-// Users open the dashboard at these hosts, and nobody can sign in at a project's host. Giving one to a project therefore requires a
-// role for the whole cluster.
+// Users open the dashboard at these hosts, and nobody can sign in at a host that belongs to a project. Assigning a reserved
+// host to a project therefore requires a role for the whole cluster.
 func (s *State) ReservedHost(host string) bool {
 	if host == "" {
 		return false
@@ -100,8 +100,9 @@ func (s *State) CheckDomainClaim(project, domain string) error {
 	return nil
 }
 
-// CheckNewDomains checks the domains that a request or a project file adds to a project, before they are proposed. clusterWide
-// reports whether the requester has the deployer role for the whole cluster, which Apply does not know.
+// CheckNewDomains checks the domains that a request or a project file adds to a project, before they are proposed.
+// clusterWide reports whether the requester has the deployer role for the whole cluster. The check is made here because
+// Apply does not know the requester's role.
 func (s *State) CheckNewDomains(project string, domains []string, clusterWide bool) error {
 	for _, domain := range domains {
 		if !clusterWide {

@@ -50,9 +50,9 @@ func (s *State) wildcardOwner(host string) *Project {
 	return p
 }
 
-// checkWildcardClaim returns an error if adding domain to the project requires a role for the whole cluster. That applies to
-// a new wildcard, which claims names that others may need and makes the cluster edit DNS records, and to a host under
-// another project's wildcard.
+// checkWildcardClaim returns an error if adding domain to the project requires a role for the whole cluster. The role is
+// required in two cases: for a new wildcard, because it claims names that others may need and makes the cluster edit DNS
+// records, and for a host under another project's wildcard.
 func (s *State) checkWildcardClaim(project, domain string) error {
 	switch owner := s.HostOwner(domain); {
 	case owner == project:

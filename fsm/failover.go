@@ -3,10 +3,10 @@ package fsm
 // ReasonFailover is the reason of a placement that replaces unreachable replicas; see FailsOver.
 const ReasonFailover = "no replica is reachable"
 
-// FailsOver reports whether d is replaced as soon as none of its replicas is reachable, without waiting for their nodes to
-// be lost. An unreachable replica may still be running, so this applies only where two copies are harmless: to a live
-// site or web service that has no data or host access, and that already overlaps with its successor during a
-// deployment. It requires Level8. d may be nil.
+// FailsOver reports whether a replacement replica of d is started as soon as none of its replicas is reachable, without
+// waiting for their nodes to be declared lost. An unreachable replica may still be running, so failover applies only where
+// two copies are harmless: to a live site or web service that has no data or host access, and whose old and new containers
+// already run side by side during a deployment. Failover requires Level8. d may be nil.
 func (s *State) FailsOver(d *Deployment) bool {
 	if d == nil || d.Status != StatusActive || d.IsParent() || d.OneShot || s.Level() < Level8 || !d.Listens() {
 		return false

@@ -81,9 +81,9 @@ func (f *FSM) Wait(ctx context.Context, index uint64) error {
 	}
 }
 
-// Halted returns why this version cannot continue applying the log, such as a required command that it does not know,
-// or nil. Once halted, the state stays as it was before that entry and cannot be snapshotted, because Raft would then
-// discard entries that a later version still has to apply.
+// Halted returns an error if this version cannot continue applying the log, for example because of a required command that
+// it does not know. Otherwise it returns nil. Once the FSM has halted, the state stays as it was before that entry and
+// cannot be snapshotted, because Raft would then discard entries that a later version still has to apply.
 func (f *FSM) Halted() error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -168,8 +168,8 @@ type tx struct {
 	history
 }
 
-// run applies the commands, except those in poison, which panicked earlier. If a command panics, run returns its
-// position in bad.
+// run applies the commands, except those in poison, which panicked earlier. If a command panics, run returns that command's
+// position as bad.
 func (t *tx) run(encoded [][]byte, poison map[int]error) (results []Result, bad int, err error) {
 	at := 0
 	defer func() {

@@ -10,7 +10,8 @@ import (
 )
 
 // DefaultCapabilities are the capabilities of a compose service: Docker's defaults except NET_RAW, which would let a
-// container use another container's address. Other containers can add them without a host right.
+// container use another container's address. Containers that are not compose services can add these capabilities without a
+// host right.
 var DefaultCapabilities = []string{"AUDIT_WRITE", "CHOWN", "DAC_OVERRIDE", "FOWNER", "FSETID", "KILL", "MKNOD", "NET_BIND_SERVICE",
 	"SETFCAP", "SETGID", "SETPCAP", "SETUID", "SYS_CHROOT"}
 
@@ -51,7 +52,7 @@ func (s Spec) HostRights() (rights []string) {
 
 const rightDockerSocket = "docker-socket"
 
-// IsTimeZoneFile reports whether a path on the node holds its time zone, which any container may read.
+// IsTimeZoneFile reports whether a path on the node holds the node's time zone. Any container may read these files.
 func IsTimeZoneFile(path string) bool { return path == "/etc/localtime" || path == "/etc/timezone" }
 
 // hostRight returns the host right that the mount requires, or "".
@@ -74,7 +75,7 @@ var hostRightForm = regexp.MustCompile(`^(privileged|host-(network|pid|ipc)|dock
 const maxHostRights = 256
 
 // grants reports whether the project has the host right. Write access to a path includes read access, but not access to the
-// paths below it: a container could replace one of those with a symbolic link.
+// paths below it, because a container could replace one of those paths with a symbolic link.
 func (p *Project) grants(right string) bool {
 	return p != nil && (slices.Contains(p.HostRights, right) || strings.HasPrefix(right, "path:") && slices.Contains(p.HostRights, strings.TrimSuffix(right, ":ro")))
 }

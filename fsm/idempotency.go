@@ -7,14 +7,14 @@ import (
 	"kontiki/errs"
 )
 
-// Retention of command results. The result of a command with a Request, which came with a client's Idempotency-Key, is
-// kept for a day or until 262,144 newer ones exist, whichever comes first. Other results only have to outlive the
+// Retention of command results. A command has a Request if the client sent an Idempotency-Key. The result of such a command
+// is kept for a day or until 262,144 newer results exist, whichever comes first. Other results only have to outlive the
 // retries of the proposing node.
 //
-// The day is measured in log time: the commands' timestamps, adjusted to never go back and to advance by at most
+// The day is measured in log time, which follows the commands' timestamps but never goes back and advances by at most
 // logStep per entry. One command from a clock that is far ahead therefore expires nothing. A clock that stays ahead
-// eventually moves log time forward, which shortens the life of existing keys but not of later ones, because results
-// are stamped with log time rather than the proposer's clock.
+// eventually moves log time forward. That shortens the life of existing keys but not of later keys, because results are
+// stamped with log time rather than the proposer's clock.
 const (
 	keepClientMillis = 24 * 60 * 60 * 1000
 	logStep          = 10 * 60 * 1000
@@ -74,8 +74,8 @@ func (r *remembered) err() *errs.Error {
 	return r.Err
 }
 
-// memory stores results by command ID. It uses two rings, so that the many commands from nodes do not evict those from
-// clients.
+// memory stores results by command ID. It uses two ring buffers, so that the many results of node commands do not evict the
+// results of client commands.
 type memory struct {
 	seen   map[dedupKey]uint64 // each result's sequence number in its ring; the lowest bit selects the ring
 	client ring[remembered]

@@ -60,8 +60,8 @@ const imageVolume = "image."
 
 var plainPath = regexp.MustCompile(`^(/[a-z0-9]+)+$`)
 
-// imageVolumeAt returns the volume for a path of a service, which is "" for a plain deployment. Its name is stable across
-// deployments and unique to the service and the path.
+// imageVolumeAt returns the volume for the VOLUME path at of a service. service is "" for a deployment without services. The
+// volume's name is stable across deployments and unique to the service and the path.
 func imageVolumeAt(service, at string) Volume {
 	words := strings.FieldsFunc(strings.ToLower(service+at), func(r rune) bool { return (r < 'a' || r > 'z') && (r < '0' || r > '9') })
 	name := imageVolume + strings.Join(words, "-")
@@ -124,9 +124,9 @@ func (d *Deployment) Keeping() *Deployment {
 	return d.WithImageData(append(pathsOf(d.Spec.Container.ImageData()), declared...))
 }
 
-// keepImageData adds volumes for the VOLUME paths of a deployment's image. If the active deployment predates Level4 and
-// the VOLUME paths of its image are unknown, they are assumed to be the same. The active deployment's data then
-// outlives its container, even if the new deployment does not keep that data.
+// keepImageData adds volumes for the VOLUME paths of a deployment's image. If the active deployment predates Level4 and the
+// VOLUME paths of its image are unknown, they are assumed to be the same as those of the new image. The active deployment's
+// data then outlives its container, even if the new deployment does not keep that data.
 func (t *tx) keepImageData(d *Deployment) {
 	active := t.state().ActiveFor(d)
 	paths, known := d.declared()

@@ -15,7 +15,7 @@ type Instance struct {
 	PlacedIndex uint64 `json:"placed_index,omitempty"`
 	Condition
 	Restarts int `json:"restarts,omitempty"` // container restarts since placement, including re-creations
-	// Run is the last container start that is counted in Restarts. A new leader continues counting from it.
+	// Run is the last container start that is counted in Restarts. A new leader continues counting from that start.
 	Run ContainerRun `json:"-" cbor:"run,omitzero" level:"8"`
 }
 

@@ -13,9 +13,10 @@ import (
 // interpreted at the level in effect at its index, whichever version applies it. docs/operations/upgrade.md lists the
 // levels, and docs/DEVELOPMENT-WORKFLOW.md explains how to add one.
 //
-// Each addition is marked where it is defined: a new command with registerAt, a new field of a command's body with the
-// tag `level:"n"`, and other changes to Apply by checking the state's Level. Below its level, such a command is unknown
-// and such a field is dropped, exactly as in the earlier version. Command.Needs prevents either from being proposed.
+// Each addition is marked where it is defined: a new command with registerAt, a new field of a command's body with the tag
+// `level:"n"`, and other changes to Apply by checking the state's Level. Below its level, such a command is unknown and such
+// a field is dropped, exactly as in the earlier version. Command.Needs prevents the command or field from being proposed too
+// early.
 type Level int
 
 // The levels.

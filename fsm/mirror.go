@@ -37,8 +37,8 @@ func (s *State) TombstonesSince(index uint64) func(yield func(*Tombstone) bool) 
 	return walk[Tombstone](s.txn.LowerBound(tableTombstones, byID, ordered(nil, index+1)))
 }
 
-// TombstonesFrom returns the index after which no tombstone has been pruned. A mirror that is behind it must do a full
-// comparison.
+// TombstonesFrom returns the log index after which all tombstones are still retained. A mirror that is behind that index
+// must compare its whole database with the state.
 func (s *State) TombstonesFrom() uint64 {
 	if s.stones < keepTombstones {
 		return 0 // trimming never leaves fewer than the limit
@@ -49,8 +49,8 @@ func (s *State) TombstonesFrom() uint64 {
 	return 0
 }
 
-// MayLack reports whether the state may be missing a deployment that was created after the log entry at index and whose
-// ID is at least id, because that deployment has been removed since.
+// MayLack reports whether a deployment with an ID of at least id may have been removed from the state after the log entry at
+// index. If so, the state may be missing a deployment that was created after that entry.
 func (s *State) MayLack(id string, index uint64) bool {
 	if s.TombstonesFrom() > index {
 		return true
@@ -92,7 +92,7 @@ func (f *FSM) AuditSince(index uint64) []Audit {
 	return out
 }
 
-// AuditFrom returns the index after which no audit record has been pruned.
+// AuditFrom returns the log index after which all audit records are still retained.
 func (f *FSM) AuditFrom() uint64 {
 	f.mu.Lock()
 	defer f.mu.Unlock()

@@ -8,7 +8,8 @@ import (
 // NetworkState holds the addresses and keys of the project networks; from Level8 on.
 type NetworkState struct {
 	Nodes map[string]*NetworkNode `json:"nodes,omitempty"` // keyed by node ID
-	// Services holds the address of each service, by project and service. A plain deployment is the service "".
+	// Services holds the address of each service, by project and service. A deployment without services uses the service
+	// name "".
 	Services    map[string]map[string]Offset `json:"services,omitempty"`
 	LastSubnet  Subnet                       `json:"last_subnet,omitempty"` // the most recently allocated subnet
 	LastService Offset                       `json:"last_service,omitempty"`

@@ -9,7 +9,8 @@ import (
 )
 
 // CheckPorts returns errs.Conflict if the project cannot publish one of the ports, because a node or another project uses
-// it. A project owns a port from when its containers are about to start until no live service publishes it.
+// that port. A project owns a port from the time its containers are about to start until none of its live services publishes
+// the port.
 func (s *State) CheckPorts(project string, ports []PublishedPort) *errs.Error {
 	if len(ports) == 0 {
 		return nil

@@ -18,8 +18,8 @@ const (
 	PhaseFailed           Phase = "failed"
 )
 
-// phases lists all phases in order. To add one, insert a row with a level that is not released yet; clusters below that
-// level skip it. Do not change the percentages of the others.
+// phases lists all phases in order. To add a phase, insert a row with a level that is not released yet; clusters below that
+// level skip the phase. Do not change the percentages of the existing phases.
 var phases = []phaseRow{
 	{PhaseQueued, Level1, 0, RoleNone, 0},
 	{PhasePullingSource, Level1, 10, RoleBuilder, 600_000},
@@ -104,7 +104,7 @@ const (
 // Status is a deployment's overall state. Phase gives the detail.
 type Status string
 
-// The statuses. All but queued, running and active are final, and active can only become superseded.
+// The statuses. Every status except queued, running and active is final. An active deployment can only become superseded.
 const (
 	StatusQueued     Status = "queued"
 	StatusRunning    Status = "running"
@@ -116,7 +116,8 @@ const (
 	StatusCompleted  Status = "completed"  // a one-shot service that ran to completion in a successful deployment
 )
 
-// Terminal reports whether the deployment has finished. That includes active, although it may still be superseded.
+// Terminal reports whether the deployment has finished. An active deployment counts as finished, although it may still be
+// superseded.
 func (s Status) Terminal() bool { return s != StatusQueued && s != StatusRunning }
 
 // InVain reports whether the deployment failed or was cancelled.

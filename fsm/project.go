@@ -10,14 +10,15 @@ type Project struct {
 	Health     Condition         `json:"health,omitzero"`  // health of the live deployment
 	Active     string            `json:"active,omitempty"` // ID of the live deployment
 	NextNumber uint64            `json:"next_number"`
-	// EnvChanged records the last change to each variable, by name; from Level6 on. Removed variables stay in it for a
-	// while.
+	// EnvChanged records the last change to each variable, by name; from Level6 on. The entry of a removed variable is kept
+	// for at least keepRemovedEnv.
 	EnvChanged map[string]EnvChange `json:"env_changed,omitempty"`
 	// Maintenance is nil unless the project is in maintenance mode.
 	Maintenance *Maintenance `json:"maintenance,omitempty"`
 	// Volumes are the recorded volumes, sorted by name and node; from Level8 on. Use State.Volumes to read them.
 	Volumes []VolumeRecord `json:"volumes,omitempty"`
-	// VolumeChange is the ID of the refused deployment whose volume paths an operator has accepted.
+	// VolumeChange is the ID of a deployment that was refused because it changes the volume paths, and whose paths an
+	// operator has since accepted; see State.CheckVolumeChange.
 	VolumeChange string `json:"volume_change,omitempty"`
 	// HostRights are the host rights that an administrator has granted, sorted; from Level8 on. See Spec.HostRights.
 	HostRights []string `json:"host_rights,omitempty"`

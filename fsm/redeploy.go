@@ -26,7 +26,7 @@ func (s *State) Redeployment(p *Project, b DeploymentRollback) (*Deployment, err
 	}
 	live, promotes := s.ActiveOf(p), s.Level() >= Level8 && s.Promotes(d)
 	if live != nil && s.Level() >= Level8 && b.Automatic && live.Spec.Edge.Access.Restricted() {
-		// No user reviews a plan for this deployment, so it must not make the project public or restore an
+		// No user reviews a plan for an automatic rollback, so the rollback must not make the project public or restore an
 		// old password.
 		d.Spec.Edge.Access = live.Spec.Edge.Access
 	}
@@ -72,7 +72,7 @@ func (d *Deployment) keepFromLive(live *Deployment, env map[string]Sealed) {
 	if volumes := live.Spec.Container.NamedVolumes(); d.IsImage() && len(volumes) > 0 && len(d.Spec.Container.Volumes) == 0 {
 		spec := d.Spec
 		spec.Container.Volumes, spec.Container.Overlap = volumes, live.Spec.Container.Overlap
-		if spec.validateAt(Level8) == nil { // otherwise the plan warns that the volumes are removed
+		if spec.validateAt(Level8) == nil { // if the spec is invalid with the live volumes, they are left out and the plan warns that they are removed
 			d.Spec = spec
 		}
 	}
@@ -88,8 +88,9 @@ func (c Container) NamedVolumes() []Volume {
 	return nil
 }
 
-// DomainsAfter returns the project's domains once d is live, sorted. A deployment adds the domains that it lists and removes
-// those that only its predecessor listed; a rollback changes none. Below Level8 any list replaces all domains.
+// DomainsAfter returns the sorted domains that the project will have once d is live. A deployment adds the domains that it
+// lists, and removes the domains that its predecessor listed and it does not. A rollback does not change the domains. Below
+// Level8, a deployment's list replaces all of the project's domains.
 func (s *State) DomainsAfter(p *Project, d *Deployment) []string {
 	switch {
 	case d.Preview || d.Spec.Domains == nil:

@@ -2,8 +2,9 @@ package fsm
 
 import "path"
 
-// ReleaseCommand is a command that runs to completion in a deployment's image, with its variables and volumes, before its
-// containers start. It is `release` in kontiki.yaml and `pre_start` in a compose file.
+// ReleaseCommand is a command that runs to completion before a deployment's containers start. It runs in the deployment's
+// image, with the deployment's variables and volumes. It is configured with `release` in kontiki.yaml and with `pre_start`
+// in a compose file.
 type ReleaseCommand struct {
 	Command    []string `json:"command"`
 	User       string   `json:"user,omitempty"`        // "" uses the container's setting

@@ -5,7 +5,7 @@ type RepairKind string
 
 // The repairs.
 const (
-	RepairPlace     RepairKind = "place"      // make the node serve the project's active deployment
+	RepairPlace     RepairKind = "place"      // make the node serve a live deployment
 	RepairCleanup   RepairKind = "cleanup"    // remove a deployment's data from the node
 	RepairForget    RepairKind = "forget"     // remove a deleted project's data from the node
 	RepairFetchBlob RepairKind = "fetch_blob" // hold a copy of a blob
@@ -14,11 +14,11 @@ const (
 	RepairRemove    RepairKind = "remove"     // remove an orphan, which Object names as kind:id
 	RepairRetire    RepairKind = "retire"     // drain and stop a superseded deployment's containers; keep its image
 
-	RepairFetchImage RepairKind = "fetch_image" // hold a live deployment's image in case of a failover; from Level8 on
+	RepairFetchImage RepairKind = "fetch_image" // fetch a live deployment's image in advance, to be ready for a failover; from Level8 on
 )
 
-// Repair is an order to one node, outside of a deployment's phases. It is committed before the node acts, and the node
-// then reports the result.
+// Repair is a task that is assigned to one node, outside of a deployment's phases. It is committed before the node acts, and
+// the node then reports the result.
 type Repair struct {
 	ID         string     `json:"id"`
 	Kind       RepairKind `json:"kind"`
@@ -30,7 +30,7 @@ type Repair struct {
 	// RepairFetchBlob it is ObjectDamaged if a corrupt copy is being replaced.
 	Object  string    `json:"object,omitempty"`
 	Reason  string    `json:"reason"`
-	State   StepState `json:"state"` // pending, done or failed
+	State   StepState `json:"state"` // pending, done or abandoned; a failed attempt leaves the repair pending
 	Attempt int       `json:"attempt"`
 	Outcome
 	Indexes

@@ -30,7 +30,8 @@ func (r *ring[T]) at(seq uint64) *T {
 	return &r.chunks[at/ringChunk][at%ringChunk]
 }
 
-// trim drops the oldest chunks while old returns true for their newest item. It calls gone for each dropped item.
+// trim drops the oldest chunk for as long as old returns true for that chunk's newest item. left is the number of items that
+// would remain. trim calls gone for each dropped item.
 func (r *ring[T]) trim(old func(newest *T, left int) bool, gone func(*T)) {
 	for r.len() > ringChunk {
 		c := r.chunks[0]

@@ -20,7 +20,7 @@ const (
 // UserRoles lists all roles, lowest first.
 var UserRoles = []UserRole{Viewer, Deployer, Operator, Admin}
 
-// Covers reports whether the role includes another one. The empty role includes none.
+// Covers reports whether the role includes the needed role. The empty role includes no role.
 func (r UserRole) Covers(needed UserRole) bool {
 	return slices.Index(UserRoles, r) >= max(slices.Index(UserRoles, needed), 0)
 }
@@ -92,7 +92,7 @@ func CheckGrants(grants []Grant) ([]Grant, error) {
 type Rights struct {
 	Token *Token
 	User  *User // nil if the token belongs to no user
-	// limits holds the token's grants and its owner's. An operation must be allowed by each.
+	// limits holds the grants of the token and the grants of its owner. An operation must be allowed by both.
 	limits [][]Grant
 }
 
@@ -123,8 +123,8 @@ func (r Rights) RoleAnywhere() UserRole {
 	return role
 }
 
-// Projects returns the projects named in the grants, sorted. Use Role to check access: the caller may lack access to
-// one of these, or have access to others.
+// Projects returns the projects named in the grants, sorted. Use Role to check access: the token's holder may lack access to
+// some of these projects, or have access to other projects.
 func (r Rights) Projects() []string {
 	var out []string
 	for _, grants := range r.limits {
@@ -142,7 +142,8 @@ func (r Rights) May(action string) bool {
 	return len(r.Token.Actions) == 0 || slices.Contains(r.Token.Actions, action)
 }
 
-// Covers reports whether the holder has at least the given grants. Nobody may grant more than they have.
+// Covers reports whether the holder has at least the given grants. Nobody may grant more permissions than they have
+// themselves.
 func (r Rights) Covers(grants []Grant) bool {
 	for _, g := range grants {
 		if len(g.Projects) == 0 && !r.Role("").Covers(g.Role) {

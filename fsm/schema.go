@@ -48,7 +48,8 @@ const (
 	byPassthrough = "passthrough"
 )
 
-// key builds the key of a string index. Each part is terminated, so that a prefix search for "a" does not match "ab".
+// key builds the key of a string index. Each part ends with a zero byte, so that a prefix search for "a" does not match
+// "ab".
 func key(parts ...string) []byte {
 	size := len(parts)
 	for _, p := range parts {
@@ -73,7 +74,8 @@ func (anyKey) FromArgs(args ...any) ([]byte, error) { return keyFromArgs(args) }
 // PrefixFromArgs accepts a key prefix.
 func (anyKey) PrefixFromArgs(args ...any) ([]byte, error) { return keyFromArgs(args) }
 
-// index is a memdb index over objects of type *T, without reflection; a nil key leaves the object out.
+// index is a memdb index over objects of type *T that does not use reflection. An object whose key is nil is omitted from
+// the index.
 type index[T any] struct {
 	anyKey
 	key func(*T) []byte
@@ -173,7 +175,7 @@ func domainKeys(p *Project) [][]byte {
 	return keys
 }
 
-// numberKey indexes plain deployments and parents by number.
+// numberKey indexes deployments by number. It omits child deployments; see Membership.
 func numberKey(d *Deployment) []byte {
 	if d.IsChild() {
 		return nil
@@ -181,7 +183,7 @@ func numberKey(d *Deployment) []byte {
 	return ordered(key(d.Project), d.Number)
 }
 
-// workloadKey indexes plain deployments and children by number.
+// workloadKey indexes workloads, which are all deployments except parents, by number; see State.Workloads.
 func workloadKey(d *Deployment) []byte {
 	if d.IsParent() {
 		return nil

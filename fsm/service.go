@@ -18,14 +18,15 @@ type Service struct {
 	ServiceConfig
 	// Image is the image to pull. If it is nil, the image is built from the parent's source as Spec.Build describes.
 	Image *Image `json:"image,omitempty"`
-	// Spec is complete: Env holds only the variables that the service uses. Domains, RollbackWindow and all of Edge
-	// but Protocol must be empty, because they belong to the parent.
+	// Spec is the service's complete spec. Its Env holds only the variables that the service uses. Domains, RollbackWindow
+	// and every field of Edge except Protocol must be empty, because those settings belong to the parent deployment.
 	Spec Spec `json:"spec"`
 	// Scheduling applies to each replica.
 	Scheduling Scheduling `json:"scheduling,omitzero"`
-	// Input identifies everything that the service's containers are created from: the image reference or the build
-	// context, the spec, the values of the variables and the mounted files. A service whose Input equals that of its
-	// live deployment keeps running. Apply only compares it. It must not reveal a secret or change with a key rotation.
+	// Input identifies everything that the service's containers are created from: the image reference or the build context,
+	// the spec, the values of the variables and the mounted files. A service whose Input equals that of its live deployment
+	// keeps running. Apply only compares Input values and never interprets them. Input must not reveal a secret, and must
+	// not change when the encryption key is rotated.
 	Input string `json:"input"`
 }
 
@@ -42,7 +43,7 @@ type ServiceConfig struct {
 	Passthrough Passthrough `json:"passthrough,omitzero"`
 }
 
-// Dependency delays the start of a service until another one meets a condition.
+// Dependency delays the start of a service until another service meets a condition.
 type Dependency struct {
 	Service   string              `json:"service"`
 	Condition DependencyCondition `json:"condition"`
@@ -60,8 +61,8 @@ const (
 	ServiceCompleted DependencyCondition = "service_completed_successfully" // requires a one-shot service
 )
 
-// Route selects the requests that go to a service. A route with a host wins over one without, and then the longest
-// path wins. The zero Route matches every request of the project.
+// Route selects the requests that go to a service. A route with a host takes precedence over a route without a host; among
+// the remaining routes, the longest path wins. The zero Route matches every request to the project.
 type Route struct {
 	Host string `json:"host,omitempty"` // one of the project's domains; "" for all of its hosts
 	Path string `json:"path,omitempty"` // a prefix of whole segments, such as /api; "" for all paths
@@ -73,7 +74,8 @@ func (r Route) String() string { return cmp.Or(r.Host, "*") + cmp.Or(r.Path, "/"
 // Member is a service of a parent deployment.
 type Member struct {
 	ServiceConfig
-	// Deployment is the ID of the child that runs the service. If the service was unchanged, an earlier parent created it.
+	// Deployment is the ID of the child deployment that runs the service. If the service was unchanged, that child was
+	// created by an earlier parent.
 	Deployment string `json:"deployment"`
 	// Replicas are the IDs of the children that run the service's additional replicas. They are created once
 	// the first child has its image.
@@ -91,18 +93,20 @@ type Membership struct {
 	Members []Member `json:"members,omitempty"` // a parent's services, sorted by name
 	// Services is set only in API responses; see State.WithServices.
 	Services []ServiceStatus `json:"services,omitempty" cbor:"-"`
-	// Parent is the deployment that created the child, whose number it shares. The child may outlive it.
+	// Parent is the ID of the deployment that created this child. The child has the same number as its parent, and may
+	// outlive the parent.
 	Parent  string `json:"parent,omitempty"`
 	Service string `json:"service,omitempty"`
 	OneShot bool   `json:"one_shot,omitempty"`
 	Input   string `json:"-" cbor:"input,omitempty"` // see Service
-	// Scale is the service's number of replicas if it has several, and Replica the child's index among them, from 0.
+	// Scale is the service's number of replicas if it has more than one. Replica is this child's index among those replicas,
+	// from 0.
 	Scale      int        `json:"scale,omitempty"`
 	Replica    int        `json:"replica,omitempty"`
 	Scheduling Scheduling `json:"scheduling,omitzero"`
 	// PlacementReason says why the scheduler chose the child deployment's node.
 	PlacementReason string `json:"placement_reason,omitempty"`
-	// NodeUsage is DeploymentStart.Usage. It is cleared once the deployment has been placed.
+	// NodeUsage is a copy of DeploymentStart.Usage. It is cleared once the deployment has been placed.
 	NodeUsage map[string]NodeUsage `json:"-" cbor:"node_usage,omitempty"`
 	// WaitingFor describes what blocks a running child that has finished its current phase, or is "".
 	WaitingFor string `json:"waiting_for,omitempty"`

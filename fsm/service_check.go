@@ -127,8 +127,8 @@ func (s Service) checkRoutes(routed map[Route]string) error {
 	return nil
 }
 
-// StartOrder returns the members with each one after its dependencies. Members that are in a dependency cycle, or depend
-// on one, are omitted.
+// StartOrder returns the members, ordered so that each member comes after its dependencies. Members that are in a dependency
+// cycle, or depend on a member in a cycle, are omitted.
 func StartOrder(members []Member) []Member {
 	order := make([]Member, 0, len(members))
 	listed := make(map[string]bool, len(members))

@@ -10,7 +10,8 @@ import (
 	"kontiki/errs"
 )
 
-// checkServices rejects a report that declares services when it is not allowed to.
+// checkServices validates the parts of a report that concern services. Only a successful build of a parent may declare
+// services, and the builder of a service may report only an image.
 func (b StepReport) checkServices(d *Deployment) error {
 	switch {
 	case len(b.Services) == 0 && (len(b.Generated) > 0 || b.SealedSource != nil):

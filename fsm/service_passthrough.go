@@ -11,7 +11,8 @@ type Passthrough struct {
 // Enabled reports whether any host is passed through.
 func (p Passthrough) Enabled() bool { return len(p.Hosts) > 0 }
 
-// checkPassthrough validates the service's passthrough settings. No host may belong to one of the other services.
+// checkPassthrough validates the service's passthrough settings. It rejects a host for which one of the other services
+// already has a passthrough route.
 func (s Service) checkPassthrough(others []Service) error {
 	switch p := s.Passthrough; {
 	case !p.Enabled():
@@ -60,8 +61,9 @@ func (s *State) HasPassthrough() bool {
 	return get[Deployment](s, tableDeployments, byPassthrough, key("live")) != nil
 }
 
-// PassthroughOwner returns the project whose live deployment has a passthrough route for host, or nil. A route has no effect
-// unless the project owns the host, or once the host has become an address of the cluster.
+// PassthroughOwner returns the project whose live deployment has a passthrough route for host, or nil. A route takes effect
+// only if the project owns the host and the host is not an address of the cluster. A host can become such an address after
+// the route was deployed.
 func (s *State) PassthroughOwner(host string) *Project {
 	p := s.ProjectByDomain(host)
 	d := s.ActiveOf(p)
@@ -81,7 +83,7 @@ func (s *State) PassthroughBlocked(project, host string) string {
 		return "the host is not a domain of the project"
 	case p.Maintenance != nil:
 		return "the project is in maintenance mode"
-	case s.ActiveOf(p).Spec.Edge.Access.Restricted(): // an automatic rollback keeps the rules of the deployment that it replaces
+	case s.ActiveOf(p).Spec.Edge.Access.Restricted(): // this can happen because an automatic rollback keeps the access rules of the deployment that it replaces
 		return "the project has access rules"
 	}
 	return ""

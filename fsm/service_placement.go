@@ -84,8 +84,8 @@ type placer struct {
 	s        *State
 	parent   *Deployment
 	loads    map[string]NodeLoad
-	added    map[string]NodeLoad // the part of loads that has been placed so far
-	lowest   lowestUsage         // of the nodes that are eligible for the group being placed
+	added    map[string]NodeLoad // the part of loads that comes from the children placed so far
+	lowest   lowestUsage         // the lowest usage among the nodes that are eligible for the group being placed
 	replicas map[[2]string]int   // containers placed so far, by service and node
 	used     map[string]bool     // nodes that run a service of the parent
 }
@@ -180,8 +180,8 @@ func (p *placer) place(group, children []*Deployment) ([]string, string, *errs.E
 	return []string{best.ID}, p.explain(best, candidates, children), nil
 }
 
-// reject returns why the node cannot run the child deployments, or "" if it can. A node that has their volume data is
-// not rejected for being unavailable; the deployment waits for that node.
+// reject returns why the node cannot run the child deployments, or "" if it can. If the node has their volume data, it is
+// accepted even while it is unavailable, and the deployment waits for that node.
 func (p *placer) reject(n *Node, children []*Deployment, hasData bool) string {
 	for _, c := range children {
 		switch constraint := c.Scheduling.Unmet(n); {

@@ -10,11 +10,12 @@ import (
 // sourceFilePrefix starts the names of a parent's variables that hold files of its source; see SealedSource.
 const sourceFilePrefix = privatePrefix + "source."
 
-// SourceFileVariable returns the key in a parent's Spec.Env for a file of SealedSource. id must be valid in a variable's name.
+// SourceFileVariable returns the key in a parent's Spec.Env for a file of SealedSource. id may contain only characters that
+// are valid in a variable's name.
 func SourceFileVariable(id string) string { return sourceFilePrefix + id }
 
-// IsSourceFile reports whether a variable holds a file of its deployment's source. Such a variable stays with that
-// source, and is never inherited.
+// IsSourceFile reports whether a variable holds a file of its deployment's source. Such a variable belongs to that source,
+// and is never inherited by a deployment of another source.
 func IsSourceFile(variable string) bool { return strings.HasPrefix(variable, sourceFilePrefix) }
 
 // SealedSource replaces a parent's source archive with a copy in which the env files, configs and secrets are empty. The

@@ -7,8 +7,8 @@ type ServiceStatus struct {
 	Name       string `json:"name"`
 	Replica    int    `json:"replica,omitempty"` // replica index, from 0
 	Deployment string `json:"deployment"`        // ID of the child
-	// Number is the number of the deployment that created the child. It is lower than the parent's if the child was
-	// carried over.
+	// Number is the number of the deployment that created the child. It is lower than the parent's number if the service was
+	// unchanged and kept its child from an earlier deployment.
 	Number          uint64             `json:"number"`
 	OneShot         bool               `json:"one_shot,omitempty"`
 	Image           string             `json:"image,omitempty"` // "" if the image is built from the source
@@ -24,8 +24,9 @@ type ServiceStatus struct {
 	PlacementReason string             `json:"placement_reason,omitempty"`
 }
 
-// WithServices returns a deployment as the API shows it. For a parent it returns a copy with Services filled in. Clients
-// that predate services see it as a deployment of its main service: the copy has that service's artifact and instances.
+// WithServices returns a deployment as the API shows it. For a parent it returns a copy with Services filled in. The copy
+// also has the artifact and instances of the main service, so that clients that predate services see it as a deployment of
+// that service.
 func (s *State) WithServices(d *Deployment) *Deployment {
 	if !d.IsParent() {
 		return d
@@ -54,8 +55,8 @@ func (s *State) WithServices(d *Deployment) *Deployment {
 	return &c
 }
 
-// mainService returns the name of the service with the catch-all route, or else the first with any route, or else the first
-// that is not a one-shot.
+// mainService returns the name of the service with the catch-all route. If there is none, it returns the first service with
+// any route, or else the first service that is not a one-shot service.
 func (d *Deployment) mainService() string {
 	for _, is := range []func(Member) bool{
 		func(m Member) bool { return slices.Contains(m.Routes, Route{}) },

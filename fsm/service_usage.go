@@ -22,9 +22,9 @@ func (u NodeUsage) String() string {
 	return fmt.Sprintf("%d%% of memory and %d%% of CPU free", 100-u.Memory, 100-u.CPU)
 }
 
-// usage returns the usage that a node would have with the children: its measured usage plus what the services placed so far
-// and the children are expected to need. For a node without a measurement, it is computed from the specs. It is zero if no
-// node has one.
+// usage returns the usage that a node would have with the children: its measured usage, plus the expected needs of the
+// children and of the services placed so far. For a node without a measurement, the usage is computed from the specs. The
+// result is zero if no node has a measurement.
 func (p *placer) usage(n *Node, children []*Deployment) NodeUsage {
 	if len(p.parent.NodeUsage) == 0 || n.Info == nil || n.Info.Memory < 100 || n.Info.MilliCPU == 0 {
 		return NodeUsage{}
@@ -37,7 +37,7 @@ func (p *placer) usage(n *Node, children []*Deployment) NodeUsage {
 	return NodeUsage{Memory: u.Memory + added.ExpectedMemory/(n.Info.Memory/100), CPU: u.CPU + 100*added.MilliCPU/n.Info.MilliCPU}
 }
 
-// lowestUsage is the lowest usage among the eligible nodes. Nodes are ranked by their distance from it.
+// lowestUsage is the lowest usage among the eligible nodes. Nodes are ranked by how far their usage exceeds this value.
 type lowestUsage struct {
 	NodeUsage
 	peak int64
@@ -54,7 +54,8 @@ func (p *placer) lowestUsage(candidates []*Node, children []*Deployment) (low lo
 	return low
 }
 
-// shortOf reports whether a node is short of a resource of which another node has clearly more.
+// shortOf reports whether a node is short of a resource, and another node has clearly more of that resource free. percent is
+// the node's usage, and lowest is the lowest usage among the eligible nodes.
 func shortOf(percent, lowest int64) bool {
 	return percent > crowdedPercent && percent >= lowest+usageTolerance
 }

@@ -73,16 +73,16 @@ func volumeGroups(workloads []*Deployment) (groups [][]*Deployment) {
 }
 
 // Immovable reports whether d is a running child deployment that cannot be reassigned to other nodes. No child can be
-// reassigned while it waits to start. After the start, a one-shot service cannot be reassigned because it would run
-// twice, and a service with volumes cannot because other services may share them.
+// reassigned while it waits to start. After the start, a one-shot service cannot be reassigned because it would run twice,
+// and a service with volumes cannot be reassigned because other services may share the volumes.
 func (d *Deployment) Immovable() bool {
 	started := d.IsChild() && d.Status == StatusRunning && d.Phase.Order() > PhaseBuilding.Order()
 	return d.awaitsStart() || started && (d.OneShot || d.HasVolumes())
 }
 
 // Predecessor returns the active workload whose data w is expected to find, or nil. Normally that is the workload of the
-// same service. If w replaces a service that its deployment removes, it is a workload with a volume at a path that w
-// mounts, preferably the same volume.
+// same service. If w's service is new, it may replace a service that the same deployment removes. The predecessor is then a
+// removed service's workload that has a volume at a path that w mounts, preferably the same volume that w uses.
 func (s *State) Predecessor(w *Deployment) (found *Deployment) {
 	if active := s.ActiveFor(w); active != nil {
 		return active

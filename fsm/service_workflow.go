@@ -14,8 +14,8 @@ const (
 	waitingForSwitch = "the other services"
 )
 
-// store saves a deployment that was queued or running. If it is part of a multi-service deployment, store then advances
-// the parent and its children.
+// store saves a deployment that was queued or running. If the deployment is part of a multi-service deployment, store then
+// advances the parent and its children.
 func (t *tx) store(d *Deployment) {
 	put(t, tableDeployments, d, &d.Indexes)
 	switch {
@@ -84,7 +84,7 @@ func (t *tx) schedule(d *Deployment) {
 	}
 	var err *errs.Error
 	if s := t.state(); slices.ContainsFunc(s.children(d), func(c *Deployment) bool { return s.TaskCount(c) > 0 }) {
-		err = s.CheckTaskLock(d) // fail before a database stops for a deployment that cannot finish
+		err = s.CheckTaskLock(d) // fail now, so that no database is stopped for a deployment that cannot finish
 	}
 	if err == nil {
 		err = t.placeChildren(d)
@@ -294,9 +294,9 @@ func (t *tx) activateChild(c *Deployment) {
 	t.event(c, "", "ready on "+strings.Join(c.Targets, ", "))
 }
 
-// servicesHealth returns the health of a parent deployment, which is the worst health of its services. If some services
-// handle requests, directly or as a dependency, a failure of any other service makes the parent degraded but not
-// unhealthy.
+// servicesHealth returns the health of a parent deployment, which is the worst health of its services. A service is
+// essential if it handles requests or is a dependency of an essential service. If there are essential services, a failure of
+// any other service makes the parent degraded but not unhealthy.
 func (s *State) servicesHealth(d *Deployment) (HealthStatus, string) {
 	essential := map[string]bool{}
 	for _, m := range slices.Backward(StartOrder(d.Members)) {

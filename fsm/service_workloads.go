@@ -103,10 +103,11 @@ type Peer struct {
 	Workload *Deployment
 }
 
-// View returns the services that w's containers can reach, including its own, sorted by name; nil for a plain
-// deployment. They are the members of its owner, so new services see each other before the switch and old ones do not
-// see them. There are two exceptions. A service that was stopped for its successor resolves to that successor once it
-// is healthy. And for a workload that is draining, a service that has already stopped resolves to the active one.
+// View returns the services that w's containers can reach, including w's own service, sorted by name. It returns nil for a
+// plain deployment. The services are the members of w's owner, so the services of a new deployment can reach each other
+// before it goes live, while the old services cannot reach the new ones. There are two exceptions. A service that was
+// stopped to make way for its successor resolves to that successor once the successor is healthy. For a workload that is
+// draining, a service that has already stopped resolves to the same service of the active deployment.
 func (s *State) View(w *Deployment) []Peer {
 	owner := s.Owner(w)
 	if owner == nil {
@@ -144,10 +145,10 @@ func (d *Deployment) awaitsSwitch() bool {
 	return d.Status == StatusRunning && d.Phase == PhaseHealthCheck && d.WaitingFor != ""
 }
 
-// Displaced returns the active workloads that must stop before w starts, because w needs exclusive use of its volumes.
-// These are the workloads of the same service, and the workloads of other services that hand a volume over to w: they
-// mount it now, but not in the new deployment. An unchanged service that keeps running is never returned. Displaced
-// returns nil if w is a one-shot service or a child of a preview.
+// Displaced returns the active workloads that must stop before w starts, because w needs exclusive use of its volumes. These
+// are the workloads of the same service, and the workloads of other services that mount one of w's volumes now but not in
+// the new deployment. An unchanged service that keeps running is never returned. Displaced returns nil if w is a one-shot
+// service or a child of a preview.
 func (s *State) Displaced(w *Deployment) (out []*Deployment) {
 	if !w.IsImage() || !w.Spec.Exclusive() || w.OneShot || w.IsChild() && w.Preview {
 		return nil

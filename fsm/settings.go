@@ -15,21 +15,22 @@ type Settings struct {
 	MaxAttempts  int              `json:"max_attempts"`  // attempts at a step before the deployment fails
 	RetryBackoff Millis           `json:"retry_backoff"` // delay before the first retry; doubles each time
 	Builds       int              `json:"builds"`        // concurrent builds per node
-	Queue        string           `json:"queue"`         // "latest": a newer queued deployment replaces older ones; "all": each runs
+	Queue        string           `json:"queue"`         // "latest": a newer queued deployment replaces older ones; "all": every queued deployment runs
 	Keep         int              `json:"keep"`          // successful deployments retained per project
 	Deadlines    map[Phase]Millis `json:"deadlines"`     // time limit for each phase
 	Sources      SourceRules      `json:"sources"`
 	FullPass     Millis           `json:"full_pass"`    // interval between full inventories of every node
 	DeepPass     Millis           `json:"deep_pass"`    // interval between byte-by-byte checks of releases and blobs
 	StuckPhases  map[Phase]Millis `json:"stuck_phases"` // overrides Stuck for individual phases
-	// KeepLogs is how long, in log time, the logs of failed or cancelled deployments and of removed containers are
-	// kept. 0 keeps them as long as the deployment is in the state.
+	// KeepLogs is how long, in log time, the logs of failed or cancelled deployments and of removed containers are kept. 0
+	// keeps the logs as long as the deployment is in the state.
 	KeepLogs Millis `json:"keep_logs"`
 	// WantedIdle is how long an on-demand deployment keeps running after its last request.
 	WantedIdle Millis `json:"wanted_idle"`
-	// OnDemand is "on" if a request for a superseded deployment's own host starts it, and otherwise "off".
+	// OnDemand is "on" if a request to a superseded deployment's own host starts that deployment, and otherwise "off".
 	OnDemand string `json:"on_demand"`
-	// NetworkPool is the address range of the project networks; see Pool. If it is empty, the first node that needs one sets it.
+	// NetworkPool is the address range of the project networks; see Pool. If it is empty, it is set by the first node that
+	// needs a project network.
 	NetworkPool string `json:"network_pool,omitempty" level:"8"`
 	HTTPSSettings
 	Alerts AlertRules `json:"alerts,omitzero" level:"6"`
@@ -127,8 +128,9 @@ func (s Settings) StuckAfter(p Phase) Millis {
 	return s.Stuck
 }
 
-// complete fills in defaults for settings that were stored by an older version, which lacked some fields. It detects
-// such settings by a zero limit, which is never a valid value.
+// complete fills in defaults for settings that were stored by an older version, which lacked some fields. It recognizes a
+// missing field by a zero value that is not valid for that field. Because 0 is valid for KeepLogs, that field counts as
+// missing if Sources.Limit is 0.
 func (s Settings) complete() Settings {
 	if s.Sources.Limit == 0 {
 		d := DefaultSettings()

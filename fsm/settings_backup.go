@@ -124,8 +124,8 @@ func (s BackupSettings) KeepsBackups() int {
 	return s.BackupKeep
 }
 
-// BackupSchedule records the cluster's backup schedule. It outlives the setting, so that a schedule removed by mistake
-// is noticed.
+// BackupSchedule records the cluster's backup schedule. It is kept when only the backup_every setting is cleared, so that a
+// schedule that was removed by mistake is noticed.
 type BackupSchedule struct {
 	Every Millis `json:"every,omitzero"`
 	Since Time   `json:"since,omitzero"` // when the current interval and destination were set

@@ -13,7 +13,7 @@ import (
 type HTTPSSettings struct {
 	ACMEEmail      string `json:"acme_email,omitempty" level:"5"`      // contact address for the CA
 	ACMEDirectory  string `json:"acme_directory,omitempty" level:"5"`  // ACME directory URL; "" for Let's Encrypt
-	ACMECA         string `json:"acme_ca,omitempty" level:"5"`         // PEM roots to trust for that server, in addition to the system's
+	ACMECA         string `json:"acme_ca,omitempty" level:"5"`         // PEM root certificates to trust for the ACME server, in addition to the system's roots
 	ACMECredential string `json:"acme_credential,omitempty" level:"5"` // name of the credential for external account binding
 	// DNSCredential is the name of the credential for the DNS provider. It enables wildcard certificates for
 	// *.<base domain> and for the projects' wildcard domains.
@@ -68,13 +68,14 @@ func hostPort(s string) bool {
 	return err == nil && host != "" && port != "" && validServer(s)
 }
 
-// FormerBase is a previous base domain. Its hosts redirect to the current one for a while.
+// FormerBase is a previous base domain. Hosts under it redirect to the current base domain until the time in Until.
 type FormerBase struct {
 	Domain string `json:"domain"`
 	Until  Time   `json:"until"`
 }
 
-// keepBase is how long, in log time, a former base domain redirects. maxFormerBases is how many are kept.
+// keepBase is how long, in log time, a former base domain redirects. maxFormerBases is the number of former base domains
+// that are kept.
 const (
 	keepBase       = Time(30 * 24 * 60 * 60 * 1000)
 	maxFormerBases = 5

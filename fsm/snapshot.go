@@ -17,10 +17,10 @@ import (
 	"kontiki/errs"
 )
 
-// A snapshot is a stream of records, each of the form: kind byte | length, 4 bytes big endian | CBOR. It begins with a
-// head record and ends with the SHA-256 of everything before it. Records have a fixed order, so equal states produce
-// equal bytes, except for the head and the wording of stored errors. The state hash covers the same stream without
-// those two.
+// A snapshot is a stream of records, each of the form: kind byte | length, 4 bytes big endian | CBOR. It begins with a head
+// record and ends with the SHA-256 of everything before it. Records have a fixed order, so equal states produce equal bytes,
+// except for the head record and the wording of stored errors. The state hash covers the same stream, without the head
+// record and that wording.
 const (
 	recordHead    = 'h'
 	recordAudit   = 'a'
@@ -200,8 +200,8 @@ type restorer struct {
 	tombstones, timelines tally
 }
 
-// run reads the stream. A format or level that is too new is reported only once the checksum has been verified, because
-// corruption can produce either.
+// run reads the stream. A format or level that is too new is reported only once the checksum has been verified, because a
+// corrupt snapshot can also appear to have a newer format or level.
 func (in *restorer) run() error {
 	var unsupported error
 	for first := true; ; first = false {

@@ -18,8 +18,9 @@ const (
 // Source is what to deploy.
 type Source struct {
 	Type SourceType `json:"type"`
-	// Digest (sha256:<hex>), Size (bytes) and Format (see package source) describe the source archive. They are set
-	// from the start for an upload, and for a git repository once pulling_source has packed it.
+	// Digest (sha256:<hex>), Size (bytes) and Format (see package source) describe the source archive. For an upload they
+	// are set from the start. For a git repository they are set once the pulling_source phase has packed the repository into
+	// an archive.
 	Digest string `json:"digest,omitempty"`
 	Size   int64  `json:"size,omitempty"`
 	Format string `json:"format,omitempty"`
@@ -82,12 +83,13 @@ type Artifact struct {
 	// Rules is set if the site's _redirects and _headers files are applied. Sites built below Level5 serve them as
 	// ordinary files.
 	Rules bool `json:"rules,omitempty" level:"5"`
-	// RulesVersion is RulesVersion2 for a site with rules that was built from Level8 on, and otherwise 0. A site keeps
-	// the version that it was built with, so that an upgrade does not activate rules that had no effect.
+	// RulesVersion is RulesVersion2 for a site that has rules and was built at Level8 or later, and otherwise 0. A site
+	// keeps the version that it was built with, so that an upgrade does not activate rules that previously had no effect.
 	RulesVersion int `json:"rules_version,omitempty" level:"8"`
 }
 
-// RulesVersion2 also applies the rules in netlify.toml, and compares the scheme of a URL in a rule.
+// RulesVersion2 is the version of a site's rules that also applies the rules in netlify.toml, and that compares the scheme
+// of a URL in a rule.
 const RulesVersion2 = 2
 
 // ImageRef names one image exactly.

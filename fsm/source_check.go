@@ -61,7 +61,8 @@ func (s *State) checkGit(project string, g Git) error {
 	return s.checkCredential(project, "git.credential", g.Credential, server)
 }
 
-// refAllowed follows git's rules for ref names. A leading dash would be parsed as an option.
+// refAllowed reports whether ref follows git's rules for ref names. It also rejects a leading dash, which git would parse as
+// an option.
 func refAllowed(ref string) bool {
 	if ref == "" {
 		return true

@@ -11,7 +11,8 @@ type Spec struct {
 	Replicas Replicas          `json:"replicas"`
 	Health   Health            `json:"health"`
 	Env      map[string]Sealed `json:"env,omitempty"`
-	// Domains become the project's custom domains when the deployment goes live; nil leaves them unchanged.
+	// Domains are added to the project's custom domains when the deployment goes live, and replace the domains that the
+	// previous deployment listed; see State.DomainsAfter. nil leaves the project's domains unchanged.
 	Domains        []string  `json:"domains,omitempty"`
 	Container      Container `json:"container,omitzero"`
 	Build          Build     `json:"build,omitzero"`
@@ -30,15 +31,15 @@ type Sealed struct {
 
 // Container configures an application's container. It is ignored for static sites.
 type Container struct {
-	Port      int       `json:"port,omitempty"`    // the application's TCP port; 0 for the one that the image exposes, if any
+	Port      int       `json:"port,omitempty"`    // the application's TCP port; 0 for the port that the image exposes, if any
 	Command   []string  `json:"command,omitempty"` // overrides the image's command
 	Resources Resources `json:"resources,omitzero"`
 	Volumes   []Volume  `json:"volumes,omitempty"` // sorted by path
 	StopGrace Millis    `json:"stop_grace"`        // time between the stop signal and SIGKILL
 	// Overlap lets the old and new containers run at the same time even though they share volumes.
 	Overlap bool `json:"overlap,omitempty"`
-	// Drain is how long a replaced container may finish its requests in flight, if old and new may run at the same
-	// time; 0 for the default.
+	// Drain is how long a replaced container may take to finish its requests in flight; 0 for the default. It applies only
+	// if the old and new containers may run at the same time.
 	Drain Millis `json:"drain,omitempty" level:"3"`
 	// ResponseTimeout is how long the application may take to start a response; 0 for the default.
 	ResponseTimeout Millis  `json:"response_timeout,omitempty" level:"3"`
@@ -86,12 +87,12 @@ type Volume struct {
 
 // Build configures how an image or a site is built from the source.
 type Build struct {
-	Dockerfile string            `json:"dockerfile,omitempty"` // path in the tree; "" for Dockerfile
+	Dockerfile string            `json:"dockerfile,omitempty"` // path in the source tree; "" for the file named Dockerfile
 	Target     string            `json:"target,omitempty"`     // stage to build
 	Args       map[string]string `json:"args,omitempty"`
 	NoCache    bool              `json:"no_cache,omitempty"`
 	Credential string            `json:"credential,omitempty"` // name of the stored credential for the registry of base images
-	Output     string            `json:"output,omitempty"`     // directory of the tree that is the static site
+	Output     string            `json:"output,omitempty"`     // directory in the source tree that holds the static site
 	// SSH is the name of a stored key that build steps may use with RUN --mount=type=ssh.
 	SSH string `json:"ssh,omitempty" level:"3"`
 	// Context is the folder of the tree that the image is built from. Dockerfile is still relative to the tree's root.

@@ -9,14 +9,15 @@ import (
 	"strings"
 )
 
-// Compose holds the container settings that only a service of a compose file can have. A container that has them gets
+// Compose holds the container settings that only a service of a compose file can have. A container with these settings gets
 // Docker's defaults instead of Kontiki's: no memory or process limit, Docker's default capabilities except NET_RAW, and no
 // PORT variable.
 type Compose struct {
 	// Worker means that the service receives no HTTP requests, whichever ports its image exposes. Port must be 0.
 	Worker  bool          `json:"worker,omitempty"`
 	Restart RestartPolicy `json:"restart,omitempty"`
-	// PreviewTasks sets how a preview runs the service's tasks.
+	// PreviewTasks sets how a preview runs the service's tasks, which are its release commands or the service itself if it
+	// is a one-shot service.
 	PreviewTasks PreviewTasks `json:"preview_tasks,omitempty"`
 	// NoImageHealthcheck disables the image's HEALTHCHECK.
 	NoImageHealthcheck bool `json:"no_image_healthcheck,omitempty"`
@@ -36,7 +37,7 @@ type Compose struct {
 
 	// Mounts lists everything that is mounted besides Container.Volumes.
 	Mounts []Mount `json:"mounts,omitempty"`
-	// Files is the digest of the blob that holds the sources of the tree mounts.
+	// Files is the digest of the blob that holds the source files for the mounts of type MountTree.
 	Files string `json:"files,omitempty"`
 
 	// The remaining fields require host rights.
@@ -71,7 +72,7 @@ type Device struct {
 // MountType is the kind of a Mount.
 type MountType string
 
-// The mount types, and what Mount.Source is for each.
+// The mount types. The comment on each type says what Mount.Source holds.
 const (
 	MountTree     MountType = "tree"     // a file or directory of the source tree, as a slash-separated relative path
 	MountVariable MountType = "variable" // a file whose content is a variable of the spec; see PrivateVariable
@@ -86,8 +87,8 @@ type Mount struct {
 	Source   string    `json:"source,omitempty"`
 	Target   string    `json:"target"`
 	ReadOnly bool      `json:"read_only,omitempty"`
-	// MayHoldData marks a writable directory of the source tree whose writes the compose file has not declared
-	// disposable. It must not be mounted where the image stores data.
+	// MayHoldData marks a writable mount of a source directory, unless the compose file declares that writes to the
+	// directory may be discarded. Such a directory must not be mounted where the image stores data.
 	MayHoldData bool `json:"may_hold_data,omitempty"`
 	// UID, GID and Mode apply to MountVariable. Mode 0 means 0444.
 	UID  int    `json:"uid,omitempty"`
@@ -104,8 +105,9 @@ const privatePrefix = "KONTIKI_VAR_"
 
 var privateReference = regexp.MustCompile(`\$\{` + privatePrefix + `[A-Za-z0-9_.]+\}`)
 
-// PrivateVariable returns the key in Spec.Env for a sealed value that is not part of the service's environment: the content
-// of a config or secret, a variable of a release command, or a value that the spec refers to as ${key}. name must be valid in a variable's name.
+// PrivateVariable returns the key in Spec.Env for an encrypted value that is not part of the service's environment: the
+// content of a config or secret, a variable of a release command, or a value that the spec refers to as ${key}. name may
+// contain only characters that are valid in a variable's name.
 func PrivateVariable(name string) string { return privatePrefix + name }
 
 // SplitEnv splits decrypted variables into the container's environment and the private variables.
@@ -322,7 +324,8 @@ func (m Mount) OptionList() (options []string) {
 
 func shortText(s string) bool { return len(s) <= maxPath && Printable(s) }
 
-// hostPath reports whether p is a clean absolute path. A colon would make a host right ambiguous.
+// hostPath reports whether p is a clean absolute path without a colon. A colon would make a host right such as
+// "path:/srv/media:ro" ambiguous.
 func hostPath(p string) bool {
 	return path.IsAbs(p) && path.Clean(p) == p && shortText(p) && !strings.Contains(p, ":")
 }

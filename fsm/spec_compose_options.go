@@ -14,7 +14,8 @@ type ComposeOptions struct {
 	// Files are paths in the source, merged in order; empty for the default file and its override file.
 	Files    []string `json:"files,omitempty"`
 	Profiles []string `json:"profiles,omitempty"`
-	// Route names the service that gets the project's requests, as SERVICE or SERVICE:PORT; NoRoute for none, "" to infer it.
+	// Route names the service that gets the project's requests, as SERVICE or SERVICE:PORT. NoRoute means that no service
+	// gets them, and "" means that the service is inferred.
 	Route string `json:"route,omitempty"`
 }
 

@@ -204,8 +204,8 @@ func (e Edge) checkRedirectLoops() error {
 	return nil
 }
 
-// validTarget reports whether a redirect target is valid. It also rejects targets whose host the request could
-// control. It does its own parsing, because all nodes must agree regardless of their Go version.
+// validTarget reports whether a redirect target is valid. It also rejects targets whose host the request could control. It
+// parses the target itself instead of using net/url, because all nodes must agree regardless of their Go version.
 func validTarget(to string) bool {
 	if strings.HasPrefix(to, "/") {
 		return !strings.HasPrefix(to, "//") && !strings.HasPrefix(to, `/\`)

@@ -31,7 +31,7 @@ var specFields = func() map[string][]int {
 }()
 
 // ChangedKeys returns the sorted keys of the settings that differ between s and other, such as "port" or "health.path".
-// Variables are not compared, and an empty list equals a missing one.
+// Variables are not compared, and an empty list equals a missing list.
 func (s Spec) ChangedKeys(other Spec) (keys []string) {
 	a, b := reflect.ValueOf(s.sorted()), reflect.ValueOf(other.sorted())
 	for _, key := range sortedKeys(specFields) {

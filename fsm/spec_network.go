@@ -14,11 +14,12 @@ type Network struct {
 	// Private attaches the containers to the project network. All other fields require it.
 	Private bool `json:"private,omitempty"`
 	// Networks are the segments of the project network that the containers join; empty means DefaultNetwork. Two services
-	// can connect if they share one.
+	// can connect to each other if they share a segment.
 	Networks []NetworkMembership `json:"networks,omitempty"`
 	// Aliases are additional names of the service in all its segments.
 	Aliases []string `json:"aliases,omitempty"`
-	// Links names other projects. The service can connect to their services that link back to this project.
+	// Links names other projects. The service can connect to those services of a linked project that link back to this
+	// project.
 	Links []string `json:"links,omitempty"`
 	// Ports are published on every node.
 	Ports []PublishedPort `json:"ports,omitempty"`
@@ -76,7 +77,7 @@ const (
 	maxAliases        = 64
 	maxLinks          = 256
 	maxPublishedPorts = 256
-	maxDNSServers     = 2 // the engine queries three servers at most, and the router is the first
+	maxDNSServers     = 2 // the engine queries at most three servers, and the node's router is always the first
 )
 
 // networkName matches the names of segments and aliases. Like Docker, it accepts underscores.

@@ -12,7 +12,8 @@ type Setter string
 
 // The possible origins of a setting.
 const (
-	// SetByFile marks a value from a project file that a node read. It is dropped when the next project file omits it.
+	// SetByFile marks a value from a project file that a node read. The value is dropped if the next project file omits the
+	// setting.
 	SetByFile Setter = "file"
 	// SetByRequest marks a value from a request that overrode the project file.
 	SetByRequest Setter = "request"
@@ -20,8 +21,8 @@ const (
 	SetByInheritance Setter = "inherited"
 )
 
-// SetBy records where a deployment's settings came from, so that a redeploy can tell a key that was removed from the project
-// file from one that was never in it. Keys are those of Spec.ChangedKeys and EnvKey.
+// SetBy records where a deployment's settings came from, so that a redeploy can distinguish a key that was removed from the
+// project file from a key that the file never had. The keys are those returned by Spec.ChangedKeys and EnvKey.
 type SetBy map[string]Setter
 
 const (
@@ -54,9 +55,9 @@ func (m SetBy) check() error {
 	return nil
 }
 
-// MergeFileEnv merges the variables of a project file with those of d. The file overrides inherited variables and replaces
-// those of the previous file; all other variables of d override the file. It also returns a copy of settings with the
-// variables' origins.
+// MergeFileEnv merges the variables of a project file with the variables of d. The file overrides inherited variables and
+// replaces the variables of the previous file. All other variables of d override the file. MergeFileEnv also returns a copy
+// of settings, updated with the origins of the variables.
 func (d *Deployment) MergeFileEnv(file map[string]Sealed, settings SetBy) (map[string]Sealed, SetBy) {
 	env, setBy := map[string]Sealed{}, SetBy{}
 	maps.Copy(setBy, settings)

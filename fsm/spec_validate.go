@@ -358,7 +358,7 @@ func (s Spec) sorted() Spec {
 	return s
 }
 
-// sortedKeys returns a map's keys in order, so that every node reports the same invalid one first.
+// sortedKeys returns a map's keys in order, so that validation reports the same invalid key first on every node.
 func sortedKeys[T any](m map[string]T) []string {
 	keys := make([]string, 0, len(m))
 	for k := range m {

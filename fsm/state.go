@@ -16,7 +16,7 @@ type State struct {
 	txn     *memdb.Txn
 	cluster *Cluster // cached in published states, because every request reads the level and the settings; may be nil
 
-	// Set only inside Apply: the state before the entry, and the entry's writes so far.
+	// before and fresh are set only inside Apply. They hold the state before the entry, and the entry's writes so far.
 	before *memdb.Txn
 	fresh  overlay
 }

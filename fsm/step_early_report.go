@@ -78,8 +78,8 @@ func (t *tx) step(d *Deployment, phase Phase, node string) (s Step, ahead bool) 
 	return s, true
 }
 
-// checked records the instance of a node that was assigned to the deployment late, once the instance has
-// passed its health check.
+// checked adds an instance for a node that has passed the health check but has no instance yet, because the node was
+// assigned to the deployment late.
 func (t *tx) checked(d *Deployment, phase Phase, node string) {
 	if phase == PhaseHealthCheck && !d.Serves(node) {
 		d.Instances = t.instance(d, Instance{Node: node})

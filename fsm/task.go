@@ -18,11 +18,11 @@ type TaskProgress struct {
 	Done int    `json:"done,omitempty"` // number of tasks that have succeeded
 }
 
-// PreviewTasks sets how a preview runs a service's tasks. A preview gets the project's variables, which may name a
-// production database. By default its tasks are therefore isolated: they can reach only the preview's own services.
+// PreviewTasks sets how a preview runs a service's tasks. A preview gets the project's variables, which may point to a
+// production database. By default, a preview's tasks are therefore isolated: they can reach only the preview's own services.
 type PreviewTasks string
 
-// The alternatives to the default.
+// The values of PreviewTasks other than the default, "".
 const (
 	PreviewTasksSkip         PreviewTasks = "skip"         // the tasks do not run
 	PreviewTasksUnrestricted PreviewTasks = "unrestricted" // the tasks have the service's usual network access
@@ -35,7 +35,8 @@ func (d *Deployment) previewTasks() PreviewTasks {
 	return ""
 }
 
-// TasksIsolated reports whether d is a preview's service with unfinished tasks, which must not reach anything outside the preview.
+// TasksIsolated reports whether d is a service of a preview that has unfinished tasks and uses the default isolation. Those
+// tasks must not reach anything outside the preview.
 func (s *State) TasksIsolated(d *Deployment) bool {
 	return d.Preview && d.previewTasks() == "" && d.Tasks.Done < s.TaskCount(d)
 }
@@ -59,8 +60,9 @@ func (s *State) TaskCount(d *Deployment) int {
 	return len(d.Spec.Container.Release)
 }
 
-// TaskBlocker returns the deployment whose task lock prevents the node from running the tasks of d, or nil. That is d itself if
-// another node holds its lock, or an earlier deployment of the project whose task may still be running.
+// TaskBlocker returns the deployment whose task lock prevents the node from running the tasks of d, or nil. The result is d
+// itself if another node holds the lock of d. Otherwise it is an earlier deployment of the project whose task may still be
+// running.
 func (s *State) TaskBlocker(d *Deployment, node string) *Deployment {
 	for w := range s.WorkloadsOf(d.Project) {
 		if s.holdsTaskLock(w) && (w.Number != d.Number || w.ID == d.ID && w.Tasks.Node != node) {
@@ -109,8 +111,8 @@ func (s *State) CheckTaskLock(d *Deployment) *errs.Error {
 	return nil
 }
 
-// explainTaskLock adds an event to a reassigned deployment that must wait for a task on its former node. For a service the
-// event goes to the parent, whose timeline users follow.
+// explainTaskLock adds an event to a reassigned deployment that must wait for a task on its former node. For a service, the
+// event is added to the parent, because users follow the parent's timeline.
 func (t *tx) explainTaskLock(d *Deployment) {
 	if !t.state().holdsTaskLock(d) || slices.Contains(d.Targets, d.Tasks.Node) {
 		return

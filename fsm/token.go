@@ -13,8 +13,8 @@ type Token struct {
 	Grants  []Grant  `json:"grants,omitempty" level:"6"`
 	Actions []string `json:"actions,omitempty" level:"6"` // the only actions allowed; if empty, every action that the role allows
 	User    string   `json:"user,omitempty" level:"6"`    // the token's owner, whose current roles also limit the token
-	// Maker is the ID of the limited token that created this token. Revoking the maker also revokes this token. Maker
-	// is "" if the creator was not limited by a token.
+	// Maker is the ID of the limited token that created this token. Revoking that token also revokes this token. Maker is ""
+	// if this token was not created with a limited token.
 	Maker     string `json:"maker,omitempty" level:"6"`
 	Session   bool   `json:"session,omitempty" level:"6"` // created by signing in to the dashboard
 	Address   string `json:"address,omitempty" level:"6"` // client address from which the user signed in
@@ -24,7 +24,7 @@ type Token struct {
 	Indexes
 }
 
-// The values of Token.Role. Commit 112726b treats TokenAdmin as unlimited and rejects every other value.
+// The values of Token.Role. The version at commit 112726b treats TokenAdmin as unlimited and rejects every other value.
 const (
 	TokenAdmin   = "admin"
 	TokenLimited = "limited"

@@ -1,6 +1,6 @@
 package fsm
 
-// Tombstone records the removal of an object, so that the mirror can apply it.
+// Tombstone records the removal of an object, so that the PostgreSQL mirror can apply the removal.
 type Tombstone struct {
 	Table string `json:"table"`
 	Key   string `json:"key"`

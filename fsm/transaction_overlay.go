@@ -1,7 +1,8 @@
 package fsm
 
-// overlay holds the objects that an entry has written so far, with nil for those it removed. Reading them from the
-// transaction instead would make memdb clone the tree, so that the next write copies the whole path again.
+// overlay holds the objects that an entry has written so far, with nil for the objects that it removed. Reading them from
+// the transaction instead would make memdb clone its tree, and the next write would then have to copy the whole path through
+// the tree again.
 type overlay map[objectKey]any
 
 type objectKey struct{ table, id string }

@@ -20,10 +20,10 @@ func (s *State) envSince(d *Deployment) uint64 {
 // EnvSince returns the log index at which the deployment copied its project's variables.
 func (d *Deployment) EnvSince() uint64 { return cmp.Or(d.EnvIndex, d.CreateIndex) }
 
-// PendingEnv returns the sorted names of the project's variables that are out of date in a deployment. A deployment's
-// own variables override the project's, so only missing names and later changes count. A change in the entry that
-// created the deployment also counts, because it may have been applied after it. Encrypted values are not compared,
-// because equal values differ after a key rotation.
+// PendingEnv returns the sorted names of the project's variables that are out of date in a deployment. A deployment's own
+// variables override the project's, so only missing names and later changes count. A change in the log entry that created
+// the deployment also counts, because the change may have been applied after the deployment was created. Encrypted values
+// are not compared, because equal values have different ciphertexts after a key rotation.
 func (s *State) PendingEnv(p *Project, d *Deployment) []string {
 	var out []string
 	since := s.envSince(d)

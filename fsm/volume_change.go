@@ -8,7 +8,8 @@ import (
 	"kontiki/errs"
 )
 
-// VolumeAcceptChange allows the volume paths of the project's most recently refused deployment; see State.CheckVolumeChange.
+// VolumeAcceptChange accepts the new volume paths of the project's most recent deployment that was refused for changing
+// them; see State.CheckVolumeChange.
 type VolumeAcceptChange struct {
 	Project    string `cbor:"project"`
 	Deployment string `cbor:"deployment"` // ID of the refused deployment
@@ -36,8 +37,8 @@ func applyVolumeAcceptChange(t *tx, _ Command, b VolumeAcceptChange) (any, error
 	return nil, nil
 }
 
-// RefusedVolumeChange returns the newest failed deployment, later than the active one, whose volume paths would hide
-// the active deployment's data, or nil.
+// RefusedVolumeChange returns the newest failed deployment that is newer than the active deployment and whose volume paths
+// would hide the active deployment's data. It returns nil if there is none.
 func (s *State) RefusedVolumeChange(p *Project) *Deployment {
 	active := s.ActiveOf(p)
 	for d := range s.WorkloadsOf(p.Name) {
@@ -76,11 +77,11 @@ func (s *State) CheckVolumeChange(d *Deployment) error {
 			"`kontiki volume accept-change %s`, deploy again and import it. The old volume is kept, and a rollback returns to it", active.Number, p.Name)
 }
 
-// VolumeChange describes how next would stop seeing data that live keeps in a volume, naming the paths; it returns ""
-// if it would not. It only reports what follows from the VOLUME paths of their images. What a project requests
-// explicitly is not reported: removing or renaming a declared volume, tmpfs, image_volumes: fresh, several replicas and
-// previews. For services it also reports another volume at the same path, because their volumes may be named after a folder
-// of the source or after the service.
+// VolumeChange describes how next would lose access to data that live keeps in a volume, and names the paths. It returns ""
+// if next keeps access to all data. It reports only changes that follow from the VOLUME paths of the two images. It does not
+// report changes that a project requests explicitly: removing or renaming a declared volume, a tmpfs, image_volumes: fresh,
+// several replicas, or a preview. For services, it also reports a different volume at the same path, because a service's
+// volumes may be named after a folder of the source or after the service.
 func VolumeChange(live, next *Deployment) string {
 	if (live.IsChild() || next.IsChild()) && !next.Preview && !next.OneShot {
 		for _, old := range live.Spec.Container.Volumes {

@@ -18,9 +18,10 @@ func (s *State) VolumeNodes(d *Deployment) (nodes []string) {
 	return s.RecordedNodes(d)
 }
 
-// lastNodes returns the members that ran the project's last working deployment with one of d's volumes, sorted.
+// lastNodes returns the sorted cluster members that ran the project's last successful deployment that used one of d's
+// volumes.
 func (s *State) lastNodes(d *Deployment) (nodes []string) {
-	for _, live := range s.ActiveWorkloads(s.Project(d.Project)) { // an unchanged service that kept running may be older than superseded ones
+	for _, live := range s.ActiveWorkloads(s.Project(d.Project)) { // check the active services first: an unchanged service that kept running may be older than superseded deployments
 		if live.IsChild() && len(live.Instances) > 0 && live.Spec.SharesVolume(d.Spec) {
 			return live.nodes()
 		}
@@ -49,8 +50,8 @@ func (s *State) Parted(d *Deployment, nodes ...string) bool {
 	return len(have) > 0 && !slices.ContainsFunc(nodes, func(n string) bool { return slices.Contains(have, n) })
 }
 
-// VolumesOn returns the sorted names of a project's volumes that have data on a node: those that its next deployment
-// may reuse, and those waiting there to be restored.
+// VolumesOn returns the sorted names of a project's volumes that have data on a node: the volumes that the project's next
+// deployment may reuse, and the volumes whose backup data is waiting on the node to be restored.
 func (s *State) VolumesOn(node string, p *Project) (names []string) {
 	looked := map[string]bool{}
 	for d := range s.WorkloadsOf(p.Name) {

@@ -14,12 +14,13 @@ type VolumeRecord struct {
 	Name string `json:"name"`
 	Node string `json:"node"`           // the node may have been removed from the cluster if the volume is missing
 	Path string `json:"path,omitempty"` // path at which the volume was last mounted
-	// ID distinguishes the volume from a later one of the same name. It is empty until the node has reported it.
+	// ID distinguishes the volume from a later volume with the same name. It is empty until the node has reported the ID.
 	ID string `json:"id,omitempty"`
 	// Missing is the reason why the volume is missing, or empty.
 	Missing   string `json:"missing,omitempty"`
 	MissingAt Time   `json:"missing_at,omitzero"`
-	// Adopt is set when an operator has restored the volume manually: the next report is accepted whatever its ID.
+	// Adopt is set when an operator has restored the volume manually. The node's next report is then accepted even if the
+	// volume has a different ID.
 	Adopt bool `json:"adopt,omitempty"`
 }
 
@@ -30,7 +31,7 @@ type FoundVolume struct {
 	Problem string `cbor:"problem,omitempty"` // why ID is empty
 }
 
-// Mismatch returns why the volume that was found is not the recorded one, or "" if it is.
+// Mismatch returns why the volume that was found differs from the recorded volume, or "" if they match.
 func (r VolumeRecord) Mismatch(f FoundVolume) string {
 	switch {
 	case f.ID == "":
@@ -53,8 +54,8 @@ func (s *State) Volumes(p *Project) []VolumeRecord {
 	return s.inferVolumes(p)
 }
 
-// ExpectedVolumes returns the volumes that a complete backup of the project must contain. These are the volumes that
-// the active deployment mounts on the nodes that run it, plus any of its volumes that are missing.
+// ExpectedVolumes returns the volumes that a complete backup of the project must contain. These are the volumes that the
+// active deployment mounts on the nodes that run it, plus any of that deployment's volumes that are missing.
 func (s *State) ExpectedVolumes(p *Project) (out []VolumeRecord) {
 	active := s.Workloads(s.ActiveOf(p))
 	if len(active) == 0 {
@@ -97,17 +98,17 @@ func (p *Project) Restoring(r VolumeRecord) bool {
 	})
 }
 
-// RestoresTo reports whether backup data for the volume is waiting to be restored, and the node has claimed it or
-// can claim it.
+// RestoresTo reports whether backup data for the volume is waiting to be restored, and the node has claimed or can claim
+// that data.
 func (s *State) RestoresTo(p *Project, node, name string) bool {
 	return slices.ContainsFunc(p.Kept, func(k KeptVolumes) bool {
 		return k.waits() && slices.Contains(k.Names, name) && (k.Node == node || p.volume(name, node) < 0 && s.Node(k.Node) == nil)
 	})
 }
 
-// CheckVolumePlacement returns an error if the deployment would start on the node with an empty or outdated volume,
-// because the real volume is on another node or was lost with its node. It does not check that the node still has its
-// own volumes; each node verifies that locally.
+// CheckVolumePlacement returns an error if the deployment would start on the node with an empty or outdated volume, because
+// the volume with the current data is on another node or was lost with its node. It does not check that the node still has
+// its own volumes; each node verifies that locally.
 func (s *State) CheckVolumePlacement(d *Deployment, node string) error {
 	p := s.Project(d.Project)
 	if p == nil || len(p.Volumes) == 0 || !d.HasVolumes() {
@@ -173,8 +174,9 @@ func (d *Deployment) mounts(name string) bool {
 	return d.IsImage() && slices.ContainsFunc(d.Spec.Container.Volumes, func(v Volume) bool { return v.Name == name })
 }
 
-// createdVolumes returns the volumes that the deployment's containers are certain to have. It omits those that keepImageData assumed for
-// an image from before Level4, and those of a multi-service preview, whose data is disposable.
+// createdVolumes returns the volumes that the deployment's containers are certain to have. It omits the volumes that
+// keepImageData only assumed for an image from before Level4, and the volumes of a multi-service preview, whose data is
+// disposable.
 func (d *Deployment) createdVolumes() []Volume {
 	declared, _ := d.declared()
 	return slices.DeleteFunc(slices.Clone(d.Spec.Container.Volumes), func(v Volume) bool {
@@ -282,8 +284,8 @@ func (t *tx) adoptVolumes() {
 
 const nodeRemoved = "the node was removed from the cluster"
 
-// orphanVolumes marks the project's volumes on a node that is being removed as missing. Records of former replicas are deleted instead:
-// the current data is on other nodes.
+// orphanVolumes marks the project's volumes as missing on a node that is being removed. If the node only has the volume of a
+// former replica, the record is deleted instead, because the current data is on other nodes.
 func (t *tx) orphanVolumes(p *Project, node string) {
 	if p == nil || !slices.ContainsFunc(p.Volumes, func(r VolumeRecord) bool { return r.Node == node }) {
 		return

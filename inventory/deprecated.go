@@ -7,7 +7,7 @@ import "encoding/json"
 // Deprecated: Use ZombieKind.
 type StrayKind = ZombieKind
 
-// The former names of the kinds of zombies.
+// The former names of the kinds of orphaned resources.
 //
 // Deprecated: Use ZombieContainer, ZombieServer, ZombieRelease, ZombieBuild and ZombieImage.
 const (
@@ -18,7 +18,7 @@ const (
 	StrayImage     = ZombieImage
 )
 
-// Stray is the former version of Zombie. It is not an alias because a Stray is comparable and a Zombie is not.
+// Stray is the type that Zombie replaced. It is not an alias, because Stray values are comparable and Zombie values are not.
 //
 // Deprecated: Use Zombie.
 type Stray struct {

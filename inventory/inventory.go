@@ -1,6 +1,6 @@
-// Package inventory defines the reports of what actually exists on a node, which the leader compares with the committed
-// state, and the descriptions of Docker resources that a node builds them from. Reports are observations and are not
-// replicated. Anything that a report does not mention is unknown.
+// Package inventory defines the reports of what actually exists on a node. The leader compares these reports with the
+// committed state. The package also defines the descriptions of Docker resources from which a node builds its reports.
+// Reports are observations and are not replicated. Anything that a report does not mention is unknown.
 //
 // The types are plain data: values may be shared as long as they are not modified.
 package inventory

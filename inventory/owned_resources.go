@@ -2,7 +2,7 @@ package inventory
 
 import "slices"
 
-// Belongings lists the resources that a node owns on a Docker engine. They remain there if the node goes away.
+// Belongings lists the resources that a node owns on a Docker engine. They remain on the engine if the node goes away.
 type Belongings struct {
 	Containers []Belonging `json:"containers"`
 	Volumes    []Belonging `json:"volumes"` // including the data in the volumes

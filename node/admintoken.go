@@ -14,8 +14,9 @@ import (
 	"kontiki/pki"
 )
 
-// pathAdminToken creates an admin token. A node accepts this request only with its own certificate: anyone who can read
-// its data directory administers the machine, and may have lost every token.
+// pathAdminToken is the path of the request that creates an admin token. A node accepts this request only from a client that
+// presents the node's own certificate. Anyone who can read that certificate's key in the data directory administers the
+// machine, and needs this request if every token has been lost.
 const pathAdminToken = "/admin-token"
 
 // adminTokenTimeout is the timeout for creating an admin token.
@@ -27,8 +28,8 @@ type adminToken struct {
 	Hash []byte `json:"hash"`
 }
 
-// AdminToken creates an admin token using the identity in dataDir, and returns it with its secret. That node must be
-// running.
+// AdminToken creates an admin token using the identity in dataDir, and returns the token with its secret. The node that owns
+// dataDir must be running.
 func AdminToken(ctx context.Context, dataDir, name string) (token fsm.Token, secret string, err error) {
 	lc, err := newLocalClient(dataDir)
 	if err != nil {

@@ -16,8 +16,8 @@ func (c Config) owner(clusterID, nodeID string) teardown.Owner {
 	return teardown.Owner{ClusterID: clusterID, NodeID: nodeID, DataDir: c.DataDir, Open: openContainerEngine, VolumeCommands: VolumeCommands, Logger: c.Logger}
 }
 
-// noteEngine records the engine that the node uses now. hadDocker means that the node used an engine before. If the
-// node has no engine now and an older version did not record the address, the configured address is assumed.
+// noteEngine records the engine that the node uses now. hadDocker means that the node used an engine before. If the node has
+// no engine now, and an older version did not record the address of the previous engine, the configured address is assumed.
 func (n *Node) noteEngine(hadDocker bool) error {
 	switch {
 	case n.containers != nil:
@@ -28,8 +28,9 @@ func (n *Node) noteEngine(hadDocker bool) error {
 	return teardown.RecordEngine(n.cfg.DataDir, "", nil)
 }
 
-// removed reports whether the node ended because it was removed from the cluster. A node that a recovery removed keeps
-// its containers: nothing was moved off it, and the operator may still choose the old cluster.
+// removed reports whether the node stopped because it was removed from the cluster. A removal by a cluster recovery does not
+// count, so that the node keeps its containers: no replicas were moved off the node, and the operator may still choose to
+// keep the old cluster.
 func (n *Node) removed(cause error) bool {
 	return errs.CodeOf(cause) == errs.RemovedPeer && !member.RemovedByRecovery(cause) || n.fsm.State().Removed(n.ID())
 }

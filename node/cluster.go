@@ -100,7 +100,8 @@ func (n *Node) openMembership() {
 		CaughtUp: n.readiness.IsCaughtUp, SaveAddrs: n.saveAddresses, Logger: logger}
 }
 
-// The following methods are for components that are opened before the cluster, and use it only once the node runs.
+// The following methods are for components that are created before n.cluster is opened, and that use the cluster only once
+// the node runs.
 
 func (n *Node) proposeCommand(ctx context.Context, cmd fsm.Command) (fsm.Result, error) {
 	return n.cluster.Propose(ctx, cmd)

@@ -18,7 +18,7 @@ import (
 // Directories below the data directory.
 const (
 	clonesDir  = "clones"       // clones of repositories
-	stagingDir = "kept-volumes" // volume data from a backup, until it has been restored to the volumes
+	stagingDir = "kept-volumes" // volume data from a backup, kept here until it has been restored to the volumes
 )
 
 // Version is the version of this build, set by the linker.
@@ -34,7 +34,7 @@ type Config struct {
 	// the port of DefaultIngressTLSAddr.
 	IngressTLSAddr string
 	Advertise      string            // host name or IP address at which other nodes reach this node
-	Peers          map[string]string // cluster addresses by node ID, for when all nodes have changed address
+	Peers          map[string]string // cluster addresses of the other nodes by node ID, for the case that all nodes have changed address
 	Trusted        []netip.Prefix    // proxies whose X-Forwarded headers and PROXY protocol are trusted
 	Engine         string            // EngineAuto, EngineEmbedded or EngineDocker
 	EmbeddedSites  bool              // serve static sites from this process even if the node has a Docker engine
@@ -57,7 +57,7 @@ type Config struct {
 
 // Values of Config.Engine.
 const (
-	EngineAuto     = nodeconf.EngineAuto     // sites in this process; containers if Docker is reachable or the node has used it before
+	EngineAuto     = nodeconf.EngineAuto     // serve static sites from this process; run containers if Docker is reachable or the node has used Docker before
 	EngineEmbedded = nodeconf.EngineEmbedded // static sites, served by the node itself
 	EngineDocker   = nodeconf.EngineDocker
 )
@@ -75,7 +75,8 @@ const (
 // DefaultStopWithin is the default time allowed for draining traffic and finishing requests at shutdown.
 const DefaultStopWithin = nodeconf.DefaultStopWithin
 
-// DefaultSteady is the default time that an administrator has to check a new version and still downgrade.
+// DefaultSteady is the default for Config.Steady. During this time, an administrator can check a new version and still
+// downgrade.
 const DefaultSteady = 10 * time.Minute
 
 // The default timings of the Raft group.

@@ -40,7 +40,8 @@ var manualVolume = docker.ManualVolume
 // VolumeCommands returns the commands that inspect and remove a volume on the engine at host.
 func VolumeCommands(host, id string) (inspect, remove string) { return docker.VolumeCommands(host, id) }
 
-// EnforceBuildLimits is the process that limits build steps for a node without root; see docker.EnforceBuildLimits.
+// EnforceBuildLimits runs the helper process that applies resource limits to build steps for a node that does not run as
+// root; see docker.EnforceBuildLimits.
 func EnforceBuildLimits(ctx context.Context, args []string, in io.Reader, out io.Writer) error {
 	return docker.EnforceBuildLimits(ctx, args, in, out)
 }
@@ -50,9 +51,9 @@ func HoldPaused(ctx context.Context, ids []string, lease time.Duration, in io.Re
 	return docker.HoldPaused(ctx, ids, lease, in, out)
 }
 
-// openEngine selects the engine that serves sites; a Docker engine also runs applications. A node that has used Docker
-// keeps it even while it is unreachable, because Docker may start later than the node after a reboot, and nothing else
-// can serve its containers.
+// openEngine selects the engine that serves sites; a Docker engine also runs applications. A node that has used Docker keeps
+// using Docker even while the engine is unreachable, because Docker may start later than the node after a reboot, and
+// nothing else can serve the node's containers.
 func (n *Node) openEngine(ctx context.Context) (engine.SiteServers, error) {
 	n.engine = EngineEmbedded
 	if n.cfg.Engine != EngineEmbedded {

@@ -22,7 +22,7 @@ type Identity struct {
 	NodeID      string `json:"node_id"`
 	Incarnation string `json:"incarnation"`  // unique ID of this data directory
 	Fingerprint string `json:"fingerprint"`  // fingerprint of the cluster's CA
-	ClusterAddr string `json:"cluster_addr"` // listen addresses
+	ClusterAddr string `json:"cluster_addr"` // ClusterAddr, APIAddr and IngressAddr are listen addresses
 	APIAddr     string `json:"api_addr"`
 	IngressAddr string `json:"ingress_addr"`
 	// IngressTLSAddr is "" if the default is used.
@@ -30,8 +30,8 @@ type Identity struct {
 	Advertise      string `json:"advertise"` // host name or IP address at which other nodes reach this node
 	// Started is set once the node has had Raft state. From then on an empty log means data loss, not a new node.
 	Started bool `json:"started"`
-	// Served is set once the node has served traffic. From then on it starts even if another process holds its ingress
-	// port.
+	// Served is set once the node has served traffic. From then on, the node starts even if another process holds its
+	// ingress port.
 	Served bool `json:"served,omitempty"`
 	// Docker is set if the node uses a Docker engine, even while that engine is unreachable.
 	Docker bool `json:"docker,omitempty"`

@@ -33,7 +33,7 @@ type ingressListener struct {
 	scheme      string
 	configured  string                             // configured host:port
 	reservation atomic.Pointer[listen.Reservation] // nil while another process holds the address
-	listener    atomic.Pointer[net.Listener]       // nil until it accepts connections
+	listener    atomic.Pointer[net.Listener]       // nil until the address accepts connections
 }
 
 // addr returns the bound address, or "" while another process holds it.
@@ -44,9 +44,9 @@ func (e *ingressListener) addr() string {
 	return ""
 }
 
-// bind binds the ingress and API addresses. The HTTPS port comes last and is optional, because several nodes on one
-// machine compete for it. A node that has served traffic before also starts without its HTTP port: the cluster needs
-// its vote and its containers, and other nodes relay traffic to it.
+// bind binds the ingress and API addresses. The HTTPS port is bound last and is optional, because several nodes on one
+// machine compete for it. A node that has served traffic before starts even if its HTTP port is in use, because the cluster
+// needs the node's vote and containers, and other nodes relay traffic to the node.
 func (n *Node) bind() error {
 	n.plain.scheme, n.plain.configured = "http", n.cfg.IngressAddr
 	n.overTLS.scheme, n.overTLS.configured = "https", n.cfg.tlsAddr()
@@ -74,8 +74,8 @@ func (n *Node) bind() error {
 	return nil
 }
 
-// openSocketStore takes over the sockets of the previous process. It runs first, so that they are closed if the node fails
-// to start.
+// openSocketStore takes over the sockets of the previous process. It runs before the other components are opened, so that
+// the sockets are closed if the node fails to start.
 func (n *Node) openSocketStore() {
 	var err error
 	if n.sockets, err = listen.OpenStore(); err != nil {
@@ -95,7 +95,7 @@ func (n *Node) inheritSockets() {
 	}
 }
 
-// storeSockets keeps the ingress sockets open for the next process, so that a restart refuses no connection.
+// storeSockets keeps the ingress sockets open for the next process, so that no connection is refused during a restart.
 func (n *Node) storeSockets() {
 	for _, e := range []*ingressListener{&n.plain, &n.overTLS} {
 		if l := e.listener.Load(); l != nil {
@@ -105,7 +105,7 @@ func (n *Node) storeSockets() {
 }
 
 // reserve reserves a listener's address, unless its socket was inherited. It fails with EADDRINUSE if another process holds
-// it.
+// the address.
 func (n *Node) reserve(e *ingressListener) error {
 	if e.addr() != "" {
 		return nil
@@ -150,8 +150,8 @@ func (n *Node) tlsPort() int {
 	return number
 }
 
-// startIngress starts the HTTP and HTTPS ingress servers. If another process holds an address, that server starts once it
-// is free.
+// startIngress starts the HTTP and HTTPS ingress servers. If another process holds an address, the server for that address
+// starts once the address is free.
 func (n *Node) startIngress(ctx context.Context, wg *sync.WaitGroup, fatal context.CancelCauseFunc) error {
 	if n.probes != nil {
 		l, err := n.probes.Listen()
@@ -181,7 +181,7 @@ func (n *Node) startIngress(ctx context.Context, wg *sync.WaitGroup, fatal conte
 	return nil
 }
 
-// startListening starts listening on an ingress address. It fails with EADDRINUSE if another process holds it.
+// startListening starts listening on an ingress address. It fails with EADDRINUSE if another process holds the address.
 func (n *Node) startListening(e *ingressListener) (s server, err error) {
 	r := e.reservation.Load()
 	if r == nil {

@@ -38,7 +38,7 @@ func (n *Node) localInventory(ctx context.Context, q inventory.Query) (inventory
 	return out, err
 }
 
-// lead runs the leader's tasks, such as membership and reconciliation, while this node leads in term.
+// lead runs the leader's tasks, such as membership and reconciliation, while this node is the leader in the given Raft term.
 func (n *Node) lead(ctx context.Context, term uint64) {
 	n.stateCheck.Reset(n.cluster.NonVoters())
 	defer n.stateCheck.Reset(nil)
@@ -90,7 +90,7 @@ func (n *Node) leaderView(ctx context.Context) (view monitor.View, leads bool) {
 	return view, ctx.Err() == nil && view.Group.Leader == n.ID()
 }
 
-// reconciled reports whether this node leads and has completed a reconciliation pass.
+// reconciled reports whether this node is the leader and has completed a reconciliation pass.
 func (n *Node) reconciled() bool {
 	loop := n.leader.Loop()
 	return loop != nil && loop.Status().Passes > 0

@@ -16,8 +16,8 @@ import (
 // vote twice, or claim entries that it never acknowledged.
 const ownerFile = "owner"
 
-// claimLog checks that the Raft log in dir belongs to this node, or marks a new directory as its own. A mismatch is
-// errs.IdentityMismatch.
+// claimLog checks that the Raft log in dir belongs to this node, or marks a new directory as belonging to this node. On a
+// mismatch, the error has the code errs.IdentityMismatch.
 func claimLog(dir string, id Identity) error {
 	want := strings.Join([]string{id.ClusterID, id.NodeID, id.Incarnation}, " ") + "\n"
 	found, err := os.ReadFile(filepath.Join(dir, ownerFile))

@@ -63,8 +63,8 @@ func (m mirrorAPI) Past(ctx context.Context, q httpapi.PastQuery) ([]fsm.Deploym
 	return m.n.mirror.Mirror.History(ctx, mirror.HistoryQuery(q))
 }
 
-// serve registers the handlers for the requests that other nodes forward. A node without a mirror serves them too, to
-// report that.
+// serve registers the handlers for the requests that other nodes forward. A node without a mirror also serves these
+// requests, and responds that no mirror is configured.
 func (m mirrorAPI) serve(mux *http.ServeMux) {
 	m.verifyAction().Serve(mux)
 	m.rebuildAction().Serve(mux)

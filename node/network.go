@@ -16,11 +16,12 @@ import (
 	"kontiki/internal/network"
 )
 
-// networkDir is shared with the node's network containers. It holds the WireGuard key, which backups do not include.
+// networkDir is the directory that is shared with the node's network containers. It holds the WireGuard key, which backups
+// do not include.
 const networkDir = "network"
 
-// AwaitNetworkRemoval waits until the running node with the given data directory has removed its network containers and firewall
-// rules, which it does once no project uses them.
+// AwaitNetworkRemoval waits until the running node with the given data directory has removed its network containers and
+// firewall rules. The node removes them once no project uses them.
 func AwaitNetworkRemoval(ctx context.Context, dataDir string) error {
 	ctx, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()

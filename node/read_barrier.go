@@ -13,9 +13,9 @@ const (
 	barrierTimeout  = time.Second           // timeout for one request, including catching up
 )
 
-// readBarrier is a read barrier for requests that found nothing locally, because the object may just have been created
-// through another node. Any client can trigger it at any rate, so concurrent callers share one rate-limited request to
-// the leader.
+// readBarrier lets a request that did not find an object locally wait until this node has caught up, because the object may
+// just have been created through another node. Any client can trigger the barrier at any rate, so concurrent callers share
+// one rate-limited request to the leader.
 type readBarrier struct {
 	catchUp func(ctx context.Context) error
 	calls   coalesce.Group[struct{}, struct{}]

@@ -25,11 +25,11 @@ type Recovery struct {
 	Node     string   `json:"node"`
 	Index    uint64   `json:"index"`    // index of the last log entry
 	At       fsm.Time `json:"at"`       // time of the last log entry
-	Projects int      `json:"projects"` // counts from the recovered state
+	Projects int      `json:"projects"` // number of projects in the recovered state
 	Missing  []string `json:"missing"`  // digests of blobs that only other nodes had
 	Leave    []string `json:"leave"`    // nodes that the recovery removes and then rejects
-	// Volumes lists the volumes with data on the removed nodes. Their projects stay stopped until an operator restores the
-	// data or accepts empty volumes.
+	// Volumes lists the volumes with data on the removed nodes. The projects that own these volumes stay stopped until an
+	// operator restores the data or accepts empty volumes.
 	Volumes []LostVolumes `json:"volumes"`
 	// Running lists the removed nodes that are still running, without a quorum.
 	Running []member.Survivor `json:"running"`
@@ -43,8 +43,9 @@ type LostVolumes struct {
 	Names   []string `json:"names"`
 }
 
-// PreviewRecovery reports what Recover would do with a stopped node's data, without changing it. It queries the other nodes,
-// and fails with errs.Conflict if the quorum is not lost. start is the command that starts this node, for use in hints.
+// PreviewRecovery reports what Recover would do with a stopped node's data, without changing the data. It queries the other
+// nodes, and fails with errs.Conflict if the cluster has not lost its quorum. start is the command that starts this node,
+// for use in hints.
 func PreviewRecovery(ctx context.Context, dataDir, start string) (Recovery, error) {
 	r, _, err := previewRecovery(ctx, dataDir, start)
 	return r, err
@@ -145,15 +146,17 @@ func Recover(ctx context.Context, dataDir, start string) (Recovery, error) {
 	})
 }
 
-// recoveryCommands returns the commands that make a recovered node the only member. The other nodes may return as a majority and continue as
-// the former cluster, so the recovered cluster disowns the existing backups and does not delete them, as after a restore.
+// recoveryCommands returns the commands that make a recovered node the only member. The other nodes may return as a majority
+// and continue as the former cluster. The recovered cluster therefore marks the existing backups as belonging to the former
+// cluster and does not delete them, as after a restore.
 func recoveryCommands(s *fsm.State, id string) (out []fsm.Body) {
 	leave := removeOtherNodes(s, id, "the cluster permanently lost its quorum")
 	if len(leave) > 0 && s.Level() >= fsm.Level7 {
 		out = append(out, fsm.BackupDisown{})
 	}
 	if s.Level() < fsm.Level8 && len(describeRecovery(s, Identity{NodeID: id}).Volumes) > 0 {
-		// Level 8 records the volumes while their nodes are still members. Otherwise their services would start with empty ones.
+		// Raise the cluster to level 8, which records the volumes, while their nodes are still members. Otherwise the
+		// services that use those volumes would start with empty volumes.
 		out = append(out, fsm.ClusterLevel{Level: fsm.Level8})
 	}
 	return append(out, leave...)

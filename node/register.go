@@ -7,8 +7,8 @@ import (
 	"kontiki/fsm"
 )
 
-// register commits the node's current addresses, engine and version, and records that it has state. A rejection is
-// fatal, because it means that the cluster does not recognise this node.
+// register commits the node's current addresses, engine and version, and records in the identity that the node has Raft
+// state. A rejection is fatal, because it means that the cluster does not recognise this node.
 func (n *Node) register(ctx context.Context, fatal context.CancelCauseFunc) {
 	cmd := fsm.NewCommand(n.registration(), fsm.NodeActor(n.ID()))
 	for ctx.Err() == nil {

@@ -143,8 +143,9 @@ func (o RestoreOptions) saveCredentials(k backup.Keys) (*pki.Bundle, error) {
 	return bundle, saveKeys(o.path(secretsDir), k.Secrets)
 }
 
-// restoreCommands returns the commands that make this node the only member: it joins, and all other nodes are marked lost and
-// removed. It first joins under a placeholder address, because a former node may have had its real one.
+// restoreCommands returns the commands that make this node the only member: the node joins, and all other nodes are marked
+// as lost and removed. The node first joins under a placeholder address, because its real address may still be recorded for
+// a former node.
 func restoreCommands(s *fsm.State, id Identity, m backup.Manifest) []fsm.Body {
 	token := rand.Text()
 	expires := max(fsm.Now(), s.LogTime) + fsm.Time(restoreTimeout.Milliseconds())
@@ -155,7 +156,8 @@ func restoreCommands(s *fsm.State, id Identity, m backup.Manifest) []fsm.Body {
 		out = append(out, fsm.BackupDisown{}) // the original cluster may still be running and need its backups
 	}
 	if s.Level() < fsm.Level8 && (len(m.Volumes) > 0 || len(m.Data) > 0) {
-		// Level 8 accepts the names of image volumes, and records the volumes while their nodes are still members.
+		// Raise the cluster to level 8, which accepts the names of image volumes and records the volumes, while their nodes
+		// are still members.
 		out = append(out, fsm.ClusterLevel{Level: fsm.Level8})
 	}
 	out = append(out, stagingCommands(id.NodeID, m.Data)...)
@@ -165,7 +167,7 @@ func restoreCommands(s *fsm.State, id Identity, m backup.Manifest) []fsm.Body {
 	return append(append(out, removeOtherNodes(s, id.NodeID, "the cluster was restored from a backup")...), fsm.NodeJoin{TokenID: member.JoinTokenID(token), Node: id.node("")})
 }
 
-// removeOtherNodes returns the commands that remove all nodes but one.
+// removeOtherNodes returns the commands that remove every node except the node with the ID keep.
 func removeOtherNodes(s *fsm.State, keep, reason string) (out []fsm.Body) {
 	for n := range s.Nodes() {
 		switch {

@@ -9,8 +9,8 @@ import (
 	"kontiki/errs"
 )
 
-// ErrResync is returned by Run when the leader has found that this node's state has diverged. The caller must open the
-// node again, in the same or a new process. It then starts with an empty log and receives the leader's snapshot.
+// ErrResync is returned by Run when the leader has found that this node's state has diverged. The caller must open the node
+// again, in the same or a new process. The node then starts with an empty log and receives the leader's snapshot.
 var ErrResync = errors.New("the node's state differs from that of the other nodes; restarting to resync from the leader")
 
 // Run runs the node until ctx is cancelled or a fatal error occurs: a disk failure under the log, a log that this
@@ -46,7 +46,7 @@ func (n *Node) Run(ctx context.Context) error {
 
 	select {
 	case <-ctx.Done():
-		if n.Ready() == nil { // otherwise the next process may take long to serve, or be a rollback to a version that cannot inherit sockets
+		if n.Ready() == nil { // if the node is not ready, the next process may take a long time to start serving, or may be a rollback to a version that cannot inherit sockets
 			n.storeSockets()
 		}
 		n.drainTraffic(run)
@@ -68,9 +68,9 @@ func (n *Node) Run(ctx context.Context) error {
 	return context.Cause(run)
 }
 
-// runWorkloads accepts user traffic once there is a state to serve it from, and starts the agent once the node has caught up.
-// The state is stale while the log is replayed: routes would lead to old deployments, and the agent would repeat
-// finished work.
+// runWorkloads accepts user traffic once the node has a state to serve from, and starts the agent once the node has caught
+// up. It waits because the state is stale while the log is replayed: routes would lead to old deployments, and the agent
+// would repeat finished work.
 func (n *Node) runWorkloads(ctx context.Context, fatal context.CancelCauseFunc) {
 	var wg sync.WaitGroup
 	defer wg.Wait()
@@ -152,7 +152,8 @@ func (n *Node) watchFatalErrors(ctx context.Context, fatal context.CancelCauseFu
 	}
 }
 
-// disconnectRemoved closes the Raft connections of removed nodes that are not in disconnected yet.
+// disconnectRemoved closes the Raft connections of removed nodes. The map disconnected records the nodes that have already
+// been disconnected.
 func (n *Node) disconnectRemoved(disconnected map[string]bool) {
 	for removed := range n.fsm.State().RemovedNodes() {
 		if !disconnected[removed.ID] {

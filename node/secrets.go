@@ -12,7 +12,8 @@ import (
 // secretsDir holds the keys that encrypt secrets in the state. It is relative to the data directory.
 var secretsDir = filepath.Join("tls", "secrets")
 
-// openSecrets loads the node's keys. The sealer uses the node's other components only once the node runs.
+// openSecrets loads the node's encryption keys and creates the sealer, which encrypts and decrypts secrets. The sealer uses
+// the node's other components only once the node runs.
 func (n *Node) openSecrets(bundle *pki.Bundle) (err error) {
 	if n.keys, err = secret.Open(n.cfg.path(secretsDir)); err != nil {
 		return err

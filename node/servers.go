@@ -99,7 +99,7 @@ func (n *Node) Addrs() (clusterAddr, apiAddr, ingressAddr string) {
 	return n.port.Addr(), apiAddr, n.plain.addr()
 }
 
-// TLSAddr returns the HTTPS ingress address, or "" while another process holds it.
+// TLSAddr returns the HTTPS ingress address, or "" while another process holds that address.
 func (n *Node) TLSAddr() string { return n.overTLS.addr() }
 
 func listenError(field, addr string, err error) error {

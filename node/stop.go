@@ -33,9 +33,10 @@ func (n *Node) drainTraffic(ctx context.Context) {
 	n.traffic.AwaitDeparture(ctx)
 }
 
-// stop shuts the node down. It transfers leadership first, so that the cluster continues without delay, and tells the
-// other nodes to stop relaying to it. Requests in flight then get the other half of StopWithin. Raft is closed without
-// waiting for them, because the leader keeps assigning work to a node while it is reachable.
+// stop shuts the node down. It transfers leadership first, so that the cluster continues without delay, and tells the other
+// nodes to stop relaying requests to this node. Requests in flight then get half of StopWithin to finish; drainTraffic uses
+// the other half. Raft is closed without waiting for those requests, because the leader keeps assigning work to a node while
+// the node is reachable.
 func (n *Node) stop() {
 	n.readiness.MarkStopping()
 	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
@@ -49,7 +50,7 @@ func (n *Node) stop() {
 	wg.Go(func() { n.shutdown(inFlight, "ingress") })
 	defer n.reportStopping()()
 	wg.Go(func() {
-		leaving, cancelLeave := context.WithTimeout(inFlight, n.cfg.StopWithin/4) // otherwise an open relayed stream would prevent the other nodes from confirming that they have stopped relaying
+		leaving, cancelLeave := context.WithTimeout(inFlight, n.cfg.StopWithin/4) // without this timeout, an open relayed stream would prevent the other nodes from confirming that they have stopped relaying
 		n.traffic.Leave(leaving)
 		cancelLeave()
 		go func() {
@@ -66,8 +67,9 @@ func (n *Node) stop() {
 	wg.Wait()
 }
 
-// reportStopping takes over the API port and responds 503 to every request, until the returned function is called. A load
-// balancer can then tell a node that is finishing its requests from a dead one, whose connections it closes.
+// reportStopping takes over the API port and responds with 503 to every request, until the returned function is called. A
+// load balancer can then distinguish a node that is finishing its requests from a dead node. That matters because the load
+// balancer closes its connections to a dead node.
 func (n *Node) reportStopping() (done func()) {
 	for _, s := range n.servers {
 		if s.name == "api" {

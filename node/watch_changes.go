@@ -36,8 +36,8 @@ func (n *Node) servesSite(project string) bool {
 	return false
 }
 
-// watchSites sends the leader a hint when files in this node's live sites change. It verifies each change first,
-// because the node makes most of them itself.
+// watchSites sends the leader a hint when files in this node's live sites change. It first checks that a change has damaged
+// the site, because the node makes most of the changes itself.
 func (n *Node) watchSites(ctx context.Context) {
 	served := func() map[string]string {
 		out := map[string]string{}

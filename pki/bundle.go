@@ -27,7 +27,7 @@ const (
 type Bundle struct {
 	// CA is the CA that signed the node's certificate.
 	CA  *CA
-	all []*CA // trusted CAs, oldest first: CA and, during a rotation, its predecessor or successor
+	all []*CA // trusted CAs, oldest first: the one in the CA field and, during a rotation, its predecessor or successor
 	// Cert and Key are the node's certificate and private key, PEM-encoded.
 	Cert, Key []byte
 
@@ -150,9 +150,9 @@ func (b *Bundle) Save(dir string) error {
 	return nil
 }
 
-// Load reads and verifies a bundle written by Save. If the node's certificate has expired and one of the CAs is still
-// valid, it issues and saves a new one. The error wraps fs.ErrNotExist if there is no bundle. For a damaged bundle it
-// is an IdentityMismatch error that names the directory.
+// Load reads and verifies a bundle written by Save. If the node's certificate has expired and one of the CAs is still valid,
+// Load issues and saves a new certificate. The error wraps fs.ErrNotExist if there is no bundle. For a damaged bundle, the
+// error has the code IdentityMismatch and names the directory.
 func Load(dir string) (*Bundle, error) {
 	files := map[string][]byte{fileCert: nil, fileCACert: nil, fileCAKey: nil, fileKey: nil}
 	for name := range files {

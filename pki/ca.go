@@ -22,7 +22,8 @@ import (
 )
 
 const (
-	// backdate lets a node whose clock is behind, or mistakes local time for UTC, accept a newly issued certificate.
+	// backdate is how far in the past the validity of a new certificate starts. It lets a node whose clock is behind, or
+	// that mistakes local time for UTC, accept a newly issued certificate.
 	backdate = 7 * 24 * time.Hour
 
 	scheme  = "kontiki"

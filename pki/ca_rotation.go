@@ -12,9 +12,9 @@ import (
 )
 
 // A cluster's CA is replaced before it expires. The new CA certificate embeds its predecessor's certificate and the
-// predecessor's signature over the new key. Anyone who trusts one CA can therefore verify all of its successors, even
-// years later, from the chain that a server presents. This keeps contexts and join tokens with an old fingerprint
-// working, as well as nodes that were down during the rotation.
+// predecessor's signature over the new key. Anyone who trusts one CA can therefore verify all of its successors, even years
+// later, from the chain that a server presents. As a result, CLI contexts and join tokens with an old fingerprint keep
+// working, and so do nodes that were down during the rotation.
 
 // succession is the OID of the extension that holds the previous CA. It is a random number in the UUID arc (2.25).
 var succession = asn1.ObjectIdentifier{2, 25, 1637284510}

@@ -8,14 +8,16 @@ import (
 	"slices"
 )
 
-// Programs such as HAProxy verify the API against a copy of ca.crt, and do not understand the succession extension. For them, each CA
-// also signs an ordinary certificate for its successor's key, which the API sends in its chain. This extends no trust to the old key:
-// nodes ignore cross-certificates, and a program with an old copy trusts that key anyway.
+// Programs such as HAProxy verify the API against a copy of ca.crt, and do not understand the succession extension. For
+// these programs, each CA also signs an ordinary certificate for its successor's key, called a cross-certificate, which the
+// API sends in its chain. This gives the old key no additional trust: nodes ignore cross-certificates, and a program with an
+// old copy of ca.crt trusts the old key anyway.
 
-// pemCross is the type of a cross-certificate in a CA's key file. Every version stores and replicates that file unchanged.
+// pemCross is the PEM block type of a cross-certificate in a CA's key file. Every version of Kontiki stores and replicates
+// that file unchanged.
 const pemCross = "KONTIKI CROSS CERTIFICATE"
 
-// maxCross is the number of CA rotations after which an old copy of ca.crt can still verify the API.
+// maxCross is the maximum number of CA rotations after which an old copy of ca.crt can still verify the API.
 const maxCross = 8
 
 // crossSign returns the cross-certificates for the successor next, as PEM.
@@ -54,8 +56,8 @@ func (b *Bundle) apiCertificate() *tls.Certificate {
 	return &pair
 }
 
-// FingerprintOf returns the fingerprint of the oldest CA in a copy of ca.crt. It reports false unless certPEM contains only CAs of
-// a Kontiki cluster, each a successor of the first.
+// FingerprintOf returns the fingerprint of the oldest CA in a copy of ca.crt. ok is true only if every certificate in
+// certPEM is a CA of a Kontiki cluster, and each later CA is a successor of the first.
 func FingerprintOf(certPEM []byte) (first string, ok bool) {
 	for _, part := range split(certPEM, pemCert) {
 		c, err := parseCert(part)

@@ -8,8 +8,8 @@ import (
 )
 
 // Renewal thresholds, as fractions of a certificate's lifetime. A new CA is trusted as soon as it is created, but nodes
-// switch to its certificates only when the old CA is about to expire. Clients that know only the old CA thus keep
-// working for as long as possible.
+// switch to certificates from the new CA only when the old CA is about to expire. Clients that know only the old CA thus
+// keep working for as long as possible.
 const (
 	renewAt = 3 // renew when a third of the lifetime is left
 	// A CA stops signing in the last tenth of its lifetime or on its last day, whichever is shorter.
@@ -36,7 +36,7 @@ func spanOf(c *x509.Certificate) Span { return Span{c.NotBefore.Add(backdate), c
 // Part returns the span's duration divided by the given number; Part(3) is a third of the span.
 func (s Span) Part(of int) time.Duration { return s.Until.Sub(s.From) / time.Duration(of) }
 
-// Left reports whether the span ends less than the duration part from now.
+// Left reports whether the time that remains until the end of the span is less than part.
 func (s Span) Left(part time.Duration) bool { return time.Until(s.Until) < part }
 
 // Span returns the CA's validity period.
@@ -70,8 +70,8 @@ func (b *Bundle) Span() Span { return spanOf(b.leaf) }
 // Wish is the desired state of a bundle; see Bundle.Renewed.
 type Wish struct {
 	Authorities []*CA // the cluster's CAs, newest last; they are added to those in the bundle
-	// AtOnce switches to the newest CA now, instead of when the previous one is about to expire. Alone stops trusting
-	// every CA that is not in Authorities.
+	// AtOnce switches to the newest CA now, instead of when the previous CA is about to expire. Alone makes the node trust
+	// only the CAs in Authorities.
 	AtOnce, Alone bool
 	Hosts         []string // hosts that the node's certificate must be valid for
 }
@@ -129,8 +129,8 @@ func Issue(all []*CA, nodeID string, hosts []string) (*Bundle, error) {
 // LookEvery returns how often to check whether a certificate or CA is due for renewal.
 func LookEvery() time.Duration { return min(2*time.Second, max(validity()/200, 50*time.Millisecond)) }
 
-// revived reissues the certificate of a node that was down when it expired. It succeeds only if the node already has a
-// valid CA.
+// revived reissues the certificate of a node that was down when the certificate expired. It succeeds only if the node
+// already has a valid CA.
 func revived(all []*CA, certPEM, keyPEM []byte) (*Bundle, bool) {
 	signer := signerOf(all)
 	leaf, err := parseCert(certPEM)

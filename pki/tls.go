@@ -49,10 +49,10 @@ func APITLS(now func() *Bundle) *tls.Config {
 	return cfg
 }
 
-// PinnedTLS returns a client configuration for callers that have only the fingerprint of the cluster's CA, from a join
-// token or a context. It accepts only a server certificate signed by that CA or one of its successors. With any other
-// server the handshake fails with the error passed as stranger. If only the validity period is wrong, the error says
-// so instead.
+// PinnedTLS returns a client configuration for callers that have only the fingerprint of the cluster's CA, from a join token
+// or a CLI context. It accepts only a server certificate signed by that CA or one of its successors. With any other server,
+// the handshake fails with the error passed as stranger. If only the validity period is wrong, the handshake fails with an
+// error about the validity period instead.
 func PinnedTLS(caFingerprint string, stranger error) *tls.Config {
 	return FollowingTLS(caFingerprint, stranger, func(string) {})
 }
@@ -116,8 +116,8 @@ func (b *Bundle) verifyPeer(nodeID string, usage x509.ExtKeyUsage) func(tls.Conn
 	}
 }
 
-// trusts checks that the first certificate was signed by one of the node's CAs, or by a successor included in the
-// chain. This node may have been down when the successor was created.
+// trusts checks that the first certificate was signed by one of the node's CAs, or by a successor CA that is included in the
+// chain. Successors are accepted because this node may have been down when they were created.
 func (b *Bundle) trusts(chain []*x509.Certificate, usage x509.ExtKeyUsage) (failed error) {
 	for _, ca := range b.Authorities() {
 		err := verify(chain[0], ca.cert, usage)
@@ -152,7 +152,7 @@ func verify(leaf, ca *x509.Certificate, usage x509.ExtKeyUsage) error {
 	options := x509.VerifyOptions{Roots: roots, KeyUsages: []x509.ExtKeyUsage{usage}, CurrentTime: time.Now()}
 	_, err := leaf.Verify(options)
 	var invalid x509.CertificateInvalidError
-	if errors.As(err, &invalid) && invalid.Reason == x509.Expired { // x509 checks the time before the signature
+	if errors.As(err, &invalid) && invalid.Reason == x509.Expired { // x509 checks the time before the signature, so verify again at a time when both certificates were valid
 		now := options.CurrentTime
 		if options.CurrentTime = ca.NotBefore; leaf.NotBefore.After(ca.NotBefore) {
 			options.CurrentTime = leaf.NotBefore

@@ -7,8 +7,9 @@ import (
 	"kontiki/fsm"
 )
 
-// FullSpecs returns valid specs that together set every field to something other than its default. It fails the test if one
-// is missing, so a new field has to be added here and is then covered by every test that redeploys them.
+// FullSpecs returns valid specs that together set every field to something other than its default. It fails the test if a
+// field is left at its default, so a new field has to be added here and is then covered by every test that redeploys these
+// specs.
 func FullSpecs(t testing.TB) []fsm.Spec {
 	t.Helper()
 	spec := fsm.Spec{Replicas: 2, RollbackWindow: 60_000, Domains: []string{"shop.example.org"},
