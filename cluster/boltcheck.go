@@ -19,13 +19,13 @@ import (
 // that the tree is the newest one.
 //
 // If the newer meta page is damaged, bolt falls back to the older one and loses the last write. A write torn by a power
-// failure looks the same as a flipped bit. Both are rejected here: a torn meta page is unlikely because it is far
-// smaller than a sector, and the other nodes have the data.
+// failure looks the same as a flipped bit. The check rejects both. This is acceptable because a meta page is far
+// smaller than a sector and so is unlikely to be torn, and because the other nodes have the data.
 
 const (
 	metaMagic   = 0xED0CDAED
 	metaVersion = 2
-	metaSize    = 64 // the meta page is 56 bytes without its checksum
+	metaSize    = 64 // 56 bytes of fields, followed by an 8-byte checksum
 	pageHeader  = 16
 	element     = 16
 

@@ -23,15 +23,17 @@ type Cluster struct {
 	transport  *transport
 	store      *guard
 	machine    *machine
-	peerClosed chan struct{}      // signaled when an incoming Raft connection is closed
-	stopRaft   func() raft.Future // waits for Raft to shut down; Raft itself returns its shutdown future only to the first caller
-	queue      queue
-	view       view
-	tierState  tierState
-	reads      reads
-	voteGuard  voteGuard
-	backlog    *backlog
-	life       lifecycle
+	peerClosed chan struct{} // signaled when an incoming Raft connection is closed
+	// stopRaft shuts Raft down and returns the same future to every caller, so that each can wait for the shutdown.
+	// Raft itself returns that future only to the first caller.
+	stopRaft  func() raft.Future
+	queue     queue
+	view      view
+	tierState tierState
+	reads     reads
+	voteGuard voteGuard
+	backlog   *backlog
+	life      lifecycle
 }
 
 // lifecycle holds the state needed for shutdown.
@@ -44,7 +46,7 @@ type lifecycle struct {
 
 	mu      sync.Mutex
 	closing bool
-	futures sync.WaitGroup // goroutines that wait on Raft futures; no new one starts once closing is set
+	futures sync.WaitGroup // goroutines that wait on Raft futures; none is started once closing is set
 	over    chan struct{}  // closed when Raft has stopped; futures still pending then never resolve
 	done    sync.WaitGroup // the package's goroutines
 	ended   chan struct{}  // closed when shutdown is complete
@@ -230,8 +232,9 @@ func (c *Cluster) end(ctx context.Context) error {
 	}
 }
 
-// shutdown stops things in this order: this package's goroutines and pending waits on Raft, because Raft resolves all
-// futures only while it runs; the connections, so that Raft does not block on a peer; Raft itself; the stores.
+// shutdown stops the cluster in four stages. First it stops this package's goroutines and the pending waits on Raft,
+// because Raft resolves all futures only while it runs. Next it closes the connections, so that Raft does not block on
+// a peer. Then it stops Raft, and finally it closes the stores.
 func (c *Cluster) shutdown() {
 	c.life.stop()
 	c.settle()

@@ -10,8 +10,8 @@ import (
 	"kontiki/internal/base/fault"
 )
 
-// notifyDelay is how long the leader waits before it sends a commit notification, in case a new entry carries the
-// commit index instead.
+// notifyDelay is how long the leader waits before it sends a commit notification, because a new entry may arrive
+// meanwhile and carry the commit index instead.
 const notifyDelay = time.Millisecond
 
 // commitNotifier sends followers the new commit index when no further entry carries it. Raft itself does so only every
@@ -141,7 +141,8 @@ func (c *Cluster) runCommitNotifier() {
 // successor's commit index, and a follower still in the old term would apply entries that were never committed.
 func (c *Cluster) logPosition() (term, last, commit uint64) {
 	commit = c.raft.CommitIndex()
-	_ = fault.Point("cluster.notice.between") // a fault point that tests use only to pause, so its error is ignored
+	// Tests use this fault point only to pause the goroutine, so its error is ignored.
+	_ = fault.Point("cluster.notice.between")
 	last = c.raft.LastIndex()
 	return c.raft.CurrentTerm(), last, commit
 }

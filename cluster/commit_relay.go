@@ -11,9 +11,10 @@ import (
 //
 // Raft stores the entries of a request before it looks at the request's commit index, and learns of a commit only with
 // the next entry. A caller waiting for an entry on a follower would thus also wait for the next entry's sync. So the
-// relay injects empty AppendEntries requests that the leader could have sent itself. It injects one before each request
-// with entries. It injects another when the response to a forwarded group reveals the commit index, and again after
-// entries that arrive later than that response because other followers formed the quorum.
+// relay injects empty AppendEntries requests that the leader could have sent itself. It does so before each request
+// with entries, and when the leader's response to forwarded commands reveals the commit index. If other followers
+// formed the quorum, the committed entries may arrive after that response, so the relay also injects a request after
+// them.
 type relay struct {
 	voteGuard *voteGuard // filters incoming requests; may be nil
 	in        <-chan raft.RPC
@@ -47,8 +48,8 @@ func (r *relay) close() {
 	r.done.Wait()
 }
 
-// committed passes on a commit reported by the leader. It does not block: a newer commit replaces one that has not
-// been processed.
+// committed passes on a commit reported by the leader. It does not block: a newer commit replaces an older commit that
+// has not been processed yet.
 func (r *relay) committed(c commitPoint) {
 	select {
 	case <-r.heard:

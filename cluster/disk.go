@@ -73,7 +73,7 @@ func openDisk(cfg Config) (s stores, err error) {
 func openBolt(path string) (*raftboltdb.BoltStore, error) { return boltAt(path, false) }
 
 // boltAt opens a bolt store and converts bolt's panics on invalid pages into errors. SetPanicOnFault makes memory-map
-// faults, such as on a truncated file, recoverable as well.
+// faults, such as those caused by a truncated file, recoverable as well.
 func boltAt(path string, readOnly bool) (store *raftboltdb.BoltStore, err error) {
 	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
 	defer func() {
@@ -83,7 +83,8 @@ func boltAt(path string, readOnly bool) (store *raftboltdb.BoltStore, err error)
 	}()
 	store, err = raftboltdb.New(raftboltdb.Options{
 		Path: path,
-		// The free list can be rebuilt from the tree, and writing it gets slower with every free page.
+		// Do not write the free list to disk. bolt can rebuild it from the tree, and writing it gets slower with every
+		// free page.
 		BoltOptions:             &bbolt.Options{NoFreelistSync: true, FreelistType: bbolt.FreelistMapType, Timeout: time.Second, ReadOnly: readOnly},
 		MsgpackUseNewTimeFormat: true,
 	})
@@ -129,7 +130,7 @@ func (c *closers) close() error {
 }
 
 // verifiedSnapshots lists only snapshots with a valid checksum. Raft would get stuck on a corrupt snapshot when sending
-// it to a follower, and would not check whether the log reaches back to the previous one.
+// it to a follower, and would not check whether the log reaches back to the previous snapshot.
 type verifiedSnapshots struct {
 	raft.SnapshotStore
 	torn      map[string]bool

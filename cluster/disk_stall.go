@@ -9,8 +9,9 @@ import (
 )
 
 // stallWatch detects a hanging log write. Raft's main loop is blocked in that write and cannot step down, while its
-// heartbeats continue and prevent the others from electing a leader with a working disk. So nothing is sent to
-// followers while the write hangs. They elect a new leader, which this node discovers once the write returns.
+// heartbeats continue and prevent the other nodes from electing a leader with a working disk. So nothing is sent to
+// followers while the write hangs. The followers then elect a new leader, and this node learns of that leader once the
+// write returns.
 type stallWatch struct {
 	after time.Duration
 	// ended is called after a stalled write returns. It runs on Raft's goroutine and must not wait for Raft.
@@ -40,8 +41,8 @@ func (s *stallWatch) watch() (done func()) {
 
 var errStalled = errors.New("the disk with the Raft log is not responding; replication is paused")
 
-// latencies records the durations of the last writes. The window is small, so that a recovered disk shows quickly even
-// on an idle node.
+// latencies records the durations of the last writes. The window is small, so that the statistics quickly reflect a
+// disk's recovery, even on an idle node.
 type latencies struct {
 	mu   sync.Mutex
 	last [16]time.Duration

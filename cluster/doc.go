@@ -6,7 +6,7 @@
 // (one entry in flight), forward.go (lost responses), integrity.go and highwater.go (corruption that bolt does not
 // detect) and disk_stall.go (a leader whose disk hangs).
 //
-// All exported methods are safe for concurrent use, except that Run and ManageMembers are loops for one caller each. A
-// single goroutine, the dispatcher, passes commands to Raft or to the leader, in queue order. Once Close or Kill has
-// returned, all of the package's goroutines have exited.
+// All exported methods are safe for concurrent use, except that Run and ManageMembers are long-running loops, each of
+// which must have only one caller. A single goroutine, the dispatcher, passes commands to Raft or to the leader, in
+// queue order. Once Close or Kill has returned, all of the package's goroutines have exited.
 package cluster

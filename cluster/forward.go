@@ -61,8 +61,8 @@ func (c *Cluster) sendGroup(leader Member, slots chan struct{}) bool {
 // with the same IDs to the current leader.
 //
 // An attempt is canceled as soon as the leader changes, because a suspended leader keeps its connections open and never
-// responds. Nothing else cancels it early: a leader with a slow disk would append each retry as a new entry, and each
-// response would arrive after its attempt had ended.
+// responds. Nothing else cancels an attempt early. Otherwise a leader with a slow disk would append each retry as a new
+// entry, and each response would arrive after its attempt had been canceled.
 func (c *Cluster) forward(leader Member, group []*proposal, release func()) {
 	now, _, changed := c.view.current()
 	var results []fsm.Result
@@ -110,7 +110,8 @@ func (c *Cluster) post(leader Member, group []*proposal, changed <-chan struct{}
 	if err != nil {
 		return nil, wrap("read the leader's results", err)
 	}
-	if term, err := strconv.ParseUint(res.Header.Get(headerTerm), 10, 64); err == nil { // otherwise the next entry carries the commit index
+	// Without a valid term header, this node learns the commit index from the next entry instead.
+	if term, err := strconv.ParseUint(res.Header.Get(headerTerm), 10, 64); err == nil {
 		c.transport.relay.committed(commitPoint{term, lastIndex(results)})
 	}
 	return results, fault.Point("cluster.forward.after")

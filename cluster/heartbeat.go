@@ -13,9 +13,9 @@ const (
 // runHeartbeats makes a leader send its heartbeats to all followers at the same moment, until the cluster stops.
 //
 // By itself Raft sends each follower ten heartbeats per timeout, on separate timers, and an idle leader's CPU cost
-// depends on how often it wakes up. So while this node is the leader, Raft gets a longer timeout, which makes it send
-// fewer (Timing.leading), and periodic VerifyLeader calls trigger one heartbeat to every follower at once. Raft's own
-// heartbeats still suffice while its main loop waits for the disk.
+// depends on how often it wakes up. So while this node is the leader, Raft gets a longer timeout (Timing.leading),
+// which makes it send fewer heartbeats. Periodic VerifyLeader calls then trigger one heartbeat to every follower at
+// once. Raft's own heartbeats still suffice while its main loop waits for the disk.
 func (c *Cluster) runHeartbeats() {
 	for c.life.ctx.Err() == nil {
 		if c.IsLeader() {
@@ -30,7 +30,7 @@ func (c *Cluster) runHeartbeats() {
 // sendHeartbeats triggers heartbeats until this node is no longer the leader.
 func (c *Cluster) sendHeartbeats() {
 	every := c.cfg.Timing.Lease / heartbeatsPerTimeout
-	if c.cfg.Timing.tiered() { // all tiers use the interval of the fastest one
+	if c.cfg.Timing.tiered() { // all tiers use the heartbeat interval of the fastest tier
 		every = DefaultHeartbeat / heartbeatsPerTimeout
 	}
 	for c.IsLeader() && c.life.ctx.Err() == nil {

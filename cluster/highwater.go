@@ -33,7 +33,7 @@ const (
 	highWaterSize = 4*8 + 4
 )
 
-// openHighWater opens or creates the high-water mark in dir. existed reports whether there was one.
+// openHighWater opens or creates the high-water mark in dir. existed reports whether the file already existed.
 func openHighWater(dir string) (w *highWater, existed bool, err error) {
 	if w, existed, err = readHighWater(dir); err != nil {
 		return nil, existed, err
@@ -66,7 +66,7 @@ func readHighWater(dir string) (w *highWater, existed bool, err error) {
 
 func (s *seen) fields() [4]*uint64 { return [4]*uint64{&s.last, &s.snapshot, &s.term, &s.vote} }
 
-// update changes the mark and writes it. It does nothing on a nil mark, which is what an in-memory store has.
+// update changes the mark and writes it. It does nothing if the mark is nil, as it is for an in-memory store.
 func (w *highWater) update(change func(*seen)) error {
 	if w == nil {
 		return nil

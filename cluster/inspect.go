@@ -31,9 +31,9 @@ type Inspection struct {
 	Members []Member // the Raft configuration at that entry
 }
 
-// Inspect inspects a stopped node offline: it applies the node's snapshot and whole log to cfg.Machine. It is read-only,
-// because the caller may be a different user than the node's, and the directory must stay intact for the next start.
-// The node must not be running.
+// Inspect inspects a stopped node offline: it applies the node's snapshot and whole log to cfg.Machine. It is
+// read-only, because the caller may run as a different user than the node, and the directory must stay intact for the
+// next start. The node must not be running.
 func Inspect(cfg Config) (out Inspection, err error) {
 	cfg.Network = struct{ Network }{} // placeholder; no peer is contacted
 	if cfg, err = cfg.withDefaults(); err != nil {

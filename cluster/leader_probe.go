@@ -10,10 +10,11 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// The slower timeout tiers protect a leader that is alive but overloaded. They only delay the election when its process
-// has exited, which a follower can tell: an overloaded leader's kernel still accepts connections, and a dead one's refuses
-// them. The follower then uses exitedTiming for one election. Timeouts affect only liveness, so a wrong guess is safe, and
-// pre-vote keeps it from deposing a leader that the other voters still hear.
+// The slower timeout tiers protect a leader that is alive but overloaded. If the leader's process has exited, they only
+// delay the election. A follower can tell the two cases apart: an overloaded leader's kernel still accepts connections,
+// but refuses them once the process has exited. In that case the follower uses exitedTiming for one election. Timeouts
+// affect only liveness, so a wrong guess is safe, and pre-vote keeps the follower from deposing a leader that the other
+// voters can still reach.
 
 // exitedTiming applies after the leader's process has exited. Its heartbeat timeout is two missed heartbeats.
 var exitedTiming = Timing{Heartbeat: 100 * time.Millisecond, Election: DefaultElection, Lease: 100 * time.Millisecond}
@@ -21,7 +22,8 @@ var exitedTiming = Timing{Heartbeat: 100 * time.Millisecond, Election: DefaultEl
 // exitedFor limits how long exitedTiming applies, because overloaded nodes may need their tier's timeouts to elect a leader.
 const exitedFor = time.Second
 
-// closeWatcher is a stream layer that signals when an accepted connection is closed. Raft closes one when its peer has.
+// closeWatcher is a stream layer that signals when an accepted connection is closed. Raft closes an accepted connection
+// when the peer has closed its end.
 type closeWatcher struct {
 	raft.StreamLayer
 	closed chan<- struct{}
@@ -50,8 +52,9 @@ func (c watchedConn) Close() error {
 	return c.Conn.Close()
 }
 
-// runLeaderProbe checks whether the leader has exited whenever a peer closes a connection, until the cluster stops. Silence
-// alone triggers no check, because the handshakes would add to the load of a leader that is merely slow.
+// runLeaderProbe checks whether the leader has exited whenever a peer closes a connection, until the cluster stops. A
+// leader that merely stops responding triggers no check, because the handshakes would add to the load of a leader that
+// is only slow.
 func (c *Cluster) runLeaderProbe() {
 	for {
 		select {

@@ -17,8 +17,10 @@ type view struct {
 	term    uint64      // the latest term that had a leader
 	changes []time.Time // times of recent leader changes, newest last
 	since   time.Time
-	changed chan struct{}        // closed and replaced when leader changes
-	beats   map[string]heartbeat // on the leader, each follower's last successful heartbeat in the newest term, or its first heartbeat if none succeeded
+	changed chan struct{} // closed and replaced when leader changes
+	// beats is used on the leader. It holds each follower's last successful heartbeat in the newest term, or the first
+	// heartbeat sent to the follower if none has succeeded.
+	beats map[string]heartbeat
 }
 
 func (v *view) init() {
@@ -49,9 +51,9 @@ type heartbeat struct {
 	failed bool
 }
 
-// recordHeartbeat records the result of a heartbeat. For a failure it keeps the send time of the last successful one. Raft also
-// reports failures, but without their term: a late failure from an earlier term would count against the current one,
-// and would never be cleared.
+// recordHeartbeat records the result of a heartbeat. For a failure it keeps the send time of the last successful
+// heartbeat. Raft also reports failures, but without their term: a late failure from an earlier term would count
+// against the current term, and would never be cleared.
 func (v *view) recordHeartbeat(h heartbeat) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
@@ -65,8 +67,8 @@ func (v *view) recordHeartbeat(h heartbeat) {
 	v.beats[h.to] = h
 }
 
-// watch keeps the view up to date. It treats an observation only as a signal and queries the leader again, so that a
-// dropped observation cannot leave the view stale.
+// watch keeps the view up to date. It treats a Raft observation only as a signal to ask Raft for the current leader
+// again, so that a dropped observation cannot leave the view stale.
 func (c *Cluster) watch(observations <-chan raft.Observation) {
 	for {
 		leader, _ := c.raft.LeaderWithID()
@@ -129,8 +131,8 @@ func (c *Cluster) PeerHealth() map[string]time.Duration {
 	return c.aged(c.failureDurations())
 }
 
-// aged marks members as unknown while the leader is new, because a heartbeat to a suspended node fails only after
-// Timing.Try.
+// aged reports the health of each member as unknown (at least 1ns) while the leader is new, because a heartbeat to a
+// suspended node fails only after Timing.Try.
 func (c *Cluster) aged(health map[string]time.Duration) map[string]time.Duration {
 	if _, since, _ := c.view.current(); time.Since(since) >= 2*c.cfg.Timing.Try {
 		return health

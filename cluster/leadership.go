@@ -32,9 +32,10 @@ func (c *Cluster) Run(ctx context.Context, role func(ctx context.Context, term u
 }
 
 // lead runs role for one term and reports whether this node already leads a later term. Raft keeps only the latest
-// notification, so "gained" while leading means that leadership was lost and regained.
+// notification, so a "leadership gained" notification that arrives while this node is already leading means that
+// leadership was lost and regained.
 func (c *Cluster) lead(ctx context.Context, role func(ctx context.Context, term uint64)) (again bool) {
-	select { // discard a stale notification; any later one ends this term
+	select { // discard a stale notification; any later notification ends this term
 	case <-c.raft.LeaderCh():
 	default:
 	}
@@ -84,7 +85,8 @@ const transferAttempts = 5
 func (c *Cluster) TransferLeadership(ctx context.Context) (err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	defer context.AfterFunc(c.life.ctx, cancel)() // a stopped Raft instance (for example after a disk failure) may accept the request and never resolve it
+	// A stopped Raft instance (for example after a disk failure) may accept the request and never resolve it.
+	defer context.AfterFunc(c.life.ctx, cancel)()
 	for range transferAttempts {
 		if !c.IsLeader() {
 			return nil

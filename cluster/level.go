@@ -8,9 +8,9 @@ import (
 	"kontiki/fsm"
 )
 
-// allowed returns an error if the required level, needs, is above the cluster's feature level. The error names the
-// members that still run an older version. This node may be lagging, so it catches up with the leader and checks again
-// before it fails.
+// allowed returns an error if the feature level that a command needs is above the cluster's feature level. The error
+// names the members that still run an older version. This node may be lagging, so it catches up with the leader and
+// checks again before it fails.
 func (c *Cluster) allowed(ctx context.Context, needs fsm.Level) error {
 	if needs <= c.cfg.Machine.Level() {
 		return nil

@@ -27,9 +27,9 @@ type DesiredMember struct {
 }
 
 // ManageMembers reconciles the Raft configuration with the result of desired, one change at a time, until ctx is done.
-// Run it on the leader. Each pass decides from the current state alone, so a new leader simply continues. It calls
-// desired whenever the channel returned by changed is closed, and starts a pass if the result differs. It also starts
-// one periodically, because nodes fail and recover on their own.
+// Run it on the leader. Each pass decides from the current state alone, so a new leader simply continues. ManageMembers
+// calls desired whenever the channel returned by changed is closed, and starts a pass if the result has changed. It
+// also starts a pass periodically, because nodes fail and recover on their own.
 func (c *Cluster) ManageMembers(ctx context.Context, desired func() []DesiredMember, changed func() <-chan struct{}) {
 	reported := ""
 	for ctx.Err() == nil {
@@ -39,7 +39,9 @@ func (c *Cluster) ManageMembers(ctx context.Context, desired func() []DesiredMem
 		if err == nil && step.kind != stepNone {
 			c.log.Info("membership changed", "step", step.kind, "member", step.member.ID)
 			reported = ""
-			if step.kind != stepTransfer { // stop after a leadership transfer; otherwise every pass would repeat it until ctx is canceled
+			// Do not start the next pass right after a leadership transfer. Otherwise every pass would repeat the
+			// transfer until ctx is canceled.
+			if step.kind != stepTransfer {
 				continue
 			}
 		}
@@ -51,8 +53,8 @@ func (c *Cluster) ManageMembers(ctx context.Context, desired func() []DesiredMem
 	}
 }
 
-// idle waits for at most Timing.Try, and returns early if the callback news reports a relevant state change. It filters
-// changes because most do not affect the membership, and each pass sends a request to every non-voter.
+// idle waits for at most Timing.Try, and returns early if the callback news reports a relevant state change. It ignores
+// other changes because most of them do not affect the membership, and each pass sends a request to every non-voter.
 func (c *Cluster) idle(ctx context.Context, changed func() <-chan struct{}, news func() bool) {
 	timer := time.NewTimer(c.cfg.Timing.Try)
 	defer timer.Stop()
@@ -71,7 +73,7 @@ func (c *Cluster) idle(ctx context.Context, changed func() <-chan struct{}, news
 	}
 }
 
-// survey is the input of a membership decision.
+// survey holds the information from which the next membership change is chosen.
 type survey struct {
 	self    string
 	members []Member
@@ -93,7 +95,7 @@ const (
 	stepTransfer stepKind = "transfer"
 )
 
-// step is one membership change. If the change is blocked, why is the reason.
+// step is one membership change. If the change is blocked, the field why holds the reason.
 type step struct {
 	kind   stepKind
 	member Member
@@ -114,8 +116,8 @@ func nextStep(s survey) step {
 	return step{kind: stepNone}
 }
 
-// addStep adds a desired, reachable node as a non-voter. As a voter it would count towards the quorum before it could
-// vote.
+// addStep adds a desired, reachable node as a non-voter. If the node were added as a voter, it would count towards the
+// quorum before it could vote.
 func addStep(s survey) (step, bool) {
 	for _, d := range s.desired {
 		_, answers := s.behind[d.ID]
@@ -172,8 +174,8 @@ func (s survey) leaves(id string) bool {
 	return slices.ContainsFunc(s.desired, func(d DesiredMember) bool { return d.ID == id && d.Leaving })
 }
 
-// leaveStep demotes a leaving member while it is still reachable. With two voters, the remaining one could neither
-// commit that change alone nor be elected without the other's vote.
+// leaveStep demotes a leaving member while it is still reachable. The demotion cannot wait: in a group of two voters,
+// the remaining voter could neither commit it alone nor win an election without the leaving member's vote.
 func leaveStep(s survey) (step, bool) {
 	for _, m := range s.voters() {
 		switch {
@@ -206,11 +208,11 @@ func removeStep(s survey) (step, bool) {
 	return step{}, false
 }
 
-// stayStep reports why a leaving member is still a voter. Its removal, and the user who requested it, wait for the
-// demotion.
+// stayStep reports why a leaving member is still a voter. The member's removal cannot finish until it is demoted, and a
+// user is waiting for that removal.
 func stayStep(s survey) (step, bool) {
 	for _, m := range s.voters() {
-		if s.leaves(m.ID) { // otherwise leaveStep would have demoted it
+		if s.leaves(m.ID) { // leaveStep did not demote this member, so the demotion must be blocked
 			return step{kind: stepNone, member: m, why: "cannot demote this voter: the cluster would lose quorum"}, true
 		}
 	}
@@ -255,7 +257,7 @@ func (c *Cluster) survey(ctx context.Context, desired []DesiredMember) survey {
 }
 
 // dialBack contacts a node at its advertised address and returns how far it lags. An unreachable node must not become a
-// member, because a single-node cluster could lose quorum.
+// member, because adding it could cost a single-node cluster its quorum.
 func (c *Cluster) dialBack(ctx context.Context, d DesiredMember) (behind uint64, ok bool) {
 	ctx, cancel := context.WithTimeout(ctx, c.cfg.Timing.Try)
 	defer cancel()
@@ -272,7 +274,7 @@ func (c *Cluster) dialBack(ctx context.Context, d DesiredMember) (behind uint64,
 }
 
 // take performs a step and waits until it is committed. The barrier that follows makes snapshots possible again: Raft
-// refuses to take one while the last log entry is a configuration change.
+// refuses to take a snapshot while the last log entry is a configuration change.
 func (c *Cluster) take(ctx context.Context, s step) error {
 	if s.kind == stepNone {
 		return nil

@@ -12,8 +12,8 @@ import (
 )
 
 // MemoryNetwork connects nodes within one process and behaves like TCP: while a direction is cut, neither data nor a
-// close is delivered, and both arrive once it heals. It is for tests. It uses no real sockets or time, so it also works
-// in testing/synctest bubbles.
+// close is delivered, and both arrive once the connection is restored. It is for tests. It uses no real sockets or
+// time, so it also works in testing/synctest bubbles.
 type MemoryNetwork struct {
 	mu      sync.Mutex
 	nodes   map[string]*MemoryNode // keyed by node ID, which is also the address

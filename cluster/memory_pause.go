@@ -3,11 +3,11 @@ package cluster
 import "net"
 
 // Pause suspends a node like SIGSTOP: it sends and receives nothing, but no data is lost. Data already sent is
-// delivered. Connections to the node are accepted and stay open, as they would in the kernel, and incoming data is
-// buffered. What the node writes while paused is sent in order after Continue.
+// delivered. Connections to the node are accepted and stay open, as they would for a stopped process, and incoming data
+// is buffered. What the node writes while paused is sent in order after Continue.
 //
 // The node's timers keep running, because a goroutine's clock cannot be stopped. So a paused node times out or steps
-// down during the pause instead of right after it, and what it wrote before that is still sent after Continue.
+// down during the pause instead of right after it, and what it wrote before the timeout is still sent after Continue.
 func (m *MemoryNetwork) Pause(id string) { m.update(func() { m.paused[id] = true }) }
 
 // Continue resumes a paused node.
@@ -21,8 +21,8 @@ func (n *MemoryNode) pausing() (paused bool, changed <-chan struct{}) {
 	return n.net.paused[n.id] && n.ctx.Err() == nil, n.net.changed
 }
 
-// Hold blocks while the node is paused, so that its work outside the network can be paused too. It reports whether it
-// blocked, and returns net.ErrClosed if the node was closed before it was resumed.
+// Hold blocks while the node is paused, so that tests can also pause the work that the node does outside the network.
+// It reports whether it blocked, and returns net.ErrClosed if the node was closed before it was resumed.
 func (n *MemoryNode) Hold() (held bool, err error) {
 	for {
 		paused, changed := n.pausing()

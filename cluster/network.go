@@ -43,7 +43,7 @@ func splitAddress(a raft.ServerAddress) (id, addr string) {
 	return id, addr
 }
 
-// streamAddr is a net.Addr in that form.
+// streamAddr is a net.Addr in the form that serverAddress returns. In a MemoryNetwork it can also be a bare node ID.
 type streamAddr string
 
 func (streamAddr) Network() string  { return "kontiki" }

@@ -11,8 +11,9 @@ import (
 )
 
 // Replay loads a stopped node's stored state into a state machine, up to the entry at upTo: first the newest valid
-// snapshot at or before that index, then the log. It verifies the data as Open does and does not change it. If each is
-// not nil, it is called with the index after the snapshot and after every entry; an error from it stops the replay.
+// snapshot at or before that index, then the log. It verifies the data as Open does and does not change it. If the
+// callback each is not nil, it is called with the current index after the snapshot and after every entry. An error from
+// the callback stops the replay.
 //
 // Replay returns a StateCorrupt error if the data is damaged, Conflict if the node is running, and NotFound if an entry
 // needed to reach upTo is not stored.

@@ -113,8 +113,8 @@ func (c *Cluster) start() error {
 		Stream:  closeWatcher{c.cfg.Network.Raft(), c.peerClosed},
 		Logger:  log,
 		MaxPool: 4,
-		// With pipelining, one failed write to a follower's store can block that follower permanently. Sending one
-		// request at a time costs no more than the variance of two syncs.
+		// Pipelining is disabled. With pipelining, one failed write to a follower's store can block that follower
+		// permanently. Sending one request at a time costs no more than the variance of two syncs.
 		MaxRPCsInFlight:         1,
 		Timeout:                 t.Try,
 		MsgpackUseNewTimeFormat: true,

@@ -25,8 +25,8 @@ type nodeProgress struct {
 }
 
 // peerProgress is the progress that this node has observed for each peer, by ID. It is saved next to the log within a
-// second. The file is not synced and is ignored if corrupt, because missing data only makes the check on other nodes
-// less strict.
+// second. The file is not synced and is ignored if corrupt, because missing data only makes the vote guard of the other
+// nodes less strict (see vote_guard.go).
 type peerProgress struct {
 	mu    sync.Mutex
 	of    map[string]nodeProgress
@@ -123,8 +123,8 @@ func (c *Cluster) serveProgress(r *http.Request) (progressReport, error) {
 	return progressReport{Of: id, Seen: c.voteGuard.peerProgress.get(id), Last: c.reach(), Term: c.raft.CurrentTerm()}, nil
 }
 
-// requestProgress asks a member what progress it has observed for this node. An older version without this endpoint
-// counts as having observed none.
+// requestProgress asks a member what progress it has observed for this node. A member that runs an older version
+// without this endpoint is treated as having observed no progress.
 func (c *Cluster) requestProgress(ctx context.Context, m Member) (progressReport, error) {
 	ctx, cancel := context.WithTimeout(ctx, c.cfg.Timing.Try)
 	defer cancel()

@@ -168,7 +168,8 @@ func (p *Port) accept() {
 // handshake authenticates an incoming connection and passes it to the listener for its protocol.
 func (p *Port) handshake(raw net.Conn) {
 	protos := []string{ProtoRaft, protoHTTP}
-	if p.http.closed() { // fail in the handshake, so that the peer knows that no request was received
+	// If HTTP is no longer served, make the handshake fail, so that the peer knows that no request was received.
+	if p.http.closed() {
 		protos = protos[:1]
 	}
 	conn := tls.Server(raw, p.bundle.Load().ServerTLS(protos...))
@@ -207,7 +208,7 @@ func (p *Port) explain(conn net.Conn, refusal error) {
 		err = conn.SetDeadline(time.Now().Add(handshakeTime))
 	}
 	var r *http.Request
-	if err == nil { // the client would discard a response sent before its request
+	if err == nil { // read the request first: the client would discard a response that arrives earlier
 		r, err = http.ReadRequest(bufio.NewReader(conn))
 	}
 	if err == nil {
@@ -297,7 +298,7 @@ func dialWith(ctx context.Context, keys *pki.Bundle, id, addr, proto string, wit
 	}
 	conn := tls.Client(rawconn.Wrap(raw), keys.ClientTLS(id, proto))
 	if err := conn.HandshakeContext(ctx); err != nil {
-		_ = raw.Close() // the handshake's error matters
+		_ = raw.Close() // the handshake error is returned instead
 		return nil, notDialed(id, addr, err)
 	}
 	return conn, nil

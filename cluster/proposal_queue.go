@@ -21,7 +21,7 @@ const (
 // proposal is a pending command. It receives exactly one outcome.
 type proposal struct {
 	data []byte
-	// foreign marks a proposal forwarded by another node. It is never forwarded again.
+	// foreign marks a proposal forwarded by another node. Such a proposal is never forwarded again.
 	foreign bool
 	// sent means that the command may be in a log, so its outcome is unknown without a response. gone means that the
 	// caller has stopped waiting. The queue's mutex guards both.
@@ -102,8 +102,8 @@ func (q *queue) take() []*proposal {
 }
 
 // gather lets callers that have just received a result submit their next command before the next group is taken.
-// Without it, two half-size groups alternate. It raised the commands per entry from 32 to 55 with 64 proposers.
-// It yields only to runnable goroutines, and only while the queue keeps growing.
+// Without gather, the callers split into two half-size groups that alternate. With 64 proposers, it raised the number
+// of commands per entry from 32 to 55. It yields only to runnable goroutines, and only while the queue keeps growing.
 func (q *queue) gather() {
 	for before, now := -1, q.len(); now > before && now < maxGroupCommands; now = q.len() {
 		before = now

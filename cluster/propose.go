@@ -15,14 +15,15 @@ import (
 // The error is nil if the command took effect. A command that the state machine rejects is still committed: the error
 // is then the result's Err, and the result has the index and reports whether the command was a duplicate.
 //
-// With any other error the result is empty. The code is TooLarge for a command over 256 KiB, UpgradePending for one
-// above the cluster's level, and TooMany if the queue is full. For a command that was never sent, it is NoLeader if
-// there was no leader for Timing.Hold, or Unavailable if ctx was done or the node stopped. For a command that was sent,
-// it is Timeout, and the outcome is unknown. fsmtest.CheckPropose tests this contract.
+// With any other error the result is empty. The code is TooLarge for a command over 256 KiB, UpgradePending for a
+// command that needs a higher feature level than the cluster's, and TooMany if the queue is full. For a command that
+// was never sent, the code is NoLeader if there was no leader for Timing.Hold, or Unavailable if ctx was done or the
+// node stopped. For a command that was sent, the code is Timeout, and the outcome is unknown. fsmtest.CheckPropose
+// tests this contract.
 //
 // The leader batches all waiting commands into one log entry and keeps one entry in flight while the next group forms,
-// so a group waits only for the previous one. More entries in flight measured slower, because they share one disk.
-// Followers batch their commands to the leader in the same way (forward.go).
+// so a group waits only for the previous group. Keeping more entries in flight was slower in measurements, because the
+// entries share one disk. Followers batch their commands to the leader in the same way (forward.go).
 func (c *Cluster) Propose(ctx context.Context, cmd fsm.Command) (fsm.Result, error) {
 	if err := c.allowed(ctx, cmd.Needs); err != nil {
 		return fsm.Result{}, err
@@ -124,8 +125,8 @@ func (c *Cluster) dispatch() {
 }
 
 // commit appends a group to the log on the leader and delivers its results. Raft resolves the future when the entry is
-// applied or leadership is lost, which the lease bounds. The future stays pending while the disk hangs, and may never
-// resolve if the node stops.
+// applied or leadership is lost. The leader lease limits how long that can take. The future stays pending while the
+// disk hangs, and may never resolve if the node stops.
 func (c *Cluster) commit(group []*proposal) {
 	data := make([][]byte, len(group))
 	for i, p := range group {
@@ -221,8 +222,9 @@ func failStopped(group []*proposal) {
 	failPending(group, "the node stopped before the write was acknowledged", errStopping)
 }
 
-// failPending fails proposals that were never sent with the error unsent. Proposals that were sent fail with an unknown
-// outcome, because they may be in a log and may still be committed.
+// failPending fails the proposals in group. A proposal that was never sent gets the error in the parameter unsent. A
+// proposal that was sent gets an error that reports an unknown outcome, because it may be in a log and may still be
+// committed.
 func failPending(group []*proposal, why string, unsent *errs.Error) {
 	for _, p := range group {
 		err := unsent

@@ -13,10 +13,10 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// setLeaderLease changes LeaderLeaseTimeout while Raft runs. ReloadConfig cannot, and the lease may not exceed the heartbeat
-// timeout, so a fixed lease would either slow down every failover or depose leaders on a busy machine (see
-// timeoutTiers). Raft reads the lease from an atomic.Value at each check; this replaces that value, as ReloadConfig
-// does.
+// setLeaderLease changes LeaderLeaseTimeout while Raft runs. ReloadConfig cannot change the lease, and the lease may
+// not exceed the heartbeat timeout, so a fixed lease would either slow down every failover or depose leaders on a busy
+// machine (see timeoutTiers). Raft reads the lease from an atomic.Value at each check; setLeaderLease replaces that
+// value, as ReloadConfig does.
 //
 // It must not run concurrently with itself or with ReloadConfig.
 func setLeaderLease(r *raft.Raft, lease time.Duration) error {

@@ -21,7 +21,7 @@ import (
 type logFiles struct {
 	dir    string
 	moved  bool    // the log file was moved or copied since the last run
-	resync *resync // set until the leader has refilled the log
+	resync *resync // set while a resync is in progress, until the leader has refilled the log
 	trust  bool    // an operator has asked to trust the log as it is
 }
 
@@ -34,7 +34,7 @@ type resync struct {
 const (
 	inodeFile  = "inode" // identifies the log file, to detect a copy
 	resyncFile = "anew.json"
-	trustFile  = "trust-log" // created by an operator to trust the log as it is, for one start
+	trustFile  = "trust-log" // created by an operator so that the next start trusts the log as it is
 	asideDir   = "aside"
 	maxAside   = 2
 )
@@ -82,8 +82,8 @@ func (f *logFiles) path(name ...string) string {
 
 func (f *logFiles) inode() string { return inodeOf(f.path(boltFile)) }
 
-// inodeOf identifies a file by inode number and creation time, which differ for a copy and survive a rename. It returns
-// "" if the file does not exist.
+// inodeOf identifies a file by inode number and creation time, which are different for a copy but do not change on a
+// rename. It returns "" if the file does not exist.
 func inodeOf(path string) string {
 	var s unix.Statx_t
 	if err := unix.Statx(unix.AT_FDCWD, path, 0, unix.STATX_INO|unix.STATX_BTIME, &s); err != nil {
@@ -198,8 +198,8 @@ func (f *logFiles) setAside(log *slog.Logger) error {
 	return errors.Join(disk.SyncDir(aside), f.install(fresh), f.pruneArchives())
 }
 
-// install records the fresh log as the original and renames it into place. If that was already done, the record is left
-// alone, so that a copy made during the resync is still detected.
+// install records the inode of the new log at the path fresh, and renames that log into place. If the log was already
+// renamed, the recorded inode is left unchanged, so that a copy made during the resync is still detected.
 func (f *logFiles) install(fresh string) error {
 	if inode := inodeOf(fresh); inode != "" {
 		if err := os.WriteFile(f.path(inodeFile), []byte(inode), 0o600); err != nil {

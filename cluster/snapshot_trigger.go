@@ -14,9 +14,9 @@ const (
 	maxReplayBytes = 16 << 20
 	// replayEntries limits the number of entries to replay, because small entries take time too.
 	replayEntries = 4096
-	// restDuration sets how long the entry limit is ignored after a snapshot, as a multiple of the time that the snapshot
-	// took. Snapshots triggered by that limit thus take at most a tenth of a node's time, however large the state. The
-	// byte limit always applies.
+	// restDuration sets how long the entry limit is ignored after a snapshot, as a multiple of the time that the
+	// snapshot took. Snapshots triggered by that limit thus take at most a tenth of a node's time, however large the
+	// state is. The byte limit always applies.
 	restDuration = 10
 	// compactPause is the delay before a failed snapshot is retried.
 	compactPause = 5 * time.Second

@@ -22,9 +22,9 @@ type machine struct {
 	given uint64     // the last index that Raft applied or restored
 }
 
-// Apply implements raft.FSM and returns a []fsm.Result. It skips entries that ReplayLocal has already applied; they predate
-// this process, so no caller is waiting for their results. A fault at its fault point simulates a node that misses an
-// entry.
+// Apply implements raft.FSM and returns a []fsm.Result. It skips entries that ReplayLocal has already applied; they
+// predate this process, so no caller is waiting for their results. A fault injected here simulates a node that misses
+// an entry.
 func (m *machine) Apply(l *raft.Log) any {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -79,5 +79,5 @@ func (s snapshot) Persist(sink raft.SnapshotSink) error {
 	return err
 }
 
-// Release implements raft.FSMSnapshot: the state is garbage-collected memory.
+// Release implements raft.FSMSnapshot. It does nothing, because the garbage collector frees the state.
 func (s snapshot) Release() {}

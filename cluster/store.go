@@ -29,7 +29,7 @@ type stores struct {
 // the high-water mark, times writes, and stops Raft when a store fails.
 //
 // Raft panics on its own goroutine after some store errors, such as an unreadable entry or a failed write of the term.
-// A panic would print a stack trace instead of a path and a hint. So once the node is running, the guard reports the
+// A panic would print a stack trace instead of a path and a hint. So once the node is running, guard reports the
 // failure and exits that goroutine with runtime.Goexit, which runs Raft's deferred cleanup. Cluster then shuts Raft
 // down, and the process exits.
 type guard struct {

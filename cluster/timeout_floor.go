@@ -5,7 +5,7 @@ import "time"
 const (
 	// lagCheckInterval is how often a node without a leader checks whether it is being scheduled on time.
 	lagCheckInterval = 50 * time.Millisecond
-	// lateChecks is the number of late checks after which a node moves to the next timeout tier.
+	// lateChecks is the number of checks that must run late before a node moves to the next slower timeout tier.
 	lateChecks = 3
 	// floorHolds is how long a node keeps its locally chosen timeout tier after a leader is elected. The leader proposes a
 	// slower tier if one is needed.
@@ -13,9 +13,9 @@ const (
 )
 
 // Only a leader can commit a timeout tier. If the nodes are too starved of CPU for the current tier, none can become
-// leader, or stay leader long enough to commit a slower one. So a node that has no leader and notices that it is
-// running late moves to the next tier locally. This local minimum is the floor. Nodes do not need to use the same
-// timeouts.
+// leader, or stay leader long enough to commit a slower one. So a node that has no leader and notices that its timers
+// fire late moves to the next slower tier on its own. This locally chosen minimum tier is called the floor. Nodes do
+// not need to use the same timeouts.
 
 // awaitLeader waits for a leader change, and raises the floor while there is no leader.
 func (c *Cluster) awaitLeader() {
@@ -37,5 +37,5 @@ func (c *Cluster) awaitLeader() {
 	if time.Since(since) > floorHolds {
 		c.setFloor(0)
 	}
-	c.pause(c.life.ctx, changed, followerCheckInterval) // the timeout covers a leader change that was missed
+	c.pause(c.life.ctx, changed, followerCheckInterval) // the timeout guards against a missed leader change
 }

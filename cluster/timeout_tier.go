@@ -31,12 +31,11 @@ const (
 	strained, strainSpan = 2, 10
 	// stableSeconds is the number of seconds for which all responses must be fast before the cluster returns to a faster tier.
 	stableSeconds = 600
-	// flapping is the number of leader changes within a minute that also triggers a slower tier.
+	// flapping is the number of leader changes within a minute after which the cluster also moves to a slower tier.
 	flapping = 3
 )
 
-// chooseTier returns the tier to use. delays holds the quorum's response time for each of the last seconds, newest
-// last.
+// chooseTier returns the tier to use. delays holds the quorum's response time for each recent second, newest last.
 func chooseTier(now int, delays []time.Duration) int {
 	late := 0
 	for _, d := range delays[max(0, len(delays)-strainSpan):] {
@@ -131,7 +130,9 @@ func (c *Cluster) applyRoleTimeouts(leading bool) {
 func (c *Cluster) applyTiming() {
 	t := c.timing()
 	if c.tierState.leading {
-		if c.cfg.Timing.tiered() { // the last contact may be one heartbeat interval old, and no election starts before this timeout
+		// Extend the lease to the heartbeat timeout. The last contact may be one heartbeat interval old, and no
+		// follower starts an election before that timeout.
+		if c.cfg.Timing.tiered() {
 			t.Lease = t.Heartbeat
 		}
 		t = t.leading()
@@ -153,7 +154,7 @@ func (c *Cluster) reload(change func(*raft.ReloadableConfig)) error {
 }
 
 // changeTiming changes the timeouts and the leader lease of a running Raft. Raft requires that the lease never exceeds
-// the heartbeat timeout, so a shorter lease is set before the timeouts and a longer one after them. The caller holds
+// the heartbeat timeout, so a shorter lease is set before the timeouts and a longer lease after them. The caller holds
 // tierState.mu.
 func changeTiming(r *raft.Raft, t Timing) error {
 	timeouts := r.ReloadableConfig()
@@ -234,9 +235,9 @@ func (d *delays) take() map[string]time.Duration {
 	return worst
 }
 
-// majorityDelay returns how long the leader took to hear from a quorum: its own delay plus that of the slowest follower
-// it needs. A single slow or unreachable voter does not threaten the leadership. The result is false if too few
-// followers responded.
+// majorityDelay returns how long the leader took to hear from a quorum: its own delay plus the delay of the slowest
+// follower that it needs for the quorum. A single slow or unreachable voter does not threaten the leadership. The
+// result is false if too few followers responded.
 func majorityDelay(worst map[string]time.Duration, members []Member) (time.Duration, bool) {
 	var all []time.Duration
 	var own time.Duration

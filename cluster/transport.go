@@ -11,9 +11,9 @@ import (
 )
 
 const (
-	// retryWindow is how long the transport retries a follower that refuses connections before it reports the failure to
-	// Raft; retryInterval is the retry interval. Raft's own backoff doubles up to ten seconds, so a restarted follower could
-	// sit idle for that long.
+	// retryWindow is how long the transport retries a follower that refuses connections before it reports the failure
+	// to Raft. retryInterval is the delay between those retries. Raft's own backoff doubles up to ten seconds, so a
+	// restarted follower could sit idle for that long.
 	retryWindow   = 20 * time.Second
 	retryInterval = 100 * time.Millisecond
 )
@@ -34,8 +34,9 @@ type transport struct {
 	voteGuard *voteGuard // restricts this node's voting; nil means no restriction
 }
 
-// heartbeatGate lets heartbeats through until it is closed. The transport handles heartbeats on its connections' goroutines,
-// bypassing Raft's main loop, so without this gate one could try to store a term after Raft has stopped.
+// heartbeatGate lets heartbeats through until it is closed. The transport handles heartbeats on its connections'
+// goroutines, bypassing Raft's main loop, so without this gate a heartbeat could try to store a term after Raft has
+// stopped.
 type heartbeatGate struct {
 	mu     sync.RWMutex
 	closed bool
@@ -115,8 +116,8 @@ func (t *transport) AppendEntries(id raft.ServerID, target raft.ServerAddress, a
 	return err
 }
 
-// offer sends entries to a follower. It retries while the follower refuses connections, and once if the connection was
-// closed, because the follower may have restarted.
+// offer sends entries to a follower. It keeps retrying while the follower refuses connections. It also retries once if
+// the connection was closed, because the follower may have restarted.
 func (t *transport) offer(id raft.ServerID, target raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
 	closed := false
 	for began := time.Now(); ; {

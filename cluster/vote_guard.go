@@ -10,9 +10,9 @@ import (
 )
 
 // A node that starts from an older copy of its data may have lost entries that it acknowledged and votes that it cast.
-// Raft trusts its stores, so the vote guard sits in front of it, in the transport. Until such a node has caught up, it
-// does not stand for election and votes only for candidates that have all of the lost entries. It learns what it has
-// lost from the other members (peer_progress.go).
+// Raft trusts its stores, so the vote guard sits in front of Raft, in the transport. Until such a node has caught up,
+// it does not stand for election and votes only for candidates that have all of the lost entries. The node learns from
+// the other members what it has lost (peer_progress.go).
 
 // logPos is a position in a log: an entry's term and index.
 type logPos struct {
@@ -34,8 +34,10 @@ func later(a, b logPos) logPos {
 
 // voteGuard decides whether this node may vote or stand for election.
 type voteGuard struct {
-	mu           sync.Mutex
-	open         bool     // the other members have responded or timed out; there is no timeout if the log was moved
+	mu sync.Mutex
+	// open is set once the other members have responded or the wait for them has timed out. There is no timeout if the
+	// log was moved.
+	open         bool
 	lacks        logPos   // where this node's log ended before it lost entries; zero if nothing was lost
 	voted        uint64   // the last term in which this node voted, if its store has lost that vote
 	waits        []string // members that have not responded yet, while a quorum of responses is required
@@ -89,7 +91,8 @@ func (b *voteGuard) votedIn() uint64 {
 // whether it responded, in which case Raft must not see the request.
 func (b *voteGuard) intercept(rpc raft.RPC) bool {
 	switch r := rpc.Command.(type) {
-	case *raft.AppendEntriesRequest: // ignore the new entries: they are not stored here yet, and may be on no other node
+	case *raft.AppendEntriesRequest:
+		// Ignore the request's new entries: they are not stored here yet, and may not be on any other node.
 		b.peerProgress.saw(string(r.ID), nodeProgress{Last: logPos{r.PrevLogTerm, r.PrevLogEntry}})
 	case *raft.InstallSnapshotRequest:
 		b.peerProgress.saw(string(r.ID), nodeProgress{Last: logPos{r.LastLogTerm, r.LastLogIndex}})

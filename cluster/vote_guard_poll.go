@@ -17,12 +17,12 @@ const waitLogInterval = time.Minute
 
 // runVoteGuard asks the other members at startup for the last log position that they observed for this node, and allows
 // voting once they have responded. It does not wait for unreachable members: when all nodes start at once, the election
-// must not be delayed, and it takes longer than these requests anyway. A late response still counts, and restricts
-// voting again if necessary.
+// must not be delayed, and an election takes longer than these requests anyway. A late response still counts, and
+// restricts voting again if necessary.
 //
-// If the log file is not the one from the last run (resync.go), it may be an older copy or may just have been moved.
-// The node then waits indefinitely for responses from a quorum of other voters, because one of them has every entry
-// that this node may have helped to commit. They also report where their own logs end.
+// If the log file is not the same file as in the last run (resync.go), it may be an older copy or may just have been
+// moved. The node then waits indefinitely for responses from a quorum of other voters, because every entry that this
+// node may have helped to commit is on at least one of them. The voters also report where their own logs end.
 func (c *Cluster) runVoteGuard() {
 	ctx := c.life.ctx
 	c.loadVoteGuard()
@@ -38,7 +38,8 @@ func (c *Cluster) runVoteGuard() {
 		c.log.Warn("the Raft log was moved or copied since the last run; this node will not vote until its peers confirm that the log is current",
 			"path", c.store.path, "waits_for", p.missing())
 	} else {
-		limit = time.After(c.timing().Heartbeat) // a node that started at the same time cannot start an election sooner
+		// A node that started at the same time cannot start an election before this timeout.
+		limit = time.After(c.timing().Heartbeat)
 	}
 	told := time.Now()
 	tick := time.NewTicker(saveInterval)
@@ -140,7 +141,7 @@ func (c *Cluster) loadVoteGuard() {
 }
 
 // electorate returns the members to ask and how many must respond. Normally that is all other members. If the log was
-// moved, it is enough other voters to form a quorum.
+// moved, enough other voters to form a quorum must respond.
 func (c *Cluster) electorate() (others []Member, needed int) {
 	if c.store.files.trusted() {
 		return nil, 0
@@ -160,13 +161,14 @@ func (c *Cluster) electorate() (others []Member, needed int) {
 	return others, len(others)
 }
 
-// pollReply is a member's response. said is nil if the member did not respond.
+// pollReply is a member's response. The field said is nil if the member did not respond.
 type pollReply struct {
 	from string
 	said *progressReport
 }
 
-// pollMember asks a member until it responds or leaves the cluster. It reports the first failure and the response.
+// pollMember asks a member until it responds or leaves the cluster. It sends a reply on the channel after the first
+// failed attempt, and when the member responds.
 func (c *Cluster) pollMember(ctx context.Context, m Member, replies chan<- pollReply) {
 	stays := func(other Member) bool { return other.ID == m.ID }
 	for pause := initialPollDelay; ctx.Err() == nil && slices.ContainsFunc(c.Members(), stays); pause = min(2*pause, maxPollDelay) {
@@ -192,7 +194,9 @@ func (c *Cluster) pollMember(ctx context.Context, m Member, replies chan<- pollR
 // either.
 func (c *Cluster) compareProgress(said progressReport, strict bool) {
 	was, term := said.Seen.Last, said.Seen.Voted
-	if strict { // only the candidate saw this node's vote and may be unreachable, but the other members know the election's term
+	// Only the candidate saw this node's vote, and the candidate may be unreachable. The other members know the term of
+	// that election, so use their term as well.
+	if strict {
 		was, term = later(was, said.Last), max(term, said.Term)
 	}
 	voted, err := c.store.GetUint64([]byte("LastVoteTerm"))

@@ -64,7 +64,7 @@ func (l *alertsCmd) print(all []api.AlertItem, silences []fsm.Silence) error {
 		return err
 	}
 	var open []api.Alert
-	quiet := map[string]bool{} // silences that are shown with an alert
+	quiet := map[string]bool{} // silences that are already shown next to their alert
 	for _, a := range all {
 		switch {
 		case a.Silence != nil:

@@ -18,7 +18,8 @@ var synonyms = [][]string{
 	{"volume", "volumes"}, {"webhook", "webhooks"},
 }
 
-// verbs maps a command such as "env unset" to its usual verb, "remove". The command also accepts that verb's synonyms.
+// verbs maps a command to the verb that is usual for its action, for example "env unset" to "remove". The command also
+// accepts that verb's synonyms.
 var verbs = map[string]string{"settings get": "list", "env unset": "remove", "token revoke": "remove"}
 
 // listings are the commands that print a list and have no list subcommand. They accept list and ls as a redundant argument.
@@ -27,7 +28,8 @@ var listings = []string{"alerts", "audit", "removals", "repairs", "stuck"}
 // projectListings are like listings, but also take a project as an optional argument.
 var projectListings = []string{"deployments", "previews"}
 
-// listedByPlural are the commands that run their list subcommand when they are called by their plural without arguments.
+// listedByPlural are the commands that run their list subcommand when they are called by their plural name, such as
+// "backups", without arguments.
 var listedByPlural = []string{"backup", "channel", "credential", "node", "token"}
 
 // shorthands are the one-letter forms of flags, on every command that has the flag.
@@ -110,8 +112,8 @@ func startsWithList(args []string) bool {
 	return len(args) > 0 && (args[0] == "list" || args[0] == "ls")
 }
 
-// acceptListBeforeProject lets c take list or ls before its optional project. If the word is the only argument and a
-// project has that name, it means the project.
+// acceptListBeforeProject lets c accept the word list or ls before its optional project argument. If that word is the
+// only argument and a project has that name, the word refers to the project.
 func (a *app) acceptListBeforeProject(c *cobra.Command) {
 	validate, run := c.Args, c.RunE
 	c.Args = cobra.ArbitraryArgs
@@ -126,7 +128,8 @@ func (a *app) acceptListBeforeProject(c *cobra.Command) {
 	}
 }
 
-// projectExists reports whether the user can see a project. The command's own request reports any error.
+// projectExists reports whether the user can see a project. It ignores errors, because the command's own request
+// reports them.
 func (a *app) projectExists(ctx context.Context, name string) bool {
 	c, err := a.client()
 	if err != nil {

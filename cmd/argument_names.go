@@ -9,8 +9,8 @@ import (
 	"kontiki/errs"
 )
 
-// argumentExamples maps the first arguments that become part of an API path, as written in a command's usage, to an example
-// value.
+// argumentExamples holds an example value for each first argument that becomes part of an API path. It is keyed by the
+// argument's name in the command's usage line.
 var argumentExamples = map[string]string{
 	"<project>":              "shop",
 	"<name>":                 "shop",
@@ -23,8 +23,8 @@ var argumentExamples = map[string]string{
 	"[project | deployment]": "shop",
 }
 
-// checkNameArgument rejects a first argument that cannot be part of a URL path, for which the API would only report an unknown
-// route. The API itself validates the names of new objects.
+// checkNameArgument rejects a first argument that cannot be part of a URL path, because the API would only report an
+// unknown route. The API itself validates the names of new objects.
 func checkNameArgument(c *cobra.Command, args []string) error {
 	_, what, _ := strings.Cut(c.Use, " ")
 	if end := strings.IndexAny(what, ">]"); end >= 0 {

@@ -122,7 +122,7 @@ func (b *backupCmd) checkDestination(file string) error {
 	info, err := os.Stat(file)
 	switch {
 	case file == "-" || err != nil:
-		return nil // creating the file reports any error later
+		return nil // if there is a problem, creating the file reports it later
 	case info.IsDir():
 		return usage("specify a file inside that folder", "%s is a folder", file)
 	case !info.Mode().IsRegular():
@@ -133,7 +133,8 @@ func (b *backupCmd) checkDestination(file string) error {
 	return b.app.confirm(b.yes, fmt.Sprintf("Replace %s?", file))
 }
 
-// replaceWith writes a file atomically, readable only by its owner. An existing file is kept unless write succeeds.
+// replaceWith writes a file atomically, readable only by its owner. An existing file is replaced only if write
+// succeeds.
 func replaceWith(file string, write func(*os.File) (int64, error)) (int64, error) {
 	f, err := disk.CreateAtomic(file)
 	if err != nil {
@@ -189,7 +190,8 @@ func (a *app) openers(k keyFlags) (backup.Openers, error) {
 	candidates := []string{string([]rune(strings.TrimRight(string(raw), "\r\n")))}
 	if passphrase, err := decodeSecret(raw, "passphrase", false); err == nil {
 		candidates = slices.Compact([]string{passphrase, candidates[0], "\ufeff" + passphrase})
-		if trimmed := strings.TrimSpace(passphrase); trimmed != passphrase && trimmed != "" { // left by copying and pasting
+		// Copying and pasting may have added surrounding whitespace.
+		if trimmed := strings.TrimSpace(passphrase); trimmed != passphrase && trimmed != "" {
 			candidates = append(candidates, trimmed)
 		}
 	} else if candidates[0] == "" {

@@ -55,7 +55,7 @@ func (f *backupForgetCmd) run(ctx context.Context, names []string) error {
 	for _, name := range names {
 		err := c.ForgetBackup(ctx, name)
 		if f.all && errs.CodeOf(err) == errs.NotFound {
-			continue // retention has just removed it
+			continue // the retention policy has just removed this backup
 		}
 		if err != nil {
 			return err

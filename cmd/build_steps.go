@@ -13,14 +13,14 @@ import (
 // instruction matches a build log line that names a Dockerfile instruction, such as "[build 2/5] RUN make".
 var instruction = regexp.MustCompile(`^info (\[(?:[^\] ]+ )?\d+/\d+\] .+)$`)
 
-// buildSteps prints each step of an image build once: the Dockerfile instructions in the building phase, and in
-// copying_files the build of the static file server's image on engines that lack it. It is best effort: errors are
-// ignored.
+// buildSteps prints each step of an image build once. In the building phase, the steps are the Dockerfile instructions.
+// In the copying_files phase, they are the steps that build the static file server's image on an engine that does not
+// have it yet. Printing is best effort: errors are ignored.
 type buildSteps struct {
 	watcher *watcher
 	follow  func(ctx context.Context, line func(api.LogLine) error) error
 	shown   map[string]bool
-	stop    context.CancelFunc // nil before these phases
+	stop    context.CancelFunc // nil until one of those phases begins
 	work    sync.WaitGroup
 }
 

@@ -63,7 +63,8 @@ func (k *cancelCmd) run(ctx context.Context, id string) error {
 // deploymentInProgress returns the ID of a project's only queued or running deployment.
 func deploymentInProgress(ctx context.Context, c *client.Client, project string) (string, error) {
 	var ids, labels []string
-	for _, status := range []fsm.Status{fsm.StatusQueued, fsm.StatusRunning} { // querying in this order also finds a deployment that starts between the requests
+	// Query the queued deployments first, so that a deployment that starts between the two requests is still found.
+	for _, status := range []fsm.Status{fsm.StatusQueued, fsm.StatusRunning} {
 		found, err := listAll(0, func(l client.List) (api.Page[fsm.Deployment], error) {
 			return c.Deployments(ctx, client.Filter{Project: project, Status: status, List: l})
 		})

@@ -130,7 +130,8 @@ func otherRows(p config.Project) ([][]string, error) {
 		return nil, fmt.Errorf("decode the project file: %w", err)
 	}
 	rest := all.Spec
-	for _, group := range []string{"edge", "runtime"} { // these groups do not appear in the file
+	// The project file has no such groups: their settings appear at the top level.
+	for _, group := range []string{"edge", "runtime"} {
 		inner, _ := rest[group].(map[string]any)
 		delete(rest, group)
 		maps.Copy(rest, inner)

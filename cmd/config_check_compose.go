@@ -17,17 +17,18 @@ import (
 	"kontiki/internal/upload"
 )
 
-// runCompose checks path if it is a folder with a Compose application, or a compose file, and reports whether it is.
+// runCompose checks the Compose application at path, which is a folder or a Compose file. It returns false if path is
+// not a Compose application.
 func (k *configCheckCmd) runCompose(flags *pflag.FlagSet, path string) (bool, error) {
 	dir, file := path, ""
 	if info, err := os.Stat(path); err != nil {
-		return false, nil // reported as a missing project file
+		return false, nil // the caller reports this as a missing project file
 	} else if !info.IsDir() {
 		if dir, file = filepath.Dir(path), filepath.Base(path); !strings.Contains(file, "compose") || strings.HasPrefix(file, "kontiki") {
 			return false, nil
 		}
 	}
-	var warnings []string // otherwise a project file's warnings would be printed twice
+	var warnings []string // collected instead of printed, so that a project file's warnings do not appear twice
 	p, err := config.LoadFolder(dir, config.Reading{Environment: k.environment, Lookup: k.app.lookup, Warn: func(w string) { warnings = append(warnings, w) }})
 	if err != nil {
 		return false, configError(err)

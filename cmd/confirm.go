@@ -23,7 +23,8 @@ func (a *app) confirm(yes bool, question string) error {
 	return &exitError{code: ExitFailed, err: fmt.Errorf("aborted: nothing was changed")}
 }
 
-// confirmOnTerminal is like confirm for commands that scripts run without --yes. It asks only on a terminal, and never with --json.
+// confirmOnTerminal is like confirm, but for commands that scripts run without --yes. It asks only on a terminal, and
+// never with --json.
 func (a *app) confirmOnTerminal(yes bool, question string) error {
 	return a.confirm(yes || !a.Terminal || a.json, question)
 }

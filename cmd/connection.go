@@ -53,8 +53,8 @@ func (a *app) resolveStored() (contexts.Context, error) {
 	return x, nil
 }
 
-// client returns a client configured from the flags, the environment and the context file. It lives as long as the
-// process.
+// client returns a client configured from the flags, the environment and the context file. The client is used until the
+// process exits.
 func (a *app) client() (*client.Client, error) {
 	x, err := a.resolve()
 	if err != nil {
@@ -83,7 +83,7 @@ func (a *app) saveContext(x contexts.Context) (string, error) {
 	return file, configError(err)
 }
 
-// cacheNodes stores the addresses of the cluster's nodes in the context file, if the command used it.
+// cacheNodes stores the addresses of the cluster's nodes in the context file, if the command used that file.
 func (a *app) cacheNodes(peers []api.Peer) {
 	if used, err := a.resolve(); err == nil {
 		a.contexts().CacheNodes(used, peers)

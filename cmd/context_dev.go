@@ -12,9 +12,10 @@ import (
 // devPollInterval is the polling interval while waiting for a --dev node.
 const devPollInterval = 20 * time.Millisecond
 
-// dev returns the user's newest running --dev node, or nil. Flags and the environment take precedence. So does the
-// context file for jobs without a controlling terminal, so that starting a --dev node does not redirect them. An
-// unresponsive --dev node is an error, because the command was not meant for the user's other cluster.
+// dev returns the user's newest running --dev node, or nil. Flags and the environment take precedence over a --dev
+// node. For jobs without a controlling terminal the context file takes precedence too, so that starting a --dev node
+// does not redirect them. If the --dev node does not respond, dev returns an error instead of falling back, because the
+// command was not meant for the user's other cluster.
 func (a *app) dev() (*contexts.Dev, error) {
 	if !a.devChecked {
 		a.devChecked = true
@@ -100,6 +101,6 @@ func (a *app) storedServer() (server, file string) {
 	if err != nil || len(stored.Servers) == 0 {
 		return "", ""
 	}
-	file, _ = a.contexts().Path() // the context file was just read successfully
+	file, _ = a.contexts().Path() // cannot fail: the context file was just read
 	return stored.Servers[0], file
 }

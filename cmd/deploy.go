@@ -91,7 +91,8 @@ func (d *deployCmd) request(c *cobra.Command, args []string) (api.Deploy, upload
 	}
 	in.Git, in.Image, in.Spec, d.project = content.Git, content.Image, p.Spec, p.Name
 	switch {
-	case emptyProject && d.project != "": // released scripts rely on this
+	case emptyProject && d.project != "":
+		// This is only a warning, because scripts written for earlier versions rely on the fallback.
 		d.app.warn("--project is empty, so the folder's kontiki.yaml selects project " + d.project)
 	case emptyProject:
 		return in, content, usage(fmt.Sprintf("kontiki deploy %s --project <name>", sourceArgs(content)), "no project specified: --project is empty")

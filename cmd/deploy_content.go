@@ -38,8 +38,8 @@ func contentOf(args []string, git *fsm.Git, image *fsm.Image) (upload.Content, e
 	case image.Reference == "" && image.Pull != "":
 		return upload.Content{}, usage("specify the image with --image", "--pull is for --image")
 	case git.URL != "":
-		// The cluster applies its own rules. Reject here what no cluster accepts, such as a password in the URL, before
-		// the plan prints it.
+		// The cluster applies its own rules. Here, reject only what no cluster accepts, such as a password in the URL,
+		// so that the plan does not print it.
 		if err := source.CheckGit(git.URL, git.Ref, source.GitRules{Local: true, Private: true}); err != nil {
 			return upload.Content{}, configError(err)
 		}

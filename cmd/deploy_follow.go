@@ -113,8 +113,8 @@ func containerTail(ctx context.Context, c *client.Client, d fsm.Deployment) []st
 	return collapsedTail(tail, tailLines)
 }
 
-// inLogTail reports whether line is already in the failure's log tail, which includes container output after a failed
-// health check.
+// inLogTail reports whether line is already in the failure's log tail. After a failed health check, that tail includes
+// the container's output.
 func inLogTail(f *fsm.Failure, line string) bool {
 	return f != nil && slices.ContainsFunc(f.LogTail, func(logged string) bool { return strings.HasSuffix(logged, "| "+line) })
 }
@@ -269,7 +269,8 @@ func stillServing(ctx context.Context, c *client.Client, project string) string 
 	return "; the previous deployment is still live"
 }
 
-// deploymentError returns the error for a failed or cancelled deployment, with serves appended to the message.
+// deploymentError returns the error for a failed or cancelled deployment, with the text in serves (what the project
+// still serves) appended to the message.
 func deploymentError(d fsm.Deployment, serves string) error {
 	next := "see each step: kontiki status " + d.ID
 	if d.Status == fsm.StatusCancelled {

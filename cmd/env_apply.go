@@ -46,7 +46,8 @@ func (e *envApplyCmd) run(ctx context.Context, project string) error {
 		if err := e.app.confirmOnTerminal(e.yes || !removes, "Apply the variables to project "+project+"?"); err != nil {
 			return err
 		}
-	case errs.From(err).Field != "variables": // older nodes cannot plan this
+	case errs.From(err).Field != "variables":
+		// Older nodes reject the "variables" field in a plan request. Continue without a plan in that case.
 		return err
 	}
 	created, err := c.ApplyEnv(ctx, project)

@@ -38,7 +38,8 @@ func acceptCommonValues(c *cobra.Command) {
 		case "duration":
 			f.Value = parsedFlag[time.Duration]{f.Value, input.Duration, time.Duration.String}
 			if f.DefValue == "0s" {
-				f.DefValue = "0" // pflag omits only this zero default for types other than its own
+				// For a custom flag type, pflag omits a zero default from the help only if it is spelled "0".
+				f.DefValue = "0"
 			}
 		}
 	}

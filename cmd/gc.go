@@ -86,7 +86,7 @@ func (g *gcCmd) print(found api.Garbage) error {
 	})
 }
 
-// others prints what the leader removes regardless of this command.
+// others prints the blobs and orphans that the leader removes on its own, whether or not this command is run.
 func (g *gcCmd) others(found api.Garbage) {
 	var bytes int64
 	for _, b := range found.Blobs {

@@ -42,7 +42,7 @@ host and advertises the address of its default route's interface.`,
 	return c
 }
 
-// initResult is what init prints as JSON.
+// initResult is the JSON output of kontiki init.
 type initResult struct {
 	Cluster     string `json:"cluster"`
 	Node        string `json:"node"`
@@ -95,8 +95,8 @@ func reachable(listen, advertise string) string {
 	return net.JoinHostPort(advertise, port)
 }
 
-// storeContexts writes a context file for the current user and for the user who ran sudo, unless they have one. It
-// records the paths in out.
+// storeContexts writes a context file for the current user and for the user who ran sudo, unless that user already has
+// a context file. It records the paths in out.
 func (a *app) storeContexts(out *initResult) (err error) {
 	x := contexts.Context{Servers: []string{out.Server}, Token: out.Token, CA: out.Fingerprint}
 	if out.Context, err = a.contexts().Create(x); err != nil {

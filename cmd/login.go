@@ -26,8 +26,8 @@ const (
 	loginWait         = 10 * time.Minute
 )
 
-// loginSecret is the prefix of tokens that kontiki login creates. It keeps other tokens from being replaced or revoked
-// by mistake: the context file may hold the only copy of the token that kontiki init printed.
+// loginSecret is the prefix of tokens that kontiki login creates. The prefix identifies them, so that other tokens are
+// not replaced or revoked by mistake: the context file may hold the only copy of the token that kontiki init printed.
 const loginSecret = "kt_login_"
 
 type loginCmd struct {
@@ -69,7 +69,9 @@ func (l *loginCmd) run(ctx context.Context) error {
 		return err
 	}
 	if len(a.access.Servers) > 0 && a.access.CA == "" && x.CA != "" && x.IsPublic(ctx) {
-		x.CA = "" // the stored CA is for another cluster, or for this cluster's node addresses
+		// The stored CA does not apply to this server. It belongs to another cluster, or is valid only for the
+		// addresses of this cluster's nodes.
+		x.CA = ""
 	}
 	server, err := l.firstReachable(ctx, x)
 	if err != nil {

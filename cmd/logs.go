@@ -24,7 +24,7 @@ type logsCmd struct {
 	noBuild bool
 	service string
 	tail    string
-	keep    int            // number of existing lines to print; negative for no limit, or after they were printed
+	keep    int            // number of existing lines to print; negative if there is no limit or they have been printed
 	held    []api.LogLine  // the most recent lines, buffered for --tail
 	shown   map[logKey]int // number of lines printed from each step's log
 }

@@ -6,7 +6,8 @@ import (
 	"unicode"
 )
 
-// colorCodes matches escape sequences that only change the color or style of text, except the one that hides it.
+// colorCodes matches escape sequences that only change the color or style of text, except the sequence that makes text
+// invisible.
 var colorCodes = func() *regexp.Regexp {
 	const one = `(?:0?[0-7]|2[1-79]|[34][0-79]|9[0-7]|10[0-7]|[34]8;5;\d{1,3}|[34]8;2;\d{1,3};\d{1,3};\d{1,3})`
 	return regexp.MustCompile(`\x1b\[(?:` + one + `(?:;` + one + `)*)?m`)

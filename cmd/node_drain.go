@@ -122,7 +122,7 @@ func renderDrain(plan api.DrainPlan) string {
 }
 
 // await waits until the node is drained and prints its progress. Transient errors are ignored, because the node that is
-// queried may be the one that is being drained.
+// queried may be the node that is being drained.
 func (d *drainCmd) await(ctx context.Context, c *client.Client, plan api.DrainPlan) (api.DrainPlan, error) {
 	before, first := len(plan.Moves), plan.Node
 	tick := time.NewTicker(d.pause)
@@ -132,7 +132,7 @@ func (d *drainCmd) await(ctx context.Context, c *client.Client, plan api.DrainPl
 		switch {
 		case errs.CodeOf(err) == errs.NotFound:
 			return now, err
-		case err != nil: // retried
+		case err != nil: // retry at the next poll
 		case now.Drain == fsm.NodeDrained, now.Drain != "" && onlyVolumes(now.Moves):
 			return now, nil
 		case now.Drain == "":

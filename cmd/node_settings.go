@@ -56,7 +56,7 @@ func (n *nodeConfig) load(required ...string) (err error) {
 	return nil
 }
 
-// loadForNewNode is load for the commands that create a node.
+// loadForNewNode is like load, for the commands that create a node.
 func (n *nodeConfig) loadForNewNode() error {
 	if err := n.load("data", "node"); err != nil {
 		return err

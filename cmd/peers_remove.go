@@ -96,13 +96,14 @@ type peerRemoved struct {
 	Discarded []fsm.KeptData `json:"discarded,omitempty"`
 }
 
-// removalPlanTimeout is the timeout for fetching the removal plan. The removal proceeds without it.
+// removalPlanTimeout is the timeout for fetching the removal plan. After the timeout, the removal proceeds without a
+// plan.
 const removalPlanTimeout = 5 * time.Second
 
 // fetchRemovalPlan fetches the node's containers and volumes. Older nodes do not report them.
 func (p *peerRemoveCmd) fetchRemovalPlan(ctx context.Context, id string) (has api.PeerRemoval) {
 	if !p.yes && !p.app.Terminal {
-		return has // confirm will refuse the removal
+		return has // no plan is needed, because confirm will refuse the removal
 	}
 	ctx, cancel := context.WithTimeout(ctx, removalPlanTimeout)
 	defer cancel()

@@ -12,7 +12,7 @@ import (
 
 // bar is a progress bar that is redrawn in place on a terminal. Without a terminal, or on a dumb one, it draws nothing.
 type bar struct {
-	out   io.Writer // nil for none
+	out   io.Writer // nil if no bar is drawn
 	drawn bool
 }
 
@@ -75,8 +75,8 @@ func (w *watcher) event(e api.Event) error {
 	return nil
 }
 
-// timeline prints an event of the deployment. The error that ends the deployment is left to the summary, so a failed attempt is
-// printed only once the next event shows whether it was the last.
+// timeline prints an event of the deployment. The error that ends the deployment is printed in the summary instead, so
+// a failed attempt is printed only once the next event shows whether it was the last attempt.
 func (w *watcher) timeline(e fsm.Event) {
 	parts := failureEvent.FindStringSubmatch(e.Message)
 	final := parts != nil && !strings.HasPrefix(parts[1], "attempt")

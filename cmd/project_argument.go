@@ -19,7 +19,8 @@ func takesProject(c *cobra.Command) bool {
 		c.Parent().Name() == "projects" && strings.HasPrefix(args, "<name>")
 }
 
-// deletes reports whether c deletes something. Such a command never guesses its project.
+// deletes reports whether c deletes something. Such a command requires an explicit project, and never falls back to the
+// project in ./kontiki.yaml.
 func deletes(c *cobra.Command) bool {
 	return slices.Contains(synonymsOf(c), "delete") || commandPath(c) == "volume accept-empty"
 }

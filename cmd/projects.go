@@ -37,7 +37,7 @@ func runProjects(ctx context.Context, a *app) error {
 			continue
 		}
 		newest, err := c.Deployments(ctx, client.Filter{Project: p.Name, List: client.List{Limit: 1}})
-		if err != nil && errs.CodeOf(err) != errs.NotFound { // it was deleted meanwhile
+		if err != nil && errs.CodeOf(err) != errs.NotFound { // NotFound means that the project was deleted in the meantime
 			return err
 		}
 		failed[p.Name] = len(newest.Items) > 0 && newest.Items[0].Status == fsm.StatusFailed

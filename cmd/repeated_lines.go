@@ -9,11 +9,12 @@ import (
 // maxCycle is the maximum length, in lines, of a repeated block that collapse detects.
 const maxCycle = 10
 
-// collapse replaces consecutive repetitions of a line, or of a block of lines as a crash loop prints it, with one copy and
-// a count.
+// collapse replaces consecutive repetitions of a line, or of a block of lines such as a crash loop prints, with one
+// copy and a count.
 func collapse(lines []string) []string { return collapsedTail(lines, len(lines)) }
 
-// collapsedTail returns the last n lines of collapse(lines), and more if that is needed to start at the beginning of a block.
+// collapsedTail returns the last n lines of collapse(lines), or more lines if they are needed to start at the beginning
+// of a block.
 func collapsedTail(lines []string, n int) []string {
 	var out []string
 	var starts []int // start index of each block in out
@@ -36,8 +37,8 @@ func collapsedTail(lines []string, n int) []string {
 	return out
 }
 
-// cycle returns the length of the repeated block that covers the most lines at the start, and how often it occurs. It
-// returns 1 and 1 if there is none.
+// cycle finds the block of lines that repeats at the start of lines and covers the most lines. It returns the block's
+// length and how often it occurs, or 1 and 1 if no block repeats.
 func cycle(lines []string) (length, times int) {
 	length, times = 1, 1
 	for n := 1; n <= maxCycle && 2*n <= len(lines) && lines[0] != ""; n++ {
@@ -52,7 +53,8 @@ func cycle(lines []string) (length, times int) {
 	return length, times
 }
 
-// failureEvent matches the event for a failed attempt or a failed deployment, and captures its two parts.
+// failureEvent matches the event for a failed attempt or a failed deployment, and captures the prefix and the error
+// message.
 var failureEvent = regexp.MustCompile(`(?s)^(attempt \d+ failed|(?:service \S+ )?failed in \w+): (.+)$`)
 
 // repeatedErrors shortens the events that report the same error as the previous failure.

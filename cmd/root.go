@@ -27,9 +27,9 @@ type Env struct {
 	ErrScreen bool          // Err is a terminal
 	Attended  bool          // the process has a controlling terminal, even if its input and output are redirected
 	Patience  time.Duration // how long to keep trying to reach a node; 0 means 5 s
-	// Roots are the CAs that are trusted without a fingerprint; nil for the system's.
+	// Roots are the CAs that are trusted without a fingerprint; nil means the system's CAs.
 	Roots *x509.CertPool
-	// Browse opens an address in a browser; nil when there is none.
+	// Browse opens an address in a browser; it is nil if no browser is available.
 	Browse func(address string) error
 	// SystemConfig is the path of the installed package's node configuration; "" for none.
 	SystemConfig string

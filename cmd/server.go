@@ -20,7 +20,7 @@ type serverCmd struct {
 	node *nodeConfig
 	dev  bool
 
-	devLock *contexts.DevLock // of a --dev node
+	devLock *contexts.DevLock // held while a --dev node runs
 }
 
 func newServer(a *app) *cobra.Command {

@@ -27,12 +27,12 @@ const devToken = "dev-token"
 
 // runDev runs a single-node development cluster. Without --data it uses a temporary directory and removes it on exit.
 func (s *serverCmd) runDev(ctx context.Context) (err error) {
-	// This comes first, so that commands that are run during startup wait for this node.
+	// Take the lock first, so that commands that are run during startup wait for this node.
 	if s.devLock, err = s.app.contexts().LockDev(); err != nil {
 		s.app.notice("other commands will not find this node automatically: %v", err)
 	}
 	defer s.devLock.Release()
-	defer context.AfterFunc(ctx, s.devLock.Release)() // before the node ends
+	defer context.AfterFunc(ctx, s.devLock.Release)() // release the lock as soon as shutdown begins
 	if err := s.node.load(); err != nil {
 		return err
 	}
@@ -41,7 +41,8 @@ func (s *serverCmd) runDev(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
-	if s.node.Origin("engine") == "engine" { // the default; sites need no container, so the first deployment is fast
+	// The engine setting has its default value. Serve sites without a container, so that the first deployment is fast.
+	if s.node.Origin("engine") == "engine" {
 		if cfg.Engine, cfg.EmbeddedSites = node.EngineDocker, true; node.EngineUsable(ctx, cfg.DockerHost) != nil {
 			cfg.Engine = node.EngineEmbedded
 		}
@@ -159,7 +160,7 @@ func devAddresses(cfg *node.Config, id node.Identity) error {
 }
 
 func portOf(address string) string {
-	_, port, _ := net.SplitHostPort(address) // "" for none
+	_, port, _ := net.SplitHostPort(address) // port is "" if the address has none
 	return port
 }
 
@@ -184,7 +185,9 @@ func (s *serverCmd) printDevUsage(out serverInfo) error {
 		s.app.say("While it runs, your commands in all shells use it. For other users and for scripts:")
 	}
 	server, ca := "http://"+out.API, ""
-	if out.Data != "" { // the token outlives the process, so it must not be sent to another program that later listens on the port
+	// The token of a persistent cluster outlives this process. Use HTTPS, so that the token is never sent to another
+	// program that later listens on the port.
+	if out.Data != "" {
 		server, ca = "https://"+out.API, "\n  export KONTIKI_CA="+out.fingerprint
 	}
 	s.app.say(`

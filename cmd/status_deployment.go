@@ -117,8 +117,8 @@ func stepRows(steps []fsm.Step) [][]string {
 	return rows
 }
 
-// failedAttemptRows lists when and why attempts failed, because the steps table shows only the last attempt. They are the
-// timeline events that have a node, except those that announce a retry.
+// failedAttemptRows lists when and why attempts failed, because the steps table shows only the last attempt. The failed
+// attempts are the timeline events that have a node, except those that announce a retry.
 func failedAttemptRows(events []fsm.Event) [][]string {
 	var rows [][]string
 	for _, e := range events {

@@ -11,7 +11,8 @@ import (
 
 var servicesHead = []string{"service", "since", "status", "nodes", "restarts", "routes", "details"}
 
-// printServices prints a table of a deployment's services, one row per replica. It prints nothing if it has none.
+// printServices prints a table of a deployment's services, one row per replica. It prints nothing if the deployment has
+// no services.
 func (a *app) printServices(d fsm.Deployment, nodes []api.Peer) error {
 	if len(d.Services) == 0 {
 		return nil
@@ -67,7 +68,8 @@ func serviceState(s fsm.ServiceStatus, nodes []api.Peer) (status, details string
 	return string(s.Health.Status), cmp.Or(s.Health.Reason, s.Image)
 }
 
-// startedServices returns how many of the long-running replicas of a parent have a container, such as "2 of 3".
+// startedServices returns how many long-running replicas of a parent deployment (a deployment with services) have a
+// container, such as "2 of 3".
 func startedServices(d fsm.Deployment) string {
 	started, all := 0, 0
 	for _, s := range d.Services {

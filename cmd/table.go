@@ -17,7 +17,7 @@ const (
 	columnGap = 2
 	// minWrapWidth is the width below which a column is not wrapped, to keep it readable.
 	minWrapWidth = 20
-	// optional is the suffix of a column's name that allows hiding the column on a narrow terminal.
+	// optional is the suffix that marks a column's name if the column may be hidden on a narrow terminal.
 	optional = "?"
 )
 
@@ -43,8 +43,8 @@ func (a *app) table(head []string, rows [][]string) error {
 }
 
 type table struct {
-	head     []string // nil for none
-	optional []bool   // by column
+	head     []string // nil if the table has no header
+	optional []bool   // whether each column may be hidden
 	rows     [][]string
 	color    colorizer
 }
@@ -113,7 +113,7 @@ func (t table) measure(size func(cell string) int) []int {
 }
 
 // wrappedWidths narrows the widest columns until the table fits, and reports whether it does. In a table of names and
-// values, a word that is too long overflows its own line only.
+// values, a word that is too long does not widen its column; only the line with that word overflows.
 func (t table) wrappedWidths(width int) (widths []int, fits bool) {
 	widths = t.widths()
 	least := t.measure(func(cell string) int {

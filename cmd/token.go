@@ -51,8 +51,8 @@ func (t *tokenJoinCmd) run(ctx context.Context) error {
 	return err
 }
 
-// expiryText formats the expiry of a new token. The time comes from the issuing node's clock; if that differs from the
-// local clock, the lifetime and the skew are included.
+// expiryText formats the expiry of a new token. The time comes from the issuing node's clock; if that clock differs
+// from the local clock, the text also includes the token's lifetime and the clock skew.
 func expiryText(expires, now time.Time, life time.Duration) string {
 	at := expires.Local().Format(time.DateTime)
 	ahead := expires.Add(-life).Sub(now).Round(time.Second)

@@ -72,7 +72,8 @@ func (r *roleFlags) add(c *cobra.Command) {
 	c.Flags().StringSliceVarP(&r.projects, "project", "p", nil, "limit the role to these `projects`, which need not exist yet")
 }
 
-// grants parses the flags. --project applies to the one role that lists no projects itself.
+// grants parses the flags. If --project is set, exactly one --role must have no project list, and --project applies to
+// that role.
 func (r *roleFlags) grants() ([]fsm.Grant, error) {
 	var out []fsm.Grant
 	open := 0

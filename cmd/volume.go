@@ -123,7 +123,8 @@ func (v *volumeAcceptEmptyCmd) run(ctx context.Context, project string) error {
 	if err := v.app.confirm(v.yes, fmt.Sprintf("Start %s without this data?", project)); err != nil {
 		return err
 	}
-	for _, m := range missing { // only the volumes that the user confirmed, even if another has gone missing since
+	// Send only the volumes that the user confirmed, even if another volume has gone missing since.
+	for _, m := range missing {
 		if volumes, err = c.AcceptEmptyVolumes(ctx, project, api.VolumeSelector{Name: m.Name, Node: m.Node}); err != nil {
 			return err
 		}

@@ -76,7 +76,7 @@ func (v *volumeRestoreCmd) run(ctx context.Context, project string, file []strin
 	return v.await(ctx, c, project)
 }
 
-// upload verifies the backup, and sends its data for each node on which volumes are missing.
+// upload verifies the backup. Then, for each node on which volumes are missing, it uploads the data of those volumes.
 func (v *volumeRestoreCmd) upload(ctx context.Context, c *client.Client, project, file string, missing []api.Volume) error {
 	with, err := v.app.openers(v.key)
 	if err != nil {
@@ -112,7 +112,8 @@ func (v *volumeRestoreCmd) upload(ctx context.Context, c *client.Client, project
 // restoreWait is how long the command waits for a node to write or verify the data.
 const restoreWait = 10 * time.Minute
 
-// await waits for the restore of the volumes that a live deployment needs, and returns an error if a selected one is still missing.
+// await waits for the restore of the volumes that a live deployment needs, and returns an error if a selected volume is
+// still missing.
 func (v *volumeRestoreCmd) await(ctx context.Context, c *client.Client, project string) error {
 	v.app.say("Waiting for the restore. It continues if you interrupt this command.")
 	for deadline := time.Now().Add(restoreWait); ; {

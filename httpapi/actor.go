@@ -10,13 +10,14 @@ import (
 	"kontiki/fsm"
 )
 
-// tokenActor prefixes a token's name. No user name contains a colon.
+// tokenActor is the prefix of a token's name when the token is recorded as an actor. The result cannot be mistaken for
+// a user, because no user name contains a colon.
 const tokenActor = "token:"
 
 // actor returns the name under which the caller is recorded in the audit log, deployments, variables and notifications.
 //
-// A user, and a token that belongs to one, is recorded as that user. Any other token is recorded as "token:<name>", unless a
-// cluster administrator chose its name and no user has a similar one.
+// A user, and a token that belongs to a user, is recorded as that user. Any other token is recorded as "token:<name>",
+// unless a cluster administrator chose its name and no user has a similar name.
 func (c *call) actor() string {
 	name := c.rights.Name()
 	if c.rights.User == nil && (c.token.Maker != "" || similarUser(c.state, name) != nil) {

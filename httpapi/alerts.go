@@ -102,7 +102,7 @@ func projectOfAlert(s *fsm.State, kind, object string) string {
 		return object
 	}
 	project := ""
-	for a := range s.Alerts() { // the last match wins
+	for a := range s.Alerts() { // if several alerts match, use the last
 		if a.Kind == kind && a.Object == object {
 			project = a.Project
 		}

@@ -56,7 +56,8 @@ func (s *server) authorize(c *call) error {
 	if c.token.Session {
 		c.session, c.token = c.token, c.rights.Token
 	} else if api.Via(c.Request.Context()) == fsm.ViaPage && c.route.path != pathTokenSignIn && c.state.Level() >= fsm.Level8 {
-		// Earlier versions stored the API token in the cookie, and may still do so below Level8.
+		// Earlier versions stored the API token in the cookie. Such a cookie is accepted only below Level8, where nodes
+		// may still run those versions.
 		return errs.New(errs.Unauthorized, "the dashboard requires a session").WithHint("sign in again")
 	}
 	s.Ledger.used(c.state, c.token, fsm.Now())

@@ -56,7 +56,7 @@ func (s *server) projectOf(c *call) (string, error) {
 	if d == nil && c.rights.Role("").Covers(c.route.rule.Role) {
 		return "", nil
 	}
-	if d == nil { // permission depends on the deployment's project
+	if d == nil { // the deployment must be found, because permission depends on its project
 		var err error
 		if d, err = s.findDeployment(c, id); err != nil {
 			return "", err

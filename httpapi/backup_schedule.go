@@ -48,7 +48,8 @@ func (s *server) forgetBackup(c *call) error {
 		return err
 	}
 	name := c.Param("name")
-	cmd := fsm.BackupForget{ID: name} // on a retried request the backup is already gone
+	// If no backup has this name, use the name as the ID. The request may be a retry after the backup was forgotten.
+	cmd := fsm.BackupForget{ID: name}
 	for b := range s.Replica.State().Backups() {
 		if b.Name == name {
 			cmd.ID = b.ID

@@ -10,8 +10,9 @@ import (
 	"time"
 )
 
-// buildChain returns the chain to serve for leaf, using the uploaded certificates in any order. It omits those that are
-// unrelated or have an unexpired alternative. warning is set if the chain does not lead to a root.
+// buildChain returns the chain to serve for leaf, using the uploaded certificates in any order. It omits certificates
+// that are unrelated to leaf, and expired certificates that have an unexpired alternative. warning is set if the chain
+// does not lead to a root.
 func buildChain(leaf *x509.Certificate, uploaded []*x509.Certificate, roots *x509.CertPool, now time.Time) (chain []*x509.Certificate, warning string, err error) {
 	noRoots := roots.Equal(x509.NewCertPool())
 	options := x509.VerifyOptions{Roots: roots.Clone(), Intermediates: x509.NewCertPool(), CurrentTime: now}
@@ -47,7 +48,8 @@ func buildChain(leaf *x509.Certificate, uploaded []*x509.Certificate, roots *x50
 		"if it is from a public CA, append the missing intermediate certificates", issuerOf(last)), nil
 }
 
-// extendChain appends issuers from candidates until it reaches a root or finds none that is valid at the time now.
+// extendChain appends issuers from candidates until it reaches a root or finds no issuer that is valid at the given
+// time.
 func extendChain(chain, candidates []*x509.Certificate, now time.Time) []*x509.Certificate {
 	for {
 		last := chain[len(chain)-1]
@@ -69,8 +71,8 @@ func validAt(c *x509.Certificate, now time.Time) bool {
 	return !now.Before(c.NotBefore) && !now.After(c.NotAfter)
 }
 
-// fromPublicCA reports whether the certificate embeds Certificate Transparency timestamps (RFC 6962), which origin and
-// company certificates do not.
+// fromPublicCA reports whether the certificate embeds Certificate Transparency timestamps (RFC 6962), which
+// certificates from private CAs, such as a CDN's origin CA or a company CA, do not.
 func fromPublicCA(c *x509.Certificate) bool {
 	for _, e := range c.Extensions {
 		if e.Id.Equal(asn1.ObjectIdentifier{1, 3, 6, 1, 4, 1, 11129, 2, 4, 2}) {

@@ -31,13 +31,13 @@ func badKey(format string, args ...any) *errs.Error {
 
 // checkedCertificate is an uploaded certificate in normalized form.
 type checkedCertificate struct {
-	fsm.Issued        // without Key
+	fsm.Issued        // the Key field is not set
 	PrivateKey string // PKCS #8 in PEM format
 	Warning    string
 }
 
-// checkCertificate returns an error if clients would reject the certificate at the time now. roots are the CAs that this
-// node trusts.
+// checkCertificate returns an error if clients would reject the certificate at the given time. roots are the CAs that
+// this node trusts.
 func checkCertificate(name string, in api.CertificateSet, roots *x509.CertPool, now time.Time) (out checkedCertificate, err error) {
 	files, err := readUploadedCertificate(in)
 	if err != nil {
@@ -91,8 +91,8 @@ func readUploadedCertificate(in api.CertificateSet) (all certfile.Contents, err 
 	return all, nil
 }
 
-// findLeaf returns the certificate for name and its key. A renewal may reuse the key, so of several candidates it
-// returns the one that expires last.
+// findLeaf returns the certificate for name and its key. A renewal may reuse the key, so if several certificates match,
+// it returns the one that expires last.
 func findLeaf(name string, files certfile.Contents, now time.Time) (*x509.Certificate, crypto.Signer, error) {
 	var problem error
 	latestFirst := slices.SortedStableFunc(slices.Values(files.Certificates), func(a, b *x509.Certificate) int { return b.NotAfter.Compare(a.NotAfter) })

@@ -20,7 +20,8 @@ func (c *call) foreignHost(state *fsm.State, host string) bool {
 // mayCertificate returns an error unless the caller may replace or remove the certificate stored under name.
 // Another project's host is reported as not found.
 func (s *server) mayCertificate(c *call, name string) error {
-	if !c.operates("") { // hosts may just have changed owner through another node
+	// Catch up first, because a request to another node may just have moved a host to another project.
+	if !c.operates("") {
 		if err := s.catchUp(c); err != nil {
 			return err
 		}
@@ -46,8 +47,8 @@ func (s *server) mayCertificate(c *call, name string) error {
 	return nil
 }
 
-// scopeCertificate limits an upload to the projects that the caller operates, and rejects a certificate that is valid for a host
-// outside them.
+// scopeCertificate limits an upload to the projects that the caller operates, and rejects a certificate that is valid
+// for a host outside those projects.
 func (c *call) scopeCertificate(state *fsm.State, set *fsm.CertificateSet) error {
 	recorded := state.Level() >= fsm.Level8
 	if c.operates("") {
@@ -71,7 +72,9 @@ func (c *call) scopeCertificate(state *fsm.State, set *fsm.CertificateSet) error
 	}
 	if recorded {
 		set.Projects = slices.Compact(slices.Sorted(slices.Values(projects)))
-	} else { // without a recorded scope, the certificate is served only for the hosts that the caller has now
+	} else {
+		// The projects cannot be recorded, so serve the certificate only for the hosts that the caller's projects have
+		// now.
 		set.Issued.Hosts = hosts
 	}
 	return nil

@@ -40,7 +40,7 @@ func (s *server) channelRoutes() []route {
 
 func channelScope(name string) string { return "channel/" + name }
 
-// operates reports whether the caller may change channels of a project, "" for the cluster.
+// operates reports whether the caller may change channels of a project, or of the cluster if project is "".
 func (c *call) operates(project string) bool {
 	return c.rights.Role(project).Covers(fsm.Operator)
 }
@@ -92,7 +92,8 @@ func (s *server) getChannel(c *call) error {
 	return c.reply(http.StatusOK, currentChannel(state, o))
 }
 
-// putChannel creates or updates a channel. Its secrets are encrypted, and keep their value if omitted.
+// putChannel creates or updates a channel. The channel's secrets are stored encrypted. A secret that the request omits
+// keeps its current value.
 func (s *server) putChannel(c *call) error {
 	var in api.ChannelSet
 	if err := c.decodeJSON(&in); err != nil {
@@ -130,7 +131,8 @@ func (s *server) putChannel(c *call) error {
 		return deletedSince("channel", name)
 	}
 	answer := api.ChannelSaved{Channel: currentChannel(state, made)}
-	if sealed, signs := made.Secrets["key"]; signs { // a retry of the request that created the key also returns it
+	// Return the signing key if this request created it, including when the request is a retry.
+	if sealed, signs := made.Secrets["key"]; signs {
 		if now, err := s.Secrets.OpenSecret(c.Request.Context(), channelScope(name), sealed); err == nil && now == key {
 			answer.SigningKey = key
 		}
@@ -210,7 +212,7 @@ func (s *server) sealChannel(c *call, cmd *fsm.ChannelSet, in api.ChannelSet) (s
 	return key, nil
 }
 
-// signingKey validates and returns own, or generates a key if own is empty.
+// signingKey validates and returns the key that the client supplied in own. If own is empty, it generates a key.
 func (s *server) signingKey(c *call, own string) (string, error) {
 	const prefix = "whsec_"
 	if own != "" {
@@ -229,8 +231,8 @@ func (s *server) signingKey(c *call, own string) (string, error) {
 }
 
 // ownChannel returns the channel that a write refers to. Permission depends on the channel's project, so it catches up
-// with the leader if the channel is not found locally. It returns nil if the channel does not exist, because the
-// request may be a retry.
+// with the leader if the channel is not found locally. It returns nil instead of an error if the channel does not
+// exist, because the request may be a retry.
 func (s *server) ownChannel(c *call) (*fsm.Channel, error) {
 	o := s.Replica.State().Channel(c.Param("name"))
 	if o == nil {

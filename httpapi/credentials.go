@@ -168,8 +168,8 @@ func serverName(s string) bool {
 	return s[0] != '-' && s[0] != '.' && s[0] != ':'
 }
 
-// deleteCredential refuses to delete a credential that the settings refer to, because certificates and email would fail
-// only later.
+// deleteCredential refuses to delete a credential that the settings refer to, because otherwise the mistake would show
+// only later, when a certificate request or an email fails.
 func (s *server) deleteCredential(c *call) error {
 	settings, name := s.Replica.State().Settings(), c.Param("name")
 	for field, used := range map[string]string{"acme_credential": settings.ACMECredential, "dns_credential": settings.DNSCredential, "mail_credential": settings.MailCredential} {

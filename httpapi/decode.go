@@ -28,7 +28,7 @@ func (c *call) decodeJSON(out any) error {
 	return c.decode(raw, out)
 }
 
-// decode is decodeJSON for a document that was read already.
+// decode is like decodeJSON, for a document that has already been read.
 func (c *call) decode(raw []byte, out any) error {
 	doc, err := singleDocument(raw)
 	if err != nil {

@@ -288,8 +288,8 @@ func (s *server) checkSource(c *call, source fsm.Source) error {
 	return s.Replica.State().CheckSource(c.Param("project"), source)
 }
 
-// inField attributes another package's error to a request field. It prefixes the error's own field with object,
-// or uses the parameter named otherwise if the error has no field.
+// inField attributes another package's error to a request field. If the error names a field, inField prefixes that
+// field with object. If not, it sets the field to the value of the parameter otherwise.
 func inField(err error, object, otherwise string) error {
 	e := *errs.From(err)
 	if e.Field == "" {

@@ -46,9 +46,9 @@ func brief(d *fsm.Deployment) fsm.Deployment {
 	return b
 }
 
-// deploymentsFor iterates over the candidates for the filter that are older than before, newest first. It uses the
-// status index for queued, running and active deployments, and the project index for a caller who is limited to some
-// projects.
+// deploymentsFor iterates, newest first, over the deployments that may match the filter and are older than the
+// deployment with the ID before. It uses the status index for queued, running and active deployments, and the project
+// index for a caller who is limited to some projects.
 func deploymentsFor(s *fsm.State, f filter, before string) func(yield func(*fsm.Deployment) bool) {
 	var few []*fsm.Deployment
 	add := func(found func(yield func(*fsm.Deployment) bool)) {

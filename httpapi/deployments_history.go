@@ -134,8 +134,8 @@ func keptPart(state *fsm.State, f filter, l listing) (p part) {
 //
 // The mirror is queried only if the state may have pruned something. The state always keeps the newest deployments of
 // each existing project, so the first page of an unfiltered list needs no query unless a project was deleted. A
-// filtered list has no such guarantee. A project that reuses an old name does not list its predecessor's deployments;
-// those appear only in the list of all deployments.
+// filtered list has no such guarantee. A project that reuses an old name does not list the deployments of the deleted
+// project with that name; those appear only in the list of all deployments.
 func (s *server) pastPart(c *call, state *fsm.State, f filter, l listing, kept part) (past part, history *api.History) {
 	switch f.status {
 	case fsm.StatusQueued, fsm.StatusRunning, fsm.StatusActive:
@@ -191,7 +191,8 @@ func complete(state *fsm.State, p *fsm.Project) bool {
 }
 
 // newest reports whether the first page of all deployments is complete without the mirror. That is the case if no
-// pruned deployment would appear on the page or, if it is the only page, after it.
+// pruned deployment would appear on the page. If there is no further page, no pruned deployment may belong after the
+// page either.
 func newest(state *fsm.State, kept part) bool {
 	since := uint64(0)
 	for i, d := range kept.found {
@@ -202,7 +203,8 @@ func newest(state *fsm.State, kept part) bool {
 	return !state.MayLack(kept.floor, since)
 }
 
-// merged merges both parts by ID, down to the lowest ID that both sources have searched.
+// merged merges the deployments from the state and from the mirror by ID, down to the lowest ID that both sources have
+// searched.
 func merged(l listing, kept, past part, history *api.History) *page[fsm.Deployment] {
 	p := &page[fsm.Deployment]{listing: l}
 	floor := max(kept.floor, past.floor)
@@ -237,7 +239,8 @@ func (s *server) getDeployment(c *call) error {
 		return err
 	}
 	id := c.Param("id")
-	if d := state.Deployment(id); d != nil && d.IsParent() { // not cached: a parent's services can change while the parent does not
+	// Do not cache a deployment with services, because its services can change while the deployment itself does not.
+	if d := state.Deployment(id); d != nil && d.IsParent() {
 		return c.reply(http.StatusOK, state.WithServices(d))
 	} else if d != nil {
 		return object(s, c, d)
@@ -278,7 +281,8 @@ func mirrorUnreachable(kind, id, reason string) *errs.Error {
 		WithHint("retry when the PostgreSQL server is reachable; check it with: kontiki mirror status")
 }
 
-// markHistory sets the header that reports whether the response uses the mirror, or the mirror was unavailable.
+// markHistory sets the header that reports whether the response includes data from the mirror, or that the mirror was
+// unavailable.
 func (c *call) markHistory(h *api.History) {
 	switch {
 	case h == nil:

@@ -20,9 +20,9 @@ type Operations struct {
 	// Usage returns the resource usage of any node and of its containers, limited to one project unless project is "".
 	// It fails with errs.NotFound if the node's version does not measure usage.
 	Usage func(ctx context.Context, node, project string) (api.Usage, error)
-	// Elsewhere returns, by deployment, the sorted nodes that would take over if node were drained; none if the
-	// remaining replicas suffice. It uses the leader's knowledge of disks and Docker engines. If nil, a drain plan
-	// lists only the nodes that already serve the deployment.
+	// Elsewhere returns, for each deployment, the sorted nodes that would take over if node were drained. The list is
+	// empty if the remaining replicas suffice. It uses the leader's knowledge of disks and Docker engines. If Elsewhere
+	// is nil, a drain plan lists only the nodes that already serve the deployment.
 	Elsewhere func(s *fsm.State, node string, known map[string]api.NodeSummary) map[string][]string
 	// OwnedResources returns the containers and volumes that a node owns, and the address of its Docker engine ("" if it
 	// has none). After an error the node may still own resources.
@@ -32,12 +32,12 @@ type Operations struct {
 	CleanupLine func(cluster, node string) string
 	// Backup prepares a backup and returns the function that writes it. It is nil if the node cannot create backups.
 	Backup func(ctx context.Context, in api.Backup) (write func(io.Writer) error, lacks string, err error)
-	// VolumeData restores missing volumes; nil for a node that cannot.
+	// VolumeData restores missing volumes. It is nil if the node cannot restore volumes.
 	VolumeData VolumeData
 	// CheckRecipients rejects keys that a backup cannot be encrypted to. If nil, all keys are accepted.
 	CheckRecipients func(keys []string) error
-	// Authority describes the cluster CA. ReplaceAuthority replaces it with a new one immediately, on behalf of actor.
-	// Both are nil if the node does not manage a CA.
+	// Authority describes the cluster CA. ReplaceAuthority replaces the CA with a new one immediately, on behalf of
+	// actor. Both are nil if the node does not manage a CA.
 	Authority        func() api.Authority
 	ReplaceAuthority func(ctx context.Context, actor string) error
 	// Mirror accesses the PostgreSQL mirror. It is nil if none is configured.
@@ -54,8 +54,8 @@ type Operations struct {
 // leader is unreachable.
 type Monitor interface {
 	Status(ctx context.Context) (api.LeaderStatus, error)
-	// Trigger runs a full reconciliation pass over all nodes. With dry it only reports the commands that it would
-	// propose.
+	// Trigger runs a full reconciliation pass over all nodes. If dry is true, it only reports the commands that it
+	// would propose.
 	Trigger(ctx context.Context, dry bool) (api.Pass, error)
 	// Stuck returns the deployments that are stuck, by the leader's clock.
 	Stuck(ctx context.Context) ([]api.StuckDeployment, error)

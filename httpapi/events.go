@@ -17,7 +17,8 @@ import (
 // streamWrite is how long a stream's client may stall before it is disconnected.
 const streamWrite = 10 * time.Second
 
-// viewSince returns the index after which the request wants events, if given, and a state that includes that index.
+// viewSince returns the log index after which the request wants events, whether the request gave such an index, and a
+// state that includes that index.
 func (s *server) viewSince(c *call) (since uint64, given bool, state *fsm.State, err error) {
 	if since, given, err = c.since(); err != nil {
 		return 0, false, nil, err
@@ -45,7 +46,8 @@ func (s *server) deploymentEvents(c *call) error {
 	return s.stream(c, &feed{since: since, only: id, project: d.Project, number: d.Number})
 }
 
-// allEvents streams the events of all deployments, or of one project's, by default from now on.
+// allEvents streams the events of all deployments, or of one project's deployments. By default it sends only new
+// events.
 func (s *server) allEvents(c *call) error {
 	since, given, state, err := s.viewSince(c)
 	if err != nil {
@@ -172,7 +174,9 @@ func (f *feed) of(d *fsm.Deployment) []api.Event {
 			out = append(out, e)
 		}
 	}
-	finished := f.only != "" || len(out) > 0 // finishing always adds a timeline entry; a later change must not repeat the end event
+	// A deployment that finishes always gets a new timeline entry. A later change without such an entry must not repeat
+	// the end event.
+	finished := f.only != "" || len(out) > 0
 	out = append(out, event(api.EventProgress, d, d.ModifyIndex))
 	if d.Status.Terminal() && finished {
 		out = append(out, endOf(d, d.ModifyIndex))

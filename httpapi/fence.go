@@ -19,8 +19,8 @@ type Fencer interface {
 	// Lift lifts the fence and returns the members that have not received the change yet. It fails with
 	// errs.Conflict if this node was never fenced.
 	Lift(ctx context.Context) (pending []string, err error)
-	// Forget stops monitoring a former node and returns the members that have not received the change yet. It fails with
-	// errs.NotFound if there is no such node.
+	// Forget stops monitoring a node that a recovery removed, and returns the members that have not received the change
+	// yet. It fails with errs.NotFound if there is no such node.
 	Forget(ctx context.Context, node string) (pending []string, err error)
 }
 
@@ -88,7 +88,8 @@ func (s *server) forgetFormer(c *call) error {
 	return s.replyFencing(c, pending)
 }
 
-// auditFencing logs a change and, if the cluster can commit it, adds it to the audit log. The change itself requires no quorum.
+// auditFencing logs a change to the fencing state and, if the cluster can commit it, adds it to the audit log. The
+// change itself requires no quorum.
 func (s *server) auditFencing(c *call, change fsm.Body) {
 	var err error
 	if c.state.Level() >= fsm.Level8 {

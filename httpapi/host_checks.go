@@ -8,8 +8,8 @@ import (
 	"kontiki/fsm"
 )
 
-// projectAt returns the project that the ingress serves under the request's host name, or "". Browsers share a host's cookies
-// between its ports, so nobody may sign in there.
+// projectAt returns the project that the ingress serves under the request's host name, or "". Browsers share a host's
+// cookies between its ports, so signing in at a project's host is not allowed.
 func projectAt(state *fsm.State, host string) string {
 	if name, _, err := net.SplitHostPort(host); err == nil {
 		host = name

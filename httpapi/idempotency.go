@@ -39,7 +39,8 @@ type confidential struct{ content any }
 func (x confidential) MarshalJSON() ([]byte, error) { return json.Marshal(x.content) }
 
 // fingerprint returns a digest of the request's method, path, query and content. If the cluster has no key for
-// confidential content, the caller's secret is the key; idempotency keys are per token, so a retry has the same secret.
+// confidential content, the digest is keyed with the caller's secret. Idempotency keys are scoped to a token, so a
+// retry has the same secret.
 func (s *server) fingerprint(c *call, content any) ([]byte, error) {
 	names := make([]string, 0, len(c.query))
 	for name := range c.query {
@@ -67,7 +68,8 @@ func (s *server) fingerprint(c *call, content any) ([]byte, error) {
 // keyed returns an HMAC of content that is keyed with the caller's token.
 func (s *server) keyed(c *call, purpose string, content []byte) []byte {
 	_, own, _ := strings.Cut(c.Request.Header.Get("Authorization"), " ")
-	if c.session != nil && c.session != c.token { // the sessions of a token share its idempotency keys, so they share this key too
+	// The sessions of a token share its idempotency keys, so they must also share the HMAC key.
+	if c.session != nil && c.session != c.token {
 		own = hex.EncodeToString(s.signInState.digest(append([]byte("token\x00"), c.token.Hash...)))
 	}
 	mac := hmac.New(sha256.New, []byte(strings.TrimSpace(own)))

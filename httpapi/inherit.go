@@ -13,7 +13,7 @@ import (
 // requested is the JSON structure stored in fsm.Origin.Requested.
 type requested struct {
 	api.Spec
-	// Inherited is used instead of fsm.Origin.Inherits below level 8.
+	// Inherited is used instead of fsm.Origin.Inherits while the cluster's feature level is below 8.
 	Inherited bool `json:"inherited,omitempty"`
 }
 
@@ -25,7 +25,8 @@ type inheritance struct {
 	setBy fsm.SetBy
 }
 
-// inherited resolves Deploy.Inherit. It reads the leader's state: a stale one could bring back old access rules.
+// inherited resolves Deploy.Inherit. It catches up with the leader first, because a stale state could bring back old
+// access rules.
 func (s *server) inherited(c *call, in api.Deploy) (inheritance, error) {
 	if in.Inherit == "" {
 		return inheritance{spec: fsm.DefaultSpec()}, nil
@@ -65,14 +66,15 @@ func inherit(state *fsm.State, base *fsm.Deployment, preview bool) inheritance {
 	}
 	project := state.Project(base.Project)
 	spec, setBy := declared(base)
-	if preview && !base.Preview { // a preview gets the live data only on request
+	// A preview mounts the live deployment's volumes only if the request asks for them.
+	if preview && !base.Preview {
 		spec.Container.Volumes = nil
 	}
 	if state.CheckBuild(project.Name, spec.Build) != nil {
 		spec.Build.Credential, spec.Build.SSH = "", ""
 	}
-	// A domain that was removed from the project stays removed. Below level 8 an inherited list would replace
-	// all of the project's domains.
+	// A domain that was removed from the project stays removed. Below level 8 no domains are inherited, because an
+	// inherited list would replace all of the project's domains.
 	spec.Domains = slices.DeleteFunc(slices.Clone(spec.Domains), func(domain string) bool {
 		return !base.Status.InVain() && !base.Preview && !slices.Contains(project.Domains, domain) || state.CheckDomainClaim(project.Name, domain) != nil
 	})
@@ -92,7 +94,8 @@ func inherit(state *fsm.State, base *fsm.Deployment, preview bool) inheritance {
 	return inheritance{from: base.ID, spec: spec, setBy: setBy}
 }
 
-// declared returns the spec of d without the values that the cluster filled in, and a copy of where its settings came from.
+// declared returns the spec of d without the values that the cluster filled in, and a copy of the record of where each
+// setting came from.
 func declared(d *fsm.Deployment) (fsm.Spec, fsm.SetBy) {
 	spec, setBy := d.Spec, fsm.SetBy{}
 	spec.Container.Volumes = spec.Container.NamedVolumes()

@@ -12,10 +12,11 @@ import (
 
 // logCursor is a client's position in a project's logs. For each node it holds the position of the last line of each
 // recently active stream. Lines with equal timestamps are therefore delivered exactly once, wherever the client
-// disconnects and through whichever node it resumes. The cursor does not advance for a node that is unreachable.
+// disconnects and whichever node it resumes through. The cursor does not advance for a node that is unreachable.
 //
-// Streams that have been idle for logMargin are dropped, or the cursor would grow with every deployment. Dropped and
-// new streams resume at From. A line is skipped only if the node's clock is set back by more than logMargin.
+// Streams that have been idle for logMargin are dropped from the cursor, because otherwise it would grow with every
+// deployment. Dropped and new streams resume at From. A line is skipped only if the node's clock is set back by more
+// than logMargin.
 type logCursor struct {
 	Project string                 `json:"p"`
 	Since   fsm.Time               `json:"s,omitempty"` // start time for nodes that are not in Nodes

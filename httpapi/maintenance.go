@@ -13,7 +13,8 @@ import (
 // maxPage is the maximum size of a maintenance page in bytes.
 const maxPage = 256 << 10
 
-// putMaintenance makes every node respond to the project's visitors with 503, starting at the same log entry.
+// putMaintenance makes every node respond to the project's visitors with 503, with all nodes switching at the same log
+// entry.
 func (s *server) putMaintenance(c *call) error {
 	var in api.MaintenanceSet
 	if err := c.decodeJSON(&in); err != nil {

@@ -55,7 +55,7 @@ func (s *server) rebuildMirror(c *call) error {
 	return c.reply(http.StatusOK, out)
 }
 
-// forgetMirror fails while a mirror is configured, because the leader would register it again at once.
+// forgetMirror fails while a mirror is configured, because the leader would register the mirror again at once.
 func (s *server) forgetMirror(c *call) error {
 	leader, unknown := s.leaderStatus(c.Request.Context())
 	switch {

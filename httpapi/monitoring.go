@@ -10,11 +10,12 @@ import (
 	"kontiki/internal/monitor"
 )
 
-// paramStrict makes critical health respond with 503, for monitors that check only the status code.
+// paramStrict makes the health endpoint respond with 503 when the health is critical, for monitors that check only the
+// status code.
 const paramStrict = "strict"
 
 // monitoringHealth responds with 200 whatever the health is, so that a monitor can tell an unhealthy cluster from an
-// unreachable node. With strict=true, critical health responds with 503.
+// unreachable node. With strict=true, it responds with 503 if the health is critical.
 func (s *server) monitoringHealth(c *call) error {
 	strict, err := c.query.flag(paramStrict)
 	if err != nil {
@@ -54,7 +55,7 @@ func (s *server) monitoringHealth(c *call) error {
 	return c.reply(http.StatusOK, out)
 }
 
-// addStuck asks the leader which deployments are stuck, when there are any.
+// addStuck asks the leader which deployments are stuck, if the leader's status shows that some are.
 func (s *server) addStuck(ctx context.Context, seen *monitor.View) {
 	if seen.Leader == nil || seen.Leader.Stuck == 0 {
 		return

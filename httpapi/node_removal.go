@@ -11,10 +11,10 @@ import (
 	"kontiki/inventory"
 )
 
-// paramReport makes a node removal respond with what happens to the node's containers and volumes.
+// paramReport makes the response to a node removal describe what happens to the node's containers and volumes.
 const paramReport = "report"
 
-// paramDiscard discards restored volume data that is still waiting on the node.
+// paramDiscard discards volume data from a backup that is stored on the node and has not been written to a volume yet.
 const paramDiscard = "discard_kept_volumes"
 
 // queryOwner is how long a node may take to list its containers and volumes.
@@ -57,8 +57,9 @@ func (s *server) removePeer(c *call) error {
 	return c.empty()
 }
 
-// discardKept discards the restored volume data waiting on a node, provided that nothing else prevents its removal. All
-// of a project's data waits on one node, the first node of the restored cluster.
+// discardKept discards the volume data from a backup that is stored on a node and has not been written to a volume yet.
+// It does so only if nothing else prevents the node's removal. All such data of a project is stored on one node, the
+// first node of the restored cluster.
 func (s *server) discardKept(c *call, node string) error {
 	if err := s.catchUp(c); err != nil {
 		return err

@@ -23,7 +23,7 @@ func (s *server) planIn(c *call, state *fsm.State, in planRequest) api.Plan {
 		Host:       d.Project + "." + state.Settings().BaseDomain,
 		PlanSource: api.PlanSource{Source: d.Source.Type, Kind: in.kind, Preview: d.Preview, Unread: in.unread != nil}}
 	if d.IsParent() || d.Rebuilds != "" || !d.IsImage() && d.Artifact == nil && in.kind != fsm.ArtifactStatic && live != nil && live.IsParent() {
-		// Each service is scheduled once its image is known. Changes lists the services that stop.
+		// Each service is scheduled once its image is known. plan.Changes lists the services that stop.
 		plan.Number, plan.Domains, plan.Nodes, plan.NodesPending = project.NextNumber, project.Domains, []string{}, true
 		planAround(&plan, state, project)
 		return plan
@@ -31,7 +31,8 @@ func (s *server) planIn(c *call, state *fsm.State, in planRequest) api.Plan {
 	plan.Supposed = plan.Unread && !in.exclusive && !d.Preview && in.kind != fsm.ArtifactStatic && live != nil && live.IsImage()
 	plan.ImageData, plan.LeavesData = in.imageData(live)
 	if in.kind == fsm.ArtifactStatic {
-		plan.LeavesData = nil // LeavesData applies only to containers; Changes has the warning
+		// LeavesData applies only to containers. The warning is in plan.Changes instead.
+		plan.LeavesData = nil
 	}
 	plan.SharesImageData = len(plan.ImageData) > 0 && in.knowsImage()
 	if len(plan.ImageData) > 0 && !d.Spec.Container.Overlap {
@@ -42,7 +43,8 @@ func (s *server) planIn(c *call, state *fsm.State, in planRequest) api.Plan {
 	}
 	in.exclusive = in.exclusive || d.Keeping().Spec.Exclusive()
 	certain, possible := placement.Predict(state, s.hosts(c), in.queued, in.outcomes(live, plan.ImageData)...)
-	plan.Nodes = possible // the leader may choose any of these nodes, and a container may have to stop there
+	// The leader may choose any of these nodes, so look for containers that must stop on all of them.
+	plan.Nodes = possible
 	if project != nil {
 		plan.Number, plan.Domains = project.NextNumber, project.Domains
 		planAround(&plan, state, project)
@@ -67,8 +69,8 @@ func (s *server) hosts(c *call) map[string]placement.Host {
 	return hosts
 }
 
-// outcomes returns the possible variants of the deployment once its artifact is known. imageData are the VOLUME paths whose
-// data it keeps.
+// outcomes returns the possible variants of the deployment once its artifact is known. imageData lists the VOLUME paths
+// whose data the deployment keeps.
 func (in planRequest) outcomes(live *fsm.Deployment, imageData []string) (all []*fsm.Deployment) {
 	if in.next.Artifact != nil {
 		return []*fsm.Deployment{in.next.Keeping()}
@@ -91,7 +93,7 @@ func (in planRequest) outcomes(live *fsm.Deployment, imageData []string) (all []
 	return []*fsm.Deployment{image, &everywhere, &site}
 }
 
-// followsAnother reports whether another deployment may go live before the planned one starts.
+// followsAnother reports whether another deployment may go live before the planned deployment starts.
 func followsAnother(state *fsm.State, plan api.Plan) bool {
 	return slices.ContainsFunc(plan.Waits, func(w api.PlanDeployment) bool { return !state.Deployment(w.ID).Preview })
 }
@@ -123,7 +125,8 @@ func planned(d *fsm.Deployment) api.PlanDeployment {
 	return api.PlanDeployment{ID: d.ID, Number: d.Number, Label: d.Source.Label, Status: d.Status, Nodes: d.Targets}
 }
 
-// planContainers adds the containers that the new deployment stops, and whether they must stop before it starts.
+// planContainers adds the containers that the new deployment stops, and whether they must stop before the new
+// containers start.
 func planContainers(plan *api.Plan, state *fsm.State, project *fsm.Project, in planRequest) {
 	planOwnHostOnly(plan, state, project, in)
 	active := state.ActiveOf(project)
@@ -131,11 +134,12 @@ func planContainers(plan *api.Plan, state *fsm.State, project *fsm.Project, in p
 		return
 	}
 	stopFirst := in.exclusive && in.kind != fsm.ArtifactStatic
-	others := false // some containers keep serving in the meantime
+	others := false // whether some containers keep serving in the meantime
 	for _, i := range active.Instances {
 		shared := stopFirst && slices.Contains(plan.Nodes, i.Node)
 		if plan.Preview && !shared {
-			continue // a preview replaces no container, but cannot share exclusive volumes either
+			// A preview stops a container only if the two would share an exclusive volume.
+			continue
 		}
 		plan.Stops = append(plan.Stops, api.PlanContainer{Node: i.Node, Deployment: active.ID, Number: active.Number})
 		plan.StopFirst = plan.StopFirst || shared

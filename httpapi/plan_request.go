@@ -140,8 +140,8 @@ func (in planRequest) changes(state *fsm.State) []api.PlanChange {
 	return append(plantext.Changes(state, in.next, in.unread...), plantext.LeftData(left)...)
 }
 
-// imageData splits the VOLUME paths of the live image into those whose data the new deployment keeps and those whose data it
-// does not get. If the new image is unknown, it is assumed to declare the same paths.
+// imageData splits the VOLUME paths of the live image in two. The new deployment keeps the data of the paths in kept,
+// and does not get the data of the paths in left. If the new image is unknown, it is assumed to declare the same paths.
 func (in planRequest) imageData(live *fsm.Deployment) (kept, left []string) {
 	if live == nil || in.next.Preview {
 		return nil, nil

@@ -101,7 +101,8 @@ func (s *server) logReader(c *call) (r *logReader, follow bool, err error) {
 	return r, follow, err
 }
 
-// instant parses a parameter as an RFC 3339 time or as a duration before now. It returns 0 if the parameter is absent.
+// instant parses a parameter as an RFC 3339 time or as a duration, which means that long ago. It returns 0 if the
+// parameter is absent.
 func (p params) instant(name string) (fsm.Time, error) {
 	text, ok := p[name]
 	if !ok {
@@ -118,7 +119,7 @@ func (p params) instant(name string) (fsm.Time, error) {
 }
 
 // next queries all nodes concurrently and merges their lines by time, preserving each node's order. It stops early if a
-// line that has not been fetched yet could be the next in time.
+// node may have an earlier line that has not been fetched yet.
 func (r *logReader) next(ctx context.Context, state *fsm.State) logPart {
 	ctx, cancel := context.WithTimeout(ctx, fetchLogs)
 	defer cancel()
@@ -234,8 +235,9 @@ func (s *server) pauseAfter(part logPart) time.Duration {
 	return s.LogPause
 }
 
-// ended reports whether no more lines can follow. For a single deployment that is when it has finished and no reachable
-// node still has a container or a pending cleanup for it. A container's last lines arrive during cleanup.
+// ended reports whether no more lines can follow. For a single deployment, that is the case when the deployment has
+// finished and no reachable node still has a container or a pending cleanup for it. A container's last lines arrive
+// during cleanup.
 func (r *logReader) ended(state *fsm.State) bool {
 	if state.Project(r.query.Project) == nil {
 		return true

@@ -11,7 +11,7 @@ import (
 	"kontiki/fsm"
 )
 
-// propose commits body and waits until this node has applied it. content is the request's payload (nil if none), which
+// propose commits body and waits until this node has applied it. content is the request's payload (nil if none), and
 // distinguishes a retry from a different request with the same idempotency key. If Apply rejects the command, its error
 // is returned.
 func (s *server) propose(c *call, body fsm.Body, content any) (fsm.Result, error) {

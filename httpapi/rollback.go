@@ -26,7 +26,7 @@ func (s *server) rollback(c *call) error {
 	var warnings []string
 	state := s.Replica.State()
 	if p := state.Project(b.Project); p != nil {
-		if d, err := state.Redeployment(p, b); err == nil { // Apply returns the same error
+		if d, err := state.Redeployment(p, b); err == nil { // ignore an error here: Apply returns the same error
 			b.Missing, b.Because = s.missingImage(c, state, d)
 			warnings = plantext.Warnings(redeployment(d).changes(state))
 		}
@@ -98,7 +98,8 @@ func (s *server) planRollback(c *call) error {
 	return c.reply(http.StatusOK, plan)
 }
 
-// missingImage returns the ID of a workload that the rollback d would start and whose image no node can get, and the reason.
+// missingImage returns the ID of a workload (a deployment or one of its services) that the rollback d would start, but
+// whose image no node can get. It also returns the reason.
 func (s *server) missingImage(c *call, state *fsm.State, d *fsm.Deployment) (id, why string) {
 	for _, w := range state.Workloads(state.Deployment(d.RollbackOf)) {
 		if w.OneShot || w.Replica > 0 || w.IsChild() && state.Unchanged(w) != nil {
@@ -111,8 +112,8 @@ func (s *server) missingImage(c *call, state *fsm.State, d *fsm.Deployment) (id,
 	return "", ""
 }
 
-// unobtainable returns the reason why no node can get the deployment's image, or "" if one can or that is unknown. The
-// cluster keeps no copy of images that come from a registry.
+// unobtainable returns the reason why no node can get the deployment's image, or "" if a node can get it or the answer
+// is unknown. The cluster keeps no copy of images that come from a registry.
 func (s *server) unobtainable(c *call, d *fsm.Deployment) string {
 	if s.Obtainable == nil || d.Artifact.Image == nil || d.Artifact.Content != "" {
 		return ""

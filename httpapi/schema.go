@@ -157,7 +157,7 @@ func (s schemas) of(t reflect.Type) map[string]any {
 func (s schemas) named(t reflect.Type) map[string]any {
 	name := t.String() // such as fsm.Project
 	if t == of[inventory.Zombie]() {
-		name = "inventory.Stray" // the name in the released OpenAPI document
+		name = "inventory.Stray" // keep the name that the published OpenAPI document uses
 	}
 	if strings.Contains(name, "[") {
 		return s.object(t)
@@ -194,7 +194,7 @@ func (s schemas) fields(t reflect.Type, properties map[string]any, required *[]s
 	}
 }
 
-// request returns the schema of a request body. No field is required: an omitted one keeps its current or default
+// request returns the schema of a request body. No field is required: an omitted field keeps its current or default
 // value.
 func (s schemas) request(t reflect.Type) map[string]any {
 	whole := s.object(t)

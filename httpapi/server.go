@@ -94,7 +94,8 @@ type call struct {
 	id     string
 	token  *fsm.Token // the caller; nil on open routes
 	rights fsm.Rights // the token's permissions
-	// session is nil if the request carries an API token. If the session was started with an API token, token is that token.
+	// session is the caller's session, or nil if the request carries an API token. If the session was started with an
+	// API token, the field token holds that API token.
 	session *fsm.Token
 	state   *fsm.State // the state in which token was found
 	hash    [32]byte   // hash of the bearer secret
@@ -103,7 +104,7 @@ type call struct {
 	past    *fsm.Deployment // deployment fetched from the mirror during authorisation
 	doc     sentJSON        // the JSON body, also used to recognise a retry
 
-	round  int       // number of proposals that lost to a concurrent change
+	round  int       // number of proposals that failed because of a concurrent change
 	values [6]string // backing array for header values, to save allocations
 	used   int
 }

@@ -43,7 +43,8 @@ func (s *server) from(c *call) string { return s.address(c.Request) }
 // client returns the key under which the client's attempts are rate-limited.
 func (s *server) client(c *call) string { return auth.Client(s.from(c)) }
 
-// wrongToken rate-limits clients that present many invalid tokens. Below the limit it returns the original error, refused.
+// wrongToken rate-limits clients that present many invalid tokens. Below the limit it returns the original error, which
+// is passed in refused.
 func (s *server) wrongToken(c *call, refused error) error {
 	if errs.CodeOf(refused) != errs.Unauthorized {
 		return refused // the token could not be checked
@@ -118,7 +119,8 @@ func (s *server) checkPassword(c *call, state *fsm.State, in api.SignIn) (string
 		hash = u.Password
 	}
 	right, err := s.signInState.passwords.Check(c.Request.Context(), client, hash, in.Password)
-	if err != nil { // the attempt still counts, or cancelling requests would bypass the rate limit
+	// Count the attempt anyway. Otherwise a client could bypass the rate limit by cancelling its requests.
+	if err != nil {
 		return "", err
 	}
 	if !right {
@@ -129,8 +131,9 @@ func (s *server) checkPassword(c *call, state *fsm.State, in api.SignIn) (string
 	return hash, nil
 }
 
-// known returns the browser's marker, or else the client's address, if the user has signed in from there before.
-// Otherwise it returns "".
+// known identifies a browser or an address from which the user has signed in before. It returns the browser's marker if
+// the request has a valid marker for this user, or else the client's address if the user has a session from that
+// address. Otherwise it returns "".
 func (s *server) known(state *fsm.State, in api.SignIn, client string) string {
 	if own := auth.Marked(s.signInState.digest, in.Name, in.Browser); own != "" {
 		return own
@@ -212,8 +215,8 @@ func (f *failures) first(name string) bool {
 	return true
 }
 
-// auditFailedSignIn records a failed sign-in by proposing a command that Apply rejects. An unknown username takes as
-// long, but is not recorded, because users sometimes type their password in that field.
+// auditFailedSignIn records a failed sign-in by proposing a command that Apply rejects. An attempt with an unknown
+// username takes just as long, but is not recorded, because users sometimes type their password in that field.
 func (s *server) auditFailedSignIn(c *call, state *fsm.State, name string) {
 	if state.Level() < fsm.Level6 || !s.signInState.failed.first(errs.Clip(name)) {
 		return

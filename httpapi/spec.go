@@ -10,8 +10,8 @@ import (
 	"kontiki/fsm"
 )
 
-// checkSpec applies the request's spec to base and validates the result, which has no env. field is the path of the
-// spec in the request, or "" if it comes from the query.
+// checkSpec applies the request's spec to base and validates the result, which has no environment variables. field is
+// the path of the spec in the request, or "" if it comes from the query.
 func checkSpec(field string, in api.Spec, base fsm.Spec) (fsm.Spec, error) {
 	for i, v := range in.Volumes {
 		if isHostPath(v.Name) {

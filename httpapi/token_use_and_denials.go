@@ -17,8 +17,8 @@ import (
 const (
 	// ledgerInterval is how long token uses are batched into one command.
 	ledgerInterval = 5 * time.Second
-	// At most maxDenials denied requests are recorded per caller in each denialWindow, and each route only once,
-	// so that a caller cannot flood the audit log.
+	// At most maxDenials denied requests are recorded per caller in each denialWindow, and each route is recorded only
+	// once per window, so that a caller cannot flood the audit log.
 	maxDenials   = 10
 	denialWindow = fsm.Time(60 * 60 * 1000)
 )
@@ -65,7 +65,7 @@ func (l *Ledger) Run(ctx context.Context) {
 	}
 }
 
-// commit proposes the buffered records. It drops them on failure; a token's next use is recorded again.
+// commit proposes the buffered records. On failure it drops them, and each token is recorded again at its next use.
 func (l *Ledger) commit(ctx context.Context) error {
 	l.mu.Lock()
 	uses, waiting := make([]fsm.TokenUse, 0, len(l.uses)), l.waiting
@@ -90,7 +90,7 @@ func (l *Ledger) commit(ctx context.Context) error {
 	return nil
 }
 
-// used records a use of the token, unless a recent one is already committed.
+// used records a use of the token, unless a recent use is already committed.
 func (l *Ledger) used(s *fsm.State, t *fsm.Token, now fsm.Time) {
 	if l == nil || now < t.LastUsedAt+fsm.TokenUseStep || s.Level() < fsm.Level6 {
 		return

@@ -124,9 +124,8 @@ func (c *call) newToken(in api.TokenCreate, now fsm.Time) (fsm.Token, error) {
 }
 
 // bound ties a new token to the calling user, and to the caller's token if that token has its own limits. The new token
-// becomes invalid when they do. A token that is created from a session, or from a CLI signed in with kontiki login,
-// outlives that
-// sign-in.
+// becomes invalid when that user or token does. A token that is created from a session, or from a CLI signed in with
+// kontiki login, outlives that sign-in.
 func (c *call) bound(t *fsm.Token) error {
 	t.User = c.token.User
 	if c.token.Session || t.User != "" && len(c.token.Grants) == 0 && c.token.ExpiresAt == 0 {
@@ -174,7 +173,7 @@ func (c *call) roles() string {
 	return strings.Join(out, ", ")
 }
 
-// grantsOf returns the requested grants. If there are none, the token gets its creator's roles.
+// grantsOf returns the requested grants. If the request has none, the token gets its creator's roles.
 func grantsOf(in api.TokenCreate) ([]fsm.Grant, error) {
 	switch {
 	case len(in.Grants) > 0 && (in.Role != "" || len(in.Projects) > 0):
@@ -218,8 +217,8 @@ func (s *server) revokeToken(c *call) error {
 	return c.empty()
 }
 
-// managedToken finds a token by ID or name among those that the caller may revoke. A name refers to a revoked or expired token only
-// if no valid one has it.
+// managedToken finds a token by ID or name among those that the caller may revoke. A name refers to a revoked or
+// expired token only if no valid token has that name.
 func (c *call) managedToken(state *fsm.State, ref string) (*fsm.Token, error) {
 	var found *fsm.Token
 	var valid []string

@@ -10,8 +10,8 @@ import (
 	"kontiki/fsm"
 )
 
-// joinerLevel returns the highest level that a joining node supports. It is 1 if the header is absent, as with release
-// 112726b.
+// joinerLevel returns the highest level that a joining node supports. It is 1 if the header is absent, as it is for
+// nodes of commit 112726b.
 func joinerLevel(h http.Header) fsm.Level {
 	n, err := strconv.Atoi(h.Get(api.HeaderLevel))
 	if err != nil {
@@ -28,7 +28,7 @@ func (s *server) upgrade(c *call) error {
 	return c.reply(http.StatusOK, status.Upgrade)
 }
 
-// upgradeAttempts is how many times the nodes are queried before one counts as unreachable for an upgrade.
+// upgradeAttempts is how many times the nodes are queried before a node counts as unreachable for an upgrade.
 const upgradeAttempts = 3
 
 // finishUpgrade raises the cluster's level now. If there is nothing to raise it responds with the current status,

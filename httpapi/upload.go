@@ -137,8 +137,8 @@ func (s *server) storeSource(c *call, r *request, archive io.Reader, media strin
 	return nil
 }
 
-// store checks that the upload starts like an archive and then stores it, so an upload rejected by that check leaves
-// nothing on any node. An error from reading the body takes precedence over the store's error.
+// store checks that the upload starts like an archive and then stores it, so that nothing is stored on any node for an
+// upload that fails the check. An error from reading the body takes precedence over the store's error.
 func (s *server) store(c *call, archive io.Reader, media string) (Stored, error) {
 	if media == api.ContentTypeDelta {
 		return s.storeDelta(c, archive)
@@ -170,8 +170,10 @@ type uploadBody struct {
 	n, limit int64
 	over     func() error
 	extended time.Time
-	ended    bool  // after EOF net/http reads the connection itself, and a deadline would cancel the request
-	err      error // first read error
+	// ended is set at EOF. From then on net/http reads the connection itself, and a read deadline would cancel the
+	// request.
+	ended bool
+	err   error // first read error
 }
 
 // Read implements io.Reader.

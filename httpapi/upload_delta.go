@@ -14,7 +14,7 @@ import (
 const maxDeltaBases = 8
 
 // deltaBases returns the digests of the archives whose chunks the caller may use. They all belong to the project in the
-// path, so knowing the digest of another project's content is of no use.
+// path, so a caller cannot obtain another project's content by knowing its digest.
 func (s *server) deltaBases(c *call) (digests []string, err error) {
 	state := s.Replica.State()
 	if level := state.Level(); level < fsm.Level8 {
@@ -52,7 +52,9 @@ func (s *server) storeDelta(c *call, delta io.Reader) (Stored, error) {
 	body := &uploadBody{call: c, from: delta, limit: s.MaxUpload, over: s.overLimit}
 	stored, err := s.Uploads.StoreDelta(c.Request.Context(), body, bases)
 	if errs.CodeOf(err) == errs.Conflict {
-		_, _ = io.Copy(io.Discard, body) // a client that is still sending could miss the response; body records an error
+		// Drain the body, because a client that is still sending could miss the response. body.err records a read
+		// error.
+		_, _ = io.Copy(io.Discard, body)
 	}
 	c.extend(time.Time{}, time.Now().Add(uploadResponseTimeout))
 	if body.err != nil {

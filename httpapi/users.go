@@ -33,7 +33,8 @@ func (c *call) administersAll(grants []fsm.Grant) bool {
 // ownGrants returns the part of the grants that the caller may change.
 func (c *call) ownGrants(grants []fsm.Grant) []fsm.Grant { return partOf(grants, c.administers) }
 
-// partOf restricts the grants to the projects for which the function in returns true. The project "" stands for the cluster.
+// partOf restricts the grants to the projects for which the predicate returns true. The project "" stands for the
+// cluster.
 func partOf(grants []fsm.Grant, in func(project string) bool) (part []fsm.Grant) {
 	for _, g := range grants {
 		switch projects := slices.DeleteFunc(slices.Clone(g.Projects), func(p string) bool { return !in(p) }); {
@@ -90,8 +91,8 @@ func (s *server) user(c *call) (*fsm.User, error) {
 }
 
 // managedUser returns the user named in the path. It fails if the user has roles that the caller does not administer,
-// because a new link, for example, would let the caller sign in as that user. It returns nil if the user does not
-// exist, because the request may be a retry.
+// because a new one-time link, for example, would let the caller sign in as that user. It returns nil instead of an
+// error if the user does not exist, because the request may be a retry.
 func (s *server) managedUser(c *call) (*fsm.User, error) {
 	u, err := s.user(c)
 	switch {
@@ -225,8 +226,8 @@ func (s *server) setUser(c *call) error {
 	if err != nil {
 		return err
 	}
-	// The caller may give a role to a user who has none on the caller's projects, but there is no role to
-	// remove.
+	// The caller may give a role to a user who has no role on the caller's projects. A request to remove such a user's
+	// roles has nothing to remove, so it reports the user as not found.
 	if u == nil || len(in.Grants) == 0 && len(c.ownGrants(u.Grants)) == 0 {
 		return notFound("user", c.Param("name"))
 	}

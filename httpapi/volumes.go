@@ -15,9 +15,9 @@ import (
 
 // VolumeData restores missing volumes for the API.
 type VolumeData interface {
-	// Stage extracts the named volumes from a volume archive and stores them on this node, skipping any that the archive
-	// lacks. They are kept until release is called, and afterwards for as long as the state refers to them. It returns
-	// errs.InvalidArchive if the archive is damaged or has none of them.
+	// Stage extracts the named volumes from a volume archive and stores them on this node, skipping any that the
+	// archive lacks. The stored volumes are kept until release is called, and afterwards for as long as the state
+	// refers to them. It returns errs.InvalidArchive if the archive is damaged or has none of the named volumes.
 	Stage(ctx context.Context, archive io.Reader, names []string) (data fsm.KeptVolumes, release func(), err error)
 	// Manual returns the engine's name for a missing volume on a node, and the command that creates it there.
 	Manual(cluster, node string, p *fsm.Project, r fsm.VolumeRecord) (name, create string)

@@ -29,7 +29,7 @@ const (
 	maxDelivery   = 25 << 20 // GitHub's maximum
 	maxDeliveries = 32
 	largeDelivery = 1 << 20         // a larger delivery needs one of the maxLarge slots
-	largePart     = 5 * time.Second // time allowed for each further largeDelivery bytes
+	largePart     = 5 * time.Second // time allowed for each further largeDelivery bytes of the body
 	maxLarge      = 4
 	readDelivery  = 30 * time.Second
 	maxDeliveryID = 200
@@ -168,7 +168,8 @@ func (s *server) readLarge(c *call, begun []byte, until time.Time) ([]byte, erro
 	if s.large.Add(1) > maxLarge {
 		return nil, errs.New(errs.TooMany, "this node is already receiving %d large webhook deliveries", maxLarge).WithHint("retry later")
 	}
-	defer c.readWithin(readDelivery) // net/http keeps reading the connection while the push is committed
+	// Restore the longer deadline, because net/http keeps reading the connection while the push is committed.
+	defer c.readWithin(readDelivery)
 	raw := bytes.NewBuffer(begun)
 	for raw.Len() <= maxDelivery {
 		c.readWithin(min(largePart, time.Until(until)))
@@ -184,7 +185,7 @@ func (s *server) readLarge(c *call, begun []byte, until time.Time) ([]byte, erro
 }
 
 // verify returns the project's webhook if the delivery was signed with its secret. If there is no webhook it verifies
-// against a random secret, so that the timing is similar.
+// against a random secret, so that the response time does not reveal whether the webhook exists.
 func (s *server) verify(c *call, project string, d delivery) (*fsm.Hook, error) {
 	secrets, err := s.secrets()
 	if err != nil {

@@ -9,8 +9,8 @@ import (
 	"kontiki/fsm"
 )
 
-// Azure DevOps does not sign deliveries and names the event only in the body. It is authenticated by its basic
-// authentication password.
+// Azure DevOps does not sign deliveries and names the event only in the body. Its deliveries are authenticated by the
+// password in the basic authentication header.
 const azure = "azure"
 
 // noSubscription is the subscription ID in the sample events that the Test button in Azure DevOps sends.
@@ -38,8 +38,8 @@ type azureEvent struct {
 	} `json:"resource"`
 }
 
-// readAzure converts a verified event to a pushEvent. If several branches were pushed, it uses the first one that the
-// webhook matches.
+// readAzure converts a verified event to a pushEvent. If several branches were pushed, it uses the first branch that
+// the webhook matches.
 func (d *delivery) readAzure(raw []byte, hook *fsm.Hook) (pushEvent, error) {
 	var e azureEvent
 	var p pushEvent

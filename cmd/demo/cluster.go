@@ -150,7 +150,7 @@ func (s *demoRun) upload(ctx context.Context, through *process, e version) (fsm.
 }
 
 // follow prints a deployment's events until it ends, and returns an error unless it went live. It calls seen with each
-// event first.
+// event before printing it.
 func (s *demoRun) follow(ctx context.Context, c *client.Client, id string, seen func(api.Event)) (fsm.Deployment, error) {
 	err := c.Follow(ctx, id, 0, func(e api.Event) error {
 		seen(e)
@@ -215,7 +215,7 @@ func (s *demoRun) redeploy(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	// Let the probe run for a moment, so that the results include traffic to an undisturbed cluster.
+	// Let the probe run for a moment, so that the results include traffic from before the leader is killed.
 	if err := client.Await(ctx, "the first responses", func(context.Context) (bool, error) { return s.probe.made.Load() >= 300, nil }); err != nil {
 		return err
 	}
@@ -245,7 +245,7 @@ func inSlowPhase(e api.Event) bool {
 	return e.Status == fsm.StatusRunning && (e.Phase == fsm.PhaseBuilding || e.Phase == fsm.PhaseCopyingFiles)
 }
 
-// killLeader kills the leader and measures the time until the others acknowledge a write.
+// killLeader kills the leader and measures the time until the other nodes acknowledge a write.
 func (s *demoRun) killLeader(ctx context.Context, phase fsm.Phase) error {
 	leader, others, term, err := s.leader(ctx)
 	if err != nil {

@@ -13,8 +13,8 @@ import (
 
 const composeProject = "counter"
 
-// deployCompose deploys the application in examples/compose, then changes a variable that only its web service uses. The store must
-// keep running.
+// deployCompose deploys the application in examples/compose, then changes a variable that only its web service uses.
+// The store service must keep running through that change.
 func (s *demoRun) deployCompose(ctx context.Context) error {
 	if s.cfg.Compose == "" {
 		return nil
@@ -64,7 +64,8 @@ func (s *demoRun) deployCounter(ctx context.Context, c *client.Client, greeting 
 	return s.follow(ctx, c, created.ID, func(api.Event) {})
 }
 
-// greetThroughAllNodes waits until every node's ingress returns the greeting, which takes a request from the web service to the store.
+// greetThroughAllNodes waits until every node's ingress returns the greeting, which requires a request from the web
+// service to the store service.
 func (s *demoRun) greetThroughAllNodes(ctx context.Context, c *client.Client, greeting string) error {
 	plan, err := c.Plan(ctx, composeProject, client.PlanRequest{})
 	if err != nil {

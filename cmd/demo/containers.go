@@ -65,7 +65,7 @@ func quickHealth() *api.HealthSpec {
 	return &api.HealthSpec{Path: &path, Interval: &interval}
 }
 
-// buildService uploads a folder with a Dockerfile and follows it until its container serves.
+// buildService uploads a folder with a Dockerfile and follows the deployment until its container serves requests.
 func (s *demoRun) buildService(ctx context.Context) error {
 	page, err := writeService(filepath.Join(s.dir, "service"))
 	if err != nil {

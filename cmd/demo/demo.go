@@ -1,8 +1,8 @@
 // Package demo demonstrates fault tolerance, using child processes of the running program as nodes. It redeploys a site
 // (and containers, if a Docker engine is available) under continuous load, and kills the leader partway through.
-// Package cmd prints its progress and results.
+// Package cmd prints the demo's progress and results.
 //
-// A run uses one goroutine, plus those of its probes, which stop when it ends.
+// A run uses one goroutine, plus the goroutines of its probes, which stop when the run ends.
 package demo
 
 import (
@@ -25,7 +25,7 @@ const (
 // Config configures a demo run.
 type Config struct {
 	Engine   string                           // engine that serves the site: embedded, docker or auto
-	Compose  string                           // folder of the example Compose application, with its program built; "" to skip it
+	Compose  string                           // folder of the example Compose application, with its program built; "" to skip that stage
 	Keep     bool                             // leave the cluster running
 	Progress func(format string, args ...any) // prints progress
 	Report   func(Report) error               // receives the results before they are checked

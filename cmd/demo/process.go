@@ -23,8 +23,8 @@ type process struct {
 	secure                string // HTTPS ingress address
 	engine                string
 	postgres              string        // database to mirror to, "" for none
-	cmd                   *exec.Cmd     // nil while it does not run
-	ended                 chan struct{} // closed when cmd has ended
+	cmd                   *exec.Cmd     // nil while the process is not running
+	ended                 chan struct{} // closed when cmd has exited
 }
 
 // newProcess chooses a node's addresses.
@@ -99,7 +99,7 @@ func (p *process) start() error {
 	}
 	p.cmd, p.ended = cmd, make(chan struct{})
 	go func(ended chan struct{}) {
-		_ = cmd.Wait() // the log records how it exited
+		_ = cmd.Wait() // the node's log shows why it exited
 		close(ended)
 	}(p.ended)
 	return nil

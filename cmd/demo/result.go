@@ -27,7 +27,7 @@ type result struct {
 	retried    int64    // requests that were retried on another node
 	rate       float64  // requests per second
 	failed     []string // the failed requests
-	wrong      []string // files that a node serves with content other than the second version's
+	wrong      []string // files that a node serves with content that differs from the second version
 }
 
 // verify stops the probes and checks the final state: the state hashes, and every file on every node.

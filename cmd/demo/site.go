@@ -28,7 +28,7 @@ type version struct {
 	files map[string][]byte // bodies of all files, by URL path
 }
 
-// newVersion writes the test site into a folder, its pages marked with the name.
+// newVersion writes the test site into a folder, and marks its pages with the version's name.
 func newVersion(dir, name string) (version, error) {
 	e := version{name: name, dir: filepath.Join(dir, "site-"+name), pages: map[string][]byte{}, files: map[string][]byte{}}
 	site := testdata.Site()

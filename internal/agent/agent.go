@@ -61,7 +61,7 @@ type Apps struct {
 type Agent struct {
 	cfg     Config
 	slots   *lock.Semaphore // limits concurrent deployment steps
-	upkeep  *lock.Semaphore // limits repairs, separately so that they never block deployments
+	upkeep  *lock.Semaphore // limits concurrent repairs; separate from slots, so that repairs never block deployments
 	fetches *lock.Semaphore // limits repairs that must fetch an artifact first
 	copies  *lock.Semaphore // limits blob fetches and removals
 	drains  *lock.Semaphore // limits container drains and volume adoption, so that they do not block other jobs
@@ -72,11 +72,11 @@ type Agent struct {
 	starts  lock.Locks  // start and task locks; see startLock and taskLock
 	copied  copied
 	jobs    map[jobKey]*job
-	current map[string]placementKey // project → the placement that its current symlink points to
+	current map[string]placementKey // for each project, the placement that its current symlink points to
 	seen    uint64                  // last log index that sweepActive has processed
 	// described is the last log index that sweepImages has processed.
 	described uint64
-	kept      map[string]string // project → the deployment whose image volumes have been preserved
+	kept      map[string]string // for each project, the deployment whose image volumes have been preserved
 	settled   settled
 	backOff   backOff
 
@@ -102,8 +102,8 @@ const (
 	jobIdentify = "identify" // reports the IDs of a deployment's volumes
 )
 
-// jobKey identifies a job: a step by deployment, phase and attempt; a switch or resume by project; a repair by ID and
-// attempt.
+// jobKey identifies a job. A step is identified by deployment, phase and attempt, a symlink switch or a resume by
+// project, and a repair by ID and attempt.
 type jobKey struct {
 	kind    string
 	id      string
@@ -163,7 +163,7 @@ func (a *Agent) drain() {
 }
 
 // sweep starts the jobs that the state assigns to this node and cancels those that are no longer needed. It removes
-// finished jobs first, so that work they blocked starts now instead of at the next state change.
+// finished jobs first, so that any work that was waiting for them starts now instead of at the next state change.
 func (a *Agent) sweep(ctx context.Context, s *fsm.State) {
 	for key, j := range a.jobs {
 		j.needed = false
@@ -205,7 +205,9 @@ func (a *Agent) sweepRepairs(ctx context.Context, s *fsm.State) {
 				return
 			}
 			switch r.Kind {
-			case fsm.RepairPlace, fsm.RepairRestart, fsm.RepairCleanup, fsm.RepairForget, fsm.RepairRemove: // these repairs acquire their own slot, together with the project lock, which can take a long time
+			case fsm.RepairPlace, fsm.RepairRestart, fsm.RepairCleanup, fsm.RepairForget, fsm.RepairRemove:
+				// These repairs acquire their own slot, together with the project lock, because waiting for that lock
+				// can take a long time.
 				a.runRepair(ctx, r)
 			case fsm.RepairRetire:
 				if a.awaitDrained(ctx, r.Deployment) != nil || a.awaitDependents(ctx, r.Deployment) != nil {
@@ -219,7 +221,7 @@ func (a *Agent) sweepRepairs(ctx context.Context, s *fsm.State) {
 	}
 }
 
-// start runs fn as a job unless one with that key exists, and reports whether it did.
+// start runs fn as a job, unless a job with that key already exists. It reports whether it started the job.
 func (a *Agent) start(ctx context.Context, key jobKey, fn func(context.Context)) bool {
 	if j, ok := a.jobs[key]; ok {
 		j.needed = true

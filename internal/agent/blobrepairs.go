@@ -8,8 +8,8 @@ import (
 	"kontiki/fsm"
 )
 
-// fetchBlob copies a blob to this node. A failed fetch counts as done if no deployment needs the blob any more: the
-// repair belongs to no project, so deleting a project does not cancel it.
+// fetchBlob copies a blob to this node. A failed fetch counts as done if no deployment needs the blob any more. This
+// check is necessary because the repair belongs to no project, so deleting a project does not cancel the repair.
 func (a *Agent) fetchBlob(ctx context.Context, r *fsm.Repair, report *fsm.RepairReport) error {
 	err := a.ensureBlob(ctx, r)
 	if err != nil && ctx.Err() == nil && a.deploymentUsing(r.Digest) == nil {
@@ -20,8 +20,8 @@ func (a *Agent) fetchBlob(ctx context.Context, r *fsm.Repair, report *fsm.Repair
 	return err
 }
 
-// ensureBlob fetches the blob. If it was reported as corrupt, ensureBlob verifies it first and then replaces it with
-// another node's copy.
+// ensureBlob fetches the blob. If the local copy was reported as corrupt, ensureBlob verifies it first and then
+// replaces it with another node's copy.
 func (a *Agent) ensureBlob(ctx context.Context, r *fsm.Repair) error {
 	if r.Object != fsm.ObjectDamaged {
 		return a.cfg.Blobs.Ensure(ctx, r.Digest)
@@ -36,8 +36,8 @@ func (a *Agent) ensureBlob(ctx context.Context, r *fsm.Repair) error {
 	return err
 }
 
-// dropBlob removes a blob. If a deployment has started to use it since the removal was ordered, the blob is kept and
-// reported as held.
+// dropBlob removes a blob. If a deployment has started to use it since the removal was ordered, the blob is kept, and
+// the report states that this node still has it.
 func (a *Agent) dropBlob(ctx context.Context, r *fsm.Repair, report *fsm.RepairReport) error {
 	if d := a.deploymentUsing(r.Digest); d != nil {
 		report.Message, report.Digests = "deployment "+d.ID+" needs it", []string{r.Digest}

@@ -55,7 +55,8 @@ func (st *step) buildSource(ctx context.Context, archive Blob) (fsm.StepReport, 
 	if (found.Kind == fsm.ArtifactImage || found.Declare != nil) && st.early() {
 		return fsm.StepReport{}, errDeferred
 	}
-	if err := st.requireLevel(found.Requires); err != nil { // checked here because a retry may build on an older node
+	// The level is checked here because a retry may run the build on a node with an older version.
+	if err := st.requireLevel(found.Requires); err != nil {
 		return fsm.StepReport{}, err
 	}
 	report := fsm.StepReport{}
@@ -82,7 +83,8 @@ func (st *step) buildSource(ctx context.Context, archive Blob) (fsm.StepReport, 
 	if err != nil {
 		return fsm.StepReport{}, err
 	}
-	if len(found.Warnings) > 0 { // for clients that follow the deployment without its log
+	// Report the warnings too, for clients that follow the deployment without reading its log.
+	if len(found.Warnings) > 0 {
 		report.Metadata["warning"] = errs.ClipTo(strings.Join(found.Warnings, "; "), maxWarning)
 	}
 	return report, nil
@@ -112,8 +114,8 @@ func (st *step) requireLevel(l RequiredLevel) error {
 	return fsm.UpgradePending(l.Level, has, nil).WithHint("nodes with an older version cannot use %s: see `kontiki upgrade`", l.What)
 }
 
-// buildImage builds the image in a build slot and saves it as a blob, because no registry has it. Build steps can read the
-// deployment's variables and env (the project file's variables) as secrets.
+// buildImage builds the image in a build slot and saves it as a blob, because the image is in no registry. Build steps
+// can read the deployment's variables and env (the project file's variables) as secrets.
 func (st *step) buildImage(ctx context.Context, archive Blob, spec fsm.Spec, env map[string]string, report *fsm.StepReport) error {
 	ref, err := st.build(ctx, archive, spec.Build, env)
 	if err != nil {

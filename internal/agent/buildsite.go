@@ -43,7 +43,8 @@ func (st *step) buildSite(ctx context.Context, archive Blob, found Inspection, r
 }
 
 // manifestBefore opens the manifest of the project's active deployment. It returns nil if that deployment is not a
-// static site or its manifest is unavailable; unchanged files then do not keep their earlier modification times.
+// static site or its manifest is unavailable. In that case, unchanged files do not keep their earlier modification
+// times.
 func (st *step) manifestBefore(ctx context.Context) Blob {
 	s := st.a.cfg.Replica.State()
 	active := s.ActiveOf(s.Project(st.d.Project))

@@ -20,8 +20,8 @@ type Declare func(ctx context.Context, variables map[string]string, secrets Secr
 type Declaration struct {
 	Services     []fsm.Service
 	Generated    map[string]fsm.Sealed // new variables of the project
-	SealedSource *fsm.SealedSource     // nil if the source has no file to seal
-	Held         []fsm.Held            // the blobs with the mounted files, and that of SealedSource
+	SealedSource *fsm.SealedSource     // nil if the source has no secret file to encrypt
+	Held         []fsm.Held            // the blobs that hold the mounted files and SealedSource
 	Hosts        []string              // hostnames used by the routes
 	Notes        []string              // messages about Compose settings that were adapted
 	Warnings     []string
@@ -30,7 +30,8 @@ type Declaration struct {
 // generatedPrefix is the name prefix of the variables that Declare may generate.
 const generatedPrefix = "SERVICE_"
 
-// declareServices adds the services of a Compose application to the report, which makes the deployment a parent. It returns warnings.
+// declareServices adds the services of a Compose application to the report, which makes the deployment the parent of
+// one child deployment per service replica. It returns warnings.
 func (st *step) declareServices(ctx context.Context, declare Declare, report *fsm.StepReport) ([]string, error) {
 	variables, err := st.composeVariables(ctx, report.Spec)
 	if err != nil {
@@ -86,7 +87,8 @@ func (st *step) addDomains(report *fsm.StepReport, hosts []string) {
 		spec.Env = nil // Apply merges the deployment's variables
 		report.Spec, report.SetBy = &spec, maps.Clone(st.d.SetBy)
 	}
-	if len(report.Spec.Domains) == 0 { // record where the domains came from, so that the next push does not inherit these domains
+	// Record that the domains came from the file, so that the next push does not inherit them.
+	if len(report.Spec.Domains) == 0 {
 		if report.SetBy == nil {
 			report.SetBy = fsm.SetBy{}
 		}

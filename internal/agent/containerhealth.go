@@ -20,7 +20,7 @@ const maxTries = 3
 const stateMissing = "missing" // state of a container that does not exist
 
 // best returns the container that serves the given project and deployment, or nil. Among duplicates it prefers a
-// running one, then one with the expected name.
+// running container, then a container with the expected name.
 func best(all []inventory.ContainerState, project, deployment, name string) *inventory.ContainerState {
 	var found *inventory.ContainerState
 	rank := func(c *inventory.ContainerState) int {
@@ -132,8 +132,9 @@ func (a *Agent) appHealth(ctx context.Context, d *fsm.Deployment, all []inventor
 		c.Health = fsm.HealthHealthy
 		return c, true
 	}
-	// If the container exited or restarted during the check, the failure belongs to another run than the one in the list.
-	// Reporting the two together would make the leader order a needless restart.
+	// If the container exited or restarted during the check, the failure belongs to a different run of the container
+	// than the run listed in all. Reporting that failure for the listed run would make the leader order a needless
+	// restart.
 	if fresh, err := a.cfg.Apps.Containers.Containers(ctx, d.Project); err == nil {
 		if now := best(fresh, d.Project, d.ID, o.Name); now == nil || !now.Running || !now.Started.Equal(found.Started) {
 			return a.appHealth(ctx, d, fresh)
@@ -189,7 +190,7 @@ func (p *passed) note(deployment string) {
 	p.at[deployment] = time.Now()
 }
 
-// within reports whether the deployment's container passed a check within the last d.
+// within reports whether the deployment's container passed a check within the duration d before now.
 func (p *passed) within(deployment string, d time.Duration) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()

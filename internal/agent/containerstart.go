@@ -34,7 +34,8 @@ func (a *Agent) ensureApp(ctx context.Context, d *fsm.Deployment, log *stepLog) 
 		return inst, nil, err
 	}
 	if d.Status == fsm.StatusRunning && d.Tasks.Done < s.TaskCount(d) {
-		if _, _, err := a.awaitTaskLock(ctx, d, log); err != nil { // before whenReady, which may stop the live container
+		// Wait for the task lock before calling whenReady, which may stop the live container.
+		if _, _, err := a.awaitTaskLock(ctx, d, log); err != nil {
 			return inst, nil, err
 		}
 		// The tasks run without the start lock, so that the live container can be repaired meanwhile.
@@ -105,8 +106,8 @@ func (a *Agent) whenReady(ctx context.Context, d *fsm.Deployment, log *stepLog, 
 	return start(made)
 }
 
-// requirePort rejects a deployment without a port if the active one has a port. Usually the image has lost its EXPOSE,
-// and every request would fail. Rollbacks are exempt, because the user asked for that earlier deployment.
+// requirePort rejects a deployment without a port if the active deployment has a port. Usually the image has lost its
+// EXPOSE, and every request would fail. Rollbacks are exempt, because the user asked for that earlier deployment.
 func (a *Agent) requirePort(ctx context.Context, d *fsm.Deployment) error {
 	s := a.cfg.Replica.State()
 	active := s.ActiveFor(d)
@@ -121,8 +122,8 @@ func (a *Agent) requirePort(ctx context.Context, d *fsm.Deployment) error {
 		WithHint("set the port that it listens on, such as port: 8080, or EXPOSE it in the Dockerfile; deploy a worker without a port as a separate project")
 }
 
-// mustNotStart reports whether the deployment must not start here: it has ended, or it is live and a running deployment
-// needs exclusive use of its volumes.
+// mustNotStart reports whether the deployment's container must not start on this node. That is the case if the
+// deployment has ended, or if it is live and a deployment in progress needs exclusive use of its volumes.
 func (a *Agent) mustNotStart(d *fsm.Deployment) bool {
 	s := a.cfg.Replica.State()
 	now := s.Deployment(d.ID)
@@ -150,9 +151,9 @@ func displaces(s *fsm.State, d, other *fsm.Deployment) bool {
 	return slices.ContainsFunc(s.Displaced(d), func(w *fsm.Deployment) bool { return w.ID == other.ID })
 }
 
-// mustStop reports whether other's container must stop before a container of the exclusive deployment d starts. other is
-// another deployment of the project, or nil if it is no longer in the state. Services that are deployed together may share
-// volumes.
+// mustStop reports whether the container of the deployment other must stop before a container of d starts, where d
+// needs exclusive use of its volumes. other is another deployment of the project, or nil if it is no longer in the
+// state. Services that are deployed together may share volumes.
 func mustStop(s *fsm.State, d, other *fsm.Deployment) bool {
 	switch {
 	case d.IsChild() && d.Preview: // a preview has its own volumes
@@ -172,8 +173,8 @@ func mustStop(s *fsm.State, d, other *fsm.Deployment) bool {
 	return other.Status != fsm.StatusRunning && other.Spec.SharesVolume(d.Spec) && (owner == nil || owner.Member(other.Service) == nil)
 }
 
-// apart reports whether two deployments may run concurrently even though one is exclusive. This is allowed if they
-// share no volume and one of them is a preview or an on-demand deployment.
+// apart reports whether two deployments may run concurrently even though one of them needs exclusive use of its
+// volumes. This is allowed if they share no volume and one of them is a preview or an on-demand deployment.
 func apart(d, other *fsm.Deployment) bool {
 	return other != nil && (d.OwnHostOnly() || other.OwnHostOnly()) && !d.Spec.SharesVolume(other.Spec)
 }
@@ -182,7 +183,8 @@ func apart(d, other *fsm.Deployment) bool {
 // deployment's start lock.
 func (a *Agent) stopOthers(ctx context.Context, d *fsm.Deployment, log *stepLog) error {
 	for _, old := range a.cfg.Replica.State().Displaced(d) {
-		if old.Service != d.Service { // wait for a start in progress; mustNotStart prevents later ones
+		// Wait for a start of the old container that is already in progress. mustNotStart prevents later starts.
+		if old.Service != d.Service {
 			release, err := a.starts.Exclusive(ctx, startLock(old), nil)
 			if err != nil {
 				return err

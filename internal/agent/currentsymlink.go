@@ -44,7 +44,7 @@ func (a *Agent) sweepActive(ctx context.Context, s *fsm.State) {
 }
 
 // sweepCurrent starts the switch to an active deployment on this node, unless that is already done. It returns false if
-// another switch of the project is in progress, and must then be called again after that one ends.
+// another switch of the project is in progress, and must then be called again after that switch ends.
 func (a *Agent) sweepCurrent(ctx context.Context, d *fsm.Deployment) bool {
 	placed, project := a.placementOf(d), d.Project
 	if d.IsImage() {
@@ -135,7 +135,8 @@ func (a *Agent) switchTo(ctx context.Context, d *fsm.Deployment) error {
 }
 
 // leave points the current symlink to another release, or removes it, if this node no longer serves the project's
-// active deployment from disk. Nothing else would move the symlink away from the release that is being removed.
+// active deployment from disk. In that case no other code moves the symlink away from the release that is being
+// removed.
 func (a *Agent) leave(ctx context.Context, s *fsm.State, r *fsm.Repair) error {
 	if active := s.ActiveOf(s.Project(r.Project)); active != nil && active.Serves(a.cfg.Node) && !active.IsImage() {
 		return nil
@@ -144,7 +145,7 @@ func (a *Agent) leave(ctx context.Context, s *fsm.State, r *fsm.Repair) error {
 		if d.ID != r.Deployment && !d.IsImage() && d.Serves(a.cfg.Node) && d.Status == fsm.StatusSuperseded {
 			err := a.cfg.Sites.EnsureCurrent(ctx, r.Project, d.ID)
 			if errs.CodeOf(err) == errs.NotFound {
-				continue // removed externally; superseded releases are not repaired
+				continue // the release was removed externally, and superseded releases are not repaired
 			}
 			if err != nil {
 				return fmt.Errorf("point the current symlink to release %s: %w", d.ID, err)

@@ -21,8 +21,8 @@ const (
 )
 
 // newServiceUptime is how long a service without a port or health check must run to count as healthy, if it does not
-// replace another container. It is shorter than the engine's minimum uptime, because passing does not stop a working
-// container.
+// replace another container. It is shorter than the engine's minimum uptime, because no working container is stopped
+// when the new service passes the check.
 const newServiceUptime = time.Second
 
 // ensureHealthy checks the deployment through the real serving path until it passes.
@@ -81,7 +81,8 @@ func (a *Agent) ensureAppHealthy(ctx context.Context, d *fsm.Deployment, log *st
 		}
 		if now := time.Now(); !now.Before(counts) && !isYoung(err) {
 			failures++
-			if errs.CodeOf(err) == errs.Unhealthy { // an engine error says nothing about the application, so the step is retried
+			// An engine error says nothing about the application, so the step is retried.
+			if errs.CodeOf(err) == errs.Unhealthy {
 				counts = now.Add(h.Interval.Std())
 			}
 		}
@@ -119,7 +120,7 @@ func (a *Agent) explainCheck(ctx context.Context, d *fsm.Deployment, seen, faile
 	return fmt.Errorf("the container keeps exiting: %w", seen)
 }
 
-// lastExit returns how the deployment's container last crashed; nil when no crash is known.
+// lastExit returns an error that describes the last crash of the deployment's container, or nil if no crash is known.
 func (a *Agent) lastExit(ctx context.Context, d *fsm.Deployment) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), exitTime)
 	defer cancel()
@@ -134,8 +135,9 @@ func (a *Agent) lastExit(ctx context.Context, d *fsm.Deployment) error {
 	return errs.New(errs.Unhealthy, "%s", c.LastExit).WithHint("see its output: kontiki logs %s", d.ID)
 }
 
-// interruptCheck returns the error of checks that were interrupted, and logs the container's output and crash when the
-// phase has timed out or the deployment has ended. If the node is shutting down, it repeats the checks after its restart.
+// interruptCheck returns the error for health checks that were interrupted. If the phase has timed out or the
+// deployment has ended, it logs the container's output. After a timeout it also adds the container's crash, if any, to
+// the error. If the node is shutting down instead, the node repeats the checks after its restart.
 func (a *Agent) interruptCheck(ctx context.Context, d *fsm.Deployment, log *stepLog, seen, err error) error {
 	now := a.cfg.Replica.State().Deployment(d.ID)
 	if errors.Is(ctx.Err(), context.DeadlineExceeded) || now == nil || now.Status != fsm.StatusRunning {
@@ -192,7 +194,7 @@ func isYoung(err error) bool {
 }
 
 // logOutput copies the container's last output lines to the step's log, and thus to the step's failure report. It does
-// so even after the step has timed out, because that is when users need them.
+// so even after the step has timed out, because that is when users need the output.
 func (a *Agent) logOutput(ctx context.Context, d *fsm.Deployment, log *stepLog) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), outputTime)
 	defer cancel()

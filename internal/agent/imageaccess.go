@@ -12,8 +12,8 @@ import (
 	"kontiki/internal/secret/credential"
 )
 
-// metadataPrivate marks a deployment that uses a private image without naming a credential, so that the image stays private after
-// the deployment that built or pulled it is pruned.
+// metadataPrivate marks a deployment that uses a private image without naming a credential. The mark keeps the image
+// private after the deployment that built or pulled the image is pruned.
 const metadataPrivate = "image_private"
 
 // imageUsers summarizes the deployments of one image in the state.
@@ -37,7 +37,8 @@ func usersOf(s *fsm.State, project string, img engine.Image) (u imageUsers) {
 		u.own = u.own || d.Project == project
 		u.built = u.built || built
 		u.private = u.private || private
-		u.shared = u.shared || !private && d.RollbackOf == "" // a rollback does not inherit the metadata
+		// Ignore rollbacks, because they do not inherit the metadata that marks an image as private.
+		u.shared = u.shared || !private && d.RollbackOf == ""
 		if ref := d.Artifact.Image.Reference; ref != "" {
 			u.references = append(u.references, ref)
 			if private {
@@ -66,7 +67,7 @@ func (st *step) authorizeImage(ctx context.Context, name string, img engine.Imag
 	if img.Reference == "" {
 		sources = slices.Compact(slices.Sorted(slices.Values(slices.Concat(img.Digests, u.references))))
 	}
-	// The deployments that show an image to be private may have been pruned, so check the stored credentials too.
+	// The deployments that mark the image as private may have been pruned, so check the stored credentials too.
 	closed := deniedRegistries(s, project)
 	public := !u.private && (u.shared || img.Resolved)
 	if public && !slices.ContainsFunc(sources, func(ref string) bool { return slices.Contains(closed, registryOf(ref)) }) {
@@ -99,8 +100,8 @@ func (st *step) authorizeImage(ctx context.Context, name string, img engine.Imag
 }
 
 // registryProvesAccess reports whether a registry's response proves access to the image. An engine does not download
-// content that it already has, so a registry run by the requesting user could claim to have any private image. A
-// registry with a stored credential is trusted, because only an operator can store one.
+// content that it already has, so a registry run by the requesting user could claim to have any private image without
+// having to send it. A registry with a stored credential is trusted, because only an operator can store a credential.
 func (u imageUsers) registryProvesAccess(registry string, c credential.Credential) bool {
 	return !u.private || c.IsFor(registry) || !u.built && (registry == credential.DockerHub || slices.Contains(u.registries, registry))
 }

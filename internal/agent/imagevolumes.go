@@ -53,9 +53,9 @@ func describeVolumes(d *fsm.Deployment) []string {
 	return []string{stays, "files that later images add at these paths are hidden by the volumes; if containers need them, set image_volumes: fresh"}
 }
 
-// sweepImages reports the declared volumes of images that were deployed below Level4. Once the volumes are known, a
-// container's data on this node is moved into project volumes immediately, so that an operator who removes the node is
-// warned about that data.
+// sweepImages reports the declared volumes of images that were deployed below Level4. Once the volumes are known, the
+// data that a container has in them on this node is moved into project volumes immediately, so that an operator who
+// removes the node is warned about that data.
 func (a *Agent) sweepImages(ctx context.Context, s *fsm.State) {
 	if s.Level() < fsm.Level4 || !a.hasEngine() {
 		return
@@ -91,9 +91,9 @@ func (a *Agent) persist(ctx context.Context, job string, do func() error) {
 	}
 }
 
-// describe reports the volumes that an image declares. If the image is not on this node, another node reports it. Only
-// the engine call takes a slot, from a pool whose jobs all need the engine, so that a hung engine cannot block blob
-// transfers.
+// describe reports the volumes that an image declares. If the image is not on this node, another node reports it. A
+// slot is held only during the engine call. The slot comes from a pool whose jobs all need the engine, so that a hung
+// engine cannot block blob transfers.
 func (a *Agent) describe(ctx context.Context, img fsm.ImageRef) error {
 	var volumes []string
 	var err error
@@ -122,7 +122,8 @@ func (a *Agent) keepActive(ctx context.Context, project string) error {
 }
 
 // told returns the deployment with its image's volumes added to the spec. If the state does not record them yet, it
-// asks the engine, because a container from before Level4 may have to be stopped or replaced first.
+// asks the engine, because a container that was created below Level4 may have to be stopped or replaced before the
+// volumes are recorded.
 func (a *Agent) told(ctx context.Context, d *fsm.Deployment) (*fsm.Deployment, error) {
 	if a.cfg.Replica.State().Level() < fsm.Level4 || !d.Undescribed() {
 		return d.Keeping(), nil
@@ -139,7 +140,8 @@ func (a *Agent) told(ctx context.Context, d *fsm.Deployment) (*fsm.Deployment, e
 	return c.Keeping(), nil
 }
 
-// withKeptData returns the deployment to create containers from. An active deployment keeps the data in its image's volumes.
+// withKeptData returns the deployment to create containers from. For an active deployment, the result includes the
+// volumes that its image declares, so that their data is kept.
 func (a *Agent) withKeptData(ctx context.Context, d *fsm.Deployment) (*fsm.Deployment, error) {
 	if d.Status != fsm.StatusActive {
 		return d, nil
@@ -149,7 +151,7 @@ func (a *Agent) withKeptData(ctx context.Context, d *fsm.Deployment) (*fsm.Deplo
 
 // keepData turns the anonymous volumes of a deployment's container into project volumes. Anonymous volumes are removed
 // with the container, so keepData must run before the container is stopped. The active deployment is processed first,
-// so that its data wins if two deployments have such data.
+// so that its data takes precedence if two deployments have such data.
 func (a *Agent) keepData(ctx context.Context, d *fsm.Deployment) error {
 	if d == nil || d.IsChild() { // a service's image volumes are project volumes from the start
 		return nil
@@ -165,7 +167,7 @@ func (a *Agent) keepData(ctx context.Context, d *fsm.Deployment) error {
 
 func (a *Agent) keepDataOf(ctx context.Context, d *fsm.Deployment) error {
 	if !d.IsImage() || d.Status != fsm.StatusActive && d.Status != fsm.StatusSuperseded {
-		return nil // not an image, or never live
+		return nil // the deployment does not run an image, or was never live
 	}
 	d, err := a.told(ctx, d)
 	if err == nil && len(d.Spec.Container.ImageData()) > 0 {

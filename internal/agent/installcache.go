@@ -33,7 +33,7 @@ func (c *copied) put(deployment string, i fsm.Instance) {
 }
 
 // ensureCopied runs the copying_files phase, which is also the first part of every later phase. The first attempt of a
-// later phase skips the copy if this process has already completed it.
+// later phase skips the copy if this process has already completed the copy.
 func (st *step) ensureCopied(ctx context.Context) (fsm.Instance, []fsm.Held, error) {
 	if st.d.Phase != fsm.PhaseCopyingFiles && st.key.Attempt == 1 {
 		if i, ok := st.a.copied.get(st.d.ID); ok {

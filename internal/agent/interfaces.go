@@ -76,8 +76,8 @@ type Manifest struct {
 	Requires     RequiredLevel
 	Rules        bool // whether the site has serving rules, which apply from Level5
 	RulesVersion int  // see fsm.Artifact
-	// Dated returns Encoded with modification times added, which is the format from Level4 on. made is the deployment's
-	// creation time. before is the manifest of the active deployment, or nil.
+	// Dated returns Encoded with modification times added, which is the format from Level4 on. The parameter made is
+	// the deployment's creation time, and before is the manifest of the active deployment, or nil.
 	Dated func(before Blob, made time.Time) []byte
 }
 
@@ -89,8 +89,8 @@ type RequiredLevel struct {
 
 // Inspector inspects this node's disk without changing it.
 type Inspector interface {
-	// Inspect fills in every field of a Holding except Server. It checks only that the release exists, not its content.
-	// After an error, the state of the release is unknown.
+	// Inspect fills in every field of an inventory.Holding except Server. It checks only that the release exists, not
+	// its content. After an error, the state of the release is unknown.
 	Inspect(ctx context.Context, project, deployment string) (inventory.Holding, error)
 	// Verify compares a release with its manifest by name, size and mode. If pace is set, it also compares the content
 	// at that rate. It returns errs.Digest for a difference and errs.NotFound for a missing release. Any other error is

@@ -13,8 +13,8 @@ import (
 	"kontiki/inventory"
 )
 
-// snapshot holds the contents of the engine and the disk. It is taken before the state is read, so that the state accounts for
-// everything in it.
+// snapshot holds the contents of the engine and the disk. It is taken before the state is read, so that the state is at
+// least as recent as every object in the snapshot.
 type snapshot struct {
 	servers  []inventory.ContainerState
 	itself   bool // whether the node serves sites without server containers
@@ -25,9 +25,9 @@ type snapshot struct {
 }
 
 // Inventory reports the status of everything that this node should serve in the given projects. A query for all
-// projects also reports orphans. Anything omitted has an unknown status: a project that cannot be inspected, one that
-// the agent is still resuming or switching, and containers while the engine is not responding. Inventory fails only if
-// ctx is done or, with errs.Unavailable, if the agent is not running yet.
+// projects also reports orphans. Anything that the report omits has an unknown status. It omits projects that cannot be
+// inspected, projects that the agent is still resuming or switching, and containers while the engine is not responding.
+// Inventory fails only if ctx is done, or if the agent is not running yet (errs.Unavailable).
 func (a *Agent) Inventory(ctx context.Context, q inventory.Query) (inventory.Report, error) {
 	r := inventory.Report{Projects: q.Projects, Holdings: []inventory.Holding{}}
 	if !a.settled.running() {
@@ -80,7 +80,8 @@ func (a *Agent) Inventory(ctx context.Context, q inventory.Query) (inventory.Rep
 	return r, nil
 }
 
-// serving returns the deployments that this node should serve, for the given projects or for all, active ones first.
+// serving returns the deployments that this node should serve, limited to the given projects if there are any. Active
+// deployments come first.
 func (a *Agent) serving(s *fsm.State, projects []string) (out []*fsm.Deployment) {
 	add := func(d *fsm.Deployment) {
 		if d.Live() && d.Serves(a.cfg.Node) {

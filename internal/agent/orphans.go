@@ -14,19 +14,19 @@ import (
 	"kontiki/inventory"
 )
 
-// orphanAge is how long an object must be unaccounted for before the node reports it as an orphan. This excludes
-// objects that are being created, moved or removed.
+// orphanAge is how long an object must exist without a matching record in the state before the node reports it as an
+// orphan. This excludes objects that are being created, moved or removed.
 const orphanAge = 30 * time.Second
 
-// zombies measures, on this node's monotonic clock, how long objects have been unaccounted for. The zero value is ready
-// to use.
+// zombies measures, on this node's monotonic clock, how long objects have existed without a matching record in the
+// state. The zero value is ready to use.
 type zombies struct {
 	mu    sync.Mutex
 	first map[[3]string]time.Time // keyed by object, project and deployment
 }
 
-// oldOrphans returns the orphans that are older than orphanAge, and whether there are younger ones. The age of an object that
-// disappears and returns starts from zero.
+// oldOrphans returns the orphans that are older than orphanAge, and whether there are younger orphans. The age of an
+// object that disappears and returns starts from zero.
 func (s *zombies) oldOrphans(found []inventory.Zombie) (out []inventory.Zombie, young bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -48,8 +48,8 @@ func (s *zombies) oldOrphans(found []inventory.Zombie) (out []inventory.Zombie, 
 	return out, young
 }
 
-// findOrphans returns the objects that have been unaccounted for during at least orphanAge. If there are younger ones,
-// it asks the leader to poll again when they are old enough.
+// findOrphans returns the objects that have had no matching record in the state for at least orphanAge. If there are
+// younger orphans, it asks the leader to poll again when they are old enough.
 func (a *Agent) findOrphans(s *fsm.State, seen *snapshot) []inventory.Zombie {
 	found := slices.DeleteFunc(a.unaccounted(s, seen), func(x inventory.Zombie) bool { return a.accounted(s, x, "") != "" })
 	out, young := a.zombies.oldOrphans(found)
@@ -83,15 +83,16 @@ func (a *Agent) runs(s *fsm.State, deployment string) bool {
 	return d != nil && d.Live() && d.Serves(a.cfg.Node)
 }
 
-// isDuplicate reports whether x is a redundant container: best prefers another one for the same deployment or site
-// server.
+// isDuplicate reports whether x is a redundant container: the function best prefers another container for the same
+// deployment or site server.
 func (a *Agent) isDuplicate(all []inventory.ContainerState, x inventory.Zombie) bool {
 	c := best(all, x.Project, x.Deployment, "")
 	return c != nil && c.Container != x.ID && isOf(all, x.ID)
 }
 
 // accounted returns the reason why an object is, or may soon be, in use according to the state, or "" if the object is
-// an orphan. The parameter but is the ID of the calling repair, which is ignored.
+// an orphan. A pending repair of the project counts as a use, except the calling repair, whose ID is passed in the
+// parameter but.
 func (a *Agent) accounted(s *fsm.State, x inventory.Zombie, but string) string {
 	if !hasDeployments(s) {
 		return "the state has no deployments"

@@ -77,7 +77,7 @@ func (st *step) pullGit(ctx context.Context) (fsm.StepReport, error) {
 }
 
 // pullImage gets the image onto this node's engine and makes it available to other nodes: by its registry digest, or as
-// a blob if no registry has it.
+// a blob if the image is in no registry.
 func (st *step) pullImage(ctx context.Context) (fsm.StepReport, error) {
 	img, err := st.obtain(ctx)
 	if err != nil {
@@ -171,7 +171,7 @@ func (st *step) platforms(ctx context.Context, ref fsm.ImageRef, c credential.Cr
 	return found
 }
 
-// obtainFromPeer fetches an image from another node's engine. pulled is the error of the failed pull.
+// obtainFromPeer fetches an image from another node's engine. The parameter pulled is the error of the failed pull.
 func (st *step) obtainFromPeer(ctx context.Context, reference string, c credential.Credential, pulled error) (obtained, error) {
 	st.log.line("info", fmt.Sprintf("%s; looking for the image on other nodes", errs.From(pulled).Message))
 	found, archive, err := st.a.cfg.Apps.Peers.FetchImage(ctx, reference)

@@ -11,7 +11,8 @@ import (
 
 const (
 	// dropDelay delays the removal of a blob. An upload is stored before its deployment is committed, and may have the
-	// same content as a blob that is being dropped. After the delay, the agent sees that the blob is needed.
+	// same content as a blob that is being dropped. The delay gives that deployment time to be committed, so that the
+	// agent sees that the blob is needed.
 	dropDelay = 15 * time.Second
 
 	firstBackOff = 250 * time.Millisecond

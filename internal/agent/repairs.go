@@ -72,8 +72,9 @@ func (a *Agent) repair(ctx context.Context, r *fsm.Repair, log *stepLog, report 
 }
 
 // place makes this node serve a live deployment, using the same steps as the deployment's phases. If the node already
-// serves it, the current symlink is fixed too; otherwise the symlink switches after the report. If the deployment has
-// been replaced in the meantime, or a failover is obsolete, place removes what earlier attempts created.
+// serves the deployment, place also fixes the current symlink. Otherwise the symlink is switched after the report is
+// committed. If the deployment has been replaced in the meantime, or a failover is no longer needed, place removes what
+// earlier attempts created.
 func (a *Agent) place(ctx context.Context, r *fsm.Repair, log *stepLog, report *fsm.RepairReport) error {
 	slots := a.slotsFor(ctx, r.Deployment)
 	unlock, err := a.locks.Shared(ctx, r.Project, slots)
@@ -115,7 +116,8 @@ func (a *Agent) place(ctx context.Context, r *fsm.Repair, log *stepLog, report *
 	if err := a.follow(ctx, r.Project); err != nil || d.IsImage() || r.Object != fsm.ObjectDeep {
 		return err
 	}
-	return a.repairRelease(ctx, d) // compare the files last: service must be restored quickly, and a large release is slow to read
+	// Compare the files last, because service must be restored quickly and a large release is slow to read.
+	return a.repairRelease(ctx, d)
 }
 
 // ensureServed brings this node's instance of a live deployment to its expected state. If the deployment was replaced
@@ -169,8 +171,8 @@ func (a *Agent) cleanup(ctx context.Context, r *fsm.Repair) error {
 	return nil
 }
 
-// usesServer reports whether the project's server is still needed on this node after the removal, now or by work in
-// progress. If that work fails, its own cleanup removes the server.
+// usesServer reports whether this node still needs the project's site server after the removal, either for a deployment
+// that it serves or for work in progress. If that work fails, its own cleanup removes the server.
 func (a *Agent) usesServer(s *fsm.State, r *fsm.Repair) bool {
 	removed := map[string]bool{r.Deployment: true}
 	for open := range s.PendingRepairs(a.cfg.Node) {
@@ -178,7 +180,8 @@ func (a *Agent) usesServer(s *fsm.State, r *fsm.Repair) bool {
 			continue
 		}
 		switch open.Kind {
-		case fsm.RepairPlace: // ignore obsolete placements; otherwise two cleanups would each leave the server for the other to remove
+		case fsm.RepairPlace:
+			// Ignore obsolete placements. Otherwise two cleanups would each leave the server for the other to remove.
 			if d := s.Deployment(open.Deployment); d != nil && d.Live() && !d.IsImage() {
 				return true
 			}

@@ -10,8 +10,8 @@ import (
 	"kontiki/internal/base/fault"
 )
 
-// restart replaces an unhealthy server or container. It leaves a healthy one alone, because a repair runs again if its
-// report was lost.
+// restart replaces an unhealthy server or container. It leaves a healthy server or container unchanged, because a
+// repair runs again if its report was lost.
 func (a *Agent) restart(ctx context.Context, r *fsm.Repair, log *stepLog, report *fsm.RepairReport) error {
 	unlock, err := a.locks.Shared(ctx, r.Project, a.upkeep)
 	if err != nil {

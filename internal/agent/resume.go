@@ -13,7 +13,7 @@ import (
 // containers run. Remaining problems appear in the node's inventory, and the leader orders their repair.
 func (a *Agent) resumeAll(ctx context.Context, s *fsm.State) {
 	var projects []string
-	byID := map[string]string{} // deployment → project
+	byID := map[string]string{} // maps deployment IDs to project names
 	for d := range s.Deployments("") {
 		switch {
 		case !d.Live() || !d.Serves(a.cfg.Node):

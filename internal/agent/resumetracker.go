@@ -9,10 +9,12 @@ import (
 // settled tracks which projects the agent has finished resuming or switching, so that it does not report a problem that
 // it is already fixing. It is safe for concurrent use.
 type settled struct {
-	mu       sync.Mutex
-	began    bool
-	resuming map[string]bool   // still being resumed after startup: project names, and IDs of services, previews and on-demand deployments
-	followed map[string]string // project → deployment that its current symlink was switched to
+	mu    sync.Mutex
+	began bool
+	// resuming holds what is still being resumed after startup: project names, and the IDs of services, previews and
+	// on-demand deployments.
+	resuming map[string]bool
+	followed map[string]string // for each project, the deployment that its current symlink was switched to
 }
 
 // begin marks the agent as running and records the projects and deployments that it resumes at startup.

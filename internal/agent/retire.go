@@ -83,14 +83,15 @@ func (a *Agent) retire(ctx context.Context, r *fsm.Repair, report *fsm.RepairRep
 	return fault.Point("agent.retire.after")
 }
 
-// hasEngine reports whether this node has a Docker engine. Without one it has no containers or images.
+// hasEngine reports whether this node has a Docker engine. Without an engine it has no containers or images.
 func (a *Agent) hasEngine() bool {
 	_, without := a.cfg.Apps.Containers.(engine.None)
 	return !without
 }
 
 // removeApp removes a deployment's container and images from this node. It also runs for a deployment that was
-// interrupted before its artifact was known, which may have left part of either.
+// interrupted before its artifact was known, because such a deployment may have left a partly created container or
+// image.
 func (a *Agent) removeApp(ctx context.Context, s *fsm.State, project, deployment string) error {
 	d := s.Deployment(deployment)
 	if !a.hasEngine() || d != nil && d.Artifact != nil && !d.IsImage() {
@@ -99,7 +100,8 @@ func (a *Agent) removeApp(ctx context.Context, s *fsm.State, project, deployment
 	grace := a.graceOf(d)
 	if d == nil {
 		d = &fsm.Deployment{ID: deployment, Project: project}
-	} else if d.Status.InVain() && d.Tasks.Node == "" && !d.IsChild() { // tasks and services may be working before they go live
+	} else if d.Status.InVain() && d.Tasks.Node == "" && !d.IsChild() {
+		// Tasks and services are excluded, because they may be doing work before they go live.
 		grace = 0 // the container never received traffic
 	}
 	if err := fault.Point("agent.app.remove.before"); err != nil {
@@ -121,8 +123,9 @@ func (a *Agent) removeApp(ctx context.Context, s *fsm.State, project, deployment
 // NeedsImage reports whether any deployment may still need the image with these names; see fsm.ImageRef.
 func (a *Agent) NeedsImage(names []string) bool { return a.needsImage(names, "") }
 
-// needsImage reports whether any deployment except the given one may still need the image. It reads the latest state, so that
-// one of two concurrent removals sees that the other no longer needs the image.
+// needsImage reports whether any deployment except the given one may still need the image. It reads the latest state,
+// so that when two deployments of an image are removed concurrently, at least one removal sees that the other
+// deployment no longer needs the image.
 func (a *Agent) needsImage(names []string, except string) bool {
 	for d := range a.cfg.Replica.State().Deployments("") {
 		if d.ID != except && keepsArtifact(d) && d.Artifact.Image != nil && slices.ContainsFunc(names, d.Artifact.Image.Is) {
@@ -173,7 +176,7 @@ func (a *Agent) endApp(ctx context.Context, project, deployment string) error {
 	return nil
 }
 
-// endDeleted is endApp for the containers of a deleted project.
+// endDeleted is like endApp, for the containers of a deleted project.
 func (a *Agent) endDeleted(ctx context.Context, project string) error {
 	if !a.hasEngine() {
 		return nil

@@ -71,7 +71,7 @@ func (st *step) ahead(next fsm.Phase) func(*step, context.Context) (fsm.StepRepo
 // early reports whether the step is running ahead of its phase; see runAhead.
 func (st *step) early() bool { return st.key.Phase != st.d.Phase }
 
-// ensureHealthyNow is ensureHealthy with a single attempt.
+// ensureHealthyNow is like ensureHealthy, but makes only one attempt.
 func (a *Agent) ensureHealthyNow(ctx context.Context, d *fsm.Deployment, log *stepLog) error {
 	once := *d
 	once.Spec.Health.Retries = 1

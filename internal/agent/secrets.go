@@ -58,8 +58,8 @@ func (a *Agent) openEnv(ctx context.Context, d *fsm.Deployment, log *stepLog) (m
 	return env, nil
 }
 
-// credential decrypts a stored credential for a project and redacts its secret from the log. The name "" returns the
-// zero value. Access is checked again, because it may have changed since the deployment was accepted.
+// credential decrypts a stored credential for a project and redacts its secret from the log. It returns the zero value
+// if name is "". Access is checked again, because it may have changed since the deployment was accepted.
 func (a *Agent) credential(ctx context.Context, project, name string, log *stepLog) (credential.Credential, error) {
 	if name == "" {
 		return credential.Credential{}, nil

@@ -8,7 +8,7 @@ import (
 )
 
 // fetchImage puts a live deployment's image on this node's engine, so that a replacement replica can start quickly. The
-// image is removed with the deployment, like that of a replica.
+// image is removed with the deployment, in the same way as the image of a replica.
 func (a *Agent) fetchImage(ctx context.Context, r *fsm.Repair, log *stepLog, report *fsm.RepairReport) error {
 	unlock, err := a.locks.Shared(ctx, r.Project, nil)
 	if err != nil {

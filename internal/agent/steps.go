@@ -43,7 +43,8 @@ func (a *Agent) runStep(ctx context.Context, st *step) {
 	st.log = openStepLog(a.cfg.Logs, st.key, logger)
 	defer st.log.Close()
 	if _, err := a.openEnv(ctx, st.d, st.log); err != nil {
-		logger.Warn("cannot decrypt the deployment's variables", "error", err) // variables that cannot be decrypted cannot leak into the log either
+		// The step can continue: variables that cannot be decrypted cannot leak into the log either.
+		logger.Warn("cannot decrypt the deployment's variables", "error", err)
 	}
 
 	report, err := st.attempt(ctx)
@@ -52,13 +53,15 @@ func (a *Agent) runStep(ctx context.Context, st *step) {
 	}
 	if err == nil {
 		if err = st.report(ctx, report); err != nil && !stale(err) && report.Then != nil {
-			report.Then = nil // if the phase that ran early caused the rejection, it fails again as a regular step
+			// Report again without the result of the phase that ran early (see runAhead). If that result caused the
+			// rejection, the phase fails again when it runs as a regular step.
+			report.Then = nil
 			err = st.report(ctx, report)
 		}
 		if err == nil || stale(err) || ctx.Err() != nil {
 			return
 		}
-		// A rejected report fails the step, which would otherwise stay pending forever.
+		// The report was rejected, so report a failure below. Otherwise the step would stay pending forever.
 	}
 	failure := st.failure(err) // built before the last log line, which repeats the error
 	st.log.line("error", "failed: "+err.Error())
@@ -75,8 +78,8 @@ func (st *step) report(ctx context.Context, r fsm.StepReport) error {
 	if err := st.a.propose(ctx, r); err != nil && (ctx.Err() == nil || st.isPending()) {
 		return err
 	}
-	// Committing a report cancels the step that sent it, on a follower often before the response arrives. That is not a
-	// failure.
+	// Committing a report cancels the step that sent it. On a follower this often happens before the response arrives,
+	// and is not a failure.
 	return fault.Point("agent.report.after")
 }
 
@@ -167,8 +170,8 @@ func (st *step) heartbeat(ctx context.Context) (stop func()) {
 	return func() { cancel(); <-ended }
 }
 
-// ensure brings this node to the state that the phase requires. Each target phase first repeats the earlier ones, so a
-// node that is assigned late, or has lost files or containers between phases, catches up.
+// ensure brings this node to the state that the phase requires. Each phase that runs on the target nodes first repeats
+// the earlier such phases, so a node that is assigned late, or has lost files or containers between phases, catches up.
 func (st *step) ensure(ctx context.Context) (fsm.StepReport, error) {
 	switch st.d.Phase {
 	case fsm.PhasePullingSource:

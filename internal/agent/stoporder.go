@@ -9,8 +9,8 @@ import (
 	"kontiki/fsm"
 )
 
-// awaitDependents waits until the replaced services that depend on a replaced service have stopped on every reachable node, for
-// at most their drain timeout and grace period. It holds no lock or slot.
+// awaitDependents delays the stop of a replaced service until the replaced services that depend on it have stopped on
+// every reachable node. It waits at most for their drain timeout and grace period, and holds no lock or slot.
 func (a *Agent) awaitDependents(ctx context.Context, deployment string) error {
 	began := time.Now()
 	for {
@@ -79,7 +79,7 @@ func (o *stopOrder) note(parent *fsm.Deployment) {
 	o.positions[parent.Project] = positions
 }
 
-// sort sorts a project's deployments so that each comes before those that it depends on.
+// sort sorts a project's deployments so that each deployment comes before the deployments that it depends on.
 func (o *stopOrder) sort(project string, deployments []string) {
 	o.mu.Lock()
 	defer o.mu.Unlock()

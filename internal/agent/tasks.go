@@ -23,7 +23,8 @@ func (a *Agent) runTasks(ctx context.Context, d *fsm.Deployment, env map[string]
 	for ran := false; ; {
 		changed := a.cfg.Replica.Changed()
 		done, total, err := a.awaitTaskLock(ctx, d, log)
-		if err != nil || done >= total { // return only once the local state has the result, which ends a preview's isolation
+		// Return only once the local state has the tasks' result, because that result ends a preview's isolation.
+		if err != nil || done >= total {
 			return err
 		}
 		if !ran {
@@ -135,8 +136,8 @@ func (a *Agent) sweepTasks(ctx context.Context, s *fsm.State) {
 	}
 }
 
-// releaseTaskLock removes the deployment's task container and releases its task lock. If the deployment continues on another
-// node, the task may finish first.
+// releaseTaskLock removes the deployment's task container and releases its task lock. If the deployment continues on
+// another node, the task is allowed to finish first.
 func (a *Agent) releaseTaskLock(ctx context.Context, d *fsm.Deployment) error {
 	if !a.hasEngine() {
 		return errs.New(errs.NoEngine, "cannot check whether the %s is still running without a Docker engine", d.TaskName(d.Tasks.Done))

@@ -12,7 +12,8 @@ import (
 	"kontiki/internal/base/backoff"
 )
 
-// verifyMargin is how long before its deadline a deep poll stops, so that its results still reach the leader.
+// verifyMargin is how long before its deadline a deep poll (an inventory request that verifies content) stops, so that
+// its results still reach the leader.
 const verifyMargin = 2 * time.Second
 
 // verifyResult is the result of a deep poll.

@@ -67,9 +67,9 @@ func (a *Agent) reportVolumes(ctx context.Context, project string, c volumeCheck
 	return fault.Point("volume.report.after")
 }
 
-// requireVolumes returns an error if the deployment's container would get an empty volume in place of one that had
-// data. It runs before any other container is stopped to make way for the new one. The caller holds the deployment's
-// start lock.
+// requireVolumes returns an error if the deployment's container would get an empty volume in place of a volume that had
+// data. It runs before any other container is stopped to make way for the new container. The caller holds the
+// deployment's start lock.
 func (a *Agent) requireVolumes(ctx context.Context, d *fsm.Deployment) error {
 	s := a.cfg.Replica.State()
 	if err := s.CheckVolumePlacement(d, a.cfg.Node); err != nil {
@@ -128,11 +128,12 @@ func (a *Agent) restoreVolumes(ctx context.Context, d *fsm.Deployment) error {
 	return a.requireVolumes(ctx, d) // another node may have claimed the data first
 }
 
-// withoutVolume returns the status of a deployment's container if one of its volumes is missing, and nil otherwise. It lets the leader
-// order the repair that stops the container and records the loss.
+// withoutVolume returns the status of a deployment's container if one of its volumes is missing, and nil otherwise.
+// That status makes the leader order the repair that stops the container and records the loss.
 func (a *Agent) withoutVolume(ctx context.Context, d *fsm.Deployment, c *inventory.Container) (*inventory.Container, error) {
 	records := a.recordsOf(a.cfg.Replica.State(), d)
-	if c.State == "running" { // an unidentified volume may still be an anonymous one that keepData has not adopted yet
+	// A volume without a recorded ID may still be an anonymous volume that keepData has not converted yet.
+	if c.State == "running" {
 		records = slices.DeleteFunc(records, func(r fsm.VolumeRecord) bool { return r.ID == "" || r.Missing != "" })
 	}
 	check, err := a.checkVolumes(ctx, d.Project, records)
@@ -142,7 +143,8 @@ func (a *Agent) withoutVolume(ctx context.Context, d *fsm.Deployment, c *invento
 	return &inventory.Container{Name: c.Name, State: stateMissing, Health: fsm.HealthUnhealthy, Reason: check.missing.Message}, nil
 }
 
-// sweepVolumes reports the IDs of this node's volumes that were recorded without one: new ones, and those adopted at Level8.
+// sweepVolumes reports the IDs of this node's volumes that were recorded without an ID: new volumes, and existing
+// volumes that were first recorded at Level8.
 func (a *Agent) sweepVolumes(ctx context.Context, s *fsm.State) {
 	if s.Level() < fsm.Level8 || a.cfg.Apps.FindVolumes == nil {
 		return

@@ -1,8 +1,9 @@
 // Package carotate renews a node's certificate and rotates the cluster CA.
 //
 // The cluster CA is rotated before it expires. The leader creates the next CA and commits it with its key encrypted.
-// Each node then trusts both CAs, and switches its own certificate to the new one when the old one is about to expire,
-// or immediately if an operator requests it. In that case the old CA is retired as soon as no reachable node needs it.
+// Each node then trusts both CAs, and switches its own certificate to the new CA when the old CA is about to expire, or
+// immediately if an operator requests it. After such a request, the old CA is retired as soon as no reachable node
+// needs it.
 package carotate
 
 import (
@@ -192,8 +193,8 @@ func (r *Rotator) reportCertificate(ctx context.Context) error {
 	return err
 }
 
-// Lead runs on the leader. It creates the next CA in time, and retires the old one after a requested
-// replacement.
+// Lead runs on the leader. It creates the next CA before the current CA expires, and retires the old CA after an
+// operator has requested a replacement.
 func (r *Rotator) Lead(ctx context.Context, term uint64) {
 	tick := time.NewTicker(pki.LookEvery())
 	defer tick.Stop()

@@ -5,7 +5,7 @@
 //
 // Both clusters keep a record of recoveries in a file, which each member pushes to the others. The record is
 // deliberately not part of the replicated state: a backup does not contain it, so a restored copy never fences
-// anything, and it works at every level and without a quorum.
+// anything, and fencing works at every feature level and without a quorum.
 //
 // A Service is safe for concurrent use.
 package fence
@@ -48,7 +48,8 @@ type Config struct {
 	Logger *slog.Logger
 }
 
-// Service implements fencing on one node, both in the recovered cluster and in the one left behind.
+// Service implements fencing on one node, both in the recovered cluster and in the cluster that the recovery left
+// behind.
 type Service struct {
 	cfg    Config
 	record atomic.Pointer[record]
@@ -102,15 +103,15 @@ func (s *Service) Fence() (f *api.Fence) {
 	return f
 }
 
-// Removed reports whether a recovery removed a node from this cluster. Unlike the replicated state, it is accurate before
-// the log is replayed.
+// Removed reports whether a recovery removed a node from this cluster. Unlike the replicated state, the result is
+// accurate before the log is replayed.
 func (s *Service) Removed(node string) bool {
 	_, ok := s.record.Load().Former[node]
 	return ok
 }
 
-// SplitFrom reports whether a member has left to form a recovered cluster while this cluster continued without it. Such a member
-// claims that this node was removed, which is no reason to stop.
+// SplitFrom reports whether a member has left to form a recovered cluster while this cluster continued without it. Such
+// a member claims that this node was removed, but this node must not stop because of that claim.
 func (s *Service) SplitFrom(node string) bool {
 	for _, o := range s.record.Load().Orders {
 		if o.Split && o.Recovery.Survivor == node {
@@ -168,7 +169,8 @@ func (s *Service) receiveOrder(_ *http.Request, in orderRequest) (out orderRespo
 	if in.Incarnation != s.cfg.Incarnation {
 		return out, errs.New(errs.IdentityMismatch, "the fence request is for another node that also has the ID %q", s.cfg.Node)
 	}
-	// A cluster that has removed the survivor has knowingly continued without it, and may itself be a recovered cluster.
+	// The survivor is the node on which the recovery ran. A cluster that has removed the survivor has knowingly
+	// continued without it, and may itself be a recovered cluster.
 	if survivor := in.Recovery.Survivor; survivor == s.cfg.Node || s.cfg.State().Removed(survivor) {
 		return out, errs.New(errs.RemovedPeer, "node %q is not a peer of node %q", errs.Clip(survivor), s.cfg.Node)
 	}
@@ -179,7 +181,8 @@ func (s *Service) receiveOrder(_ *http.Request, in orderRequest) (out orderRespo
 	return orderResponse{Lifted: s.record.Load().Orders[key].Lifted}, nil
 }
 
-// recordRequest carries a member's record. Both clusters may have a node with the sender's ID; the incarnation tells them apart.
+// recordRequest carries a member's record. Both clusters may have a node with the sender's ID; the incarnation, which
+// identifies the sender's data directory, tells the two nodes apart.
 type recordRequest struct {
 	Record      record `json:"record"`
 	Incarnation string `json:"incarnation"`
@@ -207,7 +210,8 @@ func (s *Service) Run(ctx context.Context) {
 	}
 }
 
-// push sends the record to the members that have not acknowledged it, and returns those that still have not, sorted.
+// push sends the record to the members that have not acknowledged it, and returns the sorted members whose
+// acknowledgement is still missing.
 func (s *Service) push(ctx context.Context) (pending []string) {
 	r := s.record.Load()
 	if r.equal(record{}) {

@@ -36,10 +36,12 @@ type former struct {
 	Forgotten   bool     `json:"forgotten,omitempty"`
 }
 
-// order is a fence that another cluster has placed on this one. It is kept after it is lifted, so that repeating it has no effect.
+// order is a fence that another cluster has placed on this cluster. It is kept after it is lifted, so that a repeated
+// order has no effect.
 type order struct {
 	Recovery recovery `json:"recovery"`
-	// Split is set once this cluster has had a leader since the recovery, that is, it runs independently of the recovered one.
+	// Split is set once this cluster has had a leader since the recovery, which means that it runs independently of the
+	// recovered cluster.
 	Split  bool `json:"split,omitempty"`
 	Lifted bool `json:"lifted,omitempty"`
 }
@@ -114,8 +116,9 @@ func (r record) save(dataDir string) error {
 	return cmp.Or(disk.Replace(filepath.Join(dataDir, recordFile), append(text, '\n')), fault.Point("fence.save.after"))
 }
 
-// RecordRecovery records that the cluster is being recovered on the node survivor, which must not be running. All other nodes in s become
-// former nodes. ca is the fingerprint of the oldest CA that they may use. Any fence on the survivor is lifted.
+// RecordRecovery records that the cluster is being recovered on the node named by survivor, which must not be running.
+// All other nodes in s become former nodes. ca is the fingerprint of the oldest CA that they may use. Any fence on the
+// survivor is lifted.
 func RecordRecovery(dataDir string, s *fsm.State, survivor, ca string) error {
 	r, err := load(dataDir)
 	if err != nil {

@@ -47,7 +47,8 @@ func (s *Service) setSeen(seen map[string]api.FormerNode) {
 	s.seen = seen
 }
 
-// Former returns the former nodes, sorted by ID. Only the leader knows the state of those that are being watched.
+// Former returns the former nodes, sorted by ID. Only the leader knows the state of the former nodes that are still
+// being checked.
 func (s *Service) Former() []api.FormerNode {
 	r, state := s.record.Load(), s.cfg.State()
 	s.mu.Lock()

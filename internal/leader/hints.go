@@ -17,7 +17,7 @@ const (
 	hintWindow     = 50 * time.Millisecond  // window in which a project's events are coalesced
 	hintTimeout    = 2 * time.Second        // timeout for sending hints to the leader
 	hintRetryDelay = 500 * time.Millisecond // delay before the only retry
-	maxHints       = 1000                   // maximum hints per batch; more are replaced by one hint for the whole node
+	maxHints       = 1000                   // maximum hints per batch; a larger batch is replaced by one hint for the whole node
 )
 
 // Hints notifies the current leader of changes on this node. Delivery is best effort: the leader's next full pass finds
@@ -69,7 +69,8 @@ func (h *Hints) take() []inventory.Hint {
 	return out
 }
 
-// Run sends hints until ctx is cancelled. The first is sent at once, and those that follow closely are batched.
+// Run sends hints until ctx is cancelled. The first hint is sent at once, and hints that follow shortly after it are
+// batched.
 func (h *Hints) Run(ctx context.Context) {
 	for {
 		select {

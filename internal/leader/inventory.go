@@ -27,8 +27,8 @@ func (v *Inventories) Serve(mux *http.ServeMux) {
 	mux.HandleFunc("GET /inventory", peer.Serve(v.serveInventory))
 }
 
-// leaderWait is how long to wait to learn of a new leader, which sends its first requests immediately after the
-// election.
+// leaderWait is how long this node waits to learn of a new leader before it rejects a request. A new leader sends its
+// first requests immediately after the election.
 const leaderWait = time.Second
 
 // checkCaller returns an error unless the request comes from the leader that this node knows.

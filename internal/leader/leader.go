@@ -40,7 +40,7 @@ type term struct {
 	since fsm.Time
 }
 
-// Run runs the reconciliation loop until ctx, which lasts as long as this node's leadership, is cancelled.
+// Run runs the reconciliation loop until ctx is cancelled. The caller cancels ctx when this node loses leadership.
 func (l *Leader) Run(ctx context.Context, loop *reconcile.Loop) {
 	l.term.Store(&term{loop: loop, since: fsm.Now()})
 	defer l.term.Store(nil)
@@ -84,7 +84,7 @@ func (l *Leader) Stuck(ctx context.Context) (out []api.StuckDeployment, err erro
 	return out, l.forward(ctx, http.MethodGet, "/reconcile/stuck", &out)
 }
 
-// Trigger runs a full pass on the leader. With dry it only returns the commands that the pass would propose.
+// Trigger runs a full pass on the leader. If dry is true, it only returns the commands that the pass would propose.
 func (l *Leader) Trigger(ctx context.Context, dry bool) (out api.Pass, err error) {
 	ctx, cancel := context.WithTimeout(ctx, triggerTimeout)
 	defer cancel()

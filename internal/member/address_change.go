@@ -21,14 +21,15 @@ import (
 )
 
 // A node may start at a different address from the one in the cluster state: its IP address changed, its port was
-// taken, or its data moved to another machine. It then announces its address to the other nodes. Each one checks that
-// no other process runs as that node, and uses the new address from then on. The node thereby finds the leader and
-// proposes its new address (fsm.NodeMove). If all nodes have moved, an operator supplies some addresses (--peers)
-// and the nodes exchange the rest.
+// taken, or its data moved to another machine. It then announces its address to the other nodes. Each of them checks
+// that no other process runs as that node, and uses the new address from then on. The moved node can then find the
+// leader and propose its new address (fsm.NodeMove). If all nodes have moved, an operator supplies some addresses
+// (--peers) and the nodes exchange the rest.
 //
-// Raft's configuration keeps the address that a node joined with, because Raft's goroutines would read it while it
-// changes. Connections are dialled to the current address instead. Each node also saves the addresses to disk, because
-// when all nodes start at once, none can load the state before it has found the others.
+// Raft's configuration keeps the address that a node joined with, because changing the address there would race with
+// Raft's goroutines, which read it. Connections are dialled to the current address instead. Each node also saves the
+// addresses to disk, because when all nodes start at once, no node can load the state before it has found the other
+// nodes.
 
 // Port is the part of cluster.Port that an Announcer uses.
 type Port interface {
@@ -86,7 +87,7 @@ func (a *Announcer) addressCommitted() bool {
 	return known != nil && known.ClusterAddr == a.Port.Addr()
 }
 
-// Run announces this node's address while it has moved or has no leader. It returns nil when ctx is
+// Run announces this node's address for as long as the node has moved or has no leader. It returns nil when ctx is
 // cancelled, and an error if another process runs as the same node or if the node was removed. A removed node may never
 // receive the entry that removes it, and would otherwise see only that there is no leader.
 func (a *Announcer) Run(ctx context.Context) error {
@@ -135,8 +136,8 @@ type announcement struct {
 // pathAnnounce is the peer endpoint for address announcements. Earlier versions respond with 404.
 const pathAnnounce = "/whereabouts"
 
-// Announce announces this node's address to the other members. reached is true if one of them could connect to it, or if
-// there are none. An error that rejects this node takes precedence over a connection error.
+// Announce announces this node's address to the other members. reached is true if one of them could connect to that
+// address, or if there are no other members. An error that rejects this node takes precedence over a connection error.
 func (a *Announcer) Announce(ctx context.Context) (reached bool, err error) {
 	type response struct {
 		addrs map[string][]string

@@ -16,7 +16,7 @@ import (
 	"kontiki/internal/base/disk"
 )
 
-// AddressBook holds candidate peer addresses in addition to those in the state. A wrong one costs only a failed
+// AddressBook holds candidate peer addresses in addition to those in the state. A wrong address costs only a failed
 // connection, because both ends authenticate.
 type AddressBook struct {
 	node, path string
@@ -27,12 +27,13 @@ type AddressBook struct {
 	at map[string][]string // addresses by node ID, newest first
 }
 
-// LoadAddressBook returns a node's address book, with the addresses saved in its data directory and the configured ones.
+// LoadAddressBook returns a node's address book, with the addresses saved in its data directory and the configured
+// addresses.
 func LoadAddressBook(dataDir, node string, state func() *fsm.State, configured map[string]string, logger *slog.Logger) (*AddressBook, error) {
 	b := &AddressBook{node: node, path: filepath.Join(dataDir, peersFile), state: state, at: map[string][]string{}}
 	text, err := os.ReadFile(b.path)
 	if err == nil {
-		if err = json.Unmarshal(text, &b.saved); err != nil { // the file is rewritten later
+		if err = json.Unmarshal(text, &b.saved); err != nil { // ignore a damaged file; it is rewritten later
 			logger.Warn("cannot parse the saved peer addresses", "path", b.path, "error", err)
 		}
 	} else if !errors.Is(err, fs.ErrNotExist) {

@@ -86,8 +86,8 @@ func (a *Admission) knowsCA(fingerprint string) bool {
 	return slices.ContainsFunc(a.Bundle().Authorities(), func(ca *pki.CA) bool { return ca.Follows(fingerprint) })
 }
 
-// checkJoinLevel rejects a joining node whose version does not support the cluster's level, because it would halt at
-// once.
+// checkJoinLevel rejects a joining node whose version does not support the cluster's level, because the node's state
+// machine would halt at once.
 func (a *Admission) checkJoinLevel(ctx context.Context, joiner fsm.Level) error {
 	if joiner >= fsm.LevelNewest { // the joiner supports every level that this node does
 		return nil

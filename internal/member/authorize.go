@@ -26,8 +26,8 @@ const fieldRecovery = "recovery"
 
 // Authorize rejects removed nodes. It is called for every connection between nodes.
 func (g *Gate) Authorize(nodeID string) error {
-	// A recovered node applies its removals only once it is the leader. Until then, a leader among the old nodes could
-	// overwrite its log.
+	// A recovered node applies the removal of the old nodes only once it is the leader. Until then the state does not
+	// reject them, and a leader among them could overwrite the recovered node's log.
 	if g.Fenced(nodeID) {
 		return errs.New(errs.RemovedPeer, "node %q was removed from this cluster by kontiki recover", nodeID).WithField(fieldRecovery).
 			WithHint("save any data you need from its containers, remove them with `%s`, then join under a new ID, on an empty data directory",
@@ -62,7 +62,8 @@ func (g *Gate) JustRemoved(r *http.Request) bool {
 	}
 	for removed := range g.State().RemovedNodes() {
 		if removed.ID == pki.NodeID(*r.TLS) {
-			return time.Since(removed.At.Std()).Abs() < relayGrace // Abs keeps a fast clock from extending the period
+			// Abs keeps a removal time from a clock that runs ahead from extending the grace period.
+			return time.Since(removed.At.Std()).Abs() < relayGrace
 		}
 	}
 	return false

@@ -14,9 +14,9 @@ import (
 	"kontiki/pki"
 )
 
-// Two processes that run as the same node, from a data directory and a copy of it, could both vote in one term. A node
-// therefore refuses to start while another process responds at its previous address, or at an address that the other
-// nodes have for it. A node that has moved or has no leader keeps checking (see address_change.go).
+// Two processes that run as the same node, one from a data directory and one from a copy of it, could both vote in one
+// term. A node therefore refuses to start while another process responds at its previous address, or at an address that
+// the other nodes have for it. A node that has moved or has no leader keeps checking (see address_change.go).
 
 // CheckDuplicateAt returns errs.IdentityMismatch if another process responds as the node at addr. It must be
 // called before this process listens.
@@ -26,7 +26,9 @@ func CheckDuplicateAt(node, addr string, keys *pki.Bundle) error {
 	defer cancel()
 	conn, err := d.DialContext(ctx, "tcp", addr)
 	if err != nil {
-		return nil // no process listens there, or an unrelated one does, which Open detects when it binds the port
+		// Either no process listens there, or an unrelated process does. Open detects the latter when it binds the
+		// port.
+		return nil
 	}
 	_ = conn.Close() // nothing was sent
 	return duplicateNodeError(node, addr)
@@ -35,9 +37,10 @@ func CheckDuplicateAt(node, addr string, keys *pki.Bundle) error {
 // startupDialTimeout is the dial timeout at startup, so that a machine that is down does not delay this node.
 const startupDialTimeout = time.Second
 
-// CheckDuplicateAtPeers checks, before Raft starts, that the other nodes do not reach another process as this node: a copy of the data
-// may have moved since this node last ran. Each peer probes the addresses that it knows, and responds with
-// errs.IdentityMismatch if it finds one. Slow peers are skipped, because the check is repeated while the node runs.
+// CheckDuplicateAtPeers checks, before Raft starts, that the other nodes cannot reach another process that runs as this
+// node. A copy of the data may have been started at another address since this node last ran. Each peer probes the
+// addresses that it knows, and responds with errs.IdentityMismatch if it finds such a process. Slow peers are skipped,
+// because the check is repeated while the node runs.
 func (b *AddressBook) CheckDuplicateAtPeers(ctx context.Context, ownAddr string, keys *pki.Bundle) error {
 	ctx, cancel := context.WithTimeout(ctx, peer.Timeout)
 	defer cancel()

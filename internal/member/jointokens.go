@@ -12,14 +12,15 @@ import (
 )
 
 // TokenAges measures the age of join tokens on this node's monotonic clock, from when they were applied here, because
-// the clock of the node that created one may be wrong. The zero value is ready to use.
+// the clock of the node that created a token may be wrong. The zero value is ready to use.
 type TokenAges struct {
 	mu      sync.Mutex
 	since   uint64               // tokens created up to this log index have an unknown age
 	applied map[string]time.Time // when each token was applied, by token ID
 }
 
-// Start starts measuring. Entries after index are applied as they are committed, not replayed.
+// Start starts measuring. Only tokens created after the given log index are measured, because those entries are applied
+// when they are committed instead of being replayed later.
 func (a *TokenAges) Start(index uint64) {
 	a.mu.Lock()
 	defer a.mu.Unlock()

@@ -13,9 +13,9 @@ import (
 // levelStatusTimeout is how long the leader waits for a node's status before it raises the level.
 const levelStatusTimeout = 3 * time.Second
 
-// upgradeProgress returns the progress of a rolling upgrade. statuses holds each peer's status, or nil if it did not respond; its
-// version is then unknown, so it blocks the upgrade. A status without a level comes from release 112726b. The level is
-// due to be raised when Next is non-zero and In is zero.
+// upgradeProgress returns the progress of a rolling upgrade. statuses holds each peer's status, or nil if the peer did
+// not respond. Such a peer blocks the upgrade, because its version is unknown. A status without a level comes from a
+// node of commit 112726b. The level is due to be raised when Next is non-zero and In is zero.
 func upgradeProgress(level fsm.Level, peers []api.Peer, statuses []*cluster.Status, steady time.Duration) api.Upgrade {
 	out := api.Upgrade{Level: level, Newest: level, Nodes: make([]api.UpgradingNode, len(peers))}
 	lowest, shortest := fsm.LevelNewest, steady
@@ -47,8 +47,8 @@ func upgradeProgress(level fsm.Level, peers []api.Peer, statuses []*cluster.Stat
 	return out
 }
 
-// RaiseLevel runs on the leader. It raises the cluster's level once all nodes support a higher one and have been ready
-// for long enough.
+// RaiseLevel runs on the leader. It raises the cluster's level once all nodes support a higher level and have been
+// ready for long enough.
 func (g *Group) RaiseLevel(ctx context.Context, term uint64) {
 	tick := time.NewTicker(max(g.Steady/60, 10*time.Millisecond))
 	defer tick.Stop()

@@ -11,8 +11,8 @@ import (
 	"kontiki/internal/peer"
 )
 
-// A recovery is safe only if the quorum is permanently lost. Otherwise there would be two clusters with the same ID,
-// projects and keys, so the other nodes are queried first.
+// A recovery is safe only if the quorum is permanently lost. Otherwise it would result in two clusters with the same
+// ID, projects and keys. The functions in this file therefore query the other nodes first.
 
 // Survivor is another node of the cluster that is still running.
 type Survivor struct {

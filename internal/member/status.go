@@ -45,7 +45,7 @@ func (g *Group) Status(ctx context.Context) (api.ClusterStatus, error) {
 	return g.StatusWithin(ctx, StatusTimeout), nil
 }
 
-// StatusWithin is Status with a custom timeout.
+// StatusWithin is like Status, but with a custom timeout.
 func (g *Group) StatusWithin(ctx context.Context, timeout time.Duration) api.ClusterStatus {
 	leader, _, term := g.Raft.Leader()
 	s := g.Replica.State()

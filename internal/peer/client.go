@@ -29,7 +29,7 @@ type Call struct {
 	In   any
 	Body io.Reader
 	Size int64
-	// Within is the timeout for the call, including reading the response. With 0, only the context applies.
+	// Within is the timeout for the call, including reading the response. If it is 0, only the context limits the call.
 	Within time.Duration
 }
 

@@ -19,14 +19,14 @@ func URL(id, addr string) string {
 	return "https://" + id + "@" + addr
 }
 
-// Members calls the cluster's members by node ID. A node that is not a member causes errs.NotFound.
+// Members calls the cluster's members by node ID. A call to a node that is not a member fails with errs.NotFound.
 type Members struct {
 	Client Client
 	// Addr returns a member's cluster address, and false if the node is not a member.
 	Addr func(id string) (string, bool)
 }
 
-// Ask is Client.Ask for a member.
+// Ask is like Client.Ask, but addresses a member by its node ID.
 func (m Members) Ask(ctx context.Context, id string, q Call, out any) error {
 	base, err := m.URL(id)
 	if err != nil {
@@ -35,7 +35,7 @@ func (m Members) Ask(ctx context.Context, id string, q Call, out any) error {
 	return m.Client.Ask(ctx, base, q, out)
 }
 
-// Open is Client.Open for a member.
+// Open is like Client.Open, but addresses a member by its node ID.
 func (m Members) Open(ctx context.Context, id string, q Call) (*http.Response, error) {
 	base, err := m.URL(id)
 	if err != nil {

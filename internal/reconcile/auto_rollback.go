@@ -15,8 +15,9 @@ const (
 	windowPause = time.Second
 	// unhealthyRounds is the number of consecutive unhealthy reports from one node that triggers a rollback.
 	unhealthyRounds = 2
-	// refusedRounds is the number of unhealthy reports after which the container is also restarted. By then the
-	// rollback must have been rejected, for example by a full queue.
+	// refusedRounds is the number of unhealthy reports after which the container is also restarted. If the deployment
+	// is still active after that many reports, its rollback must have been rejected, for example because the queue was
+	// full.
 	refusedRounds = 5
 )
 
@@ -35,9 +36,9 @@ type window struct {
 	told      map[string]time.Time
 }
 
-// note opens the window of a deployment that became active. If it was active before this leader's first pass, the
-// window starts now, unless it has expired by the log's time. Clock skew can only close such a window early or restart
-// it.
+// note opens the rollback window of a deployment that became active. If the deployment was already active before this
+// leader's first pass, the window starts now, unless the timestamps in the log show that it has expired. Clock skew can
+// only close such a window early or restart it.
 func (t *windows) note(s *fsm.State, d *fsm.Deployment, now time.Time, first bool) {
 	length := rollbackWindow(s, d)
 	if length <= 0 {
@@ -101,7 +102,7 @@ func (t *windows) failing(s *fsm.State, now time.Time, inventories map[string]in
 }
 
 // round counts the nodes' reports of one deployment and returns the reason to roll it back, or "". A report that omits
-// the deployment changes nothing. Two reports within half a windowPause count as one.
+// the deployment changes nothing. Two reports from a node that are less than windowPause/2 apart count as one.
 func (x *window) round(id string, now time.Time, inventories map[string]inventory.Report) (reason string) {
 	for _, node := range slices.Sorted(maps.Keys(inventories)) {
 		for _, h := range inventories[node].Holdings {
@@ -110,7 +111,8 @@ func (x *window) round(id string, now time.Time, inventories map[string]inventor
 			}
 			switch {
 			case h.Server && h.Container != nil && h.Container.Health == fsm.HealthStarting:
-				// Not healthy yet: a container that starts again after a failure or a restart keeps its unhealthy count.
+				// The container is not healthy yet. A container that starts again after a failure or a restart keeps
+				// its unhealthy count.
 			case h.Server:
 				delete(x.unhealthy, node)
 			case now.Sub(x.told[node]) >= windowPause/2:
@@ -164,7 +166,8 @@ func (p *planner) rollbackTarget(d *fsm.Deployment) *fsm.Deployment {
 	return p.s.RollbackTarget(project)
 }
 
-// isRollback reports whether the deployment restores one that was active before. Promoting a preview is not a rollback.
+// isRollback reports whether the deployment restores a deployment that was active before. Promoting a preview is not a
+// rollback.
 func (p *planner) isRollback(d *fsm.Deployment) bool {
 	if d.RollbackOf == "" {
 		return false

@@ -59,8 +59,9 @@ func (p *planner) nextQueued() []*fsm.Deployment {
 	return out
 }
 
-// waiting returns the log index since which a project has been waiting: its last start or the time it was queued,
-// whichever is later. A busy project thus gets one turn per round, and newcomers cannot starve those already waiting.
+// waiting returns the log index since which a project has been waiting: the index at which its last deployment started
+// or at which d was queued, whichever is later. A busy project thus gets one turn per round, and newly queued projects
+// cannot starve the projects that are already waiting.
 func (p *planner) waiting(d *fsm.Deployment) uint64 {
 	for older := range p.s.DeploymentsOf(d.Project, d.Number) { // bounded by the project's retained history
 		if began := older.Began(); began > 0 {
@@ -71,7 +72,7 @@ func (p *planner) waiting(d *fsm.Deployment) uint64 {
 }
 
 // pickBuilder chooses a builder with a free build slot, or returns "" if there is none. It prefers a node that has the
-// source or will run the image, then the lowest load, then the first name.
+// source or will run the image, then the node with the lowest load, then the first node by name.
 func (p *planner) pickBuilder(d *fsm.Deployment, targets []string) string {
 	var held []string
 	if d.IsImage() {

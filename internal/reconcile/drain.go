@@ -117,7 +117,7 @@ func (p *planner) replicas(d *fsm.Deployment) int {
 }
 
 // move retires the deployment from a draining node once all possible replacements are serving. An instance with volumes
-// stays.
+// stays on the node.
 func (p *planner) move(n *fsm.Node, d *fsm.Deployment, want int, r *removals) {
 	if placement.Pinned(d, n) || p.displaced(d) || p.repairing(n.ID, d.ID) || !p.servedElsewhere(d, n.ID) {
 		return
@@ -127,8 +127,8 @@ func (p *planner) move(n *fsm.Node, d *fsm.Deployment, want int, r *removals) {
 	}
 }
 
-// servedElsewhere reports whether another schedulable node serves the deployment. It ignores nodes that are repairing the
-// deployment, and nodes that have not reported since they reconnected, which may have nothing running.
+// servedElsewhere reports whether another schedulable node serves the deployment. It ignores nodes that are repairing
+// the deployment, and nodes that have not reported since they reconnected, because those may have nothing running.
 func (p *planner) servedElsewhere(d *fsm.Deployment, node string) bool {
 	return slices.ContainsFunc(d.Instances, func(i fsm.Instance) bool {
 		n, was := p.node(i.Node), p.s.Node(i.Node)

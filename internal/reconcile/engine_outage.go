@@ -14,10 +14,11 @@ const engineWarmUp = time.Minute
 // engineShutdown is how long an engine that is shutting down may fail some calls while it still responds to others.
 const engineShutdown = 3 * time.Second
 
-// Outage records the attempts that a step lost to an engine outage.
+// Outage records the attempts of a step that failed because of an engine outage. These lost attempts do not count
+// against the attempt limit.
 type Outage struct {
-	Lost    int       // number of the last lost attempt; only later attempts count against the limit
-	Unclear bool      // whether it is still unknown if an outage caused the latest failure
+	Lost    int       // attempt number of the last lost attempt; only later attempts count against the limit
+	Unclear bool      // set until it is known whether an outage caused the latest failure
 	since   time.Time // when the first attempt was lost
 }
 
@@ -37,8 +38,8 @@ func awaitsRetry(step *fsm.Step) bool {
 }
 
 // outage returns the step's lost attempts. A failure is attributed to the engine while the engine is down or has just
-// recovered, but only up to limit, so that a flapping engine cannot keep a deployment running forever. A new leader has
-// no engine history, so it restarts the attempt count of a step whose last failure was an engine error.
+// recovered, but for no longer than limit, so that a flapping engine cannot keep a deployment running forever. A new
+// leader has no engine history, so it restarts the attempt count of a step whose last failure was an engine error.
 func (w *Watch) outage(d *fsm.Deployment, step *fsm.Step, failed, now time.Time, limit time.Duration) Outage {
 	x, h := w.outages[stepOf(d, step)], w.hosts[step.Node]
 	x.Unclear = awaitsRetry(step) && ofEngine(step) && h.Polled.Before(failed.Add(engineShutdown)) && now.Sub(failed) < pollTimeout
@@ -75,7 +76,7 @@ func (p *planner) attempts(d *fsm.Deployment, step *fsm.Step) int {
 	return step.Attempt - p.o.Outages[stepOf(d, step)].Lost
 }
 
-// follows describes the next attempt. The CLI recognizes a retry by the suffix " follows".
+// follows returns the message that announces the next attempt. The CLI recognizes a retry by the suffix " follows".
 func (p *planner) follows(d *fsm.Deployment, step *fsm.Step) string {
 	lost := p.o.Outages[stepOf(d, step)].Lost
 	words := fmt.Sprintf("attempt %d of %d follows", step.Attempt+1, p.settings.MaxAttempts+lost)
@@ -90,8 +91,8 @@ func (p *planner) waitsForEngine(step *fsm.Step) bool {
 	return awaitsRetry(step) && p.o.Hosts[step.Node].Engine != ""
 }
 
-// canContinue reports whether a node can continue with the current phase: it is reachable and is not waiting for an engine
-// that has been down for the node-lost timeout.
+// canContinue reports whether a node can continue with the current phase. It cannot if it is unreachable, or if its
+// step is waiting for an engine that has been down for the node-lost timeout.
 func (p *planner) canContinue(d *fsm.Deployment, node string) bool {
 	step := d.Step(d.Phase, node)
 	return p.ready(node) && (step == nil || !p.waitsForEngine(step) || !p.o.Hosts[node].EngineDownFor(p.settings.NodeLost.Std()))

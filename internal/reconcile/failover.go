@@ -9,8 +9,8 @@ import (
 )
 
 // failOver starts one replacement for a stateless deployment that has no reachable replica. The unreachable replicas
-// stay assigned. If one returns, planBalance retires the surplus once all replicas are found healthy, so a partition
-// never removes the only replica that serves.
+// stay assigned. If one of them becomes reachable again, planBalance retires the surplus replica once all replicas are
+// reported healthy, so a partition never removes the only replica that serves.
 func (p *planner) failOver(d *fsm.Deployment) {
 	if p.reachable(d) || !p.s.FailsOver(d) || slices.ContainsFunc(p.s.Siblings(d), p.reachable) || slices.ContainsFunc(p.startingOn(d), p.ready) {
 		return
@@ -32,8 +32,8 @@ func (p *planner) reachable(d *fsm.Deployment) bool {
 // deployments causes no copies.
 const standbyAfter = time.Minute
 
-// planStandby copies the image of a stateless deployment that runs on only one node to the node that would replace it, so
-// that a failover does not wait for a download.
+// planStandby applies to a stateless deployment that runs on only one node. It copies the deployment's image to the
+// node that would take over, so that a failover does not wait for a download.
 func (p *planner) planStandby(d *fsm.Deployment) {
 	if !d.IsImage() || len(d.Instances) != 1 || p.o.Now-d.EndedAt() < fsm.Time(standbyAfter.Milliseconds()) || !p.reachable(d) {
 		return

@@ -60,9 +60,9 @@ func (p *planner) markStopped(d *fsm.Deployment, instances []fsm.Instance) (stop
 	return stopped
 }
 
-// requireObservation sets the health of the serving instances to unknown if none of them can be observed. While at
-// least one instance can be observed, requests succeed, and a short outage of another node is not worth a log entry for
-// each of its deployments.
+// requireObservation sets the health of the serving instances to unknown if the leader cannot observe any of them.
+// While at least one instance can be observed, requests succeed, and a short outage of another node is not worth a log
+// entry for each of its deployments.
 func (p *planner) requireObservation(instances []fsm.Instance) {
 	if slices.ContainsFunc(instances, func(x fsm.Instance) bool { return x.Status.Serving() && p.unobservable(x.Node) == "" }) {
 		return
@@ -143,7 +143,7 @@ func (p *planner) examine() []*fsm.Deployment {
 func (p *planner) updateInstance(d *fsm.Deployment, x *fsm.Instance, h *inventory.Holding) {
 	n := p.node(x.Node)
 	if n != nil && placement.Pinned(d, n) {
-		if words, status := p.engineProblem(n); words != "" { // no other node can take over
+		if words, status := p.engineProblem(n); words != "" { // the instance is pinned by its volumes, so no other node can take over
 			x.Status, x.Reason = status, fmt.Sprintf("node %s has the volumes and %s: %s", x.Node, words, recoveryHint(x.Node))
 			return
 		}
@@ -194,7 +194,8 @@ func crashLoop(now fsm.Condition, c *inventory.Container) (fsm.HealthStatus, str
 func overall(all []fsm.Instance, want int) (fsm.HealthStatus, string) {
 	count, first := map[fsm.HealthStatus]int{}, ""
 	for _, x := range all {
-		count[x.Status]++ // the state of surplus replicas does not matter
+		// If enough replicas are healthy, the status of the surplus replicas does not matter.
+		count[x.Status]++
 		if x.Status != fsm.HealthHealthy && first == "" {
 			first = x.Node + ": " + x.Reason
 		}

@@ -81,7 +81,7 @@ func NewLoop(cfg Config) *Loop {
 	return &Loop{cfg: cfg, poller: newPoller(&cfg), heard: map[string]inventory.Report{}, asks: make(chan *ask), done: make(chan struct{})}
 }
 
-// Run runs a pass after every state change and on every tick, until ctx is done. If a command was not committed it
+// Run runs a pass after every state change and on every tick, until ctx is done. If a command was not committed, Run
 // waits for the next tick, because a rejected command is also a log entry and would trigger another pass immediately.
 func (l *Loop) Run(ctx context.Context) {
 	defer close(l.done)
@@ -183,8 +183,8 @@ func (l *Loop) observe(s *fsm.State, now time.Time) (o Observation, everything b
 	return o, everything
 }
 
-// known combines the watch's observations with the cluster's membership status. Every pass uses it, including triggered
-// ones.
+// known combines the observations of w with the cluster's membership status. Every pass uses it, including manually
+// triggered passes.
 func (l *Loop) known(w *Watch, s *fsm.State, now time.Time) Observation {
 	o := w.Observe(s, now)
 	o.Silent, o.EngineHint = l.cfg.Silence(), l.cfg.EngineHint
@@ -221,7 +221,7 @@ func (l *Loop) pollDue(ctx context.Context, s *fsm.State, now time.Time) {
 
 // scope limits the pass to projects whose deployments changed. If nodes changed or a full pass is due, it covers all
 // projects and requests a full poll. A change in disk or engine status replans the placement of all projects without a
-// full poll, so that a flapping engine does not cause one each time.
+// full poll, so that a flapping engine does not cause a full poll each time.
 func (l *Loop) scope(s *fsm.State, now time.Time) (scope map[string]bool, everything bool) {
 	var nodes, hosts string
 	lost := s.Settings().NodeLost.Std()

@@ -32,7 +32,8 @@ func (p *planner) stateOf(n *fsm.Node) (fsm.NodeState, string) {
 	return fsm.NodeReady, "in contact"
 }
 
-// planNodes commits changes in node reachability. The rest of the plan already uses the new states.
+// planNodes commits changes in node reachability. The rest of the plan uses the new node states without waiting for the
+// commit.
 func (p *planner) planNodes() {
 	for i, n := range p.nodes {
 		state, reason := p.stateOf(n)
@@ -131,8 +132,8 @@ func (p *planner) gone(d *fsm.Deployment) string {
 	return fmt.Sprintf("unreachable: %v", away)
 }
 
-// counts reports whether the node's instances count as replicas. They do not if the node is lost, leaving or draining,
-// or if its Docker engine has been down for the node-lost timeout.
+// counts reports whether the node's instances count as replicas. They do not count if the node is lost, leaving or
+// draining, or if its Docker engine has been down for the node-lost timeout.
 func (p *planner) counts(n *fsm.Node) bool {
 	return placement.Retained(n) && n.Drain == "" && !p.o.Hosts[n.ID].EngineDownFor(p.settings.NodeLost.Std())
 }
@@ -143,7 +144,7 @@ func (p *planner) keeps(d *fsm.Deployment, n *fsm.Node) bool {
 }
 
 // planImmovable checks a running service that cannot be reassigned. The service fails when its node is lost or removed;
-// until then its steps may be retried.
+// until then the service's steps may be retried.
 func (p *planner) planImmovable(d *fsm.Deployment) {
 	for _, id := range d.Targets {
 		if placement.Retained(p.node(id)) || d.OneShot && d.WaitingFor != "" {

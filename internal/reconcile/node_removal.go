@@ -8,9 +8,9 @@ import (
 	"kontiki/internal/reconcile/placement"
 )
 
-// leaveTime is the minimum time that a node stays in the cluster after its removal begins. Other nodes stop relaying
-// for it once it has left, so its traffic must have moved by then. This allows a load balancer three failed readiness
-// checks, two seconds apart.
+// leaveTime is the minimum time that a node stays in the cluster after its removal begins. Once the node has left,
+// other nodes no longer accept the requests that it relays, so its traffic must have moved by then. The value gives a
+// load balancer time for three failed readiness checks, two seconds apart.
 const leaveTime = 7 * time.Second
 
 // planLeaving completes the removal of leaving nodes that are no longer needed.
@@ -22,9 +22,10 @@ func (p *planner) planLeaving() {
 	}
 }
 
-// canLeave reports whether a leaving node can be removed: it has no sole replica or blob copy, its traffic has moved,
-// and it is no longer a voter (a cluster of two would otherwise lose the quorum that it needs to demote it). It does
-// not wait if the node is unreachable, or if no other node is ready to take over.
+// canLeave reports whether a leaving node can be removed. The node must not have the only replica of a deployment or
+// the only copy of a blob, its traffic must have moved, and it must no longer be a voter. (A cluster of two would
+// otherwise lose the quorum that it needs to demote the node.) An unreachable node can be removed at once. If no other
+// node is ready to take over, the node's replicas and blobs do not delay the removal.
 func (p *planner) canLeave(n *fsm.Node) bool {
 	if silent, known := p.o.Silent[n.ID]; known && silent >= p.settings.NodeAway.Std() {
 		return true

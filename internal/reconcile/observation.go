@@ -13,7 +13,7 @@ type Observation struct {
 	// Now is the leader's wall clock. The log's time lags behind it while the cluster is idle.
 	Now fsm.Time
 	// Silent is how long each node has been unreachable, 0 for a reachable one. A node without an entry has never been
-	// in contact.
+	// in contact with this leader.
 	Silent map[string]time.Duration
 	// Voters lists the voting nodes.
 	Voters []string
@@ -29,7 +29,8 @@ type Observation struct {
 	InStep map[StepID]time.Duration
 	// Outages records the attempts lost to engine outages, by deployment, phase and node.
 	Outages map[StepID]Outage
-	// Scope lists the projects whose placement is planned. nil means all projects, plus retention and blobs.
+	// Scope lists the projects whose placement is planned. If it is nil, the pass plans all projects, and also
+	// retention and blob replication.
 	Scope map[string]bool
 	// Inventories holds the reports received since the last pass, by node. Nothing is decided about a node that was not
 	// polled or did not respond.
@@ -45,7 +46,8 @@ type Observation struct {
 
 // Known holds the leader's record of earlier reports and repairs.
 type Known struct {
-	// Failures holds the recent failures of instances by part (see fsm.RepairOrder). Parts without failures have no entry.
+	// Failures holds the recent failures of each instance, keyed by the part that failed, such as the container or the
+	// release (see fsm.RepairOrder). Parts without failures have no entry.
 	Failures map[InstanceID]map[string]Failures
 	// Restarts holds the restart counts of the instances that have a container.
 	Restarts map[InstanceID]Restarts

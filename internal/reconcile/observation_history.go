@@ -102,7 +102,8 @@ func (w *Watch) unanswered(node string, now time.Time) {
 	}
 }
 
-// matchDurations returns how long each matching node has matched the predicate. It keeps the start times in seen.
+// matchDurations returns, for each node that matches the predicate, how long it has matched. It keeps the start times
+// in seen.
 func matchDurations(s *fsm.State, seen *map[string]time.Time, now time.Time, so func(*fsm.Node) bool) map[string]time.Duration {
 	all, out := map[string]time.Time{}, map[string]time.Duration{}
 	for n := range s.Nodes() {
@@ -119,8 +120,9 @@ func matchDurations(s *fsm.State, seen *map[string]time.Time, now time.Time, so 
 	return out
 }
 
-// sinceRequest returns the time since the last request to each on-demand deployment. A leader's first call takes it
-// from the log, and so compares the clocks of two nodes. Later calls use only this leader's clock.
+// sinceRequest returns the time since the last request to each on-demand deployment. A leader's first call computes
+// that time from the log's timestamps, and so compares the clocks of two nodes. Later calls use only this leader's
+// clock.
 func (w *Watch) sinceRequest(s *fsm.State, now time.Time) map[string]time.Duration {
 	requests, out := map[string]request{}, map[string]time.Duration{}
 	for d := range s.OnDemand() {
@@ -211,8 +213,9 @@ func (w *Watch) inherit(s *fsm.State, now time.Time) {
 	}
 }
 
-// inheritInstance carries over an instance's restart count and crash loop. A crash loop that consists of restarts by
-// the engine does not show in the repairs, and only this leader's own observations can end it.
+// inheritInstance carries over an instance's restart count and crash loop. If the engine made the restarts, the repairs
+// in the state do not show the crash loop, so it is taken from the instance's status. It ends only when this leader has
+// observed the recovery itself.
 func (w *Watch) inheritInstance(id InstanceID, i fsm.Instance, now time.Time) {
 	if r := (Restarts{i.Restarts, i.Run}); r != (Restarts{}) {
 		w.restarts[id] = r
@@ -284,7 +287,9 @@ func (w *Watch) answered(node string, r inventory.Report, asked, now time.Time) 
 		}
 	}
 	if r.Engine != "" {
-		delete(w.whole, node) // without the engine, the report lists site servers as healthy and omits containers
+		// While the engine is down, the report does not show which instances are healthy: it lists site servers as
+		// healthy and omits containers.
+		delete(w.whole, node)
 	}
 	return r
 }

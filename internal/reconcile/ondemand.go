@@ -6,8 +6,9 @@ import (
 	"kontiki/fsm"
 )
 
-// planOnDemand stops idle on-demand deployments (all of them if the setting is off) and places the requested ones that
-// are not serving yet. It runs in every pass, because users are waiting and there are few such deployments.
+// planOnDemand stops idle on-demand deployments (all of them if the setting is off) and places the requested on-demand
+// deployments that are not serving yet. It runs in every pass, because users are waiting and there are few such
+// deployments.
 func (p *planner) planOnDemand() {
 	for d := range p.s.OnDemand() {
 		if p.settings.OnDemand == "off" {

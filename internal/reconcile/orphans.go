@@ -11,8 +11,8 @@ import (
 func objectOf(x inventory.Zombie) string { return string(x.Kind) + ":" + x.ID }
 
 // planOrphans orders the removal of orphans: objects with Kontiki's labels that the state does not account for. Orphans
-// of unknown deployments count as unexplained, because an empty or outdated state has no record of most objects on the
-// nodes.
+// of unknown deployments count as unexplained (see removals), because an empty or outdated state has no record of most
+// objects on the nodes.
 func (p *planner) planOrphans(r *removals) {
 	for range p.s.Projects("") {
 		for _, n := range p.nodes {
@@ -46,7 +46,7 @@ func (p *planner) planOrphansOf(n *fsm.Node, r *removals) {
 }
 
 // deploymentOf returns the deployment that an orphan belongs to, or nil if the state has none. If several deployments
-// share an image, it prefers one that may still need it.
+// share an image, it prefers a deployment that may still need the image.
 func (p *planner) deploymentOf(x inventory.Zombie) (of *fsm.Deployment) {
 	if x.Kind != inventory.ZombieImage {
 		return p.s.Deployment(x.Deployment)
@@ -67,7 +67,7 @@ func (p *planner) removable(n *fsm.Node, x inventory.Zombie, d *fsm.Deployment) 
 	live := d != nil && d.Live()
 	for _, h := range p.o.Inventories[n.ID].Holdings {
 		if h.Container != nil && h.Container.ID == x.ID {
-			return false // the node itself reports this container as the serving one
+			return false // the node reports that this container is serving
 		}
 	}
 	switch x.Kind {

@@ -8,7 +8,7 @@ import (
 )
 
 // Plan returns the commands that move the cluster toward its desired state. It is deterministic, and once the commands
-// are applied, the same observation does not produce them again.
+// are applied, calling Plan with the same observation does not return them again.
 func Plan(s *fsm.State, o Observation) []fsm.Body { return plan(s, o).out }
 
 // plan runs all planning steps and returns the planner with their results.
@@ -51,8 +51,8 @@ func (p *planner) orphansReported() bool {
 }
 
 // Targets returns the sorted nodes on which a new deployment of the project would run now. image is true if the
-// deployment runs containers. That may be unknown until the source is inspected, and the final placement is decided
-// then.
+// deployment runs containers. This may be unknown until the source is inspected, at which point the final placement is
+// decided.
 func Targets(s *fsm.State, project string, spec fsm.Spec, image bool) []string {
 	d := &fsm.Deployment{Project: project, Spec: spec}
 	if image {
@@ -90,7 +90,7 @@ func (p *planner) ready(id string) bool {
 
 // planRunning checks every running deployment for missing content, lost nodes, and failed or stuck steps.
 func (p *planner) planRunning() {
-	building := map[string]bool{} // parents whose services hold a build slot
+	building := map[string]bool{} // parent deployments whose services hold a build slot
 	for d := range p.s.DeploymentsIn(fsm.StatusRunning) {
 		if d.WaitingFor != "" && d.Phase == fsm.PhaseBuilding {
 			continue // no node is working on it; its nodes are checked when it starts

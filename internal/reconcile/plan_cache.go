@@ -60,13 +60,13 @@ func (p *planner) open(node string, kind fsm.RepairKind, deployment, object stri
 	return p.orders().orders[order{node, kind, deployment, object}] > 0
 }
 
-// manyAttempts is the number of attempts after which a repair is no longer waited for. With the nodes' backoff, they
-// take at least half a minute.
+// manyAttempts is the number of attempts after which the leader stops waiting for a repair. With the nodes' backoff,
+// that many attempts take at least half a minute.
 const manyAttempts = 8
 
 // repairExpected reports whether a matching repair is pending and likely to succeed. A repair is unlikely to succeed if
-// the node's disk is full or the repair has failed repeatedly. Such a repair stays pending, and yields a surplus
-// replica or copy if it does succeed.
+// the node's disk is full or the repair has failed repeatedly. Such a repair stays pending, and if it does succeed
+// later, the result is a surplus replica or blob copy.
 func (p *planner) repairExpected(node string, kind fsm.RepairKind, deployment, digest string) bool {
 	attempt := p.orders().orders[order{node, kind, deployment, digest}]
 	return attempt > 0 && attempt <= manyAttempts && !p.o.Hosts[node].Full()

@@ -16,7 +16,7 @@ const (
 )
 
 // lane is the purpose of a poll. Each node has at most one poll in flight per lane, so that a poll of single projects
-// does not wait for a full one.
+// does not wait for a full poll.
 type lane string
 
 const (
@@ -47,7 +47,7 @@ type poller struct {
 	cfg     *Config
 	answers chan answer
 	busy    map[pollKey]bool
-	due     map[string]bool // nodes that need another full poll after the one in flight
+	due     map[string]bool // nodes that need another full poll after their current poll ends
 	wg      sync.WaitGroup
 }
 
@@ -68,7 +68,7 @@ func (v *poller) begin(ctx context.Context, s *fsm.State) (asked []string) {
 	return asked
 }
 
-// ask starts a poll. It returns false if one is already in flight.
+// ask starts a poll. It returns false if the node already has a poll in flight in that lane.
 func (v *poller) ask(ctx context.Context, node string, l lane, q inventory.Query) bool {
 	id := pollKey{node, l}
 	if v.cfg.Inventory == nil || v.busy[id] {

@@ -15,7 +15,8 @@ import (
 const notePause = time.Second
 
 // maxPollInterval is the maximum polling interval for an instance that stays unhealthy. maxEnginePollInterval is the
-// maximum interval for a node whose engine is down, which gets no new work in the meantime.
+// maximum interval for a node whose engine is down. Such a node gets no new work until a poll shows that the engine has
+// recovered.
 const (
 	maxPollInterval       = 30 * time.Second
 	maxEnginePollInterval = 8 * time.Second
@@ -30,7 +31,7 @@ type pollSchedule struct {
 	unhealthy streak[InstanceID]              // consecutive unhealthy polls, by instance
 	own       map[string]uint64               // log index of the last health update, by deployment
 	sick      streak[string]                  // consecutive reports of a failing engine, by node
-	heal      map[string]time.Time            // time of the next full poll, by node with a failing engine
+	heal      map[string]time.Time            // time of the next full poll of each node with a failing engine
 }
 
 // engine records the engine status that a node reported. A failing engine blocks new work on the node, so the node is
@@ -62,7 +63,7 @@ func (l *Loop) pollFailingEngines(ctx context.Context, s *fsm.State, now time.Ti
 	}
 }
 
-// schedulePoll schedules a poll of a node for one project, or for everything if project is "".
+// schedulePoll schedules a poll of a node for one project, or for all projects if project is "".
 func (l *pollSchedule) schedulePoll(node, project string, at time.Time) {
 	if l.at == nil {
 		l.at = map[string]map[string]time.Time{}
@@ -176,8 +177,8 @@ func (l *pollSchedule) pollDelay(id InstanceID) time.Duration {
 	return backoff.Exponential(firstPause, l.unhealthy.bad(id), maxPollInterval)
 }
 
-// pollChanged schedules a poll of the unhealthy instances of a deployment that has changed, because they may have been
-// repaired.
+// pollChanged schedules a poll of a changed deployment's unhealthy instances, because the change may be a completed
+// repair.
 func (l *pollSchedule) pollChanged(d *fsm.Deployment, now time.Time) {
 	if !d.Live() || l.own[d.ID] == d.ModifyIndex {
 		delete(l.own, d.ID)

@@ -23,8 +23,9 @@ func (p *planner) planBalance(r *removals) {
 	}
 }
 
-// trim retires surplus replicas, first from a node with a much higher load than another, otherwise the newest ones. If
-// the deployment has volumes, it always retires the newest replicas, because the older replicas hold the original data.
+// trim retires surplus replicas. If one node has a much higher load than another, trim retires the replica on that node
+// first. Otherwise it retires the newest replicas. If the deployment has volumes, it always retires the newest
+// replicas, because the older replicas hold the original data.
 func (p *planner) trim(d *fsm.Deployment, surplus int, r *removals) {
 	if len(p.placing(d)) > 0 || len(p.running()[d.Project]) > 0 {
 		return

@@ -8,8 +8,8 @@ import (
 )
 
 const (
-	// removalWindow is how long an unexplained removal counts against the node's limit. Nodes report abandoned uploads once an
-	// hour; the window is shorter so that two of those reports do not add up.
+	// removalWindow is how long an unexplained removal (see removals) counts against the node's limit. Nodes report
+	// abandoned uploads once an hour; the window is shorter so that two of those reports do not add up.
 	removalWindow = 45 * time.Minute
 	// unexplained is the reason text of a removal that the state cannot explain and no operator has confirmed. The leader
 	// finds these repairs in the state by this text, so it must not change.
@@ -19,9 +19,9 @@ const (
 // removals collects removal commands, so that the removal limit applies to all of a node's removals together.
 //
 // A state that is empty or was restored from an old backup has no record of most of what the nodes hold, so all of it
-// looks like garbage. Ordinary garbage differs in that the state can explain it: a deployment refers to the blob,
-// whatever its status, or did until it was pruned. Explained removals are spread over several passes. Unexplained
-// removals are limited per removalWindow; beyond the limit they wait for an operator's confirmation.
+// looks like garbage. Ordinary garbage is different, because the state explains it: a deployment of any status refers
+// to the blob, or referred to it until the deployment was pruned. Explained removals are spread over several passes.
+// Unexplained removals are limited per removalWindow; beyond the limit they wait for an operator's confirmation.
 type removals struct {
 	p        *planner
 	byNode   map[string][]fsm.Body
@@ -39,8 +39,8 @@ func (r *removals) addUnexplained(node string, o fsm.RepairOrder) {
 	r.unknown[node] = append(r.unknown[node], o)
 }
 
-// flush emits at most the removal limit per node and pass: 5 or a fifth of the node's objects, whichever is greater.
-// The rest wait for the next pass or for an operator.
+// flush emits the collected removals, up to the removal limit for each node in each pass. The limit is 5 or a fifth of
+// the node's objects, whichever is greater. The remaining removals wait for the next pass or for an operator.
 func (r *removals) flush() {
 	held := slices.ContainsFunc(r.p.nodes, func(n *fsm.Node) bool { return n.Removals.Held > 0 })
 	if len(r.byNode) == 0 && (!r.complete || len(r.unknown) == 0 && !held) {
@@ -84,7 +84,8 @@ func (r *removals) unlessTooMany(n *fsm.Node, holds, limit int) (orders []fsm.Bo
 	unknown, was := r.unknown[n.ID], n.Removals
 	stillHeld := was.Held > 0 && len(unknown) >= was.Held // held removals are not released just because time has passed
 	if len(unknown) == 0 || !stillHeld && r.withRecent(n.ID, unknown) <= limit {
-		if was.Held > 0 && r.p.ready(n.ID) { // nothing would be removed from an unreachable node anyway
+		// Release the hold only if the node is reachable. Nothing would be removed from an unreachable node anyway.
+		if was.Held > 0 && r.p.ready(n.ID) {
 			r.p.emit(fsm.RemovalsHold{Node: n.ID})
 		}
 		for _, o := range unknown {
@@ -105,9 +106,9 @@ func (r *removals) unlessTooMany(n *fsm.Node, holds, limit int) (orders []fsm.Bo
 	return nil
 }
 
-// withRecent counts the objects in orders, plus those that the node was told to remove as unexplained within removalWindow.
-// Objects that turn up a few at a time would otherwise never reach the limit. The count comes from the committed repairs, so it
-// survives a leader change.
+// withRecent counts the objects in orders, plus those whose unexplained removal from the node was ordered within
+// removalWindow. Objects that are reported a few at a time would otherwise never reach the limit. The count comes from
+// the committed repairs, so it survives a leader change.
 func (r *removals) withRecent(node string, orders []fsm.RepairOrder) int {
 	objects := map[string]bool{}
 	for _, o := range orders {

@@ -23,7 +23,7 @@ type finding struct {
 func assess(h *inventory.Holding) finding {
 	if words := describeDamage(h); words != "" && (h.Container == nil || !h.Release || !h.Current || !h.Webroot) {
 		status := fsm.HealthUnhealthy
-		if h.Release && h.Server { // only a symlink is wrong
+		if h.Release && h.Server { // the release and the server are intact, so only a symlink is wrong
 			status = fsm.HealthDegraded
 		}
 		return finding{status, words, fsm.RepairPlace, firstWrong(h)}
@@ -47,8 +47,8 @@ func firstWrong(h *inventory.Holding) string {
 	return fsm.ObjectWebroot
 }
 
-// assessContainer returns the health of a container. works is true if the node reports the container as healthy or
-// starting.
+// assessContainer returns the health of a container. The parameter works is true if the node reports the container as
+// healthy or starting.
 func assessContainer(c *inventory.Container, works bool) finding {
 	said := func(words string) string {
 		if c.Reason != "" {
@@ -125,7 +125,8 @@ func (p *planner) heldDeployment(n *fsm.Node, h *inventory.Holding) *fsm.Deploym
 	return d
 }
 
-// repair orders the repair of one instance, unless one is pending or the part is in backoff after repeated failures.
+// repair orders the repair of one instance, unless a repair is already pending or the part is in backoff after repeated
+// failures.
 func (p *planner) repair(n *fsm.Node, r *inventory.Report, h *inventory.Holding) {
 	v := assess(h)
 	if v.repair == "" {

@@ -16,7 +16,7 @@ const (
 	longestPause = 5 * time.Minute
 	// healthyFor is the minimum time that a part must stay healthy to reset its repair backoff.
 	healthyFor = 30 * time.Second
-	// crashLoopFailures is the number of recent failures that makes a crash loop.
+	// crashLoopFailures is the number of recent failures at which an instance counts as being in a crash loop.
 	crashLoopFailures = 5
 )
 
@@ -28,7 +28,7 @@ func (f Failures) pause() time.Duration {
 	return backoff.Exponential(firstPause, f.Row, longestPause)
 }
 
-// resetAfter is how long a part must stay healthy before its next failure counts as the first.
+// resetAfter returns how long a part must stay healthy before its next failure counts as the first.
 func (f Failures) resetAfter() time.Duration { return min(max(healthyFor, 4*f.pause()), forgetAfter) }
 
 // record tracks the failures and repairs of an instance.
@@ -42,7 +42,7 @@ type part struct {
 	Failures
 	last    time.Time // when the part was last unhealthy or under repair
 	ordered time.Time // time of the last repair
-	wrong   bool      // whether the latest report shows it as unhealthy
+	wrong   bool      // whether the latest report shows the part as unhealthy
 }
 
 // failed counts n failures of a part at time now.
@@ -63,7 +63,7 @@ func (f *record) failed(name string, n int, now time.Time) *part {
 // repaired records a repair of a part, ordered at time now, and counts it as a failure.
 func (f *record) repaired(name string, now time.Time) { f.failed(name, 1, now).ordered = now }
 
-// found records which part a node has just reported as unhealthy; name is "" if none is.
+// found records which part a node has just reported as unhealthy; name is "" if all parts are healthy.
 func (f *record) found(name string, now time.Time) {
 	for of, p := range f.parts {
 		if p.wrong = of == name; p.wrong {

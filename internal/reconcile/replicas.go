@@ -18,8 +18,8 @@ func (p *planner) members() int {
 	return n
 }
 
-// membersFor counts the nodes that are eligible for the deployment: those that can run it and are not leaving or
-// drained, and those that have its volumes.
+// membersFor counts the nodes that are eligible for the deployment: nodes that can run it and are neither leaving nor
+// drained, plus nodes that have its volumes.
 func (p *planner) membersFor(d *fsm.Deployment) int {
 	n := 0
 	for _, node := range p.nodes {
@@ -32,7 +32,8 @@ func (p *planner) membersFor(d *fsm.Deployment) int {
 
 // planPlacement starts replicas for active deployments that have too few, and for previews that have none. A replica
 // counts as gone if its node is lost, leaving or draining, or its engine has been down for the node-lost timeout. The
-// replica still counts if its node is only away or holds the deployment's volumes, but see failOver.
+// replica still counts if its node is only away (temporarily unreachable) or holds the deployment's volumes. For a
+// deployment that has no reachable replica, see failOver.
 func (p *planner) planPlacement() {
 	for _, d := range p.placed() {
 		p.replenish(d)
@@ -81,7 +82,8 @@ func (p *planner) placing(d *fsm.Deployment) (nodes []string) {
 }
 
 // free returns the nodes that could run another replica, best first. A node with a pending cleanup of the deployment is
-// excluded, because the two repairs would undo each other. The first replica goes to the node with its volumes.
+// excluded, because the two repairs would undo each other. The first replica goes to the node with the deployment's
+// volumes.
 func (p *planner) free(d *fsm.Deployment) []string {
 	free := slices.DeleteFunc(slices.Clone(p.nodes), func(n *fsm.Node) bool {
 		return !p.scheduler().Eligible(d, n) || d.Serves(n.ID) || p.repairing(n.ID, d.ID) || len(d.Instances) == 0 && p.s.Parted(d, n.ID) ||

@@ -40,12 +40,14 @@ func (r Restarts) observe(c *inventory.Container) (next Restarts, byEngine int) 
 		byEngine = run.Restarts - last.Restarts
 		return Restarts{r.Total + byEngine, run}, byEngine
 	case run.Container == last.Container && run.Restarts == last.Restarts && (run.StartedAt == 0 || last.StartedAt == 0):
-		return Restarts{r.Total, run}, 0 // the node was upgraded or downgraded
+		// Only one of the two reports has a start time: the node was upgraded or downgraded, and the container did not
+		// restart.
+		return Restarts{r.Total, run}, 0
 	}
 	return Restarts{r.Total + 1 + run.Restarts, run}, run.Restarts
 }
 
-// withRestarts returns the report with the total restart counts in place of the engine's.
+// withRestarts returns the report with the total restart counts in place of the engine's own counts.
 func (w *Watch) withRestarts(node string, r inventory.Report) inventory.Report {
 	r.Holdings = slices.Clone(r.Holdings)
 	for i := range r.Holdings {

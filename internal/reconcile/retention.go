@@ -56,8 +56,9 @@ func (p *planner) preferredNode(d *fsm.Deployment) string {
 	return ""
 }
 
-// collectable returns the project's successful deployments beyond the newest Keep, and likewise its previews. The
-// active deployment, the targets of rollbacks and the target of a possible automatic rollback are always kept.
+// collectable returns the project's successful deployments except the newest Settings.Keep of them, and applies the
+// same limit to its previews. The active deployment, the targets of rollbacks and the target of a possible automatic
+// rollback are always kept.
 func (p *planner) collectable(project *fsm.Project) (out []fsm.DeploymentCollect) {
 	if project.NextNumber <= uint64(p.settings.Keep)+1 {
 		return nil // the project has never had more deployments than the limit

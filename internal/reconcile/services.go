@@ -24,7 +24,7 @@ func (p *planner) stoppingOneShots() map[string]bool {
 }
 
 // rollbackWindow returns the period after going live in which a failure of the workload triggers an automatic rollback.
-// A service that was carried over is not watched, because the deployment did not change it.
+// A service that was carried over unchanged from an earlier deployment has no such period.
 func rollbackWindow(s *fsm.State, d *fsm.Deployment) fsm.Millis {
 	if d.Status != fsm.StatusActive || d.IsParent() {
 		return 0

@@ -18,7 +18,7 @@ type Status struct {
 	Commands map[string]uint64 // committed commands by kind; repairs include their type, as in "repair.order place"
 	At       time.Time         // start of the last completed full pass
 	Took     time.Duration     // duration of that pass, including all responses and planning
-	Deep     time.Time         // when a node last responded to a deep poll
+	Deep     time.Time         // when a node last responded to a deep poll, which verifies content
 	Silent   map[string]string // nodes that the pass could not poll, with the reason
 	Reports  map[string]Latest // keyed by node ID
 	// Idle is how long each running deployment has had no progress or heartbeat.
@@ -50,7 +50,7 @@ func (a *account) began(at time.Time, nodes []string) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if len(a.open) > 0 && at.Sub(a.start) < pollTimeout {
-		for _, n := range nodes { // the previous round continues and includes any new nodes
+		for _, n := range nodes { // the previous round is still open, so add the nodes to it
 			a.open[n] = true
 		}
 		return
@@ -90,7 +90,8 @@ func (a *account) answered(x answer) {
 	a.status.Reports[x.node] = latest
 }
 
-// merged returns the instances in old, replacing those of every project that newer covers.
+// merged returns the instances in old, with the instances of every project that appears in newer replaced by those in
+// newer.
 func merged(old, newer []inventory.Holding) []inventory.Holding {
 	replaced := make(map[string]bool, len(newer))
 	for i := range newer {

@@ -7,8 +7,8 @@ import (
 	"kontiki/fsm"
 )
 
-// engineProblem returns the lasting problem that keeps the node from running containers, and the health of its containers. It
-// returns "" if there is none.
+// engineProblem returns the lasting problem that keeps the node from running containers, and the health of its
+// containers. The problem is "" if there is none.
 func (p *planner) engineProblem(n *fsm.Node) (string, fsm.HealthStatus) {
 	switch {
 	case n.State == fsm.NodeLost:

@@ -41,7 +41,7 @@ func Put(from, path string) (err error) {
 	return disk.SyncDir(dir)
 }
 
-// copyBeside writes a durable copy of from next to path and returns its name. It replaces a leftover from an
+// copyBeside writes a durable copy of from next to path and returns its name. It overwrites any file left by an
 // interrupted copy.
 func copyBeside(from, path string) (name string, err error) {
 	in, err := os.Open(from)
@@ -75,8 +75,8 @@ func copyBeside(from, path string) (name string, err error) {
 	return name, nil
 }
 
-// Keep saves a copy of the binary at path in the same directory, replacing any existing file. The parameter as is the
-// copy's name.
+// Keep saves a copy of the binary at path in the same directory, replacing any existing file. The copy gets the name
+// passed in the parameter as.
 func Keep(path, as string) error {
 	if err := fault.Point("upgrade.keep.before"); err != nil {
 		return err

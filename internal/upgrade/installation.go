@@ -64,7 +64,8 @@ func (u *Upgrader) find(ctx context.Context, self Binary) (m installation, err e
 	}
 	if m.data == "" && m.process != nil {
 		m.data, err = u.Node.DataDir(*m.process)
-		if m.process.PID == 0 && (err != nil || !u.hasRun(m.data)) { // the service exists before kontiki init has run
+		// The systemd service can exist before kontiki init has run, in which case there is no node yet.
+		if m.process.PID == 0 && (err != nil || !u.hasRun(m.data)) {
 			m.data, err = "", nil
 		}
 	}
@@ -99,8 +100,8 @@ func lookPath(name, path string) string {
 	return ""
 }
 
-// hasRun reports whether a node has run in a data directory. A node that has only joined has no data yet that could be
-// incompatible.
+// hasRun reports whether a node has run in a data directory. A node that has joined but never started has no data yet
+// that could be incompatible.
 func (u *Upgrader) hasRun(data string) bool {
 	if !u.Node.HasIdentity(data) {
 		return false

@@ -208,13 +208,15 @@ func downNodes(cluster api.ClusterStatus, except string) (names []string) {
 	return names
 }
 
-// isUp reports whether a node is up. A node of commit 112726b only has to be reachable.
+// isUp reports whether a node is up. A node of commit 112726b does not report its readiness, so it only has to be
+// reachable.
 func isUp(cluster api.ClusterStatus, p api.Peer) bool {
 	i := slices.IndexFunc(cluster.Upgrade.Nodes, func(n api.UpgradingNode) bool { return n.ID == p.ID })
 	return p.Reachable && !p.LogStalled && (i < 0 || cluster.Upgrade.Nodes[i].Level <= fsm.Level1 || cluster.Upgrade.Nodes[i].Ready > 0)
 }
 
-// losesQuorum reports whether restarting a node would lose the quorum only because other voters are down.
+// losesQuorum reports whether restarting a node would cost the cluster its quorum because other voters are down. It
+// returns false if the restart would cost the quorum even with all other voters up, or if the quorum is already lost.
 func losesQuorum(cluster api.ClusterStatus, restarted string) bool {
 	voters, up, votes := 0, 0, false
 	for _, p := range cluster.Peers {

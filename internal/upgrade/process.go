@@ -58,14 +58,14 @@ func parseService(text string) *Process {
 	}
 	if pid, err := strconv.Atoi(properties["MainPID"]); err == nil && pid > 0 {
 		if now := process(pid); now != nil {
-			now.Binary = p.Binary // the file may have been replaced since
+			now.Binary = p.Binary // the file may have been replaced since the process started
 			return now
 		}
 	}
 	return p
 }
 
-// Running finds the processes that run a program, whose file may have been replaced since.
+// Running finds the processes that run a program, even if the program's file has been replaced since they started.
 func Running(binary string) []Process {
 	entries, err := os.ReadDir("/proc")
 	if err != nil {

@@ -26,7 +26,7 @@ const (
 	minRollbackTimeout = time.Minute
 )
 
-// wait waits until a new process is running and is as ready as the old one was.
+// wait waits until a new process is running and is as ready as the old process was.
 func (w *readiness) wait(ctx context.Context, rolledBack bool) error {
 	timeout := w.timeout
 	if rolledBack {
@@ -55,7 +55,8 @@ func (w *readiness) wait(ctx context.Context, rolledBack bool) error {
 			return err
 		}
 	}
-	w.old = last // so that the current process is not mistaken for the previous version
+	// Remember the failed process, so that after a rollback it is not mistaken for the previous version's process.
+	w.old = last
 	return errs.New(errs.Unavailable, "the node is not ready after %s: %s", timeout, why)
 }
 
@@ -68,7 +69,8 @@ func (w *readiness) whyNotReady(now NodeStatus, err error) string {
 		return errs.From(err).Message
 	case now.Process == w.old:
 		return "it was not restarted"
-	case now.Unready != "" && (w.before.Unready == "" || now.Ready == 0): // a node that had no leader before does not need one now
+	case now.Unready != "" && (w.before.Unready == "" || now.Ready == 0):
+		// A node that had no leader before the restart does not need a leader now.
 		return now.Unready
 	}
 	return ""
@@ -77,7 +79,8 @@ func (w *readiness) whyNotReady(now NodeStatus, err error) string {
 // canRollBack returns an error if the cluster has moved to a level that the previous binary does not support.
 func (w *readiness) canRollBack(ctx context.Context, old Binary) error {
 	supports := max(old.Level, fsm.Level1)
-	if old.Level == 0 && w.before.Version == "" { // neither the binary nor its node reports a level: assume that it supports the level it ran at
+	// Neither the binary nor its node reports a level. Assume that the binary supports the level at which it ran.
+	if old.Level == 0 && w.before.Version == "" {
 		supports = max(supports, w.before.Level, w.before.MaxLevel)
 	}
 	if now, err := w.node.Inspect(ctx, w.data); err == nil {

@@ -13,7 +13,8 @@ import (
 
 // Supervisor is the process manager that runs the node.
 type Supervisor interface {
-	// Restart stops the node's process and starts a new one. It need not wait for either.
+	// Restart stops the node's process and starts a new one. It may return before the old process has exited or the new
+	// one has started.
 	Restart(ctx context.Context) error
 	// String returns the restart command, for messages.
 	String() string
@@ -33,7 +34,8 @@ type Unit string
 
 // Restart implements Supervisor.
 func (u Unit) Restart(ctx context.Context) error {
-	_ = run(ctx, "systemctl", "reset-failed", string(u)) // clears the start limit of a unit that failed too often; harmless otherwise
+	// Clear the start limit of a unit that has failed too often. For any other unit this has no effect.
+	_ = run(ctx, "systemctl", "reset-failed", string(u))
 	return run(ctx, "systemctl", "restart", string(u))
 }
 

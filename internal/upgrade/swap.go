@@ -10,12 +10,15 @@ import (
 
 // Swap switches a node to another binary.
 type Swap struct {
-	Path       string // path of the binary that the node runs
-	New        string // binary to install, or "" if it is already installed
-	Previous   string // path of the previous binary's backup; if New is set, the backup is created, and removed on success
+	Path string // path of the binary that the node runs
+	New  string // binary to install, or "" if it is already installed
+	// Previous is the path of the previous binary's backup. If New is set, the swap creates the backup, and removes it
+	// after a successful upgrade.
+	Previous   string
 	Supervisor Supervisor
-	// WaitReady waits until the node is ready after a restart, or times out with the reason. rolledBack is set after a
-	// rollback, when a process that was never restarted also counts.
+	// WaitReady waits until the node is ready after a restart. On timeout it returns an error that says why the node is
+	// not ready. rolledBack is true after a rollback; in that case the original process also counts as ready if it was
+	// never restarted.
 	WaitReady func(ctx context.Context, rolledBack bool) error
 	// CanRollBack returns an error if the previous binary must no longer run.
 	CanRollBack func(ctx context.Context) error
@@ -42,7 +45,7 @@ func (s Swap) Install() error {
 }
 
 // Run installs the new binary, restarts the node and waits until it is ready. If that fails, it restores the previous
-// binary, if allowed, and returns a RolledBackError. If ctx is done while it waits, the new binary stays.
+// binary, if allowed, and returns a RolledBackError. If ctx is done while it waits, the new binary stays installed.
 func (s Swap) Run(ctx context.Context) error {
 	if s.New != "" {
 		if err := s.Install(); err != nil {

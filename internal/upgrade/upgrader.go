@@ -41,7 +41,7 @@ type Upgrader struct {
 	resumed bool // whether an interrupted upgrade has already installed the new binary
 }
 
-// previousSuffix is appended to the path of the installed binary to name the backup of the previous one.
+// previousSuffix is appended to the path of the installed binary to name the backup of the previous binary.
 const previousSuffix = ".previous"
 
 // runningBinary is the path of this program, even if its file has been replaced.
@@ -63,8 +63,9 @@ func (u *Upgrader) Check(ctx context.Context) (*Plan, error) {
 	return u.plan(ctx, binary, m)
 }
 
-// Run upgrades the node and returns the plan with its outcome. The plan is nil if the binary is already installed and no
-// node uses it. Run returns ErrNothingToReplace if this program is the installed one, or if this machine has no node.
+// Run upgrades the node and returns the plan with its outcome. The plan is nil if the binary is already installed and
+// no node uses it. Run returns ErrNothingToReplace if this program is the installed binary, or if this machine has no
+// node.
 func (u *Upgrader) Run(ctx context.Context) (*Plan, error) {
 	binary, m, err := u.locate(ctx)
 	if err == nil && !u.Installed {
@@ -94,7 +95,7 @@ func (u *Upgrader) locate(ctx context.Context) (binary Binary, m installation, e
 	if err == nil {
 		m, err = u.find(ctx, binary)
 	}
-	if err == nil && u.Installed && u.Target != "" { // the new binary is not this program
+	if err == nil && u.Installed && u.Target != "" { // the new binary is the installed file, not this program
 		binary, err = inspectBinary(ctx, m.binary)
 	}
 	return binary, m, err
@@ -154,7 +155,7 @@ func (u *Upgrader) apply(ctx context.Context, p *Plan, m installation) error {
 	} else if err != nil {
 		return err
 	}
-	if u.Previous == m.binary+previousSuffix { // left by an interrupted upgrade
+	if u.Previous == m.binary+previousSuffix { // the backup was left by an interrupted upgrade
 		if err := os.Remove(u.Previous); err != nil {
 			return fmt.Errorf("remove the previous binary: %w", err)
 		}
@@ -164,7 +165,7 @@ func (u *Upgrader) apply(ctx context.Context, p *Plan, m installation) error {
 	return nil
 }
 
-// abort ends an upgrade that failed its checks. If an incompatible binary is already installed, the previous one is
+// abort ends an upgrade that failed its checks. If an incompatible binary is already installed, the previous binary is
 // restored, so that the node still starts after a reboot.
 func (u *Upgrader) abort(p *Plan, m installation) error {
 	failed := errs.From(p.Err())

@@ -13,8 +13,8 @@ const (
 	maxLag       = 3 * time.Second
 )
 
-// lagState tracks the node's replication lag. Its own log cannot show this: the node may still hear from the leader while
-// entries do not arrive, or cannot be stored because its disk hangs.
+// lagState tracks the node's replication lag. The node's own log cannot show the lag: the node may still hear from the
+// leader while entries do not arrive, or cannot be stored because its disk hangs.
 type lagState struct {
 	commitIndex atomic.Uint64             // commit index last reported by the leader
 	behind      atomic.Pointer[time.Time] // when the node was last up to date; nil if it is not lagging
@@ -68,8 +68,8 @@ func (t *Tracker) TrackLag(ctx context.Context) {
 	}
 }
 
-// leaderCommitIndex asks the leader for the commit index. If that fails, it checks whether another node leads: neither a leader
-// with a hung disk nor a partitioned follower learns of a new leader.
+// leaderCommitIndex asks the leader for the commit index. If that fails, it checks whether another node has become the
+// leader, because a leader with a hung disk or a partitioned follower would not otherwise learn of a new leader.
 func (t *Tracker) leaderCommitIndex(ctx context.Context) (uint64, error) {
 	timeout := maxLag
 	if t.Raft.Stats().DiskStalled {

@@ -88,8 +88,8 @@ func (t *Tracker) CaughtUp() <-chan struct{} { return t.caughtUp }
 const (
 	// maxBehind is how many log entries a node may lag and still be sent requests.
 	maxBehind = 100
-	// leaderlessWait is how long a starting node waits for a leader before it serves traffic from its last committed state.
-	// replayAfter is how long it waits before it replays its local log to get that state.
+	// leaderlessWait is how long a starting node waits for a leader before it serves traffic from its last committed
+	// state. replayAfter is how long it waits before it replays its local log to rebuild that state.
 	leaderlessWait = 10 * time.Second
 	replayAfter    = time.Second
 )
@@ -113,8 +113,8 @@ func (t *Tracker) Ready() error {
 }
 
 // Serves returns nil if the node can serve user traffic, and otherwise the reason why it cannot. Serving needs no
-// leader: without a leader the state cannot change, so this node is as current as any other. Lag counts only while
-// there is a working leader.
+// leader: without a leader the state cannot change, so this node is as up to date as any other node. Lag counts only
+// while there is a working leader.
 func (t *Tracker) Serves() error {
 	if t.stopping.Load() {
 		return errs.New(errs.Unavailable, "node %q is stopping", t.Node)
@@ -165,9 +165,9 @@ func (t *Tracker) checkLag() error {
 	return nil
 }
 
-// AwaitState waits until there is a state to serve traffic from: an up-to-date one or, if no leader confirms the commit
-// index for some time, the last committed one. Merely knowing a leader is not enough,
-// because its disk may hang or it may be about to be replaced. AwaitState returns false if ctx is cancelled first.
+// AwaitState waits until there is a state to serve traffic from: the current state or, if no leader confirms the commit
+// index for some time, the last committed state that this node has. Merely knowing a leader is not enough, because its
+// disk may hang or it may be about to be replaced. AwaitState returns false if ctx is cancelled first.
 func (t *Tracker) AwaitState(ctx context.Context) bool {
 	var wg sync.WaitGroup
 	defer wg.Wait()
@@ -201,7 +201,8 @@ func (t *Tracker) AwaitState(ctx context.Context) bool {
 		if time.Since(*confirmed.Load()) < leaderlessWait || t.Replica.State().Node(t.Node) == nil {
 			continue
 		}
-		// A leader that is replaying a long log confirms nothing, and its state is stale until it finishes.
+		// A leader that is replaying a long log does not confirm the commit index, and its state is stale until it
+		// finishes.
 		if stats := t.Raft.Stats(); stats.CommitIndex > stats.AppliedIndex+maxBehind && time.Since(moved) < maxLag {
 			continue
 		}

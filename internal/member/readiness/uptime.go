@@ -6,9 +6,9 @@ import (
 	"time"
 )
 
-// Uptime measures how long a node has continuously been able to serve, sampled once a second. Losing the leader does not
-// reset it, because a cluster with unstable leadership must still reach the level that stabilizes it. The zero value is
-// ready to use.
+// Uptime measures how long a node has continuously been able to serve, sampled once a second. Losing the leader does
+// not reset it, because a cluster with unstable leadership must still be able to upgrade to the feature level that
+// stabilizes its leadership. The zero value is ready to use.
 type Uptime struct{ since atomic.Pointer[time.Time] }
 
 // Track samples the function serves, normally Tracker.Serves, until ctx is cancelled.

@@ -10,8 +10,8 @@ import (
 const (
 	// warmupTimeout is the total timeout of AwaitProjects.
 	warmupTimeout = 10 * time.Minute
-	// stallTimeout and resumeTimeout limit how long one project can keep a node, and with it the node's other projects, out of
-	// a load balancer.
+	// stallTimeout and resumeTimeout limit how long one slow project can keep a node unready. While the node is
+	// unready, a load balancer sends it no traffic for its other projects either.
 	stallTimeout  = time.Minute
 	resumeTimeout = 20 * time.Second
 	// orderGrace is how long to wait for the leader to order a placement. After that, the project is assumed to be
@@ -19,10 +19,10 @@ const (
 	orderGrace = 3 * time.Second
 )
 
-// AwaitProjects waits until the node has started the projects that no other node serves, as after a restore, a recovery or
-// a reboot. It does not wait for a project that has failed to start: that is reported by the project's health. settled
-// reports whether the agent has finished starting a deployment, and reconciled whether this node is the leader and has
-// completed a pass.
+// AwaitProjects waits until the node has started the projects that no other node serves, as after a restore, a recovery
+// or a reboot. It does not wait for a project that has failed to start: the project's health reports that failure. The
+// callback settled reports whether the agent has finished starting a deployment. The callback reconciled reports
+// whether this node is the leader and has completed a pass.
 func (t *Tracker) AwaitProjects(ctx context.Context, settled func(project, deployment string) bool, reconciled func() bool) {
 	start := time.Now()
 	active := start              // when the leader was last seen placing a project
@@ -55,8 +55,8 @@ type warmup struct {
 	served   int  // number of active deployments that have a replica on any node
 }
 
-// waits reports whether the node stays unready, given how long it has waited in total, since the number of served projects
-// last grew, and since the leader last placed a project.
+// waits reports whether the node stays unready. total is how long it has waited, stalled is the time since the number
+// of served projects last grew, and idle is the time since the leader last placed a project.
 func (w warmup) waits(total, stalled, idle time.Duration) bool {
 	if total >= warmupTimeout || w.served > 0 && stalled >= stallTimeout {
 		return false

@@ -13,13 +13,13 @@ import (
 	"kontiki/internal/peer"
 )
 
-// Hashes commits a checkpoint and compares every node's state at it.
+// Hashes commits a checkpoint and compares every node's state at that checkpoint.
 func (c *Checker) Hashes(ctx context.Context) (api.Hashes, error) {
 	h, _, err := c.hashes(ctx, 2*time.Second)
 	return h, err
 }
 
-// hashes is Hashes with a custom timeout. It also returns the time that this node spent hashing.
+// hashes is like Hashes, but with a custom timeout. It also returns the time that this node spent hashing.
 func (c *Checker) hashes(ctx context.Context, limit time.Duration) (out api.Hashes, hashing time.Duration, err error) {
 	r, err := c.Raft.Propose(ctx, fsm.NewCommand(fsm.Checkpoint{}, fsm.NodeActor(c.Node)))
 	if err != nil {

@@ -58,7 +58,8 @@ func (s *results) verify(hashes map[string]string, majority string) (unreachable
 	return unreachable
 }
 
-// Excluded reports whether a node must not vote because it is resyncing, has diverged again or is not verified yet.
+// Excluded reports whether a node must not vote because it is resyncing, has diverged again after a resync, or is not
+// verified yet.
 func (s *results) Excluded(id string) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -97,7 +98,7 @@ func compare(voters []string, hashes map[string]string) verdict {
 	return v
 }
 
-// Exclude keeps a node that diverged again from voting, until its state matches the majority's.
+// Exclude keeps a node that diverged again after a resync from voting, until its state matches the majority's.
 func (s *results) Exclude(id string) {
 	s.change(func(check *api.StateCheck) { check.Differ[id] = api.StateAgain })
 }

@@ -1,9 +1,9 @@
 // Package statecheck detects and repairs nodes whose state has diverged.
 //
-// Nodes at the same log index must have the same state. If a disk or memory fault makes one diverge, the log cannot
-// repair it, so the leader periodically compares state hashes at one index. The hash that a majority of the voters has
-// is taken as correct. A diverged node loses its vote and resyncs from the leader's snapshot. Below Level2, or if no
-// majority agrees, an operator must intervene.
+// Nodes at the same log index must have the same state. If a disk or memory fault makes a node's state diverge, the log
+// cannot repair it, so the leader periodically compares state hashes at one index. The hash that a majority of the
+// voters has is taken as correct. A diverged node loses its vote and resyncs from the leader's snapshot. If the
+// cluster's feature level is below Level2, or if no majority agrees, an operator must intervene.
 package statecheck
 
 import (
@@ -69,8 +69,8 @@ const (
 	nodeTimeout   = 30 * time.Second // timeout per node
 	// resyncTime is how long a node may take to drain its traffic and resync.
 	resyncTime = time.Minute
-	// resyncCooldown is the minimum time between two resyncs of one node. A node that diverges again sooner has a fault
-	// that a resync cannot fix.
+	// resyncCooldown is the minimum time between two resyncs of one node. A node that diverges again within this time
+	// has a fault that a resync cannot fix.
 	resyncCooldown = time.Hour
 	// divergedFor is how long a node that diverged again stops serving after each notice from the leader. The notice is
 	// repeated at each comparison.
@@ -83,7 +83,9 @@ func (c *Checker) Lead(ctx context.Context) {
 	equalAt := uint64(0) // the last index at which all hashes were equal
 	wait, limit := min(firstDelay, c.nextDelay(0)), nodeTimeout
 	unreachable := c.verify(nil, "")
-	if len(unreachable) > 0 { // a node is waiting to become a voter, and an unresponsive node must not delay its promotion
+	// An unverified node is waiting to become a voter. Compare at once and with a short timeout, so that an
+	// unresponsive node does not delay the promotion.
+	if len(unreachable) > 0 {
 		wait, limit = 0, retryInterval
 	}
 	for {

@@ -38,7 +38,7 @@ func (h Host) Next(r inventory.Report, polled, now time.Time) Host {
 func (h Host) EngineDownFor(d time.Duration) bool { return h.Engine != "" && h.Down >= d }
 
 // Full reports whether the node has too little disk space for new work: less than 5%. A full node needs 7% to recover,
-// so that its status does not flap. A host with unknown disk space is not full.
+// so that its status does not flap. A host whose disk space is unknown does not count as full.
 func (h Host) Full() bool {
 	minFree, percent := int64(1<<30), int64(5)
 	if h.WasFull {

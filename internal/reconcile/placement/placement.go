@@ -31,8 +31,8 @@ func (s Scheduler) Eligible(d *fsm.Deployment, n *fsm.Node) bool {
 // Fits reports whether the node meets the deployment's requirements, regardless of its current status.
 func Fits(d *fsm.Deployment, n *fsm.Node) bool { return n.Runs(d) && d.Scheduling.Unmet(n) == "" }
 
-// Builders returns the ready nodes that may build a deployment. Whether a source needs Docker is unknown until it is
-// inspected, so nodes with an engine are used whenever there are any.
+// Builders returns the ready nodes that may build a deployment. Whether a source needs Docker is unknown until the
+// source is inspected, so nodes with an engine are used whenever there are any.
 func (s Scheduler) Builders(d *fsm.Deployment) []*fsm.Node {
 	var all, withEngine []*fsm.Node
 	for _, n := range s.Nodes {
@@ -51,8 +51,8 @@ func (s Scheduler) Builders(d *fsm.Deployment) []*fsm.Node {
 }
 
 // Targets returns the sorted ready nodes for a deployment, one per desired replica. It prefers nodes that have its
-// volumes or already serve the project, then spreads projects over the others. It returns nil while all nodes with its
-// volumes are unavailable.
+// volumes or already serve the project, then spreads projects over the other nodes. It returns nil while all nodes with
+// the deployment's volumes are unavailable.
 func (s Scheduler) Targets(d *fsm.Deployment) []string {
 	preferred := s.State.VolumeNodes(d)
 	if active := s.State.ActiveFor(d); active != nil && len(preferred) == 0 {
@@ -70,9 +70,9 @@ func (s Scheduler) Targets(d *fsm.Deployment) []string {
 	return targets
 }
 
-// Order sorts the nodes for a new replica of the deployment, best first, starting with the preferred ones. For a service,
-// it drops the nodes that cannot satisfy its resource reservations, and avoids crowded nodes and nodes that run its other
-// replicas.
+// Order sorts the nodes for a new replica of the deployment, best first, starting with the preferred nodes. For a
+// service, it drops the nodes that cannot satisfy its resource reservations, and avoids crowded nodes and nodes that
+// run its other replicas.
 func (s Scheduler) Order(d *fsm.Deployment, nodes []*fsm.Node, preferred []string) []*fsm.Node {
 	if !d.IsChild() || d.HasVolumes() { // services that share volumes must all choose the same node
 		Rank(nodes, In(preferred), Spread(d.Project))
@@ -123,8 +123,8 @@ func DesiredReplicas(d *fsm.Deployment, nodes int) int {
 	return nodes
 }
 
-// Retained reports whether the node's replicas and blobs still count. They count while the node is away, but not once
-// it is lost or leaving.
+// Retained reports whether the node's replicas and blobs still count. They count while the node is away (temporarily
+// unreachable), but not once it is lost or leaving.
 func Retained(n *fsm.Node) bool {
 	return n != nil && n.State != fsm.NodeLost && n.State != fsm.NodeLeaving
 }

@@ -6,10 +6,11 @@ import (
 	"kontiki/fsm"
 )
 
-// Predict returns where a deployment would run if it started now, using the same code as the leader and Apply.
-// outcomes are the forms that the deployment may take once its artifact is known. Each has an Artifact, and an unknown
-// image may be for the platform of any builder. certain lists the nodes used in every case, and possible those used in
-// at least one; both are sorted. Nodes that are not in hosts count as having disk space and a working engine.
+// Predict returns where a deployment would run if it started now, using the same code as the leader and Apply. outcomes
+// are the forms that the deployment may take once its artifact is known. Each outcome has an Artifact. An image that is
+// not known yet may have the platform of any builder. The result certain lists the nodes that are used in every case,
+// and possible lists the nodes that are used in at least one case. Both are sorted. Nodes that are not in hosts count
+// as having disk space and a working engine.
 func Predict(s *fsm.State, hosts map[string]Host, queued *fsm.Deployment, outcomes ...*fsm.Deployment) (certain, possible []string) {
 	scheduler := Scheduler{State: s, Nodes: slices.Collect(s.Nodes()), Hosts: hosts}
 	targets := scheduler.Targets(queued)

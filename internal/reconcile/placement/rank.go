@@ -48,7 +48,7 @@ func Spread(project string) Score {
 	}
 }
 
-// IDs returns the IDs of the nodes, or nil if there are none, as the API does.
+// IDs returns the IDs of the nodes, or nil if there are none, to match the API.
 func IDs(nodes []*fsm.Node) (ids []string) {
 	for _, n := range nodes {
 		ids = append(ids, n.ID)
