@@ -2,8 +2,9 @@
 // deployments, and the keys needed to use them. It is encrypted with age, using a passphrase or public keys.
 //
 // The plaintext is a tar archive. It starts with manifest.json, which lists the contents, followed by the keys, a state
-// machine snapshot, and the blobs by digest. A truncated, corrupt or incomplete file is always detected.
-// Everything after the manifest is compressed with zstd, so any version can read the manifest and its format.
+// machine snapshot, and the blobs by digest. A truncated, corrupt or incomplete file is always detected. Everything
+// after the manifest is compressed with zstd. The manifest itself is not compressed, so that any Kontiki version can
+// read it and find the format version.
 //
 // The package is stateless and safe for concurrent use.
 package backup
@@ -29,8 +30,8 @@ import (
 	"kontiki/fsm"
 )
 
-// Format is the current format version. Below cluster level 8, a backup is written in the oldest format that fits, so
-// that the earlier versions in the cluster can read it.
+// Format is the current format version. Below cluster level 8, a backup is written in the oldest format that can hold
+// its content, so that nodes that run an earlier Kontiki version can read it.
 const (
 	Format        = 3 // compressed
 	formatVolumes = 2 // with volume data
@@ -124,7 +125,7 @@ type Content struct {
 	Keys      Keys
 	State     io.WriterTo // a snapshot of the state machine, of StateSize bytes
 	StateSize int64
-	// Blob opens a blob in the manifest. Volume data is opened the same way.
+	// Blob opens a blob that the manifest lists. It is also used to open volume data.
 	Blob func(Blob) (io.ReadCloser, error)
 }
 
@@ -303,7 +304,7 @@ func readParts(in *tar.Reader, rest io.Reader, m Manifest, v Visitor) error {
 	return nil
 }
 
-// visit calls a visitor's function, if there is one.
+// visit calls the visitor function f, unless f is nil.
 func visit[T any](f func(T, io.Reader) error, of T, r io.Reader) error {
 	if f == nil {
 		return nil
@@ -311,7 +312,7 @@ func visit[T any](f func(T, io.Reader) error, of T, r io.Reader) error {
 	return f(of, r)
 }
 
-// verified calls visit with a part and then verifies the part's digest.
+// verified passes a part of the backup to visit, and then verifies the part's digest.
 func verified(digest string, r io.Reader, visit func(io.Reader) error) error {
 	sum := sha256.New()
 	r = io.TeeReader(r, sum)
@@ -329,7 +330,8 @@ func verified(digest string, r io.Reader, visit func(io.Reader) error) error {
 
 func digestOf(sum hash.Hash) string { return "sha256:" + hex.EncodeToString(sum.Sum(nil)) }
 
-// part reads the next part, which must have the given name and, unless size is -1, that size.
+// part passes the next archive entry to read. The entry must have the given name and, unless size is -1, the given
+// size.
 func part(in *tar.Reader, name string, size int64, read func(io.Reader) error) error {
 	h, err := in.Next()
 	switch {

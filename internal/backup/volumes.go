@@ -20,7 +20,7 @@ func ReadFile(file string, with Openers, v Visitor) (Manifest, error) {
 	return Read(f, with, v)
 }
 
-// NewVolumeReader returns a reader of data, which must be listed in the manifest of the backup in file.
+// NewVolumeReader returns a reader for the given volume data in a backup file. The backup's manifest must list data.
 func NewVolumeReader(file string, with Openers, data VolumeData) *VolumeReader {
 	return &VolumeReader{file: file, with: with, data: data}
 }
@@ -59,7 +59,7 @@ func (b *VolumeReader) Seek(offset int64, whence int) (int64, error) {
 			w.CloseWithError(err)
 			return errPartRead
 		}})
-		w.CloseWithError(err) // no effect once the part has been read
+		w.CloseWithError(err) // has no effect if the visitor has already closed the pipe
 	}()
 	return 0, nil
 }
@@ -72,8 +72,9 @@ func (b *VolumeReader) Stop() {
 	}
 }
 
-// DataFor chooses the data for a volume that is missing on a node: that of the same node, or the only copy in the backup.
-// If from is set, only that node's data is considered.
+// DataFor chooses the backup data from which to restore a volume that is missing on a node. It prefers the data that
+// was backed up from the same node, and otherwise uses the only copy in the backup. If from is set, only data from the
+// node that it names is considered.
 func (m Manifest) DataFor(project, volume, node, from string) (VolumeData, error) {
 	var copies []VolumeData
 	var nodes []string

@@ -19,7 +19,8 @@ import (
 	"kontiki/internal/blob/chunk"
 )
 
-// putChunks stores the chunks that produce passes to add as a blob. A chunk without data is taken from the pool.
+// putChunks stores a blob that consists of chunks. The produce function supplies the chunks by calling add for each of
+// them. A chunk without data is taken from the pool; see poolDir.
 func (s *Store) putChunks(ctx context.Context, w want, produce func(add func(chunk.Chunk) error) error) (Ref, error) {
 	if err := os.MkdirAll(filepath.Join(s.dir, poolDir), 0o700); err != nil {
 		return Ref{}, disk.Error(err, "create chunk directory")
@@ -95,7 +96,8 @@ func (a *assembly) add(c chunk.Chunk) ([]byte, error) {
 		if err := a.create(path, c.Data); err != nil {
 			return nil, err
 		}
-		// If a concurrent writer was first, use its copy. After any other failure, the chunk is merely not shared.
+		// If a concurrent writer added the chunk to the pool first, use that writer's copy. If linking fails for any
+		// other reason, the chunk is still stored but is not shared.
 		if !errors.Is(os.Link(path, pooled), fs.ErrExist) || os.Link(pooled, path+".shared") != nil {
 			return c.Data, nil
 		}
@@ -127,7 +129,7 @@ func (a *assembly) repair(path, pooled string, data []byte) error {
 	if writeChunk(path, 0, data) == nil {
 		return nil
 	}
-	_, _ = os.Remove(path), os.Remove(pooled) // if path remains, creating it fails
+	_, _ = os.Remove(path), os.Remove(pooled) // if path cannot be removed, create reports an error
 	return a.create(path, data)
 }
 

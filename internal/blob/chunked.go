@@ -23,7 +23,8 @@ import (
 const (
 	// indexFile lists the chunks of a chunked blob: the blob's size in 8 bytes, then a delta that has only references.
 	indexFile = "index"
-	// poolDir has a hard link to every chunk, by its sum. It only helps writers to find chunks: no blob depends on it.
+	// poolDir is the chunk pool: a directory with a hard link to every chunk, named after the chunk's sum. Writers use
+	// it to find existing chunks, but no blob depends on it.
 	poolDir = "chunks"
 )
 
@@ -72,7 +73,7 @@ type chunkedFile struct {
 	*io.SectionReader
 	store  *Store
 	digest string
-	info   fs.FileInfo // of the directory
+	info   fs.FileInfo // file info of the blob's directory
 	root   *os.Root
 	lease  *lease
 	chunks []chunk.Chunk
@@ -81,7 +82,7 @@ type chunkedFile struct {
 	mu      sync.Mutex
 	closed  bool
 	current *os.File // the chunk that was read last
-	number  int      // its position in chunks
+	number  int      // index of the current chunk in chunks
 }
 
 // openChunked opens the chunked blob at path.
@@ -149,7 +150,7 @@ func (r chunkReader) ReadAt(p []byte, offset int64) (n int, err error) {
 	return n, nil
 }
 
-// readChunk fills p with the data of a chunk from an offset on, without its patches.
+// readChunk fills p with the data of a chunk, starting at offset. It does not apply the chunk's patches.
 func (f *chunkedFile) readChunk(number int, p []byte, offset int) (err error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -248,7 +249,8 @@ func (s *Store) purge(dir string) error {
 	return s.unpool(entries)
 }
 
-// SweepChunks frees the chunks that no blob has. A crash or a released Hold leaves such chunks.
+// SweepChunks frees the chunks that no blob uses. Such chunks are left behind after a crash or after a Hold is
+// released.
 func (s *Store) SweepChunks() error {
 	entries, err := os.ReadDir(filepath.Join(s.dir, poolDir))
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -257,8 +259,8 @@ func (s *Store) SweepChunks() error {
 	return s.unpool(entries)
 }
 
-// unpool removes chunks from the pool if it has their last link. It needs no lock: a writer that links a chunk between
-// the check and the removal keeps the data through its own link.
+// unpool removes each of the chunks from the pool if the pool has its last hard link. It needs no lock: a writer that
+// links a chunk between the check and the removal keeps the data through its own link.
 func (s *Store) unpool(entries []fs.DirEntry) error {
 	for _, e := range entries {
 		if !isHex(e.Name()) {

@@ -30,9 +30,9 @@ func (s *Store) Chunks(digests ...string) (chunk.Set, error) {
 	return set, nil
 }
 
-// PutDelta stores the content that a delta describes, like Put. The delta may refer only to the allowed chunks and to
-// those that it has included. Any other reference is a Conflict, whether or not the store has the chunk, and so is a
-// reference to a chunk that was removed or damaged.
+// PutDelta stores the content that a delta describes, like Put. The delta may refer only to chunks in allowed and to
+// chunks whose data appeared earlier in the same delta. Any other reference is a Conflict error, even if the store has
+// the chunk. A reference to a chunk that was removed or damaged is also a Conflict error.
 func (s *Store) PutDelta(ctx context.Context, delta io.Reader, allowed chunk.Set, limit int64) (Ref, error) {
 	included := chunk.Set{}
 	return s.putDelta(ctx, delta, want{limit: limit}, func(c chunk.Chunk) bool {
@@ -57,7 +57,7 @@ func (s *Store) putDelta(ctx context.Context, delta io.Reader, w want, allow fun
 	return s.write(func() (Ref, error) { return s.putChunks(ctx, w, produce) })
 }
 
-// transfer gives read errors the codes that Put documents.
+// transfer is a reader that adds the error codes documented for Put to read errors.
 type transfer struct {
 	r    io.Reader
 	size int64
@@ -82,7 +82,8 @@ func (s *Store) missing(set chunk.Set) chunk.Set {
 	return out
 }
 
-// writeDelta writes the blob as a delta that includes the wanted chunks, each once. It empties the set.
+// writeDelta writes the blob as a delta that includes the wanted chunks, each once. It removes each chunk that it
+// includes from wanted.
 func (f *chunkedFile) writeDelta(w io.Writer, wanted chunk.Set) error {
 	out, buf := chunk.NewWriter(w), make([]byte, chunk.MaxSize)
 	for i, c := range f.chunks {

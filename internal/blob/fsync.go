@@ -17,7 +17,8 @@ const sharedSyncThreshold = 2
 // fsyncs. It must be called before the store is used.
 func (s *Store) ShareSyncs(syncer *Syncer) { s.syncer = syncer }
 
-// sync makes a writer's data durable, by calling own or through the shared syncer.
+// sync makes a writer's data durable, either by calling own, the writer's own sync function, or through the shared
+// syncer.
 func (s *Store) sync(ctx context.Context, own func() error) error {
 	if s.syncer == nil || s.writers.Load() <= sharedSyncThreshold {
 		return own()

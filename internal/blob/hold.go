@@ -9,10 +9,10 @@ import (
 	"kontiki/internal/base/disk"
 )
 
-// Hold pins blobs with hard links, so that a slow reader can still read them after the store removes them. It uses no
-// extra space, but removed blobs are freed only on Release, and their chunks by the next SweepChunks.
-// A Hold is itself a Store: blobs that are put into it are
-// deleted with it. The next Open releases the holds of a killed process.
+// Hold pins blobs with hard links, so that a slow reader can still read them after the store removes them. The links
+// use no extra space, but a removed blob's space is freed only on Release, and its chunks are freed by the next
+// SweepChunks. A Hold is itself a Store: blobs that are put into it are deleted with it. The next Open releases the
+// holds of a killed process.
 type Hold struct {
 	*Store
 	from *Store
@@ -60,7 +60,8 @@ func (h *Hold) Add(digest string) error {
 	return nil
 }
 
-// addChunked links the files of a chunked blob. The lease keeps them in place, though the directory may move.
+// addChunked links the files of a chunked blob into the hold. Opening the blob takes a lease, which keeps the files
+// from being deleted, although their directory may be renamed.
 func (h *Hold) addChunked(from, to, digest string) error {
 	f, err := h.from.openChunked(from, digest)
 	if err != nil {

@@ -23,7 +23,8 @@ const blobPath = "/blobs/"
 //	fetch  GET ?form=chunks returns its chunks; POST ?form=delta with the missing ones returns a delta
 //	push   POST ?form=missing with its chunks returns the missing ones; PUT ?form=delta stores a delta
 //
-// For any other blob, and from earlier versions, GET ?form=chunks returns the content.
+// If the blob is not chunked, or the node runs an earlier Kontiki version, GET ?form=chunks returns the content
+// instead.
 const (
 	formChunks  = "chunks"
 	formMissing = "missing"
@@ -117,8 +118,8 @@ func (h *handler) put(w http.ResponseWriter, r *http.Request, digest string) {
 		peer.Refuse(w, err)
 		return
 	}
-	// Do not use PutExpect, which skips an existing blob: the sender checks for the blob first, so an upload of an
-	// existing blob replaces a corrupt local copy.
+	// Do not use PutExpect, which skips a blob that already exists. The sender checks for the blob before it uploads,
+	// so if the blob exists here, the local copy is corrupt and the upload must replace it.
 	var ref Ref
 	var err error
 	if r.URL.Query().Get("form") == formDelta {
@@ -136,7 +137,8 @@ func (h *handler) put(w http.ResponseWriter, r *http.Request, digest string) {
 	peer.Respond(w, ref)
 }
 
-// NeedsFetch reports whether an error from Stat means that the blob must be fetched: it is missing, or its index is.
+// NeedsFetch reports whether an error from Stat means that the blob must be fetched: either the blob or its chunk index
+// is missing.
 func NeedsFetch(err error) bool {
 	code := errs.CodeOf(err)
 	return code == errs.NotFound || code == errs.Digest
@@ -215,7 +217,8 @@ func (s *Store) Push(ctx context.Context, client *http.Client, baseURL, digest s
 	if ok {
 		err = pushDelta(ctx, client, baseURL, chunked)
 	}
-	// On Conflict, a chunk on that node was removed or is damaged. The complete content also repairs it.
+	// On Conflict, a chunk on that node was removed or is damaged. Sending the complete content also repairs that
+	// chunk.
 	if code := errs.CodeOf(err); !ok || code == errs.Conflict || code == errs.MethodNotAllowed {
 		err = upload(ctx, client, baseURL, blobPath+digest, io.NewSectionReader(f, 0, info.Size()), info.Size())
 	}

@@ -5,7 +5,7 @@
 // can therefore be trusted, except for disk corruption, which Verify detects.
 //
 // A large blob is a directory instead of a file. It has an index and a hard link to each of its chunks, so blobs share
-// disk space, but removing one can never affect another.
+// disk space, but removing one blob can never affect another.
 //
 // The package is safe for concurrent use by one process per directory. Writers of the same content do not wait for each
 // other. A file returned by Get stays readable after Remove.
@@ -155,7 +155,7 @@ func (s *Store) put(ctx context.Context, r io.Reader, w want) (Ref, error) {
 	return s.write(func() (Ref, error) { return s.putContent(ctx, r, w) })
 }
 
-// write calls put as one of the store's writers.
+// write calls put, and counts it in s.writers while it runs.
 func (s *Store) write(put func() (Ref, error)) (Ref, error) {
 	if err := fault.Point("artifact.put.before"); err != nil {
 		return Ref{}, err
@@ -242,7 +242,7 @@ func (s *Store) fill(ctx context.Context, temp *os.File, r io.Reader, w want) (r
 	return ref, nil
 }
 
-// publish renames a synced file or directory to the blob's path, unless an intact blob is in the way.
+// publish renames a synced file or directory to the blob's path, unless an intact blob already exists there.
 func (s *Store) publish(ctx context.Context, temp, digest string) error {
 	path, err := s.path(digest)
 	if err != nil {
@@ -255,7 +255,7 @@ func (s *Store) publish(ctx context.Context, temp, digest string) error {
 		return err
 	}
 	err = s.rename(temp, path, digest, false)
-	if errors.Is(err, fs.ErrExist) || errors.Is(err, syscall.ENOTDIR) || errors.Is(err, syscall.EISDIR) { // only a file can replace a file
+	if errors.Is(err, fs.ErrExist) || errors.Is(err, syscall.ENOTDIR) || errors.Is(err, syscall.EISDIR) { // a rename can only replace a file with a file
 		if err = s.Verify(ctx, digest, nil); err == nil {
 			err = s.touch(digest)
 		}
@@ -280,7 +280,7 @@ func (s *Store) rename(temp, path, digest string, replace bool) (err error) {
 		finish, err = s.unlink(path, digest, info)
 	}
 	if err == nil {
-		err = os.Chtimes(temp, time.Now(), time.Now()) // the sync may have taken long
+		err = os.Chtimes(temp, time.Now(), time.Now()) // update the time, because the sync may have been slow
 	}
 	if err == nil {
 		err = os.Rename(temp, path)
@@ -294,10 +294,11 @@ func overLimit(limit int64) error {
 		WithHint("upload less, or raise the limit in the node's configuration")
 }
 
-// copyBuffers avoids clearing a large buffer for every small blob.
+// copyBuffers reuses copy buffers, to avoid allocating and zeroing a large buffer for every small blob.
 var copyBuffers = sync.Pool{New: func() any { return new([copySize]byte) }}
 
-// copyLimited copies until the end of r, an error, the end of ctx, or one byte over the limit.
+// copyLimited copies r to w. It stops at the end of r, on an error, when ctx is done, or once it has read one byte more
+// than limit.
 func copyLimited(ctx context.Context, w io.Writer, r io.Reader, limit int64) (int64, error) {
 	pooled := copyBuffers.Get().(*[copySize]byte)
 	defer copyBuffers.Put(pooled)
@@ -383,7 +384,7 @@ func (s *Store) Stat(digest string) (Ref, error) {
 	return Ref{Digest: digest, Size: size}, index.Close()
 }
 
-// touch updates the time that Stored returns.
+// touch sets the blob's storage time, which Stored returns, to the current time.
 func (s *Store) touch(digest string) error {
 	path, err := s.path(digest)
 	if err != nil {

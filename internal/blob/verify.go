@@ -46,8 +46,8 @@ func (p paced) Read(b []byte) (int, error) {
 	return n, err
 }
 
-// Refetch replaces a corrupt local blob with another node's copy, once that is complete and verified. This also
-// repairs the other blobs that share a damaged chunk with it.
+// Refetch replaces a corrupt local blob with another node's copy, once that copy has been completely received and
+// verified. This also repairs the other blobs that share a damaged chunk with it.
 func (s *Store) Refetch(ctx context.Context, client *http.Client, baseURL, digest string) error {
 	if err := fault.Point("artifact.refetch.before"); err != nil {
 		return err

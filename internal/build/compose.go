@@ -22,8 +22,9 @@ import (
 	"kontiki/internal/source/treemount"
 )
 
-// isCompose reports whether a source is deployed as a Compose application. spec includes its project file. A tree with a
-// Dockerfile or an index.html counts as one only if the user requests it or the project already has services.
+// isCompose reports whether a source is deployed as a Compose application. spec already includes the settings of the
+// source's project file. A tree with a Dockerfile or an index.html counts as a Compose application only if the user
+// requests it or the project already has services.
 func (s Sources) isCompose(survey source.Survey, spec fsm.Spec, d *fsm.Deployment) (bool, error) {
 	if spec.Compose.IsSet() || d.Rebuilds != "" {
 		return true, nil
@@ -53,7 +54,8 @@ type application struct {
 	spec    fsm.Spec // d's spec, merged with its project file
 }
 
-// load unpacks the source and converts it. The caller must close the folder unless there is an error.
+// load unpacks the source and converts its compose files to a compose.App. On success, the caller must close the
+// returned folder.
 func (a application) load(ctx context.Context, o compose.Options) (*compose.App, *source.Folder, error) {
 	o.Project, o.Access, o.ComposeOptions, o.Files = a.d.Project, a.spec.Edge.Access, a.spec.Compose, slices.Clone(a.spec.Compose.Files)
 	for i, file := range o.Files {
@@ -191,8 +193,9 @@ func describePreviewTasks(app *compose.App, s *compose.Service) {
 	}
 }
 
-// input returns fsm.Service.Input: a digest of everything except the values of the variables, followed by the ID of the deployment
-// that first had those values. A digest of the values would allow guessing them, and a keyed one would change with the key.
+// input returns the value of fsm.Service.Input, which has two parts: a digest of all the service's inputs except the
+// values of its variables, and the ID of the deployment that first had those values. The values are left out of the
+// digest because a plain hash would allow guessing them, and a keyed hash would change whenever the key changes.
 func (a application) input(ctx context.Context, state *fsm.State, s compose.Service, contextDigest string, secrets agent.Secrets) (string, error) {
 	public, err := json.Marshal([]any{s.Image, s.Spec, contextDigest, slices.Sorted(maps.Keys(s.Env))})
 	if err != nil {

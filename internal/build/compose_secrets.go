@@ -13,8 +13,9 @@ import (
 	"kontiki/internal/source"
 )
 
-// sealSource moves the env files, configs and secrets of the source archive into sealed variables, and adds the archive
-// without them to out. A file that a build or a mount needs stays in the archive, with a warning.
+// sealSource moves the env files, configs and secrets of the source archive into sealed (encrypted) variables, and adds
+// a copy of the archive without these files to out. A file that a build or a mount needs stays in the archive, with a
+// warning.
 func (a application) sealSource(ctx context.Context, app *compose.App, tree *source.Folder, secrets agent.Secrets, put putBlob, out *agent.Declaration) error {
 	selected := source.Selection{Files: app.Inputs.Files}
 	selected.Secret = slices.DeleteFunc(slices.Clone(app.Inputs.Secret), func(name string) bool { return app.SecretFiles[name] == "" })

@@ -24,7 +24,7 @@ func (s Sources) siteWithRules(ctx context.Context, archive agent.Blob, format s
 		return ManifestOf(site), nil, nil
 	}
 	top, found := survey.TopFiles(), ruleFiles(site)
-	if i := slices.IndexFunc(top, isNetlifyFile); i >= 0 { // it is usually next to the output directory, not in it
+	if i := slices.IndexFunc(top, isNetlifyFile); i >= 0 { // the file is usually next to the output directory, not in it
 		found[rules.NetlifyFile] = top[i]
 	} else if i := slices.IndexFunc(site.Files, isNetlifyFile); i >= 0 {
 		found[rules.NetlifyFile] = site.Files[i]
@@ -46,7 +46,7 @@ func (s Sources) siteWithRules(ctx context.Context, archive agent.Blob, format s
 		}
 		return ManifestOf(site), warnings, nil
 	}
-	site.Files = slices.DeleteFunc(slices.Clone(site.Files), isNetlifyFile) // it may have secrets for the build
+	site.Files = slices.DeleteFunc(slices.Clone(site.Files), isNetlifyFile) // the file may contain secrets for the build
 	if netlify {
 		i, _ := slices.BinarySearchFunc(site.Files, rules.NetlifyFile, func(f source.File, name string) int { return cmp.Compare(f.Path, name) })
 		site.Files = slices.Insert(site.Files, i, found[rules.NetlifyFile])

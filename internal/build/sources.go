@@ -41,8 +41,8 @@ func NewSources(dir string, state func() *fsm.State) Sources {
 		approved: func(project, credential string) bool { return builtWith(state(), project, credential) }}
 }
 
-// builtWith reports whether the project's live deployment was built with the credential, which means that this or an
-// earlier deployment request allowed the credential.
+// builtWith reports whether the project's live deployment was built with the credential, which means that the request
+// for that deployment, or an earlier request, allowed the credential.
 func builtWith(s *fsm.State, project, credential string) bool {
 	active := s.ActiveOf(s.Project(project))
 	return active != nil && slices.Contains([]string{active.Spec.Build.Credential, active.Spec.Build.SSH}, credential)
@@ -139,8 +139,9 @@ func lfsWarnings(survey source.Survey, site *source.Manifest, d *fsm.Deployment)
 	return all
 }
 
-// withProject resolves the spec from the source's project file, which is nil if there is none. In increasing
-// precedence: the defaults or inherited settings, the file with its environment overlay, and the request.
+// withProject resolves the spec using the content of the source's project file. file is nil if there is no project
+// file. The spec is merged from, in increasing order of precedence: the defaults or inherited settings, the file with
+// its environment overlay, and the request.
 func (s Sources) withProject(file []byte, d *fsm.Deployment) (agent.Inspection, error) {
 	if file == nil {
 		if d.Environment == "" {
@@ -168,8 +169,8 @@ func (s Sources) withProject(file []byte, d *fsm.Deployment) (agent.Inspection, 
 	return found, nil
 }
 
-// removals returns warnings about what the deployment removes from its project, now that its project file has been read.
-// It omits the kinds of change in unknown.
+// removals returns warnings about what the deployment removes from its project, now that its project file has been
+// read. It omits warnings for the kinds of change that are listed in unknown.
 func (s Sources) removals(found agent.Inspection, d *fsm.Deployment, unknown ...api.ChangeKind) []string {
 	if s.state == nil || len(d.Requested) == 0 {
 		return nil

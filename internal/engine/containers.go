@@ -16,9 +16,9 @@ type Containers interface {
 	// StartTask starts the deployment's nth task (see fsm.State.TaskCount) in place of its container, unless that task has
 	// already been started.
 	StartTask(ctx context.Context, d *fsm.Deployment, n int, env map[string]string) error
-	// WaitTask waits for the deployment's task to exit, and calls output for each line that it has written. The error has an
-	// Ended method if the exit code is not 0, and is errs.NotFound if no task has been started. The task keeps running if ctx is
-	// canceled.
+	// WaitTask waits for the deployment's task to exit, and calls output for each line that it has written. If the exit
+	// code is not 0, it returns an error that has an Ended method. If no task has been started, it returns
+	// errs.NotFound. The task keeps running if ctx is canceled.
 	WaitTask(ctx context.Context, project, deployment string, output func(line string)) error
 	// AdoptImageVolumes turns the container's anonymous volumes into project volumes, for the image volumes listed in the spec.
 	AdoptImageVolumes(ctx context.Context, d *fsm.Deployment) error
@@ -32,15 +32,15 @@ type Containers interface {
 	// StopContainer waits up to grace for the container's requests to finish, then stops and removes it. A missing
 	// container is not an error.
 	StopContainer(ctx context.Context, project, deployment string, grace time.Duration) error
-	// RemoveImages removes a deployment's unused images: its build results, and the image itself unless keep, called
-	// with all the image's names, returns true. A deployment without an ID means all deployments of its project. A
-	// missing image is not an error.
+	// RemoveImages removes a deployment's unused images: its build results and the deployment's image itself. It calls
+	// keep with all names of that image, and keeps the image if keep returns true. If d has no ID, RemoveImages applies
+	// to all deployments of d's project. A missing image is not an error.
 	RemoveImages(ctx context.Context, d *fsm.Deployment, keep func(names []string) bool) error
 	// RemoveVolumes removes the project's volumes on this node for which keep returns false, including their data and
 	// any of the project's containers that use them. A missing volume is not an error.
 	RemoveVolumes(ctx context.Context, project string, keep func(v Volume) bool) error
-	// Containers returns the state of this node's application containers, for the given projects or for all. After an
-	// error their state is unknown.
+	// Containers returns the state of this node's application containers, for the given projects or, if none are given,
+	// for all projects. An error means that the state of the containers is unknown.
 	Containers(ctx context.Context, projects ...string) ([]inventory.ContainerState, error)
 	// ExpectedContainer returns the expected state of the deployment's container. It returns errs.ImageMissing if the
 	// image is absent.
@@ -48,8 +48,8 @@ type Containers interface {
 	// ListOwned lists all objects in the engine that this node owns, whether needed or not. An image is listed once for
 	// each project that has tagged it.
 	ListOwned(ctx context.Context) ([]inventory.Zombie, error)
-	// RemoveZombie removes a container or build leftover listed by ListOwned. It returns errs.Conflict if this node no
-	// longer owns the object. A missing object is not an error.
+	// RemoveZombie removes an orphaned container or build leftover listed by ListOwned. It returns errs.Conflict if
+	// this node no longer owns the object. A missing object is not an error.
 	RemoveZombie(ctx context.Context, s inventory.Zombie, grace time.Duration) error
 }
 
@@ -63,8 +63,8 @@ type Volume struct {
 
 // Output reads the output of applications.
 type Output interface {
-	// Tail returns the last output lines of a deployment's container on this node, oldest first, or none if there is no
-	// container.
+	// Tail returns the last output lines of a deployment's container on this node, oldest first, or no lines if there
+	// is no container.
 	Tail(ctx context.Context, project, deployment string, lines int) ([]string, error)
 }
 
@@ -75,8 +75,9 @@ type SiteServers interface {
 	EnsureServer(ctx context.Context, project string, health fsm.Health, progress ProgressFunc) (endpoint string, err error)
 	// RemoveServer removes the project's server. A missing server is not an error.
 	RemoveServer(ctx context.Context, project string) error
-	// Servers returns the state of the given projects' servers, or of all servers. direct is true if there are none
-	// because the node serves sites directly. After an error their state is unknown.
+	// Servers returns the state of the given projects' site servers, or of all site servers if no project is given.
+	// direct is true if the node serves sites directly and therefore has no server containers. An error means that the
+	// state of the servers is unknown.
 	Servers(ctx context.Context, projects ...string) (found []inventory.ContainerState, direct bool, err error)
 	// ExpectedServer returns the expected state of the project's server.
 	ExpectedServer(project string, health fsm.Health) (inventory.ContainerOrder, error)

@@ -36,8 +36,8 @@ type Engine interface {
 	Output         // reads the output of applications
 
 	// Endpoint returns the local URL of a deployment's container, or of the project's site server if deployment is "".
-	// It returns errs.Unavailable if that is not running. Endpoints are cached until the container changes. To look one
-	// up again after a failed request, pass it as stale; such lookups are rate limited.
+	// It returns errs.Unavailable if the container is not running. Endpoints are cached until the container changes. To
+	// force a new lookup after a failed request, pass the endpoint that failed as stale; such lookups are rate limited.
 	Endpoint(ctx context.Context, project, deployment, stale string) (string, error)
 	// Dial connects to the container behind an endpoint's host:port, by the shortest route that is certain to reach it.
 	// Every error is a *net.OpError with Op "dial".
@@ -73,7 +73,7 @@ type Engine interface {
 	// writes nothing if there are none. Containers that use them are paused meanwhile.
 	ReadVolumes(ctx context.Context, project string, w io.Writer) (names []string, err error)
 	// SweepCopies cleans up the volume copies of a killed process: it removes their helper containers and resumes the
-	// containers that they paused. Copies of this process are not affected.
+	// containers that they paused. Copies that the current process has started are not affected.
 	SweepCopies(ctx context.Context) error
 	// FillVolumes replaces the content of the deployment's named volumes with the output of ReadVolumes. No container
 	// may be using them. It can be retried after an error.
@@ -94,8 +94,8 @@ type Config struct {
 	NodeID    string       //
 	DataDir   string       // a project's server serves <DataDir>/static/<project>
 	Binary    string       // a statically linked kontiki; "" for the running one
-	Command   []string     // the server's arguments; it serves /site on port 80. nil uses the defaults for kontiki serve
-	Check     []string     // the health check's arguments, exit code 0 means healthy. nil uses the defaults for kontiki serve
+	Command   []string     // arguments of the site server, which serves /site on port 80; nil for the defaults of kontiki serve
+	Check     []string     // arguments of the health check, which exits with 0 if healthy; nil for the defaults of kontiki serve
 	Logger    *slog.Logger // slog.Default when nil
 
 	BuildMemory int64 // memory limit of a build step in bytes; 0 for 2 GiB
@@ -104,14 +104,14 @@ type Config struct {
 	// SaveOutput receives the last output of an application's container, after it is stopped and before it is removed. It is
 	// called again if the removal is retried. It may be nil.
 	SaveOutput func(ctx context.Context, last FinalOutput) error
-	// Drain waits up to limit for the requests of a deployment's running container to finish, before it is stopped. It
-	// reports whether they did. It may be nil.
+	// Drain is called before a deployment's running container is stopped. It waits up to limit for the container's
+	// requests to finish, and reports whether they finished. It may be nil.
 	Drain func(ctx context.Context, deployment string, limit time.Duration) (bool, error)
-	// Probe runs an HTTP health check of a deployment's container at a local host:port, before it replaces another
-	// container. It may be nil.
+	// Probe runs an HTTP health check of a deployment's container at a local host:port, before that container replaces
+	// another one. Probe may be nil.
 	Probe func(ctx context.Context, d *fsm.Deployment, addr string) error
-	// Attach returns the address of a deployment's container on the project network, once the network is ready for it. It is required
-	// for deployments that use that network.
+	// Attach returns the address of a deployment's container on the project network, once the network is ready for the
+	// container. Attach is required for deployments that use that network.
 	Attach func(ctx context.Context, deployment string) (network.Attachment, error)
 	// OpenBlob opens a local blob: the archive of a service's mounted files.
 	OpenBlob func(digest string) (Blob, error)

@@ -20,7 +20,7 @@ func IsImageID(ref string) bool { return imageID.MatchString(ref) }
 
 // NormalizeImage returns the full form of an image reference, such as docker.io/library/nginx:latest for nginx. A
 // reference with a digest keeps its tag, if any. An ID becomes sha256:<64 hex digits>. A short ID is treated as a name,
-// because only an engine can tell them apart. Anything else is errs.Invalid.
+// because only an engine can tell a short ID from a name. Anything else is errs.Invalid.
 func NormalizeImage(ref string) (string, error) {
 	if bareID.MatchString(ref) {
 		ref = "sha256:" + ref

@@ -45,8 +45,9 @@ type Build struct {
 	Credential          credential.Credential // credential for the registry of the base images
 	Key                 string                // private SSH key for build steps, or ""
 	Secrets             map[string]string     // build secrets by ID: the deployment's variables
-	// Authorize is called for each image that the build reads, and fails the build with its error. It is nil for a build that may
-	// read any image. Only such a build may run a custom frontend, whose use of images and cache mounts cannot be checked.
+	// Authorize is called for each image that the build reads. If it returns an error, the build fails with that error.
+	// Authorize is nil for a build that may read any image. Only such a build may run a custom frontend, because a
+	// custom frontend's use of images and cache mounts cannot be checked.
 	Authorize func(ctx context.Context, name string, img Image) error
 	// Context writes the build context as a plain tar, each time it is called.
 	Context func(w io.Writer) error

@@ -1,8 +1,8 @@
 // Package logs stores the step logs and container output of deployments on a node for the configured retention, and
 // merges them with those of other nodes.
 //
-// Container output is masked here, when it is read and before it is stored; steps mask their own output. The package is
-// safe for concurrent use by one process per directory.
+// This package masks secrets in container output, both when the output is read and before it is stored. Deployment
+// steps mask their own output. The package is safe for concurrent use by one process per directory.
 package logs
 
 import (

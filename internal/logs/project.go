@@ -39,7 +39,7 @@ func (l *Logs) own(ctx context.Context, q Query) ([]NodeLine, error) {
 	}
 	all := []NodeLine{}
 	for _, d := range selected(l.cfg.State(), q) {
-		if q.Build && (q.Deployment == "" || q.Deployment == d.ID || q.Deployment == d.Parent) { // skip the old step logs of a service that was carried over
+		if q.Build && (q.Deployment == "" || q.Deployment == d.ID || q.Deployment == d.Parent) { // skip the old step logs of a service that was carried over from an earlier deployment
 			lines, err := l.stepLines(d, q)
 			if err != nil {
 				return nil, err
@@ -123,8 +123,8 @@ func (l *Logs) stepLines(d *fsm.Deployment, q Query) ([]NodeLine, error) {
 
 var errEnoughLines = errors.New("enough lines")
 
-// outputLines returns the output of the deployment's containers on this node, both existing and removed. A container
-// that is removed during the call has already been saved.
+// outputLines returns the output of the deployment's containers on this node, both existing and removed. If a container
+// is removed during the call, its output has already been saved.
 func (l *Logs) outputLines(ctx context.Context, d *fsm.Deployment, q Query, there []string) ([]NodeLine, error) {
 	dir, err := l.outputs(d.ID)
 	if err != nil {
@@ -216,8 +216,8 @@ func parsePlace(place string) (at time.Time, nth int, err error) {
 	return time.Unix(0, n), nth, nil
 }
 
-// maskFor returns a function that masks the deployment's variables, which the application may print. Masks are cached
-// because followed logs are polled repeatedly.
+// maskFor returns a function that masks the values of the deployment's variables, because the application may print
+// them. Masks are cached because followed logs are polled repeatedly.
 func (l *Logs) maskFor(ctx context.Context, d *fsm.Deployment) (func(string) string, error) {
 	if len(d.Spec.Env) == 0 {
 		return func(line string) string { return line }, nil

@@ -63,7 +63,7 @@ func (l *Logs) keepOutput(last engine.FinalOutput) error {
 		return fmt.Errorf("create the container output directory: %w", err)
 	}
 	if err := disk.CheckSpace(dir, int64(text.Len())); err != nil {
-		return err // the Raft log has priority for disk space
+		return err // leave the remaining disk space to the Raft log
 	}
 	if err := fault.Point("logs.output.before"); err != nil {
 		return err
@@ -98,7 +98,8 @@ func outputsIn(dir string) ([]string, error) {
 	return names, nil
 }
 
-// removePartial removes temporary files left by a crash. A write takes seconds at most, so old ones are not in use.
+// removePartial removes temporary files left by a crash. A write takes seconds at most, so an old temporary file cannot
+// be in use.
 func removePartial(dir string) error {
 	entries, err := os.ReadDir(dir)
 	if err != nil {

@@ -78,8 +78,8 @@ func (l *Logs) read(deployment string) ([]api.LogLine, error) {
 	return lines, err
 }
 
-// readFrom calls fn with each line after the offset from, and the line's end offset, until fn returns false. It skips a
-// file that was last written before since.
+// readFrom reads the deployment's log, starting at the given offset. It calls fn with each line and the offset of the
+// line's end, until fn returns false. It skips the file if its last write was before the time given by since.
 func (l *Logs) readFrom(deployment string, from int64, since fsm.Time, fn func(line api.LogLine, end int64) bool) error {
 	path, err := l.path(deployment)
 	if err != nil {
@@ -118,9 +118,9 @@ func (l *Logs) readFrom(deployment string, from int64, since fsm.Time, fn func(l
 
 // sweep removes the logs of deleted deployments. It also removes saved container output and the logs of failed or
 // cancelled deployments once their files are older than the retention period, by the local clock. Each call removes at
-// most a
-// fifth of the logs, or 5 if that is more. It removes nothing if the state has no deployments, because the state may
-// not have been replicated yet. It reads the state after the directory, so the state covers every listed log.
+// most a fifth of the logs or 5 logs, whichever is more. It removes nothing if the state has no deployments, because
+// the state may not have been replicated yet. It reads the state after the directory, so the state covers every listed
+// log.
 func (l *Logs) sweep(state func() *fsm.State) error {
 	entries, err := os.ReadDir(l.cfg.Dir)
 	if errors.Is(err, fs.ErrNotExist) {

@@ -20,9 +20,9 @@ import (
 	"kontiki/internal/base/disk"
 )
 
-// The node, the router and the guard share a directory. The node writes the plan and the private key there. The other two
-// each listen on a Unix socket in it: a connection makes them apply the plan, and they respond with their Status. Only the
-// node's user and root can enter the directory.
+// The node, the router and the guard share a directory. The node writes the plan and the private key there. The router
+// and the guard each listen on a Unix socket in the directory. On every connection they apply the plan and respond with
+// their Status. Only the node's user and root can enter the directory.
 const (
 	PlanFile = "plan.json"
 	KeyFile  = "wireguard.key"

@@ -81,8 +81,8 @@ func choosePool(s *fsm.State, routes []Route) (fsm.Pool, error) {
 		WithHint("choose a free /16: kontiki settings set network_pool=<range>")
 }
 
-// linkMTU returns the MTU of the interface that has the address. If none has it, as behind NAT, it uses the interface of
-// the default route.
+// linkMTU returns the MTU of the interface that has the address. If no interface has the address, as happens behind
+// NAT, it uses the interface of the default route.
 func linkMTU(addr netip.Addr, routes []Route) int {
 	mtu := fsm.MaxNetworkMTU
 	interfaces, _ := net.Interfaces() // on error, assume the Ethernet MTU

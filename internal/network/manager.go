@@ -36,8 +36,8 @@ type Config struct {
 	Logger   *slog.Logger
 }
 
-// Manager runs a node's part of the project networks. It does nothing until a deployment needs them, and removes its
-// containers when none does any more. Its methods are safe for concurrent use.
+// Manager runs a node's part of the project networks. It does nothing until a deployment needs a project network, and
+// removes its containers once no deployment needs one. Its methods are safe for concurrent use.
 type Manager struct {
 	cfg    Config
 	health atomic.Pointer[health] // nil while the network is not in use
@@ -73,7 +73,7 @@ const (
 	checkInterval = 2 * time.Second
 	maxRetryDelay = 15 * time.Second
 	resolveEvery  = time.Minute
-	// Minimum delays between passes, so that a burst of log entries causes only one. Attach is not delayed.
+	// Minimum delays between passes, so that a burst of log entries causes only one pass. Attach is not delayed.
 	activeDelay = 10 * time.Millisecond
 	idleDelay   = 250 * time.Millisecond
 )
@@ -125,7 +125,7 @@ func (m *Manager) pass(ctx context.Context, periodic bool) (inUse bool, err erro
 		return false, m.remove(ctx)
 	}
 	err = m.update(ctx, periodic)
-	if periodic { // even if the network is down: the pool cannot be changed until all addresses are released
+	if periodic { // release even if the network is down, because the pool cannot be changed until all addresses are released
 		if failed := m.release(ctx); failed != nil && ctx.Err() == nil {
 			m.cfg.Logger.Debug("cannot release unused network addresses", "error", failed)
 		}
@@ -133,7 +133,8 @@ func (m *Manager) pass(ctx context.Context, periodic bool) (inUse bool, err erro
 	return true, err
 }
 
-// Attach allocates the address of a deployment's container, and returns once the router and the guard are ready for it.
+// Attach allocates the address of a deployment's container, and returns once the router and the guard are ready for
+// that container.
 func (m *Manager) Attach(ctx context.Context, deployment string) (Attachment, error) {
 	m.mu.Lock()
 	err := m.update(ctx, true)
@@ -159,7 +160,8 @@ func (m *Manager) Attach(ctx context.Context, deployment string) (Attachment, er
 	return Attachment{Bridge: m.running.Bridge, Address: m.running.pool.Addr(offset), Router: m.running.Address}, nil
 }
 
-// commit proposes a command between fault points, and waits until this node has applied it.
+// commit proposes a command and waits until this node has applied it. Tests can inject faults before and after the
+// proposal; see package fault.
 func (m *Manager) commit(ctx context.Context, body fsm.Body) error {
 	if err := fault.Point("network.commit.before"); err != nil {
 		return err
@@ -250,7 +252,7 @@ func (m *Manager) writePlan(ctx context.Context, s *fsm.State) (*Plan, string, e
 	for i, peer := range plan.Peers {
 		known := m.endpoints[peer.Endpoint]
 		if time.Since(known.at) > resolveEvery {
-			if addr, err := resolve(ctx, peer.Endpoint); err == nil { // otherwise keep the last address; probes report the peer
+			if addr, err := resolve(ctx, peer.Endpoint); err == nil { // otherwise keep the last address; the probes report the peer if it is unreachable
 				known.addr = addr.String()
 			}
 			known.at = time.Now()
@@ -290,7 +292,7 @@ func (m *Manager) start(ctx context.Context) (*running, error) {
 	return r, nil
 }
 
-// pool returns the cluster's pool, and chooses one if it has none.
+// pool returns the cluster's address pool. If the cluster has no pool yet, it chooses one.
 func (m *Manager) pool(ctx context.Context, routes []Route) (fsm.Pool, error) {
 	s := m.cfg.FSM.State()
 	if s.Node(m.cfg.Node) == nil {
@@ -309,7 +311,7 @@ func (m *Manager) pool(ctx context.Context, routes []Route) (fsm.Pool, error) {
 	}
 	bridge := BridgeName(s.Cluster().ID)
 	if slices.Contains(routes, Route{bridge, pool.Prefix()}) {
-		return pool, nil // a route that was added later must not stop a network that works
+		return pool, nil // the bridge already exists, and an overlapping route that was added later must not stop a working network
 	}
 	return pool, checkPool(pool, routes, bridge)
 }
@@ -357,8 +359,8 @@ func (m *Manager) release(ctx context.Context) error {
 	return m.commit(ctx, fsm.NetworkRelease{Node: m.cfg.Node, Endpoints: unused})
 }
 
-// remove removes the containers and the bridge. It removes the key last, because the key's presence indicates that they
-// may exist.
+// remove removes the containers and the bridge. It removes the key last, because the key's presence indicates that the
+// containers and the bridge may exist.
 func (m *Manager) remove(ctx context.Context) error {
 	m.running = nil
 	m.health.Store(nil)

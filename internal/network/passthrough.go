@@ -11,14 +11,15 @@ import (
 	"kontiki/fsm"
 )
 
-// hasPassthrough reports whether a workload's service has a passthrough route in the live deployment or in the one that
-// created the workload. A container is thus reachable before the switch, and keeps its connections while it drains.
+// hasPassthrough reports whether a workload's service has a passthrough route in the live deployment or in the
+// deployment that created the workload. As a result, a new container is reachable before traffic switches to it, and an
+// old container keeps its connections while it drains.
 func (t *topology) hasPassthrough(d *fsm.Deployment) bool {
 	return d.IsChild() && (passthroughOf(t.s.Deployment(d.Parent), d.Service).Enabled() ||
 		passthroughOf(t.s.ActiveOf(t.s.Project(d.Project)), d.Service).Enabled())
 }
 
-// passthroughOf returns the passthrough settings of a parent's service. parent may be nil.
+// passthroughOf returns the passthrough settings of a service in a parent deployment. parent may be nil.
 func passthroughOf(parent *fsm.Deployment, service string) fsm.Passthrough {
 	if parent == nil || parent.Member(service) == nil {
 		return fsm.Passthrough{}
@@ -26,8 +27,8 @@ func passthroughOf(parent *fsm.Deployment, service string) fsm.Passthrough {
 	return parent.Member(service).Passthrough
 }
 
-// withPassthrough adds a port of the router for each live service with a passthrough route. Its number is the offset of the
-// service's address, which is unique and stable, or else the next lower one that is free.
+// withPassthrough adds a router port for each live service that has a passthrough route. The port number is the offset
+// of the service's address, which is unique and stable. If that port is taken, the next lower free port is used.
 func (t *topology) withPassthrough(ports []Port) []Port {
 	if !t.s.HasPassthrough() {
 		return ports
@@ -91,8 +92,8 @@ func (m *Manager) ForwardTLS(ctx context.Context, project, host string, client C
 // clientCloseTimeout is how long a TLS client may keep its side of a connection open after the service has closed its own.
 const clientCloseTimeout = 30 * time.Second
 
-// lingering is a client that is disconnected clientCloseTimeout after the service has finished. Otherwise any client could
-// hold a connection of the HTTPS port forever, regardless of the service's own timeouts.
+// lingering wraps a client connection so that it is closed clientCloseTimeout after the service has finished. Otherwise
+// any client could hold a connection of the HTTPS port forever, regardless of the service's own timeouts.
 type lingering struct{ Conn }
 
 // CloseWrite implements Stream.

@@ -11,8 +11,8 @@ import (
 	"kontiki/fsm"
 )
 
-// Plan is the configuration of one node's router and guard. Equal states give equal plans. During an upgrade the previous
-// version reads it too, so fields may only be added.
+// Plan is the configuration of one node's router and guard. Equal states give equal plans. During an upgrade the
+// previous Kontiki version reads the plan too, so fields may only be added.
 type Plan struct {
 	Pool      fsm.Pool   `json:"pool"`
 	Subnet    fsm.Subnet `json:"subnet"`
@@ -55,7 +55,8 @@ type Port struct {
 	fsm.PublishedPort
 	Project  string       `json:"project"`
 	Backends []netip.Addr `json:"backends,omitempty"`
-	// Hosts is set for TLS passthrough. The node then does not listen on the port, but forwards these hosts' connections to it.
+	// Hosts is set for TLS passthrough. The node then does not listen on this port. Instead, it forwards the TLS
+	// connections for these hosts to this port of the router.
 	Hosts []string `json:"hosts,omitempty"`
 }
 
@@ -174,7 +175,7 @@ func connected(a, b *fsm.Deployment) bool {
 	return previewOf(a) == previewOf(b) && len(sharedSegments(a, b)) > 0
 }
 
-// links reports whether a deployment declares a link to the project. Previews and on-demand deployments have none.
+// links reports whether a deployment declares a link to the project. Previews and on-demand deployments have no links.
 func links(d *fsm.Deployment, project string) bool {
 	return !d.OwnHostOnly() && slices.Contains(d.Spec.Network.Links, project)
 }
@@ -213,7 +214,8 @@ func (t *topology) allowed(g *group) (out []netip.Addr) {
 	return slices.Compact(out)
 }
 
-// view returns the services that a workload's names resolve to, including its own. Each is a list of replicas.
+// view returns the services that a workload's names resolve to, including the workload's own service. Each service is a
+// list of replicas.
 func (t *topology) view(d *fsm.Deployment) (out [][]*fsm.Deployment) {
 	if !d.IsChild() {
 		return [][]*fsm.Deployment{{d}}
@@ -278,8 +280,9 @@ func ownNames(from, target *fsm.Deployment) []string {
 	return names
 }
 
-// backendTiers select the containers that receive new connections. The first one that matches any container applies: the
-// healthy ones on reachable nodes, then all that serve, then those that are starting.
+// backendTiers select the containers that receive new connections. The first tier that matches any container is used.
+// The tiers are, in order: containers on reachable nodes that are not marked unhealthy, all serving containers, and
+// containers that are starting.
 var backendTiers = []func(*fsm.Deployment, *fsm.Node) bool{
 	func(d *fsm.Deployment, n *fsm.Node) bool {
 		return n.State != fsm.NodeAway && n.State != fsm.NodeLost && slices.ContainsFunc(d.Instances, func(i fsm.Instance) bool {

@@ -29,8 +29,8 @@ type publisher struct {
 	wg        sync.WaitGroup
 }
 
-// takeoverDelay is how long a port must have been free before the node takes it from another process, which may only be
-// restarting.
+// takeoverDelay is how long a port that another process was using must stay free before the node listens on it. The
+// other process may only be restarting.
 const takeoverDelay = time.Minute
 
 type listenerKey struct {
@@ -204,7 +204,7 @@ func forwardUDP(public *ipv4.PacketConn, upstream netip.AddrPort) {
 		mu.Lock()
 		flow := flows[key]
 		if flow == nil {
-			if len(flows) >= maxFlows { // most flows are single requests that have had their response
+			if len(flows) >= maxFlows { // evict any flow; most flows are single requests that have already been answered
 				for other, evicted := range flows {
 					delete(flows, other)
 					_ = evicted.Close() // closing it ends its relay goroutine
@@ -233,7 +233,8 @@ func forwardUDP(public *ipv4.PacketConn, upstream netip.AddrPort) {
 
 var datagramBuffers = sync.Pool{New: func() any { return new([maxDatagram]byte) }}
 
-// relay passes the flow's datagrams to send until it expires or fails, and closes it. An idle flow holds no buffer.
+// relay passes the flow's datagrams to send until the flow expires or fails, and then closes the flow. An idle flow
+// holds no buffer.
 func relay(flow *net.UDPConn, send func([]byte)) {
 	defer flow.Close()
 	raw, err := flow.SyscallConn()

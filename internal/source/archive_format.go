@@ -82,13 +82,15 @@ func skippableFrame(head []byte) bool {
 	return len(head) >= 4 && head[0]&0xf0 == 0x50 && bytes.Equal(head[1:4], []byte{0x2a, 0x4d, 0x18})
 }
 
-// isBzip2 reports whether head starts a bzip2 stream: a header followed by a block or, if it is empty, the end marker.
+// isBzip2 reports whether head starts a bzip2 stream: a header followed by a block or, if the stream is empty, by the
+// end marker.
 func isBzip2(head []byte) bool {
 	return len(head) >= 10 && bytes.HasPrefix(head, []byte("BZh")) &&
 		(string(head[4:10]) == "1AY&SY" || string(head[4:10]) == "\x17rE8P\x90")
 }
 
-// isTarHeader reports whether a block carries a tar header with a good checksum; old archives have no magic.
+// isTarHeader reports whether a block carries a tar header with a valid checksum. It relies on the checksum because old
+// archives have no magic bytes.
 func isTarHeader(block []byte) bool {
 	if len(block) < 512 || block[0] == 0 {
 		return false

@@ -32,7 +32,7 @@ const (
 	formerMaxFiles = 20_000   // the file limit below cluster level 8
 	freeRatio      = 10 << 20 // unpacked size in bytes below which the ratio is not checked
 	// maxPathBytes limits the total length of the paths and link targets, which are kept in memory. It applies only
-	// above formerMaxFiles entries, so that every archive that was accepted before still is.
+	// above formerMaxFiles entries, so that every archive that earlier versions accepted is still accepted.
 	maxPathBytes = 64 << 20
 )
 
@@ -129,7 +129,8 @@ type header struct {
 	later Later
 }
 
-// admit validates an entry before its content is read. skip is set for the archive's root directory.
+// admit validates an entry before its content is read. The skip result is true for the entry of the archive's root
+// directory.
 func (w *walk) admit(h header) (e Entry, skip bool, err error) {
 	if w.entries++; w.entries > w.limits.Files {
 		return Entry{}, false, limitError("the archive has more than %d entries", w.limits.Files)

@@ -17,7 +17,8 @@ func Context(ctx context.Context, file disk.File, format Format, w io.Writer) er
 	return writeContext(ctx, file, format, w, func(name string) (string, bool) { return name, true })
 }
 
-// writeContext writes the paths of the tree that rename accepts, under the names that it returns.
+// writeContext writes the tree as a tar. It calls rename for each path, which returns the name to write and whether to
+// include the path.
 func writeContext(ctx context.Context, file disk.File, format Format, w io.Writer, rename func(string) (string, bool)) error {
 	s, err := SurveyArchive(ctx, file, format, DefaultLimits)
 	if err != nil {
@@ -39,8 +40,8 @@ func writeContext(ctx context.Context, file disk.File, format Format, w io.Write
 	return nil
 }
 
-// walkTree calls fn for each entry of the tree that is not ignored and that rename accepts. The Same field of an entry is a name that
-// was passed to fn earlier.
+// walkTree calls fn for each entry of the tree that is not ignored and that rename accepts. For a hard link, Entry.Same
+// is the name of an entry that was passed to fn earlier.
 func (s Survey) walkTree(ctx context.Context, file disk.File, format Format, rename func(string) (string, bool), fn func(string, Entry, io.Reader) error) error {
 	limits := DefaultLimits
 	limits.Links = true

@@ -54,7 +54,7 @@ type BuildPaths struct {
 	Dockerfile string // also relative to the tree's root
 }
 
-// inside returns name relative to dir, which may be ".", and whether it is below it.
+// inside returns name relative to dir, and reports whether name is below dir. dir may be ".".
 func inside(dir, name string) (string, bool) {
 	if dir == "." {
 		return name, true
@@ -62,8 +62,8 @@ func inside(dir, name string) (string, bool) {
 	return under(dir, name)
 }
 
-// ServiceContext is like Context, but writes the build context of one service. The Dockerfile is stored in the result
-// under the name given by as.
+// ServiceContext is like Context, but writes the build context of one service. The as argument is the name under which
+// the Dockerfile is stored in the result.
 func ServiceContext(ctx context.Context, file disk.File, format Format, b BuildPaths, as string, w io.Writer) error {
 	return writeContext(ctx, file, format, w, func(name string) (string, bool) {
 		if suffix, ok := strings.CutPrefix(name, b.Dockerfile); ok && (suffix == "" || suffix == dockerignoreFile) {
@@ -166,8 +166,8 @@ type Selection struct {
 	Builds []BuildPaths
 }
 
-// composeRoot is the folder that a packed Compose application is in. Without it, a tree with a single top-level folder would be
-// mistaken for that folder.
+// composeRoot is the folder that a packed Compose application is in. Without this wrapper, if the application had a
+// single top-level folder, that folder would be mistaken for the application's root.
 const composeRoot = "app"
 
 // ListCompose is List for a Compose application. It lists what a git checkout would have, plus the git-ignored files that the

@@ -67,7 +67,7 @@ func dockerfiles(named string) []string {
 }
 
 // dockerignore decides which files are excluded from a build context. The builder applies the same rules again, so the
-// files it needs for that are always packed.
+// Dockerfile and the ignore files that it needs are always packed.
 type dockerignore struct {
 	patterns *patternmatcher.PatternMatcher
 	needed   []string

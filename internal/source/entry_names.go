@@ -16,7 +16,7 @@ const (
 )
 
 // cleanName normalises an entry name to a slash-separated relative path, as tar and unzip do: "./a//b" and "/a/b"
-// become "a/b", and the root directory ("./") becomes "". The error holds only the reason.
+// become "a/b", and the root directory ("./") becomes "". The error gives only the reason, without the entry's name.
 func cleanName(name string, dir bool) (string, error) {
 	elements := strings.Split(name, "/")
 	elements = slices.DeleteFunc(elements, func(e string) bool { return e == "" || e == "." })
@@ -26,7 +26,8 @@ func cleanName(name string, dir bool) (string, error) {
 	return name, checkName(name)
 }
 
-// plainName is cleanName as implemented before Level4. Those versions reject any other spelling.
+// plainName normalises a name as Kontiki versions before Level4 did. Those versions reject a name that needs any
+// further normalisation.
 func plainName(name string, dir bool) string {
 	if dir {
 		name = strings.TrimSuffix(name, "/")
@@ -99,7 +100,7 @@ const (
 
 func newTree(limit int) *tree { return &tree{seen: map[string]kind{}, limit: limit} }
 
-// add records a validated name. The error holds only the reason.
+// add records a validated name. The error gives only the reason, without the name.
 func (t *tree) add(name string, dir bool) error {
 	switch had := t.seen[name]; {
 	case had == isFile && !dir, had == isDir && dir:

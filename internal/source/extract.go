@@ -25,7 +25,8 @@ const copySize = 128 << 10 // bytes per read and write
 // each file's size and hash while writing. It returns Walk's errors, Digest if the archive does not match the manifest,
 // or DiskFull; the caller must then remove the partial output. Extract does not sync.
 //
-// Files that are identical in one of the directories in reuse become hard links to those.
+// If one of the directories listed in reuse has an identical file, Extract creates a hard link to that file instead of
+// a copy.
 func Extract(ctx context.Context, file disk.File, format Format, manifest Manifest, dst string, reuse ...string) error {
 	if err := manifest.check(); err != nil {
 		return err

@@ -67,11 +67,12 @@ func linkFile(f File, release, dst string, buf []byte) bool {
 			return true
 		}
 	}
-	_ = os.Remove(to) // if this fails, so does extracting the file
+	_ = os.Remove(to) // if the removal fails, extracting the file fails too and reports the error
 	return false
 }
 
-// describes reports whether a file on disk has the metadata of f, which all its hard links share.
+// describes reports whether a file on disk has the same metadata as f. The metadata must match because all hard links
+// to a file share it.
 func (f File) describes(info fs.FileInfo) bool {
 	return info.Mode() == f.Mode && info.Size() == f.Size && (f.Time == 0 || info.ModTime().Equal(f.ModTime()))
 }

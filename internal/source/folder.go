@@ -169,7 +169,8 @@ func (f *gitIgnores) GitIgnored(name string, dir bool) bool {
 	return ignored
 }
 
-// gitMatches applies the last matching rule of the nearest .gitignore that has one.
+// gitMatches finds the nearest .gitignore that has a rule matching the path, and applies the last matching rule in that
+// file.
 func (f *gitIgnores) gitMatches(name string, dir bool) bool {
 	for at := name; at != "."; {
 		at = path.Dir(at)

@@ -86,8 +86,8 @@ func (c *clone) connect(u gitURL) (remote, error) {
 	return c.connectHTTP(u, cred), nil
 }
 
-// credentialFor returns the credential to send to u, or none if it belongs to another server. Submodules and LFS files
-// may be hosted elsewhere.
+// credentialFor returns the credential to send to u, or an empty credential if the clone's credential is for another
+// server. Submodules and LFS files may be hosted elsewhere.
 func (c *clone) credentialFor(u gitURL) GitCredential {
 	if !u.isServer(c.Credential.Server) || c.Credential.isKey() != (u.scheme == "ssh") {
 		return GitCredential{}

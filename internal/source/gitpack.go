@@ -184,7 +184,8 @@ func (l *layout) follow(n *treeNode) (*treeNode, error) {
 	return to, err
 }
 
-// pack writes the tree's archive. A large one is not compressed, so that it shares chunks with earlier commits.
+// pack writes the tree's archive. A large archive is not compressed, so that it can share chunks with the archives of
+// earlier commits.
 func (c *clone) pack(root *treeNode) (*GitTree, error) {
 	l, err := c.layout(root)
 	if err != nil {

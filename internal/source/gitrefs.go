@@ -16,8 +16,8 @@ import (
 	"kontiki/errs"
 )
 
-// The library disables multi_ack by default because it cannot negotiate common commits. A fresh clone has nothing to
-// negotiate, and Azure DevOps rejects clients that do not offer it.
+// The library disables multi_ack by default because the library cannot negotiate common commits. Enable multi_ack
+// anyway: a fresh clone has nothing to negotiate, and Azure DevOps rejects clients that do not offer the capability.
 func init() { transport.UnsupportedCapabilities = []capability.Capability{capability.ThinPack} }
 
 // minSHALength is the minimum length of an abbreviated SHA, as in git.

@@ -23,7 +23,7 @@ import (
 const (
 	// maxObject bounds one object of a repository: the library holds an object in memory while it indexes a pack.
 	maxObject = 128 << 20
-	// maxObjects bounds how many objects a pack may have; each takes memory too.
+	// maxObjects bounds how many objects a pack may have; each object also takes memory during indexing.
 	maxObjects = 1_000_000
 	// streamed is the size above which objects are streamed from disk.
 	streamed = 1 << 20

@@ -172,7 +172,7 @@ func badURL(address, why string) *errs.Error {
 	return errs.New(errs.Invalid, "git url %+q: %s", redactURLs(credentials.ReplaceAllString(address, "${1}***@")), why).WithField("git.url").WithHint("%s", urlHint)
 }
 
-// isServer reports whether a credential's server matches u. The port may be omitted if it is the default.
+// isServer reports whether a credential's server matches u. The server may omit the port if u uses the default port.
 func (u gitURL) isServer(server string) bool {
 	server = strings.ToLower(server)
 	usual := map[string]string{"https": defaultHTTP, "ssh": defaultSSH}[u.scheme]

@@ -57,7 +57,7 @@ func newIgnores(rules []rule) ignores {
 	return all
 }
 
-// and returns the receiver's rules followed by the rules in more.
+// and concatenates two sets of rules: it returns the receiver's rules followed by the given rules.
 func (all ignores) and(more ignores) ignores { return newIgnores(slices.Concat(all.rules, more.rules)) }
 
 // without returns these rules minus those that exclude folder, one of its parents, or all of its contents. Build output
@@ -119,7 +119,7 @@ func parseIgnores(b []byte) (ignores, error) {
 	return newIgnores(rules), nil
 }
 
-// parseRule reads one line; ok is false for an empty one or a comment.
+// parseRule parses one line of an ignore file. ok is false for an empty line or a comment.
 func parseRule(line string) (r rule, ok bool, err error) {
 	line = trimSpaces(line)
 	if line == "" || line[0] == '#' {
@@ -184,7 +184,8 @@ func (all ignores) lastMatch(name string, dir bool) *rule {
 	return nil
 }
 
-// last returns the index of the last matching rule. If no rule with an index above after matches, it returns after.
+// last returns the index of the last matching rule among the given rule indexes. It considers only indexes greater than
+// the after argument, and returns that argument if none of them matches.
 func (all ignores) last(rules []int, after int, name, base string, dir bool) int {
 	for _, i := range slices.Backward(rules) {
 		if i < after {

@@ -118,7 +118,7 @@ func (c *clone) fetchLFS(r *repo, root *treeNode) error {
 	return nil
 }
 
-// findPointers collects the pointers of one repository; its submodules have their own server.
+// findPointers collects the pointers of one repository; it skips submodules, which have their own LFS servers.
 func findPointers(dir *treeNode, r *repo, found map[lfsObject][]*treeNode) error {
 	for _, n := range dir.kids {
 		if n.dir {

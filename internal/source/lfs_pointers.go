@@ -38,8 +38,8 @@ func Pointers(dir string, files []File) (names []string) {
 	return names
 }
 
-// Pointers returns the tree paths of the Git LFS pointers in an archive: those published by site or, if site is nil,
-// those in the build context.
+// Pointers returns the paths, relative to the tree's root, of the Git LFS pointers in an archive. If site is not nil,
+// it returns the pointers that the site publishes. Otherwise it returns the pointers in the build context.
 func (s Survey) Pointers(site *Manifest) (names []string) {
 	published := map[string]bool{}
 	if site != nil {
@@ -67,8 +67,9 @@ func (s Survey) Pointers(site *Manifest) (names []string) {
 // PullPointers is the hint for LFS pointers in a folder or archive.
 const PullPointers = "run `git lfs pull` before you deploy the folder"
 
-// PointerWarning returns a warning that the named files are deployed as Git LFS pointers. The parameter instead is the
-// hint that ends the warning. It returns "" if names is empty.
+// PointerWarning returns a warning that the named files are deployed as Git LFS pointers rather than with their actual
+// content, or "" if names is empty. The last argument is a hint on how to fix this, such as PullPointers, and is
+// appended to the warning.
 func PointerWarning(names []string, instead string) string {
 	const shown = 5
 	if len(names) == 0 {

@@ -15,8 +15,8 @@ import (
 const lfsConfig = ".lfsconfig"
 
 // configuredLFS returns the LFS server set in the repository, or nil. Anyone who can push controls this value, so it
-// must pass the same checks as a repository URL, and the server receives a credential only if it was stored for that
-// server.
+// must pass the same checks as a repository URL, and the server receives a credential only if the credential was stored
+// for that server.
 func (c *clone) configuredLFS(root *treeNode) (*lfsServer, error) {
 	file := root.child(lfsConfig)
 	if file == nil || file.dir || file.link != "" {

@@ -29,7 +29,8 @@ func (l Listing) Choose(dockerfile, output string) (Chosen, error) {
 	return l.choose(dockerfile, output, false)
 }
 
-// ChooseCompose selects the files of a Compose application: all that are not in .git or .kontikiignore.
+// ChooseCompose selects the files of a Compose application: all files except those in .git and those that
+// .kontikiignore excludes.
 func (l Listing) ChooseCompose() (Chosen, error) { return l.choose("", "", true) }
 
 func (l Listing) choose(dockerfile, output string, compose bool) (Chosen, error) {

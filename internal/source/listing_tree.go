@@ -9,7 +9,8 @@ import (
 	"time"
 )
 
-// ListingTree is a Listing as a file system. Files without a text read as empty. It is not safe for concurrent use.
+// ListingTree presents a Listing as a file system. A file whose content is not in Listing.Texts reads as empty. A
+// ListingTree is not safe for concurrent use.
 type ListingTree struct {
 	gitIgnores
 	// Unknown lists the files that were opened although the listing does not have their content.

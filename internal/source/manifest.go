@@ -35,7 +35,7 @@ type File struct {
 	Time   int64       `json:"time,omitempty"` // modification time in Unix seconds; 0 if unknown
 	// From is the archive entry that holds the content, if the file was a link.
 	From string `json:"from,omitempty"`
-	// Origin is Entry.Origin. It is not stored in the manifest.
+	// Origin is copied from Entry.Origin. It is not stored in the manifest.
 	Origin string `json:"-"`
 }
 

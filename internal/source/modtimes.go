@@ -30,10 +30,10 @@ func (m Manifest) WithoutModTimes() Manifest {
 	return m.timed(func(File) int64 { return 0 })
 }
 
-// After adjusts the modification times for a new deployment. made is the deployment's creation time, and before is the
-// manifest that it replaces (empty if there is none). An unchanged file keeps its previous time even after a fresh
-// checkout, so an unchanged site has the same manifest. A changed file always gets a later time than the file it
-// replaces, because browsers and proxies rely on that.
+// After adjusts the modification times for a new deployment. The made argument is the deployment's creation time, and
+// the before argument is the manifest that m replaces (empty if there is none). An unchanged file keeps its previous
+// time even after a fresh checkout, so an unchanged site has the same manifest. A changed file always gets a later time
+// than the file it replaces, because browsers and proxies rely on that.
 func (m Manifest) After(before Manifest, made time.Time) Manifest {
 	was := make(map[string]File, len(before.Files))
 	for _, f := range before.Files {

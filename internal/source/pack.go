@@ -27,11 +27,11 @@ type PackInfo struct {
 	Bytes int64 // total size before compression
 }
 
-// List returns the files that Pack would pack, sorted and without hashes. It excludes .git, .kontikiignore and the
-// files it matches, and the given secret files under any path; left lists the secret files found in the folder. Links
-// are replaced with their targets. Links that leave the folder, devices, invalid names and folders that exceed
-// DefaultLimits are rejected with code Invalid. output is the directory to publish, or ""; it is packed even if
-// .kontikiignore excludes it.
+// List returns the files that Pack would pack, sorted and without hashes. It excludes .git, .kontikiignore, the files
+// that .kontikiignore matches, and the given secret files under any path. The left result lists the secret files that
+// were found in the folder. Links are replaced with their targets. Links that leave the folder, devices, invalid names
+// and folders that exceed DefaultLimits are rejected with code Invalid. output is the directory to publish, or ""; that
+// directory is packed even if .kontikiignore excludes it.
 func List(dir, output string, secret ...string) (files []File, left []string, err error) {
 	return list(&lister{dir: dir, output: output}, secret)
 }
@@ -199,7 +199,7 @@ func overLimits(dir string, files int, bytes int64) error {
 // Chunked reports whether a tar of this many files and bytes is large enough to be stored in chunks.
 func Chunked(files int, bytes int64) bool { return bytes+int64(files)*tarBlock >= chunk.Threshold }
 
-// Uncompressed marks a writer to which a folder is packed as a tar instead of a tar.gz. It is closed once the tar is
+// Uncompressed wraps a writer to make Pack write a plain tar instead of a tar.gz. The writer is closed once the tar is
 // complete.
 type Uncompressed struct{ io.WriteCloser }
 

@@ -13,8 +13,8 @@ import (
 	"github.com/klauspost/compress/flate"
 )
 
-// Packer packs a stream of files that come with little more than a path and content. It does not buffer the files, and
-// the same files in the same order produce the same bytes.
+// Packer packs a stream of files for which only the path, modification time and content are known. It does not buffer
+// the files, and the same files in the same order produce the same bytes.
 type Packer struct {
 	name  string
 	out   *zip.Writer

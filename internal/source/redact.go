@@ -13,8 +13,9 @@ import (
 	"kontiki/internal/base/disk"
 )
 
-// Redactable returns the files of s.Secret that no build and no mount of s needs, under any of their names. Each is mapped to
-// the entry of the archive that holds its content. tree is the unpacked archive.
+// Redactable returns the files in selected.Secret whose content can be removed from the archive, because no build or
+// mount in selected needs the file under any of its names. The result maps each file to the archive entry that holds
+// its content. tree is the unpacked archive.
 func (s Survey) Redactable(tree *Folder, selected Selection) (map[string]string, error) {
 	var builds []buildFilter
 	for _, b := range selected.Builds {

@@ -69,8 +69,8 @@ func (l links) resolve(ctx context.Context, site publication) ([]File, error) {
 	return all.found, nil
 }
 
-// place publishes the link's target under the name given by as. If the target is a folder, its contents are published
-// below that name.
+// place publishes the link's target in the site, under the path in the as argument. If the target is a folder, its
+// contents are published below that name.
 func (l *linkExpander) place(as, link string) error {
 	if err := l.ctx.Err(); err != nil {
 		return fmt.Errorf("follow the archive's links: %w", err)
@@ -110,8 +110,8 @@ func (l *linkExpander) isLoop(as, link, to string) bool {
 	return to == "" || around(as) || around(link) || slices.ContainsFunc(l.within, around)
 }
 
-// fill publishes the contents of a linked folder. inside is the folder's path in the archive, and as is its path in the
-// site.
+// fill publishes the contents of a linked folder. The as argument is the folder's path in the site, and the inside
+// argument is its path in the archive.
 func (l *linkExpander) fill(as, inside string) error {
 	first, _ := slices.BinarySearch(l.names, inside)
 	for _, name := range l.names[first:] {

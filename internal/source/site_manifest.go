@@ -17,9 +17,9 @@ const indexFile = "index.html"
 const macResources = "__MACOSX"
 
 // Build reads an archive once and returns the manifest of the site in it. If output is set, that directory is the site.
-// Otherwise the site root is the top of the archive if index.html is there, or else the only top-level directory,
-// provided it contains index.html and has only hidden files next to it. The project file is not part of a site. Build
-// returns Walk's errors, NoIndex, or Invalid if output is not a valid path.
+// Otherwise, if index.html is at the top of the archive, the top is the site root. Failing that, the site root is the
+// only top-level directory, which must contain index.html and have only hidden files next to it. The project file is
+// not part of a site. Build returns Walk's errors, NoIndex, or Invalid if output is not a valid path.
 func Build(ctx context.Context, file disk.File, format Format, limits Limits, output string) (Manifest, error) {
 	s, err := SurveyArchive(ctx, file, format, limits)
 	if err != nil {

@@ -140,7 +140,8 @@ func (s *Survey) recordName(e Entry) bool {
 	return true
 }
 
-// Later returns the archive feature, if any, that prevents older versions from building an image from it.
+// Later returns the archive feature, if any, that prevents older Kontiki versions from building an image from the
+// archive.
 func (s Survey) Later() Later { return s.later }
 
 // has reports whether a file exists, following symbolic links.
@@ -152,9 +153,10 @@ func (s Survey) has(p string) bool {
 	return there
 }
 
-// Decide determines how to deploy the tree. The first rule that matches applies: with an output directory, the tree is
-// a site; with a Dockerfile (at the given path, or the default for ""), an image; with index.html, a site; with a
-// compose file, a Compose application. Otherwise Decide returns a NoIndex error that lists what it looked for.
+// Decide determines how to deploy the tree. The first rule that matches applies. If an output directory is given, the
+// tree is a site. If the tree has a Dockerfile (at the given path, or at the default path if dockerfile is ""), it is
+// built as an image. If it has an index.html, it is a site. If it has a compose file, it is a Compose application.
+// Otherwise Decide returns a NoIndex error that lists what it looked for.
 func (s Survey) Decide(dockerfile, output string) (Kind, error) {
 	if output != "" {
 		_, err := outputRoot(output, s.Root, s.has)

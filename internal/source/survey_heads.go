@@ -14,7 +14,7 @@ import (
 // maxHeadSize is the number of bytes read from each of the headFiles.
 const maxHeadSize = 64 << 10
 
-// headFiles are the files at the top of a tree that show whether a site has yet to be built.
+// headFiles are the files at the top of a tree that show whether a site still needs a build step.
 var headFiles = []string{indexFile, "index.htm", packageFile}
 
 const packageFile = "package.json"

@@ -25,7 +25,7 @@ type place[P any] interface {
 	target() string // the link target; "" if not a link
 }
 
-// follow resolves path relative to the folder at, following symbolic links as the kernel does but never leaving the
+// follow resolves path relative to the given folder, following symbolic links as the kernel does but never leaving the
 // tree. hops counts the links followed. On error it returns the link whose target is invalid, or the zero value if path
 // itself is invalid.
 func follow[P place[P]](at P, path string, hops *int) (P, error) {

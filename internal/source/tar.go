@@ -19,7 +19,8 @@ import (
 
 const (
 	tarBlock = 512
-	// maxWindow is the maximum window size, and so memory, of a zstd stream. Only zstd --ultra and --long exceed it.
+	// maxWindow is the maximum window size of a zstd stream, which limits the decoder's memory. Only zstd --ultra and
+	// --long exceed it.
 	maxWindow = 32 << 20
 	// maxDictionary is the equivalent limit for xz; xz -9 needs all of it.
 	maxDictionary = 64 << 20

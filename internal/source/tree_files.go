@@ -3,7 +3,8 @@ package source
 import "path"
 
 // TopFiles returns the files at the top of the tree that are neither ignored nor secret, whether or not they are in the
-// site's directory. Each can be added to the site's manifest: its From names the archive entry with its content.
+// site's directory. Each file can be added to the site's manifest, because its From field names the archive entry with
+// its content.
 func (s Survey) TopFiles() (files []File) {
 	tree := s.publication(s.Root, "")
 	add := func(name string, f File) {

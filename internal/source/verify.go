@@ -21,7 +21,8 @@ func VerifyTree(dir string, manifest Manifest, deep bool) error {
 	return verifyTree(dir, manifest, &verification{deep: deep, through: func(r io.Reader) io.Reader { return r }})
 }
 
-// VerifyContent is like VerifyTree with deep set. It calls through to wrap the reader of each file.
+// VerifyContent is like VerifyTree with deep set. The reader of each file is wrapped with the function passed as
+// through.
 func VerifyContent(dir string, manifest Manifest, through func(io.Reader) io.Reader) error {
 	return verifyTree(dir, manifest, &verification{deep: true, through: through})
 }

@@ -20,7 +20,7 @@ const (
 )
 
 // zipName decodes an entry's name. Windows tools use backslashes as separators, and some use the console code page
-// instead of UTF-8. The Western European code page is assumed, since most others share its letters.
+// instead of UTF-8. The Western European code page is assumed, since most other code pages share its letters.
 func zipName(f *zip.File) string {
 	name := f.Name
 	if !utf8.ValidString(name) {
@@ -37,8 +37,8 @@ func zipName(f *zip.File) string {
 // archived is the archive attribute. Windows sets it on real files; tools that merely claim to be FAT or NTFS do not.
 const archived = 0x20
 
-// checkWindowsCase rejects names that differ only in case in a zip created on Windows, where they are the same file. In
-// other archives, and in URLs, they are distinct.
+// checkWindowsCase rejects names that differ only in case in a zip created on Windows, where such names refer to the
+// same file. In other archives, and in URLs, the names are distinct.
 func (w *walk) checkWindowsCase(f *zip.File, name string) error {
 	if from := f.CreatorVersion >> 8; w.limits.Known || from != creatorFAT && from != creatorNTFS || f.ExternalAttrs&archived == 0 {
 		return nil
@@ -51,8 +51,8 @@ func (w *walk) checkWindowsCase(f *zip.File, name string) error {
 	return nil
 }
 
-// checkOverlaps rejects a zip whose entries overlap. No real tool creates one, and it could expand a few bytes into
-// many files.
+// checkOverlaps rejects a zip whose entries overlap. No legitimate tool creates such a zip, and it could expand a few
+// bytes into many files.
 func checkOverlaps(files []*zip.File) error {
 	type part struct {
 		from, to int64

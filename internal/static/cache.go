@@ -51,7 +51,7 @@ func (m *documentCache) find(root *openRoot, name string) *document {
 }
 
 // keep adds a document to the cache. The caller has already reserved its space and holds a reference to it. If two
-// documents for one file were built concurrently, the later one wins.
+// documents for one file were built concurrently, the document that is added last replaces the other.
 func (m *documentCache) keep(root *openRoot, d *document) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -78,7 +78,7 @@ func (m *documentCache) reserve(d *document, n int64) bool {
 		if oldest.users == 0 && oldest != d {
 			m.order.Remove(oldest)
 		} else {
-			m.order.Get(oldest) // in use, which counts as recently used
+			m.order.Get(oldest) // a document that is in use counts as recently used
 		}
 	}
 	if m.used+n > m.most {

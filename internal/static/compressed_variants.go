@@ -107,7 +107,8 @@ func (o *openRoot) same(d *document, c coding, f io.ReaderAt) bool {
 // slots limits concurrent compression.
 var slots = make(chan struct{}, compressing)
 
-// compressed compresses the document. final is false if the cache is full or the file has changed.
+// compressed compresses the document. The final result is false if the failure is temporary, because the cache is full
+// or the file has changed.
 func (a *responder) compressed(d *document, c coding, f *os.File) (made *variant, final bool) {
 	size := d.plain.size
 	if !a.memory.reserve(d, size) {

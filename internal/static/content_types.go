@@ -211,9 +211,9 @@ func detectType(name, extension string, head []byte) string {
 	}
 	t := http.DetectContentType(head)
 	switch {
-	case extension == ".ts" && !strings.HasPrefix(t, "text/"): // an HLS segment; as text, it is TypeScript
+	case extension == ".ts" && !strings.HasPrefix(t, "text/"): // an HLS video segment; a .ts file that contains text is TypeScript
 		return "video/mp2t"
-	case extension != "" && t == "application/zip": // a format based on zip, to whose name browsers would append .zip
+	case extension != "" && t == "application/zip": // a zip-based format; as application/zip, browsers would append .zip to the file name
 		return "application/octet-stream"
 	}
 	return t

@@ -72,7 +72,7 @@ func (s *Sites) LeaveCurrent(ctx context.Context, project, deployment string) er
 	current, err := s.current(project)
 	switch code := errs.CodeOf(err); {
 	case code == errs.NotFound:
-		return s.durable.ensure(link, "") // it may have been removed by a process that was killed before its sync
+		return s.durable.ensure(link, "") // sync anyway: a process may have removed the link and been killed before syncing
 	case code == errs.Conflict || err == nil && current != deployment:
 		return nil
 	case err != nil:

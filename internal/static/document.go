@@ -93,7 +93,7 @@ func (a *responder) document(f *os.File, info fs.FileInfo, name string) *documen
 	}
 	d.describe(a.root, known, known.tag, size, f)
 	if d.text && size > maxCachedSize && a.acceptedEncodings(d) != (accepted{}) && matchesETag(f, size, known.tag) && a.memory.reserve(d, documentCost) {
-		a.memory.keep(a.root, d) // to cache its compressed forms
+		a.memory.keep(a.root, d) // keep the document so that its compressed variants can be cached
 	}
 	return d
 }

@@ -24,7 +24,8 @@ func etagsFile(project, deployment string) string {
 	return filepath.Join(project, etagsDir, deployment)
 }
 
-// writeETags records the hashes of a complete release's files. Without them, ETags are derived from the deployment ID.
+// writeETags records the hashes of a complete release's files. If the hashes are not recorded, ETags are derived from
+// the deployment ID.
 func (s *Sites) writeETags(want release) {
 	var text bytes.Buffer
 	for _, f := range want.manifest.Files {

@@ -14,8 +14,8 @@ import (
 	"kontiki/internal/source"
 )
 
-// fileListDir holds one file per release that lists its files. The server has no manifest, and uses the list to
-// distinguish a page that does not exist from one that is missing on this node.
+// fileListDir holds one file list per release. The server has no manifest, and uses the list to distinguish a page that
+// does not exist from one that is missing on this node.
 const fileListDir = "names"
 
 func fileListPath(project, deployment string) string {
@@ -57,7 +57,7 @@ func replace(file string, text []byte) error {
 		err = os.WriteFile(temp, text, 0o644)
 	}
 	if err == nil {
-		err = os.Chmod(temp, 0o644) // ignore the umask: other users serve from here
+		err = os.Chmod(temp, 0o644) // ignore the umask: servers that run as other users must read the file
 	}
 	if err == nil {
 		err = os.Rename(temp, file)

@@ -71,7 +71,8 @@ func (b builds) hashed(name string) bool {
 	if hexHash(stem) || clearlyRandom(short(stem)) {
 		return true
 	}
-	// Many hashes, such as DiwrgTda, look like words. Accept them if most scripts in the folder have one.
+	// Many hashes, such as DiwrgTda, look like words. Accept such a name if most scripts in the folder end in something
+	// that could be a hash.
 	return isScript && folder.short > 1 && folder.short*2 > folder.scripts && short(stem) != ""
 }
 

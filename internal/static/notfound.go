@@ -65,8 +65,8 @@ func (a *responder) notFound(names ...string) error {
 	return nil
 }
 
-// missingLocally reports whether the files are missing only on this node. It is checked last, so that it also catches a
-// removal during the earlier lookups.
+// missingLocally reports whether the files are missing only on this node. It is called last, so that it also detects a
+// release that was removed during the earlier lookups.
 func (a *responder) missingLocally(names []string) bool {
 	return !a.root.stillAtPath() || a.pinned && slices.ContainsFunc(names, a.root.isMissing)
 }

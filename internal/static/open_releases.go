@@ -17,7 +17,7 @@ import (
 const (
 	// maxRoots is how many releases are held open at once.
 	maxRoots = 128
-	// maxFiles limits the total number of files in the listings of open releases. Each takes 200 bytes.
+	// maxFiles limits the total number of files in the listings of open releases. Each file takes 200 bytes of memory.
 	maxFiles = 1_000_000
 	// lookupTTL is how long a path lookup is cached when this process is notified of release changes.
 	lookupTTL = 100 * time.Millisecond
@@ -42,7 +42,8 @@ func newRoots() *roots {
 	return c
 }
 
-// evicted is called for each directory that leaves the cache; its last user closes it. c.mu is held.
+// evicted is called for each directory that leaves the cache; the directory is closed once no request uses it. c.mu is
+// held.
 func (c *roots) evicted(_ string, o *openRoot) {
 	c.files -= o.files
 	o.dropped = true
@@ -64,7 +65,7 @@ type openRoot struct {
 	looked  time.Time // when the path was last verified
 	users   int
 	files   int  // this release's contribution to roots.files
-	dropped bool // closed by its last user
+	dropped bool // evicted from the cache; the last request that uses the directory closes it
 
 	compared  sync.Map             // by name: whether a precompressed file matches its original
 	documents map[string]*document // cached documents by name; managed by the documentCache

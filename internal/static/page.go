@@ -47,7 +47,7 @@ func (o *openRoot) page(name string, slash bool) string {
 	return ""
 }
 
-// openFirst opens the first of the files that exists. Otherwise it returns the first error, preferring a real failure
+// openFirst opens the first of the files that exists. Otherwise it returns the first error, preferring any other error
 // to "not found".
 func (a *responder) openFirst(names ...string) (f *os.File, info fs.FileInfo, name string, err error) {
 	for _, name := range names {

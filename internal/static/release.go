@@ -25,9 +25,9 @@ type release struct {
 }
 
 // EnsureRelease ensures that a release exists, matches its manifest and is durable. An existing release gets only a
-// quick check; a partial or wrong one is replaced. extract must fill an empty directory with verified content, as
-// source.Extract does. EnsureRelease returns extract's errors, file system errors, DiskFull, or Digest if the result
-// does not match the manifest. A failure leaves nothing behind.
+// quick check; a release that is partial or does not match is replaced. extract must fill an empty directory with
+// verified content, as source.Extract does. EnsureRelease returns extract's errors, file system errors, DiskFull, or
+// Digest if the result does not match the manifest. A failure leaves nothing behind.
 func (s *Sites) EnsureRelease(ctx context.Context, project, deployment string, manifest source.Manifest, extract func(dst string) error) error {
 	return s.ensureRelease(ctx, release{project, deployment, manifest, false}, extract)
 }
@@ -72,7 +72,7 @@ func (s *Sites) ensureRelease(ctx context.Context, want release, extract func(ds
 		s.describe(want)
 	}
 	if temp != "" {
-		err = errors.Join(err, removeTree(temp)) // the failed or the replaced directory
+		err = errors.Join(err, removeTree(temp)) // temp now holds either the failed extraction or the replaced release
 	}
 	return err
 }
@@ -127,8 +127,8 @@ func (s *Sites) publish(temp, final string) error {
 	return fault.Point("static.release.rename.after")
 }
 
-// exchange swaps two paths atomically, so that readers always find a release. On a file system that cannot do that, it
-// is briefly missing.
+// exchange swaps two paths atomically, so that readers always find a release. On a file system that cannot do that, the
+// release is briefly missing.
 func exchange(temp, final string) error {
 	err := unix.Renameat2(unix.AT_FDCWD, temp, unix.AT_FDCWD, final, unix.RENAME_EXCHANGE)
 	if errors.Is(err, unix.EINVAL) || errors.Is(err, unix.ENOSYS) {
@@ -149,8 +149,8 @@ func exchangeByRenames(temp, final string) error {
 	return os.Rename(old, temp)
 }
 
-// RemoveRelease deletes a release and its leftovers. A missing release is not an error; the current one is rejected
-// with code Conflict.
+// RemoveRelease deletes a release and its leftovers. A missing release is not an error; an attempt to remove the
+// current release fails with code Conflict.
 func (s *Sites) RemoveRelease(ctx context.Context, project, deployment string) error {
 	leave, err := s.lockProject(ctx, project, deployment)
 	if err != nil {
@@ -180,8 +180,8 @@ func (s *Sites) RemoveRelease(ctx context.Context, project, deployment string) e
 	return removeAll(dir, tempPrefix+deployment+"-", oldPrefix+deployment+"-")
 }
 
-// RemoveProject deletes the project's webroot link, releases and links. A missing project is not an error. Foreign
-// files in its place are kept.
+// RemoveProject deletes the project's webroot link, releases and links. A missing project is not an error. Files that
+// Kontiki did not create at the project's paths are kept.
 func (s *Sites) RemoveProject(ctx context.Context, project string) error {
 	leave, err := s.lockProject(ctx, project)
 	if err != nil {

@@ -73,7 +73,7 @@ func conditional(r *http.Request) bool {
 
 // comparable returns the request without the date conditions that would give a wrong result. All encodings of a file
 // share one modification time, so a date in If-Range does not identify the encoding being resumed. After a rollback, a
-// file has changed although it is older than the client's copy, so If-Modified-Since must match exactly.
+// file can differ from the client's copy and yet be older, so If-Modified-Since must match exactly.
 func (a *responder) comparable(d *document, modified time.Time) *http.Request {
 	r := a.r
 	if begun := r.Header.Get("If-Range"); begun != "" && !strings.Contains(begun, `"`) && a.acceptedEncodings(d) != (accepted{}) {

@@ -57,8 +57,8 @@ func (s *Server) ServeRelease(w http.ResponseWriter, r *http.Request, project, d
 	return err
 }
 
-// ServeProject serves a request from the project's current release. With trustHeader, ReleaseHeader can select another
-// release; set it only if all requests come from nodes.
+// ServeProject serves a request from the project's current release. If trustHeader is set, a request can select another
+// release with ReleaseHeader. Set trustHeader only if all requests come from nodes.
 func (s *Server) ServeProject(w http.ResponseWriter, r *http.Request, project string, trustHeader bool) {
 	if pinned := r.Header.Get(ReleaseHeader); trustHeader && pinned != "" {
 		if err := s.ServeRelease(w, r, project, pinned); err != nil {
@@ -88,8 +88,10 @@ func (s *Server) serveCurrent(w http.ResponseWriter, r *http.Request, project st
 
 // asked identifies the site that a request is for.
 type asked struct {
-	project, deployment string // deployment is "" for a mutable directory
-	// pinned is set if a node requested this exact release, which another node may also have.
+	project, deployment string // deployment is "" for a directory served by ServeFolder, whose files may change
+	// pinned is set if a node requested this specific release, rather than the project's current release. If a file of
+	// the release is missing here, the request then fails instead of returning 404, so that the caller can try another
+	// node. SPAHeader and NotFoundHeader apply only to pinned requests.
 	pinned bool
 }
 

@@ -16,8 +16,9 @@ import (
 	"kontiki/internal/source"
 )
 
-// Reusable returns the directories of the project's releases that most likely have files of the given release: its own,
-// if it is being repaired, the current one and the newest other one. Releases of different projects never share files.
+// Reusable returns the directories of the releases that are most likely to share files with the given release. These
+// are the release itself (if it is being repaired), the project's current release, and the newest other release.
+// Releases of different projects never share files.
 func (s *Sites) Reusable(project, deployment string) (dirs []string) {
 	inv, _ := s.Inventory(project) // on failure, all files are extracted
 	newest := ""
@@ -34,8 +35,9 @@ func (s *Sites) Reusable(project, deployment string) (dirs []string) {
 	return dirs
 }
 
-// repairShared repairs the other releases that share damaged files with a release, using its replacement in temp. It must
-// run before the release is replaced: after a crash, the damage is then found again.
+// repairShared repairs the other releases that share damaged files, through hard links, with the given release. It
+// takes the intact files from the replacement release in temp. It must run before the damaged release is replaced, so
+// that the damage is detected again after a crash.
 func (s *Sites) repairShared(ctx context.Context, want release, temp string) error {
 	root, err := os.OpenRoot(s.releases(want.project))
 	if err != nil {
@@ -55,7 +57,7 @@ func (s *Sites) repairShared(ctx context.Context, want release, temp string) err
 		if id == want.deployment {
 			continue
 		}
-		etags, _ := os.ReadFile(etagsFile(s.project(want.project), id)) // without it, the release's content is unknown
+		etags, _ := os.ReadFile(etagsFile(s.project(want.project), id)) // without the ETags file, the release's expected content is unknown
 		err := r.relink(id, files, string(etags))
 		s.server.forget(filepath.Join(root.Name(), id))
 		if err != nil {
@@ -86,8 +88,9 @@ func (r sharedRepair) shares(release string, f source.File) bool {
 	return errA == nil && errB == nil && os.SameFile(a, b)
 }
 
-// relink replaces a release's damaged files. etags must confirm that the release should have the same content, because
-// someone else may have created the link.
+// relink replaces a release's damaged files with hard links to the repaired files. etags is the content of the
+// release's ETags file. A file is replaced only if etags confirms that it should have the same content, because the
+// existing hard link may not have been created by Kontiki.
 func (r sharedRepair) relink(release string, files []source.File, etags string) error {
 	expected := map[string]bool{}
 	for line := range strings.Lines(etags) {

@@ -21,7 +21,7 @@ const (
 	tempPrefix  = ".tmp-"   // a release being extracted
 	oldPrefix   = ".old-"   // something being deleted
 	linkPrefix  = ".link-"  // a link about to be renamed
-	asidePrefix = ".aside-" // a foreign file that was in the way; never touched again
+	asidePrefix = ".aside-" // a file that Kontiki did not create and moved out of the way; never touched again
 )
 
 // Syncer makes everything written before the call durable.
@@ -105,7 +105,7 @@ func (s *Sites) Projects() ([]string, error) {
 func (s *Sites) project(project string) string  { return filepath.Join(s.static, project) }
 func (s *Sites) releases(project string) string { return filepath.Join(s.static, project, releasesDir) }
 
-// lockProject validates the names and locks the project. The caller must call leave.
+// lockProject validates the names and locks the project. The caller must call leave to unlock the project.
 func (s *Sites) lockProject(ctx context.Context, project string, deployments ...string) (leave func(), err error) {
 	if err := checkNames(project, deployments...); err != nil {
 		return nil, err
@@ -178,7 +178,7 @@ func ensureDir(path string) error {
 	if err := os.Mkdir(path, 0o755); err != nil {
 		return disk.Error(err, "create directory")
 	}
-	if err := os.Chmod(path, 0o755); err != nil { // ignore the umask: other users serve from here
+	if err := os.Chmod(path, 0o755); err != nil { // ignore the umask: servers that run as other users must read the directory
 		return fmt.Errorf("create directory: %w", err)
 	}
 	return disk.SyncDir(filepath.Dir(path))

@@ -16,7 +16,8 @@ type syncedPaths struct {
 	names map[string]string
 }
 
-// ensure syncs the parent directory of path, unless path was already synced with the same target. what is that target.
+// ensure syncs the parent directory of path, unless path was already synced with the same target. The what argument is
+// the path's current target.
 func (d *syncedPaths) ensure(path, what string) error {
 	d.mu.Lock()
 	known, ok := d.names[path]

@@ -14,10 +14,10 @@ import (
 	"kontiki/inventory"
 )
 
-// Verify compares a release's names, sizes and modes with its manifest, without modifying the release. If the function
-// through is not nil, Verify also compares the contents, and calls it to wrap the reader of each file. It returns
-// NotFound if the release is missing and Digest if it differs; any other error means that the check could not be
-// completed.
+// Verify compares a release's names, sizes and modes with its manifest, without modifying the release. If the through
+// argument is not nil, Verify also compares the contents, and wraps the reader of each file with that function. It
+// returns NotFound if the release is missing and Digest if it differs; any other error means that the check could not
+// be completed.
 func (s *Sites) Verify(project, deployment string, manifest source.Manifest, through func(io.Reader) io.Reader) error {
 	if err := checkNames(project, deployment); err != nil {
 		return err
@@ -36,7 +36,7 @@ func (s *Sites) Verify(project, deployment string, manifest source.Manifest, thr
 }
 
 // backfillMetadata writes the serving metadata for a release created by an older Kontiki version. If the project is
-// locked, it leaves that to the next call.
+// locked, it does nothing, and a later call writes the metadata.
 func (s *Sites) backfillMetadata(want release) {
 	if _, err := os.Lstat(etagsFile(s.project(want.project), want.deployment)); !errors.Is(err, fs.ErrNotExist) {
 		return

@@ -28,9 +28,9 @@ const (
 )
 
 // Watch reports which served projects may have changed on disk, until ctx is done. It watches their webroot and current
-// links, their release directories and the top-level files of the live release. served returns the live deployment by
-// project. changed is called from one goroutine, even for this process's own changes. Without inotify, Watch still
-// polls the current links every two seconds, and returns the inotify error when it stops.
+// links, their release directories and the top-level files of the live release. The served callback returns the live
+// deployment of each project. The changed callback is called from one goroutine, even for this process's own changes.
+// Without inotify, Watch still polls the current links every two seconds, and returns the inotify error when it stops.
 func (s *Sites) Watch(ctx context.Context, served func() map[string]string, changed func(projects []string)) error {
 	w := &watch{sites: s, served: served, found: map[string]bool{}, paths: map[string]int{}, wds: map[int]place{}}
 	var failed error

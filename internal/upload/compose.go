@@ -89,7 +89,7 @@ func (c *Content) scanCompose(folder *source.Folder, project string, spec *api.S
 			return invalid("check the file's permissions", "read %s: %w", name, err)
 		}
 		if contents[name] = string(content); !isText(contents[name]) {
-			c.selection.Files = append(c.selection.Files, name) // a request's variable can only hold text, so the build node seals it
+			c.selection.Files = append(c.selection.Files, name) // a variable in a request can only hold text, so upload the file for the build node to encrypt
 		}
 	}
 	files, excluded, err := folder.ListCompose(*c.selection, c.EnvFiles...)

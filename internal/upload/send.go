@@ -22,8 +22,8 @@ type Progress struct {
 	Reused      int64 // bytes of the archive that are not sent, because the cluster has them
 }
 
-// Send uploads a scanned folder or an archive and queues its deployment. Of a large folder it sends only the chunks that
-// the project does not have.
+// Send uploads a scanned folder or an archive and queues its deployment. For a large folder, it sends only the chunks
+// that the cluster does not already store for the project.
 func (c Content) Send(ctx context.Context, to *client.Client, project string, in api.Deploy, progress func(Progress)) (fsm.Deployment, error) {
 	u := client.Upload{Project: project, Deploy: in}
 	if c.Archive || !source.Chunked(c.Files, c.Bytes) {
@@ -59,7 +59,8 @@ func (c Content) sendArchive(ctx context.Context, to *client.Client, u client.Up
 	return to.DeployUpload(ctx, u)
 }
 
-// sendDelta sends the folder without the stored chunks. It adds the other chunks to the set.
+// sendDelta sends the folder as a delta that omits the data of the chunks in stored. It adds the chunks that it sends
+// to stored.
 func (c Content) sendDelta(ctx context.Context, to *client.Client, u client.Upload, stored chunk.Set, progress func(Progress)) (fsm.Deployment, error) {
 	f, done, err := createTemp()
 	if err != nil {

@@ -27,7 +27,7 @@ func (c *Content) checkRules(files []source.File) ([]string, error) {
 		}
 	}
 	if !slices.Contains(site, "index.html") && !slices.Contains(site, "index.htm") {
-		return nil, nil // not a site, or one in a subfolder that the node will find
+		return nil, nil // not a site, or a site in a subfolder, which the build node will find
 	}
 	texts := rules.Files{}
 	for _, name := range []string{rules.RedirectsFile, rules.HeadersFile, rules.NetlifyFile} {
@@ -50,7 +50,8 @@ func (c *Content) checkRules(files []source.File) ([]string, error) {
 	return append(rules.CheckForeign(append(top, site...)), warnings...), err
 }
 
-// checkParent warns if the folder is a build's output, and its rules are left behind in the folder above it.
+// checkParent warns if the parent folder has a netlify.toml with rules. This happens when the deployed folder is a
+// build's output, and the rules are then ignored.
 func (c *Content) checkParent() []string {
 	folder, err := filepath.Abs(c.Path)
 	if err != nil {

@@ -147,7 +147,7 @@ func piecesOf(f *os.File, size int64) (out []piece, err error) {
 	for at := int64(0); at < size; {
 		begin, err := unix.Seek(int(f.Fd()), at, unix.SEEK_DATA)
 		switch {
-		case errors.Is(err, unix.ENXIO): // only a hole is left
+		case errors.Is(err, unix.ENXIO): // the rest of the file is a hole
 			return out, nil
 		case errors.Is(err, unix.EINVAL), errors.Is(err, unix.EOPNOTSUPP):
 			return []piece{{0, size}}, nil

@@ -1,7 +1,8 @@
 // Package volume packs and unpacks directories, preserving ownership, modes, times, links, extended attributes and
 // sparse files. It skips device files and sockets; a socket is useless without the process that created it.
 //
-// The format is tar. A sparse file stores only its data ranges, each preceded by its offset and length as 8 bytes each.
+// The format is tar. A sparse file stores only its data ranges, and each range is preceded by an 8-byte offset and an
+// 8-byte length.
 package volume
 
 import (

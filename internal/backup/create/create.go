@@ -47,8 +47,9 @@ type Creator struct {
 	Volumes Volumes
 }
 
-// Backup prepares a backup of all writes acknowledged before the call and returns the function that writes it. Nothing
-// is written during preparation, so errors and missing content can be reported first.
+// Backup prepares a backup that includes every change acknowledged before the call, and returns the function that
+// writes the backup. Nothing is written during preparation, so errors and missing content can be reported before any
+// output.
 func (c *Creator) Backup(ctx context.Context, in api.Backup) (write func(io.Writer) error, omitted string, err error) {
 	p, err := c.prepare(ctx, in, func() {})
 	if err != nil {
@@ -162,8 +163,8 @@ func volumesOf(s *fsm.State, p *fsm.Project) (out []backup.Volume) {
 }
 
 // addBlobs pins the blobs that deployments need until the hold is released. A slow reader can keep a backup open for a
-// long time, during which deployments may be pruned and nodes may fail. Blobs that are not local are fetched first;
-// those that no node has are listed as missing in the backup.
+// long time, during which deployments may be pruned and nodes may fail. Blobs that are not stored locally are fetched
+// first. A blob that no node has is listed as missing in the backup.
 func addBlobs(ctx context.Context, blobs Blobs, s *fsm.State, c *backup.Content, progress func()) (*blob.Hold, error) {
 	if err := fault.Point("backup.hold.before"); err != nil {
 		return nil, err
@@ -189,7 +190,7 @@ func addBlobs(ctx context.Context, blobs Blobs, s *fsm.State, c *backup.Content,
 		}
 	}
 	c.Blob = func(blob backup.Blob) (io.ReadCloser, error) { return hold.Get(blob.Digest) }
-	err = cmp.Or(ctx.Err(), err) // after cancellation, blobs reported as missing may well exist
+	err = cmp.Or(ctx.Err(), err) // after cancellation, a blob may be reported as missing although it exists
 	if err == nil {
 		err = fault.Point("backup.hold.after")
 	}

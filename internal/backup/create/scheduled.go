@@ -62,8 +62,9 @@ func (c *Creator) Create(ctx context.Context, b *fsm.Backup, progress func(size 
 	return schedule.Created{Size: file.Size, Digest: file.Digest, Missing: len(p.Missing) + len(p.DataMissing), Lacks: DescribeMissing(p.Manifest)}, errors.Join(err, p.release())
 }
 
-// DescribeMissing describes what a backup does not contain, volumes first, including those that were not requested. Retention in package schedule
-// reads this text from backups of all versions, so its format must not change.
+// DescribeMissing describes what a backup does not contain. It lists volumes first, including volumes whose data was
+// not requested. The retention code in package schedule parses this text for backups made by any Kontiki version, so
+// the format must not change.
 func DescribeMissing(m backup.Manifest) string {
 	var parts []string
 	for _, volumes := range m.DataMissing {
@@ -87,7 +88,7 @@ func DescribeMissing(m backup.Manifest) string {
 }
 
 // removePartial removes the partial files that abandoned attempts left at a backup's destination. It also removes the
-// partial files of other backups, because only this node may have access to the directory.
+// partial files of other backups, because this node may be the only one that can access the directory.
 func (c *Creator) removePartial(ctx context.Context, at store.Store, b *fsm.Backup) error {
 	for other := range c.Replica.State().Backups() {
 		if other.Former || other.To != b.To || other.Service != b.Service {

@@ -51,7 +51,7 @@ func (v selectedVolumes) Open(ctx context.Context, node, project string) (io.Rea
 		if err == nil {
 			found, err = volume.Select(w, archive, v.names[node])
 		}
-		if err == nil { // the node reports a failure after the end of the archive
+		if err == nil { // check for an error that the node reports only after the end of the archive
 			_, err = io.Copy(io.Discard, archive)
 		}
 		w.CloseWithError(err)

@@ -21,8 +21,9 @@ type Volumes interface {
 	OpenStaged(ctx context.Context, staged fsm.KeptVolumes) (io.ReadCloser, error)
 }
 
-// AddVolumes copies the data of all volumes from their nodes into the backup's hold. Containers are thus paused
-// only for this copy, not for the whole download. Data that cannot be read is listed as missing in the backup.
+// AddVolumes copies the data of all volumes from their nodes into hold, the backup's temporary blob store. Containers
+// are thus paused only for this copy, not for the whole download. Data that cannot be read is listed as missing in the
+// backup.
 func AddVolumes(ctx context.Context, volumes Volumes, s *fsm.State, hold *blob.Hold, c *backup.Content, progress func()) error {
 	add := func(data backup.VolumeData, err error) error {
 		switch {
@@ -69,8 +70,9 @@ func AddVolumes(ctx context.Context, volumes Volumes, s *fsm.State, hold *blob.H
 	return nil
 }
 
-// checkExpected returns an error that names the expected volumes that are not in data. If data contains a volume that took
-// the place of a missing one, its digest is cleared: restoring it would hide the loss.
+// checkExpected returns an error that names the expected volumes that are not in data. If data contains a volume that
+// is recorded as missing, that volume is only a substitute for the original. checkExpected then clears data.Digest,
+// because restoring the substitute would hide the loss.
 func checkExpected(p *fsm.Project, expected []fsm.VolumeRecord, data *backup.VolumeData) error {
 	var problems []string
 	for _, r := range expected {
@@ -96,8 +98,9 @@ func checkExpected(p *fsm.Project, expected []fsm.VolumeRecord, data *backup.Vol
 	return errs.New(errs.NotFound, "%s", strings.Join(problems, ", "))
 }
 
-// missingUnused describes the project's missing volumes that its live deployment does not mount. An earlier backup may hold the only
-// copy of their data, so a new one is incomplete until they are restored or their loss is accepted.
+// missingUnused describes the project's volumes that are missing and that the live deployment does not mount. An
+// earlier backup may hold the only copy of their data, so every new backup counts as incomplete until the volumes are
+// restored or their loss is accepted.
 func missingUnused(p *fsm.Project, expected []fsm.VolumeRecord) (out []string) {
 	for _, r := range p.Volumes {
 		if r.Missing != "" && !slices.Contains(expected, r) && !p.Restoring(r) {
@@ -119,8 +122,8 @@ func readStaged(ctx context.Context, volumes Volumes, k fsm.KeptVolumes, hold *b
 	return err
 }
 
-// nodesWithVolumes returns the nodes that have, or should have, the project's current data, sorted. If the live deployment has no
-// volumes, they are the nodes with the data that a rollback would use.
+// nodesWithVolumes returns the nodes that have, or should have, the project's current data, sorted. If the live
+// deployment has no volumes, it returns the nodes that have the data that a rollback would use.
 func nodesWithVolumes(s *fsm.State, p *fsm.Project, expected []fsm.VolumeRecord) (nodes []string) {
 	for _, d := range s.ActiveWorkloads(p) {
 		nodes = append(nodes, s.VolumeNodes(d.Keeping())...)

@@ -13,7 +13,7 @@ import (
 const (
 	minPlanInterval = 200 * time.Millisecond // minimum interval between plans
 	planInterval    = 5 * time.Second        // maximum interval, for work that becomes due without a state change
-	stallTimeout    = 15 * time.Minute       // time without progress before a backup is reassigned
+	stallTimeout    = 15 * time.Minute       // time without progress before a backup is reassigned to another node
 )
 
 // Lead schedules the creation and removal of backups while this node is the leader in term.

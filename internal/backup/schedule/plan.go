@@ -15,8 +15,8 @@ const (
 )
 
 // Plan returns the order to commit now, or nil: a new backup, or the removal of a backup that exceeds the retention
-// limit. stalled reports whether a backup's node has made no progress for too long. The caller assigns the ID of a new
-// backup.
+// limit. The stalled callback reports whether the node that works on a backup has made no progress for too long. The
+// caller assigns the ID of a new backup.
 func Plan(s *fsm.State, now fsm.Time, stalled func(*fsm.Backup) bool) *fsm.BackupOrder {
 	settings := s.Settings()
 	if settings.BackupTo == "" || len(settings.BackupRecipients) == 0 {
@@ -57,8 +57,8 @@ func shouldRetry(s *fsm.State, b *fsm.Backup, now fsm.Time) bool {
 	return waited >= backoff.Exponential(initialRetryDelay, b.Failures, maxRetryDelay) || waited < -skewed
 }
 
-// choose returns the node that creates a backup, or "". It prefers the node of the last backup, because the folder may
-// be local to it, and moves to the next node after a failure.
+// choose returns the node that should create a backup, or "" if there is none. It prefers the node that created the
+// last backup, because the destination folder may be local to that node. After a failure it chooses the next node.
 func choose(s *fsm.State, b *fsm.Backup) string {
 	var work, ready []string
 	for n := range s.Nodes() {
@@ -113,7 +113,7 @@ func removal(s *fsm.State, now fsm.Time, stalled func(*fsm.Backup) bool) *fsm.Ba
 	return nil
 }
 
-// remove assigns a backup's removal to the node that created it, or to another if that node has left the cluster.
+// remove assigns a backup's removal to the node that created it, or to another node if that node has left the cluster.
 func remove(s *fsm.State, b *fsm.Backup) *fsm.BackupOrder {
 	node := b.Node
 	if n := s.Node(node); n == nil {

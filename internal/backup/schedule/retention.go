@@ -11,8 +11,9 @@ import (
 // missingVolumes matches the entries of fsm.Backup.Lacks that name a project's volumes on one node.
 var missingVolumes = regexp.MustCompile(`the volumes of project \S+ on node \S+:`)
 
-// oldest returns the first of the sorted backups that retention may remove, or nil. It keeps the newest backup, the newest
-// complete one, and the newest one that contains a volume which later backups lack.
+// oldest returns the first of the sorted backups that retention may remove, or nil. It is called when there are more
+// backups than the backup_keep setting allows (fsm.DefaultBackupKeep by default). It never returns the newest backup,
+// the newest complete backup, or the newest backup that contains a volume which later backups lack.
 func oldest(sorted []*fsm.Backup) *fsm.Backup {
 	keep := map[*fsm.Backup]bool{}
 	keepNewest := func(match func(*fsm.Backup) bool) {
@@ -41,8 +42,8 @@ func oldest(sorted []*fsm.Backup) *fsm.Backup {
 	return nil
 }
 
-// listsAllVolumes reports whether b.Lacks names every volume that b lacks. b.Lacks is truncated if it is too long, and
-// lists volumes before blobs.
+// listsAllVolumes reports whether b.Lacks names every volume that b lacks. b.Lacks is truncated if it is too long. It
+// lists volumes before blobs, so a truncated text that mentions a blob still names all the volumes.
 func listsAllVolumes(b *fsm.Backup) bool {
 	return b.Missing == 0 || !strings.HasSuffix(b.Lacks, "…") || strings.Contains(b.Lacks, "the blob ")
 }

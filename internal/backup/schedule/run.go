@@ -15,7 +15,7 @@ import (
 
 const (
 	heartbeatInterval = time.Minute      // interval between progress reports
-	commitTimeout     = 10 * time.Minute // how long to retry committing a report; then the order runs again
+	commitTimeout     = 10 * time.Minute // how long to retry committing a report before the order is run again
 )
 
 // order identifies a backup creation or removal that is assigned to this node.
@@ -24,8 +24,8 @@ type order struct {
 	attempt uint64
 }
 
-// Run executes the orders that the leader assigns to this node, until ctx is done. Orders left unfinished by a previous
-// process run again; reassigned ones are cancelled.
+// Run executes the orders that the leader assigns to this node, until ctx is done. It reruns the orders that a previous
+// process left unfinished, and cancels an order that is reassigned to another node.
 func (s *Schedule) Run(ctx context.Context) {
 	var work sync.WaitGroup
 	defer work.Wait()
@@ -86,7 +86,7 @@ func (s *Schedule) execute(ctx context.Context, b *fsm.Backup) {
 	}
 	switch {
 	case ctx.Err() != nil, errors.Is(err, fault.ErrInjected), errs.CodeOf(err) == errs.StaleReport:
-		return // same as a crash: the order runs again, here or on another node
+		return // send no report, as after a crash: the order runs again, here or on another node
 	case err != nil:
 		e := errs.From(err)
 		report.Message, report.Hint = errs.Line(e.Message), e.Hint
@@ -134,8 +134,9 @@ func (s *Schedule) make(ctx context.Context, b *fsm.Backup) (Created, error) {
 	return s.cfg.Make(ctx, b, func(n int64) { steps.Add(1); size.Store(n) }, func() error { return s.current(ctx, b) })
 }
 
-// current confirms with a read barrier that the order still belongs to this node, because it may have been reassigned
-// during a partition. If it does not, the error is StaleReport.
+// current uses a read barrier to confirm that the order is still assigned to this node, because the order may have been
+// reassigned during a network partition. If the order is no longer assigned to this node, current returns a StaleReport
+// error.
 func (s *Schedule) current(ctx context.Context, b *fsm.Backup) error {
 	for try := 1; ; try++ {
 		err := s.cfg.Renew(ctx)

@@ -1,6 +1,7 @@
 // Package schedule runs automatic backups. The leader decides when to back up, on which node, and which old backup to
-// remove (Plan); that node does the work and reports back. If a process dies in between, the order runs again under the
-// same name, possibly on another node.
+// remove (see Plan). It records each decision as an order, which assigns the creation or removal of one backup to a
+// node. That node does the work and reports the result. If a process dies before the report, the order runs again with
+// the same backup name, possibly on another node.
 package schedule
 
 import (

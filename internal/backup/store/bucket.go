@@ -42,7 +42,8 @@ func openBucket(p Destination, name, prefix string) (Store, error) {
 		return nil, errs.New(errs.Invalid, "%q is not a valid S3 endpoint", errs.Clip(p.Endpoint)).WithField("backup_endpoint").WithHint("specify a URL, such as https://s3.example.org")
 	}
 	options := &minio.Options{Creds: credentials.NewStaticV4(p.AccessKey, p.Secret, ""), Secure: at.Scheme == "https", Transport: transport(), MaxRetries: 5}
-	// Object Lock requires a checksum. For Google Cloud Storage the library sends one stream, which cannot have it.
+	// S3 Object Lock requires a checksum. The checksum is omitted for Google Cloud Storage, because the library uploads
+	// to that service in a single stream, which cannot carry one.
 	put := minio.PutObjectOptions{ContentType: "application/age-encryption", SendContentMd5: !s3utils.IsGoogleEndpoint(*at)}
 	// Some dashboards, such as Cloudflare's, show the endpoint with the bucket's name appended.
 	if base := strings.TrimSuffix(at.Path, "/"); base != "" && base != "/"+name {
@@ -76,7 +77,8 @@ func (t belowPath) RoundTrip(r *http.Request) (*http.Response, error) {
 	return t.next.RoundTrip(r)
 }
 
-// partSize returns the part size for a file of about expected bytes, so that it stays within the limit on parts.
+// partSize returns the part size for a file of about expected bytes, so that the upload stays within the S3 limit on
+// the number of parts.
 func partSize(expected int64) uint64 {
 	size := max(minPartSize, (expected+expected/8)/maxParts+1)
 	return uint64(min((size+(1<<20)-1)>>20<<20, maxPartSize))
@@ -137,7 +139,7 @@ func (b *bucket) verify(ctx context.Context, key string, written File) error {
 }
 
 // cleanUp removes the incomplete uploads of a file. If the service does not let this access key list incomplete
-// uploads, they are left to its automatic cleanup or a lifecycle rule.
+// uploads, they are left for the service's automatic cleanup or a lifecycle rule to remove.
 func (b *bucket) cleanUp(ctx context.Context, key string) error {
 	err := b.client.RemoveIncompleteUpload(ctx, b.name, key)
 	switch minio.ToErrorResponse(err).StatusCode {

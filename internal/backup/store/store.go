@@ -1,5 +1,5 @@
 // Package store saves backups to a folder or an S3-compatible service. Files appear atomically: a partial file has a
-// temporary name, or none, and is cleaned up. Concurrent calls must be for different files.
+// temporary name or is not visible at all, and is cleaned up. Concurrent calls must be for different files.
 package store
 
 import (
@@ -23,7 +23,8 @@ type Destination struct {
 	// its share is probably not mounted.
 	Known []string
 	// Others lists the files that other nodes wrote to this folder. If Known is empty, one of these files must exist,
-	// unless the folder is marked as local. Otherwise the node cannot tell a new folder from an unmounted share.
+	// unless the folder is marked as local. Without this rule, the node could not tell a new folder from an unmounted
+	// share.
 	Others []string
 	// Alive, if not nil, is called to report progress while a file is verified.
 	Alive func()

@@ -6,8 +6,8 @@ import (
 	"time"
 )
 
-// Exponential returns the delay after attempt try, counted from 1. It starts at first and doubles up to limit, and never
-// overflows.
+// Exponential returns the delay after attempt number try, where the first attempt is 1. The delay starts at first and
+// doubles with each attempt, up to limit. It never overflows.
 func Exponential(first time.Duration, try int, limit time.Duration) time.Duration {
 	return min(min(first, limit)<<min(max(try, 1)-1, 16), limit)
 }

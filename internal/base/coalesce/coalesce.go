@@ -15,7 +15,8 @@ type Group[K comparable, V any] struct {
 	Interval time.Duration
 
 	mu sync.Mutex
-	// next has an entry for each key that has a worker: the call that new callers join, or nil if none is waiting.
+	// next has an entry for each key that has a worker goroutine. The value is the pending call that new callers join,
+	// or nil if no call is pending.
 	next      map[K]*call[V]
 	lastStart time.Time
 	workers   sync.WaitGroup
@@ -28,9 +29,9 @@ type call[V any] struct {
 	err   error
 }
 
-// Do returns the result of a call that starts after Do was called. The call runs the fn of its first caller, in another
-// goroutine, and its result is shared. If ctx is done first, Do returns ctx.Err() and the call continues, so fn must
-// have its own timeout.
+// Do returns the result of a call that starts after Do was called. Callers that share a call all get the same result,
+// from running the first caller's fn in another goroutine. If ctx is done first, Do returns ctx.Err() and the call
+// continues, so fn must have its own timeout.
 func (g *Group[K, V]) Do(ctx context.Context, key K, fn func() (V, error)) (V, error) {
 	c := g.join(key, fn)
 	select {

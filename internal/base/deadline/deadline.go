@@ -1,7 +1,8 @@
 // Package deadline gives write deadlines the same meaning in HTTP/2 as in HTTP/1.1.
 //
-// In HTTP/1.1 a write deadline only fails writes, and an expired deadline can be extended. In HTTP/2, net/http implements it as a timer
-// that resets the stream even if nothing is being written. That ends a response that is idle between two events, or slow to start.
+// In HTTP/1.1 a write deadline only fails writes, and an expired deadline can be extended. In HTTP/2, net/http
+// implements it as a timer that resets the stream even if nothing is being written. The timer therefore aborts a
+// response that is idle between two events, or slow to start.
 package deadline
 
 import (

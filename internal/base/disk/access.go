@@ -36,8 +36,9 @@ func CheckAccess(root, path string) error {
 	})
 }
 
-// PermissionError returns a permission error that names the file's owner, with a hint on how to fix the ownership of root. If
-// the file cannot be inspected, it names the owner of the nearest parent that can.
+// PermissionError returns a permission error that names the file's owner, with a hint on how to fix the ownership of
+// root. If the file cannot be inspected, the error names the owner of the nearest parent directory that can be
+// inspected.
 func PermissionError(root, path string, cause error) error {
 	owned := path
 	info, err := os.Lstat(owned)

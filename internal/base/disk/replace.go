@@ -7,7 +7,8 @@ import (
 	"path/filepath"
 )
 
-// NewPrefix is the name prefix of an AtomicFile until it is committed. A crash may leave one next to its target.
+// NewPrefix is the prefix of an AtomicFile's temporary name. A crash may leave such a temporary file next to its
+// target.
 const NewPrefix = ".new-"
 
 // Replace writes a file atomically and durably, readable only by its owner.

@@ -45,7 +45,7 @@ func init() {
 }
 
 // Arm replaces the armed faults. spec is described in the package comment. dir holds the marker files and may be empty
-// if spec is. Arm("", "") disarms everything.
+// if spec is empty. Arm("", "") disarms everything.
 func Arm(spec, dir string) error {
 	if spec == "" && dir == "" {
 		armed.Store(nil)

@@ -39,8 +39,9 @@ func (c *conn) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// Write implements net.Conn. An error on a request's first write is returned, because the request can safely be retried
-// on another connection. Errors are also returned once no response can arrive.
+// Write implements net.Conn. It discards the data if the peer has closed or reset the connection, with two exceptions.
+// An error on a request's first write is returned, because the request can safely be retried on another connection.
+// Errors are also returned once a response can no longer arrive.
 func (c *conn) Write(p []byte) (int, error) {
 	n, err := c.Conn.Write(p)
 	if err != nil && c.begun.Load() && !c.over.Load() && (errors.Is(err, syscall.EPIPE) || errors.Is(err, syscall.ECONNRESET)) {

@@ -1,7 +1,7 @@
 // Package input parses the values that users type: durations, sizes, booleans, lists, domains and paths. Files, flags,
 // settings, environment variables and the dashboard all use it, so a value means the same everywhere.
 //
-// Input with one plain meaning is accepted, whatever its case or surrounding whitespace. Errors have the code
+// Any unambiguous input is accepted, regardless of its case or surrounding whitespace. Errors have the code
 // errs.Invalid and a hint.
 package input
 

@@ -21,7 +21,7 @@ var (
 		"s sec secs second seconds": time.Second, "m min mins minute minutes": time.Minute, "h hr hrs hour hours": time.Hour,
 		"d day days": day, "w week weeks": 7 * day, "y year years": 365 * day,
 	})
-	// A single letter is a binary unit, as in Docker and nginx.
+	// A single letter is a binary unit, as in Docker and nginx: k means 1024 bytes.
 	sizeUnits = units(map[string]int64{
 		"b byte bytes": 1, "kb": 1e3, "mb": 1e6, "gb": 1e9, "tb": 1e12,
 		"k ki kib": 1 << 10, "m mi mib": 1 << 20, "g gi gib": 1 << 30, "t ti tib": 1 << 40,
@@ -39,7 +39,8 @@ func units[T ~int64](factors map[string]T) map[string]int64 {
 	return all
 }
 
-// scale multiplies a decimal number that quantity has matched by factor, exactly, and drops any remaining fraction.
+// scale multiplies number, a decimal number matched by the quantity pattern, by factor. It uses exact arithmetic and
+// drops any fraction from the result.
 func scale(number string, factor int64) *big.Int {
 	r, _ := new(big.Rat).SetString("0" + number + strings.Repeat("0", strings.Count(number, ".")))
 	r.Mul(r, new(big.Rat).SetInt64(factor))

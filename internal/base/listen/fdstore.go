@@ -16,7 +16,7 @@ import (
 
 const (
 	firstInheritedFD = 3           // see sd_listen_fds(3)
-	socketPrefix     = "listen-"   // starts the names of stored sockets
+	socketPrefix     = "listen-"   // prefix of the names of stored sockets
 	notifyTimeout    = time.Second // timeout for systemd to process a message
 )
 
@@ -30,8 +30,8 @@ type Store struct {
 	inherited    map[string]*os.File // by name
 }
 
-// OpenStore takes over the sockets that the previous process stored. Only the first call in a process finds any. The
-// Store is usable even if there is an error.
+// OpenStore takes over the sockets that the previous process stored. Only the first call in a process finds any
+// sockets. The Store is usable even if there is an error.
 func OpenStore() (*Store, error) {
 	s := &Store{notifySocket: os.Getenv("NOTIFY_SOCKET"), inherited: map[string]*os.File{}}
 	fds := inheritedFDs(os.Getenv, os.Getpid())

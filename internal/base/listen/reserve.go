@@ -13,9 +13,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Reservation is a TCP socket that is bound but not yet listening. No other process can take the address, and a load
-// balancer is refused at once and tries the next node, instead of being served from a stale state. A socket from a
-// Store is already listening, and its connections wait.
+// Reservation is a TCP socket that is bound but not yet listening. No other process can take the address. Connections
+// are refused immediately, so a load balancer tries the next node instead of getting a response from stale state. A
+// socket that comes from a Store is an exception: it is already listening, so its connections are queued.
 type Reservation struct {
 	file *os.File
 	addr net.Addr

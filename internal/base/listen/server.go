@@ -12,8 +12,9 @@ import (
 // firstRequestGrace is how long a server that is shutting down waits for the first request on a new connection.
 const firstRequestGrace = time.Second
 
-// Server is an http.Server whose Shutdown also serves the connections that were accepted just before it. http.Server
-// discards their first request, which a client cannot safely retry, and waits five seconds for unused ones.
+// Server is an http.Server whose Shutdown also serves the connections that were accepted just before the shutdown. A
+// plain http.Server discards the first request on such a connection, and a client cannot safely retry that request. It
+// also waits five seconds for connections that never send a request.
 type Server struct {
 	*http.Server
 

@@ -45,16 +45,16 @@ func (s *sniffer) run() {
 	}
 }
 
-// detect waits for the first byte. It runs in its own goroutine, so that an idle client blocks no others.
+// detect waits for the first byte. It runs in its own goroutine, so that an idle client does not block other clients.
 func (s *sniffer) detect(conn net.Conn) {
-	_ = conn.SetReadDeadline(time.Now().Add(10 * time.Second)) // a closed connection fails in Peek
+	_ = conn.SetReadDeadline(time.Now().Add(10 * time.Second)) // if the connection is closed, Peek reports the error
 	r := bufio.NewReaderSize(conn, 16)
 	first, err := r.Peek(1)
 	if err != nil {
 		_ = conn.Close() // the client sent nothing
 		return
 	}
-	_ = conn.SetReadDeadline(time.Time{}) // a closed connection fails in its first read
+	_ = conn.SetReadDeadline(time.Time{}) // if the connection is closed, the next read reports the error
 	var out net.Conn = &peeked{Conn: conn, r: r}
 	switch {
 	case first[0] == tlsFirstByte:

@@ -25,8 +25,8 @@ var (
 	held []net.Listener // kept open until this process exits
 )
 
-// Address reserves a free host:port on 127.0.0.1. No other call, in any process, returns it while this process runs,
-// because each port is reserved by an abstract Unix socket that closes when the process exits.
+// Address reserves a free host:port on 127.0.0.1. While this process runs, no other call in any process returns the
+// same address, because each port is reserved by an abstract Unix socket that closes when the process exits.
 func Address() (string, error) {
 	mu.Lock()
 	defer mu.Unlock()

@@ -8,8 +8,9 @@ import (
 	"kontiki/errs"
 )
 
-// CheckAddress rejects an address that the node must not connect to on behalf of a user. what names the target in the
-// error, such as "git server x". Private networks can be allowed; link-local and cloud metadata addresses cannot.
+// CheckAddress rejects an address that the node must not connect to on behalf of a user. The what argument names the
+// target in the error, such as "git server x". Private networks can be allowed; link-local and cloud metadata addresses
+// cannot.
 func CheckAddress(what string, ip netip.Addr, private bool) *errs.Error {
 	reason, hint := forbiddenReason(ip), "no setting allows this address; use a server with a private or public address"
 	if reason == "" && !private {
@@ -82,8 +83,8 @@ var metadataServers = func() (all []netip.Prefix) {
 	return all
 }()
 
-// forbiddenReason returns why a node must never connect to an address, whatever the settings, or "" if it may. Link-local
-// and cloud metadata addresses are meant for the host, not for the users who deploy to it.
+// forbiddenReason returns why a node must never connect to an address, whatever the settings, or "" if there is no such
+// reason. Link-local and cloud metadata addresses are meant for the host, not for the users who deploy to it.
 func forbiddenReason(ip netip.Addr) string {
 	for _, at := range embeddedAddrs(ip) {
 		if at.IsLinkLocalUnicast() {

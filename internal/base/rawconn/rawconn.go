@@ -24,7 +24,7 @@ type Conn struct {
 	in, out call
 }
 
-// call is the state of a Read or Write. It is part of the Conn so that neither allocates.
+// call is the state of a Read or Write. It is part of the Conn so that Read and Write do not allocate.
 type call struct {
 	mu   sync.Mutex
 	try  func(fd uintptr) (done bool)

@@ -1,5 +1,5 @@
-// Package scratch provides temporary directories that are tied to a process. A process removes its own; if it is
-// killed, the next process cleans them up, along with anything still running in them.
+// Package scratch provides temporary directories that are tied to a process. A process removes its own directories. If
+// it is killed, the next process cleans them up, along with anything still running in them.
 //
 // A directory is held by a file lock, which the kernel releases however the process exits. All functions are safe for
 // concurrent use.
@@ -27,8 +27,8 @@ var (
 )
 
 // New creates a directory under parent whose name starts with prefix. It first removes abandoned directories with that
-// prefix. For each it calls clear, if not nil, to clean up processes, mounts and the like; if clear fails, the
-// directory is kept.
+// prefix. For each of them it calls clear, unless clear is nil, to clean up processes, mounts and the like; if clear
+// fails, the directory is kept.
 func New(parent, prefix string, clear func(path string) error) (*Dir, error) {
 	left, err := filepath.Glob(filepath.Join(parent, prefix+"*"))
 	if err != nil {
@@ -50,7 +50,7 @@ func New(parent, prefix string, clear func(path string) error) (*Dir, error) {
 			held[d] = struct{}{}
 			return d, nil
 		}
-		_ = os.Remove(path) // the other process removes it too
+		_ = os.Remove(path) // the process that locked the directory also removes it
 	}
 	return nil, fmt.Errorf("create a directory under %s: could not lock any new directory", parent)
 }

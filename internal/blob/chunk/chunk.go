@@ -1,7 +1,8 @@
 // Package chunk splits content into chunks that can be stored and sent once, however many versions contain them.
 //
 // Chunk boundaries depend on the content, so an insertion changes only the chunks around it. The modification times in
-// tar headers are kept apart from the chunks, because a fresh checkout or a rebuilt layer changes all of them.
+// tar headers are stored separately from the chunk data (see Patch), because a fresh checkout or a rebuilt layer
+// changes all of them.
 package chunk
 
 import (
@@ -20,7 +21,8 @@ const (
 // Threshold is the size in bytes below which content is not worth splitting.
 const Threshold = 1 << 20
 
-// Field is the field of the Conflict error for a delta that refers to an unavailable chunk.
+// Field is the value of errs.Error.Field in the Conflict error that is returned when a delta refers to an unavailable
+// chunk.
 const Field = "chunk"
 
 // Sum is the SHA-256 of a chunk's data.
@@ -29,7 +31,7 @@ type Sum [sha256.Size]byte
 // String returns the sum in hexadecimal.
 func (s Sum) String() string { return hex.EncodeToString(s[:]) }
 
-// Chunk is a part of some content: its data with its patches applied.
+// Chunk is a contiguous piece of content. Applying Patches to Data gives the original bytes.
 type Chunk struct {
 	Sum     Sum
 	Size    int
@@ -37,13 +39,13 @@ type Chunk struct {
 	Patches []Patch // sorted by offset
 }
 
-// Patch holds the modification time and checksum of a tar header. They are zero in the chunk's data.
+// Patch holds the modification time and checksum of a tar header. These bytes are set to zero in the chunk's data.
 type Patch struct {
 	Offset uint32 // from the start of the chunk
 	Data   [patchSize]byte
 }
 
-// Apply applies the patches to p, which holds the chunk's data from the given offset on.
+// Apply applies the patches to p, which holds the chunk's data starting at the given offset.
 func (c Chunk) Apply(p []byte, offset int) {
 	first := sort.Search(len(c.Patches), func(i int) bool { return int(c.Patches[i].Offset)+patchSize > offset })
 	for _, patch := range c.Patches[first:] {
@@ -58,7 +60,7 @@ func (c Chunk) Apply(p []byte, offset int) {
 // Set is a set of chunks.
 type Set map[Sum]bool
 
-// maxSet is the size limit in bytes of an encoded Set. It fits the chunks of about 250 GiB.
+// maxSet is the size limit in bytes of an encoded Set. It is enough for the chunks of about 250 GiB of content.
 const maxSet = 64 << 20
 
 // Encode returns the concatenated sums, in no particular order.

@@ -72,9 +72,9 @@ func (w *Writer) Close() error {
 	return w.out.Close()
 }
 
-// Read calls fn with each chunk of a delta, which is known to be intact only if Read returns nil. A chunk's Data is
-// valid only during the call, and its Sum is computed from it. Read returns the errors of r and fn unchanged, and
-// InvalidArchive for a malformed delta.
+// Read calls fn with each chunk of a delta. The delta is known to be intact only if Read returns nil. A chunk's Data is
+// valid only during the call, and its Sum is computed from that data. Read returns the errors of r and fn unchanged,
+// and InvalidArchive for a malformed delta.
 func Read(r io.Reader, fn func(Chunk) error) error {
 	source := &sourceReader{r: r}
 	z, err := zstd.NewReader(source, zstd.WithDecoderConcurrency(1), zstd.WithDecoderMaxWindow(window), zstd.WithDecoderLowmem(true))

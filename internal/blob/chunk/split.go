@@ -86,8 +86,9 @@ func (s *Splitter) flush(keep int) error {
 	return nil
 }
 
-// extractPatches finds headers by their magic alone. That also covers the layers inside an image archive, and a false
-// match is harmless, because the patch restores the bytes.
+// extractPatches moves the modification time and checksum of each tar header into a patch. It recognizes a header only
+// by its magic bytes, so it also finds the headers of the layers inside an image archive. A false match is harmless,
+// because the patch restores the bytes.
 func (s *Splitter) extractPatches() {
 	for ; s.scanned+tarBlock <= len(s.buf); s.scanned += tarBlock {
 		block := s.buf[s.scanned:]
@@ -112,7 +113,7 @@ func (s *Splitter) next(start int) *Chunk {
 	return c
 }
 
-// cut returns the size of the first chunk of data, leaving room to include a patch.
+// cut returns the size of the first chunk of data, leaving room to extend the chunk to the end of a patch.
 func cut(data []byte) int {
 	end := min(len(data), MaxSize-patchSize)
 	if end <= MinSize {

@@ -35,8 +35,8 @@ func (b *Store) ReportOrphans(ctx context.Context) {
 	}
 }
 
-// ReportOrphansOnce reports the orphan blobs in one batch. With smaller batches, each would stay below the leader's
-// removal limit, and a mass deletion would proceed without confirmation.
+// ReportOrphansOnce reports the orphan blobs in one batch. If they were split into smaller batches, each batch would
+// stay below the leader's removal limit, and a mass deletion would proceed without confirmation.
 func (b *Store) ReportOrphansOnce(ctx context.Context) error {
 	refs, err := b.Local.List()
 	if err != nil {

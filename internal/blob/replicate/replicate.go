@@ -1,5 +1,5 @@
 // Package replicate stores blobs on a majority of the nodes, fetches missing ones from other nodes, and reports blobs
-// that the state does not know.
+// that are not recorded in the cluster state.
 package replicate
 
 import (
@@ -182,8 +182,8 @@ func (b *Store) replicate(ctx context.Context, digest string) ([]string, error) 
 	return held, nil
 }
 
-// Pin adds a verified local blob to the hold, or else a copy fetched from another node, and calls progress whenever it
-// makes progress. It fails with errs.BlobMissing if no node has the blob.
+// Pin adds a blob to the hold: the local copy if it passes verification, and otherwise a copy fetched from another
+// node. It calls progress as the work advances. It fails with errs.BlobMissing if no node has the blob.
 func (b *Store) Pin(ctx context.Context, held *blob.Hold, digest string, progress func()) (blob.Ref, error) {
 	progress()
 	err := held.Add(digest)

@@ -41,7 +41,7 @@ type Config struct {
 	// CopiesLayers reports whether images have their own copy of their layers, separate from the build cache.
 	CopiesLayers func(ctx context.Context) (bool, error)
 	// StartLimiter runs EnforceLimits with the arguments as root on the engine's machine, until ctx is done. It returns
-	// once the limits are enforced. wait, which is never nil, returns when it has ended.
+	// once the limits are enforced. The returned wait function is never nil, and blocks until EnforceLimits has ended.
 	StartLimiter func(ctx context.Context, args []string) (wait func(), err error)
 }
 

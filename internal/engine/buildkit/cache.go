@@ -90,7 +90,8 @@ func (b *Builder) TrimCache(ctx context.Context) error {
 	return err
 }
 
-// attribute updates owned with the cache entries that the builds created or used.
+// attribute records in owned the cache entries that the builds created or used. It drops the entries that were used
+// outside these builds.
 func attribute(owned map[string]cacheEntry, records []*control.UsageRecord, builds []buildRecord) {
 	for _, b := range builds {
 		if b.running {
@@ -128,8 +129,8 @@ func lastUse(r *control.UsageRecord) time.Time {
 // cacheSlack is how long after a build's last step the engine may still record a cache use.
 const cacheSlack = 10 * time.Second
 
-// overLimit returns the entries to evict so that the rest fit in limit bytes. Entries shared with images use no extra
-// space.
+// overLimit returns the entries to evict so that the rest fit in limit bytes. Entries that are shared with images are
+// not counted, because they use no extra space.
 func overLimit(owned map[string]cacheEntry, records []*control.UsageRecord, limit int64) (remove []string) {
 	records = slices.DeleteFunc(slices.Clone(records), func(r *control.UsageRecord) bool { return r.Shared || owned[r.ID] == (cacheEntry{}) })
 	slices.SortFunc(records, func(a, b *control.UsageRecord) int { return owned[b.ID].Used.Compare(owned[a.ID].Used) })
@@ -209,7 +210,7 @@ func (b *Builder) updateIndex(ctx context.Context, f func(owned map[string]cache
 
 // prune removes the cache entries with these IDs, except those in use or with remaining children. It removes entries
 // shared with images only if shared is set. It prunes one entry per request, because BuildKit before 2023 hangs forever
-// and stops building if a client disconnects before it has read all results.
+// and stops building if a client disconnects before reading all results.
 func prune(ctx context.Context, kit control.ControlClient, ids []string, shared bool) error {
 	for {
 		left := ids[:0:0]

@@ -44,8 +44,8 @@ func (s span) creates(description string) bool {
 }
 
 // createdBy returns the IDs of the cache entries that a build's steps created. Timing alone proves nothing, because
-// other clients of the engine may build concurrently. An entry's description must match a step, and the number of such
-// entries must equal the number of such steps.
+// other clients of the engine may build concurrently. An entry is attributed to the build only if its description
+// matches a step, and the number of matching entries equals the number of matching steps.
 func createdBy(steps []span, records []*control.UsageRecord) map[string]bool {
 	byDescription := map[string][]*control.UsageRecord{}
 	for _, r := range records {

@@ -66,7 +66,7 @@ func readContext(dir string, write func(io.Writer) error) (*buildContext, error)
 
 var errStopped = errors.New("the build context is no longer needed")
 
-// read stores the archive's files, as long as dir keeps its reserve of free space.
+// read stores the archive's files. It fails rather than use the reserved free space on dir's disk.
 func (t *buildContext) read(r io.Reader, dir string) error {
 	known, offsets := map[string]*types.Stat{}, map[string]int64{}
 	in, at := tar.NewReader(r), int64(0)

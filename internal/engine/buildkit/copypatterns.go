@@ -16,7 +16,7 @@ import (
 
 // filterContext emulates COPY --exclude and --parents on engines before Docker 23, whose BuildKit silently ignores copy
 // patterns. Each such copy gets its own filtered build context. Steps are identified by their digest, so every step
-// that depends on a changed one is rewritten too.
+// that depends on a changed step is rewritten too.
 func filterContext(def *pb.Definition, isDir func(name string) bool) error {
 	ops, renamed := map[string]*pb.Op{}, map[string]string{}
 	var steps [][]byte
@@ -78,8 +78,8 @@ func filterContext(def *pb.Definition, isDir func(name string) bool) error {
 	return nil
 }
 
-// addInput makes an action copy from another step. Indexes past the last input refer to actions, so adding an input
-// shifts them by one.
+// addInput adds the step with the given ID as an input of op, and makes it the source of the copy action from. Indexes
+// past the last input refer to actions, so adding an input shifts those indexes by one.
 func addInput(op *pb.Op, from *pb.FileAction, id string) {
 	n := int64(len(op.Inputs))
 	op.Inputs = append(op.Inputs, &pb.Input{Digest: id})

@@ -21,8 +21,8 @@ import (
 var (
 	fromLine = regexp.MustCompile(`(?i)^(\[[^\]]*\] )?FROM([ \t]|$)`)
 	exitCode = regexp.MustCompile(`exit code: (\d+)`)
-	// commandFailed matches the messages of different BuildKit versions for a failed command. They include the whole
-	// command.
+	// commandFailed matches the messages of different BuildKit versions for a failed command. These messages include
+	// the whole command.
 	commandFailed = regexp.MustCompile(`(?s)^(?:executor failed running \[.*\]|process ".*" did not complete successfully): (exit code: \d+.*)$`)
 	fileNotFound  = regexp.MustCompile(`^"/([^"]+)":? not found`) // newer BuildKit versions add a colon
 	stepPrefix    = regexp.MustCompile(`^\[[^\]]*\] `)            // such as "[build 2/5] "
@@ -136,7 +136,8 @@ func isPullFailure(text string) bool {
 	return false
 }
 
-// buildHint returns a hint for a known build failure, or "" for others, such as a program's own error.
+// buildHint returns a hint for a known build failure, or "" for any other failure, such as an error from a program that
+// the build runs.
 func buildHint(text string) string {
 	code := ""
 	if found := exitCode.FindStringSubmatch(text); found != nil {

@@ -45,7 +45,8 @@ type frontend struct {
 // projectKey identifies a project on this node.
 func (b *Builder) projectKey(project string) string { return b.cfg.Owner + "/" + project }
 
-// cacheScope names the project's part of the build cache. A new project does not share it with a deleted one of the same name.
+// cacheScope names the project's part of the build cache. A new project gets a different scope than a deleted project
+// of the same name.
 func (b *Builder) cacheScope(req Request) string {
 	return fmt.Sprintf("%s@%d", b.projectKey(req.Project), req.ProjectIndex)
 }
@@ -65,7 +66,7 @@ func (b *Builder) frontendOptions(req Request) map[string]string {
 	}
 	maps.Copy(opts, b.stepLimits().options())
 	// The hostname is part of a step's cache key, so a result that was built with one project's secrets is never reused
-	// by another.
+	// by another project.
 	opts["hostname"] = b.stepHost(req)
 	delete(opts, "build-arg:BUILDKIT_SANDBOX_HOSTNAME") // this argument would override the hostname
 	return opts
@@ -171,8 +172,8 @@ func (f frontend) buildBuiltin(ctx context.Context, c client.Client, ui *dockeru
 	return built.Finalize()
 }
 
-// buildCustom builds with the frontend that the Dockerfile names with # syntax=. It returns nil if the named frontend
-// is the built-in one or is unavailable.
+// buildCustom builds with the frontend that the Dockerfile names with # syntax=. It returns nil if that frontend is
+// unavailable or is the one that is built in.
 func (f frontend) buildCustom(ctx context.Context, c client.Client, dockerfile []byte) (*client.Result, error) {
 	name, command, found := engine.DockerfileSyntax(dockerfile)
 	if arg := f.opts[syntaxArgument]; arg != "" {

@@ -9,8 +9,9 @@ import (
 	"kontiki/internal/engine"
 )
 
-// imageGuard checks a build's access to images. The frontend resolves every image before it uses it, whether FROM, COPY --from,
-// RUN --mount or an ONBUILD trigger names it, and after it has expanded the arguments.
+// imageGuard checks a build's access to images at the point where they are resolved. This covers all images, because
+// the frontend resolves every image before using it and after expanding build arguments, whether the image is named by
+// FROM, COPY --from, RUN --mount or an ONBUILD trigger.
 type imageGuard struct {
 	sourceresolver.ImageMetaResolver
 	describe  func(ctx context.Context, name engine.ImageName, manifest, config string) (engine.Image, error)

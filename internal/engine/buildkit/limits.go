@@ -22,13 +22,13 @@ import (
 
 const (
 	buildPeriod  = 100_000               // CPU quota period in microseconds
-	pollInterval = 20 * time.Millisecond // polling interval for steps without limits
+	pollInterval = 20 * time.Millisecond // interval between checks for new steps that have no limits yet
 	maxHostsSize = 64 << 10              // bytes read from a step's hosts file
 )
 
 // stepLimits holds the resource limits of a build step. BuildKit releases since 2026 enforce these limits. With older
-// ones, the node sets them in the cgroup that the engine creates for each step, and recognizes its own steps by their
-// hostname prefix.
+// releases, the node sets them in the cgroup that the engine creates for each step, and recognizes its own steps by
+// their hostname prefix.
 type stepLimits struct {
 	root   string // cgroup root, usually /sys/fs/cgroup
 	proc   string // usually /proc
@@ -38,7 +38,7 @@ type stepLimits struct {
 }
 
 func (b *Builder) stepLimits() stepLimits {
-	// A build leaves half of the CPUs for serving.
+	// A build may use only half of the CPUs, so that the other half remains available for serving requests.
 	return stepLimits{root: "/sys/fs/cgroup", proc: "/proc", host: b.cfg.HostPrefix, memory: b.cfg.MemoryLimit, quota: buildPeriod * int64(runtime.NumCPU()) / 2}
 }
 
@@ -60,8 +60,8 @@ func (b stepLimits) args() []string {
 }
 
 // EnforceLimits limits build steps on behalf of a node that does not run as root, until in is closed or ctx is done.
-// root is the machine's cgroup root, and args are those that Config.StartLimiter received. It first writes a line to out:
-// an empty one, or the reason why it cannot set limits.
+// root is the machine's cgroup root, and args are those that Config.StartLimiter received. It first writes one line to
+// out: an empty line on success, or the reason why it cannot set limits.
 func EnforceLimits(ctx context.Context, root string, args []string, in io.Reader, out io.Writer) error {
 	b := stepLimits{root: root, proc: "/proc"}
 	_, err := fmt.Sscan(strings.Join(args, " "), &b.host, &b.memory, &b.quota)
@@ -148,8 +148,9 @@ func (b stepLimits) owned(dir string) (owned, known bool) {
 	return false, known
 }
 
-// readHosts reads the start of a step's hosts file. A step that changes its root directory controls what is at that path,
-// so only a regular file is read: a FIFO would block the limits of all builds, and /dev/zero would exhaust memory.
+// readHosts reads the start of a step's hosts file. A step that changes its root directory controls what is at that
+// path, so only a regular file is read: reading a FIFO would block the enforcement of limits for all builds, and
+// /dev/zero would exhaust memory.
 func readHosts(name string) ([]byte, error) {
 	f, err := os.OpenFile(name, os.O_RDONLY|unix.O_NOFOLLOW|unix.O_NONBLOCK, 0)
 	if err != nil {
@@ -162,7 +163,7 @@ func readHosts(name string) ([]byte, error) {
 	return io.ReadAll(io.LimitReader(f, maxHostsSize))
 }
 
-// set applies the limits to a step and reports whether it succeeded. A step that already exceeds them is killed.
+// set applies the limits to a step and reports whether it succeeded. A step that already exceeds the limits is killed.
 func (b stepLimits) set(group string) bool {
 	unified, memory, cpu := b.hierarchies()
 	values := []struct{ file, value string }{

@@ -103,8 +103,8 @@ func (o *buildOutput) status(s *control.StatusResponse) {
 	}
 }
 
-// pastLoading reports whether BuildKit has started anything other than loading files from this process. After that, silence
-// is normal: it may be running a step, extracting a layer or hashing files.
+// pastLoading reports whether BuildKit has started anything other than loading files from this process. From then on, a
+// long time without status updates is normal: BuildKit may be running a step, extracting a layer or hashing files.
 func (o *buildOutput) pastLoading() bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -269,7 +269,8 @@ func (o *buildOutput) line(step *buildStep, l outputLine) {
 	if strings.TrimSpace(l.text) == "" {
 		return
 	}
-	// Keep the last lines per stream, so that an error on one is not pushed out by further output on the other.
+	// Keep the last lines per stream, so that an error message on one stream is not pushed out by further output on the
+	// other stream.
 	step.last = append(step.last, l)
 	same := func(other outputLine) bool { return other.stream == l.stream }
 	n := 0
@@ -284,8 +285,8 @@ func (o *buildOutput) line(step *buildStep, l outputLine) {
 	}
 }
 
-// locationOfFile returns the location of the instruction that copies a source file, or "" if no instruction or several
-// name the file.
+// locationOfFile returns the location of the instruction that copies a source file, or "" unless exactly one
+// instruction names the file.
 func (o *buildOutput) locationOfFile(file string) (location string) {
 	o.mu.Lock()
 	defer o.mu.Unlock()

@@ -103,7 +103,7 @@ func (b *Builder) solve(ctx context.Context, req Request, tree *buildContext, ou
 	_, err = control.NewControlClient(conn).Solve(ctx, &control.SolveRequest{Ref: id, Session: sess.ID(), Cache: &control.CacheOptions{},
 		ExporterDeprecated: "moby", ExporterAttrsDeprecated: map[string]string{"name": req.Tag},
 		Exporters: []*control.Exporter{{Type: "moby", Attrs: map[string]string{"name": req.Tag}}}})
-	select { // a step's last output arrives after it ends
+	select { // a step's last output can arrive after the step has ended
 	case <-followed:
 	case <-parent.Done():
 	case <-time.After(outputDelay):

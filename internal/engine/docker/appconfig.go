@@ -29,7 +29,8 @@ const (
 // own files, network and processes. Docker's default has seven more, including NET_RAW and MKNOD.
 var appCapabilities = []string{"CHOWN", "DAC_OVERRIDE", "FOWNER", "KILL", "NET_BIND_SERVICE", "SETGID", "SETUID"}
 
-// wantApp returns the blueprint of an application container. All new and replacement containers are created from it.
+// wantApp returns the blueprint (the desired configuration) of an application container. All new and replacement
+// containers are created from the blueprint.
 func (e *Engine) wantApp(d *fsm.Deployment, env map[string]string, img image.InspectResponse) (blueprint, error) {
 	port, err := appPort(d.Spec, img)
 	if err != nil {
@@ -71,7 +72,8 @@ func (e *Engine) wantApp(d *fsm.Deployment, env map[string]string, img image.Ins
 	return b, err
 }
 
-// portVariable tells an application which port to listen on. Many read it by convention.
+// portVariable is the environment variable that tells an application which port to listen on. Many applications read it
+// by convention.
 const portVariable = "PORT"
 
 // hasVariable reports whether the image itself sets a variable.
@@ -163,8 +165,8 @@ func exposedTCP(img image.InspectResponse) []string {
 	return out
 }
 
-// appHealthcheck returns the health check for the engine to run: the spec's command, nil for the image's own check with
-// its own timing, or NONE if this node runs the check.
+// appHealthcheck returns the health check for the engine to run. The result is the spec's command for a command check,
+// nil to use the image's own check and timing, or NONE if this node runs the check itself.
 func appHealthcheck(h fsm.Health, img image.InspectResponse, port nat.Port) (*container.HealthConfig, error) {
 	own := img.Config != nil && img.Config.Healthcheck != nil && hasTest(img.Config.Healthcheck.Test)
 	switch {
@@ -194,13 +196,14 @@ func (e *Engine) imageOf(ctx context.Context, d *fsm.Deployment) (image.InspectR
 	return e.requireImage(ctx, *d.Artifact.Image)
 }
 
-// volumeName returns the engine's name for a project's volume on this node. Its parts may contain dashes but no
-// underscores, so the names of different projects never collide.
+// volumeName returns the engine's name for a project's volume on this node. The components of the name may contain
+// dashes but no underscores, so the names of different projects never collide.
 func (e *Engine) volumeName(project, name string) string {
 	return strings.ToLower("kontiki-" + project + "_" + name + "_" + e.cfg.NodeID + "_" + e.clusterMark())
 }
 
-// mounts returns the mounts of the volumes that the project declares. ensureMounts adds those that the image declares.
+// mounts returns the mounts of the volumes that the project declares. ensureMounts adds the mounts of the volumes that
+// the image declares.
 func (e *Engine) mounts(project string, volumes []fsm.Volume) []mount.Mount {
 	var out []mount.Mount
 	for _, v := range volumes {

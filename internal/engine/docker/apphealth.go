@@ -23,10 +23,10 @@ import (
 // CheckContainer checks once that the deployment's container is running and, depending on the spec, runs the image's
 // health check, a command or a TCP check. http is true if the spec requires an HTTP check, which the caller must run.
 //
-// A failed check is errs.Unhealthy. If the container has exited, the error has an Ended method and includes the exit code
-// and the last output. If it has not run long enough to count as healthy, the error has a Young method. If an engine
-// shutdown stopped it, the error is errs.DockerError with an Interrupted method. An engine failure is returned as such,
-// not as a failed check.
+// A failed check is errs.Unhealthy. If the container has exited, the error has an Ended method and includes the exit
+// code and the last output. If it has not run long enough to count as healthy, the error has a Young method. If an
+// engine shutdown stopped it, the error is errs.DockerError with an Interrupted method. If the engine itself fails, the
+// result is an engine error, not a failed check.
 func (e *Engine) CheckContainer(ctx context.Context, d *fsm.Deployment) (http bool, err error) {
 	p := application(d.Project, d.ID)
 	found, err := e.find(ctx, p)
@@ -66,7 +66,7 @@ func (e *Engine) check(ctx context.Context, d *fsm.Deployment, c container.Inspe
 		return false, errs.New(errs.Unhealthy, "%s has not been started", p)
 	case s.Restarting: // the engine is applying the restart policy
 		return false, restartingError{e.exited(ctx, errs.Unhealthy, p, c)}
-	case ended(s) && e.looks.missed(s.FinishedAt): // an engine restart stops all containers, and restarts only those that exit with an error
+	case ended(s) && e.looks.missed(s.FinishedAt): // an engine restart stops all containers, and the engine then restarts only those that exited with an error
 		return false, interruptedError{errs.New(errs.DockerError, "%s was stopped while the Docker engine was unreachable", p)}
 	case ended(s):
 		return false, endedError{e.exited(ctx, errs.Unhealthy, p, c)}
@@ -102,8 +102,8 @@ func (e *Engine) checkSteady(p part, c container.InspectResponse) error {
 	return nil
 }
 
-// checkOwn returns the result of the container's Docker health check. The engine first runs it one interval after the
-// start, so until then checkOwn runs it directly.
+// checkOwn returns the result of the container's Docker health check. The engine does not run the check until one
+// interval after the container starts, so until then checkOwn runs the check itself.
 func (e *Engine) checkOwn(ctx context.Context, p part, c container.InspectResponse, limit time.Duration) error {
 	if c.State.Health == nil || c.Config.Healthcheck == nil {
 		return errs.New(errs.Unhealthy, "the Docker engine has no health status for %s", p)
@@ -221,8 +221,8 @@ func command(c *container.Config) []string {
 	return append(slices.Clone(shell), test[1])
 }
 
-// hold is how long a connection must stay open to pass the TCP check. The engine's proxy accepts every connection, then
-// closes it if the application does not.
+// hold is how long a connection must stay open to pass the TCP check. The engine's proxy accepts every connection, and
+// then closes the connection if the application does not accept it.
 const hold = 100 * time.Millisecond
 
 // checkTCP connects to the application, on the container's network if this node can reach that network, otherwise

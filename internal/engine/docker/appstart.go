@@ -15,8 +15,9 @@ import (
 )
 
 // EnsureContainer ensures that the deployment's container exists, matches its spec and is running; see run. env is in
-// plain text. It waits for the container to be ready only when it replaces one that is serving. An invalid spec or
-// image is errs.Invalid with the field, and a missing image is errs.ImageMissing.
+// plain text. EnsureContainer waits for the container to be ready only if the container replaces one that is serving.
+// It returns errs.Invalid, with the name of the field, for an invalid spec or image, and errs.ImageMissing for a
+// missing image.
 func (e *Engine) EnsureContainer(ctx context.Context, d *fsm.Deployment, env map[string]string) (fsm.Instance, error) {
 	if !fsm.ValidID(d.ID) {
 		return fsm.Instance{}, errs.New(errs.Invalid, "%q is not a valid deployment ID", d.ID)

@@ -24,8 +24,9 @@ type blueprint struct {
 	private map[string]string
 }
 
-// digest hashes the container's configuration, except the values of its variables. Those may be secret, and anyone who
-// can read the label could guess them from a hash. fit compares the values directly instead.
+// digest hashes the container's configuration, except the values of its variables. The values may be secret, and anyone
+// who can read the label that stores the digest could guess them from it. The fit method compares the values directly
+// instead.
 func (b blueprint) digest() (string, error) {
 	config := *b.config
 	config.Env = nil

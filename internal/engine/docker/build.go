@@ -24,7 +24,7 @@ const (
 	// versions that did not use BuildKit also set it on each intermediate image.
 	labelBuild = "kontiki.build"
 
-	roleBuild = "build" // role of the lock entry that serializes a project's builds
+	roleBuild = "build" // role of the entry in Engine.parts whose lock serializes a project's builds
 )
 
 // Build builds the image with the engine's BuildKit, unless it is already built, and reports output and progress to
@@ -89,9 +89,9 @@ func (e *Engine) built(ctx context.Context, b engine.Build, labels map[string]st
 	return ref, err == nil, err
 }
 
-// copiesLayers reports whether the engine uses the containerd image store. There, an image has its own copy of its
-// layers, so the image remains usable without the build cache, and even entries that BuildKit calls shared use extra
-// space.
+// copiesLayers reports whether the engine uses the containerd image store. In that store, an image has its own copy of
+// its layers, so the image remains usable without the build cache, and even entries that BuildKit calls shared use
+// extra space.
 func (e *Engine) copiesLayers(ctx context.Context) (bool, error) {
 	info, err := e.api.Info(ctx)
 	return slices.Contains(info.DriverStatus, [2]string{"driver-type", "io.containerd.snapshotter.v1"}), err

@@ -22,9 +22,9 @@ func EnforceBuildLimits(ctx context.Context, args []string, in io.Reader, out io
 	return buildkit.EnforceLimits(ctx, hostCgroups, args, in, out)
 }
 
-// startLimiter runs `kontiki build-limits` in a container, for a node that may not write to cgroups itself. It returns
-// once the limits are enforced. The container runs until ctx is done or this process exits; wait returns once it is
-// removed, also after an error.
+// startLimiter runs `kontiki build-limits` in a container, for a node that lacks the permission to write to cgroups
+// itself. It returns once the limits are enforced. The container runs until ctx is done or this process exits. The
+// returned wait function blocks until the container is removed, and is valid even if startLimiter returns an error.
 func (e *Engine) startLimiter(ctx context.Context, args []string) (wait func(), err error) {
 	stdin, hold := io.Pipe()
 	stdout, out := io.Pipe()
@@ -46,7 +46,7 @@ func (e *Engine) startLimiter(ctx context.Context, args []string) (wait func(), 
 }
 
 // createLimiter creates a container that can identify the processes of build steps and write to their cgroups. Like a
-// volume copy container, it removes itself, and SweepCopies removes one that never started.
+// volume copy container, it is removed automatically when it exits. If it never starts, SweepCopies removes it.
 func (e *Engine) createLimiter(ctx context.Context, img string, args []string) (id string, err error) {
 	labels := e.labels(part{role: roleCopy})
 	labels[labelProcess] = e.process()

@@ -94,7 +94,7 @@ func (e *Engine) ifIdle(project string, f func() error) error {
 	}
 }
 
-// sweepStages removes a project's build leftovers once it has no tagged image.
+// sweepStages removes a project's build leftovers once the project has no tagged image.
 func (e *Engine) sweepStages(ctx context.Context, project string) error {
 	images, err := e.listImages(ctx, image.ListOptions{Filters: filters.NewArgs(filters.Arg("reference", e.appRepository(project)))})
 	if err != nil || len(images) > 0 {

@@ -68,7 +68,7 @@ func capabilities(c *fsm.Compose) (add, drop []string) {
 	return slices.Compact(slices.Sorted(slices.Values(append(add, c.CapAdd...)))), []string{"ALL"}
 }
 
-// addMount adds a mount to the blueprint, unless it is one of those that ensureFiles adds.
+// addMount adds a mount to the blueprint, unless it is a file mount, which ensureFiles adds.
 func (e *Engine) addMount(b blueprint, project string, m fsm.Mount) {
 	switch m.Type {
 	case fsm.MountTmpfs:
@@ -97,9 +97,9 @@ func (e *Engine) hostHas(name string) bool {
 	return err == nil && local(e.api.DaemonHost())
 }
 
-// driverVolumeName returns the engine's name for a driver's volume. The name depends on the driver options, because the
-// engine ignores new options for an existing volume. Such a volume has no labels, so Kontiki neither backs it up nor
-// removes it.
+// driverVolumeName returns the engine's name for a volume that a volume driver provides. The name depends on the driver
+// options, because the engine ignores new options for an existing volume. Such a volume has no labels, so Kontiki
+// neither backs it up nor removes it.
 func (e *Engine) driverVolumeName(project string, m fsm.Mount) string {
 	sum := sha256.Sum256([]byte(m.Driver + "\n" + strings.Join(m.OptionList(), "\n")))
 	return e.volumeName(project, "driver."+m.Source+"."+hex.EncodeToString(sum[:4]))
@@ -113,8 +113,8 @@ func hostEndpoint(labels map[string]string, networkMode string) string {
 	return ""
 }
 
-// expand replaces the references to private variables in a container's configuration. It runs after the digest is
-// computed, which must not depend on secrets.
+// expand replaces the references to private variables in a container's configuration. It runs after the configuration
+// digest is computed, because the digest must not depend on secrets.
 func expand(config *container.Config, private map[string]string) {
 	if len(private) == 0 {
 		return

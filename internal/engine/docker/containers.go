@@ -91,9 +91,10 @@ func choose(have []container.InspectResponse, want blueprint) (keep *container.I
 // startRetryDelay is the delay before a failed container start is retried.
 const startRetryDelay = time.Second
 
-// revive starts the container that choose picked, unless it is running. If the start fails twice, revive removes the
-// container and returns nil: an engine crash during a start can leave one that never starts again, and a new container
-// is always equivalent. Its anonymous volumes are kept for manual recovery; the new container does not get them.
+// revive starts the container that choose picked, unless it is already running. If the start fails twice, revive
+// removes the container and returns nil. The reason is that an engine crash during a start can leave a container that
+// never starts again, and a new container is always equivalent. The removed container's anonymous volumes are kept for
+// manual recovery, but the new container does not use them.
 func (e *Engine) revive(ctx context.Context, p part, keep *container.InspectResponse, grace time.Duration) (*container.InspectResponse, error) {
 	if keep == nil || keep.State.Running {
 		return keep, nil
@@ -188,8 +189,9 @@ func (e *Engine) make(ctx context.Context, want blueprint, old []container.Inspe
 	return made.ID, fault.Point("docker.create.after")
 }
 
-// adopt returns the container with the wanted name after a failed create, whose response may have been lost. The
-// container is accepted only if its labels show that it belongs to this node.
+// adopt looks up the container with the wanted name after a create request has failed, because the engine may have
+// created the container and only the response was lost. The container is accepted only if its labels show that it
+// belongs to this node.
 func (e *Engine) adopt(ctx context.Context, want blueprint, failed error) (string, error) {
 	c, err := e.inspect(ctx, want.name)
 	switch {
@@ -230,8 +232,8 @@ func (e *Engine) start(ctx context.Context, id string) error {
 	return fault.Point("docker.start.after")
 }
 
-// unpause resumes a part's paused containers, with their pending requests. A container that cannot be resumed stays
-// marked as paused.
+// unpause resumes a part's paused containers, so that their pending requests can continue. A container that cannot be
+// resumed stays marked as paused.
 func (e *Engine) unpause(ctx context.Context, p part, all []container.InspectResponse) error {
 	for _, c := range all {
 		if !c.State.Paused {

@@ -16,15 +16,16 @@ import (
 	"kontiki/inventory"
 )
 
-// Containers returns the state of this node's application containers for the given projects or for all, sorted by
-// project and deployment. After an error their state is unknown.
+// Containers returns the state of this node's application containers for the given projects or, if none are given, for
+// all projects. The result is sorted by project and deployment. An error means that the state of the containers is
+// unknown.
 func (e *Engine) Containers(ctx context.Context, projects ...string) ([]inventory.ContainerState, error) {
 	return e.states(ctx, application("", ""), projects)
 }
 
-// Servers returns the state of this node's site servers for the given projects or for all, sorted by project and name.
-// After an error their state is unknown. The result itself, which means that the node serves sites without containers,
-// is always false.
+// Servers returns the state of this node's site servers for the given projects or, if none are given, for all projects.
+// The result is sorted by project and name. An error means that the state of the servers is unknown. The second result
+// is always false: true would mean that the node serves sites without containers.
 func (e *Engine) Servers(ctx context.Context, projects ...string) (found []inventory.ContainerState, itself bool, err error) {
 	found, err = e.states(ctx, server(""), projects)
 	return found, false, err
@@ -155,8 +156,8 @@ func (l *inspectCache) watch(on bool) {
 	l.epoch++
 }
 
-// missed reports whether an event at the given time was not covered by the current event stream. It returns false if there
-// has never been a stream.
+// missed reports whether an event at the given time could have been missed, because the event stream is disconnected or
+// was connected only later. It returns false if the stream has never been connected.
 func (l *inspectCache) missed(at string) bool {
 	when, err := time.Parse(time.RFC3339Nano, at)
 	l.mu.Lock()

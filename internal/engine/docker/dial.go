@@ -32,9 +32,9 @@ var (
 type route struct {
 	published string    // host:port on this machine
 	address   string    // host:port on the container's network; "" to use the published port
-	link      veth.Link // while it exists, the address belongs to the container
+	link      veth.Link // the container's veth link; while the link exists, address belongs to the container
 	err       error     // set if the port must not be used
-	expires   time.Time // zero if the route is valid as long as its link
+	expires   time.Time // zero if the route is valid for as long as its link exists
 }
 
 // routeCache holds the route to one server or application.
@@ -45,11 +45,11 @@ type routeCache struct {
 }
 
 // directConns tracks the connections to a container's own address. If the container is detached from its network, no
-// packet ends them, and their requests would hang.
+// packet arrives to close these connections, so their requests would hang.
 type directConns struct {
 	mu    sync.Mutex
 	links map[*net.TCPConn]veth.Link
-	limit int // size at which closed connections are dropped
+	limit int // number of connections at which the closed ones are dropped
 }
 
 func (d *directConns) add(conn *net.TCPConn, link veth.Link) {
@@ -145,7 +145,8 @@ func (c *routeCache) replace(old, with *route) {
 	}
 }
 
-// routeTo returns the cached route for a published port, or looks it up if it has expired or is the stale one.
+// routeTo returns the cached route for a published port. It looks the route up again if the cached route has expired or
+// equals stale.
 func (e *Engine) routeTo(ctx context.Context, p part, cache *routeCache, addr string, stale *route) *route {
 	cache.mu.Lock()
 	defer cache.mu.Unlock()

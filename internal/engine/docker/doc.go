@@ -5,8 +5,8 @@
 //
 // Every operation inspects the engine and applies only the difference, so it can be interrupted at any point and run
 // again. Kontiki recognizes its objects by their labels (cluster, node, project, role), never by name, and touches
-// nothing else. Every engine call has a deadline. An error or timeout is never taken to mean that an object is absent;
-// only "not found" is.
+// nothing else. Every engine call has a deadline. Only a "not found" response means that an object is absent; other
+// errors and timeouts never do.
 //
 // Images have no owner, so Kontiki marks its own with tags, and never removes a user's image or tag.
 //

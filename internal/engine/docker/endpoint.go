@@ -87,6 +87,6 @@ func (e *Engine) locate(ctx context.Context, p part, t *tracked) (string, error)
 			endpoint = u
 		}
 	}
-	cache.url.CompareAndSwap(before, &endpoint) // the container's creator may have set a newer endpoint
+	cache.url.CompareAndSwap(before, &endpoint) // the code that created the container may have set a newer endpoint
 	return cache.endpoint(), nil
 }

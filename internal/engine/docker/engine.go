@@ -48,7 +48,7 @@ type limits struct {
 	grace    time.Duration // grace period for a stopping server to finish its requests
 	again    time.Duration // minimum interval between address lookups of a container
 	output   time.Duration // timeout for saving a container's output before its removal
-	hasty    time.Duration // the same timeout, for a removal without a grace period
+	hasty    time.Duration // like output, but for a removal without a grace period
 	idle     time.Duration // a transfer without progress for this long is aborted
 }
 
@@ -68,8 +68,8 @@ type Engine struct {
 	builder *buildkit.Builder
 	looks   inspectCache
 	exits   exits
-	// naming is held while an image is tagged for a deployment, and while a pulled image is removed because no deployment has
-	// tagged it.
+	// naming is a lock that is held while an image is being tagged for a deployment, and while a pulled image without a
+	// deployment tag is being removed.
 	naming chan struct{}
 	opened time.Time
 	mu     sync.Mutex // guards parts and orders
@@ -303,7 +303,7 @@ func (e *Engine) drop(p part, t *tracked) {
 	}
 }
 
-// absentFor is how long the entry of a part is kept after a request failed to find it.
+// absentFor is how long the entry of a part is kept after a lookup found no container for the part.
 const absentFor = time.Minute
 
 // absent reports whether the entry is unused and its last lookup, more than absentFor ago, found no container.

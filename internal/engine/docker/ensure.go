@@ -17,7 +17,7 @@ import (
 type goal struct {
 	blueprint
 	grace   time.Duration                   // stop grace period
-	alone   bool                            // whether the part's other containers must stop first
+	alone   bool                            // whether the part's other containers must stop before this one starts
 	prepare func(ctx context.Context) error // prepares what a new container needs, such as its image
 	// ready runs one readiness check.
 	ready func(ctx context.Context, c container.InspectResponse) error
@@ -48,7 +48,9 @@ func (e *Engine) run(ctx context.Context, t *tracked, want goal) (c container.In
 	}
 	var serving, others []container.InspectResponse
 	for _, old := range rest {
-		if old.State.Running && !want.alone && want.network == nil { // two containers cannot share an IP address
+		// A container on the project network cannot overlap with its replacement, because two containers cannot share
+		// an IP address.
+		if old.State.Running && !want.alone && want.network == nil {
 			serving = append(serving, old)
 		} else {
 			others = append(others, old)
@@ -67,8 +69,9 @@ func (e *Engine) run(ctx context.Context, t *tracked, want goal) (c container.In
 	return c, e.restoreName(ctx, want.blueprint, c)
 }
 
-// bring returns the container to keep, or else creates and starts one. If it replaces serving containers, bring waits
-// until the new container is ready; on failure it removes the new container and leaves the others running.
+// bring returns the container given by keep or, if keep is nil, creates and starts a new container. If the new
+// container replaces containers that are serving, bring waits until the new container is ready; on failure it removes
+// the new container and leaves the others running.
 func (e *Engine) bring(ctx context.Context, want goal, keep *container.InspectResponse, serving []container.InspectResponse) (c container.InspectResponse, err error) {
 	var id string
 	if keep != nil {

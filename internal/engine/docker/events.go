@@ -99,12 +99,12 @@ func (e *Engine) ping(ctx context.Context) error {
 // check.
 func (e *Engine) changed(ctx context.Context, m events.Message) (engine.Change, bool) {
 	id, labels := m.Actor.ID, m.Actor.Attributes
-	image := labels["image"] // as given at creation; Kontiki uses the image ID
+	image := labels["image"] // the image as given when the container was created; Kontiki gives the image ID
 	if m.Type == events.NetworkEventType {
 		id = labels["container"]
 		c, err := e.inspect(ctx, id)
 		if err != nil {
-			return engine.Change{}, false // a removal has its own event
+			return engine.Change{}, false // if the container was removed, a separate event reports that
 		}
 		labels, image = c.Config.Labels, c.Image
 	}

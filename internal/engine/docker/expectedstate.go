@@ -10,8 +10,8 @@ import (
 // maxExpected is the size limit of the cache of expected container states.
 const maxExpected = 8192
 
-// ExpectedContainer returns the expected state of a deployment's container. That depends on the image, so it returns
-// errs.ImageMissing if the image is absent.
+// ExpectedContainer returns the expected state of a deployment's container. The expected state depends on the image, so
+// ExpectedContainer returns errs.ImageMissing if the image is absent.
 func (e *Engine) ExpectedContainer(ctx context.Context, d *fsm.Deployment) (inventory.ContainerOrder, error) {
 	e.mu.Lock()
 	o, ok := e.orders[d.ID]

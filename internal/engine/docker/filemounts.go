@@ -26,8 +26,9 @@ import (
 // volume is bind-mounted into the container. The engine writes and removes the files, so the node needs no privileges
 // to set their owners or to delete what the container has written.
 //
-// The container also mounts the volume itself, so that the engine counts it as in use. That mount must be read-only: a container
-// that replaced an entry with a symbolic link would get the link's target on the host at its next start.
+// The container also mounts the volume itself, so that the engine counts the volume as in use. That mount must be
+// read-only. Otherwise a container could replace an entry with a symbolic link, and at its next start the engine would
+// mount the link's target from the host.
 const (
 	roleFiles  = "files"
 	filesMount = "/.kontiki-files"
@@ -117,7 +118,7 @@ func (e *Engine) fillFiles(ctx context.Context, d *fsm.Deployment, env map[strin
 // writeFiles writes the content of a files volume as a tar.
 func (e *Engine) writeFiles(w io.Writer, d *fsm.Deployment, env map[string]string) error {
 	c, archive := d.Spec.Container.Compose, tar.NewWriter(w)
-	modified := time.UnixMilli(int64(d.CreatedAt)) // this time is the same on every replica, and later than that of the replaced files
+	modified := time.UnixMilli(int64(d.CreatedAt)) // this time is the same on every replica, and later than the time of the previous deployment's files
 	if c.Files != "" {
 		blob, err := e.cfg.OpenBlob(c.Files)
 		if err != nil {

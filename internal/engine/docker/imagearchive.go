@@ -20,8 +20,8 @@ const maxManifest = 4 << 20
 // tags. It also makes loading and tagging one step, so a crash cannot leave the image untagged. stop releases the
 // reader's resources.
 //
-// After stop returns, holds contains the image's ID for each kind of image store: the digests of its configuration and its
-// manifest.
+// After stop returns, *holds contains the image's possible IDs, one for each kind of image store: the digest of its
+// configuration and the digest of its manifest.
 func retagArchive(archive io.Reader, name string) (r io.Reader, holds *[]string, stop func()) {
 	pr, pw := io.Pipe()
 	holds = &[]string{}
@@ -100,7 +100,7 @@ func renameManifest(r io.Reader, name string, holds *[]string) ([]byte, error) {
 }
 
 // renameIndex returns an OCI index with name as the tag of its image. An index with several images is left unchanged;
-// the right one is tagged after the load.
+// the requested image is tagged after the load.
 func renameIndex(r io.Reader, name string, holds *[]string) ([]byte, error) {
 	b, err := io.ReadAll(io.LimitReader(r, maxManifest))
 	if err != nil {

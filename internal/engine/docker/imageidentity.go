@@ -98,8 +98,9 @@ func repositoryOf(name string) string {
 	return named.Repository()
 }
 
-// imageAliases returns all names under which a deployment may refer to this image; see fsm.ImageRef.Is. Kontiki's tags
-// contribute only a prefix of the image's cluster-wide ID.
+// imageAliases returns all names under which a deployment may refer to this image; see fsm.ImageRef.Is. A name that is
+// derived from one of Kontiki's tags is only a prefix of the image's cluster-wide ID, because the tag does not contain
+// the full ID.
 func (e *Engine) imageAliases(img image.InspectResponse) ([]string, error) {
 	same, err := identityOf(img)
 	names := []string{img.ID, same}

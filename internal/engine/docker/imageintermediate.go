@@ -52,7 +52,8 @@ func (e *Engine) fromBuild(ctx context.Context, id string, labels map[string]str
 	return len(history) > 0 && strings.Contains(history[0].CreatedBy, "LABEL kontiki."), err
 }
 
-// history returns an image's instructions, last first, each with the image that it produced if the engine has it.
+// history returns an image's build instructions, newest first. Each instruction includes the ID of the image that it
+// produced, if the engine has that image.
 func (e *Engine) history(ctx context.Context, name string) (history []image.HistoryResponseItem, err error) {
 	err = call(ctx, e.limits.call, "read the history of image "+name, func(ctx context.Context) (err error) {
 		history, err = e.api.ImageHistory(ctx, name)

@@ -12,8 +12,8 @@ import (
 )
 
 // Kontiki's image tags are specific to the cluster. An image has one tag per deployment that needs it. An image that
-// Kontiki pulled or loaded also has an ownership tag, which allows Kontiki to remove it. A pulled image gets a Kontiki tag
-// instead of its original one, so that tags created by other users of the machine never change.
+// Kontiki pulled or loaded also has an ownership tag, which allows Kontiki to remove it. A pulled image gets a Kontiki
+// tag instead of its original tag, so that tags created by other users of the machine never change.
 
 // appRepository returns the repository of the project's images.
 func (e *Engine) appRepository(project string) string {
@@ -25,20 +25,20 @@ func (e *Engine) appTag(project, deployment string) string {
 	return e.appRepository(project) + ":" + tail(deployment, 10)
 }
 
-// pulledTag returns the tag of the image last pulled under that reference.
+// pulledTag returns Kontiki's tag for the image that was last pulled under the given name.
 func (e *Engine) pulledTag(named engine.ImageName) string {
 	sum := sha256.Sum256([]byte(named.String()))
 	return "kontiki/pulled-" + e.clusterMark() + ":" + hex.EncodeToString(sum[:10])
 }
 
-// ownTag returns the tag of an image that Kontiki pulled or loaded, from its cluster-wide ID.
+// ownTag returns the ownership tag for an image that Kontiki pulled or loaded. id is the image's cluster-wide ID.
 func (e *Engine) ownTag(id string) string {
 	hash := strings.TrimPrefix(id, "sha256:")
 	return "kontiki/own-" + e.clusterMark() + ":" + hash[:min(20, len(hash))]
 }
 
-// foundTag returns the tag of an image that was already on the engine, from its cluster-wide ID. Earlier versions treat
-// it as a pulledTag and remove it in the same way.
+// foundTag returns the tag for an image that was already on the engine. id is the image's cluster-wide ID. Earlier
+// Kontiki versions treat this tag as a pulledTag and remove it in the same way.
 func (e *Engine) foundTag(id string) string {
 	_, hash, _ := strings.Cut(e.ownTag(id), ":")
 	return "kontiki/pulled-" + e.clusterMark() + ":" + hash
@@ -60,7 +60,8 @@ func (e *Engine) ours(tag string) bool {
 	return false
 }
 
-// byDigest returns the image's repository@digest for that repository, or "" if it has no registry digest there.
+// byDigest returns the image's repository@digest reference in the repository of named, or "" if the image has no
+// registry digest in that repository.
 func byDigest(img image.InspectResponse, named engine.ImageName) string {
 	var found []string
 	for _, d := range img.RepoDigests {

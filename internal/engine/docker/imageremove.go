@@ -17,10 +17,11 @@ import (
 	"kontiki/internal/engine"
 )
 
-// RemoveImages removes a deployment's tags, and its image if Kontiki built, pulled or loaded it and nothing else uses
-// it. The image is kept if keep, called with all its names, returns true. A user's image keeps at least one tag. An
-// image in use is not an error, unless one of this node's containers uses it and is about to be removed: that is
-// errs.Unavailable. A deployment without an ID means all deployments of its project. A missing image is not an error.
+// RemoveImages removes a deployment's tags. It also removes the image if Kontiki built, pulled or loaded it and nothing
+// else uses it. It calls keep with all names of the image, and keeps the image if keep returns true. A user's image
+// always keeps at least one tag. If one of this node's containers uses the image and is about to be removed,
+// RemoveImages returns errs.Unavailable; any other use of the image is not an error. If d has no ID, RemoveImages
+// applies to all deployments of d's project. A missing image is not an error.
 func (e *Engine) RemoveImages(ctx context.Context, d *fsm.Deployment, keep func(names []string) bool) error {
 	if d.ID == "" {
 		return e.removeProjectImages(ctx, d.Project, keep)
@@ -111,8 +112,8 @@ func (e *Engine) untag(ctx context.Context, d *fsm.Deployment, img image.Inspect
 	return e.removeImage(ctx, tag)
 }
 
-// releaseImage removes Kontiki's tags from an image that no deployment needs, the ownership tag last. That removes the image
-// unless it has other tags.
+// releaseImage removes Kontiki's tags from an image that no deployment needs, and removes the ownership tag last. The
+// engine then deletes the image, unless the image has other tags.
 func (e *Engine) releaseImage(ctx context.Context, d *fsm.Deployment, img image.InspectResponse) error {
 	made := e.isManagedImage(img)
 	var ours, own, others []string
@@ -175,8 +176,8 @@ func (e *Engine) isManagedImage(img image.InspectResponse) bool {
 		img.Config != nil && img.Config.Labels[labelSource] != "" && img.Config.Labels[labelCluster] == e.cfg.ClusterID
 }
 
-// removeImage removes a tag and, with the last one, the image and its intermediate images. An image that a container or
-// another image needs is kept. A missing image is not an error.
+// removeImage removes a tag. If it is the image's last tag, the image and its intermediate images are removed too. An
+// image that a container or another image needs is kept. A missing image is not an error.
 func (e *Engine) removeImage(ctx context.Context, name string) error {
 	if err := fault.Point("docker.untag.before"); err != nil {
 		return err

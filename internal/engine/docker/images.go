@@ -137,7 +137,7 @@ type writeFunc func([]byte) (int, error)
 func (f writeFunc) Write(b []byte) (int, error) { return f(b) }
 
 // Load reads an archive written by Save, with either image store. If the archive contains a different image, Load
-// removes what it added and returns errs.Digest. It does nothing if the image is already present.
+// removes what it added and returns errs.Digest. Load does nothing if the image is already present.
 func (e *Engine) Load(ctx context.Context, r io.Reader, ref fsm.ImageRef) error {
 	before, err := e.imageIDs(ctx)
 	if err != nil {
@@ -174,7 +174,7 @@ func (e *Engine) Load(ctx context.Context, r io.Reader, ref fsm.ImageRef) error 
 		}
 		return e.removeImage(ctx, e.ownTag(ref.ID))
 	}
-	return e.tagImage(ctx, img.ID, e.ownTag(ref.ID)) // for engines that ignore the tags in the archive
+	return e.tagImage(ctx, img.ID, e.ownTag(ref.ID)) // needed for engines that ignore the tags in the archive
 }
 
 // load sends the archive to the engine with name as its image's tag. It returns what the engine reports as loaded, and
@@ -248,7 +248,7 @@ func (e *Engine) listImages(ctx context.Context, opts image.ListOptions) (images
 }
 
 // retryOnRemoval retries a call that failed because another image was removed concurrently. With the containerd image
-// store, the engine then misses manifests and layers that it has just looked up.
+// store, the engine then fails to find manifests and layers that it has just looked up.
 func retryOnRemoval(f func() error) (err error) {
 	for range 5 {
 		if err = f(); err == nil || !strings.Contains(err.Error(), "content digest") && !strings.Contains(err.Error(), "parent snapshot") {

@@ -7,9 +7,9 @@ import (
 	"github.com/docker/docker/api/types/filters"
 )
 
-// Container labels. A part's labels prove ownership only if the container also runs the image named in labelImage,
-// because an image committed from a container passes all its labels on. labelConfig shows whether the container matches
-// its spec.
+// Container labels. The labels prove that Kontiki owns a container only if the container also runs the image named in
+// labelImage. The reason is that an image committed from a container passes all labels on to new containers.
+// labelConfig shows whether the container matches its spec.
 const (
 	labelCluster    = "kontiki.cluster"
 	labelNode       = "kontiki.node"

@@ -18,7 +18,7 @@ import (
 
 // containerLogs calls fn for each line that the deployment's container has written since the given time. Lines come in
 // the engine's order, so stdout and stderr lines may not be interleaved as they were written. With follow, it continues
-// until the container exits or ctx is done, neither of which is an error. It returns errs.NotFound for a missing
+// until the container exits or ctx is done, and neither case is an error. It returns errs.NotFound for a missing
 // container, and any error from fn.
 func (e *Engine) containerLogs(ctx context.Context, project, deployment string, since time.Time, follow bool,
 	fn func(at time.Time, stderr bool, line string) error) error {
@@ -40,7 +40,7 @@ func (e *Engine) containerLogs(ctx context.Context, project, deployment string, 
 	return nil
 }
 
-// Tail returns the last output lines of the deployment's container, oldest first, or none if there is no container.
+// Tail returns the last output lines of the deployment's container, oldest first, or no lines if there is no container.
 func (e *Engine) Tail(ctx context.Context, project, deployment string, most int) ([]string, error) {
 	var lines []string
 	err := e.containerLogs(ctx, project, deployment, time.Time{}, false, func(_ time.Time, _ bool, line string) error {

@@ -22,8 +22,8 @@ func (e *Engine) ReadOutput(ctx context.Context, id string, since time.Time, fn 
 	return err
 }
 
-// keepOutput passes the last output of a stopped container to Config.SaveOutput. It is safe to repeat, and delays the removal
-// only briefly: a failing engine or disk is no reason to keep the container.
+// keepOutput passes the last output of a stopped container to Config.SaveOutput. It is safe to repeat, and delays the
+// removal only briefly: the container is removed even if the engine or the disk fails to save the output.
 func (e *Engine) keepOutput(ctx context.Context, p part, id string, grace time.Duration) {
 	if e.cfg.SaveOutput == nil || p.role != roleApp {
 		return

@@ -48,7 +48,8 @@ func (e *Engine) joinNetwork(ctx context.Context, d *fsm.Deployment, b *blueprin
 }
 
 // hostname returns a host name that stays the same across deployments. The engine's DNS server resolves host names for
-// all projects on the bridge before it asks the router, so the name must not be one that another project could use.
+// all projects on the bridge before it queries the node's router container, so the name must not be one that another
+// project could use.
 func hostname(d *fsm.Deployment) string {
 	name := d.Service
 	if name == "" {
@@ -132,7 +133,8 @@ func (e *Engine) EnsureBridge(ctx context.Context, pool fsm.Pool, mtu int) (stri
 				"com.docker.network.driver.mtu": strconv.Itoa(mtu)}})
 		return err
 	})
-	// Another node on this engine may be creating it. The engine reserves the subnet before it lists the network.
+	// Another node on this engine may be creating the network. In that case the network may not be listed yet, because
+	// the engine reserves the subnet first.
 	for try := 1; found == nil && try <= 5 && (cerrdefs.IsConflict(err) || cerrdefs.IsPermissionDenied(err)); try++ {
 		if other, _ := e.findBridge(ctx); other != nil {
 			return other.ID, nil

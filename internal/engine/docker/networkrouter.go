@@ -37,7 +37,8 @@ const (
 	markerFile  = "guarded"
 )
 
-// markerDir returns the host directory of the guard's marker; see router.Config. The engine creates it.
+// markerDir returns the host directory of the marker file, which shows that the guard's firewall rules are in effect;
+// see router.Config. The engine creates the directory.
 func (e *Engine) markerDir() string {
 	return "/run/kontiki-network/" + e.clusterMark() + "-" + e.cfg.NodeID
 }
@@ -131,8 +132,9 @@ func (e *Engine) wantGuard(r network.RouterConfig) blueprint {
 	return b
 }
 
-// wantHolder returns the blueprint of the container that owns the router's network namespace, with its rules and tracked
-// connections. Replacing it cuts those connections, so its configuration label does not depend on the version.
+// wantHolder returns the blueprint of the holder: the container that owns the router's network namespace, including its
+// rules and tracked connections. Replacing the holder breaks those connections, so its configuration label does not
+// depend on the Kontiki version.
 func (e *Engine) wantHolder(r network.RouterConfig) blueprint {
 	b := e.networkBlueprint(roleHolder)
 	e.connect(&b, r.Bridge, r.Address, network.RouterMAC)
@@ -200,8 +202,8 @@ func (e *Engine) RemoveNetwork(ctx context.Context) error {
 	return e.removeBridge(ctx)
 }
 
-// takeDownNetwork removes the project network if one of its containers is listed in which, and returns the names of the
-// removed containers.
+// takeDownNetwork removes the project network if the given list includes one of the network containers, and returns the
+// names of the removed containers.
 func (e *Engine) takeDownNetwork(ctx context.Context, which []inventory.Belonging) (gone []string, err error) {
 	all, err := e.networkContainers(ctx)
 	named := false

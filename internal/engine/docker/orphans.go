@@ -16,7 +16,8 @@ import (
 )
 
 // ListOwned lists this node's objects in the engine: containers by their labels, images by their deployment tags (once
-// per project), and unused build leftovers. Only the state can tell which of them are orphans.
+// per project), and unused build leftovers. The caller must compare them with the cluster state to find out which of
+// them are orphans.
 func (e *Engine) ListOwned(ctx context.Context) ([]inventory.Zombie, error) {
 	var out []inventory.Zombie
 	for _, kind := range []struct {
@@ -50,7 +51,7 @@ func (e *Engine) namedImages(ctx context.Context) ([]inventory.Zombie, error) {
 	var out []inventory.Zombie
 	for _, img := range images {
 		if len(img.RepoTags) == 1 && len(img.RepoDigests) == 0 && img.Labels[labelCluster] != e.cfg.ClusterID {
-			continue // a user's image whose only remaining tag is Kontiki's is kept
+			continue // keep a user's image if Kontiki's tag is its only remaining tag
 		}
 		var projects []string
 		for _, tag := range img.RepoTags {

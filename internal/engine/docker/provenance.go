@@ -16,7 +16,7 @@ import (
 // clusterTag matches the tags that any cluster on the engine creates, and captures their kind: see imagename.go.
 var clusterTag = regexp.MustCompile(`^kontiki/(app|pulled|own)-[0-9a-z]{1,6}[-:]`)
 
-// Provenance implements engine.Images. It reads only tags and labels that earlier versions wrote too.
+// Provenance implements engine.Images. It reads only tags and labels that earlier Kontiki versions also wrote.
 func (e *Engine) Provenance(ctx context.Context, ref fsm.ImageRef) (engine.Provenance, error) {
 	img, err := e.requireImage(ctx, ref)
 	if err != nil {
@@ -65,7 +65,7 @@ func (e *Engine) provenance(ctx context.Context, img image.InspectResponse) (p e
 }
 
 // baseImage describes the image that BuildKit resolved a name to. digest is the image's manifest digest, or "" if
-// BuildKit found the name in the classic image store; configDigest is its ID in that store.
+// BuildKit found the name in the classic image store; configDigest is the image's ID in that store.
 func (e *Engine) baseImage(ctx context.Context, named engine.ImageName, digest, configDigest string) (base engine.Image, err error) {
 	if digest != "" {
 		base.Reference = named.Repository() + "@" + digest

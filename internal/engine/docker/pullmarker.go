@@ -17,10 +17,10 @@ import (
 	"kontiki/internal/engine"
 )
 
-const rolePull = "pull" // role of the lock entry that serializes pulls of one image
+const rolePull = "pull" // role of the entry in Engine.parts whose lock serializes pulls of one image
 
-// pullMarker is the path of a marker file for a started pull. It lists the images that the engine had before, so that after
-// a crash the pulled image can be told apart from users' images.
+// pullMarker is the path of a marker file for a started pull. The file lists the images that the engine had before the
+// pull, so that after a crash the pulled image can be told apart from users' images.
 type pullMarker string
 
 // pulls returns the directory of the marker files.
@@ -96,8 +96,8 @@ func (i pullMarker) touch() error {
 	return nil
 }
 
-// interruptedFor returns the minimum time since the pull was interrupted. For a pull of an earlier process, it counts from
-// the start of this process.
+// interruptedFor returns a lower bound for the time since the pull was interrupted. If an earlier process started the
+// pull, the time is counted from the start of this process.
 func (e *Engine) interruptedFor(i pullMarker) time.Duration {
 	info, err := os.Stat(string(i))
 	if err != nil {
@@ -115,7 +115,8 @@ func (i pullMarker) end() error {
 
 // endPulls completes pulls that were interrupted after the engine got the image but before Kontiki tagged it. Without
 // the ownership tag, the image would never be removed. The engine creates an image before it sets its digest, so an
-// image without any name is also attributed to an unfinished pull, unless it predates that pull.
+// image without any name is also attributed to an unfinished pull, unless the engine already had the image before that
+// pull.
 func (e *Engine) endPulls(ctx context.Context, img image.InspectResponse) error {
 	if len(img.RepoTags)+len(img.RepoDigests) == 0 {
 		begun, err := e.unfinishedPulls()

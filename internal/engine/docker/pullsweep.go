@@ -13,21 +13,22 @@ import (
 )
 
 const (
-	// pullsEnd is how long the engine may continue a pull after its client is gone. By then it has either finished or
-	// noticed the disconnect.
+	// pullsEnd is how long the engine may continue a pull after its client is gone. By then the engine has either
+	// finished the pull or noticed the disconnect.
 	pullsEnd = 10 * time.Second
 	// pullsBusy is how long to wait for a running pull before skipping it.
 	pullsBusy = 100 * time.Millisecond
 )
 
 // SweepPulls cleans up the pulls of a killed process, whose images lack the tags that mark them as Kontiki's. It
-// removes such an image unless it is tagged for a deployment or keep, called with all its names, returns true. The
-// engine may still finish a pull later; CollectGarbage cleans up such pulls.
+// removes such an image, unless the image is tagged for a deployment or keep returns true for the list of the image's
+// names. The engine may still finish a pull later; CollectGarbage cleans up such pulls.
 func (e *Engine) SweepPulls(ctx context.Context, keep func(names []string) bool) error {
 	return e.cleanUpPulls(ctx, 0, keep)
 }
 
-// cleanUpPulls cleans up the pulls that were interrupted at least that long ago. It is safe to run alongside other work.
+// cleanUpPulls cleans up the pulls that were interrupted at least the given duration ago. It is safe to run alongside
+// other work.
 func (e *Engine) cleanUpPulls(ctx context.Context, least time.Duration, keep func(names []string) bool) error {
 	begun, err := e.unfinishedPulls()
 	failed := []error{err}

@@ -32,9 +32,9 @@ const (
 	softMemory  = "GOMEMLIMIT=192MiB"
 	pidsLimit   = 512
 	// maxRetries is how many times the engine restarts a server that exits with an error before the leader takes over.
-	// A server that is stopped by a signal also exits non-zero, so it is restarted after an engine or machine restart.
-	// The engine never restarts a container that was stopped through its API, so this cannot conflict with
-	// RemoveServer.
+	// A server that is stopped by a signal also exits non-zero, so the engine also restarts it after an engine or
+	// machine restart. The engine never restarts a container that was stopped through its API, so this cannot conflict
+	// with RemoveServer.
 	maxRetries = 3
 	nobody     = "65534" // user and group when the node itself is root
 )
@@ -80,8 +80,8 @@ func (e *Engine) EnsureServer(ctx context.Context, project string, health fsm.He
 
 var probeTransport = &http.Transport{DisableKeepAlives: true, DisableCompression: true}
 
-// checkResponds returns an error unless the server responds to HTTP, with any status. An accepted connection proves nothing,
-// because the engine's proxy accepts it.
+// checkResponds returns an error unless the server responds to HTTP, with any status. An accepted connection proves
+// nothing, because the engine's proxy accepts connections even if the server is not listening.
 func (e *Engine) checkResponds(ctx context.Context, endpoint string) error {
 	if endpoint == "" {
 		return errors.New("the static site server has no published port")
@@ -169,8 +169,8 @@ func (e *Engine) siteFolder(project string) (dir, id string, err error) {
 	return dir, id, nil
 }
 
-// user returns the user that the server runs as: the node's own, or nobody if that is root. Releases are
-// world-readable.
+// user returns the user that the server runs as: the same user as the node, or "nobody" if the node runs as root.
+// Releases are world-readable.
 func user() string {
 	if os.Getuid() == 0 {
 		return nobody + ":" + nobody

@@ -122,8 +122,8 @@ func (e *Engine) serverImage(ctx context.Context) (string, error) {
 	return found.ID, nil
 }
 
-// dropServerImage removes the image of a removed server, unless a container of any node still uses it. It is re-created
-// when needed. An image that a user has tagged or built on is kept.
+// dropServerImage removes the image of a removed server, unless a container of any node still uses it. The image is
+// re-created when it is needed again. An image that a user has tagged or built on is kept.
 func (e *Engine) dropServerImage(ctx context.Context, id string) {
 	img, err := e.inspectImage(ctx, id)
 	named := func(tag string) bool { return !strings.HasPrefix(tag, repository+":") }

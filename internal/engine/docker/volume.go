@@ -57,8 +57,8 @@ func (e *Engine) volumesOf(ctx context.Context, project string) ([]*volume.Volum
 	return listed.Volumes, err
 }
 
-// createVolume creates the project's volume unless it exists, and returns it. data names an anonymous volume that holds
-// its data, or is "". An existing volume keeps its labels.
+// createVolume creates the project's volume unless it exists, and returns it. The data argument is the name of an
+// anonymous volume that holds the volume's data, or "" if there is none. An existing volume keeps its labels.
 func (e *Engine) createVolume(ctx context.Context, d *fsm.Deployment, name, data string) (volume.Volume, error) {
 	if err := fault.Point("docker.volume.before"); err != nil {
 		return volume.Volume{}, err
@@ -87,7 +87,7 @@ func (e *Engine) createVolume(ctx context.Context, d *fsm.Deployment, name, data
 	return v, fault.Point("docker.volume.after")
 }
 
-// removeVolume removes a volume, after the anonymous volume that holds its data, if any.
+// removeVolume removes a volume. If an anonymous volume holds its data, the anonymous volume is removed first.
 func (e *Engine) removeVolume(ctx context.Context, project, name string) error {
 	var v volume.Volume
 	err := call(ctx, e.limits.call, "inspect volume "+name, func(ctx context.Context) (err error) {

@@ -86,7 +86,8 @@ func dataOf(v volume.Volume) string {
 	return v.Name
 }
 
-// holdsData reports whether a container has an adopted anonymous volume, which must not be removed with it.
+// holdsData reports whether a container has an adopted anonymous volume, which must not be removed together with the
+// container.
 func (e *Engine) holdsData(ctx context.Context, p part, id string) (bool, error) {
 	c, err := e.inspect(ctx, id)
 	if cerrdefs.IsNotFound(err) {

@@ -173,7 +173,7 @@ func (e *Engine) stream(ctx context.Context, id string, in io.Reader, out io.Wri
 	defer stop()
 	waiting, cancel := context.WithCancel(ctx)
 	defer cancel()
-	exit := e.exitOf(waiting, id) // wait before starting the container, because it is removed as soon as it exits
+	exit := e.exitOf(waiting, id) // start waiting before the container starts, because it is removed as soon as it exits
 	if err := e.start(ctx, id); err != nil {
 		return err
 	}
@@ -188,7 +188,7 @@ func (e *Engine) stream(ctx context.Context, id string, in io.Reader, out io.Wri
 			if err == nil {
 				err = at.CloseWrite()
 			} else {
-				at.Close() // a clean EOF would look like the end of the archive
+				at.Close() // abort, because a clean EOF would look like the end of the archive
 			}
 			sent <- err
 		}()
@@ -201,8 +201,8 @@ func (e *Engine) stream(ctx context.Context, id string, in io.Reader, out io.Wri
 	return errors.Join(err, <-sent, ctx.Err()) // the container's error comes first, because it explains a broken input
 }
 
-// copyOutput receives a container's output. A packing container reports its byte count on stderr, and exits only after
-// this side confirms that it has received that many bytes.
+// copyOutput receives a container's output. A container that packs volumes reports the number of bytes on stderr, and
+// exits only after the node confirms that it has received that many bytes.
 type copyOutput struct {
 	out     io.Writer
 	got     int64

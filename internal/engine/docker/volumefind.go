@@ -16,8 +16,9 @@ import (
 	"kontiki/internal/engine"
 )
 
-// A volume is identified by its labels, not by its name: the engine creates an empty, unlabeled volume whenever a container mounts a name
-// that does not exist. Labels also survive a copy of the engine's data directory, which the creation time does not.
+// A volume is identified by its labels, not by its name: the engine creates an empty, unlabeled volume whenever a
+// container mounts a name that does not exist. Labels also survive a copy of the engine's data directory, whereas a
+// volume's creation time does not.
 const (
 	labelVolumeID  = "kontiki.volume-id"           // random; volumes from before Level8 are identified by labelDeployment
 	labelAnonymous = "com.docker.volume.anonymous" // set by the engine, and absent if it has re-created the volume by name
@@ -81,8 +82,8 @@ func (e *Engine) lookUpVolume(ctx context.Context, name string) (*volume.Volume,
 	return nil, err
 }
 
-// ManualVolume returns the engine's name for a project's volume on a node, and the command that creates it there so that an operator can
-// copy the data of a missing volume into it.
+// ManualVolume returns the engine's name for a project's volume on a node, and the command that creates the volume on
+// that node. An operator can then copy the data of a missing volume into the new volume.
 func ManualVolume(clusterID, node string, p *fsm.Project, r fsm.VolumeRecord) (name, create string) {
 	e := &Engine{cfg: engine.Config{ClusterID: clusterID, NodeID: node}}
 	name = e.volumeName(p.Name, r.Name)

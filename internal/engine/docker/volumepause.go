@@ -23,8 +23,9 @@ import (
 	"kontiki/internal/base/backoff"
 )
 
-// The node never pauses a container itself: if it were killed or frozen, nothing would resume the container. It starts a watchdog
-// process (HoldPaused) and holds a lease on the pause, which it renews while the copy makes progress.
+// The node never pauses a container itself: if it were killed or frozen, nothing would resume the container. It starts
+// a watchdog process (HoldPaused) that pauses the container for the duration of a lease, and the node renews the lease
+// while the copy makes progress.
 
 // pauseLease is how long containers stay paused while a copy makes no progress. Tests shorten it.
 var pauseLease = 30 * time.Second
@@ -32,8 +33,9 @@ var pauseLease = 30 * time.Second
 // errPauseEnded marks a copy during which a container may have written to its volumes.
 var errPauseEnded = errors.New("the copy was discarded because the pause ended early")
 
-// HoldPaused pauses containers, writes one line to out, and resumes them when in is closed, when nothing is read from in for the
-// duration of the lease, or when ctx is canceled. It returns nil only if in was closed and no container ran in the meantime.
+// HoldPaused pauses containers and writes one line to out. It resumes the containers when the reader in reaches its
+// end, when no data arrives on that reader for the duration of the lease, or when ctx is canceled. It returns nil only
+// if the reader reached its end and no container ran in the meantime.
 func HoldPaused(ctx context.Context, ids []string, lease time.Duration, in io.Reader, out io.Writer) (err error) {
 	signal.Ignore(syscall.SIGPIPE) // a write to the pipe of a dead node must not kill this process
 	api, err := newClient("")
@@ -66,7 +68,7 @@ func HoldPaused(ctx context.Context, ids []string, lease time.Duration, in io.Re
 	return err
 }
 
-// awaitRelease returns nil when in is closed. Anything read from it renews the lease.
+// awaitRelease returns nil when the reader in reaches its end. Any data that arrives on the reader renews the lease.
 func awaitRelease(ctx context.Context, lease time.Duration, in io.Reader) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
@@ -87,7 +89,8 @@ type writerFunc func([]byte) (int, error)
 
 func (f writerFunc) Write(b []byte) (int, error) { return f(b) }
 
-// startTimes returns when each container last started, "" for one that does not exist. It fails if one is running and not paused.
+// startTimes returns when each container last started, or "" for a container that does not exist. It fails if any of
+// the containers is running and not paused.
 func (e *Engine) startTimes(ctx context.Context, ids []string) ([]string, error) {
 	times := make([]string, len(ids))
 	for i, id := range ids {
@@ -172,7 +175,7 @@ func (e *Engine) whilePaused(ctx context.Context, ids []string, w io.Writer, rea
 }
 
 // lockUsers locks and returns the project's containers that mount one of the volumes. Nothing else on this node changes
-// them until unlock is called, which is required after an error too.
+// these containers until unlock is called. The caller must call unlock even after an error.
 func (e *Engine) lockUsers(ctx context.Context, project string, of []mount.Mount) (ids []string, unlock func(), err error) {
 	held := map[part]*tracked{}
 	unlock = func() {

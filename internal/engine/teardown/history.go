@@ -60,8 +60,9 @@ func (h History) switchedTo(host string) History {
 	return History{Host: host, Former: slices.DeleteFunc(slices.Clone(former), func(f string) bool { return f == host })}
 }
 
-// RecordEngine records the address of the engine that the node uses now, or "" for none. Older versions kept no history,
-// so if none is recorded, the previous engine is taken from assumed, unless that is nil.
+// RecordEngine records the address of the engine that the node uses now, or "" for none. Older Kontiki versions kept no
+// history. If no engine is recorded and assumed is not nil, RecordEngine therefore calls assumed to get the address of
+// the previous engine.
 func RecordEngine(dataDir, host string, assumed func() (string, error)) error {
 	known, err := LoadHistory(dataDir)
 	if err != nil {

@@ -109,9 +109,10 @@ func withCancelDelay(ctx context.Context, delay time.Duration) (context.Context,
 	return delayed, cancel
 }
 
-// RemoveContainers removes the containers of a node that was removed from the cluster. They no longer receive traffic,
-// and no other node would remove them. A container may take its stop grace period, up to an hour; each call to an
-// unresponsive engine has its own timeout. After shutdown is cancelled, the removal continues for shutdownGrace.
+// RemoveContainers removes the containers of a node that was removed from the cluster. The containers no longer receive
+// traffic, and no other node would remove them. Stopping a container may take its whole grace period, which can be up
+// to an hour. Each engine call has its own timeout, in case the engine is unresponsive. After the shutdown context is
+// cancelled, the removal continues for shutdownGrace.
 func (o Owner) RemoveContainers(shutdown context.Context) {
 	ctx, cancel := withCancelDelay(shutdown, shutdownGrace)
 	defer cancel()

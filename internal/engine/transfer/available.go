@@ -35,8 +35,9 @@ func (t *Images) CheckAvailable(ctx context.Context, d *fsm.Deployment) error {
 	return checkAny(ctx, slices.Collect(t.State().Nodes()), func(ctx context.Context, node *fsm.Node) error { return t.checkAt(ctx, node, d) })
 }
 
-// checkAny asks the nodes that have a Docker engine. A node that is temporarily unreachable or does not respond is
-// assumed to be able to get the image. A lost node is not.
+// checkAny asks the nodes that have a Docker engine whether any of them can get the image. A node that is temporarily
+// unreachable or does not respond is assumed to be able to get it. A node that is marked as lost is assumed to be
+// unable to.
 func checkAny(ctx context.Context, nodes []*fsm.Node, ask func(context.Context, *fsm.Node) error) error {
 	ctx, cancel := context.WithTimeout(ctx, availableTimeout)
 	var wg sync.WaitGroup

@@ -48,7 +48,7 @@ const (
 	headerPlatform   = "Kontiki-Image-Platform"   // one value per available platform
 	headerProvenance = "Kontiki-Image-Provenance" // engine.Provenance as JSON
 	headerTimeout    = 10 * time.Second
-	firstByteTimeout = 3 * time.Minute // timeout for the first byte: the engine exports the whole image first; its own timeout is shorter
+	firstByteTimeout = 3 * time.Minute // timeout for the first byte, which arrives only after the engine has exported the whole image; longer than the export's own timeout
 	idleTimeout      = time.Minute     // idle timeout after the first byte
 )
 
@@ -134,7 +134,8 @@ func (t *Images) fetch(ctx context.Context, node *fsm.Node, reference string) (e
 	timer.Reset(firstByteTimeout)
 	img := fsm.ImageRef{ID: resp.Header.Get(headerImage), Identity: resp.Header.Get(headerIdentity), Platforms: resp.Header.Values(headerPlatform)}
 	archive := &idleBody{ReadCloser: resp.Body, cancel: cancel, timer: timer}
-	// An earlier version sends no provenance. Only the state can then tell that the image is private.
+	// A node that runs an earlier Kontiki version sends no provenance. In that case, only the cluster state can show
+	// whether the image is private.
 	provenance := engine.Provenance{Managed: true, Tagged: true}
 	if text := resp.Header.Get(headerProvenance); text != "" {
 		provenance = engine.Provenance{}

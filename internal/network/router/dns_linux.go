@@ -110,7 +110,7 @@ func (r *resolver) close() {
 // ServeDNS implements dns.Handler.
 func (r *resolver) ServeDNS(w dns.ResponseWriter, query *dns.Msg) {
 	client, _ := netip.ParseAddrPort(w.RemoteAddr().String())                 // an invalid address has no zone
-	_ = w.WriteMsg(r.respond(client.Addr(), w.RemoteAddr().Network(), query)) // the client retries
+	_ = w.WriteMsg(r.respond(client.Addr(), w.RemoteAddr().Network(), query)) // if the write fails, the client retries
 }
 
 func (r *resolver) respond(client netip.Addr, transport string, query *dns.Msg) *dns.Msg {
@@ -142,7 +142,7 @@ func (r *resolver) respond(client netip.Addr, transport string, query *dns.Msg) 
 	defer z.forwards.Add(-1)
 	if z.forwards.Add(1) <= maxForwards {
 		if forwarded, _, err := (&dns.Client{Net: transport, Timeout: upstreamTimeout}).Exchange(query, r.upstream); err == nil {
-			forwarded.Compress = true // compress it again, so that it is no larger than upstream's response
+			forwarded.Compress = true // compress the response again, so that it is no larger than the upstream server's
 			return forwarded
 		}
 	}

@@ -2,8 +2,8 @@
 // The router forwards between containers, serves their DNS and runs the tunnel, in a network namespace of its own. The
 // guard runs in the host's namespace, and forces the containers' traffic through the router.
 //
-// Both require Linux and CAP_NET_ADMIN. What they configure stays in effect when they exit, except DNS and a tunnel in
-// user space.
+// Both require Linux and CAP_NET_ADMIN. Their configuration stays in effect after they exit. The exceptions are the DNS
+// server and a user-space tunnel, which stop with the process.
 package router
 
 import (
@@ -22,8 +22,9 @@ type Config struct {
 	Upstream string // host:port of the DNS server for external names
 
 	// Marker is the file that the guard creates once its rules are in effect. It must be on a file system that a reboot
-	// clears. Containers mount it, so that the engine cannot start them unguarded.
+	// clears. Containers mount the file, so that the engine cannot start them before the rules are in effect.
 	Marker string
-	// Uninstall makes the guard remove its rules and the marker on exit, if a value has been sent on it by then.
+	// Uninstall tells the guard to remove its rules and the marker when it exits. The guard does so only if a value was
+	// sent on this channel before the exit.
 	Uninstall <-chan os.Signal
 }

@@ -20,7 +20,7 @@ import (
 )
 
 // RunGuard keeps the node's isolation rules in the host's network namespace until ctx is done. It then leaves them in
-// place, unless it has received cfg.Uninstall.
+// place, unless it has received a value on cfg.Uninstall.
 func RunGuard(ctx context.Context, cfg Config) error {
 	events, err := mdnetlink.Dial(unix.NETLINK_NETFILTER, &mdnetlink.Config{Groups: 1 << (unix.NFNLGRP_NFTABLES - 1)})
 	if err != nil {
@@ -128,8 +128,9 @@ func isolate(r *ruleset, p *network.Plan, g guarded) {
 	r.rule(forward, etherDst.hasPrefix(containers, bits), etherSrc.isNot(routerMAC), drop)
 }
 
-// rejectForgedSources drops a container's ARP and IP packets unless their source is the address in its hardware address.
-// nftables cannot compare two fields, so it looks them up in a set that pairs each address with itself.
+// rejectForgedSources drops a container's ARP and IP packets unless their source IP address equals the IP address that
+// is embedded in the sender's MAC address. nftables cannot compare two packet fields, so the rule looks both fields up
+// in a set that pairs each address with itself.
 func rejectForgedSources(r *ruleset, c *nftables.Chain, fromContainer clause, subnet netip.Prefix) {
 	var elements []nftables.SetElement
 	for addr := subnet.Addr(); subnet.Contains(addr); addr = addr.Next() {
@@ -147,7 +148,7 @@ func rejectForgedSources(r *ruleset, c *nftables.Chain, fromContainer clause, su
 }
 
 // blockRouting drops new connections that the host would route into the node's subnet, except to the tunnel. Engines
-// before Docker 28 let a neighbor reach a container's port that is published only on 127.0.0.1.
+// before Docker 28 let another host on the LAN reach a container's port that is published only on 127.0.0.1.
 func blockRouting(r *ruleset, p *network.Plan, g guarded) {
 	t := r.table(nftables.TableFamilyIPv4, g.table)
 	routed := slices.Concat(outName.is(interfaceName(p.Bridge)), inName.isNot(interfaceName(p.Bridge)), ipDst.within(g.subnet))

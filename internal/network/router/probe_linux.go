@@ -19,7 +19,8 @@ const (
 	maxMissedProbes = 4
 )
 
-// prober checks that the other nodes' routers respond. A probe is a DNS query, which they refuse.
+// prober checks that the other nodes' routers respond. A probe is a DNS query. The other router refuses the query, and
+// the refusal counts as a response.
 type prober struct {
 	mu     sync.Mutex
 	missed map[string]int // consecutive missed probes by node ID

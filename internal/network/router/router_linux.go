@@ -20,8 +20,8 @@ import (
 // bridgeLink is the router's interface on the bridge.
 const bridgeLink = "eth0"
 
-// RunRouter routes for the node's containers until ctx is done. It returns an error when its namespace loses its
-// interface, because only a new process can enter the namespace that replaces it.
+// RunRouter routes the traffic of the node's containers until ctx is done. It returns an error if the interface
+// disappears from its network namespace, because only a new process can enter the replacement namespace.
 func RunRouter(ctx context.Context, cfg Config) error {
 	var wg sync.WaitGroup
 	defer wg.Wait()
@@ -49,7 +49,7 @@ func (r *router) apply(p *network.Plan) error {
 	if err := writeRules(p); err != nil {
 		return err
 	}
-	// Enable forwarding only now: without the rules, it would connect all projects.
+	// Enable forwarding only now: without the rules, forwarding would connect all projects to each other.
 	if err := configure(link, map[int]uint32{confForwarding: 1, confProxyARP: 1, confProxyARPSameLink: 1, confSendRedirects: 0, confRPFilter: 0}); err != nil {
 		return err
 	}

@@ -90,8 +90,8 @@ func balance(r *ruleset, c *nftables.Chain, match clause, backends []netip.Addr,
 	}
 }
 
-// translateSources replaces the source with the router's address where the response would not return through the
-// router otherwise: for a container that is its own backend, and for the host.
+// translateSources rewrites the source address to the router's address in the two cases where the response would
+// otherwise bypass the router: a container that is its own backend, and connections from the host.
 func translateSources(r *ruleset, t *nftables.Table, p *network.Plan) {
 	var loops []nftables.SetElement
 	for _, w := range p.Workloads {
@@ -114,7 +114,7 @@ func filter(r *ruleset, t *nftables.Table, p *network.Plan) {
 		for _, addr := range w.Addresses {
 			for _, other := range w.Allowed {
 				pairs = append(pairs, nftables.SetElement{Key: pair(addr, other)})
-				if !subnet.Contains(other) || other == p.Router() { // a local peer's own workload adds the reverse direction
+				if !subnet.Contains(other) || other == p.Router() { // for a peer on this node, the peer's own workload adds the reverse direction
 					pairs = append(pairs, nftables.SetElement{Key: pair(other, addr)})
 				}
 			}
@@ -132,8 +132,8 @@ func filter(r *ruleset, t *nftables.Table, p *network.Plan) {
 	r.rule(forward, ipDst.is(gateway), isTranslated, isEstablished, allow)
 	r.rule(forward, ipSrc.within(subnet), isTCP, clause{&expr.Reject{Type: unix.NFT_REJECT_TCP_RST}})
 	r.rule(forward, ipSrc.within(subnet), clause{&expr.Reject{Type: unix.NFT_REJECT_ICMP_UNREACH, Code: portUnreachable}})
-	// Another node may have applied a log entry before this node. That node's container retransmits its packets, which
-	// are accepted once this node has applied the entry too.
+	// Drop rather than reject, because another node may have applied a log entry before this node. That node's
+	// container retransmits its packets, which are accepted once this node has applied the entry too.
 	r.rule(forward, drop)
 }
 

@@ -1,8 +1,9 @@
 // Package treemount packs the files and directories of a source tree that a service mounts, so that they can be stored as a
 // blob and unpacked on any node.
 //
-// The archive is a plain tar. The nth mounted path is its top-level entry named Entry(n), which is always a regular file or
-// a directory. A node bind-mounts that entry, so a symbolic link there would be resolved on the host.
+// The archive is a plain tar. The nth mounted path is its top-level entry named Entry(n), which is always a regular
+// file or a directory. A node bind-mounts that entry, so the entry must not be a symbolic link, which would be resolved
+// on the host.
 package treemount
 
 import (
@@ -26,9 +27,9 @@ func Entry(n int) string { return strconv.Itoa(n) }
 // modTime is the modification time of every entry, so that equal content gives an equal archive.
 var modTime = time.Date(2000, 1, 1, 0, 0, 0, 0, time.UTC)
 
-// Pack writes the archive of the given slash-separated paths of tree. It depends only on names, content and executable
-// bits. A path that is a symbolic link is followed within the tree, and links inside a directory are kept as they are.
-// A path that is missing or leaves the tree is errs.Invalid.
+// Pack writes the archive of the given slash-separated paths of tree. The archive depends only on names, content and
+// executable bits. A path that is a symbolic link is followed within the tree, and links inside a directory are kept as
+// they are. A path that is missing or leaves the tree is errs.Invalid.
 func Pack(w io.Writer, tree *os.Root, paths []string) error {
 	archive := tar.NewWriter(w)
 	for n, top := range paths {

@@ -53,7 +53,8 @@ func (t *Volumes) restoreVolume(ctx context.Context, d *fsm.Deployment, name str
 		WithHint("follow the restore with: kontiki volume list %s", d.Project)
 }
 
-// restoreSet claims and restores one set of data that contains the volume, or any set if volume is "".
+// restoreSet claims and restores one set of staged backup data. It chooses a set that contains the volume, or any set
+// if volume is "".
 func (t *Volumes) restoreSet(ctx context.Context, d *fsm.Deployment, volume string) error {
 	p := t.Replica.State().Project(d.Project)
 	if p == nil {
@@ -93,7 +94,7 @@ func (t *Volumes) restoreSet(ctx context.Context, d *fsm.Deployment, volume stri
 		return err
 	}
 	t.Logger.Info("volume data restored", "project", d.Project, "deployment", d.ID, "of_node", kept.From, "bytes", kept.Size)
-	return t.Replica.Wait(ctx, result.Index) // the agent checks the records next
+	return t.Replica.Wait(ctx, result.Index) // wait until the result is applied locally, because the agent checks the volume records next
 }
 
 func (t *Volumes) fillVolumes(ctx context.Context, d *fsm.Deployment, kept fsm.KeptVolumes) error {

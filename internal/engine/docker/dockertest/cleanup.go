@@ -32,8 +32,8 @@ func link(t testing.TB, dir string) (name string) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	// Without a fixed MAC address, a bridge uses that of a container's link, and drops the other containers' responses
-	// when that link is removed.
+	// Without a fixed MAC address, a bridge takes the MAC address of one of the containers' links. When that link is
+	// removed, the bridge drops the responses of the other containers.
 	const hardware = "02:42:00:00:00:01"
 	for _, args := range [][]string{{"link", "add", name, "address", hardware, "type", "bridge"}, {"addr", "add", subnet, "dev", name}, {"link", "set", name, "up"}} {
 		if out, err := exec.Command("ip", args...).CombinedOutput(); err != nil {

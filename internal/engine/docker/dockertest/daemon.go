@@ -59,8 +59,8 @@ func engineOf(t testing.TB, release string) string {
 	return dir
 }
 
-// start starts an engine from the programs under the directory system, or the installed ones if that is "". Only an
-// engine in a namespace writes firewall rules.
+// start starts an engine. It uses the engine's programs in the directory given by system, or the installed programs if
+// system is "". The engine writes firewall rules only if it runs in a namespace.
 func start(t testing.TB, in *Namespace, root, system, config string) *Daemon {
 	t.Helper()
 	testtier.Slow(t)

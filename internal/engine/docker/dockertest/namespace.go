@@ -22,7 +22,8 @@ import (
 
 const insideNamespace = "KONTIKI_TEST_IN_NAMESPACE"
 
-// LANGateway is the address of a test that runs InNamespace. It is the default route and the DNS server of its hosts.
+// LANGateway is the address of a test that uses InNamespace. It is the default gateway and the DNS server of the hosts
+// that NewHost creates.
 var LANGateway = netip.MustParseAddr("10.78.0.1")
 
 // InNamespace isolates a top-level test from the machine's network, firewall and /run. The first call runs the test again
@@ -32,7 +33,8 @@ var LANGateway = netip.MustParseAddr("10.78.0.1")
 //		return
 //	}
 //
-// Every test that uses the project network needs it, because the guard writes firewall rules.
+// Every test that uses the project network must call InNamespace, because the network's guard container writes firewall
+// rules.
 func InNamespace(t *testing.T, env ...string) bool {
 	t.Helper()
 	testtier.Slow(t)
@@ -168,7 +170,7 @@ func (n *Namespace) Do(f func() error) error {
 }
 
 // onThread calls f on a thread that may change its network namespace, and restores the namespace afterwards. Ending the
-// thread instead would send Pdeathsig to the processes that it once started.
+// thread instead would send Pdeathsig to the processes that the thread started earlier.
 func onThread(f func() error) error {
 	runtime.LockOSThread()
 	home, err := os.Open("/proc/thread-self/ns/net")

@@ -42,7 +42,7 @@ func (n *Namespace) Serve(t testing.TB, port int, name string) {
 				defer conn.Close()
 				lines := bufio.NewReader(conn)
 				for line, err := lines.ReadString('\n'); err == nil; line, err = lines.ReadString('\n') {
-					_, _ = conn.Write(response(conn.RemoteAddr(), line)) // the next read fails too
+					_, _ = conn.Write(response(conn.RemoteAddr(), line)) // if the write fails, so does the next read
 				}
 			}()
 		}
@@ -50,12 +50,12 @@ func (n *Namespace) Serve(t testing.TB, port int, name string) {
 	go func() {
 		b := make([]byte, 1<<16)
 		for size, from, err := udp.ReadFrom(b); err == nil; size, from, err = udp.ReadFrom(b) {
-			_, _ = udp.WriteTo(response(from, string(b[:size])), from) // the client times out
+			_, _ = udp.WriteTo(response(from, string(b[:size])), from) // if the write fails, the client times out
 		}
 	}()
 }
 
-// Conn is a connection to a port of Serve.
+// Conn is a connection to a port on which Serve listens.
 type Conn struct {
 	net.Conn
 	Timeout time.Duration // timeout of each Call
@@ -138,7 +138,7 @@ func ServeDNS(t testing.TB) {
 		case q.Qtype == dns.TypeA:
 			response.Answer = []dns.RR{&dns.A{Hdr: dns.RR_Header{Name: q.Name, Rrtype: dns.TypeA, Class: dns.ClassINET}, A: LANGateway.AsSlice()}}
 		}
-		_ = w.WriteMsg(response) // the client times out
+		_ = w.WriteMsg(response) // if the write fails, the client times out
 	})
 	for _, network := range []string{"udp", "tcp"} {
 		started := make(chan error, 2)
