@@ -47,7 +47,7 @@ func (c *Checker) Check(ctx context.Context, client, hash, password string) (rig
 	return right, err
 }
 
-// Hash returns the hash of a new password. It can fail like Check.
+// Hash returns the hash of a new password. It returns the same errors as Check.
 func (c *Checker) Hash(ctx context.Context, client, password string) (hash string, err error) {
 	err = c.turn(ctx, client, func() { hash = newHash(password) })
 	return hash, err

@@ -7,8 +7,9 @@ import (
 	"strings"
 )
 
-// Mark returns a token that a browser stores to prove later that it has signed in to account: a random ID and a MAC of
-// the ID and the account. digest uses a cluster-wide key. The token does not grant access.
+// Mark returns a token that a browser stores to prove later that it has signed in to account. The token consists of a
+// random ID and a MAC of the ID and the account. The digest function computes the MAC with a cluster-wide key. The
+// token does not grant access.
 func Mark(digest func([]byte) []byte, account string) string {
 	own := rand.Text()
 	return own + "." + sign(digest, account, own)

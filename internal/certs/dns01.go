@@ -34,7 +34,7 @@ type provider interface {
 type zone struct {
 	name        string        // in the form that the provider's methods expect
 	nameservers []string      // host:port of its authoritative servers
-	settle      time.Duration // additional delay for anycast servers, of which a node can query only the nearest
+	settle      time.Duration // additional delay for anycast servers, because a node can query only the nearest instance
 	synchronous bool          // AppendRecords returns only after the record has propagated
 }
 
@@ -99,7 +99,7 @@ func (c *Certs) publish(ctx context.Context, of *fsm.Certificate, challenge acme
 		done()
 		return nil, errs.New(errs.StaleReport, "the order was cancelled or reassigned")
 	}
-	if !visible { // with split-horizon DNS the CA may still see it
+	if !visible { // with split-horizon DNS, the CA may still see the record
 		c.cfg.Logger.Warn("the DNS challenge record is not visible from this node; requesting validation anyway", "name", record.name)
 	}
 	return done, nil

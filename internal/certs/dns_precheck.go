@@ -25,14 +25,15 @@ type precheckError struct {
 
 func (m *precheckError) Error() string { return m.message }
 
-// proxiedEvery is the number of attempts per order for a host that resolves elsewhere. With precheckBackoff, that is at most
-// three failed validations per hour; Let's Encrypt allows five.
+// proxiedEvery limits orders for a host that does not resolve to the cluster: only one attempt in proxiedEvery contacts
+// the CA. With precheckBackoff, this causes at most three failed validations per hour; Let's Encrypt allows five.
 const proxiedEvery = 4
 
-// mayOrder checks, before the CA is contacted, that it can reach the cluster under the certificate's name.
+// mayOrder checks, before the CA is contacted, that the CA can reach the cluster under the certificate's name.
 //
-// A host that resolves elsewhere may be behind a CDN, which only an order can show. Some attempts therefore pass, with
-// proxied set. New on-demand hosts never do, because any client can name one.
+// A host that does not resolve to the cluster may be behind a CDN, and the only way to find out is to place an order.
+// Some attempts are therefore allowed, with proxied set. This never applies to new on-demand hosts, because any client
+// can request such a host.
 func (c *Certs) mayOrder(ctx context.Context, of *fsm.Certificate) (proxied bool, err error) {
 	s := c.cfg.State()
 	if problem := precheck(ctx, s, of.Name, func() ([]netip.Addr, error) { return ourAddresses(ctx, s) }); problem != nil {
@@ -44,7 +45,8 @@ func (c *Certs) mayOrder(ctx context.Context, of *fsm.Certificate) (proxied bool
 	return proxied, c.checkCustomer(ctx, s, of)
 }
 
-// checkCustomer returns an error if of is due for renewal and its project no longer accepts it as a customer domain.
+// checkCustomer returns an error if the order renews the certificate of a customer domain that its project no longer
+// accepts.
 func (c *Certs) checkCustomer(ctx context.Context, s *fsm.State, of *fsm.Certificate) error {
 	if of.Project == "" || !of.Issued() || c.cfg.Ask == nil {
 		return nil

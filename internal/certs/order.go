@@ -24,7 +24,7 @@ type issuance struct {
 
 // order obtains a certificate from the CA.
 func (c *Certs) order(ctx context.Context, of *fsm.Certificate) (*issuance, error) {
-	ctx, cancel := context.WithTimeout(ctx, orderLimitOf(of.Name)-30*time.Second) // before the leader reassigns the order
+	ctx, cancel := context.WithTimeout(ctx, orderLimitOf(of.Name)-30*time.Second) // time out before the leader reassigns the order
 	defer cancel()
 	proxied, err := c.mayOrder(ctx, of)
 	if err != nil {

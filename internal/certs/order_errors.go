@@ -144,8 +144,9 @@ func precheckBackoff(failures int) time.Duration {
 	return backoff.Exponential(5*time.Second, failures, time.Hour)
 }
 
-// canRetryEarly reports whether a failed order may be retried early, because its host resolved elsewhere or was unreachable.
-// Any other delay was requested by the CA, or the retry would fail again.
+// canRetryEarly reports whether a failed order may be retried early, which is the case if its host did not resolve to
+// the cluster or was unreachable. After any other failure, either the CA requested the delay or an early retry would
+// fail again.
 func canRetryEarly(of *fsm.Certificate) bool {
 	waits := pauseOf(of)
 	return waits == precheckBackoff(of.Order.Failures) || of.Order.Refusals > 0 && of.Order.Refusals < maxValidationFailures && waits == unreachableBackoff(of.Order.Refusals)
@@ -159,9 +160,10 @@ func notReached(p acme.Problem) bool {
 // maxValidationFailures is the number of failed validations for one host after which a CA temporarily rejects its orders.
 const maxValidationFailures = 5
 
-// unreachableBackoff returns the retry delay after the CA failed to reach the cluster that many times in a row. The first
-// retries are quick, because the next order uses the other challenge type, a failed node may be back, or a user may be
-// fixing a firewall. Later ones are slow, because CAs allow only about five such failures per hour.
+// unreachableBackoff returns the retry delay after the given number of consecutive failures of the CA to reach the
+// cluster. The first retries are quick, because the next order uses the other challenge type, a failed node may be
+// back, or a user may be fixing a firewall. Later retries are slow, because CAs allow only about five such failures per
+// hour.
 func unreachableBackoff(failures int) time.Duration {
 	soon := []time.Duration{2 * time.Second, 20 * time.Second, time.Minute}
 	if failures <= len(soon) {

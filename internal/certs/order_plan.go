@@ -28,8 +28,9 @@ func orderLimitOf(name string) time.Duration {
 
 // Seen holds the leader's observations that are not in the state. Any field may be nil.
 type Seen struct {
-	// Age is how long each order has been in progress or failed, by the leader's clock; the key "" is the cluster-wide
-	// pause. Missing entries fall back to the times in the log, which come from other nodes' clocks.
+	// Age is how long each order has been in progress, or how long ago it failed, by the leader's clock. The key ""
+	// holds the age of the cluster-wide pause. Missing entries fall back to the times in the log, which come from other
+	// nodes' clocks.
 	Age    map[string]time.Duration
 	Mended map[string]bool     // hosts whose DNS was fixed since their last failed order, which can be retried now
 	Renew  map[string]fsm.Time // renewal times suggested by the CA, by name
@@ -76,7 +77,7 @@ func fromFormerCA(c *fsm.Certificate, directory string) bool {
 	switch {
 	case c.Own || !c.Issued() || strings.Contains(directory, "staging") || strings.Contains(directory, ".test-api."):
 		return false
-	case c.Directory == "": // issued below Level8
+	case c.Directory == "": // issued below cluster level 8, when the directory was not recorded
 		return strings.Contains(c.Issuer, "(STAGING)")
 	}
 	return c.Directory != directory
@@ -220,7 +221,9 @@ func (p *planner) covered(c *fsm.Certificate) bool {
 		return false
 	}
 	if c.Project != "" && fromFormerCA(c, p.directory) {
-		return false // it takes precedence over the wildcard, and removing it would also remove the host's route
+		// The host's own certificate takes precedence over the wildcard, and removing it would also remove the host's
+		// route.
+		return false
 	}
 	return w.NotAfter > p.now && (p.wanted[name] || !p.renewable(w))
 }

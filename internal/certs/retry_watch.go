@@ -22,8 +22,8 @@ const (
 	renewalInfoRetry    = 10 * time.Minute // retry delay when the CA provides no renewal info
 )
 
-// watch runs on the leader and finds reasons to order earlier than the state says: hosts whose DNS was fixed, and
-// certificates that the CA suggests renewing. It also measures the age of orders with the local clock.
+// watch runs on the leader and finds certificates to order earlier than the state schedules them: those of hosts whose
+// DNS was fixed, and those that the CA suggests renewing. It also measures the age of orders with the local clock.
 type watch struct {
 	c    *Certs
 	news chan struct{} // signalled when there is a new observation
@@ -94,7 +94,8 @@ func (w *watch) seen(s *fsm.State) Seen {
 }
 
 // ages returns how long each order has been in its current state. Times in the log come from other nodes, whose clocks
-// may be wrong. A new leader uses them only for the initial age of failures; orders in progress restart at zero.
+// may be wrong. A new leader therefore uses those times only for the initial age of failed orders. The age of an order
+// in progress restarts at zero.
 func (w *watch) ages(s *fsm.State, now time.Time) map[string]time.Duration {
 	next, out := map[string]orderAge{}, map[string]time.Duration{}
 	see := func(name string, x orderAge) {

@@ -34,8 +34,9 @@ func newRoute53(ctx context.Context, keyID, secret string) (*route53Provider, er
 		WaitForRoute53Sync: true, SkipRoute53SyncOnDelete: true, Route53MaxWait: propagationTimeout}}, nil
 }
 
-// findZone implements provider. A public CA cannot see private zones, so one is used only if no public zone contains the
-// name. The library's own lookup returns the first zone of a name, even if that is private.
+// findZone implements provider. A public CA cannot see private zones, so a private zone is used only if no public zone
+// contains the name. The library's own lookup is not used, because it returns the first zone with a name, even a
+// private zone.
 func (p *route53Provider) findZone(ctx context.Context, name string) (zone, error) {
 	ctx, cancel := context.WithTimeout(ctx, providerTimeout)
 	defer cancel()
@@ -46,7 +47,7 @@ func (p *route53Provider) findZone(ctx context.Context, name string) (zone, erro
 			return zone{}, errs.New(errs.Unavailable, "list the Route 53 hosted zones: %w", err).
 				WithHint("check the access key; it requires route53:ListHostedZonesByName, ListResourceRecordSets, ChangeResourceRecordSets and GetChange")
 		}
-		for _, z := range list.HostedZones { // the list continues with other names
+		for _, z := range list.HostedZones { // the list also includes zones with other names
 			private := z.Config != nil && z.Config.PrivateZone
 			if aws.ToString(z.Name) != domain+"." || private && found.name != "" {
 				continue

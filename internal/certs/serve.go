@@ -141,7 +141,7 @@ func (c *cache) get(of *fsm.Certificate, open func() (*tls.Certificate, error)) 
 	if c.have == nil {
 		c.have = map[string]opened{}
 	}
-	if len(c.have) >= fsm.MaxCertificates { // most entries are for removed certificates
+	if len(c.have) >= fsm.MaxCertificates { // at this size, most entries are for removed certificates
 		clear(c.have)
 	}
 	c.have[of.Name] = opened{of.ModifyIndex, pair}

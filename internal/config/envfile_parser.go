@@ -67,7 +67,7 @@ func parseQuietly(content []byte, lookup dotenv.LookupFn) (env map[string]string
 		return nil, false, errEnvTooLarge
 	}
 	if err != nil {
-		err = errors.Unwrap(err) // removes the empty file name
+		err = errors.Unwrap(err) // remove the wrapper, which only adds an empty file name
 	}
 	blank = library.kept.Load()
 	return env, blank, err

@@ -148,7 +148,8 @@ func (d *decoder) texts(e entry) (map[string]string, error) {
 	return all, nil
 }
 
-// users reads usernames and password hashes. "$$", as Compose requires it, is read as "$"; no hash contains "$$".
+// users reads usernames and password hashes. Compose requires "$" to be written as "$$", so "$$" is read as "$". This
+// is safe because no hash contains "$$".
 func users(d *decoder, it *item) error {
 	if it.form != mapping {
 		return invalid("write the user's name, a colon and the hash that kontiki hash-password prints", "is %s", it.form)

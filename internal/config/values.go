@@ -35,7 +35,7 @@ func parseDuration(s string) (fsm.Millis, error) {
 	return fsm.Millis(d.Milliseconds()), nil
 }
 
-// parseCPUs reads cores with at most three decimals, as thousandths.
+// parseCPUs parses a number of cores with at most three decimals, and returns it in thousandths of a core.
 func parseCPUs(s string) (int64, error) {
 	whole, part, dotted := strings.Cut(input.Trim(s), ".")
 	if whole == "" && dotted {

@@ -15,9 +15,9 @@ import (
 // sharedReadTimeout is the timeout of a shared read. It is independent of the callers' contexts.
 const sharedReadTimeout = 30 * time.Second
 
-// sharedRead coalesces slow reads for many open pages. Callers that arrive during a read share the next one, so the work
-// does not grow with the number of pages and no caller gets data older than its request. Results are shared and must
-// not be modified.
+// sharedRead coalesces slow reads for many open pages. Callers that arrive during a read wait for the next read and
+// share its result. The work therefore does not grow with the number of pages, and no caller gets data older than its
+// request. Results are shared and must not be modified.
 type sharedRead[T any] struct {
 	group coalesce.Group[string, T] // keyed by token, because responses depend on permissions
 }

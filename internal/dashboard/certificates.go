@@ -91,7 +91,7 @@ type certificateList struct {
 	Custom        []string    // names of custom certificates
 	CommonProblem hostRow     // the reason that several hosts have no certificate
 	Alerts        []api.Alert // nodes whose HTTP or HTTPS port is in use by another process
-	Warning       string      // about the certificate that was just uploaded
+	Warning       string      // warning about the certificate that was just uploaded
 }
 
 // extractCommonReason finds the most common reason for a missing certificate, clears it from the rows and returns one

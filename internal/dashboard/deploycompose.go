@@ -24,7 +24,8 @@ func (f deployForm) composeOptions() *fsm.ComposeOptions {
 	return &o
 }
 
-// currentSettings is what the plan of a folder needs to know about its project. It is empty for a new project.
+// currentSettings holds the project's current settings that are needed to plan the deployment of a folder. It is empty
+// for a new project.
 type currentSettings struct {
 	project     *fsm.Project
 	compose     fsm.ComposeOptions // options of the deployment whose settings are kept
@@ -34,7 +35,7 @@ type currentSettings struct {
 }
 
 func (v *request) currentSettings(f deployForm) (c currentSettings, err error) {
-	if fsm.CheckName("project", f.Project) != nil { // reported by the plan
+	if fsm.CheckName("project", f.Project) != nil { // the plan reports the invalid name
 		return c, nil
 	}
 	var project api.Project
@@ -119,7 +120,7 @@ func describeServices(content *plantext.Content, app *compose.App, project *fsm.
 	}
 }
 
-// composeError replaces the command-line hint for missing variables.
+// composeError replaces the command-line hint in an error about missing variables with a hint for the dashboard.
 func composeError(e *errs.Error, projectExists bool) error {
 	switch {
 	case e.Field != "env":

@@ -32,7 +32,7 @@ type deploymentPage struct {
 // phaseStep summarizes one phase across nodes.
 type phaseStep struct {
 	Phase           fsm.Phase
-	State           string // a step state of the API, or running, queued or off
+	State           string // done, running, pending, queued, failed, skipped or cancelled
 	Class           string // CSS class of its bar
 	Nodes           []string
 	Took            time.Duration

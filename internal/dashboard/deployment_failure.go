@@ -12,7 +12,8 @@ import (
 var (
 	// deploymentIDPattern matches a deployment ID in a message, which is redundant on that deployment's page.
 	deploymentIDPattern = regexp.MustCompile(` \(deployment [0-9A-Z]{26}\)`)
-	// healthCheckPrefix matches the prefix of a failed health check, which repeats the phase.
+	// healthCheckPrefix matches the prefix of a failed health check's message. The prefix only repeats the name of the
+	// phase.
 	healthCheckPrefix = regexp.MustCompile(`^(?i:health check [^:]*: )+`)
 	// errorLine matches the line in which common runtimes report why a program exited.
 	errorLine = regexp.MustCompile(`^(?i:[\w.]*(?:error|exception)|fatal(?: error)?|panic): +\S`)

@@ -29,8 +29,8 @@ const (
 // maxNames is the maximum total size of a folder's file paths in bytes. The other fields share maxActionSize.
 const maxNames = 16 << 20
 
-// uploadedFile describes a file of a folder. The script sends it because browsers alter some file names and omit modification
-// times.
+// uploadedFile describes a file in an uploaded folder. The page's script sends this description because browsers alter
+// some file names and omit modification times.
 type uploadedFile struct {
 	Path    string `json:"path"`
 	Changed int64  `json:"changed"` // Unix time in milliseconds
@@ -125,7 +125,7 @@ func fileName(p *multipart.Part) string {
 	return strings.NewReplacer("%22", `"`, "%0D", "\r", "%0A", "\n").Replace(args["filename"])
 }
 
-// errUploadRejected stops reading a form after the API has stopped reading the upload.
+// errUploadRejected signals that the API has stopped reading the upload, so the rest of the form need not be read.
 var errUploadRejected = errors.New("the API stopped reading the upload")
 
 // forwardUpload streams the form's files to the API as one archive.

@@ -26,7 +26,7 @@ var gzipWriters = sync.Pool{New: func() any {
 	return z
 }}
 
-// writePage writes a page, compressed if zips is true.
+// writePage writes a page, using gzip if compressed is true.
 func writePage(w http.ResponseWriter, content []byte, compressed bool) {
 	if compressed {
 		compress(w, content)

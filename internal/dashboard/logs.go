@@ -208,8 +208,8 @@ func numbersOf(deployments []fsm.Deployment) map[string]uint64 {
 	return out
 }
 
-// readLogs reads up to the given number of pages of matching lines. It returns the next cursor and whether more lines
-// remain.
+// readLogs reads matching lines from at most the given number of API responses (parts). It returns the next cursor and
+// whether more lines remain.
 func (v *request) readLogs(in logQuery, parts int, take func(api.ProjectLogs) error) (cursor string, more bool, err error) {
 	cursor = in.cursor
 	for range parts {

@@ -14,8 +14,9 @@ type request struct {
 	api    *apiClient
 	now    time.Time
 	layout *layout
-	// result is rendered instead of a redirect: a one-time value, or a form with its errors. With JavaScript it replaces
-	// the element around the form that has an ID and the data-part attribute.
+	// result, if not nil, is rendered instead of a redirect. It shows a one-time value, or a form with its errors. With
+	// JavaScript, it replaces the form's nearest ancestor that has the data-part attribute. That element must have an
+	// ID.
 	result *view
 }
 

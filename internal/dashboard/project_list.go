@@ -100,8 +100,8 @@ func (v *request) cachedStats() (api.Stats, error) {
 	return v.server.cachedStats.get(v, cachedResponse[api.Stats]("/api/monitoring/stats"))
 }
 
-// prefetch loads data that is slow to read in a large cluster, in parallel with the projects. Later reads hit the cache
-// or get the error.
+// prefetch starts loading data that is slow to read in a large cluster, while the caller loads the projects. It ignores
+// errors: a later read of the same data either hits the cache or gets the error itself.
 func (v *request) prefetch() *sync.WaitGroup {
 	var started sync.WaitGroup
 	started.Go(func() { _, _ = v.allCertificates() })

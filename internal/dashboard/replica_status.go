@@ -18,7 +18,7 @@ type replicaStatus struct {
 // nodeState is the state of a deployment on one node.
 type nodeState struct{ Node, State, Class string }
 
-// confirm returns the project's recorded health, adjusted for replicas that cannot be observed.
+// confirm returns the project's recorded health, or unknown if its replicas can no longer be observed.
 func (s replicaStatus) confirm(state string) string {
 	return string(s.Confirm(fsm.HealthStatus(state)))
 }

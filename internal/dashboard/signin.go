@@ -20,7 +20,7 @@ const (
 type signInForm struct {
 	Back    string // redirect target after sign-in
 	Name    string
-	Token   bool // the error concerns the token form
+	Token   bool // whether Problem belongs to the token form rather than the password form
 	Problem *errs.Error
 }
 

@@ -63,7 +63,7 @@ func listUsers(v *request) (view, error) {
 type userPage struct {
 	User   fsm.User
 	Grants []grantRow
-	Role   string // flags of the equivalent CLI command
+	Role   string // the user's roles as flags of the equivalent CLI command
 }
 
 func showUser(v *request) (view, error) {

@@ -39,7 +39,7 @@ func (s *server) handleSecretForm(pattern string, do func(*request) (secret, err
 			return
 		}
 		saveIndex(w, r, v.api)
-		f, _ := v.loadLayout() // ignore errors: the secret cannot be shown again
+		f, _ := v.loadLayout() // render even after an error, because this is the only chance to show the secret
 		f.fill(v, view{name: "secret", title: made.What, data: made})
 		render(w, http.StatusOK, f)
 	})

@@ -36,8 +36,8 @@ func keep(r *http.Request) *kept {
 // replayable reports whether the body can still be replayed.
 func (k *kept) replayable() bool { return k == nil || !k.lost.Load() }
 
-// rewind returns the request with its body rewound. It closes the previous attempt's reader, which may still be in use;
-// data from a read in progress is kept.
+// rewind returns the request with its body rewound. It closes the previous attempt's reader, which may still be in use.
+// If a read is in progress on that reader, its data is still buffered for the next attempt.
 func (k *kept) rewind(r *http.Request) *http.Request {
 	if k == nil {
 		return r

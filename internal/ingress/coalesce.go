@@ -88,7 +88,7 @@ func ConnContext(ctx context.Context, c net.Conn) context.Context {
 	return ctx
 }
 
-// unwrap returns the TCP connection below a connection of a Listener, or nil.
+// unwrap returns the TCP connection that underlies a connection accepted by a Listener, or nil if there is none.
 func unwrap(c net.Conn) *conn {
 	for {
 		switch under := c.(type) {
@@ -104,8 +104,8 @@ func unwrap(c net.Conn) *conn {
 	}
 }
 
-// coalesceWrites returns a writer that coalesces each Write, or w if that is not possible. HTTP/2 connections are shared
-// between responses.
+// coalesceWrites returns a writer that coalesces each Write, or w if that is not possible. It is not possible for
+// HTTP/2, where several responses share one connection.
 func coalesceWrites(w http.ResponseWriter, r *http.Request) http.ResponseWriter {
 	if r.ProtoMajor != 1 {
 		return w

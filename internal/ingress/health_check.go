@@ -104,9 +104,9 @@ func (g *Ingress) ProbeAt(ctx context.Context, d *fsm.Deployment, addr string) e
 	return g.probe(ctx, client, d, addr, req, func(*http.Response) error { return nil })
 }
 
-// probe defines the HTTP health check: a GET of the health path, with req's host and headers, must return a status
-// below 400 within the spec's timeout, and the callback (meant) must accept the response. The error has code Unhealthy
-// and describes the response.
+// probe runs the HTTP health check. It sends a GET request for the health path, with the host and headers of req. The
+// check passes if the response arrives within the spec's timeout, has a status below 400, and is accepted by the
+// callback named meant. The error has code Unhealthy and describes the response.
 func (g *Ingress) probe(ctx context.Context, client *http.Client, d *fsm.Deployment, addr string, req *http.Request, meant func(*http.Response) error) error {
 	health := d.Spec.Health
 	path, err := url.ParseRequestURI(health.HTTPPath())

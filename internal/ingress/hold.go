@@ -69,7 +69,8 @@ func (o *outages) announce(node string) {
 	o.update(node, func(x *outage) { *x = outage{announced: time.Now()} })
 }
 
-// served records that a node has served a request. An announcement stays, because a stopping node still serves.
+// served records that a node has served a request, which ends its outage. A shutdown announcement is not cleared,
+// because a node still serves requests while it is stopping.
 func (o *outages) served(node string) {
 	if o.count.Load() > 0 {
 		o.update(node, func(x *outage) { x.began, x.last = time.Time{}, time.Time{} })

@@ -31,7 +31,8 @@ type place struct {
 	services []*place
 }
 
-// placeOf is like place, but selects the service that handles the request.
+// placeOf is like the place method, but for a host with several services it returns the route and rules of the service
+// that handles the request.
 func (g *Ingress) placeOf(r *http.Request) (*place, <-chan struct{}) {
 	p, changed := g.place(r.Host)
 	if i := p.service(r.URL.Path); i >= 0 {
@@ -43,7 +44,7 @@ func (g *Ingress) placeOf(r *http.Request) (*place, <-chan struct{}) {
 	return p, changed
 }
 
-// sameRules reports whether a request admitted for p may be sent to o without another check.
+// sameRules reports whether a request that has passed the rules of p may be sent to o without being checked again.
 func (p *place) sameRules(o *place) bool {
 	return p.Deployment == o.Deployment || p.rules == nil && o.rules == nil && p.closed == o.closed && p.limits == o.limits
 }
@@ -58,7 +59,8 @@ type places struct {
 	known map[string]*place
 }
 
-// place looks up a host in the current state. The channel is closed when the next entry has been applied.
+// place looks up a host's route and rules in the current state. The returned channel is closed when the next log entry
+// has been applied.
 func (g *Ingress) place(host string) (*place, <-chan struct{}) {
 	changed := g.cfg.States.Changed()
 	g.places.mu.RLock()

@@ -17,7 +17,9 @@ const challengePath = "/.well-known/acme-challenge/"
 // enforceHTTPS redirects a request to HTTPS, or rejects it if the host requires HTTPS and has no certificate. It reports
 // whether it has responded.
 func (g *Ingress) enforceHTTPS(w http.ResponseWriter, r *http.Request, to *place, by sender) bool {
-	if to.passthrough && r.TLS != nil { // the client reused a connection for another host, and retries on a new one
+	if to.passthrough && r.TLS != nil {
+		// The client reused a connection that it had opened for another host. Status 421 makes it retry on a new
+		// connection.
 		http.Error(w, "This host requires its own TLS connection.", http.StatusMisdirectedRequest)
 		return true
 	}
@@ -82,8 +84,8 @@ func lead(w http.ResponseWriter, r *http.Request, origin string) {
 	http.Redirect(w, r, origin+path, http.StatusPermanentRedirect)
 }
 
-// redirectMoved redirects from a host under a former base domain to its current name, directly to HTTPS if that would be the
-// next redirect.
+// redirectMoved redirects a request from a host under a former base domain to the host's current name. If that host
+// would then redirect to HTTPS, the request is redirected straight to HTTPS.
 func (g *Ingress) redirectMoved(w http.ResponseWriter, r *http.Request, moved string, by sender) {
 	host := moved
 	if port := portOf(by.host, by.scheme); port != portOf("", by.scheme) {

@@ -34,10 +34,10 @@ type States interface {
 
 // Local serves the deployments on this node.
 type Local interface {
-	// ServeRelease serves the request from exactly that deployment. It returns an error only if it has written nothing,
-	// for example because the deployment or its server is missing. If an application may have received the request, the
-	// error or one that it wraps has a Sent method that returns true, and after a timeout also a Slow method. Kontiki-*
-	// request headers never come from the client.
+	// ServeRelease serves the request from exactly the given deployment. It returns an error only if it has written
+	// nothing, for example because the deployment or its server is missing. If an application may have received the
+	// request, the error or an error that it wraps has a Sent method that returns true. After a timeout, the error also
+	// has a Slow method. Kontiki-* request headers never come from the client.
 	ServeRelease(w http.ResponseWriter, r *http.Request, project, deployment string) error
 }
 

@@ -15,7 +15,7 @@ const (
 	startPause    = 2 * time.Second  // minimum interval between this node's start requests for one deployment
 	startLimit    = 5 * time.Second  // timeout for committing a start request
 	startPatience = 30 * time.Second // how long a request waits for a deployment to start
-	mostStarts    = 64               // queue size; waiting requests repeat a dropped start request
+	mostStarts    = 64               // size of the start request queue; if a start request is dropped, waiting HTTP requests repeat it
 	useLook       = time.Second      // interval for renewing the deployments in use
 )
 
@@ -33,7 +33,7 @@ func newStarts() *starts {
 	return &starts{asked: make(chan string, mostStarts), requested: map[string]time.Time{}, used: map[string]int{}}
 }
 
-// request queues a start request for a deployment, unless there was one within pause.
+// request queues a start request for a deployment, unless the previous start request was less than pause ago.
 func (w *starts) request(deployment string, pause time.Duration) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -52,7 +52,7 @@ func (w *starts) requestLocked(deployment string, pause time.Duration) {
 	}
 }
 
-// use counts a request until done is called. A deployment keeps running while it has requests in flight.
+// use counts a request as in flight until done is called. A deployment keeps running while it has requests in flight.
 func (w *starts) use(deployment string) (done func()) {
 	w.mu.Lock()
 	defer w.mu.Unlock()

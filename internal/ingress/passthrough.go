@@ -12,16 +12,16 @@ import (
 // recheckDelay is the minimum delay between two checks of whether a passthrough connection is still allowed.
 const recheckDelay = 100 * time.Millisecond
 
-// errPassedThrough ends the ingress's own handshake on a connection that belongs to a service.
+// errPassedThrough aborts the ingress's own TLS handshake after the connection has been passed through to a service.
 var errPassedThrough = errors.New("the host uses TLS passthrough")
 
 // Forwarder connects a client to the project's service that has a passthrough route for host. It returns once the
 // connection has ended or ctx is done.
 type Forwarder func(ctx context.Context, project, host string, client *ClientConn) error
 
-// TLSListener is like tls.NewListener for a Listener, but forwards the connections for passthrough hosts without decrypting
-// them. That happens during the handshake, which the server runs in each connection's own goroutine and with its own timeout.
-// TLSListener sets config.GetConfigForClient.
+// TLSListener is like tls.NewListener for a Listener, but forwards the connections for passthrough hosts without
+// decrypting them. Forwarding happens during the TLS handshake, which the server runs in a separate goroutine and with
+// a separate timeout for each connection. TLSListener sets config.GetConfigForClient.
 func (g *Ingress) TLSListener(l net.Listener, config *tls.Config, forward Forwarder) net.Listener {
 	config.GetConfigForClient = func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
 		c, ok := hello.Conn.(*ClientConn)

@@ -9,10 +9,11 @@ import (
 	"time"
 )
 
-// watchLiveness monitors the liveness of another node until its response starts. There is no response timeout here, because a
-// retry would make a slow application repeat its work. But a hung node accepts requests and never responds, so the node
-// is pinged, and giveUp is called if it does not reply. The last node of a route is given up only once it has been
-// replaced. The returned function stops monitoring and reports false if giveUp was called.
+// watchLiveness monitors the liveness of another node until its response starts. There is no response timeout here,
+// because a retry would make a slow application repeat its work. But a hung node accepts requests and never responds,
+// so the node is pinged, and giveUp is called if it does not reply. If no other node is left to try, giveUp is called
+// only after the leader has found the node unreachable and a ready node has a replica. The returned function stops
+// monitoring and reports false if giveUp was called.
 func (g *Ingress) watchLiveness(ctx context.Context, r *http.Request, a attempt, giveUp func()) (end func() bool) {
 	ctx, cancel := context.WithCancel(ctx)
 	var over atomic.Bool // set by whichever comes first: the response or giveUp

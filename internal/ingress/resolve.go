@@ -143,7 +143,9 @@ func findRelease(s *fsm.State, project, name string) *fsm.Deployment {
 
 // hostRoute returns the route of one of a deployment's hosts. It returns false if no service has a route for that host.
 func hostRoute(s *fsm.State, d *fsm.Deployment, host string) (Route, bool) {
-	if !d.IsParent() || d.Status == fsm.StatusSuperseded { // a replaced deployment with services cannot be started; the attempt returns the reason
+	if !d.IsParent() || d.Status == fsm.StatusSuperseded {
+		// A replaced deployment with services cannot be started on demand. It still gets a route, so that the attempt
+		// to start it returns the reason.
 		route := routeTo(s, d)
 		route.Private = d.IsChild()
 		return route, true

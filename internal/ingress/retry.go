@@ -11,9 +11,10 @@ const maxTries = 3 // maximum number of replicas tried per request
 
 const mostLag = time.Second // maximum wait for the log entry that moved a deployment
 
-// dispatch sends the request to a replica. If the routed nodes no longer have the deployment, this node's state is
-// behind: it waits for the new route and retries, unless changed is nil. It does the same while their nodes restart or are
-// replaced (hold.go). admit, if not nil, applies the rules of the new deployment.
+// dispatch sends the request to a replica. If the nodes of the route no longer have the deployment, this node's state
+// is out of date, so dispatch waits for the new route and retries, unless changed is nil. It also waits and retries
+// while the nodes of the route restart or are replaced (hold.go). admit, if not nil, applies the rules of the new
+// deployment.
 func (g *Ingress) dispatch(w http.ResponseWriter, r *http.Request, to *place, changed <-chan struct{},
 	admit func(body *kept, next *place, changed <-chan struct{})) {
 	body := keep(r)

@@ -67,8 +67,8 @@ func (g *Ingress) Finish(ctx context.Context) {
 	await(ctx, func() bool { return g.here.under.Load() == 0 })
 }
 
-// handleControl handles a control message from another node's ingress and returns the response status. Older versions
-// neither send nor check the status 503.
+// handleControl handles a control message from another node's ingress and returns the response status. A node that is
+// shutting down responds to a ping with 503. Older versions neither send nor check that status.
 func (g *Ingress) handleControl(ctx context.Context, node, note string) (status int) {
 	if note == noteThere && g.here.leaving.Load() {
 		return http.StatusServiceUnavailable
@@ -82,13 +82,14 @@ func (g *Ingress) handleControl(ctx context.Context, node, note string) (status 
 }
 
 // enter counts a request to another node and returns the counter, which the caller decrements when done. It returns nil
-// if the node is shutting down, unless it is the last one to try and either the request can be retried or the node has
-// restarted.
+// if the node is shutting down. As an exception, the last node to try is still used if the request is safe to retry or
+// the node has already restarted.
 func (g *Ingress) enter(r *http.Request, a attempt) *atomic.Int64 {
 	if counter := g.ways.enter(a.node, false); counter != nil || !a.last {
 		return counter
 	}
-	counter := g.ways.enter(a.node, true) // before the ping, so that a shutdown that begins after it waits for this request
+	// Count the request before the ping, so that a shutdown that begins after the ping waits for this request.
+	counter := g.ways.enter(a.node, true)
 	if !repeatable(r) && g.askStatus(r.Context(), a.node) != nil {
 		counter.Add(-1)
 		return nil

@@ -11,8 +11,8 @@ import (
 	"kontiki/internal/base/fault"
 )
 
-// writeFullCopy writes the complete state in one transaction, whatever the mirror contains, and advances it to the state's
-// index. Rows of deleted objects are kept.
+// writeFullCopy writes the complete state in one transaction, regardless of what the mirror contains, and advances the
+// mirror to the state's index. Rows of deleted objects are kept.
 func (s *session) writeFullCopy(ctx context.Context) (int, error) {
 	taken := time.Now()
 	state := s.m.cfg.Source.State()
@@ -99,8 +99,8 @@ func afterFullCopy(table string) error {
 	return nil
 }
 
-// records returns the audit records that follow the log index from. Normally from equals the argument after. If older
-// records were dropped, from is the index after which all records are still available.
+// records returns the audit records whose log index is greater than the result from. Normally from equals the argument
+// after. If some of those records were dropped, from is the index after which all records are still available.
 func (s *session) records(state *fsm.State, after uint64) (records []record, from uint64) {
 	all := s.m.cfg.Source.AuditSince(after)
 	from = max(after, s.m.cfg.Source.AuditFrom()) // call AuditFrom after AuditSince, because records may be dropped between the calls

@@ -46,7 +46,7 @@ func (m *Mirror) History(ctx context.Context, q HistoryQuery) ([]fsm.Deployment,
 	defer func() {
 		closing, cancel := context.WithTimeout(context.Background(), time.Second)
 		defer cancel()
-		_ = conn.Close(closing) // read-only connection
+		_ = conn.Close(closing) // nothing was written, so an error does not matter
 	}()
 	if err := m.readable(ctx, conn); err != nil {
 		return nil, err

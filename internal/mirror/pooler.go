@@ -15,7 +15,7 @@ import (
 )
 
 // atStart lists the parameters that may be sent at connection start-up. PgBouncer tracks these per client and rejects
-// all others. The last two cannot be set later.
+// all others. options and replication are listed because they cannot be set after start-up.
 var atStart = []string{"application_name", "client_encoding", "datestyle", "timezone", "standard_conforming_strings", "options", "replication"}
 
 // settled makes conf work through a pooler: it sends only the atStart parameters at start-up and sets the rest after

@@ -12,7 +12,8 @@ import (
 )
 
 // The mirror's progress is checked every progressInterval and committed every reportInterval. After reportEntries new
-// entries it is committed early, because history is retained until then. An idle cluster commits nothing.
+// log entries it is committed early, because the cluster must retain history until the progress is committed. An idle
+// cluster commits nothing.
 const (
 	reportInterval   = 5 * time.Second
 	progressInterval = time.Second

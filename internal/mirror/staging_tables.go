@@ -107,8 +107,9 @@ func (t *table) chunk(state *fsm.State, cursor string) chunk {
 	return c
 }
 
-// settle makes the chunk's rows match the state. While catching up, extra rows are marked as deleted, because the
-// cluster may have deleted them at some unknown index. Otherwise, extra rows that the mirror did not write are removed.
+// settle makes the chunk's rows match the state. While the mirror is catching up, rows without an object in the state
+// are marked as deleted, because the cluster may have deleted their objects at some unknown index. At other times, such
+// rows are removed if the mirror did not write them.
 func (s *session) settle(ctx context.Context, c chunk, state *fsm.State, catchingUp bool) (found Verification, err error) {
 	if err := s.stage(ctx, c.table, c.objects); err != nil {
 		return found, err

@@ -128,8 +128,8 @@ func (s *session) changes(state *fsm.State) *changes {
 	deletions := s.deletions(c)
 	c.audit = recordsOf(source.AuditSince(s.applied), state.Index)
 	mirrored := state.Mirror()
-	// Deleted objects and the middle of long timelines are lost unless the state retained them for a mirror at this
-	// index.
+	// The state drops deleted objects and the middle events of long timelines. They are still available only if the
+	// state retained them for a mirror at this index.
 	shortened := deletions > 0 || slices.ContainsFunc(c.events, func(d *fsm.Deployment) bool { return !d.WholeTimeline() })
 	c.lossy = s.applied < state.TombstonesFrom() || s.applied < source.AuditFrom() ||
 		shortened && (mirrored == nil || max(mirrored.Freed, mirrored.Applied) > s.applied) || mirrored != nil && mirrored.OverflowIndex > s.applied

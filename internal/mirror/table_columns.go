@@ -23,8 +23,8 @@ type table struct {
 	name    string
 	key     string
 	columns []string // excludes the bookkeeping columns gone_index and checksum
-	// page iterates over the objects in key order from the cursor or, if down is set, in reverse from just before it.
-	// An empty cursor means all.
+	// page iterates over the objects in key order, starting at the cursor. If down is set, it iterates in reverse
+	// order, starting just before the cursor. An empty cursor selects all objects.
 	page func(s *fsm.State, cursor string) func(yield func(object) bool)
 	down bool
 }

@@ -13,7 +13,7 @@ import (
 	"kontiki/internal/base/fault"
 )
 
-// pass is one verification of the whole mirror, done in batches (parts).
+// pass is one verification of the whole mirror. It runs in batches, which are called parts below.
 type pass struct {
 	step   int    // index into steps
 	cursor string // position within the step

@@ -85,9 +85,9 @@ func (s *session) blocked(ctx context.Context, doing string, err error) error {
 	return s.m.failure(doing, err)
 }
 
-// terminateOthers terminates all other sessions of this cluster's leaders, up to this term. A frozen process, or a connection
-// that was lost without the server noticing, can hold the lock in an open transaction. A leader has only one session at
-// a time.
+// terminateOthers terminates all other database sessions of this cluster's leaders in this term and earlier terms. A
+// frozen process, or a connection that was lost without the server noticing, can hold the lock in an open transaction.
+// A leader has only one session at a time, so any other session of this term is stale too.
 func (s *session) terminateOthers(ctx context.Context) error {
 	mine := s.name()
 	prefix := mine[:strings.LastIndexByte(mine, ' ')+1]

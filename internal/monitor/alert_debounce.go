@@ -30,7 +30,8 @@ type observation struct {
 	told     time.Time // when its text was first seen or last written to the state
 }
 
-// Minimum intervals between updates of an alert's text: when the wording changes, and when only numbers do.
+// Minimum intervals between updates of an alert's text. newText applies when the wording changes, and newNumbers when
+// only the numbers in it change.
 const (
 	newText    = time.Minute
 	newNumbers = time.Hour
@@ -58,7 +59,7 @@ func (w *Watch) Evaluate(o View, at time.Time) []fsm.AlertNote {
 	note := func(s subject) {
 		a, old := now[s], open[s]
 		if old != nil && weight(a.Severity) < weight(old.Severity) && !o.canResolve(old, at.Sub(w.began)) {
-			return // not enough information to downgrade it
+			return // not enough information to resolve or downgrade the alert
 		}
 		if old == nil && a.Kind == "" {
 			return

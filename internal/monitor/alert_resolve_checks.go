@@ -51,8 +51,9 @@ func (o View) canResolve(a *fsm.Alert, led time.Duration) bool {
 
 func fromState(View, *fsm.Alert, time.Duration) bool { return true }
 
-// fromHealth requires a healthy project. A project that has become unhealthy has not recovered from being degraded, and a
-// crash loop continues while its restarts are too far apart for the alert's threshold.
+// fromHealth requires a healthy project, because the absence of the alert does not prove recovery. A degraded project
+// may have become unhealthy instead, and a crash loop may continue with restarts that are too far apart to reach the
+// alert's threshold.
 func fromHealth(o View, a *fsm.Alert, led time.Duration) bool {
 	p := o.State.Project(a.Object)
 	return p == nil || p.Active == "" || p.Health.Status == fsm.HealthHealthy && fromServing(o, a, led)
@@ -71,8 +72,8 @@ func fromServing(o View, a *fsm.Alert, _ time.Duration) bool {
 		report, reported := o.Leader.Nodes[i.Node]
 		return reported && report.Engine == "" && i.Status.Serving() && (!i.InCrashLoop() || o.now()-i.Since >= stableAfter)
 	}
-	// The committed health covers services that are down, so only the services recorded as serving need a node's report
-	// to confirm it.
+	// The project's committed health already accounts for services that are down. Only services that are recorded as
+	// serving need to be confirmed by a node's report.
 	return p.Health.Status.Serving() && !slices.ContainsFunc(o.State.ActiveWorkloads(p), func(d *fsm.Deployment) bool {
 		return (!d.IsChild() || d.Health.Status.Serving()) && !slices.ContainsFunc(d.Instances, serving)
 	})
@@ -143,7 +144,8 @@ func fromReport(o View, a *fsm.Alert, _ time.Duration) bool {
 	return told || o.State.Node(a.Object) == nil
 }
 
-// fromDrain requires, while the node is draining, a leader that has led long enough to detect a slow drain.
+// fromDrain requires that the node is no longer draining, or that this leader has led long enough to detect a slow
+// drain.
 func fromDrain(o View, a *fsm.Alert, led time.Duration) bool {
 	n := o.State.Node(a.Object)
 	return n == nil || n.Drain != fsm.NodeDraining || led >= o.State.AlertRules().LongDrain.Std()
@@ -175,7 +177,8 @@ func fromComparison(o View, a *fsm.Alert, _ time.Duration) bool {
 	})
 }
 
-// fromReplacement requires that a day has passed, because only the leader that ordered the replacement knows about it.
+// fromReplacement requires that a day has passed since a node's diverged state was replaced, because only the leader
+// that ordered the replacement knows about it.
 func fromReplacement(o View, a *fsm.Alert, _ time.Duration) bool {
 	return o.now()-a.BeganAt >= replacedSpan || o.State.Node(a.Object) == nil
 }

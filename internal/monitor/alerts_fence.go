@@ -37,7 +37,7 @@ func (o View) fenceAlerts() (out []api.Alert) {
 // recordDelay is how long a new leader may take to receive the list of former nodes from another member.
 const recordDelay = time.Minute
 
-// fromFormer requires that this leader has checked the former node.
+// fromFormer requires that this leader has checked the former node, that is, the node that kontiki recover removed.
 func fromFormer(o View, a *fsm.Alert, led time.Duration) bool {
 	i := slices.IndexFunc(o.Leader.Former, func(n api.FormerNode) bool { return n.ID == a.Object })
 	if i < 0 {
@@ -46,5 +46,6 @@ func fromFormer(o View, a *fsm.Alert, led time.Duration) bool {
 	return o.Leader.Former[i].State != api.FormerUnknown
 }
 
-// fromFence requires that this leader has had time to receive the fence from another member.
+// fromFence requires that this leader has had time to learn from another member whether the cluster is fenced; see
+// api.Fence.
 func fromFence(_ View, _ *fsm.Alert, led time.Duration) bool { return led >= 10*time.Second }

@@ -6,7 +6,8 @@ import (
 	"kontiki/api"
 )
 
-// flapThreshold is the number of leader changes in ten minutes that a rolling upgrade cannot explain.
+// flapThreshold is the number of leader changes in ten minutes that raises an alert. It is more than a rolling upgrade
+// causes.
 const flapThreshold = 6
 
 // flapAlerts reports frequent leader changes. Each election delays writes.

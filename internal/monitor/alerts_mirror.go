@@ -49,7 +49,8 @@ func (o View) mirrorAlerts() []api.Alert {
 	return out
 }
 
-// overflowing reports whether records were dropped and the mirror has not yet passed them.
+// overflowing reports whether the cluster dropped records before they were mirrored, and the mirror has not yet reached
+// the log index of that overflow.
 func overflowing(m *fsm.Mirrored) bool { return m != nil && m.OverflowIndex > m.Applied }
 
 // mirrorTrouble returns the alert kind and hint for a mirror that is not up to date, or "".

@@ -23,8 +23,8 @@ func low(r fsm.AlertRules, d inventory.Disk) string {
 	return ""
 }
 
-// draining returns how long a node has been draining. It takes the longer of two measures: the log's clock stops while
-// nothing is committed, and the leader's timer restarts with each new leader.
+// draining returns how long a node has been draining. It takes the longer of two measures, because either can be too
+// short: the log's clock stops while nothing is committed, and the leader's timer restarts with each new leader.
 func (o View) draining(p *api.Peer) fsm.Millis {
 	var long fsm.Millis
 	if p.DrainAt > 0 {

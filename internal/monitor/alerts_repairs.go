@@ -31,7 +31,8 @@ func (o View) repairAlerts(rules fsm.AlertRules) []api.Alert {
 	}
 	for d := range o.State.DeploymentsIn(fsm.StatusActive) {
 		for _, x := range d.Instances {
-			// The Docker engine restarts containers without a repair.
+			// The Docker engine also restarts containers by itself. Those restarts create no repair, so check the
+			// restart count too.
 			if i := (instance{d.Project, d.ID, x.Node}); x.InCrashLoop() && x.Restarts >= rules.Restarts && again[i] < rules.Restarts {
 				out = append(out, restartLoop(d, i.node, times(x.Restarts)))
 			}

@@ -7,8 +7,8 @@ import (
 	"kontiki/api"
 )
 
-// volumeAlerts returns an alert for each project that has a missing volume which a live deployment needs. It lasts until restored data is
-// in place.
+// volumeAlerts returns an alert for each project whose live deployment needs a volume that is missing. During a
+// restore, the alert lasts until the restored data is in place.
 func (o View) volumeAlerts() (out []api.Alert) {
 	for p := range o.State.Projects("") {
 		var missing []string

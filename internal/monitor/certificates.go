@@ -65,7 +65,7 @@ func hostsOf(s *fsm.State) []host {
 	for c := range s.Certificates() {
 		p := s.Project(c.Project)
 		if owner := s.HostOwner(c.Name); p == nil && settings.DNSCredential != "" && c.Name == owner+"."+settings.BaseDomain {
-			add(host{name: c.Name, project: owner}) // the wildcard takes over when its certificate expires
+			add(host{name: c.Name, project: owner}) // the wildcard certificate takes over when this certificate expires
 			continue
 		}
 		if p == nil {
@@ -82,7 +82,8 @@ func hostsOf(s *fsm.State) []host {
 	return out
 }
 
-// unordered describes a host that State.WantedCertificates omits. p is nil for the cluster's own hosts.
+// unordered returns a host for which no certificate is ordered, because State.WantedCertificates omits it, with the
+// reason and a hint. p is nil for the cluster's own hosts.
 func unordered(s *fsm.State, name string, p *fsm.Project) host {
 	h := host{name: name}
 	if p != nil {

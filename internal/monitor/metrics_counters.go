@@ -108,7 +108,8 @@ func phaseDurations(d *fsm.Deployment, end *fsm.Event) map[fsm.Phase]fsm.Millis 
 	return out
 }
 
-// followRepairs scans all repairs; the state keeps at most a few thousand.
+// followRepairs counts the outcomes of repairs since the previous call. It scans all repairs, which is cheap because
+// the state keeps at most a few thousand.
 func (t *tracker) followRepairs(s *fsm.State) {
 	open := make(map[string]int, len(t.attempts))
 	for r := range s.Repairs() {

@@ -33,7 +33,7 @@ type Sources struct {
 	Leader func() (id string, ago time.Duration)
 	// Account returns the leader's status, or nil if it is unavailable.
 	Account func(ctx context.Context) *api.LeaderStatus
-	Ingress func() IngressStats // if nil, these metrics are omitted
-	Raft    func() RaftStats    // if nil, these metrics are omitted
-	Usage   func() api.Usage    // returns this node's usage; nil omits those metrics
+	Ingress func() IngressStats // if nil, the ingress metrics are omitted
+	Raft    func() RaftStats    // if nil, the Raft metrics are omitted
+	Usage   func() api.Usage    // returns this node's usage; if nil, the usage metrics are omitted
 }

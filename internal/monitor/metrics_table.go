@@ -2,7 +2,7 @@ package monitor
 
 // Metric describes an exported metric.
 type Metric struct {
-	Name, Type string // gauge, counter or histogram
+	Name, Type string // Type is gauge, counter or histogram
 	Help       string
 	Unit       string   // "" for a count
 	Of         string   // scope: OfNode, OfState or OfLeader

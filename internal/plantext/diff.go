@@ -30,7 +30,8 @@ func Changes(s *fsm.State, next *fsm.Deployment, unread ...api.ChangeKind) []api
 		before = live.Spec
 		before.Env = maps.Clone(live.Spec.Env)
 		pending := s.PendingEnv(project, live)
-		for name, value := range project.Env { // after a key rotation equal values are encrypted differently
+		for name, value := range project.Env {
+			// Treat unchanged variables as equal, even though a key rotation changes their encrypted form.
 			if !slices.Contains(pending, name) && reflect.DeepEqual(value, after.Env[name]) {
 				before.Env[name] = value
 			}
@@ -172,7 +173,8 @@ func (d *diff) access(before, after fsm.Access) {
 	d.names(api.ChangeAccess, "access from", before.Networks, after.Networks)
 }
 
-// LeftData is the warning about VOLUME paths of the live image whose data the new deployment does not get.
+// LeftData returns a warning for each VOLUME path of the live image whose data is not carried over to the new
+// deployment.
 func LeftData(paths []string) (changes []api.PlanChange) {
 	for _, path := range paths {
 		changes = append(changes, api.PlanChange{Action: api.PlanRemove, Kind: api.ChangeVolume, Name: path, Warning: true,

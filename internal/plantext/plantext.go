@@ -117,7 +117,7 @@ func planNodes(b *lines, plan api.Plan) {
 	}
 }
 
-// mayRunOn reports whether the deployment may run on the node of a container that it stops.
+// mayRunOn reports whether the planned deployment may run on the same node as c, a container that the deployment stops.
 func mayRunOn(plan api.Plan, c api.PlanContainer) bool {
 	return plan.NodesPending || slices.Contains(plan.Nodes, c.Node)
 }
@@ -186,7 +186,7 @@ func planStopFirst(b *lines, plan api.Plan) {
 	planKept(b, plan)
 }
 
-// planKept adds what happens to the data in the live image's VOLUME paths.
+// planKept adds notes that explain what happens to the data in the live image's VOLUME paths.
 func planKept(b *lines, plan api.Plan) {
 	if len(plan.ImageData) == 0 {
 		return

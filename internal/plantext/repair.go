@@ -2,7 +2,7 @@ package plantext
 
 import "kontiki/fsm"
 
-// Repair describes a repair as a verb phrase, as in "n2 cannot run shop".
+// Repair describes a repair as a verb phrase, such as "run shop", for use in a message like "n2 cannot run shop".
 func Repair(r *fsm.Repair) string {
 	switch r.Kind {
 	case fsm.RepairPlace:

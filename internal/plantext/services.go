@@ -12,7 +12,8 @@ func removeService(name string) api.PlanChange {
 	return api.PlanChange{Action: api.PlanRemove, Kind: api.ChangeService, Name: name, Warning: true, Message: fmt.Sprintf("remove service %s; its volumes are kept", name)}
 }
 
-// WithServices completes the changes of a deployment that is not built yet with the names of its services. live may be nil.
+// WithServices updates the changes of a deployment that is not built yet, given the names of its services. It adds a
+// removal for each long-running service of the live deployment that is not among them. live may be nil.
 func WithServices(changes []api.PlanChange, live *fsm.Deployment, services []string) []api.PlanChange {
 	if live == nil || len(services) == 0 {
 		return changes

@@ -11,7 +11,7 @@ var isolateTasks = api.PlanChange{Action: api.PlanUpdate, Kind: api.ChangeServic
 	Message: "run one-shot services and pre_start steps without access to anything outside the preview, unless they set x-kontiki.preview_tasks; " +
 		"the other services can reach whatever the project's variables name"}
 
-// previewTasks describes what the preview next does with its migrations. live may be nil.
+// previewTasks describes how the preview deployment (next) handles its migrations. live may be nil.
 func previewTasks(live, next *fsm.Deployment) []api.PlanChange {
 	switch {
 	case len(next.Spec.Container.Release) > 0:
@@ -31,7 +31,7 @@ func WithPreviewServices(changes []api.PlanChange, services []string) []api.Plan
 	return append(changes, isolateTasks)
 }
 
-// taskLock returns a warning if a migration on a lost node blocks those of next.
+// taskLock returns a warning if a migration on a lost node blocks the migrations of the pending deployment (next).
 func taskLock(s *fsm.State, next *fsm.Deployment) []api.PlanChange {
 	err := s.CheckTaskLock(next)
 	if err == nil || next.RollbackOf != "" && !s.Promotes(next) {

@@ -175,8 +175,8 @@ func (s *Sealer) currentID() string {
 	return ""
 }
 
-// keepOnce uses only the committed state. A state without a current key is empty or predates all keys, so nothing is
-// deleted.
+// keepOnce fetches missing keys and deletes unused keys, based only on the committed state. A state without a current
+// key is empty or predates all keys, so nothing is deleted in that case.
 func (s *Sealer) keepOnce(ctx context.Context, now time.Time) {
 	state := s.cfg.State()
 	if c := state.Cluster(); c == nil || c.SecretKey == "" {

@@ -85,8 +85,8 @@ func inJSON(value string, escapeHTML bool) string {
 	return text[1 : len(text)-1]
 }
 
-// inBase64 returns the base64 characters that depend only on value when it follows shift other bytes (modulo 3), like a
-// password in an HTTP basic authentication header.
+// inBase64 returns the part of a base64 encoding that depends only on value, when value is embedded in longer data,
+// like a password in an HTTP basic authentication header. shift is the number of bytes before value, modulo 3.
 func inBase64(enc *base64.Encoding, value string, shift int) string {
 	digits := enc.WithPadding(base64.NoPadding).EncodeToString(append(make([]byte, shift), value...))
 	from := (shift*8 + 5) / 6

@@ -17,8 +17,8 @@ func SensitiveValues(env map[string]string) []string {
 	return out
 }
 
-// secretName matches variable names that suggest a secret. plainValue matches values that are harmless under any other
-// name: small numbers and common setting values.
+// secretName matches variable names that suggest a secret. plainValue matches small numbers and common setting values,
+// which are treated as harmless unless the variable's name matches secretName.
 var (
 	secretName = regexp.MustCompile(`(?i)pass|pwd|secret|token|key|auth|cred|private|salt|hash|dsn|pin$|code$`)
 	plainValue = regexp.MustCompile(`(?i)^(?:[0-9]{1,5}|true|false|yes|no|on|off|none|null|auto|enabled|disabled|default|production|staging|` +

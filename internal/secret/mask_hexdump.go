@@ -29,7 +29,7 @@ func (d *dumps) know(window uint32) {
 	d.maybe[uint16(window)>>6] |= 1 << (window & 63)
 }
 
-// dumpScan scans text for the hex digits of known bytes.
+// dumpScan scans text for hex digits that encode part of a secret value.
 type dumpScan struct {
 	window uint32 // the last eight digits
 	digits int    // consecutive digits, separated by at most two spaces
@@ -54,8 +54,8 @@ var inDump = func() (kinds [256]uint8) {
 	return kinds
 }()
 
-// in reports whether text may contain known bytes in hex; spans then locates them. It skips most of ordinary text,
-// which has a non-hex character every few bytes.
+// in reports whether text may contain part of a secret value in hex; the spans method then locates the matches. This
+// check skips most ordinary text, which has a non-hex character every few bytes.
 func (d *dumps) in(text string) bool {
 	for from := 0; from+2*minSecretLength <= len(text); {
 		last := from + 2*minSecretLength - 1

@@ -6,7 +6,7 @@ import (
 	"kontiki/internal/certs/testca"
 )
 
-// DNS is a server for any domain.
+// DNS is a test DNS server that answers queries for any domain.
 type DNS = testca.DNS
 
 // StartDNS runs a DNS server until the test ends.

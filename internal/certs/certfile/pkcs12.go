@@ -15,16 +15,16 @@ import (
 )
 
 const (
-	// maxIterations limits the key derivation iterations in a file. A PFX file has up to three counts: 2,048 each by
-	// default in OpenSSL, and 600,000 in the strictest common exports.
+	// maxIterations limits the total number of key derivation iterations in a file. A PFX file has up to three
+	// iteration counts. Each is 2,048 by default in OpenSSL, and 600,000 in the strictest common exports.
 	maxIterations = 3_000_000
-	maxDepth      = 20 // deeper than any iteration count in PKCS #12
+	maxDepth      = 20 // ASN.1 nesting limit; PKCS #12 has no iteration count at a deeper level
 	decryptWait   = 30 * time.Second
 	convertHint   = "convert it to PEM: openssl pkcs12 -legacy -nodes -in <file> -out bundle.pem"
 )
 
-// decrypting limits decryption to one file at a time, and so to one CPU. The library cannot be interrupted, and a count
-// inside an encrypted part of the file cannot be checked in advance.
+// decrypting limits decryption to one file at a time, and so to one CPU. The limit is needed because the library cannot
+// be interrupted, and an iteration count inside an encrypted part of the file cannot be checked in advance.
 var decrypting = make(chan struct{}, 1)
 
 // isPKCS12 reports whether der is a sequence that starts with the version number 3.

@@ -12,8 +12,8 @@ import (
 	"kontiki/internal/base/loopback"
 )
 
-// DNS is a server for any domain. It returns NXDOMAIN for names that were not set with Lead. It is safe for concurrent
-// use.
+// DNS is a test DNS server that answers queries for any domain. It returns NXDOMAIN for names that were not set with
+// Lead. It is safe for concurrent use.
 type DNS struct {
 	Addr string // host:port, for UDP and TCP
 

@@ -27,8 +27,8 @@ const (
 	maxPorts     = 2048      // ports after expanding ranges
 )
 
-// maxDeclaration is the size limit in bytes of all services once they are sealed. They are proposed in one command, which is limited
-// to 256 KiB and also holds the project's settings.
+// maxDeclaration is the limit in bytes on the total size of all services, with their secrets encrypted. The services
+// are proposed in one command, which is limited to 256 KiB and also holds the project's settings.
 const maxDeclaration = 216 << 10
 
 // MaxSealedFile is the size limit in bytes of an env file, a config or a secret.
@@ -55,7 +55,7 @@ type Options struct {
 	Partial bool
 	// URL is the project's public URL, without a trailing slash.
 	URL string
-	// Volumes lists the project's existing volumes. A folder that became a volume stays one.
+	// Volumes lists the project's existing volumes. A folder that was once converted to a volume remains a volume.
 	Volumes []string
 }
 

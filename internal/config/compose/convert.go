@@ -186,7 +186,8 @@ func (s *service) image() {
 	}
 }
 
-// build sets the build settings from those of a service. It returns false if the image is to be pulled instead.
+// build sets the build settings of s from the build section of the service named from, which may be s itself. It
+// returns false if the image is to be pulled instead.
 func (s *service) build(from *service) bool {
 	b, at := from.in.Build, from.at("build")
 	context := path.Clean(b.Context)
@@ -275,8 +276,9 @@ func (s *service) environment() {
 	maps.Copy(s.out.Env, env)
 }
 
-// serviceEnvFile returns the variables of an env_file entry. The project's variables stand in for the .env file, which is
-// usually not committed: they override its values, and are all passed if it is absent.
+// serviceEnvFile returns the variables of an env_file entry. The default .env file is usually not committed, so the
+// project's variables substitute for it. They override the values in that file, and if the file is absent, the service
+// gets all of the project's variables.
 func (s *service) serviceEnvFile(file types.EnvFile, variables lookup) map[string]string {
 	name, at := path.Clean(file.Path), s.at("env_file")
 	isDefault := name == path.Join(path.Dir(s.app.Files[0]), ".env")
@@ -453,7 +455,8 @@ var fieldKeys = map[string]string{"env": "environment", "health": "healthcheck",
 	"resources.pids": "pids_limit", "replicas": "deploy.replicas", "overlap": "deploy.replicas", "links": extension, "preview_tasks": extension,
 	"constraints": "deploy.placement.constraints", "reservations": "deploy.resources.reservations"}
 
-// sealedLike returns a stand-in that is as large as the sealed value: padded to 32 bytes, with a version, a nonce and a tag.
+// sealedLike returns a placeholder of the size that value has when it is encrypted: padded to a multiple of 32 bytes,
+// plus a version, a nonce and a tag.
 func sealedLike(value string) fsm.Sealed {
 	return fsm.Sealed{Key: strings.Repeat("0", 32), Box: make([]byte, (len(value)/32+1)*32+29)}
 }

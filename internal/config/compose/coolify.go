@@ -19,7 +19,7 @@ import (
 // coolify holds what the text of a Coolify template declares outside the Compose model.
 type coolify struct {
 	port     int               // from the "# port:" comment
-	defaults map[string]string // a default in one reference applies to all references to the variable
+	defaults map[string]string // by variable name; a default in one reference applies to all references
 	paths    map[string]string // by URL identifier, from SERVICE_URL_API=/api
 	urls     []string          // identifiers of the URLs that are referenced
 }

@@ -21,12 +21,12 @@ type appSettings struct {
 // serviceSettings is x-kontiki in a service.
 type serviceSettings struct {
 	Routes  []routeSetting `json:"routes"`
-	Publish []portNumber   `json:"publish"` // container ports to publish even though they are a database's
-	Links   []string       `json:"links"`   // other projects
+	Publish []portNumber   `json:"publish"` // container ports to publish even though they are database ports
+	Links   []string       `json:"links"`   // names of other projects to link to
 	OneShot *bool          `json:"one_shot"`
 	// DiscardWrites lists the container paths of mounts from the source whose writes may be lost.
 	DiscardWrites []string `json:"discard_writes"`
-	PreviewTasks  string   `json:"preview_tasks"` // isolated, or an fsm.PreviewTasks
+	PreviewTasks  string   `json:"preview_tasks"` // "isolated", or an fsm.PreviewTasks value
 }
 
 type routeSetting struct {
@@ -47,7 +47,8 @@ func (p *portNumber) UnmarshalJSON(text []byte) error {
 	return err
 }
 
-// settings decodes the x-kontiki key of the mapping at p. example shows its form.
+// settings decodes the x-kontiki key of the mapping at p. example is a valid value, which is shown in the hint of an
+// error.
 func (l *loader) settings(extensions types.Extensions, p keyPath, example string, to any) {
 	text, err := json.Marshal(extensions[extension])
 	if err == nil {

@@ -202,7 +202,7 @@ func (l *loader) checkKeys(value any, p keyPath, pattern string, all origins) {
 	}
 	mapping, _ := value.(map[string]any)
 	if pattern != "" && !parents[pattern] {
-		return // the names below are the user's
+		return // the keys below p are user-defined names, not keys of the specification
 	}
 	for _, key := range slices.Sorted(maps.Keys(mapping)) {
 		at, r := p.with(key), rows[below(pattern, key)]
@@ -222,7 +222,7 @@ func (l *loader) checkKeys(value any, p keyPath, pattern string, all origins) {
 	}
 }
 
-// isZero reports whether a value requests nothing.
+// isZero reports whether a value is null, false or empty.
 func isZero(value any) bool {
 	switch v := value.(type) {
 	case []any:

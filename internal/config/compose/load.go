@@ -210,8 +210,8 @@ func (l *loader) canonical(d *document, s scope) (err error) {
 	return nil
 }
 
-// longSyntax converts the document to the long syntax. Each key of a service is converted separately, because compose-go's errors
-// do not always name it.
+// longSyntax converts the document to the long syntax. Each key of a service is converted separately, because
+// compose-go's errors do not always name the key.
 func (l *loader) longSyntax(d *document) (err error) {
 	services := child(d.model, "services")
 	delete(d.model, "services")
@@ -335,7 +335,7 @@ var (
 	unknownKey       = regexp.MustCompile(`^(.*?) ?additional propert(?:y|ies) '([^']*)'.* not allowed$`)
 )
 
-// rejected records an error of compose-go at the key that it mentions. It returns nil if err is nil.
+// rejected records a compose-go error as a problem at the key that the error mentions. It returns nil if err is nil.
 func (l *loader) rejected(all origins, err error) error {
 	if err == nil || errors.Is(err, errReported) {
 		return err
@@ -469,7 +469,8 @@ func (l *loader) envFile(at origin, name string, variables lookup) (map[string]s
 	return env, l.spend(at, len(env), size)
 }
 
-// withEnvFiles returns variables, falling back to the env files, or to the .env file in dir if none is named.
+// withEnvFiles returns a lookup function that tries variables first and then the given env files. If files is empty, it
+// uses the .env file in dir.
 func (l *loader) withEnvFiles(at origin, variables lookup, files []string, dir string) (lookup, error) {
 	if name := path.Join(dir, ".env"); len(files) == 0 && l.hasSecret(name) {
 		files = []string{name}

@@ -104,7 +104,7 @@ func (s *service) mountVolume(v types.ServiceVolumeConfig, at origin) {
 		return
 	}
 	declared, source := s.project.Volumes[v.Source], v.Source
-	if declared.Name != cmp.Or(s.Project, "project")+"_"+source { // not compose-go's default
+	if declared.Name != cmp.Or(s.Project, "project")+"_"+source { // the volume has an explicit name instead of compose-go's default
 		source = declared.Name
 	}
 	name := slug(source)
@@ -245,8 +245,8 @@ func (c *converter) isHostPath(source string) bool {
 	return slices.ContainsFunc(c.settings.HostPaths, func(p string) bool { return strings.HasPrefix(source+"/", path.Clean(p)+"/") })
 }
 
-// hasContent reports whether a folder has a file besides placeholders. Git-ignored files count only if the folder is mounted
-// read-only: they are then build output instead of data.
+// hasContent reports whether a folder contains any file other than a placeholder. Git-ignored files count only if the
+// folder is mounted read-only, because they are then build output rather than data.
 func (c *converter) hasContent(dir string) bool {
 	found, known := c.folders[dir]
 	if known {
@@ -261,7 +261,8 @@ func (c *converter) hasContent(dir string) bool {
 			if entry.IsDir() {
 				return fs.SkipDir
 			}
-		case err != nil || !entry.IsDir() && !placeholder.MatchString(entry.Name()): // the upload reports an unreadable folder
+		case err != nil || !entry.IsDir() && !placeholder.MatchString(entry.Name()):
+			// An unreadable folder counts as content, so that the upload reports the error.
 			found = true
 			return fs.SkipAll
 		}

@@ -120,7 +120,8 @@ func (s *service) endpoints() (all []endpoint) {
 	return all
 }
 
-// addRoute sends the requests that match r to a port of the service. Port 0 means the only port that it or its image has.
+// addRoute sends the requests that match r to a port of the service. Port 0 selects the only port of the service or of
+// its image.
 func (s *service) addRoute(r fsm.Route, port int, at origin) {
 	current := &s.spec.Container.Port
 	if own := s.endpoints(); port == 0 && *current == 0 && len(own) > 1 {
@@ -168,7 +169,7 @@ const routeHint = "choose one with --route SERVICE:PORT or compose.route in kont
 func (c *converter) route() {
 	at, explicit := c.origins.find(keyPath{"services"}), false
 	for _, s := range c.services {
-		for _, r := range s.settings.Routes { // first, so that no HTTP route defaults to the TLS port
+		for _, r := range s.settings.Routes { // add passthrough routes first, so that no HTTP route defaults to the TLS port
 			if r.Passthrough {
 				s.addPassthrough(r)
 			}
@@ -219,8 +220,9 @@ type templateURL struct {
 	at      origin
 }
 
-// templateURLs returns the URLs that the services declare as variables, or else that are named after a service. The one for the
-// template's main port comes first, then the others in the order of the file.
+// templateURLs returns the URLs that the services declare as variables, and any other referenced URLs that are named
+// after a service. The URL for the template's main port comes first, then other URLs with a port, then the rest, each
+// in file order.
 func (c *converter) templateURLs() (all []templateURL) {
 	for _, s := range c.services {
 		for _, name := range slices.Sorted(maps.Keys(s.in.Environment)) {

@@ -43,7 +43,7 @@ func (p keyPath) is(pattern string) bool {
 		slices.EqualFunc(strings.Split(pattern, "."), p, func(want, got string) bool { return want == "*" || want == got })
 }
 
-// origins maps the IDs of paths to the place that last set them.
+// origins maps the ID of each key path to the file position that last set its value.
 type origins map[string]origin
 
 // find returns the origin of a path, or of its nearest parent that has one.

@@ -298,7 +298,7 @@ func (d *decoder) partialValue(p keyPath, e *expansion) any {
 		}
 	}
 	d.app.Incomplete = true
-	if p.is("services.*.volumes.*.source") { // the long syntax requires one
+	if p.is("services.*.volumes.*.source") { // the long syntax requires a source
 		return "/unknown"
 	}
 	return omitted{}

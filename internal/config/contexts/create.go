@@ -13,7 +13,8 @@ import (
 // directory of the user who ran sudo are owned by that user.
 func (s Store) Create(x Context) (string, error) { return s.create(s.sudoer(), x) }
 
-// CreateForSudoer is like Create for the user who ran sudo and will run the next commands. It returns "" if there is none.
+// CreateForSudoer is like Create, but writes the context file of the user who ran sudo, because that user will run the
+// next commands. It returns "" if there is no such user.
 func (s Store) CreateForSudoer(x Context) (string, error) {
 	u := s.sudoer()
 	if u == nil {

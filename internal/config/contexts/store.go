@@ -89,9 +89,10 @@ func encode(x Context) ([]byte, error) {
 // updating serializes automatic updates of the context file, because a command may have several connections.
 var updating sync.Mutex
 
-// CacheNodes stores the node addresses in the context file, so that commands still reach the cluster if its stored server
-// is lost. The context's CA verifies them. used is the context that peers were fetched with. If it is not the stored one,
-// nothing is cached, because it may be for another cluster.
+// CacheNodes stores the node addresses in the context file, so that commands can still reach the cluster if the stored
+// server is lost. The cached nodes are verified with the context's CA. The parameter used is the context with which
+// peers was fetched. If it differs from the stored context, nothing is cached, because it may belong to another
+// cluster.
 func (s Store) CacheNodes(used Context, peers []api.Peer) {
 	updating.Lock()
 	defer updating.Unlock()
@@ -134,7 +135,7 @@ func (s Store) isPrivate() bool {
 // isPrivateFile reports whether a file is owned by the caller and accessible to no one else.
 func isPrivateFile(file string) bool {
 	info, err := os.Lstat(file)
-	if err != nil || info.Mode() != 0o600 { // a regular file
+	if err != nil || info.Mode() != 0o600 { // the mode also shows that this is a regular file
 		return false
 	}
 	owner, ok := info.Sys().(*syscall.Stat_t)

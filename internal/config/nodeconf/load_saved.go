@@ -17,8 +17,8 @@ import (
 // The settings saved when a node was created (save.go) are read at every start. They keep overriding the
 // configuration file until a value in the file is edited; from then on the file decides that setting.
 
-// loadSaved loads the saved settings from the data directory, and the saved configuration file unless another one is
-// specified.
+// loadSaved loads the saved settings from the data directory. Unless a configuration file is specified, it also loads
+// the configuration file that the saved settings name.
 func (c *Config) loadSaved(keys []string) error {
 	dir := c.values["data"].Text
 	if env := c.src.Getenv(EnvName("data")); env != "" {
@@ -123,7 +123,8 @@ func (c *Config) dropOriginals(settings string) error {
 	return disk.Replace(settings, []byte(kept.String()))
 }
 
-// missingSecrets returns the settings that were not saved because they contain a password, and were not passed again.
+// missingSecrets returns the settings that contain a password, and so were not saved, and that have no value at this
+// start.
 func (c *Config) missingSecrets() (keys []string) {
 	for _, key := range input.List(c.saved[keyUnsaved].Text) {
 		if c.Text(key) == "" {

@@ -59,7 +59,8 @@ func (c *Config) loadMirror() error {
 		if err != nil {
 			return invalid("specify a file that this user can read", "%s: read the password: %v", file.Origin, err)
 		}
-		if text, err := textfile.Decode(file.Text, content); err == nil { // PostgreSQL also accepts passwords in other encodings
+		// If decoding fails, use the raw bytes, because PostgreSQL also accepts passwords in other encodings.
+		if text, err := textfile.Decode(file.Text, content); err == nil {
 			content = text
 		}
 		c.Mirror.Password = strings.TrimRight(string(content), "\r\n")

@@ -23,8 +23,8 @@ const SavedFile = "settings.yaml"
 const (
 	keyConfig  = "config"     // path of the configuration file
 	keyUnsaved = "give_again" // names of settings that were not saved because they contain a password
-	// keyOriginal prefixes the configuration file's original value of a setting that was overridden or is stored in the
-	// identity.
+	// keyOriginal is the prefix of the keys that record a fingerprint of a setting's original value in the
+	// configuration file. It is recorded for settings that were overridden or are stored in the node's identity.
 	keyOriginal = "config_"
 )
 
@@ -48,7 +48,8 @@ func (c *Config) toSave() (keys []string) {
 	return keys
 }
 
-// rereadsFile reports whether later starts will read the configuration file. The package's service reads only its own.
+// rereadsFile reports whether later starts will read the configuration file. The installed package's systemd service
+// reads only the package's own configuration file.
 func (c *Config) rereadsFile() bool {
 	return checkPersistent(c.file) == nil && (!c.packaged || absolute(c.file) == absolute(c.src.SystemConfig))
 }
@@ -97,8 +98,8 @@ const savedHeader = `# Settings saved when this node was created. Flags, the env
 # Later edits to the file in config also override them: config_<key> records the file's original value.
 `
 
-// overridden returns the configuration file's values for the settings that are overridden. The package's file is never
-// overridden, because the service always starts with it.
+// overridden returns fingerprints of the configuration file's values for the settings that are overridden. The
+// installed package's configuration file is never overridden, because the systemd service always starts with that file.
 func (c *Config) overridden() (pairs [][2]string) {
 	if c.packaged {
 		return nil

@@ -66,7 +66,7 @@ var listKeys = []string{"peers", "trusted_proxies", "labels"}
 // normalize returns a setting's value in the form that the node uses.
 func normalize(key, text string) string {
 	switch key {
-	case "data": // used as written to find the saved settings
+	case "data": // left unchanged, because the saved settings are looked up with the path as written
 		return text
 	case "engine", "log_level", "log_format":
 		return input.Keyword(text)

@@ -13,15 +13,17 @@ import (
 	"kontiki/internal/base/rawconn"
 )
 
-// watchAfter is how long a request runs before its context is watched. Most requests end sooner, and save that cost.
+// watchAfter is how long a request runs before its context is watched for cancellation. Most requests end sooner, and
+// so avoid the cost of watching.
 const watchAfter = 100 * time.Millisecond
 
 var errStale = errors.New("the upstream closed an idle connection or sent unrequested data")
 
 // conn is an upstream connection of the fast path. One request uses it at a time.
 //
-// Its deadline is at first only a reminder: when it passes, the connection starts watching the request's context and
-// switches to the real deadline. A busy connection thus resets its timer a few times per second, not for each request.
+// At first, the socket has a short read deadline (the reminder) that does not fail the request. When the reminder
+// passes, the connection starts watching the request's context and switches to the real deadline. A busy connection
+// thus resets its timer a few times per second, not for each request.
 type conn struct {
 	net.Conn
 	socket   syscall.RawConn
@@ -29,7 +31,7 @@ type conn struct {
 	reminder time.Time // the deadline that is set while no context is watched
 
 	ctx      context.Context
-	deadline time.Time   // of the response's header; zero for none
+	deadline time.Time   // deadline for the response's header; zero for none
 	unwatch  func() bool // nil unless ctx is watched
 
 	// State of send, kept here so that its callback is allocated only once.
@@ -71,7 +73,7 @@ func (c *conn) send(ctx context.Context, request []byte, timeout time.Duration) 
 		_ = c.SetReadDeadline(c.reminder) // on a closed connection, the next call fails too
 		_ = c.SetWriteDeadline(now.Add(writeTimeout))
 	}
-	if !reused { // a TLS server may already have sent a session ticket
+	if !reused { // skip the idle check, because a TLS server may already have sent a session ticket
 		_, err := c.Write(request)
 		return err
 	}
@@ -92,7 +94,7 @@ const writeTimeout = 10 * time.Second
 
 // sendIfIdle is the callback of syscall.RawConn.Read. The first call checks that the upstream has neither closed the
 // connection nor sent anything, writes the request, and waits for the response. The check costs no extra system call,
-// because it replaces the read that would fail before the wait.
+// because it replaces the read that would otherwise fail with EAGAIN before waiting for the response.
 func (c *conn) sendIfIdle(fd uintptr) (done bool) {
 	if c.unsent == nil {
 		return true
@@ -136,7 +138,8 @@ func (c *conn) remindAt(t time.Time) {
 	_ = c.SetReadDeadline(t) // on a closed connection, the next call fails too
 }
 
-// finish ends the request, and reports whether no cancellation can affect the next one.
+// finish ends the request and stops watching its context. It returns false if the request was cancelled while it was
+// watched, because that cancellation could affect the next request on the connection.
 func (c *conn) finish() bool {
 	clean := c.unwatch == nil || c.unwatch()
 	c.ctx, c.unwatch = nil, nil

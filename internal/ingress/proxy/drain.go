@@ -61,7 +61,7 @@ func (t *traffic) add(deployment string, requests, drains int) {
 		delete(t.counters, deployment)
 		return
 	}
-	if c.drains > 0 { // only Drain reads it
+	if c.drains > 0 { // only Drain reads c.changed
 		c.changed = time.Now()
 	}
 	t.counters[deployment] = c

@@ -9,9 +9,9 @@ import (
 	"golang.org/x/net/http/httpguts"
 )
 
-// encodeHead appends the request line and header to b. It returns false if the fast path does not support the request:
-// it must be an ordinary one that fits in b's capacity with its body. Such a request is sent in one write, so the
-// response cannot overtake it.
+// encodeHead appends the request line and header to b. It returns false if the fast path does not support the request.
+// The fast path supports only ordinary requests whose header and body together fit in the capacity of b. Such a request
+// is sent in one write, so the response cannot arrive while the request is still being sent.
 func encodeHead(b []byte, r *http.Request, up *Upstream) ([]byte, bool) {
 	room, target := int64(cap(b)), r.URL.RequestURI()
 	if r.ContentLength < 0 || r.ContentLength > room || len(r.Trailer) > 0 || r.Header["Expect"] != nil || r.Header["Upgrade"] != nil ||

@@ -32,7 +32,7 @@ type exchange struct {
 	sized     bool   // whether the body has a known length
 	pending   []byte // body data that has not been written to w
 	unflushed bool   // whether there is output that the client has not received
-	lingering bool   // whether the connection's deadline is the time to flush
+	lingering bool   // whether the connection's read deadline is set to the time of the next flush
 }
 
 var exchanges = sync.Pool{New: func() any {
@@ -54,9 +54,9 @@ func (x *exchange) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// readBody flushes the response before it waits for more, so a stream is never delayed, and a response that arrives in
-// one piece is sent in one piece. The rest of a body of known length usually follows at once, so it gets flushInterval
-// to arrive.
+// readBody reads more of the response body from the upstream. It flushes the output to the client before it waits for
+// data, so a stream is never delayed, and a response that arrives in one piece is sent in one piece. The rest of a body
+// of known length usually follows at once, so in that case readBody waits up to flushInterval before flushing.
 func (x *exchange) readBody(p []byte) (int, error) {
 	if x.unflushed && x.sized {
 		if !x.lingering {
@@ -150,7 +150,8 @@ func (f *Forwarder) roundTrip(x *exchange, r *http.Request, up *Upstream, reques
 			if res, err = x.readHeader(r); err == nil {
 				return res, sendErr == nil, nil
 			}
-			// The upstream may have closed an idle connection just as the request was sent. Retry once, on a new one.
+			// The upstream may have closed an idle connection just as the request was sent. Retry once, on a new
+			// connection.
 			if !reuse || x.received > 0 || !repeatable(r) || errors.Is(err, errResponseTimeout) {
 				return nil, false, err
 			}
@@ -178,7 +179,8 @@ func (x *exchange) readHeader(r *http.Request) (*http.Response, error) {
 		}
 		res, err := http.ReadResponse(x.in, r)
 		switch {
-		case err != nil && !x.conn.deadline.IsZero() && !time.Now().Before(x.conn.deadline): // the parser reports a partial line instead
+		case err != nil && !x.conn.deadline.IsZero() && !time.Now().Before(x.conn.deadline):
+			// The deadline has passed. The parser may report a partial line instead of the timeout.
 			return nil, errResponseTimeout
 		case err != nil:
 			return nil, fmt.Errorf("read the response: %w", cmp.Or(context.Cause(r.Context()), err))

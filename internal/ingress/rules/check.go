@@ -141,7 +141,8 @@ func (c *ruleChecker) checkLoop(r *fileRule, exact map[string][]*fileRule) {
 	}
 }
 
-// try reports whether a rule applies to a path on the host, and with the scheme and query, that like requires.
+// try reports whether the rule r applies to an example request for the path name. The request has the host, scheme and
+// query that the rule named like requires.
 func try(r, like *fileRule, name string) (hit, bool) {
 	host, _ := example(like.from.host)
 	query := url.Values{}
@@ -198,7 +199,8 @@ func (c *ruleChecker) checkVariables(r *fileRule) {
 	}
 }
 
-// checkShadowed reports a rule that does not apply to a file that it matches, unless that is the purpose of the rule.
+// checkShadowed reports a rule that is not applied because a file exists at a path that it matches. Rules that are
+// meant to apply only to missing files, such as fallback pages, are not reported.
 func (c *ruleChecker) checkShadowed(r *fileRule) {
 	wild := len(r.from.parts) > 1
 	target, _ := splitTarget(r.to)
@@ -228,7 +230,7 @@ func (c *ruleChecker) checkShadowed(r *fileRule) {
 func (c *ruleChecker) firstPage(r *fileRule, want func(page string) bool) string {
 	prefix := cmp.Or(strings.TrimSuffix(r.from.parts[0].text, "/"), "/")
 	start, _ := slices.BinarySearch(c.pages, prefix)
-	required := r.force || r.denies() // the result can fail the deployment
+	required := r.force || r.denies() // the result can fail the deployment, so maxComparisons does not apply
 	for _, page := range c.pages[start:] {
 		if c.comparisons++; !strings.HasPrefix(page, prefix) || c.comparisons > maxComparisons && !required {
 			break

@@ -38,7 +38,7 @@ type redirectText struct {
 	from, to, status string
 	force            bool
 	query            [][2]string
-	conditions       []string // their names
+	conditions       []string // names of the rule's conditions, such as Country
 	extra            bool     // whether the line has further fields
 }
 
@@ -46,7 +46,7 @@ type redirectText struct {
 func (p *parser) addRedirect(at position, text redirectText) {
 	r, from, problem := text.parse()
 	r.at = at
-	if p.site.version >= version2 && !r.blocks() { // a blocked file must not be readable with the other scheme
+	if p.site.version >= version2 && !r.blocks() { // blocking rules apply to both HTTP and HTTPS
 		r.scheme = from.scheme
 	}
 	if problem == "" && len(p.site.redirects)+len(from.patterns) > maxFileRules {
@@ -72,7 +72,8 @@ func (p *parser) addRedirect(at position, text redirectText) {
 	}
 }
 
-// parse returns the rule without its pattern, and why it is invalid or unsupported, if it is.
+// parse returns the rule, without its pattern, and the rule's source. If the rule is invalid or unsupported, problem
+// says why.
 func (t redirectText) parse() (r fileRule, from source, problem string) {
 	r.to, r.force = t.to, t.force
 	r.status, _ = strconv.Atoi(cmp.Or(t.status, "301")) // 0 if invalid
@@ -163,8 +164,9 @@ func (r *fileRule) match(req *http.Request, a address) (hit, bool) {
 	h := hit{rule: r, force: r.force}
 	found, ok := r.matchPath(a)
 	if r.leads() && a.raw != a.path {
-		// A redirect keeps what the client sent, such as %2F. If only that form matches, it must not fall back to a file,
-		// whose own rules have not been checked.
+		// A redirect preserves the path as the client sent it, including escapes such as %2F. If only the raw path
+		// matches, the redirect is forced. The request must not fall back to a file, because the rules for that file
+		// have not been checked.
 		if raw, matches := r.from.match(a.host, a.raw); matches {
 			found, h.force, ok = raw, r.force || !ok, true
 		}
@@ -221,7 +223,8 @@ func (r *fileRule) accepts(query url.Values) bool {
 	return !slices.ContainsFunc(r.params, func(p param) bool { return !query.Has(p.key) || p.name == "" && query.Get(p.key) != p.value })
 }
 
-// changesCondition reports whether the rule does not match its target, because of the scheme or the query.
+// changesCondition reports whether the redirect target has a scheme or query that the rule does not match, in which
+// case the rule does not apply again.
 func (r *fileRule) changesCondition(to string) bool {
 	u, err := url.Parse(to)
 	return err == nil && (r.scheme != "" && u.Scheme != "" && u.Scheme != r.scheme || !r.accepts(u.Query()))

@@ -16,7 +16,7 @@ import (
 // headerRule changes the response headers for matching paths.
 type headerRule struct {
 	from     pattern
-	or       []pattern // further alternatives
+	or       []pattern // alternative patterns, tried if from does not match
 	httpOnly bool
 	changes  []change
 }
@@ -27,7 +27,7 @@ type change struct {
 	more        bool   // from a site's files: combines with the value set by earlier rules
 	closed      bool   // mark the response as private for caches
 
-	rule *headerRule // set for a request
+	rule *headerRule // the rule that contains this change; set when the rule matches a request
 }
 
 // privateCaching keeps the responses of a restricted deployment out of shared caches.
@@ -57,7 +57,8 @@ func isCaching(name string) bool {
 	return strings.HasSuffix(name, "Cache-Control") || name == "Expires" || name == "Surrogate-Control"
 }
 
-// describesFile reports whether a header would make a browser misread another body, such as an error page.
+// describesFile reports whether a header describes the content of the requested file. On a different body, such as an
+// error page, the header would make a browser misread the response.
 func describesFile(name string) bool {
 	return name == "Content-Type" || name == "Content-Encoding" || name == "Content-Disposition"
 }

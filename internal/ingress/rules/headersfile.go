@@ -19,7 +19,7 @@ var (
 // readHeaders parses _headers: paths or URLs, each followed by headers to set ("Name: value") or remove ("! Name").
 func (p *parser) readHeaders(text string) {
 	var block *headerBlock // nil before the first path
-	indent := 0            // of the block's path
+	indent := 0            // indentation of the current block's path
 	for at, full := range lines(HeadersFile, text) {
 		line := strings.TrimSpace(full)
 		switch depth := len(full) - len(line); {

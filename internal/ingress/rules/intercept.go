@@ -12,10 +12,10 @@ type held struct {
 	http.ResponseWriter
 	header http.Header
 	back   int  // the status to discard
-	status int  // replaces status 200; 0 keeps it
-	silent bool // discard every response, and only record whether it had the status
-	// rewritten is set if the file has another name than the request, so that a hash in its name must not make the
-	// response immutable.
+	status int  // the status to send instead of 200; 0 to send 200
+	silent bool // discard every response, and only record whether its status was the one in back
+	// rewritten is set if the served file's name differs from the requested path. A hash in the file's name must then
+	// not cause the response to be cached as immutable.
 	rewritten bool
 	fallback  string // sent as Content-Location; see headerWriter.applies
 	held      bool

@@ -32,7 +32,8 @@ type netlifyHeaders struct {
 	Values map[string]any
 }
 
-// maxTOMLKeys fits maxFileRules rules. Decoding takes quadratic time in the number of keys in a table.
+// maxTOMLKeys limits the number of keys in netlify.toml, because decoding takes quadratic time in the number of keys in
+// a table. The limit is high enough for maxFileRules rules.
 const maxTOMLKeys = 6 * maxFileRules
 
 // readNetlify parses the rules in netlify.toml.
@@ -63,7 +64,7 @@ func (p *parser) readNetlify(text string) {
 			continue
 		}
 		p.warn("the rules for the context %q in %s are ignored: only top-level rules apply", name, NetlifyFile)
-		if name == "production" { // its access restrictions must not be dropped
+		if name == "production" { // fail rather than silently ignore this context's access restrictions
 			other := parser{site: &Site{}}
 			other.addNetlify(rules, "context.production.")
 			if p.err = cmp.Or(p.err, other.err); slices.ContainsFunc(other.site.redirects, func(r fileRule) bool { return r.blocks() }) {

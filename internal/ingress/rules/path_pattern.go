@@ -14,7 +14,7 @@ const unnamed = "*"
 // maxParts limits the size of a pattern.
 const maxParts = 50
 
-// maxBacktrack is the length of the longest path on which matching backtracks. No file has a longer one.
+// maxBacktrack is the maximum path length for which matching backtracks. No file has a longer path.
 const maxBacktrack = 4096
 
 // pattern matches a path with variables and, optionally, a host.
@@ -190,8 +190,8 @@ func match(parts []part, path string) (found []variable, ok bool) {
 	}
 }
 
-// variableSize returns the length, at least least, of the variable at the start of path, or -1. rest holds the parts
-// that follow the variable.
+// variableSize returns the length of the variable at the start of path, or -1 if the variable does not match. least is
+// the minimum length, and rest holds the parts that follow the variable.
 func variableSize(rest []part, path string, least int) int {
 	size := len(path)
 	switch {
@@ -213,7 +213,8 @@ func variableSize(rest []part, path string, least int) int {
 // anySegment stands for an arbitrary segment in an example path. No literal matches it.
 const anySegment = "%00"
 
-// example returns a path that stands for all that the parts match, and the values of its variables.
+// example returns a path that is representative of all paths that the parts match, and the values of the variables in
+// it.
 func example(parts []part) (path string, found []variable) {
 	for _, x := range parts {
 		value := x.text

@@ -32,8 +32,8 @@ func newRedirect(r fsm.Redirect) redirect {
 	return out
 }
 
-// committedPattern parses a path from a deployment's settings. Those may contain invalid variables, which match
-// literally.
+// committedPattern parses a path from a deployment's settings. Such a path may contain invalid variables, which are
+// matched as literal text.
 func committedPattern(host, path string) pattern {
 	p, ok := newPattern(host, path, "")
 	if !ok {

@@ -81,7 +81,9 @@ func (r *report) decode(name, text string) string {
 	if tooLarge {
 		text = text[:strings.LastIndexByte(text, '\n')+1]
 	}
-	return strings.NewReplacer("\ufeff", "", "\u200b", "").Replace(text) // invisible, and left by concatenating or pasting
+	// Remove byte order marks and zero-width spaces. They are invisible, and are left behind by concatenating or
+	// pasting.
+	return strings.NewReplacer("\ufeff", "", "\u200b", "").Replace(text)
 }
 
 // lines iterates over the lines of a file, without trailing space.

@@ -13,7 +13,7 @@ import (
 type Rules struct {
 	redirects []redirect
 	headers   []headerRule
-	cors      []headerRule // the CORS headers among headers, for responses that Apply writes
+	cors      []headerRule // the CORS subset of headers, for responses that Apply writes
 	access    []access     // a request must pass every set of access rules
 	site      bool
 }
@@ -69,8 +69,9 @@ func (r *Rules) Apply(w http.ResponseWriter, req *http.Request, host string, cli
 	out := withHeaders(w, r.cors, a, false)
 	_, cors := out.(*headerWriter)
 	if isPreflight(req) && !slices.ContainsFunc(r.access, func(x access) bool { return x.excludes(client) }) {
-		// Browsers send no password with a preflight, and do not follow its redirect. An application never receives one
-		// unauthenticated, because it might handle OPTIONS like GET.
+		// Browsers send no password with a preflight request, and do not follow a redirect in response to it. An
+		// unauthenticated preflight is never passed to an application, because the application might handle OPTIONS
+		// like GET.
 		switch {
 		case r.site:
 			return false // a site responds to every preflight with an empty 204

@@ -108,7 +108,8 @@ func serveExisting(w http.ResponseWriter, r *http.Request, send bool, serve Serv
 	return true, serve(w, r, false)
 }
 
-// probe returns a HEAD request for the same URL. Sites reject other methods for every path.
+// probe returns a HEAD request for the same URL, to test whether a file exists. The original method may not work for
+// this test, because a site rejects unsupported methods whether or not the file exists.
 func probe(r *http.Request) *http.Request {
 	r = r.Clone(r.Context())
 	r.Method, r.Body, r.ContentLength = http.MethodHead, http.NoBody, 0
@@ -164,8 +165,9 @@ func splitTarget(target string) (path, query string) {
 	return path, query
 }
 
-// blocked reports whether a rewrite must not serve a target. The request can choose the target of a rule such as
-// /en/* /:splat 200, so blocking rules apply to it, except those that match every target of the rule.
+// blocked reports whether a blocking rule forbids a rewrite to serve the target. With a rewrite such as "/en/* /:splat
+// 200", the request chooses the target, so blocking rules must be checked against the target too. A blocking rule is
+// skipped if it matches every possible target of the rewrite.
 func (s *Site) blocked(r *http.Request, target address, rule *fileRule) bool {
 	target.raw = target.path
 	_, blocked := s.blocker(r, target, func(b *fileRule) bool {

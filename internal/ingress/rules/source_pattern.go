@@ -10,7 +10,7 @@ import (
 // maxAlternatives limits the number of patterns that one source expands to.
 const maxAlternatives = 64
 
-// maxGlob limits the length of a path with alternatives, each of which needs a copy of it.
+// maxGlob limits the length of a path with alternatives, because the path is copied for each alternative.
 const maxGlob = 512
 
 // maxURL limits the length of a rule's source and target.
@@ -77,7 +77,8 @@ func parseSource(text, target string) (s source, problem string) {
 	return s, ""
 }
 
-// isRelativePath reports whether text is a path that lacks its leading slash, and cannot be a host or anything else.
+// isRelativePath reports whether text is clearly a path without its leading slash, rather than a host name or other
+// text.
 func isRelativePath(text string) bool {
 	first, _, _ := strings.Cut(text, "/")
 	return first == "." || relativeStart.MatchString(first)
@@ -102,7 +103,7 @@ func expandGlob(glob string) []string {
 				}
 			}
 		} else if before, after, ok := strings.Cut(next, "/**/"); ok && !strings.HasPrefix(after, "*") {
-			todo = append(todo, before+"/"+after, before+"/*/"+after) // ** also matches no directory
+			todo = append(todo, before+"/"+after, before+"/*/"+after) // ** also matches zero directories
 		} else {
 			done = append(done, stars.ReplaceAllString(next, "*"))
 		}

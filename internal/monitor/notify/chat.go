@@ -76,7 +76,7 @@ func telegramParams(m message) types.Params {
 	return types.Params{types.TitleKey: m.title, "parsemode": "HTML", "preview": "no"}
 }
 
-// gotifyService corrects the library's double slash for a server below a path.
+// gotifyService works around the double slash that the library puts in the URL of a Gotify server hosted under a path.
 type gotifyService struct{ gotify.Service }
 
 // Initialize implements types.Service.
@@ -88,7 +88,7 @@ func (s *gotifyService) Initialize(u *url.URL, logger types.StdLogger) error {
 	return nil
 }
 
-// errNotSent stops URL validation from contacting any server.
+// errNotSent is returned instead of sending a request while a URL is validated, so that validation contacts no server.
 var errNotSent = errors.New("only the URL is checked")
 
 // checkChat validates a chat URL without network access and returns the service's name. Errors never contain the URL.
@@ -99,7 +99,7 @@ func checkChat(raw string) (string, error) {
 	}
 	call, made := &caller{refuse: errNotSent}, s.make()
 	if begin(made, u, call) == nil {
-		_ = made.Send("test", nil) // reaches the caller only if the URL is valid
+		_ = made.Send("test", nil) // reaches the HTTP client (call) only if the URL is valid
 	}
 	if !call.asked {
 		return "", badChat("the URL is incomplete or invalid for %s", u.Scheme)
@@ -164,13 +164,13 @@ func (n *Notifier) chat(ctx context.Context, c *fsm.Channel, m message) error {
 	}
 	for _, one := range incidents(m) {
 		if err := n.post(ctx, c, raw, u, s, one); err != nil {
-			return err // the retry repeats the earlier requests, which their keys make harmless
+			return err // the retry resends the earlier incidents, which the service deduplicates by their keys
 		}
 	}
 	return nil
 }
 
-// post sends one message to the service at u, which is raw parsed.
+// post sends one message to the service at the URL u, which is the parsed form of raw.
 func (n *Notifier) post(ctx context.Context, c *fsm.Channel, raw string, u *url.URL, s service, m message) error {
 	call, made := n.caller(ctx, c), s.make()
 	err := begin(made, u, call)

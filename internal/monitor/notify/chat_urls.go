@@ -10,8 +10,9 @@ import (
 // issuedURLs lists the webhook URLs that chat services issue, and the channel URL for each.
 var issuedURLs = []struct {
 	form     *regexp.Regexp
-	template string // expanded with the groups of form; "" for Teams
-	// generic means that other receivers have such URLs too, so a webhook channel is not converted.
+	template string // replacement template for the groups that form captures; "" for Teams
+	// generic is set if receivers other than the chat service also have URLs of this form. A webhook channel with such
+	// a URL is not converted.
 	generic bool
 }{
 	{regexp.MustCompile(`^https://hooks\.slack\.com/services/(\w+)/(\w+)/(\w+)/?$`), "slack://hook:$1-$2-$3@webhook", false},

@@ -165,7 +165,9 @@ func (t *turn) run(ctx context.Context, l *leading) {
 		return
 	}
 	report = fsm.ChannelReport{Name: t.channel.Name, Error: errs.Line(err.Error())}
-	var pause time.Duration // a partial delivery is shown in the channel's status, but not repeated
+	// After a partial delivery t.notices is nil: the error is shown in the channel's status, but the message is not
+	// sent again.
+	var pause time.Duration
 	if t.notices != nil {
 		var requested delayedError
 		errors.As(err, &requested)

@@ -23,8 +23,8 @@ const maxIncidents = 20
 // isPager reports whether a service tracks incidents, which stay open until they are resolved by their key.
 func isPager(service string) bool { return service == "opsgenie" || service == "pagerduty" }
 
-// incidents splits a message into one per event. An alert has its own incident. A project's failed deployments share
-// one, which its next successful deployment resolves.
+// incidents splits a message into one message per event. Each alert has its own incident. A project's failed
+// deployments share one incident, which the project's next successful deployment resolves.
 func incidents(m message) (all []message) {
 	for _, n := range settled(m.notices) {
 		one := message{cluster: m.cluster, dashboard: m.dashboard, notices: []*fsm.Notice{n}, items: []item{describe(n, m.notices)}, worst: fsm.SeverityInfo,
@@ -81,7 +81,7 @@ func closeOpsgenieAlert(call *caller, to *opsgenie.Config, alias string) {
 	target := fmt.Sprintf("https://%s:%d/v2/alerts/%s/close?identifierType=alias", to.Host, to.Port, alias)
 	r, err := http.NewRequest(http.MethodPost, target, strings.NewReader(`{"source":"Kontiki"}`))
 	if err != nil {
-		return // call.asked stays false, which reports an invalid URL
+		return // call.asked stays false, so post reports an invalid URL
 	}
 	r.Header.Set("Authorization", "GenieKey "+to.APIKey)
 	r.Header.Set("Content-Type", "application/json")

@@ -213,9 +213,9 @@ func mailMessage(from string, c *fsm.Channel, m message) (*mail.Msg, error) {
 // maxReferences is the maximum number of alert threads that one email references.
 const maxReferences = 20
 
-// thread returns an email's message ID and the IDs of the threads it belongs to. Each alert has a thread, whose ID is
-// the message ID of an email that raises only that alert. If the alert was raised in a batch, mail clients group the
-// thread by the reference alone.
+// thread returns an email's message ID and the IDs of the threads it belongs to. Each alert has a thread. An email that
+// only raises one alert uses the thread's ID as its message ID. If the alert was raised in a batch, no email has that
+// message ID, and mail clients group the later emails by their shared reference to it.
 func thread(c *fsm.Channel, m message) (id string, answers []string) {
 	for _, n := range m.notices {
 		if n.Kind == "" || len(answers) == maxReferences {

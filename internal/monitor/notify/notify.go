@@ -77,8 +77,8 @@ func (n *Notifier) send(ctx context.Context, c *fsm.Channel, m message) error {
 	return errs.New(errs.Invalid, "this version of Kontiki does not support channel kind %q", c.Kind).WithHint("upgrade this node")
 }
 
-// dashboardURL returns the dashboard's URL at api_domain. Without that setting, it returns this node's own address, except
-// for a project's channel, whose readers may not see node addresses.
+// dashboardURL returns the dashboard's URL at api_domain. Without that setting, it returns this node's own address, or
+// "" for a project's channel, whose readers are not allowed to see node addresses.
 func (n *Notifier) dashboardURL(c *fsm.Channel) string {
 	state := n.cfg.State()
 	switch s := state.Settings(); {

@@ -23,7 +23,8 @@ const (
 	maxSamples = 1000
 )
 
-// recent reports whether two samples are close enough to be current and far enough apart to be accurate.
+// recent reports whether the interval between two samples is short enough for the resulting rate to be current, and
+// long enough for it to be accurate.
 func recent(before, now time.Time) bool {
 	d := now.Sub(before)
 	return !before.IsZero() && d >= time.Second/2 && d < 2*sampleInterval
@@ -188,8 +189,9 @@ func (m *Meter) Report(project string) api.Usage {
 // cpuMinutes is the period over which Current averages the CPU utilization.
 const cpuMinutes = 5
 
-// Current returns the machine's recent usage for placement, or nil if it is unknown. engineMemory is the total memory that
-// the Docker engine reports. If that is not the machine's, the engine runs elsewhere and the measurements do not apply.
+// Current returns the machine's recent usage for placement, or nil if it is unknown. engineMemory is the total memory
+// that the Docker engine reports. If it differs from this machine's total memory, the engine runs on another machine
+// and the measurements do not apply.
 func (m *Meter) Current(engineMemory int64) *fsm.NodeUsage {
 	m.mu.Lock()
 	defer m.mu.Unlock()
