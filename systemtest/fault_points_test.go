@@ -35,6 +35,7 @@ var covered = map[string]string{
 	"backup.upload.":    "internal/backup/store.TestAFileIsPutWhereverTheLastOneDied",
 	"backup.write.":     "node.TestRestoredClusterServesItsProjects",
 	"certs.":            "internal/certs.TestAnOrderThatIsCutOffAnywhereCostsOneMoreAtMost",
+	"certs.record.":     "internal/certs.TestOrderInterruptedAfterCreatingItsDNSRecordIsResumed",
 	"cluster.apply.":    "systemtest.TestSystemDivergedNodeResyncs",
 	"cluster.members.":  "systemtest.TestSystemKillLeaderDuringJoin",
 	"cluster.notice.":   "cluster.TestADeposedLeaderDoesNotSendItsSuccessorsCommitIndex",
@@ -71,14 +72,15 @@ var covered = map[string]string{
 	"upgrade.":          "internal/upgrade.TestBinaryIsAlwaysComplete",
 }
 
-// coveredBy returns the test that covered lists for a point, or "".
+// coveredBy returns the test that covered lists for a point, or "". The longest prefix wins.
 func coveredBy(point string) string {
-	for prefix, test := range covered {
-		if strings.HasPrefix(point, prefix) {
-			return test
+	longest := ""
+	for prefix := range covered {
+		if strings.HasPrefix(point, prefix) && len(prefix) > len(longest) {
+			longest = prefix
 		}
 	}
-	return ""
+	return covered[longest]
 }
 
 // TestEveryFaultPointIsReachedOrCovered compares the fault points in the source code with the scenarios and with covered.

@@ -62,12 +62,13 @@ func TestOrderInterruptedAfterCreatingItsDNSRecordIsResumed(t *testing.T) {
 	r.Must(t, fsm.CredentialSet{Name: "dns", Type: fsm.CredentialRFC2136, Server: bind, Username: acmetest.BindKey, Secret: fsm.Sealed{Key: r.key, Box: []byte("box")}})
 	r.settings(func(s *fsm.Settings) { s.DNSCredential = "dns" })
 	r.order()
-	if err := fault.Arm("certs.record.after=error", dir); err != nil {
+	const point = "certs.record.after"
+	if err := fault.Arm(point+"=error", dir); err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = fault.Arm("", "") })
 	r.run()
-	awaitFile(t, filepath.Join(dir, "certs.record.after.fired"))
+	awaitFile(t, filepath.Join(dir, point+".fired"))
 	r.replace()
 	r.issued("*.apps.example.org", 0)
 }
