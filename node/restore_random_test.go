@@ -168,8 +168,9 @@ func (c *randomCluster) withCompose(t *testing.T, project string, s fsm.Spec, on
 	compose := &fsm.Compose{NoImageHealthcheck: true, WorkingDir: "/" + c.word(), ExtraHosts: []string{"legacy:192.0.2.7"}, TTY: true, StdinOpen: true,
 		GroupAdd: []string{c.word()}, StopSignal: "SIGQUIT", Labels: map[string]string{c.word(): c.word()}, CapAdd: []string{"NET_ADMIN"}, CapDrop: []string{"MKNOD"},
 		NoNewPrivileges: true, Privileged: true, HostPID: true, HostIPC: true, SecurityOpt: []string{"seccomp=unconfined"}, HostNetwork: true,
-		Devices: []fsm.Device{{Source: "/dev/a", Target: "/dev/b", Permissions: "r"}}, Files: c.blob.Digest,
+		Devices: []fsm.Device{{Source: "/dev/a", Target: "/dev/b", Permissions: "r"}}, Files: c.blob.Digest, PreviewTasks: fsm.PreviewTasksSkip,
 		Mounts: []fsm.Mount{{Type: fsm.MountTree, Source: c.word(), Target: "/mnt/tree", ReadOnly: true},
+			{Type: fsm.MountTree, Source: c.word(), Target: "/mnt/uploads", MayHoldData: true},
 			{Type: fsm.MountVariable, Source: "KEY", Target: "/mnt/key", UID: 1, GID: 2, Mode: 0o400},
 			{Type: fsm.MountDriver, Source: "nfs", Target: "/mnt/nfs", Driver: "local", Options: map[string]string{"type": "nfs"}}}}
 	if s.Container.Compose = compose; oneShot {
