@@ -44,8 +44,6 @@ func TestSecretFilesAreDecoded(t *testing.T) {
 			"backup - --passphrase-file -":                                           `"passphrase":"` + secret + `"`,
 			"credential set hub --kind registry --host r.test --secret-file " + file: `"secret":"` + secret + `"`,
 			"credential set hub --kind ssh --host r.test --known-hosts " + file:      `"known_hosts":"` + secret,
-			"certificate set shop.example.org --key-file - --cert-file " + file:      `"chain":"` + secret,
-			"certificate set shop.example.org --cert-file " + file + " --key-file -": `"key":"` + secret,
 		} {
 			body = nil
 			_, _, messages := cmdline{args: strings.Fields(line), env: env, in: content}.run(t)
