@@ -30,6 +30,15 @@ func (s *script) appVerbs() map[string]func(args []string) error {
 		"rollback": func(a []string) error { // rollback <deployment> <project> <target>
 			return w.try(fsm.DeploymentRollback{ID: w.id(a[0]), Project: a[1], Target: w.id(a[2])})
 		},
+		"web": func([]string) error { // web: later deployments are stateless web services, which can fail over
+			w.web = true
+			return w.try(fsm.ClusterLevel{Level: fsm.Level8})
+		},
+		"live": func(a []string) error { // live <deployment> <time since it went live>
+			d, err := time.ParseDuration(a[1])
+			s.o.Now = w.deployment(a[0]).EndedAt() + fsm.Time(d.Milliseconds())
+			return err
+		},
 		"collect": func(a []string) error { return w.try(fsm.DeploymentCollect{ID: w.id(a[0]), Reason: "told"}) },
 		"want":    func(a []string) error { return w.try(fsm.ReleaseWanted{ID: w.id(a[0])}) },
 		"ondemand": func(a []string) error { // ondemand off

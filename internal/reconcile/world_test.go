@@ -16,6 +16,7 @@ type world struct {
 	t         testing.TB
 	f         *fsmtest.Log
 	images    map[string]bool   // uploads and clones that have a Dockerfile, by name
+	web       bool              // containers have a port, and images declare no volumes
 	rollbacks int               // rollbacks that plans have ordered
 	named     map[string]string // IDs and digests → the names tests use
 }
@@ -122,6 +123,9 @@ func (w *world) fill(name string, d *fsm.Deployment, r *fsm.StepReport) {
 		if d.IsImage() {
 			r.Instance.Container = hash(r.Node + name)
 		}
+		if w.web {
+			r.Instance.Endpoint = "http://127.0.0.1:4711"
+		}
 	case d.Phase == fsm.PhasePullingSource && d.Source.Type == fsm.SourceGit:
 		r.Resolved = &fsm.Resolved{Commit: hash(name)[:40], Digest: w.digest(name + ".tar"), Size: 10, Format: "tar"}
 		r.Held = []fsm.Held{{Digest: r.Resolved.Digest, Size: 10, Nodes: []string{r.Node}}}
@@ -129,6 +133,9 @@ func (w *world) fill(name string, d *fsm.Deployment, r *fsm.StepReport) {
 	case image:
 		saved := w.digest(name + ".image")
 		r.Artifact = &fsm.Artifact{Kind: fsm.ArtifactImage, Content: saved, Format: fsm.FormatImage, Image: &fsm.ImageRef{ID: w.digest(name + ".config"), Platforms: []string{"linux/amd64"}}}
+		if w.web {
+			r.Artifact.Image.Declares = fsm.Declared(nil)
+		}
 		r.Held = []fsm.Held{{Digest: saved, Size: 1, Nodes: []string{r.Node}}}
 	default:
 		r.Artifact = &fsm.Artifact{Kind: fsm.ArtifactStatic, Content: d.Source.Digest, Format: "tar", Manifest: w.digest(name + ".manifest"), Files: 1, Bytes: 1}
