@@ -106,7 +106,7 @@ func (c *cluster) checkChangeCost(t *testing.T, dir, project string) {
 }
 
 func TestBenchSiteChange(t *testing.T) {
-	c := startCluster(t, 1, options{engines: []string{""}})
+	c := startCluster(t, 1, withDefaults(1))
 	dir, server := t.TempDir(), "http://"+c.nodes[0].api
 	index, project := filepath.Join(dir, "index.html"), ""
 	var first, changed times
@@ -130,7 +130,7 @@ func TestBenchSiteChange(t *testing.T) {
 }
 
 func TestBenchImageChange(t *testing.T) {
-	c := startCluster(t, 1, options{engines: []string{""}})
+	c := startCluster(t, 1, withDefaults(1))
 	dir, server := t.TempDir(), "http://"+c.nodes[0].api
 	app, err := os.ReadFile(dockertest.App(t))
 	if err == nil {
