@@ -11,7 +11,7 @@ import (
 func TestPackageVersionsSortInReleaseOrder(t *testing.T) {
 	testtier.Slow(t)
 	if _, err := exec.LookPath("dpkg"); err != nil {
-		t.Skip("requires dpkg")
+		t.Fatalf("this test requires dpkg: %v", err)
 	}
 	previous := "0"
 	for _, described := range []string{"1a2b3c4-dirty", "v1.0.0-alpha.2", "v1.0.0-beta-1", "v1.0.0-rc1", "v1.0.0-rc1-3-g1a2b3c4", "v1.0.0-rc2", "v1.0.0",

@@ -32,9 +32,9 @@ type watch struct {
 	mu        sync.Mutex
 	orderAges map[string]orderAge // keyed by certificate name, with "" for the cluster-wide pause; nil until first used
 	last      string              // last host polled; "" starts from the beginning
-	looked    map[string]time.Time
+	checkedAt map[string]time.Time
 	misrouted map[string]string        // the problem found by the latest DNS check of each host, or ""
-	mended    map[string]uint64        // hosts whose DNS was fixed, mapped to the failed attempt whose retry delay can be skipped
+	dnsFixed  map[string]uint64        // hosts whose DNS was fixed, mapped to the failed attempt whose retry delay can be skipped
 	advised   map[string]renewalAdvice // keyed by certificate name
 
 	failedLookup failedLookup // accessed only by the ask method
@@ -63,7 +63,7 @@ type renewalAdvice struct {
 
 func newWatch(c *Certs) *watch {
 	ctx, cancel := context.WithCancel(context.Background())
-	w := &watch{c: c, news: make(chan struct{}, 1), looked: map[string]time.Time{}, misrouted: map[string]string{}, mended: map[string]uint64{}, advised: map[string]renewalAdvice{}}
+	w := &watch{c: c, news: make(chan struct{}, 1), checkedAt: map[string]time.Time{}, misrouted: map[string]string{}, dnsFixed: map[string]uint64{}, advised: map[string]renewalAdvice{}}
 	var wg sync.WaitGroup
 	wg.Go(func() { w.run(ctx, w.look) })
 	wg.Go(func() { w.run(ctx, w.ask) }) // in its own goroutine, because a request to an unreachable CA can block for a long time
@@ -83,11 +83,11 @@ func (w *watch) seen(s *fsm.State) Seen {
 			out.Renew[name] = a.renew
 		}
 	}
-	for host, attempt := range w.mended {
+	for host, attempt := range w.dnsFixed {
 		if of := s.Certificate(host); of != nil && of.Order.Attempt == attempt {
 			out.Mended[host] = true
 		} else {
-			delete(w.mended, host)
+			delete(w.dnsFixed, host)
 		}
 	}
 	return out
@@ -150,10 +150,10 @@ func (w *watch) look(ctx context.Context) (news bool) {
 		}
 		w.mu.Lock()
 		if before := w.misrouted[of.Name]; blocking == nil && before != "" && before != problem {
-			w.mended[of.Name] = of.Order.Attempt
+			w.dnsFixed[of.Name] = of.Order.Attempt
 			news = true
 		}
-		w.misrouted[of.Name], w.looked[of.Name] = problem, time.Now()
+		w.misrouted[of.Name], w.checkedAt[of.Name] = problem, time.Now()
 		w.mu.Unlock()
 	}
 	return news
@@ -164,10 +164,10 @@ func (w *watch) failed(s *fsm.State) []*fsm.Certificate {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	maps.DeleteFunc(w.misrouted, func(host, _ string) bool { return s.Certificate(host) == nil })
-	maps.DeleteFunc(w.looked, func(host string, _ time.Time) bool { return s.Certificate(host) == nil })
+	maps.DeleteFunc(w.checkedAt, func(host string, _ time.Time) bool { return s.Certificate(host) == nil })
 	var out []*fsm.Certificate
 	for of := range s.Certificates() {
-		if of.Name <= w.last || of.Order.Failures == 0 || of.Order.Node != "" || !canRetryEarly(of) || time.Since(w.looked[of.Name]) < recheckDelay(of.Order.Failures) {
+		if of.Name <= w.last || of.Order.Failures == 0 || of.Order.Node != "" || !canRetryEarly(of) || time.Since(w.checkedAt[of.Name]) < recheckDelay(of.Order.Failures) {
 			continue
 		}
 		if out = append(out, of); len(out) == maxHostsPerPoll {

@@ -20,7 +20,7 @@ import (
 // maxItems limits the PEM blocks and the certificates in a file. Building a chain takes quadratic time.
 const maxItems = 50
 
-// Contents is what a file holds.
+// Contents holds the certificates and private keys read from a file.
 type Contents struct {
 	Certificates []*x509.Certificate // in file order, without duplicates
 	Keys         []crypto.Signer

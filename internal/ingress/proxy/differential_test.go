@@ -165,7 +165,7 @@ const (
 	chunked  = "HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n"
 )
 
-// outcome is what both ends observe of one request.
+// outcome records one request as observed by the client and the upstream server.
 type outcome struct {
 	Request   message
 	Responses []message
@@ -279,7 +279,7 @@ func FuzzResponse(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, response string) {
 		if len(response) > 8<<10 || strings.Contains(response, " 101") { // ReverseProxy switches to an unnamed protocol
-			t.Skip()
+			return
 		}
 		compare(t, plainGet, response)
 	})
