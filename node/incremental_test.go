@@ -72,7 +72,16 @@ func TestIncrementalUpload(t *testing.T) {
 		return dial(t, token.Secret, second)
 	}
 	deploy(t, admin, "blog", "blog")
+	// A node can serve a release by relaying before it has the files, so wait for the files themselves.
+	unchangedFile := func(n *started, d fsm.Deployment) (info os.FileInfo) {
+		await(t, "the release on "+n.ID(), func() (err error) {
+			info, err = os.Stat(filepath.Join(n.cfg.DataDir, "static/shop/releases", d.ID, "1.bin"))
+			return err
+		})
+		return info
+	}
 	one, _ := deployLargeSite(t, admin, "shop", "one")
+	before := map[*started]os.FileInfo{first: unchangedFile(first, one), second: unchangedFile(second, one)}
 	shop, blog := limitedTo("shop"), limitedTo("blog")
 	two, uploads := deployLargeSite(t, shop, "shop", "second")
 	if len(uploads) != 1 || uploads[0] > chunk.MaxSize {
@@ -80,9 +89,7 @@ func TestIncrementalUpload(t *testing.T) {
 	}
 	for _, n := range []*started{first, second} {
 		await(t, "the change to be served", func() error { return wantPage(n, "shop", "second") })
-		a, _ := os.Stat(filepath.Join(n.cfg.DataDir, "static/shop/releases", one.ID, "1.bin"))
-		b, _ := os.Stat(filepath.Join(n.cfg.DataDir, "static/shop/releases", two.ID, "1.bin"))
-		if !os.SameFile(a, b) {
+		if !os.SameFile(before[n], unchangedFile(n, two)) {
 			t.Errorf("node %s does not share an unchanged file between releases", n.ID())
 		}
 	}
