@@ -44,7 +44,7 @@ func (c *Client) Audit(ctx context.Context, f AuditFilter) (api.Page[fsm.Audit],
 func (c *Client) ExportAudit(ctx context.Context, f AuditFilter, format string, to io.Writer) error {
 	v := f.query()
 	v.Set("format", format)
-	a, err := c.ask(ctx, call{method: http.MethodGet, path: "/api/audit", query: v})
+	a, err := c.roundTrip(ctx, call{method: http.MethodGet, path: "/api/audit", query: v})
 	if err != nil {
 		return err
 	}

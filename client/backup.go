@@ -46,12 +46,12 @@ func (c *Client) Backup(ctx context.Context, in api.Backup, w io.Writer) (size i
 	return n, lacks, nil
 }
 
-func (c *Client) requestBackup(ctx context.Context, in api.Backup) (*answer, error) {
+func (c *Client) requestBackup(ctx context.Context, in api.Backup) (*response, error) {
 	body, err := json.Marshal(in)
 	if err != nil {
 		return nil, errs.New(errs.Invalid, "encode the request: %w", err)
 	}
-	return c.ask(ctx, call{method: http.MethodPost, path: "/api/backup", header: http.Header{"Content-Type": {api.ContentTypeJSON}},
+	return c.roundTrip(ctx, call{method: http.MethodPost, path: "/api/backup", header: http.Header{"Content-Type": {api.ContentTypeJSON}},
 		body: bytes.NewReader(body), size: int64(len(body)), longer: prepareBackup})
 }
 

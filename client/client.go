@@ -46,18 +46,18 @@ type Config struct {
 
 // Client sends requests to the nodes of one cluster.
 type Client struct {
-	nodes    []*url.URL
-	token    string
-	http     *http.Client
-	patience time.Duration
-	idle     time.Duration
-	first    atomic.Uint32 // index of the node to try first: the last one that responded
-	index    atomic.Uint64 // the highest log index seen
+	nodes        []*url.URL
+	token        string
+	http         *http.Client
+	retryTimeout time.Duration
+	idle         time.Duration
+	first        atomic.Uint32 // index of the node to try first: the last one that responded
+	index        atomic.Uint64 // the highest log index seen
 }
 
 // New returns a Client without connecting. Its errors have the code errs.Invalid.
 func New(cfg Config) (*Client, error) {
-	c := &Client{token: input.Trim(cfg.Token), http: cfg.HTTPClient, patience: cfg.Patience, idle: cfg.Idle}
+	c := &Client{token: input.Trim(cfg.Token), http: cfg.HTTPClient, retryTimeout: cfg.Patience, idle: cfg.Idle}
 	if !fsm.Printable(c.token) {
 		return nil, errs.New(errs.Invalid, "the token contains a line break or another control character").WithField("token").
 			WithHint("specify only the token, on one line")
@@ -73,8 +73,8 @@ func New(cfg Config) (*Client, error) {
 		return nil, errs.New(errs.Invalid, "a node address is required").WithField("addresses").
 			WithHint("specify a node, such as https://127.0.0.1:7400")
 	}
-	if c.patience == 0 {
-		c.patience = 15 * time.Second
+	if c.retryTimeout == 0 {
+		c.retryTimeout = 15 * time.Second
 	}
 	if c.idle == 0 {
 		c.idle = 20 * time.Second

@@ -314,7 +314,7 @@ func TestFollowGivesUp(t *testing.T) {
 		t.Errorf("%v", err)
 	}
 	c = newClient(t, Config{}, start(t, func(w http.ResponseWriter, _ *http.Request) { _, _ = io.WriteString(w, "data: nonsense\n\n") }))
-	c.patience = time.Millisecond
+	c.retryTimeout = time.Millisecond
 	if err := c.Events(t.Context(), "p", 3, func(api.Event) error { return nil }); errs.CodeOf(err) != errs.Unavailable {
 		t.Errorf("%v", err)
 	}

@@ -61,7 +61,7 @@ func (c *Client) resume(ctx context.Context, path string, query url.Values, from
 		if last := from(); last != "" {
 			header[http.CanonicalHeaderKey(api.HeaderLastEvent)] = []string{last}
 		}
-		a, err := c.ask(ctx, call{method: http.MethodGet, path: path, query: query, header: header})
+		a, err := c.roundTrip(ctx, call{method: http.MethodGet, path: path, query: query, header: header})
 		if err != nil {
 			return err
 		}
@@ -80,7 +80,7 @@ func (c *Client) resume(ctx context.Context, path string, query url.Values, from
 			broken = 1
 		}
 		c.first.Add(1) // this node dropped the connection, so try the next one
-		if giveUp := 10 * c.patience; retryDelay(broken)*time.Duration(broken) > giveUp || backoff.For(ctx, retryDelay(broken)) != nil {
+		if giveUp := 10 * c.retryTimeout; retryDelay(broken)*time.Duration(broken) > giveUp || backoff.For(ctx, retryDelay(broken)) != nil {
 			return c.finally(ctx, err)
 		}
 	}
@@ -88,35 +88,35 @@ func (c *Client) resume(ctx context.Context, path string, query url.Values, from
 
 // position is how far a stream has been read.
 type position struct {
-	index uint64          // everything up to this index has been delivered
-	told  map[string]bool // messages already delivered after index, to skip duplicates after a reconnect
-	seen  int
+	index     uint64          // everything up to this index has been delivered
+	delivered map[string]bool // messages already delivered after index, to skip duplicates after a reconnect
+	seen      int
 }
 
 // events passes the messages of one connection to fn.
 func (p *position) events(body io.Reader, single bool, fn func(api.Event) error) error {
-	return readStream(body, func(m streamed) error { return p.tell(m.id, m.data, single, fn) })
+	return readStream(body, func(m streamed) error { return p.deliver(m.id, m.data, single, fn) })
 }
 
-func (p *position) tell(id, data []byte, single bool, fn func(api.Event) error) error {
+func (p *position) deliver(id, data []byte, single bool, fn func(api.Event) error) error {
 	var e api.Event
 	if err := json.Unmarshal(data, &e); err != nil {
 		return errs.New(errs.Unavailable, "read an event: %w", err)
 	}
 	key := keyOf(e, data)
-	if !p.told[key] {
+	if !p.delivered[key] {
 		if err := fn(e); err != nil {
 			return fnError{err}
 		}
 		p.seen++
 	}
 	if id == nil {
-		if p.told == nil {
-			p.told = map[string]bool{}
+		if p.delivered == nil {
+			p.delivered = map[string]bool{}
 		}
-		p.told[key] = true
+		p.delivered[key] = true
 	} else if index, err := strconv.ParseUint(string(id), 10, 64); err == nil {
-		p.index, p.told = index, nil
+		p.index, p.delivered = index, nil
 	}
 	if single && e.Type == api.EventEnd {
 		return errEnd

@@ -59,17 +59,17 @@ func (c *Client) FollowProjectLogs(ctx context.Context, project string, f LogFil
 	v.Del("cursor")
 	tail := &logTail{cursor: f.Cursor, sink: sink}
 	return c.resume(ctx, projectPath(project)+"/logs", v, func() string { return tail.cursor }, func(body io.Reader) (bool, error) {
-		before := tail.told
+		before := tail.delivered
 		err := readStream(body, tail.message)
-		return tail.told > before, err
+		return tail.delivered > before, err
 	})
 }
 
 // logTail tracks the position in a followed log stream.
 type logTail struct {
-	cursor string
-	told   int
-	sink   LogSink
+	cursor    string
+	delivered int
+	sink      LogSink
 }
 
 func (t *logTail) message(m streamed) error {
@@ -95,7 +95,7 @@ func (t *logTail) message(m streamed) error {
 		if err := t.sink.Line(line); err != nil {
 			return fnError{err}
 		}
-		t.told++
+		t.delivered++
 		t.cursor = string(m.id)
 	}
 	return nil

@@ -73,7 +73,7 @@ func (c *Client) remove(ctx context.Context, path string) error {
 
 // do sends the call and decodes the response into out, unless out is nil.
 func (c *Client) do(ctx context.Context, k call, out any) error {
-	a, err := c.ask(ctx, k)
+	a, err := c.roundTrip(ctx, k)
 	if err != nil {
 		return err
 	}
@@ -88,9 +88,9 @@ func (c *Client) do(ctx context.Context, k call, out any) error {
 	return nil
 }
 
-// ask tries the nodes in turn until the request succeeds or fails permanently, or the retry time runs out. Every node is
+// roundTrip tries the nodes in turn until the request succeeds or fails permanently, or the retry time runs out. Every node is
 // tried at least once, no matter how long the other nodes took to fail.
-func (c *Client) ask(ctx context.Context, k call) (*answer, error) {
+func (c *Client) roundTrip(ctx context.Context, k call) (*response, error) {
 	first := int(c.first.Load())
 	var giveUp time.Time
 	var why error // the last API error if there was one, otherwise the last connection error
@@ -109,7 +109,7 @@ func (c *Client) ask(ctx context.Context, k call) (*answer, error) {
 			why = again.error
 		}
 		if giveUp.IsZero() {
-			giveUp = time.Now().Add(c.patience)
+			giveUp = time.Now().Add(c.retryTimeout)
 		}
 		if round := (try + 1) / len(c.nodes); (try+1)%len(c.nodes) == 0 {
 			if wait := retryDelay(round); time.Now().Add(wait).After(giveUp) || backoff.For(ctx, wait) != nil {
@@ -153,8 +153,8 @@ func retryDelay(round int) time.Duration {
 	return backoff.Exponential(50*time.Millisecond, round, time.Second)
 }
 
-// answer is a successful response. The caller must call close.
-type answer struct {
+// response is a successful response. The caller must call close.
+type response struct {
 	node   *url.URL
 	header http.Header
 	body   io.Reader
@@ -162,7 +162,7 @@ type answer struct {
 }
 
 // attempt sends the call to one node.
-func (c *Client) attempt(ctx context.Context, k call, node *url.URL) (*answer, error) {
+func (c *Client) attempt(ctx context.Context, k call, node *url.URL) (*response, error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	idle := c.idle + time.Duration(k.size/slowest)*time.Second + k.longer
 	alive := time.AfterFunc(idle, func() {
@@ -198,7 +198,7 @@ func (c *Client) attempt(ctx context.Context, k call, node *url.URL) (*answer, e
 		defer done()
 		return nil, refusal(res, node)
 	}
-	return &answer{node: node, header: res.Header, body: &touching{res.Body, touch}, close: done}, nil
+	return &response{node: node, header: res.Header, body: &touching{res.Body, touch}, close: done}, nil
 }
 
 func (c *Client) request(ctx context.Context, k call, node *url.URL, touch func()) (*http.Request, *content, error) {

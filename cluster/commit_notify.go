@@ -43,10 +43,10 @@ func (n *commitNotifier) wake() {
 
 // followerCommit tracks what a follower last acknowledged.
 type followerCommit struct {
-	target raft.ServerAddress
-	last   *raft.AppendEntriesRequest // an empty request at the position where the follower's log matches the leader's
-	told   uint64                     // the commit index that the follower knows
-	busy   bool                       // a notification is in flight
+	target   raft.ServerAddress
+	last     *raft.AppendEntriesRequest // an empty request at the position where the follower's log matches the leader's
+	notified uint64                     // the commit index that the follower knows
+	busy     bool                       // a notification is in flight
 }
 
 func newCommitNotifier() *commitNotifier {
@@ -64,8 +64,8 @@ func (n *commitNotifier) recordAccepted(id raft.ServerID, target raft.ServerAddr
 		f = &followerCommit{}
 		n.followers[id] = f
 	}
-	f.target, f.last, f.told = target, last, max(f.told, told)
-	if f.told < last.PrevLogEntry {
+	f.target, f.last, f.notified = target, last, max(f.notified, told)
+	if f.notified < last.PrevLogEntry {
 		n.wake()
 	}
 }
@@ -87,8 +87,8 @@ func (n *commitNotifier) due(term, last, commit uint64) (due []commitNotice, wai
 		switch {
 		case f.last.Term != term:
 			delete(n.followers, id)
-		case has < last || f.told >= has: // the next entry carries the commit index, or the follower already knows it
-		case f.busy || commit <= f.told:
+		case has < last || f.notified >= has: // the next entry carries the commit index, or the follower already knows it
+		case f.busy || commit <= f.notified:
 			wait = true
 		default:
 			args := *f.last
@@ -109,7 +109,7 @@ func (n *commitNotifier) sent(what commitNotice, err error) {
 		return
 	}
 	if f.busy = false; err == nil {
-		f.told = max(f.told, what.args.LeaderCommitIndex)
+		f.notified = max(f.notified, what.args.LeaderCommitIndex)
 	}
 }
 

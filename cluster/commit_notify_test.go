@@ -137,7 +137,7 @@ func TestHeartbeatsGoOutTogether(t *testing.T) {
 			time.Sleep(time.Millisecond)
 			synctest.Wait()
 			leader.view.mu.Lock()
-			for _, last := range leader.view.beats {
+			for _, last := range leader.view.heartbeats {
 				moments[last.sent] = true
 			}
 			leader.view.mu.Unlock()

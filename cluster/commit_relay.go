@@ -19,7 +19,7 @@ type relay struct {
 	voteGuard *voteGuard // filters incoming requests; may be nil
 	in        <-chan raft.RPC
 	out       chan raft.RPC
-	heard     chan commitPoint
+	received  chan commitPoint
 	closed    chan struct{}
 	stop      func()
 	done      sync.WaitGroup
@@ -27,16 +27,16 @@ type relay struct {
 	// Only the run goroutine uses the following fields. last is an empty request at the end of the leader's latest
 	// request. told is the commit index that Raft has been given. known is the latest commit that the leader reported
 	// in a response.
-	last  *raft.AppendEntriesRequest
-	told  uint64
-	known commitPoint
+	last     *raft.AppendEntriesRequest
+	notified uint64
+	known    commitPoint
 }
 
 // commitPoint states that the log is committed up to index, in the given term or an earlier one.
 type commitPoint struct{ term, index uint64 }
 
 func newRelay(in <-chan raft.RPC, votes *voteGuard) *relay {
-	r := &relay{voteGuard: votes, in: in, out: make(chan raft.RPC), heard: make(chan commitPoint, 1), closed: make(chan struct{})}
+	r := &relay{voteGuard: votes, in: in, out: make(chan raft.RPC), received: make(chan commitPoint, 1), closed: make(chan struct{})}
 	r.stop = sync.OnceFunc(func() { close(r.closed) })
 	r.done.Go(r.run)
 	return r
@@ -52,11 +52,11 @@ func (r *relay) close() {
 // has not been processed yet.
 func (r *relay) committed(c commitPoint) {
 	select {
-	case <-r.heard:
+	case <-r.received:
 	default:
 	}
 	select {
-	case r.heard <- c:
+	case r.received <- c:
 	default: // a concurrent call has already queued an equally recent commit
 	}
 }
@@ -64,7 +64,7 @@ func (r *relay) committed(c commitPoint) {
 func (r *relay) run() {
 	for ok := true; ok; {
 		select {
-		case r.known = <-r.heard:
+		case r.known = <-r.received:
 			ok = r.sendCommitIndex(r.last, r.known)
 		case rpc := <-r.in:
 			if r.refused(rpc) {
@@ -112,7 +112,7 @@ func (r *relay) sendCommitIndex(args *raft.AppendEntriesRequest, c commitPoint) 
 		return true
 	}
 	args.LeaderCommitIndex = min(c.index, args.PrevLogEntry)
-	if args.LeaderCommitIndex <= r.told {
+	if args.LeaderCommitIndex <= r.notified {
 		return true
 	}
 	answer := make(chan raft.RPCResponse, 1)
@@ -122,7 +122,7 @@ func (r *relay) sendCommitIndex(args *raft.AppendEntriesRequest, c commitPoint) 
 	select {
 	case a := <-answer:
 		if resp, ok := a.Response.(*raft.AppendEntriesResponse); ok && resp.Success {
-			r.told = args.LeaderCommitIndex
+			r.notified = args.LeaderCommitIndex
 		}
 		return true
 	case <-r.closed:

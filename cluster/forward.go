@@ -22,11 +22,11 @@ const (
 	// maxResponseSize limits the size of the leader's response.
 	maxResponseSize = 8 << 20
 
-	pathPropose   = "/cluster/propose"
-	pathReadIndex = "/cluster/read-index"
-	pathStatus    = "/cluster/status"
-	pathRemoval   = "/cluster/check-removal"
-	pathTraces    = "/cluster/traces"
+	pathPropose      = "/cluster/propose"
+	pathReadIndex    = "/cluster/read-index"
+	pathStatus       = "/cluster/status"
+	pathRemoval      = "/cluster/check-removal"
+	pathPeerProgress = "/cluster/traces"
 
 	// headerTerm, in a response to pathPropose, is the latest term in which the results can have been committed.
 	headerTerm = "X-Kontiki-Term"
@@ -50,7 +50,7 @@ func (c *Cluster) sendGroup(leader Member, slots chan struct{}) bool {
 			<-slots
 			c.queue.mu.Lock()
 			defer c.queue.mu.Unlock()
-			c.queue.poke()
+			c.queue.signal()
 		}
 		c.forward(leader, group, release)
 	})
@@ -148,9 +148,9 @@ func tryUntil(parent context.Context, changed <-chan struct{}, limit time.Durati
 	return ctx, cancel
 }
 
-// ask sends a request to a peer and decodes the response; see peer.Client.
-func (c *Cluster) ask(ctx context.Context, to Member, path string, out any) error {
-	return peer.Client{HTTP: c.cfg.Network.Client()}.Ask(ctx, PeerURL(to.ID, to.Addr, ""), peer.Call{Path: path}, out)
+// queryPeer sends a request to a peer and decodes the response; see peer.Client.
+func (c *Cluster) queryPeer(ctx context.Context, to Member, path string, out any) error {
+	return peer.Client{HTTP: c.cfg.Network.Client()}.Do(ctx, PeerURL(to.ID, to.Addr, ""), peer.Call{Path: path}, out)
 }
 
 // retryIn is the delay before retrying an unreachable leader.

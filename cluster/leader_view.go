@@ -18,13 +18,13 @@ type view struct {
 	changes []time.Time // times of recent leader changes, newest last
 	since   time.Time
 	changed chan struct{} // closed and replaced when leader changes
-	// beats is used on the leader. It holds each follower's last successful heartbeat in the newest term, or the first
+	// heartbeats is used on the leader. It holds each follower's last successful heartbeat in the newest term, or the first
 	// heartbeat sent to the follower if none has succeeded.
-	beats map[string]heartbeat
+	heartbeats map[string]heartbeat
 }
 
 func (v *view) init() {
-	v.since, v.changed, v.beats = time.Now(), make(chan struct{}), map[string]heartbeat{}
+	v.since, v.changed, v.heartbeats = time.Now(), make(chan struct{}), map[string]heartbeat{}
 }
 
 // current returns the leader (zero if none), the time of the last change, and a channel that is closed at the next
@@ -57,14 +57,14 @@ type heartbeat struct {
 func (v *view) recordHeartbeat(h heartbeat) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	last, known := v.beats[h.to]
+	last, known := v.heartbeats[h.to]
 	switch {
 	case known && h.term < last.term:
 		return
 	case known && h.term == last.term && h.failed:
 		h.sent = last.sent
 	}
-	v.beats[h.to] = h
+	v.heartbeats[h.to] = h
 }
 
 // watch keeps the view up to date. It treats a Raft observation only as a signal to ask Raft for the current leader
@@ -158,7 +158,7 @@ func (c *Cluster) failureDurations() map[string]time.Duration {
 			continue
 		}
 		out[m.ID] = 0
-		if last := c.view.beats[m.ID]; last.failed && last.term == term {
+		if last := c.view.heartbeats[m.ID]; last.failed && last.term == term {
 			out[m.ID] = max(time.Since(last.sent), 1)
 		}
 	}

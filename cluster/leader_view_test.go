@@ -14,7 +14,7 @@ func TestHeartbeatOfAnEarlierTermIsIgnored(t *testing.T) {
 	v.recordHeartbeat(heartbeat{to: "n2", term: 4, sent: now})
 	v.recordHeartbeat(heartbeat{to: "n2", term: 6, sent: now.Add(time.Second)})
 	v.recordHeartbeat(heartbeat{to: "n2", term: 4, sent: now.Add(2 * time.Second), failed: true})
-	if got := v.beats["n2"]; got.failed || got.term != 6 {
+	if got := v.heartbeats["n2"]; got.failed || got.term != 6 {
 		t.Errorf("n2 is judged by %+v", got)
 	}
 }
@@ -32,7 +32,7 @@ func TestSilenceIsCountedFromTheLastResponse(t *testing.T) {
 		since  int
 	}{{1, 10, true, 10}, {1, 11, true, 10}, {1, 12, false, 12}, {1, 13, true, 12}, {1, 14, true, 12}, {2, 20, true, 20}, {2, 21, false, 21}} {
 		v.recordHeartbeat(heartbeat{to: "n2", term: step.term, sent: at(step.sent), failed: step.failed})
-		if got := v.beats["n2"]; got.failed != step.failed || !got.sent.Equal(at(step.since)) {
+		if got := v.heartbeats["n2"]; got.failed != step.failed || !got.sent.Equal(at(step.since)) {
 			t.Fatalf("after %+v: %+v", step, got)
 		}
 	}

@@ -51,7 +51,7 @@ func (c *Cluster) Statuses(ctx context.Context, members []Member) map[string]*St
 		}
 		wg.Go(func() {
 			var s Status
-			if c.ask(ctx, m, pathStatus, &s) == nil && s.NodeID == m.ID && s.ClusterID == c.cfg.ClusterID {
+			if c.queryPeer(ctx, m, pathStatus, &s) == nil && s.NodeID == m.ID && s.ClusterID == c.cfg.ClusterID {
 				all[i] = &s
 			}
 		})

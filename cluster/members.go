@@ -45,9 +45,9 @@ func (c *Cluster) ManageMembers(ctx context.Context, desired func() []DesiredMem
 				continue
 			}
 		}
-		if text := step.String(); (err != nil || step.why != "") && text != reported && ctx.Err() == nil {
+		if text := step.String(); (err != nil || step.reason != "") && text != reported && ctx.Err() == nil {
 			reported = text // log each reason only once
-			c.log.Warn("membership change is blocked", "step", step.kind, "member", step.member.ID, "why", step.why, "err", err)
+			c.log.Warn("membership change is blocked", "step", step.kind, "member", step.member.ID, "why", step.reason, "err", err)
 		}
 		c.idle(ctx, changed, func() bool { return !slices.Equal(desired(), s.desired) })
 	}
@@ -99,16 +99,16 @@ const (
 type step struct {
 	kind   stepKind
 	member Member
-	why    string
+	reason string
 }
 
 // String formats the step for logging.
-func (s step) String() string { return string(s.kind) + " " + s.member.ID + " " + s.why }
+func (s step) String() string { return string(s.kind) + " " + s.member.ID + " " + s.reason }
 
 // nextStep returns the next membership change. It is a pure function. It prefers changes that make the group safer: it
 // adds voters before it removes any.
 func nextStep(s survey) step {
-	for _, choose := range []func(survey) (step, bool){addStep, promoteStep, replaceStep, leaveStep, removeStep, stayStep} {
+	for _, choose := range []func(survey) (step, bool){addStep, promoteStep, replaceStep, leaveStep, removeStep, pendingDemotionStep} {
 		if st, ok := choose(s); ok {
 			return st
 		}
@@ -198,7 +198,7 @@ func removeStep(s survey) (step, bool) {
 		switch {
 		case s.wants(m.ID):
 		case !s.keepsQuorumWithout(m.ID):
-			return step{kind: stepNone, member: m, why: "the cluster would lose quorum"}, true
+			return step{kind: stepNone, member: m, reason: "the cluster would lose quorum"}, true
 		case m.ID == s.self:
 			return step{kind: stepTransfer, member: m}, true
 		default:
@@ -208,12 +208,12 @@ func removeStep(s survey) (step, bool) {
 	return step{}, false
 }
 
-// stayStep reports why a leaving member is still a voter. The member's removal cannot finish until it is demoted, and a
+// pendingDemotionStep reports why a leaving member is still a voter. The member's removal cannot finish until it is demoted, and a
 // user is waiting for that removal.
-func stayStep(s survey) (step, bool) {
+func pendingDemotionStep(s survey) (step, bool) {
 	for _, m := range s.voters() {
 		if s.leaves(m.ID) { // leaveStep did not demote this member, so the demotion must be blocked
-			return step{kind: stepNone, member: m, why: "cannot demote this voter: the cluster would lose quorum"}, true
+			return step{kind: stepNone, member: m, reason: "cannot demote this voter: the cluster would lose quorum"}, true
 		}
 	}
 	return step{}, false
@@ -262,7 +262,7 @@ func (c *Cluster) dialBack(ctx context.Context, d DesiredMember) (behind uint64,
 	ctx, cancel := context.WithTimeout(ctx, c.cfg.Timing.Try)
 	defer cancel()
 	var status Status
-	err := c.ask(ctx, Member{ID: d.ID, Addr: d.Addr}, pathStatus, &status)
+	err := c.queryPeer(ctx, Member{ID: d.ID, Addr: d.Addr}, pathStatus, &status)
 	if err != nil || status.NodeID != d.ID || status.ClusterID != c.cfg.ClusterID {
 		c.log.Debug("node is unreachable at its advertised address", "member", d.ID, "addr", d.Addr, "err", err)
 		return 0, false
@@ -346,5 +346,5 @@ func (c *Cluster) requestRemovalCheck(id string) error {
 	}
 	ctx, cancel := context.WithTimeout(c.life.ctx, c.cfg.Timing.Try)
 	defer cancel()
-	return c.ask(ctx, leader, pathRemoval+"?id="+url.QueryEscape(id), nil)
+	return c.queryPeer(ctx, leader, pathRemoval+"?id="+url.QueryEscape(id), nil)
 }

@@ -69,7 +69,7 @@ func TestNextStep(t *testing.T) {
 func TestBlockedRemovalReportsItsReason(t *testing.T) {
 	s := survey{self: "a", members: []Member{{ID: "a", Voter: true}, {ID: "b", Voter: true}, {ID: "c", Voter: true}},
 		desired: []DesiredMember{{ID: "a"}, {ID: "b"}, {ID: "c", Leaving: true}}, silent: map[string]time.Duration{"b": 1}}
-	if got := nextStep(s); got.kind != stepNone || got.member.ID != "c" || got.why == "" {
+	if got := nextStep(s); got.kind != stepNone || got.member.ID != "c" || got.reason == "" {
 		t.Errorf("it is %+v", got)
 	}
 	s.members = append(s.members, Member{ID: "d"}) // no longer a desired member
@@ -254,7 +254,7 @@ func TestRemovedPeer(t *testing.T) {
 	})
 	get := func(from *Port, to string, at *Port) error {
 		c := &Cluster{cfg: Config{Network: from}}
-		return c.ask(soon(t), Member{ID: to, Addr: at.Addr()}, pathStatus, nil)
+		return c.queryPeer(soon(t), Member{ID: to, Addr: at.Addr()}, pathStatus, nil)
 	}
 	if err := get(gone, "n1", n1); errs.CodeOf(err) != errs.RemovedPeer || errs.From(err).Hint != removed.Hint {
 		t.Errorf("it is told: %v", err)
@@ -285,7 +285,7 @@ func TestPortsReachWhomTheyMean(t *testing.T) {
 		id string
 		ok bool
 	}{{"n2", true}, {"", true}, {"n3", false}} {
-		err := a.ask(soon(t), Member{ID: to.id, Addr: b.addr}, pathStatus, nil)
+		err := a.queryPeer(soon(t), Member{ID: to.id, Addr: b.addr}, pathStatus, nil)
 		if (err == nil) != to.ok {
 			t.Errorf("meaning %q: %v", to.id, err)
 		}

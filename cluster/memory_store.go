@@ -37,9 +37,9 @@ func (m *MemoryStore) stores() stores {
 
 // memorySnapshots is a raft.SnapshotStore that lists a snapshot only once it is complete.
 type memorySnapshots struct {
-	mu     sync.Mutex
-	newest *memorySink
-	made   int
+	mu      sync.Mutex
+	newest  *memorySink
+	created int
 }
 
 // memorySink receives a snapshot and holds it once it is complete.
@@ -54,9 +54,9 @@ func (m *memorySnapshots) Create(version raft.SnapshotVersion, index, term uint6
 	configurationIndex uint64, _ raft.Transport) (raft.SnapshotSink, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.made++
+	m.created++
 	return &memorySink{store: m, meta: raft.SnapshotMeta{
-		Version: version, ID: fmt.Sprintf("%d-%d-%d", term, index, m.made), Index: index, Term: term,
+		Version: version, ID: fmt.Sprintf("%d-%d-%d", term, index, m.created), Index: index, Term: term,
 		Configuration: configuration, ConfigurationIndex: configurationIndex,
 	}}, nil
 }

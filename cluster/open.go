@@ -119,7 +119,7 @@ func (c *Cluster) start() error {
 		Timeout:                 t.Try,
 		MsgpackUseNewTimeFormat: true,
 	}), c.store.stall, &c.voteGuard, c.life.ctx.Done())
-	c.transport.heard = c.view.recordHeartbeat
+	c.transport.onHeartbeat = c.view.recordHeartbeat
 	conf := raft.DefaultConfig()
 	conf.LocalID = raft.ServerID(c.cfg.NodeID)
 	conf.HeartbeatTimeout, conf.ElectionTimeout, conf.LeaderLeaseTimeout = t.Heartbeat, t.Election, t.Lease

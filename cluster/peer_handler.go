@@ -42,7 +42,7 @@ func (c *Cluster) Handler() http.Handler {
 	mux.HandleFunc("GET "+pathReadIndex, peer.Serve(c.serveReadIndex))
 	mux.HandleFunc("GET "+pathStatus, peer.Serve(func(*http.Request) (Status, error) { return c.Status(), nil }))
 	mux.HandleFunc("GET "+pathRemoval, peer.Serve(c.serveRemoval))
-	mux.HandleFunc("GET "+pathTraces, peer.Serve(c.serveProgress))
+	mux.HandleFunc("GET "+pathPeerProgress, peer.Serve(c.serveProgress))
 	return mux
 }
 

@@ -51,7 +51,7 @@ func (t *peerProgress) open(dir string) error {
 		}
 	}
 	for id, was := range of {
-		t.saw(id, was)
+		t.observe(id, was)
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -59,8 +59,8 @@ func (t *peerProgress) open(dir string) error {
 	return wrap("open the peer progress file", err)
 }
 
-// saw records newly observed progress of a peer.
-func (t *peerProgress) saw(id string, now nodeProgress) {
+// observe records newly observed progress of a peer.
+func (t *peerProgress) observe(id string, now nodeProgress) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	was := t.of[id]
@@ -129,7 +129,7 @@ func (c *Cluster) requestProgress(ctx context.Context, m Member) (progressReport
 	ctx, cancel := context.WithTimeout(ctx, c.cfg.Timing.Try)
 	defer cancel()
 	var said progressReport
-	err := c.ask(ctx, m, pathTraces+"?of="+c.cfg.NodeID, &said)
+	err := c.queryPeer(ctx, m, pathPeerProgress+"?of="+c.cfg.NodeID, &said)
 	if errs.CodeOf(err) == errs.NotFound {
 		return said, nil
 	}

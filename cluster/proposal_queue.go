@@ -23,10 +23,10 @@ type proposal struct {
 	data []byte
 	// foreign marks a proposal forwarded by another node. Such a proposal is never forwarded again.
 	foreign bool
-	// sent means that the command may be in a log, so its outcome is unknown without a response. gone means that the
+	// sent means that the command may be in a log, so its outcome is unknown without a response. abandoned means that the
 	// caller has stopped waiting. The queue's mutex guards both.
-	sent, gone bool
-	done       chan outcome
+	sent, abandoned bool
+	done            chan outcome
 }
 
 type outcome struct {
@@ -53,7 +53,7 @@ func (q *queue) add(ps ...*proposal) error {
 		return errs.New(errs.TooMany, "too many pending writes: %d are waiting for the leader", len(q.items)).WithHint("try again later")
 	}
 	q.items = append(q.items, ps...)
-	q.poke()
+	q.signal()
 	return nil
 }
 
@@ -65,7 +65,7 @@ func (q *queue) requeue(ps []*proposal) bool {
 		return false
 	}
 	q.items = slices.Concat(ps, q.items)
-	q.poke()
+	q.signal()
 	return true
 }
 
@@ -89,7 +89,7 @@ func (q *queue) take() []*proposal {
 			break
 		}
 		n++
-		if p.gone {
+		if p.abandoned {
 			continue
 		}
 		p.sent = true
@@ -130,7 +130,7 @@ func (q *queue) remove(which func(*proposal) bool) []*proposal {
 func (q *queue) leave(p *proposal) (sent bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	p.gone = true
+	p.abandoned = true
 	return p.sent
 }
 
@@ -140,7 +140,7 @@ func (q *queue) len() int {
 	return len(q.items)
 }
 
-func (q *queue) poke() {
+func (q *queue) signal() {
 	select {
 	case q.wake <- struct{}{}:
 	default:

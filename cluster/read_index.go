@@ -85,6 +85,6 @@ func (c *Cluster) requestReadIndex(ctx context.Context, leader Member, changed <
 	try, cancel := tryUntil(ctx, changed, c.cfg.Timing.Try)
 	defer cancel()
 	var answer readIndex
-	err := c.ask(try, leader, pathReadIndex, &answer)
+	err := c.queryPeer(try, leader, pathReadIndex, &answer)
 	return answer.Index, err
 }

@@ -27,7 +27,7 @@ type logFiles struct {
 
 // resync records a requested resync from the leader, and where the log ended before it.
 type resync struct {
-	Aside string `json:"aside"` // directory below asideDir that receives the old log
+	Aside string `json:"aside"` // directory below oldLogsDir that receives the old log
 	Had   logPos `json:"had"`
 }
 
@@ -35,8 +35,8 @@ const (
 	inodeFile  = "inode" // identifies the log file, to detect a copy
 	resyncFile = "anew.json"
 	trustFile  = "trust-log" // created by an operator so that the next start trusts the log as it is
-	asideDir   = "aside"
-	maxAside   = 2
+	oldLogsDir = "aside"
+	maxOldLogs = 2
 )
 
 // openFiles reads the marker files and, if a resync was requested, finishes archiving the old log.
@@ -44,7 +44,7 @@ func openFiles(dir string, log *slog.Logger) (*logFiles, error) {
 	f := &logFiles{dir: dir}
 	err := f.readResync()
 	if err == nil && f.resync != nil {
-		err = f.setAside(log)
+		err = f.archive(log)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("reset the Raft log in %s for a resync: %w", dir, err)
@@ -139,7 +139,7 @@ func ResyncPending(dir string) (bool, error) {
 	if err := f.readResync(); err != nil || f.resync == nil {
 		return false, wrap("check for a pending resync", err)
 	}
-	_, err := os.Stat(f.path(asideDir, f.resync.Aside, boltFile))
+	_, err := os.Stat(f.path(oldLogsDir, f.resync.Aside, boltFile))
 	return errors.Is(err, fs.ErrNotExist), nil
 }
 
@@ -176,10 +176,10 @@ func (f *logFiles) recount(end logPos, log *slog.Logger) error {
 	return f.writeResync(*f.resync)
 }
 
-// setAside archives the log and the snapshots and leaves a log that holds only the term and the vote. It can resume
+// archive moves aside the log and the snapshots and leaves a log that holds only the term and the vote. It can resume
 // after a crash at any point: the log is moved last, so its presence in the archive shows that the move is complete.
-func (f *logFiles) setAside(log *slog.Logger) error {
-	aside, fresh := f.path(asideDir, f.resync.Aside), f.path(boltFile+".new")
+func (f *logFiles) archive(log *slog.Logger) error {
+	aside, fresh := f.path(oldLogsDir, f.resync.Aside), f.path(boltFile+".new")
 	if _, err := os.Stat(filepath.Join(aside, boltFile)); errors.Is(err, fs.ErrNotExist) {
 		end, err := newEmptyLog(f.path(boltFile), fresh)
 		if err == nil {
@@ -212,14 +212,14 @@ func (f *logFiles) install(fresh string) error {
 	return disk.SyncDir(f.dir)
 }
 
-// pruneArchives removes all but the newest maxAside archives. Their names are timestamps.
+// pruneArchives removes all but the newest maxOldLogs archives. Their names are timestamps.
 func (f *logFiles) pruneArchives() error {
-	entries, err := os.ReadDir(f.path(asideDir))
+	entries, err := os.ReadDir(f.path(oldLogsDir))
 	if err != nil {
 		return err
 	}
-	for _, old := range entries[:max(0, len(entries)-maxAside)] { // sorted by name, so oldest first
-		err = errors.Join(err, os.RemoveAll(f.path(asideDir, old.Name())))
+	for _, old := range entries[:max(0, len(entries)-maxOldLogs)] { // sorted by name, so oldest first
+		err = errors.Join(err, os.RemoveAll(f.path(oldLogsDir, old.Name())))
 	}
 	return err
 }

@@ -18,8 +18,8 @@ type machine struct {
 	backlog *backlog
 	mark    *mark // nil for an in-memory store
 
-	mu    sync.Mutex // held while an entry is applied or a snapshot restored
-	given uint64     // the last index that Raft applied or restored
+	mu        sync.Mutex // held while an entry is applied or a snapshot restored
+	lastIndex uint64     // the last index that Raft applied or restored
 }
 
 // Apply implements raft.FSM and returns a []fsm.Result. It skips entries that ReplayLocal has already applied; they
@@ -29,7 +29,7 @@ func (m *machine) Apply(l *raft.Log) any {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	defer m.backlog.add(len(l.Data))
-	m.given = l.Index
+	m.lastIndex = l.Index
 	if l.Index <= m.sm.Applied() || fault.Point("cluster.apply.before") != nil {
 		return []fsm.Result(nil)
 	}
@@ -43,7 +43,7 @@ func (m *machine) Apply(l *raft.Log) any {
 func (m *machine) Snapshot() (raft.FSMSnapshot, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if m.sm.Applied() > m.given {
+	if m.sm.Applied() > m.lastIndex {
 		return nil, errors.New("the locally replayed state is ahead of the confirmed commit index; the snapshot is postponed")
 	}
 	entries, bytes := m.backlog.mark()
@@ -58,7 +58,7 @@ func (m *machine) Restore(r io.ReadCloser) error {
 	if err := m.sm.Restore(r); err != nil {
 		return err
 	}
-	m.given = m.sm.Applied()
+	m.lastIndex = m.sm.Applied()
 	m.backlog.covered(entries, bytes, 0, 0)
 	return nil
 }

@@ -26,9 +26,9 @@ var timeoutTiers = [fsm.TimingSteps]Timing{
 }
 
 const (
-	// The cluster moves to a slower tier when at least `strained` of the last strainSpan seconds had late
+	// The cluster moves to a slower tier when at least lateThreshold of the last lateWindow seconds had late
 	// responses.
-	strained, strainSpan = 2, 10
+	lateThreshold, lateWindow = 2, 10
 	// stableSeconds is the number of seconds for which all responses must be fast before the cluster returns to a faster tier.
 	stableSeconds = 600
 	// flapping is the number of leader changes within a minute after which the cluster also moves to a slower tier.
@@ -38,13 +38,13 @@ const (
 // chooseTier returns the tier to use. delays holds the quorum's response time for each recent second, newest last.
 func chooseTier(now int, delays []time.Duration) int {
 	late := 0
-	for _, d := range delays[max(0, len(delays)-strainSpan):] {
+	for _, d := range delays[max(0, len(delays)-lateWindow):] {
 		if d > timeoutTiers[now].Lease/3 {
 			late++
 		}
 	}
 	switch {
-	case late >= strained && now+1 < len(timeoutTiers):
+	case late >= lateThreshold && now+1 < len(timeoutTiers):
 		return now + 1
 	case now > 0 && len(delays) >= stableSeconds && slices.Max(delays) < timeoutTiers[now-1].Lease/8:
 		return now - 1

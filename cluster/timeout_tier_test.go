@@ -24,7 +24,7 @@ func TestChooseStep(t *testing.T) {
 		"answers come early":               {0, seconds(stableSeconds, 2*ms), 0},
 		"one hiccup":                       {0, append(seconds(9, 2*ms), 5000*ms), 0},
 		"late again and again":             {0, slices.Concat(seconds(5, 2*ms), seconds(1, 60*ms), seconds(3, 2*ms), seconds(1, 60*ms)), 1},
-		"late a while ago":                 {0, append(seconds(5, 60*ms), seconds(strainSpan, 2*ms)...), 0},
+		"late a while ago":                 {0, append(seconds(5, 60*ms), seconds(lateWindow, 2*ms)...), 0},
 		"early enough for the longer step": {1, seconds(20, 60*ms), 1},
 		"late for the longer step too":     {1, seconds(2, 200*ms), 2},
 		"there is no longer one":           {2, seconds(20, 3000*ms), 2},
@@ -99,11 +99,11 @@ func TestSlowFollowersRaiseTheTimeoutTier(t *testing.T) {
 			defer close(done)
 			leader.ManageTiming(ctx, leader.raft.CurrentTerm())
 		}()
-		time.Sleep(strainSpan*time.Second + time.Second/2) // between two checks
+		time.Sleep(lateWindow*time.Second + time.Second/2) // between two checks
 		if got := leader.machine.ids(); len(got) > 0 {
 			t.Errorf("while all answer in time it proposes %d steps", len(got))
 		}
-		for range strained {
+		for range lateThreshold {
 			for id := range g.nodes {
 				leader.transport.delays.add(id, DefaultLease/2)
 			}

@@ -23,10 +23,10 @@ const (
 type transport struct {
 	*raft.NetworkTransport
 	stall          *stallWatch
-	heard          func(heartbeat)
+	onHeartbeat    func(heartbeat)
 	ended          <-chan struct{} // closed when the cluster stops
 	relay          *relay
-	beats          heartbeatGate
+	heartbeats     heartbeatGate
 	commitNotifier *commitNotifier
 	delays         delays
 	acks           heartbeatAcks
@@ -71,7 +71,7 @@ var (
 )
 
 func newTransport(t *raft.NetworkTransport, stall *stallWatch, votes *voteGuard, ended <-chan struct{}) *transport {
-	return &transport{NetworkTransport: t, stall: stall, heard: func(heartbeat) {}, ended: ended, relay: newRelay(t.Consumer(), votes),
+	return &transport{NetworkTransport: t, stall: stall, onHeartbeat: func(heartbeat) {}, ended: ended, relay: newRelay(t.Consumer(), votes),
 		voteGuard: votes, commitNotifier: newCommitNotifier()}
 }
 
@@ -80,13 +80,13 @@ func (t *transport) Consumer() <-chan raft.RPC { return t.relay.out }
 
 // SetHeartbeatHandler implements raft.Transport.
 func (t *transport) SetHeartbeatHandler(handle func(raft.RPC)) {
-	t.NetworkTransport.SetHeartbeatHandler(t.beats.guard(handle))
+	t.NetworkTransport.SetHeartbeatHandler(t.heartbeats.guard(handle))
 }
 
 // Close implements raft.WithClose.
 func (t *transport) Close() error {
 	err := t.NetworkTransport.Close()
-	t.beats.close()
+	t.heartbeats.close()
 	t.relay.close()
 	return err
 }
@@ -112,7 +112,7 @@ func (t *transport) AppendEntries(id raft.ServerID, target raft.ServerAddress, a
 			t.acks.record(id, heartbeatAck{term: args.Term, number: number})
 		}
 	}
-	t.heard(heartbeat{to: string(id), term: args.Term, sent: sent, failed: err != nil})
+	t.onHeartbeat(heartbeat{to: string(id), term: args.Term, sent: sent, failed: err != nil})
 	return err
 }
 

@@ -38,7 +38,7 @@ type voteGuard struct {
 	// open is set once the other members have responded or the wait for them has timed out. There is no timeout if the
 	// log was moved.
 	open         bool
-	lacks        logPos   // where this node's log ended before it lost entries; zero if nothing was lost
+	lostEnd      logPos   // where this node's log ended before it lost entries; zero if nothing was lost
 	voted        uint64   // the last term in which this node voted, if its store has lost that vote
 	waits        []string // members that have not responded yet, while a quorum of responses is required
 	peerProgress peerProgress
@@ -50,14 +50,14 @@ var errNoVote = errors.New("this node cannot stand for election until it has cau
 func (b *voteGuard) mayVote(term uint64, last logPos) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	return b.open && term > b.voted && !last.before(b.lacks)
+	return b.open && term > b.voted && !last.before(b.lostEnd)
 }
 
 // mayCampaign reports whether this node may stand for election in a term.
 func (b *voteGuard) mayCampaign(term uint64) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	return b.open && term > b.voted && b.lacks == logPos{}
+	return b.open && term > b.voted && b.lostEnd == logPos{}
 }
 
 // NoVote explains why a node does not stand for election and restricts its votes.
@@ -70,7 +70,7 @@ type NoVote struct {
 // noVote returns nil if the node votes normally.
 func (c *Cluster) noVote() *NoVote {
 	c.voteGuard.mu.Lock()
-	out := NoVote{Waits: c.voteGuard.waits, Went: c.voteGuard.lacks.Index}
+	out := NoVote{Waits: c.voteGuard.waits, Went: c.voteGuard.lostEnd.Index}
 	c.voteGuard.mu.Unlock()
 	if len(out.Waits) == 0 && out.Went == 0 {
 		return nil
@@ -93,19 +93,19 @@ func (b *voteGuard) intercept(rpc raft.RPC) bool {
 	switch r := rpc.Command.(type) {
 	case *raft.AppendEntriesRequest:
 		// Ignore the request's new entries: they are not stored here yet, and may not be on any other node.
-		b.peerProgress.saw(string(r.ID), nodeProgress{Last: logPos{r.PrevLogTerm, r.PrevLogEntry}})
+		b.peerProgress.observe(string(r.ID), nodeProgress{Last: logPos{r.PrevLogTerm, r.PrevLogEntry}})
 	case *raft.InstallSnapshotRequest:
-		b.peerProgress.saw(string(r.ID), nodeProgress{Last: logPos{r.LastLogTerm, r.LastLogIndex}})
+		b.peerProgress.observe(string(r.ID), nodeProgress{Last: logPos{r.LastLogTerm, r.LastLogIndex}})
 	case *raft.RequestVoteRequest:
 		last := logPos{r.LastLogTerm, r.LastLogIndex}
-		b.peerProgress.saw(string(r.ID), nodeProgress{Last: last, Voted: r.Term})
+		b.peerProgress.observe(string(r.ID), nodeProgress{Last: last, Voted: r.Term})
 		if !b.mayVote(r.Term, last) {
 			rpc.Respond(&raft.RequestVoteResponse{RPCHeader: r.RPCHeader, Term: r.Term}, nil)
 			return true
 		}
 	case *raft.RequestPreVoteRequest:
 		last := logPos{r.LastLogTerm, r.LastLogIndex}
-		b.peerProgress.saw(string(r.ID), nodeProgress{Last: last})
+		b.peerProgress.observe(string(r.ID), nodeProgress{Last: last})
 		if !b.mayVote(r.Term, last) {
 			rpc.Respond(&raft.RequestPreVoteResponse{RPCHeader: r.RPCHeader, Term: max(r.Term, b.votedIn())}, nil) // tell the candidate which term to continue from
 			return true
@@ -131,7 +131,7 @@ func (b *voteGuard) acknowledged(id raft.ServerID, args *raft.AppendEntriesReque
 	if n := len(args.Entries); n > 0 {
 		last = logPos{args.Entries[n-1].Term, args.Entries[n-1].Index}
 	}
-	b.peerProgress.saw(string(id), nodeProgress{Last: last})
+	b.peerProgress.observe(string(id), nodeProgress{Last: last})
 }
 
 // RequestVote implements raft.Transport.
@@ -141,7 +141,7 @@ func (t *transport) RequestVote(id raft.ServerID, target raft.ServerAddress, arg
 	}
 	err := t.NetworkTransport.RequestVote(id, target, args, resp)
 	if t.voteGuard != nil && err == nil && resp.Granted {
-		t.voteGuard.peerProgress.saw(string(id), nodeProgress{Voted: args.Term})
+		t.voteGuard.peerProgress.observe(string(id), nodeProgress{Voted: args.Term})
 	}
 	return err
 }
@@ -161,7 +161,7 @@ func (t *transport) InstallSnapshot(id raft.ServerID, target raft.ServerAddress,
 	resp *raft.InstallSnapshotResponse, data io.Reader) error {
 	err := t.NetworkTransport.InstallSnapshot(id, target, args, resp, data)
 	if t.voteGuard != nil && err == nil && resp.Success {
-		t.voteGuard.peerProgress.saw(string(id), nodeProgress{Last: logPos{args.LastLogTerm, args.LastLogIndex}})
+		t.voteGuard.peerProgress.observe(string(id), nodeProgress{Last: logPos{args.LastLogTerm, args.LastLogIndex}})
 	}
 	return err
 }

@@ -31,8 +31,8 @@ func (c *Cluster) runVoteGuard() {
 			c.log.Debug("save peer progress", "err", err)
 		}
 	}()
-	p := poll{cluster: c, replies: make(chan pollReply), strict: c.store.files.mayBeStale(), asked: map[string]bool{}, heard: map[string]bool{}, silent: map[string]bool{}}
-	p.ask()
+	p := poll{cluster: c, replies: make(chan pollReply), strict: c.store.files.mayBeStale(), queried: map[string]bool{}, responded: map[string]bool{}, silent: map[string]bool{}}
+	p.query()
 	var limit <-chan time.Time // no timeout if the log was moved
 	if p.strict {
 		c.log.Warn("the Raft log was moved or copied since the last run; this node will not vote until its peers confirm that the log is current",
@@ -47,7 +47,7 @@ func (c *Cluster) runVoteGuard() {
 	for {
 		switch {
 		case c.voteGuard.isOpen():
-		case p.enough():
+		case p.hasQuorum():
 			c.allowVoting()
 		case p.strict:
 			c.voteGuard.waitFor(p.missing())
@@ -62,7 +62,7 @@ func (c *Cluster) runVoteGuard() {
 			if !p.strict || c.voteGuard.isOpen() {
 				continue
 			}
-			p.ask() // the membership may have changed
+			p.query() // the membership may have changed
 			if time.Since(told) >= waitLogInterval {
 				told = time.Now()
 				c.log.Warn("this node cannot vote yet: its Raft log was moved or copied, and too few peers have confirmed that the log is current",
@@ -76,47 +76,47 @@ func (c *Cluster) runVoteGuard() {
 
 // poll tracks the progress requests to the other members and their responses.
 type poll struct {
-	cluster              *Cluster
-	replies              chan pollReply
-	strict               bool // the log was moved, so a quorum must respond
-	asked, heard, silent map[string]bool
-	others               []Member
-	needed               int
+	cluster                    *Cluster
+	replies                    chan pollReply
+	strict                     bool // the log was moved, so a quorum must respond
+	queried, responded, silent map[string]bool
+	others                     []Member
+	needed                     int
 }
 
-// ask sends a request to each member that has not been asked yet.
-func (p *poll) ask() {
-	p.others, p.needed = p.cluster.electorate()
+// query sends a request to each member that has not been asked yet.
+func (p *poll) query() {
+	p.others, p.needed = p.cluster.pollTargets()
 	for _, m := range p.others {
-		if !p.asked[m.ID] {
-			p.asked[m.ID] = true
+		if !p.queried[m.ID] {
+			p.queried[m.ID] = true
 			p.cluster.life.done.Go(func() { p.cluster.pollMember(p.cluster.life.ctx, m, p.replies) })
 		}
 	}
 }
 
 func (p *poll) take(w pollReply) {
-	if w.said == nil {
+	if w.report == nil {
 		p.silent[w.from] = true
 		return
 	}
 	delete(p.silent, w.from)
-	p.heard[w.from] = true
-	p.cluster.compareProgress(*w.said, p.strict)
+	p.responded[w.from] = true
+	p.cluster.compareProgress(*w.report, p.strict)
 }
 
 // missing returns the members that have not responded.
 func (p *poll) missing() (ids []string) {
 	for _, m := range p.others {
-		if !p.heard[m.ID] {
+		if !p.responded[m.ID] {
 			ids = append(ids, m.ID)
 		}
 	}
 	return ids
 }
 
-// enough reports whether enough members have responded for the node to vote.
-func (p *poll) enough() bool {
+// hasQuorum reports whether enough members have responded for the node to vote.
+func (p *poll) hasQuorum() bool {
 	missing := p.missing()
 	if len(p.others)-len(missing) >= p.needed {
 		return true
@@ -135,14 +135,14 @@ func (c *Cluster) loadVoteGuard() {
 	}
 	if files.resync != nil && !files.trust {
 		c.voteGuard.mu.Lock()
-		c.voteGuard.lacks = files.resync.Had
+		c.voteGuard.lostEnd = files.resync.Had
 		c.voteGuard.mu.Unlock()
 	}
 }
 
-// electorate returns the members to ask and how many must respond. Normally that is all other members. If the log was
+// pollTargets returns the members to ask and how many must respond. Normally that is all other members. If the log was
 // moved, enough other voters to form a quorum must respond.
-func (c *Cluster) electorate() (others []Member, needed int) {
+func (c *Cluster) pollTargets() (others []Member, needed int) {
 	if c.store.files.trusted() {
 		return nil, 0
 	}
@@ -163,8 +163,8 @@ func (c *Cluster) electorate() (others []Member, needed int) {
 
 // pollReply is a member's response. The field said is nil if the member did not respond.
 type pollReply struct {
-	from string
-	said *progressReport
+	from   string
+	report *progressReport
 }
 
 // pollMember asks a member until it responds or leaves the cluster. It sends a reply on the channel after the first
@@ -175,7 +175,7 @@ func (c *Cluster) pollMember(ctx context.Context, m Member, replies chan<- pollR
 		w := pollReply{from: m.ID}
 		said, err := c.requestProgress(ctx, m)
 		if err == nil {
-			w.said = &said
+			w.report = &said
 		}
 		if err == nil || pause == initialPollDelay {
 			select {
@@ -207,10 +207,10 @@ func (c *Cluster) compareProgress(said progressReport, strict bool) {
 	if err == nil && term > voted {
 		b.voted = max(b.voted, term)
 	}
-	if !have.before(was) || !b.lacks.before(was) {
+	if !have.before(was) || !b.lostEnd.before(was) {
 		return
 	}
-	b.lacks = was
+	b.lostEnd = was
 	told := "this node's Raft log was moved and is behind its peers; until it catches up, it votes only for up-to-date candidates"
 	if have.before(said.Seen.Last) {
 		told = "this node has lost Raft log entries, for example because its data is an older copy; until it catches up, it votes only for up-to-date candidates"
@@ -231,7 +231,7 @@ func (c *Cluster) checkCaughtUp() {
 		c.log.Warn("cannot remove the resync marker", "path", c.store.path, "err", err)
 	}
 	c.voteGuard.mu.Lock()
-	c.voteGuard.lacks = logPos{}
+	c.voteGuard.lostEnd = logPos{}
 	c.voteGuard.mu.Unlock()
 	c.log.Info("this node has caught up and votes normally again", "index", lacks.Index)
 }
@@ -260,5 +260,5 @@ func (b *voteGuard) waitFor(ids []string) {
 func (b *voteGuard) missing() logPos {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	return b.lacks
+	return b.lostEnd
 }

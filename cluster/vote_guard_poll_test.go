@@ -28,13 +28,13 @@ func TestVoteGuardRequiredResponses(t *testing.T) {
 		"it is alone":                                    {poll{strict: true}, true},
 		"nobody has answered":                            {poll{others: others, needed: 4}, false},
 		"nobody is there":                                {poll{others: others, needed: 4, silent: set("n2", "n3", "n4", "n5")}, true},
-		"one is still asked":                             {poll{others: others, needed: 4, heard: set("n2"), silent: set("n3", "n4")}, false},
+		"one is still asked":                             {poll{others: others, needed: 4, responded: set("n2"), silent: set("n3", "n4")}, false},
 		"nobody is there, and its files were moved":      {poll{strict: true, others: others, needed: 3, silent: set("n2", "n3", "n4", "n5")}, false},
-		"too few are there, and its files were moved":    {poll{strict: true, others: others, needed: 3, heard: set("n2", "n3"), silent: set("n4", "n5")}, false},
-		"enough have answered, and its files were moved": {poll{strict: true, others: others, needed: 3, heard: set("n2", "n3", "n5"), silent: set("n4")}, true},
-		"who answered is no member any more":             {poll{strict: true, others: others, needed: 3, heard: set("n2", "n3", "n6")}, false},
+		"too few are there, and its files were moved":    {poll{strict: true, others: others, needed: 3, responded: set("n2", "n3"), silent: set("n4", "n5")}, false},
+		"enough have answered, and its files were moved": {poll{strict: true, others: others, needed: 3, responded: set("n2", "n3", "n5"), silent: set("n4")}, true},
+		"who answered is no member any more":             {poll{strict: true, others: others, needed: 3, responded: set("n2", "n3", "n6")}, false},
 	} {
-		if got := c.poll.enough(); got != c.want {
+		if got := c.poll.hasQuorum(); got != c.want {
 			t.Errorf("%s: it votes: %v", name, got)
 		}
 	}

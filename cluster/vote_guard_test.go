@@ -25,10 +25,10 @@ func TestANodeThatLacksEntriesVotesOnlyForThoseWhoHaveThem(t *testing.T) {
 	}{
 		"nobody was asked yet":            {&voteGuard{}, 5, logPos{4, 100}, false, false},
 		"it has all it had":               {&voteGuard{open: true}, 5, logPos{}, true, true},
-		"the candidate has less":          {&voteGuard{open: true, lacks: logPos{4, 100}}, 5, logPos{4, 99}, false, false},
-		"the candidate has as much":       {&voteGuard{open: true, lacks: logPos{4, 100}}, 5, logPos{4, 100}, true, false},
-		"the candidate's term is later":   {&voteGuard{open: true, lacks: logPos{4, 100}}, 6, logPos{5, 7}, true, false},
-		"the candidate's term is earlier": {&voteGuard{open: true, lacks: logPos{4, 100}}, 6, logPos{3, 700}, false, false},
+		"the candidate has less":          {&voteGuard{open: true, lostEnd: logPos{4, 100}}, 5, logPos{4, 99}, false, false},
+		"the candidate has as much":       {&voteGuard{open: true, lostEnd: logPos{4, 100}}, 5, logPos{4, 100}, true, false},
+		"the candidate's term is later":   {&voteGuard{open: true, lostEnd: logPos{4, 100}}, 6, logPos{5, 7}, true, false},
+		"the candidate's term is earlier": {&voteGuard{open: true, lostEnd: logPos{4, 100}}, 6, logPos{3, 700}, false, false},
 		"it voted in that term":           {&voteGuard{open: true, voted: 6}, 6, logPos{5, 7}, false, false},
 		"it voted in an earlier one":      {&voteGuard{open: true, voted: 5}, 6, logPos{5, 7}, true, true},
 	} {
@@ -183,10 +183,10 @@ func TestWhatOthersHaveShownOutlivesAProcess(t *testing.T) {
 	if err := first.open(dir); err != nil {
 		t.Fatal(err)
 	}
-	first.saw("n2", nodeProgress{Last: logPos{3, 50}, Voted: 2})
-	first.saw("n2", nodeProgress{Last: logPos{3, 40}, Voted: 3}) // recorded progress never decreases
-	first.saw("n3", nodeProgress{Last: logPos{2, 60}})
-	first.saw("n3", nodeProgress{Last: logPos{3, 55}}) // another leader truncated its log
+	first.observe("n2", nodeProgress{Last: logPos{3, 50}, Voted: 2})
+	first.observe("n2", nodeProgress{Last: logPos{3, 40}, Voted: 3}) // recorded progress never decreases
+	first.observe("n3", nodeProgress{Last: logPos{2, 60}})
+	first.observe("n3", nodeProgress{Last: logPos{3, 55}}) // another leader truncated its log
 	if err := first.close(); err != nil {
 		t.Fatal(err)
 	}
@@ -231,7 +231,7 @@ func TestResyncStartsWithAnEmptyLog(t *testing.T) {
 		g.kill(follower.id)
 		files := logFiles{dir: dir}
 		g.must(files.readResync())
-		aside := files.path(asideDir, files.resync.Aside)
+		aside := files.path(oldLogsDir, files.resync.Aside)
 		cut(dir, aside)
 		again, err := g.tryOpen(follower.id, true)
 		g.must(err)
@@ -247,7 +247,7 @@ func TestResyncStartsWithAnEmptyLog(t *testing.T) {
 			t.Errorf("%s: what it had is gone: %v", name, err)
 		}
 		g.until("it votes again", func() bool { return again.voteGuard.mayCampaign(1 << 40) })
-		if kept, err := os.ReadDir(files.path(asideDir)); err != nil || len(kept) > maxAside {
+		if kept, err := os.ReadDir(files.path(oldLogsDir)); err != nil || len(kept) > maxOldLogs {
 			t.Errorf("%s: %d logs are kept aside: %v", name, len(kept), err)
 		}
 	}

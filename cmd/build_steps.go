@@ -26,7 +26,7 @@ type buildSteps struct {
 
 // event must be called with the deployment's events in order.
 func (s *buildSteps) event(ctx context.Context, e api.Event) {
-	switch making := makesImages(e.Phase); {
+	switch making := buildsImages(e.Phase); {
 	case s.watcher.app.json:
 	case making && s.stop == nil:
 		ctx, s.stop = context.WithCancel(ctx)
@@ -36,7 +36,7 @@ func (s *buildSteps) event(ctx context.Context, e api.Event) {
 	}
 }
 
-func makesImages(p fsm.Phase) bool { return p == fsm.PhaseBuilding || p == fsm.PhaseCopyingFiles }
+func buildsImages(p fsm.Phase) bool { return p == fsm.PhaseBuilding || p == fsm.PhaseCopyingFiles }
 
 // end stops following the log and waits for pending output.
 func (s *buildSteps) end() {
@@ -48,7 +48,7 @@ func (s *buildSteps) end() {
 
 func (s *buildSteps) line(l api.LogLine) error {
 	found := instruction.FindStringSubmatch(l.Line)
-	if !makesImages(l.Phase) || found == nil {
+	if !buildsImages(l.Phase) || found == nil {
 		return nil
 	}
 	name, _, _ := strings.Cut(found[1], ": took ")

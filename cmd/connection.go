@@ -65,7 +65,7 @@ func (a *app) client() (*client.Client, error) {
 
 // clientFor returns a client for a context.
 func (a *app) clientFor(x contexts.Context) (*client.Client, error) {
-	c, err := x.Client(a.patience())
+	c, err := x.Client(a.connectTimeout())
 	return c, configError(err)
 }
 
@@ -90,4 +90,4 @@ func (a *app) cacheNodes(peers []api.Peer) {
 	}
 }
 
-func (a *app) patience() time.Duration { return cmp.Or(a.Patience, 5*time.Second) }
+func (a *app) connectTimeout() time.Duration { return cmp.Or(a.Patience, 5*time.Second) }

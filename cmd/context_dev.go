@@ -43,7 +43,7 @@ func (a *app) findDev() (*contexts.Dev, error) {
 		return nil, nil
 	}
 	var ended []string
-	for until := time.Now().Add(a.patience()); ; time.Sleep(devPollInterval) {
+	for until := time.Now().Add(a.connectTimeout()); ; time.Sleep(devPollInterval) {
 		running, passed := contexts.DevNodes(dir)
 		ended = append(ended, passed...)
 		if len(running) == 0 {

@@ -84,7 +84,7 @@ func (d *deployCmd) request(c *cobra.Command, args []string) (api.Deploy, upload
 		}
 		in.Complete = true
 		content, p.Git, p.Image = content.OrSourceOf(p), nil, nil // flags do not override a source set in the file
-		content.EnvFiles = append(p.EnvFiles, given(c.Flags(), "env-file")...)
+		content.EnvFiles = append(p.EnvFiles, flagStrings(c.Flags(), "env-file")...)
 	}
 	if err := d.app.applyDeployFlags(c.Flags(), &p); err != nil {
 		return in, content, err

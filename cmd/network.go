@@ -26,7 +26,7 @@ func newNetwork(a *app) *cobra.Command {
 			signal.Notify(uninstall, syscall.SIGHUP)
 			defer signal.Stop(uninstall)
 			cfg.Logger, cfg.Uninstall = slog.New(slog.NewTextHandler(a.Err, nil)), uninstall
-			useLittleMemory()
+			limitMemory()
 			return run(c.Context(), cfg)
 		}}
 		d.Flags().StringVar(&cfg.Dir, "dir", "", "folder with the node's network plan")
@@ -39,15 +39,15 @@ func newNetwork(a *app) *cobra.Command {
 	guard.Flags().StringVar(&cfg.Marker, "marker", "", "file to create once the rules are in place")
 	c.AddCommand(route, guard, &cobra.Command{Use: "holder", Short: "Keep a network namespace open", Args: cobra.NoArgs, Hidden: true,
 		Run: func(c *cobra.Command, _ []string) {
-			useLittleMemory()
+			limitMemory()
 			<-c.Context().Done()
 		}})
 	return c
 }
 
-// useLittleMemory releases the memory used during initialization to the OS, and keeps the heap small. Every node runs
+// limitMemory releases the memory used during initialization to the OS, and keeps the heap small. Every node runs
 // three of these processes.
-func useLittleMemory() {
+func limitMemory() {
 	debug.SetGCPercent(25)
 	debug.FreeOSMemory()
 }

@@ -36,15 +36,15 @@ func applyFieldFlags(f *pflag.FlagSet, prefix string, p *config.Project) error {
 		if !f.Changed(flag.Name) || flag.Form == config.Variables {
 			continue
 		}
-		if err := flag.Put(p, given(f, flag.Name)...); err != nil {
+		if err := flag.Put(p, flagStrings(f, flag.Name)...); err != nil {
 			return configError(err)
 		}
 	}
 	return nil
 }
 
-// given returns the values of a flag as strings.
-func given(f *pflag.FlagSet, name string) []string {
+// flagStrings returns the values of a flag as strings.
+func flagStrings(f *pflag.FlagSet, name string) []string {
 	v := f.Lookup(name).Value
 	if all, several := v.(pflag.SliceValue); several {
 		return all.GetSlice()
@@ -60,7 +60,7 @@ func (a *app) applyDeployFlags(f *pflag.FlagSet, p *config.Project) error {
 	if p.Spec.Env == nil {
 		p.Spec.Env = map[string]string{}
 	}
-	if err := a.addVariables(p.Spec.Env, given(f, "env"), given(f, "env-file")); err != nil {
+	if err := a.addVariables(p.Spec.Env, flagStrings(f, "env"), flagStrings(f, "env-file")); err != nil {
 		return err
 	}
 	if err := p.Spec.WithDefaults().Validate(); err != nil {

@@ -37,7 +37,7 @@ func (v *versionCmd) run(ctx context.Context) error {
 		Problem string       `json:"problem,omitempty"` // why the server's version is missing
 	}{Version: node.Version, Level: fsm.LevelNewest, Go: runtime.Version()}
 	if !v.client {
-		server, err := v.ask(ctx)
+		server, err := v.serverVersion(ctx)
 		if err == nil {
 			out.Server = &server
 		} else {
@@ -57,8 +57,8 @@ func (v *versionCmd) run(ctx context.Context) error {
 	return v.app.table(nil, rows)
 }
 
-// ask fetches the node's version with a short timeout, because the client version is useful without it.
-func (v *versionCmd) ask(ctx context.Context) (api.Version, error) {
+// serverVersion fetches the node's version with a short timeout, because the client version is useful without it.
+func (v *versionCmd) serverVersion(ctx context.Context) (api.Version, error) {
 	c, err := v.app.client()
 	if err != nil {
 		return api.Version{}, err

@@ -85,9 +85,9 @@ func missingVolumes(project string, volumes api.Volumes, which api.VolumeSelecto
 }
 
 type volumeAcceptEmptyCmd struct {
-	app   *app
-	which api.VolumeSelector
-	yes   bool
+	app      *app
+	selector api.VolumeSelector
+	yes      bool
 }
 
 func newVolumeAcceptEmpty(a *app) *cobra.Command {
@@ -99,7 +99,7 @@ func newVolumeAcceptEmpty(a *app) *cobra.Command {
 Later backups contain the empty volumes and eventually replace those that have the data. To keep the data, use kontiki volume restore.`,
 		RunE: func(c *cobra.Command, args []string) error { return v.run(c.Context(), args[0]) },
 	}
-	addVolumeSelector(c, &v.which)
+	addVolumeSelector(c, &v.selector)
 	c.Flags().BoolVar(&v.yes, "yes", false, "skip the confirmation prompt")
 	return c
 }
@@ -113,7 +113,7 @@ func (v *volumeAcceptEmptyCmd) run(ctx context.Context, project string) error {
 	if err != nil {
 		return err
 	}
-	missing, err := missingVolumes(project, volumes, v.which)
+	missing, err := missingVolumes(project, volumes, v.selector)
 	if err != nil {
 		return err
 	}

@@ -17,7 +17,7 @@ import (
 
 type volumeRestoreCmd struct {
 	app      *app
-	which    api.VolumeSelector
+	selector api.VolumeSelector
 	key      keyFlags
 	from, to string
 	manual   bool
@@ -37,7 +37,7 @@ creates the Docker volume.`,
   kontiki volume restore db --manual`,
 		RunE: func(c *cobra.Command, args []string) error { return v.run(c.Context(), args[0], args[1:]) },
 	}
-	addVolumeSelector(c, &v.which)
+	addVolumeSelector(c, &v.selector)
 	v.key.add(c)
 	c.Flags().StringVar(&v.from, "from", "", "use the data that this `node` had when the backup was made")
 	c.Flags().BoolVar(&v.manual, "manual", false, "confirm that the data is already on the node's Docker engine")
@@ -61,12 +61,12 @@ func (v *volumeRestoreCmd) run(ctx context.Context, project string, file []strin
 	if err != nil {
 		return err
 	}
-	missing, err := missingVolumes(project, volumes, v.which)
+	missing, err := missingVolumes(project, volumes, v.selector)
 	if err != nil {
 		return err
 	}
 	if v.manual {
-		_, err = c.AdoptVolumes(ctx, project, api.VolumeAdopt{VolumeSelector: v.which, To: v.to})
+		_, err = c.AdoptVolumes(ctx, project, api.VolumeAdopt{VolumeSelector: v.selector, To: v.to})
 	} else {
 		err = v.upload(ctx, c, project, file[0], missing)
 	}
@@ -100,7 +100,7 @@ func (v *volumeRestoreCmd) upload(ctx context.Context, c *client.Client, project
 	}
 	for node, data := range sources {
 		content := backup.NewVolumeReader(file, with, data)
-		_, err := c.RestoreVolumes(ctx, project, api.VolumeSelector{Name: v.which.Name, Node: node}, content, data.Size)
+		_, err := c.RestoreVolumes(ctx, project, api.VolumeSelector{Name: v.selector.Name, Node: node}, content, data.Size)
 		content.Stop()
 		if err != nil {
 			return err
@@ -121,7 +121,7 @@ func (v *volumeRestoreCmd) await(ctx context.Context, c *client.Client, project 
 		if err != nil {
 			return err
 		}
-		which := v.which
+		which := v.selector
 		if v.to != "" {
 			which.Node = v.to
 		}

@@ -162,5 +162,5 @@ func (r AlertRules) validate(bad func(field, hint string) error) error {
 	return nil
 }
 
-// worse reports whether severity a is higher than b.
-func worse(a, b string) bool { return slices.Index(severities, a) > slices.Index(severities, b) }
+// moreSevere reports whether severity a is higher than b.
+func moreSevere(a, b string) bool { return slices.Index(severities, a) > slices.Index(severities, b) }

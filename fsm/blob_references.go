@@ -1,8 +1,8 @@
 package fsm
 
-// disown marks the blobs of a pruned deployment as retired. The later removal of those blobs then counts as routine garbage
+// retireBlobs marks the blobs of a pruned deployment as retired. The later removal of those blobs then counts as routine garbage
 // collection, and not as a sign that the state has lost data.
-func (t *tx) disown(d *Deployment) {
+func (t *tx) retireBlobs(d *Deployment) {
 	for _, digest := range d.digests() {
 		if b := t.state().Blob(digest); b != nil && !b.Retired {
 			c := *b

@@ -90,9 +90,9 @@ func (t *tx) noteAlert(old *Alert, n AlertNote) {
 	if old != nil {
 		a = *old
 	}
-	grew := a.Told != "" && worse(n.Severity, a.Told)
+	grew := a.Told != "" && moreSevere(n.Severity, a.Told)
 	a.Severity, a.Message, a.Hint = n.Severity, errs.ClipTo(n.Message, MaxAlertText), errs.ClipTo(n.Hint, MaxAlertText)
-	silenced := t.state().SilenceOf(&a, t.now) != nil && !(old != nil && worse(n.Severity, old.Severity))
+	silenced := t.state().SilenceOf(&a, t.now) != nil && !(old != nil && moreSevere(n.Severity, old.Severity))
 	if a.Severity != SeverityInfo && !silenced && (a.Told == "" || grew) {
 		event := NoticeAlert
 		if grew {

@@ -32,7 +32,7 @@ func (t *tx) collect(d *Deployment, reason string) {
 	c.Collected, c.WantedAt = true, 0
 	t.event(c, "", "collected: "+reason)
 	put(t, tableDeployments, c, &c.Indexes)
-	t.orderCleanups(c, t.havingOf(c), reason)
+	t.orderCleanups(c, t.nodesWithData(c), reason)
 	if c.IsParent() {
 		t.collectMembers(c, reason)
 	}
@@ -54,10 +54,10 @@ func (d *Deployment) collectable(s *State) error {
 	return nil
 }
 
-// havingOf returns the nodes that may store data for the deployment: the nodes that worked on it or serve it. For an
+// nodesWithData returns the nodes that may store data for the deployment: the nodes that worked on it or serve it. For an
 // image deployment, the result includes every node with a Docker engine, because the state keeps no record of a replica
 // that was added later and then retired.
-func (t *tx) havingOf(d *Deployment) []string {
+func (t *tx) nodesWithData(d *Deployment) []string {
 	var nodes []string
 	for _, x := range d.Steps {
 		if x.Node != "" {

@@ -117,7 +117,7 @@ func (t *tx) createDeployment(cmd Command, b DeploymentCreate, what string) (any
 	if _, err := t.domains(b.Project, d.Spec.Domains); err != nil {
 		return nil, err
 	}
-	older, err := t.room(b.Project)
+	older, err := t.checkQueueLimits(b.Project)
 	if err != nil {
 		return nil, err
 	}
@@ -151,8 +151,8 @@ func (t *tx) enqueue(d *Deployment, actor, what string, older []*Deployment) {
 	t.pruneDeployments(p.Name)
 }
 
-// room returns the project's queued deployments, or an error if the project's or the cluster's queue is full.
-func (t *tx) room(project string) ([]*Deployment, error) {
+// checkQueueLimits returns the project's queued deployments, or an error if the project's or the cluster's queue is full.
+func (t *tx) checkQueueLimits(project string) ([]*Deployment, error) {
 	total := 0
 	var own []*Deployment
 	for q := range t.state().DeploymentsIn(StatusQueued) {

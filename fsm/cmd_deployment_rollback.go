@@ -60,7 +60,7 @@ func applyDeploymentRollback(t *tx, cmd Command, b DeploymentRollback) (any, err
 	if err := s.CheckStateful(d); err != nil {
 		return nil, err
 	}
-	older, err := t.room(p.Name)
+	older, err := t.checkQueueLimits(p.Name)
 	if err != nil {
 		return nil, err
 	}

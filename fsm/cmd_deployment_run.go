@@ -85,8 +85,8 @@ func (t *tx) running(id string, phase Phase) (*Deployment, error) {
 	return d.clone(), nil
 }
 
-// crew validates the builder and the targets, and returns the targets sorted.
-func (t *tx) crew(builder string, targets []string) ([]string, error) {
+// checkAssignment validates the builder and the targets, and returns the targets sorted.
+func (t *tx) checkAssignment(builder string, targets []string) ([]string, error) {
 	s := t.state()
 	var sorted []string
 	for _, n := range targets {
@@ -117,7 +117,7 @@ func applyDeploymentStart(t *tx, _ Command, b DeploymentStart) (any, error) {
 			return nil, errs.New(errs.Conflict, "deployment %s of project %q is running", r.ID, d.Project)
 		}
 	}
-	targets, err := t.crew(b.Builder, b.Targets)
+	targets, err := t.checkAssignment(b.Builder, b.Targets)
 	if err != nil {
 		return nil, err
 	}
@@ -142,7 +142,7 @@ func applyDeploymentAssign(t *tx, _ Command, b DeploymentAssign) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	targets, err := t.crew(b.Builder, b.Targets)
+	targets, err := t.checkAssignment(b.Builder, b.Targets)
 	if err != nil {
 		return nil, err
 	}
@@ -192,7 +192,7 @@ func applyDeploymentRetry(t *tx, _ Command, b DeploymentRetry) (any, error) {
 	s.Attempt++
 	s.State, s.StartedAt, s.FinishedAt, s.Term = StepPending, t.now, 0, t.term
 	d.Attempt, d.PhaseUpdatedAt = max(d.Attempt, s.Attempt), t.now
-	d.found(b.Code)
+	d.countStuck(b.Code)
 	t.event(d, b.Node, b.Reason)
 	put(t, tableDeployments, d, &d.Indexes)
 	return nil, nil
@@ -210,14 +210,14 @@ func applyDeploymentFail(t *tx, _ Command, b DeploymentFail) (any, error) {
 	f := b.Failure
 	f.Phase = b.Phase
 	d.Failure = &f
-	d.found(f.Code)
+	d.countStuck(f.Code)
 	t.abort(d, StatusFailed, "failed in "+string(b.Phase)+": "+f.Message)
 	t.store(d)
 	return nil, nil
 }
 
-// found increments the deployment's stuck count if code is Stuck.
-func (d *Deployment) found(code errs.Code) {
+// countStuck increments the deployment's stuck count if code is Stuck.
+func (d *Deployment) countStuck(code errs.Code) {
 	if code == errs.Stuck {
 		d.Stuck++
 	}

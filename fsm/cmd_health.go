@@ -78,12 +78,12 @@ func applyHealthNote(t *tx, _ Command, b HealthNote) (any, error) {
 	for _, note := range b.Instances {
 		for i := range c.Instances {
 			if x := &c.Instances[i]; x.Node == note.Node {
-				x.Condition, x.Restarts, x.Run = x.become(note.Status, note.Reason, t.now), note.Restarts, note.Run
+				x.Condition, x.Restarts, x.Run = x.withStatus(note.Status, note.Reason, t.now), note.Restarts, note.Run
 			}
 		}
 	}
 	if c.IsChild() {
-		c.Health = c.Health.become(b.Status, b.Reason, t.now)
+		c.Health = c.Health.withStatus(b.Status, b.Reason, t.now)
 	}
 	put(t, tableDeployments, c, &c.Indexes)
 	if d.Status != StatusActive {
@@ -94,7 +94,7 @@ func applyHealthNote(t *tx, _ Command, b HealthNote) (any, error) {
 	if d.IsChild() {
 		status, reason = t.state().servicesHealth(t.state().ActiveOf(&p))
 	}
-	if health := p.Health.become(status, reason, t.now); health.Status != p.Health.Status || health.Reason != p.Health.Reason {
+	if health := p.Health.withStatus(status, reason, t.now); health.Status != p.Health.Status || health.Reason != p.Health.Reason {
 		p.Health = health
 		put(t, tableProjects, &p, &p.Indexes)
 	}

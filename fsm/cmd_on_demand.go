@@ -109,7 +109,7 @@ func (s *State) CheckOnDemand(d *Deployment) error {
 	case !s.runnable(d):
 		return errs.New(errs.Conflict, "the content of deployment #%d of project %q was deleted: only the last %d successful deployments are kept",
 			d.Number, d.Project, s.Settings().Keep)
-	case d.IsImage() && (d.Spec.Exclusive() || s.rival(d) != nil):
+	case d.IsImage() && (d.Spec.Exclusive() || s.volumeConflict(d) != nil):
 		return errs.New(errs.Conflict, "deployment #%d of project %q cannot be started: only one deployment at a time can use its volumes",
 			d.Number, d.Project).WithHint("make it live again with: kontiki rollback %s", d.ID)
 	case !d.OnDemand() && slices.ContainsFunc(d.Instances, func(i Instance) bool { n := s.Node(i.Node); return n != nil && n.State == NodeReady }):
@@ -146,9 +146,9 @@ func (s *State) onDemandOf(project string) (n int) {
 	return n
 }
 
-// rival returns another deployment of the project that has, or is about to get, exclusive use of one of d's volumes, or
+// volumeConflict returns another deployment of the project that has, or is about to get, exclusive use of one of d's volumes, or
 // nil.
-func (s *State) rival(d *Deployment) *Deployment {
+func (s *State) volumeConflict(d *Deployment) *Deployment {
 	if len(d.Spec.Container.Volumes) == 0 {
 		return nil
 	}

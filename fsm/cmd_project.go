@@ -181,7 +181,7 @@ func applyProjectDelete(t *tx, _ Command, b ProjectDelete) (any, error) {
 		}
 	}
 	for _, d := range gone {
-		t.disown(d)
+		t.retireBlobs(d)
 		drop(t, tableDeployments, d.ID, d)
 	}
 	drop(t, tableProjects, p.Name, p)

@@ -123,7 +123,7 @@ func applyStepReport(t *tx, _ Command, b StepReport) (any, error) {
 	if err := b.check(d); err != nil {
 		return nil, err
 	}
-	if err := b.checkThen(d, t.level()); err != nil {
+	if err := b.checkEarlyReport(d, t.level()); err != nil {
 		return nil, err
 	}
 	for r := &b; r != nil; r = r.Then {
@@ -164,7 +164,7 @@ func (t *tx) reported(d *Deployment, s *Step, b StepReport) {
 	t.checked(d, b.Phase, b.Node)
 	s.Through = b.through(d)
 	t.advance(d)
-	t.then(d, b)
+	t.applyEarlyReport(d, b)
 }
 
 func applyStepProgress(t *tx, _ Command, b StepProgress) (any, error) {

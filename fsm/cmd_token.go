@@ -71,10 +71,10 @@ func applyTokenRevoke(t *tx, _ Command, b TokenRevoke) (any, error) {
 		return nil, nil
 	}
 	if t.level() >= Level6 {
-		if tok.Role == TokenAdmin && !t.adminBesides(tok.ID, "") {
+		if tok.Role == TokenAdmin && !t.hasOtherAdmin(tok.ID, "") {
 			return nil, lastAdmin(tok.Name)
 		}
-	} else if !t.tokenBesides(tok.ID) {
+	} else if !t.hasOtherToken(tok.ID) {
 		return nil, errs.New(errs.Conflict, "cannot revoke %q: it is the last token", tok.Name).WithHint("create another token first, so that the API stays accessible")
 	}
 	t.revoke(tok)
@@ -109,8 +109,8 @@ func (t *tx) forgetTokens() {
 	}
 }
 
-// tokenBesides reports whether an unrevoked token exists other than the given token.
-func (t *tx) tokenBesides(id string) bool {
+// hasOtherToken reports whether an unrevoked token exists other than the given token.
+func (t *tx) hasOtherToken(id string) bool {
 	for other := range t.state().Tokens() {
 		if other.RevokedAt == 0 && other.ID != id {
 			return true

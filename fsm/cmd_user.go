@@ -71,7 +71,7 @@ func applyUserPut(t *tx, _ Command, b UserPut) (any, error) {
 		return nil, errs.New(errs.Exists, "user %q already exists", b.Name).WithField("name").WithHint("choose another name, or change this user's roles with: kontiki user set %s", b.Name)
 	case old == nil && !b.New:
 		return nil, notFound("user", b.Name)
-	case old != nil && !old.had(b.Had):
+	case old != nil && !old.stillHasGrants(b.Had):
 		return nil, rolesChanged(b.Name)
 	case old == nil && len(collect(t.state().Users())) >= maxAccounts:
 		return nil, errs.New(errs.Conflict, "the limit of %d users is reached", maxAccounts).WithHint("remove unused accounts; list them with: kontiki user list")
@@ -84,7 +84,7 @@ func applyUserPut(t *tx, _ Command, b UserPut) (any, error) {
 	if b.Invite != nil {
 		u.Invite, u.InviteUntil = b.Invite, b.InviteUntil
 	}
-	if old != nil && old.admin() && !u.admin() && !t.adminBesides("", b.Name) {
+	if old != nil && old.admin() && !u.admin() && !t.hasOtherAdmin("", b.Name) {
 		return nil, lastAdmin(b.Name)
 	}
 	put(t, tableUsers, &u, &u.Indexes)
@@ -115,10 +115,10 @@ func applyUserRemove(t *tx, _ Command, b UserRemove) (any, error) {
 	if u == nil {
 		return nil, notFound("user", b.Name)
 	}
-	if !u.had(b.Had) {
+	if !u.stillHasGrants(b.Had) {
 		return nil, rolesChanged(b.Name)
 	}
-	if u.admin() && !t.adminBesides("", b.Name) {
+	if u.admin() && !t.hasOtherAdmin("", b.Name) {
 		return nil, lastAdmin(b.Name)
 	}
 	t.endSessions(func(s *Token) bool { return s.User == b.Name })
@@ -133,9 +133,9 @@ func applyUserRemove(t *tx, _ Command, b UserRemove) (any, error) {
 	return nil, nil
 }
 
-// had reports whether the user still has the grants that the authorization check was based on. An empty list always
+// stillHasGrants reports whether the user still has the grants that the authorization check was based on. An empty list always
 // matches.
-func (u *User) had(grants []Grant) bool {
+func (u *User) stillHasGrants(grants []Grant) bool {
 	return len(grants) == 0 || slices.EqualFunc(grants, u.Grants, sameGrant)
 }
 
@@ -146,8 +146,8 @@ func rolesChanged(name string) error {
 // admin reports whether the user can sign in and has the admin role for the whole cluster.
 func (u *User) admin() bool { return u.Password != "" && roleIn(u.Grants, "") == Admin }
 
-// adminBesides reports whether there is a cluster admin other than the given token and user.
-func (t *tx) adminBesides(token, user string) bool {
+// hasOtherAdmin reports whether there is a cluster admin other than the given token and user.
+func (t *tx) hasOtherAdmin(token, user string) bool {
 	for other := range t.state().Tokens() {
 		if other.Role == TokenAdmin && other.RevokedAt == 0 && other.ID != token {
 			return true

@@ -9,7 +9,7 @@ const (
 	keepTombstones = 10_000 // tombstones retained; a mirror that falls further behind must compare its whole database with the state
 	keepAudit      = 10_000 // audit records retained
 	pruneBatch     = 8      // deployments pruned per log entry: small enough to be fast, large enough to keep up
-	pruneLook      = 64     // deployments examined per log entry, in addition to Settings.Keep
+	pruneScanLimit = 64     // deployments examined per log entry, in addition to Settings.Keep
 )
 
 // pruneDeployments removes finished deployments that are older than the project's newest KeepDeployments deployments and
@@ -21,7 +21,7 @@ func (t *tx) pruneDeployments(project string) {
 		return
 	}
 	var gone []*Deployment
-	looked, most := 0, pruneLook+s.Settings().Keep
+	looked, most := 0, pruneScanLimit+s.Settings().Keep
 	for d := range s.oldestOf(project) {
 		if looked++; d.Number >= p.NextNumber-KeepDeployments || looked > most || len(gone) == pruneBatch {
 			break
@@ -37,7 +37,7 @@ func (t *tx) pruneDeployments(project string) {
 	needed := t.awaited()
 	for _, d := range gone {
 		if !needed[d.ID] && !s.holdsTaskLock(d) {
-			t.disown(d)
+			t.retireBlobs(d)
 			drop(t, tableDeployments, d.ID, d)
 		}
 	}

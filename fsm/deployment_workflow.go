@@ -31,7 +31,7 @@ func (t *tx) enter(d *Deployment, phase Phase) {
 		return
 	}
 	if phase == PhaseCopyingFiles {
-		t.makeWay(d)
+		t.prepareExclusive(d)
 	}
 	over := false
 	for _, node := range t.participants(d, phase) {
@@ -48,10 +48,10 @@ func (t *tx) enter(d *Deployment, phase Phase) {
 	}
 }
 
-// makeWay prepares for a deployment that must stop the active deployment before it starts (see Spec.Exclusive). It
+// prepareExclusive prepares for a deployment that must stop the active deployment before it starts (see Spec.Exclusive). It
 // cancels pending repairs that would place the active deployment on the new deployment's targets, and stops on-demand
 // deployments that share the new deployment's volumes.
-func (t *tx) makeWay(d *Deployment) {
+func (t *tx) prepareExclusive(d *Deployment) {
 	if !d.IsImage() || !d.Spec.Exclusive() {
 		return
 	}
@@ -100,7 +100,7 @@ func (t *tx) advance(d *Deployment) {
 func (t *tx) activate(d *Deployment) {
 	d.FinishedAt = t.now
 	for i := range d.Instances { // each instance has just passed its health check
-		d.Instances[i].Condition = d.Instances[i].become(HealthHealthy, "", t.now)
+		d.Instances[i].Condition = d.Instances[i].withStatus(HealthHealthy, "", t.now)
 	}
 	if d.Preview {
 		d.Status = StatusPreview
@@ -122,7 +122,7 @@ func (t *tx) activate(d *Deployment) {
 	if d.IsParent() { // an unchanged service that kept running may be unhealthy
 		health, reason = t.state().servicesHealth(d)
 	}
-	p.Active, p.UpdatedAt, p.Health = d.ID, t.now, p.Health.become(health, reason, t.now)
+	p.Active, p.UpdatedAt, p.Health = d.ID, t.now, p.Health.withStatus(health, reason, t.now)
 	d.Status = StatusActive
 	t.event(d, "", "active on "+strings.Join(d.Targets, ", "))
 	t.notifyDeployment(d, NoticeDeployed)
@@ -170,7 +170,7 @@ func (t *tx) replacePreviews(d *Deployment) {
 		c.Collected = true
 		t.event(c, "", "collected: "+reason)
 		put(t, tableDeployments, c, &c.Indexes)
-		t.orderCleanups(c, t.havingOf(c), reason)
+		t.orderCleanups(c, t.nodesWithData(c), reason)
 	}
 }
 
@@ -250,12 +250,12 @@ func (t *tx) abort(d *Deployment, status Status, message string) {
 		t.notifyDeployment(d, NoticeFailed)
 	}
 	t.orderCleanups(d, nodes, "the deployment "+string(status))
-	t.bringBack(d)
+	t.restartReplaced(d)
 }
 
-// bringBack restarts the active deployment, and previews with the same volumes, on nodes where an aborted exclusive
+// restartReplaced restarts the active deployment, and previews with the same volumes, on nodes where an aborted exclusive
 // deployment may have stopped their containers.
-func (t *tx) bringBack(d *Deployment) {
+func (t *tx) restartReplaced(d *Deployment) {
 	if !d.IsImage() || !d.Spec.Exclusive() {
 		return
 	}

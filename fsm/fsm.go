@@ -29,11 +29,11 @@ type FSM struct {
 
 // published is an immutable view of the state after the entries up to and including index have been applied.
 type published struct {
-	index   uint64
-	logTime Time
-	stones  int // number of tombstones in the state
-	db      *memdb.MemDB
-	cluster *Cluster
+	index      uint64
+	logTime    Time
+	tombstones int // number of tombstones in the state
+	db         *memdb.MemDB
+	cluster    *Cluster
 }
 
 // New returns an empty state machine.
@@ -56,7 +56,7 @@ func newDB() *memdb.MemDB {
 // State returns a view of the state that this node has applied.
 func (f *FSM) State() *State {
 	p := f.seen.Load()
-	return &State{Index: p.index, LogTime: p.logTime, stones: p.stones, txn: p.db.Txn(false), cluster: p.cluster}
+	return &State{Index: p.index, LogTime: p.logTime, tombstones: p.tombstones, txn: p.db.Txn(false), cluster: p.cluster}
 }
 
 // Applied returns the index of the last applied entry.
@@ -107,7 +107,7 @@ func (f *FSM) Apply(index, term uint64, entry []byte) []Result {
 // containing exactly the objects of its index.
 func (f *FSM) publish(index uint64) {
 	db := f.db.Snapshot()
-	f.seen.Store(&published{index: index, logTime: f.now, stones: f.tombstones.number, db: db, cluster: (&State{txn: db.Txn(false)}).Cluster()})
+	f.seen.Store(&published{index: index, logTime: f.now, tombstones: f.tombstones.number, db: db, cluster: (&State{txn: db.Txn(false)}).Cluster()})
 	next := make(chan struct{})
 	close(*f.changed.Swap(&next))
 }
@@ -229,7 +229,7 @@ func (t *tx) one(b []byte) Result {
 
 func (t *tx) lookup(k dedupKey, cmd Command) (Result, bool) {
 	if i, ok := t.fresh[k]; ok {
-		return t.records[i].answer(cmd), true
+		return t.records[i].result(cmd), true
 	}
 	return t.f.memory.lookup(k, cmd)
 }

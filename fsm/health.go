@@ -33,8 +33,8 @@ type Condition struct {
 	Well HealthStatus `json:"-" cbor:"-"`
 }
 
-// become returns the updated condition. Since changes only when the status does.
-func (c Condition) become(w HealthStatus, reason string, now Time) Condition {
+// withStatus returns the updated condition. Since changes only when the status does.
+func (c Condition) withStatus(w HealthStatus, reason string, now Time) Condition {
 	if c.Status != w {
 		c.Since = now
 	}

@@ -103,11 +103,11 @@ func (m *memory) lookup(k dedupKey, cmd Command) (Result, bool) {
 	if r == nil {
 		return Result{}, false
 	}
-	return r.answer(cmd), true
+	return r.result(cmd), true
 }
 
-// answer returns the result for a later command with the same ID.
-func (r *remembered) answer(cmd Command) Result {
+// result returns the result for a later command with the same ID.
+func (r *remembered) result(cmd Command) Result {
 	if !bytes.Equal(r.Request, cmd.Request) {
 		return Result{Index: r.Index, Err: errs.New(errs.IdempotencyReuse, "this Idempotency-Key was already used for a different request").
 			WithHint("use a new key for each request")}

@@ -40,7 +40,7 @@ func (s *State) TombstonesSince(index uint64) func(yield func(*Tombstone) bool) 
 // TombstonesFrom returns the log index after which all tombstones are still retained. A mirror that is behind that index
 // must compare its whole database with the state.
 func (s *State) TombstonesFrom() uint64 {
-	if s.stones < keepTombstones {
+	if s.tombstones < keepTombstones {
 		return 0 // trimming never leaves fewer than the limit
 	}
 	for stone := range all[Tombstone](s, tableTombstones) {
@@ -110,16 +110,16 @@ func (y *tally) add(number, bytes int) { y.number, y.bytes = y.number+number, y.
 
 // history tracks an entry's changes to the history retained for the mirror.
 type history struct {
-	stones   map[[2]string]int // bytes that this entry's tombstones hold, by table and key
-	overflow uint64            // items dropped before they were mirrored
+	tombstoneBytes map[[2]string]int // bytes that this entry's tombstones hold, by table and key
+	overflow       uint64            // items dropped before they were mirrored
 }
 
 // addTombstone records a tombstone created by this entry.
 func (h *history) addTombstone(stone *Tombstone) {
-	if h.stones == nil {
-		h.stones = map[[2]string]int{}
+	if h.tombstoneBytes == nil {
+		h.tombstoneBytes = map[[2]string]int{}
 	}
-	h.stones[[2]string{stone.Table, stone.Key}] = len(stone.Last)
+	h.tombstoneBytes[[2]string{stone.Table, stone.Key}] = len(stone.Last)
 }
 
 // unmirrored returns the encoding of an object that is about to be removed, or an empty value if the mirror does not
@@ -163,7 +163,7 @@ func (t *tx) trimHistory() {
 
 func (t *tx) trimTombstones(m *Mirrored) {
 	count := &t.f.tombstones
-	for _, bytes := range t.stones {
+	for _, bytes := range t.tombstoneBytes {
 		count.add(1, bytes)
 	}
 	for _, stone := range t.oldestTombstones(m) {
@@ -193,7 +193,7 @@ func (t *tx) oldestTombstones(m *Mirrored) (oldest []*Tombstone) {
 	for stone := range all[Tombstone](t.state(), tableTombstones) {
 		left := excess - len(oldest)
 		waits := m.waits(stone.ModifyIndex) && left <= (waitTimes-1)*keepTombstones
-		if left == 0 || waits || len(oldest) == maxTrim+len(t.stones) {
+		if left == 0 || waits || len(oldest) == maxTrim+len(t.tombstoneBytes) {
 			break
 		}
 		oldest = append(oldest, stone)

@@ -126,25 +126,25 @@ func TestTombstonesWaitForTheMirror(t *testing.T) {
 	m.ok(MirrorReport{Applied: m.index})
 	began := m.index
 	m.flood(2 * keepTombstones)
-	if s := m.state(); s.stones != 2*keepTombstones || s.TombstonesFrom() > began+1 || count(s.TombstonesSince(began)) != s.stones {
-		t.Errorf("%d tombstones are kept, of entries after %d", s.stones, s.TombstonesFrom())
+	if s := m.state(); s.tombstones != 2*keepTombstones || s.TombstonesFrom() > began+1 || count(s.TombstonesSince(began)) != s.tombstones {
+		t.Errorf("%d tombstones are kept, of entries after %d", s.tombstones, s.TombstonesFrom())
 	}
 	m.bulk("first", 10)
 	m.flood((waitTimes-2)*keepTombstones + 4000)
 	s := m.state()
-	if s.stones != waitTimes*keepTombstones || s.TombstonesFrom() < began || s.Mirror().Overflow != 0 {
-		t.Errorf("past the bounds %d are kept, of entries after %d; lost %d", s.stones, s.TombstonesFrom(), s.Mirror().Overflow)
+	if s.tombstones != waitTimes*keepTombstones || s.TombstonesFrom() < began || s.Mirror().Overflow != 0 {
+		t.Errorf("past the bounds %d are kept, of entries after %d; lost %d", s.tombstones, s.TombstonesFrom(), s.Mirror().Overflow)
 	}
 	m.flood(2 * keepTombstones)
-	if s := m.state(); s.Mirror().Overflow != 1 || s.stones != waitTimes*keepTombstones || m.f.tombstones.bytes != 0 {
-		t.Errorf("with %d tombstones and %d bytes the mirror is %+v", s.stones, m.f.tombstones.bytes, s.Mirror())
+	if s := m.state(); s.Mirror().Overflow != 1 || s.tombstones != waitTimes*keepTombstones || m.f.tombstones.bytes != 0 {
+		t.Errorf("with %d tombstones and %d bytes the mirror is %+v", s.tombstones, m.f.tombstones.bytes, s.Mirror())
 	}
 	m.ok(MirrorReport{Applied: m.index})
 	for range waitTimes * keepTombstones / maxTrim {
 		m.ok(Checkpoint{})
 	}
-	if s := m.state(); s.stones != keepTombstones || count(s.TombstonesSince(0)) != keepTombstones {
-		t.Errorf("%d are kept in the end", s.stones)
+	if s := m.state(); s.tombstones != keepTombstones || count(s.TombstonesSince(0)) != keepTombstones {
+		t.Errorf("%d are kept in the end", s.tombstones)
 	}
 }
 
@@ -165,7 +165,7 @@ func TestRemovedObjectsWaitWithinBounds(t *testing.T) {
 	if got := m.state().Mirror(); m.f.tombstones.bytes > waitBytes || got.Overflow != 2 || got.OverflowIndex != m.index {
 		t.Errorf("%d bytes wait, the mirror is %+v", m.f.tombstones.bytes, got)
 	}
-	if held := m.held(); held.bytes != m.f.tombstones.bytes || m.state().stones != n+2 {
+	if held := m.held(); held.bytes != m.f.tombstones.bytes || m.state().tombstones != n+2 {
 		t.Errorf("%d bytes are held, %d counted", held.bytes, m.f.tombstones.bytes)
 	}
 }

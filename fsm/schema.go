@@ -113,7 +113,7 @@ func unique[T any](name string, k func(*T) []byte) *memdb.IndexSchema {
 	return &memdb.IndexSchema{Name: name, Unique: true, Indexer: index[T]{key: k}}
 }
 
-func maybe[T any](name string, k func(*T) []byte) *memdb.IndexSchema {
+func optionalIndex[T any](name string, k func(*T) []byte) *memdb.IndexSchema {
 	return &memdb.IndexSchema{Name: name, AllowMissing: true, Indexer: index[T]{key: k}}
 }
 
@@ -137,27 +137,27 @@ func schema() *memdb.DBSchema {
 		table(tableDeployments,
 			unique(byID, func(d *Deployment) []byte { return key(d.ID) }),
 			&memdb.IndexSchema{Name: byProject, Unique: true, AllowMissing: true, Indexer: index[Deployment]{key: numberKey}},
-			maybe(byWorkload, workloadKey),
-			maybe(byStatus, statusKey), maybe(byPassthrough, passthroughKey),
-			unique(byModify, modifyKey), maybe(byLong, longKey)),
+			optionalIndex(byWorkload, workloadKey),
+			optionalIndex(byStatus, statusKey), optionalIndex(byPassthrough, passthroughKey),
+			unique(byModify, modifyKey), optionalIndex(byLong, longKey)),
 		table(tableNodes, unique(byID, func(n *Node) []byte { return key(n.ID) })),
 		table(tableRemoved, unique(byID, func(n *RemovedNode) []byte { return key(n.ID) })),
 		table(tableTokens, unique(byID, func(t *Token) []byte { return key(t.ID) }),
 			unique(byHash, func(t *Token) []byte { return t.Hash })),
 		table(tableJoinTokens, unique(byID, func(t *JoinToken) []byte { return key(t.ID) })),
 		table(tableBlobs, unique(byID, func(b *Blob) []byte { return key(b.Digest) })),
-		table(tableRepairs, unique(byID, func(r *Repair) []byte { return key(r.ID) }), maybe(byNode, pendingKey)),
+		table(tableRepairs, unique(byID, func(r *Repair) []byte { return key(r.ID) }), optionalIndex(byNode, pendingKey)),
 		table(tableCredentials, unique(byID, func(c *Credential) []byte { return key(c.Name) })),
-		table(tableCertificates, unique(byID, func(c *Certificate) []byte { return key(c.Name) }), many(byHost, hostKeys), maybe(byNode, orderKey)),
+		table(tableCertificates, unique(byID, func(c *Certificate) []byte { return key(c.Name) }), many(byHost, hostKeys), optionalIndex(byNode, orderKey)),
 		table(tableUsers, unique(byID, func(u *User) []byte { return key(u.Name) })),
-		table(tableAlerts, unique(byID, func(a *Alert) []byte { return key(a.ID) }), maybe(byHeld, openKey)),
+		table(tableAlerts, unique(byID, func(a *Alert) []byte { return key(a.ID) }), optionalIndex(byHeld, openKey)),
 		table(tableSilences, unique(byID, func(x *Silence) []byte { return key(silenceID(x.Kind, x.Object)) })),
 		table(tableChannels, unique(byID, func(c *Channel) []byte { return key(c.Name) })),
 		table(tableNotices, unique(byID, func(n *Notice) []byte { return key(n.ID) })),
 		table(tableBackups, unique(byID, func(b *Backup) []byte { return key(b.ID) })),
 		table(tableNetwork, unique(byID, func(*NetworkState) []byte { return key("network") })),
 		table(tableMirror, unique(byID, func(*Mirrored) []byte { return key("mirror") })),
-		table(tableTombstones, unique(byID, stoneKey), maybe(byHeld, heldKey)),
+		table(tableTombstones, unique(byID, tombstoneKey), optionalIndex(byHeld, heldKey)),
 	} {
 		s.Tables[t.Name] = t
 	}
@@ -237,7 +237,7 @@ func longKey(d *Deployment) []byte {
 	return modifyKey(d)
 }
 
-func stoneKey(t *Tombstone) []byte {
+func tombstoneKey(t *Tombstone) []byte {
 	return append(ordered(nil, t.ModifyIndex), key(t.Table, t.Key)...)
 }
 
@@ -246,5 +246,5 @@ func heldKey(t *Tombstone) []byte {
 	if len(t.Last) == 0 {
 		return nil
 	}
-	return stoneKey(t)
+	return tombstoneKey(t)
 }

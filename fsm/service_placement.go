@@ -12,9 +12,9 @@ import (
 const (
 	// assumedMemory is what a container with neither a reservation nor a limit is expected to use.
 	assumedMemory = 128 << 20
-	// crowdedPercent is the threshold for a node's expected memory or CPU use. Above it, the scheduler prefers other
+	// highUsagePercent is the threshold for a node's expected memory or CPU use. Above it, the scheduler prefers other
 	// nodes.
-	crowdedPercent = 80
+	highUsagePercent = 80
 )
 
 // NodeLoad is the resources that a node's workloads need. It is computed from their specs, not measured.
@@ -42,8 +42,8 @@ func (l NodeLoad) Percent(n *Node) int64 {
 	return max(l.ExpectedMemory/(n.Info.Memory/100), 100*l.MilliCPU/n.Info.MilliCPU)
 }
 
-// Crowded reports whether the load on n exceeds crowdedPercent. The scheduler prefers nodes that are not crowded.
-func (l NodeLoad) Crowded(n *Node) bool { return l.Percent(n) > crowdedPercent }
+// Crowded reports whether the load on n exceeds highUsagePercent. The scheduler prefers nodes that are not crowded.
+func (l NodeLoad) Crowded(n *Node) bool { return l.Percent(n) > highUsagePercent }
 
 // Lacks returns "memory" or "CPU" if adding the workloads' reservations to this load would exceed that capacity of n.
 // It returns "" if the workloads fit.

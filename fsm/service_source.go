@@ -47,7 +47,7 @@ func (t *tx) sealSource(d *Deployment, r *SealedSource) error {
 	if err := checkEnv(env, t.level()); err != nil {
 		return err
 	}
-	t.disown(d)
+	t.retireBlobs(d)
 	d.Spec.Env, d.Source.Digest, d.Source.Size, d.Source.Format = env, r.Digest, r.Size, r.Format
 	return nil
 }

@@ -13,7 +13,7 @@ type NodeUsage struct {
 }
 
 // Crowded reports whether the node is short of memory or CPU.
-func (u NodeUsage) Crowded() bool { return u.peak() > crowdedPercent }
+func (u NodeUsage) Crowded() bool { return u.peak() > highUsagePercent }
 
 func (u NodeUsage) peak() int64 { return max(u.Memory, u.CPU) }
 
@@ -57,5 +57,5 @@ func (p *placer) lowestUsage(candidates []*Node, children []*Deployment) (low lo
 // shortOf reports whether a node is short of a resource, and another node has clearly more of that resource free. percent is
 // the node's usage, and lowest is the lowest usage among the eligible nodes.
 func shortOf(percent, lowest int64) bool {
-	return percent > crowdedPercent && percent >= lowest+usageTolerance
+	return percent > highUsagePercent && percent >= lowest+usageTolerance
 }

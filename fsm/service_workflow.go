@@ -282,9 +282,9 @@ func (t *tx) activateChild(c *Deployment) {
 		return
 	}
 	for i := range c.Instances {
-		c.Instances[i].Condition = c.Instances[i].become(HealthHealthy, "", t.now)
+		c.Instances[i].Condition = c.Instances[i].withStatus(HealthHealthy, "", t.now)
 	}
-	c.Status, c.Health = StatusActive, c.Health.become(HealthHealthy, "", t.now)
+	c.Status, c.Health = StatusActive, c.Health.withStatus(HealthHealthy, "", t.now)
 	if c.Preview {
 		c.Status = StatusPreview
 	} else if old := t.state().ActiveFor(c); old != nil {

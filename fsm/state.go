@@ -11,10 +11,10 @@ type State struct {
 	Index uint64 // the last entry applied
 	// LogTime is the log time at Index: the commands' timestamps, adjusted to never go back. Retention periods are
 	// measured in it.
-	LogTime Time
-	stones  int // number of tombstones in the state
-	txn     *memdb.Txn
-	cluster *Cluster // cached in published states, because every request reads the level and the settings; may be nil
+	LogTime    Time
+	tombstones int // number of tombstones in the state
+	txn        *memdb.Txn
+	cluster    *Cluster // cached in published states, because every request reads the level and the settings; may be nil
 
 	// before and fresh are set only inside Apply. They hold the state before the entry, and the entry's writes so far.
 	before *memdb.Txn

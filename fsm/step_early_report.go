@@ -11,10 +11,10 @@ import (
 // A deployment still enters a phase only when every participant of the previous phase has reported. Work that a target
 // did early is recorded on its step, and is discarded if the target is removed from the deployment.
 
-// checkThen validates StepReport.Then, the reports for phases that the node completed early. They must be
+// checkEarlyReport validates StepReport.Then, the reports for phases that the node completed early. They must be
 // successful first attempts at the directly following phases, in the same role. A failure must be reported in its
 // own phase.
-func (b StepReport) checkThen(d *Deployment, level Level) error {
+func (b StepReport) checkEarlyReport(d *Deployment, level Level) error {
 	for r := b; r.Then != nil; r = *r.Then {
 		n := *r.Then
 		role := d.RoleIn(n.Phase)
@@ -49,8 +49,8 @@ func (b StepReport) through(d *Deployment) Phase {
 	return r.Phase
 }
 
-// then applies the builder's early report for the next phase, once the deployment has reached that phase.
-func (t *tx) then(d *Deployment, b StepReport) {
+// applyEarlyReport applies the builder's early report for the next phase, once the deployment has reached that phase.
+func (t *tx) applyEarlyReport(d *Deployment, b StepReport) {
 	if b.Then == nil || d.Status != StatusRunning || d.Phase != b.Then.Phase {
 		return
 	}

@@ -98,7 +98,7 @@ func (s *server) listAudit(c *call) error {
 			break
 		}
 	}
-	return p.answer(c)
+	return p.respond(c)
 }
 
 // exportAudit writes all matching records in one response, newest first, as CSV or JSON lines.

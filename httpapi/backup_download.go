@@ -11,9 +11,9 @@ import (
 	"kontiki/fsm"
 )
 
-// makeBackup streams a backup. A failure after the response has started aborts the connection, so that the client can
+// createBackup streams a backup. A failure after the response has started aborts the connection, so that the client can
 // tell that the file is truncated.
-func (s *server) makeBackup(c *call) error {
+func (s *server) createBackup(c *call) error {
 	if s.Backup == nil {
 		return errs.New(errs.Unavailable, "this node cannot create backups")
 	}

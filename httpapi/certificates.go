@@ -27,7 +27,7 @@ func (s *server) listCertificates(c *call) error {
 			break
 		}
 	}
-	return p.answer(c)
+	return p.respond(c)
 }
 
 func (s *server) getCertificate(c *call) error {

@@ -68,7 +68,7 @@ func (s *server) listChannels(c *call) error {
 			break
 		}
 	}
-	return p.answer(c)
+	return p.respond(c)
 }
 
 // channel returns the channel named in the path, if the caller may manage it.

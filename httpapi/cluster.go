@@ -58,7 +58,7 @@ func (s *server) peers(c *call) error {
 		return err
 	}
 	p := page[api.Peer]{items: c.nodesFor(status.Peers)}
-	return p.answer(c)
+	return p.respond(c)
 }
 
 // confirmRemovals lets the leader proceed with the removals that exceeded its safety limit.

@@ -34,7 +34,7 @@ func (s *server) listCredentials(c *call) error {
 			break
 		}
 	}
-	return p.answer(c)
+	return p.respond(c)
 }
 
 func (s *server) getCredential(c *call) error {

@@ -243,7 +243,7 @@ func (s *server) check(c *call, r *request, field string) error {
 func (s *server) checkGit(c *call, g *fsm.Git) (*fsm.Git, error) {
 	switch {
 	case s.CheckGit == nil:
-		return nil, notHere("git")
+		return nil, notConfigured("git")
 	case g.URL == "":
 		return nil, errs.New(errs.Invalid, "a repository URL is required").WithField("git.url").WithHint("use a URL such as https://git.example.org/team/app.git")
 	case g.Commit != "":
@@ -261,7 +261,7 @@ func (s *server) checkGit(c *call, g *fsm.Git) (*fsm.Git, error) {
 func (s *server) checkImage(c *call, in *fsm.Image) (*fsm.Image, error) {
 	switch {
 	case s.NormalizeImage == nil:
-		return nil, notHere("Docker engine for images")
+		return nil, notConfigured("Docker engine for images")
 	case in.Reference == "":
 		return nil, errs.New(errs.Invalid, "an image reference is required").WithField("image.reference").WithHint("use a reference such as nginx:1.27")
 	case in.Digest != "":

@@ -79,7 +79,7 @@ func (s *server) listDeployments(c *call) error {
 		}
 	}
 	p.history = history
-	return p.answer(c)
+	return p.respond(c)
 }
 
 func (c *call) deploymentListing() (listing, error) {

@@ -59,14 +59,14 @@ func (s *server) checkFence(r *route) error {
 
 func (s *server) getFence(c *call) error {
 	if s.Fencer == nil {
-		return notHere("fencing")
+		return notConfigured("fencing")
 	}
 	return s.replyFencing(c, nil)
 }
 
 func (s *server) liftFence(c *call) error {
 	if s.Fencer == nil {
-		return notHere("fencing")
+		return notConfigured("fencing")
 	}
 	pending, err := s.Fencer.Lift(c.Request.Context())
 	if err != nil {
@@ -78,7 +78,7 @@ func (s *server) liftFence(c *call) error {
 
 func (s *server) forgetFormer(c *call) error {
 	if s.Fencer == nil {
-		return notHere("fencing")
+		return notConfigured("fencing")
 	}
 	pending, err := s.Fencer.Forget(c.Request.Context(), c.Param("id"))
 	if err != nil {

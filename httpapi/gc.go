@@ -14,7 +14,7 @@ import (
 // garbage reports the deployments, blobs and orphans that are due for removal. It changes nothing.
 func (s *server) garbage(c *call) error {
 	if s.Collectable == nil || s.Unneeded == nil {
-		return notHere("retention")
+		return notConfigured("retention")
 	}
 	state, err := s.view(c)
 	if err != nil {
@@ -43,7 +43,7 @@ func (s *server) garbage(c *call) error {
 // deployment and skips those that are no longer due, so the request is idempotent.
 func (s *server) collect(c *call) error {
 	if s.Collectable == nil {
-		return notHere("retention")
+		return notConfigured("retention")
 	}
 	defer c.takeLong()()
 	if err := s.catchUp(c); err != nil {

@@ -16,7 +16,7 @@ const maxLogLevelDuration = fsm.Millis(7 * 24 * 60 * 60 * 1000)
 
 func (s *server) logLevel(c *call) error {
 	if s.SetLogLevel == nil {
-		return notHere("log levels")
+		return notConfigured("log levels")
 	}
 	var in api.LogLevel
 	if err := c.decodeJSON(&in); err != nil {

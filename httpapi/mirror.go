@@ -28,7 +28,7 @@ func (s *server) mirrorStatus(c *call) error {
 
 func (s *server) verifyMirror(c *call) error {
 	if s.Mirror == nil {
-		return notHere("mirror")
+		return notConfigured("mirror")
 	}
 	defer c.takeLong()()
 	out, err := s.Mirror.Verify(c.Request.Context())
@@ -42,7 +42,7 @@ func (s *server) verifyMirror(c *call) error {
 
 func (s *server) rebuildMirror(c *call) error {
 	if s.Mirror == nil {
-		return notHere("mirror")
+		return notConfigured("mirror")
 	}
 	defer c.takeLong()()
 	s.Logger.Info("rebuilding the mirror", "actor", c.actor())

@@ -75,8 +75,8 @@ func (p *page[T]) part() api.Page[T] {
 	return out
 }
 
-// answer writes the page as the response.
-func (p *page[T]) answer(c *call) error {
+// respond writes the page as the response.
+func (p *page[T]) respond(c *call) error {
 	c.markHistory(p.history)
 	return c.reply(http.StatusOK, p.part())
 }

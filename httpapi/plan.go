@@ -25,7 +25,7 @@ func (s *server) planIn(c *call, state *fsm.State, in planRequest) api.Plan {
 	if d.IsParent() || d.Rebuilds != "" || !d.IsImage() && d.Artifact == nil && in.kind != fsm.ArtifactStatic && live != nil && live.IsParent() {
 		// Each service is scheduled once its image is known. plan.Changes lists the services that stop.
 		plan.Number, plan.Domains, plan.Nodes, plan.NodesPending = project.NextNumber, project.Domains, []string{}, true
-		planAround(&plan, state, project)
+		planAffectedDeployments(&plan, state, project)
 		return plan
 	}
 	plan.Supposed = plan.Unread && !in.exclusive && !d.Preview && in.kind != fsm.ArtifactStatic && live != nil && live.IsImage()
@@ -47,7 +47,7 @@ func (s *server) planIn(c *call, state *fsm.State, in planRequest) api.Plan {
 	plan.Nodes = possible
 	if project != nil {
 		plan.Number, plan.Domains = project.NextNumber, project.Domains
-		planAround(&plan, state, project)
+		planAffectedDeployments(&plan, state, project)
 		planContainers(&plan, state, project, in)
 	}
 	if followsAnother(state, plan) && len(state.VolumeNodes(d.WithImageData(plan.ImageData))) == 0 && len(certain) < len(slices.Collect(state.Nodes())) {
@@ -98,8 +98,8 @@ func followsAnother(state *fsm.State, plan api.Plan) bool {
 	return slices.ContainsFunc(plan.Waits, func(w api.PlanDeployment) bool { return !state.Deployment(w.ID).Preview })
 }
 
-// planAround adds the deployments that the new one would replace, wait for or cancel.
-func planAround(plan *api.Plan, state *fsm.State, project *fsm.Project) {
+// planAffectedDeployments adds the deployments that the new one would replace, wait for or cancel.
+func planAffectedDeployments(plan *api.Plan, state *fsm.State, project *fsm.Project) {
 	if d := state.ActiveOf(project); d != nil && !plan.Preview {
 		active := planned(d)
 		plan.Replaces, plan.Restricted = &active, d.Spec.Edge.Access.Restricted()

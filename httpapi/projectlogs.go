@@ -52,7 +52,7 @@ func (s *server) projectLogs(c *call) error {
 		return notFound("service", name).WithHint("list the project's services with: kontiki status %s", r.query.Project)
 	}
 	if s.ProjectLogs == nil {
-		return notHere("container logs")
+		return notConfigured("container logs")
 	}
 	if follow {
 		return s.followLogs(c, r)

@@ -27,7 +27,7 @@ func (s *server) listProjects(c *call) error {
 			break
 		}
 	}
-	return p.answer(c)
+	return p.respond(c)
 }
 
 // viewProject returns the state to read from and the project named in the path.

@@ -11,7 +11,7 @@ import (
 // trigger makes the leader run a full reconciliation pass now.
 func (s *server) trigger(c *call) error {
 	if s.Monitor == nil {
-		return notHere("reconciler")
+		return notConfigured("reconciler")
 	}
 	dry, err := c.query.flag("dry_run")
 	if err != nil {
@@ -31,7 +31,7 @@ func (s *server) trigger(c *call) error {
 
 func (s *server) stuck(c *call) error {
 	if s.Monitor == nil {
-		return notHere("leader monitor")
+		return notConfigured("leader monitor")
 	}
 	if _, err := s.view(c); err != nil {
 		return err

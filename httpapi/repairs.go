@@ -63,5 +63,5 @@ func (s *server) listRepairs(c *call) error {
 			break
 		}
 	}
-	return p.answer(c)
+	return p.respond(c)
 }

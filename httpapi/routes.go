@@ -98,7 +98,7 @@ func (s *server) clusterRoutes() []route {
 		{method: get, path: "/api/certificates/:name", serve: (*server).getCertificate, about: "Returns the HTTPS certificate of a host."},
 		{method: put, path: "/api/certificates/:name", write: true, body: jsonBody, serve: (*server).putCertificate, about: "Uploads a certificate for a host or *.<domain>. Its chain, hosts, validity period and key are checked first."},
 		{method: del, path: "/api/certificates/:name", write: true, serve: (*server).deleteCertificate, about: "Removes a certificate. A new one is ordered if a project still uses the host."},
-		{method: post, path: "/api/backup", body: jsonBody, serve: (*server).makeBackup, about: "Creates and downloads a backup of the cluster: a single file, encrypted for the recipients in the body."},
+		{method: post, path: "/api/backup", body: jsonBody, serve: (*server).createBackup, about: "Creates and downloads a backup of the cluster: a single file, encrypted for the recipients in the body."},
 		{method: post, path: "/api/secrets/rotate", write: true, serve: (*server).rotateSecrets, about: "Creates a new encryption key and re-encrypts all secrets with it."},
 		{method: get, path: "/api/authority", serve: (*server).getAuthority, about: "Returns the cluster's internal CA and the nodes that hold certificates from it."},
 		{method: post, path: "/api/authority", write: true, serve: (*server).replaceAuthority, about: "Replaces the cluster's internal CA with a new one."},

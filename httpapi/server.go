@@ -171,13 +171,13 @@ func (s *server) run(c *call) (err error) {
 
 // requestID returns the client's request ID if it is safe to log, and otherwise generates one.
 func (s *server) requestID(r *http.Request) string {
-	if id := r.Header.Get(api.HeaderRequestID); id != "" && len(id) <= 64 && harmless(id) {
+	if id := r.Header.Get(api.HeaderRequestID); id != "" && len(id) <= 64 && isSafeRequestID(id) {
 		return id
 	}
 	return s.boot + "-" + strconv.FormatUint(s.requests.Add(1), 36)
 }
 
-func harmless(id string) bool {
+func isSafeRequestID(id string) bool {
 	for _, r := range id {
 		if (r < 'a' || r > 'z') && (r < 'A' || r > 'Z') && (r < '0' || r > '9') && r != '-' && r != '_' && r != '.' {
 			return false

@@ -27,7 +27,7 @@ func (s *server) listSessions(c *call) error {
 			break
 		}
 	}
-	return p.answer(c)
+	return p.respond(c)
 }
 
 // endSessions signs out one or all of the caller's sessions.

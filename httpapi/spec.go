@@ -77,12 +77,12 @@ func (s *server) sealEnv(ctx context.Context, env map[string]string) (map[string
 
 func (s *server) secrets() (Secrets, error) {
 	if s.Secrets == nil {
-		return nil, notHere("secrets")
+		return nil, notConfigured("secrets")
 	}
 	return s.Secrets, nil
 }
 
-// notHere returns the error for a feature that this node is not configured with.
-func notHere(what string) error {
+// notConfigured returns the error for a feature that this node is not configured with.
+func notConfigured(what string) error {
 	return errs.New(errs.Unavailable, "this node has no %s", what).WithHint("use another node")
 }

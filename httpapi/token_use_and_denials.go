@@ -98,10 +98,10 @@ func (l *Ledger) used(s *fsm.State, t *fsm.Token, now fsm.Time) {
 	l.mu.Lock()
 	l.uses[t.ID] = now
 	l.mu.Unlock()
-	l.stir()
+	l.signal()
 }
 
-func (l *Ledger) stir() {
+func (l *Ledger) signal() {
 	select {
 	case l.wake <- struct{}{}:
 	default: // a wake-up is already pending
@@ -127,7 +127,7 @@ func (l *Ledger) refuse(cmd fsm.Command, route string) {
 	}
 	r.routes = append(r.routes, route)
 	l.waiting = append(l.waiting, cmd)
-	l.stir()
+	l.signal()
 }
 
 // recordDenial adds a write that was denied for lack of a role to the audit log.

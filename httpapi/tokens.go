@@ -30,7 +30,7 @@ func (s *server) listTokens(c *call) error {
 			break
 		}
 	}
-	return p.answer(c)
+	return p.respond(c)
 }
 
 // managesToken reports whether the caller may see and revoke a token. A cluster administrator manages all tokens. Other

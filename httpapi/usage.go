@@ -20,7 +20,7 @@ func (s *server) usageRoutes() []route {
 // usage queries the nodes concurrently. A caller without a cluster role sees only the containers of their own projects.
 func (s *server) usage(c *call) error {
 	if s.Usage == nil {
-		return notHere("usage metrics")
+		return notConfigured("usage metrics")
 	}
 	state, err := s.view(c)
 	if err != nil {

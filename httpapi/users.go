@@ -128,7 +128,7 @@ func (s *server) listUsers(c *call) error {
 			}
 		}
 	}
-	return p.answer(c)
+	return p.respond(c)
 }
 
 func (s *server) addUser(c *call) error {

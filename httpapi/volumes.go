@@ -126,7 +126,7 @@ func (s *server) acceptVolumeChange(c *call) error {
 
 func (s *server) restoreVolumes(c *call) error {
 	if s.VolumeData == nil {
-		return notHere("volume data storage")
+		return notConfigured("volume data storage")
 	}
 	project, node := c.Param("project"), c.query["node"]
 	if node == "" {

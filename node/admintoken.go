@@ -37,7 +37,7 @@ func AdminToken(ctx context.Context, dataDir, name string) (token fsm.Token, sec
 	}
 	defer lc.HTTP.CloseIdleConnections()
 	secret = newTokenSecret()
-	err = lc.Ask(ctx, cluster.PeerURL(lc.id.NodeID, lc.id.clusterAddr(), ""),
+	err = lc.Do(ctx, cluster.PeerURL(lc.id.NodeID, lc.id.clusterAddr(), ""),
 		peer.Call{Method: http.MethodPost, Path: pathAdminToken, In: adminToken{Name: name, Hash: hashSecret(secret)}, Within: adminTokenTimeout}, &token)
 	switch errs.CodeOf(err) {
 	case errs.Unavailable:

@@ -15,9 +15,9 @@ func (n *Node) openCerts() error {
 	if err != nil {
 		return err
 	}
-	n.certs = certs.New(certs.Config{Node: n.ID(), State: n.fsm.State, Changed: n.fsm.Changed, Renew: n.Renew, Tickets: tickets, Logger: n.cfg.Logger,
+	n.certs = certs.New(certs.Config{Node: n.ID(), State: n.fsm.State, Changed: n.fsm.Changed, ReadBarrier: n.Renew, Tickets: tickets, Logger: n.cfg.Logger,
 		Propose: n.proposeCommand,
-		Seal:    n.secrets.SealSecret, Open: n.secrets.OpenSecret, Ask: n.requestProject,
+		Seal:    n.secrets.SealSecret, Open: n.secrets.OpenSecret, GetStatus: n.requestProject,
 		Secret: func(ctx context.Context, name string) (server, username, secret string, err error) {
 			c, err := n.secrets.Credential(ctx, name)
 			return c.Server, c.Username, c.Secret, err

@@ -111,13 +111,13 @@ func (n *Node) catchUp(ctx context.Context) error { return n.readiness.CatchUp(c
 
 func (n *Node) voters() int { return len(n.cluster.Voters()) }
 
-func (n *Node) askPeer(ctx context.Context, id string, q peer.Call, out any) error {
-	return n.peers().Ask(ctx, id, q, out)
+func (n *Node) callPeer(ctx context.Context, id string, q peer.Call, out any) error {
+	return n.peers().Do(ctx, id, q, out)
 }
 
 // peers returns the client for other members. Their responses are also used to measure clock skew.
 func (n *Node) peers() peer.Members {
-	return peer.Members{Client: peer.Client{HTTP: n.port.Client(), Answered: n.clocks.Record}, Addr: func(id string) (string, bool) {
+	return peer.Members{Client: peer.Client{HTTP: n.port.Client(), OnResponse: n.clocks.Record}, Addr: func(id string) (string, bool) {
 		if node := n.fsm.State().Node(id); node != nil {
 			return node.ClusterAddr, true
 		}

@@ -147,8 +147,8 @@ func (n *Node) sweepCopies(ctx context.Context) {
 	}
 }
 
-// tidyEngine removes unused site containers and the leftovers of interrupted builds and pulls, until ctx is cancelled.
-func (n *Node) tidyEngine(ctx context.Context) {
+// pruneEngine removes unused site containers and the leftovers of interrupted builds and pulls, until ctx is cancelled.
+func (n *Node) pruneEngine(ctx context.Context) {
 	if n.containers == nil {
 		return
 	}

@@ -40,7 +40,7 @@ func TestOnlyTheLeaderReceivesInventoriesAndHints(t *testing.T) {
 		}
 	}
 	ask := func(from, of *started) error {
-		return from.askPeer(t.Context(), of.ID(), peer.Call{Path: "/inventory", Within: 2 * time.Minute}, nil)
+		return from.callPeer(t.Context(), of.ID(), peer.Call{Path: "/inventory", Within: 2 * time.Minute}, nil)
 	}
 	if err := ask(leader, follower); err != nil {
 		t.Errorf("the leader is refused: %v", err)
@@ -62,7 +62,7 @@ func TestOnlyTheLeaderReceivesInventoriesAndHints(t *testing.T) {
 		}
 	}
 	hint := peer.Call{Method: http.MethodPost, Path: "/hint", In: []inventory.Hint{}}
-	if err := leader.askPeer(t.Context(), follower.ID(), hint, nil); errs.CodeOf(err) != errs.NotLeader {
+	if err := leader.callPeer(t.Context(), follower.ID(), hint, nil); errs.CodeOf(err) != errs.NotLeader {
 		t.Errorf("a follower accepts hints: %v", err)
 	}
 }

@@ -146,7 +146,7 @@ func (n *Node) open(ctx context.Context) error {
 	n.openMembership()
 	n.openLeader()
 	n.logs = logs.New(logs.Config{Node: n.ID(), Dir: n.cfg.path("logs"), State: n.fsm.State, Engine: n.output, Env: n.secrets.Env,
-		Mask: maskSecrets, Ask: n.askPeer, Logger: n.cfg.Logger})
+		Mask: maskSecrets, CallPeer: n.callPeer, Logger: n.cfg.Logger})
 	if err := n.openStorage(); err != nil {
 		return err
 	}
@@ -182,8 +182,8 @@ func (n *Node) openServers(servers engine.SiteServers) error {
 			return err
 		}
 	}
-	in := ingress.New(ingress.Config{NodeID: n.ID(), States: n.fsm, Local: n.localServer(), Peers: peers{n}, Start: n.startOnDemand, Renew: n.Renew,
-		Trusted: n.cfg.Trusted, TLSPort: n.tlsPort, Challenge: n.certs.ServeChallenge, Vouch: n.certs.CheckOnDemand,
+	in := ingress.New(ingress.Config{NodeID: n.ID(), States: n.fsm, Local: n.localServer(), Peers: peers{n}, Start: n.startOnDemand, ReadBarrier: n.Renew,
+		Trusted: n.cfg.Trusted, TLSPort: n.tlsPort, Challenge: n.certs.ServeChallenge, CheckOnDemandTLS: n.certs.CheckOnDemand,
 		API: n.apiOnIngress(), Observe: n.metrics.ProjectRequest, AccessLog: accessLog, Logger: n.cfg.Logger})
 	n.traffic = in
 	n.onClose(in.Close)

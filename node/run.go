@@ -103,7 +103,7 @@ func (n *Node) runWorkloads(ctx context.Context, fatal context.CancelCauseFunc) 
 		n.agent.Run(ctx)
 	})
 	wg.Go(func() { n.runNetwork(ctx) })
-	wg.Go(func() { n.tidyEngine(ctx) })
+	wg.Go(func() { n.pruneEngine(ctx) })
 	wg.Go(func() {
 		n.cfg.owner(n.identity.ClusterID, n.ID()).CleanFormerEngines(ctx, n.containers, n.logs.KeepOutput)
 	})

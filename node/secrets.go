@@ -18,7 +18,7 @@ func (n *Node) openSecrets(bundle *pki.Bundle) (err error) {
 	if n.keys, err = secret.Open(n.cfg.path(secretsDir)); err != nil {
 		return err
 	}
-	n.secrets = secret.NewSealer(secret.Config{Node: n.ID(), Keys: n.keys, State: n.fsm.State, Voters: n.voters, Ask: n.askPeer, Logger: n.cfg.Logger,
+	n.secrets = secret.NewSealer(secret.Config{Node: n.ID(), Keys: n.keys, State: n.fsm.State, Voters: n.voters, CallPeer: n.callPeer, Logger: n.cfg.Logger,
 		Propose: n.proposeCommand})
 	n.fingerprints, err = bundle.CA.DeriveKey("request fingerprints")
 	return err

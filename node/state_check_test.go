@@ -51,12 +51,12 @@ func TestNewLeaderVerifiesStateBeforePromoting(t *testing.T) {
 	makeLeader(t, next, all...)
 	diverged := peer.Call{Method: http.MethodPost, Path: "/astray", Within: time.Minute}
 	await(t, "n3 to stop serving", func() error { // it may not know the leader yet
-		if err := leaderOf(t, all...).askPeer(t.Context(), "n3", diverged, nil); err != nil || n3.Serves() == nil || n3.Ready() == nil {
+		if err := leaderOf(t, all...).callPeer(t.Context(), "n3", diverged, nil); err != nil || n3.Serves() == nil || n3.Ready() == nil {
 			return fmt.Errorf("it serves: %w", err)
 		}
 		return nil
 	})
-	if err := n3.askPeer(t.Context(), "n1", diverged, nil); err == nil || n1.stateCheck.Diverged() != nil {
+	if err := n3.callPeer(t.Context(), "n1", diverged, nil); err == nil || n1.stateCheck.Diverged() != nil {
 		t.Errorf("a follower stopped another node from serving: %v, %v", err, n1.stateCheck.Diverged())
 	}
 	from := uint64(0)

@@ -81,12 +81,12 @@ func (lc localClient) running(ctx context.Context) (upgrade.NodeStatus, error) {
 	out := upgrade.NodeStatus{Cluster: lc.id.ClusterID, Node: lc.id.NodeID}
 	self := cluster.Member{ID: lc.id.NodeID, Addr: lc.id.clusterAddr()}
 	var status cluster.Status
-	if err := lc.ask(ctx, self, "/cluster/status", &status); err != nil {
+	if err := lc.queryPeer(ctx, self, "/cluster/status", &status); err != nil {
 		return out, err
 	}
 	out.Process, out.MaxLevel, out.Ready = status.Process, max(status.Level, fsm.Level1), status.Ready
 	var response statusResponse
-	switch err := lc.ask(ctx, self, "/standing", &response); {
+	switch err := lc.queryPeer(ctx, self, "/standing", &response); {
 	case err == nil:
 		out.Version, out.Unready, out.ClusterStatus, out.Level = response.Version, response.Unready, response.Group, response.Group.Upgrade.Level
 	case errs.CodeOf(err) != errs.NotFound:
@@ -98,8 +98,8 @@ func (lc localClient) running(ctx context.Context) (upgrade.NodeStatus, error) {
 	return out, nil
 }
 
-func (lc localClient) ask(ctx context.Context, m cluster.Member, path string, out any) error {
-	return lc.Ask(ctx, cluster.PeerURL(m.ID, m.Addr, ""), peer.Call{Path: path, Within: peer.Timeout}, out)
+func (lc localClient) queryPeer(ctx context.Context, m cluster.Member, path string, out any) error {
+	return lc.Do(ctx, cluster.PeerURL(m.ID, m.Addr, ""), peer.Call{Path: path, Within: peer.Timeout}, out)
 }
 
 // offline fills in the status of a stopped node from its log and from the other nodes.
@@ -116,7 +116,7 @@ func (lc localClient) offline(ctx context.Context, out *upgrade.NodeStatus) erro
 	out.ClusterStatus.ID, out.ClusterStatus.Upgrade.Level = id.ClusterID, out.Level
 	for other := range s.Nodes() {
 		var response statusResponse
-		if other.ID == id.NodeID || lc.ask(ctx, cluster.Member{ID: other.ID, Addr: other.ClusterAddr}, "/standing", &response) != nil {
+		if other.ID == id.NodeID || lc.queryPeer(ctx, cluster.Member{ID: other.ID, Addr: other.ClusterAddr}, "/standing", &response) != nil {
 			continue
 		}
 		out.ClusterStatus, out.Level = response.Group, max(out.Level, response.Group.Upgrade.Level)
@@ -130,7 +130,7 @@ func (lc localClient) offline(ctx context.Context, out *upgrade.NodeStatus) erro
 func (lc localClient) mirror(ctx context.Context, group api.ClusterStatus) *api.MirrorStatus {
 	for _, p := range group.Peers {
 		var response api.LeaderStatus
-		if p.ID == group.Leader && lc.ask(ctx, cluster.Member{ID: p.ID, Addr: p.ClusterAddr}, "/reconcile/status", &response) == nil {
+		if p.ID == group.Leader && lc.queryPeer(ctx, cluster.Member{ID: p.ID, Addr: p.ClusterAddr}, "/reconcile/status", &response) == nil {
 			if response.Mirror == nil {
 				return &api.MirrorStatus{State: api.MirrorOff}
 			}

@@ -55,8 +55,8 @@ func (n *Node) openBackups() {
 			_, _, term := n.cluster.Leader()
 			return term
 		}}
-	n.backups = schedule.New(schedule.Config{Node: n.ID(), State: n.fsm.State, Changed: n.fsm.Changed, Renew: n.Renew, Propose: n.cluster.Propose,
-		Make: n.backupCreator.Create, Remove: n.backupCreator.Remove, Logger: n.cfg.Logger})
+	n.backups = schedule.New(schedule.Config{Node: n.ID(), State: n.fsm.State, Changed: n.fsm.Changed, ReadBarrier: n.Renew, Propose: n.cluster.Propose,
+		Create: n.backupCreator.Create, Remove: n.backupCreator.Remove, Logger: n.cfg.Logger})
 }
 
 // volumeData implements httpapi.VolumeData.

@@ -28,5 +28,5 @@ func (n *Node) usageOf(ctx context.Context, id, project string) (out api.Usage, 
 	if id == n.ID() {
 		return n.usage.Report(project), nil
 	}
-	return out, n.askPeer(ctx, id, peer.Call{Path: "/usage?" + url.Values{"project": {project}}.Encode(), Within: peer.Timeout}, &out)
+	return out, n.callPeer(ctx, id, peer.Call{Path: "/usage?" + url.Values{"project": {project}}.Encode(), Within: peer.Timeout}, &out)
 }

@@ -158,7 +158,7 @@ func verify(leaf, ca *x509.Certificate, usage x509.ExtKeyUsage) error {
 			options.CurrentTime = leaf.NotBefore
 		}
 		if _, err = leaf.Verify(options); err == nil {
-			return untimely(invalid.Cert, now)
+			return checkValidityPeriod(invalid.Cert, now)
 		}
 	}
 	if err != nil {
@@ -183,7 +183,7 @@ func isValidityError(err error) bool {
 	return errors.As(err, &e)
 }
 
-func untimely(cert *x509.Certificate, now time.Time) error {
+func checkValidityPeriod(cert *x509.Certificate, now time.Time) error {
 	from, to := cert.NotBefore.UTC().Format(time.DateTime), cert.NotAfter.UTC().Format(time.DateTime)
 	hint := "correct the clock on this machine, or on the machine that issued the certificate: timedatectl set-ntp true"
 	if now.After(cert.NotAfter) {

@@ -216,7 +216,7 @@ func (s *demoRun) redeploy(ctx context.Context) error {
 		return err
 	}
 	// Let the probe run for a moment, so that the results include traffic from before the leader is killed.
-	if err := client.Await(ctx, "the first responses", func(context.Context) (bool, error) { return s.probe.made.Load() >= 300, nil }); err != nil {
+	if err := client.Await(ctx, "the first responses", func(context.Context) (bool, error) { return s.probe.sent.Load() >= 300, nil }); err != nil {
 		return err
 	}
 	made, err := s.upload(ctx, followers[0], s.versions[1])

@@ -12,9 +12,9 @@ import (
 )
 
 const (
-	probeWorkers  = 8
-	probePause    = 25 * time.Millisecond // delay between a worker's requests, for a total of 320 requests/s
-	probePatience = 5 * time.Second
+	probeWorkers = 8
+	probePause   = 25 * time.Millisecond // delay between a worker's requests, for a total of 320 requests/s
+	probeTimeout = 5 * time.Second
 )
 
 // probe requests pages continuously, like a round-robin load balancer: a refused or broken connection is retried once
@@ -27,7 +27,7 @@ type probe struct {
 	nodes    []string // ingress addresses
 	versions [2]version
 	http     *http.Client
-	made     atomic.Int64
+	sent     atomic.Int64
 	retried  atomic.Int64
 	seen     [2]atomic.Int64 // responses per version
 
@@ -45,7 +45,7 @@ type probe struct {
 
 func newProbe(host string, nodes []*process, versions [2]version) *probe {
 	p := &probe{host: host, versions: versions, release: map[string]int{}, responses: map[string]int{},
-		http: &http.Client{Timeout: probePatience, Transport: &http.Transport{MaxIdleConnsPerHost: probeWorkers}}}
+		http: &http.Client{Timeout: probeTimeout, Transport: &http.Transport{MaxIdleConnsPerHost: probeWorkers}}}
 	for _, n := range nodes {
 		p.nodes = append(p.nodes, n.ingress)
 	}
@@ -87,7 +87,7 @@ func (p *probe) stop() {
 func (p *probe) duration() time.Duration { return time.Since(p.run.began) }
 
 func (p *probe) request(path string, turn int) {
-	p.made.Add(1)
+	p.sent.Add(1)
 	first := p.nodes[turn%len(p.nodes)]
 	a, err := p.get(first, path)
 	if err != nil {

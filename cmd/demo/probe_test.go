@@ -66,8 +66,8 @@ func TestProbeChecksEachResponse(t *testing.T) {
 			for turn := range tt.turns {
 				p.request("/", turn)
 			}
-			if p.made.Load() != int64(tt.turns) || p.retried.Load() != tt.retried {
-				t.Errorf("%d made and %d retried, want %d and %d", p.made.Load(), p.retried.Load(), tt.turns, tt.retried)
+			if p.sent.Load() != int64(tt.turns) || p.retried.Load() != tt.retried {
+				t.Errorf("%d made and %d retried, want %d and %d", p.sent.Load(), p.retried.Load(), tt.turns, tt.retried)
 			}
 			failures := strings.Join(p.failed(), "\n")
 			if (failures == "") != (tt.failure == "") || !strings.Contains(failures, tt.failure) {
@@ -86,10 +86,10 @@ func TestProbeRunsUntilItIsStopped(t *testing.T) {
 		t.Fatal(err)
 	}
 	p.stop()
-	made := p.made.Load()
+	made := p.sent.Load()
 	p.stop()
-	if p.made.Load() != made || len(p.failed()) > 0 || p.duration() <= 0 {
-		t.Errorf("%d made after %d, failures %v", p.made.Load(), made, p.failed())
+	if p.sent.Load() != made || len(p.failed()) > 0 || p.duration() <= 0 {
+		t.Errorf("%d made after %d, failures %v", p.sent.Load(), made, p.failed())
 	}
 }
 

@@ -35,7 +35,7 @@ func (s *demoRun) verify(ctx context.Context) error {
 	asked := s.probe.duration()
 	for _, p := range s.probes() {
 		p.stop()
-		s.result.requests += p.made.Load()
+		s.result.requests += p.sent.Load()
 		s.result.retried += p.retried.Load()
 		s.result.failed = append(s.result.failed, p.failed()...)
 	}

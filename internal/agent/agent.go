@@ -59,14 +59,14 @@ type Apps struct {
 
 // Agent runs the work that the committed state assigns to one node.
 type Agent struct {
-	cfg     Config
-	slots   *lock.Semaphore // limits concurrent deployment steps
-	upkeep  *lock.Semaphore // limits concurrent repairs; separate from slots, so that repairs never block deployments
-	fetches *lock.Semaphore // limits repairs that must fetch an artifact first
-	copies  *lock.Semaphore // limits blob fetches and removals
-	drains  *lock.Semaphore // limits container drains and volume adoption, so that they do not block other jobs
-	builds  chan struct{}   // limits image builds
-	done    chan struct{}   // signals that a job has ended
+	cfg         Config
+	slots       *lock.Semaphore // limits concurrent deployment steps
+	repairSlots *lock.Semaphore // limits concurrent repairs; separate from slots, so that repairs never block deployments
+	fetches     *lock.Semaphore // limits repairs that must fetch an artifact first
+	copies      *lock.Semaphore // limits blob fetches and removals
+	drains      *lock.Semaphore // limits container drains and volume adoption, so that they do not block other jobs
+	builds      chan struct{}   // limits image builds
+	done        chan struct{}   // signals that a job has ended
 
 	locks   *lock.Locks // per project: shared for normal work, exclusive for removals
 	starts  lock.Locks  // start and task locks; see startLock and taskLock
@@ -131,7 +131,7 @@ func New(cfg Config) *Agent {
 	few := max(1, cfg.Jobs/8)
 	locks := new(lock.Locks)
 	return &Agent{cfg: cfg, locks: locks, slots: locks.Semaphore(cfg.Jobs),
-		upkeep: locks.Semaphore(few), fetches: locks.Semaphore(2 * few), copies: locks.Semaphore(few), drains: locks.Semaphore(cfg.Jobs), builds: make(chan struct{}, max(1, cfg.Apps.Builds)), done: make(chan struct{}, 1),
+		repairSlots: locks.Semaphore(few), fetches: locks.Semaphore(2 * few), copies: locks.Semaphore(few), drains: locks.Semaphore(cfg.Jobs), builds: make(chan struct{}, max(1, cfg.Apps.Builds)), done: make(chan struct{}, 1),
 		jobs: map[jobKey]*job{}, current: map[string]placementKey{}, kept: map[string]string{}, taskLocks: map[string]bool{}}
 }
 

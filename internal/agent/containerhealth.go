@@ -141,7 +141,7 @@ func (a *Agent) appHealth(ctx context.Context, d *fsm.Deployment, all []inventor
 		}
 	}
 	c.Reason = errs.ClipTo(a.maskedFor(ctx, d, failed.Error()), 500)
-	if up := time.Since(found.Started); isYoung(failed) || !found.Unhealthy && !hasEnded(failed) && up < d.Spec.Health.StartPeriod.Std() && !a.passed.within(d.ID, up) {
+	if up := time.Since(found.Started); isStillStarting(failed) || !found.Unhealthy && !hasEnded(failed) && up < d.Spec.Health.StartPeriod.Std() && !a.passed.within(d.ID, up) {
 		c.Health = fsm.HealthStarting
 	}
 	return c, true

@@ -140,7 +140,7 @@ func (a *Agent) displaced(s *fsm.State, d *fsm.Deployment) bool {
 		if w.Project != d.Project || !w.IsImage() || !w.Spec.Exclusive() || w.Phase.Order() < fsm.PhaseCopyingFiles.Order() || !slices.Contains(w.Targets, a.cfg.Node) {
 			continue
 		}
-		if !w.IsChild() && !d.IsChild() && !apart(w, d) || displaces(s, w, d) {
+		if !w.IsChild() && !d.IsChild() && !canRunTogether(w, d) || displaces(s, w, d) {
 			return true
 		}
 	}
@@ -161,7 +161,7 @@ func mustStop(s *fsm.State, d, other *fsm.Deployment) bool {
 	case other == nil:
 		return true
 	case !d.IsChild() && !other.IsChild():
-		return len(other.Spec.Container.Volumes) > 0 && !apart(d, other)
+		return len(other.Spec.Container.Volumes) > 0 && !canRunTogether(d, other)
 	case other.OneShot || other.IsChild() && other.Preview:
 		return false
 	case other.Status == fsm.StatusActive:
@@ -173,9 +173,9 @@ func mustStop(s *fsm.State, d, other *fsm.Deployment) bool {
 	return other.Status != fsm.StatusRunning && other.Spec.SharesVolume(d.Spec) && (owner == nil || owner.Member(other.Service) == nil)
 }
 
-// apart reports whether two deployments may run concurrently even though one of them needs exclusive use of its
+// canRunTogether reports whether two deployments may run concurrently even though one of them needs exclusive use of its
 // volumes. This is allowed if they share no volume and one of them is a preview or an on-demand deployment.
-func apart(d, other *fsm.Deployment) bool {
+func canRunTogether(d, other *fsm.Deployment) bool {
 	return other != nil && (d.OwnHostOnly() || other.OwnHostOnly()) && !d.Spec.SharesVolume(other.Spec)
 }
 

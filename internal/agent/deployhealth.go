@@ -70,7 +70,7 @@ func (a *Agent) ensureAppHealthy(ctx context.Context, d *fsm.Deployment, log *st
 		if isRestarting(err) {
 			ended = err
 		}
-		if err == nil || isYoung(err) && ended == nil && time.Since(began) >= newServiceUptime && d.IsChild() && a.cfg.Replica.State().ActiveFor(d) == nil {
+		if err == nil || isStillStarting(err) && ended == nil && time.Since(began) >= newServiceUptime && d.IsChild() && a.cfg.Replica.State().ActiveFor(d) == nil {
 			return nil
 		}
 		if ctx.Err() != nil {
@@ -79,7 +79,7 @@ func (a *Agent) ensureAppHealthy(ctx context.Context, d *fsm.Deployment, log *st
 		if wasInterrupted(err) { // the step's next attempt restarts the container
 			return err
 		}
-		if now := time.Now(); !now.Before(counts) && !isYoung(err) {
+		if now := time.Now(); !now.Before(counts) && !isStillStarting(err) {
 			failures++
 			// An engine error says nothing about the application, so the step is retried.
 			if errs.CodeOf(err) == errs.Unhealthy {
@@ -99,7 +99,7 @@ func (a *Agent) ensureAppHealthy(ctx context.Context, d *fsm.Deployment, log *st
 			return err
 		}
 		pause := pauseAfter(try, h.Interval.Std())
-		if left := newServiceUptime - time.Since(began); isYoung(err) && left > 0 {
+		if left := newServiceUptime - time.Since(began); isStillStarting(err) && left > 0 {
 			pause = min(pause, left)
 		}
 		if err := backoff.For(ctx, pause); err != nil {
@@ -187,8 +187,8 @@ func isRestarting(err error) bool {
 	return errors.As(err, &e) && e.Restarting()
 }
 
-// isYoung reports whether a check found that the container has not run long enough to count as healthy.
-func isYoung(err error) bool {
+// isStillStarting reports whether a check found that the container has not run long enough to count as healthy.
+func isStillStarting(err error) bool {
 	var e interface{ Young() bool }
 	return errors.As(err, &e) && e.Young()
 }

@@ -121,10 +121,10 @@ func (a *Agent) keepActive(ctx context.Context, project string) error {
 	return nil
 }
 
-// told returns the deployment with its image's volumes added to the spec. If the state does not record them yet, it
+// withImageVolumes returns the deployment with its image's volumes added to the spec. If the state does not record them yet, it
 // asks the engine, because a container that was created below Level4 may have to be stopped or replaced before the
 // volumes are recorded.
-func (a *Agent) told(ctx context.Context, d *fsm.Deployment) (*fsm.Deployment, error) {
+func (a *Agent) withImageVolumes(ctx context.Context, d *fsm.Deployment) (*fsm.Deployment, error) {
 	if a.cfg.Replica.State().Level() < fsm.Level4 || !d.Undescribed() {
 		return d.Keeping(), nil
 	}
@@ -146,7 +146,7 @@ func (a *Agent) withKeptData(ctx context.Context, d *fsm.Deployment) (*fsm.Deplo
 	if d.Status != fsm.StatusActive {
 		return d, nil
 	}
-	return a.told(ctx, d)
+	return a.withImageVolumes(ctx, d)
 }
 
 // keepData turns the anonymous volumes of a deployment's container into project volumes. Anonymous volumes are removed
@@ -169,7 +169,7 @@ func (a *Agent) keepDataOf(ctx context.Context, d *fsm.Deployment) error {
 	if !d.IsImage() || d.Status != fsm.StatusActive && d.Status != fsm.StatusSuperseded {
 		return nil // the deployment does not run an image, or was never live
 	}
-	d, err := a.told(ctx, d)
+	d, err := a.withImageVolumes(ctx, d)
 	if err == nil && len(d.Spec.Container.ImageData()) > 0 {
 		err = a.cfg.Apps.Containers.AdoptImageVolumes(ctx, d)
 	}

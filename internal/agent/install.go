@@ -72,7 +72,7 @@ func (a *Agent) ensureRelease(ctx context.Context, d *fsm.Deployment,
 func (a *Agent) slotsFor(ctx context.Context, deployment string) *lock.Semaphore {
 	d := a.cfg.Replica.State().Deployment(deployment)
 	if d == nil || d.Artifact == nil || a.hasArtifact(ctx, d.Artifact) {
-		return a.upkeep
+		return a.repairSlots
 	}
 	return a.fetches
 }

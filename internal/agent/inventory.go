@@ -36,9 +36,9 @@ func (a *Agent) Inventory(ctx context.Context, q inventory.Query) (inventory.Rep
 	var differ verifyResult
 	if q.Deep { // verify first, because verification is slow and the rest of the report must be current
 		differ = a.verify(ctx, q.Projects)
-		r.Deep, r.Damaged = differ.whole, differ.blobs
+		r.Deep, r.Damaged = differ.complete, differ.blobs
 	}
-	seen := a.look(ctx, q.Projects)
+	seen := a.inspect(ctx, q.Projects)
 	if seen.engine != nil {
 		r.Engine = seen.engine.Error()
 	}
@@ -110,8 +110,8 @@ func (a *Agent) serving(s *fsm.State, projects []string) (out []*fsm.Deployment)
 // hangs.
 const engineLimit = 8 * time.Second
 
-// look queries the engine and the disk. It searches for orphans only when no projects are given.
-func (a *Agent) look(ctx context.Context, projects []string) (seen snapshot) {
+// inspect queries the engine and the disk. It searches for orphans only when no projects are given.
+func (a *Agent) inspect(ctx context.Context, projects []string) (seen snapshot) {
 	began := time.Now()
 	limited, cancel := context.WithTimeout(ctx, engineLimit)
 	defer cancel()

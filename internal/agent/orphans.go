@@ -141,7 +141,7 @@ func (a *Agent) removeOrphan(ctx context.Context, r *fsm.Repair, report *fsm.Rep
 		return errs.New(errs.BadCommand, "%q of project %q is not a kind of object that can be removed", r.Object, r.Project)
 	}
 	x := inventory.Zombie{Kind: inventory.ZombieKind(kind), ID: id, Project: r.Project, Deployment: r.Deployment}
-	unlock, err := a.locks.Exclusive(ctx, r.Project, a.upkeep)
+	unlock, err := a.locks.Exclusive(ctx, r.Project, a.repairSlots)
 	if err != nil {
 		return err
 	}

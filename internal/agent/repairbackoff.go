@@ -21,9 +21,9 @@ const (
 
 // backOff delays the retries of repairs. The zero value is ready to use.
 type backOff struct {
-	mu    sync.Mutex
-	eased time.Time     // when a shared cause of failures, such as an engine outage, last ended
-	again chan struct{} // closed and replaced by retryNow
+	mu          sync.Mutex
+	recoveredAt time.Time     // when a shared cause of failures, such as an engine outage, last ended
+	again       chan struct{} // closed and replaced by retryNow
 }
 
 // retryNow signals that failed repairs may succeed now, and wakes those that are waiting for a retry.
@@ -33,16 +33,16 @@ func (b *backOff) retryNow() {
 	if b.again != nil {
 		close(b.again)
 	}
-	b.eased, b.again = time.Now(), nil
+	b.recoveredAt, b.again = time.Now(), nil
 }
 
-func (b *backOff) look() (eased time.Time, again <-chan struct{}) {
+func (b *backOff) lastRecovery() (eased time.Time, again <-chan struct{}) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if b.again == nil {
 		b.again = make(chan struct{})
 	}
-	return b.eased, b.again
+	return b.recoveredAt, b.again
 }
 
 // wait blocks until the repair's attempt may start. The next attempt is assigned as soon as a failure is reported, so
@@ -52,7 +52,7 @@ func (b *backOff) wait(ctx context.Context, r *fsm.Repair) error {
 		return backoff.For(ctx, dropDelay)
 	}
 	for began := time.Now(); ; {
-		eased, again := b.look()
+		eased, again := b.lastRecovery()
 		left := retryDelay(r.Attempt, began, eased) - time.Since(began)
 		if left <= 0 {
 			return ctx.Err()

@@ -147,7 +147,7 @@ func (a *Agent) cleanup(ctx context.Context, r *fsm.Repair) error {
 	if err := a.endApp(ctx, r.Project, r.Deployment); err != nil {
 		return err
 	}
-	unlock, err := a.locks.Exclusive(ctx, r.Project, a.upkeep)
+	unlock, err := a.locks.Exclusive(ctx, r.Project, a.repairSlots)
 	if err != nil {
 		return err
 	}
@@ -210,7 +210,7 @@ func (a *Agent) forget(ctx context.Context, r *fsm.Repair) error {
 	if err := a.endDeleted(ctx, r.Project); err != nil {
 		return err
 	}
-	unlock, err := a.locks.Exclusive(ctx, r.Project, a.upkeep)
+	unlock, err := a.locks.Exclusive(ctx, r.Project, a.repairSlots)
 	if err != nil {
 		return err
 	}

@@ -13,7 +13,7 @@ import (
 // restart replaces an unhealthy server or container. It leaves a healthy server or container unchanged, because a
 // repair runs again if its report was lost.
 func (a *Agent) restart(ctx context.Context, r *fsm.Repair, log *stepLog, report *fsm.RepairReport) error {
-	unlock, err := a.locks.Shared(ctx, r.Project, a.upkeep)
+	unlock, err := a.locks.Shared(ctx, r.Project, a.repairSlots)
 	if err != nil {
 		return err
 	}
@@ -28,7 +28,7 @@ func (a *Agent) restart(ctx context.Context, r *fsm.Repair, log *stepLog, report
 			return err
 		}
 	}
-	inst, _, err := a.ensureServed(ctx, a.upkeep, d, log) // this also replaces an unhealthy site server
+	inst, _, err := a.ensureServed(ctx, a.repairSlots, d, log) // this also replaces an unhealthy site server
 	if errors.Is(err, errReplaced) {
 		report.Message = "not restarted: replaced by another deployment"
 		return nil

@@ -27,7 +27,7 @@ func (a *Agent) resumeAll(ctx context.Context, s *fsm.State) {
 	for _, project := range projects {
 		a.start(ctx, jobKey{kind: jobResume, id: project}, func(ctx context.Context) {
 			defer a.settled.resumed(project)
-			a.upkeep.Do(ctx, func() {
+			a.repairSlots.Do(ctx, func() {
 				a.resume(ctx, project, func(s *fsm.State) *fsm.Deployment { return s.ActiveOf(s.Project(project)) })
 			})
 		})
@@ -35,7 +35,7 @@ func (a *Agent) resumeAll(ctx context.Context, s *fsm.State) {
 	for id, project := range byID {
 		a.start(ctx, jobKey{kind: jobResume, id: id}, func(ctx context.Context) {
 			defer a.settled.resumed(id)
-			a.upkeep.Do(ctx, func() { a.resume(ctx, project, func(s *fsm.State) *fsm.Deployment { return s.Deployment(id) }) })
+			a.repairSlots.Do(ctx, func() { a.resume(ctx, project, func(s *fsm.State) *fsm.Deployment { return s.Deployment(id) }) })
 		})
 	}
 }
@@ -52,7 +52,7 @@ func (a *Agent) resume(ctx context.Context, project string, find func(*fsm.State
 		return
 	}
 	log := &stepLog{logger: a.cfg.Logger}
-	_, _, err = a.ensureServed(ctx, a.upkeep, d, log)
+	_, _, err = a.ensureServed(ctx, a.repairSlots, d, log)
 	if err != nil && ctx.Err() == nil && !errors.Is(err, errReplaced) {
 		a.cfg.Logger.Warn("cannot resume a deployment after startup", "project", project, "deployment", d.ID, "error", log.masked(err.Error()))
 	}

@@ -20,7 +20,7 @@ const verifyMargin = 2 * time.Second
 type verifyResult struct {
 	releases map[string]bool // deployments whose release does not match its manifest
 	blobs    []string        // digests of corrupt or missing blobs
-	whole    bool            // whether everything was verified
+	complete bool            // whether everything was verified
 }
 
 // verify checks releases byte by byte, and also blobs if no projects are given. If it runs out of time, the next call
@@ -31,18 +31,18 @@ func (a *Agent) verify(ctx context.Context, projects []string) verifyResult {
 		defer cancel()
 		ctx = limited
 	}
-	out := verifyResult{releases: map[string]bool{}, whole: true}
+	out := verifyResult{releases: map[string]bool{}, complete: true}
 	pace := newThrottle(verifyRate)
 	work := a.toVerify(projects, pace, &out)
 	for _, k := range a.verified.order(slices.Sorted(maps.Keys(work))) {
 		err := work[k](ctx)
 		if ctx.Err() != nil {
-			out.whole = false
+			out.complete = false
 			break
 		}
 		if err != nil {
 			a.cfg.Logger.Warn("cannot verify a release or blob", "what", k, "error", err)
-			out.whole = false
+			out.complete = false
 			continue
 		}
 		a.verified.done(k)

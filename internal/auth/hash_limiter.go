@@ -20,7 +20,7 @@ const (
 // therefore cannot exhaust the node's memory or cores, and one client cannot starve others.
 type Checker struct {
 	locks lock.Locks
-	room  *lock.Semaphore
+	queue *lock.Semaphore
 
 	mu      sync.Mutex
 	waiting map[string]int // number of pending requests per client
@@ -29,7 +29,7 @@ type Checker struct {
 // NewChecker returns a Checker.
 func NewChecker() *Checker {
 	c := &Checker{waiting: map[string]int{}}
-	c.room = c.locks.Semaphore(min(maxConcurrent, max(1, runtime.GOMAXPROCS(0)/2)))
+	c.queue = c.locks.Semaphore(min(maxConcurrent, max(1, runtime.GOMAXPROCS(0)/2)))
 	return c
 }
 
@@ -43,25 +43,25 @@ func (c *Checker) Check(ctx context.Context, client, hash, password string) (rig
 	if !known {
 		against = dummyHash
 	}
-	err = c.turn(ctx, client, func() { right = len(password) <= MaxLength && against.is(password) && known })
+	err = c.runQueued(ctx, client, func() { right = len(password) <= MaxLength && against.is(password) && known })
 	return right, err
 }
 
 // Hash returns the hash of a new password. It returns the same errors as Check.
 func (c *Checker) Hash(ctx context.Context, client, password string) (hash string, err error) {
-	err = c.turn(ctx, client, func() { hash = newHash(password) })
+	err = c.runQueued(ctx, client, func() { hash = newHash(password) })
 	return hash, err
 }
 
-// turn runs the work once a slot is free and the client's earlier requests have finished.
-func (c *Checker) turn(ctx context.Context, client string, work func()) error {
+// runQueued runs the work once a slot is free and the client's earlier requests have finished.
+func (c *Checker) runQueued(ctx context.Context, client string, work func()) error {
 	if !c.wait(client, 1) {
 		return errBusy()
 	}
 	defer c.wait(client, -1)
 	ctx, cancel := context.WithTimeout(ctx, queueTimeout)
 	defer cancel()
-	release, err := c.locks.Exclusive(ctx, client, c.room)
+	release, err := c.locks.Exclusive(ctx, client, c.queue)
 	if err != nil {
 		return errBusy()
 	}

@@ -37,10 +37,10 @@ func TestFewAtATimeAndOneOfAClient(t *testing.T) {
 		goOn := make(chan struct{})
 		running, crowd := 0, make(chan error, 3*maxQueued)
 		work := func() { running++; <-goOn; running-- }
-		go func() { crowd <- c.turn(t.Context(), "a", work) }()
+		go func() { crowd <- c.runQueued(t.Context(), "a", work) }()
 		synctest.Wait()
 		for range maxQueued + 4 {
-			go func() { crowd <- c.turn(t.Context(), "a", func() { t.Error("a client has two turns at a time") }) }()
+			go func() { crowd <- c.runQueued(t.Context(), "a", func() { t.Error("a client has two turns at a time") }) }()
 		}
 		synctest.Wait()
 		if running != 1 || len(crowd) != 5 {

@@ -21,7 +21,7 @@ func (s *Store) Verify(ctx context.Context, digest string, pace func(ctx context
 	}
 	defer f.Close()
 	hash := sha256.New()
-	size, err := copyLimited(ctx, hash, paced{ctx, f, pace}, 0)
+	size, err := copyLimited(ctx, hash, throttledReader{ctx, f, pace}, 0)
 	if err != nil {
 		return fmt.Errorf("verify %s: %w", digest, err)
 	}
@@ -32,16 +32,16 @@ func (s *Store) Verify(ctx context.Context, digest string, pace func(ctx context
 	return nil
 }
 
-type paced struct {
-	ctx  context.Context
-	r    io.Reader
-	pace func(ctx context.Context, bytes int) error
+type throttledReader struct {
+	ctx      context.Context
+	r        io.Reader
+	throttle func(ctx context.Context, bytes int) error
 }
 
-func (p paced) Read(b []byte) (int, error) {
+func (p throttledReader) Read(b []byte) (int, error) {
 	n, err := p.r.Read(b)
-	if n > 0 && err == nil && p.pace != nil {
-		err = p.pace(p.ctx, n)
+	if n > 0 && err == nil && p.throttle != nil {
+		err = p.throttle(p.ctx, n)
 	}
 	return n, err
 }

@@ -54,7 +54,7 @@ func (s Sources) Clone(ctx context.Context, g fsm.Git, c credential.Credential, 
 	tree, err := source.Clone(ctx, source.CloneRequest{URL: g.URL, Ref: cmp.Or(g.Commit, g.Ref), Submodules: g.Submodules, LFS: g.LFS,
 		Credential: source.GitCredential{Server: c.Server, Username: c.Username, Secret: c.Secret, KnownHosts: c.KnownHosts},
 		Rules:      source.GitRules{Local: rules.Local, Private: rules.Private, Limit: rules.Limit},
-		Dir:        s.dir, Say: func(line string) { progress(line, -1) }, Output: outputOf})
+		Dir:        s.dir, Progress: func(line string) { progress(line, -1) }, Output: outputOf})
 	if err != nil {
 		return agent.Tree{}, err
 	}

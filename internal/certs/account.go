@@ -48,7 +48,7 @@ func (c *Certs) account(ctx context.Context, ca *acmeClient) (acme.Account, erro
 	}
 	err = c.commit(ctx, fsm.ACMEAccountSet{Account: next})
 	if errs.CodeOf(err) == errs.Exists { // another node stored an account first
-		if c.renewed(ctx, func(s *fsm.State) bool { had = s.Cluster().ACME; return had != nil && accountOf(had, settings) }) {
+		if c.findWithBarrier(ctx, func(s *fsm.State) bool { had = s.Cluster().ACME; return had != nil && accountOf(had, settings) }) {
 			return c.openAccount(ctx, had)
 		}
 	}

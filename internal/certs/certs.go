@@ -7,7 +7,7 @@ import (
 	"kontiki/fsm"
 )
 
-// Config holds the dependencies of Certs. All fields are required except Renew, Ask and Logger.
+// Config holds the dependencies of Certs. All fields are required except ReadBarrier, GetStatus and Logger.
 type Config struct {
 	Node    string // this node's ID
 	State   func() *fsm.State
@@ -17,12 +17,12 @@ type Config struct {
 	Open    func(ctx context.Context, scope string, sealed fsm.Sealed) (string, error)
 	// Secret decrypts a stored credential and returns its server, username and secret.
 	Secret func(ctx context.Context, name string) (server, username, secret string, err error)
-	// Renew is a read barrier: it returns once everything committed before the call has been applied locally.
-	Renew func(ctx context.Context) error
-	// Ask sends a GET request for path, which includes a query, to a project and returns the response status.
-	Ask     func(ctx context.Context, project, path string) (status int, err error)
-	Tickets []byte // cluster-wide secret from which session ticket keys are derived
-	Logger  *slog.Logger
+	// ReadBarrier returns once everything committed before the call has been applied locally.
+	ReadBarrier func(ctx context.Context) error
+	// GetStatus sends a GET request for path, which includes a query, to a project and returns the response status.
+	GetStatus func(ctx context.Context, project, path string) (status int, err error)
+	Tickets   []byte // cluster-wide secret from which session ticket keys are derived
+	Logger    *slog.Logger
 }
 
 // Certs serves the cluster's certificates on one node and places the orders that the leader assigns to it.

@@ -68,10 +68,10 @@ func (c *Certs) checkConfirmed(ctx context.Context, found func(*fsm.State) bool)
 	ctx, cancel := context.WithTimeout(ctx, leaderWait)
 	defer cancel()
 	for !found(c.cfg.State()) {
-		if c.cfg.Renew == nil {
+		if c.cfg.ReadBarrier == nil {
 			return
 		}
-		if c.cfg.Renew(ctx) == nil {
+		if c.cfg.ReadBarrier(ctx) == nil {
 			found(c.cfg.State())
 			return
 		}
@@ -81,9 +81,9 @@ func (c *Certs) checkConfirmed(ctx context.Context, found func(*fsm.State) bool)
 	}
 }
 
-// renewed calls found and, if it returns false, calls it again after a read barrier.
-func (c *Certs) renewed(ctx context.Context, found func(*fsm.State) bool) bool {
-	return found(c.cfg.State()) || c.cfg.Renew != nil && c.cfg.Renew(ctx) == nil && found(c.cfg.State())
+// findWithBarrier calls found and, if it returns false, calls it again after a read barrier.
+func (c *Certs) findWithBarrier(ctx context.Context, found func(*fsm.State) bool) bool {
+	return found(c.cfg.State()) || c.cfg.ReadBarrier != nil && c.cfg.ReadBarrier(ctx) == nil && found(c.cfg.State())
 }
 
 // hostName normalises a Host header or SNI name: lower case, without port or trailing dot.

@@ -48,14 +48,14 @@ func (c *Certs) mayOrder(ctx context.Context, of *fsm.Certificate) (proxied bool
 // checkCustomer returns an error if the order renews the certificate of a customer domain that its project no longer
 // accepts.
 func (c *Certs) checkCustomer(ctx context.Context, s *fsm.State, of *fsm.Certificate) error {
-	if of.Project == "" || !of.Issued() || c.cfg.Ask == nil {
+	if of.Project == "" || !of.Issued() || c.cfg.GetStatus == nil {
 		return nil
 	}
 	d := s.ActiveOf(s.Project(of.Project))
 	if d == nil || d.Spec.Edge.DomainCheck == "" {
 		return nil
 	}
-	if status, err := c.cfg.Ask(ctx, of.Project, checkPath(d, of.Name)); err == nil && status >= 400 && status < 500 {
+	if status, err := c.cfg.GetStatus(ctx, of.Project, checkPath(d, of.Name)); err == nil && status >= 400 && status < 500 {
 		return &precheckError{message: fmt.Sprintf("project %s no longer accepts %s as a customer domain", of.Project, of.Name), hint: "no action needed if the customer has left"}
 	}
 	return nil

@@ -171,9 +171,9 @@ func (m *member) start(leads bool) {
 
 func (m *member) config() certs.Config {
 	r := m.r
-	return certs.Config{Node: m.id, State: r.State, Changed: r.Changed, Propose: r.Propose, Tickets: []byte("of all nodes"), Ask: r.ask,
-		Renew:  func(context.Context) error { return nil },
-		Logger: slog.New(slog.NewTextHandler(r.t.Output(), &slog.HandlerOptions{Level: slog.LevelInfo})).With("node", m.id),
+	return certs.Config{Node: m.id, State: r.State, Changed: r.Changed, Propose: r.Propose, Tickets: []byte("of all nodes"), GetStatus: r.ask,
+		ReadBarrier: func(context.Context) error { return nil },
+		Logger:      slog.New(slog.NewTextHandler(r.t.Output(), &slog.HandlerOptions{Level: slog.LevelInfo})).With("node", m.id),
 		Seal: func(_ context.Context, scope, value string) (fsm.Sealed, error) {
 			box, err := r.keys.Seal(r.key, []byte(value), scope)
 			return fsm.Sealed{Key: r.key, Box: box}, err

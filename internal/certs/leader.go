@@ -34,7 +34,7 @@ func (c *Certs) Lead(ctx context.Context, term uint64) {
 		tick := time.NewTimer(planInterval)
 		select {
 		case <-changed:
-		case <-watch.news:
+		case <-watch.updated:
 		case <-tick.C:
 		case <-ctx.Done():
 		}

@@ -80,9 +80,9 @@ func TestUnavailableCAIsRetriedWithBackoff(t *testing.T) {
 	p.Must(t, fsm.CertificateOrdered{Name: "api.example.org", Node: "n1", Attempt: 1}, fsm.CertificateReport{Name: "api.example.org", Attempt: 1,
 		Issued: &fsm.Issued{Chain: []byte(chain), Key: fsm.Sealed{Key: "k", Box: []byte("key")}, Hosts: []string{"api.example.org"}, NotBefore: 1, NotAfter: fsm.Now() + hour}})
 	w := watch{c: p.leading(), advised: map[string]renewalAdvice{}}
-	w.ask(t.Context())
+	w.fetchRenewalInfo(t.Context())
 	first := asked.Load()
-	w.ask(t.Context())
+	w.fetchRenewalInfo(t.Context())
 	if first == 0 || asked.Load() != first {
 		t.Errorf("it was asked %d times, and then %d times more", first, asked.Load()-first)
 	}
@@ -103,15 +103,15 @@ func TestRemovedCertificateCanBeOrderedAgain(t *testing.T) {
 	p := newPlanned(t, func(s *fsm.Settings) { s.APIDomain = "api.example.org" })
 	c, order := p.leading(), fsm.CertificateOrdered{Name: "api.example.org", Node: "n1", Attempt: 1}
 	p.Must(t, order)
-	given, placed := c.given(nil)
+	given, placed := c.assignedOrders(nil)
 	if len(given) != 1 {
 		t.Fatalf("given %+v", given)
 	}
-	if again, _ := c.given(placed); len(again) != 0 {
+	if again, _ := c.assignedOrders(placed); len(again) != 0 {
 		t.Errorf("the same order is placed again: %+v", again)
 	}
 	p.Must(t, fsm.CertificateReport{Name: "api.example.org", Attempt: 1, Message: "no"}, fsm.CertificateRemove{Name: "api.example.org"}, order)
-	if given, _ = c.given(placed); len(given) != 1 {
+	if given, _ = c.assignedOrders(placed); len(given) != 1 {
 		t.Error("the next order is not placed")
 	}
 }

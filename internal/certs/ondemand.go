@@ -30,10 +30,10 @@ func (c *Certs) CheckOnDemand(ctx context.Context, host string) error {
 	if c.cfg.State().ProjectOfExactHost(host) != nil {
 		return nil
 	}
-	if c.cfg.Ask == nil || fsm.CheckDomain(host) != nil || c.cfg.State().ReservedHost(host) {
+	if c.cfg.GetStatus == nil || fsm.CheckDomain(host) != nil || c.cfg.State().ReservedHost(host) {
 		return unknownHost(host)
 	}
-	return c.hostChecks.ask(ctx, host, func(ctx context.Context) error { return c.checkOnDemand(ctx, host) })
+	return c.hostChecks.check(ctx, host, func(ctx context.Context) error { return c.checkOnDemand(ctx, host) })
 }
 
 func unknownHost(host string) *errs.Error {
@@ -52,7 +52,7 @@ func (c *Certs) checkOnDemand(ctx context.Context, host string) error {
 	if _, err := c.cfg.Propose(ctx, c.command(fsm.CertificateVouch{Host: host, Project: project})); err != nil {
 		return err
 	}
-	c.renewed(ctx, func(s *fsm.State) bool { return s.ProjectOfExactHost(host) != nil })
+	c.findWithBarrier(ctx, func(s *fsm.State) bool { return s.ProjectOfExactHost(host) != nil })
 	return nil
 }
 
@@ -64,7 +64,7 @@ func (c *Certs) findProject(ctx context.Context, s *fsm.State, host string) (pro
 	var asking sync.WaitGroup
 	defer asking.Wait()
 	defer cancel() // cancel the remaining requests before waiting
-	answers, places, asked := make(chan answer), make(chan struct{}, maxConcurrentChecks), 0
+	answers, places, asked := make(chan checkResult), make(chan struct{}, maxConcurrentChecks), 0
 	owner := s.HostOwner(host)
 	for p := range s.Projects("") {
 		d := s.ActiveOf(p)
@@ -73,10 +73,10 @@ func (c *Certs) findProject(ctx context.Context, s *fsm.State, host string) (pro
 		}
 		asked++
 		asking.Go(func() {
-			a := answer{project: p.Name, err: context.DeadlineExceeded}
+			a := checkResult{project: p.Name, err: context.DeadlineExceeded}
 			select {
 			case places <- struct{}{}:
-				a.status, a.err = c.cfg.Ask(ctx, p.Name, checkPath(d, host))
+				a.status, a.err = c.cfg.GetStatus(ctx, p.Name, checkPath(d, host))
 				<-places
 			case <-ctx.Done():
 			}
@@ -105,8 +105,8 @@ func (c *Certs) findProject(ctx context.Context, s *fsm.State, host string) (pro
 	return "", err
 }
 
-// answer is a project's response to a domain check.
-type answer struct {
+// checkResult is a project's response to a domain check.
+type checkResult struct {
 	project string
 	status  int
 	err     error
@@ -134,7 +134,7 @@ type hostCheck struct {
 	until time.Time // when the result expires
 }
 
-func (q *hostChecks) ask(ctx context.Context, host string, answer func(context.Context) error) error {
+func (q *hostChecks) check(ctx context.Context, host string, answer func(context.Context) error) error {
 	q.mu.Lock()
 	mine := q.about[host]
 	if mine == nil || !mine.until.IsZero() && time.Now().After(mine.until) {
@@ -146,7 +146,7 @@ func (q *hostChecks) ask(ctx context.Context, host string, answer func(context.C
 		mine = &hostCheck{done: make(chan struct{})}
 		q.about[host] = mine
 		q.open++
-		go q.answer(context.WithoutCancel(ctx), mine, answer)
+		go q.run(context.WithoutCancel(ctx), mine, answer)
 	}
 	q.mu.Unlock()
 	select {
@@ -157,7 +157,7 @@ func (q *hostChecks) ask(ctx context.Context, host string, answer func(context.C
 	}
 }
 
-func (q *hostChecks) answer(ctx context.Context, mine *hostCheck, answer func(context.Context) error) {
+func (q *hostChecks) run(ctx context.Context, mine *hostCheck, answer func(context.Context) error) {
 	ctx, cancel := context.WithTimeout(ctx, hostCheckTimeout)
 	defer cancel()
 	err := answer(ctx)

@@ -31,16 +31,16 @@ type Seen struct {
 	// Age is how long each order has been in progress, or how long ago it failed, by the leader's clock. The key ""
 	// holds the age of the cluster-wide pause. Missing entries fall back to the times in the log, which come from other
 	// nodes' clocks.
-	Age    map[string]time.Duration
-	Mended map[string]bool     // hosts whose DNS was fixed since their last failed order, which can be retried now
-	Renew  map[string]fsm.Time // renewal times suggested by the CA, by name
+	Age      map[string]time.Duration
+	DNSFixed map[string]bool     // hosts whose DNS was fixed since their last failed order, which can be retried now
+	RenewAt  map[string]fsm.Time // renewal times suggested by the CA, by name
 }
 
 // Plan returns the certificate commands to commit at time now: removals and orders, with new certificates before
 // renewals.
 func Plan(s *fsm.State, now fsm.Time, seen Seen) []fsm.Body {
 	settings := s.Settings()
-	p := planner{state: s, directory: settings.DirectoryURL(), now: now, seen: seen, wanted: map[string]bool{}, load: map[string]*load{}, room: fsm.MaxCertificates}
+	p := planner{state: s, directory: settings.DirectoryURL(), now: now, seen: seen, wanted: map[string]bool{}, load: map[string]*load{}, capacity: fsm.MaxCertificates}
 	var names []string
 	for w := range s.WantedCertificates() {
 		if !p.wanted[w.Name] {
@@ -97,7 +97,7 @@ type planner struct {
 	nodes      []string // nodes that can place orders
 	load       map[string]*load
 	inProgress int
-	room       int // number of certificates that can still be added
+	capacity   int // number of certificates that can still be added
 }
 
 // load counts a node's orders in progress.
@@ -144,7 +144,7 @@ func (p *planner) ordering(c *fsm.Certificate) bool {
 
 // waiting reports whether the last order failed and its retry delay has not passed.
 func (p *planner) waiting(c *fsm.Certificate) bool {
-	return c.Order.Failures > 0 && c.Order.Node == "" && !p.seen.Mended[c.Name] && p.age(c.Name, c.Order.At) < pauseOf(c)
+	return c.Order.Failures > 0 && c.Order.Node == "" && !p.seen.DNSFixed[c.Name] && p.age(c.Name, c.Order.At) < pauseOf(c)
 }
 
 // pauseOf returns the retry delay after a failed order.
@@ -176,11 +176,11 @@ func (p *planner) due(names []string) []order {
 		if !known {
 			c = &fsm.Certificate{Name: name}
 		}
-		if p.ordering(c) || p.waiting(c) || c.Issued() && !p.renewable(c) || !known && p.room <= 0 || p.covered(c) { // most expensive check last
+		if p.ordering(c) || p.waiting(c) || c.Issued() && !p.renewable(c) || !known && p.capacity <= 0 || p.covered(c) { // most expensive check last
 			continue
 		}
 		if !known {
-			p.room--
+			p.capacity--
 		}
 		out = append(out, order{name, c.Order.Attempt, !c.Issued(), c.NotAfter})
 	}
@@ -233,7 +233,7 @@ func (p *planner) covered(c *fsm.Certificate) bool {
 func (p *planner) renewable(c *fsm.Certificate) bool {
 	life := c.NotAfter - c.NotBefore
 	at := c.NotAfter - life/3
-	if early := p.seen.Renew[c.Name]; early != 0 {
+	if early := p.seen.RenewAt[c.Name]; early != 0 {
 		at = min(at, max(early, c.NotBefore+life/10)) // guard against a CA that always suggests renewal
 	}
 	return p.now >= at || fromFormerCA(c, p.directory)
@@ -263,7 +263,7 @@ func (p *planner) place(o order) string {
 func (p *planner) removals() []fsm.Body {
 	var out []fsm.Body
 	for c := range p.state.Certificates() {
-		p.room--
+		p.capacity--
 		if p.wanted[c.Name] && p.state.Abandoned(c) || p.superseded(c) {
 			out = append(out, fsm.CertificateRemove{Name: c.Name})
 			continue

@@ -104,8 +104,8 @@ func TestACertificateIsRenewedInItsLastThird(t *testing.T) {
 	expect(t, "at its begin", p.plan(now, Seen{}))
 	expect(t, "after 39 minutes", p.plan(now+hour*39/60, Seen{}))
 	expect(t, "after 41 minutes", p.plan(now+hour*41/60, Seen{}), "api.example.org>n2")
-	expect(t, "when the authority wants it earlier", p.plan(now+hour/4, Seen{Renew: map[string]fsm.Time{"api.example.org": now + hour/5}}), "api.example.org>n2")
-	expect(t, "when the authority wants it always", p.plan(now+hour/20, Seen{Renew: map[string]fsm.Time{"api.example.org": 1}}))
+	expect(t, "when the authority wants it earlier", p.plan(now+hour/4, Seen{RenewAt: map[string]fsm.Time{"api.example.org": now + hour/5}}), "api.example.org>n2")
+	expect(t, "when the authority wants it always", p.plan(now+hour/20, Seen{RenewAt: map[string]fsm.Time{"api.example.org": 1}}))
 }
 
 func TestNothingIsOrderedBesideACertificateOfAUser(t *testing.T) {
@@ -154,7 +154,7 @@ func TestAFailedOrderWaits(t *testing.T) {
 	p.Must(t, fsm.CertificateOrdered{Name: "api.example.org", Node: "n1", Attempt: 1},
 		fsm.CertificateReport{Name: "api.example.org", Attempt: 1, Message: "no", RetryAfter: fsm.Millis(hour)})
 	expect(t, "at once", p.plan(now+1000, Seen{}))
-	expect(t, "when its host leads here now", p.plan(now+1000, Seen{Mended: map[string]bool{"api.example.org": true}}), "api.example.org>n2")
+	expect(t, "when its host leads here now", p.plan(now+1000, Seen{DNSFixed: map[string]bool{"api.example.org": true}}), "api.example.org>n2")
 	expect(t, "later", p.plan(now+hour+60_000, Seen{}), "api.example.org>n2")
 	p.Must(t, fsm.CertificateOrdered{Name: "api.example.org", Node: "n1", Attempt: 2},
 		fsm.CertificateReport{Name: "api.example.org", Attempt: 2, Message: "no", PauseAll: fsm.Millis(2 * hour)})
@@ -197,7 +197,7 @@ func TestOrdersRespectTheCertificateLimit(t *testing.T) {
 	if got := planner.due([]string{"api.example.org"}); len(got) != 0 {
 		t.Errorf("without room %+v is due", got)
 	}
-	planner.room = 1
+	planner.capacity = 1
 	if got := planner.due([]string{"api.example.org", "b.example.org"}); len(got) != 1 {
 		t.Errorf("with room for one %+v is due", got)
 	}

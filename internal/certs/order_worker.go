@@ -25,7 +25,7 @@ func (c *Certs) Run(ctx context.Context) {
 	for {
 		changed := c.cfg.Changed()
 		var given []*fsm.Certificate
-		given, placed = c.given(placed)
+		given, placed = c.assignedOrders(placed)
 		for _, of := range given {
 			orders.Go(func() { c.place(ctx, of) })
 		}
@@ -47,8 +47,8 @@ type placing struct {
 	created, attempt uint64
 }
 
-// given returns the orders assigned to this node that are not in placed, and the set of all orders assigned to it.
-func (c *Certs) given(placed map[placing]bool) (given []*fsm.Certificate, all map[placing]bool) {
+// assignedOrders returns the orders assigned to this node that are not in placed, and the set of all orders assigned to it.
+func (c *Certs) assignedOrders(placed map[placing]bool) (given []*fsm.Certificate, all map[placing]bool) {
 	all = map[placing]bool{}
 	for of := range c.cfg.State().CertificateOrders(c.cfg.Node) {
 		x := placing{of.Name, of.CreateIndex, of.Order.Attempt}

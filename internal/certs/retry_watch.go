@@ -25,9 +25,9 @@ const (
 // watch runs on the leader and finds certificates to order earlier than the state schedules them: those of hosts whose
 // DNS was fixed, and those that the CA suggests renewing. It also measures the age of orders with the local clock.
 type watch struct {
-	c    *Certs
-	news chan struct{} // signalled when there is a new observation
-	stop func()
+	c       *Certs
+	updated chan struct{} // signalled when there is a new observation
+	stop    func()
 
 	mu        sync.Mutex
 	orderAges map[string]orderAge // keyed by certificate name, with "" for the cluster-wide pause; nil until first used
@@ -56,17 +56,17 @@ type orderAge struct {
 
 // renewalAdvice is the renewal time that the CA suggests for a certificate.
 type renewalAdvice struct {
-	of    fsm.Time // expiry of the certificate that it applies to
-	renew fsm.Time // 0 when there is no advice
-	asked time.Time
+	of        fsm.Time // expiry of the certificate that it applies to
+	renewAt   fsm.Time // 0 when there is no advice
+	fetchedAt time.Time
 }
 
 func newWatch(c *Certs) *watch {
 	ctx, cancel := context.WithCancel(context.Background())
-	w := &watch{c: c, news: make(chan struct{}, 1), checkedAt: map[string]time.Time{}, misrouted: map[string]string{}, dnsFixed: map[string]uint64{}, advised: map[string]renewalAdvice{}}
+	w := &watch{c: c, updated: make(chan struct{}, 1), checkedAt: map[string]time.Time{}, misrouted: map[string]string{}, dnsFixed: map[string]uint64{}, advised: map[string]renewalAdvice{}}
 	var wg sync.WaitGroup
-	wg.Go(func() { w.run(ctx, w.look) })
-	wg.Go(func() { w.run(ctx, w.ask) }) // in its own goroutine, because a request to an unreachable CA can block for a long time
+	wg.Go(func() { w.run(ctx, w.recheckDNS) })
+	wg.Go(func() { w.run(ctx, w.fetchRenewalInfo) }) // in its own goroutine, because a request to an unreachable CA can block for a long time
 	w.stop = func() { cancel(); wg.Wait() }
 	return w
 }
@@ -75,17 +75,17 @@ func newWatch(c *Certs) *watch {
 func (w *watch) seen(s *fsm.State) Seen {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	out := Seen{Age: w.ages(s, time.Now()), Mended: map[string]bool{}, Renew: map[string]fsm.Time{}}
+	out := Seen{Age: w.ages(s, time.Now()), DNSFixed: map[string]bool{}, RenewAt: map[string]fsm.Time{}}
 	for name, a := range w.advised {
 		if of := s.Certificate(name); of == nil || of.NotAfter != a.of {
 			delete(w.advised, name)
-		} else if a.renew != 0 {
-			out.Renew[name] = a.renew
+		} else if a.renewAt != 0 {
+			out.RenewAt[name] = a.renewAt
 		}
 	}
 	for host, attempt := range w.dnsFixed {
 		if of := s.Certificate(host); of != nil && of.Order.Attempt == attempt {
-			out.Mended[host] = true
+			out.DNSFixed[host] = true
 		} else {
 			delete(w.dnsFixed, host)
 		}
@@ -123,7 +123,7 @@ func (w *watch) run(ctx context.Context, look func(context.Context) (news bool))
 	for ctx.Err() == nil {
 		if look(ctx) {
 			select {
-			case w.news <- struct{}{}:
+			case w.updated <- struct{}{}:
 			default:
 			}
 		}
@@ -133,9 +133,9 @@ func (w *watch) run(ctx context.Context, look func(context.Context) (news bool))
 	}
 }
 
-// look repeats the DNS check for hosts whose last order failed. It reports whether a host now passes the check after it
+// recheckDNS repeats the DNS check for hosts whose last order failed. It reports whether a host now passes the check after it
 // had resolved to an unknown address or to a node that was down.
-func (w *watch) look(ctx context.Context) (news bool) {
+func (w *watch) recheckDNS(ctx context.Context) (news bool) {
 	ctx, cancel := context.WithTimeout(ctx, pollTimeout)
 	defer cancel()
 	s := w.c.cfg.State()
@@ -185,8 +185,8 @@ func recheckDelay(failures int) time.Duration {
 	return min(precheckBackoff(failures)/10, 30*time.Second)
 }
 
-// ask requests suggested renewal times (RFC 9773) if the CA supports them, and reports whether it got any.
-func (w *watch) ask(ctx context.Context) (news bool) {
+// fetchRenewalInfo requests suggested renewal times (RFC 9773) if the CA supports them, and reports whether it got any.
+func (w *watch) fetchRenewalInfo(ctx context.Context) (news bool) {
 	s := w.c.cfg.State()
 	directory := s.Settings().DirectoryURL()
 	if s.Settings().ACMEEmail == "" || s.Cluster().ACMEPause.Until() > fsm.Now() || w.failedLookup.directory == directory && time.Since(w.failedLookup.at) < renewalInfoRetry {
@@ -206,12 +206,12 @@ func (w *watch) ask(ctx context.Context) (news bool) {
 			w.failedLookup = failedLookup{directory, time.Now()}
 			return news
 		}
-		next := renewalAdvice{of: of.NotAfter, asked: time.Now()}
+		next := renewalAdvice{of: of.NotAfter, fetchedAt: time.Now()}
 		leaf, err := leafOf(of.Chain)
 		if err == nil {
 			var info acme.RenewalInfo
 			if info, err = ca.GetRenewalInfo(ctx, leaf); err == nil {
-				next.renew, news = fsm.Time(info.SelectedTime.UnixMilli()), true
+				next.renewAt, news = fsm.Time(info.SelectedTime.UnixMilli()), true
 			}
 		}
 		w.mu.Lock()
@@ -231,7 +231,7 @@ func (w *watch) needRenewalInfo(s *fsm.State) []*fsm.Certificate {
 	defer w.mu.Unlock()
 	var out []*fsm.Certificate
 	for of := range s.Certificates() {
-		if had := w.advised[of.Name]; !of.Own && of.Issued() && (had.of != of.NotAfter || time.Since(had.asked) >= renewalInfoInterval) {
+		if had := w.advised[of.Name]; !of.Own && of.Issued() && (had.of != of.NotAfter || time.Since(had.fetchedAt) >= renewalInfoInterval) {
 			out = append(out, of)
 		}
 	}

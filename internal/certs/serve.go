@@ -46,7 +46,7 @@ func (c *Certs) TLS() *tls.Config {
 func (c *Certs) certificate(ctx context.Context, host string) (*tls.Certificate, error) {
 	var of *fsm.Certificate
 	find := func(s *fsm.State) bool { of = s.CertificateFor(host, fsm.Now()); return of != nil }
-	if !c.renewed(ctx, find) && !c.awaited(ctx, host, find) {
+	if !c.findWithBarrier(ctx, find) && !c.awaited(ctx, host, find) {
 		return nil, errs.New(errs.NotFound, "there is no certificate for %q", errs.Clip(host)).WithHint("list the certificates: kontiki certificates")
 	}
 	return c.ready.get(of, func() (*tls.Certificate, error) {

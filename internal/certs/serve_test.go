@@ -21,7 +21,7 @@ import (
 func TestLaggingNodeCatchesUpBeforeRejecting(t *testing.T) {
 	p := newPlanned(t, func(s *fsm.Settings) { s.APIDomain = "api.example.org" })
 	state, renewals, leaderless := p.State(), 0, true
-	c := New(Config{Node: "n2", State: func() *fsm.State { return state }, Renew: func(context.Context) error {
+	c := New(Config{Node: "n2", State: func() *fsm.State { return state }, ReadBarrier: func(context.Context) error {
 		if leaderless {
 			leaderless = false
 			return errs.New(errs.NoLeader, "there is none")
@@ -127,7 +127,7 @@ func TestQuestionsAboutUnknownHostsAreBounded(t *testing.T) {
 	got := make(chan error)
 	for i := range maxHostChecks {
 		go func() {
-			got <- q.ask(t.Context(), string(rune('a'+i)), func(context.Context) error { <-answer; return errs.New(errs.NotFound, "nobody knows it") })
+			got <- q.check(t.Context(), string(rune('a'+i)), func(context.Context) error { <-answer; return errs.New(errs.NotFound, "nobody knows it") })
 		}()
 	}
 	for open := 0; open < maxHostChecks; {
@@ -135,7 +135,7 @@ func TestQuestionsAboutUnknownHostsAreBounded(t *testing.T) {
 		open = q.open
 		q.mu.Unlock()
 	}
-	if err := q.ask(t.Context(), "another", nil); errs.CodeOf(err) != errs.TooMany {
+	if err := q.check(t.Context(), "another", nil); errs.CodeOf(err) != errs.TooMany {
 		t.Errorf("one more question: %v", err)
 	}
 	close(answer)
@@ -144,7 +144,7 @@ func TestQuestionsAboutUnknownHostsAreBounded(t *testing.T) {
 			t.Errorf("the answer is %v", err)
 		}
 	}
-	if err := q.ask(t.Context(), "a", nil); errs.CodeOf(err) != errs.NotFound {
+	if err := q.check(t.Context(), "a", nil); errs.CodeOf(err) != errs.NotFound {
 		t.Errorf("the same question again: %v", err)
 	}
 }

@@ -13,10 +13,10 @@ import (
 	"kontiki/internal/base/textfile"
 )
 
-// nameAlone matches a line that takes its value from the environment. lineOfError extracts the line number from a
+// bareName matches a line that takes its value from the environment. lineOfError extracts the line number from a
 // dotenv error.
 var (
-	nameAlone   = regexp.MustCompile(`(?m)^[ \t]*(?:export[ \t]+)?([\pL\pN_.-]+)[ \t]*$`)
+	bareName    = regexp.MustCompile(`(?m)^[ \t]*(?:export[ \t]+)?([\pL\pN_.-]+)[ \t]*$`)
 	lineOfError = regexp.MustCompile(`^line (\d+): (unterminated)?`)
 )
 
@@ -59,7 +59,7 @@ func parseEnvFile(file string, content []byte, lookup func(name string) (string,
 			return nil, inFile(file, content[:at], err)
 		}
 	}
-	for _, at := range nameAlone.FindAllSubmatchIndex(content, -1) {
+	for _, at := range bareName.FindAllSubmatchIndex(content, -1) {
 		name := string(content[at[2]:at[3]])
 		if !missed[name] || !strict {
 			continue

@@ -49,11 +49,11 @@ func (w *Watchdog) Expired() bool { return w.expired.Load() }
 func (w *Watchdog) Reader(r io.Reader) io.Reader { return watchedReader{r, w} }
 
 type watchedReader struct {
-	r   io.Reader
-	dog *Watchdog
+	r        io.Reader
+	watchdog *Watchdog
 }
 
 func (r watchedReader) Read(b []byte) (int, error) {
-	defer r.dog.Reset()
+	defer r.watchdog.Reset()
 	return r.r.Read(b)
 }

@@ -43,9 +43,9 @@ type Config struct {
 	State                      func() *fsm.State
 	Bundle                     func() *pki.Bundle
 	HasLeader                  func() bool
-	// Ask sends a request to another member.
-	Ask    func(ctx context.Context, node string, q peer.Call, out any) error
-	Logger *slog.Logger
+	// CallPeer sends a request to another member.
+	CallPeer func(ctx context.Context, node string, q peer.Call, out any) error
+	Logger   *slog.Logger
 }
 
 // Service implements fencing on one node, both in the recovered cluster and in the cluster that the recovery left
@@ -227,7 +227,7 @@ func (s *Service) push(ctx context.Context) (pending []string) {
 		}
 		wg.Go(func() {
 			q := peer.Call{Method: http.MethodPost, Path: pathRecord, In: recordRequest{*r, s.cfg.Incarnation}, Within: requestTimeout}
-			err := s.cfg.Ask(ctx, n.ID, q, nil)
+			err := s.cfg.CallPeer(ctx, n.ID, q, nil)
 			s.mu.Lock()
 			defer s.mu.Unlock()
 			if err != nil {

@@ -70,9 +70,9 @@ func newMember(t *testing.T, ca *pki.CA, id string) *member {
 func (m *member) start() *Service {
 	s := must(Open(Config{DataDir: m.dir, Node: m.ID, Incarnation: m.Incarnation, State: m.log.State, Bundle: m.bundle.Load,
 		HasLeader: func() bool { return true }, Logger: slog.New(slog.DiscardHandler),
-		Ask: func(ctx context.Context, id string, q peer.Call, out any) error {
+		CallPeer: func(ctx context.Context, id string, q peer.Call, out any) error {
 			transport := &http.Transport{TLSClientConfig: m.bundle.Load().ClientTLS(id, "http/1.1"), DisableKeepAlives: true}
-			return peer.Client{HTTP: &http.Client{Transport: transport}}.Ask(ctx, "https://"+m.log.State().Node(id).ClusterAddr, q, out)
+			return peer.Client{HTTP: &http.Client{Transport: transport}}.Do(ctx, "https://"+m.log.State().Node(id).ClusterAddr, q, out)
 		}}))
 	m.service.Store(s)
 	return s

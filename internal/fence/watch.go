@@ -113,16 +113,16 @@ func (s *Service) check(ctx context.Context) {
 	s.setSeen(seen)
 }
 
-var errStranger = errors.New("the server is not the former node")
+var errWrongNode = errors.New("the server is not the former node")
 
 // probe orders a former node to fence itself. Any other server at its address fails the handshake and is sent nothing.
 func (s *Service) probe(ctx context.Context, id string, f former) (state api.FormerState, reason string) {
 	// The node is verified against the CA that was in use at the recovery, because either side may have replaced it since.
 	var identified atomic.Bool
-	config, pinned := s.cfg.Bundle().ClientTLS(id, "http/1.1"), pki.PinnedTLS(f.CA, errStranger)
+	config, pinned := s.cfg.Bundle().ClientTLS(id, "http/1.1"), pki.PinnedTLS(f.CA, errWrongNode)
 	config.VerifyConnection = func(cs tls.ConnectionState) error {
 		if pinned.VerifyConnection(cs) != nil || pki.NodeID(cs) != id {
-			return errStranger
+			return errWrongNode
 		}
 		identified.Store(true)
 		return nil
@@ -132,7 +132,7 @@ func (s *Service) probe(ctx context.Context, id string, f former) (state api.For
 	defer transport.CloseIdleConnections()
 	var out orderResponse
 	q := peer.Call{Method: http.MethodPost, Path: pathOrder, In: orderRequest{f.Recovery, f.Incarnation}, Within: requestTimeout}
-	err := peer.Client{HTTP: &http.Client{Transport: transport}}.Ask(ctx, "https://"+f.Address, q, &out)
+	err := peer.Client{HTTP: &http.Client{Transport: transport}}.Do(ctx, "https://"+f.Address, q, &out)
 	switch code := errs.CodeOf(err); {
 	case !identified.Load(), code == errs.IdentityMismatch:
 		return api.FormerAbsent, ""

@@ -118,15 +118,15 @@ func (g *Ingress) probe(ctx context.Context, client *http.Client, d *fsm.Deploym
 	req.Header.Set("User-Agent", "kontiki-health-check")
 	ctx, cancel := context.WithTimeout(ctx, health.Timeout.Std())
 	defer cancel()
-	if err = ask(client, req.WithContext(ctx), meant); err == nil {
+	if err = sendCheck(client, req.WithContext(ctx), meant); err == nil {
 		return nil
 	}
 	return errs.New(errs.Unhealthy, "health check of deployment %s of project %q on node %q: GET %s %w", d.ID, d.Project, g.cfg.NodeID, health.HTTPPath(), err).
 		WithHint("the health path must return a status below 400 within %s", health.Timeout.Std())
 }
 
-// ask sends a health check request and returns an error if it fails.
-func ask(client *http.Client, req *http.Request, meant func(*http.Response) error) error {
+// sendCheck sends a health check request and returns an error if it fails.
+func sendCheck(client *http.Client, req *http.Request, meant func(*http.Response) error) error {
 	began := time.Now()
 	res, err := client.Do(req)
 	if err != nil {
@@ -163,9 +163,9 @@ func shownHost(s *fsm.State, d *fsm.Deployment) string {
 	return d.Project + "." + s.Settings().BaseDomain
 }
 
-// asked replaces a health check's Host header, which selected the deployment, with the host that the application should
+// withAppHost replaces a health check's Host header, which selected the deployment, with the host that the application should
 // see.
-func asked(r *http.Request) *http.Request {
+func withAppHost(r *http.Request) *http.Request {
 	if host := r.Header.Get(headerHost); host != "" {
 		r = r.WithContext(r.Context())
 		r.Host = host

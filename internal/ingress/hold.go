@@ -95,7 +95,7 @@ func (o *outages) failed(node string, responded bool) outage {
 // replacement.
 func (g *Ingress) mayHold(r *http.Request, a attempt, err error) bool {
 	responded := errors.Is(err, errNotHere)
-	if !responded && errors.Is(err, errSent) && !errors.Is(err, errHangs) && (!repeatable(r) || a.last && g.askStatus(r.Context(), a.node) == nil) {
+	if !responded && errors.Is(err, errSent) && !errors.Is(err, errUnresponsive) && (!repeatable(r) || a.last && g.fetchStatus(r.Context(), a.node) == nil) {
 		return false // the request cannot be retried, or it failed although the node works
 	}
 	x := g.outages.failed(a.node, responded)

@@ -152,7 +152,7 @@ func TestHeldRequestsShareAPing(t *testing.T) {
 		var wg sync.WaitGroup
 		for range 50 {
 			wg.Go(func() {
-				if err := g.askStatus(t.Context(), "n2"); err != nil {
+				if err := g.fetchStatus(t.Context(), "n2"); err != nil {
 					t.Error(err)
 				}
 			})

@@ -12,8 +12,8 @@ import (
 	"kontiki/internal/ingress/rules"
 )
 
-// place is the route of a host and the rules that apply to its requests.
-type place struct {
+// lookupHost is the route of a host and the rules that apply to its requests.
+type hostEntry struct {
 	Route
 	found  bool             // whether the host has a route
 	name   string           // normalized host; "" if invalid
@@ -28,24 +28,24 @@ type place struct {
 	// passthrough is set if the host's service terminates TLS itself.
 	passthrough bool
 	// services holds the place of each entry in Route.Services.
-	services []*place
+	services []*hostEntry
 }
 
 // placeOf is like the place method, but for a host with several services it returns the route and rules of the service
 // that handles the request.
-func (g *Ingress) placeOf(r *http.Request) (*place, <-chan struct{}) {
-	p, changed := g.place(r.Host)
+func (g *Ingress) placeOf(r *http.Request) (*hostEntry, <-chan struct{}) {
+	p, changed := g.lookupHost(r.Host)
 	if i := p.service(r.URL.Path); i >= 0 {
 		return p.services[i], changed
 	}
 	if len(p.Services) > 0 || p.Private && !g.isProbe(r) {
-		return &place{Route: Route{Project: p.Project}, name: p.name}, changed
+		return &hostEntry{Route: Route{Project: p.Project}, name: p.name}, changed
 	}
 	return p, changed
 }
 
 // sameRules reports whether a request that has passed the rules of p may be sent to o without being checked again.
-func (p *place) sameRules(o *place) bool {
+func (p *hostEntry) sameRules(o *hostEntry) bool {
 	return p.Deployment == o.Deployment || p.rules == nil && o.rules == nil && p.closed == o.closed && p.limits == o.limits
 }
 
@@ -56,15 +56,15 @@ const mostPlaces = 10_000
 type places struct {
 	mu    sync.RWMutex
 	as    <-chan struct{} // closed when the cache is stale
-	known map[string]*place
+	known map[string]*hostEntry
 }
 
-// place looks up a host's route and rules in the current state. The returned channel is closed when the next log entry
+// lookupHost looks up a host's route and rules in the current state. The returned channel is closed when the next log entry
 // has been applied.
-func (g *Ingress) place(host string) (*place, <-chan struct{}) {
+func (g *Ingress) lookupHost(host string) (*hostEntry, <-chan struct{}) {
 	changed := g.cfg.States.Changed()
 	g.places.mu.RLock()
-	var p *place
+	var p *hostEntry
 	if g.places.as == changed {
 		p = g.places.known[host]
 	}
@@ -72,7 +72,7 @@ func (g *Ingress) place(host string) (*place, <-chan struct{}) {
 	if p != nil {
 		return p, changed
 	}
-	p = g.look(g.cfg.States.State(), host)
+	p = g.lookup(g.cfg.States.State(), host)
 	select {
 	case <-changed:
 	default:
@@ -83,19 +83,19 @@ func (g *Ingress) place(host string) (*place, <-chan struct{}) {
 	return p, changed
 }
 
-func (c *places) remember(host string, p *place, as <-chan struct{}) {
+func (c *places) remember(host string, p *hostEntry, as <-chan struct{}) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.as != as {
-		c.as, c.known = as, map[string]*place{}
+		c.as, c.known = as, map[string]*hostEntry{}
 	}
 	if len(c.known) < mostPlaces {
 		c.known[strings.Clone(host)] = p
 	}
 }
 
-func (g *Ingress) look(s *fsm.State, host string) *place {
-	p := &place{}
+func (g *Ingress) lookup(s *fsm.State, host string) *hostEntry {
+	p := &hostEntry{}
 	p.name, _ = normalize(host)
 	if p.name == "" {
 		return p

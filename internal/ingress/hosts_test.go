@@ -38,7 +38,7 @@ func TestProjectApprovesAnOnDemandHost(t *testing.T) {
 	n := w.nodes("n1")["n1"]
 	n.site.add(id)
 	asked := 0
-	n.cfg.Vouch = func(_ context.Context, host string) error {
+	n.cfg.CheckOnDemandTLS = func(_ context.Context, host string) error {
 		asked++
 		switch host {
 		case "customer.example.com":

@@ -16,7 +16,7 @@ const challengePath = "/.well-known/acme-challenge/"
 
 // enforceHTTPS redirects a request to HTTPS, or rejects it if the host requires HTTPS and has no certificate. It reports
 // whether it has responded.
-func (g *Ingress) enforceHTTPS(w http.ResponseWriter, r *http.Request, to *place, by sender) bool {
+func (g *Ingress) enforceHTTPS(w http.ResponseWriter, r *http.Request, to *hostEntry, by sender) bool {
 	if to.passthrough && r.TLS != nil {
 		// The client reused a connection that it had opened for another host. Status 421 makes it retry on a new
 		// connection.
@@ -48,7 +48,7 @@ func (g *Ingress) enforceHTTPS(w http.ResponseWriter, r *http.Request, to *place
 
 // secureOrigin returns the HTTPS origin of a host as https://host:port, or false if HTTPS would not work yet. host is
 // as sent by the client.
-func (g *Ingress) secureOrigin(to *place, host string) (string, bool) {
+func (g *Ingress) secureOrigin(to *hostEntry, host string) (string, bool) {
 	name, until := to.name, to.until
 	if given, _, _ := strings.Cut(host, ":"); given != name {
 		if shown, ok := normalize(host); ok && shown != name { // a trusted proxy rewrote the host
@@ -91,7 +91,7 @@ func (g *Ingress) redirectMoved(w http.ResponseWriter, r *http.Request, moved st
 	if port := portOf(by.host, by.scheme); port != portOf("", by.scheme) {
 		host = net.JoinHostPort(moved, port)
 	}
-	to, _ := g.place(moved)
+	to, _ := g.lookupHost(moved)
 	if origin, ok := g.secureOrigin(to, host); ok && by.scheme == schemeHTTP && to.https != fsm.HTTPSOff {
 		lead(w, r, origin)
 		return

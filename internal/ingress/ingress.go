@@ -21,8 +21,8 @@ import (
 )
 
 const (
-	patience   = time.Second     // delay before an unresponsive node is pinged, and the ping's timeout
-	suspectFor = 3 * time.Second // how long a failed replica is tried last
+	pingTimeout = time.Second     // delay before an unresponsive node is pinged, and the ping's timeout
+	suspectFor  = 3 * time.Second // how long a failed replica is tried last
 )
 
 // States provides the committed state; *fsm.FSM implements it.
@@ -58,19 +58,19 @@ type Config struct {
 	// Start commits a request to start a deployment on demand, or to keep it running. An error means that it was
 	// rejected or may not have been committed.
 	Start func(ctx context.Context, deployment string) error
-	// Renew is a read barrier: it returns once this node has applied everything that was committed before the call. It
+	// ReadBarrier returns once this node has applied everything that was committed before the call. It
 	// fails if that cannot be determined, immediately if there is no leader. It must tolerate a flood of calls. If nil,
 	// the local state is used as it is.
-	Renew func(ctx context.Context) error
+	ReadBarrier func(ctx context.Context) error
 	// Trusted lists the networks of proxies whose X-Forwarded headers are trusted.
 	Trusted []netip.Prefix
 	// TLSPort returns this node's HTTPS port, or 0 for none. It may be nil.
 	TLSPort func() int
 	// Challenge responds to an ACME challenge and reports whether the request was one.
 	Challenge func(w http.ResponseWriter, r *http.Request) bool
-	// Vouch checks whether an unknown host is a customer domain of a project. It returns nil if the host is now routed,
+	// CheckOnDemandTLS checks whether an unknown host is a customer domain of a project. It returns nil if the host is now routed,
 	// and errs.NotFound if no project claims it. It must tolerate a flood of calls.
-	Vouch func(ctx context.Context, host string) error
+	CheckOnDemandTLS func(ctx context.Context, host string) error
 	// API handles requests for the api_domain host.
 	API http.Handler
 	// Observe, if not nil, is called after each request to a project, with the time until the response started.
@@ -90,22 +90,22 @@ type Stats struct {
 
 // Ingress routes user traffic on one node.
 type Ingress struct {
-	cfg      Config
-	node     []string // this node's ID, as a header value
-	secret   string   // known only to this process; authenticates health checks
-	patience time.Duration
-	lag      time.Duration
-	await    time.Duration
-	turn     atomic.Uint32
-	suspects suspects
-	starts   *starts
-	here     traffic
-	ways     peerRequests
-	outages  outages
-	pings    coalesce.Group[string, struct{}] // by node
-	places   places
-	rules    ruleCache
-	relays   *proxy.Forwarder
+	cfg          Config
+	node         []string // this node's ID, as a header value
+	secret       string   // known only to this process; authenticates health checks
+	pingTimeout  time.Duration
+	lag          time.Duration
+	await        time.Duration
+	roundRobin   atomic.Uint32
+	suspects     suspects
+	starts       *starts
+	localTraffic traffic
+	peerTraffic  peerRequests
+	outages      outages
+	pings        coalesce.Group[string, struct{}] // by node
+	places       places
+	rules        ruleCache
+	relays       *proxy.Forwarder
 
 	requests, unknown, retries, failures, relayed atomic.Uint64
 }
@@ -115,8 +115,8 @@ func New(cfg Config) *Ingress {
 	if cfg.Logger == nil {
 		cfg.Logger = slog.Default()
 	}
-	return &Ingress{cfg: cfg, node: []string{cfg.NodeID}, secret: rand.Text(), patience: patience, lag: mostLag, await: startPatience, starts: newStarts(),
-		relays: proxy.NewForwarder(cfg.Logger), here: traffic{began: time.Now()}}
+	return &Ingress{cfg: cfg, node: []string{cfg.NodeID}, secret: rand.Text(), pingTimeout: pingTimeout, lag: mostLag, await: startTimeout, starts: newStarts(),
+		relays: proxy.NewForwarder(cfg.Logger), localTraffic: traffic{began: time.Now()}}
 }
 
 // Handler returns the handler for user traffic.
@@ -138,8 +138,8 @@ func (g *Ingress) Stats() Stats {
 
 func (g *Ingress) serve(w http.ResponseWriter, r *http.Request) {
 	g.requests.Add(1)
-	g.here.under.Add(1)
-	defer g.here.under.Add(-1)
+	g.localTraffic.under.Add(1)
+	defer g.localTraffic.under.Add(-1)
 	if r.Method == http.MethodConnect {
 		refuse(w, r, errs.New(errs.MethodNotAllowed, "the method CONNECT is not supported"))
 		return
@@ -159,11 +159,11 @@ func (g *Ingress) serve(w http.ResponseWriter, r *http.Request) {
 	if g.isProbe(r) {
 		own := *to
 		own.Instances, own.Ready, own.limits = []string{g.cfg.NodeID}, 1, fsm.EdgeLimits{}
-		r = asked(r)
+		r = withAppHost(r)
 		g.dispatch(w, userRequest(r, senderOf(r, nil)), &own, nil, nil)
 		return
 	}
-	g.here.user()
+	g.localTraffic.user()
 	by := senderOf(r, g.cfg.Trusted)
 	if !to.found {
 		g.redirectMoved(w, r, to.moved, by)
@@ -185,8 +185,8 @@ func (g *Ingress) serve(w http.ResponseWriter, r *http.Request) {
 
 // seek retries the lookup of an unknown host: this node's state may be behind, or a project may claim the host on
 // demand.
-func (g *Ingress) seek(r *http.Request, to *place) (*place, <-chan struct{}, error) {
-	again := func() bool { return g.cfg.Renew != nil && g.cfg.Renew(r.Context()) == nil }
+func (g *Ingress) seek(r *http.Request, to *hostEntry) (*hostEntry, <-chan struct{}, error) {
+	again := func() bool { return g.cfg.ReadBarrier != nil && g.cfg.ReadBarrier(r.Context()) == nil }
 	var changed <-chan struct{}
 	look := func() bool {
 		to, changed = g.placeOf(r)
@@ -195,8 +195,8 @@ func (g *Ingress) seek(r *http.Request, to *place) (*place, <-chan struct{}, err
 	if again() && look() {
 		return to, changed, nil
 	}
-	if to.Project == "" && to.name != "" && g.cfg.Vouch != nil {
-		err := g.cfg.Vouch(r.Context(), to.name)
+	if to.Project == "" && to.name != "" && g.cfg.CheckOnDemandTLS != nil {
+		err := g.cfg.CheckOnDemandTLS(r.Context(), to.name)
 		if err == nil && (look() || again() && look()) {
 			return to, changed, nil
 		}
@@ -208,7 +208,7 @@ func (g *Ingress) seek(r *http.Request, to *place) (*place, <-chan struct{}, err
 }
 
 // admit applies the rules of the deployment and its project, and then dispatches the request.
-func (g *Ingress) admit(w http.ResponseWriter, r *http.Request, to *place, changed <-chan struct{}, by sender) {
+func (g *Ingress) admit(w http.ResponseWriter, r *http.Request, to *hostEntry, changed <-chan struct{}, by sender) {
 	conn, original, password := w, r, r.Header["Authorization"]
 	w = coalesceWrites(w, r)
 	if to.hsts != nil && by.scheme == schemeHTTPS {
@@ -243,7 +243,7 @@ func (g *Ingress) admit(w http.ResponseWriter, r *http.Request, to *place, chang
 	if to.rules != nil {
 		w = to.rules.Headers(w, r)
 	}
-	g.dispatch(w, r, to, changed, func(body *kept, next *place, changed <-chan struct{}) {
+	g.dispatch(w, r, to, changed, func(body *kept, next *hostEntry, changed <-chan struct{}) {
 		if password != nil { // the previous deployment's access rules may have removed the header
 			original.Header["Authorization"] = password
 		}

@@ -9,7 +9,7 @@ import (
 // order returns the nodes in the order to try them: this node, other ready nodes, then the rest, with round robin
 // within each group. Nodes that failed recently come last.
 func (g *Ingress) order(rt Route) []string {
-	turn := int(g.turn.Add(1) % 1024)
+	turn := int(g.roundRobin.Add(1) % 1024)
 	ordered := make([]string, 0, len(rt.Instances))
 	for _, part := range [][]string{rt.Instances[:rt.Ready], rt.Instances[rt.Ready:]} {
 		for i := range part {
@@ -53,7 +53,7 @@ func (g *Ingress) destinations(rt Route) (nodes []string, replicas []*Route) {
 			groups[group] = append(groups[group], destination{node, r})
 		}
 	}
-	turn := int(g.turn.Add(1) % 1024)
+	turn := int(g.roundRobin.Add(1) % 1024)
 	for _, group := range groups {
 		for i := range group {
 			next := group[(i+turn)%len(group)]

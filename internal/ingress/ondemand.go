@@ -14,15 +14,15 @@ import (
 const (
 	startPause    = 2 * time.Second  // minimum interval between this node's start requests for one deployment
 	startLimit    = 5 * time.Second  // timeout for committing a start request
-	startPatience = 30 * time.Second // how long a request waits for a deployment to start
+	startTimeout  = 30 * time.Second // how long a request waits for a deployment to start
 	mostStarts    = 64               // size of the start request queue; if a start request is dropped, waiting HTTP requests repeat it
-	useLook       = time.Second      // interval for renewing the deployments in use
+	renewInterval = time.Second      // interval for renewing the deployments in use
 )
 
 // starts tracks this node's start requests for on-demand deployments, and which of them are in use. It is safe for
 // concurrent use.
 type starts struct {
-	asked chan string // deployments that Run should start
+	toStart chan string // deployments that Run should start
 
 	mu        sync.Mutex
 	requested map[string]time.Time // time of the last start request, by deployment
@@ -30,7 +30,7 @@ type starts struct {
 }
 
 func newStarts() *starts {
-	return &starts{asked: make(chan string, mostStarts), requested: map[string]time.Time{}, used: map[string]int{}}
+	return &starts{toStart: make(chan string, mostStarts), requested: map[string]time.Time{}, used: map[string]int{}}
 }
 
 // request queues a start request for a deployment, unless the previous start request was less than pause ago.
@@ -46,7 +46,7 @@ func (w *starts) requestLocked(deployment string, pause time.Duration) {
 		return
 	}
 	select {
-	case w.asked <- deployment:
+	case w.toStart <- deployment:
 		w.requested[deployment] = now
 	default:
 	}
@@ -89,11 +89,11 @@ func (g *Ingress) renewal() time.Duration {
 func (g *Ingress) Run(ctx context.Context) {
 	var wg sync.WaitGroup
 	defer wg.Wait()
-	tick := time.NewTicker(useLook)
+	tick := time.NewTicker(renewInterval)
 	defer tick.Stop()
 	for {
 		select {
-		case deployment := <-g.starts.asked:
+		case deployment := <-g.starts.toStart:
 			wg.Go(func() { g.start(ctx, deployment) })
 		case <-tick.C:
 			g.starts.renew(g.renewal())
@@ -120,9 +120,9 @@ func (g *Ingress) start(ctx context.Context, deployment string) {
 }
 
 // notStarted is the error for an on-demand deployment that is not running.
-type notStarted struct{ answer *errs.Error }
+type notStarted struct{ response *errs.Error }
 
-func (e notStarted) Error() string { return e.answer.Error() }
+func (e notStarted) Error() string { return e.response.Error() }
 
 // awaitStart waits until an on-demand deployment has a replica, repeating the start request meanwhile. Other routes are
 // returned unchanged.
@@ -157,7 +157,7 @@ func (g *Ingress) awaitStart(r *http.Request, route Route, changed <-chan struct
 			return now, nil, notStarted{errs.New(errs.Unavailable, "deployment #%d of project %q is starting and not ready yet", d.Number, d.Project).
 				WithHint("try again in a moment")}
 		case <-r.Context().Done():
-			return now, nil, gone(r)
+			return now, nil, handleCancelled(r)
 		}
 	}
 }
@@ -166,7 +166,7 @@ func (g *Ingress) awaitStart(r *http.Request, route Route, changed <-chan struct
 func wasNotStarted(err error) *errs.Error {
 	var e notStarted
 	if errors.As(err, &e) {
-		return e.answer
+		return e.response
 	}
 	return nil
 }

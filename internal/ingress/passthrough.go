@@ -46,7 +46,7 @@ func (g *Ingress) TLSListener(l net.Listener, config *tls.Config, forward Forwar
 
 // passThrough forwards a connection for as long as the project allows it.
 func (g *Ingress) passThrough(ctx context.Context, project, host string, c *ClientConn, forward Forwarder) error {
-	g.here.user()
+	g.localTraffic.user()
 	changed := g.cfg.States.Changed()
 	if reason := g.cfg.States.State().PassthroughBlocked(project, host); reason != "" {
 		return errors.New(reason)

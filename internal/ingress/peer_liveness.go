@@ -17,8 +17,8 @@ import (
 func (g *Ingress) watchLiveness(ctx context.Context, r *http.Request, a attempt, giveUp func()) (end func() bool) {
 	ctx, cancel := context.WithCancel(ctx)
 	var over atomic.Bool // set by whichever comes first: the response or giveUp
-	first := time.AfterFunc(g.patience, func() {
-		interval := g.patience
+	first := time.AfterFunc(g.pingTimeout, func() {
+		interval := g.pingTimeout
 		if a.last {
 			interval = holdRetry
 		}
@@ -47,18 +47,18 @@ func (g *Ingress) ping(ctx context.Context, node string) bool {
 	return err == nil || errors.Is(err, errStopping)
 }
 
-// askStatus returns the result of a ping that is sent after the call. Concurrent callers share one, because a TLS handshake
+// fetchStatus returns the result of a ping that is sent after the call. Concurrent callers share one, because a TLS handshake
 // for each held request would overload a node that is starting.
-func (g *Ingress) askStatus(ctx context.Context, node string) error {
+func (g *Ingress) fetchStatus(ctx context.Context, node string) error {
 	_, err := g.pings.Do(ctx, node, func() (struct{}, error) { return struct{}{}, g.sendPing(context.Background(), node) })
 	return err
 }
 
 // sendPing pings a node. It returns errStopping if the node is shutting down.
 func (g *Ingress) sendPing(ctx context.Context, node string) error {
-	ctx, cancel := context.WithTimeout(ctx, g.patience)
+	ctx, cancel := context.WithTimeout(ctx, g.pingTimeout)
 	defer cancel()
-	return g.sendControl(ctx, node, noteThere)
+	return g.sendControl(ctx, node, notePing)
 }
 
 var errStopping = errors.New("the node is shutting down")

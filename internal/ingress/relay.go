@@ -28,15 +28,15 @@ const (
 	headerProbe   = "Kontiki-Probe"
 	headerNote    = "Kontiki-Note" // marks a control message between ingresses
 
-	noteThere  = "there"  // liveness ping
+	notePing   = "there"  // liveness ping
 	noteLeaves = "leaves" // the sender is shutting down: prefer other nodes
 )
 
 var (
-	errUnsent  = errors.New("nothing was sent")
-	errNotHere = errors.New("the deployment is not on that node")
-	errSent    = errors.New("an application may have received the request")
-	errHangs   = errors.New("the node accepts requests but does not respond")
+	errUnsent       = errors.New("nothing was sent")
+	errNotHere      = errors.New("the deployment is not on that node")
+	errSent         = errors.New("an application may have received the request")
+	errUnresponsive = errors.New("the node accepts requests but does not respond")
 )
 
 // forward proxies a request to another node.
@@ -53,19 +53,19 @@ func (g *Ingress) forward(w http.ResponseWriter, r *http.Request, a attempt) err
 	defer cancel(nil)
 	begins := func() bool { return true }
 	if repeatable(r) {
-		begins = g.watchLiveness(ctx, r, a, func() { cancel(errHangs) })
+		begins = g.watchLiveness(ctx, r, a, func() { cancel(errUnresponsive) })
 		defer begins()
 	}
 	up := relayUpstream(target, transport, r, a.Route)
 	up.Accept = func(res *http.Response) error {
 		if !begins() {
-			return errHangs
+			return errUnresponsive
 		}
 		return checkRelayed(res, a)
 	}
 	err = g.relays.Forward(w, r.WithContext(ctx), up)
-	if err != nil && errors.Is(context.Cause(ctx), errHangs) {
-		err = errHangs
+	if err != nil && errors.Is(context.Cause(ctx), errUnresponsive) {
+		err = errUnresponsive
 	}
 	var dial *net.OpError
 	switch {
@@ -148,8 +148,8 @@ func (g *Ingress) relay(w http.ResponseWriter, r *http.Request) {
 		w.WriteHeader(g.handleControl(r.Context(), r.Header.Get(HeaderNode), note))
 		return
 	}
-	g.here.under.Add(1)
-	defer g.here.under.Add(-1)
+	g.localTraffic.under.Add(1)
+	defer g.localTraffic.under.Add(-1)
 	g.relayed.Add(1)
 	project, deployment, host := r.Header.Get(headerProject), r.Header.Get(HeaderRelease), r.Header.Get(headerHost)
 	if fsm.CheckName("project", project) != nil || !fsm.ValidID(deployment) || host == "" {

@@ -57,9 +57,9 @@ func (b *boundBody) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// gone handles a cancelled request. It returns errTooLong after a timeout. If the client disconnected, it aborts the
+// handleCancelled handles a cancelled request. It returns errTooLong after a timeout. If the client disconnected, it aborts the
 // handler, so that no empty 200 is sent.
-func gone(r *http.Request) error {
+func handleCancelled(r *http.Request) error {
 	if errors.Is(context.Cause(r.Context()), errTooLong) {
 		return errTooLong
 	}

@@ -15,8 +15,8 @@ const mostLag = time.Second // maximum wait for the log entry that moved a deplo
 // is out of date, so dispatch waits for the new route and retries, unless changed is nil. It also waits and retries
 // while the nodes of the route restart or are replaced (hold.go). admit, if not nil, applies the rules of the new
 // deployment.
-func (g *Ingress) dispatch(w http.ResponseWriter, r *http.Request, to *place, changed <-chan struct{},
-	admit func(body *kept, next *place, changed <-chan struct{})) {
+func (g *Ingress) dispatch(w http.ResponseWriter, r *http.Request, to *hostEntry, changed <-chan struct{},
+	admit func(body *kept, next *hostEntry, changed <-chan struct{})) {
 	body := keep(r)
 	route, changed, err := g.awaitStart(r, to.Route, changed)
 	if err == nil {
@@ -60,7 +60,7 @@ func (g *Ingress) follow(r *http.Request, was Route, changed <-chan struct{}, li
 		case <-timer.C:
 			return was, nil, false
 		case <-r.Context().Done():
-			_ = gone(r) // the caller reports the earlier failure
+			_ = handleCancelled(r) // the caller reports the earlier failure
 			return was, nil, false
 		}
 		changed = g.cfg.States.Changed()
@@ -76,7 +76,7 @@ func (g *Ingress) follow(r *http.Request, was Route, changed <-chan struct{}, li
 
 // behind reports whether a failed request is safe to retry and may succeed with a newer state.
 func behind(r *http.Request, err error) bool {
-	return (errors.Is(err, errNotHere) || errors.Is(err, errUnsent) || errors.Is(err, errHangs)) && (repeatable(r) || !errors.Is(err, errSent))
+	return (errors.Is(err, errNotHere) || errors.Is(err, errUnsent) || errors.Is(err, errUnresponsive)) && (repeatable(r) || !errors.Is(err, errSent))
 }
 
 // try sends the request to the route's replicas in turn. If it returns an error, nothing was written.
@@ -101,7 +101,7 @@ func (g *Ingress) try(w http.ResponseWriter, r *http.Request, route Route, body 
 			return nil
 		}
 		if r.Context().Err() != nil {
-			return gone(r)
+			return handleCancelled(r)
 		}
 		failures = append(failures, err)
 		hold = a.node != g.cfg.NodeID && !errors.Is(err, errTooLarge) && g.mayHold(r, a, err) && hold

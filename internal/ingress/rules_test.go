@@ -60,11 +60,11 @@ func TestRulesApplyAtTheReceivingNode(t *testing.T) {
 	if n["n2"].site.last().Header.Get("Authorization") != "" {
 		t.Error("the application sees the password")
 	}
-	if first, _ := n["n1"].place(shop); first.rules == nil {
+	if first, _ := n["n1"].lookupHost(shop); first.rules == nil {
 		t.Error("the version has no rules")
 	} else {
 		w.deploy("other", fsm.PhaseActive, "n1")
-		if again, _ := n["n1"].place(shop); again == first || again.rules != first.rules {
+		if again, _ := n["n1"].lookupHost(shop); again == first || again.rules != first.rules {
 			t.Error("the rules are made again with each log entry")
 		}
 	}

@@ -11,8 +11,8 @@ import (
 )
 
 const (
-	calm     = time.Second           // idle time after which load balancers are assumed to have stopped sending traffic
-	lookOver = 10 * time.Millisecond // poll interval for in-flight requests
+	quietPeriod       = time.Second           // idle time after which load balancers are assumed to have stopped sending traffic
+	drainPollInterval = 10 * time.Millisecond // poll interval for in-flight requests
 	// stopFor is how long a node that announced its shutdown is avoided. A server that is shutting down keeps unused
 	// connections open for up to 5 s, and requests sent on them are lost.
 	stopFor = 10 * time.Second
@@ -20,19 +20,19 @@ const (
 
 // traffic tracks current traffic, for graceful shutdown.
 type traffic struct {
-	began   time.Time
-	asked   atomic.Int64 // time of the last client request, as an offset from began; 0 if there was none
-	under   atomic.Int64 // in-flight requests, including relayed ones
-	leaving atomic.Bool  // whether Leave has been called
+	began       time.Time
+	lastRequest atomic.Int64 // time of the last client request, as an offset from began; 0 if there was none
+	under       atomic.Int64 // in-flight requests, including relayed ones
+	leaving     atomic.Bool  // whether Leave has been called
 }
 
-func (p *traffic) user() { p.asked.Store(int64(time.Since(p.began))) }
+func (p *traffic) user() { p.lastRequest.Store(int64(time.Since(p.began))) }
 
 // AwaitDeparture waits until clients stop sending requests or ctx ends. It does not wait for in-flight requests.
 func (g *Ingress) AwaitDeparture(ctx context.Context) {
 	for {
-		asked := time.Duration(g.here.asked.Load())
-		left := asked + calm - time.Since(g.here.began)
+		asked := time.Duration(g.localTraffic.lastRequest.Load())
+		left := asked + quietPeriod - time.Since(g.localTraffic.began)
 		if asked == 0 || left <= 0 {
 			return
 		}
@@ -47,7 +47,7 @@ func (g *Ingress) AwaitDeparture(ctx context.Context) {
 // Leave tells the other nodes to use other replicas, or else to hold their requests until this node is back. If it returns
 // before ctx ends, their in-flight requests have completed and the peer connections can be closed.
 func (g *Ingress) Leave(ctx context.Context) {
-	g.here.leaving.Store(true)
+	g.localTraffic.leaving.Store(true)
 	var wg sync.WaitGroup
 	for n := range g.cfg.States.State().Nodes() {
 		if n.ID == g.cfg.NodeID || n.State == fsm.NodeAway || n.State == fsm.NodeLost {
@@ -64,19 +64,19 @@ func (g *Ingress) Leave(ctx context.Context) {
 
 // Finish waits until no requests are in flight or ctx ends.
 func (g *Ingress) Finish(ctx context.Context) {
-	await(ctx, func() bool { return g.here.under.Load() == 0 })
+	await(ctx, func() bool { return g.localTraffic.under.Load() == 0 })
 }
 
 // handleControl handles a control message from another node's ingress and returns the response status. A node that is
 // shutting down responds to a ping with 503. Older versions neither send nor check that status.
 func (g *Ingress) handleControl(ctx context.Context, node, note string) (status int) {
-	if note == noteThere && g.here.leaving.Load() {
+	if note == notePing && g.localTraffic.leaving.Load() {
 		return http.StatusServiceUnavailable
 	}
 	if note == noteLeaves {
 		g.outages.announce(node)
 		g.suspects.add(suspect{node: node}, time.Now().Add(suspectFor))
-		g.ways.close(ctx, node)
+		g.peerTraffic.close(ctx, node)
 	}
 	return http.StatusNoContent
 }
@@ -85,12 +85,12 @@ func (g *Ingress) handleControl(ctx context.Context, node, note string) (status 
 // if the node is shutting down. As an exception, the last node to try is still used if the request is safe to retry or
 // the node has already restarted.
 func (g *Ingress) enter(r *http.Request, a attempt) *atomic.Int64 {
-	if counter := g.ways.enter(a.node, false); counter != nil || !a.last {
+	if counter := g.peerTraffic.enter(a.node, false); counter != nil || !a.last {
 		return counter
 	}
 	// Count the request before the ping, so that a shutdown that begins after the ping waits for this request.
-	counter := g.ways.enter(a.node, true)
-	if !repeatable(r) && g.askStatus(r.Context(), a.node) != nil {
+	counter := g.peerTraffic.enter(a.node, true)
+	if !repeatable(r) && g.fetchStatus(r.Context(), a.node) != nil {
 		counter.Add(-1)
 		return nil
 	}
@@ -147,7 +147,7 @@ func (w *peerRequests) closeFor(node string, d time.Duration) *atomic.Int64 {
 
 // await polls until done returns true or ctx ends.
 func await(ctx context.Context, done func() bool) {
-	tick := time.NewTicker(lookOver)
+	tick := time.NewTicker(drainPollInterval)
 	defer tick.Stop()
 	for !done() {
 		select {

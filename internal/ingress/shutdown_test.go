@@ -37,12 +37,12 @@ func TestUsersAreWaitedFor(t *testing.T) {
 		go func() {
 			for range 5 {
 				ask()
-				time.Sleep(calm / 2)
+				time.Sleep(quietPeriod / 2)
 			}
 		}()
 		synctest.Wait()
-		if d := took(g.AwaitDeparture); d != 3*calm {
-			t.Errorf("the last user comes after %s, and it takes %s", 2*calm, d)
+		if d := took(g.AwaitDeparture); d != 3*quietPeriod {
+			t.Errorf("the last user comes after %s, and it takes %s", 2*quietPeriod, d)
 		}
 		local.mu.Lock()
 		local.handle = func(http.ResponseWriter, *http.Request, string) { time.Sleep(time.Minute) }

@@ -117,7 +117,7 @@ func (h *Hints) post(ctx context.Context, batch []inventory.Hint) error {
 	if leader == "" {
 		return errs.New(errs.NoLeader, "node %q does not know a leader", h.node)
 	}
-	return h.peers.Ask(ctx, leader, peer.Call{Method: http.MethodPost, Path: "/hint", In: batch, Within: hintTimeout}, nil)
+	return h.peers.Do(ctx, leader, peer.Call{Method: http.MethodPost, Path: "/hint", In: batch, Within: hintTimeout}, nil)
 }
 
 // offer passes hints to the local reconciliation loop. If the queue is full they are dropped, and the next full pass

@@ -77,5 +77,5 @@ func (v *Inventories) Fetch(ctx context.Context, id string, q inventory.Query) (
 	if end, ok := ctx.Deadline(); ok {
 		values.Set("within", strconv.FormatInt(time.Until(end).Milliseconds(), 10))
 	}
-	return out, v.Peers.Ask(ctx, id, peer.Call{Path: "/inventory?" + values.Encode()}, &out)
+	return out, v.Peers.Do(ctx, id, peer.Call{Path: "/inventory?" + values.Encode()}, &out)
 }

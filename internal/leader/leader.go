@@ -141,7 +141,7 @@ func (l *Leader) forward(ctx context.Context, method, path string, out any) erro
 	if l.Replica.State().Node(leader) == nil || leader == l.Node { // a newly elected leader has no loop yet
 		return errs.New(errs.NoLeader, "node %q does not know a leader", l.Node).WithHint("retry in a moment")
 	}
-	err := l.Peers.Ask(ctx, leader, peer.Call{Method: method, Path: path}, out)
+	err := l.Peers.Do(ctx, leader, peer.Call{Method: method, Path: path}, out)
 	if errs.CodeOf(err) == errs.NotLeader {
 		return errs.New(errs.NoLeader, "node %q is no longer the leader: %w", leader, err).WithHint("retry in a moment")
 	}

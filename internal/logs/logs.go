@@ -20,14 +20,14 @@ import (
 
 // Config holds the dependencies of Logs.
 type Config struct {
-	Node   string // this node's ID
-	Dir    string // log directory, created with the first log
-	State  func() *fsm.State
-	Engine func() Engine                                                                      // returns nil if the node has no engine
-	Env    func(ctx context.Context, sealed map[string]fsm.Sealed) (map[string]string, error) // decrypts the variables to mask
-	Mask   func(values []string) func(text string) string
-	Ask    func(ctx context.Context, node string, q peer.Call, out any) error // calls another node
-	Logger *slog.Logger
+	Node     string // this node's ID
+	Dir      string // log directory, created with the first log
+	State    func() *fsm.State
+	Engine   func() Engine                                                                      // returns nil if the node has no engine
+	Env      func(ctx context.Context, sealed map[string]fsm.Sealed) (map[string]string, error) // decrypts the variables to mask
+	Mask     func(values []string) func(text string) string
+	CallPeer func(ctx context.Context, node string, q peer.Call, out any) error // calls another node
+	Logger   *slog.Logger
 }
 
 // Engine provides the output of existing containers.

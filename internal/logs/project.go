@@ -27,7 +27,7 @@ func (l *Logs) ReadLogs(ctx context.Context, node string, q Query) ([]NodeLine, 
 		return l.own(ctx, q)
 	}
 	var lines []NodeLine
-	return lines, l.cfg.Ask(ctx, node, peer.Call{Method: http.MethodPost, Path: "/project-logs", In: q, Within: 5 * time.Second}, &lines)
+	return lines, l.cfg.CallPeer(ctx, node, peer.Call{Method: http.MethodPost, Path: "/project-logs", In: q, Within: 5 * time.Second}, &lines)
 }
 
 // own merges this node's streams by time.

@@ -258,5 +258,5 @@ func (l *Logs) readAt(ctx context.Context, node, deployment string) ([]api.LogLi
 		return l.read(deployment)
 	}
 	var lines []api.LogLine
-	return lines, l.cfg.Ask(ctx, node, peer.Call{Path: "/logs/" + deployment, Within: peerTimeout}, &lines)
+	return lines, l.cfg.CallPeer(ctx, node, peer.Call{Path: "/logs/" + deployment, Within: peerTimeout}, &lines)
 }

@@ -150,7 +150,7 @@ func (a *Announcer) Announce(ctx context.Context) (reached bool, err error) {
 	for i, m := range members {
 		wg.Go(func() {
 			r := &responses[i]
-			r.err = a.Client.Ask(ctx, peer.URL(m.ID, m.Addr), peer.Call{Method: http.MethodPost, Path: pathAnnounce, In: self, Within: 2 * peer.Timeout}, &r.addrs)
+			r.err = a.Client.Do(ctx, peer.URL(m.ID, m.Addr), peer.Call{Method: http.MethodPost, Path: pathAnnounce, In: self, Within: 2 * peer.Timeout}, &r.addrs)
 			if rejectsCertificate(r.err) {
 				r.err = errs.New(errs.Unauthorized, "node %q rejects this node's certificate: %w", m.ID, r.err).
 					WithHint("if the cluster replaced its CA while this node was down, run `kontiki peers remove %s` on another node, and join again under a new ID", a.Node)
@@ -248,7 +248,7 @@ func (a *Announcer) probe(ctx context.Context, id string, addrs []string) map[st
 	for _, addr := range addrs {
 		wg.Go(func() {
 			var s cluster.Status
-			err := exact.Ask(ctx, peer.URL(id, addr), peer.Call{Path: "/cluster/status", Within: peer.Timeout}, &s)
+			err := exact.Do(ctx, peer.URL(id, addr), peer.Call{Path: "/cluster/status", Within: peer.Timeout}, &s)
 			if err != nil || s.NodeID != id {
 				return
 			}
@@ -301,7 +301,7 @@ func (a *Announcer) CheckRemoved(ctx context.Context) error {
 		if m.ID == a.Node || a.SplitFrom(m.ID) {
 			continue
 		}
-		err := a.Client.Ask(ctx, peer.URL(m.ID, m.Addr), peer.Call{Path: "/cluster/status", Within: peer.Timeout}, nil)
+		err := a.Client.Do(ctx, peer.URL(m.ID, m.Addr), peer.Call{Path: "/cluster/status", Within: peer.Timeout}, nil)
 		if errs.CodeOf(err) == errs.RemovedPeer {
 			return err
 		}

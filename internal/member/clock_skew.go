@@ -69,7 +69,7 @@ func (c *Clocks) Poll(ctx context.Context, self string, state func() *fsm.State,
 		for node := range state().Nodes() {
 			if node.ID != self {
 				wg.Go(func() {
-					_ = peers.Ask(ctx, node.ID, peer.Call{Path: "/cluster/status", Within: peer.Timeout}, nil) // an unreachable node has no reading
+					_ = peers.Do(ctx, node.ID, peer.Call{Path: "/cluster/status", Within: peer.Timeout}, nil) // an unreachable node has no reading
 				})
 			}
 		}

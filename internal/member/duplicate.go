@@ -56,7 +56,7 @@ func (b *AddressBook) CheckDuplicateAtPeers(ctx context.Context, ownAddr string,
 		for _, addr := range addrs {
 			sent++
 			go func() {
-				responses <- peer.Client{HTTP: client}.Ask(ctx, peer.URL(id, addr), peer.Call{Method: http.MethodPost, Path: pathAnnounce, In: self}, nil)
+				responses <- peer.Client{HTTP: client}.Do(ctx, peer.URL(id, addr), peer.Call{Method: http.MethodPost, Path: pathAnnounce, In: self}, nil)
 			}()
 		}
 	}

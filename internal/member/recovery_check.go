@@ -33,7 +33,7 @@ func Survivors(ctx context.Context, client peer.Client, self string, s *fsm.Stat
 		sent++
 		go func() {
 			var r response
-			err := client.Ask(ctx, peer.URL(n.ID, n.ClusterAddr), peer.Call{Path: "/cluster/status", Within: peer.Timeout}, &r.status)
+			err := client.Do(ctx, peer.URL(n.ID, n.ClusterAddr), peer.Call{Path: "/cluster/status", Within: peer.Timeout}, &r.status)
 			switch {
 			case err == nil && n.ID == self:
 				r.err = duplicateNodeError(n.ID, n.ClusterAddr)

@@ -80,7 +80,7 @@ func (g *Group) fetchStatus(ctx context.Context, p *api.Peer, leader string) *cl
 	if p.ID == g.Node {
 		st, p.Reachable = g.Raft.Status(), true
 	} else {
-		p.Reachable = g.Peers.Ask(ctx, p.ID, peer.Call{Path: "/cluster/status"}, &st) == nil
+		p.Reachable = g.Peers.Do(ctx, p.ID, peer.Call{Path: "/cluster/status"}, &st) == nil
 	}
 	p.MatchIndex, p.LogWrite, p.LogStalled = st.Applied, fsm.Millis(st.Write.Milliseconds()), st.Stalled
 	p.NoVote = (*api.NoVote)(st.NoVote)

@@ -107,7 +107,7 @@ func rowsOf(t testing.TB, c *changes, batch int) copied {
 	t.Helper()
 	out := copied{}
 	for _, x := range tables {
-		for _, o := range append(slices.Clone(c.made[x]), c.changed[x]...) {
+		for _, o := range append(slices.Clone(c.created[x]), c.changed[x]...) {
 			out[x.name] = append(out[x.name], parsed(t, x.name, batch, o.write))
 		}
 	}

@@ -34,7 +34,7 @@ func (s *session) copy(ctx context.Context, table string, columns []string, next
 }
 
 func (s *session) copyOnce(ctx context.Context, table string, columns []string, next func(*line) bool) error {
-	ctx, cancel := context.WithTimeout(ctx, s.m.cfg.Patience+time.Second)
+	ctx, cancel := context.WithTimeout(ctx, s.m.cfg.Timeout+time.Second)
 	defer cancel()
 	_, err := s.conn.PgConn().CopyFrom(ctx, &rows{next: next}, "COPY "+table+" ("+strings.Join(columns, ", ")+") FROM STDIN")
 	if err != nil {

@@ -44,7 +44,7 @@ func TestALeaderThatWasStoppedWritesNothingAfterTheNextOne(t *testing.T) {
 		t.Run(point, func(t *testing.T) {
 			db := postgrestest.Shared(t).Schema(t)
 			m := newMachine(t)
-			short := func(c *Config) { c.Patience = time.Second }
+			short := func(c *Config) { c.Timeout = time.Second }
 			old, next := newMirror(t, m, db.DSN(), short), newMirror(t, m, db.DSN(), short)
 			stop := running(t, old, 1)
 			caught(t, old, m)
@@ -82,7 +82,7 @@ func TestALeaderThatWasStoppedWritesNothingAfterTheNextOne(t *testing.T) {
 func TestALeaderThatWasStoppedWhileItMigrates(t *testing.T) {
 	db := postgrestest.Shared(t).Schema(t)
 	m := newMachine(t)
-	next := newMirror(t, m, db.DSN(), func(c *Config) { c.Patience = time.Second })
+	next := newMirror(t, m, db.DSN(), func(c *Config) { c.Timeout = time.Second })
 	old := session{m: next, term: 1}
 	conn, err := next.dial(t.Context(), old.name())
 	if err != nil {
@@ -106,7 +106,7 @@ func TestAConnectionThatIsLostInACopy(t *testing.T) {
 	s := postgrestest.Shared(t)
 	db, p := s.Schema(t), newProxy(t, s)
 	m := newMachine(t)
-	mirror := newMirror(t, m, db.DSNThrough(p.dir), func(c *Config) { c.Patience = time.Second })
+	mirror := newMirror(t, m, db.DSNThrough(p.dir), func(c *Config) { c.Timeout = time.Second })
 	running(t, mirror, 1)
 	caught(t, mirror, m)
 	p.cut.Store(cutCopy)

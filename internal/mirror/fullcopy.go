@@ -43,7 +43,7 @@ func (s *session) writeFullCopy(ctx context.Context) (int, error) {
 
 // empty reports whether the tables have no rows.
 func (s *session) empty(ctx context.Context) (empty bool, err error) {
-	ctx, cancel := context.WithTimeout(ctx, s.m.cfg.Patience)
+	ctx, cancel := context.WithTimeout(ctx, s.m.cfg.Timeout)
 	defer cancel()
 	err = s.conn.QueryRow(ctx, `SELECT NOT (EXISTS (SELECT FROM projects) OR EXISTS (SELECT FROM nodes) OR EXISTS (SELECT FROM repairs) OR
 		EXISTS (SELECT FROM deployments) OR EXISTS (SELECT FROM deployment_events) OR EXISTS (SELECT FROM audit))`).Scan(&empty)

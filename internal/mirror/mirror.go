@@ -43,9 +43,9 @@ type Config struct {
 	// VerifyWithin is the target duration of a pass that compares every live row with the state and every other row
 	// with its checksum; 0 means 10 minutes. A slow database can take longer.
 	VerifyWithin time.Duration
-	// Patience is the statement timeout, and how long a stalled leader's open transaction keeps its locks; 0 means 30
+	// Timeout is the statement timeout, and how long a stalled leader's open transaction keeps its locks; 0 means 30
 	// s.
-	Patience time.Duration
+	Timeout time.Duration
 	// Rest is the maximum retry delay when the database is unreachable or must not be written to; 0 means 5 s.
 	Rest time.Duration
 }
@@ -70,7 +70,7 @@ const maxReaders = 4
 func Open(cfg Config) (*Mirror, error) {
 	cfg.Interval = cmp.Or(cfg.Interval, 200*time.Millisecond)
 	cfg.VerifyWithin = cmp.Or(cfg.VerifyWithin, 10*time.Minute)
-	cfg.Patience = cmp.Or(cfg.Patience, 30*time.Second)
+	cfg.Timeout = cmp.Or(cfg.Timeout, 30*time.Second)
 	cfg.Rest = cmp.Or(cfg.Rest, 5*time.Second)
 	conn, err := pgx.ParseConfig(cfg.DSN)
 	if err != nil { // the error may quote the DSN, including a password
@@ -101,14 +101,14 @@ func (m *Mirror) Close() {
 
 // settings returns the parameters of every session, so that value formats do not depend on the server's defaults.
 func (m *Mirror) settings(name string) map[string]string {
-	patience := number(int(m.cfg.Patience.Milliseconds()))
+	patience := number(int(m.cfg.Timeout.Milliseconds()))
 	return map[string]string{"application_name": name, "timezone": "UTC", "datestyle": "ISO", "client_encoding": "UTF8",
 		"bytea_output": "hex", "statement_timeout": patience, "lock_timeout": number(int(m.lockTimeout().Milliseconds())),
 		"idle_in_transaction_session_timeout": patience, "default_transaction_isolation": "read committed"}
 }
 
 // lockTimeout returns how long a leader waits for its predecessor to release the lock.
-func (m *Mirror) lockTimeout() time.Duration { return m.cfg.Patience / 10 }
+func (m *Mirror) lockTimeout() time.Duration { return m.cfg.Timeout / 10 }
 
 // dial connects to the database. Errors have the code Unavailable.
 func (m *Mirror) dial(ctx context.Context, name string) (*pgx.Conn, error) {
@@ -124,8 +124,8 @@ func (m *Mirror) dial(ctx context.Context, name string) (*pgx.Conn, error) {
 	return conn, nil
 }
 
-// where names the database for messages, without credentials.
-func (m *Mirror) where() string {
+// displayName names the database for messages, without credentials.
+func (m *Mirror) displayName() string {
 	host := m.conn.Host
 	if !strings.HasPrefix(host, "/") {
 		host += ":" + number(int(m.conn.Port))

@@ -26,7 +26,7 @@ func TestOutages(t *testing.T) {
 	s := postgrestest.Start(t, postgrestest.Options{})
 	db := s.Database(t)
 	m := newMachine(t)
-	mirror := newMirror(t, m, db.DSN(), func(c *Config) { c.Patience = time.Second })
+	mirror := newMirror(t, m, db.DSN(), func(c *Config) { c.Timeout = time.Second })
 	running(t, mirror, 1)
 	n := 0
 	some := func() {

@@ -65,7 +65,7 @@ func TestAProcessThatWasStoppedWritesNothingAfterTheNextLeader(t *testing.T) {
 	}
 	m.Lead(2)
 	m.deploy(childDeployments+1, "shop")
-	mirror := newMirror(t, m, db.DSN(), func(c *Config) { c.Patience = 2 * time.Second })
+	mirror := newMirror(t, m, db.DSN(), func(c *Config) { c.Timeout = 2 * time.Second })
 	running(t, mirror, 2)
 	caught(t, mirror, m)
 	if err := child.Process.Signal(syscall.SIGCONT); err != nil {

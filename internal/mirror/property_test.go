@@ -89,7 +89,7 @@ func (w *world) lead() {
 		w.stops, w.writers = w.stops[1:], w.writers[1:]
 	}
 	m := newMirror(w.t, w, w.db.DSNThrough(w.proxy.dir), func(c *Config) {
-		c.Patience, c.Interval, c.VerifyWithin, c.Rest = 2*time.Second, time.Millisecond, 300*time.Millisecond, 50*time.Millisecond
+		c.Timeout, c.Interval, c.VerifyWithin, c.Rest = 2*time.Second, time.Millisecond, 300*time.Millisecond, 50*time.Millisecond
 	})
 	ctx, cancel := context.WithCancel(context.Background())
 	var wg sync.WaitGroup

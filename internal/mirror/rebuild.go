@@ -16,7 +16,7 @@ type Rebuilt struct {
 // that is ahead of a cluster restored from an older backup. It returns Verify's errors, or ForeignMirror or
 // SchemaMismatch if the database must not be written to.
 func (m *Mirror) Rebuild(ctx context.Context) (Rebuilt, error) {
-	o, err := m.ask(ctx, true)
+	o, err := m.request(ctx, true)
 	return o.rebuilt, err
 }
 

@@ -147,7 +147,7 @@ func TestSecretsStayOut(t *testing.T) {
 	running(t, mirror, 1)
 	caught(t, mirror, m)
 	var all strings.Builder
-	for _, table := range ours {
+	for _, table := range ownedTables {
 		all.WriteString(db.Exec(t, "SELECT to_jsonb(t) FROM "+table+" t"))
 	}
 	text := all.String()

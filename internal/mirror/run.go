@@ -91,8 +91,8 @@ func ended() error {
 	return errs.New(errs.NotLeader, "this node is not writing a mirror").WithHint("send the request to the leader, which must have a PostgreSQL database configured")
 }
 
-// ask hands a job to the goroutine of Run and waits for it.
-func (m *Mirror) ask(ctx context.Context, rebuildAll bool) (outcome, error) {
+// request hands a job to the goroutine of Run and waits for it.
+func (m *Mirror) request(ctx context.Context, rebuildAll bool) (outcome, error) {
 	var over chan struct{}
 	m.update(func(p *progress) { over = p.over })
 	if over == nil {

@@ -31,12 +31,12 @@ const migrating = "hashtextextended('kontiki mirror ' || current_schema(), 0)"
 // newest is the version of the last migration.
 const newest = 3
 
-// ours lists the tables and views that Kontiki creates.
-var ours = []string{"projects", "deployments", "deployment_events", "nodes", "repairs", "audit", "mirror_state", "v_active", "v_stuck", "v_success_rate", "v_services"}
+// ownedTables lists the tables and views that Kontiki creates.
+var ownedTables = []string{"projects", "deployments", "deployment_events", "nodes", "repairs", "audit", "mirror_state", "v_active", "v_stuck", "v_success_rate", "v_services"}
 
 // prepare migrates the schema to this version, or returns why the database must not be modified.
 func (m *Mirror) prepare(ctx context.Context, conn *pgx.Conn) error {
-	looking, cancel := context.WithTimeout(ctx, m.cfg.Patience)
+	looking, cancel := context.WithTimeout(ctx, m.cfg.Timeout)
 	defer cancel()
 	if err := m.checkEncoding(looking, conn); err != nil {
 		return err
@@ -46,7 +46,7 @@ func (m *Mirror) prepare(ctx context.Context, conn *pgx.Conn) error {
 		return err
 	}
 	if version < newest {
-		making, cancel := context.WithTimeout(ctx, 10*m.cfg.Patience) // allow more time, because a migration has many statements
+		making, cancel := context.WithTimeout(ctx, 10*m.cfg.Timeout) // allow more time, because a migration has many statements
 		defer cancel()
 		if err := m.migrate(making, conn); err != nil {
 			return err
@@ -63,10 +63,10 @@ func (m *Mirror) checkEncoding(ctx context.Context, conn *pgx.Conn) error {
 	}
 	switch {
 	case encoding != "UTF8":
-		return errs.New(errs.SchemaMismatch, "database %s has the encoding %s", m.where(), encoding).
+		return errs.New(errs.SchemaMismatch, "database %s has the encoding %s", m.displayName(), encoding).
 			WithHint("create it with ENCODING 'UTF8' TEMPLATE template0")
 	case schema == "":
-		return errs.New(errs.SchemaMismatch, "database %s has none of the schemas in the role's search_path", m.where()).
+		return errs.New(errs.SchemaMismatch, "database %s has none of the schemas in the role's search_path", m.displayName()).
 			WithHint("create the schema, or set search_path in the connection string")
 	}
 	return nil
@@ -79,7 +79,7 @@ func (m *Mirror) version(ctx context.Context, conn *pgx.Conn) (int64, error) {
 	var taken string
 	err := conn.QueryRow(ctx, `SELECT coalesce(bool_or(relname = $1), false), coalesce(min(relname) FILTER (WHERE relname = ANY($2)), '')
 		FROM pg_class WHERE relnamespace = current_schema()::regnamespace AND (relname = $1 OR relname = ANY($2))`,
-		versions, ours).Scan(&mine, &taken)
+		versions, ownedTables).Scan(&mine, &taken)
 	if err != nil {
 		return 0, m.failure("inspect", err)
 	}
@@ -87,7 +87,7 @@ func (m *Mirror) version(ctx context.Context, conn *pgx.Conn) (int64, error) {
 		if taken == "" {
 			return 0, nil
 		}
-		return 0, errs.New(errs.SchemaMismatch, "database %s has a table %q that Kontiki did not create; it was left unchanged", m.where(), taken).
+		return 0, errs.New(errs.SchemaMismatch, "database %s has a table %q that Kontiki did not create; it was left unchanged", m.displayName(), taken).
 			WithHint("use a separate database or schema for the mirror")
 	}
 	var version int64
@@ -124,7 +124,7 @@ func (m *Mirror) migrate(ctx context.Context, conn *pgx.Conn) (err error) {
 	if _, err := provider.Up(ctx); err != nil {
 		return m.failure("migrate", err)
 	}
-	m.cfg.Logger.Info("migrated the mirror's schema", "database", m.where(), "version", newest)
+	m.cfg.Logger.Info("migrated the mirror's schema", "database", m.displayName(), "version", newest)
 	return fault.Point("mirror.migrate.after")
 }
 
@@ -147,9 +147,9 @@ SELECT CASE relkind WHEN 'v' THEN 'view ' WHEN 'r' THEN 'table ' ELSE 'another k
 // checkShape compares the schema with what the migrations create. Additions are allowed, except required columns.
 // Anything missing or changed is an error and is not repaired.
 func (m *Mirror) checkShape(ctx context.Context, conn *pgx.Conn) error {
-	ctx, cancel := context.WithTimeout(ctx, m.cfg.Patience)
+	ctx, cancel := context.WithTimeout(ctx, m.cfg.Timeout)
 	defer cancel()
-	rows, err := conn.Query(ctx, shapeQuery, ours)
+	rows, err := conn.Query(ctx, shapeQuery, ownedTables)
 	if err != nil {
 		return m.failure("inspect", err)
 	}
@@ -177,6 +177,6 @@ func (m *Mirror) checkShape(ctx context.Context, conn *pgx.Conn) error {
 	if wrong == "" {
 		return nil
 	}
-	return errs.New(errs.SchemaMismatch, "the mirror's schema in database %s was modified: there is %s", m.where(), wrong).
+	return errs.New(errs.SchemaMismatch, "the mirror's schema in database %s was modified: there is %s", m.displayName(), wrong).
 		WithHint("revert the change, or use an empty database or schema, which the mirror fills again; see docs/MIRROR.md")
 }

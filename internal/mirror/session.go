@@ -43,7 +43,7 @@ func (m *Mirror) session(ctx context.Context, term uint64, first *job) (err erro
 	if err := fault.Point("mirror.connect"); err != nil {
 		return err
 	}
-	dialing, cancel := context.WithTimeout(ctx, m.cfg.Patience)
+	dialing, cancel := context.WithTimeout(ctx, m.cfg.Timeout)
 	defer cancel()
 	s := &session{m: m, term: term, pass: &m.pass}
 	conn, err := m.dial(dialing, s.name())
@@ -105,7 +105,7 @@ func (s *session) exec(ctx context.Context, sql string, args ...any) error {
 
 // affected runs a statement and returns the number of rows it changed.
 func (s *session) affected(ctx context.Context, sql string, args ...any) (int, error) {
-	ctx, cancel := context.WithTimeout(ctx, s.m.cfg.Patience+time.Second) // let the server's timeout fire first
+	ctx, cancel := context.WithTimeout(ctx, s.m.cfg.Timeout+time.Second) // let the server's timeout fire first
 	defer cancel()
 	tag, err := s.conn.Exec(ctx, sql, args...)
 	return int(tag.RowsAffected()), s.m.failure("write to", err)
@@ -120,7 +120,7 @@ type head struct {
 
 // lock locks the row of mirror_state for the transaction and returns it, or nil if there is none.
 func (s *session) lock(ctx context.Context) (*head, error) {
-	ctx, cancel := context.WithTimeout(ctx, s.m.cfg.Patience+time.Second)
+	ctx, cancel := context.WithTimeout(ctx, s.m.cfg.Timeout+time.Second)
 	defer cancel()
 	var h head
 	err := s.conn.QueryRow(ctx, `SELECT cluster_id, life, applied_index, writer_term, writer_node, history_from, pg_backend_pid()
@@ -147,7 +147,7 @@ func (s *session) transact(ctx context.Context, fn func() error) error {
 			return s.m.failure("lock", err)
 		}
 		if h == nil || h.applied != s.applied || h.term != s.term || h.cluster != s.cluster() {
-			return errs.New(errs.Conflict, "the mirror in database %s was changed since this leader wrote log index %d", s.m.where(), s.applied)
+			return errs.New(errs.Conflict, "the mirror in database %s was changed since this leader wrote log index %d", s.m.displayName(), s.applied)
 		}
 		return fn()
 	})

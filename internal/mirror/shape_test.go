@@ -28,7 +28,7 @@ func TestTheShapeIsThatOfTheMigrations(t *testing.T) {
 	if err := newMirror(t, newMachine(t), dsn).migrate(ctx, conn); err != nil {
 		t.Fatal(err)
 	}
-	rows, err := conn.Query(ctx, shapeQuery, ours)
+	rows, err := conn.Query(ctx, shapeQuery, ownedTables)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -39,7 +39,7 @@ func (s *session) merge(ctx context.Context, t *table, objects []object) (missin
 
 // counts runs an upsert and returns the number of inserted and updated rows.
 func (s *session) counts(ctx context.Context, insert string, args ...any) (missing, differing int, err error) {
-	ctx, cancel := context.WithTimeout(ctx, s.m.cfg.Patience)
+	ctx, cancel := context.WithTimeout(ctx, s.m.cfg.Timeout)
 	defer cancel()
 	err = s.conn.QueryRow(ctx, "WITH written AS ("+insert+" RETURNING (t.xmax = 0) AS fresh) SELECT count(*) FILTER (WHERE fresh), count(*) FILTER (WHERE NOT fresh) FROM written",
 		args...).Scan(&missing, &differing)
@@ -149,7 +149,7 @@ func (s *session) deleteForeign(ctx context.Context, c chunk) (uint64, error) {
 		n, err := s.affected(ctx, gone, args...)
 		return uint64(n), err
 	}
-	ctx, cancel := context.WithTimeout(ctx, s.m.cfg.Patience)
+	ctx, cancel := context.WithTimeout(ctx, s.m.cfg.Timeout)
 	defer cancel()
 	var n uint64
 	err := s.conn.QueryRow(ctx, "WITH gone AS ("+gone+" RETURNING t.id), events AS (DELETE FROM deployment_events e USING gone WHERE e.deployment = gone.id) SELECT count(*) FROM gone",
@@ -198,7 +198,7 @@ func (s *session) settleEvents(ctx context.Context, c chunk, found *Verification
 // checkEvents verifies the checksums of events that the state no longer has: those of truncated timelines, and those of
 // an earlier deployment with the same ID.
 func (s *session) checkEvents(ctx context.Context, all, cut []string, found *Verification) error {
-	ctx, cancel := context.WithTimeout(ctx, s.m.cfg.Patience)
+	ctx, cancel := context.WithTimeout(ctx, s.m.cfg.Timeout)
 	defer cancel()
 	var altered uint64
 	err := s.conn.QueryRow(ctx, `SELECT count(*) FROM deployment_events e JOIN stage_deployments d ON d.id = e.deployment

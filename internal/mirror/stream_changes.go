@@ -20,7 +20,7 @@ func (s *session) stream(ctx context.Context) error {
 		}
 	}
 	s.m.update(func(p *progress) { p.State = StateStreaming })
-	s.m.cfg.Logger.Info("mirroring started", "database", s.m.where(), "term", s.term, "applied", s.applied)
+	s.m.cfg.Logger.Info("mirroring started", "database", s.m.displayName(), "term", s.term, "applied", s.applied)
 	if s.pass.began.IsZero() {
 		s.pass.begin(time.Now())
 	}
@@ -93,9 +93,9 @@ func (s *session) advance(ctx context.Context) error {
 type changes struct {
 	after   uint64
 	state   *fsm.State
-	made    map[*table][]object // objects created since the log index in after
+	created map[*table][]object // objects created since the log index in after
 	changed map[*table][]object
-	gone    map[*table][]deletion
+	deleted map[*table][]deletion
 	events  []*fsm.Deployment // deployments with new events
 	audit   []record
 	lossy   bool // objects created and deleted between the two indexes may be missing
@@ -112,11 +112,11 @@ type deletion struct {
 // changes collects the differences between the mirror and the state. It stores pointers into the state, not copies.
 func (s *session) changes(state *fsm.State) *changes {
 	source := s.m.cfg.Source
-	c := &changes{after: s.applied, state: state, made: map[*table][]object{}, changed: map[*table][]object{}}
+	c := &changes{after: s.applied, state: state, created: map[*table][]object{}, changed: map[*table][]object{}}
 	for _, t := range tables {
 		for o := range t.since(state, s.applied) {
 			if o.CreateIndex > s.applied {
-				c.made[t] = append(c.made[t], o)
+				c.created[t] = append(c.created[t], o)
 			} else {
 				c.changed[t] = append(c.changed[t], o)
 			}
@@ -152,10 +152,10 @@ func (t *table) since(state *fsm.State, index uint64) func(yield func(object) bo
 
 // deletions collects the deleted objects and returns the number of tombstones.
 func (s *session) deletions(c *changes) (n int) {
-	c.gone = map[*table][]deletion{}
+	c.deleted = map[*table][]deletion{}
 	at := map[string]int{} // positions in gone, by table and key; -1 if recreated, because the row then belongs to the new object
 	for _, t := range tables {
-		for _, o := range c.made[t] {
+		for _, o := range c.created[t] {
 			at[t.name+"/"+o.key] = -1
 		}
 	}
@@ -171,11 +171,11 @@ func (s *session) deletions(c *changes) (n int) {
 			g.last = s.lastOf(x)
 		}
 		if seen && place >= 0 {
-			c.gone[t][place] = g
+			c.deleted[t][place] = g
 			continue
 		}
-		if c.gone[t] = append(c.gone[t], g); !seen {
-			at[t.name+"/"+x.Key] = len(c.gone[t]) - 1
+		if c.deleted[t] = append(c.deleted[t], g); !seen {
+			at[t.name+"/"+x.Key] = len(c.deleted[t]) - 1
 		}
 	}
 	return n
@@ -230,7 +230,7 @@ func (s *session) write(ctx context.Context, c *changes, careful bool) error {
 }
 
 func (s *session) writeObjects(ctx context.Context, c *changes, t *table, careful bool) error {
-	made, changed := c.made[t], c.changed[t]
+	made, changed := c.created[t], c.changed[t]
 	if careful {
 		made, changed = nil, append(slices.Clone(changed), made...)
 	}
@@ -245,7 +245,7 @@ func (s *session) writeObjects(ctx context.Context, c *changes, t *table, carefu
 // markDeleted marks objects as deleted, first writing their last state if the mirror lacks it. It returns the deployments that
 // it wrote.
 func (s *session) markDeleted(ctx context.Context, c *changes, t *table) (last []*fsm.Deployment, err error) {
-	gone := c.gone[t]
+	gone := c.deleted[t]
 	if len(gone) == 0 {
 		return nil, nil
 	}

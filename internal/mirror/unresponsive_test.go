@@ -44,7 +44,7 @@ func silent(t *testing.T) (dir string, dialled <-chan net.Conn) {
 // A caller that requests a rebuild and then leaves does not prevent the writer from stopping.
 func TestRunEndsThoughNobodyWaitsForARebuild(t *testing.T) {
 	dir, dialled := silent(t)
-	mirror := newMirror(t, newMachine(t), "host="+dir+" dbname=x user=x sslmode=disable", func(c *Config) { c.Patience = 500 * time.Millisecond })
+	mirror := newMirror(t, newMachine(t), "host="+dir+" dbname=x user=x sslmode=disable", func(c *Config) { c.Timeout = 500 * time.Millisecond })
 	stop := running(t, mirror, 1)
 	failed(t, mirror, errs.Unavailable)
 	mirror.jobs <- &job{rebuildAll: true, reply: make(chan outcome, 1)} // like a Rebuild whose caller has left

@@ -42,7 +42,7 @@ type step func(ctx context.Context, s *session, cursor string) (next string, row
 
 func makeSteps() (all []step) {
 	for _, t := range tables {
-		all = append(all, t.compareLive, t.compareGone)
+		all = append(all, t.compareLive, t.compareDeleted)
 	}
 	return append(all, compareOrphanEvents, compareAudit, compareOldAudit)
 }
@@ -97,7 +97,7 @@ func (s *session) comparePart(ctx context.Context) error {
 		return err
 	}
 	if mended := found.Repaired(); mended > 0 || found.Altered > 0 {
-		s.m.cfg.Logger.Warn("mirror rows were modified externally", "database", s.m.where(), "missing", found.Missing,
+		s.m.cfg.Logger.Warn("mirror rows were modified externally", "database", s.m.displayName(), "missing", found.Missing,
 			"differing", found.Differing, "foreign", found.Foreign, "altered_history", found.Altered)
 	}
 	p.parts++
@@ -126,13 +126,13 @@ func (s *session) pause() time.Duration {
 // estimate predicts the number of batches in the first pass from the server's table statistics. For stale statistics it
 // assumes one row per kilobyte.
 func (s *session) estimate(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, s.m.cfg.Patience)
+	ctx, cancel := context.WithTimeout(ctx, s.m.cfg.Timeout)
 	defer cancel()
 	var parts int
 	err := s.conn.QueryRow(ctx, `SELECT coalesce(sum(greatest(reltuples, pg_relation_size(oid) / 1000) /
 			CASE relname WHEN 'deployment_events' THEN $2::int WHEN 'audit' THEN $3::int ELSE $4::int END), 0)::int
 		FROM pg_class WHERE relnamespace = current_schema()::regnamespace AND relkind = 'r' AND relname = ANY($1)`,
-		ours, eventRows, auditRows, chunkRows).Scan(&parts)
+		ownedTables, eventRows, auditRows, chunkRows).Scan(&parts)
 	s.pass.before = len(steps) + parts
 	return s.m.failure("inspect", err)
 }
@@ -174,9 +174,9 @@ func (t *table) compareLive(ctx context.Context, s *session, cursor string) (str
 	return c.next, len(c.objects), found, err
 }
 
-// compareGone verifies the checksums of rows whose objects the cluster has deleted.
-func (t *table) compareGone(ctx context.Context, s *session, cursor string) (next string, rows int, found Verification, err error) {
-	ctx, cancel := context.WithTimeout(ctx, s.m.cfg.Patience)
+// compareDeleted verifies the checksums of rows whose objects the cluster has deleted.
+func (t *table) compareDeleted(ctx context.Context, s *session, cursor string) (next string, rows int, found Verification, err error) {
+	ctx, cancel := context.WithTimeout(ctx, s.m.cfg.Timeout)
 	defer cancel()
 	events := "0"
 	if t == deployments {
@@ -196,7 +196,7 @@ const eventRows = 10_000
 
 // compareOrphanEvents removes events of deployments that neither the mirror nor the state has.
 func compareOrphanEvents(ctx context.Context, s *session, cursor string) (next string, rows int, found Verification, err error) {
-	looking, cancel := context.WithTimeout(ctx, s.m.cfg.Patience)
+	looking, cancel := context.WithTimeout(ctx, s.m.cfg.Timeout)
 	defer cancel()
 	err = s.conn.QueryRow(looking, "SELECT coalesce((SELECT deployment FROM deployment_events WHERE deployment > $1 ORDER BY deployment OFFSET $2 LIMIT 1), '')",
 		cursor, eventRows).Scan(&next)
@@ -273,7 +273,7 @@ var upsertAudit = fmt.Sprintf(`INSERT INTO audit AS t (%s) SELECT %s FROM stage_
 // compareOldAudit verifies the checksums of audit records that the cluster no longer has.
 func compareOldAudit(ctx context.Context, s *session, cursor string) (next string, rows int, found Verification, err error) {
 	after, _ := strconv.ParseUint(cursor, 10, 64) // an empty cursor parses as 0
-	ctx, cancel := context.WithTimeout(ctx, s.m.cfg.Patience)
+	ctx, cancel := context.WithTimeout(ctx, s.m.cfg.Timeout)
 	defer cancel()
 	var last int64
 	err = s.conn.QueryRow(ctx, `WITH x AS (SELECT * FROM audit WHERE index > $1 AND index <= $2 ORDER BY index FETCH FIRST `+strconv.Itoa(auditRows)+` ROWS WITH TIES)
@@ -288,6 +288,6 @@ func compareOldAudit(ctx context.Context, s *session, cursor string) (next strin
 // Verify compares the whole mirror with the state, repairs differences and returns what it found. It returns NotLeader
 // if Run is not running and Unavailable if the database is unreachable.
 func (m *Mirror) Verify(ctx context.Context) (Verification, error) {
-	o, err := m.ask(ctx, false)
+	o, err := m.request(ctx, false)
 	return o.found, err
 }

@@ -61,15 +61,15 @@ func (s *session) refuse(h *head, committed uint64, force bool) error {
 	const again = "if the cluster was restored from a backup: kontiki mirror rebuild"
 	switch {
 	case h.cluster != s.cluster():
-		return errs.New(errs.ForeignMirror, "database %s is the mirror of cluster %s, but this is cluster %s", s.m.where(), h.cluster, s.cluster()).
+		return errs.New(errs.ForeignMirror, "database %s is the mirror of cluster %s, but this is cluster %s", s.m.displayName(), h.cluster, s.cluster()).
 			WithHint("use a separate database or schema for the mirror")
 	case force: // override even a later term, because a restored cluster restarts at an earlier term
 		return nil
 	case h.term > s.term:
 		return errs.New(errs.MirrorAhead, "the mirror in database %s is written by node %s, leader of term %d; this node is in term %d",
-			s.m.where(), h.node, h.term, s.term).WithHint(again)
+			s.m.displayName(), h.node, h.term, s.term).WithHint(again)
 	case h.applied > committed:
-		return errs.New(errs.MirrorAhead, "the mirror in database %s is at log index %d, but the cluster is only at %d", s.m.where(), h.applied, committed).
+		return errs.New(errs.MirrorAhead, "the mirror in database %s is at log index %d, but the cluster is only at %d", s.m.displayName(), h.applied, committed).
 			WithHint(again)
 	}
 	return nil

@@ -24,10 +24,10 @@ type subject struct{ kind, object string }
 
 // observation is the recent history of an alert.
 type observation struct {
-	severity string    // "" when there is none
-	since    time.Time // when the alert appeared or disappeared
-	as       time.Time // when the severity last changed
-	told     time.Time // when its text was first seen or last written to the state
+	severity   string    // "" when there is none
+	since      time.Time // when the alert appeared or disappeared
+	as         time.Time // when the severity last changed
+	recordedAt time.Time // when its text was first seen or last written to the state
 }
 
 // Minimum intervals between updates of an alert's text. newText applies when the wording changes, and newNumbers when
@@ -66,7 +66,7 @@ func (w *Watch) Evaluate(o View, at time.Time) []fsm.AlertNote {
 		}
 		is := before[s].next(a.Severity, at)
 		if n, changed := is.note(o, a, old, at); changed {
-			is.told = at
+			is.recordedAt = at
 			out = append(out, n)
 		}
 		w.seen[s] = is
@@ -133,7 +133,7 @@ func (x observation) note(o View, a api.Alert, old *fsm.Alert, at time.Time) (n 
 	case plain(message) == plain(old.Message) && plain(hint) == plain(old.Hint):
 		distance = newNumbers
 	}
-	return n, at.Sub(x.told) >= distance
+	return n, at.Sub(x.recordedAt) >= distance
 }
 
 const (

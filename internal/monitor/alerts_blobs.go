@@ -35,8 +35,8 @@ func (o View) blobAlerts() []api.Alert {
 			}
 		}
 	}
-	return append(scarce(none, api.SeverityCritical, "blob_lost", "no available node has", "restart the lost nodes, or redeploy the projects"),
-		scarce(few, api.SeverityWarning, "blob_under_replicated", "fewer than a majority of nodes have", "they are copied to more nodes automatically: kontiki repairs")...)
+	return append(blobAlerts(none, api.SeverityCritical, "blob_lost", "no available node has", "restart the lost nodes, or redeploy the projects"),
+		blobAlerts(few, api.SeverityWarning, "blob_under_replicated", "fewer than a majority of nodes have", "they are copied to more nodes automatically: kontiki repairs")...)
 }
 
 func contents(d *fsm.Deployment) (digests []string) {
@@ -54,7 +54,7 @@ func contents(d *fsm.Deployment) (digests []string) {
 	return digests
 }
 
-func scarce(digests map[string]bool, severity, kind, what, hint string) []api.Alert {
+func blobAlerts(digests map[string]bool, severity, kind, what, hint string) []api.Alert {
 	if len(digests) == 0 {
 		return nil
 	}

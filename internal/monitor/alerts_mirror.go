@@ -43,7 +43,7 @@ func (o View) mirrorAlerts() []api.Alert {
 		add("mirror_tampered", "find out what writes to the mirror's tables; verify all of them: kontiki mirror verify",
 			"mirror rows were modified outside Kontiki: %d were corrected; %d history rows cannot be corrected", v.Mended(), v.Altered)
 	}
-	if kind, hint := mirrorTrouble(m); kind != "" {
+	if kind, hint := mirrorProblem(m); kind != "" {
 		add(kind, hint, "the mirror is %s at log index %d, %d entries and %.0f s behind%s", m.State, m.Applied, m.LagEntries, m.LagSeconds, because(m.LastError))
 	}
 	return out
@@ -53,8 +53,8 @@ func (o View) mirrorAlerts() []api.Alert {
 // the log index of that overflow.
 func overflowing(m *fsm.Mirrored) bool { return m != nil && m.OverflowIndex > m.Applied }
 
-// mirrorTrouble returns the alert kind and hint for a mirror that is not up to date, or "".
-func mirrorTrouble(m *api.MirrorStatus) (kind, hint string) {
+// mirrorProblem returns the alert kind and hint for a mirror that is not up to date, or "".
+func mirrorProblem(m *api.MirrorStatus) (kind, hint string) {
 	code := errs.Code("")
 	if m.LastError != nil {
 		code, hint = m.LastError.Code, m.LastError.Hint

@@ -69,7 +69,7 @@ func (e emitter) send(name string, value float64, labels ...label) {
 	e <- prometheus.MustNewConstMetric(prometheus.NewDesc(name, m.Help, names, nil), kind, value, values...)
 }
 
-func truth(is bool) float64 {
+func boolValue(is bool) float64 {
 	if is {
 		return 1
 	}
@@ -78,10 +78,10 @@ func truth(is bool) float64 {
 
 func (x *collector) raft(e emitter) {
 	leader, ago := x.from.Leader()
-	e.send("kontiki_raft_leader_known", truth(leader != ""))
-	e.send("kontiki_raft_is_leader", truth(leader == x.from.ID))
+	e.send("kontiki_raft_leader_known", boolValue(leader != ""))
+	e.send("kontiki_raft_is_leader", boolValue(leader == x.from.ID))
 	e.send("kontiki_raft_leader_contact_seconds", ago.Seconds())
-	e.send("kontiki_ready", truth(x.from.Ready() == nil))
+	e.send("kontiki_ready", boolValue(x.from.Ready() == nil))
 	if x.from.Raft == nil {
 		return
 	}
@@ -90,7 +90,7 @@ func (x *collector) raft(e emitter) {
 	e.send("kontiki_raft_commit_index", float64(at.Commit))
 	e.send("kontiki_raft_applied_index", float64(at.Applied))
 	e.send("kontiki_raft_lag_entries", float64(at.Commit-min(at.Applied, at.Commit)))
-	e.send("kontiki_log_stalled", truth(at.Stalled))
+	e.send("kontiki_log_stalled", boolValue(at.Stalled))
 }
 
 // deploymentState is a deployment's status and phase.
@@ -204,7 +204,7 @@ func (x *collector) leader(e emitter, state *fsm.State) {
 	for id, n := range status.Nodes {
 		e.send("kontiki_node_disk_free_bytes", float64(n.Disk.Free), label{"node", id})
 		e.send("kontiki_node_disk_bytes", float64(n.Disk.Total), label{"node", id})
-		e.send("kontiki_node_engine_down", truth(n.Engine != ""), label{"node", id})
+		e.send("kontiki_node_engine_down", boolValue(n.Engine != ""), label{"node", id})
 	}
 	if status.Mirror != nil {
 		x.mirror(e, status.Mirror)

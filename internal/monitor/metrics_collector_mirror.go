@@ -9,7 +9,7 @@ func (x *collector) mirror(e emitter, m *api.MirrorStatus) {
 	e.send("kontiki_mirror_lag_seconds", m.LagSeconds)
 	e.send("kontiki_mirror_rows_per_second", m.RowsPerSecond)
 	e.send("kontiki_mirror_rows_total", float64(m.Rows))
-	e.send("kontiki_mirror_streaming", truth(m.State == api.MirrorStreaming))
+	e.send("kontiki_mirror_streaming", boolValue(m.State == api.MirrorStreaming))
 	if err := m.LastError; err != nil {
 		e.send("kontiki_mirror_last_error_timestamp_seconds", float64(err.At)/1000, label{"code", string(err.Code)})
 	}

@@ -37,13 +37,13 @@ type Call struct {
 type Client struct {
 	// HTTP is the underlying client. It must connect only to the node that a request names.
 	HTTP *http.Client
-	// Answered, if set, is called for every response with the node and the times of the request and the response.
-	Answered func(node string, asked, answered time.Time, header http.Header)
+	// OnResponse, if set, is called for every response with the node and the times of the request and the response.
+	OnResponse func(node string, asked, answered time.Time, header http.Header)
 }
 
-// Ask sends a request to the node at base and decodes the response into out, which may be nil. Errors from the node
+// Do sends a request to the node at base and decodes the response into out, which may be nil. Errors from the node
 // keep their code; an unreachable node is Unavailable.
-func (c Client) Ask(ctx context.Context, base string, q Call, out any) error {
+func (c Client) Do(ctx context.Context, base string, q Call, out any) error {
 	if q.Within > 0 {
 		limited, cancel := context.WithTimeout(ctx, q.Within)
 		defer cancel()
@@ -63,7 +63,7 @@ func (c Client) Ask(ctx context.Context, base string, q Call, out any) error {
 	return nil
 }
 
-// Open is like Ask, but the caller reads and closes the response. It ignores Within.
+// Open is like Do, but the caller reads and closes the response. It ignores Within.
 func (c Client) Open(ctx context.Context, base string, q Call) (*http.Response, error) {
 	req, err := q.request(ctx, base)
 	if err != nil {
@@ -74,8 +74,8 @@ func (c Client) Open(ctx context.Context, base string, q Call) (*http.Response, 
 	if err != nil {
 		return nil, errs.New(errs.Unavailable, "node %s is unreachable: %w", name(base), err).WithHint("check that the node is running and reachable")
 	}
-	if c.Answered != nil {
-		c.Answered(name(base), asked, time.Now(), res.Header)
+	if c.OnResponse != nil {
+		c.OnResponse(name(base), asked, time.Now(), res.Header)
 	}
 	if res.StatusCode/100 == 2 {
 		return res, nil
@@ -120,13 +120,13 @@ func refusal(res *http.Response, node, path string) error {
 
 // Text is an error response without a code, as sent by older versions.
 type Text struct {
-	Status int
-	Said   string
+	Status  int
+	Message string
 }
 
 // Error implements error.
 func (t Text) Error() string {
-	return strings.TrimSuffix(strconv.Itoa(t.Status)+" "+http.StatusText(t.Status)+": "+t.Said, ": ")
+	return strings.TrimSuffix(strconv.Itoa(t.Status)+" "+http.StatusText(t.Status)+": "+t.Message, ": ")
 }
 
 // Discard drains a short remainder of a response and closes it, so that the connection can be reused.

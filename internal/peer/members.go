@@ -26,13 +26,13 @@ type Members struct {
 	Addr func(id string) (string, bool)
 }
 
-// Ask is like Client.Ask, but addresses a member by its node ID.
-func (m Members) Ask(ctx context.Context, id string, q Call, out any) error {
+// Do is like Client.Do, but addresses a member by its node ID.
+func (m Members) Do(ctx context.Context, id string, q Call, out any) error {
 	base, err := m.URL(id)
 	if err != nil {
 		return err
 	}
-	return m.Client.Ask(ctx, base, q, out)
+	return m.Client.Do(ctx, base, q, out)
 }
 
 // Open is like Client.Open, but addresses a member by its node ID.

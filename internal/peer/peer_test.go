@@ -52,34 +52,34 @@ func TestWhatANodeRefusesArrivesWithItsCode(t *testing.T) {
 		"no answer in time":      {Call{Path: "/never", Within: 50 * time.Millisecond}, errs.Unavailable, "is unreachable"},
 	} {
 		var out string
-		err := Client{HTTP: http.DefaultClient}.Ask(t.Context(), base, c.q, &out)
+		err := Client{HTTP: http.DefaultClient}.Do(t.Context(), base, c.q, &out)
 		if errs.CodeOf(err) != c.code || !strings.Contains(err.Error(), c.says) {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
-	err := Client{HTTP: http.DefaultClient}.Ask(t.Context(), base, Call{Path: "/text"}, nil)
+	err := Client{HTTP: http.DefaultClient}.Do(t.Context(), base, Call{Path: "/text"}, nil)
 	if text := (Text{}); !errors.As(err, &text) || text.Status != http.StatusTeapot {
 		t.Errorf("its status is lost: %v", err)
 	}
 	ended, cancel := context.WithCancel(t.Context())
 	cancel()
-	if err := (Client{HTTP: http.DefaultClient}).Ask(ended, base, Call{Path: "/echo/x"}, nil); !errors.Is(err, context.Canceled) {
+	if err := (Client{HTTP: http.DefaultClient}).Do(ended, base, Call{Path: "/echo/x"}, nil); !errors.Is(err, context.Canceled) {
 		t.Errorf("the end of the asker is lost: %v", err)
 	}
 }
 
 func TestResponseIsDecodedAndTimed(t *testing.T) {
 	base, told := node(t), 0
-	c := Client{HTTP: http.DefaultClient, Answered: func(node string, asked, answered time.Time, header http.Header) {
+	c := Client{HTTP: http.DefaultClient, OnResponse: func(node string, asked, answered time.Time, header http.Header) {
 		if told++; !strings.Contains(base, node) || answered.Before(asked) || header.Get("Date") == "" {
 			t.Errorf("%s asked %s, answered %s: %v", node, asked, answered, header)
 		}
 	}}
 	var out string
-	if err := c.Ask(t.Context(), base+"/", Call{Path: "/echo/word"}, &out); err != nil || out != "word" {
+	if err := c.Do(t.Context(), base+"/", Call{Path: "/echo/word"}, &out); err != nil || out != "word" {
 		t.Errorf("%q, %v", out, err)
 	}
-	if err := c.Ask(t.Context(), base, Call{Method: http.MethodPut, Path: "/take", In: question{"this"}}, nil); err != nil {
+	if err := c.Do(t.Context(), base, Call{Method: http.MethodPut, Path: "/take", In: question{"this"}}, nil); err != nil {
 		t.Error(err)
 	}
 	if told != 2 {

@@ -24,8 +24,8 @@ const (
 // windows tracks the rollback windows of active deployments on this leader's clock. The zero value is ready to use.
 // Only the loop's goroutine may use it.
 type windows struct {
-	of    map[string]*window // keyed by deployment ID
-	asked time.Time
+	of          map[string]*window // keyed by deployment ID
+	requestedAt time.Time
 }
 
 // window is the rollback window of one deployment.
@@ -33,7 +33,7 @@ type window struct {
 	since     time.Time      // when this leader saw the deployment become active
 	over      bool           // whether the window has closed; it never reopens
 	unhealthy streak[string] // consecutive unhealthy reports, by node
-	told      map[string]time.Time
+	loggedAt  map[string]time.Time
 }
 
 // note opens the rollback window of a deployment that became active. If the deployment was already active before this
@@ -51,18 +51,18 @@ func (t *windows) note(s *fsm.State, d *fsm.Deployment, now time.Time, first boo
 	if t.of == nil {
 		t.of = map[string]*window{}
 	}
-	t.of[d.ID] = &window{since: now, told: map[string]time.Time{},
+	t.of[d.ID] = &window{since: now, loggedAt: map[string]time.Time{},
 		over: first && s.LogTime-d.FinishedAt > fsm.Time(length)}
 }
 
 // due returns the deployments with open windows if it is time to poll their nodes, and nil otherwise.
 func (t *windows) due(s *fsm.State, now time.Time) (out []*fsm.Deployment) {
-	if now.Sub(t.asked) < windowPause {
+	if now.Sub(t.requestedAt) < windowPause {
 		return nil
 	}
 	for id, x := range t.of {
 		if d := s.Deployment(id); d != nil && !x.over {
-			t.asked = now
+			t.requestedAt = now
 			out = append(out, d)
 		}
 	}
@@ -115,9 +115,9 @@ func (x *window) round(id string, now time.Time, inventories map[string]inventor
 				// its unhealthy count.
 			case h.Server:
 				delete(x.unhealthy, node)
-			case now.Sub(x.told[node]) >= windowPause/2:
+			case now.Sub(x.loggedAt[node]) >= windowPause/2:
 				x.unhealthy.bad(node)
-				x.told[node] = now
+				x.loggedAt[node] = now
 			}
 			if x.unhealthy[node] >= unhealthyRounds && reason == "" {
 				reason = fmt.Sprintf("stopped or unhealthy on node %s within its rollback window", node)

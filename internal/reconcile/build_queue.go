@@ -15,7 +15,7 @@ func (p *planner) startQueued() {
 			p.emit(fsm.DeploymentFail{ID: d.ID, Phase: d.Phase, Failure: *failure})
 			continue
 		}
-		if d.RollbackOf == "" && len(p.withRoom(d)) == 0 {
+		if d.RollbackOf == "" && len(p.withFreeBuildSlot(d)) == 0 {
 			continue // skip early, so that a long queue stays cheap to scan
 		}
 		targets := p.scheduler().Targets(d)
@@ -80,7 +80,7 @@ func (p *planner) pickBuilder(d *fsm.Deployment, targets []string) string {
 	} else if b := p.s.Blob(d.Source.Digest); b != nil {
 		held = b.Nodes
 	}
-	room := p.withRoom(d)
+	room := p.withFreeBuildSlot(d)
 	if len(room) == 0 {
 		return ""
 	}
@@ -88,7 +88,7 @@ func (p *planner) pickBuilder(d *fsm.Deployment, targets []string) string {
 	return room[0].ID
 }
 
-// withRoom returns the builders with a free build slot.
-func (p *planner) withRoom(d *fsm.Deployment) []*fsm.Node {
+// withFreeBuildSlot returns the builders with a free build slot.
+func (p *planner) withFreeBuildSlot(d *fsm.Deployment) []*fsm.Node {
 	return slices.DeleteFunc(p.scheduler().Builders(d), func(n *fsm.Node) bool { return p.load[n.ID] >= p.settings.Builds })
 }

@@ -64,7 +64,7 @@ func Elsewhere(s *fsm.State, node string, hosts map[string]placement.Host) map[s
 	out := map[string][]string{}
 	for _, d := range slices.Concat(p.actives(), p.ownHostOnly()) {
 		if d.Serves(node) {
-			p.replenish(d)
+			p.placeMissingReplicas(d)
 			out[d.ID] = p.startingOn(d)
 		}
 	}
@@ -132,7 +132,7 @@ func (p *planner) move(n *fsm.Node, d *fsm.Deployment, want int, r *removals) {
 func (p *planner) servedElsewhere(d *fsm.Deployment, node string) bool {
 	return slices.ContainsFunc(d.Instances, func(i fsm.Instance) bool {
 		n, was := p.node(i.Node), p.s.Node(i.Node)
-		asked := was != nil && was.State == fsm.NodeReady && p.o.Whole[i.Node] != nil
+		asked := was != nil && was.State == fsm.NodeReady && p.o.Complete[i.Node] != nil
 		return i.Node != node && n != nil && n.TakesWork() && asked && !p.repairing(i.Node, d.ID)
 	})
 }

@@ -82,13 +82,13 @@ func TestFailoverIsUndoneAfterAPartition(t *testing.T) {
 		t.Fatalf("the instances are %+v, want the unreachable one and its replacement", d.Instances)
 	}
 	replacement := d.Instances[slices.IndexFunc(d.Instances, func(i fsm.Instance) bool { return i.Node != original })].Node
-	o := Observation{Inventories: map[string]inventory.Report{replacement: {}}, Known: Known{Whole: map[string]map[string]bool{replacement: {d.ID: true}}}}
+	o := Observation{Inventories: map[string]inventory.Report{replacement: {}}, Known: Known{Complete: map[string]map[string]bool{replacement: {d.ID: true}}}}
 	s.pass(o)
 	s.silent[original] = 0
 	if s.pass(o); len(s.live("web").Instances) != 2 {
 		t.Fatalf("a replica was retired before node %s reported", original)
 	}
-	o.Whole[original] = map[string]bool{d.ID: true}
+	o.Complete[original] = map[string]bool{d.ID: true}
 	if s.pass(o); len(s.live("web").Instances) != 1 || !s.live("web").Serves(original) {
 		t.Errorf("the instances are %+v, want only the original on %s", s.live("web").Instances, original)
 	}

@@ -107,10 +107,10 @@ func (p *planner) reportedInstances() map[InstanceID]*inventory.Holding {
 
 // examined returns the live deployments whose status may have changed, in a deterministic order.
 func (p *planner) examined() []*fsm.Deployment {
-	if p.news == nil {
-		p.news = p.examine()
+	if p.changed == nil {
+		p.changed = p.examine()
 	}
-	return p.news
+	return p.changed
 }
 
 func (p *planner) examine() []*fsm.Deployment {

@@ -52,16 +52,16 @@ type Config struct {
 
 // Loop is the leader's reconciliation loop. One goroutine runs it; Status and Trigger are safe for concurrent use.
 type Loop struct {
-	cfg     Config
-	watch   Watch
-	windows windows
-	poller  poller
-	heard   map[string]inventory.Report // reports collected for the next pass
+	cfg       Config
+	watch     Watch
+	windows   windows
+	poller    poller
+	collected map[string]inventory.Report // reports collected for the next pass
 	rounds
 	pollSchedule
-	account account
-	asks    chan *ask
-	done    chan struct{}
+	account  account
+	triggers chan *triggerRequest
+	done     chan struct{}
 }
 
 // rounds records what the previous passes covered.
@@ -78,7 +78,7 @@ func NewLoop(cfg Config) *Loop {
 	if cfg.Tick == 0 {
 		cfg.Tick = 200 * time.Millisecond
 	}
-	return &Loop{cfg: cfg, poller: newPoller(&cfg), heard: map[string]inventory.Report{}, asks: make(chan *ask), done: make(chan struct{})}
+	return &Loop{cfg: cfg, poller: newPoller(&cfg), collected: map[string]inventory.Report{}, triggers: make(chan *triggerRequest), done: make(chan struct{})}
 }
 
 // Run runs a pass after every state change and on every tick, until ctx is done. If a command was not committed, Run
@@ -91,7 +91,7 @@ func (l *Loop) Run(ctx context.Context) {
 	l.watch.inherit(l.cfg.Replica.State(), time.Now())
 	l.deep = time.Now()
 	for ctx.Err() == nil {
-		changed, answers := l.cfg.Replica.Changed(), l.poller.answers
+		changed, answers := l.cfg.Replica.Changed(), l.poller.results
 		if !l.Pass(ctx) {
 			changed, answers = nil, nil
 		}
@@ -99,22 +99,22 @@ func (l *Loop) Run(ctx context.Context) {
 		case <-changed:
 		case <-tick.C:
 		case a := <-answers:
-			l.answered(ctx, a)
+			l.handleResponse(ctx, a)
 		case h := <-l.cfg.Hints:
 			l.schedulePoll(h.Node, h.Project, time.Now())
-		case a := <-l.asks:
-			a.answer(l.triggeredPass(ctx, a))
+		case a := <-l.triggers:
+			a.respond(l.triggeredPass(ctx, a))
 		case <-ctx.Done():
 		}
 	}
 }
 
-// answered processes a node's response and any others that are already waiting.
-func (l *Loop) answered(ctx context.Context, a answer) {
+// handleResponse processes a node's response and any others that are already waiting.
+func (l *Loop) handleResponse(ctx context.Context, a pollResult) {
 	for {
 		l.poller.ended(ctx, a)
 		if a.err == nil {
-			l.mergeReport(a.node, a.report, a.asked)
+			l.mergeReport(a.node, a.report, a.sentAt)
 			a.report = l.watch.withRestarts(a.node, a.report)
 		} else if a.lane == laneAgain || a.lane == laneFull {
 			l.engine(a.node, a.err.Error(), time.Now()) // the node's health and inventory are both unknown
@@ -122,7 +122,7 @@ func (l *Loop) answered(ctx context.Context, a answer) {
 		}
 		l.account.answered(a)
 		select {
-		case a = <-l.poller.answers:
+		case a = <-l.poller.results:
 		default:
 			return
 		}
@@ -136,7 +136,7 @@ func (l *Loop) mergeReport(node string, r inventory.Report, asked time.Time) {
 	}
 	r = l.watch.answered(node, r, asked, time.Now())
 	l.pollOmitted(l.cfg.Replica.State(), node, r, time.Now())
-	if before, ok := l.heard[node]; ok {
+	if before, ok := l.collected[node]; ok {
 		newer := map[string]bool{}
 		for i := range r.Holdings {
 			newer[r.Holdings[i].Project] = true
@@ -148,7 +148,7 @@ func (l *Loop) mergeReport(node string, r inventory.Report, asked time.Time) {
 		}
 		r.Zombies, r.Damaged, r.Deep = append(r.Zombies, before.Zombies...), append(r.Damaged, before.Damaged...), r.Deep || before.Deep
 	}
-	l.heard[node] = r
+	l.collected[node] = r
 }
 
 // Pass plans once and waits until each command is committed or rejected. It reports whether all were committed.
@@ -166,7 +166,7 @@ func (l *Loop) Pass(ctx context.Context) bool {
 	bodies := l.debounce(s, Plan(s, o), began)
 	ok := l.commit(ctx, bodies)
 	l.pollUnhealthy(s, o, began)
-	l.heard = map[string]inventory.Report{}
+	l.collected = map[string]inventory.Report{}
 	took := time.Since(began)
 	l.account.passed(o)
 	if l.cfg.Passed != nil {
@@ -179,7 +179,7 @@ func (l *Loop) Pass(ctx context.Context) bool {
 func (l *Loop) observe(s *fsm.State, now time.Time) (o Observation, everything bool) {
 	o = l.known(&l.watch, s, now)
 	o.Scope, everything = l.scope(s, now)
-	o.Inventories = l.heard
+	o.Inventories = l.collected
 	return o, everything
 }
 
@@ -204,7 +204,7 @@ func (l *Loop) pollDue(ctx context.Context, s *fsm.State, now time.Time) {
 	}
 	l.pollFailingEngines(ctx, s, now)
 	for node, projects := range l.duePolls(s, now) {
-		if len(projects) > 0 && l.poller.ask(ctx, node, laneLook, inventory.Query{Projects: projects}) {
+		if len(projects) > 0 && l.poller.poll(ctx, node, lanePoll, inventory.Query{Projects: projects}) {
 			l.clearScheduled(node, projects)
 		}
 	}
@@ -214,7 +214,7 @@ func (l *Loop) pollDue(ctx context.Context, s *fsm.State, now time.Time) {
 	l.deep = now
 	for n := range s.Nodes() {
 		if n.State == fsm.NodeReady {
-			l.poller.ask(ctx, n.ID, laneDeep, inventory.Query{Deep: true})
+			l.poller.poll(ctx, n.ID, laneDeep, inventory.Query{Deep: true})
 		}
 	}
 }

@@ -75,7 +75,7 @@ func (p *planner) reassign(d *fsm.Deployment) bool {
 			last = d.Targets[0]
 		}
 		p.emit(fsm.DeploymentFail{ID: d.ID, Phase: d.Phase, Failure: fsm.Failure{Phase: d.Phase, Node: last, Code: errs.NodeLost,
-			Message: fmt.Sprintf("%s failed: it was reassigned %d times, and each time the new node was lost: %s", d.Phase, times, p.gone(d)),
+			Message: fmt.Sprintf("%s failed: it was reassigned %d times, and each time the new node was lost: %s", d.Phase, times, p.describeUnavailable(d)),
 			Hint:    "check the logs of those nodes: the deployment itself may be crashing them"}})
 		return true
 	}
@@ -93,7 +93,7 @@ func (p *planner) reassign(d *fsm.Deployment) bool {
 		builder = targets[0] // the builder finished and has since been removed; the command must name a current node
 	}
 	p.load[builder]++
-	p.emit(fsm.DeploymentAssign{ID: d.ID, Phase: d.Phase, Builder: builder, Targets: targets, Reason: p.gone(d)})
+	p.emit(fsm.DeploymentAssign{ID: d.ID, Phase: d.Phase, Builder: builder, Targets: targets, Reason: p.describeUnavailable(d)})
 	return true
 }
 
@@ -112,8 +112,8 @@ func (p *planner) only(nodes []string, keep func(string) bool) []string {
 	return slices.DeleteFunc(slices.Clone(nodes), func(n string) bool { return !keep(n) })
 }
 
-// gone describes which of the deployment's nodes are unavailable.
-func (p *planner) gone(d *fsm.Deployment) string {
+// describeUnavailable describes which of the deployment's nodes are unavailable.
+func (p *planner) describeUnavailable(d *fsm.Deployment) string {
 	var away, engines []string
 	for _, id := range append([]string{d.Builder}, d.Targets...) {
 		switch {

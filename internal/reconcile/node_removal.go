@@ -47,7 +47,7 @@ func (p *planner) canLeave(n *fsm.Node) bool {
 			return false
 		}
 	}
-	return !p.holdsAlone(n)
+	return !p.holdsOnlyCopy(n)
 }
 
 // placeable reports whether any ready node could run the deployment.
@@ -70,8 +70,8 @@ func (p *planner) serves(d *fsm.Deployment) bool {
 	return false
 }
 
-// holdsAlone reports whether the node has the only copy of a blob that is needed.
-func (p *planner) holdsAlone(n *fsm.Node) bool {
+// holdsOnlyCopy reports whether the node has the only copy of a blob that is needed.
+func (p *planner) holdsOnlyCopy(n *fsm.Node) bool {
 	needed := p.needed()
 	for b := range p.s.Blobs() {
 		if !needed[b.Digest] {

@@ -53,8 +53,8 @@ type Known struct {
 	Restarts map[InstanceID]Restarts
 	// Unanswered holds the nodes whose inventory requests have been failing for the node-lost timeout.
 	Unanswered map[string]bool
-	// Whole holds the instances that were healthy at the last poll, by node and deployment.
-	Whole map[string]map[string]bool
+	// Complete holds the instances that were healthy at the last poll, by node and deployment.
+	Complete map[string]map[string]bool
 	// Zombies holds each node's orphans whose removal has not been ordered yet. Hosts holds each node's disk and engine
 	// status.
 	Zombies map[string][]inventory.Zombie
@@ -66,9 +66,9 @@ type InstanceID struct{ Node, Deployment string }
 
 // Failures counts the recent failures of a part of an instance.
 type Failures struct {
-	Count int           // repairs and engine restarts since the part was last healthy for ten minutes
-	Row   int           // consecutive failures, which determine the repair backoff
-	Since time.Duration // time since the last repair was ordered
+	Count       int           // repairs and engine restarts since the part was last healthy for ten minutes
+	Consecutive int           // consecutive failures, which determine the repair backoff
+	Since       time.Duration // time since the last repair was ordered
 }
 
 // StepID identifies one attempt of a step in one state.

@@ -20,7 +20,7 @@ type Watch struct {
 	failures map[InstanceID]*record
 	restarts map[InstanceID]Restarts
 	failing  map[string]time.Time // when each node's inventory requests started to fail
-	whole    map[string]map[string]bool
+	complete map[string]map[string]bool
 	zombies  map[string][]inventory.Zombie
 	hosts    map[string]placement.Host
 	drains   map[string]time.Time
@@ -76,7 +76,7 @@ func (w *Watch) Observe(s *fsm.State, now time.Time) Observation {
 	o.SinceRequest = w.sinceRequest(s, now)
 	for n := range s.Nodes() {
 		if n.State != fsm.NodeReady { // a node's status before an outage says nothing about its status afterwards
-			delete(w.whole, n.ID)
+			delete(w.complete, n.ID)
 			delete(w.failing, n.ID)
 			if h, known := w.hosts[n.ID]; known {
 				h.ResetDowntime()
@@ -84,7 +84,7 @@ func (w *Watch) Observe(s *fsm.State, now time.Time) Observation {
 			}
 		}
 	}
-	o.Known = Known{Failures: w.recentFailures(s, now), Restarts: w.restarts, Whole: w.whole, Zombies: w.zombies, Hosts: w.hosts}
+	o.Known = Known{Failures: w.recentFailures(s, now), Restarts: w.restarts, Complete: w.complete, Zombies: w.zombies, Hosts: w.hosts}
 	o.Unanswered = map[string]bool{}
 	for node, since := range w.failing {
 		o.Unanswered[node] = now.Sub(since) >= s.Settings().NodeLost.Std()
@@ -163,7 +163,7 @@ func (w *Watch) recentFailures(s *fsm.State, now time.Time) map[InstanceID]map[s
 			if out[id] == nil {
 				out[id] = map[string]Failures{}
 			}
-			out[id][name] = Failures{Count: p.Count, Row: p.Row, Since: now.Sub(p.ordered)}
+			out[id][name] = Failures{Count: p.Count, Consecutive: p.Consecutive, Since: now.Sub(p.ordered)}
 		}
 	}
 	return out
@@ -245,7 +245,7 @@ func (w *Watch) ordered(b fsm.Body, now time.Time) {
 			f.repaired(name, now)
 		}
 		f.ordered = now
-		delete(w.whole[o.Node], o.Deployment)
+		delete(w.complete[o.Node], o.Deployment)
 	case fsm.RepairRemove:
 		w.zombies[o.Node] = slices.DeleteFunc(slices.Clone(w.zombies[o.Node]), func(x inventory.Zombie) bool { return objectOf(x) == o.Object })
 	}
@@ -262,16 +262,16 @@ func (w *Watch) answered(node string, r inventory.Report, asked, now time.Time) 
 		})
 	}
 	if w.hosts == nil {
-		w.hosts, w.whole, w.zombies = map[string]placement.Host{}, map[string]map[string]bool{}, map[string][]inventory.Zombie{}
+		w.hosts, w.complete, w.zombies = map[string]placement.Host{}, map[string]map[string]bool{}, map[string][]inventory.Zombie{}
 	}
 	w.hosts[node] = w.hosts[node].Next(r, asked, now)
 	w.zombies[node] = append(slices.DeleteFunc(slices.Clone(w.zombies[node]), func(x inventory.Zombie) bool {
 		return len(r.Projects) == 0 || slices.Contains(r.Projects, x.Project)
 	}), r.Zombies...)
-	whole := w.whole[node]
+	whole := w.complete[node]
 	if whole == nil || len(r.Projects) == 0 {
 		whole = make(map[string]bool, len(r.Holdings))
-		w.whole[node] = whole
+		w.complete[node] = whole
 	}
 	for i := range r.Holdings {
 		h := &r.Holdings[i]
@@ -283,13 +283,13 @@ func (w *Watch) answered(node string, r inventory.Report, asked, now time.Time) 
 		}
 		w.counted(node, h, now)
 		if f := w.failures[InstanceID{node, h.Deployment}]; f != nil {
-			f.found(wrong, now)
+			f.recordUnhealthy(wrong, now)
 		}
 	}
 	if r.Engine != "" {
 		// While the engine is down, the report does not show which instances are healthy: it lists site servers as
 		// healthy and omits containers.
-		delete(w.whole, node)
+		delete(w.complete, node)
 	}
 	return r
 }
@@ -322,7 +322,7 @@ func (w *Watch) forget(s *fsm.State) {
 	for node := range w.hosts {
 		if s.Node(node) == nil {
 			delete(w.hosts, node)
-			delete(w.whole, node)
+			delete(w.complete, node)
 			delete(w.zombies, node)
 		}
 	}
@@ -331,7 +331,7 @@ func (w *Watch) forget(s *fsm.State) {
 // copy returns a deep copy of the watch.
 func (w *Watch) copy() *Watch {
 	c := &Watch{progress: maps.Clone(w.progress), steps: maps.Clone(w.steps), outages: maps.Clone(w.outages), failures: map[InstanceID]*record{},
-		whole: map[string]map[string]bool{}, zombies: map[string][]inventory.Zombie{}, hosts: map[string]placement.Host{}}
+		complete: map[string]map[string]bool{}, zombies: map[string][]inventory.Zombie{}, hosts: map[string]placement.Host{}}
 	for id, f := range w.failures {
 		one := *f
 		one.parts = map[string]*part{}
@@ -341,8 +341,8 @@ func (w *Watch) copy() *Watch {
 		}
 		c.failures[id] = &one
 	}
-	for node, of := range w.whole {
-		c.whole[node] = maps.Clone(of)
+	for node, of := range w.complete {
+		c.complete[node] = maps.Clone(of)
 	}
 	maps.Copy(c.zombies, w.zombies)
 	maps.Copy(c.hosts, w.hosts)

@@ -19,7 +19,7 @@ func (p *planner) planOnDemand() {
 			p.end(d, fmt.Sprintf("no requests to its URL for %s", idle))
 			continue
 		}
-		p.replenish(d)
+		p.placeMissingReplicas(d)
 	}
 }
 

@@ -17,7 +17,7 @@ type index struct {
 	loads   map[string]int  // number of active deployments by node
 	serve   []*fsm.Deployment
 	held    map[InstanceID]*inventory.Holding
-	news    []*fsm.Deployment // live deployments whose status may have changed
+	changed []*fsm.Deployment // live deployments whose status may have changed
 	ended   map[string]bool   // on-demand deployments that this plan stops
 }
 

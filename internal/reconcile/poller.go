@@ -21,18 +21,18 @@ type lane string
 
 const (
 	laneFull  lane = "full"
-	laneLook  lane = "look"
+	lanePoll  lane = "look"
 	laneDeep  lane = "deep"
 	laneAgain lane = "again" // a repeated full poll of one node
 )
 
-// answer is the result of a poll.
-type answer struct {
+// pollResult is the result of a poll.
+type pollResult struct {
 	node   string
 	lane   lane
 	report inventory.Report
 	err    error
-	asked  time.Time
+	sentAt time.Time
 }
 
 // pollKey identifies a poll in flight.
@@ -45,14 +45,14 @@ type pollKey struct {
 // responses. Only the loop's goroutine may use it.
 type poller struct {
 	cfg     *Config
-	answers chan answer
+	results chan pollResult
 	busy    map[pollKey]bool
 	due     map[string]bool // nodes that need another full poll after their current poll ends
 	wg      sync.WaitGroup
 }
 
 func newPoller(cfg *Config) poller {
-	return poller{cfg: cfg, answers: make(chan answer), busy: map[pollKey]bool{}, due: map[string]bool{}}
+	return poller{cfg: cfg, results: make(chan pollResult), busy: map[pollKey]bool{}, due: map[string]bool{}}
 }
 
 // begin starts a full poll of every reachable node and returns their IDs.
@@ -60,7 +60,7 @@ func (v *poller) begin(ctx context.Context, s *fsm.State) (asked []string) {
 	for n := range s.Nodes() {
 		if n.State == fsm.NodeReady && v.cfg.Inventory != nil {
 			asked = append(asked, n.ID)
-			if !v.ask(ctx, n.ID, laneFull, inventory.Query{}) {
+			if !v.poll(ctx, n.ID, laneFull, inventory.Query{}) {
 				v.due[n.ID] = true
 			}
 		}
@@ -68,8 +68,8 @@ func (v *poller) begin(ctx context.Context, s *fsm.State) (asked []string) {
 	return asked
 }
 
-// ask starts a poll. It returns false if the node already has a poll in flight in that lane.
-func (v *poller) ask(ctx context.Context, node string, l lane, q inventory.Query) bool {
+// poll starts a poll. It returns false if the node already has a poll in flight in that lane.
+func (v *poller) poll(ctx context.Context, node string, l lane, q inventory.Query) bool {
 	id := pollKey{node, l}
 	if v.cfg.Inventory == nil || v.busy[id] {
 		return false
@@ -85,7 +85,7 @@ func (v *poller) ask(ctx context.Context, node string, l lane, q inventory.Query
 		defer cancel()
 		r, err := v.cfg.Inventory(asking, node, q)
 		select {
-		case v.answers <- answer{node, l, r, err, asked}:
+		case v.results <- pollResult{node, l, r, err, asked}:
 		case <-ctx.Done():
 		}
 	})
@@ -93,14 +93,14 @@ func (v *poller) ask(ctx context.Context, node string, l lane, q inventory.Query
 }
 
 // ended records a finished poll, and starts another poll if one was requested in the meantime.
-func (v *poller) ended(ctx context.Context, a answer) {
+func (v *poller) ended(ctx context.Context, a pollResult) {
 	delete(v.busy, pollKey{a.node, a.lane})
 	if a.err != nil && ctx.Err() == nil {
 		v.cfg.Logger.Debug("inventory request failed", "peer", a.node, "lane", a.lane, "error", a.err)
 	}
 	if a.lane == laneFull && v.due[a.node] {
 		delete(v.due, a.node)
-		v.ask(ctx, a.node, laneFull, inventory.Query{})
+		v.poll(ctx, a.node, laneFull, inventory.Query{})
 	}
 }
 

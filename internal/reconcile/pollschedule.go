@@ -25,40 +25,40 @@ const (
 // pollSchedule schedules polls of nodes and tracks delayed health updates. The zero value is ready to use. Only the loop's
 // goroutine may use it.
 type pollSchedule struct {
-	at        map[string]map[string]time.Time // poll times by node and project; the project "" means all projects
-	notes     map[string]time.Time            // time of the last health update, by deployment
-	again     map[string]time.Time            // time at which a delayed health update is due, by project
-	unhealthy streak[InstanceID]              // consecutive unhealthy polls, by instance
-	own       map[string]uint64               // log index of the last health update, by deployment
-	sick      streak[string]                  // consecutive reports of a failing engine, by node
-	heal      map[string]time.Time            // time of the next full poll of each node with a failing engine
+	at             map[string]map[string]time.Time // poll times by node and project; the project "" means all projects
+	notes          map[string]time.Time            // time of the last health update, by deployment
+	again          map[string]time.Time            // time at which a delayed health update is due, by project
+	unhealthy      streak[InstanceID]              // consecutive unhealthy polls, by instance
+	own            map[string]uint64               // log index of the last health update, by deployment
+	engineFailures streak[string]                  // consecutive reports of a failing engine, by node
+	nextFullPoll   map[string]time.Time            // time of the next full poll of each node with a failing engine
 }
 
 // engine records the engine status that a node reported. A failing engine blocks new work on the node, so the node is
 // polled again soon, with exponential backoff.
 func (l *pollSchedule) engine(node, failing string, now time.Time) {
 	if failing == "" {
-		delete(l.sick, node)
-		delete(l.heal, node)
+		delete(l.engineFailures, node)
+		delete(l.nextFullPoll, node)
 		return
 	}
-	if l.heal == nil {
-		l.heal = map[string]time.Time{}
+	if l.nextFullPoll == nil {
+		l.nextFullPoll = map[string]time.Time{}
 	}
-	if _, waits := l.heal[node]; !waits {
-		l.heal[node] = now.Add(backoff.Exponential(firstPause, l.sick.bad(node), maxEnginePollInterval))
+	if _, waits := l.nextFullPoll[node]; !waits {
+		l.nextFullPoll[node] = now.Add(backoff.Exponential(firstPause, l.engineFailures.bad(node), maxEnginePollInterval))
 	}
 }
 
 // pollFailingEngines polls the nodes with failing engines to see whether they have recovered.
 func (l *Loop) pollFailingEngines(ctx context.Context, s *fsm.State, now time.Time) {
-	for node, at := range l.heal {
+	for node, at := range l.nextFullPoll {
 		n := s.Node(node)
 		switch {
 		case n == nil || n.State != fsm.NodeReady: // the node gets a full poll when it reconnects
 			l.engine(node, "", now)
-		case !at.After(now) && l.poller.ask(ctx, node, laneAgain, inventory.Query{}):
-			delete(l.heal, node)
+		case !at.After(now) && l.poller.poll(ctx, node, laneAgain, inventory.Query{}):
+			delete(l.nextFullPoll, node)
 		}
 	}
 }

@@ -16,13 +16,13 @@ import (
 // reports generates node inventories, both accurate and wrong, including objects that the state does not account for.
 func (g *history) reports(o *Observation) {
 	o.Inventories, o.Zombies, o.Failures, o.Hosts = map[string]inventory.Report{}, map[string][]inventory.Zombie{}, map[InstanceID]map[string]Failures{}, map[string]placement.Host{}
-	o.Whole = map[string]map[string]bool{}
+	o.Complete = map[string]map[string]bool{}
 	for _, n := range g.nodes {
 		if g.seldom("says nothing", 2) {
 			continue
 		}
 		r := inventory.Report{Deep: g.seldom("deep", 3)}
-		o.Whole[n] = map[string]bool{}
+		o.Complete[n] = map[string]bool{}
 		s := g.w.f.State()
 		for _, d := range slices.AppendSeq(slices.Collect(s.DeploymentsIn(fsm.StatusActive)), s.OwnHostOnly()) {
 			if g.seldom("is not mentioned", 4) {
@@ -30,10 +30,10 @@ func (g *history) reports(o *Observation) {
 			}
 			h := g.holding(n, d)
 			r.Holdings = append(r.Holdings, h)
-			o.Whole[n][d.ID] = assess(&h).status == fsm.HealthHealthy
+			o.Complete[n][d.ID] = assess(&h).status == fsm.HealthHealthy
 			if g.seldom("fell", 5) {
 				f := Failures{Count: rapid.IntRange(1, 9).Draw(g.rt, "falls"), Since: time.Duration(rapid.IntRange(0, 600).Draw(g.rt, "since")) * time.Second}
-				f.Row = rapid.IntRange(0, f.Count).Draw(g.rt, "in a row")
+				f.Consecutive = rapid.IntRange(0, f.Count).Draw(g.rt, "in a row")
 				o.Failures[InstanceID{n, d.ID}] = map[string]Failures{g.one(fsm.ObjectRelease, fsm.ObjectCurrent, fsm.ObjectWebroot, fsm.ObjectContainer): f}
 			}
 		}
@@ -46,7 +46,7 @@ func (g *history) reports(o *Observation) {
 		down := time.Duration(0)
 		if g.seldom("engine down", 6) {
 			r.Engine, down = "no answer", time.Duration(rapid.SampledFrom([]int{0, 29, 30}).Draw(g.rt, "for"))*time.Second
-			delete(o.Whole, n)
+			delete(o.Complete, n)
 		}
 		o.Inventories[n], o.Zombies[n] = r, r.Zombies
 		o.Hosts[n] = placement.Host{Engine: r.Engine, Down: down, Disk: inventory.Disk{Total: 100 << 30, Free: rapid.SampledFrom([]int64{50, 50, 1}).Draw(g.rt, "free") << 30}}

@@ -36,7 +36,7 @@ func (p *planner) trim(d *fsm.Deployment, surplus int, r *removals) {
 		if !p.keeps(d, n) {
 			continue
 		}
-		if !n.TakesWork() || !p.o.Whole[n.ID][d.ID] || p.repairing(n.ID, d.ID) {
+		if !n.TakesWork() || !p.o.Complete[n.ID][d.ID] || p.repairing(n.ID, d.ID) {
 			return
 		}
 		all = append(all, i)

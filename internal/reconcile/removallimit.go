@@ -51,7 +51,7 @@ func (r *removals) flush() {
 		limit := max(5, holds[n.ID]/5)
 		var orders []fsm.Body
 		if r.complete {
-			orders = r.unlessTooMany(n, holds[n.ID], limit)
+			orders = r.withinLimit(n, holds[n.ID], limit)
 		}
 		orders = append(orders, r.byNode[n.ID]...)
 		for _, b := range orders[:min(len(orders), limit)] {
@@ -77,10 +77,10 @@ func (r *removals) holds() map[string]int {
 	return holds
 }
 
-// unlessTooMany returns a node's unexplained removals if their number, added to the removals of the last removalWindow,
+// withinLimit returns a node's unexplained removals if their number, added to the removals of the last removalWindow,
 // is within the limit. Otherwise it returns nothing, orders only the removals that an operator has confirmed, and
 // records how many are held back.
-func (r *removals) unlessTooMany(n *fsm.Node, holds, limit int) (orders []fsm.Body) {
+func (r *removals) withinLimit(n *fsm.Node, holds, limit int) (orders []fsm.Body) {
 	unknown, was := r.unknown[n.ID], n.Removals
 	stillHeld := was.Held > 0 && len(unknown) >= was.Held // held removals are not released just because time has passed
 	if len(unknown) == 0 || !stillHeld && r.withRecent(n.ID, unknown) <= limit {

@@ -22,10 +22,10 @@ const (
 
 // pause returns the delay before the next repair, based on the number of consecutive failures.
 func (f Failures) pause() time.Duration {
-	if f.Row == 0 {
+	if f.Consecutive == 0 {
 		return 0
 	}
-	return backoff.Exponential(firstPause, f.Row, longestPause)
+	return backoff.Exponential(firstPause, f.Consecutive, longestPause)
 }
 
 // resetAfter returns how long a part must stay healthy before its next failure counts as the first.
@@ -56,15 +56,15 @@ func (f *record) failed(name string, n int, now time.Time) *part {
 		f.parts[name] = p
 	}
 	p.expire(now)
-	p.Count, p.Row, p.last = p.Count+n, p.Row+n, now
+	p.Count, p.Consecutive, p.last = p.Count+n, p.Consecutive+n, now
 	return p
 }
 
 // repaired records a repair of a part, ordered at time now, and counts it as a failure.
 func (f *record) repaired(name string, now time.Time) { f.failed(name, 1, now).ordered = now }
 
-// found records which part a node has just reported as unhealthy; name is "" if all parts are healthy.
-func (f *record) found(name string, now time.Time) {
+// recordUnhealthy records which part a node has just reported as unhealthy; name is "" if all parts are healthy.
+func (f *record) recordUnhealthy(name string, now time.Time) {
 	for of, p := range f.parts {
 		if p.wrong = of == name; p.wrong {
 			p.last = now
@@ -79,7 +79,7 @@ func (p *part) expire(now time.Time) {
 		p.Count = 0
 	}
 	if healthy > p.resetAfter() {
-		p.Row = 0
+		p.Consecutive = 0
 	}
 }
 

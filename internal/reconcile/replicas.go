@@ -36,13 +36,13 @@ func (p *planner) membersFor(d *fsm.Deployment) int {
 // deployment that has no reachable replica, see failOver.
 func (p *planner) planPlacement() {
 	for _, d := range p.placed() {
-		p.replenish(d)
+		p.placeMissingReplicas(d)
 	}
 	if p.o.Scope != nil {
 		return
 	}
 	for d := range p.s.DeploymentsIn(fsm.StatusPreview) {
-		p.replenish(d)
+		p.placeMissingReplicas(d)
 	}
 }
 
@@ -55,8 +55,8 @@ func (p *planner) desired(d *fsm.Deployment) int {
 	return placement.DesiredReplicas(d, p.membersFor(d))
 }
 
-// replenish places the deployment's missing replicas.
-func (p *planner) replenish(d *fsm.Deployment) {
+// placeMissingReplicas places the deployment's missing replicas.
+func (p *planner) placeMissingReplicas(d *fsm.Deployment) {
 	if d.Artifact == nil || p.displaced(d) {
 		return
 	}

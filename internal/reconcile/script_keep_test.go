@@ -74,7 +74,7 @@ func (s *script) keepVerbs() map[string]func(args []string) error {
 			if s.o.Failures[id] == nil {
 				s.o.Failures[id] = map[string]Failures{}
 			}
-			s.o.Failures[id][a[2]] = Failures{Count: count, Row: count, Since: since}
+			s.o.Failures[id][a[2]] = Failures{Count: count, Consecutive: count, Since: since}
 			return errors.Join(err, err2)
 		},
 		"note": func(a []string) error { // note <deployment> <well> <words>…
@@ -144,14 +144,14 @@ func (s *script) zombie(node, kind, id string, of []string) error {
 
 // wholes records the parts that the nodes report as healthy, as a Watch would.
 func (s *script) wholes() {
-	s.o.Whole = map[string]map[string]bool{}
+	s.o.Complete = map[string]map[string]bool{}
 	for node, r := range s.o.Inventories {
 		if r.Engine != "" {
 			continue
 		}
-		s.o.Whole[node] = map[string]bool{}
+		s.o.Complete[node] = map[string]bool{}
 		for i := range r.Holdings {
-			s.o.Whole[node][r.Holdings[i].Deployment] = assess(&r.Holdings[i]).status == fsm.HealthHealthy
+			s.o.Complete[node][r.Holdings[i].Deployment] = assess(&r.Holdings[i]).status == fsm.HealthHealthy
 		}
 	}
 }

@@ -182,7 +182,7 @@ func TestADrainMovesStatelessServicesOnly(t *testing.T) {
 	s.must(fsm.NodeDrain{ID: node})
 	s.settle()
 	whole := map[string]map[string]bool{"n1": {}, "n2": {}, "n3": {}}
-	s.pass(Observation{Known: Known{Whole: whole}})
+	s.pass(Observation{Known: Known{Complete: whole}})
 	if db, web := s.live("db"), s.live("web"); len(db.Instances) != 1 || !db.Serves(node) || len(web.Instances) != 1 || web.Serves(node) {
 		t.Errorf("after draining %s the database is on %v and web on %v", node, db.Instances, web.Instances)
 	}
@@ -314,7 +314,7 @@ func TestAServiceFollowsItsLabel(t *testing.T) {
 	}
 	s.must(fsm.NodeDescribe{ID: "n3", Info: label})
 	s.settle()
-	s.pass(Observation{Known: Known{Whole: map[string]map[string]bool{"n3": {}}}})
+	s.pass(Observation{Known: Known{Complete: map[string]map[string]bool{"n3": {}}}})
 	if got := s.live("web").Instances; len(got) != 1 || got[0].Node != "n3" {
 		t.Errorf("the service runs on %+v, want only n3", got)
 	}

@@ -61,7 +61,7 @@ func (a *account) began(at time.Time, nodes []string) {
 	}
 }
 
-func (a *account) answered(x answer) {
+func (a *account) answered(x pollResult) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if a.status.Reports == nil {
@@ -78,9 +78,9 @@ func (a *account) answered(x answer) {
 	}
 	latest, known := a.status.Reports[x.node]
 	switch {
-	case x.err != nil || x.lane == laneLook && !known:
+	case x.err != nil || x.lane == lanePoll && !known:
 		return
-	case x.lane == laneLook:
+	case x.lane == lanePoll:
 		latest.Report.Holdings = merged(latest.Report.Holdings, x.report.Holdings)
 	default:
 		if latest.At, latest.Report = time.Now(), x.report; x.report.Deep {
@@ -134,4 +134,4 @@ func (l *Loop) Status() Status {
 	return s
 }
 
-func (a *ask) answer(r reply) { a.reply <- r } // the channel is buffered
+func (a *triggerRequest) respond(r reply) { a.reply <- r } // the channel is buffered

@@ -18,8 +18,8 @@ type Result struct {
 	Silent   map[string]string           // nodes that could not be polled, with the reason
 }
 
-// ask is a request for a pass, with the reports collected for it.
-type ask struct {
+// triggerRequest is a request for a pass, with the reports collected for it.
+type triggerRequest struct {
 	dry     bool
 	reports map[string]inventory.Report
 	at      time.Time
@@ -37,9 +37,9 @@ type reply struct {
 func (l *Loop) Trigger(ctx context.Context, dry bool) (Result, error) {
 	began := time.Now()
 	reports, silent := pollAll(ctx, &l.cfg, l.cfg.Replica.State())
-	a := &ask{dry: dry, reports: reports, at: began, reply: make(chan reply, 1)}
+	a := &triggerRequest{dry: dry, reports: reports, at: began, reply: make(chan reply, 1)}
 	select {
-	case l.asks <- a:
+	case l.triggers <- a:
 	case <-l.done:
 		return Result{}, errs.New(errs.NoLeader, "node %q is no longer the leader", l.cfg.Node)
 	case <-ctx.Done():
@@ -54,7 +54,7 @@ func (l *Loop) Trigger(ctx context.Context, dry bool) (Result, error) {
 }
 
 // triggeredPass runs a triggered pass.
-func (l *Loop) triggeredPass(ctx context.Context, a *ask) reply {
+func (l *Loop) triggeredPass(ctx context.Context, a *triggerRequest) reply {
 	s, now := l.cfg.Replica.State(), time.Now()
 	if a.dry {
 		w := l.watch.copy()
@@ -70,11 +70,11 @@ func (l *Loop) triggeredPass(ctx context.Context, a *ask) reply {
 		l.mergeReport(node, r, a.at)
 	}
 	o := l.known(&l.watch, s, now)
-	o.Inventories, o.InWindow = l.heard, l.windows.open()
+	o.Inventories, o.InWindow = l.collected, l.windows.open()
 	p := plan(s, o)
 	bodies := l.debounce(s, p.out, now)
 	l.commit(ctx, bodies)
 	l.pollUnhealthy(s, o, now)
-	l.heard = map[string]inventory.Report{}
+	l.collected = map[string]inventory.Report{}
 	return reply{bodies, p.heldBack}
 }

@@ -10,7 +10,7 @@ import (
 
 func TestBoxOpensOnlyInItsScope(t *testing.T) {
 	k, id := create(t)
-	other, err := k.Make()
+	other, err := k.Generate()
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -51,8 +51,8 @@ func (s *Sealer) need(ctx context.Context, id string) error {
 		return errs.New(errs.Invalid, "%q is not a valid key ID", errs.Clip(id)).WithHint("set the value again")
 	}
 	select {
-	case s.asking <- struct{}{}: // one fetch at a time
-		defer func() { <-s.asking }()
+	case s.fetching <- struct{}{}: // one fetch at a time
+		defer func() { <-s.fetching }()
 	case <-ctx.Done():
 		return errs.New(errs.Timeout, "get the key %s: %w", id, ctx.Err())
 	}
@@ -85,7 +85,7 @@ func (s *Sealer) fetchFromPeers(ctx context.Context, id string) ([]byte, error) 
 	for _, n := range others {
 		go func() {
 			var body keyBody
-			err := s.cfg.Ask(ctx, n.ID, peer.Call{Path: "/keys/" + id, Within: fetchKeyTimeout}, &body)
+			err := s.cfg.CallPeer(ctx, n.ID, peer.Call{Path: "/keys/" + id, Within: fetchKeyTimeout}, &body)
 			if err == nil && IDOf(body.Key) != id {
 				err = errs.New(errs.Digest, "the node sent the wrong key")
 			}
@@ -134,7 +134,7 @@ func (s *Sealer) distribute(ctx context.Context, id string) error {
 	var wg sync.WaitGroup
 	for i, n := range others {
 		wg.Go(func() {
-			failed[i] = s.cfg.Ask(ctx, n.ID, peer.Call{Method: http.MethodPut, Path: "/keys/" + id, In: keyBody{key}}, nil)
+			failed[i] = s.cfg.CallPeer(ctx, n.ID, peer.Call{Method: http.MethodPut, Path: "/keys/" + id, In: keyBody{key}}, nil)
 		})
 	}
 	wg.Wait()

@@ -112,7 +112,7 @@ func (s *Sealer) Rotate(ctx context.Context, actor string) (api.SecretsRotated, 
 func (s *Sealer) newKey(ctx context.Context, actor string) (string, error) {
 	ctx, cancel := context.WithTimeout(ctx, rotateTimeout)
 	defer cancel()
-	id, err := s.cfg.Keys.Make()
+	id, err := s.cfg.Keys.Generate()
 	if err != nil {
 		return "", err
 	}

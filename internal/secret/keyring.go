@@ -49,7 +49,7 @@ func Create(dir string) (*Keyring, string, error) {
 	if err != nil {
 		return nil, "", err
 	}
-	id, err := k.Make()
+	id, err := k.Generate()
 	return k, id, err
 }
 
@@ -83,8 +83,8 @@ func Open(dir string) (*Keyring, error) {
 	return k, nil
 }
 
-// Make generates and stores a key and returns its ID.
-func (k *Keyring) Make() (string, error) {
+// Generate generates and stores a key and returns its ID.
+func (k *Keyring) Generate() (string, error) {
 	key := make([]byte, KeySize)
 	_, _ = rand.Read(key) // never fails
 	id := IDOf(key)

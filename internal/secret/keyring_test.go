@@ -27,7 +27,7 @@ func create(t testing.TB) (*Keyring, string) {
 
 func TestKeysSurviveARestart(t *testing.T) {
 	k, first := create(t)
-	second, err := k.Make()
+	second, err := k.Generate()
 	if err != nil || first == second || !ValidID(first) || !ValidID(second) {
 		t.Fatalf("%s, %s: %v", first, second, err)
 	}
@@ -170,10 +170,10 @@ func TestFaultsLeaveNothingHalfDone(t *testing.T) {
 			}
 			defer func() { _ = fault.Arm("", "") }() // disarming cannot fail
 			if strings.Contains(point, "save") {
-				if _, err := k.Make(); !errors.Is(err, fault.ErrInjected) {
+				if _, err := k.Generate(); !errors.Is(err, fault.ErrInjected) {
 					t.Fatal(err)
 				}
-				if _, err := k.Make(); err != nil {
+				if _, err := k.Generate(); err != nil {
 					t.Fatal(err)
 				}
 			} else {
@@ -206,7 +206,7 @@ func TestConcurrentUse(t *testing.T) {
 			if err == nil {
 				_, err = k.Open(id, box, "s")
 			}
-			more, err2 := k.Make()
+			more, err2 := k.Generate()
 			if err := errors.Join(err, err2, k.Drop(more)); err != nil {
 				t.Error(err)
 			}

@@ -5,8 +5,8 @@ import "strings"
 // dumps finds values in hex dumps. It indexes every four-byte window of each value, so a match does not depend on how
 // the digits are grouped or wrapped, or where in a line the value starts.
 type dumps struct {
-	known map[uint32]bool
-	maybe [1 << 10]uint64 // bitmap of the windows' low 16 bits, which avoids most map lookups
+	known     map[uint32]bool
+	prefilter [1 << 10]uint64 // bitmap of the windows' low 16 bits, which avoids most map lookups
 }
 
 func newDumps(values []string) *dumps {
@@ -16,17 +16,17 @@ func newDumps(values []string) *dumps {
 		for i := range len(value) {
 			window = window<<8 | uint32(value[i])
 			if i+1 >= minSecretLength && strings.TrimSpace(value[i+1-minSecretLength:i+1]) != "" {
-				d.know(window)
-				d.know(window&0xff00ff<<8 | window>>8&0xff00ff) // hexdump and od -x print little-endian 16-bit words
+				d.addWindow(window)
+				d.addWindow(window&0xff00ff<<8 | window>>8&0xff00ff) // hexdump and od -x print little-endian 16-bit words
 			}
 		}
 	}
 	return d
 }
 
-func (d *dumps) know(window uint32) {
+func (d *dumps) addWindow(window uint32) {
 	d.known[window] = true
-	d.maybe[uint16(window)>>6] |= 1 << (window & 63)
+	d.prefilter[uint16(window)>>6] |= 1 << (window & 63)
 }
 
 // dumpScan scans text for hex digits that encode part of a secret value.
@@ -97,7 +97,7 @@ func (d *dumps) spans(text string) (found spans) {
 }
 
 func (d *dumps) has(window uint32) bool {
-	return d.maybe[uint16(window)>>6]&(1<<(window&63)) != 0 && d.known[window]
+	return d.prefilter[uint16(window)>>6]&(1<<(window&63)) != 0 && d.known[window]
 }
 
 // take consumes one byte and reports whether it is a digit that completes a window.

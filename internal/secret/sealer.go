@@ -16,25 +16,25 @@ import (
 
 // Config holds the dependencies of a Sealer. NewSealer does not call the functions.
 type Config struct {
-	Node    string // this node's ID
-	Keys    *Keyring
-	State   func() *fsm.State
-	Voters  func() int
-	Propose func(ctx context.Context, cmd fsm.Command) (fsm.Result, error)
-	Ask     func(ctx context.Context, node string, q peer.Call, out any) error // calls another node
-	Logger  *slog.Logger
+	Node     string // this node's ID
+	Keys     *Keyring
+	State    func() *fsm.State
+	Voters   func() int
+	Propose  func(ctx context.Context, cmd fsm.Command) (fsm.Result, error)
+	CallPeer func(ctx context.Context, node string, q peer.Call, out any) error // calls another node
+	Logger   *slog.Logger
 }
 
 // Sealer encrypts and decrypts values in the cluster state. It fetches missing keys from other nodes.
 type Sealer struct {
 	cfg      Config
-	asking   chan struct{}        // held while a key is being fetched
+	fetching chan struct{}        // held while a key is being fetched
 	unneeded map[string]time.Time // since when each key has been unused; used only by Keep
 }
 
 // NewSealer returns the Sealer for a node.
 func NewSealer(cfg Config) *Sealer {
-	return &Sealer{cfg: cfg, asking: make(chan struct{}, 1), unneeded: map[string]time.Time{}}
+	return &Sealer{cfg: cfg, fetching: make(chan struct{}, 1), unneeded: map[string]time.Time{}}
 }
 
 // Encryption scopes. A value sealed for one scope cannot be opened in another.

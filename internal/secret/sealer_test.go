@@ -36,7 +36,7 @@ func newLone(t *testing.T, keyed bool) *lone {
 	}
 	l := &lone{f: fsmtest.Empty()}
 	l.Sealer = NewSealer(Config{Node: "n1", Keys: ring, State: l.f.State, Voters: func() int { return 1 }, Propose: l.f.Propose,
-		Ask: func(context.Context, string, peer.Call, any) error {
+		CallPeer: func(context.Context, string, peer.Call, any) error {
 			return errs.New(errs.Unavailable, "there is nobody else")
 		}, Logger: slog.New(slog.DiscardHandler)})
 	body := fsmtest.Form(fsm.DefaultSettings(), fsm.Node{ID: "n1"})[0].(fsm.ClusterInit)
@@ -63,7 +63,7 @@ func (l *lone) loseKey(t *testing.T, id string) {
 	}
 	l.f.Must(t, fsm.JoinTokenCreate{ID: strings.Repeat("0", 64), ExpiresAt: fsm.Now() + 60_000},
 		fsm.NodeJoin{TokenID: strings.Repeat("0", 64), Node: fsm.Node{ID: "n2", ClusterAddr: "n2:1", APIAddr: "n2:2", IngressAddr: "n2:3", Incarnation: "i"}})
-	l.cfg.Ask = func(_ context.Context, node string, q peer.Call, out any) error {
+	l.cfg.CallPeer = func(_ context.Context, node string, q peer.Call, out any) error {
 		if node != "n2" || q.Path != "/keys/"+id {
 			return errs.New(errs.Internal, "asked node %s for %s", node, q.Path)
 		}
@@ -77,7 +77,7 @@ func TestAWrongKeyIsNotTaken(t *testing.T) {
 	l := newLone(t, true)
 	first := l.currentID()
 	l.loseKey(t, first)
-	l.cfg.Ask = func(_ context.Context, _ string, _ peer.Call, out any) error {
+	l.cfg.CallPeer = func(_ context.Context, _ string, _ peer.Call, out any) error {
 		out.(*keyBody).Key = make([]byte, KeySize)
 		return nil
 	}
@@ -88,7 +88,7 @@ func TestAWrongKeyIsNotTaken(t *testing.T) {
 
 func TestNoKeyIsDroppedOnAStateThatNamesNone(t *testing.T) {
 	l := newLone(t, false)
-	id, err := l.cfg.Keys.Make()
+	id, err := l.cfg.Keys.Generate()
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -46,8 +46,8 @@ func (m *meter) expanded(sum int64) error {
 	return nil
 }
 
-// blame attributes a decoder error to cancellation, the disk or the archive.
-func (m *meter) blame(err error, name string) error {
+// classify attributes a decoder error to cancellation, the disk or the archive.
+func (m *meter) classify(err error, name string) error {
 	var coded *errs.Error
 	switch {
 	case m.ctx.Err() != nil:
@@ -85,7 +85,7 @@ func (c *contentReader) Read(p []byte) (int, error) {
 	case c.meter.expanded(c.meter.content) != nil:
 		c.err = c.meter.expanded(c.meter.content)
 	case err != nil && err != io.EOF:
-		c.err = c.meter.blame(err, c.name)
+		c.err = c.meter.classify(err, c.name)
 	}
 	if c.err != nil {
 		return n, c.err

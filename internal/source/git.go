@@ -37,7 +37,7 @@ type CloneRequest struct {
 	Rules      GitRules
 	Limits     Limits            // size limits for the tree; zero for DefaultLimits
 	Dir        string            // parent of the temporary directories
-	Say        func(line string) // receives progress lines; may be nil
+	Progress   func(line string) // receives progress lines; may be nil
 	// Output returns the output directory that the given project file configures. That directory is packed even if
 	// .kontikiignore excludes it. Output may be nil.
 	Output func(project []byte) string
@@ -148,8 +148,8 @@ func newRedactor(c GitCredential) *strings.Replacer {
 func (c *clone) redact(text string) string { return redactURLs(c.hidden.Replace(text)) }
 
 func (c *clone) progressf(format string, args ...any) {
-	if c.Say != nil {
-		c.Say(c.redact(fmt.Sprintf(format, args...)))
+	if c.Progress != nil {
+		c.Progress(c.redact(fmt.Sprintf(format, args...)))
 	}
 }
 

@@ -88,7 +88,7 @@ func TestFullFetchWhenTheServerRejectsCommitIDs(t *testing.T) {
 	runGit(t, r.dir, "branch", "-D", "feature/dev")
 	var lines []string
 	req := s.request(t, "x", old)
-	req.Say = func(line string) { lines = append(lines, line) }
+	req.Progress = func(line string) { lines = append(lines, line) }
 	if _, commit := cloned(t, req); commit != old {
 		t.Errorf("got %s", commit)
 	}
@@ -254,7 +254,7 @@ func TestCancelInMidClone(t *testing.T) {
 	slow.commit(map[string]string{"index.html": "x"})
 	reached := make(chan struct{})
 	req := sshd.request(t, "x", "")
-	req.Say = func(line string) {
+	req.Progress = func(line string) {
 		if strings.Contains(line, "remote:") || strings.Contains(line, "received") {
 			return
 		}

@@ -110,7 +110,7 @@ func TestACommitThatOnlyAnAnnotatedTagNames(t *testing.T) {
 				for _, ref := range []string{"v1", "signed-off", "refs/tags/v1", commit, tags[0], tags[1], commit[:10], tags[0][:10]} {
 					var said []string
 					req := request(t, gives, ref)
-					req.Say = func(line string) { said = append(said, line) }
+					req.Progress = func(line string) { said = append(said, line) }
 					if files, got := cloned(t, req); got != commit || files["index.html"] != "released" {
 						t.Errorf("%s, %s: got %s with %v, want %s", way, ref, got, files, commit)
 					}

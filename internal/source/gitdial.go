@@ -51,8 +51,8 @@ func newGuard(n network, rules GitRules) *guard {
 	return g
 }
 
-// blame records err if it is the first rejection, and returns it.
-func (g *guard) blame(err error) error {
+// reject records err if it is the first rejection, and returns it.
+func (g *guard) reject(err error) error {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if g.fault == nil {
@@ -93,10 +93,10 @@ func (g *guard) dial(ctx context.Context, kind, address string) (net.Conn, error
 func (g *guard) admit(host, resolved string) error {
 	at, err := netip.ParseAddrPort(resolved)
 	if err != nil {
-		return g.blame(fmt.Errorf("connect to %s: the address %q: %w", host, resolved, err))
+		return g.reject(fmt.Errorf("connect to %s: the address %q: %w", host, resolved, err))
 	}
 	if refused := checkAllowed(host, at.Addr(), g.private || g.exempt != nil && g.exempt(at)); refused != nil {
-		return g.blame(refused)
+		return g.reject(refused)
 	}
 	return nil
 }
@@ -104,7 +104,7 @@ func (g *guard) admit(host, resolved string) error {
 // countBytes counts received bytes against the limit.
 func (g *guard) countBytes(n int) error {
 	if g.left.Add(-int64(n)) < 0 {
-		return g.blame(tooLarge("the repository download exceeds %s", g.limit))
+		return g.reject(tooLarge("the repository download exceeds %s", g.limit))
 	}
 	return nil
 }

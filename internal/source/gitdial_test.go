@@ -150,7 +150,7 @@ func TestProgressAndErrorsAreRedacted(t *testing.T) {
 	var lines []string
 	req := s.request(t, "x", "")
 	req.Credential = GitCredential{Server: s.host(), Username: "deploy", Secret: secret}
-	req.Say = func(line string) { lines = append(lines, line) }
+	req.Progress = func(line string) { lines = append(lines, line) }
 	c := newClone(t.Context(), req, req.Dir)
 	for _, bad := range []string{"https://deploy:" + secret + "@host/x", "token " + secret, "https://other:pw@host/x", "Basic ZGVwbG95OnMzY3IzdC1Ub2tlbg=="} {
 		said := c.redact(bad)

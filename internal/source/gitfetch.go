@@ -62,14 +62,14 @@ func (c *clone) repository(u gitURL, ref string) (*repo, error) {
 	if err != nil {
 		return nil, err
 	}
-	r, err := found(u, storage, commit)
+	r, err := repoAtCommit(u, storage, commit)
 	if err == nil && c.LFS {
 		r.lfs = &lfsRemote{clone: c, url: u}
 	}
 	return r, err
 }
 
-func found(u gitURL, s *filesystem.Storage, commit *object.Commit) (*repo, error) {
+func repoAtCommit(u gitURL, s *filesystem.Storage, commit *object.Commit) (*repo, error) {
 	tree, err := commit.Tree()
 	if err != nil {
 		return nil, fmt.Errorf("tree of commit %s: %w", commit.Hash, err)

@@ -41,7 +41,7 @@ func (c *clone) openLocal(u gitURL, ref string) (*repo, error) {
 		return nil, err
 	}
 	c.progressf("%s is commit %s", w.what, commit.Hash)
-	r, err := found(u, s, commit)
+	r, err := repoAtCommit(u, s, commit)
 	if err == nil && c.LFS {
 		r.lfs = lfsLocal(filepath.Join(gitDir, "lfs", "objects"))
 	}

@@ -103,7 +103,7 @@ func (l *layout) settings(root *treeNode, name string) *treeNode {
 // directory adds the files of dir. within lists the directories that were entered to reach dir, for detecting link
 // loops.
 func (l *layout) directory(at string, dir *treeNode, within []*treeNode) error {
-	for _, n := range dir.kids {
+	for _, n := range dir.children {
 		name := path.Join(at, n.name)
 		if name == ignoreFile {
 			continue

@@ -27,14 +27,14 @@ const minSHALength = 4
 // objects.
 type resolvedRef struct {
 	object plumbing.Hash
-	ask    plumbing.Hash // the object to request: the commit's annotated tag, or the object itself
+	want   plumbing.Hash // the object to request: the commit's annotated tag, or the object itself
 	prefix string        // abbreviated SHA of a commit or tag; if set, object and ask are unused
 	what   string        // description for messages
 	tip    bool          // whether the server advertised the object in ask
 }
 
 func advertised(h plumbing.Hash, what string) resolvedRef {
-	return resolvedRef{object: h, ask: h, what: what, tip: true}
+	return resolvedRef{object: h, want: h, what: what, tip: true}
 }
 
 // resolve looks up ref among the advertised refs. As in git, it tries a branch, then a tag, then an abbreviated SHA. A
@@ -72,13 +72,13 @@ func resolveSHA(sha string, adv *packp.AdvRefs) resolvedRef {
 		return resolvedRef{prefix: sha, what: what}
 	}
 	h := plumbing.NewHash(sha)
-	found := resolvedRef{object: h, ask: h, what: what}
+	found := resolvedRef{object: h, want: h, what: what}
 	for name, tip := range adv.References {
 		if tip == h {
 			return advertised(h, what)
 		}
-		if adv.Peeled[name] == h && (!found.tip || tip.String() < found.ask.String()) {
-			found.ask, found.tip = tip, true
+		if adv.Peeled[name] == h && (!found.tip || tip.String() < found.want.String()) {
+			found.want, found.tip = tip, true
 		}
 	}
 	return found
@@ -218,7 +218,7 @@ func request(adv *packp.AdvRefs, w *resolvedRef) (*packp.UploadPackRequest, erro
 		req.Wants = tips(adv)
 		return req, nil
 	}
-	req.Wants = []plumbing.Hash{w.ask}
+	req.Wants = []plumbing.Hash{w.want}
 	if adv.Capabilities.Supports(capability.Shallow) {
 		req.Depth = packp.DepthCommits(1)
 		if err := req.Capabilities.Set(capability.Shallow); err != nil {

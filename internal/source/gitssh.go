@@ -34,9 +34,9 @@ type sshRemote struct {
 
 type sshSession struct {
 	*ssh.Session
-	in   io.WriteCloser
-	out  io.Reader
-	said *lockedHead
+	in     io.WriteCloser
+	out    io.Reader
+	stderr *lockedHead
 }
 
 // connectSSH requires both a deploy key and known hosts, because there is no user to confirm an unknown host key.
@@ -160,8 +160,8 @@ func (r *sshRemote) run(command, path, argument string) (*sshSession, error) {
 	if err != nil {
 		return nil, err
 	}
-	session := &sshSession{Session: s, said: new(lockedHead)}
-	s.Stderr = session.said
+	session := &sshSession{Session: s, stderr: new(lockedHead)}
+	s.Stderr = session.stderr
 	session.in, err = s.StdinPipe()
 	if err == nil {
 		session.out, err = s.StdoutPipe()
@@ -204,7 +204,7 @@ func (r *sshRemote) refs(context.Context) (*packp.AdvRefs, error) {
 // refused returns an error with the message that the server printed instead of responding.
 func (s *sshSession) refused() error {
 	_ = s.Wait()
-	said := errs.Line(s.said.String())
+	said := errs.Line(s.stderr.String())
 	if said == "" {
 		said = "the server closed the connection without a message"
 	}
@@ -224,7 +224,7 @@ func (r *sshRemote) fetch(_ context.Context, req *packp.UploadPackRequest) (io.R
 	}
 	res := packp.NewUploadPackResponse(req)
 	if err := res.Decode(io.NopCloser(s.out)); err != nil {
-		return nil, fmt.Errorf("%w (%s)", err, errs.Line(s.said.String()))
+		return nil, fmt.Errorf("%w (%s)", err, errs.Line(s.stderr.String()))
 	}
 	return res, nil
 }

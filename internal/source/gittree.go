@@ -27,24 +27,24 @@ const (
 
 // treeNode is a file, directory or link in a commit's tree, including submodules.
 type treeNode struct {
-	name   string
-	parent *treeNode // nil for the root
-	dir    bool
-	kids   []*treeNode // a directory's children, sorted by name
-	link   string      // the target, if the node is a symbolic link
-	mode   fs.FileMode
-	size   int64
-	blob   plumbing.Hash
-	repo   *repo
-	file   string // path of the downloaded LFS file that replaces the blob
+	name     string
+	parent   *treeNode // nil for the root
+	dir      bool
+	children []*treeNode // a directory's children, sorted by name
+	link     string      // the target, if the node is a symbolic link
+	mode     fs.FileMode
+	size     int64
+	blob     plumbing.Hash
+	repo     *repo
+	file     string // path of the downloaded LFS file that replaces the blob
 }
 
 func (n *treeNode) child(name string) *treeNode {
-	i, ok := slices.BinarySearchFunc(n.kids, name, func(k *treeNode, name string) int { return strings.Compare(k.name, name) })
+	i, ok := slices.BinarySearchFunc(n.children, name, func(k *treeNode, name string) int { return strings.Compare(k.name, name) })
 	if !ok {
 		return nil
 	}
-	return n.kids[i]
+	return n.children[i]
 }
 
 func (n *treeNode) up() (*treeNode, bool) { return n.parent, n.parent != nil }
@@ -141,11 +141,11 @@ func (w *treeWalk) directory(dir *treeNode, t *object.Tree, depth int) error {
 		if err := w.entry(n, e, t, depth); err != nil {
 			return err
 		}
-		dir.kids = append(dir.kids, n)
+		dir.children = append(dir.children, n)
 	}
-	slices.SortFunc(dir.kids, func(a, b *treeNode) int { return strings.Compare(a.name, b.name) })
-	for i, n := range dir.kids {
-		if i > 0 && dir.kids[i-1].name == n.name {
+	slices.SortFunc(dir.children, func(a, b *treeNode) int { return strings.Compare(a.name, b.name) })
+	for i, n := range dir.children {
+		if i > 0 && dir.children[i-1].name == n.name {
 			return badTree(n.path(), "the name occurs twice")
 		}
 	}
@@ -248,8 +248,8 @@ func (w *treeWalk) submodule(n *treeNode, modules config.Modules) error {
 			}
 			return err
 		}
-		n.kids = sub.kids
-		for _, k := range n.kids {
+		n.children = sub.children
+		for _, k := range n.children {
 			k.parent = n
 		}
 		return nil

@@ -50,7 +50,7 @@ func TestSymbolicLinks(t *testing.T) {
 	s.repo(t, "in").commit(files)
 	var lines []string
 	req := s.request(t, "in", "")
-	req.Say = func(line string) { lines = append(lines, line) }
+	req.Progress = func(line string) { lines = append(lines, line) }
 	got, _ := cloned(t, req)
 	want := map[string]string{"shared/a.txt": "A", "shared/sub/b.txt": "+x B", "app/shared/a.txt": "A", "app/shared/sub/b.txt": "+x B",
 		"app/a": "A", "app/again": "A", "index.html": "x"}

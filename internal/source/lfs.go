@@ -120,7 +120,7 @@ func (c *clone) fetchLFS(r *repo, root *treeNode) error {
 
 // findPointers collects the pointers of one repository; it skips submodules, which have their own LFS servers.
 func findPointers(dir *treeNode, r *repo, found map[lfsObject][]*treeNode) error {
-	for _, n := range dir.kids {
+	for _, n := range dir.children {
 		if n.dir {
 			if err := findPointers(n, r, found); err != nil {
 				return err
@@ -248,7 +248,7 @@ func (r *sshRemote) lfs(context.Context) (lfsServer, error) {
 	defer s.Close()
 	var server lfsServer
 	if err := json.NewDecoder(io.LimitReader(s.out, maxLFSResponse)).Decode(&server); err != nil {
-		return lfsServer{}, gitFailed("%s did not return an LFS server: %s", r.url, errs.Line(s.said.String())).WithField("git.lfs").
+		return lfsServer{}, gitFailed("%s did not return an LFS server: %s", r.url, errs.Line(s.stderr.String())).WithField("git.lfs").
 			WithHint("deploy without LFS, or over https")
 	}
 	return server, nil

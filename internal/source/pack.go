@@ -37,7 +37,7 @@ func List(dir, output string, secret ...string) (files []File, left []string, er
 }
 
 func list(l *lister, secret []string) (files []File, left []string, err error) {
-	if err := l.look(secret); err != nil {
+	if err := l.scan(secret); err != nil {
 		return nil, nil, err
 	}
 	for _, f := range l.files {
@@ -76,7 +76,7 @@ type lister struct {
 	seen     int            // names visited in linked folders
 }
 
-func (l *lister) look(secret []string) (err error) {
+func (l *lister) scan(secret []string) (err error) {
 	if l.rules, err = loadIgnores(l.dir); err != nil {
 		return err
 	}
@@ -210,7 +210,7 @@ func Pack(ctx context.Context, dir, output string, w io.Writer, secret ...string
 }
 
 func pack(ctx context.Context, l *lister, w io.Writer, secret []string) (PackInfo, error) {
-	if err := l.look(secret); err != nil {
+	if err := l.scan(secret); err != nil {
 		return PackInfo{}, err
 	}
 	z, err := compress(w)

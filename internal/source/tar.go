@@ -30,7 +30,7 @@ const (
 func (w *walk) tar(format Format) error {
 	stream, closer, err := decompress(w.meter.stream(), format)
 	if err != nil {
-		return w.meter.blame(err, "")
+		return w.meter.classify(err, "")
 	}
 	defer closer()
 	raw := &rawReader{meter: w.meter, r: stream}
@@ -42,7 +42,7 @@ func (w *walk) tar(format Format) error {
 			return w.tarEnd(raw)
 		}
 		if err != nil && !errors.Is(err, tar.ErrInsecurePath) { // admit gives a better error for a bad name
-			return w.meter.blame(behind(err, last), "")
+			return w.meter.classify(behind(err, last), "")
 		}
 		last = h.Name
 		if err := w.tarEntry(h, r); err != nil {
@@ -131,10 +131,10 @@ func (w *walk) tarEnd(raw *rawReader) error {
 	case marked && (errors.Is(err, gzip.ErrHeader) || errors.As(err, &other)): // trailing data is not part of the compressed stream
 		return errTrailingData()
 	case err != nil:
-		return w.meter.blame(err, "")
+		return w.meter.classify(err, "")
 	}
 	if !marked {
-		return w.meter.blame(io.ErrUnexpectedEOF, "")
+		return w.meter.classify(io.ErrUnexpectedEOF, "")
 	}
 	return nil
 }

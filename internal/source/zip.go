@@ -19,7 +19,7 @@ func (w *walk) zip() error {
 	dir := &directoryReader{meter: w.meter, left: 4<<20 + directoryEntry*int64(w.limits.Files)}
 	r, err := zip.NewReader(dir, w.meter.packed)
 	if err != nil && !errors.Is(err, zip.ErrInsecurePath) { // admit gives a better error for a bad name
-		return w.meter.blame(err, "")
+		return w.meter.classify(err, "")
 	}
 	dir.open = true
 	r.RegisterDecompressor(zip.Deflate, flate.NewReader)
@@ -55,11 +55,11 @@ func (w *walk) zipEntry(f *zip.File) error {
 	}
 	body, err := openZipped(f)
 	if err != nil {
-		return w.meter.blame(err, f.Name)
+		return w.meter.classify(err, f.Name)
 	}
 	err = w.visit(e, body)
 	if cerr := body.Close(); err == nil && cerr != nil {
-		err = w.meter.blame(cerr, f.Name)
+		err = w.meter.classify(cerr, f.Name)
 	}
 	return err
 }
@@ -79,12 +79,12 @@ func (w *walk) zipHeader(f *zip.File) (header, error) {
 	}
 	body, err := openZipped(f)
 	if err != nil {
-		return in, w.meter.blame(err, f.Name)
+		return in, w.meter.classify(err, f.Name)
 	}
 	defer body.Close()
 	target, err := io.ReadAll(io.LimitReader(body, maxLinkLength+1))
 	if err != nil {
-		return in, w.meter.blame(err, f.Name)
+		return in, w.meter.classify(err, f.Name)
 	}
 	in.link, in.later = string(target), Later{4, "symbolic links in a zip"}
 	return in, nil

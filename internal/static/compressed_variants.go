@@ -39,7 +39,7 @@ func (a *responder) choose(d *document, f *os.File) *variant {
 			return nil
 		}
 		if made == nil {
-			made = a.make(d, best, f)
+			made = a.compress(d, best, f)
 		}
 		if made != noVariant {
 			return made
@@ -48,11 +48,11 @@ func (a *responder) choose(d *document, f *os.File) *variant {
 	}
 }
 
-// make builds an encoded variant, from a precompressed file or by compressing the document. Temporary failures are not
+// compress builds an encoded variant, from a precompressed file or by compressing the document. Temporary failures are not
 // cached.
-func (a *responder) make(d *document, c coding, f *os.File) *variant {
-	d.making.Lock()
-	defer d.making.Unlock()
+func (a *responder) compress(d *document, c coding, f *os.File) *variant {
+	d.compressing.Lock()
+	defer d.compressing.Unlock()
 	if made := d.coded[c].Load(); made != nil {
 		return made
 	}

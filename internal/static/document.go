@@ -25,14 +25,14 @@ const (
 
 // document is a file of a release with everything needed to serve it. It is built once and shared between requests.
 type document struct {
-	name   string
-	fields []field // headers of every response
-	offers []coding
-	text   bool // compressed on demand
-	hashed bool // the file name contains a content hash
-	plain  variant
-	coded  [codings]atomic.Pointer[variant] // nil until that encoding is requested
-	making sync.Mutex
+	name        string
+	fields      []field // headers of every response
+	offers      []coding
+	text        bool // compressed on demand
+	hashed      bool // the file name contains a content hash
+	plain       variant
+	coded       [codings]atomic.Pointer[variant] // nil until that encoding is requested
+	compressing sync.Mutex
 
 	// The remaining fields are managed by the documentCache.
 	root  *openRoot // nil if it is not cached

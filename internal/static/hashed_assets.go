@@ -99,7 +99,7 @@ func hexHash(stem string) bool {
 			return false
 		}
 	}
-	return len(splitWords(hash)) > 3 && variety(hash) > 4 // excludes colors such as ff00aa11, which have few distinct characters
+	return len(splitWords(hash)) > 3 && distinctChars(hash) > 4 // excludes colors such as ff00aa11, which have few distinct characters
 }
 
 // short returns the last eight characters of a stem if they could be a hash, and otherwise "". Lower-case words and
@@ -131,11 +131,11 @@ func clearlyRandom(hash string) bool {
 			return false
 		}
 	}
-	return digits && len(parts) > 3 && variety(hash) >= shortHash-1
+	return digits && len(parts) > 3 && distinctChars(hash) >= shortHash-1
 }
 
-// variety counts the different characters.
-func variety(s string) int {
+// distinctChars counts the different characters.
+func distinctChars(s string) int {
 	seen := map[rune]bool{}
 	for _, c := range s {
 		seen[c] = true

@@ -56,16 +56,16 @@ func (c *roots) evicted(_ string, o *openRoot) {
 // openRoot is a release's directory, held open.
 type openRoot struct {
 	*os.Root
-	path    string
-	release []string               // the release's name as a header value
-	names   atomic.Pointer[string] // the release's file list, loaded on demand
-	listed  atomic.Pointer[listing]
-	reading sync.Mutex // held while the listing loads, which is slow for a large site
-	info    fs.FileInfo
-	looked  time.Time // when the path was last verified
-	users   int
-	files   int  // this release's contribution to roots.files
-	dropped bool // evicted from the cache; the last request that uses the directory closes it
+	path       string
+	release    []string               // the release's name as a header value
+	names      atomic.Pointer[string] // the release's file list, loaded on demand
+	listed     atomic.Pointer[listing]
+	reading    sync.Mutex // held while the listing loads, which is slow for a large site
+	info       fs.FileInfo
+	verifiedAt time.Time // when the path was last verified
+	users      int
+	files      int  // this release's contribution to roots.files
+	dropped    bool // evicted from the cache; the last request that uses the directory closes it
 
 	compared  sync.Map             // by name: whether a precompressed file matches its original
 	documents map[string]*document // cached documents by name; managed by the documentCache
@@ -99,7 +99,7 @@ func (c *roots) acquire(base, path string) (*openRoot, error) {
 	if err != nil {
 		return nil, err
 	}
-	return c.add(&openRoot{Root: root, path: path, release: []string{filepath.Base(path)}, info: info, looked: now, users: 1}), nil
+	return c.add(&openRoot{Root: root, path: path, release: []string{filepath.Base(path)}, info: info, verifiedAt: now, users: 1}), nil
 }
 
 // recent returns the directory for a path that was verified within lookupTTL, or nil.
@@ -110,7 +110,7 @@ func (c *roots) recent(path string, now time.Time) *openRoot {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	o, ok := c.open.Peek(path)
-	if !ok || now.Sub(o.looked) > lookupTTL {
+	if !ok || now.Sub(o.verifiedAt) > lookupTTL {
 		return nil
 	}
 	o.users++
@@ -121,7 +121,7 @@ func (c *roots) recent(path string, now time.Time) *openRoot {
 func (c *roots) invalidate(o *openRoot) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	o.looked = time.Time{}
+	o.verifiedAt = time.Time{}
 }
 
 func (c *roots) known(path string, info fs.FileInfo, now time.Time) *openRoot {
@@ -135,7 +135,7 @@ func (c *roots) known(path string, info fs.FileInfo, now time.Time) *openRoot {
 		c.open.Remove(path)
 		return nil
 	}
-	o.looked = now
+	o.verifiedAt = now
 	o.users++
 	return o
 }

@@ -46,7 +46,7 @@ func (s *Server) forget(path string) { s.roots.forget(path) }
 // ServeRelease serves a request from the given release. An error means that the release is missing or cannot be opened,
 // and that nothing was written, so another node can be tried.
 func (s *Server) ServeRelease(w http.ResponseWriter, r *http.Request, project, deployment string) error {
-	pinned := asked{project: project, deployment: deployment, pinned: true}
+	pinned := siteKey{project: project, deployment: deployment, pinned: true}
 	err := s.serve(w, r, pinned)
 	for i := 1; i < lookups && errors.Is(err, fs.ErrNotExist); i++ {
 		err = s.serve(w, r, pinned) // it may have been replaced during the request
@@ -83,11 +83,11 @@ func (s *Server) serveCurrent(w http.ResponseWriter, r *http.Request, project st
 	if err != nil {
 		return err
 	}
-	return s.serve(w, r, asked{project: project, deployment: current})
+	return s.serve(w, r, siteKey{project: project, deployment: current})
 }
 
-// asked identifies the site that a request is for.
-type asked struct {
+// siteKey identifies the site that a request is for.
+type siteKey struct {
 	project, deployment string // deployment is "" for a directory served by ServeFolder, whose files may change
 	// pinned is set if a node requested this specific release, rather than the project's current release. If a file of
 	// the release is missing here, the request then fails instead of returning 404, so that the caller can try another
@@ -97,7 +97,7 @@ type asked struct {
 
 // serve writes the response. If the release cannot be opened or has disappeared, it writes nothing and returns an
 // error.
-func (s *Server) serve(w http.ResponseWriter, r *http.Request, a asked) error {
+func (s *Server) serve(w http.ResponseWriter, r *http.Request, a siteKey) error {
 	if !validProject(a.project) || !validDeployment(a.deployment) {
 		return fs.ErrNotExist
 	}
@@ -118,7 +118,7 @@ func (s *Server) ServeFolder(w http.ResponseWriter, r *http.Request, name string
 	root, err := s.roots.acquire(s.dir, filepath.Join(s.dir, name))
 	if err == nil {
 		defer s.roots.release(root)
-		err = s.respond(w, r, root, asked{project: name})
+		err = s.respond(w, r, root, siteKey{project: name})
 	}
 	if err != nil {
 		unavailable(w, name, err)
@@ -126,7 +126,7 @@ func (s *Server) ServeFolder(w http.ResponseWriter, r *http.Request, name string
 }
 
 // respond serves a request from an open directory. Its errors are the same as serve's.
-func (s *Server) respond(w http.ResponseWriter, r *http.Request, root *openRoot, what asked) error {
+func (s *Server) respond(w http.ResponseWriter, r *http.Request, root *openRoot, what siteKey) error {
 	h := w.Header()
 	h["X-Content-Type-Options"] = nosniff
 	h["Cache-Control"] = revalidate
@@ -139,7 +139,7 @@ func (s *Server) respond(w http.ResponseWriter, r *http.Request, root *openRoot,
 		http.Error(w, "405 method not allowed", http.StatusMethodNotAllowed)
 		return nil
 	}
-	a := &responder{w: w, r: r, root: root, memory: s.roots.memory, asked: what}
+	a := &responder{w: w, r: r, root: root, memory: s.roots.memory, siteKey: what}
 	err := a.respond()
 	if errors.Is(err, fs.ErrNotExist) {
 		return err
@@ -167,7 +167,7 @@ type responder struct {
 	r      *http.Request
 	root   *openRoot
 	memory *documentCache
-	asked
+	siteKey
 }
 
 // respond writes the response. On error nothing was written: fs.ErrNotExist means that the release disappeared, and

@@ -99,20 +99,20 @@ func (s Store) Verify(ctx context.Context, d *fsm.Deployment, manifest agent.Blo
 	if pace == nil {
 		return s.Sites.Verify(d.Project, d.ID, m, nil)
 	}
-	return s.Sites.Verify(d.Project, d.ID, m, func(r io.Reader) io.Reader { return pacedReader{ctx, r, pace} })
+	return s.Sites.Verify(d.Project, d.ID, m, func(r io.Reader) io.Reader { return throttledReader{ctx, r, pace} })
 }
 
-// pacedReader is a rate-limited reader.
-type pacedReader struct {
-	ctx  context.Context
-	r    io.Reader
-	pace agent.Throttle
+// throttledReader is a rate-limited reader.
+type throttledReader struct {
+	ctx      context.Context
+	r        io.Reader
+	throttle agent.Throttle
 }
 
-func (s pacedReader) Read(b []byte) (int, error) {
+func (s throttledReader) Read(b []byte) (int, error) {
 	n, err := s.r.Read(b)
 	if n > 0 && err == nil {
-		err = s.pace(s.ctx, n)
+		err = s.throttle(s.ctx, n)
 	}
 	return n, err
 }

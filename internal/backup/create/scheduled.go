@@ -39,7 +39,7 @@ func (c *Creator) openDestination(ctx context.Context, b *fsm.Backup, progress f
 	return store.Open(p)
 }
 
-// Create writes a scheduled backup to its destination; see schedule.Config.Make.
+// Create writes a scheduled backup to its destination; see schedule.Config.Create.
 func (c *Creator) Create(ctx context.Context, b *fsm.Backup, progress func(size int64), commit func() error) (schedule.Created, error) {
 	to, err := c.openDestination(ctx, b, func() { progress(0) })
 	if err != nil {
@@ -59,7 +59,7 @@ func (c *Creator) Create(ctx context.Context, b *fsm.Backup, progress func(size 
 		}
 		return commit()
 	})
-	return schedule.Created{Size: file.Size, Digest: file.Digest, Missing: len(p.Missing) + len(p.DataMissing), Lacks: DescribeMissing(p.Manifest)}, errors.Join(err, p.release())
+	return schedule.Created{Size: file.Size, Digest: file.Digest, Missing: len(p.Missing) + len(p.DataMissing), MissingText: DescribeMissing(p.Manifest)}, errors.Join(err, p.release())
 }
 
 // DescribeMissing describes what a backup does not contain. It lists volumes first, including volumes whose data was

@@ -81,8 +81,8 @@ func (s *Schedule) execute(ctx context.Context, b *fsm.Backup) {
 		err = s.remove(ctx, b)
 	} else {
 		var made Created
-		made, err = s.make(ctx, b)
-		report.Size, report.Digest, report.Missing, report.Lacks = made.Size, made.Digest, made.Missing, made.Lacks
+		made, err = s.create(ctx, b)
+		report.Size, report.Digest, report.Missing, report.Lacks = made.Size, made.Digest, made.Missing, made.MissingText
 	}
 	switch {
 	case ctx.Err() != nil, errors.Is(err, fault.ErrInjected), errs.CodeOf(err) == errs.StaleReport:
@@ -116,8 +116,8 @@ func (s *Schedule) remove(ctx context.Context, b *fsm.Backup) error {
 	return fault.Point("backup.remove.after")
 }
 
-// make creates the backup file and reports progress meanwhile.
-func (s *Schedule) make(ctx context.Context, b *fsm.Backup) (Created, error) {
+// create creates the backup file and reports progress meanwhile.
+func (s *Schedule) create(ctx context.Context, b *fsm.Backup) (Created, error) {
 	var steps, size atomic.Int64
 	alive, stop := context.WithCancel(ctx)
 	var telling sync.WaitGroup
@@ -131,7 +131,7 @@ func (s *Schedule) make(ctx context.Context, b *fsm.Backup) (Created, error) {
 			}
 		}
 	})
-	return s.cfg.Make(ctx, b, func(n int64) { steps.Add(1); size.Store(n) }, func() error { return s.current(ctx, b) })
+	return s.cfg.Create(ctx, b, func(n int64) { steps.Add(1); size.Store(n) }, func() error { return s.current(ctx, b) })
 }
 
 // current uses a read barrier to confirm that the order is still assigned to this node, because the order may have been
@@ -139,7 +139,7 @@ func (s *Schedule) make(ctx context.Context, b *fsm.Backup) (Created, error) {
 // error.
 func (s *Schedule) current(ctx context.Context, b *fsm.Backup) error {
 	for try := 1; ; try++ {
-		err := s.cfg.Renew(ctx)
+		err := s.cfg.ReadBarrier(ctx)
 		if err == nil {
 			break
 		}

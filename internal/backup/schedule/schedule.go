@@ -17,11 +17,11 @@ type Config struct {
 	State   func() *fsm.State
 	Changed func() <-chan struct{} // closed when the next entry has been applied
 	Propose func(ctx context.Context, cmd fsm.Command) (fsm.Result, error)
-	// Renew is a read barrier: it returns once everything committed before the call has been applied locally.
-	Renew func(ctx context.Context) error
-	// Make creates the backup file. It reports progress by calling alive with the number of bytes written so far, or 0.
+	// ReadBarrier returns once everything committed before the call has been applied locally.
+	ReadBarrier func(ctx context.Context) error
+	// Create creates the backup file. It reports progress by calling alive with the number of bytes written so far, or 0.
 	// It calls final before the file gets its final name, and must abort if final returns an error.
-	Make func(ctx context.Context, b *fsm.Backup, alive func(size int64), final func() error) (Created, error)
+	Create func(ctx context.Context, b *fsm.Backup, alive func(size int64), final func() error) (Created, error)
 	// Remove removes the backup's file.
 	Remove func(ctx context.Context, b *fsm.Backup) error
 	Logger *slog.Logger
@@ -29,10 +29,10 @@ type Config struct {
 
 // Created describes a created backup file.
 type Created struct {
-	Size    int64
-	Digest  string
-	Missing int    // number of blobs and volumes that no node could provide
-	Lacks   string // description of what is missing
+	Size        int64
+	Digest      string
+	Missing     int    // number of blobs and volumes that no node could provide
+	MissingText string // description of what is missing
 }
 
 // Schedule runs automatic backups on one node.

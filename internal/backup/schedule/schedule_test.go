@@ -54,8 +54,8 @@ func (r *rig) settings(t *testing.T, change func(*fsm.Settings)) {
 
 // node runs a node until the returned function is called, which simulates a crash.
 func (r *rig) node(t *testing.T, id string, leads bool) (kill func()) {
-	s := schedule.New(schedule.Config{Node: id, Logger: slog.New(slog.DiscardHandler), State: r.State, Changed: r.Changed, Propose: r.Propose, Renew: func(context.Context) error { return nil },
-		Make: func(_ context.Context, b *fsm.Backup, alive func(int64), final func() error) (schedule.Created, error) {
+	s := schedule.New(schedule.Config{Node: id, Logger: slog.New(slog.DiscardHandler), State: r.State, Changed: r.Changed, Propose: r.Propose, ReadBarrier: func(context.Context) error { return nil },
+		Create: func(_ context.Context, b *fsm.Backup, alive func(int64), final func() error) (schedule.Created, error) {
 			alive(5)
 			if err := final(); err != nil {
 				return schedule.Created{}, err
@@ -308,8 +308,8 @@ func TestFailureIsReportedAndTheNextNodeRetries(t *testing.T) {
 func TestANodeThatWasGivenUpDoesNotFinish(t *testing.T) {
 	r := newRig(t, func(s *fsm.Settings) { s.BackupEvery = 0 })
 	began, goOn, ended := make(chan struct{}), make(chan struct{}), make(chan error, 1)
-	s := schedule.New(schedule.Config{Node: "n1", Logger: slog.New(slog.DiscardHandler), State: r.State, Changed: func() <-chan struct{} { return nil }, Propose: r.Propose, Renew: func(context.Context) error { return nil },
-		Make: func(_ context.Context, _ *fsm.Backup, _ func(int64), final func() error) (schedule.Created, error) {
+	s := schedule.New(schedule.Config{Node: "n1", Logger: slog.New(slog.DiscardHandler), State: r.State, Changed: func() <-chan struct{} { return nil }, Propose: r.Propose, ReadBarrier: func(context.Context) error { return nil },
+		Create: func(_ context.Context, _ *fsm.Backup, _ func(int64), final func() error) (schedule.Created, error) {
 			close(began)
 			<-goOn
 			err := final()

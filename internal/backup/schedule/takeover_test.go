@@ -67,8 +67,8 @@ func takeOver(t *testing.T, noticed bool) (*fsm.Backup, map[string]int64, error)
 	r := newRig(t, func(s *fsm.Settings) { s.BackupEvery = 0 })
 	ended := map[string]chan error{"n1": make(chan error, 1), "n2": make(chan error, 1)}
 	for node, end := range ended {
-		s := schedule.New(schedule.Config{Node: node, Logger: slog.New(slog.DiscardHandler), State: r.State, Changed: r.Changed, Propose: r.Propose, Renew: func(context.Context) error { return nil },
-			Make: func(ctx context.Context, b *fsm.Backup, _ func(int64), final func() error) (schedule.Created, error) {
+		s := schedule.New(schedule.Config{Node: node, Logger: slog.New(slog.DiscardHandler), State: r.State, Changed: r.Changed, Propose: r.Propose, ReadBarrier: func(context.Context) error { return nil },
+			Create: func(ctx context.Context, b *fsm.Backup, _ func(int64), final func() error) (schedule.Created, error) {
 				at, err := store.Open(store.Destination{To: "s3://backups", Endpoint: server.URL, AccessKey: "key", Secret: "secret"})
 				if err != nil {
 					return schedule.Created{}, err

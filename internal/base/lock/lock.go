@@ -10,12 +10,12 @@ import (
 // Locks is a set of locks by key. Unheld locks use no memory. The zero value is ready to use.
 type Locks struct {
 	mu    sync.Mutex
-	held  map[string]int // number of shared holders, or heldAlone
+	held  map[string]int // number of shared holders, or heldExclusively
 	again chan struct{}  // closed on any release; nil if there are no waiters
 }
 
-// heldAlone marks an exclusive lock in held.
-const heldAlone = -1
+// heldExclusively marks an exclusive lock in held.
+const heldExclusively = -1
 
 // Semaphore limits concurrency to a fixed number of slots.
 type Semaphore struct {
@@ -28,12 +28,12 @@ func (l *Locks) Semaphore(places int) *Semaphore { return &Semaphore{l, places} 
 
 // Exclusive acquires the key's lock exclusively, together with a slot in r unless r is nil.
 func (l *Locks) Exclusive(ctx context.Context, key string, r *Semaphore) (release func(), err error) {
-	return l.take(ctx, key, r, func(holders int) (int, bool) { return heldAlone, holders == 0 })
+	return l.take(ctx, key, r, func(holders int) (int, bool) { return heldExclusively, holders == 0 })
 }
 
 // Shared acquires the key's lock in shared mode, together with a slot in r unless r is nil.
 func (l *Locks) Shared(ctx context.Context, key string, r *Semaphore) (release func(), err error) {
-	return l.take(ctx, key, r, func(holders int) (int, bool) { return holders + 1, holders != heldAlone })
+	return l.take(ctx, key, r, func(holders int) (int, bool) { return holders + 1, holders != heldExclusively })
 }
 
 // Held returns the number of locked keys.
@@ -62,7 +62,7 @@ func (l *Locks) take(ctx context.Context, key string, r *Semaphore, more func(ho
 		return nil, err
 	}
 	return func() {
-		l.give(func() {
+		l.release(func() {
 			if l.held[key]--; l.held[key] <= 0 { // the last shared holder, or the exclusive one
 				delete(l.held, key)
 			}
@@ -94,7 +94,7 @@ func (l *Locks) await(ctx context.Context, try func() bool) error {
 	}
 }
 
-func (l *Locks) give(back func()) {
+func (l *Locks) release(back func()) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	back()
@@ -129,4 +129,4 @@ func (r *Semaphore) enter(ctx context.Context) error {
 	})
 }
 
-func (r *Semaphore) leave() { r.of.give(func() { r.free++ }) }
+func (r *Semaphore) leave() { r.of.release(func() { r.free++ }) }

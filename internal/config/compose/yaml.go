@@ -150,7 +150,7 @@ func (d *decoder) fill(out map[string]any, taken map[string]bool, n *yaml.Node, 
 	var merged []*yaml.Node
 	lines := map[string]int{}
 	for pair := range slices.Chunk(n.Content, 2) {
-		key, node := dealias(pair[0]), pair[1]
+		key, node := resolveAlias(pair[0]), pair[1]
 		if err := d.spend(origin{file: d.file, line: key.Line}, 1, 0); err != nil {
 			return err
 		}
@@ -163,8 +163,8 @@ func (d *decoder) fill(out map[string]any, taken map[string]bool, n *yaml.Node, 
 		}
 		lines[key.Value] = key.Line
 		if key.ShortTag() == "!!merge" {
-			if merged = []*yaml.Node{node}; dealias(node).Kind == yaml.SequenceNode {
-				merged = dealias(node).Content
+			if merged = []*yaml.Node{node}; resolveAlias(node).Kind == yaml.SequenceNode {
+				merged = resolveAlias(node).Content
 			}
 			continue
 		}
@@ -188,7 +188,7 @@ func (d *decoder) fill(out map[string]any, taken map[string]bool, n *yaml.Node, 
 		}
 	}
 	for _, m := range merged {
-		if m = dealias(m); m.Kind != yaml.MappingNode || depth > maxDepth {
+		if m = resolveAlias(m); m.Kind != yaml.MappingNode || depth > maxDepth {
 			return d.invalid(m, p, "merge an alias of another mapping, such as <<: *defaults", "invalid merge")
 		}
 		if err := d.spend(origin{file: d.file, line: m.Line}, 1, 0); err != nil {
@@ -201,7 +201,7 @@ func (d *decoder) fill(out map[string]any, taken map[string]bool, n *yaml.Node, 
 	return nil
 }
 
-func dealias(n *yaml.Node) *yaml.Node {
+func resolveAlias(n *yaml.Node) *yaml.Node {
 	if n.Kind == yaml.AliasNode {
 		return n.Alias
 	}

@@ -67,7 +67,7 @@ func (e *Engine) wantApp(d *fsm.Deployment, env map[string]string, img image.Ins
 	}
 	b.config.Labels[labelConfig], err = b.digest()
 	if _, own := env[portVariable]; !own && port != "" && spec.Compose == nil && !hasVariable(img, portVariable) {
-		b.besides = append(b.besides, portVariable+"="+port.Port())
+		b.extraEnv = append(b.extraEnv, portVariable+"="+port.Port())
 	}
 	return b, err
 }

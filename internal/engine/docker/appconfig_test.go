@@ -363,7 +363,7 @@ func TestSystemAWorkerHasNoPort(t *testing.T) {
 		t.Errorf("instance is %+v", again)
 	}
 	e.limits.steady = time.Hour
-	if _, err := e.CheckContainer(t.Context(), d); errs.CodeOf(err) != errs.Unhealthy || !errors.As(err, new(youngError)) {
+	if _, err := e.CheckContainer(t.Context(), d); errs.CodeOf(err) != errs.Unhealthy || !errors.As(err, new(stillStartingError)) {
 		t.Errorf("check of one that was just started: %v", err)
 	}
 	e.limits.steady = time.Millisecond

@@ -66,7 +66,7 @@ func (e *Engine) check(ctx context.Context, d *fsm.Deployment, c container.Inspe
 		return false, errs.New(errs.Unhealthy, "%s has not been started", p)
 	case s.Restarting: // the engine is applying the restart policy
 		return false, restartingError{e.exited(ctx, errs.Unhealthy, p, c)}
-	case ended(s) && e.looks.missed(s.FinishedAt): // an engine restart stops all containers, and the engine then restarts only those that exited with an error
+	case ended(s) && e.inspections.missed(s.FinishedAt): // an engine restart stops all containers, and the engine then restarts only those that exited with an error
 		return false, interruptedError{errs.New(errs.DockerError, "%s was stopped while the Docker engine was unreachable", p)}
 	case ended(s):
 		return false, endedError{e.exited(ctx, errs.Unhealthy, p, c)}
@@ -97,7 +97,7 @@ func (e *Engine) check(ctx context.Context, d *fsm.Deployment, c container.Inspe
 func (e *Engine) checkSteady(p part, c container.InspectResponse) error {
 	started, err := time.Parse(time.RFC3339Nano, c.State.StartedAt)
 	if up := time.Since(started); err == nil && up >= 0 && up < e.limits.steady {
-		return youngError{errs.New(errs.Unhealthy, "%s has no port or health check: it counts as healthy after running for %s", p, e.limits.steady)}
+		return stillStartingError{errs.New(errs.Unhealthy, "%s has no port or health check: it counts as healthy after running for %s", p, e.limits.steady)}
 	}
 	return nil
 }

@@ -41,8 +41,8 @@ func (e *Engine) EnsureContainer(ctx context.Context, d *fsm.Deployment, env map
 	if err := e.AdoptImageVolumes(ctx, d); err != nil {
 		return fsm.Instance{}, err
 	}
-	c, err := e.run(ctx, t, goal{blueprint: b, grace: d.Spec.Container.StopGrace.Std(), alone: d.Spec.Exclusive(),
-		limit: e.limits.ready + patience(d.Spec.Health), late: errs.Unhealthy,
+	c, err := e.run(ctx, t, desiredContainer{blueprint: b, grace: d.Spec.Container.StopGrace.Std(), exclusive: d.Spec.Exclusive(),
+		limit: e.limits.ready + startupTimeout(d.Spec.Health), late: errs.Unhealthy,
 		prepare: func(ctx context.Context) error { return e.prepareApp(ctx, d, env, img, b) },
 		ready: func(ctx context.Context, c container.InspectResponse) error {
 			http, err := e.check(ctx, d, c)
@@ -73,8 +73,8 @@ func (e *Engine) prepareApp(ctx context.Context, d *fsm.Deployment, env map[stri
 	return e.ensureFiles(ctx, d, env, b)
 }
 
-// patience returns how long a new container may fail its health checks.
-func patience(h fsm.Health) time.Duration {
+// startupTimeout returns how long a new container may fail its health checks.
+func startupTimeout(h fsm.Health) time.Duration {
 	return h.StartPeriod.Std() + time.Duration(max(0, h.Retries-1))*h.Interval.Std()
 }
 

@@ -328,7 +328,7 @@ func TestEntriesOfRemovedContainersAreDropped(t *testing.T) {
 	if _, err := e.get(d, "/"); errs.CodeOf(err) != errs.Unavailable {
 		t.Errorf("gone: %v", err)
 	}
-	e.parts[application(d.Project, d.ID)].cached.asked = time.Now().Add(-2 * absentFor)
+	e.parts[application(d.Project, d.ID)].cached.lookedUpAt = time.Now().Add(-2 * absentFor)
 	other := application("shop", fsm.NewID())
 	if _, err := e.tracked(other); err != nil || len(e.parts) != 1 || e.parts[other] == nil {
 		t.Errorf("remembered are %v, %v", e.parts, err)

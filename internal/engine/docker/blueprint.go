@@ -14,12 +14,12 @@ import (
 
 // blueprint is the desired configuration of a container.
 type blueprint struct {
-	part    part
-	name    string
-	config  *container.Config
-	host    *container.HostConfig
-	network *network.NetworkingConfig // nil for the engine's default bridge
-	besides []string                  // extra variables for a new container, ignored when an existing one is compared
+	part     part
+	name     string
+	config   *container.Config
+	host     *container.HostConfig
+	network  *network.NetworkingConfig // nil for the engine's default bridge
+	extraEnv []string                  // extra variables for a new container, ignored when an existing one is compared
 	// private holds the variables that the configuration refers to; see expand.
 	private map[string]string
 }

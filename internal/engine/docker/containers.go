@@ -91,11 +91,11 @@ func choose(have []container.InspectResponse, want blueprint) (keep *container.I
 // startRetryDelay is the delay before a failed container start is retried.
 const startRetryDelay = time.Second
 
-// revive starts the container that choose picked, unless it is already running. If the start fails twice, revive
+// startExisting starts the container that choose picked, unless it is already running. If the start fails twice, it
 // removes the container and returns nil. The reason is that an engine crash during a start can leave a container that
 // never starts again, and a new container is always equivalent. The removed container's anonymous volumes are kept for
 // manual recovery, but the new container does not use them.
-func (e *Engine) revive(ctx context.Context, p part, keep *container.InspectResponse, grace time.Duration) (*container.InspectResponse, error) {
+func (e *Engine) startExisting(ctx context.Context, p part, keep *container.InspectResponse, grace time.Duration) (*container.InspectResponse, error) {
 	if keep == nil || keep.State.Running {
 		return keep, nil
 	}
@@ -154,9 +154,9 @@ func published(c container.InspectResponse) string {
 	return hostEndpoint(c.Config.Labels, string(c.HostConfig.NetworkMode))
 }
 
-// make creates a container from the blueprint without starting it. An old container with the same name is renamed and
+// createContainer creates a container from the blueprint without starting it. An old container with the same name is renamed and
 // keeps running.
-func (e *Engine) make(ctx context.Context, want blueprint, old []container.InspectResponse) (string, error) {
+func (e *Engine) createContainer(ctx context.Context, want blueprint, old []container.InspectResponse) (string, error) {
 	for _, c := range old {
 		if strings.TrimPrefix(c.Name, "/") != want.name {
 			continue
@@ -170,7 +170,7 @@ func (e *Engine) make(ctx context.Context, want blueprint, old []container.Inspe
 	}
 	want.config.Labels[labelImage] = want.config.Image
 	config := *want.config
-	config.Env = slices.Concat(config.Env, want.besides)
+	config.Env = slices.Concat(config.Env, want.extraEnv)
 	expand(&config, want.private)
 	var made container.CreateResponse
 	err := call(ctx, e.limits.call, "create container "+want.name, func(ctx context.Context) (err error) {
@@ -286,7 +286,7 @@ func (e *Engine) removeWith(ctx context.Context, p part, id string, grace time.D
 		})
 	}
 	if cerrdefs.IsConflict(err) { // it is already being removed
-		err = e.gone(ctx, id, err)
+		err = e.waitRemoved(ctx, id, err)
 	}
 	if err != nil && !cerrdefs.IsNotFound(err) {
 		return err
@@ -298,8 +298,8 @@ func (e *Engine) removeWith(ctx context.Context, p part, id string, grace time.D
 // wholeSeconds rounds up to seconds, the engine's smallest unit.
 func wholeSeconds(d time.Duration) int { return int((d + time.Second - 1) / time.Second) }
 
-// gone waits until the container no longer exists.
-func (e *Engine) gone(ctx context.Context, id string, conflict error) error {
+// waitRemoved waits until the container no longer exists.
+func (e *Engine) waitRemoved(ctx context.Context, id string, conflict error) error {
 	ctx, cancel := context.WithTimeout(ctx, e.limits.call)
 	defer cancel()
 	for {

@@ -68,18 +68,18 @@ func (e *Engine) inspectAll(ctx context.Context, listed []container.Summary) ([]
 	slots := make(chan struct{}, 8)
 	var wg sync.WaitGroup
 	for i, l := range listed {
-		if c, ok := e.looks.known(l); ok {
+		if c, ok := e.inspections.known(l); ok {
 			found[i] = &c
 			continue
 		}
 		slots <- struct{}{}
 		wg.Go(func() {
 			defer func() { <-slots }()
-			epoch := e.looks.now()
+			epoch := e.inspections.now()
 			c, err := e.inspect(ctx, l.ID)
 			switch {
 			case err == nil:
-				e.looks.note(l, c, epoch)
+				e.inspections.note(l, c, epoch)
 				found[i] = &c
 			case !cerrdefs.IsNotFound(err):
 				failed[i] = err
@@ -128,10 +128,10 @@ type inspectCache struct {
 	watching bool
 	since    time.Time // when the current event stream started
 	epoch    uint64    // incremented on every change
-	by       map[string]look
+	by       map[string]inspection
 }
 
-type look struct {
+type inspection struct {
 	listed string // fingerprint of the list entry; see listFingerprint
 	c      container.InspectResponse
 }
@@ -149,7 +149,7 @@ func listFingerprint(l container.Summary) string {
 func (l *inspectCache) watch(on bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.watching, l.by = on, map[string]look{}
+	l.watching, l.by = on, map[string]inspection{}
 	if on {
 		l.since = time.Now()
 	}
@@ -190,6 +190,6 @@ func (l *inspectCache) note(s container.Summary, c container.InspectResponse, ep
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.watching && l.epoch == epoch {
-		l.by[s.ID] = look{listFingerprint(s), c}
+		l.by[s.ID] = inspection{listFingerprint(s), c}
 	}
 }

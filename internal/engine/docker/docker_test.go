@@ -145,7 +145,7 @@ func sweep(t *testing.T, host, cluster, tag string) {
 	}
 	for _, img := range images {
 		for _, name := range img.RepoTags {
-			if e.ours(name) {
+			if e.ownsTag(name) {
 				tags = append(tags, name)
 			}
 		}

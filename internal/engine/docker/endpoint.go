@@ -12,12 +12,12 @@ import (
 
 // endpointCache caches the endpoint of a server or an application.
 type endpointCache struct {
-	url    atomic.Pointer[string]
-	stale  atomic.Bool   // whether the cached endpoint is out of date
-	turn   chan struct{} // held during a lookup; guards the fields below
-	asked  time.Time
-	failed error
-	direct routeCache
+	url        atomic.Pointer[string]
+	stale      atomic.Bool   // whether the cached endpoint is out of date
+	lookupLock chan struct{} // held during a lookup; guards the fields below
+	lookedUpAt time.Time
+	failed     error
+	direct     routeCache
 }
 
 // endpoint returns the URL, or "" if it is unknown.
@@ -65,11 +65,11 @@ func (e *Engine) Endpoint(ctx context.Context, project, deployment, stale string
 // locate looks up the part's endpoint in the engine. It reuses a very recent result.
 func (e *Engine) locate(ctx context.Context, p part, t *tracked) (string, error) {
 	cache := &t.cached
-	if err := acquire(ctx, cache.turn); err != nil {
+	if err := acquire(ctx, cache.lookupLock); err != nil {
 		return "", err
 	}
-	defer func() { <-cache.turn }()
-	if !cache.stale.Swap(false) && time.Since(cache.asked) < e.limits.again {
+	defer func() { <-cache.lookupLock }()
+	if !cache.stale.Swap(false) && time.Since(cache.lookedUpAt) < e.limits.again {
 		return cache.endpoint(), cache.failed
 	}
 	before := cache.url.Load()
@@ -77,7 +77,7 @@ func (e *Engine) locate(ctx context.Context, p part, t *tracked) (string, error)
 	if ctx.Err() != nil {
 		return "", err // the client disconnected, which is not an engine failure
 	}
-	cache.asked, cache.failed = time.Now(), err
+	cache.lookedUpAt, cache.failed = time.Now(), err
 	if err != nil {
 		return "", err
 	}

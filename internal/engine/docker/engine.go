@@ -37,24 +37,24 @@ var (
 
 // limits holds the timeouts and intervals for engine calls.
 type limits struct {
-	ping     time.Duration
-	start    time.Duration // timeout for the first response, which may wait for socket activation
-	call     time.Duration // default timeout
-	stats    time.Duration // timeout for reading one container's resource usage
-	image    time.Duration // timeout for image operations
-	registry time.Duration // timeout for querying a registry for an image
-	ready    time.Duration // timeout from a server's start to its first response
-	steady   time.Duration // uptime after which a container without a check is healthy
-	grace    time.Duration // grace period for a stopping server to finish its requests
-	again    time.Duration // minimum interval between address lookups of a container
-	output   time.Duration // timeout for saving a container's output before its removal
-	hasty    time.Duration // like output, but for a removal without a grace period
-	idle     time.Duration // a transfer without progress for this long is aborted
+	ping         time.Duration
+	start        time.Duration // timeout for the first response, which may wait for socket activation
+	call         time.Duration // default timeout
+	stats        time.Duration // timeout for reading one container's resource usage
+	image        time.Duration // timeout for image operations
+	registry     time.Duration // timeout for querying a registry for an image
+	ready        time.Duration // timeout from a server's start to its first response
+	steady       time.Duration // uptime after which a container without a check is healthy
+	grace        time.Duration // grace period for a stopping server to finish its requests
+	again        time.Duration // minimum interval between address lookups of a container
+	output       time.Duration // timeout for saving a container's output before its removal
+	forcedOutput time.Duration // like output, but for a removal without a grace period
+	idle         time.Duration // a transfer without progress for this long is aborted
 }
 
 var defaultLimits = limits{ping: 2 * time.Second, start: 10 * time.Second, call: 20 * time.Second, stats: 5 * time.Second, image: 2 * time.Minute, registry: time.Minute, ready: 20 * time.Second,
 	steady: 5 * time.Second, grace: 10 * time.Second, again: 500 * time.Millisecond,
-	output: 5 * time.Second, hasty: 500 * time.Millisecond, idle: 2 * time.Minute}
+	output: 5 * time.Second, forcedOutput: 500 * time.Millisecond, idle: 2 * time.Minute}
 
 // Engine runs one node's site servers and applications, and manages its images.
 type Engine struct {
@@ -63,11 +63,11 @@ type Engine struct {
 	binary binary
 	limits limits
 
-	image   chan struct{} // held while the server image is created
-	making  atomic.Bool   // whether the server image is being created, which is slow
-	builder *buildkit.Builder
-	looks   inspectCache
-	exits   exits
+	image         chan struct{} // held while the server image is created
+	creatingImage atomic.Bool   // whether the server image is being created, which is slow
+	builder       *buildkit.Builder
+	inspections   inspectCache
+	exits         exits
 	// naming is a lock that is held while an image is being tagged for a deployment, and while a pulled image without a
 	// deployment tag is being removed.
 	naming chan struct{}
@@ -264,7 +264,7 @@ func (e *Engine) tracked(p part) (*tracked, error) {
 		if err := fsm.CheckName("project", p.project); err != nil && p.role != rolePull {
 			return nil, err
 		}
-		t = &tracked{work: make(chan struct{}, 1), cached: endpointCache{turn: make(chan struct{}, 1)}}
+		t = &tracked{work: make(chan struct{}, 1), cached: endpointCache{lookupLock: make(chan struct{}, 1)}}
 		maps.DeleteFunc(e.parts, func(_ part, t *tracked) bool { return t.absent() })
 		e.parts[p] = t
 	}
@@ -315,12 +315,12 @@ func (t *tracked) absent() bool {
 		return false
 	}
 	select {
-	case t.cached.turn <- struct{}{}:
-		defer func() { <-t.cached.turn }()
+	case t.cached.lookupLock <- struct{}{}:
+		defer func() { <-t.cached.lookupLock }()
 	default:
 		return false
 	}
-	return t.cached.endpoint() == "" && !t.cached.asked.IsZero() && time.Since(t.cached.asked) > absentFor
+	return t.cached.endpoint() == "" && !t.cached.lookedUpAt.IsZero() && time.Since(t.cached.lookedUpAt) > absentFor
 }
 
 // acquire takes a lock implemented as a channel of capacity one, or fails when ctx is done.

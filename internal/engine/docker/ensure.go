@@ -13,12 +13,12 @@ import (
 	"kontiki/errs"
 )
 
-// goal describes a container that should run and how to bring it up.
-type goal struct {
+// desiredContainer describes a container that should run and how to bring it up.
+type desiredContainer struct {
 	blueprint
-	grace   time.Duration                   // stop grace period
-	alone   bool                            // whether the part's other containers must stop before this one starts
-	prepare func(ctx context.Context) error // prepares what a new container needs, such as its image
+	grace     time.Duration                   // stop grace period
+	exclusive bool                            // whether the part's other containers must stop before this one starts
+	prepare   func(ctx context.Context) error // prepares what a new container needs, such as its image
 	// ready runs one readiness check.
 	ready func(ctx context.Context, c container.InspectResponse) error
 	limit time.Duration // timeout from start to ready
@@ -29,7 +29,7 @@ type goal struct {
 // started if stopped, resumed if paused, and renamed back if necessary. A container that cannot be started, does not
 // match or is unhealthy is replaced. The replacement becomes ready before the old container is stopped, unless the two
 // must not overlap. If nothing is replaced, run does not wait for readiness. The caller holds the part's work lock.
-func (e *Engine) run(ctx context.Context, t *tracked, want goal) (c container.InspectResponse, err error) {
+func (e *Engine) run(ctx context.Context, t *tracked, want desiredContainer) (c container.InspectResponse, err error) {
 	have, err := e.find(ctx, want.part)
 	if err != nil {
 		return c, err
@@ -38,7 +38,7 @@ func (e *Engine) run(ctx context.Context, t *tracked, want goal) (c container.In
 		return c, err
 	}
 	keep, rest := choose(have, want.blueprint)
-	if keep, err = e.revive(ctx, want.part, keep, want.grace); err != nil {
+	if keep, err = e.startExisting(ctx, want.part, keep, want.grace); err != nil {
 		return c, err
 	}
 	if keep == nil {
@@ -50,7 +50,7 @@ func (e *Engine) run(ctx context.Context, t *tracked, want goal) (c container.In
 	for _, old := range rest {
 		// A container on the project network cannot overlap with its replacement, because two containers cannot share
 		// an IP address.
-		if old.State.Running && !want.alone && want.network == nil {
+		if old.State.Running && !want.exclusive && want.network == nil {
 			serving = append(serving, old)
 		} else {
 			others = append(others, old)
@@ -59,7 +59,7 @@ func (e *Engine) run(ctx context.Context, t *tracked, want goal) (c container.In
 	if err := e.removeAll(ctx, want, others); err != nil {
 		return c, err
 	}
-	if c, err = e.bring(ctx, want, keep, serving); err != nil {
+	if c, err = e.ensureRunning(ctx, want, keep, serving); err != nil {
 		return c, err
 	}
 	t.cached.set(published(c))
@@ -69,15 +69,15 @@ func (e *Engine) run(ctx context.Context, t *tracked, want goal) (c container.In
 	return c, e.restoreName(ctx, want.blueprint, c)
 }
 
-// bring returns the container given by keep or, if keep is nil, creates and starts a new container. If the new
+// ensureRunning returns the container given by keep or, if keep is nil, creates and starts a new container. If the new
 // container replaces containers that are serving, bring waits until the new container is ready; on failure it removes
 // the new container and leaves the others running.
-func (e *Engine) bring(ctx context.Context, want goal, keep *container.InspectResponse, serving []container.InspectResponse) (c container.InspectResponse, err error) {
+func (e *Engine) ensureRunning(ctx context.Context, want desiredContainer, keep *container.InspectResponse, serving []container.InspectResponse) (c container.InspectResponse, err error) {
 	var id string
 	if keep != nil {
 		c, id = *keep, keep.ID
 	} else {
-		if id, err = e.make(ctx, want.blueprint, serving); err != nil {
+		if id, err = e.createContainer(ctx, want.blueprint, serving); err != nil {
 			return c, refused(want.part, err)
 		}
 		if err = refused(want.part, e.start(ctx, id)); err == nil {
@@ -100,7 +100,7 @@ func (e *Engine) bring(ctx context.Context, want goal, keep *container.InspectRe
 }
 
 // await checks a container until it is ready, and returns its latest state.
-func (e *Engine) await(ctx context.Context, want goal, c container.InspectResponse) (container.InspectResponse, error) {
+func (e *Engine) await(ctx context.Context, want desiredContainer, c container.InspectResponse) (container.InspectResponse, error) {
 	limited, cancel := context.WithTimeout(ctx, want.limit)
 	defer cancel()
 	for pause := 5 * time.Millisecond; ; pause = min(2*pause, 200*time.Millisecond) {
@@ -127,7 +127,7 @@ func (e *Engine) await(ctx context.Context, want goal, c container.InspectRespon
 }
 
 // removeAll removes replaced containers, and server images that are no longer used.
-func (e *Engine) removeAll(ctx context.Context, want goal, old []container.InspectResponse) error {
+func (e *Engine) removeAll(ctx context.Context, want desiredContainer, old []container.InspectResponse) error {
 	for _, c := range old {
 		if err := e.remove(ctx, want.part, c.ID, want.grace); err != nil {
 			return err

@@ -45,7 +45,7 @@ func (e *Engine) Watch(ctx context.Context, notify func(engine.Change)) {
 		case <-ctx.Done():
 		}
 	}
-	e.looks.watch(false)
+	e.inspections.watch(false)
 }
 
 // listen forwards events until the stream fails. It calls began once the stream is connected.
@@ -64,8 +64,8 @@ func (e *Engine) listen(ctx context.Context, began func(), notify func(engine.Ch
 	if err := e.replayExits(ctx); err != nil {
 		e.cfg.Logger.Debug("cannot read earlier container exits", "node", e.cfg.NodeID, "error", err)
 	}
-	e.looks.watch(true)
-	defer e.looks.watch(false)
+	e.inspections.watch(true)
+	defer e.inspections.watch(false)
 	began()
 	tick := time.NewTicker(heartbeat)
 	defer tick.Stop()
@@ -115,7 +115,7 @@ func (e *Engine) changed(ctx context.Context, m events.Message) (engine.Change, 
 	if m.Type == events.ContainerEventType {
 		e.exits.note(m)
 	}
-	e.looks.forget(id)
+	e.inspections.forget(id)
 	action := string(m.Action)
 	if m.Action == events.ActionStart || m.Action == events.ActionConnect { // the caller that started the container checks its health
 		return engine.Change{}, false

@@ -48,9 +48,9 @@ func (e *Engine) watchAll(t *testing.T) *heard {
 	go func() { defer close(done); e.Watch(ctx, h.notify) }()
 	t.Cleanup(func() { cancel(); <-done })
 	eventually(t, "the events come", func() bool {
-		e.looks.mu.Lock()
-		defer e.looks.mu.Unlock()
-		return e.looks.watching
+		e.inspections.mu.Lock()
+		defer e.inspections.mu.Unlock()
+		return e.inspections.watching
 	})
 	return h
 }

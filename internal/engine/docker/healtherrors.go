@@ -24,10 +24,10 @@ func (restartingError) Restarting() bool { return true }
 
 func (e restartingError) Unwrap() error { return e.error }
 
-// youngError wraps an errs.Error for a container that has not run long enough to count as healthy.
-type youngError struct{ error }
+// stillStartingError wraps an errs.Error for a container that has not run long enough to count as healthy.
+type stillStartingError struct{ error }
 
 // Young reports that the container is still starting, which does not count as a failed check.
-func (youngError) Young() bool { return true }
+func (stillStartingError) Young() bool { return true }
 
-func (e youngError) Unwrap() error { return e.error }
+func (e stillStartingError) Unwrap() error { return e.error }

@@ -49,8 +49,8 @@ func (e *Engine) isOwn(tag string) bool {
 	return strings.HasPrefix(tag, "kontiki/own-"+e.clusterMark()+":")
 }
 
-// ours reports whether this cluster created the tag.
-func (e *Engine) ours(tag string) bool {
+// ownsTag reports whether this cluster created the tag.
+func (e *Engine) ownsTag(tag string) bool {
 	for _, kind := range []string{"app-", "pulled-", "own-"} {
 		rest, found := strings.CutPrefix(tag, "kontiki/"+kind+e.clusterMark())
 		if found && (rest[0] == ':' || rest[0] == '-') {

@@ -119,7 +119,7 @@ func (e *Engine) releaseImage(ctx context.Context, d *fsm.Deployment, img image.
 	var ours, own, others []string
 	for _, tag := range img.RepoTags {
 		switch {
-		case !e.ours(tag):
+		case !e.ownsTag(tag):
 			others = append(others, tag)
 		case e.isOwn(tag):
 			own = append(own, tag)

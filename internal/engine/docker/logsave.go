@@ -30,7 +30,7 @@ func (e *Engine) keepOutput(ctx context.Context, p part, id string, grace time.D
 	}
 	limit := e.limits.output
 	if grace == 0 { // a cancellation must finish within a second
-		limit = min(limit, e.limits.hasty)
+		limit = min(limit, e.limits.forcedOutput)
 	}
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()

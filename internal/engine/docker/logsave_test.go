@@ -87,7 +87,7 @@ func TestACancelDoesNotWaitLongForTheOutput(t *testing.T) {
 				return nil
 			}
 		})
-		e.limits.hasty, e.limits.output = hasty, usual
+		e.limits.forcedOutput, e.limits.output = hasty, usual
 		d := e.deploy(t, serving)
 		e.ensureApp(t, d, nil)
 		eventually(t, "it has written", func() bool { return len(e.logs(t, d, time.Time{})) > 0 })

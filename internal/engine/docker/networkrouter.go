@@ -71,7 +71,7 @@ func (e *Engine) runNetwork(ctx context.Context, b blueprint, dir string) (c con
 			return c, err
 		}
 	}
-	want := goal{blueprint: b, grace: e.limits.grace, alone: b.part.role != roleRouter, limit: e.limits.ready, late: errs.DockerTimeout,
+	want := desiredContainer{blueprint: b, grace: e.limits.grace, exclusive: b.part.role != roleRouter, limit: e.limits.ready, late: errs.DockerTimeout,
 		prepare: func(ctx context.Context) (err error) {
 			b.config.Image, err = e.ensureImage(ctx, discardProgress)
 			return err

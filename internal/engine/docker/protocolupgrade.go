@@ -37,7 +37,7 @@ func (e *Engine) upgrade(ctx context.Context, path, proto string, meta map[strin
 	}
 	stop := context.AfterFunc(ctx, func() { _ = conn.Close() })
 	u := &upgraded{conn, bufio.NewReader(conn)}
-	err = u.ask(req)
+	err = u.sendRequest(req)
 	if !stop() {
 		err = ctx.Err()
 	}
@@ -47,7 +47,7 @@ func (e *Engine) upgrade(ctx context.Context, path, proto string, meta map[strin
 	return u, nil
 }
 
-func (u *upgraded) ask(req *http.Request) error {
+func (u *upgraded) sendRequest(req *http.Request) error {
 	if err := req.Write(u.Conn); err != nil {
 		return err
 	}

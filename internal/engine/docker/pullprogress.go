@@ -7,10 +7,10 @@ import (
 
 // pullProgress turns the engine's per-layer pull messages into log lines and an overall percentage.
 type pullProgress struct {
-	progress func(line string, percent int)
-	layers   map[string]*layer
-	told     int  // the last percentage that was logged
-	done     bool // whether the pull has finished; the containerd store may not report that for each layer
+	progress   func(line string, percent int)
+	layers     map[string]*layer
+	lastLogged int  // the last percentage that was logged
+	done       bool // whether the pull has finished; the containerd store may not report that for each layer
 }
 
 type layer struct {
@@ -43,12 +43,12 @@ func (p *pullProgress) message(m message) {
 	case l.status != m.Status:
 		l.status = m.Status
 		p.progress(m.ID+": "+m.Status, percent)
-	case percent >= p.told+10:
+	case percent >= p.lastLogged+10:
 		p.progress(fmt.Sprintf("%d%% pulled", percent), percent)
 	default:
 		return
 	}
-	p.told = percent
+	p.lastLogged = percent
 }
 
 func (l *layer) progress(m message) {

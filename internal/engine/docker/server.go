@@ -51,7 +51,7 @@ func (e *Engine) EnsureServer(ctx context.Context, project string, health fsm.He
 	if err != nil {
 		return "", err
 	}
-	want := goal{blueprint: b, grace: e.limits.grace, limit: e.limits.ready, late: errs.DockerTimeout,
+	want := desiredContainer{blueprint: b, grace: e.limits.grace, limit: e.limits.ready, late: errs.DockerTimeout,
 		prepare: func(ctx context.Context) (err error) {
 			b.config.Image, err = e.ensureImage(ctx, progress)
 			return err

@@ -75,7 +75,7 @@ func discardProgress(string, int) {}
 // ensureImage ensures that the engine has this binary's image under its tag, and returns its ID. If the tag points to
 // an image with different content, the tag is moved.
 func (e *Engine) ensureImage(ctx context.Context, progress engine.ProgressFunc) (id string, err error) {
-	if e.making.Load() {
+	if e.creatingImage.Load() {
 		progress(creatingServerImage, -1) // another project's server is creating the image
 	}
 	if err := acquire(ctx, e.image); err != nil {
@@ -88,8 +88,8 @@ func (e *Engine) ensureImage(ctx context.Context, progress engine.ProgressFunc) 
 	if err := fault.Point("docker.image.before"); err != nil {
 		return "", err
 	}
-	e.making.Store(true)
-	defer e.making.Store(false)
+	e.creatingImage.Store(true)
+	defer e.creatingImage.Store(false)
 	progress(creatingServerImage, 0)
 	began := time.Now()
 	err = call(ctx, e.limits.image, "create the server's image "+e.binary.tag(), func(ctx context.Context) error { return e.importImage(ctx, progress) })

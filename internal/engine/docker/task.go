@@ -63,7 +63,7 @@ func (e *Engine) StartTask(ctx context.Context, d *fsm.Deployment, n int, env ma
 		if err := e.prepareApp(ctx, d, env, img, want); err != nil {
 			return err
 		}
-		if id, err = e.make(ctx, want, nil); err != nil {
+		if id, err = e.createContainer(ctx, want, nil); err != nil {
 			return refused(p, err)
 		}
 	}

@@ -204,20 +204,20 @@ func (e *Engine) stream(ctx context.Context, id string, in io.Reader, out io.Wri
 // copyOutput receives a container's output. A container that packs volumes reports the number of bytes on stderr, and
 // exits only after the node confirms that it has received that many bytes.
 type copyOutput struct {
-	out     io.Writer
-	got     int64
-	said    bytes.Buffer // the container's standard error
-	confirm func() error // nil if no confirmation is needed or it has been sent
+	out      io.Writer
+	received int64
+	stderr   bytes.Buffer // the container's standard error
+	confirm  func() error // nil if no confirmation is needed or it has been sent
 }
 
 func (r *copyOutput) Write(b []byte) (int, error) {
 	n, err := r.out.Write(b)
-	r.got += int64(n)
+	r.received += int64(n)
 	return n, errors.Join(err, r.check())
 }
 
 func (r *copyOutput) check() error {
-	if r.confirm == nil || r.said.String() != strconv.FormatInt(r.got, 10)+"\n" {
+	if r.confirm == nil || r.stderr.String() != strconv.FormatInt(r.received, 10)+"\n" {
 		return nil
 	}
 	confirm := r.confirm
@@ -229,7 +229,7 @@ func (r *copyOutput) check() error {
 type stderrWriter copyOutput
 
 func (s *stderrWriter) Write(b []byte) (int, error) {
-	s.said.Write(b) // never fails
+	s.stderr.Write(b) // never fails
 	return len(b), (*copyOutput)(s).check()
 }
 
@@ -264,9 +264,9 @@ func (e *Engine) ended(ctx context.Context, end <-chan exit, r *copyOutput) erro
 		case x.err != nil:
 			return x.err
 		case x.code != 0:
-			return errs.New(errs.DockerError, "copy volumes: %s", errs.Clip(strings.TrimSpace(r.said.String()))).WithHint("check that Docker has enough free disk space")
+			return errs.New(errs.DockerError, "copy volumes: %s", errs.Clip(strings.TrimSpace(r.stderr.String()))).WithHint("check that Docker has enough free disk space")
 		case r.confirm != nil:
-			return errs.New(errs.DockerError, "copy volumes: received only %d bytes from the Docker engine", r.got).WithHint("try again")
+			return errs.New(errs.DockerError, "copy volumes: received only %d bytes from the Docker engine", r.received).WithHint("try again")
 		}
 		return nil
 	case <-limit.C:

@@ -74,7 +74,7 @@ func (t *Images) checkAt(ctx context.Context, node *fsm.Node, d *fsm.Deployment)
 	if node.ID == t.Node {
 		err = t.CheckLocal(ctx, d)
 	} else {
-		err = t.Peers.Ask(ctx, node.ID, peer.Call{Path: "/images/obtainable?" + url.Values{"deployment": {d.ID}}.Encode()}, nil)
+		err = t.Peers.Do(ctx, node.ID, peer.Call{Path: "/images/obtainable?" + url.Values{"deployment": {d.ID}}.Encode()}, nil)
 	}
 	if err == nil {
 		return nil

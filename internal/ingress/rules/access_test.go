@@ -118,11 +118,11 @@ func TestAPasswordIsRememberedForSomeMinutes(t *testing.T) {
 			}
 			d := c.digest("a", hash, password)
 			time.Sleep(cacheTTL - time.Second) // virtual time
-			if right, known := c.recall(d); right != want || !known {
+			if right, known := c.cached(d); right != want || !known {
 				t.Errorf("%s is forgotten too soon", password)
 			}
 			time.Sleep(time.Second)
-			if _, known := c.recall(d); known {
+			if _, known := c.cached(d); known {
 				t.Errorf("%s is remembered for too long", password)
 			}
 		}
@@ -149,7 +149,7 @@ func TestWhatIsRememberedIsBounded(t *testing.T) {
 			t.Fatalf("%d passwords are remembered", len(c.known))
 		}
 	}
-	if _, known := c.recall(right); !known {
+	if _, known := c.cached(right); !known {
 		t.Error("guesses have driven out a password that is right")
 	}
 	for i := range 2 * maxCached {
@@ -165,9 +165,9 @@ func TestGuessingLeavesOthersTheirTurn(t *testing.T) {
 	hash := quick(t, "right")
 	synctest.Test(t, func(t *testing.T) {
 		c := newChecker()
-		c.room = c.locks.Semaphore(2)
+		c.queue = c.locks.Semaphore(2)
 		guesser, other := netip.MustParseAddr("2001:db8::1"), netip.MustParseAddr("2001:db8:0:1::1")
-		release, err := c.locks.Exclusive(t.Context(), origin(guesser), c.room) // a guess that never finishes
+		release, err := c.locks.Exclusive(t.Context(), origin(guesser), c.queue) // a guess that never finishes
 		if err != nil {
 			t.Fatal(err)
 		}

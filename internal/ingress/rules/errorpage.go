@@ -27,10 +27,10 @@ func refuse(w http.ResponseWriter, r *http.Request, e *errs.Error) {
 	if status == http.StatusTooManyRequests {
 		w.Header().Set("Retry-After", "1")
 	}
-	answer(w, r, e, []byte(fmt.Sprintf(page, http.StatusText(status), Sentence(e.Message), Sentence(e.Hint))))
+	writeError(w, r, e, []byte(fmt.Sprintf(page, http.StatusText(status), Sentence(e.Message), Sentence(e.Hint))))
 }
 
-func answer(w http.ResponseWriter, r *http.Request, e *errs.Error, page []byte) {
+func writeError(w http.ResponseWriter, r *http.Request, e *errs.Error, page []byte) {
 	h := w.Header()
 	h.Set("Cache-Control", "no-store")
 	h.Set("X-Content-Type-Options", "nosniff")

@@ -47,7 +47,7 @@ func Closed(w http.ResponseWriter, req *http.Request, m *fsm.Maintenance) bool {
 		text = fmt.Appendf(nil, page, "Under maintenance", Sentence(e.Message), "Please try again later.")
 	}
 	w.Header().Set("Retry-After", seconds(wait))
-	answer(w, req, e, text)
+	writeError(w, req, e, text)
 	return true
 }
 

@@ -49,7 +49,7 @@ var passwords = newChecker()
 type checker struct {
 	key   [32]byte
 	locks lock.Locks
-	room  *lock.Semaphore
+	queue *lock.Semaphore
 
 	mu      sync.Mutex
 	known   map[[sha256.Size]byte]verdict
@@ -64,14 +64,14 @@ type verdict struct {
 func newChecker() *checker {
 	c := &checker{known: map[[sha256.Size]byte]verdict{}, waiting: map[string]int{}}
 	_, _ = rand.Read(c.key[:]) // never fails
-	c.room = c.locks.Semaphore(max(1, runtime.GOMAXPROCS(0)/2))
+	c.queue = c.locks.Semaphore(max(1, runtime.GOMAXPROCS(0)/2))
 	return c
 }
 
 // check reports whether the password matches the hash. An error means that it was not checked.
 func (c *checker) check(ctx context.Context, client netip.Addr, name, hash, password string) (bool, error) {
 	digest := c.digest(name, hash, password)
-	if v, known := c.recall(digest); known {
+	if v, known := c.cached(digest); known {
 		return v, nil
 	}
 	who := origin(client)
@@ -81,12 +81,12 @@ func (c *checker) check(ctx context.Context, client netip.Addr, name, hash, pass
 	defer c.wait(who, -1)
 	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
 	defer cancel()
-	release, err := c.locks.Exclusive(ctx, who, c.room)
+	release, err := c.locks.Exclusive(ctx, who, c.queue)
 	if err != nil {
 		return false, err
 	}
 	defer release()
-	if v, known := c.recall(digest); known { // a concurrent request checked the same password
+	if v, known := c.cached(digest); known { // a concurrent request checked the same password
 		return v, nil
 	}
 	right := bcrypt.CompareHashAndPassword([]byte(hash), []byte(password)) == nil
@@ -111,7 +111,7 @@ func (c *checker) digest(name, hash, password string) (d [sha256.Size]byte) {
 	return d
 }
 
-func (c *checker) recall(digest [sha256.Size]byte) (right, known bool) {
+func (c *checker) cached(digest [sha256.Size]byte) (right, known bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	v, known := c.known[digest]

@@ -62,7 +62,7 @@ func (c *Checker) hashOf(ctx context.Context, node *fsm.Node, index uint64) (str
 		return "", errs.New(errs.Unavailable, "node %s has been out of contact for %s", node.ID, silent.Round(time.Second))
 	}
 	var hash string
-	return hash, c.Peers.Ask(ctx, node.ID, peer.Call{Path: "/hash/" + strconv.FormatUint(index, 10)}, &hash)
+	return hash, c.Peers.Do(ctx, node.ID, peer.Call{Path: "/hash/" + strconv.FormatUint(index, 10)}, &hash)
 }
 
 // serveHash serves this node's state hash at a checkpoint.

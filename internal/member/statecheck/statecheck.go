@@ -230,7 +230,7 @@ func (c *Checker) resync(ctx context.Context, id string) error {
 
 // command sends a leader-only command to a node.
 func (c *Checker) command(ctx context.Context, id, path string, limit time.Duration) error {
-	err := c.Peers.Ask(ctx, id, peer.Call{Method: http.MethodPost, Path: path, Within: limit}, nil)
+	err := c.Peers.Do(ctx, id, peer.Call{Method: http.MethodPost, Path: path, Within: limit}, nil)
 	if c.Replica.State().Node(id) == nil {
 		return nil // the node was removed in the meantime
 	}

@@ -67,7 +67,7 @@ func New(o Options) (*Server, error) {
 		s.settings = append(s.settings, "fsync=off", "full_page_writes=off")
 	}
 	s.settings = append(s.settings, o.Settings...)
-	if err := s.make(); err != nil {
+	if err := s.create(); err != nil {
 		return nil, errors.Join(err, s.Close())
 	}
 	return s, nil
@@ -129,8 +129,8 @@ func unprivileged() (*syscall.Credential, error) {
 	return &syscall.Credential{Uid: uint32(uid), Gid: uint32(gid)}, nil
 }
 
-// make initializes the data directory and starts the server.
-func (s *Server) make() error {
+// create initializes the data directory and starts the server.
+func (s *Server) create() error {
 	if s.as != nil {
 		if err := os.Chown(s.dir, int(s.as.Uid), int(s.as.Gid)); err != nil {
 			return err

@@ -78,7 +78,7 @@ func (l *Setter) Set(ctx context.Context, node string, level api.LogLevel) (out 
 	if node == l.Node {
 		return l.setLocal(level)
 	}
-	return out, l.Peers.Ask(ctx, node, peer.Call{Method: http.MethodPut, Path: "/log-level", In: level, Within: peer.Timeout}, &out)
+	return out, l.Peers.Do(ctx, node, peer.Call{Method: http.MethodPut, Path: "/log-level", In: level, Within: peer.Timeout}, &out)
 }
 
 func (l *Setter) setLocal(level api.LogLevel) (api.LogLevel, error) {

@@ -101,7 +101,7 @@ func checkChat(raw string) (string, error) {
 	if begin(made, u, call) == nil {
 		_ = made.Send("test", nil) // reaches the HTTP client (call) only if the URL is valid
 	}
-	if !call.asked {
+	if !call.called {
 		return "", badChat("the URL is incomplete or invalid for %s", u.Scheme)
 	}
 	return u.Scheme, nil
@@ -181,15 +181,15 @@ func (n *Notifier) post(ctx context.Context, c *fsm.Channel, raw string, u *url.
 		if s.params != nil {
 			params = s.params(m)
 		}
-		call.asked = false // a login request does not count as a delivery
+		call.called = false // a login request does not count as a delivery
 		err = made.Send(s.write(m), &params)
 	}
 	switch {
 	case call.failed != nil:
-		return call.delayed(masked(call.failed, raw, call.answer))
-	case err != nil && call.answer != "":
-		return masked(errs.New(errs.Unavailable, "%s rejected the message", u.Scheme), raw, call.answer)
-	case err != nil || !call.asked:
+		return call.delayed(masked(call.failed, raw, call.response))
+	case err != nil && call.response != "":
+		return masked(errs.New(errs.Unavailable, "%s rejected the message", u.Scheme), raw, call.response)
+	case err != nil || !call.called:
 		return errs.New(errs.Invalid, "the channel's URL is not valid for %s", u.Scheme).WithHint("set it again: kontiki channel set %s --chat-file -", c.Name)
 	}
 	return nil

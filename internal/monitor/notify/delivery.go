@@ -24,7 +24,7 @@ const (
 // Lead delivers queued notices while this node is the leader in the given term. A slow or failing channel does not
 // block others. With nothing queued, it sleeps until the state changes.
 func (n *Notifier) Lead(ctx context.Context, term uint64) {
-	l := &leading{Notifier: n, term: term, turns: map[string]*turn{}, done: make(chan *turn)}
+	l := &leading{Notifier: n, term: term, batches: map[string]*batch{}, done: make(chan *batch)}
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	for ctx.Err() == nil {
@@ -64,13 +64,13 @@ func (l *leading) wait(ctx context.Context, changed <-chan struct{}, next time.T
 // leading holds the delivery state of one term.
 type leading struct {
 	*Notifier
-	term  uint64
-	turns map[string]*turn // keyed by channel name; only channels with queued notices
-	done  chan *turn       // finished deliveries
+	term    uint64
+	batches map[string]*batch // keyed by channel name; only channels with queued notices
+	done    chan *batch       // finished deliveries
 }
 
-// turn is a channel's next message.
-type turn struct {
+// batch is a channel's next message.
+type batch struct {
 	channel *fsm.Channel
 	notices []*fsm.Notice // the batch being sent; retries send the same batch, so that receivers can deduplicate
 	busy    bool
@@ -86,10 +86,10 @@ type scheduleInputs struct {
 
 // ready returns the channels that are due, and the time at which the next channel is due. That time is zero if nothing
 // else is queued.
-func (l *leading) ready(state *fsm.State) (ready []*turn, next time.Time) {
+func (l *leading) ready(state *fsm.State) (ready []*batch, next time.Time) {
 	waiting := map[string]bool{}
 	for c := range state.Channels() {
-		t := l.turns[c.Name]
+		t := l.batches[c.Name]
 		if t != nil && t.busy {
 			waiting[c.Name] = true
 			continue
@@ -101,8 +101,8 @@ func (l *leading) ready(state *fsm.State) (ready []*turn, next time.Time) {
 		waiting[c.Name] = true
 		after := scheduleInputs{c.CreateIndex, first.At, c.Delivery.LastAt, c.Delivery.RetryAt}
 		if t == nil || t.after.created != after.created {
-			t = &turn{}
-			l.turns[c.Name] = t
+			t = &batch{}
+			l.batches[c.Name] = t
 		}
 		if t.after != after {
 			t.after, t.at = after, time.Now().Add(after.wait(fsm.Now(), cmp.Or(l.cfg.Distance, minSendInterval)))
@@ -115,9 +115,9 @@ func (l *leading) ready(state *fsm.State) (ready []*turn, next time.Time) {
 			next = t.at
 		}
 	}
-	for name := range l.turns {
+	for name := range l.batches {
 		if !waiting[name] {
-			delete(l.turns, name)
+			delete(l.batches, name)
 		}
 	}
 	return ready, next
@@ -140,7 +140,7 @@ func (m scheduleInputs) wait(now fsm.Time, distance time.Duration) time.Duration
 }
 
 // run sends one message and commits the result. If leadership is lost in between, the next leader sends it again.
-func (t *turn) run(ctx context.Context, l *leading) {
+func (t *batch) run(ctx context.Context, l *leading) {
 	state := l.cfg.State()
 	if t.notices == nil {
 		t.notices = take(state, t.channel)

@@ -32,9 +32,9 @@ type caller struct {
 	notifier   *Notifier
 	guarded    bool  // a project's channel, which must not reach the nodes' private network
 	refuse     error // if set, returned instead of sending
-	asked      bool
+	called     bool
 	failed     error // the last failure
-	answer     string
+	response   string
 	retryAfter time.Duration // the delay that the last failed response requested
 }
 
@@ -96,7 +96,7 @@ var errCall = errors.New("the request failed")
 // Do sends a request. A non-2xx response is returned as an error, so that the chat library neither ignores nor retries
 // it.
 func (c *caller) Do(r *http.Request) (*http.Response, error) {
-	c.asked = true
+	c.called = true
 	if c.refuse != nil {
 		return nil, c.refuse
 	}
@@ -111,7 +111,7 @@ func (c *caller) Do(r *http.Request) (*http.Response, error) {
 		c.failed = requestFailure(r.URL.Hostname(), err)
 		return nil, errCall
 	}
-	c.answer = string(body)
+	c.response = string(body)
 	if res.StatusCode < 200 || res.StatusCode > 299 {
 		c.failed = errs.New(errs.Unavailable, "%s responded with status %s", r.URL.Hostname(), errs.Line(res.Status)).WithHint("%s", advice(res.StatusCode))
 		c.retryAfter = retryAfter(res.Header.Get("Retry-After"), body, time.Now())

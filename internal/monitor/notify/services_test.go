@@ -23,7 +23,7 @@ import (
 func flush(t *testing.T, log *fsmtest.Log, n *Notifier, name string) fsm.Delivery {
 	t.Helper()
 	log.Lead(1)
-	(&turn{channel: log.State().Channel(name)}).run(t.Context(), &leading{Notifier: n, term: 1})
+	(&batch{channel: log.State().Channel(name)}).run(t.Context(), &leading{Notifier: n, term: 1})
 	return log.State().Channel(name).Delivery
 }
 

@@ -49,7 +49,7 @@ type Meter struct {
 
 	mu          sync.Mutex
 	minute      int64 // minute of the last machine sample, counted from began
-	asked       int64 // minute of the last engine request that completed or timed out
+	lastPolled  int64 // minute of the last engine request that completed or timed out
 	machine     machine
 	cpu, memory series
 	engine      string
@@ -103,7 +103,7 @@ func (m *Meter) round(ctx context.Context) {
 	told, err := m.cfg.Engine.Usage(ctx)
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.asked = minute
+	m.lastPolled = minute
 	if err != nil {
 		m.cfg.Logger.Debug("cannot measure container usage", "error", err) // the agent reports an unreachable engine
 		return
@@ -179,7 +179,7 @@ func (m *Meter) Report(project string) api.Usage {
 	for id, b := range m.boxes {
 		if b.runs && (project == "" || b.last.Project == project) {
 			out.Containers = append(out.Containers, api.ContainerUsage{Project: b.last.Project, Deployment: b.last.Deployment, Node: m.cfg.Node, Container: id,
-				CPU: b.cpu.until(m.asked, 10, 100*b.last.Cores), Memory: b.memory.until(m.asked, 1, float64(b.last.MemoryLimit))})
+				CPU: b.cpu.until(m.lastPolled, 10, 100*b.last.Cores), Memory: b.memory.until(m.lastPolled, 1, float64(b.last.MemoryLimit))})
 		}
 	}
 	out.Sort()

@@ -26,10 +26,10 @@ type Recorder struct {
 	t    testing.TB
 	real string // address of the real engine
 
-	mu      sync.Mutex
-	calls   []Call
-	made    map[string]map[string]string // container → its labels, kept after its removal
-	disturb Interceptor
+	mu          sync.Mutex
+	calls       []Call
+	created     map[string]map[string]string // container → its labels, kept after its removal
+	interceptor Interceptor
 }
 
 // Interceptor may handle a request in place of the engine, and reports whether it did. pass forwards to the engine.
@@ -51,7 +51,7 @@ func Record(t testing.TB, host string) *Recorder {
 	if err != nil {
 		t.Fatal(err)
 	}
-	r := &Recorder{Host: "unix://" + filepath.Join(dir, "sock"), t: t, real: host, made: map[string]map[string]string{}}
+	r := &Recorder{Host: "unix://" + filepath.Join(dir, "sock"), t: t, real: host, created: map[string]map[string]string{}}
 	scheme, address := target(host)
 	transport := &http.Transport{DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
 		return (&net.Dialer{}).DialContext(ctx, scheme, address)
@@ -65,7 +65,7 @@ func Record(t testing.TB, host string) *Recorder {
 	s := &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
 		req = r.note(req)
 		r.mu.Lock()
-		disturb := r.disturb
+		disturb := r.interceptor
 		r.mu.Unlock()
 		if disturb == nil || !disturb(w, req, pass) {
 			pass.ServeHTTP(w, req)
@@ -126,7 +126,7 @@ func (r *Recorder) remember(res *http.Response) error {
 	if json.Unmarshal(body, &made) == nil && made.ID != "" { // the response for a volume has no ID
 		r.mu.Lock()
 		defer r.mu.Unlock()
-		r.made[made.ID] = labels
+		r.created[made.ID] = labels
 	}
 	return nil
 }
@@ -160,7 +160,7 @@ func (r *Recorder) About(req *http.Request) map[string]string {
 // labels returns a container's labels, even after its removal.
 func (r *Recorder) labels(id string) map[string]string {
 	r.mu.Lock()
-	made := r.made[id]
+	made := r.created[id]
 	r.mu.Unlock()
 	if made != nil {
 		return made
@@ -183,7 +183,7 @@ func (r *Recorder) labels(id string) map[string]string {
 func (r *Recorder) Intercept(how Interceptor) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.disturb = how
+	r.interceptor = how
 }
 
 // Calls returns the recorded requests in order of arrival.
