@@ -36,7 +36,7 @@ func startComposeBench(t *testing.T) *composeBench {
 		t.Fatal(err)
 	}
 	b.archive = dockertest.Tree(t, map[string][]byte{"compose.yaml": file})
-	b.cluster = startCluster(t, 1, options{engines: []string{b.engine}})
+	b.cluster = startCluster(t, 1, options{engines: []string{b.engine}, autoEngine: true})
 	return b
 }
 

@@ -31,7 +31,7 @@ func startNetworkBench(t *testing.T, nodes int) *linked {
 		h := dockertest.NewHost(t)
 		c.hosts, c.engines = append(c.hosts, h), append(c.engines, h.StartEngine(t, "").Host)
 	}
-	c.cluster = startCluster(t, nodes, options{hosts: c.hosts, engines: c.engines})
+	c.cluster = startCluster(t, nodes, options{hosts: c.hosts, engines: c.engines, autoEngine: true})
 	c.app = appImage(t, "v1", c.engines...)
 	plain := api.Spec{Replicas: everywhere(), Health: quick()}
 	for _, d := range []fsm.Deployment{c.deploy(t, "web", fsm.Network{Links: []string{"db"}}), c.deploy(t, "db", fsm.Network{Links: []string{"web"}}),

@@ -70,7 +70,7 @@ func TestBenchRestartSingleNode(t *testing.T) {
 }
 
 func TestBenchRestartInCluster(t *testing.T) {
-	c := startCluster(t, 3, options{engines: machine})
+	c := startCluster(t, 3, withDefaults(3))
 	shop, _ := c.deployOne(t, "", "shop", c.slowImage(t, ""))
 	holder := c.awaitOneReplica(t, shop.ID)
 	load := startRequests(t, "shop", ingressAddrs(c.others(holder)), http.MethodGet, http.MethodPost)
@@ -84,7 +84,7 @@ func TestBenchRestartInCluster(t *testing.T) {
 }
 
 func TestBenchNodeDeath(t *testing.T) {
-	c := startCluster(t, 3, options{engines: machine})
+	c := startCluster(t, 3, withDefaults(3))
 	shop, _ := c.deployOne(t, "", "shop", c.slowImage(t, ""))
 	var took []time.Duration
 	for range 5 {
@@ -108,7 +108,7 @@ func TestBenchFrozenNode(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	c := startCluster(t, 3, options{engines: machine})
+	c := startCluster(t, 3, withDefaults(3))
 	c.ends(t, c.image(t, "shop", c.slowImage(t, ""), api.Spec{Replicas: ptr(fsm.Replicas(2)), Health: quick()}), fsm.StatusActive)
 	proxy := startHAProxy(t, backendIn(t, guide), "", c.nodes...)
 	load := startRequests(t, "shop", []string{proxy.ingress}, http.MethodGet)

@@ -191,7 +191,7 @@ func load() string {
 }
 
 func TestBenchRedeploy(t *testing.T) {
-	c := startCluster(t, 1, options{engines: []string{""}})
+	c := startCluster(t, 1, withDefaults(1))
 	name := appImage(t, "one")
 	bare := newDirect(t, "", name)
 	var direct, active, answer times
@@ -329,7 +329,7 @@ func TestBenchRedeployAgainstSwarm(t *testing.T) {
 	e := dockertest.Start(t)
 	name := appImage(t, "one", e.Host)
 	s := startSwarm(t, e.Host, name)
-	c := startCluster(t, 1, options{engines: []string{e.Host}})
+	c := startCluster(t, 1, options{engines: []string{e.Host}, autoEngine: true})
 	var ours, theirs, direct times
 	inTurn(func(version string, counts bool) {
 		_, answer := c.redeploy(t, name, version)

@@ -27,7 +27,7 @@ func benchRow(t *testing.T, took []time.Duration, target time.Duration) {
 // TestBenchKilledContainer measures how long it takes from a killed container until its project is served again. It kills one
 // container of each project, as repeated repairs are delayed.
 func TestBenchKilledContainer(t *testing.T) {
-	c := startCluster(t, 3, options{engines: machine})
+	c := startCluster(t, 3, withDefaults(3))
 	image := c.slowImage(t, "")
 	var took []time.Duration
 	for i := range 12 {
@@ -68,7 +68,7 @@ func TestBenchDeletedCurrent(t *testing.T) {
 // TestBenchLostNode measures how long it takes until another node serves a project whose only replica was on a killed node.
 func TestBenchLostNode(t *testing.T) {
 	const grace = 3 * time.Second
-	c := startCluster(t, 3, options{engines: machine, settings: map[string]any{"node_away": grace.String(), "node_lost": grace.String()}}) // no early failover
+	c := startCluster(t, 3, options{engines: machine, autoEngine: true, settings: map[string]any{"node_away": grace.String(), "node_lost": grace.String()}}) // no early failover
 	shop, _ := c.deployOne(t, "", "shop", c.slowImage(t, ""))
 	var took []time.Duration
 	for range 7 {
