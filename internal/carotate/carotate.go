@@ -9,9 +9,11 @@ package carotate
 import (
 	"cmp"
 	"context"
+	"crypto/sha256"
 	"crypto/tls"
 	"fmt"
 	"log/slog"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -47,8 +49,9 @@ type Config struct {
 // Rotator holds a node's keys and keeps them current. It is safe for concurrent use.
 type Rotator struct {
 	Config
-	current atomic.Pointer[pki.Bundle]
-	retired atomic.Bool // whether a CA has been retired since startup
+	current  atomic.Pointer[pki.Bundle]
+	retired  atomic.Bool // whether a CA has been retired since startup
+	verified sync.Map    // SHA-256 of a peer's certificate → the *pki.Bundle that trusts it
 }
 
 // New returns a Rotator that starts with the saved bundle.
@@ -58,9 +61,24 @@ func New(cfg Config, saved *pki.Bundle) *Rotator {
 	return r
 }
 
-// Trusts reports whether the CA of an established connection is still trusted.
+// Trusts reports whether the CA of an established connection is still trusted. It is called for every request
+// from a peer, so it verifies each certificate only once per bundle.
 func (r *Rotator) Trusts(conn tls.ConnectionState) bool {
-	return !r.retired.Load() || r.Bundle().Signed(conn)
+	if !r.retired.Load() {
+		return true
+	}
+	if len(conn.PeerCertificates) == 0 {
+		return false
+	}
+	bundle, leaf := r.Bundle(), sha256.Sum256(conn.PeerCertificates[0].Raw)
+	if by, _ := r.verified.Load(leaf); by == bundle {
+		return true
+	}
+	if !bundle.Signed(conn) {
+		return false
+	}
+	r.verified.Store(leaf, bundle)
+	return true
 }
 
 // RenewAtStart renews the node's certificate if it is due or does not cover Hosts, as after an address change. It does
@@ -172,6 +190,7 @@ func (r *Rotator) adopt(next *pki.Bundle) error {
 		return err
 	}
 	r.current.Store(next)
+	r.verified.Clear()
 	if len(next.Authorities()) < len(before.Authorities()) {
 		r.retired.Store(true)
 	}
