@@ -1,6 +1,7 @@
 package node
 
 import (
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -50,4 +51,20 @@ func TestOrphanBlobsAreReportedInOneBatch(t *testing.T) {
 			t.Fatalf("the first is %+v, another one %+v", first, b)
 		}
 	}
+}
+
+func TestOrphanBlobWithoutAnIndexIsRemoved(t *testing.T) {
+	t.Parallel()
+	cfg, _ := initNode(t, "n1")
+	dir, old := filepath.Join(cfg.DataDir, "blobs", "sha256", "aa", strings.Repeat("a", 64)), time.Now().Add(-time.Hour)
+	if err := errors.Join(os.MkdirAll(dir, 0o700), os.WriteFile(filepath.Join(dir, strings.Repeat("b", 64)), []byte("chunk"), 0o600), os.Chtimes(dir, old, old)); err != nil {
+		t.Fatal(err)
+	}
+	start(t, cfg)
+	await(t, "the blob to be removed", func() error {
+		if _, err := os.Lstat(dir); !errors.Is(err, os.ErrNotExist) {
+			return fmt.Errorf("it still exists (%v)", err)
+		}
+		return nil
+	})
 }

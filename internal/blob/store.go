@@ -452,20 +452,30 @@ func (s *Store) RemoveOlder(digest string, minAge time.Duration) error {
 	return fault.Point("artifact.remove.after")
 }
 
-// List returns all blobs, sorted by digest. It ignores files with other names.
+// List returns all blobs, sorted by digest. It ignores files with other names, and the blobs that Unreadable returns.
 func (s *Store) List() ([]Ref, error) {
+	refs, _, err := s.list()
+	return refs, err
+}
+
+// Unreadable returns the digests of the chunked blobs that have lost their index.
+func (s *Store) Unreadable() ([]string, error) {
+	_, digests, err := s.list()
+	return digests, err
+}
+
+func (s *Store) list() (refs []Ref, unreadable []string, err error) {
 	folders, err := os.ReadDir(filepath.Join(s.dir, algorithm))
 	if err != nil {
-		return nil, fmt.Errorf("list blobs: %w", err)
+		return nil, nil, fmt.Errorf("list blobs: %w", err)
 	}
-	var refs []Ref
 	for _, folder := range folders {
 		if !folder.IsDir() || len(folder.Name()) != 2 {
 			continue
 		}
 		entries, err := os.ReadDir(filepath.Join(s.dir, algorithm, folder.Name()))
 		if err != nil {
-			return nil, fmt.Errorf("list blobs: %w", err)
+			return nil, nil, fmt.Errorf("list blobs: %w", err)
 		}
 		for _, e := range entries {
 			if !strings.HasPrefix(e.Name(), folder.Name()) {
@@ -475,13 +485,15 @@ func (s *Store) List() ([]Ref, error) {
 			switch errs.CodeOf(err) {
 			case "":
 				refs = append(refs, ref)
-			case errs.Invalid, errs.NotFound, errs.StateCorrupt, errs.Digest: // not a blob, or just removed
+			case errs.Digest:
+				unreadable = append(unreadable, prefix+e.Name())
+			case errs.Invalid, errs.NotFound, errs.StateCorrupt: // not a blob, or just removed
 			default:
-				return nil, err
+				return nil, nil, err
 			}
 		}
 	}
-	return refs, nil
+	return refs, unreadable, nil
 }
 
 func absent(err error, digest string) error {

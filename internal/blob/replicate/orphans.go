@@ -24,6 +24,9 @@ func (b *Store) ReportOrphans(ctx context.Context) {
 		if err := b.ReportOrphansOnce(ctx); err != nil && ctx.Err() == nil {
 			b.Logger.Warn("failed to report orphan blobs", "error", err)
 		}
+		if err := b.removeUnreadable(); err != nil {
+			b.Logger.Warn("failed to remove damaged blobs", "error", err)
+		}
 		if err := b.Local.SweepChunks(); err != nil {
 			b.Logger.Warn("failed to remove unused chunks", "error", err)
 		}
@@ -35,6 +38,31 @@ func (b *Store) ReportOrphans(ctx context.Context) {
 	}
 }
 
+// recorded reports whether the state lists this node as a holder of the blob.
+func (b *Store) recorded(digest string) bool {
+	known := b.State().Blob(digest)
+	return known != nil && slices.Contains(known.Nodes, b.Node)
+}
+
+// removeUnreadable removes the orphan blobs that have lost their index. They are not reported, because the leader would
+// count them as copies.
+func (b *Store) removeUnreadable() error {
+	digests, err := b.Local.Unreadable()
+	if err != nil {
+		return err
+	}
+	for _, digest := range digests {
+		if b.recorded(digest) {
+			continue
+		}
+		// The minimum age protects a blob that was stored again after it was listed.
+		if err := b.Local.RemoveOlder(digest, minOrphanAge); err != nil && errs.CodeOf(err) != errs.Conflict {
+			return err
+		}
+	}
+	return nil
+}
+
 // ReportOrphansOnce reports the orphan blobs in one batch. If they were split into smaller batches, each batch would
 // stay below the leader's removal limit, and a mass deletion would proceed without confirmation.
 func (b *Store) ReportOrphansOnce(ctx context.Context) error {
@@ -44,7 +72,7 @@ func (b *Store) ReportOrphansOnce(ctx context.Context) error {
 	}
 	var cmds []fsm.Command
 	for _, ref := range refs {
-		if known := b.State().Blob(ref.Digest); known != nil && slices.Contains(known.Nodes, b.Node) {
+		if b.recorded(ref.Digest) {
 			continue
 		}
 		at, err := b.Local.Stored(ref.Digest)
