@@ -143,7 +143,7 @@ func (r *replica) StoreUpload(_ context.Context, body io.Reader, limit int64) (h
 	return httpapi.Stored{Digest: digest, Size: int64(len(b)), Nodes: []string{r.id}}, nil
 }
 
-func (r *replica) StoreDelta(context.Context, io.Reader, []string) (httpapi.Stored, error) {
+func (r *replica) StoreDelta(context.Context, io.Reader, []string, int64) (httpapi.Stored, error) {
 	return httpapi.Stored{}, errs.New(errs.Conflict, "no chunks are stored")
 }
 

@@ -22,7 +22,7 @@ import (
 // failing is a node on which nothing works.
 type failing struct{ err error }
 
-func (f failing) StoreDelta(ctx context.Context, delta io.Reader, _ []string) (httpapi.Stored, error) {
+func (f failing) StoreDelta(ctx context.Context, delta io.Reader, _ []string, _ int64) (httpapi.Stored, error) {
 	return f.StoreUpload(ctx, delta, 0)
 }
 

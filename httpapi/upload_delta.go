@@ -40,6 +40,7 @@ func (s *server) listChunks(c *call) error {
 	if err != nil {
 		return err
 	}
+	chunks.MaxSize = s.MaxUpload
 	return c.reply(http.StatusOK, chunks)
 }
 
@@ -50,8 +51,11 @@ func (s *server) storeDelta(c *call, delta io.Reader) (Stored, error) {
 		return Stored{}, err
 	}
 	body := &uploadBody{call: c, from: delta, limit: s.MaxUpload, over: s.overLimit}
-	stored, err := s.Uploads.StoreDelta(c.Request.Context(), body, bases)
-	if errs.CodeOf(err) == errs.Conflict {
+	stored, err := s.Uploads.StoreDelta(c.Request.Context(), body, bases, s.MaxUpload)
+	if errs.CodeOf(err) == errs.TooLarge {
+		err = s.overLimit()
+	}
+	if code := errs.CodeOf(err); code == errs.Conflict || code == errs.TooLarge {
 		// Drain the body, because a client that is still sending could miss the response. body.err records a read
 		// error.
 		_, _ = io.Copy(io.Discard, body)

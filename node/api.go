@@ -40,8 +40,8 @@ func (n *Node) StoreUpload(ctx context.Context, body io.Reader, limit int64) (ht
 }
 
 // StoreDelta is like StoreUpload for an archive that is sent as a delta.
-func (n *Node) StoreDelta(ctx context.Context, delta io.Reader, bases []string) (httpapi.Stored, error) {
-	held, err := n.blobs.PutDelta(ctx, delta, bases, source.DefaultLimits.TarBytes())
+func (n *Node) StoreDelta(ctx context.Context, delta io.Reader, bases []string, limit int64) (httpapi.Stored, error) {
+	held, err := n.blobs.PutDelta(ctx, delta, bases, min(limit, source.DefaultLimits.TarBytes()))
 	return httpapi.Stored{Digest: held.Digest, Size: held.Size, Nodes: held.Nodes}, err
 }
 

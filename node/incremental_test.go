@@ -58,6 +58,45 @@ func deployLargeSite(t *testing.T, c *client.Client, project, page string) (d fs
 	return d, uploads
 }
 
+func TestIncrementalUploadLimit(t *testing.T) {
+	t.Parallel()
+	cfg, created := initNode(t, "n1")
+	cfg.MaxUpload = largeSiteSize
+	n := start(t, cfg)
+	admin := dial(t, created.Token, n)
+	deploy(t, admin, "shop", "one")
+
+	// A small delta can describe a large archive by repeating a chunk.
+	var delta bytes.Buffer
+	w, sent := chunk.NewWriter(&delta), chunk.Set{}
+	split := chunk.NewSplitter(func(c chunk.Chunk) error {
+		if sent[c.Sum] {
+			c.Data = nil
+		}
+		sent[c.Sum] = true
+		return w.Write(c)
+	})
+	text := bytes.Repeat([]byte("a"), 2*largeSiteSize)
+	_, err := split.Write(text)
+	if err := errors.Join(err, split.Close(), w.Close()); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := admin.DeployDelta(t.Context(), client.Upload{Project: "shop", Archive: bytes.NewReader(delta.Bytes())}, 0); errs.CodeOf(err) != errs.TooLarge {
+		t.Errorf("a delta of %d bytes for %d bytes: %v", delta.Len(), len(text), err)
+	}
+
+	// A folder that is within the limit only when compressed is still accepted.
+	for _, size := range []int{len(text), largeSiteSize} {
+		content := upload.Content{Path: t.TempDir()}
+		if err := errors.Join(os.WriteFile(filepath.Join(content.Path, "index.html"), text[:size], 0o644), content.Scan(nil)); err != nil {
+			t.Fatal(err)
+		}
+		if _, err := content.Send(t.Context(), admin, "shop", api.Deploy{}, func(upload.Progress) {}); err != nil {
+			t.Errorf("a folder of %d bytes: %v", size, err)
+		}
+	}
+}
+
 func TestIncrementalUpload(t *testing.T) {
 	t.Parallel()
 	cfg, created := initNode(t, "n1")

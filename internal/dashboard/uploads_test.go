@@ -55,7 +55,7 @@ func (u *uploads) StoreUpload(_ context.Context, body io.Reader, _ int64) (httpa
 	return httpapi.Stored{Digest: "sha256:" + sum, Size: n, Nodes: []string{"n1"}}, os.Rename(f.Name(), filepath.Join(u.dir, sum))
 }
 
-func (u *uploads) StoreDelta(context.Context, io.Reader, []string) (httpapi.Stored, error) {
+func (u *uploads) StoreDelta(context.Context, io.Reader, []string, int64) (httpapi.Stored, error) {
 	return httpapi.Stored{}, errs.New(errs.Conflict, "no chunks are stored")
 }
 

@@ -3,6 +3,7 @@ package upload
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"os"
@@ -40,9 +41,12 @@ func (c Content) Send(ctx context.Context, to *client.Client, project string, in
 	if err != nil {
 		return fsm.Deployment{}, fmt.Errorf("read the project's chunks: %w", err)
 	}
-	d, err := c.sendDelta(ctx, to, u, stored, progress)
+	d, err := c.sendDelta(ctx, to, u, stored, chunks.MaxSize, progress)
+	if errors.Is(err, errDeltaTooLarge) { // the compressed archive may still be within the limit
+		return c.sendArchive(ctx, to, u, progress)
+	}
 	if errs.CodeOf(err) == errs.Conflict && errs.From(err).Field == chunk.Field { // a chunk is gone or damaged, or another node responded
-		return c.sendDelta(ctx, to, u, chunk.Set{}, progress)
+		return c.sendDelta(ctx, to, u, chunk.Set{}, chunks.MaxSize, progress)
 	}
 	return d, err
 }
@@ -59,9 +63,14 @@ func (c Content) sendArchive(ctx context.Context, to *client.Client, u client.Up
 	return to.DeployUpload(ctx, u)
 }
 
+var errDeltaTooLarge = errors.New("the uncompressed archive is larger than the upload limit")
+
 // sendDelta sends the folder as a delta that omits the data of the chunks in stored. It adds the chunks that it sends
-// to stored.
-func (c Content) sendDelta(ctx context.Context, to *client.Client, u client.Upload, stored chunk.Set, progress func(Progress)) (fsm.Deployment, error) {
+// to stored. If the archive is larger than limit bytes, it sends nothing and returns errDeltaTooLarge.
+func (c Content) sendDelta(ctx context.Context, to *client.Client, u client.Upload, stored chunk.Set, limit int64, progress func(Progress)) (fsm.Deployment, error) {
+	if c.Bytes > limit {
+		return fsm.Deployment{}, errDeltaTooLarge
+	}
 	f, done, err := createTemp()
 	if err != nil {
 		return fsm.Deployment{}, err
@@ -79,6 +88,9 @@ func (c Content) sendDelta(ctx context.Context, to *client.Client, u client.Uplo
 	})
 	if err := c.pack(ctx, source.Uncompressed{WriteCloser: split}); err != nil {
 		return fsm.Deployment{}, err
+	}
+	if size > limit {
+		return fsm.Deployment{}, errDeltaTooLarge
 	}
 	if err := delta.Close(); err != nil {
 		return fsm.Deployment{}, fmt.Errorf("write temporary archive: %w", err)
