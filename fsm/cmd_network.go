@@ -30,13 +30,14 @@ func (NetworkJoin) Kind() Kind { return "network.join" }
 type NetworkAttach struct {
 	Node       string `cbor:"node"`
 	Deployment string `cbor:"deployment"`
+	OneOff     string `cbor:"one_off,omitempty"` // see Endpoint.OneOff
 }
 
 // Kind implements Body.
 func (NetworkAttach) Kind() Kind { return "network.attach" }
 
-// NetworkRelease releases the addresses of containers that a node no longer has. It keeps the addresses for which
-// State.NeedsAddress is true.
+// NetworkRelease releases the addresses of containers that a node no longer has. It keeps the address of a deployment's
+// own container while State.NeedsAddress is true.
 type NetworkRelease struct {
 	Node      string     `cbor:"node"`
 	Endpoints []Endpoint `cbor:"endpoints"`
@@ -128,9 +129,11 @@ func applyNetworkAttach(t *tx, _ Command, b NetworkAttach) (any, error) {
 		return nil, errs.New(errs.Conflict, "node %q has not joined the project network", clip(b.Node))
 	case !d.Spec.Network.Private:
 		return nil, errs.New(errs.BadCommand, "deployment %s does not use the project network", d.ID)
+	case b.OneOff != "" && !ValidID(b.OneOff):
+		return nil, errs.New(errs.BadCommand, "invalid ID of a one-off container: %q", clip(b.OneOff))
 	}
 	node := *n.Nodes[b.Node]
-	if _, ok := node.Endpoint(d.ID); ok {
+	if _, ok := node.OneOffEndpoint(d.ID, b.OneOff); ok {
 		return nil, nil
 	}
 	if err := n.allocateServices(s, d.Project); err != nil {
@@ -145,7 +148,7 @@ func applyNetworkAttach(t *tx, _ Command, b NetworkAttach) (any, error) {
 	if !ok {
 		return nil, errs.New(errs.Conflict, "node %q has no free address for another container", b.Node).WithHint("add a node, or reduce the number of replicas")
 	}
-	node.Endpoints, node.LastEndpoint = append(slices.Clip(node.Endpoints), Endpoint{d.ID, offset}), offset
+	node.Endpoints, node.LastEndpoint = append(slices.Clip(node.Endpoints), Endpoint{d.ID, offset, b.OneOff}), offset
 	t.putNetworkNode(n, b.Node, &node)
 	return nil, nil
 }
@@ -195,7 +198,7 @@ func applyNetworkRelease(t *tx, _ Command, b NetworkRelease) (any, error) {
 	}
 	node := *n.Nodes[b.Node]
 	node.Endpoints = slices.DeleteFunc(slices.Clone(node.Endpoints), func(e Endpoint) bool {
-		return slices.Contains(b.Endpoints, e) && !t.state().NeedsAddress(b.Node, e.Deployment)
+		return slices.Contains(b.Endpoints, e) && (e.OneOff != "" || !t.state().NeedsAddress(b.Node, e.Deployment))
 	})
 	t.putNetworkNode(n, b.Node, &node)
 	return nil, nil

@@ -35,14 +35,22 @@ type NetworkIdentity struct {
 type Endpoint struct {
 	Deployment string `json:"deployment"`
 	Offset     Offset `json:"offset"`
+	// OneOff identifies a one-off container, which has the deployment's network access but receives no traffic. It is ""
+	// for the deployment's own container.
+	OneOff string `json:"one_off,omitempty"`
 }
 
 // Endpoint returns the offset of the deployment's container, and whether it has one. n may be nil.
 func (n *NetworkNode) Endpoint(deployment string) (Offset, bool) {
+	return n.OneOffEndpoint(deployment, "")
+}
+
+// OneOffEndpoint is like Endpoint for one of the deployment's one-off containers.
+func (n *NetworkNode) OneOffEndpoint(deployment, id string) (Offset, bool) {
 	if n == nil {
 		return 0, false
 	}
-	i := slices.IndexFunc(n.Endpoints, func(e Endpoint) bool { return e.Deployment == deployment })
+	i := slices.IndexFunc(n.Endpoints, func(e Endpoint) bool { return e.Deployment == deployment && e.OneOff == id })
 	if i < 0 {
 		return 0, false
 	}

@@ -16,6 +16,7 @@ import (
 	"kontiki/internal/engine/docker"
 	"kontiki/internal/ingress/local"
 	"kontiki/internal/ingress/proxy"
+	"kontiki/internal/network"
 )
 
 // openContainerEngine opens the engine at cfg.Host. To support another kind of engine, add a package like docker and
@@ -89,6 +90,9 @@ func (n *Node) rememberEngine() error {
 func (n *Node) openContainers(ctx context.Context) (engine.Engine, error) {
 	e, err := openContainerEngine(ctx, engine.Config{Host: n.cfg.DockerHost, ClusterID: n.identity.ClusterID, NodeID: n.ID(),
 		DataDir: n.cfg.DataDir, Logger: n.cfg.Logger, SaveOutput: n.logs.KeepOutput, Lazy: n.identity.Docker, Attach: n.attachToNetwork, OpenBlob: n.blobs.Open,
+		AttachOneOff: func(ctx context.Context, deployment, id string) (network.Attachment, error) {
+			return n.network.AttachOneOff(ctx, deployment, id)
+		},
 		Drain: func(ctx context.Context, deployment string, limit time.Duration) (bool, error) {
 			return n.proxy.Drain(ctx, deployment, limit)
 		},

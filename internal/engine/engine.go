@@ -113,6 +113,8 @@ type Config struct {
 	// Attach returns the address of a deployment's container on the project network, once the network is ready for the
 	// container. Attach is required for deployments that use that network.
 	Attach func(ctx context.Context, deployment string) (network.Attachment, error)
+	// AttachOneOff is like Attach for a one-off container of the deployment, which must be created before ctx is done.
+	AttachOneOff func(ctx context.Context, deployment, id string) (network.Attachment, error)
 	// OpenBlob opens a local blob: the archive of a service's mounted files.
 	OpenBlob func(digest string) (Blob, error)
 

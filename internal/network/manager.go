@@ -44,6 +44,8 @@ type Manager struct {
 	plan   atomic.Pointer[Plan]   // the plan that is in effect
 	next   atomic.Pointer[Plan]   // the newest plan that the router may have applied
 	report atomic.Pointer[inventory.Network]
+	// reserved holds the IDs of the one-off containers that are being created.
+	reserved sync.Map
 
 	mu      sync.Mutex // held during a pass; guards the fields below
 	index   uint64     // log index of the newest state that a pass has seen
@@ -136,15 +138,29 @@ func (m *Manager) pass(ctx context.Context, periodic bool) (inUse bool, err erro
 // Attach allocates the address of a deployment's container, and returns once the router and the guard are ready for
 // that container.
 func (m *Manager) Attach(ctx context.Context, deployment string) (Attachment, error) {
+	return m.attach(ctx, deployment, "")
+}
+
+// AttachOneOff is like Attach for a one-off container; see fsm.Endpoint. Its address is released once ctx is done and no
+// container has the address.
+func (m *Manager) AttachOneOff(ctx context.Context, deployment, id string) (Attachment, error) {
+	m.reserved.Store(id, true)
+	context.AfterFunc(ctx, func() { m.reserved.Delete(id) })
+	return m.attach(ctx, deployment, id)
+}
+
+func (m *Manager) attach(ctx context.Context, deployment, oneOff string) (Attachment, error) {
 	m.mu.Lock()
 	err := m.update(ctx, true)
 	m.mu.Unlock()
 	if err != nil {
 		return Attachment{}, err
 	}
-	endpoint := func() (fsm.Offset, bool) { return m.cfg.FSM.State().Network().Nodes[m.cfg.Node].Endpoint(deployment) }
+	endpoint := func() (fsm.Offset, bool) {
+		return m.cfg.FSM.State().Network().Nodes[m.cfg.Node].OneOffEndpoint(deployment, oneOff)
+	}
 	if _, ok := endpoint(); !ok {
-		if err := m.commit(ctx, fsm.NetworkAttach{Node: m.cfg.Node, Deployment: deployment}); err != nil {
+		if err := m.commit(ctx, fsm.NetworkAttach{Node: m.cfg.Node, Deployment: deployment, OneOff: oneOff}); err != nil {
 			return Attachment{}, err
 		}
 	}
@@ -345,7 +361,10 @@ func (m *Manager) release(ctx context.Context) error {
 	if self == nil || !ok {
 		return nil
 	}
-	unused := slices.DeleteFunc(slices.Clone(self.Endpoints), func(e fsm.Endpoint) bool { return s.NeedsAddress(m.cfg.Node, e.Deployment) })
+	unused := slices.DeleteFunc(slices.Clone(self.Endpoints), func(e fsm.Endpoint) bool {
+		_, reserved := m.reserved.Load(e.OneOff)
+		return reserved || e.OneOff == "" && s.NeedsAddress(m.cfg.Node, e.Deployment)
+	})
 	if len(unused) == 0 {
 		return nil
 	}

@@ -231,3 +231,33 @@ func TestThePrivateKeyIsKeptAndStaysPrivate(t *testing.T) {
 		t.Fatalf("%q, then %q: %v", first, second, err)
 	}
 }
+
+func TestOneOffAddressIsReleasedWithItsContainer(t *testing.T) {
+	m := newManaged(t)
+	id := m.live("shop", spec(fsm.Network{}))
+	own, err := m.Attach(t.Context(), id)
+	if err != nil {
+		t.Fatal(err)
+	}
+	oneOff := fsm.NewID()
+	at, err := m.AttachOneOff(t.Context(), id, oneOff)
+	if err != nil || at.Address == own.Address {
+		t.Fatalf("AttachOneOff returned %+v, %v; the replica has %s", at, err, own.Address)
+	}
+	w := PlanFor(m.State(), "n1").Workloads[0]
+	if len(w.Addresses) != 2 || len(w.Services[0].Backends) != 1 || w.Services[0].Backends[0] != own.Address {
+		t.Errorf("want two addresses and the replica as the only backend, got %+v", w)
+	}
+	expect := func(when string, want int) {
+		t.Helper()
+		if m.check(); len(m.State().Network().Nodes["n1"].Endpoints) != want {
+			t.Fatalf("%s, the endpoints are %v", when, m.State().Network().Nodes["n1"].Endpoints)
+		}
+	}
+	expect("before the container is created", 2)
+	m.reserved.Delete(oneOff)
+	m.engine.attached = []netip.Addr{at.Address}
+	expect("while the container exists", 2)
+	m.engine.attached = nil
+	expect("after the container is removed", 1)
+}

@@ -136,8 +136,9 @@ type group struct {
 }
 
 type endpoint struct {
-	node *fsm.Node
-	addr netip.Addr
+	node   *fsm.Node
+	addr   netip.Addr
+	oneOff bool
 }
 
 func (t *topology) add(n *fsm.Node, member *fsm.NetworkNode) {
@@ -152,7 +153,7 @@ func (t *topology) add(n *fsm.Node, member *fsm.NetworkNode) {
 			g = &group{Deployment: d}
 			t.byID[d.ID], t.byProject[d.Project] = g, append(t.byProject[d.Project], g)
 		}
-		g.endpoints = append(g.endpoints, endpoint{n, t.pool.Addr(e.Offset)})
+		g.endpoints = append(g.endpoints, endpoint{n, t.pool.Addr(e.Offset), e.OneOff != ""})
 	}
 }
 
@@ -300,7 +301,7 @@ func (t *topology) backends(replicas []*fsm.Deployment) (out []netip.Addr) {
 	for _, eligible := range backendTiers {
 		for _, d := range replicas {
 			if g := t.byID[d.ID]; g != nil {
-				out = append(out, g.addresses(func(e endpoint) bool { return eligible(d, e.node) })...)
+				out = append(out, g.addresses(func(e endpoint) bool { return !e.oneOff && eligible(d, e.node) })...)
 			}
 		}
 		if len(out) > 0 {

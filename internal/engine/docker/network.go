@@ -40,11 +40,16 @@ func (e *Engine) joinNetwork(ctx context.Context, d *fsm.Deployment, b *blueprin
 	if err != nil {
 		return fmt.Errorf("attach to the project network: %w", err)
 	}
+	e.useAttachment(b, d, at)
+	return nil
+}
+
+// useAttachment configures the blueprint of one of the deployment's containers for its address.
+func (e *Engine) useAttachment(b *blueprint, d *fsm.Deployment, at network.Attachment) {
 	e.connect(b, at.Bridge, at.Address, network.ContainerMAC)
 	b.config.Hostname = hostname(d)
 	b.host.DNS = append([]string{at.Router.String()}, d.Spec.Network.DNS...)
 	b.host.Mounts = append(b.host.Mounts, mount.Mount{Type: mount.TypeBind, Source: e.markerDir() + "/" + markerFile, Target: "/dev/.kontiki-guard", ReadOnly: true})
-	return nil
 }
 
 // hostname returns a host name that stays the same across deployments. The engine's DNS server resolves host names for
@@ -77,7 +82,7 @@ func (e *Engine) connect(b *blueprint, bridge string, addr netip.Addr, kind [2]b
 
 // AttachedAddresses implements network.Engine.
 func (e *Engine) AttachedAddresses(ctx context.Context) (addrs []netip.Addr, err error) {
-	apps, err := e.list(ctx, application("", ""), "")
+	apps, err := e.projectContainers(ctx)
 	for _, c := range apps {
 		text, _, _ := strings.Cut(c.Labels[labelAddress], "@")
 		if addr, err := netip.ParseAddr(text); err == nil && c.HostConfig.NetworkMode == network.BridgeName(e.cfg.ClusterID) {

@@ -81,7 +81,7 @@ func (e *Engine) hasNodeLabels(labels map[string]string) bool {
 
 // ownedContainers lists this node's containers, applications first.
 func (e *Engine) ownedContainers(ctx context.Context) ([]container.Summary, error) {
-	apps, err := e.list(ctx, application("", ""), "")
+	apps, err := e.projectContainers(ctx)
 	if err != nil {
 		return nil, err
 	}

@@ -1,0 +1,100 @@
+package docker
+
+import (
+	"context"
+	"fmt"
+	"strings"
+
+	"github.com/docker/docker/api/types/container"
+
+	"kontiki/errs"
+	"kontiki/fsm"
+)
+
+// A one-off container runs beside a deployment's container, with the same image, variables, volumes and network access.
+// Unlike a task, it has its own role, name and address, so it receives no traffic and the agent ignores it.
+const roleRun = "run" // created by kontiki run
+
+var oneOffRoles = []string{roleRun}
+
+// createOneOff creates a one-off container of the deployment without starting it, and returns the container's ID. id is
+// an ID from fsm.NewID. configure adjusts the blueprint, which has no port, health check or restart policy. After the
+// container is removed, the caller calls removeOneOffFiles.
+func (e *Engine) createOneOff(ctx context.Context, d *fsm.Deployment, env map[string]string, role, id string, configure func(*blueprint)) (string, error) {
+	ctx, created := context.WithCancel(ctx)
+	defer created()
+	img, err := e.imageOf(ctx, d)
+	if err != nil {
+		return "", err
+	}
+	b, err := e.wantApp(d, env, img)
+	if err != nil {
+		return "", err
+	}
+	b.part.role, b.config.Labels[labelRole] = role, role
+	b.name = strings.ToLower("kontiki-" + d.Project + "-" + role + "-" + tail(id, 10) + "-" + e.cfg.NodeID + "-" + e.clusterMark())
+	b.config.ExposedPorts, b.host.PortBindings, b.config.Healthcheck = nil, nil, &container.HealthConfig{Test: []string{"NONE"}}
+	b.host.RestartPolicy = container.RestartPolicy{Name: container.RestartPolicyDisabled}
+	delete(b.config.Labels, labelHostPort)
+	configure(&b)
+	if d.Spec.Network.Private {
+		at, err := e.cfg.AttachOneOff(ctx, d.ID, id)
+		if err != nil {
+			return "", fmt.Errorf("attach to the project network: %w", err)
+		}
+		e.useAttachment(&b, d, at)
+	}
+	t, err := e.hold(ctx, application(d.Project, d.ID)) // so that removeFiles does not remove the new container's files
+	if err != nil {
+		return "", err
+	}
+	defer t.release()
+	if err := e.requireVolumes(ctx, d); err != nil {
+		return "", err
+	}
+	if err := e.ensureMounts(ctx, d, b); err != nil {
+		return "", err
+	}
+	if err := e.ensureFiles(ctx, d, env, b); err != nil {
+		return "", err
+	}
+	return e.createContainer(ctx, b, nil)
+}
+
+// requireVolumes returns an error if one of the deployment's volumes is missing on this node. The engine would otherwise
+// create it empty.
+func (e *Engine) requireVolumes(ctx context.Context, d *fsm.Deployment) error {
+	for _, v := range d.Spec.Container.Volumes {
+		found, err := e.findVolume(ctx, d.Project, v.Name)
+		if err != nil {
+			return err
+		}
+		if found.ID == "" {
+			return errs.New(errs.Conflict, "volume %s is missing on node %s", v.Name, e.cfg.NodeID).WithHint("check the volumes: kontiki volume list %s", d.Project)
+		}
+	}
+	return nil
+}
+
+// removeOneOffFiles removes the mounted files of the deployment's removed one-off containers.
+func (e *Engine) removeOneOffFiles(ctx context.Context, project, deployment string) error {
+	p := application(project, deployment)
+	t, err := e.hold(ctx, p)
+	if err != nil {
+		return err
+	}
+	defer t.release()
+	return e.removeFiles(ctx, p)
+}
+
+// projectContainers lists this node's application containers and one-off containers.
+func (e *Engine) projectContainers(ctx context.Context) (all []container.Summary, err error) {
+	for _, role := range append([]string{roleApp}, oneOffRoles...) {
+		found, err := e.list(ctx, part{role: role}, "")
+		if err != nil {
+			return nil, err
+		}
+		all = append(all, found...)
+	}
+	return all, nil
+}
