@@ -25,7 +25,7 @@ func (c *Client) RemovePeer(ctx context.Context, id string) error {
 func (c *Client) DiscardPeer(ctx context.Context, id string) error {
 	err := c.remove(ctx, "/api/cluster/peers/"+url.PathEscape(id)+"?discard_kept_volumes=true")
 	if errs.CodeOf(err) == errs.UnknownField {
-		return errs.From(err).WithHint("the node runs an earlier version, and has changed nothing: update it, or use another node")
+		return errs.From(err).WithHint("nothing was changed: the node's version does not support this request; upgrade it, or use another node")
 	}
 	return err
 }

@@ -212,7 +212,7 @@ func (c *Cluster) Close(ctx context.Context) error {
 // Kill shuts down without transferring leadership, as if the process had crashed.
 func (c *Cluster) Kill() {
 	if err := c.end(context.Background()); err != nil {
-		c.log.Warn("stop", "err", err)
+		c.log.Warn("failed to stop the cluster", "err", err)
 	}
 }
 

@@ -165,7 +165,7 @@ func verifySnapshots(cfg Config, files raft.SnapshotStore, w *highWater) (*verif
 
 func closeQuietly(log *slog.Logger, c io.Closer) {
 	if err := c.Close(); err != nil {
-		log.Debug("close", "err", err)
+		log.Debug("failed to close a store", "err", err)
 	}
 }
 

@@ -84,7 +84,7 @@ func (m *mark) sync() {
 		return
 	}
 	if err := file.Sync(); err != nil && !errors.Is(err, os.ErrClosed) {
-		m.log.Debug("sync the applied-index file", "err", err)
+		m.log.Debug("failed to sync the applied-index file", "err", err)
 	}
 }
 

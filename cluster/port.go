@@ -153,7 +153,7 @@ func (p *Port) accept() {
 			if p.ctx.Err() != nil {
 				return
 			}
-			p.cfg.Logger.Warn("accept from peer", "err", err)
+			p.cfg.Logger.Warn("failed to accept a peer connection", "err", err)
 			select { // probably out of file descriptors: wait for some to be closed
 			case <-time.After(10 * time.Millisecond):
 				continue
@@ -220,14 +220,14 @@ func (p *Port) explain(conn net.Conn, refusal error) {
 		err = resp.Write(conn)
 	}
 	if err != nil {
-		p.cfg.Logger.Debug("send rejection to peer", "err", err)
+		p.cfg.Logger.Debug("failed to send a rejection to a peer", "err", err)
 	}
 }
 
 // drop closes a connection and only logs an error.
 func (p *Port) drop(conn net.Conn) {
 	if err := conn.Close(); err != nil {
-		p.cfg.Logger.Debug("close connection", "err", err)
+		p.cfg.Logger.Debug("failed to close a connection", "err", err)
 	}
 }
 

@@ -28,7 +28,7 @@ func (c *Cluster) runVoteGuard() {
 	c.loadVoteGuard()
 	defer func() {
 		if err := c.voteGuard.peerProgress.close(); err != nil {
-			c.log.Debug("save peer progress", "err", err)
+			c.log.Debug("failed to save peer progress", "err", err)
 		}
 	}()
 	p := poll{cluster: c, replies: make(chan pollReply), strict: c.store.files.mayBeStale(), queried: map[string]bool{}, responded: map[string]bool{}, silent: map[string]bool{}}
@@ -221,7 +221,7 @@ func (c *Cluster) compareProgress(said progressReport, strict bool) {
 // checkCaughtUp saves the peer progress, and lifts the voting restriction once this node has caught up.
 func (c *Cluster) checkCaughtUp() {
 	if err := c.voteGuard.peerProgress.save(); err != nil {
-		c.log.Debug("save peer progress", "err", err)
+		c.log.Debug("failed to save peer progress", "err", err)
 	}
 	lacks := c.voteGuard.missing()
 	if lacks == (logPos{}) || c.reach().before(lacks) {

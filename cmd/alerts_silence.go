@@ -43,7 +43,7 @@ func (s *silenceCmd) run(ctx context.Context, kind, object string) error {
 		return usage(`add one, such as --reason "replacing the disk"`, "a silence requires a reason")
 	}
 	if s.lasts < time.Millisecond {
-		return usage("specify a positive duration, such as 4h", "--for is %s", s.lasts)
+		return usage("specify a positive duration, such as 4h", "invalid --for %s", s.lasts)
 	}
 	c, err := s.app.client()
 	if err != nil {

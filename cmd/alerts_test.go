@@ -54,7 +54,7 @@ func TestAlertsAreShownWithHints(t *testing.T) {
 		{[]string{"alerts", "unsilence", "disk_low", "n2"}, ExitOK, "DELETE /api/alerts/silences?kind=disk_low&object=n2", []string{"notifications for disk_low n2 are enabled again"}},
 		{[]string{"alerts", "silence", "disk_low"}, ExitUsage, "", []string{"a silence requires a reason", "next: "}},
 		{[]string{"alerts", "silence", "disk_low", "--for", "-1h", "--reason", "x"}, ExitUsage, "", []string{"positive duration"}},
-		{[]string{"alerts", "--since", "soon"}, ExitUsage, "", []string{"--since is"}},
+		{[]string{"alerts", "--since", "soon"}, ExitUsage, "", []string{"invalid --since"}},
 	} {
 		asked = nil
 		code, out, problems := cmdline{args: row.args, env: map[string]string{"KONTIKI_SERVER": s.URL, "KONTIKI_TOKEN": "x"}}.run(t)

@@ -130,5 +130,5 @@ func TestLogsTail(t *testing.T) {
 			t.Errorf("--tail %s: exit code %d, lines %q, want %q\n%s", tail, code, got, want, problems)
 		}
 	}
-	k.run(ExitUsage, "logs shop --tail -1", `--tail is "-1"`)
+	k.run(ExitUsage, "logs shop --tail -1", `invalid --tail "-1"`)
 }

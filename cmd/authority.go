@@ -120,7 +120,7 @@ func renderReplacement(now api.Authority) string {
 	var b strings.Builder
 	b.WriteString("+ create a new certificate authority and issue a certificate to every node\n")
 	fmt.Fprintf(&b, "- revoke the certificate authority %s…, valid until %s\n", now.Fingerprint[:min(12, len(now.Fingerprint))], dateOf(now.Until))
-	b.WriteString("  update copies of ca.crt afterwards: they still trust the old key. HAProxy and curl keep working until then; Prometheus may not\n")
+	b.WriteString("  afterwards, update all copies of ca.crt, which still trust the old CA. Until you do, HAProxy and curl keep working, but Prometheus may fail to connect\n")
 	b.WriteString("  clients with an earlier version of kontiki need the new fingerprint\n")
 	for _, n := range now.Nodes {
 		if n.State != fsm.NodeReady {

@@ -67,7 +67,7 @@ func backupState(b fsm.Backup) string {
 	case b.Missing > 0:
 		return "incomplete"
 	case b.Former:
-		return "complete, from before the restore"
+		return "complete (created before the cluster was restored)"
 	}
 	return string(b.State)
 }

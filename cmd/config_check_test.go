@@ -87,7 +87,7 @@ func TestProjectFileMayEndInYml(t *testing.T) {
 		t.Errorf("exit code %d: %s %s", code, out, problems)
 	}
 	both := siteFolder(t, map[string]string{"index.html": "x", "kontiki.yml": "project: a", "kontiki.yaml": "project: b"})
-	if code, _, problems := kontiki(t, "config", "check", both); code != ExitUsage || !strings.Contains(problems, "keep one of the two") {
+	if code, _, problems := kontiki(t, "config", "check", both); code != ExitUsage || !strings.Contains(problems, "remove one of them") {
 		t.Errorf("with both: exit code %d: %s", code, problems)
 	}
 }

@@ -63,7 +63,7 @@ func runContext(a *app) error {
 	}
 	rows := [][]string{{"file", file}, {"server", strings.Join(x.Servers, ", ")}, {"token", token}, {"ca", orDash(x.CA)}}
 	if d != nil {
-		rows = append(rows, []string{"node", "started by kontiki server --dev: this context ends when it stops"})
+		rows = append(rows, []string{"node", "started by kontiki server --dev; used only while it is running"})
 	}
 	return a.table(nil, rows)
 }

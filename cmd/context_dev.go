@@ -88,7 +88,7 @@ func (a *app) unresponsiveDevError(d *contexts.Dev) error {
 	if len(d.Servers) > 0 {
 		which = "at " + d.Servers[0]
 	}
-	hint := "wait for it, or stop that kontiki server --dev"
+	hint := "wait for it to respond, or stop the kontiki server --dev process"
 	if stored, file := a.storedServer(); stored != "" {
 		hint += "; to use " + stored + ": KONTIKI_CONTEXT=" + config.ShellQuote(file) + " kontiki …"
 	}

@@ -53,7 +53,7 @@ func TestCommandsFindADevNode(t *testing.T) {
 		t.Errorf("a job goes elsewhere than before, exit code %d:\n%s%s", code, out, messages)
 	}
 	want(ExitOK, env, "status --json", first.Cluster, `{"notice":"using the --dev node`)
-	want(ExitOK, env, "context", first.Context, first.API, "this context ends when it stops")
+	want(ExitOK, env, "context", first.Context, first.API, "used only while it is running")
 	for _, chosen := range []map[string]string{{"KONTIKI_SERVER": "https://127.0.0.1:2"}, {"KONTIKI_CONTEXT": stored}, {"KONTIKI_TOKEN": "kt_y"}} {
 		want(ExitUnreachable, merge(env, chosen), "status", "no node is reachable: request to 127.0.0.1:")
 	}

@@ -40,8 +40,8 @@ func TestArchivesAreValidatedBeforeUpload(t *testing.T) {
 		code          int
 	}{
 		{writeFile(t, "site.zip", "this is no archive"), "not an archive of a known format", ExitFailed},
-		{writeFile(t, "site.tar", strings.Repeat("\x00", 10240)), "the archive holds no files", ExitFailed},
-		{packedFolder(t, nil), "the archive holds no files", ExitDeployment},
+		{writeFile(t, "site.tar", strings.Repeat("\x00", 10240)), "the archive contains no files", ExitFailed},
+		{packedFolder(t, nil), "the archive contains no files", ExitDeployment},
 		{packedFolder(t, map[string]string{"main.go": "x"}), "nothing to deploy: looked for Dockerfile and index.html", ExitDeployment},
 		{packedFolder(t, map[string]string{"index.html": "x", "kontiki.yaml": "prt: 80"}), "kontiki.yaml:1:prt: unknown key", ExitDeployment},
 		{packedFolder(t, map[string]string{"index.html": "x", "kontiki.yaml": "build: {output: dist}"}), "no index.html in the output directory", ExitDeployment},
@@ -73,7 +73,7 @@ func TestEnvFilesAreNotUploaded(t *testing.T) {
 		if code != ExitOK || node.created.Spec.Env["PASSWORD"] != canary {
 			t.Fatalf("exit code %d, sent %v\n%s", code, node.created.Spec.Env, problems)
 		}
-		if want := "  + upload 2 files, 107 B\n    skip .env, shop.env, staging.env: used only for variables\n"; !strings.Contains(problems, want) {
+		if want := "  + upload 2 files, 107 B\n    skip uploading .env, shop.env, staging.env: used only to set variables\n"; !strings.Contains(problems, want) {
 			t.Errorf("the plan is:\n%s", problems)
 		}
 		if diff := cmp.Diff([]string{"index.html", "kontiki.yaml"}, packed(t, node.archive)); diff != "" {

@@ -42,7 +42,7 @@ is one, and marked as past.`,
 
 func (d *deploymentsCmd) run(ctx context.Context) error {
 	if d.limit < 0 {
-		return usage("specify 0 for all, or a positive number", "--limit is %d", d.limit)
+		return usage("specify 0 for all, or a positive number", "invalid --limit %d", d.limit)
 	}
 	c, err := d.app.client()
 	if err != nil {

@@ -98,7 +98,7 @@ func (g *gcCmd) others(found api.Garbage) {
 	for _, node := range slices.Sorted(maps.Keys(found.Zombies)) {
 		var what []string
 		for _, kind := range slices.Sorted(maps.Keys(found.Zombies[node])) {
-			what = append(what, fmt.Sprintf("%d of kind %s", found.Zombies[node][kind], kind))
+			what = append(what, fmt.Sprintf("%s (%d)", kind, found.Zombies[node][kind]))
 		}
 		g.app.say("the leader will remove orphans from node %s: %s", node, strings.Join(what, ", "))
 	}

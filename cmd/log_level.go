@@ -44,7 +44,7 @@ type levelSet struct {
 
 func (l *logLevelCmd) run(ctx context.Context, level string) error {
 	if l.span < 0 || l.span > 0 && l.span < time.Second {
-		return usage("specify a duration such as 10m", "--for is %s", l.span)
+		return usage("specify a duration such as 10m", "invalid --for %s", l.span)
 	}
 	c, err := l.app.client()
 	if err != nil {

@@ -9,5 +9,5 @@ func TestLogLevel(t *testing.T) {
 	k.run(ExitOK, "log-level info --node n2", "until restart")
 	k.run(ExitNotFound, "log-level info --node n3,n1", "unchanged", "there is no node n3", "n1")
 	k.run(ExitUsage, "log-level loud", `invalid argument "loud"`)
-	k.run(ExitUsage, "log-level info --for -1m", "--for is -1m0s")
+	k.run(ExitUsage, "log-level info --for -1m", "invalid --for -1m0s")
 }

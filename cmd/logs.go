@@ -64,7 +64,7 @@ func (l *logsCmd) run(ctx context.Context, name string) error {
 	}
 	if l.keep = -1; l.tail != "all" {
 		if l.keep, err = strconv.Atoi(l.tail); err != nil || l.keep < 0 {
-			return usage("specify a number of lines, or all", "--tail is %q", l.tail)
+			return usage("specify a number of lines, or all", "invalid --tail %q", l.tail)
 		}
 	}
 	c, err := l.app.client()
@@ -95,7 +95,7 @@ func parseSince(text string) (fsm.Time, error) {
 	if at, err := time.Parse(time.RFC3339, text); err == nil {
 		return fsm.Time(at.UnixMilli()), nil
 	}
-	return 0, usage("specify a duration such as 10m, or a time such as 2006-01-02T15:04:05Z", "--since is %q", text)
+	return 0, usage("specify a duration such as 10m, or a time such as 2006-01-02T15:04:05Z", "invalid --since %q", text)
 }
 
 // project shows a project's logs.

@@ -53,7 +53,7 @@ Prints a secret link that bypasses the page until maintenance ends.`,
 
 func (m *maintenanceOnCmd) run(ctx context.Context, project string) error {
 	if m.retryAfter < 0 {
-		return usage("specify a positive duration of at most 720h, such as 10m", "--retry-after is %s", m.retryAfter)
+		return usage("specify a positive duration of at most 720h, such as 10m", "invalid --retry-after %s", m.retryAfter)
 	}
 	in := api.MaintenanceSet{RetryAfter: fsm.Millis(m.retryAfter.Milliseconds())}
 	if m.pageFile != "" {

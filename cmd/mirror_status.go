@@ -68,7 +68,7 @@ func reportedRows(s api.MirrorStatus) [][]string {
 	}
 	rows := [][]string{{"retained", fmt.Sprintf("history after index %d", s.Reported.Applied)}}
 	if n := s.Reported.Overflow; n > 0 {
-		rows = append(rows, []string{"lost", fmt.Sprintf("%s of history, the last at index %d: the backlog overflowed", count(int(n), "part", "parts"), s.Reported.OverflowIndex)})
+		rows = append(rows, []string{"lost", fmt.Sprintf("%s dropped because the backlog overflowed, most recently at index %d", count(int(n), "history record", "history records"), s.Reported.OverflowIndex)})
 	}
 	return rows
 }

@@ -32,7 +32,7 @@ found       corrected 0 missing, 1 differing, 0 foreign rows; 0 history rows wer
 last error  0s ago, write to database db at h:5432: it does not answer (unavailable)
             hint: look after it
 retained    history after index 800
-lost        7 parts of history, the last at index 830: the backlog overflowed
+lost        7 history records dropped because the backlog overflowed, most recently at index 830
 `
 	if diff := cmp.Diff(want, out); diff != "" || code != ExitOK {
 		t.Errorf("exit code %d: %s", code, diff)

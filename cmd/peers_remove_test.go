@@ -19,7 +19,7 @@ func TestARemovalNamesTheKeptVolumesThatAreLost(t *testing.T) {
 	k.run(ExitOK, "peers remove n3 --yes --discard-kept-volumes --json", `"discarded":[{"project":"shop"`)
 	k.asked = nil
 	k.refused = errs.New(errs.UnknownField, "there is no parameter %q", "discard_kept_volumes")
-	k.run(ExitFailed, "peers remove n3 --yes --discard-kept-volumes", "runs an earlier version, and has changed nothing")
+	k.run(ExitFailed, "peers remove n3 --yes --discard-kept-volumes", "nothing was changed: the node's version does not support this request")
 	k.asked, k.refused = nil, nil
 	k.removal.State = fsm.NodeLost
 	k.run(ExitOK, "peers remove n3 --yes", "discard the data that volumes of project shop had", "removed node n3")

@@ -86,7 +86,7 @@ func TestRenderPlan(t *testing.T) {
   - stop the container of #1 on n1 first, within 10s: it keeps data in /data, /srv
   ! app is down until the new container is healthy, for at most 1m30s
     the data in /data, /srv is kept only if the new image has a VOLUME there too; if the path has moved, the deployment fails
-    kept data hides the image's own files there; to use those, set image_volumes: fresh
+    the existing data hides the image's files at these paths; to use the image's files, set image_volumes: fresh
   + run deployment #4 on n1
   ~ replace #1 (v1)
 `},
@@ -94,7 +94,7 @@ func TestRenderPlan(t *testing.T) {
 			upload.Content{Image: &fsm.Image{Reference: "db:2"}}, `Plan for project app:
   + pull image db:2
     the data in /data is kept only if the new image has a VOLUME there too; if the path has moved, the deployment fails
-    kept data hides the image's own files there; to use those, set image_volumes: fresh
+    the existing data hides the image's files at these paths; to use the image's files, set image_volumes: fresh
   + run deployment #4 on n1
   ~ replace #1 (v1), which stays live until then
 `},
@@ -126,7 +126,7 @@ func TestRenderPlan(t *testing.T) {
 `},
 		{"an image without a registry", api.Plan{Project: "app", Number: 1, Nodes: []string{"n1"}},
 			upload.Content{Image: &fsm.Image{Reference: "mine:1", Pull: fsm.PullNever}}, `Plan for project app:
-  + use image mine:1 from a node, without its registry
+  + use the local image mine:1 without pulling it
   + run deployment #1 on n1
 `},
 		{"a preview of a repository", api.Plan{Project: "app", Number: 5, Nodes: []string{"n1"}, PlanSource: api.PlanSource{Preview: true}},

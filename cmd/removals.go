@@ -61,7 +61,7 @@ func (r *removalsCmd) run(ctx context.Context) error {
 	if more := len(objects) - maxObjectsInPrompt; more > 0 {
 		r.app.say("  and %d more: kontiki removals", more)
 	}
-	if err := r.app.confirm(r.yes, "The cluster does not know these objects. Remove them?"); err != nil {
+	if err := r.app.confirm(r.yes, "The cluster has no record of these objects. Remove them?"); err != nil {
 		return err
 	}
 	if err := c.ConfirmRemovals(ctx, r.confirm, count); err != nil {

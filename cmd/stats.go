@@ -89,9 +89,9 @@ func outcomeText(o api.OutcomeStats) string {
 
 func passText(p api.PassInfo) string {
 	if p.At == 0 {
-		return "none yet by this leader"
+		return "none since the leader was elected"
 	}
-	text := fmt.Sprintf("%s, took %s; %s by this leader, %s issued", age(p.At), p.Took.Std(), count(int(p.Passes), "pass", "passes"), count(int(p.Commands), "command", "commands"))
+	text := fmt.Sprintf("%s, took %s; %s and %s since the leader was elected", age(p.At), p.Took.Std(), count(int(p.Passes), "pass", "passes"), count(int(p.Commands), "command", "commands"))
 	if len(p.Errors) > 0 {
 		text += "; " + strings.Join(p.Errors, "; ")
 	}

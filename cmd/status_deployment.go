@@ -43,10 +43,10 @@ func originRows(d fsm.Deployment) [][]string {
 		rows = append(rows, []string{"rollback", "to " + d.RollbackOf + ", " + how})
 	}
 	if d.OnDemand() {
-		rows = append(rows, []string{"on-demand", "starts when its own host is requested; last request " + age(d.WantedAt)})
+		rows = append(rows, []string{"on-demand", "starts on a request to its URL; last request " + age(d.WantedAt)})
 	}
 	if d.Collected {
-		rows = append(rows, []string{"collected", "its content was removed by retention: it cannot run again"})
+		rows = append(rows, []string{"collected", "its content is past retention and was deleted, so it cannot be started again"})
 	}
 	return rows
 }

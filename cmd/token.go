@@ -109,7 +109,7 @@ func (t *tokenCreateCmd) run(ctx context.Context, name string) error {
 	if t.expires != "" {
 		span, err := api.ParseSpan(t.expires)
 		if err != nil {
-			return usage("specify a duration such as 90d or 12h", "--expires is %q", t.expires)
+			return usage("specify a duration such as 90d or 12h", "invalid --expires %q", t.expires)
 		}
 		t.in.TTL = fsm.Millis(span.Milliseconds())
 	}

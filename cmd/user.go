@@ -81,7 +81,7 @@ func (r *roleFlags) grants() ([]fsm.Grant, error) {
 		role, projects, some := strings.Cut(text, ":")
 		g := fsm.Grant{Role: fsm.UserRole(role), Projects: input.List(projects)}
 		if !slices.Contains(fsm.UserRoles, g.Role) || some && len(g.Projects) == 0 {
-			return nil, usage("use viewer, deployer, operator or admin, optionally with projects: deployer:shop,docs", "--role is %q", text)
+			return nil, usage("use viewer, deployer, operator or admin, optionally with projects: deployer:shop,docs", "invalid --role %q", text)
 		}
 		if !some {
 			g.Projects = r.projects

@@ -139,7 +139,7 @@ func (v *volumeAcceptEmptyCmd) run(ctx context.Context, project string) error {
 func newVolumeAcceptChange(a *app) *cobra.Command {
 	var yes bool
 	c := &cobra.Command{
-		Use: "accept-change <project>", Short: "Allow a deployment whose volume paths leave the existing data behind", Args: cobra.ExactArgs(1),
+		Use: "accept-change <project>", Short: "Allow a deployment that changes volume paths to start without the existing data", Args: cobra.ExactArgs(1),
 		Long: `A deployment is refused if its image moves or drops a VOLUME that has data, as postgres 18 does after 17. This command allows the
 volume paths of the last refused deployment. Deploy it again afterwards: it starts without the existing data.
 

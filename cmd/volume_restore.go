@@ -51,7 +51,7 @@ func (v *volumeRestoreCmd) run(ctx context.Context, project string, file []strin
 		return usage("see the options with: kontiki volume list "+project, "specify either a backup file or --manual")
 	}
 	if v.manual && v.from != "" || !v.manual && v.to != "" {
-		return usage("use --from with a backup file, and --to with --manual", "the flags do not match the source of the data")
+		return usage("remove the flag that does not apply", "--from requires a backup file, and --to requires --manual")
 	}
 	c, err := v.app.client()
 	if err != nil {

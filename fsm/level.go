@@ -177,7 +177,7 @@ func levelOf(field reflect.StructField) Level {
 	}
 	n, err := strconv.Atoi(tag)
 	if err != nil || Level(n) <= Level1 || Level(n) > LevelNewest {
-		panic("fsm: " + field.Name + " has no level that there is: " + tag) // cannot happen: a test checks the tags of every kind of command
+		panic("fsm: " + field.Name + " has an unknown level: " + tag) // cannot happen: a test checks the tags of every kind of command
 	}
 	return Level(n)
 }

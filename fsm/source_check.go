@@ -82,33 +82,33 @@ var scpForm = regexp.MustCompile(`^(?:[A-Za-z0-9._][A-Za-z0-9._-]*@)?([A-Za-z0-9
 
 // gitServer parses the server from a repository URL. Errors never include the URL, because it may contain a password.
 func gitServer(raw string) (server, error) {
-	bad := func(what string) error {
-		return invalid("git.url", "the repository URL %s", what).
+	bad := func(format string, args ...any) *errs.Error {
+		return invalid("git.url", format, args...).
 			WithHint("use https://host/path, ssh://git@host/path or git@host:path")
 	}
 	switch {
 	case raw == "" || len(raw) > 2048:
-		return server{}, bad("is empty or too long")
+		return server{}, bad("the repository URL is empty or too long")
 	case !Printable(raw) || strings.ContainsAny(raw, " \\"):
-		return server{}, bad("has characters that no URL has")
+		return server{}, bad("the repository URL contains invalid characters")
 	case raw[0] == '-':
-		return server{}, bad("begins with a dash")
+		return server{}, bad("the repository URL must not begin with a dash")
 	case raw[0] == '/':
 		return localRepository(raw, bad)
 	}
 	if !strings.Contains(raw, "://") {
 		m := scpForm.FindStringSubmatch(raw)
 		if m == nil {
-			return server{}, bad("is none")
+			return server{}, bad("the repository URL is not valid")
 		}
 		return server{kind: CredentialSSH, host: strings.ToLower(m[1]), port: "22"}, nil
 	}
 	u, err := url.Parse(raw)
 	if err != nil {
-		return server{}, bad("is none")
+		return server{}, bad("the repository URL is not valid")
 	}
 	if _, secret := u.User.Password(); secret || u.User != nil && u.Scheme != "ssh" {
-		return server{}, bad("has credentials in it").(*errs.Error).
+		return server{}, bad("the repository URL must not contain credentials").
 			WithHint("store them with kontiki credential set, and use that credential")
 	}
 	if u.Scheme == "file" && u.Host == "" {
@@ -118,15 +118,15 @@ func gitServer(raw string) (server, error) {
 	at, known := defaults[u.Scheme]
 	switch {
 	case !known:
-		return server{}, bad("is of a scheme that is not allowed")
+		return server{}, bad("the repository URL has an unsupported scheme")
 	case u.Hostname() == "" || strings.HasPrefix(u.Hostname(), "-"):
-		return server{}, bad("names no host")
+		return server{}, bad("the repository URL has no valid host")
 	case u.Path == "" || u.Path == "/" || strings.HasPrefix(u.Path, "/-"):
-		return server{}, bad("names no repository")
+		return server{}, bad("the repository URL has no valid repository path")
 	case u.RawQuery != "" || u.Fragment != "":
-		return server{}, bad("has a query or a fragment")
+		return server{}, bad("the repository URL must not have a query or a fragment")
 	case strings.HasPrefix(u.User.Username(), "-"):
-		return server{}, bad("names a user that begins with a dash")
+		return server{}, bad("the repository URL has a username that begins with a dash")
 	}
 	at.host = strings.ToLower(u.Hostname())
 	if u.Port() != "" {
@@ -135,9 +135,9 @@ func gitServer(raw string) (server, error) {
 	return at, nil
 }
 
-func localRepository(p string, bad func(string) error) (server, error) {
+func localRepository(p string, bad func(string, ...any) *errs.Error) (server, error) {
 	if p == "" || p[0] != '/' || path.Clean(p) != strings.TrimSuffix(p, "/") && p != "/" || strings.HasPrefix(p, "//") {
-		return server{}, bad("is no clean absolute path")
+		return server{}, bad("the repository URL must be an absolute path without . or ..")
 	}
 	return server{}, nil
 }

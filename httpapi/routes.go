@@ -51,7 +51,7 @@ func (s *server) routes() []route {
 		{method: get, path: "/api/projects/:project/hook", serve: (*server).getHook, about: "Gets the project's webhook, without its secret."},
 		{method: put, path: "/api/projects/:project/hook", write: true, body: jsonBody, serve: (*server).putHook, about: "Creates or replaces the project's webhook. The secret is returned only once."},
 		{method: del, path: "/api/projects/:project/hook", write: true, serve: (*server).deleteHook, about: "Removes the project's webhook."},
-		{method: put, path: "/api/projects/:project/maintenance", write: true, body: jsonBody, serve: (*server).putMaintenance, about: "Enables maintenance mode. The project's hosts return 503 on all nodes, except to visitors who have the pass."},
+		{method: put, path: "/api/projects/:project/maintenance", write: true, body: jsonBody, serve: (*server).putMaintenance, about: "Enables maintenance mode. The project's hosts return 503 on all nodes, except to visitors who use the bypass link."},
 		{method: del, path: "/api/projects/:project/maintenance", write: true, serve: (*server).deleteMaintenance, about: "Disables maintenance mode."},
 		{method: post, path: "/api/projects/:project/host-rights/grant", write: true, body: jsonBody, serve: (*server).grantHostRight, about: "Grants the project a host right, such as docker-socket."},
 		{method: post, path: "/api/projects/:project/host-rights/revoke", write: true, body: jsonBody, serve: (*server).revokeHostRight, about: "Revokes a host right that no container of the project uses."},

@@ -85,7 +85,7 @@ func (s *server) updateSettings(c *call) error {
 func (s *server) putSettings(c *call) (fsm.Result, error) {
 	cluster := s.Replica.State().Cluster()
 	if cluster == nil {
-		return fsm.Result{}, errs.New(errs.NotFound, "the cluster is not initialised").WithHint("create it with: kontiki init")
+		return fsm.Result{}, errs.New(errs.NotFound, "the cluster is not initialized").WithHint("create it with: kontiki init")
 	}
 	change := settingsChange{Settings: cluster.Settings}
 	change.PublicAddresses = slices.Clone(change.PublicAddresses) // otherwise Unmarshal would overwrite the committed slice

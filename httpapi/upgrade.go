@@ -67,7 +67,7 @@ func heldBack(up api.Upgrade) error {
 	why, next := []string(nil), []string(nil)
 	if old := up.Lacking(api.LacksUpdate); len(old) > 0 {
 		names := strings.Join(old, ", ")
-		why, next = append(why, "waiting for the update of "+names), append(next, "update kontiki on "+names)
+		why, next = append(why, "waiting for the upgrade of "+names), append(next, "upgrade kontiki on "+names)
 	}
 	if silent := up.Lacking(api.LacksContact); len(silent) > 0 {
 		names := strings.Join(silent, ", ")

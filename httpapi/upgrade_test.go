@@ -49,7 +49,7 @@ func TestFinishingAnUpgrade(t *testing.T) {
 		{"every node follows", []api.Upgrade{all}, 2, ""},
 		{"one is silent for a moment", []api.Upgrade{{Newest: 2, Nodes: nodes("", "contact")}, all}, 2, ""},
 		{"one is silent", []api.Upgrade{{Newest: 2, Nodes: nodes("", "contact")}}, 1, "start n2"},
-		{"two are to be updated", []api.Upgrade{{Newest: 2, Nodes: nodes("", "update", "update")}}, 1, "update kontiki on n2, n3"},
+		{"two are to be updated", []api.Upgrade{{Newest: 2, Nodes: nodes("", "update", "update")}}, 1, "upgrade kontiki on n2, n3"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			g := newGroup(t, 1, func(d *httpapi.Deps) { d.Members = &updated{replica: d.Members.(*replica), looks: tt.looks} })

@@ -138,7 +138,7 @@ func objectOf(x inventory.Zombie) string { return string(x.Kind) + ":" + x.ID }
 func (a *Agent) removeOrphan(ctx context.Context, r *fsm.Repair, report *fsm.RepairReport) error {
 	kind, id, found := strings.Cut(r.Object, ":")
 	if !found || id == "" || fsm.CheckName("project", r.Project) != nil {
-		return errs.New(errs.BadCommand, "%q of project %q is not a kind of object that can be removed", r.Object, r.Project)
+		return errs.New(errs.BadCommand, "cannot remove %q of project %q: unsupported object kind", r.Object, r.Project)
 	}
 	x := inventory.Zombie{Kind: inventory.ZombieKind(kind), ID: id, Project: r.Project, Deployment: r.Deployment}
 	unlock, err := a.locks.Exclusive(ctx, r.Project, a.repairSlots)

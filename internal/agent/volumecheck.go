@@ -207,7 +207,7 @@ func (a *Agent) checkVolumeChange(d *fsm.Deployment, log *stepLog) error {
 		return err
 	}
 	if change := fsm.VolumeChange(active, d); change != "" {
-		log.line("info", fmt.Sprintf("%s: the data of #%d is kept, but this deployment does not use it", change, active.Number))
+		log.line("info", fmt.Sprintf("%s: the data of #%d is kept, but is not mounted in this deployment", change, active.Number))
 	}
 	return nil
 }

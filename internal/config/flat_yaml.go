@@ -36,7 +36,7 @@ func ReadFlat(file string, keys []string, example string, lists ...string) (map[
 		}
 		text, flat := flatten(e.value)
 		if !flat || (e.value.form == mapping || e.value.form == list) && !slices.Contains(lists, e.key) {
-			return nil, bad(file, e.line, e.key, "write it as key: value", "not a single value")
+			return nil, bad(file, e.line, e.key, "write it as key: value", "expected a single value")
 		}
 		found[e.key] = Value{Text: text, Origin: fmt.Sprintf("%s:%d:%s", file, e.line, e.key)}
 	}

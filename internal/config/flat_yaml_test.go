@@ -36,12 +36,12 @@ func TestFlatRefuses(t *testing.T) {
 	for _, tt := range []struct{ content, want, hint string }{
 		{"a: 1\nbb: 2\n", ":2:bb: unknown key", "did you mean b?"},
 		{"colour: 2\n", ":1:colour: unknown key", "the keys are: a, b"},
-		{"a: 1\nb: 1\na: 2\n", ":3:a: duplicate key, first set at line 1", "keep one"},
-		{"a: {x: 1}\n", ":1:a: not a single value", "key: value"},
-		{"a: [1]\n", ":1:a: not a single value", "key: value"},
-		{"- a\n", ":1: not a list of keys", "key: value"},
+		{"a: 1\nb: 1\na: 2\n", ":3:a: duplicate key, first set at line 1", "remove one"},
+		{"a: {x: 1}\n", ":1:a: expected a single value", "key: value"},
+		{"a: [1]\n", ":1:a: expected a single value", "key: value"},
+		{"- a\n", ":1: the top level is not a mapping", "key: value"},
 		{"a: \"x\n", ":1", "see the example: example.yaml"},
-		{"a: 1\n---\nb: 1\n", ":3: the file has several documents", "keep one"},
+		{"a: 1\n---\nb: 1\n", ":3: the file has several documents", "remove one"},
 		{"a: !secret x\n", "is not supported", "plain keys"},
 		{"a: *nothing\n", ":1: an alias (*) refers to an undefined anchor", "quote a string"},
 	} {

@@ -109,7 +109,7 @@ func check(file string, keys []key, it *item, path string) error {
 
 func checkEnvironments(file string, it *item) error {
 	if it.form != mapping {
-		return bad(file, it.line, keyEnvironments, "write the environments' names as keys", "is %s", it.form)
+		return bad(file, it.line, keyEnvironments, "use a mapping with one key per environment", "is %s", it.form)
 	}
 	for _, e := range it.entries {
 		at := join(keyEnvironments, e.key)
@@ -121,7 +121,7 @@ func checkEnvironments(file string, it *item) error {
 		case e.value.form == empty:
 			continue
 		case e.value.form != mapping:
-			return bad(file, e.line, at, "write the overrides as keys", "is %s", e.value.form)
+			return bad(file, e.line, at, "use a mapping of the settings to override", "is %s", e.value.form)
 		}
 		if err := check(file, versionKeys(), e.value, at); err != nil {
 			return err
@@ -148,7 +148,7 @@ func expandShorthand(file string, k *key, e *entry, at string) error {
 			}
 			name, value, given := strings.Cut(sub.text, "=")
 			if i := slices.IndexFunc(vars.entries, func(e entry) bool { return e.key == name }); i >= 0 {
-				return bad(file, sub.line, at, "keep one of the two", "duplicate variable, first set at line %d", vars.entries[i].line)
+				return bad(file, sub.line, at, "remove one of them", "duplicate variable, first set at line %d", vars.entries[i].line)
 			}
 			v := fromCaller
 			if given {
@@ -231,9 +231,9 @@ func merged(base, over *item) *item {
 func (p *Project) check(file string, root *item) error {
 	switch {
 	case p.Git != nil && p.Image != nil:
-		return bad(file, root.get("image").line, "image", "keep one of the two", "git and image cannot both be set")
+		return bad(file, root.get("image").line, "image", "remove one of them", "git and image cannot both be set")
 	case p.Image != nil && p.Spec.Compose != nil:
-		return bad(file, root.get("image").line, "image", "keep one of the two", "compose and image cannot both be set")
+		return bad(file, root.get("image").line, "image", "remove one of them", "compose and image cannot both be set")
 	case p.Git != nil && p.Git.URL == "":
 		return bad(file, root.get("git").line, "git.url", "set the repository's URL", "is missing")
 	case p.Image != nil && p.Image.Reference == "":
@@ -245,7 +245,7 @@ func (p *Project) check(file string, root *item) error {
 		}
 	}
 	if access := root.get("access"); access != nil && (p.Spec.Edge == nil || p.Spec.Edge.Access == nil || !p.Spec.Edge.Access.Restricted()) {
-		return bad(file, access.line, "access", "list users or networks, or remove access to make the project public", "names neither a user nor a network, so the project would be public")
+		return bad(file, access.line, "access", "list users or networks, or remove access to make the project public", "has no users or networks, so the project would be public")
 	}
 	if err := p.Spec.WithDefaults().Validate(); err != nil {
 		return at(file, root, errs.From(err).Field, err)

@@ -18,7 +18,7 @@ func FindProjectFile(dir string) (string, error) {
 	_, ymlErr := os.Stat(yml)
 	switch {
 	case yamlErr == nil && ymlErr == nil:
-		return "", invalid("keep one of the two", "the folder has both %s and %s", yaml, yml)
+		return "", invalid("remove one of them", "the folder has both %s and %s", yaml, yml)
 	case ymlErr == nil:
 		return yml, nil
 	}

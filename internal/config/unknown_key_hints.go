@@ -28,8 +28,8 @@ var called = map[string]string{
 
 // unsupportedKeyHints has the hints for keys from other tools that have no equivalent.
 var unsupportedKeyHints = map[string]string{
-	"ports":          "write port: with the port that the container listens on; users reach it at the project's host name, not at a port of the node",
-	"expose":         "write port: with the port that the container listens on",
+	"ports":          "set port to the port that the container listens on; the ingress serves it at the project's URL, not on a host port",
+	"expose":         "set port to the port that the container listens on",
 	"restart":        "remove it: a container that stops is always restarted",
 	"services":       "define services in compose.yaml, and name that file under compose",
 	"depends_on":     "define the services and their dependencies in compose.yaml",
@@ -60,7 +60,7 @@ func plain(path string) string {
 // hintFor returns the hint for an unknown key: its equivalent if another tool uses it, or else the closest spelling.
 func hintFor(path, name string, keys []key) string {
 	if here := called[plain(path)]; here != "" {
-		return fmt.Sprintf("it is called %s here", here)
+		return fmt.Sprintf("use %s instead", here)
 	}
 	if say := unsupportedKeyHints[plain(path)]; say != "" {
 		return say

@@ -9,15 +9,15 @@ import (
 // environments.
 func TestKeysOfOtherToolsLeadToOurs(t *testing.T) {
 	for content, want := range map[string]string{
-		"environment:\n  A: 1":                            ":1:environment: unknown key (it is called env here)",
-		"Environment:\n  A: 1":                            "it is called env here",
-		"environments:\n  prod:\n    environment: {A: 1}": ":3:environments.prod.environment: unknown key (it is called env here)",
-		"ports: [\"80:8080\"]":                            "write port:",
+		"environment:\n  A: 1":                            ":1:environment: unknown key (use env instead)",
+		"Environment:\n  A: 1":                            "use env instead",
+		"environments:\n  prod:\n    environment: {A: 1}": ":3:environments.prod.environment: unknown key (use env instead)",
+		"ports: [\"80:8080\"]":                            "set port to",
 		"restart: always":                                 "remove it",
 		"depends_on: [db]":                                "in compose.yaml",
-		"healthcheck: {test: x}":                          "it is called health here",
-		"health: {test: x}":                               "it is called health.command here",
-		"build: {base: web}":                              ":1:build.base: unknown key (it is called build.context",
+		"healthcheck: {test: x}":                          "use health instead",
+		"health: {test: x}":                               "use health.command instead",
+		"build: {base: web}":                              ":1:build.base: unknown key (use build.context",
 		"services: {web: {image: x}}":                     "define services in compose.yaml",
 		"environmnt: {}":                                  "did you mean environments?",
 	} {

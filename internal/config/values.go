@@ -50,7 +50,7 @@ func parseCPUs(s string) (int64, error) {
 		n *= 1000
 	}
 	if err != nil || len(part) > 3 || dotted && part == "" || n == 0 {
-		return 0, invalid("specify cores, such as 2 or 0.5, with at most three decimals", "%q is not a number of CPUs", s)
+		return 0, invalid("specify cores, such as 2 or 0.5, with at most three decimals", "%q is not a valid number of CPUs", s)
 	}
 	return int64(n), nil
 }
@@ -61,7 +61,7 @@ func parseReplicas(s string) (fsm.Replicas, error) {
 	}
 	n, err := fsm.ParseReplicas(s)
 	if err != nil {
-		return 0, invalid("specify a number from 1 to 1000, all or auto", "%q is not a number of replicas", s)
+		return 0, invalid("specify a number from 1 to 1000, all or auto", "%q is not a valid number of replicas", s)
 	}
 	return n, nil
 }
@@ -72,9 +72,9 @@ func parseVolume(s string) (fsm.Volume, error) {
 	parts := strings.Split(s, ":")
 	switch {
 	case len(parts) < 2 || len(parts) > 3 || parts[0] == "" || parts[1] == "":
-		return fsm.Volume{}, invalid(hint, "%q is not a volume", s)
+		return fsm.Volume{}, invalid(hint, "%q is not a valid volume mount", s)
 	case strings.ContainsAny(parts[0], "/.~"):
-		return fsm.Volume{}, invalid("use a named volume; host directories cannot be mounted", "%q is not the name of a volume", parts[0])
+		return fsm.Volume{}, invalid("use a named volume; host directories cannot be mounted", "%q is not a valid volume name", parts[0])
 	case len(parts) == 3 && parts[2] != "ro" && parts[2] != "rw":
 		return fsm.Volume{}, invalid(hint, "%q is neither ro nor rw", parts[2])
 	}

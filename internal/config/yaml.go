@@ -92,7 +92,7 @@ func parse(file string, content []byte, example string) (*item, error) {
 		return nil, bad(file, line, "", "remove values or reduce the nesting", "the file has too many values")
 	}
 	if i := slices.IndexFunc(tokens, replaced); i >= 0 {
-		return nil, bad(file, tokens[i].Position.Line, "", "write the character itself", "an escape with \\u is not a valid character")
+		return nil, bad(file, tokens[i].Position.Line, "", "write the character itself", "invalid \\u escape sequence")
 	}
 	tree, err := parser.Parse(tokens, 0, parser.AllowDuplicateMapKey())
 	if err != nil {
@@ -117,7 +117,7 @@ func parse(file string, content []byte, example string) (*item, error) {
 			return nil, err
 		}
 		if root.form != mapping {
-			return nil, bad(file, root.line, "", "write it as key: value", "not a list of keys")
+			return nil, bad(file, root.line, "", "write it as key: value", "the top level is not a mapping")
 		}
 	}
 	return root, nil
@@ -243,7 +243,7 @@ func (b *builder) mapping(it *item, n ast.MapNode, depth int) (*item, error) {
 			continue
 		}
 		if i := slices.IndexFunc(it.entries, func(e entry) bool { return e.key == key }); i >= 0 {
-			return nil, bad(b.file, line, key, "keep one of the two", "duplicate key, first set at line %d", it.entries[i].line)
+			return nil, bad(b.file, line, key, "remove one of them", "duplicate key, first set at line %d", it.entries[i].line)
 		}
 		it.entries = append(it.entries, entry{key, line, value})
 	}

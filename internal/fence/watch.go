@@ -113,7 +113,7 @@ func (s *Service) check(ctx context.Context) {
 	s.setSeen(seen)
 }
 
-var errWrongNode = errors.New("the server is not the former node")
+var errWrongNode = errors.New("a different server is running at the former node's address")
 
 // probe orders a former node to fence itself. Any other server at its address fails the handshake and is sent nothing.
 func (s *Service) probe(ctx context.Context, id string, f former) (state api.FormerState, reason string) {

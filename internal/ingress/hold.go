@@ -24,7 +24,7 @@ const (
 )
 
 // errHold marks a failed request that is safe to retry and should be held.
-var errHold = errors.New("the node may be back or replaced soon")
+var errHold = errors.New("waiting for the node to recover or be replaced")
 
 // outages tracks the nodes that cannot be reached.
 type outages struct {

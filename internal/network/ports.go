@@ -64,7 +64,7 @@ func (p *publisher) update(ctx context.Context, plan *Plan) (failed []inventory.
 		if last := p.taken[key]; err != nil {
 			taken[key] = time.Now()
 		} else if time.Since(last) < takeoverDelay {
-			taken[key], err = last, cmp.Or(l.Close(), errors.New("another process used it less than a minute ago"))
+			taken[key], err = last, cmp.Or(l.Close(), errors.New("another process used the port less than a minute ago"))
 		}
 		if err != nil {
 			failed = append(failed, inventory.UnpublishedPort{Project: port.Project, Port: port.PublishedPort, Error: cmp.Or(errors.Unwrap(err), err).Error()})

@@ -132,14 +132,14 @@ func planSource(b *lines, plan api.Plan, content Content) {
 		}
 		b.add(New, "clone %s at %s", content.Git.URL, at)
 	case content.Image != nil && content.Image.Pull == fsm.PullNever:
-		b.add(New, "use image %s from a node, without its registry", content.Image.Reference)
+		b.add(New, "use the local image %s without pulling it", content.Image.Reference)
 	case content.Image != nil:
 		b.add(New, "pull image %s", content.Image.Reference)
 	default:
 		b.add(New, "upload %s", content.Upload)
 	}
 	if len(content.Left) > 0 {
-		b.add(Note, "skip %s: used only for variables", strings.Join(content.Left, ", "))
+		b.add(Note, "skip uploading %s: used only to set variables", strings.Join(content.Left, ", "))
 	}
 	for _, w := range content.Warnings {
 		b.add(Warning, "%s", w)
@@ -197,7 +197,7 @@ func planKept(b *lines, plan api.Plan) {
 	} else {
 		b.add(Note, "the data in %s is kept only if the new image has a VOLUME there too; if the path has moved, the deployment fails", paths)
 	}
-	b.add(Note, "kept data hides the image's own files there; to use those, set image_volumes: fresh")
+	b.add(Note, "the existing data hides the image's files at these paths; to use the image's files, set image_volumes: fresh")
 }
 
 // planUnread warns of possible downtime when the project file has not been read yet.

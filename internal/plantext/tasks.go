@@ -38,5 +38,5 @@ func taskLock(s *fsm.State, next *fsm.Deployment) []api.PlanChange {
 		return nil
 	}
 	return []api.PlanChange{{Action: api.PlanUpdate, Kind: api.ChangeService, Warning: true,
-		Message: "the deployment fails if it has a migration: " + err.Message + "; " + err.Hint}}
+		Message: "the deployment will fail if it runs a migration: " + err.Message + "; " + err.Hint}}
 }

@@ -300,7 +300,7 @@ func (l *Loop) propose(ctx context.Context, b fsm.Body) uint64 {
 	case err != nil && errs.CodeOf(err) != errs.StaleReport && errs.CodeOf(err) != errs.Exists:
 		l.cfg.Logger.Warn("reconciler command was not committed", "command", b.Kind(), "error", err)
 	case err == nil:
-		l.cfg.Logger.Debug("decided", "command", b.Kind(), "index", r.Index)
+		l.cfg.Logger.Debug("reconciler command committed", "command", b.Kind(), "index", r.Index)
 	}
 	if err != nil {
 		return 0

@@ -188,7 +188,7 @@ func (p *planner) planDamaged(n *fsm.Node, damaged []string) {
 		if another {
 			p.emit(fsm.BlobHeld{Digest: digest, Size: b.Size, Node: n.ID, Gone: true})
 			p.emit(fsm.RepairOrder{Repair: fsm.RepairFetchBlob, Node: n.ID, Digest: digest, Object: fsm.ObjectDamaged,
-				Reason: "the node's copy does not match its digest"})
+				Reason: "the node's copy of the blob does not match its digest"})
 		}
 	}
 }

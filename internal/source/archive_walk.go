@@ -99,7 +99,7 @@ func Walk(ctx context.Context, file disk.File, format Format, limits Limits, fn 
 	return err
 }
 
-func errNoFiles() error { return refuse("the archive holds no files") }
+func errNoFiles() error { return refuse("the archive contains no files") }
 
 func errTrailingData() error { return refuse("the archive has trailing data") }
 
@@ -203,7 +203,7 @@ func checkMode(mode fs.FileMode) error {
 	}{
 		{fs.ModeSymlink, "it is a symbolic link"}, {fs.ModeNamedPipe, "it is a FIFO"}, {fs.ModeDevice, "it is a device"},
 		{fs.ModeSocket, "it is a socket"}, {fs.ModeIrregular, "it is neither a file nor a directory"},
-		{fs.ModeSetuid, "it is setuid"},
+		{fs.ModeSetuid, "it has the setuid bit set"},
 	} {
 		if mode&bad.bits != 0 {
 			return fmt.Errorf("%s", bad.what)

@@ -248,7 +248,7 @@ func (r *sshRemote) lfs(context.Context) (lfsServer, error) {
 	defer s.Close()
 	var server lfsServer
 	if err := json.NewDecoder(io.LimitReader(s.out, maxLFSResponse)).Decode(&server); err != nil {
-		return lfsServer{}, gitFailed("%s did not return an LFS server: %s", r.url, errs.Line(s.stderr.String())).WithField("git.lfs").
+		return lfsServer{}, gitFailed("%s did not return an LFS endpoint: %s", r.url, errs.Line(s.stderr.String())).WithField("git.lfs").
 			WithHint("deploy without LFS, or over https")
 	}
 	return server, nil

@@ -60,7 +60,7 @@ func TestSiteRoot(t *testing.T) {
 		"too deep":         {[]string{"a/b/index.html"}, "", "in a/"},
 		"short ending":     {[]string{"site/index.htm"}, "site", ""},
 		"other name":       {[]string{"start.html"}, "", "holds start.html"},
-		"only hidden":      {[]string{".x/index.html"}, "", "nothing but hidden"},
+		"only hidden":      {[]string{".x/index.html"}, "", "only hidden"},
 		"many":             {strings.Split("a b c d e f g h i j", " "), "", "and 2 more"},
 	} {
 		var items []item

@@ -18,11 +18,11 @@ var otherTools = []struct {
 		"add a Dockerfile that builds the application and starts it with the same command"},
 	{[]string{"fly.toml", "render.yaml", "captain-definition", "Chart.yaml", "kustomization.yaml"}, "is for another platform, and Kontiki does not read it",
 		"add a Dockerfile, or deploy the image that it names with kontiki deploy --image"},
-	{[]string{"hugo.toml", "hugo.yaml", "_config.yml", "mkdocs.yml", "conf.py", "book.toml"}, "shows that this is the source of a site, which is not built yet", ""},
-	{[]string{packageFile, "deno.json"}, "shows that this is the source of an application or a site, which is not built yet",
+	{[]string{"hugo.toml", "hugo.yaml", "_config.yml", "mkdocs.yml", "conf.py", "book.toml"}, "indicates a site that has not been built yet", ""},
+	{[]string{packageFile, "deno.json"}, "indicates an application or a site that has not been built yet",
 		""},
 	{[]string{"go.mod", "requirements.txt", "pyproject.toml", "Pipfile", "manage.py", "Gemfile", "composer.json", "index.php", "pom.xml", "build.gradle", "build.gradle.kts",
-		"Cargo.toml", "mix.exs", "Package.swift"}, "shows that this is an application, and Kontiki builds those with a Dockerfile", "add a Dockerfile that builds and starts it"},
+		"Cargo.toml", "mix.exs", "Package.swift"}, "indicates an application, which requires a Dockerfile", "add a Dockerfile that builds and starts it"},
 }
 
 // nothing returns the error for a tree that has nothing to deploy.

@@ -164,7 +164,7 @@ func (s Survey) Decide(dockerfile, output string) (Kind, error) {
 	}
 	at := dockerfiles(dockerfile)[0]
 	if err := checkName(at); err != nil {
-		return "", errs.New(errs.Invalid, "build dockerfile is %+q: %w", at, err).WithField("build.dockerfile").
+		return "", errs.New(errs.Invalid, "invalid build.dockerfile %+q: %w", at, err).WithField("build.dockerfile").
 			WithHint("specify its relative path, such as deploy/Dockerfile")
 	}
 	switch {
@@ -229,14 +229,14 @@ func describeSearch(top, within []string) string {
 		looked += " and in " + w + "/"
 	}
 	const shown = 8
-	found := "nothing but hidden files"
+	found := "only hidden files"
 	if len(within) > 0 {
 		found = strings.Join(within[:min(len(within), shown)], ", ")
 	}
 	if len(within) > shown {
 		found += fmt.Sprintf(" and %d more", len(within)-shown)
 	}
-	return looked + ", which holds " + found
+	return looked + ", which contains " + found
 }
 
 // outputRoot returns the archive path of a site's output directory. It looks relative to the tree's root first, then
@@ -244,7 +244,7 @@ func describeSearch(top, within []string) string {
 func outputRoot(output, root string, has func(path string) bool) (string, error) {
 	clean := path.Clean(output)
 	if clean != "." && checkName(clean) != nil || path.IsAbs(output) {
-		return "", errs.New(errs.Invalid, "build output is %+q", output).WithField("build.output").
+		return "", errs.New(errs.Invalid, "invalid build.output %+q", output).WithField("build.output").
 			WithHint("specify the relative path of a directory, such as dist")
 	}
 	for _, dir := range []string{path.Join(root, clean), clean} {

@@ -53,7 +53,7 @@ func (w *walk) tar(format Format) error {
 
 func behind(err error, last string) error {
 	if last == "" && errors.Is(err, tar.ErrHeader) {
-		return errors.New("it is not a tar")
+		return errors.New("it is not a tar archive")
 	}
 	return err
 }

@@ -165,7 +165,7 @@ func (s *Sites) RemoveRelease(ctx context.Context, project, deployment string) e
 	}
 	current, err := s.current(project)
 	if err == nil && current == deployment {
-		return errs.New(errs.Conflict, "release %s is the current one of %s", deployment, project).
+		return errs.New(errs.Conflict, "release %s is the current release of %s", deployment, project).
 			WithHint("activate another release first")
 	}
 	if code := errs.CodeOf(err); err != nil && code != errs.NotFound && code != errs.Conflict {

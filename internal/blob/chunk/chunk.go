@@ -79,7 +79,7 @@ func ReadSet(r io.Reader) (Set, error) {
 		return nil, err
 	}
 	if len(b)%sha256.Size != 0 {
-		return nil, malformed("a list of %d bytes is too long or incomplete", len(b))
+		return nil, malformed("the chunk list (%d bytes) is too long or truncated", len(b))
 	}
 	s := make(Set, len(b)/sha256.Size)
 	for ; len(b) > 0; b = b[sha256.Size:] {

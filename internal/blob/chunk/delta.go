@@ -144,7 +144,7 @@ func (d *decoder) next() (c Chunk, err error) {
 		if _, err = d.in.ReadByte(); err == io.EOF { // this also verifies the stream's checksum
 			return c, nil
 		}
-		return c, errors.Join(errors.New("the end is invalid"), err)
+		return c, errors.Join(errors.New("invalid end record"), err)
 	case kind != kindData && kind != kindReference:
 		return c, fmt.Errorf("unknown record type %d", kind)
 	case d.previous < MinSize: // tiny chunks would exhaust the receiver's inodes

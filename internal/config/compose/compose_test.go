@@ -130,13 +130,13 @@ func TestLoadConvertsAnApplication(t *testing.T) {
 	equal(t, "mounts", web.Spec.Container.Compose.Mounts, []fsm.Mount{{Type: fsm.MountVariable, Source: mounted, Target: "/run/secrets/token", ReadOnly: true}})
 	equal(t, "dependencies", web.DependsOn, []fsm.Dependency{{Service: "migrate", Condition: fsm.ServiceCompleted}})
 	equal(t, "web", web.Details(), []string{"build app/Dockerfile", "routes / to port 8000", "publishes 2222/tcp", "after migrate"})
-	equal(t, "db", db.Details(), []string{"image postgres:17", "volumes db-data", "stops first when it changes"})
+	equal(t, "db", db.Details(), []string{"image postgres:17", "volumes db-data", "stops before it is replaced"})
 	equal(t, "migrate", migrate.Details(), []string{"build app/Dockerfile", "runs once"})
 	equal(t, "db's network", db.Spec.Network, fsm.Network{Private: true, Aliases: []string{"database"},
 		Networks: []fsm.NetworkMembership{{Name: "back", Aliases: []string{"pg"}, Internal: true}}})
 	equal(t, "secret inputs", app.Inputs.Secret, []string{".env", "token.txt"})
 	contains(t, strings.Join(app.Notes, "\n"), "compose.yaml:33: services.db.logging: has no effect", "enable it with --profile debug",
-		"port 5432/tcp is not published: it is a database port", "port 9000/tcp is not published: it is bound to one address")
+		"port 5432/tcp is not published: it is a database port", "port 9000/tcp is not published: it is bound to a specific host IP")
 }
 
 func TestFilesAreMergedIncludedAndExtended(t *testing.T) {
@@ -343,7 +343,7 @@ func TestRoutes(t *testing.T) {
 		{"expose: [3000]", "ports: ['6379:6379']", "", "a / to port 3000"},
 		{"ports: ['3000:3000', '22:22', '53:53/udp']", "", "", "a / to port 3000"},
 		{"ports: ['3000:3000']", "ports: ['127.0.0.1:80:80']", "", "a / to port 3000"},
-		{"ports: ['127.0.0.1:3000:3000']", "", "", "ambiguous: only ports that are bound to one address could serve the project's URL: a:3000"},
+		{"ports: ['127.0.0.1:3000:3000']", "", "", "ambiguous: only ports that are bound to a specific host IP could serve the project's URL: a:3000"},
 		{"ports: ['3000:3000']", "expose: [4000]", "", "ambiguous: these ports could serve the project's URL: a:3000, b:4000"},
 		{"ports: ['3000:3000']", "expose: [4000]", "b", "b / to port 4000"},
 		{"ports: ['3000:3000']", "", "b", "b / to the image's port"},

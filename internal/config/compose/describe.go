@@ -59,7 +59,7 @@ func (s Service) Details() []string {
 	add("after", after)
 	add("requires the host rights", s.Spec.HostRights())
 	if s.Spec.Exclusive() && !s.OneShot {
-		details = append(details, "stops first when it changes")
+		details = append(details, "stops before it is replaced")
 	}
 	return details
 }

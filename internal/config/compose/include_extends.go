@@ -176,7 +176,7 @@ func (l *loader) include(d *document, s scope) error {
 		}
 		files := paths("path")
 		if len(files) == 0 || slices.ContainsFunc(files, isRemote) {
-			l.fail(at, "copy the file into the source, and set path to it", "only files of the source can be included")
+			l.fail(at, "copy the file into the source, and set path to it", "included files must be inside the source")
 			return errReported
 		}
 		inner := scope{dir: path.Dir(files[0]), including: s.including}

@@ -40,7 +40,7 @@ func (s *service) mounts() {
 		at.key = s.at("volumes").key
 		s.refuseSecrets(at)
 		if _, inline := v.Extensions[contentKey]; inline && v.Type != types.VolumeTypeBind || !inline && v.Extensions[modeKey] != nil {
-			s.fail(at, "remove the key", "content requires the type bind, and mode requires content")
+			s.fail(at, "remove the key", "content is allowed only with type: bind, and mode only with content")
 		}
 		switch v.Type {
 		case types.VolumeTypeVolume:
@@ -71,7 +71,7 @@ func (s *service) mounts() {
 	}
 	for _, p := range s.settings.DiscardWrites {
 		if !slices.ContainsFunc(s.in.Volumes, func(v types.ServiceVolumeConfig) bool { return path.Clean(v.Target) == path.Clean(p) }) {
-			s.fail(s.at(extension), "list the container's side of an entry in volumes", "discard_writes lists %s, which is not in volumes", errs.Clip(p))
+			s.fail(s.at(extension), "use the container path of an entry in volumes", "discard_writes lists %s, which is not in volumes", errs.Clip(p))
 		}
 	}
 	slices.SortFunc(s.spec.Container.Volumes, func(a, b fsm.Volume) int { return strings.Compare(a.Path, b.Path) })

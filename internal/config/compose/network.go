@@ -185,7 +185,7 @@ func (c *converter) route() {
 	if s := c.service(name); s != nil {
 		s.addRoute(fsm.Route{}, port, s.at())
 	} else if c.Route != "" && c.Route != fsm.NoRoute {
-		c.fail(at, routeHint, "the route names the service %q, which is not deployed", errs.Clip(name))
+		c.fail(at, routeHint, "the route refers to the service %q, which is not deployed", errs.Clip(name))
 	}
 	if c.Route == fsm.NoRoute || explicit || c.routeTemplate() || c.Route != "" {
 		return
@@ -206,7 +206,7 @@ func (c *converter) route() {
 	case len(candidates) == 1:
 		candidates[0].service.addRoute(fsm.Route{}, candidates[0].port, at)
 	case len(candidates) == 0:
-		c.fail(at, routeHint, "the route is ambiguous: only ports that are bound to one address could serve the project's URL: %s", listEndpoints(all))
+		c.fail(at, routeHint, "the route is ambiguous: only ports that are bound to a specific host IP could serve the project's URL: %s", listEndpoints(all))
 	default:
 		c.fail(at, routeHint, "the route is ambiguous: these ports could serve the project's URL: %s", listEndpoints(all))
 	}
@@ -283,7 +283,7 @@ func (s *service) publish() {
 	}
 	for _, target := range s.settings.Publish {
 		if !slices.ContainsFunc(s.in.Ports, func(p types.ServicePortConfig) bool { return portNumber(p.Target) == target }) {
-			s.fail(s.at(extension), "list the container's side of an entry in ports", "publish lists port %d, which is not in ports", target)
+			s.fail(s.at(extension), "use the container port of an entry in ports", "publish lists port %d, which is not in ports", target)
 		}
 	}
 	private := map[string][]string{} // ports by reason
@@ -301,9 +301,9 @@ func (s *service) publish() {
 		case port.Protocol == fsm.TCP && port.Target == s.out.Passthrough.Port && !optedIn:
 			reason = "the ingress passes TLS connections through to it"
 		case published == 0:
-			reason = "no port of the node is named"
+			reason = "it has no host port"
 		case isBound(p):
-			reason = "it is bound to one address"
+			reason = "it is bound to a specific host IP"
 		case published == 80 || published == 443:
 			reason = "ports 80 and 443 belong to the ingress, which terminates TLS"
 		case (s.isDatastore() || slices.Contains(datastorePorts, port.Target)) && !optedIn:

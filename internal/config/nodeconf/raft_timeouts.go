@@ -37,7 +37,7 @@ func (c *Config) checkRaftOrder() error {
 		if blamed.Origin == raftOrder[i] { // the setting has its default value
 			blamed = longer
 		}
-		return invalid("raft_lease <= raft_heartbeat <= raft_election must hold; the defaults are "+cluster.DefaultLease.String()+", "+
+		return invalid("use raft_lease <= raft_heartbeat <= raft_election; the defaults are "+cluster.DefaultLease.String()+", "+
 			cluster.DefaultHeartbeat.String()+" and "+cluster.DefaultElection.String(),
 			"%s: %s is %s, which is longer than %s, %s", blamed.Origin, raftOrder[i], shorter.Text, key, longer.Text)
 	}

@@ -56,7 +56,7 @@ func checkStop(s string) error {
 
 func checkBuilds(s string) error {
 	if n, err := input.Int(s); err != nil || n < 1 || n > 1000 {
-		return invalid("specify 1 to 1000, or omit it to use half the cores", "%q is not a number of builds", s)
+		return invalid("specify 1 to 1000, or omit it to use half the cores", "%q is not a valid number of builds", s)
 	}
 	return nil
 }

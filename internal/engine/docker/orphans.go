@@ -133,7 +133,7 @@ func (e *Engine) RemoveZombie(ctx context.Context, s inventory.Zombie, grace tim
 	case inventory.ZombieBuild:
 		return e.ifIdle(s.Project, func() error { return e.removeStages(ctx, s.Project) })
 	}
-	return errs.New(errs.Invalid, "%q is not a kind of object that can be removed from an engine", s.Kind)
+	return errs.New(errs.Invalid, "cannot remove an object of kind %q from the Docker engine", s.Kind)
 }
 
 func (e *Engine) removeZombieContainer(ctx context.Context, p part, id string, grace time.Duration) error {

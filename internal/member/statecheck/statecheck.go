@@ -191,7 +191,7 @@ func (c *Checker) resyncDiverged(ctx context.Context, h api.Hashes, v verdict) {
 			case ago < resyncCooldown:
 				c.Exclude(id)
 				if err := c.command(ctx, id, pathDiverged, retryInterval); err != nil {
-					c.Logger.Warn("failed to tell a node that diverged again to stop serving traffic", "differs", id, "error", err)
+					c.Logger.Warn("failed to stop traffic on a node that diverged again", "differs", id, "error", err)
 				}
 				continue
 			}
