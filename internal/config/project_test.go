@@ -284,7 +284,7 @@ func TestBadValuesNameFileLineAndKey(t *testing.T) {
 		{"environments:\n  prod:\n    environments: {}", ":3:environments.prod.environments: unknown key", "the keys are"},
 		{"- port", ":1: the top level is not a mapping", "key: value"},
 		{"port: \"1", ":1", "kontiki.project.example.yaml"},
-		{"port: 1\n---\nport: 2", ":3: the file has several documents", "remove one"},
+		{"port: 1\n---\nport: 2", ":3: the file has several documents", "remove all but one"},
 		{"? [a]\n: 1", "key", ""},
 		{"port: !!int 1", ":1", "plain"},
 	} {

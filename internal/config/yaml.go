@@ -110,7 +110,7 @@ func parse(file string, content []byte, example string) (*item, error) {
 			continue
 		}
 		if seen {
-			return nil, bad(file, lineOf(doc.Body), "", "keep one", "the file has several documents")
+			return nil, bad(file, lineOf(doc.Body), "", "remove all but one", "the file has several documents")
 		}
 		seen = true
 		if root, err = b.build(doc.Body, 0); err != nil {

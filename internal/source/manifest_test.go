@@ -59,7 +59,7 @@ func TestSiteRoot(t *testing.T) {
 		"file beside it":   {[]string{"a/index.html", "README.md"}, "", "README.md, a/"},
 		"too deep":         {[]string{"a/b/index.html"}, "", "in a/"},
 		"short ending":     {[]string{"site/index.htm"}, "site", ""},
-		"other name":       {[]string{"start.html"}, "", "holds start.html"},
+		"other name":       {[]string{"start.html"}, "", "contains start.html"},
 		"only hidden":      {[]string{".x/index.html"}, "", "only hidden"},
 		"many":             {strings.Split("a b c d e f g h i j", " "), "", "and 2 more"},
 	} {
