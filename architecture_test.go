@@ -139,6 +139,8 @@ var importers = map[string]string{
 	"github.com/docker/go-connections":             "internal/engine/docker",
 	"github.com/containerd/errdefs":                "internal/engine/docker",
 	"github.com/opencontainers":                    "internal/engine/buildkit",
+	"github.com/opencontainers/runtime-spec":       "internal/engine/docker",
+	"github.com/moby/profiles/seccomp":             "internal/engine/docker",
 	"github.com/opencontainers/go-digest":          "",
 	"github.com/gin-gonic/gin":                     "httpapi",
 	"github.com/prometheus/client_golang":          "internal/monitor",

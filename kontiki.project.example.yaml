@@ -85,7 +85,7 @@ shm_size: 256MiB
 ulimits:
   nofile: 65536
   core: 0:0
-# NET_RAW and capabilities beyond Docker's defaults require a host right.
+# Capabilities beyond Docker's defaults require a host right.
 cap_add: [FSETID]
 
 # Roll back automatically if the deployment becomes unhealthy within this time after going live.

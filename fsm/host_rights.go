@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"cmp"
 	"regexp"
 	"slices"
 	"strconv"
@@ -9,11 +10,20 @@ import (
 	"kontiki/errs"
 )
 
-// DefaultCapabilities are the capabilities of a compose service: Docker's defaults except NET_RAW, which would let a
-// container use another container's address. Containers that are not compose services can add these capabilities without a
-// host right.
+// DefaultCapabilities are the capabilities of a compose service: Docker's defaults except NET_RAW, which a container must
+// request; see RestrictsRawSockets. Containers that are not compose services can add these capabilities without a host right.
 var DefaultCapabilities = []string{"AUDIT_WRITE", "CHOWN", "DAC_OVERRIDE", "FOWNER", "FSETID", "KILL", "MKNOD", "NET_BIND_SERVICE",
 	"SETFCAP", "SETGID", "SETPCAP", "SETUID", "SYS_CHROOT"}
+
+// RestrictsRawSockets reports whether the container adds NET_RAW and runs with a seccomp profile that prevents address
+// spoofing. NET_RAW then requires no host right. The profile does not apply together with settings that control the network or
+// replace the profile, each of which requires a host right.
+func (s Spec) RestrictsRawSockets() bool {
+	c := cmp.Or(s.Container.Compose, &Compose{})
+	added := slices.Concat(c.CapAdd, s.Container.Runtime.CapAdd)
+	return slices.Contains(added, "NET_RAW") && !slices.Contains(added, "NET_ADMIN") && !slices.Contains(added, "ALL") && !c.Privileged && !c.HostNetwork &&
+		!slices.ContainsFunc(c.SecurityOpt, func(option string) bool { return strings.HasPrefix(option, "seccomp") })
+}
 
 // HostRights returns the sorted host rights that the spec requires, such as "privileged" or "path:/srv/media:ro". An
 // administrator must grant each of them to the project.
@@ -31,7 +41,7 @@ func (s Spec) HostRights() (rights []string) {
 		}
 	}
 	for _, name := range slices.Concat(c.CapAdd, s.Container.Runtime.CapAdd) {
-		if !slices.Contains(DefaultCapabilities, name) {
+		if !slices.Contains(DefaultCapabilities, name) && (name != "NET_RAW" || !s.RestrictsRawSockets()) {
 			rights = append(rights, "capability:"+name)
 		}
 	}

@@ -10,13 +10,16 @@ import (
 
 func TestHostRightsOfASpec(t *testing.T) {
 	for want, c := range map[string]Compose{
-		"": {CapAdd: []string{"CHOWN"}, NoNewPrivileges: true, Mounts: []Mount{{Type: MountHost, Source: "/etc/localtime", ReadOnly: true}, {Type: MountTmpfs}}},
-		"host-ipc host-network host-pid privileged": {Privileged: true, HostNetwork: true, HostPID: true, HostIPC: true},
-		"capability:ALL capability:NET_RAW":         {CapAdd: []string{"NET_RAW", "ALL"}},
-		"device:/dev/dri":                           {Devices: []Device{{Source: "/dev/dri"}}},
-		"security-opt:seccomp=unconfined":           {SecurityOpt: []string{"seccomp=unconfined"}},
-		"docker-socket volume-driver":               {Mounts: []Mount{{Type: MountHost, Source: "/var/run/docker.sock", ReadOnly: true}, {Type: MountDriver}}},
-		"path:/etc/localtime path:/srv:ro":          {Mounts: []Mount{{Type: MountHost, Source: "/etc/localtime"}, {Type: MountHost, Source: "/srv", ReadOnly: true}}},
+		"": {CapAdd: []string{"CHOWN", "NET_RAW"}, NoNewPrivileges: true, Mounts: []Mount{{Type: MountHost, Source: "/etc/localtime", ReadOnly: true}, {Type: MountTmpfs}}},
+		"host-ipc host-network host-pid privileged":          {Privileged: true, HostNetwork: true, HostPID: true, HostIPC: true},
+		"capability:ALL capability:NET_RAW":                  {CapAdd: []string{"NET_RAW", "ALL"}},
+		"capability:NET_ADMIN capability:NET_RAW":            {CapAdd: []string{"NET_RAW", "NET_ADMIN"}},
+		"capability:NET_RAW host-network":                    {CapAdd: []string{"NET_RAW"}, HostNetwork: true},
+		"capability:NET_RAW security-opt:seccomp:unconfined": {CapAdd: []string{"NET_RAW"}, SecurityOpt: []string{"seccomp:unconfined"}},
+		"device:/dev/dri":                                    {Devices: []Device{{Source: "/dev/dri"}}},
+		"security-opt:seccomp=unconfined":                    {SecurityOpt: []string{"seccomp=unconfined"}},
+		"docker-socket volume-driver":                        {Mounts: []Mount{{Type: MountHost, Source: "/var/run/docker.sock", ReadOnly: true}, {Type: MountDriver}}},
+		"path:/etc/localtime path:/srv:ro":                   {Mounts: []Mount{{Type: MountHost, Source: "/etc/localtime"}, {Type: MountHost, Source: "/srv", ReadOnly: true}}},
 	} {
 		got := Spec{Container: Container{Compose: &c}}.HostRights()
 		if strings.Join(got, " ") != want || slices.ContainsFunc(got, func(right string) bool { return CheckHostRight(right) != nil }) {
@@ -29,15 +32,15 @@ func TestCapabilitiesOfASingleContainerRequireAGrant(t *testing.T) {
 	m := atLevel(t, Level8)
 	m.ok(ProjectCreate{Name: "ping"})
 	d := &Deployment{Project: "ping", Spec: DefaultSpec()}
-	d.Spec.Container.Runtime.CapAdd = []string{"FSETID"}
-	if err := m.f.State().CheckHostRights(d); err != nil || d.Spec.Needs() != Level8 {
-		t.Errorf("one of Docker's defaults: %v, level %d", err, d.Spec.Needs())
-	}
 	d.Spec.Container.Runtime.CapAdd = []string{"FSETID", "NET_RAW"}
-	if err := m.f.State().CheckHostRights(d); err == nil || !strings.HasSuffix(err.Hint, "kontiki host-rights grant ping capability:NET_RAW") {
+	if err := m.f.State().CheckHostRights(d); err != nil || d.Spec.Needs() != Level8 {
+		t.Errorf("Docker's defaults: %v, level %d", err, d.Spec.Needs())
+	}
+	d.Spec.Container.Runtime.CapAdd = []string{"FSETID", "SYS_NICE"}
+	if err := m.f.State().CheckHostRights(d); err == nil || !strings.HasSuffix(err.Hint, "kontiki host-rights grant ping capability:SYS_NICE") {
 		t.Errorf("without a grant: %v", err)
 	}
-	m.ok(HostRightGrant{Project: "ping", Right: "capability:NET_RAW"})
+	m.ok(HostRightGrant{Project: "ping", Right: "capability:SYS_NICE"})
 	if err := m.f.State().CheckHostRights(d); err != nil {
 		t.Errorf("with a grant: %v", err)
 	}

@@ -105,7 +105,7 @@ func versionKeys() []key {
 			set: texts(func(p *Project, v []string) { runs(p).Tmpfs = v })},
 		{name: "shm_size", form: "size", doc: "Size of /dev/shm. Default 64MiB.", set: value(ParseSize, func(p *Project, v int64) { runs(p).ShmSize = &v })},
 		{name: "ulimits", form: "name: number, or soft:hard", doc: "Limits of each process, such as nofile: 65536.", set: ulimits},
-		{name: "cap_add", form: "list or text", doc: "Linux capabilities to add, such as NET_RAW for ping. NET_RAW and those beyond Docker's defaults require a host right: see kontiki host-rights grant.",
+		{name: "cap_add", form: "list or text", doc: "Linux capabilities to add, such as NET_RAW for ping. Those beyond Docker's defaults require a host right: see kontiki host-rights grant.",
 			set: texts(func(p *Project, v []string) { runs(p).CapAdd = v })},
 		{name: "overlap", form: "true or false", doc: "Let the old and the new container run at the same time, although they share volumes.",
 			set: value(input.Bool, func(p *Project, v bool) { p.Spec.Overlap = &v })},

@@ -110,7 +110,7 @@ var table = []row{
 
 	{inService, "privileged devices", adapted, needsGrant, ""},
 	{inService + ".devices.[]", "source target permissions", supported, "", ""},
-	{inService, "cap_add", adapted, "`NET_RAW` and capabilities beyond Docker's defaults require a host right.", ""},
+	{inService, "cap_add", adapted, "Capabilities beyond Docker's defaults require a host right. `NET_RAW` is not a default, and allows only ping unless the service also has `NET_ADMIN` or the host's network.", ""},
 	{inService, "security_opt", adapted, "Options other than `no-new-privileges` require a host right. Seccomp profiles are refused.", ""},
 	{inService, "pid ipc", adapted, "`host` requires a host right. Sharing with another container is refused.", ""},
 	{inService, "use_api_socket", refused, "the node's registry credentials are not shared", "mount /var/run/docker.sock"},
