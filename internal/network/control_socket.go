@@ -59,10 +59,7 @@ func WritePlan(dir string, p *Plan) (string, error) {
 	}
 	// The file is not synced to disk: after a crash, the guard blocks all containers until the node has written the
 	// plan again.
-	if err = os.WriteFile(path+".new", encoded, 0o600); err == nil {
-		err = os.Rename(path+".new", path)
-	}
-	if err != nil {
+	if err := disk.ReplaceUnsynced(path, path+".new", encoded, 0o600); err != nil {
 		return "", disk.Error(err, "write the network plan")
 	}
 	return Digest(encoded), nil

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"syscall"
 
+	"kontiki/internal/base/disk"
 	"kontiki/internal/source"
 )
 
@@ -51,18 +52,10 @@ func (s *Sites) writeFileList(want release) {
 }
 
 func replace(file string, text []byte) error {
-	temp := tempLink(file)
-	err := ensureDir(filepath.Dir(file))
-	if err == nil {
-		err = os.WriteFile(temp, text, 0o644)
+	if err := ensureDir(filepath.Dir(file)); err != nil {
+		return err
 	}
-	if err == nil {
-		err = os.Chmod(temp, 0o644) // ignore the umask: servers that run as other users must read the file
-	}
-	if err == nil {
-		err = os.Rename(temp, file)
-	}
-	return err
+	return disk.ReplaceUnsynced(file, tempLink(file), text, 0o644) // servers that run as other users must read the file
 }
 
 // removeFileList removes the metadata files of a release. It runs before the release is removed, because nothing would

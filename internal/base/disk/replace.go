@@ -34,6 +34,19 @@ func ReplaceMode(path string, content []byte, mode fs.FileMode) error {
 	return SyncDir(filepath.Dir(path))
 }
 
+// ReplaceUnsynced is like ReplaceMode for a file that can be regenerated. It does not sync, so readers never see a partial
+// file, but a power failure may leave one. It writes through the path temp, which the next call reuses; calls with the same
+// temp must not overlap.
+func ReplaceUnsynced(path, temp string, content []byte, mode fs.FileMode) error {
+	if err := os.WriteFile(temp, content, mode); err != nil {
+		return err
+	}
+	if err := os.Chmod(temp, mode); err != nil {
+		return err
+	}
+	return os.Rename(temp, path)
+}
+
 // AtomicFile is a temporary file that replaces its target when it is committed. After a crash the target has either
 // its old or its new content.
 type AtomicFile struct {
@@ -41,7 +54,8 @@ type AtomicFile struct {
 	target string
 }
 
-// CreateAtomic starts a replacement for the file at path, readable only by its owner. The caller must call Discard.
+// CreateAtomic starts a replacement for the file at path, readable only by its owner. The caller must call Discard,
+// or Close after a successful Rename.
 func CreateAtomic(path string) (*AtomicFile, error) {
 	f, err := os.CreateTemp(filepath.Dir(path), NewPrefix+"*")
 	if err != nil {
@@ -55,8 +69,11 @@ func (f *AtomicFile) Commit() error {
 	if err := errors.Join(f.Sync(), f.Close()); err != nil {
 		return err
 	}
-	return os.Rename(f.Name(), f.target)
+	return f.Rename()
 }
+
+// Rename replaces the target without syncing or closing the file, so that the caller can keep a lock on it.
+func (f *AtomicFile) Rename() error { return os.Rename(f.Name(), f.target) }
 
 // Discard removes the temporary file. It has no effect after a successful Commit.
 func (f *AtomicFile) Discard() {

@@ -40,4 +40,8 @@ func TestAtomicFileReplacesItsTargetOnlyOnCommit(t *testing.T) {
 		}
 	}
 	expect("new", 0o600)
+	if err := ReplaceUnsynced(path, path+".new", []byte("unsynced"), 0o666); err != nil {
+		t.Fatal(err)
+	}
+	expect("unsynced", 0o666)
 }

@@ -10,6 +10,7 @@ import (
 	"syscall"
 	"time"
 
+	"kontiki/internal/base/disk"
 	"kontiki/internal/base/input"
 	"kontiki/internal/config"
 )
@@ -61,18 +62,19 @@ func (d *DevLock) Publish(x Context) error {
 	if err != nil {
 		return err
 	}
-	f, err := os.CreateTemp(filepath.Dir(d.File), ".dev-*")
+	f, err := disk.CreateAtomic(d.File)
 	if err != nil {
 		return fmt.Errorf("write the node's context: %w", err)
 	}
 	_, err = f.Write(content)
 	if err = errors.Join(err, syscall.Flock(int(f.Fd()), syscall.LOCK_EX|syscall.LOCK_NB)); err == nil {
-		err = os.Rename(f.Name(), d.File)
+		err = f.Rename()
 	}
 	if err != nil {
-		return errors.Join(fmt.Errorf("write the node's context: %w", err), f.Close(), os.Remove(f.Name()))
+		f.Discard()
+		return fmt.Errorf("write the node's context: %w", err)
 	}
-	d.held = append(d.held, f) // keep the old file locked, or a command that has just opened it would conclude that the node has stopped
+	d.held = append(d.held, f.File) // keep the old file locked, or a command that has just opened it would conclude that the node has stopped
 	return nil
 }
 
