@@ -185,7 +185,7 @@ func TestClusterPortIsDistinguishedFromAPIPort(t *testing.T) {
 	}
 }
 
-func TestSilentNodeIsLeft(t *testing.T) {
+func TestUnresponsiveNodeIsSkipped(t *testing.T) {
 	release := make(chan struct{})
 	silent := start(t, func(w http.ResponseWriter, r *http.Request) {
 		select {

@@ -128,7 +128,7 @@ func TestFailedCommitNotificationIsRetried(t *testing.T) {
 }
 
 // The leader sends heartbeats to all followers at the same time, instead of on a separate schedule for each.
-func TestHeartbeatsGoOutTogether(t *testing.T) {
+func TestHeartbeatsAreSynchronized(t *testing.T) {
 	simulate(t, func(t *testing.T, g *group) {
 		leader := g.leader()
 		time.Sleep(time.Second) // until the heartbeats are aligned

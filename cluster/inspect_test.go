@@ -14,7 +14,7 @@ import (
 
 // A pre-upgrade check that runs as root must not create files that the node's user cannot access, or consume an
 // operator's confirmation.
-func TestAReviewOnlyReads(t *testing.T) {
+func TestOfflineInspectionIsReadOnly(t *testing.T) {
 	g := newGroup(t, false, nil)
 	g.form(1)
 	n1, dir := g.nodes["n1"], filepath.Join(g.dir, "n1")

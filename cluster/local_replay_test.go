@@ -48,7 +48,7 @@ func TestRecall(t *testing.T) {
 }
 
 // Only entries known to be committed are replayed, and a commit marker from another log is ignored.
-func TestRecallNeedsTheMarkOfThisLog(t *testing.T) {
+func TestLocalReplayNeedsAMatchingIndexFile(t *testing.T) {
 	testtier.Slow(t)
 	for name, edit := range map[string]func([]byte) []byte{
 		"none":    func([]byte) []byte { return nil },

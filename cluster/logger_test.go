@@ -9,7 +9,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 )
 
-func TestRaftLogsInOurWay(t *testing.T) {
+func TestRaftLogsUseSlog(t *testing.T) {
 	var out bytes.Buffer
 	l := raftLogger(slog.New(slog.NewTextHandler(&out, nil)))
 	l.Error("failed to heartbeat to", "peer", "n2", "servers", hclog.Fmt("%d of %d", 1, 3))

@@ -127,7 +127,7 @@ func TestJoinPromoteRemove(t *testing.T) {
 }
 
 // If one of two voters leaves, it is demoted first, so the other can continue alone whenever it stops.
-func TestTheOtherOfTwoLeaves(t *testing.T) {
+func TestSecondOfTwoNodesLeaves(t *testing.T) {
 	g := newGroup(t, false, nil)
 	g.form(2)
 	leader, other := g.leader(), g.follower()
@@ -278,7 +278,7 @@ func TestRemovedPeer(t *testing.T) {
 	}
 }
 
-func TestPortsReachWhomTheyMean(t *testing.T) {
+func TestPortsReachTheIntendedNode(t *testing.T) {
 	g := newGroup(t, false, nil)
 	a, b := g.open("n1"), g.open("n2")
 	for _, to := range []struct {

@@ -246,7 +246,7 @@ func TestProposeRefuses(t *testing.T) {
 	}
 }
 
-func TestRefusalsComeAsErrors(t *testing.T) {
+func TestRejectionsAreReturnedAsErrors(t *testing.T) {
 	g := newGroup(t, false, func(c *Config) { c.Machine = fsm.New() })
 	g.form(2)
 	for _, n := range g.nodes {

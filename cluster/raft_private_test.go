@@ -69,7 +69,7 @@ func TestTheLeaseChangesWhileRaftRuns(t *testing.T) {
 }
 
 // Requests that are left in Raft's channels at shutdown never get a response, so nothing may keep waiting for them.
-func TestNothingWaitsForARaftThatHasEnded(t *testing.T) {
+func TestNothingBlocksAfterRaftShutdown(t *testing.T) {
 	before := goleak.IgnoreCurrent()
 	g := newGroup(t, true, func(c *Config) { c.Timing.Try = 10 * time.Millisecond })
 	g.form(1)

@@ -9,7 +9,7 @@ import (
 
 // Large entries trigger a snapshot by their size, so that a node that restarts after a burst does not have to replay
 // thousands of them.
-func TestLargeEntriesBringASnapshot(t *testing.T) {
+func TestLargeEntriesTriggerASnapshot(t *testing.T) {
 	testtier.Slow(t)
 	g := newGroup(t, true, func(c *Config) { c.Snapshots.Interval = time.Hour })
 	g.form(1)

@@ -41,7 +41,7 @@ func TestChooseStep(t *testing.T) {
 	}
 }
 
-func TestStepsAreTimings(t *testing.T) {
+func TestTimeoutTiersAreValid(t *testing.T) {
 	for i, s := range timeoutTiers {
 		if err := errors.Join(s.withDefaults().check(), s.leading().withDefaults().check()); err != nil {
 			t.Errorf("step %d: %v", i, err)
@@ -74,7 +74,7 @@ func TestMajorityDelay(t *testing.T) {
 	}
 }
 
-func TestTimingsOfOnesOwnHold(t *testing.T) {
+func TestCustomTimingsAreKept(t *testing.T) {
 	g := newGroup(t, true, func(c *Config) { c.Timing.Election = time.Second })
 	n := g.open("n1")
 	n.SetStep(2)
@@ -119,7 +119,7 @@ func TestSlowFollowersRaiseTheTimeoutTier(t *testing.T) {
 }
 
 // A tier that a node chose itself applies until another tier is committed.
-func TestTheFloorHoldsUntilAStepIsCommitted(t *testing.T) {
+func TestTimeoutFloorHoldsUntilATierIsCommitted(t *testing.T) {
 	n := newGroup(t, true, nil).open("n1")
 	for i, c := range []struct {
 		take func(int)
@@ -133,7 +133,7 @@ func TestTheFloorHoldsUntilAStepIsCommitted(t *testing.T) {
 }
 
 // The next leader has not observed what caused its predecessors to lose leadership.
-func TestFlappingBringsTheNextStep(t *testing.T) {
+func TestFlappingRaisesTheTimeoutTier(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := newGroup(t, true, func(c *Config) { c.Machine = levelled{c.Machine.(*record)} })
 		g.form(3)

@@ -15,7 +15,7 @@ import (
 	"kontiki/internal/base/testtier"
 )
 
-func TestANodeThatLacksEntriesVotesOnlyForThoseWhoHaveThem(t *testing.T) {
+func TestNodeMissingEntriesVotesOnlyForUpToDateCandidates(t *testing.T) {
 	for name, c := range map[string]struct {
 		voteGuard *voteGuard
 		term      uint64
@@ -67,7 +67,7 @@ func restore(t *testing.T, from, to string) {
 
 // A node with an older copy of its log must not help elect a lagging node that lacks writes which it acknowledged.
 // Here, the node that has those writes is slow to start an election.
-func TestAnOlderCopyOfALogHasNoSay(t *testing.T) {
+func TestStaleLogCopyCannotVote(t *testing.T) {
 	testtier.Slow(t)
 	slow := ""
 	g := newGroup(t, false, func(cfg *Config) {
@@ -177,7 +177,7 @@ func TestAnEarlierVersionHasSeenNothing(t *testing.T) {
 	<-ended
 }
 
-func TestWhatOthersHaveShownOutlivesAProcess(t *testing.T) {
+func TestPeerProgressSurvivesARestart(t *testing.T) {
 	dir := t.TempDir()
 	var first, second, torn peerProgress
 	if err := first.open(dir); err != nil {

@@ -139,7 +139,7 @@ func TestContextCachesOnlyItsOwnCluster(t *testing.T) {
 }
 
 // A context left over from an earlier cluster is named in the error, which does not mention join tokens.
-func TestAnotherClustersContextIsNamed(t *testing.T) {
+func TestOtherClustersContextIsReported(t *testing.T) {
 	nodes, _ := clusterNodes(t, 1)
 	file := writeFile(t, "context.yaml", "server: "+nodes[0].URL+"\nca: "+strings.Repeat("ab", 32)+"\n")
 	l := cmdline{args: []string{"peers"}, env: map[string]string{"KONTIKI_CONTEXT": file}}

@@ -53,7 +53,7 @@ func TestConnectionSettingsPrecedence(t *testing.T) {
 	}
 }
 
-func TestABrokenContextFileIsNamed(t *testing.T) {
+func TestInvalidContextFileIsReported(t *testing.T) {
 	file := writeFile(t, "context.yaml", "server: https://file:1\ntokn: x\n")
 	code, _, problems := cmdline{args: []string{"projects"}, env: map[string]string{"KONTIKI_CONTEXT": file}}.run(t)
 	if code != ExitUsage || !strings.Contains(problems, file+":2:tokn: unknown key") || !strings.Contains(problems, "did you mean token?") {

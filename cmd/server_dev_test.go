@@ -85,7 +85,7 @@ func TestExportsOfADevNode(t *testing.T) {
 	}
 }
 
-func TestADevNodeSaysHowToRunContainers(t *testing.T) {
+func TestDevNodeExplainsHowToRunContainers(t *testing.T) {
 	kept := filepath.Join(t.TempDir(), "kept")
 	at, stop := startDev(t, nil, "--data", kept)
 	defer stop()

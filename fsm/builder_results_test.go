@@ -50,7 +50,7 @@ func TestImageIsPulled(t *testing.T) {
 }
 
 // A report must be consistent with its phase, its source and itself.
-func TestReportsThatCannotBe(t *testing.T) {
+func TestInvalidReports(t *testing.T) {
 	m := docked(t)
 	git, image, upload := m.begin(ofGit(1, "a"), "n1"), m.begin(ofImage(2, "b"), "n1"), m.begin(creation(3, "c"), "n1")
 	built := m.begin(ofGit(4, "d"), "n1")

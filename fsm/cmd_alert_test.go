@@ -69,7 +69,7 @@ func TestSilencedAlertNotifiesOnExpiryOrEscalation(t *testing.T) {
 	m.refuse(errs.NotFound, AlertSilence{Alert: "disk_low"})
 }
 
-func TestAlertsThatAreOverAreForgottenInTheEnd(t *testing.T) {
+func TestResolvedAlertsAreEventuallyPruned(t *testing.T) {
 	testtier.Slow(t)
 	m := atLevel(t, Level6)
 	for i := range keepAlerts + 10 {
@@ -98,7 +98,7 @@ func TestSilencesAreBounded(t *testing.T) {
 }
 
 // From level 7, the audit log identifies a silence for all objects by its kind alone.
-func TestTheAuditNamesWhatIsSilenced(t *testing.T) {
+func TestAuditRecordsTheSilencedAlert(t *testing.T) {
 	for level, want := range map[Level]string{Level6: "disk_low/", Level7: "disk_low"} {
 		m := atLevel(t, level)
 		for object, want := range map[string]string{"": want, "n1": "disk_low/n1"} {

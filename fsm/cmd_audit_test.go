@@ -8,7 +8,7 @@ import (
 	"kontiki/errs"
 )
 
-func TestWhatIsRefusedForWantOfARoleIsInTheAudit(t *testing.T) {
+func TestRoleDenialsAreAudited(t *testing.T) {
 	m := atLevel(t, Level6)
 	cmd := m.stamp(AccessRefused{Route: "POST /api/projects/:project/rollback", Project: "shop", Role: "deployer"})
 	cmd.Actor, cmd.Caller = "vera", &Caller{Token: "session", Address: "203.0.113.7", Request: "r-1"}

@@ -66,7 +66,7 @@ func TestBackupLifecycle(t *testing.T) {
 }
 
 // A replaced node may still finish or remove its file, so its successor writes a different one.
-func TestEachNodeThatTakesABackupOverHasAFileOfItsOwn(t *testing.T) {
+func TestReassignedBackupUsesASeparateFile(t *testing.T) {
 	m := scheduled(t)
 	m.ok(BackupOrder{ID: nth(1), At: at("2026-12-24 02:30"), Node: "n1", Attempt: 1})
 	first := m.state().OpenBackup().Name
@@ -90,7 +90,7 @@ func TestEachNodeThatTakesABackupOverHasAFileOfItsOwn(t *testing.T) {
 
 // Another S3 service is a new destination, even with the same bucket name. A backup is due there, and the earlier
 // backups are kept.
-func TestAnotherServiceIsAnotherPlace(t *testing.T) {
+func TestOtherS3ServiceIsAnotherDestination(t *testing.T) {
 	m := scheduled(t)
 	credential := CredentialSet{Name: "store", Type: CredentialS3, Server: "s3.example.org", Username: "key", Secret: box("x")}
 	m.ok(credential)
@@ -156,7 +156,7 @@ func TestBackupRequestReturnsTheOneInProgress(t *testing.T) {
 
 // A cluster may be restored from the very backup that its state shows as in progress, and the original cluster may
 // still be running.
-func TestARestoredClusterLeavesTheBackupsOfBeforeAlone(t *testing.T) {
+func TestRestoredClusterKeepsEarlierBackups(t *testing.T) {
 	m := scheduled(t)
 	m.ok(BackupOrder{ID: nth(1), At: 1, Node: "n1", Attempt: 1})
 	m.ok(BackupReport{ID: nth(1), Attempt: 1, At: 2, Size: 7, Digest: digest("a")})
@@ -242,7 +242,7 @@ func TestSettingsForBackupsAreChecked(t *testing.T) {
 
 // Backups are still expected if only the schedule is removed, which may be a mistake, but not if the destination is
 // removed too.
-func TestAScheduleIsRememberedUntilItsPlaceIsGone(t *testing.T) {
+func TestScheduleIsKeptUntilItsDestinationIsUnset(t *testing.T) {
 	m := scheduled(t)
 	since := m.state().Cluster().Backups.Since
 	s := m.state().Settings()
@@ -258,7 +258,7 @@ func TestAScheduleIsRememberedUntilItsPlaceIsGone(t *testing.T) {
 	}
 }
 
-func TestACredentialThatBackupsNeedStays(t *testing.T) {
+func TestBackupCredentialCannotBeRemoved(t *testing.T) {
 	m := scheduled(t)
 	m.ok(CredentialSet{Name: "store", Type: CredentialS3, Server: "s3.example.org", Username: "key", Secret: box("x")})
 	s := m.state().Settings()

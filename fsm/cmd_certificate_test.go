@@ -77,7 +77,7 @@ func TestAFailedOrderLeavesTheCertificate(t *testing.T) {
 	}
 }
 
-func TestWhichCertificateServes(t *testing.T) {
+func TestCertificateSelection(t *testing.T) {
 	m := atLevel(t, Level5)
 	order := func(until Time, name string, hosts ...string) {
 		got := issued(name, until, hosts...)
@@ -129,7 +129,7 @@ func TestWhichCertificateServes(t *testing.T) {
 	m.refuse(errs.NotFound, CertificateRemove{Name: "www.shop.org"})
 }
 
-func TestACustomersHostLeadsToTheProjectThatKnowsIt(t *testing.T) {
+func TestCustomerDomainRoutesToItsProject(t *testing.T) {
 	m := atLevel(t, Level5)
 	m.ok(ProjectCreate{Name: "shop", Domains: []string{"shop.org"}})
 	m.ok(ProjectCreate{Name: "blog"})
@@ -151,7 +151,7 @@ func TestACustomersHostLeadsToTheProjectThatKnowsIt(t *testing.T) {
 	m.ok(CertificateVouch{Host: "customer.org", Project: "blog"})
 }
 
-func TestHostsOfCustomersLeaveRoomForOthers(t *testing.T) {
+func TestCustomerDomainsLeaveCapacityForOthers(t *testing.T) {
 	testtier.Slow(t)
 	m := atLevel(t, Level5)
 	m.ok(ProjectCreate{Name: "shop"})

@@ -92,7 +92,7 @@ func TestNewChannelIsNotifiedOfActiveAlerts(t *testing.T) {
 	}
 }
 
-func TestWhatWasDeliveredIsForgottenAndNothingElse(t *testing.T) {
+func TestOnlyDeliveredNoticesAreRemoved(t *testing.T) {
 	m := atLevel(t, Level6)
 	m.ok(chat("ops", "", EventsAlerts))
 	m.ok(chat("ops2", "", EventsAlerts)) // the other channel's name is a prefix of this one
@@ -120,7 +120,7 @@ func TestWhatWasDeliveredIsForgottenAndNothingElse(t *testing.T) {
 	}
 }
 
-func TestNoMoreWaitsForAChannelThanIsKept(t *testing.T) {
+func TestChannelQueueIsBounded(t *testing.T) {
 	testtier.Slow(t)
 	m := atLevel(t, Level6)
 	m.ok(chat("ops", "", EventsAlerts))

@@ -6,7 +6,7 @@ import (
 	"kontiki/errs"
 )
 
-func TestAuthoritiesOfACluster(t *testing.T) {
+func TestClusterCAs(t *testing.T) {
 	m := three(t)
 	m.ok(ClusterLevel{Level: Level7})
 	key := Sealed{Key: "k1", Box: []byte("box")}

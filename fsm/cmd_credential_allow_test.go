@@ -7,7 +7,7 @@ import (
 	"kontiki/errs"
 )
 
-func TestACredentialIsForItsProjects(t *testing.T) {
+func TestCredentialIsLimitedToItsProjects(t *testing.T) {
 	m := atLevel(t, Level7)
 	set := credential("hub", CredentialRegistry, "registry.example.org")
 	set.Projects = []string{"shop"}

@@ -97,7 +97,7 @@ func TestQueueOfAll(t *testing.T) {
 }
 
 // A client that is told to retry later must be able to reuse its idempotency key.
-func TestTooManyIsNotRemembered(t *testing.T) {
+func TestLimitErrorIsNotCached(t *testing.T) {
 	m := three(t)
 	s := DefaultSettings()
 	s.Queue = "all"
@@ -142,7 +142,7 @@ func TestReplicas(t *testing.T) {
 
 // A deployment takes the queue position of those that it replaces, and keeps it when it starts. A deployment from
 // before positions were recorded counts as started when it was created.
-func TestPlaceInTheQueue(t *testing.T) {
+func TestQueuePosition(t *testing.T) {
 	m := three(t)
 	first := m.deployment(m.create(1, "blog")).CreateIndex
 	m.create(2, "other")

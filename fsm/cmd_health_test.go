@@ -55,7 +55,7 @@ func TestHealthNoteRefusals(t *testing.T) {
 }
 
 // A replaced deployment's health does not carry over to the next one.
-func TestHealthOfTheNext(t *testing.T) {
+func TestHealthOfTheNextDeployment(t *testing.T) {
 	m := three(t)
 	id := m.activate(1, "blog")
 	m.ok(HealthNote{Deployment: id, Status: HealthUnhealthy, Reason: "exited"})

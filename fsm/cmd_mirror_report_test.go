@@ -79,7 +79,7 @@ func TestTombstoneOfNoTable(t *testing.T) {
 
 // This state predates the record of what was freed. A mirror that was since restored to an earlier index lacks the
 // entries in between.
-func TestAMirrorOfAnOlderStateThatWasSetBack(t *testing.T) {
+func TestMirrorRewoundToAnOlderState(t *testing.T) {
 	m := three(t)
 	m.activate(1, "blog")
 	m.ok(MirrorReport{Applied: m.index})

@@ -181,7 +181,7 @@ func TestNodeRemoveInTwoSteps(t *testing.T) {
 }
 
 // An unreachable node serves nothing and is removed at once. The last node that is not leaving cannot be removed.
-func TestNodeRemoveOfWhoIsNotThere(t *testing.T) {
+func TestNodeRemoveOfAnUnknownNode(t *testing.T) {
 	for _, state := range []NodeState{NodeAway, NodeLost} {
 		m := three(t)
 		m.ok(NodeStatus{ID: "n3", State: state})

@@ -129,7 +129,7 @@ func TestAReleaseOnDemandOfALostNode(t *testing.T) {
 	}
 }
 
-func TestWhatCannotStartOnDemand(t *testing.T) {
+func TestOnDemandStartRejections(t *testing.T) {
 	m := docked(t)
 	first := m.serve(ofImage(1, "blog"), "n1")
 	m.refuse(errs.NotFound, ReleaseWanted{ID: nth(77)})
@@ -200,7 +200,7 @@ func TestOnDemandDeploymentsBlockNothing(t *testing.T) {
 
 // A deployment is routable while it is placed on its first node, because that node probes its host before it counts as
 // serving.
-func TestWhatIsLiveIsRoutableBeforeANodeHasIt(t *testing.T) {
+func TestLiveDeploymentIsRoutableBeforePlacement(t *testing.T) {
 	m := docked(t)
 	b := ofImage(1, "blog")
 	b.Preview = true
@@ -213,7 +213,7 @@ func TestWhatIsLiveIsRoutableBeforeANodeHasIt(t *testing.T) {
 }
 
 // With on-demand starts disabled, a request neither starts a replaced deployment nor keeps one running.
-func TestNothingStartsOnDemandWhenThatIsOff(t *testing.T) {
+func TestNothingStartsOnDemandWhenDisabled(t *testing.T) {
 	m, id := drained(t)
 	m.ok(ReleaseWanted{ID: id})
 	off := m.state().Settings()
@@ -230,7 +230,7 @@ func TestNothingStartsOnDemandWhenThatIsOff(t *testing.T) {
 }
 
 // At most two deployments of a project run on demand at a time. Others can start once those have stopped.
-func TestNoMoreThanSomeStartOnDemand(t *testing.T) {
+func TestOnDemandStartsAreLimited(t *testing.T) {
 	m := docked(t)
 	var old []string
 	for n := range 4 {

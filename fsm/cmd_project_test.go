@@ -78,7 +78,7 @@ func TestProjectUpdate(t *testing.T) {
 }
 
 // A user with a role for one project cannot learn the names of others, either from an error or from the log.
-func TestADomainThatIsTakenDoesNotSayWhose(t *testing.T) {
+func TestDomainConflictHidesTheOwner(t *testing.T) {
 	for level, told := range map[Level]bool{Level5: true, Level6: false} {
 		m := atLevel(t, level)
 		m.ok(ProjectCreate{Name: "secret", Domains: []string{"www.example.org"}})

@@ -9,7 +9,7 @@ import (
 	"kontiki/errs"
 )
 
-func TestStepReportsBringADeploymentAllTheWay(t *testing.T) {
+func TestStepReportsCompleteADeployment(t *testing.T) {
 	m := three(t)
 	id := m.start(1, "blog")
 	for _, c := range []struct {

@@ -97,7 +97,7 @@ func TestAnExpiredJoinTokenStaysForADay(t *testing.T) {
 	}
 }
 
-func TestTokensThatEndedLongAgoAreForgotten(t *testing.T) {
+func TestLongExpiredTokensArePruned(t *testing.T) {
 	for level, left := range map[Level]int{Level5: 5, Level6: 3} {
 		m := atLevel(t, level)
 		m.ok(TokenCreate{Token: token("revoked", "first")})

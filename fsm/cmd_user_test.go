@@ -143,7 +143,7 @@ func TestNamesOfTokens(t *testing.T) {
 	}
 }
 
-func TestTheAuditNamesHowSomethingCame(t *testing.T) {
+func TestAuditRecordsTheRequestOrigin(t *testing.T) {
 	from := Caller{Token: "ci", Via: ViaPage, Address: "198.51.100.4", Request: "r1"}
 	for level, want := range map[Level]Caller{Level5: {}, Level6: from} {
 		m := atLevel(t, level)
@@ -156,7 +156,7 @@ func TestTheAuditNamesHowSomethingCame(t *testing.T) {
 	}
 }
 
-func TestWhoChangedAVariable(t *testing.T) {
+func TestVariableRecordsItsAuthor(t *testing.T) {
 	m := atLevel(t, Level6)
 	m.ok(ProjectCreate{Name: "blog"})
 	m.ok(ProjectEnv{Project: "blog", Set: map[string]Sealed{"A": box("1"), "B": box("1")}})

@@ -51,7 +51,7 @@ func TestReadersWhileEntriesAreApplied(t *testing.T) {
 }
 
 // Like any other change, a restore wakes waiters and leaves earlier views unchanged.
-func TestRestoreWakesWhoWaits(t *testing.T) {
+func TestRestoreWakesWaiters(t *testing.T) {
 	m, late := full(t), New()
 	before, changed := late.State(), late.Changed()
 	done, ctx := make(chan error, 1), soon(t)

@@ -98,7 +98,7 @@ func TestEventsWaitWithinBounds(t *testing.T) {
 
 // A finished deployment's timeline gets no new events, but those retained for the mirror are still freed, a few
 // deployments per entry. Nothing else in the deployments changes.
-func TestEventsOfWhatIsOverGoWhenTheMirrorHasThem(t *testing.T) {
+func TestFinishedEventsArePrunedOnceMirrored(t *testing.T) {
 	testtier.Slow(t)
 	for name, end := range map[string]func(m *machine){
 		"the mirror has them": func(m *machine) { m.ok(MirrorReport{Applied: m.index}) },

@@ -8,7 +8,7 @@ import (
 
 // Level3 allows variable names with dots, which some images need. Below it, the command is rejected with the original
 // message.
-func TestNamesWithDotsTakeTheirLevel(t *testing.T) {
+func TestNamesWithDotsRequireTheirLevel(t *testing.T) {
 	set := ProjectEnv{Project: "blog", Set: map[string]Sealed{"discovery.type": {Key: "k1", Box: []byte("box")}}}
 	if n := NewCommand(set, "alice").Needs; n != Level3 {
 		t.Errorf("it needs level %d", n)

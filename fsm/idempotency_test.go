@@ -70,7 +70,7 @@ func TestIdempotencyWithinOneEntry(t *testing.T) {
 	}
 }
 
-func TestIDsMustBeThere(t *testing.T) {
+func TestIDsAreRequired(t *testing.T) {
 	m := three(t)
 	for _, id := range []string{"", fmt.Sprintf("%0129d", 1)} {
 		if r := m.send(keyed(m.stamp(Checkpoint{}), id, ""))[0]; errs.CodeOf(errOf(r)) != errs.BadCommand {

@@ -32,7 +32,7 @@ func atLevel(t *testing.T, level Level) *machine {
 	return m
 }
 
-func TestTheDataOfAnImageAreKept(t *testing.T) {
+func TestImageVolumeDataIsKept(t *testing.T) {
 	m := atLevel(t, LevelNewest)
 	for i, tt := range []struct {
 		name     string
@@ -85,7 +85,7 @@ func TestVolumesOfImagesHaveNamesOfTheirOwn(t *testing.T) {
 
 // The next deployment is placed where the data is. One with several replicas or without the volumes starts empty, and
 // the next one that keeps the volumes finds the data again.
-func TestTheNextVersionHasTheDataOfTheImage(t *testing.T) {
+func TestNextDeploymentKeepsImageVolumeData(t *testing.T) {
 	m := atLevel(t, LevelNewest)
 	serve := func(b DeploymentCreate, nodes ...string) {
 		t.Helper()
@@ -195,7 +195,7 @@ func TestDataFromBeforeLevel4OutliveAVersionWithoutThem(t *testing.T) {
 }
 
 // A deployment that is in progress when the cluster reaches level 4 keeps its data permanently once it is live.
-func TestAVersionThatLevel4ComesUpon(t *testing.T) {
+func TestDeploymentSpanningTheUpgradeToLevel4(t *testing.T) {
 	m := docked(t)
 	m.ok(ofImage(1, "blog"))
 	m.ok(DeploymentStart{ID: nth(1), Builder: "n1", Targets: []string{"n1"}})

@@ -36,7 +36,7 @@ func TestReplacedContainersRetire(t *testing.T) {
 
 // A live deployment is retired from a node only if another ready node serves it. The node gets no more requests for it
 // once the order is committed.
-func TestWhatIsActiveRetiresWhereOthersServe(t *testing.T) {
+func TestLiveDeploymentRetiresIfOtherNodesServe(t *testing.T) {
 	for _, kind := range []RepairKind{RepairRetire, RepairCleanup} {
 		m := docked(t)
 		b := ofImage(1, "blog")
@@ -175,7 +175,7 @@ func TestExclusiveThatFails(t *testing.T) {
 }
 
 // A deployment that may overlap, or that replaces a site, stops nothing.
-func TestWhatMayOverlapStopsNothing(t *testing.T) {
+func TestOverlappingDeploymentStopsNothing(t *testing.T) {
 	m := docked(t)
 	m.activate(1, "blog")
 	id := m.begin(exclusive(2), "n1")
@@ -243,7 +243,7 @@ func TestQueuedDeploymentFails(t *testing.T) {
 }
 
 // Deployments that can run again, or that nodes are still cleaning up, are never pruned, however many follow.
-func TestWhatCanBeRunAgainIsNotForgotten(t *testing.T) {
+func TestRollbackTargetsAreNotPruned(t *testing.T) {
 	m := docked(t)
 	first := m.serve(ofImage(1, "blog"), "n1")
 	m.serve(ofImage(2, "blog"), "n1")

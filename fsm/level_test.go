@@ -24,7 +24,7 @@ func TestALevelIsRaisedAndNeverLowered(t *testing.T) {
 	}
 }
 
-func TestALevelThatThisVersionDoesNotFollowHaltsTheNode(t *testing.T) {
+func TestUnsupportedLevelHaltsTheNode(t *testing.T) {
 	m := three(t)
 	if r := m.send(m.stamp(ClusterLevel{Level: LevelNewest + 1})); r != nil {
 		t.Fatalf("it answers %v", r)
@@ -58,7 +58,7 @@ func TestFormatsFollowTheLevel(t *testing.T) {
 	}
 }
 
-func TestRefusalsAreRememberedWithoutTheirWords(t *testing.T) {
+func TestRejectionsAreCachedWithoutTheirText(t *testing.T) {
 	hash := func(level Level, words string) string {
 		m := three(t)
 		if level > Level1 {
@@ -122,7 +122,7 @@ func TestFieldsOfALevelAreDroppedBelowIt(t *testing.T) {
 	}
 }
 
-func TestEveryBodyHasLevelsThatThereAre(t *testing.T) {
+func TestEveryBodyHasValidLevels(t *testing.T) {
 	for _, k := range Kinds() {
 		if l := handlers[k].level; l < Level1 || l > LevelNewest {
 			t.Errorf("%s is of level %d", k, l)

@@ -181,7 +181,7 @@ func (m *machine) held() (y tally) {
 }
 
 // When a mirror returns after a long outage, the backlog is freed over several entries.
-func TestWhatWasHeldGoesInPortions(t *testing.T) {
+func TestHeldItemsAreReleasedInBatches(t *testing.T) {
 	testtier.Slow(t)
 	for name, end := range map[string]func(m *machine){
 		"the mirror has it": func(m *machine) { m.ok(MirrorReport{Applied: m.index}) },

@@ -19,7 +19,7 @@ func TestRolesIncludeThoseBefore(t *testing.T) {
 	}
 }
 
-func TestWhatATokenMayDo(t *testing.T) {
+func TestTokenPermissions(t *testing.T) {
 	m := atLevel(t, Level6)
 	m.ok(UserPut{Name: "vera", New: true, Grants: []Grant{{Role: Viewer}, {Role: Operator, Projects: []string{"shop", "docs", "shop"}}}})
 	for _, tt := range []struct {

@@ -140,7 +140,7 @@ func rec(kind byte, b []byte) []byte {
 	return append(binary.BigEndian.AppendUint32([]byte{kind}, uint32(len(b))), b...)
 }
 
-func TestStrangeSnapshotsAreRefused(t *testing.T) {
+func TestInvalidSnapshotsAreRejected(t *testing.T) {
 	head := rec(recordHead, encode(snapshotHead{Version: 1, Applied: 5}))
 	m := three(t)
 	for name, stream := range map[string][]byte{
@@ -216,7 +216,7 @@ func TestSnapshotWriteErrorIsReturned(t *testing.T) {
 }
 
 // The same log produces the same hash, and a different state produces a different one.
-func TestHashTellsStatesApart(t *testing.T) {
+func TestHashDistinguishesStates(t *testing.T) {
 	a, b := full(t), full(t)
 	if a.hash() != b.hash() {
 		t.Fatal("the same log gives two hashes")

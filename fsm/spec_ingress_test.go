@@ -9,7 +9,7 @@ import (
 
 const someHash = "$2a$10$abcdefghijklmnopqrstuuEvpZbRRTqD1pLxyf4uV4bTqZ7ZsFz4K"
 
-func TestRulesThatAreTaken(t *testing.T) {
+func TestAcceptedRules(t *testing.T) {
 	for name, e := range map[string]Edge{
 		"nothing":  {},
 		"https":    {HTTPS: HTTPSOnly, HSTS: maxHSTS, Protocol: ProtocolH2C},
@@ -112,7 +112,7 @@ func TestRulesThatAreRefused(t *testing.T) {
 	}
 }
 
-func TestACircleOfRedirectsIsNamed(t *testing.T) {
+func TestRedirectCycleIsReported(t *testing.T) {
 	e := Edge{Redirects: []Redirect{{From: "/in", To: "/x"}, {From: "/x", To: "/y"}, {From: "/y", To: "/"}, {From: "/", To: "/x"}}}
 	if err := e.checkRedirects(); err == nil || !strings.Contains(err.Error(), `from "/x" to "/" and back`) {
 		t.Error(err)

@@ -7,7 +7,7 @@ import (
 	"kontiki/errs"
 )
 
-func TestRuntimesThatNoContainerCouldHave(t *testing.T) {
+func TestInvalidRuntimeOptions(t *testing.T) {
 	good := Runtime{Entrypoint: []string{"/app"}, User: "app:app", Init: true, ReadOnly: true, Tmpfs: []string{"/tmp", "/run/app"}, ShmSize: 64 << 20,
 		Ulimits: map[string]Ulimit{"nofile": {1024, 2048}, "core": {-1, -1}, "nproc": {5, -1}}}
 	if err := good.validate(); err != nil {
@@ -29,7 +29,7 @@ func TestRuntimesThatNoContainerCouldHave(t *testing.T) {
 }
 
 // Below Level3, a spec's runtime options are dropped, because versions at that level ignore unknown fields.
-func TestRuntimesTakeTheirLevel(t *testing.T) {
+func TestRuntimeOptionsRequireTheirLevel(t *testing.T) {
 	m := three(t)
 	b := creation(1, "blog")
 	b.Spec.Container.Runtime.User = "app"

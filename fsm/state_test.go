@@ -17,7 +17,7 @@ func projectNames(seq func(yield func(*Project) bool)) string {
 	return ids(seq, func(p *Project) string { return p.Name })
 }
 
-func TestDeploymentsFromTheNewestDown(t *testing.T) {
+func TestDeploymentsNewestFirst(t *testing.T) {
 	m := three(t)
 	for _, n := range []int{3, 1, 5, 4, 2} {
 		m.create(n, fmt.Sprint("p", n))

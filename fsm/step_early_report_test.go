@@ -68,7 +68,7 @@ func TestReportsWithTheNextPhase(t *testing.T) {
 }
 
 // Work that one target has done ahead does not complete a phase for another target, and is not lost if that one fails.
-func TestAheadWaitsForTheOthers(t *testing.T) {
+func TestRunAheadWaitsForOtherNodes(t *testing.T) {
 	m := three(t)
 	id := m.start(1, "blog")
 	m.until(id, PhaseCopyingFiles)
@@ -93,7 +93,7 @@ func TestAheadWaitsForTheOthers(t *testing.T) {
 }
 
 // A node that is removed from a deployment and later reassigned loses the work that it did ahead.
-func TestReassignmentDropsWhatWasDoneAhead(t *testing.T) {
+func TestReassignmentDropsRunAheadResults(t *testing.T) {
 	m := three(t)
 	id := m.start(1, "blog")
 	m.until(id, PhaseCopyingFiles)
@@ -158,7 +158,7 @@ func TestAheadRefusals(t *testing.T) {
 }
 
 // A result that a builder reports ahead can fail the deployment, in the phase that it belongs to.
-func TestDeploymentEndsByWhatWasBuiltAhead(t *testing.T) {
+func TestDeploymentFinishesWithRunAheadResults(t *testing.T) {
 	m := three(t)
 	id := m.start(1, "blog")
 	m.dockerfile = map[string]bool{id: true} // and no node has an engine
@@ -192,7 +192,7 @@ func (w *world) then(d *Deployment, r *StepReport) {
 
 // Reports of work done ahead are mixed randomly with failures, retries and reassignments. A step is done only if its
 // node has reported it since it was last assigned, and no phase ends while a node is still working on it.
-func TestAheadNeverSpeaksForAnother(t *testing.T) {
+func TestRunAheadNeverReportsForAnotherNode(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		m := docked(t)
 		id := m.begin(rapid.SampledFrom([]func(int, string) DeploymentCreate{creation, ofGit, ofImage}).Draw(rt, "source")(1, "blog"), "n1", "n2", "n3")

@@ -7,7 +7,7 @@ import (
 	"kontiki/errs"
 )
 
-func TestAVersionRunsAgainWithTheVariablesAsTheyAreNow(t *testing.T) {
+func TestRedeployUsesCurrentVariables(t *testing.T) {
 	m := atLevel(t, Level6)
 	m.ok(ProjectCreate{Name: "shop"})
 	m.ok(ProjectEnv{Project: "shop", Set: map[string]Sealed{"A": box("1"), "B": box("1"), "OWN": box("1")}})
@@ -47,7 +47,7 @@ func TestAVersionRunsAgainWithTheVariablesAsTheyAreNow(t *testing.T) {
 }
 
 // The nodes that accept the changes may have different clocks, so the log determines their order.
-func TestAChangeOfVariablesIsInForceByTheLog(t *testing.T) {
+func TestVariableChangesApplyInLogOrder(t *testing.T) {
 	m := atLevel(t, Level6)
 	at := func(late Time, b Body) {
 		t.Helper()

@@ -50,7 +50,7 @@ func TestVolumeNodes(t *testing.T) {
 }
 
 // A project's volumes include those of earlier deployments, and data that is waiting to be restored.
-func TestWhatAProjectHasInVolumes(t *testing.T) {
+func TestProjectVolumes(t *testing.T) {
 	m := docked(t)
 	on := func(want ...string) {
 		t.Helper()

@@ -216,7 +216,7 @@ func TestFilteredListsAreComplete(t *testing.T) {
 }
 
 // Project permissions also apply to deployments that exist only in the mirror.
-func TestPastDeploymentsAreShownToTheirOwn(t *testing.T) {
+func TestPastDeploymentsAreFilteredByRole(t *testing.T) {
 	m := &memory{has: map[string]fsm.Deployment{}}
 	g := current(t, 1, func(d *httpapi.Deps) { d.Mirror = m })
 	admin := g.client(t, adminSecret, 0)
@@ -231,7 +231,7 @@ func TestPastDeploymentsAreShownToTheirOwn(t *testing.T) {
 }
 
 // A stream shows only the events that the caller may see.
-func TestTheStreamOfEventsShowsOnesOwn(t *testing.T) {
+func TestEventStreamIsFilteredByRole(t *testing.T) {
 	g := current(t, 1, nil)
 	admin := g.client(t, adminSecret, 0)
 	res := g.ask(t, http.MethodGet, "/api/events", "", "Authorization", "Bearer "+g.limited(t, "mine", in(fsm.Viewer, "shop")))
@@ -262,7 +262,7 @@ func TestCreatingAProjectRequiresARole(t *testing.T) {
 	wantCode(t, c.DeleteProject(t.Context(), "shop"), errs.Forbidden)
 }
 
-func TestCertificatesAreSetByWhoOperatesTheHost(t *testing.T) {
+func TestCertificatesRequireTheHostsOperator(t *testing.T) {
 	g := current(t, 1, nil)
 	g.must(t, fsm.ProjectCreate{Name: "shop", Domains: []string{"shop.example.org"}}, fsm.ProjectCreate{Name: "other", Domains: []string{"other.example.org"}})
 	for _, tt := range []struct {

@@ -108,7 +108,7 @@ func TestALinkWorksOnce(t *testing.T) {
 	}
 }
 
-func TestASessionIsGoodOnAllNodesAndEndsOnAll(t *testing.T) {
+func TestSessionIsValidAndRevokedOnAllNodes(t *testing.T) {
 	testtier.Slow(t)
 	g, admin := withPeople(t, 3)
 	add(t, admin, "ann", fsm.Grant{Role: fsm.Operator})
@@ -280,7 +280,7 @@ func TestTheAuditHasSignInsAndFewFailures(t *testing.T) {
 	}
 }
 
-func TestWhoIsRemovedIsOutAtOnce(t *testing.T) {
+func TestRemovedUserLosesAccessImmediately(t *testing.T) {
 	g, admin := withPeople(t, 2)
 	add(t, admin, "ann", fsm.Grant{Role: fsm.Viewer})
 	session, in := g.enter(t, "ann", 1)
@@ -396,7 +396,7 @@ func TestLaggingNodeStillEnforcesOwnership(t *testing.T) {
 	}
 }
 
-func TestWhereALinkLeads(t *testing.T) {
+func TestLinkResolution(t *testing.T) {
 	g, _ := withPeople(t, 1)
 	g.must(t, fsm.UserPut{Name: "ann", New: true, Grants: []fsm.Grant{{Role: fsm.Viewer}}}, fsm.ProjectCreate{Name: "shop", Domains: []string{"www.example.org"}})
 	leads := func(asked, want string) {

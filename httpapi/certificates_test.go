@@ -203,7 +203,7 @@ func TestCertificateChainIsBuiltFromAnyOrder(t *testing.T) {
 	}
 }
 
-func TestCertificatesOfOnesOwn(t *testing.T) {
+func TestCustomCertificates(t *testing.T) {
 	g := newGroup(t, 2, nil)
 	c := g.client(t, adminSecret, 1)
 	ctx := t.Context()

@@ -137,7 +137,7 @@ func TestAProjectsOperatorHasItsChannelsOnly(t *testing.T) {
 	}
 }
 
-func TestBadChannelsAreRefusedAtTheDoor(t *testing.T) {
+func TestAPIRejectsInvalidChannels(t *testing.T) {
 	g := channelGroup(t)
 	for body, field := range map[string]string{
 		`{}`: "kind", `{"kind":"pigeon"}`: "kind", `{"kind":"webhook"}`: "url", `{"kind":"webhook","url":"` + canary + `"}`: "url", `{"kind":"chat","url":"smtp://` + canary + `"}`: "url",

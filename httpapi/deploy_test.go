@@ -148,7 +148,7 @@ func parts(t *testing.T, named ...string) (body, contentType string) {
 	return b.String(), w.FormDataContentType()
 }
 
-func TestBadSourcesAreRefusedAtTheDoor(t *testing.T) {
+func TestAPIRejectsInvalidSources(t *testing.T) {
 	g := newGroup(t, 1, func(d *httpapi.Deps) { d.MaxUpload = 1000 })
 	g.must(t, fsm.ProjectCreate{Name: "app"})
 	g.must(t, fsm.CredentialSet{Name: "hub", Type: fsm.CredentialRegistry, Server: "registry.example.org", Secret: fsm.Sealed{Key: "key-1", Box: []byte("box:x")}})

@@ -164,7 +164,7 @@ func walked(t *testing.T, g *group, f client.Filter) (ids []string) {
 
 // The first page of a project's list, and a list that the cluster has in full, do not query the database. If the
 // database is needed but unreachable, the response says so, and the next request does not wait for it again.
-func TestTheBeginningOfAProjectsListIsTheStates(t *testing.T) {
+func TestProjectListStartsFromTheState(t *testing.T) {
 	testtier.Slow(t)
 	m := &memory{has: map[string]fsm.Deployment{}, err: errs.New(errs.Unavailable, "the database does not answer")}
 	g, all := past(t, m, m.look)
@@ -196,7 +196,7 @@ func TestTheBeginningOfAProjectsListIsTheStates(t *testing.T) {
 
 // The list of all deployments also skips the database while none of its entries has been pruned. After a project is
 // deleted, it may be incomplete.
-func TestTheBeginningOfTheListOfAllIsTheStates(t *testing.T) {
+func TestFullListStartsFromTheState(t *testing.T) {
 	testtier.Slow(t)
 	m := &memory{has: map[string]fsm.Deployment{}}
 	g, all := past(t, m, m.look)
@@ -253,7 +253,7 @@ func TestListWithoutAMirrorReportsMissingHistory(t *testing.T) {
 	}
 }
 
-func TestAForgottenDeploymentIsInTheMirror(t *testing.T) {
+func TestPrunedDeploymentIsInTheMirror(t *testing.T) {
 	m := &memory{has: map[string]fsm.Deployment{}}
 	g, all := past(t, m, m.look)
 	oldest := all[len(all)-2]

@@ -213,7 +213,7 @@ func TestEvents(t *testing.T) {
 	}
 }
 
-func TestStreamsShowThatTheyLive(t *testing.T) {
+func TestStreamsSendHeartbeats(t *testing.T) {
 	g := newGroup(t, 1, func(d *httpapi.Deps) { d.Heartbeat, d.MaxStreams = time.Millisecond, 1 })
 	res := g.ask(t, "GET", "/api/events", "")
 	lines := bufio.NewScanner(res.Body)

@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-func TestFailedSignInsAreNoFloodInTheLog(t *testing.T) {
+func TestFailedSignInsDoNotFloodTheLog(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var f failures
 		told := 0

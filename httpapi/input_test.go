@@ -40,7 +40,7 @@ func refusal(t *testing.T, res *http.Response) api.Error {
 	return e
 }
 
-func TestBadInputIsRefusedAtTheDoor(t *testing.T) {
+func TestAPIRejectsInvalidInput(t *testing.T) {
 	g := newGroup(t, 1, func(d *httpapi.Deps) { d.MaxUpload = 1000 })
 	c := g.client(t, adminSecret, 0)
 	if _, err := c.CreateProject(t.Context(), api.ProjectCreate{Name: "hello"}); err != nil {

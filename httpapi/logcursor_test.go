@@ -87,7 +87,7 @@ func TestClockThatWasAhead(t *testing.T) {
 	}
 }
 
-func TestCursorsThatAreNone(t *testing.T) {
+func TestInvalidCursors(t *testing.T) {
 	good := (&logCursor{Project: "app"}).String()
 	for _, text := range []string{"", "!", "x", good[:len(good)-3], (&logCursor{Project: "other"}).String(), (&logCursor{Project: "app", Nodes: map[string]*nodeCursor{"n": nil}}).String(),
 		strings.Repeat("A", maxCursor+4)} {

@@ -224,7 +224,7 @@ func TestMetricsCountNothingUntilTheNodeHasCaughtUp(t *testing.T) {
 	wantMetrics(t, g.scrape(t, 1), map[string]float64{`kontiki_deployments_total{outcome="succeeded"}`: 0, `kontiki_deployments{phase="active",status="active"}`: 1})
 }
 
-func TestMetricsWantAToken(t *testing.T) {
+func TestMetricsRequireAToken(t *testing.T) {
 	g := newGroup(t, 1, nil)
 	if res := g.ask(t, "GET", "/metrics", "", "Authorization", ""); res.StatusCode != http.StatusUnauthorized {
 		t.Error(res.Status)

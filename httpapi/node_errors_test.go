@@ -83,7 +83,7 @@ func TestFailuresOfTheNode(t *testing.T) {
 }
 
 // Replaying a create request after its object was deleted reports that the object is gone.
-func TestReplayOfWhatIsGone(t *testing.T) {
+func TestReplayOfADeletedObject(t *testing.T) {
 	g := newGroup(t, 1, nil)
 	c := g.client(t, adminSecret, 0)
 	once := func() (fsm.Deployment, error) {

@@ -99,7 +99,7 @@ func TestProjectLogsInParts(t *testing.T) {
 }
 
 // An unreachable node is reported. Its lines arrive later and are not lost.
-func TestSilentNodesAreNotPassedOver(t *testing.T) {
+func TestUnresponsiveNodesAreNotOmitted(t *testing.T) {
 	g, l := logged(t, 2)
 	c := g.client(t, adminSecret, 0)
 	l.deaf = map[string]bool{"n2": true}

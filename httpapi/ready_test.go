@@ -147,7 +147,7 @@ func TestNodeCatchesUpBeforeRejecting(t *testing.T) {
 
 // A missing object is still not found after catching up. Without a leader, requests do not wait and no token is
 // reported as invalid.
-func TestNoRemainsNo(t *testing.T) {
+func TestRejectionIsFinal(t *testing.T) {
 	g := lagging(t)
 	get := func(path, token string) errs.Code {
 		t.Helper()

@@ -279,7 +279,7 @@ func TestGarbage(t *testing.T) {
 }
 
 // A preview neither replaces nor is replaced by another deployment, even in the queue.
-func TestPlanOfWhatWaits(t *testing.T) {
+func TestPlanOfAQueuedDeployment(t *testing.T) {
 	g := newGroup(t, 1, nil)
 	c := g.client(t, adminSecret, 0)
 	g.must(t, fsm.ProjectCreate{Name: "app"})

@@ -66,7 +66,7 @@ func TestEnvFileIsReadCompletely(t *testing.T) {
 	g.clear(t, canary)
 }
 
-func TestVariablesAreAppliedToWhatServes(t *testing.T) {
+func TestVariablesAreAppliedToTheLiveDeployment(t *testing.T) {
 	g := newGroup(t, 1, nil)
 	c := g.client(t, adminSecret, 0)
 	g.must(t, fsm.ProjectCreate{Name: "app"})
@@ -165,7 +165,7 @@ func TestSecretsAreRotated(t *testing.T) {
 	}
 }
 
-func TestBadSecretsAreRefusedAtTheDoor(t *testing.T) {
+func TestAPIRejectsInvalidSecrets(t *testing.T) {
 	g := newGroup(t, 1, nil)
 	g.must(t, fsm.ProjectCreate{Name: "app"})
 	credential := func(fields string) string {

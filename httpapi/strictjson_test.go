@@ -10,7 +10,7 @@ import (
 	"kontiki/errs"
 )
 
-func TestWhatADecoderWouldChangeIsRefused(t *testing.T) {
+func TestLossyJSONIsRejected(t *testing.T) {
 	for doc, field := range map[string]string{
 		`{"metadata":{"a":"1","a":"2"}}`:                  "metadata.a",
 		`{"metadata":{"a":"1","\u0061":"2"}}`:             "metadata.a",

@@ -86,7 +86,7 @@ func TestCallersCannotGrantMoreThanTheyHave(t *testing.T) {
 	wantCode(t, err, errs.Unauthorized)
 }
 
-func TestWhoSeesAndRevokesWhichTokens(t *testing.T) {
+func TestTokenVisibilityAndRevocation(t *testing.T) {
 	g := current(t, 1, nil)
 	admin := g.client(t, adminSecret, 0)
 	g.must(t, fsm.UserPut{Name: "vera", New: true, Grants: []fsm.Grant{in(fsm.Deployer, "shop")}, Invite: hashOf("i"), InviteUntil: fsm.Now() + 1_000_000},

@@ -103,7 +103,7 @@ func TestAForcedPushBackDeploysAgain(t *testing.T) {
 }
 
 // Redelivery works after the cause of the failure has been fixed.
-func TestADeliveryThatCameToNothingWorksWhenItIsSentAgain(t *testing.T) {
+func TestIgnoredDeliveryCanBeRedelivered(t *testing.T) {
 	g := hooked(t, 2)
 	g.must(t, fsm.ClusterLevel{Level: fsm.LevelNewest})
 	body := pushBody("refs/heads/main", commitA)
@@ -215,7 +215,7 @@ func TestGitHubsFormIsRead(t *testing.T) {
 	}
 }
 
-func TestWhatIsIgnored(t *testing.T) {
+func TestIgnoredPaths(t *testing.T) {
 	g := hooked(t, 1)
 	first := pushBody("refs/heads/main", commitA)
 	if status, _, e := g.deliver(t, 0, "app", first, github(first, "first")...); status != http.StatusAccepted {

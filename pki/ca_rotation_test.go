@@ -34,7 +34,7 @@ func renewed(t *testing.T, b *Bundle, w Wish) *Bundle {
 
 // A cluster runs for forty years. One node is always up, another is down for a while, and a client context has only the
 // first CA's fingerprint.
-func TestAuthoritiesFollowEachOther(t *testing.T) {
+func TestCASuccession(t *testing.T) {
 	testtier.Slow(t)
 	synctest.Test(t, func(t *testing.T) {
 		first := newCA(t, "c1")
@@ -124,7 +124,7 @@ func TestCACannotDeclareItselfASuccessor(t *testing.T) {
 }
 
 // The CA files are written one at a time, and the bundle is valid after each write.
-func TestABundleIsWholeBetweenItsFiles(t *testing.T) {
+func TestBundleStaysConsistentWhileSaved(t *testing.T) {
 	a := newCA(t, "c1")
 	b := successor(t, a)
 	n1 := issue(t, a, "n1")

@@ -91,7 +91,7 @@ func TestNodesKnowEachOther(t *testing.T) {
 
 var errStranger = errors.New("a stranger")
 
-func TestStrangersAreRefused(t *testing.T) {
+func TestUnknownPeersAreRejected(t *testing.T) {
 	ca, other := newCA(t, "c1"), newCA(t, "c1") // the same name does not make it the same cluster
 	n1, n2, stranger := issue(t, ca, "n1"), issue(t, ca, "n2"), issue(t, other, "n2")
 	cases := map[string]struct{ server, client *tls.Config }{
@@ -134,7 +134,7 @@ func TestJoinerTrustsTheFingerprint(t *testing.T) {
 	}
 }
 
-func TestIssueRefusesWhatItShould(t *testing.T) {
+func TestIssueRejectsInvalidRequests(t *testing.T) {
 	ca := newCA(t, "c1")
 	key, err := NewKey()
 	if err != nil {

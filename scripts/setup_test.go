@@ -156,7 +156,7 @@ func (m *machine) ordered(t *testing.T) string {
 	return string(b)
 }
 
-func TestWhatIsMissingIsInstalledAndFoundTheNextTime(t *testing.T) {
+func TestMissingToolsAreInstalledOnce(t *testing.T) {
 	for part, asked := range map[string][]string{"compiler": {"gcc libc6-dev"}, "git": {"git"}, "engines": {"docker.io iptables iproute2", "nftables"}} {
 		t.Run(part, func(t *testing.T) {
 			m := newMachine(t, "0").debian(t)

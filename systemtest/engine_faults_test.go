@@ -136,7 +136,7 @@ func (d disturbance) check(end fsm.Deployment, victim *node, fired int32) error 
 
 // A node's engine misbehaves during a redeploy. The old deployment keeps serving, and another project is redeployed on
 // other nodes. Once the engine recovers, the new deployment has one container on each node.
-func TestAnEngineThatIsDisturbed(t *testing.T) {
+func TestEngineWithInjectedErrors(t *testing.T) {
 	recorders := map[string]*dockertest.Recorder{}
 	var o options
 	for _, name := range []string{"n1", "n2", "n3"} {

@@ -9,8 +9,8 @@ import (
 	"kontiki/internal/base/testtier"
 )
 
-// TestEveryRowOfWhatGoesWrongIsTried checks that the tests in the documentation's table of failures exist.
-func TestEveryRowOfWhatGoesWrongIsTried(t *testing.T) {
+// TestEveryDocumentedFailureIsTested checks that the tests in the documentation's table of failures exist.
+func TestEveryDocumentedFailureIsTested(t *testing.T) {
 	testtier.Slow(t)
 	text, err := os.ReadFile("../docs/DEVELOPMENT-WORKFLOW.md")
 	if err != nil {

@@ -28,7 +28,7 @@ func TestPackagedNodesMakeACluster(t *testing.T) {
 
 // If a package's binary fails to serve, the previous binary stays in service. This is reported until another package is
 // installed.
-func TestAPackageThatDoesNotServeGivesWay(t *testing.T) {
+func TestUnusablePackageIsSkipped(t *testing.T) {
 	t.Parallel()
 	m := installed(t, "n1")
 	m.Run(t, "kontiki init; systemctl start kontiki; sha256sum /usr/bin/kontiki > sum")

@@ -45,7 +45,7 @@ func (n *node) holds(d fsm.Deployment) error {
 
 // When a node is lost, its replicas are rescheduled, its blobs are copied, and an alert is raised. No request fails.
 // When the node returns, the number of replicas and containers is the same as before.
-func TestLoseANodeAndHaveItBack(t *testing.T) {
+func TestNodeLossAndRecovery(t *testing.T) {
 	c := startCluster(t, 3, options{engines: machine, settings: map[string]any{"node_away": "1s", "node_lost": "2s"}})
 	image := c.slowImage(t, "")
 	shop := c.ends(t, c.image(t, "shop", image, api.Spec{Replicas: ptr(fsm.Replicas(2)), Health: quick()}), fsm.StatusActive)

@@ -108,7 +108,7 @@ func answerPattern(answer string) *regexp.Regexp {
 	return regexp.MustCompile(out.String())
 }
 
-func TestAnswersOfTheManualAreCompared(t *testing.T) {
+func TestManualResponsesAreCompared(t *testing.T) {
 	pattern := answerPattern("health   critical\n…\nnode n3 is lost: no contact for …\n  next: start it\n")
 	for answer, same := range map[string]bool{
 		"health critical\nnode n3 is lost: no contact for 30s\n  next: start it\n":               true,

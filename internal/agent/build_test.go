@@ -53,7 +53,7 @@ func TestABuildShowsItsCredential(t *testing.T) {
 }
 
 // A credential is not used if the project has lost access to it in the meantime.
-func TestACredentialThatIsForOthersNowIsNotUsed(t *testing.T) {
+func TestCredentialNoLongerAllowedIsNotUsed(t *testing.T) {
 	onStage(t, nil, func(s *stage) {
 		s.must(fsm.ClusterLevel{Level: fsm.LevelNewest})
 		s.must(fsm.CredentialSet{Name: "reg", Type: fsm.CredentialRegistry, Server: "docker.io", Secret: fsm.Sealed{Key: strings.Repeat("k", 16), Box: make([]byte, 64)}})
@@ -95,7 +95,7 @@ func TestATreeWithLinksWaitsForTheUpgrade(t *testing.T) {
 
 // A site's manifest includes file times once the cluster reaches the level that supports them. The times are derived
 // using the live deployment's manifest.
-func TestAManifestHasTimesFromItsLevelOn(t *testing.T) {
+func TestManifestTimesRequireTheirLevel(t *testing.T) {
 	onStage(t, nil, func(s *stage) {
 		seen := Manifest{Encoded: []byte("plain"), Dated: func(before Blob, made time.Time) []byte {
 			text := []byte("none")
@@ -123,7 +123,7 @@ func TestAManifestHasTimesFromItsLevelOn(t *testing.T) {
 
 // A site's rules apply only to deployments built at or above the level that supports them. Older ones are served as
 // before.
-func TestASitesRulesCountFromTheirLevelOn(t *testing.T) {
+func TestSiteRulesRequireTheirLevel(t *testing.T) {
 	onStage(t, nil, func(s *stage) {
 		s.disk.set(func() { s.disk.found.Site = &Manifest{Encoded: []byte("manifest"), Rules: true} })
 		s.create(1, "shop", ofGit(), fsm.DefaultSpec())

@@ -30,7 +30,7 @@ func TestFailedDeploymentsCleanUp(t *testing.T) {
 }
 
 // The server is kept while the node has an order to place another release of the project.
-func TestCleanupKeepsTheServerOfWhatIsToCome(t *testing.T) {
+func TestCleanupKeepsTheServerOfAPendingDeployment(t *testing.T) {
 	onStage(t, nil, func(s *stage) {
 		s.elsewhere(1, "blog")
 		s.disk.on(hanging("Sites.EnsureWebroot"))
@@ -44,7 +44,7 @@ func TestCleanupKeepsTheServerOfWhatIsToCome(t *testing.T) {
 
 // Two orders to place deployments that have since been replaced leave no server behind, even if the report of the first
 // is delayed.
-func TestPlacesOfWhatIsReplacedLeaveNoServer(t *testing.T) {
+func TestPlacingReplacedDeploymentsLeavesNoServer(t *testing.T) {
 	onStage(t, nil, func(s *stage) {
 		s.disk.on(hanging("Prober.Probe"))
 		for n := 1; n <= 2; n++ {
@@ -107,7 +107,7 @@ func TestForgetKeepsTheNewProject(t *testing.T) {
 
 // A project's server is removed when the node has nothing left to serve, even if a deployment is in progress on another
 // node. A deployment in progress on this node keeps it.
-func TestServerGoesWhenNothingIsServed(t *testing.T) {
+func TestUnusedServerIsRemoved(t *testing.T) {
 	onStage(t, nil, func(s *stage) {
 		s.disk.on(hanging("Prober.Probe"))
 		s.deploy(1, "blog")
@@ -156,7 +156,7 @@ func TestCleanupWhereTheActiveOneIsElsewhere(t *testing.T) {
 }
 
 // The target of the current link can be removed while the node's only other release is a preview.
-func TestCleanupBesideAPreview(t *testing.T) {
+func TestCleanupWithAPreview(t *testing.T) {
 	onStage(t, nil, func(s *stage) {
 		s.deploy(1, "blog")
 		s.preview(2, "blog")

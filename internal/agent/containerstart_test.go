@@ -9,7 +9,7 @@ import (
 
 // An image that has lost its EXPOSE does not replace a deployment that users can reach, and nothing is stopped for it.
 // A project that never had a port can deploy without one again, and a rollback restores a working deployment unchanged.
-func TestAVersionWithoutPort(t *testing.T) {
+func TestDeploymentWithoutAPort(t *testing.T) {
 	deaf := func(s *stage, numbers ...int) {
 		s.disk.set(func() {
 			s.disk.deaf = map[string]bool{}

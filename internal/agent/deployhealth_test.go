@@ -112,7 +112,7 @@ func (y young) Unwrap() error { return y.error }
 
 // A container that has only just started does not fail its check, however short the start period and low the failure
 // limit.
-func TestHealthCheckOfAContainerThatIsYoung(t *testing.T) {
+func TestHealthCheckOfAStartingContainer(t *testing.T) {
 	onStage(t, nil, func(s *stage) {
 		s.disk.set(func() {
 			s.disk.check = func(c *appContainer) error {
@@ -135,7 +135,7 @@ func TestHealthCheckOfAContainerThatIsYoung(t *testing.T) {
 }
 
 // The health check stops waiting once the container has exited.
-func TestContainerThatEnds(t *testing.T) {
+func TestContainerThatExits(t *testing.T) {
 	onStage(t, nil, func(s *stage) {
 		began := time.Now()
 		s.disk.set(func() {
@@ -271,7 +271,7 @@ func TestStartRunsContainers(t *testing.T) {
 }
 
 // The container's output is also reported when its health checks are aborted, which is when users need it most.
-func TestOutputOfAContainerWhoseChecksAreBrokenOff(t *testing.T) {
+func TestOutputAfterInterruptedHealthChecks(t *testing.T) {
 	never := func(s *fsm.Spec) { s.Health.StartPeriod = 600_000 }
 	t.Run("by the deadline", func(t *testing.T) {
 		onStage(t, func(s *fsm.Settings) { s.Deadlines[fsm.PhaseHealthCheck] = 5000 }, func(s *stage) {

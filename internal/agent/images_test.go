@@ -94,7 +94,7 @@ func TestImageOfAnotherEngine(t *testing.T) {
 
 // An image that cannot be found anywhere fails without a retry. The error includes the reasons from both the registry
 // and the peers.
-func TestImageThatIsNowhere(t *testing.T) {
+func TestImageMissingOnAllNodes(t *testing.T) {
 	onStage(t, nil, func(s *stage) {
 		s.create(1, "shop", ofImage(nginx), appSpec())
 		f := s.failed(1, errs.ImageMissing)
@@ -210,7 +210,7 @@ func TestCleanupOfImages(t *testing.T) {
 
 // If nodes have different platforms, the registry is asked for the platforms of an image that the engine already had.
 // If it does not respond, the platform of the node that has the image is used.
-func TestThePlatformsOfAnImageThatWasHere(t *testing.T) {
+func TestPlatformsOfAnExistingImage(t *testing.T) {
 	onStage(t, nil, func(s *stage) {
 		s.must(fsm.ClusterLevel{Level: fsm.Level4})
 		want := func(n int, platforms ...string) {

@@ -13,7 +13,7 @@ import (
 
 // From level 4, data in an image's volumes belongs to the project. The next deployment also takes over the data of a
 // container that was already running. The old container stops first, and the log says so.
-func TestTheNextVersionTakesOverTheImagesData(t *testing.T) {
+func TestNextDeploymentAdoptsImageVolumes(t *testing.T) {
 	onStage(t, nil, func(s *stage) {
 		s.disk.set(func() { s.disk.declares = []string{"/data"} })
 		s.run(1)
@@ -63,7 +63,7 @@ func TestRepairKeepsImageVolumes(t *testing.T) {
 }
 
 // The project adopts the live container's data as soon as it is known to exist, without stopping the container.
-func TestTheDataOfWhatServesAreTakenOver(t *testing.T) {
+func TestLiveDeploymentDataIsAdopted(t *testing.T) {
 	onStage(t, nil, func(s *stage) {
 		s.disk.set(func() { s.disk.declares = []string{"/data"} })
 		s.run(1)

@@ -170,7 +170,7 @@ func TestPlaceRepairs(t *testing.T) {
 }
 
 // Repairing a release while it is being replaced does not point the current link back at it.
-func TestPlaceDoesNotTurnCurrentBack(t *testing.T) {
+func TestPlaceDoesNotRevertTheCurrentLink(t *testing.T) {
 	onStage(t, nil, func(s *stage) {
 		s.deploy(1, "blog")
 		go1 := make(chan struct{})

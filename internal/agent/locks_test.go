@@ -78,7 +78,7 @@ func TestSlowCopiesHoldUpNothing(t *testing.T) {
 }
 
 // A container that is slow to drain does not block the project's next deployment.
-func TestACleanupDrainsBesideADeployment(t *testing.T) {
+func TestCleanupDrainsDuringADeployment(t *testing.T) {
 	for name, removal := range map[string]func(s *stage){
 		"cleanup": func(s *stage) { s.must(fsm.DeploymentCollect{ID: id(2), Reason: "it is old"}) },
 		"forget":  func(s *stage) { s.must(fsm.ProjectDelete{Name: "shop"}) },
@@ -102,7 +102,7 @@ func TestACleanupDrainsBesideADeployment(t *testing.T) {
 }
 
 // A step that waits for a removal sends heartbeats.
-func TestAStepThatWaitsShowsThatItLives(t *testing.T) {
+func TestWaitingStepSendsHeartbeats(t *testing.T) {
 	onStage(t, nil, func(s *stage) {
 		release, err := s.agent.locks.Exclusive(t.Context(), "blog", nil)
 		if err != nil {
@@ -121,7 +121,7 @@ func TestAStepThatWaitsShowsThatItLives(t *testing.T) {
 }
 
 // Unused locks are freed, however many projects there have been.
-func TestLocksDoNotAddUp(t *testing.T) {
+func TestLocksDoNotAccumulate(t *testing.T) {
 	onStage(t, nil, func(s *stage) {
 		s.run(1, withVolume)
 		s.deploy(2, "blog")

@@ -91,7 +91,7 @@ func TestAReleaseOnDemandThatStopsMeanwhile(t *testing.T) {
 
 // An on-demand deployment without volumes keeps running alongside an exclusive deployment. One that shares its volumes
 // stops.
-func TestReleasesOnDemandBesideAnExclusiveDeployment(t *testing.T) {
+func TestOnDemandWithAnExclusiveDeployment(t *testing.T) {
 	onStage(t, nil, func(s *stage) {
 		s.run(1)
 		s.run(2, withVolume, overlapping)

@@ -83,7 +83,7 @@ func TestZombies(t *testing.T) {
 
 // Nothing is an orphan while its project has work in progress or pending, and removals that were already ordered do not
 // delete it.
-func TestZombiesWaitForWork(t *testing.T) {
+func TestOrphanRemovalsWaitForRunningWork(t *testing.T) {
 	onStage(t, nil, func(s *stage) {
 		s.run(1)
 		s.deploy(2, "blog")
@@ -111,7 +111,7 @@ func TestZombiesWaitForWork(t *testing.T) {
 }
 
 // A container that is needed by the time its removal runs is kept, and so is a project's only server.
-func TestNeededThingsAreNotRemoved(t *testing.T) {
+func TestNeededObjectsAreNotRemoved(t *testing.T) {
 	onStage(t, nil, func(s *stage) {
 		s.run(1)
 		s.deploy(2, "blog")
@@ -134,7 +134,7 @@ func TestNeededThingsAreNotRemoved(t *testing.T) {
 }
 
 // No orphans are reported if the state is empty or the engine fails.
-func TestNoZombiesOfAnEmptyStateOrAnEngineThatFails(t *testing.T) {
+func TestNoOrphansWithAnEmptyStateOrFailingEngine(t *testing.T) {
 	onStage(t, nil, func(s *stage) {
 		s.litter()
 		for range 3 {

@@ -23,7 +23,7 @@ func overlapping(s *fsm.Spec) { s.Container.Overlap = true }
 
 // An exclusive deployment stops only the previews that share its volumes. They restart if it fails, and are removed if
 // it succeeds.
-func TestPreviewsBesideAnExclusiveDeployment(t *testing.T) {
+func TestPreviewsWithAnExclusiveDeployment(t *testing.T) {
 	onStage(t, nil, func(s *stage) {
 		s.run(1)
 		preview := func(n int, adjust ...func(*fsm.Spec)) {

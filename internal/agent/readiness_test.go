@@ -50,7 +50,7 @@ func TestPlaceWaitsUntilTheReplicaResponds(t *testing.T) {
 }
 
 // A running health check neither keeps a replaced deployment nor delays its removal.
-func TestPlaceOfWhatIsReplacedWhileItStarts(t *testing.T) {
+func TestPlaceOfADeploymentReplacedWhileStarting(t *testing.T) {
 	onStage(t, nil, func(s *stage) {
 		s.imageElsewhere(1)
 		s.disk.on(refusing("Containers.CheckContainer", func() bool { return true }))
@@ -68,7 +68,7 @@ func TestPlaceOfWhatIsReplacedWhileItStarts(t *testing.T) {
 
 // Repairing a release that already serves does not wait until it is healthy. It gets traffic in any case, and other
 // repairs must not wait for a release that stays unhealthy.
-func TestPlaceOfWhatServesDoesNotWait(t *testing.T) {
+func TestPlaceOfALiveDeploymentDoesNotWait(t *testing.T) {
 	onStage(t, nil, func(s *stage) {
 		s.run(1)
 		s.want(1, fsm.StatusActive)

@@ -109,7 +109,7 @@ func TestRepairsResumeWhenTheEngineReturns(t *testing.T) {
 }
 
 // A deployment that was replaced while the order waited is neither placed nor recorded as placed.
-func TestPlaceOfWhatIsReplaced(t *testing.T) {
+func TestPlaceOfAReplacedDeployment(t *testing.T) {
 	onStage(t, nil, func(s *stage) {
 		s.elsewhere(1, "blog")
 		s.stop()
@@ -153,7 +153,7 @@ func TestCleanupLeavesTheActiveOne(t *testing.T) {
 }
 
 // A node that was left out of the live deployment removes its copy, including the server.
-func TestCleanupOfWhatServesElsewhere(t *testing.T) {
+func TestCleanupOfADeploymentLiveOnOtherNodes(t *testing.T) {
 	onStage(t, nil, func(s *stage) {
 		s.elsewhere(1, "blog")
 		s.disk.set(func() { s.disk.releases["blog/"+id(1)], s.disk.servers["blog"] = true, true })

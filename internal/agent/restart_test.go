@@ -77,7 +77,7 @@ func TestStartingContainer(t *testing.T) {
 }
 
 // The inventory reports a container whose name, image, configuration or network differs from what was ordered.
-func TestContainersThatAreNotAsOrdered(t *testing.T) {
+func TestContainersThatDifferFromTheirSpec(t *testing.T) {
 	for name, spoil := range map[string]func(c *appContainer){
 		"renamed":       func(c *appContainer) { c.Name = "other" },
 		"another image": func(c *appContainer) { c.Image = "sha256:other" },

@@ -47,7 +47,7 @@ func TestAStaticDeploymentTakesThreeReports(t *testing.T) {
 
 // Work that fails when run ahead of its phase runs again in that phase, as the first attempt. The log explains the
 // repetition.
-func TestWhatFailsAheadIsDoneInItsPhase(t *testing.T) {
+func TestFailedRunAheadIsRetriedInItsPhase(t *testing.T) {
 	for call, phase := range map[string]fsm.Phase{"Sites.Manifest": fsm.PhaseBuilding, "Sites.EnsureWebroot": fsm.PhaseCreatingSymlinks,
 		"Prober.Probe": fsm.PhaseHealthCheck} {
 		t.Run(call, func(t *testing.T) {
@@ -86,7 +86,7 @@ func TestPanicAhead(t *testing.T) {
 
 // Users see a phase end before a long one begins: work that runs ahead is abandoned if it is slow, and is not started
 // for large uploads.
-func TestLongWorkIsNotDoneAhead(t *testing.T) {
+func TestLongWorkDoesNotRunAhead(t *testing.T) {
 	onStage(t, nil, func(s *stage) {
 		s.disk.on(hanging("Sites.Manifest"))
 		s.deploy(1, "blog")
@@ -123,7 +123,7 @@ func TestStopWhileWorkingAhead(t *testing.T) {
 }
 
 // The deployment waits for all targets: n1 creates its links and runs its health check ahead, while n2 is slow.
-func TestAheadWaitsForTheOtherTargets(t *testing.T) {
+func TestRunAheadWaitsForOtherTargets(t *testing.T) {
 	onStage(t, nil, func(s *stage) {
 		s.queue(1, "blog")
 		s.must(fsm.DeploymentStart{ID: id(1), Builder: "n1", Targets: []string{"n1", "n2"}})
@@ -140,7 +140,7 @@ func TestAheadWaitsForTheOtherTargets(t *testing.T) {
 }
 
 // Builds are slow, so the node reports that it has the source before it starts to build.
-func TestABuildIsNotDoneAhead(t *testing.T) {
+func TestBuildDoesNotRunAhead(t *testing.T) {
 	onStage(t, nil, func(s *stage) {
 		s.disk.set(func() { s.disk.found = Inspection{Kind: fsm.ArtifactImage} })
 		s.disk.on(hanging("Images.Build"))

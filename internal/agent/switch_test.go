@@ -138,7 +138,7 @@ func TestWaitingSwitchIsNotifiedOfItsRelease(t *testing.T) {
 }
 
 // A failing switch ends when the agent stops or the switch is no longer needed.
-func TestSwitchThatIsInVainEnds(t *testing.T) {
+func TestObsoleteSwitchStops(t *testing.T) {
 	onStage(t, nil, func(s *stage) {
 		s.disk.failing("Sites.EnsureCurrent", 1<<30, errors.New("no"))
 		s.deploy(1, "blog")
@@ -170,7 +170,7 @@ func TestSwitchAfterARestart(t *testing.T) {
 }
 
 // A finished job does not block the next job with the same key, even if the state does not change again.
-func TestEndedJobsGiveWay(t *testing.T) {
+func TestFinishedJobsFreeTheirSlots(t *testing.T) {
 	onStage(t, nil, func(s *stage) {
 		s.deploy(1, "blog")
 		s.stop()

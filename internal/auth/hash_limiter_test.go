@@ -7,7 +7,7 @@ import (
 	"kontiki/errs"
 )
 
-func TestRightAndWrong(t *testing.T) {
+func TestCorrectAndIncorrectPasswords(t *testing.T) {
 	c := NewChecker()
 	hash, err := c.Hash(t.Context(), "a", "right")
 	if err != nil {
@@ -31,7 +31,7 @@ func TestUnknownUserCostsAsMuchAsAKnownOne(t *testing.T) {
 	}
 }
 
-func TestFewAtATimeAndOneOfAClient(t *testing.T) {
+func TestConcurrencyIsLimitedOverallAndPerClient(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := NewChecker()
 		goOn := make(chan struct{})

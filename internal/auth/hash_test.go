@@ -20,7 +20,7 @@ func TestAHashIsArgon2idWithItsCost(t *testing.T) {
 	}
 }
 
-func TestHashesOfAnotherCostStayGood(t *testing.T) {
+func TestHashesOfAnotherCostStayValid(t *testing.T) {
 	old := stored{cost: cost{memory: 64, passes: 3, lanes: 2}, salt: []byte("12345678")}
 	old.key = argon2.IDKey([]byte("p"), old.salt, 3, 64, 2, 32)
 	if s, ok := parse(old.String()); !ok || !s.is("p") || s.is("q") {
@@ -42,7 +42,7 @@ func FuzzParse(f *testing.F) {
 	})
 }
 
-func TestPasswordsThatAreTaken(t *testing.T) {
+func TestAcceptedPasswords(t *testing.T) {
 	for password, good := range map[string]bool{
 		"short": false, "ninechars": false, "ten-chars!": true, "пароль-два": true, "Ann@Example.org": false, strings.Repeat("x", MaxLength+1): false, "with\x00zero-in-it": false, "no\xfftext-here": false,
 	} {

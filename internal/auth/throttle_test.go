@@ -20,7 +20,7 @@ func fails(g *Guard, a Attempt) (n int) {
 	return n
 }
 
-func TestAnAddressIsSlowedDown(t *testing.T) {
+func TestAddressIsThrottled(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := NewGuard()
 		for i := range free { // regardless of the username
@@ -49,7 +49,7 @@ func TestAnAddressIsSlowedDown(t *testing.T) {
 	})
 }
 
-func TestAnAccountIsSlowedDownAndNeverLocked(t *testing.T) {
+func TestAccountIsThrottledAndNeverLocked(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := NewGuard()
 		for i := range attackThreshold {
@@ -79,7 +79,7 @@ func TestAnAccountIsSlowedDownAndNeverLocked(t *testing.T) {
 	})
 }
 
-func TestAnOwnAccountDoesNotHelpToGuess(t *testing.T) {
+func TestOwnAccountDoesNotResetThrottling(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g, began, n := NewGuard(), time.Now(), 0
 		for time.Since(began) < time.Hour {
@@ -95,7 +95,7 @@ func TestAnOwnAccountDoesNotHelpToGuess(t *testing.T) {
 	})
 }
 
-func TestOwnMistakesAreForgotten(t *testing.T) {
+func TestOwnFailedAttemptsAreReset(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g, her := NewGuard(), Attempt{Client: "home", Account: "ann", Known: "browser"}
 		if n := fails(g, her); n != free {

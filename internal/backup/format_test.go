@@ -40,7 +40,7 @@ func made(t *testing.T) ([]byte, []age.Identity) {
 	return out.Bytes(), []age.Identity{id}
 }
 
-func TestWhatWasWrittenIsRead(t *testing.T) {
+func TestWriteReadRoundTrip(t *testing.T) {
 	file, with := made(t)
 	var got []string
 	m, err := backup.Read(bytes.NewReader(file), with, backup.Visitor{
@@ -65,7 +65,7 @@ func TestWhatWasWrittenIsRead(t *testing.T) {
 }
 
 // A backup with volume data has a different format, which earlier versions reject.
-func TestTheDataOfVolumesAreRead(t *testing.T) {
+func TestVolumeDataIsRead(t *testing.T) {
 	id, err := age.GenerateX25519Identity()
 	if err != nil {
 		t.Fatal(err)
@@ -113,7 +113,7 @@ func TestADamagedBackupIsRefused(t *testing.T) {
 	}
 }
 
-func TestAWrongContentOfABlobIsNotWritten(t *testing.T) {
+func TestCorruptBlobIsNotWritten(t *testing.T) {
 	id, err := age.GenerateX25519Identity()
 	if err != nil {
 		t.Fatal(err)
@@ -131,7 +131,7 @@ func TestAWrongContentOfABlobIsNotWritten(t *testing.T) {
 	}
 }
 
-func TestWhoMayOpenIt(t *testing.T) {
+func TestDecryptionRequiresTheKey(t *testing.T) {
 	file, _ := made(t)
 	other, err := age.GenerateX25519Identity()
 	if err != nil {

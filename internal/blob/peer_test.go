@@ -89,7 +89,7 @@ func TestFetch(t *testing.T) {
 	wantCode(t, err, errs.Invalid)
 }
 
-func TestFetchRefusesWhatIsNotTheContent(t *testing.T) {
+func TestFetchRejectsWrongContent(t *testing.T) {
 	whole := strings.Repeat("x", 5000)
 	for name, c := range map[string]struct {
 		serve http.HandlerFunc

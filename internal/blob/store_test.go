@@ -191,7 +191,7 @@ func TestPutExpect(t *testing.T) {
 	wantCode(t, err, errs.Invalid)
 }
 
-func TestWantedAgainIsYoungAgain(t *testing.T) {
+func TestNewRequestResetsTheIdleTime(t *testing.T) {
 	s := openStore(t)
 	ref := mustPut(t, s, "old")
 	path, err := s.path(ref.Digest)
@@ -273,7 +273,7 @@ func TestOpenRemovesLeftOversAndKeepsBlobs(t *testing.T) {
 	}
 }
 
-func TestInjectedFaultsLeaveNothingHalf(t *testing.T) {
+func TestInjectedFaultsLeaveNoPartialState(t *testing.T) {
 	for _, point := range []string{"artifact.put.before", "artifact.put.rename", "artifact.put.after"} {
 		s := openStore(t)
 		marks := t.TempDir()

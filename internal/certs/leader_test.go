@@ -88,7 +88,7 @@ func TestUnavailableCAIsRetriedWithBackoff(t *testing.T) {
 	}
 }
 
-func TestARefusedOrderKeepsNoOtherWaiting(t *testing.T) {
+func TestRejectedOrderDoesNotBlockOthers(t *testing.T) {
 	p := newPlanned(t, func(s *fsm.Settings) { s.APIDomain = "api.example.org" })
 	p.Must(t, fsm.CertificateSet{Name: "a.example.org", Issued: fsm.Issued{Chain: []byte("PEM"), Key: fsm.Sealed{Key: "k", Box: []byte("key")}, Hosts: []string{"a.example.org"}, NotAfter: 1}})
 	err := p.leading().leadOnce(t.Context(), 1, []fsm.Body{fsm.CertificateOrdered{Name: "a.example.org", Node: "n1", Attempt: 1},

@@ -108,7 +108,7 @@ func TestACertificateIsRenewedInItsLastThird(t *testing.T) {
 	expect(t, "when the authority wants it always", p.plan(now+hour/20, Seen{RenewAt: map[string]fsm.Time{"api.example.org": 1}}))
 }
 
-func TestNothingIsOrderedBesideACertificateOfAUser(t *testing.T) {
+func TestCustomCertificatePreventsOrders(t *testing.T) {
 	p, now := newPlanned(t, func(s *fsm.Settings) { s.APIDomain = "api.example.org" }), fsm.Now()
 	p.has("api.example.org", now, now+hour)
 	p.Must(t, fsm.CertificateSet{Name: "*.example.org", Issued: fsm.Issued{Chain: []byte("PEM"), Key: fsm.Sealed{Key: "k", Box: []byte("key")},
@@ -162,7 +162,7 @@ func TestAFailedOrderWaits(t *testing.T) {
 	expect(t, "after that", p.plan(now+3*hour, Seen{}), "api.example.org>n3")
 }
 
-func TestWhatNothingWantsAnyMoreIsRemovedAfterItsEnd(t *testing.T) {
+func TestUnusedCertificatesAreRemovedAfterExpiry(t *testing.T) {
 	p, now := newPlanned(t, func(s *fsm.Settings) { s.APIDomain = "api.example.org" }), fsm.Now()
 	p.has("api.example.org", now-hour, now+1)
 	p.has("old.example.org", now-hour, now+1)
@@ -178,7 +178,7 @@ func TestNothingIsOrderedWithoutAnAddressForTheAccount(t *testing.T) {
 	expect(t, "without acme_email", p.plan(fsm.Now(), Seen{}))
 }
 
-func TestANewHostWaitsForNoneThatHasFailed(t *testing.T) {
+func TestFailedHostsDoNotDelayANewHost(t *testing.T) {
 	p, now := newPlanned(t, func(s *fsm.Settings) { s.APIDomain, s.BaseDomain = "zzz.example.org", "apps.example.org" }), fsm.Now()
 	p.vouched(200)
 	for i := range 200 {

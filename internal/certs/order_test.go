@@ -66,7 +66,7 @@ func TestAHostWhosePort80IsClosedIsValidatedOverTLS(t *testing.T) {
 }
 
 // The certificate is valid for twelve seconds, and requests arrive continuously.
-func TestACertificateIsRenewedBeforeItEnds(t *testing.T) {
+func TestCertificateIsRenewedBeforeExpiry(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, 1, acmetest.Options{Lifetime: 12 * time.Second})
 	r.dns.Lead("shop.example.org", "127.0.0.1")

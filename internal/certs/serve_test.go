@@ -109,7 +109,7 @@ func connect(t *testing.T, c *Certs, trusted string, sessions tls.ClientSessionC
 	return client.ConnectionState().DidResume
 }
 
-func TestWhoNamesNoHostIsShownTheCertificateOfTheAPI(t *testing.T) {
+func TestClientWithoutSNIGetsTheAPICertificate(t *testing.T) {
 	chain, key := acmetest.SelfSigned(t, time.Hour, "api.example.org")
 	p := newPlanned(t, func(s *fsm.Settings) { s.APIDomain = "api.example.org" })
 	p.Must(t, fsm.CertificateSet{Name: "api.example.org", Issued: fsm.Issued{Chain: []byte(chain), Key: fsm.Sealed{Key: "k", Box: []byte("key")},
@@ -122,7 +122,7 @@ func TestWhoNamesNoHostIsShownTheCertificateOfTheAPI(t *testing.T) {
 }
 
 // Any client can request any host.
-func TestQuestionsAboutUnknownHostsAreBounded(t *testing.T) {
+func TestUnknownHostChecksAreBounded(t *testing.T) {
 	q, answer := hostChecks{}, make(chan struct{})
 	got := make(chan error)
 	for i := range maxHostChecks {

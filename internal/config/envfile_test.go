@@ -61,7 +61,7 @@ func TestEnvFilesThatAreRefusedKeepTheirSecrets(t *testing.T) {
 	}
 }
 
-func TestEnvFilesSayInWhichLineTheyGoWrong(t *testing.T) {
+func TestEnvFileErrorsReportTheLine(t *testing.T) {
 	set := func(name string) (string, bool) { return "x", name == "SET" }
 	for content, want := range map[string]string{
 		"A=1\nB=\"x\ny\"\nC=\"open\nD=1\nE=2\n":  "a.env:4: a quote is not closed",
@@ -74,7 +74,7 @@ func TestEnvFilesSayInWhichLineTheyGoWrong(t *testing.T) {
 	}
 }
 
-func TestEnvFilesWarnOfWhatStandsForNothing(t *testing.T) {
+func TestEnvFilesWarnAboutUnsetVariables(t *testing.T) {
 	var written bytes.Buffer
 	defer func(on io.Writer) { library.on = on }(library.on)
 	library.on = &written

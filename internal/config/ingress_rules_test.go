@@ -102,7 +102,7 @@ func TestBadRulesNameFileLineAndKey(t *testing.T) {
 	}
 }
 
-func TestARedirectFromAHostThatLeadsElsewhereIsSpokenOf(t *testing.T) {
+func TestRedirectFromAnUnroutedHostWarns(t *testing.T) {
 	for from, want := range map[string]int{"www.example.org": 0, "/a": 0, "shop.apps.example.org": 0, "old.example.org": 1, "old.example.org/a": 1} {
 		r, said := here("", nil), []string{}
 		r.Warn = func(what string) { said = append(said, what) }

@@ -42,7 +42,7 @@ func read(t *testing.T, content string, r Reading) Project {
 	return p
 }
 
-func TestTheExampleIsGoodAndComplete(t *testing.T) {
+func TestExampleIsValidAndComplete(t *testing.T) {
 	content, err := os.ReadFile("../../" + ProjectExample)
 	if err != nil {
 		t.Fatal(err)
@@ -295,7 +295,7 @@ func TestBadValuesNameFileLineAndKey(t *testing.T) {
 	}
 }
 
-func TestANodeHasNoEnvironmentToGive(t *testing.T) {
+func TestNodeDoesNotExposeItsEnvironment(t *testing.T) {
 	for _, content := range []string{"env: {A: \"${B}\"}", "env: {A: \"${B:-x}\"}", "env: [B]", "env_file: a.env", "port: ${B}"} {
 		_, err := ReadProject([]byte(content), Reading{File: "kontiki.yaml"})
 		if errs.CodeOf(err) != errs.Invalid || !strings.Contains(err.Error(), "kontiki deploy") {
@@ -327,7 +327,7 @@ func TestDocumentsThatGrow(t *testing.T) {
 }
 
 // The parser needs quadratic time and memory for some deep or long documents, so they are rejected before parsing.
-func TestWhatTheParserCannotTakeIsRefusedBeforeIt(t *testing.T) {
+func TestUnsafeInputIsRejectedBeforeParsing(t *testing.T) {
 	testtier.Slow(t)
 	indented := func(sign string) string {
 		var b strings.Builder

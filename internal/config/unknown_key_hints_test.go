@@ -7,7 +7,7 @@ import (
 
 // A key from Compose or another tool gets an error that names Kontiki's equivalent, both at the top level and in
 // environments.
-func TestKeysOfOtherToolsLeadToOurs(t *testing.T) {
+func TestKeysOfOtherToolsSuggestEquivalents(t *testing.T) {
 	for content, want := range map[string]string{
 		"environment:\n  A: 1":                            ":1:environment: unknown key (use env instead)",
 		"Environment:\n  A: 1":                            "use env instead",
@@ -27,7 +27,7 @@ func TestKeysOfOtherToolsLeadToOurs(t *testing.T) {
 	}
 }
 
-func TestWhatOtherToolsKeysAreCalledHereIsThere(t *testing.T) {
+func TestSuggestedKeysExist(t *testing.T) {
 	ours := map[string]bool{}
 	everyKey(projectKeys, "", func(path string, _ key) { ours[path] = true })
 	for theirs, here := range called {

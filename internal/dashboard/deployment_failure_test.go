@@ -7,7 +7,7 @@ import (
 	"kontiki/fsm"
 )
 
-func TestAProgramsErrorIsNeverCut(t *testing.T) {
+func TestProgramErrorIsNeverTruncated(t *testing.T) {
 	const ended, missing = "the container ended with exit code 1", "Error: DATABASE_URL is not set"
 	for _, tt := range []struct {
 		printed []string

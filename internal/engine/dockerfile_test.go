@@ -7,7 +7,7 @@ import (
 	"kontiki/errs"
 )
 
-func TestOnlyWhatNoBuildCanReadIsRefused(t *testing.T) {
+func TestOnlyUnbuildableInputIsRejected(t *testing.T) {
 	t.Parallel()
 	for text, want := range map[string]string{
 		"FROM a\nRUN <<EOF\nFOO bar\nEOF\n": "",
@@ -31,7 +31,7 @@ func TestOnlyWhatNoBuildCanReadIsRefused(t *testing.T) {
 
 var hex64 = strings.Repeat("ab", 32)
 
-func TestWhichSyntaxIsTheStandardOne(t *testing.T) {
+func TestStandardSyntaxDetection(t *testing.T) {
 	t.Parallel()
 	for name, want := range map[string]bool{"docker/dockerfile": true, "docker/dockerfile:1": true, "docker.io/docker/dockerfile:1.7": true,
 		"docker/dockerfile:1.7-labs": false, "docker/dockerfile-upstream:master": false, "example.com/dockerfile:1": false, "?": false} {

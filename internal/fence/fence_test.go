@@ -118,7 +118,7 @@ func recovered(t *testing.T) (ca *pki.CA, n1, n2, n3 *member) {
 	return ca, n1, n2, n3
 }
 
-func TestWhoIsFenced(t *testing.T) {
+func TestFenceTargets(t *testing.T) {
 	type nodes struct {
 		ca     *pki.CA
 		n1, n2 *member

@@ -30,7 +30,7 @@ func connected(t *testing.T) (ours *conn, user net.Conn) {
 	return accepted.(*conn), user
 }
 
-func TestWhatIsWrittenInPartsLeavesTogether(t *testing.T) {
+func TestPartialWritesAreCoalesced(t *testing.T) {
 	c, user := connected(t)
 	c.hold()
 	for _, part := range []string{"header ", "page"} {

@@ -12,7 +12,7 @@ import (
 	"kontiki/internal/ingress/proxy"
 )
 
-func TestUsersAreServedOverTLS(t *testing.T) {
+func TestIngressServesTLS(t *testing.T) {
 	w := level5(t, "n1")
 	id := w.deploy("shop", fsm.PhaseActive, "n1")
 	n := w.nodes("n1")["n1"]
@@ -90,7 +90,7 @@ func TestPlainHTTPIsRedirected(t *testing.T) {
 	}
 }
 
-func TestWhoComesByTLSToATrustedProxyIsNotRedirected(t *testing.T) {
+func TestTLSAtATrustedProxyIsNotRedirected(t *testing.T) {
 	w := level5(t, "n1")
 	id := w.deploySpec("shop", withEdge(fsm.Edge{HTTPS: fsm.HTTPSOnly}), fsm.PhaseActive, "n1")
 	w.certify(time.Hour, shop)
@@ -132,7 +132,7 @@ func TestHSTSIsSentOnlyOverTLS(t *testing.T) {
 	}
 }
 
-func TestHostsBelowAFormerBaseDomainLeadOn(t *testing.T) {
+func TestHostsUnderAFormerBaseDomainRedirect(t *testing.T) {
 	w := level5(t, "n1")
 	id := w.deploy("shop", fsm.PhaseActive, "n1")
 	n := w.nodes("n1")["n1"]

@@ -77,7 +77,7 @@ func TestRelayKeepsPathQueryHostAndForwardedHeaders(t *testing.T) {
 
 // Behind a trusted load balancer that terminates TLS, an application sees the client's address and scheme. Otherwise
 // one that requires HTTPS would redirect in a loop.
-func TestATrustedProxyIsBelieved(t *testing.T) {
+func TestTrustedProxyHeadersAreAccepted(t *testing.T) {
 	w := newWorld(t, "n1", "n2")
 	id := w.deploy("shop", fsm.PhaseActive, "n2")
 	n := w.nodes("n1", "n2")
@@ -135,7 +135,7 @@ func TestUsersCannotSetKontikiHeaders(t *testing.T) {
 	}
 }
 
-func TestInstancesTakeTurns(t *testing.T) {
+func TestReplicasAreUsedRoundRobin(t *testing.T) {
 	g := New(Config{NodeID: "n9"})
 	first := map[string]int{}
 	for range 300 {
@@ -146,7 +146,7 @@ func TestInstancesTakeTurns(t *testing.T) {
 	}
 }
 
-func TestAHostThatLeadsNowhere(t *testing.T) {
+func TestHostWithoutARoute(t *testing.T) {
 	w := newWorld(t, "n1")
 	w.deploy("new", fsm.PhaseCopyingFiles, "n1")
 	n := w.nodes("n1")["n1"]

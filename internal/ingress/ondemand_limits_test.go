@@ -11,7 +11,7 @@ import (
 )
 
 // With on_demand=off, a request for a replaced deployment is rejected with that reason and starts nothing.
-func TestNothingIsStartedWhenThatIsOff(t *testing.T) {
+func TestNothingIsStartedWhenDisabled(t *testing.T) {
 	w, n, d, old := onDemandWorld(t)
 	off := w.fsm.State().Settings()
 	off.OnDemand = "off"
@@ -29,7 +29,7 @@ func TestNothingIsStartedWhenThatIsOff(t *testing.T) {
 
 // At most two replaced deployments of a project run at a time. A request for a third is rejected with that reason, and
 // the two keep running.
-func TestNoMoreThanSomeAreStarted(t *testing.T) {
+func TestConcurrentStartsAreLimited(t *testing.T) {
 	w, n, d, old := onDemandWorld(t)
 	second := w.fsm.State().Project("shop").Active
 	third := w.image("shop")

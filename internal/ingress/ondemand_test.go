@@ -191,7 +191,7 @@ func TestAReleaseIsStartedOnDemand(t *testing.T) {
 }
 
 // A request that follows an old route to a container that has just stopped waits as well.
-func TestARequestForWhatHasJustRetired(t *testing.T) {
+func TestRequestForAJustRetiredDeployment(t *testing.T) {
 	w := newWorld(t, "n1", "n2")
 	old := w.image("shop")
 	n := w.nodes("n1", "n2")
@@ -237,7 +237,7 @@ func TestARequestBeforeItIsReportedAsRetired(t *testing.T) {
 
 // Requests time out, and do not wait for a deployment that will not start. Hosts that name no retained deployment cause
 // no start request.
-func TestWhatIsNotStartedOnDemand(t *testing.T) {
+func TestDeploymentsNotStartedOnDemand(t *testing.T) {
 	w, n, d, old := onDemandWorld(t)
 	n["n1"].await = 50 * time.Millisecond
 	res := n["n1"].get(t, oldShop)
@@ -311,7 +311,7 @@ func TestStartsAreRateLimited(t *testing.T) {
 }
 
 // A deployment that is in use keeps running, even for a single very long request. An idle one stops.
-func TestWhatIsInUseKeepsRunning(t *testing.T) {
+func TestDeploymentInUseKeepsRunning(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, "n1")
 		d := &demand{fail: errors.New("not committed")}
@@ -336,7 +336,7 @@ func TestWhatIsInUseKeepsRunning(t *testing.T) {
 }
 
 // A start request that fails before its commit is repeated. One that fails after it has already taken effect.
-func TestFaultsAtAWant(t *testing.T) {
+func TestFaultsDuringOnDemandStart(t *testing.T) {
 	for _, point := range []string{"ingress.want.before", "ingress.want.after"} {
 		if err := fault.Arm(point+"=error", t.TempDir()); err != nil {
 			t.Fatal(err)

@@ -11,7 +11,7 @@ import (
 	"kontiki/fsm"
 )
 
-func TestABodyBeyondTheLimitIsRefused(t *testing.T) {
+func TestOversizedBodyIsRejected(t *testing.T) {
 	w := level5(t, "n1", "n2")
 	spec := withEdge(fsm.Edge{Limits: fsm.EdgeLimits{Body: 1000}})
 	here, there := w.deploySpec("shop", spec, fsm.PhaseActive, "n1"), w.deploySpec("blog", spec, fsm.PhaseActive, "n2")
@@ -61,7 +61,7 @@ func TestABodyBeyondTheLimitIsRefused(t *testing.T) {
 	}
 }
 
-func TestARequestBeyondItsTimeIsEnded(t *testing.T) {
+func TestRequestOverItsTimeLimitIsCancelled(t *testing.T) {
 	w := level5(t, "n1", "n2")
 	spec := withEdge(fsm.Edge{Limits: fsm.EdgeLimits{Time: 200}})
 	there := w.deploySpec("blog", spec, fsm.PhaseActive, "n2")

@@ -82,7 +82,7 @@ func TestResolve(t *testing.T) {
 	}
 }
 
-func TestResolveOnAnEmptyStateLeadsNowhere(t *testing.T) {
+func TestResolveOnAnEmptyStateFindsNoRoute(t *testing.T) {
 	if route, ok := Resolve(fsm.New().State(), "shop.kontiki.localhost"); ok {
 		t.Errorf("leads to %+v", route)
 	}

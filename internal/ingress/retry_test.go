@@ -35,7 +35,7 @@ func TestRetryOnAnotherInstance(t *testing.T) {
 	}
 }
 
-func TestRequestsThatChangeSomethingAreSentOnce(t *testing.T) {
+func TestUnsafeRequestsAreSentOnce(t *testing.T) {
 	w := newWorld(t, "n1", "n2", "n3")
 	w.deploy("shop", fsm.PhaseActive, "n2", "n3")
 	n := w.nodes("n1", "n2", "n3")
@@ -123,7 +123,7 @@ func (n *node) hangs(t *testing.T) {
 	n.cfg.Peers.(*network).addrs[n.cfg.NodeID] = s.Listener.Addr().String()
 }
 
-func TestANodeThatHangsIsLeft(t *testing.T) {
+func TestHangingNodeIsSkipped(t *testing.T) {
 	w := newWorld(t, "n1", "n2", "n3")
 	id := w.deploy("shop", fsm.PhaseActive, "n2", "n3")
 	n := w.nodes("n1", "n2", "n3")

@@ -56,7 +56,7 @@ func TestRequestsAreRoutedToServices(t *testing.T) {
 	}
 }
 
-func TestReplicasOnOneNodeTakeTurnsAndCoverForEachOther(t *testing.T) {
+func TestReplicasOnOneNodeShareLoadAndFailOver(t *testing.T) {
 	w := newWorld(t, "n1", "n2")
 	w.apply(fsm.ClusterLevel{Level: fsm.Level8})
 	w.apply(fsm.NodeUpdate{ID: "n1", APIAddr: "n1:1", IngressAddr: "n1:2", Engine: fsm.EngineDocker})

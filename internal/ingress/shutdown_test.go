@@ -13,7 +13,7 @@ import (
 
 // A node stops once its traffic has moved elsewhere, immediately if it has none, and never while a request is in
 // flight.
-func TestUsersAreWaitedFor(t *testing.T) {
+func TestShutdownWaitsForClients(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, "n1")
 		local := newSite(w.deploy("shop", fsm.PhaseActive, "n1"))

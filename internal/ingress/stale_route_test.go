@@ -59,7 +59,7 @@ func with(text string) func(*http.Request) {
 
 // A node that has not yet applied the switch sends a request to the old release's node. The request is rerouted instead
 // of lost.
-func TestARequestFollowsWhatHasMoved(t *testing.T) {
+func TestRequestFollowsAMovedDeployment(t *testing.T) {
 	for _, size := range []int{0, 10, maxKept - 1} {
 		t.Run(fmt.Sprint(size), func(t *testing.T) {
 			w := newWorld(t, "n1", "n2", "n3")
@@ -96,7 +96,7 @@ func TestARequestFollowsWhatHasMoved(t *testing.T) {
 }
 
 // A request that may have reached an application is not sent to another, however the state changes.
-func TestARequestThatWasSentDoesNotFollow(t *testing.T) {
+func TestSentRequestIsNotRerouted(t *testing.T) {
 	w := newWorld(t, "n1", "n2", "n3")
 	w.deploy("shop", fsm.PhaseActive, "n2")
 	n := w.nodes("n1", "n2", "n3")
@@ -134,7 +134,7 @@ func TestARequestThatWasNotSentGoesToTheNext(t *testing.T) {
 	}
 }
 
-func TestABodyIsReadAgain(t *testing.T) {
+func TestBodyCanBeReread(t *testing.T) {
 	text := strings.Repeat("0123456789", 3*maxKept/10)
 	r, err := http.NewRequestWithContext(t.Context(), http.MethodPost, "http://x/", strings.NewReader(text))
 	if err != nil {
@@ -162,7 +162,7 @@ func TestABodyIsReadAgain(t *testing.T) {
 }
 
 // A request may be rerouted from a public deployment to one with access rules.
-func TestARequestThatFollowsIsHeldToTheRules(t *testing.T) {
+func TestReroutedRequestObeysTheRules(t *testing.T) {
 	w := level5(t, "n1", "n2")
 	w.deploy("shop", fsm.PhaseActive, "n2")
 	n := w.nodes("n1", "n2")
@@ -183,7 +183,7 @@ func TestARequestThatFollowsIsHeldToTheRules(t *testing.T) {
 
 // A request's password is checked once, even if the deployment that removed it from the request is replaced in the
 // meantime.
-func TestARequestThatFollowsKeepsItsPassword(t *testing.T) {
+func TestReroutedRequestKeepsItsPassword(t *testing.T) {
 	w := level5(t, "n1", "n2")
 	protected := withEdge(fsm.Edge{Access: access(t, "team", "pw")})
 	w.deploySpec("shop", protected, fsm.PhaseActive, "n2")

@@ -197,7 +197,7 @@ func TestOutputsOfContainersRemovedAtOnce(t *testing.T) {
 
 // Partial output files from a crash are removed when the next output is saved, but files that are still being written
 // are kept.
-func TestHalvesOfOutputsGo(t *testing.T) {
+func TestPartialOutputsAreRemoved(t *testing.T) {
 	l := New(Config{Dir: t.TempDir(), Node: "n1"})
 	d := fsm.NewID()
 	dir, err := l.outputs(d)
@@ -224,7 +224,7 @@ func TestHalvesOfOutputsGo(t *testing.T) {
 }
 
 // Container output is removed after keep_logs, whatever the deployment's status, and when the deployment is removed.
-func TestOutputGoesAfterAWhile(t *testing.T) {
+func TestSavedOutputExpires(t *testing.T) {
 	l := New(Config{Dir: t.TempDir(), Node: "n1"})
 	known := fsm.NewID()
 	state := knowing(t, known)

@@ -70,7 +70,7 @@ func knowing(t *testing.T, id string) *fsm.State {
 
 // Logs of deployments that are no longer in the state are removed in batches, and an interrupted removal is resumed.
 // Logs of known deployments and unrelated files are kept. Nothing is removed while the state is empty.
-func TestLogsOfForgottenDeploymentsGo(t *testing.T) {
+func TestLogsOfPrunedDeploymentsAreRemoved(t *testing.T) {
 	l := New(Config{Dir: filepath.Join(t.TempDir(), "logs"), Node: "n1"})
 	known := fsm.NewID()
 	state := func() *fsm.State { return knowing(t, known) }
@@ -132,7 +132,7 @@ func TestLogsOfForgottenDeploymentsGo(t *testing.T) {
 
 // Logs of failed deployments are removed when the logs themselves are old enough. Those of successful and running
 // deployments are kept.
-func TestLogsOfWhatFailedGoAfterAWhile(t *testing.T) {
+func TestLogsOfFailedDeploymentsExpire(t *testing.T) {
 	id := func(i int) string { return fmt.Sprintf("01ARZ3NDEKTSV4RRFFQ69G%04d", i) }
 	settings := fsm.DefaultSettings()
 	settings.KeepLogs, settings.Queue = 3_600_000, "all"

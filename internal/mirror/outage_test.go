@@ -159,7 +159,7 @@ func TestAFullDatabase(t *testing.T) {
 }
 
 // If several nodes migrate concurrently, each migration runs once.
-func TestMirrorsThatBeginAtOnce(t *testing.T) {
+func TestMirrorsThatStartConcurrently(t *testing.T) {
 	db := postgrestest.Shared(t).Schema(t)
 	m := newMachine(t)
 	m.deploy(1, "blog")

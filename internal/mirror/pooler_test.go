@@ -13,7 +13,7 @@ import (
 )
 
 // The mirror works through PgBouncer with its default configuration and pool_mode=session.
-func TestThroughAPoolerOfSessions(t *testing.T) {
+func TestSessionPooler(t *testing.T) {
 	s := postgrestest.Start(t, postgrestest.Options{})
 	db, pooler := s.Schema(t), s.Pooler(t, "session")
 	m := newMachine(t)
@@ -49,7 +49,7 @@ func TestThroughAPoolerOfSessions(t *testing.T) {
 
 // Transaction pooling would share the mirror's session state, such as temporary tables and timeouts, with other
 // clients. It is detected whether the pooler reuses the most or the least recently used connection.
-func TestAPoolerOfTransactionsIsRefused(t *testing.T) {
+func TestTransactionPoolerIsRejected(t *testing.T) {
 	s := postgrestest.Start(t, postgrestest.Options{})
 	for name, setting := range map[string]string{"the last": "server_round_robin=0", "by turns": "server_round_robin=1"} {
 		t.Run(name, func(t *testing.T) {

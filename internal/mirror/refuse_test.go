@@ -186,7 +186,7 @@ func raising(code string) string {
 		"'; END $$; CREATE TRIGGER no AFTER INSERT ON audit FOR EACH ROW EXECUTE FUNCTION no()"
 }
 
-func TestADatabaseThatCannotHaveEveryCharacter(t *testing.T) {
+func TestDatabaseWithoutUTF8(t *testing.T) {
 	s := postgrestest.Shared(t)
 	db := s.Database(t)
 	db.Exec(t, "CREATE DATABASE latin ENCODING 'LATIN1' TEMPLATE template0 LC_COLLATE 'C' LC_CTYPE 'C'")
@@ -198,7 +198,7 @@ func TestADatabaseThatCannotHaveEveryCharacter(t *testing.T) {
 	db.Exec(t, "DROP DATABASE latin WITH (FORCE)")
 }
 
-func TestANodeThatDoesNotLeadWritesNothing(t *testing.T) {
+func TestFollowerWritesNothing(t *testing.T) {
 	m := newMachine(t)
 	mirror := newMirror(t, m, "host=/nowhere")
 	for range 2 {

@@ -17,7 +17,7 @@ import (
 var rewrite = flag.Bool("rewrite", false, "write migrations/shape.txt anew")
 
 // The migrations create the schema that the mirror expects.
-func TestTheShapeIsThatOfTheMigrations(t *testing.T) {
+func TestSchemaMatchesTheMigrations(t *testing.T) {
 	dsn := postgrestest.Shared(t).Schema(t).DSN()
 	ctx := context.Background()
 	conn, err := pgx.Connect(ctx, dsn)

@@ -65,7 +65,7 @@ func TestRowsThatAreChangedByHandAreSetRight(t *testing.T) {
 }
 
 // Background verification detects manual changes within a bounded time.
-func TestTamperingIsFoundByItself(t *testing.T) {
+func TestTamperingIsDetectedAutomatically(t *testing.T) {
 	db := postgrestest.Shared(t).Schema(t)
 	m := newMachine(t)
 	m.deploy(1, "blog")
@@ -142,7 +142,7 @@ func TestHistoryThatIsChangedByHandIsReported(t *testing.T) {
 }
 
 // Foreign rows that conflict with new ones are replaced.
-func TestRowsInTheWayOfNewOnes(t *testing.T) {
+func TestConflictingRows(t *testing.T) {
 	db := postgrestest.Shared(t).Schema(t)
 	m := newMachine(t)
 	m.deploy(1, "blog")

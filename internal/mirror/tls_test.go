@@ -10,7 +10,7 @@ import (
 
 // The database connection uses TLS and verifies the server as the connection string requires. Nothing is written to a
 // server whose certificate is from another CA or for another address.
-func TestTheWayToTheDatabaseIsEncryptedAndItsServerKnown(t *testing.T) {
+func TestDatabaseConnectionUsesVerifiedTLS(t *testing.T) {
 	ours, theirs := postgrestest.NewAuthority(t), postgrestest.NewAuthority(t)
 	s := postgrestest.StartTLS(t, ours)
 	db := s.Database(t)

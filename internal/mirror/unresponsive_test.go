@@ -42,7 +42,7 @@ func silent(t *testing.T) (dir string, dialled <-chan net.Conn) {
 }
 
 // A caller that requests a rebuild and then leaves does not prevent the writer from stopping.
-func TestRunEndsThoughNobodyWaitsForARebuild(t *testing.T) {
+func TestRunStopsWithAnAbandonedRebuild(t *testing.T) {
 	dir, dialled := silent(t)
 	mirror := newMirror(t, newMachine(t), "host="+dir+" dbname=x user=x sslmode=disable", func(c *Config) { c.Timeout = 500 * time.Millisecond })
 	stop := running(t, mirror, 1)

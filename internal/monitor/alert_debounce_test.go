@@ -70,7 +70,7 @@ func want(t *testing.T, step string, got []string, notes ...string) {
 	}
 }
 
-func TestAnAlertBeginsAndEndsOnceThatHasLasted(t *testing.T) {
+func TestAlertFiresAndResolvesAfterItsHoldTime(t *testing.T) {
 	x := lead(atLevel6(t))
 	low, full, fine := diskOf(5<<30), diskOf(1<<20), diskOf(50<<30)
 	want(t, "at first", x.looks(0, low))
@@ -153,7 +153,7 @@ func TestARestartLoopLastsUntilTheProjectIsHealthy(t *testing.T) {
 }
 
 // A new leader leaves an alert unchanged until it has data about its subject.
-func TestANewLeaderEndsNothingThatItDoesNotKnowOf(t *testing.T) {
+func TestNewLeaderResolvesNothingUnobserved(t *testing.T) {
 	l := atLevel6(t)
 	running := fsm.NewID()
 	l.Must(t, fsm.DeploymentCreate{ID: running, Project: "hello", Create: true, Spec: fsm.DefaultSpec(), Nodes: []string{"n1"},

@@ -9,7 +9,7 @@ import (
 	"kontiki/fsm/fsmtest"
 )
 
-func TestAChannelThatDeliversNothingIsAnAlert(t *testing.T) {
+func TestFailingChannelRaisesAnAlert(t *testing.T) {
 	log := fsmtest.New(t, fsm.DefaultSettings(), fsm.Node{ID: "n1", ClusterAddr: "127.0.0.1:1"})
 	log.Must(t, fsm.ClusterLevel{Level: fsm.Level6}, fsm.ChannelSet{Name: "ops", Type: fsm.ChannelEmail, To: []string{"ops@example.org"}, Events: fsm.ChannelEvents})
 	alerts := func() []api.Alert { return View{State: log.State()}.channelAlerts() }

@@ -9,7 +9,7 @@ import (
 	"kontiki/fsm"
 )
 
-func TestClocksThatAreApartAreAnAlert(t *testing.T) {
+func TestClockSkewRaisesAnAlert(t *testing.T) {
 	const hour = fsm.Millis(60 * 60 * 1000)
 	for name, c := range map[string]struct {
 		ahead map[string]fsm.Millis // offset from the clock of the leader, n1

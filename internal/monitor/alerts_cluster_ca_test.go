@@ -9,7 +9,7 @@ import (
 	"kontiki/fsm/fsmtest"
 )
 
-func TestAuthoritiesThatEnd(t *testing.T) {
+func TestExpiringCAs(t *testing.T) {
 	has := func(latest string, from, until fsm.Time) fsm.NodeCertificate { // in days
 		return fsm.NodeCertificate{Authority: strings.Repeat("a", 64), From: 0, Until: 1000, Latest: strings.Repeat(latest, 64), LatestFrom: from, LatestUntil: until}
 	}

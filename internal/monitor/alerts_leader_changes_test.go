@@ -6,7 +6,7 @@ import (
 	"kontiki/api"
 )
 
-func TestManyChangesOfLeaderAreAnAlert(t *testing.T) {
+func TestFrequentLeaderChangesRaiseAnAlert(t *testing.T) {
 	for changes, want := range map[int]int{0: 0, flapThreshold - 1: 0, flapThreshold: 1} {
 		l := newLog(t)
 		o := View{State: l.State(), Group: api.ClusterStatus{Leader: "n1"}, Leader: &api.LeaderStatus{Leader: "n1"}, Changes: changes}

@@ -204,7 +204,7 @@ func TestUnhealthyProjectsRaiseAlerts(t *testing.T) {
 }
 
 // Repeated repairs raise an alert for as long as they continue, and so does a repair that keeps failing.
-func TestRepairsThatDoNotHelpAreAlerts(t *testing.T) {
+func TestIneffectiveRepairsRaiseAlerts(t *testing.T) {
 	l := newLog(t)
 	id := l.active("hello", "n1", "n2")
 	mend := func(after fsm.Time) {
@@ -260,7 +260,7 @@ func TestTheConditionOfANode(t *testing.T) {
 	}
 }
 
-func TestWhoeverHasANodesPortsIsToBeFound(t *testing.T) {
+func TestPortConflictAlertHelpsFindTheProcess(t *testing.T) {
 	l := newLog(t)
 	o := l.look()
 	o.Leader.Nodes["n2"] = api.NodeSummary{Unserved: []inventory.Unserved{{Scheme: "http", Address: "10.0.0.2:80"}, {Scheme: "https", Address: ":443"}}}

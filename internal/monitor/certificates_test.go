@@ -111,7 +111,7 @@ func TestEveryHostReportsItsCertificateOrProblem(t *testing.T) {
 	}
 }
 
-func TestCertificatesThatEndOrFailAreAlerts(t *testing.T) {
+func TestExpiringOrFailingCertificatesAlert(t *testing.T) {
 	failed := &fsm.CertificateReport{Message: "port 80 is closed", Hint: "open it", RetryAfter: 600_000}
 	own := func(ends fsm.Time) func(*log) {
 		return func(l *log) {
@@ -193,7 +193,7 @@ func TestCertificatesThatEndOrFailAreAlerts(t *testing.T) {
 	}
 }
 
-func TestExpiriesAreBoundedAndTheFirstComeFirst(t *testing.T) {
+func TestExpiriesAreBoundedAndEarliestFirst(t *testing.T) {
 	testtier.Slow(t)
 	l := atLevel5(t)
 	for i := range maxExpiries + 5 {

@@ -206,7 +206,7 @@ func FuzzParseRoutes(f *testing.F) {
 	})
 }
 
-func TestReportTellsTheLeaderOfChanges(t *testing.T) {
+func TestReportNotifiesTheLeaderOfChanges(t *testing.T) {
 	m := newManaged(t)
 	m.live("shop", spec(fsm.Network{}))
 	m.engine.status = Status{Restored: time.Now().Add(-restoredFor), Unreachable: []string{"n2"}}

@@ -36,7 +36,7 @@ func node(t *testing.T) string {
 	return server.URL
 }
 
-func TestWhatANodeRefusesArrivesWithItsCode(t *testing.T) {
+func TestNodeErrorsKeepTheirCode(t *testing.T) {
 	base := node(t)
 	for name, c := range map[string]struct {
 		q    Call

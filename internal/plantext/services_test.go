@@ -9,7 +9,7 @@ import (
 	"kontiki/fsm/fsmtest"
 )
 
-func TestPlansSayWhatHappensToServices(t *testing.T) {
+func TestPlansDescribeServiceChanges(t *testing.T) {
 	log := fsmtest.New(t, fsm.DefaultSettings(), fsm.Node{ID: "n1", ClusterAddr: "n1:1", Engine: fsm.EngineDocker})
 	log.Must(t, fsm.ClusterLevel{Level: fsm.Level8})
 	db := fsmtest.Service("db", "1")

@@ -96,7 +96,7 @@ func TestUnhealthyInItsWindowRollsBack(t *testing.T) {
 }
 
 // A deployment that is only briefly unhealthy is repaired, not rolled back.
-func TestUnhealthyForAMomentDoesNot(t *testing.T) {
+func TestBriefFailureDoesNotRollBack(t *testing.T) {
 	inWindow(t, func(s *stage) {
 		for range 5 {
 			s.unhealthy("d2", true)
@@ -111,7 +111,7 @@ func TestUnhealthyForAMomentDoesNot(t *testing.T) {
 }
 
 // Later changes to the deployment do not reopen a closed window.
-func TestAfterItsWindowNothingRollsBack(t *testing.T) {
+func TestNoRollbackAfterTheWindow(t *testing.T) {
 	testtier.Slow(t)
 	inWindow(t, func(s *stage) {
 		s.unhealthy("d2", false)

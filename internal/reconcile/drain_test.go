@@ -59,7 +59,7 @@ func TestElsewhereReturnsDrainDestinations(t *testing.T) {
 }
 
 // The leader measures how long a node has been draining, and stops once it is drained or back in service.
-func TestForHowLongNodesDrain(t *testing.T) {
+func TestDrainDuration(t *testing.T) {
 	w := newWorld(t, fsm.DefaultSettings(), "n1", "n2", "n3")
 	w.must(fsm.NodeDrain{ID: "n1"})
 	w.must(fsm.NodeDrain{ID: "n2"})
@@ -85,7 +85,7 @@ func TestForHowLongNodesDrain(t *testing.T) {
 }
 
 // After any history, the preview of a drain matches what the leader then orders.
-func TestElsewhereIsWhatIsThenOrdered(t *testing.T) {
+func TestDrainPlanMatchesTheScheduledMoves(t *testing.T) {
 	testtier.Slow(t)
 	rapid.Check(t, func(rt *rapid.T) {
 		g := newHistory(t, rt)

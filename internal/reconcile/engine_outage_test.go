@@ -106,7 +106,7 @@ func TestLongEngineOutageFailsTheDeployment(t *testing.T) {
 }
 
 // A flapping engine also fails the deployment.
-func TestAnEngineThatComesAndGoesEndsTheDeployment(t *testing.T) {
+func TestFlappingEngineFailsTheDeployment(t *testing.T) {
 	testtier.Slow(t)
 	onStage(t, nil, func(s *stage) {
 		s.engines(nil)

@@ -272,7 +272,7 @@ func TestTrigger(t *testing.T) {
 }
 
 // Removals that await an operator's confirmation are listed individually, and none is ordered.
-func TestATriggeredPassNamesWhatItHoldsBack(t *testing.T) {
+func TestTriggeredPassReportsHeldRemovals(t *testing.T) {
 	onStage(t, nil, func(s *stage) {
 		synctest.Wait() // the next full pass is a minute away, so the triggered one is the first to see any of the blobs
 		for _, name := range []string{"a", "b", "c", "d", "e", "f"} {
@@ -346,7 +346,7 @@ func TestLeadershipLostInMidPass(t *testing.T) {
 }
 
 // The removal of an orphan is not ordered again until its node has been polled again.
-func TestZombiesAreOrderedOnce(t *testing.T) {
+func TestOrphanRemovalsAreScheduledOnce(t *testing.T) {
 	onStage(t, nil, func(s *stage) {
 		s.activate("d1", "blog")
 		there := true

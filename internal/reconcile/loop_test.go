@@ -294,7 +294,7 @@ func TestNewLeaderRestartsItsTimers(t *testing.T) {
 	})
 }
 
-func TestWhatAnOldTermDecidedIsRefused(t *testing.T) {
+func TestCommandsOfAnOldTermAreRejected(t *testing.T) {
 	onStage(t, nil, func(s *stage) {
 		s.f.Lead(2) // another node is the leader, and this loop does not know yet
 		s.queue("d1", "blog")

@@ -9,7 +9,7 @@ import (
 )
 
 // A deployment that crashes its builder must not move from node to node until all have crashed.
-func TestADeploymentThatEndsEveryBuilderFails(t *testing.T) {
+func TestDeploymentThatCrashesEveryBuilderFails(t *testing.T) {
 	settings := fsm.DefaultSettings()
 	settings.MaxAttempts = 2
 	nodes := []string{"n1", "n2", "n3", "n4"}

@@ -179,7 +179,7 @@ func TestWhichNodesArePolled(t *testing.T) {
 }
 
 // A poll that is requested during a round runs in another round right after it.
-func TestARoundThatWasWantedFollows(t *testing.T) {
+func TestRequestedRoundRunsNext(t *testing.T) {
 	onStage(t, nil, func(s *stage) {
 		s.hush("n3", time.Minute)
 		pass(time.Second)
@@ -253,7 +253,7 @@ func TestFlappingNodeDoesNotTriggerOtherPolls(t *testing.T) {
 }
 
 // A node whose disk was too full gets work again only once it has a margin of free space.
-func TestADiskThatWasFullHasToHaveSomeMoreRoom(t *testing.T) {
+func TestFullDiskNeedsHeadroomToRecover(t *testing.T) {
 	var w Watch
 	at := time.Now()
 	for i, c := range []struct {

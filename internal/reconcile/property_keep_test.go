@@ -89,7 +89,7 @@ func (g *history) zombie() inventory.Zombie {
 }
 
 // Repeated planning with the same observation converges instead of oscillating.
-func TestPlansComeToAnEnd(t *testing.T) {
+func TestPlansConverge(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		g := newHistory(t, rt)
 		for range rapid.IntRange(5, 40).Draw(rt, "steps") {

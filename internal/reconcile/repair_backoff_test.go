@@ -36,7 +36,7 @@ var parts = map[string]func(h *inventory.Holding){
 }
 
 // Failures of different parts are repaired at once, one after the other. Only a part that fails again has to wait.
-func TestPartsOfAnInstanceFailEachForItself(t *testing.T) {
+func TestInstancePartsFailIndependently(t *testing.T) {
 	onStage(t, nil, func(s *stage) {
 		s.activate("d1", "blog")
 		pass(time.Minute)

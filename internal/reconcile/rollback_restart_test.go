@@ -107,7 +107,7 @@ func TestStartingIsNotHealthy(t *testing.T) {
 }
 
 // If there is no deployment to roll back to, an unhealthy container is restarted at once, even in its rollback window.
-func TestUnhealthyInItsWindowIsRestartedWithoutAWayBack(t *testing.T) {
+func TestUnhealthyWithoutARollbackTargetIsRestarted(t *testing.T) {
 	inWindow(t, func(s *stage) {
 		s.image("d3", 10*time.Minute)
 		s.unhealthy("d3", true)

@@ -19,7 +19,7 @@ import (
 	"kontiki/internal/secret/secrettest"
 )
 
-func TestRotationResealsEverythingAndTheOldKeyGoes(t *testing.T) {
+func TestRotationResealsAllAndRemovesTheOldKey(t *testing.T) {
 	l := newLone(t, true)
 	first := l.currentID()
 	secrettest.Plant(t, l, somewhere, func(b ...fsm.Body) { l.f.Must(t, b...) })
@@ -154,7 +154,7 @@ func TestResealingIsBounded(t *testing.T) {
 
 // Wherever a rotation is interrupted, all values can still be decrypted, and the next rotation or the leader completes
 // it.
-func TestRotationCutOffAtEveryPoint(t *testing.T) {
+func TestRotationInterruptedAtEveryPoint(t *testing.T) {
 	for _, point := range []string{"secret.key.spread.before", "secret.key.spread.after", "secret.rotate.before", "secret.rotate.after",
 		"secret.reseal.before", "secret.reseal.after", "secret.key.fetch.before", "secret.key.fetch.after"} {
 		t.Run(point, func(t *testing.T) {

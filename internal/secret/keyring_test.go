@@ -145,7 +145,7 @@ func TestDamageIsNotMistakenForAbsence(t *testing.T) {
 	}
 }
 
-func TestOpenPassesOverWhatIsNotAKey(t *testing.T) {
+func TestOpenSkipsOtherFiles(t *testing.T) {
 	k, _ := create(t)
 	for _, name := range []string{disk.NewPrefix + "123", "README"} {
 		if err := os.WriteFile(filepath.Join(k.dir, name), nil, 0o600); err != nil {

@@ -44,7 +44,7 @@ func TestMask(t *testing.T) {
 }
 
 // A value is masked in all the common encodings that programs use.
-func TestMaskFindsTheFormsOfAValue(t *testing.T) {
+func TestMaskFindsEncodedValues(t *testing.T) {
 	for _, value := range []string{"s3cr/t+&<\"q\\uote\">?=%", "plain-enough", "ünïcode & more", "{\"private\": \"key\"}", "abcd"} {
 		m := NewMasker([]string{value})
 		basic, err := http.NewRequest(http.MethodGet, "http://x/", nil)

@@ -73,7 +73,7 @@ func (l *lone) loseKey(t *testing.T, id string) {
 }
 
 // A response with a key other than the requested one is rejected.
-func TestAWrongKeyIsNotTaken(t *testing.T) {
+func TestWrongKeyIsRejected(t *testing.T) {
 	l := newLone(t, true)
 	first := l.currentID()
 	l.loseKey(t, first)
@@ -86,7 +86,7 @@ func TestAWrongKeyIsNotTaken(t *testing.T) {
 	}
 }
 
-func TestNoKeyIsDroppedOnAStateThatNamesNone(t *testing.T) {
+func TestNoKeyIsDroppedIfTheStateHasNone(t *testing.T) {
 	l := newLone(t, false)
 	id, err := l.cfg.Keys.Generate()
 	if err != nil {
@@ -153,7 +153,7 @@ func TestDecryptionFailuresAreReported(t *testing.T) {
 
 func second[T any](_ T, err error) error { return err }
 
-func TestAKeyIsTakenUnderItsOwnIDOnly(t *testing.T) {
+func TestKeyIsAcceptedOnlyUnderItsID(t *testing.T) {
 	l, other := newLone(t, true), newLone(t, true)
 	mux := http.NewServeMux()
 	l.Serve(mux)

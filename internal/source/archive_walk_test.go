@@ -278,7 +278,7 @@ func TestWalkEndsWithItsContextAndWithItsCaller(t *testing.T) {
 	}
 }
 
-func TestADiskThatFailsIsNotTheArchivesFault(t *testing.T) {
+func TestDiskErrorIsNotAnArchiveError(t *testing.T) {
 	file := asFile(t, tarOf(t, site()...))
 	if err := file.Close(); err != nil {
 		t.Fatal(err)

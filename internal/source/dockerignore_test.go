@@ -42,7 +42,7 @@ func contextOf(t *testing.T, dir, dockerfile string) []string {
 }
 
 // The context matches that of docker build: it has links, empty directories, modes and times, and no ignored files.
-func TestAContextIsDockers(t *testing.T) {
+func TestBuildContextMatchesDocker(t *testing.T) {
 	dir := folder(t, "Dockerfile", "main.sh", "node_modules/a/b.js", "docs/a.md", "docs/keep.md", "logs/x", "odd/ab/x", "odd/ab/y")
 	for _, name := range []string{"main.sh", "docs", "docs/keep.md", "Dockerfile", "odd", "odd/ab", "odd/ab/y"} {
 		when := time.Date(2021, 2, 3, 4, 5, 6, 0, time.UTC)
@@ -70,7 +70,7 @@ func TestAContextIsDockers(t *testing.T) {
 	}
 }
 
-func TestAnIgnoreFileBesideTheDockerfileGoesFirst(t *testing.T) {
+func TestDockerfileIgnoreFileTakesPrecedence(t *testing.T) {
 	dir := folder(t, "build/api.Dockerfile", "build/api.Dockerfile.dockerignore", "a", "b", ".dockerignore")
 	for name, text := range map[string]string{"build/api.Dockerfile.dockerignore": "a\nbuild\n", ".dockerignore": "b\n"} {
 		if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o644); err != nil {
@@ -161,7 +161,7 @@ func TestIgnoredDockerfileDoesNotCount(t *testing.T) {
 }
 
 // A site's links are replaced by their targets, which must be inside the directory.
-func TestLinksOfASiteBecomeWhatTheyLeadTo(t *testing.T) {
+func TestSiteLinksAreReplacedByTheirTargets(t *testing.T) {
 	dir := folder(t, "index.html", "docs/a.md")
 	link := func(target, name string) {
 		t.Helper()

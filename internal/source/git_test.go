@@ -34,7 +34,7 @@ func history(t *testing.T, r *testRepo) (old, main, dev string) {
 	return old, main, dev
 }
 
-func TestCloneByEveryWay(t *testing.T) {
+func TestCloneOverEveryTransport(t *testing.T) {
 	https, sshd := newGitServer(t), newSSHServer(t)
 	local := t.TempDir()
 	for _, way := range []struct {
@@ -145,7 +145,7 @@ func TestRepositoryOverTheLimit(t *testing.T) {
 	refused(t, req, errs.TooLarge, "more than 10 files")
 }
 
-func TestWhatNeedsAccess(t *testing.T) {
+func TestPrivateRepositoryAccess(t *testing.T) {
 	s := newGitServer(t)
 	s.repo(t, "x").commit(map[string]string{"index.html": "x"})
 	const secret = "hunter2/with space"
@@ -169,7 +169,7 @@ func TestWhatNeedsAccess(t *testing.T) {
 	refused(t, req, errs.GitFailed, "is a deploy key")
 }
 
-func TestSSHWantsTheRightKeys(t *testing.T) {
+func TestSSHRequiresMatchingKeys(t *testing.T) {
 	s := newSSHServer(t)
 	newRepo(t, filepath.Join(s.root, "x")).commit(map[string]string{"index.html": "x"})
 	good := s.request(t, "x", "")
@@ -306,7 +306,7 @@ func cancelled(t *testing.T, req CloneRequest, reached <-chan struct{}) {
 	nothingLeft(t, req.Dir)
 }
 
-func TestWhatAKilledCloneLeftIsRemoved(t *testing.T) {
+func TestKilledCloneLeftoversAreRemoved(t *testing.T) {
 	dir := t.TempDir()
 	if err := os.MkdirAll(filepath.Join(dir, clonePrefix+"123", "git-1"), 0o700); err != nil {
 		t.Fatal(err)

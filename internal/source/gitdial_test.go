@@ -67,7 +67,7 @@ func public(t *testing.T, address string) func(netip.AddrPort) bool {
 	return func(a netip.AddrPort) bool { return a == at }
 }
 
-func TestNamesThatLeadToPrivateAddresses(t *testing.T) {
+func TestNamesThatResolveToPrivateAddresses(t *testing.T) {
 	s, sshd := newGitServer(t), newSSHServer(t)
 	s.repo(t, "x").commit(map[string]string{"index.html": "x"})
 	req := s.request(t, "x", "")
@@ -132,7 +132,7 @@ func TestRedirects(t *testing.T) {
 	refused(t, req, errs.GitFailed, "changes scheme")
 }
 
-func TestRedirectInACircle(t *testing.T) {
+func TestRedirectLoop(t *testing.T) {
 	s := newGitServer(t)
 	s.on(func(w http.ResponseWriter, r *http.Request) bool {
 		http.Redirect(w, r, r.URL.RequestURI(), http.StatusFound)

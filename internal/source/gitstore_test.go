@@ -14,7 +14,7 @@ func TestObjectsThatWouldTakeTooMuchMemory(t *testing.T) {
 	refused(t, s.request(t, "x", ""), errs.TooLarge, "a file larger than 128.0 MiB", "LFS")
 }
 
-func TestTheSizeADeltaComesTo(t *testing.T) {
+func TestDeltaResultSize(t *testing.T) {
 	for _, tt := range []struct {
 		delta []byte
 		want  uint64

@@ -79,7 +79,7 @@ func TestSymbolicLinks(t *testing.T) {
 }
 
 // Links that expand exponentially must not fill the disk.
-func TestLinksThatMultiply(t *testing.T) {
+func TestSymlinkBomb(t *testing.T) {
 	s := newGitServer(t)
 	files := map[string]string{"d0/x": "x"}
 	for i := 1; i < 20; i++ {
@@ -95,7 +95,7 @@ func TestLinksThatMultiply(t *testing.T) {
 
 // Resolving links must also take bounded time, for one long chain or many paths together, and must stop on
 // cancellation.
-func TestLinksThatLeadThroughOthersWithoutEnd(t *testing.T) {
+func TestEndlessLinkChains(t *testing.T) {
 	s := newGitServer(t)
 	through := map[string]string{"x": "x", "d/y": "y", "l0": "-> d"}
 	for i := 1; i < 36; i++ {

@@ -70,7 +70,7 @@ func TestAboutPointers(t *testing.T) {
 	}
 }
 
-func TestPointersOfManyFilesTakeNoTime(t *testing.T) {
+func TestPointerScanOfManyFilesIsFast(t *testing.T) {
 	testtier.Slow(t)
 	const many = 60_000
 	s, site := Survey{}, Manifest{}

@@ -67,7 +67,7 @@ func TestListingIsFilteredLikeAFolder(t *testing.T) {
 	}
 }
 
-func TestWhatNoListingMayHave(t *testing.T) {
+func TestInvalidListings(t *testing.T) {
 	usual := DefaultLimits
 	defer func() { DefaultLimits = usual }()
 	DefaultLimits.Files = 500

@@ -46,7 +46,7 @@ func TestAReleaseHasTheTimesOfTheFolder(t *testing.T) {
 	}
 }
 
-func TestWhatHasNotChangedKeepsItsTime(t *testing.T) {
+func TestUnchangedFilesKeepTheirModTime(t *testing.T) {
 	at := func(hours int) int64 { return saved.Add(time.Duration(hours) * time.Hour).Unix() }
 	before := Manifest{Kind: KindStatic, Files: []File{{Path: "changed", SHA256: "a", Time: at(-5)}, {Path: "older", SHA256: "a", Time: at(-5)},
 		{Path: "same", SHA256: "a", Time: at(-5)}, {Path: "unknown", SHA256: "a"}}}

@@ -13,7 +13,7 @@ import (
 )
 
 // An archive that is packed from a stream can be read like any other.
-func TestWhatIsPackedAsItComesCanBeRead(t *testing.T) {
+func TestStreamedArchiveIsReadable(t *testing.T) {
 	f, err := os.Create(filepath.Join(t.TempDir(), "a.zip"))
 	if err != nil {
 		t.Fatal(err)
@@ -42,7 +42,7 @@ func TestWhatIsPackedAsItComesCanBeRead(t *testing.T) {
 	}
 }
 
-func TestWhatIsNotPackedAsItComes(t *testing.T) {
+func TestSourcesThatCannotBeStreamed(t *testing.T) {
 	broken := errors.New("gone")
 	for _, name := range []string{"", "/a", "../a", "a//b", `a\b`, "a\x00", "there", "there/below"} {
 		p := NewPacker(io.Discard, "site")

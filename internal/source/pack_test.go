@@ -134,7 +134,7 @@ func TestIgnorePatterns(t *testing.T) {
 	}
 }
 
-func TestPackRefusesWhatNoNodeWouldTake(t *testing.T) {
+func TestPackRejectsInvalidEntries(t *testing.T) {
 	for name, make := range map[string]func(dir string) error{
 		"symbolic link": func(d string) error { return os.Symlink("/etc/hostname", d+"/odd") },
 		"FIFO":          func(d string) error { return syscall.Mkfifo(d+"/odd", 0o644) },
@@ -153,7 +153,7 @@ func TestPackRefusesWhatNoNodeWouldTake(t *testing.T) {
 }
 
 // A directory that exceeds a node's limits is rejected with a hint, before it is packed and uploaded.
-func TestPackRefusesTooMuch(t *testing.T) {
+func TestPackEnforcesLimits(t *testing.T) {
 	usual := DefaultLimits
 	defer func() { DefaultLimits = usual }()
 	dir := folder(t, "index.html", "a/one.txt", "a/two.txt")

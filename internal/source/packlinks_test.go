@@ -43,7 +43,7 @@ func TestFolderWithASymlinkLoopIsRejected(t *testing.T) {
 }
 
 // Each directory has two links to the next, so the file in the last one would appear 2^24 times.
-func TestAFolderWhoseLinksMultiplyIsRefusedSoon(t *testing.T) {
+func TestSymlinkBombFolderIsRejectedEarly(t *testing.T) {
 	testtier.Slow(t)
 	usual := DefaultLimits
 	defer func() { DefaultLimits = usual }()

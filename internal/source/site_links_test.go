@@ -30,7 +30,7 @@ func workspace(packages int) []item {
 	return append(items, linkItem("z", "p0"))
 }
 
-func TestLinksInACircleEnd(t *testing.T) {
+func TestLinkLoopsTerminate(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
 	defer cancel()
 	small := []item{{name: "index.html", body: "x"}, {name: "a/f", body: "f"}, {name: "b/g", body: "g"}, linkItem("a/x", "../b"), linkItem("b/y", "../a"), linkItem("z", "b")}
@@ -53,7 +53,7 @@ func TestLinksInACircleEnd(t *testing.T) {
 }
 
 // Each directory has two links to the next, so the last one appears 2^30 times.
-func TestLinksThatMultiplyEnd(t *testing.T) {
+func TestSymlinkBombTerminates(t *testing.T) {
 	testtier.Slow(t)
 	items := []item{{name: "index.html", body: "x"}, {name: "d30/", kind: tar.TypeDir, mode: 0o755}}
 	for i := range 30 {

@@ -201,7 +201,7 @@ type brokenPipe struct{}
 func (brokenPipe) Write([]byte) (int, error) { return 0, io.ErrClosedPipe }
 
 // Settings files are held in memory while an archive is read, so keeping those of every directory could exhaust it.
-func TestOnlySettingsThatMayCountAreKept(t *testing.T) {
+func TestOnlyRelevantSettingsAreKept(t *testing.T) {
 	s := Survey{}
 	for _, c := range []struct {
 		name string

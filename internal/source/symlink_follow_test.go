@@ -57,7 +57,7 @@ func TestLinksAreFollowedAlikeInArchivesAndRepositories(t *testing.T) {
 }
 
 // A link cannot traverse a missing directory or a regular file, in an archive as on disk.
-func TestAPathOverNothingLeadsToNothing(t *testing.T) {
+func TestPathThroughAMissingEntryDoesNotResolve(t *testing.T) {
 	for _, to := range []string{"none/../f", "f/../f", "f/", "f/."} {
 		_, err := Build(t.Context(), asFile(t, tarOf(t, item{name: "index.html", body: "x"}, item{name: "f", body: "f"}, linkItem("l", to))), Tar, DefaultLimits, "")
 		if errs.CodeOf(err) != errs.InvalidArchive || !strings.Contains(err.Error(), errDanglingLink.Error()) {

@@ -175,7 +175,7 @@ func TestLinksOfASiteStayInside(t *testing.T) {
 	}
 }
 
-func TestWhatIsBehindTheEndIsNotPassedOver(t *testing.T) {
+func TestTrailingDataIsNotIgnored(t *testing.T) {
 	good, more := tarOf(t, item{name: "index.html", body: "x"}), "something else behind the end"
 	bz, err := os.ReadFile("testdata/archives/gnu-sparse.tar.bz2")
 	if err != nil {

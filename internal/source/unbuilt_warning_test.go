@@ -35,7 +35,7 @@ func surveys(t *testing.T, tree map[string]string) map[string]Survey {
 	return map[string]Survey{"folder": SurveyFolder(dir, files), "archive": archive}
 }
 
-func TestTheSourceOfASiteIsNoticed(t *testing.T) {
+func TestUnbuiltSiteIsDetected(t *testing.T) {
 	const (
 		vite  = `{"scripts": {"dev": "vite", "build": "vite build"}}`
 		typed = `<div id=app></div><script type="module" src="/src/main.ts"></script>`

@@ -117,7 +117,7 @@ func text(what string, size int) string {
 	return strings.Repeat("a line of "+what+", and more\n", size/20)[:size]
 }
 
-func TestTheClientGetsTheFormItWants(t *testing.T) {
+func TestContentEncodingIsNegotiated(t *testing.T) {
 	testtier.Slow(t)
 	app, page, large, binary := text("app", 5000), text("page", 3000), text("large", maxCachedSize+1000), text("binary", 2*maxCachedSize)
 	f := files{
@@ -199,7 +199,7 @@ func (b *began) WriteHeader(status int) {
 }
 
 // Every response calls WriteHeader, so that callers can add headers at that point.
-func TestEveryAnswerBegins(t *testing.T) {
+func TestEveryResponseStarts(t *testing.T) {
 	s := served(t, files{"index.html": "home", "empty.txt": "", "large.png": text("large", maxCachedSize+1)})
 	for _, method := range []string{"GET", "HEAD"} {
 		for path, want := range map[string]int{"/": 200, "/empty.txt": 200, "/large.png": 200, "/none": 404} {
@@ -237,7 +237,7 @@ func TestETagsNameTheBytesThatAreSent(t *testing.T) {
 	}
 }
 
-func TestConditionsAndRangesOfCompressedForms(t *testing.T) {
+func TestConditionsAndRangesOfCompressedVariants(t *testing.T) {
 	f := files{"app.js": text("app", 5000), "large.txt": text("large", maxCachedSize+5000), "app.3f9a1c2b.js": text("hashed", 2000)}
 	ask := browse(t, served(t, f))
 	for _, path := range []string{"/app.js", "/large.txt"} {
@@ -300,7 +300,7 @@ func TestCacheLifetimes(t *testing.T) {
 }
 
 // An earlier version may have stored a release without ETags. It is served as before until it is verified.
-func TestReleasesWithoutMarks(t *testing.T) {
+func TestReleasesWithoutETags(t *testing.T) {
 	data := t.TempDir()
 	s := openSites(t, data)
 	f := files{"index.html": text("page", 3000), "app.3f9a1c2b.js": "app"}

@@ -13,7 +13,7 @@ import (
 	"time"
 )
 
-func TestPagesAreFoundAsGoodHostsFindThem(t *testing.T) {
+func TestPagesResolveLikeCommonStaticHosts(t *testing.T) {
 	const decomposed, composed = "u\u0308ber", "%C3%BCber"
 	s := served(t, files{"index.html": "home", "about.html": "about", "both.html": "page", "both/index.html": "folder", "lone.html": "page", "lone/x.txt": "x",
 		"old/index.htm": "old", decomposed + ".html": "macOS", "404.html": "lost", "file": "plain"})
@@ -47,7 +47,7 @@ func TestAPageThatIsMissingHereIsNotReplacedByAnother(t *testing.T) {
 	}
 }
 
-func TestTypesSayWhatIsThere(t *testing.T) {
+func TestContentTypesMatchTheFiles(t *testing.T) {
 	s := served(t, files{"utf8.html": "<p>ü", "latin.html": "<p>\xfc", "own.html": "<meta charset=\"iso-8859-1\"><p>x", "same.html": `<meta charset=UTF-8>ü`,
 		"http.html": `<meta http-equiv="Content-Type" content="text/html; charset=windows-1252">x`, "cut.txt": strings.Repeat("x", 1023) + "ü",
 		"a.docx": "x", "a.mov": "x", "a.m3u8": "x", "a.svgz": "x", "a.wasm": "x", "index.html": "x"})
@@ -83,7 +83,7 @@ func TestETagsAreOfTheContent(t *testing.T) {
 
 // A client that caches by modification time alone, such as wget -N, gets exactly the changed files, even after a
 // rollback.
-func TestClientsThatGoByTimes(t *testing.T) {
+func TestClientsThatUseModificationTimes(t *testing.T) {
 	s := openSites(t, t.TempDir())
 	day := time.Date(2026, 3, 1, 12, 0, 0, 0, time.UTC)
 	release := func(deployment string, f files, changed time.Time) {

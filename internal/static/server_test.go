@@ -151,7 +151,7 @@ func TestServeFolder(t *testing.T) {
 	}
 }
 
-func TestReleasesThatAreNotHere(t *testing.T) {
+func TestReleasesMissingOnThisNode(t *testing.T) {
 	s := served(t, files{"index.html": "x"})
 	for _, d := range []string{"other", "", "..", "a/b", ".tmp-D-1"} {
 		w := get(s, "GET", "/", d)

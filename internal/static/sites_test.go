@@ -129,7 +129,7 @@ func wantTidy(t *testing.T, data string) {
 	}
 }
 
-func TestLifeOfAProject(t *testing.T) {
+func TestProjectLifecycle(t *testing.T) {
 	data := t.TempDir()
 	s := openSites(t, data)
 	wantInventory(t, s, Inventory{Project: "hello"})
@@ -225,7 +225,7 @@ func TestWrongReleasesAreReplaced(t *testing.T) {
 	}
 }
 
-func TestExchangeOnAFileSystemThatCannot(t *testing.T) {
+func TestExchangeOnAnUnsupportedFileSystem(t *testing.T) {
 	dir := t.TempDir()
 	temp, final := filepath.Join(dir, ".tmp-D-1"), filepath.Join(dir, "D")
 	if err := errors.Join(siteOf("new").extract(temp), siteOf("old").extract(final), exchangeByRenames(temp, final)); err != nil {
@@ -282,7 +282,7 @@ func TestNamesAreCheckedAgain(t *testing.T) {
 	}
 }
 
-func TestForeignThingsAreMovedAside(t *testing.T) {
+func TestForeignFilesAreMovedAside(t *testing.T) {
 	outside := t.TempDir()
 	for name, c := range map[string]struct {
 		path  string // relative to the data directory

@@ -54,7 +54,7 @@ func described(t *testing.T, root string) string {
 	return out.String()
 }
 
-func TestWhatIsUnpackedIsWhatWasPacked(t *testing.T) {
+func TestPackUnpackRoundTrip(t *testing.T) {
 	testtier.Slow(t)
 	from, to := t.TempDir(), t.TempDir()
 	at := func(name string) string { return filepath.Join(from, "data", name) }

@@ -118,7 +118,7 @@ func (r *rig) made(t *testing.T, node string, at fsm.Time) string {
 
 func never(*fsm.Backup) bool { return false }
 
-func TestWhatIsOrdered(t *testing.T) {
+func TestBackupScheduling(t *testing.T) {
 	now := fsm.Now()
 	ago := func(d time.Duration) fsm.Time { return now - fsm.Time(d.Milliseconds()) }
 	failed := func(t *testing.T, r *rig, at fsm.Time) {
@@ -177,7 +177,7 @@ func TestWhatIsOrdered(t *testing.T) {
 	}
 }
 
-func TestOnlyTheOldestOfItsOwnAreRemoved(t *testing.T) {
+func TestOnlyOldestOwnBackupsAreRemoved(t *testing.T) {
 	r, now := newRig(t, func(s *fsm.Settings) { s.BackupKeep = 2 }), fsm.Now()
 	former := r.made(t, "n1", now)
 	r.Must(t, fsm.BackupDisown{})
@@ -268,7 +268,7 @@ func awaitFired(t *testing.T, dir, point string) {
 	}
 }
 
-func TestARemovalThatIsCutOff(t *testing.T) {
+func TestInterruptedRemoval(t *testing.T) {
 	t.Cleanup(func() { _ = fault.Arm("", "") })
 	for _, point := range []string{"backup.remove.before", "backup.remove.after"} {
 		r, dir := newRig(t, func(s *fsm.Settings) { s.BackupKeep = 1 }), t.TempDir()
@@ -305,7 +305,7 @@ func TestFailureIsReportedAndTheNextNodeRetries(t *testing.T) {
 }
 
 // A node that is partitioned while writing and returns after another node has taken over does not finalize its file.
-func TestANodeThatWasGivenUpDoesNotFinish(t *testing.T) {
+func TestAbandonedNodeDoesNotFinish(t *testing.T) {
 	r := newRig(t, func(s *fsm.Settings) { s.BackupEvery = 0 })
 	began, goOn, ended := make(chan struct{}), make(chan struct{}), make(chan error, 1)
 	s := schedule.New(schedule.Config{Node: "n1", Logger: slog.New(slog.DiscardHandler), State: r.State, Changed: func() <-chan struct{} { return nil }, Propose: r.Propose, ReadBarrier: func(context.Context) error { return nil },

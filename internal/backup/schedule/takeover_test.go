@@ -22,7 +22,7 @@ import (
 
 // Node n1 stalls while it reads its upload back, and n2 takes over the backup. When n1 learns of that it removes its own upload,
 // and the backup that the state lists stays.
-func TestANodeThatWasGivenUpRemovesOnlyItsOwnUpload(t *testing.T) {
+func TestAbandonedNodeRemovesOnlyItsOwnUpload(t *testing.T) {
 	last, objects, err := takeOver(t, true)
 	if err == nil {
 		t.Error("the node that was given up has finished")
@@ -33,7 +33,7 @@ func TestANodeThatWasGivenUpRemovesOnlyItsOwnUpload(t *testing.T) {
 }
 
 // If n1 finishes before it learns of the takeover, its file stays. The state has the file's name, so retention removes it with the backup.
-func TestTheUploadOfANodeThatWasGivenUpTooLateIsRecorded(t *testing.T) {
+func TestUploadOfANodeAbandonedTooLateIsRecorded(t *testing.T) {
 	last, objects, err := takeOver(t, false)
 	if err != nil || len(last.Left) != 1 {
 		t.Fatalf("n1 ended with %v, and the state has %+v", err, last)

@@ -126,7 +126,7 @@ func TestAFileIsPutAndRemoved(t *testing.T) {
 	})
 }
 
-func TestAFileThatIsNotWrittenToItsEndIsNotThere(t *testing.T) {
+func TestPartialFileIsNotVisible(t *testing.T) {
 	everywhere(t, func(t *testing.T, p place) {
 		s, stop := open(t, p.Destination), errs.New(errs.StaleReport, "another node has the order")
 		_, err := s.Put(t.Context(), "a.age", 0, func(w io.Writer) error { return errors.Join(write(w), stop) })
@@ -144,7 +144,7 @@ func TestAFileThatIsNotWrittenToItsEndIsNotThere(t *testing.T) {
 }
 
 // Wherever a process crashes, the next one stores the complete file and leaves nothing else behind.
-func TestAFileIsPutWhereverTheLastOneDied(t *testing.T) {
+func TestPutSucceedsAfterAnInterruptedPut(t *testing.T) {
 	t.Cleanup(func() { _ = fault.Arm("", "") })
 	for _, point := range []string{"backup.file.before", "backup.file.written", "backup.file.after", "backup.upload.before", "backup.upload.written", "backup.upload.after"} {
 		p := inFolder(t)
@@ -167,7 +167,7 @@ func TestAFileIsPutWhereverTheLastOneDied(t *testing.T) {
 	}
 }
 
-func TestAFolderThatIsNotTheRightOneIsRefused(t *testing.T) {
+func TestWrongFolderIsRejected(t *testing.T) {
 	p := inFolder(t)
 	for name, at := range map[string]store.Destination{
 		"mkdir -p":             {To: filepath.Join(p.To, "no", "such")},
@@ -214,7 +214,7 @@ func TestAFolderIsRecognizedByOtherNodesBackupsOrAMarker(t *testing.T) {
 	}
 }
 
-func TestALeftOverOfADeadProcessGoes(t *testing.T) {
+func TestDeadProcessLeftoverIsRemoved(t *testing.T) {
 	p := inFolder(t)
 	for _, name := range []string{".old.age.partial", ".a.age.partial", ".of-others.age.partial", "old.age"} {
 		if err := os.WriteFile(filepath.Join(p.To, name), []byte("x"), 0o600); err != nil {
@@ -231,7 +231,7 @@ func TestALeftOverOfADeadProcessGoes(t *testing.T) {
 }
 
 // If the store loses a byte, Put detects it and removes the file.
-func TestAFileThatIsNotWhatWasWrittenIsRemoved(t *testing.T) {
+func TestCorruptFileIsRemoved(t *testing.T) {
 	p := inBucket(t, func(w http.ResponseWriter, r *http.Request) bool {
 		if r.Method != http.MethodGet || !strings.HasSuffix(r.URL.Path, ".age") || r.URL.RawQuery != "" {
 			return false
@@ -249,7 +249,7 @@ func TestAFileThatIsNotWhatWasWrittenIsRemoved(t *testing.T) {
 	}
 }
 
-func TestWhatTheServiceRefusesIsExplained(t *testing.T) {
+func TestServiceErrorsAreExplained(t *testing.T) {
 	for code, hint := range map[string]string{"NoSuchBucket": "create the bucket", "AccessDenied": "kontiki credential set", "RequestTimeTooSkewed": "clock"} {
 		p := inBucket(t, func(w http.ResponseWriter, _ *http.Request) bool {
 			w.WriteHeader(http.StatusBadRequest)

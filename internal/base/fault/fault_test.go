@@ -59,7 +59,7 @@ func TestHoldWaitsForItsRelease(t *testing.T) {
 	}
 }
 
-func TestArmRefusesNonsense(t *testing.T) {
+func TestArmRejectsInvalidInput(t *testing.T) {
 	defer disarm(t)
 	for _, spec := range []string{"a", "a=explode"} {
 		if Arm(spec, t.TempDir()) == nil {

@@ -64,7 +64,7 @@ func TestEarlyResponseIsRead(t *testing.T) {
 }
 
 // An upgraded connection does not wait for a response after the peer has closed it.
-func TestAnEndedConversationEnds(t *testing.T) {
+func TestClosedUpgradedConnectionDoesNotBlock(t *testing.T) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -101,7 +101,7 @@ func TestAnEndedConversationEnds(t *testing.T) {
 	}
 }
 
-func TestTheFirstWriteOfAMessageFailsAsItDoes(t *testing.T) {
+func TestFirstWriteErrorIsReturned(t *testing.T) {
 	here, there := net.Pipe()
 	_ = there.Close()
 	if _, err := Conn(here).Write([]byte("x")); err == nil || strings.Contains(err.Error(), "deaf") {

@@ -32,7 +32,7 @@ func refused(t *testing.T, lock func(context.Context, string, *Semaphore) (func(
 	return errors.Is(err, context.Canceled)
 }
 
-func TestSharedKeepsOutWhoWantsToBeAlone(t *testing.T) {
+func TestSharedLockBlocksExclusiveLock(t *testing.T) {
 	var l Locks
 	one, err := l.Shared(t.Context(), "blog", nil)
 	one = take(t, one, err)
@@ -56,7 +56,7 @@ func TestSharedKeepsOutWhoWantsToBeAlone(t *testing.T) {
 	}
 }
 
-func TestAPlaceIsTakenWithTheLockOrNotAtAll(t *testing.T) {
+func TestSlotAndLockAreAcquiredTogether(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var l Locks
 		r := l.Semaphore(1)
@@ -86,7 +86,7 @@ func TestAPlaceIsTakenWithTheLockOrNotAtAll(t *testing.T) {
 	})
 }
 
-func TestNobodyIsForgotten(t *testing.T) {
+func TestNoWaiterIsLost(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var l Locks
 		r := l.Semaphore(3)

@@ -24,7 +24,7 @@ func TestMain(m *testing.M) {
 }
 
 // An address is reserved for one process, so a test node that is killed and restarted finds its port free.
-func TestAnAddressIsOneProcessesOwn(t *testing.T) {
+func TestAddressIsReservedForOneProcess(t *testing.T) {
 	mu.Lock()
 	began := next
 	mu.Unlock()
@@ -78,7 +78,7 @@ func TestAnAddressIsOneProcessesOwn(t *testing.T) {
 }
 
 // A port that another program listens on is skipped.
-func TestATakenPortIsPassedOver(t *testing.T) {
+func TestPortInUseIsSkipped(t *testing.T) {
 	addr, err := Address()
 	if err != nil {
 		t.Fatal(err)

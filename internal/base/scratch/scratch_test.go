@@ -49,7 +49,7 @@ func other(t *testing.T, parent string) (cmd *exec.Cmd, path string) {
 
 // The directory of a killed process is cleaned up and removed. Directories that are in use or have another prefix are
 // kept.
-func TestWhatAKilledProcessHasLeftGoes(t *testing.T) {
+func TestKilledProcessLeftoversAreRemoved(t *testing.T) {
 	parent := t.TempDir()
 	foreign := filepath.Join(parent, "foreign")
 	if err := os.Mkdir(foreign, 0o700); err != nil {

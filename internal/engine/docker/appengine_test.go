@@ -53,7 +53,7 @@ func TestLostResponseCreatesNoSecondContainer(t *testing.T) {
 
 // With the containerd store, the engine reports an existing image as not found while it removes another image that
 // shares its layers.
-func TestAnImageIsThereWhileOthersAreRemoved(t *testing.T) {
+func TestImageStaysAvailableWhileOthersAreRemoved(t *testing.T) {
 	t.Parallel()
 	real := realEngine(t)
 	said := map[string]string{"/containers/create": "parent snapshot sha256:3a does not exist: not found", "/images/json": "content digest sha256:f4: not found"}
@@ -110,7 +110,7 @@ func anyDeployment() *fsm.Deployment {
 		Placement: fsm.Placement{Artifact: &fsm.Artifact{Image: &fsm.ImageRef{ID: "sha256:" + strings.Repeat("1", 64)}}}}
 }
 
-func TestNothingOfApplicationsIsDoneOnAnEngineThatHangs(t *testing.T) {
+func TestAppOperationsFailOnAHangingEngine(t *testing.T) {
 	t.Parallel()
 	f := hangingEngine(t)
 	e := openAt(t, f)
@@ -125,7 +125,7 @@ func TestNothingOfApplicationsIsDoneOnAnEngineThatHangs(t *testing.T) {
 	}
 }
 
-func TestAFailingEngineIsNeverOneThatHasNothing(t *testing.T) {
+func TestFailingEngineIsNotReportedAsEmpty(t *testing.T) {
 	t.Parallel()
 	f := failingEngine(t, "broken inside")
 	for what, err := range everyAppCall(t.Context(), openAt(t, f), anyDeployment()) {

@@ -99,7 +99,7 @@ func TestSystemTheChecksTimeAndTheEnginesOwnResult(t *testing.T) {
 }
 
 // This test is not parallel, because it measures the process's memory.
-func TestOfWhatACheckWritesOnlyTheEndIsKept(t *testing.T) {
+func TestHealthCheckOutputKeepsOnlyItsTail(t *testing.T) {
 	e := open(t)
 	d := e.deploy(t, serving, func(s *fsm.Spec) {
 		s.Health.Type, s.Health.Command, s.Health.Timeout, s.Health.Interval = fsm.HealthCommand, []string{"/app", "flood", "32", "and that was it"}, 120_000, 3_600_000
@@ -127,7 +127,7 @@ func (e *Engine) onlyOf(t *testing.T, d *fsm.Deployment) container.InspectRespon
 	return found[0]
 }
 
-func TestAContainerThatHasEndedFailsAtOnce(t *testing.T) {
+func TestExitedContainerFailsImmediately(t *testing.T) {
 	t.Parallel()
 	e := open(t)
 	d := e.deploy(t, dockertest.Image{Cmd: []string{"crash", "3", "boom: cannot go on"}})

@@ -62,7 +62,7 @@ func TestNoTwoProjectsHaveAVolumeInCommon(t *testing.T) {
 	}
 }
 
-func TestAForeignVolumeIsNotTaken(t *testing.T) {
+func TestForeignVolumeIsNotAdopted(t *testing.T) {
 	t.Parallel()
 	e := open(t)
 	d := e.deploy(t, serving, func(s *fsm.Spec) { s.Container.Volumes = []fsm.Volume{{Name: "data", Path: "/data"}} })

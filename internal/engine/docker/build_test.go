@@ -158,7 +158,7 @@ func TestACancelledBuildEnds(t *testing.T) {
 	}
 }
 
-func TestSystemWhatDoesNotBuild(t *testing.T) {
+func TestSystemBuildErrors(t *testing.T) {
 	t.Parallel()
 	e := open(t)
 	broken := errors.New("the archive is broken")
@@ -201,7 +201,7 @@ func TestSystemWhatDoesNotBuild(t *testing.T) {
 	}
 }
 
-func TestADockerfileElsewhereAndWhatIsIgnored(t *testing.T) {
+func TestCustomDockerfilePathAndIgnoredFiles(t *testing.T) {
 	t.Parallel()
 	e := open(t)
 	b := tree(t, "", map[string]string{"sub/Dockerfile": "FROM scratch\nCOPY . /tree/\nCOPY app /app\nENTRYPOINT [\"/app\"]\n",

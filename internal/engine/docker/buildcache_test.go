@@ -26,7 +26,7 @@ import (
 	"kontiki/internal/engine/docker/dockertest"
 )
 
-func TestABuildIsAdoptedAndLayersAreFoundAgain(t *testing.T) {
+func TestBuildIsAdoptedAndLayersAreReused(t *testing.T) {
 	t.Parallel()
 	e := open(t)
 	const dockerfile = "FROM scratch\nCOPY app /app\nRUN [\"/app\", \"write\", \"/made\", \"x\"]\nENTRYPOINT [\"/app\"]\n"

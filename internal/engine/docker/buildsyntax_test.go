@@ -15,7 +15,7 @@ import (
 )
 
 // A Dockerfile behaves as with a current docker build, whichever frontend the engine has.
-func TestSystemEveryEngineKnowsTheSyntaxOfToday(t *testing.T) {
+func TestSystemEveryEngineSupportsCurrentSyntax(t *testing.T) {
 	t.Parallel()
 	e := open(t)
 	b := tree(t, `# syntax=docker/dockerfile:1
@@ -80,7 +80,7 @@ func privateKey(t *testing.T) string {
 	return string(pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: text}))
 }
 
-func TestAnotherSyntaxIsUsedWhereItCanBeHad(t *testing.T) {
+func TestCustomSyntaxIsUsedIfAvailable(t *testing.T) {
 	t.Parallel()
 	e := open(t)
 	var said lines

@@ -166,7 +166,7 @@ func TestAnEngineThatIgnoresTheFilter(t *testing.T) {
 	}
 }
 
-func TestAContainerThatSomebodyElseRemoves(t *testing.T) {
+func TestContainerRemovedExternally(t *testing.T) {
 	t.Parallel()
 	var looks atomic.Int32
 	f := newEngine(t, "1.41", nil)
@@ -342,7 +342,7 @@ func TestOpenQueriesTheEngine(t *testing.T) {
 }
 
 // After a reboot, the engine may start long after the node. Until then, its state is unknown.
-func TestAnEngineThatComesLater(t *testing.T) {
+func TestEngineThatStartsLate(t *testing.T) {
 	t.Parallel()
 	f := newEngine(t, "1.41", func(w http.ResponseWriter, r *http.Request) {
 		if !strings.HasPrefix(r.URL.Path, "/v1.41/") {

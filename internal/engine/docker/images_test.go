@@ -152,7 +152,7 @@ type failingWriter struct{ err error }
 
 func (f failingWriter) Write([]byte) (int, error) { return 0, f.err }
 
-func TestImagesGoWithTheirLastDeployment(t *testing.T) {
+func TestImagesAreRemovedWithTheirLastDeployment(t *testing.T) {
 	t.Parallel()
 	e := open(t)
 	archive, id := own().Archive(t)

@@ -50,7 +50,7 @@ func TestTheEndOfTheOutputIsKept(t *testing.T) {
 }
 
 // The container is removed even if its output cannot be saved.
-func TestAContainerGoesWhoseOutputCannotBeKept(t *testing.T) {
+func TestContainerIsRemovedIfSavingItsOutputFails(t *testing.T) {
 	t.Parallel()
 	for name, keep := range map[string]func(context.Context) error{
 		"refused": func(context.Context) error { return errors.New("no space left") },

@@ -236,7 +236,7 @@ func TestSystemCredentialsAreShownToTheirRegistryOnly(t *testing.T) {
 	}
 }
 
-func TestSystemWhatCannotBePulled(t *testing.T) {
+func TestSystemPullErrors(t *testing.T) {
 	t.Parallel()
 	e := open(t)
 	r := dockertest.NewRegistry(t)
@@ -343,7 +343,7 @@ func TestSystemInterruptedPullIsOwned(t *testing.T) {
 }
 
 // The node is killed after the engine creates the image but before it assigns the digest.
-func TestAPullThatWasCutOffBeforeTheDigestIsKontikis(t *testing.T) {
+func TestPullInterruptedBeforeTheDigestIsOwned(t *testing.T) {
 	t.Parallel()
 	e := open(t)
 	id := dockertest.Load(t, e.cfg.Host, own()) // untagged

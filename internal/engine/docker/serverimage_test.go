@@ -21,7 +21,7 @@ func (e *Engine) binaryImages(t *testing.T) []image.Summary {
 }
 
 // The old binary's image is removed after an upgrade, and the server image is removed with the last site.
-func TestSystemTheServersImageGoesWithTheLastServer(t *testing.T) {
+func TestSystemServerImageIsRemovedWithTheLastServer(t *testing.T) {
 	t.Parallel()
 	old := open(t)
 	old.release(t, "shop", "r1")
@@ -52,7 +52,7 @@ func TestSystemTheServersImageGoesWithTheLastServer(t *testing.T) {
 }
 
 // Nodes that share an engine and start together each create the image. Only one image keeps the tag.
-func TestImagesThatLostTheirNameGo(t *testing.T) {
+func TestUntaggedImagesAreRemoved(t *testing.T) {
 	t.Parallel()
 	e := open(t)
 	for range 2 {

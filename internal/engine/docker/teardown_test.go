@@ -15,7 +15,7 @@ import (
 
 // A node's resources can be removed by label, given only its name. Its volumes stay until they are explicitly
 // discarded, and other nodes' resources on the same engine are not touched.
-func TestSystemWhatANodeHasIsTakenDown(t *testing.T) {
+func TestSystemNodeResourcesAreRemoved(t *testing.T) {
 	t.Parallel()
 	e := open(t)
 	e.release(t, "blog", "r1")

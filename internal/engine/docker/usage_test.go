@@ -16,7 +16,7 @@ import (
 	"kontiki/internal/engine/docker/dockertest"
 )
 
-func TestWhatContainersUse(t *testing.T) {
+func TestContainerUsage(t *testing.T) {
 	t.Parallel()
 	e, other := open(t), open(t)
 	limits := func(s *fsm.Spec) { s.Container.Resources.Memory, s.Container.Resources.MilliCPU = 200<<20, 500 }
@@ -99,7 +99,7 @@ func TestOneContainerIsNotTold(t *testing.T) {
 }
 
 // Measuring a hundred containers takes a limited number of requests, with limited concurrency.
-func TestManyContainersAreMeasuredWithFewQuestions(t *testing.T) {
+func TestManyContainersAreMeasuredWithFewRequests(t *testing.T) {
 	t.Parallel()
 	const many = 100
 	labels := map[string]string{labelCluster: "c", labelNode: "n1", labelRole: roleApp, labelManaged: "true", labelProject: "shop"}
@@ -138,7 +138,7 @@ func TestManyContainersAreMeasuredWithFewQuestions(t *testing.T) {
 	}
 }
 
-func TestMemoryIsWithoutTheCache(t *testing.T) {
+func TestMemoryExcludesTheCache(t *testing.T) {
 	t.Parallel()
 	for _, row := range []struct {
 		stats container.MemoryStats

@@ -50,7 +50,7 @@ func (e *Engine) stopApp(t *testing.T, d *fsm.Deployment) {
 	}
 }
 
-func TestWhatAnImageKeepsOutlivesContainers(t *testing.T) {
+func TestImageVolumesOutliveContainers(t *testing.T) {
 	t.Parallel()
 	e := open(t)
 	d := e.keeps(t, e.deploy(t, declaring))

@@ -37,7 +37,7 @@ var wholeBinary = sync.OnceValues(func() (string, error) {
 	return filepath.Join(dir, "kontiki"), nil
 })
 
-func TestTheDataOfVolumesAreReadAndPutBack(t *testing.T) {
+func TestVolumeDataIsReadAndRestored(t *testing.T) {
 	testtier.Slow(t)
 	bin, err := wholeBinary()
 	if err != nil {

@@ -12,7 +12,7 @@ import (
 )
 
 // An image is definitely unavailable only if every node has responded that it is.
-func TestImageIsMissingOnlyIfAllNodesSaySo(t *testing.T) {
+func TestImageIsMissingOnlyIfAllNodesAgree(t *testing.T) {
 	gone := errs.New(errs.ImageMissing, "it is not there")
 	unknown := errs.New(errs.Unavailable, "unreachable")
 	type node struct {

@@ -106,7 +106,7 @@ func TestBrowsersGetAnErrorPage(t *testing.T) {
 	}
 }
 
-func TestAPasswordIsRememberedForSomeMinutes(t *testing.T) {
+func TestPasswordCheckIsCached(t *testing.T) {
 	hash := quick(t, "right")
 	synctest.Test(t, func(t *testing.T) {
 		c := newChecker()
@@ -139,7 +139,7 @@ func TestAPasswordIsRememberedForSomeMinutes(t *testing.T) {
 	}
 }
 
-func TestWhatIsRememberedIsBounded(t *testing.T) {
+func TestPasswordCacheIsBounded(t *testing.T) {
 	c := newChecker()
 	right := c.digest("team", "hash", "right")
 	c.remember(right, true)
@@ -161,7 +161,7 @@ func TestWhatIsRememberedIsBounded(t *testing.T) {
 }
 
 // A client that guesses passwords gets one check at a time, so that other clients are still served.
-func TestGuessingLeavesOthersTheirTurn(t *testing.T) {
+func TestGuessingDoesNotStarveOtherClients(t *testing.T) {
 	hash := quick(t, "right")
 	synctest.Test(t, func(t *testing.T) {
 		c := newChecker()

@@ -45,7 +45,7 @@ func TestHeaders(t *testing.T) {
 }
 
 // Caches distinguish the variants of a response by Vary, and store it for as long as its headers allow.
-func TestWhatCachesGoBy(t *testing.T) {
+func TestCacheHeaders(t *testing.T) {
 	everywhere := func(name, value string) fsm.Edge {
 		return fsm.Edge{Headers: []fsm.HeaderRule{{Path: "/*", Set: map[string]string{name: value}}}}
 	}

@@ -51,7 +51,7 @@ func TestClosed(t *testing.T) {
 	}
 }
 
-func TestThePassOpensWhatIsClosed(t *testing.T) {
+func TestPassBypassesMaintenance(t *testing.T) {
 	for address, want := range map[string]string{
 		"https://app.example.org/?kontiki-pass=let-me-in":                       "/",
 		"http://app.example.org/a%2Fb?x=1&kontiki-pass=let-me-in&y=%20":         "/a%2Fb?x=1&y=%20",

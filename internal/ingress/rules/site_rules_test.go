@@ -50,7 +50,7 @@ func readSite(redirects, headers string) (*Site, []string) {
 	return ReadSite(all, version2), notes
 }
 
-func TestASiteServesByItsRedirects(t *testing.T) {
+func TestSiteAppliesItsRedirects(t *testing.T) {
 	const rules = `
 # a comment
 /old        /new
@@ -186,7 +186,7 @@ https://staging.example.org/*
 }
 
 // Every line that has no effect produces a warning.
-func TestLinesThatAreNotUnderstood(t *testing.T) {
+func TestUnparsableLines(t *testing.T) {
 	for line, want := range map[string]string{
 		"/a":                                  "target path or URL is missing",
 		"/a 301":                              "target path or URL is missing",
@@ -224,7 +224,7 @@ func TestLinesThatAreNotUnderstood(t *testing.T) {
 }
 
 // Windows editors and shells write such files.
-func TestTheFilesMayBeUTF16OrHaveAMark(t *testing.T) {
+func TestFilesMayBeUTF16OrHaveABOM(t *testing.T) {
 	wide := func(s string) string {
 		out := "\xff\xfe"
 		for _, u := range utf16.Encode([]rune(s)) {
@@ -338,7 +338,7 @@ func TestRulesOfASinglePageApplication(t *testing.T) {
 }
 
 // If this node lacks the release, the request is retried on another, so no body or header may have been written.
-func TestASiteThatIsNotHere(t *testing.T) {
+func TestSiteMissingOnThisNode(t *testing.T) {
 	site, _ := readSite("/a /b\n/c /d 200!\n/e /f 404", "/*\n  X-A: b")
 	missing := errors.New("not here")
 	for _, path := range []string{"/", "/a", "/c", "/e"} {

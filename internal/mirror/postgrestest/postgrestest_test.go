@@ -23,7 +23,7 @@ func TestDatabasesAreFreshAndApart(t *testing.T) {
 }
 
 // The server requires no password, so only its owner and root may access the socket.
-func TestAServerIsItsOwnersAlone(t *testing.T) {
+func TestServerIsPrivateToItsOwner(t *testing.T) {
 	about, err := os.Stat(postgrestest.Shared(t).Dir())
 	if err != nil {
 		t.Fatal(err)
@@ -33,7 +33,7 @@ func TestAServerIsItsOwnersAlone(t *testing.T) {
 	}
 }
 
-func TestAServerSurvivesWhatIsDoneToIt(t *testing.T) {
+func TestServerSurvivesDisruptions(t *testing.T) {
 	s := postgrestest.Start(t, postgrestest.Options{})
 	d := s.Database(t)
 	d.Exec(t, "CREATE TABLE x AS SELECT 1 AS y")

@@ -105,7 +105,7 @@ func hook(name string) fsm.ChannelSet {
 }
 
 // 500 simultaneous alerts become a few messages, spaced apart, and a single message on channels that people read.
-func TestAFloodBecomesAFewMessages(t *testing.T) {
+func TestNotificationFloodIsBatched(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		log, n := cluster(t)
 		in := receive(t, n)
@@ -216,7 +216,7 @@ func TestNextLeaderResumesDelivery(t *testing.T) {
 }
 
 // A delivered message is not resent just because its report cannot be committed.
-func TestAReportThatIsNotTakenSendsNothingAgain(t *testing.T) {
+func TestUncommittedReportResendsNothing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		log, n := cluster(t)
 		in := receive(t, n)
@@ -269,7 +269,7 @@ func TestRollbackNotificationText(t *testing.T) {
 }
 
 // If events were dropped because the queue was full, the message says how many.
-func TestWhatWasDroppedIsCounted(t *testing.T) {
+func TestDroppedEntriesAreCounted(t *testing.T) {
 	log, _ := cluster(t)
 	c := &fsm.Channel{Name: "ops", Kind: fsm.ChannelWebhook, Delivery: fsm.Delivery{Dropped: 12}}
 	for count, says := range map[int]string{1: "Older events dropped because the queue was full: 12", maxItems + 1: "kontiki alerts. Older events dropped because the queue was full: 12"} {

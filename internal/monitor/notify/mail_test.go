@@ -25,7 +25,7 @@ func mailed(t *testing.T, log *fsmtest.Log, n *Notifier, server string, s *notif
 	n.dial = to(s.Serve())
 }
 
-func TestMailGoesEncrypted(t *testing.T) {
+func TestMailIsEncrypted(t *testing.T) {
 	for server, s := range map[string]*notifytest.SMTP{"mail.example.org:587": {}, "mail.example.org:465": {AtOnce: true}} {
 		t.Run(server, func(t *testing.T) {
 			log, n := cluster(t)

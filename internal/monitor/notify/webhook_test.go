@@ -87,7 +87,7 @@ func TestWebhookErrorsOmitTheURL(t *testing.T) {
 
 // A user who can only configure a project's channels must not be able to reach the nodes' internal network through
 // them.
-func TestAProjectsChannelDoesNotLeadInside(t *testing.T) {
+func TestProjectChannelCannotReachPrivateAddresses(t *testing.T) {
 	log, n := cluster(t)
 	var asked atomic.Int32
 	receiver := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { asked.Add(1) }))

@@ -100,7 +100,7 @@ func text(v *float64) string {
 	return strconv.FormatFloat(*v, 'f', -1, 64)
 }
 
-func TestWhatWasNotMeasuredIsAGap(t *testing.T) {
+func TestMissingSamplesAreGaps(t *testing.T) {
 	e := &fakeEngine{names: []string{"a", "b"}}
 	measured(t, e, func(m *Meter) {
 		pass(6 * time.Second)
@@ -149,7 +149,7 @@ func TestWhatWasNotMeasuredIsAGap(t *testing.T) {
 	})
 }
 
-func TestAnHourAndNoMoreIsKept(t *testing.T) {
+func TestHistoryIsLimitedToOneHour(t *testing.T) {
 	testtier.Slow(t)
 	e := &fakeEngine{}
 	for i := range maxSamples + 5 {
@@ -171,7 +171,7 @@ func TestAnHourAndNoMoreIsKept(t *testing.T) {
 	})
 }
 
-func TestHowBusyTheMachineWas(t *testing.T) {
+func TestMachineUtilization(t *testing.T) {
 	at := time.Unix(1_700_000_000, 0)
 	before := machine{at: at, busy: 100, all: 1000}
 	for _, row := range []struct {
