@@ -25,7 +25,7 @@ type relay struct {
 	done      sync.WaitGroup
 
 	// Only the run goroutine uses the following fields. last is an empty request at the end of the leader's latest
-	// request. told is the commit index that Raft has been given. known is the latest commit that the leader reported
+	// request. notified is the commit index that Raft has been given. known is the latest commit that the leader reported
 	// in a response.
 	last     *raft.AppendEntriesRequest
 	notified uint64

@@ -161,7 +161,7 @@ func (c *Cluster) pollTargets() (others []Member, needed int) {
 	return others, len(others)
 }
 
-// pollReply is a member's response. The field said is nil if the member did not respond.
+// pollReply is a member's response. The report is nil if the member did not respond.
 type pollReply struct {
 	from   string
 	report *progressReport

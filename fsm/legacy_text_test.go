@@ -68,3 +68,27 @@ func TestErrorsKeepTheirReleasedWordingBelowLevel8(t *testing.T) {
 		}
 	}
 }
+
+func TestRepositoryURLErrorsKeepTheirReleasedWording(t *testing.T) {
+	for url, want := range map[string]string{
+		"":                            "is empty or too long",
+		"https://example.org/a b":     "has characters that no URL has",
+		"-x":                          "begins with a dash",
+		"app":                         "is none",
+		"https://u:p@example.org/app": "has credentials in it",
+		"ftp://example.org/app":       "is of a scheme that is not allowed",
+		"https:///app":                "names no host",
+		"https://example.org":         "names no repository",
+		"https://example.org/app?x":   "has a query or a fragment",
+		"ssh://-u@example.org/app":    "names a user that begins with a dash",
+		"/srv/../app":                 "is no clean absolute path",
+	} {
+		_, err := gitServer(url)
+		if err == nil {
+			t.Fatalf("%q was accepted", url)
+		}
+		if got := errs.From(err).Reworded(legacyFormats()).Message; got != "the repository's URL "+want {
+			t.Errorf("%q: got %q, want it to end in %q", url, got, want)
+		}
+	}
+}

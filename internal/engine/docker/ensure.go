@@ -70,7 +70,7 @@ func (e *Engine) run(ctx context.Context, t *tracked, want desiredContainer) (c 
 }
 
 // ensureRunning returns the container given by keep or, if keep is nil, creates and starts a new container. If the new
-// container replaces containers that are serving, bring waits until the new container is ready; on failure it removes
+// container replaces containers that are serving, it waits until the new container is ready; on failure it removes
 // the new container and leaves the others running.
 func (e *Engine) ensureRunning(ctx context.Context, want desiredContainer, keep *container.InspectResponse, serving []container.InspectResponse) (c container.InspectResponse, err error) {
 	var id string
