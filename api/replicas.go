@@ -32,6 +32,9 @@ func CountReplicas(d fsm.Deployment, nodes []Peer) ReplicaCount {
 		}
 		return c
 	}
+	if d.Stopped {
+		return c
+	}
 	for _, n := range nodes {
 		if d.IsImage() && !n.HasDocker() {
 			continue
@@ -60,9 +63,9 @@ func CountReplicas(d fsm.Deployment, nodes []Peer) ReplicaCount {
 	return c
 }
 
-// CountService counts the containers of one service of a live deployment. A one-shot service has none.
+// CountService counts the containers of one service of a live deployment. A one-shot or stopped service has none.
 func CountService(s fsm.ServiceStatus, nodes []Peer) ReplicaCount {
-	if s.OneShot {
+	if s.OneShot || s.Health.Status == fsm.HealthStopped {
 		return ReplicaCount{}
 	}
 	d := fsm.Deployment{Source: fsm.Source{Type: fsm.SourceImage}, Spec: fsm.Spec{Replicas: 1}}

@@ -138,6 +138,7 @@ func (t *tx) fixTargets(d *Deployment) *errs.Error {
 	if err := d.checkTreeMounts(); err != nil {
 		return err
 	}
+	t.state().keepScale(d) // before the image's volumes are added, which depend on the replica count
 	if d.IsImage() && t.level() >= Level4 {
 		t.keepImageData(d)
 	}
@@ -151,7 +152,7 @@ func (s *State) FixTargets(d *Deployment) *errs.Error {
 	if err := s.CheckHostRights(d); err != nil { // every workload is checked here, including those of a rollback
 		return err
 	}
-	if d.Spec.Replicas == ReplicasAuto {
+	if s.keepScale(d); d.Spec.Replicas == ReplicasAuto {
 		d.Spec.Replicas = d.DefaultReplicas()
 	}
 	if !d.IsImage() {

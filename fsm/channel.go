@@ -177,7 +177,9 @@ func (t *tx) notifyDeployment(d *Deployment, event string) {
 	}
 	if of := t.state().Deployment(d.RollbackOf); event == NoticeDeployed && of != nil && !of.Preview {
 		n.Message = t.sprintf("rolled back to #%d", of.Number)
-		if d.Replaced == of.ID {
+		if d.Operation != "" {
+			n.Message = errs.ClipTo(d.OperationSummary(), MaxAlertText)
+		} else if d.Replaced == of.ID {
 			n.Message = t.sprintf("redeployed #%d with new variables", of.Number)
 		}
 	}

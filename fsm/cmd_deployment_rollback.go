@@ -139,13 +139,17 @@ func (s *State) RollbackTarget(p *Project) *Deployment {
 	if active == nil {
 		return nil
 	}
+	before := uint64(0)
+	if base := s.Deployment(active.Base); base != nil { // skip restarts and scaling, which run the same code
+		active, before = base, base.Number
+	}
 	for d := s.Deployment(active.Replaced); d != nil && d.Number < active.Number; d = s.Deployment(d.Replaced) {
 		if fit(d) {
 			return d
 		}
 		active = d // deployment numbers decrease, so the loop terminates
 	}
-	for d := range s.DeploymentsOf(p.Name, 0) {
+	for d := range s.DeploymentsOf(p.Name, before) {
 		if fit(d) {
 			return d
 		}

@@ -103,6 +103,8 @@ func (s *State) CheckOnDemand(d *Deployment) error {
 	case d.Status != StatusSuperseded || !d.IsImage() && !d.OnDemand() && !s.Stranded(d):
 		return errs.New(errs.Conflict, "deployment %s is %s: only a replaced container, or a site whose nodes are lost, can be started on demand",
 			d.ID, d.Status)
+	case s.Project(d.Project).Stopped():
+		return stoppedError("project "+d.Project, d.Project)
 	case s.Settings().OnDemand == "off":
 		return errs.New(errs.NotFound, "deployment #%d of project %q was replaced, and starting old deployments on demand is turned off", d.Number, d.Project).
 			WithHint("make it live again with: kontiki rollback %s; or enable on-demand starts with: kontiki settings set on_demand=on", d.ID)

@@ -223,8 +223,8 @@ func (t *tx) repaired(r *Repair, b RepairReport) {
 		}
 	case RepairRetire:
 		// The deployment's containers are gone. If the deployment now runs on demand, it will be placed again. An active
-		// deployment is never retired.
-		if d := t.state().Deployment(r.Deployment); d != nil && d.Status == StatusSuperseded && d.Serves(r.Node) {
+		// deployment is retired only if it is stopped.
+		if d := t.state().Deployment(r.Deployment); d != nil && (d.Status == StatusSuperseded || d.Stopped) && d.Serves(r.Node) {
 			c := d.clone()
 			c.Instances = withoutInstance(c.Instances, r.Node)
 			put(t, tableDeployments, c, &c.Indexes)
@@ -259,7 +259,7 @@ func (t *tx) repaired(r *Repair, b RepairReport) {
 func (t *tx) placed(d *Deployment, node string, i Instance) {
 	if !d.Live() && !d.Serves(node) {
 		late := &Repair{Kind: RepairCleanup, Node: node, Project: d.Project, Deployment: d.ID, Reason: t.sprintf("the replica started after the deployment became %s", d.Status)}
-		if d.Status == StatusSuperseded && d.IsImage() && !d.Collected {
+		if (d.Status == StatusSuperseded || d.Stopped) && d.IsImage() && !d.Collected {
 			late.Kind = RepairRetire // a retire repair does not remove the image
 		}
 		t.orderOnce(late)

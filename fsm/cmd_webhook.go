@@ -110,6 +110,8 @@ func applyHookPush(t *tx, cmd Command, b HookPush) (any, error) {
 		return HookPushed{Ignored: t.sprintf("delivery %s was already processed", b.Delivery)}, nil
 	case !p.Hook.wants(b.Ref):
 		return HookPushed{Ignored: fmt.Sprintf("the branch %s is not deployed", b.Ref)}, nil
+	case p.Stopped():
+		return HookPushed{Ignored: "the project is stopped"}, nil
 	}
 	if d := t.state().newestOfGit(b.Project); d != nil && (d.Source.Git.Commit == b.Commit || d.Source.Git.Ref == b.Commit) {
 		t.seen(b.Project, b.Delivery)

@@ -26,6 +26,14 @@ type Deployment struct {
 type Origin struct {
 	// RollbackOf is the deployment whose artifact and spec this one reuses. Nothing is pulled or built.
 	RollbackOf string `json:"rollback_of,omitempty"`
+	// Operation is set if the deployment was derived from the live one, which RollbackOf then names. Updates lists the
+	// services that the operation applies to.
+	Operation Operation       `json:"operation,omitempty"`
+	Updates   []ServiceUpdate `json:"updates,omitempty"`
+	// Base is set on a restart, start or scale. It is the ID of the last deployment that changed what runs.
+	Base string `json:"base,omitempty"`
+	// Scaled is set if the replica count of a plain deployment was set by scaling; see State.KeepsScale.
+	Scaled bool `json:"scaled,omitempty"`
 	// Automatic is set on a rollback that the leader ordered.
 	Automatic bool `json:"automatic,omitempty"`
 	// Preview deployments never become the project's active deployment. They are served only at their own host.
@@ -77,6 +85,8 @@ type Placement struct {
 	// Standby is the node that most recently fetched the image in advance, to be ready for a failover; see State.FailsOver.
 	// It is recorded from Level8 on.
 	Standby string `json:"standby,omitempty"`
+	// Stopped is set on an active workload that a user has stopped, and on a new child that takes over from a stopped one.
+	Stopped bool `json:"stopped,omitempty"`
 }
 
 // History is the deployment's timeline.
@@ -211,10 +221,10 @@ func (d *Deployment) Blobs() []string {
 	return d.digests()
 }
 
-// Live reports whether the deployment should currently be serving: it is the active deployment, a retained preview, or
+// Live reports whether the deployment should currently be serving: it is active and not stopped, a retained preview, or
 // running on demand.
 func (d *Deployment) Live() bool {
-	return d.Status == StatusActive || d.Status == StatusPreview && !d.Collected || d.OnDemand()
+	return d.Status == StatusActive && !d.Stopped || d.Status == StatusPreview && !d.Collected || d.OnDemand()
 }
 
 // OnDemand reports whether a superseded deployment was started again to serve requests to its own host name. This

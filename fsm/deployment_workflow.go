@@ -138,9 +138,10 @@ func (t *tx) activate(d *Deployment) {
 func (t *tx) supersede(old, next *Deployment) {
 	c := old.clone()
 	t.finish(c, StatusSuperseded, "replaced by deployment "+next.ID)
-	if c.HasVolumes() && len(c.Instances) > 0 { // the replicas may have moved to other nodes, and from now on VolumeNodes uses Targets to find the volumes
+	if c.HasVolumes() && len(c.Instances) > 0 && !c.Stopped { // the replicas may have moved to other nodes, and from now on VolumeNodes uses Targets to find the volumes
 		c.Targets = c.nodes()
 	}
+	c.Stopped = false
 	put(t, tableDeployments, c, &c.Indexes)
 	if c.IsImage() {
 		for _, i := range c.Instances {

@@ -12,6 +12,7 @@ const (
 	HealthUnhealthy HealthStatus = "unhealthy" // not serving
 	HealthStarting  HealthStatus = "starting"
 	HealthUnknown   HealthStatus = "unknown" // could not be checked
+	HealthStopped   HealthStatus = "stopped" // stopped by a user; see ProjectStop
 )
 
 func (w HealthStatus) known() bool {

@@ -18,12 +18,9 @@ func (s *State) Redeployment(p *Project, b DeploymentRollback) (*Deployment, err
 	if target.IsParent() && (b.Variables || target.Preview) {
 		return s.rebuild(p, target, b.ID)
 	}
-	d := &Deployment{ID: b.ID, Project: p.Name, Source: target.Source, Spec: target.Spec}
-	d.RollbackOf, d.Automatic, d.Environment, d.Artifact = target.ID, b.Automatic, target.Environment, target.Artifact
-	d.Members, d.ConfirmStateful = target.Members, b.ConfirmStateful
-	if s.Level() >= Level8 {
-		d.Requested, d.Inherits, d.SetBy = target.Requested, target.Inherits, target.SetBy
-	}
+	d := s.reuse(target)
+	d.ID, d.Automatic, d.ConfirmStateful = b.ID, b.Automatic, b.ConfirmStateful
+	s.keepScale(d)
 	live, promotes := s.ActiveOf(p), s.Level() >= Level8 && s.Promotes(d)
 	if live != nil && s.Level() >= Level8 && b.Automatic && live.Spec.Edge.Access.Restricted() {
 		// No user reviews a plan for an automatic rollback, so the rollback must not make the project public or restore an
@@ -40,6 +37,16 @@ func (s *State) Redeployment(p *Project, b DeploymentRollback) (*Deployment, err
 	return d, d.Spec.validateEnv(s.Level())
 }
 
+// reuse returns a new deployment, without an ID, that runs the artifact or services of target with the same settings.
+func (s *State) reuse(target *Deployment) *Deployment {
+	d := &Deployment{Project: target.Project, Source: target.Source, Spec: target.Spec}
+	d.RollbackOf, d.Environment, d.Artifact, d.Members, d.Scaled = target.ID, target.Environment, target.Artifact, target.Members, target.Scaled
+	if s.Level() >= Level8 {
+		d.Requested, d.Inherits, d.SetBy = target.Requested, target.Inherits, target.SetBy
+	}
+	return d
+}
+
 // redeployTarget returns the deployment whose artifact the command runs again.
 func (s *State) redeployTarget(p *Project, b DeploymentRollback) (*Deployment, error) {
 	if !b.Variables {
@@ -51,6 +58,8 @@ func (s *State) redeployTarget(p *Project, b DeploymentRollback) (*Deployment, e
 		return nil, errs.New(errs.BadCommand, "only the live deployment can be redeployed with new variables")
 	case active == nil:
 		return nil, errs.New(errs.Conflict, "project %q has no live deployment", p.Name).WithHint("deploy the project; the new deployment will use the variables")
+	case p.Stopped():
+		return nil, stoppedError("project "+p.Name, p.Name)
 	case !s.runnable(active):
 		return nil, errs.New(errs.Conflict, "the content of deployment #%d was deleted", active.Number).WithHint("deploy its source again")
 	}

@@ -80,6 +80,8 @@ type Member struct {
 	// Replicas are the IDs of the children that run the service's additional replicas. They are created once
 	// the first child has its image.
 	Replicas []string `json:"replicas,omitempty"`
+	// ScaledFrom is the number of replicas in the compose file if the service has been scaled, and otherwise 0.
+	ScaledFrom int `json:"scaled_from,omitempty"`
 }
 
 // Children returns the IDs of the member's children, one per replica.
@@ -99,8 +101,8 @@ type Membership struct {
 	Service string `json:"service,omitempty"`
 	OneShot bool   `json:"one_shot,omitempty"`
 	Input   string `json:"-" cbor:"input,omitempty"` // see Service
-	// Scale is the service's number of replicas if it has more than one. Replica is this child's index among those replicas,
-	// from 0.
+	// Scale is the number of replicas that the service had when this child was created, if it had more than one; see
+	// State.ReplicasOf for the current number. Replica is this child's index among the replicas, from 0.
 	Scale      int        `json:"scale,omitempty"`
 	Replica    int        `json:"replica,omitempty"`
 	Scheduling Scheduling `json:"scheduling,omitzero"`
@@ -112,6 +114,8 @@ type Membership struct {
 	WaitingFor string `json:"waiting_for,omitempty"`
 	// Rechecked is set once a child deployment has been asked to repeat its health check before going live.
 	Rechecked bool `json:"-" cbor:"rechecked,omitempty"`
+	// TasksPending is set if the child reuses a service that was deployed while stopped, whose tasks have not run yet.
+	TasksPending bool `json:"-" cbor:"tasks_pending,omitempty"`
 	// Health is the overall health of a live child deployment, across its instances.
 	Health Condition `json:"health,omitzero"`
 	// Rebuilds is the ID of the parent whose source this deployment builds again, to promote a preview or to

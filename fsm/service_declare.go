@@ -111,14 +111,20 @@ func (t *tx) startChildren(d *Deployment, children map[string]*Deployment) {
 		if c == nil {
 			continue
 		}
-		if live := t.state().Unchanged(c); live != nil {
-			if !d.restarts(m) {
-				t.carryOver(d, m.Name, "is unchanged")
-				continue
-			}
+		s := t.state()
+		s.keepOperations(d, c)
+		if s.keepsRunning(d, c) {
+			t.carryOver(d, c, "is unchanged")
+			continue
+		}
+		if live := s.Unchanged(c); live != nil {
 			c.Source, c.Artifact, c.RollbackOf = live.Source, live.Artifact, live.ID
 		}
-		*d.Member(m.Name) = Member{ServiceConfig: m.ServiceConfig, Deployment: c.ID}
+		if live := s.ActiveFor(c); live != nil && live.Stopped && c.RollbackOf == live.ID {
+			c.TasksPending = live.Tasks.Done < s.TaskCount(live)
+		}
+		member := d.Member(m.Name)
+		member.Deployment, member.Replicas = c.ID, nil
 		t.startChild(d, c)
 	}
 }
@@ -135,34 +141,62 @@ func (t *tx) startChild(d, c *Deployment) {
 	put(t, tableDeployments, c, &c.Indexes)
 }
 
-// addReplicas creates a child deployment for each additional replica of d's new services. The additional replicas reuse
-// the first replica's image.
+// addReplicas creates a child deployment for each additional replica of d's new services.
 func (t *tx) addReplicas(d *Deployment) {
 	for _, first := range t.state().children(d) {
-		m := d.Member(first.Service)
-		for i := 1; i < first.Scale; i++ {
-			c := &Deployment{ID: ChildID(d.ID, first.Service+"#"+strconv.Itoa(i)), Project: d.Project, Number: d.Number, Source: first.Source,
-				Spec: first.Spec, Origin: first.Origin, Membership: first.Membership}
-			c.Replica, c.RollbackOf, c.Artifact, c.Actor = i, first.ID, first.Artifact, first.Actor
-			m.Replicas = append(m.Replicas, c.ID)
-			t.startChild(d, c)
+		if first.Replica == 0 {
+			t.resize(d, first, first)
 		}
 	}
 }
 
-// carryOver makes the live children of an unchanged service members of d, so that they keep running.
-func (t *tx) carryOver(d *Deployment, service, why string) {
-	m, live := d.Member(service), t.state().ActiveOf(t.state().Project(d.Project)).Member(service)
-	m.Deployment, m.Replicas = live.Deployment, live.Replicas
-	t.event(d, "", "service "+service+" "+why)
+// resize adds or drops replicas until a service of d has template.Scale of them. New replicas are copies of template, and
+// reuse the image of the service's first replica.
+func (t *tx) resize(d, template, first *Deployment) {
+	m := d.Member(first.Service)
+	var replicas []string
+	for i := 1; i < template.Scale; i++ {
+		if i <= len(m.Replicas) {
+			replicas = append(replicas, m.Replicas[i-1])
+			continue
+		}
+		c := &Deployment{ID: ChildID(d.ID, first.Service+"#"+strconv.Itoa(i)), Project: d.Project, Number: d.Number, Source: first.Source,
+			Spec: template.Spec, Origin: template.Origin, Membership: template.Membership}
+		c.Replica, c.RollbackOf, c.Artifact, c.Actor = i, first.ID, first.Artifact, template.Actor
+		c.Stopped, c.TasksPending = template.Stopped, false
+		replicas = append(replicas, c.ID)
+		t.startChild(d, c)
+	}
+	m.Replicas = replicas
 }
 
-// Unchanged returns the live child deployment that runs exactly what c would run, or nil. It also returns nil if the
+// carryOver makes the live children of a service members of d, so that they keep running. c, the discarded candidate for the
+// service, decides how many replicas it has.
+func (t *tx) carryOver(d, c *Deployment, why string) {
+	m, live := d.Member(c.Service), t.state().ActiveOf(t.state().Project(d.Project)).Member(c.Service)
+	m.Deployment, m.Replicas = live.Deployment, live.Replicas
+	if before, after := 1+len(live.Replicas), max(c.Scale, 1); before != after {
+		why = "is scaled from " + strconv.Itoa(before) + " to " + strconv.Itoa(after)
+		t.resize(d, c, t.state().Deployment(live.Deployment))
+	}
+	t.event(d, "", "service "+c.Service+" "+why)
+}
+
+// keepsRunning reports whether the live children of a service can stay as they are, so that the parent d does not need its
+// candidate c.
+func (s *State) keepsRunning(d, c *Deployment) bool {
+	live := s.Unchanged(c)
+	return live != nil && live.Stopped == c.Stopped && !d.restarts(*d.Member(c.Service))
+}
+
+// Unchanged returns the live child deployment that runs what c would run, whatever the number of replicas, or nil. It also returns nil if the
 // answer depends on an image that c has not pulled yet.
 func (s *State) Unchanged(c *Deployment) *Deployment {
 	live := s.ActiveFor(c)
 	switch {
-	case live == nil || c.Preview || c.OneShot || live.Input != c.Input || live.Scale != c.Scale || !live.Scheduling.equal(c.Scheduling):
+	case live == nil || c.Preview || c.OneShot || live.Input != c.Input || !live.Scheduling.equal(c.Scheduling):
+		return nil
+	case live.Scale != c.Scale && checkScale(live, Replicas(max(c.Scale, 1))) != nil: // the live replica cannot get siblings
 		return nil
 	case c.Source.Image == nil: // the build inputs are unchanged
 		return live
@@ -181,24 +215,22 @@ func sameImage(a, b *Deployment) bool {
 	return x.ID == y.ID || x.Identity != "" && x.Identity == y.Identity || x.Reference != "" && x.Reference == y.Reference
 }
 
-// restarts reports whether m must be replaced because d replaces a long-running service that m depends on with
-// Dependency.Restart set.
+// restarts reports whether m must be replaced even if it is unchanged: d restarts it, or replaces a long-running service
+// that m depends on with Dependency.Restart set.
 func (d *Deployment) restarts(m Member) bool {
-	return slices.ContainsFunc(m.DependsOn, func(dep Dependency) bool {
+	return d.Operation == OperationRestart && d.Update(m.Name) != nil || slices.ContainsFunc(m.DependsOn, func(dep Dependency) bool {
 		other := d.Member(dep.Service)
 		return dep.Restart && !other.OneShot && d.Replaces(*other)
 	})
 }
 
-// Replaces reports whether d created the member's child, rather than reusing it from an earlier deployment.
+// Replaces reports whether d created the member's first child, rather than reusing it from an earlier deployment.
 func (d *Deployment) Replaces(m Member) bool { return m.Deployment == ChildID(d.ID, m.Name) }
 
 // children returns the child deployments that d created, in start order.
 func (s *State) children(d *Deployment) (out []*Deployment) {
 	for _, m := range StartOrder(d.Members) {
-		if d.Replaces(m) {
-			out = append(out, s.replicas(m)...)
-		}
+		out = append(out, slices.DeleteFunc(s.replicas(m), func(c *Deployment) bool { return c.Parent != d.ID })...)
 	}
 	return out
 }

@@ -106,6 +106,7 @@ func (t *tx) placeChildren(d *Deployment) *errs.Error {
 		}
 		for _, node := range w.nodes() {
 			p.used[node] = true
+			p.replicas[[2]string{w.Service, node}]++ // the replicas that keep running when a service is scaled up
 		}
 	}
 	for _, group := range groups {

@@ -67,7 +67,7 @@ func (s *State) CheckStateful(d *Deployment) error {
 		WithField("confirm_stateful").WithHint("back up the data, then confirm with: kontiki rollback %s --confirm-stateful", d.RollbackOf)
 }
 
-// startRollback starts the rollback of a multi-service project. d's members are still those of the deployment being
+// startRollback starts a rollback or an operation of a multi-service project. d's members are still those of the deployment being
 // restored. One-shot services keep their completed children and do not run again.
 func (t *tx) startRollback(d *Deployment) {
 	s := t.state()
@@ -79,11 +79,14 @@ func (t *tx) startRollback(d *Deployment) {
 			continue
 		}
 		if live := s.ActiveFor(old); d.Automatic && slices.Contains(keep, live) {
-			t.carryOver(d, old.Service, "keeps its current image, because it has data")
+			kept := *live
+			kept.Scale = len(s.Siblings(live))
+			t.carryOver(d, &kept, "keeps its current image, because it has data")
 			continue
 		}
 		c := d.newChild(Service{ServiceConfig: d.Member(old.Service).ServiceConfig, Spec: old.Spec, Input: old.Input, Scheduling: old.Scheduling})
-		c.Source, c.Artifact, c.RollbackOf, c.Scale = old.Source, old.Artifact, old.ID, old.Scale
+		c.Source, c.Artifact, c.RollbackOf = old.Source, old.Artifact, old.ID
+		c.setScale(1 + len(d.Member(old.Service).Replicas))
 		children[old.Service] = c
 	}
 	t.startChildren(d, children)

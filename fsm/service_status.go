@@ -45,8 +45,8 @@ func (s *State) WithServices(d *Deployment) *Deployment {
 			continue
 		}
 		c.Artifact, c.Spec.Replicas = w.Artifact, w.Spec.Replicas
-		if w.Scale > 0 {
-			c.Spec.Replicas = Replicas(w.Scale)
+		if n := 1 + len(d.Member(main).Replicas); n > 1 {
+			c.Spec.Replicas = Replicas(n)
 		}
 		if w.Status == d.Status { // otherwise the instances belong to another parent
 			c.Instances = append(c.Instances, w.Instances...)

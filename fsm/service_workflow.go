@@ -86,7 +86,7 @@ func (t *tx) schedule(d *Deployment) {
 	if s := t.state(); slices.ContainsFunc(s.children(d), func(c *Deployment) bool { return s.TaskCount(c) > 0 }) {
 		err = s.CheckTaskLock(d) // fail now, so that no database is stopped for a deployment that cannot finish
 	}
-	if err == nil {
+	if err = cmp.Or(err, t.state().checkStoppedDependencies(d)); err == nil {
 		err = t.placeChildren(d)
 	}
 	if d.NodeUsage = nil; err != nil {
@@ -94,6 +94,14 @@ func (t *tx) schedule(d *Deployment) {
 		return
 	}
 	t.follow(d, PhaseCopyingFiles)
+	for _, c := range t.state().children(d) {
+		if c.Stopped {
+			c = c.clone()
+			t.skipStart(c)
+			put(t, tableDeployments, c, &c.Indexes)
+		}
+	}
+	t.failWithChild(d)
 }
 
 func every(children []*Deployment, is func(*Deployment) bool) bool {
@@ -133,11 +141,11 @@ func (t *tx) abortChildren(d *Deployment) {
 // pulled. The service's live containers keep running.
 func (t *tx) dropUnchanged(d *Deployment) {
 	for _, c := range t.state().children(d) {
-		if live := t.state().Unchanged(c); live != nil && !d.restarts(*d.Member(c.Service)) {
-			c = c.clone()
-			t.finish(c, StatusCancelled, "not needed: the service is unchanged")
-			put(t, tableDeployments, c, &c.Indexes)
-			t.carryOver(d, c.Service, "is unchanged")
+		if c.Replica == 0 && t.state().keepsRunning(d, c) {
+			dropped := c.clone()
+			t.finish(dropped, StatusCancelled, "not needed: the service is unchanged")
+			put(t, tableDeployments, dropped, &dropped.Indexes)
+			t.carryOver(d, c, "is unchanged")
 		}
 	}
 }
@@ -151,11 +159,11 @@ func (t *tx) openGates(d *Deployment) {
 		for _, dep := range m.DependsOn {
 			blocked[m.Name] = cmp.Or(blocked[m.Name], s.unmet(d, dep), blocked[dep.Service])
 		}
-		if !d.Replaces(m) {
+		if m.OneShot && !d.Replaces(m) {
 			continue
 		}
 		waitingFor, children := blocked[m.Name], s.replicas(m)
-		if !children[0].awaitsStart() {
+		if d.Replaces(m) && !children[0].awaitsStart() {
 			delete(blocked, m.Name)
 			waitingFor = ""
 		}
@@ -290,13 +298,15 @@ func (t *tx) activateChild(c *Deployment) {
 	} else if old := t.state().ActiveFor(c); old != nil {
 		c.Replaced = old.ID
 	}
-	t.replacePreviews(c)
-	t.event(c, "", "ready on "+strings.Join(c.Targets, ", "))
+	if !c.Stopped {
+		t.replacePreviews(c)
+		t.event(c, "", "ready on "+strings.Join(c.Targets, ", "))
+	}
 }
 
 // servicesHealth returns the health of a parent deployment, which is the worst health of its services. A service is
 // essential if it handles requests or is a dependency of an essential service. If there are essential services, a failure of
-// any other service makes the parent degraded but not unhealthy.
+// any other service makes the parent degraded but not unhealthy. Stopped services do not count, unless all are stopped.
 func (s *State) servicesHealth(d *Deployment) (HealthStatus, string) {
 	essential := map[string]bool{}
 	for _, m := range slices.Backward(StartOrder(d.Members)) {
@@ -309,9 +319,13 @@ func (s *State) servicesHealth(d *Deployment) (HealthStatus, string) {
 	}
 	bySeverity := []HealthStatus{HealthHealthy, HealthDegraded, HealthStarting, HealthUnknown, HealthUnhealthy}
 	worst, reason := HealthHealthy, ""
+	var stopped []string
 	for _, w := range s.Workloads(d) {
 		status := w.Health.Status
-		if w.OneShot || status == HealthHealthy {
+		if w.Stopped {
+			stopped = with(stopped, w.Service)
+		}
+		if w.OneShot || w.Stopped || status == HealthHealthy {
 			continue
 		}
 		otherServes := slices.ContainsFunc(s.replicas(*d.Member(w.Service)), func(o *Deployment) bool { return o.Health.Status.Serving() })
@@ -321,6 +335,12 @@ func (s *State) servicesHealth(d *Deployment) (HealthStatus, string) {
 		if slices.Index(bySeverity, status) > slices.Index(bySeverity, worst) {
 			worst, reason = status, "service "+w.Service+": "+w.Health.Reason
 		}
+	}
+	switch {
+	case len(stopped) == len(d.serviceNames()):
+		return HealthStopped, ""
+	case len(stopped) > 0 && worst == HealthHealthy:
+		return worst, "stopped: " + join(stopped)
 	}
 	return worst, reason
 }

@@ -60,8 +60,8 @@ func (s *State) ActiveFor(w *Deployment) *Deployment {
 	if active == nil || active.OneShot {
 		return nil
 	}
-	if w.Replica > 0 && w.Replica < active.Scale {
-		return s.Deployment(owner.Member(w.Service).Children()[w.Replica])
+	if m := owner.Member(w.Service); w.Replica > 0 && w.Replica <= len(m.Replicas) {
+		return s.Deployment(m.Replicas[w.Replica-1])
 	}
 	return active
 }

@@ -22,6 +22,9 @@ func (s *State) VolumeNodes(d *Deployment) (nodes []string) {
 // volumes.
 func (s *State) lastNodes(d *Deployment) (nodes []string) {
 	for _, live := range s.ActiveWorkloads(s.Project(d.Project)) { // check the active services first: an unchanged service that kept running may be older than superseded deployments
+		if live.Stopped && live.Spec.SharesVolume(d.Spec) {
+			return slices.DeleteFunc(slices.Clone(live.Targets), func(n string) bool { return s.Node(n) == nil })
+		}
 		if live.IsChild() && len(live.Instances) > 0 && live.Spec.SharesVolume(d.Spec) {
 			return live.nodes()
 		}

@@ -71,10 +71,10 @@ func (s *State) ExpectedVolumes(p *Project) (out []VolumeRecord) {
 	return out
 }
 
-// VolumeInUse reports whether a live deployment of the project mounts a volume of that name.
+// VolumeInUse reports whether a live or stopped deployment of the project mounts a volume of that name.
 func (s *State) VolumeInUse(project, name string) bool {
 	for d := range s.WorkloadsOf(project) {
-		if d.Live() && d.mounts(name) {
+		if (d.Live() || d.Stopped && d.Status == StatusActive) && d.mounts(name) {
 			return true
 		}
 	}

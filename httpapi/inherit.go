@@ -99,7 +99,7 @@ func inherit(state *fsm.State, base *fsm.Deployment, preview bool) inheritance {
 func declared(d *fsm.Deployment) (fsm.Spec, fsm.SetBy) {
 	spec, setBy := d.Spec, fsm.SetBy{}
 	spec.Container.Volumes = spec.Container.NamedVolumes()
-	if d.Artifact != nil && spec.Replicas == d.DefaultReplicas() {
+	if d.Scaled || d.Artifact != nil && spec.Replicas == d.DefaultReplicas() { // a scale is kept by fsm.State.KeepsScale
 		spec.Replicas = fsm.ReplicasAuto
 	}
 	maps.Copy(setBy, d.SetBy)

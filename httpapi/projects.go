@@ -61,7 +61,7 @@ func rollbackInProgress(state *fsm.State, p *fsm.Project) *api.RollbackAtWork {
 		if d.ID == p.Active {
 			break
 		}
-		if d.RollbackOf != "" && !d.Status.Terminal() {
+		if d.RollbackOf != "" && d.Operation == "" && !d.Status.Terminal() {
 			return &api.RollbackAtWork{Deployment: d.ID, Target: d.RollbackOf, Status: d.Status, Automatic: d.Automatic}
 		}
 	}

@@ -167,6 +167,9 @@ func hostRoute(s *fsm.State, d *fsm.Deployment, host string) (Route, bool) {
 func routeTo(s *fsm.State, d *fsm.Deployment) Route {
 	asleep := s.StartsOnDemand(d) && !d.OnDemand()
 	r := Route{Project: d.Project, Deployment: d.ID, Instances: make([]string, 0, len(d.Instances)), OnDemand: d.OnDemand(), Drains: asleep}
+	if d.Stopped {
+		return r
+	}
 	for _, i := range d.Instances {
 		if n := s.Node(i.Node); n != nil && n.State == fsm.NodeReady {
 			r.Instances = append(r.Instances, i.Node)

@@ -36,7 +36,7 @@ func Changes(s *fsm.State, next *fsm.Deployment, unread ...api.ChangeKind) []api
 				before.Env[name] = value
 			}
 		}
-		if after.Replicas == fsm.ReplicasAuto && before.Replicas == live.DefaultReplicas() {
+		if after.Replicas == fsm.ReplicasAuto && before.Replicas == live.DefaultReplicas() || s.KeepsScale(next) {
 			after.Replicas = before.Replicas
 		}
 	}
@@ -51,7 +51,7 @@ func Changes(s *fsm.State, next *fsm.Deployment, unread ...api.ChangeKind) []api
 	if live == nil {
 		return changes
 	}
-	changes = append(changes, serviceChanges(s, live, next)...)
+	changes = slices.Concat(changes, serviceChanges(s, live, next), earlierOperations(s, live, next))
 	for running := range s.NumberedIn(fsm.StatusRunning) {
 		if running.Project == next.Project && running.ID != next.ID && !running.Preview && (next.RollbackOf == live.ID || next.Rebuilds == live.ID) {
 			changes = append(changes, api.PlanChange{Action: api.PlanUpdate, Kind: api.ChangeSetting, Warning: true,

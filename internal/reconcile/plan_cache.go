@@ -83,17 +83,19 @@ func (p *planner) running() map[string][]*fsm.Deployment {
 	return p.byName
 }
 
-// active returns the project's active workloads.
+// active returns the project's active workloads that are not stopped.
 func (p *planner) active(project string) []*fsm.Deployment {
-	return p.s.ActiveWorkloads(p.s.Project(project))
+	return slices.DeleteFunc(p.s.ActiveWorkloads(p.s.Project(project)), func(d *fsm.Deployment) bool { return d.Stopped })
 }
 
-// actives returns all active deployments.
+// actives returns all active deployments that are not stopped.
 func (p *planner) actives() []*fsm.Deployment {
 	if p.serve == nil {
 		p.serve = []*fsm.Deployment{}
 		for d := range p.s.DeploymentsIn(fsm.StatusActive) {
-			p.serve = append(p.serve, d)
+			if !d.Stopped {
+				p.serve = append(p.serve, d)
+			}
 		}
 	}
 	return p.serve

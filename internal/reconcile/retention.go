@@ -57,13 +57,14 @@ func (p *planner) preferredNode(d *fsm.Deployment) string {
 }
 
 // collectable returns the project's successful deployments except the newest Settings.Keep of them, and applies the
-// same limit to its previews. The active deployment, the targets of rollbacks and the target of a possible automatic
+// same limit to its previews, and separately to restarts and scaling, so that these do not push out rollback targets.
+// The active deployment, the targets of rollbacks and the target of a possible automatic
 // rollback are always kept.
 func (p *planner) collectable(project *fsm.Project) (out []fsm.DeploymentCollect) {
 	if project.NextNumber <= uint64(p.settings.Keep)+1 {
 		return nil // the project has never had more deployments than the limit
 	}
-	kept, previews := 0, 0
+	kept, previews, operations := 0, 0, 0
 	for d := range p.s.DeploymentsOf(project.Name, 0) {
 		counter, what := &kept, "deployments"
 		switch {
@@ -73,6 +74,8 @@ func (p *planner) collectable(project *fsm.Project) (out []fsm.DeploymentCollect
 			counter, what = &previews, "previews"
 		case d.Status != fsm.StatusSuperseded && d.Status != fsm.StatusActive:
 			continue
+		case d.Base != "":
+			counter, what = &operations, "restarts and scaling operations"
 		}
 		if *counter++; *counter > p.settings.Keep && !p.exempt(project, d) {
 			out = append(out, fsm.DeploymentCollect{ID: d.ID, Reason: fmt.Sprintf("retention keeps only the newest %d %s", p.settings.Keep, what)})

@@ -1,0 +1,104 @@
+package fsm
+
+import (
+	"slices"
+
+	"kontiki/errs"
+)
+
+// ProjectStop stops some services of a project, or all if Services is empty. Their containers get no new requests from this
+// log entry on, and then drain and stop. Volumes, images and previews are kept. A stopped workload never runs again: a
+// start replaces it with a new deployment.
+type ProjectStop struct {
+	Project  string   `cbor:"project"`
+	Services []string `cbor:"services,omitempty"`
+}
+
+// Kind implements Body.
+func (ProjectStop) Kind() Kind { return "project.stop" }
+
+func init() {
+	registerAt(Level8, true, applyProjectStop, func(b ProjectStop) string { return b.Project })
+}
+
+// Stopped reports whether all services of the project are stopped.
+func (p *Project) Stopped() bool { return p.Health.Status == HealthStopped }
+
+func applyProjectStop(t *tx, cmd Command, b ProjectStop) (any, error) {
+	s := t.state()
+	old := s.Project(b.Project)
+	if old == nil {
+		return nil, notFound("project", b.Project)
+	}
+	live, err := s.operable(old)
+	if err != nil {
+		return nil, err
+	}
+	if !live.HasContainers() {
+		return nil, notContainers(old, "stop")
+	}
+	names := slices.Clone(b.Services)
+	for i := range names {
+		if names[i], err = live.resolveService(names[i]); err != nil {
+			return nil, err
+		}
+	}
+	for _, w := range s.ActiveWorkloads(old) {
+		if !w.Stopped && (len(names) == 0 || slices.Contains(names, w.Service)) {
+			t.stop(w, "stopped by "+cmd.Actor)
+		}
+	}
+	status, reason := HealthStopped, ""
+	if live.IsParent() {
+		status, reason = t.state().servicesHealth(live)
+	}
+	p := *old
+	p.Health, p.UpdatedAt = p.Health.become(status, reason, t.now), t.now
+	put(t, tableProjects, &p, &p.Indexes)
+	for _, d := range collect(t.state().OnDemand()) {
+		if d.Project == p.Name && p.Stopped() {
+			t.stopOnDemand(d, "the project was stopped")
+		}
+	}
+	return nil, nil
+}
+
+// stop stops an active workload. Its instances stay in the state until their nodes report that the containers are gone.
+func (t *tx) stop(w *Deployment, reason string) {
+	c := w.clone()
+	if c.Stopped = true; len(c.Instances) > 0 { // from now on, VolumeNodes uses Targets to find the volumes
+		c.Targets = c.nodes()
+	}
+	if c.IsChild() {
+		c.Health = c.Health.become(HealthStopped, "", t.now)
+	}
+	for i, x := range c.Instances {
+		c.Instances[i].Condition = x.become(HealthStopped, "", t.now)
+		t.orderOnce(&Repair{Kind: RepairRetire, Node: x.Node, Project: c.Project, Deployment: c.ID, Reason: reason})
+	}
+	t.event(c, "", reason)
+	put(t, tableDeployments, c, &c.Indexes)
+}
+
+// skipStart lets the new child c of a stopped service wait for the switch without starting a container.
+func (t *tx) skipStart(c *Deployment) {
+	if err := t.state().CheckVolumeChange(c); err != nil { // the later start reuses c, and is not checked again
+		t.giveUp(c, "", errs.From(err))
+		return
+	}
+	c.Phase, c.PhaseProgress, c.WaitingFor = PhaseHealthCheck, PhaseHealthCheck.Progress(), waitingForSwitch
+	t.event(c, "", "not started: the service is stopped")
+}
+
+// checkStoppedDependencies returns an error if a child of d has tasks to run, and depends on a service that stays stopped.
+func (s *State) checkStoppedDependencies(d *Deployment) *errs.Error {
+	for _, c := range s.children(d) {
+		for _, dep := range d.Member(c.Service).DependsOn {
+			if w := s.Workload(d, dep.Service); w != nil && w.Stopped && !c.Stopped && s.TaskCount(c) > 0 {
+				return errs.New(errs.Conflict, "the %s depends on service %s, which is stopped", c.TaskName(0), dep.Service).
+					WithHint("start it with `kontiki start %s %s`, then try again", d.Project, dep.Service)
+			}
+		}
+	}
+	return nil
+}

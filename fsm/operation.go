@@ -1,0 +1,382 @@
+package fsm
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+
+	"kontiki/errs"
+)
+
+// Operation says how a deployment was derived from the live one. Such a deployment reuses the live deployment's images
+// and variables, as a rollback does: nothing is built, and no migration runs.
+type Operation string
+
+// The operations.
+const (
+	OperationRestart Operation = "restart" // replaces the containers of some services
+	OperationStart   Operation = "start"   // starts stopped services
+	OperationScale   Operation = "scale"   // changes only replica counts
+	OperationUpdate  Operation = "update"  // changes other settings of some services
+)
+
+// ServiceUpdate names a service and the settings to change. A nil field leaves its setting unchanged.
+type ServiceUpdate struct {
+	// Name may be "" if the project has only one service. A single-container project also accepts "web" and its own name.
+	Name     string    `json:"name,omitempty"`
+	Replicas *Replicas `json:"replicas,omitempty"` // setting it starts a stopped service
+	Port     *int      `json:"port,omitempty"`
+	// Resources replaces all limits.
+	Resources *Resources `json:"resources,omitempty"`
+	// Health replaces the health check. An interval, timeout or number of retries of 0 keeps the current value.
+	Health *Health `json:"health,omitempty"`
+	// Volumes replaces the named volumes. An empty list unmounts all of them; their data is kept.
+	Volumes []Volume `json:"volumes,omitzero"`
+	// Overlap lets several containers of the service use its volumes at the same time.
+	Overlap *bool `json:"overlap,omitempty"`
+}
+
+// Over returns spec with the update's settings, except for the replica count.
+func (u ServiceUpdate) Over(spec Spec) Spec {
+	c := &spec.Container
+	if u.Port != nil {
+		c.Port = *u.Port
+	}
+	if u.Resources != nil {
+		c.Resources = *u.Resources
+	}
+	if u.Overlap != nil {
+		c.Overlap = *u.Overlap
+	}
+	if u.Health != nil {
+		h, old := *u.Health, spec.Health
+		h.Interval, h.Timeout, h.Retries = cmp.Or(h.Interval, old.Interval), cmp.Or(h.Timeout, old.Timeout), cmp.Or(h.Retries, old.Retries)
+		spec.Health = h
+	}
+	if u.Volumes != nil {
+		named := slices.DeleteFunc(slices.Clone(u.Volumes), Volume.OfImage)
+		c.Volumes = append(named, slices.DeleteFunc(c.ImageData(), func(v Volume) bool { return slices.Contains(pathsOf(named), v.Path) })...)
+	}
+	return spec.sorted()
+}
+
+// Update returns what d's operation changes in a service, or nil if it does not name the service.
+func (d *Deployment) Update(service string) *ServiceUpdate {
+	if i := slices.IndexFunc(d.Updates, func(u ServiceUpdate) bool { return u.Name == service }); i >= 0 {
+		return &d.Updates[i]
+	}
+	return nil
+}
+
+// editedPrefix starts the Input of a service whose settings no longer match its compose file. No builder declares such an
+// input, so the next deployment of the file replaces the service.
+const editedPrefix = "edited."
+
+// Edited reports whether d runs a Compose service with settings that were changed by an update.
+func (d *Deployment) Edited() bool { return strings.HasPrefix(d.Input, editedPrefix) }
+
+// ReplicasOf returns the desired replica count of one of d's services.
+func (s *State) ReplicasOf(d *Deployment, service string) Replicas {
+	if m := d.Member(service); m != nil && len(m.Replicas) > 0 {
+		return Replicas(1 + len(m.Replicas))
+	}
+	return s.Workload(d, service).Spec.Replicas
+}
+
+// Derive returns the deployment, not numbered yet, that an operation on the project would queue. It returns nil if the
+// operation would change nothing. For a restart or start, updates holds only names, and an empty list selects all services.
+// OperationUpdate becomes OperationScale if only replica counts change.
+func (s *State) Derive(p *Project, op Operation, updates []ServiceUpdate) (*Deployment, error) {
+	live, err := s.operable(p)
+	if err != nil {
+		return nil, err
+	}
+	if !live.HasContainers() && op != OperationUpdate {
+		return nil, notContainers(p, string(op))
+	}
+	if op == OperationRestart && p.Stopped() {
+		return nil, stoppedError("project "+p.Name, p.Name)
+	}
+	if updates, err = s.effective(live, op, updates); err != nil || len(updates) == 0 {
+		return nil, err
+	}
+	d := s.reuse(live)
+	d.Operation, d.Updates, d.EnvIndex = op, updates, cmp.Or(live.EnvIndex, s.envSince(live))
+	if op == OperationUpdate && !slices.ContainsFunc(updates, func(u ServiceUpdate) bool { return len(s.EditedKeys(live, u)) > 0 }) {
+		d.Operation = OperationScale
+	}
+	if d.Operation != OperationUpdate {
+		d.Base = cmp.Or(live.Base, live.ID)
+	}
+	switch {
+	case op != OperationUpdate:
+		return d, nil
+	case d.IsParent():
+		return d, s.checkUpdatedServices(d)
+	}
+	return d, s.updatePlain(d, live)
+}
+
+// operable returns the project's live deployment, or an error if there is none or it is about to be replaced. An operation
+// that was queued behind another deployment would undo it.
+func (s *State) operable(p *Project) (*Deployment, error) {
+	for d := range s.DeploymentsOf(p.Name, 0) {
+		if !d.Preview && !d.Status.Terminal() {
+			return nil, errs.New(errs.Conflict, "deployment #%d of project %q is in progress", d.Number, p.Name).
+				WithHint("wait for it to finish, or cancel it: kontiki cancel %s", d.ID)
+		}
+	}
+	live := s.ActiveOf(p)
+	if live == nil {
+		return nil, errs.New(errs.Conflict, "project %q has no live deployment", p.Name).WithHint("deploy it first")
+	}
+	return live, nil
+}
+
+func notContainers(p *Project, verb string) error {
+	return errs.New(errs.Conflict, "project %q is a static site and has no containers to %s", p.Name, verb).
+		WithHint("to take it offline, run: kontiki maintenance on %s", p.Name)
+}
+
+func stoppedError(what, arguments string) error {
+	return errs.New(errs.Conflict, "%s is stopped", what).WithHint("start it first: kontiki start %s", arguments)
+}
+
+// serviceNames returns the names of d's long-running services. A plain deployment has the one service "".
+func (d *Deployment) serviceNames() (names []string) {
+	if !d.IsParent() {
+		return []string{""}
+	}
+	for _, m := range d.Members {
+		if !m.OneShot {
+			names = append(names, m.Name)
+		}
+	}
+	return names
+}
+
+// resolveService returns the name in the state of the long-running service that a user means by name.
+func (d *Deployment) resolveService(name string) (string, error) {
+	names := d.serviceNames()
+	switch {
+	case slices.Contains(names, name):
+		return name, nil
+	case name == "" && len(names) == 1, !d.IsParent() && (name == "web" || name == d.Project):
+		return names[0], nil
+	case !d.IsParent():
+		return "", errs.New(errs.NotFound, "project %q has no service %q", d.Project, clip(name)).WithField("services").
+			WithHint("it is not a Compose application; omit the service name")
+	case name == "":
+		return "", invalid("services", "project %q has several services", d.Project).WithHint("specify one of: %s", strings.Join(names, ", "))
+	case d.Member(name) != nil:
+		return "", invalid("services", "service %s is a one-shot service", name).WithHint("it runs once per deployment; deploy again to run it")
+	}
+	return "", errs.New(errs.NotFound, "project %q has no service %q", d.Project, clip(name)).WithField("services").
+		WithHint("specify one of: %s", strings.Join(names, ", "))
+}
+
+// effective resolves the service names in updates, and drops the updates that would change nothing.
+func (s *State) effective(live *Deployment, op Operation, updates []ServiceUpdate) (out []ServiceUpdate, err error) {
+	all := len(updates) == 0 && op != OperationUpdate
+	if all {
+		updates = NamedServices(live.serviceNames())
+	}
+	seen := map[string]bool{}
+	for _, u := range updates {
+		if u.Name, err = live.resolveService(u.Name); err != nil {
+			return nil, err
+		}
+		w := s.Workload(live, u.Name)
+		if seen[u.Name] {
+			return nil, invalid("services", "%s is specified twice", w.DisplayName()).WithHint("specify each service once")
+		}
+		seen[u.Name] = true
+		if u.Replicas != nil && *u.Replicas == s.ReplicasOf(live, u.Name) && !w.Stopped {
+			u.Replicas = nil
+		}
+		switch starts := op == OperationStart || u.Replicas != nil; {
+		case op == OperationStart && !w.Stopped, op == OperationRestart && w.Stopped && all:
+		case op == OperationUpdate && u.Replicas == nil && len(s.EditedKeys(live, u)) == 0:
+		case w.Stopped && !starts:
+			return nil, stoppedError(w.DisplayName(), strings.TrimSpace(w.Project+" "+w.Service))
+		default:
+			out = append(out, u)
+		}
+	}
+	return out, nil
+}
+
+// NamedServices returns updates that only name services.
+func NamedServices(services []string) (updates []ServiceUpdate) {
+	for _, name := range services {
+		updates = append(updates, ServiceUpdate{Name: name})
+	}
+	return updates
+}
+
+// EditedKeys returns the keys of the settings, other than the replica count, that u changes in a service of d.
+func (s *State) EditedKeys(d *Deployment, u ServiceUpdate) []string {
+	spec := s.Workload(d, u.Name).Spec
+	return spec.ChangedKeys(u.Over(spec))
+}
+
+// updated returns the spec that an update gives one of live's services, including its replica count.
+func (s *State) updated(live *Deployment, u ServiceUpdate) (Spec, error) {
+	w := s.Workload(live, u.Name)
+	next := w.clone()
+	next.Spec = u.Over(w.Spec)
+	next.Spec.Replicas = s.ReplicasOf(live, u.Name)
+	if !w.IsImage() && slices.ContainsFunc(s.EditedKeys(live, u), func(key string) bool { return !strings.HasPrefix(key, "health.") }) {
+		return Spec{}, invalid("services", "project %q is a static site and has no container to configure", w.Project).WithHint("change only its replicas or health check")
+	}
+	if u.Replicas != nil {
+		if err := checkScale(next, *u.Replicas); err != nil {
+			return Spec{}, err
+		}
+		next.Spec.Replicas = *u.Replicas
+	}
+	if u.Port != nil && *u.Port == 0 && w.Spec.Container.Port != 0 {
+		return Spec{}, invalid("port", "the port of %s cannot be removed", w.DisplayName()).WithHint("use a port from 1 to 65535")
+	}
+	if change := VolumeChange(w, next.Keeping()); change != "" && u.Volumes != nil {
+		return Spec{}, errs.New(errs.Conflict, "%s would start without its data: %s", w.DisplayName(), change).WithField("volumes").
+			WithHint("keep the volume at that path, and mount new volumes at other paths")
+	}
+	next.Spec.Container.Volumes = next.Spec.Container.NamedVolumes() // the image's volumes are added again when the deployment starts
+	return next.Spec, nil
+}
+
+// checkScale returns an error if the service that w runs cannot have n replicas.
+func checkScale(w *Deployment, n Replicas) error {
+	data := w.Spec.Container.ImageData()
+	switch {
+	case n == w.Spec.Replicas:
+	case n == ReplicasAuto || n < ReplicasAll || n > 1000:
+		return invalid("replicas", "invalid replica count").WithHint("use a number from 1 to 1000")
+	case w.IsChild() && (n == ReplicasAll || w.Spec.Replicas == ReplicasAll):
+		return invalid("replicas", "%s cannot be scaled to or from one replica per node", w.DisplayName()).WithHint("change deploy.mode in the compose file")
+	case n == 1:
+	case len(data) > 0:
+		return invalid("replicas", "%s cannot have several replicas: it stores data in the image's volume at %s", w.DisplayName(), data[0].Path).
+			WithHint("run one replica, or set the number of replicas in the source and deploy it")
+	case w.Spec.Exclusive() && w.IsChild():
+		return invalid("replicas", "%s cannot have several replicas: it requires exclusive use of its volumes or host ports", w.DisplayName()).
+			WithHint("if its containers can share them, set deploy.update_config.order to start-first in the compose file")
+	}
+	return nil
+}
+
+// updatePlain applies d's update to d, which has no services.
+func (s *State) updatePlain(d, live *Deployment) (err error) {
+	u := d.Updates[0]
+	if d.Spec, err = s.updated(live, u); err != nil {
+		return err
+	}
+	d.Scaled = d.Scaled || u.Replicas != nil
+	// Without a recorded origin, a changed setting would count as coming from the project file, and a push would reset it.
+	setBy := SetBy{}
+	for _, key := range s.EditedKeys(live, u) {
+		setBy[key] = SetByInheritance
+	}
+	if maps.Copy(setBy, live.SetBy); len(setBy) > 0 {
+		d.SetBy = setBy
+	}
+	return d.Spec.Validate()
+}
+
+// checkUpdatedServices validates the services that the parent d would have after its updates.
+func (s *State) checkUpdatedServices(d *Deployment) error {
+	var services []Service
+	for _, m := range d.Members {
+		w := s.Deployment(m.Deployment)
+		if w == nil { // a one-shot service that has been pruned
+			services = append(services, Service{ServiceConfig: m.ServiceConfig, Spec: DefaultSpec(), Input: d.RollbackOf})
+			continue
+		}
+		spec, err := s.updated(d, *cmp.Or(d.Update(m.Name), &ServiceUpdate{Name: m.Name}))
+		if err != nil {
+			return err
+		}
+		services = append(services, Service{ServiceConfig: m.ServiceConfig, Spec: spec, Input: w.Input, Scheduling: w.Scheduling})
+	}
+	return CheckServices(services)
+}
+
+// applyUpdate applies the operation of the parent d to c, its candidate for a service. c is a copy of the live service.
+func (s *State) applyUpdate(d, c *Deployment) {
+	u := d.Update(c.Service)
+	if u == nil {
+		return
+	}
+	c.Stopped = false
+	if len(s.EditedKeys(d, *u)) > 0 {
+		c.Spec, c.Input = u.Over(c.Spec), editedPrefix+d.ID
+	}
+	if m := d.Member(c.Service); u.Replicas != nil && *u.Replicas != s.ReplicasOf(d, c.Service) {
+		m.ScaledFrom = cmp.Or(m.ScaledFrom, max(c.Scale, 1))
+		c.setScale(int(*u.Replicas))
+	}
+}
+
+// setScale sets the number of replicas of the service that the new child c runs.
+func (c *Deployment) setScale(n int) {
+	if c.Scale = 0; n > 1 {
+		c.Scale, c.Spec.Container.ImageVolumes = n, ImageVolumesFresh
+	}
+}
+
+// keepOperations carries the effect of earlier scale and stop commands over to c, the candidate of the parent d for a
+// service. A scale is kept by a rollback, and by a source that does not ask for several replicas. A service stays stopped,
+// except that a deployment of a project that is stopped entirely starts all services.
+func (s *State) keepOperations(d, c *Deployment) {
+	p, live := s.Project(d.Project), s.ActiveFor(c)
+	if live == nil || d.Preview || c.OneShot {
+		return
+	}
+	if d.Operation != "" {
+		c.Stopped = live.Stopped
+		s.applyUpdate(d, c)
+		return
+	}
+	c.Stopped = live.Stopped && !p.Stopped()
+	m, scaled := d.Member(c.Service), s.ActiveOf(p).Member(c.Service)
+	if scaled.ScaledFrom > 0 && (c.Scale == 0 || d.RollbackOf != "") && c.Spec.Replicas != ReplicasAll && checkScale(c, Replicas(1+len(scaled.Replicas))) == nil {
+		m.ScaledFrom = cmp.Or(m.ScaledFrom, max(c.Scale, 1))
+		c.setScale(1 + len(scaled.Replicas))
+	}
+}
+
+// KeepsScale reports whether the plain deployment d takes over the replica count that was set by scaling the live
+// deployment. A rollback does, and so does a deployment that sets no replica count.
+func (s *State) KeepsScale(d *Deployment) bool {
+	live := s.ActiveOf(s.Project(d.Project))
+	if live == nil || !live.Scaled || d.IsChild() || d.Preview || d.Operation != "" || d.Spec.Replicas != ReplicasAuto && (d.RollbackOf == "" || s.Promotes(d)) {
+		return false
+	}
+	fresh := d.Spec.Container.ImageVolumes != ImageVolumesKeep && len(d.Spec.Container.ImageData()) == 0
+	return live.Spec.Replicas == 1 || fresh && !d.Spec.Exclusive()
+}
+
+// keepScale applies KeepsScale to d, unless d turns a container into a static site or the reverse.
+func (s *State) keepScale(d *Deployment) {
+	if live := s.ActiveOf(s.Project(d.Project)); s.KeepsScale(d) && live.IsImage() == d.IsImage() {
+		d.Spec.Replicas, d.Scaled = live.Spec.Replicas, true
+	}
+}
+
+// OperationSummary describes d's operation, such as "restart web, worker" or "scale web=3". It returns "" if there is none.
+func (d *Deployment) OperationSummary() string {
+	var parts []string
+	for _, u := range d.Updates {
+		part := cmp.Or(u.Name, d.Project)
+		if u.Replicas != nil && *u.Replicas == ReplicasAll {
+			part += "=all"
+		} else if u.Replicas != nil {
+			part += "=" + strconv.Itoa(int(*u.Replicas))
+		}
+		parts = append(parts, part)
+	}
+	return strings.TrimSpace(string(d.Operation) + " " + strings.Join(parts, ", "))
+}

@@ -1,0 +1,73 @@
+package httpapi
+
+import (
+	"net/http"
+	"slices"
+
+	"kontiki/api"
+	"kontiki/fsm"
+)
+
+// listReplicas combines the committed state of the replicas with the usage that their nodes measure.
+func (s *server) listReplicas(c *call) error {
+	state, err := s.view(c)
+	if err != nil {
+		return err
+	}
+	project := c.query["project"]
+	if project != "" && (state.Project(project) == nil || !c.canView(project)) {
+		return notFound("project", project)
+	}
+	var usage api.Usage
+	if s.Usage != nil {
+		usage = s.collectUsage(c, state, "", project)
+	}
+	measured := map[[3]string]api.ContainerUsage{}
+	for _, u := range usage.Containers {
+		measured[[3]string{u.Project, u.Deployment, u.Node}] = u
+	}
+	out := api.Replicas{Items: []api.Replica{}, Unknown: usage.Unknown}
+	for p := range state.Projects("") {
+		if project != "" && p.Name != project || !c.canView(p.Name) {
+			continue
+		}
+		for _, w := range state.ActiveWorkloads(p) {
+			for _, r := range replicasOf(w) {
+				key := [3]string{r.Project, r.Deployment, r.Node}
+				if !w.IsImage() { // all of a site's deployments share one server
+					key[1] = ""
+				}
+				u := measured[key]
+				r.CPU, r.Memory, r.MemoryLimit = u.CPU.Now, u.Memory.Now, u.Memory.Limit
+				if n := state.Node(r.Node); n != nil && !w.Stopped && (n.State == fsm.NodeAway || n.State == fsm.NodeLost || usage.Unknown[n.ID] == unreachable) {
+					r.Health, r.Reason = fsm.HealthUnknown, "node "+n.ID+" is unreachable"
+				}
+				out.Items = append(out.Items, r)
+			}
+		}
+	}
+	return c.reply(http.StatusOK, out)
+}
+
+// replicasOf returns a replica for each instance of a workload, and one without a node for each that it lacks.
+func replicasOf(w *fsm.Deployment) []api.Replica {
+	instances := slices.Clone(w.Instances)
+	for len(instances) < max(1, int(w.Spec.Replicas)) {
+		instances = append(instances, fsm.Instance{Condition: fsm.Condition{Status: fsm.HealthUnhealthy, Reason: "not placed on a node"}})
+	}
+	out := make([]api.Replica, len(instances))
+	for i, x := range instances {
+		r := api.Replica{Project: w.Project, Service: w.Service, Replica: w.Replica + i + 1, Deployment: w.ID, Number: w.Number, Node: x.Node,
+			Container: x.Container, Health: x.Status, Reason: x.Reason, Restarts: x.Restarts, PlacedAt: x.PlacedAt}
+		switch {
+		case w.Stopped && x.Node != "":
+			r.Health, r.Reason = fsm.HealthStopped, "waiting for the container to exit"
+		case w.Stopped:
+			r.Health, r.Reason = fsm.HealthStopped, ""
+		case x.Status == "":
+			r.Health = fsm.HealthUnknown
+		}
+		out[i] = r
+	}
+	return out
+}

@@ -1,0 +1,158 @@
+package plantext
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"kontiki/api"
+	"kontiki/fsm"
+)
+
+// changeList collects the changes of a plan that concern services.
+type changeList []api.PlanChange
+
+func (l *changeList) add(action api.PlanAction, warning bool, service, format string, args ...any) {
+	*l = append(*l, api.PlanChange{Action: action, Kind: api.ChangeService, Name: service, Warning: warning, Message: fmt.Sprintf(format, args...)})
+}
+
+// Operation lists what the derived deployment next changes in the live deployment. fromFile holds the keys of the settings
+// that a single-container project takes from its project file.
+func Operation(s *fsm.State, next *fsm.Deployment, fromFile []string) []api.PlanChange {
+	var l changeList
+	live := s.Deployment(next.RollbackOf)
+	var replaced []string
+	for _, m := range startOrder(live) {
+		w, u := s.Workload(live, m.Name), next.Update(m.Name)
+		follows := slices.ContainsFunc(m.DependsOn, func(dep fsm.Dependency) bool { return dep.Restart && slices.Contains(replaced, dep.Service) })
+		if m.OneShot || u == nil && (!follows || w.Stopped) {
+			continue
+		}
+		if u == nil {
+			u = &fsm.ServiceUpdate{Name: m.Name}
+		}
+		keys, spec := s.EditedKeys(live, *u), u.Over(w.Spec)
+		l.settings(w, spec, keys)
+		scales := u.Replicas != nil && *u.Replicas != s.ReplicasOf(live, m.Name)
+		if scales {
+			l.scale(w, s.ReplicasOf(live, m.Name), *u.Replicas)
+		}
+		if w.Stopped || follows || len(keys) > 0 || !w.IsChild() || next.Operation == fsm.OperationRestart {
+			replaced = append(replaced, m.Name)
+			l.replace(w, spec)
+		}
+		if w.IsChild() {
+			l.overwrittenByCompose(m, keys, scales)
+		} else {
+			l.overwrittenByFile(keys, scales, fromFile)
+		}
+	}
+	return l
+}
+
+// startOrder returns the services of d in start order. A plain deployment has one service without a name.
+func startOrder(d *fsm.Deployment) []fsm.Member {
+	if d.IsParent() {
+		return fsm.StartOrder(d.Members)
+	}
+	return []fsm.Member{{}}
+}
+
+func (l *changeList) settings(w *fsm.Deployment, spec fsm.Spec, keys []string) {
+	if len(keys) == 0 {
+		return
+	}
+	for _, c := range Diff(w.Spec, spec) {
+		if c.Name == "port" && c.Kind == api.ChangeSetting {
+			c.Message = fmt.Sprintf("change port to %d", spec.Container.Port)
+		}
+		if w.IsChild() {
+			c.Message = w.DisplayName() + ": " + c.Message
+		}
+		*l = append(*l, c)
+	}
+}
+
+func (l *changeList) scale(w *fsm.Deployment, from, to fsm.Replicas) {
+	l.add(api.PlanUpdate, false, w.Service, "scale %s from %s to %s", w.DisplayName(), replicaCount(from), replicaCount(to))
+	if !w.IsChild() && w.HasVolumes() {
+		l.add(api.PlanUpdate, true, "", "each replica has its own volumes: a new replica starts with empty ones, and a removed replica's data stays on its node")
+	}
+}
+
+func replicaCount(n fsm.Replicas) string {
+	switch n {
+	case fsm.ReplicasAll:
+		return "one replica per node"
+	case 1:
+		return "1 replica"
+	}
+	return fmt.Sprintf("%d replicas", n)
+}
+
+func (l *changeList) replace(w *fsm.Deployment, spec fsm.Spec) {
+	switch {
+	case w.Stopped:
+		l.add(api.PlanAdd, false, w.Service, "start %s", w.DisplayName())
+	case !w.IsImage():
+	case spec.Exclusive():
+		l.add(api.PlanUpdate, true, w.Service, "stop %s, then start it again: it is unavailable in between, because its containers cannot share their volumes", w.DisplayName())
+	default:
+		l.add(api.PlanUpdate, false, w.Service, "replace the containers of %s without downtime", w.DisplayName())
+	}
+}
+
+func (l *changeList) overwrittenByCompose(m fsm.Member, keys []string, scales bool) {
+	if scales && (m.ScaledFrom > 1 || m.ScaledFrom == 0 && len(m.Replicas) > 0) {
+		keys = append(keys, "replicas")
+	}
+	if len(keys) > 0 {
+		l.overwritten(true, "the next push, deployment or change of variables resets %s of service %s to the compose file; update the file to keep this change",
+			strings.Join(keys, ", "), m.Name)
+	}
+}
+
+func (l *changeList) overwrittenByFile(keys []string, scales bool, fromFile []string) {
+	inFile := slices.DeleteFunc(slices.Clone(keys), func(key string) bool { return !slices.Contains(fromFile, key) })
+	others := slices.DeleteFunc(slices.Clone(keys), func(key string) bool { return slices.Contains(fromFile, key) })
+	if scales && slices.Contains(fromFile, "replicas") {
+		inFile = append(inFile, "replicas")
+	}
+	if len(inFile) > 0 {
+		l.overwritten(true, "the next push or deployment resets %s to the value in kontiki.yaml; update the file to keep this change", strings.Join(inFile, ", "))
+	}
+	if len(others) > 0 {
+		l.overwritten(false, "a push keeps %s unless kontiki.yaml sets a value; `kontiki deploy` keeps this change only with --inherit live", strings.Join(others, ", "))
+	}
+}
+
+func (l *changeList) overwritten(warning bool, format string, args ...any) {
+	*l = append(*l, api.PlanChange{Action: api.PlanUpdate, Kind: api.ChangeOverwrite, Warning: warning, Message: fmt.Sprintf(format, args...)})
+}
+
+// earlierOperations lists what a deployment or rollback does to services that were stopped, scaled or edited.
+func earlierOperations(s *fsm.State, live, next *fsm.Deployment) []api.PlanChange {
+	var l changeList
+	p := s.Project(live.Project)
+	if p.Stopped() {
+		l.add(api.PlanAdd, true, "", "start project %s, which is stopped", p.Name)
+	}
+	for _, m := range live.Members {
+		w := s.Workload(live, m.Name)
+		if m.OneShot {
+			continue
+		}
+		if w.Stopped && !p.Stopped() {
+			l.add(api.PlanUpdate, false, m.Name, "keep service %s stopped", m.Name)
+		}
+		if w.Edited() && next.RollbackOf == "" {
+			l.add(api.PlanRemove, true, m.Name, "reset the edited settings of service %s to the compose file", m.Name)
+		}
+		if count := replicaCount(s.ReplicasOf(live, m.Name)); m.ScaledFrom > 1 && next.RollbackOf == "" {
+			l.add(api.PlanUpdate, true, m.Name, "reset service %s from %s to the number in the compose file", m.Name, count)
+		} else if m.ScaledFrom > 0 {
+			l.add(api.PlanUpdate, false, m.Name, "keep service %s at %s", m.Name, count)
+		}
+	}
+	return l
+}
