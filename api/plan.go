@@ -43,6 +43,8 @@ const (
 	ChangeAccess   ChangeKind = "access"
 	ChangeSetting  ChangeKind = "setting"
 	ChangeService  ChangeKind = "service"
+	// ChangeOverwrite says what a later deployment does to an edit. It is a warning if the next push would undo the edit.
+	ChangeOverwrite ChangeKind = "overwrite"
 )
 
 // Plan is the response to GET and POST /api/projects/{project}/plan: what a deployment would do if it were created now.

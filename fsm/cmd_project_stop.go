@@ -53,7 +53,7 @@ func applyProjectStop(t *tx, cmd Command, b ProjectStop) (any, error) {
 		status, reason = t.state().servicesHealth(live)
 	}
 	p := *old
-	p.Health, p.UpdatedAt = p.Health.become(status, reason, t.now), t.now
+	p.Health, p.UpdatedAt = p.Health.withStatus(status, reason, t.now), t.now
 	put(t, tableProjects, &p, &p.Indexes)
 	for _, d := range collect(t.state().OnDemand()) {
 		if d.Project == p.Name && p.Stopped() {
@@ -70,10 +70,10 @@ func (t *tx) stop(w *Deployment, reason string) {
 		c.Targets = c.nodes()
 	}
 	if c.IsChild() {
-		c.Health = c.Health.become(HealthStopped, "", t.now)
+		c.Health = c.Health.withStatus(HealthStopped, "", t.now)
 	}
 	for i, x := range c.Instances {
-		c.Instances[i].Condition = x.become(HealthStopped, "", t.now)
+		c.Instances[i].Condition = x.withStatus(HealthStopped, "", t.now)
 		t.orderOnce(&Repair{Kind: RepairRetire, Node: x.Node, Project: c.Project, Deployment: c.ID, Reason: reason})
 	}
 	t.event(c, "", reason)

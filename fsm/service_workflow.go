@@ -293,6 +293,9 @@ func (t *tx) activateChild(c *Deployment) {
 		c.Instances[i].Condition = c.Instances[i].withStatus(HealthHealthy, "", t.now)
 	}
 	c.Status, c.Health = StatusActive, c.Health.withStatus(HealthHealthy, "", t.now)
+	if c.Stopped {
+		c.Health = c.Health.withStatus(HealthStopped, "", t.now)
+	}
 	if c.Preview {
 		c.Status = StatusPreview
 	} else if old := t.state().ActiveFor(c); old != nil {

@@ -56,7 +56,7 @@ func fromState(View, *fsm.Alert, time.Duration) bool { return true }
 // alert's threshold.
 func fromHealth(o View, a *fsm.Alert, led time.Duration) bool {
 	p := o.State.Project(a.Object)
-	return p == nil || p.Active == "" || p.Health.Status == fsm.HealthHealthy && fromServing(o, a, led)
+	return p == nil || p.Active == "" || p.Stopped() || p.Health.Status == fsm.HealthHealthy && fromServing(o, a, led)
 }
 
 // stableAfter is how long a replica in a crash loop has to serve before its outage counts as over.
@@ -65,7 +65,7 @@ const stableAfter = fsm.Time(2 * 60 * 1000)
 // fromServing requires a serving replica on a node that has recently reported to this leader.
 func fromServing(o View, a *fsm.Alert, _ time.Duration) bool {
 	p := o.State.Project(a.Object)
-	if o.State.ActiveOf(p) == nil {
+	if o.State.ActiveOf(p) == nil || p.Stopped() {
 		return true
 	}
 	serving := func(i fsm.Instance) bool {

@@ -22,7 +22,7 @@ func (o View) projectAlerts() []api.Alert {
 func projectAlert(p *fsm.Project) (api.Alert, bool) {
 	severity, kind := api.SeverityCritical, "project_"+string(p.Health.Status)
 	switch {
-	case p.Active == "" || p.Health.Status == "" || p.Health.Status == fsm.HealthHealthy:
+	case p.Active == "" || p.Health.Status == "" || p.Health.Status == fsm.HealthHealthy || p.Stopped():
 		return api.Alert{}, false
 	case p.Health.Status == fsm.HealthDegraded:
 		severity = api.SeverityWarning

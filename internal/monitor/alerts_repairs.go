@@ -39,7 +39,7 @@ func (o View) repairAlerts(rules fsm.AlertRules) []api.Alert {
 		}
 	}
 	for i, n := range again {
-		if d := o.State.Deployment(i.deployment); n >= rules.Restarts && d != nil && d.Status == fsm.StatusActive {
+		if d := o.State.Deployment(i.deployment); n >= rules.Restarts && d != nil && d.Status == fsm.StatusActive && !d.Stopped {
 			out = append(out, restartLoop(d, i.node, fmt.Sprintf("%d times in %s", n, rules.RestartsWithin.Std())))
 		}
 	}

@@ -2,9 +2,11 @@ package monitor
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 
 	"kontiki/api"
+	"kontiki/fsm"
 )
 
 // volumeAlerts returns an alert for each project whose live deployment needs a volume that is missing. During a
@@ -14,6 +16,9 @@ func (o View) volumeAlerts() (out []api.Alert) {
 		var missing []string
 		for _, r := range p.Volumes {
 			if r.Missing == "" || !o.State.VolumeInUse(p.Name, r.Name) {
+				continue
+			}
+			if p.Restoring(r) && stopped(o.State, p, r.Name) { // the restore finishes when the service is started
 				continue
 			}
 			reason := r.Missing
@@ -29,4 +34,11 @@ func (o View) volumeAlerts() (out []api.Alert) {
 		}
 	}
 	return out
+}
+
+// stopped reports whether all services that mount a volume are stopped.
+func stopped(s *fsm.State, p *fsm.Project, volume string) bool {
+	return !slices.ContainsFunc(s.ActiveWorkloads(p), func(w *fsm.Deployment) bool {
+		return !w.Stopped && slices.ContainsFunc(w.Spec.Container.Volumes, func(v fsm.Volume) bool { return v.Name == volume })
+	})
 }

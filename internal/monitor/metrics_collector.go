@@ -133,7 +133,7 @@ func (x *collector) deployments(e emitter, state *fsm.State) {
 	}
 }
 
-var statuses = []fsm.HealthStatus{fsm.HealthHealthy, fsm.HealthDegraded, fsm.HealthUnhealthy, fsm.HealthStarting, fsm.HealthUnknown}
+var statuses = []fsm.HealthStatus{fsm.HealthHealthy, fsm.HealthDegraded, fsm.HealthUnhealthy, fsm.HealthStarting, fsm.HealthUnknown, fsm.HealthStopped}
 
 // projects exports per-project series only for unhealthy projects, to limit cardinality.
 func (x *collector) projects(e emitter, state *fsm.State) {
@@ -144,7 +144,7 @@ func (x *collector) projects(e emitter, state *fsm.State) {
 		}
 		status := healthOf(p)
 		now[status]++
-		if status != fsm.HealthHealthy {
+		if status != fsm.HealthHealthy && !p.Stopped() {
 			e.send("kontiki_project_ill", 1, label{"project", p.Name}, label{"health", string(status)})
 		}
 	}

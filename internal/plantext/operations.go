@@ -38,6 +38,9 @@ func Operation(s *fsm.State, next *fsm.Deployment, fromFile []string) []api.Plan
 			l.scale(w, s.ReplicasOf(live, m.Name), *u.Replicas)
 		}
 		if w.Stopped || follows || len(keys) > 0 || !w.IsChild() || next.Operation == fsm.OperationRestart {
+			if !w.IsChild() { // the replica count decides whether the image's volumes are kept
+				spec = next.Keeping().Spec
+			}
 			replaced = append(replaced, m.Name)
 			l.replace(w, spec)
 		}
@@ -155,4 +158,13 @@ func earlierOperations(s *fsm.State, live, next *fsm.Deployment) []api.PlanChang
 		}
 	}
 	return l
+}
+
+// OperationSteps renders the plan of an operation. Its changes already say which containers are replaced.
+func OperationSteps(plan api.Plan) []Line {
+	b := changeLines(plan.Changes)
+	if len(plan.Nodes) > 0 {
+		planNodes(&b, plan)
+	}
+	return b
 }

@@ -92,7 +92,7 @@ func (p *planner) ready(id string) bool {
 func (p *planner) planRunning() {
 	building := map[string]bool{} // parent deployments whose services hold a build slot
 	for d := range p.s.DeploymentsIn(fsm.StatusRunning) {
-		if d.WaitingFor != "" && d.Phase == fsm.PhaseBuilding {
+		if d.WaitingFor != "" && (d.Phase == fsm.PhaseBuilding || d.Stopped) {
 			continue // no node is working on it; its nodes are checked when it starts
 		}
 		if failure := p.missingContent(d); failure != nil {

@@ -78,6 +78,7 @@ func warmupOf(s *fsm.State, node string, settled func(project, deployment string
 	for d := range s.DeploymentsIn(fsm.StatusActive) {
 		w.served += min(len(d.Instances), 1)
 		switch {
+		case d.Stopped:
 		case len(d.Instances) == 0:
 			w.placing = w.placing || attempts[d.ID] == 1
 			w.unplaced = w.unplaced || alone && attempts[d.ID] == 0

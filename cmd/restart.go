@@ -1,0 +1,62 @@
+package cmd
+
+import (
+	"context"
+
+	"github.com/spf13/cobra"
+
+	"kontiki/api"
+	"kontiki/client"
+	"kontiki/fsm"
+)
+
+func newRestart(a *app) *cobra.Command {
+	var detach bool
+	c := &cobra.Command{
+		Use: "restart <project> [service]...", Short: "Restart a project or some of its services", Args: cobra.MinimumNArgs(1),
+		Long: `Replaces the containers of the running services with new ones, as a new deployment. Nothing is pulled or built, no migration runs,
+and changed variables are not applied: use "kontiki env apply" for that.
+
+The old containers serve until the new ones are healthy, so no request fails. A service that cannot share its volumes is stopped
+first, and is unavailable until it has started again.`,
+		Example: "  kontiki restart shop\n  kontiki restart shop web worker",
+		RunE: func(c *cobra.Command, args []string) error {
+			return a.operate(c.Context(), detach, func(cl *client.Client) (api.QueuedDeployment, error) {
+				return cl.Restart(c.Context(), args[0], args[1:]...)
+			})
+		},
+	}
+	c.Flags().BoolVar(&detach, "detach", false, "do not wait for the deployment")
+	return c
+}
+
+// operate sends a request that derives a deployment from the live one, and follows that deployment unless detach is set.
+func (a *app) operate(ctx context.Context, detach bool, request func(*client.Client) (api.QueuedDeployment, error)) error {
+	c, err := a.client()
+	if err != nil {
+		return err
+	}
+	created, err := request(c)
+	if err != nil {
+		return err
+	}
+	for _, warning := range created.Warnings {
+		a.warn(warning)
+	}
+	if created.Unchanged {
+		return a.unchanged(created.Deployment)
+	}
+	if detach {
+		return a.queued(created.Deployment)
+	}
+	return a.follow(ctx, c, created.Deployment)
+}
+
+// unchanged prints the result of an operation that had nothing to do.
+func (a *app) unchanged(live fsm.Deployment) error {
+	if a.json {
+		return a.printJSON(map[string]any{"deployment": live})
+	}
+	a.say("No changes. #%d is live.", live.Number)
+	return nil
+}
