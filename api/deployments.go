@@ -35,6 +35,8 @@ const InheritLive = "live"
 type QueuedDeployment struct {
 	fsm.Deployment
 	Warnings []string `json:"warnings,omitempty"` // warning messages from the deployment's plan
+	// Unchanged is true, and the status is 200, if a start or an update had nothing to do. Deployment is then the live one.
+	Unchanged bool `json:"unchanged,omitempty"`
 }
 
 // StuckDeployment is an item of GET /api/monitoring/deployments/stuck.

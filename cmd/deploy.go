@@ -3,7 +3,6 @@ package cmd
 import (
 	"context"
 	"fmt"
-	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -24,6 +23,7 @@ type deployCmd struct {
 	preview     bool
 	yes         bool
 	detach      bool
+	dryRun      bool
 }
 
 func newDeploy(a *app) *cobra.Command {
@@ -43,7 +43,7 @@ The kontiki.yaml of a folder is read on this machine; that of an archive or repo
 Settings that are in neither are reset to their defaults, unless you pass --inherit live.
 
 On a terminal the command asks for confirmation. If you interrupt it, the deployment continues. Only the URL is written to standard output,
-or with --detach only the deployment ID.`,
+or with --detach only the deployment ID. With --dry-run the plan is written there instead, and nothing is uploaded or changed.`,
 		Example: `  kontiki deploy ./site --project hello
   kontiki deploy site.tar.zst --project hello --replicas 2 --label v1.4 --yes
   kontiki deploy --git https://git.example.org/team/app.git --ref main --project app
@@ -58,6 +58,7 @@ or with --detach only the deployment ID.`,
 	f.StringVar(&d.environment, "environment", "", "apply the overlay of this environment in kontiki.yaml")
 	f.StringVar(&d.inherit, "inherit", "", "copy settings that are not in the flags or kontiki.yaml from this `deployment`: live, or a number")
 	f.BoolVar(&d.preview, "preview", false, "deploy to a separate preview host without changing the live deployment")
+	f.BoolVar(&d.dryRun, "dry-run", false, "print the plan and change nothing")
 	f.BoolVar(&d.yes, "yes", false, "skip the confirmation prompt")
 	f.BoolVar(&d.detach, "detach", false, "do not wait for the deployment")
 	return c
@@ -128,7 +129,7 @@ func (d *deployCmd) run(command *cobra.Command, args []string) error {
 	if err != nil {
 		return err
 	}
-	if err := d.showPlan(plan, content); err != nil {
+	if err := d.showPlan(plan, content); err != nil || d.dryRun {
 		return err
 	}
 	if err := d.app.confirmOnTerminal(d.yes, fmt.Sprintf("Deploy to project %s?", d.project)); err != nil {
@@ -155,12 +156,11 @@ func legacyPlanRequest(in api.Deploy, content upload.Content) client.PlanRequest
 }
 
 func (d *deployCmd) showPlan(plan api.Plan, content upload.Content) error {
-	if d.app.json && !d.detach { // with --detach, the deployment is the only JSON document
+	if d.app.json && (d.dryRun || !d.detach) { // with --detach, the deployment is the only JSON document
 		return d.app.printJSON(map[string]any{"plan": plan, "files": content.Files, "bytes": content.Bytes, "left_out": append([]string{}, content.Excluded...),
 			"lfs_pointers": append([]string{}, content.LFSPointers...), "warnings": append([]string{}, content.Warnings...)})
 	}
-	d.app.say("%s", strings.TrimSuffix(renderPlan(plan, content), "\n"))
-	return nil
+	return d.app.printPlan(renderPlan(plan, content), d.dryRun)
 }
 
 // send submits the deployment, uploading its content if needed.

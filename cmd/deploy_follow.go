@@ -148,6 +148,9 @@ func (a *app) succeeded(ctx context.Context, c *client.Client, end fsm.Deploymen
 	if end.Status == fsm.StatusPreview {
 		what = "preview " + what
 	}
+	if end.Operation != "" {
+		what += " (" + end.OperationSummary() + ")"
+	}
 	summary := fmt.Sprintf("Deployed %s in %.1fs (%s replicas)", what, took.Seconds(), strings.Replace(serving(end, nil), " of ", "/", 1))
 	if end.Status == fsm.StatusSuperseded {
 		summary += ", already superseded by a newer deployment"
@@ -263,6 +266,8 @@ func stillServing(ctx context.Context, c *client.Client, project string) string 
 		return ""
 	case p.Active == "":
 		return "; project " + project + " has no live deployment yet"
+	case p.Stopped():
+		return "; project " + project + " is still stopped"
 	case p.Health.Status == fsm.HealthUnhealthy || p.Health.Status == fsm.HealthUnknown:
 		return "; the previous deployment is still live, but its health is " + string(p.Health.Status)
 	}

@@ -58,6 +58,16 @@ func renderRollback(plan api.RollbackPlan) string {
 	return planLines(plan.Project, plantext.Rollback(plan, age(plan.Target.CreatedAt)))
 }
 
+// printPlan prints a rendered plan to standard error, or to standard output if it is the result of a dry run.
+func (a *app) printPlan(text string, dryRun bool) error {
+	if !dryRun {
+		a.say("%s", strings.TrimSuffix(text, "\n"))
+		return nil
+	}
+	_, err := fmt.Fprint(a.Out, text)
+	return err
+}
+
 func planLines(project string, lines []plantext.Line) string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "Plan for project %s:\n", project)

@@ -28,6 +28,9 @@ func serving(d fsm.Deployment, nodes []api.Peer) string {
 	if len(d.Targets) == 0 {
 		return "-"
 	}
+	if d.Stopped {
+		return "0 of 0"
+	}
 	if d.IsParent() && (!d.Live() || len(nodes) == 0) {
 		return startedServices(d)
 	}

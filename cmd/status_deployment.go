@@ -32,10 +32,12 @@ func sourceText(s fsm.Source) string {
 	return fmt.Sprintf("%s, %s, %s", s.Type, s.Format, size(s.Size))
 }
 
-// originRows returns the rows that mark a deployment as a rollback, on-demand or garbage-collected.
+// originRows returns the rows that mark a deployment as an operation, a rollback, on-demand or garbage-collected.
 func originRows(d fsm.Deployment) [][]string {
 	var rows [][]string
-	if d.RollbackOf != "" {
+	if d.Operation != "" {
+		rows = append(rows, []string{"operation", d.OperationSummary() + ", by " + d.Actor})
+	} else if d.RollbackOf != "" {
 		how := "by " + d.Actor
 		if d.Automatic {
 			how = "automatic"

@@ -75,6 +75,9 @@ func (p projectStatus) rows(nodes []api.Peer) [][]string {
 		}
 		rows = append(rows, []string{"serving", fmt.Sprintf(format, p.Active.Number, p.Active.ID, serving(*p.Active, nodes))},
 			[]string{"health", healthText(health)})
+		if p.Project.Stopped() {
+			rows = append(rows, []string{"next", "kontiki start " + p.Project.Name})
+		}
 		rows = append(rows, instanceRows(*p.Active)...)
 		rows = append(rows, networkRows(p.Active)...)
 	}

@@ -73,7 +73,7 @@ func serviceState(s fsm.ServiceStatus, nodes []api.Peer) (status, details string
 func startedServices(d fsm.Deployment) string {
 	started, all := 0, 0
 	for _, s := range d.Services {
-		if !s.OneShot {
+		if !s.OneShot && s.Health.Status != fsm.HealthStopped {
 			started, all = started+len(s.Instances), all+max(1, len(s.Instances))
 		}
 	}

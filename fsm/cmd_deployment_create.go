@@ -48,6 +48,8 @@ func (b DeploymentCreate) Needs() Level {
 type DeploymentCreated struct {
 	ID     string `cbor:"id"`
 	Number uint64 `cbor:"number"`
+	// Unchanged is set if an operation had nothing to do. ID then names the live deployment.
+	Unchanged bool `cbor:"unchanged,omitempty"`
 }
 
 func init() {

@@ -68,7 +68,7 @@ func (t *tx) operate(cmd Command, op Operation, b ProjectConfigure) (any, error)
 		return nil, err
 	}
 	if d == nil {
-		return DeploymentCreated{ID: p.Active, Number: s.ActiveOf(p).Number}, nil
+		return DeploymentCreated{ID: p.Active, Number: s.ActiveOf(p).Number, Unchanged: true}, nil
 	}
 	older, err := t.checkQueueLimits(p.Name)
 	if err != nil {

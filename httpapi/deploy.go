@@ -337,5 +337,8 @@ func (s *server) created(c *call, result fsm.Result, warnings []string) error {
 	if d == nil {
 		return deletedSince("deployment", made.ID)
 	}
+	if made.Unchanged {
+		return c.reply(http.StatusOK, api.QueuedDeployment{Deployment: *s.Replica.State().WithServices(d), Unchanged: true})
+	}
 	return c.reply(http.StatusCreated, api.QueuedDeployment{Deployment: *d, Warnings: warnings})
 }

@@ -72,16 +72,20 @@ func Rollback(plan api.RollbackPlan, age string) []Line {
 	return append(b, Steps(plan.Plan)...)
 }
 
-// Steps renders the part of a plan that does not depend on the source: what changes, what stops and where it will run.
-func Steps(plan api.Plan) []Line {
-	var b lines
-	for _, c := range plan.Changes {
+func changeLines(changes []api.PlanChange) (b lines) {
+	for _, c := range changes {
 		mark := map[api.PlanAction]string{api.PlanAdd: New, api.PlanUpdate: Change, api.PlanRemove: End}[c.Action]
 		if c.Warning {
 			mark = Warning
 		}
 		b.add(mark, "%s", c.Message)
 	}
+	return b
+}
+
+// Steps renders the part of a plan that does not depend on the source: what changes, what stops and where it will run.
+func Steps(plan api.Plan) []Line {
+	b := changeLines(plan.Changes)
 	for _, d := range plan.Cancels {
 		b.add(End, "cancel #%d, which is %s", d.Number, d.Status)
 	}
