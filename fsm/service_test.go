@@ -429,7 +429,7 @@ func TestReplicasAreSpreadAndMayShareANode(t *testing.T) {
 		t.Errorf("with one unhealthy replica the project is %s", got)
 	}
 
-	second := m.deployServices(2, app(1, 2))
+	second := m.deployServices(2, app(2, 2))
 	m.wantServices(second, "web#2:active web#2:active worker#1:active worker#1:active")
 	if active := collect(m.state().DeploymentsIn(StatusActive)); len(active) != 4 {
 		t.Errorf("%d children are active", len(active))
