@@ -17,7 +17,7 @@ func TestRollback(t *testing.T) {
 	first := m.serve(b, "n1", "n2")
 	second := m.serve(ofImage(2, "blog"), "n2")
 	var answer DeploymentCreated
-	if err := m.ok(DeploymentRollback{ID: nth(3), Project: "blog", Reason: "it is slow"}).Decode(&answer); err != nil || answer != (DeploymentCreated{nth(3), 3}) {
+	if err := m.ok(DeploymentRollback{ID: nth(3), Project: "blog", Reason: "it is slow"}).Decode(&answer); err != nil || answer != (DeploymentCreated{ID: nth(3), Number: 3}) {
 		t.Errorf("the answer is %+v, %v", answer, err)
 	}
 	d, old := m.deployment(nth(3)), m.deployment(first)
