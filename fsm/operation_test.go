@@ -267,7 +267,9 @@ func TestOperationsOnASingleContainer(t *testing.T) {
 
 func TestScalingNeverDropsAnImagesData(t *testing.T) {
 	m := forServices(t)
-	live := m.keeping(imageOfShop(1), "/data")
+	id := m.keeping(imageOfShop(1), "/data").ID
+	m.until(id, PhaseActive)
+	live := m.deployment(id)
 	m.refuse(errs.Invalid, configure(2, scaleTo("", 2)))
 	m.refuse(errs.Conflict, configure(2, ServiceUpdate{Volumes: []Volume{{Name: "new", Path: "/data"}}}))
 	next := m.deployment(m.operate(2, configure(2, ServiceUpdate{Volumes: []Volume{{Name: "cache", Path: "/cache"}}})))
