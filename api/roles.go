@@ -49,6 +49,13 @@ var Rules = map[string]Rule{
 	"POST /api/projects/:project/volumes/accept-empty":  {Role: fsm.Operator, Of: OfProject, Commands: []string{"volume accept-empty"}},
 	"POST /api/projects/:project/volumes/accept-change": {Role: fsm.Deployer, Of: OfProject, Commands: []string{"volume accept-change"}},
 
+	"GET /api/replicas":                         {Role: fsm.Viewer, Of: OfAny, Commands: []string{"ps"}},
+	"POST /api/projects/:project/restart":       {Role: fsm.Deployer, Of: OfProject, Commands: []string{"restart"}},
+	"POST /api/projects/:project/stop":          {Role: fsm.Deployer, Of: OfProject, Commands: []string{"stop"}},
+	"POST /api/projects/:project/start":         {Role: fsm.Deployer, Of: OfProject, Commands: []string{"start"}},
+	"PATCH /api/projects/:project/services":     {Role: fsm.Deployer, Of: OfProject, Commands: []string{"scale"}},
+	"POST /api/projects/:project/services/plan": {Role: fsm.Viewer, Of: OfProject},
+
 	"POST /api/projects/:project/host-rights/grant":  {Role: fsm.Admin, Commands: []string{"host-rights grant"}},
 	"POST /api/projects/:project/host-rights/revoke": {Role: fsm.Admin, Commands: []string{"host-rights revoke"}},
 

@@ -39,7 +39,7 @@ func (s *server) listReplicas(c *call) error {
 				}
 				u := measured[key]
 				r.CPU, r.Memory, r.MemoryLimit = u.CPU.Now, u.Memory.Now, u.Memory.Limit
-				if n := state.Node(r.Node); n != nil && !w.Stopped && (n.State == fsm.NodeAway || n.State == fsm.NodeLost || usage.Unknown[n.ID] == unreachable) {
+				if n := state.Node(r.Node); n != nil && !w.Stopped && (n.State == fsm.NodeAway || n.State == fsm.NodeLost || usage.Unknown[n.ID] != "") {
 					r.Health, r.Reason = fsm.HealthUnknown, "node "+n.ID+" is unreachable"
 				}
 				out.Items = append(out.Items, r)

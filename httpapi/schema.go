@@ -103,8 +103,15 @@ var shapes = map[string]shape{
 	"POST /api/mirror/verify":                 {out: of[api.MirrorVerification]()},
 	"POST /api/mirror/rebuild":                {out: of[api.MirrorRebuilt]()},
 
-	"GET /api/projects/:project/chunks":                 {out: of[api.Chunks]()},
-	"GET /api/projects/:project/volumes":                {out: of[api.Volumes]()},
+	"GET /api/projects/:project/chunks":         {out: of[api.Chunks]()},
+	"GET /api/projects/:project/volumes":        {out: of[api.Volumes]()},
+	"GET /api/replicas":                         {out: of[api.Replicas]()},
+	"POST /api/projects/:project/restart":       {of[api.ServiceSelection](), of[api.QueuedDeployment]()},
+	"POST /api/projects/:project/stop":          {of[api.ServiceSelection](), of[fsm.Project]()},
+	"POST /api/projects/:project/start":         {of[api.ServiceSelection](), of[api.QueuedDeployment]()},
+	"PATCH /api/projects/:project/services":     {of[api.UpdateServices](), of[api.QueuedDeployment]()},
+	"POST /api/projects/:project/services/plan": {of[api.UpdateServices](), of[api.Plan]()},
+
 	"POST /api/projects/:project/volumes/restore":       {out: of[api.Volumes]()},
 	"POST /api/projects/:project/volumes/adopt":         {of[api.VolumeAdopt](), of[api.Volumes]()},
 	"POST /api/projects/:project/volumes/accept-empty":  {of[api.VolumeAcceptEmpty](), of[api.Volumes]()},

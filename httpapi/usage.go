@@ -8,6 +8,7 @@ import (
 
 	"kontiki/api"
 	"kontiki/errs"
+	"kontiki/fsm"
 )
 
 // usageRoutes returns the routes for resource usage.
@@ -33,6 +34,11 @@ func (s *server) usage(c *call) error {
 	if project != "" && (state.Project(project) == nil || !c.canView(project)) {
 		return notFound("project", project)
 	}
+	return c.reply(http.StatusOK, s.collectUsage(c, state, node, project))
+}
+
+// collectUsage returns the usage that the caller may see, limited to a node and a project unless they are "".
+func (s *server) collectUsage(c *call, state *fsm.State, node, project string) api.Usage {
 	out := api.Usage{Nodes: []api.NodeUsage{}, Containers: []api.ContainerUsage{}, Unknown: map[string]string{}}
 	var mu sync.Mutex
 	var wg sync.WaitGroup
@@ -57,7 +63,7 @@ func (s *server) usage(c *call) error {
 	}
 	out.Containers = slices.DeleteFunc(out.Containers, func(u api.ContainerUsage) bool { return !c.canView(u.Project) })
 	out.Sort()
-	return c.reply(http.StatusOK, out)
+	return out
 }
 
 // missingUsageReason returns the reason why a node reported no usage. It omits the node's address, which not every caller

@@ -26,8 +26,8 @@ func (c *cluster) staysStopped(t *testing.T, project string, engines ...string) 
 			t.Fatalf("the stopped project has containers: %v", found)
 		}
 	}
-	if out := c.kontiki(t, n, "repairs", "--state", "pending", "--project", project); strings.Contains(out, "place") {
-		t.Fatalf("the stopped project is being repaired:\n%s", out)
+	if out := c.kontiki(t, n, "reconcile", "--dry-run"); strings.Contains(out, project) {
+		t.Fatalf("the leader would change the stopped project:\n%s", out)
 	}
 	if out := c.kontiki(t, n, "alerts"); strings.Contains(out, "project "+project) {
 		t.Fatalf("the stopped project has an alert:\n%s", out)
