@@ -64,7 +64,7 @@ func (u *auditCmd) run(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	return printList(u.app, all, []string{"when", "who", "with?", "from?", "what", "object", "refused"}, auditRow)
+	return printList(u.app, all, []string{"when", "who", "with?", "from?", "what", "object", "refused", "changes?"}, auditRow)
 }
 
 func auditRow(a fsm.Audit) []string {
@@ -72,5 +72,5 @@ func auditRow(a fsm.Audit) []string {
 	if with == "" && a.Token != a.Actor {
 		with = a.Token
 	}
-	return []string{age(a.At), a.Actor, orDash(with), orDash(a.Address), string(a.Action), orDash(a.Object), orDash(a.Refused)}
+	return []string{age(a.At), a.Actor, orDash(with), orDash(a.Address), string(a.Action), orDash(a.Object), orDash(a.Refused), orDash(a.Changes)}
 }

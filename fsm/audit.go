@@ -16,7 +16,16 @@ type Audit struct {
 	Refused string `json:"refused,omitempty"` // the error code, if the change was rejected
 	// Project is the affected project, or "" for the cluster; from Level6 on.
 	Project string `json:"project,omitempty"`
+	// Changes says what was changed, such as "keep: 5 → 7". It names variables, but never contains their values or a secret.
+	// It is "" for a rejected change; from Level8 on.
+	Changes string `json:"changes,omitempty"`
 	Caller
+}
+
+// Automatic reports whether the cluster made the change itself, such as a repair or a node's status update. Creating the
+// cluster and its admin tokens is recorded under a node's name too, but is requested by a user.
+func (a Audit) Automatic() bool {
+	return strings.HasPrefix(a.Actor, NodeActor("")) && a.Action != ClusterInit{}.Kind() && a.Action != TokenCreate{}.Kind()
 }
 
 // Caller describes the origin of a change; from Level6 on.
@@ -43,6 +52,9 @@ func (t *tx) audit(cmd Command, object string, refused errs.Code) Audit {
 		a.Object = strings.TrimSuffix(a.Object, "/") // the silence applies to every object
 	}
 	a.Project = t.projectOf(cmd.Kind, object)
+	if refused == "" {
+		a.Changes = t.changes
+	}
 	if c := cmd.Caller; c != nil {
 		a.Caller = Caller{Token: clip(c.Token), Via: clip(c.Via), Address: clip(c.Address), Request: clip(c.Request)}
 	}

@@ -45,6 +45,7 @@ func registerAt[T Body](level Level, audited bool, apply func(t *tx, cmd Command
 			return nil, "", err
 		}
 		dropLater(&b, t.level())
+		t.changes = t.changesOf(b)
 		answer, err := apply(t, cmd, b)
 		return answer, object(b), err
 	}}

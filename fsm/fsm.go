@@ -161,6 +161,7 @@ type tx struct {
 	records []remembered
 	fresh   map[dedupKey]int // results recorded by this entry
 	audits  []Audit
+	changes string // what the current command changes, for its audit record
 	latest  Time
 	marks   bool // this entry requested a checkpoint
 	orders  int  // repairs ordered by this entry

@@ -19,28 +19,31 @@ import (
 const allAudit = 1 << 20
 
 // auditParams are the query parameters of GET /api/audit, in addition to listParams.
-var auditParams = []string{"who", "action", "object", "refused", "since", "until", "format"}
+var auditParams = []string{"who", "action", "object", "refused", "automatic", "since", "until", "format"}
 
 // auditFilter selects audit records. An empty field matches everything.
 type auditFilter struct {
-	who     string // actor, token or address
-	user    bool   // the filter names a user, so a token of the same name must not match
-	action  string // command kind, or its prefix before a dot
-	object  string // object or project
-	refused string // "true" or "false"
-	since   fsm.Time
-	until   fsm.Time
+	who       string // actor, token or address
+	user      bool   // the filter names a user, so a token of the same name must not match
+	action    string // command kind, or its prefix before a dot
+	object    string // object or project
+	refused   string // "true" or "false"
+	automatic string // "true" or "false"; see fsm.Audit.Automatic
+	since     fsm.Time
+	until     fsm.Time
 }
 
 func (c *call) auditFilter() (f auditFilter, err error) {
 	f = auditFilter{who: c.query["who"], action: c.query["action"], object: c.query["object"]}
 	f.user = f.who != "" && c.state.User(f.who) != nil
-	if _, given := c.query["refused"]; given {
-		refused, err := c.query.flag("refused")
-		if err != nil {
-			return f, err
+	for name, into := range map[string]*string{"refused": &f.refused, "automatic": &f.automatic} {
+		if _, given := c.query[name]; given {
+			on, err := c.query.flag(name)
+			if err != nil {
+				return f, err
+			}
+			*into = strconv.FormatBool(on)
 		}
-		f.refused = strconv.FormatBool(refused)
 	}
 	if f.since, err = c.query.instant("since"); err != nil {
 		return f, err
@@ -54,6 +57,7 @@ func (f auditFilter) matches(a *fsm.Audit) bool {
 		(f.action == "" || f.action == string(a.Action) || strings.HasPrefix(string(a.Action), f.action+".")) &&
 		(f.object == "" || f.object == a.Object || f.object == a.Project) &&
 		(f.refused == "" || f.refused == strconv.FormatBool(a.Refused != "")) &&
+		(f.automatic == "" || f.automatic == strconv.FormatBool(a.Automatic())) &&
 		a.At >= f.since && (f.until == 0 || a.At <= f.until)
 }
 
@@ -142,9 +146,9 @@ func auditLines(w http.ResponseWriter) func(*fsm.Audit) error {
 func auditTable(w http.ResponseWriter) func(*fsm.Audit) error {
 	out := csv.NewWriter(w)
 	return func(a *fsm.Audit) error {
-		row := []string{"time", "who", "token", "via", "address", "request", "action", "object", "project", "refused", "entry"}
+		row := []string{"time", "who", "token", "via", "address", "request", "action", "object", "project", "refused", "entry", "changes"}
 		if a != nil {
-			row = []string{a.At.Std().Format(time.RFC3339), a.Actor, a.Token, a.Via, a.Address, a.Request, string(a.Action), a.Object, a.Project, a.Refused, strconv.FormatUint(a.Index, 10)}
+			row = []string{a.At.Std().Format(time.RFC3339), a.Actor, a.Token, a.Via, a.Address, a.Request, string(a.Action), a.Object, a.Project, a.Refused, strconv.FormatUint(a.Index, 10), a.Changes}
 			for i := range row {
 				row[i] = cell(row[i])
 			}

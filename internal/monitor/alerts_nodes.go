@@ -43,7 +43,7 @@ func (o View) nodeAlerts(p *api.Peer, rules fsm.AlertRules) []api.Alert {
 	}
 	switch p.State {
 	case fsm.NodeLost:
-		add(api.SeverityCritical, "node_lost", "start the node, or remove it permanently: kontiki peers remove "+p.ID, "is lost: %s", p.Reason)
+		add(api.SeverityCritical, "node_lost", "check that the machine is running and reachable, and start the node; if it is permanently gone, remove it: kontiki peers remove "+p.ID, "is lost: %s", p.Reason)
 	case fsm.NodeAway:
 		add(api.SeverityWarning, "node_away", "check that the node is running and reachable from the other nodes", "is away: %s", p.Reason)
 	case fsm.NodeLeaving:
