@@ -11,17 +11,17 @@ import (
 	"kontiki/errs"
 )
 
-// minPassphrase is the minimum passphrase length in bytes. The minimum is high because anyone with the file can run an
+// MinPassphrase is the minimum passphrase length in bytes. The minimum is high because anyone with the file can run an
 // offline brute-force attack.
-const minPassphrase = 12
+const MinPassphrase = 12
 
 // For returns the recipients of a backup: one passphrase, or any number of public keys (age1…).
 func For(passphrase string, keys []string) ([]age.Recipient, error) {
 	switch {
 	case passphrase != "" && len(keys) > 0:
 		return nil, errs.New(errs.Invalid, "a backup can be encrypted with a passphrase or with public keys, not both").WithField("passphrase").WithHint("specify only one of them")
-	case passphrase != "" && len(passphrase) < minPassphrase:
-		return nil, errs.New(errs.Invalid, "the passphrase has only %d bytes", len(passphrase)).WithField("passphrase").WithHint("use at least %d bytes: the backup contains the keys to the whole cluster", minPassphrase)
+	case passphrase != "" && len(passphrase) < MinPassphrase:
+		return nil, errs.New(errs.Invalid, "the passphrase has only %d bytes", len(passphrase)).WithField("passphrase").WithHint("use at least %d bytes: the backup contains the keys to the whole cluster", MinPassphrase)
 	case passphrase != "":
 		to, err := age.NewScryptRecipient(passphrase)
 		if err != nil {

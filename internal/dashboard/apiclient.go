@@ -57,9 +57,18 @@ func (a *apiClient) send(method, path string, query url.Values, body, into any) 
 
 // stream is like send, but streams a body of any content type.
 func (a *apiClient) stream(method, path string, query url.Values, kind string, body io.Reader, into any) error {
-	r, err := a.request(path, query)
+	r, err := a.requestWithBody(method, path, query, kind, body)
 	if err != nil {
 		return err
+	}
+	return a.response(r, into)
+}
+
+// requestWithBody builds an API request that has a body.
+func (a *apiClient) requestWithBody(method, path string, query url.Values, kind string, body io.Reader) (*http.Request, error) {
+	r, err := a.request(path, query)
+	if err != nil {
+		return nil, err
 	}
 	r.Method, r.Body = method, io.NopCloser(body)
 	r.ContentLength = -1
@@ -73,19 +82,15 @@ func (a *apiClient) stream(method, path string, query url.Values, kind string, b
 		a.sent++
 		r.Header.Set(api.HeaderKey, a.idempotencyKey+"-"+strconv.Itoa(a.sent))
 	}
-	return a.response(r, into)
+	return r, nil
 }
 
 // response passes a request to the API and decodes the response.
 func (a *apiClient) response(r *http.Request, into any) error {
 	w := &response{header: http.Header{}, status: http.StatusOK}
 	a.handler.ServeHTTP(w, r)
-	if w.status >= http.StatusBadRequest {
-		var body api.ErrorBody
-		if err := json.Unmarshal(w.body.Bytes(), &body); err != nil {
-			return errs.New(errs.Internal, "the API returned status %d", w.status)
-		}
-		return &body.Error.Error
+	if err := w.err(); err != nil {
+		return err
 	}
 	a.record(w.header)
 	if r.Method != http.MethodGet {
@@ -169,3 +174,15 @@ type response struct {
 func (w *response) Header() http.Header         { return w.header }
 func (w *response) WriteHeader(status int)      { w.status = status }
 func (w *response) Write(b []byte) (int, error) { return w.body.Write(b) }
+
+// err returns the error in the response, or nil if the request succeeded.
+func (w *response) err() error {
+	if w.status < http.StatusBadRequest {
+		return nil
+	}
+	var body api.ErrorBody
+	if err := json.Unmarshal(w.body.Bytes(), &body); err != nil {
+		return errs.New(errs.Internal, "the API returned status %d", w.status)
+	}
+	return &body.Error.Error
+}

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"net/http"
 	"net/url"
+	"strings"
 
 	"kontiki/api"
 	"kontiki/errs"
@@ -20,6 +21,7 @@ type auditPage struct {
 	Kinds       []choice // each choice's URL field holds the filter value
 	Span        string
 	Spans       []choice
+	Automatic   bool   // the cluster's own changes are shown too
 	CSV, Lines  string // export URLs
 }
 
@@ -27,8 +29,8 @@ type auditPage struct {
 const deniedOnly = "refused"
 
 // auditKinds are the action filters. The URL field of each holds a prefix of command kinds.
-var auditKinds = []choice{{Name: "Everything"}, {Name: "Deployments", URL: "deployment"}, {Name: "Projects and variables", URL: "project"}, {Name: "Nodes", URL: "node"},
-	{Name: "Users", URL: "user"}, {Name: "Sessions", URL: "session"}, {Name: "Tokens", URL: "token"}, {Name: "Settings", URL: "settings"}, {Name: "Denied", URL: deniedOnly}}
+var auditKinds = []choice{{Name: "All actions"}, {Name: "Deployments", URL: "deployment"}, {Name: "Projects and variables", URL: "project"}, {Name: "Nodes", URL: "node"},
+	{Name: "Users", URL: "user"}, {Name: "Sessions", URL: "session"}, {Name: "Tokens", URL: "token"}, {Name: "Settings", URL: "settings"}, {Name: "Backups", URL: "backup"}, {Name: "Denied", URL: deniedOnly}}
 
 // actionLabels describes each audited action, whether it succeeded or was denied.
 var actionLabels = map[fsm.Kind]string{
@@ -43,6 +45,8 @@ var actionLabels = map[fsm.Kind]string{
 	"user.put": "Add or update a user", "user.password": "Set a password", "user.remove": "Remove a user",
 	"host_right.grant": "Grant a host right", "host_right.revoke": "Revoke a host right",
 	"volume.accept_empty": "Accept an empty volume", "volume.accept_change": "Accept changed volume paths", "volume.adopt": "Confirm a manual volume restore",
+	"backup.made": "Download a backup", "backup.ask": "Start a backup", "backup.forget": "Remove a backup from the list", "credential.allow": "Change a credential’s projects",
+	"authority.add": "Replace the cluster CA", "fence.lift": "Lift the fence", "mirror.forget": "Stop using the mirror",
 	"volume.restore": "Restore volumes from a backup", "volumes.keep": "Keep or discard volume data",
 }
 
@@ -56,6 +60,9 @@ func auditQuery(page url.Values) url.Values {
 		if value != "" {
 			q.Set(name, value)
 		}
+	}
+	if page.Get("automatic") == "" && !strings.HasPrefix(page.Get("who"), fsm.NodeActor("")) {
+		q.Set("automatic", "false")
 	}
 	if q.Get("action") == deniedOnly {
 		q.Del("action")
@@ -76,7 +83,8 @@ func audit(v *request) (view, error) {
 		return view{}, err
 	}
 	query.Del("cursor")
-	p := auditPage{Rows: found.Items, First: cursor == "", Who: query.Get("who"), Object: query.Get("object"), What: query.Get("what"), Span: query.Get("span")}
+	p := auditPage{Rows: found.Items, First: cursor == "", Who: query.Get("who"), Object: query.Get("object"), What: query.Get("what"), Span: query.Get("span"),
+		Automatic: query.Get("automatic") != ""}
 	if found.NextCursor != "" {
 		p.Older = withQuery(v.URL, "cursor", found.NextCursor)
 	}
@@ -85,7 +93,7 @@ func audit(v *request) (view, error) {
 		p.Kinds = append(p.Kinds, k)
 	}
 	at := &url.URL{Path: v.URL.Path, RawQuery: query.Encode()}
-	for _, s := range []choice{{Name: "1 d", URL: "1d"}, {Name: "7 d", URL: "7d"}, {Name: "30 d", URL: "30d"}, {Name: "All"}} {
+	for _, s := range []choice{{Name: "24 h", URL: "1d"}, {Name: "7 d", URL: "7d"}, {Name: "30 d", URL: "30d"}, {Name: "All"}} {
 		p.Spans = append(p.Spans, choice{Name: s.Name, URL: withQuery(at, "span", s.URL), Selected: s.URL == p.Span})
 	}
 	at.Path += "/export"

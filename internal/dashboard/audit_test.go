@@ -2,6 +2,7 @@ package dashboard_test
 
 import (
 	"net/http"
+	"net/url"
 	"strings"
 	"testing"
 
@@ -36,4 +37,24 @@ func TestTheAuditCanBeSearchedAndExported(t *testing.T) {
 	if !strings.HasPrefix(res.Header.Get("Content-Disposition"), "attachment") || !strings.HasPrefix(text, "time,who") || strings.Count(text, "\n") != 2 {
 		t.Errorf("the export is %v %q", res.Header, text)
 	}
+}
+
+func TestAuditShowsChangesAndHidesAutomaticOnes(t *testing.T) {
+	c := newCluster(t)
+	c.useNewestLevel(t)
+	c.Must(t, fsm.ProjectCreate{Name: "shop"})
+	for range 2 {
+		sealed, _ := sealer{}.SealSecret(t.Context(), "shop", "s3cr3t") // never fails
+		c.Must(t, fsm.ProjectEnv{Project: "shop", Set: map[string]fsm.Sealed{"DATABASE_URL": sealed}})
+	}
+	res, body := c.submit(t, c.signIn(t), "/settings/deployments", "/settings/deployments", url.Values{"keep": {"7"}})
+	wantRedirect(t, "settings", res, body, "/settings/deployments?saved")
+	if _, err := c.Propose(t.Context(), fsm.NewCommand(fsm.NodeDrain{ID: "n2"}, fsm.NodeActor("n1"))); err != nil {
+		t.Fatal(err)
+	}
+	c.wantPage(t, "/audit", "keep: 5 → 7", "drain started")
+	c.wantPage(t, "/audit", "added DATABASE_URL", "s3cr3t")
+	c.wantPage(t, "/audit?automatic=show", "drain started", "are hidden")
+	c.wantPage(t, "/audit?who=node:n1", "drain started", "keep:")
+	c.wantPage(t, "/audit", "updated DATABASE_URL", "s3cr3t")
 }

@@ -9,9 +9,9 @@ type overallStatus struct {
 	State  string // CSS class: ok, degraded, critical or unknown
 	Label  string
 	Reason string
-	Hint   string
-	Alerts int // number of alerts, excluding informational and silenced ones
-	More   int // number of alerts besides the one in Reason
+	Cause  api.Alert // the alert in Reason, which has the hint
+	Alerts int       // number of alerts, excluding informational and silenced ones
+	More   int       // number of alerts besides the one in Reason
 }
 
 // overallStatusOf derives the overall status from the alerts. A cluster whose state is unknown is never reported as healthy.
@@ -23,12 +23,12 @@ func overallStatusOf(h api.MonitoringHealth) overallStatus {
 			continue
 		}
 		if v.Alerts++; v.Alerts == 1 {
-			v.Reason, v.Hint = sentence(a.Message), a.Hint
+			v.Reason, v.Cause = sentence(a.Message), a
 		}
 	}
 	v.More = max(0, v.Alerts-1)
 	if h.Unknown != "" && h.Status != api.HealthCritical {
-		v.State, v.Reason, v.Hint, v.More = "unknown", "The leader is unreachable: "+h.Unknown+".", "try another node, or check which peers this node can reach: kontiki peers", v.Alerts
+		v.State, v.Reason, v.Cause, v.More = "unknown", "The leader is unreachable: "+h.Unknown+".", api.Alert{Hint: "try another node, or check which peers this node can reach: kontiki peers"}, v.Alerts
 	}
 	switch v.State {
 	case api.HealthOK:

@@ -35,6 +35,7 @@ type layout struct {
 	Me             api.Me
 	gzip           bool // the browser accepts gzip
 
+	path     string // path of the page; "" in the response to a form
 	health   api.MonitoringHealth
 	settings fsm.Settings
 }
@@ -66,6 +67,9 @@ func (f *layout) fill(v *request, page view) {
 	f.Name, f.Title, f.Data, f.Events = page.name, page.title, page.data, cmp.Or(page.events, assetPrefix+"events")
 	f.RefreshSeconds = int64(page.refresh.Seconds())
 	f.Section = strings.SplitN(strings.TrimPrefix(v.URL.Path, "/"), "/", 2)[0]
+	if v.Method == http.MethodGet {
+		f.path = v.URL.Path
+	}
 	f.Node, f.AsOf = v.api.node, v.now
 	if v.api.stale > staleAfter {
 		f.Stale, f.AsOf = true, v.now.Add(-v.api.stale)

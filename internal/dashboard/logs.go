@@ -42,7 +42,7 @@ type logPage struct {
 	Node, Deployment, Source, Service string
 	Services                          []string
 	Nodes, Deployments                []choice
-	Selected                          bool // at least one filter is set
+	Selected                          bool // a filter other than the service is set
 }
 
 type choice struct {
@@ -80,7 +80,7 @@ func (v *request) logQuery() (logQuery, logPage, error) {
 	q := v.URL.Query()
 	in := logQuery{project: v.PathValue("project"), search: strings.TrimSpace(strings.ToValidUTF8(q.Get("q"), "\uFFFD")), cursor: q.Get("cursor"),
 		node: q.Get("node"), version: q.Get("version"), by: q.Get("by"), service: q.Get("service")}
-	p := logPage{Node: in.node, Deployment: in.version, Source: in.by, Service: in.service, Selected: in.node+in.version+in.by+in.service != "",
+	p := logPage{Node: in.node, Deployment: in.version, Source: in.by, Service: in.service, Selected: in.node+in.version+in.by != "",
 		Project: in.project, Search: in.search, Span: q.Get("span"), From: q.Get("from"), To: q.Get("to"), Follow: true}
 	if p.From != "" || p.To != "" {
 		p.Span = "between"
@@ -177,7 +177,7 @@ func projectLogs(v *request) (view, error) {
 		}
 	}
 	p.Services = slices.Compact(slices.Sorted(slices.Values(p.Services)))
-	for _, c := range []choice{{Name: "15 min", URL: "15m"}, {Name: "1 h", URL: "1h"}, {Name: "1 d", URL: "24h"}, {Name: "All", URL: "all"}} {
+	for _, c := range []choice{{Name: "15 min", URL: "15m"}, {Name: "1 h", URL: "1h"}, {Name: "24 h", URL: "24h"}, {Name: "All", URL: "all"}} {
 		q := url.Values{"span": {c.URL}}
 		for name, value := range map[string]string{"q": in.search, "node": in.node, "version": in.version, "by": in.by, "service": in.service} {
 			if value != "" {

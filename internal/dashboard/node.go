@@ -45,8 +45,9 @@ var (
 	logSpans  = map[string]time.Duration{"10m": 10 * time.Minute, "1h": time.Hour, "": 0}
 )
 
-// nodeActions registers the forms of the node page.
+// nodeActions registers the forms of the node pages.
 func (s *server) nodeActions() {
+	s.joinPages()
 	for action, do := range map[string]func(v *request, at string) error{
 		"drain":   func(v *request, at string) error { return v.api.send(http.MethodPost, at+"/drain", nil, nil, nil) },
 		"undrain": func(v *request, at string) error { return v.api.send(http.MethodPost, at+"/undrain", nil, nil, nil) },

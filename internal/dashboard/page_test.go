@@ -83,7 +83,7 @@ func (c *cluster) write(_ string, lines ...string) {
 	}
 }
 
-var pages = []string{"/", "/?show=attention", "/?show=deploying", "/?q=nobody", "/nodes", "/alerts", "/certificates", "/channels", "/channels?new=chat", "/certificates?q=nobody", "/audit", "/people", "/login?done", "/login?name=a&hash=" + digest[7:]}
+var pages = []string{"/", "/?show=attention", "/?show=deploying", "/?q=nobody", "/nodes", "/alerts", "/certificates", "/channels", "/channels?new=chat", "/certificates?q=nobody", "/audit", "/audit?automatic=show", "/settings/backups", "/join", "/join?node=n3", "/join?node=%22%3E%3Cimg&address=%3Cimg", "/people?token=deploy&project=%22%3E%3Cimg", "/people", "/login?done", "/login?name=a&hash=" + digest[7:]}
 
 // values matches attribute values. Quotes in user input are escaped, so they cannot end one.
 var (

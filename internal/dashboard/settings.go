@@ -1,8 +1,10 @@
 package dashboard
 
 import (
+	"cmp"
 	"net/http"
 	"slices"
+	"strconv"
 	"strings"
 
 	"kontiki/api"
@@ -10,27 +12,64 @@ import (
 	"kontiki/fsm"
 )
 
+// settingsRoute is the route that saves settings.
+const settingsRoute = "PATCH /api/cluster/settings"
+
 // settingsPart is the form for one group of settings.
 type settingsPart struct {
 	api.SettingGroup
 	Rows    []settingRow
 	Problem *errs.Error // an error that belongs to no row
+	Saved   bool
+	Key     *backupKey // a backup key that was just generated
+}
+
+// Intro describes the group.
+func (p settingsPart) Intro() string { return groupIntros[p.Name] }
+
+// Section returns the advanced rows, or the others.
+func (p settingsPart) Section(advanced bool) []settingRow {
+	return slices.DeleteFunc(slices.Clone(p.Rows), func(r settingRow) bool { return r.text.advanced != advanced })
+}
+
+// Expanded reports whether an advanced row has an error or was edited, and must be visible.
+func (p settingsPart) Expanded() bool {
+	return slices.ContainsFunc(p.Section(true), func(r settingRow) bool { return r.Problem != nil || r.Text != r.Was })
+}
+
+// Groups returns the groups that the navigation lists. Backups have their own tab.
+func (settingsPart) Groups() []api.SettingGroup {
+	return slices.DeleteFunc(slices.Clone(api.SettingGroups), func(g api.SettingGroup) bool { return g.Name == backupsGroup })
 }
 
 // settingRow is one field of a settings form.
 type settingRow struct {
 	api.Setting
+	text    settingText
 	Was     string      // value when the form was rendered
 	Text    string      // current value of the field
 	Problem *errs.Error // why the value was rejected
 }
 
-// Options returns the allowed values, or nil for free text.
-func (r settingRow) Options() []string {
+// Label returns the field's label.
+func (r settingRow) Label() string { return r.text.label }
+
+// Help returns the field's description, or "".
+func (r settingRow) Help() string { return r.text.help }
+
+// Example returns the field's placeholder, or "".
+func (r settingRow) Example() string { return r.text.example }
+
+// Options returns the allowed values, or nil for free text. Each choice's URL field holds the value.
+func (r settingRow) Options() (out []choice) {
+	values := r.Choices()
 	if r.Kind() == api.KindSwitch {
-		return []string{"true", "false"}
+		values = []string{"false", "true"} // an unset switch shows the first option
 	}
-	return r.Choices()
+	for _, value := range values {
+		out = append(out, choice{Name: cmp.Or(optionLabels[value], value), URL: value, Selected: value == r.Text})
+	}
+	return out
 }
 
 // Long reports whether the setting needs a multi-line field.
@@ -38,6 +77,8 @@ func (r settingRow) Long() bool { return r.Name == "acme_ca" }
 
 // settingsActions registers the forms of the settings pages.
 func (s *server) settingsActions() {
+	s.pages.HandleFunc("GET /settings/{group}", s.page(settings))
+	s.backupPages()
 	s.handleForm("POST /settings/{group}", changeSettings)
 	s.handleForm("POST /settings/credentials", storeCredential)
 	s.handleForm("POST /settings/credentials/remove", removeCredential)
@@ -46,26 +87,44 @@ func (s *server) settingsActions() {
 	s.handleForm("POST /certificates/remove", removeCertificate)
 }
 
-func settings(v *request) (view, error) { return v.showSettings(v.layout.settings, nil) }
-
-// showSettings shows all settings. change, if not nil, can override the fields.
-func (v *request) showSettings(now fsm.Settings, change func(*settingsPart)) (view, error) {
-	texts, err := shownSettings(now)
+// settings shows the group of settings that the path names, or the first one.
+func settings(v *request) (view, error) {
+	group, err := settingGroup(cmp.Or(v.PathValue("group"), api.SettingGroups[0].Name))
 	if err != nil {
 		return view{}, err
 	}
-	var parts []settingsPart
-	for _, g := range api.SettingGroups {
-		p := settingsPart{SettingGroup: g}
-		for _, x := range g.Settings {
-			p.Rows = append(p.Rows, settingRow{Setting: x, Was: texts[x.Name], Text: texts[x.Name]})
-		}
-		if change != nil {
-			change(&p)
-		}
-		parts = append(parts, p)
+	form, err := settingsForm(group, v.layout.settings)
+	if err != nil {
+		return view{}, err
 	}
-	return view{name: "settings", title: "Settings", data: parts}, nil
+	form.Saved = v.URL.Query().Has("saved")
+	return v.showSettings(v.layout.settings, form)
+}
+
+func settingGroup(name string) (api.SettingGroup, error) {
+	i := slices.IndexFunc(api.SettingGroups, func(g api.SettingGroup) bool { return g.Name == name })
+	if i < 0 {
+		return api.SettingGroup{}, errs.New(errs.NotFound, "settings group %q not found", errs.Clip(name))
+	}
+	return api.SettingGroups[i], nil
+}
+
+// settingsForm returns a group's form with the current values.
+func settingsForm(group api.SettingGroup, now fsm.Settings) (settingsPart, error) {
+	texts, err := shownSettings(now)
+	p := settingsPart{SettingGroup: group}
+	for _, x := range group.Settings {
+		p.Rows = append(p.Rows, settingRow{Setting: x, text: textOf(x.Name, x.About), Was: texts[x.Name], Text: texts[x.Name]})
+	}
+	return p, err
+}
+
+// showSettings returns the page that contains a form.
+func (v *request) showSettings(now fsm.Settings, form settingsPart) (view, error) {
+	if form.Name == backupsGroup {
+		return v.showBackups(now, form)
+	}
+	return view{name: "settings", title: form.Title + " · Settings", data: form}, nil
 }
 
 // shownSettings returns the settings as form text.
@@ -80,11 +139,26 @@ func shownSettings(s fsm.Settings) (map[string]string, error) {
 	return texts, nil
 }
 
-// abbreviate drops zero units from a duration: 5m, not 5m0s.
+// abbreviate returns the shortest text for a setting's value that parses to the same value.
 func abbreviate(x api.Setting, text string) string {
-	if x.Kind() != api.KindDuration {
-		return text
+	switch {
+	case x.Kind() == api.KindDuration:
+		return shortDuration(text)
+	case x.Kind() == api.KindSwitch:
+		return cmp.Or(text, "false")
+	case x.Name == "sources.limit" || strings.HasSuffix(x.Name, "_bytes"):
+		n, _ := strconv.ParseInt(text, 10, 64) // 0 if unset
+		if n > 0 && n%(1<<30) == 0 {
+			return strconv.FormatInt(n>>30, 10) + "GiB"
+		} else if n > 0 && n%(1<<20) == 0 {
+			return strconv.FormatInt(n>>20, 10) + "MiB"
+		}
 	}
+	return text
+}
+
+// shortDuration drops zero units from a duration: 5m, not 5m0s.
+func shortDuration(text string) string {
 	if short, is := strings.CutSuffix(text, "m0s"); is {
 		text = short + "m"
 	}
@@ -94,20 +168,27 @@ func abbreviate(x api.Setting, text string) string {
 	return text
 }
 
-// Usual returns the setting's default, or "".
-func (r settingRow) Usual() string { return abbreviate(r.Setting, r.Default()) }
+// Usual returns the setting's default if the field has a different value, and otherwise "".
+func (r settingRow) Usual() string {
+	if usual := abbreviate(r.Setting, r.Default()); usual != r.Text {
+		return cmp.Or(optionLabels[usual], usual)
+	}
+	return ""
+}
 
 // changeSettings saves only the fields of a group that the user edited. If someone else changed the same setting in the
 // meantime, the user must resubmit.
 func changeSettings(v *request) (string, error) {
-	i := slices.IndexFunc(api.SettingGroups, func(g api.SettingGroup) bool { return g.Name == v.PathValue("group") })
-	if i < 0 {
-		return "", errs.New(errs.NotFound, "settings group %q not found", errs.Clip(v.PathValue("group")))
+	group, err := settingGroup(v.PathValue("group"))
+	if err != nil {
+		return "", err
 	}
-	group := api.SettingGroups[i]
 	var settings fsm.Settings
 	if err := v.api.get("/api/cluster/settings", nil, &settings); err != nil {
 		return "", err
+	}
+	if group.Name == backupsGroup && v.PostForm.Has("generate") {
+		return "", v.generateBackupKey(group, settings)
 	}
 	now, err := shownSettings(settings)
 	if err != nil {
@@ -133,7 +214,7 @@ func changeSettings(v *request) (string, error) {
 		}
 	}
 	if len(problems) == 0 {
-		return "/settings", nil
+		return "/settings/" + group.Name + "?saved", nil
 	}
 	return "", v.redisplaySettings(group, settings, problems)
 }
@@ -143,28 +224,36 @@ func (v *request) submitted(name string) string {
 	return strings.TrimSpace(strings.ReplaceAll(v.PostForm.Get(name), "\r\n", "\n"))
 }
 
+// submittedSettings returns a group's form with the submitted values. A field that the user did not edit shows the current
+// value.
+func (v *request) submittedSettings(group api.SettingGroup, now fsm.Settings) (settingsPart, error) {
+	form, err := settingsForm(group, now)
+	for i, row := range form.Rows {
+		if v.PostForm.Has(row.Name) && v.submitted(row.Name) != v.submitted("was."+row.Name) {
+			form.Rows[i].Text = v.submitted(row.Name)
+		}
+	}
+	return form, err
+}
+
 // redisplaySettings shows the form with the submitted values and their errors, and returns the error that sets the response
 // status.
 func (v *request) redisplaySettings(group api.SettingGroup, now fsm.Settings, problems map[string]*errs.Error) error {
+	form, err := v.submittedSettings(group, now)
+	if err != nil {
+		return err
+	}
 	var first *errs.Error
-	page, err := v.showSettings(now, func(p *settingsPart) {
-		if p.Name != group.Name {
-			return
+	for i, row := range form.Rows {
+		if e := problems[row.Name]; e != nil {
+			form.Rows[i].Problem, first = e, e
+			delete(problems, row.Name)
 		}
-		for i, row := range p.Rows {
-			if v.PostForm.Has(row.Name) {
-				p.Rows[i].Text = v.submitted(row.Name)
-			}
-			if e := problems[row.Name]; e != nil {
-				p.Rows[i].Problem = e
-				delete(problems, row.Name)
-				first = e
-			}
-		}
-		for _, e := range problems { // at most one: the API reports only the first error
-			p.Problem, first = e, e
-		}
-	})
+	}
+	for _, e := range problems { // at most one: the API reports only the first error
+		form.Problem, first = e, e
+	}
+	page, err := v.showSettings(now, form)
 	if err != nil {
 		return err
 	}

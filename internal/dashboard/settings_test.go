@@ -16,26 +16,27 @@ func TestSettingsAreChangedAGroupAtATime(t *testing.T) {
 	c := newCluster(t)
 	c.useNewestLevel(t)
 	me := c.signIn(t)
-	_, body := c.get(t, "/settings")
-	for _, x := range api.AllSettings() {
-		if !strings.Contains(body, `name="`+x.Name+`"`) {
-			t.Errorf("the page lacks %s", x.Name)
-		}
-	}
-	for _, g := range api.SettingGroups { // unchanged values
-		res, body := c.submit(t, me, "/settings", "/settings/"+g.Name, nil)
-		wantRedirect(t, g.Name, res, body, "/settings")
-	}
 	before := c.State().Cluster().ModifyIndex
-	if c.State().Cluster().Settings.Alerts != (fsm.AlertRules{}) {
+	for _, g := range api.SettingGroups {
+		path := "/settings/" + g.Name
+		_, body := c.get(t, path)
+		for _, x := range g.Settings {
+			if !strings.Contains(body, `name="`+x.Name+`"`) || !strings.Contains(body, `<label for="`+x.Name+`"`) {
+				t.Errorf("%s lacks %s", path, x.Name)
+			}
+		}
+		res, body := c.submit(t, me, path, path, nil) // unchanged values
+		wantRedirect(t, g.Name, res, body, path+"?saved")
+	}
+	if c.State().Cluster().ModifyIndex != before {
 		t.Errorf("forms that change nothing have changed the settings: %+v", c.State().Settings())
 	}
-	res, body := c.submit(t, me, "/settings", "/settings/deployments", url.Values{"keep": {"7"}, "on_demand": {"off"}})
-	wantRedirect(t, "deployments", res, body, "/settings")
-	res, body = c.submit(t, me, "/settings", "/settings/limits", url.Values{"deadlines.building": {"45m"}, "deadlines.health_check": {""}})
-	wantRedirect(t, "time limits", res, body, "/settings")
-	res, body = c.submit(t, me, "/settings", "/settings/alerts", url.Values{"alerts.disk_low": {"20"}, "alerts.hold": {""}, "alerts.behind": {""}})
-	wantRedirect(t, "alerts", res, body, "/settings")
+	res, body := c.submit(t, me, "/settings/deployments", "/settings/deployments", url.Values{"keep": {"7"}, "on_demand": {"off"}})
+	wantRedirect(t, "deployments", res, body, "/settings/deployments?saved")
+	res, body = c.submit(t, me, "/settings/limits", "/settings/limits", url.Values{"deadlines.building": {"45m"}, "deadlines.health_check": {""}})
+	wantRedirect(t, "time limits", res, body, "/settings/limits?saved")
+	res, body = c.submit(t, me, "/settings/alerts", "/settings/alerts", url.Values{"alerts.disk_low": {"20"}, "alerts.hold": {""}, "alerts.behind": {""}})
+	wantRedirect(t, "alerts", res, body, "/settings/alerts?saved")
 	s := c.State().Settings()
 	if want := fsm.DefaultAlertRules(); s.Alerts.DiskLow != 20 || s.Alerts.Hold != want.Hold || s.Alerts.Behind != want.Behind {
 		t.Errorf("the rules of alerts are %+v", s.Alerts)
@@ -53,7 +54,7 @@ func TestValidationErrorIsShownAtItsFieldAndKeepsInput(t *testing.T) {
 	for _, row := range []struct{ group, name, typed, says string }{
 		{"deployments", "keep", "0", "Use 1 or more"}, {"nodes", "node_lost", "5", "5s or 5m"}, {"alerts", "alerts.disk_low", "200", "1 to 99"}, {"addresses", "base_domain", hostile, "host name"},
 	} {
-		res, body := c.submit(t, me, "/settings", "/settings/"+row.group, url.Values{row.name: {row.typed}})
+		res, body := c.submit(t, me, "/settings/"+row.group, "/settings/"+row.group, url.Values{row.name: {row.typed}})
 		check(t, row.name, http.StatusBadRequest, res, body)
 		_, field, _ := strings.Cut(body, `id="`+row.name+`"`)
 		if near := field[:min(len(field), 700)]; !strings.Contains(near, `aria-invalid="true"`) || !strings.Contains(strings.ToLower(near), strings.ToLower(row.says)) {
@@ -84,7 +85,7 @@ func TestConcurrentSettingChangeIsNotLost(t *testing.T) {
 	}
 	form.Set("was.keep", "9") // the value shown when the form was redisplayed
 	res, body = c.postForm(t, me, "/settings/deployments", form)
-	wantRedirect(t, "sent again", res, body, "/settings")
+	wantRedirect(t, "sent again", res, body, "/settings/deployments?saved")
 	if s := c.State().Settings(); s.Keep != 7 || s.Builds != 3 || s.MaxAttempts != 6 {
 		t.Errorf("the settings are %+v", s)
 	}

@@ -36,11 +36,14 @@ type usersPage struct {
 	Sessions          []api.Session
 	Roles             []roleRow
 	Grants            []grantRow // initial rows of the forms
+	DeployToken       bool       // the token form is open, and set to deploy only
+	Project           string     // project to suggest for a deploy-only token
 	MinPasswordLength int        // minimum password length
 }
 
 func listUsers(v *request) (view, error) {
 	p := usersPage{Roles: roles(), Grants: []grantRow{{Role: string(fsm.Viewer)}}, MinPasswordLength: auth.MinLength}
+	p.DeployToken, p.Project = v.URL.Query().Get("token") == api.ActionDeploy, v.URL.Query().Get("project")
 	var err error
 	if v.layout.Lacks("GET /api/users", "") == "" {
 		if p.Users, err = all[fsm.User](v.api, "/api/users", nil); err != nil {

@@ -13,10 +13,11 @@ import (
 
 // tokenForm is the request for a new token; see api.TokenCreate.
 type tokenForm struct {
-	Name   string      `json:"name"`
-	Grants []fsm.Grant `json:"grants,omitempty"`
-	TTL    fsm.Millis  `json:"ttl,omitempty"`
-	Hash   string      `json:"hash,omitempty"`
+	Name    string      `json:"name"`
+	Grants  []fsm.Grant `json:"grants,omitempty"`
+	Actions []string    `json:"actions,omitempty"`
+	TTL     fsm.Millis  `json:"ttl,omitempty"`
+	Hash    string      `json:"hash,omitempty"`
 }
 
 // spans maps the form's expiry options to durations.
@@ -28,11 +29,17 @@ func createToken(v *request) (secret, error) {
 	if !known {
 		return secret{}, errs.New(errs.Invalid, "invalid expiry %q", errs.Clip(v.PostFormValue("expires"))).WithField("expires")
 	}
+	advice := "Store it securely."
+	if v.PostFormValue("scope") == api.ActionDeploy {
+		in.Grants = grantsOf(url.Values{"role": {string(fsm.Deployer)}, "projects": {v.PostFormValue("deploys")}})
+		in.Actions = []string{api.ActionDeploy}
+		advice = "Store it as the secret KONTIKI_TOKEN in your CI system."
+	}
 	in.TTL = fsm.Millis(span.Milliseconds())
 	var made api.TokenCreated
 	err := v.api.send(http.MethodPost, "/api/tokens", nil, in, &made)
 	return secret{What: "Token " + made.Token.Name, Value: made.Secret, Until: made.Token.ExpiresAt, Back: "/people#tokens",
-		Advice: "Store it securely."}, err
+		Advice: advice}, err
 }
 
 func revokeToken(v *request) (string, error) {

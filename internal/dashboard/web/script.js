@@ -37,6 +37,14 @@ addEventListener('keydown', e => {
   if (step && rows.length) rows[Math.min(rows.length - 1, Math.max(0, rows.indexOf(document.activeElement) + step))].focus()
 })
 
+// A filter applies as soon as it changes.
+addEventListener('change', e => { if (e.target.matches('[data-apply]')) e.target.form.requestSubmit() })
+
+// A field that confirms another one must have the same value.
+addEventListener('input', e => e.target.form?.querySelectorAll('[data-confirms]').forEach(f => {
+  f.setCustomValidity(f.value === f.form.elements[f.dataset.confirms].value ? '' : 'The values do not match.')
+}))
+
 // Update relative times in the browser, without a request.
 const clockOffset = live ? live.dataset.now - Date.now() : 0 // offset of the node's clock
 const ago = s => s < 10 ? 'just now' : s < 60 ? `${s | 0} s ago` : s < 3600 ? `${s / 60 | 0} min ago` : s < 86400 ? `${s / 3600 | 0} h ago` : `${s / 86400 | 0} d ago`
@@ -225,11 +233,12 @@ document.addEventListener('submit', async e => {
   if (form.dataset.sending) return
   form.dataset.sending = 'now'
   button?.setAttribute('aria-busy', 'true')
-  const showError = text => {
+  const showError = (text, next) => {
     const p = form.querySelector('.problem') || form.appendChild(document.createElement('p'))
     p.className = 'problem message'
     p.setAttribute('role', 'alert')
     p.textContent = text
+    if (next) { decorate(next); p.append(' ', next) }
   }
   try {
     const data = new FormData(form, button), body = form.enctype === 'multipart/form-data' ? data : new URLSearchParams(data)
@@ -247,7 +256,9 @@ document.addEventListener('submit', async e => {
     } else if (r.ok) location.assign(r.url)
     else {
       if (r.status < 500 && form.elements.once) form.elements.once.value += '+' // rejected: the next attempt needs a new idempotency key
-      showError(doc.getElementById('problem')?.textContent || 'The request failed with status ' + r.status + '.')
+      const problem = doc.getElementById('problem'), next = problem?.querySelector('.next')
+      next?.remove()
+      showError(problem?.textContent || 'The request failed with status ' + r.status + '.', next)
     }
   } catch {
     showError('No response from the cluster. The change may have been applied: check before you retry.')

@@ -1,0 +1,173 @@
+package dashboard
+
+import (
+	"bytes"
+	"encoding/json"
+	"fmt"
+	"html/template"
+	"maps"
+	"net/http"
+	"net/url"
+	"slices"
+	"strings"
+	"time"
+
+	"kontiki/api"
+	"kontiki/errs"
+	"kontiki/fsm"
+	"kontiki/internal/backup"
+)
+
+// backupsGroup is the group of settings that the backups page shows.
+const backupsGroup = "backups"
+
+// backupsPage shows the status of backups, their list and their settings.
+type backupsPage struct {
+	api.BackupSummary
+	Interval      string // "" if there is no schedule
+	Configured    bool   // a destination and a recipient are set
+	Running       bool
+	Rows          []backupRow
+	Pager         pager
+	Alerts        []api.Alert
+	Form          settingsPart
+	MinPassphrase int
+}
+
+type backupRow struct {
+	fsm.Backup
+	Class, Label string
+}
+
+// backupKey is a newly generated encryption key. The cluster never stores the private key.
+type backupKey struct {
+	Private string
+	File    template.URL // data URL of the key file
+}
+
+// backupPages registers the backups page and its forms.
+func (s *server) backupPages() {
+	s.pages.HandleFunc("POST /backups/download", s.downloadBackup)
+	s.handleForm("POST /backups", func(v *request) (string, error) {
+		return "/settings/backups", v.api.send(http.MethodPost, "/api/backups", nil, nil, nil)
+	})
+}
+
+func (v *request) showBackups(settings fsm.Settings, form settingsPart) (view, error) {
+	var list api.Backups
+	if err := v.api.get("/api/backups", nil, &list); err != nil {
+		return view{}, err
+	}
+	p := backupsPage{BackupSummary: list.BackupSummary, Form: form, MinPassphrase: backup.MinPassphrase,
+		Configured: settings.BackupTo != "" && len(settings.BackupRecipients) > 0,
+		Running:    slices.ContainsFunc(list.Items, func(b fsm.Backup) bool { return b.State == fsm.BackupWaiting || b.State == fsm.BackupRunning })}
+	if list.Every != 0 {
+		p.Interval = shortDuration(list.Every.Std().String())
+	}
+	list.Items, p.Pager = paged(list.Items, &url.URL{Path: "/settings/backups", RawQuery: v.URL.RawQuery})
+	for _, b := range list.Items {
+		p.Rows = append(p.Rows, backupRowOf(b))
+	}
+	if v.layout != nil { // nil in the response to a form
+		p.Alerts = slices.DeleteFunc(slices.Clone(v.layout.health.Alerts), func(a api.Alert) bool { return !strings.HasPrefix(a.Kind, "backup_") })
+	}
+	page := view{name: "backups", title: "Backups", data: p}
+	if p.Running {
+		page.refresh = time.Second
+	}
+	return page, nil
+}
+
+func backupRowOf(b fsm.Backup) backupRow {
+	switch {
+	case b.State == fsm.BackupWhole && b.Missing > 0:
+		return backupRow{b, "warning", "incomplete"}
+	case b.State == fsm.BackupWhole:
+		return backupRow{b, "ok", "complete"}
+	case b.State == fsm.BackupFailed || b.State == fsm.BackupRunning:
+		return backupRow{b, string(b.State), string(b.State)}
+	}
+	return backupRow{b, "pending", string(b.State)}
+}
+
+// generateBackupKey redisplays the backup settings with a new public key added to the recipients. Nothing is saved
+// yet, so that backups are never encrypted with a key that the user did not receive.
+func (v *request) generateBackupKey(group api.SettingGroup, now fsm.Settings) error {
+	public, file, err := backup.NewKey(v.now)
+	if err != nil {
+		return err
+	}
+	v.PostForm.Set("backup_recipients", strings.TrimPrefix(v.submitted("backup_recipients")+","+public, ","))
+	form, err := v.submittedSettings(group, now)
+	if err != nil {
+		return err
+	}
+	lines := strings.Fields(file)
+	form.Key = &backupKey{Private: lines[len(lines)-1], File: template.URL("data:application/octet-stream," + url.PathEscape(file))}
+	page, err := v.showSettings(now, form)
+	if err == nil {
+		v.result = &page
+	}
+	return err
+}
+
+// downloadBackup creates a backup and streams it to the browser.
+func (s *server) downloadBackup(w http.ResponseWriter, r *http.Request) {
+	token := tokenOf(r)
+	if token == "" {
+		redirectToSignIn(w, r)
+		return
+	}
+	v := s.newRequest(r, token)
+	r.Body = http.MaxBytesReader(w, r.Body, maxActionSize)
+	if err := s.checkOrigin(r); err != nil {
+		respondToForm(w, v, err)
+	} else if err := v.streamBackup(w); err != nil {
+		respondToForm(w, v, err)
+	}
+}
+
+func (v *request) streamBackup(w http.ResponseWriter) error {
+	if err := v.ParseForm(); err != nil {
+		return errs.New(errs.Invalid, "cannot parse the form: %w", err)
+	}
+	in := api.Backup{Passphrase: v.PostForm.Get("passphrase"), Volumes: v.PostForm.Has("volumes")}
+	if in.Passphrase != v.PostForm.Get("again") {
+		return errs.New(errs.Invalid, "the passphrases do not match").WithField("again").WithHint("go back and enter the same passphrase twice")
+	}
+	body, err := json.Marshal(in)
+	if err != nil {
+		return fmt.Errorf("build API request: %w", err)
+	}
+	r, err := v.api.requestWithBody(http.MethodPost, "/api/backup", nil, api.ContentTypeJSON, bytes.NewReader(body))
+	if err != nil {
+		return err
+	}
+	out := &attachment{response: response{header: http.Header{}}, to: w}
+	v.api.handler.ServeHTTP(out, r)
+	return out.err()
+}
+
+// attachment is an http.ResponseWriter that passes a successful response on to the browser, and buffers an error so
+// that it can be shown as a page.
+type attachment struct {
+	response
+	to http.ResponseWriter
+}
+
+func (w *attachment) WriteHeader(status int) {
+	if w.status = status; status == http.StatusOK {
+		maps.Copy(w.to.Header(), w.header)
+		w.to.WriteHeader(status)
+	}
+}
+
+func (w *attachment) Write(b []byte) (int, error) {
+	if w.status == http.StatusOK {
+		return w.to.Write(b)
+	}
+	return w.body.Write(b)
+}
+
+// Unwrap lets the API extend the connection's write deadline.
+func (w *attachment) Unwrap() http.ResponseWriter { return w.to }

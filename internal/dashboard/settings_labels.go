@@ -1,0 +1,100 @@
+package dashboard
+
+import (
+	"cmp"
+	"strings"
+)
+
+// settingText is how a form presents a setting.
+type settingText struct {
+	label, help, example string // help replaces the setting's description, which is written for the CLI
+	advanced             bool   // the field is collapsed by default
+}
+
+// groupIntros describes the groups of settings by name.
+var groupIntros = map[string]string{
+	"addresses":    "Where visitors reach your projects and the dashboard.",
+	"certificates": "Automatic HTTPS certificates from Let's Encrypt or another ACME CA.",
+	"deployments":  "How deployments are queued, retried and kept.",
+	"limits":       "How long each phase of a deployment may take. Enter durations such as 30s, 10m or 1h.",
+	"nodes":        "How quickly the cluster reacts to a node failure.",
+	"alerts":       "The thresholds at which alerts fire.",
+	"mail":         "The SMTP server that sends email notifications.",
+	backupsGroup:   "Scheduled backups require an interval, a destination and an encryption key.",
+}
+
+// settingTexts holds the presentation of settings by name.
+var settingTexts = map[string]settingText{
+	"base_domain":      {label: "Base domain", example: "apps.example.org"},
+	"api_domain":       {label: "Dashboard and API domain", example: "kontiki.example.org"},
+	"public_addresses": {label: "Public addresses", example: "203.0.113.10, 203.0.113.11"},
+	"https_port":       {label: "HTTPS port", example: "443", advanced: true},
+	"network_pool":     {label: "Network address pool", advanced: true},
+	"resolver":         {label: "DNS resolver", advanced: true},
+
+	"acme_email":      {label: "Contact email", example: "admin@example.org"},
+	"dns_credential":  {label: "DNS credential", help: "Name of a Cloudflare, Route 53 or RFC 2136 credential. Required for wildcard certificates."},
+	"acme_directory":  {label: "ACME directory URL", help: "For a CA other than Let's Encrypt.", advanced: true},
+	"acme_ca":         {label: "ACME root certificate", advanced: true},
+	"acme_credential": {label: "External account binding", help: "Name of an ACME credential, for CAs that require one.", advanced: true},
+
+	"queue":           {label: "Queued deployments", help: "What happens when a project has several deployments waiting."},
+	"builds":          {label: "Concurrent builds"},
+	"keep":            {label: "Deployments to keep"},
+	"keep_logs":       {label: "Log retention", help: "For failed deployments and removed containers. 0s keeps logs as long as their deployment."},
+	"on_demand":       {label: "Start old deployments on demand", help: "A request to an old deployment's own hostname starts its container. If disabled, it returns 404."},
+	"wanted_idle":     {label: "On-demand idle timeout"},
+	"max_attempts":    {label: "Attempts per step", advanced: true},
+	"retry_backoff":   {label: "Retry delay", advanced: true},
+	"sources.local":   {label: "Local git repositories", help: "Allow deployments from repositories on a node's disk.", advanced: true},
+	"sources.private": {label: "Git servers on private networks", help: "Allow git servers at loopback and private addresses.", advanced: true},
+	"sources.limit":   {label: "Maximum clone size", help: "In bytes, or with a unit, such as 2GiB.", advanced: true},
+
+	"stuck": {label: "Stuck after"},
+
+	"node_away": {label: "Node is away after"},
+	"node_lost": {label: "Node is lost after"},
+	"full_pass": {label: "Reconciliation interval"},
+	"deep_pass": {label: "Integrity check interval"},
+
+	"alerts.disk_low":        {label: "Low disk space (%)", help: "Warn if free space is below both this percentage and the size below."},
+	"alerts.disk_low_bytes":  {label: "Low disk space (size)", help: "In bytes, or with a unit, such as 10GiB."},
+	"alerts.disk_full":       {label: "Critical disk space (%)", help: "Raise a critical alert if free space is below both this percentage and the size below."},
+	"alerts.disk_full_bytes": {label: "Critical disk space (size)", help: "In bytes, or with a unit, such as 1GiB."},
+	"alerts.restarts":        {label: "Crash loop restarts", help: "Alert if a container restarts this many times within the window below."},
+	"alerts.restarts_within": {label: "Crash loop window", help: "The period in which restarts are counted."},
+	"alerts.hold":            {label: "Notification delay"},
+	"alerts.behind":          {label: "Replication lag", advanced: true},
+	"alerts.slow_write":      {label: "Slow disk write", advanced: true},
+	"alerts.long_drain":      {label: "Long drain", advanced: true},
+	"alerts.repair_attempts": {label: "Failed repair attempts", advanced: true},
+
+	"mail_server":     {label: "SMTP server", example: "mail.example.org:587"},
+	"mail_from":       {label: "From address", example: "kontiki@example.org"},
+	"mail_credential": {label: "SMTP credential", help: "Name of the SMTP credential, if the server requires authentication."},
+
+	"backup_every":      {label: "Interval", help: "From 10m to 720h. Leave empty for no schedule.", example: "24h"},
+	"backup_at":         {label: "Start time (UTC)", help: "If empty, the first backup starts immediately.", example: "02:30"},
+	"backup_keep":       {label: "Backups to keep", help: "Older backups are deleted after a new one is complete.", example: "7"},
+	"backup_to":         {label: "Destination", help: "A directory that exists on every node, such as a network mount, or s3://bucket/prefix.", example: "/mnt/backups/kontiki"},
+	"backup_recipients": {label: "Encryption keys", help: "Comma-separated age public keys. If you have none, select Generate key.", example: "age1…"},
+	"backup_volumes":    {label: "Include volumes", help: "Containers are paused while their volumes are read."},
+	"backup_credential": {label: "S3 credential", help: "Name of an S3 credential. Required if the destination is a bucket."},
+	"backup_endpoint":   {label: "S3 endpoint", help: "Only if the endpoint is not HTTPS at the credential's server."},
+}
+
+// optionLabels holds the labels of the values that a setting can be set to.
+var optionLabels = map[string]string{"true": "Enabled", "false": "Disabled", "on": "Enabled", "off": "Disabled", "latest": "Deploy only the latest", "all": "Deploy all in order"}
+
+// textOf returns the presentation of a setting. A setting without an entry is labelled with its name.
+func textOf(name, about string) settingText {
+	if phase, ok := strings.CutPrefix(name, "deadlines."); ok {
+		return settingText{label: capitalize(words(phase)) + " timeout"}
+	}
+	if phase, ok := strings.CutPrefix(name, "stuck_phases."); ok {
+		return settingText{label: capitalize(words(phase)) + ": stuck after", advanced: true}
+	}
+	t := settingTexts[name]
+	t.label, t.help = cmp.Or(t.label, capitalize(words(name))), cmp.Or(t.help, sentence(about))
+	return t
+}
