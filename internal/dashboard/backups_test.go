@@ -72,7 +72,8 @@ func newClusterWithKeys(t *testing.T) *cluster {
 	t.Helper()
 	c := newCluster(t)
 	c.useNewestLevel(t)
-	d := httpapi.Deps{Replica: c, Members: c, Node: c, Monitor: leaderStatus{c}}
+	d := httpapi.Deps{Replica: c, Members: c, Node: c}
+	d.Monitor = leaderStatus{c}
 	d.JoinToken = func(secret string) string { return "join-" + secret }
 	d.Backup = func(_ context.Context, in api.Backup) (func(io.Writer) error, string, error) {
 		_, err := backup.For(in.Passphrase, in.Recipients)

@@ -17,11 +17,12 @@ func TestAddNode(t *testing.T) {
 	c.wantPage(t, "/join?node=n2", "already exists", "Create join token")
 	c.wantPage(t, "/join?node=n3&address=a%3Breboot", "Invalid address", "Create join token")
 	page := fmt.Sprintf("/join?node=n3&address=10.0.0.3&since=%d", c.Applied())
-	c.wantPage(t, page, "Waiting for n3", "has joined")
+	c.wantPage(t, page, "Waiting for n3", "n3 has joined")
+	before := len(slices.Collect(c.State().JoinTokens()))
 	res, body := c.submit(t, c.signIn(t), page, "/join", nil)
 	check(t, "the commands", http.StatusOK, res, body)
 	tokens := slices.Collect(c.State().JoinTokens())
-	if len(tokens) != 1 || !strings.Contains(body, "echo join-") || !strings.Contains(body, "sudo kontiki join --node n3 --advertise 10.0.0.3 --token-file - https://") {
+	if len(tokens) != before+1 || !strings.Contains(body, "echo join-") || !strings.Contains(body, "sudo kontiki join --node n3 --advertise 10.0.0.3 --token-file - https://") {
 		t.Fatalf("%d join tokens, and the page is\n%s", len(tokens), body)
 	}
 	res, body = c.postForm(t, c.as(t, fsm.Grant{Role: fsm.Operator}), "/join", url.Values{"node": {"n3"}})

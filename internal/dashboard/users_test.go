@@ -305,7 +305,7 @@ func TestATokenIsShownOnceAndRevoked(t *testing.T) {
 func TestLoginRequiresACompleteURL(t *testing.T) {
 	_, admin := withUsers(t)
 	for _, q := range []string{"", "?hash=abc", "?hash=" + strings.Repeat("z", 64)} {
-		if res, body := admin.send(t, "/login"+q, nil); res.StatusCode != http.StatusBadRequest || !strings.Contains(body, "run kontiki login again") {
+		if res, body := admin.send(t, "/login"+q, nil); res.StatusCode != http.StatusBadRequest || !strings.Contains(body, "Run kontiki login again") {
 			t.Errorf("/login%s: status %d with\n%s", q, res.StatusCode, body)
 		}
 	}
