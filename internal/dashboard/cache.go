@@ -35,6 +35,10 @@ func cachedResponse[T any](path string) func(*apiClient) (T, error) {
 
 // get returns the result of a read that starts after the call.
 func (r *sharedRead[T]) get(v *request, read func(*apiClient) (T, error)) (T, error) {
+	if err := v.Context().Err(); err != nil { // do not start a read for a page that was closed
+		var none T
+		return none, errs.New(errs.Unavailable, "request cancelled: %w", err)
+	}
 	client := &apiClient{handler: v.api.handler, token: v.api.token}
 	request := v.Clone(context.WithoutCancel(v.Context())) // the read may outlive the request
 	found, err := r.group.Do(v.Context(), v.api.cacheKey(), func() (found T, err error) {
