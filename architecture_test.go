@@ -79,7 +79,7 @@ var arrows = map[string][]string{
 	"internal/monitor/notify":            {"errs", "internal/base/fault", "fsm", "internal/base/backoff", "internal/secret", "internal/base/netguard"},
 	"httpapi":                            {"api", "internal/certs/certfile", "internal/config", "internal/base/deadline", "errs", "fsm", "inventory", "internal/monitor", "internal/auth", "internal/base/backoff", "internal/plantext", "internal/logs", "internal/reconcile/placement", "internal/base/input"},
 	"internal/plantext":                  {"api", "fsm"}, // config parses pasted environment files
-	"internal/dashboard":                 {"api", "internal/certs/certfile", "internal/config", "internal/config/compose", "internal/base/deadline", "errs", "fsm", "internal/auth", "internal/plantext", "internal/source", "internal/base/bytesize", "internal/base/coalesce", "internal/base/input"},
+	"internal/dashboard":                 {"api", "internal/backup", "internal/certs/certfile", "internal/config", "internal/config/compose", "internal/base/deadline", "errs", "fsm", "internal/auth", "internal/plantext", "internal/source", "internal/base/bytesize", "internal/base/coalesce", "internal/base/input"},
 	"client":                             {"api", "errs", "internal/base/fault", "fsm", "internal/base/backoff", "internal/base/input"},
 	"internal/build":                     {"api", "errs", "fsm", "internal/agent", "internal/engine", "internal/ingress/rules", "internal/plantext", "internal/secret/credential", "internal/source", "internal/config", "internal/config/compose", "internal/source/treemount"},
 	"internal/blob/replicate":            {"errs", "fsm", "internal/agent", "internal/blob", "internal/peer", "internal/reconcile/placement"},
