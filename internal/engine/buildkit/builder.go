@@ -49,6 +49,7 @@ type Config struct {
 type Builder struct {
 	cfg   Config
 	cache buildCache
+	keys  sessionKeys
 }
 
 // New returns a Builder. It does not contact the engine.

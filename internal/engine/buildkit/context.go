@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"hash/maphash"
 	"io"
 	"io/fs"
 	"os"
@@ -29,7 +30,8 @@ type buildContext struct {
 
 type contextEntry struct {
 	stat *types.Stat
-	at   int64 // offset in content
+	at   int64  // offset in content
+	sum  uint64 // hash of the content; see sessionKeys
 }
 
 var _ fsutil.FS = (*buildContext)(nil)
@@ -68,7 +70,10 @@ var errStopped = errors.New("the build context is no longer needed")
 
 // read stores the archive's files. It fails rather than use the reserved free space on dir's disk.
 func (t *buildContext) read(r io.Reader, dir string) error {
-	known, offsets := map[string]*types.Stat{}, map[string]int64{}
+	known, stored := map[string]*types.Stat{}, map[string]contextEntry{}
+	var hash maphash.Hash
+	hash.SetSeed(contentSeed)
+	to, buf := io.MultiWriter(t.content, &hash), make([]byte, 128<<10)
 	in, at := tar.NewReader(r), int64(0)
 	for {
 		h, err := in.Next()
@@ -87,24 +92,28 @@ func (t *buildContext) read(r io.Reader, dir string) error {
 			s.Linkname = h.Linkname
 		}
 		for dir := path.Dir(name); dir != "." && known[dir] == nil; dir = path.Dir(dir) {
-			t.add(known, &types.Stat{Path: dir, Mode: uint32(fs.ModeDir | 0o755), ModTime: s.ModTime}, 0)
+			t.add(known, contextEntry{stat: &types.Stat{Path: dir, Mode: uint32(fs.ModeDir | 0o755), ModTime: s.ModTime}})
 		}
 		if err := disk.CheckSpace(dir, h.Size); err != nil {
 			return fmt.Errorf("store the build context: %w", err)
 		}
-		if s.Size, err = io.Copy(t.content, in); errors.Is(err, unix.ENOSPC) {
+		hash.Reset()
+		if s.Size, err = io.CopyBuffer(to, in, buf); errors.Is(err, unix.ENOSPC) {
 			return errs.New(errs.DiskFull, "store the build context: %w", err).WithHint("free disk space in the node's data directory")
 		} else if err != nil {
 			return fmt.Errorf("read the build context: %w", err)
 		}
-		offset := at
+		e := contextEntry{stat: s, at: at}
+		if s.Size > 0 {
+			e.sum = hash.Sum64()
+		}
 		if of := known[path.Clean(h.Linkname)]; h.Typeflag == tar.TypeLink && of != nil { // a hard link
-			s.Size, offset = of.Size, offsets[of.Path]
+			s.Size, e.at, e.sum = of.Size, stored[of.Path].at, stored[of.Path].sum
 		} else {
 			at += s.Size
 		}
-		offsets[name] = offset
-		t.add(known, s, offset)
+		stored[name] = e
+		t.add(known, e)
 	}
 	slices.SortFunc(t.entries, func(a, b contextEntry) int { return fsutil.ComparePath(a.stat.Path, b.stat.Path) })
 	_, err := io.Copy(io.Discard, r) // consume the padding at the end of the archive
@@ -112,13 +121,14 @@ func (t *buildContext) read(r io.Reader, dir string) error {
 }
 
 // add adds an entry. If it was already added as an implicit parent directory, add updates its mode and time.
-func (t *buildContext) add(known map[string]*types.Stat, s *types.Stat, at int64) {
+func (t *buildContext) add(known map[string]*types.Stat, e contextEntry) {
+	s := e.stat
 	if before := known[s.Path]; before != nil {
 		before.Mode, before.ModTime = s.Mode, s.ModTime
 		return
 	}
 	known[s.Path] = s
-	t.entries = append(t.entries, contextEntry{s, at})
+	t.entries = append(t.entries, e)
 }
 
 func (t *buildContext) find(name string) (contextEntry, bool) {

@@ -134,9 +134,7 @@ func (h *stalledError) Unwrap() error { return h.err }
 
 // newSession returns the session through which the engine requests source files, secrets and credentials during a build.
 func (b *Builder) newSession(ctx context.Context, req Request, tree *buildContext) (*session.Session, error) {
-	// BuildKit caches files by session key and fetches only those whose size, mode or time differs, so each source
-	// needs its own key.
-	s, err := session.NewSession(ctx, b.projectKey(req.Project)+"/"+req.Source)
+	s, err := session.NewSession(ctx, b.keys.choose(b.cacheScope(req)+"/"+req.Spec.Context, tree))
 	if err != nil {
 		return nil, fmt.Errorf("start a BuildKit session: %w", err)
 	}
