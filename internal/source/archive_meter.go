@@ -124,3 +124,14 @@ func (r *rawReader) Read(p []byte) (int, error) {
 	}
 	return n, err
 }
+
+// seekingReader is a rawReader for a plain tar, which lets tar.Reader skip content.
+type seekingReader struct {
+	*rawReader
+	seeker io.Seeker
+}
+
+func (r seekingReader) Seek(offset int64, whence int) (int64, error) {
+	r.zeros = 0
+	return r.seeker.Seek(offset, whence)
+}

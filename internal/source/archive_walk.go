@@ -18,7 +18,7 @@ type Limits struct {
 	Files int   // maximum number of entries, and of directories
 	Bytes int64 // maximum total size of all files
 	Links bool  // accept symbolic links with any target; only for callers that do not write them to disk
-	Known bool  // the archive was accepted earlier; skip the checks that apply only to new uploads
+	Known bool  // the archive was accepted earlier; skip the checks that apply only to new uploads, and see Walk
 }
 
 // DefaultLimits apply unless a node is configured otherwise.
@@ -74,7 +74,8 @@ func (l Later) or(other Later) Later {
 }
 
 // Walk reads a whole archive and calls fn for each entry in order. It drains whatever fn does not read, so that
-// checksums are verified; the archive is known to be intact only if Walk returns nil.
+// checksums are verified; the archive is known to be intact only if Walk returns nil. A Known plain tar has no
+// checksums to verify, so Walk skips its unread content instead.
 //
 // An archive that is unsafe, corrupt or over the limits is rejected with code InvalidArchive, naming the entry and the
 // reason. An error from fn stops the walk and is returned unchanged.
@@ -112,6 +113,7 @@ type walk struct {
 	folded  map[string]string // names in a Windows zip, keyed by their lower-case form
 	meter   *meter
 	later   Later // feature required by tar headers that are not entries, such as a label
+	skips   bool  // whether unread content is skipped instead of drained
 	entries int
 	paths   int // total length of the names and link targets so far
 	files   int
@@ -225,7 +227,7 @@ func (w *walk) visit(e Entry, body io.Reader) error {
 	if content.err != nil {
 		return content.err // an archive error takes precedence over fn's
 	}
-	if err != nil {
+	if err != nil || w.skips {
 		return err
 	}
 	_, err = io.Copy(io.Discard, content)

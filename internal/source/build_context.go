@@ -20,7 +20,9 @@ func Context(ctx context.Context, file disk.File, format Format, w io.Writer) er
 // writeContext writes the tree as a tar. It calls rename for each path, which returns the name to write and whether to
 // include the path.
 func writeContext(ctx context.Context, file disk.File, format Format, w io.Writer, rename func(string) (string, bool)) error {
-	s, err := SurveyArchive(ctx, file, format, DefaultLimits)
+	limits := DefaultLimits
+	limits.Known = true // walkTree checks the archive
+	s, err := surveyArchive(ctx, file, format, limits, false)
 	if err != nil {
 		return err
 	}

@@ -13,6 +13,7 @@ import (
 	"math"
 	"os"
 	"path"
+	"syscall"
 	"time"
 
 	"kontiki/errs"
@@ -20,6 +21,9 @@ import (
 )
 
 const copySize = 128 << 10 // bytes per read and write
+
+// copyBuffer returns a buffer for copying files of that total size.
+func copyBuffer(total int64) []byte { return make([]byte, min(total, copySize-1)+1) }
 
 // Extract writes exactly the files in the manifest to dst, which must not exist or be an empty directory. It verifies
 // each file's size and hash while writing. It returns Walk's errors, Digest if the archive does not match the manifest,
@@ -84,7 +88,7 @@ func newExtraction(m Manifest, dst string) (*extraction, error) {
 		return nil, fmt.Errorf("extract: %w", err)
 	}
 	return &extraction{root: root, missing: map[string][]File{}, dirs: map[string]bool{".": true}, bytes: m.Bytes(), hash: sha256.New(),
-		buf: make([]byte, copySize)}, nil
+		buf: copyBuffer(m.Bytes())}, nil
 }
 
 func (x *extraction) entry(e Entry, r io.Reader) error {
@@ -137,7 +141,7 @@ func (x *extraction) write(f File, r io.Reader) (err error) {
 	if err := x.mkdir(path.Dir(f.Path)); err != nil {
 		return err
 	}
-	out, err := x.root.OpenFile(f.Path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
+	out, err := x.root.OpenFile(f.Path, os.O_WRONLY|os.O_CREATE|os.O_EXCL|syscall.O_NONBLOCK, 0o600) // with O_NONBLOCK, package os makes fewer system calls
 	if err != nil {
 		return disk.Error(err, "extract %q", f.Path)
 	}

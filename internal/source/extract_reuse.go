@@ -31,7 +31,7 @@ func (x *extraction) reuse(ctx context.Context, files []File, releases []string)
 	var workers sync.WaitGroup
 	for range min(runtime.GOMAXPROCS(0), 1+int(x.bytes>>20)) {
 		workers.Go(func() {
-			buf := make([]byte, copySize)
+			buf := copyBuffer(x.bytes)
 			for i := next.Add(1) - 1; i < int64(len(files)) && ctx.Err() == nil; i = next.Add(1) - 1 {
 				for _, release := range releases {
 					if linked[i] = linkFile(files[i], release, x.root.Name(), buf); linked[i] {

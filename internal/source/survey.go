@@ -60,6 +60,12 @@ const (
 
 // SurveyArchive surveys an archive in one pass and hashes each file. It returns Walk's errors.
 func SurveyArchive(ctx context.Context, file disk.File, format Format, limits Limits) (Survey, error) {
+	return surveyArchive(ctx, file, format, limits, true)
+}
+
+// surveyArchive implements SurveyArchive. Unless hashAll is set, it reads only the project and ignore files, and the
+// other files have no hash.
+func surveyArchive(ctx context.Context, file disk.File, format Format, limits Limits, hashAll bool) (Survey, error) {
 	limits.Links = true
 	s := Survey{files: map[string]File{}, same: map[string][]string{}}
 	s.links = links{files: s.files, to: map[string]string{}, dirs: map[string]bool{}, limits: limits}
@@ -72,6 +78,11 @@ func SurveyArchive(ctx context.Context, file disk.File, format Format, limits Li
 		if s.later = s.later.or(e.Later); s.recordName(e) {
 			return nil
 		}
+		settings := s.mayBeSettings(e.Name)
+		if !hashAll && !settings {
+			s.files[e.Name] = File{Path: e.Name, Size: e.Size, Mode: e.Mode}
+			return nil
+		}
 		r = s.heads.keep(e.Name, r)
 		text.Reset()
 		hash.Reset()
@@ -79,7 +90,6 @@ func SurveyArchive(ctx context.Context, file disk.File, format Format, limits Li
 		if mayBePointer(e.Size) {
 			to = io.MultiWriter(hash, &text)
 		}
-		settings := s.mayBeSettings(e.Name)
 		if settings {
 			if e.Size > maxTextSize {
 				return tooLong(path.Base(e.Name))

@@ -35,6 +35,9 @@ func (w *walk) tar(format Format) error {
 	defer closer()
 	raw := &rawReader{meter: w.meter, r: stream}
 	r := tar.NewReader(raw)
+	if seeker, ok := stream.(io.Seeker); ok && format == Tar && w.limits.Known {
+		w.skips, r = true, tar.NewReader(seekingReader{raw, seeker})
+	}
 	last := ""
 	for {
 		h, err := r.Next()
