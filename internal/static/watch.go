@@ -184,6 +184,8 @@ func (w *watch) event(wd int, mask uint32, name string) {
 	switch {
 	case strings.HasPrefix(name, "."): // our own temporary files
 		return
+	case project != "" && mask&(unix.IN_CREATE|unix.IN_MOVED_TO) != 0 && at.path == w.sites.releases(project) && name != w.serves[project]:
+		return // a new release does not affect the live one
 	case project == "":
 		project = name
 	}
