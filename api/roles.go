@@ -72,6 +72,8 @@ var Rules = map[string]Rule{
 	"GET /api/projects/:project/rollback":       {Role: fsm.Viewer, Of: OfProject},
 	"POST /api/projects/:project/rollback":      {Role: fsm.Deployer, Of: OfProject, Commands: []string{"rollback", "env apply"}},
 	"GET /api/projects/:project/logs":           {Role: fsm.Viewer, Of: OfProject, Action: ActionDeploy, Commands: []string{"logs"}},
+	"GET /api/projects/:project/traffic":        {Role: fsm.Viewer, Of: OfProject},
+	"GET /api/projects/:project/dns":            {Role: fsm.Viewer, Of: OfProject},
 	"GET /api/projects/:project/env":            {Role: fsm.Viewer, Of: OfProject, Commands: []string{"env list"}},
 	"PATCH /api/projects/:project/env":          {Role: fsm.Deployer, Of: OfProject, Commands: []string{"env set", "env unset"}},
 	"GET /api/projects/:project/hook":           {Role: fsm.Viewer, Of: OfProject, Commands: []string{"webhook show"}},

@@ -29,6 +29,17 @@ func (c *Client) Usage(ctx context.Context, node, project string) (api.Usage, er
 	return get[api.Usage](ctx, c, "/api/monitoring/usage", q)
 }
 
+// Traffic returns a project's requests, errors and latency over a period, summed over all nodes.
+func (c *Client) Traffic(ctx context.Context, project string, period api.TrafficRange) (api.Traffic, error) {
+	return get[api.Traffic](ctx, c, "/api/projects/"+url.PathEscape(project)+"/traffic", url.Values{"range": {string(period)}})
+}
+
+// CheckDNS returns the DNS records that a project's custom domains require, and whether each domain resolves to the cluster.
+func (c *Client) CheckDNS(ctx context.Context, project string) ([]api.DNSCheck, error) {
+	found, err := get[api.DNSChecks](ctx, c, "/api/projects/"+url.PathEscape(project)+"/dns", nil)
+	return found.Items, err
+}
+
 // Stuck lists the deployments that are stuck now, the longest first.
 func (c *Client) Stuck(ctx context.Context) ([]api.StuckDeployment, error) {
 	found, err := get[api.StuckDeployments](ctx, c, "/api/monitoring/deployments/stuck", nil)

@@ -20,6 +20,10 @@ type Operations struct {
 	// Usage returns the resource usage of any node and of its containers, limited to one project unless project is "".
 	// It fails with errs.NotFound if the node's version does not measure usage.
 	Usage func(ctx context.Context, node, project string) (api.Usage, error)
+	// Traffic returns any node's history of a project's requests. It fails with errs.NotFound if the node's version keeps none.
+	Traffic func(ctx context.Context, node, project string, period api.TrafficRange) (monitor.NodeTraffic, error)
+	// CheckDNS returns the records that each domain needs, and whether it resolves to the cluster.
+	CheckDNS func(ctx context.Context, s *fsm.State, domains []string) []api.DNSCheck
 	// Elsewhere returns, for each deployment, the sorted nodes that would take over if node were drained. The list is
 	// empty if the remaining replicas suffice. It uses the leader's knowledge of disks and Docker engines. If Elsewhere
 	// is nil, a drain plan lists only the nodes that already serve the deployment.

@@ -93,6 +93,8 @@ var shapes = map[string]shape{
 	"GET /api/monitoring/health":              {out: of[api.MonitoringHealth]()},
 	"GET /api/monitoring/stats":               {out: of[api.Stats]()},
 	"GET /api/monitoring/usage":               {out: of[api.Usage]()},
+	"GET /api/projects/:project/traffic":      {out: of[api.Traffic]()},
+	"GET /api/projects/:project/dns":          {out: of[api.DNSChecks]()},
 	"POST /api/monitoring/reconcile/trigger":  {out: of[api.Pass]()},
 	"GET /api/monitoring/deployments/stuck":   {out: of[api.StuckDeployments]()},
 	"PUT /api/nodes/:id/log-level":            {of[api.LogLevel](), of[api.LogLevel]()},

@@ -11,10 +11,12 @@ import (
 	"kontiki/fsm"
 )
 
-// usageRoutes returns the routes for resource usage.
+// usageRoutes returns the routes for resource usage, traffic and DNS checks.
 func (s *server) usageRoutes() []route {
 	return []route{
 		{method: http.MethodGet, path: "/api/monitoring/usage", query: []string{"node", "project"}, serve: (*server).usage, about: "Returns the CPU and memory usage of nodes and containers, now and over the last hour. Can be filtered by node and project."},
+		{method: http.MethodGet, path: "/api/projects/:project/traffic", query: []string{"range"}, serve: (*server).traffic, about: "Returns the project's requests, errors and latency over the last hour (range=1h) or day (range=24h), summed over all nodes."},
+		{method: http.MethodGet, path: "/api/projects/:project/dns", serve: (*server).checkDNS, about: "Returns the DNS records that the project's custom domains require, and whether each domain resolves to the cluster."},
 	}
 }
 
@@ -51,7 +53,7 @@ func (s *server) collectUsage(c *call, state *fsm.State, node, project string) a
 			mu.Lock()
 			defer mu.Unlock()
 			if err != nil {
-				out.Unknown[n.ID] = missingUsageReason(c.Request.Context(), err)
+				out.Unknown[n.ID] = missingReportReason(c.Request.Context(), err, "usage")
 				return
 			}
 			out.Nodes, out.Containers = append(out.Nodes, found.Nodes...), append(out.Containers, found.Containers...)
@@ -66,11 +68,11 @@ func (s *server) collectUsage(c *call, state *fsm.State, node, project string) a
 	return out
 }
 
-// missingUsageReason returns the reason why a node reported no usage. It omits the node's address, which not every caller
+// missingReportReason returns the reason why a node sent no report. It omits the node's address, which not every caller
 // may see.
-func missingUsageReason(ctx context.Context, err error) string {
+func missingReportReason(ctx context.Context, err error, report string) string {
 	if ctx.Err() == nil && errs.CodeOf(err) == errs.NotFound {
-		return "the node's version of Kontiki does not report usage"
+		return "the node's version of Kontiki does not report " + report
 	}
 	return "the node is unreachable"
 }

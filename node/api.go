@@ -10,6 +10,7 @@ import (
 	"kontiki/httpapi"
 	"kontiki/internal/backup/create"
 	"kontiki/internal/build"
+	"kontiki/internal/certs"
 	"kontiki/internal/engine"
 	"kontiki/internal/engine/teardown"
 	"kontiki/internal/ingress"
@@ -78,7 +79,7 @@ func (n *Node) Audit(most int) []fsm.Audit { return n.fsm.Audit(most) }
 
 // apiOperations returns the API's dependencies for cluster administration.
 func (n *Node) apiOperations(in *ingress.Ingress) httpapi.Operations {
-	return httpapi.Operations{Monitor: n.leader, SetLogLevel: n.logLevel.Set, Usage: n.usageOf, Elsewhere: leader.DrainTargets,
+	return httpapi.Operations{Monitor: n.leader, SetLogLevel: n.logLevel.Set, Usage: n.usageOf, Traffic: n.trafficOf, CheckDNS: certs.CheckDNS, Elsewhere: leader.DrainTargets,
 		Backup: n.backupCreator.Backup, Authority: n.ca.Status, ReplaceAuthority: n.ca.Replace,
 		CheckRecipients: create.CheckRecipients, Metrics: n.metrics, Mirror: n.apiMirror(),
 		VolumeData: volumeData{n.staging}, OwnedResources: n.ownedResourcesOf, CleanupLine: teardown.CleanupLine,

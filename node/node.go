@@ -90,6 +90,7 @@ type Node struct {
 	logLevel *loglevel.Setter
 	metrics  *monitor.NodeMetrics
 	usage    *usage.Meter
+	requests *monitor.TrafficHistory
 	notify   *notify.Notifier
 	mirror   *mirror.Reporter // nil if no mirror is configured
 
@@ -182,9 +183,10 @@ func (n *Node) openServers(servers engine.SiteServers) error {
 			return err
 		}
 	}
+	n.requests = monitor.NewTrafficHistory(n.fsm.State)
 	in := ingress.New(ingress.Config{NodeID: n.ID(), States: n.fsm, Local: n.localServer(), Peers: peers{n}, Start: n.startOnDemand, ReadBarrier: n.Renew,
 		Trusted: n.cfg.Trusted, TLSPort: n.tlsPort, Challenge: n.certs.ServeChallenge, CheckOnDemandTLS: n.certs.CheckOnDemand,
-		API: n.apiOnIngress(), Observe: n.metrics.ProjectRequest, AccessLog: accessLog, Logger: n.cfg.Logger})
+		API: n.apiOnIngress(), Observe: n.observeRequest, AccessLog: accessLog, Logger: n.cfg.Logger})
 	n.traffic = in
 	n.onClose(in.Close)
 	n.createIngressServers(in.Handler())

@@ -15,9 +15,10 @@ import (
 
 // Values of the form's "from" field.
 const (
-	fromFolder = "folder" // a folder or an archive
-	fromGit    = "git"
-	fromImage  = "image"
+	fromFolder  = "folder" // a folder or an archive
+	fromGit     = "git"
+	fromImage   = "image"
+	fromCompose = "compose" // a pasted compose file
 )
 
 // deployForm holds the fields of the deploy form. They are named after the corresponding CLI flags.
@@ -31,6 +32,7 @@ type deployForm struct {
 	// Inherit is the deployment whose settings are kept, as in api.Deploy; "" to start from the defaults.
 	Inherit string
 	Name    string // name of the folder or archive, if the page's script sent it
+	Content string // the pasted compose file; it may contain secrets, so it is never part of a URL
 }
 
 // field is a form field that is carried over to the next page.
@@ -41,11 +43,11 @@ func deployFormOf(q url.Values) deployForm {
 	f := deployForm{Project: text("project"), From: text("from"), Git: text("git"), Ref: text("ref"), Image: text("image"), Port: text("port"), Pull: text("pull"),
 		Credential: text("credential"), Label: text("label"), Environment: text("environment"), Replicas: text("replicas"), HealthPath: text("health-path"),
 		Preview: q.Get("preview") != "", Submodules: q.Get("submodules") != "", LFS: q.Get("lfs") != "", Name: text("name"),
-		ComposeFiles: text("compose"), Profiles: text("profile"), Route: text("route")}
+		ComposeFiles: text("compose"), Profiles: text("profile"), Route: text("route"), Content: strings.ReplaceAll(q.Get("content"), "\r\n", "\n")}
 	if q.Get("reset") == "" {
 		f.Inherit = cmp.Or(text("inherit"), api.InheritLive)
 	}
-	if f.From != fromGit && f.From != fromImage {
+	if f.From != fromGit && f.From != fromImage && f.From != fromCompose {
 		f.From = fromFolder
 	}
 	return f
@@ -60,7 +62,7 @@ func (f deployForm) Fields() []field {
 		all = append(all, field{"git", f.Git}, field{"ref", f.Ref}, field{"submodules", flag[f.Submodules]}, field{"lfs", flag[f.LFS]}, field{"credential", f.Credential})
 	case fromImage:
 		all = append(all, field{"image", f.Image}, field{"port", f.Port}, field{"pull", f.Pull}, field{"credential", f.Credential})
-	default:
+	case fromFolder:
 		all = append(all, field{"name", f.Name})
 	}
 	if f.From != fromImage {
@@ -89,7 +91,7 @@ func (f deployForm) URL(path string) string {
 // Command returns the equivalent CLI command.
 func (f deployForm) Command() string {
 	args := []string{"kontiki deploy"}
-	if f.From == fromFolder {
+	if f.From == fromFolder || f.From == fromCompose {
 		args = append(args, shellQuote("./"+strings.TrimPrefix(f.Name, "./")))
 	}
 	for _, one := range f.Fields() {
@@ -126,6 +128,10 @@ func (f deployForm) request() (api.Deploy, error) {
 		return in, errs.New(errs.Invalid, "a project is required").WithField("project").WithHint("select a project, or enter a name for a new one")
 	}
 	switch f.From {
+	case fromCompose:
+		if err := checkPasted(f.Content); err != nil {
+			return in, err
+		}
 	case fromGit:
 		in.Git = &fsm.Git{URL: f.Git, Ref: f.Ref, Credential: f.Credential, Submodules: f.Submodules, LFS: f.LFS}
 		if f.Git == "" {

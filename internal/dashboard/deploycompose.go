@@ -1,6 +1,7 @@
 package dashboard
 
 import (
+	"maps"
 	"net/url"
 	"path"
 	"slices"
@@ -81,33 +82,39 @@ func (v *request) currentSettings(f deployForm) (c currentSettings, err error) {
 	return c, nil
 }
 
-// describeCompose adds a Compose application's services, warnings and missing variables to the plan. The values of the project's
-// variables are sealed, so a problem that may depend on one, or on a file that the browser did not send, is left to the build node.
-func describeCompose(content *plantext.Content, tree *source.ListingTree, project string, spec fsm.Spec, variables map[string]string, current currentSettings) error {
+// describeCompose adds a Compose application's services and warnings to the plan, and returns its missing variables. The values of
+// variables are sealed or not entered yet, so a problem that may depend on one, or on a file that the browser did not send, is left to
+// the build node.
+func describeCompose(content *plantext.Content, tree *source.ListingTree, project string, spec fsm.Spec, variables map[string]string, current currentSettings) (missing []compose.MissingVariable, err error) {
 	o := compose.Options{ComposeOptions: spec.Compose, Project: project, Access: spec.Edge.Access, Variables: map[string]string{}, URL: compose.ExampleURL, Volumes: current.volumes}
 	for _, name := range current.variables {
 		o.Variables[name] = "${" + name + "}"
 	}
-	for name, value := range variables {
-		o.Variables[name] = value
-	}
+	maps.Copy(o.Variables, variables)
 	app, err := compose.Load(tree, o)
 	content.Warnings = append(content.Warnings, compose.UnusedSettings(spec)...)
 	certain := !slices.ContainsFunc(tree.Unknown, func(name string) bool { return path.Base(name) == ".env" || !slices.Contains(app.Inputs.Secret, name) })
+	if certain && len(app.Missing) > 0 {
+		missing = app.Missing
+		for _, m := range missing {
+			o.Variables[m.Name] = "${" + m.Name + "}"
+		}
+		app, err = compose.Load(tree, o)
+	}
 	switch {
 	case certain && err == nil:
 		describeServices(content, app, current.project)
-		return nil
-	case certain && (errs.From(err).Field == "env" || len(current.variables) == 0):
-		return composeError(errs.From(err), current.project != nil)
+		return missing, nil
+	case certain && len(current.variables)+len(missing) == 0:
+		return nil, err
 	case certain:
 		o.Variables, o.Partial = variables, true
 		if app, err := compose.Load(tree, o); err != nil && !app.Incomplete {
-			return err
+			return nil, err
 		}
 	}
 	content.Notes = append(content.Notes, "the compose files are checked during the deployment, which lists their services in its log")
-	return nil
+	return missing, nil
 }
 
 func describeServices(content *plantext.Content, app *compose.App, project *fsm.Project) {
@@ -118,15 +125,4 @@ func describeServices(content *plantext.Content, app *compose.App, project *fsm.
 			content.Warnings = append(content.Warnings, "the deployment will fail until an administrator grants the host rights of service "+s.Name+": "+strings.Join(missing, ", "))
 		}
 	}
-}
-
-// composeError replaces the command-line hint in an error about missing variables with a hint for the dashboard.
-func composeError(e *errs.Error, projectExists bool) error {
-	switch {
-	case e.Field != "env":
-		return e
-	case projectExists:
-		return e.WithHint("set them under Variables on the project's page")
-	}
-	return e.WithHint("create the project, then set them under Variables on its page")
 }

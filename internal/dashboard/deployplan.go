@@ -14,6 +14,7 @@ import (
 	"kontiki/fsm"
 	"kontiki/internal/base/bytesize"
 	"kontiki/internal/config"
+	"kontiki/internal/config/compose"
 	"kontiki/internal/plantext"
 	"kontiki/internal/source"
 )
@@ -27,6 +28,8 @@ type deployPlan struct {
 	Number uint64
 	// Send lists the files to upload as index ranges into the listing, such as "0-3,7". It is "" without a listing.
 	Send string
+	// Missing lists the variables of a compose file that the form asks for.
+	Missing []compose.MissingVariable
 }
 
 // listing is the description of the selected folder that the page's script sends.
@@ -66,6 +69,7 @@ type uploadInfo struct {
 	hasFile bool             // the files include a project file
 	kind    fsm.ArtifactKind // "" if only the build node can determine it
 	send    string
+	missing []compose.MissingVariable
 }
 
 // planDeploy shows the plan for the form without deploying.
@@ -76,7 +80,13 @@ func planDeploy(v *request) (view, error) {
 	}
 	p := deployPage{Form: deployFormOf(values)}
 	var l uploadInfo
-	if p.Form.From == fromFolder {
+	if p.Form.From == fromCompose {
+		if err := checkPasted(p.Form.Content); err != nil {
+			return view{}, err
+		}
+		list = pastedListing(p.Form.Content)
+	}
+	if p.Form.From == fromFolder || p.Form.From == fromCompose {
 		if l, err = v.inspect(&p.Form, list); err != nil {
 			return view{}, err
 		}
@@ -94,7 +104,7 @@ func planDeploy(v *request) (view, error) {
 	if err := v.api.send(http.MethodPost, "/api/projects/"+url.PathEscape(p.Form.Project)+"/plan", nil, request, &plan); err != nil {
 		return view{}, err
 	}
-	p.Plan = &deployPlan{Lines: plantext.Deployment(plan, l.content), Number: plan.Number, Send: l.send}
+	p.Plan = &deployPlan{Lines: plantext.Deployment(plan, l.content), Number: plan.Number, Send: l.send, Missing: l.missing}
 	return view{name: "deploy", title: "Deploy " + p.Form.Project, data: p}, nil
 }
 
@@ -118,6 +128,11 @@ func (v *request) inspect(f *deployForm, list *listing) (l uploadInfo, err error
 	if err != nil {
 		return l, err
 	}
+	if f.From == fromCompose { // override any file names that the project would inherit
+		if f.ComposeFiles = ""; current.project != nil && (!current.hasServices || len(current.compose.Files) > 0) {
+			f.ComposeFiles = pastedFile
+		}
+	}
 	spec := fsm.DefaultSpec()
 	spec.Compose = current.compose
 	spec = api.Spec{Compose: f.composeOptions()}.Over(l.file.Spec.Over(spec))
@@ -134,7 +149,7 @@ func (v *request) inspect(f *deployForm, list *listing) (l uploadInfo, err error
 	l.listed, l.hasFile, l.send = true, text != nil, indexRanges(folder.Files, chosen.Files)
 	l.kind = map[source.Kind]fsm.ArtifactKind{source.KindSite: fsm.ArtifactStatic, source.KindImage: fsm.ArtifactImage, source.KindCompose: fsm.ArtifactImage}[kind]
 	if kind == source.KindCompose {
-		err = describeCompose(&l.content, folder.Tree(chosen), f.Project, spec, l.file.Spec.Env, current)
+		l.missing, err = describeCompose(&l.content, folder.Tree(chosen), f.Project, spec, l.file.Spec.Env, current)
 	}
 	return l, err
 }

@@ -58,10 +58,19 @@ func startDeploy(v *request) (string, error) {
 	}
 	var made fsm.Deployment
 	to := "/api/projects/" + url.PathEscape(form.Project) + "/deployments"
-	if form.From != fromFolder {
+	if form.From == fromFolder && first == nil {
+		return "", errs.New(errs.Invalid, "no folder or archive is selected").WithField(partArchive).WithHint("select a folder or an archive")
+	}
+	if err := v.saveVariables(form.Project, &in, fields); err != nil {
+		return "", err
+	}
+	switch form.From {
+	case fromFolder:
+		err = v.forwardUpload(to, in, (&folderParts{parts: parts, next: first, names: files, folder: form.Name}).writeTo, &made)
+	case fromCompose:
+		err = v.forwardUpload(to, in, packPasted(form.Content), &made)
+	default:
 		err = v.api.send(http.MethodPost, to, nil, in, &made)
-	} else {
-		err = v.forwardUpload(to, in, &folderParts{parts: parts, next: first, names: files, folder: form.Name}, &made)
 	}
 	if err != nil {
 		return "", err
@@ -128,15 +137,12 @@ func fileName(p *multipart.Part) string {
 // errUploadRejected signals that the API has stopped reading the upload, so the rest of the form need not be read.
 var errUploadRejected = errors.New("the API stopped reading the upload")
 
-// forwardUpload streams the form's files to the API as one archive.
-func (v *request) forwardUpload(to string, in api.Deploy, files *folderParts, made *fsm.Deployment) error {
-	if files.next == nil {
-		return errs.New(errs.Invalid, "no folder or archive is selected").WithField(partArchive).WithHint("select a folder or an archive")
-	}
+// forwardUpload streams the archive that pack writes to the API.
+func (v *request) forwardUpload(to string, in api.Deploy, pack func(io.Writer) error, made *fsm.Deployment) error {
 	from, pipe := io.Pipe()
 	body, packed := multipart.NewWriter(pipe), make(chan error, 1)
 	go func() {
-		err := writeUpload(body, in, files)
+		err := writeUpload(body, in, pack)
 		_ = pipe.CloseWithError(err) // never fails
 		packed <- err
 	}()
@@ -149,7 +155,7 @@ func (v *request) forwardUpload(to string, in api.Deploy, files *folderParts, ma
 }
 
 // writeUpload writes the two parts of the API request: the deployment and the archive.
-func writeUpload(body *multipart.Writer, in api.Deploy, files *folderParts) error {
+func writeUpload(body *multipart.Writer, in api.Deploy, pack func(io.Writer) error) error {
 	doc, err := json.Marshal(in)
 	if err != nil {
 		return fmt.Errorf("build API request: %w", err)
@@ -165,7 +171,7 @@ func writeUpload(body *multipart.Writer, in api.Deploy, files *folderParts) erro
 		to, err = part(partArchive, "application/octet-stream")
 	}
 	if err == nil {
-		err = files.writeTo(to)
+		err = pack(to)
 	}
 	if err != nil {
 		return err

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"kontiki/api"
 	"kontiki/errs"
@@ -17,6 +18,7 @@ import (
 type projectPage struct {
 	projectRow
 	Services      []liveService
+	Traffic       *trafficSection // nil without a live deployment
 	Network       *networkSection // nil for a static site
 	Rights        []hostRight
 	Deployments   []fsm.Deployment
@@ -49,7 +51,12 @@ func project(v *request) (view, error) {
 }
 
 func (v *request) showProject(p *projectPage) view {
-	return view{name: "project", title: p.Name, data: p, events: assetPrefix + "events?" + url.Values{"project": {p.Name}}.Encode()}
+	return view{name: "project", title: p.Name, data: p, events: projectEvents(p.Name), refresh: time.Minute}
+}
+
+// projectEvents returns the URL of a project's event stream.
+func projectEvents(project string) string {
+	return assetPrefix + "events?" + url.Values{"project": {project}}.Encode()
 }
 
 // readProject loads the page data of the project in the request path.
@@ -60,6 +67,7 @@ func readProject(v *request) (*projectPage, error) {
 		return nil, err
 	}
 	p := &projectPage{projectRow: projectRow{Project: found.Project, State: stateOf(found.Project)}}
+	awaitTraffic := v.loadTraffic()
 	if err := v.readLive(p); err != nil {
 		return nil, err
 	}
@@ -85,6 +93,9 @@ func readProject(v *request) (*projectPage, error) {
 	}
 	p.projectRow = rows[0]
 	p.CommonProblem = extractCommonReason(p.Hosts)
+	if traffic, err := awaitTraffic(); p.Active != nil {
+		p.Traffic = trafficSectionOf(traffic, err, p.Deployments)
+	}
 	return p, nil
 }
 
@@ -175,8 +186,9 @@ func (v *request) node(id string) api.Peer {
 	return api.Peer{Node: fsm.Node{ID: id}}
 }
 
-// projectActions registers the forms of the project page.
+// projectActions registers the forms and subpages of the project page.
 func (s *server) projectActions() {
+	s.pages.HandleFunc("GET /projects/{project}/domains", s.page(projectDomains))
 	s.handleForm("POST /new", createProject)
 	s.handleForm("POST /projects/{project}/rollback", rollBack)
 	s.handleForm("POST /projects/{project}/domains", changeDomains)

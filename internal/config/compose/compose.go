@@ -72,6 +72,15 @@ type App struct {
 	Inputs      Inputs
 	// Incomplete reports that Options.Partial caused settings to be skipped.
 	Incomplete bool
+	// Missing lists the variables that are used without a value or a default, sorted by name. It is set even if Load fails.
+	Missing []MissingVariable `json:"-"`
+}
+
+// MissingVariable is a variable that a compose file uses, but that is not set.
+type MissingVariable struct {
+	Name     string
+	Required bool // the file rejects a missing value, as in ${NAME:?}
+	Secret   bool // the name suggests a password or a key
 }
 
 // Service is a service whose variables are not sealed yet. Input, Spec.Env and Spec.Container.Compose.Files are not set.

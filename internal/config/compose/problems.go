@@ -101,6 +101,10 @@ func (l *loader) warn(at origin, format string, args ...any) {
 func (l *loader) result() (*App, error) {
 	in := &l.app.Inputs
 	in.Files, in.Secret, in.Data = sortedSet(in.Files), sortedSet(in.Secret), sortedSet(in.Data)
+	for _, name := range sortedSet(slices.AppendSeq(slices.Collect(maps.Keys(l.required)), maps.Keys(l.unset))) {
+		_, required := l.required[name]
+		l.app.Missing = append(l.app.Missing, MissingVariable{Name: name, Required: required, Secret: isSecretName(name)})
+	}
 	if len(l.required) > 0 { // omit the other problems, which the missing variables probably caused
 		return l.app, errs.New(errs.Invalid, "required variables are not set: %s", listVariables(l.required)).WithField("env").
 			WithHint("set them with kontiki env set, or pass --env NAME=VALUE")

@@ -16,10 +16,12 @@ const problem = text => {
   return p
 }
 
+const variables = new Map() // entered values by field name; they outlive the plan that asked for them
+
 let requests = 0
 const plan = async () => {
   const now = ++requests, data = new URLSearchParams(new FormData(fields))
-  const from = data.get('from'), source = { folder: selection, git: data.get('git'), image: data.get('image') }[from]
+  const from = data.get('from'), source = { folder: selection, compose: data.get('content').trim(), git: data.get('git'), image: data.get('image') }[from]
   if (!source || !data.get('project') && !(from === 'folder' && selection.files)) {
     panel.replaceChildren(panel.querySelector('h2'), placeholder)
     panel.removeAttribute('aria-busy')
@@ -27,6 +29,7 @@ const plan = async () => {
   }
   panel.querySelectorAll('button.main').forEach(b => { b.disabled = true }) // the plan on screen no longer matches the form
   panel.setAttribute('aria-busy', 'true')
+  if (from !== 'compose') data.delete('content')
   if (from === 'folder') {
     data.set('name', selection.name)
     data.set('listing', selection.listing)
@@ -45,7 +48,12 @@ const plan = async () => {
     found.append(panel.querySelector('h2'), problem(e instanceof TypeError ? 'Cannot reach the cluster.' : e.message))
   }
   if (now !== requests) return
+  const focused = document.activeElement.name
   panel.replaceChildren(...found.childNodes)
+  for (const input of panel.querySelectorAll('.variables input')) {
+    input.value = variables.get(input.name) ?? ''
+    if (input.name === focused) input.focus()
+  }
   panel.removeAttribute('aria-busy')
 }
 let timer
@@ -153,6 +161,7 @@ if (fields) {
   document.getElementById('next-step').hidden = document.getElementById('show').hidden = true
   fields.addEventListener('input', e => { if (e.target.type !== 'file') replan() })
   fields.addEventListener('submit', e => { e.preventDefault(); replan() })
+  panel.addEventListener('input', e => variables.set(e.target.name, e.target.value))
   panel.addEventListener('submit', e => {
     if (new FormData(e.target).get('from') !== 'folder') return
     e.preventDefault()

@@ -1,0 +1,27 @@
+package httpapi
+
+import (
+	"net/http"
+
+	"kontiki/api"
+)
+
+// checkDNS looks up the project's custom domains. Node addresses are shown only to callers with a cluster role. Unless the
+// cluster has public addresses, other callers get an alias of the project's hostname.
+func (s *server) checkDNS(c *call) error {
+	state, p, err := s.viewProject(c)
+	if err != nil {
+		return err
+	}
+	if s.CheckDNS == nil {
+		return notConfigured("DNS checks")
+	}
+	out := api.DNSChecks{Items: s.CheckDNS(c.Request.Context(), state, p.Domains)}
+	if settings := state.Settings(); len(settings.PublicAddresses) == 0 && !c.canView("") {
+		for i := range out.Items {
+			check := &out.Items[i]
+			check.Records, check.Private = []api.DNSRecord{{Type: "CNAME", Name: check.Domain, Value: p.Name + "." + settings.BaseDomain}}, false
+		}
+	}
+	return c.reply(http.StatusOK, out)
+}

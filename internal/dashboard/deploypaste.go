@@ -1,0 +1,75 @@
+package dashboard
+
+import (
+	"io"
+	"net/http"
+	"net/url"
+	"strings"
+	"time"
+
+	"kontiki/api"
+	"kontiki/errs"
+	"kontiki/internal/source"
+)
+
+const (
+	pastedFile     = "compose.yaml" // the name under which a pasted compose file is deployed
+	maxPastedSize  = 256 << 10
+	variablePrefix = "var." // of the form fields for missing variables
+)
+
+// pastedListing describes a pasted compose file as a folder that contains only that file.
+func pastedListing(content string) *listing {
+	return &listing{Files: []listedFile{{Path: pastedFile, Size: int64(len(content))}}, Texts: map[string]string{pastedFile: content}}
+}
+
+func checkPasted(content string) error {
+	switch {
+	case strings.TrimSpace(content) == "":
+		return errs.New(errs.Invalid, "a compose file is required").WithField("content").WithHint("paste the content of compose.yaml")
+	case len(content) > maxPastedSize:
+		return errs.New(errs.TooLarge, "the compose file is larger than %d KiB", maxPastedSize>>10).WithField("content").WithHint("deploy its folder instead")
+	}
+	return nil
+}
+
+// packPasted returns a function that writes an archive with the pasted file.
+func packPasted(content string) func(io.Writer) error {
+	return func(w io.Writer) error {
+		packer := source.NewPacker(w, pastedFile)
+		if err := packer.Add(pastedFile, time.Time{}, strings.NewReader(content)); err != nil {
+			return err
+		}
+		return packer.Close()
+	}
+}
+
+// saveVariables stores the values that were entered for missing variables. They become project variables, so that they outlive a
+// failed deployment. A preview must not change the project, so it gets them in its own request.
+func (v *request) saveVariables(project string, in *api.Deploy, fields url.Values) error {
+	values := map[string]string{}
+	for key := range fields {
+		if name, ok := strings.CutPrefix(key, variablePrefix); ok && fields.Get(key) != "" {
+			values[name] = fields.Get(key)
+		}
+	}
+	if len(values) == 0 {
+		return nil
+	}
+	if in.Preview {
+		in.Spec.Env = values
+		return nil
+	}
+	client := *v.api // without the form's idempotency key, which must identify the same request on a retry
+	client.idempotencyKey = ""
+	set := func() error {
+		return client.send(http.MethodPatch, "/api/projects/"+url.PathEscape(project)+"/env", nil, api.EnvChange{Set: values}, nil)
+	}
+	if err := set(); errs.CodeOf(err) != errs.NotFound {
+		return err
+	}
+	if err := client.send(http.MethodPost, "/api/projects", nil, api.ProjectCreate{Name: project}, nil); err != nil {
+		return err
+	}
+	return set()
+}
