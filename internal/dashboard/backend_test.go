@@ -18,6 +18,7 @@ import (
 	"kontiki/httpapi"
 	"kontiki/internal/dashboard"
 	"kontiki/internal/logs"
+	"kontiki/internal/monitor"
 	"kontiki/inventory"
 )
 
@@ -30,7 +31,8 @@ type cluster struct {
 	stale       time.Duration
 	lines       []logs.NodeLine
 	blobs       uploads
-	used        map[string]api.Usage // by node; a missing node reports no usage
+	used        map[string]api.Usage    // by node; a missing node reports no usage
+	requests    *monitor.TrafficHistory // of n1
 	resources   inventory.Belongings
 	levels      []api.LogLevel // log levels that were set
 
@@ -45,6 +47,7 @@ func newCluster(t *testing.T) *cluster {
 		fsm.Node{ID: "n2", ClusterAddr: "10.0.0.2:7401", IngressAddr: "10.0.0.2:7480", Engine: fsm.EngineDocker})}
 	d := httpapi.Deps{Replica: c, Members: c, Logs: c, Node: c, Apps: httpapi.Apps{ProjectLogs: c, LogPause: time.Millisecond, Secrets: sealer{}, CheckGit: anyGit}}
 	d.Monitor, d.Usage = leaderStatus{c}, c.usage
+	c.requests, d.Traffic, d.CheckDNS = monitor.NewTrafficHistory(c.State), c.traffic, c.checkDNS
 	c.takeUploads(t, &d)
 	d.OwnedResources = func(context.Context, string) (string, inventory.Belongings, error) {
 		return "unix:///run/docker.sock", c.resources, nil
