@@ -63,7 +63,7 @@ var arrows = map[string][]string{
 	"internal/network/veth":              {},
 	"internal/backup/store":              {"internal/base/disk", "errs", "internal/base/fault"},
 	"internal/volume":                    {},
-	"internal/certs":                     {"errs", "internal/base/fault", "fsm", "internal/base/backoff"},
+	"internal/certs":                     {"api", "errs", "internal/base/fault", "fsm", "internal/base/backoff"},
 	"internal/certs/certfile":            {"errs"},
 	"internal/certs/testca":              {"internal/base/loopback"},
 	"internal/certs/acmetest":            {"internal/certs/testca", "internal/base/loopback", "internal/base/testtier"},

@@ -81,7 +81,7 @@ func deployment(v *request) (view, error) {
 	if !p.Status.Terminal() || p.Status == fsm.StatusActive {
 		events = assetPrefix + "events?" + url.Values{"project": {p.Project}}.Encode()
 	}
-	return view{name: "deployment", title: strings.TrimSpace("#" + itoa(p.Number) + " " + labelOf(p.Deployment)), data: p, events: events}, nil
+	return view{name: "deployment", title: strings.TrimSpace("#" + itoa(p.Number) + " " + labelOf(p.Deployment)), data: &p, events: events}, nil
 }
 
 // findLive finds the project's live deployment if it is not this one.

@@ -139,11 +139,8 @@ func (v *request) diffServices(was, is fsm.Deployment) (out []difference, err er
 
 // serviceKeys flattens the settings of a service.
 func serviceKeys(s service) map[string]string {
-	out := specKeys(s.Spec)
+	out := specKeys(s.scaledSpec())
 	out["image"] = s.Image()
-	if s.Scale > 0 {
-		out["replicas"] = fmt.Sprint(s.Scale)
-	}
 	if s.Artifact != nil && s.Artifact.Image != nil {
 		out["image ID"] = fmt.Sprintf("%.12s", strings.TrimPrefix(s.Artifact.Image.ID, "sha256:"))
 	}

@@ -189,6 +189,11 @@ func (v *request) node(id string) api.Peer {
 // projectActions registers the forms and subpages of the project page.
 func (s *server) projectActions() {
 	s.pages.HandleFunc("GET /projects/{project}/domains", s.page(projectDomains))
+	s.pages.HandleFunc("GET /projects/{project}/edit", s.page(editService))
+	s.handleForm("POST /projects/{project}/services", updateService)
+	for _, verb := range []string{"restart", "stop", "start"} {
+		s.handleForm("POST /projects/{project}/"+verb, operateServices(verb))
+	}
 	s.handleForm("POST /new", createProject)
 	s.handleForm("POST /projects/{project}/rollback", rollBack)
 	s.handleForm("POST /projects/{project}/domains", changeDomains)

@@ -33,10 +33,10 @@ func (s replicaStatus) Text() string {
 }
 
 // healthClasses are the CSS classes of replicas by their health.
-var healthClasses = map[fsm.HealthStatus]string{fsm.HealthHealthy: "up", fsm.HealthDegraded: "warn", fsm.HealthStarting: "go", fsm.HealthUnhealthy: "x", fsm.HealthUnknown: "q"}
+var healthClasses = map[fsm.HealthStatus]string{fsm.HealthHealthy: "up", fsm.HealthDegraded: "warn", fsm.HealthStarting: "go", fsm.HealthUnhealthy: "x", fsm.HealthUnknown: "q", fsm.HealthStopped: "no"}
 
 // bySeverity orders health from best to worst. A node with several replicas shows the worst.
-var bySeverity = []fsm.HealthStatus{fsm.HealthHealthy, fsm.HealthDegraded, fsm.HealthStarting, fsm.HealthUnknown, fsm.HealthUnhealthy}
+var bySeverity = []fsm.HealthStatus{fsm.HealthStopped, fsm.HealthHealthy, fsm.HealthDegraded, fsm.HealthStarting, fsm.HealthUnknown, fsm.HealthUnhealthy}
 
 func replicaStatusOf(d fsm.Deployment, nodes []api.Peer) replicaStatus {
 	s := replicaStatus{ReplicaCount: api.CountReplicas(d, nodes)}

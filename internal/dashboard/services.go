@@ -10,12 +10,14 @@ import (
 	"kontiki/api"
 	"kontiki/errs"
 	"kontiki/fsm"
+	"kontiki/internal/config"
 )
 
 // service is one service of a deployment. A deployment that defines no services is shown as one unnamed service.
 type service struct {
 	fsm.Deployment // the deployment of the service's first replica
 	Name           string
+	DependsOn      []fsm.Dependency
 	Routes         []fsm.Route
 	Passthrough    []fsm.PassthroughRoute
 	Children       []fsm.Deployment
@@ -27,7 +29,7 @@ func (v *request) readServices(d fsm.Deployment) (out []service, err error) {
 		return []service{{Deployment: d, Children: []fsm.Deployment{d}}}, nil
 	}
 	for _, m := range d.Members {
-		s := service{Name: m.Name, Routes: m.Routes}
+		s := service{Name: m.Name, DependsOn: m.DependsOn, Routes: m.Routes}
 		if i := slices.IndexFunc(d.Services, func(status fsm.ServiceStatus) bool { return status.Name == m.Name }); i >= 0 {
 			s.Passthrough = d.Services[i].Passthrough
 		}
@@ -54,6 +56,46 @@ func (s service) Image() string {
 		return shortImage(s.Source.Image.Reference)
 	}
 	return "built from " + cmp.Or(s.Spec.Build.Dockerfile, "Dockerfile")
+}
+
+// scaledSpec returns the service's spec with its total number of replicas. A child's own spec counts only that child.
+func (s service) scaledSpec() fsm.Spec {
+	spec := s.Spec
+	if len(s.Children) > 1 {
+		spec.Replicas = fsm.Replicas(len(s.Children))
+	}
+	return spec
+}
+
+// Settings returns the service's editable settings as text.
+func (s service) Settings() map[string]string { return config.ServiceSettings(s.scaledSpec()) }
+
+// Limits describes the service's resource limits. It returns "" if the defaults apply.
+func (s service) Limits() string {
+	var parts []string
+	settings := s.Settings()
+	for _, limit := range [][2]string{{"cpus", " CPU"}, {"memory", ""}, {"pids", " processes"}} {
+		if value := settings["resources."+limit[0]]; value != "" {
+			parts = append(parts, value+limit[1])
+		}
+	}
+	return strings.Join(parts, ", ")
+}
+
+// HealthCheck describes the service's health check.
+func (s service) HealthCheck() string {
+	h, kind := s.Spec.Health, "automatic"
+	switch {
+	case h.Type == fsm.HealthHTTP || h.Path != "":
+		kind = "GET " + h.HTTPPath()
+	case h.Type == fsm.HealthTCP:
+		kind = "TCP"
+	case h.Type == fsm.HealthCommand:
+		kind = "command"
+	case h.Type == fsm.HealthDocker:
+		kind = "from the image"
+	}
+	return kind + ", every " + h.Interval.Std().String()
 }
 
 func shortImage(reference string) string {
@@ -94,6 +136,27 @@ type liveService struct {
 	service
 	Count    api.ReplicaCount
 	Replicas []replica
+	State    string // CSS class of the count
+}
+
+// serviceControls is what the restart, stop and start buttons of a project or one of its services act on.
+type serviceControls struct {
+	Project, Service string
+	Stopped          bool
+	Downtime         bool // a restart stops a container before it starts the next
+}
+
+// Target returns the name of the service, or else of the project.
+func (c serviceControls) Target() string { return cmp.Or(c.Service, c.Project) }
+
+// Controls returns the buttons of the service.
+func (s liveService) Controls() serviceControls {
+	return serviceControls{Project: s.Project, Service: s.Name, Stopped: s.Stopped, Downtime: s.Spec.Exclusive()}
+}
+
+// Controls returns the buttons of the whole project.
+func (p *projectPage) Controls() serviceControls {
+	return serviceControls{Project: p.Name, Stopped: p.Stopped(), Downtime: slices.ContainsFunc(p.Services, func(s liveService) bool { return !s.OneShot && s.Spec.Exclusive() })}
 }
 
 // replica is an instance of a live service.
@@ -116,11 +179,27 @@ func (v *request) liveServices(live fsm.Deployment, services []service) (out []l
 				row.Replicas = append(row.Replicas, replica{Instance: i, State: string(api.ReplicaHealth(i, v.node(i.Node))), Usage: containerIn(usage, child.ID, i.Node)})
 			}
 		}
-		if live.IsParent() || len(row.Replicas) > 0 {
-			out = append(out, row)
-		}
+		row.State = serviceState(row)
+		out = append(out, row)
 	}
 	return out
+}
+
+// serviceState returns healthy if all of a service's replicas are, and otherwise the best description of the rest.
+func serviceState(s liveService) string {
+	states := map[string]int{}
+	for _, r := range s.Replicas {
+		states[r.State]++
+	}
+	switch {
+	case len(states) == 0:
+		return string(fsm.HealthUnhealthy)
+	case len(states) == 1 && len(s.Replicas) >= int(s.scaledSpec().Replicas):
+		return s.Replicas[0].State
+	case s.Count.Serving > 0:
+		return string(fsm.HealthDegraded)
+	}
+	return s.Replicas[0].State
 }
 
 // serviceProgress is one replica of a service in a deployment.
@@ -139,7 +218,7 @@ func progressOf(d fsm.Deployment, services []service, now fsm.Time) (out []servi
 			row := serviceProgress{Name: s.Name, Image: s.Image(), Child: c, State: string(c.Status), Label: string(c.Status)}
 			switch {
 			case c.Parent != d.ID && c.OneShot:
-				row.State, row.Label, row.Detail = "skipped", "skipped", "a rollback does not run one-shot services"
+				row.State, row.Label, row.Detail = "skipped", "skipped", "one-shot services run only when the source is deployed"
 			case c.Parent != d.ID:
 				row.State, row.Label, row.Detail = "none", "unchanged", "from #"+number(c)
 			case c.WaitingFor != "" && !c.Status.Terminal():

@@ -81,8 +81,8 @@ func TestProjectPageShowsServices(t *testing.T) {
 	c.deployShop(t, shopServices(2, 1))
 	for _, user := range []*http.Cookie{c.signIn(t), c.as(t, fsm.Grant{Role: fsm.Viewer, Projects: []string{"shop"}})} {
 		wantText(t, "the project", c.text(t, user, "/projects/shop"), "3 of 3 replicas serving",
-			"db registry.example.org/db:1 1 of 1 serving unchanged since #1", "migrate registry.example.org/migrate:2 completed in #2",
-			"web registry.example.org/web:2 routes /, /api publishes 2222/tcp 2 of 2 serving updated in #2",
+			"db 1 of 1 serving unchanged since #1", "Volumes data:/var/lib/db", "migrate completed in #2", "web 2 of 2 serving updated in #2",
+			"Image registry.example.org/web:2 Depends on migrate Port 8080 Routes /, /api Published ports 2222/tcp Health check automatic, every 30s",
 			"Network private", "Port 2222/tcp published to web:22", "The data in /var/lib/db is also deleted")
 		wantText(t, "the home page", c.text(t, user, "/"), "Replicas serving 3 of 3", "healthy shop #2 upload, 3 services")
 	}

@@ -124,7 +124,11 @@ func requestChart(t api.Traffic) trafficChart {
 	requests := func(p api.TrafficPoint) float64 { return float64(p.Requests) }
 	c, top := newTrafficChart(t, requests, formatCount, func(p api.TrafficPoint) string { return count(int(p.Requests), "request", "requests") })
 	c.Title, c.Value, c.Detail = "Requests", formatCount(requests(t.Total)), "total"
-	c.Series = []chartSeries{{fmt.Sprintf("per %.0f min", t.Step.Std().Minutes()), "bars primary", barPath(t.Points, top, requests)}}
+	unit := "per minute"
+	if step := t.Step.Std(); step > time.Minute {
+		unit = fmt.Sprintf("per %.0f minutes", step.Minutes())
+	}
+	c.Series = []chartSeries{{unit, "bars primary", barPath(t.Points, top, requests)}}
 	return c
 }
 
