@@ -25,7 +25,7 @@ func TestRestartStopAndStartButtons(t *testing.T) {
 	c := newServicesCluster(t)
 	c.deployShop(t, shopServices(1, 1))
 	const page = "/projects/shop"
-	deployer := c.as(t, fsm.Grant{Role: fsm.Deployer, Projects: []string{"shop"}})
+	deployer := c.cookie(t, c.tokenFor(t, fsm.Deployer))
 	for _, other := range []*http.Cookie{c.cookie(t, c.tokenFor(t, fsm.Viewer)), c.as(t, fsm.Grant{Role: fsm.Viewer, Projects: []string{"shop"}}, fsm.Grant{Role: fsm.Deployer, Projects: []string{"blog"}})} {
 		wantNoText(t, "a viewer", c.text(t, other, page), "Restart shop?", "Stop web?", "Replicas of web")
 		for _, action := range []string{"/restart", "/stop", "/start", "/services"} {
@@ -81,6 +81,7 @@ func TestEditShowsThePlanFirst(t *testing.T) {
 		t.Fatalf("reviewing created a deployment: the next is #%d", n)
 	}
 
+	admin = c.signIn(t) // each request above signed in again, which ended the oldest sessions
 	res, body := c.submit(t, admin, review, apply, url.Values{"from": {fsm.NewID()}})
 	check(t, "a plan for another deployment", http.StatusConflict, res, body)
 	res, body = c.submit(t, admin, review, apply, nil)
