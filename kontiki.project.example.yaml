@@ -27,6 +27,19 @@ command: [/app/server, --listen, ":8080"]
 # A command that runs once in the new image before its containers start. If it fails, the deployment fails.
 release: [/app/server, migrate]
 
+# Commands that run in the same image, on a schedule or with kontiki jobs run.
+jobs:
+  report:
+    command: [/app/server, report]
+    triggers:
+      schedule:
+        - cron: "0 3 * * *"
+          timezone: Europe/Berlin # default UTC
+          concurrency: forbid     # or queue, if the previous run has not finished
+          missed_fires: one       # or skip, after an outage
+    timeout: 30m
+    retries: 2
+
 # Environment variables, as a mapping or a list of NAME=VALUE. ${NAME} expands to a variable from the environment of
 # kontiki deploy. Do not put secrets here: kontiki env set stores them encrypted.
 env:

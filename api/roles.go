@@ -56,6 +56,11 @@ var Rules = map[string]Rule{
 	"PATCH /api/projects/:project/services":     {Role: fsm.Deployer, Of: OfProject, Commands: []string{"scale"}},
 	"POST /api/projects/:project/services/plan": {Role: fsm.Viewer, Of: OfProject},
 
+	"GET /api/projects/:project/jobs":                           {Role: fsm.Viewer, Of: OfProject, Commands: []string{"jobs"}},
+	"GET /api/projects/:project/jobs/:job":                      {Role: fsm.Viewer, Of: OfProject, Commands: []string{"jobs history", "jobs logs"}},
+	"POST /api/projects/:project/jobs/:job/runs":                {Role: fsm.Deployer, Of: OfProject, Commands: []string{"jobs run"}},
+	"POST /api/projects/:project/jobs/:job/runs/:number/cancel": {Role: fsm.Deployer, Of: OfProject, Commands: []string{"jobs cancel"}},
+
 	"POST /api/projects/:project/host-rights/grant":  {Role: fsm.Admin, Commands: []string{"host-rights grant"}},
 	"POST /api/projects/:project/host-rights/revoke": {Role: fsm.Admin, Commands: []string{"host-rights revoke"}},
 

@@ -8,7 +8,7 @@ import (
 )
 
 // Spec holds the settings of a deployment request or of kontiki.yaml. Omitted fields fall back to the project file, then to
-// the defaults. An empty list counts as omitted in this struct (except for Release) and in Health, because clients written
+// the defaults. An empty list counts as omitted in this struct (except for Release and Jobs) and in Health, because clients written
 // for the version at commit 112726b send an empty list for an omitted field. In Runtime, an empty list clears the project
 // file's value.
 type Spec struct {
@@ -39,6 +39,8 @@ type Spec struct {
 	Network *fsm.Network `json:"network,omitempty"`
 	// Compose deploys the source as a Compose application. Empty fields fall back to the project file's.
 	Compose *fsm.ComposeOptions `json:"compose,omitempty"`
+	// Jobs run in the deployment's image, on a schedule or on request. They replace the project file's jobs as a whole.
+	Jobs []fsm.JobSpec `json:"jobs,omitzero"`
 }
 
 // EdgeSpec configures how the ingress handles requests; see fsm.Edge. An empty list clears the project file's value.
@@ -108,6 +110,11 @@ func (s Spec) Over(base fsm.Spec) fsm.Spec {
 		c.Release = []fsm.ReleaseCommand{{Command: s.Release}}
 	} else if s.Release != nil {
 		c.Release = nil
+	}
+	if len(s.Jobs) > 0 {
+		base.Jobs = s.Jobs
+	} else if s.Jobs != nil {
+		base.Jobs = nil
 	}
 	if s.Volumes != nil {
 		c.Volumes = s.Volumes

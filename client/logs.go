@@ -17,6 +17,7 @@ import (
 type LogFilter struct {
 	Deployment string
 	Service    string
+	Run        string // ID of a job's run
 	Since      string // a duration before now such as 10m, or a time in RFC 3339
 	NoBuild    bool   // omit the output of deployment steps
 	Cursor     string // resume after an earlier response
@@ -27,6 +28,7 @@ func (f LogFilter) values() url.Values {
 	v := url.Values{}
 	setIf(v, "deployment", f.Deployment)
 	setIf(v, "service", f.Service)
+	setIf(v, "run", f.Run)
 	setIf(v, "since", f.Since)
 	setIf(v, "cursor", f.Cursor)
 	if f.NoBuild {

@@ -114,18 +114,27 @@ func (l *logsCmd) project(ctx context.Context, c *client.Client, name string, fi
 
 // existing prints the lines that a project has logged so far, and advances the filter's cursor past them.
 func (l *logsCmd) existing(ctx context.Context, c *client.Client, name string, filter *client.LogFilter) error {
+	silent, err := l.printAvailable(ctx, c, name, filter)
+	if err != nil {
+		return err
+	}
+	return errors.Join(l.flush(), l.silent(silent))
+}
+
+// printAvailable is like existing, but returns the nodes whose logs are missing instead of reporting them.
+func (l *logsCmd) printAvailable(ctx context.Context, c *client.Client, name string, filter *client.LogFilter) (map[string]string, error) {
 	for {
 		part, err := c.ProjectLogs(ctx, name, *filter)
 		if err != nil {
-			return err
+			return nil, err
 		}
 		for _, line := range part.Lines {
 			if err := l.printLine(line); err != nil {
-				return err
+				return nil, err
 			}
 		}
 		if filter.Cursor = part.Cursor; !part.More || len(part.Lines) == 0 {
-			return errors.Join(l.flush(), l.silent(part.Silent))
+			return part.Silent, nil
 		}
 	}
 }

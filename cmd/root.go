@@ -119,7 +119,7 @@ nodes form a Raft group: if one fails, the others continue.
 	root.AddGroup(&cobra.Group{ID: "use", Title: "Deploying:"}, &cobra.Group{ID: "operate", Title: "Operating the cluster:"},
 		&cobra.Group{ID: "node", Title: "Running nodes:"})
 	addTo(root, "use", newDeploy(a), newRollback(a), newCancel(a), newStatus(a), newPS(a), newLogs(a), newRestart(a), newStop(a), newStart(a), newScale(a), newProjects(a), newDeployments(a),
-		newPreviews(a), newMaintenance(a), newVolume(a), newEnv(a), newConfig(a), newHashPassword(a), newWebhook(a))
+		newPreviews(a), newMaintenance(a), newVolume(a), newJobs(a), newEnv(a), newConfig(a), newHashPassword(a), newWebhook(a))
 	addTo(root, "operate", newPeers(a), newUser(a), newToken(a), newSettings(a), newCertificate(a), newChannel(a), newCredential(a), newHostRights(a), newSecrets(a), newAuthority(a), newFence(a), newGC(a), newRemovals(a), newRepairs(a),
 		newReconcile(a), newAlerts(a), newStuck(a), newMirror(a), newStats(a), newUsage(a), newNode(a), newUpgrade(a), newBackup(a), newLogLevel(a), newHashes(a), newAudit(a), newContext(a), newLogin(a), newLogout(a))
 	addTo(root, "node", newInit(a), newJoin(a), newRestore(a), newRecover(a), newServer(a), newServe(a), newVolumeData(a), newBuildLimits(a), newNetwork(a), newDemo(a))

@@ -59,6 +59,8 @@ func serviceState(s fsm.ServiceStatus, nodes []api.Peer) (status, details string
 		return "waiting", "for " + s.WaitingFor
 	case s.Status == fsm.StatusRunning:
 		return string(s.Phase), ""
+	case s.Job && s.Status == fsm.StatusCompleted:
+		return "job", "see kontiki jobs"
 	case s.Status != fsm.StatusActive && s.Status != fsm.StatusPreview:
 		return string(s.Status), ""
 	}

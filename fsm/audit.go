@@ -83,6 +83,9 @@ func (t *tx) projectOf(kind Kind, object string) string {
 	case what == "host_right":
 		project, _, _ := strings.Cut(object, " ")
 		return clip(project)
+	case what == "job":
+		project, _, _ := strings.Cut(object, "/")
+		return clip(project)
 	case what == "deployment":
 		if d := t.state().Deployment(object); d != nil {
 			return d.Project

@@ -48,6 +48,9 @@ func (d *Deployment) collectable(s *State) error {
 	case d.Status != StatusSuperseded && d.Status != StatusPreview:
 		return errs.New(errs.Conflict, "deployment %s is %s and cannot be garbage collected", d.ID, d.Status)
 	}
+	if j := s.JobUsing(d); j != nil {
+		return errs.New(errs.Conflict, "a run of job %s still needs deployment %s", j.Spec.Name, d.ID)
+	}
 	if r := s.RollbackInto(d.ID); r != nil {
 		return errs.New(errs.Conflict, "rollback %s still needs deployment %s", r.ID, d.ID)
 	}

@@ -184,6 +184,9 @@ func applyProjectDelete(t *tx, _ Command, b ProjectDelete) (any, error) {
 		t.retireBlobs(d)
 		drop(t, tableDeployments, d.ID, d)
 	}
+	for _, j := range collect(s.JobsOf(b.Name)) {
+		erase(t, tableJobs, j)
+	}
 	drop(t, tableProjects, p.Name, p)
 	t.releaseCustomers(p.Name)
 	for _, r := range collect(s.Repairs()) {

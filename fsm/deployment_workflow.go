@@ -131,6 +131,7 @@ func (t *tx) activate(d *Deployment) {
 	}
 	put(t, tableProjects, &p, &p.Indexes)
 	t.clearLeftOut(d)
+	t.syncJobs(d)
 }
 
 // supersede retires an active deployment. It also retires the services that next does not reuse, each before its

@@ -32,6 +32,7 @@ const (
 
 	tableBackups = "backups"
 	tableNetwork = "network"
+	tableJobs    = "jobs"
 
 	byID      = "id"
 	byHash    = "hash"
@@ -43,6 +44,7 @@ const (
 	byLong    = "long"
 	byHeld    = "held"
 	byHost    = "host"
+	byRun     = "run"
 
 	byWorkload    = "workload"
 	byPassthrough = "passthrough"
@@ -156,6 +158,7 @@ func schema() *memdb.DBSchema {
 		table(tableNotices, unique(byID, func(n *Notice) []byte { return key(n.ID) })),
 		table(tableBackups, unique(byID, func(b *Backup) []byte { return key(b.ID) })),
 		table(tableNetwork, unique(byID, func(*NetworkState) []byte { return key("network") })),
+		table(tableJobs, unique(byID, func(j *Job) []byte { return key(j.Key()) }), many(byNode, jobNodeKeys), many(byRun, jobRunKeys)),
 		table(tableMirror, unique(byID, func(*Mirrored) []byte { return key("mirror") })),
 		table(tableTombstones, unique(byID, tombstoneKey), optionalIndex(byHeld, heldKey)),
 	} {

@@ -78,6 +78,8 @@ func (s Service) checkSpec() error {
 		return errs.New(errs.BadCommand, "domains, ingress rules and the rollback window are settings of the project")
 	case s.Spec.Container.Compose != nil && s.Spec.Container.OneShot() != s.OneShot:
 		return errs.New(errs.BadCommand, "its restart policy does not match its one-shot flag")
+	case len(s.Spec.Jobs) > 0 && (!s.OneShot || len(s.Spec.Jobs) > 1 || s.Spec.Jobs[0].Name != s.Name):
+		return errs.New(errs.BadCommand, "a job must be a one-shot service of the same name")
 	case several && s.OneShot:
 		return invalid("replicas", "a one-shot service cannot have several replicas").WithHint("remove its replicas setting")
 	case s.Spec.Replicas == ReplicasAll && len(s.Spec.Container.Volumes) > 0:

@@ -11,6 +11,7 @@ type ServiceStatus struct {
 	// unchanged and kept its child from an earlier deployment.
 	Number          uint64             `json:"number"`
 	OneShot         bool               `json:"one_shot,omitempty"`
+	Job             bool               `json:"job,omitempty"`   // the child prepares the image of a job; OneShot is set too
 	Image           string             `json:"image,omitempty"` // "" if the image is built from the source
 	Routes          []Route            `json:"routes,omitempty"`
 	Passthrough     []PassthroughRoute `json:"passthrough,omitempty"`
@@ -33,7 +34,7 @@ func (s *State) WithServices(d *Deployment) *Deployment {
 	}
 	c, main := *d, d.mainService()
 	for _, w := range s.Workloads(d) {
-		status := ServiceStatus{Name: w.Service, Replica: w.Replica, Deployment: w.ID, Number: w.Number, OneShot: w.OneShot,
+		status := ServiceStatus{Name: w.Service, Replica: w.Replica, Deployment: w.ID, Number: w.Number, OneShot: w.OneShot, Job: w.IsJob(),
 			Routes: d.Member(w.Service).Routes, Volumes: w.Spec.Container.Volumes, Global: w.Spec.Replicas == ReplicasAll, Status: w.Status,
 			Phase: w.Phase, WaitingFor: w.WaitingFor, Health: w.Health, Instances: w.Instances, PlacementReason: w.PlacementReason}
 		status.Passthrough = s.passthroughRoutes(d, w.Service)

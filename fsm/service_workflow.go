@@ -279,8 +279,13 @@ func (t *tx) switchServices(d *Deployment) {
 // activateChild sets the final status of a child deployment that was waiting for all services to go live.
 func (t *tx) activateChild(c *Deployment) {
 	c.Phase, c.PhaseProgress, c.PhaseUpdatedAt, c.FinishedAt, c.WaitingFor = PhaseActive, PhaseActive.Progress(), t.now, t.now, ""
-	t.recordVolumes(c, c.nodes()...)
 	t.clearLeftOut(c)
+	if c.IsJob() { // its volumes are created and recorded by its first run
+		c.Status, c.Instances = StatusCompleted, nil
+		t.event(c, "", "ready to run on "+strings.Join(c.Targets, ", "))
+		return
+	}
+	t.recordVolumes(c, c.nodes()...)
 	if c.OneShot {
 		for _, node := range c.Targets {
 			t.orderOnce(&Repair{Kind: RepairRetire, Node: node, Project: c.Project, Deployment: c.ID, Reason: "the one-shot service completed"})

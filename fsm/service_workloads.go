@@ -87,7 +87,7 @@ func (s *State) Owner(w *Deployment) *Deployment {
 	if active := s.ActiveOf(s.Project(w.Project)); active.Includes(w) {
 		return active
 	}
-	if w.Status == StatusSuperseded {
+	if w.Status == StatusSuperseded || w.IsJob() {
 		for d := range s.DeploymentsOf(w.Project, 0) {
 			if d.Status == StatusSuperseded && d.Includes(w) {
 				return d

@@ -60,6 +60,7 @@ var tables = []struct {
 	{'I', tableNotices, func() any { return new(Notice) }},
 	{'F', tableBackups, func() any { return new(Backup) }},
 	{'W', tableNetwork, func() any { return new(NetworkState) }},
+	{'O', tableJobs, func() any { return new(Job) }},
 	{'M', tableMirror, func() any { return new(Mirrored) }},
 	{'S', tableTombstones, func() any { return new(Tombstone) }},
 }

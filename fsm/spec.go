@@ -21,6 +21,7 @@ type Spec struct {
 	Network        Network   `json:"network,omitzero" level:"8"`
 	// Compose selects the application in the source. A service's own settings are in Container.Compose.
 	Compose ComposeOptions `json:"compose,omitzero" level:"8"`
+	Jobs    []JobSpec      `json:"jobs,omitempty" level:"8"`
 }
 
 // Sealed is a value encrypted with the key named by Key, which every node holds. The value is omitted from JSON.

@@ -54,6 +54,8 @@ func (s *State) TaskCount(d *Deployment) int {
 	switch {
 	case !d.IsImage() || !s.RunsTasks(d):
 		return 0
+	case d.IsJob():
+		return 0
 	case d.OneShot:
 		return len(d.Spec.Container.Release) + 1
 	}

@@ -51,6 +51,11 @@ func (s *server) projectLogs(c *call) error {
 	if name := r.query.Service; name != "" && !hasService(state, r.query.Project, name) {
 		return notFound("service", name).WithHint("list the project's services with: kontiki status %s", r.query.Project)
 	}
+	if id := r.query.Run; id != "" {
+		if j := state.JobOfRun(id); j == nil || j.Project != r.query.Project {
+			return notFound("run", id)
+		}
+	}
 	if s.ProjectLogs == nil {
 		return notConfigured("container logs")
 	}
@@ -67,19 +72,19 @@ func (s *server) projectLogs(c *call) error {
 	return c.reply(http.StatusOK, out)
 }
 
-// hasService reports whether any of the project's deployments has the service.
+// hasService reports whether any of the project's deployments has the service, or the project has a job of that name.
 func hasService(state *fsm.State, project, name string) bool {
 	for w := range state.WorkloadsOf(project) {
 		if w.Service == name {
 			return true
 		}
 	}
-	return false
+	return state.Job(project, name) != nil
 }
 
 // logReader creates a reader from the request's parameters.
 func (s *server) logReader(c *call) (r *logReader, follow bool, err error) {
-	r = &logReader{server: s, query: logs.Query{Project: c.Param("project"), Deployment: c.query["deployment"], Service: c.query["service"], Build: true}}
+	r = &logReader{server: s, query: logs.Query{Project: c.Param("project"), Deployment: c.query["deployment"], Service: c.query["service"], Run: c.query["run"], Build: true}}
 	if follow, err = c.query.flag("follow"); err != nil {
 		return nil, false, err
 	}

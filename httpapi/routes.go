@@ -23,7 +23,7 @@ func (s *server) routes() []route {
 	health := []string{"health_path", "health_interval", "health_timeout", "health_retries", "health_start_period"}
 	deploy := append([]string{"create", "replicas", "label", "preview", "environment"}, health...)
 	plan := append([]string{"create", "replicas", "preview", "source", "kind", "exclusive", "unread", "image_volumes"}, health...)
-	logs := []string{"follow", "since", "cursor", "build", "deployment", "service", "limit"}
+	logs := []string{"follow", "since", "cursor", "build", "deployment", "service", "run", "limit"}
 	return append([]route{
 		{method: get, path: "/healthz", open: true, serve: (*server).health, about: "Liveness check. Returns 200 while the process is running."},
 		{method: get, path: "/readyz", open: true, query: []string{paramFor}, serve: (*server).ready, about: "Readiness check for load balancers. Returns 200 if the node can serve user traffic, even without a leader. With for=writes, the node must also know a leader and be up to date."},
@@ -63,7 +63,7 @@ func (s *server) routes() []route {
 		{method: get, path: "/api/deployments/:id/logs", serve: (*server).logs, about: "Returns the output of the deployment's steps."},
 		{method: get, path: "/api/deployments/:id/events", stream: true, query: []string{"since"}, serve: (*server).deploymentEvents, about: "Streams a deployment's events until it finishes."},
 		{method: get, path: "/api/events", stream: true, query: []string{"since", "project"}, serve: (*server).allEvents, about: "Streams the events of all deployments."},
-	}, slices.Concat(s.clusterRoutes(), s.operationRoutes(), s.userRoutes(), s.alertRoutes(), s.channelRoutes(), s.backupRoutes(), s.usageRoutes(), s.serviceRoutes(), s.volumeRoutes(), s.fenceRoutes())...)
+	}, slices.Concat(s.clusterRoutes(), s.operationRoutes(), s.userRoutes(), s.alertRoutes(), s.channelRoutes(), s.backupRoutes(), s.usageRoutes(), s.serviceRoutes(), s.volumeRoutes(), s.jobRoutes(), s.fenceRoutes())...)
 }
 
 // clusterRoutes returns the routes for cluster administration.

@@ -19,6 +19,11 @@ func of[T any]() reflect.Type { return reflect.TypeFor[T]() }
 
 // shapes maps each route's method and path to its shape.
 var shapes = map[string]shape{
+	"GET /api/projects/:project/jobs":                           {out: of[api.Jobs]()},
+	"GET /api/projects/:project/jobs/:job":                      {out: of[api.Job]()},
+	"POST /api/projects/:project/jobs/:job/runs":                {out: of[fsm.JobRun]()},
+	"POST /api/projects/:project/jobs/:job/runs/:number/cancel": {out: of[api.Job]()},
+
 	"GET /healthz": {out: of[api.Health]()}, "GET /readyz": {out: of[api.Health]()}, "GET /api/version": {out: of[api.Version]()},
 	"POST /api/backup":                        {in: of[api.Backup]()},
 	"GET /api/backups":                        {out: of[api.Backups]()},

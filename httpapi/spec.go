@@ -1,6 +1,7 @@
 package httpapi
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"strings"
@@ -8,6 +9,7 @@ import (
 	"kontiki/api"
 	"kontiki/errs"
 	"kontiki/fsm"
+	"kontiki/internal/jobs/cron"
 )
 
 // checkSpec applies the request's spec to base and validates the result, which has no environment variables. field is
@@ -31,7 +33,7 @@ func checkSpec(field string, in api.Spec, base fsm.Spec) (fsm.Spec, error) {
 			return spec, errs.From(err).WithField(below(field, "domains"))
 		}
 	}
-	if err := spec.Validate(); err != nil {
+	if err := cmp.Or(spec.Validate(), cron.Check(spec.Jobs...)); err != nil {
 		e := errs.From(err)
 		return spec, e.WithField(below(field, strings.TrimPrefix(e.Field, "container.")))
 	}

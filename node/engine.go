@@ -116,7 +116,7 @@ func (n *Node) agentApps() agent.Apps {
 		Mask: maskSecrets, Builds: n.cfg.Builds}
 	if n.containers != nil {
 		apps.Images, apps.Containers, apps.Output, apps.PutBack = n.containers, n.containers, n.containers, n.volumes.Restore
-		apps.FindVolumes, apps.Traffic = n.containers.FindVolumes, n.proxy
+		apps.FindVolumes, apps.Traffic, apps.Jobs = n.containers.FindVolumes, n.proxy, n.containers
 	}
 	return apps
 }

@@ -7,6 +7,7 @@ import (
 	"kontiki/api"
 	"kontiki/cluster"
 	"kontiki/fsm"
+	"kontiki/internal/jobs"
 	"kontiki/internal/leader"
 	"kontiki/internal/member"
 	"kontiki/internal/monitor"
@@ -54,6 +55,8 @@ func (n *Node) lead(ctx context.Context, term uint64) {
 	wg.Go(func() { n.stateCheck.Lead(ctx) })
 	wg.Go(func() { n.clocks.Poll(ctx, n.ID(), n.fsm.State, n.peers()) })
 	wg.Go(func() { n.fence.Lead(ctx) })
+	scheduler := &jobs.Scheduler{Node: n.ID(), State: n.fsm.State, Changed: n.fsm.Changed, Propose: n.cluster.Propose, Logger: n.cfg.Logger}
+	wg.Go(func() { scheduler.Lead(ctx, term) })
 	alerts := &monitor.Recorder{Node: n.ID(), State: n.fsm.State, Propose: n.cluster.Propose, View: n.leaderView, Logger: n.cfg.Logger}
 	wg.Go(func() { alerts.Lead(ctx, term) })
 	if n.mirror != nil {

@@ -154,6 +154,9 @@ func recoveryCommands(s *fsm.State, id string) (out []fsm.Body) {
 	if len(leave) > 0 && s.Level() >= fsm.Level7 {
 		out = append(out, fsm.BackupDisown{})
 	}
+	if len(leave) > 0 && s.HasJobs() {
+		out = append(out, fsm.JobsReset{})
+	}
 	if s.Level() < fsm.Level8 && len(describeRecovery(s, Identity{NodeID: id}).Volumes) > 0 {
 		// Raise the cluster to level 8, which records the volumes, while their nodes are still members. Otherwise the
 		// services that use those volumes would start with empty volumes.

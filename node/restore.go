@@ -155,6 +155,9 @@ func restoreCommands(s *fsm.State, id Identity, m backup.Manifest) []fsm.Body {
 	if s.Level() >= fsm.Level7 {
 		out = append(out, fsm.BackupDisown{}) // the original cluster may still be running and need its backups
 	}
+	if s.HasJobs() {
+		out = append(out, fsm.JobsReset{})
+	}
 	if s.Level() < fsm.Level8 && (len(m.Volumes) > 0 || len(m.Data) > 0) {
 		// Raise the cluster to level 8, which accepts the names of image volumes and records the volumes, while their nodes
 		// are still members.

@@ -165,6 +165,8 @@ func (c *randomCluster) spec(project string, command bool) fsm.Spec {
 func (c *randomCluster) withCompose(t *testing.T, project string, s fsm.Spec, oneShot bool) fsm.Spec {
 	t.Helper()
 	s.Container.Release = []fsm.ReleaseCommand{{Command: []string{c.word()}, User: c.word(), WorkingDir: "/" + c.word(), Env: map[string]string{"STEP": "KEY"}}}
+	s.Jobs = []fsm.JobSpec{{Name: c.word(), Command: []string{c.word()}, NoManual: true, Timeout: 60_000, Retries: 1,
+		Schedules: []fsm.JobSchedule{{Cron: "0 3 1 1 *", Timezone: "Europe/Berlin", Concurrency: fsm.ConcurrencyQueue, MissedFires: fsm.MissedFiresSkip}}}}
 	compose := &fsm.Compose{NoImageHealthcheck: true, WorkingDir: "/" + c.word(), ExtraHosts: []string{"legacy:192.0.2.7"}, TTY: true, StdinOpen: true,
 		GroupAdd: []string{c.word()}, StopSignal: "SIGQUIT", Labels: map[string]string{c.word(): c.word()}, CapAdd: []string{"NET_ADMIN"}, CapDrop: []string{"MKNOD"},
 		NoNewPrivileges: true, Privileged: true, HostPID: true, HostIPC: true, SecurityOpt: []string{"seccomp=unconfined"}, HostNetwork: true,

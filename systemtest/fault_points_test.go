@@ -19,6 +19,8 @@ import (
 // covered lists the fault points that no scenario reaches, by prefix, with the test that does, as package.Function.
 var covered = map[string]string{
 	"agent.restart.":    "internal/agent.TestFaultAtEveryPointOfApps",
+	"agent.job.":        "systemtest.TestJobRunsOnceAfterAKill",
+	"jobs.trigger.":     "internal/jobs.TestSchedulerRecoversFromFaults",
 	"agent.stray.":      "internal/agent.TestFaultAtEveryPoint",
 	"agent.declare.":    "internal/agent.TestFaultWhileServicesAreDeclared",
 	"agent.task.stop.":  "internal/agent.TestFaultAtEveryPointOfTasks",

@@ -12,9 +12,16 @@ import (
 // DeployImage creates a project and reports every step of an image deployment on the node, until it is live.
 func (l *Log) DeployImage(t testing.TB, project, node string, spec fsm.Spec) {
 	t.Helper()
-	image, id := "sha256:"+strings.Repeat("a", 64), fsm.NewID()
+	id := fsm.NewID()
 	l.Must(t, fsm.DeploymentCreate{ID: id, Project: project, Create: true, Spec: spec, Source: fsm.Source{Type: fsm.SourceImage, Image: &fsm.Image{Reference: "registry.example.org/app:1"}}},
 		fsm.DeploymentStart{ID: id, Builder: node, Targets: []string{node}})
+	l.FinishImage(t, id, node)
+}
+
+// FinishImage reports every step of an image deployment that was started on the node.
+func (l *Log) FinishImage(t testing.TB, id, node string) {
+	t.Helper()
+	image := "sha256:" + strings.Repeat("a", 64)
 	for d := l.State().Deployment(id); d.Status == fsm.StatusRunning; d = l.State().Deployment(id) {
 		r := fsm.StepReport{StepKey: fsm.StepKey{Deployment: id, Phase: d.Phase, Attempt: 1, Node: node}}
 		switch d.Phase {

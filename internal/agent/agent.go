@@ -5,6 +5,7 @@ import (
 	"errors"
 	"log/slog"
 	"slices"
+	"sync"
 	"time"
 
 	"kontiki/errs"
@@ -41,6 +42,7 @@ type Apps struct {
 	Images     engine.Images
 	Containers engine.Containers
 	Output     engine.Output
+	Jobs       engine.Jobs // nil if the node has no container engine
 	Secrets    Secrets
 	Peers      Peers
 	Traffic    Traffic // nil if the node has no container engine
@@ -67,6 +69,7 @@ type Agent struct {
 	drains      *lock.Semaphore // limits container drains and volume adoption, so that they do not block other jobs
 	builds      chan struct{}   // limits image builds
 	done        chan struct{}   // signals that a job has ended
+	runEnded    chan struct{}   // signals that a run may have left a container
 
 	locks   *lock.Locks // per project: shared for normal work, exclusive for removals
 	starts  lock.Locks  // start and task locks; see startLock and taskLock
@@ -131,15 +134,20 @@ func New(cfg Config) *Agent {
 	few := max(1, cfg.Jobs/8)
 	locks := new(lock.Locks)
 	return &Agent{cfg: cfg, locks: locks, slots: locks.Semaphore(cfg.Jobs),
-		repairSlots: locks.Semaphore(few), fetches: locks.Semaphore(2 * few), copies: locks.Semaphore(few), drains: locks.Semaphore(cfg.Jobs), builds: make(chan struct{}, max(1, cfg.Apps.Builds)), done: make(chan struct{}, 1),
+		repairSlots: locks.Semaphore(few), fetches: locks.Semaphore(2 * few), copies: locks.Semaphore(few), drains: locks.Semaphore(cfg.Jobs), builds: make(chan struct{}, max(1, cfg.Apps.Builds)), done: make(chan struct{}, 1), runEnded: make(chan struct{}, 1),
 		jobs: map[jobKey]*job{}, current: map[string]placementKey{}, kept: map[string]string{}, taskLocks: map[string]bool{}}
 }
 
 // Run starts the jobs assigned to this node until ctx is done, then waits for them to return.
 func (a *Agent) Run(ctx context.Context) {
 	ctx, cancel := context.WithCancel(ctx)
+	var wg sync.WaitGroup
+	defer wg.Wait()
 	defer a.drain()
 	defer cancel()
+	if a.cfg.Apps.Jobs != nil {
+		wg.Go(func() { a.removeJobContainers(ctx) })
+	}
 	a.resumeAll(ctx, a.cfg.Replica.State())
 	for ctx.Err() == nil {
 		changed := a.cfg.Replica.Changed()
@@ -179,6 +187,7 @@ func (a *Agent) sweep(ctx context.Context, s *fsm.State) {
 	a.sweepImages(ctx, s)
 	a.sweepVolumes(ctx, s)
 	a.sweepTasks(ctx, s)
+	a.sweepRuns(ctx, s)
 	for key, j := range a.jobs {
 		if !j.needed && !slices.Contains([]string{jobSwitch, jobResume, jobDescribe, jobKeep, jobIdentify}, key.kind) {
 			j.cancel()

@@ -17,19 +17,7 @@ var errReplaced = errs.New(errs.StaleReport, "replaced by another deployment of 
 // service has only tasks.
 func (a *Agent) ensureApp(ctx context.Context, d *fsm.Deployment, log *stepLog) (inst fsm.Instance, held []fsm.Held, err error) {
 	s := a.cfg.Replica.State()
-	if err := s.CheckHostRights(d); err != nil {
-		return inst, nil, err
-	}
-	if held, err = a.ensureImage(ctx, d, log); err != nil {
-		return inst, nil, err
-	}
-	if c := d.Spec.Container.Compose; c != nil && c.Files != "" {
-		if err := a.cfg.Blobs.Ensure(ctx, c.Files); err != nil {
-			return inst, nil, fmt.Errorf("fetch the mounted files: %w", err)
-		}
-		held = append(held, fsm.Held{Digest: c.Files, Nodes: []string{a.cfg.Node}})
-	}
-	env, err := a.openEnv(ctx, d, log)
+	env, held, err := a.prepareContainer(ctx, d, log)
 	if err != nil {
 		return inst, nil, err
 	}
@@ -46,6 +34,9 @@ func (a *Agent) ensureApp(ctx context.Context, d *fsm.Deployment, log *stepLog) 
 			return inst, nil, err
 		}
 	}
+	if d.IsJob() {
+		return inst, held, a.claim(ctx, d, *d.Artifact.Image)
+	}
 	if d.OneShot {
 		return inst, held, nil
 	}
@@ -56,6 +47,24 @@ func (a *Agent) ensureApp(ctx context.Context, d *fsm.Deployment, log *stepLog) 
 		return fault.Point("agent.container.after")
 	})
 	return inst, held, err
+}
+
+// prepareContainer fetches the image and the mounted files that a container of the deployment needs, and returns its variables.
+func (a *Agent) prepareContainer(ctx context.Context, d *fsm.Deployment, log *stepLog) (env map[string]string, held []fsm.Held, err error) {
+	if err := a.cfg.Replica.State().CheckHostRights(d); err != nil {
+		return nil, nil, err
+	}
+	if held, err = a.ensureImage(ctx, d, log); err != nil {
+		return nil, nil, err
+	}
+	if c := d.Spec.Container.Compose; c != nil && c.Files != "" {
+		if err := a.cfg.Blobs.Ensure(ctx, c.Files); err != nil {
+			return nil, nil, fmt.Errorf("fetch the mounted files: %w", err)
+		}
+		held = append(held, fsm.Held{Digest: c.Files, Nodes: []string{a.cfg.Node}})
+	}
+	env, err = a.openEnv(ctx, d, log)
+	return env, held, err
 }
 
 // startLock returns the key in Agent.starts of the deployment's service. The containers of a service start one at a time,

@@ -166,7 +166,9 @@ func isolatePreview(app *compose.App) {
 			app.Notes = append(app.Notes, "service "+s.Name+": a preview has no TLS passthrough")
 			s.Passthrough = fsm.Passthrough{}
 		}
-		if s.OneShot || len(s.Spec.Container.Release) > 0 {
+		if len(s.Spec.Jobs) > 0 {
+			app.Notes = append(app.Notes, "job "+s.Name+": a preview runs no jobs")
+		} else if s.OneShot || len(s.Spec.Container.Release) > 0 {
 			describePreviewTasks(app, s)
 		}
 		if routed == nil && len(s.Routes) > 0 {

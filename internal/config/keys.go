@@ -70,6 +70,8 @@ func versionKeys() []key {
 			set: words(func(p *Project, v []string) { p.Spec.Command = v })},
 		{name: "release", form: "list or text", doc: "Command that runs once in the new image before its containers start, such as a database migration. If it fails, the deployment fails. Rollbacks and previews skip it.",
 			set: words(func(p *Project, v []string) { p.Spec.Release = v })},
+		{name: "jobs", form: "name: keys", set: jobs,
+			doc: "Commands that run in the deployment's image, on a schedule or with kontiki jobs run. A job has the keys command, triggers, timeout and retries; triggers is written as in a compose file."},
 		{name: "env", form: "name: value, or a list of NAME=VALUE", doc: "Environment variables of the container. ${NAME} stands for a variable of the environment that kontiki deploy runs in. " +
 			"Do not write secrets into files: store them with kontiki env set.",
 			flag: Flag{Name: "env", Short: "e", Form: Variables, Help: "environment variable of the container, as `NAME=VALUE`; NAME alone takes the value from this command's environment, where other users of the machine cannot see it; repeatable"},

@@ -63,6 +63,8 @@ func TestExampleIsValidAndComplete(t *testing.T) {
 			Ulimits: map[string]fsm.Ulimit{"nofile": {Soft: 65536, Hard: 65536}, "core": {}}},
 		Build:          &fsm.Build{Dockerfile: "deploy/Dockerfile", Target: "release", Args: map[string]string{"EDITION": "full"}, Credential: "base-images", SSH: "deploy-key"},
 		RollbackWindow: ptr(fsm.Millis(300_000)),
+		Jobs: []fsm.JobSpec{{Name: "report", Command: []string{"/app/server", "report"}, Timeout: 1_800_000, Retries: 2,
+			Schedules: []fsm.JobSchedule{{Cron: "0 3 * * *", Timezone: "Europe/Berlin", Concurrency: fsm.ConcurrencyForbid, MissedFires: fsm.MissedFiresOne}}}},
 		Network: &fsm.Network{Private: true, Links: []string{"billing"},
 			Ports: []fsm.PublishedPort{{Port: 2222, Target: 22, Protocol: fsm.TCP}, {Port: 5353, Target: 5353, Protocol: fsm.UDP}}},
 		Edge: &api.EdgeSpec{HTTPS: ptr(fsm.HTTPSOn), HSTS: ptr(fsm.Millis(8760 * 3600 * 1000)), SPA: ptr(false), NotFound: ptr("/errors/404.html"),

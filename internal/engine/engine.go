@@ -32,6 +32,7 @@ type Engine interface {
 	SiteServers    // runs the servers of static sites
 	Images         // pulls, builds, saves and loads images
 	Containers     // runs applications and manages their volumes
+	Jobs           // runs the containers of jobs
 	network.Engine // runs the containers of the project network
 	Output         // reads the output of applications
 

@@ -37,7 +37,10 @@ func (l *Logs) own(ctx context.Context, q Query) ([]NodeLine, error) {
 	if err != nil {
 		return nil, err
 	}
-	all := []NodeLine{}
+	all, err := l.jobLines(ctx, q)
+	if err != nil {
+		return nil, err
+	}
 	for _, d := range selected(l.cfg.State(), q) {
 		if q.Build && (q.Deployment == "" || q.Deployment == d.ID || q.Deployment == d.Parent) { // skip the old step logs of a service that was carried over from an earlier deployment
 			lines, err := l.stepLines(d, q)
@@ -69,7 +72,7 @@ func selected(s *fsm.State, q Query) []*fsm.Deployment {
 	}
 	of := s.Deployment(q.Deployment)
 	return slices.DeleteFunc(all, func(d *fsm.Deployment) bool {
-		return q.Deployment != "" && !of.Includes(d) || q.Service != "" && d.Service != q.Service
+		return q.Run != "" || q.Deployment != "" && !of.Includes(d) || q.Service != "" && d.Service != q.Service
 	})
 }
 

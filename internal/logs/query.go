@@ -10,6 +10,7 @@ type Query struct {
 	Project    string
 	Deployment string            // limits the query to one deployment, with its services; "" for all
 	Service    string            // limits the query to one service; "" for all
+	Run        string            // limits the query to one run of a job; "" for all
 	Build      bool              // include the output of deployment steps
 	Since      fsm.Time          // start time for streams that are not in After
 	After      map[string]string // position of the last line already read, by stream

@@ -32,7 +32,11 @@ func outputName(container string) string { return container[:min(12, len(contain
 // KeepOutput saves the last output of a container that is about to be removed. It atomically replaces any earlier copy,
 // so an interrupted removal can be retried.
 func (l *Logs) KeepOutput(ctx context.Context, last engine.FinalOutput) error {
-	d := l.cfg.State().Deployment(last.Deployment)
+	s := l.cfg.State()
+	d := s.Deployment(last.Deployment)
+	if r := s.JobRun(last.Deployment); r != nil {
+		d = s.Deployment(r.Deployment)
+	}
 	if d == nil {
 		return nil // the deployment's logs are being deleted too
 	}

@@ -116,7 +116,7 @@ func (l *Logs) readFrom(deployment string, from int64, since fsm.Time, fn func(l
 	}
 }
 
-// sweep removes the logs of deleted deployments. It also removes saved container output and the logs of failed or
+// sweep removes the logs of deleted deployments and job runs. It also removes saved container output and the logs of failed or
 // cancelled deployments once their files are older than the retention period, by the local clock. Each call removes at
 // most a fifth of the logs or 5 logs, whichever is more. It removes nothing if the state has no deployments, because
 // the state may not have been replicated yet. It reads the state after the directory, so the state covers every listed
@@ -139,7 +139,7 @@ func (l *Logs) sweep(state func() *fsm.State) error {
 			continue // not one of Kontiki's logs
 		}
 		logs++
-		if d := s.Deployment(id); d == nil || (output || d.Status.InVain()) && keep > 0 && olderThan(e, keep) {
+		if d := s.Deployment(id); d == nil && s.JobRun(id) == nil || (output || d != nil && d.Status.InVain()) && keep > 0 && olderThan(e, keep) {
 			stale = append(stale, e.Name())
 		}
 	}

@@ -21,6 +21,7 @@ var resolveChecks = map[string]resolveCheck{
 	"volume_missing": fromState, "blob_lost": fromState, "blob_under_replicated": fromBlobs, "mirror_overflow": fromState,
 	fsm.AlertChannelFailing: fromState,
 	"authority_ends":        fromAuthority, "node_certificate_ends": fromAuthority,
+	"job_failed": fromState, "job_missed": fromState,
 	"backup_failing": fromState, "backup_overdue": fromState,
 	"certificate_ends": fromCertificate, "certificate_fails": fromCertificate, "certificate_authority_away": fromState,
 

@@ -32,6 +32,7 @@ func (x *collector) Collect(ch chan<- prometheus.Metric) {
 		e.send("kontiki_certificate_expiry_timestamp_seconds", float64(c.NotAfter)/1000, label{"host", c.Host})
 	}
 	x.backups(e, state)
+	x.jobs(e, state)
 	if m := state.Mirror(); m != nil {
 		e.send("kontiki_mirror_overflow_total", float64(m.Overflow))
 	}

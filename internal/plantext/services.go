@@ -58,7 +58,11 @@ func serviceChanges(s *fsm.State, live, next *fsm.Deployment) (out []api.PlanCha
 		}
 	}
 	for _, m := range next.Members {
-		if m.OneShot {
+		if w := s.Deployment(m.Deployment); w != nil && w.IsJob() {
+			if !live.Includes(w) {
+				add(api.PlanUpdate, false, m.Name, "run job %s as it was in #%d", m.Name, w.Number)
+			}
+		} else if m.OneShot {
 			add(api.PlanUpdate, false, m.Name, "skip one-shot service %s: a rollback does not run or undo migrations", m.Name)
 		} else if live.Member(m.Name) == nil {
 			add(api.PlanAdd, false, m.Name, "add service %s", m.Name)

@@ -87,7 +87,7 @@ func (p *planner) collectable(project *fsm.Project) (out []fsm.DeploymentCollect
 
 // exempt reports whether a deployment is kept regardless of its age.
 func (p *planner) exempt(project *fsm.Project, d *fsm.Deployment) bool {
-	if d.ID == project.Active || p.rollbacks()[d.ID] {
+	if d.ID == project.Active || p.rollbacks()[d.ID] || p.s.JobUsing(d) != nil {
 		return true
 	}
 	active := p.s.ActiveOf(project)

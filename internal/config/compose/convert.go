@@ -53,8 +53,11 @@ func (l *loader) convert(project *types.Project) {
 		}
 		s.out.Name, s.out.Env, s.out.Spec, s.spec = name, map[string]string{}, fsm.DefaultSpec(), &s.out.Spec
 		s.spec.Container.Compose = s.compose
-		l.settings(s.in.Extensions, keyPath{"services", name}, "{routes: [{host: example.org, path: /api, port: 8080}], publish: [5432], links: [other], one_shot: true, "+
-			"preview_tasks: skip, discard_writes: [/cache]}", &s.settings)
+		example := "{routes: [{host: example.org, path: /api, port: 8080}], publish: [5432], links: [other], one_shot: true, preview_tasks: skip, discard_writes: [/cache]}"
+		if s.isJob() {
+			example = "{timeout: 30m, retries: 2}"
+		}
+		l.settings(s.in.Extensions, keyPath{"services", name}, example, &s.settings)
 		c.services = append(c.services, s)
 	}
 	if len(c.services) > fsm.MaxServices {
@@ -69,7 +72,7 @@ func (l *loader) convert(project *types.Project) {
 		l.fail(l.origins.find(keyPath{"services"}), "split the application into several projects", "more than %d mounts, or %d variables to generate", maxEntries, maxGenerated)
 		return
 	}
-	for _, step := range []func(*service){(*service).lifecycle, (*service).image, (*service).environment, (*service).process, (*service).health,
+	for _, step := range []func(*service){(*service).lifecycle, (*service).job, (*service).image, (*service).environment, (*service).process, (*service).health,
 		(*service).resources, (*service).privileges, (*service).network, (*service).mounts, (*service).files, (*service).hideSecrets} {
 		for _, s := range c.services {
 			step(s)
@@ -127,6 +130,8 @@ func (s *service) lifecycle() {
 	}
 	never := restart == "no" || restart == "none"
 	switch {
+	case s.isJob():
+		s.out.OneShot = true
 	case s.settings.OneShot != nil:
 		s.out.OneShot = *s.settings.OneShot
 	case s.awaited(types.ServiceConditionCompletedSuccessfully) || strings.HasSuffix(deploy.Mode, "-job"):

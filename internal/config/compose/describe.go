@@ -25,6 +25,8 @@ func (s Service) Details() []string {
 		}
 	}
 	switch {
+	case len(s.Spec.Jobs) > 0:
+		details = append(details, describeJob(s.Spec.Jobs[0]))
 	case s.OneShot:
 		details = append(details, "runs once")
 	case s.Spec.Replicas == fsm.ReplicasAll:

@@ -7,6 +7,8 @@ import (
 	"strings"
 
 	"github.com/compose-spec/compose-go/v2/types"
+
+	"kontiki/fsm"
 )
 
 // extension is the key of Kontiki's own settings, at the top level and in a service.
@@ -27,6 +29,9 @@ type serviceSettings struct {
 	// DiscardWrites lists the container paths of mounts from the source whose writes may be lost.
 	DiscardWrites []string `json:"discard_writes"`
 	PreviewTasks  string   `json:"preview_tasks"` // "isolated", or an fsm.PreviewTasks value
+	// Timeout and Retries apply to jobs; see fsm.JobSpec.
+	Timeout fsm.Millis `json:"timeout"`
+	Retries int        `json:"retries"`
 }
 
 type routeSetting struct {

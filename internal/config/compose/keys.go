@@ -48,7 +48,7 @@ var table = []row{
 	{"include.[]", "path env_file project_directory", supported, "", ""},
 	{"", "name", noEffect, "the project is named by --project or kontiki.yaml", ""},
 	{"", "version", noEffect, "it is obsolete", ""},
-	{"", "jobs", refused, "scheduled and manual jobs are not implemented", "use a one-shot service, or a service that runs cron"},
+	{"", "jobs", adapted, "A [job](../operations/jobs.md) has the container keys of a service, except `ports`, and cannot depend on another job. The default time zone is UTC.", ""},
 	{"", "models", refused, "Docker Model Runner is not available", "run the model server as a service"},
 
 	{inService, "image command entrypoint environment env_file user group_add working_dir init read_only tty stdin_open", supported, "", ""},

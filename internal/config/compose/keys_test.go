@@ -20,6 +20,11 @@ func TestTableCoversTheSchema(t *testing.T) {
 	for _, p := range schema.AttributePaths() {
 		key := string(p)
 		inSchema[key] = true
+		if rest, ok := strings.CutPrefix(key, "jobs.*."); ok { // a job is loaded as a service; see jobsAsServices
+			if key = inService + "." + rest; strings.HasPrefix(rest, "triggers") {
+				continue
+			}
+		}
 		covered := rows[key] != nil || strings.HasSuffix(key, ".*") // the user's names
 		for parent, r := range rows {
 			covered = covered || r.support >= noEffect && strings.HasPrefix(key, parent+".")

@@ -174,6 +174,9 @@ func (l *loader) documents(from origin, file string, s scope) ([]document, error
 }
 
 func (l *loader) canonical(d *document, s scope) (err error) {
+	if err := l.jobsAsServices(d); err != nil {
+		return err
+	}
 	services := child(d.model, "services")
 	if len(services) > 4*fsm.MaxServices { // profiles may still disable some services
 		l.fail(d.origins.find(keyPath{"services"}), "split the application into several projects", "more than %d services", fsm.MaxServices)
@@ -193,11 +196,10 @@ func (l *loader) canonical(d *document, s scope) (err error) {
 		d.model, err = override.EnforceUnicity(d.model)
 	}
 	if err == nil {
-		err = schema.Validate(d.model)
+		err = validateJobs(child(d.model, "services"))
 	}
-	if err == nil && d.model["jobs"] != nil {
-		l.checkKeys(map[string]any{"jobs": d.model["jobs"]}, nil, "", d.origins)
-		delete(d.model, "jobs")
+	if err == nil {
+		err = schema.Validate(d.model)
 	}
 	if err == nil {
 		err = l.longSyntax(d)
@@ -329,7 +331,7 @@ const unknownKeyHint = "check its spelling and indentation, or prefix it with x-
 const referenceHint = "see the Compose file reference at https://docs.docker.com/reference/compose-file/"
 
 var (
-	mentionedPath    = regexp.MustCompile(`\b(?:services|volumes|networks|secrets|configs|include)(?:[.\[][\w.\[\]-]+)?`)
+	mentionedPath    = regexp.MustCompile(`\b(?:services|jobs|volumes|networks|secrets|configs|include)(?:[.\[][\w.\[\]-]+)?`)
 	mentionedService = regexp.MustCompile(`service "?([\w.-]+)`)
 	undefinedObject  = regexp.MustCompile(`refers to undefined (volume|network|secret|config) `)
 	unknownKey       = regexp.MustCompile(`^(.*?) ?additional propert(?:y|ies) '([^']*)'.* not allowed$`)

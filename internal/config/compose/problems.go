@@ -12,6 +12,7 @@ import (
 
 // origin is where a value is written.
 type origin struct {
+	job       bool // the key is below jobs; see jobsAsServices
 	file      string
 	line      int
 	key       string   // dotted path, such as services.web.ports
@@ -50,7 +51,9 @@ type origins map[string]origin
 func (all origins) find(p keyPath) origin {
 	for n := len(p); n >= 0; n-- {
 		if o, ok := all[p[:n].id()]; ok {
-			o.key = strings.Join(p, ".")
+			if o.key = strings.Join(p, "."); o.job {
+				o.key = "jobs" + strings.TrimPrefix(o.key, "services")
+			}
 			return o
 		}
 	}

@@ -285,7 +285,7 @@ func (d *decoder) partialValue(p keyPath, e *expansion) any {
 	if len(e.unset)+len(e.required) == 0 {
 		return e.out.String()
 	}
-	if len(p) > 2 && p[0] == "services" {
+	if len(p) > 2 && (p[0] == "services" || p[0] == "jobs") {
 		switch p[2] {
 		case "image":
 			return "named-by-a-variable"

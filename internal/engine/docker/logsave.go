@@ -25,7 +25,7 @@ func (e *Engine) ReadOutput(ctx context.Context, id string, since time.Time, fn 
 // keepOutput passes the last output of a stopped container to Config.SaveOutput. It is safe to repeat, and delays the
 // removal only briefly: the container is removed even if the engine or the disk fails to save the output.
 func (e *Engine) keepOutput(ctx context.Context, p part, id string, grace time.Duration) {
-	if e.cfg.SaveOutput == nil || p.role != roleApp {
+	if e.cfg.SaveOutput == nil || p.role != roleApp && p.role != roleJob {
 		return
 	}
 	limit := e.limits.output

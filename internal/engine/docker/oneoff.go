@@ -15,7 +15,7 @@ import (
 // Unlike a task, it has its own role, name and address, so it receives no traffic and the agent ignores it.
 const roleRun = "run" // created by kontiki run
 
-var oneOffRoles = []string{roleRun}
+var oneOffRoles = []string{roleRun, roleJob}
 
 // createOneOff creates a one-off container of the deployment without starting it, and returns the container's ID. id is
 // an ID from fsm.NewID. configure adjusts the blueprint, which has no port, health check or restart policy. After the

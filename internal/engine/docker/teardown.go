@@ -8,7 +8,6 @@ import (
 	"strconv"
 	"strings"
 	"sync"
-	"time"
 
 	cerrdefs "github.com/containerd/errdefs"
 	"github.com/docker/docker/api/types/container"
@@ -138,11 +137,7 @@ func (e *Engine) takeDown(ctx context.Context, listed container.Summary) error {
 	if err := e.unpause(ctx, p, []container.InspectResponse{c}); err != nil {
 		return err
 	}
-	grace := e.limits.grace
-	if c.Config.StopTimeout != nil {
-		grace = time.Duration(*c.Config.StopTimeout) * time.Second
-	}
-	if err := e.remove(ctx, p, c.ID, grace); err != nil {
+	if err := e.remove(ctx, p, c.ID, e.stopTimeout(c)); err != nil {
 		return err
 	}
 	if p.role == roleStatic {

@@ -86,11 +86,11 @@ func (e *Engine) SweepCopies(ctx context.Context) error {
 			failed = append(failed, err)
 		}
 	}
-	apps, err := e.listed(ctx, part{role: roleApp})
+	apps, err := e.projectContainers(ctx)
 	failed = append(failed, err)
 	for _, c := range apps {
 		p := application(c.Labels[labelProject], c.Labels[labelDeployment])
-		if c.State != container.StatePaused || !e.owned(c.Labels, c.ImageID, p) {
+		if c.State != container.StatePaused {
 			continue
 		}
 		t, err := e.hold(ctx, p) // a copy in this process holds the lock until it resumes the container

@@ -185,14 +185,12 @@ func (e *Engine) lockUsers(ctx context.Context, project string, of []mount.Mount
 		}
 	}
 	var found []container.Summary
-	labels := e.volumeLabels(project)
-	labels[labelRole] = roleApp
 	err = call(ctx, e.limits.call, "list the containers of project "+project, func(ctx context.Context) (err error) {
-		found, err = e.api.ContainerList(ctx, container.ListOptions{Filters: labelled(labels)})
+		found, err = e.api.ContainerList(ctx, container.ListOptions{Filters: labelled(e.volumeLabels(project))})
 		return err
 	})
 	for _, c := range found {
-		if !slices.ContainsFunc(c.Mounts, func(m container.MountPoint) bool {
+		if role := c.Labels[labelRole]; role != roleApp && !slices.Contains(oneOffRoles, role) || !slices.ContainsFunc(c.Mounts, func(m container.MountPoint) bool {
 			return slices.ContainsFunc(of, func(o mount.Mount) bool { return o.Source == m.Name })
 		}) {
 			continue

@@ -1,0 +1,213 @@
+package agent
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"kontiki/errs"
+	"kontiki/fsm"
+	"kontiki/internal/base/backoff"
+	"kontiki/internal/base/fault"
+)
+
+// A run of a project's job (fsm.JobRun) executes at most once. The node creates its container, claims the run for that
+// container, and only then starts it. The container is removed after its result has been committed.
+
+const (
+	firstRetryDelay = 5 * time.Second // before a run's second attempt; it doubles with each further one
+	maxRetryDelay   = 5 * time.Minute
+	// createTimeout is how long transient errors are retried before a run that has not started fails.
+	createTimeout = time.Minute
+	// runPollInterval is the delay before a run is continued after an error, and between two checks for leftover containers.
+	runPollInterval = 2 * time.Second
+)
+
+// sweepRuns executes the open runs that are assigned to this node.
+func (a *Agent) sweepRuns(ctx context.Context, s *fsm.State) {
+	if a.cfg.Apps.Jobs == nil {
+		return
+	}
+	for j := range s.JobsOn(a.cfg.Node) {
+		// Only the oldest, so that a retry waits for an attempt that is still running here after the node was lost.
+		r := j.Runs[slices.IndexFunc(j.Runs, a.executes)]
+		key := jobKey{kind: fmt.Sprint("run ", r.Deployment, r.Cancelling), id: r.ID}
+		a.start(ctx, key, func(ctx context.Context) { a.followRun(ctx, r) })
+	}
+}
+
+func (a *Agent) executes(r fsm.JobRun) bool { return r.Open() && r.Node == a.cfg.Node }
+
+// followRun advances a run until ctx is canceled, which happens when the state no longer assigns it to this node.
+func (a *Agent) followRun(ctx context.Context, r fsm.JobRun) {
+	defer a.checkJobContainers()
+	if r.Status == fsm.JobPending && r.Attempt > 1 && backoff.For(ctx, backoff.Exponential(firstRetryDelay, r.Attempt-1, maxRetryDelay)) != nil {
+		return
+	}
+	for began := time.Now(); ; {
+		s := a.cfg.Replica.State()
+		if j := s.JobOfRun(r.ID); j != nil && a.executes(*j.Run(r.ID)) {
+			if err := a.advanceRun(ctx, s, j, *j.Run(r.ID), time.Since(began) < createTimeout); err != nil && !stale(err) && ctx.Err() == nil {
+				a.cfg.Logger.Warn("cannot continue the run of a job", "project", j.Project, "job", j.Spec.Name, "run", r.Number, "error", err)
+			}
+		}
+		if backoff.For(ctx, runPollInterval) != nil {
+			return
+		}
+	}
+}
+
+// advanceRun executes or resumes a run, and reports its result. If patient is false, a transient error fails a run that has
+// not started.
+func (a *Agent) advanceRun(ctx context.Context, s *fsm.State, j *fsm.Job, r fsm.JobRun, patient bool) error {
+	log := &stepLog{logger: a.cfg.Logger}
+	ref := fsm.JobRef{Project: j.Project, Job: j.Spec.Name}
+	report := func(status fsm.JobRunStatus, message string) error {
+		if err := fault.Point("agent.job.report.before"); err != nil {
+			return err
+		}
+		return a.propose(ctx, fsm.JobReport{JobRef: ref, ID: r.ID, Node: a.cfg.Node, Container: r.Container, Status: status, Message: log.masked(message)})
+	}
+	if r.Cancelling {
+		if err := a.cfg.Apps.Jobs.RemoveJob(ctx, r.Container); err != nil {
+			return err
+		}
+		return report(fsm.JobCancelled, "")
+	}
+	if r.Status == fsm.JobPending {
+		container, err := a.createRun(ctx, s, j, r, log)
+		if err != nil && (ctx.Err() != nil || patient && errs.Transient(err)) {
+			return errs.New(errs.Unavailable, "%s", log.masked(err.Error()))
+		}
+		if err != nil {
+			return report(fsm.JobFailed, "cannot start: "+err.Error())
+		}
+		r.Container, r.Timeout = container, j.Spec.Timeout
+	} else if w := s.Deployment(r.Deployment); w != nil {
+		if _, err := a.openEnv(ctx, w, log); err != nil { // the engine's messages may contain the values
+			return err
+		}
+	}
+	failure, err := a.awaitRun(ctx, ref, r)
+	switch {
+	case errs.CodeOf(err) == errs.NotFound:
+		return report(fsm.JobUnknown, "its container was removed")
+	case err != nil:
+		return err
+	case failure != "":
+		return report(fsm.JobFailed, failure)
+	}
+	return report(fsm.JobSucceeded, "")
+}
+
+// awaitRun starts the run's container if necessary, and waits for it to exit.
+func (a *Agent) awaitRun(ctx context.Context, ref fsm.JobRef, r fsm.JobRun) (failure string, err error) {
+	if !r.NodeLost {
+		// Claim even a run that is already running: the local state may be outdated, and the run may have been given up since.
+		if err := fault.Point("agent.job.claim.before"); err != nil {
+			return "", err
+		}
+		if err := a.propose(ctx, fsm.JobClaim{JobRef: ref, ID: r.ID, Node: a.cfg.Node, Deployment: r.Deployment, Container: r.Container}); err != nil {
+			return "", err
+		}
+		if err := fault.Point("agent.job.claim.after"); err != nil {
+			return "", err
+		}
+		if err := a.cfg.Apps.Jobs.StartJob(ctx, r.Container); err != nil {
+			return "", err
+		}
+		if err := fault.Point("agent.job.started"); err != nil {
+			return "", err
+		}
+	}
+	return a.cfg.Apps.Jobs.WaitJob(ctx, r.Container, r.Timeout.Std())
+}
+
+// createRun creates the container of a pending run.
+func (a *Agent) createRun(ctx context.Context, s *fsm.State, j *fsm.Job, r fsm.JobRun, log *stepLog) (string, error) {
+	w := s.Deployment(r.Deployment)
+	if w == nil || !w.IsImage() {
+		return "", errs.New(errs.Conflict, "the deployment has no image")
+	}
+	unlock, err := a.locks.Shared(ctx, w.Project, a.slots)
+	if err != nil {
+		return "", err
+	}
+	defer unlock()
+	env, _, err := a.prepareContainer(ctx, w, log)
+	if err != nil {
+		return "", err
+	}
+	if err := a.claim(ctx, w, *w.Artifact.Image); err != nil {
+		return "", err
+	}
+	if err := a.requireJobVolumes(ctx, w); err != nil {
+		return "", err
+	}
+	return a.cfg.Apps.Jobs.CreateJob(ctx, w, r.ID, s.Index, j.Spec.Command, env)
+}
+
+// requireJobVolumes returns an error unless the workload's volumes have their data on this node.
+func (a *Agent) requireJobVolumes(ctx context.Context, w *fsm.Deployment) error {
+	if !w.HasVolumes() {
+		return nil
+	}
+	release, err := a.starts.Exclusive(ctx, startLock(w), nil)
+	if err != nil {
+		return err
+	}
+	defer release()
+	if err := a.requireVolumes(ctx, w); err != nil {
+		return err
+	}
+	if err := a.ensureOwnVolumes(ctx, w); err != nil {
+		return err
+	}
+	return a.restoreVolumes(ctx, w)
+}
+
+// checkJobContainers wakes removeJobContainers.
+func (a *Agent) checkJobContainers() {
+	select {
+	case a.runEnded <- struct{}{}:
+	default:
+	}
+}
+
+// removeJobContainers removes the containers of runs that are no longer open on this node, until ctx is done. It checks at
+// startup, when a run ends, and periodically while there are job containers.
+func (a *Agent) removeJobContainers(ctx context.Context) {
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	var removing sync.Map // container IDs; a container may take its whole grace period to stop
+	for {
+		all, err := a.cfg.Apps.Jobs.JobContainers(ctx)
+		s := a.cfg.Replica.State()
+		for _, c := range all {
+			if r := s.JobRun(c.Run); s.Index < c.Index || r != nil && a.executes(*r) {
+				continue
+			}
+			if _, busy := removing.LoadOrStore(c.ID, true); busy {
+				continue
+			}
+			wg.Go(func() {
+				defer removing.Delete(c.ID)
+				if err := a.cfg.Apps.Jobs.RemoveJob(ctx, c.ID); err != nil && ctx.Err() == nil {
+					a.cfg.Logger.Warn("cannot remove the container of a job", "container", c.ID, "error", err)
+				}
+			})
+		}
+		var again <-chan time.Time
+		if err != nil || len(all) > 0 {
+			again = time.After(runPollInterval)
+		}
+		select {
+		case <-again:
+		case <-a.runEnded:
+		case <-ctx.Done():
+			return
+		}
+	}
+}

@@ -1,0 +1,339 @@
+package jobs
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"kontiki/errs"
+	"kontiki/fsm"
+	"kontiki/fsm/fsmtest"
+	"kontiki/internal/base/fault"
+)
+
+var ref = fsm.JobRef{Project: "shop", Job: "report"}
+
+// cluster is a state machine with one job, whose leader and nodes the test plays.
+type cluster struct {
+	*fsmtest.Log
+	t *testing.T
+}
+
+func newCluster(t *testing.T, job fsm.JobSpec, volumes ...fsm.Volume) cluster {
+	t.Helper()
+	var nodes []fsm.Node
+	for _, id := range []string{"n1", "n2"} {
+		nodes = append(nodes, fsm.Node{ID: id, ClusterAddr: id + ":1", Engine: fsm.EngineDocker})
+	}
+	c := cluster{fsmtest.New(t, fsm.DefaultSettings(), nodes...), t}
+	c.Must(t, fsm.ClusterLevel{Level: fsm.Level8}, fsm.NodeStatus{ID: "n2", State: fsm.NodeReady})
+	c.deploy(job, volumes...)
+	return c
+}
+
+func (c cluster) deploy(job fsm.JobSpec, volumes ...fsm.Volume) {
+	spec := fsm.DefaultSpec()
+	job.Name, job.Command = ref.Job, []string{"report"}
+	spec.Jobs, spec.Container.Volumes = []fsm.JobSpec{job}, volumes
+	c.DeployImage(c.t, ref.Project, "n1", spec)
+}
+
+func hourly(s fsm.JobSchedule) fsm.JobSpec {
+	s.Cron = "@hourly"
+	return fsm.JobSpec{Schedules: []fsm.JobSchedule{s}}
+}
+
+func (c cluster) job() *fsm.Job { return c.State().Job(ref.Project, ref.Job) }
+
+// decide returns the commands of a new leader whose clock shows the given time after a midnight.
+func (c cluster) decide(clock string) []fsm.Body {
+	d, err := time.ParseDuration(clock)
+	if err != nil {
+		c.t.Fatal(err)
+	}
+	commands, _ := new(planner).pass(c.State(), fsm.TimeOf(time.Date(2027, 1, 1, 0, 0, 0, 0, time.UTC).Add(d)))
+	return commands
+}
+
+// lead commits the decisions of a leader at each time, until it has none left.
+func (c cluster) lead(clocks ...string) {
+	c.t.Helper()
+	for _, clock := range clocks {
+		for commands := c.decide(clock); len(commands) > 0; commands = c.decide(clock) {
+			c.Must(c.t, commands...)
+		}
+	}
+}
+
+// claim starts the next run.
+func (c cluster) claim() fsm.JobClaim {
+	c.t.Helper()
+	r := c.job().Unfinished()
+	claim := fsm.JobClaim{JobRef: ref, ID: r.ID, Node: r.Node, Deployment: r.Deployment, Container: fsm.NewID()}
+	c.Must(c.t, claim)
+	return claim
+}
+
+func report(claim fsm.JobClaim, status fsm.JobRunStatus) fsm.JobReport {
+	return fsm.JobReport{JobRef: ref, ID: claim.ID, Node: claim.Node, Container: claim.Container, Status: status}
+}
+
+func (c cluster) finish(status fsm.JobRunStatus) {
+	c.t.Helper()
+	c.Must(c.t, report(c.claim(), status))
+}
+
+// want compares the runs, each as "<scheduled time> <status>[ x<count>][ on <node>]". Only unfinished runs show their node.
+func (c cluster) want(want string) {
+	c.t.Helper()
+	var got []string
+	for _, r := range c.job().Runs {
+		text := r.ScheduledAt.Std().Format("15:04 ") + string(r.Status)
+		if r.Count > 1 {
+			text += fmt.Sprint(" x", r.Count)
+		}
+		if !r.Finished() && r.Node != "" {
+			text += " on " + r.Node
+		}
+		got = append(got, text)
+	}
+	if strings.Join(got, ", ") != want {
+		c.t.Fatalf("the runs are\n%s\nwant\n%s", strings.Join(got, ", "), want)
+	}
+}
+
+func (c cluster) rejects(code errs.Code, b fsm.Body) {
+	c.t.Helper()
+	if err := c.Try(b); errs.CodeOf(err) != code {
+		c.t.Fatalf("%s: got %v, want %s", b.Kind(), err, code)
+	}
+}
+
+func TestTwoLeadersStartOneRun(t *testing.T) {
+	c := newCluster(t, hourly(fsm.JobSchedule{}))
+	c.lead("30m", "59m59.999s")
+	c.want("")
+	former := c.decide("1h")
+	c.lead("1h2s")
+	c.rejects(errs.StaleReport, former[0])
+	c.want("01:00 pending on n1")
+}
+
+func TestSkewedClocks(t *testing.T) {
+	c := newCluster(t, hourly(fsm.JobSchedule{}))
+	c.lead("30m", "1h")
+	c.finish(fsm.JobSucceeded)
+	c.lead("50m", "1h", "1h5m") // the next leader's clock is ten minutes behind
+	c.want("01:00 succeeded")
+	c.lead("2h10m") // and the clock of the one after it is ahead
+	c.finish(fsm.JobSucceeded)
+	c.lead("2h")
+	c.want("01:00 succeeded, 02:00 succeeded")
+
+	c.lead("240h") // a clock that is wrong by days does not stop the schedule once it is corrected
+	c.finish(fsm.JobSucceeded)
+	c.lead("2h30m", "3h")
+	c.want("01:00 succeeded, 02:00 succeeded, 23:00 missed x237, 00:00 succeeded, 03:00 pending on n1")
+}
+
+func TestMissedRuns(t *testing.T) {
+	for _, tt := range []struct {
+		policy      fsm.MissedFires
+		clock, want string
+	}{
+		{fsm.MissedFiresSkip, "1h59s", "01:00 pending on n1"},
+		{fsm.MissedFiresSkip, "3h30m", "03:00 missed x3"},
+		{"", "1h30m", "01:00 pending on n1"},
+		{"", "3h30m", "02:00 missed x2, 03:00 pending on n1"},
+		{"", "3h1s", "02:00 missed x2, 03:00 pending on n1"},
+	} {
+		c := newCluster(t, hourly(fsm.JobSchedule{MissedFires: tt.policy}))
+		c.lead("30m", tt.clock)
+		c.want(tt.want)
+	}
+}
+
+func TestOverlappingRuns(t *testing.T) {
+	c := newCluster(t, hourly(fsm.JobSchedule{}))
+	c.lead("30m", "1h")
+	c.claim()
+	c.lead("2h", "3h")
+	c.want("01:00 running on n1, 03:00 skipped x2")
+	c.rejects(errs.Conflict, fsm.JobStart{JobRef: ref, ID: fsm.NewID()})
+
+	c = newCluster(t, hourly(fsm.JobSchedule{Concurrency: fsm.ConcurrencyQueue}))
+	c.lead("30m", "1h")
+	first := c.claim()
+	c.lead("2h", "3h")
+	c.want("01:00 running on n1, 02:00 pending, 03:00 pending")
+	c.Must(t, report(first, fsm.JobFailed), fsm.JobCancel{JobRef: ref, Number: 2})
+	c.want("01:00 failed, 02:00 cancelled, 03:00 pending on n1")
+}
+
+func TestRetriesAndHistoryAreBounded(t *testing.T) {
+	c := newCluster(t, fsm.JobSpec{Retries: 1})
+	c.Must(t, fsm.JobStart{JobRef: ref, ID: fsm.NewID()})
+	c.finish(fsm.JobFailed)
+	c.finish(fsm.JobFailed)
+	c.want("00:00 failed, 00:00 failed")
+	for range fsm.KeepJobRuns {
+		c.Must(t, fsm.JobStart{JobRef: ref, ID: fsm.NewID()})
+		c.finish(fsm.JobSucceeded)
+	}
+	if runs := c.job().Runs; len(runs) != fsm.KeepJobRuns || runs[0].Number != 3 {
+		t.Errorf("%d runs are kept, from number %d", len(runs), runs[0].Number)
+	}
+}
+
+func TestOnlyARunThatHasNotStartedMoves(t *testing.T) {
+	c := newCluster(t, hourly(fsm.JobSchedule{}))
+	c.lead("30m", "1h")
+	r := *c.job().Unfinished()
+	c.Must(t, fsm.NodeStatus{ID: "n1", State: fsm.NodeAway})
+	c.lead("1h")
+	c.rejects(errs.StaleReport, fsm.JobClaim{JobRef: ref, ID: r.ID, Node: "n1", Deployment: r.Deployment, Container: "late"})
+	claim := c.claim()
+	c.want("01:00 running on n2")
+	c.Must(t, claim)
+	second := claim
+	second.Container = "second"
+	c.rejects(errs.StaleReport, second)
+
+	c.Must(t, fsm.NodeStatus{ID: "n1", State: fsm.NodeReady}, fsm.NodeStatus{ID: "n2", State: fsm.NodeLost})
+	c.lead("1h1m")
+	c.want("01:00 unknown")
+	c.Must(t, report(claim, fsm.JobSucceeded)) // the node is back
+	c.want("01:00 succeeded")
+}
+
+func TestALostRunIsRetriedIfTheJobAllowsIt(t *testing.T) {
+	c := newCluster(t, fsm.JobSpec{Retries: 1})
+	c.Must(t, fsm.JobStart{JobRef: ref, ID: fsm.NewID()})
+	lost := c.claim()
+	c.Must(t, fsm.NodeStatus{ID: "n1", State: fsm.NodeLost})
+	c.lead("0s")
+	c.claim()
+	c.want("00:00 unknown, 00:00 running on n2")
+	c.rejects(errs.StaleReport, report(lost, fsm.JobSucceeded))
+}
+
+func TestAJobWithVolumesWaitsForTheirNode(t *testing.T) {
+	c := newCluster(t, hourly(fsm.JobSchedule{}), fsm.Volume{Name: "data", Path: "/data"})
+	c.Must(t, fsm.NodeStatus{ID: "n1", State: fsm.NodeLost})
+	c.lead("30m", "1h")
+	c.want("01:00 pending")
+	c.Must(t, fsm.NodeStatus{ID: "n1", State: fsm.NodeReady})
+	c.lead("1h5m")
+	c.want("01:00 pending on n1")
+}
+
+func TestARedeployLetsARunFinish(t *testing.T) {
+	job := hourly(fsm.JobSchedule{Concurrency: fsm.ConcurrencyQueue})
+	c := newCluster(t, job)
+	c.lead("30m", "1h")
+	old := c.claim()
+	c.lead("2h")
+	c.deploy(job)
+	collect := fsm.DeploymentCollect{ID: old.Deployment}
+	c.rejects(errs.Conflict, collect)
+	c.Must(t, report(old, fsm.JobSucceeded), collect)
+	next := c.claim()
+	if live := c.State().Project(ref.Project).Active; next.Deployment != live {
+		t.Errorf("the queued run uses %s, and %s is live", next.Deployment, live)
+	}
+
+	c.DeployImage(t, ref.Project, "n1", fsm.DefaultSpec())
+	c.lead("3h")
+	c.want("01:00 succeeded, 02:00 running on n1")
+	if c.Must(t, report(next, fsm.JobSucceeded)); c.job() != nil {
+		t.Error("the removed job outlives its last run")
+	}
+}
+
+func TestRollbackRestoresTheJobsOfAComposeApplication(t *testing.T) {
+	c := newCluster(t, fsm.JobSpec{})
+	job := fsmtest.Service(ref.Job, "v1")
+	job.OneShot, job.Spec.Jobs = true, []fsm.JobSpec{hourly(fsm.JobSchedule{})}
+	job.Spec.Jobs[0].Name = ref.Job
+	job.Spec.Container.Compose = &fsm.Compose{Worker: true, Restart: fsm.RestartNo}
+	first := c.DeployServices(t, ref.Project, "n1", fsm.DefaultSpec(), fsmtest.Service("web", "v1"), job)
+	child := c.job().Deployment
+	if n := c.State().TaskCount(c.State().Deployment(child)); n != 0 {
+		t.Errorf("the deployment runs the job %d times", n)
+	}
+	if c.DeployServices(t, ref.Project, "n1", fsm.DefaultSpec(), fsmtest.Service("web", "v2")); c.job() != nil {
+		t.Fatal("the job was not removed")
+	}
+	id := fsm.NewID()
+	c.Must(t, fsm.DeploymentRollback{ID: id, Project: ref.Project, Target: first}, fsm.DeploymentStart{ID: id, Builder: "n1", Targets: []string{"n1"}})
+	c.FinishServices(t, id)
+	c.lead("30m", "1h")
+	if claim := c.claim(); claim.Deployment != child {
+		t.Errorf("the run uses %s, want %s", claim.Deployment, child)
+	}
+}
+
+func TestAStoppedProjectRunsNoJobs(t *testing.T) {
+	job := hourly(fsm.JobSchedule{})
+	c := newCluster(t, job)
+	c.lead("30m", "1h")
+	c.Must(t, fsm.ProjectStop{Project: ref.Project})
+	c.rejects(errs.Conflict, fsm.JobStart{JobRef: ref, ID: fsm.NewID()})
+	c.lead("1h", "2h")
+	c.deploy(job) // starts the project
+	c.lead("2h30m", "3h")
+	c.want("01:00 cancelled, 03:00 pending on n1")
+}
+
+func TestAPreviewHasNoJobs(t *testing.T) {
+	c := newCluster(t, hourly(fsm.JobSchedule{}))
+	before, id := c.job(), fsm.NewID()
+	live := c.State().Deployment(before.Deployment)
+	c.Must(t, fsm.DeploymentCreate{ID: id, Project: ref.Project, Preview: true, Spec: live.Spec, Source: live.Source},
+		fsm.DeploymentStart{ID: id, Builder: "n1", Targets: []string{"n1"}})
+	c.FinishImage(t, id, "n1")
+	if status := c.State().Deployment(id).Status; status != fsm.StatusPreview || c.job() != before {
+		t.Errorf("the preview is %s, and the job is %+v", status, c.job())
+	}
+}
+
+func TestNothingIsRepeatedAfterARestore(t *testing.T) {
+	job := hourly(fsm.JobSchedule{Concurrency: fsm.ConcurrencyQueue})
+	job.Retries = 3
+	c := newCluster(t, job)
+	c.lead("30m", "1h")
+	c.claim()
+	c.lead("2h")
+	c.Must(t, fsm.JobsReset{})
+	c.lead("5h30m", "6h")
+	c.want("01:00 unknown, 02:00 cancelled, 06:00 pending on n1")
+}
+
+func TestSchedulerRecoversFromFaults(t *testing.T) {
+	for _, point := range []string{"jobs.trigger.before", "jobs.trigger.after"} {
+		dir := t.TempDir()
+		if err := fault.Arm(point+"=error", dir); err != nil {
+			t.Fatal(err)
+		}
+		synctest.Test(t, func(t *testing.T) { // the clock starts at midnight
+			c := newCluster(t, hourly(fsm.JobSchedule{Concurrency: fsm.ConcurrencyQueue}))
+			ctx, cancel := context.WithTimeout(t.Context(), 2*time.Hour+time.Millisecond)
+			defer cancel()
+			s := Scheduler{Node: "n1", State: c.State, Changed: c.Changed, Propose: c.Propose, Logger: slog.New(slog.DiscardHandler)}
+			s.Lead(ctx, 1)
+			c.want("01:00 pending on n1, 02:00 pending")
+		})
+		if _, err := os.Stat(filepath.Join(dir, point+".fired")); err != nil {
+			t.Error(err)
+		}
+	}
+	if err := fault.Arm("", ""); err != nil {
+		t.Fatal(err)
+	}
+}

@@ -1,0 +1,102 @@
+package jobs
+
+import (
+	"time"
+
+	"kontiki/fsm"
+	"kontiki/internal/jobs/cron"
+)
+
+const (
+	// lateLimit is how late a run may start without counting as missed. It is much longer than an election.
+	lateLimit = time.Minute
+	// maxSkew is how far a job's cursor may be ahead of the leader's clock. Up to this limit the leader waits, so that no run
+	// is repeated. A larger difference means that a wrong clock was corrected, and the schedule restarts from the current time.
+	maxSkew = 3 * time.Hour
+	// maxCounted is the number of missed times per schedule at which counting stops.
+	maxCounted = 10_000
+)
+
+// planner computes the leader's commands. The zero value is ready to use.
+type planner struct {
+	// due caches the next time of each job that is not due yet. A job that has changed is a different object.
+	due map[*fsm.Job]fsm.Time
+}
+
+// pass returns the commands for the current time, and the time of the next pass.
+func (p *planner) pass(s *fsm.State, now fsm.Time) (commands []fsm.Body, next fsm.Time) {
+	next = now + fsm.Time(maxDelay.Milliseconds())
+	due := make(map[*fsm.Job]fsm.Time, len(p.due))
+	for j := range s.Jobs() {
+		ref := fsm.JobRef{Project: j.Project, Job: j.Spec.Name}
+		switch {
+		case s.JobNeedsUpdate(j):
+			commands = append(commands, fsm.JobUpdate{JobRef: ref})
+		case len(j.Spec.Schedules) == 0 || !s.JobEnabled(j):
+		case j.Cursor == 0 || j.Cursor.Std().Sub(now.Std()) > maxSkew:
+			commands = append(commands, fsm.JobTrigger{JobRef: ref, ID: fsm.NewID(), From: j.Cursor, To: now})
+		default:
+			at, known := p.due[j]
+			if !known {
+				at = cron.NextRun(j.Spec.Schedules, j.Cursor)
+			}
+			if due[j] = at; at > now {
+				next = min(next, at)
+			} else if at != 0 {
+				commands = append(commands, trigger(ref, j, now))
+			}
+		}
+	}
+	if p.due = due; len(commands) > 0 {
+		next = now
+	}
+	return commands, next
+}
+
+// trigger returns the decision for a job that is due. It covers all missed times, and the first time that is not missed.
+func trigger(ref fsm.JobRef, j *fsm.Job, now fsm.Time) fsm.JobTrigger {
+	out := fsm.JobTrigger{JobRef: ref, ID: fsm.NewID(), From: j.Cursor}
+	late := now.Std().Add(-lateLimit)
+	var onTime, catchUp occurrence
+	var beforeLast fsm.Time // the missed time before out.MissedAt
+	for _, in := range j.Spec.Schedules {
+		schedule, err := cron.Parse(in)
+		if err != nil {
+			continue
+		}
+		queue := in.Concurrency == fsm.ConcurrencyQueue
+		count, previous, last := between(schedule, j.Cursor.Std(), late)
+		beforeLast = max(beforeLast, previous, min(last, out.MissedAt))
+		out.Missed, out.MissedAt = out.Missed+count, max(out.MissedAt, last)
+		if in.MissedFires != fsm.MissedFiresSkip && last > catchUp.at {
+			catchUp = occurrence{last, queue}
+		}
+		if at := fsm.TimeOf(schedule.Next(max(j.Cursor, fsm.TimeOf(late)).Std())); at <= now && (onTime.at == 0 || at < onTime.at) {
+			onTime = occurrence{at, queue}
+		}
+	}
+	switch out.To = out.MissedAt; {
+	case onTime.at != 0: // this run also catches up
+		out.To, out.Run, out.Queue = onTime.at, true, onTime.queue
+	case catchUp.at != 0:
+		out.Missed, out.MissedAt, out.Run, out.Queue = out.Missed-1, beforeLast, true, catchUp.queue
+	}
+	return out
+}
+
+// occurrence is a scheduled time, with its schedule's concurrency policy.
+type occurrence struct {
+	at    fsm.Time
+	queue bool
+}
+
+// between returns the number of a schedule's times in (from, to] and the last two of them. If there are more than
+// maxCounted, it returns that number, and to as the last time.
+func between(s cron.Schedule, from, to time.Time) (count int, previous, last fsm.Time) {
+	for at := s.Next(from); !at.IsZero() && !at.After(to); at = s.Next(at) {
+		if count, previous, last = count+1, last, fsm.TimeOf(at); count == maxCounted {
+			return count, last, fsm.TimeOf(to)
+		}
+	}
+	return count, previous, last
+}
