@@ -80,7 +80,7 @@ func describeResult(run fsm.JobRun) string {
 // follow prints the output of a run and of its retries, and returns the last attempt once it has finished.
 func (r *jobsRunCmd) follow(ctx context.Context, c *client.Client, project, name string, run fsm.JobRun) (fsm.JobRun, error) {
 	logs, filter := &logsCmd{app: r.app, keep: -1}, client.LogFilter{Run: run.ID}
-	for {
+	for failures := 0; ; {
 		job, err := c.Job(ctx, project, name)
 		if err != nil {
 			return run, err
@@ -90,8 +90,15 @@ func (r *jobsRunCmd) follow(ctx context.Context, c *client.Client, project, name
 			return run, errs.New(errs.NotFound, "run %d of job %s is no longer in the history", run.Number, name)
 		}
 		if run = job.Runs[i]; run.Container != "" && !r.app.json {
-			if _, err := logs.printAvailable(ctx, c, project, &filter); err != nil {
+			silent, err := logs.printAvailable(ctx, c, project, &filter)
+			if err != nil {
 				return run, err
+			}
+			if why := silent[run.Node]; why != "" && run.Finished() {
+				if failures++; failures < 3 {
+					continue
+				}
+				r.app.notice("The output may be incomplete: cannot read the logs of node %s: %s", run.Node, visible(why))
 			}
 		}
 		if i := slices.IndexFunc(job.Runs, func(o fsm.JobRun) bool { return o.RetryOf == run.Number }); i >= 0 && run.Status != fsm.JobSucceeded {

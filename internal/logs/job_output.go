@@ -37,13 +37,16 @@ func (l *Logs) runLines(ctx context.Context, r fsm.JobRun, w *fsm.Deployment, q 
 	if err != nil {
 		return nil, err
 	}
-	saved, err := outputsIn(dir)
-	if err != nil {
-		return nil, err
+	saved := func() bool {
+		names, _ := outputsIn(dir) // outputLines returns the same error
+		return len(names) > 0
 	}
-	var existing []string
-	if len(saved) == 0 && l.cfg.Engine() != nil {
-		existing = []string{r.Container}
+	d := &fsm.Deployment{ID: r.ID, Spec: w.Spec}
+	if !saved() && l.cfg.Engine() != nil {
+		// The engine refuses to read a container while it is being removed, but by then the output has been saved.
+		if lines, err := l.outputLines(ctx, d, q, []string{r.Container}); err == nil || !saved() {
+			return lines, err
+		}
 	}
-	return l.outputLines(ctx, &fsm.Deployment{ID: r.ID, Spec: w.Spec}, q, existing)
+	return l.outputLines(ctx, d, q, nil)
 }
