@@ -102,7 +102,7 @@ func TestUserInputIsEscapedOnEveryPage(t *testing.T) {
 	for i, text := range fsmtest.Hostile {
 		project := fmt.Sprintf("p%d", i)
 		id := c.damage(t, project, text, strings.TrimPrefix(server.URL, "http://"))
-		pages = append(pages, "/projects/"+project, "/projects/"+project+"/logs?span=all", "/deployments/"+id)
+		pages = append(pages, "/projects/"+project, "/projects/"+project+"/logs?span=all", "/projects/"+project+"/domains", "/deployments/"+id)
 	}
 	c.deliver(t)
 	for _, a := range slices.Collect(c.State().OpenAlerts()) { // once alerts are resolved, the page shows what the state recorded

@@ -61,6 +61,7 @@ type logQuery struct {
 	cursor          string
 	node, version   string // node ID and deployment ID; "" matches all
 	service         string
+	run             string // ID of a job's run
 	by              string // byContainers, bySteps or ""
 }
 
@@ -227,6 +228,9 @@ func (v *request) readLogs(in logQuery, parts int, take func(api.ProjectLogs) er
 		}
 		if in.service != "" {
 			q.Set("service", in.service)
+		}
+		if in.run != "" {
+			q.Set("run", in.run)
 		}
 		if in.by == byContainers {
 			q.Set("build", "false")

@@ -6,7 +6,6 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"time"
 
 	"kontiki/api"
 	"kontiki/errs"
@@ -20,6 +19,7 @@ type projectPage struct {
 	Services      []liveService
 	Traffic       *trafficSection // nil without a live deployment
 	Network       *networkSection // nil for a static site
+	Jobs          []jobRow
 	Rights        []hostRight
 	Deployments   []fsm.Deployment
 	History       *api.History
@@ -51,7 +51,7 @@ func project(v *request) (view, error) {
 }
 
 func (v *request) showProject(p *projectPage) view {
-	return view{name: "project", title: p.Name, data: p, events: projectEvents(p.Name), refresh: time.Minute}
+	return view{name: "project", title: p.Name, data: p, events: projectEvents(p.Name), refresh: jobsRefresh(p.Jobs...)}
 }
 
 // projectEvents returns the URL of a project's event stream.
@@ -82,6 +82,9 @@ func readProject(v *request) (*projectPage, error) {
 		p.EnvPlan = v.planEnvApply()
 	}
 	if err := v.readVolumes(p); err != nil {
+		return nil, err
+	}
+	if err := v.readJobs(p); err != nil {
 		return nil, err
 	}
 	if err := v.readHook(p); err != nil {
@@ -190,6 +193,9 @@ func (v *request) node(id string) api.Peer {
 func (s *server) projectActions() {
 	s.pages.HandleFunc("GET /projects/{project}/domains", s.page(projectDomains))
 	s.pages.HandleFunc("GET /projects/{project}/edit", s.page(editService))
+	s.pages.HandleFunc("GET /projects/{project}/jobs/{job}", s.page(job))
+	s.handleForm("POST /projects/{project}/jobs/{job}/run", runJob)
+	s.handleForm("POST /projects/{project}/jobs/{job}/cancel", cancelJobRun)
 	s.handleForm("POST /projects/{project}/services", updateService)
 	for _, verb := range []string{"restart", "stop", "start"} {
 		s.handleForm("POST /projects/{project}/"+verb, operateServices(verb))

@@ -170,6 +170,9 @@ type replica struct {
 func (v *request) liveServices(live fsm.Deployment, services []service) (out []liveService) {
 	usage := v.projectUsage(live.Project)
 	for _, s := range services {
+		if s.IsJob() {
+			continue
+		}
 		row := liveService{service: s}
 		only := live
 		only.Services = slices.DeleteFunc(slices.Clone(live.Services), func(o fsm.ServiceStatus) bool { return o.Name != s.Name })

@@ -1,0 +1,120 @@
+package dashboard
+
+import (
+	"cmp"
+	"fmt"
+	"net/http"
+	"net/url"
+	"slices"
+	"strconv"
+	"time"
+
+	"kontiki/api"
+	"kontiki/errs"
+	"kontiki/fsm"
+)
+
+// jobRow is a job and its runs, newest first.
+type jobRow struct {
+	api.Job
+	History []runRow
+}
+
+// runRow is one run of a job.
+type runRow struct {
+	fsm.JobRun
+	State string // CSS class
+}
+
+var runStates = map[fsm.JobRunStatus]string{fsm.JobPending: "queued", fsm.JobSucceeded: "done", fsm.JobMissed: "warning"}
+
+func jobRowOf(j api.Job) jobRow {
+	row := jobRow{Job: j}
+	for _, r := range j.Runs {
+		row.History = append(row.History, runRow{JobRun: r, State: cmp.Or(runStates[r.Status], string(r.Status))})
+	}
+	return row
+}
+
+// Next describes when the job runs next.
+func (j jobRow) Next() string {
+	switch {
+	case j.Suspended:
+		return "suspended"
+	case j.NextRun == 0:
+		return "not scheduled"
+	}
+	return j.NextRun.Std().Format("2 Jan 15:04 UTC")
+}
+
+// jobsRefresh returns the refresh interval of a page that shows the jobs. Runs are not in the stream of deployment events.
+func jobsRefresh(jobs ...jobRow) time.Duration {
+	for _, j := range jobs {
+		if slices.ContainsFunc(j.Runs, func(r fsm.JobRun) bool { return !r.Finished() }) {
+			return 2 * time.Second
+		}
+	}
+	return time.Minute
+}
+
+func (v *request) readJobs(p *projectPage) error {
+	var jobs api.Jobs
+	if err := v.api.get(projectPath(v)+"/jobs", nil, &jobs); err != nil {
+		return err
+	}
+	for _, j := range jobs.Items {
+		p.Jobs = append(p.Jobs, jobRowOf(j))
+	}
+	return nil
+}
+
+// jobPage shows a job's history and the output of one run.
+type jobPage struct {
+	jobRow
+	Run       *runRow // the selected run, by default the newest; nil if there is none
+	Lines     []logRow
+	Truncated bool
+	Silent    map[string]string // why a node's output is missing, by node
+}
+
+func jobPath(v *request) string { return "/jobs/" + url.PathEscape(v.PathValue("job")) }
+
+func job(v *request) (view, error) {
+	var found api.Job
+	if err := v.api.get(projectPath(v)+jobPath(v), nil, &found); err != nil {
+		return view{}, err
+	}
+	p, number := jobPage{jobRow: jobRowOf(found)}, v.URL.Query().Get("run")
+	if i := slices.IndexFunc(p.History, func(r runRow) bool { return number == "" || strconv.FormatUint(r.Number, 10) == number }); i >= 0 {
+		p.Run = &p.History[i]
+	} else if number != "" {
+		return view{}, errs.New(errs.NotFound, "job %s has no run %q", found.Name, errs.Clip(number)).WithHint("only the last %d runs are kept", fsm.KeepJobRuns)
+	}
+	if p.Run != nil && p.Run.Node != "" {
+		var lines []api.LogLine
+		_, more, err := v.readLogs(logQuery{project: found.Project, run: p.Run.ID}, maxParts, func(part api.ProjectLogs) error {
+			lines, p.Silent = append(lines, part.Lines...), part.Silent
+			if cut := len(lines) - shownLines; cut > 0 {
+				lines, p.Truncated = slices.Clone(lines[cut:]), true
+			}
+			return nil
+		})
+		if err != nil {
+			return view{}, err
+		}
+		p.Lines, p.Truncated = logRows(lines, nil, ""), p.Truncated || more
+	}
+	return view{name: "job", title: "Job " + found.Name, data: &p, events: projectEvents(found.Project), refresh: jobsRefresh(p.jobRow)}, nil
+}
+
+func runJob(v *request) (string, error) {
+	var run fsm.JobRun
+	err := v.api.send(http.MethodPost, projectPath(v)+jobPath(v)+"/runs", nil, nil, &run)
+	return fmt.Sprintf("%s%s?run=%d", projectURL(v), jobPath(v), run.Number), err
+}
+
+func cancelJobRun(v *request) (string, error) {
+	number := v.PostForm.Get("run")
+	err := v.api.send(http.MethodPost, projectPath(v)+jobPath(v)+"/runs/"+url.PathEscape(number)+"/cancel", nil, nil, nil)
+	return projectURL(v) + jobPath(v) + "?" + url.Values{"run": {number}}.Encode(), err
+}
