@@ -19,6 +19,7 @@ import (
 
 // stage is a real state machine with the agent of node n1 over fakes, in virtual time. Commands are applied at once.
 type stage struct {
+	jobs engine.Jobs // nil unless the test runs jobs
 	t    *testing.T
 	f    *fsmtest.Log
 	disk *disk
@@ -71,6 +72,7 @@ func (s *stage) start() {
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan struct{})
 	apps := s.disk.apps()
+	apps.Jobs = s.jobs
 	if s.without {
 		apps.Images, apps.Containers, apps.Output = engine.None{}, engine.None{}, engine.None{}
 	}

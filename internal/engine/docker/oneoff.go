@@ -3,6 +3,7 @@ package docker
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/docker/docker/api/types/container"
@@ -89,12 +90,15 @@ func (e *Engine) removeOneOffFiles(ctx context.Context, project, deployment stri
 
 // projectContainers lists this node's application containers and one-off containers.
 func (e *Engine) projectContainers(ctx context.Context) (all []container.Summary, err error) {
-	for _, role := range append([]string{roleApp}, oneOffRoles...) {
-		found, err := e.list(ctx, part{role: role}, "")
-		if err != nil {
-			return nil, err
-		}
-		all = append(all, found...)
+	err = call(ctx, e.limits.call, "list the containers of all projects", func(ctx context.Context) (err error) {
+		all, err = e.api.ContainerList(ctx, container.ListOptions{All: true, Filters: labelled(e.nodeLabels())})
+		return err
+	})
+	if err != nil {
+		return nil, err
 	}
-	return all, nil
+	return slices.DeleteFunc(all, func(c container.Summary) bool {
+		role := c.Labels[labelRole]
+		return role != roleApp && !slices.Contains(oneOffRoles, role) || !e.owned(c.Labels, c.ImageID, part{role: role})
+	}), nil
 }
