@@ -5,6 +5,8 @@ package systemtest
 import (
 	"fmt"
 	"net/url"
+	"os"
+	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
@@ -13,6 +15,7 @@ import (
 
 	"kontiki/api"
 	"kontiki/fsm"
+	"kontiki/internal/engine/docker/dockertest"
 )
 
 // djangoJobs are added to the compose file. Each run of tick inserts a row. hold keeps one database connection open until
@@ -148,5 +151,42 @@ func TestJobRunsOnceAfterAKill(t *testing.T) {
 	c.serves(t, host("shop"), "/read?path=/data/log", "ran\n")
 	if job, err := c.client(t).Job(t.Context(), "shop", "once"); err != nil || slices.ContainsFunc(job.Runs, func(r fsm.JobRun) bool { return r.Number > 1 }) {
 		t.Errorf("the runs are %+v: %v", job.Runs, err)
+	}
+}
+
+// A restored cluster has the jobs, their images, their history and the volumes that only they use.
+func TestJobsSurviveARestore(t *testing.T) {
+	if !inNamespace(t) {
+		return
+	}
+	o := separateHosts(t, 1)
+	c := startCluster(t, 1, o)
+	a := &application{cluster: c, project: "shop", dir: t.TempDir(), engines: o.engines, ca: c.nodes[0].data("tls", "ca.crt")}
+	program, err := os.ReadFile(dockertest.App(t))
+	if err == nil {
+		err = os.WriteFile(filepath.Join(a.dir, "app"), program, 0o755)
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	a.edit(t, "Dockerfile", "", "FROM scratch\nCOPY app /app\nENTRYPOINT [\"/app\"]\n")
+	a.edit(t, "compose.yaml", "", `
+services:
+  web: {build: ., ports: ["8080:8080"]}
+jobs:
+  save: {build: ., command: append /data/log saved, volumes: ["data:/data"], triggers: {manual: true}}
+  show: {build: ., command: cat /data/log, volumes: ["data:/data"], triggers: {manual: true}}
+volumes: {data: {}}
+`)
+	a.ends(t, a.start(t, "deploy", a.dir, "--file", "compose.yaml"), fsm.StatusActive)
+	a.cli(t, "jobs", "run", a.project, "save")
+	dir := runDir(t)
+	file, key := filepath.Join(dir, "cluster.age"), filepath.Join(dir, "key")
+	a.cli(t, "backup", file, "--volumes", "--recipient", a.cli(t, "backup", "key", key))
+	a.nodes[0].stop(t)
+	a.restore(t, file, key, nil)
+	a.awaitRun(t, a.project, "save", fsm.JobSucceeded)
+	if out := a.cli(t, "jobs", "run", a.project, "show"); !strings.Contains(out, "show | saved") {
+		t.Errorf("the restored job printed:\n%s", out)
 	}
 }
