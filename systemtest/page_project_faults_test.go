@@ -122,7 +122,7 @@ func TestSystemDashboardOperatesAComposeApplication(t *testing.T) {
 		return err
 	})
 	p.press("shop")
-	p.finds("see the charts", "document.querySelector('.graph path.client-errors')?.getAttribute('d') && document.querySelectorAll('.graph .marker').length === 6")
+	p.finds("see the charts", "document.querySelector('.graph path.client-errors')?.getAttribute('d') && document.querySelector('.graph .marker').textContent === '#2'")
 
 	p.press("Settings of web")
 	p.paste("Memory", "64MiB")

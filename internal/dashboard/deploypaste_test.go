@@ -12,14 +12,15 @@ import (
 )
 
 func TestDeployPastedComposeFile(t *testing.T) {
-	const file = "# " + hostile + "\r\nservices:\r\n  web:\r\n    image: nginx:${TAG}\r\n    ports: [\"80:80\"]\r\n    environment:\r\n      A: ${DB_PASSWORD:?}\r\n      B: ${OPTIONAL}\r\n      C: ${MODE:-prod}\r\n"
+	const file = "# " + hostile + "\r\nservices:\r\n  web:\r\n    image: nginx:${TAG}\r\n    ports: [\"80:80\"]\r\n    environment:\r\n      A: ${DB_PASSWORD:?}\r\n      B: ${OPTIONAL}\r\n      C: ${MODE:-prod}\r\n" +
+		"      D: ${SERVICE_PASSWORD_DB}\r\n      BARE:\r\n"
 	for _, preview := range []string{"", "true"} {
 		c := newServicesCluster(t)
 		res, plan := c.post(t, fsmtest.Secret, "/deploy/plan", formField{name: "project", value: "shop"}, formField{name: "from", value: "compose"},
 			formField{name: "content", value: file}, formField{name: "preview", value: preview})
 		check(t, "the plan", http.StatusOK, res, plan)
-		wantText(t, "the plan", plan, `name="var.DB_PASSWORD" type="password" autocomplete="new-password" required`, `name="var.OPTIONAL"`, `name="var.TAG"`)
-		wantNoText(t, "the plan", plan, "var.MODE", "content=services", "&amp;content=", "?content=")
+		wantText(t, "the plan", plan, `name="var.DB_PASSWORD" type="password" autocomplete="new-password" required`, `name="var.OPTIONAL"`, `name="var.TAG"`, `name="var.BARE"`)
+		wantNoText(t, "the plan", plan, "var.MODE", "var.SERVICE_PASSWORD_DB", "content=services", "&amp;content=", "?content=")
 		if c.State().Project("shop") != nil {
 			t.Fatal("the plan created the project")
 		}

@@ -73,12 +73,16 @@ func trafficSectionOf(t api.Traffic, err error, deployments []fsm.Deployment) *t
 			s.Ticks = append(s.Ticks, chartLabel{percent(at), p.At.Std().Format("15:04")})
 		}
 	}
-	lastLabel := math.Inf(1)
+	lastLine, lastLabel := math.Inf(1), math.Inf(1)
 	for _, d := range deployments {
 		if d.Status != fsm.StatusActive && d.Status != fsm.StatusSuperseded || d.EndedAt() < start {
 			continue
 		}
 		at := min(x(d.EndedAt()), 100)
+		if lastLine-at < 1 { // the lines would overlap
+			continue
+		}
+		lastLine = at
 		m := chartMarker{X: percent(at), Deployment: d, Labeled: lastLabel-at > 12}
 		if m.Labeled {
 			lastLabel = at

@@ -42,7 +42,8 @@ type loader struct {
 	unset, required map[string]origin // the variables that were missing, with their first use
 	template        *coolify          // nil unless a file is a Coolify template
 
-	files, values, text, ports, merged int // running totals, checked against the input limits
+	files, values, text, ports, merged int      // running totals, checked against the input limits
+	valueless                          []string // names under environment that have no value and match no variable
 }
 
 // scope is what a compose file's paths and variables are resolved against.

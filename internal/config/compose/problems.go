@@ -104,7 +104,7 @@ func (l *loader) warn(at origin, format string, args ...any) {
 func (l *loader) result() (*App, error) {
 	in := &l.app.Inputs
 	in.Files, in.Secret, in.Data = sortedSet(in.Files), sortedSet(in.Secret), sortedSet(in.Data)
-	for _, name := range sortedSet(slices.AppendSeq(slices.Collect(maps.Keys(l.required)), maps.Keys(l.unset))) {
+	for _, name := range sortedSet(slices.Concat(slices.Collect(maps.Keys(l.required)), slices.Collect(maps.Keys(l.unset)), l.valueless)) {
 		_, required := l.required[name]
 		l.app.Missing = append(l.app.Missing, MissingVariable{Name: name, Required: required, Secret: isSecretName(name)})
 	}
