@@ -145,16 +145,7 @@ func TestReadLimitsPFXIterations(t *testing.T) {
 			t.Errorf("%s: %d iterations, want 100 each for the MAC, the certificates and the key", name, got)
 		}
 	}
-	type macData struct {
-		Digest     asn1.RawValue
-		Salt       []byte
-		Iterations int `asn1:"optional"`
-	}
-	var pfx struct {
-		Version int
-		Content asn1.RawValue
-		MAC     macData
-	}
+	var pfx pfxFile
 	must(asn1.Unmarshal([]byte(f.pfx(pkcs12.Modern2023, "secret")), &pfx))
 	pfx.MAC.Iterations = maxIterations + 1
 	if _, err := Read(Encode(must(asn1.Marshal(pfx))), "secret"); err == nil || !strings.Contains(err.Error(), "key derivation iterations") {

@@ -24,7 +24,7 @@ const (
 )
 
 // decrypting limits decryption to one file at a time, and so to one CPU. The limit is needed because the library cannot
-// be interrupted, and an iteration count inside an encrypted part of the file cannot be checked in advance.
+// be interrupted.
 var decrypting = make(chan struct{}, 1)
 
 // isPKCS12 reports whether der is a sequence that starts with the version number 3.
@@ -46,7 +46,7 @@ func (r *reader) readPKCS12(der []byte) error {
 	case <-time.After(decryptWait):
 		return errs.New(errs.TooMany, "another PFX file is being decrypted").WithHint("try again, or " + convertHint)
 	}
-	key, first, others, err := pkcs12.DecodeChain(der, r.password)
+	key, chain, err := decodePKCS12(der, r.password)
 	switch {
 	case errors.Is(err, pkcs12.ErrIncorrectPassword) && r.password == "":
 		return invalid("the PFX file requires a password").WithField("password").WithHint("provide the password that was set when the file was exported")
@@ -58,7 +58,15 @@ func (r *reader) readPKCS12(der []byte) error {
 	if signer, ok := key.(crypto.Signer); ok {
 		r.Keys = append(r.Keys, signer)
 	}
-	return r.add(append([]*x509.Certificate{first}, others...))
+	return r.add(chain)
+}
+
+func decodePKCS12(der []byte, password string) (crypto.PrivateKey, []*x509.Certificate, error) {
+	if err := checkEncryptedParts(der, password); err != nil {
+		return nil, nil, err
+	}
+	key, first, others, err := pkcs12.DecodeChain(der, password)
+	return key, append([]*x509.Certificate{first}, others...), err
 }
 
 // iterations adds up the iteration counts in a series of ASN.1 values. Every key derivation in PKCS #12 has the same
