@@ -72,7 +72,7 @@ func TestCAARejectionIsReported(t *testing.T) {
 	r.settings(func(s *fsm.Settings) { s.ACMEDirectory = directory })
 	r.run()
 	o := r.failed("shop.example.org")
-	if o.Message != "127.0.0.1 refused to issue a certificate for shop.example.org: CAA record for example.org prevents issuance" || !strings.Contains(o.Hint, "add a CAA record") || o.Retry < fsm.Now()+60_000 {
+	if o.Message != "127.0.0.1 refused to issue a certificate for shop.example.org: CAA record for example.org prevents issuance" || !strings.Contains(o.Hint, "add a CAA record for shop.example.org that allows pebble.letsencrypt.org") || o.Retry < fsm.Now()+60_000 {
 		t.Errorf("the order is %+v", o)
 	}
 }

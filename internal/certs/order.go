@@ -38,8 +38,14 @@ func (c *Certs) order(ctx context.Context, of *fsm.Certificate) (*issuance, erro
 	issued, err := c.orderFrom(ctx, ca, of, proxied)
 	if err != nil {
 		r := &refusal{error: err, directory: ca.Directory, wait: time.Duration(ca.wait.Load()), down: ca.down.Load(), proxied: proxied}
-		if problem := (acme.Problem{}); errors.As(err, &problem) && notReached(problem) {
+		problem, _ := problemOf(err)
+		if notReached(problem) && !errors.As(err, new(accountError)) {
 			r.misrouted = diagnose(ctx, c.cfg.State(), of.Name)
+		}
+		if problem.Type == acme.ProblemTypeCAA {
+			if dir, err := ca.GetDirectory(ctx); err == nil && dir.Meta != nil && len(dir.Meta.CAAIdentities) > 0 {
+				r.caaIdentity = dir.Meta.CAAIdentities[0]
+			}
 		}
 		return nil, r
 	}
@@ -49,14 +55,14 @@ func (c *Certs) order(ctx context.Context, of *fsm.Certificate) (*issuance, erro
 func (c *Certs) orderFrom(ctx context.Context, ca *acmeClient, of *fsm.Certificate, proxied bool) (*fsm.Issued, error) {
 	account, err := c.account(ctx, ca)
 	if err != nil {
-		return nil, err
+		return nil, accountError{err}
 	}
 	if err := fault.Point("certs.order.before"); err != nil {
 		return nil, err
 	}
 	account, order, err := c.newOrder(ctx, ca, account, of)
 	if err != nil {
-		return nil, err
+		return nil, accountError{err}
 	}
 	if err := fault.Point("certs.order.after"); err != nil {
 		return nil, err

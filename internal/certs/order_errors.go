@@ -20,14 +20,33 @@ import (
 // refusal is an order error with details about the CA's response.
 type refusal struct {
 	error
-	directory string
-	wait      time.Duration  // the CA's Retry-After, or 0
-	down      bool           // the CA was unreachable or returned a 5xx
-	misrouted *precheckError // what seems wrong with the host's addresses, or nil
-	proxied   bool           // the order was placed although the host resolves elsewhere
+	directory   string
+	wait        time.Duration  // the CA's Retry-After, or 0
+	down        bool           // the CA was unreachable or returned a 5xx
+	misrouted   *precheckError // what seems wrong with the host's addresses, or nil
+	proxied     bool           // the order was placed although the host resolves elsewhere
+	caaIdentity string         // the CA's name in CAA records, or ""
 }
 
 func (r *refusal) Unwrap() error { return r.error }
+
+// accountError marks an error that occurred before any validation. The problem type "unauthorized" then refers to the
+// cluster's account and not to the host.
+type accountError struct{ error }
+
+func (e accountError) Unwrap() error { return e.error }
+
+// problemOf returns the ACME problem in an error. A compound problem gets the type of its first subproblem.
+func problemOf(err error) (acme.Problem, bool) {
+	p, ok := errors.AsType[acme.Problem](err)
+	if ofOrder, _ := errors.AsType[*acme.Problem](err); ofOrder != nil { // an order that became invalid while it was processed
+		p, ok = *ofOrder, true
+	}
+	if p.Type == acme.ProblemTypeCompound && len(p.Subproblems) > 0 {
+		p.Type = p.Subproblems[0].Type
+	}
+	return p, ok
+}
 
 // failure is what the state records about a failed order.
 type failure struct {
@@ -64,15 +83,19 @@ func reason(of *fsm.Certificate, err error) failure {
 	if u, err := url.Parse(r.directory); err == nil && u.Host != "" {
 		ca = u.Hostname()
 	}
-	var problem acme.Problem
+	problem, isProblem := problemOf(err)
 	var unreachable *url.Error
 	switch {
 	case errors.As(err, &unreachable) || errors.Is(err, context.DeadlineExceeded) || r.down:
 		wait := max(r.wait, backoff.Exponential(30*time.Second, failures, time.Hour))
 		return failure{message: fmt.Sprintf("%s is unavailable: %v", ca, plain(err)),
 			hint: "check that the nodes can reach it; existing certificates are still served", retry: wait, pause: max(r.wait, 30*time.Second)}
-	case errors.As(err, &problem):
-		f := refused(of.Name, ca, problem, r.wait, of.Order.Refusals+1)
+	case problem.Type == acme.ProblemTypeUnauthorized && errors.As(err, new(accountError)):
+		return failure{message: fmt.Sprintf("%s rejected the cluster's account: %s", ca, strings.TrimRight(problem.Detail, ".")),
+			hint:  "check acme_credential if the CA requires one; if the account was deactivated, change acme_email to register a new one",
+			retry: max(r.wait, backoff.Exponential(5*time.Minute, of.Order.Refusals+1, 12*time.Hour)), refused: true}
+	case isProblem:
+		f := refused(of.Name, ca, problem, r, of.Order.Refusals+1)
 		f.refused, f.retry = true, max(f.retry, r.wait)
 		if r.misrouted != nil {
 			f.message, f.hint = r.misrouted.message+"; "+f.message, r.misrouted.hint
@@ -83,7 +106,7 @@ func reason(of *fsm.Certificate, err error) failure {
 		return f
 	}
 	return failure{message: fmt.Sprintf("the certificate for %s was not issued: %v", of.Name, plain(err)), hint: errs.From(err).Hint,
-		retry: backoff.Exponential(30*time.Second, failures, time.Hour)}
+		retry: max(r.wait, backoff.Exponential(30*time.Second, failures, time.Hour))} // a proxy's 429 has no ACME problem
 }
 
 // plain strips the method and URL from a network error.
@@ -95,23 +118,25 @@ func plain(err error) error {
 }
 
 // refused explains an ACME problem returned by the CA.
-func refused(name, ca string, p acme.Problem, wait time.Duration, refusals int) failure {
-	detail := strings.TrimRight(p.Detail, ".")
+func refused(name, ca string, p acme.Problem, r *refusal, refusals int) failure {
+	detail := cmp.Or(strings.TrimRight(p.Detail, "."), "no reason given")
 	for _, sub := range p.Subproblems {
 		detail += "; " + strings.TrimRight(sub.Detail, ".")
 	}
 	f := failure{message: fmt.Sprintf("%s refused to issue a certificate for %s: %s", ca, name, detail), retry: backoff.Exponential(5*time.Minute, refusals, 12*time.Hour)}
 	switch strings.TrimPrefix(p.Type, acme.ProblemTypeNamespace) {
 	case "rateLimited":
-		f.hint, f.retry = "no action needed: the order is retried when "+ca+" allows it", cmp.Or(wait, time.Hour)
+		f.hint, f.retry = "no action needed: the order is retried when "+ca+" allows it", cmp.Or(r.wait, time.Hour)
 		switch {
 		case limitsAccount(detail):
 			f.pause = f.retry
 		case strings.Contains(detail, "/unpause"):
 			f.hint = "the CA paused this host after repeated failures: fix its DNS records, then open the link in the message"
+		case strings.Contains(detail, "too many failed authorizations"):
+			f.hint = "validation failed repeatedly: check the host's DNS records and ports 80 and 443 before the next attempt"
 		}
 	case "caa":
-		f.hint = fmt.Sprintf("add a CAA record for %s that allows %s, or remove the existing CAA records", strings.TrimPrefix(name, "*."), ca)
+		f.hint = fmt.Sprintf("add a CAA record for %s that allows %s, or remove the existing CAA records", strings.TrimPrefix(name, "*."), cmp.Or(r.caaIdentity, "this CA"))
 	case "connection", "unauthorized", "tls", "incorrectResponse":
 		if strings.HasPrefix(name, "*.") {
 			f.hint = "check that all of the domain's DNS servers serve the record that the cluster creates with dns_credential"
@@ -120,6 +145,11 @@ func refused(name, ca string, p acme.Problem, wait time.Duration, refusals int) 
 		f.hint, f.retry = "check that the cluster is publicly reachable under this name on ports 80 and 443", unreachableBackoff(refusals)
 	case "dns":
 		f.hint = fmt.Sprintf("check that the DNS servers of %s respond to A, AAAA and CAA queries", name)
+		if domain, wildcard := strings.CutPrefix(name, "*."); wildcard {
+			f.hint = fmt.Sprintf("check that the DNS servers of %[1]s respond to CAA queries and serve the TXT record _acme-challenge.%[1]s", domain)
+		}
+	case "userActionRequired":
+		f.hint = "follow the CA's instructions at " + cmp.Or(p.Instance, ca)
 	case "externalAccountRequired":
 		f.hint = "store the CA's external account key as a credential of kind acme, and set acme_credential to its name"
 		f.pause, f.retry = f.retry, accountRetry

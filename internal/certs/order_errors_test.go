@@ -2,6 +2,7 @@ package certs
 
 import (
 	"errors"
+	"fmt"
 	"net/url"
 	"strings"
 	"testing"
@@ -39,7 +40,14 @@ func TestWhyThereIsNoCertificate(t *testing.T) {
 		{"a host behind a CDN", 8, &refusal{error: problem("unauthorized", "403"), proxied: true}, "", "", 1280 * time.Second, 0},
 		{"a limit for the account", 0, &refusal{error: problem("rateLimited", "too many new orders"), wait: time.Minute}, "", "", time.Minute, time.Minute},
 		{"a limit without a time", 0, &refusal{error: problem("rateLimited", "too many new orders")}, "", "", time.Hour, time.Hour},
-		{"CAA records", 0, &refusal{error: problem("caa", "no"), directory: ca}, "", "add a CAA record for shop.example.org that allows ca.example.org", 5 * time.Minute, 0},
+		{"CAA records", 0, &refusal{error: problem("caa", "no"), directory: ca, caaIdentity: "example.org"}, "", "add a CAA record for shop.example.org that allows example.org", 5 * time.Minute, 0},
+		{"an order that became invalid", 0, &refusal{error: fmt.Errorf("final order is invalid: %w", &acme.Problem{Type: acme.ProblemTypeCAA, Detail: "rechecking caa"})}, "rechecking caa", "that allows this CA", 5 * time.Minute, 0},
+		{"an invalid order without a problem", 0, &refusal{error: fmt.Errorf("final order is invalid: %w", (*acme.Problem)(nil))}, "final order is invalid", "", 30 * time.Second, 0},
+		{"a compound problem", 0, &refusal{error: acme.Problem{Type: acme.ProblemTypeCompound, Subproblems: []acme.Subproblem{{Problem: acme.Problem{Type: acme.ProblemTypeRejectedIdentifier, Detail: "forbidden"}}}}}, "forbidden", "upload your own", 12 * time.Hour, 0},
+		{"a deactivated account", 0, &refusal{error: accountError{problem("unauthorized", `Account is not valid, has status "deactivated"`)}}, "rejected the cluster's account", "acme_email", 5 * time.Minute, 0},
+		{"new terms of service", 0, &refusal{error: acme.Problem{Type: acme.ProblemTypeUserActionRequired, Instance: "https://ca.example.org/terms"}}, "", "https://ca.example.org/terms", 5 * time.Minute, 0},
+		{"a limit on failed validations", 0, &refusal{error: problem("rateLimited", `too many failed authorizations (5) for "shop.example.org"`), wait: time.Minute}, "", "DNS records", time.Minute, 0},
+		{"a 429 from a proxy", 0, &refusal{error: errors.New("HTTP 429: <html>"), wait: time.Hour}, "429", "", time.Hour, 0},
 		{"an account that it does not take", 0, &refusal{error: problem("invalidContact", "no")}, "", "acme_email", 10 * time.Second, 5 * time.Minute},
 		{"an authority that is away", 0, &refusal{error: &url.Error{Op: "Get", URL: ca, Err: errors.New("connection refused")}, directory: ca},
 			"ca.example.org is unavailable: connection refused", "still served", 30 * time.Second, 30 * time.Second},
