@@ -25,14 +25,13 @@ const (
 // block others. With nothing queued, it sleeps until the state changes.
 func (n *Notifier) Lead(ctx context.Context, term uint64) {
 	l := &leading{Notifier: n, term: term, batches: map[string]*batch{}, done: make(chan *batch)}
-	var wg sync.WaitGroup
-	defer wg.Wait()
+	defer l.wg.Wait()
 	for ctx.Err() == nil {
 		changed := n.cfg.Changed()
 		ready, next := l.ready(n.cfg.State())
 		for _, t := range ready {
 			t.busy = true
-			wg.Go(func() {
+			l.wg.Go(func() {
 				t.run(ctx, l)
 				select {
 				case l.done <- t:
@@ -67,7 +66,11 @@ type leading struct {
 	term    uint64
 	batches map[string]*batch // keyed by channel name; only channels with queued notices
 	done    chan *batch       // finished deliveries
+	wg      sync.WaitGroup
 }
+
+// sendInterval returns the minimum interval between messages to a channel.
+func (l *leading) sendInterval() time.Duration { return cmp.Or(l.cfg.Distance, minSendInterval) }
 
 // batch is a channel's next message.
 type batch struct {
@@ -105,7 +108,7 @@ func (l *leading) ready(state *fsm.State) (ready []*batch, next time.Time) {
 			l.batches[c.Name] = t
 		}
 		if t.after != after {
-			t.after, t.at = after, time.Now().Add(after.wait(fsm.Now(), cmp.Or(l.cfg.Distance, minSendInterval)))
+			t.after, t.at = after, time.Now().Add(after.wait(fsm.Now(), l.sendInterval()))
 		}
 		t.channel = c
 		switch {
@@ -148,9 +151,10 @@ func (t *batch) run(ctx context.Context, l *leading) {
 	if len(t.notices) == 0 {
 		return // another leader has delivered the message
 	}
+	m := compose(state, t.channel, t.notices)
 	err := fault.Point("notify.send.before")
 	if err == nil {
-		err = l.send(ctx, t.channel, compose(state, t.channel, t.notices))
+		err = l.send(ctx, t.channel, m)
 	}
 	if ctx.Err() != nil || fault.Point("notify.send.after") != nil {
 		return
@@ -164,9 +168,11 @@ func (t *batch) run(ctx context.Context, l *leading) {
 	if err == nil {
 		return
 	}
+	if c := t.channel; len(partial.deferred) > 0 {
+		l.wg.Go(func() { l.retryDeferred(ctx, c, m, partial.deferred) })
+	}
 	report = fsm.ChannelReport{Name: t.channel.Name, Error: errs.Line(err.Error())}
-	// After a partial delivery t.notices is nil: the error is shown in the channel's status, but the message is not
-	// sent again.
+	// After a partial delivery t.notices is nil: the error is shown in the channel's status, but the queue moves on.
 	var pause time.Duration
 	if t.notices != nil {
 		var requested delayedError

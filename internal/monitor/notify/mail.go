@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"net"
 	"net/netip"
+	"net/textproto"
 	"strconv"
 	"strings"
 
@@ -37,57 +38,70 @@ func (n *Notifier) mail(ctx context.Context, c *fsm.Channel, m message) error {
 	if err != nil {
 		return err
 	}
-	rejected, err := transmit(ctx, client, written)
+	deferred, rejected, err := transmit(ctx, client, written, m.recipients)
 	text := func(err error) string { return errs.Line(secret.NewMasker([]string{password}).Mask(err.Error())) }
 	switch {
 	case err != nil:
 		return errs.New(errs.Unavailable, "cannot send through mail server %s: %s", s.MailServer, text(err)).
 			WithHint("check the settings mail_server, mail_from and mail_credential, and the channel's addresses")
 	case rejected != nil:
+		hint := "correct the addresses: kontiki channel set " + c.Name + " --email …"
+		if len(deferred) > 0 {
+			hint = "a 4xx response is temporary, so try again later; otherwise " + hint
+		}
 		return partialError{errs.New(errs.Invalid, "mail server %s accepted the message for the other recipients, but rejected %s", s.MailServer, text(rejected)).
-			WithHint("correct the addresses: kontiki channel set %s --email …", c.Name)}
+			WithHint("%s", hint), deferred}
 	}
 	return nil
 }
 
 // partialError reports a message that reached only some of its recipients.
-type partialError struct{ error }
+type partialError struct {
+	error
+	deferred []string // the recipients that were rejected with a 4xx response
+}
 
 func (e partialError) Unwrap() error { return e.error }
 
 // transmit sends the email to the recipients that the server accepts, and returns the server's responses for the
-// others. The library's own Send gives up if one recipient is rejected.
-func transmit(ctx context.Context, client *mail.Client, email *mail.Msg) (rejected, err error) {
+// others. The library's own Send gives up if one recipient is rejected. If only is not nil, it replaces the email's recipients.
+func transmit(ctx context.Context, client *mail.Client, email *mail.Msg, only []string) (deferred []string, rejected, err error) {
 	from, fromErr := email.GetSender(false)
 	recipients, err := email.GetRecipients()
 	if err := cmp.Or(fromErr, err); err != nil {
-		return nil, err
+		return nil, nil, err
+	}
+	if only != nil {
+		recipients = only
 	}
 	session, err := client.DialToSMTPClientWithContext(ctx)
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	defer func() { _ = client.CloseWithSMTPClient(session) }() // the message was already accepted or rejected
 	if err := session.Mail(from); err != nil {
-		return nil, fmt.Errorf("sender %s: %w", from, err)
+		return nil, nil, fmt.Errorf("sender %s: %w", from, err)
 	}
 	var refusals []error
 	for _, to := range recipients {
 		if err := session.Rcpt(to); err != nil {
 			refusals = append(refusals, fmt.Errorf("%s: %w", to, err))
+			if response, ok := errors.AsType[*textproto.Error](err); ok && response.Code/100 == 4 {
+				deferred = append(deferred, to)
+			}
 		}
 	}
 	if rejected = errors.Join(refusals...); len(refusals) == len(recipients) {
-		return nil, rejected
+		return nil, nil, rejected
 	}
 	body, err := session.Data()
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	if _, err := email.WriteTo(body); err != nil {
-		return nil, err
+		return nil, nil, err
 	}
-	return rejected, body.Close()
+	return deferred, rejected, body.Close()
 }
 
 // mailClient returns a client for the configured server. TLS is required unless the server is on this machine.

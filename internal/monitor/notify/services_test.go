@@ -23,7 +23,9 @@ import (
 func flush(t *testing.T, log *fsmtest.Log, n *Notifier, name string) fsm.Delivery {
 	t.Helper()
 	log.Lead(1)
-	(&batch{channel: log.State().Channel(name)}).run(t.Context(), &leading{Notifier: n, term: 1})
+	l := &leading{Notifier: n, term: 1}
+	(&batch{channel: log.State().Channel(name)}).run(t.Context(), l)
+	l.wg.Wait()
 	return log.State().Channel(name).Delivery
 }
 
@@ -168,6 +170,21 @@ func TestRejectedRecipientDoesNotStopTheOthers(t *testing.T) {
 	const link = "https://kontiki.example.org/alerts"
 	if text, html := notifytest.Alternatives(t, s.Received()[0]); !strings.Contains(text, link) || !strings.Contains(html, `href="`+link) {
 		t.Errorf("no link to the dashboard:\n%s\n%s", text, html)
+	}
+}
+
+func TestGreylistedRecipientIsRetried(t *testing.T) {
+	log, n := cluster(t)
+	n.cfg.Distance = time.Millisecond
+	s := &notifytest.SMTP{T: t, Plain: true, Refuses: "gone@", Greylists: "new@"}
+	mailed(t, log, n, "localhost:25", s)
+	set := channel("ops", fsm.ChannelEmail, "gone@example.org")
+	set.To = append(set.To, "new@example.org", "ops@example.org")
+	change(t, log, set)
+	log.Must(t, fsm.AlertsNote{Alerts: []fsm.AlertNote{alert(fsm.NewID(), "disk_low", "n1")}})
+	d := flush(t, log, n, "ops")
+	if got := strings.Join(s.Recipients(), " "); got != "<ops@example.org> <new@example.org>" || len(s.Received()) != 2 || d.RetryAt != 0 || waiting(log, "ops") != 0 {
+		t.Errorf("%d emails to %s; %+v", len(s.Received()), got, d)
 	}
 }
 

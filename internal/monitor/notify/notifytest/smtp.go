@@ -13,6 +13,7 @@ import (
 	"mime/quotedprintable"
 	"net"
 	"net/mail"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -26,10 +27,13 @@ type SMTP struct {
 	Plain      bool   // no TLS at all
 	Login      string // required user:password; "" for none
 	Refuses    string // a recipient to reject
+	Greylists  string // a recipient to reject temporarily, twice
 	HangsUp    bool   // disconnect right after accepting a message
 
-	mu   sync.Mutex
-	mail []*mail.Message
+	mu        sync.Mutex
+	mail      []*mail.Message
+	deferrals int
+	accepted  []string
 }
 
 // Serve starts the server and returns its address.
@@ -84,6 +88,10 @@ func (s *SMTP) talk(conn net.Conn, encrypted bool) {
 		case "RCPT":
 			if s.Refuses != "" && strings.Contains(rest, s.Refuses) || !known {
 				say("550 no such user here")
+				continue
+			}
+			if !s.accept(rest) {
+				say("450 greylisted, try again later")
 				continue
 			}
 			say("250 ok")
@@ -185,4 +193,23 @@ func Alternatives(t testing.TB, m *mail.Message) (plain, html string) {
 		}
 	}
 	return plain, html
+}
+
+// accept records a recipient, unless it is still greylisted.
+func (s *SMTP) accept(recipient string) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.Greylists != "" && strings.Contains(recipient, s.Greylists) && s.deferrals < 2 {
+		s.deferrals++
+		return false
+	}
+	s.accepted = append(s.accepted, strings.TrimPrefix(recipient, "TO:"))
+	return true
+}
+
+// Recipients returns the recipients that the server has accepted, in order.
+func (s *SMTP) Recipients() []string {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return slices.Clone(s.accepted)
 }
