@@ -108,11 +108,16 @@ func (p *parser) addHeader(at position, b *headerBlock, name, value string, remo
 	}
 }
 
-// add appends a change. Cache directives on several lines of a block form one value.
+// add adds a change. As on Cloudflare, a block's removals apply before its values, whatever the order of the lines. Cache
+// directives on several lines of a block form one value.
 func (b *headerBlock) add(c change) {
-	if strings.HasSuffix(c.name, "Cache-Control") && c.value != "" {
+	if c.value == "" {
+		b.changes = slices.Insert(b.changes, 0, c)
+		return
+	}
+	if strings.HasSuffix(c.name, "Cache-Control") {
 		for i, earlier := range slices.Backward(b.changes) {
-			if earlier.name == c.name {
+			if earlier.name == c.name && earlier.value != "" {
 				b.changes[i].value = appendValue(earlier.value, c.value)
 				return
 			}

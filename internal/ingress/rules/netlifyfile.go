@@ -97,6 +97,10 @@ func (p *parser) addNetlify(rules netlifyRules, prefix string) {
 			p.ignore(at, "it has no [headers.values]")
 		}
 		for _, name := range slices.Sorted(maps.Keys(h.Values)) {
+			if _, table := h.Values[name].(map[string]any); table && !strings.EqualFold(name, "Basic-Auth") {
+				p.ignore(at, "the value of a header must be a string or a list, not a table")
+				continue
+			}
 			p.addHeader(at, block, strings.TrimSpace(name), tomlText(h.Values[name]), false)
 		}
 		p.endBlock(block)

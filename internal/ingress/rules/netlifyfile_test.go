@@ -82,3 +82,12 @@ func TestNetlifyRules(t *testing.T) {
 		t.Error("HasNetlifyRules is wrong")
 	}
 }
+
+func TestNetlifyHeaderValueCannotBeATable(t *testing.T) {
+	all := Files{NetlifyFile: "[[headers]]\nfor = '/*'\n[headers.values.Content-Security-Policy]\ndefault-src = 'none'"}
+	warnings, err := CheckSite(all, nil)
+	got := get(t, ReadSite(all, version2), "/index.html").Header().Get("Content-Security-Policy")
+	if err != nil || len(warnings) != 1 || !strings.Contains(warnings[0], "not a table") || got != "" {
+		t.Errorf("header %q, warnings %q, error %v", got, warnings, err)
+	}
+}
