@@ -138,6 +138,26 @@ func TestSealedFilesStayWithTheirSource(t *testing.T) {
 	}
 }
 
+func TestAPromotionKeepsTheFilesThatWereSentForThePreview(t *testing.T) {
+	m, own, inherited := forServices(t), SentFileVariable("own"), SentFileVariable("inherited")
+	deploy := func(b DeploymentCreate, content string) string {
+		value := Sealed{Key: "k", Box: []byte(content)}
+		b.Spec.Env = map[string]Sealed{"URL": value, own: value, inherited: value}
+		id := m.declare(b, []Service{service("web", 1)})
+		m.runServices(id)
+		return id
+	}
+	live := deploy(creation(1, "shop"), "live")
+	b := creation(2, "shop")
+	b.Preview, b.Inherits, b.SetBy = true, live, SetBy{EnvKey(inherited): SetByInheritance}
+	env := m.deployment(m.rollBack(3, DeploymentRollback{Target: deploy(b, "preview")})).Spec.Env
+	for name, want := range map[string]string{"URL": "live", own: "preview", inherited: "live"} {
+		if got := string(env[name].Box); got != want {
+			t.Errorf("%s is %q, want %q", name, got, want)
+		}
+	}
+}
+
 func TestAReassignedServiceSaysThatItWaitsForItsMigration(t *testing.T) {
 	m, web := forServices(t), service("web", 1)
 	web.Spec.Container.Release = []ReleaseCommand{{Command: []string{"migrate"}}}

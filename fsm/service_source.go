@@ -14,6 +14,13 @@ const sourceFilePrefix = privatePrefix + "source."
 // are valid in a variable's name.
 func SourceFileVariable(id string) string { return sourceFilePrefix + id }
 
+// sentFilePrefix starts the names of the variables that hold files which a client sent apart from the source.
+const sentFilePrefix = privatePrefix + "file."
+
+// SentFileVariable is like SourceFileVariable for a file that a client sent apart from the source. A deployment of another
+// source can inherit it.
+func SentFileVariable(id string) string { return sentFilePrefix + id }
+
 // IsSourceFile reports whether a variable holds a file of its deployment's source. Such a variable belongs to that source,
 // and is never inherited by a deployment of another source.
 func IsSourceFile(variable string) bool { return strings.HasPrefix(variable, sourceFilePrefix) }
@@ -52,10 +59,14 @@ func (t *tx) sealSource(d *Deployment, r *SealedSource) error {
 	return nil
 }
 
-// withSourceFiles returns env with its source files replaced by those of the deployment from.
+// withSourceFiles returns env with its source files replaced by those of the deployment from, and with the files that were
+// sent for that deployment.
 func withSourceFiles(env map[string]Sealed, from *Deployment) map[string]Sealed {
 	files := maps.Clone(from.Spec.Env)
-	maps.DeleteFunc(files, func(name string, _ Sealed) bool { return !IsSourceFile(name) })
+	maps.DeleteFunc(files, func(name string, _ Sealed) bool {
+		sent := strings.HasPrefix(name, sentFilePrefix) && from.SetBy[EnvKey(name)] != SetByInheritance
+		return !sent && !IsSourceFile(name)
+	})
 	maps.DeleteFunc(env, func(name string, _ Sealed) bool { return IsSourceFile(name) })
 	return envOver(env, files)
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"kontiki/api"
+	"kontiki/errs"
 	"kontiki/fsm"
 	"kontiki/internal/base/testtier"
 	"kontiki/internal/plantext"
@@ -149,4 +150,10 @@ func TestPlanNamesOnlyNodesThatAreUsed(t *testing.T) {
 	if plan, err := c.PlanDeploy(t.Context(), "app", in); err != nil || plan.NodesPending || !slices.Equal(plan.Nodes, []string{"n2"}) {
 		t.Errorf("a redeploy is planned on %v: %v", plan.Nodes, err)
 	}
+}
+
+func TestPlanRefusesServicesUntilAllNodesAreUpgraded(t *testing.T) {
+	c := newGroup(t, 1, nil).client(t, adminSecret, 0)
+	_, err := c.PlanDeploy(t.Context(), "shop", api.PlanRequest{Deploy: api.Deploy{Create: true}, Kind: fsm.ArtifactImage, Services: []string{"web"}})
+	wantCode(t, err, errs.UpgradePending)
 }

@@ -27,7 +27,9 @@ func TestSecretFilesAreMovedOutOfTheSourceArchive(t *testing.T) {
 		{name: "compose.yaml", content: `
 services:
   web: {build: web, env_file: [web.env, web/built.env], secrets: [key, copy], environment: [FROM_DOTENV]}
-secrets: {key: {file: keys/key.bin}, copy: {file: keys/copy}}`},
+  debug: {image: debug, profiles: [debug], env_file: [debug.env, missing.env]}
+secrets: {key: {file: keys/key.bin}, copy: {file: keys/copy}, unused: {file: keys/unused}}`},
+		{name: "debug.env", content: "DEBUG=hidden-5"}, {name: "keys/unused", content: "hidden-6"},
 		{name: "web/Dockerfile", content: "FROM scratch"}, {name: "web/built.env", content: "BUILT=visible"},
 		{name: ".env", content: "FROM_DOTENV=hidden-1"}, {name: "keys/key.bin", content: "hidden-2\x00\xff"},
 		{name: "envs/production", content: "WEB=hidden-3"}, {name: "web.env", link: "envs/production", kind: tar.TypeSymlink},
@@ -72,7 +74,7 @@ secrets: {key: {file: keys/key.bin}, copy: {file: keys/copy}}`},
 	}
 
 	first := declare(original.Bytes(), nil)
-	if first.SealedSource == nil || len(first.SealedSource.Files) != 4 || first.SealedSource.Digest != first.Held[0].Digest || bytes.Contains(stored, []byte("hidden")) {
+	if first.SealedSource == nil || len(first.SealedSource.Files) != 6 || first.SealedSource.Digest != first.Held[0].Digest || bytes.Contains(stored, []byte("hidden")) {
 		t.Fatalf("sealed source %+v:\n%s", first.SealedSource, strings.ReplaceAll(string(stored), "\x00", ""))
 	}
 	if !slices.Contains(first.Warnings, compose.UnencryptedWarning("web/built.env")) {

@@ -26,8 +26,8 @@ func UsesCompose(folder *source.Folder, spec api.Spec) (uses bool, files []strin
 	return files != nil && !other, files
 }
 
-// ScanFolder validates a folder for a deployment with the given spec. For a Compose application it adds the compose files to the
-// spec, and the env files, configs and secrets as variables.
+// ScanFolder validates a folder for a deployment with the given spec. For a Compose application it adds the env files, configs
+// and secrets to the spec as variables.
 func (c *Content) ScanFolder(project string, spec *api.Spec) error {
 	folder, err := source.OpenFolder(c.Path)
 	if err != nil {
@@ -108,8 +108,7 @@ func (c *Content) scanCompose(folder *source.Folder, project string, spec *api.S
 		}
 		spec.Env[compose.FileVariable(name)], excluded = contents[name], append(excluded, name)
 	}
-	full.Compose.Files = app.Files
-	spec.Compose = &full.Compose
+	spec.Compose = &full.Compose // without the detected files, so that a later push does not inherit them
 	slices.Sort(excluded)
 	c.Kind, c.Files, c.Excluded, c.LFSPointers = fsm.ArtifactImage, len(files), slices.Compact(excluded), source.Pointers(c.Path, files)
 	for _, f := range files {

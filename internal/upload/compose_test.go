@@ -37,6 +37,7 @@ services:
     env_file: web.env
     secrets: [token]
     volumes: [./data:/data, "./public:/public:ro", "./local.conf:/local.conf:ro"]
+  dev: {image: dev, profiles: [dev], env_file: other.conf}
 secrets: {token: {file: token.txt}}`,
 		".gitignore": "/data\ndist\nnode_modules\npublic\n*.conf\n!kept.conf\n.env\n", ".git/config": "x", ".kontikiignore": "notes.txt",
 		".env": "A=1", "web.env": "B=2", "token.txt": "t0ken", "notes.txt": "x", "README.md": "x",
@@ -48,7 +49,7 @@ secrets: {token: {file: token.txt}}`,
 		t.Fatal(err)
 	}
 	sealed := map[string]string{compose.FileVariable(".env"): "A=1", compose.FileVariable("web.env"): "B=2", compose.FileVariable("token.txt"): "t0ken"}
-	if diff := cmp.Diff(api.Spec{Env: sealed, Compose: &fsm.ComposeOptions{Files: []string{"compose.yaml"}}}, spec); diff != "" {
+	if diff := cmp.Diff(api.Spec{Env: sealed, Compose: &fsm.ComposeOptions{}}, spec); diff != "" {
 		t.Errorf("spec (-want +got):\n%s", diff)
 	}
 	archive, done, err := c.Open(t.Context())

@@ -104,12 +104,16 @@ func (l *loader) resolve(d *document, s scope) {
 			rebase(file, "file")
 		}
 	}
+	for _, secret := range child(d.model, "secrets") {
+		l.collectSecret(secret, "file")
+	}
 	for name := range child(d.model, "services") {
 		service, p := child(d.model["services"], name), keyPath{"services", name}
 		rebase(service["build"], "context")
 		rebase(service["extends"], "file")
 		for _, file := range items(service, "env_file") {
 			rebase(file, "path")
+			l.collectSecret(file, "path")
 		}
 		for i, file := range texts(service["label_file"]) {
 			items(service, "label_file")[i] = join(s.dir, file)

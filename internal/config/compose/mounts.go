@@ -27,8 +27,8 @@ var (
 		`pem|crt|cer|key|pub|sock|socket|db|sqlite3?|log|lua|vcl|hcl|template|tmpl|jar|htpasswd))$`)
 	// dotfileName matches the hidden names that are files. Others, such as .config or .ssh, are folders.
 	dotfileName = regexp.MustCompile(`^\.(env(\..+)?|ht(access|passwd|digest)|(npm|net|bash|yarn)rc|gitconfig|pgpass|.+\.(cnf|conf|ini|toml|ya?ml|json))$`)
-	// configPath matches the folders in which a database reads its configuration, certificates and initialization scripts.
-	configPath   = regexp.MustCompile(`(?i)initdb|(^|[/_.-])(etc|conf|configs?|init|certs?|ssl|tls|secrets|scripts?|sql|schemas?|seeds?|migrations?|plugins|modules)($|[/_.-])`)
+	// configPath matches the folders in which a database reads its configuration, certificates and scripts.
+	configPath   = regexp.MustCompile(`(?i)initdb|(^|[/_.-])(etc|conf|configs?|init|certs?|ssl|tls|secrets|scripts?|health(checks?)?|sql|schemas?|seeds?|migrations?|plugins|modules)($|[/_.-])`)
 	databaseFile = regexp.MustCompile(`(?i)\.(db3?|sqlite3?|rdb|duckdb)$`)
 	placeholder  = regexp.MustCompile(`^\.(gitkeep|keep|gitignore|placeholder|empty|DS_Store)$`)
 	nonWord      = regexp.MustCompile(`[^a-z0-9]+`)

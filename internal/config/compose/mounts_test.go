@@ -14,6 +14,7 @@ func TestADatabaseCannotWriteToACopyOfTheSource(t *testing.T) {
 		`{image: app, x-kontiki: {preview_tasks: never}}`:                                             "use isolated, skip or unrestricted",
 		`{image: postgres, volumes: ["./db:/docker-entrypoint-initdb.d"]}`:                            "may hold data: true",
 		`{image: mysql, volumes: ["./db:/etc/mysql/conf.d"]}`:                                         "may hold data: true",
+		`{image: redis, volumes: ["./db:/healthchecks"]}`:                                             "may hold data: true",
 		`{image: app, volumes: ["./db:/data"]}`:                                                       "may hold data: true",
 		`{image: redis, volumes: ["./db:/data:ro"]}`:                                                  "may hold data: false",
 		`{image: redis, volumes: ["./db:/data"], x-kontiki: {discard_writes: [/data/]}}`:              "may hold data: false",

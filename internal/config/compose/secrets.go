@@ -3,6 +3,7 @@ package compose
 import (
 	"cmp"
 	"fmt"
+	"io/fs"
 	"maps"
 	"path"
 	"slices"
@@ -17,9 +18,7 @@ import (
 
 // FileVariable returns the name of the variable that stands in for a file of Inputs.Secret. A client sends such files as variables, so
 // that they are sealed instead of being stored in the source archive.
-func FileVariable(name string) string {
-	return fsm.PrivateVariable("file." + fileID(name))
-}
+func FileVariable(name string) string { return fsm.SentFileVariable(fileID(name)) }
 
 // SourceFileVariable is like FileVariable for a file that a node has emptied in the source archive; see fsm.SealedSource.
 func SourceFileVariable(name string) string { return fsm.SourceFileVariable(fileID(name)) }
@@ -30,6 +29,27 @@ func UnencryptedWarning(name string) string {
 }
 
 func fileID(name string) string { return strings.ReplaceAll(uniqueName(name), "-", "_") }
+
+// collectSecret adds the file at a key of a secret or an env_file entry to Inputs.Secret, so that it is sealed even if no enabled
+// service uses it. It skips a file that cannot be sealed, and one that a client would not upload. readSecret reports the problems of
+// the files that are used.
+func (l *loader) collectSecret(entry any, key string) {
+	fields, _ := entry.(map[string]any)
+	name, _ := fields[key].(string)
+	name = path.Clean(name)
+	_, sealed := l.Variables[SourceFileVariable(name)]
+	_, known := l.app.SecretFiles[name]
+	if sealed || known || len(l.app.SecretFiles) >= maxFiles || !inTree(name) || l.Partial && l.tree.GitIgnored(name, false) {
+		return
+	}
+	if info, err := fs.Stat(l.tree, name); err != nil || info.Size() > MaxSealedFile {
+		return
+	}
+	if content, err := readRegular(l.tree, name, MaxSealedFile); err == nil {
+		l.app.Inputs.Secret = append(l.app.Inputs.Secret, name)
+		put(&l.app.SecretFiles, name, string(content))
+	}
+}
 
 // sealer returns a function that replaces the sensitive values that were interpolated at a key with references to private variables,
 // so that the text can be stored unencrypted. The node expands them again.
