@@ -61,6 +61,12 @@ var Rules = map[string]Rule{
 	"POST /api/projects/:project/jobs/:job/runs":                {Role: fsm.Deployer, Of: OfProject, Commands: []string{"jobs run"}},
 	"POST /api/projects/:project/jobs/:job/runs/:number/cancel": {Role: fsm.Deployer, Of: OfProject, Commands: []string{"jobs cancel"}},
 
+	"GET /api/projects/:project/exec":         {Role: fsm.Deployer, Of: OfProject, Commands: []string{"exec"}},
+	"GET /api/projects/:project/run":          {Role: fsm.Deployer, Of: OfProject, Commands: []string{"run"}},
+	"GET /api/projects/:project/port-forward": {Role: fsm.Deployer, Of: OfProject, Commands: []string{"port-forward"}},
+	"GET /api/projects/:project/upload":       {Role: fsm.Deployer, Of: OfProject, Commands: []string{"cp"}},
+	"GET /api/projects/:project/download":     {Role: fsm.Deployer, Of: OfProject},
+
 	"POST /api/projects/:project/host-rights/grant":  {Role: fsm.Admin, Commands: []string{"host-rights grant"}},
 	"POST /api/projects/:project/host-rights/revoke": {Role: fsm.Admin, Commands: []string{"host-rights revoke"}},
 

@@ -159,6 +159,8 @@ type response struct {
 	header http.Header
 	body   io.Reader
 	close  func()
+	// upgraded is the connection after a 101 response.
+	upgraded io.ReadWriter
 }
 
 // attempt sends the call to one node.
@@ -198,7 +200,8 @@ func (c *Client) attempt(ctx context.Context, k call, node *url.URL) (*response,
 		defer done()
 		return nil, refusal(res, node)
 	}
-	return &response{node: node, header: res.Header, body: &touching{res.Body, touch}, close: done}, nil
+	upgraded, _ := res.Body.(io.ReadWriter)
+	return &response{node: node, header: res.Header, body: &touching{res.Body, touch}, close: done, upgraded: upgraded}, nil
 }
 
 func (c *Client) request(ctx context.Context, k call, node *url.URL, touch func()) (*http.Request, *content, error) {

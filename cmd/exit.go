@@ -35,7 +35,9 @@ const exitCodesHelp = `All commands use these exit codes:
     6  the named object does not exist
     7  kontiki upgrade: the new version failed, and the previous one was restored
     8  kontiki upgrade --installed: the node still runs the previous version; restart it later
-  130  interrupted by a signal`
+  130  interrupted by a signal
+
+Once their command has started, kontiki exec and kontiki run exit with its exit code. If it cannot be started, they exit with 126 or 127.`
 
 func newExitCodes() *cobra.Command {
 	return &cobra.Command{Use: "exit-codes", Short: "What the exit codes mean", Long: exitCodesHelp}

@@ -37,6 +37,7 @@ func (a *app) acceptProject(c *cobra.Command) {
 	c.Args = func(c *cobra.Command, args []string) error {
 		complete = args
 		omitted := len(args) == 0 && validate(c, args) != nil || len(args) > 0 && commandPath(c) == "env set" && strings.Contains(args[0], "=")
+		omitted = omitted || c.ArgsLenAtDash() == 0 && strings.Contains(c.Use, "[-- command")
 		switch {
 		case c.Flags().Changed("project"):
 			complete = append([]string{*project}, args...)

@@ -3,6 +3,7 @@ package cmd
 import (
 	"context"
 	"crypto/x509"
+	"errors"
 	"io"
 	"os"
 	"os/signal"
@@ -31,6 +32,8 @@ type Env struct {
 	Roots *x509.CertPool
 	// Browse opens an address in a browser; it is nil if no browser is available.
 	Browse func(address string) error
+	// Notify is signal.Notify, or nil if the process's signals are not meant for the command.
+	Notify func(chan<- os.Signal, ...os.Signal)
 	// SystemConfig is the path of the installed package's node configuration; "" for none.
 	SystemConfig string
 }
@@ -55,7 +58,7 @@ func Main() int {
 	context.AfterFunc(ctx, stop)
 	terminal := term.IsTerminal(int(os.Stdin.Fd())) && term.IsTerminal(int(os.Stderr.Fd()))
 	env := Env{In: os.Stdin, Out: os.Stdout, Err: os.Stderr, Getenv: os.Getenv, Terminal: terminal, Screen: term.IsTerminal(int(os.Stdout.Fd())),
-		SystemConfig: "/etc/kontiki/kontiki.yaml"}
+		Notify: signal.Notify, SystemConfig: "/etc/kontiki/kontiki.yaml"}
 	env.ErrScreen = term.IsTerminal(int(os.Stderr.Fd()))
 	env.Width, _, _ = term.GetSize(int(os.Stdout.Fd())) // 0 without a terminal
 	if tty, err := os.Open("/dev/tty"); err == nil {
@@ -79,6 +82,9 @@ func Execute(ctx context.Context, args []string, env Env) int {
 	err := root.ExecuteContext(ctx)
 	if err == nil {
 		return ExitOK
+	}
+	if code, ok := errors.AsType[commandExit](err); ok {
+		return int(code)
 	}
 	if !a.started {
 		err = usageError(err, root, args)
@@ -118,11 +124,11 @@ nodes form a Raft group: if one fails, the others continue.
 	a.addAccessFlags(root.PersistentFlags())
 	root.AddGroup(&cobra.Group{ID: "use", Title: "Deploying:"}, &cobra.Group{ID: "operate", Title: "Operating the cluster:"},
 		&cobra.Group{ID: "node", Title: "Running nodes:"})
-	addTo(root, "use", newDeploy(a), newRollback(a), newCancel(a), newStatus(a), newPS(a), newLogs(a), newRestart(a), newStop(a), newStart(a), newScale(a), newProjects(a), newDeployments(a),
+	addTo(root, "use", newDeploy(a), newRollback(a), newCancel(a), newStatus(a), newPS(a), newLogs(a), newExec(a), newRun(a), newPortForward(a), newCp(a), newRestart(a), newStop(a), newStart(a), newScale(a), newProjects(a), newDeployments(a),
 		newPreviews(a), newMaintenance(a), newVolume(a), newJobs(a), newEnv(a), newConfig(a), newHashPassword(a), newWebhook(a))
 	addTo(root, "operate", newPeers(a), newUser(a), newToken(a), newSettings(a), newCertificate(a), newChannel(a), newCredential(a), newHostRights(a), newSecrets(a), newAuthority(a), newFence(a), newGC(a), newRemovals(a), newRepairs(a),
 		newReconcile(a), newAlerts(a), newStuck(a), newMirror(a), newStats(a), newUsage(a), newNode(a), newUpgrade(a), newBackup(a), newLogLevel(a), newHashes(a), newAudit(a), newContext(a), newLogin(a), newLogout(a))
-	addTo(root, "node", newInit(a), newJoin(a), newRestore(a), newRecover(a), newServer(a), newServe(a), newVolumeData(a), newBuildLimits(a), newNetwork(a), newDemo(a))
+	addTo(root, "node", newInit(a), newJoin(a), newRestore(a), newRecover(a), newServer(a), newServe(a), newVolumeData(a), newExecHelper(a), newBuildLimits(a), newNetwork(a), newDemo(a))
 	root.AddCommand(newVersion(a), newCompletion(), newManual(), newExitCodes(), newRoles())
 	a.addConventions(root)
 	acceptCommonValues(root)

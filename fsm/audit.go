@@ -80,7 +80,7 @@ func (t *tx) projectOf(kind Kind, object string) string {
 	switch {
 	case what == "project" || what == "hook" || what == "volume" || kind == DeploymentCreate{}.Kind() || kind == DeploymentRollback{}.Kind() || kind == RepairOrder{}.Kind():
 		return clip(object)
-	case what == "host_right":
+	case what == "host_right" || what == "container":
 		project, _, _ := strings.Cut(object, " ")
 		return clip(project)
 	case what == "job":

@@ -126,6 +126,7 @@ type Apps struct {
 	Secrets     Secrets
 	ProjectLogs ProjectLogs
 	Channels    Channels
+	Exec        ExecSessions
 	// Fingerprint returns a keyed digest of a request that contains secrets. The key is the same on every node and
 	// never changes. If nil, the caller's token is used as the key.
 	Fingerprint func(content []byte) []byte

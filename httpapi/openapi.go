@@ -71,6 +71,8 @@ func (r *route) operation(named schemas) map[string]any {
 	switch {
 	case r.write && !r.open:
 		add(api.HeaderKey, "header", false)
+	case r.websocket:
+		add(api.HeaderMinIndex, "header", false)
 	case r.stream:
 		add(api.HeaderLastEvent, "header", false)
 	case !r.open:

@@ -29,6 +29,7 @@ type server struct {
 	uploads      atomic.Int64  // uploads in progress
 	deliveries   atomic.Int64  // webhook deliveries being read
 	large        atomic.Int64  // webhook deliveries being read that exceed largeDelivery
+	execs        execCounts
 	bodies       bodyCache
 	document     []byte // the OpenAPI document
 	exporter     *monitor.Exporter
@@ -75,16 +76,17 @@ func (s *server) engine() *gin.Engine {
 
 // route is one entry in the route table.
 type route struct {
-	method string
-	path   string // in gin's syntax, with :name parameters
-	about  string // one sentence for the OpenAPI document
-	query  []string
-	open   bool     // needs no API token
-	rule   api.Rule // required role, from api.Rules; unused if open
-	stream bool     // responds with a stream
-	write  bool     // accepts an Idempotency-Key
-	body   []string // accepted media types
-	serve  func(s *server, c *call) error
+	method    string
+	path      string // in gin's syntax, with :name parameters
+	about     string // one sentence for the OpenAPI document
+	query     []string
+	open      bool     // needs no API token
+	rule      api.Rule // required role, from api.Rules; unused if open
+	stream    bool     // responds with a stream
+	websocket bool     // upgrades to an exec session; implies stream
+	write     bool     // accepts an Idempotency-Key
+	body      []string // accepted media types
+	serve     func(s *server, c *call) error
 }
 
 // call holds the state of one request.

@@ -130,10 +130,10 @@ func (l *Ledger) refuse(cmd fsm.Command, route string) {
 	l.signal()
 }
 
-// recordDenial adds a write that was denied for lack of a role to the audit log.
+// recordDenial adds a write or an exec session that was denied for lack of a role to the audit log.
 func (s *server) recordDenial(c *call, err error) {
 	reads := c.Request.Method == http.MethodGet || c.Request.Method == http.MethodHead
-	if s.Ledger == nil || reads || c.rights.Token == nil || errs.CodeOf(err) != errs.Forbidden || c.state.Level() < fsm.Level6 {
+	if s.Ledger == nil || reads && !c.route.websocket || c.rights.Token == nil || errs.CodeOf(err) != errs.Forbidden || c.state.Level() < fsm.Level6 {
 		return
 	}
 	route := c.route.method + " " + c.route.path

@@ -19,6 +19,7 @@ import (
 	"kontiki/internal/dashboard"
 	"kontiki/internal/engine"
 	imagetransfer "kontiki/internal/engine/transfer"
+	"kontiki/internal/exec"
 	"kontiki/internal/fence"
 	"kontiki/internal/ingress"
 	"kontiki/internal/ingress/proxy"
@@ -68,7 +69,8 @@ type Node struct {
 	hints       *leader.Hints
 	inventories *leader.Inventories
 	agent       *agent.Agent
-	engine      string           // EngineDocker or EngineEmbedded
+	engine      string // EngineDocker or EngineEmbedded
+	exec        *exec.Service
 	containers  engine.Engine    // nil if the node serves only static sites
 	network     *network.Manager // nil without an engine
 	proxy       *proxy.Proxy     // forwards requests to containers; nil without an engine
@@ -190,6 +192,7 @@ func (n *Node) openServers(servers engine.SiteServers) error {
 	n.traffic = in
 	n.onClose(in.Close)
 	n.createIngressServers(in.Handler())
+	n.openExec()
 	n.ledger = httpapi.NewLedger(replica{n.fsm, n}, n.cfg.Logger)
 	n.api = dashboard.New(httpapi.New(httpapi.Deps{Replica: replica{n.fsm, n}, Uploads: n, Members: members{n.admission, n.group, n.stateCheck}, Ledger: n.ledger, Fencer: n.fence,
 		ClientAddress: func(r *http.Request) string { return ingress.UserAddress(r, n.cfg.Trusted) },

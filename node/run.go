@@ -76,6 +76,7 @@ func (n *Node) runWorkloads(ctx context.Context, fatal context.CancelCauseFunc) 
 	defer wg.Wait()
 	wg.Go(func() { n.readiness.CatchUpAtStart(ctx, func() { n.admission.Tokens.Start(n.fsm.Applied()) }) })
 	wg.Go(func() { n.sweepCopies(ctx) })
+	wg.Go(func() { n.sweepRuns(ctx) })
 	if !n.readiness.AwaitState(ctx) {
 		return
 	}

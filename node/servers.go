@@ -60,6 +60,7 @@ func (n *Node) peerHandler(in *ingress.Ingress) http.Handler {
 	mux.Handle("/cluster/", n.cluster.Handler())
 	mux.Handle("/blobs/", blob.Handler(n.blobs.Local))
 	n.logs.Serve(mux)
+	n.exec.Serve(mux)
 	n.announcer.Serve(mux)
 	n.images.Serve(mux)
 	n.volumes.Serve(mux)

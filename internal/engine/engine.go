@@ -35,6 +35,7 @@ type Engine interface {
 	Jobs           // runs the containers of jobs
 	network.Engine // runs the containers of the project network
 	Output         // reads the output of applications
+	Exec           // gives users access to containers
 
 	// Endpoint returns the local URL of a deployment's container, or of the project's site server if deployment is "".
 	// It returns errs.Unavailable if the container is not running. Endpoints are cached until the container changes. To

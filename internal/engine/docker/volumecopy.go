@@ -248,7 +248,7 @@ func (e *Engine) exitOf(ctx context.Context, id string) <-chan exit {
 		case r := <-ended:
 			out <- exit{code: r.StatusCode}
 		case err := <-failed:
-			out <- exit{err: engineFailed("wait for a volume copy container", err)}
+			out <- exit{err: engineFailed("wait for container "+id, err)}
 		}
 	}()
 	return out

@@ -1,0 +1,188 @@
+package httpapi
+
+import (
+	"context"
+	"crypto/sha256"
+	"fmt"
+	"math"
+	"net/http"
+	"strings"
+	"sync"
+	"time"
+
+	"kontiki/api"
+	"kontiki/errs"
+	"kontiki/fsm"
+	"kontiki/internal/exec"
+	"kontiki/internal/exec/stream"
+)
+
+// ExecSessions runs exec sessions on any node.
+type ExecSessions interface {
+	// Open is described at exec.Service.Open.
+	Open(ctx context.Context, r exec.Request, accept func() (*stream.Conn, error)) error
+}
+
+const (
+	// maxExecPerToken keeps one caller from using up a node's streams.
+	maxExecPerToken = 256
+	// maxExecStaleness is how long a session may continue on a node that has no leader, and so cannot learn that the
+	// session's token was revoked.
+	maxExecStaleness = time.Minute
+	// forwardAuditPeriod is the period in which a token's connections to one port share an audit record.
+	forwardAuditPeriod = 10 * time.Minute
+)
+
+// execRoutes returns the WebSocket routes of exec sessions.
+func (s *server) execRoutes() []route {
+	session := func(kind exec.Kind, about string, more ...string) route {
+		return route{method: http.MethodGet, path: "/api/projects/:project/" + string(kind), stream: true, websocket: true, about: "WebSocket. " + about,
+			query: append([]string{"service", "replica", "node", "deployment"}, more...), serve: func(s *server, c *call) error { return s.execSession(c, kind) }}
+	}
+	return []route{
+		session(exec.Exec, "Runs a command in a running container."),
+		session(exec.Run, "Runs a command in a new container, which is removed afterwards."),
+		session(exec.PortForward, "Forwards one TCP connection to a port of a container.", "port"),
+		session(exec.Upload, "Copies a tar archive of a file or directory to a container."),
+		session(exec.Download, "Copies a file or directory from a container as a tar archive."),
+	}
+}
+
+func (s *server) execSession(c *call, kind exec.Kind) error {
+	if s.Exec == nil {
+		return notConfigured("exec")
+	}
+	r, err := s.execRequest(c, kind)
+	if err != nil {
+		return err
+	}
+	release, err := s.reserveExec(c.token.ID)
+	if err != nil {
+		return err
+	}
+	defer release()
+	ctx, cancel := context.WithCancelCause(c.Request.Context())
+	var watcher sync.WaitGroup
+	defer watcher.Wait()
+	defer cancel(nil)
+	responded := false
+	err = s.Exec.Open(ctx, r, func() (*stream.Conn, error) {
+		if _, err := s.commit(c, s.execRecord(c, r)); err != nil {
+			return nil, err
+		}
+		// The state now includes every revocation that was committed before the request.
+		if err := s.checkExec(c, r); err != nil {
+			return nil, err
+		}
+		responded = true
+		conn, err := stream.Accept(c.Writer.(interface{ Unwrap() http.ResponseWriter }).Unwrap(), c.Request) // gin's writer cannot hijack a wrapped connection
+		if err == nil {
+			watcher.Go(func() { cancel(s.watchExec(ctx, c, r)) })
+		}
+		return conn, err
+	})
+	if responded {
+		return nil
+	}
+	return err
+}
+
+// execRequest validates the request and selects its container.
+func (s *server) execRequest(c *call, kind exec.Kind) (r exec.Request, err error) {
+	if !strings.EqualFold(c.Request.Header.Get("Upgrade"), "websocket") {
+		return r, errs.New(errs.Invalid, "this request requires a WebSocket connection").
+			WithHint("configure any proxy or load balancer in front of the API to forward WebSocket upgrades")
+	}
+	if err := s.fenced(errs.Fenced); err != nil {
+		return r, err
+	}
+	t := api.ExecTarget{Project: c.Param("project"), Service: c.query["service"], Node: c.query["node"], Deployment: c.query["deployment"]}
+	if t.Replica, err = c.query.number("replica", 0, 1, math.MaxUint16); err != nil {
+		return r, err
+	}
+	port, err := c.query.number("port", 0, 1, math.MaxUint16)
+	if err != nil {
+		return r, err
+	}
+	if kind == exec.PortForward && port == 0 {
+		return r, errs.New(errs.Invalid, "a port is required").WithField("port")
+	}
+	state, err := s.view(c)
+	if err != nil {
+		return r, err
+	}
+	r, err = exec.Select(state, kind, t)
+	r.Port = port
+	return r, err
+}
+
+// execCounts counts the open sessions by token ID.
+type execCounts struct {
+	sync.Mutex
+	byToken map[string]int
+}
+
+// reserveExec counts a session as one of the token's sessions and one of the node's streams.
+func (s *server) reserveExec(token string) (release func(), err error) {
+	add := func(n int) (own int, all int64) {
+		s.execs.Lock()
+		defer s.execs.Unlock()
+		if s.execs.byToken == nil {
+			s.execs.byToken = map[string]int{}
+		}
+		own = s.execs.byToken[token] + n
+		if s.execs.byToken[token] = own; own == 0 {
+			delete(s.execs.byToken, token)
+		}
+		return own, s.streams.Add(int64(n))
+	}
+	if own, all := add(1); own > maxExecPerToken || all > int64(s.MaxStreams) {
+		add(-1)
+		return nil, errs.New(errs.TooMany, "too many sessions are open on this node").WithHint("close some sessions, or use another node")
+	}
+	return func() { add(-1) }, nil
+}
+
+// execRecord returns the command that adds a session to the audit log.
+func (s *server) execRecord(c *call, r exec.Request) fsm.Command {
+	a := fsm.ContainerAccess{Project: r.Workload.Project, Service: r.Workload.Service, Node: r.Node, Port: r.Port}
+	cmd := s.command(c, map[exec.Kind]fsm.Body{exec.Exec: fsm.ContainerExec(a), exec.Run: fsm.ContainerRunCommand(a),
+		exec.PortForward: fsm.ContainerPortForward(a), exec.Upload: fsm.ContainerUpload(a), exec.Download: fsm.ContainerDownload(a)}[r.Kind])
+	if r.Kind == exec.PortForward { // commands with the same ID are applied once
+		cmd.ID = fmt.Sprintf("f:%x", sha256.Sum256(fmt.Appendln(nil, c.token.ID, s.address(c.Request), a, time.Now().Truncate(forwardAuditPeriod).Unix())))
+	}
+	return cmd
+}
+
+// checkExec returns the reason why a session must end, or nil.
+func (s *server) checkExec(c *call, r exec.Request) error {
+	if !s.stillAuthorized(c) {
+		return errs.New(errs.Unauthorized, "the session was closed because its token was revoked, has expired or no longer has the required role").
+			WithHint("log in again with kontiki login, or ask an administrator for access")
+	}
+	if s.Replica.State().Deployment(r.Workload.ID) == nil {
+		return errs.New(errs.NotFound, "the session was closed because its deployment was deleted")
+	}
+	if _, ago := s.Node.Leader(); ago > maxExecStaleness {
+		return errs.New(errs.NoLeader, "the session was closed because node %s has had no leader for %s, and cannot verify the token", s.Node.ID(), maxExecStaleness)
+	}
+	return nil
+}
+
+// watchExec returns once checkExec fails or ctx is done.
+func (s *server) watchExec(ctx context.Context, c *call, r exec.Request) error {
+	tick := time.NewTicker(time.Second) // tokens expire without a log entry
+	defer tick.Stop()
+	for {
+		changed := s.Replica.Changed()
+		if err := s.checkExec(c, r); err != nil {
+			return err
+		}
+		select {
+		case <-changed:
+		case <-tick.C:
+		case <-ctx.Done():
+			return nil
+		}
+	}
+}

@@ -1,0 +1,252 @@
+package docker
+
+import (
+	"context"
+	"errors"
+	"io"
+	"path"
+	"slices"
+	"strconv"
+	"strings"
+	"sync/atomic"
+	"syscall"
+	"time"
+
+	cerrdefs "github.com/containerd/errdefs"
+	"github.com/docker/docker/api/types"
+	"github.com/docker/docker/api/types/container"
+	"github.com/docker/docker/pkg/stdcopy"
+
+	"kontiki/api"
+	"kontiki/errs"
+	"kontiki/fsm"
+	"kontiki/internal/base/backoff"
+	"kontiki/internal/base/fault"
+	"kontiki/internal/engine"
+)
+
+// defaultShell starts bash if the image has it, and otherwise sh.
+var defaultShell = []string{"sh", "-c", "command -v bash >/dev/null 2>&1 && exec bash; exec sh"}
+
+// running returns the deployment's running container.
+func (e *Engine) running(ctx context.Context, d *fsm.Deployment) (c container.InspectResponse, err error) {
+	found, err := e.find(ctx, application(d.Project, d.ID))
+	if err != nil {
+		return c, err
+	}
+	for _, c := range found {
+		if c.State.Paused {
+			return c, errs.New(errs.Conflict, "the container is paused, possibly for a backup of its volumes").WithHint("try again in a moment")
+		}
+		if c.State.Running && !c.State.Restarting {
+			return c, nil
+		}
+	}
+	return c, errs.New(errs.Conflict, "the container is not running on node %s", e.cfg.NodeID).
+		WithHint("check kontiki logs %s, or start a new container with kontiki run", d.Project)
+}
+
+// StartExec implements engine.Exec.
+func (e *Engine) StartExec(ctx context.Context, d *fsm.Deployment, cmd api.ExecCommand) (engine.Process, error) {
+	c, err := e.running(ctx, d)
+	if err != nil {
+		return nil, err
+	}
+	if len(cmd.Args) == 0 {
+		cmd.Args = defaultShell
+	}
+	p := &execProcess{attachment: attachment{tty: cmd.TTY}, e: e, project: d.Project, container: c.ID}
+	if err := fault.Point("docker.exec.before"); err != nil {
+		return nil, err
+	}
+	// Ignore cancellation until the process ID is known, so that Close can always end the command.
+	err = call(context.WithoutCancel(ctx), e.limits.call, "start the command", func(ctx context.Context) error {
+		created, err := e.api.ContainerExecCreate(ctx, c.ID, container.ExecOptions{Cmd: cmd.Args, Env: cmd.Env, User: cmd.User, WorkingDir: cmd.WorkingDir,
+			Tty: cmd.TTY, ConsoleSize: consoleSize(cmd), AttachStdin: cmd.Stdin, AttachStdout: true, AttachStderr: true, DetachKeys: noDetachKeys})
+		if err != nil {
+			return err
+		}
+		p.id = created.ID
+		if p.conn, err = e.api.ContainerExecAttach(ctx, p.id, container.ExecAttachOptions{Tty: cmd.TTY, ConsoleSize: consoleSize(cmd)}); err != nil {
+			return err
+		}
+		state, err := p.await(ctx, func(s container.ExecInspect) bool { return s.Pid != 0 || !s.Running && s.ExitCode != 0 })
+		if p.pid = state.Pid; err != nil {
+			p.conn.Close()
+		}
+		return err
+	})
+	if err != nil {
+		return nil, err
+	}
+	if p.pid == 0 { // the engine reports the reason as the command's output
+		defer p.conn.Close()
+		var output tailBuffer
+		limited, cancel := context.WithTimeout(ctx, e.limits.call)
+		defer cancel()
+		_ = p.copyOutput(limited, &output, &output) // a partial reason is enough
+		return nil, startError(cmd.Args[0], output.String())
+	}
+	if err := fault.Point("docker.exec.after"); err != nil {
+		_ = p.Close() // the first error is reported
+		return nil, err
+	}
+	return p, nil
+}
+
+// noDetachKeys replaces Ctrl-P Ctrl-Q, at which the engine would close the terminal, and for which it would delay every
+// Ctrl-P. The feature cannot be disabled, so this is a sequence that no keyboard sends.
+const noDetachKeys = "ctrl-^,ctrl-@,ctrl-^,ctrl-_,ctrl-@,ctrl-^,ctrl-],ctrl-@"
+
+// consoleSize returns the initial terminal size. Engines before Docker 23 ignore it.
+func consoleSize(cmd api.ExecCommand) *[2]uint {
+	if !cmd.TTY || cmd.Size == (api.TerminalSize{}) {
+		return nil
+	}
+	return &[2]uint{uint(cmd.Size.Rows), uint(cmd.Size.Columns)}
+}
+
+// startError converts the container runtime's message about a program that did not start.
+func startError(program, reason string) error {
+	lower := strings.ToLower(reason)
+	missing := strings.Contains(lower, "executable file") || strings.Contains(lower, "no such file") && !strings.Contains(lower, "chdir")
+	switch name := path.Base(program); {
+	case !missing:
+		return engine.StartError{Code: 126, Err: errs.New(errs.Invalid, "cannot start %s: %s", program, strings.TrimSpace(reason))}
+	case name == "sh":
+		return engine.StartError{Code: 127, Err: errs.New(errs.NotFound, "the image has no shell: %s was not found", program).
+			WithHint("run one of the image's programs by its path after --, or copy files with kontiki cp")}
+	case slices.Contains([]string{"bash", "ash", "zsh"}, name):
+		return engine.StartError{Code: 127, Err: errs.New(errs.NotFound, "the image does not have the shell %s", program).WithHint("try sh")}
+	}
+	return engine.StartError{Code: 127, Err: errs.New(errs.NotFound, "command not found in the container: %s", program).
+		WithHint("pass each argument separately; for pipes and variables, use: sh -c '…'")}
+}
+
+// attachment is a connection to the input and output of a process.
+type attachment struct {
+	conn types.HijackedResponse
+	tty  bool
+}
+
+// Write implements io.Writer.
+func (a *attachment) Write(b []byte) (int, error) { return a.conn.Conn.Write(b) }
+
+// CloseWrite ends the input. A terminal gets Ctrl-D instead, because the engine would also close its output.
+func (a *attachment) CloseWrite() error {
+	if a.tty {
+		_, err := a.Write([]byte{'D' - '@'})
+		return err
+	}
+	return a.conn.CloseWrite()
+}
+
+// copyOutput copies the output until it ends or ctx is done.
+func (a *attachment) copyOutput(ctx context.Context, stdout, stderr io.Writer) (err error) {
+	defer context.AfterFunc(ctx, a.conn.Close)() // a hijacked connection ignores the context
+	output := untilReset{a.conn.Reader}
+	if a.tty {
+		_, err = io.Copy(stdout, output)
+	} else {
+		_, err = stdcopy.StdCopy(stdout, stderr, output)
+	}
+	if ctx.Err() != nil {
+		return ctx.Err()
+	}
+	return err
+}
+
+// untilReset treats a connection reset as the end of the output. The engine resets the connection, after all output, if
+// a process exits without reading its input.
+type untilReset struct{ io.Reader }
+
+// Read implements io.Reader.
+func (r untilReset) Read(b []byte) (int, error) {
+	n, err := r.Reader.Read(b)
+	if errors.Is(err, syscall.ECONNRESET) {
+		err = io.EOF
+	}
+	return n, err
+}
+
+// execProcess is a command in an application's container.
+type execProcess struct {
+	attachment
+	e                      *Engine
+	project, container, id string
+	pid                    int // on the engine's machine
+	exited                 atomic.Bool
+}
+
+// await polls the command's state until it satisfies a condition.
+func (p *execProcess) await(ctx context.Context, done func(container.ExecInspect) bool) (container.ExecInspect, error) {
+	for try := 1; ; try++ {
+		state, err := p.e.api.ContainerExecInspect(ctx, p.id)
+		if err != nil || done(state) {
+			return state, err
+		}
+		if err := backoff.For(ctx, backoff.Exponential(time.Millisecond, try, 10*time.Millisecond)); err != nil {
+			return state, err
+		}
+	}
+}
+
+// Wait implements engine.Process.
+func (p *execProcess) Wait(ctx context.Context, stdout, stderr io.Writer) (code int, err error) {
+	if err := p.copyOutput(ctx, stdout, stderr); err != nil {
+		return 0, err
+	}
+	err = call(ctx, p.e.limits.call, "get the exit code", func(ctx context.Context) error {
+		state, err := p.await(ctx, func(s container.ExecInspect) bool { return !s.Running })
+		code = state.ExitCode
+		return err
+	})
+	p.exited.Store(err == nil)
+	if cerrdefs.IsNotFound(err) {
+		return 0, errs.New(errs.Conflict, "the container was stopped or replaced while the command was running").WithHint("for long commands, use kontiki run")
+	}
+	return code, err
+}
+
+// Resize implements engine.Process.
+func (p *execProcess) Resize(ctx context.Context, size api.TerminalSize) error {
+	return call(ctx, p.e.limits.call, "resize the terminal", func(ctx context.Context) error {
+		return p.e.api.ContainerExecResize(ctx, p.id, container.ResizeOptions{Width: uint(size.Columns), Height: uint(size.Rows)})
+	})
+}
+
+// Signal implements engine.Process.
+func (p *execProcess) Signal(ctx context.Context, name string) error {
+	return p.signal(ctx, "signal", name)
+}
+
+// Close implements engine.Process. The engine leaves a command running when its connection is closed.
+func (p *execProcess) Close() error {
+	p.conn.Close()
+	ctx, cancel := context.WithTimeout(context.Background(), p.e.limits.image)
+	defer cancel()
+	return p.signal(ctx, "terminate")
+}
+
+// signal runs a helper on the command's processes, unless the command has exited. The engine has no API for this, and
+// the image may have no kill program.
+func (p *execProcess) signal(ctx context.Context, action string, args ...string) error {
+	if p.exited.Load() {
+		return nil
+	}
+	if state, err := p.e.inspectExec(ctx, p.id); cerrdefs.IsNotFound(err) || err == nil && !state.Running {
+		return nil
+	}
+	if err := fault.Point("docker.signal.before"); err != nil {
+		return err
+	}
+	host := container.HostConfig{PidMode: "host", UsernsMode: "host", NetworkMode: "none", CapAdd: []string{"KILL"},
+		SecurityOpt: []string{"label=disable", "apparmor=unconfined"}} // the profiles block signals to other containers
+	err := p.e.withExecHelper(ctx, p.project, host, append([]string{action, p.container, strconv.Itoa(p.pid)}, args...), func(h *containerProcess) error {
+		return h.waitHelper(ctx, io.Discard)
+	})
+	if err != nil {
+		return err
+	}
+	return fault.Point("docker.signal.after")
+}

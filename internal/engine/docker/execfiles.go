@@ -1,0 +1,132 @@
+package docker
+
+import (
+	"archive/tar"
+	"context"
+	"io"
+	"maps"
+	"path"
+	"slices"
+	"strconv"
+	"strings"
+
+	cerrdefs "github.com/containerd/errdefs"
+	"github.com/docker/docker/api/types/container"
+
+	"kontiki/errs"
+	"kontiki/fsm"
+	"kontiki/internal/base/fault"
+	"kontiki/internal/engine"
+)
+
+// ReadPath implements engine.Exec.
+func (e *Engine) ReadPath(ctx context.Context, d *fsm.Deployment, name string) (io.ReadCloser, error) {
+	c, err := e.running(ctx, d)
+	if err != nil {
+		return nil, err
+	}
+	info, err := e.statPath(ctx, c, name)
+	if err != nil {
+		return nil, err
+	}
+	if !info.Exists {
+		return nil, errs.New(errs.NotFound, "%s does not exist in the container", name)
+	}
+	r, _, err := e.api.CopyFromContainer(ctx, c.ID, info.Path)
+	return r, engineFailed("read "+name, err)
+}
+
+// StatPath implements engine.Exec.
+func (e *Engine) StatPath(ctx context.Context, d *fsm.Deployment, name string) (info engine.PathInfo, err error) {
+	c, err := e.running(ctx, d)
+	if err != nil {
+		return info, err
+	}
+	if info, err = e.statPath(ctx, c, name); err != nil {
+		return info, err
+	}
+	info.UID, info.GID, err = e.userOf(ctx, c)
+	return info, err
+}
+
+func (e *Engine) statPath(ctx context.Context, c container.InspectResponse, name string) (info engine.PathInfo, err error) {
+	var stat container.PathStat
+	err = call(ctx, e.limits.call, "look up "+name, func(ctx context.Context) (err error) {
+		if stat, err = e.api.ContainerStatPath(ctx, c.ID, name); stat.LinkTarget != "" { // the engine resolves it inside the container
+			name = stat.LinkTarget
+			stat, err = e.api.ContainerStatPath(ctx, c.ID, name)
+		}
+		return err
+	})
+	if err != nil && !cerrdefs.IsNotFound(err) {
+		return info, err
+	}
+	// The engine would use the directory that such a mount hides, and report success.
+	for _, dir := range append(slices.Collect(maps.Keys(c.HostConfig.Tmpfs)), "/dev", "/proc", "/sys") {
+		if strings.HasPrefix(name+"/", path.Clean(dir)+"/") {
+			return info, errs.New(errs.Invalid, "cannot copy files in %s, because it is an in-memory file system", dir).WithHint("pipe them through kontiki exec -i instead")
+		}
+	}
+	return engine.PathInfo{Path: name, Exists: err == nil, IsDir: stat.Mode.IsDir()}, nil
+}
+
+// userOf returns the IDs that a container's process runs with. The engine's own option for this looks names up on the
+// host in some versions.
+func (e *Engine) userOf(ctx context.Context, c container.InspectResponse) (uid, gid int, err error) {
+	if c.Config.User == "" {
+		return 0, 0, nil
+	}
+	user, group, hasGroup := strings.Cut(c.Config.User, ":")
+	uid, gid, err = e.lookUpID(ctx, c.ID, "/etc/passwd", user)
+	if err == nil && hasGroup {
+		gid, _, err = e.lookUpID(ctx, c.ID, "/etc/group", group)
+	}
+	return uid, gid, err
+}
+
+// lookUpID returns the third and fourth field of the entry for a name or ID in a container's /etc/passwd or /etc/group. A
+// numeric ID needs no entry.
+func (e *Engine) lookUpID(ctx context.Context, containerID, file, name string) (id, group int, err error) {
+	var content []byte
+	err = call(ctx, e.limits.call, "read "+file, func(ctx context.Context) error {
+		r, _, err := e.api.CopyFromContainer(ctx, containerID, file)
+		if err != nil {
+			return err
+		}
+		defer r.Close()
+		archive := tar.NewReader(r)
+		if _, err = archive.Next(); err == nil {
+			content, err = io.ReadAll(io.LimitReader(archive, 1<<20))
+		}
+		return err
+	})
+	if err != nil && !cerrdefs.IsNotFound(err) {
+		return 0, 0, err
+	}
+	number := func(text string) int { n, _ := strconv.Atoi(text); return max(n, 0) }
+	for line := range strings.Lines(string(content)) {
+		if f := strings.Split(line, ":"); len(f) >= 4 && (f[0] == name || f[2] == name) {
+			return number(f[2]), number(f[3]), nil
+		}
+	}
+	return number(name), 0, nil
+}
+
+// ExtractArchive implements engine.Exec.
+func (e *Engine) ExtractArchive(ctx context.Context, d *fsm.Deployment, dir string, archive io.Reader) error {
+	c, err := e.running(ctx, d)
+	if err != nil {
+		return err
+	}
+	if err := fault.Point("docker.extract.before"); err != nil {
+		return err
+	}
+	err = e.api.CopyToContainer(ctx, c.ID, dir, archive, container.CopyToContainerOptions{})
+	if cerrdefs.IsNotFound(err) {
+		return errs.New(errs.NotFound, "the directory %s does not exist in the container", dir)
+	}
+	if err != nil {
+		return engineFailed("write to "+dir, err)
+	}
+	return fault.Point("docker.extract.after")
+}

@@ -1,0 +1,154 @@
+package archive
+
+import (
+	"archive/tar"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path"
+	"path/filepath"
+	"slices"
+	"time"
+)
+
+// Pack writes a local file or directory as an archive whose root has the given name. A symbolic link is followed only
+// if it is the source itself.
+func Pack(w io.Writer, source, name string) error {
+	source, err := filepath.EvalSymlinks(source)
+	if err != nil {
+		return err
+	}
+	out := tar.NewWriter(w)
+	err = filepath.Walk(source, func(file string, info fs.FileInfo, err error) error {
+		if err != nil || info.Mode().Type()&^(fs.ModeDir|fs.ModeSymlink) != 0 {
+			return err
+		}
+		rel, err := filepath.Rel(source, file)
+		if err != nil {
+			return err
+		}
+		return packEntry(out, file, path.Join(name, filepath.ToSlash(rel)), info)
+	})
+	if err != nil {
+		return err
+	}
+	return out.Close()
+}
+
+func packEntry(out *tar.Writer, file, name string, info fs.FileInfo) (err error) {
+	h := &tar.Header{Name: name, Typeflag: tar.TypeDir, Mode: int64(info.Mode().Perm()), ModTime: info.ModTime()}
+	if info.Mode()&fs.ModeSymlink != 0 {
+		h.Typeflag = tar.TypeSymlink
+		if h.Linkname, err = os.Readlink(file); err != nil {
+			return err
+		}
+	}
+	if !info.Mode().IsRegular() {
+		return out.WriteHeader(h)
+	}
+	f, err := os.Open(file)
+	if err != nil {
+		return err
+	}
+	defer f.Close()
+	h.Typeflag, h.Size = tar.TypeReg, info.Size()
+	if err := out.WriteHeader(h); err != nil {
+		return err
+	}
+	if _, err := io.CopyN(out, f, h.Size); err != nil {
+		return fmt.Errorf("copy %s: %w", file, err)
+	}
+	return nil
+}
+
+// Extract writes an archive's root to name in the local directory dir, or the root's contents to dir if name is ".". The
+// archive has no influence on that location, and nothing outside it is changed. Symbolic links are created but never
+// followed. Each file is replaced atomically.
+func Extract(r io.Reader, dir, name string) error {
+	root, err := os.OpenRoot(dir)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = root.Close() }() // nothing is buffered
+	var created []*tar.Header
+	err = walk(r, func(_ string, h *tar.Header, content io.Reader) error {
+		isRoot := h.Name == "."
+		if isRoot {
+			h.Name = name
+		}
+		if h.Typeflag != tar.TypeDir {
+			return extractFile(root, h, content)
+		}
+		isNew, err := ensureDir(root, h.Name)
+		if err != nil {
+			return err
+		}
+		if isRoot { // confine the other entries to the target itself
+			inside, err := root.OpenRoot(name)
+			if err != nil {
+				return err
+			}
+			_, root, h.Name = root.Close(), inside, "."
+		}
+		if isNew {
+			created = append(created, h)
+		}
+		return nil
+	})
+	for _, h := range slices.Backward(created) { // last, because a directory may be read-only
+		info, failed := root.Lstat(h.Name)
+		if failed == nil { // like mkdir, respect the umask
+			failed = errors.Join(root.Chtimes(h.Name, time.Time{}, h.ModTime), root.Chmod(h.Name, info.Mode().Perm()&fs.FileMode(h.Mode)))
+		}
+		err = errors.Join(err, failed)
+	}
+	return err
+}
+
+func ensureDir(root *os.Root, name string) (created bool, err error) {
+	info, err := root.Lstat(name)
+	switch {
+	case errors.Is(err, fs.ErrNotExist):
+		return true, root.Mkdir(name, 0o777)
+	case err == nil && !info.IsDir():
+		return false, fmt.Errorf("cannot replace the file or symbolic link %s with a directory", filepath.Join(root.Name(), name))
+	}
+	return false, err
+}
+
+// extractFile creates a file or link under a temporary name and renames it, which replaces an existing link instead of
+// following it.
+func extractFile(root *os.Root, h *tar.Header, content io.Reader) (err error) {
+	if info, err := root.Lstat(h.Name); err == nil && (info.IsDir() || info.Mode().Type()&^fs.ModeSymlink != 0) {
+		return fmt.Errorf("cannot replace %s, because it is not a regular file", filepath.Join(root.Name(), h.Name))
+	}
+	temp := path.Join(path.Dir(h.Name), ".kontiki-cp-"+rand.Text())
+	switch h.Typeflag {
+	case tar.TypeSymlink:
+		err = root.Symlink(h.Linkname, temp)
+	case tar.TypeLink:
+		err = root.Link(h.Linkname, temp)
+	default:
+		err = writeFile(root, temp, h, content)
+	}
+	if err == nil {
+		err = root.Rename(temp, h.Name)
+	}
+	if err != nil {
+		_ = root.Remove(temp) // it may not exist
+		return fmt.Errorf("write %s: %w", filepath.Join(root.Name(), h.Name), err)
+	}
+	return nil
+}
+
+func writeFile(root *os.Root, name string, h *tar.Header, content io.Reader) error {
+	f, err := root.OpenFile(name, os.O_WRONLY|os.O_CREATE|os.O_EXCL, fs.FileMode(h.Mode).Perm())
+	if err != nil {
+		return err
+	}
+	_, err = io.Copy(f, content)
+	return errors.Join(err, f.Close(), root.Chtimes(name, time.Time{}, h.ModTime))
+}

@@ -1,0 +1,180 @@
+// Package exec implements exec sessions: commands in running and one-off containers, port forwarding and file transfers.
+// The node that accepts a session relays it to the node that has the container. Authorization and auditing are up to
+// the caller.
+package exec
+
+import (
+	"context"
+	"log/slog"
+	"net/http"
+	"net/url"
+	"strconv"
+	"sync"
+	"time"
+
+	"kontiki/api"
+	"kontiki/errs"
+	"kontiki/fsm"
+	"kontiki/internal/engine"
+	"kontiki/internal/exec/stream"
+	"kontiki/internal/peer"
+)
+
+// Kind is the kind of a session.
+type Kind string
+
+// The values of Kind.
+const (
+	Exec        Kind = "exec"
+	Run         Kind = "run"
+	PortForward Kind = "port-forward"
+	Upload      Kind = "upload"
+	Download    Kind = "download"
+)
+
+// Request describes a session.
+type Request struct {
+	Kind     Kind
+	Workload *fsm.Deployment
+	Node     string
+	Port     int
+}
+
+// Config configures a Service.
+type Config struct {
+	Node   string
+	State  func() *fsm.State
+	Engine engine.Exec // nil if the node has none
+	// Env decrypts a deployment's variables.
+	Env    func(ctx context.Context, sealed map[string]fsm.Sealed) (map[string]string, error)
+	Peers  peer.Members
+	Logger *slog.Logger
+}
+
+// Service runs and relays a node's sessions. It is safe for concurrent use.
+type Service struct {
+	cfg    Config
+	ctx    context.Context // done once the node is stopping
+	cancel context.CancelCauseFunc
+
+	mu       sync.Mutex // held to add a session
+	sessions sync.WaitGroup
+}
+
+// New returns a Service.
+func New(cfg Config) *Service {
+	s := &Service{cfg: cfg}
+	s.ctx, s.cancel = context.WithCancelCause(context.Background())
+	return s
+}
+
+// Close ends all sessions, and waits until their commands have ended.
+func (s *Service) Close() {
+	s.mu.Lock()
+	s.cancel(errs.New(errs.Unavailable, "the session was closed because node %s is stopping", s.cfg.Node).WithHint("run the command again"))
+	s.mu.Unlock()
+	s.sessions.Wait()
+}
+
+const (
+	dialTimeout = 5 * time.Second
+	// closeGrace is how long a client has to read the reason why its session was closed.
+	closeGrace = 2 * time.Second
+)
+
+// Open runs a session. Once the container's node is known to be reachable, it calls accept for the client's connection.
+// It returns only the errors that occur up to that point. If ctx is cancelled, the session ends and the client receives the
+// cause.
+func (s *Service) Open(ctx context.Context, r Request, accept func() (*stream.Conn, error)) error {
+	s.mu.Lock()
+	if s.ctx.Err() != nil {
+		s.mu.Unlock()
+		return context.Cause(s.ctx)
+	}
+	s.sessions.Add(1)
+	s.mu.Unlock()
+	defer s.sessions.Done()
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	defer context.AfterFunc(s.ctx, func() { cancel(context.Cause(s.ctx)) })()
+
+	var upstream *stream.Conn
+	if r.Node != s.cfg.Node {
+		var err error
+		if upstream, err = s.dial(ctx, r); err != nil {
+			return err
+		}
+		defer upstream.Close()
+	}
+	client, err := accept()
+	if err != nil {
+		return err
+	}
+	defer client.Close()
+	defer context.AfterFunc(ctx, func() { time.AfterFunc(closeGrace, client.Close) })()
+	if upstream != nil {
+		relay(ctx, client, upstream, r.Node)
+	} else {
+		s.run(ctx, client, r)
+	}
+	return nil
+}
+
+func (s *Service) dial(ctx context.Context, r Request) (*stream.Conn, error) {
+	base, err := s.cfg.Peers.URL(r.Node)
+	if err != nil {
+		return nil, err
+	}
+	ctx, cancel := context.WithTimeout(ctx, dialTimeout)
+	defer cancel()
+	query := url.Values{"kind": {string(r.Kind)}, "port": {strconv.Itoa(r.Port)}}
+	conn, err := stream.Dial(ctx, s.cfg.Peers.Client.HTTP, base+"/exec/"+r.Workload.ID+"?"+query.Encode())
+	if err != nil {
+		return nil, errs.New(errs.Unavailable, "cannot reach the container on node %s: %w", r.Node, err).WithHint("check the node with kontiki peers, or select another replica")
+	}
+	return conn, nil
+}
+
+// Serve registers the handler for sessions that other nodes relay.
+func (s *Service) Serve(mux *http.ServeMux) {
+	mux.HandleFunc("GET /exec/{deployment}", func(w http.ResponseWriter, req *http.Request) {
+		r := Request{Kind: Kind(req.FormValue("kind")), Workload: s.cfg.State().Deployment(req.PathValue("deployment")), Node: s.cfg.Node}
+		r.Port, _ = strconv.Atoi(req.FormValue("port")) // the relaying node has validated it
+		if r.Workload == nil {
+			peer.Refuse(w, errs.New(errs.NotFound, "deployment not found"))
+			return
+		}
+		responded := false
+		err := s.Open(req.Context(), r, func() (*stream.Conn, error) {
+			responded = true
+			return stream.Accept(w, req)
+		})
+		if err != nil && !responded {
+			peer.Refuse(w, err)
+		}
+	})
+}
+
+// relay forwards messages in both directions until the client has closed its connection.
+func relay(ctx context.Context, client, upstream *stream.Conn, node string) {
+	defer context.AfterFunc(ctx, upstream.Close)()
+	closed := make(chan struct{})
+	go func() {
+		defer close(closed)
+		_ = client.Forward(upstream) // the other direction reports the error
+		upstream.Close()
+		// Closing a connection that has unread data would reset it, and the client could lose the last messages.
+		for err := error(nil); err == nil; {
+			_, err = client.Read()
+		}
+		client.Close()
+	}()
+	err := upstream.Forward(client)
+	if ctx.Err() != nil {
+		err = context.Cause(ctx)
+	} else {
+		err = errs.New(errs.Unavailable, "lost the connection to node %s: %w", node, err).WithHint("check the node with kontiki peers")
+	}
+	_ = client.Send(api.ExecMessage{Type: api.ExecExit, Error: errs.From(err)}) // ignored by a client that has received an exit message
+	<-closed
+}

@@ -1,0 +1,97 @@
+package exec
+
+import (
+	"slices"
+	"strings"
+
+	"kontiki/api"
+	"kontiki/errs"
+	"kontiki/fsm"
+)
+
+// Select returns the request for a kind of session with the replica that a target selects. Every node selects the same
+// replica, so that consecutive commands see the same files.
+func Select(s *fsm.State, kind Kind, t api.ExecTarget) (Request, error) {
+	workloads, err := workloadsOf(s, t)
+	if err != nil {
+		return Request{}, err
+	}
+	best, lowest := Request{Kind: kind}, 0
+	for _, w := range workloads {
+		if t.Replica != 0 && t.Replica != w.Replica+1 {
+			continue
+		}
+		instances := w.Instances
+		if kind == Run && len(instances) == 0 { // a one-shot or stopped service has its image and volumes on its targets
+			for _, node := range w.Targets {
+				instances = append(slices.Clip(instances), fsm.Instance{Node: node})
+			}
+		}
+		for _, i := range instances {
+			n := s.Node(i.Node)
+			if n == nil || t.Node != "" && t.Node != i.Node {
+				continue
+			}
+			if p := penalty(n, i); best.Workload == nil || p < lowest {
+				best.Workload, best.Node, lowest = w, i.Node, p
+			}
+		}
+	}
+	switch {
+	case best.Workload != nil:
+		return best, nil
+	case t.Replica != 0 || t.Node != "":
+		return best, errs.New(errs.NotFound, "no replica matches the selection").WithHint("list the replicas: kontiki ps %s", t.Project)
+	case kind == Run:
+		return best, errs.New(errs.Conflict, "no node has the service's image").WithHint("check the project: kontiki status %s", t.Project)
+	}
+	return best, errs.New(errs.Conflict, "the service has no running replica").WithHint("start a new container: kontiki run %s", strings.TrimSpace(t.Project+" "+t.Service))
+}
+
+func penalty(n *fsm.Node, i fsm.Instance) int {
+	switch {
+	case n.State == fsm.NodeAway || n.State == fsm.NodeLost:
+		return 2
+	case i.Status == fsm.HealthUnhealthy:
+		return 1
+	}
+	return 0
+}
+
+// workloadsOf returns the workloads of the target's service.
+func workloadsOf(s *fsm.State, t api.ExecTarget) ([]*fsm.Deployment, error) {
+	p := s.Project(t.Project)
+	if p == nil {
+		return nil, errs.New(errs.NotFound, "project %q not found", errs.Clip(t.Project)).WithHint("list the projects: kontiki projects")
+	}
+	d := s.ActiveOf(p)
+	if t.Deployment != "" {
+		if d = s.Deployment(t.Deployment); d == nil || d.Project != p.Name {
+			return nil, errs.New(errs.NotFound, "project %q has no deployment %q", p.Name, errs.Clip(t.Deployment)).WithField("deployment")
+		}
+	}
+	switch {
+	case d == nil:
+		return nil, errs.New(errs.Conflict, "project %q has no live deployment", p.Name).WithHint("check the project: kontiki status %s", p.Name)
+	case !d.Live():
+		return nil, errs.New(errs.Conflict, "deployment #%d is not running", d.Number).WithHint("select the live deployment or a preview")
+	case !d.IsParent() && !d.IsImage():
+		return nil, errs.New(errs.Conflict, "project %q is a static site, so it has no containers", p.Name)
+	case !d.IsParent() && t.Service != "" && t.Service != p.Name:
+		return nil, errs.New(errs.NotFound, "project %q has a single container and no service %q", p.Name, errs.Clip(t.Service)).WithField("service").
+			WithHint("omit the service; put a command after --")
+	case !d.IsParent() || t.Service == "" && len(d.Members) == 1:
+		return s.Workloads(d), nil
+	case d.Member(t.Service) != nil:
+		return slices.DeleteFunc(s.Workloads(d), func(w *fsm.Deployment) bool { return w.Service != t.Service }), nil
+	}
+	err := errs.New(errs.NotFound, "project %q has no service %q", p.Name, errs.Clip(t.Service))
+	if t.Service == "" {
+		err = errs.New(errs.Invalid, "project %q has several services", p.Name)
+	}
+	names := make([]string, len(d.Members))
+	for i, m := range d.Members {
+		names[i] = m.Name
+	}
+	return nil, err.WithField("service").WithHint("specify one of: %s", strings.Join(names, ", "))
+}
