@@ -21,10 +21,15 @@ type peerClient struct {
 
 	mu    sync.Mutex
 	peers map[[2]string]*http.Transport
+	dials map[string]chan struct{} // calls of DialPeer in progress, by node ID
 }
 
+// maxDials limits the concurrent calls of DialPeer per node. Requests that were held during a restart all connect at once,
+// and so many TLS handshakes can slow the node down until they all time out.
+const maxDials = 16
+
 func newPeerClient(dial func(ctx context.Context, id, addr string) (net.Conn, error)) *peerClient {
-	return &peerClient{dial: dial, peers: map[[2]string]*http.Transport{}}
+	return &peerClient{dial: dial, peers: map[[2]string]*http.Transport{}, dials: map[string]chan struct{}{}}
 }
 
 // RoundTrip implements http.RoundTripper for URLs built by PeerURL.
@@ -46,7 +51,22 @@ func (p *peerClient) RoundTrip(r *http.Request) (*http.Response, error) {
 
 // DialPeer opens an HTTP/1.1 connection to the node of a URL built by PeerURL, for a caller with its own connection pool.
 func (p *peerClient) DialPeer(ctx context.Context, base *url.URL) (net.Conn, error) {
-	return p.dial(ctx, base.User.Username(), base.Host)
+	id := base.User.Username()
+	p.mu.Lock()
+	if p.dials[id] == nil {
+		p.dials[id] = make(chan struct{}, maxDials)
+	}
+	slots := p.dials[id]
+	p.mu.Unlock()
+	wait, cancel := context.WithTimeout(ctx, handshakeTime)
+	defer cancel()
+	select {
+	case slots <- struct{}{}:
+		defer func() { <-slots }()
+		return p.dial(ctx, id, base.Host)
+	case <-wait.Done():
+		return nil, notDialed(id, base.Host, wait.Err())
+	}
 }
 
 // Generation changes when the connections from DialPeer must no longer be reused, such as after a certificate renewal.

@@ -1,11 +1,15 @@
 package cluster
 
 import (
+	"context"
 	"errors"
 	"net"
 	"net/http"
 	"net/http/httptest"
+	"net/url"
+	"sync/atomic"
 	"testing"
+	"testing/synctest"
 
 	"kontiki/pki"
 )
@@ -78,4 +82,35 @@ func TestPortWithoutHTTPFailsBeforeSending(t *testing.T) {
 	} else if err := conn.Close(); err != nil {
 		t.Error(err)
 	}
+}
+
+func TestDialPeerLimitsConcurrentHandshakes(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var dials atomic.Int32
+		release, failed := make(chan struct{}), make(chan error)
+		p := newPeerClient(func(context.Context, string, string) (net.Conn, error) {
+			dials.Add(1)
+			<-release
+			return nil, net.ErrClosed
+		})
+		dial := func(id string) {
+			_, err := p.DialPeer(t.Context(), &url.URL{User: url.User(id), Host: id + ":1"})
+			failed <- err
+		}
+		for range maxDials + 1 {
+			go dial("n2")
+		}
+		synctest.Wait()
+		go dial("n3")
+		if op, ok := errors.AsType[*net.OpError](<-failed); !ok || op.Op != "dial" {
+			t.Errorf("a call that waited too long returned %v, want a dial error", op)
+		}
+		if got := dials.Load(); got != maxDials+1 {
+			t.Errorf("%d dials, want %d to n2 and 1 to n3", got, maxDials)
+		}
+		close(release)
+		for range maxDials + 1 {
+			<-failed
+		}
+	})
 }
