@@ -50,10 +50,14 @@ func (g *Ingress) Leave(ctx context.Context) {
 	g.localTraffic.leaving.Store(true)
 	var wg sync.WaitGroup
 	for n := range g.cfg.States.State().Nodes() {
-		if n.ID == g.cfg.NodeID || n.State == fsm.NodeAway || n.State == fsm.NodeLost {
+		if n.ID == g.cfg.NodeID || n.State == fsm.NodeLost {
 			continue
 		}
 		wg.Go(func() {
+			// Under load, a node that is marked away may still relay requests. The ping limits the wait for a dead one.
+			if n.State == fsm.NodeAway && !g.ping(ctx, n.ID) {
+				return
+			}
 			if err := g.sendControl(ctx, n.ID, noteLeaves); err != nil {
 				g.cfg.Logger.Debug("cannot notify peer of shutdown", "peer", n.ID, "error", err)
 			}

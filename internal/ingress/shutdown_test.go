@@ -73,3 +73,14 @@ func TestLeavingNodeIsTriedLast(t *testing.T) {
 		}
 	}
 }
+
+func TestLeaveNotifiesAWorkingNodeThatIsMarkedAway(t *testing.T) {
+	w := newWorld(t, "n1", "n2", "n3")
+	n := w.nodes("n1", "n2", "n3")
+	w.apply(fsm.NodeStatus{ID: "n3", State: fsm.NodeAway, Reason: "test"})
+	n["n2"].pingTimeout = time.Minute
+	n["n2"].Leave(t.Context())
+	if !n["n3"].outages.update("n2", func(*outage) {}).restarting() {
+		t.Error("n3 was not notified")
+	}
+}
