@@ -68,11 +68,10 @@ func (s *scaleCmd) run(ctx context.Context, project string, args []string) error
 	if err != nil {
 		return err
 	}
-	in, plan := api.UpdateServices{Services: updates}, api.Plan{Project: project}
-	if len(updates) > 0 { // before anything is stopped, so that an invalid argument changes nothing
-		if plan, err = c.PlanUpdateServices(ctx, project, in); err != nil {
-			return err
-		}
+	// The plan checks all arguments before anything is stopped.
+	plan, err := c.PlanUpdateServices(ctx, project, api.UpdateServices{Services: slices.Concat(updates, fsm.NamedServices(stop))})
+	if err != nil {
+		return err
 	}
 	for _, name := range stop {
 		plan.Changes = append(plan.Changes, api.PlanChange{Action: api.PlanRemove, Kind: api.ChangeService, Name: name, Message: "stop " + serviceOrProject(name, project)})
@@ -90,7 +89,7 @@ func (s *scaleCmd) run(ctx context.Context, project string, args []string) error
 		}
 	}
 	return s.app.operate(ctx, s.detach, func(c *client.Client) (api.QueuedDeployment, error) {
-		created, err := c.UpdateServices(ctx, project, in)
+		created, err := c.UpdateServices(ctx, project, api.UpdateServices{Services: updates})
 		created.Warnings = nil // the plan has shown them
 		return created, err
 	})

@@ -15,8 +15,10 @@ import (
 	"kontiki/internal/base/backoff"
 )
 
-// stopPoll is the interval at which stop checks whether the containers have exited.
-const stopPoll = 200 * time.Millisecond
+const (
+	stopPoll   = 200 * time.Millisecond // interval at which stop checks whether the containers have exited
+	quietPolls = 15                     // checks before stop says what it is waiting for
+)
 
 type stopCmd struct {
 	app    *app
@@ -81,7 +83,7 @@ func (s *stopCmd) finish(ctx context.Context, c *client.Client, p fsm.Project, s
 
 // wait waits until the stopped containers of a deployment have exited on all reachable nodes.
 func (s *stopCmd) wait(ctx context.Context, c *client.Client, id string) error {
-	for {
+	for polls := 0; ; polls++ {
 		d, err := c.Deployment(ctx, id)
 		if err != nil {
 			return err
@@ -91,11 +93,16 @@ func (s *stopCmd) wait(ctx context.Context, c *client.Client, id string) error {
 			return err
 		}
 		nodes := stoppingOn(d)
-		if !slices.ContainsFunc(peers.Items, func(n api.Peer) bool { return n.State == fsm.NodeReady && slices.Contains(nodes, n.ID) }) {
+		if !slices.ContainsFunc(peers.Items, func(n api.Peer) bool {
+			return n.State != fsm.NodeAway && n.State != fsm.NodeLost && slices.Contains(nodes, n.ID)
+		}) {
 			for _, node := range nodes {
 				s.app.warn("node " + node + " is unreachable; its containers stop when it returns")
 			}
 			return nil
+		}
+		if polls == quietPolls {
+			s.app.say("waiting for requests to finish and containers to exit on %s", strings.Join(nodes, ", "))
 		}
 		if err := backoff.For(ctx, stopPoll); err != nil {
 			return err

@@ -49,6 +49,9 @@ func applyDeploymentRollback(t *tx, cmd Command, b DeploymentRollback) (any, err
 	if b.From != "" && p.Active != b.From {
 		return nil, errs.New(errs.StaleReport, "deployment %s is no longer the live deployment of project %q", clip(b.From), p.Name)
 	}
+	if b.Automatic && p.Stopped() {
+		return nil, errs.New(errs.StaleReport, "project %q has been stopped", p.Name)
+	}
 	d, err := s.Redeployment(p, b)
 	if err != nil {
 		return nil, err

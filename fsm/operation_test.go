@@ -258,6 +258,7 @@ func TestOperationsOnASingleContainer(t *testing.T) {
 		t.Error("a container outlasted the stop")
 	}
 	m.refuse(errs.Conflict, ReleaseWanted{ID: first})
+	m.refuse(errs.StaleReport, DeploymentRollback{ID: nth(7), Project: "shop", Automatic: true, From: nth(6)})
 	replicas(m.operate(7, ProjectStart{ID: nth(7), Project: "shop"}), 1)
 	m.ok(ReleaseWanted{ID: nth(6)})
 	if !m.deployment(nth(6)).Live() {

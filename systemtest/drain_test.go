@@ -15,7 +15,10 @@ import (
 // kontiki runs a CLI command against a node and returns its output.
 func (c *cluster) kontiki(t *testing.T, through *node, args ...string) string {
 	t.Helper()
-	out, err := through.command(t, append(args, "--server", "http://"+through.api, "--token", c.token)...).CombinedOutput()
+	if args = append(args, "--server", c.url(through), "--token", c.token); c.trust != nil {
+		args = append(args, "--ca", c.ca)
+	}
+	out, err := through.command(t, args...).CombinedOutput()
 	if err != nil {
 		t.Fatalf("kontiki %s: %v\n%s", strings.Join(args, " "), err, out)
 	}
