@@ -1,6 +1,11 @@
 package fsm
 
-import "kontiki/errs"
+import (
+	"slices"
+	"strings"
+
+	"kontiki/errs"
+)
 
 // ProjectRestart queues a deployment that replaces the containers of some services, or of all running services if Services is
 // empty. Its result is a DeploymentCreated.
@@ -77,4 +82,32 @@ func (t *tx) operate(cmd Command, op Operation, b ProjectConfigure) (any, error)
 	d.ID = b.ID
 	t.enqueue(d, cmd.Actor, "queued to "+d.OperationSummary(), older)
 	return DeploymentCreated{ID: d.ID, Number: d.Number}, nil
+}
+
+func (b ProjectRestart) changes(*State) []string { return selection(b.Services) }
+
+func (b ProjectStart) changes(*State) []string { return selection(b.Services) }
+
+// selection describes the services that a command applies to, for the audit log.
+func selection(services []string) []string {
+	if len(services) == 0 || slices.Contains(services, "") {
+		return []string{"all services"}
+	}
+	return []string{strings.Join(services, ", ")}
+}
+
+func (b ProjectConfigure) changes(s *State) (out []string) {
+	live := s.ActiveOf(s.Project(b.Project))
+	if live == nil {
+		return nil
+	}
+	updates, _ := s.effective(live, OperationUpdate, b.Services) // the command is rejected with the same error
+	for _, u := range updates {
+		prefix := strings.TrimLeft(u.Name+" ", " ")
+		if u.Replicas != nil {
+			out = append(out, transition(prefix+"replicas", s.ReplicasOf(live, u.Name).text(), u.Replicas.text()))
+		}
+		out = append(out, labelled(prefix+"changed", s.EditedKeys(live, u)))
+	}
+	return out
 }

@@ -21,6 +21,8 @@ func init() {
 	registerAt(Level8, true, applyProjectStop, func(b ProjectStop) string { return b.Project })
 }
 
+func (b ProjectStop) changes(*State) []string { return selection(b.Services) }
+
 // Stopped reports whether all services of the project are stopped.
 func (p *Project) Stopped() bool { return p.Health.Status == HealthStopped }
 

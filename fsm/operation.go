@@ -371,12 +371,18 @@ func (d *Deployment) OperationSummary() string {
 	var parts []string
 	for _, u := range d.Updates {
 		part := cmp.Or(u.Name, d.Project)
-		if u.Replicas != nil && *u.Replicas == ReplicasAll {
-			part += "=all"
-		} else if u.Replicas != nil {
-			part += "=" + strconv.Itoa(int(*u.Replicas))
+		if u.Replicas != nil {
+			part += "=" + u.Replicas.text()
 		}
 		parts = append(parts, part)
 	}
 	return strings.TrimSpace(string(d.Operation) + " " + strings.Join(parts, ", "))
+}
+
+// text returns a resolved replica count as ParseReplicas accepts it.
+func (r Replicas) text() string {
+	if r == ReplicasAll {
+		return "all"
+	}
+	return strconv.Itoa(int(r))
 }

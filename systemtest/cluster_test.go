@@ -26,10 +26,11 @@ import (
 
 // cluster is a running test cluster and its credentials.
 type cluster struct {
-	nodes []*node // n1, n2, …
-	id    string
-	token string
-	trust *tls.Config // TLS configuration for nodes on separate machines; nil for plain HTTP
+	nodes       []*node // n1, n2, …
+	id          string
+	token       string
+	trust       *tls.Config // TLS configuration for nodes on separate machines; nil for plain HTTP
+	fingerprint string      // of the CA
 }
 
 // options configures a test cluster. The zero value selects the defaults.
@@ -80,7 +81,7 @@ func startCluster(t *testing.T, n int, o options) *cluster {
 	if err := json.Unmarshal(out, &made); err != nil || made.Token == "" {
 		t.Fatalf("kontiki init prints %s: %v", out, err)
 	}
-	c.id, c.token = made.Cluster, made.Token
+	c.id, c.token, c.fingerprint = made.Cluster, made.Token, made.Fingerprint
 	if o.network != nil || o.hosts != nil {
 		c.trust = pki.PinnedTLS(made.Fingerprint, errors.New("it is not of this cluster"))
 	}

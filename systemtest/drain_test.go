@@ -16,7 +16,7 @@ import (
 func (c *cluster) kontiki(t *testing.T, through *node, args ...string) string {
 	t.Helper()
 	if args = append(args, "--server", c.url(through), "--token", c.token); c.trust != nil {
-		args = append(args, "--ca", c.ca)
+		args = append(args, "--ca", c.fingerprint)
 	}
 	out, err := through.command(t, args...).CombinedOutput()
 	if err != nil {

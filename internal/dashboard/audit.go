@@ -44,6 +44,7 @@ var actionLabels = map[fsm.Kind]string{
 	"session.end": "Sign out", "settings.put": "Change settings", "token.create": "Create a token", "token.revoke": "Revoke a token",
 	"user.put": "Add or update a user", "user.password": "Set a password", "user.remove": "Remove a user",
 	"job.start": "Run a job", "job.cancel": "Cancel a job run",
+	"project.restart": "Restart services", "project.stop": "Stop services", "project.start": "Start services", "project.configure": "Scale or configure services",
 	"host_right.grant": "Grant a host right", "host_right.revoke": "Revoke a host right",
 	"volume.accept_empty": "Accept an empty volume", "volume.accept_change": "Accept changed volume paths", "volume.adopt": "Confirm a manual volume restore",
 	"backup.made": "Download a backup", "backup.ask": "Start a backup", "backup.forget": "Remove a backup from the list", "credential.allow": "Change a credential’s projects",

@@ -110,7 +110,7 @@ func (l *changeList) overwrittenByCompose(m fsm.Member, keys []string, scales bo
 		keys = append(keys, "replicas")
 	}
 	if len(keys) > 0 {
-		l.overwritten(true, "the next push, deployment or change of variables resets %s of service %s to the compose file; update the file to keep this change",
+		l.overwritten(true, "the next push, deployment or `kontiki env apply` resets %s of service %s to the compose file; update the file to keep this change",
 			strings.Join(keys, ", "), m.Name)
 	}
 }
