@@ -19,7 +19,7 @@ func TestDeployPastedComposeFile(t *testing.T) {
 		res, plan := c.post(t, fsmtest.Secret, "/deploy/plan", formField{name: "project", value: "shop"}, formField{name: "from", value: "compose"},
 			formField{name: "content", value: file}, formField{name: "preview", value: preview})
 		check(t, "the plan", http.StatusOK, res, plan)
-		wantText(t, "the plan", plan, `name="var.DB_PASSWORD" type="password" autocomplete="new-password" required`, `name="var.OPTIONAL"`, `name="var.TAG"`)
+		wantText(t, "the plan", plan, `name="var.DB_PASSWORD" type="password" autocomplete="new-password" required`, `name="var.OPTIONAL"`, `name="var.TAG"`, `name="var.BARE"`)
 		wantNoText(t, "the plan", plan, "var.MODE", "var.SERVICE_PASSWORD_DB", "content=services", "&amp;content=", "?content=")
 		if c.State().Project("shop") != nil {
 			t.Fatal("the plan created the project")

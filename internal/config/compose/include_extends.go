@@ -161,6 +161,8 @@ func (l *loader) passThrough(parent map[string]any, key string, variables lookup
 		}
 		if ok {
 			env[name], l.used[name], found = value, value, append(found, name)
+		} else if env[name] == nil {
+			l.valueless = append(l.valueless, name)
 		}
 	}
 	return found

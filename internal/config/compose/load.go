@@ -43,7 +43,7 @@ type loader struct {
 	template        *coolify          // nil unless a file is a Coolify template
 
 	files, values, text, ports, merged int      // running totals, checked against the input limits
-	valueless                          []string // names under environment that have no value and match no variable
+	valueless                          []string // names under environment or args that have no value and match no variable
 }
 
 // scope is what a compose file's paths and variables are resolved against.
