@@ -233,6 +233,14 @@ func TestSystemExec(t *testing.T) {
 		check(t, 1, "cannot replace the file /app", "cp "+local+"/in shop:/app")
 		check(t, 1, "in-memory file system", "cp "+local+"/in shop:/dev/shm")
 	})
+	t.Run("roles", func(t *testing.T) {
+		newUser(api.TokenCreate{Name: "other", Role: "admin", Projects: []string{"site"}}).launch(t, nil, "exec shop").exits(t, 6, "not found")
+		viewer, ci := newUser(api.TokenCreate{Name: "viewer", Role: "viewer"}), newUser(api.TokenCreate{Name: "ci", Role: "deployer", Actions: []string{api.ActionDeploy}})
+		for _, line := range []string{"exec shop", "run shop", "port-forward shop :8080", "cp shop:/app " + local, "cp " + local + " shop:/"} {
+			viewer.launch(t, nil, line).exits(t, 5, "requires the deployer role")
+			ci.launch(t, nil, line).exits(t, 5, "limited to the deploy scope")
+		}
+	})
 	t.Run("revocation", func(t *testing.T) {
 		v := newUser(api.TokenCreate{Name: "leaving", Role: "deployer"})
 		shell, job := v.launch(t, nil, "exec shop -- /app sleep "+d.ID), v.launch(t, nil, "run shop -- sleep")

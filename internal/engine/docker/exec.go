@@ -2,14 +2,12 @@ package docker
 
 import (
 	"context"
-	"errors"
 	"io"
 	"path"
 	"slices"
 	"strconv"
 	"strings"
 	"sync/atomic"
-	"syscall"
 	"time"
 
 	cerrdefs "github.com/containerd/errdefs"
@@ -84,7 +82,7 @@ func (e *Engine) StartExec(ctx context.Context, d *fsm.Deployment, cmd api.ExecC
 		var output tailBuffer
 		limited, cancel := context.WithTimeout(ctx, e.limits.call)
 		defer cancel()
-		_ = p.copyOutput(limited, &output, &output) // a partial reason is enough
+		_ = p.copyOutput(limited, &output, &output, p.running) // a partial reason is enough
 		return nil, startError(cmd.Args[0], output.String())
 	}
 	if err := fault.Point("docker.exec.after"); err != nil {
@@ -142,9 +140,11 @@ func (a *attachment) CloseWrite() error {
 }
 
 // copyOutput copies the output until it ends or ctx is done.
-func (a *attachment) copyOutput(ctx context.Context, stdout, stderr io.Writer) (err error) {
+func (a *attachment) copyOutput(ctx context.Context, stdout, stderr io.Writer, running func(context.Context) bool) (err error) {
 	defer context.AfterFunc(ctx, a.conn.Close)() // a hijacked connection ignores the context
-	output := untilReset{a.conn.Reader}
+	reading, stop := context.WithCancel(ctx)
+	defer stop()
+	output := readAhead(reading, a.conn.Reader, running)
 	if a.tty {
 		_, err = io.Copy(stdout, output)
 	} else {
@@ -156,19 +156,6 @@ func (a *attachment) copyOutput(ctx context.Context, stdout, stderr io.Writer) (
 	return err
 }
 
-// untilReset treats a connection reset as the end of the output. The engine resets the connection, after all output, if
-// a process exits without reading its input.
-type untilReset struct{ io.Reader }
-
-// Read implements io.Reader.
-func (r untilReset) Read(b []byte) (int, error) {
-	n, err := r.Reader.Read(b)
-	if errors.Is(err, syscall.ECONNRESET) {
-		err = io.EOF
-	}
-	return n, err
-}
-
 // execProcess is a command in an application's container.
 type execProcess struct {
 	attachment
@@ -176,6 +163,11 @@ type execProcess struct {
 	project, container, id string
 	pid                    int // on the engine's machine
 	exited                 atomic.Bool
+}
+
+func (p *execProcess) running(ctx context.Context) bool {
+	state, err := p.e.api.ContainerExecInspect(ctx, p.id)
+	return err == nil && state.Running
 }
 
 // await polls the command's state until it satisfies a condition.
@@ -193,7 +185,7 @@ func (p *execProcess) await(ctx context.Context, done func(container.ExecInspect
 
 // Wait implements engine.Process.
 func (p *execProcess) Wait(ctx context.Context, stdout, stderr io.Writer) (code int, err error) {
-	if err := p.copyOutput(ctx, stdout, stderr); err != nil {
+	if err := p.copyOutput(ctx, stdout, stderr, p.running); err != nil {
 		return 0, err
 	}
 	err = call(ctx, p.e.limits.call, "get the exit code", func(ctx context.Context) error {

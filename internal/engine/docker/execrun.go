@@ -149,6 +149,11 @@ func (p *containerProcess) start(ctx context.Context, stdin bool) error {
 	return p.e.start(ctx, p.id)
 }
 
+func (p *containerProcess) running(ctx context.Context) bool {
+	c, err := p.e.inspect(ctx, p.id)
+	return err == nil && c.State.Running
+}
+
 func (p *containerProcess) detach() {
 	if p.stopWaiting != nil {
 		p.stopWaiting()
@@ -158,7 +163,7 @@ func (p *containerProcess) detach() {
 
 // Wait implements engine.Process.
 func (p *containerProcess) Wait(ctx context.Context, stdout, stderr io.Writer) (int, error) {
-	if err := p.copyOutput(ctx, stdout, stderr); err != nil {
+	if err := p.copyOutput(ctx, stdout, stderr, p.running); err != nil {
 		return 0, err
 	}
 	select {
