@@ -72,23 +72,16 @@ var initFailure = regexp.MustCompile(`^\[FATAL tini \(\d+\)\] exec (.+) failed: 
 
 // Wait implements engine.Process.
 func (p *runProcess) Wait(ctx context.Context, stdout, stderr io.Writer) (int, error) {
-	var failure error
-	first := true
-	filter := func(w io.Writer) io.Writer {
+	var head []byte
+	record := func(w io.Writer) io.Writer {
 		return writerFunc(func(b []byte) (int, error) {
-			if first {
-				first = false
-				if m := initFailure.FindSubmatch(b); m != nil {
-					failure = startError(string(m[1]), string(m[2]))
-					return len(b), nil
-				}
-			}
+			head = append(head, b[:min(len(b), 512-len(head))]...)
 			return w.Write(b)
 		})
 	}
-	code, err := p.containerProcess.Wait(ctx, filter(stdout), filter(stderr))
-	if err == nil && code != 0 {
-		err = failure
+	code, err := p.containerProcess.Wait(ctx, record(stdout), record(stderr))
+	if m := initFailure.FindSubmatch(head); m != nil && err == nil && code != 0 {
+		err = startError(string(m[1]), string(m[2]))
 	}
 	return code, err
 }
