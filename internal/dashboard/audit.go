@@ -45,6 +45,8 @@ var actionLabels = map[fsm.Kind]string{
 	"user.put": "Add or update a user", "user.password": "Set a password", "user.remove": "Remove a user",
 	"job.start": "Run a job", "job.cancel": "Cancel a job run",
 	"project.restart": "Restart services", "project.stop": "Stop services", "project.start": "Start services", "project.configure": "Scale or configure services",
+	"container.exec": "Run a command in a container", "container.run": "Run a one-off container", "container.port_forward": "Forward a port",
+	"container.upload": "Copy files to a container", "container.download": "Copy files from a container",
 	"host_right.grant": "Grant a host right", "host_right.revoke": "Revoke a host right",
 	"volume.accept_empty": "Accept an empty volume", "volume.accept_change": "Accept changed volume paths", "volume.adopt": "Confirm a manual volume restore",
 	"backup.made": "Download a backup", "backup.ask": "Start a backup", "backup.forget": "Remove a backup from the list", "credential.allow": "Change a credential’s projects",
