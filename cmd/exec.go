@@ -17,7 +17,7 @@ import (
 
 	"kontiki/api"
 	"kontiki/client"
-	"kontiki/internal/exec/helper"
+	"kontiki/internal/exec/sidecar"
 )
 
 // execCmd implements kontiki exec and kontiki run.
@@ -228,5 +228,5 @@ func terminalOf(stream any) *os.File {
 // newExecHelper returns the command that runs in a node's helper containers.
 func newExecHelper(a *app) *cobra.Command {
 	return &cobra.Command{Use: "exec-helper <action> <argument>...", Short: "Signal a command or connect to a port (runs in containers)", Args: cobra.MinimumNArgs(2), Hidden: true,
-		RunE: func(c *cobra.Command, args []string) error { return helper.Run(c.Context(), args, a.In, a.Out) }}
+		RunE: func(c *cobra.Command, args []string) error { return sidecar.Run(c.Context(), args, a.In, a.Out) }}
 }

@@ -1,6 +1,6 @@
-// Package helper implements `kontiki exec-helper`, which a node runs in a container for what the container engine has no
+// Package sidecar implements `kontiki exec-helper`, which a node runs in a container for what the container engine has no
 // API for: signalling a command in another container, and connecting to that container's loopback address.
-package helper
+package sidecar
 
 import (
 	"context"

@@ -1,4 +1,4 @@
-package helper
+package sidecar
 
 import "testing"
 
