@@ -101,6 +101,14 @@ ulimits:
 # Capabilities beyond Docker's defaults require a host right.
 cap_add: [FSETID]
 
+# Snapshot the volumes on a schedule, and before a deployment runs a migration or replaces the container. Short form: snapshots: 1h
+snapshots:
+  every: 1h
+  max_pause: 10s
+  keep_hourly: 24
+  keep_daily: 7
+  keep_weekly: 4
+
 # Roll back automatically if the deployment becomes unhealthy within this time after going live.
 rollback_window: 5m
 

@@ -33,6 +33,8 @@ type Spec struct {
 	Runtime        *RuntimeSpec `json:"runtime,omitempty"`
 	Build          *fsm.Build   `json:"build,omitempty"`
 	RollbackWindow *fsm.Millis  `json:"rollback_window,omitempty"`
+	// Snapshots schedules snapshots of the volumes. It replaces the project file's value as a whole.
+	Snapshots *fsm.SnapshotPolicy `json:"snapshots,omitempty"`
 	// Edge configures how the ingress handles requests.
 	Edge *EdgeSpec `json:"edge,omitempty"`
 	// Network attaches the container to the project network. It replaces the project file's value as a whole.
@@ -88,6 +90,7 @@ func (s Spec) Over(base fsm.Spec) fsm.Spec {
 	set(&base.Replicas, s.Replicas)
 	set(&base.RollbackWindow, s.RollbackWindow)
 	set(&base.Network, s.Network)
+	set(&base.Snapshots, s.Snapshots)
 	if s.Compose != nil {
 		overCompose(&base.Compose, *s.Compose)
 	}

@@ -28,6 +28,8 @@ type Volume struct {
 	Needed    bool     `json:"needed"`
 	Reason    string   `json:"reason,omitempty"` // why the volume is missing
 	MissingAt fsm.Time `json:"missing_at,omitzero"`
+	// Snapshot is the newest snapshot of the volume that can be restored.
+	Snapshot *fsm.VolumeSnapshot `json:"snapshot,omitempty"`
 	// Manual says how to restore a missing volume manually: on the volume's node or, if that node was removed, on any node
 	// with a Docker engine.
 	Manual []ManualVolume `json:"manual,omitempty"`

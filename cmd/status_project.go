@@ -43,6 +43,17 @@ func (s *statusCmd) project(ctx context.Context, c *client.Client, name string) 
 	}
 	nodes := fetchNodes(ctx, c)
 	rows := out.rows(nodes)
+	if r := p.Restore; r.Active() {
+		rows = append(rows, []string{"restore", describeRestore(r)})
+	}
+	if len(p.Volumes) > 0 {
+		volumes, _ := c.Volumes(ctx, name) // best effort: the status is useful without it
+		for _, v := range volumes.Items {
+			if v.Needed {
+				rows = append(rows, []string{"volume", fmt.Sprintf("%s on %s: %s", v.Name, v.Node, describeSnapshot(v))})
+			}
+		}
+	}
 	if out.Active != nil && out.Active.Listens() {
 		if link, err := projectLink(ctx, c, name); err == nil { // best effort: the status is useful without it
 			rows = append(rows, []string{"url", link.String()})

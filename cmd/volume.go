@@ -18,7 +18,8 @@ func newVolume(a *app) *cobra.Command {
 		Use: "list <project>", Short: "List a project's volumes", Args: cobra.ExactArgs(1),
 		RunE: func(c *cobra.Command, args []string) error { return runVolumeList(c.Context(), a, args[0]) },
 	}
-	return group("volume", "List volumes and recover from missing ones", nil, list, newVolumeRestore(a), newVolumeAcceptEmpty(a), newVolumeAcceptChange(a))
+	return group("volume", "List, snapshot and restore volumes", nil, list, newVolumeSnapshot(a), newVolumeSnapshots(a), newVolumeDeleteSnapshot(a),
+		newVolumeRestore(a), newVolumeAcceptEmpty(a), newVolumeAcceptChange(a))
 }
 
 func runVolumeList(ctx context.Context, a *app, project string) error {
@@ -40,17 +41,24 @@ func (a *app) showVolumes(project string, volumes api.Volumes) error {
 	}
 	var rows [][]string
 	for _, v := range volumes.Items {
-		rows = append(rows, []string{v.Name, v.Node, cmp.Or(v.Path, "-"), strings.ReplaceAll(v.Status, "_", " "), cmp.Or(v.Reason, "-")})
+		data, newest, copies := "-", "none", "-"
+		if s := v.Snapshot; s != nil {
+			data, newest, copies = size(s.Size), fmt.Sprintf("%d (%s)", s.Number, age(s.CreatedAt)), strings.Join(s.Copies, ", ")
+		}
+		rows = append(rows, []string{v.Name, v.Node, cmp.Or(v.Path, "-"), strings.ReplaceAll(v.Status, "_", " "), newest, data, copies, cmp.Or(v.Reason, "-")})
 	}
 	if len(rows) == 0 {
 		a.say("No volumes are recorded for project %s.", project)
-	} else if err := a.table([]string{"volume", "node", "path?", "status", "reason"}, rows); err != nil {
+	} else if err := a.table([]string{"volume", "node", "path?", "status", "snapshot", "snapshot size?", "copies", "reason"}, rows); err != nil {
 		return err
 	}
 	if slices.ContainsFunc(volumes.Items, func(v api.Volume) bool { return v.Status == api.VolumeMissing }) {
 		a.say("\nRestore from a backup:   kontiki volume restore %[1]s <backup>\nStart without the data:  kontiki volume accept-empty %[1]s", project)
 	}
 	for _, v := range volumes.Items {
+		if v.Status == api.VolumeMissing && v.Snapshot != nil {
+			a.say("\nRestore %s from its newest snapshot:\n  kontiki volume restore %s --snapshot %d --volume %[1]s", v.Name, project, v.Snapshot.Number)
+		}
 		for _, m := range v.Manual {
 			a.say("\nTo restore %s manually on %s, create the Docker volume there, copy the data into it, and confirm:\n  %s\n  kontiki volume restore %s --manual --volume %s --node %s --to %s",
 				v.Name, m.Node, m.Command, project, v.Name, v.Node, m.Node)

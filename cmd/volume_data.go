@@ -8,6 +8,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"kontiki/internal/volume"
+	"kontiki/internal/volume/snapshot"
 	"kontiki/node"
 )
 
@@ -24,7 +25,14 @@ func newVolumeData(a *app) *cobra.Command {
 	hold.Flags().DurationVar(&lease, "lease", 30*time.Second, "resume the containers and fail after this long without input")
 	c := group("volume-data", "Pack and unpack volume data (runs in containers)", nil, pack, hold,
 		&cobra.Command{Use: "unpack <folder>", Short: "Replace a folder's content with the output of pack", Args: cobra.ExactArgs(1),
-			RunE: func(_ *cobra.Command, args []string) error { return volume.Unpack(args[0], a.In) }})
+			RunE: func(_ *cobra.Command, args []string) error {
+				if err := volume.Unpack(args[0], a.In); err != nil {
+					return err
+				}
+				return volume.Sync(args[0])
+			}},
+		&cobra.Command{Use: "scan <folder>", Short: "Send a folder's content to the node that creates a snapshot", Args: cobra.ExactArgs(1),
+			RunE: func(_ *cobra.Command, args []string) error { return snapshot.Scan(args[0], a.In, a.Out) }})
 	c.Hidden = true
 	return c
 }

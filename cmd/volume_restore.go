@@ -20,6 +20,7 @@ type volumeRestoreCmd struct {
 	selector api.VolumeSelector
 	key      keyFlags
 	from, to string
+	snapshot uint64
 	manual   bool
 	yes      bool
 }
@@ -27,31 +28,43 @@ type volumeRestoreCmd struct {
 func newVolumeRestore(a *app) *cobra.Command {
 	v := &volumeRestoreCmd{app: a}
 	c := &cobra.Command{
-		Use: "restore <project> [backup]", Short: "Restore a project's missing volumes", Args: cobra.RangeArgs(1, 2),
-		Long: `Restores missing volumes from a backup that was made with --volumes, and starts the project again. The backup is decrypted and
-verified on this machine, and only this project's volume data is uploaded. Volumes that are not missing are unchanged.
+		Use: "restore <project> [backup]", Short: "Restore a project's volumes from a snapshot or a backup", Args: cobra.RangeArgs(1, 2),
+		Long: `With --snapshot, verifies the snapshot, stops the services that use its volumes, snapshots their current data, replaces it, and
+starts the services again. If the volumes' node was removed, they are restored on another node. The restore continues if you
+interrupt this command.
+
+With a backup file, restores missing volumes from a backup that was made with --volumes, and starts the project again. The backup is
+decrypted and verified on this machine, and only this project's volume data is uploaded. Volumes that are not missing are unchanged.
 
 With --manual, confirms that you have copied the data to the node's Docker engine yourself. kontiki volume list shows the command that
 creates the Docker volume.`,
-		Example: `  kontiki volume restore db cluster.age
+		Example: `  kontiki volume restore db --snapshot 12
+  kontiki volume restore db cluster.age
   kontiki volume restore db --manual`,
 		RunE: func(c *cobra.Command, args []string) error { return v.run(c.Context(), args[0], args[1:]) },
 	}
 	addVolumeSelector(c, &v.selector)
 	v.key.add(c)
+	c.Flags().Uint64Var(&v.snapshot, "snapshot", 0, "restore the snapshot with this `number`")
 	c.Flags().StringVar(&v.from, "from", "", "use the data that this `node` had when the backup was made")
 	c.Flags().BoolVar(&v.manual, "manual", false, "confirm that the data is already on the node's Docker engine")
-	c.Flags().StringVar(&v.to, "to", "", "with --manual, the `node` that has the data, if the original one was removed")
+	c.Flags().StringVar(&v.to, "to", "", "with --snapshot or --manual, the new `node` of volumes whose node was removed")
 	c.Flags().BoolVar(&v.yes, "yes", false, "skip the confirmation prompt")
 	return c
 }
 
 func (v *volumeRestoreCmd) run(ctx context.Context, project string, file []string) error {
+	if v.snapshot != 0 {
+		if v.manual || len(file) > 0 || v.from != "" || v.selector.Node != "" {
+			return usage("remove the argument that does not apply", "--snapshot cannot be combined with a backup file, --manual, --from or --node")
+		}
+		return v.fromSnapshot(ctx, project)
+	}
 	if v.manual == (len(file) > 0) {
-		return usage("see the options with: kontiki volume list "+project, "specify either a backup file or --manual")
+		return usage("see the options with: kontiki volume list "+project, "specify either a backup file or --manual, or use --snapshot")
 	}
 	if v.manual && v.from != "" || !v.manual && v.to != "" {
-		return usage("remove the flag that does not apply", "--from requires a backup file, and --to requires --manual")
+		return usage("remove the flag that does not apply", "--from requires a backup file, and --to requires --manual or --snapshot")
 	}
 	c, err := v.app.client()
 	if err != nil {

@@ -100,6 +100,7 @@ func (t *tx) forgetNode(id string) {
 		t.lost(b.Digest, id)
 	}
 	t.loseVolumes(id)
+	t.forgetSnapshotNode(id)
 	t.leaveNetwork(id)
 	for _, d := range collect(s.Deployments("")) {
 		if !d.Serves(id) {

@@ -187,6 +187,9 @@ func applyProjectDelete(t *tx, _ Command, b ProjectDelete) (any, error) {
 	for _, j := range collect(s.JobsOf(b.Name)) {
 		erase(t, tableJobs, j)
 	}
+	for _, v := range s.VolumeSnapshots(p.Name) {
+		erase(t, tableVolumeSnapshots, v)
+	}
 	drop(t, tableProjects, p.Name, p)
 	t.releaseCustomers(p.Name)
 	for _, r := range collect(s.Repairs()) {

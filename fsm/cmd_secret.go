@@ -22,7 +22,7 @@ func (SecretKey) Kind() Kind { return "secret.key" }
 // whose ciphertext no longer matches Old is left unchanged.
 type SecretReseal struct {
 	// Object is one of project:<name>, deployment:<id>, credential:<name>, hook:<project>, certificate:<name>,
-	// channel:<name>, acme: for the ACME account, or authority:<fingerprint> for a cluster CA.
+	// channel:<name>, snapshots:<project>, acme: for the ACME account, or authority:<fingerprint> for a cluster CA.
 	Object string   `cbor:"object"`
 	Values []Reseal `cbor:"values"`
 }
@@ -71,7 +71,7 @@ func applySecretKey(t *tx, _ Command, b SecretKey) (any, error) {
 
 // sealedSince maps the object types of SecretReseal to the level that introduced them. The other types exist at every
 // level.
-var sealedSince = map[string]Level{"certificate": Level5, "acme": Level5, "channel": Level6, "authority": Level7}
+var sealedSince = map[string]Level{"certificate": Level5, "acme": Level5, "channel": Level6, "authority": Level7, "snapshots": Level8}
 
 func (b SecretReseal) check(s *State) error {
 	c := s.Cluster()
@@ -129,6 +129,14 @@ func applySecretReseal(t *tx, _ Command, b SecretReseal) (any, error) {
 		if p := s.Project(name); p != nil && p.Hook != nil {
 			c, h := *p, *p.Hook
 			if c.Hook = &h; b.only(&h.Secret) {
+				put(t, tableProjects, &c, &c.Indexes)
+			}
+			return nil, nil
+		}
+	case "snapshots":
+		if p := s.Project(name); p != nil && p.SnapshotKey != nil {
+			c, key := *p, *p.SnapshotKey
+			if c.SnapshotKey = &key; b.only(&key) {
 				put(t, tableProjects, &c, &c.Indexes)
 			}
 			return nil, nil

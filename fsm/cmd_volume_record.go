@@ -114,6 +114,9 @@ func applyVolumeAcceptEmpty(t *tx, _ Command, b VolumeAcceptEmpty) (any, error) 
 }
 
 func (p *Project) checkNotRestoring(records []VolumeRecord) error {
+	if err := p.checkNoRestore(); err != nil {
+		return err
+	}
 	if i := slices.IndexFunc(records, p.Restoring); i >= 0 {
 		return errs.New(errs.Conflict, "volume %q of project %q is being restored from a backup", records[i].Name, p.Name).
 			WithHint("follow the progress with: kontiki volume list %s", p.Name)

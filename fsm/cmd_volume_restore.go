@@ -250,6 +250,9 @@ func applyVolumeRestore(t *tx, _ Command, b VolumeRestore) (any, error) {
 		}
 		missing = append(missing, one...)
 	}
+	if err := s.Project(b.Project).checkNoRestore(); err != nil {
+		return nil, err
+	}
 	k.Node, k.Done = "", false
 	if s.staying(k.From) {
 		k.Node = k.From

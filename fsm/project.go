@@ -20,6 +20,12 @@ type Project struct {
 	// VolumeChange is the ID of a deployment that was refused because it changes the volume paths, and whose paths an
 	// operator has since accepted; see State.CheckVolumeChange.
 	VolumeChange string `json:"volume_change,omitempty"`
+	// SnapshotKey encrypts the snapshots of the project's volumes. It is created with the first one.
+	SnapshotKey *Sealed `json:"snapshot_key,omitempty"`
+	// LastSnapshot is the number of the newest snapshot.
+	LastSnapshot uint64 `json:"last_snapshot,omitempty"`
+	// Restore is the current or most recent restore from a snapshot.
+	Restore *Restore `json:"restore,omitempty"`
 	// HostRights are the host rights that an administrator has granted, sorted; from Level8 on. See Spec.HostRights.
 	HostRights []string `json:"host_rights,omitempty"`
 	// Kept is the volume data from a backup that is waiting to be restored.

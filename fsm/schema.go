@@ -34,6 +34,8 @@ const (
 	tableNetwork = "network"
 	tableJobs    = "jobs"
 
+	tableVolumeSnapshots = "volume_snapshots"
+
 	byID      = "id"
 	byHash    = "hash"
 	byDomain  = "domain"
@@ -159,6 +161,7 @@ func schema() *memdb.DBSchema {
 		table(tableBackups, unique(byID, func(b *Backup) []byte { return key(b.ID) })),
 		table(tableNetwork, unique(byID, func(*NetworkState) []byte { return key("network") })),
 		table(tableJobs, unique(byID, func(j *Job) []byte { return key(j.Key()) }), many(byNode, jobNodeKeys), many(byRun, jobRunKeys)),
+		table(tableVolumeSnapshots, unique(byID, func(v *VolumeSnapshot) []byte { return key(snapshotID(v.Project, v.Number)) })),
 		table(tableMirror, unique(byID, func(*Mirrored) []byte { return key("mirror") })),
 		table(tableTombstones, unique(byID, tombstoneKey), optionalIndex(byHeld, heldKey)),
 	} {

@@ -61,6 +61,7 @@ var tables = []struct {
 	{'F', tableBackups, func() any { return new(Backup) }},
 	{'W', tableNetwork, func() any { return new(NetworkState) }},
 	{'O', tableJobs, func() any { return new(Job) }},
+	{'V', tableVolumeSnapshots, func() any { return new(VolumeSnapshot) }},
 	{'M', tableMirror, func() any { return new(Mirrored) }},
 	{'S', tableTombstones, func() any { return new(Tombstone) }},
 }

@@ -46,13 +46,16 @@ func full(t testing.TB) *machine {
 	m.ok(NetworkJoin{Node: "n1", Identity: NetworkIdentity{PublicKey: strings.Repeat("A", 43) + "=", Bridge: "b", MTU: 1500}})
 	job := service("report", 1, oneShot)
 	job.Spec.Jobs, job.Spec.Container.Compose = []JobSpec{{Name: "report"}}, &Compose{Worker: true, Restart: RestartNo}
+	web := service("web", 1)
+	web.Spec.Container.Volumes = []Volume{{Name: "data", Path: "/data"}}
 	n5 := node("n5")
 	n5.Engine = EngineDocker
 	m.ok(NodeJoin{TokenID: secret("x"), Node: n5})
 	m.ok(NodeStatus{ID: "n5", State: NodeReady})
-	m.reportServices(m.begin(creation(6, "reports"), "n5"), []Service{service("web", 1), job})
+	m.reportServices(m.begin(creation(6, "reports"), "n5"), []Service{web, job})
 	m.runServices(nth(6))
 	m.ok(JobStart{JobRef: JobRef{Project: "reports", Job: "report"}, ID: nth(7)})
+	m.ok(SnapshotCreate{Project: "reports"})
 	for _, table := range tables {
 		if _, err := m.f.State().txn.First(table.name, byID); err != nil {
 			t.Fatal(err)

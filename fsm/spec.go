@@ -19,6 +19,8 @@ type Spec struct {
 	RollbackWindow Millis    `json:"rollback_window,omitempty"` // measured from going live; 0 disables automatic rollback
 	Edge           Edge      `json:"edge,omitzero" level:"5"`
 	Network        Network   `json:"network,omitzero" level:"8"`
+	// Snapshots schedules snapshots of the volumes of all services.
+	Snapshots SnapshotPolicy `json:"snapshots,omitzero" level:"8"`
 	// Compose selects the application in the source. A service's own settings are in Container.Compose.
 	Compose ComposeOptions `json:"compose,omitzero" level:"8"`
 	Jobs    []JobSpec      `json:"jobs,omitempty" level:"8"`

@@ -112,6 +112,8 @@ func (s Spec) validateRun() error {
 	case s.Container.ImageVolumes == ImageVolumesKeep && (s.Replicas == ReplicasAll || s.Replicas > 1):
 		return invalid("image_volumes", "the data in an image's volumes cannot be kept with several replicas").
 			WithHint("run one replica, or remove image_volumes so that each container starts with the image's content")
+	case s.Snapshots.validate() != nil:
+		return s.Snapshots.validate()
 	case s.RollbackWindow < 0 || s.RollbackWindow > maxRollbackFor:
 		return invalid("rollback_window", "invalid rollback window %s", s.RollbackWindow.Std()).WithHint("use a duration from 0 to 24h")
 	}

@@ -64,6 +64,8 @@ func idOf(o any) (string, bool) {
 		return o.Name, true
 	case *Notice:
 		return o.ID, true
+	case *VolumeSnapshot:
+		return snapshotID(o.Project, o.Number), true
 	case *Job:
 		return o.Key(), true
 	case *Backup:

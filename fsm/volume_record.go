@@ -114,6 +114,9 @@ func (s *State) CheckVolumePlacement(d *Deployment, node string) error {
 	if p == nil || len(p.Volumes) == 0 || !d.HasVolumes() {
 		return nil
 	}
+	if slices.ContainsFunc(d.Spec.Container.Volumes, func(v Volume) bool { return p.Restore.Blocks(v.Name, node) }) {
+		return p.checkNoRestore()
+	}
 	current := d.Serves(node) || slices.Contains(s.lastNodes(d), node)
 	for _, v := range d.Spec.Container.Volumes {
 		own := p.volume(v.Name, node)

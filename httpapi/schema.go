@@ -119,12 +119,15 @@ var shapes = map[string]shape{
 	"PATCH /api/projects/:project/services":     {of[api.UpdateServices](), of[api.QueuedDeployment]()},
 	"POST /api/projects/:project/services/plan": {of[api.UpdateServices](), of[api.Plan]()},
 
-	"POST /api/projects/:project/volumes/restore":       {out: of[api.Volumes]()},
-	"POST /api/projects/:project/volumes/adopt":         {of[api.VolumeAdopt](), of[api.Volumes]()},
-	"POST /api/projects/:project/volumes/accept-empty":  {of[api.VolumeAcceptEmpty](), of[api.Volumes]()},
-	"POST /api/projects/:project/host-rights/grant":     {of[api.HostRight](), of[fsm.Project]()},
-	"POST /api/projects/:project/host-rights/revoke":    {of[api.HostRight](), of[fsm.Project]()},
-	"POST /api/projects/:project/volumes/accept-change": {of[api.VolumeAcceptChange](), of[api.Volumes]()},
+	"GET /api/projects/:project/snapshots":                  {out: of[api.Snapshots]()},
+	"POST /api/projects/:project/snapshots":                 {of[api.CreateSnapshot](), of[api.Snapshots]()},
+	"POST /api/projects/:project/snapshots/:number/restore": {of[api.RestoreSnapshot](), of[api.Snapshots]()},
+	"POST /api/projects/:project/volumes/restore":           {out: of[api.Volumes]()},
+	"POST /api/projects/:project/volumes/adopt":             {of[api.VolumeAdopt](), of[api.Volumes]()},
+	"POST /api/projects/:project/volumes/accept-empty":      {of[api.VolumeAcceptEmpty](), of[api.Volumes]()},
+	"POST /api/projects/:project/host-rights/grant":         {of[api.HostRight](), of[fsm.Project]()},
+	"POST /api/projects/:project/host-rights/revoke":        {of[api.HostRight](), of[fsm.Project]()},
+	"POST /api/projects/:project/volumes/accept-change":     {of[api.VolumeAcceptChange](), of[api.Volumes]()},
 }
 
 // schemas generates JSON schemas that match the output of encoding/json. Named types become reusable components.

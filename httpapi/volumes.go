@@ -63,6 +63,7 @@ func (s *server) replyVolumes(c *call, state *fsm.State) error {
 
 func (s *server) describeVolume(state *fsm.State, p *fsm.Project, r fsm.VolumeRecord) api.Volume {
 	v := api.Volume{Name: r.Name, Node: r.Node, Path: r.Path, Status: api.VolumeUnused, Needed: state.VolumeInUse(p.Name, r.Name), Reason: r.Missing, MissingAt: r.MissingAt}
+	v.Snapshot = state.LatestSnapshot(p.Name, r.Name, r.Node)
 	switch {
 	case r.Adopt || p.Restoring(r):
 		v.Status = api.VolumeRestoring

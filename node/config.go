@@ -17,8 +17,9 @@ import (
 
 // Directories below the data directory.
 const (
-	clonesDir  = "clones"       // clones of repositories
-	stagingDir = "kept-volumes" // volume data from a backup, kept here until it has been restored to the volumes
+	clonesDir    = "clones"       // clones of repositories
+	snapshotsDir = "snapshots"    // snapshots of volumes
+	stagingDir   = "kept-volumes" // volume data from a backup, kept here until it has been restored to the volumes
 )
 
 // Version is the version of this build, set by the linker.

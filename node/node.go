@@ -36,6 +36,7 @@ import (
 	"kontiki/internal/network"
 	"kontiki/internal/secret"
 	"kontiki/internal/static"
+	"kontiki/internal/volume/snapshotter"
 	volumetransfer "kontiki/internal/volume/transfer"
 	"kontiki/pki"
 )
@@ -85,6 +86,7 @@ type Node struct {
 	backups       *schedule.Schedule
 	backupCreator *create.Creator
 	volumes       *volumetransfer.Volumes
+	snapshots     *snapshotter.Snapshotter
 	staging       *volumetransfer.Staging // volume data that is waiting to be restored
 
 	// Monitoring.

@@ -151,6 +151,9 @@ func compareTables(t *testing.T, before, after *fsm.FSM) {
 		"Backups": func(s *fsm.State) any {
 			return viewsOf(s.Backups(), func(b fsm.Backup) any { return b.Name + b.Digest })
 		},
+		"VolumeSnapshots": func(s *fsm.State) any {
+			return viewsOf(slices.Values(s.VolumeSnapshots("")), func(v fsm.VolumeSnapshot) any { return []any{v.Ref(), v.Volumes, v.Root} })
+		},
 		"Network": func(s *fsm.State) any { return s.Network().Services },
 		// These describe the former nodes, and are checked below.
 		"Nodes": nil, "Removed": nil, "JoinTokens": nil, "Repairs": nil, "Tombstones": nil,

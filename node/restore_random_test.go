@@ -92,6 +92,10 @@ func newRandomCluster(t *testing.T, r *rand.Rand, level fsm.Level) *randomCluste
 			c.Must(t, fsm.NetworkJoin{Node: "n1", Identity: fsm.NetworkIdentity{PublicKey: strings.Repeat("A", 43) + "=", Bridge: c.word(), MTU: 1500}},
 				fsm.NetworkAttach{Node: "n1", Deployment: c.State().Project(name).Active})
 		}
+		if i == 0 && c.State().Level() >= fsm.Level8 {
+			c.Must(t, fsm.SnapshotKey{Project: name, Key: c.sealed()}, fsm.SnapshotCreate{Project: name})
+			c.Must(t, fsm.SnapshotReport{Ref: c.State().VolumeSnapshot(name, 1).Ref(), Root: c.blob.Digest})
+		}
 		c.Must(t, fsm.ProjectEnv{Project: name, Set: map[string]fsm.Sealed{"LATER": c.sealed()}})
 	}
 	if c.State().Level() >= fsm.Level8 {
@@ -164,6 +168,7 @@ func (c *randomCluster) spec(project string, command bool) fsm.Spec {
 // A one-shot service has no port, and only a service on its own network has a hostname.
 func (c *randomCluster) withCompose(t *testing.T, project string, s fsm.Spec, oneShot bool) fsm.Spec {
 	t.Helper()
+	s.Snapshots = fsm.SnapshotPolicy{Every: 3_600_000, MaxPause: 5000, KeepHourly: 6, KeepDaily: 3, KeepWeekly: 2}
 	s.Container.Release = []fsm.ReleaseCommand{{Command: []string{c.word()}, User: c.word(), WorkingDir: "/" + c.word(), Env: map[string]string{"STEP": "KEY"}}}
 	s.Jobs = []fsm.JobSpec{{Name: c.word(), Command: []string{c.word()}, NoManual: true, Timeout: 60_000, Retries: 1,
 		Schedules: []fsm.JobSchedule{{Cron: "0 3 1 1 *", Timezone: "Europe/Berlin", Concurrency: fsm.ConcurrencyQueue, MissedFires: fsm.MissedFiresSkip}}}}

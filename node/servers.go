@@ -64,6 +64,7 @@ func (n *Node) peerHandler(in *ingress.Ingress) http.Handler {
 	n.announcer.Serve(mux)
 	n.images.Serve(mux)
 	n.volumes.Serve(mux)
+	n.snapshots.Serve(mux)
 	n.stateCheck.Serve(mux)
 	n.inventories.Serve(mux)
 	mux.HandleFunc("GET /belongings", peer.Serve(func(r *http.Request) (teardown.Resources, error) { return n.ownedResources(r.Context()) }))

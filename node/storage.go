@@ -12,6 +12,8 @@ import (
 	imagetransfer "kontiki/internal/engine/transfer"
 	"kontiki/internal/source"
 	"kontiki/internal/static"
+	"kontiki/internal/volume/snapshot"
+	"kontiki/internal/volume/snapshotter"
 	volumetransfer "kontiki/internal/volume/transfer"
 )
 
@@ -33,6 +35,10 @@ func (n *Node) openStorage() error {
 	if n.staging, err = volumetransfer.OpenStaging(n.cfg.path(stagingDir), n.ID()); err != nil {
 		return err
 	}
+	n.snapshots = &snapshotter.Snapshotter{Node: n.ID(), Replica: n.fsm, CatchUp: n.catchUp, Propose: n.proposeCommand, Logger: n.cfg.Logger}
+	if n.snapshots.Store, err = snapshot.Open(n.cfg.path(snapshotsDir)); err != nil {
+		return err
+	}
 	if n.local, err = static.Open(n.cfg.DataDir, syncer); err != nil {
 		return fmt.Errorf("open the release store: %w", err)
 	}
@@ -46,6 +52,7 @@ func (n *Node) openTransfers() {
 		CheckLocal: func(ctx context.Context, d *fsm.Deployment) error { return n.agent.Obtainable(ctx, d) }}
 	n.volumes = &volumetransfer.Volumes{Node: n.ID(), Replica: n.fsm, Propose: n.cluster.Propose, Peers: n.peers(), Engine: n.containers,
 		Staging: n.staging, Logger: n.cfg.Logger}
+	n.snapshots.Peers, n.snapshots.Secrets, n.snapshots.Engine = n.peers(), n.secrets, n.containers
 }
 
 // openBackups sets up backups on request and on a schedule.

@@ -73,6 +73,7 @@ var covered = map[string]string{
 	"secret.reseal.":    "internal/secret.TestRotationInterruptedAtEveryPoint",
 	"secret.rotate.":    "internal/secret.TestRotationInterruptedAtEveryPoint",
 	"secret.save.":      "systemtest.TestSystemInterruptedInit",
+	"snapshot.":         "systemtest.TestSnapshotsSurviveKills",
 	"static.leave.":     "internal/static.TestSIGKILLAtEveryPointThenEnsureAgain",
 	"upgrade.":          "internal/upgrade.TestBinaryIsAlwaysComplete",
 }

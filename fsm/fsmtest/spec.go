@@ -13,7 +13,8 @@ import (
 func FullSpecs(t testing.TB) []fsm.Spec {
 	t.Helper()
 	spec := fsm.Spec{Replicas: 2, RollbackWindow: 60_000, Domains: []string{"shop.example.org"},
-		Env: map[string]fsm.Sealed{"DATABASE_URL": {Key: "k1", Box: []byte("sealed")}},
+		Snapshots: fsm.SnapshotPolicy{Every: 3_600_000, MaxPause: 5000, KeepHourly: 6, KeepDaily: 3, KeepWeekly: 2},
+		Env:       map[string]fsm.Sealed{"DATABASE_URL": {Key: "k1", Box: []byte("sealed")}},
 		Health: fsm.Health{Type: fsm.HealthHTTP, Path: "/up", Interval: 5000, Timeout: 2000, Retries: 5, StartPeriod: 9000, Host: "health.example.org",
 			Command: []string{"check"}},
 		Container: fsm.Container{Port: 8080, Command: []string{"serve"}, Resources: fsm.Resources{Memory: 256 << 20, MilliCPU: 500, Pids: 100},

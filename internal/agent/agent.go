@@ -49,6 +49,8 @@ type Apps struct {
 	// PutBack restores backed-up data into the deployment's volumes before its first container starts on this node. It
 	// may be nil.
 	PutBack func(ctx context.Context, d *fsm.Deployment) error
+	// Snapshot snapshots the project's volumes before a deployment, and returns the numbers of the snapshots. It may be nil.
+	Snapshot func(ctx context.Context, d *fsm.Deployment) ([]uint64, error)
 	// FindVolumes looks up a project's volumes in the engine and returns one result per name, in order. It is nil if
 	// the node has no container engine.
 	FindVolumes func(ctx context.Context, project string, names []string) ([]fsm.FoundVolume, error)

@@ -83,6 +83,8 @@ func versionKeys() []key {
 		{name: "resources", form: "keys", doc: "Resource limits of the container.", keys: resourceKeys()},
 		{name: "volumes", form: "list of name:/path[:ro]", doc: "Named volumes. They are stored on one node: the service runs only there, and is unavailable while that node is down. The old container stops before the new one starts; see overlap.",
 			set: volumes},
+		{name: "snapshots", form: "duration or keys", keys: snapshotKeys(),
+			doc: "Snapshot the volumes of all services on a schedule, and before a deployment runs a migration or replaces a container that has volumes. A duration, such as 1h, is used as every. Default: off."},
 		{name: "image_volumes", form: "keep or fresh", doc: "What happens to data in the image's VOLUME paths. keep (the default for one replica): it is kept until the project is deleted, like a named volume. fresh (the default for several replicas and for previews): each container starts with the image's files.",
 			set: value(oneOf(fsm.ImageVolumesKeep, fsm.ImageVolumesFresh), func(p *Project, v fsm.ImageVolumes) { p.Spec.ImageVolumes = &v })},
 		{name: "domains", form: "list or text", doc: "Domains of the project, in addition to <project>.<base domain>. A wildcard such as *.example.org matches one label. Those added with kontiki projects domains are kept.",

@@ -133,11 +133,11 @@ func checkEnvironments(file string, it *item) error {
 // fromCaller marks a variable that is listed without a value, and is read from the caller's environment.
 var fromCaller = &item{form: empty}
 
-// expandShorthand expands the string forms of image, git and build, and NAME=VALUE lists, into mappings so that overlays can be
+// expandShorthand expands the string forms of image, git, build and snapshots, and NAME=VALUE lists, into mappings so that overlays can be
 // merged.
 func expandShorthand(file string, k *key, e *entry, at string) error {
 	switch {
-	case (k.name == "image" || k.name == "git" || k.name == "build") && e.value.form == scalar, k.name == keyCompose && (e.value.form == scalar || e.value.form == list):
+	case (k.name == "image" || k.name == "git" || k.name == "build" || k.name == "snapshots") && e.value.form == scalar, k.name == keyCompose && (e.value.form == scalar || e.value.form == list):
 		name := k.keys[0].name
 		e.value = &item{form: mapping, line: e.line, entries: []entry{{name, e.value.line, e.value}}}
 	case (k.name == "env" || k.name == "args") && e.value.form == list:

@@ -63,6 +63,7 @@ func TestExampleIsValidAndComplete(t *testing.T) {
 			Ulimits: map[string]fsm.Ulimit{"nofile": {Soft: 65536, Hard: 65536}, "core": {}}},
 		Build:          &fsm.Build{Dockerfile: "deploy/Dockerfile", Target: "release", Args: map[string]string{"EDITION": "full"}, Credential: "base-images", SSH: "deploy-key"},
 		RollbackWindow: ptr(fsm.Millis(300_000)),
+		Snapshots:      &fsm.SnapshotPolicy{Every: 3_600_000, MaxPause: 10_000, KeepHourly: 24, KeepDaily: 7, KeepWeekly: 4},
 		Jobs: []fsm.JobSpec{{Name: "report", Command: []string{"/app/server", "report"}, Timeout: 1_800_000, Retries: 2,
 			Schedules: []fsm.JobSchedule{{Cron: "0 3 * * *", Timezone: "Europe/Berlin", Concurrency: fsm.ConcurrencyForbid, MissedFires: fsm.MissedFiresOne}}}},
 		Network: &fsm.Network{Private: true, Links: []string{"billing"},

@@ -74,6 +74,11 @@ type Engine interface {
 	// ReadVolumes writes the project's volumes on this node in the format of volume.Pack and returns their names. It
 	// writes nothing if there are none. Containers that use them are paused meanwhile.
 	ReadVolumes(ctx context.Context, project string, w io.Writer) (names []string, err error)
+	// ScanVolumes runs snapshot.Scan on the named volumes of a project, and calls session to talk to it. It returns how long
+	// containers were paused. They resume after maxPause even if this process dies.
+	ScanVolumes(ctx context.Context, project string, names []string, maxPause time.Duration, session ScanSession) (paused time.Duration, err error)
+	// VolumesBusy reports whether a running container uses one of the named volumes of a project.
+	VolumesBusy(ctx context.Context, project string, names []string) (bool, error)
 	// SweepCopies cleans up the volume copies of a killed process: it removes their helper containers and resumes the
 	// containers that they paused. Copies that the current process has started are not affected.
 	SweepCopies(ctx context.Context) error
@@ -88,6 +93,10 @@ type Engine interface {
 	// Close closes the connections to the engine. Containers keep running.
 	Close() error
 }
+
+// ScanSession talks to snapshot.Scan through its input and output. pause calls its argument while all containers that use
+// the volumes are paused, and returns an error if one of them may have run meanwhile.
+type ScanSession func(in io.Writer, out io.Reader, pause func(during func() error) error) error
 
 // Config configures an Engine. ClusterID, NodeID and DataDir are required.
 type Config struct {

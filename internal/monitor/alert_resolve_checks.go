@@ -22,7 +22,7 @@ var resolveChecks = map[string]resolveCheck{
 	fsm.AlertChannelFailing: fromState,
 	"authority_ends":        fromAuthority, "node_certificate_ends": fromAuthority,
 	"job_failed": fromState, "job_missed": fromState,
-	"backup_failing": fromState, "backup_overdue": fromState,
+	"backup_failing": fromState, "backup_overdue": fromState, "snapshot_failing": fromState, "snapshot_overdue": fromState, "restore_failing": fromState,
 	"certificate_ends": fromCertificate, "certificate_fails": fromCertificate, "certificate_authority_away": fromState,
 
 	// The leader can always evaluate these alerts itself, or never raises them.

@@ -40,6 +40,9 @@ func sealedObjects(s *fsm.State) func(yield func(sealedObject) bool) {
 			if len(p.Env) > 0 && !yield(sealedObject{"project:" + p.Name, p.Env, scopeEnv}) {
 				return
 			}
+			if p.SnapshotKey != nil && !yield(single("snapshots:"+p.Name, ScopeSnapshots(p.Name), *p.SnapshotKey)) {
+				return
+			}
 			if p.Hook != nil && !yield(single("hook:"+p.Name, scopeHook(p.Name), p.Hook.Secret)) {
 				return
 			}

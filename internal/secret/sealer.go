@@ -45,6 +45,9 @@ func scopeHook(project string) string    { return "hook/" + project }
 // ScopeCertificate is the scope of a certificate's key.
 func ScopeCertificate(name string) string { return "certificate/" + name }
 
+// ScopeSnapshots returns the scope of the key of a project's snapshots.
+func ScopeSnapshots(project string) string { return "snapshots/" + project }
+
 // ScopeChannel returns the scope of a channel's URL and key.
 func ScopeChannel(name string) string { return "channel/" + name }
 

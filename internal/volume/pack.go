@@ -8,7 +8,6 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"strconv"
 	"strings"
 	"syscall"
 
@@ -17,21 +16,18 @@ import (
 
 // Pack writes everything below root as an archive. The files must not change meanwhile.
 func Pack(root string, w io.Writer) error {
-	p := packer{root: root, tar: tar.NewWriter(w), first: map[inode]string{}}
+	p := packer{root: root, out: NewWriter(w), first: map[inode]string{}}
 	if err := filepath.WalkDir(root, p.add); err != nil {
 		return fmt.Errorf("pack %s: %w", root, err)
 	}
-	if err := p.tar.WriteHeader(&tar.Header{Name: end, Typeflag: tar.TypeDir, Mode: 0o700, Format: tar.FormatPAX}); err != nil {
-		return err
-	}
-	return p.tar.Close()
+	return p.out.Close()
 }
 
 type inode struct{ dev, ino uint64 }
 
 type packer struct {
 	root  string
-	tar   *tar.Writer
+	out   *Writer
 	first map[inode]string // first name of each hard-linked file
 }
 
@@ -52,7 +48,7 @@ func (p *packer) add(path string, _ fs.DirEntry, err error) error {
 		return err
 	}
 	if h.Typeflag != tar.TypeReg || h.Size == 0 {
-		return p.tar.WriteHeader(h)
+		return p.out.Add(h, nil, nil)
 	}
 	return p.file(path, h)
 }
@@ -81,11 +77,11 @@ func (p *packer) header(path, name string, info fs.FileInfo) (*tar.Header, error
 		}
 		p.first[id] = name
 	}
-	return h, xattrs(path, h.PAXRecords)
+	return h, Xattrs(path, h.PAXRecords)
 }
 
-// xattrs records a file's user and ACL extended attributes.
-func xattrs(path string, into map[string]string) error {
+// Xattrs adds a file's user and ACL extended attributes to the PAX records of its header.
+func Xattrs(path string, into map[string]string) error {
 	size, err := unix.Llistxattr(path, nil)
 	if err != nil || size <= 0 {
 		return nil // the file system has no extended attributes
@@ -114,43 +110,27 @@ func (p *packer) file(path string, h *tar.Header) error {
 		return err
 	}
 	defer f.Close()
-	pieces, err := piecesOf(f, h.Size)
+	pieces, err := DataRanges(f, h.Size)
 	if err != nil {
 		return err
 	}
-	whole := len(pieces) == 1 && pieces[0] == piece{0, h.Size}
-	if !whole {
-		h.PAXRecords[recordSize] = strconv.FormatInt(h.Size, 10)
-		h.Size = 0
-		for _, x := range pieces {
-			h.Size += pieceHead + x.length
-		}
-	}
-	if err := p.tar.WriteHeader(h); err != nil {
-		return err
-	}
-	for _, x := range pieces {
-		if !whole {
-			if err := x.write(p.tar); err != nil {
-				return err
-			}
-		}
-		if _, err := io.CopyN(p.tar, io.NewSectionReader(f, x.at, x.length), x.length); err != nil {
+	return p.out.Add(h, pieces, func(w io.Writer, x Range) error {
+		if _, err := io.CopyN(w, io.NewSectionReader(f, x.Offset, x.Length), x.Length); err != nil {
 			return fmt.Errorf("read %s: %w", path, err)
 		}
-	}
-	return nil
+		return nil
+	})
 }
 
-// piecesOf returns the data ranges of a possibly sparse file. Some file systems report the whole file as data.
-func piecesOf(f *os.File, size int64) (out []piece, err error) {
+// DataRanges returns the data ranges of a possibly sparse file. Some file systems report the whole file as data.
+func DataRanges(f *os.File, size int64) (out []Range, err error) {
 	for at := int64(0); at < size; {
 		begin, err := unix.Seek(int(f.Fd()), at, unix.SEEK_DATA)
 		switch {
 		case errors.Is(err, unix.ENXIO): // the rest of the file is a hole
 			return out, nil
 		case errors.Is(err, unix.EINVAL), errors.Is(err, unix.EOPNOTSUPP):
-			return []piece{{0, size}}, nil
+			return []Range{{0, size}}, nil
 		case err != nil:
 			return nil, err
 		}
@@ -158,7 +138,7 @@ func piecesOf(f *os.File, size int64) (out []piece, err error) {
 		if err != nil {
 			return nil, err
 		}
-		out, at = append(out, piece{begin, min(end, size) - begin}), end
+		out, at = append(out, Range{begin, min(end, size) - begin}), end
 	}
 	return out, nil
 }

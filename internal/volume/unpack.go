@@ -146,9 +146,9 @@ func pieces(f *os.File, size string, content io.Reader) error {
 		err = f.Truncate(n)
 	}
 	for err == nil {
-		var p piece
+		var p Range
 		if p, err = readPiece(content); err == nil {
-			_, err = io.CopyN(io.NewOffsetWriter(f, p.at), content, p.length)
+			_, err = io.CopyN(io.NewOffsetWriter(f, p.Offset), content, p.Length)
 		} else if errors.Is(err, io.EOF) {
 			return nil
 		}

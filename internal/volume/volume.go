@@ -19,21 +19,21 @@ const (
 // end is the name of the last entry. An archive without it is truncated.
 const end = "./"
 
-// piece is a data range of a sparse file.
-type piece struct{ at, length int64 }
+// Range is a part of a file that holds data, as opposed to a hole.
+type Range struct{ Offset, Length int64 }
 
 const pieceHead = 16
 
-func (p piece) write(w io.Writer) error {
-	head := binary.BigEndian.AppendUint64(nil, uint64(p.at))
-	_, err := w.Write(binary.BigEndian.AppendUint64(head, uint64(p.length)))
+func (p Range) write(w io.Writer) error {
+	head := binary.BigEndian.AppendUint64(nil, uint64(p.Offset))
+	_, err := w.Write(binary.BigEndian.AppendUint64(head, uint64(p.Length)))
 	return err
 }
 
-func readPiece(r io.Reader) (p piece, err error) {
+func readPiece(r io.Reader) (p Range, err error) {
 	var head [pieceHead]byte
 	if _, err := io.ReadFull(r, head[:]); err != nil {
 		return p, err // io.EOF after the last piece
 	}
-	return piece{int64(binary.BigEndian.Uint64(head[:8])), int64(binary.BigEndian.Uint64(head[8:]))}, nil
+	return Range{int64(binary.BigEndian.Uint64(head[:8])), int64(binary.BigEndian.Uint64(head[8:]))}, nil
 }

@@ -42,7 +42,9 @@ func AddVolumes(ctx context.Context, volumes Volumes, s *fsm.State, hold *blob.H
 		for _, node := range nodesWithVolumes(s, p, expected) {
 			data := backup.VolumeData{Project: p.Name, Node: node}
 			var err error
-			if s.Node(node) != nil {
+			if r := p.Restore; r.Active() && r.Node == node {
+				err = errs.New(errs.Conflict, "its volumes are being restored from snapshot %d", r.Snapshot)
+			} else if s.Node(node) != nil {
 				err = readVolumes(ctx, currentVolumes(volumes, s, p), &data, hold, progress)
 			}
 			if err == nil {

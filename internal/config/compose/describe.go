@@ -68,7 +68,7 @@ func (s Service) Details() []string {
 
 // projectSettings are the keys of kontiki.yaml, besides the ingress rules, that apply to a Compose application.
 var projectSettings = []string{"compose.files", "compose.profiles", "compose.route", "domains", "rollback_window", "drain", "response_timeout",
-	"build.credential", "build.ssh", "build.no_cache"}
+	"build.credential", "build.ssh", "build.no_cache", "snapshots.every", "snapshots.max_pause", "snapshots.keep_hourly", "snapshots.keep_daily", "snapshots.keep_weekly"}
 
 // UnusedSettings returns a warning if the spec of a Compose application has settings that only apply to a single container.
 func UnusedSettings(spec fsm.Spec) []string {

@@ -193,7 +193,11 @@ func (e *Engine) stream(ctx context.Context, id string, in io.Reader, out io.Wri
 			sent <- err
 		}()
 	}
-	if _, err = stdcopy.StdCopy(to, (*stderrWriter)(to), at.Reader); err != nil {
+	_, err = stdcopy.StdCopy(to, (*stderrWriter)(to), at.Reader)
+	if pipe, ok := out.(*io.PipeWriter); ok && in != nil {
+		pipe.Close() // whoever writes the input may be waiting for output
+	}
+	if err != nil {
 		at.Close()
 	} else if err = e.ended(ctx, exit, to); ctx.Err() != nil {
 		err = nil // the cancellation is reported below

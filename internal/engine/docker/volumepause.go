@@ -133,6 +133,11 @@ func (e *Engine) resume(ctx context.Context, ids ...string) error {
 // whilePaused calls read while the containers are paused. read is given a writer that forwards to w and renews the
 // lease on each write. If the pause ends early, read's context is canceled and the error wraps errPauseEnded.
 func (e *Engine) whilePaused(ctx context.Context, ids []string, w io.Writer, read func(context.Context, io.Writer) error) error {
+	return e.whilePausedFor(ctx, ids, pauseLease, w, read)
+}
+
+// whilePausedFor is like whilePaused, with a lease of the given duration.
+func (e *Engine) whilePausedFor(ctx context.Context, ids []string, duration time.Duration, w io.Writer, read func(context.Context, io.Writer) error) error {
 	if len(ids) == 0 {
 		return read(ctx, w)
 	}
@@ -141,7 +146,7 @@ func (e *Engine) whilePaused(ctx context.Context, ids []string, w io.Writer, rea
 	var stderr bytes.Buffer
 	paused, ready := context.WithCancel(ctx)
 	defer ready()
-	cmd := exec.Command(e.binary.path, append([]string{"volume-data", "pause", "--lease", pauseLease.String()}, ids...)...)
+	cmd := exec.Command(e.binary.path, append([]string{"volume-data", "pause", "--lease", duration.String()}, ids...)...)
 	cmd.Env = append(os.Environ(), "DOCKER_HOST="+e.Host())
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true} // signals to the node's process group must not reach the watchdog
 	cmd.Stdout, cmd.Stderr = writerFunc(func(b []byte) (int, error) { ready(); return len(b), nil }), &stderr
@@ -158,7 +163,7 @@ func (e *Engine) whilePaused(ctx context.Context, ids []string, w io.Writer, rea
 	if err = ctx.Err(); err == nil {
 		var renewed time.Time
 		err = read(ctx, writerFunc(func(b []byte) (int, error) {
-			if time.Since(renewed) > pauseLease/10 {
+			if time.Since(renewed) > duration/10 {
 				renewed = time.Now()
 				_, _ = lease.Write([]byte{'\n'}) // the exit status reports an expired lease
 			}
@@ -168,7 +173,7 @@ func (e *Engine) whilePaused(ctx context.Context, ids []string, w io.Writer, rea
 	_ = lease.Close() // Wait may have closed it
 	if failed := <-exited; failed != nil {
 		reason, _, _ := strings.Cut(strings.TrimPrefix(stderr.String(), "kontiki: "), "\n")
-		ended := errs.New(errs.DockerError, "%w: %s", errPauseEnded, errs.Line(cmp.Or(reason, failed.Error()))).WithHint("check the node's Docker engine and network, then run the backup again")
+		ended := errs.New(errs.DockerError, "%w: %s", errPauseEnded, errs.Line(cmp.Or(reason, failed.Error()))).WithHint("check the node's Docker engine and network, then try again")
 		return errors.Join(ended, e.resume(ctx, ids...)) // the watchdog itself may have been killed
 	}
 	return err

@@ -1,0 +1,192 @@
+package cmd
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"kontiki/api"
+	"kontiki/errs"
+	"kontiki/fsm"
+	"kontiki/internal/base/backoff"
+)
+
+const (
+	snapshotPoll = 200 * time.Millisecond
+	// copyWait is how long the snapshot command waits for a copy on another node.
+	copyWait = time.Minute
+)
+
+type volumeSnapshotCmd struct {
+	app      *app
+	maxPause time.Duration
+	detach   bool
+}
+
+func newVolumeSnapshot(a *app) *cobra.Command {
+	v := &volumeSnapshotCmd{app: a}
+	c := &cobra.Command{
+		Use: "snapshot <project>", Short: "Create a snapshot of a project's volumes", Args: cobra.ExactArgs(1),
+		Long: `Creates a crash-consistent snapshot on each node that has volumes of the project, and copies it to up to two other nodes. The
+containers that use the volumes are paused briefly. The snapshot is kept until you delete it or the project.
+
+To create snapshots on a schedule, add "snapshots: 1h" to kontiki.yaml.`,
+		Example: "  kontiki volume snapshot db",
+		RunE:    func(c *cobra.Command, args []string) error { return v.run(c.Context(), args[0]) },
+	}
+	c.Flags().DurationVar(&v.maxPause, "max-pause", 0, "fail if containers would be paused for longer than this (default the project's setting, or 10s)")
+	c.Flags().BoolVar(&v.detach, "detach", false, "do not wait for the snapshot")
+	return c
+}
+
+func (v *volumeSnapshotCmd) run(ctx context.Context, project string) error {
+	c, err := v.app.client()
+	if err != nil {
+		return err
+	}
+	created, err := c.CreateSnapshot(ctx, project, api.CreateSnapshot{MaxPause: fsm.Millis(v.maxPause.Milliseconds())})
+	if err != nil {
+		return err
+	}
+	if v.detach {
+		return v.app.showSnapshots(project, created)
+	}
+	peers, err := c.Peers(ctx)
+	others := err != nil || len(slices.DeleteFunc(peers.Items, func(n api.Peer) bool { return n.State != fsm.NodeReady })) > 1
+	for deadline := time.Now().Add(copyWait); ; {
+		now, err := c.Snapshots(ctx, project)
+		if err != nil {
+			return err
+		}
+		now.Items = slices.DeleteFunc(now.Items, func(s fsm.VolumeSnapshot) bool {
+			return !slices.ContainsFunc(created.Items, func(o fsm.VolumeSnapshot) bool { return o.Number == s.Number })
+		})
+		copying := slices.ContainsFunc(now.Items, func(s fsm.VolumeSnapshot) bool { return s.Status == fsm.SnapshotComplete && !s.Replicated() })
+		switch {
+		case len(now.Items) < len(created.Items):
+			return errs.New(errs.Conflict, "the snapshot was deleted").WithHint("list the snapshots with: kontiki volume snapshots %s", project)
+		case slices.ContainsFunc(now.Items, func(s fsm.VolumeSnapshot) bool { return s.Status == fsm.SnapshotPending }):
+			deadline = time.Now().Add(copyWait)
+		case !copying || !others || time.Now().After(deadline):
+			return v.finish(now)
+		}
+		if err := backoff.For(ctx, snapshotPoll); err != nil {
+			return err
+		}
+	}
+}
+
+func (v *volumeSnapshotCmd) finish(result api.Snapshots) (failed error) {
+	for _, s := range result.Items {
+		if s.Status == fsm.SnapshotFailed {
+			failed = errs.New(errs.Conflict, "snapshot %d failed on node %s: %s", s.Number, s.Node, s.Error).WithHint("the volumes are unchanged; fix the cause and try again")
+			continue
+		}
+		if !v.app.json {
+			v.app.say("Created snapshot %d of %s (%s, %s added, paused %s). Copies: %s", s.Number, strings.Join(s.Volumes, ", "), size(s.Size), size(s.Added), s.Pause.Std(), strings.Join(s.Copies, ", "))
+		}
+		if !s.Replicated() {
+			v.app.warn(fmt.Sprintf("snapshot %d has no copy on another node yet, and would be lost with node %s", s.Number, s.Node))
+		}
+	}
+	if failed == nil && v.app.json {
+		return v.app.printJSON(result)
+	}
+	return failed
+}
+
+func newVolumeSnapshots(a *app) *cobra.Command {
+	return &cobra.Command{
+		Use: "snapshots <project>", Short: "List the snapshots of a project's volumes", Args: cobra.ExactArgs(1),
+		RunE: func(c *cobra.Command, args []string) error {
+			cl, err := a.client()
+			if err != nil {
+				return err
+			}
+			all, err := cl.Snapshots(c.Context(), args[0])
+			if err != nil {
+				return err
+			}
+			return a.showSnapshots(args[0], all)
+		},
+	}
+}
+
+func (a *app) showSnapshots(project string, all api.Snapshots) error {
+	if a.json {
+		return a.printJSON(all)
+	}
+	if len(all.Items) == 0 {
+		a.say("Project %s has no snapshots.\n  next: kontiki volume snapshot %[1]s", project)
+		return nil
+	}
+	var rows [][]string
+	for _, s := range all.Items {
+		data, added := "-", "-"
+		if s.Status == fsm.SnapshotComplete {
+			data, added = size(s.Size), size(s.Added)
+		}
+		rows = append(rows, []string{strconv.FormatUint(s.Number, 10), age(s.CreatedAt), string(s.Trigger), string(s.Status), s.Node, strings.Join(s.Volumes, ", "), data, added, orDash(strings.Join(s.Copies, ", "))})
+	}
+	if err := a.table([]string{"snapshot", "age", "trigger", "status", "node", "volumes", "size", "added?", "copies"}, rows); err != nil {
+		return err
+	}
+	if last := all.Items[len(all.Items)-1]; last.Error != "" {
+		a.say("\nSnapshot %d failed: %s", last.Number, last.Error)
+	}
+	if r := all.Restore; r.Active() || r != nil && r.Error != "" {
+		a.say("\nRestore of %s", describeRestore(r))
+	}
+	return nil
+}
+
+func describeRestore(r *fsm.Restore) string {
+	return strings.TrimSuffix(fmt.Sprintf("snapshot %d on node %s: %s: %s", r.Snapshot, r.Node, r.Phase, r.Error), ": ")
+}
+
+func newVolumeDeleteSnapshot(a *app) *cobra.Command {
+	var yes bool
+	c := &cobra.Command{
+		Use: "delete-snapshot <project> <number>", Short: "Permanently delete a snapshot", Args: cobra.ExactArgs(2),
+		RunE: func(c *cobra.Command, args []string) error {
+			number, err := strconv.ParseUint(args[1], 10, 64)
+			if err != nil {
+				return usage("list them with: kontiki volume snapshots "+args[0], "invalid snapshot number %q", args[1])
+			}
+			cl, err := a.client()
+			if err != nil {
+				return err
+			}
+			if err := a.confirm(yes, fmt.Sprintf("Permanently delete snapshot %d of %s?", number, args[0])); err != nil {
+				return err
+			}
+			if err := cl.DeleteSnapshot(c.Context(), args[0], number); err != nil {
+				return err
+			}
+			if a.json {
+				return a.printJSON(map[string]uint64{"deleted": number})
+			}
+			a.say("Deleted snapshot %d", number)
+			return nil
+		},
+	}
+	c.Flags().BoolVar(&yes, "yes", false, "skip the confirmation prompt")
+	return c
+}
+
+// describeSnapshot summarizes how well a volume is protected against the loss of its node.
+func describeSnapshot(v api.Volume) string {
+	switch s := v.Snapshot; {
+	case s == nil:
+		return "no snapshot"
+	case !s.Replicated():
+		return fmt.Sprintf("snapshot %d (%s) has no copy on another node", s.Number, age(s.CreatedAt))
+	default:
+		return fmt.Sprintf("snapshot %d (%s) is on %s", s.Number, age(s.CreatedAt), strings.Join(s.Copies, ", "))
+	}
+}

@@ -1,0 +1,257 @@
+package fsm
+
+import (
+	"cmp"
+	"slices"
+
+	"kontiki/errs"
+)
+
+// SnapshotCreate requests a snapshot of a project's volumes on each node that has some. Its result is a SnapshotsCreated.
+type SnapshotCreate struct {
+	Project  string `cbor:"project"`
+	MaxPause Millis `cbor:"max_pause,omitempty"` // 0 for the project's setting
+}
+
+// Kind implements Body.
+func (SnapshotCreate) Kind() Kind { return "snapshot.create" }
+
+// SnapshotOrder is a node's request for automatic snapshots: a scheduled one on Node, or those before Deployment. It reuses
+// equivalent snapshots. Its result is a SnapshotsCreated.
+type SnapshotOrder struct {
+	Project    string `cbor:"project"`
+	Node       string `cbor:"node,omitempty"`
+	Deployment string `cbor:"deployment,omitempty"`
+}
+
+// Kind implements Body.
+func (SnapshotOrder) Kind() Kind { return "snapshot.order" }
+
+// SnapshotsCreated lists requested snapshots.
+type SnapshotsCreated struct {
+	Numbers []uint64 `cbor:"numbers"`
+}
+
+// SnapshotKey sets the key of a project's snapshots, unless it has one.
+type SnapshotKey struct {
+	Project string `cbor:"project"`
+	Key     Sealed `cbor:"key"`
+}
+
+// Kind implements Body.
+func (SnapshotKey) Kind() Kind { return "snapshot.key" }
+
+// SnapshotReport finishes a pending snapshot. Either Root is set, and the snapshot is durable on its node, or Error is.
+type SnapshotReport struct {
+	Ref   SnapshotRef `cbor:"ref"`
+	Root  string      `cbor:"root,omitempty"`
+	Size  int64       `cbor:"size,omitempty"`
+	Added int64       `cbor:"added,omitempty"`
+	Pause Millis      `cbor:"pause,omitempty"`
+	Error string      `cbor:"error,omitempty"`
+}
+
+// Kind implements Body.
+func (SnapshotReport) Kind() Kind { return "snapshot.report" }
+
+// SnapshotCopy reports that a node has a verified copy of a snapshot, or no longer has one.
+type SnapshotCopy struct {
+	Ref  SnapshotRef `cbor:"ref"`
+	Node string      `cbor:"node"`
+	Lost bool        `cbor:"lost,omitempty"`
+}
+
+// Kind implements Body.
+func (SnapshotCopy) Kind() Kind { return "snapshot.copy" }
+
+// SnapshotDelete deletes a snapshot. Each node then removes the data that no other snapshot uses.
+type SnapshotDelete struct {
+	Project string `cbor:"project"`
+	Number  uint64 `cbor:"number"`
+}
+
+// Kind implements Body.
+func (SnapshotDelete) Kind() Kind { return "snapshot.delete" }
+
+func init() {
+	registerAt(Level8, true, applySnapshotCreate, func(b SnapshotCreate) string { return b.Project })
+	registerAt(Level8, false, applySnapshotOrder, func(b SnapshotOrder) string { return b.Project })
+	registerAt(Level8, false, applySnapshotKey, func(b SnapshotKey) string { return b.Project })
+	registerAt(Level8, false, applySnapshotReport, func(b SnapshotReport) string { return b.Ref.Project })
+	registerAt(Level8, false, applySnapshotCopy, func(b SnapshotCopy) string { return b.Ref.Project })
+	registerAt(Level8, true, applySnapshotDelete, func(b SnapshotDelete) string { return b.Project })
+}
+
+const (
+	maxManualSnapshots = 100 // per project
+	// MaxSnapshotError is the maximum length of the error in a report about a snapshot or a restore, in bytes.
+	MaxSnapshotError = 2000
+)
+
+// snapshotNodes returns a project that can be snapshotted now, and the sorted nodes that have its volumes.
+func (s *State) snapshotNodes(project string) (p *Project, nodes []string, err error) {
+	if p = s.Project(project); p == nil {
+		return nil, nil, notFound("project", project)
+	}
+	for _, r := range s.ExpectedVolumes(p) {
+		if r.Missing == "" {
+			nodes = with(nodes, r.Node)
+		}
+	}
+	return p, nodes, p.checkNoRestore()
+}
+
+func (s *State) checkReady(node string) error {
+	if n := s.Node(node); n == nil || n.State != NodeReady {
+		return errs.New(errs.Conflict, "node %s, which has the volumes, is not ready", node).
+			WithHint("start the node, or remove it if it is permanently lost: kontiki peers remove %s", node)
+	}
+	return nil
+}
+
+func applySnapshotCreate(t *tx, _ Command, b SnapshotCreate) (any, error) {
+	s := t.state()
+	p, nodes, err := s.snapshotNodes(b.Project)
+	if err = cmp.Or(err, checkMaxPause("max_pause", b.MaxPause)); err != nil {
+		return nil, err
+	}
+	if len(nodes) == 0 {
+		return nil, errs.New(errs.Conflict, "project %q has no volumes in use", p.Name).WithHint("list its volumes: kontiki volume list %s", p.Name)
+	}
+	manual := slices.DeleteFunc(s.VolumeSnapshots(p.Name), func(v *VolumeSnapshot) bool { return v.Trigger != SnapshotManual })
+	if len(manual) >= maxManualSnapshots {
+		return nil, errs.New(errs.Conflict, "project %q has %d manual snapshots, which is the limit", p.Name, len(manual)).
+			WithHint("delete one with: kontiki volume delete-snapshot %s <number>", p.Name)
+	}
+	for _, node := range nodes {
+		if err := s.checkReady(node); err != nil {
+			return nil, err
+		}
+	}
+	var out SnapshotsCreated
+	for _, node := range nodes {
+		out.Numbers = append(out.Numbers, t.addSnapshot(VolumeSnapshot{Project: p.Name, Node: node, Volumes: s.SnapshotVolumes(p, node), Trigger: SnapshotManual, MaxPause: b.MaxPause}))
+	}
+	return out, nil
+}
+
+func applySnapshotOrder(t *tx, _ Command, b SnapshotOrder) (any, error) {
+	s := t.state()
+	p, nodes, err := s.snapshotNodes(b.Project)
+	if err != nil {
+		return nil, err
+	}
+	order := VolumeSnapshot{Project: p.Name, Trigger: SnapshotSchedule}
+	if b.Deployment != "" {
+		d := s.Deployment(b.Deployment)
+		if d == nil || d.Project != p.Name {
+			return nil, notFound("deployment", b.Deployment)
+		}
+		order.Trigger, order.Deployment, order.MaxPause = SnapshotDeployment, d.ID, d.Spec.Snapshots.withDefaults().MaxPause
+	}
+	var out SnapshotsCreated
+	existing := s.VolumeSnapshots(p.Name)
+	for _, node := range nodes {
+		i := slices.IndexFunc(existing, func(v *VolumeSnapshot) bool {
+			return v.Node == node && v.Deployment == b.Deployment && (b.Deployment != "" || v.Status == SnapshotPending)
+		})
+		switch {
+		case b.Deployment == "" && node != b.Node:
+		case i >= 0:
+			out.Numbers = append(out.Numbers, existing[i].Number)
+		case s.checkReady(node) == nil:
+			order.Node, order.Volumes = node, s.SnapshotVolumes(p, node)
+			out.Numbers = append(out.Numbers, t.addSnapshot(order))
+		}
+	}
+	return out, nil
+}
+
+// addSnapshot stores a pending snapshot and returns its number.
+func (t *tx) addSnapshot(v VolumeSnapshot) uint64 {
+	p := *t.state().Project(v.Project)
+	p.LastSnapshot++
+	v.Number, v.Status, v.CreatedAt, v.MaxPause = p.LastSnapshot, SnapshotPending, t.now, cmp.Or(v.MaxPause, t.state().SnapshotPolicy(&p).MaxPause)
+	put(t, tableProjects, &p, &p.Indexes)
+	put(t, tableVolumeSnapshots, &v, &v.Indexes)
+	return v.Number
+}
+
+func applySnapshotKey(t *tx, _ Command, b SnapshotKey) (any, error) {
+	old := t.state().Project(b.Project)
+	if old == nil {
+		return nil, notFound("project", b.Project)
+	}
+	if err := b.Key.check("key", ""); err != nil || old.SnapshotKey != nil {
+		return nil, err
+	}
+	p := *old
+	p.SnapshotKey = &b.Key
+	put(t, tableProjects, &p, &p.Indexes)
+	return nil, nil
+}
+
+// reportedSnapshot returns a copy of the snapshot that a report refers to.
+func (s *State) reportedSnapshot(ref SnapshotRef, status SnapshotStatus) (VolumeSnapshot, error) {
+	v := s.VolumeSnapshot(ref.Project, ref.Number)
+	if v == nil || v.Ref() != ref || v.Status != status {
+		return VolumeSnapshot{}, errs.New(errs.StaleReport, "snapshot %d of project %q is not %s", ref.Number, clip(ref.Project), status)
+	}
+	return *v, nil
+}
+
+func applySnapshotReport(t *tx, _ Command, b SnapshotReport) (any, error) {
+	if ValidDigest(b.Root) == (b.Error != "") || min(b.Size, b.Added, int64(b.Pause)) < 0 || len(b.Error) > MaxSnapshotError || !Printable(b.Error) {
+		return nil, errs.New(errs.BadCommand, "the snapshot report is not valid")
+	}
+	v, err := t.state().reportedSnapshot(b.Ref, SnapshotPending)
+	if err != nil {
+		return nil, err
+	}
+	v.Status, v.Error, v.FinishedAt = SnapshotFailed, b.Error, t.now
+	if b.Error == "" {
+		v.Status, v.Root, v.Size, v.Added, v.Pause, v.Copies = SnapshotComplete, b.Root, b.Size, b.Added, b.Pause, []string{v.Node}
+	}
+	put(t, tableVolumeSnapshots, &v, &v.Indexes)
+	t.pruneSnapshots(t.state().Project(v.Project), v.Node)
+	return nil, nil
+}
+
+func applySnapshotCopy(t *tx, _ Command, b SnapshotCopy) (any, error) {
+	v, err := t.state().reportedSnapshot(b.Ref, SnapshotComplete)
+	switch {
+	case err != nil:
+		return nil, err
+	case !t.state().staying(b.Node):
+		return nil, notFound("node", b.Node)
+	case b.Lost:
+		v.Copies = without(v.Copies, b.Node)
+	default:
+		v.Copies = with(v.Copies, b.Node)
+	}
+	put(t, tableVolumeSnapshots, &v, &v.Indexes)
+	return nil, nil
+}
+
+// FindSnapshot returns a project's snapshot, or an error that names what was not found.
+func (s *State) FindSnapshot(project string, number uint64) (*VolumeSnapshot, error) {
+	if s.Project(project) == nil {
+		return nil, notFound("project", project)
+	}
+	if v := s.VolumeSnapshot(project, number); v != nil {
+		return v, nil
+	}
+	return nil, errs.New(errs.NotFound, "project %q has no snapshot %d", project, number).WithHint("list them with: kontiki volume snapshots %s", project)
+}
+
+func applySnapshotDelete(t *tx, _ Command, b SnapshotDelete) (any, error) {
+	v, err := t.state().FindSnapshot(b.Project, b.Number)
+	if err != nil {
+		return nil, err
+	}
+	if t.state().Project(b.Project).Restore.uses(b.Number) {
+		return nil, errs.New(errs.Conflict, "snapshot %d is in use by a restore", b.Number).WithHint("wait for the restore to finish")
+	}
+	erase(t, tableVolumeSnapshots, v)
+	return nil, nil
+}

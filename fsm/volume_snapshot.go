@@ -1,0 +1,221 @@
+package fsm
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"time"
+)
+
+// SnapshotPolicy schedules snapshots of a project's volumes. The zero value disables the schedule. A zero field in any other
+// value selects the default.
+type SnapshotPolicy struct {
+	Every    Millis `json:"every,omitempty"`
+	MaxPause Millis `json:"max_pause,omitempty"` // a snapshot fails if it needs a longer pause
+	// The newest scheduled snapshot is kept for each of this many hours, days and weeks that have one.
+	KeepHourly int `json:"keep_hourly,omitempty"`
+	KeepDaily  int `json:"keep_daily,omitempty"`
+	KeepWeekly int `json:"keep_weekly,omitempty"`
+}
+
+const (
+	hour = Millis(time.Hour / time.Millisecond)
+
+	minSnapshotInterval = Millis(60_000)
+	maxSnapshotPause    = Millis(300_000)
+	maxKeepPeriods      = 200
+)
+
+// Enabled reports whether snapshots are scheduled.
+func (p SnapshotPolicy) Enabled() bool { return p.Every > 0 }
+
+func (p SnapshotPolicy) withDefaults() SnapshotPolicy {
+	return SnapshotPolicy{p.Every, cmp.Or(p.MaxPause, 10_000), cmp.Or(p.KeepHourly, 24), cmp.Or(p.KeepDaily, 7), cmp.Or(p.KeepWeekly, 4)}
+}
+
+func (p SnapshotPolicy) validate() error {
+	switch {
+	case p == SnapshotPolicy{}:
+	case p.Every < minSnapshotInterval || p.Every > Longest:
+		return invalid("snapshots.every", "invalid snapshot interval %s", p.Every.Std()).WithHint("use a duration from 1m to 30d")
+	case min(p.KeepHourly, p.KeepDaily, p.KeepWeekly) < 0 || max(p.KeepHourly, p.KeepDaily, p.KeepWeekly) > maxKeepPeriods:
+		return invalid("snapshots", "invalid number of snapshots to keep").WithHint("use a number from 1 to %d", maxKeepPeriods)
+	}
+	return checkMaxPause("snapshots.max_pause", p.MaxPause)
+}
+
+func checkMaxPause(field string, pause Millis) error {
+	if pause < 0 || pause > maxSnapshotPause {
+		return invalid(field, "invalid maximum pause %s", pause.Std()).WithHint("use a duration of up to 5m")
+	}
+	return nil
+}
+
+// SnapshotPolicy returns the policy of the project's live deployment, with defaults.
+func (s *State) SnapshotPolicy(p *Project) SnapshotPolicy {
+	if d := s.ActiveOf(p); d != nil {
+		return d.Spec.Snapshots.withDefaults()
+	}
+	return SnapshotPolicy{}.withDefaults()
+}
+
+// SnapshotTrigger is the reason for a snapshot.
+type SnapshotTrigger string
+
+// The triggers.
+const (
+	SnapshotManual     SnapshotTrigger = "manual"
+	SnapshotSchedule   SnapshotTrigger = "schedule"
+	SnapshotDeployment SnapshotTrigger = "deployment" // before a migration or a new container of a service with volumes
+	SnapshotRestore    SnapshotTrigger = "restore"    // the data that a restore replaced
+)
+
+// SnapshotStatus is the status of a snapshot.
+type SnapshotStatus string
+
+// The statuses of a snapshot.
+const (
+	SnapshotPending  SnapshotStatus = "pending"
+	SnapshotComplete SnapshotStatus = "complete"
+	SnapshotFailed   SnapshotStatus = "failed"
+)
+
+// VolumeSnapshot is a crash-consistent copy of a project's volumes on one node.
+type VolumeSnapshot struct {
+	Project    string          `json:"project"`
+	Number     uint64          `json:"number"` // unique within the project
+	Node       string          `json:"node"`   // the node that has the volumes
+	Volumes    []string        `json:"volumes"`
+	Trigger    SnapshotTrigger `json:"trigger"`
+	Deployment string          `json:"deployment,omitempty"` // ID of the deployment that triggered it
+	Status     SnapshotStatus  `json:"status"`
+	Error      string          `json:"error,omitempty"`
+	MaxPause   Millis          `json:"max_pause"`
+	CreatedAt  Time            `json:"created_at"`
+	FinishedAt Time            `json:"finished_at,omitzero"`
+	Root       string          `json:"root,omitempty"`   // digest of the file that lists its content
+	Size       int64           `json:"size,omitempty"`   // bytes of data in the volumes
+	Added      int64           `json:"added,omitempty"`  // bytes that it added to the node's store
+	Pause      Millis          `json:"pause,omitempty"`  // how long containers were paused
+	Copies     []string        `json:"copies,omitempty"` // the nodes that have a verified copy, sorted
+	Indexes
+}
+
+// SnapshotRef names a snapshot in a node's report. Index distinguishes it from a snapshot of a deleted project with the same name.
+type SnapshotRef struct {
+	Project string `cbor:"project"`
+	Number  uint64 `cbor:"number"`
+	Index   uint64 `cbor:"index"`
+}
+
+// Ref returns the reference to v.
+func (v *VolumeSnapshot) Ref() SnapshotRef { return SnapshotRef{v.Project, v.Number, v.CreateIndex} }
+
+// Replicated reports whether a node other than the volumes' node has a copy.
+func (v *VolumeSnapshot) Replicated() bool {
+	return slices.ContainsFunc(v.Copies, func(n string) bool { return n != v.Node })
+}
+
+// VolumeSnapshots returns the snapshots of a project, oldest first, or those of all projects if project is "".
+func (s *State) VolumeSnapshots(project string) []*VolumeSnapshot {
+	if project == "" {
+		return collect(all[VolumeSnapshot](s, tableVolumeSnapshots))
+	}
+	return collect(walk[VolumeSnapshot](s.txn.Get(tableVolumeSnapshots, byID+"_prefix", []byte(project+"/"))))
+}
+
+// VolumeSnapshot returns a snapshot, or nil.
+func (s *State) VolumeSnapshot(project string, number uint64) *VolumeSnapshot {
+	return get[VolumeSnapshot](s, tableVolumeSnapshots, byID, snapshotID(project, number))
+}
+
+// snapshotID returns a key that sorts a project's snapshots by number.
+func snapshotID(project string, number uint64) string {
+	return fmt.Sprintf("%s/%020d", project, number)
+}
+
+// LatestSnapshot returns the newest snapshot of a volume on a node that has at least one copy, or nil.
+func (s *State) LatestSnapshot(project, volume, node string) *VolumeSnapshot {
+	for _, v := range slices.Backward(s.VolumeSnapshots(project)) {
+		if v.Node == node && len(v.Copies) > 0 && slices.Contains(v.Volumes, volume) {
+			return v
+		}
+	}
+	return nil
+}
+
+// SnapshotVolumes returns the sorted names of the volumes on a node that a snapshot of the project contains: those of
+// its live deployment, unless they are missing.
+func (s *State) SnapshotVolumes(p *Project, node string) (names []string) {
+	for _, r := range s.ExpectedVolumes(p) {
+		if r.Node == node && r.Missing == "" {
+			names = append(names, r.Name)
+		}
+	}
+	return names
+}
+
+const (
+	keepPerTrigger = 5 // newest automatic snapshots that are kept for each node and trigger
+	keepFailed     = 3
+)
+
+// pruneSnapshots applies retention to the project's snapshots from one node. Manual snapshots are kept until they are deleted.
+func (t *tx) pruneSnapshots(p *Project, node string) {
+	policy := t.state().SnapshotPolicy(p)
+	periods := []struct {
+		length Millis
+		left   int
+		last   int64
+	}{{hour, policy.KeepHourly, -1}, {24 * hour, policy.KeepDaily, -1}, {7 * 24 * hour, policy.KeepWeekly, -1}}
+	seen, failed := map[SnapshotTrigger]int{}, 0
+	stored, replicated := map[string]bool{}, map[string]bool{} // volumes that a newer snapshot covers
+	for _, v := range slices.Backward(t.state().VolumeSnapshots(p.Name)) {
+		if v.Node != node || v.Status == SnapshotPending {
+			continue
+		}
+		if v.Status == SnapshotFailed {
+			if failed++; failed > keepFailed {
+				erase(t, tableVolumeSnapshots, v)
+			}
+			continue
+		}
+		keep := v.Trigger == SnapshotManual || p.Restore.uses(v.Number) || seen[v.Trigger] < keepPerTrigger
+		if len(v.Copies) > 0 { // a snapshot that cannot be restored does not displace one that can
+			seen[v.Trigger]++
+			for i := range periods {
+				x := &periods[i]
+				if at := int64(v.FinishedAt) / int64(x.length); v.Trigger == SnapshotSchedule && x.left > 0 && at != x.last {
+					keep, x.left, x.last = true, x.left-1, at
+				}
+			}
+			for _, name := range v.Volumes {
+				keep = keep || !stored[name] || v.Replicated() && !replicated[name]
+				stored[name], replicated[name] = true, replicated[name] || v.Replicated()
+			}
+		}
+		if !keep {
+			erase(t, tableVolumeSnapshots, v)
+		}
+	}
+}
+
+// forgetSnapshotNode updates snapshots and restores for a node that is being removed.
+func (t *tx) forgetSnapshotNode(node string) {
+	for _, old := range t.state().VolumeSnapshots("") {
+		v := *old
+		if v.Node == node && v.Status == SnapshotPending {
+			v.Status, v.Error, v.FinishedAt = SnapshotFailed, nodeRemoved, t.now
+		} else if v.Copies = without(v.Copies, node); len(v.Copies) == len(old.Copies) {
+			continue
+		}
+		put(t, tableVolumeSnapshots, &v, &v.Indexes)
+	}
+	for _, p := range collect(t.state().Projects("")) {
+		if p.Restore.Active() && p.Restore.Node == node {
+			r := *p.Restore
+			r.Phase, r.Error, r.Incomplete = RestoreFailed, nodeRemoved, false
+			t.putRestore(p.Name, r)
+		}
+	}
+}

@@ -1,0 +1,178 @@
+package fsm_test
+
+import (
+	"slices"
+	"strings"
+	"testing"
+
+	"kontiki/errs"
+	"kontiki/fsm"
+	"kontiki/fsm/fsmtest"
+)
+
+// snapshotLog is a cluster whose project "db" has the volume "data" on n1.
+type snapshotLog struct {
+	*fsmtest.Log
+	t *testing.T
+}
+
+func newSnapshotLog(t *testing.T, policy fsm.SnapshotPolicy, compose bool) snapshotLog {
+	var nodes []fsm.Node
+	for _, id := range []string{"n1", "n2", "n3"} {
+		nodes = append(nodes, fsm.Node{ID: id, ClusterAddr: id + ":1", Engine: fsm.EngineDocker})
+	}
+	l := snapshotLog{fsmtest.New(t, fsm.DefaultSettings(), nodes...), t}
+	l.Must(t, fsm.ClusterLevel{Level: fsm.Level8}, fsm.NodeStatus{ID: "n2", State: fsm.NodeReady}, fsm.NodeStatus{ID: "n3", State: fsm.NodeReady})
+	spec, volumes := fsm.DefaultSpec(), []fsm.Volume{{Name: "data", Path: "/data"}}
+	if spec.Snapshots = policy; compose {
+		db := fsmtest.Service("postgres", "a")
+		db.Spec.Container.Volumes = volumes
+		l.DeployServices(t, "db", "n1", spec, db, fsmtest.Service("web", "b"))
+	} else {
+		spec.Container.Volumes = volumes
+		l.DeployImage(t, "db", "n1", spec)
+	}
+	return l
+}
+
+func (l snapshotLog) project() *fsm.Project { return l.State().Project("db") }
+
+// finish reports the newest snapshot, at the given time.
+func (l snapshotLog) finish(at fsm.Time, failure string) fsm.SnapshotRef {
+	l.t.Helper()
+	report := fsm.SnapshotReport{Ref: l.State().VolumeSnapshot("db", l.project().LastSnapshot).Ref(), Error: failure}
+	if failure == "" {
+		report.Root = "sha256:" + strings.Repeat("a", 64)
+	}
+	cmd := fsm.NewCommand(report, "test")
+	cmd.Time = max(cmd.Time, at)
+	if r := l.Append(cmd)[0]; r.Err != nil {
+		l.t.Fatal(r.Err)
+	}
+	return report.Ref
+}
+
+func (l snapshotLog) refuse(code errs.Code, b fsm.Body) {
+	l.t.Helper()
+	if err := l.Try(b); errs.CodeOf(err) != code {
+		l.t.Fatalf("%+v: got %v, want %s", b, err, code)
+	}
+}
+
+// report finishes the current phase of the restore and checks the next one.
+func (l snapshotLog) report(failure string, next fsm.RestorePhase, existing ...string) {
+	l.t.Helper()
+	r := l.project().Restore
+	l.Must(l.t, fsm.RestoreReport{Project: "db", ID: r.ID, Phase: r.Phase, Error: failure, Existing: existing})
+	if r = l.project().Restore; r.Phase != next {
+		l.t.Fatalf("the restore is %+v, want phase %s", r, next)
+	}
+}
+
+func restoreOf(number uint64) fsm.RestoreStart {
+	return fsm.RestoreStart{ID: fsm.NewID(), Project: "db", Snapshot: number}
+}
+
+func TestSnapshotRetention(t *testing.T) {
+	const hour = 3_600_000
+	l := newSnapshotLog(t, fsm.SnapshotPolicy{Every: hour, KeepHourly: 6, KeepDaily: 3, KeepWeekly: 1}, false)
+	start := (fsm.Now()/(24*hour) + 1) * 24 * hour
+	l.Must(t, fsm.SnapshotCreate{Project: "db"})
+	l.finish(0, "")
+	for i := range fsm.Time(96 + 10) { // snapshots 2 to 97 cover four days, and the rest fail
+		l.Must(t, fsm.SnapshotOrder{Project: "db", Node: "n1"}, fsm.SnapshotOrder{Project: "db", Node: "n1"})
+		if i >= 96 {
+			l.finish(start+i*hour, "disk full")
+		} else if ref := l.finish(start+i*hour, ""); ref.Number == 3 {
+			l.Must(t, fsm.SnapshotCopy{Ref: ref, Node: "n2"})
+		}
+	}
+	var got []uint64
+	for _, v := range l.State().VolumeSnapshots("db") {
+		got = append(got, v.Number)
+	}
+	// The manual one, the only one on another node, two more days, six hours, and three failures.
+	if want := []uint64{1, 3, 49, 73, 92, 93, 94, 95, 96, 97, 105, 106, 107}; !slices.Equal(got, want) {
+		t.Errorf("kept %v, want %v", got, want)
+	}
+	l.Must(t, fsm.ProjectDelete{Name: "db"})
+	if left := l.State().VolumeSnapshots(""); len(left) > 0 {
+		t.Errorf("%d snapshots outlive their project", len(left))
+	}
+}
+
+func TestRestoreKeepsServicesStoppedUntilTheDataIsComplete(t *testing.T) {
+	for _, compose := range []bool{false, true} {
+		l := newSnapshotLog(t, fsm.SnapshotPolicy{}, compose)
+		l.Must(t, fsm.SnapshotCreate{Project: "db"})
+		l.refuse(errs.Conflict, restoreOf(1))
+		l.finish(0, "")
+		l.Must(t, restoreOf(1))
+		l.report("damaged", fsm.RestoreFailed)
+		if slices.ContainsFunc(l.State().ActiveWorkloads(l.project()), func(w *fsm.Deployment) bool { return w.Stopped }) {
+			t.Fatal("a damaged snapshot stopped a service")
+		}
+
+		l.Must(t, restoreOf(1))
+		l.report("", fsm.RestoreStopping)
+		l.report("", fsm.RestoreSnapshotting, "data")
+		l.finish(0, "")
+		l.report("", fsm.RestoreWriting)
+		for _, b := range []fsm.Body{restoreOf(2), fsm.SnapshotCreate{Project: "db"}, fsm.SnapshotDelete{Project: "db", Number: 1}, fsm.SnapshotDelete{Project: "db", Number: 2}} {
+			l.refuse(errs.Conflict, b)
+		}
+		l.report("disk full", fsm.RestoreWriting)
+		l.Must(t, restoreOf(2))
+		l.report("damaged", fsm.RestoreVerifying)
+		for _, w := range l.State().ActiveWorkloads(l.project()) {
+			if blocked := l.State().CheckVolumePlacement(w, "n1") != nil; blocked != w.HasVolumes() || w.Stopped != w.HasVolumes() {
+				t.Errorf("service %q: blocked %t, stopped %t", w.Service, blocked, w.Stopped)
+			}
+		}
+		l.report("", fsm.RestoreStopping)
+		l.report("", fsm.RestoreWriting, "data") // partly written data is not snapshotted
+		l.report("", fsm.RestoreComplete)
+		if r := l.project().Restore; !r.Started || r.Error != "" || r.Previous != 2 {
+			t.Errorf("the restore is %+v", r)
+		}
+	}
+}
+
+func TestRestoreFailsIfTheCurrentDataCannotBeSnapshotted(t *testing.T) {
+	l := newSnapshotLog(t, fsm.SnapshotPolicy{}, false)
+	l.Must(t, fsm.SnapshotCreate{Project: "db"})
+	l.finish(0, "")
+	l.Must(t, restoreOf(1))
+	l.report("", fsm.RestoreStopping)
+	l.report("", fsm.RestoreSnapshotting, "data")
+	l.finish(0, "disk full")
+	l.report("", fsm.RestoreFailed)
+	if r := l.project().Restore; !r.Started || !strings.Contains(r.Error, "disk full") {
+		t.Errorf("the restore is %+v", r)
+	}
+}
+
+func TestRestoreMovesVolumesOnlyFromARemovedNode(t *testing.T) {
+	for _, compose := range []bool{false, true} {
+		l := newSnapshotLog(t, fsm.SnapshotPolicy{}, compose)
+		l.Must(t, fsm.SnapshotCreate{Project: "db"})
+		l.Must(t, fsm.SnapshotCopy{Ref: l.finish(0, ""), Node: "n3"}, fsm.SnapshotCreate{Project: "db"}, fsm.NodeStatus{ID: "n1", State: fsm.NodeLost, Reason: "no contact"})
+		l.refuse(errs.Conflict, restoreOf(1))
+		l.refuse(errs.Invalid, fsm.RestoreStart{ID: fsm.NewID(), Project: "db", Snapshot: 1, To: "n2"})
+		l.Must(t, fsm.NodeRemove{ID: "n1"}, restoreOf(1))
+		if v := l.State().VolumeSnapshot("db", 2); v.Status != fsm.SnapshotFailed {
+			t.Errorf("the removed node's snapshot is %s", v.Status)
+		}
+		l.report("", fsm.RestoreStopping)
+		l.report("", fsm.RestoreWriting)
+		l.report("", fsm.RestoreComplete)
+		if got, want := l.project().Volumes, []fsm.VolumeRecord{{Name: "data", Node: "n3", Path: "/data"}}; !slices.Equal(got, want) || !l.project().Restore.Started {
+			t.Errorf("the volumes are %+v, and the restore is %+v", got, l.project().Restore)
+		}
+		for _, w := range l.State().ActiveWorkloads(l.project()) {
+			if nodes := l.State().VolumeNodes(w); w.HasVolumes() && !slices.Equal(nodes, []string{"n3"}) {
+				t.Errorf("service %q would start on %v", w.Service, nodes)
+			}
+		}
+	}
+}

@@ -1,0 +1,64 @@
+package monitor
+
+import (
+	"fmt"
+	"slices"
+
+	"kontiki/api"
+	"kontiki/fsm"
+)
+
+// snapshotGrace is how long a scheduled snapshot may take to be created and copied to another node.
+const snapshotGrace = fsm.Time(30 * 60_000)
+
+// snapshotAlerts returns alerts for restores that cannot finish, and for scheduled snapshots that fail or are overdue.
+func (o View) snapshotAlerts() (out []api.Alert) {
+	for p := range o.State.Projects("") {
+		hint := "see kontiki volume snapshots " + p.Name
+		if r := p.Restore; r.Active() && r.Error != "" {
+			out = append(out, api.Alert{Severity: api.SeverityCritical, Kind: "restore_failing", Object: p.Name, Project: p.Name, Hint: hint,
+				Message: fmt.Sprintf("project %s is stopped because snapshot %d cannot be restored: %s", p.Name, r.Snapshot, r.Error)})
+		}
+		if !o.State.SnapshotPolicy(p).Enabled() || p.Restore.Active() {
+			continue
+		}
+		for n := range o.State.Nodes() {
+			if len(o.State.SnapshotVolumes(p, n.ID)) == 0 {
+				continue
+			}
+			if a, found := o.snapshotProblem(p, n.ID); found {
+				a.Object, a.Project, a.Hint = p.Name, p.Name, hint
+				out = append(out, a)
+				break
+			}
+		}
+	}
+	return out
+}
+
+// snapshotProblem checks the snapshots of a project's volumes on one node. In a cluster with several nodes, a snapshot
+// counts only once another node has a copy.
+func (o View) snapshotProblem(p *fsm.Project, node string) (api.Alert, bool) {
+	alone := len(slices.Collect(o.State.Nodes())) == 1
+	since, newest := o.State.ActiveOf(p).CreatedAt, true
+	for _, v := range slices.Backward(o.State.VolumeSnapshots(p.Name)) {
+		if v.Node != node || v.Status == fsm.SnapshotPending {
+			continue
+		}
+		if newest && v.Status == fsm.SnapshotFailed && v.Trigger == fsm.SnapshotSchedule {
+			return api.Alert{Severity: api.SeverityWarning, Kind: "snapshot_failing", Message: fmt.Sprintf("snapshots of project %s fail on node %s: %s", p.Name, node, v.Error)}, true
+		}
+		newest = newest && v.Status == fsm.SnapshotFailed
+		if v.Replicated() || alone && len(v.Copies) > 0 {
+			since = v.CreatedAt
+			break
+		}
+		since = min(since, v.CreatedAt)
+	}
+	what := "has had no new snapshot with a copy on another node"
+	if alone {
+		what = "has had no new snapshot"
+	}
+	return api.Alert{Severity: api.SeverityWarning, Kind: "snapshot_overdue", Message: fmt.Sprintf("project %s on node %s %s since %s", p.Name, node, what, since.Std().Format("2006-01-02 15:04 UTC"))},
+		o.now() > since+fsm.Time(o.State.SnapshotPolicy(p).Every)+snapshotGrace
+}

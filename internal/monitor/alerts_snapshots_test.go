@@ -1,0 +1,53 @@
+package monitor
+
+import (
+	"testing"
+
+	"kontiki/fsm"
+	"kontiki/fsm/fsmtest"
+)
+
+func TestSnapshotAlerts(t *testing.T) {
+	const hour = 3_600_000
+	log := fsmtest.New(t, fsm.DefaultSettings(), fsm.Node{ID: "n1", ClusterAddr: "n1:1", Engine: fsm.EngineDocker}, fsm.Node{ID: "n2", ClusterAddr: "n2:1"})
+	log.Must(t, fsm.ClusterLevel{Level: fsm.Level8})
+	spec := fsm.DefaultSpec()
+	spec.Container.Volumes, spec.Snapshots.Every = []fsm.Volume{{Name: "data", Path: "/data"}}, hour
+	log.DeployImage(t, "db", "n1", spec)
+	want := func(after fsm.Time, kind string) {
+		t.Helper()
+		var got string
+		for _, a := range (View{State: log.State(), Now: fsm.Now() + after}).snapshotAlerts() {
+			got += a.Kind
+		}
+		if got != kind {
+			t.Errorf("got %q, want %q", got, kind)
+		}
+	}
+	// commit applies a command that many hours from now.
+	commit := func(hours fsm.Time, b fsm.Body) {
+		cmd := fsm.NewCommand(b, "test")
+		cmd.Time += hours * hour
+		if r := log.Append(cmd)[0]; r.Err != nil {
+			t.Fatal(r.Err)
+		}
+	}
+	ref := func(number uint64) fsm.SnapshotRef { return log.State().VolumeSnapshot("db", number).Ref() }
+	want(hour, "")
+	want(2*hour, "snapshot_overdue")
+	commit(2, fsm.SnapshotOrder{Project: "db", Node: "n1"})
+	commit(2, fsm.SnapshotReport{Ref: ref(1), Error: "disk full"})
+	want(2*hour, "snapshot_failing")
+	commit(2, fsm.SnapshotOrder{Project: "db", Node: "n1"})
+	commit(2, fsm.SnapshotReport{Ref: ref(2), Root: aDigest})
+	want(2*hour, "snapshot_overdue") // it has no copy on n2
+	commit(2, fsm.SnapshotCopy{Ref: ref(2), Node: "n2"})
+	want(3*hour, "")
+
+	id := fsm.NewID()
+	commit(2, fsm.RestoreStart{ID: id, Project: "db", Snapshot: 2})
+	commit(2, fsm.RestoreReport{Project: "db", ID: id, Phase: fsm.RestoreVerifying})
+	commit(2, fsm.RestoreReport{Project: "db", ID: id, Phase: fsm.RestoreStopping})
+	commit(2, fsm.RestoreReport{Project: "db", ID: id, Phase: fsm.RestoreWriting, Error: "disk full"})
+	want(2*hour, "restore_failing")
+}

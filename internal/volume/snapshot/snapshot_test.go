@@ -1,0 +1,264 @@
+package snapshot
+
+import (
+	"archive/tar"
+	"bytes"
+	"context"
+	"crypto/rand"
+	"errors"
+	"io"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"golang.org/x/sys/unix"
+
+	"kontiki/errs"
+	"kontiki/internal/volume"
+)
+
+func must(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+func random(n int) []byte {
+	b := make([]byte, n)
+	rand.Read(b)
+	return b
+}
+
+// fixture is a store and a directory with the volume "data".
+type fixture struct {
+	*Store
+	t         *testing.T
+	dir, root string
+	key       Key
+}
+
+func newFixture(t *testing.T) *fixture {
+	f := &fixture{t: t, dir: t.TempDir(), root: t.TempDir(), key: Key(random(32))}
+	var err error
+	f.Store, err = Open(f.dir)
+	must(t, err)
+	f.Space = func() (int64, int64, error) { return 1 << 40, 1 << 40, nil }
+	must(t, os.Mkdir(f.path(""), 0o750))
+	return f
+}
+
+func (f *fixture) path(name string) string { return filepath.Join(f.root, "data", name) }
+
+func (f *fixture) write(name string, offset int64, data []byte) {
+	file, err := os.OpenFile(f.path(name), os.O_CREATE|os.O_WRONLY, 0o640)
+	must(f.t, err)
+	_, err = file.WriteAt(data, offset)
+	must(f.t, errors.Join(err, file.Close()))
+}
+
+// try creates a snapshot. change runs between the live passes and the pause.
+func (f *fixture) try(previous string, change func()) (Result, error) {
+	inR, inW := io.Pipe()
+	outR, outW := io.Pipe()
+	done := make(chan struct{})
+	go func() { outW.CloseWithError(Scan(f.root, inR, outW)); close(done) }()
+	defer func() { inW.Close(); outR.Close(); <-done }()
+	return f.NewBuilder(f.t.Context(), f.key, previous).Create(f.t.Context(), inW, outR, func(during func() error) error {
+		change()
+		return during()
+	})
+}
+
+func (f *fixture) create(previous string, change func()) Result {
+	f.t.Helper()
+	r, err := f.try(previous, change)
+	must(f.t, err)
+	return r
+}
+
+func (f *fixture) export(root string, w io.Writer) error {
+	return f.Export(f.t.Context(), f.key, root, []string{"data"}, w)
+}
+
+// entries returns the metadata and content of everything below root.
+func entries(t *testing.T, root string) map[string]string {
+	var archive bytes.Buffer
+	must(t, volume.Pack(root, &archive))
+	out := map[string]string{}
+	for r := tar.NewReader(&archive); ; {
+		h, err := r.Next()
+		if err == io.EOF {
+			return out
+		}
+		must(t, err)
+		var content []byte
+		if h.Typeflag == tar.TypeReg {
+			content, err = os.ReadFile(filepath.Join(root, h.Name))
+			must(t, err)
+		}
+		for _, name := range []string{"atime", "ctime", "KONTIKI.size"} {
+			delete(h.PAXRecords, name)
+		}
+		h.Size = 0
+		out[h.Name] = string(appendHeader(nil, h)) + string(content)
+	}
+}
+
+// restore unpacks a snapshot, compares it with the fixture's directory, and returns where it is.
+func (f *fixture) restore(root string) string {
+	f.t.Helper()
+	var archive bytes.Buffer
+	must(f.t, f.export(root, &archive))
+	to := f.t.TempDir()
+	must(f.t, volume.Unpack(to, &archive))
+	got, want := entries(f.t, to), entries(f.t, f.root)
+	for name := range want {
+		if got[name] != want[name] {
+			f.t.Errorf("%q differs after the restore", name)
+		}
+	}
+	if len(got) != len(want) {
+		f.t.Errorf("restored %d entries, want %d", len(got), len(want))
+	}
+	return to
+}
+
+func (f *fixture) blobPath(digest string) string {
+	hex := strings.TrimPrefix(digest, "sha256:")
+	return filepath.Join(f.dir, "sha256", hex[:2], hex)
+}
+
+func (f *fixture) corrupt(digest string) {
+	b, err := os.ReadFile(f.blobPath(digest))
+	must(f.t, err)
+	b[len(b)/2] ^= 1
+	must(f.t, os.Remove(f.blobPath(digest)))
+	must(f.t, os.WriteFile(f.blobPath(digest), b, 0o600))
+}
+
+func TestSnapshotHasTheStateOfThePause(t *testing.T) {
+	f := newFixture(t)
+	for _, name := range []string{"overwritten", "truncated", "grown", "removed", "renamed", "replaced", "mapped", "not\xffutf8"} {
+		f.write(name, 0, random(3*blockSize+100))
+	}
+	f.write("empty", 0, nil)
+	f.write("sparse", 4<<20, []byte("secret marker"))
+	must(t, errors.Join(os.Truncate(f.path("sparse"), 8<<20), os.Mkdir(f.path("dir"), 0o711), os.Symlink("/nowhere", f.path("dir/symlink")),
+		os.Link(f.path("grown"), f.path("link")), unix.Mkfifo(f.path("fifo"), 0o600), unix.Chmod(f.path("empty"), 0o4751)))
+	if err := unix.Setxattr(f.path("grown"), "user.note", []byte{0, 1}, 0); !errors.Is(err, unix.EOPNOTSUPP) {
+		must(t, err)
+	}
+	file, err := os.OpenFile(f.path("mapped"), os.O_RDWR, 0)
+	must(t, err)
+	defer file.Close()
+	mapped, err := unix.Mmap(int(file.Fd()), 0, blockSize, unix.PROT_WRITE|unix.PROT_READ, unix.MAP_SHARED)
+	must(t, err)
+	defer unix.Munmap(mapped)
+	mapped[0]++
+	r := f.create("", func() {
+		mapped[0]++
+		f.write("overwritten", blockSize+5, []byte("new"))
+		f.write("grown", 10*blockSize, []byte("new"))
+		f.write("created", 0, []byte("new"))
+		must(t, errors.Join(os.Truncate(f.path("truncated"), blockSize+1), os.Remove(f.path("removed")), os.Rename(f.path("renamed"), f.path("replaced"))))
+	})
+	var st unix.Stat_t
+	must(t, unix.Stat(filepath.Join(f.restore(r.Root), "data/sparse"), &st))
+	if st.Blocks*512 > 1<<20 {
+		t.Errorf("the sparse file uses %d bytes", st.Blocks*512)
+	}
+	files, err := f.Blobs.List()
+	must(t, err)
+	for _, ref := range files {
+		if b, _ := os.ReadFile(f.blobPath(ref.Digest)); len(b) == 0 || bytes.Contains(b, []byte("secret marker")) || bytes.Contains(b, []byte("overwritten")) {
+			t.Errorf("%s is empty or not encrypted", ref.Digest)
+		}
+	}
+}
+
+func TestIncrementalSnapshotsAndGarbageCollection(t *testing.T) {
+	f := newFixture(t)
+	f.write("table", 0, random(2<<20))
+	first := f.create("", func() {})
+	f.write("table", 1<<20, []byte("changed"))
+	second := f.create(first.Root, func() {})
+	if second.Size != 2<<20 || second.Added > 2*blockSize {
+		t.Errorf("the second snapshot is %+v", second)
+	}
+	must(t, f.Collect([]string{second.Root}))
+	f.restore(second.Root)
+	if f.export(first.Root, io.Discard) == nil {
+		t.Error("the first snapshot was not collected")
+	}
+
+	must(t, os.Truncate(f.path("table"), 100<<10))
+	last := f.create(f.create(second.Root, func() {}).Root, func() {})
+	must(t, f.Collect([]string{last.Root}))
+	f.restore(last.Root)
+	files, err := f.Blobs.List()
+	must(t, err)
+	for _, ref := range files {
+		if ref.Size > 1<<20 {
+			t.Errorf("a mostly unused pack of %d bytes is still stored", ref.Size)
+		}
+	}
+}
+
+func TestDamageIsDetectedRepairedAndNotInherited(t *testing.T) {
+	f := newFixture(t)
+	f.write("table", 0, random(1<<20))
+	r := f.create("", func() {})
+	root, err := f.Store.root(r.Root)
+	must(t, err)
+	for _, digest := range []string{r.Root, root.Manifest.Digest, root.Packs[0].Digest} {
+		good, err := os.ReadFile(f.blobPath(digest))
+		must(t, err)
+		for _, damage := range []func(string){f.corrupt, func(d string) { must(t, f.Blobs.Remove(d)) }} {
+			damage(digest)
+			var archive bytes.Buffer
+			if f.export(r.Root, &archive) == nil || volume.Check(&archive) == nil {
+				t.Fatal("a damaged snapshot was exported")
+			}
+			f.restore(f.create(r.Root, func() {}).Root)
+			must(t, f.Fetch(t.Context(), r.Root, map[string]bool{}, func(_ context.Context, d string) error {
+				_ = os.Remove(f.blobPath(d))
+				return os.WriteFile(f.blobPath(d), good, 0o600)
+			}))
+			f.restore(r.Root)
+		}
+	}
+	f.corrupt(r.Root)
+	if _, err := os.Stat(f.blobPath(root.Packs[0].Digest)); f.Collect([]string{r.Root}) == nil || err != nil {
+		t.Error("garbage was collected although a root is unreadable")
+	}
+	r = f.create("", func() {})
+	if f.key[0]++; errs.CodeOf(f.export(r.Root, io.Discard)) != errs.Digest {
+		t.Error("a snapshot was exported with the wrong key")
+	}
+}
+
+func TestSnapshotStopsBeforeTheDiskIsFull(t *testing.T) {
+	f := newFixture(t)
+	f.write("table", 0, random(1<<20))
+	f.Space = func() (int64, int64, error) { return 1<<30 + 1<<19, 10 << 30, nil }
+	if _, err := f.try("", func() {}); errs.CodeOf(err) != errs.DiskFull {
+		t.Errorf("got %v, want a full disk", err)
+	}
+}
+
+func FuzzManifest(f *testing.F) {
+	valid := appendNumbers(appendHeader([]byte{recordEntry}, &tar.Header{Typeflag: tar.TypeReg, Name: "data/file", Size: 1}), 1, 0, 0, saltSize, 30)
+	f.Add(append(append(valid, make([]byte, 16)...), recordEnd))
+	f.Fuzz(func(t *testing.T, b []byte) {
+		_ = readManifest(bytes.NewReader(b), 1, func(e entry) error {
+			for _, block := range e.blocks {
+				if block.pack != 0 || e.length(block) <= 0 || !filepath.IsLocal(e.Name) {
+					t.Errorf("accepted %+v in %+v", block, e.Header)
+				}
+			}
+			return nil
+		})
+	})
+}

@@ -1,0 +1,154 @@
+package snapshot
+
+import (
+	"bytes"
+	"context"
+	"crypto/sha256"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+
+	"kontiki/errs"
+	"kontiki/internal/base/bytesize"
+	"kontiki/internal/base/disk"
+	"kontiki/internal/blob"
+)
+
+// Store holds the snapshots of one node. A snapshot is named by the digest of its Root. All methods may be called
+// concurrently, except that Collect must not overlap with a Builder or with Fetch.
+type Store struct {
+	Blobs *blob.Store
+	// Space returns the available and total bytes of the store's disk.
+	Space func() (free, total int64, err error)
+}
+
+// Open opens the store in dir, and creates it if necessary.
+func Open(dir string) (*Store, error) {
+	blobs, err := blob.Open(dir)
+	if err != nil {
+		return nil, fmt.Errorf("open the snapshot store: %w", err)
+	}
+	return &Store{Blobs: blobs, Space: func() (int64, int64, error) { return disk.Space(dir) }}, nil
+}
+
+// Root lists the files of a snapshot. It is not encrypted, so copying, verification and garbage collection need no key.
+type Root struct {
+	Version  int      `json:"version"`
+	Manifest blob.Ref `json:"manifest"`
+	Packs    []Pack   `json:"packs"`
+}
+
+// Pack is a file of blocks.
+type Pack struct {
+	blob.Ref
+	Used int64 `json:"used"` // bytes that this snapshot refers to
+}
+
+func (r Root) files() []blob.Ref {
+	files := []blob.Ref{r.Manifest}
+	for _, p := range r.Packs {
+		files = append(files, p.Ref)
+	}
+	return files
+}
+
+func damaged(err error) error {
+	return errs.New(errs.Digest, "the snapshot is damaged or incomplete: %w", err).WithHint("choose another snapshot")
+}
+
+func (s *Store) root(digest string) (r Root, err error) {
+	f, err := s.Blobs.Get(digest)
+	if err != nil {
+		return r, err
+	}
+	defer f.Close()
+	b, err := io.ReadAll(f)
+	if err != nil {
+		return r, err
+	}
+	if fmt.Sprintf("sha256:%x", sha256.Sum256(b)) != digest {
+		return r, damaged(errors.New("its root does not match its digest"))
+	}
+	if err := json.Unmarshal(b, &r); err != nil {
+		return r, damaged(err)
+	}
+	if r.Version != Version {
+		return r, errs.New(errs.Invalid, "snapshot format %d is not supported", r.Version).WithHint("upgrade Kontiki on this node")
+	}
+	return r, nil
+}
+
+// maxReserve caps the tenth of a disk that snapshots leave free.
+const maxReserve = 5 << 30
+
+// checkSpace returns errs.DiskFull if storing size bytes would use the reserve.
+func (s *Store) checkSpace(size int64) error {
+	free, total, err := s.Space()
+	if reserve := min(total/10, maxReserve); err == nil && free-size < reserve {
+		return errs.New(errs.DiskFull, "not enough disk space: %s is available, and snapshots leave %s free", bytesize.Format(free), bytesize.Format(reserve)).
+			WithHint("free disk space on the node, or delete old snapshots")
+	}
+	return err
+}
+
+func (s *Store) put(ctx context.Context, b []byte) (blob.Ref, error) {
+	if err := s.checkSpace(int64(len(b))); err != nil {
+		return blob.Ref{}, err
+	}
+	return s.Blobs.Put(ctx, bytes.NewReader(b), 0)
+}
+
+// Fetch makes sure that the store has all files of a snapshot. It calls download for each file that is missing or
+// damaged. It reads only the files that are not in verified, and adds them to it.
+func (s *Store) Fetch(ctx context.Context, digest string, verified map[string]bool, download func(ctx context.Context, digest string) error) error {
+	ensure := func(f blob.Ref) error {
+		_, err := s.Blobs.Stat(f.Digest)
+		if err == nil && !verified[f.Digest] {
+			err = s.Blobs.Verify(ctx, f.Digest, nil)
+		}
+		if code := errs.CodeOf(err); code == errs.NotFound || code == errs.Digest {
+			if err = s.checkSpace(f.Size); err == nil {
+				err = download(ctx, f.Digest)
+			}
+		}
+		verified[f.Digest] = err == nil
+		return err
+	}
+	if err := ensure(blob.Ref{Digest: digest}); err != nil {
+		return err
+	}
+	root, err := s.root(digest)
+	if err != nil {
+		return err
+	}
+	for _, f := range root.files() {
+		if err := ensure(f); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// Collect removes all files that do not belong to one of the given snapshots. It removes nothing if one of their roots
+// cannot be read.
+func (s *Store) Collect(keep []string) error {
+	used := map[string]bool{}
+	for _, digest := range keep {
+		root, err := s.root(digest)
+		if err != nil {
+			return err
+		}
+		used[digest] = true
+		for _, f := range root.files() {
+			used[f.Digest] = true
+		}
+	}
+	all, err := s.Blobs.List()
+	for _, f := range all {
+		if err == nil && !used[f.Digest] {
+			err = s.Blobs.Remove(f.Digest)
+		}
+	}
+	return err
+}

@@ -1,0 +1,165 @@
+package snapshotter
+
+import (
+	"bytes"
+	"context"
+	"crypto/sha256"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"kontiki/errs"
+	"kontiki/fsm"
+	"kontiki/internal/base/fault"
+)
+
+const (
+	// otherCopies is the number of nodes, besides the volumes' node, that keep a snapshot.
+	otherCopies    = 2
+	verifyInterval = 24 * time.Hour
+	copyRetry      = time.Minute
+)
+
+// assigned reports whether a node should have a copy of a snapshot. All snapshots of a project prefer the same nodes, so that
+// they share their packs there.
+func assigned(s *fsm.State, v *fsm.VolumeSnapshot, node string) bool {
+	rank := func(id string) []byte { sum := sha256.Sum256([]byte(v.Project + "/" + id)); return sum[:] }
+	ahead := 0
+	for n := range s.Nodes() {
+		if n.ID != v.Node && n.State == fsm.NodeReady && bytes.Compare(rank(n.ID), rank(node)) < 0 {
+			ahead++
+		}
+	}
+	return node == v.Node || ahead < otherCopies
+}
+
+// maintenance is the state of the loop that copies, verifies and removes files.
+type maintenance struct {
+	files     map[string]bool      // files that were verified since expiry was set
+	next      map[string]time.Time // when each snapshot, by root, is checked again
+	expiry    time.Time
+	collected string // the snapshots at the last garbage collection
+}
+
+func (m *Snapshotter) maintain(ctx context.Context) {
+	var w maintenance
+	for ctx.Err() == nil {
+		if time.Now().After(w.expiry) {
+			w = maintenance{files: map[string]bool{}, next: map[string]time.Time{}, expiry: time.Now().Add(verifyInterval)}
+		}
+		changed, s := m.Replica.Changed(), m.Replica.State()
+		for _, v := range slices.Backward(s.VolumeSnapshots("")) {
+			if v.Root == "" || time.Now().Before(w.next[v.Root]) || !slices.Contains(v.Copies, m.Node) && !assigned(s, v, m.Node) && !m.hasRoot(v) {
+				continue
+			}
+			w.next[v.Root] = w.expiry
+			if err := m.keep(ctx, v, w.files); err != nil && ctx.Err() == nil {
+				m.Logger.Warn("cannot keep a copy of a snapshot", "project", v.Project, "snapshot", v.Number, "error", err)
+				w.next[v.Root] = time.Now().Add(copyRetry)
+			}
+		}
+		if err := m.collect(ctx, &w); err != nil && ctx.Err() == nil {
+			m.Logger.Warn("cannot remove unused snapshot data", "error", err)
+		}
+		awaitChange(ctx, changed, retryDelay)
+	}
+}
+
+// hasRoot reports whether the store may have the snapshot's root.
+func (m *Snapshotter) hasRoot(v *fsm.VolumeSnapshot) bool {
+	_, err := m.Store.Blobs.Stat(v.Root)
+	return errs.CodeOf(err) != errs.NotFound
+}
+
+// keep fetches, verifies or repairs this node's copy of a snapshot, and records whether the node has one.
+func (m *Snapshotter) keep(ctx context.Context, v *fsm.VolumeSnapshot, verified map[string]bool) error {
+	err := m.fetch(ctx, v, verified)
+	if ctx.Err() != nil || slices.Contains(v.Copies, m.Node) == (err == nil) {
+		return err
+	}
+	if err := fault.Point("snapshot.copy.before"); err != nil {
+		return err
+	}
+	if _, failed := m.commit(ctx, fsm.SnapshotCopy{Ref: v.Ref(), Node: m.Node, Lost: err != nil}); failed != nil {
+		return failed
+	}
+	return err
+}
+
+// fetch downloads the missing and damaged files of a snapshot. It tries the nodes that have a copy first, and then the
+// others, because two damaged copies can repair each other.
+func (m *Snapshotter) fetch(ctx context.Context, v *fsm.VolumeSnapshot, verified map[string]bool) error {
+	s, nodes := m.Replica.State(), slices.Clone(v.Copies)
+	for n := range s.Nodes() {
+		if !slices.Contains(nodes, n.ID) {
+			nodes = append(nodes, n.ID)
+		}
+	}
+	nodes = slices.DeleteFunc(nodes, func(id string) bool { return id == m.Node || s.Node(id) == nil || s.Node(id).State == fsm.NodeLost })
+	return m.Store.Fetch(ctx, v.Root, verified, func(ctx context.Context, digest string) error {
+		for i, node := range nodes {
+			err := m.download(ctx, node, digest)
+			if err == nil {
+				nodes[0], nodes[i] = nodes[i], nodes[0]
+			}
+			if err == nil || ctx.Err() != nil || errs.CodeOf(err) == errs.DiskFull {
+				return err
+			}
+		}
+		return errs.New(errs.Digest, "snapshot %d is damaged or incomplete: no reachable node has an intact copy of %s", v.Number, digest).
+			WithHint("start the nodes that have a copy, or choose another snapshot")
+	})
+}
+
+func (m *Snapshotter) download(ctx context.Context, node, digest string) error {
+	base, err := m.Peers.URL(node)
+	if err != nil {
+		return err
+	}
+	if _, err := m.Store.Blobs.Stat(digest); err == nil {
+		return m.Store.Blobs.Refetch(ctx, m.Peers.Client.HTTP, base+"/snapshots", digest)
+	}
+	_, err = m.Store.Blobs.Fetch(ctx, m.Peers.Client.HTTP, base+"/snapshots", digest)
+	return err
+}
+
+// collect removes the files that no snapshot in the state refers to. It waits while a snapshot is being created, because
+// its files are not referenced until its report is committed.
+func (m *Snapshotter) collect(ctx context.Context, w *maintenance) error {
+	summary := func(s *fsm.State) (text string, creating bool) {
+		sum := sha256.New()
+		for _, v := range s.VolumeSnapshots("") {
+			fmt.Fprintln(sum, v.CreateIndex, v.ModifyIndex, v.Number)
+			creating = creating || v.Node == m.Node && v.Status == fsm.SnapshotPending
+		}
+		return string(sum.Sum(nil)), creating
+	}
+	if now, creating := summary(m.Replica.State()); creating || now == w.collected || !m.files.TryLock() {
+		return nil
+	}
+	defer m.files.Unlock()
+	if files, err := m.Store.Blobs.List(); err != nil || len(files) == 0 {
+		w.collected, _ = summary(m.Replica.State())
+		return err
+	}
+	if m.CatchUp(ctx) != nil { // an outdated state could lack a snapshot; try again later
+		return nil
+	}
+	s := m.Replica.State()
+	now, creating := summary(s)
+	if creating {
+		return nil
+	}
+	w.collected = now
+	keep := map[string]bool{}
+	for _, v := range s.VolumeSnapshots("") {
+		if v.Root != "" && (slices.Contains(v.Copies, m.Node) || m.hasRoot(v)) {
+			keep[v.Root] = true
+		}
+	}
+	if err := fault.Point("snapshot.collect.before"); err != nil {
+		return err
+	}
+	return m.Store.Collect(slices.Collect(maps.Keys(keep)))
+}

@@ -1,0 +1,192 @@
+// Package snapshotter runs a node's part of volume snapshots: it creates and restores the snapshots that the state assigns to
+// the node, keeps copies of other nodes' snapshots, verifies them, and collects garbage.
+package snapshotter
+
+import (
+	"context"
+	"crypto/rand"
+	"encoding/hex"
+	"fmt"
+	"io"
+	"log/slog"
+	"net/http"
+	"strings"
+	"sync"
+	"time"
+
+	"kontiki/errs"
+	"kontiki/fsm"
+	"kontiki/internal/base/backoff"
+	"kontiki/internal/blob"
+	"kontiki/internal/engine"
+	"kontiki/internal/peer"
+	"kontiki/internal/secret"
+	"kontiki/internal/volume/snapshot"
+)
+
+// Engine is the part of a container engine that snapshots use.
+type Engine interface {
+	FindVolumes(ctx context.Context, project string, names []string) ([]fsm.FoundVolume, error)
+	ScanVolumes(ctx context.Context, project string, names []string, maxPause time.Duration, session engine.ScanSession) (time.Duration, error)
+	VolumesBusy(ctx context.Context, project string, names []string) (bool, error)
+	FillVolumes(ctx context.Context, d *fsm.Deployment, names []string, r io.Reader) error
+}
+
+// Snapshotter manages the snapshots of one node.
+type Snapshotter struct {
+	Node    string // this node's ID
+	Replica *fsm.FSM
+	CatchUp func(ctx context.Context) error // waits until Replica has applied everything that is committed
+	Propose func(ctx context.Context, cmd fsm.Command) (fsm.Result, error)
+	Peers   peer.Members
+	Secrets *secret.Sealer
+	Engine  Engine // nil if the node has no engine
+	Store   *snapshot.Store
+	Logger  *slog.Logger
+
+	files sync.RWMutex // held exclusively during garbage collection
+}
+
+const (
+	pollInterval = 200 * time.Millisecond
+	retryDelay   = 5 * time.Second
+	// maxCreating limits the snapshots that a node creates at once, and thus its memory.
+	maxCreating = 2
+)
+
+// Serve registers the handler through which other nodes fetch snapshot files.
+func (m *Snapshotter) Serve(mux *http.ServeMux) {
+	mux.Handle("GET /snapshots/", http.StripPrefix("/snapshots", blob.Handler(m.Store.Blobs)))
+}
+
+// Run works until ctx ends.
+func (m *Snapshotter) Run(ctx context.Context) {
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	wg.Go(func() { m.maintain(ctx) })
+	var busy sync.Map // projects with a running job
+	slots := make(chan struct{}, maxCreating)
+	for m.Engine != nil && ctx.Err() == nil {
+		changed, s := m.Replica.Changed(), m.Replica.State()
+		for p := range s.Projects("") {
+			if m.nextJob(s, p, slots) == nil {
+				continue
+			}
+			if _, running := busy.LoadOrStore(p.Name, true); !running {
+				wg.Go(func() {
+					defer busy.Delete(p.Name)
+					m.work(ctx, p.Name, slots)
+				})
+			}
+		}
+		awaitChange(ctx, changed, retryDelay)
+	}
+}
+
+// awaitChange waits until the state has changed or the timeout has expired, but at least for pollInterval.
+func awaitChange(ctx context.Context, changed <-chan struct{}, timeout time.Duration) {
+	_ = backoff.For(ctx, pollInterval) // the caller checks ctx
+	select {
+	case <-changed:
+	case <-time.After(timeout):
+	case <-ctx.Done():
+	}
+}
+
+// work runs a project's jobs one at a time, until none is left.
+func (m *Snapshotter) work(ctx context.Context, project string, slots chan struct{}) {
+	for ctx.Err() == nil {
+		err := m.CatchUp(ctx) // an outdated state could repeat a finished restore
+		if err == nil {
+			s := m.Replica.State()
+			job := m.nextJob(s, s.Project(project), slots)
+			if job == nil {
+				return
+			}
+			err = job(ctx)
+		}
+		if err != nil && ctx.Err() == nil {
+			m.Logger.Warn("snapshot operation failed; retrying", "project", project, "error", err)
+			_ = backoff.For(ctx, retryDelay) // the loop checks ctx
+		}
+	}
+}
+
+// nextJob returns what this node has to do for a project, or nil.
+func (m *Snapshotter) nextJob(s *fsm.State, p *fsm.Project, slots chan struct{}) func(context.Context) error {
+	if p == nil || len(p.Volumes) == 0 && p.LastSnapshot == 0 {
+		return nil
+	}
+	for _, v := range s.VolumeSnapshots(p.Name) {
+		if v.Node == m.Node && v.Status == fsm.SnapshotPending {
+			return func(ctx context.Context) error {
+				slots <- struct{}{}
+				defer func() { <-slots }()
+				return m.create(ctx, v)
+			}
+		}
+	}
+	switch {
+	case p.Restore.Active() && p.Restore.Node == m.Node:
+		return func(ctx context.Context) error { return m.restore(ctx, s, p) }
+	case due(s, p, m.Node, fsm.Now()):
+		return func(ctx context.Context) error {
+			_, err := m.commit(ctx, fsm.SnapshotOrder{Project: p.Name, Node: m.Node})
+			return err
+		}
+	}
+	return nil
+}
+
+// commit proposes a command and waits until this node has applied it. A stale report is not an error.
+func (m *Snapshotter) commit(ctx context.Context, b fsm.Body) (fsm.Result, error) {
+	result, err := m.Propose(ctx, fsm.NewCommand(b, fsm.NodeActor(m.Node)))
+	switch {
+	case errs.CodeOf(err) == errs.StaleReport:
+		return result, nil
+	case err != nil:
+		return result, err
+	}
+	return result, m.Replica.Wait(ctx, result.Index)
+}
+
+// describe returns an error's message and hint for a report, or "" for nil.
+func describe(err error) string {
+	if err == nil {
+		return ""
+	}
+	text := err.Error()
+	if hint := errs.From(err).Hint; hint != "" {
+		text += "; " + hint
+	}
+	text = errs.Line(text)
+	return strings.ToValidUTF8(text[:min(len(text), fsm.MaxSnapshotError)], "")
+}
+
+// key returns the key of a project's snapshots, and creates it if necessary.
+func (m *Snapshotter) key(ctx context.Context, project string) (key snapshot.Key, err error) {
+	scope := secret.ScopeSnapshots(project)
+	if p := m.Replica.State().Project(project); p != nil && p.SnapshotKey == nil {
+		rand.Read(key[:])
+		sealed, err := m.Secrets.SealSecret(ctx, scope, hex.EncodeToString(key[:]))
+		if err != nil {
+			return key, err
+		}
+		if _, err := m.commit(ctx, fsm.SnapshotKey{Project: project, Key: sealed}); err != nil {
+			return key, err
+		}
+	}
+	p := m.Replica.State().Project(project) // another node may have set the key first
+	if p == nil || p.SnapshotKey == nil {
+		return key, fsm.NotFound("project", project)
+	}
+	text, err := m.Secrets.OpenSecret(ctx, scope, *p.SnapshotKey)
+	if err != nil {
+		return key, fmt.Errorf("decrypt the snapshot key: %w", err)
+	}
+	b, err := hex.DecodeString(text)
+	if err != nil || len(b) != len(key) {
+		return key, errs.New(errs.StateCorrupt, "the snapshot key of project %q is invalid", project)
+	}
+	return snapshot.Key(b), nil
+}
