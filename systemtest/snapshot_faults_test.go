@@ -80,7 +80,7 @@ func TestSnapshotsSurviveKills(t *testing.T) {
 		after = acknowledged.Load() + 1
 	}
 	db.crash(t, db.owner, "snapshot.collect.before", func() { db.kontiki(t, other, "volume", "delete-snapshot", "db", "1", "--yes") }, func() {})
-	db.kontiki(t, other, "secrets", "rotate")
+	db.kontiki(t, other, "secrets", "rotate", "--yes")
 	last := awaitWrites(t, acknowledged)
 	stopWriting()
 
