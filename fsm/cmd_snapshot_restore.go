@@ -44,9 +44,17 @@ func (r *Restore) Active() bool {
 	return r != nil && r.Phase != RestoreComplete && r.Phase != RestoreFailed
 }
 
-// Blocks reports whether no container may use a volume on a node now. r may be nil.
-func (r *Restore) Blocks(volume, node string) bool {
-	return r.Active() && (r.Incomplete || r.Phase != RestoreVerifying) && r.Node == node && slices.Contains(r.Volumes, volume)
+// CheckRestore returns an error if a container of the deployment may not start on the node, because one of its volumes is
+// being restored from a snapshot.
+func (s *State) CheckRestore(d *Deployment, node string) error {
+	p := s.Project(d.Project)
+	if p == nil || !p.Restore.Active() {
+		return nil
+	}
+	if r := p.Restore; (r.Incomplete || r.Phase != RestoreVerifying) && r.Node == node && slices.ContainsFunc(r.Volumes, d.mounts) {
+		return p.checkNoRestore()
+	}
+	return nil
 }
 
 func (r *Restore) uses(snapshot uint64) bool {

@@ -114,8 +114,8 @@ func (s *State) CheckVolumePlacement(d *Deployment, node string) error {
 	if p == nil || len(p.Volumes) == 0 || !d.HasVolumes() {
 		return nil
 	}
-	if slices.ContainsFunc(d.Spec.Container.Volumes, func(v Volume) bool { return p.Restore.Blocks(v.Name, node) }) {
-		return p.checkNoRestore()
+	if err := s.CheckRestore(d, node); err != nil {
+		return err
 	}
 	current := d.Serves(node) || slices.Contains(s.lastNodes(d), node)
 	for _, v := range d.Spec.Container.Volumes {

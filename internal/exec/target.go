@@ -38,6 +38,8 @@ func Select(s *fsm.State, kind Kind, t api.ExecTarget) (Request, error) {
 		}
 	}
 	switch {
+	case best.Workload != nil && kind == Run:
+		return best, s.CheckRestore(best.Workload, best.Node)
 	case best.Workload != nil:
 		return best, nil
 	case t.Replica != 0 || t.Node != "":
