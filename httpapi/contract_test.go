@@ -220,7 +220,7 @@ func TestTheDocumentHasTheShapeOfEveryBody(t *testing.T) {
 		"delete /api/projects/{project}/hook", "delete /api/tokens/{id}", "delete /api/credentials/{name}", "delete /api/channels/{name}",
 		"delete /api/certificates/{name}", "delete /api/projects/{project}/maintenance", "post /api/mirror/forget",
 		"delete /api/users/{name}", "delete /api/users/{name}/sessions", "delete /api/sessions", "post /api/password",
-		"delete /api/alerts/silences", "delete /api/backups/{name}"}
+		"delete /api/alerts/silences", "delete /api/backups/{name}", "delete /api/projects/{project}/snapshots/{number}"}
 	for path, operations := range c.Paths {
 		for method, op := range operations {
 			name := method + " " + path
