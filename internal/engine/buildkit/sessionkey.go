@@ -3,6 +3,7 @@ package buildkit
 import (
 	"crypto/rand"
 	"hash/maphash"
+	"io/fs"
 	"sync"
 )
 
@@ -10,8 +11,9 @@ import (
 const maxTrackedFiles = 250_000
 
 // sessionKeys chooses the keys under which BuildKit caches build contexts. For a key that it knows, BuildKit fetches
-// only the files whose metadata has changed, and so misses a change that keeps the size and time. A key is therefore
-// reused only while these identify the content of every file that was offered under it. The zero value is ready to use.
+// only the files whose metadata has changed, and so misses a change that keeps the size and time. It also keeps the
+// checksum of a directory whose mode has changed (moby/buildkit#7176), so a COPY stays cached. A key is therefore reused
+// only until either happens to an entry that was offered under it. The zero value is ready to use.
 type sessionKeys struct {
 	mu     sync.Mutex
 	scopes map[string]*sessionKey
@@ -20,21 +22,25 @@ type sessionKeys struct {
 
 type sessionKey struct {
 	key   string
-	files map[fileVersion]uint64 // content hashes
+	files map[fileVersion]uint64 // content hashes of files, and modes of directories
 }
 
-// fileVersion is a hash of a file's path, size and time.
+// fileVersion is a hash of a file's path, size and time, or of a directory's path.
 type fileVersion uint64
 
 // contentSeed is random, so that hash collisions cannot be prepared.
 var contentSeed = maphash.MakeSeed()
 
-func (e contextEntry) version() fileVersion {
+// version returns what BuildKit identifies the entry by, and a value that must stay the same for that version.
+func (e contextEntry) version() (fileVersion, uint64) {
 	type version struct {
 		path       string
 		size, time int64
 	}
-	return fileVersion(maphash.Comparable(contentSeed, version{e.stat.Path, e.stat.Size, e.stat.ModTime}))
+	if fs.FileMode(e.stat.Mode).IsDir() {
+		return fileVersion(maphash.String(contentSeed, e.stat.Path)), uint64(e.stat.Mode)
+	}
+	return fileVersion(maphash.Comparable(contentSeed, version{e.stat.Path, e.stat.Size, e.stat.ModTime})), e.sum
 }
 
 // choose returns the key for a build context. Different scopes never share a key.
@@ -54,16 +60,18 @@ func (k *sessionKeys) choose(scope string, tree *buildContext) string {
 	}
 	k.files -= len(s.files)
 	for _, e := range tree.entries {
-		s.files[e.version()] = e.sum
+		version, sum := e.version()
+		s.files[version] = sum
 	}
 	k.files += len(s.files)
 	return s.key
 }
 
-// conflicts reports whether BuildKit could mistake a file of the tree for a different one that it has cached.
+// conflicts reports whether BuildKit could mistake an entry of the tree for a different one that it has cached.
 func (s *sessionKey) conflicts(tree *buildContext) bool {
 	for _, e := range tree.entries {
-		if sum, ok := s.files[e.version()]; ok && sum != e.sum {
+		version, sum := e.version()
+		if before, ok := s.files[version]; ok && before != sum {
 			return true
 		}
 	}
