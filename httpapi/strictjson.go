@@ -3,7 +3,9 @@ package httpapi
 import (
 	"bytes"
 	"encoding/json"
+	"errors"
 	"fmt"
+	"io"
 	"strconv"
 	"strings"
 
@@ -29,48 +31,42 @@ type level struct {
 	index int             // current element
 }
 
-// checkDuplicateKeys rejects duplicate keys in an object. doc must be valid JSON, so only its strings and delimiters
-// need to be recognized. That is several times faster than json.Decoder.Token, and every write request is checked.
+// checkDuplicateKeys rejects duplicate keys in an object. doc must be valid JSON.
 func checkDuplicateKeys(doc []byte) error {
-	levels := make([]level, 1, 8)
-	for i := 0; i < len(doc); i++ {
-		switch at := &levels[len(levels)-1]; doc[i] {
-		case '{':
-			levels = append(levels, level{seen: map[string]bool{}, key: true})
-		case '[':
-			levels = append(levels, level{})
-		case '}', ']':
+	dec := json.NewDecoder(bytes.NewReader(doc))
+	dec.UseNumber()
+	levels := []level{{index: -1}}
+	for {
+		token, err := dec.Token()
+		if errors.Is(err, io.EOF) {
+			return nil
+		}
+		if err != nil {
+			return errs.New(errs.InvalidJSON, "read the body: %w", err)
+		}
+		if token == json.Delim('}') || token == json.Delim(']') {
 			levels = levels[:len(levels)-1]
-		case ',':
-			at.index, at.key = at.index+1, at.seen != nil
-		case '"':
-			start := i
-			for i++; doc[i] != '"'; i++ {
-				if doc[i] == '\\' {
-					i++
-				}
-			}
-			if !at.key {
-				continue
-			}
-			if at.name, at.key = unquote(doc[start:i+1]), false; at.seen[at.name] {
+			continue
+		}
+		at := &levels[len(levels)-1]
+		if at.key {
+			at.name, _ = token.(string)
+			if at.key = false; at.seen[at.name] {
 				twice := errs.Clip(pathOf(levels[1:]))
 				return errs.New(errs.InvalidJSON, "duplicate field %s", twice).WithField(twice).WithHint("remove one of them")
 			}
 			at.seen[at.name] = true
+			continue
+		}
+		at.index++
+		at.key = at.seen != nil
+		switch token {
+		case json.Delim('{'):
+			levels = append(levels, level{seen: map[string]bool{}, key: true})
+		case json.Delim('['):
+			levels = append(levels, level{index: -1})
 		}
 	}
-	return nil
-}
-
-// unquote returns the value of a valid JSON string.
-func unquote(quoted []byte) string {
-	if bytes.IndexByte(quoted, '\\') < 0 {
-		return string(quoted[1 : len(quoted)-1])
-	}
-	var s string
-	_ = json.Unmarshal(quoted, &s) // cannot fail for a valid string
-	return s
 }
 
 // pathOf returns the path of the current value, such as spec.volumes[1].path.
