@@ -166,7 +166,7 @@ func cancelJobRun(ctx context.Context, a *app, args []string) error {
 	if err != nil {
 		return err
 	}
-	run, err := selectRun(job, args[2:], "is not running", func(r fsm.JobRun) bool { return r.Status == fsm.JobRunning })
+	run, err := selectRun(job, args[2:], "is not running", func(r fsm.JobRun) bool { return r.Status == fsm.JobRunning || r.NodeLost })
 	if err != nil && len(args) == 2 {
 		run, err = selectRun(job, nil, "is not running", func(r fsm.JobRun) bool { return !r.Finished() })
 	}

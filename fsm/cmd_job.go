@@ -42,7 +42,7 @@ type JobStart struct {
 // Kind implements Body.
 func (JobStart) Kind() Kind { return "job.start" }
 
-// JobCancel cancels a pending run, or orders the node to stop a running one. The run is not retried.
+// JobCancel cancels a pending run, or orders the node to stop one that may be running. The run is not retried.
 type JobCancel struct {
 	JobRef
 	Number uint64 `cbor:"number"`
@@ -52,7 +52,11 @@ type JobCancel struct {
 func (JobCancel) Kind() Kind { return "job.cancel" }
 
 // JobUpdate adapts a job's unfinished runs to the state of the nodes and of the project; see State.JobNeedsUpdate.
-type JobUpdate struct{ JobRef }
+type JobUpdate struct {
+	JobRef
+	// EngineDown lists the nodes whose Docker engine is down, as observed by the leader.
+	EngineDown []string `cbor:"engine_down,omitempty"`
+}
 
 // Kind implements Body.
 func (JobUpdate) Kind() Kind { return "job.update" }
@@ -195,12 +199,15 @@ func applyJobCancel(t *tx, _ Command, b JobCancel) (any, error) {
 		switch {
 		case err != nil:
 			return err
-		case r.Finished():
+		case !r.Open():
 			return errs.New(errs.Conflict, "run %d of job %s has already finished: %s", r.Number, b.Job, r.Status)
 		case r.Status == JobPending:
 			t.endRun(r, JobCancelled, "")
 		default:
 			r.Cancelling = true
+			if retry := j.Retry(r); retry != nil && retry.Status == JobPending { // added when the run's node was lost
+				t.endRun(retry, JobCancelled, "the previous attempt was cancelled")
+			}
 		}
 		return nil
 	})
@@ -208,7 +215,11 @@ func applyJobCancel(t *tx, _ Command, b JobCancel) (any, error) {
 
 func applyJobUpdate(t *tx, _ Command, b JobUpdate) (any, error) {
 	return nil, t.editJob(b.JobRef, func(j *Job) error {
-		if r := j.Unfinished(); r != nil && r.Status == JobRunning && t.state().lost(r.Node) {
+		switch r := j.Unfinished(); {
+		case r == nil:
+		case r.Status == JobPending:
+			r.Node = t.state().JobNode(j, r.Node, b.EngineDown...)
+		case t.state().lost(r.Node):
 			was := *r
 			t.endRun(r, JobUnknown, "node "+r.Node+" was lost")
 			r.NodeLost, r.Cancelling = true, was.Cancelling

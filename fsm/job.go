@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"cmp"
 	"slices"
 	"strings"
 )
@@ -179,8 +180,9 @@ func (s *State) JobEnabled(j *Job) bool {
 }
 
 // JobNode returns the node for the job's next run, or "" if no node can run it now. A job with volumes runs where its
-// data is. Any other job prefers the current node, and then the nodes that already have its image.
-func (s *State) JobNode(j *Job, current string) string {
+// data is. Any other job prefers the current node, and then the nodes that already have its image. A node in
+// engineDown is chosen only if no other node can run the job.
+func (s *State) JobNode(j *Job, current string, engineDown ...string) (fallback string) {
 	w := s.Deployment(j.Deployment)
 	if w == nil {
 		return ""
@@ -200,14 +202,17 @@ func (s *State) JobNode(j *Job, current string) string {
 			continue
 		}
 		if slices.Contains(data, id) || len(data) == 0 && n.TakesWork() {
-			return id
+			if !slices.Contains(engineDown, id) {
+				return id
+			}
+			fallback = cmp.Or(fallback, id)
 		}
 	}
-	return ""
+	return fallback
 }
 
 // JobNeedsUpdate reports whether a JobUpdate would change the job.
-func (s *State) JobNeedsUpdate(j *Job) bool {
+func (s *State) JobNeedsUpdate(j *Job, engineDown []string) bool {
 	switch r := j.Unfinished(); {
 	case !s.JobEnabled(j) && (j.Cursor != 0 || j.find(func(r JobRun) bool { return r.Status == JobPending }) != nil):
 		return true
@@ -216,7 +221,7 @@ func (s *State) JobNeedsUpdate(j *Job) bool {
 	case r.Status == JobRunning:
 		return s.lost(r.Node)
 	default:
-		return s.JobNode(j, r.Node) != r.Node
+		return s.JobNode(j, r.Node, engineDown...) != r.Node
 	}
 }
 

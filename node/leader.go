@@ -55,7 +55,7 @@ func (n *Node) lead(ctx context.Context, term uint64) {
 	wg.Go(func() { n.stateCheck.Lead(ctx) })
 	wg.Go(func() { n.clocks.Poll(ctx, n.ID(), n.fsm.State, n.peers()) })
 	wg.Go(func() { n.fence.Lead(ctx) })
-	scheduler := &jobs.Scheduler{Node: n.ID(), State: n.fsm.State, Changed: n.fsm.Changed, Propose: n.cluster.Propose, Logger: n.cfg.Logger}
+	scheduler := &jobs.Scheduler{Node: n.ID(), State: n.fsm.State, Changed: n.fsm.Changed, Propose: n.cluster.Propose, EngineDown: n.engineDown, Logger: n.cfg.Logger}
 	wg.Go(func() { scheduler.Lead(ctx, term) })
 	alerts := &monitor.Recorder{Node: n.ID(), State: n.fsm.State, Propose: n.cluster.Propose, View: n.leaderView, Logger: n.cfg.Logger}
 	wg.Go(func() { alerts.Lead(ctx, term) })
@@ -91,6 +91,18 @@ func (n *Node) leaderView(ctx context.Context) (view monitor.View, leads bool) {
 	view.State, view.Leader, view.Stuck, view.Changes, view.Now = n.fsm.State(), &status, stuck, n.cluster.Stats().LeaderChanges, fsm.Now()
 	monitor.Describe(view.State, view.Group.Peers, view.Leader)
 	return view, ctx.Err() == nil && view.Group.Leader == n.ID()
+}
+
+// engineDown returns the nodes that last reported to this leader that their Docker engine is down.
+func (n *Node) engineDown() (nodes []string) {
+	if loop := n.leader.Loop(); loop != nil {
+		for id, host := range loop.Status().Hosts {
+			if host.Engine != "" {
+				nodes = append(nodes, id)
+			}
+		}
+	}
+	return nodes
 }
 
 // reconciled reports whether this node is the leader and has completed a reconciliation pass.

@@ -22,7 +22,8 @@ var ref = fsm.JobRef{Project: "shop", Job: "report"}
 // cluster is a state machine with one job, whose leader and nodes the test plays.
 type cluster struct {
 	*fsmtest.Log
-	t *testing.T
+	t          *testing.T
+	engineDown []string
 }
 
 func newCluster(t *testing.T, job fsm.JobSpec, volumes ...fsm.Volume) cluster {
@@ -31,7 +32,7 @@ func newCluster(t *testing.T, job fsm.JobSpec, volumes ...fsm.Volume) cluster {
 	for _, id := range []string{"n1", "n2"} {
 		nodes = append(nodes, fsm.Node{ID: id, ClusterAddr: id + ":1", Engine: fsm.EngineDocker})
 	}
-	c := cluster{fsmtest.New(t, fsm.DefaultSettings(), nodes...), t}
+	c := cluster{fsmtest.New(t, fsm.DefaultSettings(), nodes...), t, nil}
 	c.Must(t, fsm.ClusterLevel{Level: fsm.Level8}, fsm.NodeStatus{ID: "n2", State: fsm.NodeReady})
 	c.deploy(job, volumes...)
 	return c
@@ -57,7 +58,7 @@ func (c cluster) decide(clock string) []fsm.Body {
 	if err != nil {
 		c.t.Fatal(err)
 	}
-	commands, _ := new(planner).pass(c.State(), fsm.TimeOf(time.Date(2027, 1, 1, 0, 0, 0, 0, time.UTC).Add(d)))
+	commands, _ := new(planner).pass(c.State(), fsm.TimeOf(time.Date(2027, 1, 1, 0, 0, 0, 0, time.UTC).Add(d)), c.engineDown)
 	return commands
 }
 
@@ -159,6 +160,20 @@ func TestMissedRuns(t *testing.T) {
 	}
 }
 
+func TestALongOutageDoesNotStopASchedule(t *testing.T) {
+	c := newCluster(t, fsm.JobSpec{Schedules: []fsm.JobSchedule{{Cron: "* * * * *"}}})
+	c.lead("30m", "240h30s")
+	c.want("23:59 missed x10000, 00:00 pending on n1")
+}
+
+func TestANewScheduleDoesNotRunItsPastTimes(t *testing.T) {
+	c := newCluster(t, fsm.JobSpec{Schedules: []fsm.JobSchedule{{Cron: "@daily"}}})
+	c.lead("30m")
+	c.deploy(hourly(fsm.JobSchedule{}))
+	c.lead("5h30m", "6h")
+	c.want("06:00 pending on n1")
+}
+
 func TestOverlappingRuns(t *testing.T) {
 	c := newCluster(t, hourly(fsm.JobSchedule{}))
 	c.lead("30m", "1h")
@@ -221,6 +236,37 @@ func TestALostRunIsRetriedIfTheJobAllowsIt(t *testing.T) {
 	c.claim()
 	c.want("00:00 unknown, 00:00 running on n2")
 	c.rejects(errs.StaleReport, report(lost, fsm.JobSucceeded))
+}
+
+func TestARunOfALostNodeCanBeCancelled(t *testing.T) {
+	c := newCluster(t, fsm.JobSpec{Retries: 1}, fsm.Volume{Name: "data", Path: "/data"})
+	c.Must(t, fsm.JobStart{JobRef: ref, ID: fsm.NewID()})
+	hung := c.claim()
+	c.Must(t, fsm.NodeStatus{ID: "n1", State: fsm.NodeLost})
+	c.lead("0s")
+	c.Must(t, fsm.NodeStatus{ID: "n1", State: fsm.NodeReady}, fsm.JobCancel{JobRef: ref, Number: 1})
+	if !c.job().Runs[0].Cancelling {
+		t.Error("the node is not ordered to stop the container")
+	}
+	c.Must(t, report(hung, fsm.JobCancelled))
+	c.want("00:00 cancelled, 00:00 cancelled")
+}
+
+func TestARunAvoidsANodeWhoseEngineIsDown(t *testing.T) {
+	for _, tt := range []struct {
+		down    []string
+		volumes []fsm.Volume
+		want    string
+	}{
+		{[]string{"n1"}, nil, "n2"},
+		{[]string{"n2", "n1"}, nil, "n1"},
+		{[]string{"n1"}, []fsm.Volume{{Name: "data", Path: "/data"}}, "n1"},
+	} {
+		c := newCluster(t, hourly(fsm.JobSchedule{}), tt.volumes...)
+		c.engineDown = tt.down
+		c.lead("30m", "1h")
+		c.want("01:00 pending on " + tt.want)
+	}
 }
 
 func TestAJobWithVolumesWaitsForTheirNode(t *testing.T) {
@@ -325,7 +371,7 @@ func TestSchedulerRecoversFromFaults(t *testing.T) {
 			c := newCluster(t, hourly(fsm.JobSchedule{Concurrency: fsm.ConcurrencyQueue}))
 			ctx, cancel := context.WithTimeout(t.Context(), 2*time.Hour+time.Millisecond)
 			defer cancel()
-			s := Scheduler{Node: "n1", State: c.State, Changed: c.Changed, Propose: c.Propose, Logger: slog.New(slog.DiscardHandler)}
+			s := Scheduler{Node: "n1", State: c.State, Changed: c.Changed, Propose: c.Propose, EngineDown: func() []string { return nil }, Logger: slog.New(slog.DiscardHandler)}
 			s.Lead(ctx, 1)
 			c.want("01:00 pending on n1, 02:00 pending")
 		})

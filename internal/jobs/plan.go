@@ -24,14 +24,14 @@ type planner struct {
 }
 
 // pass returns the commands for the current time, and the time of the next pass.
-func (p *planner) pass(s *fsm.State, now fsm.Time) (commands []fsm.Body, next fsm.Time) {
+func (p *planner) pass(s *fsm.State, now fsm.Time, engineDown []string) (commands []fsm.Body, next fsm.Time) {
 	next = now + fsm.Time(maxDelay.Milliseconds())
 	due := make(map[*fsm.Job]fsm.Time, len(p.due))
 	for j := range s.Jobs() {
 		ref := fsm.JobRef{Project: j.Project, Job: j.Spec.Name}
 		switch {
-		case s.JobNeedsUpdate(j):
-			commands = append(commands, fsm.JobUpdate{JobRef: ref})
+		case s.JobNeedsUpdate(j, engineDown):
+			commands = append(commands, fsm.JobUpdate{JobRef: ref, EngineDown: engineDown})
 		case len(j.Spec.Schedules) == 0 || !s.JobEnabled(j):
 		case j.Cursor == 0 || j.Cursor.Std().Sub(now.Std()) > maxSkew:
 			commands = append(commands, fsm.JobTrigger{JobRef: ref, ID: fsm.NewID(), From: j.Cursor, To: now})

@@ -20,7 +20,9 @@ type Scheduler struct {
 	State   func() *fsm.State
 	Changed func() <-chan struct{}
 	Propose func(ctx context.Context, cmd fsm.Command) (fsm.Result, error)
-	Logger  *slog.Logger
+	// EngineDown returns the nodes whose Docker engine is down.
+	EngineDown func() []string
+	Logger     *slog.Logger
 }
 
 const (
@@ -35,7 +37,7 @@ func (s *Scheduler) Lead(ctx context.Context, term uint64) {
 	var plan planner
 	for {
 		changed := s.Changed()
-		commands, next := plan.pass(s.State(), fsm.Now())
+		commands, next := plan.pass(s.State(), fsm.Now(), s.EngineDown())
 		s.proposeAll(ctx, term, commands)
 		if backoff.For(ctx, minDelay) != nil {
 			return
