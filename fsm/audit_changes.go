@@ -50,7 +50,11 @@ func labelled(label string, names []string) string {
 
 // missingFrom returns the names that are not in other.
 func missingFrom(other, names []string) []string {
-	return slices.DeleteFunc(slices.Clone(names), func(name string) bool { return slices.Contains(other, name) })
+	other = slices.Sorted(slices.Values(other)) // the command's size has not been validated yet
+	return slices.DeleteFunc(slices.Clone(names), func(name string) bool {
+		_, found := slices.BinarySearch(other, name)
+		return found
+	})
 }
 
 func grantsText(grants []Grant) string {
@@ -84,7 +88,8 @@ func (b ProjectEnv) changes(s *State) []string {
 	}
 	set := slices.Sorted(maps.Keys(b.Set))
 	added := missingFrom(had, set)
-	return []string{labelled("added", added), labelled("updated", missingFrom(added, set)), labelled("removed", b.Unset)}
+	removed := missingFrom(missingFrom(b.Unset, had), had) // not b.Unset: a name that was never set may be a pasted secret
+	return []string{labelled("added", added), labelled("updated", missingFrom(added, set)), labelled("removed", removed)}
 }
 
 func (b ProjectCreate) changes(*State) []string { return []string{labelled("domains:", b.Domains)} }

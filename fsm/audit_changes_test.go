@@ -26,7 +26,12 @@ func TestAuditRecordsWhatChanged(t *testing.T) {
 	want(fsm.SettingsPut{From: l.State().Cluster().ModifyIndex, Settings: s}, "keep: 5 → 9; mail_from: unset → ops@example.org; mail_server: unset → mail.example.org:587")
 	want(fsm.UserPut{Name: "ann", New: true, Grants: []fsm.Grant{{Role: fsm.Viewer}}}, "roles: unset → viewer")
 	want(fsm.UserPut{Name: "ann", Had: l.State().User("ann").Grants, Grants: []fsm.Grant{{Role: fsm.Deployer, Projects: []string{"shop"}}}}, "roles: viewer → deployer for shop")
-	l.Must(t, fsm.ProjectEnv{Project: "shop", Unset: []string{strings.Repeat("A", 100), strings.Repeat("B", 100), strings.Repeat("C", 100), strings.Repeat("D", 100)}})
+	want(fsm.ProjectEnv{Project: "shop", Unset: []string{"hunter2"}}, "")
+	var domains []string
+	for _, letter := range "abcdefgh" {
+		domains = append(domains, strings.Repeat(string(letter), 50)+".example.org")
+	}
+	l.Must(t, fsm.ProjectUpdate{Name: "shop", Domains: &domains})
 	if got := l.Audit(1)[0].Changes; len(got) > 410 || !strings.HasSuffix(got, "…") {
 		t.Errorf("a long change is not truncated: %q", got)
 	}

@@ -19,11 +19,11 @@ const separator = "\x1f"
 const eventSum = `substring(sha256(convert_to(concat_ws(E'\x1f', e.deployment, e.index, e.term, ` + eventAt + `, e.phase, e.progress,
 	e.attempt, coalesce(e.node, ''), e.message), 'UTF8')) from 1 for 8)`
 
-// auditSum is the SQL for the checksum of an audit record. A record without caller details has the same sum as in older
-// versions.
+// auditSum is the SQL for the checksum of an audit record. A record without caller details or changes has the same sum
+// as in older versions.
 const auditSum = `substring(sha256(convert_to(concat_ws(E'\x1f', e.index, e.ordinal, ` + eventAt + `, e.actor, e.action,
 	coalesce(e.object, ''), coalesce(e.refused, ''), CASE WHEN coalesce(e.project, e.token, e.via, e.address, e.request) IS NOT NULL THEN
-	concat_ws(E'\x1f', coalesce(e.project, ''), coalesce(e.token, ''), coalesce(e.via, ''), coalesce(e.address, ''), coalesce(e.request, '')) END), 'UTF8')) from 1 for 8)`
+	concat_ws(E'\x1f', coalesce(e.project, ''), coalesce(e.token, ''), coalesce(e.via, ''), coalesce(e.address, ''), coalesce(e.request, '')) END, e.changes), 'UTF8')) from 1 for 8)`
 
 const eventAt = `coalesce((extract(epoch FROM e.at) * 1000)::bigint::text, '')`
 
@@ -103,9 +103,13 @@ func (a record) write(l *line) {
 	for _, text := range caller {
 		l.textOrNull(text)
 	}
+	l.textOrNull(a.Changes)
 	parts := []string{number(a.Index), number(a.ordinal), millis(a.At), a.Actor, string(a.Action), a.Object, a.Refused}
 	if strings.Join(caller, "") != "" {
 		parts = append(parts, caller...)
+	}
+	if a.Changes != "" {
+		parts = append(parts, a.Changes)
 	}
 	l.bytes(sum(parts...))
 }

@@ -29,7 +29,7 @@ const versions = "kontiki_schema_version"
 const migrating = "hashtextextended('kontiki mirror ' || current_schema(), 0)"
 
 // newest is the version of the last migration.
-const newest = 3
+const newest = 4
 
 // ownedTables lists the tables and views that Kontiki creates.
 var ownedTables = []string{"projects", "deployments", "deployment_events", "nodes", "repairs", "audit", "mirror_state", "v_active", "v_stuck", "v_success_rate", "v_services"}

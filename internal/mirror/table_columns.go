@@ -48,7 +48,7 @@ var deployments = &table{name: "deployments", key: "id", page: deploymentsFrom, 
 // eventColumns and auditColumns list the columns of deployment_events and audit, whose rows never change.
 var (
 	eventColumns = []string{"deployment", "index", "ordinal", "term", "at", "phase", "progress", "attempt", "node", "message", "checksum"}
-	auditColumns = []string{"index", "ordinal", "at", "actor", "action", "object", "refused", "project", "token", "via", "address", "request", "checksum"}
+	auditColumns = []string{"index", "ordinal", "at", "actor", "action", "object", "refused", "project", "token", "via", "address", "request", "changes", "checksum"}
 )
 
 func tableOf(name string) *table {

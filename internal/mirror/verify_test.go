@@ -187,7 +187,7 @@ func auditRowsOf(t testing.TB, f *fsm.FSM) (rows []string) {
 		}
 		b, err := json.Marshal(map[string]any{"index": a.Index, "ordinal": ordinal, "at": stamp(a.At), "actor": a.Actor, "action": a.Action,
 			"object": null(a.Object), "refused": null(a.Refused),
-			"project": null(a.Project), "token": null(a.Token), "via": null(a.Via), "address": null(a.Address), "request": null(a.Request)})
+			"project": null(a.Project), "token": null(a.Token), "via": null(a.Via), "address": null(a.Address), "request": null(a.Request), "changes": null(a.Changes)})
 		if err != nil {
 			t.Fatal(err)
 		}
