@@ -55,7 +55,7 @@ func (f *layout) Next(hint string) nextSteps {
 			}
 		}
 		switch {
-		case clause == "":
+		case clause == "", clause == "list them": // the link says what it lists
 		case strings.HasPrefix(clause, "or "):
 			text = strings.TrimPrefix(text+", "+clause, ", ")
 		default:
@@ -129,7 +129,7 @@ var projectCommands = map[string][2]string{
 
 // linkOfCommand returns the page that does what a command does. Its URL is "" if there is none.
 func linkOfCommand(command string) stepLink {
-	args := append(strings.Fields(command)[1:], "", "", "")
+	args := append(strings.Fields(command)[1:], "", "", "", "")
 	one, two := args[0], args[0]+" "+args[1]
 	isName := func(arg string) bool { return fsm.CheckName("name", arg) == nil }
 	switch {
@@ -137,6 +137,8 @@ func linkOfCommand(command string) stepLink {
 		return deploymentLink(args[1])
 	case (two == "peers remove" || two == "node drain" || two == "node undrain") && isName(args[2]):
 		return nodeLink(args[2])
+	case one == "jobs" && isName(args[2]) && (fsm.JobSpec{Name: args[3]}).Validate() == nil:
+		return projectLink("View job", args[2], "/jobs/"+args[3])
 	case two == "settings set":
 		name, _, _ := strings.Cut(args[2], "=")
 		return settingLink(name)

@@ -182,3 +182,14 @@ func TestAViewerChangesNoNode(t *testing.T) {
 		}
 	}
 }
+
+func TestALostNodeOffersOnlyWhatCanWork(t *testing.T) {
+	c := newCluster(t)
+	c.fill(t)
+	c.Must(t, fsm.NodeStatus{ID: "n2", State: fsm.NodeLost})
+	_, body := c.get(t, "/nodes/n2")
+	wantText(t, "/nodes/n2", body, "Bring n2 back", "Review removal")
+	if strings.Contains(body, "Drain n2") || strings.Contains(body, "Log level") {
+		t.Errorf("a lost node is shown as\n%s", body)
+	}
+}

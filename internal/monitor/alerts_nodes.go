@@ -67,7 +67,7 @@ func (o View) nodeAlerts(p *api.Peer, rules fsm.AlertRules) []api.Alert {
 		add(api.SeverityWarning, "disk_slow", "check what else uses the disk; kontiki's data directory should be on a dedicated disk", "%s", slow)
 	}
 	if p.Removals.Held > 0 {
-		add(api.SeverityWarning, "removals_held", "list them: kontiki removals; to remove them: kontiki removals --confirm "+p.ID,
+		add(api.SeverityWarning, "removals_held", "review the held removals: kontiki removals; then confirm them: kontiki removals --confirm "+p.ID,
 			"has many objects that are not in the cluster state: %d of %d blobs, containers, releases and images; they are kept until an operator confirms their removal (%d confirmed)",
 			p.Removals.Held, p.Removals.Of, p.Removals.Allowed)
 	}

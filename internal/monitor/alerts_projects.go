@@ -31,7 +31,7 @@ func projectAlert(p *fsm.Project) (api.Alert, bool) {
 	}
 	return api.Alert{Severity: severity, Kind: kind, Object: p.Name, Project: p.Name,
 		Message: fmt.Sprintf("project %s is %s: %s", p.Name, p.Health.Status, cmp.Or(p.Health.Reason, "reason unknown")),
-		Hint:    fmt.Sprintf("investigate: kontiki status %s; kontiki logs %s; kontiki repairs --project %s", p.Name, p.Name, p.Name)}, true
+		Hint:    fmt.Sprintf("check the project's status, logs and repairs: kontiki status %s; kontiki logs %s; kontiki repairs --project %s", p.Name, p.Name, p.Name)}, true
 }
 
 func (o View) stuckAlerts() []api.Alert {
