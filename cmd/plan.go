@@ -90,7 +90,7 @@ func describeContent(c upload.Content) plantext.Content {
 	if c.App != nil {
 		out.Notes = c.App.Notes
 		for _, s := range c.App.Services {
-			out.Services = append(out.Services, s.Name+": "+strings.Join(s.Details(), "; "))
+			out.Services = append(out.Services, s.Summary())
 		}
 	}
 	return out

@@ -57,7 +57,7 @@ func (s *server) planDeploy(c *call) error {
 	if in.Preview {
 		plan.Changes = plantext.WithPreviewServices(plan.Changes, in.Services)
 	} else {
-		plan.Changes = plantext.WithServices(plan.Changes, state.ActiveOf(state.Project(r.cmd.Project)), in.Services)
+		plan.Changes = plantext.WithServices(state, plan.Changes, state.ActiveOf(state.Project(r.cmd.Project)), in.Services)
 	}
 	return c.reply(http.StatusOK, plan)
 }

@@ -97,7 +97,7 @@ func (a application) declare(ctx context.Context, variables map[string]string, s
 	if a.d.Preview {
 		isolatePreview(app)
 	} else {
-		app.Warnings = append(plantext.Warnings(plantext.WithServices(nil, state.ActiveOf(state.Project(a.d.Project)), app.Names())), app.Warnings...)
+		app.Warnings = append(plantext.Warnings(plantext.WithServices(state, nil, state.ActiveOf(state.Project(a.d.Project)), app.Names())), app.Warnings...)
 	}
 	out = agent.Declaration{Hosts: app.Hosts(), Notes: app.Notes, Warnings: append(compose.UnusedSettings(a.spec), app.Warnings...)}
 	if err := state.CheckNewDomains(a.d.Project, out.Hosts, state.ClusterWide(a.d)); err != nil {

@@ -123,6 +123,9 @@ func (s Sources) Inspect(ctx context.Context, archive agent.Blob, d *fsm.Deploym
 	if message := survey.UnbuiltWarning(build.Output); message != "" {
 		found.Warnings = append(found.Warnings, message)
 	}
+	if len(spec.Jobs) > 0 {
+		found.Warnings = append(found.Warnings, "jobs are ignored: a static site has no container image to run them in; add a Dockerfile, or remove jobs")
+	}
 	found.Warnings = append(found.Warnings, ruleWarnings...)
 	return found, nil
 }

@@ -368,3 +368,11 @@ func TestProjectFileRemovalsListAccessRulesFirst(t *testing.T) {
 		t.Errorf("warnings are %q (%v), want %q", found.Warnings, err, want)
 	}
 }
+
+func TestAStaticSiteWarnsOfJobs(t *testing.T) {
+	files := map[string]string{"index.html": "x", "kontiki.yaml": "jobs: {report: {command: report}}"}
+	found, err := Sources{}.Inspect(t.Context(), treeOf(t, files), uploadOf(t, "", &api.Spec{}))
+	if err != nil || len(found.Warnings) != 1 || !strings.HasPrefix(found.Warnings[0], "jobs are ignored") {
+		t.Errorf("warnings are %q (%v)", found.Warnings, err)
+	}
+}

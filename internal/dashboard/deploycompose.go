@@ -120,7 +120,7 @@ func describeCompose(content *plantext.Content, tree *source.ListingTree, projec
 func describeServices(content *plantext.Content, app *compose.App, project *fsm.Project) {
 	content.Notes, content.Warnings = app.Notes, append(content.Warnings, app.Warnings...)
 	for _, s := range app.Services {
-		content.Services = append(content.Services, s.Name+": "+strings.Join(s.Details(), "; "))
+		content.Services = append(content.Services, s.Summary())
 		if missing := project.MissingHostRights(s.Spec); len(missing) > 0 {
 			content.Warnings = append(content.Warnings, "the deployment will fail until an administrator grants the host rights of service "+s.Name+": "+strings.Join(missing, ", "))
 		}

@@ -89,6 +89,8 @@ func Diff(before, after fsm.Spec, unread ...api.ChangeKind) []api.PlanChange {
 	for _, key := range before.ChangedKeys(after) {
 		switch {
 		case key == "volumes" || key == "domains" || strings.HasPrefix(key, "access."):
+		case key == "jobs":
+			compare(&d, api.ChangeSetting, "job", "update job", jobsByName(before), jobsByName(after))
 		case slices.Contains(custom, key):
 			d.add(api.PlanUpdate, api.ChangeSetting, key, "change %s", key)
 		default:
@@ -96,6 +98,14 @@ func Diff(before, after fsm.Spec, unread ...api.ChangeKind) []api.PlanChange {
 		}
 	}
 	return d.changes
+}
+
+func jobsByName(spec fsm.Spec) map[string]fsm.JobSpec {
+	jobs := map[string]fsm.JobSpec{}
+	for _, j := range spec.Jobs {
+		jobs[j.Name] = j
+	}
+	return jobs
 }
 
 // withoutFiles removes the variables that hold a Compose application's env files and secret files.

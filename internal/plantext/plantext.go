@@ -33,7 +33,7 @@ type Content struct {
 	Upload   string   // summary of the upload, such as "3 files, 1.2 KiB"
 	Left     []string // env files, which are not uploaded
 	Warnings []string // warnings about the files
-	Services []string // the services of a Compose application, one line each
+	Services []string // the services and jobs of a Compose application, one line each
 	Notes    []string // messages about Compose settings that are adapted
 }
 
@@ -156,7 +156,7 @@ func planSource(b *lines, plan api.Plan, content Content) {
 		mark = New
 	}
 	for _, service := range content.Services {
-		b.add(mark, "service %s", service)
+		b.add(mark, "%s", service)
 	}
 	if content.Image == nil && len(content.Services) == 0 && plan.Kind == fsm.ArtifactImage {
 		b.add(New, "build an image from it")

@@ -12,9 +12,19 @@ func removeService(name string) api.PlanChange {
 	return api.PlanChange{Action: api.PlanRemove, Kind: api.ChangeService, Name: name, Warning: true, Message: fmt.Sprintf("remove service %s; its volumes are kept", name)}
 }
 
+// removedJobs lists the jobs of the live compose file for which kept returns false.
+func removedJobs(s *fsm.State, live *fsm.Deployment, kept func(name string) bool) (out []api.PlanChange) {
+	for _, m := range live.Members {
+		if w := s.Deployment(m.Deployment); w != nil && w.IsJob() && !kept(m.Name) {
+			out = append(out, api.PlanChange{Action: api.PlanRemove, Kind: api.ChangeService, Name: m.Name, Warning: true, Message: "remove job " + m.Name})
+		}
+	}
+	return out
+}
+
 // WithServices updates the changes of a deployment that is not built yet, given the names of its services. It adds a
-// removal for each long-running service of the live deployment that is not among them. live may be nil.
-func WithServices(changes []api.PlanChange, live *fsm.Deployment, services []string) []api.PlanChange {
+// removal for each job and long-running service of the live deployment that is not among them. live may be nil.
+func WithServices(s *fsm.State, changes []api.PlanChange, live *fsm.Deployment, services []string) []api.PlanChange {
 	if live == nil || len(services) == 0 {
 		return changes
 	}
@@ -25,7 +35,9 @@ func WithServices(changes []api.PlanChange, live *fsm.Deployment, services []str
 		}
 		changes = append(slices.DeleteFunc(changes, func(c api.PlanChange) bool { return c.Kind == api.ChangeService && c.Name == m.Name }), removal)
 	}
-	return changes
+	return append(changes, removedJobs(s, live, func(name string) bool {
+		return slices.Contains(services, name) || slices.ContainsFunc(changes, func(c api.PlanChange) bool { return c.Kind == api.ChangeService && c.Name == name })
+	})...)
 }
 
 // serviceChanges lists how the pending deployment next changes the services of the live deployment. The services of a
@@ -57,10 +69,13 @@ func serviceChanges(s *fsm.State, live, next *fsm.Deployment) (out []api.PlanCha
 			add(api.PlanUpdate, false, old.Service, "replace service %s with that of #%d", old.Service, w.Number)
 		}
 	}
+	if known {
+		out = append(out, removedJobs(s, live, func(name string) bool { return next.Member(name) != nil })...)
+	}
 	for _, m := range next.Members {
 		if w := s.Deployment(m.Deployment); w != nil && w.IsJob() {
 			if !live.Includes(w) {
-				add(api.PlanUpdate, false, m.Name, "run job %s as it was in #%d", m.Name, w.Number)
+				add(api.PlanUpdate, false, m.Name, "restore job %s as it was in #%d", m.Name, w.Number)
 			}
 		} else if m.OneShot {
 			add(api.PlanUpdate, false, m.Name, "skip one-shot service %s: a rollback does not run or undo migrations", m.Name)
