@@ -13,6 +13,7 @@ import (
 	"crypto/tls"
 	"fmt"
 	"log/slog"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -67,7 +68,7 @@ func (r *Rotator) Trusts(conn tls.ConnectionState) bool {
 	if !r.retired.Load() {
 		return true
 	}
-	if len(conn.PeerCertificates) == 0 {
+	if len(conn.PeerCertificates) == 0 || time.Now().After(conn.PeerCertificates[0].NotAfter) { // no certificate outlives its CA
 		return false
 	}
 	bundle, leaf := r.Bundle(), sha256.Sum256(conn.PeerCertificates[0].Raw)
@@ -191,8 +192,10 @@ func (r *Rotator) adopt(next *pki.Bundle) error {
 	}
 	r.current.Store(next)
 	r.verified.Clear()
-	if len(next.Authorities()) < len(before.Authorities()) {
-		r.retired.Store(true)
+	for _, ca := range before.Authorities() {
+		if !slices.ContainsFunc(next.Authorities(), func(kept *pki.CA) bool { return kept.Fingerprint() == ca.Fingerprint() }) {
+			r.retired.Store(true)
+		}
 	}
 	r.Logger.Info("node certificate or trusted CAs changed", "authority", next.CA.Fingerprint(), "until", next.Span().Until,
 		"trusted", len(next.Authorities()))
