@@ -44,6 +44,7 @@ var actionLabels = map[fsm.Kind]string{
 	"session.end": "Sign out", "settings.put": "Change settings", "token.create": "Create a token", "token.revoke": "Revoke a token",
 	"user.put": "Add or update a user", "user.password": "Set a password", "user.remove": "Remove a user",
 	"job.start": "Run a job", "job.cancel": "Cancel a job run",
+	"snapshot.create": "Create a volume snapshot", "snapshot.delete": "Delete a volume snapshot", "snapshot.restore": "Restore a volume snapshot",
 	"project.restart": "Restart services", "project.stop": "Stop services", "project.start": "Start services", "project.configure": "Scale or configure services",
 	"container.exec": "Run a command in a container", "container.run": "Run a one-off container", "container.port_forward": "Forward a port",
 	"container.upload": "Copy files to a container", "container.download": "Copy files from a container",
