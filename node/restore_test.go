@@ -68,9 +68,14 @@ func TestRestoredClusterServesItsProjects(t *testing.T) {
 		t.Error("the file can be read")
 	}
 	for _, n := range []*started{first, second} {
-		if left, err := os.ReadDir(filepath.Join(n.cfg.DataDir, "blobs", "tmp")); err != nil || len(left) > 0 {
-			t.Errorf("backups have left %v: %v", left, err)
-		}
+		// Blob replication uses the same directory in the background.
+		await(t, "the temporary files on "+n.ID()+" to be removed", func() error {
+			left, err := os.ReadDir(filepath.Join(n.cfg.DataDir, "blobs", "tmp"))
+			if err == nil && len(left) > 0 {
+				err = fmt.Errorf("backups have left %v", left)
+			}
+			return err
+		})
 	}
 	for _, n := range []*started{first, second} {
 		if err := n.stop(); err != nil {

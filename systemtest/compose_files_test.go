@@ -114,6 +114,7 @@ RUN --mount=type=secret,id=token,required ["/app", "cat", "/run/secrets/token"]`
 			found = append(found, canary.In("GET "+path, a.body, planted...)...)
 		}
 	}
+	n.stop(t) // a running node may remove a file during the search
 	onDisk, err := canary.InFiles(n.dir, planted...)
 	if found = append(found, onDisk...); err != nil || len(found) > 0 {
 		t.Errorf("%s (%v)", strings.Join(found, "\n"), err)

@@ -113,8 +113,10 @@ func TestSystemStaleDataDirectoryLosesNoWrite(t *testing.T) {
 	c.awaitReady(t, c.nodes...)
 	c.awaitMembers(t)
 	for _, n := range c.nodes {
+		one := c.client(t, n)
+		one.Observe(c.latest(t)) // a follower may still be applying the log
 		for _, name := range names {
-			if _, err := c.client(t, n).Project(t.Context(), name); err != nil {
+			if _, err := one.Project(t.Context(), name); err != nil {
 				t.Errorf("%s lost the acknowledged project %s: %v", n.name, name, err)
 			}
 		}

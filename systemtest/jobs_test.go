@@ -10,6 +10,7 @@ import (
 	"kontiki/api"
 	"kontiki/errs"
 	"kontiki/fsm"
+	"kontiki/internal/engine/docker/dockertest"
 )
 
 // awaitRun waits until a job has a run with the given status, and returns the newest such run.
@@ -60,12 +61,12 @@ func TestJobs(t *testing.T) {
 	c.kontiki(t, n, "jobs", "cancel", "shop", "long") // fails unless the run is still running
 	c.awaitRun(t, "shop", "long", fsm.JobCancelled)
 	await(t, "the containers of the jobs are removed", time.Minute, func() error {
-		if left := c.containers(t, "kontiki.role=job"); len(left) > 0 {
+		if left := dockertest.Containers(t, "", "kontiki.cluster="+c.id, "kontiki.role=job"); len(left) > 0 {
 			return fmt.Errorf("%v are left", left)
 		}
 		return nil
 	})
-	for command, want := range map[string]string{"jobs shop": "cancelled", "jobs history shop slow": "timed out", "jobs logs shop leak": "leak | it is", "audit": "job.start"} {
+	for command, want := range map[string]string{"jobs shop": "cancelled", "jobs history shop slow": "timed out", "jobs logs shop leak": "leak | it is", "audit --limit 0": "job.start"} {
 		if got := c.kontiki(t, n, strings.Fields(command)...); !strings.Contains(got, want) || strings.Contains(got, "a-secret-value") {
 			t.Errorf("kontiki %s does not show %q, or shows the secret:\n%s", command, want, got)
 		}

@@ -298,7 +298,13 @@ func TestSystemProjectNetworkAcrossEngines(t *testing.T) {
 	})
 	step("killing and upgrading the nodes cuts no connection", func(t *testing.T) {
 		conn := connect(t, c.inside(t, 0, "web"), "tcp", db, "n2#1")
-		holder, router := c.container(t, 0, "kontiki.role=holder"), c.container(t, 0, "kontiki.role=router")
+		holder, replaced := c.container(t, 0, "kontiki.role=holder"), []string{"kontiki.role=router", "kontiki.role=guard"}
+		old := map[string]bool{}
+		for i := range c.nodes {
+			for _, label := range replaced {
+				old[c.container(t, i, label).ID] = true
+			}
+		}
 		for _, n := range c.nodes {
 			n.kill(t)
 		}
@@ -309,9 +315,14 @@ func TestSystemProjectNetworkAcrossEngines(t *testing.T) {
 			n.start(t)
 		}
 		c.awaitReady(t, c.nodes...)
-		await(t, "the router is replaced", 60*time.Second, func() error {
-			if now := c.owned(t, 0, "kontiki.role=router"); len(now) != 1 || now[0].ID == router.ID {
-				return fmt.Errorf("there are %+v", now)
+		// The next step needs the new guard: a repair by the old one is not reported once it has been replaced.
+		await(t, "the routers and guards are replaced", 60*time.Second, func() error {
+			for i := range c.nodes {
+				for _, label := range replaced {
+					if now := c.owned(t, i, label); len(now) != 1 || old[now[0].ID] || now[0].State != "running" {
+						return fmt.Errorf("there are %+v", now)
+					}
+				}
 			}
 			return nil
 		})

@@ -39,10 +39,14 @@ func TestSystemStalledDiskIsReported(t *testing.T) {
 		}
 		return err
 	})
-	health, err := c.client(t, healthy...).MonitoringHealth(t.Context())
-	if err != nil || len(health.Alerts) == 0 || health.Alerts[0].Kind != "disk_slow" || health.Alerts[0].Object != victim.name {
-		t.Errorf("the others say %+v, %v", health.Alerts, err)
-	}
+	others := c.client(t, healthy...)
+	await(t, "the other nodes report the stalled disk", 30*time.Second, func() error {
+		health, err := others.MonitoringHealth(t.Context())
+		if err == nil && (len(health.Alerts) == 0 || health.Alerts[0].Kind != "disk_slow" || health.Alerts[0].Object != victim.name) {
+			err = fmt.Errorf("the alerts are %+v", health.Alerts)
+		}
+		return err
+	})
 	c.awaitReady(t, healthy...)
 
 	// When no other node is reachable, it serves users from its stale state.

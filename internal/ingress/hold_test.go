@@ -111,6 +111,7 @@ func TestRequestIsNotHeld(t *testing.T) {
 func TestRequestThatMayHaveArrivedIsNotHeld(t *testing.T) {
 	_, n, _ := oneReplica(t, fsm.Level8)
 	n["n2"].site.handle = func(http.ResponseWriter, *http.Request, string) { panic(http.ErrAbortHandler) }
+	n["n1"].pingTimeout = time.Minute // a slow ping would make the node count as unreachable
 	n["n1"].outages.announce("n2")
 	for i, edit := range []func(*http.Request){with("once"), func(*http.Request) {}} {
 		if res := n["n1"].get(t, shop, edit); res.StatusCode != http.StatusServiceUnavailable || n["n2"].site.count() != i+1 {

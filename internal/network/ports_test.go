@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"kontiki/fsm"
+	"kontiki/internal/base/loopback"
 )
 
 func must[T any](v T, err error) T {
@@ -73,7 +74,7 @@ func TestForwardUDPRespondsToEachClientFromTheAddressItUsed(t *testing.T) {
 }
 
 func TestPublisherTakesAPortOnlyOnceItHasStayedFree(t *testing.T) {
-	other := must(net.Listen("tcp", "127.0.0.1:0"))
+	other := must(net.Listen("tcp", must(loopback.Address())))
 	plan := &Plan{Pool: must(fsm.ParsePool(defaultPools[0])), Subnet: 1,
 		Ports: []Port{{PublishedPort: fsm.PublishedPort{Port: other.Addr().(*net.TCPAddr).Port, Protocol: fsm.TCP}, Project: "shop"}}}
 	ctx, cancel := context.WithCancel(t.Context())

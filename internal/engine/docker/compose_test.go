@@ -5,8 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"net"
 	"net/http"
+	"net/netip"
 	"os"
 	"path/filepath"
 	"slices"
@@ -21,6 +21,7 @@ import (
 	"kontiki/errs"
 	"kontiki/fsm"
 	"kontiki/internal/base/fault"
+	"kontiki/internal/base/loopback"
 	"kontiki/internal/engine"
 	"kontiki/internal/engine/docker/dockertest"
 	"kontiki/internal/source/treemount"
@@ -219,21 +220,18 @@ func imageWith(t *testing.T, inspection string) (img image.InspectResponse) {
 func TestSystemServiceUsesItsHostRights(t *testing.T) {
 	t.Parallel()
 	e := open(t)
-	free, err := net.Listen("tcp", "127.0.0.1:0")
+	addr, err := loopback.Address()
 	if err != nil {
 		t.Fatal(err)
 	}
-	port := free.Addr().(*net.TCPAddr).Port
-	if err := free.Close(); err != nil {
-		t.Fatal(err)
-	}
+	port := int(netip.MustParseAddrPort(addr).Port())
 	memory := fsm.Mount{Type: fsm.MountDriver, Source: "memory", Target: "/memory", Options: map[string]string{"type": "tmpfs", "device": "tmpfs"}}
 	d := e.deploy(t, serving, func(s *fsm.Spec) {
 		s.Container.Port = port
 		s.Container.Compose = &fsm.Compose{HostNetwork: true, Devices: []fsm.Device{{Source: "/dev/null", Target: "/dev/extra"}}, Mounts: []fsm.Mount{memory}}
 	})
 	inst := e.ensureApp(t, d, map[string]string{"PORT": strconv.Itoa(port)})
-	if _, err := e.CheckContainer(t.Context(), d); err != nil || inst.Endpoint != "http://"+free.Addr().String() {
+	if _, err := e.CheckContainer(t.Context(), d); err != nil || inst.Endpoint != "http://"+addr {
 		t.Errorf("endpoint %s: %v", inst.Endpoint, err)
 	}
 	if found, err := e.list(t.Context(), application(d.Project, d.ID), ""); err != nil || endpointOf(found[0]) != inst.Endpoint {

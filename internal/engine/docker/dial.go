@@ -16,8 +16,7 @@ import (
 
 const (
 	dialTimeout = 2 * time.Second
-	// directTimeout is the timeout for looking up or connecting to a container's own address. It allows for one
-	// retransmission.
+	// directTimeout is the timeout for connecting to a container's own address. It allows for one retransmission.
 	directTimeout = 1500 * time.Millisecond
 	// retryDirect is how long the published port is used after the container's own address has failed.
 	retryDirect = 30 * time.Second
@@ -153,7 +152,7 @@ func (e *Engine) routeTo(ctx context.Context, p part, cache *routeCache, addr st
 	if r := cache.current; r != nil && r != stale && r.published == addr && (r.expires.IsZero() || time.Now().Before(r.expires)) {
 		return r
 	}
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), directTimeout) // other requests share the result
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), e.limits.route) // other requests share the result
 	defer cancel()
 	r, err := e.findRoute(ctx, p, addr)
 	switch {

@@ -12,6 +12,7 @@ import (
 func TestDialUsesTheContainersAddress(t *testing.T) {
 	t.Parallel()
 	e := open(t)
+	e.limits.route = time.Minute // a busy engine must not cause the fallback to the published port
 	d := e.deploy(t, serving)
 	inst := e.ensureApp(t, d, nil)
 	port, inside := strings.TrimPrefix(inst.Endpoint, "http://"), e.inside(e.onlyApp(t))
