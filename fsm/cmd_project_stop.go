@@ -26,6 +26,11 @@ func (b ProjectStop) changes(*State) []string { return selection(b.Services) }
 // Stopped reports whether all services of the project are stopped.
 func (p *Project) Stopped() bool { return p.Health.Status == HealthStopped }
 
+// StoppedWithVolumesOn reports whether d is a stopped workload that can start again only on the node, which has its volumes.
+func (d *Deployment) StoppedWithVolumesOn(node string) bool {
+	return d.Stopped && d.HasVolumes() && slices.Contains(d.Targets, node)
+}
+
 func applyProjectStop(t *tx, cmd Command, b ProjectStop) (any, error) {
 	s := t.state()
 	old := s.Project(b.Project)

@@ -15,6 +15,9 @@ func (p *planner) planDrains(r *removals) {
 			continue
 		}
 		left := false
+		for d := range p.s.DeploymentsIn(fsm.StatusActive) {
+			left = left || d.StoppedWithVolumesOn(n.ID)
+		}
 		for _, d := range slices.Concat(p.actives(), p.ownHostOnly()) {
 			if d.Serves(n.ID) {
 				left = true

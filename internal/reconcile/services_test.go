@@ -188,6 +188,27 @@ func TestADrainMovesStatelessServicesOnly(t *testing.T) {
 	}
 }
 
+func TestVolumesOfAStoppedServiceKeepANodeDraining(t *testing.T) {
+	s := newShop(t, fsm.DefaultSettings())
+	s.queue(shopServices(1, 1), false)
+	s.settle()
+	db := s.live("db")
+	node := db.Instances[0].Node
+	s.must(fsm.ProjectStop{Project: db.Project})
+	s.settle()
+	s.must(fsm.NodeDrain{ID: node})
+	s.settle()
+	s.pass(Observation{})
+	if got := s.f.State().Node(node).Drain; got != fsm.NodeDraining || len(s.live("db").Instances) > 0 {
+		t.Errorf("node %s is %s, and the database runs on %v", node, got, s.live("db").Instances)
+	}
+	s.must(fsm.ProjectStart{ID: fsm.NewID(), Project: db.Project})
+	s.settle()
+	if db = s.live("db"); !db.Live() || !db.Serves(node) {
+		t.Errorf("after the start, the database runs on %v, want %s", db.Instances, node)
+	}
+}
+
 // Whatever happens, the services of a project switch together, nothing stops or deletes a database that is carried
 // over, and every deployment ends once the nodes are back.
 func TestServicesKeepTheirInvariants(t *testing.T) {
