@@ -166,7 +166,7 @@ func (s *server) checkExec(c *call, r exec.Request) error {
 	if _, ago := s.Node.Leader(); ago > maxExecStaleness {
 		return errs.New(errs.NoLeader, "the session was closed because node %s has had no leader for %s, and cannot verify the token", s.Node.ID(), maxExecStaleness)
 	}
-	return nil
+	return r.Check(s.Replica.State())
 }
 
 // watchExec returns once checkExec fails or ctx is done.

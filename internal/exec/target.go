@@ -1,6 +1,7 @@
 package exec
 
 import (
+	"cmp"
 	"slices"
 	"strings"
 
@@ -12,7 +13,7 @@ import (
 // Select returns the request for a kind of session with the replica that a target selects. Every node selects the same
 // replica, so that consecutive commands see the same files.
 func Select(s *fsm.State, kind Kind, t api.ExecTarget) (Request, error) {
-	workloads, err := workloadsOf(s, t)
+	workloads, err := workloadsOf(s, kind, t)
 	if err != nil {
 		return Request{}, err
 	}
@@ -39,7 +40,7 @@ func Select(s *fsm.State, kind Kind, t api.ExecTarget) (Request, error) {
 	}
 	switch {
 	case best.Workload != nil && kind == Run:
-		return best, s.CheckRestore(best.Workload, best.Node)
+		return best, cmp.Or(s.CheckRestore(best.Workload, best.Node), best.Check(s))
 	case best.Workload != nil:
 		return best, nil
 	case t.Replica != 0 || t.Node != "":
@@ -48,6 +49,24 @@ func Select(s *fsm.State, kind Kind, t api.ExecTarget) (Request, error) {
 		return best, errs.New(errs.Conflict, "no node has the service's image").WithHint("check the project: kontiki status %s", t.Project)
 	}
 	return best, errs.New(errs.Conflict, "the service has no running replica").WithHint("start a new container: kontiki run %s", strings.TrimSpace(t.Project+" "+t.Service))
+}
+
+// Check returns an error if the request is for a new container that must not run: it requires a host right that has been
+// revoked, or would mount an empty or outdated volume. A stopped or one-shot service does not prevent either.
+func (r Request) Check(s *fsm.State) error {
+	w, p := r.Workload, s.Project(r.Workload.Project)
+	if r.Kind != Run || p == nil {
+		return nil
+	}
+	if err := s.CheckHostRights(w); err != nil {
+		return err
+	}
+	for _, v := range p.Volumes {
+		if v.Node == r.Node && v.Missing != "" && slices.ContainsFunc(w.Spec.Container.Volumes, func(m fsm.Volume) bool { return m.Name == v.Name }) {
+			return fsm.VolumeMissing(p.Name, v)
+		}
+	}
+	return s.CheckVolumePlacement(w, r.Node)
 }
 
 func penalty(n *fsm.Node, i fsm.Instance) int {
@@ -61,7 +80,7 @@ func penalty(n *fsm.Node, i fsm.Instance) int {
 }
 
 // workloadsOf returns the workloads of the target's service.
-func workloadsOf(s *fsm.State, t api.ExecTarget) ([]*fsm.Deployment, error) {
+func workloadsOf(s *fsm.State, kind Kind, t api.ExecTarget) ([]*fsm.Deployment, error) {
 	p := s.Project(t.Project)
 	if p == nil {
 		return nil, errs.New(errs.NotFound, "project %q not found", errs.Clip(t.Project)).WithHint("list the projects: kontiki projects")
@@ -75,7 +94,9 @@ func workloadsOf(s *fsm.State, t api.ExecTarget) ([]*fsm.Deployment, error) {
 	switch {
 	case d == nil:
 		return nil, errs.New(errs.Conflict, "project %q has no live deployment", p.Name).WithHint("check the project: kontiki status %s", p.Name)
-	case !d.Live():
+	case d.ID == p.Active && p.Stopped() && kind != Run:
+		return nil, errs.New(errs.Conflict, "project %q is stopped", p.Name).WithHint("start it: kontiki start %s", p.Name)
+	case !d.Live() && d.ID != p.Active:
 		return nil, errs.New(errs.Conflict, "deployment #%d is not running", d.Number).WithHint("select the live deployment or a preview")
 	case !d.IsParent() && !d.IsImage():
 		return nil, errs.New(errs.Conflict, "project %q is a static site, so it has no containers", p.Name)

@@ -1,0 +1,64 @@
+package exec_test
+
+import (
+	"testing"
+
+	"kontiki/api"
+	"kontiki/errs"
+	"kontiki/fsm"
+	"kontiki/fsm/fsmtest"
+	"kontiki/internal/exec"
+)
+
+func newCluster(t *testing.T) *fsmtest.Log {
+	l := fsmtest.New(t, fsm.DefaultSettings(), fsm.Node{ID: "n1", ClusterAddr: "127.0.0.1:1", Engine: fsm.EngineDocker})
+	l.Must(t, fsm.ClusterLevel{Level: fsm.Level8})
+	return l
+}
+
+func wantSelect(t *testing.T, l *fsmtest.Log, kind exec.Kind, want errs.Code) exec.Request {
+	t.Helper()
+	r, err := exec.Select(l.State(), kind, api.ExecTarget{Project: "shop"})
+	if want == "" && (err != nil || r.Node != "n1") || want != "" && errs.CodeOf(err) != want {
+		t.Fatalf("%s selected node %q with error %v, want error code %q", kind, r.Node, err, want)
+	}
+	return r
+}
+
+func TestOnlyRunWorksInAStoppedProject(t *testing.T) {
+	l := newCluster(t)
+	l.DeployImage(t, "shop", "n1", fsm.DefaultSpec())
+	wantSelect(t, l, exec.Exec, "")
+	l.Must(t, fsm.ProjectStop{Project: "shop"})
+	wantSelect(t, l, exec.Exec, errs.Conflict)
+	wantSelect(t, l, exec.Run, "")
+}
+
+func TestRunRequiresTheServicesHostRights(t *testing.T) {
+	l := newCluster(t)
+	l.DeployServices(t, "shop", "n1", fsm.DefaultSpec(), fsmtest.Service("agent", "1"))
+	l.Must(t, fsm.HostRightGrant{Project: "shop", Right: "privileged"})
+	agent := fsmtest.Service("agent", "2")
+	agent.Spec.Container.Compose = &fsm.Compose{Privileged: true}
+	l.DeployServices(t, "shop", "n1", fsm.DefaultSpec(), agent)
+	l.Must(t, fsm.ProjectStop{Project: "shop"})
+	open := wantSelect(t, l, exec.Run, "")
+	l.Must(t, fsm.HostRightRevoke{Project: "shop", Right: "privileged"})
+	wantSelect(t, l, exec.Run, errs.Policy)
+	if err := open.Check(l.State()); errs.CodeOf(err) != errs.Policy {
+		t.Errorf("the check of an open session returned %v", err)
+	}
+}
+
+func TestRunRejectsARecreatedVolume(t *testing.T) {
+	l, spec := newCluster(t), fsm.DefaultSpec()
+	spec.Container.Volumes = []fsm.Volume{{Name: "data", Path: "/data"}}
+	l.DeployImage(t, "shop", "n1", spec)
+	report := func(id string) {
+		l.Must(t, fsm.VolumesReport{Project: "shop", Node: "n1", Volumes: []fsm.FoundVolume{{Name: "data", ID: id}}})
+	}
+	report("original")
+	wantSelect(t, l, exec.Run, "")
+	report("empty")
+	wantSelect(t, l, exec.Run, errs.CodeOf(fsm.VolumeMissing("shop", fsm.VolumeRecord{})))
+}
