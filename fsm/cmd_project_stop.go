@@ -27,8 +27,8 @@ func (b ProjectStop) changes(*State) []string { return selection(b.Services) }
 func (p *Project) Stopped() bool { return p.Health.Status == HealthStopped }
 
 // StoppedWithVolumesOn reports whether d is a stopped workload that can start again only on the node, which has its volumes.
-func (d *Deployment) StoppedWithVolumesOn(node string) bool {
-	return d.Stopped && d.HasVolumes() && slices.Contains(d.Targets, node)
+func (s *State) StoppedWithVolumesOn(d *Deployment, node string) bool {
+	return d.Stopped && slices.Contains(s.VolumeNodes(d), node)
 }
 
 func applyProjectStop(t *tx, cmd Command, b ProjectStop) (any, error) {

@@ -48,7 +48,7 @@ func (s *server) drainPlan(c *call) error {
 	plan := api.DrainPlan{Node: id, State: n.Shown(), Drain: n.Drain, Moves: []api.DrainMove{}}
 	for _, live := range []func(func(*fsm.Deployment) bool){state.DeploymentsIn(fsm.StatusActive), state.OwnHostOnly()} {
 		for d := range live {
-			if d.Serves(id) || d.StoppedWithVolumesOn(id) {
+			if d.Serves(id) || state.StoppedWithVolumesOn(d, id) {
 				m := move(state, d, id)
 				m.To = to[d.ID]
 				plan.Moves = append(plan.Moves, m)

@@ -16,7 +16,7 @@ func (p *planner) planDrains(r *removals) {
 		}
 		left := false
 		for d := range p.s.DeploymentsIn(fsm.StatusActive) {
-			left = left || d.StoppedWithVolumesOn(n.ID)
+			left = left || p.s.StoppedWithVolumesOn(d, n.ID)
 		}
 		for _, d := range slices.Concat(p.actives(), p.ownHostOnly()) {
 			if d.Serves(n.ID) {
