@@ -1,7 +1,6 @@
 package exec
 
 import (
-	"cmp"
 	"slices"
 	"strings"
 
@@ -39,10 +38,8 @@ func Select(s *fsm.State, kind Kind, t api.ExecTarget) (Request, error) {
 		}
 	}
 	switch {
-	case best.Workload != nil && kind == Run:
-		return best, cmp.Or(s.CheckRestore(best.Workload, best.Node), best.Check(s))
 	case best.Workload != nil:
-		return best, nil
+		return best, best.Check(s)
 	case t.Replica != 0 || t.Node != "":
 		return best, errs.New(errs.NotFound, "no replica matches the selection").WithHint("list the replicas: kontiki ps %s", t.Project)
 	case kind == Run:
@@ -52,7 +49,7 @@ func Select(s *fsm.State, kind Kind, t api.ExecTarget) (Request, error) {
 }
 
 // Check returns an error if the request is for a new container that must not run: it requires a host right that has been
-// revoked, or would mount an empty or outdated volume. A stopped or one-shot service does not prevent either.
+// revoked, or would mount a volume that is missing, outdated or being restored.
 func (r Request) Check(s *fsm.State) error {
 	w, p := r.Workload, s.Project(r.Workload.Project)
 	if r.Kind != Run || p == nil {
