@@ -41,7 +41,7 @@ func (c *Client) Backup(ctx context.Context, in api.Backup, w io.Writer) (size i
 	case to.err != nil:
 		return n, "", to.err
 	case err != nil:
-		return n, "", errs.New(errs.Unavailable, "the backup was cut off after %d bytes: %w", n, err).WithHint("retry; if the node is still running, its log shows the cause")
+		return n, "", errs.New(errs.Unavailable, "the backup download was interrupted after %d bytes: %w", n, err).WithHint("retry; if the node is still running, its log shows the cause")
 	}
 	return n, lacks, nil
 }

@@ -124,7 +124,7 @@ func renderReplacement(now api.Authority) string {
 	b.WriteString("  clients with an earlier version of kontiki need the new fingerprint\n")
 	for _, n := range now.Nodes {
 		if n.State != fsm.NodeReady {
-			fmt.Fprintf(&b, "! node %s is %s: unless it returns first, it must rejoin with a new ID\n", n.ID, n.State)
+			fmt.Fprintf(&b, "! node %s is %s: if it is still down when the CA is replaced, it must rejoin with a new ID\n", n.ID, n.State)
 		}
 	}
 	return strings.TrimRight(b.String(), "\n")
@@ -146,7 +146,7 @@ func (r *authorityReplaceCmd) await(ctx context.Context, c *client.Client, befor
 		select {
 		case <-tick.C:
 		case <-ctx.Done():
-			r.app.say("no longer waiting; the replacement continues\n  next: kontiki authority")
+			r.app.say("stopped waiting; the CA replacement continues in the background\n  next: kontiki authority")
 			return now, &exitError{code: ExitInterrupted, err: errors.New("interrupted")}
 		}
 	}

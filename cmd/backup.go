@@ -124,7 +124,7 @@ func (b *backupCmd) checkDestination(file string) error {
 	case file == "-" || err != nil:
 		return nil // if there is a problem, creating the file reports it later
 	case info.IsDir():
-		return usage("specify a file inside that folder", "%s is a folder", file)
+		return usage("specify a file name, not a folder", "%s is a folder", file)
 	case !info.Mode().IsRegular():
 		return usage("to write the backup to standard output: kontiki backup -", "%s is not a regular file", file)
 	case !b.app.Terminal:
@@ -155,14 +155,14 @@ func replaceWith(file string, write func(*os.File) (int64, error)) (int64, error
 func (a *app) newPassphrase(file string) (string, error) {
 	first, err := a.secret(file, "passphrase", false)
 	if first != strings.TrimSpace(first) {
-		a.say("warning: the passphrase starts or ends with whitespace, which is part of it")
+		a.say("warning: the passphrase starts or ends with whitespace, which is not trimmed")
 	}
 	if err != nil || file != "" || !a.Terminal {
 		return first, err
 	}
 	second, err := a.secret("", "confirm passphrase", false)
 	if err == nil && first != second {
-		err = usage("type it again", "the two passphrases differ")
+		err = usage("type it again", "the passphrases do not match")
 	}
 	return first, err
 }

@@ -89,7 +89,7 @@ func lastBackup(b api.BackupSummary) string {
 	case b.Every == 0:
 		text += "; no backups are scheduled"
 	case b.Next > fsm.Now():
-		text += "; the next one in " + strings.TrimSuffix(fsm.Millis(b.Next-fsm.Now()).Std().Round(time.Minute).String(), "0s")
+		text += "; next backup in " + strings.TrimSuffix(fsm.Millis(b.Next-fsm.Now()).Std().Round(time.Minute).String(), "0s")
 	}
 	return text
 }

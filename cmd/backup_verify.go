@@ -99,7 +99,7 @@ func (a *app) showBackup(file string, m backup.Manifest) error {
 		a.say("volume data could not be read: %s", why)
 	}
 	if len(m.Missing) > 0 {
-		a.say("not included: %d blobs that no node could provide; redeploy the affected projects", len(m.Missing))
+		a.say("not included: %d deployment files (blobs) that were not available on any node; redeploy the affected projects", len(m.Missing))
 	}
 	return err
 }

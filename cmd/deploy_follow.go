@@ -35,7 +35,7 @@ func (a *app) follow(ctx context.Context, c *client.Client, created fsm.Deployme
 	if err == nil || !interrupted && exitCode(err) != ExitUnreachable {
 		return err
 	}
-	a.say("no longer following; the deployment continues\n  next: kontiki status %s", created.ID)
+	a.say("stopped watching; the deployment continues in the background\n  next: kontiki status %s", created.ID)
 	if interrupted {
 		return &exitError{code: ExitInterrupted, err: errors.New("interrupted")}
 	}

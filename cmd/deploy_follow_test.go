@@ -161,7 +161,7 @@ func TestLostConnectionReportsThatTheDeploymentContinues(t *testing.T) {
 	}))
 	defer server.Close()
 	code, _, messages := cmdline{args: []string{"deploy", "--image", "x", "-p", "shop", "--server", server.URL}}.run(t)
-	for _, want := range []string{"no longer following; the deployment continues", "next: kontiki status " + end.ID, "no node is reachable"} {
+	for _, want := range []string{"stopped watching; the deployment continues", "next: kontiki status " + end.ID, "no node is reachable"} {
 		if code != ExitUnreachable || !strings.Contains(messages, want) {
 			t.Errorf("exit code %d, %q is missing from:\n%s", code, want, messages)
 		}

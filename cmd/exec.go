@@ -227,6 +227,6 @@ func terminalOf(stream any) *os.File {
 
 // newExecHelper returns the command that runs in a node's helper containers.
 func newExecHelper(a *app) *cobra.Command {
-	return &cobra.Command{Use: "exec-helper <action> <argument>...", Short: "Signal a command or connect to a port (runs in containers)", Args: cobra.MinimumNArgs(2), Hidden: true,
+	return &cobra.Command{Use: "exec-helper <action> <argument>...", Short: "Send a signal to a process or connect to a port (used internally, in containers)", Args: cobra.MinimumNArgs(2), Hidden: true,
 		RunE: func(c *cobra.Command, args []string) error { return sidecar.Run(c.Context(), args, a.In, a.Out) }}
 }

@@ -11,7 +11,7 @@ import (
 )
 
 func newFence(a *app) *cobra.Command {
-	c := group("fence", "Show the nodes that a recovery removed, and whether this node is fenced", func(c *cobra.Command, _ []string) error {
+	c := group("fence", "Show whether this node is fenced (read-only), and the nodes removed by kontiki recover", func(c *cobra.Command, _ []string) error {
 		return runFence(c.Context(), a)
 	}, newFenceLift(a), newFenceForget(a))
 	c.Long = `After kontiki recover, the removed nodes may come back and form a second cluster. The recovered cluster checks their addresses for
@@ -77,7 +77,7 @@ recovered cluster first: the same recovery does not fence this cluster again, an
 
 func newFenceForget(a *app) *cobra.Command {
 	return &cobra.Command{
-		Use: "forget <node>", Short: "Stop watching a node that a recovery removed", Args: cobra.ExactArgs(1),
+		Use: "forget <node>", Short: "Stop monitoring a node that was removed by kontiki recover", Args: cobra.ExactArgs(1),
 		Long:    "Permanently stops checking the address of a former node, which resolves its alert. If the node is fenced, it stays fenced.",
 		Example: "  kontiki fence forget n2",
 		RunE: func(c *cobra.Command, args []string) error {
@@ -89,7 +89,7 @@ func newFenceForget(a *app) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return reportFencing(a, now, fmt.Sprintf("node %s is no longer watched", args[0]))
+			return reportFencing(a, now, fmt.Sprintf("node %s is no longer monitored", args[0]))
 		},
 	}
 }
@@ -100,7 +100,7 @@ func reportFencing(a *app, now api.Fencing, done string) error {
 	}
 	a.say("%s", done)
 	if len(now.Pending) > 0 {
-		a.say("! these nodes apply the change when they are reachable: %s", strings.Join(now.Pending, ", "))
+		a.say("! these nodes are unreachable and will apply the change when they reconnect: %s", strings.Join(now.Pending, ", "))
 	}
 	return nil
 }

@@ -21,7 +21,7 @@ type gcCmd struct {
 func newGC(a *app) *cobra.Command {
 	g := &gcCmd{app: a}
 	c := &cobra.Command{
-		Use: "gc", Short: "Remove the files and images of deployments that are past retention", Args: cobra.NoArgs,
+		Use: "gc", Short: "Remove the files and images of old deployments", Args: cobra.NoArgs,
 		Long: `Removes the releases and images of deployments that are past retention. It lists them with the reason and asks for confirmation. The leader
 also removes them automatically. Live deployments, targets of running rollbacks and the latest successful deployments are kept (see the keep
 setting).
@@ -100,9 +100,9 @@ func (g *gcCmd) others(found api.Garbage) {
 		for _, kind := range slices.Sorted(maps.Keys(found.Zombies[node])) {
 			what = append(what, fmt.Sprintf("%s (%d)", kind, found.Zombies[node][kind]))
 		}
-		g.app.say("the leader will remove orphans from node %s: %s", node, strings.Join(what, ", "))
+		g.app.say("the leader will remove orphaned resources from node %s: %s", node, strings.Join(what, ", "))
 	}
 	if found.Unknown != "" {
-		g.app.say("! cannot list the orphans on the nodes: %s", found.Unknown)
+		g.app.say("! cannot list the orphaned resources on the nodes: %s", found.Unknown)
 	}
 }

@@ -31,8 +31,8 @@ func TestGCShowsWhatTheLeaderRemovesByItself(t *testing.T) {
 		return out + problems
 	}
 	messages := run("gc", "--dry-run")
-	for _, want := range []string{"the leader will remove 1 unreferenced blob, freeing 6.0 MiB across all nodes", "orphans from node n1: build (3), image (2)\n",
-		"orphans from node n2: container (1)\n"} {
+	for _, want := range []string{"the leader will remove 1 unreferenced blob, freeing 6.0 MiB across all nodes", "orphaned resources from node n1: build (3), image (2)\n",
+		"orphaned resources from node n2: container (1)\n"} {
 		if !strings.Contains(messages, want) {
 			t.Errorf("%q is missing from:\n%s", want, messages)
 		}
@@ -45,7 +45,7 @@ func TestGCShowsWhatTheLeaderRemovesByItself(t *testing.T) {
 		t.Errorf("it prints %s", out)
 	}
 	found = api.Garbage{Items: []api.Collected{}, Unknown: "nobody leads"}
-	if messages := run("gc", "--dry-run"); !strings.Contains(messages, "cannot list the orphans on the nodes: nobody leads") {
+	if messages := run("gc", "--dry-run"); !strings.Contains(messages, "cannot list the orphaned resources on the nodes: nobody leads") {
 		t.Errorf("it prints:\n%s", messages)
 	}
 }

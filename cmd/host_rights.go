@@ -12,11 +12,11 @@ import (
 
 func newHostRights(a *app) *cobra.Command {
 	list := &cobra.Command{
-		Use: "list <project>", Short: "List a project's host rights", Args: cobra.ExactArgs(1),
+		Use: "list <project>", Short: "List a project's host rights (permissions to access the node)", Args: cobra.ExactArgs(1),
 		RunE: func(c *cobra.Command, args []string) error { return runHostRightsList(c.Context(), a, args[0]) },
 	}
 	grant := &cobra.Command{
-		Use: "grant <project> <right>...", Short: "Allow a project's services to access their node", Args: cobra.MinimumNArgs(2),
+		Use: "grant <project> <right>...", Short: "Grant a project's containers access to the host, such as paths or devices", Args: cobra.MinimumNArgs(2),
 		Long: `Grants host rights to a project. A container that requires a right which its project does not have is not deployed.
 
 Most rights give root access to the node, and thus to every project's data and secrets, to anyone who can deploy the project.
@@ -42,7 +42,7 @@ Most rights give root access to the node, and thus to every project's data and s
 			return runHostRightsChange(c.Context(), a, args[0], args[1:], (*client.Client).RevokeHostRight, "Revoked %s from %s")
 		},
 	}
-	return group("host-rights", "Manage a project's access to its nodes", nil, list, grant, revoke)
+	return group("host-rights", "Manage a project's access to host paths, devices and privileges", nil, list, grant, revoke)
 }
 
 func runHostRightsList(ctx context.Context, a *app, project string) error {

@@ -14,7 +14,7 @@ type mirrorForgetCmd struct {
 func newMirrorForget(a *app) *cobra.Command {
 	m := &mirrorForgetCmd{app: a}
 	c := &cobra.Command{
-		Use: "forget", Short: "Stop retaining history for a removed mirror", Args: cobra.NoArgs,
+		Use: "forget", Short: "Stop retaining history for a PostgreSQL mirror that is no longer used", Args: cobra.NoArgs,
 		Long: `Once a mirror has been configured, the cluster retains history until the mirror has received it. Use this command after you have removed the
 postgres setting from all nodes and no longer want a mirror. The database is not changed.`,
 		RunE: func(c *cobra.Command, _ []string) error { return m.run(c.Context()) },

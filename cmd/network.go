@@ -15,12 +15,12 @@ import (
 
 // newNetwork returns the commands that run in a node's network containers.
 func newNetwork(a *app) *cobra.Command {
-	c := &cobra.Command{Use: "network", Short: "Run a part of the project network (runs in containers)", Args: cobra.NoArgs, Hidden: true}
+	c := &cobra.Command{Use: "network", Short: "Run a project network component (used internally, in containers)", Args: cobra.NoArgs, Hidden: true}
 	cfg := router.Config{Upstream: "127.0.0.11:53"} // Docker's embedded DNS server
 	daemon := func(use, short string, run func(context.Context, router.Config) error) *cobra.Command {
 		d := &cobra.Command{Use: use, Short: short, Args: cobra.NoArgs, Hidden: true, RunE: func(c *cobra.Command, _ []string) error {
 			if cfg.Dir == "" || cfg.Socket == "" {
-				return usage("the node starts this command in a container", "--dir and --socket are required")
+				return usage("this command is for internal use; the node runs it in a container", "--dir and --socket are required")
 			}
 			uninstall := make(chan os.Signal, 1)
 			signal.Notify(uninstall, syscall.SIGHUP)
@@ -29,13 +29,13 @@ func newNetwork(a *app) *cobra.Command {
 			limitMemory()
 			return run(c.Context(), cfg)
 		}}
-		d.Flags().StringVar(&cfg.Dir, "dir", "", "folder with the node's network plan")
+		d.Flags().StringVar(&cfg.Dir, "dir", "", "folder with the node's network configuration")
 		d.Flags().StringVar(&cfg.Socket, "socket", "", "name of the status socket in that folder")
 		return d
 	}
 	route := daemon("router", "Forward traffic and answer DNS queries for the node's containers", router.RunRouter)
 	route.Flags().IntVar(&cfg.Port, "port", 0, "UDP port of the WireGuard tunnel")
-	guard := daemon("guard", "Keep the host's isolation rules in place; after SIGHUP, remove them on exit", router.RunGuard)
+	guard := daemon("guard", "Maintain the host's firewall rules; remove them on exit only if SIGHUP was received", router.RunGuard)
 	guard.Flags().StringVar(&cfg.Marker, "marker", "", "file to create once the rules are in place")
 	c.AddCommand(route, guard, &cobra.Command{Use: "holder", Short: "Keep a network namespace open", Args: cobra.NoArgs, Hidden: true,
 		Run: func(c *cobra.Command, _ []string) {

@@ -66,7 +66,7 @@ func (x *cleanupCmd) run(ctx context.Context) (err error) {
 	if containers == 0 && (volumes == 0 || !x.volumes) {
 		x.app.say("node %s has no containers on this machine", found.NodeID)
 	} else {
-		if err := x.app.confirm(x.yes, fmt.Sprintf("Remove these resources of node %s?", found.NodeID)); err != nil {
+		if err := x.app.confirm(x.yes, fmt.Sprintf("Remove these resources from node %s?", found.NodeID)); err != nil {
 			return err
 		}
 		if err := found.Run(ctx, x.volumes); err != nil {
@@ -92,7 +92,7 @@ func (x *cleanupCmd) show(found *teardown.Cleanup) (containers, volumes int) {
 				continue
 			}
 			inspect, remove := node.VolumeCommands(r.Engine, v.ID)
-			x.app.say("  ! volume %s of project %s stays; inspect: %s; remove: %s", v.Name, v.Project, inspect, remove)
+			x.app.say("  ! volume %s of project %s is kept; to inspect it: %s; to remove it: %s", v.Name, v.Project, inspect, remove)
 		}
 		containers, volumes = containers+len(r.Containers), volumes+len(r.Volumes)
 	}

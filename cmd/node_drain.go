@@ -105,7 +105,7 @@ func renderDrain(plan api.DrainPlan) string {
 		}
 		switch {
 		case m.Volumes:
-			fmt.Fprintf(&b, "  ! %s has volumes on this node: it stays here, and keeps the node draining\n", what)
+			fmt.Fprintf(&b, "  ! %s has volumes on this node and cannot be moved, so the drain will not complete\n", what)
 		case len(m.To) > 0:
 			fmt.Fprintf(&b, "  ~ %s moves to %s%s\n", what, strings.Join(m.To, ", "), stay)
 		case len(m.Stay) > 0:
@@ -147,7 +147,7 @@ func (d *drainCmd) await(ctx context.Context, c *client.Client, plan api.DrainPl
 		select {
 		case <-tick.C:
 		case <-ctx.Done():
-			d.app.say("no longer waiting; the drain continues\n  next: kontiki status")
+			d.app.say("stopped waiting; the drain continues in the background\n  next: kontiki status")
 			return now, &exitError{code: ExitInterrupted, err: errors.New("interrupted")}
 		}
 	}

@@ -22,7 +22,7 @@ func TestDrainShowsItsPlanAndWaits(t *testing.T) {
   ~ preview 3 of project shop moves to n3
   ! preview 4 of project shop is served only by this node: it stays here until another node can run it
   - preview 5 of project shop stops here; n2 also serves it
-  ! deployment 6 of project store has volumes on this node: it stays here, and keeps the node draining
+  ! deployment 6 of project store has volumes on this node and cannot be moved, so the drain will not complete
     no new replicas will be scheduled on it
 `
 	if diff := cmp.Diff(want, renderDrain(serving)); diff != "" {

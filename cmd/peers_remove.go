@@ -41,7 +41,7 @@ The removal continues if you interrupt the command, or if it stops waiting after
 		RunE: func(c *cobra.Command, args []string) error { return p.run(c.Context(), args[0]) },
 	}
 	c.Flags().BoolVar(&p.yes, "yes", false, "skip the confirmation prompt")
-	c.Flags().BoolVar(&p.discard, "discard-kept-volumes", false, "discard volume data that the node holds from a cluster restore")
+	c.Flags().BoolVar(&p.discard, "discard-kept-volumes", false, "discard volume data from a restored backup that is still stored on the node")
 	return c
 }
 
@@ -50,7 +50,7 @@ func (p *peerRemoveCmd) run(ctx context.Context, id string) error {
 	if len(has.Kept) > 0 && has.State != fsm.NodeLost && !p.discard {
 		return fsm.RefuseKept(id, has.Kept)
 	}
-	p.app.say("- remove node %s; its ID can never be used again\n  ! projects with volumes there stop until the volumes are restored, or empty ones are accepted%s", id, removalPlan(has))
+	p.app.say("- remove node %s; its ID can never be used again\n  ! projects with volumes on this node stay stopped until you restore the volumes or choose to start with empty volumes%s", id, removalPlan(has))
 	if err := p.app.confirm(p.yes, fmt.Sprintf("Permanently remove node %s?", id)); err != nil {
 		return err
 	}
@@ -116,11 +116,11 @@ func (p *peerRemoveCmd) fetchRemovalPlan(ctx context.Context, id string) (has ap
 func removalPlan(has api.PeerRemoval) string {
 	var b strings.Builder
 	for _, k := range has.Kept {
-		fmt.Fprintf(&b, "\n  - discard the data that volumes of project %s had on node %s before the restore: %s, %s", k.Project, k.From, strings.Join(k.Names, ", "), size(k.Size))
+		fmt.Fprintf(&b, "\n  - discard the backup copy of project %s's volumes (originally on node %s): %s, %s", k.Project, k.From, strings.Join(k.Names, ", "), size(k.Size))
 	}
 	switch {
 	case has.Cleanup != "":
-		b.WriteString("\n  ! it cannot be reached: its containers will keep running on its machine")
+		b.WriteString("\n  ! the node is unreachable: its containers will keep running on its machine")
 	case len(has.Containers) > 0:
 		fmt.Fprintf(&b, "\n  - remove its %s", count(len(has.Containers), "container", "containers"))
 	}
@@ -131,11 +131,11 @@ func removalPlan(has api.PeerRemoval) string {
 func describeLeftovers(has api.PeerRemoval) string {
 	var b strings.Builder
 	if has.Cleanup != "" {
-		fmt.Fprintf(&b, "  ! its containers may still run; to remove them, run on its machine: %s\n", has.Cleanup)
+		fmt.Fprintf(&b, "  ! the node's containers may still be running; to remove them, run this on its machine: %s\n", has.Cleanup)
 	}
 	for _, v := range has.Volumes {
 		inspect, remove := node.VolumeCommands(has.Engine, v.ID)
-		fmt.Fprintf(&b, "  ! volume %s of project %s stays on its machine; inspect: %s; remove: %s\n", v.Name, v.Project, inspect, remove)
+		fmt.Fprintf(&b, "  ! volume %s of project %s stays on the node's machine; to inspect it: %s; to remove it: %s\n", v.Name, v.Project, inspect, remove)
 	}
 	return b.String()
 }

@@ -14,7 +14,7 @@ func TestARemovalNamesTheKeptVolumesThatAreLost(t *testing.T) {
 	const ask, remove = "GET /api/cluster/peers/n3/removal", "DELETE /api/cluster/peers/n3"
 	k.run(ExitFailed, "peers remove n3 --yes", `project "shop"`, "kontiki peers remove n3 --discard-kept-volumes")
 	k.wantAsked(ask)
-	k.run(ExitOK, "peers remove n3 --yes --discard-kept-volumes", "discard the data that volumes of project shop had on node old1 before the restore: data, uploads, 3.0 MiB", "removed node n3")
+	k.run(ExitOK, "peers remove n3 --yes --discard-kept-volumes", "discard the backup copy of project shop's volumes (originally on node old1): data, uploads, 3.0 MiB", "removed node n3")
 	k.wantAsked(ask, remove+"?discard_kept_volumes=true", "GET /api/cluster/peers")
 	k.run(ExitOK, "peers remove n3 --yes --discard-kept-volumes --json", `"discarded":[{"project":"shop"`)
 	k.asked = nil
@@ -22,6 +22,6 @@ func TestARemovalNamesTheKeptVolumesThatAreLost(t *testing.T) {
 	k.run(ExitFailed, "peers remove n3 --yes --discard-kept-volumes", "nothing was changed: the node's version does not support this request")
 	k.asked, k.refused = nil, nil
 	k.removal.State = fsm.NodeLost
-	k.run(ExitOK, "peers remove n3 --yes", "discard the data that volumes of project shop had", "removed node n3")
+	k.run(ExitOK, "peers remove n3 --yes", "discard the backup copy of project shop's volumes", "removed node n3")
 	k.wantAsked(ask, remove, "GET /api/cluster/peers")
 }

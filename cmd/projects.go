@@ -67,7 +67,7 @@ func newProjectCreate(a *app) *cobra.Command {
 		Use: "create <name>", Short: "Create a project", Args: cobra.ExactArgs(1),
 		RunE: func(c *cobra.Command, args []string) error { return p.run(c.Context(), args[0]) },
 	}
-	c.Flags().StringSliceVar(&p.domains, "domain", nil, "domain of the project, in addition to <name>.<base domain>; repeatable")
+	c.Flags().StringSliceVar(&p.domains, "domain", nil, "custom domain for the project, in addition to <name>.<base domain>; repeatable")
 	c.Flags().StringToStringVar(&p.metadata, "metadata", nil, "`key=value` to store with the project, for your own use; repeatable")
 	return c
 }
@@ -96,7 +96,7 @@ type projectDeleteCmd struct {
 func newProjectDelete(a *app) *cobra.Command {
 	p := &projectDeleteCmd{app: a}
 	c := &cobra.Command{
-		Use: "delete <name>", Short: "Delete a project, its deployments and its releases", Args: cobra.ExactArgs(1),
+		Use: "delete <name>", Short: "Delete a project and all its deployments", Args: cobra.ExactArgs(1),
 		RunE: func(c *cobra.Command, args []string) error { return p.run(c.Context(), args[0]) },
 	}
 	c.Flags().BoolVar(&p.yes, "yes", false, "skip the confirmation prompt")
@@ -116,7 +116,7 @@ func (p *projectDeleteCmd) run(ctx context.Context, name string) error {
 	if project.Active != "" {
 		what = "which is live"
 	}
-	p.app.say("- delete project %s, %s, with all its releases", name, what)
+	p.app.say("- delete project %s, %s, with all its deployments", name, what)
 	if project.Active != "" {
 		active, err := c.Deployment(ctx, project.Active)
 		if err != nil {

@@ -19,7 +19,7 @@ func newReconcile(a *app) *cobra.Command {
 	r := &reconcileCmd{app: a}
 	c := &cobra.Command{
 		Use: "reconcile", Short: "Check all nodes against the desired state now and repair differences", Args: cobra.NoArgs,
-		Long: `Makes the leader compare all nodes with the committed state now, and lists the repairs that it scheduled. Follow them with kontiki repairs.
+		Long: `Makes the leader compare all nodes with the desired state now, and lists the repairs that it scheduled. Follow them with kontiki repairs.
 The leader also does this every minute (see the full_pass setting) and whenever a node reports a change.`,
 		Example: "  kontiki reconcile --dry-run",
 		RunE:    func(c *cobra.Command, _ []string) error { return r.run(c.Context()) },
@@ -42,13 +42,13 @@ func (r *reconcileCmd) run(ctx context.Context) error {
 	}
 	r.app.say("checked %s in %s", count(len(pass.Reports), "node", "nodes"), pass.Took.Std())
 	for _, node := range slices.Sorted(maps.Keys(pass.Silent)) {
-		r.app.say("! node %s did not report its inventory and was skipped: %s", node, pass.Silent[node])
+		r.app.say("! node %s did not report what it is running and was skipped: %s", node, pass.Silent[node])
 	}
 	if len(pass.Held) > 0 {
 		r.app.say("! %s confirmation: kontiki removals", count(len(pass.Held), "removal requires", "removals require"))
 	}
 	if len(pass.Commands) == 0 {
-		r.app.say("nothing to repair: all nodes match the committed state")
+		r.app.say("nothing to repair: all nodes match the desired state")
 		return nil
 	}
 	rows := make([][]string, len(pass.Commands))

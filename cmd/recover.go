@@ -88,7 +88,7 @@ func (r *recoverCmd) show(found node.Recovery) error {
 	for _, other := range found.Running {
 		rows = append(rows, []string{"still running, without quorum", fmt.Sprintf("%s, whose log ends at index %d", other.Node, other.Index)})
 	}
-	title := "volumes to be lost"
+	title := "volumes that will be lost"
 	for _, v := range found.Volumes {
 		rows = append(rows, []string{title, fmt.Sprintf("%s of project %s, on node %s", strings.Join(v.Names, ", "), v.Project, v.Node)})
 		title = ""
@@ -101,7 +101,7 @@ func (r *recoverCmd) show(found node.Recovery) error {
 	}
 	for _, other := range found.Running {
 		if other.Index > found.Index {
-			r.app.say("! node %s has a longer log: to keep those writes, stop that node and recover it instead", other.Node)
+			r.app.say("! node %s has more recent data: to keep it, stop that node and run kontiki recover there instead", other.Node)
 		}
 	}
 	return nil

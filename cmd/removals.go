@@ -22,7 +22,7 @@ type removalsCmd struct {
 func newRemovals(a *app) *cobra.Command {
 	r := &removalsCmd{app: a}
 	c := &cobra.Command{
-		Use: "removals", Short: "List and confirm removals that need approval", Args: cobra.NoArgs,
+		Use: "removals", Short: "List and approve cleanups that would remove many objects from a node", Args: cobra.NoArgs,
 		Long: `Lists removals that need an operator's approval. Nodes remove unreferenced blobs, containers, releases and images. If a node has many that
 the cluster does not know, for example after the cluster's state was lost or restored, it removes none until you confirm here. The objects are
 listed first: the blob sha256:abcd… is found at blobs/sha256/ab/abcd… in the node's data directory. A confirmation is valid once, for the
@@ -30,7 +30,7 @@ number of removals shown.`,
 		Example: "  kontiki removals\n  kontiki removals --confirm n1",
 		RunE:    func(c *cobra.Command, _ []string) error { return r.run(c.Context()) },
 	}
-	c.Flags().StringVar(&r.confirm, "confirm", "", "confirm the removals of this `node`")
+	c.Flags().StringVar(&r.confirm, "confirm", "", "confirm the pending removals on this `node`")
 	c.Flags().BoolVar(&r.yes, "yes", false, "skip the confirmation prompt")
 	return c
 }

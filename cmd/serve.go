@@ -26,7 +26,7 @@ type serveCmd struct {
 func newServe(a *app) *cobra.Command {
 	s := &serveCmd{app: a}
 	c := &cobra.Command{
-		Use: "serve", Short: "Serve a project's releases or a folder over HTTP (runs in containers)", Args: cobra.NoArgs, Hidden: true,
+		Use: "serve", Short: "Serve a static site over HTTP (used internally, in containers)", Args: cobra.NoArgs, Hidden: true,
 		Long: `Serves the release that <root>/current points to or, if <root> contains an index.html, <root> itself. Kontiki runs this command in the
 containers that serve sites.
 

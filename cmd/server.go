@@ -75,7 +75,7 @@ func (s *serverCmd) run(ctx context.Context) error {
 		return configError(err)
 	}
 	if name := s.node.Text("node"); name != "" && name != id.NodeID {
-		return usage("omit the name, or specify that node's data directory", "%s: the data directory belongs to node %s, not %s", s.node.Origin("node"), id.NodeID, name)
+		return usage("omit the node name, or specify that node's data directory", "%s: the data directory belongs to node %s, not %s", s.node.Origin("node"), id.NodeID, name)
 	}
 	s.node.ApplyFileEdits(cfg.Logger)
 	s.node.WarnMissing(cfg.Logger)

@@ -103,7 +103,7 @@ func (s *serverCmd) prepareDev(ctx context.Context, cfg *node.Config) (out serve
 	if err == nil {
 		token, err := os.ReadFile(tokenFile)
 		if errors.Is(err, fs.ErrNotExist) {
-			return out, usage("start it without --dev, or specify another folder", "%s has node %s, which was not created with --dev", cfg.DataDir, id.NodeID)
+			return out, usage("start it without --dev, or specify another folder", "%s is the data directory of node %s, which was not created with --dev", cfg.DataDir, id.NodeID)
 		}
 		if err != nil {
 			return out, fmt.Errorf("read the token of the cluster: %w", err)
@@ -182,7 +182,7 @@ func (s *serverCmd) printDevUsage(out serverInfo) error {
 		s.app.say("\nThis cluster is stored in %s: run the same command to resume it.", out.Data)
 	}
 	if out.Context != "" {
-		s.app.say("While it runs, your commands in all shells use it. For other users and for scripts:")
+		s.app.say("While it runs, your kontiki commands connect to it automatically. Other users and scripts need these variables:")
 	}
 	server, ca := "http://"+out.API, ""
 	// The token of a persistent cluster outlives this process. Use HTTPS, so that the token is never sent to another

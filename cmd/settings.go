@@ -126,7 +126,7 @@ func settingChanges(args []string) (map[string]any, error) {
 			if near := errs.Nearest(name, names); near != "" && near != name {
 				hint = "did you mean " + near + "?"
 			}
-			return nil, usage(hint, "%q does not set a known setting: use <setting>=<value>", arg)
+			return nil, usage(hint, "%q is not a valid setting: use <setting>=<value>", arg)
 		}
 		err = setting.SettingsChange(changes, text)
 		if kind := setting.Kind(); err != nil && text != "" && (kind == api.KindDuration || name == "https_port") {

@@ -48,7 +48,7 @@ func originRows(d fsm.Deployment) [][]string {
 		rows = append(rows, []string{"on-demand", "starts on a request to its URL; last request " + age(d.WantedAt)})
 	}
 	if d.Collected {
-		rows = append(rows, []string{"collected", "its content is past retention and was deleted, so it cannot be started again"})
+		rows = append(rows, []string{"collected", "its content was deleted by the retention policy, so it cannot be started again"})
 	}
 	return rows
 }

@@ -63,7 +63,7 @@ func expiryText(expires, now time.Time, life time.Duration) string {
 	if ahead < 0 {
 		where = "behind"
 	}
-	return fmt.Sprintf("for %s, until %s by the clock of the issuing node, which is %s %s this machine's", life, at, ahead.Abs(), where)
+	return fmt.Sprintf("for %s, until %s on the issuing node's clock, which is %s %s this machine's", life, at, ahead.Abs(), where)
 }
 
 type tokenCreateCmd struct {

@@ -13,7 +13,7 @@ func TestJoinTokenExpiryText(t *testing.T) {
 	for ahead, want := range map[time.Duration]string{
 		0:                "until 2026-01-02 16:00:00",
 		20 * time.Second: "until 2026-01-02 16:00:20",
-		2 * time.Hour:    "for 1h0m0s, until 2026-01-02 18:00:00 by the clock of the issuing node, which is 2h0m0s ahead of this machine's",
+		2 * time.Hour:    "for 1h0m0s, until 2026-01-02 18:00:00 on the issuing node's clock, which is 2h0m0s ahead of this machine's",
 		-2 * time.Hour:   "which is 2h0m0s behind this machine's",
 	} {
 		if got := expiryText(now.Add(ahead+time.Hour), now, time.Hour); !strings.HasSuffix(got, want) {

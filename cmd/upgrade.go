@@ -51,8 +51,8 @@ you should move its data away. The data is not damaged: keep it, and upgrade kon
 		RunE:    func(c *cobra.Command, _ []string) error { return u.run(c.Context()) },
 	}
 	f := c.Flags()
-	f.BoolVar(&u.finish, "finish", false, "move the cluster to the next level now")
-	f.BoolVar(&u.check, "check", false, "only check whether the upgrade is possible, and show the node order")
+	f.BoolVar(&u.finish, "finish", false, "finish the upgrade now by raising the cluster's feature level")
+	f.BoolVar(&u.check, "check", false, "only check whether the upgrade is possible, and show the order in which to upgrade the nodes")
 	f.StringVar(&u.options.Target, "to", "", "`path` of the installed binary (default that of the service, or kontiki in PATH)")
 	f.StringVar(&u.options.Unit, "unit", "kontiki.service", "the node's systemd `service`")
 	f.StringVar(&u.options.RestartCommand, "restart", "", "`command` that restarts the node, instead of systemctl restart")
@@ -186,7 +186,7 @@ func levelsUnsupported(ctx context.Context, c *client.Client) error {
 	if err != nil {
 		return err
 	}
-	return errs.New(errs.UpgradePending, "node %s runs kontiki %s, which supports only level %d: the cluster stays at that level", v.Node, v.Version, fsm.Level1).
+	return errs.New(errs.UpgradePending, "node %s runs kontiki %s, which supports only feature level %d: the cluster stays at that level", v.Node, v.Version, fsm.Level1).
 		WithHint("upgrade kontiki on %s; to see the other nodes, query an upgraded one: kontiki upgrade --server …", v.Node)
 }
 
@@ -211,7 +211,7 @@ func (u *upgradeCmd) print(up api.Upgrade) error {
 	}
 	if up.Pending() {
 		u.app.say(`
-  ! After the cluster moves to the next level, nodes with an older version exit. Such a node may claim that its snapshot is damaged and
+  ! After the cluster moves to the next feature level, nodes with an older version exit. Such a node may claim that its snapshot is damaged and
     that you should move its data away. Keep the data, and upgrade kontiki there.`)
 	}
 	if up.Next > 0 {
@@ -226,7 +226,7 @@ var upgradeBlockers = map[string]string{api.LacksContact: "a response", api.Lack
 func nextLevel(up api.Upgrade) string {
 	switch {
 	case !up.Pending():
-		return "none: no reachable node supports a higher level"
+		return "none: no reachable node supports a higher feature level"
 	case up.Next == 0:
 		return fmt.Sprintf("%d, when every node is upgraded and has been ready for ten minutes", up.Newest)
 	}

@@ -32,10 +32,10 @@ func TestUpgradeCheckWithoutALocalNode(t *testing.T) {
 		{Node: fsm.Node{ID: "n1", APIAddr: "n1:7400"}, Role: api.RoleLeader, Reachable: true},
 		{Node: fsm.Node{ID: "n2", APIAddr: "n2:7400"}, Role: api.RoleFollower, Reachable: true}}}}
 	k.group.ID, k.group.Upgrade.Level = "C", 6
-	k.run(ExitOK, "upgrade --check", "cluster C can be upgraded", "the cluster is at level 6", "https://n2:7400/readyz?for=writes")
+	k.run(ExitOK, "upgrade --check", "cluster C can be upgraded", "the cluster is at feature level 6", "https://n2:7400/readyz?for=writes")
 	k.run(ExitOK, "upgrade --check --json", `"order":[{"node":"n2"`)
 	k.group.Upgrade.Level = fsm.LevelNewest + 1
-	k.run(ExitFailed, "upgrade --check", "cannot be upgraded", "install a version that supports this level")
+	k.run(ExitFailed, "upgrade --check", "cannot be upgraded", "install a version that supports this feature level")
 	k.run(ExitUsage, "upgrade --installed", "--previous")
 }
 

@@ -39,12 +39,12 @@ func buildChain(leaf *x509.Certificate, uploaded []*x509.Certificate, roots *x50
 	}
 	missing := fmt.Sprintf("append the certificate of %s, or use the full-chain file from your CA", issuerOf(last))
 	if i := slices.IndexFunc(uploaded, func(c *x509.Certificate) bool { return c.IsCA && c != leaf }); i >= 0 && len(chain) == 1 {
-		return nil, "", badChain("the chain has a gap: %s was issued by %s, not by %s", subject(leaf), issuerOf(leaf), subject(uploaded[i])).WithHint("%s", missing)
+		return nil, "", badChain("the certificate chain is incomplete: %s was issued by %s, not by %s", subject(leaf), issuerOf(leaf), subject(uploaded[i])).WithHint("%s", missing)
 	}
 	if len(chain) == 1 && !noRoots && fromPublicCA(leaf) {
 		return nil, "", badChain("an intermediate certificate is missing: %s was issued by %s, which is not in the file", subject(leaf), issuerOf(leaf)).WithHint("%s", missing)
 	}
-	return chain, fmt.Sprintf("this node does not trust the issuer %s, so only clients that do, such as a CDN or company devices, will accept the certificate; "+
+	return chain, fmt.Sprintf("this node does not trust the issuer %s, so the certificate works only for clients that trust that issuer, such as a CDN or company devices; "+
 		"if it is from a public CA, append the missing intermediate certificates", issuerOf(last)), nil
 }
 
@@ -85,7 +85,7 @@ func fromPublicCA(c *x509.Certificate) bool {
 func verifyError(leaf *x509.Certificate, err error) error {
 	var invalid x509.CertificateInvalidError
 	if errors.As(err, &invalid) && invalid.Reason == x509.IncompatibleUsage {
-		return badChain("the certificate for %s is not a server certificate", subject(leaf)).WithHint("request one with the extended key usage serverAuth")
+		return badChain("the certificate for %s is not a server certificate", subject(leaf)).WithHint("request a certificate with the extended key usage serverAuth")
 	}
 	return badChain("browsers would reject the certificate for %s: %w", subject(leaf), err).WithHint("request a new certificate from your CA")
 }

@@ -86,7 +86,7 @@ func readUploadedCertificate(in api.CertificateSet) (all certfile.Contents, err 
 	case len(all.Certificates) == 0:
 		return all, badChain("the file contains no certificate").WithHint("use a PEM, DER, P7B or PFX file")
 	case len(all.Keys) == 0:
-		return all, badKey("no private key was provided").WithHint("add the key that the certificate was requested with; its file has a line such as -----BEGIN PRIVATE KEY-----")
+		return all, badKey("no private key was provided").WithHint("add the certificate's private key; the key file contains a line such as -----BEGIN PRIVATE KEY-----")
 	}
 	return all, nil
 }
@@ -126,7 +126,7 @@ func checkHost(name string, leaf *x509.Certificate) error {
 		return badChain("the certificate has no DNS name in subjectAltName, which browsers require").WithHint("request a certificate with %s in subjectAltName", name)
 	}
 	return badChain("the certificate is valid for %s, not for %s", errs.Line(strings.Join(leaf.DNSNames, ", ")), name).
-		WithHint("store it under one of its own hosts, or use a certificate for %s", name)
+		WithHint("upload it for a host that it covers, or use a certificate for %s", name)
 }
 
 func checkDates(leaf *x509.Certificate, now time.Time) error {

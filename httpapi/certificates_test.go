@@ -119,7 +119,7 @@ func TestCertificatesAreCheckedAsBrowsersWill(t *testing.T) {
 		{"on a node that knows no authority", "shop.example.org", chainOf(leaf, between), leaf.keyText(t), none, "", ""},
 		{"both in one file", "shop.example.org", leaf.keyText(t) + chainOf(leaf, between), chainOf(leaf) + leaf.keyText(t), known, "", ""},
 		{"from a public CA without its intermediate", "shop.example.org", chainOf(public), public.keyText(t), known, "chain", "an intermediate certificate is missing: shop.example.org was issued by Test R1"},
-		{"with a gap", "shop.example.org", chainOf(leaf, root), leaf.keyText(t), known, "chain", "has a gap: shop.example.org was issued by Test R1"},
+		{"with a gap", "shop.example.org", chainOf(leaf, root), leaf.keyText(t), known, "chain", "chain is incomplete: shop.example.org was issued by Test R1"},
 		{"only the CA bundle", "shop.example.org", chainOf(between, root), leaf.keyText(t), known, "chain", "only CA certificates"},
 		{"for another host", "www.example.com", chainOf(leaf, between), leaf.keyText(t), known, "chain", "for shop.example.org, *.Example.org, not for www.example.com"},
 		{"for no host", "shop.example.org", chainOf(nameless, between), nameless.keyText(t), known, "chain", "subjectAltName"},

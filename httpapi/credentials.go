@@ -115,7 +115,7 @@ func checkCredential(name string, in api.CredentialSet) error {
 		return errs.New(errs.Invalid, "invalid server name %q", errs.Clip(in.Server)).WithField("server").
 			WithHint("use a host or host:port, such as registry.example.org:5000, without a scheme, path or user")
 	case in.Kind.FixedServer() != "" && in.Server != in.Kind.FixedServer():
-		return errs.New(errs.Invalid, "a %s credential is always for %s", in.Kind, in.Kind.FixedServer()).WithField("server").WithHint("omit the server")
+		return errs.New(errs.Invalid, "the host of a %s credential must be %s", in.Kind, in.Kind.FixedServer()).WithField("server").WithHint("omit the server")
 	case in.Kind == fsm.CredentialRoute53 && in.Username == "":
 		return errs.New(errs.Invalid, "the access key ID is required").WithField("username").WithHint("use the AWS access key ID as the username")
 	case len(in.Username) > 256 || !fsm.Printable(in.Username):
@@ -126,7 +126,7 @@ func checkCredential(name string, in api.CredentialSet) error {
 		return errs.New(errs.Invalid, "known hosts are missing or too long (%d bytes)", len(in.KnownHosts)).WithField("known_hosts").
 			WithHint("provide the server's host keys, as printed by ssh-keyscan; Kontiki needs them to verify the server")
 	case in.Kind != fsm.CredentialSSH && in.KnownHosts != "":
-		return errs.New(errs.Invalid, "known hosts are only for credentials of kind ssh").WithField("known_hosts").WithHint("omit them")
+		return errs.New(errs.Invalid, "known hosts can only be set for ssh credentials").WithField("known_hosts").WithHint("omit them")
 	}
 	return checkSigningKey(in)
 }

@@ -88,16 +88,16 @@ func (c *call) deploymentListing() (listing, error) {
 		return l, err
 	}
 	if l.after != "" && !fsm.ValidID(l.after) {
-		return l, errs.New(errs.Invalid, "the cursor does not belong to this list").WithField("cursor").WithHint("use next_cursor from the previous response, or omit it to start at the beginning")
+		return l, errs.New(errs.Invalid, "the cursor is not valid for this list").WithField("cursor").WithHint("use next_cursor from the previous response, or omit it to start at the beginning")
 	}
 	before, ok := c.query[paramBefore]
 	switch {
 	case !ok:
 		return l, nil
 	case !fsm.ValidID(before):
-		return l, errs.New(errs.Invalid, "before is %q, which is not a deployment ID", errs.Clip(before)).WithField(paramBefore).WithHint("use the ID of a deployment")
+		return l, errs.New(errs.Invalid, "the before parameter %q is not a deployment ID", errs.Clip(before)).WithField(paramBefore).WithHint("use the ID of a deployment")
 	case l.after != "":
-		return l, errs.New(errs.Invalid, "before and cursor cannot be combined").WithField(paramBefore).WithHint("use only one of them")
+		return l, errs.New(errs.Invalid, "the before and cursor parameters cannot be combined").WithField(paramBefore).WithHint("use only one of them")
 	}
 	l.after = before
 	return l, nil
@@ -155,7 +155,7 @@ func (s *server) pastPart(c *call, state *fsm.State, f filter, l listing, kept p
 		if kept.floor != "" || f.project != "" && p == nil {
 			return past, nil
 		}
-		return past, &api.History{Reason: "no mirror is configured on this node, so older deployments cannot be shown"}
+		return past, &api.History{Reason: "no PostgreSQL mirror is configured on this node, so older deployments cannot be shown"}
 	}
 	if reason := s.mirrorOutage.lasts(); reason != "" {
 		return past, &api.History{Reason: reason}
@@ -277,7 +277,7 @@ func (s *server) pastDeployment(c *call, id string) (*fsm.Deployment, error) {
 // mirrorUnreachable returns the error for an object that is not in the state when the mirror, which may have it, cannot
 // be queried.
 func mirrorUnreachable(kind, id, reason string) *errs.Error {
-	return errs.New(errs.Unavailable, "%s %q is not in the cluster, and the mirror, which may still have it, is unreachable: %s", kind, errs.Clip(id), reason).
+	return errs.New(errs.Unavailable, "%s %q was not found in the cluster, and the PostgreSQL mirror that keeps older history is unreachable: %s", kind, errs.Clip(id), reason).
 		WithHint("retry when the PostgreSQL server is reachable; check it with: kontiki mirror status")
 }
 

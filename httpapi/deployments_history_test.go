@@ -247,7 +247,7 @@ func TestListWithoutAMirrorReportsMissingHistory(t *testing.T) {
 	for path, said := range map[string]bool{"/api/projects/busy/deployments?limit=200": true, "/api/projects/quiet/deployments": false, "/api/projects/busy/deployments?limit=20": false, "/api/deployments?limit=200": true} {
 		res := g.ask(t, "GET", path, "")
 		body := read(t, res)
-		if got := strings.Contains(body, "no mirror is configured"); res.StatusCode != http.StatusOK || got != said || (res.Header.Get(api.HeaderHistory) == api.HistoryUnavailable) != said {
+		if got := strings.Contains(body, "no PostgreSQL mirror is configured"); res.StatusCode != http.StatusOK || got != said || (res.Header.Get(api.HeaderHistory) == api.HistoryUnavailable) != said {
 			t.Errorf("%s: %s, said %v, header %q", path, res.Status, got, res.Header.Get(api.HeaderHistory))
 		}
 	}

@@ -69,7 +69,7 @@ func (s *server) changeEnv(c *call) error {
 		in.Set = found
 	}
 	if len(in.Set)+len(in.Unset) == 0 {
-		return errs.New(errs.Invalid, "the request contains no changes").WithField("set").WithHint("provide set, unset or both")
+		return errs.New(errs.Invalid, "the request contains no changes").WithField("set").WithHint("provide the set field, the unset field, or both")
 	}
 	if err := checkEnv("set", in.Set); err != nil {
 		return err

@@ -26,9 +26,9 @@ type Fencer interface {
 
 func (s *server) fenceRoutes() []route {
 	return []route{
-		{method: http.MethodGet, path: "/api/fence", serve: (*server).getFence, about: "Reports whether this node is fenced, and the state of the nodes that a recovery removed."},
+		{method: http.MethodGet, path: "/api/fence", serve: (*server).getFence, about: "Reports whether this node is fenced (read-only), and the state of the nodes removed during quorum recovery."},
 		{method: http.MethodPost, path: "/api/fence/lift", write: true, serve: (*server).liftFence, about: "Lifts the fence, so that this cluster accepts changes again. The same recovery does not fence it again."},
-		{method: http.MethodPost, path: "/api/fence/former/:id/forget", write: true, serve: (*server).forgetFormer, about: "Stops watching a node that a recovery removed."},
+		{method: http.MethodPost, path: "/api/fence/former/:id/forget", write: true, serve: (*server).forgetFormer, about: "Stops monitoring a node that was removed during quorum recovery."},
 	}
 }
 

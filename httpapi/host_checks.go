@@ -20,7 +20,7 @@ func projectAt(state *fsm.State, host string) string {
 // checkSignInHost returns an error if a project is served at the host of the request.
 func checkSignInHost(c *call, state *fsm.State) error {
 	if p := projectAt(state, c.Request.Host); p != "" {
-		return errs.New(errs.Conflict, "%s is a host of the project %s, which would share the dashboard's cookies", errs.Clip(c.Request.Host), p).
+		return errs.New(errs.Conflict, "the dashboard is not served at %s, because project %s uses that hostname and could read the session cookie", errs.Clip(c.Request.Host), p).
 			WithHint("open the dashboard at api_domain, or at the address of a node")
 	}
 	return nil

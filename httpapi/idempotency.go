@@ -26,7 +26,7 @@ func (c *call) idempotencyKey() (string, error) {
 	}
 	if !ok {
 		return "", errs.New(errs.Invalid, "invalid %s header", api.HeaderKey).WithField(api.HeaderKey).
-			WithHint("send it once, with 1 to 100 printable ASCII characters and no spaces")
+			WithHint("send the header once, with 1 to 100 printable ASCII characters and no spaces")
 	}
 	return key, nil
 }

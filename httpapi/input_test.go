@@ -91,7 +91,7 @@ func TestAPIRejectsInvalidInput(t *testing.T) {
 		{"name in the path", "POST", "/api/projects/%2e%2e/deployments", "x", gzip, errs.Invalid, "project", ""},
 
 		{"unknown parameter", "GET", projects + "?limmit=1", "", nil, errs.UnknownField, "limmit", "did you mean limit"},
-		{"parameter of a write", "POST", projects + "?consistent=true", `{"name":"aa"}`, nil, errs.UnknownField, "consistent", "does not accept any"},
+		{"parameter of a write", "POST", projects + "?consistent=true", `{"name":"aa"}`, nil, errs.UnknownField, "consistent", "does not accept query parameters"},
 		{"parameter twice", "GET", projects + "?limit=1&limit=2", "", nil, errs.Invalid, "limit", "once"},
 		{"limit too high", "GET", projects + "?limit=201", "", nil, errs.Invalid, "limit", "1 to 200"},
 		{"limit zero", "GET", projects + "?limit=0", "", nil, errs.Invalid, "limit", ""},

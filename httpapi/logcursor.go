@@ -55,7 +55,7 @@ func parseLogCursor(project, text string) (*logCursor, error) {
 		bad = bad || n == nil
 	}
 	if bad {
-		return nil, errs.New(errs.Invalid, "the cursor does not belong to these logs").WithField("cursor").
+		return nil, errs.New(errs.Invalid, "the cursor is not valid for these logs").WithField("cursor").
 			WithHint("use the cursor from an earlier response or the id of the last event, or omit it")
 	}
 	return &k, nil

@@ -60,7 +60,7 @@ func (s *server) forgetMirror(c *call) error {
 	leader, unknown := s.leaderStatus(c.Request.Context())
 	switch {
 	case leader == nil:
-		return errs.New(errs.NoLeader, "cannot check whether the leader has a mirror: %s", unknown).WithHint("retry in a moment")
+		return errs.New(errs.NoLeader, "cannot check whether the leader is configured with a PostgreSQL mirror: %s", unknown).WithHint("retry in a moment")
 	case leader.Mirror != nil:
 		return errs.New(errs.Conflict, "the leader, node %q, is configured with a mirror", leader.Leader).
 			WithHint("restart every node without the postgres setting first")

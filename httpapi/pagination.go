@@ -35,7 +35,7 @@ func (c *call) listing(kind string) (listing, error) {
 	b, err := base64.RawURLEncoding.DecodeString(cursor)
 	after, ours := strings.CutPrefix(string(b), kind+":")
 	if err != nil || !ours || after == "" || !fsm.Printable(after) {
-		return l, errs.New(errs.Invalid, "the cursor does not belong to this list").WithField("cursor").
+		return l, errs.New(errs.Invalid, "the cursor is not valid for this list").WithField("cursor").
 			WithHint("use next_cursor from the previous response, or omit it to start at the beginning")
 	}
 	l.after = after

@@ -57,7 +57,7 @@ func (s *server) commit(c *call, cmd fsm.Command) (fsm.Result, error) {
 		c.Writer.Header()[api.HeaderReplayed] = []string{"true"}
 	}
 	if err := s.Replica.Wait(ctx, result.Index); err != nil {
-		return fsm.Result{}, errs.New(errs.Timeout, "the change is committed, but this node has not applied it yet: %w", err).
+		return fsm.Result{}, errs.New(errs.Timeout, "the change was saved, but is not visible on this node yet: %w", err).
 			WithHint("retry with the same Idempotency-Key, or use another node")
 	}
 	s.stamp(c, result.Index)

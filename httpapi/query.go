@@ -119,7 +119,7 @@ func unknown(what, name, path string, known []string) error {
 		return e.WithHint("did you mean %s", near)
 	}
 	if len(known) == 0 {
-		return e.WithHint("this endpoint does not accept any")
+		return e.WithHint("this endpoint does not accept query parameters")
 	}
 	return e.WithHint("valid names: %s", strings.Join(known, ", "))
 }

@@ -69,7 +69,7 @@ func (s *server) waitFor(c *call, index uint64) error {
 // reach waits until this node has applied the log up to index. Callers limit ctx to waitForIndex.
 func (s *server) reach(ctx context.Context, index uint64) error {
 	if err := s.Replica.Wait(ctx, index); err != nil {
-		return errs.New(errs.Timeout, "this node did not reach log index %d within %s: %w", index, waitForIndex, err).
+		return errs.New(errs.Timeout, "this node did not catch up to log index %d within %s: %w", index, waitForIndex, err).
 			WithHint("retry, or use another node")
 	}
 	return nil

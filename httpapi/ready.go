@@ -34,7 +34,7 @@ func (s *server) ready(c *call) error {
 	}
 	out := api.Health{Status: "ok", Node: s.Node.ID(), For: use, Stale: s.outdated()}
 	if out.Stale > 0 {
-		out.Notice = "no contact with a leader: serving the last committed state"
+		out.Notice = "no contact with a leader: serving the last known state"
 	}
 	return c.reply(http.StatusOK, out)
 }

@@ -14,7 +14,7 @@ func (s *server) userRoutes() []route {
 		{method: del, path: "/api/sessions", write: true, query: []string{"id"}, serve: (*server).endSessions, about: "Signs out the caller's sessions on all nodes: all of them by default, the one named by id, or the current one with id=this."},
 		{method: post, path: "/api/password", open: true, write: true, serve: (*server).setPassword, about: "Sets a user's password and signs out all their sessions. Authenticated by the key from a one-time link, or by the old password."},
 
-		{method: get, path: "/api/users", query: listParams, serve: (*server).listUsers, about: "Lists users, with those of their roles that the caller administers."},
+		{method: get, path: "/api/users", query: listParams, serve: (*server).listUsers, about: "Lists users and their roles. Only roles that the caller administers are included."},
 		{method: post, path: "/api/users", write: true, serve: (*server).addUser, about: "Creates a user. Returns a one-time link for setting the password, which is shown only once."},
 		{method: patch, path: "/api/users/:name", write: true, serve: (*server).setUser, about: "Updates a user's roles on the projects that the caller administers."},
 		{method: post, path: "/api/users/:name/invite", write: true, serve: (*server).inviteUser, about: "Creates a new one-time link for setting the password. Earlier links stop working."},

@@ -24,7 +24,7 @@ func (s *server) serviceRoutes() []route {
 		{method: http.MethodPatch, path: path + "/services", write: true, body: jsonBody, serve: (*server).updateServices,
 			about: "Creates a deployment that changes the replicas, port, limits, health check or volumes of services, without a build. Returns the live deployment if nothing changes."},
 		{method: post, path: path + "/services/plan", body: jsonBody, serve: (*server).planServices,
-			about: "Returns the plan of an update of services, including whether the next push would overwrite it. Changes nothing."},
+			about: "Returns the plan for a service update, including whether the next git push would overwrite the update. Changes nothing."},
 	}
 }
 
@@ -47,7 +47,7 @@ func (c *call) serviceUpdates() (in api.UpdateServices, err error) {
 
 func checkServiceCount(n, least int) error {
 	if n < least || n > fsm.MaxServices {
-		return errs.New(errs.Invalid, "the request lists %d services", n).WithField("services").WithHint("list from %d to %d services", least, fsm.MaxServices)
+		return errs.New(errs.Invalid, "the request lists %d services", n).WithField("services").WithHint("specify between %d and %d services", least, fsm.MaxServices)
 	}
 	return nil
 }

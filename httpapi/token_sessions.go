@@ -20,7 +20,7 @@ const pathTokenSignIn = "/api/sessions/token"
 // instead, so that the dashboard remains available during an upgrade or an outage.
 func (s *server) signInWithToken(c *call) error {
 	if c.session != nil {
-		return errs.New(errs.Conflict, "a session cannot start another session").WithHint("sign in with an API token")
+		return errs.New(errs.Conflict, "a session token cannot be used to create another session").WithHint("sign in with an API token")
 	}
 	if err := checkSignInHost(c, c.state); err != nil {
 		return err
@@ -43,7 +43,7 @@ func (s *server) replicatedSession(c *call) (secret string, session fsm.Token, e
 		return "", session, fsm.UpgradePending(fsm.Level8, level, nil)
 	}
 	if err := s.Node.Ready(); err != nil {
-		return "", session, errs.New(errs.Unavailable, "this node cannot commit a session: %w", err)
+		return "", session, errs.New(errs.Unavailable, "this node cannot save the session: %w", err)
 	}
 	secret, session = s.newTokenSession(c)
 	_, err = s.commit(c, s.command(c, fsm.SessionBegin{Token: session}))

@@ -141,8 +141,8 @@ func (c *call) bound(t *fsm.Token) error {
 	case t.ExpiresAt == 0:
 		t.ExpiresAt = end
 	case t.ExpiresAt > end:
-		return errs.New(errs.Forbidden, "the new token would outlive the token that creates it, which expires on %s", end.Std().Format("2006-01-02 15:04 UTC")).
-			WithField("ttl").WithHint("omit the lifetime so that both expire together")
+		return errs.New(errs.Forbidden, "the new token cannot expire later than your current token, which expires on %s", end.Std().Format("2006-01-02 15:04 UTC")).
+			WithField("ttl").WithHint("omit the lifetime so that both tokens expire at the same time")
 	}
 	return nil
 }

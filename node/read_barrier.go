@@ -42,7 +42,7 @@ func (r *readBarrier) wait(ctx context.Context) error {
 // no leader.
 func (n *Node) Renew(ctx context.Context) error {
 	if leader, _, _ := n.cluster.Leader(); leader == "" {
-		return errs.New(errs.NoLeader, "node %q does not know a leader", n.ID())
+		return errs.New(errs.NoLeader, "node %q has no contact with a leader", n.ID())
 	}
 	return n.readBarrier.wait(ctx)
 }

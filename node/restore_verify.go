@@ -73,7 +73,7 @@ func (o RestoreOptions) dryRun(r io.Reader) (backup.Manifest, error) {
 func (o RestoreOptions) checkManifest(m backup.Manifest) error {
 	switch {
 	case m.Level > fsm.LevelNewest:
-		return errs.New(errs.UnknownCommand, "the backup is from a cluster at level %d, but this version supports only levels up to %d", m.Level, fsm.LevelNewest).
+		return errs.New(errs.UnknownCommand, "the backup is from a cluster at feature level %d, but this version supports only levels up to %d", m.Level, fsm.LevelNewest).
 			WithHint("restore it with version %s, which created it, or a later one", m.Version)
 	case slices.Contains(m.Nodes, o.NodeID):
 		return nodeIDTaken(o.NodeID)

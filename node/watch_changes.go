@@ -54,6 +54,6 @@ func (n *Node) watchSites(ctx context.Context) {
 		}
 	})
 	if err != nil && ctx.Err() == nil {
-		n.cfg.Logger.Warn("cannot watch site files; the leader's periodic passes will check them instead", "error", err)
+		n.cfg.Logger.Warn("cannot watch site files for changes; they will be checked periodically instead", "error", err)
 	}
 }

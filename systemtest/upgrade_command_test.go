@@ -154,7 +154,7 @@ func TestANodeIsUpgradedInPlace(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	wantText(t, s.upgrade(t, 0, append(server, "--check")...), "node n1 of cluster", "can be upgraded", "the cluster is at level 1")
+	wantText(t, s.upgrade(t, 0, append(server, "--check")...), "node n1 of cluster", "can be upgraded", "the cluster is at feature level 1")
 	wantText(t, s.upgrade(t, 2, server...), "add --yes")
 	wantText(t, s.upgrade(t, 0, append(server, "--yes")...), "node n1 is ready and runs kontiki")
 	s.wantInstalled(t, tested)

@@ -238,7 +238,7 @@ func environmentFiles(d *decoder, it *item) error {
 	}
 	if d.EnvFile == nil {
 		return invalid("write the variables under env, or deploy the folder: kontiki deploy <folder> reads the file on your machine",
-			"env_file is not read on a node")
+			"env_file is not supported when the project file is read on a node, as it is for git and archive deployments")
 	}
 	slices.Reverse(files) // the last file takes precedence, because variables that are already set are kept
 	for _, name := range files {

@@ -44,7 +44,7 @@ func redirects(d *decoder, it *item) error {
 			all = append(all, r)
 		}
 	default:
-		return invalid("write from: to, or a list of {from: /old, to: /new}", "is %s", it.form)
+		return invalid("write each redirect as /old: /new, or use a list of {from: /old, to: /new}", "is %s", it.form)
 	}
 	d.below = ""
 	edge(d.p).Redirects = all

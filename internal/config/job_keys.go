@@ -98,7 +98,7 @@ func (d *decoder) nested(keys []key, it *item) error {
 		d.line, d.below = e.line, join(parent, e.key)
 		k := find(keys, e.key)
 		if k == nil {
-			return invalid("the keys here are "+strings.Join(names(keys), ", "), "unknown key")
+			return invalid("the valid keys are "+strings.Join(names(keys), ", "), "unknown key")
 		}
 		if err := k.set(d, e.value); err != nil {
 			return err

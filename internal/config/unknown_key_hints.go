@@ -34,7 +34,7 @@ var unsupportedKeyHints = map[string]string{
 	"services":       "define services in compose.yaml, and name that file under compose",
 	"depends_on":     "define the services and their dependencies in compose.yaml",
 	"links":          "define the services in compose.yaml, or link other projects under network.links",
-	"version":        "remove it: the file has no version",
+	"version":        "remove it: kontiki.yaml has no version key",
 	"deploy":         "write replicas and resources at the top level of the file",
 	"secrets":        "store them encrypted with kontiki env set",
 	"configs":        "put the files into the image or a volume, or their values under env",

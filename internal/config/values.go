@@ -85,7 +85,7 @@ func parseVolume(s string) (fsm.Volume, error) {
 // unambiguously.
 func parseWords(s string) ([]string, error) {
 	if strings.ContainsAny(s, "'\"\\$&|;<>*?()`~#") {
-		return nil, invalid(`write it as a list of words, such as ["sh", "-c", "…"]`, "%q contains shell syntax, but the command is not run in a shell", s)
+		return nil, invalid(`write it as a list of arguments, such as ["sh", "-c", "…"]`, "%q contains shell syntax, but the command is not run in a shell", s)
 	}
 	words := strings.Fields(s)
 	if len(words) == 0 {
@@ -97,7 +97,7 @@ func parseWords(s string) ([]string, error) {
 // checkVariable rejects an invalid variable name. The error omits the name, which may be part of a secret.
 func checkVariable(name string) error {
 	if fsm.CheckEnvName("", name) != nil {
-		return invalid("write NAME=VALUE, the name in letters, digits, _ and ., beginning with a letter or _", "invalid variable name")
+		return invalid("write NAME=VALUE; a name has letters, digits, _ and ., and starts with a letter or _", "invalid variable name")
 	}
 	return nil
 }

@@ -209,7 +209,7 @@ func TestThePlanOfAFolder(t *testing.T) {
 			"texts":{".kontikiignore":"node_modules/","kontiki.yaml":"project: shop\nreplicas: 1\ndomains: www.example.org\nenv: {MODE: x}\n"}}`,
 			http.StatusOK, []string{"upload 2 files, 2.0 KiB", `data-send="1-1,3-3"`, "replace #1", "add domain www.example.org", "add variable MODE", "run deployment #2 on n1<", `value="shop"`}},
 		{`{"size":12000000}`, http.StatusBadRequest, []string{"A project is required"}},
-		{`{"files":[{"path":"index.html","size":1}],"texts":{"kontiki.yaml":"project: shop\nenv_file: .env\n"}}`, http.StatusBadRequest, []string{"env_file is not read on a node"}},
+		{`{"files":[{"path":"index.html","size":1}],"texts":{"kontiki.yaml":"project: shop\nenv_file: .env\n"}}`, http.StatusBadRequest, []string{"env_file is not supported when the project file is read on a node"}},
 		{`{"files":[{"path":"a","size":1}],"texts":{"kontiki.yaml":"project: shop\nimage: nginx\n"}}`, http.StatusBadRequest, []string{"instead of the folder"}},
 		{`{"files":[]}`, http.StatusBadRequest, []string{"There is nothing to deploy in x"}},
 		{`{`, http.StatusBadRequest, []string{"Cannot parse"}},

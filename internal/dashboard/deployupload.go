@@ -213,7 +213,7 @@ func (f *folderParts) writeTo(w io.Writer) error {
 func (f *folderParts) name(i int) (string, time.Time, error) {
 	if f.names != nil {
 		if i >= len(f.names) {
-			return "", time.Time{}, errs.New(errs.Invalid, "the upload has more files than its list of file names")
+			return "", time.Time{}, errs.New(errs.Invalid, "the upload contains more files than it declared")
 		}
 		return f.names[i].Path, time.UnixMilli(f.names[i].Changed), nil
 	}

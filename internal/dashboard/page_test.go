@@ -224,7 +224,7 @@ func TestSigningInAndOut(t *testing.T) {
 		t.Errorf("a cross-origin form: status %d, cookies %v", res.StatusCode, res.Cookies())
 	}
 	c.Must(t, fsm.ProjectCreate{Name: "shop", Domains: []string{"kontiki.example.org"}})
-	if res, body := c.send(t, fsmtest.Secret, "/"); len(res.Cookies()) != 0 || !strings.Contains(body, "a host of the project shop") {
+	if res, body := c.send(t, fsmtest.Secret, "/"); len(res.Cookies()) != 0 || !strings.Contains(body, "project shop uses that hostname") {
 		t.Errorf("at a project's host the token is in the cookies %v, with\n%s", res.Cookies(), body)
 	}
 	out := httptest.NewRequestWithContext(t.Context(), http.MethodPost, "https://kontiki.example.org/sign-out", http.NoBody)

@@ -208,9 +208,9 @@ func TestNetworkAndLinks(t *testing.T) {
 	c.DeployServices(t, "billing", "n1", fsm.DefaultSpec(), billing...)
 	admin := c.signIn(t)
 	wantText(t, "plain", c.text(t, admin, "/projects/plain"), "Network shared bridge", "network.private: true")
-	wantText(t, "shop", c.text(t, admin, "/projects/shop"), "Link to billing linked", "Link to gone project not found", "Link to plain does not link back")
+	wantText(t, "shop", c.text(t, admin, "/projects/shop"), "Link to billing linked", "Link to gone project not found", "Link to plain the other project does not declare this link")
 	limited := c.text(t, c.as(t, fsm.Grant{Role: fsm.Viewer, Projects: []string{"shop"}}), "/projects/shop")
-	wantText(t, "shop for its viewer", limited, "Link to billing active if it links back", "Link to gone active if it links back")
+	wantText(t, "shop for its viewer", limited, "Link to billing active if the other project also declares the link", "Link to gone active if the other project also declares the link")
 }
 
 func TestGrantAndRevokeHostRights(t *testing.T) {

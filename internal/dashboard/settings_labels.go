@@ -52,8 +52,8 @@ var settingTexts = map[string]settingText{
 
 	"stuck": {label: "Stuck after"},
 
-	"node_away": {label: "Node is away after"},
-	"node_lost": {label: "Node is lost after"},
+	"node_away": {label: "Mark a node as away after"},
+	"node_lost": {label: "Mark a node as lost after"},
 	"full_pass": {label: "Reconciliation interval"},
 	"deep_pass": {label: "Integrity check interval"},
 
@@ -80,7 +80,7 @@ var settingTexts = map[string]settingText{
 	"backup_recipients": {label: "Encryption keys", help: "Comma-separated age public keys. If you have none, select Generate key.", example: "age1…"},
 	"backup_volumes":    {label: "Include volumes", help: "Containers are paused while their volumes are read."},
 	"backup_credential": {label: "S3 credential", help: "Name of an S3 credential. Required if the destination is a bucket."},
-	"backup_endpoint":   {label: "S3 endpoint", help: "Only if the endpoint is not HTTPS at the credential's server."},
+	"backup_endpoint":   {label: "S3 endpoint", help: "Leave empty to connect to the credential's host over HTTPS."},
 }
 
 // optionLabels holds the labels of the values that a setting can be set to.

@@ -93,7 +93,7 @@ func trafficSectionOf(t api.Traffic, err error, deployments []fsm.Deployment) *t
 		s.Notes = append(s.Notes, fmt.Sprintf("Requests to %s are not included: %s.", node, t.Unknown[node]))
 	}
 	if t.CompleteSince != 0 {
-		s.Notes = append(s.Notes, "Data before "+t.CompleteSince.Std().Format("15:04")+" UTC may be incomplete because a node started then.")
+		s.Notes = append(s.Notes, "Data before "+t.CompleteSince.Std().Format("15:04")+" UTC may be incomplete because a node was started at that time.")
 	}
 	return s
 }

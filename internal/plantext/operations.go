@@ -79,7 +79,7 @@ func (l *changeList) settings(w *fsm.Deployment, spec fsm.Spec, keys []string) {
 func (l *changeList) scale(w *fsm.Deployment, from, to fsm.Replicas) {
 	l.add(api.PlanUpdate, false, w.Service, "scale %s from %s to %s", w.DisplayName(), replicaCount(from), replicaCount(to))
 	if !w.IsChild() && w.HasVolumes() {
-		l.add(api.PlanUpdate, true, "", "each replica has its own volumes: a new replica starts with empty ones, and a removed replica's data stays on its node")
+		l.add(api.PlanUpdate, true, "", "each replica has its own volumes: a new replica starts with empty volumes, and a removed replica's data stays on its node")
 	}
 }
 
@@ -110,7 +110,7 @@ func (l *changeList) overwrittenByCompose(m fsm.Member, keys []string, scales bo
 		keys = append(keys, "replicas")
 	}
 	if len(keys) > 0 {
-		l.overwritten(true, "the next push, deployment or `kontiki env apply` resets %s of service %s to the compose file; update the file to keep this change",
+		l.overwritten(true, "the next push, deployment or `kontiki env apply` resets %s of service %s to the value in the compose file; update the file to keep this change",
 			strings.Join(keys, ", "), m.Name)
 	}
 }
@@ -149,10 +149,10 @@ func earlierOperations(s *fsm.State, live, next *fsm.Deployment) []api.PlanChang
 			l.add(api.PlanUpdate, false, m.Name, "keep service %s stopped", m.Name)
 		}
 		if w.Edited() && next.RollbackOf == "" {
-			l.add(api.PlanRemove, true, m.Name, "reset the edited settings of service %s to the compose file", m.Name)
+			l.add(api.PlanRemove, true, m.Name, "reset the edited settings of service %s to the values in the compose file", m.Name)
 		}
 		if count := replicaCount(s.ReplicasOf(live, m.Name)); m.ScaledFrom > 1 && next.RollbackOf == "" {
-			l.add(api.PlanUpdate, true, m.Name, "reset service %s from %s to the number in the compose file", m.Name, count)
+			l.add(api.PlanUpdate, true, m.Name, "reset service %s from %s to the replica count in the compose file", m.Name, count)
 		} else if m.ScaledFrom > 0 {
 			l.add(api.PlanUpdate, false, m.Name, "keep service %s at %s", m.Name, count)
 		}

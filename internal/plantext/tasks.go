@@ -9,14 +9,14 @@ import (
 
 var isolateTasks = api.PlanChange{Action: api.PlanUpdate, Kind: api.ChangeService,
 	Message: "run one-shot services and pre_start steps without access to anything outside the preview, unless they set x-kontiki.preview_tasks; " +
-		"the other services can reach whatever the project's variables name"}
+		"the other services can still reach any external system configured in the project's variables"}
 
 // previewTasks describes how the preview deployment (next) handles its migrations. live may be nil.
 func previewTasks(live, next *fsm.Deployment) []api.PlanChange {
 	switch {
 	case len(next.Spec.Container.Release) > 0:
 		return []api.PlanChange{{Action: api.PlanUpdate, Kind: api.ChangeSetting, Name: "release",
-			Message: "skip the release command, because a preview has the project's variables; it runs when the preview is promoted"}}
+			Message: "skip the release command, because a preview uses the project's live variables; the command runs when the preview is promoted"}}
 	case live != nil && live.IsParent() && !next.IsImage():
 		return []api.PlanChange{isolateTasks}
 	}

@@ -134,14 +134,14 @@ func (p *Plan) checkLevel() {
 	supports, nodeSupports := p.Binary.Level, p.status.MaxLevel
 	switch {
 	case p.Level > supports:
-		p.add("level", resultRefused, "install a version that supports this level; kontiki upgrade shows what the nodes run",
-			"the cluster is at level %d, and kontiki %s supports only levels up to %d", p.Level, p.Binary.Version, supports)
+		p.add("level", resultRefused, "install a version that supports this feature level; kontiki upgrade shows each node's version",
+			"the cluster is at feature level %d, and kontiki %s supports only levels up to %d", p.Level, p.Binary.Version, supports)
 	case p.Level > 0:
-		p.add("level", resultOK, "", "the cluster is at level %d, and kontiki %s supports levels up to %d", p.Level, p.Binary.Version, supports)
+		p.add("level", resultOK, "", "the cluster is at feature level %d, and kontiki %s supports levels up to %d", p.Level, p.Binary.Version, supports)
 	case nodeSupports > 0 && nodeSupports <= supports:
-		p.add("level", resultOK, "", "the running node supports levels up to %d, and kontiki %s up to %d", nodeSupports, p.Binary.Version, supports)
+		p.add("level", resultOK, "", "the running node supports feature levels up to %d, and kontiki %s supports up to %d", nodeSupports, p.Binary.Version, supports)
 	default:
-		p.add("level", resultRefused, "pass an API token with --token, or stop the node and try again", "cannot determine the cluster's level")
+		p.add("level", resultRefused, "pass an API token with --token, or stop the node and try again", "cannot determine the cluster's feature level")
 	}
 }
 

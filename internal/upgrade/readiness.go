@@ -89,6 +89,6 @@ func (w *readiness) canRollBack(ctx context.Context, old Binary) error {
 	if w.level <= supports {
 		return nil
 	}
-	return errs.New(errs.UpgradePending, "the cluster has moved to level %d, and kontiki %s supports only levels up to %d", w.level, old.Version, supports).
+	return errs.New(errs.UpgradePending, "the cluster has moved to feature level %d, and kontiki %s supports only levels up to %d", w.level, old.Version, supports).
 		WithHint("keep the new version and the node's data, and check the node's log; if it cannot be fixed, remove the node and rejoin it: kontiki peers remove")
 }

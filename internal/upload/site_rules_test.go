@@ -23,7 +23,7 @@ func TestScanChecksSiteRules(t *testing.T) {
 	}
 	for _, c := range []struct{ folder, output, want string }{
 		{"", "dist", "entry 1 of netlify.toml does not apply to /about"},
-		{"dist", "", "because it is outside the folder"},
+		{"dist", "", "because the file is outside the deployed folder"},
 		{"", "private", "[] line 1 of _redirects restricts access"},
 	} {
 		content := Content{Path: filepath.Join(top, c.folder)}

@@ -424,7 +424,7 @@ volumes: {nfs: {driver_opts: {type: nfs}}, named: {name: Other_Name}}`, mount)
 		equal(t, mount, got, want)
 	}
 	_, err := Load(files{"compose.yaml": "services: {a: {image: a, volumes: ['x_y:/a', 'x-y:/b']}}\nvolumes: {x_y: , x-y: }"}.tree(), Options{})
-	contains(t, fmt.Sprint(err), "would both be the volume x-y")
+	contains(t, fmt.Sprint(err), "would map to the same volume, x-y")
 }
 
 func TestOnlyServicesWithConcurrentWritersOverlap(t *testing.T) {

@@ -69,7 +69,7 @@ func (l *loader) convert(project *types.Project) {
 		mounts += len(s.in.Volumes)
 	}
 	if mounts > maxEntries || len(l.app.Generated) > maxGenerated {
-		l.fail(l.origins.find(keyPath{"services"}), "split the application into several projects", "more than %d mounts, or %d variables to generate", maxEntries, maxGenerated)
+		l.fail(l.origins.find(keyPath{"services"}), "split the application into several projects", "the application has more than %d mounts or more than %d generated variables", maxEntries, maxGenerated)
 		return
 	}
 	for _, step := range []func(*service){(*service).lifecycle, (*service).job, (*service).image, (*service).environment, (*service).process, (*service).health,
@@ -215,7 +215,7 @@ func (s *service) build(from *service) bool {
 	case !found:
 		s.fail(at, "check build.context and build.dockerfile", "%s does not exist", dockerfile)
 	case s.hasSymlink(context) || s.hasSymlink(dockerfile):
-		s.fail(at, "use the path that the link points to", "the build context or the Dockerfile is behind a symbolic link")
+		s.fail(at, "use the path that the link points to", "the path to the build context or the Dockerfile contains a symbolic link")
 	default:
 		s.app.Inputs.Builds = append(s.app.Inputs.Builds, fsm.Build{Context: context, Dockerfile: dockerfile})
 	}
@@ -308,7 +308,7 @@ func (s *service) serviceEnvFile(file types.EnvFile, variables lookup) map[strin
 		}
 		return rawVariables(string(content))
 	case file.Format != "":
-		s.fail(at, "use raw, or remove format", "unknown format %q", file.Format)
+		s.fail(at, "set format to raw, or remove it", "unknown format %q", file.Format)
 		return nil
 	}
 	env, _ := s.envFile(at, name, variables) // the error is already in the list of problems
@@ -377,7 +377,7 @@ func (s *service) labels() {
 		proxied = proxied || strings.HasPrefix(name, "traefik.http.") || strings.HasPrefix(name, "caddy")
 	}
 	if proxied {
-		s.warn(s.at("labels"), "the ingress does not read Traefik or Caddy labels, including their authentication rules; use x-kontiki.routes, and access in kontiki.yaml")
+		s.warn(s.at("labels"), "the ingress does not read Traefik or Caddy labels, including their authentication rules; use x-kontiki.routes for routing, and the access key in kontiki.yaml for authentication")
 	}
 }
 
@@ -491,7 +491,7 @@ func (c *converter) validate() {
 	}
 	if size := len(fsm.NewCommand(report, "").Encode()); size > maxDeclaration {
 		c.fail(c.origins.find(keyPath{"services"}), "give each service only the variables that it needs, mount large configs from the source, or split the application",
-			"the services and their encrypted variables, configs and secrets take %d KiB, and the limit is %d KiB", size>>10, maxDeclaration>>10)
+			"the services and their encrypted variables, configs and secrets total %d KiB, but the limit is %d KiB", size>>10, maxDeclaration>>10)
 		return
 	}
 	e := errs.From(fsm.CheckServices(all))

@@ -93,12 +93,12 @@ func (s *service) isJob() bool {
 func (s *service) job() {
 	for _, d := range s.out.DependsOn {
 		if s.service(d.Service).isJob() {
-			s.fail(s.at("depends_on"), "depend on services only, and run the steps of a sequence in one job", "not supported: %s is a job", d.Service)
+			s.fail(s.at("depends_on"), "list only services in depends_on; to run steps in sequence, put them in one job", "not supported: %s is a job", d.Service)
 		}
 	}
 	if !s.isJob() {
 		if s.settings.Timeout != 0 || s.settings.Retries != 0 {
-			s.fail(s.at(extension), "move it below jobs, or remove the key", "timeout and retries only apply to jobs")
+			s.fail(s.at(extension), "move the service under the top-level jobs key, or remove this key", "timeout and retries only apply to jobs")
 		}
 		return
 	}

@@ -40,7 +40,7 @@ func (s *service) mounts() {
 		at.key = s.at("volumes").key
 		s.refuseSecrets(at)
 		if _, inline := v.Extensions[contentKey]; inline && v.Type != types.VolumeTypeBind || !inline && v.Extensions[modeKey] != nil {
-			s.fail(at, "remove the key", "content is allowed only with type: bind, and mode only with content")
+			s.fail(at, "remove the key", "the content key requires type: bind, and the mode key requires content")
 		}
 		switch v.Type {
 		case types.VolumeTypeVolume:
@@ -91,7 +91,7 @@ func uniqueName(text string) string {
 // addVolume mounts a managed volume. source identifies what the volume name was derived from, to detect collisions.
 func (s *service) addVolume(name, source string, v types.ServiceVolumeConfig, at origin) {
 	if other, taken := s.volumes[name]; taken && other != source {
-		s.fail(at, "rename one of them", "%s and %s would both be the volume %s", other, source, name)
+		s.fail(at, "rename one of them", "%s and %s would map to the same volume, %s", other, source, name)
 	}
 	s.volumes[name] = source
 	s.spec.Container.Volumes = append(s.spec.Container.Volumes, fsm.Volume{Name: name, Path: v.Target, ReadOnly: v.ReadOnly})

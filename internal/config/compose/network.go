@@ -146,7 +146,7 @@ func (s *service) addPassthrough(r routeSetting) {
 	case r.Host == "" || strings.Trim(r.Path, "/") != "":
 		s.fail(at, "write it like {host: example.org, port: 443, passthrough: true}", "a passthrough route requires a host, and cannot have a path")
 	case s.Access.Restricted():
-		s.fail(at, "remove passthrough, or access in kontiki.yaml", "TLS passthrough would bypass the project's access rules")
+		s.fail(at, "remove passthrough from the route, or remove access from kontiki.yaml", "TLS passthrough would bypass the project's access rules")
 	case p.Enabled() && p.Port != port:
 		s.fail(at, "use one port for all hosts", "service %s has passthrough routes to the ports %d and %d", s.in.Name, p.Port, port)
 	default:
@@ -206,9 +206,9 @@ func (c *converter) route() {
 	case len(candidates) == 1:
 		candidates[0].service.addRoute(fsm.Route{}, candidates[0].port, at)
 	case len(candidates) == 0:
-		c.fail(at, routeHint, "the route is ambiguous: only ports that are bound to a specific host IP could serve the project's URL: %s", listEndpoints(all))
+		c.fail(at, routeHint, "cannot determine which port serves the project's URL; all candidates are bound to a specific host IP: %s", listEndpoints(all))
 	default:
-		c.fail(at, routeHint, "the route is ambiguous: these ports could serve the project's URL: %s", listEndpoints(all))
+		c.fail(at, routeHint, "cannot determine which port serves the project's URL; the candidates are: %s", listEndpoints(all))
 	}
 }
 
@@ -257,9 +257,9 @@ func (c *converter) routeTemplate() bool {
 		switch {
 		case routed[u.id] && (u.port == 0 || u.port == current), slices.Contains(s.out.Routes, r) && (u.port == 0 || u.port == current):
 		case !s.compose.Worker && u.port != 0 && u.port != current:
-			c.warn(u.at, "port %d has no route, because a service has only one routed port", u.port)
+			c.warn(u.at, "port %d has no route, because only one port per service can receive HTTP requests", u.port)
 		case taken[r]:
-			c.warn(u.at, "the service has no route, because another one has the project's URL; set the variable SERVICE_FQDN_%s to a domain for it", u.id)
+			c.warn(u.at, "the service has no route, because another service uses the project's URL; to give it a domain, set the variable SERVICE_FQDN_%s", u.id)
 		default:
 			port := cmp.Or(u.port, current)
 			if len(routed) == 0 {
@@ -283,7 +283,7 @@ func (s *service) publish() {
 	}
 	for _, target := range s.settings.Publish {
 		if !slices.ContainsFunc(s.in.Ports, func(p types.ServicePortConfig) bool { return portNumber(p.Target) == target }) {
-			s.fail(s.at(extension), "use the container port of an entry in ports", "publish lists port %d, which is not in ports", target)
+			s.fail(s.at(extension), "use the container port of an entry in ports", "x-kontiki.publish lists port %d, which is not in the service's ports", target)
 		}
 	}
 	private := map[string][]string{} // ports by reason

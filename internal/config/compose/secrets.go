@@ -143,7 +143,7 @@ func (s *service) mountReference(key string, ref types.FileReferenceConfig, dir,
 // mountContent adds a mount of a file with the given content.
 func (s *service) mountContent(m fsm.Mount, content string, at origin) {
 	if len(content) > MaxSealedFile {
-		s.fail(at, "mount it from the source with volumes", "the file for %s is larger than %d KiB", m.Target, MaxSealedFile>>10)
+		s.fail(at, "use a bind mount under volumes instead", "the file for %s is larger than %d KiB", m.Target, MaxSealedFile>>10)
 	}
 	m.Type, m.Source = fsm.MountVariable, fsm.PrivateVariable(fmt.Sprintf("mount.%d", len(s.compose.Mounts)))
 	s.out.Env[m.Source] = content

@@ -94,7 +94,7 @@ func (x Context) pin(fingerprint string) *tls.Config {
 		next = func(string) {}
 	}
 	return pki.FollowingTLS(fingerprint, errs.New(errs.IdentityMismatch, "the server belongs to another cluster: its CA does not have the fingerprint %s…", fingerprint[:12]).
-		WithHint("check the address; to use that cluster, store what its kontiki init printed: kontiki context set --ca … --token-file -"), next)
+		WithHint("check the address; to use that cluster, store its CA fingerprint and token: kontiki context set --ca … --token-file -"), next)
 }
 
 // checkPlain refuses to send a token over the network unencrypted.

@@ -100,7 +100,7 @@ func (c *Config) ApplyFileEdits(log *slog.Logger) {
 		log.Info("the configuration file differs from the saved settings", "setting", s.Key, "used", used, "unused", unused)
 	}
 	if err := c.dropOriginals(settings); err != nil {
-		log.Warn("cannot record a change to the configuration file: reverting that change will restore the saved setting", "path", settings, "error", err)
+		log.Warn("cannot save a changed setting from the configuration file; if you revert the edit, the node will use its previously saved value", "path", settings, "error", err)
 	}
 }
 

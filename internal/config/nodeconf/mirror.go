@@ -46,7 +46,7 @@ func (c *Config) loadMirror() error {
 	case slices.Contains(c.missingSecrets(), "postgres"):
 		return nil // the node logs a warning and starts
 	case dsn.Text == "" && file.Text != "":
-		return invalid("set postgres too, or remove this setting", "%s: a password is set, but no database", file.Origin)
+		return invalid("set postgres too, or remove this setting", "%s: a password is set, but no PostgreSQL URL is configured", file.Origin)
 	case dsn.Text == "":
 		return nil
 	case strings.HasPrefix(dsn.Origin, "--") && hasPassword(dsn.Text):
@@ -65,7 +65,7 @@ func (c *Config) loadMirror() error {
 		}
 		c.Mirror.Password = strings.TrimRight(string(content), "\r\n")
 		if c.Mirror.Password == "" {
-			return invalid("write the password into it", "%s: the file is empty", file.Origin)
+			return invalid("write the password to the file", "%s: the file is empty", file.Origin)
 		}
 	}
 	return nil

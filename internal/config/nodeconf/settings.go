@@ -38,7 +38,7 @@ var Settings = []Setting{
 	{"data", "the node's data directory", "", nil},
 	{"node", "the node's name: lower-case letters, digits and hyphens", "", func(s string) error { return fsm.CheckName("node", s) }},
 	{"advertise", "host name or IP address at which other nodes reach this one", "", checkHost},
-	{"peers", "cluster addresses of other nodes, if all have moved: comma-separated name=host:port", "", func(s string) error { _, err := ParsePeers(s); return err }},
+	{"peers", "new addresses of the other nodes, needed only if all their addresses have changed: comma-separated name=host:port", "", func(s string) error { _, err := ParsePeers(s); return err }},
 	{"cluster_addr", "listen address for the other nodes (default " + DefaultClusterAddr + ")", "", checkAddress},
 	{"api_addr", "listen address for the API (default " + DefaultAPIAddr + ")", "", checkAddress},
 	{"ingress_addr", "HTTP listen address for deployed projects (default " + DefaultIngressAddr + ")", "", checkAddress},

@@ -83,7 +83,7 @@ func (c *Config) CheckCreate(command string) error {
 		return err
 	}
 	if id, ok := c.src.Identity(data); ok {
-		return invalid(fmt.Sprintf("systemctl start %s; to start over, stop it and move %s away", PackageUnit, data), "this machine is already a node: %s has node %s", data, id.Node)
+		return invalid(fmt.Sprintf("systemctl start %s; to start over, stop it and move %s away", PackageUnit, data), "this machine is already a node: %s is the data directory of node %s", data, id.Node)
 	}
 	return nil
 }
@@ -133,5 +133,5 @@ func checkAccess(instead, data string) error {
 	if stat, ok := info.Sys().(*syscall.Stat_t); os.Geteuid() == 0 || !ok || int(stat.Uid) == os.Geteuid() {
 		return nil
 	}
-	return invalid(instead+"; or specify your own data directory with --data", "%s belongs to the service, and you are neither root nor its user", data)
+	return invalid(instead+"; or specify your own data directory with --data", "%s belongs to the kontiki service, and only root or the service user can access it", data)
 }
