@@ -71,7 +71,7 @@ func (p projectStatus) rows(nodes []api.Peer) [][]string {
 		rows = append(rows, []string{"maintenance", fmt.Sprintf("since %s: users get status 503; end it with: kontiki maintenance off %s", m.Since.Std().Local().Format(time.DateTime), p.Project.Name)})
 	}
 	if waits := slices.DeleteFunc(slices.Clone(p.Project.Kept), func(k fsm.KeptVolumes) bool { return k.Done }); len(waits) > 0 {
-		rows = append(rows, []string{"volumes", fmt.Sprintf("%s on node %s, to be restored before the first container starts", count(len(waits), "backup copy is held", "backup copies are held"), waits[0].Holder)})
+		rows = append(rows, []string{"volumes", fmt.Sprintf("%s on node %s, to be restored before the first container starts", count(len(waits), "backup copy is waiting to be restored", "backup copies are waiting to be restored"), waits[0].Holder)})
 	}
 	if p.Active == nil {
 		rows = append(rows, []string{"serving", "nothing yet"})

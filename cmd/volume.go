@@ -67,7 +67,7 @@ func (a *app) showVolumes(project string, volumes api.Volumes) error {
 	switch change := volumes.Change; {
 	case change == nil:
 	case change.Accepted:
-		a.say("\nThe volume paths of #%d are accepted. Deploy it again to apply them.", change.Number)
+		a.say("\nThe volume path changes in #%d are approved. Deploy it again to apply them.", change.Number)
 	default:
 		a.say("\n#%d was refused: %s.\n  To allow it: kontiki volume accept-change %s", change.Number, visible(change.Description), project)
 	}
@@ -86,7 +86,7 @@ func missingVolumes(project string, volumes api.Volumes, which api.VolumeSelecto
 		return !v.Lost() || which.Name != "" && v.Name != which.Name || which.Node != "" && v.Node != which.Node
 	})
 	if len(missing) == 0 {
-		return nil, errs.New(errs.Conflict, "no matching volume of project %q is recorded as missing", project).
+		return nil, errs.New(errs.Conflict, "project %q has no missing volume that matches", project).
 			WithHint("see kontiki volume list %s; during an upgrade, run kontiki upgrade --finish first", project)
 	}
 	return missing, nil
@@ -101,7 +101,7 @@ type volumeAcceptEmptyCmd struct {
 func newVolumeAcceptEmpty(a *app) *cobra.Command {
 	v := &volumeAcceptEmptyCmd{app: a}
 	c := &cobra.Command{
-		Use: "accept-empty <project>", Short: "Accept the loss of missing volumes and start with empty ones", Args: cobra.ExactArgs(1),
+		Use: "accept-empty <project>", Short: "Start a project with empty volumes in place of its missing volumes", Args: cobra.ExactArgs(1),
 		Long: `Starts a project that is stopped by missing volumes, with empty ones in their place. Volumes that are not missing are unchanged.
 
 Later backups contain the empty volumes and eventually replace those that have the data. To keep the data, use kontiki volume restore.`,
@@ -171,7 +171,7 @@ func runVolumeAcceptChange(ctx context.Context, a *app, project string, yes bool
 	}
 	change := volumes.Change
 	if change == nil {
-		return errs.New(errs.Conflict, "no deployment of project %q was refused for its volume paths", project).WithHint("deploy the new image first")
+		return errs.New(errs.Conflict, "no deployment of project %q was refused because of changed volume paths", project).WithHint("deploy the new image first")
 	}
 	a.say("! #%d: %s", change.Number, visible(change.Description))
 	if err := a.confirm(yes, fmt.Sprintf("Allow the next deployment of %s to start without this data?", project)); err != nil {

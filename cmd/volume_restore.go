@@ -46,7 +46,7 @@ creates the Docker volume.`,
 	addVolumeSelector(c, &v.selector)
 	v.key.add(c)
 	c.Flags().Uint64Var(&v.snapshot, "snapshot", 0, "restore the snapshot with this `number`")
-	c.Flags().StringVar(&v.from, "from", "", "use the data that this `node` had when the backup was made")
+	c.Flags().StringVar(&v.from, "from", "", "restore the data that was backed up from this `node`")
 	c.Flags().BoolVar(&v.manual, "manual", false, "confirm that the data is already on the node's Docker engine")
 	c.Flags().StringVar(&v.to, "to", "", "with --snapshot or --manual, the new `node` of volumes whose node was removed")
 	c.Flags().BoolVar(&v.yes, "yes", false, "skip the confirmation prompt")
@@ -152,7 +152,7 @@ func (v *volumeRestoreCmd) await(ctx context.Context, c *client.Client, project 
 		}
 		if i := slices.IndexFunc(left, func(m api.Volume) bool { return m.Status == api.VolumeMissing || !blocked }); i >= 0 {
 			return errs.New(errs.Conflict, "volume %q is still missing on node %s: %s", left[i].Name, left[i].Node, left[i].Reason).
-				WithHint("see the node's attempts with: kontiki repairs --project %s", project)
+				WithHint("see the restore attempts with: kontiki repairs --project %s", project)
 		}
 		return nil
 	}

@@ -26,7 +26,7 @@ func (s *server) routes() []route {
 	logs := []string{"follow", "since", "cursor", "build", "deployment", "service", "run", "limit"}
 	return append([]route{
 		{method: get, path: "/healthz", open: true, serve: (*server).health, about: "Liveness check. Returns 200 while the process is running."},
-		{method: get, path: "/readyz", open: true, query: []string{paramFor}, serve: (*server).ready, about: "Readiness check for load balancers. Returns 200 if the node can serve user traffic, even without a leader. With for=writes, the node must also know a leader and be up to date."},
+		{method: get, path: "/readyz", open: true, query: []string{paramFor}, serve: (*server).ready, about: "Readiness check for load balancers. Returns 200 if the node can serve user traffic, even without a leader. With for=writes, the node must also be in contact with a leader and be up to date."},
 		{method: post, path: "/api/cluster/join", open: true, write: true, serve: (*server).join, about: "Adds a node to the cluster. Authenticated by the join token in the body."},
 
 		{method: get, path: "/api/version", serve: (*server).version, about: "Returns the node's Kontiki version."},
@@ -37,8 +37,8 @@ func (s *server) routes() []route {
 		{method: get, path: "/api/projects/:project", serve: (*server).getProject, about: "Gets a project."},
 		{method: patch, path: "/api/projects/:project", write: true, serve: (*server).updateProject, about: "Updates a project's domains or metadata."},
 		{method: del, path: "/api/projects/:project", write: true, serve: (*server).deleteProject, about: "Deletes a project and all its deployments."},
-		{method: get, path: "/api/projects/:project/plan", query: plan, serve: (*server).plan, about: "Returns the plan of a deployment described by the query parameters. Changes nothing."},
-		{method: post, path: "/api/projects/:project/plan", body: jsonBody, serve: (*server).planDeploy, about: "Returns the plan of a deployment request, with its differences from the live deployment. Changes nothing."},
+		{method: get, path: "/api/projects/:project/plan", query: plan, serve: (*server).plan, about: "Returns the plan for a deployment described by the query parameters. Changes nothing."},
+		{method: post, path: "/api/projects/:project/plan", body: jsonBody, serve: (*server).planDeploy, about: "Returns the plan for a deployment request, including how it differs from the live deployment. Changes nothing."},
 		{method: get, path: "/api/projects/:project/deployments", query: deployments, serve: (*server).listDeployments, about: "Lists a project's deployments, newest first. Older deployments come from the PostgreSQL mirror, if one is configured."},
 		{method: get, path: "/api/projects/:project/chunks", serve: (*server).listChunks, about: "Lists the chunks of the project's recent source archives, which an incremental upload can omit."},
 		{method: post, path: "/api/projects/:project/deployments", write: true, query: deploy, serve: (*server).deploy, body: deployBodies, about: "Creates a deployment. The body is an archive, a JSON document (Deploy) that names a git repository or an image, or multipart/form-data with a deployment part (JSON) followed by an archive part."},
@@ -53,8 +53,8 @@ func (s *server) routes() []route {
 		{method: del, path: "/api/projects/:project/hook", write: true, serve: (*server).deleteHook, about: "Removes the project's webhook."},
 		{method: put, path: "/api/projects/:project/maintenance", write: true, body: jsonBody, serve: (*server).putMaintenance, about: "Enables maintenance mode. The project's hosts return 503 on all nodes, except to visitors who use the bypass link."},
 		{method: del, path: "/api/projects/:project/maintenance", write: true, serve: (*server).deleteMaintenance, about: "Disables maintenance mode."},
-		{method: post, path: "/api/projects/:project/host-rights/grant", write: true, body: jsonBody, serve: (*server).grantHostRight, about: "Grants the project a host right, such as docker-socket."},
-		{method: post, path: "/api/projects/:project/host-rights/revoke", write: true, body: jsonBody, serve: (*server).revokeHostRight, about: "Revokes a host right that no container of the project uses."},
+		{method: post, path: "/api/projects/:project/host-rights/grant", write: true, body: jsonBody, serve: (*server).grantHostRight, about: "Grants the project a host right (a permission to access the node), such as docker-socket."},
+		{method: post, path: "/api/projects/:project/host-rights/revoke", write: true, body: jsonBody, serve: (*server).revokeHostRight, about: "Revokes a host right that the project no longer uses."},
 		{method: post, path: "/hooks/:project", open: true, write: true, body: hookBodies, serve: (*server).push, about: "Receives a push event from GitHub, GitLab, Gitea or Azure DevOps. Authenticated by its signature or secret."},
 
 		{method: get, path: "/api/deployments", query: append([]string{"project"}, deployments...), serve: (*server).listDeployments, about: "Lists deployments, newest first. Older deployments come from the PostgreSQL mirror, if one is configured."},
@@ -74,7 +74,7 @@ func (s *server) clusterRoutes() []route {
 		{method: get, path: "/api/cluster/peers", serve: (*server).peers, about: "Lists the nodes."},
 		{method: del, path: "/api/cluster/peers/:id", write: true, query: []string{paramReport, paramDiscard}, serve: (*server).removePeer, about: "Permanently removes a node from the cluster. With report=true, returns the same body as GET …/removal. Fails if the node still stores volume data from a restore, unless discard_kept_volumes=true."},
 		{method: get, path: "/api/cluster/peers/:id/removal", serve: (*server).planRemoval, about: "Lists a node's containers and volumes. Removing the node deletes its containers and keeps its volumes. If the node is unreachable, returns the cleanup command to run on it."},
-		{method: post, path: "/api/cluster/peers/:id/removals", write: true, serve: (*server).confirmRemovals, about: "Confirms the removals on a node that are on hold because they exceed the safety limit."},
+		{method: post, path: "/api/cluster/peers/:id/removals", write: true, serve: (*server).confirmRemovals, about: "Approves a node's pending cleanup, which is on hold because it would remove too many objects."},
 		{method: get, path: "/api/cluster/hashes", serve: (*server).hashes, about: "Compares the state hashes of all nodes at the same log index."},
 		{method: get, path: "/api/cluster/upgrade", serve: (*server).upgrade, about: "Returns the cluster's feature level and the progress of any rolling upgrade."},
 		{method: post, path: "/api/cluster/upgrade", write: true, serve: (*server).finishUpgrade, about: "Finishes an upgrade by raising the cluster's feature level. Every node must be reachable and support the new level. This cannot be undone."},
@@ -117,7 +117,7 @@ func (s *server) operationRoutes() []route {
 		{method: post, path: "/api/monitoring/reconcile/trigger", write: true, query: []string{"dry_run"}, serve: (*server).trigger, about: "Runs a full reconciliation pass on the leader now. With dry_run=true, only reports what it would do."},
 		{method: get, path: "/api/monitoring/deployments/stuck", serve: (*server).stuck, about: "Lists the deployments that the leader considers stuck."},
 		{method: put, path: "/api/nodes/:id/log-level", write: true, body: jsonBody, serve: (*server).logLevel, about: "Sets a node's log level, for a given duration or until it restarts."},
-		{method: get, path: "/api/cluster/peers/:id/drain", serve: (*server).drainPlan, about: "Returns what a node serves and where a drain would move it. Changes nothing."},
+		{method: get, path: "/api/cluster/peers/:id/drain", serve: (*server).drainPlan, about: "Returns the deployments on a node and where a drain would move them. Changes nothing."},
 		{method: post, path: "/api/cluster/peers/:id/drain", write: true, serve: (*server).drain, about: "Drains a node: starts its replicas on other nodes, then stops them on this one."},
 		{method: get, path: "/api/mirror", serve: (*server).mirrorStatus, about: "Returns the status of the PostgreSQL mirror, as reported by the leader."},
 		{method: post, path: "/api/mirror/verify", write: true, serve: (*server).verifyMirror, about: "Compares the mirror with the cluster state and repairs any differences."},

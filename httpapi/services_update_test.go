@@ -32,9 +32,9 @@ func TestServicesAreUpdatedAsPlanned(t *testing.T) {
 	if diff := cmp.Diff([]string{
 		"! service db: remove volume data from /data: its data stays on the node, unmounted",
 		"replace the containers of service db without downtime",
-		"! the next push, deployment or `kontiki env apply` resets volumes of service db to the compose file; update the file to keep this change",
+		"! the next push, deployment or `kontiki env apply` resets volumes of service db to the value in the compose file; update the file to keep this change",
 		"scale service web from 2 replicas to 3 replicas",
-		"! the next push, deployment or `kontiki env apply` resets replicas of service web to the compose file; update the file to keep this change",
+		"! the next push, deployment or `kontiki env apply` resets replicas of service web to the value in the compose file; update the file to keep this change",
 	}, changeMessages(plan)); diff != "" || err != nil || g.length() != before {
 		t.Fatalf("%s%v; %d new log entries", diff, err, g.length()-before)
 	}

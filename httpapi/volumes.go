@@ -29,12 +29,12 @@ func (s *server) volumeRoutes() []route {
 	return []route{
 		{method: http.MethodGet, path: path, serve: (*server).listVolumes, about: "Lists the project's volumes, with the reason for each missing one."},
 		{method: post, path: path + "/restore", write: true, query: []string{"node", "name"}, body: []string{"application/x-tar"}, serve: (*server).restoreVolumes,
-			about: "Restores the volumes that are missing on a node from the body: one node's volume data from a backup."},
+			about: "Restores a node's missing volumes. The request body is that node's volume data from a backup."},
 		{method: post, path: path + "/adopt", write: true, body: jsonBody, serve: (*server).adoptVolumes, about: "Confirms that missing volumes were restored manually on a Docker engine."},
 		{method: post, path: path + "/accept-empty", write: true, body: jsonBody, serve: (*server).acceptEmptyVolumes,
-			about: "Abandons the data of missing volumes and starts the project with empty ones. confirm must be the project's name."},
+			about: "Discards the data of missing volumes and starts the project with empty volumes. The confirm field must be the project's name."},
 		{method: post, path: path + "/accept-change", write: true, body: jsonBody, serve: (*server).acceptVolumeChange,
-			about: "Allows the volume paths of a deployment that was refused because it would start without the existing data."},
+			about: "Approves a deployment's changed volume paths, so that it can start without the existing data."},
 	}
 }
 
@@ -104,7 +104,7 @@ func (s *server) acceptEmptyVolumes(c *call) error {
 	}
 	project := c.Param("project")
 	if in.Confirm != project {
-		return errs.New(errs.Invalid, "abandoning a volume's data requires confirmation").WithField("confirm").WithHint("enter %s to confirm", errs.Clip(project))
+		return errs.New(errs.Invalid, "discarding a volume's data requires confirmation").WithField("confirm").WithHint("enter %s to confirm", errs.Clip(project))
 	}
 	return s.changeVolumes(c, fsm.VolumeAcceptEmpty{Project: project, Name: in.Name, Node: in.Node}, c.doc)
 }
@@ -131,7 +131,7 @@ func (s *server) restoreVolumes(c *call) error {
 	}
 	project, node := c.Param("project"), c.query["node"]
 	if node == "" {
-		return errs.New(errs.Invalid, "the node is required").WithField("node").WithHint("name the node on which the volumes are missing")
+		return errs.New(errs.Invalid, "the node is required").WithField("node").WithHint("specify the node on which the volumes are missing")
 	}
 	if _, err := archiveMedia(c.Request.Header.Get("Content-Type")); err != nil {
 		return err

@@ -47,26 +47,26 @@ const (
 
 // projectKeys are the top-level keys.
 var projectKeys = append(versionKeys(),
-	key{name: keyEnvironments, form: "name: keys", doc: "Overlays by environment name, each with any of the keys above. Maps are merged with the top-level ones; other values replace them. " +
+	key{name: keyEnvironments, form: "name: keys", doc: "Per-environment overrides, each with any of the keys above. Maps are merged with the top-level ones; other values replace them. " +
 		"kontiki deploy --environment chooses one."})
 
 // versionKeys returns the keys that an environment overlay can also set.
 func versionKeys() []key {
 	return append([]key{
 		{name: "project", form: "text", doc: "Name of the project. --project overrides it.",
-			flag: Flag{Name: "project", Short: "p", Help: "the project; it is created if it does not exist"},
+			flag: Flag{Name: "project", Short: "p", Help: "name of the project; it is created if it does not exist"},
 			set:  value(text, func(p *Project, v string) { p.Name = cmp.Or(v, p.Name) })},
-		{name: "image", form: "text or keys", doc: "Deploy this container image instead of the folder. A string is used as the reference.", keys: imageKeys()},
-		{name: "git", form: "text or keys", doc: "Deploy this git repository instead of the folder. A string is used as the URL.", keys: gitKeys()},
+		{name: "image", form: "text or keys", doc: "Deploy this container image instead of the folder. A plain string sets the image reference.", keys: imageKeys()},
+		{name: "git", form: "text or keys", doc: "Deploy this git repository instead of the folder. A plain string sets the repository URL.", keys: gitKeys()},
 		{name: keyCompose, form: "text, list or keys", keys: composeKeys(),
-			doc: "Deploy the services of a compose file, even if the source has a Dockerfile or an index.html. A string or a list is used as files."},
+			doc: "Deploy the services of a compose file, even if the source has a Dockerfile or an index.html. A plain string or a list sets the compose files."},
 		{name: "replicas", form: "number, all or auto", doc: "Number of nodes that run the project. auto, the default, means all for a site and 1 for a container.",
 			flag: Flag{Name: "replicas", Help: "`number` of replicas, or all (default all for a site, 1 for a container)"},
 			set:  value(parseReplicas, func(p *Project, v fsm.Replicas) { p.Spec.Replicas = &v })},
 		{name: "port", form: "number", doc: "Port that the container listens on. Default: the one that its image exposes.",
 			flag: Flag{Name: "port", Form: Number, Help: "`port` that the container listens on (default the one that its image exposes)"},
 			set:  value(input.Int, func(p *Project, v int) { p.Spec.Port = &v })},
-		{name: "command", form: "list or text", doc: "Command of the container, instead of the image's own.",
+		{name: "command", form: "list or text", doc: "Overrides the image's default command.",
 			set: words(func(p *Project, v []string) { p.Spec.Command = v })},
 		{name: "release", form: "list or text", doc: "Command that runs once in the new image before its containers start, such as a database migration. If it fails, the deployment fails. Rollbacks and previews skip it.",
 			set: words(func(p *Project, v []string) { p.Spec.Release = v })},
@@ -88,7 +88,7 @@ func versionKeys() []key {
 		{name: "image_volumes", form: "keep or fresh", doc: "What happens to data in the image's VOLUME paths. keep (the default for one replica): it is kept until the project is deleted, like a named volume. fresh (the default for several replicas and for previews): each container starts with the image's files.",
 			set: value(oneOf(fsm.ImageVolumesKeep, fsm.ImageVolumesFresh), func(p *Project, v fsm.ImageVolumes) { p.Spec.ImageVolumes = &v })},
 		{name: "domains", form: "list or text", doc: "Domains of the project, in addition to <project>.<base domain>. A wildcard such as *.example.org matches one label. Those added with kontiki projects domains are kept.",
-			flag: Flag{Name: "domain", Form: List, Help: "`host` name of the project, starting with this deployment; repeatable"},
+			flag: Flag{Name: "domain", Form: List, Help: "custom domain (`host` name) to add to the project with this deployment; repeatable"},
 			set:  domains},
 		{name: "stop_grace", form: "duration", doc: "Time between the stop signal and killing the container. Default 10s.",
 			flag: Flag{Name: "stop-grace", Form: Duration, Help: "time between the stop signal and killing the container (default 10s)"},
@@ -97,7 +97,7 @@ func versionKeys() []key {
 			set: value(parseDuration, func(p *Project, v fsm.Millis) { p.Spec.Drain = &v })},
 		{name: "response_timeout", form: "duration", doc: "How long the application may take to start its response before the client gets status 504. Default 10m.",
 			set: value(parseDuration, func(p *Project, v fsm.Millis) { p.Spec.ResponseTimeout = &v })},
-		{name: "entrypoint", form: "list or text", doc: "Entry point of the container, instead of the image's own.",
+		{name: "entrypoint", form: "list or text", doc: "Overrides the image's entrypoint.",
 			set: words(func(p *Project, v []string) { runs(p).Entrypoint = v })},
 		{name: "user", form: "text", doc: "User that the container runs as, instead of the image's own: a name or a number, optionally with :group.",
 			set: value(text, func(p *Project, v string) { runs(p).User = &v })},
@@ -108,13 +108,13 @@ func versionKeys() []key {
 		{name: "tmpfs", form: "list or text", doc: "Paths in the container that are kept in memory, such as /tmp.",
 			set: texts(func(p *Project, v []string) { runs(p).Tmpfs = v })},
 		{name: "shm_size", form: "size", doc: "Size of /dev/shm. Default 64MiB.", set: value(ParseSize, func(p *Project, v int64) { runs(p).ShmSize = &v })},
-		{name: "ulimits", form: "name: number, or soft:hard", doc: "Limits of each process, such as nofile: 65536.", set: ulimits},
+		{name: "ulimits", form: "name: number, or soft:hard", doc: "Per-process resource limits (ulimits), such as nofile: 65536.", set: ulimits},
 		{name: "cap_add", form: "list or text", doc: "Linux capabilities to add, such as NET_RAW for ping. Those beyond Docker's defaults require a host right: see kontiki host-rights grant.",
 			set: texts(func(p *Project, v []string) { runs(p).CapAdd = v })},
 		{name: "overlap", form: "true or false", doc: "Let the old and the new container run at the same time, although they share volumes.",
 			set: value(input.Bool, func(p *Project, v bool) { p.Spec.Overlap = &v })},
 		{name: "network", form: "keys", doc: "The project's private network, its links to other projects, and published ports.", keys: networkKeys()},
-		{name: "build", form: "text or keys", doc: "How the source is built into an image or a site. A string is used as the context.", keys: buildKeys()},
+		{name: "build", form: "text or keys", doc: "How the source is built into an image or a site. A plain string sets the build context.", keys: buildKeys()},
 		{name: "rollback_window", form: "duration", doc: "Roll back automatically if the deployment becomes unhealthy within this time after going live. Default: never.",
 			flag: Flag{Name: "rollback-window", Form: Duration, Help: "roll back automatically if the deployment becomes unhealthy within this time after going live"},
 			set:  value(parseDuration, func(p *Project, v fsm.Millis) { p.Spec.RollbackWindow = &v })},
@@ -226,7 +226,7 @@ func resourceKeys() []key {
 	return []key{
 		{name: "memory", form: "size", doc: "Memory, such as 512MiB.", set: value(ParseSize, func(p *Project, v int64) { resources(p).Memory = v })},
 		{name: "cpus", form: "number", doc: "Number of cores, such as 1.5.", set: value(parseCPUs, func(p *Project, v int64) { resources(p).MilliCPU = v })},
-		{name: "pids", form: "number", doc: "Number of processes and threads.", set: value(input.Int, func(p *Project, v int) { resources(p).Pids = int64(v) })},
+		{name: "pids", form: "number", doc: "Maximum number of processes and threads.", set: value(input.Int, func(p *Project, v int) { resources(p).Pids = int64(v) })},
 	}
 }
 
@@ -246,13 +246,13 @@ func buildKeys() []key {
 		{name: "target", form: "text", doc: "Stage of the Dockerfile to build.", set: value(text, func(p *Project, v string) { build(p).Target = v })},
 		{name: "args", form: "name: value, or a list of NAME=VALUE", doc: "Build arguments. Do not use them for secrets: they are visible in the image.", set: arguments},
 		{name: "no_cache", form: "true or false", doc: "Build without the cache.", set: value(input.Bool, func(p *Project, v bool) { build(p).NoCache = v })},
-		{name: "credential", form: "text", doc: "Name of the stored credential for the registry of private base images. If a node reads this file, you must name the credential with --build-credential too.",
-			flag: Flag{Name: "build-credential", Help: "name of the stored `credential` for the registry of private base images; a kontiki.yaml that a node reads may only use the one given here"},
+		{name: "credential", form: "text", doc: "Name of the stored credential for the registry of private base images. For git and archive deployments, you must pass the credential with --build-credential too.",
+			flag: Flag{Name: "build-credential", Help: "name of the stored `credential` for the registry of private base images; for git and archive deployments, kontiki.yaml can only use the credential given here"},
 			set:  value(text, func(p *Project, v string) { build(p).Credential = cmp.Or(v, build(p).Credential) })},
-		{name: "ssh", form: "text", doc: "Name of a stored credential of kind ssh. Build steps use its key with RUN --mount=type=ssh. If a node reads this file, you must name the credential with --build-ssh too.",
-			flag: Flag{Name: "build-ssh", Help: "name of a stored `credential` of kind ssh, for build steps with RUN --mount=type=ssh; a kontiki.yaml that a node reads may only use the one given here"},
+		{name: "ssh", form: "text", doc: "Name of a stored credential of kind ssh. Build steps use its key with RUN --mount=type=ssh. For git and archive deployments, you must pass the credential with --build-ssh too.",
+			flag: Flag{Name: "build-ssh", Help: "name of a stored `credential` of kind ssh, for build steps with RUN --mount=type=ssh; for git and archive deployments, kontiki.yaml can only use the credential given here"},
 			set:  value(text, func(p *Project, v string) { build(p).SSH = cmp.Or(v, build(p).SSH) })},
-		{name: "output", form: "text", doc: "Directory of the source that is the static site. A Dockerfile is then ignored.",
+		{name: "output", form: "text", doc: "Directory that contains the static site. If set, any Dockerfile is ignored.",
 			set: value(text, func(p *Project, v string) { build(p).Output = inContext(p, v) })},
 	}
 }

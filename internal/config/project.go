@@ -117,7 +117,7 @@ func checkEnvironments(file string, it *item) error {
 		case userOwn(e.key):
 			continue
 		case !environmentName.MatchString(e.key):
-			return bad(file, e.line, at, "use lower-case letters, digits and dashes", "%q cannot be the name of an environment", errs.Clip(e.key))
+			return bad(file, e.line, at, "use lower-case letters, digits and dashes", "%q is not a valid environment name", errs.Clip(e.key))
 		case e.value.form == empty:
 			continue
 		case e.value.form != mapping:
