@@ -105,7 +105,7 @@ func TestMirrorSettings(t *testing.T) {
 		{"bad flag", "--postgres: invalid PostgreSQL connection string", "postgres://", nil, []string{"--postgres", "postgres://u@h:port/geheim"}},
 		{"bad environment", "KONTIKI_POSTGRES: invalid PostgreSQL connection string", "postgres://", map[string]string{"KONTIKI_POSTGRES": "postgres://u:geheim@h:x/d"}, nil},
 		{"no password file", "--postgres-password-file: read the password", "this user can read", nil, []string{"--postgres", "postgres://u@h/d", "--postgres-password-file", file + "x"}},
-		{"empty password file", "--postgres-password-file: the file is empty", "into it", nil, []string{"--postgres", "postgres://u@h/d", "--postgres-password-file", empty}},
+		{"empty password file", "--postgres-password-file: the file is empty", "to the file", nil, []string{"--postgres", "postgres://u@h/d", "--postgres-password-file", empty}},
 		{"a password for nothing", "--postgres-password-file: a password is set, but no PostgreSQL URL is configured", "postgres too", nil, []string{"--postgres-password-file", file}},
 	} {
 		_, err := settingsOf(t, tt.env, append(base, tt.args...)...)

@@ -69,7 +69,7 @@ func TestBadRulesNameFileLineAndKey(t *testing.T) {
 		{"https: maybe", ":1:https: \"maybe\" is not one of on, off, only", "one of these"},
 		{"hsts: long", ":1:hsts: \"long\" is not a duration", "30s"},
 		{"https: off\nhsts: 1h", ":2:hsts: hsts requires https", "one of the two"},
-		{"redirects: /a", ":1:redirects: is a single value", "from: to"},
+		{"redirects: /a", ":1:redirects: is a single value", "/old: /new"},
 		{"redirects: [/a]", ":1:redirects: a redirect is a single value", "{from"},
 		{"redirects:\n- {from: /a}", ":2:redirects: a redirect requires from and to", "{from"},
 		{"redirects:\n- {from: /a, to: /b}\n- {from: /a, to: /b, code: 301}", ":3:redirects: a redirect has the unknown key \"code\"", "status"},
