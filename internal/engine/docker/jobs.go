@@ -3,11 +3,13 @@ package docker
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strconv"
 	"time"
 
 	cerrdefs "github.com/containerd/errdefs"
 	"github.com/docker/docker/api/types/container"
+	"github.com/docker/docker/api/types/mount"
 
 	"kontiki/errs"
 	"kontiki/fsm"
@@ -70,7 +72,8 @@ func (e *Engine) StartJob(ctx context.Context, id string) error {
 	if err != nil || c.State.Status != container.StateCreated || c.State.Error != "" {
 		return err
 	}
-	failed := e.start(ctx, id)
+	volumes := slices.ContainsFunc(c.Mounts, func(m container.MountPoint) bool { return m.Type == mount.TypeVolume })
+	failed := e.startOneOff(ctx, c.Config.Labels[labelProject], volumes, func() error { return e.start(ctx, id) })
 	if failed != nil {
 		if c, err := e.inspectJob(ctx, id); err == nil && c.State.Error != "" {
 			return nil

@@ -62,6 +62,29 @@ func (e *Engine) createOneOff(ctx context.Context, d *fsm.Deployment, env map[st
 	return e.createContainer(ctx, b, nil)
 }
 
+// lockVolumes is held while a project's volumes are copied, and while a one-off container that mounts volumes starts. Such
+// a container would otherwise write to them during the copy, because only running containers can be paused.
+func (e *Engine) lockVolumes(ctx context.Context, project string) (release func(), err error) {
+	p := part{role: roleCopy, project: project}
+	t, err := e.hold(ctx, p)
+	if err != nil {
+		return nil, err
+	}
+	return func() { e.drop(p, t); t.release() }, nil
+}
+
+// startOneOff calls start, which starts a one-off container. If it mounts volumes, it first waits for any copy of them.
+func (e *Engine) startOneOff(ctx context.Context, project string, volumes bool, start func() error) error {
+	if volumes {
+		release, err := e.lockVolumes(ctx, project)
+		if err != nil {
+			return err
+		}
+		defer release()
+	}
+	return start()
+}
+
 // requireVolumes returns an error if one of the deployment's volumes is missing on this node. The engine would otherwise
 // create it empty.
 func (e *Engine) requireVolumes(ctx context.Context, d *fsm.Deployment) error {

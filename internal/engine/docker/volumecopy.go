@@ -57,6 +57,11 @@ func (e *Engine) ReadVolumes(ctx context.Context, project string, w io.Writer) (
 	}
 	slices.Sort(names)
 	return names, e.withCopier(ctx, project, "pack", mounts, func(copier string) error {
+		release, err := e.lockVolumes(ctx, project)
+		if err != nil {
+			return err
+		}
+		defer release()
 		users, unlock, err := e.lockUsers(ctx, project, mounts)
 		defer unlock()
 		if err != nil {

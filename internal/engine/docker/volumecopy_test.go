@@ -2,6 +2,7 @@ package docker
 
 import (
 	"bytes"
+	"context"
 	"errors"
 	"io"
 	"os"
@@ -99,6 +100,31 @@ func TestVolumeDataIsReadAndRestored(t *testing.T) {
 		t.Errorf("after the copy there is %+v", c)
 	}
 	from.reads(t, d, "/data/x", "one")
+
+	// A running job is paused too, and a job that has not started waits for the copy.
+	var jobs [2]string
+	for i := range jobs {
+		if jobs[i], err = from.CreateJob(t.Context(), d, fsm.NewID(), 1, nil, nil); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if err := from.StartJob(t.Context(), jobs[0]); err != nil {
+		t.Fatal(err)
+	}
+	checkJobs := sync.OnceFunc(func() {
+		if c, err := from.inspectJob(t.Context(), jobs[0]); err != nil || !c.State.Paused {
+			t.Errorf("the running job is not paused: %v", err)
+		}
+		ctx, cancel := context.WithTimeout(t.Context(), 300*time.Millisecond)
+		defer cancel()
+		if err := from.StartJob(ctx, jobs[1]); err == nil {
+			t.Error("a job started during the copy")
+		}
+	})
+	_, err = from.ReadVolumes(t.Context(), "shop", writer(func(b []byte) (int, error) { checkJobs(); return len(b), nil }))
+	if err := errors.Join(err, from.StartJob(t.Context(), jobs[1]), from.RemoveJob(t.Context(), jobs[0]), from.RemoveJob(t.Context(), jobs[1])); err != nil {
+		t.Fatal(err)
+	}
 
 	// A copy is discarded if its container was resumed: by hand, or because the lease expired.
 	once := sync.OnceValue(func() error { return from.api.ContainerUnpause(t.Context(), from.onlyApp(t).ID) })

@@ -63,6 +63,11 @@ func (e *Engine) existingMounts(ctx context.Context, project string, names []str
 // pauseWriters calls during while all containers that use the volumes are paused, and returns how long that took. The lease
 // is never renewed, so the watchdog resumes the containers after limit, whatever happens to this process.
 func (e *Engine) pauseWriters(ctx context.Context, project string, mounts []mount.Mount, limit time.Duration, during func() error) (time.Duration, error) {
+	release, err := e.lockVolumes(ctx, project)
+	if err != nil {
+		return 0, err
+	}
+	defer release()
 	_, unlock, err := e.lockUsers(ctx, project, mounts)
 	defer unlock()
 	if err != nil {
