@@ -239,6 +239,8 @@ func applyJobClaim(t *tx, _ Command, b JobClaim) (any, error) {
 			return errs.New(errs.StaleReport, "node %q cannot start run %s", clip(b.Node), clip(b.ID))
 		case r.Status == JobRunning:
 			return nil
+		case t.state().JobNode(j, r.Node) != r.Node: // for example, a restore of its volumes has begun
+			return errs.New(errs.StaleReport, "node %s can no longer start run %s", r.Node, r.ID)
 		}
 		r.Status, r.Container, r.StartedAt, r.Timeout = JobRunning, b.Container, t.now, j.Spec.Timeout
 		for i := range j.Runs { // a returning node must now stop the container of an earlier run

@@ -198,7 +198,7 @@ func (s *State) JobNode(j *Job, current string, engineDown ...string) (fallback 
 	}
 	for _, id := range candidates {
 		n := s.Node(id)
-		if n == nil || n.State != NodeReady || !n.HasDocker() || !n.Runs(w) || w.Scheduling.Unmet(n) != "" {
+		if n == nil || n.State != NodeReady || !n.HasDocker() || !n.Runs(w) || w.Scheduling.Unmet(n) != "" || s.CheckRestore(w, id) != nil {
 			continue
 		}
 		if slices.Contains(data, id) || len(data) == 0 && n.TakesWork() {

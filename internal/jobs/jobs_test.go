@@ -279,6 +279,29 @@ func TestAJobWithVolumesWaitsForTheirNode(t *testing.T) {
 	c.want("01:00 pending on n1")
 }
 
+func TestARunWaitsForARestoreOfItsVolumes(t *testing.T) {
+	c := newCluster(t, fsm.JobSpec{})
+	job := fsmtest.Service(ref.Job, "v1")
+	job.OneShot, job.Spec.Jobs = true, []fsm.JobSpec{{Name: ref.Job}}
+	job.Spec.Container.Compose = &fsm.Compose{Worker: true, Restart: fsm.RestartNo}
+	job.Spec.Container.Volumes = []fsm.Volume{{Name: "dumps", Path: "/dumps"}}
+	c.DeployServices(t, ref.Project, "n1", fsm.DefaultSpec(), fsmtest.Service("web", "v1"), job)
+	c.Must(t, fsm.JobStart{JobRef: ref, ID: fsm.NewID()})
+	c.finish(fsm.JobSucceeded)
+	c.Must(t, fsm.SnapshotCreate{Project: ref.Project})
+	restore := fsm.RestoreReport{Project: ref.Project, ID: fsm.NewID(), Phase: fsm.RestoreVerifying}
+	c.Must(t, fsm.SnapshotReport{Ref: c.State().VolumeSnapshot(ref.Project, 1).Ref(), Root: "sha256:" + strings.Repeat("a", 64)},
+		fsm.RestoreStart{ID: restore.ID, Project: ref.Project, Snapshot: 1}, fsm.JobStart{JobRef: ref, ID: fsm.NewID()}, restore)
+	r := c.job().Unfinished()
+	c.rejects(errs.StaleReport, fsm.JobClaim{JobRef: ref, ID: r.ID, Node: "n1", Deployment: r.Deployment, Container: "late"})
+	c.lead("0s")
+	c.want("00:00 succeeded, 00:00 pending")
+	restore.Phase, restore.Error = fsm.RestoreStopping, "disk full"
+	c.Must(t, restore)
+	c.lead("0s")
+	c.want("00:00 succeeded, 00:00 pending on n1")
+}
+
 func TestARedeployLetsARunFinish(t *testing.T) {
 	job := hourly(fsm.JobSchedule{Concurrency: fsm.ConcurrencyQueue})
 	c := newCluster(t, job)
