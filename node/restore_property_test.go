@@ -154,6 +154,12 @@ func compareTables(t *testing.T, before, after *fsm.FSM) {
 		"VolumeSnapshots": func(s *fsm.State) any {
 			return viewsOf(slices.Values(s.VolumeSnapshots("")), func(v fsm.VolumeSnapshot) any { return []any{v.Ref(), v.Volumes, v.Root} })
 		},
+		"Jobs": func(s *fsm.State) any {
+			return viewsOf(s.Jobs(), func(j fsm.Job) any {
+				j.Cursor, j.ModifyIndex = 0, 0
+				return j
+			})
+		},
 		"Network": func(s *fsm.State) any { return s.Network().Services },
 		// These describe the former nodes, and are checked below.
 		"Nodes": nil, "Removed": nil, "JoinTokens": nil, "Repairs": nil, "Tombstones": nil,
