@@ -229,15 +229,21 @@ func (p *execProcess) signal(ctx context.Context, action string, args ...string)
 	if state, err := p.e.inspectExec(ctx, p.id); cerrdefs.IsNotFound(err) || err == nil && !state.Running {
 		return nil
 	}
+	host := container.HostConfig{PidMode: "host", UsernsMode: "host", NetworkMode: "none", CapAdd: []string{"KILL"},
+		SecurityOpt: []string{"label=disable", "apparmor=unconfined"}} // the profiles block signals to other containers
+	return withSignalFaults(func() error {
+		return p.e.withExecHelper(ctx, p.project, host, append([]string{action, p.container, strconv.Itoa(p.pid)}, args...), func(h *containerProcess) error {
+			return h.waitHelper(ctx, io.Discard)
+		})
+	})
+}
+
+// withSignalFaults calls send between the fault points for signals.
+func withSignalFaults(send func() error) error {
 	if err := fault.Point("docker.signal.before"); err != nil {
 		return err
 	}
-	host := container.HostConfig{PidMode: "host", UsernsMode: "host", NetworkMode: "none", CapAdd: []string{"KILL"},
-		SecurityOpt: []string{"label=disable", "apparmor=unconfined"}} // the profiles block signals to other containers
-	err := p.e.withExecHelper(ctx, p.project, host, append([]string{action, p.container, strconv.Itoa(p.pid)}, args...), func(h *containerProcess) error {
-		return h.waitHelper(ctx, io.Discard)
-	})
-	if err != nil {
+	if err := send(); err != nil {
 		return err
 	}
 	return fault.Point("docker.signal.after")

@@ -16,7 +16,6 @@ import (
 	"kontiki/api"
 	"kontiki/errs"
 	"kontiki/fsm"
-	"kontiki/internal/base/fault"
 	"kontiki/internal/engine"
 )
 
@@ -176,14 +175,13 @@ func (p *containerProcess) Resize(ctx context.Context, size api.TerminalSize) er
 
 // Signal implements engine.Process.
 func (p *containerProcess) Signal(ctx context.Context, name string) error {
-	if err := fault.Point("docker.signal.before"); err != nil {
+	return withSignalFaults(func() error {
+		err := call(ctx, p.e.limits.call, "signal container "+p.id, func(ctx context.Context) error { return p.e.api.ContainerKill(ctx, p.id, name) })
+		if cerrdefs.IsNotFound(err) || cerrdefs.IsConflict(err) { // the container has exited
+			return nil
+		}
 		return err
-	}
-	err := call(ctx, p.e.limits.call, "signal container "+p.id, func(ctx context.Context) error { return p.e.api.ContainerKill(ctx, p.id, name) })
-	if err != nil && !cerrdefs.IsNotFound(err) && !cerrdefs.IsConflict(err) { // the container may have exited
-		return err
-	}
-	return fault.Point("docker.signal.after")
+	})
 }
 
 // withExecHelper starts `kontiki exec-helper` in a container, calls run, and removes the container. The container has the
