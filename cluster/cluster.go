@@ -274,7 +274,7 @@ func (c *Cluster) spawn(f func()) {
 	}
 }
 
-var errStopping = errs.New(errs.Unavailable, "the node is stopping").WithHint("try again through another node")
+var errStopping = errs.New(errs.Unavailable, "the node is stopping").WithHint("send the request to another node")
 
 // await waits until the future resolves or ctx is done. A future may never resolve if Raft stops.
 func (c *Cluster) await(ctx context.Context, f raft.Future) error {

@@ -336,7 +336,7 @@ func (c *Cluster) CheckRemoval(id string) error {
 		return nil
 	}
 	return errs.New(errs.QuorumLoss, "removing node %s would make the cluster lose quorum", id).WithField("id").
-		WithHint("first restart the unreachable nodes or add a node; see `kontiki peers`")
+		WithHint("restart the unreachable nodes or add a node first; see `kontiki peers`")
 }
 
 func (c *Cluster) requestRemovalCheck(id string) error {

@@ -80,7 +80,7 @@ func (g *guard) checkState(expect bool) error {
 		return corrupt(g.path, fmt.Errorf("the log ends at entry %d, but entry %d was previously stored", reach, max(was.last, was.snapshot)))
 	}
 	if known.term < was.term || known.vote < was.vote {
-		return corrupt(g.path, fmt.Errorf("the log has term %d and a vote in term %d, but previously had term %d and a vote in term %d",
+		return corrupt(g.path, fmt.Errorf("the Raft log is older than expected: it has term %d and a vote in term %d, but previously had term %d and a vote in term %d",
 			known.term, known.vote, was.term, was.vote))
 	}
 	return nil

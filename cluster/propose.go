@@ -64,7 +64,7 @@ func (c *Cluster) ProposeAll(ctx context.Context, cmds []fsm.Command) (err error
 func newProposal(data []byte, foreign bool) (*proposal, error) {
 	if len(data) > maxGroupBytes {
 		return nil, errs.New(errs.TooLarge, "the command is too large: %d bytes, the limit is %d", len(data), maxGroupBytes).
-			WithHint("store large content in a blob")
+			WithHint("reduce the size of the request, or upload large content as a file")
 	}
 	return &proposal{data: data, foreign: foreign, done: make(chan outcome, 1)}, nil
 }
@@ -219,7 +219,7 @@ func (c *Cluster) noLeader() *errs.Error {
 func (c *Cluster) stopProposals() { failStopped(c.queue.shutdown()) }
 
 func failStopped(group []*proposal) {
-	failPending(group, "the node stopped before the write was acknowledged", errStopping)
+	failPending(group, "this node shut down before the write was confirmed", errStopping)
 }
 
 // failPending fails the proposals in group. A proposal that was never sent gets the error in the parameter unsent. A

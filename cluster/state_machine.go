@@ -44,7 +44,7 @@ func (m *machine) Snapshot() (raft.FSMSnapshot, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.sm.Applied() > m.lastIndex {
-		return nil, errors.New("the locally replayed state is ahead of the confirmed commit index; the snapshot is postponed")
+		return nil, errors.New("snapshot postponed: the cluster has not yet confirmed the log entries that this node replayed at startup")
 	}
 	entries, bytes := m.backlog.mark()
 	return snapshot{m.sm.Snapshot(), func(size int64, took time.Duration) { m.backlog.covered(entries, bytes, size, took) }}, nil

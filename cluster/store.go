@@ -168,7 +168,7 @@ func (g *guard) GetUint64(key []byte) (uint64, error) {
 		return 0, err
 	}
 	if len(value) != 8 {
-		return 0, corrupt(g.path, fmt.Errorf("the value of %q has %d bytes", key, len(value)))
+		return 0, corrupt(g.path, fmt.Errorf("the stored value of %q has an unexpected size of %d bytes", key, len(value)))
 	}
 	return binary.BigEndian.Uint64(value), nil
 }

@@ -48,7 +48,7 @@ func TestDurationSettingsRequireAUnit(t *testing.T) {
 }
 
 func TestSettingOfTheWrongTypeIsRejectedWithAHint(t *testing.T) {
-	for arg, want := range map[string]string{"keep=abc": `keep: "abc" is not a whole number`, "keep=": "whole number", "keep=1.5": "whole number", "sources.local=maybe": "write true or false"} {
+	for arg, want := range map[string]string{"keep=abc": `keep: "abc" is not a whole number`, "keep=": "whole number", "keep=1.5": "whole number", "sources.local=maybe": "use true or false"} {
 		if _, err := settingChanges([]string{arg}); exitCode(err) != ExitFailed || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: %v", arg, err)
 		}

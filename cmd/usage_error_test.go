@@ -7,7 +7,7 @@ import (
 
 func TestUsageErrorsExplainTheMistake(t *testing.T) {
 	for args, want := range map[string]string{
-		"version --json=maybe": "write true or false\n",
+		"version --json=maybe": "use true or false\n",
 		"audit --limit=many":   "flag: not a valid number\n",
 	} {
 		if code, out, problems := (cmdline{args: strings.Fields(args)}).run(t); code != ExitUsage || !strings.Contains(out+problems, want) {

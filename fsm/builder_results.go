@@ -13,7 +13,7 @@ func (b StepReport) checkResolved(d *Deployment) error {
 	r := b.Resolved
 	if r == nil {
 		if b.Phase == PhasePullingSource && d.Source.Type == SourceGit && d.Source.Digest == "" {
-			return errs.New(errs.BadCommand, "the report lacks the repository's commit and archive")
+			return errs.New(errs.BadCommand, "the builder's report is missing the repository's commit and archive")
 		}
 		return nil
 	}
@@ -25,7 +25,7 @@ func (b StepReport) checkResolved(d *Deployment) error {
 		ok = *r == Resolved{ImageDigest: r.ImageDigest} && (r.ImageDigest == "" || ValidDigest(r.ImageDigest))
 	}
 	if !ok || b.Phase != PhasePullingSource {
-		return errs.New(errs.BadCommand, "phase %s cannot resolve a source of type %s to %+v", b.Phase, d.Source.Type, *r)
+		return errs.New(errs.BadCommand, "unexpected result in phase %s: a source of type %s cannot resolve to %+v", b.Phase, d.Source.Type, *r)
 	}
 	return nil
 }
@@ -40,7 +40,7 @@ func (b StepReport) checkArtifact(d *Deployment) error {
 	a := b.Artifact
 	switch {
 	case a == nil && ofImage && b.Phase == from:
-		return errs.New(errs.BadCommand, "the report lacks the image")
+		return errs.New(errs.BadCommand, "the builder's report is missing the image")
 	case a == nil:
 		return nil
 	case b.Phase != from:

@@ -134,7 +134,7 @@ func (i Issued) check(name string) error {
 	case len(i.Chain) == 0 || len(i.Chain) > maxChain:
 		return invalid("chain", "the certificate for %s has an invalid size of %d bytes", clip(name), len(i.Chain)).WithHint("the chain must have 1 to %d bytes", maxChain)
 	case len(i.Hosts) == 0 || len(i.Hosts) > 100:
-		return invalid("chain", "the certificate for %s lists %d hosts", clip(name), len(i.Hosts)).WithHint("use a certificate with 1 to 100 hosts")
+		return invalid("chain", "the certificate for %s has an invalid number of hosts: %d", clip(name), len(i.Hosts)).WithHint("use a certificate with 1 to 100 hosts")
 	case i.NotAfter <= i.NotBefore:
 		return invalid("chain", "the certificate for %s expires before it becomes valid", clip(name))
 	case len(i.Issuer) > 1000 || !Printable(i.Issuer):

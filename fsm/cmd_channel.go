@@ -64,7 +64,7 @@ func (b ChannelSet) check() error {
 	case b.Type != ChannelWebhook && b.Type != ChannelEmail && b.Type != ChannelChat:
 		return invalid("kind", "unknown channel kind %q", clip(string(b.Type))).WithHint("use webhook, email or chat")
 	case b.Type == ChannelEmail && (len(b.To) == 0 || len(b.To) > maxRecipients):
-		return invalid("to", "the channel has %d email addresses", len(b.To)).WithHint("specify 1 to %d email addresses", maxRecipients)
+		return invalid("to", "the channel has an invalid number of email addresses: %d", len(b.To)).WithHint("specify 1 to %d email addresses", maxRecipients)
 	case b.Type != ChannelEmail && (len(b.To) > 0 || b.Secrets["url"].Key == ""):
 		return invalid("url", "the channel has no URL").WithHint("specify the URL to send messages to")
 	case len(b.Host) > maxDomain+6 || !Printable(b.Host):

@@ -78,7 +78,7 @@ func applyAuthorityAdd(t *tx, _ Command, b AuthorityAdd) (any, error) {
 func applyAuthorityAlone(t *tx, _ Command, b AuthorityAlone) (any, error) {
 	last := t.state().Authority()
 	if last == nil || last.Fingerprint != b.Fingerprint || !last.AtOnce {
-		return nil, errs.New(errs.Conflict, "%q is not a CA that was created as an immediate replacement", clip(b.Fingerprint))
+		return nil, errs.New(errs.Conflict, "CA %q is not the result of an immediate CA replacement", clip(b.Fingerprint))
 	}
 	next := *t.state().Cluster()
 	only := *last

@@ -94,7 +94,7 @@ func checkCredentialProjects(kind CredentialKind, projects []string) error {
 	case !kind.ofSources():
 		return invalid("projects", "%s credentials apply to the whole cluster and cannot be limited to projects", kind).WithHint("omit the projects")
 	case len(projects) > maxCredentialProjects:
-		return invalid("projects", "too many projects: %d", len(projects)).WithHint("list at most %d, or none to allow all projects", maxCredentialProjects)
+		return invalid("projects", "too many projects: %d", len(projects)).WithHint("list at most %d projects, or omit the list to allow all projects", maxCredentialProjects)
 	}
 	for _, p := range projects {
 		if err := CheckName("project", p); err != nil {

@@ -44,7 +44,7 @@ func (d *Deployment) collectable(s *State) error {
 	case d.Collected:
 		return errs.New(errs.Exists, "deployment %s was already garbage collected", d.ID)
 	case d.IsChild():
-		return errs.New(errs.Conflict, "%s is a service, which is collected with the last deployment that includes it", d.ID)
+		return errs.New(errs.Conflict, "%s is a service and cannot be garbage collected separately from its deployments", d.ID)
 	case d.Status != StatusSuperseded && d.Status != StatusPreview:
 		return errs.New(errs.Conflict, "deployment %s is %s and cannot be garbage collected", d.ID, d.Status)
 	}

@@ -109,7 +109,7 @@ func (s *State) RollbackTo(p *Project, id string) (*Deployment, error) {
 			return d, nil
 		}
 		return nil, errs.New(errs.Conflict, "project %q has no earlier successful deployment to roll back to", p.Name).
-			WithField("deployment").WithHint("deploy the source that you want again")
+			WithField("deployment").WithHint("deploy the source code of the earlier deployment again")
 	}
 	d := s.Deployment(id)
 	refuse := func(code errs.Code, format string, args ...any) (*Deployment, error) {

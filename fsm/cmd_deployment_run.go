@@ -77,7 +77,7 @@ func (t *tx) running(id string, phase Phase) (*Deployment, error) {
 		return nil, notFound("deployment", id)
 	}
 	if d.IsParent() {
-		return nil, errs.New(errs.StaleReport, "the steps of deployment %s now belong to its services", id)
+		return nil, errs.New(errs.StaleReport, "deployment %s has no steps of its own: each of its services runs its own steps", id)
 	}
 	if d.Status != StatusRunning || d.Phase != phase {
 		return nil, errs.New(errs.StaleReport, "deployment %s is %s in %s, no longer running in %s", id, d.Status, d.Phase, phase)
@@ -147,7 +147,7 @@ func applyDeploymentAssign(t *tx, _ Command, b DeploymentAssign) (any, error) {
 		return nil, err
 	}
 	if d.Immovable() {
-		return nil, errs.New(errs.StaleReport, "service %s of deployment %s cannot be reassigned in %s", d.Service, d.Parent, d.Phase)
+		return nil, errs.New(errs.StaleReport, "service %s of deployment %s cannot be moved to another node in phase %s", d.Service, d.Parent, d.Phase)
 	}
 	d.Builder, d.Targets = b.Builder, targets
 	d.Instances = slices.DeleteFunc(d.Instances, func(i Instance) bool { return !slices.Contains(targets, i.Node) })
@@ -204,7 +204,7 @@ func applyDeploymentFail(t *tx, _ Command, b DeploymentFail) (any, error) {
 		return nil, notFound("deployment", b.ID)
 	}
 	if d.Status.Terminal() || d.Phase != b.Phase {
-		return nil, errs.New(errs.StaleReport, "deployment %s is %s in phase %s and has left phase %s", b.ID, d.Status, d.Phase, b.Phase)
+		return nil, errs.New(errs.StaleReport, "outdated report: deployment %s is %s in phase %s, and is no longer in phase %s", b.ID, d.Status, d.Phase, b.Phase)
 	}
 	d = d.clone()
 	f := b.Failure

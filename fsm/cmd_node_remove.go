@@ -74,7 +74,7 @@ func applyNodeLeft(t *tx, _ Command, b NodeLeft) (any, error) {
 		return nil, notFound("node", b.ID)
 	}
 	if n.State != NodeLeaving {
-		return nil, errs.New(errs.Conflict, "node %q is %s, not being removed", b.ID, n.State)
+		return nil, errs.New(errs.Conflict, "node %q is not being removed: it is %s", b.ID, n.State)
 	}
 	t.left(n)
 	return nil, nil

@@ -86,7 +86,7 @@ func (t *tx) stopOnDemand(d *Deployment, reason string) {
 func (t *tx) stopOnDemandFor(d *Deployment) {
 	for _, w := range collect(t.state().DeploymentsOf(d.Project, 0)) {
 		if w.OnDemand() && w.IsImage() && d.Spec.SharesVolume(w.Spec) {
-			t.stopOnDemand(w, t.sprintf("deployment %s now uses its volumes", d.ID))
+			t.stopOnDemand(w, t.sprintf("the project's volumes are now in use by deployment %s", d.ID))
 		}
 	}
 }
@@ -98,10 +98,10 @@ func (t *tx) stopOnDemandFor(d *Deployment) {
 func (s *State) CheckOnDemand(d *Deployment) error {
 	switch {
 	case d.IsParent() || d.IsChild():
-		return errs.New(errs.Conflict, "deployment #%d of project %q has several services and is not started on demand: old code would use the live data",
+		return errs.New(errs.Conflict, "deployment #%d of project %q cannot be started on demand: it has several services, and its old code would run against live data",
 			d.Number, d.Project).WithHint("roll back to it with: kontiki rollback %s", cmp.Or(d.Parent, d.ID))
 	case d.Status != StatusSuperseded || !d.IsImage() && !d.OnDemand() && !s.Stranded(d):
-		return errs.New(errs.Conflict, "deployment %s is %s: only a replaced container, or a site whose nodes are lost, can be started on demand",
+		return errs.New(errs.Conflict, "deployment %s is %s and cannot be started on demand: only replaced container deployments, and static sites whose nodes are lost, can be",
 			d.ID, d.Status)
 	case s.Project(d.Project).Stopped():
 		return stoppedError("project "+d.Project, d.Project)
@@ -118,7 +118,7 @@ func (s *State) CheckOnDemand(d *Deployment) error {
 		return errs.New(errs.StaleReport, "deployment %s is still draining", d.ID)
 	case !d.OnDemand() && s.onDemandOf(d.Project) >= maxOnDemand:
 		return errs.New(errs.Unavailable, "deployment #%d of project %q cannot be started: the limit of %d on-demand deployments is reached",
-			d.Number, d.Project, maxOnDemand).WithHint("each one stops after %s without requests; try again then", s.Settings().WantedIdle.Std())
+			d.Number, d.Project, maxOnDemand).WithHint("an on-demand deployment stops after %s without requests; try again after one has stopped", s.Settings().WantedIdle.Std())
 	}
 	return nil
 }

@@ -93,7 +93,7 @@ func (t *tx) domains(project string, in []string) ([]string, error) {
 		}
 		if d == base || strings.HasSuffix(d, "."+base) {
 			return nil, errs.New(errs.Invalid, "%s is a subdomain of the base domain %s", d, base).WithField("domains").
-				WithHint("each project already has a host under the base domain; choose another domain")
+				WithHint("subdomains of the base domain are assigned to projects automatically; choose another domain")
 		}
 		if d == s.Settings().APIDomain { // api_domain was added in Level5
 			return nil, errs.New(errs.Exists, "%s is the cluster's API domain", d).WithField("domains").WithHint("choose another domain, or change the api_domain setting first")

@@ -22,7 +22,7 @@ func applyRemovalsConfirm(t *tx, _ Command, b RemovalsConfirm) (any, error) {
 	case n.Removals.Held == 0:
 		return nil, errs.New(errs.Conflict, "no removals on node %q are waiting for confirmation", b.Node).WithHint("see `kontiki status`")
 	case n.Removals.Held != b.Count:
-		return nil, errs.New(errs.Conflict, "%d removals on node %q are waiting for confirmation, not %d", n.Removals.Held, b.Node, b.Count).
+		return nil, errs.New(errs.Conflict, "%d removals on node %q are waiting for confirmation, but you confirmed %d", n.Removals.Held, b.Node, b.Count).
 			WithField("count").WithHint("check `kontiki status` and confirm the current number")
 	}
 	c := *n

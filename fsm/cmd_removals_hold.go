@@ -28,7 +28,7 @@ func applyRemovalsHold(t *tx, _ Command, b RemovalsHold) (any, error) {
 		return nil, notFound("node", b.Node)
 	}
 	if b.Count < 0 || b.Of < b.Count {
-		return nil, errs.New(errs.BadCommand, "invalid number of held removals: %d of %d", b.Count, b.Of)
+		return nil, errs.New(errs.BadCommand, "invalid number of removals awaiting confirmation: %d of %d", b.Count, b.Of)
 	}
 	c := *n
 	c.Removals.Held, c.Removals.Of = b.Count, b.Of

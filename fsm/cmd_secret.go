@@ -159,7 +159,7 @@ func applySecretReseal(t *tx, _ Command, b SecretReseal) (any, error) {
 			return nil, nil
 		}
 	default:
-		return nil, errs.New(errs.BadCommand, "no object with encrypted values is named %q", clip(b.Object))
+		return nil, errs.New(errs.BadCommand, "cannot re-encrypt %q: no such object has encrypted values", clip(b.Object))
 	}
 	return nil, notFound("object", b.Object)
 }

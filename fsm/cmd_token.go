@@ -131,7 +131,7 @@ func (t *tx) checkLimits(tok *Token) (err error) {
 	case tok.Role == TokenAdmin && !limited:
 		return nil
 	case tok.Role != TokenLimited:
-		return invalid("role", "a token with the role %q cannot be limited", clip(tok.Role)).WithHint("use the role %s", TokenLimited)
+		return invalid("role", "a token with the role %q cannot be restricted to specific actions or projects", clip(tok.Role)).WithHint("use the role %s", TokenLimited)
 	case tok.ExpiresAt != 0 && tok.ExpiresAt <= t.now:
 		return invalid("expires_at", "the token's expiry, %s, is in the past", tok.ExpiresAt.Std().UTC().Format("2006-01-02 15:04 UTC")).WithHint("choose a time in the future")
 	case tok.User != "" && t.state().User(tok.User) == nil:

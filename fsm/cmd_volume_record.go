@@ -93,7 +93,7 @@ func (s *State) SelectMissing(project, name, node string) ([]VolumeRecord, error
 		return nil, errs.New(errs.NotFound, "project %q has no matching volume", project).WithHint("list its volumes: kontiki volume list %s", project)
 	}
 	if selected = slices.DeleteFunc(selected, func(r VolumeRecord) bool { return r.Missing == "" }); len(selected) == 0 {
-		return nil, errs.New(errs.Conflict, "no matching volume of project %q is missing", project).WithHint("list its volumes: kontiki volume list %s", project)
+		return nil, errs.New(errs.Conflict, "project %q has no missing volume that matches the request", project).WithHint("list its volumes: kontiki volume list %s", project)
 	}
 	return selected, nil
 }
@@ -109,7 +109,7 @@ func applyVolumeAcceptEmpty(t *tx, _ Command, b VolumeAcceptEmpty) (any, error) 
 	t.editVolumes(b.Project, func(p *Project) {
 		p.Volumes = slices.DeleteFunc(p.Volumes, func(r VolumeRecord) bool { return slices.Contains(lost, r) })
 	})
-	t.retryPlacement(b.Project, lost, "an empty volume was accepted")
+	t.retryPlacement(b.Project, lost, "a user chose to start with an empty volume")
 	return nil, nil
 }
 
@@ -137,7 +137,7 @@ func applyVolumeAdopt(t *tx, _ Command, b VolumeAdopt) (any, error) {
 		p.Volumes = slices.DeleteFunc(p.Volumes, func(r VolumeRecord) bool { return slices.Contains(missing, r) })
 		for _, r := range missing {
 			if b.To != "" && b.To != r.Node {
-				r.Node, r.Missing = b.To, "the node has not verified it yet"
+				r.Node, r.Missing = b.To, "the node has not verified the restored volume yet"
 			}
 			r.Adopt = true
 			*p.record(r.Name, r.Node) = r
@@ -161,11 +161,11 @@ func (b VolumeAdopt) CheckTarget(s *State, missing []VolumeRecord) error {
 				WithHint("restore it on that node, or remove the node first: kontiki peers remove %s", r.Node)
 		case b.To == "":
 			return errs.New(errs.Invalid, "volume %q was on node %s, which was removed", r.Name, r.Node).WithField("to").
-				WithHint("name the node that has the data now with --to")
+				WithHint("use --to to specify the node that now has the data")
 		case !s.Node(b.To).HasDocker():
 			return errs.New(errs.NoEngine, "node %s has no Docker engine", b.To).WithField("to").WithHint("choose a node that runs containers")
 		case s.Project(b.Project).volume(r.Name, b.To) >= 0 || i > 0 && missing[i-1].Name == r.Name:
-			return errs.New(errs.Conflict, "node %s can only have one volume %q", b.To, r.Name).WithField("to").
+			return errs.New(errs.Conflict, "node %s cannot have more than one volume named %q", b.To, r.Name).WithField("to").
 				WithHint("restore each replica's volume on a node of its own, and select it with --node")
 		}
 	}

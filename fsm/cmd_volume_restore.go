@@ -261,6 +261,6 @@ func applyVolumeRestore(t *tx, _ Command, b VolumeRestore) (any, error) {
 	p := *s.Project(b.Project)
 	p.Kept = append(slices.DeleteFunc(slices.Clone(p.Kept), func(o KeptVolumes) bool { return o.Done || o.From == k.From || k.Node != "" && o.Node == k.Node }), k)
 	put(t, tableProjects, &p, &p.Indexes)
-	t.retryPlacement(b.Project, missing, "a volume is restored from a backup")
+	t.retryPlacement(b.Project, missing, "a volume is being restored from a backup")
 	return nil, nil
 }

@@ -168,7 +168,7 @@ func (t *tx) replacePreviews(d *Deployment) {
 			put(t, tableDeployments, c, &c.Indexes)
 			continue
 		}
-		reason := t.sprintf("deployment %s now uses its volumes", d.ID)
+		reason := t.sprintf("the project's volumes are now in use by deployment %s", d.ID)
 		c.Collected = true
 		t.event(c, "", "collected: "+reason)
 		put(t, tableDeployments, c, &c.Indexes)
@@ -271,7 +271,7 @@ func (t *tx) restartReplaced(d *Deployment) {
 		for _, n := range nodes {
 			if was.Serves(n) {
 				t.orderOnce(&Repair{Kind: RepairPlace, Node: n, Project: d.Project, Deployment: was.ID,
-					Reason: t.sprintf("it was stopped for deployment %s, which did not go live", d.ID)})
+					Reason: t.sprintf("it was stopped to make way for deployment %s, which did not go live", d.ID)})
 			}
 		}
 	}

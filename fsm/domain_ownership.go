@@ -125,7 +125,7 @@ func (s *State) CheckNewDomains(project string, domains []string, clusterWide bo
 func (s *State) checkReserved(project, host string) error {
 	if s.ReservedHost(host) && s.HostOwner(host) != project {
 		return errs.New(errs.Exists, "%s is reserved: it is an IP address, or the host name of a node, the load balancer or the API", clip(host)).
-			WithField("domains").WithHint("use another host name, or ask a cluster deployer to add this one with: kontiki projects domains %s", project)
+			WithField("domains").WithHint("use another host name, or ask a user with the cluster-wide deployer role to add this one with: kontiki projects domains %s", project)
 	}
 	return nil
 }

@@ -152,7 +152,7 @@ func applyHostRightGrant(t *tx, _ Command, b HostRightGrant) (any, error) {
 	}
 	p := *old
 	if p.HostRights, p.UpdatedAt = with(old.HostRights, b.Right), t.now; len(p.HostRights) > maxHostRights {
-		return nil, invalid("right", "a project can have at most %d host rights", maxHostRights).WithHint("revoke those that it no longer needs")
+		return nil, invalid("right", "a project can have at most %d host rights", maxHostRights).WithHint("revoke the host rights that the project no longer needs")
 	}
 	put(t, tableProjects, &p, &p.Indexes)
 	return nil, nil

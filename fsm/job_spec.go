@@ -82,7 +82,7 @@ func (j JobSpec) Validate() error {
 		return invalid("jobs", "%q is not a valid job name", clip(j.Name)).
 			WithHint("use at most 63 letters, digits, dots, dashes and underscores, starting with a letter or digit")
 	case j.NoManual && len(j.Schedules) == 0:
-		return invalid("jobs", "job %s can never run", j.Name).WithHint("add a schedule, or set manual to true")
+		return invalid("jobs", "job %s can never run: it has no schedule and manual runs are disabled", j.Name).WithHint("add a schedule, or set manual to true")
 	case len(j.Schedules) > maxJobSchedules:
 		return invalid("jobs", "job %s has %d schedules", j.Name, len(j.Schedules)).WithHint("use at most %d", maxJobSchedules)
 	case j.Timeout < 0 || j.Timeout > Longest:
@@ -95,9 +95,9 @@ func (j JobSpec) Validate() error {
 		case s.Cron == "" || len(s.String()) > maxScheduleText || !Printable(s.String()):
 			return invalid("jobs", "job %s has the invalid schedule %q", j.Name, clip(s.String())).WithHint(`use a cron expression such as "0 3 * * *"`)
 		case s.Concurrency != "" && s.Concurrency != ConcurrencyForbid && s.Concurrency != ConcurrencyQueue:
-			return invalid("jobs", "job %s has the unknown concurrency %q", j.Name, clip(string(s.Concurrency))).WithHint("use forbid or queue")
+			return invalid("jobs", "job %s has an invalid concurrency value %q", j.Name, clip(string(s.Concurrency))).WithHint("set concurrency to \"forbid\" or \"queue\"")
 		case s.MissedFires != "" && s.MissedFires != MissedFiresOne && s.MissedFires != MissedFiresSkip:
-			return invalid("jobs", "job %s has the unknown missed_fires %q", j.Name, clip(string(s.MissedFires))).WithHint("use one or skip")
+			return invalid("jobs", "job %s has an invalid missed_fires value %q", j.Name, clip(string(s.MissedFires))).WithHint("set missed_fires to \"one\" or \"skip\"")
 		}
 	}
 	return checkCommand("jobs", j.Command)

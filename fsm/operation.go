@@ -229,7 +229,7 @@ func (s *State) updated(live *Deployment, u ServiceUpdate) (Spec, error) {
 	next.Spec = u.Over(w.Spec)
 	next.Spec.Replicas = s.ReplicasOf(live, u.Name)
 	if !w.IsImage() && slices.ContainsFunc(s.EditedKeys(live, u), func(key string) bool { return !strings.HasPrefix(key, "health.") }) {
-		return Spec{}, invalid("services", "project %q is a static site and has no container to configure", w.Project).WithHint("change only its replicas or health check")
+		return Spec{}, invalid("services", "project %q is a static site and has no container to configure", w.Project).WithHint("only the replica count and health check of a static site can be changed")
 	}
 	if u.Replicas != nil {
 		if err := checkScale(next, *u.Replicas); err != nil {
@@ -256,14 +256,14 @@ func checkScale(w *Deployment, n Replicas) error {
 	case n == ReplicasAuto || n < ReplicasAll || n > 1000:
 		return invalid("replicas", "invalid replica count").WithHint("use a number from 1 to 1000")
 	case w.IsChild() && (n == ReplicasAll || w.Spec.Replicas == ReplicasAll):
-		return invalid("replicas", "%s cannot be scaled to or from one replica per node", w.DisplayName()).WithHint("change deploy.mode in the compose file")
+		return invalid("replicas", "%s cannot be switched between global mode (one replica per node) and a fixed replica count by scaling", w.DisplayName()).WithHint("change deploy.mode in the compose file")
 	case n == 1:
 	case len(data) > 0:
 		return invalid("replicas", "%s cannot have several replicas: it stores data in the image's volume at %s", w.DisplayName(), data[0].Path).
 			WithHint("run one replica, or set the number of replicas in the source and deploy it")
 	case w.Spec.Exclusive() && w.IsChild():
 		return invalid("replicas", "%s cannot have several replicas: it requires exclusive use of its volumes or host ports", w.DisplayName()).
-			WithHint("if its containers can share them, set deploy.update_config.order to start-first in the compose file")
+			WithHint("if several containers can safely share the volumes and ports, set deploy.update_config.order to start-first in the compose file")
 	}
 	return nil
 }

@@ -17,7 +17,7 @@ const maxReleaseCommands = 16
 
 func (s Spec) validateRelease() error {
 	if n := len(s.Container.Release); n > maxReleaseCommands {
-		return invalid("release", "%d release commands are too many", n).WithHint("use at most %d", maxReleaseCommands)
+		return invalid("release", "too many release commands: %d", n).WithHint("use at most %d", maxReleaseCommands)
 	}
 	for _, r := range s.Container.Release {
 		switch {

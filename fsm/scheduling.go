@@ -95,7 +95,7 @@ func (s Scheduling) validate() error {
 		}
 	}
 	if s.Memory < 0 || s.Memory > maxMemory || s.MilliCPU < 0 || s.MilliCPU > maxMilliCPU {
-		return invalid("reservations", "a reservation is negative or too large")
+		return invalid("reservations", "a CPU or memory reservation is negative or too large")
 	}
 	return nil
 }

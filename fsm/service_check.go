@@ -35,7 +35,7 @@ func CheckServices(services []Service) error {
 		configs[strings.ToLower(s.Name)] = s.ServiceConfig
 	}
 	if !slices.ContainsFunc(services, func(s Service) bool { return !s.OneShot }) {
-		return invalid("services", "the project has no long-running service").WithHint("add a service that is not a one-shot")
+		return invalid("services", "the project has no long-running service").WithHint("add a service that keeps running, such as a web server or a worker")
 	}
 	routed, replicas := map[Route]string{}, 0
 	members := make([]Member, len(services))
@@ -75,11 +75,11 @@ func (s Service) checkSpec() error {
 	case s.Input == "" || len(s.Input) > maxInput:
 		return errs.New(errs.BadCommand, "its input digest is empty or longer than %d bytes", maxInput)
 	case s.Spec.Domains != nil || s.Spec.RollbackWindow != 0 || !reflect.DeepEqual(s.Spec.Edge, Edge{Protocol: s.Spec.Edge.Protocol}):
-		return errs.New(errs.BadCommand, "domains, ingress rules and the rollback window are settings of the project")
+		return errs.New(errs.BadCommand, "domains, ingress rules and the rollback window must be set on the project, not on a service")
 	case s.Spec.Container.Compose != nil && s.Spec.Container.OneShot() != s.OneShot:
 		return errs.New(errs.BadCommand, "its restart policy does not match its one-shot flag")
 	case len(s.Spec.Jobs) > 0 && (!s.OneShot || len(s.Spec.Jobs) > 1 || s.Spec.Jobs[0].Name != s.Name):
-		return errs.New(errs.BadCommand, "a job must be a one-shot service of the same name")
+		return errs.New(errs.BadCommand, "a job must be defined as a one-shot service with the same name as the job")
 	case several && s.OneShot:
 		return invalid("replicas", "a one-shot service cannot have several replicas").WithHint("remove its replicas setting")
 	case s.Spec.Replicas == ReplicasAll && len(s.Spec.Container.Volumes) > 0:
@@ -102,7 +102,7 @@ func (s Service) checkDependencies(all map[string]ServiceConfig) error {
 		case dep.Condition != ServiceStarted && dep.Condition != ServiceHealthy && dep.Condition != ServiceCompleted:
 			return invalid("depends_on", "unknown condition %q", clip(string(dep.Condition))).WithHint("use %s, %s or %s", ServiceStarted, ServiceHealthy, ServiceCompleted)
 		case dep.Condition == ServiceCompleted && !other.OneShot:
-			return invalid("depends_on", "it waits for %s to complete, which is not a one-shot service", dep.Service).WithHint("use the condition %s", ServiceHealthy)
+			return invalid("depends_on", "it waits for %s to complete, but that service keeps running and never completes", dep.Service).WithHint("use the condition %s", ServiceHealthy)
 		}
 	}
 	return nil

@@ -15,11 +15,11 @@ import (
 func (b StepReport) checkServices(d *Deployment) error {
 	switch {
 	case len(b.Services) == 0 && (len(b.Generated) > 0 || b.SealedSource != nil):
-		return errs.New(errs.BadCommand, "generated variables and a sealed source require services")
+		return errs.New(errs.BadCommand, "generated variables and encrypted source files are supported only for Compose deployments")
 	case len(b.Services) > 0 && (b.Phase != PhaseBuilding || b.Failure != nil || b.Artifact != nil || d.IsChild()):
-		return errs.New(errs.BadCommand, "services are declared by a successful build of a parent, without an artifact")
+		return errs.New(errs.BadCommand, "only a successful build of a Compose deployment can declare services, and it must not report an artifact")
 	case d.IsChild() && (b.Spec != nil || b.Artifact != nil && b.Artifact.Kind != ArtifactImage):
-		return errs.New(errs.BadCommand, "the builder of a service reports only an image")
+		return errs.New(errs.BadCommand, "the build of a service must report an image and nothing else")
 	case b.SealedSource != nil:
 		return b.SealedSource.check()
 	}

@@ -43,7 +43,7 @@ func (s *State) allowsPassthrough(d *Deployment, p Passthrough) error {
 		return invalid("routes", "TLS passthrough would bypass the project's access rules").WithHint("remove the passthrough route or the access rules")
 	}
 	if i := slices.IndexFunc(p.Hosts, s.ReservedHost); i >= 0 {
-		return invalid("routes", "%s is an address of the cluster, and cannot use TLS passthrough", p.Hosts[i]).WithHint("use another host name")
+		return invalid("routes", "%s is reserved by the cluster and cannot use TLS passthrough", p.Hosts[i]).WithHint("use another host name")
 	}
 	return nil
 }
@@ -78,7 +78,7 @@ func (s *State) PassthroughOwner(host string) *Project {
 func (s *State) PassthroughBlocked(project, host string) string {
 	switch p := s.PassthroughOwner(host); {
 	case s.ReservedHost(host):
-		return "the host is an address of the cluster"
+		return "the hostname is reserved by the cluster"
 	case p == nil || p.Name != project:
 		return "the host is not a domain of the project"
 	case p.Maintenance != nil:

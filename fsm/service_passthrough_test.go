@@ -23,7 +23,7 @@ func TestPassthroughIsRefused(t *testing.T) {
 		services []fsm.Service
 	}{
 		"access rules":                    {fsm.Access{Networks: []string{"192.0.2.0/24"}}, []fsm.Service{proxy}},
-		"an address of the cluster":       {services: []fsm.Service{fsmtest.PassthroughService("n1.example.org")}},
+		"reserved by the cluster":         {services: []fsm.Service{fsmtest.PassthroughService("n1.example.org")}},
 		"already has a passthrough route": {services: []fsm.Service{proxy, second}},
 		"on the project network":          {services: []fsm.Service{hostNetwork}},
 	} {

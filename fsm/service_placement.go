@@ -161,13 +161,13 @@ func (p *placer) place(group, children []*Deployment) ([]string, string, *errs.E
 	p.lowest = p.lowestUsage(candidates, children)
 	switch {
 	case len(candidates) == 0 && data != nil:
-		return nil, "", errs.New(errs.Conflict, "service %s must run where its volumes are, but %s", c.Service, strings.Join(rejected, "; ")).
-			WithHint("volumes do not move: change the service's image, constraints or reservations, or the node's labels")
+		return nil, "", errs.New(errs.Conflict, "service %s must run on the node that stores its volumes, but %s", c.Service, strings.Join(rejected, "; ")).
+			WithHint("volumes cannot move between nodes; change the service's image, constraints or reservations, or the node's labels")
 	case len(candidates) == 0:
 		return nil, "", errs.New(errs.Conflict, "no node can run service %s: %s", c.Service, strings.Join(rejected, "; ")).
 			WithHint("change the service's constraints or reservations, or add or label a node")
 	case data != nil:
-		return []string{p.best(candidates, children).ID}, "the node has its volumes", nil
+		return []string{p.best(candidates, children).ID}, "the node stores the service's volumes", nil
 	case c.Spec.Replicas == ReplicasAll:
 		var all []string
 		for _, n := range candidates {
@@ -228,8 +228,8 @@ func (p *placer) preferences(n *Node, children []*Deployment) []preference {
 		prefer(!shortOf(usage.Memory, p.lowest.Memory), "the other nodes are short of memory"+measured),
 		prefer(!load.Crowded(n), "the other nodes' memory or CPU is mostly reserved"),
 		prefer(!shortOf(usage.CPU, p.lowest.CPU), "the other nodes are short of CPU"+measured),
-		prefer(live != nil && live.Serves(n.ID), "the service already runs there"),
-		prefer(p.used[n.ID] && !load.Crowded(n), "other services of the project run there"),
+		prefer(live != nil && live.Serves(n.ID), "the service already runs on this node"),
+		prefer(p.used[n.ID] && !load.Crowded(n), "other services of the project run on this node"),
 		prefer(n.ID == c.Builder && !load.Crowded(n), "the node already has the image"),
 		{(usage.peak() - p.lowest.peak) / usageTolerance, "the node has the most free memory and CPU" + measured},
 		{load.Percent(n), "the node has the most unreserved memory and CPU"},

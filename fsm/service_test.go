@@ -383,7 +383,7 @@ func TestCheckServices(t *testing.T) {
 		"no long-running service":  {service("job", 1, oneShot)},
 		"undefined service":        {service("web", 1, after("db", ServiceStarted))},
 		"unknown condition":        {service("web", 1, after("web", "soon"))},
-		"not a one-shot service":   {service("web", 1, after("db", ServiceCompleted)), service("db", 1)},
+		"never completes":          {service("web", 1, after("db", ServiceCompleted)), service("db", 1)},
 		"cycle: a and b":           {service("a", 1, after("b", ServiceStarted)), service("b", 1, after("a", ServiceStarted)), service("c", 1)},
 		"already has the route */": {service("a", 1, routed), service("b", 1, routed)},
 		"not a valid path prefix":  {service("a", 1, func(s *Service) { s.Routes = []Route{{Path: "/api/"}} })},

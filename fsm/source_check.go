@@ -40,7 +40,7 @@ func (s *State) CheckSource(project string, src Source) error {
 	case SourceImage:
 		return s.checkImage(project, *src.Image)
 	}
-	return invalid("source", "unknown source type %q", clip(string(src.Type))).WithHint("use upload, git or image")
+	return invalid("source", "unknown source type %q", clip(string(src.Type))).WithHint("use \"upload\", \"git\" or \"image\"")
 }
 
 func (s *State) checkGit(project string, g Git) error {
@@ -153,7 +153,7 @@ func (s *State) checkImage(project string, i Image) error {
 	switch i.Pull {
 	case "", PullMissing, PullAlways, PullNever:
 	default:
-		return invalid("image.pull", "unknown pull policy %q", clip(string(i.Pull))).WithHint("use missing, always or never")
+		return invalid("image.pull", "unknown pull policy %q", clip(string(i.Pull))).WithHint("use \"missing\", \"always\" or \"never\"")
 	}
 	host, _, _ := strings.Cut(ref, "/")
 	at := server{kind: CredentialRegistry, host: strings.ToLower(host), port: "443"}

@@ -162,7 +162,7 @@ func (s Spec) validateCompose() error {
 	case max(len(c.ExtraHosts), len(c.GroupAdd), len(c.Sysctls), len(c.Labels), len(c.CapAdd), len(c.CapDrop), len(c.Mounts), len(c.Devices), len(c.SecurityOpt)) > maxComposeItems:
 		return invalid("compose", "a setting of the service has more than %d entries", maxComposeItems).WithHint("remove some of them")
 	case !slices.Contains([]RestartPolicy{RestartAlways, RestartNo, RestartOnFailure}, c.Restart):
-		return invalid("restart", "unknown restart policy %q", clip(string(c.Restart))).WithHint("use no or on-failure, or omit it")
+		return invalid("restart", "unknown restart policy %q", clip(string(c.Restart))).WithHint("use \"no\" or \"on-failure\", or omit the setting")
 	case !slices.Contains([]PreviewTasks{"", PreviewTasksSkip, PreviewTasksUnrestricted}, c.PreviewTasks):
 		return invalid("preview_tasks", "unknown preview_tasks value %q", clip(string(c.PreviewTasks))).WithHint("use isolated, skip or unrestricted")
 	case c.Worker && s.Container.Port != 0:
@@ -198,7 +198,7 @@ func (c *Compose) validateProcess() error {
 				WithHint("only net.*, fs.mqueue.* and the kernel's IPC parameters are namespaced; set others on the node")
 		}
 		if strings.Contains(name, ".proxy_arp") || strings.HasSuffix(name, ".proxy_ndp") {
-			return invalid("sysctls", "sysctl %s would let the container answer for other containers' addresses", clip(name)).WithHint("remove it")
+			return invalid("sysctls", "sysctl %s is not allowed: the container could intercept traffic for other containers", clip(name)).WithHint("remove it")
 		}
 	}
 	return nil
@@ -262,7 +262,7 @@ func (s Spec) validateMounts() error {
 		targets[m.Target] = true
 	}
 	if tree := len(c.TreePaths()) > 0; tree && !ValidDigest(c.Files) || !tree && c.Files != "" {
-		return invalid("volumes", "the tree mounts do not match the service's file archive")
+		return invalid("volumes", "the service's bind mounts do not match its archive of mounted files")
 	}
 	return nil
 }

@@ -44,7 +44,7 @@ func (c ComposeOptions) RouteTarget() (service string, port int) {
 
 func (c ComposeOptions) validate() error {
 	if max(len(c.Files), len(c.Profiles)) > maxComposeOptions {
-		return invalid("compose", "too many compose files or profiles").WithHint("use at most %d of each", maxComposeOptions)
+		return invalid("compose", "too many compose files or profiles").WithHint("use at most %d compose files and the same number of profiles", maxComposeOptions)
 	}
 	for _, file := range c.Files {
 		if !fs.ValidPath(file) || !shortText(file) {

@@ -96,7 +96,7 @@ const (
 func (e Edge) validate() error {
 	switch {
 	case !slices.Contains([]HTTPSMode{"", HTTPSOn, HTTPSOff, HTTPSOnly}, e.HTTPS):
-		return invalid("https", "https is %q", clip(string(e.HTTPS))).WithHint("use on, off or only")
+		return invalid("https", "https is %q", clip(string(e.HTTPS))).WithHint("use \"on\", \"off\" or \"only\"")
 	case e.HSTS < 0 || e.HSTS > maxHSTS:
 		return invalid("hsts", "hsts is %s", e.HSTS.Std()).WithHint("use a duration from 0 to 17520h (two years)")
 	case e.HSTS > 0 && e.HTTPS == HTTPSOff:
@@ -282,7 +282,7 @@ func headerName(s string) bool {
 
 func (a Access) validate() error {
 	if len(a.Users) > maxUsers || len(a.Networks) > maxNetworks {
-		return invalid("access", "too many access rules: %d users and %d networks", len(a.Users), len(a.Networks)).WithHint("the limit is %d of each", maxUsers)
+		return invalid("access", "too many access rules: %d users and %d networks", len(a.Users), len(a.Networks)).WithHint("the limit is %d users and the same number of networks", maxUsers)
 	}
 	for _, name := range sortedKeys(a.Users) {
 		switch {

@@ -50,7 +50,7 @@ func (m SetBy) check() error {
 		ok = ok && len(key) <= maxSetByKey && Printable(key) && (by == SetByFile || by == SetByRequest || by == SetByInheritance)
 	}
 	if !ok {
-		return errs.New(errs.BadCommand, "the origins of the settings are not valid")
+		return errs.New(errs.BadCommand, "the record of where each setting came from is invalid")
 	}
 	return nil
 }

@@ -110,7 +110,7 @@ func (s Spec) validateRun() error {
 		return invalid("overlap", "a container with volumes cannot have several replicas unless overlap is enabled").
 			WithHint("run one replica, or set overlap: true if the application can share its volumes")
 	case s.Container.ImageVolumes == ImageVolumesKeep && (s.Replicas == ReplicasAll || s.Replicas > 1):
-		return invalid("image_volumes", "the data in an image's volumes cannot be kept with several replicas").
+		return invalid("image_volumes", "volumes declared by the image cannot be persisted when there is more than one replica").
 			WithHint("run one replica, or remove image_volumes so that each container starts with the image's content")
 	case s.Snapshots.validate() != nil:
 		return s.Snapshots.validate()
@@ -190,7 +190,7 @@ func (c Container) validate() error {
 		return err
 	}
 	if !slices.Contains([]ImageVolumes{"", ImageVolumesKeep, ImageVolumesFresh}, c.ImageVolumes) {
-		return invalid("image_volumes", "image_volumes is %q", clip(string(c.ImageVolumes))).WithHint("use keep or fresh")
+		return invalid("image_volumes", "image_volumes is %q", clip(string(c.ImageVolumes))).WithHint("use \"keep\" or \"fresh\"")
 	}
 	if err := c.Runtime.validate(); err != nil {
 		return err
@@ -344,7 +344,7 @@ func checkDomains(domains []string, level Level) error {
 // checkPreview rejects a preview that could not run alongside the live deployment.
 func (s Spec) checkPreview(preview bool) error {
 	if preview && s.Exclusive() {
-		return invalid("overlap", "a preview would share the live deployment's volumes, which requires overlap").
+		return invalid("overlap", "a preview cannot share the live deployment's volumes unless overlap is enabled").
 			WithHint("set overlap: true if the application can share its volumes, or deploy the preview without volumes")
 	}
 	return nil

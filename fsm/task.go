@@ -92,7 +92,7 @@ func (d *Deployment) TaskName(n int) string {
 
 // TaskLockError returns the error for a task that cannot start because d holds a task lock.
 func (d *Deployment) TaskLockError() *errs.Error {
-	return errs.New(errs.Conflict, "the %s of #%d may still be running on node %s, and migrations never run twice at once", d.TaskName(d.Tasks.Done), d.Number, d.Tasks.Node).
+	return errs.New(errs.Conflict, "the %s of #%d may still be running on node %s, and two migrations must not run at the same time", d.TaskName(d.Tasks.Done), d.Number, d.Tasks.Node).
 		WithHint("%s", TaskLockHint(d.Tasks.Node))
 }
 

@@ -28,7 +28,7 @@ func applyVolumeAcceptChange(t *tx, _ Command, b VolumeAcceptChange) (any, error
 		return nil, notFound("project", b.Project)
 	}
 	if d := t.state().RefusedVolumeChange(old); d == nil || d.ID != b.Deployment {
-		return nil, errs.New(errs.Conflict, "deployment %q is not the latest one of project %q that was refused for its volume paths", clip(b.Deployment), b.Project).
+		return nil, errs.New(errs.Conflict, "deployment %q is not the deployment of project %q that has a pending volume path change", clip(b.Deployment), b.Project).
 			WithField("deployment").WithHint("see the pending change with: kontiki volume list %s", b.Project)
 	}
 	p := *old

@@ -35,11 +35,11 @@ type FoundVolume struct {
 func (r VolumeRecord) Mismatch(f FoundVolume) string {
 	switch {
 	case f.ID == "":
-		return cmp.Or(f.Problem, "the Docker engine does not have it")
+		return cmp.Or(f.Problem, "the volume was not found in Docker")
 	case r.Adopt || r.ID == f.ID || r.ID == "" && r.Missing == "":
 		return ""
 	}
-	return "the Docker engine has a different volume of that name"
+	return "Docker has a different volume with the same name"
 }
 
 // Volumes returns the volumes of a project, sorted by name and node. Below Level8 nothing is recorded, and they are inferred from the
@@ -135,7 +135,7 @@ func (s *State) CheckVolumePlacement(d *Deployment, node string) error {
 		}
 		replica := slices.ContainsFunc(holders, func(n string) bool { return n == node || d.Serves(n) || slices.Contains(d.Targets, n) })
 		if len(holders) > 0 && !replica {
-			return errs.New(errs.Conflict, "volume %q of project %q is on node %s and would be empty on node %s", v.Name, p.Name, strings.Join(holders, ", "), node).
+			return errs.New(errs.Conflict, "volume %q of project %q is stored on node %s, so its data would not be available on node %s", v.Name, p.Name, strings.Join(holders, ", "), node).
 				WithField("volumes").WithHint("a container can only mount volumes of one node; to start with an empty volume, give it a new name")
 		}
 	}
@@ -164,7 +164,7 @@ func (s *State) RecordedNodes(d *Deployment) (nodes []string) {
 // VolumeMissing returns the error for a container that is not started because a volume is missing.
 func VolumeMissing(project string, r VolumeRecord) *errs.Error {
 	return errs.New(errs.Conflict, "volume %q of project %q is missing on node %s: %s", r.Name, project, r.Node, r.Missing).WithField("volumes").
-		WithHint("restore it with `kontiki volume restore %s`, or start with an empty one with `kontiki volume accept-empty %s`", project, project)
+		WithHint("restore it with `kontiki volume restore %s`, or start with an empty volume by running `kontiki volume accept-empty %s`", project, project)
 }
 
 // staying reports whether the node is a member that is not being removed.

@@ -105,7 +105,7 @@ func TestSystemMissingVolumeStopsService(t *testing.T) {
 	n.awaitFired(t, reported)
 	<-n.ended
 	restart()
-	c.awaitMissing(t, "db", "does not have it")
+	c.awaitMissing(t, "db", "was not found in Docker")
 	if d := c.ends(t, c.image(t, "db", image, spec), fsm.StatusFailed); !strings.Contains(d.Failure.Message, `volume "data" of project "db" is missing`) {
 		t.Errorf("a redeploy fails with %+v", d.Failure)
 	}
@@ -155,7 +155,7 @@ func TestSystemMissingVolumeStopsService(t *testing.T) {
 
 	c.loseVolume(t, n, "db")
 	restart()
-	c.awaitMissing(t, "db", "does not have it")
+	c.awaitMissing(t, "db", "was not found in Docker")
 	c.kontiki(t, n, "volume", "accept-empty", "db", "--yes")
 	awaitFile(t, n, "db", "/other/file", "new")
 	writeFileIn(t, n, "db", "/data/file", "again")

@@ -268,7 +268,7 @@ func (a *Agent) propose(ctx context.Context, b fsm.Body) error {
 		if err == nil || ctx.Err() != nil || !errs.Transient(err) && errs.CodeOf(err) != errs.TooMany {
 			return err
 		}
-		a.cfg.Logger.Debug("waiting for a leader to accept a report", "command", b.Kind(), "error", err)
+		a.cfg.Logger.Debug("waiting for a leader before sending this node's status report", "command", b.Kind(), "error", err)
 		if err := backoff.For(ctx, 100*time.Millisecond); err != nil {
 			return err
 		}

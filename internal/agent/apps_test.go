@@ -195,7 +195,7 @@ func TestBuildsAreLimited(t *testing.T) {
 		if s.disk.most != 1 {
 			t.Errorf("%d images were built at a time", s.disk.most)
 		}
-		s.wantLog(3, fsm.PhaseBuilding, "waiting for a build slot: this node runs 1 at a time")
+		s.wantLog(3, fsm.PhaseBuilding, "waiting for a build slot (concurrent builds on this node: 1)")
 	})
 }
 

@@ -195,7 +195,7 @@ func (st *step) acquireBuildSlot(ctx context.Context) error {
 		return nil
 	default:
 	}
-	st.log.line("info", fmt.Sprintf("waiting for a build slot: this node runs %d at a time", cap(st.a.builds)))
+	st.log.line("info", fmt.Sprintf("waiting for a build slot (concurrent builds on this node: %d)", cap(st.a.builds)))
 	select {
 	case st.a.builds <- struct{}{}:
 		return nil

@@ -130,7 +130,7 @@ func (a *Agent) requirePort(ctx context.Context, d *fsm.Deployment) error {
 	if err != nil || o.Listens {
 		return err
 	}
-	return errs.New(errs.Invalid, "the image exposes no port, but the live deployment does: requests would not reach the new one").WithField("port").
+	return errs.New(errs.Invalid, "the new image exposes no port, but the live deployment does, so the new deployment would receive no requests").WithField("port").
 		WithHint("set the port that it listens on, such as port: 8080, or EXPOSE it in the Dockerfile; deploy a worker without a port as a separate project")
 }
 

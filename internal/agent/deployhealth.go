@@ -117,7 +117,7 @@ func (a *Agent) explainCheck(ctx context.Context, d *fsm.Deployment, seen, faile
 	if seen == nil {
 		return failed
 	}
-	return fmt.Errorf("the container keeps exiting: %w", seen)
+	return fmt.Errorf("the container is in a crash loop: %w", seen)
 }
 
 // lastExit returns an error that describes the last crash of the deployment's container, or nil if no crash is known.

@@ -44,13 +44,13 @@ func describeVolumes(d *fsm.Deployment) []string {
 	case len(kept) == 0 && d.KeepsImageData():
 		return nil // the project configures these volumes itself
 	case len(kept) == 0:
-		return []string{fmt.Sprintf("the image declares volumes at %s: each container starts with fresh data from the image", strings.Join(declared, ", "))}
+		return []string{fmt.Sprintf("the image declares volumes at %s: their data is not kept, and each new container starts with the image's content", strings.Join(declared, ", "))}
 	}
 	stays := fmt.Sprintf("the image declares volumes at %s: their data is kept across deployments", strings.Join(kept, ", "))
 	if !d.Spec.Container.Overlap {
 		stays += fmt.Sprintf("; the old container is stopped before the new one starts, within stop_grace (%s)", d.Spec.Container.StopGrace.Std())
 	}
-	return []string{stays, "files that later images add at these paths are hidden by the volumes; if containers need them, set image_volumes: fresh"}
+	return []string{stays, "the volumes hide any files that newer images add at these paths; to use the image's files instead, set image_volumes: fresh"}
 }
 
 // sweepImages reports the declared volumes of images that were deployed below Level4. Once the volumes are known, the

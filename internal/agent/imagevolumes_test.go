@@ -31,7 +31,7 @@ func TestNextDeploymentAdoptsImageVolumes(t *testing.T) {
 		s.wantRunning(2)
 		s.wantVolumes("shop/image.data of " + id(1))
 		s.wantLog(2, fsm.PhasePullingSource, "the image declares volumes at /data: their data is kept across deployments; the old container is stopped before the new one starts, within stop_grace (10s)")
-		s.wantLog(2, fsm.PhasePullingSource, "files that later images add at these paths are hidden by the volumes; if containers need them, set image_volumes: fresh")
+		s.wantLog(2, fsm.PhasePullingSource, "the volumes hide any files that newer images add at these paths; to use the image's files instead, set image_volumes: fresh")
 		s.wantLog(2, fsm.PhaseCopyingFiles, "stopping the container of deployment "+id(1)+" first")
 		s.disk.set(func() {
 			if s.disk.overlapped["shop"] {
@@ -41,7 +41,7 @@ func TestNextDeploymentAdoptsImageVolumes(t *testing.T) {
 		s.run(3, func(spec *fsm.Spec) { spec.Container.ImageVolumes = fsm.ImageVolumesFresh })
 		pass(time.Minute)
 		s.want(3, fsm.StatusActive)
-		s.wantLog(3, fsm.PhasePullingSource, "each container starts with fresh data from the image")
+		s.wantLog(3, fsm.PhasePullingSource, "their data is not kept, and each new container starts with the image's content")
 		s.wantVolumes("shop/image.data of " + id(1))
 		s.must(fsm.ProjectDelete{Name: "shop"})
 		pass(time.Minute)

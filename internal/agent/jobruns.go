@@ -50,7 +50,7 @@ func (a *Agent) followRun(ctx context.Context, r fsm.JobRun) {
 		s := a.cfg.Replica.State()
 		if j := s.JobOfRun(r.ID); j != nil && a.executes(*j.Run(r.ID)) {
 			if err := a.advanceRun(ctx, s, j, *j.Run(r.ID), time.Since(began) < createTimeout); err != nil && !stale(err) && ctx.Err() == nil {
-				a.cfg.Logger.Warn("cannot continue the run of a job", "project", j.Project, "job", j.Spec.Name, "run", r.Number, "error", err)
+				a.cfg.Logger.Warn("cannot resume a job run", "project", j.Project, "job", j.Spec.Name, "run", r.Number, "error", err)
 			}
 		}
 		if backoff.For(ctx, runPollInterval) != nil {

@@ -95,7 +95,7 @@ func (a *Agent) isDuplicate(all []inventory.ContainerState, x inventory.Zombie) 
 // parameter but.
 func (a *Agent) accounted(s *fsm.State, x inventory.Zombie, but string) string {
 	if !hasDeployments(s) {
-		return "the state has no deployments"
+		return "the cluster state contains no deployments"
 	}
 	if a.settled.resumes(x.Project) {
 		return "the node has just started"
@@ -196,7 +196,7 @@ func (a *Agent) needed(ctx context.Context, x inventory.Zombie, repair string) (
 	if err != nil || a.isDuplicate(all, x) || !isOf(all, x.ID) {
 		return "", err
 	}
-	return "no other container can replace it", nil
+	return "no replacement container is available", nil
 }
 
 // removeRelease removes a release that this node does not serve. The project's directory is removed with its last

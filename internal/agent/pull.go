@@ -69,7 +69,7 @@ func (st *step) pullGit(ctx context.Context) (fsm.StepReport, error) {
 	st.log.line("info", fmt.Sprintf("%s is commit %s", cmp.Or(src.Git.Ref, "HEAD"), tree.Commit))
 	held, err := st.a.cfg.Blobs.Put(ctx, tree.Archive)
 	if err != nil {
-		return fsm.StepReport{}, fmt.Errorf("store the tree of %s: %w", src.Git.URL, err)
+		return fsm.StepReport{}, fmt.Errorf("store the files of %s: %w", src.Git.URL, err)
 	}
 	report := fsm.StepReport{Held: []fsm.Held{held}, Metadata: map[string]string{"commit": tree.Commit},
 		Resolved: &fsm.Resolved{Commit: tree.Commit, Digest: held.Digest, Size: held.Size, Format: tree.Format}}
@@ -258,7 +258,7 @@ func (st *step) save(ctx context.Context, img fsm.ImageRef) (fsm.Held, error) {
 		_ = w.CloseWithError(st.a.cfg.Apps.Images.Save(ctx, img, w)) // never fails for a pipe
 	}()
 	held, err := st.a.cfg.Blobs.Put(ctx, r)
-	_ = r.CloseWithError(errs.New(errs.Unavailable, "the blob store stopped reading")) // never fails for a pipe
+	_ = r.CloseWithError(errs.New(errs.Unavailable, "the blob store closed the stream early")) // never fails for a pipe
 	<-ended
 	if err != nil {
 		return fsm.Held{}, err

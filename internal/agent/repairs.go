@@ -97,13 +97,13 @@ func (a *Agent) place(ctx context.Context, r *fsm.Repair, log *stepLog, report *
 	}
 	if d.IsImage() && !a.hasEngine() { // the node has since been restarted without Docker, so a retry would not help
 		unlock()
-		report.Message = "not placed: this node has no Docker engine"
+		report.Message = "replica not started: this node has no Docker engine"
 		return nil
 	}
 	inst, held, err := a.ensureServed(ctx, slots, d, log)
 	unlock()
 	if errors.Is(err, errReplaced) {
-		report.Message = "not placed: replaced by another deployment"
+		report.Message = "replica not started: the deployment was replaced by another one"
 		return nil
 	}
 	if err != nil {

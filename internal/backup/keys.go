@@ -21,7 +21,7 @@ func For(passphrase string, keys []string) ([]age.Recipient, error) {
 	case passphrase != "" && len(keys) > 0:
 		return nil, errs.New(errs.Invalid, "a backup can be encrypted with a passphrase or with public keys, not both").WithField("passphrase").WithHint("specify only one of them")
 	case passphrase != "" && len(passphrase) < MinPassphrase:
-		return nil, errs.New(errs.Invalid, "the passphrase has only %d bytes", len(passphrase)).WithField("passphrase").WithHint("use at least %d bytes: the backup contains the keys to the whole cluster", MinPassphrase)
+		return nil, errs.New(errs.Invalid, "the passphrase is too short: %d bytes", len(passphrase)).WithField("passphrase").WithHint("use at least %d bytes: the backup contains the keys to the whole cluster", MinPassphrase)
 	case passphrase != "":
 		to, err := age.NewScryptRecipient(passphrase)
 		if err != nil {

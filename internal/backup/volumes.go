@@ -35,7 +35,7 @@ type VolumeReader struct {
 	done chan struct{}
 }
 
-var errPartRead = errors.New("stop reading: the requested entry is complete")
+var errPartRead = errors.New("the requested backup entry has been read completely")
 
 // Read implements io.Reader.
 func (b *VolumeReader) Read(p []byte) (int, error) { return b.pipe.Read(p) }
@@ -90,9 +90,9 @@ func (m Manifest) DataFor(project, volume, node, from string) (VolumeData, error
 	switch len(copies) {
 	case 0:
 		return VolumeData{}, errs.New(errs.NotFound, "the backup has no matching data for volume %q of project %q", volume, project).
-			WithHint("use a backup that was made with --volumes before the volume went missing, or select other volumes with --volume")
+			WithHint("use a backup that was created with --volumes before the volume was lost, or select other volumes with --volume")
 	case 1:
 		return copies[0], nil
 	}
-	return VolumeData{}, errs.New(errs.Invalid, "the backup has volume %q from the nodes %s, but not from %s", volume, strings.Join(nodes, ", "), node).WithHint("choose one with --from")
+	return VolumeData{}, errs.New(errs.Invalid, "the backup contains volume %q from nodes %s, but not from node %s", volume, strings.Join(nodes, ", "), node).WithHint("choose one with --from")
 }

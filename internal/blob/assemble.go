@@ -134,7 +134,7 @@ func (a *assembly) repair(path, pooled string, data []byte) error {
 }
 
 func missingChunk(sum chunk.Sum) error {
-	return errs.New(errs.Conflict, "chunk %s is not available on this node", sum).WithField(chunk.Field).WithHint("send the complete content")
+	return errs.New(errs.Conflict, "chunk %s is not available on this node", sum).WithField(chunk.Field).WithHint("upload the complete content instead of only the changes")
 }
 
 // read returns the content of a chunk file, which is valid until the next call, or nil if it cannot be read.

@@ -103,7 +103,7 @@ func (s *Store) openChunked(path, digest string) (*chunkedFile, error) {
 		return nil, errors.Join(partError(digest, err), f.Close())
 	}
 	if end != size {
-		return nil, errors.Join(damaged(digest, fmt.Errorf("its chunks have %d bytes, not %d", end, size)), f.Close())
+		return nil, errors.Join(damaged(digest, fmt.Errorf("its chunks total %d bytes, expected %d", end, size)), f.Close())
 	}
 	f.SectionReader = io.NewSectionReader(chunkReader{f}, 0, size)
 	return f, nil

@@ -91,7 +91,7 @@ func ParseDigest(digest string) (string, error) {
 	digits, ok := strings.CutPrefix(digest, prefix)
 	if !ok || !isHex(digits) {
 		return "", errs.New(errs.Invalid, "%q is not a digest", digest).WithField("digest").
-			WithHint("a digest is sha256: followed by 64 lower-case hex digits")
+			WithHint("use sha256: followed by 64 lowercase hex digits")
 	}
 	return digits, nil
 }
@@ -145,7 +145,7 @@ type want struct {
 // check verifies the digest of written content.
 func (w want) check(ref Ref) error {
 	if w.digest != "" && ref.Digest != w.digest {
-		return errs.New(errs.Digest, "content of %d bytes has digest %s, not %s", ref.Size, ref.Digest, w.digest).
+		return errs.New(errs.Digest, "digest mismatch: the content (%d bytes) has digest %s, expected %s", ref.Size, ref.Digest, w.digest).
 			WithHint("the content was corrupted in transit; upload it again")
 	}
 	return nil
@@ -291,7 +291,7 @@ func (s *Store) rename(temp, path, digest string, replace bool) (err error) {
 
 func overLimit(limit int64) error {
 	return errs.New(errs.TooLarge, "content is over the limit of %d bytes", limit).
-		WithHint("upload less, or raise the limit in the node's configuration")
+		WithHint("reduce the size of the upload, or raise the limit in the node's configuration")
 }
 
 // copyBuffers reuses copy buffers, to avoid allocating and zeroing a large buffer for every small blob.
@@ -314,7 +314,7 @@ func copyLimited(ctx context.Context, w io.Writer, r io.Reader, limit int64) (in
 			return size, overLimit(limit)
 		}
 		if _, err := w.Write(buf[:n]); err != nil {
-			return size, disk.Error(err, "write blob after %d bytes", size)
+			return size, disk.Error(err, "write blob at offset %d", size)
 		}
 		if rerr == io.EOF {
 			return size, nil
@@ -506,7 +506,7 @@ func absent(err error, digest string) error {
 func checkType(info fs.FileInfo, digest string) error {
 	if !info.Mode().IsRegular() && !info.IsDir() {
 		return errs.New(errs.StateCorrupt, "blob %s is a %s, not a file", digest, info.Mode().Type()).
-			WithHint("another program wrote to the blob directory; move that entry out of it")
+			WithHint("another program wrote to the blob directory; move this entry out of the directory")
 	}
 	return nil
 }

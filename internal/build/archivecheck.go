@@ -47,7 +47,7 @@ func CheckArchive(ctx context.Context, archive *os.File, in api.Deploy) error {
 func CheckHead(head []byte, contentType string, level fsm.Level) error {
 	format, err := source.DetectHead(head, contentType)
 	if err == nil && level < fsm.Level4 && (format == source.TarXz || format == source.TarBzip2) {
-		return fsm.UpgradePending(fsm.Level4, level, nil).WithHint("use tar.gz until all nodes are updated: older versions cannot read %s", format)
+		return fsm.UpgradePending(fsm.Level4, level, nil).WithHint("use tar.gz until all nodes are upgraded: older versions cannot read %s", format)
 	}
 	return err
 }

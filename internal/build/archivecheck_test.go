@@ -15,7 +15,7 @@ func TestNewArchiveFormatsRequireLevel4(t *testing.T) {
 		t.Error(err)
 	}
 	for _, head := range [][]byte{xz, bzip2} {
-		if err := CheckHead(head, "", fsm.Level3); errs.CodeOf(err) != errs.UpgradePending || !strings.Contains(errs.From(err).Hint, "tar.gz until all nodes are updated") {
+		if err := CheckHead(head, "", fsm.Level3); errs.CodeOf(err) != errs.UpgradePending || !strings.Contains(errs.From(err).Hint, "tar.gz until all nodes are upgraded") {
 			t.Errorf("%q: %v", head, err)
 		}
 	}

@@ -56,7 +56,7 @@ func (c *Certs) checkCustomer(ctx context.Context, s *fsm.State, of *fsm.Certifi
 		return nil
 	}
 	if status, err := c.cfg.GetStatus(ctx, of.Project, checkPath(d, of.Name)); err == nil && status >= 400 && status < 500 {
-		return &precheckError{message: fmt.Sprintf("project %s no longer accepts %s as a customer domain", of.Project, of.Name), hint: "no action needed if the customer has left"}
+		return &precheckError{message: fmt.Sprintf("project %s no longer accepts %s as a customer domain", of.Project, of.Name), hint: "no action needed if the customer no longer uses this domain"}
 	}
 	return nil
 }

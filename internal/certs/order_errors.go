@@ -89,7 +89,7 @@ func reason(of *fsm.Certificate, err error) failure {
 	case errors.As(err, &unreachable) || errors.Is(err, context.DeadlineExceeded) || r.down:
 		wait := max(r.wait, backoff.Exponential(30*time.Second, failures, time.Hour))
 		return failure{message: fmt.Sprintf("%s is unavailable: %v", ca, plain(err)),
-			hint: "check that the nodes can reach it; existing certificates are still served", retry: wait, pause: max(r.wait, 30*time.Second)}
+			hint: "check that the nodes can reach the certificate authority; existing certificates are still served", retry: wait, pause: max(r.wait, 30*time.Second)}
 	case problem.Type == acme.ProblemTypeUnauthorized && errors.As(err, new(accountError)):
 		return failure{message: fmt.Sprintf("%s rejected the cluster's account: %s", ca, strings.TrimRight(problem.Detail, ".")),
 			hint:  "check acme_credential if the CA requires one; if the account was deactivated, change acme_email to register a new one",

@@ -170,7 +170,7 @@ func checkCommand(kind Kind, c api.ExecCommand) error {
 	case len(c.Args) > 0 && c.Args[0] == "" && c.Entrypoint == "":
 		return errs.New(errs.Invalid, "the command is empty").WithField("args")
 	case c.Entrypoint != "" && kind != Run:
-		return errs.New(errs.Invalid, "only a new container has an entrypoint").WithField("entrypoint")
+		return errs.New(errs.Invalid, "an entrypoint can be set only when running a new container").WithField("entrypoint")
 	case c.WorkingDir != "" && !path.IsAbs(c.WorkingDir):
 		return errs.New(errs.Invalid, "the working directory must be an absolute path").WithField("working_dir")
 	case slices.ContainsFunc(c.Env, func(pair string) bool { return strings.IndexByte(pair, '=') < 1 }):

@@ -139,7 +139,7 @@ func (s *Service) Lift(ctx context.Context) (pending []string, err error) {
 func (s *Service) Forget(ctx context.Context, node string) (pending []string, err error) {
 	f, ok := s.record.Load().Former[node]
 	if !ok {
-		return nil, errs.New(errs.NotFound, "there is no former node %q", errs.Clip(node)).WithHint("list former nodes: kontiki fence")
+		return nil, errs.New(errs.NotFound, "%q is not one of the nodes that kontiki recover removed", errs.Clip(node)).WithHint("list former nodes: kontiki fence")
 	}
 	f.Forgotten = true
 	if err := s.update(record{Former: map[string]former{node: f}}); err != nil {
@@ -167,7 +167,7 @@ type orderResponse struct {
 
 func (s *Service) receiveOrder(_ *http.Request, in orderRequest) (out orderResponse, err error) {
 	if in.Incarnation != s.cfg.Incarnation {
-		return out, errs.New(errs.IdentityMismatch, "the fence request is for another node that also has the ID %q", s.cfg.Node)
+		return out, errs.New(errs.IdentityMismatch, "the fence request is meant for a different node with the same ID %q", s.cfg.Node)
 	}
 	// The survivor is the node on which the recovery ran. A cluster that has removed the survivor has knowingly
 	// continued without it, and may itself be a recovered cluster.

@@ -100,7 +100,7 @@ func load(dataDir string) (r record, err error) {
 	}
 	if err := json.Unmarshal(text, &r); err != nil {
 		return r, errs.New(errs.StateCorrupt, "%s is corrupt: %w", path, err).
-			WithHint("copy the file from another member; if you delete it, this node is no longer fenced and no longer watches former nodes")
+			WithHint("copy the file from another node; deleting it lifts this node's fence and stops it from monitoring the nodes that kontiki recover removed")
 	}
 	return r, nil
 }

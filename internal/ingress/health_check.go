@@ -55,7 +55,7 @@ func (p *Prober) Routed(_ context.Context, d *fsm.Deployment) error {
 		return nil
 	}
 	return errs.New(errs.Unhealthy, "host %s is not routed to deployment %s yet on node %q", releaseHost(s, d), d.ID, p.ingress.cfg.NodeID).
-		WithHint("wait until this node has applied the log entry with the route")
+		WithHint("wait for this node to catch up with the leader, then retry")
 }
 
 // releaseHost returns the host that reaches a deployment whether or not it is live.

@@ -20,7 +20,7 @@ func (g *Ingress) enforceHTTPS(w http.ResponseWriter, r *http.Request, to *hostE
 	if to.passthrough && r.TLS != nil {
 		// The client reused a connection that it had opened for another host. Status 421 makes it retry on a new
 		// connection.
-		http.Error(w, "This host requires its own TLS connection.", http.StatusMisdirectedRequest)
+		http.Error(w, "This host requires a separate TLS connection.", http.StatusMisdirectedRequest)
 		return true
 	}
 	if by.scheme == schemeHTTPS || to.https == fsm.HTTPSOff {

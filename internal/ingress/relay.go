@@ -34,7 +34,7 @@ const (
 
 var (
 	errUnsent       = errors.New("nothing was sent")
-	errNotHere      = errors.New("the deployment is not on that node")
+	errNotHere      = errors.New("the deployment is not running on the target node")
 	errSent         = errors.New("an application may have received the request")
 	errUnresponsive = errors.New("the node accepts requests but does not respond")
 )

@@ -115,7 +115,7 @@ func (h *Hints) post(ctx context.Context, batch []inventory.Hint) error {
 		return nil
 	}
 	if leader == "" {
-		return errs.New(errs.NoLeader, "node %q does not know a leader", h.node)
+		return errs.New(errs.NoLeader, "node %q has no known leader", h.node)
 	}
 	return h.peers.Do(ctx, leader, peer.Call{Method: http.MethodPost, Path: "/hint", In: batch, Within: hintTimeout}, nil)
 }
@@ -135,7 +135,7 @@ func (h *Hints) offer(batch []inventory.Hint) {
 // receive receives another node's hints on the leader.
 func (h *Hints) receive(r *http.Request, batch []inventory.Hint) (int, error) {
 	if len(batch) > maxHints+1 {
-		return 0, errs.New(errs.TooMany, "too many hints: %d exceeds the limit of %d", len(batch), maxHints+1)
+		return 0, errs.New(errs.TooMany, "too many change notifications: %d exceeds the limit of %d", len(batch), maxHints+1)
 	}
 	if !h.raft.IsLeader() {
 		return 0, errs.New(errs.NotLeader, "node %q is not the leader", h.node)

@@ -139,7 +139,7 @@ func (l *Leader) leading() *term {
 func (l *Leader) forward(ctx context.Context, method, path string, out any) error {
 	leader := l.Raft.LeaderID()
 	if l.Replica.State().Node(leader) == nil || leader == l.Node { // a newly elected leader has no loop yet
-		return errs.New(errs.NoLeader, "node %q does not know a leader", l.Node).WithHint("retry in a moment")
+		return errs.New(errs.NoLeader, "node %q has no known leader", l.Node).WithHint("retry in a moment")
 	}
 	err := l.Peers.Do(ctx, leader, peer.Call{Method: method, Path: path}, out)
 	if errs.CodeOf(err) == errs.NotLeader {

@@ -102,7 +102,7 @@ func (l *Logs) stepLines(d *fsm.Deployment, q Query) ([]NodeLine, error) {
 	if known {
 		var err error
 		if from, err = strconv.ParseInt(place, 10, 64); err != nil || from < 0 {
-			return nil, errs.New(errs.Invalid, "%q is not a position in a step log", place)
+			return nil, errs.New(errs.Invalid, "%q is not a valid position in a deployment step's log", place)
 		}
 	}
 	since := q.Since
@@ -214,7 +214,7 @@ func parsePlace(place string) (at time.Time, nth int, err error) {
 	n, err1 := strconv.ParseInt(nanos, 10, 64)
 	nth, err2 := strconv.Atoi(number)
 	if err1 != nil || err2 != nil {
-		return time.Time{}, 0, errs.New(errs.Invalid, "%q is not a position in a container's output", place)
+		return time.Time{}, 0, errs.New(errs.Invalid, "%q is not a valid position in a container's output", place)
 	}
 	return time.Unix(0, n), nth, nil
 }

@@ -180,7 +180,7 @@ func (a *Announcer) Announce(ctx context.Context) (reached bool, err error) {
 		err = nil
 	}
 	if unreachable > 0 && unreachable == len(members) {
-		err = errs.From(err).WithHint("check that it is running and reachable; if all nodes have moved at once, start this node with --peers %s=<host>:<port>, using that node's new address", members[0].ID)
+		err = errs.From(err).WithHint("check that it is running and reachable; if all nodes changed their addresses at once, start this node with --peers %s=<host>:<port>, using the other node's new address", members[0].ID)
 	}
 	return reached, err
 }
@@ -214,7 +214,7 @@ func (a *Announcer) learn(byNode map[string][]string) {
 func (a *Announcer) handleAnnouncement(r *http.Request, in announcement) (map[string][]string, error) {
 	id := pki.NodeID(*r.TLS)
 	if host, _, err := net.SplitHostPort(in.Addr); err != nil || host == "" || len(in.Addr) > 300 {
-		return nil, errs.New(errs.Invalid, "%q is not the address of a node", errs.Clip(in.Addr)).WithField("addr")
+		return nil, errs.New(errs.Invalid, "%q is not a valid node address", errs.Clip(in.Addr)).WithField("addr")
 	}
 	known := a.addressesOf(id)
 	found := a.probe(r.Context(), id, append(slices.Clone(known), in.Addr))

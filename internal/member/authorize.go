@@ -43,7 +43,7 @@ func (g *Gate) Authorize(nodeID string) error {
 // connected.
 func (g *Gate) AuthorizeRequest(r *http.Request) error {
 	if r.TLS == nil {
-		return errs.New(errs.Unauthorized, "this path requires a node certificate")
+		return errs.New(errs.Unauthorized, "this endpoint requires a node certificate")
 	}
 	if !g.Trusted(*r.TLS) { // the connection predates the CA's retirement
 		return errs.New(errs.Unauthorized, "the certificate of node %q was issued by a CA that this cluster has retired", pki.NodeID(*r.TLS))

@@ -66,9 +66,9 @@ func checkExpiry(tok *fsm.JoinToken, age time.Duration, known bool, now fsm.Time
 	case known && tok.ExpiresAt < now:
 		return tok.CreatedAt + fsm.Time(age.Milliseconds()), nil
 	case tok.ExpiresAt < now:
-		return 0, errs.New(errs.JoinToken, "the join token has expired: it was valid until %s by the clock of the node that created it, and the clock of node %q shows %s",
+		return 0, errs.New(errs.JoinToken, "the join token expired at %s according to the node that created it; the current time on node %q is %s",
 			clockTime(tok.ExpiresAt), node, clockTime(now)).
-			WithHint("create a new one: kontiki token join; if it should still be valid, the nodes' clocks differ: kontiki status lists those nodes")
+			WithHint("create a new token: kontiki token join; if the token should still be valid, check for clock skew between the nodes: kontiki status")
 	}
 	return now, nil
 }

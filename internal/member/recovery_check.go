@@ -62,13 +62,13 @@ func rejection(self, node string, err error) error {
 	code, why := errs.CodeOf(err), "rejects its certificate"
 	switch {
 	case code == errs.RemovedPeer:
-		why = "reports that it was removed"
+		why = "reports that this node was removed"
 	case code == errs.Unauthorized, rejectsCertificate(err):
 	default:
 		return nil
 	}
-	return errs.New(errs.RemovedPeer, "the cluster has continued without node %q: node %q is running and %s", self, node, why).
-		WithHint("join it under a new ID, on an empty data directory: kontiki join; to abandon node %s instead, stop that node first", node)
+	return errs.New(errs.RemovedPeer, "the cluster is still running without node %q: node %q is running and %s", self, node, why).
+		WithHint("rejoin with a new ID and an empty data directory: kontiki join; or, to recover without node %s, stop that node first", node)
 }
 
 // CheckQuorumLost returns an error if the running nodes have a leader, or could elect one once this node starts. members
@@ -88,7 +88,7 @@ func CheckQuorumLost(self string, members []cluster.Member, running []Survivor, 
 		if len(members) == 1 { // this node is its own only voter, so it would elect itself
 			return e.WithHint("a recovery of this node was interrupted, so do not start it: on one of those nodes, run kontiki peers remove %s; then join again under a new ID, on an empty data directory", self)
 		}
-		return e.WithHint("start this node to let it catch up: %s; or remove it permanently, on one of those nodes: kontiki peers remove %s", start, self)
+		return e.WithHint("start this node to let it catch up: %s; or remove it permanently by running this on a running node: kontiki peers remove %s", start, self)
 	}
 	voters, present, others := 0, 0, 0
 	for _, m := range members {

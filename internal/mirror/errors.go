@@ -76,13 +76,13 @@ func (m *Mirror) refusal(doing string, pg *pgconn.PgError) error {
 	case strings.HasPrefix(pg.Code, classIntegrity) && pg.ConstraintName != pg.TableName+"_pkey" || strings.HasPrefix(pg.Code, classRaised):
 		return errs.New(errs.SchemaMismatch, "%s database %s: mirror rows are rejected by %s, which Kontiki did not create: %s",
 			doing, m.displayName(), refuser(pg), said).
-			WithHint("drop it; anything added to the mirror's tables must accept every row: see docs/MIRROR.md")
+			WithHint("drop it: constraints and triggers added to the mirror's tables must not reject any row; see docs/MIRROR.md")
 	case strings.HasPrefix(pg.Code, "42"): // the schema differs from the migrations
 		return errs.New(errs.SchemaMismatch, "%s database %s: %s", doing, m.displayName(), said).
 			WithHint("the mirror's tables were modified; see docs/MIRROR.md")
 	}
 	return errs.New(errs.Unavailable, "%s database %s: %s", doing, m.displayName(), said).
-		WithHint("the mirror retries and catches up")
+		WithHint("no action needed: the mirror retries and catches up automatically")
 }
 
 // refuser names the constraint, column or trigger that rejected a row.

@@ -61,7 +61,7 @@ func (m *Mirror) readable(ctx context.Context, conn *pgx.Conn) error {
 		return err
 	}
 	if version == 0 {
-		return errs.New(errs.Unavailable, "database %s has no mirror", m.displayName()).WithHint("the leader creates it once it can write to the database")
+		return errs.New(errs.Unavailable, "database %s has no mirror", m.displayName()).WithHint("the leader creates the mirror as soon as it can write to the database")
 	}
 	var cluster string
 	err = conn.QueryRow(ctx, "SELECT coalesce(min(cluster_id), '') FROM mirror_state").Scan(&cluster)

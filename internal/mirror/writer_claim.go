@@ -66,7 +66,7 @@ func (s *session) refuse(h *head, committed uint64, force bool) error {
 	case force: // override even a later term, because a restored cluster restarts at an earlier term
 		return nil
 	case h.term > s.term:
-		return errs.New(errs.MirrorAhead, "the mirror in database %s is written by node %s, leader of term %d; this node is in term %d",
+		return errs.New(errs.MirrorAhead, "the mirror in database %s belongs to a newer leader, node %s in term %d; this node is in term %d",
 			s.m.displayName(), h.node, h.term, s.term).WithHint(again)
 	case h.applied > committed:
 		return errs.New(errs.MirrorAhead, "the mirror in database %s is at log index %d, but the cluster is only at %d", s.m.displayName(), h.applied, committed).

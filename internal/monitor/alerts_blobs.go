@@ -36,7 +36,7 @@ func (o View) blobAlerts() []api.Alert {
 		}
 	}
 	return append(blobAlerts(none, api.SeverityCritical, "blob_lost", "no available node has", "restart the lost nodes, or redeploy the projects"),
-		blobAlerts(few, api.SeverityWarning, "blob_under_replicated", "fewer than a majority of nodes have", "they are copied to more nodes automatically: kontiki repairs")...)
+		blobAlerts(few, api.SeverityWarning, "blob_under_replicated", "fewer than a majority of nodes have", "the blobs are copied to more nodes automatically; see the progress: kontiki repairs")...)
 }
 
 func contents(d *fsm.Deployment) (digests []string) {

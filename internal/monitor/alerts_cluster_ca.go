@@ -29,7 +29,7 @@ func (o View) trustAlerts() (out []api.Alert) {
 		}
 		out = append(out, api.Alert{Severity: severity, Kind: "node_certificate_ends", Object: n.ID,
 			Message: fmt.Sprintf("the certificate of node %s expires on %s and has not been renewed", n.ID, minute(has.Until)),
-			Hint:    "start the node before then, or check its log if it is running; after expiry it must rejoin under a new ID"})
+			Hint:    "start the node before its certificate expires, or check its log if it is running; after expiry it must rejoin with a new ID"})
 	}
 	return out
 }

@@ -45,9 +45,9 @@ func stateHint(done, node string, level fsm.Level) string {
 	case done == api.StateReplacing:
 		return "no action needed: the node is resyncing from the others and does not vote until it finishes; its previous state is kept in raft/aside in its data directory"
 	case done == api.StateAgain:
-		return "its state was replaced recently and differs again: check its disk and memory, then remove it: " + remove
+		return "the node diverged again soon after a resync: check its disk and memory, then remove it: " + remove
 	case level < fsm.Level2:
-		return "remove it: " + remove + "; at level 2 and above this is repaired automatically: kontiki upgrade"
+		return "remove it: " + remove + "; to have this repaired automatically in future, upgrade the cluster to level 2 or later: kontiki upgrade"
 	}
-	return "wait: if the next comparison confirms this, the node's state is replaced automatically"
+	return "no action needed yet: if the next check confirms the difference, the node is resynced automatically"
 }

@@ -27,7 +27,7 @@ func (o View) fenceAlerts() (out []api.Alert) {
 			status = "is not fenced, so it may accept changes as a second cluster: " + n.Reason
 		}
 		out = append(out, api.Alert{Severity: api.SeverityCritical, Kind: api.AlertFormerNode, Object: n.ID,
-			Message: fmt.Sprintf("node %s, which kontiki recover removed, is running at %s and %s", n.ID, n.Address, status),
+			Message: fmt.Sprintf("node %s was removed by kontiki recover, but is still running at %s and %s", n.ID, n.Address, status),
 			Hint: "take it out of DNS and load balancers, save any data you need from it, stop it, and join its machine again under a new ID; " +
 				"to leave it running: kontiki fence forget " + n.ID})
 	}

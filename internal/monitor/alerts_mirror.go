@@ -35,12 +35,12 @@ func (o View) mirrorAlerts() []api.Alert {
 	if m == nil {
 		if reported != nil {
 			add("mirror_off", "start every node with the same --postgres; or stop using the mirror: kontiki mirror forget",
-				"the leader, node %s, has no mirror configured, but history is queued for one", o.Leader.Leader)
+				"history is queued for the PostgreSQL mirror, but the leader, node %s, has no mirror configured", o.Leader.Leader)
 		}
 		return out
 	}
 	if v := m.Verified; v != nil && (v.Altered > 0 || v.Found != 0 && o.now()-v.Found < freshDamage) {
-		add("mirror_tampered", "find out what writes to the mirror's tables; verify all of them: kontiki mirror verify",
+		add("mirror_tampered", "find out what else writes to the mirror's tables, and verify all rows: kontiki mirror verify",
 			"mirror rows were modified outside Kontiki: %d were corrected; %d history rows cannot be corrected", v.Mended(), v.Altered)
 	}
 	if kind, hint := mirrorProblem(m); kind != "" {

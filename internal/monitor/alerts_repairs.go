@@ -54,7 +54,7 @@ func restartLoop(d *fsm.Deployment, node, count string) api.Alert {
 	}
 	return api.Alert{Severity: api.SeverityWarning, Kind: "restart_loop", Object: d.Project, Project: d.Project,
 		Message: fmt.Sprintf("%s was restarted %s on node %s", what, count, node),
-		Hint:    fmt.Sprintf("see why it stops: kontiki logs %s; or roll back: kontiki rollback %s", logs, d.Project)}
+		Hint:    fmt.Sprintf("find out why the container exits: kontiki logs %s; or roll back: kontiki rollback %s", logs, d.Project)}
 }
 
 // withoutCode strips the error code that nodes prefix to a repair's message.

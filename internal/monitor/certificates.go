@@ -157,7 +157,7 @@ func (h host) missing(s *fsm.State, c *api.Certificate, now fsm.Time) (reason, h
 	case h.unwanted != "":
 		return h.unwanted, h.hint
 	case c.From == api.CertificateNone && stored != nil && stored.Own:
-		return "the certificate stored under this name was uploaded for another project, and is not served here",
+		return "the certificate for this host was uploaded for another project, so it is not used for this project",
 			"ask a cluster operator to remove it: kontiki certificate remove " + h.name
 	case settings.ACMEEmail == "":
 		return "automatic certificates are disabled because acme_email is not set", "to enable HTTPS, set a Let's Encrypt contact email: kontiki settings set acme_email=admin@example.org"

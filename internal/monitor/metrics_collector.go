@@ -57,7 +57,7 @@ type emitter chan<- prometheus.Metric
 func (e emitter) send(name string, value float64, labels ...label) {
 	m, kind := metrics[name], prometheus.GaugeValue
 	if m == nil {
-		e <- prometheus.NewInvalidMetric(prometheus.NewDesc(name, "", nil, nil), fmt.Errorf("%s is not in the table of metrics", name))
+		e <- prometheus.NewInvalidMetric(prometheus.NewDesc(name, "", nil, nil), fmt.Errorf("%s is not a registered metric", name))
 		return
 	}
 	if m.Type == TypeCounter {

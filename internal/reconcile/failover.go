@@ -49,6 +49,6 @@ func (p *planner) planStandby(d *fsm.Deployment) {
 	}
 	if free := p.free(d); len(free) > 0 {
 		p.emit(fsm.RepairOrder{Repair: fsm.RepairFetchImage, Node: free[0], Project: d.Project, Deployment: d.ID,
-			Reason: "this node takes over if the only replica fails"})
+			Reason: "this node is the standby in case the only replica fails"})
 	}
 }

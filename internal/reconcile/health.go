@@ -53,7 +53,7 @@ func (p *planner) markStopped(d *fsm.Deployment, instances []fsm.Instance) (stop
 		}
 		for i := range instances {
 			if x := &instances[i]; next.Serves(x.Node) {
-				x.Status, x.Reason, stopped = fsm.HealthStarting, fmt.Sprintf("stopped while deployment #%d starts with its volumes", next.Number), true
+				x.Status, x.Reason, stopped = fsm.HealthStarting, fmt.Sprintf("stopped so that deployment #%d can use the same volumes", next.Number), true
 			}
 		}
 	}

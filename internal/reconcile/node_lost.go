@@ -150,9 +150,9 @@ func (p *planner) planImmovable(d *fsm.Deployment) {
 		if placement.Retained(p.node(id)) || d.OneShot && d.WaitingFor != "" {
 			continue
 		}
-		why, hint := "the node has its volumes", recoveryHint(id)
+		why, hint := "the node stores the service's volumes", recoveryHint(id)
 		if d.OneShot {
-			why, hint = "it may still be running there", fsm.TaskLockHint(id)
+			why, hint = "it may still be running on that node", fsm.TaskLockHint(id)
 		}
 		p.emit(fsm.DeploymentFail{ID: d.ID, Phase: d.Phase, Failure: fsm.Failure{Phase: d.Phase, Node: id, Code: errs.NodeLost,
 			Message: fmt.Sprintf("node %s is lost or being removed, and the service cannot move: %s", id, why), Hint: hint}})

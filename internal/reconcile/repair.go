@@ -90,8 +90,8 @@ func describeDamage(h *inventory.Holding) string {
 	}{
 		{h.Release, "the release is missing"},
 		{h.Server, "the project's web server is stopped or unhealthy"},
-		{h.Current, "the current symlink points elsewhere"},
-		{h.Webroot, "the webroot symlink is wrong"},
+		{h.Current, "the current symlink points to the wrong release"},
+		{h.Webroot, "the webroot symlink points to the wrong directory"},
 	} {
 		if !part.whole {
 			words = append(words, part.words)

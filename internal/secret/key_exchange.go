@@ -104,7 +104,7 @@ func (s *Sealer) fetchFromPeers(ctx context.Context, id string) ([]byte, error) 
 		tried = append(tried, a.err)
 	}
 	return nil, errs.New(errs.KeyMissing, "the key %s is missing on all reachable nodes: %w", id, errs.Join(tried...)).
-		WithHint("start a node that has it, or set the value again")
+		WithHint("start a node that has the key, or set the value again")
 }
 
 func (s *Sealer) others() []*fsm.Node {
@@ -141,7 +141,7 @@ func (s *Sealer) distribute(ctx context.Context, id string) error {
 	failed = slices.DeleteFunc(failed, func(err error) bool { return err == nil })
 	have, need := 1+len(others)-len(failed), fsm.Majority(s.cfg.Voters())
 	if have < need {
-		return errs.New(errs.Unavailable, "the new key reached %d of the %d required nodes: %w", have, need, errors.Join(failed...)).
+		return errs.New(errs.Unavailable, "the new key was copied to only %d of the %d required nodes: %w", have, need, errors.Join(failed...)).
 			WithHint("nothing has changed; try again when more nodes are reachable")
 	}
 	return fault.Point("secret.key.spread.after")

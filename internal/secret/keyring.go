@@ -166,7 +166,7 @@ func (k *Keyring) path(id string) string { return filepath.Join(k.dir, id+suffix
 
 func missing(id string) error {
 	return errs.New(errs.KeyMissing, "the key %q is not on this node", errs.Clip(id)).
-		WithHint("start a node that has it, or set the value again")
+		WithHint("start a node that has the key, or set the value again")
 }
 
 func isGone(err error) bool { return errors.Is(err, fs.ErrNotExist) }

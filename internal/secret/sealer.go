@@ -127,7 +127,7 @@ func (s *Sealer) Credential(ctx context.Context, name string) (credential.Creden
 	c := s.cfg.State().Credential(name)
 	if c == nil {
 		return credential.Credential{}, errs.New(errs.NotFound, "credential %q not found", name).WithField("credential").
-			WithHint("list credentials: kontiki credential list; or store it: kontiki credential set")
+			WithHint("list the credentials with kontiki credential list, or add this one with kontiki credential set")
 	}
 	value, err := s.OpenSecret(ctx, scopeCredential(name), c.Secret)
 	if err != nil {
@@ -140,8 +140,8 @@ func (s *Sealer) Credential(ctx context.Context, name string) (credential.Creden
 func (s *Sealer) present(ctx context.Context) (string, error) {
 	c := s.cfg.State().Cluster()
 	if c == nil || c.SecretKey == "" {
-		return "", errs.New(errs.Unavailable, "the cluster has no key for encrypting values yet").
-			WithHint("wait: the leader creates one as soon as every node runs this version")
+		return "", errs.New(errs.Unavailable, "the cluster has no encryption key yet").
+			WithHint("the leader creates the key automatically once every node runs this version; try again then")
 	}
 	return c.SecretKey, s.need(ctx, c.SecretKey)
 }

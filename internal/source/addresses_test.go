@@ -83,7 +83,7 @@ func TestNoRedirectLeadsToALinkLocalAddress(t *testing.T) {
 	req.network.roots.AddCert(next.Certificate())
 	var others func() []string
 	req.network.connect, others = only(s, next)
-	refused(t, req, errs.Policy, "169.254.169.254, which is link-local", "no setting allows")
+	refused(t, req, errs.Policy, "169.254.169.254, which is link-local", "is always blocked")
 	if got := others(); len(got) != 1 || got[0] != "169.254.169.254:443" {
 		t.Errorf("judged: %v", got)
 	}

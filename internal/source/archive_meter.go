@@ -41,7 +41,7 @@ func (m *meter) stream() io.Reader { return io.NewSectionReader(m, 0, m.packed) 
 // expanded checks the compression ratio, given the number of bytes unpacked so far.
 func (m *meter) expanded(sum int64) error {
 	if sum > freeRatio && sum/maxRatio > m.packed {
-		return refuse("the archive unpacks to more than %d times its %d bytes", maxRatio, m.packed)
+		return refuse("the archive expands to more than %d times its compressed size of %d bytes", maxRatio, m.packed)
 	}
 	return nil
 }

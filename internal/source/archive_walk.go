@@ -154,7 +154,7 @@ func (w *walk) admit(h header) (e Entry, skip bool, err error) {
 	}
 	later := h.later.or(w.later)
 	if plainName(h.name, h.mode.IsDir()) != name {
-		later = later.or(Later{4, "names that begin with a slash or have an empty element"})
+		later = later.or(Later{4, "names that begin with a slash or have an empty path component"})
 	}
 	if w.entries > formerMaxFiles {
 		later = later.or(Later{8, "an archive with more than 20,000 entries"})

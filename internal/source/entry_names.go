@@ -64,9 +64,9 @@ func checkName(name string) error {
 		case element == "..":
 			return errors.New("the name points outside the archive")
 		case element == "" || element == ".":
-			return errors.New("the name has an empty element")
+			return errors.New("the name has an empty path component")
 		case len(element) > maxElement:
-			return fmt.Errorf("an element of the name is longer than %d bytes", maxElement)
+			return fmt.Errorf("a path component of the name is longer than %d bytes", maxElement)
 		}
 	}
 	return nil

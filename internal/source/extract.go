@@ -60,7 +60,7 @@ func Extract(ctx context.Context, file disk.File, format Format, manifest Manife
 	return nil
 }
 
-const wrongArchive = "the archive is not the one the manifest was built from; build again"
+const wrongArchive = "the archive does not match the manifest; deploy again"
 
 // extraction is the state of one Extract call.
 type extraction struct {

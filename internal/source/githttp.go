@@ -87,7 +87,7 @@ type refsReader struct {
 func (r *refsReader) Read(p []byte) (int, error) {
 	n, err := r.r.Read(p)
 	if r.left -= int64(n); r.left < 0 {
-		return 0, r.guard.reject(errs.New(errs.TooLarge, "the repository has more than %s of branches and tags", bytesize.Format(maxRefsSize)).
+		return 0, r.guard.reject(errs.New(errs.TooLarge, "the repository's list of branches and tags is larger than %s", bytesize.Format(maxRefsSize)).
 			WithHint("deploy from a repository with fewer branches and tags"))
 	}
 	return n, err

@@ -56,7 +56,7 @@ func notLocal(u gitURL, err error) error {
 		why = "it does not exist on the build node"
 	}
 	return gitFailed("%s: %s", u.path, why).WithField("git.url").
-		WithHint("the repository must be at this path on every node that may build, and Kontiki must be allowed to read it")
+		WithHint("the repository must exist at this path on every node that runs builds, and must be readable by Kontiki")
 }
 
 // advertise lists a local repository's refs as a server would.

@@ -173,11 +173,11 @@ func (l *layout) follow(n *treeNode) (*treeNode, error) {
 	hops := 0
 	to, err := follow(n.parent, n.name, &hops)
 	if l.followed += hops; l.followed > maxFollowedLinks {
-		return nil, badTree(n.path(), "too many links in the tree point to other links")
+		return nil, badTree(n.path(), "too many symbolic links in the repository point to other symbolic links")
 	}
 	switch {
 	case errors.Is(err, errLinkEscapes):
-		return nil, badTree(to.path(), fmt.Sprintf("it is a symbolic link to a path outside the tree, %+q", errs.Clip(to.link)))
+		return nil, badTree(to.path(), fmt.Sprintf("it is a symbolic link to %+q, which is outside the repository", errs.Clip(to.link)))
 	case errors.Is(err, errLinkLoop):
 		return nil, badTree(to.path(), err.Error())
 	}

@@ -96,7 +96,7 @@ func (c *clone) sshError(u gitURL, err error) error {
 	switch {
 	case errors.As(err, &key), errors.As(err, &revoked):
 		return gitFailed("%s has a host key that is not in the credential's known hosts", u.host).WithField("git.credential").
-			WithHint("if the key was changed on purpose, store the new one; ssh-keyscan %s shows it", u.host)
+			WithHint("if the host key was changed on purpose, get the new key with ssh-keyscan %s and add it to the credential", u.host)
 	case strings.Contains(err.Error(), "unable to authenticate"):
 		return gitFailed("%s does not accept the deploy key", u.host).WithField("git.credential").
 			WithHint("add the public key to the repository's deploy keys")

@@ -79,7 +79,7 @@ func (c *clone) checkAllowed(f *os.File) error {
 	s := packfile.NewScanner(&packReader{ctx: c.ctx, f: f})
 	_, count, err := s.Header()
 	if err != nil {
-		return fmt.Errorf("the server sent no pack: %w", err)
+		return fmt.Errorf("the git server sent no packfile: %w", err)
 	}
 	if count > maxObjects {
 		return errs.New(errs.TooLarge, "the repository has more than %d objects", maxObjects).WithHint("deploy from a smaller repository")

@@ -64,9 +64,9 @@ func TestSymbolicLinks(t *testing.T) {
 		files map[string]string
 		says  string
 	}{
-		"absolute": {map[string]string{"a": "-> /etc/passwd"}, "to a path outside the tree"},
-		"up":       {map[string]string{"d/a": "-> ../../x"}, "to a path outside the tree"},
-		"through":  {map[string]string{"d/up": "-> ..", "a": "-> d/up/../x"}, "to a path outside the tree"},
+		"absolute": {map[string]string{"a": "-> /etc/passwd"}, "which is outside the repository"},
+		"up":       {map[string]string{"d/a": "-> ../../x"}, "which is outside the repository"},
+		"through":  {map[string]string{"d/up": "-> ..", "a": "-> d/up/../x"}, "which is outside the repository"},
 		"circle":   {map[string]string{"a": "-> b", "b": "-> a"}, "link loop"},
 		"itself":   {map[string]string{"d/a": "-> ../d", "d/x": "x"}, "a directory that contains the link"},
 		"mutual":   {map[string]string{"a/to": "-> ../b", "b/to": "-> ../a", "x": "x"}, "a directory that contains the link"},
@@ -112,7 +112,7 @@ func TestEndlessLinkChains(t *testing.T) {
 		many[fmt.Sprintf("d/dead%d", i)], many[fmt.Sprintf("to%d", i)] = "-> "+target, "-> d"
 	}
 	s.repo(t, "many").commit(many)
-	refused(t, s.request(t, "many", ""), errs.InvalidArchive, "links in the tree")
+	refused(t, s.request(t, "many", ""), errs.InvalidArchive, "links in the repository")
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	n := &treeNode{name: "l", link: "x", parent: &treeNode{dir: true}}

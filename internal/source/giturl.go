@@ -108,7 +108,7 @@ func parseSchemeURL(address string) (gitURL, error) {
 	case u.Hostname() == "" || u.Hostname()[0] == '-' || strings.ContainsAny(u.Hostname(), "%,"):
 		return gitURL{}, badURL(address, "it has no valid host")
 	case strings.HasPrefix(u.User.Username(), "-"):
-		return gitURL{}, badURL(address, "its user must not begin with a hyphen")
+		return gitURL{}, badURL(address, "its username must not begin with a hyphen")
 	case strings.Trim(u.Path, "/") == "":
 		return gitURL{}, badURL(address, "it has no path")
 	}
@@ -210,7 +210,7 @@ func (u gitURL) authority() string {
 func checkRef(ref string) error {
 	bad := func(why string) error {
 		return errs.New(errs.Invalid, "git ref %+q: %s", ref[:min(len(ref), maxRef)], why).WithField("git.ref").
-			WithHint("specify a branch, tag or commit as git shows it")
+			WithHint("specify a plain branch name, tag name or commit hash")
 	}
 	switch {
 	case len(ref) > maxRef:
@@ -220,11 +220,11 @@ func checkRef(ref string) error {
 	case strings.ContainsFunc(ref, func(r rune) bool { return isDeceptiveRune(r) || strings.ContainsRune(" ~^:?*[\\\x7f\ufffd", r) }):
 		return bad("it contains a character that is not allowed in a ref")
 	case strings.Contains(ref, "..") || strings.Contains(ref, "@{") || ref == "@" || strings.HasSuffix(ref, "."):
-		return bad("it is an expression, not a name")
+		return bad("revision expressions are not supported")
 	}
 	for part := range strings.SplitSeq(ref, "/") {
 		if part == "" || part[0] == '.' || strings.HasSuffix(part, ".lock") {
-			return bad("an element of it is empty, starts with a dot or ends in .lock")
+			return bad("one of its path components is empty, starts with a dot or ends in .lock")
 		}
 	}
 	return nil

@@ -13,11 +13,11 @@ var otherTools = []struct {
 	files      []string
 	what, next string
 }{
-	{[]string{"netlify.toml", "vercel.json", "firebase.json", "wrangler.toml", "amplify.yml"}, "is for a platform that builds the site, and Kontiki builds only with a Dockerfile", ""},
-	{[]string{"Procfile", "app.json", "heroku.yml", "project.toml", "nixpacks.toml", "railway.json", "railway.toml"}, "is for a platform that builds without a Dockerfile",
+	{[]string{"netlify.toml", "vercel.json", "firebase.json", "wrangler.toml", "amplify.yml"}, "is for another platform's site build, but Kontiki can build only from a Dockerfile", ""},
+	{[]string{"Procfile", "app.json", "heroku.yml", "project.toml", "nixpacks.toml", "railway.json", "railway.toml"}, "is for another platform; Kontiki requires a Dockerfile",
 		"add a Dockerfile that builds the application and starts it with the same command"},
 	{[]string{"fly.toml", "render.yaml", "captain-definition", "Chart.yaml", "kustomization.yaml"}, "is for another platform, and Kontiki does not read it",
-		"add a Dockerfile, or deploy the image that it names with kontiki deploy --image"},
+		"add a Dockerfile, or deploy the image from that file with kontiki deploy --image"},
 	{[]string{"hugo.toml", "hugo.yaml", "_config.yml", "mkdocs.yml", "conf.py", "book.toml"}, "indicates a site that has not been built yet", ""},
 	{[]string{packageFile, "deno.json"}, "indicates an application or a site that has not been built yet",
 		""},

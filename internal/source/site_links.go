@@ -19,7 +19,7 @@ import (
 // Reasons for rejecting a symbolic link in a site.
 var (
 	errSelfLink     = errors.New("it is a symbolic link to a folder that contains the link")
-	errTooManyLinks = errors.New("too many links point to other links")
+	errTooManyLinks = errors.New("too many symbolic links point to other symbolic links")
 )
 
 // maxVisitedPerFile, multiplied by the file limit, bounds the number of names visited in linked folders.

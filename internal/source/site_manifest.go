@@ -56,7 +56,7 @@ func (s Survey) Site(ctx context.Context, output string) (Manifest, error) {
 		m.Later = m.Later.or(Later{4, "a site with symbolic links"})
 	}
 	if !slices.ContainsFunc(m.Files, func(f File) bool { return f.Path == indexFile }) {
-		m.Later = m.Later.or(Later{3, "a site whose first page is index.htm"})
+		m.Later = m.Later.or(Later{3, "a site whose home page is index.htm"})
 	}
 	return m, nil
 }

@@ -71,7 +71,7 @@ func (w *walk) tarEntry(h *tar.Header, r io.Reader) error {
 	case tar.TypeXGlobalHeader: // git archive stores the commit SHA here
 		return nil
 	case typeLabel: // a volume label names the archive itself, not a file
-		w.later = w.later.or(Later{4, "a tar with a label"})
+		w.later = w.later.or(Later{4, "a tar archive with a volume label"})
 		return nil
 	case tar.TypeReg, tar.TypeDir, tar.TypeSymlink, tar.TypeChar, tar.TypeBlock, tar.TypeFifo:
 	case tar.TypeLink:

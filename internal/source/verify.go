@@ -101,9 +101,9 @@ func (v *verification) file(rel string, info fs.FileInfo) error {
 	case !ok:
 		return differs(rel, "it is not in the manifest")
 	case info.Mode() != f.Mode:
-		return differs(rel, fmt.Sprintf("its mode is %s, not %s", info.Mode(), f.Mode))
+		return differs(rel, fmt.Sprintf("its mode is %s, expected %s", info.Mode(), f.Mode))
 	case info.Size() != f.Size:
-		return differs(rel, fmt.Sprintf("it has %d bytes, not %d", info.Size(), f.Size))
+		return differs(rel, fmt.Sprintf("it has %d bytes, expected %d", info.Size(), f.Size))
 	case !v.deep:
 		return nil
 	}

@@ -45,7 +45,7 @@ func (w *walk) checkWindowsCase(f *zip.File, name string) error {
 	}
 	folded := strings.ToLower(name)
 	if other, there := w.folded[folded]; there {
-		return refuseEntry(name, fmt.Errorf("the name differs only in case from %+q, which is the same file on Windows", errs.Clip(other)))
+		return refuseEntry(name, fmt.Errorf("the name differs from %+q only in case, so both are the same file on Windows", errs.Clip(other)))
 	}
 	w.folded[folded] = name
 	return nil

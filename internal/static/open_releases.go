@@ -144,7 +144,7 @@ func (c *roots) known(path string, info fs.FileInfo, now time.Time) *openRoot {
 func openRelease(base, path string, info fs.FileInfo) (*os.Root, error) {
 	for dir := filepath.Dir(path); dir != base; dir = filepath.Dir(dir) {
 		if ok, err := realDir(dir); err != nil || !ok {
-			return nil, errors.Join(err, fmt.Errorf("a parent of the release is not a real directory: %w", fs.ErrNotExist))
+			return nil, errors.Join(err, fmt.Errorf("a parent of the release directory is a symbolic link or a file: %w", fs.ErrNotExist))
 		}
 	}
 	root, err := os.OpenRoot(path)

@@ -21,7 +21,7 @@ func RemoveContainers(ctx context.Context, servers engine.SiteServers, logger *s
 		}
 		if err == nil {
 			if len(found) > 0 {
-				logger.Info("removed the site containers; this node serves sites in its own process", "containers", len(found))
+				logger.Info("removed the static site containers: this node now serves static sites directly", "containers", len(found))
 			}
 			return
 		}

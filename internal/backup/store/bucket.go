@@ -171,7 +171,7 @@ func (b *bucket) explain(what string, err error) error {
 	case "NoSuchBucket":
 		hint = "create the bucket, or choose another one: kontiki settings set backup_to=s3://…"
 	case "AccessDenied", "InvalidAccessKeyId", "SignatureDoesNotMatch":
-		hint = "store the correct key: kontiki credential set … --kind s3; it needs permission to read, write and delete objects there"
+		hint = "store the correct access key: kontiki credential set … --kind s3; it needs permission to read, write and delete objects in the bucket"
 	case "RequestTimeTooSkewed":
 		hint = "the node's clock is wrong: synchronize it, for example with NTP"
 	default:

@@ -48,9 +48,9 @@ func (f *folder) check() error {
 	switch {
 	case slices.ContainsFunc(f.known, exists), slices.ContainsFunc(f.others, exists):
 	case len(f.known) > 0:
-		return errs.New(errs.Unavailable, "%s contains none of the %d backups that this node wrote there", f.dir, len(f.known)).WithHint(hint)
+		return errs.New(errs.Unavailable, "%s is missing all %d backups that this node wrote to it", f.dir, len(f.known)).WithHint(hint)
 	case len(f.others) > 0 && !exists(localMarker):
-		return errs.New(errs.Unavailable, "%s contains none of the %d backups that other nodes wrote there", f.dir, len(f.others)).
+		return errs.New(errs.Unavailable, "%s is missing all %d backups that other nodes wrote to it", f.dir, len(f.others)).
 			WithHint("%s; if each node has its own folder, run on this node: touch %s", hint, filepath.Join(f.dir, localMarker))
 	}
 	return nil
@@ -159,7 +159,7 @@ func (f *folder) explain(what string, err error) error {
 	case errors.Is(err, fs.ErrPermission):
 		hint = fmt.Sprintf("make the node's user its owner: chown %s %s", disk.CurrentUser(), f.dir)
 	case errors.Is(err, syscall.ENOSPC), errors.Is(err, syscall.EDQUOT):
-		hint = "free up space there, or keep fewer backups: kontiki settings set backup_keep=…"
+		hint = "free up space in the backup folder, or keep fewer backups: kontiki settings set backup_keep=…"
 	}
 	return errs.New(errs.Unavailable, "%s in %s: %w", what, f.dir, err).WithHint("%s", hint)
 }

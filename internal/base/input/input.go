@@ -40,14 +40,14 @@ func Bool(s string) (bool, error) {
 	case "false", "f", "no", "n", "off", "0":
 		return false, nil
 	}
-	return false, invalid("write true or false", "%q is neither true nor false", errs.Clip(s))
+	return false, invalid("use true or false", "%q is neither true nor false", errs.Clip(s))
 }
 
 // Int parses a decimal integer.
 func Int(s string) (int, error) {
 	n, err := strconv.Atoi(Trim(s))
 	if err != nil {
-		return 0, invalid("write it in digits", "%q is not a whole number", errs.Clip(s))
+		return 0, invalid("use digits only, such as 10", "%q is not a whole number", errs.Clip(s))
 	}
 	return n, nil
 }

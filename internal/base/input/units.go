@@ -50,7 +50,7 @@ func scale(number string, factor int64) *big.Int {
 // Duration parses a Go duration such as 1m30s. It also accepts days, weeks and 365-day years (90d, 2w, 1y), units that
 // are written out (5 min), and spaces between the parts. Only the Go form can be negative.
 func Duration(s string) (time.Duration, error) {
-	const hint = "write it as 30s, 1m30s, 12h or 7d"
+	const hint = "use a duration such as 30s, 1m30s, 12h or 7d"
 	text := Trim(s)
 	if d, err := time.ParseDuration(text); err == nil {
 		return d, nil
@@ -62,7 +62,7 @@ func Duration(s string) (time.Duration, error) {
 		case m != nil && m[1] == text:
 			return 0, invalid(fmt.Sprintf("write %ss or %sm", text, text), "%q is not a duration: it has no unit", text)
 		case m != nil && m[2] == "M":
-			return 0, invalid("write m for minutes, or a number of days such as 30d", "%q is not a duration: M could mean minutes or months", errs.Clip(s))
+			return 0, invalid("use a lowercase m for minutes, or a number of days such as 30d", "%q is not a duration: M could mean minutes or months", errs.Clip(s))
 		case m == nil || durationUnits[strings.ToLower(m[2])] == 0:
 			return 0, invalid(hint, "%q is not a duration", errs.Clip(s))
 		}

@@ -12,9 +12,9 @@ import (
 // target in the error, such as "git server x". Private networks can be allowed; link-local and cloud metadata addresses
 // cannot.
 func CheckAddress(what string, ip netip.Addr, private bool) *errs.Error {
-	reason, hint := forbiddenReason(ip), "no setting allows this address; use a server with a private or public address"
+	reason, hint := forbiddenReason(ip), "this kind of address is always blocked; use a server with an ordinary private or public IP address"
 	if reason == "" && !private {
-		reason, hint = nonPublicReason(ip), "an administrator can allow such servers: kontiki settings set sources.private=true"
+		reason, hint = nonPublicReason(ip), "an administrator can allow servers on private networks: kontiki settings set sources.private=true"
 	}
 	if reason == "" {
 		return nil

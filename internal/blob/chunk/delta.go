@@ -148,7 +148,7 @@ func (d *decoder) next() (c Chunk, err error) {
 	case kind != kindData && kind != kindReference:
 		return c, fmt.Errorf("unknown record type %d", kind)
 	case d.previous < MinSize: // tiny chunks would exhaust the receiver's inodes
-		return c, fmt.Errorf("a chunk of %d bytes is not the last one", d.previous)
+		return c, fmt.Errorf("a chunk other than the last is too short: %d bytes", d.previous)
 	}
 	var head [8]byte
 	if _, err := io.ReadFull(d.in, head[:]); err != nil {
@@ -156,7 +156,7 @@ func (d *decoder) next() (c Chunk, err error) {
 	}
 	size, count := binary.BigEndian.Uint32(head[:]), binary.BigEndian.Uint32(head[4:])
 	if size == 0 || size > MaxSize || count > size/tarBlock+1 {
-		return c, fmt.Errorf("a chunk has %d bytes and %d patches", size, count)
+		return c, fmt.Errorf("invalid chunk: %d bytes with %d patches", size, count)
 	}
 	c.Size, d.previous = int(size), int(size)
 	if c.Patches, err = d.patches(int(count), int64(size)); err != nil {

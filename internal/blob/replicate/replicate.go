@@ -80,7 +80,7 @@ func (b *Store) fetchFromPeers(ctx context.Context, digest string, fetch func(ur
 		return nil
 	}
 	return errs.New(errs.BlobMissing, "no reachable node has %s: %w", digest, errs.Join(tried...)).
-		WithHint("start a node that had it, or redeploy")
+		WithHint("start a node that has a copy, or redeploy")
 }
 
 // peers lists the other nodes: first the ready nodes that hold the blob, then the other ready nodes, then the rest.

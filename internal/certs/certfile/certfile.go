@@ -90,7 +90,7 @@ func (r *reader) readPEM(text string) error {
 		body, _, complete := strings.Cut(rest, "-----END ")
 		switch {
 		case label == "OPENSSH PRIVATE KEY":
-			return invalid("the private key is an SSH key").WithHint("use the key that the certificate was requested with")
+			return invalid("the private key is an SSH key").WithHint("use the private key that was used to request the certificate")
 		case label == "ENCRYPTED PRIVATE KEY" || strings.Contains(body, "DEK-Info:"):
 			return invalid("the private key is encrypted with a password").WithHint("decrypt it first (the cluster stores it encrypted): openssl pkey -in <file> -out key.pem")
 		case strings.HasSuffix(label, "CERTIFICATE REQUEST") && len(blocks) == 1:

@@ -65,7 +65,7 @@ func checkEncryptedParts(der []byte, password string) error {
 		return err
 	}
 	if len(parts) > 2 {
-		return errors.New("it has more than two parts")
+		return errors.New("it has more than two sections")
 	}
 	encodings := [][]byte{bmpString(password)}
 	if password == "" {

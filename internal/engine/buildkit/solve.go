@@ -161,7 +161,7 @@ func (b *Builder) newSession(ctx context.Context, req Request, tree *buildContex
 func sshKey(key string) (session.Attachable, error) {
 	fd, err := unix.MemfdCreate("key", unix.MFD_CLOEXEC)
 	if err != nil {
-		return nil, fmt.Errorf("pass the key of build.ssh to the build: %w", err)
+		return nil, fmt.Errorf("pass the SSH key (build.ssh) to the build: %w", err)
 	}
 	f := os.NewFile(uintptr(fd), "key")
 	defer f.Close()
@@ -171,7 +171,7 @@ func sshKey(key string) (session.Attachable, error) {
 		provider, err = sshprovider.NewSSHAgentProvider([]sshprovider.AgentConfig{{Paths: []string{fmt.Sprintf("/proc/self/fd/%d", fd)}}})
 	}
 	if err != nil {
-		return nil, errs.New(errs.Invalid, "the key of build.ssh cannot be used: %w", err).WithField("build.ssh").
+		return nil, errs.New(errs.Invalid, "the SSH key (build.ssh) cannot be used: %w", err).WithField("build.ssh").
 			WithHint("store a key without a passphrase: kontiki credential set")
 	}
 	return provider, nil

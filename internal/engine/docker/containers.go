@@ -198,7 +198,7 @@ func (e *Engine) adopt(ctx context.Context, want blueprint, failed error) (strin
 	case err != nil:
 		return "", failed
 	case !e.owned(c.Config.Labels, c.Image, want.part):
-		return "", errs.New(errs.Conflict, "the name %s, which %s needs, is in use by a container that Kontiki does not manage", want.name, want.part).
+		return "", errs.New(errs.Conflict, "the container name %s is required for %s, but is in use by a container that Kontiki does not manage", want.name, want.part).
 			WithHint("rename it: docker rename %s another-name", want.name)
 	case !want.fit(c):
 		return "", failed

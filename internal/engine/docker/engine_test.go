@@ -392,10 +392,10 @@ func TestOpenRefuses(t *testing.T) {
 		t.Fatal(err)
 	}
 	for want, cfg := range map[string]engine.Config{
-		"requires a cluster ID": {NodeID: "n1", DataDir: dir},
-		"not a Linux program":   {ClusterID: "c", NodeID: "n1", DataDir: dir, Binary: script},
-		"CGO_ENABLED=0":         {ClusterID: "c", NodeID: "n1", DataDir: dir, Binary: shell},
-		"no such file":          {ClusterID: "c", NodeID: "n1", DataDir: dir, Binary: filepath.Join(dir, "none")},
+		"requires a cluster ID":  {NodeID: "n1", DataDir: dir},
+		"not a Linux executable": {ClusterID: "c", NodeID: "n1", DataDir: dir, Binary: script},
+		"CGO_ENABLED=0":          {ClusterID: "c", NodeID: "n1", DataDir: dir, Binary: shell},
+		"no such file":           {ClusterID: "c", NodeID: "n1", DataDir: dir, Binary: filepath.Join(dir, "none")},
 	} {
 		if _, err := Open(t.Context(), cfg); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("want %q, have: %v", want, err)

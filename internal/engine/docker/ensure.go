@@ -146,7 +146,7 @@ func (e *Engine) restoreName(ctx context.Context, want blueprint, c container.In
 	}
 	err := e.rename(ctx, c.ID, want.name)
 	if cerrdefs.IsConflict(err) {
-		return errs.New(errs.Conflict, "%s is named %s, because another container has the name %s: %w", want.part, strings.TrimPrefix(c.Name, "/"), want.name, err).
+		return errs.New(errs.Conflict, "%s still has the name %s: it cannot be renamed because another container is named %s: %w", want.part, strings.TrimPrefix(c.Name, "/"), want.name, err).
 			WithHint("rename the other container: docker rename %s another-name", want.name)
 	}
 	return err

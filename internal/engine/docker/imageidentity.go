@@ -142,7 +142,7 @@ func (e *Engine) lookUpImage(ctx context.Context, ref fsm.ImageRef) (image.Inspe
 		}
 	}
 	if missing == nil {
-		missing = fmt.Errorf("on this engine the tag of image %s refers to a different image: %w", ref.ID, cerrdefs.ErrNotFound)
+		missing = fmt.Errorf("the tag of image %s points to a different image on this Docker engine: %w", ref.ID, cerrdefs.ErrNotFound)
 	}
 	return image.InspectResponse{}, missing
 }

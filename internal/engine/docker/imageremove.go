@@ -128,7 +128,7 @@ func (e *Engine) releaseImage(ctx context.Context, d *fsm.Deployment, img image.
 		}
 	}
 	if !made && len(others) == 0 && len(img.RepoDigests) == 0 && len(ours) > 0 {
-		e.cfg.Logger.Info("keeping an image that Kontiki does not own and that has no other tag", "project", d.Project, "deployment", d.ID, "image", img.ID)
+		e.cfg.Logger.Info("not removing the only tag of an image that Kontiki does not manage", "project", d.Project, "deployment", d.ID, "image", img.ID)
 		ours = ours[1:]
 	}
 	if made && len(others) == 0 {

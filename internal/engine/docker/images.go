@@ -159,7 +159,7 @@ func (e *Engine) Load(ctx context.Context, r io.Reader, ref fsm.ImageRef) error 
 		return err
 	}
 	if err != nil || img.ID != ref.ID && ref.Identity == "" && !slices.Contains(holds, ref.ID) {
-		wrong := errs.New(errs.Digest, "the archive should contain the image %s, but contains %s", ref.ID, strings.Join(loaded, ", "))
+		wrong := errs.New(errs.Digest, "the archive contains the wrong image: expected %s, got %s", ref.ID, strings.Join(loaded, ", "))
 		if err := e.unload(ctx, loaded, before); err != nil {
 			return err
 		}

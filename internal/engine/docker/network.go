@@ -34,7 +34,7 @@ func (e *Engine) joinNetwork(ctx context.Context, d *fsm.Deployment, b *blueprin
 		return nil
 	}
 	if e.cfg.Attach == nil {
-		return errs.New(errs.Internal, "the Docker engine was opened without the project network")
+		return errs.New(errs.Internal, "the project network is not configured for this Docker engine")
 	}
 	at, err := e.cfg.Attach(ctx, d.ID)
 	if err != nil {

@@ -89,7 +89,7 @@ func encodeAuth(auth credential.Credential, named engine.ImageName, progress fun
 	}
 	at := named.Registry()
 	if !auth.IsFor(at) {
-		progress(fmt.Sprintf("the credential is for %s and is not sent to %s", auth.Server, at), -1)
+		progress(fmt.Sprintf("the credential is for registry %s, so it is not sent to %s", auth.Server, at), -1)
 		return "", nil
 	}
 	text, err := registry.EncodeAuthConfig(registry.AuthConfig{Username: auth.Username, Password: auth.Secret, ServerAddress: at})

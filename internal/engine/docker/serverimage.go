@@ -48,11 +48,11 @@ func readBinary(path string) (binary, error) {
 	defer f.Close()
 	exe, err := elf.NewFile(f)
 	if err != nil {
-		return binary{}, errs.New(errs.Invalid, "the server's binary %s is not a Linux program: %w", path, err)
+		return binary{}, errs.New(errs.Invalid, "the static site server binary %s is not a Linux executable: %w", path, err)
 	}
 	for _, p := range exe.Progs {
 		if p.Type == elf.PT_INTERP {
-			return binary{}, errs.New(errs.Invalid, "the server's binary %s needs shared libraries, which its image does not have", path).
+			return binary{}, errs.New(errs.Invalid, "the static site server binary %s is dynamically linked, but its image has no shared libraries", path).
 				WithHint("build kontiki with CGO_ENABLED=0")
 		}
 	}
@@ -158,7 +158,7 @@ func (e *Engine) importImage(ctx context.Context, progress engine.ProgressFunc) 
 		_ = w.CloseWithError(pack(w, e.binary.path, progress)) // never fails for a pipe
 	}()
 	defer func() { <-packed }()
-	defer r.CloseWithError(errors.New("the engine stopped reading"))
+	defer r.CloseWithError(errors.New("the Docker engine closed the stream early"))
 	answer, err := e.api.ImageImport(ctx, image.ImportSource{Source: r, SourceName: "-"}, e.binary.tag(),
 		image.ImportOptions{Message: importedAs, Changes: []string{"LABEL " + labelBinary + "=" + e.binary.digest}})
 	if err != nil {

@@ -130,7 +130,7 @@ func (e *Engine) WaitTask(ctx context.Context, project, deployment string, outpu
 			return endedError{errs.New(errs.Unhealthy, "%s", describeExit(strconv.Itoa(c.State.ExitCode), c.State.OOMKilled))}
 		}
 		if c, err = e.inspect(ctx, c.ID); cerrdefs.IsNotFound(err) {
-			return errs.New(errs.NotFound, "%s was removed while it ran", p)
+			return errs.New(errs.NotFound, "%s was removed while it was running", p)
 		}
 		if err == nil && !ended(c.State) {
 			err = backoff.For(ctx, 50*time.Millisecond)

@@ -31,7 +31,7 @@ import (
 var pauseLease = 30 * time.Second
 
 // errPauseEnded marks a copy during which a container may have written to its volumes.
-var errPauseEnded = errors.New("the copy was discarded because the pause ended early")
+var errPauseEnded = errors.New("the volume copy was discarded because the containers resumed before it finished")
 
 // HoldPaused pauses containers and writes one line to out. It resumes the containers when the reader in reaches its
 // end, when no data arrives on that reader for the duration of the lease, or when ctx is canceled. It returns nil only

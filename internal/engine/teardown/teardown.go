@@ -43,13 +43,13 @@ func (o Owner) CleanFormerEngines(ctx context.Context, current engine.Engine, sa
 	for delay := minRetryDelay; ; delay = min(2*delay, maxRetryDelay) {
 		known, err := LoadHistory(o.DataDir)
 		if err != nil {
-			o.Logger.Error("failed to remove this node's containers from its earlier engines", "error", err)
+			o.Logger.Error("failed to remove this node's containers from the Docker engines that it used before", "error", err)
 			return
 		}
 		for _, host := range slices.Clone(known.Former) {
 			if err := o.clean(ctx, host, current, save); err != nil {
 				if delay == minRetryDelay && ctx.Err() == nil {
-					o.Logger.Warn("cannot reach the node's previous Docker engine; its containers there will be removed when it is reachable", "engine", host, "error", err,
+					o.Logger.Warn("cannot reach the Docker engine that this node used before; the node's old containers will be removed once that engine is reachable", "engine", host, "error", err,
 						"next", "start that engine, or remove the containers when it runs again: "+CleanupLine(o.ClusterID, o.NodeID)+" --docker-host "+host)
 				}
 				continue
@@ -118,14 +118,14 @@ func (o Owner) RemoveContainers(shutdown context.Context) {
 	defer cancel()
 	known, err := LoadHistory(o.DataDir)
 	if err != nil {
-		o.Logger.Error("failed to remove the containers of this removed node", "error", err)
+		o.Logger.Error("this node was removed from the cluster, but its containers could not be removed", "error", err)
 	}
 	if known.Host != "" {
 		known.Former = append(known.Former, known.Host)
 	}
 	for _, host := range known.Former {
 		if err := o.clean(ctx, host, nil, nil); err != nil {
-			o.Logger.Error("failed to remove some containers of this removed node", "engine", host, "error", err,
+			o.Logger.Error("this node was removed from the cluster, but some of its containers could not be removed", "engine", host, "error", err,
 				"next", "when the engine is reachable, run: "+CleanupLine(o.ClusterID, o.NodeID)+" --docker-host "+host)
 		}
 	}

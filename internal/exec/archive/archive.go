@@ -55,7 +55,7 @@ func walk(r io.Reader, fn func(root string, h *tar.Header, content io.Reader) er
 			ok = ok && inside && seen[out.Linkname] != 0 && seen[out.Linkname] != tar.TypeDir
 		}
 		if !ok || root == "." && len(seen) == 0 && h.Typeflag != tar.TypeDir {
-			return errs.New(errs.InvalidArchive, "the archive entry %q is repeated or outside the copied directory", errs.Clip(h.Name))
+			return errs.New(errs.InvalidArchive, "the archive entry %q is a duplicate or is outside the directory being copied", errs.Clip(h.Name))
 		}
 		seen[out.Name] = h.Typeflag
 		if err := fn(root, out, in); err != nil {

@@ -35,7 +35,7 @@ func (p *Proxy) forwardToSite(w http.ResponseWriter, r *http.Request, endpoint, 
 	up.Timeout, up.Header = siteTimeout, []Field{{HeaderRelease, deployment}}
 	up.Accept = func(res *http.Response) error {
 		if got := res.Header.Get(HeaderRelease); got != deployment {
-			return fmt.Errorf("the server at %s received a request for release %s but responded %s for release %q", endpoint, deployment, res.Status, got)
+			return fmt.Errorf("the static site server at %s served the wrong release: requested %s, got %s from release %q", endpoint, deployment, res.Status, got)
 		}
 		delete(w.Header(), HeaderRelease) // the proxied response sets this header
 		return nil

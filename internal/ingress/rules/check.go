@@ -50,7 +50,7 @@ func CheckSite(files Files, paths []string) ([]string, error) {
 	for i := range p.ignoredForced {
 		if r := &p.ignoredForced[i]; len(r.params) == 0 && len(r.from.host) == 0 {
 			if page := c.firstPage(r, func(string) bool { return true }); page != "" {
-				c.fail(fixRule, "%s is not supported, so %s, which it hides, would be public", r.at, unescaped(page))
+				c.fail(fixRule, "%s is not supported, so it cannot block access to %s, which would become public", r.at, unescaped(page))
 			}
 		}
 	}
@@ -216,7 +216,7 @@ func (c *ruleChecker) checkShadowed(r *fileRule) {
 		to, _ := splitTarget(h.to)
 		return ok && (r.status >= 400 || to != page && !slices.Contains(aliases(page), to) || r.leads() && isPage(page))
 	})
-	const fix = "force the rule, with ! after its status or force = true, or remove the file"
+	const fix = "remove the file, or force the rule by adding ! after its status or setting force = true"
 	switch {
 	case page == "":
 	case r.denies():

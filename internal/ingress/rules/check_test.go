@@ -22,7 +22,7 @@ func TestUnenforceableAccessRulesFailTheDeployment(t *testing.T) {
 		{RedirectsFile, "/my drafts/* /404.html 404!", "%20"},
 		{RedirectsFile, "^/admin/.* /404.html 404!", "regular expressions"},
 		{RedirectsFile, "/admin/* /404.html 403", "the file /admin/ takes precedence"},
-		{RedirectsFile, "/admin/* /.netlify/functions/guard 200!", "/admin/, which it hides, would be public"},
+		{RedirectsFile, "/admin/* /.netlify/functions/guard 200!", "/admin/, which would become public"},
 		{RedirectsFile, strings.Repeat("#", MaxFileBytes) + "\n/admin/* /404.html 404!", "larger than 1 MiB"},
 		{NetlifyFile, "[[headers]]\nfor = '/*'\nvalues = {Basic-Auth = 'team:hunter2'}", "[[headers]] entry 1 of netlify.toml restricts access"},
 		{NetlifyFile, "[[context.production.headers]]\nfor = '/*'\nvalues = {basic-auth = 'team:hunter2'}", "[[context.production.headers]] entry 1"},

@@ -64,7 +64,7 @@ func parseSource(text, target string) (s source, problem string) {
 	}
 	paths := expandGlob(clean(escapedSlashes.Replace(path)))
 	if len(paths) > maxAlternatives || len(paths) > 1 && len(path) > maxGlob {
-		return s, "the path has too many alternatives"
+		return s, "the path pattern has too many alternatives"
 	}
 	for _, path := range paths {
 		p, ok := newPattern(withoutPort(host), path, target)

@@ -50,10 +50,10 @@ func Parse(in fsm.JobSchedule) (Schedule, error) {
 	}
 	fields, ok := parsed.(*gocron.SpecSchedule)
 	if !ok {
-		return s, invalid("it has no fixed times", syntaxHint)
+		return s, invalid("intervals such as @every are not supported", syntaxHint)
 	}
 	if fields.Location, s.fields = time.UTC, fields; fields.Next(time.Date(2025, 1, 1, 0, 0, 0, 0, time.UTC)).IsZero() {
-		return s, invalid("it matches no date", "check the day of month and the month")
+		return s, invalid("it never matches any date", "check the day of month and the month")
 	}
 	return s, nil
 }

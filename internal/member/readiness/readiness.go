@@ -101,7 +101,7 @@ func (t *Tracker) Ready() error {
 		return errs.New(errs.Unavailable, "node %q is stopping", t.Node)
 	}
 	if leader := t.Raft.LeaderID(); leader == "" {
-		return errs.New(errs.NoLeader, "node %q does not know a leader", t.Node).WithHint("check that a majority of the nodes is running")
+		return errs.New(errs.NoLeader, "node %q has no known leader", t.Node).WithHint("check that a majority of the nodes is running")
 	}
 	if !t.IsCaughtUp() {
 		return errs.New(errs.Unavailable, "node %q has started and is catching up with the log", t.Node)
@@ -124,7 +124,7 @@ func (t *Tracker) Serves() error {
 	}
 	if !t.serving.Load() {
 		return errs.New(errs.Unavailable, "node %q has started and is catching up with the log", t.Node).
-			WithHint("without a leader it serves its last committed state after %s", leaderlessWait)
+			WithHint("if no leader is reachable within %s, the node starts serving traffic from its last known state", leaderlessWait)
 	}
 	if err := cmp.Or(t.Listening(), t.checkLeaving()); err != nil {
 		return err
@@ -157,7 +157,7 @@ func (t *Tracker) checkLeaving() error {
 func (t *Tracker) checkLag() error {
 	stats := t.Raft.Stats()
 	if stats.DiskStalled {
-		return errs.New(errs.Unavailable, "node %q is waiting for its disk: a write to its log has stalled", t.Node).WithHint("check the disk that holds %s", t.DataDir)
+		return errs.New(errs.Unavailable, "node %q has a stalled disk: a write to its Raft log is not completing", t.Node).WithHint("check the disk that holds %s", t.DataDir)
 	}
 	if t.lag.behind.Load() != nil || stats.CommitIndex > stats.AppliedIndex+maxBehind || t.Replica.State().Node(t.Node) == nil {
 		return errs.New(errs.Unavailable, "node %q is %d log entries behind", t.Node, t.Committed()-min(stats.AppliedIndex, t.Committed()))

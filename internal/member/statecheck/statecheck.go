@@ -168,7 +168,7 @@ func (c *Checker) record(h api.Hashes, v verdict) {
 			}
 		}
 		if v.split {
-			c.Logger.Error("no majority of the voters has the same state: the cluster cannot repair this by itself", "index", h.Index, "hashes", h.Hashes)
+			c.Logger.Error("the nodes' states have diverged and no majority of voters agrees: this cannot be repaired automatically", "index", h.Index, "hashes", h.Hashes)
 		}
 	})
 }
@@ -191,7 +191,7 @@ func (c *Checker) resyncDiverged(ctx context.Context, h api.Hashes, v verdict) {
 			case ago < resyncCooldown:
 				c.Exclude(id)
 				if err := c.command(ctx, id, pathDiverged, retryInterval); err != nil {
-					c.Logger.Warn("failed to stop traffic on a node that diverged again", "differs", id, "error", err)
+					c.Logger.Warn("failed to take a node out of service after its state diverged again", "differs", id, "error", err)
 				}
 				continue
 			}
@@ -261,7 +261,7 @@ func (c *Checker) Diverged() error {
 	if until := c.divergedUntil.Load(); until == nil || !time.Now().Before(*until) {
 		return nil
 	}
-	return errs.New(errs.Unavailable, "the state of node %q differs from that of the other nodes", c.Node).WithHint("check its disk and its memory")
+	return errs.New(errs.Unavailable, "the state of node %q differs from that of the other nodes", c.Node).WithHint("check the node's disk and memory for hardware faults")
 }
 
 // handleResync handles the leader's command to resync from a snapshot.

@@ -118,7 +118,7 @@ func chatURL(raw string) (*url.URL, service, error) {
 	}
 	s, known := services[u.Scheme]
 	if u.Scheme == "https" || u.Scheme == "http" {
-		return nil, service{}, badChat("this is not a webhook URL of Slack, Discord, Teams, Google Chat, Mattermost, Telegram or ntfy.sh; other services need a URL with their own scheme")
+		return nil, service{}, badChat("the URL is not a Slack, Discord, Teams, Google Chat, Mattermost, Telegram or ntfy.sh webhook; for other services, use a service-specific URL scheme")
 	}
 	if u.Scheme == "pagerduty" && !routingKey.MatchString(u.Path) {
 		return nil, service{}, badChat("PagerDuty requires the 32-character integration key of an Events API v2 integration, not an API key: pagerduty:///<key>")

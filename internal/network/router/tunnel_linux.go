@@ -57,7 +57,7 @@ func (t *tunnel) update(p *network.Plan, unreachable []string) error {
 	}
 	if t.kind = "kernel"; link.Type() != "wireguard" {
 		if t.kind = "userspace"; t.stop == nil {
-			return errors.New("the previous router still runs the tunnel")
+			return errors.New("the previous router is still using the WireGuard tunnel")
 		}
 	}
 	key, err := os.ReadFile(filepath.Join(t.Dir, network.KeyFile))

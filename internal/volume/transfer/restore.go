@@ -75,7 +75,7 @@ func (t *Volumes) restoreSet(ctx context.Context, d *fsm.Deployment, volume stri
 	}
 	var kept fsm.KeptVolumes
 	if err := result.Decode(&kept); err != nil {
-		return fmt.Errorf("decode the volume data claim: %w", err)
+		return fmt.Errorf("decode the record of the volume data to restore: %w", err)
 	}
 	if kept.Digest == "" || kept.Done {
 		return t.Replica.Wait(ctx, result.Index)

@@ -100,10 +100,10 @@ func stageVolumes(ctx context.Context, store *blob.Store, archive io.Reader, nam
 	wg.Go(func() {
 		var err error
 		if data.Names, err = volume.Select(w, archive, names); err == nil && len(data.Names) == 0 {
-			err = fmt.Errorf("the backup contains none of the missing volumes %q", names)
+			err = fmt.Errorf("the backup does not contain any of the missing volumes %q", names)
 		}
 		if err != nil {
-			err = errs.New(errs.InvalidArchive, "the volume data cannot be restored: %w", err).WithHint("use a backup that was made with --volumes")
+			err = errs.New(errs.InvalidArchive, "the volume data cannot be restored: %w", err).WithHint("use a backup that was created with --volumes")
 		}
 		w.CloseWithError(err)
 	})
