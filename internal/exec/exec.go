@@ -170,6 +170,7 @@ func relay(ctx context.Context, client, upstream *stream.Conn, node string) {
 		client.Close()
 	}()
 	err := upstream.Forward(client)
+	upstream.Close() // the other direction may be blocked on it
 	if ctx.Err() != nil {
 		err = context.Cause(ctx)
 	} else {

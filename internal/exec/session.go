@@ -33,7 +33,10 @@ func (s *Service) run(ctx context.Context, conn *stream.Conn, r Request) {
 	x := &session{Service: s, Request: r, conn: conn, stdin: make(chan []byte, api.ExecWindow), control: make(chan api.ExecMessage, 16)}
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	x.wg.Go(conn.KeepAlive)
+	x.wg.Go(func() { // receive cannot detect a broken connection while it waits for the command to read its input
+		conn.KeepAlive()
+		cancel(errs.New(errs.Unavailable, "the client has disconnected"))
+	})
 	x.wg.Go(func() {
 		defer conn.Close()
 		x.receive(ctx, cancel)

@@ -67,14 +67,16 @@ func (c *Conn) Close() {
 	_ = c.ws.CloseNow() // fails only if it is already closed
 }
 
-// KeepAlive sends heartbeats until the connection is closed.
+// KeepAlive sends heartbeats until the connection is closed or broken.
 func (c *Conn) KeepAlive() {
 	tick := time.NewTicker(heartbeatInterval)
 	defer tick.Stop()
 	for {
 		select {
 		case <-tick.C:
-			_ = c.Send(api.ExecMessage{Type: api.ExecHeartbeat}) // the reader reports a broken connection
+			if c.Send(api.ExecMessage{Type: api.ExecHeartbeat}) != nil {
+				return
+			}
 		case <-c.ctx.Done():
 			return
 		}
