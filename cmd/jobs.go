@@ -123,7 +123,7 @@ func runDetails(r fsm.JobRun) string {
 	case r.Cancelling:
 		parts = append(parts, "stopping")
 	case r.Status == fsm.JobPending && r.Node == "":
-		parts = append(parts, "waiting for an earlier run or a node")
+		parts = append(parts, "waiting for an earlier run to finish, or for an available node")
 	}
 	return strings.Join(parts, ": ")
 }
@@ -134,7 +134,7 @@ func selectRun(job api.Job, args []string, none string, usual func(fsm.JobRun) b
 	if len(args) > 0 {
 		number, err := strconv.ParseUint(strings.TrimPrefix(args[0], "#"), 10, 64)
 		if err != nil {
-			return fsm.JobRun{}, usage("use a number from kontiki jobs history", "invalid run %q", args[0])
+			return fsm.JobRun{}, usage("use a run number from kontiki jobs history", "invalid run %q", args[0])
 		}
 		none, usual = "has no run "+args[0], func(r fsm.JobRun) bool { return r.Number == number }
 	}

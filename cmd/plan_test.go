@@ -112,7 +112,7 @@ func TestRenderPlan(t *testing.T) {
 			PlanSource: api.PlanSource{Supposed: true, Stops: []api.PlanContainer{{Node: "n1", Number: 1}, {Node: "n2", Number: 1}}}},
 			upload.Content{Path: "app.tar", Archive: true, Bytes: 10}, `Plan for project app:
   + upload app.tar, 10 B
-  ! if its kontiki.yaml has volumes, the container of #1 on n1 stops first
+  ! if the new kontiki.yaml declares volumes, the container of #1 on n1 stops first
   + run deployment #4 on n1
   ~ replace #1 (v1), which stays live until then
   - remove the container of #1 on n1 after its in-flight requests finish

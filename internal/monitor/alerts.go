@@ -67,7 +67,7 @@ func (o View) leaderAlerts() []api.Alert {
 	switch {
 	case o.Group.Leader == "":
 		return []api.Alert{{Severity: api.SeverityCritical, Kind: "no_leader", Message: "the cluster has no leader: deployments are still served, but changes and repairs are unavailable",
-			Hint: "a majority of nodes must be running and connected; check which are: kontiki peers"}}
+			Hint: "a majority of nodes must be running and connected; check their status: kontiki peers"}}
 	case o.Leader == nil || o.Unknown != "":
 		return []api.Alert{{Severity: api.SeverityWarning, Kind: "leader_silent", Object: o.Group.Leader,
 			Message: "the leader is not reporting its status: " + o.Unknown, Hint: "try another node, or check the leader's log"}}

@@ -32,7 +32,7 @@ func (o View) stateAlerts() []api.Alert {
 	for _, node := range slices.Sorted(maps.Keys(check.Replaced)) {
 		if at := check.Replaced[node]; check.Differ[node] == "" && o.now()-at < replacedSpan {
 			out = append(out, api.Alert{Severity: api.SeverityInfo, Kind: "state_replaced", Object: node,
-				Message: fmt.Sprintf("the state of node %s differed from the other nodes and was replaced with theirs", node),
+				Message: fmt.Sprintf("the state of node %s differed from the other nodes and was resynchronized from them", node),
 				Hint:    "check the node's disk and memory; its previous state is kept in raft/aside in its data directory"})
 		}
 	}

@@ -55,7 +55,7 @@ func Changes(s *fsm.State, next *fsm.Deployment, unread ...api.ChangeKind) []api
 	for running := range s.NumberedIn(fsm.StatusRunning) {
 		if running.Project == next.Project && running.ID != next.ID && !running.Preview && (next.RollbackOf == live.ID || next.Rebuilds == live.ID) {
 			changes = append(changes, api.PlanChange{Action: api.PlanUpdate, Kind: api.ChangeSetting, Warning: true,
-				Message: fmt.Sprintf("undo #%d, which is still running: this redeploys #%d after it", running.Number, live.Number)})
+				Message: fmt.Sprintf("revert #%d, which is still in progress: #%d is redeployed after it finishes", running.Number, live.Number)})
 		}
 	}
 	for i, c := range changes { // a rollback can restore a revoked password or network

@@ -211,7 +211,7 @@ func planUnread(b *lines, plan api.Plan) {
 	}
 	for _, c := range plan.Stops {
 		if mayRunOn(plan, c) {
-			b.add(Warning, "if its kontiki.yaml has volumes, the container of #%d on %s stops first",
+			b.add(Warning, "if the new kontiki.yaml declares volumes, the container of #%d on %s stops first",
 				c.Number, c.Node)
 		}
 	}
