@@ -43,10 +43,11 @@ func (n *commitNotifier) wake() {
 
 // followerCommit tracks what a follower last acknowledged.
 type followerCommit struct {
-	target   raft.ServerAddress
-	last     *raft.AppendEntriesRequest // an empty request at the position where the follower's log matches the leader's
-	notified uint64                     // the commit index that the follower knows
-	busy     bool                       // a notification is in flight
+	target raft.ServerAddress
+	// last is an AppendEntries request without entries, positioned after the last entry that the follower accepted.
+	last     *raft.AppendEntriesRequest
+	notified uint64 // the commit index that the follower knows
+	busy     bool   // a notification is in flight
 }
 
 func newCommitNotifier() *commitNotifier {
@@ -87,7 +88,9 @@ func (n *commitNotifier) due(term, last, commit uint64) (due []commitNotice, wai
 		switch {
 		case f.last.Term != term:
 			delete(n.followers, id)
-		case has < last || f.notified >= has: // the next entry carries the commit index, or the follower already knows it
+		case has < last || f.notified >= has:
+			// Send nothing if the follower already knows the commit index, or will learn it with the entries that it
+			// still lacks.
 		case f.busy || commit <= f.notified:
 			wait = true
 		default:
@@ -135,10 +138,12 @@ func (c *Cluster) runCommitNotifier() {
 	}
 }
 
-// logPosition returns the current term, the last index and a commit index that belongs to that term or an earlier one.
+// logPosition returns the current term, the last index and the commit index. The commit index is never from a later
+// term than the returned term.
 //
-// The term must be read last. If it were read first, a leader that is deposed between the reads would pair its old term with its
-// successor's commit index, and a follower still in the old term would apply entries that were never committed.
+// The term must be read last. If it were read first, a leader that is deposed between the reads would pair its old term
+// with its successor's commit index, and a follower still in the old term would apply entries that were never
+// committed.
 func (c *Cluster) logPosition() (term, last, commit uint64) {
 	commit = c.raft.CommitIndex()
 	// Tests use this fault point only to pause the goroutine, so its error is ignored.

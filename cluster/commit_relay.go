@@ -24,9 +24,9 @@ type relay struct {
 	stop      func()
 	done      sync.WaitGroup
 
-	// Only the run goroutine uses the following fields. last is an empty request at the end of the leader's latest
-	// request. notified is the commit index that Raft has been given. known is the latest commit that the leader reported
-	// in a response.
+	// Only the run goroutine uses the following fields. last is an AppendEntries request without entries, positioned
+	// after the leader's latest request. notified is the highest commit index passed to Raft so far. known is the
+	// latest commit index that the leader reported in a response to forwarded commands.
 	last     *raft.AppendEntriesRequest
 	notified uint64
 	known    commitPoint
@@ -48,8 +48,8 @@ func (r *relay) close() {
 	r.done.Wait()
 }
 
-// committed passes on a commit reported by the leader. It does not block: a newer commit replaces an older commit that
-// has not been processed yet.
+// committed queues a commit index that the leader reported, for delivery to Raft. It does not block: the new value
+// replaces an older one that has not been processed yet.
 func (r *relay) committed(c commitPoint) {
 	select {
 	case <-r.received:
@@ -130,7 +130,8 @@ func (r *relay) sendCommitIndex(args *raft.AppendEntriesRequest, c commitPoint) 
 	}
 }
 
-// before returns the empty request that could directly precede args, or nil if args has no entries.
+// before returns an AppendEntries request without entries, positioned just before the entries of args. It returns nil
+// if args has no entries.
 func before(args *raft.AppendEntriesRequest) *raft.AppendEntriesRequest {
 	if len(args.Entries) == 0 {
 		return nil
@@ -140,7 +141,7 @@ func before(args *raft.AppendEntriesRequest) *raft.AppendEntriesRequest {
 	return &r
 }
 
-// after returns the empty request that could directly follow args.
+// after returns an AppendEntries request without entries, positioned just after the entries of args.
 func after(args *raft.AppendEntriesRequest) *raft.AppendEntriesRequest {
 	r := *args
 	r.Entries = nil

@@ -28,7 +28,8 @@ const (
 	pathRemoval      = "/cluster/check-removal"
 	pathPeerProgress = "/cluster/traces"
 
-	// headerTerm, in a response to pathPropose, is the latest term in which the results can have been committed.
+	// headerTerm is a response header of pathPropose. It holds the leader's term after the commit, so the forwarded
+	// commands were committed in that term or an earlier one.
 	headerTerm = "X-Kontiki-Term"
 )
 

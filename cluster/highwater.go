@@ -104,7 +104,7 @@ func (w *highWater) set(key string, value []byte) error {
 	})
 }
 
-// deleting is called before entries are deleted. The mark is lowered only when the end of the log is deleted.
+// deleting is called before log entries are deleted. It lowers the high-water mark if they include the last entry.
 func (w *highWater) deleting(first, last uint64) error {
 	back := false
 	err := w.update(func(s *seen) {

@@ -18,8 +18,8 @@ type view struct {
 	changes []time.Time // times of recent leader changes, newest last
 	since   time.Time
 	changed chan struct{} // closed and replaced when leader changes
-	// heartbeats is used on the leader. It holds each follower's last successful heartbeat in the newest term, or the first
-	// heartbeat sent to the follower if none has succeeded.
+	// heartbeats is used only on the leader, to measure how long each follower has been unreachable. It holds the
+	// follower's last successful heartbeat in the newest term or, if none has succeeded, the first one that was sent.
 	heartbeats map[string]heartbeat
 }
 
@@ -131,8 +131,8 @@ func (c *Cluster) PeerHealth() map[string]time.Duration {
 	return c.aged(c.failureDurations())
 }
 
-// aged reports the health of each member as unknown (at least 1ns) while the leader is new, because a heartbeat to a
-// suspended node fails only after Timing.Try.
+// aged changes each duration of 0 (healthy) to 1ns (unknown) if the leader was elected only recently. A new leader
+// cannot yet know that a member is healthy, because a heartbeat to a suspended node fails only after Timing.Try.
 func (c *Cluster) aged(health map[string]time.Duration) map[string]time.Duration {
 	if _, since, _ := c.view.current(); time.Since(since) >= 2*c.cfg.Timing.Try {
 		return health

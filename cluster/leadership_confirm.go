@@ -42,8 +42,9 @@ func (a *heartbeatAcks) record(follower raft.ServerID, ack heartbeatAck) {
 	}
 }
 
-// quorum reports whether a majority of the voters, the leader included, has acknowledged a heartbeat of the term whose
-// number is greater than the parameter after. If not, it returns a channel that is closed at the next acknowledgement.
+// quorum reports whether a majority of the voters, counting the leader, has acknowledged a recent heartbeat of the
+// given term. A heartbeat is recent if its number is greater than after. If there is no majority yet, quorum also
+// returns a channel that is closed at the next acknowledgement.
 func (a *heartbeatAcks) quorum(servers []raft.Server, leader raft.ServerID, term, after uint64) (bool, <-chan struct{}) {
 	a.mu.Lock()
 	defer a.mu.Unlock()

@@ -143,7 +143,7 @@ func (c *Cluster) ReplayLocal(ctx context.Context) error {
 	var marked raft.Log
 	switch err := c.store.GetLog(last, &marked); {
 	case errors.Is(err, raft.ErrLogNotFound) || err == nil && marked.Term != term:
-		return nil // the mark belongs to a different log
+		return nil // the recorded entry is not in this log, so there is nothing safe to replay
 	case err != nil:
 		return wrap("read the log", err)
 	}

@@ -46,7 +46,7 @@ func (c *Cluster) ManageMembers(ctx context.Context, desired func() []DesiredMem
 			}
 		}
 		if text := step.String(); (err != nil || step.reason != "") && text != reported && ctx.Err() == nil {
-			reported = text // log each reason only once
+			reported = text // log a repeated reason only once
 			c.log.Warn("membership change is blocked", "step", step.kind, "member", step.member.ID, "why", step.reason, "err", err)
 		}
 		c.idle(ctx, changed, func() bool { return !slices.Equal(desired(), s.desired) })
@@ -95,7 +95,7 @@ const (
 	stepTransfer stepKind = "transfer"
 )
 
-// step is one membership change. If the change is blocked, the field why holds the reason.
+// step is one membership change. If the change is blocked, reason says why.
 type step struct {
 	kind   stepKind
 	member Member
@@ -273,7 +273,7 @@ func (c *Cluster) dialBack(ctx context.Context, d DesiredMember) (behind uint64,
 	return behind, true
 }
 
-// take performs a step and waits until it is committed. The barrier that follows makes snapshots possible again: Raft
+// take performs a membership change and waits until it is committed. It then commits a barrier entry, because Raft
 // refuses to take a snapshot while the last log entry is a configuration change.
 func (c *Cluster) take(ctx context.Context, s step) error {
 	if s.kind == stepNone {

@@ -17,8 +17,8 @@ import (
 	"kontiki/errs"
 )
 
-// nodeProgress is the furthest progress observed for a node: the end of its log, and the last term in which it
-// voted or was a candidate.
+// nodeProgress is the furthest progress observed for a node. Last is the position of its last log entry. Voted is the
+// last term in which it voted or was a candidate.
 type nodeProgress struct {
 	Last  logPos `json:"last"`
 	Voted uint64 `json:"voted,omitempty"`

@@ -222,9 +222,8 @@ func failStopped(group []*proposal) {
 	failPending(group, "this node shut down before the write was confirmed", errStopping)
 }
 
-// failPending fails the proposals in group. A proposal that was never sent gets the error in the parameter unsent. A
-// proposal that was sent gets an error that reports an unknown outcome, because it may be in a log and may still be
-// committed.
+// failPending fails the proposals in group. Proposals that were never sent fail with unsent. The others fail with an
+// "unknown outcome" error, because they may be in a log and may still be committed.
 func failPending(group []*proposal, why string, unsent *errs.Error) {
 	for _, p := range group {
 		err := unsent

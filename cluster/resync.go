@@ -25,7 +25,8 @@ type logFiles struct {
 	trust  bool    // an operator has asked to trust the log as it is
 }
 
-// resync records a requested resync from the leader, and where the log ended before it.
+// resync records a request to discard the local log and refill it from the leader. Had is where the discarded log
+// ended.
 type resync struct {
 	Aside string `json:"aside"` // directory below oldLogsDir that receives the old log
 	Had   logPos `json:"had"`
@@ -92,7 +93,7 @@ func inodeOf(path string) string {
 	return fmt.Sprintf("%d %d.%09d\n", s.Ino, s.Btime.Sec, s.Btime.Nsec)
 }
 
-// settled records the current log file as the original, so that the next start does not treat it as a copy.
+// settled records the inode of the current log file, so that the next start does not mistake the file for a copy.
 func (f *logFiles) settled() error {
 	if f == nil {
 		return nil

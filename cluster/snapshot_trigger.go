@@ -14,9 +14,9 @@ const (
 	maxReplayBytes = 16 << 20
 	// replayEntries limits the number of entries to replay, because small entries take time too.
 	replayEntries = 4096
-	// restDuration sets how long the entry limit is ignored after a snapshot, as a multiple of the time that the
-	// snapshot took. Snapshots triggered by that limit thus take at most a tenth of a node's time, however large the
-	// state is. The byte limit always applies.
+	// restDuration limits how often replayEntries can trigger a snapshot. After a snapshot that took time t,
+	// replayEntries is ignored for restDuration*t, so these snapshots take at most a tenth of a node's time, however
+	// large the state is. The limit in bytes always applies.
 	restDuration = 10
 	// compactPause is the delay before a failed snapshot is retried.
 	compactPause = 5 * time.Second
@@ -66,7 +66,7 @@ func (b *backlog) covered(entries, bytes, state int64, took time.Duration) {
 	b.entries, b.bytes, b.state = b.entries-entries, b.bytes-bytes, state
 	b.rest = time.Now().Add(restDuration * took)
 	select {
-	case <-b.due: // this snapshot satisfies the pending signal
+	case <-b.due: // discard a pending snapshot request, which this snapshot has satisfied
 	default:
 	}
 }

@@ -7,8 +7,8 @@ const (
 	lagCheckInterval = 50 * time.Millisecond
 	// lateChecks is the number of checks that must run late before a node moves to the next slower timeout tier.
 	lateChecks = 3
-	// floorHolds is how long a node keeps its locally chosen timeout tier after a leader is elected. The leader proposes a
-	// slower tier if one is needed.
+	// floorHolds is how long a node keeps its floor (see below) after a leader is elected. That gives the leader time
+	// to commit a slower timeout tier if one is needed.
 	floorHolds = time.Minute
 )
 

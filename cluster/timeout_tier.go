@@ -62,7 +62,7 @@ type tierState struct {
 	step      atomic.Int32 // the effective tier: the slower of committed and floor
 	mu        sync.Mutex   // held while Raft is reconfigured
 	committed int
-	floor     int // chosen locally while there is no leader (timeout_floor.go)
+	floor     int // minimum tier that this node chose while it had no leader; see timeout_floor.go
 	leading   bool
 	// leaderExited is set during the election after the leader's process has exited (leader_probe.go).
 	leaderExited bool
@@ -130,8 +130,8 @@ func (c *Cluster) applyRoleTimeouts(leading bool) {
 func (c *Cluster) applyTiming() {
 	t := c.timing()
 	if c.tierState.leading {
-		// Extend the lease to the heartbeat timeout. The last contact may be one heartbeat interval old, and no
-		// follower starts an election before that timeout.
+		// Extend the lease to the heartbeat timeout, because even on a healthy cluster the last contact with a follower
+		// may be one heartbeat interval old. This is safe: no follower starts an election before that timeout.
 		if c.cfg.Timing.tiered() {
 			t.Lease = t.Heartbeat
 		}

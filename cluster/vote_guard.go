@@ -37,9 +37,11 @@ type voteGuard struct {
 	mu sync.Mutex
 	// open is set once the other members have responded or the wait for them has timed out. There is no timeout if the
 	// log was moved.
-	open         bool
-	lostEnd      logPos   // where this node's log ended before it lost entries; zero if nothing was lost
-	voted        uint64   // the last term in which this node voted, if its store has lost that vote
+	open    bool
+	lostEnd logPos // where this node's log ended before it lost entries; zero if nothing was lost
+	// voted is the last term in which this node voted, according to its peers. It is set only if the local store has
+	// lost that vote.
+	voted        uint64
 	waits        []string // members that have not responded yet, while a quorum of responses is required
 	peerProgress peerProgress
 }
@@ -107,7 +109,9 @@ func (b *voteGuard) intercept(rpc raft.RPC) bool {
 		last := logPos{r.LastLogTerm, r.LastLogIndex}
 		b.peerProgress.observe(string(r.ID), nodeProgress{Last: last})
 		if !b.mayVote(r.Term, last) {
-			rpc.Respond(&raft.RequestPreVoteResponse{RPCHeader: r.RPCHeader, Term: max(r.Term, b.votedIn())}, nil) // tell the candidate which term to continue from
+			// Reject the pre-vote. Return at least the term of this node's lost vote, so that the candidate retries in
+			// a later term.
+			rpc.Respond(&raft.RequestPreVoteResponse{RPCHeader: r.RPCHeader, Term: max(r.Term, b.votedIn())}, nil)
 			return true
 		}
 	case *raft.TimeoutNowRequest:

@@ -194,8 +194,8 @@ func (c *Cluster) pollMember(ctx context.Context, m Member, replies chan<- pollR
 // either.
 func (c *Cluster) compareProgress(said progressReport, strict bool) {
 	was, term := said.Seen.Last, said.Seen.Voted
-	// Only the candidate saw this node's vote, and the candidate may be unreachable. The other members know the term of
-	// that election, so use their term as well.
+	// If the log may be an old copy, this node may have cast a vote that only an unreachable candidate saw. Assume the
+	// worst: that this node voted in the member's current term and had all of the member's entries.
 	if strict {
 		was, term = later(was, said.Last), max(term, said.Term)
 	}

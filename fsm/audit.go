@@ -49,7 +49,7 @@ func (t *tx) audit(cmd Command, object string, refused errs.Code) Audit {
 		return a
 	}
 	if cmd.Kind == (AlertSilence{}).Kind() && t.level() >= Level7 {
-		a.Object = strings.TrimSuffix(a.Object, "/") // the silence applies to every object
+		a.Object = strings.TrimSuffix(a.Object, "/") // a silence without an object is named "<kind>/"
 	}
 	a.Project = t.projectOf(cmd.Kind, object)
 	if refused == "" {

@@ -50,7 +50,7 @@ func labelled(label string, names []string) string {
 
 // missingFrom returns the names that are not in other.
 func missingFrom(other, names []string) []string {
-	other = slices.Sorted(slices.Values(other)) // the command's size has not been validated yet
+	other = slices.Sorted(slices.Values(other)) // sort for binary search: the input is not validated yet and may be huge
 	return slices.DeleteFunc(slices.Clone(names), func(name string) bool {
 		_, found := slices.BinarySearch(other, name)
 		return found
@@ -88,7 +88,8 @@ func (b ProjectEnv) changes(s *State) []string {
 	}
 	set := slices.Sorted(maps.Keys(b.Set))
 	added := missingFrom(had, set)
-	removed := missingFrom(missingFrom(b.Unset, had), had) // not b.Unset: a name that was never set may be a pasted secret
+	// List only the unset names that existed. Any other name in b.Unset may be a secret that was pasted by mistake.
+	removed := missingFrom(missingFrom(b.Unset, had), had)
 	return []string{labelled("added", added), labelled("updated", missingFrom(added, set)), labelled("removed", removed)}
 }
 

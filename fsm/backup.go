@@ -109,8 +109,8 @@ func (s *State) lastBackup(incomplete bool) *Backup {
 // skewed is the tolerated clock skew between nodes. A timestamp further in the future is treated as wrong.
 const skewed = Time(5 * 60 * 1000)
 
-// sunday is the first Sunday of 1970. Backups that are scheduled with backup_at are aligned to multiples of the backup
-// interval from that day.
+// sunday is the first Sunday of 1970. With backup_at, backups start at that time of day on this date plus a multiple of
+// the backup interval.
 const sunday = Time(3 * 24 * 60 * 60 * 1000)
 
 // NextBackup returns when the next scheduled backup starts, or 0 if there is no schedule. now is the caller's time. If the

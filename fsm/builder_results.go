@@ -49,7 +49,7 @@ func (b StepReport) checkArtifact(d *Deployment) error {
 		return errs.New(errs.BadCommand, "invalid artifact: %d bytes, %d files", a.Bytes, a.Files)
 	case a.Kind == ArtifactImage:
 		return a.checkImage()
-	case a.Kind != ArtifactStatic && a.Kind != "" || ofImage || a.Image != nil: // versions that predate images leave Kind empty
+	case a.Kind != ArtifactStatic && a.Kind != "" || ofImage || a.Image != nil: // older versions, which support only static sites, leave Kind empty
 		return errs.New(errs.BadCommand, "an artifact of kind %q cannot be built from a source of type %s", clip(string(a.Kind)), d.Source.Type)
 	case !ValidDigest(a.Content) || !ValidDigest(a.Manifest):
 		return errs.New(errs.BadCommand, "an artifact needs the digests of its content and its manifest")
@@ -138,7 +138,7 @@ func (t *tx) fixTargets(d *Deployment) *errs.Error {
 	if err := d.checkTreeMounts(); err != nil {
 		return err
 	}
-	t.state().keepScale(d) // before the image's volumes are added, which depend on the replica count
+	t.state().keepScale(d) // must run first: whether the image's volumes are kept depends on the replica count
 	if d.IsImage() && t.level() >= Level4 {
 		t.keepImageData(d)
 	}
@@ -149,7 +149,7 @@ func (t *tx) fixTargets(d *Deployment) *errs.Error {
 // It is modified, so it must not be an object that is stored in the state. Deployment plans call FixTargets to predict what
 // Apply will decide.
 func (s *State) FixTargets(d *Deployment) *errs.Error {
-	if err := s.CheckHostRights(d); err != nil { // every workload is checked here, including those of a rollback
+	if err := s.CheckHostRights(d); err != nil { // rollbacks also pass through here, so they cannot bypass this check
 		return err
 	}
 	if s.keepScale(d); d.Spec.Replicas == ReplicasAuto {
@@ -159,7 +159,10 @@ func (s *State) FixTargets(d *Deployment) *errs.Error {
 		return nil
 	}
 	fit, unfit := s.withEngine(d)
-	if s.Parted(d, fit...) { // the targets were chosen before the volumes were known; the leader waits for the volumes' nodes or fails the deployment
+	// None of the targets has the deployment's volume data, because they were chosen before the volumes were known. Use
+	// the nodes that have the data instead. If those are unavailable, the leader waits for them or fails the
+	// deployment.
+	if s.Parted(d, fit...) {
 		have := s.VolumeNodes(d)
 		fit = slices.DeleteFunc(slices.Clone(have), func(id string) bool { return !d.Artifact.Image.RunsOn(s.Node(id).Platform) })
 		if len(fit) == 0 {

@@ -206,7 +206,7 @@ type WantedCertificate struct {
 func (s *State) WantedCertificates() func(yield func(WantedCertificate) bool) {
 	settings := s.Settings()
 	wanted := func(host string) bool { return len(host) <= maxDomain && CertifiableHost(host) }
-	served := func(host string) bool { return wanted(host) && host != settings.APIDomain } // reports whether a project may serve the host
+	served := func(host string) bool { return wanted(host) && host != settings.APIDomain } // false for the API domain, which no project may serve
 	return func(yield func(WantedCertificate) bool) {
 		if settings.APIDomain != "" && wanted(settings.APIDomain) && !yield(WantedCertificate{Name: settings.APIDomain}) {
 			return
@@ -231,7 +231,8 @@ func (s *State) WantedCertificates() func(yield func(WantedCertificate) bool) {
 			}
 		}
 		for c := range s.Certificates() {
-			if !c.Own && s.FormerBase(c.Name) != "" && s.ProjectByDomain(c.Name) == nil && !yield(WantedCertificate{Name: c.Name}) { // a former base domain redirects to the current one
+			// Keep the certificates of hosts under a former base domain, which still redirect to the current one.
+			if !c.Own && s.FormerBase(c.Name) != "" && s.ProjectByDomain(c.Name) == nil && !yield(WantedCertificate{Name: c.Name}) {
 				return
 			}
 			if c.Project != "" && s.ProjectByDomain(c.Name) == nil && s.overHTTPS(s.Project(c.Project)) && served(c.Name) && !yield(WantedCertificate{c.Name, c.Project}) {

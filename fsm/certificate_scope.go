@@ -9,8 +9,10 @@ import (
 type certificateUse int
 
 const (
-	useNever    certificateUse = iota
-	useFallback                // served only while the host has no other valid certificate; a certificate is still ordered for the host
+	useNever certificateUse = iota
+	// useFallback serves the certificate only while the host has no other valid one. A certificate is still ordered for
+	// the host.
+	useFallback
 	useAlways
 )
 
@@ -28,8 +30,8 @@ func (s *State) use(c *Certificate, host string) certificateUse {
 		}
 		return useNever
 	}
-	// The certificate was uploaded below Level8, which records no scope. Only a cluster operator can have stored it under
-	// a wildcard name.
+	// The certificate was uploaded below Level8, so its scope is not recorded and must be inferred. A certificate
+	// stored under a wildcard name is served for every host, because only a cluster operator can have uploaded it.
 	if unclaimed || host == c.Name || strings.HasPrefix(c.Name, "*.") || owner != "" && owner == s.HostOwner(c.Name) {
 		return useAlways
 	}

@@ -100,8 +100,8 @@ func (s *State) Notices(channel string) func(yield func(*Notice) bool) {
 	return walk[Notice](s.txn.Get(tableNotices, byID+"_prefix", []byte(channel+"/")))
 }
 
-// afterDeployed lists the alerts that subscribers to EventsDeployed also receive, so that they learn when a deployment
-// reported as successful keeps failing.
+// afterDeployed lists the kinds of alerts that are also sent to subscribers of EventsDeployed. Those subscribers were
+// told that a deployment succeeded, so they need to know if it fails later.
 var afterDeployed = []string{"project_unhealthy", "project_degraded", "restart_loop"}
 
 // AlertChannelFailing is the kind of the alert for a channel whose deliveries fail.
@@ -189,7 +189,7 @@ func (t *tx) notifyDeployment(d *Deployment, event string) {
 // notifyRollback notifies channels that the live deployment has failed and is being rolled back, and why.
 func (t *tx) notifyRollback(d *Deployment, reason string) {
 	n := noticeOf(d, NoticeReverted)
-	if _, why, cut := strings.Cut(reason, ": "); cut { // drop the prefix, which describes the queued rollback
+	if _, why, cut := strings.Cut(reason, ": "); cut { // keep only the cause; the text before the colon describes the rollback itself
 		reason = why
 	}
 	n.Severity, n.Message, n.Hint = SeverityWarning, reason, t.sprintf("rolling back to the previous deployment; find the cause with: kontiki logs %s", d.ID)

@@ -226,7 +226,9 @@ func applyBackupReport(t *tx, _ Command, b BackupReport) (any, error) {
 func applyBackupDisown(t *tx, _ Command, _ BackupDisown) (any, error) {
 	for _, b := range collect(t.state().Backups()) {
 		if !b.Made() {
-			erase(t, tableBackups, b) // this unfinished backup may be the very file that the cluster is being restored from
+			// Forget the unfinished backup without deleting its file, which may be the one that this cluster was
+			// restored from.
+			erase(t, tableBackups, b)
 			continue
 		}
 		next := *b

@@ -341,9 +341,9 @@ func (t *tx) releaseCustomers(project string) {
 	}
 }
 
-// switchCA updates the certificates when the ACME directory changes. former is the previous directory. switchCA records it
-// as the directory of the certificates that were issued below Level8, and ends the retry delays, which applied only to the
-// previous CA.
+// switchCA updates the certificates when the ACME directory changes from former to a new one. Certificates issued below
+// Level8 have no recorded directory, so it sets theirs to former. It also ends all retry delays, which applied only to
+// the previous CA.
 func (t *tx) switchCA(former string) {
 	for _, c := range collect(t.state().Certificates()) {
 		next := *c

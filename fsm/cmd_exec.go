@@ -5,8 +5,8 @@ import (
 	"strings"
 )
 
-// ContainerAccess describes an exec session for the audit log. It never includes a command, a path or any data. The
-// commands that are based on it change nothing else.
+// ContainerAccess describes an exec session for the audit log. It never includes a command line, a path or any data.
+// The log commands that use this type only add an audit record.
 type ContainerAccess struct {
 	Project string `cbor:"project"`
 	Service string `cbor:"service,omitempty"`

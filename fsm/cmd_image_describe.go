@@ -34,7 +34,7 @@ func applyImageDescribe(t *tx, _ Command, b ImageDescribe) (any, error) {
 	}
 	for _, d := range of {
 		c := d.clone()
-		artifact, image := *d.Artifact, *d.Artifact.Image // the original is shared with other views of the state
+		artifact, image := *d.Artifact, *d.Artifact.Image // copy both: the originals are shared with other views of the state
 		image.Declares, artifact.Image, c.Artifact = &b.Declares, &image, &artifact
 		if c.Status == StatusActive {
 			c.Spec = c.Keeping().Spec

@@ -14,18 +14,20 @@ type JobRef struct {
 
 func (b JobRef) key() string { return jobKey(b.Project, b.Job) }
 
-// JobTrigger is the leader's decision about the scheduled times in (From, To]. It moves the job's cursor and adds the run
-// in one log entry, and is rejected unless From is the current cursor. No time is therefore handled twice or left out.
+// JobTrigger records the leader's decision to run or skip a job's scheduled times in the interval (From, To]. It
+// advances Job.Cursor to To and adds the run in one log entry, and is rejected unless From equals Job.Cursor. Every
+// scheduled time is therefore handled exactly once.
 type JobTrigger struct {
 	JobRef
 	From Time `cbor:"from"`
 	To   Time `cbor:"to"`
-	// ID is a new ID for the records.
+	// ID is a new ID for the run records that the command adds.
 	ID string `cbor:"id"`
 	// Missed is the number of scheduled times that get no run, and MissedAt is the last of them.
 	Missed   int  `cbor:"missed,omitempty"`
 	MissedAt Time `cbor:"missed_at,omitempty"`
-	// Run adds a run that is due at To. Queue lets it wait for an unfinished run instead of being skipped.
+	// Run adds a run that is due at To. If an earlier run is unfinished, the new run waits if Queue is set and is
+	// skipped otherwise.
 	Run   bool `cbor:"run,omitempty"`
 	Queue bool `cbor:"queue,omitempty"`
 }
@@ -51,7 +53,8 @@ type JobCancel struct {
 // Kind implements Body.
 func (JobCancel) Kind() Kind { return "job.cancel" }
 
-// JobUpdate adapts a job's unfinished runs to the state of the nodes and of the project; see State.JobNeedsUpdate.
+// JobUpdate updates a job's unfinished runs after a change to their nodes or project, such as a lost node or a stopped
+// project; see State.JobNeedsUpdate.
 type JobUpdate struct {
 	JobRef
 	// EngineDown lists the nodes whose Docker engine is down, as observed by the leader.
@@ -61,8 +64,8 @@ type JobUpdate struct {
 // Kind implements Body.
 func (JobUpdate) Kind() Kind { return "job.update" }
 
-// JobClaim is a node's request to start the container that it has created for a run. Until it is committed, the run can
-// move to another node. Afterwards, only that container may run.
+// JobClaim is a node's request for permission to start the container that it has created for a run. Until the claim is
+// committed, the run can move to another node. Afterwards, only the claimed container may execute the run.
 type JobClaim struct {
 	JobRef
 	ID         string `cbor:"id"`
@@ -79,7 +82,7 @@ type JobReport struct {
 	JobRef
 	ID   string `cbor:"id"`
 	Node string `cbor:"node"`
-	// Container is the container of the claim, or "" if the run failed before it.
+	// Container is the ID of the container named in JobClaim, or "" if the run failed before it was claimed.
 	Container string       `cbor:"container,omitempty"`
 	Status    JobRunStatus `cbor:"status"`
 	Message   string       `cbor:"message,omitempty"`
@@ -205,7 +208,8 @@ func applyJobCancel(t *tx, _ Command, b JobCancel) (any, error) {
 			t.endRun(r, JobCancelled, "")
 		default:
 			r.Cancelling = true
-			if retry := j.Retry(r); retry != nil && retry.Status == JobPending { // added when the run's node was lost
+			// If the run's node was lost, a retry may already be queued. Cancel it too.
+			if retry := j.Retry(r); retry != nil && retry.Status == JobPending {
 				t.endRun(retry, JobCancelled, "the previous attempt was cancelled")
 			}
 		}
@@ -239,11 +243,13 @@ func applyJobClaim(t *tx, _ Command, b JobClaim) (any, error) {
 			return errs.New(errs.StaleReport, "node %q cannot start run %s", clip(b.Node), clip(b.ID))
 		case r.Status == JobRunning:
 			return nil
-		case t.state().JobNode(j, r.Node) != r.Node: // for example, a restore of its volumes has begun
+		case t.state().JobNode(j, r.Node) != r.Node: // the job can no longer run there, e.g. its volumes are being restored
 			return errs.New(errs.StaleReport, "node %s can no longer start run %s", r.Node, r.ID)
 		}
 		r.Status, r.Container, r.StartedAt, r.Timeout = JobRunning, b.Container, t.now, j.Spec.Timeout
-		for i := range j.Runs { // a returning node must now stop the container of an earlier run
+		// Give up on earlier runs whose node was lost. If such a node returns, it stops the container instead of
+		// reporting a result.
+		for i := range j.Runs {
 			j.Runs[i].NodeLost = false
 		}
 		if w := t.state().Deployment(r.Deployment); w != nil && w.IsJob() {

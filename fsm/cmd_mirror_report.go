@@ -23,14 +23,15 @@ func applyMirrorReport(t *tx, _ Command, b MirrorReport) (any, error) {
 	if b.Applied >= t.index {
 		return nil, errs.New(errs.BadCommand, "invalid mirror report: log entry %d cannot mark the later entry %d as mirrored", t.index, b.Applied)
 	}
-	c := Mirrored{Freed: t.index} // nothing was retained before there was a mirror
+	c := Mirrored{Freed: t.index} // first report: no earlier history was retained for the mirror
 	if m := t.state().Mirror(); m != nil {
 		c = *m
 	}
 	if b.Applied < c.Applied && !b.Reset {
 		return nil, errs.New(errs.StaleReport, "outdated report: the mirror is already at log index %d, which is past %d", c.Applied, b.Applied)
 	}
-	c.Applied, c.At, c.Freed = b.Applied, t.now, max(c.Freed, c.Applied, b.Applied) // older states have no Freed field and store the value in Applied
+	// Freed never decreases. Include c.Applied, because states written by older versions have no Freed field.
+	c.Applied, c.At, c.Freed = b.Applied, t.now, max(c.Freed, c.Applied, b.Applied)
 	put(t, tableMirror, &c, &c.Indexes)
 	return nil, nil
 }

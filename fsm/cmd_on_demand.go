@@ -46,7 +46,8 @@ func applyReleaseWanted(t *tx, _ Command, b ReleaseWanted) (any, error) {
 		return nil, err
 	}
 	c := d.clone()
-	if !d.OnDemand() && d.IsImage() { // the deployment's old containers are on unreachable nodes, which must stop them
+	// Forget the old instances. Any that remain are on unreachable nodes, which stop their containers when they return.
+	if !d.OnDemand() && d.IsImage() {
 		c.Instances = nil
 	}
 	c.WantedAt = t.now

@@ -95,7 +95,7 @@ func (t *tx) domains(project string, in []string) ([]string, error) {
 			return nil, errs.New(errs.Invalid, "%s is a subdomain of the base domain %s", d, base).WithField("domains").
 				WithHint("subdomains of the base domain are assigned to projects automatically; choose another domain")
 		}
-		if d == s.Settings().APIDomain { // api_domain was added in Level5
+		if d == s.Settings().APIDomain { // needs no level check: APIDomain is always empty below Level5
 			return nil, errs.New(errs.Exists, "%s is the cluster's API domain", d).WithField("domains").WithHint("choose another domain, or change the api_domain setting first")
 		}
 		if other := s.ProjectByDomain(d); other != nil && other.Name != project {

@@ -73,7 +73,8 @@ func applyProjectStop(t *tx, cmd Command, b ProjectStop) (any, error) {
 // stop stops an active workload. Its instances stay in the state until their nodes report that the containers are gone.
 func (t *tx) stop(w *Deployment, reason string) {
 	c := w.clone()
-	if c.Stopped = true; len(c.Instances) > 0 { // from now on, VolumeNodes uses Targets to find the volumes
+	// Save the nodes in Targets. Once the instances are gone, VolumeNodes uses Targets to find the volumes.
+	if c.Stopped = true; len(c.Instances) > 0 {
 		c.Targets = c.nodes()
 	}
 	if c.IsChild() {
@@ -87,9 +88,11 @@ func (t *tx) stop(w *Deployment, reason string) {
 	put(t, tableDeployments, c, &c.Indexes)
 }
 
-// skipStart lets the new child c of a stopped service wait for the switch without starting a container.
+// skipStart advances c, the new child deployment of a stopped service, without starting a container. c then waits to go
+// live with the other services.
 func (t *tx) skipStart(c *Deployment) {
-	if err := t.state().CheckVolumeChange(c); err != nil { // the later start reuses c, and is not checked again
+	// Check the volumes now, because starting the service later reuses c without another check.
+	if err := t.state().CheckVolumeChange(c); err != nil {
 		t.giveUp(c, "", errs.From(err))
 		return
 	}

@@ -133,8 +133,8 @@ func applyRepairOrder(t *tx, _ Command, b RepairOrder) (any, error) {
 	return nil, nil
 }
 
-// release removes a node's instance of a live deployment when the node is ordered to clean up or retire that
-// deployment, so that no more requests are routed to the instance. It returns an error unless another schedulable node
+// release stops routing requests to a node's replica of a live deployment, if b orders the node to clean up or retire
+// that deployment. It does so by removing the instance from the state. It returns an error if no other schedulable node
 // serves the deployment.
 func (t *tx) release(b RepairOrder) error {
 	if b.Repair != RepairCleanup && b.Repair != RepairRetire {
@@ -222,8 +222,8 @@ func (t *tx) repaired(r *Repair, b RepairReport) {
 			t.placed(d, r.Node, b.Instance)
 		}
 	case RepairRetire:
-		// The deployment's containers are gone. If the deployment now runs on demand, it will be placed again. An active
-		// deployment is retired only if it is stopped.
+		// The deployment's containers on this node are gone, so remove the instance. If the deployment now runs on
+		// demand, the leader places it again. Among active deployments, this applies only to stopped ones.
 		if d := t.state().Deployment(r.Deployment); d != nil && (d.Status == StatusSuperseded || d.Stopped) && d.Serves(r.Node) {
 			c := d.clone()
 			c.Instances = withoutInstance(c.Instances, r.Node)
@@ -260,7 +260,7 @@ func (t *tx) placed(d *Deployment, node string, i Instance) {
 	if !d.Live() && !d.Serves(node) {
 		late := &Repair{Kind: RepairCleanup, Node: node, Project: d.Project, Deployment: d.ID, Reason: t.sprintf("the replica started after the deployment became %s", d.Status)}
 		if (d.Status == StatusSuperseded || d.Stopped) && d.IsImage() && !d.Collected {
-			late.Kind = RepairRetire // a retire repair does not remove the image
+			late.Kind = RepairRetire // stop the container, but keep the image for a rollback
 		}
 		t.orderOnce(late)
 		return
@@ -269,7 +269,8 @@ func (t *tx) placed(d *Deployment, node string, i Instance) {
 	i.Node = node // a node can report only on itself
 	c.Instances = t.instance(c, i)
 	if !d.IsImage() {
-		c.WantedAt = 0 // a superseded static site uses only disk space, so it is not removed
+		// End on-demand mode for a static site, so that it is not stopped when idle. Keeping it costs only disk space.
+		c.WantedAt = 0
 	}
 	put(t, tableDeployments, c, &c.Indexes)
 	t.recordVolumes(c, node)

@@ -96,7 +96,7 @@ func applySecretReseal(t *tx, _ Command, b SecretReseal) (any, error) {
 	}
 	table, name, _ := strings.Cut(b.Object, ":")
 	if t.level() < sealedSince[table] {
-		table = "" // reject the object type in the same way as versions that do not support its level
+		table = "" // below its level, treat the type as unknown, as older versions do
 	}
 	switch table {
 	case "project":

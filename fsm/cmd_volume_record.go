@@ -58,8 +58,10 @@ func applyVolumesReport(t *tx, _ Command, b VolumesReport) (any, error) {
 		return nil, errs.New(errs.BadCommand, "the volume report for project %q is not valid", b.Project)
 	}
 	t.editVolumes(b.Project, func(p *Project) {
-		if d := s.ActiveOf(p); d != nil && d.Serves(b.Node) { // services need no such check: they were introduced after ImageDescribe and never need that command
-			for _, v := range d.Spec.Container.ImageData() { // ImageDescribe may have added the volume since the deployment went live
+		// Record the volumes that ImageDescribe added after the deployment went live. Only single-container deployments
+		// need this: Compose services are newer than ImageDescribe and never use it.
+		if d := s.ActiveOf(p); d != nil && d.Serves(b.Node) {
+			for _, v := range d.Spec.Container.ImageData() {
 				if slices.ContainsFunc(b.Volumes, func(f FoundVolume) bool { return f.Name == v.Name && f.ID != "" }) {
 					p.record(v.Name, b.Node).Path = v.Path
 				}
@@ -172,8 +174,8 @@ func (b VolumeAdopt) CheckTarget(s *State, missing []VolumeRecord) error {
 	return nil
 }
 
-// retryPlacement restarts, without further delay, the live deployments that these missing volumes blocked. Pending repair
-// orders are replaced, because they are waiting for a retry backoff.
+// retryPlacement immediately restarts the live deployments that could not start because these volumes were missing. It
+// replaces their pending repair orders, which may be waiting out a retry backoff.
 func (t *tx) retryPlacement(project string, records []VolumeRecord, reason string) {
 	for _, d := range collect(t.state().WorkloadsOf(project)) {
 		nodes := []string{}

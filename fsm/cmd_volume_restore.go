@@ -7,8 +7,8 @@ import (
 	"kontiki/errs"
 )
 
-// KeptVolumes is the backed-up volume data that a project had on one node. After a restore, a node holds it until the
-// project's containers run again.
+// KeptVolumes is the backed-up volume data that a project had on one node. After a cluster is restored, one node stores
+// this data until it has been written to the project's volumes.
 type KeptVolumes struct {
 	Digest string   `json:"digest" cbor:"digest"`
 	Size   int64    `json:"size" cbor:"size"` // bytes

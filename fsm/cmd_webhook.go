@@ -126,7 +126,7 @@ func applyHookPush(t *tx, cmd Command, b HookPush) (any, error) {
 	create := DeploymentCreate{ID: b.ID, Project: b.Project, Spec: DefaultSpec(),
 		Source:      Source{Type: SourceGit, Git: &g, Label: clip(b.Ref)},
 		Environment: p.Hook.Environment,
-		Requested:   []byte("{}"), // a push does not override the repository's project file
+		Requested:   []byte("{}"), // no overrides: the repository's project file applies as it is
 	}
 	if b.Spec != nil && b.SetBy != nil {
 		create.Spec, create.Inherits, create.SetBy = *b.Spec, b.Inherits, *b.SetBy

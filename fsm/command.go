@@ -105,7 +105,9 @@ func decode(b []byte, out any) error {
 	if err := decMode.Unmarshal(b, out); err != nil {
 		var wrong *cbor.UnmarshalTypeError
 		if errors.As(err, &wrong) && wrong.GoType == "fsm.HealthStatus" {
-			wrong.GoType = "fsm.Well" // keep the type's name from commit 112726b, because at Level1 the error text is part of the state
+			// Report the type under its former name. At Level1 the error text is part of the state, so it must match
+			// older versions.
+			wrong.GoType = "fsm.Well"
 		}
 		return errs.New(errs.BadCommand, "decode: %w", err)
 	}

@@ -26,13 +26,15 @@ type Deployment struct {
 type Origin struct {
 	// RollbackOf is the deployment whose artifact and spec this one reuses. Nothing is pulled or built.
 	RollbackOf string `json:"rollback_of,omitempty"`
-	// Operation is set if the deployment was derived from the live one, which RollbackOf then names. Updates lists the
-	// services that the operation applies to.
+	// Operation is set for a restart, start, scale or update of the live deployment. RollbackOf is then the ID of that
+	// deployment, and Updates lists the affected services.
 	Operation Operation       `json:"operation,omitempty"`
 	Updates   []ServiceUpdate `json:"updates,omitempty"`
-	// Base is set on a restart, start or scale. It is the ID of the last deployment that changed what runs.
+	// Base is set for a restart, start or scale. It is the ID of the most recent deployment that was none of these, and
+	// so last changed the code or settings.
 	Base string `json:"base,omitempty"`
-	// Scaled is set if the replica count of a plain deployment was set by scaling; see State.KeepsScale.
+	// Scaled is set if a scale operation chose the replica count. It is used only for deployments without Compose
+	// services; see State.KeepsScale.
 	Scaled bool `json:"scaled,omitempty"`
 	// Automatic is set on a rollback that the leader ordered.
 	Automatic bool `json:"automatic,omitempty"`
@@ -85,7 +87,8 @@ type Placement struct {
 	// Standby is the node that most recently fetched the image in advance, to be ready for a failover; see State.FailsOver.
 	// It is recorded from Level8 on.
 	Standby string `json:"standby,omitempty"`
-	// Stopped is set on an active workload that a user has stopped, and on a new child that takes over from a stopped one.
+	// Stopped is set if a user has stopped this site or service. A new deployment of a stopped Compose service inherits
+	// it.
 	Stopped bool `json:"stopped,omitempty"`
 }
 
@@ -146,7 +149,8 @@ type Step struct {
 	Term       uint64    `json:"term"` // Raft term in which the step was assigned or, once reported, in which the report was committed
 	Message    string    `json:"message,omitempty"`
 	Failure    *Failure  `json:"failure,omitempty"`
-	// Through is the last phase that the node completed early and reported together with this step.
+	// Through is set if the node also completed later phases and reported them with this step. It is the last of those
+	// phases.
 	Through Phase `json:"through,omitempty"`
 }
 

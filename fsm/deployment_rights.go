@@ -21,7 +21,8 @@ func (s *State) ClusterWide(d *Deployment) bool {
 		if t.User != d.Actor && (t.User != "" || t.Name != strings.TrimPrefix(d.Actor, "token:")) {
 			continue
 		}
-		valid := *t // the token may have been revoked since the request
+		// Ignore revocation and expiry, which may have happened after the deployment was requested.
+		valid := *t
 		valid.RevokedAt, valid.ExpiresAt = 0, 0
 		if r, err := s.RightsOf(&valid, 0); err != nil || !r.Role("").Covers(Deployer) {
 			return false

@@ -58,7 +58,7 @@ func (t *tx) trimTimelines(m *Mirrored) {
 		}
 		c := *d
 		c.Events = slices.Concat(d.Events[:maxEvents/2], d.Events[len(d.Events)-maxEvents/2:])
-		if err := t.txn.Insert(tableDeployments, &c); err != nil { // do not call put: the deployment itself has not changed
+		if err := t.txn.Insert(tableDeployments, &c); err != nil { // bypass put, so that trimming does not change ModifyIndex
 			panic(err) // cannot fail: the object is in the table
 		}
 	}

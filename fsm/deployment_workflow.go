@@ -61,7 +61,7 @@ func (t *tx) prepareExclusive(d *Deployment) {
 		for _, r := range collect(t.state().PendingRepairs(n)) {
 			other := t.state().Deployment(r.Deployment)
 			if other != nil && (other.IsChild() || d.IsChild() && !other.OwnHostOnly()) && !slices.Contains(displaced, other) {
-				continue // the active deployment keeps running
+				continue // d does not displace this deployment, so keep its repair
 			}
 			if r.Kind == RepairPlace && r.Project == d.Project && (other == nil || !other.OwnHostOnly() || d.Spec.SharesVolume(other.Spec)) {
 				c := *r
@@ -114,7 +114,8 @@ func (t *tx) activate(d *Deployment) {
 		t.supersede(old, d)
 		d.Replaced = old.ID
 	}
-	if t.level() >= Level4 { // the image may have been recorded at an earlier level
+	// Add volumes for the image's VOLUME paths, which are missing if the deployment was built below Level4.
+	if t.level() >= Level4 {
 		d.Spec = d.Keeping().Spec
 	}
 	t.replacePreviews(d)
@@ -139,7 +140,9 @@ func (t *tx) activate(d *Deployment) {
 func (t *tx) supersede(old, next *Deployment) {
 	c := old.clone()
 	t.finish(c, StatusSuperseded, "replaced by deployment "+next.ID)
-	if c.HasVolumes() && len(c.Instances) > 0 && !c.Stopped { // the replicas may have moved to other nodes, and from now on VolumeNodes uses Targets to find the volumes
+	// Save the current nodes in Targets, because the replicas may have moved since the start. Once the instances are
+	// gone, VolumeNodes uses Targets to find the volumes.
+	if c.HasVolumes() && len(c.Instances) > 0 && !c.Stopped {
 		c.Targets = c.nodes()
 	}
 	c.Stopped = false

@@ -19,7 +19,7 @@ func (s *State) FailsOver(d *Deployment) bool {
 			return false
 		}
 	}
-	if d.Undescribed() { // the image may declare volumes
+	if d.Undescribed() { // the image's VOLUME paths are unknown, so it may hold data
 		return false
 	}
 	return !d.Keeping().HasVolumes() && !d.Spec.Exclusive() && len(d.Spec.HostRights()) == 0

@@ -97,7 +97,7 @@ func (f *FSM) Apply(index, term uint64, entry []byte) []Result {
 	defer f.mu.Unlock()
 	results := f.applyLocked(index, term, entry)
 	if f.halted != nil {
-		index = f.Applied() // republish the same state to wake those waiting for a change
+		index = f.Applied() // stay at the old index, but still publish to wake the waiters
 	}
 	f.publish(index)
 	return results
@@ -219,7 +219,7 @@ func (t *tx) one(b []byte) Result {
 	if body != nil {
 		r.Body = encode(body)
 	}
-	if errs.CodeOf(err) != errs.TooMany { // the result is not stored, because the client is told to retry later
+	if errs.CodeOf(err) != errs.TooMany { // do not store a TooMany result, so that the client's retry can succeed
 		t.note(k, cmd, r)
 	}
 	if h.audited {

@@ -72,7 +72,7 @@ func (m Mount) hostRight() string {
 		return "volume-driver"
 	case m.Type != MountHost, m.ReadOnly && IsTimeZoneFile(m.Source):
 		return ""
-	case strings.TrimPrefix(m.Source, "/var") == "/run/docker.sock": // a read-only mount does not prevent writes to a socket
+	case strings.TrimPrefix(m.Source, "/var") == "/run/docker.sock": // even read-only: such a mount does not prevent writes to a socket
 		return rightDockerSocket
 	case m.ReadOnly:
 		return "path:" + m.Source + ":ro"

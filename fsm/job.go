@@ -10,8 +10,8 @@ import (
 type Job struct {
 	Project string  `json:"project"`
 	Spec    JobSpec `json:"spec"`
-	// Deployment is the ID of the workload whose image, variables and volumes the next run uses. It is "" if the live
-	// deployment no longer has the job, which is then kept until its last run has finished.
+	// Deployment is the ID of the deployment whose image, variables and volumes the next run uses. It is "" if the job
+	// was removed from the live deployment. A removed job stays in the state until its last run has finished.
 	Deployment string `json:"deployment,omitempty"`
 	// Cursor is the time up to which the schedules have been processed, by the leader's clock. It is 0 until the leader
 	// has seen the schedules, and while the project is stopped.
@@ -32,7 +32,8 @@ type JobRun struct {
 	Actor       string `json:"actor,omitempty"`
 	Attempt     int    `json:"attempt"`            // from 1
 	RetryOf     uint64 `json:"retry_of,omitempty"` // number of the previous attempt
-	// Count is the number of consecutive scheduled times that a missed or skipped run stands for. ScheduledAt is the last.
+	// Count is set if this record merges consecutive missed or skipped runs. It is their number, and ScheduledAt is the
+	// due time of the last one.
 	Count      int    `json:"count,omitempty"`
 	Deployment string `json:"deployment,omitempty"` // ID of the workload
 	Node       string `json:"node,omitempty"`
@@ -40,8 +41,8 @@ type JobRun struct {
 	// Timeout is the job's timeout when the run was started.
 	Timeout    Millis `json:"timeout,omitempty"`
 	Cancelling bool   `json:"cancelling,omitempty"` // the node is stopping the container
-	// NodeLost is set on an unknown run whose container may still be running. If its node returns before the job's next run
-	// starts, the node reports the actual result.
+	// NodeLost is set if the run's status is JobUnknown because its node was lost, so its container may still be
+	// running. If the node returns before the job's next run starts, it reports the actual result.
 	NodeLost   bool   `json:"node_lost,omitempty"`
 	Message    string `json:"message,omitempty"` // why the run did not succeed
 	CreatedAt  Time   `json:"created_at"`
@@ -67,7 +68,8 @@ const (
 // Finished reports whether the run is neither pending nor running.
 func (r JobRun) Finished() bool { return r.Status != JobPending && r.Status != JobRunning }
 
-// Open reports whether the run's node has work to do for it, once it has a node.
+// Open reports whether the run still needs action from its node: it is unfinished, or the node was lost and has yet to
+// report the result.
 func (r JobRun) Open() bool { return !r.Finished() || r.NodeLost }
 
 // Limits per job.

@@ -41,7 +41,7 @@ func (s *State) TombstonesSince(index uint64) func(yield func(*Tombstone) bool) 
 // must compare its whole database with the state.
 func (s *State) TombstonesFrom() uint64 {
 	if s.tombstones < keepTombstones {
-		return 0 // trimming never leaves fewer than the limit
+		return 0 // below the limit, no tombstone has been pruned yet
 	}
 	for stone := range all[Tombstone](s, tableTombstones) {
 		return stone.ModifyIndex
@@ -97,7 +97,7 @@ func (f *FSM) AuditFrom() uint64 {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.audit.len() < keepAudit {
-		return 0 // trimming never leaves fewer than the limit
+		return 0 // below the limit, no record has been pruned yet
 	}
 	return f.audit.at(f.audit.first).Index
 }
@@ -176,7 +176,7 @@ func (t *tx) trimTombstones(m *Mirrored) {
 	for _, stone := range t.oldestHolding(m) {
 		c := *stone
 		c.Last = nil
-		if err := t.txn.Insert(tableTombstones, &c); err != nil { // does not call put, which would overwrite the index of the removal
+		if err := t.txn.Insert(tableTombstones, &c); err != nil { // bypass put, which would overwrite the log index of the removal
 			panic(err) // cannot fail: the object is in the table
 		}
 		count.add(0, -len(stone.Last))

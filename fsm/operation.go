@@ -26,7 +26,7 @@ const (
 type ServiceUpdate struct {
 	// Name may be "" if the project has only one service. A single-container project also accepts "web" and its own name.
 	Name     string    `json:"name,omitempty"`
-	Replicas *Replicas `json:"replicas,omitempty"` // setting it starts a stopped service
+	Replicas *Replicas `json:"replicas,omitempty"` // setting a count also starts the service if it is stopped
 	Port     *int      `json:"port,omitempty"`
 	// Resources replaces all limits.
 	Resources *Resources `json:"resources,omitempty"`
@@ -38,7 +38,7 @@ type ServiceUpdate struct {
 	Overlap *bool `json:"overlap,omitempty"`
 }
 
-// Over returns spec with the update's settings, except for the replica count.
+// Over returns spec with the update applied to it. It does not change the replica count.
 func (u ServiceUpdate) Over(spec Spec) Spec {
 	c := &spec.Container
 	if u.Port != nil {
@@ -70,8 +70,8 @@ func (d *Deployment) Update(service string) *ServiceUpdate {
 	return nil
 }
 
-// editedPrefix starts the Input of a service whose settings no longer match its compose file. No builder declares such an
-// input, so the next deployment of the file replaces the service.
+// editedPrefix is the prefix of Input for a service whose settings were updated and no longer match its compose file.
+// No builder produces an Input with this prefix, so the next deployment of the file always replaces the service.
 const editedPrefix = "edited."
 
 // Edited reports whether d runs a Compose service with settings that were changed by an update.
@@ -119,8 +119,8 @@ func (s *State) Derive(p *Project, op Operation, updates []ServiceUpdate) (*Depl
 	return d, s.updatePlain(d, live)
 }
 
-// operable returns the project's live deployment, or an error if there is none or it is about to be replaced. An operation
-// that was queued behind another deployment would undo it.
+// operable returns the project's live deployment. It returns an error if there is none or if another deployment is in
+// progress, because an operation queued behind that deployment would restore the old code and settings.
 func (s *State) operable(p *Project) (*Deployment, error) {
 	for d := range s.DeploymentsOf(p.Name, 0) {
 		if !d.Preview && !d.Status.Terminal() {
@@ -157,7 +157,8 @@ func (d *Deployment) serviceNames() (names []string) {
 	return names
 }
 
-// resolveService returns the name in the state of the long-running service that a user means by name.
+// resolveService maps a service name given by a user to the name stored in the state. It accepts only long-running
+// services.
 func (d *Deployment) resolveService(name string) (string, error) {
 	names := d.serviceNames()
 	switch {
@@ -222,7 +223,7 @@ func (s *State) EditedKeys(d *Deployment, u ServiceUpdate) []string {
 	return spec.ChangedKeys(u.Over(spec))
 }
 
-// updated returns the spec that an update gives one of live's services, including its replica count.
+// updated returns the spec of one of live's services after applying u, including the replica count.
 func (s *State) updated(live *Deployment, u ServiceUpdate) (Spec, error) {
 	w := s.Workload(live, u.Name)
 	next := w.clone()
@@ -268,14 +269,15 @@ func checkScale(w *Deployment, n Replicas) error {
 	return nil
 }
 
-// updatePlain applies d's update to d, which has no services.
+// updatePlain applies the update in d.Updates to the spec of d, a deployment without Compose services.
 func (s *State) updatePlain(d, live *Deployment) (err error) {
 	u := d.Updates[0]
 	if d.Spec, err = s.updated(live, u); err != nil {
 		return err
 	}
 	d.Scaled = d.Scaled || u.Replicas != nil
-	// Without a recorded origin, a changed setting would count as coming from the project file, and a push would reset it.
+	// Mark the changed settings as inherited. Otherwise they would count as coming from the project file, and the next
+	// git push would reset them.
 	setBy := SetBy{}
 	for _, key := range s.EditedKeys(live, u) {
 		setBy[key] = SetByInheritance
@@ -304,7 +306,8 @@ func (s *State) checkUpdatedServices(d *Deployment) error {
 	return CheckServices(services)
 }
 
-// applyUpdate applies the operation of the parent d to c, its candidate for a service. c is a copy of the live service.
+// applyUpdate applies the operation of the parent deployment d to c, the proposed child deployment for one of its
+// services. c starts as a copy of the live child.
 func (s *State) applyUpdate(d, c *Deployment) {
 	u := d.Update(c.Service)
 	if u == nil {
@@ -327,9 +330,10 @@ func (c *Deployment) setScale(n int) {
 	}
 }
 
-// keepOperations carries the effect of earlier scale and stop commands over to c, the candidate of the parent d for a
-// service. A scale is kept by a rollback, and by a source that does not ask for several replicas. A service stays stopped,
-// except that a deployment of a project that is stopped entirely starts all services.
+// keepOperations carries earlier scale and stop commands over to c, the proposed child deployment for one of d's
+// services. A scaled service keeps its replica count if d is a rollback or the compose file does not ask for several
+// replicas. A stopped service stays stopped, unless the whole project is stopped; deploying such a project starts all
+// services.
 func (s *State) keepOperations(d, c *Deployment) {
 	p, live := s.Project(d.Project), s.ActiveFor(c)
 	if live == nil || d.Preview || c.OneShot {
@@ -348,8 +352,8 @@ func (s *State) keepOperations(d, c *Deployment) {
 	}
 }
 
-// KeepsScale reports whether the plain deployment d takes over the replica count that was set by scaling the live
-// deployment. A rollback does, and so does a deployment that sets no replica count.
+// KeepsScale reports whether d, a deployment without Compose services, inherits the replica count that a user set by
+// scaling the live deployment. Only a rollback or a deployment that sets no replica count can inherit it.
 func (s *State) KeepsScale(d *Deployment) bool {
 	live := s.ActiveOf(s.Project(d.Project))
 	if live == nil || !live.Scaled || d.IsChild() || d.Preview || d.Operation != "" || d.Spec.Replicas != ReplicasAuto && (d.RollbackOf == "" || s.Promotes(d)) {
@@ -359,7 +363,8 @@ func (s *State) KeepsScale(d *Deployment) bool {
 	return live.Spec.Replicas == 1 || fresh && !d.Spec.Exclusive()
 }
 
-// keepScale applies KeepsScale to d, unless d turns a container into a static site or the reverse.
+// keepScale copies the live deployment's replica count to d if KeepsScale is true, unless d turns a container into a
+// static site or the reverse.
 func (s *State) keepScale(d *Deployment) {
 	if live := s.ActiveOf(s.Project(d.Project)); s.KeepsScale(d) && live.IsImage() == d.IsImage() {
 		d.Spec.Replicas, d.Scaled = live.Spec.Replicas, true

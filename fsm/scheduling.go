@@ -121,7 +121,7 @@ func (n *Node) satisfies(attribute string, equal bool, want string) bool {
 	os, arch, _ := strings.Cut(n.Platform, "/")
 	var have string
 	switch attribute {
-	case "role": // every node is both a manager and a worker
+	case "role": // Swarm's node.role: every Kontiki node counts as both manager and worker
 		return true
 	case "id", "hostname":
 		have = n.ID

@@ -114,7 +114,8 @@ type Membership struct {
 	WaitingFor string `json:"waiting_for,omitempty"`
 	// Rechecked is set once a child deployment has been asked to repeat its health check before going live.
 	Rechecked bool `json:"-" cbor:"rechecked,omitempty"`
-	// TasksPending is set if the child reuses a service that was deployed while stopped, whose tasks have not run yet.
+	// TasksPending is set if the service was deployed while it was stopped, so its release commands have not run yet.
+	// They run when this child starts it.
 	TasksPending bool `json:"-" cbor:"tasks_pending,omitempty"`
 	// Health is the overall health of a live child deployment, across its instances.
 	Health Condition `json:"health,omitzero"`

@@ -71,7 +71,8 @@ func (d *Deployment) newChild(service Service) *Deployment {
 	if c.Scheduling = service.Scheduling; c.Spec.Replicas > 1 {
 		c.Scale, c.Spec.Replicas, c.Spec.Container.ImageVolumes = int(c.Spec.Replicas), 1, ImageVolumesFresh
 	}
-	if c.OneShot { // a one-shot service runs at the same time as the services whose volumes it mounts
+	// Allow shared volumes: a one-shot service runs alongside the services whose volumes it mounts.
+	if c.OneShot {
 		c.Spec.Container.Overlap = true
 	}
 	if c.Preview {
@@ -150,8 +151,8 @@ func (t *tx) addReplicas(d *Deployment) {
 	}
 }
 
-// resize adds or drops replicas until a service of d has template.Scale of them. New replicas are copies of template, and
-// reuse the image of the service's first replica.
+// resize adds or removes replicas of one of d's services until it has template.Scale replicas. New replicas are copies
+// of template, and reuse the image of first, the service's first replica.
 func (t *tx) resize(d, template, first *Deployment) {
 	m := d.Member(first.Service)
 	var replicas []string
@@ -170,8 +171,8 @@ func (t *tx) resize(d, template, first *Deployment) {
 	m.Replicas = replicas
 }
 
-// carryOver makes the live children of a service members of d, so that they keep running. c, the discarded candidate for the
-// service, decides how many replicas it has.
+// carryOver adds the live child deployments of an unchanged service to d, so that they keep running. c is the child
+// that would have replaced them; only its replica count is used.
 func (t *tx) carryOver(d, c *Deployment, why string) {
 	m, live := d.Member(c.Service), t.state().ActiveOf(t.state().Project(d.Project)).Member(c.Service)
 	m.Deployment, m.Replicas = live.Deployment, live.Replicas
@@ -182,23 +183,24 @@ func (t *tx) carryOver(d, c *Deployment, why string) {
 	t.event(d, "", "service "+c.Service+" "+why)
 }
 
-// keepsRunning reports whether the live children of a service can stay as they are, so that the parent d does not need its
-// candidate c.
+// keepsRunning reports whether the parent deployment d can reuse a service's live child deployments instead of
+// replacing them with c.
 func (s *State) keepsRunning(d, c *Deployment) bool {
 	live := s.Unchanged(c)
 	return live != nil && live.Stopped == c.Stopped && !d.restarts(*d.Member(c.Service))
 }
 
-// Unchanged returns the live child deployment that runs what c would run, whatever the number of replicas, or nil. It also returns nil if the
-// answer depends on an image that c has not pulled yet.
+// Unchanged returns the live child deployment of c's service if c would run the same image and settings, and otherwise
+// nil. The replica count may differ. It also returns nil if c must pull its image before the two can be compared.
 func (s *State) Unchanged(c *Deployment) *Deployment {
 	live := s.ActiveFor(c)
 	switch {
 	case live == nil || c.Preview || c.OneShot || live.Input != c.Input || !live.Scheduling.equal(c.Scheduling):
 		return nil
-	case live.Scale != c.Scale && checkScale(live, Replicas(max(c.Scale, 1))) != nil: // the live replica cannot get siblings
+	case live.Scale != c.Scale && checkScale(live, Replicas(max(c.Scale, 1))) != nil:
+		// The live replica cannot be scaled to the new count, so it must be replaced.
 		return nil
-	case c.Source.Image == nil: // the build inputs are unchanged
+	case c.Source.Image == nil: // built from source: the same Input means the same image
 		return live
 	case c.Artifact == nil && c.Source.Image.Pull != PullAlways, sameImage(c, live):
 		return live
@@ -215,8 +217,8 @@ func sameImage(a, b *Deployment) bool {
 	return x.ID == y.ID || x.Identity != "" && x.Identity == y.Identity || x.Reference != "" && x.Reference == y.Reference
 }
 
-// restarts reports whether m must be replaced even if it is unchanged: d restarts it, or replaces a long-running service
-// that m depends on with Dependency.Restart set.
+// restarts reports whether d must replace the service m even if it is unchanged. That is the case if d is a restart of
+// m, or if d replaces a long-running dependency of m that has Dependency.Restart set.
 func (d *Deployment) restarts(m Member) bool {
 	return d.Operation == OperationRestart && d.Update(m.Name) != nil || slices.ContainsFunc(m.DependsOn, func(dep Dependency) bool {
 		other := d.Member(dep.Service)

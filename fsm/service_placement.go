@@ -106,7 +106,7 @@ func (t *tx) placeChildren(d *Deployment) *errs.Error {
 		}
 		for _, node := range w.nodes() {
 			p.used[node] = true
-			p.replicas[[2]string{w.Service, node}]++ // the replicas that keep running when a service is scaled up
+			p.replicas[[2]string{w.Service, node}]++ // count the existing replicas, which keep running when a service is scaled up
 		}
 	}
 	for _, group := range groups {
@@ -171,7 +171,9 @@ func (p *placer) place(group, children []*Deployment) ([]string, string, *errs.E
 	case c.Spec.Replicas == ReplicasAll:
 		var all []string
 		for _, n := range candidates {
-			if slices.Contains(p.parent.Targets, n.ID) || n == p.best(candidates, children) { // the leader adds the other nodes once they can run the service
+			// Start on the parent's targets and the best node. The leader adds the other nodes once they can run the
+			// service.
+			if slices.Contains(p.parent.Targets, n.ID) || n == p.best(candidates, children) {
 				all = append(all, n.ID)
 			}
 		}

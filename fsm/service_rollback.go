@@ -21,7 +21,7 @@ func (s *State) rebuild(p *Project, target *Deployment, id string) (*Deployment,
 		pinned.Ref, d.Source.Git = g.Commit, &pinned
 	}
 	d.Spec.Env = maps.Clone(p.Env)
-	if live := s.ActiveOf(p); live != nil { // for a promotion, the preview's own variables are dropped
+	if live := s.ActiveOf(p); live != nil { // start from the live variables, so that a promoted preview does not keep its own
 		d.Spec.Env = s.CurrentEnv(p, live)
 		maps.DeleteFunc(d.Spec.Env, func(name string, _ Sealed) bool { return live.SetBy[EnvKey(name)] == SetByFile })
 		if !d.Spec.Edge.Access.Restricted() {

@@ -14,11 +14,11 @@ const sourceFilePrefix = privatePrefix + "source."
 // are valid in a variable's name.
 func SourceFileVariable(id string) string { return sourceFilePrefix + id }
 
-// sentFilePrefix starts the names of the variables that hold files which a client sent apart from the source.
+// sentFilePrefix is the name prefix of variables that hold files uploaded separately from the source archive.
 const sentFilePrefix = privatePrefix + "file."
 
-// SentFileVariable is like SourceFileVariable for a file that a client sent apart from the source. A deployment of another
-// source can inherit it.
+// SentFileVariable is like SourceFileVariable for a file that was uploaded separately from the source archive. Unlike a
+// source file, it can be inherited by a deployment of a different source.
 func SentFileVariable(id string) string { return sentFilePrefix + id }
 
 // IsSourceFile reports whether a variable holds a file of its deployment's source. Such a variable belongs to that source,
@@ -59,8 +59,8 @@ func (t *tx) sealSource(d *Deployment, r *SealedSource) error {
 	return nil
 }
 
-// withSourceFiles returns env with its source files replaced by those of the deployment from, and with the files that were
-// sent for that deployment.
+// withSourceFiles returns env with its source files replaced by those of the deployment from. It also adds the files
+// that were uploaded separately for that deployment.
 func withSourceFiles(env map[string]Sealed, from *Deployment) map[string]Sealed {
 	files := maps.Clone(from.Spec.Env)
 	maps.DeleteFunc(files, func(name string, _ Sealed) bool {

@@ -49,7 +49,7 @@ func (s *State) WithServices(d *Deployment) *Deployment {
 		if n := 1 + len(d.Member(main).Replicas); n > 1 {
 			c.Spec.Replicas = Replicas(n)
 		}
-		if w.Status == d.Status { // otherwise the instances belong to another parent
+		if w.Status == d.Status { // if the statuses differ, another parent now owns the child and its instances
 			c.Instances = append(c.Instances, w.Instances...)
 		}
 	}

@@ -80,9 +80,9 @@ func (d *Deployment) Immovable() bool {
 	return d.awaitsStart() || started && (d.OneShot || d.HasVolumes())
 }
 
-// Predecessor returns the active workload whose data w is expected to find, or nil. Normally that is the workload of the
-// same service. If w's service is new, it may replace a service that the same deployment removes. The predecessor is then a
-// removed service's workload that has a volume at a path that w mounts, preferably the same volume that w uses.
+// Predecessor returns the active workload whose volume data w should take over, or nil. Normally that is the workload
+// of the same service. A new service may instead replace a service that the same deployment removes. In that case the
+// predecessor is a removed service that mounts a volume at one of w's mount paths, preferably the same volume as w.
 func (s *State) Predecessor(w *Deployment) (found *Deployment) {
 	if active := s.ActiveFor(w); active != nil {
 		return active

@@ -280,7 +280,7 @@ func (t *tx) switchServices(d *Deployment) {
 func (t *tx) activateChild(c *Deployment) {
 	c.Phase, c.PhaseProgress, c.PhaseUpdatedAt, c.FinishedAt, c.WaitingFor = PhaseActive, PhaseActive.Progress(), t.now, t.now, ""
 	t.clearLeftOut(c)
-	if c.IsJob() { // its volumes are created and recorded by its first run
+	if c.IsJob() { // a job has no volumes to record until its first run creates them
 		c.Status, c.Instances = StatusCompleted, nil
 		t.event(c, "", "ready to run on "+strings.Join(c.Targets, ", "))
 		return

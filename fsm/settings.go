@@ -80,7 +80,7 @@ func (s Settings) Validate(level Level) error {
 	}
 	const tooLong = "use a duration of at most 720h"
 	switch {
-	case s.NodeLost > Longest: // this also bounds node_away
+	case s.NodeLost > Longest: // node_away needs no such check, because it cannot exceed node_lost
 		return bad("node_lost", tooLong)
 	case s.Stuck > Longest:
 		return bad("stuck", tooLong)

@@ -121,7 +121,7 @@ func (r *ImageRef) RunsOn(platform string) bool {
 	if platform == "" || len(r.Platforms) == 0 || slices.Contains(r.Platforms, platform) {
 		return true
 	}
-	switch platform { // architectures that also run older binaries
+	switch platform { // 64-bit platforms also run their 32-bit images
 	case "linux/amd64":
 		return slices.Contains(r.Platforms, "linux/386")
 	case "linux/arm64":

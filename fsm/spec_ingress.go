@@ -189,7 +189,7 @@ func (e Edge) checkRedirectLoops() error {
 			next[from] = strings.TrimSuffix(to, "/")
 		}
 	}
-	seen := map[string]int{} // the round in which each path was visited
+	seen := map[string]int{} // for each path, the 1-based index of the redirect whose chain first reached it
 	for i, r := range e.Redirects {
 		at := strings.TrimSuffix(r.From, "/")
 		for to, leads := next[at]; leads && seen[at] == 0; to, leads = next[at] {

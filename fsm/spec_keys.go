@@ -19,7 +19,8 @@ var specFields = func() map[string][]int {
 			case prefix+name == "env":
 			case f.Type.Kind() != reflect.Struct:
 				fields[prefix+name] = at
-			case name == "container" || name == "runtime" || name == "edge": // top-level keys in kontiki.yaml
+			case name == "container" || name == "runtime" || name == "edge":
+				// These structs add no prefix, because their fields are top-level keys in kontiki.yaml.
 				walk(f.Type, prefix, at)
 			default:
 				walk(f.Type, prefix+name+".", at)

@@ -66,7 +66,7 @@ func (r Runtime) validate() error {
 }
 
 func checkCapabilities(names []string) error {
-	if len(names) > 2*maxComposeItems { // a service's cap_add and cap_drop together
+	if len(names) > 2*maxComposeItems { // twice the list limit, because names may combine cap_add and cap_drop
 		return invalid("cap_add", "too many capabilities: %d", len(names)).WithHint("remove some of them")
 	}
 	for _, name := range names {

@@ -66,7 +66,8 @@ func (s *State) CheckVolumeChange(d *Deployment) error {
 		return nil
 	}
 	ok := s.Deployment(p.VolumeChange)
-	if ok != nil { // the acceptance covers all services of the refused deployment
+	// Accepting a deployment's change covers all of its services, so compare with the same service as d.
+	if ok != nil {
 		ok = s.Workload(s.Owner(ok), d.Service)
 	}
 	if ok != nil && ok.Number > active.Number && slices.Equal(ok.Spec.Container.Volumes, d.Spec.Container.Volumes) {

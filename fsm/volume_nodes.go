@@ -30,7 +30,7 @@ func (s *State) lastNodes(d *Deployment) (nodes []string) {
 		}
 	}
 	for last := range s.WorkloadsOf(d.Project) {
-		worked := last.Status == StatusActive || last.Status == StatusSuperseded || last.ID == d.RollbackOf // the rollback target may be a preview
+		worked := last.Status == StatusActive || last.Status == StatusSuperseded || last.ID == d.RollbackOf // also accept the rollback target, which may be a preview
 		if !worked || !last.HasVolumes() || !last.Spec.SharesVolume(d.Spec) {
 			continue
 		}

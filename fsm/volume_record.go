@@ -273,7 +273,8 @@ func (t *tx) adoptVolumes() {
 	for _, old := range collect(s.Projects("")) {
 		t.editVolumes(old.Name, func(p *Project) {
 			p.Volumes = slices.DeleteFunc(s.inferVolumes(old), func(r VolumeRecord) bool { return !s.staying(r.Node) })
-			for _, k := range old.Kept { // a restore is in progress
+			// A restore from a backup is in progress. Mark its volumes as missing until their data is written.
+			for _, k := range old.Kept {
 				for _, name := range k.Names {
 					if k.waits() && s.Node(k.From) == nil {
 						r := p.record(name, k.From)

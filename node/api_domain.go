@@ -22,7 +22,9 @@ func (n *Node) apiOnIngress() http.Handler {
 	n.onClose(n.cancelAPI)
 	return deadline.Handler(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		conn, now := http.NewResponseController(w), time.Now()
-		if r.ContentLength != 0 { // without a body, net/http is already reading ahead, and a timeout would cancel the request
+		// Set a read deadline only if there is a body. Otherwise net/http is already reading from the connection in the
+		// background, and the deadline would cancel the request.
+		if r.ContentLength != 0 {
 			_ = conn.SetReadDeadline(now.Add(apiReadTimeout))
 		}
 		_ = conn.SetWriteDeadline(now.Add(apiWriteTimeout))

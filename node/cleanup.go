@@ -16,8 +16,9 @@ func (c Config) owner(clusterID, nodeID string) teardown.Owner {
 	return teardown.Owner{ClusterID: clusterID, NodeID: nodeID, DataDir: c.DataDir, Open: openContainerEngine, VolumeCommands: VolumeCommands, Logger: c.Logger}
 }
 
-// noteEngine records the engine that the node uses now. hadDocker means that the node used an engine before. If the node has
-// no engine now, and an older version did not record the address of the previous engine, the configured address is assumed.
+// noteEngine records which Docker engine the node uses, so that its containers can be found for cleanup. hadDocker
+// means that the node used an engine before. Older versions did not record that engine's address, so if the node has no
+// engine now, the configured address is assumed.
 func (n *Node) noteEngine(hadDocker bool) error {
 	switch {
 	case n.containers != nil:
@@ -96,12 +97,14 @@ func (o *CleanupOptions) identify() ([]string, error) {
 			WithHint("pass either --data, or --cluster and --node, but not both")
 	}
 	o.ClusterID, o.NodeID = id.ClusterID, id.NodeID
-	if keys, err := pki.Load(o.path("tls")); err == nil && member.CheckDuplicateAt(id.NodeID, id.clusterAddr(), keys) != nil { // without its keys the node cannot be running
+	// Refuse if the node is running. If its keys cannot be loaded, it cannot be running, so skip the check.
+	if keys, err := pki.Load(o.path("tls")); err == nil && member.CheckDuplicateAt(id.NodeID, id.clusterAddr(), keys) != nil {
 		return nil, errs.New(errs.Conflict, "node %q is running and would restart its containers", id.NodeID).
 			WithHint("stop it first; to remove it from the cluster: kontiki peers remove %s", id.NodeID)
 	}
 	used, err := teardown.LoadHistory(o.DataDir)
-	if used.Host != "" || id.Docker && len(used.Former) == 0 { // older versions did not record the engine
+	// Older versions did not record the engine. If such a node used Docker, include used.Host even though it is empty.
+	if used.Host != "" || id.Docker && len(used.Former) == 0 {
 		return append(used.Former, used.Host), err
 	}
 	return used.Former, err

@@ -114,7 +114,7 @@ func (c Config) validate() error {
 	for _, a := range []struct{ field, addr string }{
 		{"cluster_addr", c.ClusterAddr}, {"api_addr", c.APIAddr}, {"ingress_addr", c.IngressAddr}, {"ingress_tls_addr", c.IngressTLSAddr},
 	} {
-		if a.addr == "" { // the default HTTPS address is skipped if its port is in use
+		if a.addr == "" { // the HTTPS address is optional; its default is used only if the port is free
 			continue
 		}
 		_, port, err := net.SplitHostPort(a.addr)

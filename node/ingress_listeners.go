@@ -169,7 +169,8 @@ func (n *Node) startIngress(ctx context.Context, wg *sync.WaitGroup, fatal conte
 			continue
 		case !errors.Is(err, unix.EADDRINUSE) || e == &n.plain && n.probes == nil:
 			return err
-		case !reported: // two nodes that start at the same time can both have bound the address
+		case !reported:
+			// The address was bound but cannot be listened on, which happens when two nodes start at the same time.
 			n.reportPortInUse(e, err)
 		}
 		wg.Go(func() {

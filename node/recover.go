@@ -158,8 +158,8 @@ func recoveryCommands(s *fsm.State, id string) (out []fsm.Body) {
 		out = append(out, fsm.JobsReset{})
 	}
 	if s.Level() < fsm.Level8 && len(describeRecovery(s, Identity{NodeID: id}).Volumes) > 0 {
-		// Raise the cluster to level 8, which records the volumes, while their nodes are still members. Otherwise the
-		// services that use those volumes would start with empty volumes.
+		// Raise the cluster to level 8 before the other nodes are removed, so that their volumes are recorded.
+		// Otherwise the services that use those volumes would start with empty ones.
 		out = append(out, fsm.ClusterLevel{Level: fsm.Level8})
 	}
 	return append(out, leave...)

@@ -159,8 +159,8 @@ func restoreCommands(s *fsm.State, id Identity, m backup.Manifest) []fsm.Body {
 		out = append(out, fsm.JobsReset{})
 	}
 	if s.Level() < fsm.Level8 && (len(m.Volumes) > 0 || len(m.Data) > 0) {
-		// Raise the cluster to level 8, which accepts the names of image volumes and records the volumes, while their nodes
-		// are still members.
+		// Raise the cluster to level 8 before the old nodes are removed, so that their volumes are recorded. Level 8 is
+		// also required for the generated names of image volumes.
 		out = append(out, fsm.ClusterLevel{Level: fsm.Level8})
 	}
 	out = append(out, stagingCommands(id.NodeID, m.Data)...)

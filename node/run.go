@@ -46,7 +46,9 @@ func (n *Node) Run(ctx context.Context) error {
 
 	select {
 	case <-ctx.Done():
-		if n.Ready() == nil { // if the node is not ready, the next process may take a long time to start serving, or may be a rollback to a version that cannot inherit sockets
+		// Pass the ingress sockets to the next process only if this node is ready. Otherwise the next process may be
+		// slow to start serving, or may be an older version that cannot inherit sockets.
+		if n.Ready() == nil {
 			n.storeSockets()
 		}
 		n.drainTraffic(run)
@@ -85,7 +87,7 @@ func (n *Node) runWorkloads(ctx context.Context, fatal context.CancelCauseFunc) 
 		return
 	}
 	wg.Go(func() {
-		if n.readiness.IsCaughtUp() { // without a leader the node starts no containers, but keeps serving the existing ones
+		if n.readiness.IsCaughtUp() { // without a leader no container is started, so there is nothing to wait for
 			n.readiness.AwaitProjects(ctx, n.agent.Settled, n.reconciled)
 		}
 		n.readiness.MarkServing()

@@ -50,7 +50,9 @@ func (n *Node) stop() {
 	wg.Go(func() { n.shutdown(inFlight, "ingress") })
 	defer n.reportStopping()()
 	wg.Go(func() {
-		leaving, cancelLeave := context.WithTimeout(inFlight, n.cfg.StopWithin/4) // without this timeout, an open relayed stream would prevent the other nodes from confirming that they have stopped relaying
+		// Limit the wait. Otherwise one open relayed stream would keep the other nodes from ever confirming that they
+		// have stopped relaying.
+		leaving, cancelLeave := context.WithTimeout(inFlight, n.cfg.StopWithin/4)
 		n.traffic.Leave(leaving)
 		cancelLeave()
 		go func() {

@@ -27,7 +27,7 @@ const (
 type Bundle struct {
 	// CA is the CA that signed the node's certificate.
 	CA  *CA
-	all []*CA // trusted CAs, oldest first: the one in the CA field and, during a rotation, its predecessor or successor
+	all []*CA // trusted CAs, oldest first; includes CA and, during a rotation, its predecessor or successor
 	// Cert and Key are the node's certificate and private key, PEM-encoded.
 	Cert, Key []byte
 

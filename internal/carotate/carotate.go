@@ -68,7 +68,7 @@ func (r *Rotator) Trusts(conn tls.ConnectionState) bool {
 	if !r.retired.Load() {
 		return true
 	}
-	if len(conn.PeerCertificates) == 0 || time.Now().After(conn.PeerCertificates[0].NotAfter) { // no certificate outlives its CA
+	if len(conn.PeerCertificates) == 0 || time.Now().After(conn.PeerCertificates[0].NotAfter) { // this also covers CA expiry: no certificate outlives its CA
 		return false
 	}
 	bundle, leaf := r.Bundle(), sha256.Sum256(conn.PeerCertificates[0].Raw)
@@ -110,7 +110,8 @@ func (r *Rotator) Run(ctx context.Context) {
 			logged = err.Error()
 			r.Logger.Warn("failed to update this node's certificate", "error", err)
 		}
-		for unchanged := true; unchanged; { // most log entries do not change the cluster object
+		// Wait until the cluster object changes or the ticker fires. Most log entries do not change that object.
+		for unchanged := true; unchanged; {
 			select {
 			case <-changed:
 				changed = r.Replica.Changed()

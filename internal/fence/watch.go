@@ -67,7 +67,7 @@ func (s *Service) Former() []api.FormerNode {
 
 // watched reports whether a former node's address is checked.
 func watched(s *fsm.State, id string, f former) bool {
-	if f.Forgotten || !s.Removed(id) { // the node is still a member if the recovery was interrupted
+	if f.Forgotten || !s.Removed(id) { // if the recovery was interrupted, the node may still be a member
 		return false
 	}
 	for n := range s.Nodes() {

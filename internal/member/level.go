@@ -52,7 +52,7 @@ func upgradeProgress(level fsm.Level, peers []api.Peer, statuses []*cluster.Stat
 func (g *Group) RaiseLevel(ctx context.Context, term uint64) {
 	tick := time.NewTicker(max(g.Steady/60, 10*time.Millisecond))
 	defer tick.Stop()
-	for g.Replica.Level() < fsm.LevelNewest { // a higher level needs a newer binary
+	for g.Replica.Level() < fsm.LevelNewest { // stop at LevelNewest, the highest level that this binary supports
 		if err := g.raiseOnce(ctx, term); err != nil && ctx.Err() == nil {
 			g.Logger.Warn("failed to raise the cluster's level", "term", term, "error", err)
 		}

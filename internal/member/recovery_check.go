@@ -78,7 +78,7 @@ func CheckQuorumLost(self string, members []cluster.Member, running []Survivor, 
 	leader := ""
 	for _, s := range running {
 		names = append(names, s.Node)
-		if s.leader != "" && s.leader != self { // ignore this node as leader: it may have stopped only a moment ago
+		if s.leader != "" && s.leader != self { // ignore reports that this node leads: it may have stopped only a moment ago
 			leader = s.leader
 		}
 	}

@@ -68,7 +68,7 @@ func (g *Group) StatusWithin(ctx context.Context, timeout time.Duration) api.Clu
 		highest = max(highest, p.MatchIndex)
 	}
 	for i := range out.Peers {
-		out.Peers[i].Lag = highest - out.Peers[i].MatchIndex // an unreachable node has confirmed no entry
+		out.Peers[i].Lag = highest - out.Peers[i].MatchIndex // MatchIndex is 0 for an unreachable node, so it lags by the whole log
 	}
 	return out
 }

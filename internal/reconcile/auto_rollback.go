@@ -111,8 +111,8 @@ func (x *window) round(id string, now time.Time, inventories map[string]inventor
 			}
 			switch {
 			case h.Server && h.Container != nil && h.Container.Health == fsm.HealthStarting:
-				// The container is not healthy yet. A container that starts again after a failure or a restart keeps
-				// its unhealthy count.
+				// The container is still starting, so leave its unhealthy count unchanged. A restart after a failure
+				// must not reset the count.
 			case h.Server:
 				delete(x.unhealthy, node)
 			case now.Sub(x.loggedAt[node]) >= windowPause/2:

@@ -21,7 +21,7 @@ func (p *planner) startQueued() {
 		targets := p.scheduler().Targets(d)
 		builder := p.pickBuilder(d, targets)
 		if len(targets) > 0 && d.RollbackOf != "" {
-			builder = targets[0] // there is nothing to build
+			builder = targets[0] // a rollback builds nothing, so any target can be its builder
 		}
 		if builder == "" || len(targets) == 0 {
 			continue

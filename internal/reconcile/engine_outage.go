@@ -17,9 +17,9 @@ const engineShutdown = 3 * time.Second
 // Outage records the attempts of a step that failed because of an engine outage. These lost attempts do not count
 // against the attempt limit.
 type Outage struct {
-	Lost    int       // attempt number of the last lost attempt; only later attempts count against the limit
+	Lost    int       // number of the last attempt that failed in an outage; only later attempts count
 	Unclear bool      // set until it is known whether an outage caused the latest failure
-	since   time.Time // when the first attempt was lost
+	since   time.Time // when the first attempt failed in an outage
 }
 
 // stepOf identifies a node's step in a phase, regardless of attempt and state.

@@ -194,7 +194,7 @@ func crashLoop(now fsm.Condition, c *inventory.Container) (fsm.HealthStatus, str
 func overall(all []fsm.Instance, want int) (fsm.HealthStatus, string) {
 	count, first := map[fsm.HealthStatus]int{}, ""
 	for _, x := range all {
-		// If enough replicas are healthy, the status of the surplus replicas does not matter.
+		// Surplus replicas are counted too, but their status does not matter if enough replicas are healthy.
 		count[x.Status]++
 		if x.Status != fsm.HealthHealthy && first == "" {
 			first = x.Node + ": " + x.Reason

@@ -131,7 +131,7 @@ func (l *Loop) handleResponse(ctx context.Context, a pollResult) {
 
 // mergeReport merges a node's report into those received since the last pass.
 func (l *Loop) mergeReport(node string, r inventory.Report, asked time.Time) {
-	if r.Engine != "" || len(r.Projects) == 0 { // an engine counts as recovered only after a full report
+	if r.Engine != "" || len(r.Projects) == 0 { // any report can show an engine failure, but only a full report shows a recovery
 		l.engine(node, r.Engine, time.Now())
 	}
 	r = l.watch.answered(node, r, asked, time.Now())

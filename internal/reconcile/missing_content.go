@@ -19,7 +19,7 @@ func (p *planner) missingContent(d *fsm.Deployment) *fsm.Failure {
 		if what, gone = "artifact", p.missingBlob(a.Content); gone == "" {
 			gone = p.missingBlob(a.Manifest)
 		}
-	case a.Image != nil && a.Image.Reference == "": // no registry has the image
+	case a.Image != nil && a.Image.Reference == "": // the image is in no registry, so its blob is the only source
 		what, gone = "image", p.missingBlob(a.Content)
 	}
 	if gone == "" {

@@ -66,7 +66,7 @@ func (p *planner) reassign(d *fsm.Deployment) bool {
 			return false
 		}
 		if p.s.Parted(d, targets...) {
-			targets = nil // the remaining nodes would continue with empty volumes
+			targets = nil // choose new targets: none of the remaining ones has the volume data
 		}
 	}
 	if times := handovers(d); times >= p.settings.MaxAttempts && (d.RoleIn(d.Phase) == fsm.RoleBuilder || len(targets) == 0) {
@@ -90,7 +90,9 @@ func (p *planner) reassign(d *fsm.Deployment) bool {
 		return false // no node can take over; wait for one
 	}
 	if p.node(builder) == nil {
-		builder = targets[0] // the builder finished and has since been removed; the command must name a current node
+		// The builder has finished and was then removed from the cluster. The command must name a member, so use a
+		// target.
+		builder = targets[0]
 	}
 	p.load[builder]++
 	p.emit(fsm.DeploymentAssign{ID: d.ID, Phase: d.Phase, Builder: builder, Targets: targets, Reason: p.describeUnavailable(d)})

@@ -75,7 +75,8 @@ func (w *Watch) Observe(s *fsm.State, now time.Time) Observation {
 	o.Leaving = matchDurations(s, &w.leaves, now, func(n *fsm.Node) bool { return n.State == fsm.NodeLeaving })
 	o.SinceRequest = w.sinceRequest(s, now)
 	for n := range s.Nodes() {
-		if n.State != fsm.NodeReady { // a node's status before an outage says nothing about its status afterwards
+		// Forget what the node last reported, because that may no longer be true when it returns.
+		if n.State != fsm.NodeReady {
 			delete(w.complete, n.ID)
 			delete(w.failing, n.ID)
 			if h, known := w.hosts[n.ID]; known {

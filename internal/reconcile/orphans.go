@@ -20,7 +20,7 @@ func (p *planner) planOrphans(r *removals) {
 				p.planOrphansOf(n, r)
 			}
 		}
-		return // with no projects in the state, everything would look like an orphan
+		return // the loop only checks that a project exists; in an empty state, everything looks orphaned
 	}
 }
 

@@ -93,7 +93,7 @@ func (p *planner) planRunning() {
 	building := map[string]bool{} // parent deployments whose services hold a build slot
 	for d := range p.s.DeploymentsIn(fsm.StatusRunning) {
 		if d.WaitingFor != "" && (d.Phase == fsm.PhaseBuilding || d.Stopped) {
-			continue // no node is working on it; its nodes are checked when it starts
+			continue // it is waiting for other services; its nodes are checked once it starts
 		}
 		if failure := p.missingContent(d); failure != nil {
 			p.emit(fsm.DeploymentFail{ID: d.ID, Phase: d.Phase, Failure: *failure})

@@ -94,7 +94,7 @@ func (l *Loop) duePolls(s *fsm.State, now time.Time) map[string][]string {
 				out = map[string][]string{}
 			}
 			if project == "" {
-				l.full = time.Time{} // the node or its engine has restarted; a full pass also polls the other nodes
+				l.full = time.Time{} // force a full pass: the node or its engine has restarted
 				delete(projects, project)
 				continue
 			}
@@ -137,7 +137,7 @@ func (l *Loop) pollUnhealthy(s *fsm.State, o Observation, now time.Time) {
 // them, for example after a restart, so their status is unknown.
 func (l *Loop) pollOmitted(s *fsm.State, node string, r inventory.Report, now time.Time) {
 	if r.Engine != "" {
-		return // the node is polled again anyway
+		return // a node with a failing engine is polled again anyway
 	}
 	told := map[string]bool{}
 	for i := range r.Holdings {

@@ -77,9 +77,9 @@ func (r *removals) holds() map[string]int {
 	return holds
 }
 
-// withinLimit returns a node's unexplained removals if their number, added to the removals of the last removalWindow,
-// is within the limit. Otherwise it returns nothing, orders only the removals that an operator has confirmed, and
-// records how many are held back.
+// withinLimit applies the removal limit to a node's unexplained removals, which are those of objects that the state has
+// no record of. It returns them all if, together with those ordered within removalWindow, they do not exceed limit.
+// Otherwise it returns nil, emits only the removals that an operator has confirmed, and records how many are held back.
 func (r *removals) withinLimit(n *fsm.Node, holds, limit int) (orders []fsm.Body) {
 	unknown, was := r.unknown[n.ID], n.Removals
 	stillHeld := was.Held > 0 && len(unknown) >= was.Held // held removals are not released just because time has passed
@@ -106,9 +106,9 @@ func (r *removals) withinLimit(n *fsm.Node, holds, limit int) (orders []fsm.Body
 	return nil
 }
 
-// withRecent counts the objects in orders, plus those whose unexplained removal from the node was ordered within
-// removalWindow. Objects that are reported a few at a time would otherwise never reach the limit. The count comes from
-// the committed repairs, so it survives a leader change.
+// withRecent returns the number of unrecognized objects to remove now (orders), plus those already scheduled for
+// removal from this node within removalWindow. Without the earlier ones, objects reported a few at a time would never
+// reach the limit. The count comes from the committed repairs, so it survives a leader change.
 func (r *removals) withRecent(node string, orders []fsm.RepairOrder) int {
 	objects := map[string]bool{}
 	for _, o := range orders {

@@ -16,7 +16,7 @@ type finding struct {
 	status fsm.HealthStatus
 	reason string
 	repair fsm.RepairKind
-	part   string // the part to repair, as the Object of an fsm.RepairPlace order
+	part   string // component to repair, such as the container; stored in RepairOrder.Object
 }
 
 // assess returns the health of an instance from its node's report.
@@ -137,7 +137,9 @@ func (p *planner) repair(n *fsm.Node, r *inventory.Report, h *inventory.Holding)
 		return
 	}
 	if v.repair == fsm.RepairRestart && p.o.InWindow[d.ID] && p.rollbackTarget(d) != nil {
-		return // a restart would begin a new start period and hide the failure from the rollback check
+		// Let the automatic rollback handle the failure. A restart would reset the container's start period and hide
+		// it.
+		return
 	}
 	if f := p.o.Failures[InstanceID{n.ID, d.ID}][v.part]; f.Since < f.pause() {
 		return

@@ -35,7 +35,7 @@ func (r Restarts) observe(c *inventory.Container) (next Restarts, byEngine int) 
 	case run == last || c.State == "missing" || c.State == "created":
 		return r, 0
 	case run.StartedAt != 0 && run.StartedAt < last.StartedAt:
-		return r, 0 // a newer report has already been counted
+		return r, 0 // ignore this report: it is older than the last one counted
 	case run.Container == last.Container && run.Restarts > last.Restarts:
 		byEngine = run.Restarts - last.Restarts
 		return Restarts{r.Total + byEngine, run}, byEngine

@@ -56,10 +56,10 @@ func (p *planner) preferredNode(d *fsm.Deployment) string {
 	return ""
 }
 
-// collectable returns the project's successful deployments except the newest Settings.Keep of them, and applies the
-// same limit to its previews, and separately to restarts and scaling, so that these do not push out rollback targets.
-// The active deployment, the targets of rollbacks and the target of a possible automatic
-// rollback are always kept.
+// collectable returns the project's deployments that exceed the retention limit. Settings.Keep applies separately to
+// three groups: successful deployments, previews, and restart or scale operations. Previews and operations therefore
+// never displace rollback targets. The active deployment, the targets of rollbacks in progress and the target of a
+// possible automatic rollback are always kept.
 func (p *planner) collectable(project *fsm.Project) (out []fsm.DeploymentCollect) {
 	if project.NextNumber <= uint64(p.settings.Keep)+1 {
 		return nil // the project has never had more deployments than the limit

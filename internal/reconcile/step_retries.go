@@ -50,7 +50,7 @@ func (p *planner) retryAfter(d *fsm.Deployment, step *fsm.Step) *fsm.Failure {
 		return step.Failure
 	case p.attempts(d, step) >= p.settings.MaxAttempts:
 		if p.o.Outages[stepOf(d, step)].Unclear {
-			return nil // the next poll shows whether this attempt counts
+			return nil // wait for the next poll: an attempt that failed in an engine outage does not count
 		}
 		return step.Failure
 	case since < wait:

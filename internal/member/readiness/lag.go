@@ -111,7 +111,7 @@ func (t *Tracker) Committed() uint64 {
 func (t *Tracker) Leader() (string, time.Duration) {
 	leader := t.Raft.LeaderID()
 	ago := t.Raft.LeaderContact()
-	if ago < 0 { // no contact since startup: the state is as old as its last entry
+	if ago < 0 { // no contact since startup: estimate the age from the last log entry
 		ago = time.Since(t.started)
 		if last := t.Replica.State().LogTime; last != 0 {
 			ago = max(ago, time.Since(last.Std()))

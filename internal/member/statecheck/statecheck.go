@@ -99,7 +99,7 @@ func (c *Checker) Lead(ctx context.Context) {
 		wait, limit = c.nextDelay(hashing), nodeTimeout
 		if err != nil {
 			wait = min(wait, retryInterval)
-			continue // a missing leader is reported elsewhere
+			continue // usually there is no leader, which is reported elsewhere
 		}
 		now := compare(c.Raft.Voters(), h.Hashes)
 		unreachable = c.verify(h.Hashes, cmp.Or(now.majority, h.Hashes[c.Node]))
@@ -160,7 +160,7 @@ func (c *Checker) record(h api.Hashes, v verdict) {
 				c.Logger.Error("the state of a node differs from that of the majority", "differs", id, "index", h.Index)
 			}
 		}
-		for id, what := range previous { // a node that does not respond must not regain its vote
+		for id, what := range previous { // keep a diverged node's status if it did not respond, so that it cannot regain its vote
 			if h.Hashes[id] == "" && (what == api.StateReplacing || what == api.StateAgain) {
 				check.Differ[id] = what
 			} else if check.Differ[id] == "" {

@@ -6,11 +6,12 @@ import (
 	"kontiki/fsm"
 )
 
-// Predict returns where a deployment would run if it started now, using the same code as the leader and Apply. outcomes
-// are the forms that the deployment may take once its artifact is known. Each outcome has an Artifact. An image that is
-// not known yet may have the platform of any builder. The result certain lists the nodes that are used in every case,
-// and possible lists the nodes that are used in at least one case. Both are sorted. Nodes that are not in hosts count
-// as having disk space and a working engine.
+// Predict returns the nodes on which a deployment would run if it started now, using the same code as the leader and
+// Apply. The placement depends on the build result, so outcomes lists one deployment, with an Artifact, for each
+// possible result. An image that is not built yet may have the platform of any builder.
+//
+// certain lists the nodes that are used in every case, and possible those that are used in at least one. Both are
+// sorted. Nodes that are not in hosts count as having disk space and a working engine.
 func Predict(s *fsm.State, hosts map[string]Host, queued *fsm.Deployment, outcomes ...*fsm.Deployment) (certain, possible []string) {
 	scheduler := Scheduler{State: s, Nodes: slices.Collect(s.Nodes()), Hosts: hosts}
 	targets := scheduler.Targets(queued)
@@ -40,7 +41,9 @@ func Predict(s *fsm.State, hosts map[string]Host, queued *fsm.Deployment, outcom
 			}
 			certain = slices.DeleteFunc(certain, func(id string) bool { return !slices.Contains(d.Targets, id) })
 			possible = append(possible, d.Targets...)
-			if d.Spec.Replicas > 0 && len(d.Targets) > int(d.Spec.Replicas) { // a site starts on extra nodes, and the leader removes the surplus later
+			// A site starts on more nodes than it needs, and the leader removes the surplus later, so no node is
+			// certain.
+			if d.Spec.Replicas > 0 && len(d.Targets) > int(d.Spec.Replicas) {
 				certain = nil
 			}
 		}
