@@ -249,7 +249,7 @@ func Read(r io.Reader, with []age.Identity, v Visitor) (Manifest, error) {
 		}
 	}
 	if m.Format == Format {
-		if _, err := io.CopyN(io.Discard, plain, (tarBlock-head.n%tarBlock)%tarBlock); err != nil { // the manifest's padding
+		if _, err := io.CopyN(io.Discard, plain, (tarBlock-head.n%tarBlock)%tarBlock); err != nil { // skip the tar padding after the manifest
 			return m, damaged(err)
 		}
 		z, err := zstd.NewReader(plain, zstd.WithDecoderConcurrency(1), zstd.WithDecoderMaxWindow(maxWindow))

@@ -11,8 +11,8 @@ import (
 	"kontiki/errs"
 )
 
-// MinPassphrase is the minimum passphrase length in bytes. The minimum is high because anyone with the file can run an
-// offline brute-force attack.
+// MinPassphrase is the minimum passphrase length in bytes. Short passphrases are rejected because anyone with the file
+// can run an offline brute-force attack.
 const MinPassphrase = 12
 
 // For returns the recipients of a backup: one passphrase, or any number of public keys (age1…).

@@ -20,7 +20,8 @@ func ReadFile(file string, with Openers, v Visitor) (Manifest, error) {
 	return Read(f, with, v)
 }
 
-// NewVolumeReader returns a reader for the given volume data in a backup file. The backup's manifest must list data.
+// NewVolumeReader returns a reader for the given volume data in a backup file. data must be an entry of the backup's
+// Manifest.Data.
 func NewVolumeReader(file string, with Openers, data VolumeData) *VolumeReader {
 	return &VolumeReader{file: file, with: with, data: data}
 }
@@ -73,8 +74,8 @@ func (b *VolumeReader) Stop() {
 }
 
 // DataFor chooses the backup data from which to restore a volume that is missing on a node. It prefers the data that
-// was backed up from the same node, and otherwise uses the only copy in the backup. If from is set, only data from the
-// node that it names is considered.
+// was backed up from the same node. Otherwise the backup must have exactly one copy of the volume. If from is not
+// empty, only data from that node is considered.
 func (m Manifest) DataFor(project, volume, node, from string) (VolumeData, error) {
 	var copies []VolumeData
 	var nodes []string

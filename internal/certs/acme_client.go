@@ -42,7 +42,7 @@ func (a *acmeClient) RoundTrip(r *http.Request) (*http.Response, error) {
 	resp, err := a.transport.RoundTrip(r)
 	a.down.Store(err != nil || resp.StatusCode >= 500)
 	if err == nil && resp.StatusCode >= 400 {
-		now, err := http.ParseTime(resp.Header.Get("Date")) // a Retry-After date is relative to the CA's clock
+		now, err := http.ParseTime(resp.Header.Get("Date")) // compare a Retry-After date with the CA's clock, not this node's
 		if err != nil {
 			now = time.Now()
 		}

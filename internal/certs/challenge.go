@@ -62,8 +62,9 @@ func (c *Certs) challengeCertificate(ctx context.Context, host string) (*tls.Cer
 	return acmez.TLSALPN01ChallengeCert(acme.Challenge{KeyAuthorization: asked[0].KeyAuthorization, Identifier: acme.Identifier{Type: "dns", Value: host}})
 }
 
-// checkConfirmed calls found on the state until it returns true or a leader confirms that the state is current. Missing
-// a challenge because of an outdated state would fail the order.
+// checkConfirmed calls found with the local state. If found returns false, checkConfirmed waits up to leaderWait for
+// the state to catch up with the leader, and calls found again. Missing a challenge because of an outdated state would
+// fail the order.
 func (c *Certs) checkConfirmed(ctx context.Context, found func(*fsm.State) bool) {
 	ctx, cancel := context.WithTimeout(ctx, leaderWait)
 	defer cancel()

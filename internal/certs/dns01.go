@@ -26,7 +26,8 @@ const (
 type provider interface {
 	libdns.RecordAppender
 	libdns.RecordDeleter
-	// findZone returns the zone that contains name, and must be called first. It returns errs.NotFound if there is none.
+	// findZone returns the zone that contains name, or errs.NotFound if there is none. It must be called before the
+	// other methods.
 	findZone(ctx context.Context, name string) (zone, error)
 }
 
@@ -34,7 +35,7 @@ type provider interface {
 type zone struct {
 	name        string        // in the form that the provider's methods expect
 	nameservers []string      // host:port of its authoritative servers
-	settle      time.Duration // additional delay for anycast servers, because a node can query only the nearest instance
+	settle      time.Duration // extra wait after the record is visible, because a node can query only the nearest instance of an anycast server
 	synchronous bool          // AppendRecords returns only after the record has propagated
 }
 
@@ -117,7 +118,8 @@ func (r *txtRecord) create(ctx context.Context) (err error) {
 	if r.zone, err = r.provider.findZone(ctx, r.name); err != nil {
 		return err
 	}
-	// The CA reuses a pending challenge, so an interrupted order may have left the same record. Providers reject duplicates.
+	// Remove any identical record first, because providers reject duplicates. An interrupted order may have left one,
+	// since the CA reuses a pending challenge.
 	if err := r.remove(ctx); err != nil {
 		return err
 	}

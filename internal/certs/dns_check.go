@@ -15,7 +15,7 @@ import (
 )
 
 const (
-	checkTimeout    = 4 * time.Second // for all lookups of one CheckDNS call; a user is waiting
+	checkTimeout    = 4 * time.Second // total timeout of one CheckDNS call; short because a user is waiting
 	parallelLookups = 16
 )
 
@@ -64,13 +64,14 @@ func CheckDNS(ctx context.Context, s *fsm.State, domains []string) []api.DNSChec
 	return out
 }
 
-// recordTargets returns unnamed records that point to the cluster: to its public addresses or, without those, to its nodes.
-// private reports that the nodes have no address that is reachable from the internet.
+// recordTargets returns the DNS records that point a domain to the cluster, with their names left empty. They use the
+// cluster's public addresses if configured, and otherwise the nodes' addresses. private is true if no node has an
+// address that is reachable from the internet.
 func recordTargets(ctx context.Context, s *fsm.State) (records []api.DNSRecord, private bool) {
 	settings := s.Settings()
 	hosts := slices.Clone(settings.PublicAddresses)
 	if len(hosts) == 1 {
-		if _, err := netip.ParseAddr(hosts[0]); err != nil { // a CNAME cannot be combined with other records
+		if _, err := netip.ParseAddr(hosts[0]); err != nil { // use a CNAME only for a single host name, because it cannot be combined with other records
 			return []api.DNSRecord{{Type: "CNAME", Value: hosts[0]}}, false
 		}
 	}

@@ -32,8 +32,8 @@ const proxiedEvery = 4
 // mayOrder checks, before the CA is contacted, that the CA can reach the cluster under the certificate's name.
 //
 // A host that does not resolve to the cluster may be behind a CDN, and the only way to find out is to place an order.
-// Some attempts are therefore allowed, with proxied set. This never applies to new on-demand hosts, because any client
-// can request such a host.
+// mayOrder therefore allows some attempts, and returns proxied=true for them. It never does so for the first
+// certificate of an on-demand host, because any client can trigger such an order.
 func (c *Certs) mayOrder(ctx context.Context, of *fsm.Certificate) (proxied bool, err error) {
 	s := c.cfg.State()
 	if problem := precheck(ctx, s, of.Name, func() ([]netip.Addr, error) { return ourAddresses(ctx, s) }); problem != nil {
@@ -45,8 +45,8 @@ func (c *Certs) mayOrder(ctx context.Context, of *fsm.Certificate) (proxied bool
 	return proxied, c.checkCustomer(ctx, s, of)
 }
 
-// checkCustomer returns an error if the order renews the certificate of a customer domain that its project no longer
-// accepts.
+// checkCustomer repeats the project's domain check before the certificate of a customer domain is renewed. It returns
+// an error if the project no longer accepts the domain.
 func (c *Certs) checkCustomer(ctx context.Context, s *fsm.State, of *fsm.Certificate) error {
 	if of.Project == "" || !of.Issued() || c.cfg.GetStatus == nil {
 		return nil
@@ -88,8 +88,9 @@ func precheck(ctx context.Context, s *fsm.State, host string, ours func() ([]net
 
 const proxyAdvice = "check that /.well-known/acme-challenge/ is forwarded to the cluster over plain HTTP"
 
-// diagnose returns what may be wrong with a host's addresses after a failed validation, or nil. An unknown address may
-// belong to a load balancer or a node, so this does not block an order.
+// diagnose looks for a likely cause of a failed validation in the host's DNS records, and returns nil if it finds none.
+// The result is only a hint and never blocks an order, because an unknown address may belong to a load balancer or a
+// node.
 func diagnose(ctx context.Context, s *fsm.State, host string) *precheckError {
 	if strings.HasPrefix(host, "*.") {
 		return nil // wildcards are validated through DNS

@@ -42,7 +42,8 @@ func unknownHost(host string) *errs.Error {
 
 func (c *Certs) checkOnDemand(ctx context.Context, host string) error {
 	s := c.cfg.State()
-	if base := s.Settings().BaseDomain; host == base || strings.HasSuffix(host, "."+base) || s.HostOwner(host) != "" && s.ProjectOfHost(host) == nil { // the last condition matches hosts under a former base domain
+	// Never treat a host under the base domain as a customer domain; the last condition covers former base domains.
+	if base := s.Settings().BaseDomain; host == base || strings.HasSuffix(host, "."+base) || s.HostOwner(host) != "" && s.ProjectOfHost(host) == nil {
 		return unknownHost(host)
 	}
 	project, err := c.findProject(ctx, s, host)

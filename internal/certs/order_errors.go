@@ -39,7 +39,7 @@ func (e accountError) Unwrap() error { return e.error }
 // problemOf returns the ACME problem in an error. A compound problem gets the type of its first subproblem.
 func problemOf(err error) (acme.Problem, bool) {
 	p, ok := errors.AsType[acme.Problem](err)
-	if ofOrder, _ := errors.AsType[*acme.Problem](err); ofOrder != nil { // an order that became invalid while it was processed
+	if ofOrder, _ := errors.AsType[*acme.Problem](err); ofOrder != nil { // the library returns a pointer if the order became invalid during processing
 		p, ok = *ofOrder, true
 	}
 	if p.Type == acme.ProblemTypeCompound && len(p.Subproblems) > 0 {
@@ -100,13 +100,14 @@ func reason(of *fsm.Certificate, err error) failure {
 		if r.misrouted != nil {
 			f.message, f.hint = r.misrouted.message+"; "+f.message, r.misrouted.hint
 		}
-		if r.proxied && notReached(problem) { // the precheck spaces out these orders
+		if r.proxied && notReached(problem) { // a short delay is safe, because mayOrder lets only some attempts reach the CA
 			f.retry = max(precheckBackoff(failures), r.wait)
 		}
 		return f
 	}
 	return failure{message: fmt.Sprintf("the certificate for %s was not issued: %v", of.Name, plain(err)), hint: errs.From(err).Hint,
-		retry: max(r.wait, backoff.Exponential(30*time.Second, failures, time.Hour))} // a proxy's 429 has no ACME problem
+		// Honor Retry-After here too: a 429 from a proxy has no ACME problem document.
+		retry: max(r.wait, backoff.Exponential(30*time.Second, failures, time.Hour))}
 }
 
 // plain strips the method and URL from a network error.
@@ -164,9 +165,9 @@ func refused(name, ca string, p acme.Problem, r *refusal, refusals int) failure 
 	return f
 }
 
-// accountRetry is the retry delay for an order that failed because of the cluster's account. It can be short: every
-// order would fail the same way, so the cluster-wide pause is what protects the CA, and that pause ends when the
-// account settings change.
+// accountRetry is the retry delay for an order that failed because of the cluster's account. It can be short, because
+// such a failure also pauses all orders in the cluster, which protects the CA. That pause ends when the account
+// settings change.
 const accountRetry = 10 * time.Second
 
 // precheckBackoff returns the retry delay for the given number of consecutive DNS precheck failures.

@@ -57,7 +57,7 @@ func Plan(s *fsm.State, now fsm.Time, seen Seen) []fsm.Body {
 	}
 	most := len(names)
 	if a := s.Cluster().ACME; a == nil || !accountOf(a, settings) {
-		most = 1 - p.inProgress // the first order creates the account
+		most = 1 - p.inProgress // allow only one order at a time until the first one has created the account
 	}
 	for _, o := range p.due(names) {
 		if most <= 0 {
@@ -203,7 +203,8 @@ func (p *planner) due(names []string) []order {
 }
 
 // covered reports whether a name needs no certificate from the CA, because a user uploaded one or a valid wildcard
-// covers it. A wildcard whose renewal fails stops covering its hosts in the last sixth of its lifetime.
+// certificate covers it. If the wildcard's renewal is failing, it stops counting in the last sixth of its lifetime, so
+// that its hosts get their own certificates in time.
 func (p *planner) covered(c *fsm.Certificate) bool {
 	if c.Own || p.state.HasOwnCertificate(c.Name) {
 		return true
@@ -221,8 +222,8 @@ func (p *planner) covered(c *fsm.Certificate) bool {
 		return false
 	}
 	if c.Project != "" && fromFormerCA(c, p.directory) {
-		// The host's own certificate takes precedence over the wildcard, and removing it would also remove the host's
-		// route.
+		// Order a replacement for this customer domain's outdated certificate. It is served in preference to the
+		// wildcard, and removing it would also remove the host's route.
 		return false
 	}
 	return w.NotAfter > p.now && (p.wanted[name] || !p.renewable(w))
@@ -288,7 +289,8 @@ func (p *planner) removals() []fsm.Body {
 	return out
 }
 
-// superseded reports whether c is from a former CA, will not be renewed, and hides a certificate that also covers its host.
+// superseded reports whether c should be removed so that a newer certificate is served for its host. That is the case
+// if c is from a former CA and will not be renewed, and another valid certificate covers the host.
 func (p *planner) superseded(c *fsm.Certificate) bool {
 	if !fromFormerCA(c, p.directory) || c.Project != "" || !p.covered(c) {
 		return false

@@ -22,8 +22,8 @@ const (
 	renewalInfoRetry    = 10 * time.Minute // retry delay when the CA provides no renewal info
 )
 
-// watch runs on the leader and finds certificates to order earlier than the state schedules them: those of hosts whose
-// DNS was fixed, and those that the CA suggests renewing. It also measures the age of orders with the local clock.
+// watch runs on the leader and finds certificates that should be ordered ahead of schedule, because their host's DNS
+// was fixed or the CA suggests renewal. It also measures the age of orders with the local clock.
 type watch struct {
 	c       *Certs
 	updated chan struct{} // signalled when there is a new observation
@@ -37,7 +37,7 @@ type watch struct {
 	dnsFixed  map[string]uint64        // hosts whose DNS was fixed, mapped to the failed attempt whose retry delay can be skipped
 	advised   map[string]renewalAdvice // keyed by certificate name
 
-	failedLookup failedLookup // accessed only by the ask method
+	failedLookup failedLookup // accessed only by fetchRenewalInfo, so it needs no lock
 }
 
 // failedLookup records the last unsuccessful renewal info request.
@@ -133,8 +133,8 @@ func (w *watch) run(ctx context.Context, look func(context.Context) (news bool))
 	}
 }
 
-// recheckDNS repeats the DNS check for hosts whose last order failed. It reports whether a host now passes the check after it
-// had resolved to an unknown address or to a node that was down.
+// recheckDNS repeats the DNS check for hosts whose last order failed. It reports whether any host's problem has been
+// fixed, such as a record that pointed to an unknown address or to a node that was down.
 func (w *watch) recheckDNS(ctx context.Context) (news bool) {
 	ctx, cancel := context.WithTimeout(ctx, pollTimeout)
 	defer cancel()
@@ -217,7 +217,7 @@ func (w *watch) fetchRenewalInfo(ctx context.Context) (news bool) {
 		w.mu.Lock()
 		w.advised[of.Name] = next
 		w.mu.Unlock()
-		if err != nil && (ca.down.Load() || ca.wait.Load() > 0) { // fall back to the certificates' expiry times
+		if err != nil && (ca.down.Load() || ca.wait.Load() > 0) { // the CA is down or rate limiting: stop for now, and let renewals follow the expiry times
 			w.failedLookup = failedLookup{directory, time.Now()}
 			return news
 		}

@@ -50,7 +50,7 @@ func (p *rfc2136) findZone(ctx context.Context, name string) (zone, error) {
 			return zone{}, fmt.Errorf("query the DNS server %s for the zone of %s: %w", p.server, name, err)
 		}
 		for _, rr := range slices.Concat(response.Answer, response.Ns) {
-			// After a CNAME, the SOA record is that of the target's zone.
+			// Check that the zone contains name: after a CNAME, the response has the SOA record of the target's zone.
 			if soa, ok := rr.(*dns.SOA); ok && response.Authoritative && dns.IsSubDomain(soa.Hdr.Name, dns.Fqdn(name)) {
 				apex := strings.ToLower(soa.Hdr.Name)
 				return zone{name: apex, nameservers: p.nameservers(ctx, apex)}, nil

@@ -22,10 +22,10 @@ type route53Provider struct {
 }
 
 func newRoute53(ctx context.Context, keyID, secret string) (*route53Provider, error) {
-	if keyID == "" || secret == "" { // the library would fall back to the machine's own AWS role
+	if keyID == "" || secret == "" { // without a key, the library would fall back to the machine's own AWS role
 		return nil, errs.New(errs.Invalid, "the Route 53 credential has no access key").WithHint("use the access key ID as the username, and the secret access key as the secret")
 	}
-	// The library loads the same configuration, but exits the process if that fails.
+	// Load the configuration here to report errors. The library loads it too, but exits the process if that fails.
 	cfg, err := config.LoadDefaultConfig(ctx, config.WithRegion(route53Region), config.WithCredentialsProvider(credentials.NewStaticCredentialsProvider(keyID, secret, "")))
 	if err != nil {
 		return nil, errs.New(errs.Invalid, "load the AWS configuration: %w", err).WithHint("fix or remove the node's AWS_* environment variables and ~/.aws/config")

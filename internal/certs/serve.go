@@ -93,7 +93,7 @@ func (c *Certs) awaited(ctx context.Context, host string, found func(*fsm.State)
 // expected reports whether a certificate for a host is being ordered, or will be within moments.
 func expected(s *fsm.State, host string) bool {
 	if of := s.Certificate(host); of != nil && of.Order.Node == "" && of.Order.Failures > 0 {
-		return false // the last order failed and records why
+		return false // the last order failed and no retry is in progress, so do not wait
 	}
 	if s.Cluster().ACMEPause.Until() > fsm.Now() {
 		return false
@@ -141,7 +141,7 @@ func (c *cache) get(of *fsm.Certificate, open func() (*tls.Certificate, error)) 
 	if c.have == nil {
 		c.have = map[string]opened{}
 	}
-	if len(c.have) >= fsm.MaxCertificates { // at this size, most entries are for removed certificates
+	if len(c.have) >= fsm.MaxCertificates { // at this size most entries are for removed certificates, so start over
 		clear(c.have)
 	}
 	c.have[of.Name] = opened{of.ModifyIndex, pair}

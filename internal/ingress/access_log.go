@@ -59,7 +59,7 @@ func OpenAccessLog(path string, logger *slog.Logger) (*AccessLog, error) {
 }
 
 func (l *AccessLog) add(e accessEntry) {
-	line, _ := json.Marshal(e) // every field can be encoded
+	line, _ := json.Marshal(e) // cannot fail: all field types can be encoded as JSON
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if len(l.pending) >= maxPendingLog {

@@ -17,7 +17,7 @@ var errGone = errors.New("the request body is no longer buffered")
 type kept struct {
 	from io.Reader
 	last *bodyReader // reader of the previous attempt
-	lost atomic.Bool // whether more was read than is buffered
+	lost atomic.Bool // set once the body has outgrown the buffer, so the request can no longer be retried
 
 	mu   sync.Mutex // held while the underlying body is read
 	head []byte     // the buffered start of the body
@@ -25,7 +25,7 @@ type kept struct {
 	end  error      // the error that ended the underlying body
 }
 
-// keep takes ownership of the request's body.
+// keep wraps the request's body so that it can be replayed. Afterwards, read the body only through rewind.
 func keep(r *http.Request) *kept {
 	if r.Body == nil || r.Body == http.NoBody {
 		return nil
@@ -33,7 +33,7 @@ func keep(r *http.Request) *kept {
 	return &kept{from: r.Body}
 }
 
-// replayable reports whether the body can still be replayed.
+// replayable reports whether the body can still be sent again from the start.
 func (k *kept) replayable() bool { return k == nil || !k.lost.Load() }
 
 // rewind returns the request with its body rewound. It closes the previous attempt's reader, which may still be in use.

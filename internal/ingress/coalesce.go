@@ -49,7 +49,8 @@ func (c *conn) hold() {
 	c.join.Reset(c.Conn)
 }
 
-// release flushes the buffer. On failure it closes the connection, because the server believes that the data was sent.
+// release flushes the buffer. If that fails, it closes the connection, because net/http has already been told that the
+// buffered writes succeeded.
 func (c *conn) release() error {
 	c.mu.Lock()
 	defer c.mu.Unlock()

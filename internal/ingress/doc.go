@@ -7,9 +7,10 @@
 // received them. If a node reports that it no longer has the deployment, this node's state is behind, and the request
 // waits up to a second for it to catch up.
 //
-// A request to the own host of a replaced deployment restarts its container on demand, if the deployment is still
-// retained. The node commits a start command at most every few seconds, and the request waits up to 30 seconds. While
-// the deployment is in use, the command is repeated well before the container would stop.
+// Each deployment also has a host name of its own. If the deployment has been replaced but is still retained, a request
+// to that host restarts its container on demand. The node commits a start command at most every few seconds, and the
+// request waits up to 30 seconds. While the deployment is in use, the command is repeated well before the container
+// would stop.
 //
 // The node that receives a request applies the rules: HTTPS, redirects, access, limits and maintenance. The node with
 // the replica only serves it. Health checks bypass the rules.

@@ -11,7 +11,7 @@ import (
 // the response until the body is consumed. Call end after the response: it prevents reuse of a connection with an
 // unread body.
 func duplex(w http.ResponseWriter, r *http.Request) (end func()) {
-	short := r.ContentLength >= 0 && r.ContentLength <= maxKept // a small body arrives at once
+	short := r.ContentLength >= 0 && r.ContentLength <= maxKept // a small body arrives at once, so it does not need full duplex
 	if r.ProtoMajor != 1 || short || http.NewResponseController(w).EnableFullDuplex() != nil {
 		return func() {}
 	}
@@ -21,7 +21,7 @@ func duplex(w http.ResponseWriter, r *http.Request) (end func()) {
 	body := &endingBody{ReadCloser: r.Body}
 	r.Body = body
 	return func() {
-		if !body.ended.Load() { // exceeding a MaxBytesReader makes the server close the connection
+		if !body.ended.Load() { // close the connection after the response; exceeding a MaxBytesReader makes net/http do that
 			_, _ = http.MaxBytesReader(w, io.NopCloser(strings.NewReader("x")), 0).Read(make([]byte, 1))
 		}
 	}

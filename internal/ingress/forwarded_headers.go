@@ -131,7 +131,7 @@ func userRequest(r *http.Request, by sender) *http.Request {
 	if r.Body == http.NoBody {
 		return r
 	}
-	out := r.WithContext(r.Context()) // copy the request, because the server inspects the original's body
+	out := r.WithContext(r.Context()) // copy the request, because its Body is replaced later and net/http still inspects the original Body
 	if r.ContentLength == 0 {
 		out.Body = http.NoBody // HTTP/2 uses an empty body instead of NoBody
 	}

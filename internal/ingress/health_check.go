@@ -48,7 +48,7 @@ func reachable(addr string) string {
 	return net.JoinHostPort(host, port)
 }
 
-// Routed checks that this node routes the deployment's own host to it. The error has code Unhealthy.
+// Routed checks that this node routes the deployment's own host name to that deployment. The error has code Unhealthy.
 func (p *Prober) Routed(_ context.Context, d *fsm.Deployment) error {
 	s := p.ingress.cfg.States.State()
 	if route, ok := Resolve(s, releaseHost(s, d)); ok && route.Deployment == d.ID {
@@ -105,8 +105,8 @@ func (g *Ingress) ProbeAt(ctx context.Context, d *fsm.Deployment, addr string) e
 }
 
 // probe runs the HTTP health check. It sends a GET request for the health path, with the host and headers of req. The
-// check passes if the response arrives within the spec's timeout, has a status below 400, and is accepted by the
-// callback named meant. The error has code Unhealthy and describes the response.
+// check passes if the response arrives within the configured timeout and has a status below 400. The meant callback
+// must also confirm that the intended replica responded. The error has code Unhealthy and describes the response.
 func (g *Ingress) probe(ctx context.Context, client *http.Client, d *fsm.Deployment, addr string, req *http.Request, meant func(*http.Response) error) error {
 	health := d.Spec.Health
 	path, err := url.ParseRequestURI(health.HTTPPath())

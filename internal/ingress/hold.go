@@ -11,14 +11,15 @@ import (
 	"kontiki/fsm"
 )
 
-// A request whose replicas are all on unreachable nodes is held instead of rejected if service is about to resume:
-// the node announced its shutdown and is probably restarting, or the leader is starting a replacement. The limits are
-// measured from the start of the outage, so requests fail immediately once it has lasted too long.
+// If all replicas for a request are on unreachable nodes, the request is held (delayed and retried) instead of
+// rejected, provided that service is about to resume. That is the case if the node announced its shutdown and is
+// probably restarting, or if the leader is starting a replacement. The time limits count from the start of the outage,
+// so requests fail immediately during a long outage.
 const (
 	restartHold  = 20 * time.Second
 	failoverHold = 10 * time.Second
 	holdRetry    = 200 * time.Millisecond // minimum interval between the attempts of a held request
-	holdSpread   = 2 * time.Millisecond   // jitter per held request, so that they do not overload a node that is starting
+	holdSpread   = 2 * time.Millisecond   // jitter added for each held request, so that their retries do not overload a node that is starting
 	maxHeld      = 1024                   // maximum number of held requests per node
 	outageMemory = time.Minute            // how long an outage is remembered after its last failure
 )
@@ -29,7 +30,7 @@ var errHold = errors.New("waiting for the node to recover or be replaced")
 // outages tracks the nodes that cannot be reached.
 type outages struct {
 	held  atomic.Int32 // number of held requests
-	count atomic.Int32 // len(nodes), so that the usual case takes no lock
+	count atomic.Int32 // len(nodes); lets requests skip the lock when there are no outages
 	mu    sync.Mutex
 	nodes map[string]outage
 }
@@ -41,7 +42,8 @@ type outage struct {
 
 func (o outage) restarting() bool { return time.Since(o.announced) < outageMemory }
 
-// update changes a node's outage and returns it. An outage that is left zero is deleted.
+// update applies change to a node's outage record and returns the result. If the result is the zero value, the record
+// is deleted.
 func (o *outages) update(node string, change func(*outage)) outage {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -77,9 +79,9 @@ func (o *outages) served(node string) {
 	}
 }
 
-// failed records a failed attempt and returns the node's outage. A node that responds without having the deployment
-// may still be loading its state or starting its containers. That continues an outage, but starts one only shortly after
-// the node announced its shutdown.
+// failed records a failed attempt and returns the node's outage. responded means that the node replied that it does not
+// have the deployment, perhaps because it is still loading its state or starting its containers. Such a reply does not
+// end an outage. It starts an outage only if the node has recently announced its shutdown.
 func (o *outages) failed(node string, responded bool) outage {
 	return o.update(node, func(x *outage) {
 		switch {
@@ -96,7 +98,7 @@ func (o *outages) failed(node string, responded bool) outage {
 func (g *Ingress) mayHold(r *http.Request, a attempt, err error) bool {
 	responded := errors.Is(err, errNotHere)
 	if !responded && errors.Is(err, errSent) && !errors.Is(err, errUnresponsive) && (!repeatable(r) || a.last && g.fetchStatus(r.Context(), a.node) == nil) {
-		return false // the request cannot be retried, or it failed although the node works
+		return false // waiting would not help: the request cannot be retried, or it failed although the node is up
 	}
 	x := g.outages.failed(a.node, responded)
 	if x.began.IsZero() || responded && errors.Is(err, errSent) {
@@ -110,8 +112,8 @@ func (g *Ingress) mayHold(r *http.Request, a attempt, err error) bool {
 	return x.restarting() && lasted < restartHold || lasted < failoverHold && s.FailsOver(s.Deployment(a.Deployment))
 }
 
-// hold waits until the request should be tried again, and returns its current route and the channel for the next
-// change. It returns false if the request should fail instead.
+// hold waits until the request should be retried. It returns the request's current route and a channel that signals the
+// next state change. It returns false if the request should fail instead.
 func (g *Ingress) hold(r *http.Request, was Route, changed <-chan struct{}) (Route, <-chan struct{}, bool) {
 	defer g.outages.held.Add(-1)
 	held := g.outages.held.Add(1)
@@ -130,7 +132,8 @@ func (g *Ingress) hold(r *http.Request, was Route, changed <-chan struct{}) (Rou
 	return route, changed, true
 }
 
-// replaced reports whether the leader has found the node unreachable, and the request now has a replica on a ready node.
+// replaced reports whether the leader has marked the node as unreachable, and another replica on a ready node can now
+// serve the request.
 func (g *Ingress) replaced(r *http.Request, node string) bool {
 	s := g.cfg.States.State()
 	if n := s.Node(node); n != nil && n.State != fsm.NodeAway && n.State != fsm.NodeLost {

@@ -12,12 +12,12 @@ import (
 	"kontiki/internal/ingress/rules"
 )
 
-// lookupHost is the route of a host and the rules that apply to its requests.
+// hostEntry holds the route of a host and the rules that apply to its requests.
 type hostEntry struct {
 	Route
 	found  bool             // whether the host has a route
 	name   string           // normalized host; "" if invalid
-	moved  string           // the current name of a host under a former base domain
+	moved  string           // the host to redirect to if this host is under a former base domain; otherwise ""
 	api    bool             // whether the host is the API domain
 	https  fsm.HTTPSMode    // the project's HTTPS mode
 	until  fsm.Time         // latest expiry of the host's certificates; 0 without one
@@ -27,12 +27,12 @@ type hostEntry struct {
 	limits fsm.EdgeLimits
 	// passthrough is set if the host's service terminates TLS itself.
 	passthrough bool
-	// services holds the place of each entry in Route.Services.
+	// services holds one hostEntry for each element of Route.Services, in the same order.
 	services []*hostEntry
 }
 
-// placeOf is like the place method, but for a host with several services it returns the route and rules of the service
-// that handles the request.
+// placeOf is like lookupHost, but for a host with several services it returns the route and rules of the service that
+// handles the request.
 func (g *Ingress) placeOf(r *http.Request) (*hostEntry, <-chan struct{}) {
 	p, changed := g.lookupHost(r.Host)
 	if i := p.service(r.URL.Path); i >= 0 {
@@ -44,12 +44,14 @@ func (g *Ingress) placeOf(r *http.Request) (*hostEntry, <-chan struct{}) {
 	return p, changed
 }
 
-// sameRules reports whether a request that has passed the rules of p may be sent to o without being checked again.
+// sameRules reports whether p and o have the same rules, so that a request that passed the rules of p needs no second
+// check before it is sent to o.
 func (p *hostEntry) sameRules(o *hostEntry) bool {
 	return p.Deployment == o.Deployment || p.rules == nil && o.rules == nil && p.closed == o.closed && p.limits == o.limits
 }
 
-// mostPlaces limits the cache size, because each routed host can be requested with any port and letter case.
+// mostPlaces limits the size of the host cache. Clients could otherwise grow it without bound, by varying the port and
+// letter case of a valid host.
 const mostPlaces = 10_000
 
 // places caches host lookups until the next log entry is applied.
@@ -125,7 +127,7 @@ func (g *Ingress) lookup(s *fsm.State, host string) *hostEntry {
 			"Strict-Transport-Security": "max-age=" + strconv.FormatInt(int64(age.Std()/time.Second), 10)}}}})
 	}
 	p.rules = g.rules.of(s, d, active)
-	for _, r := range p.Services { // the rules of the parent apply to all of its services
+	for _, r := range p.Services { // each service inherits the rules of the deployment that it belongs to
 		service := *p
 		service.Route, service.services = r.To, nil
 		p.services = append(p.services, &service)
@@ -141,7 +143,8 @@ func certified(s *fsm.State, host string) (until fsm.Time) {
 	return until
 }
 
-// movedTo returns the current name of a host under a former base domain, or "" if there is none with a route.
+// movedTo translates a host under a former base domain to the same name under the current base domain. It returns "" if
+// the host is not under a former base domain, or if the new name has no route.
 func movedTo(s *fsm.State, host, base string) string {
 	former := s.FormerBase(host)
 	if former == "" {

@@ -244,7 +244,7 @@ func (g *Ingress) admit(w http.ResponseWriter, r *http.Request, to *hostEntry, c
 		w = to.rules.Headers(w, r)
 	}
 	g.dispatch(w, r, to, changed, func(body *kept, next *hostEntry, changed <-chan struct{}) {
-		if password != nil { // the previous deployment's access rules may have removed the header
+		if password != nil { // restore the credentials for the next deployment, because this deployment's access rules may have removed them
 			original.Header["Authorization"] = password
 		}
 		g.admit(conn, body.rewind(original), next, changed, by)

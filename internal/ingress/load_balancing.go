@@ -26,8 +26,9 @@ func (g *Ingress) order(rt Route) []string {
 	return g.suspects.last(ordered, rt.Deployment)
 }
 
-// destinations is like order, but also handles a service with several child deployments. For such a service, replicas
-// holds the route for each returned node, and a node may appear more than once. Otherwise replicas is nil.
+// destinations is like order, but also handles a service whose replicas are separate child deployments (see
+// Route.Replicas). For such a service, replicas[i] is the route to use on nodes[i], and a node may appear more than
+// once. For other routes, replicas is nil.
 func (g *Ingress) destinations(rt Route) (nodes []string, replicas []*Route) {
 	if rt.Replicas == nil {
 		return g.order(rt), nil
@@ -65,7 +66,7 @@ func (g *Ingress) destinations(rt Route) (nodes []string, replicas []*Route) {
 
 // suspects remembers recent failures of whole nodes and of single deployments on a node.
 type suspects struct {
-	count atomic.Int32 // number of entries in until, so that the usual case takes no lock
+	count atomic.Int32 // len(until); lets requests skip the lock when there are no recent failures
 	mu    sync.Mutex
 	until map[suspect]time.Time
 }

@@ -16,7 +16,7 @@ const (
 	startLimit    = 5 * time.Second  // timeout for committing a start request
 	startTimeout  = 30 * time.Second // how long a request waits for a deployment to start
 	mostStarts    = 64               // size of the start request queue; if a start request is dropped, waiting HTTP requests repeat it
-	renewInterval = time.Second      // interval for renewing the deployments in use
+	renewInterval = time.Second      // how often to check whether the deployments in use need another start request to keep running
 )
 
 // starts tracks this node's start requests for on-demand deployments, and which of them are in use. It is safe for

@@ -9,14 +9,15 @@ import (
 	"time"
 )
 
-// watchLiveness monitors the liveness of another node until its response starts. There is no response timeout here,
-// because a retry would make a slow application repeat its work. But a hung node accepts requests and never responds,
-// so the node is pinged, and giveUp is called if it does not reply. If no other node is left to try, giveUp is called
-// only after the leader has found the node unreachable and a ready node has a replica. The returned function stops
-// monitoring and reports false if giveUp was called.
+// watchLiveness checks that another node is alive while a request waits for its response. A response timeout is not
+// used, because a retry would make a slow application repeat its work. But a hung node accepts requests and never
+// responds, so watchLiveness pings the node and calls giveUp if there is no reply.
+//
+// If this is the last node to try, giveUp is called only after the leader has marked the node as unreachable and a
+// ready node has a replica. The returned function stops the checks and returns false if giveUp was called.
 func (g *Ingress) watchLiveness(ctx context.Context, r *http.Request, a attempt, giveUp func()) (end func() bool) {
 	ctx, cancel := context.WithCancel(ctx)
-	var over atomic.Bool // set by whichever comes first: the response or giveUp
+	var over atomic.Bool // set when the response starts or giveUp is called, whichever happens first
 	first := time.AfterFunc(g.pingTimeout, func() {
 		interval := g.pingTimeout
 		if a.last {
@@ -47,8 +48,8 @@ func (g *Ingress) ping(ctx context.Context, node string) bool {
 	return err == nil || errors.Is(err, errStopping)
 }
 
-// fetchStatus returns the result of a ping that is sent after the call. Concurrent callers share one, because a TLS handshake
-// for each held request would overload a node that is starting.
+// fetchStatus pings a node and returns the result. It never reuses a ping that was sent before the call. Concurrent
+// callers share one ping, because a TLS handshake for each held request would overload a node that is starting.
 func (g *Ingress) fetchStatus(ctx context.Context, node string) error {
 	_, err := g.pings.Do(ctx, node, func() (struct{}, error) { return struct{}{}, g.sendPing(context.Background(), node) })
 	return err

@@ -72,7 +72,7 @@ func (g *Ingress) forward(w http.ResponseWriter, r *http.Request, a attempt) err
 	case err == nil:
 		return nil
 	case errors.As(err, &dial) && dial.Op == "dial":
-	case !errors.Is(err, errNotHere): // only the other node can confirm that no application received the request
+	case !errors.Is(err, errNotHere): // assume that an application received the request, unless the other node reported otherwise
 		err = fmt.Errorf("%w: %w", errSent, err)
 	}
 	return fmt.Errorf("relay to node %q: %w", a.node, err)
@@ -161,7 +161,7 @@ func (g *Ingress) relay(w http.ResponseWriter, r *http.Request) {
 	out.Header, out.Host = withoutOwn(r.Header), host
 	defer duplex(w, out)()
 	err := g.serveLocal(coalesceWrites(w, r), out, project, deployment)
-	if slow := wasSlow(err); slow != nil { // a final response: the sender must not retry
+	if slow := wasSlow(err); slow != nil { // respond as the deployment, so that the relaying node returns the timeout instead of retrying
 		w.Header().Set(HeaderRelease, deployment)
 		g.reject(w, r, slow)
 		return

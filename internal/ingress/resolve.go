@@ -18,14 +18,15 @@ type Route struct {
 	Deployment string   // ID of the serving deployment; "" if there is none
 	Instances  []string // IDs of the nodes with a replica: ready nodes first, each group sorted
 	Ready      int      // number of leading Instances on ready nodes
-	OnDemand   bool     // whether this is a replaced deployment that runs only while requested; it must be started if Instances is empty
+	OnDemand   bool     // set for a replaced deployment, which runs only while it gets requests; if Instances is empty, it must be started first
 	Drains     bool     // whether the containers are stopping; a node whose container is gone will soon be removed from Instances
-	// Private is set for a service's own host, which only health checks may use.
+	// Private is set for the host name of an individual service's deployment. Only health checks may use that host.
 	Private bool
 	// Services are the routes of a deployment with services, in order of precedence. Such a deployment has no Instances
 	// itself.
 	Services []ServiceRoute
-	// Replicas is set for a service with several child deployments. The other fields then describe the first child.
+	// Replicas holds one route per replica if each replica of the service is a separate child deployment. The other
+	// fields then describe the first replica.
 	Replicas []Route
 }
 
@@ -144,8 +145,8 @@ func findRelease(s *fsm.State, project, name string) *fsm.Deployment {
 // hostRoute returns the route of one of a deployment's hosts. It returns false if no service has a route for that host.
 func hostRoute(s *fsm.State, d *fsm.Deployment, host string) (Route, bool) {
 	if !d.IsParent() || d.Status == fsm.StatusSuperseded {
-		// A replaced deployment with services cannot be started on demand. It still gets a route, so that the attempt
-		// to start it returns the reason.
+		// A replaced deployment with services cannot be started on demand. It still gets a route, so that requests fail
+		// with that reason instead of "not found".
 		route := routeTo(s, d)
 		route.Private = d.IsChild()
 		return route, true
@@ -176,7 +177,7 @@ func routeTo(s *fsm.State, d *fsm.Deployment) Route {
 		}
 	}
 	r.Ready = len(r.Instances)
-	if r.Ready == 0 && (asleep || d.OnDemand() && s.Stranded(d)) { // any remaining replicas are unreachable
+	if r.Ready == 0 && (asleep || d.OnDemand() && s.Stranded(d)) { // no reachable replica is left, so the deployment must be started again
 		r.OnDemand, r.Drains = true, false
 		return r
 	}

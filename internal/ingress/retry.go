@@ -9,12 +9,12 @@ import (
 
 const maxTries = 3 // maximum number of replicas tried per request
 
-const mostLag = time.Second // maximum wait for the log entry that moved a deployment
+const mostLag = time.Second // how long a request waits for this node's state to show a deployment's new location
 
-// dispatch sends the request to a replica. If the nodes of the route no longer have the deployment, this node's state
-// is out of date, so dispatch waits for the new route and retries, unless changed is nil. It also waits and retries
-// while the nodes of the route restart or are replaced (hold.go). admit, if not nil, applies the rules of the new
-// deployment.
+// dispatch sends the request to a replica. If the route's nodes no longer have the deployment, this node's state is out
+// of date, so dispatch waits for the new route and retries. It also waits and retries while those nodes restart or are
+// replaced (see hold.go). A nil changed channel disables both kinds of waiting. If the new route has different rules,
+// dispatch passes the request to admit, unless admit is nil.
 func (g *Ingress) dispatch(w http.ResponseWriter, r *http.Request, to *hostEntry, changed <-chan struct{},
 	admit func(body *kept, next *hostEntry, changed <-chan struct{})) {
 	body := keep(r)
@@ -49,8 +49,8 @@ func (g *Ingress) dispatch(w http.ResponseWriter, r *http.Request, to *hostEntry
 	}
 }
 
-// follow waits until the host's route changes, and returns the new route and the channel for the next change. It
-// returns false at the time limit.
+// follow waits until the request's route changes. It returns the new route and a channel that signals the next state
+// change. It returns false if the time limit is reached first.
 func (g *Ingress) follow(r *http.Request, was Route, changed <-chan struct{}, limit time.Time) (Route, <-chan struct{}, bool) {
 	timer := time.NewTimer(time.Until(limit))
 	defer timer.Stop()
@@ -60,7 +60,7 @@ func (g *Ingress) follow(r *http.Request, was Route, changed <-chan struct{}, li
 		case <-timer.C:
 			return was, nil, false
 		case <-r.Context().Done():
-			_ = handleCancelled(r) // the caller reports the earlier failure
+			_ = handleCancelled(r) // aborts if the client has disconnected; after a timeout, the caller reports the earlier failure
 			return was, nil, false
 		}
 		changed = g.cfg.States.Changed()
@@ -82,7 +82,7 @@ func behind(r *http.Request, err error) bool {
 // try sends the request to the route's replicas in turn. If it returns an error, nothing was written.
 func (g *Ingress) try(w http.ResponseWriter, r *http.Request, route Route, body *kept) error {
 	var failures []error
-	hold := true // whether every replica that failed is worth waiting for
+	hold := true // stays true only if every failed replica is expected to recover or be replaced soon
 	nodes, replicas := g.destinations(route)
 	if len(nodes) == 0 {
 		return errors.New("the route has no replicas")

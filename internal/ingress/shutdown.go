@@ -28,7 +28,8 @@ type traffic struct {
 
 func (p *traffic) user() { p.lastRequest.Store(int64(time.Since(p.began))) }
 
-// AwaitDeparture waits until clients stop sending requests or ctx ends. It does not wait for in-flight requests.
+// AwaitDeparture waits until no client request has arrived for quietPeriod, or until ctx ends. It does not wait for
+// in-flight requests.
 func (g *Ingress) AwaitDeparture(ctx context.Context) {
 	for {
 		asked := time.Duration(g.localTraffic.lastRequest.Load())
@@ -44,8 +45,9 @@ func (g *Ingress) AwaitDeparture(ctx context.Context) {
 	}
 }
 
-// Leave tells the other nodes to use other replicas, or else to hold their requests until this node is back. If it returns
-// before ctx ends, their in-flight requests have completed and the peer connections can be closed.
+// Leave tells the other nodes that this node is shutting down. They then use other replicas or, if there are none, hold
+// requests until this node is back. If Leave returns before ctx ends, the requests that they relayed have completed,
+// and the peer connections can be closed.
 func (g *Ingress) Leave(ctx context.Context) {
 	g.localTraffic.leaving.Store(true)
 	var wg sync.WaitGroup
@@ -54,7 +56,8 @@ func (g *Ingress) Leave(ctx context.Context) {
 			continue
 		}
 		wg.Go(func() {
-			// Under load, a node that is marked away may still relay requests. The ping limits the wait for a dead one.
+			// A node that is marked away may only be overloaded, and still relay requests, so it is notified too. Ping
+			// it first, to avoid a long wait if it is dead.
 			if n.State == fsm.NodeAway && !g.ping(ctx, n.ID) {
 				return
 			}
@@ -86,8 +89,8 @@ func (g *Ingress) handleControl(ctx context.Context, node, note string) (status 
 }
 
 // enter counts a request to another node and returns the counter, which the caller decrements when done. It returns nil
-// if the node is shutting down. As an exception, the last node to try is still used if the request is safe to retry or
-// the node has already restarted.
+// if the node is shutting down. As an exception, if no other node is left to try, the node is still used when the
+// request is safe to retry or the node has already restarted.
 func (g *Ingress) enter(r *http.Request, a attempt) *atomic.Int64 {
 	if counter := g.peerTraffic.enter(a.node, false); counter != nil || !a.last {
 		return counter
@@ -101,9 +104,9 @@ func (g *Ingress) enter(r *http.Request, a attempt) *atomic.Int64 {
 	return counter
 }
 
-// peerRequests tracks in-flight requests to other nodes, and which nodes are shutting down. A stopping node closes idle
-// connections. An unsafe request sent at that moment is lost, because it cannot be retried without knowing whether it
-// arrived.
+// peerRequests tracks in-flight requests to other nodes, and which nodes are shutting down. A stopping node closes its
+// idle connections. A non-idempotent request sent at that moment would fail permanently: it may have arrived, so it
+// cannot be retried.
 type peerRequests struct {
 	mu     sync.Mutex
 	under  map[string]*atomic.Int64
@@ -128,7 +131,8 @@ func (w *peerRequests) enter(node string, force bool) *atomic.Int64 {
 	return w.under[node]
 }
 
-// close blocks new requests to the node until it has had time to stop, and waits for those in flight.
+// close blocks new requests to a stopping node and waits for those in flight. The node then stays blocked for stopFor,
+// which gives it time to stop.
 func (w *peerRequests) close(ctx context.Context, node string) {
 	if under := w.closeFor(node, time.Hour); under != nil {
 		await(ctx, func() bool { return under.Load() == 0 })

@@ -6,8 +6,8 @@ import (
 	"kontiki/fsm"
 )
 
-// jobLines returns the output of the job runs on this node that a query asks for. A run's output is stored like that of a
-// deployment, under the run's ID, and its lines have the job's name as their service.
+// jobLines returns the output of the job runs on this node that match q. A run's output is stored like a deployment's,
+// but under the run's ID. The Service field of each line is the job's name.
 func (l *Logs) jobLines(ctx context.Context, q Query) ([]NodeLine, error) {
 	s, all := l.cfg.State(), []NodeLine{}
 	for j := range s.JobsOf(q.Project) {
@@ -30,20 +30,21 @@ func (l *Logs) jobLines(ctx context.Context, q Query) ([]NodeLine, error) {
 	return all, nil
 }
 
-// runLines returns the output of a run of the workload w. A node saves the output after it has reported the result, so a
-// finished run's container is read until its output has been saved.
+// runLines returns the output of the job run r, which belongs to the deployment w. A node saves a run's output only
+// after reporting its result, so until then the output is read from the container, even if the run has finished.
 func (l *Logs) runLines(ctx context.Context, r fsm.JobRun, w *fsm.Deployment, q Query) ([]NodeLine, error) {
 	dir, err := l.outputs(r.ID)
 	if err != nil {
 		return nil, err
 	}
 	saved := func() bool {
-		names, _ := outputsIn(dir) // outputLines returns the same error
+		names, _ := outputsIn(dir) // the error is ignored here, because outputLines reports it below
 		return len(names) > 0
 	}
 	d := &fsm.Deployment{ID: r.ID, Spec: w.Spec}
 	if !saved() && l.cfg.Engine() != nil {
-		// The engine refuses to read a container while it is being removed, but by then the output has been saved.
+		// Reading fails while the engine is removing the container. By then the output has been saved, so fall back to
+		// the saved copy.
 		if lines, err := l.outputLines(ctx, d, q, []string{r.Container}); err == nil || !saved() {
 			return lines, err
 		}

@@ -42,7 +42,8 @@ func (l *Logs) own(ctx context.Context, q Query) ([]NodeLine, error) {
 		return nil, err
 	}
 	for _, d := range selected(l.cfg.State(), q) {
-		if q.Build && (q.Deployment == "" || q.Deployment == d.ID || q.Deployment == d.Parent) { // skip the old step logs of a service that was carried over from an earlier deployment
+		// When one deployment is requested, skip the step logs of services that it reused from an earlier deployment.
+		if q.Build && (q.Deployment == "" || q.Deployment == d.ID || q.Deployment == d.Parent) {
 			lines, err := l.stepLines(d, q)
 			if err != nil {
 				return nil, err
@@ -112,7 +113,7 @@ func (l *Logs) stepLines(d *fsm.Deployment, q Query) ([]NodeLine, error) {
 	var lines []NodeLine
 	newest := fsm.Time(0)
 	err := l.readFrom(d.ID, from, since, func(l api.LogLine, end int64) bool {
-		newest = max(newest, l.At) // concurrent steps may write slightly out of order
+		newest = max(newest, l.At) // keep the times monotonic, because concurrent steps may write slightly out of order
 		l.At = newest
 		if l.At < since {
 			return true

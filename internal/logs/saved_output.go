@@ -38,7 +38,7 @@ func (l *Logs) KeepOutput(ctx context.Context, last engine.FinalOutput) error {
 		d = s.Deployment(r.Deployment)
 	}
 	if d == nil {
-		return nil // the deployment's logs are being deleted too
+		return nil // the deployment was deleted, so its logs are being removed anyway
 	}
 	mask, err := l.maskFor(ctx, d)
 	if err != nil {
@@ -67,7 +67,7 @@ func (l *Logs) keepOutput(last engine.FinalOutput) error {
 		return fmt.Errorf("create the container output directory: %w", err)
 	}
 	if err := disk.CheckSpace(dir, int64(text.Len())); err != nil {
-		return err // leave the remaining disk space to the Raft log
+		return err // do not save the output, because the Raft log needs the remaining disk space
 	}
 	if err := fault.Point("logs.output.before"); err != nil {
 		return err

@@ -116,11 +116,12 @@ func (l *Logs) readFrom(deployment string, from int64, since fsm.Time, fn func(l
 	}
 }
 
-// sweep removes the logs of deleted deployments and job runs. It also removes saved container output and the logs of failed or
-// cancelled deployments once their files are older than the retention period, by the local clock. Each call removes at
-// most a fifth of the logs or 5 logs, whichever is more. It removes nothing if the state has no deployments, because
-// the state may not have been replicated yet. It reads the state after the directory, so the state covers every listed
-// log.
+// sweep removes the logs of deleted deployments and job runs. It also removes saved container output, and the logs of
+// failed or cancelled deployments, once the files are older than the retention period by the local clock.
+//
+// To avoid deleting logs by mistake, each call removes at most a fifth of the logs or 5 logs, whichever is more. It
+// removes nothing if the state has no deployments, because the state may not have been replicated yet. It lists the
+// directory before reading the state, so that a new deployment's log is not taken for that of a deleted one.
 func (l *Logs) sweep(state func() *fsm.State) error {
 	entries, err := os.ReadDir(l.cfg.Dir)
 	if errors.Is(err, fs.ErrNotExist) {

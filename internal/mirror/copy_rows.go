@@ -62,8 +62,8 @@ func (s *session) copyObjects(ctx context.Context, into string, t *table, object
 	return err
 }
 
-// copyEvents writes those events of the deployments whose log index is greater than after. The callback named also, if
-// not nil, appends an extra column to each row.
+// copyEvents writes the deployments' events that have a log index greater than after. If the also callback is not nil,
+// it appends an extra column to each row.
 func (s *session) copyEvents(ctx context.Context, into string, columns []string, of []*fsm.Deployment, after uint64,
 	also func(*line, *fsm.Deployment)) (int, error) {
 	if len(of) == 0 {

@@ -99,8 +99,8 @@ func afterFullCopy(table string) error {
 	return nil
 }
 
-// records returns the audit records whose log index is greater than the result from. Normally from equals the argument
-// after. If some of those records were dropped, from is the index after which all records are still available.
+// records returns the available audit records with a log index greater than after. If the oldest of them have been
+// dropped, it returns only those after the index from, where the records are complete. Otherwise from equals after.
 func (s *session) records(state *fsm.State, after uint64) (records []record, from uint64) {
 	all := s.m.cfg.Source.AuditSince(after)
 	from = max(after, s.m.cfg.Source.AuditFrom()) // call AuditFrom after AuditSince, because records may be dropped between the calls

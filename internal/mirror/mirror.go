@@ -107,7 +107,8 @@ func (m *Mirror) settings(name string) map[string]string {
 		"idle_in_transaction_session_timeout": patience, "default_transaction_isolation": "read committed"}
 }
 
-// lockTimeout returns how long a leader waits for its predecessor to release the lock.
+// lockTimeout returns how long a new leader waits for the previous leader's session to release the mirror_state row
+// lock.
 func (m *Mirror) lockTimeout() time.Duration { return m.cfg.Timeout / 10 }
 
 // dial connects to the database. Errors have the code Unavailable.

@@ -28,7 +28,7 @@ func settled(conf *pgx.ConnConfig) {
 			delete(conf.RuntimeParams, name)
 		}
 	}
-	another := conf.Config.Copy() // without the AfterConnect hook
+	another := conf.Config.Copy() // configuration for a second connection; copied before AfterConnect is set, to avoid recursion
 	conf.AfterConnect = func(ctx context.Context, c *pgconn.PgConn) error {
 		if err := keepsSessions(ctx, c, another); err != nil {
 			return err
@@ -43,10 +43,10 @@ func settled(conf *pgx.ConnConfig) {
 	}
 }
 
-// keepsSessions rejects a pooler in transaction mode. A pooler is present if the backend PID differs from the one
-// announced at start-up. Sessions are shared if a second connection then gets the same backend, or if the first
-// connection's backend changes. If the second connection gets no backend at all, the first connection's backend is
-// dedicated.
+// keepsSessions returns an error if the connection goes through a pooler in transaction mode. A pooler is present if
+// the backend PID differs from the one announced at start-up. keepsSessions then opens a second connection. The pooler
+// shares sessions if both connections get the same backend, or if the first connection's backend changes. If the second
+// connection gets no backend at all, the first one must have a dedicated backend, so it is accepted.
 func keepsSessions(ctx context.Context, c *pgconn.PgConn, conf *pgconn.Config) error {
 	mine, err := backend(ctx, c)
 	if err != nil || strings.HasPrefix(mine, fmt.Sprint(c.PID(), " ")) {

@@ -11,9 +11,9 @@ import (
 	"kontiki/fsm"
 )
 
-// The mirror's progress is checked every progressInterval and committed every reportInterval. After reportEntries new
-// log entries it is committed early, because the cluster must retain history until the progress is committed. An idle
-// cluster commits nothing.
+// The mirror's progress is checked every progressInterval and committed to the Raft log every reportInterval. It is
+// committed sooner once the mirror has advanced by reportEntries log entries, because the cluster must retain history
+// until then. An idle cluster commits nothing.
 const (
 	reportInterval   = 5 * time.Second
 	progressInterval = time.Second
@@ -71,9 +71,10 @@ func (r *Reporter) commit(ctx context.Context, cmd fsm.Command) {
 	}
 }
 
-// nextReport returns the next progress report and whether it is due. A report is due if the mirror is not registered
-// yet, has advanced past the log entry of the previous report, or is behind the recorded position. Commands that share
-// a log entry with a report are covered by the next report.
+// nextReport returns the next progress report and whether it is due. known is the progress recorded in the state. A
+// report is due if none is recorded yet, or if the mirror is behind the recorded position or has advanced past it. The
+// log entry of the previous report does not count as an advance; other commands in that entry are covered by the next
+// report.
 func nextReport(known *fsm.Mirrored, s Status) (b fsm.MirrorReport, due bool) {
 	reading := s.State == StateStreaming || s.State == StateCatchingUp
 	switch {

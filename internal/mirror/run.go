@@ -41,7 +41,7 @@ func (m *Mirror) repeat(ctx context.Context, term uint64) {
 	for ctx.Err() == nil {
 		began := time.Now()
 		first := next
-		next = nil // the session always replies to the job
+		next = nil // the session now owns the job and always replies to it
 		err := m.session(ctx, term, first)
 		if ctx.Err() != nil {
 			break

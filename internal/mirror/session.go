@@ -20,7 +20,7 @@ type session struct {
 	term    uint64
 	applied uint64          // the mirror's log index, as known to this session
 	state   *fsm.State      // the state at applied; nil if unavailable
-	fresh   bool            // the mirror is new or was reset, so it needs a full copy
+	fresh   bool            // set if the mirror is new or was reset, and so needs a full copy
 	last    time.Time       // start of the last transaction
 	pass    *pass           // verification progress; continues across the sessions of a term
 	staged  map[string]bool // staging tables that this transaction has used
@@ -36,7 +36,7 @@ func (m *Mirror) session(ctx context.Context, term uint64, first *job) (err erro
 		}
 	}()
 	m.update(func(p *progress) {
-		if p.State != StateStopped { // stay stopped until the problem has been rechecked
+		if p.State != StateStopped { // keep reporting StateStopped until this attempt shows that the problem is fixed
 			p.State = StateConnecting
 		}
 	})
@@ -167,7 +167,8 @@ func (s *session) transaction(ctx context.Context, fn func() error) error {
 	if err := fault.Point("mirror.commit.before"); err != nil {
 		return err
 	}
-	// If this fails, the outcome is unknown. The next session reads the mirror's index.
+	// If COMMIT returns an error, the transaction may still have been committed. The next session finds out by reading
+	// the mirror's index.
 	if err := s.exec(ctx, "COMMIT"); err != nil {
 		return err
 	}

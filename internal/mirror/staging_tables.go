@@ -16,8 +16,8 @@ func (s *session) stage(ctx context.Context, t *table, objects []object) error {
 	return s.copyObjects(ctx, "stage_"+t.name, t, objects)
 }
 
-// clean empties a staging table that this transaction has used before. All staging tables are emptied when the
-// transaction ends.
+// clean empties a staging table if the current transaction has already used it. Otherwise the table is empty anyway,
+// because every transaction ends by emptying all staging tables.
 func (s *session) clean(ctx context.Context, stage string) error {
 	if s.staged[stage] {
 		return s.exec(ctx, "TRUNCATE "+stage)
@@ -107,9 +107,9 @@ func (t *table) chunk(state *fsm.State, cursor string) chunk {
 	return c
 }
 
-// settle makes the chunk's rows match the state. While the mirror is catching up, rows without an object in the state
-// are marked as deleted, because the cluster may have deleted their objects at some unknown index. At other times, such
-// rows are removed if the mirror did not write them.
+// settle makes the chunk's rows match the state. While the mirror is catching up, a row without an object in the state
+// is marked as deleted, because the cluster may have deleted the object in the meantime. At other times, such a row is
+// removed if the mirror did not write it.
 func (s *session) settle(ctx context.Context, c chunk, state *fsm.State, catchingUp bool) (found Verification, err error) {
 	if err := s.stage(ctx, c.table, c.objects); err != nil {
 		return found, err

@@ -23,8 +23,8 @@ const (
 type Status struct {
 	State State  `json:"state"`
 	Term  uint64 `json:"term,omitempty"` // term of the leader that writes to the mirror
-	// Life changes when the mirror starts empty or is reset by a rebuild. Within one life Applied never decreases,
-	// unless the database is restored from a backup.
+	// Life identifies the mirror's current contents. It changes when the mirror starts empty or is reset by a rebuild.
+	// While Life stays the same, Applied never decreases, unless the database is restored from a backup.
 	Life        string  `json:"life,omitempty"`
 	Applied     uint64  `json:"applied_index"`
 	HistoryFrom uint64  `json:"history_from"`    // objects created and deleted before this log index may be missing
@@ -60,7 +60,7 @@ type Verified struct {
 type Verification struct {
 	Missing   uint64 `json:"missing"`   // rows that were missing
 	Differing uint64 `json:"differing"` // rows that differed from the state
-	Foreign   uint64 `json:"foreign"`   // rows that nothing in the state accounts for
+	Foreign   uint64 `json:"foreign"`   // rows that match no object in the state and that the mirror did not write
 	// Altered counts history rows with a wrong checksum in the last pass. They cannot be repaired.
 	Altered uint64 `json:"altered"`
 }

@@ -78,7 +78,7 @@ func (s *session) advance(ctx context.Context) error {
 	s.last = taken
 	c := s.changes(state)
 	err := s.transact(ctx, func() error { return s.write(ctx, c, false) })
-	if stateOf(err) == stateUnique && !s.conn.IsClosed() { // the write conflicts with a row that the mirror did not write
+	if stateOf(err) == stateUnique && !s.conn.IsClosed() { // a row that the mirror did not write is in the way: retry, overwriting such rows
 		err = s.transact(ctx, func() error { return s.write(ctx, c, true) })
 	}
 	if err != nil {
@@ -93,7 +93,7 @@ func (s *session) advance(ctx context.Context) error {
 type changes struct {
 	after   uint64
 	state   *fsm.State
-	created map[*table][]object // objects created since the log index in after
+	created map[*table][]object // objects created after the starting log index
 	changed map[*table][]object
 	deleted map[*table][]deletion
 	events  []*fsm.Deployment // deployments with new events
@@ -128,8 +128,8 @@ func (s *session) changes(state *fsm.State) *changes {
 	deletions := s.deletions(c)
 	c.audit = recordsOf(source.AuditSince(s.applied), state.Index)
 	mirrored := state.Mirror()
-	// The state drops deleted objects and the middle events of long timelines. They are still available only if the
-	// state retained them for a mirror at this index.
+	// The state normally discards deleted objects and the middle events of long timelines, and retains them only for a
+	// registered mirror. Mark the changes as lossy if anything after this mirror's index may have been discarded.
 	shortened := deletions > 0 || slices.ContainsFunc(c.events, func(d *fsm.Deployment) bool { return !d.WholeTimeline() })
 	c.lossy = s.applied < state.TombstonesFrom() || s.applied < source.AuditFrom() ||
 		shortened && (mirrored == nil || max(mirrored.Freed, mirrored.Applied) > s.applied) || mirrored != nil && mirrored.OverflowIndex > s.applied
@@ -153,7 +153,7 @@ func (t *table) since(state *fsm.State, index uint64) func(yield func(object) bo
 // deletions collects the deleted objects and returns the number of tombstones.
 func (s *session) deletions(c *changes) (n int) {
 	c.deleted = map[*table][]deletion{}
-	at := map[string]int{} // positions in gone, by table and key; -1 if recreated, because the row then belongs to the new object
+	at := map[string]int{} // maps "table/key" to a position in c.deleted; -1 if the object was recreated, because the row then belongs to the new object
 	for _, t := range tables {
 		for _, o := range c.created[t] {
 			at[t.name+"/"+o.key] = -1

@@ -28,7 +28,7 @@ type pass struct {
 
 func (p *pass) begin(now time.Time) {
 	before := p.before
-	if p.step == len(steps) { // this batch completed the pass
+	if p.step == len(steps) { // the previous pass completed, so its batch count is exact
 		before = p.parts
 	}
 	*p = pass{began: now, next: now, before: before, last: p.found}
@@ -103,7 +103,7 @@ func (s *session) comparePart(ctx context.Context) error {
 	p.parts++
 	p.rows += uint64(rows)
 	p.found.add(found)
-	found.Altered = 0 // reported only for a complete pass
+	found.Altered = 0 // exclude Altered from the running totals; it is reported only when a pass completes
 	s.m.update(func(to *progress) { to.Verified.Verification.add(found) })
 	if p.cursor = next; next == "" {
 		p.step++
@@ -216,7 +216,7 @@ func compareOrphanEvents(ctx context.Context, s *session, cursor string) (next s
 	if err != nil {
 		return "", 0, found, s.m.failure("compare with", err)
 	}
-	orphans = slices.DeleteFunc(orphans, func(id string) bool { return s.state.Deployment(id) != nil }) // the deployment exists; only its row is missing
+	orphans = slices.DeleteFunc(orphans, func(id string) bool { return s.state.Deployment(id) != nil }) // keep the events of a deployment that is in the state; only its row is missing
 	if len(orphans) > 0 {
 		rows, err = s.affected(ctx, "DELETE FROM deployment_events WHERE deployment = ANY($1)", orphans)
 	}

@@ -80,8 +80,8 @@ func (w *Watch) Evaluate(o View, at time.Time) []fsm.AlertNote {
 		}
 	}
 	for s, x := range before {
-		// A crash loop alternates between project_unhealthy and project_degraded. The hold time of each alert keeps
-		// running until the project has recovered.
+		// A crash loop alternates between project_unhealthy and project_degraded, so neither may last long enough to be
+		// raised. Keep the hold timer of each alert running until the project has recovered.
 		pending := (s.kind == "project_unhealthy" || s.kind == "project_degraded") && x.severity != "" && now[s].Kind == "" && open[s] == nil
 		if pending && !o.canResolve(&fsm.Alert{Kind: s.kind, Object: s.object}, at.Sub(w.began)) {
 			w.seen[s] = x
@@ -107,8 +107,8 @@ func (x observation) next(severity string, at time.Time) observation {
 	return x
 }
 
-// note returns the update for an alert and whether it is due. a is the current alert (empty if there is none), and old
-// is the one in the state, or nil.
+// note returns the update for an alert and reports whether it should be committed now. a is the current alert, or the
+// zero value if there is none. old is the alert recorded in the state, or nil.
 func (x observation) note(o View, a api.Alert, old *fsm.Alert, at time.Time) (n fsm.AlertNote, changed bool) {
 	hold := o.State.AlertRules().Hold.Std()
 	n = fsm.AlertNote{Severity: a.Severity, Kind: a.Kind, Object: a.Object, Project: a.Project, Message: a.Message, Hint: a.Hint}
@@ -127,7 +127,7 @@ func (x observation) note(o View, a api.Alert, old *fsm.Alert, at time.Time) (n 
 	distance := newText
 	switch {
 	case untold:
-		return n, true // the alert's silence has expired
+		return n, true // no notification was sent yet and the alert is no longer silenced, so update it now
 	case message == old.Message && hint == old.Hint:
 		return n, false
 	case plain(message) == plain(old.Message) && plain(hint) == plain(old.Hint):

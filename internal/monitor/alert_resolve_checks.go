@@ -9,9 +9,11 @@ import (
 	"kontiki/fsm"
 )
 
-// resolveCheck reports whether the leader knows enough to resolve or downgrade an alert that it no longer sees. A
-// leader that is new or cannot reach a node may lack that information, and then leaves the alert unchanged. led is how
-// long this node has been the leader.
+// resolveCheck reports whether the leader has enough information to resolve or downgrade an alert that it no longer
+// detects. A leader that is new or cannot reach a node may lack that information, and then leaves the alert unchanged.
+// led is how long this node has been the leader.
+//
+// The functions named from... are resolveChecks. Each one's comment states what it requires to return true.
 type resolveCheck func(o View, a *fsm.Alert, led time.Duration) bool
 
 // resolveChecks has an entry for every alert kind.
@@ -25,7 +27,7 @@ var resolveChecks = map[string]resolveCheck{
 	"backup_failing": fromState, "backup_overdue": fromState, "snapshot_failing": fromState, "snapshot_overdue": fromState, "restore_failing": fromState,
 	"certificate_ends": fromCertificate, "certificate_fails": fromCertificate, "certificate_authority_away": fromState,
 
-	// The leader can always evaluate these alerts itself, or never raises them.
+	// These alerts need no check: the leader either has all the information or never raises them.
 	"no_leader": fromState, "no_vote": fromState, "leader_silent": fromState, "upgrade_pending": fromState,
 
 	"node_silent": fromReport, "leadership_flaps": fromStability,
@@ -85,8 +87,8 @@ func fromBlobs(o View, _ *fsm.Alert, _ time.Duration) bool {
 	return !slices.ContainsFunc(o.blobAlerts(), func(a api.Alert) bool { return a.Kind == "blob_lost" })
 }
 
-// fromBlobCheck requires that the node's blobs were verified again, or that the damaged ones were replaced. Ordinary reports
-// do not mention damage.
+// fromBlobCheck requires that the node's blobs were verified again, or that the damaged ones were replaced. An ordinary
+// node report proves nothing, because it does not check for damage.
 func fromBlobCheck(o View, a *fsm.Alert, _ time.Duration) bool {
 	report, reported := o.Leader.Nodes[a.Object]
 	if !reported {
@@ -129,8 +131,8 @@ func fromAuthority(o View, _ *fsm.Alert, _ time.Duration) bool {
 	return current
 }
 
-// fromStability requires a leader that has led for the whole period in which leader changes are counted, because it may
-// have missed earlier changes.
+// fromStability requires that this node has been the leader for the full ten minutes over which leader changes are
+// counted, because it may have missed earlier changes.
 func fromStability(_ View, _ *fsm.Alert, led time.Duration) bool { return led >= 10*time.Minute }
 
 // fromNode requires that the node is reachable or no longer a member.
@@ -145,14 +147,15 @@ func fromReport(o View, a *fsm.Alert, _ time.Duration) bool {
 	return told || o.State.Node(a.Object) == nil
 }
 
-// fromDrain requires that the node is no longer draining, or that this leader has led long enough to detect a slow
-// drain.
+// fromDrain requires that the node is no longer draining, or that this node has been the leader long enough to detect a
+// slow drain.
 func fromDrain(o View, a *fsm.Alert, led time.Duration) bool {
 	n := o.State.Node(a.Object)
 	return n == nil || n.Drain != fsm.NodeDraining || led >= o.State.AlertRules().LongDrain.Std()
 }
 
-// fromIdle requires, while the deployment is running, a leader that has led long enough to detect that it is stuck.
+// fromIdle requires that the deployment is no longer running, or that this node has been the leader long enough to
+// detect that it is stuck.
 func fromIdle(o View, a *fsm.Alert, led time.Duration) bool {
 	d := o.State.Deployment(a.Object)
 	return d == nil || d.Status != fsm.StatusRunning || led >= o.State.Settings().StuckAfter(d.Phase).Std()

@@ -23,7 +23,7 @@ func (o View) certificateAlerts() []api.Alert {
 // cannot be ordered.
 func (o View) hostAlerts() (ends, fails []api.Alert) {
 	now := o.now()
-	told := map[string]bool{} // one certificate may serve many hosts
+	told := map[string]bool{} // certificates already reported; one certificate may serve many hosts
 	for _, c := range Certificates(o.State, now) {
 		name := cmp.Or(c.Name, c.Host)
 		if told[name] {
@@ -79,7 +79,7 @@ func authorityAlerts(s *fsm.State, now fsm.Time) []api.Alert {
 	}
 	until := c.ACMEPause.Until()
 	away := until > now
-	for o := range s.Certificates() { // look for an order that failed before the pause ended and has had no result since
+	for o := range s.Certificates() { // after the pause, keep the alert while an order that failed before then is still waiting for a new result
 		away = away || o.Order.Failures > 0 && (o.Order.Node != "" || o.UpdatedAt <= until)
 	}
 	if !away {

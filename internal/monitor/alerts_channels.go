@@ -7,10 +7,12 @@ import (
 	"kontiki/fsm"
 )
 
-// failedAttempts is the number of consecutive failed deliveries that raises an alert, which goes to the other channels.
+// failedAttempts is the number of consecutive failed deliveries after which a channel raises an alert. The other
+// channels deliver that alert.
 const failedAttempts = 3
 
-// channelAlerts reports channels whose deliveries fail. The text does not change between attempts.
+// channelAlerts reports channels whose deliveries fail. The text omits the number of attempts, so that retries do not
+// update the alert.
 func (o View) channelAlerts() []api.Alert {
 	var out []api.Alert
 	for c := range o.State.Channels() {

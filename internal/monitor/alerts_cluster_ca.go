@@ -7,14 +7,14 @@ import (
 	"kontiki/fsm"
 )
 
-// trustAlerts reports a cluster CA or node certificate that is expiring without a replacement. The CA is replaced when
-// a third of its lifetime remains and reachable nodes get it immediately, so less than a quarter remaining indicates a
-// problem.
+// trustAlerts reports a cluster CA or node certificate that is about to expire and has not been replaced. The CA is
+// normally replaced when a third of its lifetime remains, and reachable nodes get the new CA immediately. If less than
+// a quarter remains, the replacement has failed.
 func (o View) trustAlerts() (out []api.Alert) {
 	now := o.now()
 	newest, reported := o.newestAuthority()
 	if !reported {
-		return nil // the CA was just created
+		return nil // the CA was just created, and no node has reported it yet
 	}
 	if severity := lifetimeSeverity(newest.LatestFrom, newest.LatestUntil, now); severity != "" {
 		out = append(out, api.Alert{Severity: severity, Kind: "authority_ends",
@@ -25,7 +25,7 @@ func (o View) trustAlerts() (out []api.Alert) {
 		has := n.Certificate
 		severity := lifetimeSeverity(has.From, has.Until, now)
 		if severity == "" || has.Latest == newest.Latest && (len(out) > 0 && out[0].Kind == "authority_ends" || has.Until-now > min(renewedBy, (has.Until-has.From)/20)) {
-			continue // the node has the new CA and switches to it shortly before the old one expires
+			continue // not expiring, covered by the CA alert, or the node has the new CA and will switch to it in time
 		}
 		out = append(out, api.Alert{Severity: severity, Kind: "node_certificate_ends", Object: n.ID,
 			Message: fmt.Sprintf("the certificate of node %s expires on %s and has not been renewed", n.ID, minute(has.Until)),
@@ -45,7 +45,7 @@ func (o View) newestAuthority() (newest fsm.NodeCertificate, current bool) {
 	return newest, last == nil || last.Fingerprint == newest.Latest
 }
 
-// renewedBy is the remaining lifetime by which a node certificate should have been renewed.
+// renewedBy is how long before its expiry a node certificate should have been renewed.
 const renewedBy = 12 * hour
 
 // lifetimeSeverity returns the severity of a certificate's remaining lifetime, or "".

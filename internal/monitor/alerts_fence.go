@@ -37,7 +37,8 @@ func (o View) fenceAlerts() (out []api.Alert) {
 // recordDelay is how long a new leader may take to receive the list of former nodes from another member.
 const recordDelay = time.Minute
 
-// fromFormer requires that this leader has checked the former node, that is, the node that kontiki recover removed.
+// fromFormer requires that this leader has checked the status of the alert's node, which kontiki recover removed from
+// the cluster.
 func fromFormer(o View, a *fsm.Alert, led time.Duration) bool {
 	i := slices.IndexFunc(o.Leader.Former, func(n api.FormerNode) bool { return n.ID == a.Object })
 	if i < 0 {

@@ -13,7 +13,7 @@ import (
 // Thresholds for mirror alerts.
 const (
 	maxMirrorLag = 30                                   // lag in seconds that raises an alert
-	freshDamage  = fsm.Time(60 * 60 * 1000)             // how long modified rows are reported
+	freshDamage  = fsm.Time(60 * 60 * 1000)             // how long the alert lasts after modified rows were found
 	mirrorHint   = "check the PostgreSQL server's logs" // default hint
 )
 

@@ -12,7 +12,7 @@ import (
 	"kontiki/fsm"
 )
 
-// networkAlerts adds the alerts about a node's part of the project networks.
+// networkAlerts adds the alerts for project network problems on one node.
 func (o View) networkAlerts(node string, summary api.NodeSummary, add func(severity, kind, hint, format string, args ...any)) {
 	n := summary.Network
 	if n == nil {
@@ -29,7 +29,7 @@ func (o View) networkAlerts(node string, summary api.NodeSummary, add func(sever
 	var blocked []string
 	for _, id := range n.Unreachable {
 		report := o.Leader.Nodes[id].Network
-		// A peer that is down, or whose project network is down, has its own alert.
+		// Skip a peer that is down or whose project network is down, because it has its own alert.
 		if peer := o.State.Node(id); peer != nil && peer.State == fsm.NodeReady && report != nil && report.Error == "" {
 			host, port, _ := net.SplitHostPort(peer.ClusterAddr) // the address was validated when the node joined
 			blocked = append(blocked, fmt.Sprintf("node %s at %s on UDP port %s", id, host, port))

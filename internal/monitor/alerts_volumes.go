@@ -18,7 +18,7 @@ func (o View) volumeAlerts() (out []api.Alert) {
 			if r.Missing == "" || !o.State.VolumeInUse(p.Name, r.Name) {
 				continue
 			}
-			if p.Restoring(r) && stopped(o.State, p, r.Name) { // the restore finishes when the service is started
+			if p.Restoring(r) && stopped(o.State, p, r.Name) { // no alert: the restore is only waiting for the service to be started
 				continue
 			}
 			reason := r.Missing

@@ -32,7 +32,8 @@ func CertificatesFrom(s *fsm.State, host string, now fsm.Time) iter.Seq[api.Cert
 // host is a host name that the cluster may serve.
 type host struct {
 	name, project string
-	// unwanted and hint say why no certificate is requested and how to change that. They are "" if one is requested.
+	// unwanted says why no certificate is requested for the host, and hint says how to change that. Both are "" if a
+	// certificate is requested.
 	unwanted, hint string
 }
 
@@ -65,7 +66,7 @@ func hostsOf(s *fsm.State) []host {
 	for c := range s.Certificates() {
 		p := s.Project(c.Project)
 		if owner := s.HostOwner(c.Name); p == nil && settings.DNSCredential != "" && c.Name == owner+"."+settings.BaseDomain {
-			add(host{name: c.Name, project: owner}) // the wildcard certificate takes over when this certificate expires
+			add(host{name: c.Name, project: owner}) // no warning about renewal: the wildcard certificate takes over when this certificate expires
 			continue
 		}
 		if p == nil {
@@ -82,8 +83,8 @@ func hostsOf(s *fsm.State) []host {
 	return out
 }
 
-// unordered returns a host for which no certificate is ordered, because State.WantedCertificates omits it, with the
-// reason and a hint. p is nil for the cluster's own hosts.
+// unordered describes a host for which no certificate is ordered (State.WantedCertificates omits it), with the reason
+// and a hint. p is the host's project, or nil for the cluster's own hosts.
 func unordered(s *fsm.State, name string, p *fsm.Project) host {
 	h := host{name: name}
 	if p != nil {
@@ -124,7 +125,7 @@ func (h host) served(s *fsm.State, now fsm.Time) api.Certificate {
 			return out
 		}
 		if s.HasOwnCertificate(h.name) {
-			return out // the custom certificate takes over when this one expires
+			return out // nothing to report: the custom certificate takes over when this one expires
 		}
 	}
 	if c == nil {

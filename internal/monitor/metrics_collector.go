@@ -116,7 +116,7 @@ func (x *collector) deployments(e emitter, state *fsm.State) {
 	for d := range state.NumberedIn(fsm.StatusPreview) {
 		count(d)
 	}
-	for d := range state.OnDemand() { // a replaced deployment runs on demand while it gets requests
+	for d := range state.OnDemand() { // replaced deployments that were restarted to serve requests
 		count(d)
 	}
 	for at, n := range now {
@@ -221,7 +221,7 @@ func (x *collector) alerts(e emitter, state *fsm.State, status *api.LeaderStatus
 	}
 	Describe(state, seen.Group.Peers, status)
 	type key struct{ severity, kind string }
-	now := map[key]int{{api.SeverityWarning, "stuck"}: status.Stuck} // only the count is needed here
+	now := map[key]int{{api.SeverityWarning, "stuck"}: status.Stuck} // use the leader's count, because this View does not list the stuck deployments
 	quiet := map[key]int{}
 	for _, a := range seen.Alerts() {
 		k := key{a.Severity, a.Kind}

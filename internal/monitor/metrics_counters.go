@@ -21,8 +21,8 @@ const (
 )
 
 // tracker derives counters from the changes between successive states. It starts only after the node has caught up, so
-// that replayed history is not counted. All nodes count the same events, but miss objects that are created and pruned
-// between two scrapes, which can happen only if scrapes are at least an hour apart.
+// that replayed history is not counted. All nodes count the same events. An object that is created and pruned between
+// two scrapes is missed, but that can happen only if scrapes are at least an hour apart.
 type tracker struct {
 	mu       sync.Mutex
 	started  bool
@@ -133,7 +133,7 @@ func (t *tracker) followRepairs(s *fsm.State) {
 	t.attempts = open
 }
 
-// placement identifies an instance across re-creations of its container.
+// placement identifies a replica. It stays the same when the replica's container is recreated.
 type placement struct {
 	deployment, node string
 	index            uint64

@@ -18,7 +18,7 @@ type NodeMetrics struct {
 	sync     *prometheus.HistogramVec
 	synced   sync.Once
 	projects *projectMetrics
-	series   sync.Map // caches a prometheus.Observer per series: a label lookup costs more than many requests do
+	series   sync.Map // caches a prometheus.Observer per series, because a label lookup can take longer than the request itself
 }
 
 // series identifies the requests with one method, route and status code.

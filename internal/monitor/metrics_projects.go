@@ -18,7 +18,7 @@ type projectMetrics struct {
 	latency  *prometheus.HistogramVec
 
 	mu     sync.RWMutex
-	series map[projectClass]projectSeries // a label lookup for each request would be too slow
+	series map[projectClass]projectSeries // cached, because looking up the labels for each request would be too slow
 }
 
 // projectClass identifies the responses of one project whose status codes start with the same digit.

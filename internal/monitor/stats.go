@@ -58,7 +58,7 @@ func deploymentStats(state *fsm.State, of func(project string) bool) api.Deploym
 		out.ByPhase[d.Phase]++
 		out.ByStatus[d.Status]++
 		if state.LogTime-d.FinishedAt > day {
-			continue // safe to skip: a deployment's outcome is never later than FinishedAt
+			continue // too old for either period: the deployment failed or went live no later than FinishedAt
 		}
 		at := outcomeOf(d)
 		if at == nil {

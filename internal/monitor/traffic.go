@@ -56,8 +56,8 @@ type TrafficHistory struct {
 }
 
 type projectTraffic struct {
-	created   uint64       // distinguishes the project from a deleted one with the same name
-	checked   atomic.Int64 // the second in which created was last compared with the state
+	created   uint64       // the project's CreateIndex; distinguishes it from a deleted project with the same name
+	checked   atomic.Int64 // Unix time in seconds when created was last checked against the state
 	mu        sync.Mutex
 	hour, day []TrafficBucket
 }
@@ -72,7 +72,8 @@ func (h *TrafficHistory) Record(project string, status int, latency time.Duratio
 	now, bin := fsm.Now(), 0
 	known, _ := h.projects.Load(project)
 	p, _ := known.(*projectTraffic)
-	if second := int64(now / 1000); p == nil || p.checked.Swap(second) != second { // reading the state for each request would be too slow
+	// Look up the project at most once per second, because doing so for each request would be too slow.
+	if second := int64(now / 1000); p == nil || p.checked.Swap(second) != second {
 		if p = h.of(project); p == nil {
 			return
 		}
@@ -103,7 +104,7 @@ func (h *TrafficHistory) of(project string) *projectTraffic {
 	if p, ok := h.projects.Load(project); ok && p.(*projectTraffic).created == current.CreateIndex {
 		return p.(*projectTraffic)
 	}
-	h.projects.Range(func(name, p any) bool { // removing deleted projects whenever one is added bounds the map's size
+	h.projects.Range(func(name, p any) bool { // before adding a project, drop deleted ones, so that the map does not grow without bound
 		if now := state.Project(name.(string)); now == nil || now.CreateIndex != p.(*projectTraffic).created {
 			h.projects.CompareAndDelete(name, p)
 		}
@@ -113,8 +114,8 @@ func (h *TrafficHistory) of(project string) *projectTraffic {
 	return p.(*projectTraffic)
 }
 
-// current returns the bucket for now. Adding a bucket drops those that are out of range, which after a clock change includes
-// those in the future.
+// current returns the bucket for now, adding one if necessary. When it adds a bucket, it drops those that are too old,
+// and any that are in the future because the clock was set back.
 func (s trafficScale) current(buckets *[]TrafficBucket, now fsm.Time) *TrafficBucket {
 	at := now - now%s.step
 	for i := len(*buckets) - 1; i >= 0; i-- {
@@ -187,7 +188,7 @@ func SumTraffic(nodes []NodeTraffic, r api.TrafficRange, created, now fsm.Time) 
 		}
 		for _, b := range n.Buckets {
 			if b.At >= first {
-				sums[min(int((b.At-first)/scale.step), scale.points-1)].add(b) // the node's clock may be ahead
+				sums[min(int((b.At-first)/scale.step), scale.points-1)].add(b) // clamp to the last interval, because the node's clock may be ahead
 				total.add(b)
 			}
 		}

@@ -97,7 +97,7 @@ func (s *Sealer) fetchFromPeers(ctx context.Context, id string) ([]byte, error) 
 	}
 	var tried []error
 	for range others {
-		a := <-answers // bounded by fetchKeyTimeout
+		a := <-answers // does not block for long: each request times out after fetchKeyTimeout
 		if a.err == nil {
 			return a.key, nil
 		}
@@ -175,8 +175,8 @@ func (s *Sealer) currentID() string {
 	return ""
 }
 
-// keepOnce fetches missing keys and deletes unused keys, based only on the committed state. A state without a current
-// key is empty or predates all keys, so nothing is deleted in that case.
+// keepOnce fetches missing keys and deletes unused keys, based only on the committed state. If the state has no current
+// key, keepOnce deletes nothing, because that state is empty or older than the keys on disk.
 func (s *Sealer) keepOnce(ctx context.Context, now time.Time) {
 	state := s.cfg.State()
 	if c := state.Cluster(); c == nil || c.SecretKey == "" {

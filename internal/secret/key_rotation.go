@@ -18,7 +18,8 @@ import (
 const (
 	rotateTimeout  = 30 * time.Second // timeout from generating a key to activating it; far shorter than dropKeyAfter
 	resealInterval = time.Minute
-	// The maximum size of the old and new boxes in one command, and the number of concurrent commands.
+	// resealBytes limits the total size of the old and new ciphertexts in one command. resealBatch limits the number of
+	// concurrent commands.
 	resealBytes = 96 << 10
 	resealBatch = 16
 )
@@ -131,8 +132,9 @@ func (s *Sealer) newKey(ctx context.Context, actor string) (string, error) {
 	return id, fault.Point("secret.rotate.after")
 }
 
-// Lead runs on the leader. It creates the first key of a cluster that predates encryption, and re-encrypts values that
-// still use an old key because a rotation was interrupted or the value was in flight during one.
+// Lead runs on the leader. It creates the first key if the cluster was set up before Kontiki supported encryption. It
+// also re-encrypts values that still use an old key, which happens if a rotation is interrupted or a value is committed
+// during a rotation.
 func (s *Sealer) Lead(ctx context.Context, term uint64) {
 	tick := time.NewTicker(resealInterval)
 	defer tick.Stop()
@@ -249,7 +251,7 @@ func (s *Sealer) commitReseals(ctx context.Context, bodies []fsm.SecretReseal, t
 		case err == nil:
 			count += len(bodies[i].Values)
 		case errs.CodeOf(err) == errs.NotFound:
-			failed[i] = nil // it was deleted meanwhile
+			failed[i] = nil // the object was deleted in the meantime, so there is nothing to re-encrypt
 		}
 	}
 	return count, errors.Join(append(failed, fault.Point("secret.reseal.after"))...)

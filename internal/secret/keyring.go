@@ -53,8 +53,8 @@ func Create(dir string) (*Keyring, string, error) {
 	return k, id, err
 }
 
-// Open loads the keys in dir, creating dir if necessary. A corrupt key file is a StateCorrupt error that names the
-// file, so that the values encrypted with it are not mistaken for lost.
+// Open loads the keys in dir, creating dir if necessary. A corrupt key file is not skipped, because the values
+// encrypted with it would then appear to be lost. Instead, Open returns a StateCorrupt error that names the file.
 func Open(dir string) (*Keyring, error) {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return nil, fmt.Errorf("create the key directory: %w", err)

@@ -51,8 +51,8 @@ func forms(value string) []string {
 	return out
 }
 
-// broken splits a value into the size-byte chunks that an encoder writes per line. If the last chunk is too short to
-// search for, it is returned joined to the previous one, as in unwrapped output.
+// broken splits a value into chunks of size bytes, one for each line of wrapped base64 output. If the last chunk is too
+// short to search for, it is returned with the previous chunk in front of it, as it appears in unwrapped output.
 func broken(value string, size int) []string {
 	var parts []string
 	for ; len(value) >= size+minSecretLength; value = value[size:] {

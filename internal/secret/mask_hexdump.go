@@ -34,7 +34,7 @@ type dumpScan struct {
 	window uint32 // the last eight digits
 	digits int    // consecutive digits, separated by at most two spaces
 	spaces int    // spaces since the last digit
-	dumped int    // end of this line's last match in grouped digits, or 0
+	dumped int    // end of this line's last match that had spaces between its digits, as in a hex dump; 0 if none
 }
 
 // Classes of the bytes that are not hex digits.
@@ -83,7 +83,8 @@ func (d *dumps) in(text string) bool {
 	return false
 }
 
-// spans returns the positions of known bytes and of the ASCII column next to them.
+// spans returns the parts of text to mask: hex digits that encode a secret value, and the ASCII column next to them in
+// a hex dump.
 func (d *dumps) spans(text string) (found spans) {
 	var s dumpScan
 	for i := range len(text) {

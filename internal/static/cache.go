@@ -69,7 +69,7 @@ func (m *documentCache) keep(root *openRoot, d *document) {
 	root.documents[d.name] = d
 }
 
-// reserve reserves n more bytes for d, evicting idle documents, and reports whether it succeeded.
+// reserve reserves n more bytes for d, evicting idle documents if necessary, and reports whether it succeeded.
 func (m *documentCache) reserve(d *document, n int64) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()

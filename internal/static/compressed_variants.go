@@ -22,7 +22,8 @@ func (a *responder) acceptedEncodings(d *document) accepted {
 	return accepts(values)
 }
 
-// choose returns the variant that the client prefers. If f is nil and that variant is not built yet, it returns nil.
+// choose returns the variant that the client prefers, building it from the open file f if necessary. If the variant has
+// to be built and f is nil, choose returns nil.
 func (a *responder) choose(d *document, f *os.File) *variant {
 	for wanted := a.acceptedEncodings(d); ; {
 		best := codings
@@ -66,7 +67,8 @@ func (a *responder) compress(d *document, c coding, f *os.File) *variant {
 	return made
 }
 
-// precompressed returns the site's precompressed variant of a document, if its content matches.
+// precompressed returns the variant for a compressed copy that the site ships, such as app.js.br. It returns noVariant
+// if there is no such file or if it does not decompress to the document.
 func (a *responder) precompressed(d *document, c coding) *variant {
 	name := d.name + codingEndings[c]
 	known := a.root.fileMeta(name)

@@ -213,7 +213,8 @@ func detectType(name, extension string, head []byte) string {
 	switch {
 	case extension == ".ts" && !strings.HasPrefix(t, "text/"): // an HLS video segment; a .ts file that contains text is TypeScript
 		return "video/mp2t"
-	case extension != "" && t == "application/zip": // a zip-based format; as application/zip, browsers would append .zip to the file name
+	case extension != "" && t == "application/zip":
+		// A zip-based format; if it were served as application/zip, browsers would append .zip to the file name.
 		return "application/octet-stream"
 	}
 	return t

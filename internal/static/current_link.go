@@ -176,10 +176,11 @@ func tempLink(link string) string {
 	return filepath.Join(filepath.Dir(link), linkPrefix+filepath.Base(link))
 }
 
-// prepareLink creates the new link under a temporary name, and moves aside any non-link at its final path.
+// prepareLink creates the new link under a temporary name. If something other than a link is at the final path, it is
+// moved aside.
 func prepareLink(link, target string) error {
 	temp := tempLink(link)
-	if err := removeTree(temp); err != nil { // left by a killed process; calls for one project do not overlap
+	if err := removeTree(temp); err != nil { // a killed process may have left temp behind; it is not in use, because the project is locked
 		return err
 	}
 	if err := os.Symlink(target, temp); err != nil {

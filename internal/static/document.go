@@ -28,7 +28,7 @@ type document struct {
 	name        string
 	fields      []field // headers of every response
 	offers      []coding
-	text        bool // compressed on demand
+	text        bool // whether the file is compressed on demand
 	hashed      bool // the file name contains a content hash
 	plain       variant
 	coded       [codings]atomic.Pointer[variant] // nil until that encoding is requested
@@ -93,7 +93,7 @@ func (a *responder) document(f *os.File, info fs.FileInfo, name string) *documen
 	}
 	d.describe(a.root, known, known.tag, size, f)
 	if d.text && size > maxCachedSize && a.acceptedEncodings(d) != (accepted{}) && matchesETag(f, size, known.tag) && a.memory.reserve(d, documentCost) {
-		a.memory.keep(a.root, d) // keep the document so that its compressed variants can be cached
+		a.memory.keep(a.root, d) // too large to cache the content, but cache the document so that it can hold its compressed variants
 	}
 	return d
 }

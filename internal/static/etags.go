@@ -13,8 +13,8 @@ import (
 	"kontiki/internal/source"
 )
 
-// etagsDir holds one file per release with the content hash (the ETag) and modification time of each file. These are
-// the same on every node, and across releases for unchanged files.
+// etagsDir holds one file per release, which lists the content hash (the ETag) and modification time of each of its
+// files. The values are the same on every node, and stay the same across releases for unchanged files.
 const etagsDir = "marks"
 
 // etagSize is the number of SHA-256 hex digits in an ETag.

@@ -23,8 +23,8 @@ func fileListPath(project, deployment string) string {
 	return filepath.Join(project, fileListDir, deployment)
 }
 
-// pathsOf encloses each path in "//", which no path contains. The result contains "//a/" exactly if a is a file or has
-// a file below it.
+// pathsOf returns the manifest's paths, each enclosed in "//", which no path contains. A substring search for "//a/"
+// then succeeds exactly if a is a file or a directory that contains one.
 func pathsOf(manifest source.Manifest) []byte {
 	out := []byte("//")
 	for _, f := range manifest.Files {
@@ -70,8 +70,8 @@ func (s *Sites) removeFileList(project, deployment string) error {
 	return nil
 }
 
-// isMissing reports whether the release should have a file at or below name. It is called for names that are missing on
-// disk.
+// isMissing reports whether the release's file list has a file at or below name. It is called for names that are not on
+// disk, so true means that this node's copy of the release is damaged.
 func (o *openRoot) isMissing(name string) bool {
 	names := o.names.Load()
 	if names == nil {
@@ -81,7 +81,7 @@ func (o *openRoot) isMissing(name string) bool {
 		}
 		names = new(string)
 		*names = string(text)
-		o.names.Store(names) // a release's file list never changes
+		o.names.Store(names) // safe to cache: a release's file list never changes
 	}
 	return strings.Contains(*names, "//"+name+"/")
 }

@@ -25,7 +25,7 @@ var uuid = regexp.MustCompile(`[0-9a-f]{8}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{4}-[
 // shortHash is the length of the alphanumeric hashes that Vite, Rollup, esbuild and SvelteKit write.
 const shortHash = 8
 
-// builds holds the folders of a release that contain scripts, by path.
+// builds maps each folder of a release that contains scripts to statistics about their names.
 type builds map[string]*build
 
 // build counts the scripts of one folder.
@@ -34,7 +34,7 @@ type build struct {
 	sure           bool // at least one name certainly contains a hash
 }
 
-// buildsOf analyses the names of all files.
+// buildsOf counts, for each folder, the scripts and how many of their names may contain a hash.
 func buildsOf(names map[string]fileMeta) builds {
 	found := builds{}
 	for name := range names {

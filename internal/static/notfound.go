@@ -45,7 +45,7 @@ func (a *responder) notFound(names ...string) error {
 			return fs.ErrNotExist
 		}
 		if page == indexFile && a.isSPARoute() {
-			a.w.Header().Set("Content-Location", "/"+page) // marks the response as a fallback for the header rules
+			a.w.Header().Set("Content-Location", "/"+page) // lets the ingress's header rules recognize the response as a fallback page
 			a.content(f, info, page)
 			return nil
 		}
@@ -65,8 +65,8 @@ func (a *responder) notFound(names ...string) error {
 	return nil
 }
 
-// missingLocally reports whether the files are missing only on this node. It is called last, so that it also detects a
-// release that was removed during the earlier lookups.
+// missingLocally reports whether the files are missing only from this node's copy of the release. Call it after all
+// file lookups, so that it also detects a release that was removed during them.
 func (a *responder) missingLocally(names []string) bool {
 	return !a.root.stillAtPath() || a.pinned && slices.ContainsFunc(names, a.root.isMissing)
 }

@@ -23,15 +23,16 @@ const (
 	lookupTTL = 100 * time.Millisecond
 )
 
-// roots keeps the most recently used release directories open. Paths are looked up on every request, so a release that
-// another process replaced is never served from its old directory. If this process manages the releases, it invalidates
-// entries itself and caches lookups briefly, so only manual changes are noticed late.
+// roots keeps the most recently used release directories open. By default, each request checks that its directory is
+// still at its path, so a release that another process replaced is never served from the old directory. If this process
+// manages the releases, it invalidates entries itself and repeats the check only after lookupTTL. Only manual changes
+// are then noticed late.
 type roots struct {
 	notified bool // set if this process is notified of all release changes except manual ones
 	mu       sync.Mutex
 	open     *simplelru.LRU[string, *openRoot] // by path
 	files    int                               // total files in the loaded listings
-	most     int                               // limit on the files field; a single larger release may exceed it
+	most     int                               // limit for files; a single release may exceed it
 	// memory caches the files of open releases. Lock order: roots.mu, then memory.mu.
 	memory *documentCache
 }
@@ -57,7 +58,7 @@ func (c *roots) evicted(_ string, o *openRoot) {
 type openRoot struct {
 	*os.Root
 	path       string
-	release    []string               // the release's name as a header value
+	release    []string               // the deployment ID, preallocated as the value of ReleaseHeader
 	names      atomic.Pointer[string] // the release's file list, loaded on demand
 	listed     atomic.Pointer[listing]
 	reading    sync.Mutex // held while the listing loads, which is slow for a large site
@@ -67,7 +68,7 @@ type openRoot struct {
 	files      int  // this release's contribution to roots.files
 	dropped    bool // evicted from the cache; the last request that uses the directory closes it
 
-	compared  sync.Map             // by name: whether a precompressed file matches its original
+	compared  sync.Map             // caches, by file name, whether a precompressed file matches its original
 	documents map[string]*document // cached documents by name; managed by the documentCache
 	forgotten bool                 // set by the documentCache when it stops caching this release
 }

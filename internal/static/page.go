@@ -21,7 +21,8 @@ var indexFiles = []string{indexFile, "index.htm"}
 // pageExtension is the extension that URLs may omit: /about serves about.html.
 const pageExtension = ".html"
 
-// page returns the file that serves a request without a redirect, or "" if the disk must be checked.
+// page uses the release's listing to find the file for a request path. It returns "" if the request may need a redirect
+// or no file is listed; the caller must then check the disk.
 func (o *openRoot) page(name string, slash bool) string {
 	l := o.listing()
 	if l == nil {
@@ -47,8 +48,8 @@ func (o *openRoot) page(name string, slash bool) string {
 	return ""
 }
 
-// openFirst opens the first of the files that exists. Otherwise it returns the first error, preferring any other error
-// to "not found".
+// openFirst opens the first of the files that exists. If none can be opened, it returns the first error other than "not
+// found", or else "not found".
 func (a *responder) openFirst(names ...string) (f *os.File, info fs.FileInfo, name string, err error) {
 	for _, name := range names {
 		f, info, failure := a.open(name)
@@ -131,7 +132,7 @@ func readsAsUTF8(f io.ReaderAt) bool {
 	head := make([]byte, 1024) // browsers scan the first 1024 bytes
 	n, err := f.ReadAt(head, 0)
 	head = head[:n]
-	if err == nil { // the last character may be truncated
+	if err == nil { // the file may continue, so drop a last character that the read cut short
 		for i := 0; i < utf8.UTFMax && len(head) > 0 && !utf8.Valid(head); i++ {
 			head = head[:len(head)-1]
 		}

@@ -137,7 +137,8 @@ func exchange(temp, final string) error {
 	return err
 }
 
-// exchangeByRenames is crash-safe: a kill leaves a leftover directory, and a release that is either missing or correct.
+// exchangeByRenames swaps two paths with three renames. If the process is killed in between, the release is either
+// missing or correct, and a temporary directory is left behind.
 func exchangeByRenames(temp, final string) error {
 	old := filepath.Join(filepath.Dir(final), oldPrefix+filepath.Base(final)+"-"+rand.Text())
 	if err := os.Rename(final, old); err != nil {

@@ -13,7 +13,7 @@ var nosniff = []string{"nosniff"}
 
 // Cache-Control values.
 var (
-	revalidate  = []string{"no-cache"} // cache but revalidate: a new release may be live
+	revalidate  = []string{"no-cache"} // clients may cache the file but must revalidate it, because a new release may be live
 	keep        = []string{"public, max-age=31536000, immutable"}
 	keepPrivate = []string{"private, max-age=31536000, immutable"} // authenticated responses must not be shared
 )
@@ -45,7 +45,7 @@ func (a *responder) send(d *document, sent *variant, f *os.File) {
 	}
 	if sent.body != nil && !conditional(a.r) {
 		h["Content-Length"] = sent.length
-		a.w.WriteHeader(http.StatusOK) // also for HEAD: a wrapping handler may add headers here
+		a.w.WriteHeader(http.StatusOK) // call WriteHeader even for HEAD, because a wrapping writer may add headers in it
 		if a.r.Method == http.MethodGet {
 			_, _ = a.w.Write(sent.body) // fails only if the client has disconnected
 		}
@@ -71,9 +71,9 @@ func conditional(r *http.Request) bool {
 	return false
 }
 
-// comparable returns the request without the date conditions that would give a wrong result. All encodings of a file
-// share one modification time, so a date in If-Range does not identify the encoding being resumed. After a rollback, a
-// file can differ from the client's copy and yet be older, so If-Modified-Since must match exactly.
+// comparable returns the request without any date conditions that http.ServeContent would evaluate incorrectly. All
+// encodings of a file share one modification time, so a date in If-Range does not identify the encoding being resumed.
+// After a rollback, a file can differ from the client's copy and yet be older, so If-Modified-Since must match exactly.
 func (a *responder) comparable(d *document, modified time.Time) *http.Request {
 	r := a.r
 	if begun := r.Header.Get("If-Range"); begun != "" && !strings.Contains(begun, `"`) && a.acceptedEncodings(d) != (accepted{}) {

@@ -49,7 +49,7 @@ func (s *Server) ServeRelease(w http.ResponseWriter, r *http.Request, project, d
 	pinned := siteKey{project: project, deployment: deployment, pinned: true}
 	err := s.serve(w, r, pinned)
 	for i := 1; i < lookups && errors.Is(err, fs.ErrNotExist); i++ {
-		err = s.serve(w, r, pinned) // it may have been replaced during the request
+		err = s.serve(w, r, pinned) // retry, because the release may have been replaced during the request
 	}
 	if err != nil {
 		w.Header().Del(ReleaseHeader)
@@ -68,7 +68,7 @@ func (s *Server) ServeProject(w http.ResponseWriter, r *http.Request, project st
 	}
 	err := s.serveCurrent(w, r, project)
 	for i := 1; i < lookups && errors.Is(err, fs.ErrNotExist); i++ {
-		err = s.serveCurrent(w, r, project) // the current link may have changed, and its old release been removed
+		err = s.serveCurrent(w, r, project) // retry, because the current link may have changed and the old release been removed
 	}
 	if err != nil {
 		unavailable(w, project, err)
@@ -202,7 +202,7 @@ func (a *responder) respond() error {
 	return nil
 }
 
-// directory serves a directory's index page, or else the page with the directory's name.
+// directory serves a directory's index page. If there is none, a request for /about falls back to about.html.
 func (a *responder) directory(name, clean string, slash bool) error {
 	var pages []string
 	for _, index := range indexFiles {
@@ -216,7 +216,7 @@ func (a *responder) directory(name, clean string, slash bool) error {
 		return a.first(append(pages, name+pageExtension)...)
 	}
 	_ = f.Close() // opened read-only
-	// Links in a page are relative to its directory.
+	// Redirect to add the trailing slash, so that the page's relative links resolve within its directory.
 	to := url.URL{Path: clean + "/", RawQuery: a.r.URL.RawQuery}
 	http.Redirect(a.w, a.r, to.String(), http.StatusMovedPermanently)
 	return nil

@@ -57,7 +57,7 @@ func (s *Sites) repairShared(ctx context.Context, want release, temp string) err
 		if id == want.deployment {
 			continue
 		}
-		etags, _ := os.ReadFile(etagsFile(s.project(want.project), id)) // without the ETags file, the release's expected content is unknown
+		etags, _ := os.ReadFile(etagsFile(s.project(want.project), id)) // on error, etags is empty and relink leaves this release unchanged
 		err := r.relink(id, files, string(etags))
 		s.server.forget(filepath.Join(root.Name(), id))
 		if err != nil {
@@ -70,7 +70,8 @@ func (s *Sites) repairShared(ctx context.Context, want release, temp string) err
 	return fault.Point("static.shared.after")
 }
 
-// sharedRepair holds a project's releases directory, and the names of a damaged release and its replacement in it.
+// sharedRepair holds the inputs of repairShared. root is the project's releases directory; damaged and repaired name
+// the damaged release and its replacement in that directory.
 type sharedRepair struct {
 	root              *os.Root
 	damaged, repaired string
@@ -81,7 +82,7 @@ func (r sharedRepair) isSharedAndReplaced(f source.File) bool {
 	return err == nil && info.Mode().IsRegular() && info.Sys().(*syscall.Stat_t).Nlink > 1 && !r.shares(r.repaired, f)
 }
 
-// shares reports whether a release has the same file as the damaged release.
+// shares reports whether f in the given release is a hard link to f in the damaged release.
 func (r sharedRepair) shares(release string, f source.File) bool {
 	a, errA := r.root.Lstat(filepath.Join(r.damaged, f.Path))
 	b, errB := r.root.Lstat(filepath.Join(release, f.Path))

@@ -8,9 +8,9 @@ import (
 	"kontiki/internal/base/disk"
 )
 
-// syncedPaths remembers which paths this process has synced, and their targets. A path that is already correct may come
-// from a process that was killed before syncing, so it is synced once; later checks are free. The zero value is ready
-// to use.
+// syncedPaths remembers which paths this process has synced, and their targets. Even a path that is already correct is
+// synced once, because the process that created it may have been killed before syncing. Later calls skip the sync. The
+// zero value is ready to use.
 type syncedPaths struct {
 	mu    sync.Mutex
 	names map[string]string

@@ -65,7 +65,8 @@ func read(ctx context.Context, f *os.File, events chan<- []byte) {
 	}
 }
 
-// place is a watched directory. project is "" for the parent of all projects or of all webroots.
+// place is a watched directory and the project that it belongs to. project is "" for the two top-level directories,
+// static and www.
 type place struct{ path, project string }
 
 type watch struct {
@@ -141,7 +142,7 @@ func (w *watch) add(path, project string) {
 	}
 	w.paths[path], w.wds[wd] = wd, place{path, project}
 	if project != "" {
-		w.found[project] = true // it may have changed before it was watched
+		w.found[project] = true // report the project, because the directory may have changed before the watch was added
 	}
 }
 
@@ -182,7 +183,7 @@ func (w *watch) event(wd int, mask uint32, name string) {
 	}
 	project := at.project
 	switch {
-	case strings.HasPrefix(name, "."): // our own temporary files
+	case strings.HasPrefix(name, "."): // ignore Kontiki's own temporary files
 		return
 	case project != "" && mask&(unix.IN_CREATE|unix.IN_MOVED_TO) != 0 && at.path == w.sites.releases(project) && name != w.serves[project]:
 		return // a new release does not affect the live one

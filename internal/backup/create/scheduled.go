@@ -23,7 +23,7 @@ func (c *Creator) openDestination(ctx context.Context, b *fsm.Backup, progress f
 		for other := range c.Replica.State().Backups() {
 			switch {
 			case !other.Made() || other.To != b.To:
-			case other.Node == c.Node: // includes backups from before a recovery
+			case other.Node == c.Node: // this also matches the backups that this node wrote before a cluster recovery
 				p.Known = append(p.Known, other.Name)
 			default:
 				p.Others = append(p.Others, other.Name)

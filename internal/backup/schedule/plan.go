@@ -14,9 +14,9 @@ const (
 	skewed            = 5 * time.Minute // tolerated clock skew between nodes
 )
 
-// Plan returns the order to commit now, or nil: a new backup, or the removal of a backup that exceeds the retention
-// limit. The stalled callback reports whether the node that works on a backup has made no progress for too long. The
-// caller assigns the ID of a new backup.
+// Plan returns the next backup task to commit, or nil if there is none. The task either creates a backup or removes one
+// that exceeds the retention limit. The stalled callback reports whether a backup's node has made no progress for too
+// long. The caller assigns the ID of a new backup.
 func Plan(s *fsm.State, now fsm.Time, stalled func(*fsm.Backup) bool) *fsm.BackupOrder {
 	settings := s.Settings()
 	if settings.BackupTo == "" || len(settings.BackupRecipients) == 0 {
@@ -76,7 +76,7 @@ func choose(s *fsm.State, b *fsm.Backup) string {
 		return ""
 	}
 	slices.Sort(work)
-	if b.Node != "" { // the backup failed on that node, or the node is lost
+	if b.Node != "" { // this is a retry, so move on to the node after the one that failed or was lost
 		i, _ := slices.BinarySearch(work, b.Node+"\x00")
 		return work[i%len(work)]
 	}
@@ -86,8 +86,8 @@ func choose(s *fsm.State, b *fsm.Backup) string {
 	return work[0]
 }
 
-// removal returns an order to remove the oldest removable backup if there are more backups than the retention limit
-// allows. Backups at other destinations, and those of a cluster that this one was restored from, are kept.
+// removal returns an order to remove the oldest removable backup, if there are more backups than the retention limit
+// allows. It never removes backups at other destinations, or backups made by the original cluster before a restore.
 func removal(s *fsm.State, now fsm.Time, stalled func(*fsm.Backup) bool) *fsm.BackupOrder {
 	settings := s.Settings()
 	var kept []*fsm.Backup

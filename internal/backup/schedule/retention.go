@@ -8,7 +8,8 @@ import (
 	"kontiki/fsm"
 )
 
-// missingVolumes matches the entries of fsm.Backup.Lacks that name a project's volumes on one node.
+// missingVolumes matches one entry of fsm.Backup.Lacks, the text that describes what a backup is missing. The entry
+// names a project's volumes on one node.
 var missingVolumes = regexp.MustCompile(`the volumes of project \S+ on node \S+:`)
 
 // oldest returns the first of the sorted backups that retention may remove, or nil. It is called when there are more

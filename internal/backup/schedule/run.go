@@ -127,7 +127,7 @@ func (s *Schedule) create(ctx context.Context, b *fsm.Backup) (Created, error) {
 		for told := int64(0); backoff.For(alive, heartbeatInterval) == nil; {
 			if now := steps.Load(); now != told {
 				told = now
-				_, _ = s.cfg.Propose(alive, s.command(fsm.BackupProgress{ID: b.ID, Attempt: b.Attempt, Size: size.Load()})) // a lost report is superseded by the next one
+				_, _ = s.cfg.Propose(alive, s.command(fsm.BackupProgress{ID: b.ID, Attempt: b.Attempt, Size: size.Load()})) // errors are ignored, because the next progress report replaces this one
 			}
 		}
 	})

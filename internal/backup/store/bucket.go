@@ -48,7 +48,7 @@ func openBucket(p Destination, name, prefix string) (Store, error) {
 	// Some dashboards, such as Cloudflare's, show the endpoint with the bucket's name appended.
 	if base := strings.TrimSuffix(at.Path, "/"); base != "" && base != "/"+name {
 		options.Transport, options.BucketLookup = belowPath{options.Transport, base, p.AccessKey, p.Secret}, minio.BucketLookupPath
-		put.DisableContentSha256 = true // chunk signatures would depend on the signature that belowPath replaces
+		put.DisableContentSha256 = true // disable per-chunk signatures, which derive from the request signature that belowPath replaces
 	}
 	client, err := minio.New(at.Host, options)
 	if err != nil {
@@ -124,7 +124,7 @@ func (b *bucket) upload(ctx context.Context, key string, expected int64, write f
 	_, err := b.client.PutObject(ctx, b.name, key, r, -1, options)
 	r.CloseWithError(cmp.Or(err, io.ErrClosedPipe))
 	if own := <-done; own != nil && !errors.Is(own, cmp.Or(err, io.ErrClosedPipe)) {
-		return File{}, own // the write error caused the upload to fail
+		return File{}, own // return the write callback's error, which is the cause of the failed upload
 	}
 	return to.file(), err
 }
@@ -144,7 +144,7 @@ func (b *bucket) cleanUp(ctx context.Context, key string) error {
 	err := b.client.RemoveIncompleteUpload(ctx, b.name, key)
 	switch minio.ToErrorResponse(err).StatusCode {
 	case http.StatusNotFound, http.StatusForbidden, http.StatusMethodNotAllowed, http.StatusNotImplemented:
-		return nil // the upload itself reports a missing bucket
+		return nil // nothing can be cleaned up; if the bucket is missing, the upload reports it
 	}
 	return err
 }

@@ -23,8 +23,8 @@ type Destination struct {
 	// its share is probably not mounted.
 	Known []string
 	// Others lists the files that other nodes wrote to this folder. If Known is empty, one of these files must exist,
-	// unless the folder is marked as local. Without this rule, the node could not tell a new folder from an unmounted
-	// share.
+	// unless the folder has a .kontiki-local file. Without this rule, the node could not tell a new folder from an
+	// unmounted share.
 	Others []string
 	// Alive, if not nil, is called to report progress while a file is verified.
 	Alive func()

@@ -24,7 +24,7 @@ func Handler(h http.Handler) http.Handler {
 			out.deadline = time.Now().Add(s.WriteTimeout)
 			out.apply()
 		}
-		defer out.addWriters(1) // the server flushes what is still buffered after h returns
+		defer out.addWriters(1) // keep the deadline active after h returns, because the server then flushes the buffered data
 		h.ServeHTTP(out, r)
 	})
 }
@@ -42,7 +42,7 @@ func wrapped(w http.ResponseWriter) bool {
 	}
 }
 
-// writer runs the stream's timer only during writes.
+// writer enables the HTTP/2 stream's write deadline only while a write is in progress.
 type writer struct {
 	http.ResponseWriter
 	stream *http.ResponseController

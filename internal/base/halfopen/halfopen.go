@@ -11,8 +11,9 @@ import (
 	"syscall"
 )
 
-// Conn wraps c so that writes are discarded if the peer stops reading in the middle of a request, until the response
-// has been read. Requests on it must use the context from Request.
+// Conn wraps c for use by an HTTP client. If the peer stops reading in the middle of a request, further writes are
+// discarded instead of failing, so that the client can still read the response. Requests on the connection must use the
+// context from Request.
 func Conn(c net.Conn) net.Conn { return &conn{Conn: c} }
 
 // Request returns the context for one request of an http.Client whose connections are wrapped by Conn.

@@ -68,7 +68,7 @@ func Domain(s string) string {
 	}
 	name = strings.TrimSuffix(name, ".")
 	if name == "" || strings.HasSuffix(name, ".") || strings.ContainsFunc(name, func(r rune) bool { return r == '/' || r <= ' ' || r > '~' }) {
-		return Trim(s) // not a host name: let the error quote what the user wrote
+		return Trim(s) // not a host name: return it as typed, so that the caller's error quotes the original
 	}
 	if name = strings.ToLower(name); wildcard {
 		return "*." + name

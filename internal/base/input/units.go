@@ -84,7 +84,7 @@ func Size(s string) (int64, error) {
 		if m[2] == "" {
 			factor = 1
 		}
-		// A fraction of a byte means that the unit was forgotten.
+		// Reject a fractional number of bytes, such as 1.5: the user probably forgot the unit.
 		if n := scale(m[1], factor); factor > 0 && n.IsInt64() && (factor > 1 || !strings.Contains(m[1], ".")) {
 			return n.Int64(), nil
 		}

@@ -13,8 +13,8 @@ import (
 const firstRequestGrace = time.Second
 
 // Server is an http.Server whose Shutdown also serves the connections that were accepted just before the shutdown. A
-// plain http.Server discards the first request on such a connection, and a client cannot safely retry that request. It
-// also waits five seconds for connections that never send a request.
+// plain http.Server discards the first request on such a connection, and a client cannot safely retry that request. A
+// plain http.Server also delays its shutdown by five seconds for connections that never send a request.
 type Server struct {
 	*http.Server
 

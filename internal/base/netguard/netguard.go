@@ -124,7 +124,7 @@ func embeddedAddrs(ip netip.Addr) []netip.Addr {
 	switch {
 	case nat64.Contains(ip), compatible.Contains(ip), b[9] == 0 && b[10] == 0x5e && b[11] == 0xfe: // the last condition matches ISATAP addresses
 		within(last)
-	case localNAT64.Contains(ip): // its prefix has 48, 56, 64 or 96 bits, and the ninth byte is never part of the address
+	case localNAT64.Contains(ip): // try each position for the IPv4 address: the prefix has 48, 56, 64 or 96 bits, and the ninth byte is always skipped
 		within([4]int{6, 7, 9, 10}, [4]int{7, 9, 10, 11}, [4]int{9, 10, 11, 12}, last)
 	case sixToFour.Contains(ip):
 		within([4]int{2, 3, 4, 5})

@@ -1,8 +1,9 @@
 // Package rawconn reads and writes TCP connections without notifying Go's scheduler of each system call.
 //
-// The sockets are non-blocking, but a write to a local peer runs its whole receive path. That takes long enough for the
-// runtime to assume that the call blocks, move its work to another thread, and keep its monitor thread polling every 20 µs.
-// Waiting, deadlines and Close still go through the runtime's network poller.
+// The sockets are non-blocking, but during a write to a local peer, the kernel also does the receiver's network
+// processing. That takes long enough for the runtime to treat the call as blocked: it moves other goroutines to another
+// thread and keeps its monitor thread polling every 20 µs. Raw system calls avoid that overhead. Waiting, deadlines and
+// Close still go through the runtime's network poller.
 package rawconn
 
 import (

@@ -39,7 +39,7 @@ func New(parent, prefix string, clear func(path string) error) (*Dir, error) {
 			d.clear(clear)
 		}
 	}
-	for range maxAttempts { // another process may mistake a new directory for an abandoned one
+	for range maxAttempts { // retry, because another process may mistake the new directory for an abandoned one before it is locked
 		path, err := os.MkdirTemp(parent, prefix)
 		if err != nil {
 			return nil, err
@@ -50,7 +50,7 @@ func New(parent, prefix string, clear func(path string) error) (*Dir, error) {
 			held[d] = struct{}{}
 			return d, nil
 		}
-		_ = os.Remove(path) // the process that locked the directory also removes it
+		_ = os.Remove(path) // best effort: the process that locked the directory removes it too
 	}
 	return nil, fmt.Errorf("create a directory under %s: could not lock any new directory", parent)
 }
@@ -97,7 +97,7 @@ func (d *Dir) unmount() error {
 	mounts, err := os.ReadFile("/proc/mounts")
 	for line := range strings.Lines(string(mounts)) {
 		if f := strings.Fields(line); len(f) > 1 && strings.HasPrefix(f[1], d.Path+"/") {
-			_ = syscall.Unmount(f[1], syscall.MNT_DETACH) // a remaining mount makes RemoveAll fail
+			_ = syscall.Unmount(f[1], syscall.MNT_DETACH) // if this fails, RemoveAll reports an error
 		}
 	}
 	return err

@@ -25,7 +25,8 @@ func (a *Authority) Front(t testing.TB, refuse func(w http.ResponseWriter, r *ht
 	pool := x509.NewCertPool()
 	pool.AppendCertsFromPEM([]byte(a.CA))
 	proxy := &httputil.ReverseProxy{Transport: &http.Transport{TLSClientConfig: &tls.Config{RootCAs: pool, ServerName: "localhost"}},
-		Rewrite: func(r *httputil.ProxyRequest) { r.Out.URL.Scheme, r.Out.URL.Host = target.Scheme, target.Host }} // the Host header stays
+		// Keeps the Host header, so that the URLs in the CA's responses point to the proxy.
+		Rewrite: func(r *httputil.ProxyRequest) { r.Out.URL.Scheme, r.Out.URL.Host = target.Scheme, target.Host }}
 	s := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if !refuse(w, r) {
 			proxy.ServeHTTP(w, r)

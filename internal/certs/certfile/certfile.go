@@ -62,7 +62,8 @@ type reader struct {
 
 func invalid(format string, args ...any) *errs.Error { return errs.New(errs.Invalid, format, args...) }
 
-// isBinary reports whether data starts with an ASN.1 sequence, and not just with the digit 0, which is the same byte.
+// isBinary reports whether data starts with an ASN.1 sequence. It checks more than the first byte, because the sequence
+// tag is also the ASCII digit 0.
 func isBinary(data []byte) bool {
 	return len(data) > 2 && data[0] == 0x30 && (data[1] >= 0x80 || data[2] == asn1.TagInteger)
 }
@@ -111,7 +112,7 @@ func (r *reader) readPEM(text string) error {
 		if _, err := asn1.Unmarshal(der, &first); err == nil && label == "TRUSTED CERTIFICATE" {
 			der = first.FullBytes // OpenSSL's trust settings follow the certificate
 		}
-		if err := r.readDER(der); err != nil { // Microsoft CAs also label PKCS #7 as CERTIFICATE
+		if err := r.readDER(der); err != nil { // detect the format from the content, because Microsoft CAs also label PKCS #7 as CERTIFICATE
 			return err
 		}
 	}

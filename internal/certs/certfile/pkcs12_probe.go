@@ -21,7 +21,7 @@ type (
 		Content contentInfo
 		MAC     macData `asn1:"optional"`
 	}
-	// contentInfo is also the structure of a bag without attributes.
+	// contentInfo is a ContentInfo. It is also used for a SafeBag without attributes, which has the same layout.
 	contentInfo struct {
 		Type    asn1.ObjectIdentifier
 		Content asn1.RawValue `asn1:"tag:0,explicit,optional"`
@@ -42,12 +42,12 @@ var (
 	oidSHA256 = asn1.ObjectIdentifier{2, 16, 840, 1, 101, 3, 4, 2, 1}
 )
 
-// checkEncryptedParts returns an error unless every encrypted part of a PFX file has certificates and no key. A key in such a
-// part has an iteration count that cannot be read in advance. Common tools put the key in a part of its own, which is not
-// encrypted a second time.
+// checkEncryptedParts returns an error unless every encrypted part of a PFX file contains only certificates. A key in
+// an encrypted part would bypass maxIterations, because its iteration count cannot be read in advance. Common tools put
+// the key in a separate part, which is not encrypted a second time.
 //
-// The library does not expose decrypted parts, but it rejects a second key before it derives anything for it. So each part is
-// decoded in a new file, behind a placeholder key.
+// The library does not expose decrypted parts, but it rejects a second key before running its key derivation. Each part
+// is therefore tested by decoding a new PFX file that holds a placeholder key followed by that part.
 func checkEncryptedParts(der []byte, password string) error {
 	var (
 		file  pfxFile
@@ -75,7 +75,8 @@ func checkEncryptedParts(der []byte, password string) error {
 		if part.Type.Equal(oidData) || slices.ContainsFunc(encodings, func(encoded []byte) bool { return hasOnlyCertificates(part, password, encoded) }) {
 			continue
 		}
-		if _, err := pkcs12.DecodeTrustStore(der, password); errors.Is(err, pkcs12.ErrIncorrectPassword) { // never decrypts a key
+		// Detects a wrong password safely: this function never decrypts a key.
+		if _, err := pkcs12.DecodeTrustStore(der, password); errors.Is(err, pkcs12.ErrIncorrectPassword) {
 			return err
 		}
 		return errors.New("an encrypted part is damaged, uses an unsupported cipher, or contains something other than certificates")
@@ -105,8 +106,8 @@ func encodePFX(parts []contentInfo, password []byte) ([]byte, error) {
 	if file.Content, err = dataContent(safe); err != nil {
 		return nil, err
 	}
-	// With no salt and one iteration, the MAC key of RFC 7292, appendix B, is a single hash: of a block that names the
-	// key's purpose, and of the password repeated to fill complete blocks.
+	// With no salt and one iteration, the MAC key (RFC 7292, appendix B) is a single hash. Its input is one block that
+	// identifies the key's purpose, followed by the password, repeated to fill complete blocks.
 	const purposeMAC, block = 3, sha256.BlockSize
 	filled := bytes.Repeat(password, block)[:(len(password)+block-1)/block*block]
 	key := sha256.Sum256(append(bytes.Repeat([]byte{purposeMAC}, block), filled...))

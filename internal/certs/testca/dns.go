@@ -80,5 +80,5 @@ func (d *DNS) answer(w dns.ResponseWriter, q *dns.Msg) {
 			reply.Answer = append(reply.Answer, &dns.AAAA{Hdr: dns.RR_Header{Name: q.Question[0].Name, Rrtype: dns.TypeAAAA, Class: dns.ClassINET, Ttl: 1}, AAAA: ip})
 		}
 	}
-	_ = w.WriteMsg(reply) // the client will retry
+	_ = w.WriteMsg(reply) // if the write fails, the client retries
 }

@@ -21,8 +21,9 @@ type Config struct {
 	Containers Containers
 	// EmbeddedSites makes Files serve all sites even if there is a container engine.
 	EmbeddedSites bool
-	// AgentStarted reports whether the agent manages the site servers yet. Until then, Files serves the sites whose
-	// server is not running: after a reboot they are stopped, and without a leader nothing starts them.
+	// AgentStarted reports whether the node's agent has begun to manage the site servers. Until then, Files serves any
+	// site whose server is not running. This keeps sites available after a reboot, when their servers are stopped and
+	// there may be no leader to start them.
 	AgentStarted func() bool
 }
 

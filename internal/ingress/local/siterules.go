@@ -105,7 +105,8 @@ func (s *siteRules) read(ctx context.Context, d *fsm.Deployment, name string) (s
 	return "", fmt.Errorf("status %d", file.status)
 }
 
-// store caches the rules of a deployment that is not cached yet, and evicts the least recently used beyond the limit.
+// store adds a deployment's rules, which must not be cached yet. It evicts the least recently used entries while the
+// cache exceeds maxCacheBytes.
 func (s *siteRules) store(deployment string, e cacheEntry) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -19,16 +19,16 @@ const watchAfter = 100 * time.Millisecond
 
 var errStale = errors.New("the upstream closed an idle connection or sent unrequested data")
 
-// conn is an upstream connection of the fast path. One request uses it at a time.
+// conn is an upstream connection for the fast path (see exchange). One request uses it at a time.
 //
-// At first, the socket has a short read deadline (the reminder) that does not fail the request. When the reminder
-// passes, the connection starts watching the request's context and switches to the real deadline. A busy connection
-// thus resets its timer a few times per second, not for each request.
+// A request starts with a short read deadline, called the reminder, whose expiry does not fail the request. When the
+// reminder expires, the connection starts watching the request's context and switches to the real deadline. Consecutive
+// requests share a reminder, so a busy connection resets its timer a few times per second instead of for each request.
 type conn struct {
 	net.Conn
 	socket   syscall.RawConn
 	used     time.Time // when the last request started; zero for a new connection
-	reminder time.Time // the deadline that is set while no context is watched
+	reminder time.Time // the short read deadline that applies until ctx is watched
 
 	ctx      context.Context
 	deadline time.Time   // deadline for the response's header; zero for none
@@ -70,7 +70,7 @@ func (c *conn) send(ctx context.Context, request []byte, timeout time.Duration) 
 	}
 	if c.reminder.Sub(now) < watchAfter/2 {
 		c.reminder = now.Add(watchAfter)
-		_ = c.SetReadDeadline(c.reminder) // on a closed connection, the next call fails too
+		_ = c.SetReadDeadline(c.reminder) // fails only on a closed connection, which the next read or write reports
 		_ = c.SetWriteDeadline(now.Add(writeTimeout))
 	}
 	if !reused { // skip the idle check, because a TLS server may already have sent a session ticket
@@ -83,7 +83,7 @@ func (c *conn) send(ctx context.Context, request []byte, timeout time.Duration) 
 	case c.unsent != nil:
 		c.unsent = nil
 		return errStale
-	case c.sendErr != nil || errors.Is(err, os.ErrDeadlineExceeded): // Read handles the deadline
+	case c.sendErr != nil || errors.Is(err, os.ErrDeadlineExceeded): // a timeout is not an error here; the Read method handles it
 		return c.sendErr
 	}
 	return err
@@ -122,11 +122,11 @@ func (c *conn) Read(p []byte) (int, error) {
 		case !c.deadline.IsZero() && !time.Now().Before(c.deadline):
 			return 0, errResponseTimeout
 		}
-		_ = c.SetReadDeadline(c.deadline) // on a closed connection, the next call fails too
+		_ = c.SetReadDeadline(c.deadline) // fails only on a closed connection, which the next read reports
 		if c.unwatch == nil {
 			c.reminder, c.unwatch = time.Time{}, context.AfterFunc(c.ctx, func() { _ = c.SetReadDeadline(time.Unix(1, 0)) })
 		}
-		if c.ctx.Err() != nil { // the cancellation's deadline may just have been overwritten
+		if c.ctx.Err() != nil { // check again, because the call above may have overwritten the deadline that cancellation sets
 			return 0, context.Cause(c.ctx)
 		}
 	}
@@ -135,7 +135,7 @@ func (c *conn) Read(p []byte) (int, error) {
 // remindAt makes reads time out at t, until Read restores the real deadline.
 func (c *conn) remindAt(t time.Time) {
 	c.reminder = time.Time{}
-	_ = c.SetReadDeadline(t) // on a closed connection, the next call fails too
+	_ = c.SetReadDeadline(t) // fails only on a closed connection, which the next read reports
 }
 
 // finish ends the request and stops watching its context. It returns false if the request was cancelled while it was

@@ -12,9 +12,9 @@ const idlePeriod = 300 * time.Millisecond
 // Busy reports whether the deployment's container has requests in flight.
 func (p *Proxy) Busy(deployment string) bool { return p.traffic.get(deployment).inFlight > 0 }
 
-// Drain waits until the deployment's container has been idle for a short period, and reports whether that happened
-// within the limit. The period starts now at the earliest, because other nodes may still be routing here. The error is
-// the context's.
+// Drain waits until the deployment's container has been idle for idlePeriod, and reports whether that happened within
+// limit. Idle time before the call does not count, because other nodes may still be routing requests here. An error is
+// returned only if ctx is done.
 func (p *Proxy) Drain(ctx context.Context, deployment string, limit time.Duration) (drained bool, err error) {
 	p.traffic.add(deployment, 0, 1)
 	defer p.traffic.add(deployment, 0, -1)
@@ -61,7 +61,7 @@ func (t *traffic) add(deployment string, requests, drains int) {
 		delete(t.counters, deployment)
 		return
 	}
-	if c.drains > 0 { // only Drain reads c.changed
+	if c.drains > 0 { // skip reading the clock unless Drain needs c.changed
 		c.changed = time.Now()
 	}
 	t.counters[deployment] = c

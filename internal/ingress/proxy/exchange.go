@@ -20,12 +20,12 @@ import (
 // maxResponseHeader limits the total size of a response's header and the informational responses before it.
 const maxResponseHeader = 10 << 20
 
-// exchange is one request on the fast path. It runs entirely in the request's goroutine, whereas http.Transport passes
-// each request through two more. Responses are parsed by net/http, as on the general path.
+// exchange is one request on the fast path, a minimal HTTP/1.1 client for ordinary requests. It runs entirely in the
+// request's goroutine, whereas http.Transport uses two more goroutines. Responses are still parsed by net/http.
 type exchange struct {
 	w        http.ResponseWriter
 	conn     *conn
-	in       *bufio.Reader // reads from the exchange itself
+	in       *bufio.Reader // buffers the exchange's own Read method
 	received int           // bytes read before the end of the header
 	inBody   bool          // whether the header has been read
 
@@ -64,7 +64,7 @@ func (x *exchange) readBody(p []byte) (int, error) {
 			x.conn.remindAt(time.Now().Add(flushInterval))
 		}
 		if n, err := x.conn.Conn.Read(p); n > 0 {
-			return n, nil // an error is returned again by the next call
+			return n, nil // if Read also returned an error, the next call gets it again
 		} else if !errors.Is(err, os.ErrDeadlineExceeded) {
 			return 0, err
 		}
@@ -94,7 +94,8 @@ func (x *exchange) flush() error {
 	return err
 }
 
-// fast forwards a request whose header encodeHead has written to the start of a buffer.
+// fast forwards a request on the fast path. head is the request header from encodeHead; the rest of its capacity is
+// used as a buffer.
 func (f *Forwarder) fast(w http.ResponseWriter, r *http.Request, up *Upstream, head []byte) error {
 	request := head[:len(head)+int(r.ContentLength)]
 	x, reusable := exchanges.Get().(*exchange), false
@@ -125,7 +126,7 @@ func (f *Forwarder) fast(w http.ResponseWriter, r *http.Request, up *Upstream, h
 		f.errorLog.Printf("copy the response from %s: %v", up.Pool.Addr, err)
 		panic(http.ErrAbortHandler)
 	}
-	reusable = sent && !res.Close && x.in.Buffered() == 0 // extra data would become the response to another request
+	reusable = sent && !res.Close && x.in.Buffered() == 0 // any unread data would be mistaken for the response to the next request
 	return nil
 }
 
@@ -210,7 +211,7 @@ func (x *exchange) copyResponse(res *http.Response, buf []byte) error {
 	if err := x.copyBody(res, buf); err != nil || len(res.Trailer) == 0 {
 		return err
 	}
-	if err := x.flush(); err != nil { // otherwise net/http would send a short body with Content-Length, and no trailers
+	if err := x.flush(); err != nil { // flush now; otherwise net/http would send a short body with Content-Length and drop the trailers
 		return err
 	}
 	prefix := ""
@@ -224,7 +225,8 @@ func (x *exchange) copyResponse(res *http.Response, buf []byte) error {
 	return nil
 }
 
-// copyBody collects the body in buf, and writes it when buf is full or the body ends. Reading may also flush it.
+// copyBody collects the body in buf, and writes it to the client when buf is full or the body ends. readBody may flush
+// buf earlier.
 func (x *exchange) copyBody(res *http.Response, buf []byte) error {
 	x.sized, x.unflushed, x.pending = res.ContentLength >= 0, true, buf[:0]
 	for {

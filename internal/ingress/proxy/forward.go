@@ -23,8 +23,9 @@ func (p *Proxy) container(r *http.Request, endpoint, project, deployment string)
 	addr := strings.TrimPrefix(endpoint, "http://")
 	up := &Upstream{Host: r.Host, Transport: p.http1, Pool: PoolKey{Addr: addr, Owner: project},
 		Dial: func(ctx context.Context) (net.Conn, error) { return p.endpoints.Dial(ctx, project, deployment, addr) }}
-	// The transports pool connections by this host, and never resolve it. Without the project, a request to an outdated
-	// port could reuse a connection to the other project that has the port now.
+	// The transports use this host only as the key of their connection pool, and never resolve it. The key includes the
+	// project because ports are reassigned: otherwise a request to an outdated port could reuse a connection to another
+	// project.
 	up.URL.Scheme, up.URL.Host = "http", project+"."+addr
 	return up
 }
@@ -37,7 +38,7 @@ func (p *Proxy) forwardToSite(w http.ResponseWriter, r *http.Request, endpoint, 
 		if got := res.Header.Get(HeaderRelease); got != deployment {
 			return fmt.Errorf("the static site server at %s served the wrong release: requested %s, got %s from release %q", endpoint, deployment, res.Status, got)
 		}
-		delete(w.Header(), HeaderRelease) // the proxied response sets this header
+		delete(w.Header(), HeaderRelease) // avoid a duplicate: the header is copied from the upstream response
 		return nil
 	}
 	if err := p.forwarder.Forward(w, r, up); err != nil {
@@ -62,7 +63,7 @@ func (p *Proxy) forwardToApp(w http.ResponseWriter, r *http.Request, endpoint st
 		up.Transport, up.Pool, up.Header = p.h2c, PoolKey{}, withoutUpgrade
 	}
 	up.Accept = func(res *http.Response) error {
-		delete(w.Header(), HeaderRelease) // the proxied response sets this header
+		delete(w.Header(), HeaderRelease) // avoid a duplicate: the header is copied from res
 		res.Header[HeaderRelease] = []string{d.ID}
 		return nil
 	}

@@ -14,7 +14,8 @@ import (
 	"kontiki/fsm"
 )
 
-// HeaderRelease names the requested deployment in a request to a site server, and the responding one in a response.
+// HeaderRelease holds a deployment ID. In a request to a site server it selects the deployment, and in a response it
+// identifies the deployment that responded.
 const HeaderRelease = "Kontiki-Release"
 
 // ForwardedHeaders describe the original request to applications. The ingress always sets all of them.

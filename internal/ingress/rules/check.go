@@ -40,7 +40,8 @@ type ruleChecker struct {
 }
 
 // CheckSite validates the rules of a site that is being deployed. paths lists its files. It returns warnings about
-// rules that have no effect, and an Invalid error if such a rule restricts access or a file cannot be read completely.
+// rules that have no effect. It returns an Invalid error if an access restriction would have no effect, or if a rule
+// file cannot be read completely.
 func CheckSite(files Files, paths []string) ([]string, error) {
 	p := parse(files, version2)
 	c := ruleChecker{report: &p.report}
@@ -76,7 +77,7 @@ func CheckRedirects(all []fsm.Redirect) []string {
 		}
 	}
 	c.checkRules(list)
-	warnings, _ := c.result() // only rules from a site's files can fail
+	warnings, _ := c.result() // the error is always nil: only rules from a site's files can fail a deployment
 	return warnings
 }
 
@@ -141,8 +142,8 @@ func (c *ruleChecker) checkLoop(r *fileRule, exact map[string][]*fileRule) {
 	}
 }
 
-// try reports whether the rule r applies to an example request for the path name. The request has the host, scheme and
-// query that the rule named like requires.
+// try reports whether rule r matches an example request for the path name. The request's host, scheme and query are
+// chosen to satisfy the second rule, like.
 func try(r, like *fileRule, name string) (hit, bool) {
 	host, _ := example(like.from.host)
 	query := url.Values{}
@@ -210,7 +211,7 @@ func (c *ruleChecker) checkShadowed(r *fileRule) {
 	}
 	page := c.firstPage(r, func(page string) bool {
 		if wild && r.status == http.StatusNotFound && !isPage(page) {
-			return false // keeps missing assets from getting a fallback page
+			return false // no warning: such a rule is meant to return 404 for missing assets instead of a fallback page
 		}
 		h, ok := try(r, r, page)
 		to, _ := splitTarget(h.to)

@@ -46,7 +46,7 @@ type redirectText struct {
 func (p *parser) addRedirect(at position, text redirectText) {
 	r, from, problem := text.parse()
 	r.at = at
-	if p.site.version >= version2 && !r.blocks() { // blocking rules apply to both HTTP and HTTPS
+	if p.site.version >= version2 && !r.blocks() { // a blocking rule ignores its source's scheme, so that it covers both HTTP and HTTPS
 		r.scheme = from.scheme
 	}
 	if problem == "" && len(p.site.redirects)+len(from.patterns) > maxFileRules {
@@ -72,8 +72,8 @@ func (p *parser) addRedirect(at position, text redirectText) {
 	}
 }
 
-// parse returns the rule, without its pattern, and the rule's source. If the rule is invalid or unsupported, problem
-// says why.
+// parse returns the rule and its source. The rule's from field is left unset, because one source can expand to several
+// patterns. If the rule is invalid or unsupported, problem says why.
 func (t redirectText) parse() (r fileRule, from source, problem string) {
 	r.to, r.force = t.to, t.force
 	r.status, _ = strconv.Atoi(cmp.Or(t.status, "301")) // 0 if invalid
@@ -91,7 +91,8 @@ func (t redirectText) parse() (r fileRule, from source, problem string) {
 	if dir, ok := strings.CutSuffix(t.from, "/*"); ok && r.to == "" && r.status == http.StatusOK {
 		r.to = dir + "/:splat" // Netlify's short form of a rewrite to the same path
 	}
-	// A word without a status may be prose or a directive of another server, rather than a target.
+	// Add the missing slash to a relative target only if the rule has a status or names a page. Otherwise the line may
+	// be prose or another server's directive.
 	if file, _ := splitTarget(r.to); isRelativePath(file) && (t.status != "" || strings.HasSuffix(file, ".html")) {
 		r.to = "/" + strings.TrimPrefix(r.to, "./")
 	}
@@ -165,8 +166,8 @@ func (r *fileRule) match(req *http.Request, a address) (hit, bool) {
 	found, ok := r.matchPath(a)
 	if r.leads() && a.raw != a.path {
 		// A redirect preserves the path as the client sent it, including escapes such as %2F. If only the raw path
-		// matches, the redirect is forced. The request must not fall back to a file, because the rules for that file
-		// have not been checked.
+		// matches, redirect even if a file exists. Serving that file would bypass any rules for its normalized path,
+		// which have not been checked.
 		if raw, matches := r.from.match(a.host, a.raw); matches {
 			found, h.force, ok = raw, r.force || !ok, true
 		}
@@ -187,7 +188,8 @@ func (r *fileRule) match(req *http.Request, a address) (hit, bool) {
 	return h, elsewhere || !r.leads() || r.changesCondition(to)
 }
 
-// matchPath matches the normalized path. A blocking rule that names a page also matches its other URLs.
+// matchPath matches the normalized path. A blocking rule for a page also matches the page's aliases, such as /a for
+// /a.html.
 func (r *fileRule) matchPath(a address) ([]variable, bool) {
 	found, ok := r.from.match(a.host, a.path)
 	if ok || !r.blocks() || r.from.parts[len(r.from.parts)-1].name != "" {
@@ -223,8 +225,8 @@ func (r *fileRule) accepts(query url.Values) bool {
 	return !slices.ContainsFunc(r.params, func(p param) bool { return !query.Has(p.key) || p.name == "" && query.Get(p.key) != p.value })
 }
 
-// changesCondition reports whether the redirect target has a scheme or query that the rule does not match, in which
-// case the rule does not apply again.
+// changesCondition reports whether the redirect target has a scheme or query that the rule does not match. If so, the
+// redirect cannot loop, even if the path stays the same.
 func (r *fileRule) changesCondition(to string) bool {
 	u, err := url.Parse(to)
 	return err == nil && (r.scheme != "" && u.Scheme != "" && u.Scheme != r.scheme || !r.accepts(u.Query()))

@@ -24,7 +24,7 @@ type headerRule struct {
 // change modifies one header.
 type change struct {
 	name, value string // an empty value removes the header
-	more        bool   // from a site's files: combines with the value set by earlier rules
+	more        bool   // set for rules from a site's files, whose values are combined with those of earlier rules
 	closed      bool   // mark the response as private for caches
 
 	rule *headerRule // the rule that contains this change; set when the rule matches a request

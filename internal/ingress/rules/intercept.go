@@ -6,16 +6,16 @@ import (
 	"net/http"
 )
 
-// held is a response writer that discards a response with a given status, leaving the headers untouched, so that
-// another response can replace it.
+// held is a response writer that discards the response if it has a given status. The underlying writer's headers are
+// then left unchanged, so that the caller can send a different response.
 type held struct {
 	http.ResponseWriter
 	header http.Header
-	back   int  // the status to discard
+	back   int  // responses with this status are discarded
 	status int  // the status to send instead of 200; 0 to send 200
-	silent bool // discard every response, and only record whether its status was the one in back
-	// rewritten is set if the served file's name differs from the requested path. A hash in the file's name must then
-	// not cause the response to be cached as immutable.
+	silent bool // discard every response; the held field still records whether its status equals back
+	// rewritten is set if the served file's name differs from the requested path. The response then gets Cache-Control:
+	// no-cache, even if the file's name contains a content hash.
 	rewritten bool
 	fallback  string // sent as Content-Location; see headerWriter.applies
 	held      bool

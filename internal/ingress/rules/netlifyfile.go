@@ -47,7 +47,7 @@ func (p *parser) readNetlify(text string) {
 		p.fail("move its rules to _redirects and _headers", "%s has too many keys: the limit is %d", NetlifyFile, maxTOMLKeys)
 		return
 	}
-	text = strings.ReplaceAll(text, "\u00a0", " ") // from examples that were copied from a web page
+	text = strings.ReplaceAll(text, "\u00a0", " ") // replace the non-breaking spaces that come from copying examples from a web page
 	if err := toml.Unmarshal([]byte(text), &file); err != nil {
 		where := NetlifyFile
 		if syntax, ok := errors.AsType[*toml.DecodeError](err); ok {

@@ -5,10 +5,10 @@ import (
 	"strings"
 )
 
-// splat is the name of the variable that the first * captures.
+// splat is the name of the variable that holds the text matched by a pattern's first *.
 const splat = "splat"
 
-// unnamed is the name of any further *. No target can refer to it.
+// unnamed is the variable name for every * after the first. Targets cannot refer to it.
 const unnamed = "*"
 
 // maxParts limits the size of a pattern.
@@ -41,7 +41,7 @@ func newPattern(host, path, target string) (p pattern, ok bool) {
 		return p, false
 	}
 	for i := range p.host {
-		if p.host[i].deep { // :splat refers to the path
+		if p.host[i].deep { // the name splat is reserved for a * in the path
 			p.host[i].name = unnamed
 		}
 	}
@@ -136,7 +136,7 @@ func (p pattern) matchPath(path string) ([]variable, bool) {
 		return nil, true
 	}
 	if first := p.parts[0].text; len(first) > 1 && !strings.HasPrefix(path, first[:len(first)-1]) {
-		return nil, false // the usual case, without an allocation
+		return nil, false // fast path: most patterns are rejected by their prefix, without allocating
 	}
 	found, ok := match(p.parts, path)
 	if ok || path == "/" {
@@ -151,7 +151,7 @@ func (p pattern) matchPath(path string) ([]variable, bool) {
 // match matches a whole path. A variable ends at the first occurrence of the next literal, and a final literal is
 // anchored at the end. After a mismatch only the most recent * is extended, so matching never takes exponential time.
 func match(parts []part, path string) (found []variable, ok bool) {
-	star, starAt, starFound, skip := -1, 0, 0, 0 // the most recent *, and its minimum length
+	star, starAt, starFound, skip := -1, 0, 0, 0 // backtracking state for the most recent *; skip is the minimum length to try next
 	for i, at := 0, 0; ; {
 		if i == len(parts) && at == len(path) {
 			return found, true
@@ -220,7 +220,7 @@ func example(parts []part) (path string, found []variable) {
 		value := x.text
 		if x.name != "" {
 			if value = anySegment; x.deep {
-				value += strings.Repeat("/"+anySegment, 7) // more segments than any likely pattern has
+				value += strings.Repeat("/"+anySegment, 7) // use more segments than a realistic pattern has, so that only another * matches them
 			}
 			found = append(found, variable{x.name, value})
 		}
@@ -237,7 +237,8 @@ func (p pattern) covers(other pattern) bool {
 	return ok && (len(other.parts) > 0 || len(p.parts) == 0)
 }
 
-// specificity is the length of the pattern's literals.
+// specificity returns the total length of the pattern's literals. Of two matching patterns, the one with the higher
+// value is more specific.
 func (p pattern) specificity() (n int) {
 	for _, parts := range [][]part{p.host, p.parts} {
 		for _, x := range parts {

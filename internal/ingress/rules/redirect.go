@@ -14,7 +14,7 @@ type redirect struct {
 	from   pattern
 	to     string
 	status int
-	// keeps is set if the target is only a host; the request's path is then kept.
+	// keeps is set if the target URL has no path. The redirect then keeps the request's path.
 	keeps bool
 }
 
@@ -47,8 +47,9 @@ func (r redirect) redirectsAll() bool {
 	return len(r.from.host) > 0 && (len(r.from.parts) == 0 || len(r.from.parts) == 2 && r.from.parts[0].text == "/" && r.from.parts[1].deep)
 }
 
-// location returns the redirect target for a matching request, and false if the request's host and path are already
-// those of the target. The scheme and query are ignored in that comparison, because the rule would match again.
+// location returns the redirect target for a matching request. It returns false if the request already has the target's
+// host and path, because the redirect would loop. A different scheme or query does not count, because the rule would
+// match again anyway.
 func (r redirect) location(req *http.Request, a address, found []variable) (string, bool) {
 	target, fragment, _ := strings.Cut(r.to, "#")
 	target, query, _ := strings.Cut(target, "?")

@@ -43,7 +43,7 @@ type parser struct {
 	site          *Site
 	headers       int        // number of header lines so far
 	patterns      int        // number of header patterns so far
-	ignoredForced []fileRule // unsupported rules that would hide any files that they match
+	ignoredForced []fileRule // unsupported forced rules; CheckSite fails if one of them was meant to hide an existing file
 }
 
 // ReadSite returns the valid rules in a site's files. It never fails, because a release that was deployed must be served

@@ -16,18 +16,19 @@ const missingPath = "/" + RedirectsFile + "/-"
 
 // Serve serves a request according to the rules. Errors come from the ServeFunc and mean that nothing was written.
 //
-// The first matching rule applies, but only if the site has no such file or the rule is forced. A file that a forced 4xx
-// rule matches is served only if a narrower 200 rule precedes that rule, or if a rewrite names the file as its target.
+// The first matching rule applies. If the site has a file at the requested path, the file takes precedence, unless the
+// rule is forced. A forced 4xx rule blocks the files that it matches, with two exceptions: a narrower 200 rule precedes
+// it, or a rewrite names the file as its target.
 func (s *Site) Serve(w http.ResponseWriter, r *http.Request, serve ServeFunc) error {
 	a := addressOf(r, r.Host)
 	w = withHeaders(w, s.headers, a, true)
-	if isPreflight(r) { // before the redirects, which browsers do not follow for a preflight
+	if isPreflight(r) { // respond before applying redirects, because browsers do not follow redirects for a preflight
 		w.WriteHeader(http.StatusNoContent)
 		return nil
 	}
 	if hw, ok := w.(*headerWriter); ok && slices.ContainsFunc(hw.changes, func(c change) bool { return c.name == "Content-Encoding" && c.value != "" }) {
 		r = r.Clone(r.Context())
-		r.Header.Set("Accept-Encoding", "identity") // the file is already encoded
+		r.Header.Set("Accept-Encoding", "identity") // a header rule declares the file to be encoded already, so do not compress it again
 	}
 	h, ok := s.find(r, a)
 	if !ok {
@@ -39,7 +40,8 @@ func (s *Site) Serve(w http.ResponseWriter, r *http.Request, serve ServeFunc) er
 // apply responds to a request that a rule matches.
 func (s *Site) apply(w http.ResponseWriter, r *http.Request, a address, h hit, serve ServeFunc) error {
 	if to, _ := splitTarget(h.to); h.force && h.rule.leads() && a.raw == a.path && to+"/" == a.path {
-		// The site redirects a directory back to its trailing slash, so removing the slash would loop.
+		// This rule removes a trailing slash. If the path is a directory, the file server adds the slash again, so do
+		// not force the rule: it would loop.
 		try := newHeld(w, http.StatusMovedPermanently)
 		try.silent = true
 		if err := serve(try, probe(moved(r, to, "")), false); err != nil {
@@ -149,7 +151,7 @@ func (s *Site) rewrite(w http.ResponseWriter, r *http.Request, a address, h hit,
 		try.status, try.fallback, try.rewritten = status, fallback, status != http.StatusOK || path.Base(target.path) != path.Base(a.path)
 		return try
 	}
-	try := intercept(http.StatusMovedPermanently) // hide the redirect that adds a directory's trailing slash
+	try := intercept(http.StatusMovedPermanently) // intercept the redirect that adds a directory's trailing slash; the directory is served below instead
 	if err := serve(try, r, true); err != nil || !try.held {
 		return err
 	}
@@ -167,7 +169,7 @@ func splitTarget(target string) (path, query string) {
 
 // blocked reports whether a blocking rule forbids a rewrite to serve the target. With a rewrite such as "/en/* /:splat
 // 200", the request chooses the target, so blocking rules must be checked against the target too. A blocking rule is
-// skipped if it matches every possible target of the rewrite.
+// skipped if it matches every possible target of the rewrite, because the rewrite then serves those files on purpose.
 func (s *Site) blocked(r *http.Request, target address, rule *fileRule) bool {
 	target.raw = target.path
 	_, blocked := s.blocker(r, target, func(b *fileRule) bool {

@@ -41,7 +41,8 @@ func (s *Server) Continue() {
 	_ = s.cmd.Process.Signal(syscall.SIGCONT)
 }
 
-// children returns the server's child processes. Each has its own process group.
+// children returns the PIDs of the server's child processes. They must be signalled one by one, because each has its
+// own process group.
 func (s *Server) children() (pids []int) {
 	entries, err := filepath.Glob("/proc/[0-9]*/stat")
 	if err != nil {

@@ -99,7 +99,7 @@ func checkChat(raw string) (string, error) {
 	}
 	call, made := &caller{refuse: errNotSent}, s.make()
 	if begin(made, u, call) == nil {
-		_ = made.Send("test", nil) // reaches the HTTP client (call) only if the URL is valid
+		_ = made.Send("test", nil) // the library calls the HTTP client only if the URL is valid, which is checked below
 	}
 	if !call.called {
 		return "", badChat("the URL is incomplete or invalid for %s", u.Scheme)
@@ -135,12 +135,12 @@ func chatURL(raw string) (*url.URL, service, error) {
 	return u, s, nil
 }
 
-// begin initializes a service. The client is set twice: some services contact their server during Initialize, and some
-// reset the client.
+// begin initializes a service with call as its HTTP client. The client is set both before and after Initialize, because
+// some services contact their server during Initialize, and some reset the client.
 func begin(s types.Service, u *url.URL, call *caller) error {
 	client, takes := s.(types.HTTPClientSetter)
 	if !takes {
-		return errNotSent // all supported services accept a client
+		return errNotSent // unreachable: all supported services accept a custom HTTP client
 	}
 	client.SetHTTPClient(call)
 	err := s.Initialize(u, nil)
@@ -148,8 +148,8 @@ func begin(s types.Service, u *url.URL, call *caller) error {
 	return err
 }
 
-// chat sends a message to a chat service. The HTTP client (type caller) determines whether the message was delivered,
-// because the library reports some failures as success.
+// chat sends a message to a chat service. Delivery is judged by the responses that the HTTP client records, because the
+// library reports some failures as success.
 func (n *Notifier) chat(ctx context.Context, c *fsm.Channel, m message) error {
 	raw, err := n.secret(ctx, c, "url")
 	if err != nil {
@@ -164,7 +164,7 @@ func (n *Notifier) chat(ctx context.Context, c *fsm.Channel, m message) error {
 	}
 	for _, one := range incidents(m) {
 		if err := n.post(ctx, c, raw, u, s, one); err != nil {
-			return err // the retry resends the earlier incidents, which the service deduplicates by their keys
+			return err // the retry also resends the incidents already delivered, but the service deduplicates them by key
 		}
 	}
 	return nil

@@ -7,12 +7,12 @@ import (
 	"kontiki/fsm"
 )
 
-// issuedURLs lists the webhook URLs that chat services issue, and the channel URL for each.
+// issuedURLs matches the webhook URLs that chat services issue, and says how to convert each to a chat channel URL.
 var issuedURLs = []struct {
 	form     *regexp.Regexp
 	template string // replacement template for the groups that form captures; "" for Teams
-	// generic is set if receivers other than the chat service also have URLs of this form. A webhook channel with such
-	// a URL is not converted.
+	// generic is set if an ordinary webhook receiver could also have a URL of this form. Such a URL is converted only
+	// for a chat channel, not for a webhook channel.
 	generic bool
 }{
 	{regexp.MustCompile(`^https://hooks\.slack\.com/services/(\w+)/(\w+)/(\w+)/?$`), "slack://hook:$1-$2-$3@webhook", false},

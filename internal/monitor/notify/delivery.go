@@ -81,7 +81,7 @@ type batch struct {
 	at      time.Time
 }
 
-// scheduleInputs holds the inputs from which a turn's send time was computed.
+// scheduleInputs holds the values from which a batch's send time was computed. The time is recomputed when they change.
 type scheduleInputs struct {
 	created             uint64
 	first, last, failed fsm.Time
@@ -149,7 +149,7 @@ func (t *batch) run(ctx context.Context, l *leading) {
 		t.notices = take(state, t.channel)
 	}
 	if len(t.notices) == 0 {
-		return // another leader has delivered the message
+		return // the queue is empty: another leader has already delivered the notices
 	}
 	m := compose(state, t.channel, t.notices)
 	err := fault.Point("notify.send.before")
@@ -172,7 +172,8 @@ func (t *batch) run(ctx context.Context, l *leading) {
 		l.wg.Go(func() { l.retryDeferred(ctx, c, m, partial.deferred) })
 	}
 	report = fsm.ChannelReport{Name: t.channel.Name, Error: errs.Line(err.Error())}
-	// After a partial delivery t.notices is nil: the error is shown in the channel's status, but the queue moves on.
+	// Schedule a retry only if nothing was delivered. After a partial delivery t.notices is nil: the error appears in
+	// the channel's status, but the message is not queued again.
 	var pause time.Duration
 	if t.notices != nil {
 		var requested delayedError

@@ -30,7 +30,7 @@ const (
 type caller struct {
 	ctx        context.Context // the message's context; the chat library does not pass ours to requests
 	notifier   *Notifier
-	guarded    bool  // a project's channel, which must not reach the nodes' private network
+	guarded    bool  // set for a project's channel, which must not reach the nodes' private network
 	refuse     error // if set, returned instead of sending
 	called     bool
 	failed     error // the last failure
@@ -52,7 +52,7 @@ func (c *caller) roundTrip(r *http.Request) (*http.Response, error) {
 	}
 	if c.guarded && proxy == nil {
 		dialer.Control = n.admit
-	} else if c.guarded { // the proxy itself is usually private, so check the destination
+	} else if c.guarded { // check the destination instead of the dialed address, because the proxy itself usually has a private address
 		if err := n.admitHost(c.ctx, r.URL.Hostname()); err != nil {
 			return nil, err
 		}
@@ -90,7 +90,7 @@ func (n *Notifier) admit(_, resolved string, _ syscall.RawConn) error {
 	return nil
 }
 
-// errCall is returned in place of the failure, which is recorded in caller.failed.
+// errCall is the generic error that Do returns. The actual failure is recorded in caller.failed.
 var errCall = errors.New("the request failed")
 
 // Do sends a request. A non-2xx response is returned as an error, so that the chat library neither ignores nor retries
@@ -164,7 +164,7 @@ func retryAfter(header string, body []byte, now time.Time) time.Duration {
 	} else if err != nil && json.Unmarshal(body, &fields) == nil {
 		seconds = max(fields.RetryAfter, fields.Parameters.RetryAfter)
 	}
-	if !(seconds > 0) { // also NaN
+	if !(seconds > 0) { // negated so that NaN is rejected too
 		return 0
 	}
 	return time.Duration(min(seconds, maxRetryDelay.Seconds()) * float64(time.Second))

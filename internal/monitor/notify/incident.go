@@ -16,8 +16,8 @@ import (
 	"kontiki/fsm"
 )
 
-// maxIncidents is the number of notices per batch for a paging service. Each is one request, and all must fit into
-// sendTimeout and the service's rate limit.
+// maxIncidents is the maximum number of notices per batch for a paging service. Each notice takes one request, and the
+// whole batch must stay within sendTimeout and the service's rate limit.
 const maxIncidents = 20
 
 // isPager reports whether a service tracks incidents, which stay open until they are resolved by their key.
@@ -81,9 +81,9 @@ func closeOpsgenieAlert(call *caller, to *opsgenie.Config, alias string) {
 	target := fmt.Sprintf("https://%s:%d/v2/alerts/%s/close?identifierType=alias", to.Host, to.Port, alias)
 	r, err := http.NewRequest(http.MethodPost, target, strings.NewReader(`{"source":"Kontiki"}`))
 	if err != nil {
-		return // call.asked stays false, so post reports an invalid URL
+		return // call.called stays false, so post reports an invalid URL
 	}
 	r.Header.Set("Authorization", "GenieKey "+to.APIKey)
 	r.Header.Set("Content-Type", "application/json")
-	_, _ = call.Do(r) // the response is already read and closed
+	_, _ = call.Do(r) // Do records any failure in call, and has already closed the response body
 }

@@ -78,7 +78,7 @@ func transmit(ctx context.Context, client *mail.Client, email *mail.Msg, only []
 	if err != nil {
 		return nil, nil, err
 	}
-	defer func() { _ = client.CloseWithSMTPClient(session) }() // the message was already accepted or rejected
+	defer func() { _ = client.CloseWithSMTPClient(session) }() // an error on close does not matter: the message was already accepted or rejected
 	if err := session.Mail(from); err != nil {
 		return nil, nil, fmt.Errorf("sender %s: %w", from, err)
 	}
@@ -169,7 +169,7 @@ func (l *mailLine) open(ctx context.Context, network, address string) (net.Conn,
 
 func (l *mailLine) close() {
 	if l.conn != nil {
-		_ = l.conn.Close() // the result is already known
+		_ = l.conn.Close() // an error does not matter: the delivery has already succeeded or failed
 	}
 }
 
@@ -227,9 +227,9 @@ func mailMessage(from string, c *fsm.Channel, m message) (*mail.Msg, error) {
 // maxReferences is the maximum number of alert threads that one email references.
 const maxReferences = 20
 
-// thread returns an email's message ID and the IDs of the threads it belongs to. Each alert has a thread. An email that
-// only raises one alert uses the thread's ID as its message ID. If the alert was raised in a batch, no email has that
-// message ID, and mail clients group the later emails by their shared reference to it.
+// thread returns an email's message ID and the IDs of the threads that it replies to. Each alert has its own thread ID.
+// An email that only raises one alert uses that ID as its message ID. If the alert was raised together with other
+// events, no email has that ID, but mail clients still group the later emails because they all refer to it.
 func thread(c *fsm.Channel, m message) (id string, answers []string) {
 	for _, n := range m.notices {
 		if n.Kind == "" || len(answers) == maxReferences {

@@ -44,7 +44,7 @@ type message struct {
 	id        string // derived from the notices, so that it is stable across retries
 	cluster   string // the cluster's base domain; "" for none
 	notices   []*fsm.Notice
-	title     string // only counts and a project name, so it needs no escaping
+	title     string // contains only counts and a project name, so it needs no escaping
 	items     []item // the most severe first
 	more      string // summary of the omitted items; "" for none
 	worst     string // highest severity among the items
@@ -132,8 +132,8 @@ func settled(notices []*fsm.Notice) (out []*fsm.Notice) {
 	return out
 }
 
-// title counts the events. It names the project if there is only one; project names contain only letters, digits and
-// dashes.
+// title summarizes the notices as counts of events. If all belong to one project, the title names it. That needs no
+// escaping, because project names contain only letters, digits and dashes.
 func title(notices []*fsm.Notice) string {
 	counts, project := map[string]int{}, notices[0].Project
 	for _, n := range notices {
@@ -165,8 +165,8 @@ func title(notices []*fsm.Notice) string {
 	return "Kontiki: " + text
 }
 
-// describe formats a notice. The parameter all holds the message's notices, which show whether an alert was raised in
-// the same batch.
+// describe formats the notice n. all lists every notice in the message, and is used to detect an alert that was both
+// raised and resolved in it.
 func describe(n *fsm.Notice, all []*fsm.Notice) item {
 	it := item{next: n.Hint}
 	version := fmt.Sprintf("deployment #%d", n.Number)

@@ -1,8 +1,8 @@
 // Package notify delivers notifications by signed webhook, email and chat.
 //
-// Apply queues a notice for each event that a channel subscribes to, and removes it when the leader reports its
-// delivery. Delivery is at least once: a new leader continues with the queued notices, and may repeat one that its
-// predecessor had not reported.
+// A channel is a destination for notifications. The state machine queues a notice for each event that a channel
+// subscribes to, and removes the notice when the leader reports its delivery. Delivery is at least once: a new leader
+// continues with the queued notices, and may repeat one that its predecessor had not reported.
 //
 // A channel's notices are batched into one message shortly after the first arrives, and messages are rate limited.
 // User-supplied text, such as labels and reasons, is escaped in every format, so it cannot create mentions, links or

@@ -15,7 +15,8 @@ import (
 
 const (
 	sampleInterval = time.Minute
-	// firstSampleDelay is the delay before the second sample. CPU utilization needs two samples.
+	// firstSampleDelay is the short delay between the first two samples. CPU utilization is unknown until there are
+	// two.
 	firstSampleDelay = 5 * time.Second
 	// sampleTimeout is the timeout for reading container usage from the engine.
 	sampleTimeout = 30 * time.Second
@@ -59,7 +60,7 @@ type Meter struct {
 // container is a container and its samples of the last hour.
 type container struct {
 	last        engine.ContainerUsage // last sample
-	runs        bool                  // running at the engine's last response
+	runs        bool                  // whether the engine's last response listed it as running
 	seen        int64                 // last minute in which it was running
 	cpu, memory series
 }
@@ -105,7 +106,7 @@ func (m *Meter) round(ctx context.Context) {
 	defer m.mu.Unlock()
 	m.lastPolled = minute
 	if err != nil {
-		m.cfg.Logger.Debug("cannot measure container usage", "error", err) // the agent reports an unreachable engine
+		m.cfg.Logger.Debug("cannot measure container usage", "error", err) // debug level is enough, because the node's agent reports an unreachable engine
 		return
 	}
 	m.noteContainers(minute, told)
@@ -128,7 +129,7 @@ func (m *Meter) noteContainers(minute int64, told engine.Usage) {
 		b := m.boxes[use.Container]
 		if b == nil {
 			b = &container{last: use}
-			b.last.Read, b.last.CPU = use.Started, 0 // baseline at container start
+			b.last.Read, b.last.CPU = use.Started, 0 // measure the first CPU sample from the container's start
 			m.boxes[use.Container] = b
 		}
 		b.runs, b.seen = true, minute
