@@ -18,5 +18,5 @@ type NodeCertifying struct {
 	State     fsm.NodeState `json:"state"`
 	Authority string        `json:"authority,omitempty"` // fingerprint of the CA that issued the node's certificate; "" until the node reports it
 	Until     fsm.Time      `json:"until,omitzero"`      // when the node's certificate expires
-	Newest    bool          `json:"newest"`              // the node has adopted the newest CA
+	Newest    bool          `json:"newest"`              // the node already uses the newest CA
 }

@@ -14,8 +14,8 @@ type Certificate struct {
 	Host    string `json:"host"`              // a host name or *.<domain>
 	Project string `json:"project,omitempty"` // owner of the host; "" for the cluster's hosts and unused hosts
 	From    string `json:"from"`              // own, acme or none
-	// Name identifies the certificate for replacement or removal. It may differ from Host: it can be another host name, or
-	// *.<domain>.
+	// Name is the name under which the certificate is stored; use it to replace or remove the certificate. It may be a
+	// host name other than Host, or *.<domain>.
 	Name      string   `json:"name,omitempty"`
 	Issuer    string   `json:"issuer,omitempty"`
 	NotBefore fsm.Time `json:"not_before,omitzero"`

@@ -7,5 +7,5 @@ const ContentTypeDelta = "application/vnd.kontiki.delta"
 // Chunks lists the chunks that an upload to a project can omit.
 type Chunks struct {
 	Sums    []byte `json:"sums"`     // concatenated SHA-256 digests of 32 bytes each
-	MaxSize int64  `json:"max_size"` // maximum size in bytes of the archive that a delta describes
+	MaxSize int64  `json:"max_size"` // maximum size in bytes of the archive that is reconstructed from a delta
 }

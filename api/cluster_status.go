@@ -12,11 +12,11 @@ type ClusterStatus struct {
 	LeaderSince fsm.Time `json:"leader_since,omitzero"`
 	Applied     uint64   `json:"applied_index"` // log index that the responding node has applied
 	Commit      uint64   `json:"commit_index"`
-	// Stale is how outdated the responding node's state may be. It is omitted while the node is in contact with a
-	// leader.
+	// Stale is the maximum age of the responding node's copy of the state. It is omitted while the node is in contact
+	// with a leader.
 	Stale fsm.Millis `json:"stale,omitempty"`
 	Peers []Peer     `json:"peers"` // sorted by ID
-	// Upgrade reports the nodes' versions. The version at commit 112726b omits this field.
+	// Upgrade reports the nodes' versions. Nodes built from commit 112726b omit this field.
 	Upgrade Upgrade `json:"upgrade,omitzero"`
 	// Fence is set if the responding node is fenced, which means that it rejects writes because its cluster was recovered on
 	// another node.

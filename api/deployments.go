@@ -12,7 +12,8 @@ type Deploy struct {
 	Git         *fsm.Git   `json:"git,omitempty"`
 	Image       *fsm.Image `json:"image,omitempty"`
 	Spec        Spec       `json:"spec,omitzero"`
-	// Complete is true if Spec already includes the source's project file, which is then not read.
+	// Complete is true if the client has already merged the source's project file into Spec, so the cluster does not
+	// read that file.
 	Complete bool `json:"complete,omitempty"`
 	// Inherit names the deployment that supplies every setting and variable that neither Spec nor the project file sets. It
 	// is InheritLive, or a deployment's number or ID. If it is "", the defaults are used.
@@ -35,7 +36,8 @@ const InheritLive = "live"
 type QueuedDeployment struct {
 	fsm.Deployment
 	Warnings []string `json:"warnings,omitempty"` // warning messages from the deployment's plan
-	// Unchanged is true, and the status is 200, if a start or an update had nothing to do. Deployment is then the live one.
+	// Unchanged is true if a request to start or update services changed nothing. The HTTP status is then 200, and
+	// Deployment is the existing live deployment.
 	Unchanged bool `json:"unchanged,omitempty"`
 }
 

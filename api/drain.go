@@ -6,7 +6,7 @@ import "kontiki/fsm"
 // would move them.
 type DrainPlan struct {
 	Node  string        `json:"node"`
-	State fsm.NodeState `json:"state"`           // the node's state, as shown to users
+	State fsm.NodeState `json:"state"`           // the node's state, as displayed to users
 	Drain fsm.NodeState `json:"drain,omitempty"` // draining or drained, even if the node is unreachable; "" if no drain was requested
 	Moves []DrainMove   `json:"moves"`           // sorted by project; empty when the node serves nothing
 }

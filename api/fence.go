@@ -18,8 +18,8 @@ type Fencing struct {
 	Pending []string `json:"pending,omitempty"`
 }
 
-// Fence says why a node rejects writes: the node's cluster was recovered on another node with `kontiki recover`, and now
-// runs on that other node.
+// Fence describes why a node rejects writes: `kontiki recover` was run on another node, and the cluster now continues
+// there without this node.
 type Fence struct {
 	RecoveredOn string   `json:"recovered_on"` // node ID
 	RecoveredAt fsm.Time `json:"recovered_at"`
@@ -51,8 +51,8 @@ func (s FormerState) Running() bool { return s == FormerFenced || s == FormerUnf
 
 // Kinds of alerts about a recovery.
 const (
-	AlertFormerNode = "former_node_running" // raised by the recovered cluster
-	AlertFenced     = "cluster_fenced"      // raised by the nodes that the recovered cluster fenced
+	AlertFormerNode = "former_node_running" // raised in the recovered cluster while a removed node is still running
+	AlertFenced     = "cluster_fenced"      // raised on the removed nodes once they are fenced
 )
 
 // Message describes the fence.

@@ -5,8 +5,8 @@ import (
 	"kontiki/inventory"
 )
 
-// Garbage is the response to GET and POST /api/gc. Items lists the deployments that would be collected (GET) or were
-// collected (POST). The other fields list what the leader removes automatically, and are set only by GET.
+// Garbage is the response to GET and POST /api/gc. Items lists the deployments that would be garbage-collected (GET) or
+// were garbage-collected (POST). The other fields are set only by GET, and list what the leader removes automatically.
 type Garbage struct {
 	Items []Collected  `json:"items"`           // sorted by project, then newest first
 	Blobs []UnusedBlob `json:"blobs,omitempty"` // sorted by digest
@@ -21,7 +21,7 @@ type Garbage struct {
 	Strays map[string]map[inventory.ZombieKind]int `json:"-"`
 }
 
-// UnusedBlob is a blob that no servable deployment needs.
+// UnusedBlob is a blob that is not needed by any deployment that can still be served.
 type UnusedBlob struct {
 	Digest string   `json:"digest"`
 	Size   int64    `json:"size"`

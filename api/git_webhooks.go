@@ -9,7 +9,7 @@ type Hook struct {
 	Branches []string `json:"branches,omitempty"`
 	Key      string   `json:"key"` // ID of the key that encrypts the secret
 
-	Environment string `json:"environment,omitempty"` // the overlay in the project file that is used for deployments triggered by a push
+	Environment string `json:"environment,omitempty"` // environment overlay of the project file to use when a push triggers a deployment
 }
 
 // HookAnswer is the response to POST /hooks/{project}. With status 202 it names the deployment, and Ignored is set if
@@ -24,7 +24,7 @@ type HookSet struct {
 	Git      fsm.Git  `json:"git"`
 	Branches []string `json:"branches,omitempty"`
 	Secret   string   `json:"secret,omitempty"` // generated if omitted
-	// Environment selects the overlay in the project file that is used for deployments triggered by a push.
+	// Environment selects the environment overlay of the project file to use when a push triggers a deployment.
 	Environment string `json:"environment,omitempty"`
 }
 

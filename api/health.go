@@ -8,8 +8,8 @@ type Health struct {
 	Node   string `json:"node"`
 	// For is what the node is ready for: ForUsers or ForWrites. GET /healthz omits it.
 	For string `json:"for,omitempty"`
-	// Stale is how outdated the node's state may be, and Notice gives the reason. Both are omitted while the node is in
-	// contact with a leader.
+	// Stale is the maximum age of the node's copy of the state, and Notice explains why it may be out of date. Both are
+	// omitted while the node is in contact with a leader.
 	Stale  fsm.Millis `json:"stale,omitempty"`
 	Notice string     `json:"notice,omitempty"`
 }

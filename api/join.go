@@ -18,8 +18,8 @@ type JoinRequest struct {
 	Token string   `json:"token"` // as printed by kontiki token join
 	Node  JoinNode `json:"node"`
 	CSR   []byte   `json:"csr"` // certificate request, DER; base64 in JSON
-	// Level is the highest level that the joining node supports. It is sent as HeaderLevel, because the version at commit
-	// 112726b rejects unknown fields in the body.
+	// Level is the highest feature level that the joining node supports. It is sent in HeaderLevel instead of the body,
+	// because nodes built from commit 112726b reject unknown body fields.
 	Level fsm.Level `json:"-"`
 }
 

@@ -25,8 +25,8 @@ type LeaderStatus struct {
 // StateCheck is the result of the leader's last comparison of state hashes.
 type StateCheck struct {
 	Index uint64 `json:"index"` // log index; 0 before the first comparison
-	// Differ lists the nodes whose state has diverged from that of the majority of the voters. It maps each node ID to the
-	// action taken. Split is true if there is no majority with the same state.
+	// Differ lists the nodes whose state differs from the state that a majority of the voters share. It maps each node
+	// ID to StateFound, StateReplacing or StateAgain. Split is true if no majority shares the same state.
 	Differ map[string]string `json:"differ,omitempty"`
 	Split  bool              `json:"split,omitempty"`
 	// Missing lists the nodes that did not take part in the comparison.
@@ -50,9 +50,9 @@ type NodeSummary struct {
 	Engine     string                       `json:"engine,omitempty"`      // why the Docker engine cannot be used
 	EngineDown fsm.Millis                   `json:"engine_down,omitempty"` // how long the engine has been unusable, as observed by the leader
 	Damaged    int                          `json:"damaged,omitempty"`     // blobs that do not match their digest
-	Unserved   []inventory.Unserved         `json:"unserved,omitempty"`    // ingress addresses that another process holds
+	Unserved   []inventory.Unserved         `json:"unserved,omitempty"`    // ingress addresses that the node cannot listen on because another process uses them
 	Network    *inventory.Network           `json:"network,omitempty"`     // nil while no project uses the project network
-	VerifiedAt fsm.Time                     `json:"verified_at,omitzero"`  // time of the node's last report to this leader that included a checksum check of every blob
+	VerifiedAt fsm.Time                     `json:"verified_at,omitzero"`  // when the node last reported to this leader that it had verified the checksums of all blobs
 
 	// Strays is set to Zombies when a summary is decoded. It is never encoded.
 	//

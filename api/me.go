@@ -18,8 +18,8 @@ type Me struct {
 	Actions   []string                `json:"actions,omitempty"` // the token is limited to these actions
 	ExpiresAt fsm.Time                `json:"expires_at,omitzero"`
 	Level     fsm.Level               `json:"level"` // the cluster's feature level
-	// Taken names the project, if any, whose host name was used for this API request. Cookies are not scoped by port, so a
-	// browser would also send the cookies for this host to that project.
+	// Taken is set if this API request was sent to a host name that belongs to a project, and is that project's name.
+	// Cookies are not scoped by port, so the project would receive any cookies that are set for the host.
 	Taken string `json:"taken,omitempty"`
 }
 
@@ -31,8 +31,8 @@ func (m Me) In(project string) fsm.UserRole {
 	return m.Role
 }
 
-// Lacks returns the role that a route requires if the caller does not have that role, and otherwise "". project is "" for
-// the cluster.
+// Lacks returns "" if the caller has the role that a route requires. Otherwise it returns the required role. project is
+// "" for the cluster.
 func (m Me) Lacks(route, project string) fsm.UserRole {
 	needed := Rules[route].Role
 	has := m.In(project)

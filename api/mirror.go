@@ -75,7 +75,7 @@ func (v MirrorVerification) Mended() uint64 { return v.Missing + v.Differing + v
 // MirrorRebuilt is the response to POST /api/mirror/rebuild.
 type MirrorRebuilt struct {
 	Applied uint64     `json:"applied_index"` // log index that the mirror is at now
-	Rows    int        `json:"rows"`          // rows for the current state, including those that were already correct
+	Rows    int        `json:"rows"`          // number of rows that represent the current state, including rows that were already correct
 	Took    fsm.Millis `json:"took"`
 }
 

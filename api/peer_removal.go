@@ -18,9 +18,9 @@ type PeerRemoval struct {
 	Volumes    []inventory.Belonging `json:"volumes"`
 	// Kept lists backup data that is staged on the node and not yet restored to volumes. Removing the node discards this data.
 	Kept []fsm.KeptData `json:"kept,omitempty"`
-	// Unknown is the reason why the node is unreachable. The node's resources are then unknown, and stay in place until the
-	// node is reachable again. Cleanup is the command that removes those resources on the node's machine, or "" if no
-	// cleanup is needed.
+	// Unknown is set if the node is unreachable, and gives the reason. Its containers and volumes cannot be listed
+	// then, and are not removed until it is reachable again. Cleanup is a command that removes them when run on the
+	// node's machine, or "" if no cleanup is needed.
 	Unknown string `json:"unknown,omitempty"`
 	Cleanup string `json:"cleanup,omitempty"`
 }

@@ -28,7 +28,7 @@ type Peer struct {
 
 // NoVote explains why a node does not stand for election and restricts its votes.
 type NoVote struct {
-	Waits []string `json:"waits,omitempty"` // peers that have yet to confirm that the node's log is current, after the node's data was moved or copied
+	Waits []string `json:"waits,omitempty"` // peers that must still confirm that the node's log is current; set after the node's data was moved or copied
 	Ends  uint64   `json:"ends,omitempty"`  // last index of the node's log, if it has lost entries
 	Went  uint64   `json:"went,omitempty"`  // last index of the node's log before it lost entries
 }

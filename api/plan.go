@@ -43,7 +43,8 @@ const (
 	ChangeAccess   ChangeKind = "access"
 	ChangeSetting  ChangeKind = "setting"
 	ChangeService  ChangeKind = "service"
-	// ChangeOverwrite says what a later deployment does to an edit. It is a warning if the next push would undo the edit.
+	// ChangeOverwrite reports whether a later deployment will keep or undo a manual edit of a service. It is a warning
+	// if the next git push would undo the edit.
 	ChangeOverwrite ChangeKind = "overwrite"
 )
 
@@ -83,12 +84,12 @@ type PlanSource struct {
 	// StopFirst is true if the old containers on the new deployment's nodes must stop before the new containers start,
 	// because they share volumes.
 	StopFirst bool `json:"stop_first,omitempty"`
-	// Supposed is true if StopFirst is only an assumption, based on the live deployment's volumes. The new project file may
-	// list other volumes, but that file is read only during the build.
+	// Supposed is true if StopFirst is a guess based on the live deployment's volumes. The new project file may list
+	// different volumes, but it is not read until the build.
 	Supposed bool `json:"supposed,omitempty"`
-	// ImageData lists the VOLUME paths of the live image. If the new image also declares those paths, the old and new
-	// containers share that data, so the old container is stopped first (within StopGrace) unless the project allows
-	// overlap.
+	// ImageData lists the VOLUME paths of the live image. If the new image declares the same paths, the old and new
+	// containers use the same data. The old container is then stopped first, within StopGrace, unless the project
+	// allows both to run at the same time.
 	ImageData []string   `json:"image_data,omitempty"`
 	StopGrace fsm.Millis `json:"stop_grace,omitempty"`
 	// SharesImageData says that the new image is known to declare the paths in ImageData.

@@ -59,7 +59,8 @@ func CountReplicas(d fsm.Deployment, nodes []Peer) ReplicaCount {
 		c.Wanted = min(c.Wanted, len(d.Targets))
 	}
 	c.Wanted = max(c.Wanted, 1)
-	c.Serving = min(c.Serving, c.Wanted) // a replica that is being moved briefly runs on two nodes
+	// Cap the count, because a replica briefly runs on two nodes while it is being moved.
+	c.Serving = min(c.Serving, c.Wanted)
 	return c
 }
 
@@ -69,7 +70,7 @@ func CountService(s fsm.ServiceStatus, nodes []Peer) ReplicaCount {
 		return ReplicaCount{}
 	}
 	d := fsm.Deployment{Source: fsm.Source{Type: fsm.SourceImage}, Spec: fsm.Spec{Replicas: 1}}
-	if d.Instances = s.Instances; s.Global { // placement constraints may exclude nodes, so count only the nodes that have an instance
+	if d.Instances = s.Instances; s.Global { // a global service wants one replica per instance, not per node: placement constraints may exclude nodes
 		d.Spec.Replicas = fsm.Replicas(max(1, len(s.Instances)))
 	}
 	return CountReplicas(d, nodes)
@@ -83,8 +84,9 @@ func (c ReplicaCount) String() string {
 	return fmt.Sprintf("%d of %d", c.Serving, c.Wanted)
 }
 
-// Confirm returns health, which is a project's committed health, or unknown if none of the project's replicas can be
-// observed any more. This check is needed because nothing updates the committed health while there is no leader.
+// Confirm takes a project's health as stored in the cluster state. It returns that health, or unknown if none of the
+// project's replicas can be observed. The stored health can be out of date, because nothing updates it while there is
+// no leader.
 func (c ReplicaCount) Confirm(health fsm.HealthStatus) fsm.HealthStatus {
 	if c.Serving == 0 && c.Unknown > 0 && health != fsm.HealthUnhealthy {
 		return fsm.HealthUnknown

@@ -7,8 +7,8 @@ type Rule struct {
 	// Role is the minimum role. It is "" if any valid token may call the route, or if the route needs no token.
 	Role fsm.UserRole
 	Of   Scope
-	// Action names the action that permits this route; see Actions. If it is "", tokens that are limited to actions
-	// cannot call the route.
+	// Action is the key in Actions that a token with limited actions needs in order to call the route. If Action is "",
+	// such tokens cannot call it.
 	Action string
 	// Commands lists the CLI commands that a caller who satisfies this rule can run.
 	Commands []string
@@ -158,9 +158,9 @@ var Rules = map[string]Rule{
 	"POST /api/backups":         {Role: fsm.Operator, Commands: []string{"backup now"}},
 	"DELETE /api/backups/:name": {Role: fsm.Operator, Commands: []string{"backup forget"}},
 
-	// A backup contains all of the cluster's keys.
+	// Admin only, because a backup contains all of the cluster's keys.
 	"POST /api/backup": {Role: fsm.Admin, Commands: []string{"backup"}},
-	// A joining node receives all of the cluster's keys.
+	// Admin only, because a joining node receives all of the cluster's keys.
 	"POST /api/cluster/join-tokens": {Role: fsm.Admin, Commands: []string{"token join"}},
 	// Anyone may create tokens, but only with permissions that they have themselves.
 	"GET /api/tokens":          {Role: fsm.Viewer, Of: OfAny, Commands: []string{"token list"}},

@@ -10,7 +10,8 @@ type ServiceSelection struct {
 // UpdateServices is the body of PATCH /api/projects/{project}/services and POST /api/projects/{project}/services/plan.
 type UpdateServices struct {
 	Services []fsm.ServiceUpdate `json:"services"`
-	// From, if set, is the ID of the deployment that must still be live, such as Plan.Replaces.ID.
+	// From, if set, is the ID of the deployment that the caller expects to be live, such as Plan.Replaces.ID. The
+	// request fails if another deployment is live.
 	From string `json:"from,omitempty"`
 }
 
@@ -26,8 +27,8 @@ type Replica struct {
 	Project    string           `json:"project"`
 	Service    string           `json:"service,omitempty"` // omitted unless the project is a Compose application
 	Replica    int              `json:"replica"`           // index within the service, from 1
-	Deployment string           `json:"deployment"`        // ID of the deployment or child deployment that runs it
-	Number     uint64           `json:"number"`            // number of the deployment that started it
+	Deployment string           `json:"deployment"`        // ID of the deployment, or child deployment, that runs the replica
+	Number     uint64           `json:"number"`            // number of the deployment that started the replica
 	Node       string           `json:"node,omitempty"`
 	Container  string           `json:"container,omitempty"`
 	Health     fsm.HealthStatus `json:"health"`

@@ -18,6 +18,6 @@ type CreateSnapshot struct {
 // RestoreSnapshot is the request to restore volumes from a snapshot.
 type RestoreSnapshot struct {
 	Volume  string `json:"volume,omitempty"` // default: all volumes in the snapshot
-	To      string `json:"to,omitempty"`     // the new node of volumes whose node was removed; by default, one is selected
+	To      string `json:"to,omitempty"`     // node to restore to if a volume's node was removed; chosen automatically if empty
 	Confirm string `json:"confirm"`          // must be the project's name
 }

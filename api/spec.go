@@ -7,10 +7,11 @@ import (
 	"kontiki/fsm"
 )
 
-// Spec holds the settings of a deployment request or of kontiki.yaml. Omitted fields fall back to the project file, then to
-// the defaults. An empty list counts as omitted in this struct (except for Release and Jobs) and in Health, because clients written
-// for the version at commit 112726b send an empty list for an omitted field. In Runtime, an empty list clears the project
-// file's value.
+// Spec holds the settings of a deployment request or of kontiki.yaml. Omitted fields fall back to the project file,
+// then to the defaults.
+//
+// In Spec and Health, an empty list is treated as omitted, because clients written for commit 112726b send an empty
+// list for an omitted field. In Release, Jobs and Runtime, an empty list instead clears the project file's value.
 type Spec struct {
 	Replicas  *fsm.Replicas     `json:"replicas,omitempty"`
 	Port      *int              `json:"port,omitempty"`

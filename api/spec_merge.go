@@ -6,10 +6,13 @@ import "kontiki/fsm"
 // every other field. Like Over, it does not apply Env.
 func (s Spec) WithDefaults() fsm.Spec { return s.Over(fsm.DefaultSpec()) }
 
-// OverFile returns the spec that d has once its project file has been read, without variables, and the origin of each
-// setting. s is the request that created d. The layers are, from lowest to highest precedence: the spec of d without the
-// settings that came from an earlier project file; the new file; the inherited settings with which an earlier request
-// overrode the earlier file; and s.
+// OverFile applies a newly read project file to the deployment d, which was created by the request s. It returns the
+// resulting spec, without variables, and the origin of each setting. Later layers override earlier ones:
+//
+//  1. The spec of d, without the settings that came from the previous project file.
+//  2. The new project file.
+//  3. Inherited settings that an earlier request set to override the previous project file.
+//  4. The request s.
 func (s Spec) OverFile(file Spec, d *fsm.Deployment) (fsm.Spec, fsm.SetBy) {
 	defaults := fsm.DefaultSpec()
 	withFile := file.Over(d.Spec.WithKeys(defaults, d.SetBy.Keys(fsm.SetByFile)...))

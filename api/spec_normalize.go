@@ -16,7 +16,7 @@ func (s *Spec) Normalize() {
 	}
 	if b := s.Build; b != nil {
 		b.Context, b.Dockerfile, b.Output = input.Path(b.Context), input.Path(b.Dockerfile), input.Path(b.Output)
-		if b.Context == "." || b.Output != "" { // a site has no build context
+		if b.Context == "." || b.Output != "" { // "." is the default context, and a static site (Output is set) has none
 			b.Context = ""
 		}
 		if b.Context != "" && b.Dockerfile == "" {

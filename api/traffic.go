@@ -18,7 +18,8 @@ type Traffic struct {
 	Step   fsm.Millis     `json:"step"`   // length of one point
 	Points []TrafficPoint `json:"points"` // oldest first; the last point is still being counted
 	Total  TrafficPoint   `json:"total"`  // the whole range
-	// CompleteSince is set if a node started within the range, after the project was created. Earlier points may be too low.
+	// CompleteSince is set if a node started during the range and after the project was created. Points before this
+	// time may be too low, because that node's earlier counts are lost.
 	CompleteSince fsm.Time `json:"complete_since,omitzero"`
 	// Unknown holds, by node ID, the reason why a node's requests are not included.
 	Unknown map[string]string `json:"unknown,omitempty"`

@@ -5,8 +5,8 @@ import "kontiki/fsm"
 // Volumes lists the volumes of a project.
 type Volumes struct {
 	Items []Volume `json:"items"` // sorted by name and node
-	// Change is set if a deployment was refused because, with its volume paths, it would start without the live deployment's
-	// data.
+	// Change is set if a deployment was rejected because its volume paths differ from the live deployment's, so that it
+	// would have started without the existing data.
 	Change *VolumeChange `json:"change,omitempty"`
 }
 

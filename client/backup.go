@@ -23,7 +23,7 @@ const prepareBackup = 10 * time.Minute
 func (c *Client) Backup(ctx context.Context, in api.Backup, w io.Writer) (size int64, lacks string, err error) {
 	allow := in.AllowIncomplete
 	a, err := c.requestBackup(ctx, in)
-	if allow && err != nil && errs.From(err).Field == "allow_incomplete" { // earlier versions reject the field
+	if allow && err != nil && errs.From(err).Field == "allow_incomplete" { // earlier versions reject the field, so retry without it
 		in.AllowIncomplete = false
 		a, err = c.requestBackup(ctx, in)
 	}
@@ -32,7 +32,8 @@ func (c *Client) Backup(ctx context.Context, in api.Backup, w io.Writer) (size i
 	}
 	defer a.close()
 	lacks = a.header.Get(api.HeaderLacks)
-	if !allow && lacks != "" && (in.Volumes || strings.Contains(lacks, "the blob ")) { // earlier versions send incomplete backups
+	// Earlier versions send an incomplete backup instead of failing, so reject it here.
+	if !allow && lacks != "" && (in.Volumes || strings.Contains(lacks, "the blob ")) {
 		return 0, "", api.IncompleteBackup(lacks)
 	}
 	to := &sink{w: w}

@@ -51,9 +51,9 @@ func (c *Client) stream(ctx context.Context, path string, query url.Values, sinc
 	})
 }
 
-// resume passes a stream to read until read returns errEnd or an fnError. If the connection breaks, resume reconnects to
-// another node, at the position that the function from returns ("" for the start). read reports whether it delivered any
-// message. While no message is delivered, resume backs off and eventually gives up.
+// resume opens a stream and passes it to read, until read returns errEnd or an fnError. If the connection breaks,
+// resume reconnects to another node and continues at the position returned by from ("" for the start). read reports
+// whether it delivered a message. If connections keep breaking without one, resume backs off and eventually gives up.
 func (c *Client) resume(ctx context.Context, path string, query url.Values, from func() string, read func(io.Reader) (told bool, err error)) error {
 	broken := 0
 	for {

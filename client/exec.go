@@ -55,9 +55,11 @@ func (c *Client) CheckPortForward(ctx context.Context, t api.ExecTarget, port in
 	return err
 }
 
-// CopyTo copies a file or directory to an absolute path in a container: into it if it is a directory, and otherwise as
-// that path. The first entry of the tar archive is the file or directory, and each other entry must follow its parent
-// directory. If the first entry is named ".", only the directory's contents are copied.
+// CopyTo copies a file or directory to an absolute path in a container. If path is an existing directory, the copy is
+// placed inside it; otherwise the copy is created at path.
+//
+// The first entry of the tar archive must be the file or directory to copy, and every other entry must come after its
+// parent directory. If the first entry is named ".", only the directory's contents are copied.
 func (c *Client) CopyTo(ctx context.Context, t api.ExecTarget, path string, archive io.Reader) error {
 	_, err := c.session(ctx, "upload", t, url.Values{}, api.ExecMessage{Path: path}, Streams{Stdin: archive})
 	return err
@@ -74,7 +76,7 @@ func (c *Client) CopyFrom(ctx context.Context, t api.ExecTarget, path string, ar
 type handshake struct {
 	client *Client
 	call   call
-	err    error // the error before the WebSocket library has wrapped it
+	err    error // the original error, which the WebSocket library would wrap
 }
 
 // RoundTrip implements http.RoundTripper.
@@ -113,7 +115,7 @@ func (c *Client) openSession(ctx context.Context, kind string, t api.ExecTarget,
 		query.Set("replica", strconv.Itoa(t.Replica))
 	}
 	h := &handshake{client: c, call: call{method: http.MethodGet, path: "/api/projects/" + url.PathEscape(t.Project) + "/" + kind, query: query}}
-	conn, err := stream.Dial(ctx, &http.Client{Transport: h}, "https://kontiki/") // h chooses the node
+	conn, err := stream.Dial(ctx, &http.Client{Transport: h}, "https://kontiki/") // the host is a placeholder: h chooses the node
 	if err != nil {
 		return nil, cmp.Or(h.err, error(errs.New(errs.Unavailable, "open the session: %w", err)))
 	}
@@ -132,7 +134,7 @@ func (c *Client) session(ctx context.Context, kind string, t api.ExecTarget, que
 	context.AfterFunc(ctx, conn.Close)
 	go conn.KeepAlive()
 	start.Type = api.ExecStart
-	if err := conn.Send(start); errs.CodeOf(err) == errs.TooLarge { // otherwise the next read fails too
+	if err := conn.Send(start); errs.CodeOf(err) == errs.TooLarge { // other errors are ignored here, because receive reports them
 		return 0, err
 	}
 	x := &execSession{Streams: s, conn: conn, window: make(chan struct{}, api.ExecWindow), fail: cancel}
@@ -183,14 +185,15 @@ func (x *execSession) output(f stream.Frame) (err error) {
 		w = x.Stderr
 	}
 	if half, ok := w.(interface{ CloseWrite() error }); ok && len(f.Data) == 0 {
-		_ = half.CloseWrite() // fails if the other end has closed the connection, which also ends the input
+		_ = half.CloseWrite() // an error means that the peer has closed the connection, which also ends the input
 	} else if w != nil && len(f.Data) > 0 {
 		_, err = w.Write(f.Data)
 	}
 	return err
 }
 
-// sendInput sends Stdin. It stays within the window, so that signals still arrive if the command does not read.
+// sendInput sends Stdin to the command. It limits unacknowledged messages to api.ExecWindow, so that signals are still
+// delivered when the command does not read its input.
 func (x *execSession) sendInput(ctx context.Context) {
 	for buf := make([]byte, api.ExecMaxData); x.Stdin != nil; {
 		n, err := x.Stdin.Read(buf)
@@ -201,14 +204,14 @@ func (x *execSession) sendInput(ctx context.Context) {
 				return
 			}
 			if x.conn.SendData(api.ExecStdin, buf[:n]) != nil {
-				return // receive reports it
+				return // receive reports the broken connection
 			}
 		}
 		if err == io.EOF {
 			_ = x.conn.SendData(api.ExecStdin, nil) // receive reports a broken connection
 			return
 		}
-		if err != nil { // the command must not mistake this for the end of its input
+		if err != nil { // abort the session, so that the command does not mistake a read error for EOF
 			x.fail(err)
 			return
 		}
@@ -236,7 +239,7 @@ func (x *execSession) sendControl(ctx context.Context) {
 			return
 		}
 		if err != nil {
-			return // receive reports it
+			return // receive reports the broken connection
 		}
 	}
 }

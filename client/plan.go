@@ -23,7 +23,7 @@ type PlanRequest struct {
 
 // Plan returns what a deployment would do if it were created now.
 func (c *Client) Plan(ctx context.Context, project string, r PlanRequest) (api.Plan, error) {
-	r.Label = "" // irrelevant to the plan
+	r.Label = "" // the label does not affect the plan, so do not send it
 	v := r.How.values()
 	setIf(v, "source", string(r.Source))
 	setIf(v, "kind", string(r.Kind))

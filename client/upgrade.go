@@ -7,8 +7,8 @@ import (
 	"kontiki/api"
 )
 
-// Upgrade returns the cluster's feature level and the progress of a rolling upgrade. A node that runs the version at commit
-// 112726b returns errs.NotFound.
+// Upgrade returns the cluster's feature level and the progress of a rolling upgrade. Nodes built from commit 112726b
+// return errs.NotFound.
 func (c *Client) Upgrade(ctx context.Context) (api.Upgrade, error) {
 	return get[api.Upgrade](ctx, c, "/api/cluster/upgrade", nil)
 }

@@ -42,8 +42,8 @@ func (c *Client) RestoreVolumes(ctx context.Context, project string, which api.V
 	return out, err
 }
 
-// AcceptVolumeChange allows the next deployment to use the volume paths of a deployment that was refused for changing them;
-// see api.VolumeChange.
+// AcceptVolumeChange approves the changed volume paths for which a deployment was rejected, so that the next deployment
+// may use them; see api.VolumeChange.
 func (c *Client) AcceptVolumeChange(ctx context.Context, project, deployment string) (api.Volumes, error) {
 	return send[api.Volumes](ctx, c, http.MethodPost, volumesPath(project)+"/accept-change", api.VolumeAcceptChange{Deployment: deployment})
 }

@@ -18,8 +18,8 @@ var synonyms = [][]string{
 	{"volume", "volumes"}, {"webhook", "webhooks"},
 }
 
-// verbs maps a command to the verb that is usual for its action, for example "env unset" to "remove". The command also
-// accepts that verb's synonyms.
+// verbs maps a command to the conventional verb for its action, for example "env unset" to "remove". That verb and its
+// synonyms become aliases of the command.
 var verbs = map[string]string{"settings get": "list", "env unset": "remove", "token revoke": "remove"}
 
 // listings are the commands that print a list and have no list subcommand. They accept list and ls as a redundant argument.
@@ -112,8 +112,8 @@ func startsWithList(args []string) bool {
 	return len(args) > 0 && (args[0] == "list" || args[0] == "ls")
 }
 
-// acceptListBeforeProject lets c accept the word list or ls before its optional project argument. If that word is the
-// only argument and a project has that name, the word refers to the project.
+// acceptListBeforeProject lets c accept "list" or "ls" before its optional project argument. If "list" or "ls" is the
+// only argument and a project with that name exists, it is treated as the project's name.
 func (a *app) acceptListBeforeProject(c *cobra.Command) {
 	validate, run := c.Args, c.RunE
 	c.Args = cobra.ArbitraryArgs

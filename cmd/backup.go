@@ -186,11 +186,12 @@ func (a *app) openers(k keyFlags) (backup.Openers, error) {
 	if err != nil {
 		return nil, err
 	}
-	// Earlier versions did not decode the passphrase. They sent it as JSON, which replaces each invalid byte with U+FFFD.
+	// Also try the passphrase as earlier versions used it. They did not decode the file, and JSON encoding replaced
+	// each invalid byte with U+FFFD.
 	candidates := []string{string([]rune(strings.TrimRight(string(raw), "\r\n")))}
 	if passphrase, err := decodeSecret(raw, "passphrase", false); err == nil {
 		candidates = slices.Compact([]string{passphrase, candidates[0], "\ufeff" + passphrase})
-		// Copying and pasting may have added surrounding whitespace.
+		// Also try it without surrounding whitespace, which copying and pasting may have added.
 		if trimmed := strings.TrimSpace(passphrase); trimmed != passphrase && trimmed != "" {
 			candidates = append(candidates, trimmed)
 		}

@@ -30,7 +30,7 @@ func (s *buildSteps) event(ctx context.Context, e api.Event) {
 	case s.watcher.app.json:
 	case making && s.stop == nil:
 		ctx, s.stop = context.WithCancel(ctx)
-		s.work.Go(func() { _ = s.follow(ctx, s.line) }) // the lines are also in kontiki logs
+		s.work.Go(func() { _ = s.follow(ctx, s.line) }) // errors are ignored: kontiki logs shows the same lines
 	case !making:
 		s.end()
 	}

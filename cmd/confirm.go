@@ -15,7 +15,7 @@ func (a *app) confirm(yes bool, question string) error {
 		return usage("add --yes", "confirmation is required, but there is no terminal: %s", question)
 	}
 	fmt.Fprint(a.Err, question, " [y/N] ")
-	answer, _ := bufio.NewReader(a.In).ReadString('\n') // no input means no
+	answer, _ := bufio.NewReader(a.In).ReadString('\n') // EOF counts as "no"
 	switch strings.ToLower(strings.TrimSpace(answer)) {
 	case "y", "yes":
 		return nil

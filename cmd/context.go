@@ -95,7 +95,7 @@ func runContextSet(ctx context.Context, a *app, tokenFile string) (err error) {
 		x.Nodes = nil // the cached node addresses may belong to another cluster
 	}
 	if len(a.access.Servers) > 0 && a.access.CA == "" && x.CA != "" && (contexts.Context{Servers: a.access.Servers, Roots: a.Roots}).IsPublic(ctx) {
-		x.CA = "" // with a stored CA, the server would have to present a certificate from that CA
+		x.CA = "" // drop the stored cluster CA, which would reject the server's public certificate
 		a.say("%s has a public certificate: no fingerprint is needed", strings.Join(a.access.Servers, ", "))
 	}
 	x.Token, x.CA = cmp.Or(a.access.Token, x.Token), cmp.Or(a.access.CA, x.CA)

@@ -13,9 +13,11 @@ import (
 const devPollInterval = 20 * time.Millisecond
 
 // dev returns the user's newest running --dev node, or nil. Flags and the environment take precedence over a --dev
-// node. For jobs without a controlling terminal the context file takes precedence too, so that starting a --dev node
-// does not redirect them. If the --dev node does not respond, dev returns an error instead of falling back, because the
-// command was not meant for the user's other cluster.
+// node. In a process without a controlling terminal, such as a cron job, the context file takes precedence too, so that
+// starting a --dev node does not redirect that process.
+//
+// If the --dev node does not respond, dev returns an error. It does not fall back to the context file, because the
+// command would then run against the wrong cluster.
 func (a *app) dev() (*contexts.Dev, error) {
 	if !a.devChecked {
 		a.devChecked = true

@@ -111,7 +111,7 @@ func (p *cpCmd) download(ctx context.Context, c *client.Client, source, destinat
 	}()
 	err := archive.Extract(r, dir, name)
 	if err == nil {
-		_, _ = io.Copy(io.Discard, r) // the padding; CopyFrom reports any error
+		_, _ = io.Copy(io.Discard, r) // drain the tar padding so that CopyFrom can finish; it reports any error
 		return <-copied
 	}
 	cancel()

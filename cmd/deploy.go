@@ -84,7 +84,8 @@ func (d *deployCmd) request(c *cobra.Command, args []string) (api.Deploy, upload
 			return in, content, configError(err)
 		}
 		in.Complete = true
-		content, p.Git, p.Image = content.OrSourceOf(p), nil, nil // flags do not override a source set in the file
+		// A source in the project file replaces the folder. Clear it in p, so that the source flags cannot modify it.
+		content, p.Git, p.Image = content.OrSourceOf(p), nil, nil
 		content.EnvFiles = append(p.EnvFiles, flagStrings(c.Flags(), "env-file")...)
 	}
 	if err := d.app.applyDeployFlags(c.Flags(), &p); err != nil {
@@ -93,7 +94,7 @@ func (d *deployCmd) request(c *cobra.Command, args []string) (api.Deploy, upload
 	in.Git, in.Image, in.Spec, d.project = content.Git, content.Image, p.Spec, p.Name
 	switch {
 	case emptyProject && d.project != "":
-		// This is only a warning, because scripts written for earlier versions rely on the fallback.
+		// Warn instead of failing, because existing scripts rely on an empty --project falling back to kontiki.yaml.
 		d.app.warn("--project is empty, so the folder's kontiki.yaml selects project " + d.project)
 	case emptyProject:
 		return in, content, usage(fmt.Sprintf("kontiki deploy %s --project <name>", sourceArgs(content)), "no project specified: --project is empty")

@@ -168,8 +168,8 @@ func (a *app) succeeded(ctx context.Context, c *client.Client, end fsm.Deploymen
 // maxHosts is the maximum number of domains listed after a deployment.
 const maxHosts = 3
 
-// printHosts lists the deployment's other URLs on standard error: the project's domains and, for an HTTPS-only project,
-// its default host. Standard output has only the one URL that scripts read.
+// printHosts prints the deployment's additional URLs: the project's domains and, for an HTTPS-only project, its default
+// host. They go to standard error, because scripts expect a single URL on standard output.
 func (a *app) printHosts(ctx context.Context, c *client.Client, end fsm.Deployment, own string, settings fsm.Settings, peers []api.Peer) {
 	what, mode, hosts := "also at", end.Spec.Edge.HTTPS, []string(nil)
 	if mode == fsm.HTTPSOnly {
@@ -236,7 +236,7 @@ func writeFailure(w io.Writer, id string, f *fsm.Failure, container []string) {
 	message := strings.TrimSuffix(f.Message, " ("+f.Hint+")")
 	fmt.Fprintf(w, "failed in %s: %s\n", at, message)
 	for _, cause := range f.Causes {
-		if !strings.Contains(f.Message, strings.TrimSuffix(cause, "…")) { // long causes are truncated
+		if !strings.Contains(f.Message, strings.TrimSuffix(cause, "…")) { // skip causes that the message already contains; long ones end in "…"
 			fmt.Fprintf(w, "  because: %s\n", cause)
 		}
 	}
@@ -274,8 +274,8 @@ func stillServing(ctx context.Context, c *client.Client, project string) string 
 	return "; the previous deployment is still live"
 }
 
-// deploymentError returns the error for a failed or cancelled deployment, with the text in serves (what the project
-// still serves) appended to the message.
+// deploymentError returns the error for a failed or cancelled deployment. serves describes what the project still
+// serves, and is appended to the message.
 func deploymentError(d fsm.Deployment, serves string) error {
 	next := "see each step: kontiki status " + d.ID
 	if d.Status == fsm.StatusCancelled {

@@ -60,7 +60,7 @@ func (a *app) showError(err error) {
 		next = "check this machine's node: systemctl status " + nodeconf.PackageUnit + "; or specify another one with --server"
 	}
 	if e.Code == errs.Unavailable && e.Hint != "" && !errors.As(err, new(net.Error)) {
-		next = "" // a node responded, so the unavailable component is not the node
+		next = "" // the node responded, so do not suggest starting it
 	}
 	if e.Hint == "" || strings.Contains(e.Hint, "kontiki ") {
 		e.Hint, next = cmp.Or(e.Hint, next), ""

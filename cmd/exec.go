@@ -70,7 +70,7 @@ func (e *execCmd) cobra(name, short, long, example string) *cobra.Command {
 			if e.target.Project = args[0]; len(args)-len(e.command.Args) == 2 {
 				e.target.Service = args[1]
 			}
-			if len(e.command.Args) == 0 && e.command.Entrypoint == "" { // a shell is useless without input
+			if len(e.command.Args) == 0 && e.command.Entrypoint == "" { // no command means a shell, which needs standard input
 				e.command.Stdin = e.command.Stdin || !c.Flags().Changed("interactive")
 				e.command.TTY = e.command.TTY || !c.Flags().Changed("tty") && e.app.Terminal && e.app.Screen
 			}
@@ -144,8 +144,9 @@ type commandExit int
 
 func (c commandExit) Error() string { return "exit code " + strconv.Itoa(int(c)) }
 
-// forwardSignals returns the names of the signals that the process receives, until ctx is done. It calls disconnect
-// instead before the command has started, for SIGHUP, and for a second SIGINT or SIGTERM.
+// forwardSignals sends the names of the signals that the process receives to the returned channel, until ctx is done.
+// It calls disconnect instead for SIGHUP, for a second SIGINT or SIGTERM, and for any signal that arrives before the
+// command has started or while the channel is full.
 func (e *execCmd) forwardSignals(ctx, parent context.Context, started *atomic.Bool, disconnect func()) <-chan string {
 	names := make(chan string, 8)
 	if e.app.Notify == nil {
@@ -154,7 +155,7 @@ func (e *execCmd) forwardSignals(ctx, parent context.Context, started *atomic.Bo
 	}
 	received := make(chan os.Signal, 8)
 	e.app.Notify(received, syscall.SIGINT, syscall.SIGTERM, syscall.SIGQUIT, syscall.SIGUSR1, syscall.SIGUSR2)
-	if !signal.Ignored(syscall.SIGHUP) { // as under nohup
+	if !signal.Ignored(syscall.SIGHUP) { // if SIGHUP is ignored, as under nohup, leave it ignored
 		e.app.Notify(received, syscall.SIGHUP)
 	}
 	go func() {
@@ -177,7 +178,8 @@ func (e *execCmd) forwardSignals(ctx, parent context.Context, started *atomic.Bo
 	return names
 }
 
-// watchTerminal gives the command the local terminal's type and size, and returns later sizes until ctx is done.
+// watchTerminal sets the command's terminal type and size to those of the local terminal. It sends size changes to the
+// returned channel until ctx is done.
 func (e *execCmd) watchTerminal(ctx context.Context) <-chan api.TerminalSize {
 	e.command.Env = append([]string{"TERM=" + terminalType(e.app.Getenv("TERM"))}, e.command.Env...)
 	screen := cmp.Or(terminalOf(e.app.Out), terminalOf(e.app.In))
@@ -185,7 +187,7 @@ func (e *execCmd) watchTerminal(ctx context.Context) <-chan api.TerminalSize {
 		return nil
 	}
 	size := func() api.TerminalSize {
-		columns, rows, _ := term.GetSize(int(screen.Fd())) // a zero size is ignored
+		columns, rows, _ := term.GetSize(int(screen.Fd())) // on error the size is zero, which the server ignores
 		return api.TerminalSize{Columns: uint16(max(columns, 0)), Rows: uint16(max(rows, 0))}
 	}
 	sizes, changed := make(chan api.TerminalSize), make(chan os.Signal, 1)
@@ -208,7 +210,8 @@ func (e *execCmd) watchTerminal(ctx context.Context) <-chan api.TerminalSize {
 	return sizes
 }
 
-// terminalType returns a terminal type that images are likely to know. Most have no entry for types such as xterm-kitty.
+// terminalType maps the local TERM value to one that container images are likely to support. Most images have no
+// terminfo entry for types such as xterm-kitty.
 func terminalType(local string) string {
 	switch local {
 	case "dumb", "linux", "screen", "vt100", "xterm":

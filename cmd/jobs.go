@@ -128,8 +128,8 @@ func runDetails(r fsm.JobRun) string {
 	return strings.Join(parts, ": ")
 }
 
-// selectRun returns the run whose number is the optional argument, or else the newest run for which usual returns true.
-// none describes a job that has no such run.
+// selectRun returns the run whose number is in args. If args is empty, it returns the newest run for which usual
+// returns true. none is the error text if no run matches, such as "has not run yet".
 func selectRun(job api.Job, args []string, none string, usual func(fsm.JobRun) bool) (fsm.JobRun, error) {
 	if len(args) > 0 {
 		number, err := strconv.ParseUint(strings.TrimPrefix(args[0], "#"), 10, 64)

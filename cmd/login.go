@@ -26,8 +26,8 @@ const (
 	loginWait         = 10 * time.Minute
 )
 
-// loginSecret is the prefix of tokens that kontiki login creates. The prefix identifies them, so that other tokens are
-// not replaced or revoked by mistake: the context file may hold the only copy of the token that kontiki init printed.
+// loginSecret is the prefix of tokens that kontiki login creates. Only tokens with this prefix are replaced or revoked,
+// because any other token in the context file may be the only copy of the one that kontiki init printed.
 const loginSecret = "kt_login_"
 
 type loginCmd struct {

@@ -67,7 +67,8 @@ func (m *maintenanceOnCmd) run(ctx context.Context, project string) error {
 	if err != nil {
 		return err
 	}
-	link, err := projectLink(ctx, c, project) // get the URL first: the bypass link is shown only once
+	// Get the URL before enabling maintenance mode. If this failed afterwards, the bypass link would be lost.
+	link, err := projectLink(ctx, c, project)
 	if err != nil {
 		return err
 	}

@@ -96,7 +96,7 @@ func (p *portForwardCmd) serve(parent context.Context, c *client.Client, l net.L
 	var output sync.Mutex
 	defer wg.Wait()
 	defer cancel(nil)
-	context.AfterFunc(ctx, func() { _ = l.Close() }) // run closes it too
+	context.AfterFunc(ctx, func() { _ = l.Close() }) // unblocks Accept; run also closes the listener
 	for {
 		conn, err := l.Accept()
 		switch {
@@ -114,7 +114,7 @@ func (p *portForwardCmd) serve(parent context.Context, c *client.Client, l net.L
 			case e.Code == errs.Unauthorized || e.Code == errs.Forbidden:
 				cancel(err)
 			default:
-				_ = conn.(*net.TCPConn).SetLinger(0) // reset it, so that truncated data does not look complete
+				_ = conn.(*net.TCPConn).SetLinger(0) // send a TCP reset, so that the client does not mistake truncated data for a complete response
 				output.Lock()
 				defer output.Unlock()
 				p.app.say("connection from %s failed: %s", conn.RemoteAddr(), e.Message)

@@ -75,8 +75,8 @@ func (w *watcher) event(e api.Event) error {
 	return nil
 }
 
-// timeline prints an event of the deployment. The error that ends the deployment is printed in the summary instead, so
-// a failed attempt is printed only once the next event shows whether it was the last attempt.
+// timeline prints an event of the deployment. A failed attempt is held back until the next event arrives. If it turns
+// out to be the last attempt, its error is printed in the final summary instead.
 func (w *watcher) timeline(e fsm.Event) {
 	parts := failureEvent.FindStringSubmatch(e.Message)
 	final := parts != nil && !strings.HasPrefix(parts[1], "attempt")

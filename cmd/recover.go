@@ -52,7 +52,7 @@ func (r *recoverCmd) run(ctx context.Context) (err error) {
 		return usage("kontiki recover --data /var/lib/kontiki", "--data is required")
 	}
 	owner := nodeconf.OwnerOf(r.data, false)
-	defer func() { err = cmp.Or(err, owner.Chown(r.data)) }() // also after a partial failure
+	defer func() { err = cmp.Or(err, owner.Chown(r.data)) }() // deferred, so that ownership is also restored after a partial failure
 	start := r.app.nodeSources().StartCommand(r.data, owner)
 	found, err := node.PreviewRecovery(ctx, r.data, start)
 	if err != nil {

@@ -13,8 +13,8 @@ const maxCycle = 10
 // copy and a count.
 func collapse(lines []string) []string { return collapsedTail(lines, len(lines)) }
 
-// collapsedTail returns the last n lines of collapse(lines), or more lines if they are needed to start at the beginning
-// of a block.
+// collapsedTail returns the last n lines of collapse(lines). It returns more if the result would otherwise start in the
+// middle of a repeated block.
 func collapsedTail(lines []string, n int) []string {
 	var out []string
 	var starts []int // start index of each block in out

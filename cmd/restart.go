@@ -30,7 +30,8 @@ first, and is unavailable until it has started again.`,
 	return c
 }
 
-// operate sends a request that derives a deployment from the live one, and follows that deployment unless detach is set.
+// operate sends a request, such as a restart, that creates a new deployment from the live one. It follows the new
+// deployment unless detach is set.
 func (a *app) operate(ctx context.Context, detach bool, request func(*client.Client) (api.QueuedDeployment, error)) error {
 	c, err := a.client()
 	if err != nil {

@@ -17,7 +17,7 @@ func newRoles() *cobra.Command {
 	return &cobra.Command{Use: "roles", Short: "The role that each command requires", Long: rolesHelp()}
 }
 
-// roleRow lists the commands that a role adds to the lower roles.
+// roleRow lists the commands that a role may run in addition to those of lower roles.
 type roleRow struct {
 	role    string
 	project []string // commands that require the role for one project

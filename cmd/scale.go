@@ -68,7 +68,7 @@ func (s *scaleCmd) run(ctx context.Context, project string, args []string) error
 	if err != nil {
 		return err
 	}
-	// The plan checks all arguments before anything is stopped.
+	// Request a plan first, so that all arguments are validated before any service is stopped.
 	plan, err := c.PlanUpdateServices(ctx, project, api.UpdateServices{Services: slices.Concat(updates, fsm.NamedServices(stop))})
 	if err != nil {
 		return err
@@ -90,7 +90,7 @@ func (s *scaleCmd) run(ctx context.Context, project string, args []string) error
 	}
 	return s.app.operate(ctx, s.detach, func(c *client.Client) (api.QueuedDeployment, error) {
 		created, err := c.UpdateServices(ctx, project, api.UpdateServices{Services: updates})
-		created.Warnings = nil // the plan has shown them
+		created.Warnings = nil // already printed with the plan
 		return created, err
 	})
 }

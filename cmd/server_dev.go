@@ -41,7 +41,7 @@ func (s *serverCmd) runDev(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
-	// The engine setting has its default value. Serve sites without a container, so that the first deployment is fast.
+	// The user did not choose an engine. Serve static sites without a container, so that the first deployment is fast.
 	if s.node.Origin("engine") == "engine" {
 		if cfg.Engine, cfg.EmbeddedSites = node.EngineDocker, true; node.EngineUsable(ctx, cfg.DockerHost) != nil {
 			cfg.Engine = node.EngineEmbedded

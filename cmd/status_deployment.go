@@ -105,7 +105,9 @@ func stepRows(steps []fsm.Step) [][]string {
 	rows := make([][]string, len(steps))
 	for i, s := range steps {
 		took, message, state := "-", s.Message, string(s.State)
-		if s.State == fsm.StepPending { // a step stays pending until its node reports, but starts as soon as it is scheduled
+		// A step starts as soon as it is scheduled, but stays pending until its node reports the result. Show it as
+		// running.
+		if s.State == fsm.StepPending {
 			state = "running"
 		}
 		if s.FinishedAt != 0 {

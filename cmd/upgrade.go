@@ -201,7 +201,7 @@ func (u *upgradeCmd) print(up api.Upgrade) error {
 		if n.Level > 0 {
 			level = fmt.Sprint(n.Level)
 		}
-		if n.Ready > 0 { // not reported by nodes of commit 112726b
+		if n.Ready > 0 { // nodes built from commit 112726b do not report Ready
 			ready = round(n.Ready)
 		}
 		rows[i] = []string{n.ID, orDash(n.Version), level, ready, orDash(upgradeBlockers[n.Lacks])}

@@ -68,7 +68,8 @@ func (w *webhookSetCmd) run(command *cobra.Command, project string) error {
 	if err != nil {
 		return err
 	}
-	settings, err := c.Settings(command.Context()) // fetched first, because the secret is shown only once
+	// Fetch the settings before creating the webhook. If this failed afterwards, the webhook's secret would be lost.
+	settings, err := c.Settings(command.Context())
 	if err != nil {
 		return err
 	}

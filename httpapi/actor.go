@@ -16,8 +16,8 @@ const tokenActor = "token:"
 
 // actor returns the name under which the caller is recorded in the audit log, deployments, variables and notifications.
 //
-// A user, and a token that belongs to a user, is recorded as that user. Any other token is recorded as "token:<name>",
-// unless a cluster administrator chose its name and no user has a similar name.
+// A user, or a token that belongs to a user, is recorded under the username. Any other token is recorded as
+// "token:<name>". The prefix is omitted if a cluster administrator named the token and no user has a similar name.
 func (c *call) actor() string {
 	name := c.rights.Name()
 	if c.rights.User == nil && (c.token.Maker != "" || similarUser(c.state, name) != nil) {
@@ -29,7 +29,7 @@ func (c *call) actor() string {
 // checkNewUser rejects a name that could be mistaken for another actor's. Only a cluster administrator may reuse a token's name.
 func (c *call) checkNewUser(state *fsm.State, name string) error {
 	if state.User(name) != nil {
-		return nil // Apply rejects the duplicate user, or replays a retried request
+		return nil // the user exists: Apply rejects the command, or returns the earlier result if this is a retry
 	}
 	forms := skeletonsOf(name)
 	if strings.ContainsAny(forms.folded, ": ") || forms.folded == "" {
@@ -59,8 +59,8 @@ func similarUser(state *fsm.State, name string) *fsm.User {
 	return nil
 }
 
-// skeletons are the forms in which names are compared. There are two because an upper-case letter can be mistaken for its
-// lower-case form or for another letter: "Ian" resembles both "ian" and "lan".
+// skeletons holds two normalized forms of a name, for detecting look-alike names. Two are needed because an upper-case
+// letter can be mistaken for its lower-case form or for another letter: "Ian" resembles both "ian" and "lan".
 type skeletons struct{ folded, shaped string }
 
 func (a skeletons) match(b skeletons) bool { return a.folded == b.folded || a.shaped == b.shaped }

@@ -37,7 +37,7 @@ func (s *server) authorize(c *call) error {
 	c.state = s.Replica.State()
 	c.token = s.findToken(c.state, c.hash[:])
 	if c.token == nil && c.Request.Header.Get(api.HeaderMinIndex) != "" {
-		// The token may be newer than what this node has applied.
+		// Wait for the client's minimum index, because this node may not have applied the token's creation yet.
 		if err := s.waitForMinIndex(c); err != nil {
 			return err
 		}

@@ -56,7 +56,7 @@ func (s *server) projectOf(c *call) (string, error) {
 	if d == nil && c.rights.Role("").Covers(c.route.rule.Role) {
 		return "", nil
 	}
-	if d == nil { // the deployment must be found, because permission depends on its project
+	if d == nil { // authorization requires the deployment's project, so look beyond the local state
 		var err error
 		if d, err = s.findDeployment(c, id); err != nil {
 			return "", err

@@ -48,7 +48,8 @@ func (s *server) forgetBackup(c *call) error {
 		return err
 	}
 	name := c.Param("name")
-	// If no backup has this name, use the name as the ID. The request may be a retry after the backup was forgotten.
+	// If no backup has this name, still propose the command, with the name as the ID. The request may be a retry of one
+	// that already removed the backup, and must then get the same result.
 	cmd := fsm.BackupForget{ID: name}
 	for b := range s.Replica.State().Backups() {
 		if b.Name == name {

@@ -71,8 +71,8 @@ func validAt(c *x509.Certificate, now time.Time) bool {
 	return !now.Before(c.NotBefore) && !now.After(c.NotAfter)
 }
 
-// fromPublicCA reports whether the certificate embeds Certificate Transparency timestamps (RFC 6962), which
-// certificates from private CAs, such as a CDN's origin CA or a company CA, do not.
+// fromPublicCA reports whether the certificate embeds Certificate Transparency timestamps (RFC 6962). Certificates from
+// private CAs, such as a CDN's origin CA or a company CA, have none.
 func fromPublicCA(c *x509.Certificate) bool {
 	for _, e := range c.Extensions {
 		if e.Id.Equal(asn1.ObjectIdentifier{1, 3, 6, 1, 4, 1, 11129, 2, 4, 2}) {

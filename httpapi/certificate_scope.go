@@ -58,7 +58,8 @@ func (c *call) scopeCertificate(state *fsm.State, set *fsm.CertificateSet) error
 	hosts, projects := []string{set.Name}, []string{c.about}
 	for _, host := range state.CoveredHosts(set.Issued.Hosts) {
 		if c.foreignHost(state, host) {
-			// Do not name a host that a wildcard matched: the caller may not be allowed to know about it.
+			// Report the wildcard instead of the host that it matched, because the caller may not be allowed to see
+			// that host.
 			if !slices.Contains(set.Issued.Hosts, host) {
 				_, parent, _ := strings.Cut(host, ".")
 				host = "*." + parent
@@ -73,8 +74,8 @@ func (c *call) scopeCertificate(state *fsm.State, set *fsm.CertificateSet) error
 	if recorded {
 		set.Projects = slices.Compact(slices.Sorted(slices.Values(projects)))
 	} else {
-		// The projects cannot be recorded, so serve the certificate only for the hosts that the caller's projects have
-		// now.
+		// Below level 8, the state cannot store a certificate's projects. Limit the certificate to the current hosts of
+		// the caller's projects instead.
 		set.Issued.Hosts = hosts
 	}
 	return nil

@@ -230,9 +230,9 @@ func (s *server) signingKey(c *call, own string) (string, error) {
 	return prefix + base64.StdEncoding.EncodeToString(sum[:]), nil
 }
 
-// ownChannel returns the channel that a write refers to. Permission depends on the channel's project, so it catches up
-// with the leader if the channel is not found locally. It returns nil instead of an error if the channel does not
-// exist, because the request may be a retry.
+// ownChannel returns the channel named in the URL. If it is missing locally, ownChannel syncs with the leader first,
+// because authorization requires the channel's project. For a nonexistent channel it returns nil, nil, so that retried
+// requests can succeed.
 func (s *server) ownChannel(c *call) (*fsm.Channel, error) {
 	o := s.Replica.State().Channel(c.Param("name"))
 	if o == nil {

@@ -57,7 +57,7 @@ func (s *server) putCredential(c *call) error {
 	}
 	name := c.Param("name")
 	in.Server, in.Username = input.Domain(in.Server), input.Trim(in.Username)
-	if in.Kind == fsm.CredentialS3 { // unlike a password, a secret key cannot contain spaces
+	if in.Kind == fsm.CredentialS3 { // safe to trim: unlike a password, an S3 secret key never contains spaces
 		in.Secret = input.Trim(in.Secret)
 	}
 	in.Server = cmp.Or(in.Server, in.Kind.FixedServer())
@@ -168,8 +168,8 @@ func serverName(s string) bool {
 	return s[0] != '-' && s[0] != '.' && s[0] != ':'
 }
 
-// deleteCredential refuses to delete a credential that the settings refer to, because otherwise the mistake would show
-// only later, when a certificate request or an email fails.
+// deleteCredential deletes a credential, unless a setting refers to it. Deleting such a credential would go unnoticed
+// until a certificate request or an email failed.
 func (s *server) deleteCredential(c *call) error {
 	settings, name := s.Replica.State().Settings(), c.Param("name")
 	for field, used := range map[string]string{"acme_credential": settings.ACMECredential, "dns_credential": settings.DNSCredential, "mail_credential": settings.MailCredential} {

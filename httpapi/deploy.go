@@ -288,8 +288,8 @@ func (s *server) checkSource(c *call, source fsm.Source) error {
 	return s.Replica.State().CheckSource(c.Param("project"), source)
 }
 
-// inField attributes another package's error to a request field. If the error names a field, inField prefixes that
-// field with object. If not, it sets the field to the value of the parameter otherwise.
+// inField sets the field of an error from another package to its path in the request. If the error already names a
+// field, that name is prefixed with object. If it names none, the parameter otherwise is used as the field.
 func inField(err error, object, otherwise string) error {
 	e := *errs.From(err)
 	if e.Field == "" {

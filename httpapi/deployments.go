@@ -46,8 +46,8 @@ func brief(d *fsm.Deployment) fsm.Deployment {
 	return b
 }
 
-// deploymentsFor iterates, newest first, over the deployments that may match the filter and are older than the
-// deployment with the ID before. It uses the status index for queued, running and active deployments, and the project
+// deploymentsFor iterates over the candidates for a filter, newest first, starting after the deployment whose ID is in
+// before. To avoid a full scan, it uses the status index for queued, running and active deployments, and the project
 // index for a caller who is limited to some projects.
 func deploymentsFor(s *fsm.State, f filter, before string) func(yield func(*fsm.Deployment) bool) {
 	var few []*fsm.Deployment

@@ -129,13 +129,15 @@ func keptPart(state *fsm.State, f filter, l listing) (p part) {
 	return p
 }
 
-// pastPart returns the deployments for a page that only the mirror has. history reports the outcome, and is nil if the
-// state has everything.
+// pastPart returns the deployments of a page that exist only in the mirror. history reports the outcome of the mirror
+// query, and is nil if no query was needed.
 //
-// The mirror is queried only if the state may have pruned something. The state always keeps the newest deployments of
-// each existing project, so the first page of an unfiltered list needs no query unless a project was deleted. A
-// filtered list has no such guarantee. A project that reuses an old name does not list the deployments of the deleted
-// project with that name; those appear only in the list of all deployments.
+// The mirror is queried only if matching deployments may have been pruned from the state. The state always keeps the
+// newest deployments of each existing project, so the first page of an unfiltered list needs no query unless a project
+// was deleted. A filtered list may always need one.
+//
+// If a project was deleted and its name reused, the deleted project's deployments appear only in the list of all
+// deployments, not in the new project's list.
 func (s *server) pastPart(c *call, state *fsm.State, f filter, l listing, kept part) (past part, history *api.History) {
 	switch f.status {
 	case fsm.StatusQueued, fsm.StatusRunning, fsm.StatusActive:
@@ -190,9 +192,8 @@ func complete(state *fsm.State, p *fsm.Project) bool {
 	return kept+1 == p.NextNumber
 }
 
-// newest reports whether the first page of all deployments is complete without the mirror. That is the case if no
-// pruned deployment would appear on the page. If there is no further page, no pruned deployment may belong after the
-// page either.
+// newest reports whether the state alone can supply the first page of all deployments. It can if no pruned deployment
+// belongs on that page or, when it is the only page, after it.
 func newest(state *fsm.State, kept part) bool {
 	since := uint64(0)
 	for i, d := range kept.found {
@@ -211,7 +212,7 @@ func merged(l listing, kept, past part, history *api.History) *page[fsm.Deployme
 	all := slices.Clone(kept.found)
 	for _, d := range past.found {
 		at := len(all)
-		for at > 0 && all[at-1].ID < d.ID { // deployments from the state stay ordered by number
+		for at > 0 && all[at-1].ID < d.ID { // insert by ID without reordering the state's deployments, which are sorted by number
 			at--
 		}
 		all = slices.Insert(all, at, d)

@@ -40,8 +40,9 @@ type Uploads interface {
 	// StoreUpload returns once the content is on a majority of the nodes. It fails with errs.TooLarge if the content is
 	// larger than limit bytes.
 	StoreUpload(ctx context.Context, body io.Reader, limit int64) (Stored, error)
-	// StoreDelta is like StoreUpload for a delta; limit applies to the archive that it describes. It fails with
-	// errs.Conflict if the delta refers to a chunk that is not in the base archives, or to a chunk that is unavailable.
+	// StoreDelta is like StoreUpload, but reconstructs the archive from a delta; limit applies to the reconstructed
+	// archive. It fails with errs.Conflict if the delta refers to a chunk that is unavailable or is not in the base
+	// archives.
 	StoreDelta(ctx context.Context, delta io.Reader, bases []string, limit int64) (Stored, error)
 	// Chunks lists this node's chunks of the given archives.
 	Chunks(digests []string) (api.Chunks, error)

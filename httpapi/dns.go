@@ -6,8 +6,9 @@ import (
 	"kontiki/api"
 )
 
-// checkDNS looks up the project's custom domains. Node addresses are shown only to callers with a cluster role. Unless the
-// cluster has public addresses, other callers get an alias of the project's hostname.
+// checkDNS checks the DNS records of the project's custom domains. Only callers with a cluster role may see node
+// addresses. If no public addresses are configured, other callers are therefore told to create a CNAME record that
+// points to the project's hostname.
 func (s *server) checkDNS(c *call) error {
 	state, p, err := s.viewProject(c)
 	if err != nil {

@@ -157,7 +157,7 @@ func (f *feed) one(s *fsm.State) []api.Event {
 	if d.ModifyIndex > f.since {
 		return f.of(d)
 	}
-	if f.ended { // the client has every event except the end marker
+	if f.ended { // the client already has every other event, so send only the end marker
 		return []api.Event{endOf(d, f.since)}
 	}
 	return nil
@@ -174,8 +174,8 @@ func (f *feed) of(d *fsm.Deployment) []api.Event {
 			out = append(out, e)
 		}
 	}
-	// A deployment that finishes always gets a new timeline entry. A later change without such an entry must not repeat
-	// the end event.
+	// Send the end event only together with the timeline entry that finishes the deployment. Later changes to a
+	// finished deployment add no entry, and must not repeat the end event.
 	finished := f.only != "" || len(out) > 0
 	out = append(out, event(api.EventProgress, d, d.ModifyIndex))
 	if d.Status.Terminal() && finished {
@@ -202,8 +202,8 @@ type eventWriter struct {
 	buf   []byte
 }
 
-// messages sends events in index order. Only the last event of an index carries that index as its id, so a client that
-// disconnects between two events receives both again instead of missing one.
+// messages sends events in log index order. If several events share an index, only the last one carries it as its SSE
+// id. A client that disconnects between them therefore receives all of them again instead of missing some.
 func (w *eventWriter) messages(events []api.Event) error {
 	if len(events) == 0 {
 		return nil

@@ -19,17 +19,18 @@ import (
 
 // ExecSessions runs exec sessions on any node.
 type ExecSessions interface {
-	// Open is described at exec.Service.Open.
+	// Open runs an exec session; see exec.Service.Open.
 	Open(ctx context.Context, r exec.Request, accept func() (*stream.Conn, error)) error
 }
 
 const (
 	// maxExecPerToken keeps one caller from using up a node's streams.
 	maxExecPerToken = 256
-	// maxExecStaleness is how long a session may continue on a node that has no leader, and so cannot learn that the
-	// session's token was revoked.
+	// maxExecStaleness is how long a session may continue while the node has no leader. The limit is needed because
+	// such a node would not learn that the session's token was revoked.
 	maxExecStaleness = time.Minute
-	// forwardAuditPeriod is the period in which a token's connections to one port share an audit record.
+	// forwardAuditPeriod is how long repeated port-forward connections from one token to one port share a single audit
+	// record.
 	forwardAuditPeriod = 10 * time.Minute
 )
 
@@ -70,12 +71,13 @@ func (s *server) execSession(c *call, kind exec.Kind) error {
 		if _, err := s.commit(c, s.execRecord(c, r)); err != nil {
 			return nil, err
 		}
-		// The state now includes every revocation that was committed before the request.
+		// Check again. After the commit, the local state includes every token revocation that preceded the request.
 		if err := s.checkExec(c, r); err != nil {
 			return nil, err
 		}
 		responded = true
-		conn, err := stream.Accept(c.Writer.(interface{ Unwrap() http.ResponseWriter }).Unwrap(), c.Request) // gin's writer cannot hijack a wrapped connection
+		// Pass the underlying writer, because gin's writer cannot hijack a wrapped connection.
+		conn, err := stream.Accept(c.Writer.(interface{ Unwrap() http.ResponseWriter }).Unwrap(), c.Request)
 		if err == nil {
 			watcher.Go(func() { cancel(s.watchExec(ctx, c, r)) })
 		}
@@ -148,7 +150,9 @@ func (s *server) execRecord(c *call, r exec.Request) fsm.Command {
 	a := fsm.ContainerAccess{Project: r.Workload.Project, Service: r.Workload.Service, Node: r.Node, Port: r.Port}
 	cmd := s.command(c, map[exec.Kind]fsm.Body{exec.Exec: fsm.ContainerExec(a), exec.Run: fsm.ContainerRunCommand(a),
 		exec.PortForward: fsm.ContainerPortForward(a), exec.Upload: fsm.ContainerUpload(a), exec.Download: fsm.ContainerDownload(a)}[r.Kind])
-	if r.Kind == exec.PortForward { // commands with the same ID are applied once
+	// Use one command ID per forwardAuditPeriod. Commands with the same ID are applied once, so only one record is
+	// added.
+	if r.Kind == exec.PortForward {
 		cmd.ID = fmt.Sprintf("f:%x", sha256.Sum256(fmt.Appendln(nil, c.token.ID, s.address(c.Request), a, time.Now().Truncate(forwardAuditPeriod).Unix())))
 	}
 	return cmd
@@ -171,7 +175,7 @@ func (s *server) checkExec(c *call, r exec.Request) error {
 
 // watchExec returns once checkExec fails or ctx is done.
 func (s *server) watchExec(ctx context.Context, c *call, r exec.Request) error {
-	tick := time.NewTicker(time.Second) // tokens expire without a log entry
+	tick := time.NewTicker(time.Second) // also poll, because a token's expiry causes no state change
 	defer tick.Stop()
 	for {
 		changed := s.Replica.Changed()

@@ -40,7 +40,7 @@ func (s *server) garbage(c *call) error {
 }
 
 // collect runs garbage collection now instead of waiting for the leader's next pass. The state machine rechecks each
-// deployment and skips those that are no longer due, so the request is idempotent.
+// deployment and skips those that can no longer be collected, so the request is idempotent.
 func (s *server) collect(c *call) error {
 	if s.Collectable == nil {
 		return notConfigured("retention")

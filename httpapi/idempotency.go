@@ -38,9 +38,9 @@ type confidential struct{ content any }
 // MarshalJSON implements json.Marshaler.
 func (x confidential) MarshalJSON() ([]byte, error) { return json.Marshal(x.content) }
 
-// fingerprint returns a digest of the request's method, path, query and content. If the cluster has no key for
-// confidential content, the digest is keyed with the caller's secret. Idempotency keys are scoped to a token, so a
-// retry has the same secret.
+// fingerprint returns a digest of the request's method, path, query and content. For confidential content the digest is
+// keyed with the cluster's key or, if there is none, with the caller's token. The token works as a key because
+// idempotency keys are scoped to a token, so a retry always uses the same one.
 func (s *server) fingerprint(c *call, content any) ([]byte, error) {
 	names := make([]string, 0, len(c.query))
 	for name := range c.query {
@@ -77,8 +77,8 @@ func (s *server) keyed(c *call, purpose string, content []byte) []byte {
 	return mac.Sum(nil)
 }
 
-// newSecret generates a secret. With an idempotency key, the secret is derived from that key and the caller's own
-// secret, so a retry gets the same response although the secret is never stored.
+// newSecret generates a secret. If the request has an idempotency key, the secret is derived from that key and the
+// caller's token. A retry then gets the same secret, even though the secret is never stored.
 func (s *server) newSecret(c *call, purpose string) (string, error) {
 	key, err := c.idempotencyKey()
 	if err != nil {

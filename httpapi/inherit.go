@@ -94,12 +94,14 @@ func inherit(state *fsm.State, base *fsm.Deployment, preview bool) inheritance {
 	return inheritance{from: base.ID, spec: spec, setBy: setBy}
 }
 
-// declared returns the spec of d without the values that the cluster filled in, and a copy of the record of where each
-// setting came from.
+// declared returns the settings of d that a user specified, without the values that the cluster filled in. It also
+// returns a copy of the origin of each setting.
 func declared(d *fsm.Deployment) (fsm.Spec, fsm.SetBy) {
 	spec, setBy := d.Spec, fsm.SetBy{}
 	spec.Container.Volumes = spec.Container.NamedVolumes()
-	if d.Scaled || d.Artifact != nil && spec.Replicas == d.DefaultReplicas() { // a scale is kept by fsm.State.KeepsScale
+	// Reset a replica count that is the default or was set by scaling. fsm.State.KeepsScale carries a scaled count over
+	// separately.
+	if d.Scaled || d.Artifact != nil && spec.Replicas == d.DefaultReplicas() {
 		spec.Replicas = fsm.ReplicasAuto
 	}
 	maps.Copy(setBy, d.SetBy)
@@ -153,7 +155,7 @@ func (s *server) inheritForPush(c *call, push *fsm.HookPush) error {
 	if h.from == "" {
 		return nil
 	}
-	for _, key := range h.setBy.Keys(fsm.SetByRequest) { // in a push the project file always wins
+	for _, key := range h.setBy.Keys(fsm.SetByRequest) { // mark them as inherited, so that the pushed project file can override them
 		h.setBy[key] = fsm.SetByInheritance
 	}
 	push.Spec, push.Inherits, push.SetBy = &h.spec, h.from, &h.setBy

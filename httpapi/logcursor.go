@@ -75,7 +75,8 @@ func (k *logCursor) pass(line logs.NodeLine, now time.Time) {
 		n.Places = map[string]logPlace{}
 	}
 	n.Places[line.Stream] = logPlace{Place: line.Place, At: int64(line.At)}
-	from := min(line.At, fsm.Time(now.UnixMilli())) - logMargin // a clock that briefly runs ahead must not hide later lines
+	// Cap the time at now, so that a line with a future timestamp does not cause later lines to be skipped.
+	from := min(line.At, fsm.Time(now.UnixMilli())) - logMargin
 	if from <= n.From {
 		return
 	}

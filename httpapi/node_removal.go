@@ -14,7 +14,7 @@ import (
 // paramReport makes the response to a node removal describe what happens to the node's containers and volumes.
 const paramReport = "report"
 
-// paramDiscard discards volume data from a backup that is stored on the node and has not been written to a volume yet.
+// paramDiscard discards backup data that is staged on the node and has not been restored to a volume yet.
 const paramDiscard = "discard_kept_volumes"
 
 // queryOwner is how long a node may take to list its containers and volumes.
@@ -57,9 +57,9 @@ func (s *server) removePeer(c *call) error {
 	return c.empty()
 }
 
-// discardKept discards the volume data from a backup that is stored on a node and has not been written to a volume yet.
-// It does so only if nothing else prevents the node's removal. All such data of a project is stored on one node, the
-// first node of the restored cluster.
+// discardKept discards backup data that is staged on a node and has not been restored to a volume yet. It does so only
+// if nothing else prevents the node's removal. A project's staged data is always on a single node: the first node of
+// the restored cluster.
 func (s *server) discardKept(c *call, node string) error {
 	if err := s.catchUp(c); err != nil {
 		return err

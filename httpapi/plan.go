@@ -23,7 +23,8 @@ func (s *server) planIn(c *call, state *fsm.State, in planRequest) api.Plan {
 		Host:       d.Project + "." + state.Settings().BaseDomain,
 		PlanSource: api.PlanSource{Source: d.Source.Type, Kind: in.kind, Preview: d.Preview, Unread: in.unread != nil}}
 	if d.IsParent() || d.Rebuilds != "" || !d.IsImage() && d.Artifact == nil && in.kind != fsm.ArtifactStatic && live != nil && live.IsParent() {
-		// Each service is scheduled once its image is known. plan.Changes lists the services that stop.
+		// The nodes are not known yet, because each service is scheduled only once its image is known. plan.Changes
+		// lists the services that stop.
 		plan.Number, plan.Domains, plan.Nodes, plan.NodesPending = project.NextNumber, project.Domains, []string{}, true
 		planAffectedDeployments(&plan, state, project)
 		return plan
@@ -31,7 +32,7 @@ func (s *server) planIn(c *call, state *fsm.State, in planRequest) api.Plan {
 	plan.Supposed = plan.Unread && !in.exclusive && !d.Preview && in.kind != fsm.ArtifactStatic && live != nil && live.IsImage()
 	plan.ImageData, plan.LeavesData = in.imageData(live)
 	if in.kind == fsm.ArtifactStatic {
-		// LeavesData applies only to containers. The warning is in plan.Changes instead.
+		// Clear LeavesData, which applies only to containers. For a static site, plan.Changes has the same warning.
 		plan.LeavesData = nil
 	}
 	plan.SharesImageData = len(plan.ImageData) > 0 && in.knowsImage()
@@ -51,7 +52,7 @@ func (s *server) planIn(c *call, state *fsm.State, in planRequest) api.Plan {
 		planContainers(&plan, state, project, in)
 	}
 	if followsAnother(state, plan) && len(state.VolumeNodes(d.WithImageData(plan.ImageData))) == 0 && len(certain) < len(slices.Collect(state.Nodes())) {
-		certain = nil // the nodes will depend on where the earlier deployment is placed
+		certain = nil // no node is certain: the choice depends on where the earlier deployment is placed
 	}
 	plan.Nodes, plan.NodesPending = append([]string{}, certain...), len(certain) < len(possible)
 	return plan

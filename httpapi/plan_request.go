@@ -123,8 +123,8 @@ func (r *request) draft(state *fsm.State, kind fsm.ArtifactKind, file *api.Spec)
 	return in
 }
 
-// assumeSameFile copies the settings that the live deployment got from its project file to next, so that an unchanged file
-// causes no warnings. Access rules are never copied.
+// assumeSameFile plans as if the project file were unchanged, to avoid false warnings. It copies the settings that the
+// live deployment took from its project file to next, except for access rules.
 func assumeSameFile(next, live *fsm.Deployment, asked api.Spec) {
 	spec, setBy := declared(live)
 	access := next.Spec.Edge.Access
@@ -143,8 +143,8 @@ func (in planRequest) changes(state *fsm.State) []api.PlanChange {
 	return append(plantext.Changes(state, in.next, in.unread...), plantext.LeftData(left)...)
 }
 
-// imageData splits the VOLUME paths of the live image in two. The new deployment keeps the data of the paths in kept,
-// and does not get the data of the paths in left. If the new image is unknown, it is assumed to declare the same paths.
+// imageData splits the live image's VOLUME paths into those whose data the new deployment keeps (kept) and those whose
+// data it does not get (left). If the new image is unknown, it is assumed to declare the same paths.
 func (in planRequest) imageData(live *fsm.Deployment) (kept, left []string) {
 	if live == nil || in.next.Preview {
 		return nil, nil
@@ -173,7 +173,8 @@ func (in planRequest) knowsImage() bool {
 	return a != nil && a.Image != nil && a.Image.Declares != nil
 }
 
-// plan returns the plan of a deployment that a query describes. A query has no spec, so the plan has no changes.
+// plan returns the plan of a deployment that is described by query parameters. They contain no spec, so the plan does
+// not list changes.
 func (s *server) plan(c *call) error {
 	create, err := c.query.flag("create")
 	if err != nil {

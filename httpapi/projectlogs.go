@@ -106,8 +106,7 @@ func (s *server) logReader(c *call) (r *logReader, follow bool, err error) {
 	return r, follow, err
 }
 
-// instant parses a parameter as an RFC 3339 time or as a duration, which means that long ago. It returns 0 if the
-// parameter is absent.
+// instant parses a parameter as an RFC 3339 time, or as a duration before now. It returns 0 if the parameter is absent.
 func (p params) instant(name string) (fsm.Time, error) {
 	text, ok := p[name]
 	if !ok {
@@ -262,7 +261,8 @@ func (r *logReader) ended(state *fsm.State) bool {
 			continue
 		}
 		for _, w := range state.Workloads(d) {
-			if w.IsImage() && w.Serves(n.ID) && !w.Live() { // a service that is still live belongs to a later deployment now
+			// Ignore a service that is still live, because a later deployment has taken it over.
+			if w.IsImage() && w.Serves(n.ID) && !w.Live() {
 				return false
 			}
 			for open := range state.PendingRepairs(n.ID) {

@@ -57,9 +57,9 @@ func (s *server) outdated() fsm.Millis {
 	return 0
 }
 
-// refreshState catches up with the leader and reports whether the state's index is now greater than the index passed in
-// than. Call it before reporting "not found", because the object may just have been created through another node.
-// Without a leader it returns false at once.
+// refreshState syncs with the leader and reports whether the state has advanced past the given log index. Call it
+// before reporting "not found", because the object may just have been created through another node. Without a leader it
+// returns false immediately.
 func (s *server) refreshState(c *call, than uint64) bool {
 	return s.Renew != nil && s.Renew(c.Request.Context()) == nil && s.Replica.State().Index > than
 }

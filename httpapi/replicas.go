@@ -34,7 +34,7 @@ func (s *server) listReplicas(c *call) error {
 		for _, w := range state.ActiveWorkloads(p) {
 			for _, r := range replicasOf(w) {
 				key := [3]string{r.Project, r.Deployment, r.Node}
-				if !w.IsImage() { // all of a site's deployments share one server
+				if !w.IsImage() { // a site's deployments share one server, so its usage has no deployment ID
 					key[1] = ""
 				}
 				u := measured[key]
@@ -49,7 +49,8 @@ func (s *server) listReplicas(c *call) error {
 	return c.reply(http.StatusOK, out)
 }
 
-// replicasOf returns a replica for each instance of a workload, and one without a node for each that it lacks.
+// replicasOf returns a replica for each instance of a workload. If there are fewer instances than desired, it adds an
+// unscheduled replica for each missing one.
 func replicasOf(w *fsm.Deployment) []api.Replica {
 	instances := slices.Clone(w.Instances)
 	for len(instances) < max(1, int(w.Spec.Replicas)) {

@@ -55,7 +55,7 @@ func (s *server) rollbackCommand(c *call, in api.Rollback) (b fsm.DeploymentRoll
 }
 
 func redeployment(d *fsm.Deployment) planRequest {
-	if d.Artifact == nil { // the target has services
+	if d.Artifact == nil { // a Compose application has no artifact of its own; its services run images
 		return planRequest{queued: d, next: d, kind: fsm.ArtifactImage}
 	}
 	return planRequest{queued: d, next: d, kind: d.Artifact.Kind}
@@ -98,8 +98,8 @@ func (s *server) planRollback(c *call) error {
 	return c.reply(http.StatusOK, plan)
 }
 
-// missingImage returns the ID of a workload (a deployment or one of its services) that the rollback d would start, but
-// whose image no node can get. It also returns the reason.
+// missingImage checks that the images needed by the rollback d are still available. If no node can get one of them, it
+// returns the ID of the deployment or service that needs it, and the reason.
 func (s *server) missingImage(c *call, state *fsm.State, d *fsm.Deployment) (id, why string) {
 	for _, w := range state.Workloads(state.Deployment(d.RollbackOf)) {
 		if w.OneShot || w.Replica > 0 || w.IsChild() && state.Unchanged(w) != nil {

@@ -43,8 +43,8 @@ func (s *server) from(c *call) string { return s.address(c.Request) }
 // client returns the key under which the client's attempts are rate-limited.
 func (s *server) client(c *call) string { return auth.Client(s.from(c)) }
 
-// wrongToken rate-limits clients that present many invalid tokens. Below the limit it returns the original error, which
-// is passed in refused.
+// wrongToken counts an invalid token against the client's rate limit. It returns a rate limit error if the limit is
+// exceeded, and otherwise the original error, refused.
 func (s *server) wrongToken(c *call, refused error) error {
 	if errs.CodeOf(refused) != errs.Unauthorized {
 		return refused // the token could not be checked
@@ -131,9 +131,9 @@ func (s *server) checkPassword(c *call, state *fsm.State, in api.SignIn) (string
 	return hash, nil
 }
 
-// known identifies a browser or an address from which the user has signed in before. It returns the browser's marker if
-// the request has a valid marker for this user, or else the client's address if the user has a session from that
-// address. Otherwise it returns "".
+// known identifies a client from which the user has signed in before. If the request has a valid browser token for the
+// user, it returns the browser's ID. If the user has a session from the client's address, it returns that address.
+// Otherwise it returns "".
 func (s *server) known(state *fsm.State, in api.SignIn, client string) string {
 	if own := auth.Marked(s.signInState.digest, in.Name, in.Browser); own != "" {
 		return own

@@ -109,7 +109,7 @@ func (c *call) newToken(in api.TokenCreate, now fsm.Time) (fsm.Token, error) {
 		return t, errs.New(errs.Forbidden, "a token cannot have more permissions than your own role (%s)", c.roles()).WithField("role").
 			WithHint("ask an administrator to create it, or omit the role to give the token your own permissions")
 	}
-	own := c.rights.User != nil && (len(t.Grants) == 0 || in.Hash != "") // a personal token, not a service token
+	own := c.rights.User != nil && (len(t.Grants) == 0 || in.Hash != "") // the token acts as the user, rather than being an independent service token
 	if own || c.rights.Role("") != fsm.Admin {
 		return t, c.bound(&t)
 	}
@@ -123,9 +123,9 @@ func (c *call) newToken(in api.TokenCreate, now fsm.Time) (fsm.Token, error) {
 	return t, nil
 }
 
-// bound ties a new token to the calling user, and to the caller's token if that token has its own limits. The new token
-// becomes invalid when that user or token does. A token that is created from a session, or from a CLI signed in with
-// kontiki login, outlives that sign-in.
+// bound makes a new token depend on the calling user, so that it becomes invalid when the user is removed. If the
+// caller's token is limited or belongs to no user, the new token also depends on that token and cannot outlive it. A
+// token that is created from a dashboard session or a kontiki login token remains valid after sign-out.
 func (c *call) bound(t *fsm.Token) error {
 	t.User = c.token.User
 	if c.token.Session || t.User != "" && len(c.token.Grants) == 0 && c.token.ExpiresAt == 0 {

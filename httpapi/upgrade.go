@@ -10,8 +10,8 @@ import (
 	"kontiki/fsm"
 )
 
-// joinerLevel returns the highest level that a joining node supports. It is 1 if the header is absent, as it is for
-// nodes of commit 112726b.
+// joinerLevel returns the highest feature level that a joining node supports. It returns 1 if the header is absent;
+// nodes built from commit 112726b do not send it.
 func joinerLevel(h http.Header) fsm.Level {
 	n, err := strconv.Atoi(h.Get(api.HeaderLevel))
 	if err != nil {

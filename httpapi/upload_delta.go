@@ -13,8 +13,8 @@ import (
 // maxDeltaBases is the number of a project's most recent source archives whose chunks a delta may refer to.
 const maxDeltaBases = 8
 
-// deltaBases returns the digests of the archives whose chunks the caller may use. They all belong to the project in the
-// path, so a caller cannot obtain another project's content by knowing its digest.
+// deltaBases returns the digests of the archives whose chunks a delta may refer to. Only archives of the project in the
+// URL are included, so a caller cannot obtain another project's content by knowing its digest.
 func (s *server) deltaBases(c *call) (digests []string, err error) {
 	state := s.Replica.State()
 	if level := state.Level(); level < fsm.Level8 {

@@ -78,8 +78,8 @@ func (c *call) mayGrant(grants []fsm.Grant) error {
 	return nil
 }
 
-// user returns the user named in the path, or nil. If the user is not found locally it catches up with the leader,
-// because permission checks need the user's roles.
+// user returns the user named in the URL, or nil. If the user is missing locally, it syncs with the leader first,
+// because authorization requires the user's roles.
 func (s *server) user(c *call) (*fsm.User, error) {
 	if u := s.Replica.State().User(c.Param("name")); u != nil {
 		return u, nil
@@ -90,9 +90,9 @@ func (s *server) user(c *call) (*fsm.User, error) {
 	return s.Replica.State().User(c.Param("name")), nil
 }
 
-// managedUser returns the user named in the path. It fails if the user has roles that the caller does not administer,
-// because a new one-time link, for example, would let the caller sign in as that user. It returns nil instead of an
-// error if the user does not exist, because the request may be a retry.
+// managedUser returns the user named in the URL. It fails unless the caller administers all of that user's roles.
+// Otherwise the caller could gain those roles, for example by creating a one-time link and signing in as the user. For
+// a nonexistent user it returns nil, nil, so that retried requests can succeed.
 func (s *server) managedUser(c *call) (*fsm.User, error) {
 	u, err := s.user(c)
 	switch {
@@ -226,8 +226,8 @@ func (s *server) setUser(c *call) error {
 	if err != nil {
 		return err
 	}
-	// The caller may give a role to a user who has no role on the caller's projects. A request to remove such a user's
-	// roles has nothing to remove, so it reports the user as not found.
+	// Report "not found" if the request removes roles from a user who has none on the caller's projects. Granting a
+	// role to such a user is allowed.
 	if u == nil || len(in.Grants) == 0 && len(c.ownGrants(u.Grants)) == 0 {
 		return notFound("user", c.Param("name"))
 	}

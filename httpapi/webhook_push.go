@@ -290,7 +290,9 @@ const pushAttempts = 16
 // deployment failed, the push is retried under the next ID.
 func (s *server) pushed(c *call, push fsm.HookPush) error {
 	sum := sha256.Sum256([]byte(push.Project + "\x00" + push.Delivery))
-	content := sha256.Sum256([]byte(push.Ref + "\x00" + push.Commit)) // used as Command.Request, so that the result is kept for a day
+	// This digest becomes Command.Request. Setting it makes the cluster keep the result for a day, to detect
+	// redeliveries.
+	content := sha256.Sum256([]byte(push.Ref + "\x00" + push.Commit))
 	for round := 0; ; round++ {
 		push.ID = fsm.NewID()
 		cmd := fsm.NewCommand(push, "webhook:"+push.Project)

@@ -33,7 +33,7 @@ type probe struct {
 
 	mu        sync.Mutex
 	failures  []string
-	release   map[string]int // the site version that each release served
+	release   map[string]int // index in versions of the site that each release served
 	responses map[string]int // responses per release
 
 	run struct {

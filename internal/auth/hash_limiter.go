@@ -74,8 +74,8 @@ func errBusy() error {
 	return errs.New(errs.TooMany, "too many sign-in requests").WithHint("try again in a few seconds")
 }
 
-// wait adjusts a client's count of pending requests by more, which may be negative. It returns false if that would exceed
-// the limit.
+// wait adds more, which may be negative, to a client's count of pending requests. It returns false if the count would
+// exceed the limit.
 func (c *Checker) wait(client string, more int) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -36,10 +36,10 @@ var commonRanks = sync.OnceValue(func() map[string]int {
 // Costs are in bits: the base-2 logarithm of a number of guesses.
 const (
 	minBits     = 30  // about a billion guesses
-	charBits    = 3.3 // a character that is part of no pattern; low, because people do not choose them at random
+	charBits    = 3.3 // cost of a character outside any pattern; low, because people do not choose characters at random
 	patternBits = 1   // added to each pattern, for variations such as letter case
 	yearBits    = 7
-	runBits     = 5   // the start and direction of a run
+	runBits     = 5   // cost of guessing the start and direction of a run
 	maxExamined = 128 // characters; bounds the work for a long password
 )
 

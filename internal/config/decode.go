@@ -18,7 +18,7 @@ type decoder struct {
 	p     *Project
 	flag  bool   // values come from flags: the shell has expanded variables, and an empty value means the default
 	line  int    // the current line
-	below string // the user-defined key whose value is being read
+	below string // user-defined key being decoded, such as a variable name; appended to the path in errors
 }
 
 func (d *decoder) warn(what string) {

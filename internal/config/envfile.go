@@ -105,7 +105,7 @@ func badEnvLine(file string, content []byte, lookup func(string) (string, bool),
 	if m := lineOfError.FindStringSubmatch(err.Error()); m != nil {
 		line, _ = strconv.Atoi(m[1]) // the pattern matches only digits
 		if m[2] != "" {
-			line, what = 0, "a quote is not closed" // the library reports the last line
+			line, what = 0, "a quote is not closed" // discard the line number: the library always reports the last line for this error
 		}
 	}
 	switch {

@@ -55,7 +55,7 @@ func parseQuietly(content []byte, lookup dotenv.LookupFn) (env map[string]string
 		}
 	}
 	env, expanded := map[string]string{}, 0
-	// Values that refer to earlier ones can double in size with each line.
+	// Limit the total expanded size, because values that refer to earlier values can double in size with each line.
 	err = dotenv.ParseWithFormat(bytes.NewReader(content), "", env, func(name string) (string, bool) {
 		value, ok := lookup(name)
 		if expanded += len(value) + len(env[name]); expanded > maxExpansion {

@@ -234,7 +234,7 @@ func buildKeys() []key {
 	build := func(p *Project) *fsm.Build { return orNew(&p.Spec.Build) }
 	inContext := func(p *Project, name string) string {
 		if name = input.Path(name); path.IsAbs(name) {
-			return name // rejected later
+			return name // validation rejects absolute paths later
 		}
 		return path.Join(input.Path(build(p).Context), name)
 	}

@@ -162,7 +162,7 @@ func expandShorthand(file string, k *key, e *entry, at string) error {
 }
 
 // envFiles returns the env_file entries at the top level and in all environments. It skips file names that refer to
-// unset variables. Such a name is an error only if it applies to the selected environment.
+// unset variables, because those are an error only in the selected environment.
 func envFiles(root *item, r Reading) (files []string) {
 	levels := []*item{root}
 	if all := root.get(keyEnvironments); all != nil {

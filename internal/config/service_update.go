@@ -13,8 +13,8 @@ import (
 	"kontiki/internal/base/input"
 )
 
-// ServiceSettings returns the editable settings of a running service as text, by their keys in the project file. A setting
-// that has its default is "". Volumes are separated by newlines.
+// ServiceSettings returns the editable settings of a running service as text, keyed by their names in the project file.
+// The text is "" for a setting at its default value. Volumes are separated by newlines.
 func ServiceSettings(spec fsm.Spec) map[string]string {
 	c, h := spec.Container, spec.Health
 	out := map[string]string{"replicas": strings.Trim(jsonText(spec.Replicas), `"`), "port": "", "resources.memory": formatSize(c.Resources.Memory), "resources.cpus": "", "resources.pids": "",
@@ -33,8 +33,8 @@ func ServiceSettings(spec fsm.Spec) map[string]string {
 	return out
 }
 
-// ParseServiceUpdate returns the update for the texts that differ from ServiceSettings(spec). Other keys are ignored. An
-// error has code Invalid, and the key as its field.
+// ParseServiceUpdate builds an update from the entries of texts that differ from ServiceSettings(spec). It ignores
+// unknown keys. Errors have the code Invalid, and their field is the invalid key.
 func ParseServiceUpdate(spec fsm.Spec, texts map[string]string) (u fsm.ServiceUpdate, err error) {
 	current, limits, health := ServiceSettings(spec), spec.Container.Resources, spec.Health
 	for _, key := range slices.Sorted(maps.Keys(current)) {

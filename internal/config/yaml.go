@@ -143,7 +143,7 @@ func limitError(tokens token.Tokens) int {
 			at = nil
 		case token.MappingValueType:
 			if i > 0 {
-				at = tokens[i-1] // report the position of the key
+				at = tokens[i-1] // measure the indentation of the key, not of the colon
 			}
 		case token.SequenceEntryType, token.MappingKeyType:
 		default:
@@ -183,7 +183,7 @@ func (b *builder) build(n ast.Node, depth int) (*item, error) {
 	}
 	it := &item{line: lineOf(n)}
 	switch n := n.(type) {
-	case *ast.TagNode: // the library also treats a tag as a scalar
+	case *ast.TagNode: // matched first, because the library's TagNode would also match as a scalar
 	case ast.MapNode:
 		return b.mapping(it, n, depth)
 	case *ast.SequenceNode:

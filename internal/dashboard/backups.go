@@ -68,7 +68,7 @@ func (v *request) showBackups(settings fsm.Settings, form settingsPart) (view, e
 	for _, b := range list.Items {
 		p.Rows = append(p.Rows, backupRowOf(b))
 	}
-	if v.layout != nil { // nil in the response to a form
+	if v.layout != nil { // the layout is nil when responding to a form submission
 		p.Alerts = slices.DeleteFunc(slices.Clone(v.layout.health.Alerts), func(a api.Alert) bool { return !strings.HasPrefix(a.Kind, "backup_") })
 	}
 	page := view{name: "backups", title: "Backups", data: p}

@@ -89,7 +89,7 @@ type certificateList struct {
 	Total         int
 	Pager         pager
 	Custom        []string    // names of custom certificates
-	CommonProblem hostRow     // the reason that several hosts have no certificate
+	CommonProblem hostRow     // a row with the most common reason for a missing certificate; see extractCommonReason
 	Alerts        []api.Alert // nodes whose HTTP or HTTPS port is in use by another process
 	Warning       string      // warning about the certificate that was just uploaded
 }

@@ -203,7 +203,8 @@ func deploy(v *request) (view, error) {
 	for _, one := range found {
 		p.Projects = append(p.Projects, one.Name)
 		if one.Name == p.Form.Project && !p.Form.Preview && fsm.ValidID(p.Form.Inherit) && p.Form.Inherit < one.Active {
-			// IDs sort by time, so the deployment to inherit from is older than the live deployment.
+			// The deployment to inherit from is older than the live one (IDs sort by time), so inherit from the live
+			// one instead.
 			p.Form.Inherit = api.InheritLive
 		}
 		if one.Name != p.Form.Project || q.Has("from") {

@@ -36,7 +36,7 @@ type currentSettings struct {
 }
 
 func (v *request) currentSettings(f deployForm) (c currentSettings, err error) {
-	if fsm.CheckName("project", f.Project) != nil { // the plan reports the invalid name
+	if fsm.CheckName("project", f.Project) != nil { // not an error here: the plan request reports the invalid name
 		return c, nil
 	}
 	var project api.Project
@@ -73,7 +73,8 @@ func (v *request) currentSettings(f deployForm) (c currentSettings, err error) {
 		return c, err
 	}
 	c.hasServices = d.IsParent()
-	c.compose = d.Spec.WithKeys(fsm.DefaultSpec(), d.SetBy.Keys(fsm.SetByFile)...).Compose // the new project file replaces the old one
+	// Do not inherit the options that came from the old project file, because the new project file replaces it.
+	c.compose = d.Spec.WithKeys(fsm.DefaultSpec(), d.SetBy.Keys(fsm.SetByFile)...).Compose
 	for name := range d.Spec.Env {
 		if !fsm.IsSourceFile(name) {
 			c.variables = append(c.variables, name)
@@ -82,9 +83,9 @@ func (v *request) currentSettings(f deployForm) (c currentSettings, err error) {
 	return c, nil
 }
 
-// describeCompose adds a Compose application's services and warnings to the plan, and returns its missing variables. The values of
-// variables are sealed or not entered yet, so a problem that may depend on one, or on a file that the browser did not send, is left to
-// the build node.
+// describeCompose adds a Compose application's services and warnings to the plan, and returns its missing variables.
+// The dashboard does not know the values of variables, and the browser may not have sent every file. Errors that could
+// depend on either are ignored here; the build node reports them later.
 func describeCompose(content *plantext.Content, tree *source.ListingTree, project string, spec fsm.Spec, variables map[string]string, current currentSettings) (missing []compose.MissingVariable, err error) {
 	o := compose.Options{ComposeOptions: spec.Compose, Project: project, Access: spec.Edge.Access, Variables: map[string]string{}, URL: compose.ExampleURL, Volumes: current.volumes}
 	for _, name := range current.variables {

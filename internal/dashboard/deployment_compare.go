@@ -126,7 +126,7 @@ func (v *request) diffServices(was, is fsm.Deployment) (out []difference, err er
 		case after == nil:
 			out = append(out, difference{Name: name, Was: before.Image()})
 		default:
-			if before.ID != after.ID && !after.OneShot { // the service was redeployed, even if only a variable or a mounted file changed
+			if before.ID != after.ID && !after.OneShot { // report every redeployment, because changed variables and mounted files do not appear in the diff below
 				out = append(out, difference{name, "deployed in #" + number(before.Deployment), "deployed in #" + number(after.Deployment)})
 			}
 			for _, d := range diff(serviceKeys(*before), serviceKeys(*after)) {

@@ -19,9 +19,9 @@ var (
 	errorLine = regexp.MustCompile(`^(?i:[\w.]*(?:error|exception)|fatal(?: error)?|panic): +\S`)
 )
 
-// summarize describes a failure in one sentence. A message starts with the operation and may end with a program's
-// output, which the page shows elsewhere. Of that output, only the program's own error message is kept, and it is never
-// truncated.
+// summarize describes a failure in one sentence. It removes the leading operation names from the failure's message, and
+// any trailing program output, which the page shows separately. If that output contains the program's own error
+// message, it is included in the sentence.
 func summarize(f *fsm.Failure) string {
 	var printed []string
 	for _, line := range f.LogTail {
@@ -76,7 +76,7 @@ func failureOf(f *fsm.Failure, services []serviceProgress) *failure {
 	if i := slices.IndexFunc(services, func(s serviceProgress) bool { return s.Child.Failure != nil }); i >= 0 {
 		out.Service = services[i].Name
 	}
-	if lines := strings.Split(strings.TrimSuffix(f.Message, " ("+f.Hint+")"), "\n"); len(lines) > 1 && f.Code == errs.Invalid { // one problem per line
+	if lines := strings.Split(strings.TrimSuffix(f.Message, " ("+f.Hint+")"), "\n"); len(lines) > 1 && f.Code == errs.Invalid { // a validation error lists one problem per line, so show it as output
 		out.Output = lines
 	}
 	return out

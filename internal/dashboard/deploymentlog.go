@@ -51,7 +51,7 @@ func (v *request) readLog(p *deploymentPage) error {
 	}
 	if err != nil {
 		if in.cursor != "" {
-			return err // the open page retries
+			return err // the page is already open and will retry with the same cursor
 		}
 		p.LogGone = strings.TrimSpace(errs.From(err).Message)
 	}

@@ -15,7 +15,7 @@ import (
 const (
 	pastedFile     = "compose.yaml" // the name under which a pasted compose file is deployed
 	maxPastedSize  = 256 << 10
-	variablePrefix = "var." // of the form fields for missing variables
+	variablePrefix = "var." // prefix of the form fields for missing variables
 )
 
 // pastedListing describes a pasted compose file as a folder that contains only that file.
@@ -60,7 +60,9 @@ func (v *request) saveVariables(project string, in *api.Deploy, fields url.Value
 		in.Spec.Env = values
 		return nil
 	}
-	client := *v.api // without the form's idempotency key, which must identify the same request on a retry
+	// Send these requests without the form's idempotency key. Keys are numbered in request order, and the deployment
+	// request must get the same number on a retry.
+	client := *v.api
 	client.idempotencyKey = ""
 	set := func() error {
 		return client.send(http.MethodPatch, "/api/projects/"+url.PathEscape(project)+"/env", nil, api.EnvChange{Set: values}, nil)

@@ -128,7 +128,7 @@ func (v *request) inspect(f *deployForm, list *listing) (l uploadInfo, err error
 	if err != nil {
 		return l, err
 	}
-	if f.From == fromCompose { // override any file names that the project would inherit
+	if f.From == fromCompose { // deploy the pasted file, not the compose files that the project would inherit
 		if f.ComposeFiles = ""; current.project != nil && (!current.hasServices || len(current.compose.Files) > 0) {
 			f.ComposeFiles = pastedFile
 		}

@@ -37,7 +37,7 @@ func (s *server) proxy(w http.ResponseWriter, r *http.Request, path string, quer
 		http.Error(w, err.Error(), http.StatusInternalServerError)
 		return
 	}
-	req.Method = r.Method // keep HEAD, for which the API does not start an endless stream
+	req.Method = r.Method // forward HEAD as HEAD, so that the API does not start an endless stream
 	if last := r.Header.Get(api.HeaderLastEvent); last != "" {
 		req.Header.Set(api.HeaderLastEvent, last)
 	}

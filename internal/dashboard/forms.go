@@ -122,7 +122,8 @@ func respondToForm(w http.ResponseWriter, v *request, err error) {
 	render(w, status, f)
 }
 
-// cookieIndex holds the log index of the user's last change, so that the next page includes the change on any node.
+// cookieIndex is the cookie that holds the log index of the user's last change. The next page waits for that index, so
+// it shows the change no matter which node serves it.
 const cookieIndex = "kontiki-index"
 
 // saveIndex stores the log index of the last change in a cookie.
@@ -148,7 +149,7 @@ func minIndex(r *http.Request) string {
 	return strconv.FormatUint(highest, 10)
 }
 
-// Lacks returns the role that a route requires if the user does not have it, otherwise "".
+// Lacks returns "" if the user has the role that a route requires. Otherwise it returns the required role.
 func (f *layout) Lacks(route, project string) string { return string(f.Me.Lacks(route, project)) }
 
 // CanDeploy reports whether the user may deploy to any project.

@@ -25,8 +25,8 @@ type heartbeat struct {
 	AsOf        string `json:"as_of"` // formatted for the footer
 }
 
-// fingerprintOf returns a fingerprint of the log index and the cluster's health. It excludes constantly changing
-// numbers; pages that show those set view.refresh.
+// fingerprintOf returns a fingerprint of the log index and the cluster's health. It excludes numbers that change
+// constantly; pages that show such numbers reload periodically instead (see view.refresh).
 func fingerprintOf(a *apiClient, h api.MonitoringHealth) string {
 	h.Nodes = slices.Clone(h.Nodes)
 	for i := range h.Nodes {
@@ -115,7 +115,6 @@ func (w *stream) Flush() {
 // Unwrap returns the underlying writer for http.ResponseController.
 func (w *stream) Unwrap() http.ResponseWriter { return w.ResponseWriter }
 
-// send sends a message.
 func (w *stream) send(message []byte) error {
 	w.mu.Lock()
 	defer w.mu.Unlock()

@@ -12,7 +12,7 @@ import (
 // inviteForm is the page of a one-time link. The name and key are in the URL fragment, which only the browser sees.
 type inviteForm struct {
 	Name, Key         string
-	MinPasswordLength int // minimum password length
+	MinPasswordLength int
 	Problem           *errs.Error
 }
 

@@ -47,7 +47,8 @@ func (j jobRow) Next() string {
 	return j.NextRun.Std().Format("2 Jan 15:04 UTC")
 }
 
-// jobsRefresh returns the refresh interval of a page that shows the jobs. Runs are not in the stream of deployment events.
+// jobsRefresh returns the refresh interval of a page that shows the jobs. The page must poll, because the deployment
+// event stream does not report job runs.
 func jobsRefresh(jobs ...jobRow) time.Duration {
 	for _, j := range jobs {
 		if slices.ContainsFunc(j.Runs, func(r fsm.JobRun) bool { return !r.Finished() }) {

@@ -23,7 +23,7 @@ type joinPage struct {
 	Node    string // name of the new node
 	Address string // its advertised address; "" for the default
 	Binary  bool   // Kontiki is not installed from the Debian package
-	Since   uint64 // log index at which the user started; a node that is older is not the new one
+	Since   uint64 // log index when the user opened the form; the new node must have joined after it
 
 	Described bool // the first step is complete
 	Problem   *errs.Error

@@ -13,7 +13,7 @@ import (
 
 const (
 	longLine     = 600  // characters shown before the rest of a line is collapsed
-	maxRemainder = 8000 // maximum collapsed characters: a page has hundreds of lines of up to 64 KiB
+	maxRemainder = 8000 // maximum characters in the collapsed part; keeps pages with hundreds of 64 KiB lines small
 	matchContext = 100  // characters of context before a match deep in a line
 )
 

@@ -197,7 +197,7 @@ func (v *request) recentDeployments(project string) ([]fsm.Deployment, error) {
 	return newest.Items, err
 }
 
-// numbersOf returns the numbers of the deployments, and of the children that run their services, by ID.
+// numbersOf maps deployment IDs to deployment numbers. It includes the child deployments that run services.
 func numbersOf(deployments []fsm.Deployment) map[string]uint64 {
 	out := map[string]uint64{}
 	for _, d := range deployments {
@@ -288,7 +288,7 @@ func (s *server) download(w http.ResponseWriter, r *http.Request) {
 			return nil
 		})
 	}
-	_ = conn.SetWriteDeadline(time.Now().Add(time.Minute)) // the last matching line may have been written long ago
+	_ = conn.SetWriteDeadline(time.Now().Add(time.Minute)) // extend the deadline, which may have expired while no lines matched
 	for _, node := range slices.Sorted(maps.Keys(silent)) {
 		_, _ = fmt.Fprintf(w, "# Lines of %s may be missing: %s\n", node, strings.Join(strings.Fields(silent[node]), " "))
 	}

@@ -25,7 +25,7 @@ type publishedPort struct {
 // link is a project that the live deployment links to. Traffic flows only if that project links back.
 type link struct {
 	Project      string
-	State, Label string // CSS class and text
+	State, Label string // CSS class and text of the link's status
 	Visible      bool   // the user may view that project, and it exists
 }
 

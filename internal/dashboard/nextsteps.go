@@ -36,7 +36,8 @@ var (
 	deploymentID      = regexp.MustCompile(`^[0-9A-Z]{26}$`)
 )
 
-// Next converts a hint from the API to text and links. A command that has a link becomes a secondary hint.
+// Next converts a hint from the API to text and links. If a dashboard page does the same as a command in the hint, Next
+// links to that page and lists the command separately as an alternative.
 func (f *layout) Next(hint string) nextSteps {
 	var out nextSteps
 	var text string
@@ -50,12 +51,13 @@ func (f *layout) Next(hint string) nextSteps {
 		}
 		if m := trailingCommand.FindStringSubmatch(clause); m != nil && linked && !introducesCommand.MatchString(m[1]) {
 			clause = m[1]
-			if !strings.HasPrefix(m[2], "kontiki peers remove") { // irreversible: the node's page shows its effects first
+			// Do not offer this command, because it is irreversible. The linked node page shows its effects first.
+			if !strings.HasPrefix(m[2], "kontiki peers remove") {
 				out.Commands = append(out.Commands, m[2])
 			}
 		}
 		switch {
-		case clause == "", clause == "list them": // the link says what it lists
+		case clause == "", clause == "list them": // drop the clause: the link's label already says this
 		case strings.HasPrefix(clause, "or "):
 			text = strings.TrimPrefix(text+", "+clause, ", ")
 		default:
@@ -99,7 +101,8 @@ func (n *nextSteps) add(f *layout, l stepLink) {
 	}
 }
 
-// commandPages maps commands without a relevant argument to the pages that do the same.
+// commandPages maps CLI commands to the equivalent dashboard pages, for commands whose arguments do not affect the
+// link.
 var commandPages = map[string]stepLink{
 	"alerts":       {Label: "View alerts", URL: "/alerts"},
 	"stuck":        {Label: "View alerts", URL: "/alerts"},
@@ -118,7 +121,7 @@ var commandPages = map[string]stepLink{
 	"user":         {Label: "View users", URL: "/people", route: "GET /api/users"},
 }
 
-// projectCommands maps commands whose argument is a project to a label and a part of the project's page.
+// projectCommands maps CLI commands that take a project to a link label and a suffix for the project page's URL.
 var projectCommands = map[string][2]string{
 	"status": {"View project", ""}, "logs": {"View logs", "/logs"}, "rollback": {"Roll back", "?back=before#back"},
 	"deployments --project": {"View deployments", "#deployments"}, "projects domains": {"Edit domains", "#domains"},
@@ -127,7 +130,8 @@ var projectCommands = map[string][2]string{
 	"volume list": {"View volumes", "#volumes"}, "volume accept-empty": {"View volumes", "#volumes"},
 }
 
-// linkOfCommand returns the page that does what a command does. Its URL is "" if there is none.
+// linkOfCommand returns a link to the dashboard page that is equivalent to a CLI command. The link's URL is "" if there
+// is no such page.
 func linkOfCommand(command string) stepLink {
 	args := append(strings.Fields(command)[1:], "", "", "", "")
 	one, two := args[0], args[0]+" "+args[1]

@@ -15,8 +15,8 @@ type request struct {
 	now    time.Time
 	layout *layout
 	// result, if not nil, is rendered instead of a redirect. It shows a one-time value, or a form with its errors. With
-	// JavaScript, it replaces the form's nearest ancestor that has the data-part attribute. That element must have an
-	// ID.
+	// JavaScript, it replaces the nearest element around the form that has a data-part attribute. That element must
+	// have an ID.
 	result *view
 }
 

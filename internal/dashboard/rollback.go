@@ -17,10 +17,11 @@ type rollback struct {
 	Refused *errs.Error // why the rollback is not possible
 }
 
-// Lines returns the plan as the command line shows it.
+// Lines returns the plan in the same form as the CLI prints it.
 func (r *rollback) Lines() []plantext.Line { return plantext.Steps(r.Plan.Plan) }
 
-// Rebuilds reports whether the compose files are read again, because their services depend on the variables.
+// Rebuilds reports whether the redeployment reads the compose files again. That is needed when variables change,
+// because the services are derived from them.
 func (r *rollback) Rebuilds() bool {
 	return r.Plan.Target.IsParent() && (r.Plan.Target.Preview || r.Plan.Target.Status == fsm.StatusActive)
 }

@@ -58,7 +58,7 @@ func New(backend http.Handler) http.Handler {
 	s.channelActions()
 	s.pages.HandleFunc("GET /deploy", s.page(deploy))
 	s.pages.HandleFunc("GET /deploy/plan", s.page(planDeploy))
-	s.pages.HandleFunc("POST /deploy/plan", s.page(planDeploy)) // read-only; POST carries the folder listing
+	s.pages.HandleFunc("POST /deploy/plan", s.page(planDeploy)) // changes nothing, but uses POST to send the folder listing
 	s.upload("POST /deploy", startDeploy)
 	s.handleForm("POST /deployments/{id}/cancel", cancelDeploy)
 	s.projectActions()

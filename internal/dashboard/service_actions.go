@@ -30,7 +30,7 @@ type editPage struct {
 	Project string
 	service
 	Live    string            // ID of the live deployment
-	Values  map[string]string // by the keys of config.ServiceSettings
+	Values  map[string]string // form values, keyed as in config.ServiceSettings
 	Before  map[string]string // the live values
 	Changed map[string]string // the values that differ from the live ones
 	Error   *errs.Error
@@ -39,7 +39,7 @@ type editPage struct {
 
 type editPlan struct {
 	Lines      []plantext.Line
-	Overwrites []api.PlanChange // what a later deployment does to the edit
+	Overwrites []api.PlanChange // whether later deployments will keep or undo the edit
 	Back       string           // URL of the form with the same values
 }
 

@@ -102,8 +102,8 @@ func shortImage(reference string) string {
 	return strings.TrimPrefix(strings.TrimPrefix(reference, "docker.io/"), "library/")
 }
 
-// readNumbered loads a deployment. Alerts and node pages link to the child deployments that run services. For such a
-// child, it loads the parent or, if the child has outlived its parent, the live deployment.
+// readNumbered loads a top-level deployment. id may be that of a service's child deployment, because alerts and node
+// pages link to those. In that case it loads the parent, or the live deployment if the child has outlived its parent.
 func (v *request) readNumbered(id string) (d fsm.Deployment, err error) {
 	if err := v.api.get("/api/deployments/"+url.PathEscape(id), nil, &d); err != nil || !d.IsChild() {
 		return d, err
@@ -139,11 +139,11 @@ type liveService struct {
 	State    string // CSS class of the count
 }
 
-// serviceControls is what the restart, stop and start buttons of a project or one of its services act on.
+// serviceControls holds the data for the restart, stop and start buttons of a project or service.
 type serviceControls struct {
 	Project, Service string
 	Stopped          bool
-	Downtime         bool // a restart stops a container before it starts the next
+	Downtime         bool // a restart stops the old container before starting the new one
 }
 
 // Target returns the name of the service, or else of the project.
@@ -188,7 +188,8 @@ func (v *request) liveServices(live fsm.Deployment, services []service) (out []l
 	return out
 }
 
-// serviceState returns healthy if all of a service's replicas are, and otherwise the best description of the rest.
+// serviceState returns a service's health. It is degraded if the service serves requests but its replicas are in
+// different states or some are missing. Otherwise it is the state of the first replica, or unhealthy if there is none.
 func serviceState(s liveService) string {
 	states := map[string]int{}
 	for _, r := range s.Replicas {
@@ -244,7 +245,8 @@ func progressOf(d fsm.Deployment, services []service, now fsm.Time) (out []servi
 	return out
 }
 
-// withServiceSteps returns d with the steps of the children that it created. A phase counts as skipped only if all of them skipped it.
+// withServiceSteps returns d with the steps of its child deployments added. A phase counts as skipped only if every
+// child skipped it.
 func withServiceSteps(d fsm.Deployment, services []service) fsm.Deployment {
 	steps, ran := slices.Clone(d.Steps), map[fsm.Phase]bool{}
 	for _, s := range services {

@@ -29,7 +29,7 @@ var templateFuncs = template.FuncMap{
 	},
 	"future":         func(t fsm.Time) bool { return t > fsm.Now() },
 	"named":          func(of string, c chart) map[string]any { return map[string]any{"Of": of, "Chart": c} },
-	"idempotencyKey": rand.Text, // idempotency key of a form
+	"idempotencyKey": rand.Text,
 	"short":          func(s string) string { return s[:min(len(s), 12)] },
 	"count":          count, "join": func(items []string) string { return strings.Join(items, ", ") }, "hint": renderHint, "action": actionLabel,
 	"section": func(title string, rows []difference, none string) map[string]any {

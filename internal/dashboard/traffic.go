@@ -21,16 +21,16 @@ type trafficSection struct {
 	Charts  []trafficChart
 	Ticks   []chartLabel // the time axis
 	Markers []chartMarker
-	Width   string // of one interval
+	Width   string // width of one interval
 	Notes   []string
 }
 
-// trafficChart is one chart, and its figure for the whole range.
+// trafficChart is one chart, with a summary value for the whole time range.
 type trafficChart struct {
 	Title, Value, Detail string
 	Top, Middle          string // labels of the value axis; "" if there is no data
 	Series               []chartSeries
-	Readouts             []chartLabel // shown when the pointer is over an interval
+	Readouts             []chartLabel // tooltips, shown when the pointer is over an interval
 }
 
 type chartSeries struct{ Name, Class, Path string }
@@ -41,7 +41,7 @@ type chartLabel struct{ X, Text string }
 type chartMarker struct {
 	X          string
 	Deployment fsm.Deployment
-	Labeled    bool // there is room for its number
+	Labeled    bool // there is room to show the deployment's number
 }
 
 // loadTraffic starts to read the project's traffic, which involves every node. The returned function waits for the result.

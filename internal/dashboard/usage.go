@@ -38,7 +38,8 @@ func (v *request) projectUsage(project string) []api.ContainerUsage {
 	return used.Containers
 }
 
-// containerIn returns a deployment's container on a node, or else the server of the project's static sites there, or nil.
+// containerIn returns a deployment's container on a node. If there is none, it returns the project's static file server
+// on that node, or nil.
 func containerIn(usage []api.ContainerUsage, deployment, node string) *container {
 	for _, id := range []string{deployment, ""} {
 		if i := slices.IndexFunc(usage, func(u api.ContainerUsage) bool { return u.Node == node && u.Deployment == id }); i >= 0 {

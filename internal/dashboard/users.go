@@ -35,10 +35,10 @@ type usersPage struct {
 	Tokens            []fsm.Token
 	Sessions          []api.Session
 	Roles             []roleRow
-	Grants            []grantRow // initial rows of the forms
-	DeployToken       bool       // the token form is open, and set to deploy only
+	Grants            []grantRow // role assignments prefilled in the forms
+	DeployToken       bool       // open the token form with the deploy-only scope selected
 	Project           string     // project to suggest for a deploy-only token
-	MinPasswordLength int        // minimum password length
+	MinPasswordLength int
 }
 
 func listUsers(v *request) (view, error) {

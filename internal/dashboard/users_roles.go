@@ -54,7 +54,7 @@ func setRoles(v *request) (string, error) {
 	return "/people", v.api.send(http.MethodPatch, userPath(v), nil, api.UserSet{Grants: grantsOf(v.PostForm)}, nil)
 }
 
-// roleRow lists the commands that a role adds to the lower roles.
+// roleRow lists the commands that a role may run in addition to those of lower roles.
 type roleRow struct {
 	Role, Description string
 	Commands          []string

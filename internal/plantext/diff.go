@@ -58,7 +58,8 @@ func Changes(s *fsm.State, next *fsm.Deployment, unread ...api.ChangeKind) []api
 				Message: fmt.Sprintf("revert #%d, which is still in progress: #%d is redeployed after it finishes", running.Number, live.Number)})
 		}
 	}
-	for i, c := range changes { // a rollback can restore a revoked password or network
+	// Warn if a rollback changes access rules, because it can restore a password or network that was revoked.
+	for i, c := range changes {
 		if c.Kind == api.ChangeAccess && next.RollbackOf != "" && !s.Promotes(next) && before.Edge.Access.Restricted() {
 			changes[i].Warning = true
 		}

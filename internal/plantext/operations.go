@@ -16,8 +16,9 @@ func (l *changeList) add(action api.PlanAction, warning bool, service, format st
 	*l = append(*l, api.PlanChange{Action: action, Kind: api.ChangeService, Name: service, Warning: warning, Message: fmt.Sprintf(format, args...)})
 }
 
-// Operation lists what the derived deployment next changes in the live deployment. fromFile holds the keys of the settings
-// that a single-container project takes from its project file.
+// Operation lists the changes that an operation, such as a restart or scale, makes to the live deployment. next is the
+// deployment that the operation creates. fromFile holds the keys of the settings that a single-container project takes
+// from its project file.
 func Operation(s *fsm.State, next *fsm.Deployment, fromFile []string) []api.PlanChange {
 	var l changeList
 	live := s.Deployment(next.RollbackOf)
@@ -38,7 +39,7 @@ func Operation(s *fsm.State, next *fsm.Deployment, fromFile []string) []api.Plan
 			l.scale(w, s.ReplicasOf(live, m.Name), *u.Replicas)
 		}
 		if w.Stopped || follows || len(keys) > 0 || !w.IsChild() || next.Operation == fsm.OperationRestart {
-			if !w.IsChild() { // the replica count decides whether the image's volumes are kept
+			if !w.IsChild() { // use the full new spec, because the replica count determines whether image volumes are kept
 				spec = next.Keeping().Spec
 			}
 			replaced = append(replaced, m.Name)

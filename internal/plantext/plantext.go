@@ -151,7 +151,9 @@ func planSource(b *lines, plan api.Plan, content Content) {
 	for _, note := range content.Notes {
 		b.add(Note, "%s", note)
 	}
-	mark := Note // the services may exist already, and are compared with the live ones only during the deployment
+	// Mark services as new only in a new project. Otherwise they may already exist, which is not known until the
+	// deployment runs.
+	mark := Note
 	if plan.CreateProject {
 		mark = New
 	}

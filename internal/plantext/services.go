@@ -22,8 +22,9 @@ func removedJobs(s *fsm.State, live *fsm.Deployment, kept func(name string) bool
 	return out
 }
 
-// WithServices updates the changes of a deployment that is not built yet, given the names of its services. It adds a
-// removal for each job and long-running service of the live deployment that is not among them. live may be nil.
+// WithServices completes the changes of a deployment that is not built yet. services names the services of that
+// deployment. A removal is added for each job and long-running service of the live deployment that is not in services.
+// live may be nil.
 func WithServices(s *fsm.State, changes []api.PlanChange, live *fsm.Deployment, services []string) []api.PlanChange {
 	if live == nil || len(services) == 0 {
 		return changes
@@ -40,8 +41,8 @@ func WithServices(s *fsm.State, changes []api.PlanChange, live *fsm.Deployment, 
 	})...)
 }
 
-// serviceChanges lists how the pending deployment next changes the services of the live deployment. The services of a
-// rollback are known. Those of any other deployment are compared only once it is built.
+// serviceChanges lists the service differences between the live deployment and the pending deployment (next). A
+// rollback's services are known in advance. For any other deployment, they can be compared only after the build.
 func serviceChanges(s *fsm.State, live, next *fsm.Deployment) (out []api.PlanChange) {
 	add := func(action api.PlanAction, warning bool, name, format string, args ...any) {
 		out = append(out, api.PlanChange{Action: action, Kind: api.ChangeService, Name: name, Warning: warning, Message: fmt.Sprintf(format, args...)})

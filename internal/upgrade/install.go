@@ -75,8 +75,8 @@ func copyBeside(from, path string) (name string, err error) {
 	return name, nil
 }
 
-// Keep saves a copy of the binary at path in the same directory, replacing any existing file. The copy gets the name
-// passed in the parameter as.
+// Keep backs up the binary at path under the name as, which must be in the same directory. It replaces any existing
+// backup.
 func Keep(path, as string) error {
 	if err := fault.Point("upgrade.keep.before"); err != nil {
 		return err
@@ -91,7 +91,8 @@ func Keep(path, as string) error {
 		}
 	}
 	err := os.Rename(temporary, as)
-	if err = errs.Join(err, remove(temporary)); err != nil { // rename keeps both names if they are hard links to the same file
+	// Remove the temporary name explicitly, because rename does nothing if both names are hard links to the same file.
+	if err = errs.Join(err, remove(temporary)); err != nil {
 		return fmt.Errorf("back up the binary: %w", err)
 	}
 	return fault.Point("upgrade.keep.after")

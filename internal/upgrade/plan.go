@@ -96,7 +96,7 @@ func (p *Plan) add(check, result, hint, format string, args ...any) {
 // queryNode queries this machine's node, or reads its Raft log if it is stopped.
 func (u *Upgrader) queryNode(ctx context.Context, data string, p *Plan) error {
 	status, err := u.Node.Inspect(ctx, data)
-	if errs.CodeOf(err) == errs.Conflict && status.Node != "" { // running but unresponsive
+	if errs.CodeOf(err) == errs.Conflict && status.Node != "" { // the node is running but does not respond
 		p.add("node", resultWarning, "check its log", "node %s is running but not responding: %s", status.Node, status.Unready)
 		err = nil
 	}
@@ -121,7 +121,7 @@ func (u *Upgrader) queryCluster(ctx context.Context, p *Plan) error {
 	if p.Cluster != "" && cluster.ID != p.Cluster { // the context points to another cluster
 		return errs.New(errs.IdentityMismatch, "the node belongs to cluster %s, but the current context uses %s", p.Cluster, cluster.ID)
 	}
-	p.Cluster, p.Level = cluster.ID, max(cluster.Upgrade.Level, fsm.Level1) // commit 112726b reports no level
+	p.Cluster, p.Level = cluster.ID, max(cluster.Upgrade.Level, fsm.Level1) // nodes built from commit 112726b report no level
 	p.status.ClusterStatus = cluster
 	if m, err := c.Mirror(ctx); err == nil {
 		p.status.Mirror = &m
@@ -208,8 +208,8 @@ func downNodes(cluster api.ClusterStatus, except string) (names []string) {
 	return names
 }
 
-// isUp reports whether a node is up. A node of commit 112726b does not report its readiness, so it only has to be
-// reachable.
+// isUp reports whether a node is reachable and ready. Nodes built from commit 112726b do not report readiness, so they
+// only have to be reachable.
 func isUp(cluster api.ClusterStatus, p api.Peer) bool {
 	i := slices.IndexFunc(cluster.Upgrade.Nodes, func(n api.UpgradingNode) bool { return n.ID == p.ID })
 	return p.Reachable && !p.LogStalled && (i < 0 || cluster.Upgrade.Nodes[i].Level <= fsm.Level1 || cluster.Upgrade.Nodes[i].Ready > 0)
@@ -261,7 +261,7 @@ func (p *Plan) checkMirror() {
 // order returns the upgrade order: learners, then followers, then the leader.
 func order(cluster api.ClusterStatus, binary Binary) []Step {
 	ranks := []string{api.RoleLearner, api.RoleFollower, api.RoleLeader}
-	peers := slices.Clone(cluster.Peers) // sorted by ID
+	peers := slices.Clone(cluster.Peers) // already sorted by ID; the stable sort keeps that order within each role
 	slices.SortStableFunc(peers, func(a, b api.Peer) int { return slices.Index(ranks, a.Role) - slices.Index(ranks, b.Role) })
 	steps := make([]Step, len(peers))
 	for i, p := range peers {

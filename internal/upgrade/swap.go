@@ -69,7 +69,6 @@ func (s Swap) Run(ctx context.Context) error {
 	return nil
 }
 
-// restart restarts the node.
 func (s Swap) restart(ctx context.Context) error {
 	if err := fault.Point("upgrade.restart.before"); err != nil {
 		return err
@@ -102,7 +101,8 @@ func (s Swap) rollBack(ctx context.Context, cause error) error {
 	if unit, ok := s.Supervisor.(Unit); ok {
 		unit.stop(ctx)
 	}
-	restarted := s.restart(ctx) // if the first restart failed, the previous version may still be running
+	// Do not fail on a restart error yet. If the first restart also failed, the previous version may still be running.
+	restarted := s.restart(ctx)
 	if err := s.WaitReady(ctx, true); err != nil {
 		return errs.New(errs.Unhealthy, "the node did not become ready with the new version or with the previous one, which was restored at %s: %w", s.Path, errs.Join(cause, restarted, err)).
 			WithHint("check the node's log, and check the cluster from another node: kontiki status")

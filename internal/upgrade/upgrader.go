@@ -155,7 +155,7 @@ func (u *Upgrader) apply(ctx context.Context, p *Plan, m installation) error {
 	} else if err != nil {
 		return err
 	}
-	if u.Previous == m.binary+previousSuffix { // the backup was left by an interrupted upgrade
+	if u.Previous == m.binary+previousSuffix { // remove the backup that an interrupted upgrade left behind
 		if err := os.Remove(u.Previous); err != nil {
 			return fmt.Errorf("remove the previous binary: %w", err)
 		}

@@ -108,7 +108,7 @@ func (c *Content) scanCompose(folder *source.Folder, project string, spec *api.S
 		}
 		spec.Env[compose.FileVariable(name)], excluded = contents[name], append(excluded, name)
 	}
-	spec.Compose = &full.Compose // without the detected files, so that a later push does not inherit them
+	spec.Compose = &full.Compose // omit auto-detected compose files, so that a later git push does not inherit them
 	slices.Sort(excluded)
 	c.Kind, c.Files, c.Excluded, c.LFSPointers = fsm.ArtifactImage, len(files), slices.Compact(excluded), source.Pointers(c.Path, files)
 	for _, f := range files {

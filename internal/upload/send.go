@@ -31,7 +31,7 @@ func (c Content) Send(ctx context.Context, to *client.Client, project string, in
 		return c.sendArchive(ctx, to, u, progress)
 	}
 	chunks, err := to.Chunks(ctx, project)
-	if code := errs.CodeOf(err); code == errs.NotFound || code == errs.UpgradePending { // a node of an earlier version
+	if code := errs.CodeOf(err); code == errs.NotFound || code == errs.UpgradePending { // the node runs an earlier version without delta uploads
 		return c.sendArchive(ctx, to, u, progress)
 	}
 	if err != nil {
@@ -45,7 +45,8 @@ func (c Content) Send(ctx context.Context, to *client.Client, project string, in
 	if errors.Is(err, errDeltaTooLarge) { // the compressed archive may still be within the limit
 		return c.sendArchive(ctx, to, u, progress)
 	}
-	if errs.CodeOf(err) == errs.Conflict && errs.From(err).Field == chunk.Field { // a chunk is gone or damaged, or another node responded
+	// The node lacks a chunk: it was deleted or damaged, or a different node listed it. Resend with all chunks.
+	if errs.CodeOf(err) == errs.Conflict && errs.From(err).Field == chunk.Field {
 		return c.sendDelta(ctx, to, u, chunk.Set{}, chunks.MaxSize, progress)
 	}
 	return d, err

@@ -21,7 +21,7 @@ const (
 	maxValues    = 100_000   // YAML values after expanding aliases and extends
 	maxText      = 8 << 20   // bytes of all values after expanding aliases and variables
 	maxDepth     = 32        // nesting of values, and of variable defaults
-	maxEntries   = 1024      // entries of one list or mapping, variables used in one key, and mounts in all
+	maxEntries   = 1024      // entries in one list or mapping; also variables used in one key, and total mounts
 	maxMerged    = 1_000_000 // values in the results of all merges
 	maxGenerated = 128       // SERVICE_* variables
 	maxPorts     = 2048      // ports after expanding ranges
@@ -46,12 +46,12 @@ type Tree interface {
 type Options struct {
 	fsm.ComposeOptions
 	Project string
-	// Access holds the project's access rules, which rule out TLS passthrough.
+	// Access holds the project's access rules. TLS passthrough is rejected if there are any.
 	Access fsm.Access
 	// Variables are the project's variables. They take precedence over the .env file.
 	Variables map[string]string
-	// Partial means that the cluster may have more variables than Variables. Settings that depend on an unset variable are
-	// then skipped, and the result is only good for deciding what to upload.
+	// Partial is true if Variables may be incomplete, because the cluster may have more. Load then skips settings that
+	// depend on an unset variable, so the result can be used only to decide which files to upload.
 	Partial bool
 	// URL is the project's public URL, without a trailing slash.
 	URL string
@@ -103,7 +103,7 @@ func Load(tree Tree, o Options) (app *App, err error) {
 	l := &loader{tree: tree, Options: o, app: &App{Generated: map[string]string{}}, origins: origins{}, used: map[string]string{},
 		unset: map[string]origin{}, required: map[string]origin{}}
 	defer func() {
-		if recover() != nil { // compose-go asserts types that its schema does not guarantee
+		if recover() != nil { // compose-go can panic on a type assertion even if the input matches its schema
 			l.fail(origin{file: cmp.Or(l.reading, "compose")}, "check it with docker compose config", "a value has an unexpected type")
 		}
 		app, err = l.result()

@@ -205,7 +205,7 @@ func (s *service) build(from *service) bool {
 	}
 	found := err == nil && info.Mode().IsRegular() && inTree(context) && !isRemote(b.Context) && !path.IsAbs(b.Dockerfile)
 	switch {
-	case b.DockerfileInline != "": // checkKeys has already reported the unsupported key
+	case b.DockerfileInline != "": // checkKeys has already reported dockerfile_inline as unsupported
 		return true
 	case s.in.Image != "" && (from.in.PullPolicy == types.PullPolicyAlways || !found && from.in.PullPolicy != types.PullPolicyBuild):
 		s.note(s.at("image"), "the image is pulled instead of built, because pull_policy is always or the source has no Dockerfile for it")
@@ -281,9 +281,9 @@ func (s *service) environment() {
 	maps.Copy(s.out.Env, env)
 }
 
-// serviceEnvFile returns the variables of an env_file entry. The default .env file is usually not committed, so the
-// project's variables substitute for it. They override the values in that file, and if the file is absent, the service
-// gets all of the project's variables.
+// serviceEnvFile returns the variables of an env_file entry. The default .env file is a special case, because it is
+// usually not committed: the project's variables override its values, and if the file is absent, the service gets all
+// of the project's variables.
 func (s *service) serviceEnvFile(file types.EnvFile, variables lookup) map[string]string {
 	name, at := path.Clean(file.Path), s.at("env_file")
 	isDefault := name == path.Join(path.Dir(s.app.Files[0]), ".env")

@@ -16,11 +16,12 @@ import (
 	"strings"
 )
 
-// coolify holds what the text of a Coolify template declares outside the Compose model.
+// coolify holds the settings of a Coolify template that are parsed from its raw text, because they are not part of the
+// Compose model.
 type coolify struct {
 	port     int               // from the "# port:" comment
 	defaults map[string]string // by variable name; a default in one reference applies to all references
-	paths    map[string]string // by URL identifier, from SERVICE_URL_API=/api
+	paths    map[string]string // URL paths by identifier; SERVICE_URL_API=/api maps API to /api
 	urls     []string          // identifiers of the URLs that are referenced
 }
 
@@ -42,7 +43,7 @@ var (
 	templatePath    = regexp.MustCompile(`\b(SERVICE_(?:URL|FQDN)_[\w-]+)(?:=|: *)["']?(/[\w./-]*)`)
 )
 
-// detectTemplate enables Coolify's dialect if a file has its variables or its header.
+// detectTemplate enables Coolify's Compose dialect if the file contains Coolify's variables or template header.
 func (l *loader) detectTemplate(content []byte) {
 	if l.template != nil || !templateMark.Match(content) {
 		return
@@ -63,7 +64,8 @@ func (l *loader) detectTemplate(content []byte) {
 	l.template = t
 }
 
-// declaresURL reports whether an environment entry only requests a URL with a path, and so has no value yet. t may be nil.
+// declaresURL reports whether an environment entry asks for a generated URL instead of setting a value. The value of
+// such an entry is empty or a path. t may be nil.
 func (t *coolify) declaresURL(name, value string) bool {
 	return t != nil && urlName.MatchString(name) && (value == "" || value[0] == '/')
 }
@@ -163,7 +165,7 @@ func (l *loader) generate(kind string, size int) string {
 	case "SUPABASESERVICE":
 		return l.supabaseToken("service_role")
 	}
-	// Some applications require every class of character.
+	// Include each character class, because some applications reject passwords that lack one.
 	text := randomText(1, upper) + randomText(1, lower) + randomText(1, digits)
 	if kind == "PASSWORDWITHSYMBOLS" {
 		text += randomText(1, "-_.~")

@@ -26,7 +26,8 @@ type serviceSettings struct {
 	Publish []portNumber   `json:"publish"` // container ports to publish even though they are database ports
 	Links   []string       `json:"links"`   // names of other projects to link to
 	OneShot *bool          `json:"one_shot"`
-	// DiscardWrites lists the container paths of mounts from the source whose writes may be lost.
+	// DiscardWrites lists container paths that are mounted from the source, and for which the user accepts that writes
+	// are lost.
 	DiscardWrites []string `json:"discard_writes"`
 	PreviewTasks  string   `json:"preview_tasks"` // "isolated", or an fsm.PreviewTasks value
 	// Timeout and Retries apply to jobs; see fsm.JobSpec.

@@ -89,8 +89,8 @@ func isRemote(name string) bool {
 	return strings.Contains(name, "://") || strings.HasPrefix(name, "git@") || strings.HasPrefix(name, "github.com/")
 }
 
-// resolve makes a document independent of its scope. It makes paths relative to the tree's root, and looks up the
-// values of variables that are listed without a value.
+// resolve rewrites a document so that it can be merged with files from other directories. It makes paths relative to
+// the tree's root, and fills in the variables that are listed without a value.
 func (l *loader) resolve(d *document, s scope) {
 	rebase := func(parent any, key string) {
 		if m, ok := parent.(map[string]any); ok {

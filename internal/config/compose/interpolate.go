@@ -26,7 +26,7 @@ var (
 	errTooLarge = errors.New("the value is too large or too deeply nested")
 
 	variableName = regexp.MustCompile(`^[A-Za-z_][A-Za-z0-9_]*`)
-	// secretName matches the names of variables that are certainly secret. pathName matches the exceptions.
+	// secretName matches variable names that indicate a secret. pathName matches exceptions, such as KEY_FILE.
 	secretName = regexp.MustCompile(`(?i)(^|_)(PASSWORD|PASSWD|PASS|SECRET|TOKEN|KEY|APIKEY)(_|$)|.PWD$`)
 	pathName   = regexp.MustCompile(`(?i)_(PATH|FILE|DIR|PORT|TAG|VERSION|IMAGE)$`)
 )

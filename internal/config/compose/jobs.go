@@ -13,7 +13,8 @@ import (
 	"kontiki/internal/jobs/cron"
 )
 
-// A job has the container keys of a service, so it is loaded as a service, with its triggers in the extension triggersKey.
+// triggersKey is the extension key that holds a job's triggers. A job has the same container settings as a service, so
+// it is loaded as a service with this additional key.
 const triggersKey = "x-kontiki-job-triggers"
 
 // jobsAsServices moves the document's jobs to its services.
@@ -21,7 +22,7 @@ func (l *loader) jobsAsServices(d *document) error {
 	jobs, ok := d.model["jobs"].(map[string]any)
 	services, isMapping := d.model["services"].(map[string]any)
 	if !ok || !isMapping && d.model["services"] != nil {
-		return nil // the schema reports it
+		return nil // schema validation reports an invalid type later
 	}
 	for _, name := range slices.Sorted(maps.Keys(jobs)) {
 		from, to := keyPath{"jobs", name}, keyPath{"services", name}
@@ -67,7 +68,7 @@ func validateJobs(services map[string]any) error {
 		if !ok {
 			continue
 		}
-		if m, ok := triggers.(map[string]any); ok && len(m) == 0 { // an earlier file may have the triggers
+		if m, ok := triggers.(map[string]any); ok && len(m) == 0 { // use a placeholder to pass validation: an earlier file may define the triggers
 			triggers = map[string]any{"manual": true}
 		}
 		job["triggers"], jobs[name] = triggers, job
@@ -89,7 +90,8 @@ func (s *service) isJob() bool {
 	return ok
 }
 
-// job completes the lifecycle of a job, and rejects the settings of a job in a service.
+// job converts the triggers and settings of a job. For a regular service, it rejects the settings that apply only to
+// jobs.
 func (s *service) job() {
 	for _, d := range s.out.DependsOn {
 		if s.service(d.Service).isJob() {

@@ -12,8 +12,8 @@ type support int
 
 const (
 	supported support = iota
-	adapted           // has an equivalent effect, which the row describes
-	noEffect          // accepted with everything below it, and reported in a note
+	adapted           // converted to an equivalent, which row.text describes
+	noEffect          // accepted, including nested keys, but ignored and reported in a note
 	refused           // an error, unless its value is false or empty
 )
 
@@ -23,7 +23,7 @@ type row struct {
 	parent  string
 	keys    string // separated by spaces
 	support support
-	text    string // what happens, or why not
+	text    string // describes the key's effect, or why it is not supported
 	instead string // alternative to suggest if the key is refused
 }
 

@@ -132,7 +132,7 @@ func (l *loader) merge(base *document, d document) (err error) {
 		remove(base.model, p)
 	}
 	base.origins.add(d.origins)
-	if l.merged += len(base.origins); l.merged > maxMerged { // each merge visits the whole model
+	if l.merged += len(base.origins); l.merged > maxMerged { // count the whole model, because each merge traverses all of it
 		l.fail(d.origins.find(nil), "use fewer files", "the application has too many large files to merge")
 		return errReported
 	}
@@ -179,7 +179,7 @@ func (l *loader) canonical(d *document, s scope) (err error) {
 		return err
 	}
 	services := child(d.model, "services")
-	if len(services) > 4*fsm.MaxServices { // profiles may still disable some services
+	if len(services) > 4*fsm.MaxServices { // allow more than the limit here, because profiles may disable some services
 		l.fail(d.origins.find(keyPath{"services"}), "split the application into several projects", "more than %d services", fsm.MaxServices)
 		return errReported
 	}
@@ -190,7 +190,7 @@ func (l *loader) canonical(d *document, s scope) (err error) {
 		l.fromTemplate(service)
 	}
 	casts := composego.ToOptions(&types.ConfigDetails{}, nil).Interpolate.TypeCastMapping
-	d.model, err = interpolation.Interpolate(d.model, interpolation.Options{TypeCastMapping: casts, // only converts types
+	d.model, err = interpolation.Interpolate(d.model, interpolation.Options{TypeCastMapping: casts, // only converts types; variables are already expanded
 		LookupValue: func(string) (string, bool) { return "", false },
 		Substitute:  func(text string, _ template.Mapping) (string, error) { return text, nil }})
 	if err == nil {
@@ -460,7 +460,7 @@ func (l *loader) envFile(at origin, name string, variables lookup) (map[string]s
 		}
 	})
 	if err != nil {
-		l.app.Incomplete = l.Partial // the file may require a variable that is set only on the cluster
+		l.app.Incomplete = l.Partial // with partial variables, the cause may be a variable that is set only on the cluster
 		message, hint := hintOf(err)
 		l.fail(at, hint, "%s", message)
 		return nil, errReported

@@ -165,8 +165,9 @@ func (s *service) mountBind(v types.ServiceVolumeConfig, at origin) {
 	}
 }
 
-// mountTree mounts a copy of a file or folder of the source. Writes to it are lost with the container, so it refuses a mount
-// that looks like a database's data. The cluster makes a similar check once it knows the image's VOLUME paths.
+// mountTree mounts a copy of a file or folder from the source. Writes to the copy are lost when the container is
+// removed, so mountTree rejects a mount that looks like a database's data directory. The cluster makes a similar check
+// once it knows the image's VOLUME paths.
 func (s *service) mountTree(source string, isDir bool, v types.ServiceVolumeConfig, at origin) {
 	m := fsm.Mount{Type: fsm.MountTree, Source: source, Target: v.Target, ReadOnly: v.ReadOnly}
 	switch {
@@ -272,9 +273,9 @@ func (c *converter) hasContent(dir string) bool {
 	return found
 }
 
-// overlap decides whether the service's old and new containers may use its data at the same time. Unless the compose
-// file allows it explicitly, they may only if the data already has concurrent writers: other replicas, or services with
-// the same image. A sidecar that mounts the volume does not count as such a writer. Read-only mounts do not make
+// overlap decides whether the service's old and new containers may access its volumes at the same time. They may if the
+// compose file explicitly allows it, or if the volumes already have concurrent writers: other replicas, or services
+// with the same image. A sidecar that mounts the volume does not count as such a writer. Read-only mounts do not make
 // overlap safe either, because the image may declare a writable volume of its own.
 func (s *service) overlap() {
 	order, several := "", s.spec.Replicas > 1 || s.spec.Replicas == fsm.ReplicasAll

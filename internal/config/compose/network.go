@@ -286,7 +286,7 @@ func (s *service) publish() {
 			s.fail(s.at(extension), "use the container port of an entry in ports", "x-kontiki.publish lists port %d, which is not in the service's ports", target)
 		}
 	}
-	private := map[string][]string{} // ports by reason
+	private := map[string][]string{} // unpublished ports, keyed by the reason
 	for _, p := range s.in.Ports {
 		first, _, _ := strings.Cut(p.Published, "-")
 		published, err := strconv.Atoi(cmp.Or(first, "0"))

@@ -10,9 +10,9 @@ import (
 	"kontiki/internal/secret"
 )
 
-// origin is where a value is written.
+// origin is the position of a value in a compose file.
 type origin struct {
-	job       bool // the key is below jobs; see jobsAsServices
+	job       bool // the key belongs to a job that is loaded as a service; see jobsAsServices
 	file      string
 	line      int
 	key       string   // dotted path, such as services.web.ports

@@ -20,7 +20,8 @@ import (
 // that they are sealed instead of being stored in the source archive.
 func FileVariable(name string) string { return fsm.SentFileVariable(fileID(name)) }
 
-// SourceFileVariable is like FileVariable for a file that a node has emptied in the source archive; see fsm.SealedSource.
+// SourceFileVariable is like FileVariable, for a file whose content a node has moved from the source archive into an
+// encrypted variable; see fsm.SealedSource.
 func SourceFileVariable(name string) string { return fsm.SourceFileVariable(fileID(name)) }
 
 // UnencryptedWarning returns the warning for a file of Inputs.Secret that cannot be sealed.
@@ -30,9 +31,9 @@ func UnencryptedWarning(name string) string {
 
 func fileID(name string) string { return strings.ReplaceAll(uniqueName(name), "-", "_") }
 
-// collectSecret adds the file at a key of a secret or an env_file entry to Inputs.Secret, so that it is sealed even if no enabled
-// service uses it. It skips a file that cannot be sealed, and one that a client would not upload. readSecret reports the problems of
-// the files that are used.
+// collectSecret adds the file named by entry[key] to Inputs.Secret, where entry is a secret or an env_file entry. This
+// ensures that the file is encrypted even if no enabled service uses it. Files that cannot be encrypted, or that a
+// client would not upload, are silently skipped; readSecret reports an error if a service uses one.
 func (l *loader) collectSecret(entry any, key string) {
 	fields, _ := entry.(map[string]any)
 	name, _ := fields[key].(string)
@@ -51,8 +52,9 @@ func (l *loader) collectSecret(entry any, key string) {
 	}
 }
 
-// sealer returns a function that replaces the sensitive values that were interpolated at a key with references to private variables,
-// so that the text can be stored unencrypted. The node expands them again.
+// sealer returns a function that removes secrets from the text of a key, so that the text can be stored unencrypted. It
+// replaces each sensitive value that was interpolated there with a reference to a private variable, which the node
+// expands later.
 func (s *service) sealer(at origin) func(text string) string {
 	values := map[string]string{} // secret values, keyed by private variable name
 	for _, name := range sortedSet(slices.Clone(at.variables)) {
@@ -61,7 +63,8 @@ func (s *service) sealer(at origin) func(text string) string {
 			continue
 		}
 		values[fsm.PrivateVariable(name)] = value
-		// Splitting a command into words may cut the value apart.
+		// Also replace each word of the value separately, because splitting a command into arguments may split the
+		// value too.
 		for i, part := range strings.FieldsFunc(value, func(r rune) bool { return strings.ContainsRune(" \t\r\n'\"\\", r) }) {
 			if part != value {
 				values[fsm.PrivateVariable(name+"."+strconv.Itoa(i))] = part

@@ -174,7 +174,7 @@ func (d *decoder) fill(out map[string]any, taken map[string]bool, n *yaml.Node, 
 		taken[key.Value] = true
 		at := p.with(key.Value)
 		if len(p) == 0 && strings.HasPrefix(key.Value, "x-") && key.Value != extension {
-			continue // an extension key only holds anchors, which are decoded where they are used
+			continue // skip top-level x- keys: they only hold YAML anchors, which are decoded where they are used
 		}
 		if err := d.record(key, at); err != nil {
 			return err
@@ -224,7 +224,7 @@ func (d *decoder) scalar(n *yaml.Node, p keyPath) (any, error) {
 	case nil, bool, int, float64:
 		return value, nil
 	}
-	if p.is("services.*.volumes.*.content") { // Coolify does not interpolate it
+	if p.is("services.*.volumes.*.content") { // like Coolify, do not expand variables in inline file content
 		return n.Value, nil
 	}
 	return d.interpolate(n, p)
@@ -298,7 +298,7 @@ func (d *decoder) partialValue(p keyPath, e *expansion) any {
 		}
 	}
 	d.app.Incomplete = true
-	if p.is("services.*.volumes.*.source") { // the long syntax requires a source
+	if p.is("services.*.volumes.*.source") { // return a placeholder, because the long syntax requires a source
 		return "/unknown"
 	}
 	return omitted{}

@@ -129,7 +129,7 @@ func (x Context) IsPublic(ctx context.Context) bool {
 		if err != nil {
 			return false
 		}
-		_ = res.Body.Close() // any response will do
+		_ = res.Body.Close() // any response proves that the certificate was accepted
 	}
 	return true
 }

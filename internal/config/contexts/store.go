@@ -89,10 +89,11 @@ func encode(x Context) ([]byte, error) {
 // updating serializes automatic updates of the context file, because a command may have several connections.
 var updating sync.Mutex
 
-// CacheNodes stores the node addresses in the context file, so that commands can still reach the cluster if the stored
-// server is lost. The cached nodes are verified with the context's CA. The parameter used is the context with which
-// peers was fetched. If it differs from the stored context, nothing is cached, because it may belong to another
-// cluster.
+// CacheNodes stores the addresses of peers in the context file, so that commands can still reach the cluster if the
+// stored server is lost. Connections to the cached nodes are verified with the context's CA.
+//
+// used is the context with which peers was fetched. If it differs from the stored context, nothing is cached, because
+// the peers may belong to another cluster.
 func (s Store) CacheNodes(used Context, peers []api.Peer) {
 	updating.Lock()
 	defer updating.Unlock()

@@ -149,7 +149,8 @@ func (c *Config) Origin(key string) string { return c.values[key].Origin }
 
 // checkPorts refuses two listeners on one port.
 func (c *Config) checkPorts() error {
-	keys := []string{"cluster_addr", "api_addr", "ingress_addr", "ingress_tls_addr"} // the default HTTPS port is not checked: the other listeners may use it
+	// ingress_tls_addr has no entry in defaults, because the other listeners are allowed to use the default HTTPS port.
+	keys := []string{"cluster_addr", "api_addr", "ingress_addr", "ingress_tls_addr"}
 	defaults := map[string]string{keys[0]: DefaultClusterAddr, keys[1]: DefaultAPIAddr, keys[2]: DefaultIngressAddr}
 	taken := map[string]string{} // setting key by port
 	for _, key := range keys {

@@ -14,8 +14,9 @@ import (
 	"kontiki/internal/config"
 )
 
-// The settings saved when a node was created (save.go) are read at every start. They keep overriding the
-// configuration file until a value in the file is edited; from then on the file decides that setting.
+// The settings that were saved when the node was created (see save.go) are read at every start. A saved setting
+// overrides the configuration file until the user edits that setting in the file. From then on, the file's value is
+// used.
 
 // loadSaved loads the saved settings from the data directory. Unless a configuration file is specified, it also loads
 // the configuration file that the saved settings name.
@@ -54,8 +55,8 @@ func (c *Config) loadSaved(keys []string) error {
 	return nil
 }
 
-// preferSaved makes the saved settings and the node's current addresses override the configuration file values that have
-// not been edited since the node was created.
+// preferSaved overrides values from the configuration file with the saved settings and the node's current addresses. It
+// skips the values that were edited in the file after the node was created.
 func (c *Config) preferSaved(dir string) {
 	if id, ok := c.src.Identity(dir); ok { // a missing identity is reported elsewhere
 		for i, text := range []string{id.Node, id.Advertise, id.ClusterAddr, id.APIAddr, id.IngressAddr, id.IngressTLSAddr} {
@@ -123,8 +124,8 @@ func (c *Config) dropOriginals(settings string) error {
 	return disk.Replace(settings, []byte(kept.String()))
 }
 
-// missingSecrets returns the settings that contain a password, and so were not saved, and that have no value at this
-// start.
+// missingSecrets returns the settings that must be supplied again but are unset. These settings were not saved when the
+// node was created, because they contain a password.
 func (c *Config) missingSecrets() (keys []string) {
 	for _, key := range input.List(c.saved[keyUnsaved].Text) {
 		if c.Text(key) == "" {

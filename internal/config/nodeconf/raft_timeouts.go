@@ -8,8 +8,8 @@ import (
 	"kontiki/internal/base/input"
 )
 
-// minRaftTimeout and maxRaftTimeout bound the Raft timeouts. With shorter ones, pauses on a busy machine look like a leader
-// failure. With longer ones, requests that are held during an election outlast the callers' timeouts.
+// minRaftTimeout and maxRaftTimeout bound the Raft timeouts. With shorter timeouts, a pause on a busy machine would
+// look like a leader failure. With longer ones, clients would time out while their requests wait for an election.
 const (
 	minRaftTimeout = 20 * time.Millisecond
 	maxRaftTimeout = 2 * time.Second

@@ -23,8 +23,9 @@ const SavedFile = "settings.yaml"
 const (
 	keyConfig  = "config"     // path of the configuration file
 	keyUnsaved = "give_again" // names of settings that were not saved because they contain a password
-	// keyOriginal is the prefix of the keys that record a fingerprint of a setting's original value in the
-	// configuration file. It is recorded for settings that were overridden or are stored in the node's identity.
+	// keyOriginal is the prefix of keys that record a setting's original value in the configuration file, as a
+	// fingerprint, so that later edits can be detected. Such a key exists for each setting that was overridden or is
+	// stored in the node's identity.
 	keyOriginal = "config_"
 )
 

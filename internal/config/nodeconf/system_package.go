@@ -33,7 +33,7 @@ func (s Sources) PackageConfig() string {
 }
 
 // PackageData returns the data directory of the installed package's node, or "" if there is none. If the user may not
-// access the directory, the error suggests running the command given in the parameter instead.
+// access the directory, the error's hint suggests the command passed as instead.
 func (s Sources) PackageData(instead string) (string, error) {
 	c := Config{file: s.PackageConfig()}
 	if c.file == "" {
