@@ -142,6 +142,8 @@ func TestVolumeDataIsReadAndRestored(t *testing.T) {
 	}
 	from.reads(t, d, "/data/x", "one")
 
+	from.checkScanPause(t, d)
+
 	// A copy container is removed when the process that started it exits, whatever it is doing. Containers that were
 	// never started and paused applications are kept.
 	image, err := from.ensureImage(t.Context(), discardProgress)
@@ -202,6 +204,32 @@ func TestVolumeDataIsReadAndRestored(t *testing.T) {
 	to.reads(t, d, "/cache/x", "two")
 	if err := to.StopContainer(t.Context(), d.Project, d.ID, time.Second); err != nil {
 		t.Error(err)
+	}
+}
+
+// checkScanPause checks that a scan fails if the pause does not hold, and that the deployment's container resumes.
+func (e *Engine) checkScanPause(t *testing.T, d *fsm.Deployment) {
+	t.Helper()
+	scan := func(limit time.Duration, during func(out io.Reader) error) error {
+		_, err := e.ScanVolumes(t.Context(), "shop", []string{"data"}, limit, func(_ io.Writer, out io.Reader, pause func(func() error) error) error {
+			return pause(func() error { return during(out) })
+		})
+		e.reads(t, d, "/data/x", "one")
+		return err
+	}
+	err := scan(200*time.Millisecond, func(out io.Reader) error {
+		_, err := io.Copy(io.Discard, out) // the helper has received no request, and never responds
+		return err
+	})
+	if errs.CodeOf(err) != errs.Timeout {
+		t.Errorf("a scan that exceeds its maximum pause: %v", err)
+	}
+	err = scan(time.Minute, func(io.Reader) error {
+		mounts, err := e.existingMounts(t.Context(), "shop", []string{"data"})
+		return errors.Join(err, e.copyVolumes(t.Context(), "shop", "pack", mounts, nil, io.Discard))
+	})
+	if errs.CodeOf(err) != errs.Conflict {
+		t.Errorf("a scan during which a container started and exited: %v", err)
 	}
 }
 

@@ -33,6 +33,9 @@ var pauseLease = 30 * time.Second
 // errPauseEnded marks a copy during which a container may have written to its volumes.
 var errPauseEnded = errors.New("the volume copy was discarded because the containers resumed before it finished")
 
+// leaseExpired starts the watchdog's message about an expired lease.
+const leaseExpired = "the copy made no progress for"
+
 // HoldPaused pauses containers and writes one line to out. It resumes the containers when the reader in reaches its
 // end, when no data arrives on that reader for the duration of the lease, or when ctx is canceled. It returns nil only
 // if the reader reached its end and no container ran in the meantime.
@@ -72,7 +75,7 @@ func HoldPaused(ctx context.Context, ids []string, lease time.Duration, in io.Re
 func awaitRelease(ctx context.Context, lease time.Duration, in io.Reader) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	expiry := time.AfterFunc(lease, func() { cancel(fmt.Errorf("the copy made no progress for %s", lease)) })
+	expiry := time.AfterFunc(lease, func() { cancel(fmt.Errorf("%s %s", leaseExpired, lease)) })
 	defer expiry.Stop()
 	go func() {
 		_, _ = io.Copy(writerFunc(func(b []byte) (int, error) { expiry.Reset(lease); return len(b), nil }), in) // a read error also releases the pause

@@ -5,9 +5,12 @@ import (
 	"errors"
 	"io"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/docker/docker/api/types/container"
+	"github.com/docker/docker/api/types/events"
+	"github.com/docker/docker/api/types/filters"
 	"github.com/docker/docker/api/types/mount"
 
 	"kontiki/errs"
@@ -23,10 +26,6 @@ func (e *Engine) ScanVolumes(ctx context.Context, project string, names []string
 	if len(mounts) < len(names) {
 		return 0, errs.New(errs.NotFound, "a volume of project %q is missing", project).WithHint("list its volumes: kontiki volume list %s", project)
 	}
-	pause := func(during func() error) (err error) {
-		paused, err = e.pauseWriters(ctx, project, mounts, maxPause, during)
-		return err
-	}
 	err = e.withCopier(ctx, project, "scan", mounts, func(copier string) error {
 		stdin, in := io.Pipe()
 		out, stdout := io.Pipe()
@@ -37,7 +36,13 @@ func (e *Engine) ScanVolumes(ctx context.Context, project string, names []string
 			stdout.Close()
 			ended <- err
 		}()
-		err := session(in, out, pause)
+		err := session(in, out, func(during func() error) (err error) {
+			paused, err = e.pauseWriters(ctx, project, mounts, maxPause, func(ctx context.Context) error {
+				defer context.AfterFunc(ctx, func() { out.Close() })() // do not keep the containers locked for a scan that will be discarded
+				return during()
+			})
+			return err
+		})
 		in.CloseWithError(err)
 		out.Close()
 		failed := <-ended
@@ -62,7 +67,7 @@ func (e *Engine) existingMounts(ctx context.Context, project string, names []str
 
 // pauseWriters calls during while all containers that use the volumes are paused, and returns how long that took. The lease
 // is never renewed, so the watchdog resumes the containers after limit, whatever happens to this process.
-func (e *Engine) pauseWriters(ctx context.Context, project string, mounts []mount.Mount, limit time.Duration, during func() error) (time.Duration, error) {
+func (e *Engine) pauseWriters(ctx context.Context, project string, mounts []mount.Mount, limit time.Duration, during func(context.Context) error) (time.Duration, error) {
 	release, err := e.lockVolumes(ctx, project)
 	if err != nil {
 		return 0, err
@@ -73,18 +78,22 @@ func (e *Engine) pauseWriters(ctx context.Context, project string, mounts []moun
 	if err != nil {
 		return 0, err
 	}
+	since, err := e.engineTime(ctx)
+	if err != nil {
+		return 0, err
+	}
 	users, err := e.volumeUsers(ctx, project, mounts)
 	if err != nil {
 		return 0, err
 	}
 	var start time.Time
-	err = e.whilePausedFor(ctx, users, limit, io.Discard, func(context.Context, io.Writer) error {
+	err = e.whilePausedFor(ctx, users, limit, io.Discard, func(ctx context.Context, _ io.Writer) error {
 		start = time.Now()
-		return during()
+		return during(ctx)
 	})
 	paused := time.Since(start)
 	switch {
-	case errors.Is(err, errPauseEnded) && !start.IsZero() && paused >= limit:
+	case errors.Is(err, errPauseEnded) && strings.Contains(err.Error(), leaseExpired):
 		return 0, errs.New(errs.Timeout, "the changes could not be copied within the maximum pause of %s", limit).WithHint("raise snapshots.max_pause, or use --max-pause")
 	case err != nil:
 		return 0, err
@@ -92,10 +101,50 @@ func (e *Engine) pauseWriters(ctx context.Context, project string, mounts []moun
 		paused = 0
 	}
 	after, err := e.volumeUsers(ctx, project, mounts)
-	if err == nil && slices.ContainsFunc(after, func(id string) bool { return !slices.Contains(users, id) }) {
-		err = errs.New(errs.Conflict, "a container started while the volumes were read").WithHint("try again")
+	if err != nil {
+		return 0, err
+	}
+	exited, err := e.unmountedSince(ctx, since, mounts) // a job may have started and finished during the pause
+	if err == nil && slices.ContainsFunc(append(after, exited...), func(id string) bool { return !slices.Contains(users, id) }) {
+		err = errs.New(errs.Conflict, "another container used the volumes during the pause").WithHint("try again")
 	}
 	return paused, err
+}
+
+// engineTime returns the time of the engine's clock, in RFC 3339 format.
+func (e *Engine) engineTime(ctx context.Context) (now string, err error) {
+	err = call(ctx, e.limits.call, "read the engine's time", func(ctx context.Context) error {
+		info, err := e.api.Info(ctx)
+		now = info.SystemTime
+		return err
+	})
+	return now, err
+}
+
+// unmountedSince returns the containers that have unmounted one of the volumes since the given engineTime.
+func (e *Engine) unmountedSince(ctx context.Context, since string, of []mount.Mount) (ids []string, err error) {
+	until, err := e.engineTime(ctx)
+	if err != nil {
+		return nil, err
+	}
+	args := filters.NewArgs(filters.Arg("type", string(events.VolumeEventType)), filters.Arg("event", string(events.ActionUnmount)))
+	err = call(ctx, e.limits.call, "list volume events", func(ctx context.Context) error {
+		messages, ended := e.api.Events(ctx, events.ListOptions{Since: since, Until: until, Filters: args})
+		for {
+			select {
+			case m := <-messages:
+				if slices.ContainsFunc(of, func(o mount.Mount) bool { return o.Source == m.Actor.ID }) {
+					ids = append(ids, m.Actor.Attributes["container"])
+				}
+			case err := <-ended:
+				if errors.Is(err, io.EOF) {
+					return nil
+				}
+				return err
+			}
+		}
+	})
+	return ids, err
 }
 
 // volumeUsers returns the project's running containers, including tasks, that mount one of the volumes.
