@@ -6,8 +6,10 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
+	"net/url"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"syscall"
 
@@ -82,26 +84,38 @@ func (p *packer) header(path, name string, info fs.FileInfo) (*tar.Header, error
 
 // Xattrs adds a file's user and ACL extended attributes to the PAX records of its header.
 func Xattrs(path string, into map[string]string) error {
-	size, err := unix.Llistxattr(path, nil)
-	if err != nil || size <= 0 {
-		return nil // the file system has no extended attributes
-	}
-	names := make([]byte, size)
-	if size, err = unix.Llistxattr(path, names); err != nil {
-		return err
-	}
-	for name := range strings.SplitSeq(strings.TrimRight(string(names[:size]), "\x00"), "\x00") {
-		if !strings.HasPrefix(name, "user.") && !strings.HasPrefix(name, "system.posix_acl_") {
-			continue
-		}
+	names, err := xattrNames(path)
+	for _, name := range names {
 		value := make([]byte, 64<<10) // the kernel's maximum
 		n, err := unix.Lgetxattr(path, name, value)
 		if err != nil {
 			return fmt.Errorf("read the attribute %s of %s: %w", name, path, err)
 		}
-		into[recordXattr+name] = string(value[:n])
+		if strings.Contains(name, "=") {
+			into[recordEscapedXattr+url.QueryEscape(name)] = string(value[:n])
+		} else {
+			into[recordXattr+name] = string(value[:n])
+		}
 	}
-	return nil
+	return err
+}
+
+// xattrNames lists a file's user and ACL extended attributes.
+func xattrNames(path string) ([]string, error) {
+	size, err := unix.Llistxattr(path, nil)
+	if errors.Is(err, unix.ENOTSUP) || err == nil && size == 0 {
+		return nil, nil
+	}
+	list := make([]byte, max(size, 0))
+	if err == nil {
+		size, err = unix.Llistxattr(path, list)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("list the attributes of %s: %w", path, err)
+	}
+	return slices.DeleteFunc(strings.Split(string(list[:size]), "\x00"), func(name string) bool {
+		return !strings.HasPrefix(name, "user.") && !strings.HasPrefix(name, "system.posix_acl_")
+	}), nil
 }
 
 func (p *packer) file(path string, h *tar.Header) error {

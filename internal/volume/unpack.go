@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net/url"
 	"os"
 	"path/filepath"
 	"slices"
@@ -31,8 +32,8 @@ func Unpack(root string, r io.Reader) error {
 	if err != nil {
 		return fmt.Errorf("unpack into %s: %w", root, err)
 	}
-	for _, h := range slices.Backward(folders) { // done last, because adding entries changes a folder's modification time
-		if err := dated(filepath.Join(root, h.Name), h.ModTime); err != nil {
+	for _, h := range slices.Backward(folders) { // done last, because new entries change a folder's modification time and inherit its default ACL
+		if err := setMetadata(filepath.Join(root, h.Name), h); err != nil {
 			return err
 		}
 	}
@@ -71,13 +72,22 @@ func walk(r io.Reader, visit func(*tar.Header, io.Reader) error) error {
 	}
 }
 
-// empty removes the contents of root's subdirectories, but not the subdirectories, which are volume mount points.
+// empty removes the contents and extended attributes of root's subdirectories, but not the subdirectories, which are volume mount points.
 func empty(root string) error {
 	below, err := filepath.Glob(filepath.Join(root, "*"))
 	if err != nil {
 		return err
 	}
 	for _, dir := range below {
+		attributes, err := xattrNames(dir)
+		if err != nil {
+			return err
+		}
+		for _, name := range attributes {
+			if err := unix.Lremovexattr(dir, name); err != nil {
+				return fmt.Errorf("remove the attribute %s of %s: %w", name, dir, err)
+			}
+		}
 		entries, err := os.ReadDir(dir)
 		if err != nil {
 			return err
@@ -96,7 +106,7 @@ func place(root string, h *tar.Header, content io.Reader) error {
 	var err error
 	switch h.Typeflag {
 	case tar.TypeDir:
-		err = os.MkdirAll(path, 0o700)
+		return os.MkdirAll(path, 0o700)
 	case tar.TypeReg:
 		err = fill(path, h, content)
 	case tar.TypeSymlink:
@@ -109,6 +119,10 @@ func place(root string, h *tar.Header, content io.Reader) error {
 	if err != nil {
 		return err
 	}
+	return setMetadata(path, h)
+}
+
+func setMetadata(path string, h *tar.Header) error {
 	if err := os.Lchown(path, h.Uid, h.Gid); err != nil {
 		return err
 	}
@@ -118,7 +132,15 @@ func place(root string, h *tar.Header, content io.Reader) error {
 		}
 	}
 	for name, value := range h.PAXRecords {
-		if attribute, is := strings.CutPrefix(name, recordXattr); is {
+		attribute, is := strings.CutPrefix(name, recordXattr)
+		if escaped, found := strings.CutPrefix(name, recordEscapedXattr); found {
+			var err error
+			if attribute, err = url.QueryUnescape(escaped); err != nil {
+				return err
+			}
+			is = true
+		}
+		if is {
 			if err := unix.Lsetxattr(path, attribute, []byte(value), 0); err != nil && !errors.Is(err, unix.EOPNOTSUPP) {
 				return fmt.Errorf("set the attribute %s of %s: %w", attribute, path, err)
 			}

@@ -14,6 +14,8 @@ import (
 const (
 	recordSize  = "KONTIKI.size" // full size of a sparse file, in bytes
 	recordXattr = "SCHILY.xattr."
+	// recordEscapedXattr is followed by the URL-encoded name of an attribute that contains "=", which PAX keys cannot.
+	recordEscapedXattr = "KONTIKI.xattr."
 )
 
 // end is the name of the last entry. An archive without it is truncated.
