@@ -69,10 +69,28 @@ func (t *Volumes) Open(ctx context.Context, node, project string) (r io.ReadClos
 	r, w := io.Pipe()
 	go func() {
 		var err error
-		found, err = t.Engine.ReadVolumes(ctx, project, w)
+		found, err = t.read(ctx, project, w)
 		w.CloseWithError(err)
 	}()
 	return r, func() []string { return found }, nil
+}
+
+// read writes a project's local volume data to w. It fails if a restore from a snapshot may have changed the data meanwhile.
+func (t *Volumes) read(ctx context.Context, project string, w io.Writer) ([]string, error) {
+	latest := func() *fsm.Restore {
+		if p := t.Replica.State().Project(project); p != nil && p.Restore != nil {
+			return p.Restore
+		}
+		return &fsm.Restore{}
+	}
+	before := latest()
+	if before.Node != t.Node || !before.Active() {
+		names, err := t.Engine.ReadVolumes(ctx, project, w)
+		if err != nil || latest().ID == before.ID {
+			return names, err
+		}
+	}
+	return nil, errs.New(errs.Conflict, "its volumes are being restored from snapshot %d", latest().Snapshot)
 }
 
 // serveVolumes streams a project's local volume data to another node.
@@ -82,7 +100,7 @@ func (t *Volumes) serveVolumes(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	w.Header().Set("Trailer", headerVolumes)
-	names, err := t.Engine.ReadVolumes(r.Context(), r.PathValue("project"), deadlineWriter{w, http.NewResponseController(w)})
+	names, err := t.read(r.Context(), r.PathValue("project"), deadlineWriter{w, http.NewResponseController(w)})
 	if err != nil {
 		t.Logger.Warn("failed to read volume data", "project", r.PathValue("project"), "error", err)
 		panic(http.ErrAbortHandler) // ending the response normally would make partial data look complete
