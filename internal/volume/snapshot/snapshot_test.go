@@ -215,7 +215,9 @@ func TestDamageIsDetectedRepairedAndNotInherited(t *testing.T) {
 	for _, digest := range []string{r.Root, root.Manifest.Digest, root.Packs[0].Digest} {
 		good, err := os.ReadFile(f.blobPath(digest))
 		must(t, err)
-		for _, damage := range []func(string){f.corrupt, func(d string) { must(t, f.Blobs.Remove(d)) }} {
+		remove := func(d string) { must(t, f.Blobs.Remove(d)) }
+		unreadable := func(d string) { remove(d); must(t, unix.Mkfifo(f.blobPath(d), 0o600)) }
+		for _, damage := range []func(string){f.corrupt, remove, unreadable} {
 			damage(digest)
 			var archive bytes.Buffer
 			if f.export(r.Root, &archive) == nil || volume.Check(&archive) == nil {

@@ -99,15 +99,15 @@ func (s *Store) put(ctx context.Context, b []byte) (blob.Ref, error) {
 	return s.Blobs.Put(ctx, bytes.NewReader(b), 0)
 }
 
-// Fetch makes sure that the store has all files of a snapshot. It calls download for each file that is missing or
-// damaged. It reads only the files that are not in verified, and adds them to it.
+// Fetch makes sure that the store has all files of a snapshot. It calls download for each file that is missing, damaged or
+// unreadable. It reads only the files that are not in verified, and adds them to it.
 func (s *Store) Fetch(ctx context.Context, digest string, verified map[string]bool, download func(ctx context.Context, digest string) error) error {
 	ensure := func(f blob.Ref) error {
 		_, err := s.Blobs.Stat(f.Digest)
 		if err == nil && !verified[f.Digest] {
 			err = s.Blobs.Verify(ctx, f.Digest, nil)
 		}
-		if code := errs.CodeOf(err); code == errs.NotFound || code == errs.Digest {
+		if err != nil && ctx.Err() == nil { // including I/O errors, which is how most disks report damage
 			if err = s.checkSpace(f.Size); err == nil {
 				err = download(ctx, f.Digest)
 			}

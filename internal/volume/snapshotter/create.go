@@ -37,6 +37,11 @@ func due(s *fsm.State, p *fsm.Project, node string, now fsm.Time) bool {
 
 // create creates a pending snapshot and reports the result. If the node stops first, it starts over after the restart.
 func (m *Snapshotter) create(ctx context.Context, v *fsm.VolumeSnapshot) error {
+	ctx, cancel := m.while(ctx, func(s *fsm.State) bool {
+		now := s.VolumeSnapshot(v.Project, v.Number)
+		return now != nil && now.Ref() == v.Ref()
+	})
+	defer cancel()
 	m.files.RLock()
 	defer m.files.RUnlock()
 	report, err := m.scan(ctx, v)
@@ -44,7 +49,7 @@ func (m *Snapshotter) create(ctx context.Context, v *fsm.VolumeSnapshot) error {
 		report, err = m.scan(ctx, v)
 	}
 	if ctx.Err() != nil {
-		return ctx.Err()
+		return nil
 	}
 	if err != nil {
 		m.Logger.Warn("snapshot failed", "project", v.Project, "snapshot", v.Number, "error", err)

@@ -3,7 +3,6 @@ package snapshotter
 import (
 	"cmp"
 	"context"
-	"errors"
 	"io"
 	"slices"
 	"time"
@@ -20,6 +19,11 @@ const stopTimeout = 15 * time.Minute
 // restore runs the current phase of a project's restore and reports the result. Every phase can be repeated.
 func (m *Snapshotter) restore(ctx context.Context, s *fsm.State, p *fsm.Project) (err error) {
 	r := p.Restore
+	ctx, cancel := m.while(ctx, func(s *fsm.State) bool {
+		now := s.Project(p.Name)
+		return now != nil && now.Restore != nil && now.Restore.ID == r.ID
+	})
+	defer cancel()
 	v := s.VolumeSnapshot(p.Name, r.Snapshot)
 	report := fsm.RestoreReport{Project: p.Name, ID: r.ID, Phase: r.Phase}
 	switch r.Phase {
@@ -34,7 +38,7 @@ func (m *Snapshotter) restore(ctx context.Context, s *fsm.State, p *fsm.Project)
 		err = m.write(ctx, s.ActiveOf(p), v, r)
 	}
 	if ctx.Err() != nil {
-		return ctx.Err()
+		return nil
 	}
 	if report.Error = describe(err); err != nil && report.Error == r.Error {
 		return err
@@ -42,9 +46,6 @@ func (m *Snapshotter) restore(ctx context.Context, s *fsm.State, p *fsm.Project)
 	_, failed := m.commit(ctx, report)
 	if !r.Incomplete { // the restore has failed and is not retried
 		return failed
-	}
-	if now := m.Replica.State().Project(p.Name); err == nil && now != nil && now.Restore.Active() && now.Restore.Error != "" {
-		err = errors.New(now.Restore.Error) // the state did not allow the next phase
 	}
 	return cmp.Or(err, failed)
 }
@@ -107,10 +108,10 @@ func (m *Snapshotter) write(ctx context.Context, live *fsm.Deployment, v *fsm.Vo
 	if live == nil {
 		return errs.New(errs.Conflict, "project %q has no live deployment", v.Project)
 	}
-	if _, err := m.awaitStop(ctx, v.Project, r); err != nil { // the helper of an interrupted attempt may still be running
-		return err
-	}
 	return m.export(ctx, v, r.Volumes, func(archive io.Reader) error {
+		if _, err := m.awaitStop(ctx, v.Project, r); err != nil { // the helper of an interrupted attempt may still be running
+			return err
+		}
 		if err := fault.Point("snapshot.write.before"); err != nil {
 			return err
 		}

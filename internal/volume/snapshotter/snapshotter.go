@@ -93,6 +93,23 @@ func awaitChange(ctx context.Context, changed <-chan struct{}, timeout time.Dura
 	}
 }
 
+// while returns a context that is canceled once wanted returns false. A job that outlived its project could otherwise
+// read or overwrite the volumes of a new project with the same name.
+func (m *Snapshotter) while(ctx context.Context, wanted func(*fsm.State) bool) (context.Context, context.CancelFunc) {
+	ctx, cancel := context.WithCancel(ctx)
+	go func() {
+		defer cancel()
+		for changed := m.Replica.Changed(); wanted(m.Replica.State()); changed = m.Replica.Changed() {
+			select {
+			case <-changed:
+			case <-ctx.Done():
+				return
+			}
+		}
+	}()
+	return ctx, cancel
+}
+
 // work runs a project's jobs one at a time, until none is left.
 func (m *Snapshotter) work(ctx context.Context, project string, slots chan struct{}) {
 	for ctx.Err() == nil {
