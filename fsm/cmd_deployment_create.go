@@ -119,7 +119,7 @@ func (t *tx) createDeployment(cmd Command, b DeploymentCreate, what string) (any
 	if _, err := t.domains(b.Project, d.Spec.Domains); err != nil {
 		return nil, err
 	}
-	older, err := t.checkQueueLimits(b.Project)
+	older, err := t.checkQueue(b.Project)
 	if err != nil {
 		return nil, err
 	}
@@ -153,8 +153,12 @@ func (t *tx) enqueue(d *Deployment, actor, what string, older []*Deployment) {
 	t.pruneDeployments(p.Name)
 }
 
-// checkQueueLimits returns the project's queued deployments, or an error if the project's or the cluster's queue is full.
-func (t *tx) checkQueueLimits(project string) ([]*Deployment, error) {
+// checkQueue returns the project's queued deployments. It returns an error if the project's or the cluster's queue is full, or
+// during a restore, which could not stop and start the services while a deployment is in progress.
+func (t *tx) checkQueue(project string) ([]*Deployment, error) {
+	if p := t.state().Project(project); p != nil && p.Restore.Active() {
+		return nil, p.checkNoRestore()
+	}
 	total := 0
 	var own []*Deployment
 	for q := range t.state().DeploymentsIn(StatusQueued) {

@@ -63,7 +63,7 @@ func applyDeploymentRollback(t *tx, cmd Command, b DeploymentRollback) (any, err
 	if err := s.CheckStateful(d); err != nil {
 		return nil, err
 	}
-	older, err := t.checkQueueLimits(p.Name)
+	older, err := t.checkQueue(p.Name)
 	if err != nil {
 		return nil, err
 	}

@@ -75,7 +75,7 @@ func (t *tx) operate(cmd Command, op Operation, b ProjectConfigure) (any, error)
 	if d == nil {
 		return DeploymentCreated{ID: p.Active, Number: s.ActiveOf(p).Number, Unchanged: true}, nil
 	}
-	older, err := t.checkQueueLimits(p.Name)
+	older, err := t.checkQueue(p.Name)
 	if err != nil {
 		return nil, err
 	}

@@ -118,11 +118,18 @@ func applyRestoreStart(t *tx, _ Command, b RestoreStart) (any, error) {
 	default:
 		r.Volumes = []string{b.Volume}
 	}
-	if _, err := s.operable(p); err != nil {
+	live, err := s.operable(p)
+	if err != nil {
 		return nil, err
 	}
 	if r.Node, err = s.restoreTarget(p, v, r.Volumes, b.To); err != nil {
 		return nil, err
+	}
+	for w := range s.WorkloadsOf(p.Name) {
+		if w.Status == StatusPreview && w.Live() && w.Serves(r.Node) && slices.ContainsFunc(r.Volumes, w.mounts) {
+			return nil, errs.New(errs.Conflict, "preview #%d uses the volumes of project %q", w.Number, p.Name).
+				WithHint("deploy the project without overlap: true, which removes such previews, and try again")
+		}
 	}
 	if old := p.Restore; old.Active() { // a restore that keeps failing can be replaced by one that overwrites the same volumes
 		if old.Error == "" || old.Node != r.Node || slices.ContainsFunc(old.Volumes, func(n string) bool { return !slices.Contains(r.Volumes, n) }) {
@@ -132,8 +139,12 @@ func applyRestoreStart(t *tx, _ Command, b RestoreStart) (any, error) {
 			return nil, invalid("volume", "the unfinished restore covers only %s", strings.Join(old.Volumes, ", ")).WithHint("restore the same volumes first")
 		}
 		r.Incomplete, r.Previous, r.Services = old.Incomplete, old.Previous, old.Services
-	} else if old != nil && old.Error == nodeRemoved {
-		r.Services = old.Services // they are still stopped
+	} else if old != nil && old.Error == nodeRemoved { // its services are still stopped, unless a deployment has removed them
+		for _, name := range old.Services {
+			if slices.Contains(live.serviceNames(), name) {
+				r.Services = with(r.Services, name)
+			}
+		}
 	}
 	t.putRestore(p.Name, r)
 	return nil, nil
@@ -200,9 +211,6 @@ func applyRestoreReport(t *tx, cmd Command, b RestoreReport) (any, error) {
 		return nil, errs.New(errs.BadCommand, "the restore report is not valid")
 	}
 	r.Error = b.Error
-	if _, err := s.operable(p); err != nil && r.Error == "" && r.Phase == RestoreVerifying {
-		r.Error = errs.From(err).Message
-	}
 	switch {
 	case r.Error != "" && r.Incomplete:
 	case r.Error != "":

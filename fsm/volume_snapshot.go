@@ -160,7 +160,8 @@ const (
 	keepFailed     = 3
 )
 
-// pruneSnapshots applies retention to the project's snapshots from one node. Manual snapshots are kept until they are deleted.
+// pruneSnapshots applies retention to the project's snapshots from one node. Manual snapshots are kept until they are deleted,
+// and so are scheduled ones while the schedule is off, because the limits that they were kept under are then unknown.
 func (t *tx) pruneSnapshots(p *Project, node string) {
 	policy := t.state().SnapshotPolicy(p)
 	periods := []struct {
@@ -180,7 +181,7 @@ func (t *tx) pruneSnapshots(p *Project, node string) {
 			}
 			continue
 		}
-		keep := v.Trigger == SnapshotManual || p.Restore.uses(v.Number) || seen[v.Trigger] < keepPerTrigger
+		keep := v.Trigger == SnapshotManual || v.Trigger == SnapshotSchedule && !policy.Enabled() || p.Restore.uses(v.Number) || seen[v.Trigger] < keepPerTrigger
 		if len(v.Copies) > 0 { // a snapshot that cannot be restored does not displace one that can
 			seen[v.Trigger]++
 			for i := range periods {

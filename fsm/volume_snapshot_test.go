@@ -176,3 +176,52 @@ func TestRestoreMovesVolumesOnlyFromARemovedNode(t *testing.T) {
 		}
 	}
 }
+
+func TestDisablingTheScheduleKeepsSnapshots(t *testing.T) {
+	const week = 7 * 24 * 3_600_000
+	l := newSnapshotLog(t, fsm.SnapshotPolicy{Every: week, KeepWeekly: 52}, false)
+	for i := range fsm.Time(30) {
+		l.Must(t, fsm.SnapshotOrder{Project: "db", Node: "n1"})
+		l.finish(fsm.Now()+i*week, "")
+	}
+	spec := l.State().ActiveOf(l.project()).Spec
+	spec.Snapshots = fsm.SnapshotPolicy{}
+	l.DeployImage(t, "db", "n1", spec)
+	l.Must(t, fsm.SnapshotCreate{Project: "db"})
+	l.finish(0, "")
+	if got := len(l.State().VolumeSnapshots("db")); got != 31 {
+		t.Errorf("kept %d of 31 snapshots", got)
+	}
+}
+
+func TestRestoreRefusesDeployments(t *testing.T) {
+	l := newSnapshotLog(t, fsm.SnapshotPolicy{}, false)
+	l.Must(t, fsm.SnapshotCreate{Project: "db"})
+	l.finish(0, "")
+	l.Must(t, restoreOf(1))
+	live := l.State().ActiveOf(l.project())
+	for _, next := range []fsm.RestorePhase{fsm.RestoreStopping, fsm.RestoreWriting, fsm.RestoreComplete} {
+		l.refuse(errs.Conflict, fsm.DeploymentCreate{ID: fsm.NewID(), Project: "db", Source: live.Source, Spec: live.Spec})
+		if next != fsm.RestoreStopping {
+			l.refuse(errs.Conflict, fsm.ProjectStart{ID: fsm.NewID(), Project: "db"})
+		}
+		l.report("", next)
+	}
+	if r := l.project().Restore; !r.Started {
+		t.Errorf("the restore is %+v", r)
+	}
+}
+
+func TestRestoreIsRefusedWhileAPreviewUsesTheVolumes(t *testing.T) {
+	l := newSnapshotLog(t, fsm.SnapshotPolicy{}, false)
+	l.Must(t, fsm.SnapshotCreate{Project: "db"})
+	l.finish(0, "")
+	live, id := l.State().ActiveOf(l.project()), fsm.NewID()
+	spec := live.Spec
+	spec.Container.Overlap = true
+	l.Must(t, fsm.DeploymentCreate{ID: id, Project: "db", Source: live.Source, Spec: spec, Preview: true}, fsm.DeploymentStart{ID: id, Builder: "n1", Targets: []string{"n1"}})
+	l.FinishImage(t, id, "n1")
+	if err := l.Try(restoreOf(1)); err == nil || !strings.Contains(err.Error(), "preview #2") {
+		t.Errorf("got %v, want a conflict with the preview", err)
+	}
+}
