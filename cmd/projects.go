@@ -126,6 +126,9 @@ func (p *projectDeleteCmd) run(ctx context.Context, name string) error {
 			p.app.say("- delete the volume data in %s", v.Path)
 		}
 	}
+	if project.LastSnapshot > 0 {
+		p.app.say("- delete all snapshots of its volumes")
+	}
 	if err := p.app.confirm(p.yes, fmt.Sprintf("Permanently delete project %s?", name)); err != nil {
 		return err
 	}
