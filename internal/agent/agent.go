@@ -28,7 +28,8 @@ type Config struct {
 	Inspector   Inspector
 	Apps        Apps
 	Logger      *slog.Logger
-	// Hint notifies the leader of a local change to a project, or to the whole node if project is "". It may be nil.
+	// Hint notifies the leader that something on this node has changed in the given project. project is "" for a change
+	// that affects the whole node. Hint may be nil.
 	Hint func(project, what string)
 	// Heartbeat is the interval between the heartbeats of a running step (default 15 s).
 	Heartbeat time.Duration
@@ -71,7 +72,7 @@ type Agent struct {
 	drains      *lock.Semaphore // limits container drains and volume adoption, so that they do not block other jobs
 	builds      chan struct{}   // limits image builds
 	done        chan struct{}   // signals that a job has ended
-	runEnded    chan struct{}   // signals that a run may have left a container
+	runEnded    chan struct{}   // signals that a job run has ended, so its container may need to be removed
 
 	locks   *lock.Locks // per project: shared for normal work, exclusive for removals
 	starts  lock.Locks  // start and task locks; see startLock and taskLock
@@ -97,18 +98,19 @@ type Agent struct {
 	zombies  zombies
 }
 
-// These jobs run to completion and are not canceled by state changes.
+// Kinds of jobs that run to completion. A state change does not cancel them.
 const (
 	jobSwitch = "switch"
 	jobResume = "resume"
-	// jobDescribe reports the volumes that an image declares. jobKeep preserves a container's data in such volumes.
+	// jobDescribe reports the paths that an image declares with VOLUME. jobKeep preserves the data that a container has
+	// written to those paths.
 	jobDescribe = "describe"
 	jobKeep     = "keep"
 	jobIdentify = "identify" // reports the IDs of a deployment's volumes
 )
 
-// jobKey identifies a job. A step is identified by deployment, phase and attempt, a symlink switch or a resume by
-// project, and a repair by ID and attempt.
+// jobKey identifies a job. Which fields are set depends on the job: deployment, phase and attempt for a step; the
+// project for a symlink switch or a resume; ID and attempt for a repair.
 type jobKey struct {
 	kind    string
 	id      string

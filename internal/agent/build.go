@@ -90,7 +90,8 @@ func (st *step) buildSource(ctx context.Context, archive Blob) (fsm.StepReport, 
 	return report, nil
 }
 
-// sealed returns the spec from the source, with its environment encrypted for the Raft log.
+// sealed returns the spec that was read from the source. Its variables are encrypted, so that it can be stored in the
+// Raft log.
 func (st *step) sealed(ctx context.Context, found Inspection) (*fsm.Spec, error) {
 	spec := *found.Spec
 	if len(found.Env) == 0 {
@@ -114,8 +115,8 @@ func (st *step) requireLevel(l RequiredLevel) error {
 	return fsm.UpgradePending(l.Level, has, nil).WithHint("nodes with an older version cannot use %s: see `kontiki upgrade`", l.What)
 }
 
-// buildImage builds the image in a build slot and saves it as a blob, because the image is in no registry. Build steps
-// can read the deployment's variables and env (the project file's variables) as secrets.
+// buildImage waits for a build slot, builds the image and saves it as a blob, because other nodes cannot pull it from a
+// registry. The deployment's variables and env (the project file's variables) are available to build steps as secrets.
 func (st *step) buildImage(ctx context.Context, archive Blob, spec fsm.Spec, env map[string]string, report *fsm.StepReport) error {
 	ref, err := st.build(ctx, archive, spec.Build, env)
 	if err != nil {

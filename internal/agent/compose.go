@@ -30,8 +30,8 @@ type Declaration struct {
 // generatedPrefix is the name prefix of the variables that Declare may generate.
 const generatedPrefix = "SERVICE_"
 
-// declareServices adds the services of a Compose application to the report, which makes the deployment the parent of
-// one child deployment per service replica. It returns warnings.
+// declareServices adds the services of a Compose application to the report, and returns any warnings. Once the report
+// is committed, the deployment becomes a parent with one child deployment per service replica.
 func (st *step) declareServices(ctx context.Context, declare Declare, report *fsm.StepReport) ([]string, error) {
 	variables, err := st.composeVariables(ctx, report.Spec)
 	if err != nil {
@@ -70,7 +70,8 @@ func (st *step) composeVariables(ctx context.Context, file *fsm.Spec) (map[strin
 	}
 	d.Spec.Env = map[string]fsm.Sealed{}
 	if p := st.a.cfg.Replica.State().Project(d.Project); p != nil {
-		for name, value := range p.Env { // another deployment may have generated the variables since this one was queued
+		// Include the project's generated variables: another deployment may have added some since this one was queued.
+		for name, value := range p.Env {
 			if strings.HasPrefix(name, generatedPrefix) {
 				d.Spec.Env[name] = value
 			}
@@ -84,7 +85,7 @@ func (st *step) composeVariables(ctx context.Context, file *fsm.Spec) (map[strin
 func (st *step) addDomains(report *fsm.StepReport, hosts []string) {
 	if report.Spec == nil {
 		spec := st.d.Spec
-		spec.Env = nil // Apply merges the deployment's variables
+		spec.Env = nil // leave the variables out of the report; the state machine adds them from the deployment
 		report.Spec, report.SetBy = &spec, maps.Clone(st.d.SetBy)
 	}
 	// Record that the domains came from the file, so that the next push does not inherit them.

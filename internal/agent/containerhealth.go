@@ -92,7 +92,9 @@ func (a *Agent) serverHealth(ctx context.Context, d *fsm.Deployment, all []inven
 	case found == nil || !found.Running || found.CutOff:
 	case found.Unhealthy:
 		c.Reason = "health check failed"
-	case found.Starting && a.cfg.Prober.Probe(ctx, d) != nil: // the engine's first check runs one interval after the start
+	case found.Starting && a.cfg.Prober.Probe(ctx, d) != nil:
+		// The engine runs its first health check only one interval after the start. Until then, probe the server
+		// directly.
 		c.Health = fsm.HealthStarting
 	default:
 		c.Health = fsm.HealthHealthy
@@ -132,9 +134,8 @@ func (a *Agent) appHealth(ctx context.Context, d *fsm.Deployment, all []inventor
 		c.Health = fsm.HealthHealthy
 		return c, true
 	}
-	// If the container exited or restarted during the check, the failure belongs to a different run of the container
-	// than the run listed in all. Reporting that failure for the listed run would make the leader order a needless
-	// restart.
+	// List the containers again, and start over if this one exited or restarted during the check. Otherwise the failure
+	// would be reported with outdated container state, and the leader would order a needless restart.
 	if fresh, err := a.cfg.Apps.Containers.Containers(ctx, d.Project); err == nil {
 		if now := best(fresh, d.Project, d.ID, o.Name); now == nil || !now.Running || !now.Started.Equal(found.Started) {
 			return a.appHealth(ctx, d, fresh)

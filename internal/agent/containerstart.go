@@ -13,8 +13,8 @@ import (
 // errReplaced is returned for a container that must not start because another deployment replaces it.
 var errReplaced = errs.New(errs.StaleReport, "replaced by another deployment of the project")
 
-// ensureApp runs the tasks of a running deployment, then ensures that the deployment's container is running. A one-shot
-// service has only tasks.
+// ensureApp ensures that the deployment's container is running. If the deployment is still in progress, it first runs
+// the deployment's tasks, such as release commands. A one-shot service has only tasks, and no long-running container.
 func (a *Agent) ensureApp(ctx context.Context, d *fsm.Deployment, log *stepLog) (inst fsm.Instance, held []fsm.Held, err error) {
 	s := a.cfg.Replica.State()
 	env, held, err := a.prepareContainer(ctx, d, log)
@@ -70,8 +70,8 @@ func (a *Agent) prepareContainer(ctx context.Context, d *fsm.Deployment, log *st
 	return env, held, err
 }
 
-// startLock returns the key in Agent.starts of the deployment's service. The containers of a service start one at a time,
-// so that a starting container always sees any other container that it must not overlap with.
+// startLock returns the lock key in Agent.starts for the deployment's service. The lock starts the containers of a
+// service one at a time, so that each start can find and stop the containers that must not run alongside it.
 func startLock(d *fsm.Deployment) string { return d.Project + "/" + d.Service }
 
 // whenReady checks that a container of the deployment may start, prepares its volumes, and stops the containers that it must
@@ -145,8 +145,8 @@ func (a *Agent) mustNotStart(d *fsm.Deployment) bool {
 	return now.Live() && a.displaced(s, now)
 }
 
-// displaced reports whether the live workload d must stay stopped because a deployment that is starting on this node must
-// not overlap with it.
+// displaced reports whether the container of the live deployment d must stay stopped, because a new deployment that
+// needs exclusive use of the volumes is starting on this node.
 func (a *Agent) displaced(s *fsm.State, d *fsm.Deployment) bool {
 	for w := range s.DeploymentsIn(fsm.StatusRunning) {
 		if w.Project != d.Project || !w.IsImage() || !w.Spec.Exclusive() || w.Phase.Order() < fsm.PhaseCopyingFiles.Order() || !slices.Contains(w.Targets, a.cfg.Node) {
@@ -163,9 +163,9 @@ func displaces(s *fsm.State, d, other *fsm.Deployment) bool {
 	return slices.ContainsFunc(s.Displaced(d), func(w *fsm.Deployment) bool { return w.ID == other.ID })
 }
 
-// mustStop reports whether the container of the deployment other must stop before a container of d starts, where d
-// needs exclusive use of its volumes. other is another deployment of the project, or nil if it is no longer in the
-// state. Services that are deployed together may share volumes.
+// mustStop reports whether other's container must stop before d's container starts. d is a deployment that needs
+// exclusive use of its volumes. other is another deployment of the project, or nil if it is no longer in the state.
+// Services that are deployed together may share volumes, so they do not stop each other.
 func mustStop(s *fsm.State, d, other *fsm.Deployment) bool {
 	switch {
 	case d.IsChild() && d.Preview: // a preview has its own volumes

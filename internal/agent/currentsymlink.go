@@ -16,7 +16,7 @@ import (
 // again, it gets a different key.
 type placementKey struct {
 	deployment string
-	at         uint64 // log index
+	at         uint64 // log index at which the deployment was placed on this node
 }
 
 // placementOf returns the placement of a deployment that this node serves.
@@ -28,7 +28,7 @@ func (a *Agent) placementOf(d *fsm.Deployment) placementKey {
 // sweepActive updates the current symlinks to match the routes. A route changes when its log entry is applied, and the
 // symlink a moment later. Container deployments have no symlink.
 func (a *Agent) sweepActive(ctx context.Context, s *fsm.State) {
-	waits := uint64(0) // the first log index that must be examined again
+	waits := uint64(0) // log index of the first deployment that the next sweep must revisit; 0 if none
 	for d := range s.DeploymentsSince(a.seen) {
 		if d.Status == fsm.StatusActive && d.IsParent() {
 			a.stopOrder.note(d)
@@ -134,9 +134,9 @@ func (a *Agent) switchTo(ctx context.Context, d *fsm.Deployment) error {
 	return fault.Point("agent.switch.after")
 }
 
-// leave points the current symlink to another release, or removes it, if this node no longer serves the project's
-// active deployment from disk. In that case no other code moves the symlink away from the release that is being
-// removed.
+// leave moves the current symlink away from a release that is about to be removed: it points the symlink to another
+// release, or removes it. It does nothing if this node serves the project's active deployment from disk, because follow
+// updates the symlink in that case.
 func (a *Agent) leave(ctx context.Context, s *fsm.State, r *fsm.Repair) error {
 	if active := s.ActiveOf(s.Project(r.Project)); active != nil && active.Serves(a.cfg.Node) && !active.IsImage() {
 		return nil

@@ -20,9 +20,9 @@ const (
 	outputTail = 10                     // lines of container output that are logged for a failed check
 )
 
-// newServiceUptime is how long a service without a port or health check must run to count as healthy, if it does not
-// replace another container. It is shorter than the engine's minimum uptime, because no working container is stopped
-// when the new service passes the check.
+// newServiceUptime is how long a new service without a port or health check must run to count as healthy. It applies
+// only if the service replaces no container. It can be shorter than the usual minimum uptime, because passing the check
+// does not stop a working container.
 const newServiceUptime = time.Second
 
 // ensureHealthy checks the deployment through the real serving path until it passes.

@@ -99,14 +99,15 @@ func (st *step) authorizeImage(ctx context.Context, name string, img engine.Imag
 		WithHint("check that this node can reach the registry, then deploy again")
 }
 
-// registryProvesAccess reports whether a registry's response proves access to the image. An engine does not download
-// content that it already has, so a registry run by the requesting user could claim to have any private image without
-// having to send it. A registry with a stored credential is trusted, because only an operator can store a credential.
+// registryProvesAccess reports whether a successful response from the registry proves that the project may use the
+// image. Not every registry can be trusted: the engine skips the download of content that it already has, so a user's
+// own registry could claim to have any private image without ever sending it. A registry with a stored credential is
+// trusted, because only an operator can store a credential.
 func (u imageUsers) registryProvesAccess(registry string, c credential.Credential) bool {
 	return !u.private || c.IsFor(registry) || !u.built && (registry == credential.DockerHub || slices.Contains(u.registries, registry))
 }
 
-// deniedRegistries returns the registries that have a stored credential which the project may not use.
+// deniedRegistries returns the hosts of the stored registry credentials that the project is not allowed to use.
 func deniedRegistries(s *fsm.State, project string) (hosts []string) {
 	for c := range s.Credentials() {
 		if c.Kind == fsm.CredentialRegistry && !c.Serves(project) {

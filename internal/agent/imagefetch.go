@@ -60,8 +60,8 @@ func (a *Agent) ensureImage(ctx context.Context, d *fsm.Deployment, log *stepLog
 	return nil, missing(img.ID, tried)
 }
 
-// isUnreachable reports whether err may mean no more than that a registry, node or engine is temporarily unreachable. A
-// blob is definitely missing once every node that could have it has responded.
+// isUnreachable reports whether err could be caused by a temporarily unreachable registry, node or engine.
+// errs.BlobMissing does not count: it means that every node that could have the blob has responded.
 func isUnreachable(err error) bool {
 	return errs.CodeOf(err) != errs.BlobMissing && errs.Transient(err) || errors.Is(err, errs.New(errs.Unavailable, ""))
 }

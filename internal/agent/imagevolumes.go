@@ -53,9 +53,9 @@ func describeVolumes(d *fsm.Deployment) []string {
 	return []string{stays, "the volumes hide any files that newer images add at these paths; to use the image's files instead, set image_volumes: fresh"}
 }
 
-// sweepImages reports the declared volumes of images that were deployed below Level4. Once the volumes are known, the
-// data that a container has in them on this node is moved into project volumes immediately, so that an operator who
-// removes the node is warned about that data.
+// sweepImages reports the VOLUME paths of images that were deployed below Level4, when those paths were not recorded.
+// Once the paths are known, it immediately turns the containers' anonymous volumes on this node into project volumes.
+// An operator who removes the node is then warned about their data.
 func (a *Agent) sweepImages(ctx context.Context, s *fsm.State) {
 	if s.Level() < fsm.Level4 || !a.hasEngine() {
 		return
@@ -86,14 +86,14 @@ func (a *Agent) persist(ctx context.Context, job string, do func() error) {
 		}
 		a.cfg.Logger.Warn("background job failed", "job", job, "error", err)
 		if errs.CodeOf(err) == errs.BadCommand || backoff.For(ctx, backoff.Exponential(time.Second, try, time.Minute)) != nil {
-			return // the state machine would reject a retry too
+			return // retrying a rejected command cannot succeed
 		}
 	}
 }
 
-// describe reports the volumes that an image declares. If the image is not on this node, another node reports it. A
-// slot is held only during the engine call. The slot comes from a pool whose jobs all need the engine, so that a hung
-// engine cannot block blob transfers.
+// describe records an image's VOLUME paths in the state. If the image is not on this node, it leaves that to another
+// node. It holds a slot only during the engine call, and takes it from a.drains so that a hung engine cannot block blob
+// transfers.
 func (a *Agent) describe(ctx context.Context, img fsm.ImageRef) error {
 	var volumes []string
 	var err error

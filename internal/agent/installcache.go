@@ -7,7 +7,8 @@ import (
 	"kontiki/fsm"
 )
 
-// copied caches the instances that this process has prepared for running deployments. The zero value is ready to use.
+// copied caches the result of the copying_files phase for deployments in progress, so that later phases need not repeat
+// it. The zero value is ready to use.
 type copied struct {
 	mu    sync.Mutex
 	ready map[string]fsm.Instance // keyed by deployment ID

@@ -76,8 +76,8 @@ type Manifest struct {
 	Requires     RequiredLevel
 	Rules        bool // whether the site has serving rules, which apply from Level5
 	RulesVersion int  // see fsm.Artifact
-	// Dated returns Encoded with modification times added, which is the format from Level4 on. The parameter made is
-	// the deployment's creation time, and before is the manifest of the active deployment, or nil.
+	// Dated returns Encoded with the files' modification times added, as manifests are stored from Level4 on. before is
+	// the manifest of the active deployment, or nil. made is the new deployment's creation time.
 	Dated func(before Blob, made time.Time) []byte
 }
 

@@ -20,7 +20,7 @@ type snapshot struct {
 	itself   bool // whether the node serves sites without server containers
 	apps     []inventory.ContainerState
 	engine   error               // why the engine could not be queried; its contents are then unknown
-	remains  []inventory.Zombie  // objects that this node owns in the engine
+	remains  []inventory.Zombie  // all objects in the engine that this node owns, whether needed or not
 	releases map[string][]string // releases on disk; nil if they could not be listed
 }
 
@@ -117,7 +117,7 @@ func (a *Agent) inspect(ctx context.Context, projects []string) (seen snapshot) 
 	defer cancel()
 	a.queryEngine(limited, projects, &seen)
 	if seen.engine != nil && time.Since(began) < time.Second && backoff.For(ctx, 200*time.Millisecond) == nil {
-		seen = snapshot{} // retry once: a single call may have failed
+		seen = snapshot{} // discard the partial result and retry once, in case the error was transient
 		a.queryEngine(limited, projects, &seen)
 	}
 	if len(projects) > 0 {

@@ -17,11 +17,12 @@ import (
 // container, and only then starts it. The container is removed after its result has been committed.
 
 const (
-	firstRetryDelay = 5 * time.Second // before a run's second attempt; it doubles with each further one
+	firstRetryDelay = 5 * time.Second // delay before a run's second attempt; doubles with each further attempt
 	maxRetryDelay   = 5 * time.Minute
 	// createTimeout is how long transient errors are retried before a run that has not started fails.
 	createTimeout = time.Minute
-	// runPollInterval is the delay before a run is continued after an error, and between two checks for leftover containers.
+	// runPollInterval is the delay before a run is resumed after an error. It is also the interval between checks for
+	// leftover containers.
 	runPollInterval = 2 * time.Second
 )
 
@@ -31,7 +32,8 @@ func (a *Agent) sweepRuns(ctx context.Context, s *fsm.State) {
 		return
 	}
 	for j := range s.JobsOn(a.cfg.Node) {
-		// Only the oldest, so that a retry waits for an attempt that is still running here after the node was lost.
+		// Execute only the job's oldest open run. If this node was marked as lost and has returned, an earlier attempt
+		// may still be running here, and the retry must wait for it.
 		r := j.Runs[slices.IndexFunc(j.Runs, a.executes)]
 		key := jobKey{kind: fmt.Sprint("run ", r.Deployment, r.Cancelling), id: r.ID}
 		a.start(ctx, key, func(ctx context.Context) { a.followRun(ctx, r) })
@@ -59,8 +61,8 @@ func (a *Agent) followRun(ctx context.Context, r fsm.JobRun) {
 	}
 }
 
-// advanceRun executes or resumes a run, and reports its result. If patient is false, a transient error fails a run that has
-// not started.
+// advanceRun executes or resumes a run, and reports its result. patient controls what happens after a transient error
+// in creating the container: if true, the error is returned for a retry; if false, the run fails.
 func (a *Agent) advanceRun(ctx context.Context, s *fsm.State, j *fsm.Job, r fsm.JobRun, patient bool) error {
 	log := &stepLog{logger: a.cfg.Logger}
 	ref := fsm.JobRef{Project: j.Project, Job: j.Spec.Name}
@@ -86,7 +88,8 @@ func (a *Agent) advanceRun(ctx context.Context, s *fsm.State, j *fsm.Job, r fsm.
 		}
 		r.Container, r.Timeout = container, j.Spec.Timeout
 	} else if w := s.Deployment(r.Deployment); w != nil {
-		if _, err := a.openEnv(ctx, w, log); err != nil { // the engine's messages may contain the values
+		// Decrypt the variables so that their values are redacted from the engine's messages.
+		if _, err := a.openEnv(ctx, w, log); err != nil {
 			return err
 		}
 	}
@@ -105,7 +108,8 @@ func (a *Agent) advanceRun(ctx context.Context, s *fsm.State, j *fsm.Job, r fsm.
 // awaitRun starts the run's container if necessary, and waits for it to exit.
 func (a *Agent) awaitRun(ctx context.Context, ref fsm.JobRef, r fsm.JobRun) (failure string, err error) {
 	if !r.NodeLost {
-		// Claim even a run that is already running: the local state may be outdated, and the run may have been given up since.
+		// Claim the run even if it appears to be running already. The local state may be outdated, and the claim is
+		// rejected if the cluster has abandoned the run in the meantime.
 		if err := fault.Point("agent.job.claim.before"); err != nil {
 			return "", err
 		}
@@ -181,7 +185,7 @@ func (a *Agent) checkJobContainers() {
 func (a *Agent) removeJobContainers(ctx context.Context) {
 	var wg sync.WaitGroup
 	defer wg.Wait()
-	var removing sync.Map // container IDs; a container may take its whole grace period to stop
+	var removing sync.Map // IDs of the containers being removed; each removal may take the whole grace period
 	for {
 		all, err := a.cfg.Apps.Jobs.JobContainers(ctx)
 		s := a.cfg.Replica.State()

@@ -90,9 +90,8 @@ func (a *Agent) isDuplicate(all []inventory.ContainerState, x inventory.Zombie) 
 	return c != nil && c.Container != x.ID && isOf(all, x.ID)
 }
 
-// accounted returns the reason why an object is, or may soon be, in use according to the state, or "" if the object is
-// an orphan. A pending repair of the project counts as a use, except the calling repair, whose ID is passed in the
-// parameter but.
+// accounted returns why the state still needs, or may soon need, an object. It returns "" if the object is an orphan.
+// Any pending repair of the project protects the object, except the repair with the ID but, which is the caller's own.
 func (a *Agent) accounted(s *fsm.State, x inventory.Zombie, but string) string {
 	if !hasDeployments(s) {
 		return "the cluster state contains no deployments"

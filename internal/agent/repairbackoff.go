@@ -70,8 +70,8 @@ func (b *backOff) wait(ctx context.Context, r *fsm.Repair) error {
 	}
 }
 
-// retryDelay returns the delay before an attempt, which doubles up to half a minute. The delay never exceeds the time
-// since the last retryNow.
+// retryDelay returns the delay before an attempt, which doubles up to half a minute. eased is the time of the last
+// retryNow. The delay is capped at the time since then, so that retries are frequent right after a recovery.
 func retryDelay(attempt int, began, eased time.Time) time.Duration {
 	if attempt <= 1 {
 		return 0

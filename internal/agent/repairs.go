@@ -181,12 +181,14 @@ func (a *Agent) usesServer(s *fsm.State, r *fsm.Repair) bool {
 		}
 		switch open.Kind {
 		case fsm.RepairPlace:
-			// Ignore obsolete placements. Otherwise two cleanups would each leave the server for the other to remove.
+			// Count a pending placement only if its deployment is still live. An obsolete placement ends in a cleanup,
+			// and two cleanups would each leave the server for the other to remove.
 			if d := s.Deployment(open.Deployment); d != nil && d.Live() && !d.IsImage() {
 				return true
 			}
 		case fsm.RepairCleanup:
-			removed[open.Deployment] = true // the removal may be done already, with its report in flight
+			// Treat the deployment as removed: its cleanup may have finished, with the report not yet committed.
+			removed[open.Deployment] = true
 		}
 	}
 	for d := range s.DeploymentsOf(r.Project, 0) {

@@ -101,8 +101,9 @@ func (a *Agent) removeApp(ctx context.Context, s *fsm.State, project, deployment
 	if d == nil {
 		d = &fsm.Deployment{ID: deployment, Project: project}
 	} else if d.Status.InVain() && d.Tasks.Node == "" && !d.IsChild() {
-		// Tasks and services are excluded, because they may be doing work before they go live.
-		grace = 0 // the container never received traffic
+		// Skip the grace period, because the container never received traffic. Tasks and Compose services keep theirs,
+		// because they may be doing work before they go live.
+		grace = 0
 	}
 	if err := fault.Point("agent.app.remove.before"); err != nil {
 		return err

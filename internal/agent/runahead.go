@@ -17,9 +17,9 @@ const (
 // errDeferred means that a phase is too slow to run early.
 var errDeferred = errs.New(errs.Unavailable, "an image build needs a build slot")
 
-// runAhead also runs the next phase if that is known to be quick, and adds its result to the report. This saves log
-// entries for static deployments. If the phase fails or takes too long, nothing is reported: it runs again later as a
-// regular step.
+// runAhead runs the next phase early if it is known to be quick, and adds its result to the current phase's report.
+// This saves Raft log entries for static deployments. If the next phase fails or takes too long, its result is omitted,
+// and it runs again later as a regular step.
 func (st *step) runAhead(ctx context.Context, report *fsm.StepReport) {
 	phase := st.a.cfg.Replica.State().Level().Next(st.key.Phase)
 	work := st.ahead(phase)

@@ -7,8 +7,9 @@ import (
 	"kontiki/fsm"
 )
 
-// snapshotFirst waits for a snapshot of the project's volumes before a deployment runs a migration or replaces a container
-// that has volumes, if the deployment enables snapshots. Restarts, starts and scaling run no new code and need none.
+// snapshotFirst snapshots the project's volumes and waits for the result, if the deployment enables snapshots. It is
+// called before a deployment runs a migration or replaces a container that has volumes. Restarts, starts and scaling
+// need no snapshot, because they run no new code.
 func (a *Agent) snapshotFirst(ctx context.Context, d *fsm.Deployment, log *stepLog) error {
 	s := a.cfg.Replica.State()
 	owner := s.Owner(d)

@@ -30,8 +30,8 @@ func (a *Agent) fetchImage(ctx context.Context, r *fsm.Repair, log *stepLog, rep
 	return a.claim(ctx, d, *d.Artifact.Image)
 }
 
-// failoverObsolete reports whether r is a failover that has failed here, and a replica is reachable again. Retrying it
-// indefinitely would keep this node from being drained.
+// failoverObsolete reports whether the failover repair r should be abandoned: it has already failed on this node, and
+// another replica is reachable again. Retrying it indefinitely would keep this node from being drained.
 func (a *Agent) failoverObsolete(r *fsm.Repair, d *fsm.Deployment) bool {
 	if r.Reason != fsm.ReasonFailover || r.Attempt == 1 || d.Serves(a.cfg.Node) {
 		return false

@@ -17,7 +17,7 @@ import (
 const (
 	tailLines = 20      // lines of a step's log that are included in its failure
 	maxLine   = 8 << 10 // maximum bytes per line that log readers accept
-	maxLog    = 4 << 20 // maximum bytes per attempt: build output is unbounded, and the log is read whole
+	maxLog    = 4 << 20 // maximum log size per attempt, in bytes; readers load the whole log into memory
 )
 
 // stepLog writes a step's log and keeps its last lines. A write error never fails the step. Secrets are redacted from

@@ -170,8 +170,8 @@ func (st *step) heartbeat(ctx context.Context) (stop func()) {
 	return func() { cancel(); <-ended }
 }
 
-// ensure brings this node to the state that the phase requires. Each phase that runs on the target nodes first repeats
-// the earlier such phases, so a node that is assigned late, or has lost files or containers between phases, catches up.
+// ensure brings this node to the state that the phase requires. On a target node, each phase first repeats the earlier
+// target phases. A node therefore catches up if it was assigned late, or lost files or containers between phases.
 func (st *step) ensure(ctx context.Context) (fsm.StepReport, error) {
 	switch st.d.Phase {
 	case fsm.PhasePullingSource:

@@ -28,8 +28,8 @@ func (a *Agent) awaitDependents(ctx context.Context, deployment string) error {
 	}
 }
 
-// dependentsNeed returns the longest time that the replaced dependents of the deployment's service may take to stop, or 0
-// if none is running.
+// dependentsNeed returns how long a replaced service may have to wait for the replaced services that depend on it to
+// stop. It returns 0 if none of them is running.
 func dependentsNeed(s *fsm.State, deployment string) (longest time.Duration) {
 	d := s.Deployment(deployment)
 	if d == nil || !d.IsChild() || d.Live() || d.OneShot {
@@ -48,7 +48,8 @@ func dependentsNeed(s *fsm.State, deployment string) (longest time.Duration) {
 				n := s.Node(i.Node)
 				return n != nil && n.State != fsm.NodeAway && n.State != fsm.NodeLost
 			}) {
-				// A dependent may itself wait for each service that starts after it.
+				// Multiply the time for one stop, because this dependent may first wait for every service that starts
+				// after it.
 				longest = max(longest, (w.Spec.DrainsFor()+2*w.Spec.Container.StopGrace.Std()+time.Second)*time.Duration(len(owner.Members)-i))
 			}
 		}

@@ -23,12 +23,13 @@ func (a *Agent) runTasks(ctx context.Context, d *fsm.Deployment, env map[string]
 	for ran := false; ; {
 		changed := a.cfg.Replica.Changed()
 		done, total, err := a.awaitTaskLock(ctx, d, log)
-		// Return only once the local state has the tasks' result, because that result ends a preview's isolation.
+		// Return only once the local state shows the tasks as done. Until then, this node keeps a preview isolated.
 		if err != nil || done >= total {
 			return err
 		}
 		if !ran {
-			// The local state may be out of date, in which case the first report is rejected.
+			// If the local state is outdated, the first report is rejected as stale. In that case, wait for the state
+			// to change and try again.
 			err := a.runTasksFrom(ctx, d, done, total, env, log)
 			if ran = err == nil; !ran && errs.CodeOf(err) != errs.StaleReport {
 				return err
@@ -113,7 +114,8 @@ func (a *Agent) taskHint(d *fsm.Deployment) string {
 	return "fix the error in its output and redeploy"
 }
 
-// taskLock returns the key in Agent.starts that is held while this process works on the deployment's tasks.
+// taskLock returns the lock key in Agent.starts for the deployment's tasks. This process holds the lock while it works
+// on them.
 func taskLock(d *fsm.Deployment) string { return "task " + d.ID }
 
 // sweepTasks releases the task locks that this node holds for deployments that have ended or were reassigned.
@@ -128,7 +130,8 @@ func (a *Agent) sweepTasks(ctx context.Context, s *fsm.State) {
 		case d == nil || d.Tasks.Node != a.cfg.Node:
 			delete(a.taskLocks, id)
 		case d.Status != fsm.StatusRunning || !slices.Contains(d.Targets, a.cfg.Node):
-			// A job for a running deployment is canceled and replaced when the deployment's status changes.
+			// The key includes the status. If the deployment ends while a job is waiting for its task, that job is
+			// therefore canceled and a new one starts.
 			a.start(ctx, jobKey{kind: "task " + string(d.Status), id: id}, func(ctx context.Context) {
 				a.persist(ctx, "release the task lock of deployment "+id, func() error { return a.releaseTaskLock(ctx, d) })
 			})
@@ -151,7 +154,7 @@ func (a *Agent) releaseTaskLock(ctx context.Context, d *fsm.Deployment) error {
 		return nil
 	}
 	if d.Status == fsm.StatusRunning {
-		// The result is not used: the new target has its own volumes, and runs the task again.
+		// Wait for the task, but ignore its result: the new target has its own volumes and runs the task again.
 		if err := a.cfg.Apps.Containers.WaitTask(ctx, d.Project, d.ID, func(string) {}); err != nil && !hasEnded(err) && errs.CodeOf(err) != errs.NotFound {
 			return err
 		}

@@ -67,9 +67,9 @@ func (a *Agent) reportVolumes(ctx context.Context, project string, c volumeCheck
 	return fault.Point("volume.report.after")
 }
 
-// requireVolumes returns an error if the deployment's container would get an empty volume in place of a volume that had
-// data. It runs before any other container is stopped to make way for the new container. The caller holds the
-// deployment's start lock.
+// requireVolumes returns an error if a volume that had data is missing, so that the deployment's container does not
+// start with an empty one. It runs before the containers being replaced are stopped. The caller holds the deployment's
+// start lock.
 func (a *Agent) requireVolumes(ctx context.Context, d *fsm.Deployment) error {
 	s := a.cfg.Replica.State()
 	if err := s.CheckVolumePlacement(d, a.cfg.Node); err != nil {
@@ -82,15 +82,16 @@ func (a *Agent) requireVolumes(ctx context.Context, d *fsm.Deployment) error {
 		return err
 	}
 	if c.missing == nil {
-		if len(records) < len(all) { // no container may use a volume while it is restored
+		// Some volumes are about to be restored. Stop the container, because it must not use them during the restore.
+		if len(records) < len(all) {
 			return a.stopApp(ctx, d.Project, d.ID, d, a.graceOf(d))
 		}
 		if slices.ContainsFunc(records, func(r fsm.VolumeRecord) bool { return r.Missing != "" }) {
 			return a.reportVolumes(ctx, d.Project, c)
 		}
-		return nil // starting must not require a leader; sweepVolumes reports the IDs later
+		return nil // do not report now, so that containers can start without a leader; sweepVolumes reports the IDs later
 	}
-	// The engine may have restarted an existing container on a re-created volume.
+	// Stop the container: the engine may have restarted it with a new, empty volume in place of the missing one.
 	if err := a.stopApp(ctx, d.Project, d.ID, d, a.graceOf(d)); err != nil {
 		return fmt.Errorf("stop the container whose volume is missing: %w", err)
 	}
@@ -125,14 +126,15 @@ func (a *Agent) restoreVolumes(ctx context.Context, d *fsm.Deployment) error {
 				WithHint("remove the old Docker volume from that node, or drain the node: kontiki node drain %s", a.cfg.Node)
 		}
 	}
-	return a.requireVolumes(ctx, d) // another node may have claimed the data first
+	return a.requireVolumes(ctx, d) // check again, because another node may have claimed the backup data first
 }
 
 // withoutVolume returns the status of a deployment's container if one of its volumes is missing, and nil otherwise.
 // That status makes the leader order the repair that stops the container and records the loss.
 func (a *Agent) withoutVolume(ctx context.Context, d *fsm.Deployment, c *inventory.Container) (*inventory.Container, error) {
 	records := a.recordsOf(a.cfg.Replica.State(), d)
-	// A volume without a recorded ID may still be an anonymous volume that keepData has not converted yet.
+	// For a running container, skip the volumes that have no recorded ID: their data may still be in an anonymous
+	// volume that keepData has not converted yet.
 	if c.State == "running" {
 		records = slices.DeleteFunc(records, func(r fsm.VolumeRecord) bool { return r.ID == "" || r.Missing != "" })
 	}
@@ -183,7 +185,8 @@ func (a *Agent) identifyVolumes(ctx context.Context, d *fsm.Deployment) error {
 		return err
 	}
 	records := a.recordsOf(s, d)
-	for _, v := range d.Spec.Container.ImageData() { // ImageDescribe adds volumes to a deployment that is already live
+	// Also check the image volumes that have no record yet. ImageDescribe can add them after the deployment went live.
+	for _, v := range d.Spec.Container.ImageData() {
 		if !slices.ContainsFunc(records, func(r fsm.VolumeRecord) bool { return r.Name == v.Name }) {
 			records = append(records, fsm.VolumeRecord{Name: v.Name, Node: a.cfg.Node})
 		}

@@ -9,9 +9,9 @@ import (
 	"kontiki/internal/engine"
 )
 
-// removeVolumes removes the volumes created for a failed or canceled deployment, and the volumes of earlier failed
-// deployments that were kept only because this deployment used them. It also removes the volumes of a compose preview,
-// once none of its services is left.
+// removeVolumes removes the volumes that were created for a failed or canceled deployment. It also removes those of
+// earlier failed deployments, if they were kept only for this one. For a Compose preview, it removes the volumes once
+// all of the preview's services are gone.
 func (a *Agent) removeVolumes(ctx context.Context, d *fsm.Deployment) error {
 	if len(d.Spec.Container.Volumes) == 0 || !d.Status.InVain() && !(d.IsChild() && d.Preview) {
 		return nil
@@ -24,9 +24,8 @@ func (a *Agent) removeVolumes(ctx context.Context, d *fsm.Deployment) error {
 	})
 }
 
-// fromFailedDeployment reports whether the volume was created for a failed or canceled deployment, and all later
-// deployments are still in the state. A later deployment may have used the volume too, and that can be checked only
-// while the deployment is in the state.
+// fromFailedDeployment reports whether the volume was created for a failed or canceled deployment. It returns false if
+// any later deployment has been pruned from the state, because that deployment may have stored data in the volume.
 func (a *Agent) fromFailedDeployment(v engine.Volume) bool {
 	s := a.cfg.Replica.State()
 	p, maker := s.Project(v.Project), s.Deployment(v.Deployment)

@@ -31,7 +31,8 @@ func (s *Store) putChunks(ctx context.Context, w want, produce func(add func(chu
 	}
 	ref, err := s.assemble(ctx, temp, w, produce)
 	if err == nil {
-		err = s.syncAll(ctx) // this also covers shared chunks that another writer has not synced yet
+		// Sync the whole file system, because the blob may share chunks that another writer has not synced yet.
+		err = s.syncAll(ctx)
 	}
 	if err == nil {
 		err = s.publish(ctx, temp, ref.Digest)

@@ -21,7 +21,8 @@ import (
 )
 
 const (
-	// indexFile lists the chunks of a chunked blob: the blob's size in 8 bytes, then a delta that has only references.
+	// indexFile is the name of the file that lists a blob's chunks. It holds the blob's size in 8 bytes, followed by a
+	// delta (see package chunk) that refers to each chunk without including its data.
 	indexFile = "index"
 	// poolDir is the chunk pool: a directory with a hard link to every chunk, named after the chunk's sum. Writers use
 	// it to find existing chunks, but no blob depends on it.
@@ -62,7 +63,8 @@ func openIndex(dir, digest string) (*os.File, int64, error) {
 	return f, size, nil
 }
 
-// lease counts the readers of a chunked blob, which open its chunks on demand. Store.entries guards it.
+// lease counts the readers of a chunked blob. Readers open chunks on demand, so the chunks must not be deleted until
+// the last reader is done. Store.entries guards it.
 type lease struct {
 	readers int
 	finish  func() error // set once the blob is removed; the last reader calls it to delete the chunks

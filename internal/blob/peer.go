@@ -68,7 +68,8 @@ func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 
 func (h *handler) get(w http.ResponseWriter, r *http.Request, digest string) {
 	f, err := h.store.Get(digest)
-	if errs.CodeOf(err) == errs.Digest && r.Method == http.MethodHead { // makes a sender replace the damaged copy
+	// Report a damaged blob as missing, so that the sender uploads it again.
+	if errs.CodeOf(err) == errs.Digest && r.Method == http.MethodHead {
 		err = errs.New(errs.NotFound, "%v", err)
 	}
 	if err != nil {
@@ -128,7 +129,7 @@ func (h *handler) put(w http.ResponseWriter, r *http.Request, digest string) {
 		ref, err = h.store.put(r.Context(), r.Body, want{digest: digest, size: r.ContentLength})
 	}
 	if errs.CodeOf(err) == errs.Conflict {
-		_, _ = io.Copy(io.Discard, r.Body) // a sender that is still writing could miss the response
+		_, _ = io.Copy(io.Discard, r.Body) // read the rest of the body, or a sender that is still writing could miss the response
 	}
 	if err != nil {
 		peer.Refuse(w, err)

@@ -255,7 +255,9 @@ func (s *Store) publish(ctx context.Context, temp, digest string) error {
 		return err
 	}
 	err = s.rename(temp, path, digest, false)
-	if errors.Is(err, fs.ErrExist) || errors.Is(err, syscall.ENOTDIR) || errors.Is(err, syscall.EISDIR) { // a rename can only replace a file with a file
+	// The blob already exists, and either copy is a directory, which a rename cannot overwrite. Keep the existing blob
+	// if it is intact, and otherwise replace it.
+	if errors.Is(err, fs.ErrExist) || errors.Is(err, syscall.ENOTDIR) || errors.Is(err, syscall.EISDIR) {
 		if err = s.Verify(ctx, digest, nil); err == nil {
 			err = s.touch(digest)
 		}
@@ -280,7 +282,9 @@ func (s *Store) rename(temp, path, digest string, replace bool) (err error) {
 		finish, err = s.unlink(path, digest, info)
 	}
 	if err == nil {
-		err = os.Chtimes(temp, time.Now(), time.Now()) // update the time, because the sync may have been slow
+		// Reset the storage time, so that a slow sync does not make the new blob look old enough to be garbage
+		// collected.
+		err = os.Chtimes(temp, time.Now(), time.Now())
 	}
 	if err == nil {
 		err = os.Rename(temp, path)

@@ -34,8 +34,8 @@ func NewSyncer(dir string) (*Syncer, error) {
 // Sync returns when everything written before the call is durable, or when ctx is done. Callers that arrive during a
 // sync share the next one, because the running sync may have missed their files.
 func (s *Syncer) Sync(ctx context.Context) error {
-	// The kernel reports a writeback error only once, possibly to the sync that is already running, so a failure of
-	// that sync is returned too.
+	// Also return the failure of a sync that is already running. The kernel reports a writeback error only once, so
+	// that sync may receive the error for the caller's files.
 	before := s.lastFailure.Load()
 	_, err := s.calls.Do(ctx, struct{}{}, func() (struct{}, error) {
 		if err := s.sync(int(s.dir.Fd())); err != nil {

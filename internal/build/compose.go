@@ -266,7 +266,8 @@ func (a application) publicURL(state *fsm.State) string {
 	if a.spec.Edge.HTTPS == fsm.HTTPSOnly || a.spec.Edge.HTTPS != fsm.HTTPSOff && settings.ACMEEmail != "" {
 		return "https://" + host
 	}
-	if strings.HasSuffix(host, ".localhost") { // a development cluster, which has no load balancer on port 80
+	// A development cluster has no load balancer on port 80, so include the node's ingress port in the URL.
+	if strings.HasSuffix(host, ".localhost") {
 		for n := range state.Nodes() {
 			if _, port, err := net.SplitHostPort(n.IngressAddr); err == nil && port != "80" {
 				return "http://" + net.JoinHostPort(host, port)

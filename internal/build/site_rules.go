@@ -24,7 +24,8 @@ func (s Sources) siteWithRules(ctx context.Context, archive agent.Blob, format s
 		return ManifestOf(site), nil, nil
 	}
 	top, found := survey.TopFiles(), ruleFiles(site)
-	if i := slices.IndexFunc(top, isNetlifyFile); i >= 0 { // the file is usually next to the output directory, not in it
+	// Look for netlify.toml at the top of the tree first: it is usually next to the output directory, not in it.
+	if i := slices.IndexFunc(top, isNetlifyFile); i >= 0 {
 		found[rules.NetlifyFile] = top[i]
 	} else if i := slices.IndexFunc(site.Files, isNetlifyFile); i >= 0 {
 		found[rules.NetlifyFile] = site.Files[i]
@@ -46,7 +47,7 @@ func (s Sources) siteWithRules(ctx context.Context, archive agent.Blob, format s
 		}
 		return ManifestOf(site), warnings, nil
 	}
-	site.Files = slices.DeleteFunc(slices.Clone(site.Files), isNetlifyFile) // the file may contain secrets for the build
+	site.Files = slices.DeleteFunc(slices.Clone(site.Files), isNetlifyFile) // never publish netlify.toml, because it may contain build secrets
 	if netlify {
 		i, _ := slices.BinarySearchFunc(site.Files, rules.NetlifyFile, func(f source.File, name string) int { return cmp.Compare(f.Path, name) })
 		site.Files = slices.Insert(site.Files, i, found[rules.NetlifyFile])
@@ -84,7 +85,7 @@ func readRuleFiles(ctx context.Context, archive agent.Blob, format source.Format
 	if len(files) == 0 {
 		return nil, nil
 	}
-	names, texts := map[string][]string{}, rules.Files{} // names is keyed by archive entry
+	names, texts := map[string][]string{}, rules.Files{} // names maps each archive entry to the rule files that have its content
 	for name, f := range files {
 		entry := cmp.Or(f.From, path.Join(root, f.Path))
 		names[entry] = append(names[entry], name)

@@ -41,8 +41,8 @@ func NewSources(dir string, state func() *fsm.State) Sources {
 		approved: func(project, credential string) bool { return builtWith(state(), project, credential) }}
 }
 
-// builtWith reports whether the project's live deployment was built with the credential, which means that the request
-// for that deployment, or an earlier request, allowed the credential.
+// builtWith reports whether the project's live deployment was built with the credential. If so, a deployment request
+// has already approved the credential for this project.
 func builtWith(s *fsm.State, project, credential string) bool {
 	active := s.ActiveOf(s.Project(project))
 	return active != nil && slices.Contains([]string{active.Spec.Build.Credential, active.Spec.Build.SSH}, credential)
@@ -172,8 +172,8 @@ func (s Sources) withProject(file []byte, d *fsm.Deployment) (agent.Inspection, 
 	return found, nil
 }
 
-// removals returns warnings about what the deployment removes from its project, now that its project file has been
-// read. It omits warnings for the kinds of change that are listed in unknown.
+// removals returns warnings about what the deployment will remove from its project, given the settings in its project
+// file. unknown lists the kinds of change that cannot be determined yet; they produce no warnings.
 func (s Sources) removals(found agent.Inspection, d *fsm.Deployment, unknown ...api.ChangeKind) []string {
 	if s.state == nil || len(d.Requested) == 0 {
 		return nil
@@ -188,7 +188,8 @@ func (s Sources) removals(found agent.Inspection, d *fsm.Deployment, unknown ...
 		next.Spec.Env, _ = d.MergeFileEnv(file, nil)
 	}
 	changes := plantext.Changes(s.state(), &next, unknown...)
-	urgent := []api.ChangeKind{api.ChangeVolume, api.ChangeAccess} // listed first, because the deployment stores only the start of the list
+	// List these warnings first, because the deployment stores only the beginning of a long list.
+	urgent := []api.ChangeKind{api.ChangeVolume, api.ChangeAccess}
 	slices.SortStableFunc(changes, func(a, b api.PlanChange) int { return slices.Index(urgent, b.Kind) - slices.Index(urgent, a.Kind) })
 	return plantext.Warnings(changes)
 }

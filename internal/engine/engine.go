@@ -74,8 +74,9 @@ type Engine interface {
 	// ReadVolumes writes the project's volumes on this node in the format of volume.Pack and returns their names. It
 	// writes nothing if there are none. Containers that use them are paused meanwhile.
 	ReadVolumes(ctx context.Context, project string, w io.Writer) (names []string, err error)
-	// ScanVolumes runs snapshot.Scan on the named volumes of a project, and calls session to talk to it. It returns how long
-	// containers were paused. They resume after maxPause even if this process dies.
+	// ScanVolumes runs snapshot.Scan on the named volumes of a project, and calls session to communicate with the
+	// scanner. It returns how long the containers that use the volumes were paused. They resume after maxPause even if
+	// this process dies.
 	ScanVolumes(ctx context.Context, project string, names []string, maxPause time.Duration, session ScanSession) (paused time.Duration, err error)
 	// VolumesBusy reports whether a running container uses one of the named volumes of a project.
 	VolumesBusy(ctx context.Context, project string, names []string) (bool, error)
@@ -94,8 +95,9 @@ type Engine interface {
 	Close() error
 }
 
-// ScanSession talks to snapshot.Scan through its input and output. pause calls its argument while all containers that use
-// the volumes are paused, and returns an error if one of them may have run meanwhile.
+// ScanSession communicates with a running snapshot.Scan: in is the scanner's input, and out is its output. pause pauses
+// all containers that use the volumes, calls during, and resumes them. It returns an error if one of the containers may
+// have run while during was running.
 type ScanSession func(in io.Writer, out io.Reader, pause func(during func() error) error) error
 
 // Config configures an Engine. ClusterID, NodeID and DataDir are required.
@@ -124,7 +126,8 @@ type Config struct {
 	// Attach returns the address of a deployment's container on the project network, once the network is ready for the
 	// container. Attach is required for deployments that use that network.
 	Attach func(ctx context.Context, deployment string) (network.Attachment, error)
-	// AttachOneOff is like Attach for a one-off container of the deployment, which must be created before ctx is done.
+	// AttachOneOff is like Attach for a one-off container of the deployment. The address is reserved only until ctx is
+	// done, so the container must be created before then.
 	AttachOneOff func(ctx context.Context, deployment, id string) (network.Attachment, error)
 	// OpenBlob opens a local blob: the archive of a service's mounted files.
 	OpenBlob func(digest string) (Blob, error)

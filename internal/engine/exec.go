@@ -15,8 +15,8 @@ type Exec interface {
 	// StartExec starts a command in the deployment's container. The error wraps a StartError if the command cannot be
 	// started.
 	StartExec(ctx context.Context, d *fsm.Deployment, c api.ExecCommand) (Process, error)
-	// StartRun is like StartExec in a one-off container, which is removed when the command exits or the Process is
-	// closed. env holds the deployment's variables.
+	// StartRun is like StartExec, but runs the command in a new one-off container. The container is removed when the
+	// command exits or the Process is closed. env holds the deployment's variables.
 	StartRun(ctx context.Context, d *fsm.Deployment, env map[string]string, c api.ExecCommand) (Process, error)
 	// DialPort connects to a TCP port of the deployment's container, even if it listens only on the container's
 	// loopback address. The connection must not be used after ctx is done.

@@ -68,8 +68,8 @@ type Provenance struct {
 	Managed  bool     `json:"managed,omitempty"`   // whether Kontiki built, pulled or loaded the image
 	Tagged   bool     `json:"tagged,omitempty"`    // whether the image has a tag that Kontiki did not create
 
-	// BuildOnly is set for a base image that is in the builder's cache and not in the image store. Resolved is set if the
-	// builder has just looked up its tag in the registry.
+	// BuildOnly is set for a base image that is only in the builder's cache, not in the image store. Resolved is set if
+	// the builder looked up the image's tag in the registry during this build.
 	BuildOnly bool `json:"-"`
 	Resolved  bool `json:"-"`
 }

@@ -10,8 +10,9 @@ import (
 // Jobs runs the containers of job runs. They are one-off containers: they have a deployment's image, variables, volumes and
 // network access, and receive no traffic.
 type Jobs interface {
-	// CreateJob creates the container of a run without starting it, and returns its ID. An empty command means the
-	// deployment's. index is the log index of a state that assigns the run to this node. The image must be present.
+	// CreateJob creates the container of a run without starting it, and returns its ID. If command is empty, the
+	// deployment's command is used. index is a log index at which the run is assigned to this node; JobContainers
+	// returns it. The image must be present.
 	CreateJob(ctx context.Context, d *fsm.Deployment, run string, index uint64, command []string, env map[string]string) (string, error)
 	// StartJob starts a container unless it has been started before. It returns errs.NotFound for a missing container. A
 	// container that cannot be started is not an error: WaitJob returns the reason.
@@ -29,5 +30,5 @@ type Jobs interface {
 // JobContainer is the container of a run.
 type JobContainer struct {
 	ID, Run string
-	Index   uint64 // see Jobs.CreateJob
+	Index   uint64 // log index that was passed to Jobs.CreateJob
 }

@@ -27,8 +27,8 @@ func (x *session) download(ctx context.Context, source string) error {
 	return nil
 }
 
-// upload extracts the client's archive like cp: in the destination if that is a directory, and otherwise as the
-// destination.
+// upload extracts the client's archive as cp would: into destination if that is a directory, and otherwise under the
+// name destination.
 func (x *session) upload(ctx context.Context, destination string) error {
 	info, err := x.cfg.Engine.StatPath(ctx, x.Workload, path.Clean(destination))
 	if err != nil {
@@ -60,7 +60,8 @@ func (x *session) upload(ctx context.Context, destination string) error {
 	x.wg.Go(func() {
 		defer close(rewritten)
 		err := archive.Rewrite(w, &input{session: x, ctx: ctx}, info.UID, info.GID, rename)
-		if err != nil && !errors.Is(err, io.ErrClosedPipe) { // otherwise the engine has the reason
+		// A closed pipe means that the engine stopped reading, so ExtractArchive returns the real error.
+		if err != nil && !errors.Is(err, io.ErrClosedPipe) {
 			fail(err)
 		}
 		w.CloseWithError(err)

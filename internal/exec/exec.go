@@ -82,9 +82,9 @@ const (
 	closeGrace = 2 * time.Second
 )
 
-// Open runs a session. Once the container's node is known to be reachable, it calls accept for the client's connection.
-// It returns only the errors that occur up to that point. If ctx is cancelled, the session ends and the client receives the
-// cause.
+// Open runs a session. Once the container's node is known to be reachable, it calls accept to get the client's
+// connection. Open returns only the errors that occur up to that point; later errors are sent to the client. If ctx is
+// cancelled, the session ends and the client receives the cause.
 func (s *Service) Open(ctx context.Context, r Request, accept func() (*stream.Conn, error)) error {
 	s.mu.Lock()
 	if s.ctx.Err() != nil {
@@ -163,7 +163,8 @@ func relay(ctx context.Context, client, upstream *stream.Conn, node string) {
 		defer close(closed)
 		_ = client.Forward(upstream) // the other direction reports the error
 		upstream.Close()
-		// Closing a connection that has unread data would reset it, and the client could lose the last messages.
+		// Read until the client closes the connection. Closing it with unread data would reset it, and the client could
+		// lose the last messages.
 		for err := error(nil); err == nil; {
 			_, err = client.Read()
 		}
@@ -176,6 +177,7 @@ func relay(ctx context.Context, client, upstream *stream.Conn, node string) {
 	} else {
 		err = errs.New(errs.Unavailable, "lost the connection to node %s: %w", node, err).WithHint("check the node with kontiki peers")
 	}
-	_ = client.Send(api.ExecMessage{Type: api.ExecExit, Error: errs.From(err)}) // ignored by a client that has received an exit message
+	// Report the error. If the session ended normally, the client already has an exit message and ignores this one.
+	_ = client.Send(api.ExecMessage{Type: api.ExecExit, Error: errs.From(err)})
 	<-closed
 }

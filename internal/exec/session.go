@@ -53,7 +53,7 @@ func (s *Service) run(ctx context.Context, conn *stream.Conn, r Request) {
 	if err != nil {
 		result.Error = errs.From(err)
 	}
-	x.wg.Go(func() { _ = conn.Send(result) }) // the client may be gone, or may not be reading
+	x.wg.Go(func() { _ = conn.Send(result) }) // send in the background and ignore errors: the client may be gone or not reading
 	if x.cleanup != nil {
 		if err := x.cleanup(); err != nil {
 			s.cfg.Logger.Warn("failed to clean up after an exec session", "project", r.Workload.Project, "deployment", r.Workload.ID, "kind", r.Kind, "error", err)
@@ -131,7 +131,8 @@ func (x *session) feed(ctx context.Context, w halfCloser) <-chan struct{} {
 	done := make(chan struct{})
 	x.wg.Go(func() {
 		defer close(done)
-		if _, err := io.Copy(w, &input{session: x, ctx: ctx}); err == nil { // a command may exit without reading its input
+		// Ignore a failed copy, because a command may exit without reading its input.
+		if _, err := io.Copy(w, &input{session: x, ctx: ctx}); err == nil {
 			_ = w.CloseWrite()
 		}
 	})

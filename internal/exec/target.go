@@ -9,7 +9,7 @@ import (
 	"kontiki/fsm"
 )
 
-// Select returns the request for a kind of session with the replica that a target selects. Every node selects the same
+// Select chooses the replica that matches t, and returns the request for a session with it. Every node chooses the same
 // replica, so that consecutive commands see the same files.
 func Select(s *fsm.State, kind Kind, t api.ExecTarget) (Request, error) {
 	workloads, err := workloadsOf(s, kind, t)
@@ -22,7 +22,9 @@ func Select(s *fsm.State, kind Kind, t api.ExecTarget) (Request, error) {
 			continue
 		}
 		instances := w.Instances
-		if kind == Run && len(instances) == 0 { // a one-shot or stopped service has its image and volumes on its targets
+		// One-shot and stopped services have no running replicas. Use their assigned nodes, which have the image and
+		// volumes.
+		if kind == Run && len(instances) == 0 {
 			for _, node := range w.Targets {
 				instances = append(slices.Clip(instances), fsm.Instance{Node: node})
 			}
@@ -48,8 +50,8 @@ func Select(s *fsm.State, kind Kind, t api.ExecTarget) (Request, error) {
 	return best, errs.New(errs.Conflict, "the service has no running replica").WithHint("start a new container: kontiki run %s", strings.TrimSpace(t.Project+" "+t.Service))
 }
 
-// Check returns an error if the request is for a new container that must not run: it requires a host right that has been
-// revoked, or would mount a volume that is missing, outdated or being restored.
+// Check returns an error if the request would create a container that must not run. That is the case if the container
+// requires a revoked host right, or mounts a volume that is missing, outdated or being restored.
 func (r Request) Check(s *fsm.State) error {
 	w, p := r.Workload, s.Project(r.Workload.Project)
 	if r.Kind != Run || p == nil {

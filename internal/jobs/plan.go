@@ -10,16 +10,18 @@ import (
 const (
 	// lateLimit is how late a run may start without counting as missed. It is much longer than an election.
 	lateLimit = time.Minute
-	// maxSkew is how far a job's cursor may be ahead of the leader's clock. Up to this limit the leader waits, so that no run
-	// is repeated. A larger difference means that a wrong clock was corrected, and the schedule restarts from the current time.
+	// maxSkew is how far a job's cursor (the time up to which its schedule has been processed) may be ahead of the
+	// leader's clock. Up to this limit the leader waits, so that no run is repeated. A larger difference means that a
+	// wrong clock was corrected, and the schedule restarts from the current time.
 	maxSkew = 3 * time.Hour
-	// maxCounted is the number of missed times per schedule at which counting stops.
+	// maxCounted limits how many missed runs are counted per schedule.
 	maxCounted = 10_000
 )
 
 // planner computes the leader's commands. The zero value is ready to use.
 type planner struct {
-	// due caches the next time of each job that is not due yet. A job that has changed is a different object.
+	// due caches the next scheduled time of each job. It is keyed by pointer: the state replaces a job when it changes,
+	// which invalidates the entry.
 	due map[*fsm.Job]fsm.Time
 }
 
@@ -53,12 +55,13 @@ func (p *planner) pass(s *fsm.State, now fsm.Time, engineDown []string) (command
 	return commands, next
 }
 
-// trigger returns the decision for a job that is due. It covers all missed times, and the first time that is not missed.
+// trigger returns the command for a job that is due. The command records all missed scheduled times, and starts at most
+// one run: for the first time that is not yet missed, or else to catch up on a missed one.
 func trigger(ref fsm.JobRef, j *fsm.Job, now fsm.Time) fsm.JobTrigger {
 	out := fsm.JobTrigger{JobRef: ref, ID: fsm.NewID(), From: j.Cursor}
 	late := now.Std().Add(-lateLimit)
 	var onTime, catchUp occurrence
-	var beforeLast fsm.Time // the missed time before out.MissedAt
+	var beforeLast fsm.Time // the second most recent missed time; out.MissedAt is the most recent
 	for _, in := range j.Spec.Schedules {
 		schedule, err := cron.Parse(in)
 		if err != nil {
@@ -76,7 +79,8 @@ func trigger(ref fsm.JobRef, j *fsm.Job, now fsm.Time) fsm.JobTrigger {
 		}
 	}
 	switch out.To = out.MissedAt; {
-	case onTime.at != 0: // this run also catches up
+	case onTime.at != 0:
+		// A run is starting on time, so no separate run is needed to catch up.
 		out.To, out.Run, out.Queue = onTime.at, true, onTime.queue
 	case catchUp.at != 0:
 		out.Missed, out.MissedAt, out.Run, out.Queue = out.Missed-1, beforeLast, true, catchUp.queue
@@ -90,8 +94,8 @@ type occurrence struct {
 	queue bool
 }
 
-// between returns the number of a schedule's times in (from, to] and the last two of them. If there are more than
-// maxCounted, it returns that number, and to as the last time.
+// between counts a schedule's times in (from, to], and also returns the last two of them. It stops counting at
+// maxCounted, and then reports to as the last time.
 func between(s cron.Schedule, from, to time.Time) (count int, previous, last fsm.Time) {
 	for at := s.Next(from); !at.IsZero() && !at.After(to); at = s.Next(at) {
 		if count, previous, last = count+1, last, fsm.TimeOf(at); count == maxCounted {

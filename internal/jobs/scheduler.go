@@ -1,5 +1,5 @@
-// Package jobs starts the runs of scheduled jobs. The Scheduler runs on the leader, and its only output is commands: Apply
-// assigns the runs to nodes, and their agents execute them.
+// Package jobs starts the runs of scheduled jobs. The Scheduler runs on the leader and only proposes commands. The
+// state machine then assigns the runs to nodes, and the nodes' agents execute them.
 package jobs
 
 import (
@@ -26,8 +26,8 @@ type Scheduler struct {
 }
 
 const (
-	minDelay = 100 * time.Millisecond // between passes, so that a burst of log entries causes only one
-	maxDelay = 10 * time.Second       // between passes, so that a change of the wall clock is noticed
+	minDelay = 100 * time.Millisecond // minimum delay between passes, so that a burst of log entries causes only one pass
+	maxDelay = 10 * time.Second       // maximum delay between passes, so that a change of the wall clock is noticed
 	// maxProposals is the number of commands that are in flight at once.
 	maxProposals = 64
 )

@@ -101,7 +101,8 @@ func EnsureKey(dir string) (string, error) {
 		return "", fmt.Errorf("read the WireGuard key: %w", err)
 	}
 	key, err := ecdh.X25519().NewPrivateKey(stored)
-	if err != nil { // missing or truncated; the peers learn the new key from the state
+	// The key is missing or truncated, so generate a new one. The peers learn its public key from the state.
+	if err != nil {
 		if key, err = ecdh.X25519().GenerateKey(rand.Reader); err == nil {
 			err = disk.Replace(path, key.Bytes())
 		}

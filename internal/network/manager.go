@@ -42,7 +42,7 @@ type Manager struct {
 	cfg    Config
 	health atomic.Pointer[health] // nil while the network is not in use
 	plan   atomic.Pointer[Plan]   // the plan that is in effect
-	next   atomic.Pointer[Plan]   // the newest plan that the router may have applied
+	next   atomic.Pointer[Plan]   // the newest plan written; the router may have applied it already
 	report atomic.Pointer[inventory.Network]
 	// reserved holds the IDs of the one-off containers that are being created.
 	reserved sync.Map
@@ -127,7 +127,8 @@ func (m *Manager) pass(ctx context.Context, periodic bool) (inUse bool, err erro
 		return false, m.remove(ctx)
 	}
 	err = m.update(ctx, periodic)
-	if periodic { // release even if the network is down, because the pool cannot be changed until all addresses are released
+	// Release addresses even if the update failed, because the pool cannot be changed until all of them are released.
+	if periodic {
 		if failed := m.release(ctx); failed != nil && ctx.Err() == nil {
 			m.cfg.Logger.Debug("cannot release unused network addresses", "error", failed)
 		}
@@ -235,7 +236,7 @@ func (m *Manager) sync(ctx context.Context, check bool, h *health) error {
 	case err != nil:
 		return err
 	case plan.Router() != r.Address || s.Network().Nodes[m.cfg.Node].NetworkIdentity != r.identity:
-		return errNotRunning // the pool has changed, or the state was restored
+		return errNotRunning // restart the containers, because the pool has changed or the state was restored from a backup
 	case digest == r.applied && !check:
 		return nil
 	}
@@ -268,7 +269,8 @@ func (m *Manager) writePlan(ctx context.Context, s *fsm.State) (*Plan, string, e
 	for i, peer := range plan.Peers {
 		known := m.endpoints[peer.Endpoint]
 		if time.Since(known.at) > resolveEvery {
-			if addr, err := resolve(ctx, peer.Endpoint); err == nil { // otherwise keep the last address; the probes report the peer if it is unreachable
+			// If the lookup fails, keep the last address. The probes report the peer if it becomes unreachable.
+			if addr, err := resolve(ctx, peer.Endpoint); err == nil {
 				known.addr = addr.String()
 			}
 			known.at = time.Now()
@@ -340,7 +342,7 @@ func (m *Manager) join(ctx context.Context, r *running, routes []Route) (err err
 	s := m.cfg.FSM.State()
 	var advertised netip.AddrPort
 	if self := s.Node(m.cfg.Node); self != nil {
-		advertised, _ = resolve(ctx, self.ClusterAddr) // linkMTU has a fallback
+		advertised, _ = resolve(ctx, self.ClusterAddr) // ignore errors: without this address, linkMTU uses the default route's interface
 	}
 	r.identity.MTU = linkMTU(advertised.Addr(), routes)
 	if r.Bridge, err = m.cfg.Engine.EnsureBridge(ctx, r.pool, r.identity.MTU); err != nil {
@@ -353,7 +355,7 @@ func (m *Manager) join(ctx context.Context, r *running, routes []Route) (err err
 	return m.commit(ctx, fsm.NetworkJoin{Node: m.cfg.Node, Identity: r.identity})
 }
 
-// release releases the addresses that no container has or is about to get.
+// release releases this node's addresses, except those that a container is using or is about to use.
 func (m *Manager) release(ctx context.Context) error {
 	s := m.cfg.FSM.State()
 	self := s.Network().Nodes[m.cfg.Node]

@@ -11,9 +11,9 @@ import (
 	"kontiki/fsm"
 )
 
-// hasPassthrough reports whether a workload's service has a passthrough route in the live deployment or in the
-// deployment that created the workload. As a result, a new container is reachable before traffic switches to it, and an
-// old container keeps its connections while it drains.
+// hasPassthrough reports whether a workload's service has a TLS passthrough route, either in the live deployment or in
+// the workload's own parent deployment. Checking both makes a new container reachable before traffic switches to it,
+// and lets an old container keep its connections while it drains.
 func (t *topology) hasPassthrough(d *fsm.Deployment) bool {
 	return d.IsChild() && (passthroughOf(t.s.Deployment(d.Parent), d.Service).Enabled() ||
 		passthroughOf(t.s.ActiveOf(t.s.Project(d.Project)), d.Service).Enabled())
@@ -82,7 +82,8 @@ func (m *Manager) ForwardTLS(ctx context.Context, project, host string, client C
 	if err != nil {
 		return err
 	}
-	if m.next.Load().passthroughAddr(project, host) != upstream { // the port may already lead to another service
+	// Give up if a newer plan has changed the route, because the connection may have reached another service.
+	if m.next.Load().passthroughAddr(project, host) != upstream {
 		return errors.Join(errors.New("the route has changed"), server.Close())
 	}
 	splice(ctx, lingering{client}, server)

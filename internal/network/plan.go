@@ -45,7 +45,7 @@ type Workload struct {
 
 // Service is a service that one workload can resolve and connect to.
 type Service struct {
-	Names    []string     `json:"names"` // in lower case, without the final dot
+	Names    []string     `json:"names"` // DNS names, in lower case and without the trailing dot
 	Address  netip.Addr   `json:"address"`
 	Backends []netip.Addr `json:"backends,omitempty"` // the containers that receive new connections
 }
@@ -189,7 +189,7 @@ func previewOf(d *fsm.Deployment) string {
 	return cmp.Or(d.Parent, d.ID)
 }
 
-// sharedSegments returns b's memberships in the segments that a has joined too.
+// sharedSegments returns b's memberships in the network segments that both a and b have joined.
 func sharedSegments(a, b *fsm.Deployment) (out []fsm.NetworkMembership) {
 	for _, m := range b.Spec.Network.Memberships() {
 		if slices.ContainsFunc(a.Spec.Network.Memberships(), func(o fsm.NetworkMembership) bool { return o.Name == m.Name }) {

@@ -20,8 +20,9 @@ import (
 	"kontiki/inventory"
 )
 
-// publisher listens on the published ports, and forwards them to the router, which selects the container. Listening in the
-// node keeps the ports subject to the host's firewall, unlike ports that Docker publishes.
+// publisher listens on the published ports and forwards their traffic to the router, which selects the container.
+// Because the node process itself listens, the host's firewall applies to these ports. Ports that Docker publishes
+// would bypass it.
 type publisher struct {
 	host      string // address to listen on; "" for all
 	listeners map[listenerKey]io.Closer

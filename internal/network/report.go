@@ -16,8 +16,8 @@ type health struct {
 	router, guard Status
 }
 
-// restoredFor is how long the report mentions that missing rules were restored. It exceeds the time that an alert needs
-// to reach its channels.
+// restoredFor is how long the report keeps mentioning that missing firewall rules were restored. It is long enough for
+// the resulting alert to reach its notification channels.
 const restoredFor = 10 * time.Minute
 
 // Report returns the state of the node's network, or nil while it is not in use.

@@ -18,7 +18,8 @@ type Limits struct {
 	Files int   // maximum number of entries, and of directories
 	Bytes int64 // maximum total size of all files
 	Links bool  // accept symbolic links with any target; only for callers that do not write them to disk
-	Known bool  // the archive was accepted earlier; skip the checks that apply only to new uploads, and see Walk
+	// Known means that the archive was accepted earlier. Walk then skips the checks that apply only to new uploads.
+	Known bool
 }
 
 // DefaultLimits apply unless a node is configured otherwise.
@@ -193,8 +194,8 @@ func normalMode(mode fs.FileMode) fs.FileMode {
 	return 0o644
 }
 
-// allowedModeBits holds the mode bits that are allowed: they do not affect serving, and image builds treat them as docker
-// build does.
+// allowedModeBits holds the special mode bits that an entry may have. They do not affect serving, and image builds
+// handle them as docker build does.
 const allowedModeBits = fs.ModeSetgid | fs.ModeSticky
 
 // checkMode returns why a file with this mode is unsafe to write to disk, or nil.

@@ -80,7 +80,7 @@ type buildFilter struct {
 }
 
 func (f *Folder) buildFilter(b BuildPaths) (buildFilter, error) {
-	const dockerfile = "\x00" // stands for b.Dockerfile, which may be outside the context
+	const dockerfile = "\x00" // placeholder name for b.Dockerfile, which may be outside the context
 	ignore, err := newDockerignore(dockerfile, func(name string) ([]byte, error) {
 		if suffix, ok := strings.CutPrefix(name, dockerfile); ok {
 			return f.readText(b.Dockerfile + suffix)
@@ -162,12 +162,12 @@ func (f *Folder) digestEntry(out *tar.Writer, name string, entry fs.DirEntry) er
 type Selection struct {
 	Files  []string // files and folders that are needed with all their contents
 	Secret []string // files that are sent separately, unless a build or a mount needs them
-	Data   []string // folders whose git-ignored content is never needed
+	Data   []string // data folders; their git-ignored content is never included
 	Builds []BuildPaths
 }
 
-// composeRoot is the folder that a packed Compose application is in. Without this wrapper, if the application had a
-// single top-level folder, that folder would be mistaken for the application's root.
+// composeRoot is the top-level folder of a packed Compose application. Without it, an application with a single
+// top-level folder would have that folder mistaken for its root.
 const composeRoot = "app"
 
 // ListCompose is List for a Compose application. It lists what a git checkout would have, plus the git-ignored files that the
@@ -198,7 +198,8 @@ func (f *Folder) composeLister(s Selection) (*lister, error) {
 		}
 		builds = append(builds, filter)
 	}
-	for _, name := range slices.Clone(s.Files) { // a mounted link needs its target
+	// If a needed file is a symbolic link, include its target too.
+	for _, name := range slices.Clone(s.Files) {
 		if to, err := f.Root.Readlink(name); err == nil {
 			s.Files = append(s.Files, path.Join(path.Dir(name), to))
 		}

@@ -28,9 +28,9 @@ const minSHALength = 4
 type resolvedRef struct {
 	object plumbing.Hash
 	want   plumbing.Hash // the object to request: the commit's annotated tag, or the object itself
-	prefix string        // abbreviated SHA of a commit or tag; if set, object and ask are unused
+	prefix string        // abbreviated SHA of a commit or tag; if set, object and want are unused
 	what   string        // description for messages
-	tip    bool          // whether the server advertised the object in ask
+	tip    bool          // whether the server advertised want
 }
 
 func advertised(h plumbing.Hash, what string) resolvedRef {

@@ -27,7 +27,7 @@ type sshRemote struct {
 	client *ssh.Client
 	url    gitURL
 	guard  *guard
-	stop   func() bool // cancels closing the connection when the context is done
+	stop   func() bool // unregisters the callback that closes the connection when the context is done
 
 	session *sshSession
 }

@@ -184,8 +184,8 @@ func (all ignores) lastMatch(name string, dir bool) *rule {
 	return nil
 }
 
-// last returns the index of the last matching rule among the given rule indexes. It considers only indexes greater than
-// the after argument, and returns that argument if none of them matches.
+// last returns the highest index in rules whose rule matches the path. It considers only indexes greater than after,
+// and returns after if none of them matches.
 func (all ignores) last(rules []int, after int, name, base string, dir bool) int {
 	for _, i := range slices.Backward(rules) {
 		if i < after {

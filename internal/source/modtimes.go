@@ -45,8 +45,11 @@ func (m Manifest) After(before Manifest, made time.Time) Manifest {
 		switch {
 		case old.SHA256 == f.SHA256 && old.Time != 0:
 			return old.Time
-		case f.Time <= old.Time || f.Time > now: // missing, too old, or from a clock that is ahead
-			return max(now, old.Time+1) // node clocks differ, and several deployments may happen within one second
+		case f.Time <= old.Time || f.Time > now:
+			// The file's time is unusable: it is missing, not later than that of the replaced file, or in the future.
+			// Stay later than old.Time even if now is not: node clocks differ, and several deployments may happen
+			// within one second.
+			return max(now, old.Time+1)
 		}
 		return f.Time
 	})

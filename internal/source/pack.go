@@ -85,7 +85,9 @@ func (l *lister) scan(secret []string) (err error) {
 	}
 	l.secrets, l.withheld = newSecrets(l.rules), map[inode]bool{}
 	for _, name := range secret {
-		if info, err := os.Stat(name); err == nil { // another environment's secret file may be inaccessible, and then cannot be packed either
+		// Ignore errors. A secret file that is inaccessible, such as one for another environment, cannot be packed
+		// anyway.
+		if info, err := os.Stat(name); err == nil {
 			l.secret = append(l.secret, info)
 		}
 	}

@@ -56,7 +56,8 @@ func (p publication) folder(name string) bool {
 	return ok && !p.excludes(name, true)
 }
 
-// excludes applies the ignore rules. They are relative to the tree root, and an output directory may lie outside it.
+// excludes reports whether the ignore rules exclude a path. The rules are relative to the tree's root, which need not
+// contain the output directory.
 func (p publication) excludes(name string, dir bool) bool {
 	inTree, _ := under(p.tree, name)
 	return p.secrets.all.isIgnored(inTree, dir)

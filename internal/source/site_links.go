@@ -69,8 +69,8 @@ func (l links) resolve(ctx context.Context, site publication) ([]File, error) {
 	return all.found, nil
 }
 
-// place publishes the link's target in the site, under the path in the as argument. If the target is a folder, its
-// contents are published below that name.
+// place publishes the link's target at the site path as. If the target is a folder, its contents are published below
+// that path.
 func (l *linkExpander) place(as, link string) error {
 	if err := l.ctx.Err(); err != nil {
 		return fmt.Errorf("follow the archive's links: %w", err)

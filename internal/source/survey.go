@@ -122,9 +122,9 @@ func surveyArchive(ctx context.Context, file disk.File, format Format, limits Li
 	return s, err
 }
 
-// mayBeSettings reports whether name could be the tree's project or ignore file, so that its content must be kept. The
-// tree root can only be the top of the archive or the folder of the first file that is not hidden. It must be called
-// for each file in order.
+// mayBeSettings reports whether name could be the tree's project or ignore file, in which case its content must be
+// kept. The tree's root is not known yet, but it is either the top of the archive or the top-level folder of the first
+// file that is not hidden. mayBeSettings must therefore be called for each file in order.
 func (s *Survey) mayBeSettings(name string) bool {
 	if s.first == "" {
 		for _, top := range topOf(slices.Values([]string{name})) {

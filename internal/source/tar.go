@@ -131,7 +131,8 @@ func (w *walk) tarEnd(raw *rawReader) error {
 	_, err := io.Copy(io.Discard, raw)
 	var other bzip2.StructuralError
 	switch {
-	case marked && (errors.Is(err, gzip.ErrHeader) || errors.As(err, &other)): // trailing data is not part of the compressed stream
+	case marked && (errors.Is(err, gzip.ErrHeader) || errors.As(err, &other)):
+		// The decompressor found extra data after the end of the compressed stream.
 		return errTrailingData()
 	case err != nil:
 		return w.meter.classify(err, "")

@@ -72,7 +72,7 @@ func (w *walk) zipHeader(f *zip.File) (header, error) {
 		in.later = Later{3, "Windows-style names in a zip"}
 	}
 	if strings.HasSuffix(in.name, "/") && size == 0 {
-		in.mode |= fs.ModeDir // a name that ends in a backslash is a folder
+		in.mode |= fs.ModeDir // zipName has converted a trailing backslash, which also marks a folder
 	}
 	if in.mode&fs.ModeSymlink == 0 || !w.limits.Links {
 		return in, nil

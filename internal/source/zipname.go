@@ -34,7 +34,8 @@ func zipName(f *zip.File) string {
 	return name
 }
 
-// archived is the archive attribute. Windows sets it on real files; tools that merely claim to be FAT or NTFS do not.
+// archived is the DOS archive attribute. It identifies a zip that was really created on Windows: other tools may name
+// FAT or NTFS as the creator, but do not set it.
 const archived = 0x20
 
 // checkWindowsCase rejects names that differ only in case in a zip created on Windows, where such names refer to the

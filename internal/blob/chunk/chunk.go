@@ -21,8 +21,7 @@ const (
 // Threshold is the size in bytes below which content is not worth splitting.
 const Threshold = 1 << 20
 
-// Field is the value of errs.Error.Field in the Conflict error that is returned when a delta refers to an unavailable
-// chunk.
+// Field is the errs.Error.Field of the Conflict error for a delta that refers to an unavailable chunk.
 const Field = "chunk"
 
 // Sum is the SHA-256 of a chunk's data.

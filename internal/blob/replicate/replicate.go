@@ -37,7 +37,7 @@ type Store struct {
 
 const (
 	pushTimeout = 2 * time.Minute  // timeout for pushing a blob to another node
-	minDropAge  = 15 * time.Second // longer than an upload waits for its deployment to be committed
+	minDropAge  = 15 * time.Second // a newer blob is never removed, because its deployment may not be committed yet
 )
 
 // Ensure implements agent.Blobs. It tries the nodes known to hold the blob first.

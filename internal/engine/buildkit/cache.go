@@ -26,8 +26,8 @@ type cacheEntry struct {
 }
 
 // buildCache manages this node's share of the engine's build cache in the background. BuildKit does not record who owns
-// a cache entry, so the node lists in a file the entries that it can attribute to its own build steps. An entry that is
-// used outside this node's builds is dropped from the list, because another client of the engine needs it too.
+// a cache entry, so the node keeps an index file of the entries that its own build steps created. If another client of
+// the engine uses an entry, the node drops it from the index and no longer evicts it.
 type buildCache struct {
 	index   sync.Mutex      // held while the index file is changed
 	mu      sync.Mutex      // guards the fields below
@@ -167,7 +167,8 @@ func (b *Builder) loadIndex() map[string]cacheEntry {
 	if err == nil {
 		err = json.Unmarshal(text, &owned)
 	}
-	if err != nil && !errors.Is(err, fs.ErrNotExist) { // the entries in an unreadable index stay in the cache without an owner
+	// Start with an empty index. The entries that it listed stay in the cache, but this node no longer evicts them.
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		b.cfg.Logger.Warn("cannot read the build cache index; starting a new one", "file", b.indexFile(), "error", err)
 		return map[string]cacheEntry{}
 	}
@@ -208,9 +209,9 @@ func (b *Builder) updateIndex(ctx context.Context, f func(owned map[string]cache
 	})
 }
 
-// prune removes the cache entries with these IDs, except those in use or with remaining children. It removes entries
-// shared with images only if shared is set. It prunes one entry per request, because BuildKit before 2023 hangs forever
-// and stops building if a client disconnects before reading all results.
+// prune removes the cache entries with these IDs, except those that are in use or still have children. Entries that are
+// shared with images are removed only if shared is set. It sends one request per entry, because BuildKit versions
+// before 2023 hang forever, and stop building, if a client disconnects before it has read all results.
 func prune(ctx context.Context, kit control.ControlClient, ids []string, shared bool) error {
 	for {
 		left := ids[:0:0]

@@ -63,7 +63,8 @@ func createdBy(steps []span, records []*control.UsageRecord) map[string]bool {
 				}
 			}
 			found := slices.DeleteFunc(slices.Clone(records), func(r *control.UsageRecord) bool { return !all.has(r.CreatedAt.AsTime()) })
-			if len(found) == n || strings.HasPrefix(description, "pulled from ") { // one pull creates an entry for each layer
+			// Pulls are exempt from the count, because one pull step creates an entry for each layer.
+			if len(found) == n || strings.HasPrefix(description, "pulled from ") {
 				for _, r := range found {
 					owned[r.ID] = true
 				}

@@ -52,7 +52,8 @@ func (b *Builder) buildError(ctx context.Context, req Request, output *buildOutp
 	if location := locationOf(err); location != "" {
 		at = location
 	}
-	if missing := fileNotFound.FindStringSubmatch(text); missing != nil { // BuildKit may blame another COPY that runs in parallel
+	// Locate the instruction by the missing file's name, because BuildKit may blame another COPY that ran in parallel.
+	if missing := fileNotFound.FindStringSubmatch(text); missing != nil {
 		text = fmt.Sprintf("%q not found", "/"+missing[1])
 		if location := output.locationOfFile(missing[1]); location != "" {
 			at = location

@@ -10,10 +10,10 @@ import (
 // maxTrackedFiles limits the memory of sessionKeys to about 10 MB.
 const maxTrackedFiles = 250_000
 
-// sessionKeys chooses the keys under which BuildKit caches build contexts. For a key that it knows, BuildKit fetches
-// only the files whose metadata has changed, and so misses a change that keeps the size and time. It also keeps the
-// checksum of a directory whose mode has changed (moby/buildkit#7176), so a COPY stays cached. A key is therefore reused
-// only until either happens to an entry that was offered under it. The zero value is ready to use.
+// sessionKeys chooses the keys under which BuildKit caches build contexts. Reusing a key saves transfers, but BuildKit
+// then misses two kinds of change. It does not fetch a file whose content changed while its size and modification time
+// stayed the same. It also ignores a change of a directory's mode (moby/buildkit#7176), so a COPY stays cached.
+// sessionKeys detects both and switches to a new key. The zero value is ready to use.
 type sessionKeys struct {
 	mu     sync.Mutex
 	scopes map[string]*sessionKey
@@ -31,7 +31,8 @@ type fileVersion uint64
 // contentSeed is random, so that hash collisions cannot be prepared.
 var contentSeed = maphash.MakeSeed()
 
-// version returns what BuildKit identifies the entry by, and a value that must stay the same for that version.
+// version returns a hash of the metadata that BuildKit uses to detect changes, and the value that BuildKit does not
+// check: a file's content hash or a directory's mode. If only the second result changes, BuildKit's cache is stale.
 func (e contextEntry) version() (fileVersion, uint64) {
 	type version struct {
 		path       string

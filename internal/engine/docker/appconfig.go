@@ -69,7 +69,9 @@ func (e *Engine) wantApp(d *fsm.Deployment, env map[string]string, img image.Ins
 	if _, own := env[portVariable]; !own && port != "" && spec.Compose == nil && !hasVariable(img, portVariable) {
 		b.extraEnv = append(b.extraEnv, portVariable+"="+port.Port())
 	}
-	if err == nil && d.Spec.RestrictsRawSockets() { // not in the digest, so that a newer profile replaces no running container
+	// Add the seccomp profile after computing the digest, so that a change to the profile does not replace running
+	// containers.
+	if err == nil && d.Spec.RestrictsRawSockets() {
 		var profile string
 		profile, err = restrictedRawProfile()
 		b.host.SecurityOpt = append(b.host.SecurityOpt, "seccomp="+profile)

@@ -93,8 +93,9 @@ func (e *Engine) keepImage(ctx context.Context, d *fsm.Deployment, img image.Ins
 	return e.removeImage(ctx, was)
 }
 
-// supersededBuild returns the image that this node built for the deployment before the build was reassigned, or "".
-// Once the tag moves to the image from the new builder, the old image could no longer be found and removed.
+// supersededBuild returns the image that this node built for the deployment before the build was reassigned to another
+// node, or "". The caller must look it up before it moves the deployment's tag to the new builder's image; afterwards
+// the old image could not be found and removed.
 func (e *Engine) supersededBuild(ctx context.Context, d *fsm.Deployment) (string, error) {
 	if d.Source.Type == fsm.SourceImage || d.RollbackOf != "" || d.Builder == e.cfg.NodeID {
 		return "", nil

@@ -52,7 +52,7 @@ func (e *Engine) removeStepContainers(ctx context.Context) error {
 	})
 	for _, l := range listed {
 		if !strings.HasPrefix(l.Labels[labelBuild], e.buildMark("")) || l.Labels[labelManaged] != "" && !copied(l.Labels, l.ImageID) {
-			continue // skip application containers, which may be many
+			continue // skip other containers without inspecting them, because there may be many
 		}
 		c, err := e.inspect(ctx, l.ID)
 		if cerrdefs.IsNotFound(err) {

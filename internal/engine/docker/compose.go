@@ -25,7 +25,7 @@ func (e *Engine) applyCompose(b blueprint, d *fsm.Deployment) {
 	c, limits := d.Spec.Container.Compose, d.Spec.Container.Resources
 	b.config.WorkingDir, b.config.StopSignal = c.WorkingDir, c.StopSignal
 	b.config.Tty, b.config.OpenStdin = c.TTY, c.StdinOpen
-	maps.Copy(b.config.Labels, c.Labels) // a service's labels cannot start with "kontiki."
+	maps.Copy(b.config.Labels, c.Labels) // cannot overwrite Kontiki's labels, because services may not use the prefix "kontiki."
 	b.host.ExtraHosts, b.host.GroupAdd, b.host.Sysctls = c.ExtraHosts, c.GroupAdd, c.Sysctls
 	b.host.Memory = limits.Memory
 	if limits.Pids == 0 {
@@ -80,7 +80,9 @@ func (e *Engine) addMount(b blueprint, project string, m fsm.Mount) {
 			options = append(options, "ro")
 		}
 		b.host.Tmpfs[m.Target] = strings.Join(options, ",")
-	case fsm.MountHost: // a missing path is an error, so that a service never starts with an empty directory in place of its data
+	case fsm.MountHost:
+		// The engine rejects a bind mount of a missing path. That is intended: a service must never start with an empty
+		// directory in place of its data.
 		if fsm.IsTimeZoneFile(m.Source) && !e.hostHas(m.Source) {
 			return
 		}
@@ -91,7 +93,8 @@ func (e *Engine) addMount(b blueprint, project string, m fsm.Mount) {
 	}
 }
 
-// hostHas reports whether a file exists on the engine's machine. Many distributions have no /etc/timezone.
+// hostHas reports whether a file exists on the engine's machine. It is used to skip the mounts of missing time zone
+// files, because many distributions have no /etc/timezone.
 func (e *Engine) hostHas(name string) bool {
 	_, err := os.Stat(name)
 	return err == nil && local(e.api.DaemonHost())

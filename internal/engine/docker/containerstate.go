@@ -127,7 +127,7 @@ type inspectCache struct {
 	mu       sync.Mutex
 	watching bool
 	since    time.Time // when the current event stream started
-	epoch    uint64    // incremented on every change
+	epoch    uint64    // incremented on every change, so that note can discard outdated inspections
 	by       map[string]inspection
 }
 

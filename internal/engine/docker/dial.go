@@ -48,7 +48,7 @@ type routeCache struct {
 type directConns struct {
 	mu    sync.Mutex
 	links map[*net.TCPConn]veth.Link
-	limit int // number of connections at which the closed ones are dropped
+	limit int // when links grows beyond this size, closed connections are removed from it
 }
 
 func (d *directConns) add(conn *net.TCPConn, link veth.Link) {
@@ -109,7 +109,9 @@ func (e *Engine) Dial(ctx context.Context, project, deployment, addr string) (ne
 			stale = r
 			continue
 		}
-		if !errors.Is(err, syscall.ECONNREFUSED) { // a refusal is immediate, and usually means that the application is starting
+		// Use the published port for a while, unless the connection was merely refused. A refusal causes no delay, and
+		// usually means that the application is still starting.
+		if !errors.Is(err, syscall.ECONNREFUSED) {
 			e.cfg.Logger.Debug("cannot reach a container's address; using its published port", "project", project, "address", r.address, "error", err)
 			t.cached.direct.replace(r, &route{published: addr, expires: time.Now().Add(retryDirect)})
 		}

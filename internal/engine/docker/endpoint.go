@@ -87,6 +87,7 @@ func (e *Engine) locate(ctx context.Context, p part, t *tracked) (string, error)
 			endpoint = u
 		}
 	}
-	cache.url.CompareAndSwap(before, &endpoint) // the code that created the container may have set a newer endpoint
+	// Do not overwrite a newer endpoint that was set during the lookup, when a container was created.
+	cache.url.CompareAndSwap(before, &endpoint)
 	return cache.endpoint(), nil
 }

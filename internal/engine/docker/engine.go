@@ -69,8 +69,8 @@ type Engine struct {
 	builder       *buildkit.Builder
 	inspections   inspectCache
 	exits         exits
-	// naming is a lock that is held while an image is being tagged for a deployment, and while a pulled image without a
-	// deployment tag is being removed.
+	// naming is a lock that keeps cleanup from removing a pulled image while the image is being tagged for a
+	// deployment.
 	naming chan struct{}
 	opened time.Time
 	mu     sync.Mutex // guards parts and orders
@@ -285,7 +285,7 @@ func (e *Engine) hold(ctx context.Context, p part) (*tracked, error) {
 		if e.current(p, t) {
 			return t, nil
 		}
-		t.release() // the entry was dropped during the wait
+		t.release() // the entry was dropped while waiting for its lock, so retry with a new one
 	}
 }
 

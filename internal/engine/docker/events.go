@@ -99,7 +99,7 @@ func (e *Engine) ping(ctx context.Context) error {
 // check.
 func (e *Engine) changed(ctx context.Context, m events.Message) (engine.Change, bool) {
 	id, labels := m.Actor.ID, m.Actor.Attributes
-	image := labels["image"] // the image as given when the container was created; Kontiki gives the image ID
+	image := labels["image"] // the image reference that the container was created with; for Kontiki's containers, the image ID
 	if m.Type == events.NetworkEventType {
 		id = labels["container"]
 		c, err := e.inspect(ctx, id)
@@ -117,7 +117,8 @@ func (e *Engine) changed(ctx context.Context, m events.Message) (engine.Change, 
 	}
 	e.inspections.forget(id)
 	action := string(m.Action)
-	if m.Action == events.ActionStart || m.Action == events.ActionConnect { // the caller that started the container checks its health
+	// Starts need no notification, because the code that started the container checks its health.
+	if m.Action == events.ActionStart || m.Action == events.ActionConnect {
 		return engine.Change{}, false
 	}
 	switch m.Action {

@@ -77,7 +77,8 @@ func (e *Engine) StartExec(ctx context.Context, d *fsm.Deployment, cmd api.ExecC
 	if err != nil {
 		return nil, err
 	}
-	if p.pid == 0 { // the engine reports the reason as the command's output
+	// The command did not start. The engine reports the reason in the command's output.
+	if p.pid == 0 {
 		defer p.conn.Close()
 		var output tailBuffer
 		limited, cancel := context.WithTimeout(ctx, e.limits.call)
@@ -92,8 +93,9 @@ func (e *Engine) StartExec(ctx context.Context, d *fsm.Deployment, cmd api.ExecC
 	return p, nil
 }
 
-// noDetachKeys replaces Ctrl-P Ctrl-Q, at which the engine would close the terminal, and for which it would delay every
-// Ctrl-P. The feature cannot be disabled, so this is a sequence that no keyboard sends.
+// noDetachKeys replaces Docker's default detach sequence, Ctrl-P Ctrl-Q. With the default, the engine would close the
+// terminal on that sequence, and would hold back every Ctrl-P until the next key. Detaching cannot be disabled, so this
+// is a sequence that nobody types.
 const noDetachKeys = "ctrl-^,ctrl-@,ctrl-^,ctrl-_,ctrl-@,ctrl-^,ctrl-],ctrl-@"
 
 // consoleSize returns the initial terminal size. Engines before Docker 23 ignore it.
@@ -161,7 +163,7 @@ type execProcess struct {
 	attachment
 	e                      *Engine
 	project, container, id string
-	pid                    int // on the engine's machine
+	pid                    int // process ID on the engine's machine, not inside the container
 	exited                 atomic.Bool
 }
 
@@ -220,8 +222,8 @@ func (p *execProcess) Close() error {
 	return p.signal(ctx, "terminate")
 }
 
-// signal runs a helper on the command's processes, unless the command has exited. The engine has no API for this, and
-// the image may have no kill program.
+// signal runs a helper container that signals the command's processes, unless the command has exited. A helper is
+// needed because the engine has no API to signal an exec, and the image may have no kill program.
 func (p *execProcess) signal(ctx context.Context, action string, args ...string) error {
 	if p.exited.Load() {
 		return nil

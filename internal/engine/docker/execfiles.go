@@ -52,7 +52,8 @@ func (e *Engine) StatPath(ctx context.Context, d *fsm.Deployment, name string) (
 func (e *Engine) statPath(ctx context.Context, c container.InspectResponse, name string) (info engine.PathInfo, err error) {
 	var stat container.PathStat
 	err = call(ctx, e.limits.call, "look up "+name, func(ctx context.Context) (err error) {
-		if stat, err = e.api.ContainerStatPath(ctx, c.ID, name); stat.LinkTarget != "" { // the engine resolves it inside the container
+		// If the path is a symbolic link, use its target, which the engine has resolved inside the container.
+		if stat, err = e.api.ContainerStatPath(ctx, c.ID, name); stat.LinkTarget != "" {
 			name = stat.LinkTarget
 			stat, err = e.api.ContainerStatPath(ctx, c.ID, name)
 		}
@@ -61,7 +62,8 @@ func (e *Engine) statPath(ctx context.Context, c container.InspectResponse, name
 	if err != nil && !cerrdefs.IsNotFound(err) {
 		return info, err
 	}
-	// The engine would use the directory that such a mount hides, and report success.
+	// Reject paths on in-memory file systems. The engine would silently copy to or from the directory underneath the
+	// mount instead.
 	for _, dir := range append(slices.Collect(maps.Keys(c.HostConfig.Tmpfs)), "/dev", "/proc", "/sys") {
 		if strings.HasPrefix(name+"/", path.Clean(dir)+"/") {
 			return info, errs.New(errs.Invalid, "cannot copy files in %s, because it is an in-memory file system", dir).WithHint("pipe them through kontiki exec -i instead")
@@ -70,8 +72,8 @@ func (e *Engine) statPath(ctx context.Context, c container.InspectResponse, name
 	return engine.PathInfo{Path: name, Exists: err == nil, IsDir: stat.Mode.IsDir()}, nil
 }
 
-// userOf returns the IDs that a container's process runs with. The engine's own option for this looks names up on the
-// host in some versions.
+// userOf returns the user and group IDs that a container's process runs with. It reads the container's /etc/passwd and
+// /etc/group, because some engine versions look up the names on the host when asked to set the owner of copied files.
 func (e *Engine) userOf(ctx context.Context, c container.InspectResponse) (uid, gid int, err error) {
 	if c.Config.User == "" {
 		return 0, 0, nil

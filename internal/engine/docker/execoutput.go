@@ -11,8 +11,8 @@ import (
 
 const (
 	outputChunk = 32 << 10
-	// At most runningChunks are read ahead while a process runs, and at most exitedChunks afterwards. The latter exceeds
-	// what the engine and its pipes can hold.
+	// runningChunks and exitedChunks limit how many chunks are buffered while a process runs and after it has exited.
+	// exitedChunks is large enough for all output that can be left in the engine and its pipes.
 	runningChunks = 8
 	exitedChunks  = 256
 	exitPoll      = 250 * time.Millisecond
@@ -48,7 +48,9 @@ func (o *outputReader) fill(ctx context.Context, r io.Reader, running func(conte
 			select {
 			case <-o.taken:
 			case <-tick.C:
-				limited, cancel := context.WithTimeout(ctx, exitPoll) // some engines do not respond during those two seconds
+				// Use a short timeout, because some engines do not respond for two seconds after the process has
+				// exited.
+				limited, cancel := context.WithTimeout(ctx, exitPoll)
 				if limit < exitedChunks && !running(limited) {
 					limit = exitedChunks
 				}

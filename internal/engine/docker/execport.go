@@ -53,7 +53,7 @@ func (e *Engine) dialInside(ctx context.Context, project, id string, port int) (
 		w.CloseWithError(e.withExecHelper(ctx, project, host, []string{"connect", strconv.Itoa(port)}, func(p *containerProcess) error {
 			conn.attachment = &p.attachment
 			err := p.waitHelper(ctx, w)
-			w.CloseWithError(err) // before the helper is cleaned up
+			w.CloseWithError(err) // unblock the reader now, without waiting for the helper's removal
 			return err
 		}))
 	}()

@@ -56,7 +56,7 @@ func (e *Engine) configureRun(b *blueprint, cmd api.ExecCommand) {
 	if size := consoleSize(cmd); size != nil {
 		b.host.ConsoleSize = *size
 	}
-	b.host.Init = new(true) // as process 1, most programs would ignore signals
+	b.host.Init = new(true) // run an init process, because most programs ignore signals when they run as PID 1
 	b.host.AutoRemove, b.host.LogConfig = true, container.LogConfig{Type: "none"}
 }
 
@@ -137,7 +137,7 @@ func (p *containerProcess) start(ctx context.Context, stdin bool) error {
 	}
 	var waiting context.Context
 	waiting, p.stopWaiting = context.WithCancel(ctx)
-	p.exit = p.e.exitOf(waiting, p.id) // before the start, because the container is removed as soon as it exits
+	p.exit = p.e.exitOf(waiting, p.id) // start waiting before the container starts, because it is removed as soon as it exits
 	return p.e.start(ctx, p.id)
 }
 

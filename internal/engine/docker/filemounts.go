@@ -86,7 +86,7 @@ func (e *Engine) fillFiles(ctx context.Context, d *fsm.Deployment, env map[strin
 	labels := e.labels(part{role: roleCopy, project: d.Project})
 	labels[labelProcess], labels[labelImage] = e.process(), image
 	var helper container.CreateResponse
-	uncanceled := context.WithoutCancel(ctx) // so that the helper is always removed
+	uncanceled := context.WithoutCancel(ctx) // ignore cancellation, so that the helper's ID is returned and the helper can be removed
 	err = call(uncanceled, e.limits.call, "create a container to copy files", func(ctx context.Context) (err error) {
 		helper, err = e.api.ContainerCreate(ctx, &container.Config{Image: image, Labels: labels, Entrypoint: []string{"none"}, NetworkDisabled: true},
 			&container.HostConfig{Mounts: []mount.Mount{to}, NetworkMode: "none"}, nil, nil, "")
@@ -118,7 +118,9 @@ func (e *Engine) fillFiles(ctx context.Context, d *fsm.Deployment, env map[strin
 // writeFiles writes the content of a files volume as a tar.
 func (e *Engine) writeFiles(w io.Writer, d *fsm.Deployment, env map[string]string) error {
 	c, archive := d.Spec.Container.Compose, tar.NewWriter(w)
-	modified := time.UnixMilli(int64(d.CreatedAt)) // this time is the same on every replica, and later than the time of the previous deployment's files
+	// Use the deployment's creation time as the modification time: it is the same on every replica, and later than that
+	// of the previous deployment's files.
+	modified := time.UnixMilli(int64(d.CreatedAt))
 	if c.Files != "" {
 		blob, err := e.cfg.OpenBlob(c.Files)
 		if err != nil {

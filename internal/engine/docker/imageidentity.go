@@ -98,9 +98,8 @@ func repositoryOf(name string) string {
 	return named.Repository()
 }
 
-// imageAliases returns all names under which a deployment may refer to this image; see fsm.ImageRef.Is. A name that is
-// derived from one of Kontiki's tags is only a prefix of the image's cluster-wide ID, because the tag does not contain
-// the full ID.
+// imageAliases returns all names under which a deployment may refer to this image; see fsm.ImageRef.Is. Kontiki's tags
+// contain only the start of the image's cluster-wide ID, so the names derived from them are ID prefixes.
 func (e *Engine) imageAliases(img image.InspectResponse) ([]string, error) {
 	same, err := identityOf(img)
 	names := []string{img.ID, same}

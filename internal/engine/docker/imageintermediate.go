@@ -31,8 +31,8 @@ func (e *Engine) dangling(ctx context.Context, project string) ([]image.Summary,
 	return found, err
 }
 
-// isStep reports whether one of this node's builds created the image with these labels. Images committed from or built
-// on such an image inherit the labels, but their last instruction did not set the labels.
+// isStep reports whether one of this node's builds created the image. The labels alone do not prove that, because
+// derived images inherit them, so isStep also checks that the image's last instruction set them.
 func (e *Engine) isStep(ctx context.Context, id string, labels map[string]string) (bool, error) {
 	if !strings.HasPrefix(labels[labelBuild], e.buildMark("")) {
 		return false, nil

@@ -35,7 +35,9 @@ func (e *Engine) RemoveImages(ctx context.Context, d *fsm.Deployment, keep func(
 		if err == nil {
 			names = append(names, img.ID)
 		}
-	} else if d.Source.Image != nil { // the deployment may have been interrupted between the pull and its report
+	} else if d.Source.Image != nil {
+		// There is no artifact, but the image may have been pulled: the deployment may have been interrupted before it
+		// reported the pull.
 		if named, err := engine.ParseImageName(d.Source.Image.Reference); err == nil {
 			names = append(names, e.pulledTag(named))
 			begun, err := e.interruptedPulls(named)
@@ -145,10 +147,10 @@ func (e *Engine) releaseImage(ctx context.Context, d *fsm.Deployment, img image.
 	return nil
 }
 
-// inUse reports whether one of the cluster's containers uses an image that is no longer needed here. If the container is
-// this node's, inUse returns an error so that the caller retries: the container is awaiting removal, perhaps for another
-// project deleted at the same time, and without its tags the image would never be cleaned up. If the container belongs
-// to another node on the same engine, that node removes the image.
+// inUse reports whether a container of this cluster still uses an image that is about to be removed. If the container
+// belongs to another node on the same engine, that node removes the image later. If it belongs to this node, it is
+// awaiting removal (perhaps its project was deleted at the same time), and inUse returns an error so that the caller
+// retries. Removing the tags now would leave an image that is never cleaned up.
 func (e *Engine) inUse(ctx context.Context, id string) (bool, error) {
 	found, err := e.containersOf(ctx, id, labelled(map[string]string{labelCluster: e.cfg.ClusterID, labelManaged: "true"}))
 	found = slices.DeleteFunc(found, func(c container.Summary) bool { return copied(c.Labels, c.ImageID) })

@@ -143,7 +143,9 @@ func (e *Engine) Load(ctx context.Context, r io.Reader, ref fsm.ImageRef) error 
 	if err != nil {
 		return err
 	}
-	there, err := e.Has(ctx, ref) // check after listing the images, because a concurrent load may have just finished
+	// Check for the image only after listing. In the opposite order, an image from a concurrent load could be mistaken
+	// for one that was already present.
+	there, err := e.Has(ctx, ref)
 	if err != nil || there {
 		return err
 	}
@@ -168,7 +170,8 @@ func (e *Engine) Load(ctx context.Context, r io.Reader, ref fsm.ImageRef) error 
 	if err := fault.Point("docker.load.after"); err != nil {
 		return err
 	}
-	if slices.Contains(before, img.ID) { // the image was already present under another ID, so it must not be removed
+	// The engine already had this image under another ID. Remove the ownership tag, so that Kontiki never deletes it.
+	if slices.Contains(before, img.ID) {
 		if err := e.tagImage(ctx, img.ID, e.foundTag(ref.ID)); err != nil {
 			return err
 		}

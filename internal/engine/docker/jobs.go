@@ -37,11 +37,13 @@ func (e *Engine) CreateJob(ctx context.Context, d *fsm.Deployment, run string, i
 		case have.Config.Labels[labelDeployment] == d.ID || have.State.Status != container.StateCreated:
 			return c.ID, nil
 		}
-		if err := e.RemoveJob(ctx, c.ID); err != nil { // the project was redeployed before the run started
+		// The project was redeployed before the run started, so replace the container of the old deployment.
+		if err := e.RemoveJob(ctx, c.ID); err != nil {
 			return "", err
 		}
 	}
-	if d.IsJob() { // no service may have created its volumes
+	// Create the job's volumes, because there may be no service that has created them.
+	if d.IsJob() {
 		for _, v := range d.Spec.Container.Volumes {
 			if _, err := e.createVolume(ctx, d, v.Name, ""); err != nil {
 				return "", err
@@ -128,7 +130,7 @@ func (e *Engine) stopTimeout(c container.InspectResponse) time.Duration {
 func (e *Engine) JobContainers(ctx context.Context) (out []engine.JobContainer, err error) {
 	listed, err := e.list(ctx, part{role: roleJob}, "")
 	for _, c := range listed {
-		index, _ := strconv.ParseUint(c.Labels[labelIndex], 10, 64) // CreateJob wrote it
+		index, _ := strconv.ParseUint(c.Labels[labelIndex], 10, 64) // cannot fail: CreateJob wrote the label
 		out = append(out, engine.JobContainer{ID: c.ID, Run: c.Labels[labelRun], Index: index})
 	}
 	return out, err

@@ -29,7 +29,8 @@ func (e *Engine) keepOutput(ctx context.Context, p part, id string, grace time.D
 		return
 	}
 	limit := e.limits.output
-	if grace == 0 { // a cancellation must finish within a second
+	// Shorten the timeout for a forced removal, because canceling a deployment must finish within a second.
+	if grace == 0 {
 		limit = min(limit, e.limits.forcedOutput)
 	}
 	ctx, cancel := context.WithTimeout(ctx, limit)

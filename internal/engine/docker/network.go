@@ -52,9 +52,9 @@ func (e *Engine) useAttachment(b *blueprint, d *fsm.Deployment, at network.Attac
 	b.host.Mounts = append(b.host.Mounts, mount.Mount{Type: mount.TypeBind, Source: e.markerDir() + "/" + markerFile, Target: "/dev/.kontiki-guard", ReadOnly: true})
 }
 
-// hostname returns a host name that stays the same across deployments. The engine's DNS server resolves host names for
-// all projects on the bridge before it queries the node's router container, so the name must not be one that another
-// project could use.
+// hostname returns a container host name that stays the same across deployments. It must not match a name that another
+// project could look up: the engine's DNS server answers with the host names of all containers on the bridge, in any
+// project, before it asks the node's router.
 func hostname(d *fsm.Deployment) string {
 	name := d.Service
 	if name == "" {
@@ -163,7 +163,8 @@ func (e *Engine) removeBridge(ctx context.Context) error {
 	var users []container.Summary
 	err = call(ctx, e.limits.call, "remove the network "+found.Name, func(ctx context.Context) (err error) {
 		args := labelled(e.bridgeLabels())
-		args.Add("label", labelAddress) // unlike the engine, also count stopped containers
+		// Keep the network if any container has an address on it. The engine's own check ignores stopped containers.
+		args.Add("label", labelAddress)
 		if users, err = e.api.ContainerList(ctx, container.ListOptions{All: true, Filters: args}); err != nil || len(users) > 0 {
 			return err
 		}

@@ -119,7 +119,7 @@ func (e *Engine) networkBlueprint(role string, args ...string) blueprint {
 // daemonBlueprint returns what the router and the guard have in common.
 func (e *Engine) daemonBlueprint(role, dir string, args ...string) blueprint {
 	b := e.networkBlueprint(role, append(args, "--dir", sharedMount, "--socket", e.socketOf(role))...)
-	b.host.CapAdd = []string{"DAC_OVERRIDE", "NET_ADMIN"} // the directory belongs to the node's user
+	b.host.CapAdd = []string{"DAC_OVERRIDE", "NET_ADMIN"} // DAC_OVERRIDE gives access to the shared directory, which the node's user owns
 	b.host.SecurityOpt = append(b.host.SecurityOpt, "label=disable")
 	b.host.Mounts = []mount.Mount{{Type: mount.TypeBind, Source: dir, Target: sharedMount}}
 	return b
@@ -143,7 +143,7 @@ func (e *Engine) wantHolder(r network.RouterConfig) blueprint {
 	b.config.User, b.config.ExposedPorts = nobody+":"+nobody, nat.PortSet{port: {}}
 	b.host.PortBindings = nat.PortMap{port: {{HostIP: r.Tunnel.Addr().String(), HostPort: number}}}
 	b.host.Sysctls = map[string]string{
-		"net.ipv4.ip_forward":                 "0", // until the router has written its rules
+		"net.ipv4.ip_forward":                 "0", // the router enables forwarding once its firewall rules are in place
 		"net.ipv4.conf.all.rp_filter":         "0",
 		"net.ipv4.conf.all.send_redirects":    "0",
 		"net.ipv4.ip_unprivileged_port_start": "0",
@@ -156,8 +156,9 @@ func (e *Engine) wantRouter(r network.RouterConfig, holder container.InspectResp
 	b := e.daemonBlueprint(roleRouter, r.Dir, "--port", strconv.Itoa(int(r.Tunnel.Port())))
 	b.host.NetworkMode = container.NetworkMode("container:" + holder.ID)
 	b.host.Devices = []container.DeviceMapping{{PathOnHost: "/dev/net/tun", PathInContainer: "/dev/net/tun", CgroupPermissions: "rw"}}
-	b.host.Tmpfs = map[string]string{"/var/run": ""}           // for the control socket of wireguard-go
-	b.config.Labels["kontiki.holder"] = holder.State.StartedAt // each start of the holder creates a new namespace
+	b.host.Tmpfs = map[string]string{"/var/run": ""} // for the control socket of wireguard-go
+	// Each start of the holder creates a new network namespace. This label changes with it, so the router is replaced.
+	b.config.Labels["kontiki.holder"] = holder.State.StartedAt
 	return b
 }
 

@@ -45,7 +45,7 @@ func (e *Engine) createOneOff(ctx context.Context, d *fsm.Deployment, env map[st
 		}
 		e.useAttachment(&b, d, at)
 	}
-	t, err := e.hold(ctx, application(d.Project, d.ID)) // so that removeFiles does not remove the new container's files
+	t, err := e.hold(ctx, application(d.Project, d.ID)) // hold the lock, so that removeFiles cannot remove the files before the container exists
 	if err != nil {
 		return "", err
 	}
@@ -62,8 +62,8 @@ func (e *Engine) createOneOff(ctx context.Context, d *fsm.Deployment, env map[st
 	return e.createContainer(ctx, b, nil)
 }
 
-// lockVolumes is held while a project's volumes are copied, and while a one-off container that mounts volumes starts. Such
-// a container would otherwise write to them during the copy, because only running containers can be paused.
+// lockVolumes acquires the lock that keeps a one-off container from starting while the project's volumes are copied. A
+// copy pauses only the containers that are already running, so a new one could write to the volumes during the copy.
 func (e *Engine) lockVolumes(ctx context.Context, project string) (release func(), err error) {
 	p := part{role: roleCopy, project: project}
 	t, err := e.hold(ctx, p)
@@ -73,7 +73,8 @@ func (e *Engine) lockVolumes(ctx context.Context, project string) (release func(
 	return func() { e.drop(p, t); t.release() }, nil
 }
 
-// startOneOff calls start, which starts a one-off container. If it mounts volumes, it first waits for any copy of them.
+// startOneOff calls start, which starts a one-off container. If the container mounts volumes, startOneOff first waits
+// until they are no longer being copied.
 func (e *Engine) startOneOff(ctx context.Context, project string, volumes bool, start func() error) error {
 	if volumes {
 		release, err := e.lockVolumes(ctx, project)

@@ -51,7 +51,7 @@ func (e *Engine) namedImages(ctx context.Context) ([]inventory.Zombie, error) {
 	var out []inventory.Zombie
 	for _, img := range images {
 		if len(img.RepoTags) == 1 && len(img.RepoDigests) == 0 && img.Labels[labelCluster] != e.cfg.ClusterID {
-			continue // keep a user's image if Kontiki's tag is its only remaining tag
+			continue // not an orphan: removing Kontiki's tag, the only one left, would delete a user's image
 		}
 		var projects []string
 		for _, tag := range img.RepoTags {

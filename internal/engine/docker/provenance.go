@@ -26,7 +26,8 @@ func (e *Engine) Provenance(ctx context.Context, ref fsm.ImageRef) (engine.Prove
 }
 
 func (e *Engine) provenance(ctx context.Context, img image.InspectResponse) (p engine.Provenance, err error) {
-	// An image that another project is still pulling has no Kontiki tag yet, and would be mistaken for an operator's image.
+	// Tag the image first if it comes from an unfinished pull. Without a Kontiki tag, an image that another project is
+	// still pulling would be mistaken for an operator's image.
 	if err := e.endPulls(ctx, img); err != nil {
 		return p, err
 	}
@@ -60,7 +61,8 @@ func (e *Engine) provenance(ctx context.Context, img image.InspectResponse) (p e
 	if mark := img.Config.Labels[labelBuild]; strings.HasPrefix(mark, e.cfg.ClusterID+"/") {
 		p.BuiltFor, p.BuiltBy = mark[strings.LastIndex(mark, "/")+1:], img.Config.Labels[labelDeployment]
 	}
-	p.Managed = p.Managed || p.BuiltFor != "" || slices.Contains(kinds, "app") // an "app" tag may come from another cluster's build
+	// An image with an "app" tag is managed too, because another cluster on this engine may have built it.
+	p.Managed = p.Managed || p.BuiltFor != "" || slices.Contains(kinds, "app")
 	return p, nil
 }
 

@@ -50,7 +50,7 @@ func (e *Engine) Pull(ctx context.Context, src fsm.Image, auth credential.Creden
 	}
 	exact := named.Repository() + "@" + found.Digest.String()
 	p := part{role: rolePull, deployment: exact}
-	lock, err := e.hold(ctx, p) // concurrent pulls would share one marker file
+	lock, err := e.hold(ctx, p) // serialize pulls of the same image, because they use the same marker file
 	if err != nil {
 		return fsm.ImageRef{}, err
 	}
@@ -177,7 +177,9 @@ func (e *Engine) pull(ctx context.Context, named engine.ImageName, exact, shown 
 	if err := fault.Point("docker.pull.after"); err != nil {
 		return img, err
 	}
-	ctx = context.WithoutCancel(ctx) // an untagged image could never be cleaned up; each call has its own timeout
+	// Ignore cancellation from here on, because an image that is left untagged could never be cleaned up. Each call
+	// still has its own timeout.
+	ctx = context.WithoutCancel(ctx)
 	img, err = e.inspectImage(ctx, exact)
 	if err != nil {
 		return img, err

@@ -129,7 +129,9 @@ func (e *Engine) endPulls(ctx context.Context, img image.InspectResponse) error 
 				return err
 			}
 			if !slices.Contains(before, img.ID) {
-				return e.tagImage(ctx, img.ID, e.ownTag(img.ID)) // the digest identifies the pull later, once the engine has set it
+				// Keep the marker file for now. Which pull the image belongs to is known only once the engine has set
+				// its digest.
+				return e.tagImage(ctx, img.ID, e.ownTag(img.ID))
 			}
 		}
 		return nil
@@ -155,7 +157,7 @@ func (e *Engine) endPull(ctx context.Context, exact, id string) error {
 		return nil
 	}
 	p := part{role: rolePull, deployment: exact}
-	lock, err := e.hold(ctx, p) // the pull may still be running
+	lock, err := e.hold(ctx, p) // wait for the pull, in case it is still running
 	if err != nil {
 		return err
 	}

@@ -11,12 +11,14 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// restrictedRawProfile returns the seccomp profile for a container that has NET_RAW without a host right. It is Docker's
-// default profile, except that the kernel writes the Ethernet, ARP and IP headers of every packet, so the container cannot
-// use another container's address. Raw sockets are limited to ICMP over IPv4, because ICMPv6 includes neighbor discovery.
+// restrictedRawProfile returns the seccomp profile for a container that has NET_RAW although no administrator has
+// granted it as a host right. It is Docker's default profile, except that the container cannot write its own Ethernet,
+// ARP or IP headers, and so cannot spoof another container's address. Raw sockets are limited to ICMP over IPv4,
+// because ICMPv6 includes neighbor discovery.
 func restrictedRawProfile() (string, error) {
 	profile := seccomp.DefaultProfile()
-	// 32-bit x86 programs and some other architectures use socketcall, whose arguments seccomp cannot inspect.
+	// Allow only x86-64 and ARM64 system calls. 32-bit x86 and some other architectures use socketcall, whose arguments
+	// seccomp cannot inspect.
 	profile.ArchMap = []seccomp.Architecture{{Arch: specs.ArchX86_64}, {Arch: specs.ArchAARCH64}}
 	for _, rule := range profile.Syscalls {
 		rule.Names = slices.DeleteFunc(rule.Names, func(name string) bool { return name == "socket" || name == "socketcall" || name == "setsockopt" })
@@ -37,7 +39,7 @@ func restrictedRawProfile() (string, error) {
 	}
 	allow("socket", intArg(family, unix.AF_INET), socketType(unix.SOCK_RAW), intArg(protocol, unix.IPPROTO_ICMP))
 
-	const limit = 512 // above all socket option levels, and all IP options that work without NET_ADMIN
+	const limit = 512 // upper bound for socket option levels, and for the IP options that work without NET_ADMIN
 	for _, other := range argsExcept(level, 0, limit, unix.SOL_IP, unix.SOL_IPV6) {
 		allow("setsockopt", other)
 	}

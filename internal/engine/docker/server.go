@@ -20,8 +20,8 @@ import (
 	"kontiki/internal/engine"
 )
 
-// labelSite is the device and inode of the mounted directory. A re-created directory of the same name is not visible
-// through the old mount.
+// labelSite holds the device and inode of the mounted directory. If the directory is re-created, the label changes and
+// the server is replaced, because the old mount would not show the new directory.
 const labelSite = "kontiki.site"
 
 const (

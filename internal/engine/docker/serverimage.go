@@ -27,7 +27,9 @@ const (
 	repository  = "kontiki/server"
 	binaryPath  = "/kontiki" // path in the image
 	labelBinary = "kontiki.binary"
-	importedAs  = "kontiki's project server" // the import comment, which derived images do not inherit; existing images are matched by this text
+	// importedAs is the import comment that identifies a server image. Unlike labels, it is not inherited by derived
+	// images. Do not change the text: existing images are matched by it.
+	importedAs = "kontiki's project server"
 )
 
 // binary is the program in the server image.

@@ -12,8 +12,8 @@ import (
 	"kontiki/internal/engine"
 )
 
-// statsConcurrency is the number of containers measured concurrently. Older engines, such as Docker 20.10, respond only
-// at their next sampling round, up to a second later, so the time is spent waiting.
+// statsConcurrency is the number of containers measured concurrently. It can be high because the requests mostly wait:
+// older engines, such as Docker 20.10, respond only at their next sampling round, up to a second later.
 const statsConcurrency = 32
 
 // Usage returns the resource usage of this node's running containers. A container that times out is listed without

@@ -200,14 +200,15 @@ func (e *Engine) stream(ctx context.Context, id string, in io.Reader, out io.Wri
 	}
 	_, err = stdcopy.StdCopy(to, (*stderrWriter)(to), at.Reader)
 	if pipe, ok := out.(*io.PipeWriter); ok && in != nil {
-		pipe.Close() // whoever writes the input may be waiting for output
+		// Signal the end of the output now. The goroutine that writes the input may be blocked reading it.
+		pipe.Close()
 	}
 	if err != nil {
 		at.Close()
 	} else if err = e.ended(ctx, exit, to); ctx.Err() != nil {
 		err = nil // the cancellation is reported below
 	}
-	return errors.Join(err, <-sent, ctx.Err()) // the container's error comes first, because it explains a broken input
+	return errors.Join(err, <-sent, ctx.Err()) // the container's error comes first, because it is the cause of any error in sending the input
 }
 
 // copyOutput receives a container's output. A container that packs volumes reports the number of bytes on stderr, and

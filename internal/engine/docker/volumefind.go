@@ -20,8 +20,8 @@ import (
 // container mounts a name that does not exist. Labels also survive a copy of the engine's data directory, whereas a
 // volume's creation time does not.
 const (
-	labelVolumeID  = "kontiki.volume-id"           // random; volumes from before Level8 are identified by labelDeployment
-	labelAnonymous = "com.docker.volume.anonymous" // set by the engine, and absent if it has re-created the volume by name
+	labelVolumeID  = "kontiki.volume-id"           // random ID; volumes created below Level8 lack it and use labelDeployment instead
+	labelAnonymous = "com.docker.volume.anonymous" // set by the engine on an anonymous volume, but not on an empty one re-created under its name
 	standInPrefix  = "data:"                       // ID prefix of a volume whose data is in an anonymous volume; see labelData
 )
 

@@ -78,7 +78,9 @@ func (o Owner) clean(ctx context.Context, host string, current engine.Engine, sa
 		return err
 	}
 	defer e.Close()
-	all, err := e.OwnedResources(ctx) // list the former engine's containers first, so that containers created later are never removed
+	// List the former engine before the current one. If both are the same engine, a container created between the two
+	// calls is then not mistaken for a leftover.
+	all, err := e.OwnedResources(ctx)
 	if err == nil && current != nil {
 		var owned inventory.Belongings
 		owned, err = current.OwnedResources(ctx)

@@ -42,7 +42,7 @@ func checkAny(ctx context.Context, nodes []*fsm.Node, ask func(context.Context, 
 	ctx, cancel := context.WithTimeout(ctx, availableTimeout)
 	var wg sync.WaitGroup
 	defer wg.Wait()
-	defer cancel() // one response may be enough
+	defer cancel() // cancel the remaining requests once one node has confirmed the image
 	results := make(chan error, len(nodes))
 	asked := 0
 	for _, node := range nodes {

@@ -48,8 +48,10 @@ const (
 	headerPlatform   = "Kontiki-Image-Platform"   // one value per available platform
 	headerProvenance = "Kontiki-Image-Provenance" // engine.Provenance as JSON
 	headerTimeout    = 10 * time.Second
-	firstByteTimeout = 3 * time.Minute // timeout for the first byte, which arrives only after the engine has exported the whole image; longer than the export's own timeout
-	idleTimeout      = time.Minute     // idle timeout after the first byte
+	// firstByteTimeout is the timeout for the first byte of the image, which arrives only after the sender's engine has
+	// exported all of it. It is longer than the export's own timeout.
+	firstByteTimeout = 3 * time.Minute
+	idleTimeout      = time.Minute // idle timeout after the first byte
 )
 
 // serveImage streams a local image to another node, in the format of docker save.
@@ -126,7 +128,8 @@ func (t *Images) fetch(ctx context.Context, node *fsm.Node, reference string) (e
 		timer.Stop()
 		cancel()
 		var text peer.Text
-		if errs.CodeOf(err) == errs.NoEngine || errors.As(err, &text) && text.Status == errs.Status(errs.ImageMissing) { // version 112726b sends no error code
+		// Check the status too, because Kontiki version 112726b sends no error code.
+		if errs.CodeOf(err) == errs.NoEngine || errors.As(err, &text) && text.Status == errs.Status(errs.ImageMissing) {
 			err = errs.New(errs.ImageMissing, "%w", err)
 		}
 		return engine.Image{}, nil, err

@@ -12,10 +12,10 @@ import (
 	"kontiki/errs"
 )
 
-// walk calls fn for each entry, with its name and the target of a hard link relative to the root, which is ".". It
-// guarantees that every entry is in a directory that fn has already received, and that no name occurs twice. An entry can
-// therefore never be written through a symbolic link. Permissions exclude the setuid and setgid bits. Devices, pipes and
-// sockets are skipped.
+// walk calls fn for each entry. Entry names and hard link targets are made relative to the root, whose own name is ".".
+// walk guarantees that every entry is in a directory that fn has already received, and that no name occurs twice. An
+// entry can therefore never be written through a symbolic link. The setuid and setgid bits are cleared. Devices, pipes
+// and sockets are skipped.
 func walk(r io.Reader, fn func(root string, h *tar.Header, content io.Reader) error) error {
 	in, root := tar.NewReader(r), ""
 	seen := map[string]byte{} // entry types by relative name

@@ -64,9 +64,9 @@ func packEntry(out *tar.Writer, file, name string, info fs.FileInfo) (err error)
 	return nil
 }
 
-// Extract writes an archive's root to name in the local directory dir, or the root's contents to dir if name is ".". The
-// archive has no influence on that location, and nothing outside it is changed. Symbolic links are created but never
-// followed. Each file is replaced atomically.
+// Extract extracts an archive to name in the local directory dir. If name is ".", it extracts the contents of the
+// archive's root directly into dir. Paths in the archive cannot change the destination or affect anything outside it.
+// Symbolic links are created but never followed. Each file is replaced atomically.
 func Extract(r io.Reader, dir, name string) error {
 	root, err := os.OpenRoot(dir)
 	if err != nil {
@@ -86,7 +86,8 @@ func Extract(r io.Reader, dir, name string) error {
 		if err != nil {
 			return err
 		}
-		if isRoot { // confine the other entries to the target itself
+		// Confine the remaining entries to the destination directory.
+		if isRoot {
 			inside, err := root.OpenRoot(name)
 			if err != nil {
 				return err
@@ -98,9 +99,11 @@ func Extract(r io.Reader, dir, name string) error {
 		}
 		return nil
 	})
-	for _, h := range slices.Backward(created) { // last, because a directory may be read-only
+	// Set the directories' permissions and times last, because a read-only directory could not be filled.
+	for _, h := range slices.Backward(created) {
 		info, failed := root.Lstat(h.Name)
-		if failed == nil { // like mkdir, respect the umask
+		// Keep only the permission bits that the directory was created with, so that the umask applies.
+		if failed == nil {
 			failed = errors.Join(root.Chtimes(h.Name, time.Time{}, h.ModTime), root.Chmod(h.Name, info.Mode().Perm()&fs.FileMode(h.Mode)))
 		}
 		err = errors.Join(err, failed)

@@ -1,5 +1,6 @@
-// Package sidecar implements `kontiki exec-helper`, which a node runs in a container for what the container engine has no
-// API for: signalling a command in another container, and connecting to that container's loopback address.
+// Package sidecar implements `kontiki exec-helper`. A node runs it in a helper container for two operations that the
+// container engine has no API for: signalling a command in another container, and connecting to that container's
+// loopback address.
 package sidecar
 
 import (
@@ -89,8 +90,8 @@ func terminate(ctx context.Context, container, pid string) error {
 // process holds the IDs of a process, as text.
 type process struct{ id, parent, group, session string }
 
-// members returns the processes in the given sessions. It first adds the sessions that these processes have started, for
-// example with su.
+// members returns the processes in the given Unix sessions. It includes any new sessions that those processes have
+// started, as su does, and adds them to sessions.
 func members(all []process, sessions map[string]bool) (out []process) {
 	found := map[string]bool{}
 	for before := -1; len(out) != before; {
@@ -126,7 +127,7 @@ func processesOf(container string) (out []process, err error) {
 
 // parseStat parses /proc/<id>/stat. It returns false for a zombie.
 func parseStat(id, stat string) (process, bool) {
-	f := strings.Fields(stat[strings.LastIndexByte(stat, ')')+1:]) // the program's name may contain any character
+	f := strings.Fields(stat[strings.LastIndexByte(stat, ')')+1:]) // skip the program's name, which may contain spaces and parentheses
 	if len(f) < 4 || f[0] == "Z" {
 		return process{}, false
 	}

@@ -15,13 +15,13 @@ import (
 
 // Schedule is a parsed fsm.JobSchedule.
 type Schedule struct {
-	fields *gocron.SpecSchedule // evaluated in UTC, which stands for the wall clock of zone
+	fields *gocron.SpecSchedule // evaluated in UTC; Next converts to and from the local time in zone
 	zone   *time.Location
 }
 
 var (
 	parser = gocron.MustNewParser(gocron.SecondOptional | gocron.Minute | gocron.Hour | gocron.Dom | gocron.Month | gocron.Dow | gocron.Descriptor |
-		gocron.DowOrDom | gocron.StepWildcard).WithMaxSearchYears(9) // February 29 can be eight years away
+		gocron.DowOrDom | gocron.StepWildcard).WithMaxSearchYears(9) // search nine years ahead, because the next February 29 can be eight years away
 	// zoneName excludes the entries of a host's database that are not IANA names, such as localtime.
 	zoneName = regexp.MustCompile(`^[A-Z][A-Za-z0-9_+-]*(/[A-Z][A-Za-z0-9_+-]*)*$`)
 )
@@ -76,14 +76,16 @@ func Check(jobs ...fsm.JobSpec) error {
 
 // Next returns the first time of the schedule after t.
 //
-// Daylight saving changes are handled as in Vixie cron. A schedule that runs every hour follows the elapsed time. For any
-// other schedule, times that the clock skips run once at the change, and times that it repeats run only the first time.
+// Daylight saving changes are handled as in Vixie cron. A schedule that runs every hour follows the elapsed time. For
+// any other schedule, a time that the clock skips runs once, at the moment of the change. A time that the clock repeats
+// runs only on its first occurrence.
 func (s Schedule) Next(t time.Time) time.Time {
 	const allHours = 1<<24 - 1
 	hourly := s.fields.Hour&allHours == allHours
 	for at := t.In(s.zone); ; { // one iteration for each period with a constant UTC offset
 		start, end := at.ZoneBounds()
-		if !end.IsZero() && !end.After(at) { // ZoneBounds ends a leap year one day early
+		// Work around ZoneBounds, which can report the end of a leap year one day early.
+		if !end.IsZero() && !end.After(at) {
 			end = at.Add(24 * time.Hour)
 		}
 		if back := offset(start.Add(-time.Second)) - offset(at); !hourly && !start.IsZero() && back > 0 && t.Before(start.Add(back)) {

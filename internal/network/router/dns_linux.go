@@ -42,7 +42,7 @@ type zones struct {
 // zone holds the names of one workload.
 type zone struct {
 	names    map[string][]netip.Addr // addresses by fully qualified name
-	noMatch  int                     // response code for other names; dns.RcodeSuccess to forward them
+	noMatch  int                     // response code for unknown names; dns.RcodeSuccess means forward them upstream
 	forwards atomic.Int32
 }
 
@@ -57,7 +57,7 @@ func zonesOf(p *network.Plan) *zones {
 		case w.Internal:
 			z.noMatch = dns.RcodeNameError
 		case w.OwnDNS:
-			z.noMatch = dns.RcodeRefused // the engine then queries the container's next server
+			z.noMatch = dns.RcodeRefused // a refusal makes the engine try the container's next DNS server
 		}
 		for _, s := range w.Services {
 			for _, name := range s.Names {
@@ -77,7 +77,8 @@ func (r *resolver) serve(p *network.Plan) error {
 	if r.servers != nil {
 		return nil
 	}
-	shared := net.ListenConfig{Control: func(_, _ string, c syscall.RawConn) (err error) { // share the port with the router that this one replaces
+	// Set SO_REUSEPORT, so that a new router can listen while the one it replaces is still running.
+	shared := net.ListenConfig{Control: func(_, _ string, c syscall.RawConn) (err error) {
 		failed := c.Control(func(fd uintptr) { err = unix.SetsockoptInt(int(fd), unix.SOL_SOCKET, unix.SO_REUSEPORT, 1) })
 		return errors.Join(failed, err)
 	}}
@@ -134,7 +135,9 @@ func (r *resolver) respond(client netip.Addr, transport string, query *dns.Msg) 
 			response.Truncate(dns.MinMsgSize)
 		}
 		return response
-	case strings.HasSuffix(name, zones.reverse): // answer locally: databases look up their clients' addresses, and would otherwise wait for the upstream server
+	case strings.HasSuffix(name, zones.reverse):
+		// Answer reverse lookups in the pool locally. Databases look up their clients' addresses, and would otherwise
+		// have to wait for the upstream server.
 		return response.SetRcode(query, dns.RcodeNameError)
 	case z.noMatch != dns.RcodeSuccess:
 		return response.SetRcode(query, z.noMatch)

@@ -57,7 +57,7 @@ type guard struct {
 	Config
 	current  guarded
 	rules    map[*nftables.Chain]int // nil before the first apply
-	restored time.Time               // when this process started and found the rules missing
+	restored time.Time               // when this process found the rules missing at startup; zero if they were present
 }
 
 // guarded is the part of a plan that the guard's rules depend on.
@@ -86,7 +86,9 @@ func (g *guard) apply(p *network.Plan) error {
 	g.removeTables(r)
 	isolate(r, p, want)
 	blockRouting(r, p, want)
-	if _, err := os.Stat(g.Marker); err == nil && g.rules == nil { // a guard has run since the last boot
+	// The marker shows that a guard has installed rules since the last boot. If they are missing at startup, something
+	// has deleted them, so report that they were restored.
+	if _, err := os.Stat(g.Marker); err == nil && g.rules == nil {
 		if present, err := anyRules(r.rules); err == nil && !present {
 			g.restored = time.Now()
 		}

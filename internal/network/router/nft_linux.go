@@ -92,7 +92,7 @@ var (
 	etherDst  = header(expr.PayloadBaseLLHeader, 0, 6)
 	etherSrc  = header(expr.PayloadBaseLLHeader, 6, 6)
 	etherType = header(expr.PayloadBaseLLHeader, 12, 2)
-	arpSender = header(expr.PayloadBaseNetworkHeader, 8, 6) // hardware address
+	arpSender = header(expr.PayloadBaseNetworkHeader, 8, 6) // sender's MAC address
 	arpSrc    = header(expr.PayloadBaseNetworkHeader, 14, 4)
 	arpDst    = header(expr.PayloadBaseNetworkHeader, 24, 4)
 	ipSrc     = header(expr.PayloadBaseNetworkHeader, 12, 4)
@@ -143,7 +143,7 @@ func pair(src, dst netip.Addr) []byte { return append(src.AsSlice(), dst.AsSlice
 
 // pairIn matches if the packet's addresses are in the set. With a verdict map, it applies the verdict.
 func pairIn(s *nftables.Set) clause {
-	return clause{header(expr.PayloadBaseNetworkHeader, 12, 8).load, // the destination follows the source
+	return clause{header(expr.PayloadBaseNetworkHeader, 12, 8).load, // load the source and destination addresses, which are adjacent
 		&expr.Lookup{SourceRegister: 1, SetName: s.Name, SetID: s.ID, IsDestRegSet: s.IsMap}}
 }
 

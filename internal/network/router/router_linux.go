@@ -66,7 +66,8 @@ func (r *router) apply(p *network.Plan) error {
 	return nil
 }
 
-// intact only checks that the rules exist. During an upgrade two routers run, and their rules may differ.
+// intact checks only that some rules exist. It does not compare them, because the old and the new router both run
+// during an upgrade, and their rules may differ.
 func (r *router) intact() (bool, error) {
 	n, err := countRules(forwardChain)
 	return n > 0, err

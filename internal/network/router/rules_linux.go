@@ -114,7 +114,9 @@ func filter(r *ruleset, t *nftables.Table, p *network.Plan) {
 		for _, addr := range w.Addresses {
 			for _, other := range w.Allowed {
 				pairs = append(pairs, nftables.SetElement{Key: pair(addr, other)})
-				if !subnet.Contains(other) || other == p.Router() { // for a peer on this node, the peer's own workload adds the reverse direction
+				// Add the reverse direction, unless the other address is a container on this node, whose own workload
+				// adds it.
+				if !subnet.Contains(other) || other == p.Router() {
 					pairs = append(pairs, nftables.SetElement{Key: pair(other, addr)})
 				}
 			}

@@ -100,7 +100,7 @@ func (t *tunnel) startUserspace(mtu int) error {
 			t.Logger.Warn("wireguard-go reported an error", "error", fmt.Sprintf(format, args...))
 		}})
 	t.stop = dev.Close
-	file, err := ipc.UAPIOpen(tunnelLink) // the socket through which wgctrl configures it
+	file, err := ipc.UAPIOpen(tunnelLink) // open the control socket through which wgctrl configures the device
 	if err != nil {
 		t.close()
 		return err
@@ -165,7 +165,8 @@ func (t *tunnel) configurePeers(p *network.Plan, want tunnelConfig, unreachable 
 			return fmt.Errorf("parse the WireGuard key of node %s: %w", peer.Node, err)
 		}
 		c := wgtypes.PeerConfig{PublicKey: key, PersistentKeepaliveInterval: &keepalive, AllowedIPs: []net.IPNet{*ipNet(p.Pool.Subnet(peer.Subnet))}}
-		if endpoint, err := netip.ParseAddrPort(peer.Endpoint); err == nil { // otherwise the peer has to start the handshake
+		// If the endpoint is not an IP address, leave it unset and wait for the peer to start the handshake.
+		if endpoint, err := netip.ParseAddrPort(peer.Endpoint); err == nil {
 			c.Endpoint = net.UDPAddrFromAddrPort(endpoint)
 		}
 		cfg.Peers = append(cfg.Peers, c)

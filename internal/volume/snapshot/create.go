@@ -22,7 +22,8 @@ type Result struct {
 	Added int64  // bytes that the snapshot added to the store
 }
 
-// minReusedPack is the size below which a pack's blocks are stored again, so that small packs do not accumulate.
+// minReusedPack is the minimum size of a pack that a new snapshot may reuse. The blocks of a smaller pack are stored
+// again, so that small packs do not accumulate.
 const minReusedPack = 256 << 10
 
 // location is the position of a block's frame.
@@ -31,7 +32,7 @@ type location struct {
 	pack, offset, size uint32
 }
 
-// blockRef places a block in a file.
+// blockRef records which block is at a given index of a file.
 type blockRef struct {
 	index int64
 	block int32 // index in Builder.blocks, or -1 for a hole
@@ -60,11 +61,14 @@ func (s *Store) NewBuilder(ctx context.Context, key Key, previous string) *Build
 		return b
 	}
 	reusable := make([]bool, len(root.Packs))
-	for i, p := range root.Packs { // blocks in mostly unused packs are stored again, so that those packs expire with their snapshots
+	// Do not reuse packs that are mostly unused. Their blocks are stored again, so the packs can be deleted when the
+	// older snapshots expire.
+	for i, p := range root.Packs {
 		b.packs = append(b.packs, p.Ref)
 		reusable[i] = p.Size >= minReusedPack && p.Used >= p.Size/2 && s.Blobs.Verify(ctx, p.Digest, nil) == nil
 	}
-	_ = s.walk(key, root, func(e entry) error { // the entries before an error are authenticated
+	// Ignore errors: the entries that were read before an error are authenticated, so they are safe to reuse.
+	_ = s.walk(key, root, func(e entry) error {
 		for _, block := range e.blocks {
 			if _, seen := b.byID[block.id]; !seen && reusable[block.pack] {
 				b.add(block.location)
@@ -127,7 +131,7 @@ func (b *Builder) Create(ctx context.Context, in io.Writer, out io.Reader, pause
 	return b.result, err
 }
 
-// receive stores blocks until it has read the type of the record until.
+// receive stores blocks until it reaches a record of type until. It reads only that record's type byte.
 func (b *Builder) receive(ctx context.Context, d *decoder, until byte) error {
 	buf := make([]byte, blockSize)
 	for {
@@ -217,7 +221,7 @@ func (b *Builder) writeManifest(to io.Writer, d *decoder) (packs []Pack, err err
 		return nil, err
 	}
 	w := bufio.NewWriterSize(frames, maxFrame)
-	numbers, counted := map[uint32]int{}, make([]bool, len(b.blocks)) // numbers maps b.packs to packs
+	numbers, counted := map[uint32]int{}, make([]bool, len(b.blocks)) // numbers maps an index in b.packs to an index in packs
 	var buf []byte
 	record := byte(recordEntry)
 	for ; record == recordEntry; record = d.byte() {

@@ -23,7 +23,7 @@ import (
 const Version = 1
 
 const (
-	blockSize = 16 << 10 // databases overwrite pages in place, so blocks have fixed offsets
+	blockSize = 16 << 10 // blocks have a fixed size and offset, which suits databases that overwrite pages in place
 	packSize  = 16 << 20
 	maxString = 1 << 17 // limits names and attribute values when decoding
 )
@@ -160,7 +160,7 @@ const (
 	// Only in the stream from Scan.
 	recordData    = 'd' // a block's content
 	recordKnown   = 'k' // the ID of a block that the store has
-	recordHole    = 'h' // a block that was sent earlier no longer exists
+	recordHole    = 'h' // a block that was sent earlier is now a hole or past the end of the file
 	recordReady   = 'p' // the scanner waits for the writers to be paused
 	recordScanned = 'r' // the writers may resume
 )

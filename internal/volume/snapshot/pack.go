@@ -12,12 +12,12 @@ import (
 	"github.com/klauspost/compress/zstd"
 )
 
-// Packs and manifests are a random salt followed by frames. A frame is a 4-byte length and compressed, encrypted data. The
-// salt selects the file's key, and a frame's offset is its nonce.
+// A pack or manifest file consists of a random salt followed by frames. A frame is a 4-byte length followed by
+// compressed, encrypted data. The file's key is derived from the salt, and each frame uses its offset as the nonce.
 const (
 	saltSize  = 32
 	frameHead = 4
-	maxFrame  = 1 << 20 // before compression
+	maxFrame  = 1 << 20 // maximum bytes in a frame before compression
 )
 
 // The options are constant and valid, so the constructors cannot fail.

@@ -20,9 +20,11 @@ import (
 )
 
 const (
-	// livePasses is the number of passes before the pause. The second one catches up with the writes during the first.
+	// livePasses is the number of passes over the volumes before their containers are paused. The second pass copies
+	// what was written during the first.
 	livePasses = 2
-	// clockSlack covers the resolution of file timestamps. A file that changed more recently may change again without a new ctime.
+	// clockSlack allows for the coarse resolution of file timestamps. If a file's ctime is less than clockSlack old,
+	// another write may leave it unchanged, so the file must be read again.
 	clockSlack = time.Second
 	// maxDeferred is how much changed data is held in memory, so that it can be sent after the pause.
 	maxDeferred = 32 << 20
@@ -72,7 +74,9 @@ func Scan(root string, in io.Reader, out io.Writer) error {
 	if err := send(w, recordEnd); err != nil {
 		return err
 	}
-	_, err := io.Copy(io.Discard, d.r) // Docker may drop the output of a container that has exited
+	// Do not exit until the node closes the input, because Docker may drop the unread output of a container that has
+	// exited.
+	_, err := io.Copy(io.Discard, d.r)
 	return err
 }
 
@@ -88,7 +92,7 @@ func inodeOf(st *unix.Stat_t) inode { return inode{uint64(st.Dev), st.Ino} }
 type scannedFile struct {
 	number      int64
 	size, ctime int64
-	settled     bool       // any later write changes ctime
+	settled     bool       // whether any later write is certain to change ctime
 	blocks      []blockSum // sorted by index, without holes
 }
 
@@ -247,8 +251,8 @@ func (s *scanner) sendBlock(f *scannedFile, index int64, data []byte) {
 	s.write(recordData, f, index, data)
 }
 
-// write sends a record about a block. A record is never split across flushes, so that recordScanned can overtake the
-// deferred records.
+// write sends a record about a block. It never splits a record across flushes, because Scan sends recordScanned ahead
+// of the records that are still buffered, and it must not land in the middle of one.
 func (s *scanner) write(record byte, f *scannedFile, index int64, payload []byte) {
 	s.record = append(appendNumbers(append(s.record[:0], record), f.number, index, int64(len(payload))), payload...)
 	if s.out.Available() < len(s.record) {

@@ -6,8 +6,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// trackWrites reports whether every later write to a file will update its ctime. A write through mmap does that only if
-// the page is clean, so dirty pages are written back first, and only on file systems that are known to track such writes.
+// trackWrites reports whether every later write to a file will update its ctime. A write through mmap updates ctime
+// only if the page is clean, so trackWrites first writes back the file's dirty pages. It returns false on file systems
+// that are not known to track such writes.
 func trackWrites(f *os.File) bool {
 	var fs unix.Statfs_t
 	if unix.Fstatfs(int(f.Fd()), &fs) != nil {

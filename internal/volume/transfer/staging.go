@@ -24,7 +24,7 @@ type Staging struct {
 
 	mu      sync.Mutex
 	store   *blob.Store // nil while the directory does not exist
-	uploads int         // number of uploads that the state may not refer to yet
+	uploads int         // uploads that may not be in the state yet; prune does nothing while there are any
 }
 
 // OpenStaging opens the store in dir, without creating it.

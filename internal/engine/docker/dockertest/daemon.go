@@ -87,7 +87,8 @@ func start(t testing.TB, in *Namespace, root, system, config string) *Daemon {
 		"--exec-root", filepath.Join(dir, "run"), "--pidfile", filepath.Join(dir, "pid"), "--ip6tables=false"}
 	if in != nil {
 		d.enter = in.Enter()
-	} else { // without its own bridge, the engine would remove the system engine's bridge
+	} else {
+		// Give the engine its own bridge. Otherwise it would remove the bridge of the system's engine.
 		d.args = append(d.args, "--bridge", link(t, dir), "--iptables=false", "--ip-masq=false")
 	}
 	for _, driver := range [][]string{nil, {"--storage-driver", "vfs"}} {
