@@ -168,7 +168,7 @@ func (e *Engine) whilePausedFor(ctx context.Context, ids []string, duration time
 		err = read(ctx, writerFunc(func(b []byte) (int, error) {
 			if time.Since(renewed) > duration/10 {
 				renewed = time.Now()
-				_, _ = lease.Write([]byte{'\n'}) // the exit status reports an expired lease
+				_, _ = lease.Write([]byte{'\n'}) // renew the lease; if it has already expired, the watchdog's exit status reports that
 			}
 			return w.Write(b)
 		}))
@@ -177,7 +177,7 @@ func (e *Engine) whilePausedFor(ctx context.Context, ids []string, duration time
 	if failed := <-exited; failed != nil {
 		reason, _, _ := strings.Cut(strings.TrimPrefix(stderr.String(), "kontiki: "), "\n")
 		ended := errs.New(errs.DockerError, "%w: %s", errPauseEnded, errs.Line(cmp.Or(reason, failed.Error()))).WithHint("check the node's Docker engine and network, then try again")
-		return errors.Join(ended, e.resume(ctx, ids...)) // the watchdog itself may have been killed
+		return errors.Join(ended, e.resume(ctx, ids...)) // resume the containers here too, in case the watchdog was killed
 	}
 	return err
 }

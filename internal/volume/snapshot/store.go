@@ -79,7 +79,7 @@ func (s *Store) root(digest string) (r Root, err error) {
 	return r, nil
 }
 
-// maxReserve caps the tenth of a disk that snapshots leave free.
+// Snapshots leave a tenth of the disk free, but at most maxReserve bytes.
 const maxReserve = 5 << 30
 
 // checkSpace returns errs.DiskFull if storing size bytes would use the reserve.

@@ -15,7 +15,7 @@ import (
 )
 
 const (
-	// otherCopies is the number of nodes, besides the volumes' node, that keep a snapshot.
+	// otherCopies is the number of nodes that keep a copy of a snapshot, in addition to the node that has the volumes.
 	otherCopies    = 2
 	verifyInterval = 24 * time.Hour
 	copyRetry      = time.Minute
@@ -36,10 +36,10 @@ func assigned(s *fsm.State, v *fsm.VolumeSnapshot, node string) bool {
 
 // maintenance is the state of the loop that copies, verifies and removes files.
 type maintenance struct {
-	files     map[string]bool      // files that were verified since expiry was set
-	next      map[string]time.Time // when each snapshot, by root, is checked again
+	files     map[string]bool      // digests of the files verified in the current verifyInterval
+	next      map[string]time.Time // time of each snapshot's next check, keyed by root digest
 	expiry    time.Time
-	collected string // the snapshots at the last garbage collection
+	collected string // hash of the snapshot list at the last garbage collection
 }
 
 func (m *Snapshotter) maintain(ctx context.Context) {
@@ -124,8 +124,8 @@ func (m *Snapshotter) download(ctx context.Context, node, digest string) error {
 	return err
 }
 
-// collect removes the files that no snapshot in the state refers to. It waits while a snapshot is being created, because
-// its files are not referenced until its report is committed.
+// collect removes the files that no snapshot in the state refers to. It does nothing while a snapshot is being created,
+// because that snapshot's files are not referenced until its report is committed.
 func (m *Snapshotter) collect(ctx context.Context, w *maintenance) error {
 	summary := func(s *fsm.State) (text string, creating bool) {
 		sum := sha256.New()
@@ -143,7 +143,9 @@ func (m *Snapshotter) collect(ctx context.Context, w *maintenance) error {
 		w.collected, _ = summary(m.Replica.State())
 		return err
 	}
-	if m.CatchUp(ctx) != nil { // an outdated state could lack a snapshot; try again later
+	// Catch up first, because an outdated state could omit a snapshot whose files must be kept. On failure, the next
+	// call retries.
+	if m.CatchUp(ctx) != nil {
 		return nil
 	}
 	s := m.Replica.State()

@@ -67,7 +67,8 @@ func (m *Snapshotter) scan(ctx context.Context, v *fsm.VolumeSnapshot) (report f
 	if err != nil {
 		return report, err
 	}
-	if v.Trigger != fsm.SnapshotRestore { // a restore saves whatever it is about to overwrite
+	// Skip the check for the snapshot before a restore, which must save the volumes in whatever state they are.
+	if v.Trigger != fsm.SnapshotRestore {
 		if err := m.checkVolumes(ctx, v); err != nil {
 			return report, err
 		}

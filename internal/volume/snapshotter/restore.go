@@ -44,7 +44,8 @@ func (m *Snapshotter) restore(ctx context.Context, s *fsm.State, p *fsm.Project)
 		return err
 	}
 	_, failed := m.commit(ctx, report)
-	if !r.Incomplete { // the restore has failed and is not retried
+	// Retry a failed phase only if the volumes are partly restored. Otherwise the reported failure is final.
+	if !r.Incomplete {
 		return failed
 	}
 	return cmp.Or(err, failed)

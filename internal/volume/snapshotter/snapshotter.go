@@ -113,7 +113,7 @@ func (m *Snapshotter) while(ctx context.Context, wanted func(*fsm.State) bool) (
 // work runs a project's jobs one at a time, until none is left.
 func (m *Snapshotter) work(ctx context.Context, project string, slots chan struct{}) {
 	for ctx.Err() == nil {
-		err := m.CatchUp(ctx) // an outdated state could repeat a finished restore
+		err := m.CatchUp(ctx) // catch up first, or an outdated state could make this node repeat a finished restore
 		if err == nil {
 			s := m.Replica.State()
 			job := m.nextJob(s, s.Project(project), slots)
