@@ -143,7 +143,9 @@ func (s *State) RollbackTarget(p *Project) *Deployment {
 		return nil
 	}
 	before := uint64(0)
-	if base := s.Deployment(active.Base); base != nil { // skip restarts and scaling, which run the same code
+	// Search from the last deployment that changed the code. Rolling back to a restart or scale of it would change
+	// nothing.
+	if base := s.Deployment(active.Base); base != nil {
 		active, before = base, base.Number
 	}
 	for d := s.Deployment(active.Replaced); d != nil && d.Number < active.Number; d = s.Deployment(d.Replaced) {

@@ -101,7 +101,7 @@ func (b ProjectConfigure) changes(s *State) (out []string) {
 	if live == nil {
 		return nil
 	}
-	updates, _ := s.effective(live, OperationUpdate, b.Services) // the command is rejected with the same error
+	updates, _ := s.effective(live, OperationUpdate, b.Services) // ignore the error: applying the command reports it
 	for _, u := range updates {
 		prefix := strings.TrimLeft(u.Name+" ", " ")
 		if u.Replicas != nil {

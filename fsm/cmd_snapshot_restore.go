@@ -14,7 +14,7 @@ type RestorePhase string
 // The phases of a restore, in order.
 const (
 	RestoreVerifying    RestorePhase = "verifying"    // the node fetches and checks the snapshot; services keep running
-	RestoreStopping     RestorePhase = "stopping"     // the services that mount the volumes stop
+	RestoreStopping     RestorePhase = "stopping"     // the services that mount the volumes are being stopped
 	RestoreSnapshotting RestorePhase = "snapshotting" // the current data is snapshotted
 	RestoreWriting      RestorePhase = "writing"      // the data is replaced; retried until it succeeds
 	RestoreComplete     RestorePhase = "complete"
@@ -23,7 +23,7 @@ const (
 
 // Restore is a restore of a project's volumes from a snapshot.
 type Restore struct {
-	ID       string       `json:"id"` // also the ID of the deployment that starts the services again
+	ID       string       `json:"id"` // also the ID of the deployment that restarts the stopped services
 	Snapshot uint64       `json:"snapshot"`
 	Volumes  []string     `json:"volumes"`
 	From     string       `json:"from"` // the node on which the snapshot was created
@@ -33,9 +33,9 @@ type Restore struct {
 	Error string `json:"error,omitempty"`
 	// Incomplete is set while the volumes may be partly overwritten. The restore can then only be retried or replaced.
 	Incomplete bool     `json:"incomplete,omitempty"`
-	Previous   uint64   `json:"previous,omitempty"` // the snapshot of the replaced data
-	Services   []string `json:"services,omitempty"` // the services that it stopped
-	Started    bool     `json:"started,omitempty"`  // the deployment with this ID was created
+	Previous   uint64   `json:"previous,omitempty"` // number of the snapshot taken of the data before it was overwritten
+	Services   []string `json:"services,omitempty"` // the services that were stopped for the restore
+	Started    bool     `json:"started,omitempty"`  // the deployment that restarts Services has been created
 	CreatedAt  Time     `json:"created_at"`
 }
 
@@ -75,7 +75,7 @@ type RestoreStart struct {
 	Project  string `cbor:"project"`
 	Snapshot uint64 `cbor:"snapshot"`
 	Volume   string `cbor:"volume,omitempty"` // "" for all volumes in the snapshot
-	To       string `cbor:"to,omitempty"`     // the new node of volumes whose node was removed; "" selects one
+	To       string `cbor:"to,omitempty"`     // node to restore to if the volumes' node was removed; "" chooses one
 }
 
 // Kind implements Body.
@@ -135,7 +135,9 @@ func applyRestoreStart(t *tx, _ Command, b RestoreStart) (any, error) {
 		if old.Error == "" || old.Node != r.Node || slices.ContainsFunc(old.Volumes, func(n string) bool { return !slices.Contains(r.Volumes, n) }) {
 			return nil, p.checkNoRestore()
 		}
-		if len(r.Volumes) != len(old.Volumes) { // the others would not be in the snapshot of the replaced data
+		// Reject additional volumes. The snapshot taken before the first restore does not include them, so their data
+		// would be lost.
+		if len(r.Volumes) != len(old.Volumes) {
 			return nil, invalid("volume", "the unfinished restore covers only %s", strings.Join(old.Volumes, ", ")).WithHint("restore the same volumes first")
 		}
 		r.Incomplete, r.Previous, r.Services = old.Incomplete, old.Previous, old.Services
@@ -150,10 +152,10 @@ func applyRestoreStart(t *tx, _ Command, b RestoreStart) (any, error) {
 	return nil, nil
 }
 
-// restoreTarget returns the node on which volumes of a snapshot are restored. They move only if their node was removed from
-// the cluster, so that two nodes never run with the same volume.
+// restoreTarget returns the node on which to restore the given volumes of a snapshot. Volumes move to another node only
+// if their own was removed from the cluster, so that two nodes never run with the same volume.
 func (s *State) restoreTarget(p *Project, v *VolumeSnapshot, volumes []string, to string) (string, error) {
-	var nodes []string // where the volumes are recorded
+	var nodes []string // the nodes that have the volumes, according to the state
 	for _, r := range p.Volumes {
 		if slices.Contains(volumes, r.Name) && (r.Node == v.Node || p.volume(r.Name, v.Node) < 0) {
 			nodes = with(nodes, r.Node)
@@ -176,7 +178,8 @@ func (s *State) restoreTarget(p *Project, v *VolumeSnapshot, volumes []string, t
 			candidates = append(candidates, n.ID)
 		}
 	}
-	for _, r := range p.Volumes { // volumes that were restored earlier decide, because a service may mount them together
+	// Prefer the nodes that have the snapshot's other volumes, because a service may mount several of them together.
+	for _, r := range p.Volumes {
 		if to == "" && slices.Contains(v.Volumes, r.Name) && !slices.Contains(volumes, r.Name) {
 			candidates = slices.Insert(candidates, 0, r.Node)
 		}

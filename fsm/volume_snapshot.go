@@ -12,7 +12,8 @@ import (
 type SnapshotPolicy struct {
 	Every    Millis `json:"every,omitempty"`
 	MaxPause Millis `json:"max_pause,omitempty"` // a snapshot fails if it needs a longer pause
-	// The newest scheduled snapshot is kept for each of this many hours, days and weeks that have one.
+	// KeepHourly, KeepDaily and KeepWeekly are the numbers of hourly, daily and weekly snapshots to keep. The newest
+	// scheduled snapshot of each period is kept; periods without a snapshot do not count.
 	KeepHourly int `json:"keep_hourly,omitempty"`
 	KeepDaily  int `json:"keep_daily,omitempty"`
 	KeepWeekly int `json:"keep_weekly,omitempty"`
@@ -66,8 +67,8 @@ type SnapshotTrigger string
 const (
 	SnapshotManual     SnapshotTrigger = "manual"
 	SnapshotSchedule   SnapshotTrigger = "schedule"
-	SnapshotDeployment SnapshotTrigger = "deployment" // before a migration or a new container of a service with volumes
-	SnapshotRestore    SnapshotTrigger = "restore"    // the data that a restore replaced
+	SnapshotDeployment SnapshotTrigger = "deployment" // taken before a migration runs or a service with volumes gets a new container
+	SnapshotRestore    SnapshotTrigger = "restore"    // taken before a restore overwrites the data
 )
 
 // SnapshotStatus is the status of a snapshot.
@@ -93,9 +94,9 @@ type VolumeSnapshot struct {
 	MaxPause   Millis          `json:"max_pause"`
 	CreatedAt  Time            `json:"created_at"`
 	FinishedAt Time            `json:"finished_at,omitzero"`
-	Root       string          `json:"root,omitempty"`   // digest of the file that lists its content
+	Root       string          `json:"root,omitempty"`   // digest of the file that lists the snapshot's content
 	Size       int64           `json:"size,omitempty"`   // bytes of data in the volumes
-	Added      int64           `json:"added,omitempty"`  // bytes that it added to the node's store
+	Added      int64           `json:"added,omitempty"`  // bytes that the snapshot added to the node's store
 	Pause      Millis          `json:"pause,omitempty"`  // how long containers were paused
 	Copies     []string        `json:"copies,omitempty"` // the nodes that have a verified copy, sorted
 	Indexes
@@ -134,7 +135,8 @@ func snapshotID(project string, number uint64) string {
 	return fmt.Sprintf("%s/%020d", project, number)
 }
 
-// LatestSnapshot returns the newest snapshot of a volume on a node that has at least one copy, or nil.
+// LatestSnapshot returns the newest snapshot of the given volume and node, or nil. It skips snapshots that have no copy
+// left.
 func (s *State) LatestSnapshot(project, volume, node string) *VolumeSnapshot {
 	for _, v := range slices.Backward(s.VolumeSnapshots(project)) {
 		if v.Node == node && len(v.Copies) > 0 && slices.Contains(v.Volumes, volume) {
@@ -170,7 +172,8 @@ func (t *tx) pruneSnapshots(p *Project, node string) {
 		last   int64
 	}{{hour, policy.KeepHourly, -1}, {24 * hour, policy.KeepDaily, -1}, {7 * 24 * hour, policy.KeepWeekly, -1}}
 	seen, failed := map[SnapshotTrigger]int{}, 0
-	stored, replicated := map[string]bool{}, map[string]bool{} // volumes that a newer snapshot covers
+	// stored and replicated hold the volumes for which a newer snapshot has any copy, or a copy on another node.
+	stored, replicated := map[string]bool{}, map[string]bool{}
 	for _, v := range slices.Backward(t.state().VolumeSnapshots(p.Name)) {
 		if v.Node != node || v.Status == SnapshotPending {
 			continue
@@ -182,7 +185,7 @@ func (t *tx) pruneSnapshots(p *Project, node string) {
 			continue
 		}
 		keep := v.Trigger == SnapshotManual || v.Trigger == SnapshotSchedule && !policy.Enabled() || p.Restore.uses(v.Number) || seen[v.Trigger] < keepPerTrigger
-		if len(v.Copies) > 0 { // a snapshot that cannot be restored does not displace one that can
+		if len(v.Copies) > 0 { // only snapshots that can be restored count toward the limits
 			seen[v.Trigger]++
 			for i := range periods {
 				x := &periods[i]
