@@ -21,9 +21,9 @@ type Volumes interface {
 	OpenStaged(ctx context.Context, staged fsm.KeptVolumes) (io.ReadCloser, error)
 }
 
-// AddVolumes copies the data of all volumes from their nodes into hold, the backup's temporary blob store. Containers
-// are thus paused only for this copy, not for the whole download. Data that cannot be read is listed as missing in the
-// backup.
+// AddVolumes copies the data of all volumes from their nodes into hold, the backup's temporary blob store. Copying
+// first means that containers are paused only for the copy, and not until the client has downloaded the backup. Data
+// that cannot be read is listed as missing in the backup.
 func AddVolumes(ctx context.Context, volumes Volumes, s *fsm.State, hold *blob.Hold, c *backup.Content, progress func()) error {
 	add := func(data backup.VolumeData, err error) error {
 		switch {
@@ -72,9 +72,9 @@ func AddVolumes(ctx context.Context, volumes Volumes, s *fsm.State, hold *blob.H
 	return nil
 }
 
-// checkExpected returns an error that names the expected volumes that are not in data. If data contains a volume that
-// is recorded as missing, that volume is only a substitute for the original. checkExpected then clears data.Digest,
-// because restoring the substitute would hide the loss.
+// checkExpected returns an error that names the expected volumes that are not in data. If a volume is recorded as
+// missing but data contains one of that name, it is a substitute without the original data. checkExpected then clears
+// data.Digest to exclude the data from the backup, because restoring it would hide the loss.
 func checkExpected(p *fsm.Project, expected []fsm.VolumeRecord, data *backup.VolumeData) error {
 	var problems []string
 	for _, r := range expected {
@@ -130,7 +130,7 @@ func nodesWithVolumes(s *fsm.State, p *fsm.Project, expected []fsm.VolumeRecord)
 	for _, d := range s.ActiveWorkloads(p) {
 		nodes = append(nodes, s.VolumeNodes(d.Keeping())...)
 	}
-	for _, r := range p.Volumes { // a rollback may bring back a removed service, whose data may be on a different node
+	for _, r := range p.Volumes { // include unused volumes: a rollback may bring back a removed service, whose data may be on a different node
 		if active := s.ActiveOf(p); active != nil && active.IsParent() && r.Missing == "" && !s.VolumeInUse(p.Name, r.Name) {
 			nodes = append(nodes, r.Node)
 		}
