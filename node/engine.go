@@ -93,6 +93,13 @@ func (n *Node) openContainers(ctx context.Context) (engine.Engine, error) {
 		AttachOneOff: func(ctx context.Context, deployment, id string) (network.Attachment, error) {
 			return n.network.AttachOneOff(ctx, deployment, id)
 		},
+		CheckVolumes: func(deployment string) error {
+			s := n.fsm.State()
+			if d := s.Deployment(deployment); d != nil {
+				return s.CheckRestore(d, n.ID())
+			}
+			return nil
+		},
 		Drain: func(ctx context.Context, deployment string, limit time.Duration) (bool, error) {
 			return n.proxy.Drain(ctx, deployment, limit)
 		},

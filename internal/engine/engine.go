@@ -78,7 +78,8 @@ type Engine interface {
 	// scanner. It returns how long the containers that use the volumes were paused. They resume after maxPause even if
 	// this process dies.
 	ScanVolumes(ctx context.Context, project string, names []string, maxPause time.Duration, session ScanSession) (paused time.Duration, err error)
-	// VolumesBusy reports whether a running container uses one of the named volumes of a project.
+	// VolumesBusy reports whether a running container uses one of the named volumes of a project. It sees every one-off
+	// container that has passed Config.CheckVolumes.
 	VolumesBusy(ctx context.Context, project string, names []string) (bool, error)
 	// SweepCopies cleans up the volume copies of a killed process: it removes their helper containers and resumes the
 	// containers that they paused. Copies that the current process has started are not affected.
@@ -129,6 +130,8 @@ type Config struct {
 	// AttachOneOff is like Attach for a one-off container of the deployment. The address is reserved only until ctx is
 	// done, so the container must be created before then.
 	AttachOneOff func(ctx context.Context, deployment, id string) (network.Attachment, error)
+	// CheckVolumes returns an error if a one-off container may not mount the deployment's volumes now. It may be nil.
+	CheckVolumes func(deployment string) error
 	// OpenBlob opens a local blob: the archive of a service's mounted files.
 	OpenBlob func(digest string) (Blob, error)
 

@@ -28,7 +28,7 @@ func (e *Engine) StartRun(ctx context.Context, d *fsm.Deployment, env map[string
 	var err error
 	p.id, err = e.createOneOff(creating, d, env, roleRun, fsm.NewID(), func(b *blueprint) { e.configureRun(b, cmd) })
 	if err == nil {
-		err = e.startOneOff(ctx, d.Project, d.HasVolumes(), func() error { return p.start(ctx, cmd.Stdin) })
+		err = e.startOneOff(ctx, d.Project, d.ID, d.HasVolumes(), func() error { return p.start(ctx, cmd.Stdin) })
 	}
 	if err != nil {
 		return nil, errors.Join(err, p.Close())

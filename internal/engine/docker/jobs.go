@@ -75,7 +75,7 @@ func (e *Engine) StartJob(ctx context.Context, id string) error {
 		return err
 	}
 	volumes := slices.ContainsFunc(c.Mounts, func(m container.MountPoint) bool { return m.Type == mount.TypeVolume })
-	failed := e.startOneOff(ctx, c.Config.Labels[labelProject], volumes, func() error { return e.start(ctx, id) })
+	failed := e.startOneOff(ctx, c.Config.Labels[labelProject], c.Config.Labels[labelDeployment], volumes, func() error { return e.start(ctx, id) })
 	if failed != nil {
 		if c, err := e.inspectJob(ctx, id); err == nil && c.State.Error != "" {
 			return nil

@@ -75,13 +75,18 @@ func (e *Engine) lockVolumes(ctx context.Context, project string) (release func(
 
 // startOneOff calls start, which starts a one-off container. If the container mounts volumes, startOneOff first waits
 // until they are no longer being copied.
-func (e *Engine) startOneOff(ctx context.Context, project string, volumes bool, start func() error) error {
+func (e *Engine) startOneOff(ctx context.Context, project, deployment string, volumes bool, start func() error) error {
 	if volumes {
 		release, err := e.lockVolumes(ctx, project)
 		if err != nil {
 			return err
 		}
 		defer release()
+		if e.cfg.CheckVolumes != nil { // a restore may have begun since the container was created
+			if err := e.cfg.CheckVolumes(deployment); err != nil {
+				return err
+			}
+		}
 	}
 	return start()
 }

@@ -17,6 +17,7 @@ import (
 	cerrdefs "github.com/containerd/errdefs"
 	"github.com/docker/docker/api/types/container"
 
+	"kontiki/api"
 	"kontiki/errs"
 	"kontiki/fsm"
 	"kontiki/internal/base/fault"
@@ -111,6 +112,15 @@ func TestVolumeDataIsReadAndRestored(t *testing.T) {
 	if err := from.StartJob(t.Context(), jobs[0]); err != nil {
 		t.Fatal(err)
 	}
+	restoring := errors.New("restoring")
+	from.cfg.CheckVolumes = func(id string) error { return map[string]error{d.ID: restoring}[id] }
+	if err := from.StartJob(t.Context(), jobs[1]); !errors.Is(err, restoring) {
+		t.Errorf("starting a job during a restore: %v", err)
+	}
+	if _, err := from.StartRun(t.Context(), d, nil, api.ExecCommand{}); !errors.Is(err, restoring) {
+		t.Errorf("starting a one-off command during a restore: %v", err)
+	}
+	from.cfg.CheckVolumes = nil
 	checkJobs := sync.OnceFunc(func() {
 		if c, err := from.inspectJob(t.Context(), jobs[0]); err != nil || !c.State.Paused {
 			t.Errorf("the running job is not paused: %v", err)

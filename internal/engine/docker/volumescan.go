@@ -167,6 +167,11 @@ func (e *Engine) volumeUsers(ctx context.Context, project string, of []mount.Mou
 
 // VolumesBusy implements engine.Engine.
 func (e *Engine) VolumesBusy(ctx context.Context, project string, names []string) (bool, error) {
+	release, err := e.lockVolumes(ctx, project)
+	if err != nil {
+		return false, err
+	}
+	defer release()
 	mounts, err := e.existingMounts(ctx, project, names)
 	if err != nil {
 		return false, err
