@@ -264,7 +264,7 @@ func (c *randomCluster) content(t *testing.T) backup.Content {
 	must(t, held.Add(c.blob.Digest))
 	content.Blobs = []backup.Blob{{Digest: c.blob.Digest, Size: c.blob.Size}}
 	content.Blob = func(b backup.Blob) (io.ReadCloser, error) { return held.Get(b.Digest) }
-	volumes := &transfer.Volumes{Node: "n1", Engine: c.engine}
+	volumes := &transfer.Volumes{Node: "n1", Replica: c.FSM, Engine: c.engine}
 	must(t, create.AddVolumes(t.Context(), volumes, c.State(), held, &content, func() {}))
 	if content.Incomplete() {
 		t.Fatalf("the backup lacks %s", create.DescribeMissing(content.Manifest))

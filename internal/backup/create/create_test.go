@@ -80,7 +80,7 @@ func TestVolumesThatTheEngineDoesNotHaveAreMissing(t *testing.T) {
 		spec.Container.Volumes = volumes
 		log.DeployImage(t, project, "n1", spec)
 	}
-	volumes := &transfer.Volumes{Node: "n1", Engine: bareEngine{}}
+	volumes := &transfer.Volumes{Node: "n1", Replica: log.FSM, Engine: bareEngine{}}
 	var c backup.Content
 	if err := AddVolumes(t.Context(), volumes, log.State(), nil, &c, func() {}); err != nil {
 		t.Fatal(err)
