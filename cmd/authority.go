@@ -111,7 +111,7 @@ func (r *authorityReplaceCmd) run(ctx context.Context) error {
 	if r.app.json {
 		return r.app.printJSON(done)
 	}
-	r.app.say("the cluster has a new certificate authority\n  fingerprint: %s\n  next: kontiki secrets rotate, if a node's disk may be compromised", done.Fingerprint)
+	r.app.say("the cluster has a new certificate authority\n  fingerprint: %s\n  next: if a node's disk may be compromised, run kontiki secrets rotate", done.Fingerprint)
 	return nil
 }
 

@@ -53,6 +53,6 @@ func (k *certificateRemoveCmd) run(ctx context.Context, host string) error {
 	if k.app.json {
 		return k.app.printJSON(map[string]string{"removed": host})
 	}
-	k.app.say("removed the certificate of %s\n  next: check which certificate the host uses now: kontiki certificates", host)
+	k.app.say("removed the certificate of %s\n  next: to see which certificate the host uses now, run kontiki certificates", host)
 	return nil
 }

@@ -68,7 +68,7 @@ recovered cluster first: the same recovery does not fence this cluster again, an
 			if err != nil {
 				return err
 			}
-			return reportFencing(a, now, "fence lifted: the cluster accepts changes again\n  next: remove the recovered node: kontiki peers remove <node>")
+			return reportFencing(a, now, "fence lifted: the cluster accepts changes again\n  next: remove the recovered node with kontiki peers remove <node>")
 		},
 	}
 	c.Flags().BoolVar(&yes, "yes", false, "skip the confirmation prompt")

@@ -70,7 +70,7 @@ func (d *drainCmd) run(ctx context.Context, id string) error {
 			d.app.say("node %s now runs only the projects that have volumes on it%s\n  next: after your maintenance, run kontiki node undrain %s", id, remaining(plan.Moves), id)
 			return d.done(plan)
 		}
-		d.app.say("node %s is drained\n  next: to resume scheduling: kontiki node undrain %s", id, id)
+		d.app.say("node %s is drained\n  next: to resume scheduling, run kontiki node undrain %s", id, id)
 		return d.done(plan)
 	}
 	if plan, err = c.DrainPlan(ctx, id); err != nil {

@@ -215,7 +215,7 @@ func (u *upgradeCmd) print(up api.Upgrade) error {
     that you should move its data away. Keep the data, and upgrade kontiki there.`)
 	}
 	if up.Next > 0 {
-		u.app.say("  next: wait, or finish now: kontiki upgrade --finish")
+		u.app.say("  next: wait, or finish now with kontiki upgrade --finish")
 	}
 	return nil
 }

@@ -81,7 +81,7 @@ func (w *webhookSetCmd) run(command *cobra.Command, project string) error {
 		return w.app.printJSON(created)
 	}
 	url := "https://<a node, or the load balancer>" + created.Path +
-		"\n    git servers do not trust a node's certificate: set api_domain, see kontiki webhook set --help, or disable certificate verification on the git server"
+		"\n    git servers do not trust a node's certificate. Set api_domain, or disable certificate verification on the git server; see kontiki webhook set --help"
 	if settings.APIDomain != "" {
 		url = hookURL(created.Path, settings)
 	}

@@ -153,7 +153,7 @@ func (s *State) checkRunID(id string) error {
 func applyJobTrigger(t *tx, _ Command, b JobTrigger) (any, error) {
 	return nil, t.editJob(b.JobRef, func(j *Job) error {
 		if j.Cursor != b.From || !t.state().JobEnabled(j) {
-			return errs.New(errs.StaleReport, "the schedule of job %s has changed since the decision", j.Key())
+			return errs.New(errs.StaleReport, "the schedule of job %s has changed since this run was planned", j.Key())
 		}
 		if err := t.state().checkRunID(b.ID); err != nil {
 			return err
@@ -264,9 +264,9 @@ func applyJobReport(t *tx, _ Command, b JobReport) (any, error) {
 		r := j.Run(b.ID)
 		switch {
 		case !slices.Contains([]JobRunStatus{JobSucceeded, JobFailed, JobUnknown, JobCancelled}, b.Status):
-			return errs.New(errs.BadCommand, "%q is not the result of a run", clip(string(b.Status)))
+			return errs.New(errs.BadCommand, "%q is not a valid result for a job run", clip(string(b.Status)))
 		case r == nil || !r.Open() || b.Node == "" || r.Node != b.Node || r.Container != b.Container:
-			return errs.New(errs.StaleReport, "run %s is not open on node %q", clip(b.ID), clip(b.Node))
+			return errs.New(errs.StaleReport, "run %s is not in progress on node %q", clip(b.ID), clip(b.Node))
 		}
 		was := *r
 		t.endRun(r, b.Status, errs.ClipTo(b.Message, maxReason))

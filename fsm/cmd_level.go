@@ -22,7 +22,7 @@ func init() {
 
 // tooNew returns the error for a cluster level that this version does not support.
 func tooNew(level Level) error {
-	return errs.New(errs.UnknownCommand, "the cluster is at level %d, but this version supports only levels up to %d", level, LevelNewest).
+	return errs.New(errs.UnknownCommand, "the cluster is at feature level %d, but this version supports only levels up to %d", level, LevelNewest).
 		WithHint("update this node's kontiki")
 }
 
@@ -35,7 +35,7 @@ func applyClusterLevel(t *tx, _ Command, b ClusterLevel) (any, error) {
 		t.f.halted = tooNew(b.Level)
 		return nil, t.f.halted
 	case b.Level <= now:
-		return nil, errs.New(errs.Conflict, "the cluster is already at level %d", now)
+		return nil, errs.New(errs.Conflict, "the cluster is already at feature level %d", now)
 	}
 	next := *c
 	next.Level = b.Level

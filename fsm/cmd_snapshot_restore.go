@@ -138,7 +138,7 @@ func applyRestoreStart(t *tx, _ Command, b RestoreStart) (any, error) {
 		// Reject additional volumes. The snapshot taken before the first restore does not include them, so their data
 		// would be lost.
 		if len(r.Volumes) != len(old.Volumes) {
-			return nil, invalid("volume", "the unfinished restore covers only %s", strings.Join(old.Volumes, ", ")).WithHint("restore the same volumes first")
+			return nil, invalid("volume", "an earlier restore of %s has not finished", strings.Join(old.Volumes, ", ")).WithHint("restore the same volumes first")
 		}
 		r.Incomplete, r.Previous, r.Services = old.Incomplete, old.Previous, old.Services
 	} else if old != nil && old.Error == nodeRemoved { // its services are still stopped, unless a deployment has removed them
@@ -162,12 +162,12 @@ func (s *State) restoreTarget(p *Project, v *VolumeSnapshot, volumes []string, t
 		}
 	}
 	if len(nodes) != 1 {
-		return "", errs.New(errs.Conflict, "the volumes of snapshot %d are not on exactly one node", v.Number).
+		return "", errs.New(errs.Conflict, "the volumes of snapshot %d are on several nodes, or on none", v.Number).
 			WithHint("select one with --volume; see kontiki volume list %s", p.Name)
 	}
 	if node := nodes[0]; s.Node(node) != nil {
 		if to != "" && to != node {
-			return "", invalid("to", "the volumes belong on node %s, which is still a member", node).WithHint("restore them there, or remove the node first: kontiki peers remove %s", node)
+			return "", invalid("to", "the volumes are assigned to node %s, which is still in the cluster", node).WithHint("restore them on that node, or remove the node first: kontiki peers remove %s", node)
 		}
 		return node, s.checkReady(node)
 	}

@@ -66,9 +66,9 @@ func (t *tx) level() Level { return t.state().Level() }
 // UpgradePending returns the error for an operation that requires a higher level than the cluster's. waiting lists the
 // nodes that still run an older version; it is empty if all nodes are upgraded but the level has not been raised yet.
 func UpgradePending(needs, has Level, waiting []string) *errs.Error {
-	err := errs.New(errs.UpgradePending, "this feature requires cluster level %d, and the cluster is at level %d", needs, has)
+	err := errs.New(errs.UpgradePending, "this requires feature level %d, but the cluster is at level %d", needs, has)
 	if len(waiting) == 0 {
-		return err.WithHint("all nodes are upgraded; the level rises automatically after ten minutes, or immediately with `kontiki upgrade --finish`")
+		return err.WithHint("all nodes are upgraded; the feature level rises automatically after ten minutes, or immediately with `kontiki upgrade --finish`")
 	}
 	return err.WithHint("upgrade kontiki on %s, then check `kontiki upgrade`", join(waiting))
 }

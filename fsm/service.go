@@ -117,7 +117,7 @@ type Membership struct {
 	// TasksPending is set if the service was deployed while it was stopped, so its release commands have not run yet.
 	// They run when this child starts it.
 	TasksPending bool `json:"-" cbor:"tasks_pending,omitempty"`
-	// Health is the overall health of a live child deployment, across its instances.
+	// Health is the overall health of a live child deployment, across its replicas.
 	Health Condition `json:"health,omitzero"`
 	// Rebuilds is the ID of the parent whose source this deployment builds again, to promote a preview or to
 	// apply changed variables.

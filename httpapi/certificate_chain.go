@@ -44,8 +44,8 @@ func buildChain(leaf *x509.Certificate, uploaded []*x509.Certificate, roots *x50
 	if len(chain) == 1 && !noRoots && fromPublicCA(leaf) {
 		return nil, "", badChain("an intermediate certificate is missing: %s was issued by %s, which is not in the file", subject(leaf), issuerOf(leaf)).WithHint("%s", missing)
 	}
-	return chain, fmt.Sprintf("this node does not trust the issuer %s, so the certificate works only for clients that trust that issuer, such as a CDN or company devices; "+
-		"if it is from a public CA, append the missing intermediate certificates", issuerOf(last)), nil
+	return chain, fmt.Sprintf("this node does not trust the issuer %s, so the certificate works only for clients that trust that issuer, such as a CDN or company devices. "+
+		"If it is from a public CA, append the missing intermediate certificates", issuerOf(last)), nil
 }
 
 // extendChain appends issuers from candidates until it reaches a root or finds no issuer that is valid at the given

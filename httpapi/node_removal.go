@@ -75,7 +75,7 @@ func (s *server) discardKept(c *call, node string) error {
 	for _, k := range kept {
 		if state.PutsBack(k) {
 			return errs.New(errs.Conflict, "node %q is restoring volume data of project %q that is stored on node %q", k.Node, k.Project, node).
-				WithHint("wait for the restore to finish: kontiki status %s; if the restore keeps failing, stop node %s and wait until it is marked lost; you can then remove it, which discards the data", k.Project, node)
+				WithHint("wait for the restore to finish: kontiki status %s; if the restore keeps failing, stop node %s and remove it once it is marked lost, which discards the data", k.Project, node)
 		}
 	}
 	for i, k := range kept {

@@ -56,7 +56,7 @@ func (o RestoreOptions) dryRun(r io.Reader) (backup.Manifest, error) {
 	for _, body := range restoreCommands(machine.State(), id, m) {
 		cmd, level := fsm.NewCommand(body, fsm.NodeActor(o.NodeID)), machine.Level()
 		if cmd.Needs > level {
-			return m, unrestorable(fmt.Errorf("%s requires level %d", body.Kind(), cmd.Needs))
+			return m, unrestorable(fmt.Errorf("%s requires feature level %d", body.Kind(), cmd.Needs))
 		}
 		results := machine.Apply(max(machine.Applied(), m.Index)+1, m.Term+1, level.EncodeEntry([][]byte{cmd.Encode()}))
 		if err := machine.Halted(); err != nil {

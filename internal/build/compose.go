@@ -41,7 +41,7 @@ func (s Sources) isCompose(survey source.Survey, spec fsm.Spec, d *fsm.Deploymen
 		return true, nil
 	}
 	// The project has services, but the upload was not packed as a Compose application or has no compose file.
-	return false, errs.New(errs.Invalid, "the project has services, but the source would replace them with a single %s deployment", kind).WithField("compose").
+	return false, errs.New(errs.Invalid, "this source would replace the project's Compose services with a single %s deployment", kind).WithField("compose").
 		WithHint("choose the compose file with -f; or, to replace the services, set build.dockerfile or build.output in %s", source.ProjectFile)
 }
 
@@ -189,7 +189,7 @@ func describePreviewTasks(app *compose.App, s *compose.Service) {
 	case fsm.PreviewTasksSkip:
 		app.Notes = append(app.Notes, prefix+"are skipped")
 	case fsm.PreviewTasksUnrestricted:
-		app.Warnings = append(app.Warnings, prefix+"can reach any database that the project's variables name, because preview_tasks is unrestricted")
+		app.Warnings = append(app.Warnings, prefix+"can reach any database configured in the project's variables, because preview_tasks is unrestricted")
 	default:
 		app.Notes = append(app.Notes, prefix+"can reach only the preview's own services")
 	}

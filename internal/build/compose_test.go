@@ -162,7 +162,7 @@ func TestADockerfileReplacesServicesOnlyOnRequest(t *testing.T) {
 	expect(inspect(&api.Spec{}), `compose=false ["compose.yaml is not used; to deploy its services, pass -f compose.yaml`)
 	log.DeployServices(t, "p", "n1", fsm.DefaultSpec(), fsmtest.Service("web", "1"))
 	expect(inspect(&api.Spec{}), "compose=true")
-	expect(inspect(nil), "the project has services")
+	expect(inspect(nil), "would replace the project's Compose services")
 	tree["kontiki.yaml"] = "build: {dockerfile: Dockerfile}"
 	expect(inspect(&api.Spec{}), "compose=false")
 	tree["kontiki.yaml"] = "compose: [compose.yaml]"

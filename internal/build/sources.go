@@ -206,7 +206,7 @@ func (s Sources) checkCredential(found agent.Inspection, d *fsm.Deployment) erro
 			continue
 		}
 		return errs.New(errs.Policy, "the source's %s uses the credential %q for its build, but the deployment does not allow it", source.ProjectFile, x.name).
-			WithField("build."+x.key).WithHint("allow it: kontiki deploy --build-%s %s; pushes can then use it as long as the live deployment was built with it", x.key, x.name)
+			WithField("build."+x.key).WithHint("git pushes can use only a credential that the live deployment was built with; to allow this one, run: kontiki deploy --build-%s %s", x.key, x.name)
 	}
 	return nil
 }

@@ -69,7 +69,7 @@ func parseEnvFile(file string, content []byte, lookup func(name string) (string,
 		}
 	}
 	if blank { // the warning omits the variable's name, which may be part of a password
-		warn(file + ": a value refers to a variable that is not set, or is set only later in the file: it is replaced with an empty string. If the $ is part of the value, put the value in single quotes")
+		warn(file + ": a value refers to a variable that is not set before that line, so an empty string is used. If the $ is part of the value, put the value in single quotes")
 	}
 	return env, nil
 }

@@ -84,7 +84,7 @@ func versionKeys() []key {
 		{name: "volumes", form: "list of name:/path[:ro]", doc: "Named volumes. They are stored on one node: the service runs only there, and is unavailable while that node is down. The old container stops before the new one starts; see overlap.",
 			set: volumes},
 		{name: "snapshots", form: "duration or keys", keys: snapshotKeys(),
-			doc: "Snapshot the volumes of all services on a schedule, and before a deployment runs a migration or replaces a container that has volumes. A duration, such as 1h, is used as every. Default: off."},
+			doc: "Snapshot the volumes of all services on a schedule, and before a deployment runs a migration or replaces a container that has volumes. A plain duration, such as 1h, sets the interval. Default: off."},
 		{name: "image_volumes", form: "keep or fresh", doc: "What happens to data in the image's VOLUME paths. keep (the default for one replica): it is kept until the project is deleted, like a named volume. fresh (the default for several replicas and for previews): each container starts with the image's files.",
 			set: value(oneOf(fsm.ImageVolumesKeep, fsm.ImageVolumesFresh), func(p *Project, v fsm.ImageVolumes) { p.Spec.ImageVolumes = &v })},
 		{name: "domains", form: "list or text", doc: "Domains of the project, in addition to <project>.<base domain>. A wildcard such as *.example.org matches one label. Those added with kontiki projects domains are kept.",
@@ -239,7 +239,7 @@ func buildKeys() []key {
 		return path.Join(input.Path(build(p).Context), name)
 	}
 	return []key{
-		{name: "context", form: "text", doc: "Folder of the source to build from, such as services/api. dockerfile and output are relative to it. Default: the whole source.",
+		{name: "context", form: "text", doc: "Build context directory, such as services/api. The dockerfile and output paths are relative to it. Default: the root of the source.",
 			set: value(text, func(p *Project, v string) { build(p).Context = v })},
 		{name: "dockerfile", form: "text", doc: "Path of the Dockerfile. Default Dockerfile.",
 			set: value(text, func(p *Project, v string) { build(p).Dockerfile = inContext(p, v) })},

@@ -35,7 +35,7 @@ var auditKinds = []choice{{Name: "All actions"}, {Name: "Deployments", URL: "dep
 // actionLabels describes each audited action, whether it succeeded or was denied.
 var actionLabels = map[fsm.Kind]string{
 	"access.refused": "Send a request without the required role", "alert.silence": "Add or remove a silence", "certificate.set": "Store a certificate", "certificate.remove": "Remove a certificate",
-	"channel.set": "Set a channel", "channel.delete": "Remove a channel", "cluster.init": "Create the cluster", "cluster.level": "Raise the cluster’s level",
+	"channel.set": "Set a channel", "channel.delete": "Remove a channel", "cluster.init": "Create the cluster", "cluster.level": "Raise the cluster’s feature level",
 	"credential.set": "Store a credential", "credential.delete": "Remove a credential", "deployment.create": "Deploy", "deployment.rollback": "Roll back",
 	"deployment.cancel": "Cancel a deployment", "hook.push": "Push to the repository", "join_token.create": "Create a join token", "node.join": "Join the cluster",
 	"node.drain": "Drain or undrain the node", "node.remove": "Remove the node", "node.status": "Update the node’s status", "project.create": "Create the project",

@@ -99,6 +99,6 @@ func (a *Admission) checkJoinLevel(ctx context.Context, joiner fsm.Level) error 
 	if joiner >= level {
 		return nil
 	}
-	return errs.New(errs.Conflict, "the cluster is at level %d, but the joining node supports only levels up to %d", level, joiner).
+	return errs.New(errs.Conflict, "the cluster is at feature level %d, but the joining node supports only levels up to %d", level, joiner).
 		WithHint("install the version that node %s runs (kontiki %s), then join again with the same token", a.Node, a.Version)
 }

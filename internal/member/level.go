@@ -54,7 +54,7 @@ func (g *Group) RaiseLevel(ctx context.Context, term uint64) {
 	defer tick.Stop()
 	for g.Replica.Level() < fsm.LevelNewest { // stop at LevelNewest, the highest level that this binary supports
 		if err := g.raiseOnce(ctx, term); err != nil && ctx.Err() == nil {
-			g.Logger.Warn("failed to raise the cluster's level", "term", term, "error", err)
+			g.Logger.Warn("failed to raise the cluster's feature level", "term", term, "error", err)
 		}
 		select {
 		case <-tick.C:
@@ -73,7 +73,7 @@ func (g *Group) raiseOnce(ctx context.Context, term uint64) error {
 	cmd.Term = term
 	_, err := g.Raft.Propose(ctx, cmd)
 	if err == nil || errs.CodeOf(err) == errs.Conflict { // a conflict means that the level was already raised
-		g.Logger.Info("all nodes are upgraded: raised the cluster's level", "level", up.Next, "term", term)
+		g.Logger.Info("all nodes are upgraded: raised the cluster's feature level", "level", up.Next, "term", term)
 		return nil
 	}
 	return err

@@ -68,7 +68,7 @@ func rejection(self, node string, err error) error {
 		return nil
 	}
 	return errs.New(errs.RemovedPeer, "the cluster is still running without node %q: node %q is running and %s", self, node, why).
-		WithHint("rejoin with a new ID and an empty data directory: kontiki join; or, to recover without node %s, stop that node first", node)
+		WithHint("to recover without node %s, stop that node first; otherwise, rejoin with a new ID and an empty data directory: kontiki join", node)
 }
 
 // CheckQuorumLost returns an error if the running nodes have a leader, or could elect one once this node starts. members

@@ -178,5 +178,5 @@ func (m *Mirror) checkShape(ctx context.Context, conn *pgx.Conn) error {
 		return nil
 	}
 	return errs.New(errs.SchemaMismatch, "the mirror's schema in database %s was modified: there is %s", m.displayName(), wrong).
-		WithHint("revert the change, or use an empty database or schema, which the mirror fills again; see docs/MIRROR.md")
+		WithHint("revert the change, or switch to an empty database or schema to rebuild the mirror; see docs/MIRROR.md")
 }

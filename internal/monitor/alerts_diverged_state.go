@@ -22,8 +22,8 @@ func (o View) stateAlerts() []api.Alert {
 	if check.Split {
 		out = append(out, api.Alert{Severity: api.SeverityCritical, Kind: "states_split",
 			Message: fmt.Sprintf("the nodes' states differ at log index %d, and no majority of voters agrees: this cannot be repaired automatically", check.Index),
-			Hint: "find the node with the correct state by comparing `kontiki projects` and `kontiki deployments` on each node (--server); then remove the incorrect nodes: " +
-				"kontiki peers remove <node>, and join that machine again under a new ID"})
+			Hint: "find the node with the correct state by comparing `kontiki projects` and `kontiki deployments` on each node (--server); then remove the incorrect nodes " +
+				"so that their machines can join again under new IDs: kontiki peers remove <node>"})
 	}
 	for _, node := range slices.Sorted(maps.Keys(check.Differ)) {
 		out = append(out, api.Alert{Severity: api.SeverityCritical, Kind: "state_differs", Object: node, Hint: stateHint(check.Differ[node], node, o.State.Level()),
@@ -40,14 +40,14 @@ func (o View) stateAlerts() []api.Alert {
 }
 
 func stateHint(done, node string, level fsm.Level) string {
-	remove := "kontiki peers remove " + node + ", and join that machine again under a new ID"
+	remove := "remove the node so that its machine can join again under a new ID: kontiki peers remove " + node
 	switch {
 	case done == api.StateReplacing:
 		return "no action needed: the node is resyncing from the others and does not vote until it finishes; its previous state is kept in raft/aside in its data directory"
 	case done == api.StateAgain:
-		return "the node diverged again soon after a resync: check its disk and memory, then remove it: " + remove
+		return "the node diverged again soon after a resync, so check its disk and memory; " + remove
 	case level < fsm.Level2:
-		return "remove it: " + remove + "; to have this repaired automatically in future, upgrade the cluster to level 2 or later: kontiki upgrade"
+		return remove + "; to enable automatic repair, upgrade the cluster to feature level 2 or later: kontiki upgrade"
 	}
 	return "no action needed yet: if the next check confirms the difference, the node is resynced automatically"
 }

@@ -67,8 +67,8 @@ func (o View) nodeAlerts(p *api.Peer, rules fsm.AlertRules) []api.Alert {
 		add(api.SeverityWarning, "disk_slow", "check what else uses the disk; kontiki's data directory should be on a dedicated disk", "%s", slow)
 	}
 	if p.Removals.Held > 0 {
-		add(api.SeverityWarning, "removals_held", "review the held removals: kontiki removals; then confirm them: kontiki removals --confirm "+p.ID,
-			"has many objects that are not in the cluster state: %d of %d blobs, containers, releases and images; they are kept until an operator confirms their removal (%d confirmed)",
+		add(api.SeverityWarning, "removals_held", "review the pending removals: kontiki removals; then confirm them: kontiki removals --confirm "+p.ID,
+			"has unusually many orphaned objects (%d of %d blobs, containers, releases and images). They are kept until an operator confirms their removal (%d confirmed)",
 			p.Removals.Held, p.Removals.Of, p.Removals.Allowed)
 	}
 	if o.Leader != nil {
@@ -106,7 +106,7 @@ func (o View) reportAlerts(node string, rules fsm.AlertRules, add func(severity,
 			"is low on disk space: %s of %s free", bytesize.Format(told.Disk.Free), bytesize.Format(told.Disk.Total))
 	}
 	if told.Damaged > 0 {
-		add(api.SeverityWarning, "blob_damaged", "check the node's disk; intact copies are fetched from other nodes automatically: kontiki repairs --node "+node,
+		add(api.SeverityWarning, "blob_damaged", "check the node's disk; intact copies are fetched from other nodes automatically; follow the progress: kontiki repairs --node "+node,
 			"has %d corrupt blobs: their content does not match their digests", told.Damaged)
 	}
 }

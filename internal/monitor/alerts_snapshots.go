@@ -55,7 +55,7 @@ func (o View) snapshotProblem(p *fsm.Project, node string) (api.Alert, bool) {
 		}
 		since = min(since, v.CreatedAt)
 	}
-	what := "has had no new snapshot with a copy on another node"
+	what := "has had no snapshot copied to another node"
 	if alone {
 		what = "has had no new snapshot"
 	}

@@ -8,8 +8,8 @@ import (
 )
 
 var isolateTasks = api.PlanChange{Action: api.PlanUpdate, Kind: api.ChangeService,
-	Message: "run one-shot services and pre_start steps without access to anything outside the preview, unless they set x-kontiki.preview_tasks; " +
-		"the other services can still reach any external system configured in the project's variables"}
+	Message: "run one-shot services and pre_start steps without access to anything outside the preview, unless they set x-kontiki.preview_tasks. " +
+		"The other services can still reach any external system configured in the project's variables"}
 
 // previewTasks describes how the preview deployment (next) handles its migrations. live may be nil.
 func previewTasks(live, next *fsm.Deployment) []api.PlanChange {

@@ -7,7 +7,7 @@ import (
 	"kontiki/inventory"
 )
 
-// objectOf returns the name of an orphan in a repair.
+// objectOf returns the kind:ID key that identifies an orphan in a repair record.
 func objectOf(x inventory.Zombie) string { return string(x.Kind) + ":" + x.ID }
 
 // planOrphans orders the removal of orphans: objects with Kontiki's labels that the state does not account for. Orphans

@@ -13,16 +13,16 @@ var otherTools = []struct {
 	files      []string
 	what, next string
 }{
-	{[]string{"netlify.toml", "vercel.json", "firebase.json", "wrangler.toml", "amplify.yml"}, "is for another platform's site build, but Kontiki can build only from a Dockerfile", ""},
-	{[]string{"Procfile", "app.json", "heroku.yml", "project.toml", "nixpacks.toml", "railway.json", "railway.toml"}, "is for another platform; Kontiki requires a Dockerfile",
+	{[]string{"netlify.toml", "vercel.json", "firebase.json", "wrangler.toml", "amplify.yml"}, "configures another hosting platform and is not supported", ""},
+	{[]string{"Procfile", "app.json", "heroku.yml", "project.toml", "nixpacks.toml", "railway.json", "railway.toml"}, "configures another hosting platform and is not supported",
 		"add a Dockerfile that builds the application and starts it with the same command"},
-	{[]string{"fly.toml", "render.yaml", "captain-definition", "Chart.yaml", "kustomization.yaml"}, "is for another platform, and Kontiki does not read it",
+	{[]string{"fly.toml", "render.yaml", "captain-definition", "Chart.yaml", "kustomization.yaml"}, "configures another hosting platform and is not supported",
 		"add a Dockerfile, or deploy the image from that file with kontiki deploy --image"},
-	{[]string{"hugo.toml", "hugo.yaml", "_config.yml", "mkdocs.yml", "conf.py", "book.toml"}, "indicates a site that has not been built yet", ""},
-	{[]string{packageFile, "deno.json"}, "indicates an application or a site that has not been built yet",
+	{[]string{"hugo.toml", "hugo.yaml", "_config.yml", "mkdocs.yml", "conf.py", "book.toml"}, "suggests that this site must be built first", ""},
+	{[]string{packageFile, "deno.json"}, "suggests that this application or site must be built first",
 		""},
 	{[]string{"go.mod", "requirements.txt", "pyproject.toml", "Pipfile", "manage.py", "Gemfile", "composer.json", "index.php", "pom.xml", "build.gradle", "build.gradle.kts",
-		"Cargo.toml", "mix.exs", "Package.swift"}, "indicates an application, which requires a Dockerfile", "add a Dockerfile that builds and starts it"},
+		"Cargo.toml", "mix.exs", "Package.swift"}, "suggests that this is an application, which requires a Dockerfile", "add a Dockerfile that builds and starts it"},
 }
 
 // nothing returns the error for a tree that has nothing to deploy.
@@ -36,7 +36,7 @@ func (s Survey) nothing() error {
 			if next == "" {
 				next = s.builtSite() + "; or add a Dockerfile that builds and serves it"
 			}
-			return errs.New(errs.NoIndex, "nothing to deploy: there is no %s and no %s, and %s %s", defaultDockerfile, indexFile, name, known.what).WithHint("%s", next)
+			return errs.New(errs.NoIndex, "nothing to deploy: no %s or %s was found. The file %s %s", defaultDockerfile, indexFile, name, known.what).WithHint("%s", next)
 		}
 	}
 	return errs.New(errs.NoIndex, "nothing to deploy: looked for %s and %s %s", defaultDockerfile, indexFile, s.found()).

@@ -37,7 +37,7 @@ func (s Survey) UnbuiltWarning(output string) string {
 	for _, m := range assetPattern.FindAllSubmatch(page, -1) {
 		name := string(m[1])
 		if slices.Contains(sourceExtensions, strings.ToLower(path.Ext(name))) || strings.HasPrefix(name, "src/") && htmlBundlers.MatchString(builder) {
-			return fmt.Sprintf("%s loads %s, and %s has a build script: this looks like unbuilt source code, which will not work in a browser; %s",
+			return fmt.Sprintf("%s loads %s and %s has a build script, so this looks like unbuilt source code that will not work in a browser. To fix this, %s",
 				indexFile, name, packageFile, s.builtSite())
 		}
 	}

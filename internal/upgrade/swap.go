@@ -60,7 +60,7 @@ func (s Swap) Run(ctx context.Context) error {
 	switch {
 	case ctx.Err() != nil:
 		return errs.New(errs.Unavailable, "stopped waiting for the node, which runs the new version: %w", ctx.Err()).
-			WithHint("check whether it is ready: kontiki status; the previous binary is %s", s.Previous)
+			WithHint("the previous binary is %s; check whether the node is ready: kontiki status", s.Previous)
 	case cause != nil:
 		return s.rollBack(ctx, cause)
 	case s.New != "":

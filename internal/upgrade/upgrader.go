@@ -119,7 +119,7 @@ func (u *Upgrader) checkReplaceable(ctx context.Context, self Binary, m installa
 		u.Installed, u.resumed, u.Previous = true, true, previous
 		return nil
 	}
-	u.Progress("%s is already this version, and a backup of the previous binary remains at %s\n  next: if the node was not restarted: kontiki upgrade --installed --previous %s; otherwise delete the backup\n",
+	u.Progress("%s is already this version, and a backup of the previous binary remains at %s\n  next: delete the backup if the node has been restarted. Otherwise, run: kontiki upgrade --installed --previous %s\n",
 		m.binary, previous, config.ShellQuote(previous))
 	return ErrNothingToReplace
 }

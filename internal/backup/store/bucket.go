@@ -171,7 +171,7 @@ func (b *bucket) explain(what string, err error) error {
 	case "NoSuchBucket":
 		hint = "create the bucket, or choose another one: kontiki settings set backup_to=s3://…"
 	case "AccessDenied", "InvalidAccessKeyId", "SignatureDoesNotMatch":
-		hint = "store the correct access key: kontiki credential set … --kind s3; it needs permission to read, write and delete objects in the bucket"
+		hint = "store an access key that can read, write and delete objects in the bucket: kontiki credential set … --kind s3"
 	case "RequestTimeTooSkewed":
 		hint = "the node's clock is wrong: synchronize it, for example with NTP"
 	default:
@@ -179,7 +179,7 @@ func (b *bucket) explain(what string, err error) error {
 			hint = "the service uses plain HTTP: kontiki settings set backup_endpoint=http://" + b.host
 		}
 		if answer.StatusCode/100 == 3 {
-			hint = "the service redirects requests: use https:// and the endpoint of the bucket's region: kontiki settings set backup_endpoint=…"
+			hint = "the service redirects requests, so use https:// and the endpoint of the bucket's region: kontiki settings set backup_endpoint=…"
 		}
 	}
 	return errs.New(errs.Unavailable, "%s in the bucket %s at %s: %w", what, b.name, b.host, err).WithHint("%s", hint)

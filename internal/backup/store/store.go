@@ -88,7 +88,7 @@ func same(ctx context.Context, r io.Reader, alive func(), written File, where st
 	}
 	if got := back.file(); got != written {
 		return errs.New(errs.Digest, "%s does not match what was written: found %d bytes with digest %s, expected %d bytes with digest %s", where, got.Size, got.Digest, written.Size, written.Digest).
-			WithHint("the disk or network is corrupting data: check it, or choose another destination: kontiki settings set backup_to=…")
+			WithHint("check the disk and the network for data corruption, or choose another destination: kontiki settings set backup_to=…")
 	}
 	return nil
 }

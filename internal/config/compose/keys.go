@@ -126,7 +126,7 @@ var table = []row{
 	{inService, "models provider", refused, "Compose plugins are not available", "run it as a service with an image"},
 
 	{inService, "build", supported, "", ""},
-	{inBuild, "context dockerfile target args no_cache", supported, "The context is a folder of the source.", ""},
+	{inBuild, "context dockerfile target args no_cache", supported, "The build context must be a directory in the source.", ""},
 	{inBuild, "secrets", supported, "", ""},
 	{inBuild + ".secrets.[]", "source target", supported, "", ""},
 	{inBuild + ".secrets.[]", "uid gid mode", noEffect, "set the owner and mode with RUN --mount in the Dockerfile", ""},

@@ -157,7 +157,7 @@ func (s *service) mountBind(v types.ServiceVolumeConfig, at origin) {
 	case err != nil && isFile && !inTree(source):
 		s.fail(at, "move the file into the source", "%s is outside the source", source)
 	case err != nil && (isFile || v.Bind != nil && !bool(v.Bind.CreateHostPath) && s.template == nil) && !slices.Contains(s.Volumes, name):
-		s.fail(at, "create it; if it is a folder for data, end the path with a slash", "%s does not exist", source)
+		s.fail(at, "create it, or end the path with a slash if it is a data directory", "%s does not exist", source)
 	case err != nil || info.IsDir() && (slices.Contains(s.Volumes, name) || !s.hasContent(source)):
 		s.folderVolume(name, source, v, at)
 	default:

@@ -138,7 +138,7 @@ const send = form => {
   }
   r.upload.onprogress = e => {
     bar.value = 100 * e.loaded / e.total
-    status.textContent = e.loaded < e.total ? `${Math.floor(bar.value)} % uploaded` : 'storing on the nodes'
+    status.textContent = e.loaded < e.total ? `${Math.floor(bar.value)} % uploaded` : 'replicating to the nodes'
   }
   r.onload = () => {
     const doc = new DOMParser().parseFromString(r.responseText, 'text/html')

@@ -132,7 +132,7 @@ func (f frontend) applyLimits(c client.Client) {
 	wait, err := f.startLimiter(f.stepLimits.args())
 	f.work(func(context.Context) { wait() })
 	if err != nil {
-		f.output.note(fmt.Sprintf("warning: this build runs without memory or CPU limits: the Docker engine does not support build limits, and the helper container that applies them failed: %s", err))
+		f.output.note(fmt.Sprintf("warning: this build runs without memory or CPU limits. The Docker engine does not support build limits, and the helper container that applies them failed: %s", err))
 	}
 }
 

@@ -192,7 +192,7 @@ func (e *Engine) findRoute(ctx context.Context, p part, addr string) (*route, er
 func (e *Engine) directRoute(c container.InspectResponse, addr string) (*route, error) {
 	inside, err := netip.ParseAddrPort(e.inside(c))
 	if err != nil {
-		return nil, errors.New("the container has no address of its own on this machine")
+		return nil, errors.New("the container has no IP address on this machine")
 	}
 	link, err := veth.Find(c.State.Pid, inside.Addr())
 	return &route{published: addr, address: inside.String(), link: link}, err

@@ -63,7 +63,7 @@ func (e *Engine) CreateJob(ctx context.Context, d *fsm.Deployment, run string, i
 func (e *Engine) inspectJob(ctx context.Context, id string) (container.InspectResponse, error) {
 	c, err := e.inspect(ctx, id)
 	if cerrdefs.IsNotFound(err) || err == nil && !e.owned(c.Config.Labels, c.Image, part{role: roleJob}) {
-		return c, errs.New(errs.NotFound, "the container of the run no longer exists")
+		return c, errs.New(errs.NotFound, "the job's container no longer exists")
 	}
 	return c, err
 }
