@@ -44,7 +44,7 @@ func TestLegacyTextMatchesTheSource(t *testing.T) {
 		if !literals[current] {
 			t.Errorf("the source has no string %q: update its line in legacy_text.tsv", current)
 		}
-		if legacy == "" || !slices.Equal(verb.FindAllString(current, -1), verb.FindAllString(legacy, -1)) {
+		if legacy == "" || !slices.Equal(verb.FindAllString(strings.ReplaceAll(current, "%.0s", "%s"), -1), verb.FindAllString(legacy, -1)) {
 			t.Errorf("%q and %q do not take the same arguments", current, legacy)
 		}
 	}
@@ -89,6 +89,9 @@ func TestRepositoryURLErrorsKeepTheirReleasedWording(t *testing.T) {
 		}
 		if got := errs.From(err).Reworded(legacyFormats()).Message; got != "the repository's URL "+want {
 			t.Errorf("%q: got %q, want it to end in %q", url, got, want)
+		}
+		if strings.Contains(err.Error(), "%") {
+			t.Errorf("%q: the message is %q", url, err)
 		}
 	}
 }

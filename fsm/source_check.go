@@ -82,33 +82,34 @@ var scpForm = regexp.MustCompile(`^(?:[A-Za-z0-9._][A-Za-z0-9._-]*@)?([A-Za-z0-9
 
 // gitServer parses the server from a repository URL. Errors never include the URL, because it may contain a password.
 func gitServer(raw string) (server, error) {
-	bad := func(format string, args ...any) *errs.Error {
-		return invalid("git.url", format, args...).
+	// An error's arguments are part of the state, so each of these keeps its released argument, which %.0s hides.
+	bad := func(format, released string) *errs.Error {
+		return invalid("git.url", format, released).
 			WithHint("use https://host/path, ssh://git@host/path or git@host:path")
 	}
 	switch {
 	case raw == "" || len(raw) > 2048:
-		return server{}, bad("the repository URL is empty or too long")
+		return server{}, bad("the repository URL is empty or too long%.0s", "is empty or too long")
 	case !Printable(raw) || strings.ContainsAny(raw, " \\"):
-		return server{}, bad("the repository URL contains invalid characters")
+		return server{}, bad("the repository URL contains invalid characters%.0s", "has characters that no URL has")
 	case raw[0] == '-':
-		return server{}, bad("the repository URL must not begin with a dash")
+		return server{}, bad("the repository URL must not begin with a dash%.0s", "begins with a dash")
 	case raw[0] == '/':
 		return localRepository(raw, bad)
 	}
 	if !strings.Contains(raw, "://") {
 		m := scpForm.FindStringSubmatch(raw)
 		if m == nil {
-			return server{}, bad("the repository URL is not valid")
+			return server{}, bad("the repository URL is not valid%.0s", "is none")
 		}
 		return server{kind: CredentialSSH, host: strings.ToLower(m[1]), port: "22"}, nil
 	}
 	u, err := url.Parse(raw)
 	if err != nil {
-		return server{}, bad("the repository URL is not valid")
+		return server{}, bad("the repository URL is not valid%.0s", "is none")
 	}
 	if _, secret := u.User.Password(); secret || u.User != nil && u.Scheme != "ssh" {
-		return server{}, bad("the repository URL must not contain credentials").
+		return server{}, bad("the repository URL must not contain credentials%.0s", "has credentials in it").
 			WithHint("store them with kontiki credential set, and use that credential")
 	}
 	if u.Scheme == "file" && u.Host == "" {
@@ -118,15 +119,15 @@ func gitServer(raw string) (server, error) {
 	at, known := defaults[u.Scheme]
 	switch {
 	case !known:
-		return server{}, bad("the repository URL has an unsupported scheme")
+		return server{}, bad("the repository URL has an unsupported scheme%.0s", "is of a scheme that is not allowed")
 	case u.Hostname() == "" || strings.HasPrefix(u.Hostname(), "-"):
-		return server{}, bad("the repository URL has no valid host")
+		return server{}, bad("the repository URL has no valid host%.0s", "names no host")
 	case u.Path == "" || u.Path == "/" || strings.HasPrefix(u.Path, "/-"):
-		return server{}, bad("the repository URL has no valid repository path")
+		return server{}, bad("the repository URL has no valid repository path%.0s", "names no repository")
 	case u.RawQuery != "" || u.Fragment != "":
-		return server{}, bad("the repository URL must not have a query or a fragment")
+		return server{}, bad("the repository URL must not have a query or a fragment%.0s", "has a query or a fragment")
 	case strings.HasPrefix(u.User.Username(), "-"):
-		return server{}, bad("the repository URL has a username that begins with a dash")
+		return server{}, bad("the repository URL has a username that begins with a dash%.0s", "names a user that begins with a dash")
 	}
 	at.host = strings.ToLower(u.Hostname())
 	if u.Port() != "" {
@@ -135,9 +136,9 @@ func gitServer(raw string) (server, error) {
 	return at, nil
 }
 
-func localRepository(p string, bad func(string, ...any) *errs.Error) (server, error) {
+func localRepository(p string, bad func(format, released string) *errs.Error) (server, error) {
 	if p == "" || p[0] != '/' || path.Clean(p) != strings.TrimSuffix(p, "/") && p != "/" || strings.HasPrefix(p, "//") {
-		return server{}, bad("the repository URL must be an absolute path without . or ..")
+		return server{}, bad("the repository URL must be an absolute path without . or ..%.0s", "is no clean absolute path")
 	}
 	return server{}, nil
 }
