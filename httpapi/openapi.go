@@ -87,8 +87,12 @@ func (r *route) operation(named schemas) map[string]any {
 	if form.out != nil {
 		done["content"] = map[string]any{api.ContentTypeJSON: map[string]any{"schema": named.of(form.out)}}
 	}
+	success := "2XX"
+	if r.websocket {
+		success = "101"
+	}
 	op := map[string]any{"summary": r.about, "parameters": params, "security": security, "responses": map[string]any{
-		"2XX": done,
+		success: done,
 		"default": map[string]any{"description": "The request was rejected or failed.", "content": map[string]any{
 			api.ContentTypeJSON: map[string]any{"schema": map[string]any{"$ref": "#/components/schemas/Error"}}}},
 	}}

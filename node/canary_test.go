@@ -176,14 +176,15 @@ func responses(t *testing.T, n *started, token string, parameters map[string]str
 		t.Fatal(err)
 	}
 	var listed struct {
-		Paths map[string]map[string]any `json:"paths"`
+		Paths map[string]map[string]struct{ Responses map[string]json.RawMessage } `json:"paths"`
 	}
 	if err := json.NewDecoder(bytes.NewReader(document)).Decode(&listed); err != nil {
 		t.Fatal(err)
 	}
 	out := map[string][]byte{}
 	for path, methods := range listed.Paths {
-		if methods["get"] == nil {
+		// WebSocket routes and single jobs require a container, and the project is a site.
+		if op, ok := methods["get"]; !ok || op.Responses["101"] != nil || strings.Contains(path, "{job}") {
 			continue
 		}
 		path = strings.Replace(path, "/peers/{id}", "/peers/"+n.ID(), 1)
