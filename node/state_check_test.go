@@ -151,7 +151,7 @@ func runWithRestarts(t *testing.T, cfg Config) *atomic.Pointer[Node] {
 
 // Below Level2, divergence only raises an alert, because earlier versions cannot resync. From Level2 on, a diverged
 // leader steps down and resyncs from the others.
-func TestDivergedLeaderStepsDownAndResyncs(t *testing.T) {
+func TestSystemDivergedLeaderStepsDownAndResyncs(t *testing.T) {
 	t.Parallel()
 	cfg := config(filepath.Join(t.TempDir(), "n1"))
 	settings := fsm.DefaultSettings()

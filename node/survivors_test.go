@@ -10,7 +10,7 @@ import (
 )
 
 // Recovery is refused if the cluster has a quorum without the node, or would have one with it.
-func TestRecoverIsRefusedWhileAQuorumExists(t *testing.T) {
+func TestSystemRecoverIsRefusedWhileAQuorumExists(t *testing.T) {
 	cfg, created := initNode(t, "n1")
 	first := start(t, cfg)
 	c := dial(t, created.Token, first)

@@ -306,7 +306,7 @@ func (c *cancelCluster) removal(t *testing.T) time.Duration {
 // is logged until every node has cleaned up and all engines, registries and servers have seen the client disconnect. On
 // a busy machine, one of three attempts must meet the limit, excluding the time engines need to remove a container.
 // Only make faults enforces the limit; make test, which runs many tests in parallel, logs the time.
-func TestACancelEndsWorkWithinASecond(t *testing.T) {
+func TestSystemACancelEndsWorkWithinASecond(t *testing.T) {
 	t.Parallel()
 	c := startCancelCluster(t)
 	for _, x := range c.cases(t) {

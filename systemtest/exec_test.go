@@ -114,7 +114,7 @@ func (p *cliProcess) localAddress(t *testing.T) string {
 }
 
 // exec, run, port-forward and cp work through a node that does not have the container, on an image without a shell.
-func TestSystemExec(t *testing.T) {
+func TestExecRunForwardAndCopy(t *testing.T) {
 	t.Parallel()
 	faults, points := t.TempDir(), []string{"docker.exec.before", "docker.exec.after", "docker.signal.before", "docker.signal.after", "docker.extract.before", "docker.extract.after"}
 	c := startCluster(t, 2, options{engines: make([]string, 2), env: func(*node) []string {

@@ -24,7 +24,7 @@ import (
 // The node that orders a certificate is killed before the CA validates the domain. The other nodes obtain the
 // certificate and serve the domain, as does the killed node after a restart. Then an on-demand certificate is issued
 // for a customer host that the project approves but nobody configured.
-func TestCertificateOrderSurvivesNodeFailure(t *testing.T) {
+func TestSystemCertificateOrderSurvivesNodeFailure(t *testing.T) {
 	t.Parallel()
 	dns, plain, secure, faults := acmetest.StartDNS(t), acmetest.Port(t), acmetest.Port(t), t.TempDir()
 	ca := acmetest.Start(t, acmetest.Options{DNS: dns.Addr, HTTPPort: plain, TLSPort: secure})

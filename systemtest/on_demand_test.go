@@ -17,7 +17,7 @@ import (
 
 // A request to a superseded deployment's own host, through any node, restarts its container, even if the leader is
 // killed right after committing that. The container stops when idle. The project's users are not affected.
-func TestSupersededContainerStartsOnDemand(t *testing.T) {
+func TestSystemSupersededContainerStartsOnDemand(t *testing.T) {
 	t.Parallel()
 	shared := t.TempDir() // shared by the nodes, so that only one of them is killed
 	c := startCluster(t, 3, options{engines: machine, settings: map[string]any{"wanted_idle": "15s"}, env: func(*node) []string {

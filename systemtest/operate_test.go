@@ -27,7 +27,7 @@ func (c *cluster) unavailable(t *testing.T, project string) {
 }
 
 // A single-container project is scaled and restarted under load with the CLI, and no request fails. It is then stopped and started.
-func TestSystemScaleRestartStopAndStart(t *testing.T) {
+func TestScaleRestartStopAndStart(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 2, options{engines: machine[:2]})
 	n, image := c.nodes[1], "kontiki-systemtest/operate:"+strings.ToLower(c.id)

@@ -10,7 +10,7 @@ import (
 
 // The leader of three nodes is removed, and then one of the other two, while users read and write. No acknowledged
 // write is lost, writes continue, no site request fails, and the removed nodes exit.
-func TestNodeRemovalUnderLoad(t *testing.T) {
+func TestSystemNodeRemovalUnderLoad(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 3, options{})
 	blog := c.ends(t, c.upload(t, "blog", site(t, "blog"), api.Deploy{}), fsm.StatusActive)

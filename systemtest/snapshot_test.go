@@ -59,7 +59,7 @@ func (db *database) wantRows(t *testing.T, least, most int64) {
 }
 
 // PostgreSQL is snapshotted under writes and restored in place.
-func TestSystemPostgreSQLSnapshotAndRestore(t *testing.T) {
+func TestPostgreSQLSnapshotAndRestore(t *testing.T) {
 	t.Parallel()
 	db := startDatabase(t, startCluster(t, 2, options{engines: machine[:2]}), api.Spec{Health: &api.HealthSpec{Interval: ptr(fsm.Millis(200))}})
 	n := db.others(db.owner)[0]

@@ -16,7 +16,7 @@ import (
 
 // This version opens a data directory and a mirror that the latest release wrote, raises the level, and continues the mirror
 // without rebuilding it.
-func TestStoredDataOfTheLatestReleaseOpens(t *testing.T) {
+func TestSystemStoredDataOfTheLatestReleaseOpens(t *testing.T) {
 	t.Parallel()
 	db := postgrestest.Start(t, postgrestest.Options{}).Database(t)
 	c := startCluster(t, 1, options{binary: released.Latest.Binary(t), env: func(*node) []string { return []string{"KONTIKI_POSTGRES=" + db.DSN()} }})

@@ -39,7 +39,7 @@ var wholeBinary = sync.OnceValues(func() (string, error) {
 	return filepath.Join(dir, "kontiki"), nil
 })
 
-func TestVolumeDataIsReadAndRestored(t *testing.T) {
+func TestSystemVolumeDataIsReadAndRestored(t *testing.T) {
 	testtier.Slow(t)
 	bin, err := wholeBinary()
 	if err != nil {
