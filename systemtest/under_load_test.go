@@ -150,7 +150,11 @@ func TestSystemSwitchDropsNoRequest(t *testing.T) {
 	b := newTestbed(t, options{settings: fastNodeAway, large: largeSize})
 	more := probe(t, b.cluster, mainProject, 4, 20*time.Millisecond) // 200 requests per second, in addition to the testbed's 130
 	began, requests := time.Now(), 0
-	for round := range 6 {
+	rounds := 2 // one without and one with a killed leader
+	if fullRun() {
+		rounds = 6
+	}
+	for round := range rounds {
 		old, next := b.version, b.next()
 		readers := make([]*slowReader, 0, len(b.nodes))
 		leader := b.leader(t)
