@@ -47,7 +47,7 @@ func TestSystemSupersededContainerStartsOnDemand(t *testing.T) {
 	if fired, _ := filepath.Glob(filepath.Join(shared, "*.fired")); len(fired) != 1 {
 		t.Fatalf("fired %v", fired)
 	}
-	await(t, "its container runs again, whoever leads by then", 30*time.Second, func() error {
+	await(t, "the container is restarted under any leader", 30*time.Second, func() error {
 		if found := c.containers(t, "kontiki.deployment="+first.ID); len(found) != 1 {
 			return fmt.Errorf("there are %v", found)
 		}

@@ -9,7 +9,7 @@ import (
 	"kontiki/fsm"
 )
 
-// Exec gives users access to the containers of applications. Methods that need a deployment's container return
+// Exec provides interactive access to application containers. Methods that need a deployment's container return
 // errs.Conflict if it is not running.
 type Exec interface {
 	// StartExec starts a command in the deployment's container. The error wraps a StartError if the command cannot be

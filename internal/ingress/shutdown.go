@@ -132,7 +132,7 @@ func (w *peerRequests) enter(node string, force bool) *atomic.Int64 {
 }
 
 // close blocks new requests to a stopping node and waits for those in flight. The node then stays blocked for stopFor,
-// which gives it time to stop.
+// so that it has time to stop.
 func (w *peerRequests) close(ctx context.Context, node string) {
 	if under := w.closeFor(node, time.Hour); under != nil {
 		await(ctx, func() bool { return under.Load() == 0 })
