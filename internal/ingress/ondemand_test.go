@@ -311,6 +311,18 @@ func TestStartsAreRateLimited(t *testing.T) {
 	})
 }
 
+func TestRefusedStartIsNotRequested(t *testing.T) {
+	w := newWorld(t, "n1")
+	live := w.image("shop")
+	d := &demand{fail: errors.New("not committed")}
+	g := New(Config{NodeID: "n1", States: w.fsm, Local: newSite(), Peers: &network{}, Start: d.start})
+	g.start(t.Context(), live)
+	g.start(t.Context(), "unknown")
+	if got := d.count(); got != 0 {
+		t.Errorf("%d start requests, want none", got)
+	}
+}
+
 // A deployment that is in use keeps running, even for a single very long request. An idle one stops.
 func TestDeploymentInUseKeepsRunning(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

@@ -61,6 +61,18 @@ func TestConnectionsAreReused(t *testing.T) {
 	}
 }
 
+// If the proxy stalls after it sets the reminder, the read deadline expires before the idle check.
+func TestConnectionIsReusedAfterAStall(t *testing.T) {
+	p, upstream := warm(t, plainOK)
+	p.forwarder.idle.mu.Lock()
+	for _, conns := range p.forwarder.idle.idle {
+		conns[0].reminder = time.Now().Add(time.Hour)
+		_ = conns[0].SetReadDeadline(time.Unix(1, 0))
+	}
+	p.forwarder.idle.mu.Unlock()
+	p.respond(t, p.request(t, plainGet), upstream, plainOK, "200ok")
+}
+
 // Reusing one of these connections would fail a request, or give it the response to another.
 func TestUnusableConnectionsAreReplaced(t *testing.T) {
 	const other = "HTTP/1.1 200 OK\r\nContent-Length: 6\r\n\r\nsecret"
