@@ -274,8 +274,8 @@ func TestFlipsUnderConcurrentReaders(t *testing.T) {
 	for _, s := range []*Server{sites.Server(), sites.Server(), elsewhere, elsewhere} {
 		read(func() error { return readOnce(s) })
 	}
-	// The current link always names a complete release. Unlike the servers, this reader does not retry, so releases are
-	// removed only between its lookups.
+	// Both links always exist, and the current one names a complete release. Unlike the servers, this reader does not
+	// retry, so releases are removed only between its lookups.
 	var lookup sync.Mutex
 	read(func() error {
 		lookup.Lock()
@@ -283,6 +283,9 @@ func TestFlipsUnderConcurrentReaders(t *testing.T) {
 		current, err := sites.Current("p")
 		if err == nil {
 			_, err = os.Stat(filepath.Join(sites.releases("p"), current, "index.html"))
+		}
+		if err == nil {
+			_, err = os.Readlink(filepath.Join(sites.www, "p"))
 		}
 		return err
 	})

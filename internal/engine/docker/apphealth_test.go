@@ -20,6 +20,7 @@ import (
 func TestChecks(t *testing.T) {
 	t.Parallel()
 	e := open(t)
+	e.limits.open = 10 * time.Second // a busy proxy is slow to close the connection
 	late := map[string]string{"START_AFTER_MS": "60000"}
 	own := dockertest.Image{Ports: []string{"8080/tcp"}, Check: []string{"CMD", "/app", "check"}, Every: time.Hour}
 	failing := dockertest.Image{Ports: []string{"8080/tcp"}, Check: []string{"CMD", "/app", "crash", "7", "it hurts"}, Every: time.Hour}

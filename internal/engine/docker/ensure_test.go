@@ -98,7 +98,10 @@ func TestSystemDamagedServerIsRepaired(t *testing.T) {
 				t.Errorf("the server is said to work: %v", !want)
 			}
 			e.ensure(t, "shop")
-			if !e.works(t, "shop") || e.works(t, "blog") {
+			if name == "paused" { // a busy engine may record the pause only after undoing it
+				eventually(t, "the server works", func() bool { return e.works(t, "shop") })
+			}
+			if name != "paused" && !e.works(t, "shop") || e.works(t, "blog") {
 				t.Error("the server is not the one that is said to work")
 			}
 			if c := e.only(t); !c.State.Running || c.Name != "/"+e.name(server("shop")) {

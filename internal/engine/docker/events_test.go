@@ -111,7 +111,7 @@ func (e *Engine) ensureSoon(t *testing.T, d *fsm.Deployment) {
 func TestSystemWatchSurvivesEngineRestart(t *testing.T) {
 	daemon := dockertest.Start(t)
 	e := open(t, func(c *engine.Config) { c.Host = daemon.Host })
-	d := e.deploy(t, serving)
+	d := e.deploy(t, serving, func(s *fsm.Spec) { s.Container.StopGrace = 30_000 }) // a killed container would be restarted
 	e.ensureSoon(t, d)
 	h := e.watchAll(t)
 	daemon.Stop()

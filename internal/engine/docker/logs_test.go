@@ -42,7 +42,10 @@ func TestLogsHaveTimesAndStreams(t *testing.T) {
 	if _, err := e.EnsureContainer(t.Context(), d, nil); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "all is written", func() bool { return len(e.logs(t, d, time.Time{})) == 5 })
+	eventually(t, "all is written", func() bool {
+		all := e.logs(t, d, time.Time{})
+		return len(all) == 5 && slices.ContainsFunc(all, func(l logLine) bool { return l.text == long })
+	})
 	got := e.logs(t, d, time.Time{})
 	texts := map[bool][]string{}
 	for _, line := range got {

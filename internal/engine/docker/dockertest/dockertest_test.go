@@ -35,8 +35,8 @@ func TestRecorderReportsChanges(t *testing.T) {
 	r := dockertest.Record(t, "")
 	name := "kontiki-recorded-" + strings.ToLower(rand.Text()[:8]) // another run may have left one
 	image := dockertest.Load(t, r.Host, dockertest.Image{Labels: map[string]string{"test": name}})
-	id := dockertest.Create(t, r.Host, name, image, map[string]string{"test.recorded": "yes"})
-	if found := dockertest.Containers(t, r.Host, "test.recorded=yes"); len(found) != 1 {
+	id := dockertest.Create(t, r.Host, name, image, map[string]string{"test.recorded": "yes", "test": name})
+	if found := dockertest.Containers(t, r.Host, "test.recorded=yes", "test="+name); len(found) != 1 {
 		t.Errorf("there is %v", found)
 	}
 	dockertest.Remove(t, r.Host, name)
