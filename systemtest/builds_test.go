@@ -47,12 +47,16 @@ ENTRYPOINT ["/app"]
 		os.Symlink("index.html", filepath.Join(dir, "latest")), os.Chmod(filepath.Join(dir, "app"), 0o755), os.Chtimes(filepath.Join(dir, "index.html"), when, when)); err != nil {
 		t.Fatal(err)
 	}
+	link, err := os.Lstat(filepath.Join(dir, "latest"))
+	if err != nil {
+		t.Fatal(err)
+	}
 	out := c.kontiki(t, c.nodes[0], "deploy", dir, "--project", "docs", "--yes", "--env", "TOKEN="+token)
 	logs := c.kontiki(t, c.nodes[0], "logs", "docs")
 	if found := canary.In("what is said", []byte(out+logs), token); len(found) > 0 || !strings.Contains(logs, "RUN --mount=type=cache") {
 		t.Errorf("%q: %s", found, logs)
 	}
-	for path, want := range map[string]string{"/stat?path=/srv/index.html": "-rw------- 2021 ", "/stat?path=/srv/latest": "Lrwxrwxrwx " + time.Now().UTC().Format("2006") + " index.html",
+	for path, want := range map[string]string{"/stat?path=/srv/index.html": "-rw------- 2021 ", "/stat?path=/srv/latest": "Lrwxrwxrwx " + link.ModTime().UTC().Format("2006") + " index.html",
 		"/read?path=/made": "made by "} {
 		if got, err := get(c.nodes[0], host("docs"), path); err != nil || !strings.HasPrefix(got, want) {
 			t.Errorf("%s is %q, %v", path, got, err)

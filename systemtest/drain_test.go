@@ -63,6 +63,7 @@ func TestADrainedNodeServesNothing(t *testing.T) {
 	if !strings.Contains(said, "node "+drained.name+" is drained") {
 		t.Errorf("the command says %s", said)
 	}
+	c.awaitEqual(t) // the CLI may have used another node than the following reads
 	for _, d := range []fsm.Deployment{shop, all, blog} {
 		now, err := c.client(t).Deployment(t.Context(), d.ID)
 		if err != nil || now.Serves(drained.name) || len(now.Instances) == 0 {

@@ -93,6 +93,9 @@ func (s *typed) run(t *testing.T, dir string, env ...string) string {
 	return out.String()
 }
 
+// awaitDeployments waits for the deployments that the API examples start, because a project cannot be deleted during one.
+const awaitDeployments = `while { ask "$API/api/deployments?status=queued"; ask "$API/api/deployments?status=running"; } | grep -c '"id"'; do sleep 0.1; done` + "\n"
+
 // The documented commands work in order: creating the first cluster, deploying each kind of source, using the API,
 // restoring a backup and cleaning up.
 func TestSystemManual(t *testing.T) {
@@ -107,7 +110,7 @@ func TestSystemManual(t *testing.T) {
 		t.Fatal("Getting started makes no backup any more")
 	}
 	s := typed{text: "export PATH=$PWD/bin:$PATH\nmkdir bin && cp " + path + " bin/kontiki\n" +
-		started + pageBlocks(t, "../docs/DEPLOYING.md", "") + pageBlocks(t, "../docs/API.md", "") + "echo 'correct horse" + backup}
+		started + pageBlocks(t, "../docs/DEPLOYING.md", "") + pageBlocks(t, "../docs/API.md", "") + awaitDeployments + "echo 'correct horse" + backup}
 	s.usePorts(t)
 	image := appImage(t, "web") // loaded into the default engine
 	s.replace(t, "nginx:1.27 --port 80", image+" --port 8080")

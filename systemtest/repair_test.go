@@ -1,11 +1,13 @@
 package systemtest
 
 import (
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -20,7 +22,8 @@ import (
 func (c *cluster) slowImage(t *testing.T, host string) string {
 	t.Helper()
 	image := "kontiki-systemtest/keep-" + strings.ToLower(c.id[len(c.id)-8:]) + ":1"
-	dockertest.Load(t, host, dockertest.Image{Tag: image, Env: []string{"VERSION=kept", "START_AFTER_MS=300"}, Ports: []string{"8080/tcp"}})
+	dockertest.Load(t, host, dockertest.Image{Tag: image, Env: []string{"VERSION=kept", "START_AFTER_MS=300"}, Ports: []string{"8080/tcp"},
+		Labels: map[string]string{"of": image}}) // gives each test an image ID of its own
 	return image
 }
 
@@ -160,7 +163,13 @@ func TestDeletedFilesAreRepaired(t *testing.T) {
 		harm func(webroot, release string) error
 	}{
 		{"webroot deleted", func(webroot, _ string) error { return os.Remove(webroot) }},
-		{"release deleted", func(_, release string) error { return os.RemoveAll(release) }},
+		{"release deleted", func(_, release string) error {
+			for { // the node may repair the release before its directory is removed
+				if err := os.RemoveAll(release); !errors.Is(err, syscall.ENOTEMPTY) {
+					return err
+				}
+			}
+		}},
 		{"page deleted", func(_, release string) error { return os.Remove(filepath.Join(release, "index.html")) }},
 		{"page altered", func(_, release string) error {
 			return os.WriteFile(filepath.Join(release, "index.html"), []byte("something much longer than it was before"), 0o644)

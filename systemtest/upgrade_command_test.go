@@ -84,7 +84,9 @@ func (s *supervised) install(t *testing.T, binary string) {
 	t.Helper()
 	content, err := os.ReadFile(binary)
 	if err == nil {
+		syscall.ForkLock.RLock() // a child that inherits the descriptor would make exec fail with ETXTBSY
 		err = os.WriteFile(s.installed+".made", content, 0o755)
+		syscall.ForkLock.RUnlock()
 	}
 	if err == nil {
 		err = os.Rename(s.installed+".made", s.installed)
