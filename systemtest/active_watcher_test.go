@@ -17,8 +17,9 @@ import (
 // watcher continuously polls every node for a project's active deployments. There must be exactly one on every node at
 // every log index.
 type watcher struct {
-	quit chan struct{}
-	wg   sync.WaitGroup
+	quit    chan struct{}
+	wg      sync.WaitGroup
+	tickers []*time.Ticker // one per node
 
 	mu    sync.Mutex
 	looks int
@@ -29,8 +30,9 @@ type watcher struct {
 func watch(t *testing.T, c *cluster, project string, since uint64) *watcher {
 	w := &watcher{quit: make(chan struct{})}
 	for _, n := range c.nodes {
+		tick := time.NewTicker(50 * time.Millisecond)
+		w.tickers = append(w.tickers, tick)
 		w.wg.Go(func() {
-			tick := time.NewTicker(50 * time.Millisecond)
 			defer tick.Stop()
 			for {
 				select {

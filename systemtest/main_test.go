@@ -20,7 +20,7 @@
 // prints the nodes' logs.
 //
 // Set KONTIKI_BINARY to test an existing binary instead of building one. With KONTIKI_FAULTS=all, nodes are killed at
-// every fault point, which takes half an hour; otherwise a sample is used.
+// every fault point, which takes over an hour on two cores; otherwise a sample is used.
 package systemtest
 
 import (

@@ -21,6 +21,7 @@ type prober struct {
 	tries   int // nodes tried per request
 	quit    chan struct{}
 	wg      sync.WaitGroup
+	tickers []*time.Ticker // one per worker
 
 	mu       sync.Mutex
 	allowed  map[string]bool
@@ -34,7 +35,9 @@ type prober struct {
 func probe(t testing.TB, c *cluster, project string, workers int, pause time.Duration) *prober {
 	p := &prober{host: host(project), nodes: c.nodes, workers: workers, tries: 2, quit: make(chan struct{}), allowed: map[string]bool{}}
 	for i := range workers {
-		p.wg.Go(func() { p.work(i, pause) })
+		tick := time.NewTicker(pause)
+		p.tickers = append(p.tickers, tick)
+		p.wg.Go(func() { p.work(i, tick) })
 	}
 	t.Cleanup(p.stop)
 	return p
@@ -49,11 +52,10 @@ func (p *prober) stop() {
 	p.wg.Wait()
 }
 
-func (p *prober) work(turn int, pause time.Duration) {
+func (p *prober) work(turn int, tick *time.Ticker) {
 	transport := &http.Transport{MaxIdleConnsPerHost: 2}
 	defer transport.CloseIdleConnections()
 	c := &http.Client{Timeout: 30 * time.Second, Transport: transport} // responses can be slow on a busy machine
-	tick := time.NewTicker(pause)
 	defer tick.Stop()
 	for {
 		select {

@@ -32,6 +32,17 @@ type workload struct {
 	deploy  deployer
 }
 
+// slowDown lowers the request rate of a workload that scenarios no longer deploy to. At their full rates, the six
+// workloads of a long run would saturate two cores.
+func (w *workload) slowDown() {
+	for _, tick := range w.users.tickers {
+		tick.Reset(100 * time.Millisecond)
+	}
+	for _, tick := range w.watcher.tickers {
+		tick.Reset(250 * time.Millisecond)
+	}
+}
+
 // deployer requests a deployment whose pages contain the version, with the overrides in change.
 type deployer func(t *testing.T, b *testbed, through *node, version string, change change) *pendingDeployment
 
@@ -53,6 +64,9 @@ func newTestbed(t *testing.T, o options) *testbed {
 // addWorkload deploys a new project and starts its users. Scenarios deploy to it from now on.
 func (b *testbed) addWorkload(t *testing.T, project string, deploy deployer) {
 	t.Helper()
+	if b.workload != nil && fullRun() {
+		b.slowDown()
+	}
 	b.workload = &workload{project: project, deploy: deploy}
 	b.workloads = append(b.workloads, b.workload)
 	b.users = probe(t, b.cluster, project, 2, 15*time.Millisecond)
