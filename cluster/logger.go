@@ -37,7 +37,11 @@ func (s slogSink) Accept(_ string, level hclog.Level, msg string, args ...any) {
 		if f, ok := value.(hclog.Format); ok && len(f) > 0 {
 			value = fmt.Sprintf(fmt.Sprint(f[0]), f[1:]...)
 		}
-		attrs = append(attrs, fmt.Sprint(args[i]), value)
+		key := fmt.Sprint(args[i])
+		if key == slog.TimeKey || key == "node" { // every record already has these keys
+			key = "raft_" + key
+		}
+		attrs = append(attrs, key, value)
 	}
 	s.log.Log(context.Background(), to, "raft", attrs...)
 }

@@ -13,9 +13,10 @@ func TestRaftLogsUseSlog(t *testing.T) {
 	var out bytes.Buffer
 	l := raftLogger(slog.New(slog.NewTextHandler(&out, nil)))
 	l.Error("failed to heartbeat to", "peer", "n2", "servers", hclog.Fmt("%d of %d", 1, 3))
-	l.Warn("heartbeat timeout reached")
+	l.Warn("failed to contact", "time", 3, "node", "n2")
 	l.Info("entering follower state")
-	for _, want := range []string{`level=WARN msg=raft event="failed to heartbeat to" peer=n2 servers="1 of 3"`, "level=INFO msg=raft"} {
+	for _, want := range []string{`level=WARN msg=raft event="failed to heartbeat to" peer=n2 servers="1 of 3"`,
+		`level=INFO msg=raft event="failed to contact" raft_time=3 raft_node=n2`} {
 		if !strings.Contains(out.String(), want) {
 			t.Errorf("%q is not in %s", want, out.String())
 		}

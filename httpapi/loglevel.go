@@ -37,6 +37,6 @@ func (s *server) logLevel(c *call) error {
 	if err != nil {
 		return err
 	}
-	s.Logger.Info("log level set", "node", node, "level", now.Level, "for", now.For.Std(), "actor", c.actor())
+	s.Logger.Info("log level set", "target_node", node, "log_level", now.Level, "for", now.For.Std(), "actor", c.actor())
 	return c.reply(http.StatusOK, now)
 }

@@ -62,7 +62,7 @@ func (g *Ingress) reject(w http.ResponseWriter, r *http.Request, e *errs.Error) 
 	if errs.Status(e.Code) < http.StatusInternalServerError && e.Code != errs.Conflict {
 		level = slog.LevelDebug
 	}
-	g.cfg.Logger.Log(r.Context(), level, "request rejected", "host", errs.Clip(r.Host), "node", g.cfg.NodeID, "request_id", id, "error", e)
+	g.cfg.Logger.Log(r.Context(), level, "request rejected", "host", errs.Clip(r.Host), "request_id", id, "error", e)
 	writeError(w, r, neutral(e), id)
 }
 

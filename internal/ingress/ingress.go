@@ -284,5 +284,5 @@ func (g *Ingress) fail(w http.ResponseWriter, r *http.Request, route Route, limi
 	}
 	id := refuse(w, r, neutral(&errs.Error{Code: errs.Unavailable}))
 	g.cfg.Logger.Warn("no replica responded", "project", route.Project, "deployment", route.Deployment,
-		"node", g.cfg.NodeID, "instances", route.Instances, "request_id", id, "error", cause)
+		"instances", route.Instances, "request_id", id, "error", cause)
 }

@@ -119,7 +119,7 @@ func (g *Ingress) start(ctx context.Context, deployment string) {
 		err = fault.Point("ingress.want.after")
 	}
 	if err != nil {
-		g.cfg.Logger.Info("cannot start an earlier deployment on demand", "deployment", deployment, "node", g.cfg.NodeID, "error", err)
+		g.cfg.Logger.Info("cannot start an earlier deployment on demand", "deployment", deployment, "error", err)
 	}
 }
 

@@ -73,7 +73,7 @@ func (g *Group) raiseOnce(ctx context.Context, term uint64) error {
 	cmd.Term = term
 	_, err := g.Raft.Propose(ctx, cmd)
 	if err == nil || errs.CodeOf(err) == errs.Conflict { // a conflict means that the level was already raised
-		g.Logger.Info("all nodes are upgraded: raised the cluster's feature level", "level", up.Next, "term", term)
+		g.Logger.Info("all nodes are upgraded: raised the cluster's feature level", "feature_level", up.Next, "term", term)
 		return nil
 	}
 	return err

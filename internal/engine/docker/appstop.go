@@ -33,7 +33,7 @@ func (e *Engine) StopContainer(ctx context.Context, project, deployment string, 
 			return errs.New(errs.Timeout, "failed to drain in-flight requests to %s: %w", p, err)
 		}
 		if !drained {
-			e.cfg.Logger.Warn("stopping a container with requests still in flight", p.attrs(e, "grace", grace)...)
+			e.cfg.Logger.Warn("stopping a container with requests still in flight", p.attrs("grace", grace)...)
 		}
 	}
 	for _, c := range found {

@@ -111,7 +111,7 @@ func (e *Engine) startExisting(ctx context.Context, p part, keep *container.Insp
 		case failed == nil || c.State.Running:
 			return &c, nil
 		case again:
-			e.cfg.Logger.Warn("replacing a container that cannot be started; its volumes are kept", p.attrs(e, "container", keep.ID, "error", failed)...)
+			e.cfg.Logger.Warn("replacing a container that cannot be started; its volumes are kept", p.attrs("container", keep.ID, "error", failed)...)
 			return nil, e.removeWith(ctx, p, keep.ID, grace, false)
 		}
 		select {
@@ -185,7 +185,7 @@ func (e *Engine) createContainer(ctx context.Context, want blueprint, old []cont
 	if err != nil {
 		return "", err
 	}
-	e.cfg.Logger.Info("container created", want.part.attrs(e, "container", want.name)...)
+	e.cfg.Logger.Info("container created", want.part.attrs("container", want.name)...)
 	return made.ID, fault.Point("docker.create.after")
 }
 
@@ -247,11 +247,11 @@ func (e *Engine) unpause(ctx context.Context, p part, all []container.InspectRes
 		}
 		err := call(ctx, e.limits.call, "unpause container "+c.ID, func(ctx context.Context) error { return e.api.ContainerUnpause(ctx, c.ID) })
 		if err != nil {
-			e.cfg.Logger.Warn("cannot resume a paused container", p.attrs(e, "container", c.ID, "error", err)...)
+			e.cfg.Logger.Warn("cannot resume a paused container", p.attrs("container", c.ID, "error", err)...)
 			continue
 		}
 		c.State.Paused = false
-		e.cfg.Logger.Info("paused container resumed", p.attrs(e, "container", c.ID)...)
+		e.cfg.Logger.Info("paused container resumed", p.attrs("container", c.ID)...)
 		if err := fault.Point("docker.unpause.after"); err != nil {
 			return err
 		}
@@ -294,7 +294,7 @@ func (e *Engine) removeWith(ctx context.Context, p part, id string, grace time.D
 	if err != nil && !cerrdefs.IsNotFound(err) {
 		return err
 	}
-	e.cfg.Logger.Info("container removed", p.attrs(e, "container", id)...)
+	e.cfg.Logger.Info("container removed", p.attrs("container", id)...)
 	return fault.Point("docker.remove.after")
 }
 

@@ -37,7 +37,7 @@ func (e *Engine) Watch(ctx context.Context, notify func(engine.Change)) {
 		e.invalidateEndpoints()
 		if lost == "" {
 			lost = err.Error()
-			e.cfg.Logger.Warn("lost the Docker engine's event stream", "node", e.cfg.NodeID, "error", err)
+			e.cfg.Logger.Warn("lost the Docker engine's event stream", "error", err)
 			notify(engine.Change{All: true, Description: "the Docker engine is unreachable: " + lost})
 		}
 		select {
@@ -62,7 +62,7 @@ func (e *Engine) listen(ctx context.Context, began func(), notify func(engine.Ch
 		return err
 	}
 	if err := e.replayExits(ctx); err != nil {
-		e.cfg.Logger.Debug("cannot read earlier container exit events", "node", e.cfg.NodeID, "error", err)
+		e.cfg.Logger.Debug("cannot read earlier container exit events", "error", err)
 	}
 	e.inspections.watch(true)
 	defer e.inspections.watch(false)

@@ -196,7 +196,7 @@ func (e *Engine) removeImage(ctx context.Context, name string) error {
 	}
 	switch {
 	case cerrdefs.IsConflict(err):
-		e.cfg.Logger.Info("keeping an image that is in use", "image", name, "node", e.cfg.NodeID, "reason", err)
+		e.cfg.Logger.Info("keeping an image that is in use", "image", name, "reason", err)
 	case err != nil && !cerrdefs.IsNotFound(err):
 		return err
 	}

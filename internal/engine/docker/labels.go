@@ -55,8 +55,8 @@ func (p part) String() string {
 }
 
 // attrs returns the log attributes that identify the part.
-func (p part) attrs(e *Engine, more ...any) []any {
-	return append([]any{"project", p.project, "deployment", p.deployment, "node", e.cfg.NodeID}, more...)
+func (p part) attrs(more ...any) []any {
+	return append([]any{"project", p.project, "deployment", p.deployment}, more...)
 }
 
 // clusterMark returns the last characters of the cluster's ID. The first characters are similar in IDs created at about

@@ -46,7 +46,7 @@ func (e *Engine) keepOutput(ctx context.Context, p part, id string, grace time.D
 		err = e.cfg.SaveOutput(ctx, engine.FinalOutput{Project: p.project, Deployment: p.deployment, Container: id, Lines: last.lines})
 	}
 	if err != nil {
-		e.cfg.Logger.Warn("cannot save the last output of a removed container", p.attrs(e, "container", id, "error", err)...)
+		e.cfg.Logger.Warn("cannot save the last output of a removed container", p.attrs("container", id, "error", err)...)
 	}
 }
 

@@ -102,7 +102,7 @@ func (e *Engine) ensureImage(ctx context.Context, progress engine.ProgressFunc) 
 		return "", err
 	}
 	progress(fmt.Sprintf("%s: took %s", creatingServerImage, time.Since(began).Round(100*time.Millisecond)), 100)
-	e.cfg.Logger.Info("static site server image created", "image", e.binary.tag(), "node", e.cfg.NodeID)
+	e.cfg.Logger.Info("static site server image created", "image", e.binary.tag())
 	if err := fault.Point("docker.image.after"); err != nil {
 		return "", err
 	}

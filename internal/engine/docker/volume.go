@@ -145,6 +145,6 @@ func (e *Engine) dropVolume(ctx context.Context, project, name string) error {
 	case err != nil && !cerrdefs.IsNotFound(err):
 		return err
 	}
-	e.cfg.Logger.Info("volume removed", "project", project, "node", e.cfg.NodeID, "volume", name)
+	e.cfg.Logger.Info("volume removed", "project", project, "volume", name)
 	return fault.Point("docker.discard.after")
 }

@@ -55,7 +55,7 @@ func (e *Engine) AdoptImageVolumes(ctx context.Context, d *fsm.Deployment) error
 				}
 				if kept.Labels[labelData] != m.Name {
 					e.cfg.Logger.Warn("discarding a container's anonymous volume, because the project already has a volume at that path",
-						"project", d.Project, "deployment", d.ID, "node", e.cfg.NodeID, "path", v.Path, "volume", m.Name)
+						"project", d.Project, "deployment", d.ID, "path", v.Path, "volume", m.Name)
 				}
 			}
 		}

@@ -151,7 +151,7 @@ func (e *Engine) withHelper(ctx context.Context, create func(img string) (id str
 			err = e.waitRemoved(ctx, id, err)
 		}
 		if err != nil && !cerrdefs.IsNotFound(err) {
-			e.cfg.Logger.Warn("cannot remove a helper container", "container", id, "node", e.cfg.NodeID, "error", err)
+			e.cfg.Logger.Warn("cannot remove a helper container", "container", id, "error", err)
 		}
 	}()
 	return run(id)

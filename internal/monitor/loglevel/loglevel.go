@@ -84,7 +84,7 @@ func (l *Setter) Set(ctx context.Context, node string, level api.LogLevel) (out 
 func (l *Setter) setLocal(level api.LogLevel) (api.LogLevel, error) {
 	out, err := l.set(level)
 	if err == nil {
-		l.Logger.Warn("the log level was changed", "level", out.Level, "for", out.For.Std()) // logged as a warning, so that it appears at every level except error
+		l.Logger.Warn("the log level was changed", "log_level", out.Level, "for", out.For.Std()) // logged as a warning, so that it appears at every level except error
 	}
 	return out, err
 }
