@@ -62,7 +62,7 @@ screenshots: ## retake the screenshots in docs/images, using a temporary cluster
 
 bench: ALSO := web chromium debian haproxy compose restic runtimes
 bench: ## run the benchmarks, each beside its baseline
-	$(ENGINE) go test -tags bench -count=1 -p 1 -timeout 60m -v -run '^TestBench' ./...
+	$(ENGINE) go test -tags bench -count=1 -p 1 -timeout 2h -v -run '^TestBench' ./...
 
 faults: ALSO := chromium newer debian haproxy emulator wine kernel images runtimes
 faults: ## the system tests in full: kill nodes at every fault point of every source, damage their files and containers, disturb engines, stop and start Postgres at random (KONTIKI_SEED=n repeats a run), fill disks; `make test-system` has a sample
