@@ -88,6 +88,7 @@ func (c *cluster) awaitRemoved(t *testing.T, project string, engines ...string) 
 // The Getting Started commands deploy the Flask folder and enable previews, on a cluster with automatic certificates. A pull
 // request gets a preview with its greeting. Merging it removes the preview and deploys the project.
 func TestGettingStartedPreviewsAPullRequest(t *testing.T) {
+	acmetest.Build(t)
 	if !inNamespace(t) {
 		return
 	}

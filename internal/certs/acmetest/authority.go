@@ -3,6 +3,7 @@ package acmetest
 
 import (
 	"crypto/x509"
+	"fmt"
 	"os"
 	"os/exec"
 	"strconv"
@@ -24,18 +25,32 @@ type Authority struct{ *testca.Authority }
 
 // pebble builds the Pebble version in go.mod once per test run and returns its path.
 var pebble = sync.OnceValues(func() (string, error) {
-	out, err := exec.Command("go", "tool", "-n", "pebble").Output()
-	return strings.TrimSpace(string(out)), err
+	var messages strings.Builder
+	cmd := exec.Command("go", "tool", "-n", "pebble")
+	cmd.Stderr = &messages
+	out, err := cmd.Output()
+	if err != nil {
+		return "", fmt.Errorf("%w\n%s", err, messages.String())
+	}
+	return strings.TrimSpace(string(out)), nil
 })
+
+// Build builds Pebble and returns its path. The first build downloads modules, so a test that runs in a network
+// namespace must call Build before it enters the namespace.
+func Build(t testing.TB) string {
+	t.Helper()
+	testtier.Slow(t)
+	path, err := pebble()
+	if err != nil {
+		t.Fatalf("build pebble: %v", err)
+	}
+	return path
+}
 
 // Start runs a CA until the test ends.
 func Start(t testing.TB, o Options) *Authority {
 	t.Helper()
-	testtier.Slow(t)
-	var err error
-	if o.Program, err = pebble(); err != nil {
-		t.Fatalf("build pebble: %v", err)
-	}
+	o.Program = Build(t)
 	ca, err := testca.New(t.TempDir(), o)
 	if err != nil {
 		t.Fatal(err)
