@@ -100,9 +100,11 @@ func TestSystemDamagedServerIsRepaired(t *testing.T) {
 			e.ensure(t, "shop")
 			if name == "paused" { // a busy engine may record the pause only after undoing it
 				eventually(t, "the server works", func() bool { return e.works(t, "shop") })
+			} else if !e.works(t, "shop") {
+				t.Error("the repaired server is not reported as working")
 			}
-			if name != "paused" && !e.works(t, "shop") || e.works(t, "blog") {
-				t.Error("the server is not the one that is said to work")
+			if e.works(t, "blog") {
+				t.Error("another project's server is reported as working")
 			}
 			if c := e.only(t); !c.State.Running || c.Name != "/"+e.name(server("shop")) {
 				t.Errorf("the server %s is %s", c.Name, c.State.Status)
