@@ -38,8 +38,11 @@ const (
 	// Level8 adds services, project networks, jobs, volume snapshots and failover, pull request previews, and single sign-on.
 	// docs/operations/upgrade.md has the full list.
 	Level8 Level = 8
+	// Level9 adds the volume trash, snapshots by default, snapshot lineage, and one workflow for restores and failovers.
+	// docs/operations/upgrade.md has the full list.
+	Level9 Level = 9
 	// LevelNewest is the highest level that this version supports.
-	LevelNewest = Level8
+	LevelNewest = Level9
 )
 
 // Format returns the version of the entry and snapshot format at the level.
