@@ -7,6 +7,11 @@ type Snapshots struct {
 	Items []fsm.VolumeSnapshot `json:"items"` // oldest first
 	// Restore is the project's current or most recent restore from a snapshot.
 	Restore *fsm.Restore `json:"restore,omitempty"`
+	// Every is the interval of the project's schedule, or 0 if it has none. Default reports whether that is the default schedule.
+	Every   fsm.Millis `json:"every,omitempty"`
+	Default bool       `json:"default,omitempty"`
+	// Hint says how to schedule snapshots. It is set if the project has volumes, no schedule, and has not turned snapshots off.
+	Hint string `json:"hint,omitempty"`
 	// S3 reports whether snapshots are also stored in S3, and UploadError is why that currently fails.
 	S3          bool   `json:"s3,omitempty"`
 	UploadError string `json:"upload_error,omitempty"`

@@ -34,7 +34,8 @@ type Spec struct {
 	Runtime        *RuntimeSpec `json:"runtime,omitempty"`
 	Build          *fsm.Build   `json:"build,omitempty"`
 	RollbackWindow *fsm.Millis  `json:"rollback_window,omitempty"`
-	// Snapshots schedules snapshots of the volumes. It replaces the project file's value as a whole.
+	// Snapshots schedules snapshots of the volumes. It replaces the project file's value as a whole. An empty value turns
+	// snapshots off.
 	Snapshots *fsm.SnapshotPolicy `json:"snapshots,omitempty"`
 	// Failover enables automatic failover of the services with volumes. It replaces the project file's value as a whole.
 	Failover *fsm.FailoverPolicy `json:"failover,omitempty"`
@@ -95,7 +96,10 @@ func (s Spec) Over(base fsm.Spec) fsm.Spec {
 	set(&base.Replicas, s.Replicas)
 	set(&base.RollbackWindow, s.RollbackWindow)
 	set(&base.Network, s.Network)
-	set(&base.Snapshots, s.Snapshots)
+	if s.Snapshots != nil {
+		base.Snapshots = *s.Snapshots
+		base.Snapshots.Off = s.Snapshots.Off || *s.Snapshots == fsm.SnapshotPolicy{}
+	}
 	set(&base.Failover, s.Failover)
 	if s.Compose != nil {
 		overCompose(&base.Compose, *s.Compose)

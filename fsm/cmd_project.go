@@ -72,6 +72,7 @@ func (t *tx) createProject(b ProjectCreate) error {
 		return err
 	}
 	p := &Project{Name: b.Name, Domains: domains, Metadata: b.Metadata, NextNumber: 1, CreatedAt: t.now, UpdatedAt: t.now}
+	p.DefaultSnapshots = t.level() >= Level9 && !IsPreviewName(b.Name)
 	put(t, tableProjects, p, &p.Indexes)
 	return nil
 }

@@ -267,6 +267,7 @@ func applySnapshotReport(t *tx, _ Command, b SnapshotReport) (any, error) {
 		v.TakenAt = v.CreatedAt + min(Time(b.Delay), max(t.now-v.CreatedAt, 0))
 	}
 	put(t, tableVolumeSnapshots, &v, &v.Indexes)
+	t.noteShrinks(&v)
 	t.pruneSnapshots(t.state().Project(v.Project), v.Node)
 	t.moveSnapshotEnded(&v)
 	return nil, nil

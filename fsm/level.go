@@ -3,6 +3,7 @@ package fsm
 import (
 	"reflect"
 	"strconv"
+	"strings"
 	"sync"
 
 	"kontiki/errs"
@@ -16,7 +17,7 @@ import (
 // Each addition is marked where it is defined: a new command with registerAt, a new field of a command's body with the tag
 // `level:"n"`, and other changes to Apply by checking the state's Level. Below its level, such a command is unknown and such
 // a field is dropped, exactly as in the earlier version. Command.Needs prevents the command or field from being proposed too
-// early.
+// early, unless the tag is `level:"n,optional"`: that marks a field whose absence means the same below its level.
 type Level int
 
 // The levels.
@@ -106,12 +107,7 @@ func needs(body Body) Level {
 	if b, is := body.(Demanding); is {
 		level = max(level, b.Needs())
 	}
-	visit(reflect.ValueOf(body), func(field reflect.Value, of Level) {
-		if !field.IsZero() {
-			level = max(level, of)
-		}
-	})
-	if level <= Level1 {
+	if level = max(level, levelOfFields(body)); level <= Level1 {
 		return 0
 	}
 	return level
@@ -120,10 +116,14 @@ func needs(body Body) Level {
 // Needs returns the lowest level that accepts the spec, or 0 for any. A node checks it before reporting a spec that it
 // read from a project file.
 func (s Spec) Needs() Level {
-	level := max(levelOfEnv(s.Env), levelOfDomains(s.Domains))
-	visit(reflect.ValueOf(s), func(field reflect.Value, of Level) {
-		if !field.IsZero() {
-			level = max(level, of)
+	return max(levelOfEnv(s.Env), levelOfDomains(s.Domains), levelOfFields(s))
+}
+
+// levelOfFields returns the highest level among the fields of v that are set and not optional, or 0.
+func levelOfFields(v any) (level Level) {
+	visitFields(reflect.ValueOf(v), func(value reflect.Value, field reflect.StructField) {
+		if !value.IsZero() && !strings.HasSuffix(field.Tag.Get("level"), optionalLevel) {
+			level = max(level, levelOf(field))
 		}
 	})
 	return level
@@ -142,36 +142,42 @@ func dropLater(body any, level Level) {
 // visit calls f for every field in v, at any depth, that has a level tag. Map values are visited as copies, which are
 // stored back if v is settable.
 func visit(v reflect.Value, f func(field reflect.Value, of Level)) {
+	visitFields(v, func(value reflect.Value, field reflect.StructField) { f(value, levelOf(field)) })
+}
+
+func visitFields(v reflect.Value, f func(reflect.Value, reflect.StructField)) {
 	if !tagged(v.Type()) {
 		return
 	}
 	switch v.Kind() {
 	case reflect.Pointer:
 		if !v.IsNil() {
-			visit(v.Elem(), f)
+			visitFields(v.Elem(), f)
 		}
 	case reflect.Slice, reflect.Array:
 		for i := range v.Len() {
-			visit(v.Index(i), f)
+			visitFields(v.Index(i), f)
 		}
 	case reflect.Map:
 		for _, key := range v.MapKeys() {
 			value := reflect.New(v.Type().Elem()).Elem()
 			value.Set(v.MapIndex(key))
-			visit(value, f)
+			visitFields(value, f)
 			if v.CanSet() {
 				v.SetMapIndex(key, value)
 			}
 		}
 	case reflect.Struct:
 		for i := range v.NumField() {
-			if of := levelOf(v.Type().Field(i)); of > 0 {
-				f(v.Field(i), of)
+			if field := v.Type().Field(i); levelOf(field) > 0 {
+				f(v.Field(i), field)
 			}
-			visit(v.Field(i), f)
+			visitFields(v.Field(i), f)
 		}
 	}
 }
+
+const optionalLevel = ",optional"
 
 // levelOf returns the level in a field's tag, or 0 if it has none.
 func levelOf(field reflect.StructField) Level {
@@ -179,7 +185,7 @@ func levelOf(field reflect.StructField) Level {
 	if tag == "" {
 		return 0
 	}
-	n, err := strconv.Atoi(tag)
+	n, err := strconv.Atoi(strings.TrimSuffix(tag, optionalLevel))
 	if err != nil || Level(n) <= Level1 || Level(n) > LevelNewest {
 		panic("fsm: " + field.Name + " has an unknown level: " + tag) // cannot happen: a test checks the tags of every kind of command
 	}

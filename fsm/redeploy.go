@@ -27,6 +27,9 @@ func (s *State) Redeployment(p *Project, b DeploymentRollback) (*Deployment, err
 		// old password.
 		d.Spec.Edge.Access = live.Spec.Edge.Access
 	}
+	if live != nil && s.Level() >= Level9 {
+		d.keepProtection(p, live)
+	}
 	if !b.Variables && !promotes {
 		return d, nil
 	}

@@ -4,63 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
-	"time"
 )
-
-// SnapshotPolicy schedules snapshots of a project's volumes. The zero value disables the schedule. A zero field in any other
-// value selects the default.
-type SnapshotPolicy struct {
-	Every    Millis `json:"every,omitempty"`
-	MaxPause Millis `json:"max_pause,omitempty"` // a snapshot fails if it needs a longer pause
-	// KeepHourly, KeepDaily and KeepWeekly are the numbers of hourly, daily and weekly snapshots to keep. The newest
-	// scheduled snapshot of each period is kept; periods without a snapshot do not count.
-	KeepHourly int `json:"keep_hourly,omitempty"`
-	KeepDaily  int `json:"keep_daily,omitempty"`
-	KeepWeekly int `json:"keep_weekly,omitempty"`
-	// Hook, if set, replaces the pause of one service.
-	Hook *SnapshotHook `json:"hook,omitempty"`
-}
-
-const (
-	hour = Millis(time.Hour / time.Millisecond)
-
-	minSnapshotInterval = Millis(60_000)
-	maxSnapshotPause    = Millis(300_000)
-	maxKeepPeriods      = 200
-)
-
-// Enabled reports whether snapshots are scheduled.
-func (p SnapshotPolicy) Enabled() bool { return p.Every > 0 }
-
-func (p SnapshotPolicy) withDefaults() SnapshotPolicy {
-	return SnapshotPolicy{p.Every, cmp.Or(p.MaxPause, 10_000), cmp.Or(p.KeepHourly, 24), cmp.Or(p.KeepDaily, 7), cmp.Or(p.KeepWeekly, 4), p.Hook}
-}
-
-func (p SnapshotPolicy) validate() error {
-	switch {
-	case p == SnapshotPolicy{Hook: p.Hook}: // a hook also applies to manual snapshots
-	case p.Every < minSnapshotInterval || p.Every > Longest:
-		return invalid("snapshots.every", "invalid snapshot interval %s", p.Every.Std()).WithHint("use a duration from 1m to 30d")
-	case min(p.KeepHourly, p.KeepDaily, p.KeepWeekly) < 0 || max(p.KeepHourly, p.KeepDaily, p.KeepWeekly) > maxKeepPeriods:
-		return invalid("snapshots", "invalid number of snapshots to keep").WithHint("use a number from 1 to %d", maxKeepPeriods)
-	}
-	return cmp.Or(checkMaxPause("snapshots.max_pause", p.MaxPause), p.Hook.validate())
-}
-
-func checkMaxPause(field string, pause Millis) error {
-	if pause < 0 || pause > maxSnapshotPause {
-		return invalid(field, "invalid maximum pause %s", pause.Std()).WithHint("use a duration of up to 5m")
-	}
-	return nil
-}
-
-// SnapshotPolicy returns the policy of the project's live deployment, with defaults.
-func (s *State) SnapshotPolicy(p *Project) SnapshotPolicy {
-	if d := s.ActiveOf(p); d != nil {
-		return d.Spec.Snapshots.withDefaults()
-	}
-	return SnapshotPolicy{}.withDefaults()
-}
 
 // SnapshotTrigger is the reason for a snapshot.
 type SnapshotTrigger string
@@ -113,6 +57,8 @@ type VolumeSnapshot struct {
 	Copies     []string         `json:"copies,omitempty"` // the nodes that have a verified copy, sorted
 	// S3 is the s3:// URL of the directory that has a verified copy, or "".
 	S3 string `json:"s3,omitempty"`
+	// Shrunk lists the volumes that had lost most of their content by the next snapshot. Retention then keeps this one longer.
+	Shrunk []VolumeShrink `json:"shrunk,omitempty" level:"9,optional"`
 	Indexes
 }
 
@@ -192,57 +138,6 @@ func (s *State) SnapshotVolumes(p *Project, node string) (names []string) {
 		}
 	}
 	return names
-}
-
-const (
-	keepPerTrigger = 5 // newest automatic snapshots that are kept for each node and trigger
-	keepFailed     = 3
-)
-
-// pruneSnapshots applies retention to the project's snapshots from one node. Manual snapshots are kept until they are deleted,
-// and so are scheduled ones while the schedule is off, because the limits that they were kept under are then unknown.
-func (t *tx) pruneSnapshots(p *Project, node string) {
-	policy := t.state().SnapshotPolicy(p)
-	periods := []struct {
-		length Millis
-		left   int
-		last   int64
-	}{{hour, policy.KeepHourly, -1}, {24 * hour, policy.KeepDaily, -1}, {7 * 24 * hour, policy.KeepWeekly, -1}}
-	seen, failed := map[SnapshotTrigger]int{}, 0
-	// stored and replicated hold the volumes for which a newer snapshot has any copy, or a copy on another node.
-	stored, replicated := map[string]bool{}, map[string]bool{}
-	// While uploads fail or lag behind, the newest snapshot in S3 is the only one that survives the loss of all nodes.
-	inS3, usesS3 := map[string]bool{}, t.state().Settings().SnapshotsTo != ""
-	for _, v := range slices.Backward(t.state().VolumeSnapshots(p.Name)) {
-		if v.Node != node || v.Status == SnapshotPending {
-			continue
-		}
-		if v.Status == SnapshotFailed {
-			if failed++; failed > keepFailed {
-				erase(t, tableVolumeSnapshots, v)
-			}
-			continue
-		}
-		keep := v.Trigger == SnapshotManual || v.Trigger == SnapshotSchedule && !policy.Enabled() || p.Restore.uses(v.Number) || p.Failover.uses(v.Number) || seen[v.Trigger] < keepPerTrigger
-		if v.Restorable() { // only snapshots that can be restored count toward the limits
-			seen[v.Trigger]++
-			for i, promised := range []int{v.Retention.KeepHourly, v.Retention.KeepDaily, v.Retention.KeepWeekly} {
-				x := &periods[i]
-				if at := int64(v.FinishedAt) / int64(x.length); v.Trigger == SnapshotSchedule && at != x.last {
-					keep = keep || x.left > 0 || int64(t.now)/int64(x.length)-at < int64(promised)
-					x.left, x.last = x.left-1, at
-				}
-			}
-			for _, name := range v.Volumes {
-				keep = keep || !stored[name] || v.Replicated() && !replicated[name] || usesS3 && v.S3 != "" && !inS3[name]
-				inS3[name] = inS3[name] || v.S3 != ""
-				stored[name], replicated[name] = true, replicated[name] || v.Replicated()
-			}
-		}
-		if !keep {
-			erase(t, tableVolumeSnapshots, v)
-		}
-	}
 }
 
 // forgetSnapshotNode updates snapshots and restores for a node that is being removed.

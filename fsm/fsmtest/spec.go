@@ -13,7 +13,7 @@ import (
 func FullSpecs(t testing.TB) []fsm.Spec {
 	t.Helper()
 	spec := fsm.Spec{Replicas: 2, RollbackWindow: 60_000, Watch: []string{"app/"}, Domains: []string{"shop.example.org"},
-		Snapshots: fsm.SnapshotPolicy{Every: 3_600_000, MaxPause: 5000, KeepHourly: 6, KeepDaily: 3, KeepWeekly: 2,
+		Snapshots: fsm.SnapshotPolicy{Every: 3_600_000, MaxPause: 5000, KeepHourly: 6, KeepDaily: 3, KeepWeekly: 2, Off: true,
 			Hook: &fsm.SnapshotHook{Command: []string{"dump"}, Volume: "dumps", Timeout: 60_000}},
 		Failover: fsm.FailoverPolicy{MaxLoss: 7_200_000, Lease: 60_000},
 		Env:      map[string]fsm.Sealed{"DATABASE_URL": {Key: "k1", Box: []byte("sealed")}},
@@ -50,7 +50,8 @@ func FullSpecs(t testing.TB) []fsm.Spec {
 		}
 	}
 	walk("Spec", reflect.ValueOf(spec), reflect.ValueOf(fsm.DefaultSpec()))
-	other := spec // a health check has either a path or a command
+	spec.Snapshots.Off = false // it has no effect with a schedule
+	other := spec              // a health check has either a path or a command
 	spec.Health.Command, other.Health.Path, other.Health.Type = nil, "", fsm.HealthCommand
 	spec.Snapshots.Hook, other.Failover = nil, fsm.FailoverPolicy{}                      // they exclude each other
 	spec.Build.Auto, other.Build.Target, other.Compose = false, "", fsm.ComposeOptions{} // so do these

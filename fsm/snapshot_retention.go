@@ -1,0 +1,66 @@
+package fsm
+
+import "slices"
+
+const (
+	keepPerTrigger = 5 // newest automatic snapshots that are kept for each node and trigger
+	keepFailed     = 3
+	// safetyMinAge is the minimum lifetime of the snapshots that are taken around a deployment, restore, import or move.
+	safetyMinAge = Time(48 * hour)
+)
+
+// pruneSnapshots applies retention to the project's snapshots from one node. Manual snapshots are kept until they are deleted,
+// and so are scheduled ones while the schedule is off, because the limits that they were kept under are then unknown.
+func (t *tx) pruneSnapshots(p *Project, node string) {
+	policy := t.state().SnapshotPolicy(p)
+	periods := []struct {
+		length Millis
+		left   int
+		last   int64
+	}{{hour, policy.KeepHourly, -1}, {24 * hour, policy.KeepDaily, -1}, {7 * 24 * hour, policy.KeepWeekly, -1}}
+	seen, failed := map[SnapshotTrigger]int{}, 0
+	// stored and replicated hold the volumes for which a newer snapshot has any copy, or a copy on another node.
+	stored, replicated := map[string]bool{}, map[string]bool{}
+	// While uploads fail or lag behind, the newest snapshot in S3 is the only one that survives the loss of all nodes.
+	inS3, usesS3 := map[string]bool{}, t.state().Settings().SnapshotsTo != ""
+	for _, v := range slices.Backward(t.state().VolumeSnapshots(p.Name)) {
+		if v.Node != node || v.Status == SnapshotPending {
+			continue
+		}
+		if v.Status == SnapshotFailed {
+			if failed++; failed > keepFailed {
+				erase(t, tableVolumeSnapshots, v)
+			}
+			continue
+		}
+		keep := v.Trigger == SnapshotManual || v.Trigger == SnapshotSchedule && !policy.Enabled() || p.Restore.uses(v.Number) || p.Failover.uses(v.Number) || seen[v.Trigger] < keepPerTrigger
+		if v.Restorable() { // only snapshots that can be restored count toward the limits
+			keep = keep || t.level() >= Level9 && v.held(t.now)
+			seen[v.Trigger]++
+			for i, promised := range []int{v.Retention.KeepHourly, v.Retention.KeepDaily, v.Retention.KeepWeekly} {
+				x := &periods[i]
+				if at := int64(v.FinishedAt) / int64(x.length); v.Trigger == SnapshotSchedule && at != x.last {
+					keep = keep || x.left > 0 || int64(t.now)/int64(x.length)-at < int64(promised)
+					x.left, x.last = x.left-1, at
+				}
+			}
+			for _, name := range v.Volumes {
+				keep = keep || !stored[name] || v.Replicated() && !replicated[name] || usesS3 && v.S3 != "" && !inS3[name]
+				inS3[name] = inS3[name] || v.S3 != ""
+				stored[name], replicated[name] = true, replicated[name] || v.Replicated()
+			}
+		}
+		if !keep {
+			erase(t, tableVolumeSnapshots, v)
+		}
+	}
+}
+
+// held reports whether retention must keep the snapshot, however many newer ones there are. Otherwise, a few attempts at a
+// failing migration would displace the snapshot from before the first one.
+func (v *VolumeSnapshot) held(now Time) bool {
+	if v.Trigger != SnapshotSchedule && now < v.FinishedAt+safetyMinAge {
+		return true
+	}
+	return slices.ContainsFunc(v.Shrunk, func(x VolumeShrink) bool { return x.holds(now) })
+}
