@@ -103,6 +103,7 @@ func (t *tx) forgetNode(id string) {
 	t.loseVolumes(id)
 	t.forgetSnapshotNode(id)
 	t.forgetFailoverNode(id)
+	t.forgetTrashNode(id)
 	for _, p := range collect(s.Projects("")) {
 		t.dropStaleVolumes(p, func(v StaleVolume) bool { return v.Node == id })
 	}

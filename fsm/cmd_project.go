@@ -40,6 +40,7 @@ func (b ProjectUpdate) Needs() Level {
 func (ProjectUpdate) Kind() Kind { return "project.update" }
 
 // ProjectDelete deletes a project with all of its deployments and pull request previews, and orders nodes to remove its data.
+// From Level9 on, its volumes go to the trash.
 type ProjectDelete struct {
 	Name string `cbor:"name"`
 }
@@ -74,6 +75,7 @@ func (t *tx) createProject(b ProjectCreate) error {
 	p := &Project{Name: b.Name, Domains: domains, Metadata: b.Metadata, NextNumber: 1, CreatedAt: t.now, UpdatedAt: t.now}
 	p.DefaultSnapshots = t.level() >= Level9 && !IsPreviewName(b.Name)
 	put(t, tableProjects, p, &p.Indexes)
+	t.avoidTrash(p.Name)
 	return nil
 }
 
@@ -188,6 +190,7 @@ func applyProjectDelete(t *tx, cmd Command, b ProjectDelete) (any, error) {
 
 // deleteProject deletes a project that has no running deployment.
 func (t *tx) deleteProject(p *Project) {
+	t.trashProject(p)
 	s := t.state()
 	gone := collect(s.DeploymentsOf(p.Name, 0))
 	gone = append(gone, slices.DeleteFunc(collect(s.WorkloadsOf(p.Name)), func(w *Deployment) bool { return !w.IsChild() })...)

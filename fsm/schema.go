@@ -36,6 +36,7 @@ const (
 
 	tableVolumeSnapshots = "volume_snapshots"
 	tableLeases          = "leases"
+	tableTrash           = "trash"
 
 	byID      = "id"
 	byHash    = "hash"
@@ -164,6 +165,7 @@ func schema() *memdb.DBSchema {
 		table(tableJobs, unique(byID, func(j *Job) []byte { return key(j.Key()) }), many(byNode, jobNodeKeys), many(byRun, jobRunKeys)),
 		table(tableVolumeSnapshots, unique(byID, func(v *VolumeSnapshot) []byte { return key(snapshotID(v.Project, v.Number)) })),
 		table(tableLeases, unique(byID, func(l *Lease) []byte { return key(l.Node) })),
+		table(tableTrash, unique(byID, func(e *TrashEntry) []byte { return key(e.ID) }), unique(byProject, func(e *TrashEntry) []byte { return key(e.Project, e.ID) })),
 		table(tableMirror, unique(byID, func(*Mirrored) []byte { return key("mirror") })),
 		table(tableTombstones, unique(byID, tombstoneKey), optionalIndex(byHeld, heldKey)),
 	} {

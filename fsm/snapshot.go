@@ -63,6 +63,7 @@ var tables = []struct {
 	{'O', tableJobs, func() any { return new(Job) }},
 	{'V', tableVolumeSnapshots, func() any { return new(VolumeSnapshot) }},
 	{'Z', tableLeases, func() any { return new(Lease) }},
+	{'G', tableTrash, func() any { return new(TrashEntry) }},
 	{'M', tableMirror, func() any { return new(Mirrored) }},
 	{'S', tableTombstones, func() any { return new(Tombstone) }},
 }

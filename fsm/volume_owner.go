@@ -13,6 +13,8 @@ type VolumeGeneration struct {
 	Name       string `json:"name"`
 	Node       string `json:"node"`
 	Generation uint64 `json:"generation"`
+	// Trashed means that the previous generation went to the trash, and was not reassigned to another node.
+	Trashed bool `json:"trashed,omitempty"`
 }
 
 // VolumeGeneration returns the generation of the Docker volume that the node uses for a volume. p may be nil.
@@ -30,7 +32,8 @@ func (p *Project) VolumeGeneration(name, node string) uint64 {
 // movedAway reports whether the node had one of d's volumes, and no longer has it because it was reassigned.
 func (p *Project) movedAway(d *Deployment, node string) bool {
 	return slices.ContainsFunc(d.Spec.Container.Volumes, func(v Volume) bool {
-		return p.VolumeGeneration(v.Name, node) > 0 && p.volume(v.Name, node) < 0
+		return p != nil && p.volume(v.Name, node) < 0 &&
+			slices.ContainsFunc(p.VolumeGenerations, func(g VolumeGeneration) bool { return g.Name == v.Name && g.Node == node && !g.Trashed })
 	})
 }
 
@@ -106,9 +109,8 @@ func (t *tx) setAside(project, name, node, reason string) {
 		}
 		p.Volumes = slices.Delete(slices.Clone(p.Volumes), i, i+1)
 	}
-	p.VolumeGenerations = append(slices.DeleteFunc(slices.Clone(p.VolumeGenerations), func(g VolumeGeneration) bool { return g.Name == name && g.Node == node }),
-		VolumeGeneration{name, node, generation + 1})
 	put(t, tableProjects, &p, &p.Indexes)
+	t.putGeneration(project, VolumeGeneration{Name: name, Node: node, Generation: t.nextGeneration(&p, name, node)})
 }
 
 // claimVolumes prepares a node for receiving volumes. It sets aside the data that former replicas have left there, and must be

@@ -1,0 +1,239 @@
+package fsm
+
+import (
+	"cmp"
+	"slices"
+
+	"kontiki/errs"
+)
+
+// VolumeDelete moves a volume that no running service mounts to the trash.
+type VolumeDelete struct {
+	Project string `cbor:"project"`
+	Name    string `cbor:"name"`
+	Node    string `cbor:"node,omitempty"` // empty selects every node
+}
+
+// Kind implements Body.
+func (VolumeDelete) Kind() Kind { return "volume.delete" }
+
+// VolumeKeep records a volume in which a failed or canceled deployment has left data, so that later deployments use it.
+type VolumeKeep struct {
+	Project    string `cbor:"project"`
+	Deployment string `cbor:"deployment"`
+	Name       string `cbor:"name"`
+	Node       string `cbor:"node"`
+	Generation uint64 `cbor:"generation,omitempty"`
+}
+
+// Kind implements Body.
+func (VolumeKeep) Kind() Kind { return "volume.keep" }
+
+// TrashAdd is a node's request to put data that the state does not list into the trash. It is idempotent. The fields are
+// those of TrashEntry.
+type TrashAdd struct {
+	Project      string `cbor:"project"`
+	Name         string `cbor:"name"`
+	Node         string `cbor:"node"`
+	Generation   uint64 `cbor:"generation,omitempty"`
+	DockerVolume string `cbor:"docker_volume,omitempty"`
+	// Index is the CreateIndex of the deployment that the data was created for. It shows whether the data belongs to the
+	// current project of that name.
+	Index  uint64 `cbor:"index,omitempty"`
+	Reason string `cbor:"reason"`
+}
+
+// Kind implements Body.
+func (TrashAdd) Kind() Kind { return "trash.add" }
+
+// TrashPurge orders a node to permanently remove the data of an entry.
+type TrashPurge struct {
+	Project string `cbor:"project"`
+	ID      string `cbor:"id"`
+}
+
+// Kind implements Body.
+func (TrashPurge) Kind() Kind { return "trash.purge" }
+
+// TrashEvent is what a node reports about an entry.
+type TrashEvent string
+
+// The events.
+const (
+	TrashMeasured TrashEvent = "measured"
+	TrashExpired  TrashEvent = "expired"
+	TrashGone     TrashEvent = "gone" // the node has purged the data, or never had it
+)
+
+// TrashReport is a node's report about one of its entries.
+type TrashReport struct {
+	ID    string     `cbor:"id"`
+	Event TrashEvent `cbor:"event"`
+	Size  int64      `cbor:"size,omitempty"` // for TrashMeasured
+}
+
+// Kind implements Body.
+func (TrashReport) Kind() Kind { return "trash.report" }
+
+func init() {
+	registerAt(Level9, true, applyVolumeDelete, func(b VolumeDelete) string { return b.Project })
+	registerAt(Level9, false, applyVolumeKeep, func(b VolumeKeep) string { return b.Project })
+	registerAt(Level9, false, applyTrashAdd, func(b TrashAdd) string { return b.Project })
+	registerAt(Level9, true, applyTrashPurge, func(b TrashPurge) string { return b.Project })
+	registerAt(Level9, false, applyTrashReport, func(b TrashReport) string { return b.ID })
+}
+
+func (b VolumeDelete) changes(*State) []string { return []string{clip(b.Name)} }
+
+// Select returns the volumes to delete, or an error if they cannot be deleted now.
+func (b VolumeDelete) Select(s *State) ([]VolumeRecord, error) {
+	p := s.Project(b.Project)
+	if p == nil {
+		return nil, notFound("project", b.Project)
+	}
+	records := slices.DeleteFunc(slices.Clone(p.Volumes), func(r VolumeRecord) bool { return r.Name != b.Name || b.Node != "" && r.Node != b.Node })
+	if len(records) == 0 {
+		return nil, errs.New(errs.NotFound, "project %q has no matching volume", p.Name).WithHint("list its volumes: kontiki volume list %s", p.Name)
+	}
+	return records, cmp.Or(p.checkNotRestoring(records), s.checkVolumeIdle(p, b.Name, b.Node))
+}
+
+// checkVolumeIdle returns an error if anything uses a volume on the node, or is about to. An empty node means any node.
+func (s *State) checkVolumeIdle(p *Project, name, node string) error {
+	for w := range s.WorkloadsOf(p.Name) {
+		switch {
+		case !w.mounts(name):
+		case w.Status == StatusQueued || w.Status == StatusRunning:
+			return errs.New(errs.Conflict, "volume %q is used by deployment #%d, which is in progress", name, w.Number).
+				WithHint("wait for the deployment to finish, or cancel it: kontiki cancel %s", cmp.Or(w.Parent, w.ID))
+		case w.Live() && (node == "" || w.Serves(node) || slices.Contains(w.Targets, node)):
+			return errs.New(errs.Conflict, "volume %q is in use by %s", name, w.DisplayName()).
+				WithHint("deploy without the volume, or stop the project first: kontiki stop %s", p.Name)
+		}
+	}
+	if p.Failover.Active() {
+		return errs.New(errs.Conflict, "a failover of project %q is in progress", p.Name).WithHint("try again when it has finished")
+	}
+	for _, v := range s.VolumeSnapshots(p.Name) {
+		if v.Status == SnapshotPending && slices.Contains(v.Volumes, name) && (node == "" || v.Node == node) {
+			return errs.New(errs.Conflict, "snapshot %d of volume %q is in progress", v.Number, name).
+				WithHint("try again when it has finished, or cancel it: kontiki volume delete-snapshot %s %d", p.Name, v.Number)
+		}
+	}
+	return nil
+}
+
+func applyVolumeDelete(t *tx, cmd Command, b VolumeDelete) (any, error) {
+	records, err := b.Select(t.state())
+	if err != nil {
+		return nil, err
+	}
+	for _, r := range records {
+		t.trashVolume(b.Project, r.Name, r.Node, "deleted by "+cmd.Actor)
+	}
+	return nil, nil
+}
+
+func applyVolumeKeep(t *tx, _ Command, b VolumeKeep) (any, error) {
+	s := t.state()
+	p, d := s.Project(b.Project), s.Deployment(b.Deployment)
+	if p == nil || d == nil || d.Project != p.Name || !s.staying(b.Node) || CheckVolumeName(b.Name) != nil || p.VolumeGeneration(b.Name, b.Node) != b.Generation {
+		return nil, errs.New(errs.StaleReport, "outdated report: node %q no longer has volume %q of project %q", clip(b.Node), clip(b.Name), clip(b.Project))
+	}
+	if p.volume(b.Name, b.Node) >= 0 {
+		return nil, nil
+	}
+	// A retry may have gone live on another node before this report. Its data must remain the only current data.
+	if slices.ContainsFunc(p.Volumes, func(r VolumeRecord) bool { return r.Name == b.Name && !slices.Contains(d.Targets, r.Node) }) {
+		t.trashVolume(p.Name, b.Name, b.Node, "left by a failed deployment")
+		return nil, nil
+	}
+	t.editVolumes(p.Name, func(p *Project) {
+		r := p.record(b.Name, b.Node)
+		if i := slices.IndexFunc(d.Spec.Container.Volumes, func(v Volume) bool { return v.Name == b.Name }); i >= 0 {
+			r.Path = d.Spec.Container.Volumes[i].Path
+		}
+	})
+	return nil, nil
+}
+
+func applyTrashAdd(t *tx, _ Command, b TrashAdd) (any, error) {
+	s := t.state()
+	if CheckProjectName(b.Project) != nil || b.Name == "" || b.Generation > 1<<32 ||
+		slices.ContainsFunc([]string{b.Name, b.DockerVolume, b.Reason}, func(text string) bool { return len(text) > 1000 || !Printable(text) }) {
+		return nil, errs.New(errs.BadCommand, "the trash entry for project %q is not valid", clip(b.Project))
+	}
+	if s.Node(b.Node) == nil {
+		return nil, notFound("node", b.Node)
+	}
+	if b.DockerVolume == "" && s.HasVolumeData(b.Project, b.Name, b.Node, b.Generation) || b.DockerVolume != "" && s.TrashEntryIn(b.Project, b.Node, b.DockerVolume) != nil {
+		return nil, nil
+	}
+	e := TrashEntry{Project: b.Project, Name: b.Name, Node: b.Node, Generation: b.Generation, DockerVolume: b.DockerVolume, Reason: b.Reason}
+	if p := s.Project(b.Project); p != nil && b.Index >= p.CreateIndex {
+		e.ProjectIndex = p.CreateIndex
+	}
+	t.addTrash(e)
+	t.skipTrashed(b.Project, b.Name, b.Node)
+	return nil, nil
+}
+
+// TrashEntryIn returns the project's entry with the given DockerVolume on a node, or nil.
+func (s *State) TrashEntryIn(project, node, dockerVolume string) *TrashEntry {
+	for _, e := range s.trashOf(project) {
+		if e.Node == node && e.DockerVolume == dockerVolume {
+			return e
+		}
+	}
+	return nil
+}
+
+// TrashEntryNotFound returns the error for an entry that does not exist, or that the caller may not see.
+func TrashEntryNotFound(id string) *errs.Error {
+	return errs.New(errs.NotFound, "trash entry %q not found", clip(id)).WithHint("list the entries: kontiki volume trash list")
+}
+
+func (b TrashPurge) changes(s *State) []string { return s.describeTrash(b.ID) }
+
+// describeTrash names entries for the audit log.
+func (s *State) describeTrash(ids ...string) (names []string) {
+	for _, id := range ids {
+		if e := s.TrashEntry(id); e != nil {
+			names = append(names, e.Name+" on "+e.Node)
+		}
+	}
+	return names
+}
+
+func applyTrashPurge(t *tx, _ Command, b TrashPurge) (any, error) {
+	old := t.state().TrashEntry(b.ID)
+	if old == nil || old.Project != b.Project {
+		return nil, TrashEntryNotFound(b.ID)
+	}
+	e := *old
+	e.Purging = true
+	put(t, tableTrash, &e, &e.Indexes)
+	return nil, nil
+}
+
+func applyTrashReport(t *tx, _ Command, b TrashReport) (any, error) {
+	old := t.state().TrashEntry(b.ID)
+	if old == nil {
+		return nil, errs.New(errs.StaleReport, "outdated report: trash entry %q no longer exists", clip(b.ID))
+	}
+	e := *old
+	switch {
+	case b.Event == TrashGone:
+		erase(t, tableTrash, old)
+		return nil, nil
+	case b.Event == TrashMeasured && !e.Measured:
+		// The data of a node that was down could not be exported, so its retention starts now.
+		e.Size, e.Measured, e.ExpiresAt = max(b.Size, 0), true, max(e.ExpiresAt, t.trashExpiry())
+	case b.Event == TrashExpired && t.now >= e.ExpiresAt:
+		e.Purging = true
+	default:
+		return nil, errs.New(errs.StaleReport, "outdated report: trash entry %q has changed", e.ID)
+	}
+	put(t, tableTrash, &e, &e.Indexes)
+	return nil, nil
+}

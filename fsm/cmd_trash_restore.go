@@ -1,0 +1,145 @@
+package fsm
+
+import (
+	"slices"
+	"strings"
+
+	"kontiki/errs"
+)
+
+// TrashRestore makes trash entries the volumes of the project with their project's name, and creates that project if necessary.
+// No data is copied. The project's current volumes of the same names go to the trash.
+type TrashRestore struct {
+	Project string   `cbor:"project"`
+	IDs     []string `cbor:"ids"`
+}
+
+// Kind implements Body.
+func (TrashRestore) Kind() Kind { return "trash.restore" }
+
+func init() {
+	registerAt(Level9, true, applyTrashRestore, func(b TrashRestore) string { return b.Project })
+}
+
+func (b TrashRestore) changes(s *State) []string { return s.describeTrash(b.IDs...) }
+
+// Select returns the entries to restore and the volumes that they replace, or an error if they cannot be restored now.
+func (b TrashRestore) Select(s *State) (entries []*TrashEntry, replaced []VolumeRecord, err error) {
+	if len(b.IDs) == 0 {
+		return nil, nil, errs.New(errs.Invalid, "no trash entry was specified").WithField("ids").WithHint("list the entries: kontiki volume trash list")
+	}
+	var names []string
+	for _, id := range b.IDs {
+		e := s.TrashEntry(id)
+		switch {
+		case e == nil || e.Project != b.Project:
+			return nil, nil, TrashEntryNotFound(id)
+		case e.Purging:
+			return nil, nil, errs.New(errs.Conflict, "trash entry %s is being purged", id)
+		case e.DockerVolume != "":
+			return nil, nil, errs.New(errs.Conflict, "trash entry %s is not a volume of the project", id).WithHint("download its files: kontiki volume trash export %s", id)
+		case !s.staying(e.Node):
+			return nil, nil, errs.New(errs.Conflict, "trash entry %s is on node %s, which is being removed", id, e.Node).WithHint("download its files: kontiki volume trash export %s", id)
+		case slices.ContainsFunc(entries, func(o *TrashEntry) bool { return o.is(e.Name, e.Node) }):
+			return nil, nil, errs.New(errs.Invalid, "more than one entry was specified for volume %q on node %s", e.Name, e.Node).WithField("ids").WithHint("choose one of them")
+		}
+		entries, names = append(entries, e), with(names, e.Name)
+	}
+	p := s.Project(b.Project)
+	if p == nil {
+		return entries, nil, nil
+	}
+	replaced = slices.DeleteFunc(slices.Clone(p.Volumes), func(r VolumeRecord) bool { return !slices.Contains(names, r.Name) })
+	if err := p.checkNotRestoring(replaced); err != nil {
+		return nil, nil, err
+	}
+	for _, e := range entries {
+		if err := s.checkVolumeIdle(p, e.Name, ""); err != nil {
+			return nil, nil, err
+		}
+		if err := s.checkSameNode(p, e, entries); err != nil {
+			return nil, nil, err
+		}
+	}
+	return entries, replaced, nil
+}
+
+// checkSameNode returns an error if restoring the entries would leave a service with e on one node and a volume on another.
+func (s *State) checkSameNode(p *Project, e *TrashEntry, entries []*TrashEntry) error {
+	for _, w := range s.volumeUsers(p, []string{e.Name}) {
+		for _, v := range w.Spec.Container.Volumes {
+			var nodes []string
+			for _, o := range entries {
+				if o.Name == v.Name {
+					nodes = with(nodes, o.Node)
+				}
+			}
+			if nodes == nil {
+				for _, r := range p.Volumes {
+					if r.Name == v.Name {
+						nodes = with(nodes, r.Node)
+					}
+				}
+			}
+			if nodes != nil && !slices.Contains(nodes, e.Node) {
+				return errs.New(errs.Conflict, "trash entry %s is on node %s, but %s also mounts volume %q, which is on %s", e.ID, e.Node, w.DisplayName(), v.Name, strings.Join(nodes, ", ")).
+					WithHint("restore both volumes in one command, or move the volumes first: kontiki volume move %s --to %s", p.Name, e.Node)
+			}
+		}
+	}
+	return nil
+}
+
+func applyTrashRestore(t *tx, _ Command, b TrashRestore) (any, error) {
+	entries, replaced, err := b.Select(t.state())
+	if err != nil {
+		return nil, err
+	}
+	if t.state().Project(b.Project) == nil {
+		if err := t.createProject(ProjectCreate{Name: b.Project}); err != nil {
+			return nil, err
+		}
+	}
+	var epoch uint64
+	for _, r := range replaced {
+		epoch = max(epoch, r.Epoch)
+		t.trashVolume(b.Project, r.Name, r.Node, "replaced by a volume from the trash")
+	}
+	for _, e := range entries {
+		if t.state().TrashEntryOf(b.Project, e.Name, e.Node, t.state().Project(b.Project).VolumeGeneration(e.Name, e.Node)) == nil &&
+			!slices.ContainsFunc(replaced, func(r VolumeRecord) bool { return e.is(r.Name, r.Node) }) && t.state().mayHaveUnrecorded(b.Project, e.Name) {
+			t.trashVolume(b.Project, e.Name, e.Node, "replaced by a volume from the trash") // the node drops the entry if there is no such volume
+		}
+		erase(t, tableTrash, e)
+		t.putGeneration(b.Project, VolumeGeneration{Name: e.Name, Node: e.Node, Generation: e.Generation})
+		t.editVolumes(b.Project, func(p *Project) {
+			*p.record(e.Name, e.Node) = VolumeRecord{Name: e.Name, Node: e.Node, Path: e.Path, Epoch: epoch + 1}
+		})
+	}
+	for _, e := range entries {
+		t.followRestored(e)
+	}
+	return nil, nil
+}
+
+// mayHaveUnrecorded reports whether a failed deployment may have created the volume without its node having recorded it yet.
+func (s *State) mayHaveUnrecorded(project, name string) bool {
+	return slices.ContainsFunc(collect(s.WorkloadsOf(project)), func(w *Deployment) bool { return w.Status.InVain() && w.mounts(name) })
+}
+
+// followRestored makes the services that mount a restored volume start on the nodes that have it now.
+func (t *tx) followRestored(e *TrashEntry) {
+	p := t.state().Project(e.Project)
+	for _, g := range p.VolumeGenerations {
+		if g.Name != e.Name || !g.Trashed || p.volume(g.Name, g.Node) >= 0 {
+			continue
+		}
+		g.Trashed = false // for placement, the volume has moved away from this node
+		t.putGeneration(p.Name, g)
+		for _, w := range t.state().volumeUsers(p, []string{e.Name}) {
+			if slices.Contains(w.Targets, g.Node) {
+				t.reassignWorkload(w, reassignment{From: g.Node, To: e.Node, Reason: "a volume was restored from the trash"})
+			}
+		}
+	}
+}

@@ -1,0 +1,183 @@
+package fsm
+
+import (
+	"cmp"
+	"crypto/sha256"
+	"encoding/hex"
+	"fmt"
+	"slices"
+	"time"
+)
+
+// TrashRetention is how long the trash keeps an entry.
+const TrashRetention = 7 * 24 * time.Hour
+
+// TrashEntry is deleted volume data that is still on its node. Like a stale volume, it is set aside in the state alone: it is
+// one generation of a project's volume, which no container mounts. Entries outlive their project.
+type TrashEntry struct {
+	ID      string `json:"id"`
+	Project string `json:"project"`
+	// ProjectIndex is the CreateIndex of the project that had the data, or 0 if that is unknown. It distinguishes the project
+	// from a later one with the same name.
+	ProjectIndex uint64 `json:"project_index,omitempty"`
+	Name         string `json:"name"`
+	Node         string `json:"node"`
+	Generation   uint64 `json:"generation"` // see VolumeGeneration
+	// DockerVolume is set instead of Generation if the data is not a volume of the project, such as writes to a source
+	// folder. Name then only describes the data, which can be exported but not restored.
+	DockerVolume string `json:"docker_volume,omitempty"`
+	Path         string `json:"path,omitempty"` // see VolumeRecord
+	Reason       string `json:"reason"`
+	// Size is the number of bytes of data. Until the node has measured it, it is taken from a snapshot, or is 0.
+	Size      int64 `json:"size"`
+	Measured  bool  `json:"measured,omitempty"`
+	DeletedAt Time  `json:"deleted_at"`
+	ExpiresAt Time  `json:"expires_at"`
+	Purging   bool  `json:"purging,omitempty"` // the node has yet to remove the data
+	Indexes
+}
+
+// Trash returns the entries of the trash, oldest first.
+func (s *State) Trash() []*TrashEntry {
+	return slices.SortedFunc(all[TrashEntry](s, tableTrash), func(a, b *TrashEntry) int {
+		return cmp.Or(cmp.Compare(a.CreateIndex, b.CreateIndex), cmp.Compare(a.Name, b.Name), cmp.Compare(a.Node, b.Node), cmp.Compare(a.ID, b.ID))
+	})
+}
+
+// TrashEntry returns the entry with the given ID, or nil.
+func (s *State) TrashEntry(id string) *TrashEntry { return get[TrashEntry](s, tableTrash, byID, id) }
+
+// trashOf returns the entries of all projects that have had the name.
+func (s *State) trashOf(project string) []*TrashEntry {
+	return collect(walk[TrashEntry](s.txn.Get(tableTrash, byProject+"_prefix", key(project))))
+}
+
+// TrashEntryOf returns the entry for one generation of a volume on a node, or nil.
+func (s *State) TrashEntryOf(project, name, node string, generation uint64) *TrashEntry {
+	for _, e := range s.trashOf(project) {
+		if e.is(name, node) && e.Generation == generation {
+			return e
+		}
+	}
+	return nil
+}
+
+// is reports whether the entry is a generation of the volume.
+func (e *TrashEntry) is(name, node string) bool {
+	return e.DockerVolume == "" && e.Name == name && e.Node == node
+}
+
+// ProjectDeleted reports whether the project that had the entry's data no longer exists. Another may have its name.
+func (s *State) ProjectDeleted(e *TrashEntry) bool {
+	p := s.Project(e.Project)
+	return p == nil || p.CreateIndex != e.ProjectIndex
+}
+
+// HasVolumeData reports whether one generation of a volume on a node is a recorded volume, a stale volume or in the trash.
+func (s *State) HasVolumeData(project, name, node string, generation uint64) bool {
+	if p := s.Project(project); p != nil {
+		if i := p.volume(name, node); i >= 0 && p.Volumes[i].Missing == "" && p.VolumeGeneration(name, node) == generation ||
+			slices.ContainsFunc(p.StaleVolumes, StaleVolumeDelete{Name: name, Node: node, Generation: generation}.matches) {
+			return true
+		}
+	}
+	return s.TrashEntryOf(project, name, node, generation) != nil
+}
+
+// addTrash stores a new entry, unless its data is gone with its node.
+func (t *tx) addTrash(e TrashEntry) {
+	if t.state().Node(e.Node) == nil {
+		return
+	}
+	sum := sha256.Sum256(fmt.Appendf(nil, "%d %s %s %s %d %s", t.index, e.Project, e.Name, e.Node, e.Generation, e.DockerVolume))
+	e.ID, e.DeletedAt, e.ExpiresAt = hex.EncodeToString(sum[:6]), t.now, t.trashExpiry()
+	put(t, tableTrash, &e, &e.Indexes)
+}
+
+// trashRecord adds an entry for a recorded volume, and leaves the project unchanged.
+func (t *tx) trashRecord(p *Project, r VolumeRecord, reason string) {
+	e := TrashEntry{Project: p.Name, ProjectIndex: p.CreateIndex, Name: r.Name, Node: r.Node, Generation: p.VolumeGeneration(r.Name, r.Node), Path: r.Path, Reason: reason}
+	if v := t.state().LatestSnapshot(p.Name, r.Name, r.Node); v != nil {
+		e.Size = v.Sizes[r.Name]
+	}
+	t.addTrash(e)
+}
+
+// trashVolume moves a node's data of a volume to the trash. If the node needs the volume again, it uses a new Docker volume.
+func (t *tx) trashVolume(project, name, node, reason string) {
+	p := t.state().Project(project)
+	r := VolumeRecord{Name: name, Node: node}
+	if i := p.volume(name, node); i >= 0 {
+		r = p.Volumes[i]
+	}
+	t.trashRecord(p, r, reason)
+	t.editVolumes(project, func(p *Project) {
+		p.Volumes = slices.DeleteFunc(p.Volumes, func(o VolumeRecord) bool { return o == r })
+	})
+	t.skipTrashed(project, name, node)
+}
+
+// trashProject adds entries for the recorded and stale volumes of a project that is being deleted. The nodes add any other
+// volumes that they find.
+func (t *tx) trashProject(p *Project) {
+	if t.level() < Level9 || IsPreviewName(p.Name) {
+		return
+	}
+	for _, r := range p.Volumes {
+		t.trashRecord(p, r, "the project was deleted")
+	}
+	for _, v := range p.StaleVolumes {
+		t.addTrash(TrashEntry{Project: p.Name, ProjectIndex: p.CreateIndex, Name: v.Name, Node: v.Node, Generation: v.Generation, Reason: "stale volume: " + v.Reason, Purging: v.Deleting})
+	}
+}
+
+// avoidTrash makes a new project use other Docker volumes than those of its deleted namesakes.
+func (t *tx) avoidTrash(project string) {
+	for _, e := range t.state().trashOf(project) {
+		if e.DockerVolume == "" {
+			t.skipTrashed(project, e.Name, e.Node)
+		}
+	}
+}
+
+// skipTrashed raises a volume's generation on a node if the current one is in the trash.
+func (t *tx) skipTrashed(project, name, node string) {
+	if p := t.state().Project(project); p != nil && t.state().TrashEntryOf(project, name, node, p.VolumeGeneration(name, node)) != nil {
+		t.putGeneration(project, VolumeGeneration{Name: name, Node: node, Generation: t.nextGeneration(p, name, node), Trashed: true})
+	}
+}
+
+// nextGeneration returns a generation above the current one and above those that are stale or in the trash.
+func (t *tx) nextGeneration(p *Project, name, node string) uint64 {
+	last := p.VolumeGeneration(name, node)
+	for _, v := range p.StaleVolumes {
+		if v.Name == name && v.Node == node {
+			last = max(last, v.Generation)
+		}
+	}
+	for _, e := range t.state().trashOf(p.Name) {
+		if e.is(name, node) {
+			last = max(last, e.Generation)
+		}
+	}
+	return last + 1
+}
+
+// putGeneration selects the Docker volume that a node uses for a volume.
+func (t *tx) putGeneration(project string, g VolumeGeneration) {
+	p := *t.state().Project(project)
+	p.VolumeGenerations = append(slices.DeleteFunc(slices.Clone(p.VolumeGenerations), func(o VolumeGeneration) bool { return o.Name == g.Name && o.Node == g.Node }), g)
+	put(t, tableProjects, &p, &p.Indexes)
+}
+
+// forgetTrashNode drops the entries of a removed node.
+func (t *tx) forgetTrashNode(node string) {
+	for _, e := range t.state().Trash() {
+		if e.Node == node {
+			erase(t, tableTrash, e)
+		}
+	}
+}
+
+// trashExpiry returns when data that is put in the trash now expires.
+func (t *tx) trashExpiry() Time { return t.now + Time(TrashRetention.Milliseconds()) }
