@@ -99,7 +99,9 @@ func (t *tx) noteAlert(old *Alert, n AlertNote) {
 			event = NoticeWorse
 		}
 		a.Told = a.Severity
-		t.notify(a.notice(event))
+		if a.Kind != AlertFailedOver || t.level() < Level9 { // see notifyFailover
+			t.notify(a.notice(event))
+		}
 	}
 	put(t, tableAlerts, &a, &a.Indexes)
 }

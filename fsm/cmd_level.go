@@ -45,6 +45,9 @@ func applyClusterLevel(t *tx, _ Command, b ClusterLevel) (any, error) {
 	if before < Level8 {
 		t.adoptVolumes()
 	}
+	if before < Level9 && b.Level >= Level9 {
+		t.adoptLineages()
+	}
 	return nil, nil
 }
 

@@ -97,6 +97,7 @@ func applySnapshotsImport(t *tx, _ Command, b SnapshotsImport) (any, error) {
 func (t *tx) importSnapshots(b SnapshotsImport) {
 	s := t.state()
 	p := *s.Project(b.Project)
+	current := b.Last >= p.LastSnapshot
 	p.SnapshotKey, p.LastSnapshot = &b.Key, max(p.LastSnapshot, b.Last)
 	if b.More {
 		p.UnfinishedImport = b.Catalog
@@ -123,6 +124,7 @@ func (t *tx) importSnapshots(b SnapshotsImport) {
 		}
 		put(t, tableVolumeSnapshots, &v, &v.Indexes)
 	}
+	t.importLineage(b, current)
 	known := p.Volumes
 	p.Volumes = slices.Clone(known)
 	for _, r := range b.Volumes {
@@ -171,6 +173,13 @@ func (t *tx) planRecoveries(p *Project, b SnapshotsImport) {
 		// nor its own from before a move.
 		latest := nodesOf(b.Volumes, name)
 		single := len(nodesOf(p.Volumes, name)) == 1 && len(latest) <= 1
+		if t.level() >= Level9 && (single || slices.Contains(latest, node)) {
+			q := SnapshotQuery{Project: p.Name, Volumes: []string{name}, Node: node}
+			if single {
+				q.Node = ""
+			}
+			return t.state().ChooseSnapshot(q).Snapshot
+		}
 		for _, v := range snapshots {
 			if v.Restorable() && slices.Contains(v.Volumes, name) && (single || v.Node == node && slices.Contains(latest, node)) && (best == nil || v.Instant() >= best.Instant()) {
 				best = v

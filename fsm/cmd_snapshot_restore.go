@@ -261,6 +261,7 @@ func applyRestoreReport(t *tx, cmd Command, b RestoreReport) (any, error) {
 	default:
 		r.Phase, r.Incomplete = RestoreComplete, false
 		t.recordRestore(p.Name, r)
+		t.restoreLineage(p, r)
 	}
 	if t.putRestore(p.Name, r); !r.Active() {
 		t.endRestore(cmd, p.Name, r)

@@ -1,7 +1,9 @@
 package fsm
 
 import (
+	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"kontiki/errs"
@@ -32,6 +34,21 @@ type Failover struct {
 	RenewIndex uint64        `json:"renew_index,omitempty"` // Lease.RenewIndex of From when the failover started
 	CreatedAt  Time          `json:"created_at"`
 	FinishedAt Time          `json:"finished_at,omitzero"`
+	// Details is set from Level9 on, if there is something to report.
+	Details *FailoverDetails `json:"details,omitempty"`
+}
+
+// FailoverDetails describes what a failover leaves out, apart from the writes after its snapshot.
+type FailoverDetails struct {
+	Warnings []string `json:"warnings"` // see FailoverPlan.Warnings
+}
+
+// Warnings returns the warnings of the failover's plan.
+func (f *Failover) Warnings() []string {
+	if f.Details == nil {
+		return nil
+	}
+	return f.Details.Warnings
 }
 
 // Active reports whether the failover is in progress. f may be nil.
@@ -106,8 +123,12 @@ func applyFailoverStart(t *tx, _ Command, b FailoverStart) (any, error) {
 		t.discardFailover(p.Name, *p.Failover)
 	}
 	t.claimVolumes(p.Name, plan.Volumes, plan.To)
-	t.putFailover(p.Name, Failover{ID: b.ID, From: b.From, To: plan.To, Volumes: plan.Volumes, Snapshot: plan.Snapshot.Number, SnapshotAt: plan.Snapshot.Instant(),
-		Automatic: b.Expired != 0, Phase: FailoverStaging, RenewIndex: lease.RenewIndex, CreatedAt: t.now})
+	f := Failover{ID: b.ID, From: b.From, To: plan.To, Volumes: plan.Volumes, Snapshot: plan.Snapshot.Number, SnapshotAt: plan.Snapshot.Instant(),
+		Automatic: b.Expired != 0, Phase: FailoverStaging, RenewIndex: lease.RenewIndex, CreatedAt: t.now}
+	if warnings := plan.Warnings(); len(warnings) > 0 && t.level() >= Level9 {
+		f.Details = &FailoverDetails{warnings}
+	}
+	t.putFailover(p.Name, f)
 	return nil, nil
 }
 
@@ -156,6 +177,8 @@ func applyFailoverReport(t *tx, _ Command, b FailoverReport) (any, error) {
 		f.Phase = FailoverComplete
 		t.revokeLease(f.From, p.Name)
 		t.reassignVolumes(reassignment{Project: p.Name, Volumes: f.Volumes, From: f.From, To: f.To, Snapshot: f.Snapshot, Reason: "failed over from node " + f.From + " to node " + f.To})
+		t.forkLineage(p.Name, f.Volumes, f.From, f.Snapshot)
+		t.notifyFailover(p.Name, &f)
 	}
 	t.putFailover(p.Name, f)
 	switch {
@@ -168,6 +191,28 @@ func applyFailoverReport(t *tx, _ Command, b FailoverReport) (any, error) {
 		t.resumeServices(p.Name, f.From, r.Error)
 	}
 	return nil, nil
+}
+
+// AlertFailedOver is the kind of the alert and of the notification for a failover that has completed.
+const AlertFailedOver = "failed_over"
+
+// Summary describes a complete failover of a project and the data that it lost, and says how to recover that data.
+func (f *Failover) Summary(project string) (message, hint string) {
+	message = fmt.Sprintf("project %s failed over from node %s to node %s with snapshot %d, which was %s old; writes after %s were lost", project, f.From, f.To,
+		f.Snapshot, Millis(max(f.CreatedAt-f.SnapshotAt, 0)).Std().Round(time.Second), f.SnapshotAt.Std().UTC().Format("2006-01-02 15:04:05 UTC"))
+	return strings.Join(append([]string{message}, f.Warnings()...), "; "),
+		fmt.Sprintf("the data from before the failover is still on node %s; see kontiki volume list %s", f.From, project)
+}
+
+// notifyFailover notifies channels of a complete failover. The alert cannot do that, because it may still be firing for the
+// previous failover.
+func (t *tx) notifyFailover(project string, f *Failover) {
+	a := Alert{Kind: AlertFailedOver, Object: project, Project: project, Severity: SeverityWarning, BeganAt: t.now}
+	if t.level() < Level9 || t.state().SilenceOf(&a, t.now) != nil {
+		return
+	}
+	a.Message, a.Hint = f.Summary(project)
+	t.notify(a.notice(NoticeAlert))
 }
 
 // discardFailover orders the target of a failover that did not complete to delete what it has written.

@@ -24,6 +24,7 @@ func (t *tx) enter(d *Deployment, phase Phase) {
 	if phase == PhaseActive {
 		t.activate(d)
 		t.recordVolumes(d, d.nodes()...)
+		t.snapshotAfterMigration(d)
 		return
 	}
 	t.event(d, "", "entered "+string(phase))

@@ -1,7 +1,6 @@
 package fsm
 
 import (
-	"cmp"
 	"slices"
 	"time"
 
@@ -15,10 +14,13 @@ type FailoverPlan struct {
 	To       string   `json:"to,omitempty"`
 	Volumes  []string `json:"volumes"`
 	Services []string `json:"services,omitempty"` // the running services that mount the volumes; "" for a single container
-	// Snapshot is the newest snapshot of all the volumes that has a copy on another ready node or in S3.
+	// Snapshot is the newest snapshot in the current lineage of all the volumes that has a copy on another ready node or in S3.
 	Snapshot *VolumeSnapshot `json:"snapshot,omitempty"`
-	MaxLoss  Millis          `json:"max_loss,omitempty"` // 0 unless the project fails over automatically
-	Lease    Millis          `json:"lease,omitempty"`    // duration of the lease that From holds; 0 if it holds none
+	// Skipped and Migration are as in SnapshotChoice.
+	Skipped   []SkippedSnapshot `json:"skipped,omitempty"`
+	Migration uint64            `json:"migration,omitempty"`
+	MaxLoss   Millis            `json:"max_loss,omitempty"` // 0 unless the project fails over automatically
+	Lease     Millis            `json:"lease,omitempty"`    // duration of the lease that From holds; 0 if it holds none
 	// LeaseExpiry is when that lease expires, unless it is renewed.
 	LeaseExpiry Time `json:"lease_expiry,omitzero"`
 	// Refused is why the project cannot fail over, even manually.
@@ -49,13 +51,19 @@ func (s *State) PlanFailover(p *Project, from, to string, snapshot uint64) Failo
 			f.Services = with(f.Services, w.Service)
 		}
 	}
-	if f.Snapshot, f.Refused = s.failoverSnapshot(f, snapshot); f.Refused != nil {
+	choice, err := s.failoverSnapshot(f, snapshot)
+	if f.Snapshot, f.Skipped, f.Migration, f.Refused = choice.Snapshot, choice.Skipped, choice.Migration, err; err != nil {
 		return f
 	}
 	if f.To, f.Refused = s.failoverTarget(p, f, to); f.Refused == nil {
 		f.Refused = s.checkFailoverConflicts(p, from)
 	}
 	return f
+}
+
+// Warnings describes what the failover would leave out, apart from the writes after its snapshot.
+func (f FailoverPlan) Warnings() []string {
+	return SnapshotChoice{f.Snapshot, f.Skipped, f.Migration}.Warnings()
 }
 
 // CheckAutomatic returns why the project would not fail over automatically if its node last renewed the lease at the given
@@ -73,6 +81,8 @@ func (f FailoverPlan) CheckAutomatic(lastRenewal Time) *errs.Error {
 		err = errs.New(errs.Conflict, "there is nothing to fail over: no running service uses the project's volumes")
 	case f.Loss(lastRenewal) > f.MaxLoss:
 		err = errs.New(errs.Conflict, "a failover to snapshot %d would lose up to %s of writes, which exceeds max_loss (%s)", f.Snapshot.Number, f.Loss(lastRenewal).Std().Round(time.Second), f.MaxLoss.Std())
+	case f.Migration != 0:
+		err = errs.New(errs.Conflict, "snapshot %d predates the migration of deployment #%d, so the live code would run on the old schema", f.Snapshot.Number, f.Migration)
 	default:
 		return nil
 	}
@@ -116,19 +126,24 @@ func (s *State) failoverVolumes(p *Project, node string) (names []string) {
 }
 
 // failoverSnapshot returns the snapshot with the given number if the failover can use it, or the newest usable one for 0.
-func (s *State) failoverSnapshot(f FailoverPlan, number uint64) (*VolumeSnapshot, *errs.Error) {
-	for _, v := range slices.Backward(s.VolumeSnapshots(f.Project)) {
-		available := v.S3 != "" || slices.ContainsFunc(v.Copies, func(n string) bool { return n != f.From && s.isReady(n) })
-		complete := !slices.ContainsFunc(f.Volumes, func(name string) bool { return !slices.Contains(v.Volumes, name) })
-		if v.Node == f.From && available && complete && cmp.Or(number, v.Number) == v.Number {
-			return v, nil
-		}
+func (s *State) failoverSnapshot(f FailoverPlan, number uint64) (SnapshotChoice, *errs.Error) {
+	c := s.ChooseSnapshot(SnapshotQuery{Project: f.Project, Volumes: f.Volumes, Node: f.From, Number: number, Available: func(v *VolumeSnapshot) bool {
+		return v.S3 != "" || slices.ContainsFunc(v.Copies, func(n string) bool { return n != f.From && s.isReady(n) })
+	}})
+	if s.Level() < Level9 {
+		c.Migration = 0 // it would block automatic failovers that this level accepts
 	}
-	if number != 0 {
-		return nil, errs.New(errs.Conflict, "snapshot %d does not contain all volumes on node %s, or has no copy on another node", number, f.From).
+	switch replaced := slices.IndexFunc(c.Skipped, func(x SkippedSnapshot) bool { return x.Reason == skippedDiscarded }); {
+	case c.Snapshot != nil:
+		return c, nil
+	case number == 0 && replaced >= 0:
+		return c, errs.New(errs.Conflict, "no other node has a snapshot of the current data on node %s; the data in snapshot %d was replaced by a restore or failover", f.From, c.Skipped[replaced].Number).
+			WithHint("start the node again, or return to the replaced data: kontiki node failover %s %s --snapshot %d", f.From, f.Project, c.Skipped[replaced].Number)
+	case number != 0:
+		return c, errs.New(errs.Conflict, "snapshot %d does not contain all volumes on node %s, or has no copy on another node", number, f.From).
 			WithField("snapshot").WithHint("choose another snapshot from: kontiki volume snapshots %s", f.Project)
 	}
-	return nil, errs.New(errs.Conflict, "no other node has a snapshot that includes all volumes on node %s", f.From).
+	return c, errs.New(errs.Conflict, "no other node has a snapshot that includes all volumes on node %s", f.From).
 		WithHint("start the node again, or remove it and restore the volumes: kontiki volume restore %s", f.Project)
 }
 

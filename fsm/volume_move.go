@@ -76,13 +76,32 @@ func (t *tx) noteMoveHealth(project string, r Restore, reason string) {
 	put(t, tableProjects, &p, &p.Indexes)
 }
 
-// completeMove switches to the target. Unless the project has a schedule, the snapshots have served their purpose.
+// completeMove switches to the target. The final snapshot is the way back if the target fails; see releaseMoveSnapshot.
 func (t *tx) completeMove(p *Project, r Restore) {
 	reason := "moved to node " + r.Node
 	t.enterMovePhase(p.Name, r, RestoreComplete)
 	t.resumeServices(p.Name, r.From, reason)
 	t.reassignVolumes(reassignment{Project: p.Name, Volumes: r.Volumes, From: r.From, To: r.Node, Snapshot: r.Snapshot, Reason: reason})
-	t.eraseMoveSnapshots(p.Name, r, func(v *VolumeSnapshot) bool { return v.Number == r.Snapshot && t.state().SnapshotPolicy(p).Enabled() })
+	t.eraseMoveSnapshots(p.Name, r, func(v *VolumeSnapshot) bool {
+		return v.Number == r.Snapshot && (t.level() >= Level9 || t.state().SnapshotPolicy(p).Enabled())
+	})
+}
+
+// releaseMoveSnapshot deletes the final snapshot of the project's last move once the services that mount its volumes are
+// healthy on the target. Until then, a failover can return to the source with it. A project with a schedule keeps it.
+func (t *tx) releaseMoveSnapshot(project string) {
+	s := t.state()
+	p := s.Project(project)
+	r := p.Restore
+	if t.level() < Level9 || r == nil || r.Move == nil || r.Phase != RestoreComplete || s.SnapshotPolicy(p).Enabled() || p.Failover.uses(r.Snapshot) {
+		return
+	}
+	healthy := func(w *Deployment) bool {
+		return slices.ContainsFunc(w.Instances, func(i Instance) bool { return i.Node == r.Node && i.Status == HealthHealthy })
+	}
+	if users := s.runningUsers(p, r.Volumes); len(users) > 0 && every(users, healthy) {
+		t.eraseMoveSnapshots(project, *r, func(*VolumeSnapshot) bool { return false })
+	}
 }
 
 // failMove ends a move before the switch, and resumes the services on the source.

@@ -2,20 +2,19 @@ package fsm
 
 import "slices"
 
-// LatestReplicatedSnapshot returns the newest snapshot of a volume that would survive the loss of the volume's node, or nil.
+// LatestReplicatedSnapshot returns the newest snapshot in a volume's lineage that would survive the loss of the volume's node, or nil.
 // Copies on lost nodes do not count, and are omitted from the result.
 func (s *State) LatestReplicatedSnapshot(project, volume, node string) *VolumeSnapshot {
-	for _, v := range slices.Backward(s.VolumeSnapshots(project)) {
-		if v.Node != node || !slices.Contains(v.Volumes, volume) {
-			continue
-		}
-		available := *v
-		available.Copies = slices.DeleteFunc(slices.Clone(v.Copies), func(id string) bool { n := s.Node(id); return n == nil || n.State == NodeLost })
-		if available.Replicated() {
-			return &available
-		}
+	surviving := func(old *VolumeSnapshot) *VolumeSnapshot {
+		v := *old
+		v.Copies = slices.DeleteFunc(slices.Clone(v.Copies), func(id string) bool { n := s.Node(id); return n == nil || n.State == NodeLost })
+		return &v
 	}
-	return nil
+	c := s.ChooseSnapshot(SnapshotQuery{Project: project, Volumes: []string{volume}, Node: node, Available: func(v *VolumeSnapshot) bool { return surviving(v).Replicated() }})
+	if c.Snapshot == nil {
+		return nil
+	}
+	return surviving(c.Snapshot)
 }
 
 // VolumeServices returns the sorted names of the services in the project's live deployment that mount the volume. It is

@@ -57,6 +57,10 @@ type VolumeSnapshot struct {
 	Copies     []string         `json:"copies,omitempty"` // the nodes that have a verified copy, sorted
 	// S3 is the s3:// URL of the directory that has a verified copy, or "".
 	S3 string `json:"s3,omitempty"`
+	// Discarded lists the volumes whose data in the snapshot is not in their current lineage, sorted; see State.ChooseSnapshot.
+	Discarded []string `json:"discarded,omitempty" level:"9,optional"`
+	// Generations is set for a snapshot of stale volumes, and identifies each of them; see StaleVolumeSnapshot.
+	Generations map[string]uint64 `json:"generations,omitempty" level:"9,optional"`
 	// Shrunk lists the volumes that had lost most of their content by the next snapshot. Retention then keeps this one longer.
 	Shrunk []VolumeShrink `json:"shrunk,omitempty" level:"9,optional"`
 	Indexes
@@ -118,15 +122,9 @@ func snapshotID(project string, number uint64) string {
 	return fmt.Sprintf("%s/%020d", project, number)
 }
 
-// LatestSnapshot returns the newest snapshot of the given volume and node, or nil. It skips snapshots that have no copy
-// left.
+// LatestSnapshot returns the newest snapshot in the lineage of the given volume and node that has a copy, or nil.
 func (s *State) LatestSnapshot(project, volume, node string) *VolumeSnapshot {
-	for _, v := range slices.Backward(s.VolumeSnapshots(project)) {
-		if v.Node == node && v.Restorable() && slices.Contains(v.Volumes, volume) {
-			return v
-		}
-	}
-	return nil
+	return s.ChooseSnapshot(SnapshotQuery{Project: project, Volumes: []string{volume}, Node: node}).Snapshot
 }
 
 // SnapshotVolumes returns the sorted names of the volumes on a node that a snapshot of the project contains: those of

@@ -1,0 +1,242 @@
+package fsm
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+)
+
+// The lineage of a volume is the chain of snapshots from which its current data descends. A restore, import or failover forks
+// it: the snapshots of the data that was replaced are marked in VolumeSnapshot.Discarded. Each snapshot carries its own
+// marks, so backups and S3 catalogs preserve the lineage.
+
+// The triggers of the snapshots that follow a change after which earlier snapshots are outdated; from Level9 on.
+const (
+	SnapshotPostRestore   SnapshotTrigger = "post-restore"   // taken after a restore or import
+	SnapshotPostMigration SnapshotTrigger = "post-migration" // taken when a deployment that ran a migration goes live
+)
+
+// SnapshotQuery describes the data that a recovery needs.
+type SnapshotQuery struct {
+	Project string
+	Volumes []string // the snapshot must contain all of them
+	Node    string   // the node that has or had the volumes; "" accepts the snapshots of any node
+	// Number is the snapshot that a user has named, or 0. It need not be in the current lineage.
+	Number uint64
+	// Available reports whether the recovery can read a snapshot. nil accepts any snapshot that has a copy.
+	Available func(*VolumeSnapshot) bool
+}
+
+// SnapshotChoice is the snapshot that a recovery uses, and what its user must be told.
+type SnapshotChoice struct {
+	Snapshot *VolumeSnapshot   // nil if none is usable
+	Skipped  []SkippedSnapshot // the newer snapshots of the volumes, newest first; at most maxSkipped
+	// Migration is the number of the newest deployment that ran a migration after Snapshot was taken, or 0.
+	Migration uint64
+}
+
+// SkippedSnapshot is a snapshot that a recovery does not use, although it is newer than the chosen one.
+type SkippedSnapshot struct {
+	Number uint64 `json:"number"`
+	Reason string `json:"reason"`
+}
+
+const (
+	maxSkipped       = 5
+	skippedDiscarded = "its data was replaced by a restore or failover"
+)
+
+// ChooseSnapshot returns the newest available snapshot in the current lineage of the volumes. Every automatic or default
+// recovery uses it.
+func (s *State) ChooseSnapshot(q SnapshotQuery) (c SnapshotChoice) {
+	snapshots := s.VolumeSnapshots(q.Project)
+	if q.Node == "" { // an import renumbers snapshots whose numbers were used again
+		slices.SortStableFunc(snapshots, func(a, b *VolumeSnapshot) int { return cmp.Compare(a.Instant(), b.Instant()) })
+	}
+	for _, v := range slices.Backward(snapshots) {
+		if v.Status != SnapshotComplete || q.Node != "" && v.Node != q.Node || !containsAny(v.Volumes, q.Volumes) {
+			continue
+		}
+		reason := q.unusable(v)
+		if reason == "" {
+			c.Snapshot, c.Migration = v, s.migrationAfter(v)
+			break
+		}
+		if len(c.Skipped) < maxSkipped {
+			c.Skipped = append(c.Skipped, SkippedSnapshot{v.Number, reason})
+		}
+	}
+	return c
+}
+
+// unusable returns why the query cannot choose v, or "".
+func (q SnapshotQuery) unusable(v *VolumeSnapshot) string {
+	switch lacking := slices.IndexFunc(q.Volumes, func(name string) bool { return !slices.Contains(v.Volumes, name) }); {
+	case containsAny(v.Discarded, q.Volumes) && v.Number != q.Number:
+		return skippedDiscarded
+	case lacking >= 0:
+		return "it does not contain volume " + q.Volumes[lacking]
+	case !v.Restorable() || q.Available != nil && !q.Available(v):
+		return "no copy of it is available"
+	case q.Number != 0 && v.Number != q.Number:
+		return "an older snapshot was selected"
+	}
+	return ""
+}
+
+func containsAny(set, names []string) bool {
+	return slices.ContainsFunc(names, func(name string) bool { return slices.Contains(set, name) })
+}
+
+// Warnings describes what a recovery from the chosen snapshot leaves out, one message each.
+func (c SnapshotChoice) Warnings() (out []string) {
+	if c.Migration != 0 {
+		out = append(out, fmt.Sprintf("snapshot %d predates the migration of deployment #%d; redeploy to run the migration again", c.Snapshot.Number, c.Migration))
+	}
+	for _, x := range c.Skipped {
+		out = append(out, fmt.Sprintf("skipped snapshot %d: %s", x.Number, x.Reason))
+	}
+	return out
+}
+
+// migrationAfter returns the number of the newest deployment that ran tasks and went live after v was taken, or 0.
+func (s *State) migrationAfter(v *VolumeSnapshot) uint64 {
+	for w := range s.WorkloadsOf(v.Project) {
+		if w.Tasks.Done == 0 || w.Preview || w.Phase != PhaseActive {
+			continue
+		}
+		if v.Instant() < w.EndedAt() || v.Deployment == cmp.Or(w.Parent, w.ID) { // the second does not depend on clocks
+			return w.Number
+		}
+		break
+	}
+	return 0
+}
+
+// forkLineage records that the data of volumes, which were on the given node, has been replaced with the snapshot base. base is 0
+// for data from elsewhere, such as an archive.
+func (t *tx) forkLineage(project string, volumes []string, node string, base uint64) {
+	if t.level() < Level9 {
+		return
+	}
+	s := t.state()
+	from := s.VolumeSnapshot(project, base)
+	for _, name := range volumes {
+		// If base had been discarded, it is unknown which of the earlier snapshots it descends from.
+		keepEarlier := from != nil && !slices.Contains(from.Discarded, name)
+		owners := nodesOf(s.Project(project).Volumes, name) // the other replicas have their own lineages
+		for _, old := range s.VolumeSnapshots(project) {
+			v := *old
+			switch {
+			case !slices.Contains(v.Volumes, name) || len(owners) > 1 && v.Node != node && slices.Contains(owners, v.Node) && v.Number != base:
+				continue
+			case v.Number == base:
+				v.Discarded = without(v.Discarded, name)
+			case v.Number > base || !keepEarlier:
+				v.Discarded = with(v.Discarded, name)
+			}
+			t.putDiscarded(old, v.Discarded)
+		}
+	}
+}
+
+// restoreLineage forks the lineage for a restore that has just completed, and snapshots the restored data. before is the project
+// before the restore was recorded.
+func (t *tx) restoreLineage(before *Project, r Restore) {
+	if r.Preview != 0 {
+		return
+	}
+	base := r.Snapshot
+	if r.Source != "" {
+		base = 0
+	}
+	t.forkLineage(before.Name, r.Volumes, cmp.Or(r.Owner, r.Node), base)
+	if !before.isRecovery(&r) { // a recovery's snapshot is already the newest
+		t.snapshotAfter(before.Name, r.Node, SnapshotPostRestore, r.Volumes...)
+	}
+}
+
+func (t *tx) putDiscarded(old *VolumeSnapshot, volumes []string) {
+	if slices.Equal(old.Discarded, volumes) {
+		return
+	}
+	v := *old
+	if v.Discarded = volumes; len(volumes) == 0 {
+		v.Discarded = nil
+	}
+	put(t, tableVolumeSnapshots, &v, &v.Indexes)
+}
+
+// adoptLineages derives the lineages when the cluster reaches Level9. Only a project's last restore and last failover are known.
+// Of earlier restores, the snapshots of the data that they replaced remain.
+func (t *tx) adoptLineages() {
+	for _, v := range t.state().VolumeSnapshots("") {
+		p, discarded := t.state().Project(v.Project), []string(nil)
+		r, f := p.Restore, p.Failover
+		done := r != nil && r.Phase == RestoreComplete && r.Move == nil && r.Preview == 0
+		for _, name := range v.Volumes {
+			restored := done && slices.Contains(r.Volumes, name) && v.Node == cmp.Or(r.Owner, r.Node)
+			switch {
+			case done && r.Source == "" && v.Number == r.Snapshot:
+			case v.Trigger == SnapshotRestore && (r == nil || done || v.Number != r.Previous),
+				restored && v.CreatedAt < r.CreatedAt && (r.Source != "" || v.Number > r.Snapshot),
+				f != nil && f.Phase == FailoverComplete && slices.Contains(f.Volumes, name) && v.Node == f.From && v.Number > f.Snapshot && v.CreatedAt < f.FinishedAt:
+				discarded = with(discarded, name)
+			}
+		}
+		t.putDiscarded(v, discarded)
+	}
+}
+
+// importLineage applies the lineage of a catalog to the snapshots that have been imported from it. current reports whether the
+// catalog is at least as new as the state was. A catalog from before Level9 has no marks, and only the snapshots taken
+// before restores are known to have been replaced.
+func (t *tx) importLineage(b SnapshotsImport, current bool) {
+	if t.level() < Level9 {
+		return
+	}
+	marked := slices.ContainsFunc(b.Snapshots, func(v VolumeSnapshot) bool { return len(v.Discarded) > 0 })
+	byRoot := map[string]*VolumeSnapshot{}
+	for _, v := range t.state().VolumeSnapshots(b.Project) {
+		byRoot[v.Root] = v
+	}
+	for _, entry := range b.Snapshots {
+		switch v := byRoot[entry.Root]; {
+		case v == nil:
+		case marked && current:
+			t.putDiscarded(v, slices.Sorted(slices.Values(entry.Discarded)))
+		case !marked && v.Trigger == SnapshotRestore && v.CreateIndex == t.index:
+			t.putDiscarded(v, slices.Sorted(slices.Values(v.Volumes)))
+		}
+	}
+}
+
+// snapshotAfterMigration requests snapshots if d, which is going live, ran a migration that outdates the existing ones.
+func (t *tx) snapshotAfterMigration(d *Deployment) {
+	s := t.state()
+	migrated := func(w *Deployment) bool { return w.Tasks.Done > 0 && (w.ID == d.ID || w.Parent == d.ID) }
+	if t.level() < Level9 || d.Preview || !slices.ContainsFunc(s.Workloads(d), migrated) || len(s.VolumeSnapshots(d.Project)) == 0 {
+		return
+	}
+	live := d.clone() // the caller has not stored d yet, and it determines which volumes are in use
+	put(t, tableDeployments, live, &live.Indexes)
+	if p, nodes, err := s.snapshotNodes(d.Project); err == nil && s.SnapshotPolicy(p).Enabled() {
+		for _, node := range nodes {
+			t.snapshotAfter(p.Name, node, SnapshotPostMigration)
+		}
+	}
+}
+
+// snapshotAfter requests a snapshot of the project's volumes on a node, so that a recovery need not return to the data from
+// before a change. also names volumes to include even if no service mounts them.
+func (t *tx) snapshotAfter(project, node string, trigger SnapshotTrigger, also ...string) {
+	s := t.state()
+	p := s.Project(project)
+	volumes := s.SnapshotVolumes(p, node)
+	for _, name := range also {
+		volumes = with(volumes, name)
+	}
+	if t.level() >= Level9 && len(volumes) > 0 && s.isReady(node) {
+		t.addSnapshot(s.withHook(VolumeSnapshot{Project: project, Node: node, Volumes: volumes, Trigger: trigger}, s.SnapshotPolicy(p).Hook))
+	}
+}
