@@ -35,6 +35,8 @@ type VolumeSource struct {
 	Backup   bool     `json:"backup,omitempty"`
 	Snapshot uint64   `json:"snapshot,omitempty"`
 	TakenAt  fsm.Time `json:"taken_at,omitzero"` // the time of the snapshot
+	// SkippedSnapshot is the volume's newest snapshot, if the backup is used instead.
+	SkippedSnapshot uint64 `json:"skipped_snapshot,omitempty"`
 }
 
 // ImportedProjectOf describes a project right after its import.
@@ -49,6 +51,9 @@ func ImportedProjectOf(s *fsm.State, p *fsm.Project) ImportedProject {
 		source := VolumeSource{Name: r.Name, Backup: p.Restoring(r)}
 		if v := s.VolumeSnapshot(p.Name, p.RecoverySnapshot(r)); v != nil {
 			source.Snapshot, source.TakenAt = v.Number, v.Instant()
+		}
+		if v := s.LatestSnapshot(p.Name, r.Name, r.Node); v != nil && source.Backup {
+			source.SkippedSnapshot = v.Number
 		}
 		if r.Missing != "" {
 			out.Volumes = append(out.Volumes, source)

@@ -38,6 +38,8 @@ type Volume struct {
 	Needed    bool     `json:"needed"`
 	Reason    string   `json:"reason,omitempty"` // why the volume is missing
 	MissingAt fsm.Time `json:"missing_at,omitzero"`
+	// RestoreError is why the automatic restore of a missing volume has failed or cannot start. It is retried.
+	RestoreError string `json:"restore_error,omitempty"`
 	// Snapshot is the newest snapshot of the volume that can be restored.
 	Snapshot *fsm.VolumeSnapshot `json:"snapshot,omitempty"`
 	// ReplicatedSnapshot is the newest snapshot that would survive the loss of the volume's node.

@@ -3,12 +3,14 @@ package cmd
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
 
 	"kontiki/api"
+	"kontiki/internal/backup"
 	projectbackup "kontiki/internal/backup/project"
 )
 
@@ -65,7 +67,7 @@ func (p *projectRestoreCmd) run(ctx context.Context, name, file string) error {
 		return p.app.printJSON(restored)
 	}
 	p.app.say("Restored project %s", name)
-	p.app.showImportedProject(restored)
+	p.app.showImportedProject(restored, archive.Data)
 	p.app.say("  next: kontiki status %s", name)
 	return nil
 }
@@ -89,10 +91,16 @@ func (p *projectRestoreCmd) showPlan(a *projectbackup.Archive) {
 	}
 }
 
-// showImportedProject prints where the data of each missing volume comes from.
-func (a *app) showImportedProject(p api.ImportedProject) {
+// showImportedProject prints where the data of each missing volume comes from, and what is skipped. data is the volume
+// data in the backup, if there is one.
+func (a *app) showImportedProject(p api.ImportedProject, data []backup.VolumeData) {
 	for _, v := range p.Volumes {
+		inBackup := slices.ContainsFunc(data, func(d backup.VolumeData) bool { return d.Project == p.Name && slices.Contains(d.Names, v.Name) })
 		switch {
+		case v.Snapshot != 0 && inBackup:
+			a.say("  volume %s: will be restored from snapshot %d (%s); skipped the older data in the backup", v.Name, v.Snapshot, v.TakenAt.Std().UTC().Format(time.RFC3339))
+		case v.SkippedSnapshot != 0:
+			a.say("  volume %s: will be restored from the backup; skipped snapshot %d", v.Name, v.SkippedSnapshot)
 		case v.Snapshot != 0:
 			a.say("  volume %s: will be restored from snapshot %d (%s)", v.Name, v.Snapshot, v.TakenAt.Std().UTC().Format(time.RFC3339))
 		case v.Backup:

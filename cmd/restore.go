@@ -90,7 +90,7 @@ func (r *restoreCmd) run(ctx context.Context, file string) error {
 		return err
 	}
 	if imported != nil {
-		r.app.showImportedSnapshots(*imported)
+		r.app.showImportedSnapshots(*imported, m.Data)
 	}
 	r.app.say(`
 restored cluster %s with node %s

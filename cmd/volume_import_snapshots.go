@@ -6,6 +6,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"kontiki/api"
+	"kontiki/internal/backup"
 )
 
 const generationUsage = "snapshot `generation` to import; required if earlier cluster restores left several generations and the current one cannot be determined"
@@ -31,7 +32,7 @@ created before snapshots_to was set. It is safe to run more than once.`,
 			if a.json {
 				return a.printJSON(imported)
 			}
-			a.showImportedSnapshots(imported)
+			a.showImportedSnapshots(imported, nil)
 			return nil
 		},
 	}
@@ -40,13 +41,13 @@ created before snapshots_to was set. It is safe to run more than once.`,
 	return c
 }
 
-func (a *app) showImportedSnapshots(imported api.ImportedSnapshots) {
+func (a *app) showImportedSnapshots(imported api.ImportedSnapshots, data []backup.VolumeData) {
 	if len(imported.Projects) == 0 {
 		a.say("No snapshots to import in %s", imported.URL)
 	}
 	for _, p := range imported.Projects {
 		a.say("Project %s: %s in S3", p.Name, count(p.Snapshots, "snapshot", "snapshots"))
-		a.showImportedProject(p)
+		a.showImportedProject(p, data)
 	}
 	for _, name := range imported.Missing {
 		a.warn(fmt.Sprintf("the snapshot catalog of project %s is missing from S3, so its volumes cannot be restored from snapshots", name))

@@ -75,6 +75,9 @@ func (a *app) volumeTable(volumes []api.Volume) error {
 		if v.Reason != "" {
 			a.say("\nVolume %s of project %s is missing on node %s: %s.", v.Name, v.Project, v.Node, v.Reason)
 		}
+		if v.RestoreError != "" {
+			a.say("  %s (will retry)", v.RestoreError)
+		}
 	}
 	if len(unprotected) > 0 {
 		a.say("\n%s no copy on another node.\n  next: kontiki volume snapshot %s", count(len(unprotected), "volume has", "volumes have"), unprotected[0].Project)

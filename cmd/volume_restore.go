@@ -1,6 +1,7 @@
 package cmd
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -168,8 +169,8 @@ func (v *volumeRestoreCmd) await(ctx context.Context, c *client.Client, project 
 			return err
 		}
 		if i := slices.IndexFunc(left, func(m api.Volume) bool { return m.Status == api.VolumeMissing || !blocked }); i >= 0 {
-			return errs.New(errs.Conflict, "volume %q is still missing on node %s: %s", left[i].Name, left[i].Node, left[i].Reason).
-				WithHint("see the restore attempts with: kontiki repairs --project %s", project)
+			return errs.New(errs.Conflict, "volume %q is still missing on node %s: %s", left[i].Name, left[i].Node, cmp.Or(left[i].RestoreError, left[i].Reason)).
+				WithHint("the restore is retried; follow it with: kontiki volume list %s", project)
 		}
 		return nil
 	}

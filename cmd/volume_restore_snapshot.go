@@ -106,6 +106,9 @@ func (a *app) followRestore(ctx context.Context, c *client.Client, project strin
 		if r.Previous != 0 {
 			a.say("  to undo: kontiki volume restore %s --snapshot %d", project, r.Previous)
 		}
+		if r.SetAside != "" {
+			a.warn(fmt.Sprintf("the replaced data could not be snapshotted (%s). It was kept as a stale volume; see kontiki volume list %s", r.SetAside, project))
+		}
 	}
 	return a.followRestart(ctx, c, project, r)
 }

@@ -45,6 +45,11 @@ func applyClusterLevel(t *tx, _ Command, b ClusterLevel) (any, error) {
 	if before < Level8 {
 		t.adoptVolumes()
 	}
+	if before < Level9 {
+		for _, p := range collect(t.state().Projects("")) {
+			t.queueBackup(p.Name)
+		}
+	}
 	if before < Level9 && b.Level >= Level9 {
 		t.adoptLineages()
 	}

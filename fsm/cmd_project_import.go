@@ -218,6 +218,7 @@ func applyProjectImport(t *tx, cmd Command, b ProjectImport) (any, error) {
 	if p.Active != "" {
 		t.syncJobs(t.state().Deployment(p.Active))
 	}
+	t.queueBackup(p.Name)
 	if b.Snapshots != nil {
 		b.Snapshots.Project = p.Name
 		t.importSnapshots(*b.Snapshots)

@@ -164,8 +164,8 @@ func nodesOf(records []VolumeRecord, name string) (nodes []string) {
 	return nodes
 }
 
-// planRecoveries assigns to each missing volume its newest snapshot, unless the backup data in p.Kept is newer. A data
-// set from a backup is replaced only as a whole, because its volumes are consistent with each other.
+// planRecoveries assigns to each missing volume its newest snapshot, unless the backup data in p.Kept is newer. Below
+// Level9, a data set from a backup is replaced only as a whole.
 func (t *tx) planRecoveries(p *Project, b SnapshotsImport) {
 	snapshots := t.state().VolumeSnapshots(p.Name)
 	newest := func(name, node string) (best *VolumeSnapshot) {
@@ -187,12 +187,17 @@ func (t *tx) planRecoveries(p *Project, b SnapshotsImport) {
 		}
 		return best
 	}
-	p.Kept = slices.DeleteFunc(slices.Clone(p.Kept), func(k KeptVolumes) bool {
-		return b.BackupAt != 0 && !slices.ContainsFunc(k.Names, func(name string) bool {
-			v := newest(name, k.From)
-			return v == nil || v.Instant() <= b.BackupAt
+	outdated := func(name, node string) bool {
+		v := newest(name, node)
+		return b.BackupAt != 0 && v != nil && v.Instant() > b.BackupAt
+	}
+	if t.level() >= Level9 {
+		p.dropBackupData(outdated)
+	} else {
+		p.Kept = slices.DeleteFunc(slices.Clone(p.Kept), func(k KeptVolumes) bool {
+			return b.BackupAt != 0 && !slices.ContainsFunc(k.Names, func(name string) bool { return !outdated(name, k.From) })
 		})
-	})
+	}
 	if !slices.ContainsFunc(p.Kept, KeptVolumes.waits) {
 		p.Kept = nil
 	}

@@ -165,7 +165,7 @@ func (s *State) planRestore(project string, r *Restore, v *VolumeSnapshot, to st
 		return notFound("project", project)
 	case p.Failover.Active():
 		return p.checkNoFailover()
-	case len(p.Kept) > 0:
+	case s.backupBlocks(p):
 		return errs.New(errs.Conflict, "the volumes of project %q are being restored from a backup", p.Name).WithHint("follow the progress with: kontiki volume list %s", p.Name)
 	case r.Preview != 0 && to != "":
 		return invalid("to", "a preview's volumes cannot be restored to another node")
@@ -188,7 +188,7 @@ func (s *State) planRestore(project string, r *Restore, v *VolumeSnapshot, to st
 		if len(r.Volumes) != len(old.Volumes) {
 			return invalid("volume", "an earlier restore of %s has not finished", strings.Join(old.Volumes, ", ")).WithHint("first finish the earlier restore by running it again for the same volumes")
 		}
-		r.Incomplete, r.Previous, r.Services = old.Incomplete, old.Previous, old.Services
+		r.Incomplete, r.Previous, r.SetAside, r.Services = old.Incomplete, old.Previous, old.SetAside, old.Services
 	} else if live := s.ActiveOf(p); old != nil && old.Error == nodeRemoved && !old.Started && live != nil && r.Preview == 0 {
 		for _, name := range old.Services { // they are still stopped, unless a deployment has removed them
 			if slices.Contains(live.serviceNames(), name) {
@@ -243,6 +243,10 @@ func applyRestoreReport(t *tx, cmd Command, b RestoreReport) (any, error) {
 		r.Phase = RestoreFailed
 	case r.Preview != 0 && r.Phase != RestoreWriting && len(s.RestoreWorkloads(p, &r)) == 0:
 		r.Phase, r.Error, r.Incomplete = RestoreFailed, "the preview was removed", false
+	case r.Recovery && !r.Incomplete && !p.stillMissing(&r):
+		r.Phase = RestoreCanceled
+	case r.Recovery && r.Phase == RestoreVerifying:
+		r.Phase = RestoreStopping
 	case r.Phase == RestoreVerifying:
 		r.Phase = RestoreStopping
 		if err := t.stopForRestore(cmd, p, &r); err != nil {
@@ -251,9 +255,12 @@ func applyRestoreReport(t *tx, cmd Command, b RestoreReport) (any, error) {
 	case r.Phase == RestoreStopping && len(b.Existing) > 0 && !r.Incomplete && r.Preview == 0:
 		r.Previous = t.addSnapshot(VolumeSnapshot{Project: p.Name, Node: r.Worker(), Volumes: b.Existing, Trigger: SnapshotRestore, MaxPause: maxSnapshotPause})
 		r.Phase = RestoreSnapshotting
-	case r.Phase == RestoreSnapshotting && s.VolumeSnapshot(p.Name, r.Previous).Status != SnapshotComplete:
+	case r.Phase == RestoreSnapshotting && s.VolumeSnapshot(p.Name, r.Previous).Status != SnapshotComplete && t.level() < Level9:
 		r.Phase, r.Error = RestoreFailed, "cannot snapshot the current data: "+s.VolumeSnapshot(p.Name, r.Previous).Error
 	case r.Phase != RestoreWriting:
+		if v := s.VolumeSnapshot(p.Name, r.Previous); r.Phase == RestoreSnapshotting && v.Status != SnapshotComplete {
+			t.setAsideForRestore(p.Name, &r, v)
+		}
 		if r.Owner != "" {
 			t.claimVolumes(p.Name, r.Volumes, r.Node)
 		}
@@ -265,6 +272,8 @@ func applyRestoreReport(t *tx, cmd Command, b RestoreReport) (any, error) {
 	}
 	if t.putRestore(p.Name, r); !r.Active() {
 		t.endRestore(cmd, p.Name, r)
+	} else if r.Recovery {
+		t.recordRecovery(p.Name, r)
 	}
 	return nil, nil
 }
@@ -295,6 +304,9 @@ func (t *tx) endRestore(cmd Command, project string, r Restore) {
 			records = append(records, VolumeRecord{Name: name, Node: r.Node})
 		}
 		t.retryPlacement(project, records, "the preview's volume restore is no longer running")
+	}
+	if r.Recovery {
+		t.recordRecovery(project, r)
 	}
 	if len(r.Services) == 0 {
 		return

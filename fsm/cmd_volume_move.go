@@ -127,7 +127,7 @@ func (s *State) PlanMove(b MoveStart) (r Restore, err error) {
 	if err := cmp.Or(p.checkNoRestore(), p.checkNoFailover()); err != nil {
 		return r, err
 	}
-	if len(p.Kept) > 0 {
+	if s.backupBlocks(p) {
 		return r, errs.New(errs.Conflict, "the volumes of project %q are being restored from a backup", p.Name).WithHint("follow the progress with: kontiki volume list %s", p.Name)
 	}
 	if _, err := s.operable(p); err != nil {

@@ -76,7 +76,7 @@ func applyVolumesReport(t *tx, _ Command, b VolumesReport) (any, error) {
 			}
 			r := &p.Volumes[i]
 			if r.Missing, r.Adopt = r.Mismatch(f), false; r.Missing == "" {
-				r.ID, r.MissingAt = f.ID, 0
+				r.ID, r.MissingAt, r.RestoreError = f.ID, 0, ""
 			} else {
 				r.MissingAt = cmp.Or(r.MissingAt, t.now)
 			}
@@ -121,7 +121,7 @@ func (p *Project) checkNotRestoring(records []VolumeRecord) error {
 	if err := p.checkNoRestore(); err != nil {
 		return err
 	}
-	if i := slices.IndexFunc(records, p.Restoring); i >= 0 {
+	if i := slices.IndexFunc(records, func(r VolumeRecord) bool { return p.Restoring(r) && r.RestoreError == "" }); i >= 0 {
 		return errs.New(errs.Conflict, "volume %q of project %q is being restored from a backup", records[i].Name, p.Name).
 			WithHint("follow the progress with: kontiki volume list %s", p.Name)
 	}

@@ -20,7 +20,7 @@ type KeptVolumes struct {
 }
 
 // VolumesKeep records volume data that is waiting to be restored. It is the first command that a restored cluster
-// commits for a project. An empty Kept discards the waiting data.
+// commits for a project, once its volumes are missing. An empty Kept discards the waiting data.
 type VolumesKeep struct {
 	Project string        `cbor:"project"`
 	Kept    []KeptVolumes `cbor:"kept"`
@@ -110,6 +110,7 @@ func applyVolumesKeep(t *tx, _ Command, b VolumesKeep) (any, error) {
 	}
 	p.Kept = b.Kept
 	put(t, tableProjects, p, &p.Indexes)
+	t.queueBackup(p.Name)
 	return nil, nil
 }
 
@@ -120,6 +121,9 @@ func applyVolumesClaim(t *tx, _ Command, b VolumesClaim) (any, error) {
 	}
 	if t.state().Node(b.Node) == nil {
 		return nil, notFound("node", b.Node)
+	}
+	if t.level() >= Level9 { // see RecoveryStart
+		return KeptVolumes{}, nil
 	}
 	mine := slices.IndexFunc(p.Kept, func(k KeptVolumes) bool { return k.Node == b.Node && k.Contains(b.Volume) })
 	if mine >= 0 {
@@ -199,6 +203,9 @@ func RefuseKept(node string, kept []KeptData) error {
 
 // PutsBack reports whether the node that should restore the data is currently working on the project.
 func (s *State) PutsBack(k KeptData) bool {
+	if p := s.Project(k.Project); p != nil && s.Level() >= Level9 {
+		return p.Restore.Active() && p.Restore.Root == k.Digest
+	}
 	for d := range s.DeploymentsIn(StatusRunning) {
 		if d.Project == k.Project && slices.Contains(d.Targets, k.Node) {
 			return true
@@ -237,6 +244,20 @@ type VolumeRestore struct {
 // Kind implements Body.
 func (VolumeRestore) Kind() Kind { return "volume.restore" }
 
+// requeueBackup queues backup data in place of whatever its volumes were waiting for.
+func (t *tx) requeueBackup(project string, k KeptVolumes) error {
+	p := *t.state().Project(project)
+	replaced := func(name, node string) bool { return node == k.From && slices.Contains(k.Names, name) }
+	if r := p.Restore; r.Active() && (!r.Recovery || slices.ContainsFunc(r.Volumes, func(name string) bool { return replaced(name, r.From) })) {
+		return p.checkNoRestore()
+	}
+	p.dropBackupData(replaced)
+	p.Kept = append(p.Kept, k)
+	put(t, tableProjects, &p, &p.Indexes)
+	t.setRestoreError(project, k.Names, k.From, "")
+	return nil
+}
+
 func applyVolumeRestore(t *tx, _ Command, b VolumeRestore) (any, error) {
 	s, k := t.state(), b.Data
 	if !ValidDigest(k.Digest) || k.Size <= 0 || len(k.Names) == 0 || k.From == "" || slices.Contains(k.Names, "") || !s.staying(k.Holder) {
@@ -250,10 +271,13 @@ func applyVolumeRestore(t *tx, _ Command, b VolumeRestore) (any, error) {
 		}
 		missing = append(missing, one...)
 	}
+	k.Node, k.Done = "", false
+	if t.level() >= Level9 {
+		return nil, t.requeueBackup(b.Project, k)
+	}
 	if err := s.Project(b.Project).checkNoRestore(); err != nil {
 		return nil, err
 	}
-	k.Node, k.Done = "", false
 	if s.staying(k.From) {
 		k.Node = k.From
 	}

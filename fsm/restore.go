@@ -22,10 +22,10 @@ const (
 	RestoreCanceled     RestorePhase = "canceled" // the data is unchanged
 )
 
-// Restore replaces the data of a project's volumes with a snapshot or an imported archive.
+// Restore replaces the data of a project's volumes with a snapshot, backup data or an imported archive.
 type Restore struct {
 	ID       string `json:"id"`       // also the ID of the deployment that restarts the stopped services
-	Snapshot uint64 `json:"snapshot"` // 0 for an import
+	Snapshot uint64 `json:"snapshot"` // 0 for an import or backup data
 	// Source is the project that has the snapshot, if that is another project.
 	Source string `json:"source,omitempty"`
 	// Root is the digest of the data's root. For an import, the node From stores that data until the restore ends.
@@ -46,6 +46,13 @@ type Restore struct {
 	Services   []string `json:"services,omitempty"` // the services that were stopped for the restore
 	Started    bool     `json:"started,omitempty"`  // the deployment that restarts Services has been created
 	CreatedAt  Time     `json:"created_at"`
+	// Recovery is set for the automatic restore of missing volumes. It stops no service, because none can run without them.
+	// From is then the node on which they are missing.
+	Recovery bool `json:"recovery,omitempty" level:"9,optional"`
+	// Backup is set if the data is the entry of Project.Kept whose digest is Root.
+	Backup bool `json:"backup,omitempty" level:"9,optional"`
+	// SetAside is why the replaced data could not be snapshotted. That data is kept as stale volumes instead.
+	SetAside string `json:"set_aside,omitempty" level:"9,optional"`
 	// Move is set if this is a move, which has its own phases and commands.
 	Move *Move `json:"move,omitempty"`
 }
@@ -80,6 +87,8 @@ func (r *Restore) Origin() string {
 	switch {
 	case r.Move != nil:
 		return "node " + r.From
+	case r.Backup:
+		return "a backup"
 	case r.Snapshot == 0:
 		return "an archive"
 	case r.Source != "":

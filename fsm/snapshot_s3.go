@@ -87,9 +87,12 @@ func (t *tx) newGeneration(cmd Command) string {
 // S3Endpoint returns the URL of the S3 service for backups and snapshots, or "" if none is configured.
 func (s *State) S3Endpoint() string { return s.s3Endpoint(s.Settings().BackupSettings) }
 
-// Recovering reports whether a missing volume is waiting to be restored from a snapshot automatically, and nothing
+// Recovering reports whether a missing volume is waiting to be restored automatically, and nothing
 // indicates that this cannot succeed.
 func (s *State) Recovering(p *Project, r VolumeRecord) bool {
+	if s.Level() >= Level9 {
+		return p.AwaitsRecovery(r) && s.RecoveryProblem(p, r) == ""
+	}
 	v := s.VolumeSnapshot(p.Name, p.RecoverySnapshot(r))
 	return v != nil && v.Restorable() && (p.Restore == nil || p.Restore.Phase != RestoreFailed || p.Restore.Root != v.Root)
 }
@@ -123,7 +126,7 @@ func (p *Project) dropRecoveries() {
 }
 
 // NextRecovery returns the restore, without an ID, that recovers some of the project's missing volumes. ok is false if
-// none can start now.
+// none can start now. From Level9 on, use PendingRecoveries.
 func (s *State) NextRecovery(p *Project) (b RestoreStart, ok bool) {
 	if len(p.Recoveries) == 0 || p.Restore.Active() || len(p.Kept) > 0 || s.checkNoDeployment(p) != nil {
 		return b, false

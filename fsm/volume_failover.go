@@ -191,7 +191,7 @@ func (s *State) checkFailoverConflicts(p *Project, from string) *errs.Error {
 			WithHint("cancel the restore first: kontiki volume restore %s --cancel", p.Name)
 	case p.Restore.Active() && p.Restore.Node != from:
 		return errs.From(p.checkNoRestore())
-	case len(p.Kept) > 0:
+	case s.backupBlocks(p):
 		return errs.New(errs.Conflict, "the volumes of project %q are being restored from a backup", p.Name).WithHint("follow the progress with: kontiki volume list %s", p.Name)
 	}
 	return nil

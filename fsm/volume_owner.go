@@ -43,6 +43,17 @@ func (d *Deployment) mountsAny(volumes []string) bool { return slices.ContainsFu
 // VolumeGroup returns the sorted volumes on a node that can only be reassigned together with the named ones, because a
 // service of the live deployment mounts several of them. The result includes the named volumes that the node has.
 func (s *State) VolumeGroup(p *Project, node string, names []string) (group []string) {
+	names = s.mountedTogether(p, names)
+	for _, r := range p.Volumes {
+		if r.Node == node && slices.Contains(names, r.Name) {
+			group = append(group, r.Name)
+		}
+	}
+	return group
+}
+
+// mountedTogether returns the named volumes and all that the live deployment requires on the same node, sorted.
+func (s *State) mountedTogether(p *Project, names []string) []string {
 	names = slices.Sorted(slices.Values(names))
 	for known := 0; known < len(names); {
 		known = len(names)
@@ -52,12 +63,7 @@ func (s *State) VolumeGroup(p *Project, node string, names []string) (group []st
 			}
 		}
 	}
-	for _, r := range p.Volumes {
-		if r.Node == node && slices.Contains(names, r.Name) {
-			group = append(group, r.Name)
-		}
-	}
-	return group
+	return names
 }
 
 // volumeUsers returns the workloads of the live deployment that mount one of the volumes, including stopped and one-shot ones.

@@ -24,6 +24,8 @@ type VolumeRecord struct {
 	// Adopt is set when an operator has restored the volume manually. The node's next report is then accepted even if the
 	// volume has a different ID.
 	Adopt bool `json:"adopt,omitempty"`
+	// RestoreError is why the last automatic restore of the missing volume failed.
+	RestoreError string `json:"restore_error,omitempty" level:"9,optional"`
 }
 
 // FoundVolume is the result of looking up a project's volume by name in a node's Docker engine.
@@ -103,9 +105,9 @@ func (p *Project) Restoring(r VolumeRecord) bool {
 }
 
 // RestoresTo reports whether backup data for the volume is waiting to be restored, and the node has claimed or can claim
-// that data.
+// that data. From Level9 on, nodes claim nothing; see RecoveryStart.
 func (s *State) RestoresTo(p *Project, node, name string) bool {
-	return slices.ContainsFunc(p.Kept, func(k KeptVolumes) bool {
+	return s.Level() < Level9 && slices.ContainsFunc(p.Kept, func(k KeptVolumes) bool {
 		return k.waits() && slices.Contains(k.Names, name) && (k.Node == node || p.volume(name, node) < 0 && s.Node(k.Node) == nil)
 	})
 }
@@ -245,6 +247,9 @@ func (t *tx) editVolumes(project string, edit func(p *Project)) {
 	p.Volumes = slices.Clone(old.Volumes)
 	edit(&p)
 	p.dropRecoveries()
+	if t.level() >= Level9 {
+		p.dropRestoredBackup()
+	}
 	if len(p.Volumes) == 0 {
 		p.Volumes = nil
 	}

@@ -74,7 +74,7 @@ func (s *server) discardKept(c *call, node string) error {
 	kept := state.KeptOn(node)
 	for _, k := range kept {
 		if state.PutsBack(k) {
-			return errs.New(errs.Conflict, "cannot remove the node: node %q is still restoring the volumes of project %q from data on node %q", k.Node, k.Project, node).
+			return errs.New(errs.Conflict, "cannot remove the node: the volumes of project %q are still being restored from data on node %q", k.Project, node).
 				WithHint("wait for the restore to finish (see kontiki status %s). To discard the data instead, stop node %s, wait until it is marked as lost, and remove it", k.Project, node)
 		}
 	}

@@ -82,8 +82,9 @@ func (s *server) describeVolume(state *fsm.State, p *fsm.Project, r fsm.VolumeRe
 			v.Size = size
 		}
 	}
+	v.RestoreError = state.RecoveryProblem(p, r)
 	switch {
-	case r.Adopt || p.Restoring(r) || state.Recovering(p, r):
+	case r.Adopt || p.Restoring(r) && v.RestoreError == "" || state.Recovering(p, r):
 		v.Status = api.VolumeRestoring
 	case r.Missing != "":
 		v.Status = api.VolumeMissing

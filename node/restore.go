@@ -170,16 +170,17 @@ func restoreCommands(s *fsm.State, id Identity, m backup.Manifest) []fsm.Body {
 	if s.HasJobs() {
 		out = append(out, fsm.JobsReset{})
 	}
-	if s.Level() < fsm.Level8 && (len(m.Volumes) > 0 || len(m.Data) > 0) {
-		// Raise the cluster to level 8 before the old nodes are removed, so that their volumes are recorded. Level 8 is
-		// also required for the generated names of image volumes.
-		out = append(out, fsm.ClusterLevel{Level: fsm.Level8})
+	if s.Level() < fsm.Level9 && (len(m.Volumes) > 0 || len(m.Data) > 0) {
+		// Raise the level before the old nodes are removed, so that their volumes are recorded. From level 9 on, each volume
+		// is restored separately from its newest data.
+		out = append(out, fsm.ClusterLevel{Level: fsm.Level9})
 	}
-	out = append(out, stagingCommands(id.NodeID, m.Data)...)
 	for _, b := range m.Blobs {
 		out = append(out, fsm.BlobHeld{Digest: b.Digest, Size: b.Size, Node: id.NodeID})
 	}
-	return append(append(out, removeOtherNodes(s, id.NodeID, "the cluster was restored from a backup")...), fsm.NodeJoin{TokenID: member.JoinTokenID(token), Node: id.node("")})
+	out = append(out, removeOtherNodes(s, id.NodeID, "the cluster was restored from a backup")...)
+	out = append(out, stagingCommands(id.NodeID, m.Data)...) // only now are the volumes missing
+	return append(out, fsm.NodeJoin{TokenID: member.JoinTokenID(token), Node: id.node("")})
 }
 
 // removeOtherNodes returns the commands that remove every node except the node with the ID keep.

@@ -53,6 +53,7 @@ func (n *Node) openTransfers() {
 	n.volumes = &volumetransfer.Volumes{Node: n.ID(), Replica: n.fsm, Propose: n.cluster.Propose, Peers: n.peers(), Engine: n.containers,
 		Read: n.snapshots.ReadVolumes, Staging: n.staging, Logger: n.cfg.Logger}
 	n.snapshots.Peers, n.snapshots.Secrets, n.snapshots.Engine = n.peers(), n.secrets, n.containers
+	n.snapshots.ExportBackup = n.volumes.ExportQueued
 }
 
 // openBackups sets up backups on request and on a schedule.

@@ -58,7 +58,7 @@ var actionLabels = map[fsm.Kind]string{
 	"volume.accept_empty": "Start with an empty volume", "volume.accept_change": "Allow new volume paths", "volume.adopt": "Mark a volume as manually restored",
 	"backup.made": "Download a backup", "backup.ask": "Start a backup", "backup.forget": "Remove a backup from the list", "credential.allow": "Change which projects may use a credential",
 	"authority.add": "Replace the cluster CA", "fence.lift": "Make a read-only cluster writable", "mirror.forget": "Stop using the PostgreSQL mirror",
-	"volume.restore": "Restore volumes from a backup", "volumes.keep": "Keep or discard volume data from a backup",
+	"volume.recover": "Restore missing volumes automatically", "volume.restore": "Restore volumes from a backup", "volumes.keep": "Keep or discard volume data from a backup",
 }
 
 // actionLabel returns the description of an action, or its name if it has none.

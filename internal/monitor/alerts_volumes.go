@@ -18,11 +18,14 @@ func (o View) volumeAlerts() (out []api.Alert) {
 			if r.Missing == "" || !o.State.VolumeInUse(p.Name, r.Name) {
 				continue
 			}
-			if p.Restoring(r) && stopped(o.State, p, r.Name) { // no alert: the restore is only waiting for the service to be started
+			problem := o.State.RecoveryProblem(p, r)
+			if p.Restoring(r) && r.RestoreError == "" && stopped(o.State, p, r.Name) { // no alert: the restore is only waiting for the service to be started
 				continue
 			}
 			reason := r.Missing
-			if r.Adopt || p.Restoring(r) || o.State.Recovering(p, r) {
+			if problem != "" {
+				reason = problem
+			} else if r.Adopt || p.Restoring(r) || o.State.Recovering(p, r) {
 				reason = "a restore is in progress"
 			}
 			missing = append(missing, fmt.Sprintf("volume %s is missing on node %s (%s)", r.Name, r.Node, reason))

@@ -15,6 +15,11 @@ import (
 // Select copies the named top-level folders of an archive that Pack wrote, and returns the names that it found, sorted. An archive that is
 // truncated, or has a path outside its root, is an error.
 func Select(w io.Writer, r io.Reader, names []string) (found []string, err error) {
+	return SelectChecked(w, r, names, func() error { return nil })
+}
+
+// SelectChecked is like Select, but calls check after the last entry, and completes the new archive only if check succeeds.
+func SelectChecked(w io.Writer, r io.Reader, names []string, check func() error) (found []string, err error) {
 	in, out := tar.NewReader(r), tar.NewWriter(w)
 	for {
 		h, err := in.Next()
@@ -27,6 +32,9 @@ func Select(w io.Writer, r io.Reader, names []string) (found []string, err error
 		top, _, _ := strings.Cut(path.Clean(h.Name), "/")
 		switch {
 		case h.Name == end:
+			if err := check(); err != nil {
+				return nil, err
+			}
 			slices.Sort(found)
 			return found, errors.Join(out.WriteHeader(h), out.Close())
 		case top == "" || top == "..":

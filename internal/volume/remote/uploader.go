@@ -188,23 +188,3 @@ func (u *Uploader) commit(ctx context.Context, b fsm.Body) error {
 	}
 	return u.Replica.Wait(ctx, result.Index)
 }
-
-// recoverLoop starts the restores in Project.Recoveries. It retries one that fails after maxRetry.
-func (u *Uploader) recoverLoop(ctx context.Context) {
-	tried := map[string]time.Time{}
-	for ctx.Err() == nil {
-		changed, s := u.Replica.Changed(), u.Replica.State()
-		for p := range s.Projects("") {
-			b, ok := s.NextRecovery(p)
-			id := fmt.Sprint(projectDir(p), b.Snapshot, b.Volume)
-			if !ok || time.Since(tried[id]) < maxRetry {
-				continue
-			}
-			b.ID, tried[id] = fsm.NewID(), time.Now()
-			if err := u.commit(ctx, b); err != nil && ctx.Err() == nil {
-				u.Logger.Warn("failed to start restoring missing volumes from a snapshot", "project", p.Name, "snapshot", b.Snapshot, "error", err)
-			}
-		}
-		await(ctx, changed)
-	}
-}

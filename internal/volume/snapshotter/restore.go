@@ -3,6 +3,7 @@ package snapshotter
 import (
 	"cmp"
 	"context"
+	"io"
 	"slices"
 	"time"
 
@@ -93,11 +94,25 @@ func (m *Snapshotter) awaitStop(ctx context.Context, project string, r *fsm.Rest
 }
 
 func (w *stageWriter) stageRestore(ctx context.Context, s *fsm.State, p *fsm.Project) error {
+	if p.Restore.Backup {
+		return w.stageBackup(ctx, p)
+	}
 	v, err := s.RestoreData(p)
 	if err != nil {
 		return err
 	}
 	return w.stage(ctx, v)
+}
+
+// stageBackup writes the backup data that a project's restore reads to the stage.
+func (w *stageWriter) stageBackup(ctx context.Context, p *fsm.Project) error {
+	data, err := p.QueuedBackup(p.Restore.Root)
+	if err != nil {
+		return err
+	}
+	return w.Write(ctx, stageVersion(data.Digest, w.volumes), func(string) (func(io.Writer) error, bool) {
+		return func(to io.Writer) error { return w.m.ExportBackup(ctx, data, w.volumes, to) }, false
+	})
 }
 
 // switchRestore switches the volumes to the staged data.

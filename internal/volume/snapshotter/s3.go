@@ -3,6 +3,7 @@ package snapshotter
 import (
 	"context"
 	"io"
+	"slices"
 
 	"kontiki/errs"
 	"kontiki/fsm"
@@ -39,8 +40,9 @@ func (m *Snapshotter) downloadS3(ctx context.Context, v *fsm.VolumeSnapshot, dig
 
 // recovering reports whether a missing volume of any project is about to be restored from a snapshot, or is being restored.
 func recovering(s *fsm.State) bool {
+	untried := func(r fsm.VolumeRecord) bool { return r.RestoreError == "" }
 	for p := range s.Projects("") {
-		if _, next := s.NextRecovery(p); next || len(p.Recoveries) > 0 && p.Restore.Active() {
+		if _, next := s.NextRecovery(p); next && s.Level() < fsm.Level9 || slices.ContainsFunc(s.PendingRecoveries(p), untried) || len(p.Recoveries) > 0 && p.Restore.Active() {
 			return true
 		}
 	}

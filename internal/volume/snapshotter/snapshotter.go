@@ -52,7 +52,9 @@ type Snapshotter struct {
 	Store   *snapshot.Store
 	// DownloadS3 calls read with a file of the snapshots in an S3 directory.
 	DownloadS3 func(ctx context.Context, dir, digest string, read func(io.Reader) error) error
-	Logger     *slog.Logger
+	// ExportBackup writes the named volumes of queued backup data as an archive for volume.Unpack.
+	ExportBackup func(ctx context.Context, data fsm.KeptVolumes, names []string, w io.Writer) error
+	Logger       *slog.Logger
 
 	files   sync.RWMutex  // held exclusively during garbage collection
 	stages  sync.Map      // the set of engine.Stage that may exist on this node

@@ -17,10 +17,11 @@ import (
 )
 
 // Restore restores a deployment's volume data, for agent.Apps. The node claims the data in the state before it starts
-// writing, and marks the restore as done only afterwards, so an interrupted restore is repeated.
+// writing, and marks the restore as done only afterwards, so an interrupted restore is repeated. From level 9 on it does
+// nothing, because an fsm.Restore writes the data; see ExportQueued.
 func (t *Volumes) Restore(ctx context.Context, d *fsm.Deployment) error {
 	p := t.Replica.State().Project(d.Project)
-	if p == nil || len(p.Kept) == 0 {
+	if p == nil || len(p.Kept) == 0 || t.Replica.Level() >= fsm.Level9 {
 		return nil
 	}
 	if !d.IsChild() {

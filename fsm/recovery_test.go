@@ -1,0 +1,146 @@
+package fsm_test
+
+import (
+	"slices"
+	"strings"
+	"testing"
+
+	"kontiki/errs"
+	"kontiki/fsm"
+)
+
+// restoreWithUnusedVolume restores the project "db" at level 9 from a backup made at time 1500. The backup has the volume
+// "data" from n1, and the unused volume "cache" from cacheNode. S3 has snapshots of "data" from the given times.
+func restoreWithUnusedVolume(t *testing.T, cacheNode string, snapshotTimes ...fsm.Time) snapshotLog {
+	l := newSnapshotLog(t, fsm.SnapshotPolicy{}, true)
+	b, snapshots := l.exportAndDelete(), catalogOf(snapshotTimes...)
+	snapshots.BackupAt, b.Snapshots = 1500, &snapshots
+	b.Project.Volumes = append(b.Project.Volumes, fsm.VolumeRecord{Name: "cache", Node: cacheNode})
+	b.Data = []fsm.KeptVolumes{backupData("a", "n1", "data"), backupData("b", cacheNode, "cache")}
+	if cacheNode == "n1" {
+		b.Data = []fsm.KeptVolumes{backupData("a", "n1", "cache", "data")}
+	}
+	l.Must(t, fsm.ClusterLevel{Level: fsm.Level9}, b)
+	return l
+}
+
+func backupData(label, from string, names ...string) fsm.KeptVolumes {
+	return fsm.KeptVolumes{Digest: "sha256:" + strings.Repeat(label, 64), Size: 1, Names: names, From: from, Holder: "n2"}
+}
+
+// startRecovery starts the recovery of a volume, which must be pending.
+func (l snapshotLog) startRecovery(name string) *fsm.Restore {
+	l.t.Helper()
+	pending := l.State().PendingRecoveries(l.project())
+	i := slices.IndexFunc(pending, func(r fsm.VolumeRecord) bool { return r.Name == name })
+	if i < 0 {
+		l.t.Fatalf("%s is not among the pending recoveries %+v", name, pending)
+	}
+	l.Must(l.t, fsm.RecoveryStart{ID: fsm.NewID(), Project: "db", Volume: name, Node: pending[i].Node})
+	return l.project().Restore
+}
+
+func (l snapshotLog) finishRecovery() {
+	l.t.Helper()
+	l.report("", fsm.RestoreStopping)
+	l.report("", fsm.RestoreWriting)
+	l.report("", fsm.RestoreComplete)
+}
+
+func TestRecoveryGivesEachVolumeItsNewestData(t *testing.T) {
+	for _, cacheNode := range []string{"n1", "n3", "removed"} {
+		for _, snapshotAt := range []fsm.Time{1000, 2000} {
+			l := restoreWithUnusedVolume(t, cacheNode, snapshotAt)
+			if first := l.State().PendingRecoveries(l.project())[0]; first.Name != "data" {
+				t.Errorf("the unused volume %s is restored first", first.Name)
+			}
+			if r := l.startRecovery("data"); r.Backup != (snapshotAt < 1500) || r.Backup == (r.Snapshot == 1) || len(r.Volumes) != 1 {
+				t.Errorf("cache on %s, snapshot at %d: the restore is %+v", cacheNode, snapshotAt, r)
+			}
+			l.finishRecovery()
+			if r := l.startRecovery("cache"); !r.Backup {
+				t.Errorf("the restore of the unused volume is %+v", r)
+			}
+			l.finishRecovery()
+			if p := l.project(); p.Kept != nil || p.Recoveries != nil || len(p.Volumes) != 2 || p.Volumes[0].Missing+p.Volumes[1].Missing != "" || p.Stopped() {
+				t.Errorf("cache on %s, snapshot at %d: the project is %+v", cacheNode, snapshotAt, p)
+			}
+		}
+	}
+}
+
+func TestFailedRecoveryOfAnUnusedVolumeBlocksNothing(t *testing.T) {
+	l := restoreWithUnusedVolume(t, "n3")
+	l.startRecovery("cache")
+	l.report("the disk is full", fsm.RestoreFailed)
+	l.startRecovery("data")
+	l.finishRecovery()
+	s, p := l.State(), l.project()
+	if cache := p.Volumes[0]; s.Recovering(p, cache) || !strings.Contains(s.RecoveryProblem(p, cache), "from a backup failed: the disk is full") {
+		t.Errorf("the unused volume is %+v", cache)
+	}
+	l.Must(t, fsm.SnapshotCreate{Project: "db"})
+	l.Must(t, restoreOf(l.finish(0, "").Number), fsm.RestoreCancel{Project: "db"})
+
+	l.startRecovery("cache")
+	l.Must(t, fsm.DeploymentCreate{ID: fsm.NewID(), Project: "db", Spec: fsm.DefaultSpec(), Source: fsm.Source{Type: fsm.SourceImage, Image: &fsm.Image{Reference: "nginx", Pull: fsm.PullMissing}}})
+	l.report("the disk is full", fsm.RestoreFailed)
+	if l.Must(t, fsm.VolumeAcceptEmpty{Project: "db", Name: "cache"}); l.project().Kept != nil {
+		t.Errorf("the backup data is still queued: %+v", l.project().Kept)
+	}
+}
+
+func TestUploadedBackupReplacesAFailingSnapshot(t *testing.T) {
+	l := restoreWithUnusedVolume(t, "n1", 2000)
+	l.startRecovery("data")
+	upload := fsm.VolumeRestore{Project: "db", Data: backupData("c", "n1", "data")}
+	l.refuse(errs.Conflict, upload)
+	l.report("damaged", fsm.RestoreFailed)
+	l.Must(t, upload)
+	if p := l.project(); !p.Restoring(p.Volumes[0]) || !l.State().Recovering(p, p.Volumes[1]) {
+		t.Errorf("the project is %+v", p)
+	}
+	if r := l.startRecovery("data"); r.Root != upload.Data.Digest {
+		t.Errorf("the restore is %+v", r)
+	}
+}
+
+func TestRecoveryDoesNotOverwriteAVolumeThatHasReturned(t *testing.T) {
+	l := newSnapshotLog(t, fsm.SnapshotPolicy{}, false)
+	report := func(id string) fsm.Body {
+		return fsm.VolumesReport{Project: "db", Node: "n1", Volumes: []fsm.FoundVolume{{Name: "data", ID: id}}}
+	}
+	// The data is queued before the upgrade to level 9.
+	l.Must(t, report("v1"), report(""), fsm.VolumeRestore{Project: "db", Data: backupData("a", "n1", "data")}, fsm.ClusterLevel{Level: fsm.Level9})
+	l.startRecovery("data")
+	l.Must(t, report("v1"))
+	l.report("", fsm.RestoreCanceled)
+	if p := l.project(); p.Kept != nil || p.Volumes[0].RestoreError != "" {
+		t.Errorf("the project is %+v", p)
+	}
+}
+
+func TestRestoreSetsAsideDataThatCannotBeSnapshotted(t *testing.T) {
+	for to, node := range map[string]string{"": "n1", "n2": "n2"} {
+		l := newSnapshotLog(t, fsm.SnapshotPolicy{}, false)
+		l.Must(t, fsm.ClusterLevel{Level: fsm.Level9}, fsm.SnapshotCreate{Project: "db"})
+		start := restoreOf(l.finish(0, "").Number)
+		start.To = to
+		l.Must(t, start)
+		l.report("", fsm.RestoreStopping)
+		l.report("", fsm.RestoreSnapshotting, "data")
+		l.finish(0, "input/output error")
+		l.report("", fsm.RestoreWriting)
+		l.report("", fsm.RestoreComplete)
+		p := l.project()
+		if r := p.Restore; r.Previous != 0 || r.SetAside != "input/output error" {
+			t.Errorf("the restore is %+v", r)
+		}
+		if len(p.StaleVolumes) != 1 || p.StaleVolumes[0].Node != "n1" || p.StaleVolumes[0].Generation == p.VolumeGeneration("data", "n1") {
+			t.Errorf("the stale volumes are %+v", p.StaleVolumes)
+		}
+		if v := p.Volumes; len(v) != 1 || v[0].Node != node || v[0].Missing != "" || v[0].Path != "/data" {
+			t.Errorf("the volumes are %+v", v)
+		}
+	}
+}

@@ -1,0 +1,60 @@
+package remote
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"kontiki/fsm"
+)
+
+// recoverLoop starts the automatic restores of missing volumes. It retries one that fails after maxRetry, and starts the
+// others meanwhile.
+func (u *Uploader) recoverLoop(ctx context.Context) {
+	tried := map[string]time.Time{}
+	for ctx.Err() == nil {
+		changed, s := u.Replica.Changed(), u.Replica.State()
+		for p := range s.Projects("") {
+			if b := nextRecovery(s, p, tried, time.Now()); b != nil {
+				if err := u.commit(ctx, b); err != nil && ctx.Err() == nil {
+					u.Logger.Warn("failed to start restoring missing volumes", "project", p.Name, "error", err)
+				}
+			}
+		}
+		await(ctx, changed)
+	}
+}
+
+// nextRecovery returns the command that starts the project's next automatic restore, or nil. It records the attempt in tried.
+func nextRecovery(s *fsm.State, p *fsm.Project, tried map[string]time.Time, now time.Time) fsm.Body {
+	if s.Level() < fsm.Level9 {
+		b, ok := s.NextRecovery(p)
+		id := fmt.Sprint(projectDir(p), b.Snapshot, b.Volume)
+		if !ok || now.Sub(tried[id]) < maxRetry {
+			return nil
+		}
+		b.ID, tried[id] = fsm.NewID(), now
+		return b
+	}
+	key := func(name, node string) string { return projectDir(p) + "/" + node + "/" + name }
+	pending := s.PendingRecoveries(p)
+	i := slices.IndexFunc(pending, func(r fsm.VolumeRecord) bool { return r.RestoreError == "" })
+	for j, r := range pending {
+		switch at, known := tried[key(r.Name, r.Node)]; {
+		case r.RestoreError == "":
+		case !known: // the delay starts when the failure is first seen
+			tried[key(r.Name, r.Node)] = now
+		case i < 0 && now.Sub(at) >= maxRetry:
+			i = j
+		}
+	}
+	if i < 0 {
+		return nil
+	}
+	r := pending[i]
+	for _, name := range s.VolumeGroup(p, r.Node, []string{r.Name}) {
+		delete(tried, key(name, r.Node))
+	}
+	return fsm.RecoveryStart{ID: fsm.NewID(), Project: p.Name, Volume: r.Name, Node: r.Node}
+}
