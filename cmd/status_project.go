@@ -57,6 +57,10 @@ func (s *statusCmd) project(ctx context.Context, c *client.Client, name string) 
 				rows = append(rows, []string{"volume", fmt.Sprintf("%s on %s: %s", v.Name, v.Node, describeSnapshot(v))})
 			}
 		}
+		snapshots, _ := c.Snapshots(ctx, name) // best effort, too
+		if schedule := describeSchedule(snapshots); schedule != "" {
+			rows = append(rows, []string{"snapshots", schedule})
+		}
 	}
 	if out.Active != nil && out.Active.Listens() {
 		if link, err := projectLink(ctx, c, name); err == nil { // best effort: the status is useful without it

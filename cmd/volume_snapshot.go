@@ -139,6 +139,7 @@ func (a *app) showSnapshots(project string, all api.Snapshots) error {
 	}
 	if len(all.Items) == 0 {
 		a.say("Project %s has no snapshots.\n  next: kontiki volume snapshot %[1]s", project)
+		a.saySchedule(all)
 		return nil
 	}
 	var rows [][]string
@@ -152,6 +153,7 @@ func (a *app) showSnapshots(project string, all api.Snapshots) error {
 	if err := a.table([]string{"snapshot", "age", "trigger", "status", "node", "volumes", "size", "added?", "copies"}, rows); err != nil {
 		return err
 	}
+	a.saySchedule(all)
 	if last := all.Items[len(all.Items)-1]; last.Error != "" {
 		a.say("\nSnapshot %d failed: %s", last.Number, last.Error)
 	}
@@ -162,6 +164,25 @@ func (a *app) showSnapshots(project string, all api.Snapshots) error {
 		a.say("\nRestore of %s", describeRestore(r))
 	}
 	return nil
+}
+
+func (a *app) saySchedule(all api.Snapshots) {
+	if schedule := describeSchedule(all); schedule != "" {
+		a.say("\nSnapshots: %s", schedule)
+	}
+}
+
+// describeSchedule describes a project's snapshot schedule, or says how to add one. It returns "" if snapshots are turned off.
+func describeSchedule(all api.Snapshots) string {
+	switch {
+	case all.Default:
+		return "hourly and before each migration (default)"
+	case all.Every > 0:
+		return "every " + all.Every.Std().String()
+	case all.Hint != "":
+		return "not scheduled; " + all.Hint
+	}
+	return ""
 }
 
 func describeRestore(r *fsm.Restore) string {

@@ -106,3 +106,9 @@ func (d *Deployment) keepProtection(p *Project, live *Deployment) {
 		d.SetBy[key] = live.SetBy[key]
 	}
 }
+
+// RollsBack reports whether d returns to an earlier deployment, as opposed to promoting a preview or redeploying the live one.
+func (s *State) RollsBack(d *Deployment) bool {
+	p := s.Project(d.Project)
+	return p != nil && d.RollbackOf != "" && d.RollbackOf != p.Active && !s.Promotes(d)
+}

@@ -32,6 +32,12 @@ func snapshotsOf(state *fsm.State, project string, numbers []uint64) api.Snapsho
 		if p.Restore != nil && p.Restore.Move == nil {
 			out.Restore = p.Restore
 		}
+		if live := state.ActiveOf(p); live != nil && !fsm.IsPreviewName(project) && len(state.ExpectedVolumes(p)) > 0 {
+			out.Every, out.Default = state.SnapshotPolicy(p).Every, p.SnapshotsByDefault(live.Spec)
+			if out.Every == 0 && !live.Spec.Snapshots.Off {
+				out.Hint = `to protect the volumes, add "snapshots: 1h" to kontiki.yaml and redeploy`
+			}
+		}
 		if out.S3 = state.Settings().SnapshotsTo != ""; out.S3 {
 			out.UploadError = p.SnapshotUploadError
 		}

@@ -3,23 +3,58 @@ package agent
 import (
 	"context"
 	"fmt"
+	"time"
 
+	"kontiki/errs"
 	"kontiki/fsm"
 )
 
-// snapshotFirst snapshots the project's volumes and waits for the result, if the deployment enables snapshots. It is
-// called before a deployment runs a migration or replaces a container that has volumes. Restarts, starts and scaling
-// need no snapshot, because they run no new code.
+// maxOptionalWait limits how long a deployment waits for a snapshot that it can do without.
+const maxOptionalWait = 10 * time.Minute
+
+// snapshotFirst snapshots the project's volumes and waits for the result. With a configured schedule, it does so before a
+// deployment runs a migration or replaces a container that has volumes; by default, only before a migration. Restarts, starts
+// and scaling need no snapshot, because they run no new code.
 func (a *Agent) snapshotFirst(ctx context.Context, d *fsm.Deployment, log *stepLog) error {
 	s := a.cfg.Replica.State()
-	owner := s.Owner(d)
-	if a.cfg.Apps.Snapshot == nil || owner == nil || d.Status != fsm.StatusRunning || d.Preview || owner.Operation != "" || !owner.Spec.Snapshots.Enabled() ||
-		!d.HasVolumes() && s.TaskCount(d) == 0 {
+	p, owner := s.Project(d.Project), s.Owner(d)
+	if a.cfg.Apps.Snapshot == nil || p == nil || owner == nil || d.Status != fsm.StatusRunning || d.Preview || owner.Operation != "" {
 		return nil
 	}
+	switch {
+	case p.SnapshotsByDefault(owner.Spec) && d.Tasks.Done < s.TaskCount(d) && len(s.ExpectedVolumes(p)) > 0:
+		return a.trySnapshot(ctx, p, owner, log)
+	case !owner.Spec.Snapshots.Enabled() || !d.HasVolumes() && s.TaskCount(d) == 0:
+		return nil
+	case s.RollsBack(owner): // a full disk must not keep a broken deployment live
+		return a.trySnapshot(ctx, p, owner, log)
+	}
+	return a.snapshot(ctx, owner, log)
+}
+
+func (a *Agent) snapshot(ctx context.Context, owner *fsm.Deployment, log *stepLog) error {
 	numbers, err := a.cfg.Apps.Snapshot(ctx, owner)
 	for _, n := range numbers {
 		log.line("info", fmt.Sprintf("created snapshot %d of the project's volumes", n))
 	}
 	return err
+}
+
+// trySnapshot is like snapshot, but only warns of a failure. It leaves at least half of the phase's time to the deployment.
+func (a *Agent) trySnapshot(ctx context.Context, p *fsm.Project, owner *fsm.Deployment, log *stepLog) error {
+	s, wait := a.cfg.Replica.State(), maxOptionalWait
+	for _, r := range s.ExpectedVolumes(p) {
+		if n := s.Node(r.Node); n == nil || n.State != fsm.NodeReady {
+			log.line("info", fmt.Sprintf("warning: continuing without a snapshot of volume %s: node %s is not ready", r.Name, r.Node))
+		}
+	}
+	if deadline, ok := ctx.Deadline(); ok {
+		wait = min(wait, time.Until(deadline)/2)
+	}
+	limited, cancel := context.WithTimeout(ctx, wait)
+	defer cancel()
+	if err := a.snapshot(limited, owner, log); err != nil && ctx.Err() == nil {
+		log.line("info", "warning: continuing without a snapshot: "+errs.From(err).Message)
+	}
+	return ctx.Err()
 }

@@ -84,7 +84,7 @@ func versionKeys() []key {
 		{name: "volumes", form: "list of name:/path[:ro]", doc: "Named volumes. They are stored on one node: the service runs only there, and is unavailable while that node is down. The old container stops before the new one starts, unless overlap is set.",
 			set: volumes},
 		{name: "snapshots", form: "duration or mapping", keys: snapshotKeys(),
-			doc: "Take scheduled snapshots of all volumes. A snapshot is also taken before a deployment runs a migration or replaces a container that has volumes. A plain duration, such as 1h, sets the interval. Default: off."},
+			doc: "Take scheduled snapshots of all volumes. A snapshot is also taken before a deployment runs a migration or replaces a container that has volumes. A plain duration, such as 1h, sets the interval, and off disables snapshots. Default: hourly and before each migration, without ever failing a deployment; off for previews and for projects created before feature level 9."},
 		{name: "failover", form: "duration or mapping", keys: failoverKeys(),
 			doc: "If a node is lost, its services with volumes are restarted from a snapshot on another node. With failover enabled, these services stop if their node loses contact with the majority of the cluster. A plain duration, such as 5m, sets max_loss: how much recent data a failover may lose. Default: off."},
 		{name: "image_volumes", form: "keep or fresh", doc: "Whether data in the image's VOLUME paths persists. With \"keep\", the data persists until the project is deleted, like a named volume. With \"fresh\", each container starts with the image's files. Default: \"keep\" for one replica, \"fresh\" for several replicas and for previews.",

@@ -247,6 +247,9 @@ func (p *Project) check(file string, root *item) error {
 			return at(file, root, "project", err)
 		}
 	}
+	if s := p.Spec.Snapshots; s != nil && s.Hook == nil {
+		s.Off = false // an empty policy means the same, and older servers reject this field
+	}
 	if access := root.get("access"); access != nil && (p.Spec.Edge == nil || p.Spec.Edge.Access == nil || !p.Spec.Edge.Access.Restricted()) {
 		return bad(file, access.line, "access", `list the allowed users or networks, or remove "access" to make the project public`, "must list at least one user or network; otherwise the project would be public")
 	}

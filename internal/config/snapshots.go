@@ -11,7 +11,7 @@ func snapshotKeys() []key {
 	hook := func(p *Project) *fsm.SnapshotHook { return orNew(&policy(p).Hook) }
 	return []key{
 		{name: "every", form: "duration or off", doc: "Interval between snapshots, at least 1m.",
-			set: value(parseDurationOrOff, func(p *Project, v fsm.Millis) { policy(p).Every = v })},
+			set: value(parseDurationOrOff, func(p *Project, v fsm.Millis) { policy(p).Every, policy(p).Off = v, v == 0 })},
 		{name: "max_pause", form: "duration", doc: "Maximum time that containers are paused for a snapshot. If it is exceeded, the snapshot fails. Default 10s.",
 			set: value(parseDuration, func(p *Project, v fsm.Millis) { policy(p).MaxPause = v })},
 		{name: "keep_hourly", form: "number", doc: "Number of hourly snapshots to keep (the newest scheduled one of each hour). Default 24.",

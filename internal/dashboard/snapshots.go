@@ -22,6 +22,8 @@ type volumesPage struct {
 	Failover    *fsm.Failover
 	MaxLoss     fsm.Millis // 0 unless failover is automatic
 	UploadError string     // why snapshots cannot be stored in S3
+	Every       fsm.Millis // the snapshot interval, or 0
+	ByDefault   bool       // whether that is the default schedule
 	ToMove      *movePlan  // nil unless the form is open
 	// ToRestore and ToDelete are the snapshot whose confirmation form is open.
 	ToRestore, ToDelete *fsm.VolumeSnapshot
@@ -68,7 +70,8 @@ func projectVolumes(v *request) (view, error) {
 	}
 	slices.Reverse(snapshots.Items)
 	p := &volumesPage{Project: v.PathValue("project"), Volumes: volumes.Items, Stale: volumes.Stale, Snapshots: snapshots.Items, Restore: snapshots.Restore,
-		Move: volumes.Move, Failover: project.Failover, MaxLoss: live.Spec.Failover.MaxLoss, UploadError: snapshots.UploadError}
+		Move: volumes.Move, Failover: project.Failover, MaxLoss: live.Spec.Failover.MaxLoss, UploadError: snapshots.UploadError,
+		Every: snapshots.Every, ByDefault: snapshots.Default}
 	if q := v.URL.Query(); q.Get("move") != "" {
 		p.ToMove = v.planMove(q.Get("move"), q.Get("from"))
 	}

@@ -11,7 +11,7 @@ import (
 // snapshotGrace is how long a scheduled snapshot may take to be created and copied to another node.
 const snapshotGrace = fsm.Time(30 * 60_000)
 
-// snapshotAlerts returns alerts for restores that cannot finish, and for scheduled snapshots that fail or are overdue.
+// snapshotAlerts returns alerts for restores that cannot finish, volumes that shrank, and scheduled snapshots that fail or are overdue.
 func (o View) snapshotAlerts() (out []api.Alert) {
 	for p := range o.State.Projects("") {
 		hint := "see kontiki volume snapshots " + p.Name
@@ -23,6 +23,7 @@ func (o View) snapshotAlerts() (out []api.Alert) {
 			out = append(out, api.Alert{Severity: api.SeverityWarning, Kind: "snapshot_upload_failing", Object: p.Name, Project: p.Name, Hint: hint,
 				Message: fmt.Sprintf("snapshots of project %s cannot be stored in S3: %s", p.Name, p.SnapshotUploadError)})
 		}
+		out = append(out, o.shrinkAlerts(p)...)
 		if !o.State.SnapshotPolicy(p).Enabled() || p.Restore.Active() {
 			continue
 		}

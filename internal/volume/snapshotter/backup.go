@@ -56,7 +56,7 @@ func (m *Snapshotter) exportTemporary(ctx context.Context, project string, names
 	}
 	s := m.Replica.State()
 	if p := s.Project(project); p != nil {
-		if policy := s.SnapshotPolicy(p); policy.Enabled() && policy.Hook == nil {
+		if policy := s.SnapshotPolicy(p); policy.Enabled() && policy.Hook == nil && !p.SnapshotsByDefault(s.ActiveOf(p).Spec) {
 			maxPause = policy.MaxPause.Std()
 		}
 	}

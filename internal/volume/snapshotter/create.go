@@ -17,38 +17,11 @@ import (
 // scanRetries is how often a snapshot starts over, for example because a container started during the pause.
 const scanRetries = 2
 
-// retryFailed is how long a failed snapshot delays the next scheduled one, unless the interval is shorter.
-const retryFailed = fsm.Millis(10 * 60_000)
-
-// retryAbandoned is how long a snapshot that kept killing its node delays the next scheduled one.
-const retryAbandoned = fsm.Time(60 * 60_000)
-
-// due reports whether a node should create a scheduled snapshot of a project.
-func due(s *fsm.State, p *fsm.Project, node string, now fsm.Time) bool {
-	policy, n := s.SnapshotPolicy(p), s.Node(node)
-	if !policy.Enabled() || p.Restore.Active() || len(p.Kept) > 0 || n == nil || n.State != fsm.NodeReady || len(s.SnapshotVolumes(p, node)) == 0 {
-		return false
-	}
-	for _, v := range slices.Backward(s.VolumeSnapshots(p.Name)) {
-		if v.Node != node || v.Trigger != fsm.SnapshotSchedule {
-			continue
-		}
-		if v.Abandoned() {
-			return now >= v.FinishedAt+retryAbandoned
-		}
-		if v.Status == fsm.SnapshotFailed {
-			return now >= v.FinishedAt+fsm.Time(min(policy.Every, retryFailed))
-		}
-		return v.Status == fsm.SnapshotComplete && now >= v.CreatedAt+fsm.Time(policy.Every)
-	}
-	return true
-}
-
 // create creates a pending snapshot and reports the result. If the node stops first, it starts over after the restart.
 func (m *Snapshotter) create(ctx context.Context, v *fsm.VolumeSnapshot) error {
 	ctx, cancel := m.while(ctx, func(s *fsm.State) bool {
 		now := s.VolumeSnapshot(v.Project, v.Number)
-		return now != nil && now.Ref() == v.Ref()
+		return now != nil && now.Ref() == v.Ref() && now.Error != tooSlow
 	})
 	defer cancel()
 	seen := time.Now()
@@ -156,34 +129,4 @@ func (m *Snapshotter) checkVolumes(ctx context.Context, v *fsm.VolumeSnapshot) e
 		}
 	}
 	return nil
-}
-
-// BeforeDeployment snapshots the project's volumes once per deployment, and waits until that is done. d must not be a
-// child. It returns the numbers of the snapshots.
-func (m *Snapshotter) BeforeDeployment(ctx context.Context, d *fsm.Deployment) ([]uint64, error) {
-	result, err := m.commit(ctx, fsm.SnapshotOrder{Project: d.Project, Deployment: d.ID})
-	if err != nil {
-		return nil, err
-	}
-	var created fsm.SnapshotsCreated
-	if err := result.Decode(&created); err != nil {
-		return nil, err
-	}
-	for waiting := created.Numbers; len(waiting) > 0; {
-		changed, s := m.Replica.Changed(), m.Replica.State()
-		switch v := s.VolumeSnapshot(d.Project, waiting[0]); {
-		case v == nil || v.Status == fsm.SnapshotComplete:
-			waiting = waiting[1:]
-		case v.Status == fsm.SnapshotFailed && v.Hook != nil:
-			return m.BeforeDeployment(ctx, d) // the next request pauses the service instead
-		case v.Status == fsm.SnapshotFailed:
-			return nil, errs.New(errs.Conflict, "failed to create the pre-deployment snapshot: %s", v.Error).
-				WithHint("fix the cause and redeploy, or set \"snapshots: off\" to deploy without a snapshot")
-		case ctx.Err() != nil:
-			return nil, ctx.Err()
-		default:
-			awaitChange(ctx, changed, retryDelay)
-		}
-	}
-	return created.Numbers, nil
 }

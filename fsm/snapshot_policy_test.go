@@ -1,0 +1,167 @@
+package fsm_test
+
+import (
+	"slices"
+	"strings"
+	"testing"
+
+	"kontiki/api"
+	"kontiki/fsm"
+	"kontiki/fsm/fsmtest"
+)
+
+const oneHour = 3_600_000
+
+// newPolicyLog returns a cluster at the given level, without projects.
+func newPolicyLog(t *testing.T, level fsm.Level) snapshotLog {
+	var nodes []fsm.Node
+	for _, id := range []string{"n1", "n2", "n3"} {
+		nodes = append(nodes, fsm.Node{ID: id, ClusterAddr: id + ":1", Engine: fsm.EngineDocker})
+	}
+	l := snapshotLog{fsmtest.New(t, fsm.DefaultSettings(), nodes...), t}
+	l.Must(t, fsm.ClusterLevel{Level: level}, fsm.NodeStatus{ID: "n2", State: fsm.NodeReady}, fsm.NodeStatus{ID: "n3", State: fsm.NodeReady})
+	return l
+}
+
+// deployWith deploys the project "db" with a volume, and returns the deployment's ID.
+func (l snapshotLog) deployWith(spec api.Spec) string {
+	l.t.Helper()
+	spec.Volumes = []fsm.Volume{{Name: "data", Path: "/data"}}
+	l.DeployImage(l.t, "db", "n1", spec.WithDefaults())
+	return l.project().Active
+}
+
+// snapshotAfter orders a snapshot and completes it with the given size, that many hours from now.
+func (l snapshotLog) snapshotAfter(hours fsm.Time, order fsm.SnapshotOrder, size int64) {
+	l.t.Helper()
+	order.Project = "db"
+	l.Must(l.t, order)
+	cmd := fsm.NewCommand(fsm.SnapshotReport{Ref: l.State().VolumeSnapshot("db", l.project().LastSnapshot).Ref(),
+		Root: "sha256:" + strings.Repeat("a", 64), Size: size, Sizes: map[string]int64{"data": size}}, "test")
+	cmd.Time += hours * oneHour
+	if r := l.Append(cmd)[0]; r.Err != nil {
+		l.t.Fatal(r.Err)
+	}
+}
+
+func TestDefaultSnapshotPolicy(t *testing.T) {
+	hook := &fsm.SnapshotHook{Command: []string{"dump"}, Volume: "data"}
+	for name, c := range map[string]struct {
+		created fsm.Level
+		policy  *fsm.SnapshotPolicy
+		every   fsm.Millis
+	}{
+		"new project":            {fsm.Level9, nil, oneHour},
+		"off":                    {fsm.Level9, &fsm.SnapshotPolicy{}, 0},
+		"configured":             {fsm.Level9, &fsm.SnapshotPolicy{Every: 60_000}, 60_000},
+		"only a hook":            {fsm.Level9, &fsm.SnapshotPolicy{Hook: hook}, oneHour},
+		"off with a hook":        {fsm.Level9, &fsm.SnapshotPolicy{Hook: hook, Off: true}, 0},
+		"existing project":       {fsm.Level8, nil, 0},
+		"off during the upgrade": {fsm.Level8, &fsm.SnapshotPolicy{}, 0},
+	} {
+		l := newPolicyLog(t, c.created)
+		spec := api.Spec{Snapshots: c.policy}
+		if needs := spec.WithDefaults().Needs(); needs > fsm.Level8 {
+			t.Errorf("%s: the spec needs level %d", name, needs)
+		}
+		l.deployWith(spec)
+		if c.created < fsm.Level9 {
+			if l.State().ActiveOf(l.project()).Spec.Snapshots.Off {
+				t.Errorf("%s: a field of level 9 was stored at level 8", name)
+			}
+			l.Must(t, fsm.ClusterLevel{Level: fsm.Level9})
+			l.deployWith(spec)
+		}
+		if got := l.State().SnapshotPolicy(l.project()).Every; got != c.every {
+			t.Errorf("%s: the interval is %d, want %d", name, got, c.every)
+		}
+	}
+}
+
+func TestRollbackKeepsProtection(t *testing.T) {
+	off, slow := api.Spec{Snapshots: &fsm.SnapshotPolicy{}}, api.Spec{Snapshots: &fsm.SnapshotPolicy{Every: 24 * oneHour}}
+	hooked := api.Spec{Snapshots: &fsm.SnapshotPolicy{Hook: &fsm.SnapshotHook{Command: []string{"dump"}, Volume: "data"}}}
+	failover := api.Spec{Snapshots: &fsm.SnapshotPolicy{Every: 60_000, KeepDaily: 30}, Failover: &fsm.FailoverPolicy{MaxLoss: 300_000}}
+	for name, c := range map[string]struct {
+		level              fsm.Level
+		target, live, want api.Spec
+	}{
+		"schedule and failover": {fsm.Level9, api.Spec{}, failover, failover},
+		"to off":                {fsm.Level9, off, slow, slow},
+		"to a longer interval":  {fsm.Level9, slow, failover, failover},
+		"to a hook":             {fsm.Level9, hooked, failover, failover},
+		"default to off":        {fsm.Level9, off, api.Spec{}, api.Spec{}},
+		"off to a schedule":     {fsm.Level9, slow, off, slow},
+		"level 8":               {fsm.Level8, api.Spec{}, failover, api.Spec{}},
+	} {
+		l := newPolicyLog(t, c.level)
+		target := l.deployWith(c.target)
+		l.deployWith(c.live)
+		id := fsm.NewID()
+		l.Must(t, fsm.DeploymentRollback{ID: id, Project: "db", Target: target})
+		d, want := l.State().Deployment(id), c.want.WithDefaults()
+		if d.Spec.Snapshots != want.Snapshots || d.Spec.Failover != want.Failover || !l.State().RollsBack(d) {
+			t.Errorf("%s: the rollback has %+v and %+v", name, d.Spec.Snapshots, d.Spec.Failover)
+		}
+	}
+}
+
+// Retrying a failing migration must not delete the snapshot from before its first attempt.
+func TestSafetySnapshotsHaveAMinimumAge(t *testing.T) {
+	for _, level := range []fsm.Level{fsm.Level8, fsm.Level9} {
+		l := newPolicyLog(t, level)
+		attempt := func(hours fsm.Time) { l.snapshotAfter(hours, fsm.SnapshotOrder{Deployment: l.deployWith(api.Spec{})}, 1) }
+		for range 7 {
+			attempt(0)
+		}
+		attempt(47)
+		if kept := l.State().VolumeSnapshot("db", 1) != nil; kept != (level == fsm.Level9) {
+			t.Fatalf("level %d: the first snapshot is kept: %t", level, kept)
+		}
+		if level == fsm.Level9 {
+			l.Must(t, fsm.SnapshotDelete{Project: "db", Number: 2}) // an operator may free the space
+		}
+		attempt(49)
+		if n := len(l.State().VolumeSnapshots("db")); n != 5 {
+			t.Errorf("level %d: %d snapshots are left after 49 hours, want 5", level, n)
+		}
+	}
+}
+
+func TestSnapshotBeforeAShrinkIsKept(t *testing.T) {
+	const mib = 1 << 20
+	scheduled := fsm.SnapshotOrder{Node: "n1"}
+	for _, c := range []struct {
+		level         fsm.Level
+		before, after int64
+		kept          bool
+	}{
+		{fsm.Level9, 100 * mib, 49 * mib, true}, {fsm.Level9, 100 * mib, 50 * mib, false},
+		{fsm.Level9, 100, 0, true}, {fsm.Level9, 100, 1, false}, {fsm.Level9, 0, 0, false},
+		{fsm.Level8, 100 * mib, 0, false},
+	} {
+		l := newPolicyLog(t, c.level)
+		l.deployWith(api.Spec{Snapshots: &fsm.SnapshotPolicy{Every: 60_000, KeepHourly: 1, KeepDaily: 1, KeepWeekly: 1}})
+		l.snapshotAfter(0, scheduled, c.before)
+		for range 6 {
+			l.snapshotAfter(29*24, scheduled, c.after)
+		}
+		if kept := l.State().VolumeSnapshot("db", 1) != nil; kept != c.kept {
+			t.Errorf("%+v: kept is %t", c, kept)
+		}
+		if l.snapshotAfter(60*24, scheduled, c.after); l.State().VolumeSnapshot("db", 1) != nil {
+			t.Errorf("%+v: the snapshot is kept for more than 30 days", c)
+		}
+	}
+}
+
+func TestRoutineShrinksKeepFewSnapshots(t *testing.T) {
+	l := newPolicyLog(t, fsm.Level9)
+	l.deployWith(api.Spec{})
+	for i := range int64(40) {
+		l.snapshotAfter(0, fsm.SnapshotOrder{Node: "n1"}, i%2)
+	}
+	if held := slices.DeleteFunc(l.State().VolumeSnapshots("db"), func(v *fsm.VolumeSnapshot) bool { return v.Shrunk == nil }); len(held) != 10 || held[0].Number != 2 {
+		t.Errorf("%d snapshots are held, want the first 10", len(held))
+	}
+}

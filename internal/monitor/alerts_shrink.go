@@ -1,0 +1,34 @@
+package monitor
+
+import (
+	"fmt"
+
+	"kontiki/api"
+	"kontiki/fsm"
+	"kontiki/internal/base/bytesize"
+)
+
+// shrinkAlertFor is how long a volume's loss of content is reported. It may have been intended, so the alert ends by itself.
+const shrinkAlertFor = fsm.Time(48 * 60 * 60_000)
+
+// shrinkAlerts returns an alert for each volume that recently lost most of its content. It names the oldest snapshot that
+// precedes such a loss, which has the most data.
+func (o View) shrinkAlerts(p *fsm.Project) (out []api.Alert) {
+	if p.LastSnapshot == 0 {
+		return nil
+	}
+	reported := map[string]bool{}
+	for _, v := range o.State.VolumeSnapshots(p.Name) {
+		for _, x := range v.Shrunk {
+			if reported[x.Volume] || o.now() >= x.At+shrinkAlertFor || !o.State.StillShrunk(v, x.Volume) {
+				continue
+			}
+			reported[x.Volume] = true
+			out = append(out, api.Alert{Severity: api.SeverityWarning, Kind: "volume_shrunk", Object: p.Name + "/" + x.Volume, Project: p.Name,
+				Message: fmt.Sprintf("volume %s of project %s shrank from %s to %s after snapshot %d, which is kept until %s", x.Volume, p.Name,
+					bytesize.Format(v.Sizes[x.Volume]), bytesize.Format(x.Size), v.Number, x.KeptUntil().Std().Format("2006-01-02")),
+				Hint: fmt.Sprintf("if data was lost, restore it: kontiki volume restore %s --snapshot %d --volume %s", p.Name, v.Number, x.Volume)})
+		}
+	}
+	return out
+}

@@ -1,0 +1,47 @@
+package monitor
+
+import (
+	"strings"
+	"testing"
+
+	"kontiki/api"
+	"kontiki/fsm"
+	"kontiki/fsm/fsmtest"
+)
+
+// The cluster has one node, so this also checks that the default schedule raises no alert about missing copies.
+func TestShrinkAlert(t *testing.T) {
+	log := fsmtest.New(t, fsm.DefaultSettings(), fsm.Node{ID: "n1", ClusterAddr: "n1:1", Engine: fsm.EngineDocker})
+	log.Must(t, fsm.ClusterLevel{Level: fsm.Level9})
+	log.DeployImage(t, "db", "n1", api.Spec{Volumes: []fsm.Volume{{Name: "data", Path: "/data"}}}.WithDefaults())
+	snapshot := func(size int64) {
+		log.Must(t, fsm.SnapshotOrder{Project: "db", Node: "n1"})
+		s := log.State()
+		log.Must(t, fsm.SnapshotReport{Ref: s.VolumeSnapshot("db", s.Project("db").LastSnapshot).Ref(), Root: aDigest, Sizes: map[string]int64{"data": size}})
+	}
+	want := func(hint string) {
+		t.Helper()
+		got := View{State: log.State(), Now: fsm.Now() + 80*60_000}.snapshotAlerts()
+		if hint == "" && len(got) > 0 || hint != "" && (len(got) != 1 || got[0].Kind != "volume_shrunk" || !strings.Contains(got[0].Hint, hint)) {
+			t.Errorf("got %+v, want the hint %q", got, hint)
+		}
+	}
+	want("")
+	snapshot(100 << 20)
+	want("")
+	snapshot(10 << 20)
+	want("kontiki volume restore db --snapshot 1 --volume data")
+	snapshot(0)
+	want("--snapshot 1 ")
+	if got := (View{State: log.State(), Now: fsm.Now() + shrinkAlertFor + 60_000}).shrinkAlerts(log.State().Project("db")); len(got) > 0 {
+		t.Errorf("after 48 hours, got %+v", got)
+	}
+	snapshot(90 << 20)
+	want("")
+	snapshot(0)
+	want("--snapshot 4 ")
+	for _, number := range []uint64{1, 2, 4} {
+		log.Must(t, fsm.SnapshotDelete{Project: "db", Number: number})
+	}
+	want("")
+}

@@ -1,0 +1,98 @@
+package snapshotter
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"kontiki/errs"
+	"kontiki/fsm"
+)
+
+// firstDefaultDelay is the age at which a project gets its first snapshot by default. Until then, its services are usually
+// still initializing their volumes, and a snapshot would leave them unprotected for a whole interval.
+const firstDefaultDelay = fsm.Time(5 * 60_000)
+
+// retryFailed is how long a failed snapshot delays the next scheduled one, unless the interval is shorter.
+const retryFailed = fsm.Millis(10 * 60_000)
+
+// retryAbandoned is how long a snapshot that kept killing its node delays the next scheduled one.
+const retryAbandoned = fsm.Time(60 * 60_000)
+
+// due reports whether a node should create a scheduled snapshot of a project.
+func due(s *fsm.State, p *fsm.Project, node string, now fsm.Time) bool {
+	policy, n := s.SnapshotPolicy(p), s.Node(node)
+	if !policy.Enabled() || p.Restore.Active() || len(p.Kept) > 0 || n == nil || n.State != fsm.NodeReady || len(s.SnapshotVolumes(p, node)) == 0 {
+		return false
+	}
+	for _, v := range slices.Backward(s.VolumeSnapshots(p.Name)) {
+		if v.Node != node || v.Trigger != fsm.SnapshotSchedule {
+			continue
+		}
+		if v.Abandoned() {
+			return now >= v.FinishedAt+retryAbandoned
+		}
+		if v.Status == fsm.SnapshotFailed {
+			return now >= v.FinishedAt+fsm.Time(min(policy.Every, retryFailed))
+		}
+		return v.Status == fsm.SnapshotComplete && now >= v.CreatedAt+fsm.Time(policy.Every)
+	}
+	return !p.SnapshotsByDefault(s.ActiveOf(p).Spec) || now >= p.CreatedAt+firstDefaultDelay
+}
+
+// BeforeDeployment snapshots the project's volumes once per deployment, and waits until that is done. d must not be a
+// child. It returns the numbers of the snapshots. Those that are pending at the deadline of ctx fail.
+func (m *Snapshotter) BeforeDeployment(ctx context.Context, d *fsm.Deployment) ([]uint64, error) {
+	result, err := m.commit(ctx, fsm.SnapshotOrder{Project: d.Project, Deployment: d.ID})
+	if err != nil {
+		return nil, err
+	}
+	var created fsm.SnapshotsCreated
+	if err := result.Decode(&created); err != nil {
+		return nil, err
+	}
+	for waiting := created.Numbers; len(waiting) > 0; {
+		changed, s := m.Replica.Changed(), m.Replica.State()
+		switch v := s.VolumeSnapshot(d.Project, waiting[0]); {
+		case v == nil || v.Status == fsm.SnapshotComplete:
+			waiting = waiting[1:]
+		case v.Status == fsm.SnapshotFailed && v.Hook != nil:
+			return m.BeforeDeployment(ctx, d) // the next request pauses the service instead
+		case v.Status == fsm.SnapshotFailed:
+			return nil, notCreated(v.Error).WithHint("fix the cause and redeploy, or set \"snapshots: off\" to deploy without a snapshot")
+		case errors.Is(ctx.Err(), context.DeadlineExceeded):
+			return nil, m.abandon(ctx, d.Project, waiting)
+		case ctx.Err() != nil:
+			return nil, ctx.Err()
+		default:
+			awaitChange(ctx, changed, retryDelay)
+		}
+	}
+	return created.Numbers, nil
+}
+
+// tooSlow is the error of a snapshot that its deployment stopped waiting for.
+const tooSlow = "the snapshot took longer than the deployment could wait"
+
+// abandonTimeout limits the time for reporting tooSlow.
+const abandonTimeout = 10 * time.Second
+
+// abandon fails those of the snapshots that are still pending. If they finished later, they would claim to be from before a
+// migration whose changes they contain.
+func (m *Snapshotter) abandon(ctx context.Context, project string, numbers []uint64) error {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), abandonTimeout)
+	defer cancel()
+	for _, number := range numbers {
+		if v := m.Replica.State().VolumeSnapshot(project, number); v != nil && v.Status == fsm.SnapshotPending {
+			if err := m.report(ctx, fsm.SnapshotReport{Ref: v.Ref(), Error: tooSlow}); err != nil {
+				return err
+			}
+		}
+	}
+	return notCreated(tooSlow)
+}
+
+func notCreated(reason string) *errs.Error {
+	return errs.New(errs.Conflict, "failed to create the pre-deployment snapshot: %s", reason)
+}
