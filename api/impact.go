@@ -13,6 +13,8 @@ type NodeImpact struct {
 	FailedDeployments []DeploymentImpact `json:"failed_deployments"`
 	// Volumes lists the volumes on the node. All data written after a volume's ReplicatedSnapshot is at risk.
 	Volumes []Volume `json:"volumes"`
+	// Warnings lists the newer snapshots that a failover would skip, and the migrations that it would undo.
+	Warnings []string `json:"warnings,omitempty"`
 }
 
 // QuorumImpact reports whether the cluster keeps its quorum. Without a quorum, nothing is rescheduled.

@@ -23,6 +23,16 @@ type CreateSnapshot struct {
 	MaxPause fsm.Millis `json:"max_pause,omitempty"`
 	// NoHook pauses the containers and copies all volumes, instead of running the project's snapshot hook.
 	NoHook bool `json:"no_hook,omitempty"`
+	// Stale snapshots this stale volume and those that were set aside with it, instead of the current data. Export or restore
+	// the snapshot to recover their data.
+	Stale *StaleVolumeRef `json:"stale,omitempty"`
+}
+
+// StaleVolumeRef identifies a stale volume of a project.
+type StaleVolumeRef struct {
+	Name       string `json:"name"`
+	Node       string `json:"node"`
+	Generation uint64 `json:"generation"`
 }
 
 // RestoreSnapshot is the request to restore volumes from a snapshot.

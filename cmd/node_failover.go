@@ -175,6 +175,9 @@ func renderFailover(node string, plans []fsm.FailoverPlan) string {
 		}
 		lines = append(lines, fmt.Sprintf("  ~ %s: restore %s on node %s from snapshot %d, created at %s (%s)", p.Project, strings.Join(p.Volumes, ", "), p.To,
 			p.Snapshot.Number, p.Snapshot.Instant().Std().Local().Format(time.DateTime), age(p.Snapshot.Instant())))
+		for _, warning := range p.Warnings() {
+			lines = append(lines, "    ! "+warning)
+		}
 	}
 	return strings.Join(lines, "\n")
 }
@@ -191,6 +194,7 @@ func failoverRows(p api.Project, live *fsm.Deployment) (rows [][]string) {
 	text := fmt.Sprintf("%s to %s from snapshot %d, %s: %s", f.From, f.To, f.Snapshot, age(f.CreatedAt), f.Phase)
 	if f.Phase == fsm.FailoverComplete {
 		text += "; writes after " + f.SnapshotAt.Std().Local().Format(time.DateTime) + " were lost"
+		text = strings.Join(append([]string{text}, f.Warnings()...), "; ")
 	} else if f.Error != "" {
 		text += ": " + f.Error
 	}

@@ -62,6 +62,9 @@ func (a *app) showImpact(impact api.NodeImpact) error {
 	for _, d := range impact.FailedDeployments {
 		summary = append(summary, []string{"deployment", fmt.Sprintf("#%d of project %s would fail: %s", d.Number, d.Project, d.Reason)})
 	}
+	for _, warning := range impact.Warnings {
+		summary = append(summary, []string{"failover", warning})
+	}
 	return cmp.Or(a.table(nil, summary),
 		a.nextTable([]string{"project", "service", "outcome", "details"}, services),
 		a.nextTable([]string{"project", "volume", "size?", "copies", "at risk"}, volumes))

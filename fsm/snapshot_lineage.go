@@ -179,7 +179,7 @@ func (t *tx) adoptLineages() {
 			switch {
 			case done && r.Source == "" && v.Number == r.Snapshot:
 			case v.Trigger == SnapshotRestore && (r == nil || done || v.Number != r.Previous),
-				restored && v.CreatedAt < r.CreatedAt && (r.Source != "" || v.Number > r.Snapshot),
+				restored && (v.Number < r.Previous || v.CreatedAt < r.CreatedAt) && (r.Source != "" || v.Number > r.Snapshot),
 				f != nil && f.Phase == FailoverComplete && slices.Contains(f.Volumes, name) && v.Node == f.From && v.Number > f.Snapshot && v.CreatedAt < f.FinishedAt:
 				discarded = with(discarded, name)
 			}

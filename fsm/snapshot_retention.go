@@ -45,6 +45,10 @@ func (t *tx) pruneSnapshots(p *Project, node string) {
 				}
 			}
 			for _, name := range v.Volumes {
+				if slices.Contains(v.Discarded, name) { // it must not displace the snapshot that a recovery would choose
+					keep = keep || !stored[name]
+					continue
+				}
 				keep = keep || !stored[name] || v.Replicated() && !replicated[name] || usesS3 && v.S3 != "" && !inS3[name]
 				inS3[name] = inS3[name] || v.S3 != ""
 				stored[name], replicated[name] = true, replicated[name] || v.Replicated()

@@ -29,14 +29,14 @@ func lostMost(before, after int64) bool {
 
 // noteShrinks compares each volume of a new snapshot with its previous one, and marks that snapshot if most of the content is gone.
 func (t *tx) noteShrinks(v *VolumeSnapshot) {
-	if t.level() < Level9 || v.Trigger == SnapshotRestore { // the user is already replacing this data
+	if t.level() < Level9 || v.Trigger == SnapshotRestore || v.Trigger == SnapshotStale { // the user is replacing this data, or it has been replaced
 		return
 	}
 	for _, name := range sortedKeys(v.Sizes) {
 		var previous *VolumeSnapshot
 		holds := 0
 		for _, old := range t.state().VolumeSnapshots(v.Project) {
-			if old.Number >= v.Number || old.Node != v.Node || !old.Restorable() || !slices.Contains(old.Volumes, name) {
+			if old.Number >= v.Number || old.Node != v.Node || old.Trigger == SnapshotStale || !old.Restorable() || !slices.Contains(old.Volumes, name) {
 				continue
 			}
 			previous = old
@@ -60,7 +60,7 @@ func (s *State) StillShrunk(v *VolumeSnapshot, volume string) bool {
 	shrunk := true
 	for _, later := range s.VolumeSnapshots(v.Project) {
 		size, measured := later.Sizes[volume]
-		if later.Number <= v.Number || later.Node != v.Node || !measured {
+		if later.Number <= v.Number || later.Node != v.Node || later.Trigger == SnapshotStale || !measured {
 			continue
 		}
 		if shrunk = later.Trigger != SnapshotRestore && lostMost(v.Sizes[volume], size); !shrunk {

@@ -193,6 +193,6 @@ volumes: {data: {}}`})
 	if imported(preview) == nil {
 		t.Fatal("the new preview has the live data")
 	}
-	c.kontiki(t, n, "volume", "restore", "shop", "--snapshot", "1", "--preview", fmt.Sprint(preview.Number), "--yes")
+	c.kontiki(t, n, "volume", "restore", "shop", "--snapshot", "2", "--preview", fmt.Sprint(preview.Number), "--yes")
 	await(t, "the preview runs with the data", time.Minute, func() error { return imported(preview) })
 }

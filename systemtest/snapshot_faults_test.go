@@ -152,7 +152,7 @@ func TestSnapshotsOutliveTheirNode(t *testing.T) {
 	db.setOwner(rest[1].name)
 	db.wantRows(t, before, acknowledged.Load()+1)
 
-	db.awaitCopies(t, 3, 2) // the new node's first scheduled snapshot
+	db.awaitCopies(t, 4, 2) // the new node's first scheduled snapshot, which follows the one after the restore
 	container := strings.Join(db.containers(t), " ")
 	corruptSnapshots(t, rest[0])
 	corruptSnapshots(t, rest[1])

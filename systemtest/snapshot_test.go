@@ -80,4 +80,17 @@ func TestPostgreSQLSnapshotAndRestore(t *testing.T) {
 	out = db.kontiki(t, n, "volume", "restore", "db", "--snapshot", "1", "--yes")
 	wantText(t, out, "Restored snapshot 1", "to undo: kontiki volume restore db --snapshot 2")
 	db.wantRows(t, before, after)
+	await(t, "a failover would use a snapshot of the restored data", time.Minute, func() error {
+		all, err := db.client(t).Volumes(t.Context(), "db")
+		if err != nil {
+			return err
+		}
+		switch s := all.Items[0].ReplicatedSnapshot; {
+		case s == nil || s.Number == 2:
+			t.Fatalf("a failover would use %+v", s)
+		case s.Trigger != fsm.SnapshotPostRestore:
+			return fmt.Errorf("it would use snapshot %d", s.Number)
+		}
+		return nil
+	})
 }

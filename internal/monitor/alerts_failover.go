@@ -16,9 +16,8 @@ const failedOverFor = fsm.Time(60 * 60_000)
 func (o View) failoverAlerts() (out []api.Alert) {
 	for p := range o.State.Projects("") {
 		if f := p.Failover; f != nil && f.Automatic && f.Phase == fsm.FailoverComplete && o.now() < f.FinishedAt+failedOverFor {
-			out = append(out, api.Alert{Severity: api.SeverityWarning, Kind: "failed_over", Object: p.Name, Project: p.Name,
-				Message: fmt.Sprintf("project %s failed over from node %s to node %s; writes after %s were lost", p.Name, f.From, f.To, f.SnapshotAt.Std().Format("2006-01-02 15:04:05 UTC")),
-				Hint:    fmt.Sprintf("the data from before the failover is still on node %s; see kontiki volume list %s", f.From, p.Name)})
+			message, hint := f.Summary(p.Name)
+			out = append(out, api.Alert{Severity: api.SeverityWarning, Kind: "failed_over", Object: p.Name, Project: p.Name, Message: message, Hint: hint})
 		}
 		if len(p.Volumes) == 0 || !o.State.FailoverPolicy(p).Enabled() {
 			continue

@@ -70,11 +70,18 @@ func (e *Engine) requiredMounts(ctx context.Context, project string, names []str
 	return mounts, err
 }
 
-// existingMounts returns read-only mounts of the named volumes that exist.
+// existingMounts returns read-only mounts of the named volumes that exist; see engine.VolumeAt.
 func (e *Engine) existingMounts(ctx context.Context, project string, names []string) (mounts []mount.Mount, err error) {
 	all, err := e.volumesOf(ctx, project)
 	for _, v := range all {
-		if name := v.Labels[labelVolume]; slices.Contains(names, name) && v.Name == e.volumeName(project, name) {
+		name := v.Labels[labelVolume]
+		if slices.ContainsFunc(names, func(wanted string) bool {
+			wanted, generation, explicit := engine.ParseVolumeAt(wanted)
+			if !explicit {
+				generation = e.volumeGeneration(project, wanted)
+			}
+			return wanted == name && v.Name == e.volumeNameAt(project, name, generation)
+		}) {
 			mounts = append(mounts, mount.Mount{Type: mount.TypeVolume, Source: dataOf(*v), Target: volumesMount + "/" + name, ReadOnly: true})
 		}
 	}

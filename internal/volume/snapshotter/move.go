@@ -136,7 +136,14 @@ func (m *Snapshotter) trackProgress(ctx context.Context, v *fsm.VolumeSnapshot) 
 func (m *Snapshotter) scanVolumes(ctx context.Context, v *fsm.VolumeSnapshot, session engine.ScanSession) error {
 	progress, stop := m.trackProgress(ctx, v)
 	defer stop()
-	return m.Engine.ScanVolumes(ctx, v.Project, v.Volumes, v.PausedVolumes(), v.MaxPause.Std(), func(in io.Writer, out io.Reader, pause engine.Pause) error {
+	names, pausing := v.Volumes, v.PausedVolumes()
+	if v.Trigger == fsm.SnapshotStale { // nothing writes to stale volumes
+		names, pausing = nil, nil
+		for _, name := range v.Volumes {
+			names = append(names, engine.VolumeAt(name, v.Generations[name]))
+		}
+	}
+	return m.Engine.ScanVolumes(ctx, v.Project, names, pausing, v.MaxPause.Std(), func(in io.Writer, out io.Reader, pause engine.Pause) error {
 		return session(in, io.TeeReader(out, progress), func(during func() error) (time.Duration, error) {
 			stop()
 			if err := m.stopForMove(ctx, v); err != nil {

@@ -1,0 +1,223 @@
+package fsm_test
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+
+	"kontiki/errs"
+	"kontiki/fsm"
+)
+
+// newLineageLog returns a cluster at Level9 whose project "db" has the volume "data" on n1.
+func newLineageLog(t *testing.T, policy fsm.SnapshotPolicy) snapshotLog {
+	l := newSnapshotLog(t, policy, false)
+	l.Must(t, fsm.ClusterLevel{Level: fsm.Level9})
+	return l
+}
+
+// replicate completes the newest snapshot and copies it to the given nodes.
+func (l snapshotLog) replicate(nodes ...string) {
+	l.t.Helper()
+	ref := l.State().VolumeSnapshot("db", l.project().LastSnapshot).Ref()
+	l.Must(l.t, fsm.SnapshotReport{Ref: ref, Root: fmt.Sprintf("sha256:%064x", ref.Number)})
+	for _, node := range nodes {
+		l.Must(l.t, fsm.SnapshotCopy{Ref: ref, Node: node})
+	}
+}
+
+func (l snapshotLog) snapshotTo(nodes ...string) {
+	l.t.Helper()
+	l.Must(l.t, fsm.SnapshotCreate{Project: "db"})
+	l.replicate(nodes...)
+}
+
+// replaceData runs a restore or import on the stopped project. The snapshot of the replaced data is copied to n3.
+func (l snapshotLog) replaceData(start fsm.Body) {
+	l.t.Helper()
+	if !l.State().ActiveOf(l.project()).Stopped {
+		l.Must(l.t, fsm.ProjectStop{Project: "db"})
+	}
+	l.Must(l.t, start)
+	l.report("", fsm.RestoreStopping)
+	l.report("", fsm.RestoreSnapshotting, "data")
+	l.replicate("n3")
+	l.report("", fsm.RestoreWriting)
+	l.report("", fsm.RestoreComplete)
+}
+
+// wantChoice checks the snapshot that a failover from n1 uses, and those that it skips. 0 means none.
+func (l snapshotLog) wantChoice(number uint64, skipped ...uint64) fsm.FailoverPlan {
+	l.t.Helper()
+	plan, none := l.State().PlanFailover(l.project(), "n1", "", 0), &fsm.VolumeSnapshot{}
+	var got []uint64
+	for _, x := range plan.Skipped {
+		got = append(got, x.Number)
+	}
+	for _, v := range []*fsm.VolumeSnapshot{plan.Snapshot, l.State().LatestReplicatedSnapshot("db", "data", "n1")} {
+		if v == nil {
+			v = none
+		}
+		if v.Number != number || !slices.Equal(got, skipped) {
+			l.t.Fatalf("chose snapshot %d and skipped %v, want %d and %v", v.Number, got, number, skipped)
+		}
+	}
+	return plan
+}
+
+func TestFailoverFollowsTheLineage(t *testing.T) {
+	l := newLineageLog(t, fsm.SnapshotPolicy{})
+	l.snapshotTo("n3")
+	l.snapshotTo("n3")
+	l.replaceData(restoreOf(1))
+	l.wantChoice(1, 3, 2)
+	if v := l.State().VolumeSnapshot("db", 4); v == nil || v.Trigger != fsm.SnapshotPostRestore {
+		t.Fatalf("the snapshot after the restore is %+v", v)
+	}
+	l.replicate()
+	l.wantChoice(1, 4, 3, 2)
+	l.Must(t, fsm.SnapshotCopy{Ref: l.State().VolumeSnapshot("db", 4).Ref(), Node: "n3"})
+	l.wantChoice(4)
+
+	l.replaceData(restoreOf(3)) // undo the restore
+	l.replicate()
+	l.wantChoice(3, 6, 5, 4)
+
+	l.replaceData(fsm.VolumeImport{ID: fsm.NewID(), Project: "db", Volume: "data", Node: "n1", Root: "sha256:" + strings.Repeat("b", 64)})
+	if plan := l.wantChoice(0, 7, 6, 5, 4, 3); !strings.Contains(plan.Refused.Hint, "--snapshot 7") {
+		t.Errorf("the failover is refused with %+v", plan.Refused)
+	}
+	if plan := l.State().PlanFailover(l.project(), "n1", "", 7); plan.Refused != nil {
+		t.Errorf("a snapshot that the user has named is refused: %v", plan.Refused)
+	}
+	l.replicate("n3")
+	l.wantChoice(8)
+}
+
+func TestUpgradeDerivesTheLineage(t *testing.T) {
+	l := newSnapshotLog(t, fsm.SnapshotPolicy{}, false)
+	l.snapshotTo("n3")
+	l.snapshotTo("n3")
+	l.replaceData(restoreOf(1))
+	l.wantChoice(3)
+	l.Must(t, fsm.ClusterLevel{Level: fsm.Level9})
+	l.wantChoice(1, 3, 2)
+}
+
+func TestRecoveryFromS3FollowsTheLineage(t *testing.T) {
+	for name, test := range map[string]struct {
+		level fsm.Level
+		want  uint64
+	}{"level 8 catalog": {fsm.Level8, 2}, "level 9 catalog": {fsm.Level9, 1}} {
+		source := newSnapshotLog(t, fsm.SnapshotPolicy{}, false)
+		if test.level > fsm.Level8 {
+			source.Must(t, fsm.ClusterLevel{Level: test.level})
+		}
+		source.snapshotTo()
+		source.snapshotTo()
+		source.replaceData(restoreOf(1))
+		b := fsm.SnapshotsImport{Project: "copy", Key: fsm.Sealed{Key: "k1", Box: []byte("sealed")}, Last: 4, Volumes: source.project().Volumes, Recover: true}
+		for _, v := range source.State().VolumeSnapshots("db")[:3] {
+			entry := *v
+			entry.S3 = "s3://bucket/db"
+			b.Snapshots = append(b.Snapshots, entry)
+		}
+		l := newLineageLog(t, fsm.SnapshotPolicy{})
+		l.Must(t, b)
+		if got := l.State().Project("copy").Recoveries; len(got) != 1 || got[0].Snapshot != test.want {
+			t.Errorf("%s: the recoveries are %+v, want snapshot %d", name, got, test.want)
+		}
+	}
+}
+
+func TestFailoverReportsAMigration(t *testing.T) {
+	l := newLineageLog(t, fsm.SnapshotPolicy{Every: 60_000})
+	spec := l.State().ActiveOf(l.project()).Spec
+	spec.Failover.MaxLoss, spec.Container.Release = 120_000, []fsm.ReleaseCommand{{Command: []string{"migrate"}}}
+	id := fsm.NewID()
+	l.Must(t, fsm.DeploymentCreate{ID: id, Project: "db", Spec: spec, Source: fsm.Source{Type: fsm.SourceImage, Image: &fsm.Image{Reference: "registry.example.org/app:2"}}}, fsm.DeploymentStart{ID: id, Builder: "n1", Targets: []string{"n1"}},
+		fsm.SnapshotOrder{Project: "db", Deployment: id})
+	l.replicate("n3")
+	l.Must(t, fsm.TaskReport{Deployment: id, Node: "n1", Running: true}, fsm.TaskReport{Deployment: id, Node: "n1", Done: 1})
+	l.FinishImage(t, id, "n1")
+	l.renewLease(0)
+	plan := l.wantChoice(1)
+	if err := plan.CheckAutomatic(l.State().LogTime); plan.Migration != 2 || plan.Refused != nil || err == nil || !strings.Contains(err.Message, "migration of deployment #2") {
+		t.Fatalf("the plan is %+v, and an automatic failover returns %v", plan, err)
+	}
+	if v := l.State().VolumeSnapshot("db", 2); v == nil || v.Trigger != fsm.SnapshotPostMigration {
+		t.Fatalf("the snapshot after the migration is %+v", v)
+	}
+	l.replicate("n3")
+	if plan = l.wantChoice(2); plan.CheckAutomatic(l.State().LogTime) != nil {
+		t.Errorf("the plan is %+v", plan)
+	}
+}
+
+func TestEveryFailoverIsNotified(t *testing.T) {
+	l := newLineageLog(t, fsm.SnapshotPolicy{})
+	sealed := fsm.Sealed{Key: "k1", Box: []byte("sealed")}
+	l.Must(t, fsm.ChannelSet{Name: "ops", Type: fsm.ChannelWebhook, Secrets: map[string]fsm.Sealed{"url": sealed, "key": sealed}, Host: "example.org", Events: []string{fsm.EventsAlerts}})
+	l.snapshotTo("n2", "n3")
+	l.snapshotTo()
+	for _, nodes := range [][2]string{{"n1", "n2"}, {"n2", "n3"}} {
+		l.Must(t, fsm.NodeStatus{ID: nodes[0], State: fsm.NodeLost}, fsm.FailoverStart{ID: fsm.NewID(), Project: "db", From: nodes[0]})
+		l.finishFailover("", fsm.FailoverComplete, nodes[1])
+		l.Must(t, fsm.AlertsNote{Alerts: []fsm.AlertNote{{ID: fsm.NewID(), Kind: fsm.AlertFailedOver, Object: "db", Project: "db", Severity: fsm.SeverityWarning, Message: "failed over"}}})
+	}
+	got := slices.Collect(l.State().Notices("ops"))
+	if len(got) != 2 || !strings.Contains(got[0].Message, "s old") || !strings.Contains(got[0].Message, "skipped snapshot 2: no copy") || !strings.Contains(got[1].Message, "to node n3") {
+		t.Errorf("got %d notifications: %+v", len(got), got)
+	}
+}
+
+// moveToN2 moves the project's volume from n1 to n2.
+func (l snapshotLog) moveToN2() {
+	l.t.Helper()
+	l.Must(l.t, fsm.MoveStart{ID: fsm.NewID(), Project: "db", To: "n2"})
+	for r := l.project().Restore; r.Moving(); r = l.project().Restore {
+		if report := l.project().MoveReport(); r.Phase == fsm.RestoreCopying || r.Phase == fsm.RestoreStopping {
+			l.replicate()
+		} else {
+			report.Finished = true
+			l.Must(l.t, report)
+		}
+	}
+}
+
+func TestMoveKeepsItsWayBackUntilHealthy(t *testing.T) {
+	l := newLineageLog(t, fsm.SnapshotPolicy{})
+	l.moveToN2()
+	live := l.project().Active
+	for r := range l.State().PendingRepairs("n2") {
+		if r.Kind == fsm.RepairPlace {
+			l.Must(t, fsm.RepairReport{ID: r.ID, Node: "n2", Attempt: r.Attempt, Instance: fsm.Instance{Node: "n2", Endpoint: "http://n2:80", Container: "c2"}})
+		}
+	}
+	for _, status := range []fsm.HealthStatus{fsm.HealthUnhealthy, fsm.HealthHealthy} {
+		if plan := l.State().PlanFailover(l.project(), "n2", "", 0); plan.Refused != nil || plan.To != "n1" {
+			t.Fatalf("before the service is %s, the failover plan is %+v", status, plan)
+		}
+		l.Must(t, fsm.HealthNote{Deployment: live, Status: status, Instances: []fsm.InstanceNote{{Node: "n2", Status: status}}})
+	}
+	if left := l.State().VolumeSnapshots("db"); len(left) > 0 {
+		t.Errorf("the move has left %d snapshots", len(left))
+	}
+}
+
+func TestStaleVolumeIsRestoredFromItsSnapshot(t *testing.T) {
+	l := newLineageLog(t, fsm.SnapshotPolicy{})
+	l.moveToN2()
+	l.refuse(errs.NotFound, fsm.StaleVolumeSnapshot{Project: "db", Name: "data", Node: "n1", Generation: 1})
+	l.Must(t, fsm.StaleVolumeSnapshot{Project: "db", Name: "data", Node: "n1"})
+	l.replicate("n3")
+	stale, q := l.project().LastSnapshot, fsm.SnapshotQuery{Project: "db", Volumes: []string{"data"}}
+	if c := l.State().ChooseSnapshot(q); c.Snapshot.Number == stale {
+		t.Fatal("a recovery would use the stale data")
+	}
+	l.replaceData(restoreOf(stale))
+	if c := l.State().ChooseSnapshot(q); c.Snapshot.Number != stale || l.project().Restore.Node != "n2" {
+		t.Errorf("after the restore %+v, a recovery would use snapshot %d", l.project().Restore, c.Snapshot.Number)
+	}
+}
