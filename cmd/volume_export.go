@@ -20,6 +20,7 @@ type volumeExportCmd struct {
 	output   string
 	node     string
 	snapshot uint64
+	stale    staleFlags
 	sparse   bool
 	yes      bool
 }
@@ -31,12 +32,14 @@ func newVolumeExport(a *app) *cobra.Command {
 		Long: `Writes a volume's files as a plain, unencrypted tar archive. Without --snapshot, it creates a temporary snapshot, which briefly pauses
 the containers that use the volume.`,
 		Example: `  kontiki volume export db data -o data.tar
+  kontiki volume export db data --stale --node n1 -o old.tar
   kontiki volume export db data --snapshot 12 | docker run -i -v data:/d busybox tar x -C /d`,
 		RunE: func(c *cobra.Command, args []string) error { return v.run(c.Context(), args[0], args[1]) },
 	}
 	c.Flags().StringVarP(&v.output, "output", "o", "-", "write to this `file`; - is standard output")
 	c.Flags().Uint64Var(&v.snapshot, "snapshot", 0, "export the snapshot with this `number` instead of the current data")
-	c.Flags().StringVar(&v.node, "node", "", "export the volume of the replica on this `node`")
+	c.Flags().StringVar(&v.node, "node", "", "export the replica's or stale volume on this `node`")
+	v.stale.add(c, "export")
 	c.Flags().BoolVar(&v.sparse, "sparse", false, "store sparse files efficiently, like tar --sparse; not supported by BusyBox tar")
 	c.Flags().BoolVar(&v.yes, "yes", false, "overwrite the file without asking")
 	return c
@@ -48,6 +51,9 @@ func (v *volumeExportCmd) run(ctx context.Context, project, volume string) error
 	}
 	if v.output == "-" && v.app.json {
 		return usage("specify a file with --output", "--json cannot be used when the archive is written to standard output")
+	}
+	if err := v.stale.check(v.snapshot); err != nil {
+		return err
 	}
 	if v.snapshot != 0 && v.node != "" {
 		return usage("remove --node", "--node cannot be combined with --snapshot")
@@ -64,6 +70,17 @@ func (v *volumeExportCmd) run(ctx context.Context, project, volume string) error
 	if v.snapshot != 0 {
 		return v.download(ctx, c, project, volume, v.snapshot)
 	}
+	if v.stale.enabled {
+		number, err := v.stale.snapshot(ctx, v.app, c, project, api.VolumeSelector{Name: volume, Node: v.node})
+		if err != nil {
+			return err
+		}
+		defer v.deleteTemporary(ctx, c, project, number)
+		if err := awaitSnapshot(ctx, c, project, number); err != nil {
+			return err
+		}
+		return v.download(ctx, c, project, volume, number)
+	}
 	if err := v.selectNode(ctx, c, project, volume); err != nil {
 		return err
 	}
@@ -71,13 +88,9 @@ func (v *volumeExportCmd) run(ctx context.Context, project, volume string) error
 	if err != nil {
 		return err
 	}
-	defer func() {
-		for _, s := range created.Items {
-			if err := c.DeleteSnapshot(context.WithoutCancel(ctx), project, s.Number); err != nil {
-				v.app.warn(fmt.Sprintf("cannot delete the temporary snapshot %d: %v", s.Number, err))
-			}
-		}
-	}()
+	for _, s := range created.Items {
+		defer v.deleteTemporary(ctx, c, project, s.Number)
+	}
 	i := slices.IndexFunc(created.Items, func(s fsm.VolumeSnapshot) bool { return s.Node == v.node && slices.Contains(s.Volumes, volume) })
 	if i < 0 {
 		return errs.New(errs.Conflict, "cannot export volume %q: it is unused, so new snapshots do not include it", volume).
@@ -87,6 +100,12 @@ func (v *volumeExportCmd) run(ctx context.Context, project, volume string) error
 		return err
 	}
 	return v.download(ctx, c, project, volume, created.Items[i].Number)
+}
+
+func (v *volumeExportCmd) deleteTemporary(ctx context.Context, c *client.Client, project string, number uint64) {
+	if err := c.DeleteSnapshot(context.WithoutCancel(ctx), project, number); err != nil {
+		v.app.warn(fmt.Sprintf("cannot delete the temporary snapshot %d: %v", number, err))
+	}
 }
 
 // selectNode sets v.node to the node that has the volume.

@@ -23,6 +23,7 @@ type volumeRestoreCmd struct {
 	from, to string
 	into     string
 	snapshot uint64
+	stale    staleFlags
 	preview  uint64
 	cancel   bool
 	manual   bool
@@ -38,6 +39,8 @@ snapshots their current data, replaces it with the staged data, and starts the s
 --into to restore into another project (created if necessary), or --preview to restore into a preview. The restore continues if you
 interrupt this command. You can cancel it with --cancel until it starts replacing the data.
 
+With --stale, it snapshots the data that a move, restore or failover left on a node, and restores that snapshot in the same way.
+
 With a backup file, it restores missing volumes from a backup that was made with --volumes, and starts the project again. The backup is
 decrypted and verified on this machine, and only this project's volume data is uploaded. Volumes that are not missing are unchanged.
 
@@ -45,12 +48,14 @@ With --manual, you confirm that you have copied the data to the node's Docker en
 creates the Docker volume.`,
 		Example: `  kontiki volume restore db --snapshot 12
   kontiki volume restore db --snapshot 12 --into db-copy
+  kontiki volume restore db --stale --node n1
   kontiki volume restore db cluster.age
   kontiki volume restore db --manual`,
 		RunE: func(c *cobra.Command, args []string) error { return v.run(c.Context(), args[0], args[1:]) },
 	}
 	addVolumeSelector(c, &v.selector)
 	v.key.add(c)
+	v.stale.add(c, "restore")
 	c.Flags().Uint64Var(&v.snapshot, "snapshot", 0, "restore the snapshot with this `number`")
 	c.Flags().StringVar(&v.from, "from", "", "restore the data that was backed up from this `node`")
 	c.Flags().BoolVar(&v.manual, "manual", false, "mark the volume as restored, after you have copied the data into the node's Docker volume yourself")
@@ -63,6 +68,12 @@ creates the Docker volume.`,
 }
 
 func (v *volumeRestoreCmd) run(ctx context.Context, project string, file []string) error {
+	if err := v.stale.check(v.snapshot); err != nil {
+		return err
+	}
+	if v.stale.enabled {
+		return v.fromStale(ctx, project, file)
+	}
 	if v.snapshot == 0 && (v.into != "" || v.preview != 0) {
 		return usage("add --snapshot", "--into and --preview require --snapshot")
 	}

@@ -154,6 +154,15 @@ func (a *app) showSnapshots(project string, all api.Snapshots) error {
 		return err
 	}
 	a.saySchedule(all)
+	var discarded []string
+	for _, s := range all.Items {
+		if s.Status == fsm.SnapshotComplete && len(s.Discarded) > 0 {
+			discarded = append(discarded, strconv.FormatUint(s.Number, 10))
+		}
+	}
+	if len(discarded) > 0 {
+		a.say("\nSnapshots of data that has since been replaced, which failovers and recoveries skip: %s", strings.Join(discarded, ", "))
+	}
 	if last := all.Items[len(all.Items)-1]; last.Error != "" {
 		a.say("\nSnapshot %d failed: %s", last.Number, last.Error)
 	}

@@ -4,10 +4,12 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/spf13/cobra"
 
 	"kontiki/api"
+	"kontiki/client"
 	"kontiki/errs"
 )
 
@@ -24,7 +26,88 @@ func (a *app) showStaleVolumes(project string, stale []api.StaleVolume) error {
 		rows = append(rows, []string{v.Name, v.Node, status, age(v.Since), v.Reason, orDash(v.DockerVolume)})
 	}
 	a.say("\nStale volumes are no longer used, and are kept until you delete them: kontiki volume delete-stale %s", project)
+	a.say("To recover their data, use --stale with kontiki volume export or kontiki volume restore.")
 	return a.table([]string{"volume", "node", "status", "age", "reason?", "docker volume"}, rows)
+}
+
+// staleFlags selects a stale volume as the source of an export or restore.
+type staleFlags struct {
+	enabled    bool
+	generation int64
+}
+
+func (f *staleFlags) add(c *cobra.Command, verb string) {
+	c.Flags().BoolVar(&f.enabled, "stale", false, verb+" the stale data that a move, restore or failover left on a node")
+	c.Flags().Int64Var(&f.generation, "generation", -1, "with --stale, select the stale volume with this generation `number`, if a node has several")
+	c.Flags().Lookup("generation").DefValue = "0" // hides the default in the help
+}
+
+// check returns a usage error if the flags conflict with each other or with --snapshot.
+func (f *staleFlags) check(snapshot uint64) error {
+	switch {
+	case f.enabled && snapshot != 0:
+		return usage("remove one of them", "--stale cannot be combined with --snapshot")
+	case !f.enabled && f.generation >= 0:
+		return usage("add --stale", "--generation requires --stale")
+	}
+	return nil
+}
+
+// find returns one of the selected stale volumes. They must have been set aside together.
+func (f *staleFlags) find(stale []api.StaleVolume, project string, which api.VolumeSelector) (api.StaleVolume, error) {
+	found := slices.DeleteFunc(slices.Clone(stale), func(s api.StaleVolume) bool {
+		return s.Deleting || which.Name != "" && s.Name != which.Name || which.Node != "" && s.Node != which.Node || f.generation >= 0 && s.Generation != uint64(f.generation)
+	})
+	if len(found) == 0 {
+		return api.StaleVolume{}, errs.New(errs.NotFound, "project %q has no matching stale volume", project).WithHint("list its volumes: kontiki volume list %s", project)
+	}
+	if !slices.ContainsFunc(found, func(s api.StaleVolume) bool { return !s.SetAsideWith(found[0].StaleVolume) }) {
+		return found[0], nil
+	}
+	var choices []string
+	for _, s := range found {
+		choices = append(choices, fmt.Sprintf("--node %s --generation %d (%s, %s, %s)", s.Node, s.Generation, s.Name, s.Reason, age(s.Since)))
+	}
+	return api.StaleVolume{}, usage("select one with "+strings.Join(choices, " or "), "project %q has several matching stale volumes", project)
+}
+
+// snapshot requests a snapshot of the selected stale volumes, and returns its number.
+func (f *staleFlags) snapshot(ctx context.Context, a *app, c *client.Client, project string, which api.VolumeSelector) (uint64, error) {
+	volumes, err := c.Volumes(ctx, project)
+	if err != nil {
+		return 0, err
+	}
+	s, err := f.find(volumes.Stale, project, which)
+	if err != nil {
+		return 0, err
+	}
+	created, err := c.CreateSnapshot(ctx, project, api.CreateSnapshot{Stale: &api.StaleVolumeRef{Name: s.Name, Node: s.Node, Generation: s.Generation}})
+	if err != nil {
+		return 0, err
+	}
+	if len(created.Items) == 0 {
+		return 0, errs.New(errs.Conflict, "the snapshot was deleted").WithHint("try again")
+	}
+	a.notice("Creating snapshot %d of the stale data on node %s (%s, %s)", created.Items[0].Number, s.Node, s.Reason, age(s.Since))
+	return created.Items[0].Number, nil
+}
+
+// fromStale restores stale volumes by way of a snapshot. The stale volumes remain.
+func (v *volumeRestoreCmd) fromStale(ctx context.Context, project string, file []string) error {
+	if v.manual || v.cancel || len(file) > 0 || v.from != "" {
+		return usage("remove either --stale or the conflicting argument", "--stale cannot be combined with a backup file, --manual, --from or --cancel")
+	}
+	c, err := v.app.client()
+	if err != nil {
+		return err
+	}
+	if v.snapshot, err = v.stale.snapshot(ctx, v.app, c, project, v.selector); err != nil {
+		return err
+	}
+	if err := awaitSnapshot(ctx, c, project, v.snapshot); err != nil {
+		return err
+	}
+	return v.fromSnapshot(ctx, project)
 }
 
 type volumeDeleteStaleCmd struct {

@@ -16,7 +16,7 @@ func (s *server) snapshotRoutes() []route {
 	return append(s.volumeArchiveRoutes(), []route{
 		{method: http.MethodGet, path: path, serve: (*server).listSnapshots, about: "Lists the snapshots of the project's volumes, and its most recent restore."},
 		{method: http.MethodPost, path: path, write: true, body: jsonBody, serve: (*server).createSnapshot,
-			about: "Requests a snapshot on each node that stores the project's volumes. Returns the pending snapshots."},
+			about: "Requests a snapshot on each node that stores the project's volumes, or with the stale field, of a stale volume. Returns the pending snapshots."},
 		{method: http.MethodDelete, path: path + "/:number", write: true, serve: (*server).deleteSnapshot, about: "Permanently deletes a snapshot."},
 		{method: http.MethodPost, path: path + "/:number/restore", write: true, body: jsonBody, serve: (*server).restoreSnapshot,
 			about: "Restores a snapshot: stops the services, saves their current data as a new snapshot, replaces the data and restarts the services. Set the confirm field to the name of the target project."},
@@ -63,7 +63,11 @@ func (s *server) createSnapshot(c *call) error {
 	if err := c.decodeJSON(&in); err != nil {
 		return err
 	}
-	result, err := s.propose(c, fsm.SnapshotCreate{Project: c.Param("project"), MaxPause: in.MaxPause, NoHook: in.NoHook}, c.doc)
+	var b fsm.Body = fsm.SnapshotCreate{Project: c.Param("project"), MaxPause: in.MaxPause, NoHook: in.NoHook}
+	if v := in.Stale; v != nil {
+		b = fsm.StaleVolumeSnapshot{Project: c.Param("project"), Name: v.Name, Node: v.Node, Generation: v.Generation}
+	}
+	result, err := s.propose(c, b, c.doc)
 	if err != nil {
 		return err
 	}

@@ -87,7 +87,8 @@ func (m *Snapshotter) scan(ctx context.Context, v *fsm.VolumeSnapshot, seen time
 		return err
 	}
 	// Skip the check for the snapshot before a restore, which must save the volumes in whatever state they are.
-	if v.Trigger != fsm.SnapshotRestore {
+	// Stale volumes have no record to compare with.
+	if v.Trigger != fsm.SnapshotRestore && v.Trigger != fsm.SnapshotStale {
 		if err := m.checkVolumes(ctx, v); err != nil {
 			return err
 		}
