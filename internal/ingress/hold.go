@@ -135,11 +135,10 @@ func (g *Ingress) hold(r *http.Request, was Route, changed <-chan struct{}) (Rou
 // replaced reports whether the leader has marked the node as unreachable, and another replica on a ready node can now
 // serve the request.
 func (g *Ingress) replaced(r *http.Request, node string) bool {
-	s := g.cfg.States.State()
-	if n := s.Node(node); n != nil && n.State != fsm.NodeAway && n.State != fsm.NodeLost {
+	if !g.unreachable(node) {
 		return false
 	}
-	route, _ := resolveRequest(s, r)
+	route, _ := resolveRequest(g.cfg.States.State(), r)
 	ready := route.Ready
 	for _, replica := range route.Replicas {
 		ready += replica.Ready

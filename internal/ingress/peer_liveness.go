@@ -7,6 +7,8 @@ import (
 	"net/http"
 	"sync/atomic"
 	"time"
+
+	"kontiki/fsm"
 )
 
 // watchLiveness checks that another node is alive while a request waits for its response. A response timeout is not
@@ -40,6 +42,40 @@ func (g *Ingress) watchLiveness(ctx context.Context, r *http.Request, a attempt,
 		cancel()
 		return answered
 	}
+}
+
+// withdrawalCheck is the interval at which a long relayed request checks whether its replica was withdrawn.
+const withdrawalCheck = 500 * time.Millisecond
+
+// watchWithdrawal calls abort if the node that serves a request stops responding and another replica has taken over.
+// Unlike watchLiveness, it covers every method, and lasts until ctx is done. Otherwise the client of a WebSocket or a
+// stream would keep waiting for a node that is gone. Stopping the timer saves short requests the cost of watching.
+func (g *Ingress) watchWithdrawal(ctx context.Context, r *http.Request, node string, abort func()) *time.Timer {
+	return time.AfterFunc(withdrawalCheck, func() {
+		for silent := false; ; {
+			if !g.unreachable(node) {
+				silent = false
+			} else if !silent {
+				err := g.fetchStatus(ctx, node)
+				silent = err != nil && !errors.Is(err, errStopping)
+			}
+			if silent && g.replaced(r, node) {
+				abort()
+				return
+			}
+			select {
+			case <-time.After(withdrawalCheck):
+			case <-ctx.Done():
+				return
+			}
+		}
+	})
+}
+
+// unreachable reports whether the leader has marked the node as unreachable, or the node was removed.
+func (g *Ingress) unreachable(node string) bool {
+	n := g.cfg.States.State().Node(node)
+	return n == nil || n.State == fsm.NodeAway || n.State == fsm.NodeLost
 }
 
 // ping reports whether the node replies to a ping within the timeout.

@@ -51,6 +51,7 @@ func (g *Ingress) forward(w http.ResponseWriter, r *http.Request, a attempt) err
 	}
 	ctx, cancel := context.WithCancelCause(r.Context())
 	defer cancel(nil)
+	defer g.watchWithdrawal(ctx, r, a.node, func() { cancel(errUnresponsive) }).Stop()
 	begins := func() bool { return true }
 	if repeatable(r) {
 		begins = g.watchLiveness(ctx, r, a, func() { cancel(errUnresponsive) })

@@ -21,6 +21,8 @@ type Plan struct {
 	Peers     []Peer     `json:"peers,omitempty"`
 	Workloads []Workload `json:"workloads,omitempty"`
 	Ports     []Port     `json:"ports,omitempty"`
+	// Withdrawn lists the replicas on unreachable nodes that receive no new connections.
+	Withdrawn []Withdrawn `json:"withdrawn,omitempty"`
 }
 
 // Peer is another node.
@@ -110,6 +112,7 @@ func PlanFor(s *fsm.State, node string) *Plan {
 			}
 		}
 		p.Ports = append(p.Ports, t.ports(project)...)
+		p.Withdrawn = append(p.Withdrawn, t.withdrawn(project, node)...)
 	}
 	p.Ports = t.withPassthrough(p.Ports)
 	slices.SortStableFunc(p.Ports, func(a, b Port) int { return comparePorts(a.PublishedPort, b.PublishedPort) })

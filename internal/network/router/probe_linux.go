@@ -62,6 +62,13 @@ func (p *prober) probe(ctx context.Context, plan *network.Plan) {
 	p.missed = missed
 }
 
+// silent reports whether a peer has missed the last probe.
+func (p *prober) silent(node string) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.missed[node] > 0
+}
+
 // unreachable returns the sorted IDs of the peers that have stopped responding.
 func (p *prober) unreachable() (nodes []string) {
 	p.mu.Lock()

@@ -39,6 +39,7 @@ type router struct {
 	dns    *resolver
 	tunnel tunnel
 	probes prober
+	resets resetter
 }
 
 func (r *router) apply(p *network.Plan) error {
@@ -86,6 +87,9 @@ func (r *router) maintain(status *network.Status) error {
 		status.TunnelError = err.Error()
 	}
 	status.Tunnel = r.tunnel.kind
+	if err := r.resets.update(p, r.probes.silent); err != nil {
+		r.tunnel.Logger.Warn("cannot reset the connections of an unreachable replica", "error", err)
+	}
 	return nil
 }
 

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"net"
 	"net/netip"
 	"os"
 	"path/filepath"
@@ -11,6 +12,7 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"time"
 
 	"kontiki/fsm"
 	"kontiki/internal/engine/docker/dockertest"
@@ -324,12 +326,52 @@ func TestRouterAcrossNodes(t *testing.T) {
 		apply(t, n)
 		tcp("app2")
 	})
+	withdraw := func(t *testing.T, replaced bool) {
+		nodes[0].plan.Withdrawn = []network.Withdrawn{{Node: "n3", Address: apps[2].addr, Replaced: replaced}}
+		apply(t, nodes[0])
+		t.Cleanup(func() { nodes[0].plan.Withdrawn = nil })
+	}
+	t.Run("a withdrawn replica keeps its connections while its router responds", func(t *testing.T) {
+		_, tcp := open(t, apps[0].Namespace, "tcp", remote)
+		withdraw(t, false)
+		tcp("app2")
+	})
+	t.Run("the idle connections of a replaced replica are reset", func(t *testing.T) {
+		service, _ := open(t, apps[0].Namespace, "tcp", remote)
+		direct, _ := open(t, apps[0].Namespace, "tcp", apps[2].at())
+		published, _ := open(t, nodes[0].Namespace, "tcp", netip.AddrPortFrom(nodes[0].holder.addr, 102))
+		incoming, _ := open(t, apps[2].Namespace, "tcp", serviceAt(1))
+		_, other := open(t, apps[0].Namespace, "tcp", serviceAt(2))
+		withdraw(t, true)
+		awaitReset(t, service, direct, published)
+		if _, _, err := incoming.Call(8); !errors.Is(err, syscall.ECONNRESET) {
+			t.Errorf("the server kept the replica's connection: %v", err)
+		}
+		other("app1")
+	})
 	t.Run("a removed peer is cut off", func(t *testing.T) {
+		idle, _ := open(t, apps[0].Namespace, "tcp", remote)
 		peers(nodes[:2]...)
 		apply(t, nodes[:2]...)
+		awaitReset(t, idle)
 		blocked(t, apps[2].Namespace, serviceAt(1))
 		reaches(t, apps[1].Namespace, serviceAt(1), "app0")
 	})
+}
+
+// awaitReset checks that the connections are reset although their clients send nothing.
+func awaitReset(t *testing.T, conns ...dockertest.Conn) {
+	t.Helper()
+	for _, c := range conns {
+		if err := errors.Join(c.Conn.(*net.TCPConn).SetKeepAlive(false), c.SetReadDeadline(time.Now().Add(patience))); err != nil {
+			t.Fatal(err)
+		}
+	}
+	for _, c := range conns {
+		if _, err := c.Read(make([]byte, 1)); !errors.Is(err, syscall.ECONNRESET) {
+			t.Errorf("the connection to %s was not reset: %v", c.RemoteAddr(), err)
+		}
+	}
 }
 
 func TestSystemBlockedTunnelIsReported(t *testing.T) {
@@ -349,4 +391,10 @@ func TestSystemBlockedTunnelIsReported(t *testing.T) {
 	b.nft(t, "delete table ip firewall")
 	a.router.await(t, "the peer is back", func(s network.Status) bool { return len(s.Unreachable) == 0 })
 	tcp("db")
+
+	idle, _ := open(t, web.Namespace, "tcp", serviceAt(1))
+	b.IP(t, "link set eth0 down")
+	a.plan.Withdrawn = []network.Withdrawn{{Node: "n2", Address: db.addr}}
+	apply(t, a)
+	awaitReset(t, idle)
 }

@@ -129,6 +129,7 @@ func filter(r *ruleset, t *nftables.Table, p *network.Plan) {
 		&expr.Rt{Register: 1, Key: expr.RtTCPMSS},
 		&expr.Byteorder{SourceRegister: 1, DestRegister: 1, Op: expr.ByteorderHton, Len: 2, Size: 2},
 		&expr.Exthdr{SourceRegister: 1, Op: expr.ExthdrOpTcpopt, Type: mssOption, Offset: 2, Len: 2}})
+	rejectChallengeACKs(r, forward, p.Router())
 	r.rule(forward, pairIn(allowed), allow)
 	r.rule(forward, ipSrc.is(gateway), isTranslated, allow)
 	r.rule(forward, ipDst.is(gateway), isTranslated, isEstablished, allow)
