@@ -1,6 +1,7 @@
 package cmd
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -139,7 +140,7 @@ func (a *app) succeeded(ctx context.Context, c *client.Client, end fsm.Deploymen
 		result["url"] = siteURL(host, peers.Items)
 	}
 	if a.json {
-		return a.printJSON(result)
+		return cmp.Or(a.printJSON(result), notRunningError(end))
 	}
 	if warning := end.PhaseMetadata["warning"]; warning != "" {
 		a.say("warning: %s", warning)
@@ -151,10 +152,10 @@ func (a *app) succeeded(ctx context.Context, c *client.Client, end fsm.Deploymen
 	if end.Operation != "" {
 		what += " (" + end.OperationSummary() + ")"
 	}
-	summary := fmt.Sprintf("Deployed %s in %.1fs (%s replicas)", what, took.Seconds(), strings.Replace(serving(end, nil), " of ", "/", 1))
-	if end.Status == fsm.StatusSuperseded {
-		summary += ", already superseded by a newer deployment"
+	if err := notRunningError(end); err != nil {
+		return err
 	}
+	summary := deploymentSummary(end, what, took)
 	if !end.Listens() {
 		a.say("%s (no URL, because the project has no port)", summary)
 		return nil
@@ -163,6 +164,27 @@ func (a *app) succeeded(ctx context.Context, c *client.Client, end fsm.Deploymen
 	a.printHosts(ctx, c, end, host, settings, peers.Items)
 	_, err = fmt.Fprintln(a.Out, result["url"])
 	return err
+}
+
+// deploymentSummary returns the result of a successful deployment. It says "Deployed" only if something is running.
+func deploymentSummary(end fsm.Deployment, what string, took time.Duration) string {
+	if end.Status == fsm.StatusSuperseded {
+		return fmt.Sprintf("Finished %s in %.1fs, already superseded by a newer deployment", what, took.Seconds())
+	}
+	if reason, _ := end.NotRunning(); reason != "" {
+		return fmt.Sprintf("Finished %s in %.1fs, but nothing is running: %s", what, took.Seconds(), reason)
+	}
+	return fmt.Sprintf("Deployed %s in %.1fs (%s replicas)", what, took.Seconds(), strings.Replace(serving(end, nil), " of ", "/", 1))
+}
+
+// notRunningError returns an error if a deployment went live, but none of the replicas that it should have is running.
+func notRunningError(end fsm.Deployment) error {
+	reason, down := end.NotRunning()
+	if !down {
+		return nil
+	}
+	return &exitError{code: ExitDeployment, err: errs.New(errs.Unhealthy, "deployment #%d finished, but nothing is running: %s", end.Number, reason).
+		WithHint("check the project's status and logs: kontiki status %s; kontiki logs %s", end.Project, end.Project)}
 }
 
 // maxHosts is the maximum number of domains listed after a deployment.

@@ -89,7 +89,7 @@ func TestDeployPrintsTheProjectDomains(t *testing.T) {
 			}
 			defer c.Close()
 			end := fsm.Deployment{ID: "D1", Project: "shop", Number: 1}
-			end.Status, end.Spec.Edge.HTTPS = fsm.StatusActive, row.mode
+			end.Status, end.Spec.Edge.HTTPS, end.Instances = fsm.StatusActive, row.mode, []fsm.Instance{{Node: "n1"}}
 			if row.status != "" {
 				end.Status = row.status
 			}
@@ -103,6 +103,35 @@ func TestDeployPrintsTheProjectDomains(t *testing.T) {
 				t.Errorf("it prints %sand prints:\n%s", out.String(), messages.String())
 			}
 		})
+	}
+}
+
+func TestDeployedIsNotPrintedWithNothingRunning(t *testing.T) {
+	service := func(status fsm.HealthStatus) fsm.ServiceStatus {
+		health := fsm.Condition{Status: status, Reason: "node n1 is lost"}
+		return fsm.ServiceStatus{Name: "web", Health: health, Instances: []fsm.Instance{{Node: "n1", Condition: health}}}
+	}
+	for _, row := range []struct {
+		services []fsm.ServiceStatus
+		want     string
+		code     int
+	}{
+		{[]fsm.ServiceStatus{service(fsm.HealthStopped), service(fsm.HealthHealthy)}, "Deployed #1", ExitOK},
+		{[]fsm.ServiceStatus{service(fsm.HealthStopped), {OneShot: true}}, "nothing is running: all services are stopped", ExitOK},
+		{[]fsm.ServiceStatus{{OneShot: true}}, "nothing is running: the project has only", ExitOK},
+		{[]fsm.ServiceStatus{service(fsm.HealthStarting)}, "nothing is running", ExitOK},
+		{[]fsm.ServiceStatus{service(fsm.HealthUnknown)}, "nothing is running: node n1 is lost", ExitDeployment},
+		{nil, "nothing is running: no replica is scheduled", ExitDeployment},
+	} {
+		end := fsm.Deployment{Project: "shop", Number: 1}
+		end.Status, end.Services = fsm.StatusActive, row.services
+		got, code := deploymentSummary(end, "#1", time.Second), ExitOK
+		if err := notRunningError(end); err != nil {
+			got, code = err.Error(), exitCode(err)
+		}
+		if !strings.Contains(got, row.want) || code != row.code {
+			t.Errorf("got %q with exit code %d, want %q with %d", got, code, row.want, row.code)
+		}
 	}
 }
 

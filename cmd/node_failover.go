@@ -185,7 +185,8 @@ func renderFailover(node string, plans []fsm.FailoverPlan) string {
 // failoverRows returns the rows of a project's status about failover.
 func failoverRows(p api.Project, live *fsm.Deployment) (rows [][]string) {
 	if live != nil && live.Spec.Failover.Enabled() {
-		rows = append(rows, []string{"failover", "automatic, max_loss " + live.Spec.Failover.MaxLoss.Std().String()})
+		rows = append(rows, []string{"failover", "automatic, max_loss " + live.Spec.Failover.MaxLoss.Std().String() +
+			"; without a quorum, services with volumes stop when their lease expires"})
 	}
 	f := p.Failover
 	if f == nil {

@@ -16,6 +16,7 @@ type projectStatus struct {
 	Project api.Project     `json:"project"`
 	Active  *fsm.Deployment `json:"active,omitempty"`
 	Newest  *fsm.Deployment `json:"newest,omitempty"`
+	Alerts  []api.Alert     `json:"alerts,omitempty"` // see api.DataAlerts
 }
 
 func (s *statusCmd) project(ctx context.Context, c *client.Client, name string) error {
@@ -37,6 +38,10 @@ func (s *statusCmd) project(ctx context.Context, c *client.Client, name string) 
 	}
 	if len(newest.Items) > 0 {
 		out.Newest = &newest.Items[0]
+	}
+	if len(p.Volumes) > 0 {
+		health, _ := c.MonitoringHealth(ctx) // best effort: the status is useful without it
+		out.Alerts = api.DataAlerts(health.Alerts, name)
 	}
 	if s.app.json {
 		return s.app.printJSON(out)
@@ -67,6 +72,7 @@ func (s *statusCmd) project(ctx context.Context, c *client.Client, name string) 
 			rows = append(rows, []string{"url", link.String()})
 		}
 	}
+	defer s.app.printAlerts(out.Alerts)
 	if err := s.app.table(nil, rows); err != nil || out.Active == nil {
 		return err
 	}

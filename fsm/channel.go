@@ -86,6 +86,7 @@ type Notice struct {
 	Label      string `json:"label,omitempty"`
 	Actor      string `json:"actor,omitempty"`
 	Preview    bool   `json:"preview,omitempty"`
+	NotRunning string `json:"not_running,omitempty"` // why nothing runs after a successful deployment; from Level9 on
 	Indexes
 }
 
@@ -174,6 +175,9 @@ func (t *tx) notifyDeployment(d *Deployment, event string) {
 	n := noticeOf(d, event)
 	if f := d.Failure; f != nil {
 		n.Severity, n.Message, n.Hint = SeverityWarning, errs.ClipTo(f.Message, MaxAlertText), errs.ClipTo(f.Hint, MaxAlertText)
+	}
+	if event == NoticeDeployed && t.level() >= Level9 {
+		n.NotRunning, _ = t.state().WithServices(d).NotRunning()
 	}
 	if of := t.state().Deployment(d.RollbackOf); event == NoticeDeployed && of != nil && !of.Preview {
 		n.Message = t.sprintf("rolled back to #%d", of.Number)

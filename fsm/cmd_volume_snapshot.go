@@ -282,8 +282,14 @@ func applySnapshotCopy(t *tx, _ Command, b SnapshotCopy) (any, error) {
 		return nil, notFound("node", b.Node)
 	case b.Lost:
 		v.Copies = without(v.Copies, b.Node)
+		if t.level() >= Level9 {
+			v.Damaged = with(v.Damaged, b.Node)
+		}
 	default:
 		v.Copies = with(v.Copies, b.Node)
+		if v.Damaged = without(v.Damaged, b.Node); len(v.Damaged) == 0 {
+			v.Damaged = nil
+		}
 	}
 	put(t, tableVolumeSnapshots, &v, &v.Indexes)
 	return nil, nil

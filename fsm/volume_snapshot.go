@@ -55,6 +55,8 @@ type VolumeSnapshot struct {
 	Added      int64            `json:"added,omitempty"`  // bytes that the snapshot added to the node's store
 	Pause      Millis           `json:"pause,omitempty"`  // how long containers were paused
 	Copies     []string         `json:"copies,omitempty"` // the nodes that have a verified copy, sorted
+	// Damaged lists the nodes whose copy failed verification and could not be repaired yet, sorted; from Level9 on.
+	Damaged []string `json:"damaged,omitempty"`
 	// S3 is the s3:// URL of the directory that has a verified copy, or "".
 	S3 string `json:"s3,omitempty"`
 	// Discarded lists the volumes whose data in the snapshot is not in their current lineage, sorted; see State.ChooseSnapshot.

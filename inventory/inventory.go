@@ -50,6 +50,10 @@ type Holding struct {
 	Webroot    bool       `json:"webroot"`    // the project's webroot link is correct
 	Server     bool       `json:"server"`     // the project's server, or its container, is healthy or starting
 	Container  *Container `json:"container,omitempty"`
+	// FailingRequests is why the container's requests keep failing, and UnreachableService describes a service that it
+	// cannot reach. They affect the reported health, but cause no repair.
+	FailingRequests    string `json:"failing_requests,omitempty"`
+	UnreachableService string `json:"unreachable_service,omitempty"`
 }
 
 // Disk is the free and total space of the file system with the node's data, in bytes.

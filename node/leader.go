@@ -37,6 +37,7 @@ func (n *Node) localInventory(ctx context.Context, q inventory.Query) (inventory
 	if n.network != nil {
 		out.Network = n.network.Report()
 	}
+	n.addOutages(&out)
 	return out, err
 }
 

@@ -39,6 +39,7 @@ type projectPage struct {
 	CommonProblem hostRow // why several hosts have no certificate
 
 	VolumeList api.Volumes
+	Alerts     []api.Alert // see api.DataAlerts
 }
 
 func projectPath(v *request) string { return "/api/projects/" + url.PathEscape(v.PathValue("project")) }
@@ -75,6 +76,7 @@ func readProject(v *request) (*projectPage, error) {
 		return nil, err
 	}
 	p := &projectPage{projectRow: projectRow{Project: found.Project, State: stateOf(found.Project)}}
+	p.Alerts = api.DataAlerts(v.layout.health.Alerts, found.Name)
 	awaitTraffic := v.loadTraffic()
 	if err := v.readLive(p); err != nil {
 		return nil, err

@@ -233,6 +233,8 @@ func progressOf(d fsm.Deployment, services []service, now fsm.Time) (out []servi
 				row.Detail = "in phase " + words(c.Failure.Phase)
 			case c.Status == fsm.StatusCompleted:
 				row.State = "done"
+			case c.Stopped:
+				row.State, row.Label = "stopped", "stopped"
 			case !c.Status.InVain():
 				row.State, row.Label = "done", "deployed"
 			}

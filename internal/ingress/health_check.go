@@ -115,7 +115,7 @@ func (g *Ingress) probe(ctx context.Context, client *http.Client, d *fsm.Deploym
 	}
 	path.Scheme, path.Host = "http", addr
 	req.Method, req.URL = http.MethodGet, path
-	req.Header.Set("User-Agent", "kontiki-health-check")
+	req.Header.Set("User-Agent", proxy.HealthCheckAgent)
 	ctx, cancel := context.WithTimeout(ctx, health.Timeout.Std())
 	defer cancel()
 	if err = sendCheck(client, req.WithContext(ctx), meant); err == nil {

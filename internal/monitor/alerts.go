@@ -26,6 +26,8 @@ func (o View) Alerts() []api.Alert {
 	all = append(all, o.volumeAlerts()...)
 	all = append(all, o.snapshotAlerts()...)
 	all = append(all, o.failoverAlerts()...)
+	all = append(all, o.leaseAlerts()...)
+	all = append(all, o.damagedCopyAlerts()...)
 	all = append(all, o.jobAlerts()...)
 	all = append(all, o.publishedPortAlerts()...)
 	all = append(all, o.stuckAlerts()...)
@@ -67,7 +69,11 @@ func Worst(all []api.Alert) string {
 func (o View) leaderAlerts() []api.Alert {
 	switch {
 	case o.Group.Leader == "":
-		return []api.Alert{{Severity: api.SeverityCritical, Kind: "no_leader", Message: "the cluster has no leader: live deployments keep serving traffic, but changes and repairs are unavailable",
+		message := "the cluster has no leader: live deployments keep serving traffic, but changes and repairs are unavailable"
+		if len(o.leaseAlerts()) > 0 {
+			message += ", and services with automatic failover stop when their lease expires"
+		}
+		return []api.Alert{{Severity: api.SeverityCritical, Kind: "no_leader", Message: message,
 			Hint: "a majority of nodes must be running and connected; check their status: kontiki peers"}}
 	case o.Leader == nil || o.Unknown != "":
 		return []api.Alert{{Severity: api.SeverityWarning, Kind: "leader_silent", Object: o.Group.Leader,

@@ -60,6 +60,9 @@ func statusOf(s *fsm.State, p *fsm.Project, c fsm.CommitStatus) report {
 		case d.Listens():
 			r.URL = siteURL(s, d)
 		}
+		if reason, _ := s.WithServices(d).NotRunning(); reason != "" {
+			return is("success", forge.Success, fmt.Sprintf("Deployment #%d finished, but nothing is running", d.Number))
+		}
 		return is("success", forge.Success, fmt.Sprintf("Deployed #%d", d.Number))
 	}
 	pull, open := p.Previews.PullRequest(c.PullRequest)

@@ -160,6 +160,9 @@ func (p *planner) updateInstance(d *fsm.Deployment, x *fsm.Instance, h *inventor
 	case h != nil && h.Project == d.Project:
 		v := assess(h)
 		x.Status, x.Reason = v.status, v.reasonText(d, h, p.o.Inventories[x.Node].Deep)
+		if outage := outageOf(h); outage != "" && x.Status.Serving() {
+			x.Status, x.Reason = fsm.HealthDegraded, errs.Line(outage)
+		}
 		if h.Container != nil {
 			counted := p.o.Restarts[InstanceID{x.Node, d.ID}]
 			x.Restarts = max(x.Restarts, counted.Total, runOf(h.Container).Restarts)
@@ -206,6 +209,8 @@ func overall(all []fsm.Instance, want int) (fsm.HealthStatus, string) {
 		return fsm.HealthUnhealthy, "no replicas are running"
 	case count[fsm.HealthHealthy] >= max(1, want):
 		return fsm.HealthHealthy, ""
+	case allRequestsFail(all) != "":
+		return fsm.HealthUnhealthy, allRequestsFail(all)
 	case serve > 0 && serve < want:
 		reason := fmt.Sprintf("%d of %d replicas available", serve, want)
 		if first != "" {

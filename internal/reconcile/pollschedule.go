@@ -123,7 +123,7 @@ func (l *Loop) pollUnhealthy(s *fsm.State, o Observation, now time.Time) {
 			h := &r.Holdings[i]
 			id := InstanceID{node, h.Deployment}
 			d := s.Deployment(h.Deployment)
-			if assess(h).status == fsm.HealthHealthy || d == nil || !d.Live() || !d.Serves(node) {
+			if assess(h).status == fsm.HealthHealthy && outageOf(h) == "" || d == nil || !d.Live() || !d.Serves(node) {
 				delete(l.unhealthy, id)
 				continue
 			}

@@ -65,11 +65,18 @@ func (p *Proxy) forwardToApp(w http.ResponseWriter, r *http.Request, endpoint st
 	up.Accept = func(res *http.Response) error {
 		delete(w.Header(), HeaderRelease) // avoid a duplicate: the header is copied from res
 		res.Header[HeaderRelease] = []string{d.ID}
+		if p.Failures != nil {
+			p.Failures.observeResponse(d, r, res.StatusCode, time.Now())
+		}
 		return nil
 	}
+	began := time.Now()
 	err := p.forwarder.Forward(w, r, up)
 	if err == nil {
 		return nil
+	}
+	if p.Failures != nil {
+		p.Failures.observeError(d, r, err, began, time.Now())
 	}
 	if errors.Is(err, errResponseTimeout) {
 		return sentError{errs.New(errs.Timeout, "the application did not respond within %s", up.Timeout).

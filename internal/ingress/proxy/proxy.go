@@ -29,6 +29,9 @@ type Endpoints interface {
 
 // Proxy forwards requests to applications and site servers.
 type Proxy struct {
+	// Failures, if set before the first request, observes the outcome of each request to an application.
+	Failures *Failures
+
 	endpoints Endpoints
 	forwarder *Forwarder
 	http1     *http.Transport

@@ -191,7 +191,11 @@ func describe(n *fsm.Notice, all []*fsm.Notice) item {
 			it.text = fmt.Sprintf("alert fired, then resolved after %s: %s", lasted, n.Message)
 		}
 	case fsm.NoticeDeployed:
-		if it.text = n.Project + " now serves " + version; n.Message != "" {
+		it.text = n.Project + " now serves " + version
+		if n.NotRunning != "" {
+			it.text = fmt.Sprintf("%s: %s finished, but nothing is running (%s)", n.Project, version, n.NotRunning)
+		}
+		if n.Message != "" {
 			it.text += ": " + n.Message
 		}
 	case fsm.NoticeReverted:

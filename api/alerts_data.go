@@ -1,0 +1,16 @@
+package api
+
+import "slices"
+
+// Kinds of alerts about what is about to happen to a project's volumes and the services that use them.
+const (
+	AlertFailoverPending = "failover_pending"        // an automatic failover starts unless the node returns
+	AlertLeaseExpiring   = "failover_lease_expiring" // services stop, or have stopped, for lack of a quorum
+	AlertSnapshotDamaged = "snapshot_damaged"        // a copy of a snapshot is damaged
+)
+
+// DataAlerts returns a project's alerts about failovers and damaged snapshots, which its health does not show.
+func DataAlerts(all []Alert, project string) []Alert {
+	kinds := []string{AlertFailoverPending, AlertLeaseExpiring, AlertSnapshotDamaged, "failover_blocked"}
+	return slices.DeleteFunc(slices.Clone(all), func(a Alert) bool { return a.Project != project || !slices.Contains(kinds, a.Kind) })
+}

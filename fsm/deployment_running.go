@@ -1,0 +1,39 @@
+package fsm
+
+import (
+	"cmp"
+	"slices"
+)
+
+// NotRunning returns why an active deployment or a preview has no running replica, or "" if it has one or has another
+// status. down is set if that is a failure, rather than intended or transient. A parent must have its Services filled in.
+func (d *Deployment) NotRunning() (reason string, down bool) {
+	if d.Status != StatusActive && d.Status != StatusPreview {
+		return "", false
+	}
+	replicas, wanted, stopped := d.Instances, !d.Stopped, d.Stopped
+	if len(d.Services) > 0 {
+		replicas, wanted = nil, false
+	}
+	for _, s := range d.Services {
+		switch {
+		case s.OneShot:
+		case s.Health.Status == HealthStopped:
+			stopped = true
+		default:
+			replicas, wanted = append(replicas, s.Instances...), true
+		}
+	}
+	switch {
+	case !wanted && stopped:
+		return "all services are stopped", false
+	case !wanted:
+		return "the project has only one-shot services and jobs", false
+	case len(replicas) == 0:
+		return "no replica is scheduled on a node", true
+	case slices.ContainsFunc(replicas, func(i Instance) bool { return i.Status == "" || i.Status.Serving() }):
+		return "", false
+	}
+	return cmp.Or(replicas[0].Reason, "the replicas are "+string(replicas[0].Status)),
+		!slices.ContainsFunc(replicas, func(i Instance) bool { return i.Status == HealthStarting })
+}

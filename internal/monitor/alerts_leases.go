@@ -1,0 +1,63 @@
+package monitor
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"kontiki/api"
+	"kontiki/fsm"
+)
+
+// leaseAlerts announces what happens when a failover lease is not renewed: its services stop, and fail over if there is
+// a leader.
+func (o View) leaseAlerts() (out []api.Alert) {
+	leaderless := o.Group.Leader == ""
+	for n := range o.State.Nodes() {
+		if !leaderless && n.State != fsm.NodeAway && n.State != fsm.NodeLost {
+			continue
+		}
+		lease := o.State.Lease(n.ID)
+		for _, name := range slices.Sorted(maps.Keys(lease.Projects)) {
+			p := o.State.Project(name)
+			if p == nil {
+				continue
+			}
+			switch plan := o.State.PlanFailover(p, n.ID, "", 0); {
+			case len(plan.Services) == 0:
+			case leaderless:
+				out = append(out, o.leaseExpiring(plan))
+			case !p.Failover.Active() && plan.CheckAutomatic(lease.RenewedAt) == nil:
+				out = append(out, o.failoverPending(plan))
+			}
+		}
+	}
+	return out
+}
+
+func (o View) leaseExpiring(plan fsm.FailoverPlan) api.Alert {
+	what := "project " + plan.Project
+	if plan.Services[0] != "" {
+		what += " (" + strings.Join(plan.Services, ", ") + ")"
+	}
+	format := "%s on node %s stops at %s, when its failover lease expires, unless the node reaches a leader"
+	if o.now() >= plan.LeaseExpiry {
+		format = "%s on node %s stopped at %s, when its failover lease expired, unless the node can still reach a leader"
+	}
+	return api.Alert{Severity: api.SeverityCritical, Kind: api.AlertLeaseExpiring, Object: plan.Project, Project: plan.Project,
+		Message: fmt.Sprintf(format, what, plan.From, leaseTime(plan.LeaseExpiry)), Hint: "restore the quorum; the services then start again automatically"}
+}
+
+func (o View) failoverPending(plan fsm.FailoverPlan) api.Alert {
+	// A new leader waits for the whole lease again, so the start may be later than the log suggests.
+	when := "shortly"
+	if plan.Wait(o.now()) > 0 {
+		when = "at about " + leaseTime(plan.LeaseExpiry+fsm.Time(fsm.LeaseMargin))
+	}
+	return api.Alert{Severity: api.SeverityWarning, Kind: api.AlertFailoverPending, Object: plan.Project, Project: plan.Project,
+		Message: fmt.Sprintf("project %s will fail over automatically from node %s to node %s %s, using snapshot %d", plan.Project, plan.From, plan.To, when, plan.Snapshot.Number),
+		Hint:    fmt.Sprintf("to keep the writes after %s, bring node %s back before the failover starts", leaseTime(plan.Snapshot.Instant()), plan.From)}
+}
+
+func leaseTime(t fsm.Time) string { return t.Std().UTC().Format("2006-01-02 15:04:05 UTC") }

@@ -1,0 +1,49 @@
+package monitor
+
+import (
+	"strings"
+	"testing"
+
+	"kontiki/api"
+	"kontiki/fsm"
+	"kontiki/fsm/fsmtest"
+)
+
+func TestLeaseAndDamagedCopyAlerts(t *testing.T) {
+	var nodes []fsm.Node
+	for _, id := range []string{"n1", "n2", "n3"} {
+		nodes = append(nodes, fsm.Node{ID: id, ClusterAddr: id + ":1", Engine: fsm.EngineDocker})
+	}
+	log := fsmtest.New(t, fsm.DefaultSettings(), nodes...)
+	log.Must(t, fsm.ClusterLevel{Level: fsm.Level9}, fsm.NodeStatus{ID: "n2", State: fsm.NodeReady}, fsm.NodeStatus{ID: "n3", State: fsm.NodeReady})
+	spec := fsm.DefaultSpec()
+	spec.Container.Volumes, spec.Snapshots.Every, spec.Failover.MaxLoss = []fsm.Volume{{Name: "data", Path: "/data"}}, 60_000, 3_600_000
+	log.DeployImage(t, "db", "n1", spec)
+	log.Must(t, fsm.SnapshotCreate{Project: "db"})
+	ref := log.State().VolumeSnapshot("db", 1).Ref()
+	log.Must(t, fsm.SnapshotReport{Ref: ref, Root: aDigest}, fsm.SnapshotCopy{Ref: ref, Node: "n2"}, fsm.LeaseRenew{Node: "n1", Projects: log.State().WantedLeases("n1")})
+	expiry := log.State().Lease("n1").Expiry("db")
+	want := func(leader string, now fsm.Time, kind, text string) {
+		t.Helper()
+		var kinds, texts string
+		for _, a := range api.DataAlerts((View{State: log.State(), Group: api.ClusterStatus{Leader: leader}, Now: now}).Alerts(), "db") {
+			kinds, texts = kinds+a.Kind, texts+a.Message
+		}
+		if kinds != kind || !strings.Contains(texts, text) {
+			t.Errorf("got %q (%s), want %q (%s)", kinds, texts, kind, text)
+		}
+	}
+	want("n2", 0, "", "")
+	want("", 0, api.AlertLeaseExpiring, "project db on node n1 stops at "+leaseTime(expiry))
+	want("", expiry, api.AlertLeaseExpiring, "stopped at "+leaseTime(expiry))
+
+	log.Must(t, fsm.SnapshotCopy{Ref: ref, Node: "n2", Lost: true})
+	want("n2", 0, api.AlertSnapshotDamaged, "snapshot 1 on n2 (other copies: n1)")
+	log.Must(t, fsm.SnapshotCopy{Ref: ref, Node: "n2"})
+	want("n2", 0, "", "")
+
+	log.Must(t, fsm.NodeStatus{ID: "n1", State: fsm.NodeAway})
+	want("n2", 0, api.AlertFailoverPending, "from node n1 to node n2 at about "+leaseTime(expiry+fsm.Time(fsm.LeaseMargin)))
+	log.Must(t, fsm.FailoverStart{ID: fsm.NewID(), Project: "db", From: "n1", Expired: log.State().Lease("n1").RenewIndex})
+	want("n2", 0, "", "")
+}
