@@ -11,6 +11,8 @@ type PlanRequest struct {
 	File *Spec `json:"file,omitempty"`
 	// Services names the services in the source's compose file, if the caller has read it.
 	Services []string `json:"services,omitempty"`
+	// VolumeUses lists the volumes that those services mount. It is null if they are unknown.
+	VolumeUses []fsm.VolumeUse `json:"volume_uses,omitzero"`
 }
 
 // PlanChange is one difference between the live deployment and the planned one. It never contains a secret.

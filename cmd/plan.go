@@ -16,7 +16,12 @@ import (
 
 // fetchPlan asks the cluster for the plan of a deployment.
 func fetchPlan(ctx context.Context, c *client.Client, project string, in api.Deploy, content upload.Content) (api.Plan, error) {
-	plan, err := c.PlanDeploy(ctx, project, api.PlanRequest{Deploy: in, Kind: content.Kind, Services: content.Services()})
+	request := api.PlanRequest{Deploy: in, Kind: content.Kind, Services: content.Services(), VolumeUses: content.App.VolumeUses()}
+	plan, err := c.PlanDeploy(ctx, project, request)
+	if errs.CodeOf(err) == errs.UnknownField && request.VolumeUses != nil { // the node runs an earlier version
+		request.VolumeUses = nil
+		plan, err = c.PlanDeploy(ctx, project, request)
+	}
 	if errs.CodeOf(err) != errs.MethodNotAllowed {
 		return plan, err
 	}

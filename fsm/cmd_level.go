@@ -52,6 +52,9 @@ func applyClusterLevel(t *tx, _ Command, b ClusterLevel) (any, error) {
 	}
 	if before < Level9 && b.Level >= Level9 {
 		t.adoptLineages()
+		for _, p := range collect(t.state().Projects("")) {
+			t.dropInferredOverlap(p.Name)
+		}
 	}
 	return nil, nil
 }

@@ -252,7 +252,7 @@ func (t *tx) importDeployments(cmd Command, b ProjectImport) {
 		if d.Members = members; old.IsChild() {
 			d.ID = ids[old.ID]
 			d.Membership = Membership{Parent: b.ID, Service: old.Service, OneShot: old.OneShot, Input: old.Input, Scale: old.Scale, Replica: old.Replica,
-				Scheduling: old.Scheduling, TasksPending: old.TasksPending}
+				Scheduling: old.Scheduling, TasksPending: old.TasksPending, Edits: old.Edits, OverlapRequested: old.OverlapRequested}
 			switch {
 			case d.OneShot:
 				d.Status = StatusCompleted
@@ -264,5 +264,8 @@ func (t *tx) importDeployments(cmd Command, b ProjectImport) {
 		}
 		t.event(d, "", "restored from a backup")
 		put(t, tableDeployments, d, &d.Indexes)
+	}
+	if t.level() >= Level9 {
+		t.dropInferredOverlap(b.Project.Name)
 	}
 }

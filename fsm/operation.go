@@ -323,6 +323,9 @@ func (s *State) applyUpdate(d, c *Deployment) {
 	}
 	c.Stopped = false
 	if len(s.EditedKeys(d, *u)) > 0 {
+		if s.Level() >= Level9 {
+			c.recordEdits(*u)
+		}
 		c.Spec, c.Input = u.Over(c.Spec), editedPrefix+d.ID
 	}
 	if m := d.Member(c.Service); u.Replicas != nil && *u.Replicas != s.ReplicasOf(d, c.Service) {
@@ -339,8 +342,8 @@ func (c *Deployment) setScale(n int) {
 }
 
 // keepOperations carries earlier scale and stop commands over to c, the proposed child deployment for one of d's
-// services. A scaled service keeps its replica count if d is a rollback or the compose file does not ask for several
-// replicas. A stopped service stays stopped, unless the whole project is stopped; deploying such a project starts all
+// services. A scaled service keeps its replica count if d is a rollback, if the compose file does not ask for several replicas, or if d
+// only applies variables that do not change the file's count. A stopped service stays stopped, unless the whole project is stopped; deploying such a project starts all
 // services.
 func (s *State) keepOperations(d, c *Deployment) {
 	p, live := s.Project(d.Project), s.ActiveFor(c)
@@ -354,7 +357,7 @@ func (s *State) keepOperations(d, c *Deployment) {
 	}
 	c.Stopped = live.Stopped && !p.Stopped()
 	m, scaled := d.Member(c.Service), s.ActiveOf(p).Member(c.Service)
-	if scaled.ScaledFrom > 0 && (c.Scale == 0 || d.RollbackOf != "") && c.Spec.Replicas != ReplicasAll && checkScale(c, Replicas(1+len(scaled.Replicas))) == nil {
+	if scaled.ScaledFrom > 0 && (c.Scale == 0 || d.RollbackOf != "" || s.KeepsEdits(d) && c.Scale == scaled.ScaledFrom) && c.Spec.Replicas != ReplicasAll && checkScale(c, Replicas(1+len(scaled.Replicas))) == nil {
 		m.ScaledFrom = cmp.Or(m.ScaledFrom, max(c.Scale, 1))
 		c.setScale(1 + len(scaled.Replicas))
 	}

@@ -117,6 +117,12 @@ type Membership struct {
 	// TasksPending is set if the service was deployed while it was stopped, so its release commands have not run yet.
 	// They run when this child starts it.
 	TasksPending bool `json:"-" cbor:"tasks_pending,omitempty"`
+	// Edits is set if updates have changed the service's settings.
+	Edits *ServiceEdits `json:"-" cbor:"edits,omitempty" level:"9"`
+	// OverlapRequested is set if the user is known to have asked for Spec.Container.Overlap; see dropInferredOverlap.
+	OverlapRequested bool `json:"-" cbor:"overlap_requested,omitempty" level:"9"`
+	// FilesOf is the ID of the earlier child whose copy of the mounted source files this child took over, or "".
+	FilesOf string `json:"-" cbor:"files_of,omitempty" level:"9"`
 	// Health is the overall health of a live child deployment, across its replicas.
 	Health Condition `json:"health,omitzero"`
 	// Rebuilds is the ID of the parent whose source this deployment builds again, to promote a preview or to

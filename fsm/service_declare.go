@@ -52,7 +52,7 @@ func (t *tx) declare(d *Deployment, b StepReport) error {
 		if service.Image != nil {
 			err = cmp.Or(err, s.CheckSource(d.Project, c.Source))
 		}
-		if err != nil {
+		if err = cmp.Or(err, s.keepEdits(d, c)); err != nil {
 			return inService(service.Name, err)
 		}
 		children[service.Name], members[i] = c, Member{ServiceConfig: service.ServiceConfig}
@@ -141,6 +141,10 @@ func (t *tx) startChildren(d *Deployment, children map[string]*Deployment) {
 func (t *tx) startChild(d, c *Deployment) {
 	c.Status, c.CreatedAt, c.StartedAt, c.StartedIndex = StatusRunning, t.now, t.now, t.index
 	c.Builder, c.Targets = d.Builder, d.Targets
+	if t.level() >= Level9 {
+		c.OverlapRequested = c.Spec.Container.Overlap
+		t.inheritFiles(d, c)
+	}
 	if err := t.fixTargets(c); err != nil {
 		c.Phase = PhaseBuilding
 		t.giveUp(c, "", err)

@@ -226,6 +226,7 @@ func (p *placer) preferences(n *Node, children []*Deployment) []preference {
 	}
 	return []preference{
 		prefer(slices.Contains(p.parent.Targets, n.ID), "the other nodes were not available when the deployment started"),
+		prefer(c.FilesOf != "" && live != nil && (live.Serves(n.ID) || live.Stopped && slices.Contains(live.Targets, n.ID)), "the node has the files that the service wrote"),
 		{int64(p.replicas[[2]string{c.Service, n.ID}]), "the node has the fewest replicas of the service"},
 		prefer(!shortOf(usage.Memory, p.lowest.Memory), "the other nodes have less free memory"+measured),
 		prefer(!load.Crowded(n), "the other nodes' memory or CPU is mostly reserved"),

@@ -86,7 +86,11 @@ func (t *tx) startRollback(d *Deployment) {
 		}
 		c := d.newChild(Service{ServiceConfig: d.Member(old.Service).ServiceConfig, Spec: old.Spec, Input: old.Input, Scheduling: old.Scheduling})
 		c.Source, c.Artifact, c.RollbackOf = old.Source, old.Artifact, old.ID
+		c.Edits = old.Edits
 		c.setScale(1 + len(d.Member(old.Service).Replicas))
+		if t.level() >= Level9 && c.Scale > 1 && c.Spec.Exclusive() { // the service was scaled before its inferred overlap was dropped
+			c.Spec.Container.Overlap = true
+		}
 		children[old.Service] = c
 	}
 	t.startChildren(d, children)

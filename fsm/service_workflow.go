@@ -279,6 +279,7 @@ func (t *tx) switchServices(d *Deployment) {
 // activateChild sets the final status of a child deployment that was waiting for all services to go live.
 func (t *tx) activateChild(c *Deployment) {
 	c.Phase, c.PhaseProgress, c.PhaseUpdatedAt, c.FinishedAt, c.WaitingFor = PhaseActive, PhaseActive.Progress(), t.now, t.now, ""
+	c.setHandover(false)
 	t.clearLeftOut(c)
 	if c.IsJob() { // a job has no volumes to record until its first run creates them
 		c.Status, c.Instances = StatusCompleted, nil

@@ -39,6 +39,9 @@ type Compose struct {
 	Mounts []Mount `json:"mounts,omitempty"`
 	// Files is the digest of the blob that holds the source files for the mounts of type MountTree.
 	Files string `json:"files,omitempty"`
+	// Handover is set until a deployment that takes over the live container's writable source folders goes live. The two
+	// containers must not write to those folders at the same time.
+	Handover bool `json:"-" cbor:"handover,omitempty" level:"9"`
 
 	// The remaining fields require host rights.
 	Privileged  bool     `json:"privileged,omitempty"`
@@ -136,7 +139,7 @@ func ExpandPrivate(text string, env map[string]string) string {
 // exclusive reports whether two containers of the service would compete for the node's ports or write to the same files.
 // c may be nil.
 func (c *Compose) exclusive() bool {
-	return c != nil && (c.HostNetwork || slices.ContainsFunc(c.Mounts, func(m Mount) bool {
+	return c != nil && (c.HostNetwork || c.Handover || slices.ContainsFunc(c.Mounts, func(m Mount) bool {
 		return !m.ReadOnly && (m.Type == MountDriver || m.Type == MountHost && m.hostRight() != rightDockerSocket)
 	}))
 }

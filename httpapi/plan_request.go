@@ -57,7 +57,11 @@ func (s *server) planDeploy(c *call) error {
 	if in.Preview {
 		plan.Changes = plantext.WithPreviewServices(plan.Changes, in.Services)
 	} else {
-		plan.Changes = plantext.WithServices(state, plan.Changes, state.ActiveOf(state.Project(r.cmd.Project)), in.Services)
+		live := state.ActiveOf(state.Project(r.cmd.Project))
+		plan.Changes = plantext.WithServices(state, plan.Changes, live, in.Services)
+		if in.VolumeUses != nil {
+			plan.Changes = append(plan.Changes, plantext.ServiceVolumes(state, live, in.VolumeUses, in.Services)...)
+		}
 	}
 	return c.reply(http.StatusOK, plan)
 }

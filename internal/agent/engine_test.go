@@ -234,6 +234,15 @@ func (d *disk) Load(ctx context.Context, r io.Reader, img fsm.ImageRef) error {
 // apps wraps the disk to implement methods whose names clash with those of other interfaces.
 type apps struct{ d *disk }
 
+// UnusedFilesCopies implements Containers. The fake containers mount no source files.
+func (apps) UnusedFilesCopies(context.Context, string) ([]engine.FilesCopy, error) { return nil, nil }
+
+// SaveFolder implements Containers.
+func (apps) SaveFolder(context.Context, engine.FilesCopy, int) (bool, error) { return false, nil }
+
+// RemoveFilesCopy implements Containers.
+func (apps) RemoveFilesCopy(context.Context, engine.FilesCopy) error { return nil }
+
 // EnsureContainer implements Containers.
 func (a apps) EnsureContainer(ctx context.Context, dep *fsm.Deployment, env map[string]string) (inst fsm.Instance, err error) {
 	d := a.d

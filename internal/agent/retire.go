@@ -80,6 +80,9 @@ func (a *Agent) retire(ctx context.Context, r *fsm.Repair, report *fsm.RepairRep
 	if err := a.stopApp(ctx, r.Project, r.Deployment, d, a.graceOf(d)); err != nil {
 		return fmt.Errorf("failed to shut down the old container of deployment %s: %w", r.Deployment, err)
 	}
+	if err := a.releaseFiles(ctx, r.Project); err != nil {
+		return err
+	}
 	return fault.Point("agent.retire.after")
 }
 
@@ -112,6 +115,9 @@ func (a *Agent) removeApp(ctx context.Context, s *fsm.State, project, deployment
 		return err
 	}
 	err := a.stopApp(ctx, project, deployment, s.Deployment(deployment), grace)
+	if err == nil {
+		err = a.releaseFiles(ctx, project)
+	}
 	if err == nil {
 		err = a.cfg.Apps.Containers.RemoveImages(ctx, d, func(names []string) bool { return a.needsImage(names, deployment) })
 	}
@@ -149,6 +155,9 @@ func (a *Agent) forgetApps(ctx context.Context, s *fsm.State, r *fsm.Repair) err
 		return nil
 	}
 	if err := a.stopDeleted(ctx, s, project); err != nil {
+		return err
+	}
+	if err := a.releaseFiles(ctx, project); err != nil {
 		return err
 	}
 	err := a.cfg.Apps.Containers.RemoveImages(ctx, &fsm.Deployment{Project: project}, func(names []string) bool { return a.needsImage(names, "") })

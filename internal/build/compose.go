@@ -96,7 +96,7 @@ func (a application) declare(ctx context.Context, variables map[string]string, s
 	if a.d.Preview || fsm.IsPreviewName(a.d.Project) {
 		isolatePreview(app, a.d)
 	} else {
-		app.Warnings = append(plantext.Warnings(plantext.WithServices(state, nil, state.ActiveOf(state.Project(a.d.Project)), app.Names())), app.Warnings...)
+		app.Warnings = append(a.removedFromServices(state, app), app.Warnings...)
 	}
 	out = agent.Declaration{Hosts: app.Hosts(), Notes: app.Notes, Warnings: append(compose.UnusedSettings(a.spec), app.Warnings...)}
 	if err := state.CheckNewDomains(a.d.Project, out.Hosts, state.ClusterWide(a.d)); err != nil {
@@ -134,6 +134,16 @@ func (a application) declare(ctx context.Context, variables map[string]string, s
 	}
 	err = a.sealSource(ctx, app, tree, secrets, put, &out)
 	return out, err
+}
+
+// removedFromServices returns warnings about the live deployment's services, jobs and volumes that app no longer has.
+func (a application) removedFromServices(state *fsm.State, app *compose.App) []string {
+	var uses []fsm.VolumeUse
+	for _, s := range app.Services {
+		uses = append(uses, state.WithEdits(a.d, s.Service).VolumeUses()...)
+	}
+	live := state.ActiveOf(state.Project(a.d.Project))
+	return plantext.Warnings(append(plantext.WithServices(state, nil, live, app.Names()), plantext.ServiceVolumes(state, live, uses, app.Names())...))
 }
 
 // applyProjectSettings copies the settings of kontiki.yaml that apply to individual services.

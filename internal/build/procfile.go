@@ -12,7 +12,6 @@ import (
 	"kontiki/internal/agent"
 	"kontiki/internal/config/compose"
 	"kontiki/internal/detect"
-	"kontiki/internal/plantext"
 )
 
 // declareProcesses returns a service for each process of a Procfile and for each job. All of them run the same image, with the
@@ -46,7 +45,7 @@ func (a application) declareProcesses(ctx context.Context, plan *detect.Plan, va
 		app.Services[0].Spec.Container.Release = nil // it would change the production database
 		isolatePreview(&app, a.d)
 	} else {
-		out.Warnings = plantext.Warnings(plantext.WithServices(state, nil, state.ActiveOf(state.Project(a.d.Project)), app.Names()))
+		out.Warnings = a.removedFromServices(state, &app)
 	}
 	for _, s := range app.Services {
 		if s.Input, err = a.input(ctx, state, s, a.d.Source.Digest, secrets); err != nil {

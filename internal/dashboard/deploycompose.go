@@ -120,6 +120,7 @@ func describeCompose(content *plantext.Content, tree *source.ListingTree, projec
 
 func describeServices(content *plantext.Content, app *compose.App, project *fsm.Project) {
 	content.Notes, content.Warnings = app.Notes, append(content.Warnings, app.Warnings...)
+	content.Names, content.VolumeUses = app.Names(), app.VolumeUses()
 	for _, s := range app.Services {
 		content.Services = append(content.Services, s.Summary())
 		if missing := project.MissingHostRights(s.Spec); len(missing) > 0 {

@@ -98,7 +98,7 @@ func planDeploy(v *request) (view, error) {
 	}
 	l.content.Git, l.content.Image = in.Git, in.Image
 	var plan api.Plan
-	request := api.PlanRequest{Deploy: in, Kind: l.kind}
+	request := api.PlanRequest{Deploy: in, Kind: l.kind, Services: l.content.Names, VolumeUses: l.content.VolumeUses}
 	if request.Complete = l.listed && !l.hasFile; l.hasFile {
 		request.File = &l.file.Spec
 	}

@@ -32,6 +32,13 @@ type Containers interface {
 	// StopContainer waits up to grace for the container's requests to finish, then stops and removes it. A missing
 	// container is not an error.
 	StopContainer(ctx context.Context, project, deployment string, grace time.Duration) error
+	// UnusedFilesCopies lists the project's copies of source files that no container mounts. A copy with writable folders
+	// outlives its container, so that the next container of the same fsm.Deployment.FilesOwner can mount it.
+	UnusedFilesCopies(ctx context.Context, project string) ([]FilesCopy, error)
+	// SaveFolder copies one of c.Folders to the project volume that is named there, if a container has changed the folder.
+	SaveFolder(ctx context.Context, c FilesCopy, folder int) (saved bool, err error)
+	// RemoveFilesCopy removes a copy of source files, with everything that was written to it.
+	RemoveFilesCopy(ctx context.Context, c FilesCopy) error
 	// RemoveImages removes a deployment's unused images: its build results and the deployment's image itself. It calls
 	// keep with all names of that image, and keeps the image if keep returns true. If d has no ID, RemoveImages applies
 	// to all deployments of d's project. A missing image is not an error.
@@ -60,6 +67,15 @@ type Volume struct {
 	Index      uint64 // log index at which that deployment was created
 	Name       string // volume name in the spec
 	Generation uint64 // see fsm.VolumeGeneration
+}
+
+// FilesCopy is a container's copy of the files that it mounts from the source.
+type FilesCopy struct {
+	ID      string
+	Project string
+	Owner   string         // see fsm.Deployment.FilesOwner
+	Index   uint64         // log index at which the deployment was created
+	Folders map[int]string // see fsm.Deployment.SavedFolders; nil, with Index 0, if an earlier version created the copy
 }
 
 // Output reads the output of applications.

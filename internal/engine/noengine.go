@@ -87,6 +87,15 @@ func (n None) CheckContainer(context.Context, *fsm.Deployment) (bool, error) {
 // StopContainer implements Containers.
 func (n None) StopContainer(context.Context, string, string, time.Duration) error { return n.err() }
 
+// UnusedFilesCopies implements Containers.
+func (n None) UnusedFilesCopies(context.Context, string) ([]FilesCopy, error) { return nil, n.err() }
+
+// SaveFolder implements Containers.
+func (n None) SaveFolder(context.Context, FilesCopy, int) (bool, error) { return false, n.err() }
+
+// RemoveFilesCopy implements Containers.
+func (n None) RemoveFilesCopy(context.Context, FilesCopy) error { return n.err() }
+
 // RemoveImages implements Containers.
 func (n None) RemoveImages(context.Context, *fsm.Deployment, func([]string) bool) error {
 	return n.err()

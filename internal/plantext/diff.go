@@ -51,7 +51,10 @@ func Changes(s *fsm.State, next *fsm.Deployment, unread ...api.ChangeKind) []api
 	if live == nil {
 		return changes
 	}
-	changes = slices.Concat(changes, serviceChanges(s, live, next), earlierOperations(s, live, next))
+	changes = slices.Concat(changes, serviceChanges(s, live, next), replacedFolders(s, next), earlierOperations(s, live, next))
+	if next.IsParent() || next.IsImage() || next.Artifact != nil { // otherwise the services are not known before the build
+		changes = append(changes, ServiceVolumes(s, live, s.VolumeUses(next), nil)...)
+	}
 	for running := range s.NumberedIn(fsm.StatusRunning) {
 		if running.Project == next.Project && running.ID != next.ID && !running.Preview && (next.RollbackOf == live.ID || next.Rebuilds == live.ID) {
 			changes = append(changes, api.PlanChange{Action: api.PlanUpdate, Kind: api.ChangeSetting, Warning: true,

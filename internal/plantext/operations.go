@@ -1,6 +1,7 @@
 package plantext
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -38,15 +39,21 @@ func Operation(s *fsm.State, next *fsm.Deployment, fromFile []string) []api.Plan
 		if scales {
 			l.scale(w, s.ReplicasOf(live, m.Name), *u.Replicas)
 		}
-		if w.Stopped || follows || len(keys) > 0 || !w.IsChild() || next.Operation == fsm.OperationRestart {
+		replaces := w.Stopped || follows || len(keys) > 0 || !w.IsChild() || next.Operation == fsm.OperationRestart
+		if replaces {
 			if !w.IsChild() { // use the full new spec, because the replica count determines whether image volumes are kept
 				spec = next.Keeping().Spec
 			}
 			replaced = append(replaced, m.Name)
+			if spec.Container.Compose != nil && s.Level() >= fsm.Level9 && len(spec.WritableFolders()) > 0 && *cmp.Or(u.Replicas, new(s.ReplicasOf(live, m.Name))) == 1 {
+				spec.Container.Compose = new(*spec.Container.Compose)
+				spec.Container.Compose.Handover = true
+			}
 			l.replace(w, spec)
 		}
+		l.keptFolders(s, w, replaces, scales && *u.Replicas < s.ReplicasOf(live, m.Name))
 		if w.IsChild() {
-			l.overwrittenByCompose(m, keys, scales)
+			l.overwrittenByCompose(s, m, keys, scales)
 		} else {
 			l.overwrittenByFile(keys, scales, fromFile)
 		}
@@ -101,18 +108,23 @@ func (l *changeList) replace(w *fsm.Deployment, spec fsm.Spec) {
 	case !w.IsImage():
 	case spec.Exclusive():
 		l.add(api.PlanUpdate, true, w.Service, "stop and then start %s; this causes downtime, because the old and new containers cannot use the same volumes at once", w.DisplayName())
+	case w.IsChild() && slices.ContainsFunc(spec.Container.Volumes, func(v fsm.Volume) bool { return !v.ReadOnly }):
+		l.add(api.PlanUpdate, false, w.Service, "replace the containers of %s without downtime; the old and new containers share its volumes, because it sets start-first or has several replicas", w.DisplayName())
 	default:
 		l.add(api.PlanUpdate, false, w.Service, "replace the containers of %s without downtime", w.DisplayName())
 	}
 }
 
-func (l *changeList) overwrittenByCompose(m fsm.Member, keys []string, scales bool) {
+func (l *changeList) overwrittenByCompose(s *fsm.State, m fsm.Member, keys []string, scales bool) {
 	if scales && (m.ScaledFrom > 1 || m.ScaledFrom == 0 && len(m.Replicas) > 0) {
 		keys = append(keys, "replicas")
 	}
+	by := "push or deployment"
+	if s.Level() < fsm.Level9 {
+		by = "push, deployment or `kontiki env apply`"
+	}
 	if len(keys) > 0 {
-		l.overwritten(true, "the next push, deployment or `kontiki env apply` resets %s of service %s to the value in the compose file; update the file to keep this change",
-			strings.Join(keys, ", "), m.Name)
+		l.overwritten(true, "the next %s resets %s of service %s to the value in the compose file; update the file to keep this change", by, strings.Join(keys, ", "), m.Name)
 	}
 }
 
@@ -149,10 +161,12 @@ func earlierOperations(s *fsm.State, live, next *fsm.Deployment) []api.PlanChang
 		if w.Stopped && !p.Stopped() {
 			l.add(api.PlanUpdate, false, m.Name, "keep service %s stopped", m.Name)
 		}
-		if w.Edited() && next.RollbackOf == "" {
+		if w.Edited() && s.KeepsEdits(next) {
+			l.add(api.PlanUpdate, false, m.Name, "keep the edited settings of service %s", m.Name)
+		} else if w.Edited() && next.RollbackOf == "" {
 			l.add(api.PlanRemove, true, m.Name, "reset the edited settings of service %s to the values in the compose file", m.Name)
 		}
-		if count := replicaCount(s.ReplicasOf(live, m.Name)); m.ScaledFrom > 1 && next.RollbackOf == "" {
+		if count := replicaCount(s.ReplicasOf(live, m.Name)); m.ScaledFrom > 1 && next.RollbackOf == "" && !s.KeepsEdits(next) {
 			l.add(api.PlanUpdate, true, m.Name, "reset service %s (now %s) to the replica count in the compose file", m.Name, count)
 		} else if m.ScaledFrom > 0 {
 			l.add(api.PlanUpdate, false, m.Name, "keep service %s at %s", m.Name, count)

@@ -35,6 +35,9 @@ type Content struct {
 	Warnings []string // warnings about the files
 	Services []string // the services and jobs of a Compose application, one line each
 	Notes    []string // messages about Compose settings that are adapted
+	// Names and VolumeUses describe the services of a Compose application, as in api.PlanRequest.
+	Names      []string
+	VolumeUses []fsm.VolumeUse
 }
 
 // lines collects the lines of a plan.

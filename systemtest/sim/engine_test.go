@@ -195,9 +195,13 @@ func (e nodeEngine) Pull(ctx context.Context, src fsm.Image, _ credential.Creden
 	return fsm.ImageRef{ID: id, Reference: "registry.example.org/app@" + id}, e.do(ctx, func() error { return nil })
 }
 
-func (nodeEngine) Has(context.Context, fsm.ImageRef) (bool, error)          { return true, nil }
-func (nodeEngine) Volumes(context.Context, fsm.ImageRef) ([]string, error)  { return nil, nil }
-func (nodeEngine) Tag(context.Context, string, string, fsm.ImageRef) error  { return nil }
+func (nodeEngine) Has(context.Context, fsm.ImageRef) (bool, error)         { return true, nil }
+func (nodeEngine) Volumes(context.Context, fsm.ImageRef) ([]string, error) { return nil, nil }
+func (nodeEngine) Tag(context.Context, string, string, fsm.ImageRef) error { return nil }
+func (nodeEngine) UnusedFilesCopies(context.Context, string) ([]engine.FilesCopy, error) {
+	return nil, nil
+}
+
 func (nodeEngine) AdoptImageVolumes(context.Context, *fsm.Deployment) error { return nil }
 
 func (nodeEngine) Provenance(context.Context, fsm.ImageRef) (engine.Provenance, error) {

@@ -427,7 +427,7 @@ volumes: {nfs: {driver_opts: {type: nfs}}, named: {name: Other_Name}}`, mount)
 	contains(t, fmt.Sprint(err), "would map to the same volume, x-y")
 }
 
-func TestOnlyServicesWithConcurrentWritersOverlap(t *testing.T) {
+func TestServicesOverlapOnlyIfTheFileAsksForIt(t *testing.T) {
 	app := mustLoad(t, files{"compose.yaml": `
 services:
   web: {image: app, volumes: ["media:/m"]}
@@ -438,12 +438,16 @@ services:
   vault: {image: vault, volumes: ["vault:/v"]}
   backup: {image: backup, volumes: ["vault:/v"], deploy: {update_config: {order: start-first}}}
   collector: {image: collector, volumes: ["/var/log:/logs"], deploy: {mode: global}}
+  api: {image: app, volumes: ["media:/m"], deploy: {replicas: 2}}
 volumes: {media: , own: , db: , vault: }`}, Options{})
 	got := map[string]bool{}
 	for _, s := range app.Services {
 		got[s.Name] = s.Spec.Container.Overlap
 	}
-	equal(t, "overlap", got, map[string]bool{"web": true, "worker": false, "proxy": false, "db": false, "dump": false, "vault": false, "backup": true, "collector": true})
+	equal(t, "overlap", got, map[string]bool{"web": false, "worker": false, "proxy": false, "db": false, "dump": false, "vault": false, "backup": true, "collector": true, "api": true})
+	const shared = ": the old and new containers write to the service's volumes at the same time"
+	contains(t, strings.Join(app.Notes, "\n"), "compose.yaml:9: services.backup.deploy.update_config.order"+shared)
+	contains(t, strings.Join(app.Notes, "\n"), "compose.yaml:11: services.api.deploy.replicas"+shared)
 }
 
 func TestOneShotServices(t *testing.T) {

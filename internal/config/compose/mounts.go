@@ -167,8 +167,8 @@ func (s *service) mountBind(v types.ServiceVolumeConfig, at origin) {
 	}
 }
 
-// mountTree mounts a copy of a file or folder from the source. Writes to the copy are lost when the container is
-// removed, so mountTree rejects a mount that looks like a database's data directory. The cluster makes a similar check
+// mountTree mounts a copy of a file or folder from the source. A deployment replaces the copy, with any writes to
+// it, so mountTree rejects a mount that looks like a database's data directory. The cluster makes a similar check
 // once it knows the image's VOLUME paths.
 func (s *service) mountTree(source string, isDir bool, v types.ServiceVolumeConfig, at origin) {
 	m := fsm.Mount{Type: fsm.MountTree, Source: source, Target: v.Target, ReadOnly: v.ReadOnly}
@@ -182,7 +182,7 @@ func (s *service) mountTree(source string, isDir bool, v types.ServiceVolumeConf
 			"data written to %s would be lost on redeploy: the database file %s is copied from the source", v.Target, source)
 	default:
 		m.MayHoldData = isDir
-		s.warn(at, "%s is copied from the source on each deployment, so changes that the service makes to it are lost. Mount it read-only (:ro), or use a named volume", source)
+		s.warn(at, "%s is copied from the source on each deployment, which replaces any changes that the service has made to it. Mount it read-only (:ro), or use a named volume", source)
 	}
 	s.app.Inputs.Files = append(s.app.Inputs.Files, source)
 	s.compose.Mounts = append(s.compose.Mounts, m)
@@ -275,19 +275,17 @@ func (c *converter) hasContent(dir string) bool {
 	return found
 }
 
-// overlap decides whether the service's old and new containers may access its volumes at the same time. They may if the
-// compose file explicitly allows it, or if the volumes already have concurrent writers: other replicas, or services
-// with the same image. A sidecar that mounts the volume does not count as such a writer. Read-only mounts do not make
-// overlap safe either, because the image may declare a writable volume of its own.
+// overlap decides whether the service's old and new containers may access its volumes at the same time. They may only if the
+// compose file asks for it, with start-first or with several replicas. Read-only mounts do not make overlap safe, because
+// the image may declare a writable volume of its own.
 func (s *service) overlap() {
 	order, several := "", s.spec.Replicas > 1 || s.spec.Replicas == fsm.ReplicasAll
 	if d := s.in.Deploy; d != nil && d.UpdateConfig != nil {
 		order = d.UpdateConfig.Order
 	}
-	c := &s.spec.Container
 	switch {
 	case order == "start-first":
-		c.Overlap = true
+		s.allowOverlap(s.at("deploy", "update_config", "order"))
 	case !s.spec.Exclusive() && order == "stop-first":
 		s.note(s.at("deploy", "update_config", "order"), "has no effect on a service without volumes, because its new container always starts before the old one stops")
 	case !s.spec.Exclusive():
@@ -297,25 +295,42 @@ func (s *service) overlap() {
 				"the service cannot have several replicas, because its old container must stop before a new one starts")
 		}
 	case several:
-		c.Overlap = true
-	default:
-		withoutVolumes := *s.spec
-		withoutVolumes.Container.Volumes = nil
-		written := slices.DeleteFunc(slices.Clone(c.Volumes), func(v fsm.Volume) bool { return v.ReadOnly })
-		c.Overlap = !withoutVolumes.Exclusive() && len(written) > 0 && !slices.ContainsFunc(written, func(v fsm.Volume) bool { return !s.hasPeerWriter(v.Name) })
+		key := []string{"deploy", "replicas"}
+		if s.spec.Replicas == fsm.ReplicasAll {
+			key = []string{"deploy", "mode"}
+		} else if s.in.Deploy == nil || s.in.Deploy.Replicas == nil || s.in.Scale != nil {
+			key = []string{"scale"}
+		}
+		s.allowOverlap(s.at(key...))
 	}
 }
 
-// hasPeerWriter reports whether another long-running service with the same image or Dockerfile writes to a volume.
-func (s *service) hasPeerWriter(volume string) bool {
-	application := func(s *service) string {
-		if s.out.Image != nil {
-			return s.out.Image.Reference
-		}
-		return "build " + s.spec.Build.Dockerfile + " " + s.spec.Build.Target
+// allowOverlap lets the service's containers share its volumes, and names the setting that asks for it.
+func (s *service) allowOverlap(at origin) {
+	writes := slices.ContainsFunc(s.spec.Container.Volumes, func(v fsm.Volume) bool { return !v.ReadOnly })
+	if writes && !s.out.OneShot {
+		s.note(at, "the old and new containers write to the service's volumes at the same time during a deployment or restart")
 	}
-	return slices.ContainsFunc(s.services, func(other *service) bool {
-		return other != s && !other.out.OneShot && application(other) == application(s) &&
-			slices.ContainsFunc(other.spec.Container.Volumes, func(v fsm.Volume) bool { return v.Name == volume && !v.ReadOnly })
-	})
+	s.spec.Container.Overlap = true
+}
+
+// VolumeUses lists the volumes of the application's services and jobs. It returns nil only if a is nil.
+func (a *App) VolumeUses() []fsm.VolumeUse {
+	if a == nil {
+		return nil
+	}
+	uses := []fsm.VolumeUse{}
+	for _, s := range a.Services {
+		uses = append(uses, s.VolumeUses()...)
+		for _, m := range s.Spec.Container.Compose.Mounts {
+			if m.Type == fsm.MountTree {
+				folder := s.Service
+				folder.Spec.Container.Volumes = []fsm.Volume{{Name: uniqueName(m.Source), Path: m.Target, ReadOnly: m.ReadOnly}}
+				use := folder.VolumeUses()[0]
+				use.IfExists = true
+				uses = append(uses, use)
+			}
+		}
+	}
+	return uses
 }

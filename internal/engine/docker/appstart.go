@@ -70,7 +70,7 @@ func (e *Engine) prepareApp(ctx context.Context, d *fsm.Deployment, env map[stri
 	if err := e.ensureMounts(ctx, d, b); err != nil {
 		return err
 	}
-	return e.ensureFiles(ctx, d, env, b)
+	return e.ensureFiles(ctx, d, env, b, len(d.Spec.WritableFolders()) > 0)
 }
 
 // startupTimeout returns how long a new container may fail its health checks.

@@ -4,6 +4,7 @@ import (
 	"archive/tar"
 	"cmp"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -44,30 +45,27 @@ func hasFiles(d *fsm.Deployment) bool {
 // variableEntry returns the name of the entry for the nth mount, if its content is a variable.
 func variableEntry(n int) string { return "variable-" + strconv.Itoa(n) }
 
-// ensureFiles creates the volume with the deployment's files and adds their mounts to the blueprint. These mounts are
-// not part of the configuration digest. The caller holds the part's work lock, and calls removeFiles before it releases
-// the lock.
-func (e *Engine) ensureFiles(ctx context.Context, d *fsm.Deployment, env map[string]string, want blueprint) error {
+// ensureFiles adds the mounts of the deployment's files to the blueprint, and creates their volume unless an earlier
+// container has left one. These mounts are not part of the configuration digest. The caller holds the part's work lock,
+// and calls removeFiles before it releases the lock.
+func (e *Engine) ensureFiles(ctx context.Context, d *fsm.Deployment, env map[string]string, want blueprint, keep bool) (err error) {
 	if !hasFiles(d) {
 		return nil
 	}
 	if err := fault.Point("docker.files.before"); err != nil {
 		return err
 	}
-	var v volume.Volume
-	err := call(ctx, e.limits.call, "create a volume for the files of "+want.part.String(), func(ctx context.Context) (err error) {
-		v, err = e.api.VolumeCreate(ctx, volume.CreateOptions{Name: want.name + "-files-" + tail(fsm.NewID(), 8), Labels: e.labels(part{roleFiles, d.Project, d.ID})})
-		return err
-	})
+	var v *volume.Volume
+	if keep {
+		v, err = e.keptFiles(ctx, d)
+	}
+	if err == nil && v == nil {
+		v, err = e.createFiles(ctx, d, env, want, keep)
+	}
 	if err != nil {
 		return err
 	}
-	whole := mount.Mount{Type: mount.TypeVolume, Source: v.Name, Target: filesMount, VolumeOptions: &mount.VolumeOptions{NoCopy: true}}
-	if err := e.fillFiles(ctx, d, env, want.config.Image, whole); err != nil {
-		return err
-	}
-	whole.ReadOnly = true
-	want.host.Mounts = append(want.host.Mounts, whole)
+	want.host.Mounts = append(want.host.Mounts, wholeFiles(v))
 	c := d.Spec.Container.Compose
 	for n, m := range c.Mounts {
 		entry := variableEntry(n)
@@ -79,6 +77,38 @@ func (e *Engine) ensureFiles(ctx context.Context, d *fsm.Deployment, env map[str
 		}
 	}
 	return fault.Point("docker.files.after")
+}
+
+// createFiles creates and fills a files volume. If keep is set, the volume outlives its container.
+func (e *Engine) createFiles(ctx context.Context, d *fsm.Deployment, env map[string]string, want blueprint, keep bool) (*volume.Volume, error) {
+	labels := e.labels(part{roleFiles, d.Project, d.ID})
+	if keep {
+		folders, err := json.Marshal(d.SavedFolders())
+		if err != nil {
+			return nil, err
+		}
+		labels[labelDeployment], labels[labelIndex] = d.FilesOwner(), strconv.FormatUint(d.CreateIndex, 10)
+		labels[labelFolders], labels[labelModified] = string(folders), strconv.FormatInt(filesModified(d).Unix(), 10)
+	} else {
+		labels[labelTemporary] = "true"
+	}
+	var v volume.Volume
+	err := call(ctx, e.limits.call, "create a volume for the files of "+want.part.String(), func(ctx context.Context) (err error) {
+		v, err = e.api.VolumeCreate(ctx, volume.CreateOptions{Name: want.name + "-files-" + tail(fsm.NewID(), 8), Labels: labels})
+		return err
+	})
+	if err != nil {
+		return nil, err
+	}
+	writable := wholeFiles(&v)
+	writable.ReadOnly = false
+	return &v, e.fillFiles(ctx, d, env, want.config.Image, writable)
+}
+
+// filesModified returns the modification time of the deployment's files, which is its creation time: that is the same on every
+// replica, and later than the time of the previous deployment's files.
+func filesModified(d *fsm.Deployment) time.Time {
+	return time.UnixMilli(int64(d.CreatedAt)).Round(time.Second)
 }
 
 // fillFiles copies the deployment's files to a volume, through a helper container that is never started.
@@ -118,9 +148,7 @@ func (e *Engine) fillFiles(ctx context.Context, d *fsm.Deployment, env map[strin
 // writeFiles writes the content of a files volume as a tar.
 func (e *Engine) writeFiles(w io.Writer, d *fsm.Deployment, env map[string]string) error {
 	c, archive := d.Spec.Container.Compose, tar.NewWriter(w)
-	// Use the deployment's creation time as the modification time: it is the same on every replica, and later than that
-	// of the previous deployment's files.
-	modified := time.UnixMilli(int64(d.CreatedAt))
+	modified := filesModified(d)
 	if c.Files != "" {
 		blob, err := e.cfg.OpenBlob(c.Files)
 		if err != nil {
@@ -144,25 +172,20 @@ func (e *Engine) writeFiles(w io.Writer, d *fsm.Deployment, env map[string]strin
 			return err
 		}
 	}
-	return archive.Close()
+	return errors.Join(archive.WriteHeader(&tar.Header{Typeflag: tar.TypeReg, Name: completeEntry, Mode: 0o444, ModTime: modified}), archive.Close())
 }
 
-// removeFiles removes the files volumes of an application that no container uses. The caller holds the part's work lock.
+// removeFiles removes the temporary files volumes of an application that no container uses. The caller holds the part's work lock.
 func (e *Engine) removeFiles(ctx context.Context, p part) error {
 	if p.role != roleApp {
 		return nil
 	}
-	args := e.filter(part{roleFiles, p.project, p.deployment})
-	args.Add("dangling", "true")
+	found, err := e.filesVolumes(ctx, p.project, p.deployment, true, true)
+	if err != nil {
+		return err
+	}
 	return call(ctx, e.limits.call, "remove the mounted files of "+p.String(), func(ctx context.Context) error {
-		listed, err := e.api.VolumeList(ctx, volume.ListOptions{Filters: args})
-		if err != nil {
-			return err
-		}
-		for _, v := range listed.Volumes {
-			if !e.hasNodeLabels(v.Labels) || v.Labels[labelRole] != roleFiles {
-				continue
-			}
+		for _, v := range found {
 			if err := e.api.VolumeRemove(ctx, v.Name, false); err != nil && !cerrdefs.IsNotFound(err) {
 				return err
 			}

@@ -56,7 +56,7 @@ func (e *Engine) createOneOff(ctx context.Context, d *fsm.Deployment, env map[st
 	if err := e.ensureMounts(ctx, d, b); err != nil {
 		return "", err
 	}
-	if err := e.ensureFiles(ctx, d, env, b); err != nil {
+	if err := e.ensureFiles(ctx, d, env, b, false); err != nil {
 		return "", err
 	}
 	return e.createContainer(ctx, b, nil)

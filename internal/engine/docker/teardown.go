@@ -53,6 +53,9 @@ func (e *Engine) OwnedResources(ctx context.Context) (inventory.Belongings, erro
 		return err
 	})
 	for _, v := range listed.Volumes {
+		if e.hasNodeLabels(v.Labels) && v.Labels[labelRole] == roleFiles && v.Labels[labelTemporary] == "" {
+			out.Volumes = append(out.Volumes, inventory.Belonging{ID: v.Name, Name: "mounted source files", Project: v.Labels[labelProject], Created: v.CreatedAt})
+		}
 		if v.Labels[labelVolume] == "" || !e.hasNodeLabels(v.Labels) {
 			continue
 		}

@@ -1,0 +1,79 @@
+package fsm
+
+import (
+	"cmp"
+	"regexp"
+	"slices"
+	"strings"
+)
+
+// WritableFolders returns the container paths of the source folders that the service may store data in; see Mount.MayHoldData.
+func (s Spec) WritableFolders() (paths []string) {
+	if c := s.Container.Compose; c != nil {
+		for _, m := range c.Mounts {
+			if m.MayHoldData {
+				paths = append(paths, m.Target)
+			}
+		}
+	}
+	return paths
+}
+
+// FilesOwner returns the ID of the workload for which d's copy of the mounted source files was created.
+func (d *Deployment) FilesOwner() string { return cmp.Or(d.FilesOf, d.ID) }
+
+// inheritFiles lets c, the new child of an operation such as a restart, take over the live replica's copy of the source
+// folders, with everything that was written to them. Any other deployment starts with a new copy.
+func (t *tx) inheritFiles(d, c *Deployment) {
+	s := t.state()
+	live := s.ActiveFor(c)
+	if c.FilesOf = ""; live == nil || live.Replica != c.Replica || c.Preview || len(live.Spec.WritableFolders()) == 0 {
+		return
+	}
+	if d.Operation == "" {
+		t.event(c, "", "changes to "+strings.Join(live.Spec.WritableFolders(), ", ")+" are not carried over: the new container gets a new copy from the source")
+		return
+	}
+	c.FilesOf = live.FilesOwner()
+	c.setHandover(c.Scale <= 1 && c.Spec.Replicas != ReplicasAll)
+}
+
+// setHandover sets Compose.Handover, without modifying the settings that d shares with other deployments.
+func (d *Deployment) setHandover(on bool) {
+	if c := d.Spec.Container.Compose; c != nil && c.Handover != on {
+		changed := *c
+		changed.Handover, d.Spec.Container.Compose = on, &changed
+	}
+}
+
+// FilesInUse reports whether a workload that runs on the node, or may start there, uses the copy of the source files that
+// was created for the workload owner.
+func (s *State) FilesInUse(project, owner, node string) bool {
+	for w := range s.WorkloadsOf(project) {
+		if w.FilesOwner() != owner || w.OneShot {
+			continue
+		}
+		if w.Status == StatusRunning || w.Live() && (w.Serves(node) || len(w.Instances) == 0) || w.Status == StatusActive && w.Stopped {
+			return true
+		}
+	}
+	return false
+}
+
+// SavedFolders names the volumes in which changes to d's writable source folders are saved for the trash. The keys are
+// indexes of Compose.TreePaths. Previews are disposable, so nothing of theirs is saved.
+func (d *Deployment) SavedFolders() map[int]string {
+	c, names := d.Spec.Container.Compose, map[int]string{}
+	if c == nil || d.Preview || IsPreviewName(d.Project) {
+		return names
+	}
+	for _, m := range c.Mounts {
+		if m.MayHoldData {
+			folder := strings.Trim(notInVolumeName.ReplaceAllString(strings.ToLower(d.Service+"/"+m.Target), "-"), "-")
+			names[slices.Index(c.TreePaths(), m.Source)] = hashedName("source."+folder, d.FilesOwner()+m.Source)
+		}
+	}
+	return names
+}
+
+var notInVolumeName = regexp.MustCompile(`[^a-z0-9]+`)

@@ -1,0 +1,161 @@
+package docker
+
+import (
+	"archive/tar"
+	"context"
+	"encoding/json"
+	"errors"
+	"io"
+	"path"
+	"slices"
+	"strconv"
+	"strings"
+
+	cerrdefs "github.com/containerd/errdefs"
+	"github.com/docker/docker/api/types/mount"
+	"github.com/docker/docker/api/types/volume"
+
+	"kontiki/fsm"
+	"kontiki/internal/engine"
+	"kontiki/internal/source/treemount"
+)
+
+// A files volume with writable source folders outlives its container: the next container of the same fsm.Deployment.FilesOwner
+// mounts it again, and only RemoveFilesCopy removes it. Files volumes of earlier versions have none of these labels, and are
+// treated in the same way.
+const (
+	labelTemporary = "kontiki.temporary" // set if the volume is removed with its container
+	labelModified  = "kontiki.modified"  // modification time of all entries as they were written, in Unix seconds
+	labelFolders   = "kontiki.folders"   // engine.FilesCopy.Folders as JSON
+	completeEntry  = "complete"          // the entry that is written last
+)
+
+// filesVolumes lists the files volumes of a project or deployment, oldest first.
+func (e *Engine) filesVolumes(ctx context.Context, project, deployment string, temporary, onlyUnused bool) ([]*volume.Volume, error) {
+	args := e.filter(part{roleFiles, project, deployment})
+	if onlyUnused {
+		args.Add("dangling", "true")
+	}
+	var listed volume.ListResponse
+	err := call(ctx, e.limits.call, "list the mounted files of project "+project, func(ctx context.Context) (err error) {
+		listed, err = e.api.VolumeList(ctx, volume.ListOptions{Filters: args})
+		return err
+	})
+	found := slices.DeleteFunc(listed.Volumes, func(v *volume.Volume) bool {
+		return !e.hasNodeLabels(v.Labels) || v.Labels[labelRole] != roleFiles || (v.Labels[labelTemporary] != "") != temporary
+	})
+	slices.SortFunc(found, func(a, b *volume.Volume) int { return strings.Compare(a.CreatedAt, b.CreatedAt) })
+	return found, err
+}
+
+// keptFiles returns the files volume that an earlier container left for d, or nil. It removes one that was not filled completely.
+func (e *Engine) keptFiles(ctx context.Context, d *fsm.Deployment) (*volume.Volume, error) {
+	found, err := e.filesVolumes(ctx, d.Project, d.FilesOwner(), false, false)
+	if err != nil {
+		return nil, err
+	}
+	for _, v := range found {
+		if complete, err := e.filesComplete(ctx, v); complete || err != nil {
+			return v, err
+		}
+		if err := e.dropVolume(ctx, d.Project, v.Name); err != nil {
+			return nil, err
+		}
+	}
+	return nil, nil
+}
+
+func wholeFiles(v *volume.Volume) mount.Mount {
+	return mount.Mount{Type: mount.TypeVolume, Source: v.Name, Target: filesMount, ReadOnly: true, VolumeOptions: &mount.VolumeOptions{NoCopy: true}}
+}
+
+// filesComplete reports whether all files were written to a files volume. No container has used an incomplete one.
+func (e *Engine) filesComplete(ctx context.Context, v *volume.Volume) (complete bool, err error) {
+	if v.Labels[labelModified] == "" {
+		return true, nil
+	}
+	err = e.withCopier(ctx, v.Labels[labelProject], helperPack, []mount.Mount{wholeFiles(v)}, func(id string) error {
+		return call(ctx, e.limits.call, "inspect the files in volume "+v.Name, func(ctx context.Context) error {
+			_, err := e.api.ContainerStatPath(ctx, id, path.Join(filesMount, completeEntry))
+			if complete = err == nil; cerrdefs.IsNotFound(err) {
+				_, err = e.api.ContainerStatPath(ctx, id, filesMount) // fails if it was the container that was not found
+			}
+			return err
+		})
+	})
+	return complete, err
+}
+
+// UnusedFilesCopies implements engine.Containers.
+func (e *Engine) UnusedFilesCopies(ctx context.Context, project string) (copies []engine.FilesCopy, err error) {
+	found, err := e.filesVolumes(ctx, project, "", false, true)
+	for _, v := range found {
+		c := engine.FilesCopy{ID: v.Name, Project: project, Owner: v.Labels[labelDeployment]}
+		if folders := v.Labels[labelFolders]; folders != "" {
+			var invalid error
+			c.Index, invalid = strconv.ParseUint(v.Labels[labelIndex], 10, 64)
+			err = errors.Join(err, invalid, json.Unmarshal([]byte(folders), &c.Folders))
+		}
+		copies = append(copies, c)
+	}
+	return copies, err
+}
+
+// SaveFolder implements engine.Containers.
+func (e *Engine) SaveFolder(ctx context.Context, c engine.FilesCopy, folder int) (saved bool, err error) {
+	v, err := e.lookUpVolume(ctx, c.ID)
+	if err != nil || v == nil {
+		return false, err
+	}
+	if complete, err := e.filesComplete(ctx, v); err != nil || !complete {
+		return false, err
+	}
+	name := c.Folders[folder]
+	mounts := []mount.Mount{wholeFiles(v), {Type: mount.TypeBind, Source: path.Join(v.Mountpoint, treemount.Entry(folder)), Target: path.Join(volumesMount, name), ReadOnly: true}}
+	read := func(use func(io.Reader) error) error {
+		r, w := io.Pipe()
+		done := make(chan struct{})
+		go func() {
+			defer close(done)
+			w.CloseWithError(e.copyVolumes(ctx, c.Project, helperPack, mounts, nil, w))
+		}()
+		defer func() { r.Close(); <-done }()
+		return use(r)
+	}
+	changed := true // a volume of an earlier version has no time to compare with
+	if written, invalid := strconv.ParseInt(v.Labels[labelModified], 10, 64); invalid == nil {
+		err = read(func(r io.Reader) (err error) {
+			changed, err = modifiedSince(r, name, written)
+			return err
+		})
+	}
+	if err != nil || !changed {
+		return false, err
+	}
+	d := &fsm.Deployment{ID: c.Owner, Project: c.Project}
+	d.CreateIndex = c.Index
+	return true, read(func(r io.Reader) error { return e.FillVolumes(ctx, d, []string{name}, r) })
+}
+
+// modifiedSince reports whether an entry of a folder in an archive no longer has the modification time that it was written with.
+// Creating, removing or renaming an entry changes the time of its directory.
+func modifiedSince(r io.Reader, folder string, written int64) (bool, error) {
+	archive := tar.NewReader(r)
+	for {
+		h, err := archive.Next()
+		switch {
+		case errors.Is(err, io.EOF):
+			_, err = io.Copy(io.Discard, r) // returns the helper's error
+			return false, err
+		case err != nil:
+			return false, err
+		case strings.HasPrefix(h.Name+"/", folder+"/") && (h.ModTime.Unix() != written || h.ModTime.Nanosecond() != 0):
+			return true, nil
+		}
+	}
+}
+
+// RemoveFilesCopy implements engine.Containers.
+func (e *Engine) RemoveFilesCopy(ctx context.Context, c engine.FilesCopy) error {
+	return e.dropVolume(ctx, c.Project, c.ID)
+}
