@@ -340,7 +340,18 @@ func TestSystemProjectNetworkAcrossEngines(t *testing.T) {
 	step("a blocked UDP port raises an alert", func(t *testing.T) {
 		c.hosts[1].Run(t, "table ip provider { chain in { type filter hook prerouting priority -300; udp dport 7401 drop; udp sport 7401 drop; }; }\n", "nft", "-f", "-")
 		c.awaitAlert(t, "tunnel_blocked", "n1", "n2", "UDP port 7401")
+		awaitHealth := func(status fsm.HealthStatus, reason string) {
+			await(t, "web is "+string(status), time.Minute, func() error {
+				p, err := c.client(t).Project(t.Context(), "web")
+				if err == nil && (p.Health.Status != status || !strings.Contains(p.Health.Reason, reason)) {
+					err = fmt.Errorf("its health is %+v", p.Health)
+				}
+				return err
+			})
+		}
+		awaitHealth(fsm.HealthDegraded, "cannot reach db on node")
 		c.hosts[1].Run(t, "", "nft", "delete table ip provider")
+		awaitHealth(fsm.HealthHealthy, "")
 	})
 	step("the network recovers from a stopped holder and a removed router", func(t *testing.T) {
 		dockertest.Stop(t, c.engines[0], c.container(t, 0, "kontiki.role=holder").ID)

@@ -53,6 +53,7 @@ type Event struct {
 	Label      string `json:"label,omitempty"`
 	Actor      string `json:"actor,omitempty"`
 	Preview    bool   `json:"preview,omitempty"`
+	NotRunning string `json:"not_running,omitempty"`
 }
 
 // webhook sends the message as JSON, signed.
@@ -99,7 +100,7 @@ func webhookOf(c *fsm.Channel, m message) Webhook {
 	for _, x := range m.notices {
 		out.Timestamp = max(out.Timestamp, x.At)
 		out.Data.Events = append(out.Data.Events, Event{ID: digest(x.ID), Event: x.Event, At: x.At, Severity: x.Severity, Project: x.Project, Message: x.Message, Next: x.Hint,
-			Kind: x.Kind, Object: x.Object, Began: x.Began, Deployment: x.Deployment, Number: x.Number, Label: x.Label, Actor: x.Actor, Preview: x.Preview})
+			Kind: x.Kind, Object: x.Object, Began: x.Began, Deployment: x.Deployment, Number: x.Number, Label: x.Label, Actor: x.Actor, Preview: x.Preview, NotRunning: x.NotRunning})
 	}
 	return out
 }
