@@ -50,7 +50,7 @@ func (d *Deployment) setHandover(on bool) {
 // was created for the workload owner.
 func (s *State) FilesInUse(project, owner, node string) bool {
 	for w := range s.WorkloadsOf(project) {
-		if w.FilesOwner() != owner || w.OneShot {
+		if w.FilesOwner() != owner {
 			continue
 		}
 		if w.Status == StatusRunning || w.Live() && (w.Serves(node) || len(w.Instances) == 0) || w.Status == StatusActive && w.Stopped {

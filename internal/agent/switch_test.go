@@ -242,7 +242,7 @@ func points(t *testing.T) []string {
 // An error at any fault point is a transient failure: the next attempt succeeds, and no partial work is left.
 func TestFaultAtEveryPoint(t *testing.T) {
 	names := points(t)
-	if len(names) != 20+22+8+4 {
+	if len(names) != 20+22+8+4+2 {
 		t.Errorf("the source has the %d points %v", len(names), names)
 	}
 	for _, name := range []string{"agent.stray.before", "agent.stray.after"} { // no system test reaches these

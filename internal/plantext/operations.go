@@ -108,8 +108,8 @@ func (l *changeList) replace(w *fsm.Deployment, spec fsm.Spec) {
 	case !w.IsImage():
 	case spec.Exclusive():
 		l.add(api.PlanUpdate, true, w.Service, "stop and then start %s; this causes downtime, because the old and new containers cannot use the same volumes at once", w.DisplayName())
-	case w.IsChild() && slices.ContainsFunc(spec.Container.Volumes, func(v fsm.Volume) bool { return !v.ReadOnly }):
-		l.add(api.PlanUpdate, false, w.Service, "replace the containers of %s without downtime; the old and new containers share its volumes, because it sets start-first or has several replicas", w.DisplayName())
+	case w.OverlapRequested && slices.ContainsFunc(spec.Container.Volumes, func(v fsm.Volume) bool { return !v.ReadOnly }):
+		l.add(api.PlanUpdate, false, w.Service, "replace the containers of %s without downtime; the old and new containers share its volumes, as start-first, overlap or several replicas allow", w.DisplayName())
 	default:
 		l.add(api.PlanUpdate, false, w.Service, "replace the containers of %s without downtime", w.DisplayName())
 	}
