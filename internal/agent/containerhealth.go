@@ -125,7 +125,7 @@ func (a *Agent) appHealth(ctx context.Context, d *fsm.Deployment, all []inventor
 	if found.Unhealthy {
 		failed = errs.New(errs.Unhealthy, "health check failed")
 	} else if failed, err = a.checkTimes(ctx, d); err != nil {
-		if ctx.Err() == nil {
+		if ctx.Err() == nil && err != errPaused {
 			a.cfg.Logger.Warn("cannot inspect a container", "project", d.Project, "deployment", d.ID, "error", err)
 		}
 		return nil, false

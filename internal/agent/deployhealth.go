@@ -79,7 +79,7 @@ func (a *Agent) ensureAppHealthy(ctx context.Context, d *fsm.Deployment, log *st
 		if wasInterrupted(err) { // the step's next attempt restarts the container
 			return err
 		}
-		if now := time.Now(); !now.Before(counts) && !isStillStarting(err) {
+		if now := time.Now(); !now.Before(counts) && !isStillStarting(err) && err != errPaused {
 			failures++
 			// An engine error says nothing about the application, so the step is retried.
 			if errs.CodeOf(err) == errs.Unhealthy {
@@ -157,14 +157,21 @@ func pauseAfter(try int, interval time.Duration) time.Duration {
 	return min(firstPause<<min(try/2, 10), maxPause, interval)
 }
 
+// errPaused is the result of a health check that failed while a snapshot paused the container, or another one that it may depend on.
+// Such a check does not count.
+var errPaused = errors.New("the health check was interrupted by a volume snapshot")
+
 // checkApp runs one health check of the deployment's container, of the type in its spec.
 func (a *Agent) checkApp(ctx context.Context, d *fsm.Deployment) error {
+	began := time.Now()
 	http, err := a.cfg.Apps.Containers.CheckContainer(ctx, d)
 	if err == nil && http {
 		err = a.cfg.Prober.Probe(ctx, d)
 	}
 	if err == nil {
 		a.passed.note(d.ID)
+	} else if paused := a.cfg.Apps.PausedSince; paused != nil && !hasEnded(err) && paused(d.Project, began) {
+		return errPaused
 	}
 	return err
 }

@@ -49,6 +49,22 @@ func TestCopiedContainerIsNotUnhealthy(t *testing.T) {
 	})
 }
 
+func TestAHealthCheckThatOverlapsASnapshotDoesNotCount(t *testing.T) {
+	onStage(t, nil, func(s *stage) {
+		s.run(1)
+		s.disk.set(func() { s.disk.containers["shop/"+id(1)].answers, s.disk.http = "500", true })
+		resumed := time.Now().Add(time.Minute)
+		s.agent.cfg.Apps.PausedSince = func(project string, since time.Time) bool { return project == "shop" && since.Before(resumed) }
+		if got := s.look(inventory.Query{Projects: []string{"shop"}}).Holdings; len(got) != 0 {
+			t.Errorf("during the pause, the node reports %+v", got[0].Container)
+		}
+		pass(time.Minute)
+		if got := s.look(inventory.Query{Projects: []string{"shop"}}).Holdings; len(got) != 1 || got[0].Container.Health != fsm.HealthUnhealthy {
+			t.Errorf("after the pause, the node reports %+v", got)
+		}
+	})
+}
+
 // A new container that fails its checks is reported as starting, unless it has already passed one.
 func TestStartingContainer(t *testing.T) {
 	onStage(t, nil, func(s *stage) {

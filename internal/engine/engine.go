@@ -87,6 +87,9 @@ type Engine interface {
 	// VolumesBusy reports whether a running container uses one of the named volumes of a project. It sees every one-off
 	// container that has passed Config.CheckVolumes.
 	VolumesBusy(ctx context.Context, project string, names []string) (bool, error)
+	// PausedSince reports whether a container of the project has been paused for a copy of its volumes at any time since the
+	// given one.
+	PausedSince(project string, since time.Time) bool
 	// SweepCopies cleans up the volume copies of a killed process: it removes their helper containers and resumes the
 	// containers that they paused. Copies that the current process has started are not affected.
 	SweepCopies(ctx context.Context) error

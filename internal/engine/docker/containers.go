@@ -64,6 +64,9 @@ func (e *Engine) inspect(ctx context.Context, id string) (c container.InspectRes
 		}
 		return err
 	})
+	if err == nil {
+		correctHealth(c, time.Now())
+	}
 	return c, err
 }
 

@@ -35,6 +35,7 @@ func (e *Engine) states(ctx context.Context, p part, projects []string) ([]inven
 	if len(projects) == 1 {
 		p.project = projects[0]
 	}
+	began := time.Now()
 	listed, err := e.list(ctx, p, "")
 	if err != nil {
 		return nil, err
@@ -50,7 +51,7 @@ func (e *Engine) states(ctx context.Context, p part, projects []string) ([]inven
 	for _, c := range found {
 		if e.owned(c.Config.Labels, c.Image, p) {
 			state := stateOf(c)
-			state.Copied = c.State.Paused && e.pausedForCopy(application(state.Project, state.Deployment))
+			state.Copied = c.State.Paused && e.PausedSince(state.Project, began)
 			state.LastExit = cmp.Or(state.LastExit, e.exits.last(c.ID))
 			out = append(out, state)
 		}
@@ -185,11 +186,12 @@ func (l *inspectCache) known(s container.Summary) (container.InspectResponse, bo
 	return seen.c, ok && l.watching && seen.listed == listFingerprint(s)
 }
 
-// note caches an inspection that started in the given epoch, unless something has changed since.
+// note caches an inspection that started in the given epoch, unless something has changed since. It does not cache a container that
+// the engine lists as unhealthy: if a pause caused that, no event reports when its checks really fail (see correctHealth).
 func (l *inspectCache) note(s container.Summary, c container.InspectResponse, epoch uint64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.watching && l.epoch == epoch {
+	if l.watching && l.epoch == epoch && !strings.HasSuffix(s.Status, "(unhealthy)") {
 		l.by[s.ID] = inspection{listFingerprint(s), c}
 	}
 }

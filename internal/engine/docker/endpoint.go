@@ -72,7 +72,7 @@ func (e *Engine) locate(ctx context.Context, p part, t *tracked) (string, error)
 	if !cache.stale.Swap(false) && time.Since(cache.lookedUpAt) < e.limits.again {
 		return cache.endpoint(), cache.failed
 	}
-	before := cache.url.Load()
+	before, began := cache.url.Load(), time.Now()
 	found, err := e.list(ctx, p, "")
 	if ctx.Err() != nil {
 		return "", err // the client disconnected, which is not an engine failure
@@ -83,7 +83,9 @@ func (e *Engine) locate(ctx context.Context, p part, t *tracked) (string, error)
 	}
 	endpoint := ""
 	for _, c := range found {
-		if u := endpointOf(c); u != "" && c.State == container.StateRunning && (endpoint == "" || nameOf(c) == e.name(p)) {
+		// A container that is paused for a snapshot accepts connections, and responds when it resumes.
+		serves := c.State == container.StateRunning || c.State == container.StatePaused && e.PausedSince(p.project, began)
+		if u := endpointOf(c); u != "" && serves && (endpoint == "" || nameOf(c) == e.name(p)) {
 			endpoint = u
 		}
 	}

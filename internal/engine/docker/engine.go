@@ -15,6 +15,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/docker/docker/api/types/image"
 	"github.com/docker/docker/api/types/versions"
 	"github.com/docker/docker/client"
 
@@ -22,7 +23,6 @@ import (
 	"kontiki/fsm"
 	"kontiki/internal/engine"
 	"kontiki/internal/engine/buildkit"
-	"kontiki/inventory"
 )
 
 // oldestAPI is the oldest supported engine API version, that of Docker 20.10.
@@ -75,11 +75,11 @@ type Engine struct {
 	// deployment.
 	naming chan struct{}
 	opened time.Time
-	mu     sync.Mutex // guards parts and orders
+	mu     sync.Mutex // guards parts and imageConfigs
 	// parts has an entry for each server, application, build and pull that is active or may exist.
 	parts map[part]*tracked
-	// orders caches the expected state of each deployment's container. Specs and images are immutable.
-	orders map[string]inventory.ContainerOrder
+	// imageConfigs caches the image of each deployment, which is immutable, for ExpectedContainer.
+	imageConfigs map[string]image.InspectResponse
 }
 
 // tracked holds the in-memory state of one server or application.
@@ -87,7 +87,8 @@ type tracked struct {
 	work   chan struct{} // held while the container is being changed
 	cached endpointCache
 	check  atomic.Pointer[string] // exec ID of a health check that timed out
-	copied atomic.Int64           // Unix time at which the container was paused for a volume copy; 0 if it is not paused
+	// pauseEnd is when the container's last pause for a volume copy ended, or when the current one must end; nil if there was none.
+	pauseEnd atomic.Pointer[time.Time]
 }
 
 func (t *tracked) release() { <-t.work }
@@ -157,7 +158,7 @@ func Open(ctx context.Context, cfg engine.Config) (*Engine, error) {
 		return nil, errors.Join(err, api.Close())
 	}
 	e := &Engine{cfg: cfg, api: api, binary: bin, limits: defaultLimits,
-		image: make(chan struct{}, 1), naming: make(chan struct{}, 1), opened: time.Now(), parts: map[part]*tracked{}, orders: map[string]inventory.ContainerOrder{}}
+		image: make(chan struct{}, 1), naming: make(chan struct{}, 1), opened: time.Now(), parts: map[part]*tracked{}, imageConfigs: map[string]image.InspectResponse{}}
 	e.builder = e.newBuilder()
 	return e, nil
 }

@@ -26,15 +26,22 @@ import (
 // defaultShell starts bash if the image has it, and otherwise sh.
 var defaultShell = []string{"sh", "-c", "command -v bash >/dev/null 2>&1 && exec bash; exec sh"}
 
-// running returns the deployment's running container.
+// running returns the deployment's running container. It waits for the end of a snapshot's pause.
 func (e *Engine) running(ctx context.Context, d *fsm.Deployment) (c container.InspectResponse, err error) {
+	began := time.Now()
 	found, err := e.find(ctx, application(d.Project, d.ID))
 	if err != nil {
 		return c, err
 	}
 	for _, c := range found {
+		if c.State.Paused && e.PausedSince(d.Project, began) {
+			if err := backoff.For(ctx, e.limits.open); err != nil {
+				return c, err
+			}
+			return e.running(ctx, d)
+		}
 		if c.State.Paused {
-			return c, errs.New(errs.Conflict, "the container is paused, possibly for a backup of its volumes").WithHint("try again in a moment")
+			return c, errs.New(errs.Conflict, "the container is paused").WithHint("resume it on node %s: docker unpause %s", e.cfg.NodeID, strings.TrimPrefix(c.Name, "/"))
 		}
 		if c.State.Running && !c.State.Restarting {
 			return c, nil

@@ -3,23 +3,20 @@ package docker
 import (
 	"context"
 
+	"github.com/docker/docker/api/types/image"
+
 	"kontiki/fsm"
 	"kontiki/inventory"
 )
 
-// maxExpected is the size limit of the cache of expected container states.
+// maxExpected is the size limit of Engine.imageConfigs.
 const maxExpected = 8192
 
 // ExpectedContainer returns the expected state of a deployment's container. The expected state depends on the image, so
-// ExpectedContainer returns errs.ImageMissing if the image is absent.
+// ExpectedContainer returns errs.ImageMissing if the image is absent. It can change during a deployment's life: a volume that moves
+// away and back has a new name.
 func (e *Engine) ExpectedContainer(ctx context.Context, d *fsm.Deployment) (inventory.ContainerOrder, error) {
-	e.mu.Lock()
-	o, ok := e.orders[d.ID]
-	e.mu.Unlock()
-	if ok {
-		return o, nil
-	}
-	img, err := e.imageOf(ctx, d)
+	img, err := e.cachedImageOf(ctx, d)
 	if err != nil {
 		return inventory.ContainerOrder{}, err
 	}
@@ -31,14 +28,28 @@ func (e *Engine) ExpectedContainer(ctx context.Context, d *fsm.Deployment) (inve
 	if err != nil {
 		return inventory.ContainerOrder{}, err
 	}
-	o = inventory.ContainerOrder{Name: want.name, Config: want.config.Labels[labelConfig], Image: img.ID, Listens: len(want.config.ExposedPorts) > 0}
+	return inventory.ContainerOrder{Name: want.name, Config: want.config.Labels[labelConfig], Image: img.ID, Listens: len(want.config.ExposedPorts) > 0}, nil
+}
+
+// cachedImageOf is like imageOf, but queries the engine only once per deployment.
+func (e *Engine) cachedImageOf(ctx context.Context, d *fsm.Deployment) (image.InspectResponse, error) {
+	e.mu.Lock()
+	img, ok := e.imageConfigs[d.ID]
+	e.mu.Unlock()
+	if ok {
+		return img, nil
+	}
+	img, err := e.imageOf(ctx, d)
+	if err != nil {
+		return img, err
+	}
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	if len(e.orders) >= maxExpected {
-		clear(e.orders)
+	if len(e.imageConfigs) >= maxExpected {
+		clear(e.imageConfigs)
 	}
-	e.orders[d.ID] = o
-	return o, nil
+	e.imageConfigs[d.ID] = img
+	return img, nil
 }
 
 // ExpectedServer returns the expected state of a project's server.

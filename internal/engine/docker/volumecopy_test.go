@@ -58,7 +58,9 @@ func TestSystemVolumeDataIsReadAndRestored(t *testing.T) {
 	volumes := func(s *fsm.Spec) {
 		s.Container.Volumes = []fsm.Volume{{Name: "data", Path: "/data"}, {Name: "cache", Path: "/cache"}}
 	}
-	d := from.deploy(t, serving, volumes)
+	d := from.deploy(t, serving, volumes, func(s *fsm.Spec) {
+		s.Health.Type, s.Health.Command, s.Health.Interval = fsm.HealthCommand, []string{"/app", "check"}, 3_600_000 // no check follows the pause
+	})
 	from.ensureApp(t, d, nil)
 	from.write(t, d, "/data/x", "one")
 	from.write(t, d, "/cache/x", "two")
@@ -82,12 +84,16 @@ func TestSystemVolumeDataIsReadAndRestored(t *testing.T) {
 		if all, err := from.Containers(t.Context()); err != nil || len(all) != 1 || !all[0].Copied || !from.onlyApp(t).State.Paused {
 			t.Errorf("during the pause, the container is %+v: %v", all, err)
 		}
+		from.invalidateEndpoint(application(d.Project, d.ID))
+		if _, err := from.Endpoint(t.Context(), d.Project, d.ID, ""); err != nil {
+			t.Errorf("during the pause, requests fail: %v", err)
+		}
 		return nil
 	})
 	if err != nil {
 		t.Fatal(err)
 	}
-	if all, err := from.Containers(t.Context()); err != nil || len(all) != 1 || all[0].Copied {
+	if all, err := from.Containers(t.Context()); err != nil || len(all) != 1 || all[0].Copied || all[0].Unhealthy {
 		t.Errorf("after the copy its container is %+v: %v", all, err)
 	}
 	if c := from.copiers(t); len(c) > 0 {

@@ -197,7 +197,7 @@ func (e *Engine) lockUsers(ctx context.Context, project string, of []mount.Mount
 	held := map[part]*tracked{}
 	unlock = func() {
 		for _, t := range held {
-			t.copied.Store(0)
+			t.pauseEnd.Store(new(time.Now()))
 			t.release()
 		}
 	}
@@ -217,7 +217,7 @@ func (e *Engine) lockUsers(ctx context.Context, project string, of []mount.Mount
 			if err != nil {
 				return unlock, err
 			}
-			t.copied.Store(time.Now().Unix())
+			t.pauseEnd.Store(new(time.Now().Add(maxCopyPause)))
 			held[p] = t
 		}
 	}
@@ -227,10 +227,14 @@ func (e *Engine) lockUsers(ctx context.Context, project string, of []mount.Mount
 // maxCopyPause is how long a container may be paused for a copy before it is reported as unhealthy.
 const maxCopyPause = 10 * time.Minute
 
-// pausedForCopy reports whether a container has been paused for a copy of its volumes for less than maxCopyPause.
-func (e *Engine) pausedForCopy(p part) bool {
+// PausedSince implements engine.Engine.
+func (e *Engine) PausedSince(project string, since time.Time) bool {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	t := e.parts[p]
-	return t != nil && t.copied.Load() > time.Now().Add(-maxCopyPause).Unix()
+	for p, t := range e.parts {
+		if end := t.pauseEnd.Load(); p.project == project && end != nil && end.After(since) {
+			return true
+		}
+	}
+	return false
 }
