@@ -118,7 +118,7 @@ var arrows = map[string][]string{
 	"internal/upload":                    {"internal/detect", "client", "internal/blob/chunk", "api", "errs", "fsm", "internal/base/textfile", "internal/config", "internal/engine", "internal/ingress/rules", "internal/source", "internal/config/compose"},
 	"internal/config/nodeconf":           {"cluster", "errs", "fsm", "internal/base/disk", "internal/base/textfile", "internal/config", "internal/base/input"},
 	"internal/config/contexts":           {"api", "client", "errs", "internal/base/disk", "internal/base/textfile", "internal/config", "pki", "internal/base/input"},
-	"internal/exec":                      {"api", "errs", "fsm", "internal/engine", "internal/exec/archive", "internal/exec/stream", "internal/peer"},
+	"internal/exec":                      {"api", "errs", "fsm", "internal/base/disk", "internal/engine", "internal/exec/archive", "internal/exec/stream", "internal/peer"},
 	"internal/exec/archive":              {"errs", "internal/base/unixmode"},
 	"internal/exec/sidecar":              {"internal/base/backoff"},
 	"internal/exec/stream":               {"api", "errs"},

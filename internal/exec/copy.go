@@ -1,11 +1,12 @@
 package exec
 
 import (
+	"cmp"
 	"context"
-	"errors"
 	"io"
 	"path"
 	"strings"
+	"time"
 
 	"kontiki/api"
 	"kontiki/errs"
@@ -52,26 +53,19 @@ func (x *session) upload(ctx context.Context, destination string) error {
 	if err := x.started(); err != nil {
 		return err
 	}
-	ctx, fail := context.WithCancelCause(ctx)
-	defer fail(nil)
-	r, w := io.Pipe()
-	defer r.Close()
-	rewritten := make(chan struct{})
-	x.wg.Go(func() {
-		defer close(rewritten)
-		err := archive.Rewrite(w, &input{session: x, ctx: ctx}, info.UID, info.GID, rename)
-		// A closed pipe means that the engine stopped reading, so ExtractArchive returns the real error.
-		if err != nil && !errors.Is(err, io.ErrClosedPipe) {
-			fail(err)
-		}
-		w.CloseWithError(err)
-	})
-	if err = x.cfg.Engine.ExtractArchive(ctx, x.Workload, dir, r); err == nil {
-		_ = r.Close() // never fails
-		<-rewritten
+	// The engine overwrites files in place, so it receives only a complete archive, and is not interrupted.
+	spool, err := newSpool(x.cfg.SpoolDir)
+	if err != nil {
+		return err
 	}
-	if ctx.Err() != nil {
-		return context.Cause(ctx)
+	x.cleanup = spool.file.Close
+	if err := archive.Rewrite(spool, &input{session: x, ctx: ctx}, info.UID, info.GID, rename); err != nil {
+		return cmp.Or(context.Cause(ctx), err)
 	}
-	return err
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), extractTimeout)
+	defer cancel()
+	return x.cfg.Engine.ExtractArchive(ctx, x.Workload, dir, spool.reader())
 }
+
+// extractTimeout limits how long the engine may take to extract an upload that is already on its machine.
+const extractTimeout = time.Hour

@@ -46,9 +46,11 @@ type Config struct {
 	State  func() *fsm.State
 	Engine engine.Exec // nil if the node has none
 	// Env decrypts a deployment's variables.
-	Env    func(ctx context.Context, sealed map[string]fsm.Sealed) (map[string]string, error)
-	Peers  peer.Members
-	Logger *slog.Logger
+	Env func(ctx context.Context, sealed map[string]fsm.Sealed) (map[string]string, error)
+	// SpoolDir is where uploads are stored until they are complete.
+	SpoolDir string
+	Peers    peer.Members
+	Logger   *slog.Logger
 }
 
 // Service runs and relays a node's sessions. It is safe for concurrent use.

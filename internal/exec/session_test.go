@@ -1,7 +1,10 @@
 package exec_test
 
 import (
+	"archive/tar"
+	"bytes"
 	"context"
+	"errors"
 	"io"
 	"net"
 	"net/http"
@@ -45,32 +48,40 @@ func (l pipeListener) Accept() (net.Conn, error) {
 	return nil, net.ErrClosed
 }
 
+// openSession starts a session on an in-memory connection. ended receives the result of Service.Open.
+func openSession(t *testing.T, e engine.Exec, kind exec.Kind, start api.ExecMessage) (conn *stream.Conn, ended chan error) {
+	service := exec.New(exec.Config{Node: "n1", Engine: e, SpoolDir: t.TempDir()})
+	t.Cleanup(service.Close)
+	ended, l := make(chan error, 1), make(pipeListener)
+	server := &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		ended <- service.Open(t.Context(), exec.Request{Kind: kind, Workload: &fsm.Deployment{}, Node: "n1"},
+			func() (*stream.Conn, error) { return stream.Accept(w, r) })
+	})}
+	go func() { _ = server.Serve(l) }()
+	t.Cleanup(func() { _ = server.Close() })
+	near, far := net.Pipe()
+	l <- far
+	transport := &http.Transport{DialContext: func(context.Context, string, string) (net.Conn, error) { return near, nil }}
+	conn, err := stream.Dial(t.Context(), &http.Client{Transport: transport}, "http://n1.invalid")
+	if err == nil {
+		err = conn.Send(start)
+	}
+	if err == nil {
+		_, err = conn.Read()
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	return conn, ended
+}
+
 func TestASessionEndsWhenAClientWithUnreadInputDisconnects(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		service := exec.New(exec.Config{Node: "n1", Engine: idleEngine{}})
-		defer service.Close()
-		ended, l := make(chan error, 1), make(pipeListener)
-		server := &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-			ended <- service.Open(t.Context(), exec.Request{Kind: exec.Run, Workload: &fsm.Deployment{}, Node: "n1"},
-				func() (*stream.Conn, error) { return stream.Accept(w, r) })
-		})}
-		go func() { _ = server.Serve(l) }()
-		defer server.Close()
-		near, far := net.Pipe()
-		l <- far
-		transport := &http.Transport{DialContext: func(context.Context, string, string) (net.Conn, error) { return near, nil }}
-		conn, err := stream.Dial(t.Context(), &http.Client{Transport: transport}, "http://n1.invalid")
-		if err == nil {
-			err = conn.Send(api.ExecMessage{Type: api.ExecStart})
-		}
-		if err == nil {
-			_, err = conn.Read()
-		}
-		for i := 0; err == nil && i <= api.ExecWindow; i++ {
-			err = conn.SendData(api.ExecStdin, []byte("input"))
-		}
-		if err != nil {
-			t.Fatal(err)
+		conn, ended := openSession(t, idleEngine{}, exec.Run, api.ExecMessage{Type: api.ExecStart})
+		for range api.ExecWindow + 1 {
+			if err := conn.SendData(api.ExecStdin, []byte("input")); err != nil {
+				t.Fatal(err)
+			}
 		}
 		conn.Close()
 		select {
@@ -82,4 +93,53 @@ func TestASessionEndsWhenAClientWithUnreadInputDisconnects(t *testing.T) {
 			t.Error("the command is still running")
 		}
 	})
+}
+
+// extractingEngine records the archive that it extracts, which takes a minute.
+type extractingEngine struct {
+	engine.Exec
+	extracted *bytes.Buffer
+}
+
+func (extractingEngine) StatPath(_ context.Context, _ *fsm.Deployment, path string) (engine.PathInfo, error) {
+	return engine.PathInfo{Path: path, Exists: true}, nil
+}
+
+func (e extractingEngine) ExtractArchive(ctx context.Context, _ *fsm.Deployment, _ string, archive io.Reader) error {
+	if _, err := io.CopyN(e.extracted, archive, 600); err != nil {
+		return err
+	}
+	select {
+	case <-ctx.Done():
+		return ctx.Err()
+	case <-time.After(time.Minute):
+	}
+	_, err := e.extracted.ReadFrom(archive)
+	return err
+}
+
+func TestAnInterruptedUploadIsExtractedCompletelyOrNotAtAll(t *testing.T) {
+	var archive bytes.Buffer
+	w := tar.NewWriter(&archive)
+	err := w.WriteHeader(&tar.Header{Name: "app.db", Size: 4096})
+	if err == nil {
+		_, err = w.Write(make([]byte, 4096))
+	}
+	if err = errors.Join(err, w.Close()); err != nil {
+		t.Fatal(err)
+	}
+	for sent, want := range map[int]int{2048: 0, archive.Len(): archive.Len()} {
+		synctest.Test(t, func(t *testing.T) {
+			e := extractingEngine{extracted: &bytes.Buffer{}}
+			conn, ended := openSession(t, e, exec.Upload, api.ExecMessage{Type: api.ExecStart, Path: "/data/app.db"})
+			if err := conn.SendData(api.ExecStdin, archive.Bytes()[:sent]); err != nil {
+				t.Fatal(err)
+			}
+			synctest.Wait()
+			conn.Close()
+			if err := <-ended; err != nil || e.extracted.Len() != want {
+				t.Errorf("the client disconnected after %d bytes, and the engine extracted %d, want %d: %v", sent, e.extracted.Len(), want, err)
+			}
+		})
+	}
 }
