@@ -119,6 +119,7 @@ func (n *Node) openContainers(ctx context.Context) (engine.Engine, error) {
 		return nil, fmt.Errorf("failed to open the Docker engine: %w", err)
 	}
 	n.proxy = proxy.New(e, n.cfg.Logger)
+	n.proxy.Failures = proxy.NewFailures(n.fsm.State, func(project, what string) { n.hints.Notify(project, what) })
 	n.onClose(n.proxy.Close)
 	n.onClose(func() { n.warn("close the Docker engine", e.Close()) })
 	return e, errors.Join(n.openNetwork(e), n.openLeases(e))
