@@ -78,7 +78,7 @@ func TestSystemPostgreSQLBackupAndRestore(t *testing.T) {
 // Commit 95c9a5f wrote backups with image volumes that it could not restore, and kept a byte order mark in the passphrase.
 func TestSystemRestoreBackupOfLatestRelease(t *testing.T) {
 	t.Parallel()
-	c := startCluster(t, 1, options{binary: released.Latest.Binary(t), engines: machine[:1]})
+	c := startCluster(t, 1, options{binary: released.Second.Binary(t), engines: machine[:1]})
 	n := c.nodes[0]
 	image := "kontiki-systemtest/volume:" + strings.ToLower(c.id)
 	dockertest.Load(t, "", dockertest.Image{Tag: image, Ports: []string{"8080/tcp"}, Volumes: []string{"/data"}, Labels: map[string]string{"of": image}})

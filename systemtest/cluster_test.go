@@ -125,7 +125,7 @@ func (c *cluster) addNode(t *testing.T, dir, name string) *node {
 
 func (n *node) flags() []string {
 	flags := append(n.engineFlags(), "--data", n.data(), "--node", n.name, "--cluster-addr", n.cluster, "--api-addr", n.api, "--ingress-addr", n.ingress)
-	if n.binary == "" || strings.Contains(n.binary, released.Latest.Commit) { // the first release does not have it
+	if n.binary == "" || strings.Contains(n.binary, released.Second.Commit) || strings.Contains(n.binary, released.Third.Commit) { // the first release does not have it
 		flags = append(flags, "--ingress-tls-addr", n.secure)
 	}
 	return flags

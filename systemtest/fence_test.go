@@ -131,7 +131,7 @@ func TestSystemOldNodesAreFencedAfterRecovery(t *testing.T) {
 // The recovered cluster is at level 7, and its leader is a node that joined after the recovery.
 func TestSystemFencingNodesOfEarlierVersion(t *testing.T) {
 	t.Parallel()
-	recovered, old := startCluster(t, 3, options{binary: released.Latest.Binary(t)}).split(t)
+	recovered, old := startCluster(t, 3, options{binary: released.Second.Binary(t)}).split(t)
 	n1 := recovered.nodes[0]
 	n1.start(t)
 	recovered.awaitReady(t, n1)

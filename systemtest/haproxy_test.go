@@ -103,8 +103,8 @@ func TestSystemHAProxySurvivesCAReplacements(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	current, earlier := backendIn(t, guide), backendIn(t, released.Latest.File(t, "docs/OPERATIONS-GUIDE.md"))
-	c := startCluster(t, 1, options{binary: released.Latest.Binary(t)})
+	current, earlier := backendIn(t, guide), backendIn(t, released.Second.File(t, "docs/OPERATIONS-GUIDE.md"))
+	c := startCluster(t, 1, options{binary: released.Second.Binary(t)})
 	n := c.nodes[0]
 	c.publish(t, "hello", "v1")
 	want, err := get(n, host("hello"), "/")

@@ -19,5 +19,5 @@ func TestImageAccessOnNewerEngines(t *testing.T) {
 }
 
 func TestImageAccessAfterAnUpgrade(t *testing.T) {
-	checkImageAccess(t, dockertest.Start(t).Host, released.Latest.Binary(t))
+	checkImageAccess(t, dockertest.Start(t).Host, released.Second.Binary(t))
 }

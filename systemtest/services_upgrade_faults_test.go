@@ -18,13 +18,13 @@ import (
 // During a rolling upgrade, every node refuses a Compose application and says why. It can be deployed once the upgrade is
 // finished. The existing sites and containers serve throughout.
 func TestComposeRequiresAFinishedUpgrade(t *testing.T) {
-	released.Latest.Binary(t) // the build may download modules, which it cannot do in the namespace
+	released.Second.Binary(t) // the build may download modules, which it cannot do in the namespace
 	if !inNamespace(t) {
 		return
 	}
 	engine := new(dockertest.Namespace).StartEngine(t, "").Host
 	t.Setenv("DOCKER_HOST", engine)
-	c := startCluster(t, 3, options{binary: released.Latest.Binary(t), engines: machine})
+	c := startCluster(t, 3, options{binary: released.Second.Binary(t), engines: machine})
 	l := newLedger(&linked{cluster: c, engines: []string{engine, engine, engine}, app: appImage(t, "app")}, "ledger", c.nodes[0])
 	existing := map[string]fsm.Deployment{"blog": c.upload(t, "blog", site(t, "blog"), api.Deploy{}),
 		"app": c.image(t, "app", l.app, api.Spec{Replicas: everywhere(), Health: quick()})}

@@ -19,7 +19,7 @@ import (
 func TestSystemStoredDataOfTheLatestReleaseOpens(t *testing.T) {
 	t.Parallel()
 	db := postgrestest.Start(t, postgrestest.Options{}).Database(t)
-	c := startCluster(t, 1, options{binary: released.Latest.Binary(t), env: func(*node) []string { return []string{"KONTIKI_POSTGRES=" + db.DSN()} }})
+	c := startCluster(t, 1, options{binary: released.Second.Binary(t), env: func(*node) []string { return []string{"KONTIKI_POSTGRES=" + db.DSN()} }})
 	n, f, mirrored := c.nodes[0], &filled{cluster: c}, &mirroredCluster{cluster: c, t: t}
 	first := f.deploy(t, "shop", "one", api.Deploy{}, fsm.StatusActive)
 	f.deploy(t, "shop", "two", api.Deploy{}, fsm.StatusActive)
@@ -32,7 +32,7 @@ func TestSystemStoredDataOfTheLatestReleaseOpens(t *testing.T) {
 	n.start(t)
 	c.awaitReady(t, n)
 	c.serves(t, host("shop"), "/", "two")
-	c.wantLevel(t, fsm.Level(released.Latest.Level))
+	c.wantLevel(t, fsm.Level(released.Second.Level))
 	if _, err := c.client(t).FinishUpgrade(t.Context()); err != nil {
 		t.Fatal(err)
 	}

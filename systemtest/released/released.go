@@ -31,8 +31,9 @@ type Version struct {
 // The released versions.
 var (
 	First  = Version{Commit: "112726b", Level: 1}
-	Latest = Version{Commit: "95c9a5f", Level: 7}
-	All    = []Version{First, Latest}
+	Second = Version{Commit: "95c9a5f", Level: 7}
+	Third  = Version{Commit: "a0a66357", Level: 8}
+	All    = []Version{First, Second, Third}
 )
 
 //go:embed replay/main.go
