@@ -62,6 +62,13 @@ var Rules = map[string]Rule{
 	"POST /api/projects/:project/volumes/delete-stale":      {Role: fsm.Operator, Of: OfProject, Commands: []string{"volume delete-stale"}},
 	"POST /api/projects/:project/volumes/accept-change":     {Role: fsm.Deployer, Of: OfProject, Commands: []string{"volume accept-change"}},
 
+	"GET /api/projects/:project/volumes/delete":  {Role: fsm.Operator, Of: OfProject},
+	"POST /api/projects/:project/volumes/delete": {Role: fsm.Operator, Of: OfProject, Commands: []string{"volume delete"}},
+	"GET /api/trash": {Role: fsm.Viewer, Of: OfAny, Commands: []string{"volume trash list"}},
+	"POST /api/projects/:project/trash/restore":       {Role: fsm.Operator, Of: OfProject, Commands: []string{"volume trash restore"}},
+	"POST /api/projects/:project/trash/:entry/export": {Role: fsm.Operator, Of: OfProject, Commands: []string{"volume trash export"}},
+	"DELETE /api/projects/:project/trash/:entry":      {Role: fsm.Operator, Of: OfProject, Commands: []string{"volume trash purge"}},
+
 	"GET /api/volumes":                          {Role: fsm.Viewer, Of: OfAny},
 	"GET /api/replicas":                         {Role: fsm.Viewer, Of: OfAny, Commands: []string{"ps"}},
 	"POST /api/projects/:project/restart":       {Role: fsm.Deployer, Of: OfProject, Commands: []string{"restart"}},

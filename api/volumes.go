@@ -11,6 +11,8 @@ type Volumes struct {
 	Items []Volume `json:"items"` // sorted by project, name and node
 	// Stale lists the data that nodes still have of volumes that were moved or failed over, oldest first.
 	Stale []StaleVolume `json:"stale,omitempty"`
+	// UsesTrash reports whether the project's volumes would go to the trash if it were deleted.
+	UsesTrash bool `json:"uses_trash,omitempty"`
 	// Move is the project's current or most recent move, until the next restore.
 	Move *VolumeMove `json:"move,omitempty"`
 	// Change is set if a deployment was rejected because its volume paths differ from the live deployment's, so that it

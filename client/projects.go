@@ -41,8 +41,8 @@ func projectPath(name string) string { return "/api/projects/" + url.PathEscape(
 // clearWithin is the timeout for ClearProjects.
 const clearWithin = 30 * time.Second
 
-// ClearProjects cancels all queued and running deployments, deletes all projects and waits until the nodes have cleaned
-// up.
+// ClearProjects cancels all queued and running deployments, deletes all projects, purges the trash and waits until the
+// nodes have cleaned up.
 func (c *Client) ClearProjects(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, clearWithin)
 	defer cancel()
@@ -72,6 +72,6 @@ func (c *Client) ClearProjects(ctx context.Context) error {
 				return false, err
 			}
 		}
-		return true, nil
+		return c.purgeAllTrash(ctx)
 	})
 }

@@ -62,8 +62,13 @@ func (c *Client) ExportVolume(ctx context.Context, project string, snapshot uint
 		return 0, errs.New(errs.Invalid, "failed to encode the request: %w", err)
 	}
 	header := http.Header{api.HeaderKey: {keyFor(ctx)}, "Content-Type": {api.ContentTypeJSON}}
-	a, err := c.roundTrip(ctx, call{method: http.MethodPost, path: snapshotPath(project, snapshot) + "/export", header: header,
-		body: bytes.NewReader(body), size: int64(len(body)), longer: prepareBackup})
+	return c.export(ctx, call{method: http.MethodPost, path: snapshotPath(project, snapshot) + "/export", header: header,
+		body: bytes.NewReader(body), size: int64(len(body)), longer: prepareBackup}, w)
+}
+
+// export copies the archive in a response to w, and returns its size.
+func (c *Client) export(ctx context.Context, request call, w io.Writer) (int64, error) {
+	a, err := c.roundTrip(ctx, request)
 	if err != nil {
 		return 0, err
 	}

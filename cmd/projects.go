@@ -97,6 +97,8 @@ func newProjectDelete(a *app) *cobra.Command {
 	p := &projectDeleteCmd{app: a}
 	c := &cobra.Command{
 		Use: "delete <name>", Short: "Delete a project and all its deployments", Args: cobra.ExactArgs(1),
+		Long: `Deletes a project with its deployments, variables and snapshots. Its volumes are kept in the trash for 7 days; see
+kontiki volume trash. A new project with the same name starts with empty volumes.`,
 		RunE: func(c *cobra.Command, args []string) error { return p.run(c.Context(), args[0]) },
 	}
 	c.Flags().BoolVar(&p.yes, "yes", false, "skip the confirmation prompt")
@@ -116,16 +118,12 @@ func (p *projectDeleteCmd) run(ctx context.Context, name string) error {
 	if project.Active != "" {
 		what = "currently live"
 	}
-	p.app.say("- delete project %s (%s) and all its deployments", name, what)
-	if project.Active != "" {
-		active, err := c.Deployment(ctx, project.Active)
-		if err != nil {
-			return err
-		}
-		for _, v := range active.Spec.Container.Volumes {
-			p.app.say("- delete the volume data in %s", v.Path)
-		}
+	plan, err := planProjectDelete(ctx, c, project)
+	if err != nil {
+		return err
 	}
+	p.app.say("- delete project %s (%s) and all its deployments", name, what)
+	p.app.showDeletePlan(plan)
 	if project.PreviewsEnabled() {
 		p.app.say("- delete its pull request previews and their volumes")
 	}
@@ -142,5 +140,8 @@ func (p *projectDeleteCmd) run(ctx context.Context, name string) error {
 		return p.app.printJSON(map[string]string{"deleted": name})
 	}
 	p.app.say("deleted project %s", name)
+	if len(plan.Items) > 0 && !plan.Permanent {
+		p.app.say("  to restore its volumes: kontiki volume trash restore --project %s", name)
+	}
 	return nil
 }

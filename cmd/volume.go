@@ -14,7 +14,7 @@ import (
 
 func newVolume(a *app) *cobra.Command {
 	return group("volume", "List, snapshot, restore and move volumes", nil, newVolumeList(a), newVolumeSnapshot(a), newVolumeSnapshots(a), newVolumeDeleteSnapshot(a),
-		newVolumeRestore(a), newVolumeExport(a), newVolumeImport(a), newVolumeImportSnapshots(a), newVolumeMove(a), newVolumeDeleteStale(a), newVolumeAcceptEmpty(a), newVolumeAcceptChange(a))
+		newVolumeRestore(a), newVolumeExport(a), newVolumeImport(a), newVolumeImportSnapshots(a), newVolumeMove(a), newVolumeDelete(a), newVolumeTrash(a), newVolumeDeleteStale(a), newVolumeAcceptEmpty(a), newVolumeAcceptChange(a))
 }
 
 func runVolumeList(ctx context.Context, a *app, project string) error {

@@ -3,7 +3,7 @@ package cmd
 import (
 	"context"
 	"fmt"
-	"os"
+	"io"
 	"slices"
 
 	"github.com/spf13/cobra"
@@ -46,22 +46,14 @@ the containers that use the volume.`,
 }
 
 func (v *volumeExportCmd) run(ctx context.Context, project, volume string) error {
-	if v.output == "-" && v.app.Screen {
-		return usage("specify a file with --output", "cannot write an archive to a terminal")
-	}
-	if v.output == "-" && v.app.json {
-		return usage("specify a file with --output", "--json cannot be used when the archive is written to standard output")
-	}
 	if err := v.stale.check(v.snapshot); err != nil {
 		return err
 	}
 	if v.snapshot != 0 && v.node != "" {
 		return usage("remove --node", "--node cannot be combined with --snapshot")
 	}
-	if _, err := os.Lstat(v.output); err == nil && v.output != "-" {
-		if err := v.app.confirmOnTerminal(v.yes, fmt.Sprintf("Overwrite %s?", v.output)); err != nil {
-			return err
-		}
+	if err := v.app.checkArchiveOutput(v.output, v.yes); err != nil {
+		return err
 	}
 	c, err := v.app.client()
 	if err != nil {
@@ -145,17 +137,5 @@ func awaitSnapshot(ctx context.Context, c *client.Client, project string, number
 
 func (v *volumeExportCmd) download(ctx context.Context, c *client.Client, project, volume string, snapshot uint64) error {
 	in := api.ExportVolume{Volume: volume, Sparse: v.sparse}
-	if v.output == "-" {
-		_, err := c.ExportVolume(ctx, project, snapshot, in, v.app.Out)
-		return err
-	}
-	n, err := replaceWith(v.output, func(f *os.File) (int64, error) { return c.ExportVolume(ctx, project, snapshot, in, f) })
-	if err != nil {
-		return err
-	}
-	if v.app.json {
-		return v.app.printJSON(map[string]int64{"size": n})
-	}
-	v.app.say("Exported volume %s to %s (%s)", volume, v.output, size(n))
-	return nil
+	return v.app.saveArchive(v.output, volume, func(w io.Writer) (int64, error) { return c.ExportVolume(ctx, project, snapshot, in, w) })
 }

@@ -55,6 +55,12 @@ type TrashPurge struct {
 // Kind implements Body.
 func (TrashPurge) Kind() Kind { return "trash.purge" }
 
+// TrashExport records the download of an entry in the audit log. It changes nothing else.
+type TrashExport TrashPurge
+
+// Kind implements Body.
+func (TrashExport) Kind() Kind { return "trash.export" }
+
 // TrashEvent is what a node reports about an entry.
 type TrashEvent string
 
@@ -80,6 +86,7 @@ func init() {
 	registerAt(Level9, false, applyVolumeKeep, func(b VolumeKeep) string { return b.Project })
 	registerAt(Level9, false, applyTrashAdd, func(b TrashAdd) string { return b.Project })
 	registerAt(Level9, true, applyTrashPurge, func(b TrashPurge) string { return b.Project })
+	registerAt(Level9, true, applyTrashExport, func(b TrashExport) string { return b.Project })
 	registerAt(Level9, false, applyTrashReport, func(b TrashReport) string { return b.ID })
 }
 
@@ -129,6 +136,7 @@ func applyVolumeDelete(t *tx, cmd Command, b VolumeDelete) (any, error) {
 		return nil, err
 	}
 	for _, r := range records {
+		t.forkLineage(b.Project, []string{r.Name}, r.Node, 0) // a failover must not bring the data back
 		t.trashVolume(b.Project, r.Name, r.Node, "deleted by "+cmd.Actor)
 	}
 	return nil, nil
@@ -213,6 +221,18 @@ func applyTrashPurge(t *tx, _ Command, b TrashPurge) (any, error) {
 	e := *old
 	e.Purging = true
 	put(t, tableTrash, &e, &e.Indexes)
+	return nil, nil
+}
+
+func (b TrashExport) changes(s *State) []string { return s.describeTrash(b.ID) }
+
+func applyTrashExport(t *tx, _ Command, b TrashExport) (any, error) {
+	switch e := t.state().TrashEntry(b.ID); {
+	case e == nil || e.Project != b.Project:
+		return nil, TrashEntryNotFound(b.ID)
+	case e.Purging:
+		return nil, errs.New(errs.Conflict, "trash entry %s is being purged", e.ID)
+	}
 	return nil, nil
 }
 

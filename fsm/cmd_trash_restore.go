@@ -103,6 +103,7 @@ func applyTrashRestore(t *tx, _ Command, b TrashRestore) (any, error) {
 	var epoch uint64
 	for _, r := range replaced {
 		epoch = max(epoch, r.Epoch)
+		t.forkLineage(b.Project, []string{r.Name}, r.Node, 0)
 		t.trashVolume(b.Project, r.Name, r.Node, "replaced by a volume from the trash")
 	}
 	for _, e := range entries {
@@ -116,8 +117,16 @@ func applyTrashRestore(t *tx, _ Command, b TrashRestore) (any, error) {
 			*p.record(e.Name, e.Node) = VolumeRecord{Name: e.Name, Node: e.Node, Path: e.Path, Epoch: epoch + 1}
 		})
 	}
+	var nodes []string
+	restored := map[string][]string{}
 	for _, e := range entries {
 		t.followRestored(e)
+		nodes, restored[e.Node] = with(nodes, e.Node), append(restored[e.Node], e.Name)
+	}
+	for _, node := range nodes {
+		if len(t.state().VolumeSnapshots(b.Project)) > 0 { // they no longer protect the current data
+			t.snapshotAfter(b.Project, node, SnapshotPostRestore, restored[node]...)
+		}
 	}
 	return nil, nil
 }

@@ -12,6 +12,9 @@ import (
 // TrashRetention is how long the trash keeps an entry.
 const TrashRetention = 7 * 24 * time.Hour
 
+// TrashedWithProject is the Reason of the entries for the volumes that a project had when it was deleted.
+const TrashedWithProject = "the project was deleted"
+
 // TrashEntry is deleted volume data that is still on its node. Like a stale volume, it is set aside in the state alone: it is
 // one generation of a project's volume, which no container mounts. Entries outlive their project.
 type TrashEntry struct {
@@ -117,14 +120,17 @@ func (t *tx) trashVolume(project, name, node, reason string) {
 	t.skipTrashed(project, name, node)
 }
 
+// UsesTrash reports whether a project's volumes go to the trash when it is deleted. Those of previews are disposable.
+func (s *State) UsesTrash(p *Project) bool { return s.Level() >= Level9 && !IsPreviewName(p.Name) }
+
 // trashProject adds entries for the recorded and stale volumes of a project that is being deleted. The nodes add any other
 // volumes that they find.
 func (t *tx) trashProject(p *Project) {
-	if t.level() < Level9 || IsPreviewName(p.Name) {
+	if !t.state().UsesTrash(p) {
 		return
 	}
 	for _, r := range p.Volumes {
-		t.trashRecord(p, r, "the project was deleted")
+		t.trashRecord(p, r, TrashedWithProject)
 	}
 	for _, v := range p.StaleVolumes {
 		t.addTrash(TrashEntry{Project: p.Name, ProjectIndex: p.CreateIndex, Name: v.Name, Node: v.Node, Generation: v.Generation, Reason: "stale volume: " + v.Reason, Purging: v.Deleting})

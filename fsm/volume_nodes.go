@@ -15,7 +15,26 @@ func (s *State) VolumeNodes(d *Deployment) (nodes []string) {
 	if nodes = slices.DeleteFunc(s.lastNodes(d), func(n string) bool { return !s.staying(n) }); len(nodes) > 0 {
 		return nodes
 	}
-	return s.RecordedNodes(d)
+	if nodes = s.RecordedNodes(d); len(nodes) > 0 || s.Level() < Level9 {
+		return nodes
+	}
+	return s.cleaningNodes(d)
+}
+
+// cleaningNodes returns the nodes that have yet to clean up after a failed deployment that shared a volume with d. They may
+// be about to record that the volume has data; see VolumeKeep.
+func (s *State) cleaningNodes(d *Deployment) (nodes []string) {
+	for n := range s.Nodes() {
+		for r := range s.PendingRepairs(n.ID) {
+			if r.Kind != RepairCleanup || r.Project != d.Project || !n.TakesWork() {
+				continue
+			}
+			if w := s.Deployment(r.Deployment); w != nil && w.Status.InVain() && w.HasVolumes() && w.Spec.SharesVolume(d.Spec) && slices.Contains(w.Targets, n.ID) {
+				nodes = with(nodes, n.ID)
+			}
+		}
+	}
+	return nodes
 }
 
 // lastNodes is like historyNodes, but replaces the nodes whose volumes have since been reassigned with the new owners.

@@ -216,7 +216,7 @@ func TestTheDocumentHasTheShapeOfEveryBody(t *testing.T) {
 	if known, unknown := httpapi.Shaped(); len(known) == 0 || len(unknown) > 0 {
 		t.Errorf("%d routes have a shape, and so have %v, which are none", len(known), unknown)
 	}
-	without := []string{"get /metrics", "post /api/backup", "post /api/projects/{project}/snapshots/{number}/export", "get /api/openapi.json", "get /api/events", "get /api/deployments/{id}/events",
+	without := []string{"get /metrics", "post /api/backup", "post /api/projects/{project}/snapshots/{number}/export", "post /api/projects/{project}/trash/{entry}/export", "get /api/openapi.json", "get /api/events", "get /api/deployments/{id}/events",
 		"get /api/projects/{project}/exec", "get /api/projects/{project}/run", "get /api/projects/{project}/port-forward",
 		"get /api/projects/{project}/upload", "get /api/projects/{project}/download", "delete /api/projects/{project}",
 		"delete /api/projects/{project}/hook", "delete /api/tokens/{id}", "delete /api/credentials/{name}", "delete /api/channels/{name}",

@@ -42,6 +42,8 @@ type Operations struct {
 	VolumeData VolumeData
 	// VolumeArchives imports and exports volumes. It is nil if the node has no snapshot store.
 	VolumeArchives VolumeArchives
+	// VolumeReader measures volumes and exports trash entries. It may be nil.
+	VolumeReader VolumeReader
 	// CheckRecipients rejects keys that a backup cannot be encrypted to. If nil, all keys are accepted.
 	CheckRecipients func(keys []string) error
 	// Authority describes the cluster CA. ReplaceAuthority replaces the CA with a new one immediately, on behalf of

@@ -63,7 +63,7 @@ func (s *server) routes() []route {
 		{method: get, path: "/api/deployments/:id/logs", serve: (*server).logs, about: "Returns the output of the deployment's steps."},
 		{method: get, path: "/api/deployments/:id/events", stream: true, query: []string{"since"}, serve: (*server).deploymentEvents, about: "Streams a deployment's events until it finishes."},
 		{method: get, path: "/api/events", stream: true, query: []string{"since", "project"}, serve: (*server).allEvents, about: "Streams the events of all deployments."},
-	}, slices.Concat(s.clusterRoutes(), s.operationRoutes(), s.userRoutes(), s.ssoRoutes(), s.totpRoutes(), s.alertRoutes(), s.channelRoutes(), s.backupRoutes(), s.usageRoutes(), s.serviceRoutes(), s.volumeRoutes(), s.moveRoutes(), s.snapshotRoutes(), s.failoverRoutes(), s.importRoutes(), s.jobRoutes(), s.previewRoutes(), s.fenceRoutes(), s.execRoutes())...)
+	}, slices.Concat(s.clusterRoutes(), s.operationRoutes(), s.userRoutes(), s.ssoRoutes(), s.totpRoutes(), s.alertRoutes(), s.channelRoutes(), s.backupRoutes(), s.usageRoutes(), s.serviceRoutes(), s.volumeRoutes(), s.trashRoutes(), s.moveRoutes(), s.snapshotRoutes(), s.failoverRoutes(), s.importRoutes(), s.jobRoutes(), s.previewRoutes(), s.fenceRoutes(), s.execRoutes())...)
 }
 
 // clusterRoutes returns the routes for cluster administration.

@@ -56,7 +56,7 @@ func (s *server) replyVolumes(c *call, state *fsm.State) error {
 	if p == nil {
 		return notFound("project", c.Param("project"))
 	}
-	out := api.Volumes{Items: []api.Volume{}, Move: describeMove(state, p)}
+	out := api.Volumes{Items: []api.Volume{}, Move: describeMove(state, p), UsesTrash: state.UsesTrash(p)}
 	for _, r := range state.Volumes(p) {
 		out.Items = append(out.Items, s.describeVolume(state, p, r))
 	}

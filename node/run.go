@@ -122,6 +122,7 @@ func (n *Node) runWorkloads(ctx context.Context, fatal context.CancelCauseFunc) 
 	wg.Go(func() { n.backups.Run(ctx) })
 	wg.Go(func() { n.volumes.PruneStaged(ctx) })
 	wg.Go(func() { n.snapshots.Run(ctx) })
+	wg.Go(func() { n.trash().Run(ctx) })
 }
 
 // watchFatalErrors stops the node if its log fails, if the log has commands that this version does not support, or if the node is

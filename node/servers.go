@@ -65,6 +65,7 @@ func (n *Node) peerHandler(in *ingress.Ingress) http.Handler {
 	n.images.Serve(mux)
 	n.volumes.Serve(mux)
 	n.snapshots.Serve(mux)
+	n.trash().Serve(mux)
 	n.stateCheck.Serve(mux)
 	n.inventories.Serve(mux)
 	mux.HandleFunc("GET /belongings", peer.Serve(func(r *http.Request) (teardown.Resources, error) { return n.ownedResources(r.Context()) }))

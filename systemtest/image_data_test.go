@@ -92,6 +92,7 @@ func TestSystemImageVolumeOutlivesContainers(t *testing.T) {
 	if err := c.client(t).DeleteProject(t.Context(), "store"); err != nil {
 		t.Fatal(err)
 	}
+	c.purgeTrash(t)
 	await(t, "its volumes are gone", 30*time.Second, func() error {
 		if left := volumes(); left != "" {
 			return errors.New(left)

@@ -148,7 +148,8 @@ func (a *Agent) needsImage(names []string, except string) bool {
 	return false
 }
 
-// forgetApps removes the containers, images and volumes of a project's deployments that are no longer in the state.
+// forgetApps removes the containers and images of a project's deployments that are no longer in the state, and moves their
+// volumes to the trash.
 func (a *Agent) forgetApps(ctx context.Context, s *fsm.State, r *fsm.Repair) error {
 	project := r.Project
 	if !a.hasEngine() {
@@ -164,7 +165,7 @@ func (a *Agent) forgetApps(ctx context.Context, s *fsm.State, r *fsm.Repair) err
 	if err != nil {
 		return fmt.Errorf("failed to remove the images of project %s: %w", project, err)
 	}
-	return a.removeVolumesBefore(ctx, project, r.CreateIndex)
+	return a.trashVolumesBefore(ctx, project, r.CreateIndex)
 }
 
 // endApp stops the container of a deployment that no longer serves. It does not block other work on the project, so

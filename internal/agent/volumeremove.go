@@ -5,24 +5,66 @@ import (
 	"fmt"
 	"slices"
 
+	"kontiki/errs"
 	"kontiki/fsm"
 	"kontiki/internal/engine"
+	"kontiki/internal/volume/trash"
 )
 
-// removeVolumes removes the volumes that were created for a failed or canceled deployment. It also removes those of
-// earlier failed deployments, if they were kept only for this one. For a Compose preview, it removes the volumes once
-// all of the preview's services are gone.
+// removeVolumes cleans up the volumes that were created for a failed or canceled deployment, and those of earlier failed
+// deployments that were kept only for this one. It removes the empty ones, and records the others so that a retry finds their
+// data. For a Compose preview, it removes the volumes once all of the preview's services are gone.
 func (a *Agent) removeVolumes(ctx context.Context, d *fsm.Deployment) error {
 	if len(d.Spec.Container.Volumes) == 0 || !d.Status.InVain() && !(d.IsChild() && d.Preview) {
 		return nil
 	}
-	return a.cfg.Apps.Containers.RemoveVolumes(ctx, d.Project, func(v engine.Volume) bool {
+	var unused []engine.Volume
+	err := a.cfg.Apps.Containers.RemoveVolumes(ctx, d.Project, func(v engine.Volume) bool {
 		if d.IsChild() && d.Preview {
 			return !mounts(d, v) || !(fsm.Volume{Name: v.Name}).OfPreview() || a.inUse(v)
 		}
-		stale := v.Generation != a.cfg.Replica.State().Project(d.Project).VolumeGeneration(v.Name, a.cfg.Node)
-		return stale || v.Deployment != d.ID && !a.fromFailedDeployment(v) || a.inUse(v)
+		if !a.leftUnused(d, v) {
+			return true
+		}
+		if fsm.IsPreviewName(d.Project) || d.Preview && v.Deployment == d.ID || (fsm.Volume{Name: v.Name}).OfPreview() {
+			return false
+		}
+		unused = append(unused, v)
+		return true
 	})
+	for _, v := range unused {
+		if err == nil {
+			err = a.removeIfEmpty(ctx, d, v)
+		}
+	}
+	return err
+}
+
+// leftUnused reports whether only failed deployments, such as d, have used the volume, and the state does not list it.
+func (a *Agent) leftUnused(d *fsm.Deployment, v engine.Volume) bool {
+	s := a.cfg.Replica.State()
+	return v.Generation == s.Project(d.Project).VolumeGeneration(v.Name, a.cfg.Node) && (v.Deployment == d.ID || a.fromFailedDeployment(v)) &&
+		!a.inUse(v) && !s.HasVolumeData(d.Project, v.Name, a.cfg.Node, v.Generation)
+}
+
+// removeIfEmpty removes a volume that the failed deployment d has left, unless it has or may have content.
+func (a *Agent) removeIfEmpty(ctx context.Context, d *fsm.Deployment, v engine.Volume) error {
+	usage, err := a.cfg.Apps.Containers.MeasureVolume(ctx, engine.VolumeRef{Project: v.Project, Name: v.Name, Generation: v.Generation})
+	switch {
+	case err == nil && usage.Entries == 0 || errs.CodeOf(err) == errs.NotFound:
+		return a.cfg.Apps.Containers.RemoveVolumes(ctx, d.Project, func(o engine.Volume) bool { return o != v || !a.leftUnused(d, v) })
+	case ctx.Err() != nil:
+		return ctx.Err()
+	case err != nil:
+		a.cfg.Logger.Warn("cannot check whether a failed deployment's volume is empty; keeping it", "project", d.Project, "volume", v.Name, "error", err)
+	}
+	if a.cfg.Replica.State().Level() < fsm.Level9 {
+		return nil
+	}
+	if err := a.propose(ctx, fsm.VolumeKeep{Project: d.Project, Deployment: d.ID, Name: v.Name, Node: a.cfg.Node, Generation: v.Generation}); err != nil && !stale(err) {
+		return fmt.Errorf("failed to record volume %s: %w", v.Name, err)
+	}
+	return nil
 }
 
 // fromFailedDeployment reports whether the volume was created for a failed or canceled deployment. It returns false if
@@ -50,22 +92,16 @@ func mounts(d *fsm.Deployment, v engine.Volume) bool {
 	return slices.ContainsFunc(d.Spec.Container.Volumes, func(o fsm.Volume) bool { return o.Name == v.Name })
 }
 
-// removeVolumesBefore removes the volumes of a deleted project. The log index distinguishes them from the volumes of a
-// new project with the same name. Deployment IDs cannot be used for this, because old deployments are pruned while
-// their volumes are still in use.
-func (a *Agent) removeVolumesBefore(ctx context.Context, project string, index uint64) error {
-	err := a.cfg.Apps.Containers.RemoveVolumes(ctx, project, func(v engine.Volume) bool { return v.Index >= index })
-	if err != nil {
-		return fmt.Errorf("failed to remove the volumes of the deleted project %s: %w", project, err)
-	}
-	return nil
+// trashVolumesBefore moves the volumes that a deleted project created before a log index to the trash.
+func (a *Agent) trashVolumesBefore(ctx context.Context, project string, index uint64) error {
+	return trash.Leftovers{Node: a.cfg.Node, Replica: a.cfg.Replica, Propose: a.cfg.Proposer.Propose, RemoveVolumes: a.cfg.Apps.Containers.RemoveVolumes}.Collect(ctx, project, index)
 }
 
-// ensureOwnVolumes removes the volumes of an earlier project with the same name, before a container can mount them.
+// ensureOwnVolumes sets aside the volumes of an earlier project with the same name, before a container can mount them.
 func (a *Agent) ensureOwnVolumes(ctx context.Context, d *fsm.Deployment) error {
 	p := a.cfg.Replica.State().Project(d.Project)
 	if len(d.Spec.Container.Volumes) == 0 || p == nil {
 		return nil
 	}
-	return a.removeVolumesBefore(ctx, d.Project, p.CreateIndex)
+	return a.trashVolumesBefore(ctx, d.Project, p.CreateIndex)
 }

@@ -53,7 +53,7 @@ var actionLabels = map[fsm.Kind]string{
 	"container.exec": "Run a command in a container", "container.run": "Run a one-off container", "container.port_forward": "Forward a port",
 	"container.upload": "Copy files to a container", "container.download": "Copy files from a container",
 	"host_right.grant": "Grant host access", "host_right.revoke": "Revoke host access",
-	"volume.delete": "Delete a volume", "trash.restore": "Restore from the trash", "trash.purge": "Purge a trash entry",
+	"volume.delete": "Delete a volume", "trash.restore": "Restore from the trash", "trash.purge": "Purge a trash entry", "trash.export": "Export a trash entry",
 	"volume.delete_stale": "Delete a stale volume", "volume.move": "Move volumes", "volume.move_cancel": "Cancel a volume move",
 	"volume.accept_empty": "Start with an empty volume", "volume.accept_change": "Allow new volume paths", "volume.adopt": "Mark a volume as manually restored",
 	"backup.made": "Download a backup", "backup.ask": "Start a backup", "backup.forget": "Remove a backup from the list", "credential.allow": "Change which projects may use a credential",

@@ -44,6 +44,7 @@ func (s *server) volumeActions() {
 	s.handleForm("POST /projects/{project}/volumes/delete-stale", deleteStaleVolume)
 	s.handleForm("POST /projects/{project}/volumes/move", startMove)
 	s.handleForm("POST /projects/{project}/volumes/move/cancel", cancelMove)
+	s.trashActions()
 	s.handleForm("POST /projects/{project}/snapshots", createSnapshot)
 	s.handleForm("POST /projects/{project}/snapshots/{number}/delete", deleteSnapshot)
 	s.handleForm("POST /projects/{project}/snapshots/{number}/restore", restoreSnapshot)

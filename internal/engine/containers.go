@@ -10,6 +10,7 @@ import (
 
 // Containers runs applications on this node. Without an engine, every method returns errs.NoEngine.
 type Containers interface {
+	VolumeData
 	// EnsureContainer ensures that the deployment's container exists, matches its spec and is running. The image must
 	// be present.
 	EnsureContainer(ctx context.Context, d *fsm.Deployment, env map[string]string) (fsm.Instance, error)

@@ -9,6 +9,7 @@ import (
 	"kontiki/errs"
 	"kontiki/fsm"
 	"kontiki/internal/secret/credential"
+	"kontiki/internal/volume"
 	"kontiki/inventory"
 )
 
@@ -100,6 +101,17 @@ func (n None) RemoveFilesCopy(context.Context, FilesCopy) error { return n.err()
 func (n None) RemoveImages(context.Context, *fsm.Deployment, func([]string) bool) error {
 	return n.err()
 }
+
+// MeasureVolume implements Containers.
+func (n None) MeasureVolume(context.Context, VolumeRef) (volume.Usage, error) {
+	return volume.Usage{}, n.err()
+}
+
+// ExportVolume implements Containers.
+func (n None) ExportVolume(context.Context, VolumeRef, io.Writer) error { return n.err() }
+
+// PurgeVolume implements Containers.
+func (n None) PurgeVolume(context.Context, VolumeRef) error { return n.err() }
 
 // RemoveVolumes implements Containers.
 func (n None) RemoveVolumes(context.Context, string, func(Volume) bool) error { return n.err() }

@@ -34,6 +34,8 @@ const (
 	OperationStage   Operation = "stage"
 	OperationSwitch  Operation = "switch"
 	OperationDiscard Operation = "discard"
+	OperationMeasure Operation = "measure"
+	OperationExport  Operation = "export"
 )
 
 // confirmation is the helper's last line of output if the operation has succeeded.
@@ -88,6 +90,10 @@ func (r Request) perform(root string, input *bufio.Reader, out io.Writer) error 
 		return Switch(dir, r.Version, r.Targets)
 	case OperationDiscard:
 		return Discard(dir)
+	case OperationMeasure:
+		return measure(dir, out)
+	case OperationExport:
+		return export(dir, input, out)
 	}
 	return fmt.Errorf("unknown operation %q", r.Operation)
 }

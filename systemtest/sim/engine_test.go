@@ -13,6 +13,7 @@ import (
 	"kontiki/fsm"
 	"kontiki/internal/agent"
 	"kontiki/internal/engine"
+	"kontiki/internal/volume"
 	"kontiki/internal/secret/credential"
 	"kontiki/inventory"
 )
@@ -45,6 +46,11 @@ type nodeEngine struct {
 
 func (e nodeEngine) apps() agent.Apps {
 	return agent.Apps{Sources: composeUploads{uploads{e.n.disk}}, Images: e, Containers: e, Output: e, Builds: 2}
+}
+
+// MeasureVolume reports every volume as empty.
+func (e nodeEngine) MeasureVolume(context.Context, engine.VolumeRef) (volume.Usage, error) {
+	return volume.Usage{}, nil
 }
 
 func (e nodeEngine) do(ctx context.Context, effect func() error) error {

@@ -9,6 +9,7 @@ import (
 	"kontiki/fsm"
 	"kontiki/internal/engine"
 	"kontiki/internal/volume/snapshot"
+	"kontiki/internal/volume/trash"
 )
 
 // stageWriter writes the stage of one operation on this node. The stage is deleted once fsm.State.StageInUse returns false.
@@ -128,8 +129,9 @@ func (w *stageWriter) switchTo(ctx context.Context, root string, targets []strin
 	// No deployment owns a volume that is created here, so it is removed only with its project.
 	owner := &fsm.Deployment{Project: p.Name}
 	owner.CreateIndex = p.CreateIndex
-	// A volume of a deleted project with the same name would be removed later, together with the new data.
-	if err := w.m.Engine.RemoveVolumes(ctx, p.Name, func(v engine.Volume) bool { return v.Index >= p.CreateIndex }); err != nil {
+	// The new data must not replace that of a deleted project with the same name.
+	leftovers := trash.Leftovers{Node: w.m.Node, Replica: w.m.Replica, Propose: w.m.Propose, RemoveVolumes: w.m.Engine.RemoveVolumes}
+	if err := leftovers.Collect(ctx, p.Name, p.CreateIndex); err != nil {
 		return err
 	}
 	return w.Switch(ctx, stageVersion(root, w.volumes), owner, targets, w.volumes)

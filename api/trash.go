@@ -1,0 +1,49 @@
+package api
+
+import "kontiki/fsm"
+
+// Trash lists deleted volume data that can still be recovered.
+type Trash struct {
+	Items []TrashEntry `json:"items"` // oldest first
+}
+
+// TrashEntry is the deleted data of one volume on one node.
+type TrashEntry struct {
+	fsm.TrashEntry
+	// ProjectDeleted reports whether the project that had the data has been deleted. Only callers with a role on the whole
+	// cluster have access to such entries.
+	ProjectDeleted bool `json:"project_deleted,omitempty"`
+}
+
+// TrashRestore is a request to make trash entries the volumes of their project again.
+type TrashRestore struct {
+	IDs     []string `json:"ids"`
+	Confirm string   `json:"confirm"` // must be the project's name
+}
+
+// VolumeDelete is a request to move a volume to the trash.
+type VolumeDelete struct {
+	Name    string `json:"name"`
+	Node    string `json:"node,omitempty"` // empty selects every node
+	Confirm string `json:"confirm"`        // must be the project's name
+}
+
+// VolumeDeletePlan lists the data that deleting a project or a volume affects.
+type VolumeDeletePlan struct {
+	Items []DeletedVolume `json:"items"`
+	// Permanent is set if the data would not go to the trash: the project is a preview, or the cluster's upgrade is unfinished.
+	Permanent bool `json:"permanent,omitempty"`
+}
+
+// DeletedVolume is a volume in a VolumeDeletePlan.
+type DeletedVolume struct {
+	Name    string `json:"name"`
+	Node    string `json:"node"`
+	Path    string `json:"path,omitempty"`
+	Stale   bool   `json:"stale,omitempty"`
+	Missing bool   `json:"missing,omitempty"`
+	// Size is the number of bytes of data. If the node did not measure it in time, it is taken from the newest snapshot and
+	// Estimated is set. Without a snapshot it is then nil.
+	Size      *int64 `json:"size,omitempty"`
+	Estimated bool   `json:"estimated,omitempty"`
+}

@@ -1,0 +1,209 @@
+package cmd
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"slices"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"kontiki/api"
+	"kontiki/client"
+	"kontiki/errs"
+	"kontiki/fsm"
+)
+
+type trashCmd struct {
+	app     *app
+	project string
+	output  string
+	yes     bool
+}
+
+func newVolumeTrash(a *app) *cobra.Command {
+	t := &trashCmd{app: a}
+	command := func(c *cobra.Command, run func(context.Context, *client.Client, []string) error) *cobra.Command {
+		c.RunE = func(c *cobra.Command, args []string) error {
+			cl, err := a.client()
+			if err != nil {
+				return err
+			}
+			return run(c.Context(), cl, args)
+		}
+		return c
+	}
+	list := command(&cobra.Command{Use: "list [project]", Short: "List deleted volumes", Args: cobra.MaximumNArgs(1)}, t.list)
+	restore := command(&cobra.Command{
+		Use: "restore [id]...", Short: "Restore deleted volumes", Args: cobra.ArbitraryArgs,
+		Long: `Makes trash entries the volumes of their project again, on the node that has the data. If the project no longer exists, it
+is created, and its next deployment uses the volumes. If it has volumes of the same names, stop it first; those volumes
+then go to the trash.`,
+		Example: "  kontiki volume trash restore --project shop\n  kontiki volume trash restore 3f9a1c07b2e4",
+	}, t.restore)
+	restore.Flags().StringVar(&t.project, "project", "", "restore the volumes that the project with this `name` had when it was last deleted")
+	purge := command(&cobra.Command{
+		Use: "purge [id]...", Short: "Permanently delete volumes from the trash", Args: cobra.ArbitraryArgs,
+		Long:    "Permanently deletes the data of trash entries. If a node is down, its data is deleted when the node comes back online.",
+		Example: "  kontiki volume trash purge 3f9a1c07b2e4\n  kontiki volume trash purge --project shop",
+	}, t.purge)
+	purge.Flags().StringVar(&t.project, "project", "", "purge all entries of the project with this `name`")
+	for _, c := range []*cobra.Command{restore, purge} {
+		c.Flags().BoolVar(&t.yes, "yes", false, "skip the confirmation prompt")
+	}
+	export := command(&cobra.Command{Use: "export <id>", Short: "Download a trash entry as a tar archive", Args: cobra.ExactArgs(1),
+		Example: "  kontiki volume trash export 3f9a1c07b2e4 -o data.tar"}, t.export)
+	export.Flags().StringVarP(&t.output, "output", "o", "-", "write to this `file`; - is standard output")
+	export.Flags().BoolVar(&t.yes, "yes", false, "overwrite the file without asking")
+	return group("trash", "List, restore and purge deleted volumes", nil, list, restore, export, purge)
+}
+
+func (t *trashCmd) list(ctx context.Context, c *client.Client, args []string) error {
+	trash, err := c.Trash(ctx, append(args, "")[0])
+	switch {
+	case err != nil:
+		return err
+	case t.app.json:
+		return t.app.printJSON(trash)
+	case len(trash.Items) == 0:
+		t.app.say("The trash is empty.")
+		return nil
+	}
+	var rows [][]string
+	for _, e := range trash.Items {
+		expires := e.ExpiresAt.Std().Local().Format(time.DateOnly)
+		if e.Purging {
+			expires = "purging"
+		}
+		rows = append(rows, []string{e.ID, e.Project, visible(e.Name), e.Node, trashSize(e), age(e.DeletedAt), expires, visible(e.Reason)})
+	}
+	return t.app.table([]string{"id", "project", "volume", "node", "size", "age", "expires", "reason?"}, rows)
+}
+
+func trashSize(e api.TrashEntry) string {
+	if !e.Measured && e.Size == 0 {
+		return "unknown"
+	}
+	return size(e.Size)
+}
+
+// selected returns the entries with the IDs or, without IDs, those of --project.
+func (t *trashCmd) selected(ctx context.Context, c *client.Client, ids []string) (entries []api.TrashEntry, err error) {
+	if len(ids) == 0 && t.project == "" {
+		return nil, usage("list the entries with: kontiki volume trash list", "specify the IDs of trash entries, or --project")
+	}
+	trash, err := c.Trash(ctx, t.project)
+	if err != nil {
+		return nil, err
+	}
+	if len(ids) == 0 && len(trash.Items) == 0 {
+		return nil, errs.New(errs.NotFound, "the trash has no entries of project %q", t.project).WithHint("list the entries: kontiki volume trash list")
+	}
+	if len(ids) == 0 {
+		return trash.Items, nil
+	}
+	for _, id := range ids {
+		i := slices.IndexFunc(trash.Items, func(e api.TrashEntry) bool { return e.ID == id })
+		if i < 0 {
+			return nil, fsm.TrashEntryNotFound(id)
+		}
+		entries = append(entries, trash.Items[i])
+	}
+	return entries, nil
+}
+
+// lastDeletion returns the entries of the volumes that the project had when it was last deleted.
+func lastDeletion(entries []api.TrashEntry) []api.TrashEntry {
+	entries = slices.DeleteFunc(entries, func(e api.TrashEntry) bool { return e.Reason != fsm.TrashedWithProject || e.Purging })
+	if len(entries) == 0 {
+		return nil
+	}
+	last := entries[len(entries)-1].CreateIndex
+	return slices.DeleteFunc(entries, func(e api.TrashEntry) bool { return e.CreateIndex != last })
+}
+
+func (t *trashCmd) restore(ctx context.Context, c *client.Client, args []string) error {
+	entries, err := t.selected(ctx, c, args)
+	if err != nil {
+		return err
+	}
+	if len(args) == 0 {
+		if entries = lastDeletion(entries); len(entries) == 0 {
+			return errs.New(errs.NotFound, "the trash has no volumes from a deletion of project %q", t.project).
+				WithHint("restore other entries by ID; list them with: kontiki volume trash list %s", t.project)
+		}
+	}
+	project := entries[0].Project
+	if slices.ContainsFunc(entries, func(e api.TrashEntry) bool { return e.Project != project }) {
+		return usage("restore one project at a time", "the entries belong to different projects")
+	}
+	current, err := c.Project(ctx, project)
+	if errs.CodeOf(err) == errs.NotFound {
+		t.app.notice("- create project %s", project)
+	} else if err != nil {
+		return err
+	}
+	for _, r := range current.Volumes {
+		if slices.ContainsFunc(entries, func(e api.TrashEntry) bool { return e.Name == r.Name }) {
+			t.app.notice("- move the current volume %s on %s to the trash", r.Name, r.Node)
+		}
+	}
+	var ids []string
+	for _, e := range entries {
+		ids = append(ids, e.ID)
+		t.app.notice("- restore volume %s on %s (%s)", visible(e.Name), e.Node, trashSize(e))
+	}
+	if err := t.app.confirm(t.yes, fmt.Sprintf("Restore these volumes into project %s?", project)); err != nil {
+		return err
+	}
+	volumes, err := c.RestoreTrash(ctx, project, ids...)
+	if err != nil {
+		return err
+	}
+	if t.app.json {
+		return t.app.printJSON(volumes)
+	}
+	next := "kontiki deploy --project " + project
+	if current.Stopped() {
+		next = "kontiki start " + project
+	}
+	t.app.say("Restored %s into project %s.\n  next: %s", count(len(ids), "volume", "volumes"), project, next)
+	return nil
+}
+
+func (t *trashCmd) purge(ctx context.Context, c *client.Client, args []string) error {
+	entries, err := t.selected(ctx, c, args)
+	if err != nil {
+		return err
+	}
+	for _, e := range entries {
+		t.app.notice("- permanently delete %s of project %s on %s (%s)", visible(e.Name), e.Project, e.Node, trashSize(e))
+	}
+	if err := t.app.confirm(t.yes, "Permanently delete this data?"); err != nil {
+		return err
+	}
+	for i, e := range entries {
+		if _, err := c.PurgeTrash(ctx, e.Project, e.ID); err != nil && errs.CodeOf(err) != errs.NotFound { // it may have been purged meanwhile
+			return err
+		}
+		entries[i].Purging = true
+	}
+	if t.app.json {
+		return t.app.printJSON(api.Trash{Items: entries})
+	}
+	t.app.say("Purging %s.", count(len(entries), "trash entry", "trash entries"))
+	return nil
+}
+
+func (t *trashCmd) export(ctx context.Context, c *client.Client, args []string) error {
+	if err := t.app.checkArchiveOutput(t.output, t.yes); err != nil {
+		return err
+	}
+	entries, err := t.selected(ctx, c, args)
+	if err != nil {
+		return err
+	}
+	e := entries[0]
+	return t.app.saveArchive(t.output, visible(e.Name), func(w io.Writer) (int64, error) { return c.ExportTrash(ctx, e.Project, e.ID, w) })
+}

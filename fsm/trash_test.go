@@ -1,0 +1,142 @@
+package fsm
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	"kontiki/errs"
+)
+
+// wantTrash compares the entries, written as name@node/generation with "!" if they are being purged, and returns their IDs.
+func (m *machine) wantTrash(want string) (ids []string) {
+	m.t.Helper()
+	var got []string
+	for _, e := range m.state().Trash() {
+		text := fmt.Sprintf("%s@%s/%d", e.Name, e.Node, e.Generation)
+		if e.Purging {
+			text += "!"
+		}
+		got, ids = append(got, text), append(ids, e.ID)
+	}
+	if strings.Join(got, " ") != want {
+		m.t.Fatalf("the trash has %q, want %q", got, want)
+	}
+	return ids
+}
+
+func (m *machine) wantGeneration(node string, want uint64) {
+	m.t.Helper()
+	if got := m.state().Project("blog").VolumeGeneration("data", node); got != want {
+		m.t.Fatalf("%s uses generation %d, want %d", node, got, want)
+	}
+}
+
+func forTrash(t *testing.T) *machine {
+	m := forServices(t)
+	if m.f.Level() < Level9 {
+		m.ok(ClusterLevel{Level: Level9})
+	}
+	return m
+}
+
+func TestNamesakeStartsEmptyUntilTrashIsRestored(t *testing.T) {
+	m := forTrash(t)
+	m.serve(exclusive(1), "n1")
+	m.ok(ProjectDelete{Name: "blog"})
+	old := m.wantTrash("data@n1/0")
+	m.finishAllRepairs()
+
+	live := m.serve(exclusive(2), "n2")
+	m.wantGeneration("n1", 1)
+	if !m.state().ProjectDeleted(m.state().TrashEntry(old[0])) {
+		t.Error("the entry belongs to the new project")
+	}
+	m.refuse(errs.Conflict, TrashRestore{Project: "blog", IDs: old})
+	m.ok(ProjectStop{Project: "blog"})
+	m.finishAllRepairs()
+	m.refuse(errs.NotFound, TrashRestore{Project: "other", IDs: old})
+	m.ok(TrashRestore{Project: "blog", IDs: old})
+	replaced := m.wantTrash("data@n2/0")
+	m.wantVolumes("data@n1")
+	m.wantGeneration("n1", 0)
+	m.wantVolumeNodes(live, "n1")
+	m.wantPlaceable(live, "n1")
+
+	m.ok(TrashRestore{Project: "blog", IDs: replaced})
+	m.wantTrash("data@n1/0")
+	m.wantVolumeNodes(live, "n2")
+	m.wantPlaceable(live, "n2")
+}
+
+func TestTrashRestoreCreatesTheProject(t *testing.T) {
+	m := forTrash(t)
+	m.serve(exclusive(1), "n1")
+	m.reassign("blog", "n1", "n2", 0, "data")
+	m.ok(ProjectDelete{Name: "blog"})
+	ids := m.wantTrash("data@n1/0 data@n2/0") // the stale volume too
+	m.ok(TrashRestore{Project: "blog", IDs: ids[1:]})
+	m.wantVolumes("data@n2")
+	m.wantGeneration("n1", 1)
+	m.wantVolumeNodes(m.begin(exclusive(2), "n2"), "n2")
+}
+
+func TestVolumeDelete(t *testing.T) {
+	m := forTrash(t)
+	m.serve(exclusive(1), "n1")
+	data := VolumeDelete{Project: "blog", Name: "data"}
+	m.refuse(errs.Conflict, data)
+	m.refuse(errs.NotFound, VolumeDelete{Project: "blog", Name: "other"})
+	m.ok(ProjectStop{Project: "blog"})
+	m.finishAllRepairs()
+	m.ok(data)
+	first := m.wantTrash("data@n1/0")
+	m.wantVolumes("")
+
+	m.serve(exclusive(2), "n1")
+	m.ok(ProjectStop{Project: "blog"})
+	m.finishAllRepairs()
+	m.ok(TrashRestore{Project: "blog", IDs: first})
+	m.wantTrash("data@n1/1")
+	m.reassign("blog", "n1", "n2", 0, "data")
+	m.wantGeneration("n1", 2) // not the one in the trash
+}
+
+func TestTrashEntryEnds(t *testing.T) {
+	m := forTrash(t)
+	m.serve(exclusive(1), "n1")
+	m.ok(ProjectDelete{Name: "blog"})
+	leftover := TrashAdd{Project: "blog", Name: "cache", Node: "n2", Reason: "left"}
+	m.ok(leftover)
+	m.ok(leftover)
+	m.ok(TrashAdd{Project: "blog", Name: "files", Node: "n3", DockerVolume: "files-1", Reason: "writes"})
+	ids := m.wantTrash("data@n1/0 cache@n2/0 files@n3/0")
+	m.refuse(errs.Conflict, TrashRestore{Project: "blog", IDs: ids[2:]})
+
+	expired := TrashReport{ID: ids[0], Event: TrashExpired}
+	m.refuse(errs.StaleReport, expired)
+	late := m.stamp(expired)
+	late.Time = m.state().TrashEntry(ids[0]).ExpiresAt
+	m.send(late)
+	m.ok(TrashPurge{Project: "blog", ID: ids[1]})
+	m.wantTrash("data@n1/0! cache@n2/0! files@n3/0")
+	m.refuse(errs.Conflict, TrashRestore{Project: "blog", IDs: ids[:1]})
+	m.ok(TrashReport{ID: ids[0], Event: TrashGone})
+	m.loseNode("n3")
+	m.wantTrash("cache@n2/0!")
+}
+
+func TestRetryFindsTheVolumeOfAFailedDeployment(t *testing.T) {
+	m := forTrash(t)
+	failed := m.begin(exclusive(1), "n2")
+	m.until(failed, PhaseHealthCheck)
+	m.ok(DeploymentCancel{ID: failed})
+	m.wantVolumeNodes(failed, "n2") // before the node has looked at the volume
+	m.ok(VolumeKeep{Project: "blog", Deployment: failed, Name: "data", Node: "n2"})
+	m.finishAllRepairs()
+	m.wantVolumeNodes(failed, "n2")
+	m.wantVolumes("data@n2")
+
+	m.ok(VolumeKeep{Project: "blog", Deployment: failed, Name: "data", Node: "n2"})
+	m.wantTrash("")
+}

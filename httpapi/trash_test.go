@@ -1,0 +1,47 @@
+package httpapi_test
+
+import (
+	"io"
+	"testing"
+
+	"kontiki/api"
+	"kontiki/errs"
+	"kontiki/fsm"
+)
+
+func TestProjectRightsDoNotReachADeletedNamesake(t *testing.T) {
+	g, ctx := current(t, 1, nil), t.Context()
+	admin := g.client(t, adminSecret, 0)
+	g.must(t, fsm.ProjectCreate{Name: "shop"})
+	g.must(t, fsm.TrashAdd{Project: "shop", Name: "old", Node: "n1", Index: 1 << 40, Reason: "test"})
+	g.must(t, fsm.ProjectDelete{Name: "shop"})
+	g.must(t, fsm.ProjectCreate{Name: "shop"})
+	g.must(t, fsm.TrashAdd{Project: "shop", Name: "own", Node: "n1", Index: 1 << 40, Reason: "test"})
+	token, err := admin.CreateToken(ctx, api.TokenCreate{Name: "operator", Role: "operator", Projects: []string{"shop"}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	operator := g.client(t, token.Secret, 0)
+
+	all, err := admin.Trash(ctx, "")
+	if err != nil || len(all.Items) != 2 || !all.Items[0].ProjectDeleted || all.Items[1].ProjectDeleted {
+		t.Fatalf("an admin sees %+v: %v", all, err)
+	}
+	old, own := all.Items[0].ID, all.Items[1].ID
+	if seen, err := operator.Trash(ctx, "shop"); err != nil || len(seen.Items) != 1 || seen.Items[0].ID != own {
+		t.Errorf("the project's operator sees %+v: %v", seen, err)
+	}
+	_, err = operator.RestoreTrash(ctx, "shop", own, old)
+	wantCode(t, err, errs.NotFound)
+	_, err = operator.PurgeTrash(ctx, "shop", old)
+	wantCode(t, err, errs.NotFound)
+	_, err = operator.ExportTrash(ctx, "shop", old, io.Discard)
+	wantCode(t, err, errs.NotFound)
+
+	if _, err := operator.RestoreTrash(ctx, "shop", own); err != nil {
+		t.Error(err)
+	}
+	if volumes, err := admin.RestoreTrash(ctx, "shop", old); err != nil || len(volumes.Items) != 2 {
+		t.Errorf("after both restores, the project has %+v: %v", volumes, err)
+	}
+}

@@ -1,0 +1,53 @@
+package trash
+
+import (
+	"context"
+	"fmt"
+
+	"kontiki/fsm"
+	"kontiki/internal/engine"
+)
+
+// Replica is a node's copy of the state.
+type Replica interface {
+	State() *fsm.State
+	Changed() <-chan struct{}
+}
+
+// Leftovers handles the volumes that deleted projects have left on a node.
+type Leftovers struct {
+	Node          string
+	Replica       Replica
+	Propose       func(ctx context.Context, cmd fsm.Command) (fsm.Result, error)
+	RemoveVolumes func(ctx context.Context, project string, keep func(engine.Volume) bool) error
+}
+
+// Collect puts the project's volumes from before a log index into the trash, unless the state lists them already. A later
+// project with the same name then uses other Docker volumes. It removes the volumes of previews and, below fsm.Level9, all
+// of them.
+//
+// Deployment IDs cannot take the place of the index, because old deployments are pruned while their volumes are still in use.
+func (l Leftovers) Collect(ctx context.Context, project string, before uint64) error {
+	var found []engine.Volume
+	s := l.Replica.State()
+	err := l.RemoveVolumes(ctx, project, func(v engine.Volume) bool {
+		switch {
+		case v.Index >= before:
+		case s.Level() < fsm.Level9 || fsm.IsPreviewName(project) || fsm.Volume{Name: v.Name}.OfPreview():
+			return false
+		case !s.HasVolumeData(project, v.Name, l.Node, v.Generation):
+			found = append(found, v)
+		}
+		return true
+	})
+	for _, v := range found {
+		if err == nil {
+			err = commit(ctx, l.Replica, l.Propose, l.Node,
+				fsm.TrashAdd{Project: project, Name: v.Name, Node: l.Node, Generation: v.Generation, Index: v.Index, Reason: "left by a deleted project"})
+		}
+	}
+	if err != nil {
+		return fmt.Errorf("failed to clean up the volumes of the deleted project %s: %w", project, err)
+	}
+	return nil
+}

@@ -1,0 +1,119 @@
+// Package trash runs a node's part of the volume trash: it measures, expires and purges the entries on the node, and reads
+// volumes for other nodes.
+package trash
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"time"
+
+	"kontiki/errs"
+	"kontiki/fsm"
+	"kontiki/internal/base/backoff"
+	"kontiki/internal/base/fault"
+	"kontiki/internal/engine"
+	"kontiki/internal/peer"
+)
+
+// Trash manages the trash entries of one node.
+type Trash struct {
+	Node    string // this node's ID
+	Replica *fsm.FSM
+	CatchUp func(ctx context.Context) error // waits until Replica has applied everything that is committed
+	Propose func(ctx context.Context, cmd fsm.Command) (fsm.Result, error)
+	Peers   peer.Members
+	Engine  engine.VolumeData // nil if the node has no engine
+	Logger  *slog.Logger
+}
+
+const (
+	minInterval    = 200 * time.Millisecond // between passes
+	retryDelay     = 2 * time.Second        // after the first failed pass; doubles up to expiryInterval
+	expiryInterval = time.Minute
+)
+
+// Run works until ctx ends.
+func (t *Trash) Run(ctx context.Context) {
+	for delay := retryDelay; t.Engine != nil && backoff.For(ctx, minInterval) == nil; {
+		changed, wait := t.Replica.Changed(), expiryInterval
+		if err := t.pass(ctx); err != nil && ctx.Err() == nil {
+			t.Logger.Warn("cannot process the volume trash; retrying", "error", err)
+			changed, wait, delay = nil, delay, min(2*delay, expiryInterval)
+		} else {
+			delay = retryDelay
+		}
+		select {
+		case <-changed:
+		case <-time.After(wait):
+		case <-ctx.Done():
+		}
+	}
+}
+
+// pass does the next step for each of the node's entries. An entry that fails does not hold up the others.
+func (t *Trash) pass(ctx context.Context) (failed error) {
+	for _, e := range t.Replica.State().Trash() {
+		if e.Node != t.Node || e.Measured && !e.Purging && fsm.Now() < e.ExpiresAt {
+			continue
+		}
+		// Catch up first, because a Docker volume's name can be used again once its entry is gone.
+		if err := t.CatchUp(ctx); err != nil {
+			return err
+		}
+		if e = t.Replica.State().TrashEntry(e.ID); e != nil {
+			failed = errors.Join(failed, t.step(ctx, e))
+		}
+	}
+	return failed
+}
+
+func (t *Trash) step(ctx context.Context, e *fsm.TrashEntry) (err error) {
+	report := fsm.TrashReport{ID: e.ID, Event: fsm.TrashExpired}
+	switch {
+	case e.Purging:
+		report.Event, err = fsm.TrashGone, t.purge(ctx, e)
+	case !e.Measured:
+		usage, failed := t.Engine.MeasureVolume(ctx, refOf(e))
+		if report.Event, report.Size, err = fsm.TrashMeasured, usage.Bytes, failed; errs.CodeOf(err) == errs.NotFound {
+			report.Event, err = fsm.TrashGone, nil
+		}
+	}
+	if err != nil {
+		return err
+	}
+	return commit(ctx, t.Replica, t.Propose, t.Node, report)
+}
+
+func (t *Trash) purge(ctx context.Context, e *fsm.TrashEntry) error {
+	if err := fault.Point("trash.purge.before"); err != nil {
+		return err
+	}
+	if err := t.Engine.PurgeVolume(ctx, refOf(e)); err != nil {
+		return err
+	}
+	return fault.Point("trash.purge.after")
+}
+
+func refOf(e *fsm.TrashEntry) engine.VolumeRef {
+	return engine.VolumeRef{Project: e.Project, Name: e.Name, Generation: e.Generation, DockerVolume: e.DockerVolume}
+}
+
+// commit proposes a command and waits until this node has applied it. A stale report is not an error.
+func commit(ctx context.Context, replica Replica, propose func(context.Context, fsm.Command) (fsm.Result, error), node string, b fsm.Body) error {
+	result, err := propose(ctx, fsm.NewCommand(b, fsm.NodeActor(node)))
+	switch {
+	case errs.CodeOf(err) == errs.StaleReport:
+		return nil
+	case err != nil:
+		return err
+	}
+	for changed := replica.Changed(); replica.State().Index < result.Index; changed = replica.Changed() {
+		select {
+		case <-changed:
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+	}
+	return nil
+}
