@@ -17,7 +17,8 @@ func TestPlansDescribeServiceChanges(t *testing.T) {
 	log.DeployServices(t, "shop", "n1", fsm.DefaultSpec(), db, fsmtest.Service("web", "1"))
 
 	image := &fsm.Deployment{Project: "shop", Source: fsm.Source{Type: fsm.SourceImage}, Spec: fsm.DefaultSpec()}
-	if got, want := Warnings(Changes(log.State(), image)), []string{"remove service db; its volumes are kept", "remove service web; its volumes are kept"}; !slices.Equal(got, want) {
+	if got, want := Warnings(Changes(log.State(), image)), []string{"remove service db; its volumes are kept", "remove service web; its volumes are kept",
+		"service db: unmount volume data from /data: its data stays on the node"}; !slices.Equal(got, want) {
 		t.Errorf("an image in place of the services warns of %q", got)
 	}
 

@@ -9,12 +9,18 @@ import (
 	"time"
 
 	"kontiki/fsm"
+	"kontiki/internal/base/testtier"
+	"kontiki/internal/engine"
 	"kontiki/internal/engine/docker/dockertest"
 )
 
-func TestWritesToASourceFolderOutliveTheContainer(t *testing.T) {
-	t.Parallel()
-	e, ctx := open(t, mountedFiles(t)), t.Context()
+func TestSystemWritesToASourceFolderOutliveTheContainer(t *testing.T) {
+	testtier.Slow(t)
+	bin, err := wholeBinary()
+	if err != nil {
+		t.Fatal(err)
+	}
+	e, ctx := open(t, mountedFiles(t), func(c *engine.Config) { c.Binary = bin }), t.Context()
 	d := e.deploy(t, dockertest.Image{Ports: []string{"8080/tcp"}}, func(s *fsm.Spec) {
 		s.Container.Port, s.Container.Command = 8080, []string{"serve"}
 		s.Container.Compose = &fsm.Compose{Files: "digest", Mounts: []fsm.Mount{
