@@ -11,6 +11,8 @@ type Backup struct {
 	StateOnly bool `json:"state_only,omitempty"`
 	// Volumes includes volume data. Containers are paused briefly.
 	Volumes bool `json:"volumes,omitempty"`
+	// Images includes the live deployments' images from registries, so that a restore needs no registry.
+	Images bool `json:"images,omitempty"`
 	// AllowIncomplete accepts a backup from which unreadable volumes or blobs are missing. If it is false, the request fails
 	// when any content cannot be read.
 	AllowIncomplete bool `json:"allow_incomplete,omitempty"`

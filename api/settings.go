@@ -90,6 +90,7 @@ var SettingGroups = []SettingGroup{
 		{"backup_to", "destination: a directory on the nodes, such as a network mount, or s3://<bucket>/<prefix>"},
 		{"backup_recipients", "comma-separated public keys (age format) used to encrypt backups; create one with kontiki backup key"},
 		{"backup_volumes", "whether backups include volume data; if true, containers are paused briefly"},
+		{"backup_images", "whether backups include the images from registries, so that a restore needs no registry"},
 		{"snapshots_to", "also store volume snapshots at s3://<bucket>/<prefix>"},
 		{"backup_credential", "name of the stored S3 credential for backup_to and snapshots_to"},
 		{"backup_endpoint", "URL of the S3 service; defaults to https://<host>, using the host of backup_credential"},

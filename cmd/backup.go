@@ -25,6 +25,7 @@ type backupCmd struct {
 	stateOnly  bool
 	incomplete bool
 	volumes    bool
+	images     bool
 	yes        bool
 }
 
@@ -47,6 +48,9 @@ content cannot be read, the command fails and writes nothing, unless --allow-inc
 --volumes includes volume data. Containers are paused briefly, for one project on one node at a time. Without --volumes, the command
 lists the volumes that are left out.
 
+--images includes the images that the live deployments have pulled from registries. Built and uploaded images are always included.
+kontiki backup verify lists the images that a restore has to pull.
+
 To set up scheduled backups, see kontiki backup key --help.`,
 		Example: `  kontiki backup cluster.age
   kontiki backup --volumes cluster.age
@@ -58,6 +62,7 @@ To set up scheduled backups, see kontiki backup key --help.`,
 	c.Flags().StringVar(&b.key.passphraseFile, "passphrase-file", "", "`file` with the passphrase, - for standard input")
 	c.Flags().BoolVar(&b.stateOnly, "state-only", false, "omit deployment content; projects must be redeployed after a restore")
 	c.Flags().BoolVar(&b.volumes, "volumes", false, "include volume data; containers are paused briefly")
+	c.Flags().BoolVar(&b.images, "images", false, "include the images from registries, so that a restore needs no registry")
 	c.Flags().BoolVar(&b.incomplete, "allow-incomplete", false, "write the backup even if some volumes or deployment content cannot be read")
 	c.Flags().BoolVar(&b.yes, "yes", false, "overwrite an existing file without confirmation")
 	c.AddCommand(newBackupVerify(a), newBackupKey(a), newBackupNow(a), newBackupList(a), newBackupForget(a))
@@ -68,7 +73,7 @@ func (b *backupCmd) run(ctx context.Context, file string) error {
 	if err := b.checkDestination(file); err != nil {
 		return err
 	}
-	in := api.Backup{Recipients: b.recipients, StateOnly: b.stateOnly, Volumes: b.volumes, AllowIncomplete: b.incomplete}
+	in := api.Backup{Recipients: b.recipients, StateOnly: b.stateOnly, Volumes: b.volumes, Images: b.images, AllowIncomplete: b.incomplete}
 	if len(b.recipients) == 0 {
 		var err error
 		if in.Passphrase, err = b.app.newPassphrase(b.key.passphraseFile); err != nil {

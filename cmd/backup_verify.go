@@ -94,6 +94,14 @@ func (a *app) showBackup(file string, m backup.Manifest) error {
 			a.say("not included: data in volume %s (project %s, on %s)", errs.Clip(v.Path), v.Project, strings.Join(v.Nodes, ", "))
 		}
 	}
+	for _, image := range m.Images {
+		switch {
+		case image.Error != "":
+			a.say("image %s (project %s) could not be read: %s", image.Reference, image.Project, image.Error)
+		case image.Digest == "":
+			a.say("requires a registry: image %s (project %s); to include it, back up with --images", image.Reference, image.Project)
+		}
+	}
 	for _, why := range m.DataMissing {
 		a.say("volume data could not be read: %s", why)
 	}

@@ -53,7 +53,12 @@ func newUpgrade(a *app) *cobra.Command {
 
 // verifyBackup decrypts a backup, verifies its checksums and loads its state. Only a node can try a complete restore.
 func verifyBackup(r io.Reader, with backup.Openers) (backup.Manifest, error) {
-	return backup.Read(r, with, backup.Visitor{State: fsm.New().Restore})
+	machine := fsm.New()
+	m, err := backup.Read(r, with, backup.Visitor{State: machine.Restore})
+	if err == nil {
+		m.ListImages(machine.State())
+	}
+	return m, err
 }
 
 // unreachableHint returns the next step if no node responds.

@@ -85,7 +85,12 @@ func (p projectStatus) rows(nodes []api.Peer) [][]string {
 		rows = append(rows, []string{"maintenance", fmt.Sprintf("on since %s, visitors get status 503; to turn it off, run kontiki maintenance off %s", m.Since.Std().Local().Format(time.DateTime), p.Project.Name)})
 	}
 	if waits := slices.DeleteFunc(slices.Clone(p.Project.Kept), func(k fsm.KeptVolumes) bool { return k.Done }); len(waits) > 0 {
-		rows = append(rows, []string{"volumes", fmt.Sprintf("%s on node %s, to be restored before the first container starts", count(len(waits), "volume backup is waiting", "volume backups are waiting"), waits[0].Holder)})
+		rows = append(rows, []string{"volumes", fmt.Sprintf("%s on node %s to be restored; see kontiki volume list %s", count(len(waits), "volume backup is waiting", "volume backups are waiting"), waits[0].Holder, p.Project.Name)})
+	}
+	for _, v := range p.Project.Volumes {
+		if v.RestoreError != "" {
+			rows = append(rows, []string{"volume " + v.Name, v.RestoreError + " (will retry)"})
+		}
 	}
 	if p.Active == nil {
 		rows = append(rows, []string{"serving", "nothing yet"})

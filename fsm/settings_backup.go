@@ -24,6 +24,8 @@ type BackupSettings struct {
 	BackupRecipients []string `json:"backup_recipients,omitempty" level:"7"`
 	// BackupVolumes includes volume data in backups.
 	BackupVolumes bool `json:"backup_volumes,omitempty" level:"7"`
+	// BackupImages includes the images from registries in backups.
+	BackupImages bool `json:"backup_images,omitempty" level:"9"`
 	// SnapshotsTo is s3://<bucket>/<prefix> if volume snapshots are also stored in S3, with the same service and credential.
 	SnapshotsTo string `json:"snapshots_to,omitempty" level:"8"`
 }

@@ -170,13 +170,16 @@ func restoreCommands(s *fsm.State, id Identity, m backup.Manifest) []fsm.Body {
 	if s.HasJobs() {
 		out = append(out, fsm.JobsReset{})
 	}
-	if s.Level() < fsm.Level9 && (len(m.Volumes) > 0 || len(m.Data) > 0) {
+	if s.Level() < fsm.Level9 && len(m.Volumes)+len(m.Data)+len(m.StoredImages()) > 0 {
 		// Raise the level before the old nodes are removed, so that their volumes are recorded. From level 9 on, each volume
 		// is restored separately from its newest data.
 		out = append(out, fsm.ClusterLevel{Level: fsm.Level9})
 	}
 	for _, b := range m.Blobs {
 		out = append(out, fsm.BlobHeld{Digest: b.Digest, Size: b.Size, Node: id.NodeID})
+	}
+	for _, image := range m.StoredImages() {
+		out = append(out, image)
 	}
 	out = append(out, removeOtherNodes(s, id.NodeID, "the cluster was restored from a backup")...)
 	out = append(out, stagingCommands(id.NodeID, m.Data)...) // only now are the volumes missing

@@ -50,6 +50,7 @@ func (o RestoreOptions) dryRun(r io.Reader) (backup.Manifest, error) {
 	if err != nil {
 		return m, err
 	}
+	m.ListImages(machine.State())
 	if machine.State().Removed(o.NodeID) {
 		return m, nodeIDTaken(o.NodeID)
 	}

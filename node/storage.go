@@ -59,7 +59,7 @@ func (n *Node) openTransfers() {
 // openBackups sets up backups on request and on a schedule.
 func (n *Node) openBackups() {
 	n.backupCreator = &create.Creator{Node: n.ID(), Version: Version, Replica: n.fsm, CatchUp: n.catchUp, Bundle: n.bundle,
-		Secrets: n.secrets, Blobs: n.blobs, Volumes: n.volumes, Term: func() uint64 {
+		Secrets: n.secrets, Blobs: n.blobs, Volumes: n.volumes, Images: n.images, Term: func() uint64 {
 			_, _, term := n.cluster.Leader()
 			return term
 		}}

@@ -130,6 +130,15 @@ func TestSystemMissingVolumeStopsService(t *testing.T) {
 	c.kontiki(t, n, restore...)
 	awaitFile(t, n, "db", "/data/file", "kept")
 	awaitFile(t, n, "db", "/other/file", "new")
+	await(t, "the restore's snapshot and clean-up to finish", time.Minute, func() error {
+		snapshots, err := c.client(t).Snapshots(t.Context(), "db")
+		containers, volumes := c.ownedBy(t, "db", "ps -a"), c.ownedBy(t, "db", "volume ls")
+		if err == nil && (len(containers) != 1 || len(volumes) != 2 ||
+			slices.ContainsFunc(snapshots.Items, func(v fsm.VolumeSnapshot) bool { return v.Status == fsm.SnapshotPending })) {
+			err = fmt.Errorf("containers %v, volumes %v, snapshots %+v", containers, volumes, snapshots.Items)
+		}
+		return err
+	})
 
 	name := c.loseVolume(t, n, "db")
 	dockerWords(t, "volume", "create", name) // as the engine does when any container mounts the name

@@ -64,6 +64,8 @@ type Manifest struct {
 	Data    []VolumeData `json:"volume_data,omitempty"`
 	// DataMissing lists the volumes whose data could not be read, with the reasons.
 	DataMissing []string `json:"volume_data_missing,omitempty"`
+	// Images lists the live deployments' images from registries.
+	Images []Image `json:"images,omitempty"`
 }
 
 // Blob identifies deployment content.
@@ -99,7 +101,9 @@ func (m Manifest) Has(v Volume) bool {
 }
 
 // Incomplete reports whether requested content could not be read. Content left out on purpose does not count.
-func (m Manifest) Incomplete() bool { return len(m.Missing)+len(m.DataMissing) > 0 }
+func (m Manifest) Incomplete() bool {
+	return len(m.Missing)+len(m.DataMissing)+len(m.MissingImages()) > 0
+}
 
 // Keys holds the cluster CA and the keys that encrypt secrets.
 type Keys struct {

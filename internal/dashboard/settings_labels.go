@@ -79,6 +79,7 @@ var settingTexts = map[string]settingText{
 	"backup_to":         {label: "Destination", help: "A directory that exists on every node, such as a network mount, or s3://bucket/prefix.", example: "/mnt/backups/kontiki"},
 	"backup_recipients": {label: "Encryption keys", help: "Comma-separated age public keys. If you have none, select Generate key.", example: "age1…"},
 	"backup_volumes":    {label: "Include volumes", help: "Containers are paused while their volumes are backed up."},
+	"backup_images":     {label: "Include images", help: "Includes the images from registries, so that a restore needs no registry."},
 	"snapshots_to":      {label: "Snapshot destination", help: "An S3 location for copies of volume snapshots. Leave empty to keep snapshots only on the nodes.", example: "s3://bucket/snapshots"},
 	"backup_credential": {label: "S3 credential", help: "Name of an S3 credential. Required if a destination is a bucket."},
 	"backup_endpoint":   {label: "S3 endpoint", help: "Leave empty to connect over HTTPS to the host stored in the S3 credential."},

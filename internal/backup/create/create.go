@@ -45,6 +45,7 @@ type Creator struct {
 	Secrets Secrets
 	Blobs   Blobs
 	Volumes Volumes
+	Images  Images
 }
 
 // Backup prepares a backup that includes every change acknowledged before the call, and returns the function that
@@ -105,6 +106,9 @@ func (c *Creator) prepare(ctx context.Context, in api.Backup, progress func()) (
 	if in.Volumes && in.StateOnly {
 		return nil, errs.New(errs.Invalid, "a state-only backup cannot include volume data").WithField("volumes").WithHint("omit state_only")
 	}
+	if in.Images && in.StateOnly {
+		return nil, errs.New(errs.Invalid, "a state-only backup cannot include images").WithField("images").WithHint("omit state_only")
+	}
 	snapshot := c.Replica.Snapshot().(*fsm.Snapshot)
 	state := snapshot.State()
 	term := c.Term()
@@ -124,7 +128,10 @@ func (c *Creator) prepare(ctx context.Context, in api.Backup, progress func()) (
 			return nil, err
 		}
 		release = hold.Release
-		if in.Volumes {
+		if in.Images { // first, so that the volume data is as new as possible
+			err = addImages(ctx, c.Images, hold, &content, progress)
+		}
+		if in.Volumes && err == nil {
 			err = AddVolumes(ctx, c.Volumes, state, hold, &content, progress)
 		}
 		if err != nil {
@@ -141,6 +148,7 @@ func ContentOf(snapshot *fsm.Snapshot, term uint64, version string, bundle *pki.
 	caCert, caKey := pki.JoinPEM(bundle.Authorities())
 	c := backup.Content{Keys: backup.Keys{CACert: caCert, CAKey: caKey, Secrets: keys}, State: snapshot, StateSize: size,
 		Manifest: backup.Manifest{Cluster: bundle.ClusterID(), CreatedAt: fsm.Now(), Version: version, Level: state.Level(), Index: state.Index, Term: term}}
+	c.ListImages(state)
 	for node := range state.Nodes() {
 		c.Nodes = append(c.Nodes, node.ID)
 	}

@@ -49,7 +49,7 @@ func (c *Creator) Create(ctx context.Context, b *fsm.Backup, progress func(size 
 		return schedule.Created{}, err
 	}
 	settings := c.Replica.State().Settings()
-	p, err := c.prepare(ctx, api.Backup{Recipients: settings.BackupRecipients, Volumes: settings.BackupVolumes}, func() { progress(0) })
+	p, err := c.prepare(ctx, api.Backup{Recipients: settings.BackupRecipients, Volumes: settings.BackupVolumes, Images: settings.BackupImages}, func() { progress(0) })
 	if err != nil {
 		return schedule.Created{}, err
 	}
@@ -59,7 +59,7 @@ func (c *Creator) Create(ctx context.Context, b *fsm.Backup, progress func(size 
 		}
 		return commit()
 	})
-	return schedule.Created{Size: file.Size, Digest: file.Digest, Missing: len(p.Missing) + len(p.DataMissing), MissingText: DescribeMissing(p.Manifest)}, errors.Join(err, p.release())
+	return schedule.Created{Size: file.Size, Digest: file.Digest, Missing: len(p.Missing) + len(p.DataMissing) + len(p.MissingImages()), MissingText: DescribeMissing(p.Manifest)}, errors.Join(err, p.release())
 }
 
 // DescribeMissing describes what a backup does not contain. It lists volumes first, including volumes whose data was
@@ -69,6 +69,9 @@ func DescribeMissing(m backup.Manifest) string {
 	var parts []string
 	for _, volumes := range m.DataMissing {
 		parts = append(parts, "the volumes of "+volumes)
+	}
+	for _, image := range m.MissingImages() {
+		parts = append(parts, "image "+image.Reference+" of project "+image.Project+": "+image.Error)
 	}
 	if len(m.DataMissing) == 0 && len(m.Data) == 0 {
 		var omitted []string

@@ -77,6 +77,11 @@ func Open(o Options) (*Archive, error) {
 	if err != nil {
 		return nil, errs.New(errs.NotFound, "the backup has no project %q", errs.Clip(o.Project)).WithHint("use a backup that was created while the project existed")
 	}
+	for _, image := range m.StoredImages() {
+		for i := range b.Deployments {
+			image.AddTo(&b.Deployments[i])
+		}
+	}
 	if !hasContent(m, b) {
 		b.Deployments = nil
 	}

@@ -23,7 +23,7 @@ const retryAbandoned = fsm.Time(60 * 60_000)
 // due reports whether a node should create a scheduled snapshot of a project.
 func due(s *fsm.State, p *fsm.Project, node string, now fsm.Time) bool {
 	policy, n := s.SnapshotPolicy(p), s.Node(node)
-	if !policy.Enabled() || p.Restore.Active() || len(p.Kept) > 0 || n == nil || n.State != fsm.NodeReady || len(s.SnapshotVolumes(p, node)) == 0 {
+	if !policy.Enabled() || p.Restore.Active() || n == nil || n.State != fsm.NodeReady || len(s.SnapshotVolumes(p, node)) == 0 {
 		return false
 	}
 	for _, v := range slices.Backward(s.VolumeSnapshots(p.Name)) {
