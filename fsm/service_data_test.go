@@ -121,4 +121,13 @@ func TestOperationsTakeOverWritableSourceFolders(t *testing.T) {
 	if next.FilesOf != "" || m.state().FilesInUse("shop", first.ID, node) {
 		t.Error("a deployment of new files kept the old copy")
 	}
+	for n, want := range map[int]bool{2: false, 3: false, 4: true} {
+		logged := slices.ContainsFunc(m.deployment(nth(n)).Events, func(e Event) bool { return e.Message == "service web: any changes to /uploads are moved to the trash" })
+		if logged != want {
+			t.Errorf("deployment %d mentions the trash: %v", n, logged)
+		}
+	}
+	if err := CheckVolumeName(first.SavedFolders()[0]); err != nil {
+		t.Error(err)
+	}
 }

@@ -2,6 +2,8 @@ package fsm
 
 import (
 	"cmp"
+	"crypto/sha256"
+	"encoding/hex"
 	"regexp"
 	"slices"
 	"strings"
@@ -25,17 +27,27 @@ func (d *Deployment) FilesOwner() string { return cmp.Or(d.FilesOf, d.ID) }
 // inheritFiles lets c, the new child of an operation such as a restart, take over the live replica's copy of the source
 // folders, with everything that was written to them. Any other deployment starts with a new copy.
 func (t *tx) inheritFiles(d, c *Deployment) {
-	s := t.state()
-	live := s.ActiveFor(c)
-	if c.FilesOf = ""; live == nil || live.Replica != c.Replica || c.Preview || len(live.Spec.WritableFolders()) == 0 {
-		return
-	}
-	if d.Operation == "" {
-		t.event(c, "", "changes to "+strings.Join(live.Spec.WritableFolders(), ", ")+" are not carried over: the new container gets a new copy from the source")
+	live := t.state().ActiveFor(c)
+	if c.FilesOf = ""; d.Operation == "" || live == nil || live.Replica != c.Replica || c.Preview || len(live.Spec.WritableFolders()) == 0 {
 		return
 	}
 	c.FilesOf = live.FilesOwner()
 	c.setHandover(c.Scale <= 1 && c.Spec.Replicas != ReplicasAll)
+}
+
+// logReplacedFolders records in the events of d, a parent that goes live, which writable source folders it does not take over.
+func (t *tx) logReplacedFolders(d *Deployment) {
+	s := t.state()
+	if t.level() < Level9 || d.Preview {
+		return
+	}
+	for _, old := range s.ActiveWorkloads(s.Project(d.Project)) {
+		if len(old.SavedFolders()) > 0 && !slices.ContainsFunc(s.Workloads(d), func(w *Deployment) bool {
+			return w.ID == old.ID || w.FilesOf == old.FilesOwner() && (old.Stopped || slices.ContainsFunc(w.Targets, old.Serves))
+		}) {
+			t.event(d, "", "service "+old.Service+": any changes to "+strings.Join(old.Spec.WritableFolders(), ", ")+" are moved to the trash")
+		}
+	}
 }
 
 // setHandover sets Compose.Handover, without modifying the settings that d shares with other deployments.
@@ -69,8 +81,9 @@ func (d *Deployment) SavedFolders() map[int]string {
 	}
 	for _, m := range c.Mounts {
 		if m.MayHoldData {
-			folder := strings.Trim(notInVolumeName.ReplaceAllString(strings.ToLower(d.Service+"/"+m.Target), "-"), "-")
-			names[slices.Index(c.TreePaths(), m.Source)] = hashedName("source."+folder, d.FilesOwner()+m.Source)
+			// A compose file can mount a volume under its own name only if that has at most 48 characters.
+			name, sum := notInVolumeName.ReplaceAllString(strings.ToLower("source/"+d.Service+m.Target), "-"), sha256.Sum256([]byte(d.FilesOwner()+m.Source))
+			names[slices.Index(c.TreePaths(), m.Source)] = strings.TrimSuffix(name[:min(len(name), 39)], "-") + "-" + hex.EncodeToString(sum[:4])
 		}
 	}
 	return names
