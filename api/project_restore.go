@@ -1,6 +1,10 @@
 package api
 
-import "kontiki/fsm"
+import (
+	"slices"
+
+	"kontiki/fsm"
+)
 
 // ImportSnapshots is the request to add the snapshots in S3 that the cluster does not list.
 type ImportSnapshots struct {
@@ -27,6 +31,8 @@ type ImportedProject struct {
 	Snapshots int    `json:"snapshots"` // the number of snapshots in S3
 	// Volumes are the missing volumes.
 	Volumes []VolumeSource `json:"volumes,omitempty"`
+	// Warnings lists the newer snapshots that are skipped, and the migrations that the chosen ones predate.
+	Warnings []string `json:"warnings,omitempty"`
 }
 
 // VolumeSource says where the data of a missing volume comes from. If neither Backup nor Snapshot is set, the volume stays missing.
@@ -37,6 +43,20 @@ type VolumeSource struct {
 	TakenAt  fsm.Time `json:"taken_at,omitzero"` // the time of the snapshot
 	// SkippedSnapshot is the volume's newest snapshot, if the backup is used instead.
 	SkippedSnapshot uint64 `json:"skipped_snapshot,omitempty"`
+}
+
+// recoveryWarnings describes what the recovery of a missing volume from snapshots leaves out.
+func recoveryWarnings(s *fsm.State, p *fsm.Project, r fsm.VolumeRecord, source VolumeSource) (out []string) {
+	q := fsm.SnapshotQuery{Project: p.Name, Volumes: []string{r.Name}, Number: source.Snapshot}
+	if slices.ContainsFunc(p.Volumes, func(o fsm.VolumeRecord) bool { return o.Name == r.Name && o.Node != r.Node }) {
+		q.Node = r.Node // each replica has its own snapshots
+	}
+	if c := s.ChooseSnapshot(q); !source.Backup && (c.Snapshot != nil) == (source.Snapshot != 0) {
+		for _, warning := range c.Warnings() {
+			out = append(out, "volume "+r.Name+": "+warning)
+		}
+	}
+	return out
 }
 
 // ImportedProjectOf describes a project right after its import.
@@ -57,6 +77,7 @@ func ImportedProjectOf(s *fsm.State, p *fsm.Project) ImportedProject {
 		}
 		if r.Missing != "" {
 			out.Volumes = append(out.Volumes, source)
+			out.Warnings = append(out.Warnings, recoveryWarnings(s, p, r, source)...)
 		}
 	}
 	return out

@@ -109,6 +109,9 @@ func (a *app) showImportedProject(p api.ImportedProject, data []backup.VolumeDat
 			a.say("  volume %s: missing; see kontiki volume list %s", v.Name, p.Name)
 		}
 	}
+	for _, warning := range p.Warnings {
+		a.say("  %s", warning)
+	}
 	if !p.Deployed {
 		a.say("  project %s has no live deployment; deploy it again", p.Name)
 	}

@@ -54,6 +54,7 @@ creates the Docker volume.`,
 		RunE: func(c *cobra.Command, args []string) error { return v.run(c.Context(), args[0], args[1:]) },
 	}
 	addVolumeSelector(c, &v.selector)
+	c.Flags().Lookup("node").Usage = "apply only to volumes that are missing on this `node` or, with --stale, were left on it"
 	v.key.add(c)
 	v.stale.add(c, "restore")
 	c.Flags().Uint64Var(&v.snapshot, "snapshot", 0, "restore the snapshot with this `number`")

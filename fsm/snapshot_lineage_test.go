@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"kontiki/api"
 	"kontiki/errs"
 	"kontiki/fsm"
 )
@@ -127,6 +128,9 @@ func TestRecoveryFromS3FollowsTheLineage(t *testing.T) {
 		l.Must(t, b)
 		if got := l.State().Project("copy").Recoveries; len(got) != 1 || got[0].Snapshot != test.want {
 			t.Errorf("%s: the recoveries are %+v, want snapshot %d", name, got, test.want)
+		}
+		if got := api.ImportedProjectOf(l.State(), l.State().Project("copy")).Warnings; len(got) == 0 || !strings.Contains(got[0], "skipped snapshot 3: its data was replaced") {
+			t.Errorf("%s: the warnings are %q", name, got)
 		}
 	}
 }
