@@ -42,6 +42,9 @@ func (s *State) WithServices(d *Deployment) *Deployment {
 			status.Image = w.Source.Image.Reference
 		}
 		c.Services = append(c.Services, status)
+		if warning := w.PhaseMetadata[MetadataSnapshotWarning]; warning != "" && w.Number == d.Number {
+			c.PhaseMetadata = merge(c.PhaseMetadata, map[string]string{MetadataSnapshotWarning: warning})
+		}
 		if w.Service != main {
 			continue
 		}

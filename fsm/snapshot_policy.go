@@ -68,6 +68,9 @@ func (s *State) SnapshotPolicy(p *Project) SnapshotPolicy {
 	return policy.withDefaults()
 }
 
+// MetadataSnapshotWarning is the key in Deployment.PhaseMetadata that says why a deployment continued without a snapshot.
+const MetadataSnapshotWarning = "snapshot_warning"
+
 // SnapshotsByDefault reports whether the default policy applies to a deployment of the project with the given spec. Unlike a
 // configured schedule, it snapshots a deployment only before migrations, and never fails it.
 func (p *Project) SnapshotsByDefault(spec Spec) bool {

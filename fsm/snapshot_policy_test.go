@@ -110,7 +110,9 @@ func TestRollbackKeepsProtection(t *testing.T) {
 func TestSafetySnapshotsHaveAMinimumAge(t *testing.T) {
 	for _, level := range []fsm.Level{fsm.Level8, fsm.Level9} {
 		l := newPolicyLog(t, level)
-		attempt := func(hours fsm.Time) { l.snapshotAfter(hours, fsm.SnapshotOrder{Deployment: l.deployWith(api.Spec{})}, 1) }
+		attempt := func(hours fsm.Time) {
+			l.snapshotAfter(hours, fsm.SnapshotOrder{Deployment: l.deployWith(api.Spec{})}, 1)
+		}
 		for range 7 {
 			attempt(0)
 		}
@@ -151,6 +153,36 @@ func TestSnapshotBeforeAShrinkIsKept(t *testing.T) {
 		}
 		if l.snapshotAfter(60*24, scheduled, c.after); l.State().VolumeSnapshot("db", 1) != nil {
 			t.Errorf("%+v: the snapshot is kept for more than 30 days", c)
+		}
+	}
+}
+
+func TestRestoreIsNotAShrink(t *testing.T) {
+	for _, number := range []uint64{2, 1} {
+		l := newPolicyLog(t, fsm.Level9)
+		l.deployWith(api.Spec{})
+		for _, size := range []int64{1 << 20, 100 << 20, 0} {
+			l.snapshotAfter(0, fsm.SnapshotOrder{Node: "n1"}, size)
+		}
+		shrunk := func() bool { return l.State().StillShrunk(l.State().VolumeSnapshot("db", 2), "data") }
+		if !shrunk() {
+			t.Fatal("the volume has not shrunk")
+		}
+		l.Must(t, restoreOf(number))
+		l.report("", fsm.RestoreStopping)
+		l.report("", fsm.RestoreSnapshotting, "data")
+		l.finish(0, "")
+		l.report("", fsm.RestoreWriting)
+		l.report("", fsm.RestoreComplete)
+		l.Must(t, fsm.SnapshotReport{Ref: l.State().VolumeSnapshot("db", l.project().LastSnapshot).Ref(), Root: "sha256:" + strings.Repeat("a", 64),
+			Sizes: l.State().VolumeSnapshot("db", number).Sizes})
+		if shrunk() {
+			t.Errorf("the volume counts as shrunk after restoring snapshot %d", number)
+		}
+		for _, v := range l.State().VolumeSnapshots("db") {
+			if (v.Shrunk != nil) != (v.Number == 2) {
+				t.Errorf("snapshot %d has %+v", v.Number, v.Shrunk)
+			}
 		}
 	}
 }

@@ -27,16 +27,25 @@ func lostMost(before, after int64) bool {
 	return before > 0 && after == 0 || before >= minShrinkSize && after < before/2
 }
 
+// inLineage reports whether the volume's current data descends from the snapshot. Comparing only such snapshots keeps a
+// restore of less data from looking like a loss.
+func (v *VolumeSnapshot) inLineage(volume string) bool {
+	return v.Trigger != SnapshotStale && slices.Contains(v.Volumes, volume) && !slices.Contains(v.Discarded, volume)
+}
+
 // noteShrinks compares each volume of a new snapshot with its previous one, and marks that snapshot if most of the content is gone.
 func (t *tx) noteShrinks(v *VolumeSnapshot) {
-	if t.level() < Level9 || v.Trigger == SnapshotRestore || v.Trigger == SnapshotStale { // the user is replacing this data, or it has been replaced
+	if t.level() < Level9 {
 		return
 	}
 	for _, name := range sortedKeys(v.Sizes) {
+		if !v.inLineage(name) {
+			continue
+		}
 		var previous *VolumeSnapshot
 		holds := 0
 		for _, old := range t.state().VolumeSnapshots(v.Project) {
-			if old.Number >= v.Number || old.Node != v.Node || old.Trigger == SnapshotStale || !old.Restorable() || !slices.Contains(old.Volumes, name) {
+			if old.Number >= v.Number || old.Node != v.Node || !old.Restorable() || !old.inLineage(name) {
 				continue
 			}
 			previous = old
@@ -44,8 +53,7 @@ func (t *tx) noteShrinks(v *VolumeSnapshot) {
 				holds++
 			}
 		}
-		// After the snapshot that precedes a restore, the volume has the size that the user asked for.
-		if previous == nil || previous.Trigger == SnapshotRestore || holds >= maxShrinkHolds || !lostMost(previous.Sizes[name], v.Sizes[name]) {
+		if previous == nil || holds >= maxShrinkHolds || !lostMost(previous.Sizes[name], v.Sizes[name]) {
 			continue
 		}
 		marked := *previous
@@ -57,15 +65,15 @@ func (t *tx) noteShrinks(v *VolumeSnapshot) {
 
 // StillShrunk reports whether a volume that shrank after the snapshot v has neither been restored nor grown back since.
 func (s *State) StillShrunk(v *VolumeSnapshot, volume string) bool {
-	shrunk := true
+	shrunk := false
 	for _, later := range s.VolumeSnapshots(v.Project) {
 		size, measured := later.Sizes[volume]
-		if later.Number <= v.Number || later.Node != v.Node || later.Trigger == SnapshotStale || !measured {
+		if later.Number <= v.Number || later.Node != v.Node || !measured || !later.inLineage(volume) {
 			continue
 		}
-		if shrunk = later.Trigger != SnapshotRestore && lostMost(v.Sizes[volume], size); !shrunk {
+		if shrunk = lostMost(v.Sizes[volume], size); !shrunk {
 			break
 		}
 	}
-	return shrunk && slices.Contains(s.SnapshotVolumes(s.Project(v.Project), v.Node), volume)
+	return shrunk && v.inLineage(volume) && slices.Contains(s.SnapshotVolumes(s.Project(v.Project), v.Node), volume)
 }

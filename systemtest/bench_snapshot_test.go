@@ -220,7 +220,7 @@ func TestBenchSnapshotMemory(t *testing.T) {
 	})
 	withFiles := func(t *testing.T, title string, fill func(dir string)) {
 		c := startCluster(t, 1, withDefaults(1))
-		c.ends(t, c.image(t, "db", appImage(t, "v1"), api.Spec{Health: quick(), Volumes: []fsm.Volume{{Name: "data", Path: "/data"}}}), fsm.StatusActive)
+		c.ends(t, c.image(t, "db", appImage(t, "v1"), api.Spec{Health: quick(), Snapshots: noSnapshots(), Volumes: []fsm.Volume{{Name: "data", Path: "/data"}}}), fsm.StatusActive)
 		dir := c.onlyVolumePath(t)
 		fill(dir)
 		want := sizeOfTree(dir)

@@ -94,7 +94,7 @@ func TestDatabasesSurviveRestoresAndMoves(t *testing.T) {
 	snapshotPoints := []string{"snapshot.paused", "snapshot.pack.after", "snapshot.report.before", "snapshot.copy.before"}
 	restorePoints := []string{"volume.stage.before", "volume.stage.after", "restore.report.before", "volume.switch.before", "volume.switch.after"}
 	movePoints := []string{"volume.stage.after", "move.stop.before", "move.stop.after", "volume.switch.before", "volume.switch.after", "move.commit.before", "move.commit.after"}
-	l := startDatabases(t, "", slices.Concat(snapshotPoints, restorePoints, movePoints))
+	l := startDatabases(t, "snapshots: off\n", slices.Concat(snapshotPoints, restorePoints, movePoints))
 	l.gather(t, l.databases[0].owner())
 	l.wantNothingLost(t)
 

@@ -31,7 +31,7 @@ func TestSnapshotHookReplacesThePause(t *testing.T) {
 	const script = `if [ -s /dumps/hook ]; then . /dumps/hook; exit; fi
 		[ ! -s /dumps/busy ] || exit 9; echo yes > /dumps/busy; while [ -s /dumps/wait ]; do ` + dump + `; done; ` + dump + ` && : > /dumps/busy`
 	spec := api.Spec{Volumes: []fsm.Volume{{Name: "data", Path: "/var/lib/postgresql/data"}, {Name: "dumps", Path: "/dumps"}},
-		Snapshots: &fsm.SnapshotPolicy{Hook: &fsm.SnapshotHook{Command: []string{"sh", "-c", script}, Volume: "dumps", Timeout: 60_000}}}
+		Snapshots: &fsm.SnapshotPolicy{Off: true, Hook: &fsm.SnapshotHook{Command: []string{"sh", "-c", script}, Volume: "dumps", Timeout: 60_000}}}
 	db := startDatabase(t, startCluster(t, 3, options{engines: machine, env: func(n *node) []string { return n.faultEnv(t, kills) }}), spec)
 	other, container := db.others(db.owner)[0], db.containers(t)[0]
 	write := func(name, text string) {
@@ -95,7 +95,7 @@ func TestSnapshotHookReplacesThePause(t *testing.T) {
 func TestSnapshotHookIsChecked(t *testing.T) {
 	t.Parallel()
 	hook := &fsm.SnapshotHook{Command: []string{"sh", "-c", `pg_dump -h 127.0.0.1 -U postgres -f "$PGDATA/db.sql"`}, Volume: "data"}
-	spec := api.Spec{Volumes: []fsm.Volume{{Name: "data", Path: "/var/lib/postgresql/data"}}, Snapshots: &fsm.SnapshotPolicy{Hook: hook}}
+	spec := api.Spec{Volumes: []fsm.Volume{{Name: "data", Path: "/var/lib/postgresql/data"}}, Snapshots: &fsm.SnapshotPolicy{Off: true, Hook: hook}}
 	db := startDatabase(t, startCluster(t, 1, options{engines: machine[:1]}), spec)
 	n := db.owner
 	snapshot := []string{"volume", "snapshot", "db", "--server", db.url(n), "--token", db.token}

@@ -176,7 +176,7 @@ func TestProjectRestore(t *testing.T) {
 	n := c.nodes[0]
 	c.storeSnapshotsInS3(t, dockertest.LANGateway.String())
 	shop, in := shopTree(t)("v1", "CREATE TABLE orders (id serial, shipped_by text); CREATE TABLE notes (body text)"),
-		api.Deploy{Spec: api.Spec{Env: map[string]string{"CURRENCY": "EUR", "API_KEY": "hunter2", "POSTGRES_IMAGE": postgresImage(t, c, o.engines[0])}}}
+		api.Deploy{Spec: api.Spec{Snapshots: noSnapshots(), Env: map[string]string{"CURRENCY": "EUR", "API_KEY": "hunter2", "POSTGRES_IMAGE": postgresImage(t, c, o.engines[0])}}}
 	c.ends(t, c.upload(t, "shop", shop, in), fsm.StatusActive)
 	c.ends(t, c.upload(t, "site", dockertest.Tree(t, map[string][]byte{"index.html": []byte("site")}), api.Deploy{}), fsm.StatusActive)
 	sql := func(c *cluster, query, want string) {

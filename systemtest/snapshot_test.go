@@ -18,8 +18,14 @@ type database struct {
 	image string
 }
 
+// noSnapshots turns off the default schedule, for tests that count on the numbers of their own snapshots.
+func noSnapshots() *fsm.SnapshotPolicy { return &fsm.SnapshotPolicy{} }
+
 func startDatabase(t *testing.T, c *cluster, spec api.Spec) *database {
 	t.Helper()
+	if spec.Snapshots == nil {
+		spec.Snapshots = noSnapshots()
+	}
 	db := &database{cluster: c, image: postgresImage(t, c, "")}
 	d := c.ends(t, c.image(t, "db", db.image, spec), fsm.StatusActive)
 	db.setOwner(d.Instances[0].Node)

@@ -42,10 +42,14 @@ func (a *Agent) snapshot(ctx context.Context, owner *fsm.Deployment, log *stepLo
 
 // trySnapshot is like snapshot, but only warns of a failure. It leaves at least half of the phase's time to the deployment.
 func (a *Agent) trySnapshot(ctx context.Context, p *fsm.Project, owner *fsm.Deployment, log *stepLog) error {
+	warn := func(reason string) {
+		log.snapshotWarning = errs.ClipTo(errs.Line("the deployment continued without a snapshot: "+reason), maxWarning)
+		log.line("info", "warning: "+log.snapshotWarning)
+	}
 	s, wait := a.cfg.Replica.State(), maxOptionalWait
 	for _, r := range s.ExpectedVolumes(p) {
 		if n := s.Node(r.Node); n == nil || n.State != fsm.NodeReady {
-			log.line("info", fmt.Sprintf("warning: continuing without a snapshot of volume %s: node %s is not ready", r.Name, r.Node))
+			warn(fmt.Sprintf("node %s, which has volume %s, is not ready", r.Node, r.Name))
 		}
 	}
 	if deadline, ok := ctx.Deadline(); ok {
@@ -54,7 +58,7 @@ func (a *Agent) trySnapshot(ctx context.Context, p *fsm.Project, owner *fsm.Depl
 	limited, cancel := context.WithTimeout(ctx, wait)
 	defer cancel()
 	if err := a.snapshot(limited, owner, log); err != nil && ctx.Err() == nil {
-		log.line("info", "warning: continuing without a snapshot: "+errs.From(err).Message)
+		warn(errs.From(err).Message)
 	}
 	return ctx.Err()
 }

@@ -30,6 +30,8 @@ type stage struct {
 	agent   *Agent
 	stop    func()
 	without bool // the node has no engine
+	// snapshot is Apps.Snapshot.
+	snapshot func(context.Context, *fsm.Deployment) ([]uint64, error)
 }
 
 // journal collects the agent's log.
@@ -72,7 +74,7 @@ func (s *stage) start() {
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan struct{})
 	apps := s.disk.apps()
-	apps.Jobs = s.jobs
+	apps.Jobs, apps.Snapshot = s.jobs, s.snapshot
 	if s.without {
 		apps.Images, apps.Containers, apps.Output = engine.None{}, engine.None{}, engine.None{}
 	}

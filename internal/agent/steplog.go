@@ -25,6 +25,8 @@ const (
 type stepLog struct {
 	secrets
 	percent atomic.Int32 // progress of the phase
+	// snapshotWarning says why the step continued without a snapshot. Only the step's own goroutine uses it.
+	snapshotWarning string
 
 	mu      sync.Mutex
 	w       io.WriteCloser // nil if the step has no log

@@ -184,6 +184,9 @@ func (st *step) ensure(ctx context.Context) (fsm.StepReport, error) {
 		return fsm.StepReport{}, err
 	}
 	report := fsm.StepReport{Instance: &inst, Held: held}
+	if warning := st.log.snapshotWarning; warning != "" {
+		report.Metadata = map[string]string{fsm.MetadataSnapshotWarning: warning}
+	}
 	if st.d.OneShot {
 		return report, nil
 	}

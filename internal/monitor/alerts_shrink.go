@@ -14,7 +14,7 @@ const shrinkAlertFor = fsm.Time(48 * 60 * 60_000)
 // shrinkAlerts returns an alert for each volume that recently lost most of its content. It names the oldest snapshot that
 // precedes such a loss, which has the most data.
 func (o View) shrinkAlerts(p *fsm.Project) (out []api.Alert) {
-	if p.LastSnapshot == 0 {
+	if p.LastSnapshot == 0 || p.Restore.Active() && !p.Restore.Moving() {
 		return nil
 	}
 	reported := map[string]bool{}

@@ -1,0 +1,51 @@
+package snapshotter
+
+import (
+	"context"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"kontiki/fsm"
+	"kontiki/fsm/fsmtest"
+)
+
+// withDefaultSchedule returns a cluster whose project "db" has a volume on n1 and no snapshot settings.
+func withDefaultSchedule(t *testing.T) *fsmtest.Log {
+	log := fsmtest.New(t, fsm.DefaultSettings(), fsm.Node{ID: "n1", ClusterAddr: "n1:1", Engine: fsm.EngineDocker})
+	log.Must(t, fsm.ClusterLevel{Level: fsm.Level9})
+	spec := fsm.DefaultSpec()
+	spec.Container.Volumes = []fsm.Volume{{Name: "data", Path: "/data"}}
+	log.DeployImage(t, "db", "n1", spec)
+	return log
+}
+
+func TestDefaultSchedule(t *testing.T) {
+	log := withDefaultSchedule(t)
+	want := func(minutes fsm.Time, want bool) {
+		t.Helper()
+		if s := log.State(); due(s, s.Project("db"), "n1", s.LogTime+minutes*60_000) != want {
+			t.Errorf("due after %d minutes is not %t", minutes, want)
+		}
+	}
+	want(0, false)
+	want(5, true)
+	log.Must(t, fsm.SnapshotOrder{Project: "db", Node: "n1"})
+	log.Must(t, fsm.SnapshotReport{Ref: log.State().VolumeSnapshot("db", 1).Ref(), Root: "sha256:" + strings.Repeat("a", 64)})
+	want(50, false)
+	want(60, true)
+}
+
+func TestSnapshotFailsIfItsDeploymentStopsWaiting(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		log := withDefaultSchedule(t)
+		m := &Snapshotter{Node: "n1", Replica: log.FSM, Propose: log.Propose}
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		_, err := m.BeforeDeployment(ctx, log.State().ActiveOf(log.State().Project("db")))
+		if v := log.State().VolumeSnapshot("db", 1); err == nil || v.Status != fsm.SnapshotFailed || v.Error != tooSlow {
+			t.Errorf("got %v, and the snapshot %+v", err, v)
+		}
+	})
+}
