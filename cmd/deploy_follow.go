@@ -142,8 +142,10 @@ func (a *app) succeeded(ctx context.Context, c *client.Client, end fsm.Deploymen
 	if a.json {
 		return cmp.Or(a.printJSON(result), notRunningError(end))
 	}
-	if warning := end.PhaseMetadata["warning"]; warning != "" {
-		a.say("warning: %s", warning)
+	for _, key := range []string{"warning", fsm.MetadataSnapshotWarning} {
+		if warning := end.PhaseMetadata[key]; warning != "" {
+			a.say("warning: %s", warning)
+		}
 	}
 	what := fmt.Sprintf("#%d", end.Number)
 	if end.Status == fsm.StatusPreview {

@@ -40,6 +40,9 @@ func Changes(s *fsm.State, next *fsm.Deployment, unread ...api.ChangeKind) []api
 			after.Replicas = before.Replicas
 		}
 	}
+	if !project.DefaultSnapshots { // there is no default schedule to turn off
+		before.Snapshots.Off = after.Snapshots.Off
+	}
 	before.Domains, after.Domains = project.Domains, s.DomainsAfter(project, next)
 	changes := Diff(before, after, unread...)
 	for i, c := range changes {
