@@ -30,7 +30,7 @@ func TestSystemRestoreWithoutRegistry(t *testing.T) {
 	dir := t.TempDir()
 	file, key := filepath.Join(dir, "cluster.age"), filepath.Join(dir, "key")
 	backup := []string{"backup", file, "--volumes", "--recipient", strings.TrimSpace(string(n.run(t, "backup", "key", key)))}
-	verify := func() string { return string(n.run(t, "backup", "verify", file, "--identity-file", key)) }
+	verify := func() string { return c.kontiki(t, n, "backup", "verify", file, "--identity-file", key) }
 	c.kontiki(t, n, backup...)
 	wantText(t, verify(), "requires a registry: image "+registry.Host+"/team/app@")
 	c.kontiki(t, n, append(backup, "--images")...)
