@@ -3,6 +3,7 @@ package fsm
 import (
 	"cmp"
 	"slices"
+	"strconv"
 
 	"kontiki/errs"
 )
@@ -93,6 +94,15 @@ func applySnapshotsImport(t *tx, _ Command, b SnapshotsImport) (any, error) {
 	return nil, nil
 }
 
+// snapshotIdentity returns what identifies a snapshot across imports, which may renumber it. From level 9 on, snapshots of
+// unchanged volumes share a root.
+func (t *tx) snapshotIdentity(v *VolumeSnapshot) string {
+	if t.level() < Level9 {
+		return v.Root
+	}
+	return v.Root + " " + strconv.FormatInt(int64(v.CreatedAt), 10)
+}
+
 // importSnapshots applies a valid import to a project that exists.
 func (t *tx) importSnapshots(b SnapshotsImport) {
 	s := t.state()
@@ -104,16 +114,16 @@ func (t *tx) importSnapshots(b SnapshotsImport) {
 	} else if p.UnfinishedImport == b.Catalog {
 		p.UnfinishedImport, p.UnfinishedRestore = "", ""
 	}
-	byRoot := map[string]*VolumeSnapshot{}
+	existing := map[string]*VolumeSnapshot{}
 	for _, old := range s.VolumeSnapshots(p.Name) {
-		byRoot[old.Root] = old
+		existing[t.snapshotIdentity(old)] = old
 		if slices.Contains(b.Expired, old.Number) && len(old.Copies) == 0 && old.Status == SnapshotComplete && !p.Restore.uses(old.Number) {
 			erase(t, tableVolumeSnapshots, old)
 		}
 	}
 	for _, v := range b.Snapshots {
 		v.Project, v.Status, v.Error, v.Copies, v.Indexes = p.Name, SnapshotComplete, "", nil, Indexes{}
-		switch known, other := byRoot[v.Root], s.VolumeSnapshot(p.Name, v.Number); {
+		switch known, other := existing[t.snapshotIdentity(&v)], s.VolumeSnapshot(p.Name, v.Number); {
 		case known != nil:
 			location := cmp.Or(known.S3, v.S3)
 			v = *known

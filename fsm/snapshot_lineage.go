@@ -196,12 +196,12 @@ func (t *tx) importLineage(b SnapshotsImport, current bool) {
 		return
 	}
 	marked := slices.ContainsFunc(b.Snapshots, func(v VolumeSnapshot) bool { return len(v.Discarded) > 0 })
-	byRoot := map[string]*VolumeSnapshot{}
+	existing := map[string]*VolumeSnapshot{}
 	for _, v := range t.state().VolumeSnapshots(b.Project) {
-		byRoot[v.Root] = v
+		existing[t.snapshotIdentity(v)] = v
 	}
 	for _, entry := range b.Snapshots {
-		switch v := byRoot[entry.Root]; {
+		switch v := existing[t.snapshotIdentity(&entry)]; {
 		case v == nil:
 		case marked && current:
 			t.putDiscarded(v, slices.Sorted(slices.Values(entry.Discarded)))

@@ -10,7 +10,6 @@ import (
 	"io/fs"
 	"net/url"
 	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"syscall"
@@ -20,8 +19,8 @@ import (
 
 // Pack writes everything below root as an archive. The files must not change meanwhile.
 func Pack(root string, w io.Writer) error {
-	p := packer{root: root, out: NewWriter(w), first: map[inode]string{}}
-	if err := filepath.WalkDir(root, p.add); err != nil {
+	p := packer{out: NewWriter(w), first: map[inode]string{}}
+	if err := p.addDir(root, ""); err != nil {
 		return fmt.Errorf("failed to pack %s: %w", root, err)
 	}
 	return p.out.Close()
@@ -30,17 +29,21 @@ func Pack(root string, w io.Writer) error {
 type inode struct{ dev, ino uint64 }
 
 type packer struct {
-	root  string
 	out   *Writer
 	first map[inode]string // first name of each hard-linked file
 }
 
-func (p *packer) add(path string, _ fs.DirEntry, err error) error {
-	name, rerr := filepath.Rel(p.root, path)
-	if err = errors.Join(err, rerr); err != nil || name == "." {
-		return err
+// addDir adds everything below a directory, in lexical order. prefix precedes the names in the archive.
+func (p *packer) addDir(path, prefix string) error {
+	entries, err := ResultAt(path, os.ReadDir)
+	for i := 0; err == nil && i < len(entries); i++ {
+		err = p.add(path+"/"+entries[i].Name(), prefix+entries[i].Name())
 	}
-	info, err := os.Lstat(path)
+	return err
+}
+
+func (p *packer) add(path, name string) error {
+	info, err := ResultAt(path, os.Lstat)
 	if err != nil {
 		return err
 	}
@@ -51,17 +54,20 @@ func (p *packer) add(path string, _ fs.DirEntry, err error) error {
 	if err != nil {
 		return err
 	}
-	if h.Typeflag != tar.TypeReg || h.Size == 0 {
-		return p.out.Add(h, nil, nil)
+	if h.Typeflag == tar.TypeReg && h.Size > 0 {
+		return p.file(path, h)
 	}
-	return p.file(path, h)
+	if err := p.out.Add(h, nil, nil); err != nil || !info.IsDir() {
+		return err
+	}
+	return p.addDir(path, name+"/")
 }
 
 func (p *packer) header(path, name string, info fs.FileInfo) (*tar.Header, error) {
 	link := ""
 	if info.Mode()&fs.ModeSymlink != 0 {
 		var err error
-		if link, err = os.Readlink(path); err != nil {
+		if link, err = ResultAt(path, os.Readlink); err != nil {
 			return nil, err
 		}
 	}
@@ -86,6 +92,10 @@ func (p *packer) header(path, name string, info fs.FileInfo) (*tar.Header, error
 
 // Xattrs adds a file's preserved extended attributes to the PAX records of its header.
 func Xattrs(path string, into map[string]string) error {
+	return At(path, func(path string) error { return readXattrs(path, into) })
+}
+
+func readXattrs(path string, into map[string]string) error {
 	names, err := xattrNames(path)
 	for _, name := range names {
 		value := make([]byte, 64<<10) // the kernel's maximum
@@ -116,8 +126,10 @@ func xattrNames(path string) ([]string, error) {
 
 // preserved reports whether archives keep an extended attribute: user attributes, ACLs and file capabilities.
 func preserved(attribute string) bool {
-	return strings.HasPrefix(attribute, "user.") || strings.HasPrefix(attribute, "system.posix_acl_") || attribute == "security.capability"
+	return strings.HasPrefix(attribute, "user.") || isACL(attribute) || attribute == "security.capability"
 }
+
+func isACL(attribute string) bool { return strings.HasPrefix(attribute, "system.posix_acl_") }
 
 // AddXattr adds an extended attribute to the PAX records of a header, unless archives do not keep it.
 func AddXattr(records map[string]string, name, value string) {
@@ -131,7 +143,7 @@ func AddXattr(records map[string]string, name, value string) {
 }
 
 func (p *packer) file(path string, h *tar.Header) error {
-	f, err := os.Open(path)
+	f, err := ResultAt(path, os.Open)
 	if err != nil {
 		return err
 	}

@@ -25,13 +25,13 @@ func Unpack(root string, r io.Reader) error {
 		if h.Typeflag == tar.TypeDir {
 			folders = append(folders, h)
 		}
-		return place(root, h, content)
+		return At(filepath.Join(root, h.Name), func(path string) error { return place(root, path, h, content) })
 	})
 	if err != nil {
 		return fmt.Errorf("failed to unpack into %s: %w", root, err)
 	}
 	for _, h := range slices.Backward(folders) { // done last, because new entries change a folder's modification time and inherit its default ACL
-		if err := setMetadata(filepath.Join(root, h.Name), h); err != nil {
+		if err := At(filepath.Join(root, h.Name), func(path string) error { return setMetadata(path, h) }); err != nil {
 			return err
 		}
 	}
@@ -105,8 +105,8 @@ func removeXattrs(path string) error {
 	return err
 }
 
-func place(root string, h *tar.Header, content io.Reader) error {
-	path := filepath.Join(root, h.Name)
+// place applies an entry to path, which is its location below root.
+func place(root, path string, h *tar.Header, content io.Reader) error {
 	if h.PAXRecords[recordUpdate] == updateRemove {
 		return os.RemoveAll(path)
 	}
@@ -122,7 +122,7 @@ func place(root string, h *tar.Header, content io.Reader) error {
 	case tar.TypeSymlink:
 		err = os.Symlink(h.Linkname, path)
 	case tar.TypeLink:
-		return os.Link(filepath.Join(root, h.Linkname), path)
+		return At(filepath.Join(root, h.Linkname), func(target string) error { return os.Link(target, path) })
 	case tar.TypeFifo:
 		err = unix.Mkfifo(path, 0o600)
 	}
@@ -146,7 +146,10 @@ func setMetadata(path string, h *tar.Header) error {
 		return err
 	}
 	for name, value := range attributes {
-		if err := unix.Lsetxattr(path, name, []byte(value), 0); err != nil && !errors.Is(err, unix.EOPNOTSUPP) {
+		switch err := unix.Lsetxattr(path, name, []byte(value), 0); {
+		case errors.Is(err, unix.EOPNOTSUPP) && isACL(name): // without its ACL, the file would have other permissions
+			return fmt.Errorf("%q has an ACL, but the file system of Docker's volumes does not support ACLs; enable them (on ZFS, set acltype=posix)", h.Name)
+		case err != nil && !errors.Is(err, unix.EOPNOTSUPP):
 			return fmt.Errorf("failed to set the attribute %s of %s: %w", name, path, err)
 		}
 	}

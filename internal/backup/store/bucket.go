@@ -154,6 +154,11 @@ func (b *bucket) Remove(ctx context.Context, name string) error {
 	if err := b.cleanUp(ctx, b.prefix+name); err != nil {
 		return b.explain("remove incomplete uploads of "+name, err)
 	}
+	return b.RemoveWritten(ctx, name)
+}
+
+// RemoveWritten implements Bucket.
+func (b *bucket) RemoveWritten(ctx context.Context, name string) error {
 	err := b.client.RemoveObject(ctx, b.name, b.prefix+name, minio.RemoveObjectOptions{})
 	if err != nil && minio.ToErrorResponse(err).Code != "NoSuchKey" {
 		return b.explain("remove "+name, err)

@@ -26,6 +26,10 @@ type Bucket interface {
 	Read(ctx context.Context, name string, read func(io.Reader) error) error
 	// Write stores a file that fits in memory, and verifies it by reading it back. It needs fewer requests than Put.
 	Write(ctx context.Context, name string, content []byte) error
+	// WriteUnverified is like Write, but makes a single request and does not read the file back.
+	WriteUnverified(ctx context.Context, name string, content []byte) error
+	// RemoveWritten is like Remove, for a file that Put did not store. It makes a single request.
+	RemoveWritten(ctx context.Context, name string) error
 	// List returns the files and directories directly below dir, sorted by name.
 	List(ctx context.Context, dir string) ([]Entry, error)
 }
@@ -57,13 +61,19 @@ func (b *bucket) Read(ctx context.Context, name string, read func(io.Reader) err
 
 // Write implements Bucket.
 func (b *bucket) Write(ctx context.Context, name string, content []byte) error {
-	options := b.put
-	options.ContentType, options.DisableMultipart = "application/octet-stream", true
-	if _, err := b.client.PutObject(ctx, b.name, b.prefix+name, bytes.NewReader(content), int64(len(content)), options); err != nil {
-		return b.explain("write "+name, err)
+	if err := b.WriteUnverified(ctx, name, content); err != nil {
+		return err
 	}
 	written := File{Size: int64(len(content)), Digest: fmt.Sprintf("sha256:%x", sha256.Sum256(content))}
 	return b.explain("read "+name+" back", b.verify(ctx, b.prefix+name, written))
+}
+
+// WriteUnverified implements Bucket.
+func (b *bucket) WriteUnverified(ctx context.Context, name string, content []byte) error {
+	options := b.put
+	options.ContentType, options.DisableMultipart = "application/octet-stream", true
+	_, err := b.client.PutObject(ctx, b.name, b.prefix+name, bytes.NewReader(content), int64(len(content)), options)
+	return b.explain("write "+name, err)
 }
 
 // List implements Bucket.

@@ -36,14 +36,14 @@ func catalogCipher(key []byte) (cipher.AEAD, error) {
 	return cipher.NewGCMWithRandomNonce(block)
 }
 
-// writeCatalog adds a catalog to a project's directory. Catalogs are never overwritten, so neither a failed write nor
+// sealCatalog returns the name and content of a new catalog. Catalogs are never overwritten, so neither a failed write nor
 // a deposed leader can destroy the newest one. index is the log index of the state that it describes.
-func writeCatalog(ctx context.Context, dir directory, key, plain []byte, index uint64) error {
+func sealCatalog(key, plain []byte, index uint64) (name string, sealed []byte, err error) {
 	gcm, err := catalogCipher(key)
 	if err != nil {
-		return err
+		return "", nil, err
 	}
-	return dir.sub(catalogDir).putBytes(ctx, fmt.Sprintf("%020d-%s", index, fsm.NewID()), gcm.Seal(nil, nil, plain, nil))
+	return fmt.Sprintf("%s/%020d-%s", catalogDir, index, fsm.NewID()), gcm.Seal(nil, nil, plain, nil), nil
 }
 
 func decodeCatalog(key, sealed []byte) (c catalog, err error) {

@@ -78,6 +78,7 @@ func (p *pass) removeUnused(ctx context.Context, own *inventory, snapshots []*fs
 			return err
 		}
 	}
+	p.contents = contentsOf(p.Replica.State(), own.url, snapshots)
 	return nil
 }
 

@@ -33,6 +33,8 @@ type pass struct {
 	project *fsm.Project
 	dirs    map[string]*inventory // by URL
 	failed  map[string]error      // the directories that cannot be listed, by URL
+
+	catalogOnly bool // see updateCatalog
 }
 
 // inventory is the content of a project's directory.
@@ -48,7 +50,11 @@ type inventory struct {
 // sync verifies a project's copies, uploads the snapshots that have none, and deletes what no snapshot uses.
 func (u *Uploader) sync(ctx context.Context, project string, w *progress) error {
 	s := u.Replica.State()
-	p := &pass{u, w, s.Project(project), map[string]*inventory{}, map[string]error{}}
+	p := &pass{Uploader: u, progress: w, project: s.Project(project), dirs: map[string]*inventory{}, failed: map[string]error{}}
+	if w.contents != nil && len(w.contents.catalogs) > 0 {
+		w.catalog = "" // the newest catalog has not been read back, and the one that has is about to be deleted
+	}
+	w.contents = nil
 	if p.project == nil || p.project.SnapshotKey == nil {
 		return nil
 	}
@@ -240,7 +246,7 @@ func (p *pass) uploadAll(ctx context.Context, own *inventory) (failed error) {
 	return ctx.Err()
 }
 
-// upload stores the files of a snapshot, adds it to the catalog, and then records the copy in the state.
+// upload stores the files of a snapshot, and records it.
 func (p *pass) upload(ctx context.Context, own *inventory, v *fsm.VolumeSnapshot) error {
 	files, err := p.filesOf(ctx, own, v)
 	if err != nil {
@@ -254,6 +260,11 @@ func (p *pass) upload(ctx context.Context, own *inventory, v *fsm.VolumeSnapshot
 			return err
 		}
 	}
+	return p.record(ctx, own, v)
+}
+
+// record adds a snapshot whose files are stored to the catalog, and then records the copy in the state.
+func (p *pass) record(ctx context.Context, own *inventory, v *fsm.VolumeSnapshot) error {
 	if err := p.publish(ctx, own, v); err != nil {
 		return err
 	}
@@ -354,10 +365,18 @@ func (p *pass) publish(ctx context.Context, own *inventory, uploaded *fsm.Volume
 	if err := fault.Point("snapshot.s3.catalog.before"); err != nil {
 		return err
 	}
-	p.catalog = "" // a write that fails may still take effect
-	if err := writeCatalog(ctx, own.directory, key, plain, s.Index); err != nil {
+	name, sealed, err := sealCatalog(key, plain, s.Index)
+	if err != nil {
 		return err
 	}
-	p.catalog = written
-	return nil
+	p.catalog = "" // a write that fails may still take effect
+	if p.catalogOnly {
+		err = p.contents.rotate(ctx, own.directory, name, sealed)
+	} else {
+		err = own.putBytes(ctx, name, sealed)
+	}
+	if err == nil {
+		p.catalog = written
+	}
+	return err
 }

@@ -53,6 +53,7 @@ type progress struct {
 	failures int
 	retryAt  time.Time
 	catalog  string                // the directory and content of the last catalog written
+	contents *contents             // nil if the last full pass left work to do
 	roots    map[string][]blob.Ref // the files of each snapshot whose root has been read, by digest
 	// good holds inventory.good by URL while passes fail, so that a retry does not read the same files back again.
 	good map[string]map[string]bool
@@ -88,7 +89,7 @@ func (u *Uploader) Lead(ctx context.Context) {
 				defer w.running.Unlock()
 				slots <- struct{}{}
 				defer func() { <-slots }()
-				u.attempt(ctx, p.Name, w)
+				u.update(ctx, p.Name, w)
 			})
 		}
 		await(ctx, changed)

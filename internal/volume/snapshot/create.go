@@ -27,6 +27,8 @@ type Result struct {
 // Builder creates one snapshot.
 type Builder struct {
 	Hook Hook // optional
+	// ReuseRoot makes Create return the previous snapshot's root if nothing has changed, so that there is nothing to copy.
+	ReuseRoot bool
 
 	store    *Store
 	key      Key
@@ -96,6 +98,10 @@ func (b *Builder) finish(ctx context.Context, d *decoder) (Result, error) {
 	root, err := b.storeManifest(ctx, d)
 	if err != nil {
 		return Result{}, err
+	}
+	if b.ReuseRoot && b.sameAsPrevious(ctx, root) {
+		b.result.Root, b.result.Added = b.previous, 0
+		return b.result, b.store.Blobs.Remove(root.Manifest.Digest)
 	}
 	encoded, err := json.Marshal(root)
 	if err != nil {

@@ -3,6 +3,7 @@ package snapshot
 import (
 	"hash/maphash"
 	"os"
+	"slices"
 	"sync"
 	"sync/atomic"
 
@@ -56,9 +57,13 @@ func (s *scanner) matches(r reader, b *scannedBlock, data []byte) bool {
 	return true
 }
 
-// diff updates f.blocks from the file, and encodes the blocks that differ. After an error, f.blocks is incomplete.
-func (s *scanner) diff(file *os.File, f *scannedFile) error {
-	old, same := f.blocks, s.compare(file, f)
+// diff updates f.blocks from the file, and encodes the blocks that differ. If current is true, it reads only the blocks that f
+// lacks. After an error, f.blocks is incomplete.
+func (s *scanner) diff(file *os.File, f *scannedFile, current bool) error {
+	old, same := f.blocks, slices.Repeat([]bool{true}, len(f.blocks))
+	if !current {
+		same = s.compare(file, f)
+	}
 	ranges, err := volume.DataRanges(file, f.size)
 	if err != nil {
 		return err
@@ -88,6 +93,8 @@ func (s *scanner) diff(file *os.File, f *scannedFile) error {
 				if len(buf) == 0 {
 					if buf = s.readers[0].buf[:min(readSize, end-at)]; known {
 						buf = buf[:length] // the next block is probably unchanged
+					} else if len(old) > 0 {
+						buf = buf[:min(int64(len(buf)), old[0].index*blockSize-at)]
 					}
 					if _, err := file.ReadAt(buf, at); err != nil {
 						return err

@@ -148,7 +148,7 @@ func TestASwappedManifestIsRefused(t *testing.T) {
 	f := newFixture(t)
 	var roots, manifests []string
 	for _, name := range []string{"b", "a"} { // in the second snapshot, the first block belongs to a
-		f.write(name, 0, random(minReusedPack))
+		f.write(name, 0, random(smallPack))
 		r := f.create("", func() {})
 		root, err := f.Store.root(r.Root)
 		must(t, err)

@@ -3,7 +3,6 @@ package snapshot
 import (
 	"bufio"
 	"fmt"
-	"io/fs"
 	"maps"
 	"path/filepath"
 	"slices"
@@ -54,13 +53,17 @@ type fileVersion struct {
 // final pass reports them.
 func (s *scanner) listHookVolume() map[string]fileVersion {
 	versions := map[string]fileVersion{}
-	_ = filepath.WalkDir(filepath.Join(s.root, s.hookVolume), func(path string, _ fs.DirEntry, _ error) error {
-		var st unix.Stat_t
-		if unix.Lstat(path, &st) == nil {
-			versions[strings.TrimPrefix(path, s.root+"/")] = fileVersion{inodeOf(&st), st.Size, st.Ctim.Nano(), st.Mode&unix.S_IFMT == unix.S_IFREG}
+	add := func(e *dirEntry) {
+		if e.err == nil {
+			versions[strings.TrimPrefix(e.path, s.root+"/")] = fileVersion{inodeOf(&e.st), e.st.Size, e.st.Ctim.Nano(), e.st.Mode&unix.S_IFMT == unix.S_IFREG}
 		}
-		return nil
-	})
+	}
+	top := dirEntry{path: filepath.Join(s.root, s.hookVolume)}
+	top.err = unix.Lstat(top.path, &top.st)
+	add(&top)
+	for e := range walkTree(top.path) {
+		add(e)
+	}
 	return versions
 }
 

@@ -24,7 +24,8 @@ import (
 const (
 	maxImportMemory = 512 << 20 // estimated bytes for the entries and blocks of all imports in progress
 	maxImportSize   = 4 << 40   // including holes
-	maxPath         = 4000
+	maxLinkTarget   = 4095
+	maxComponent    = 255
 	maxAttribute    = 64 << 10
 
 	entryCost = 128
@@ -46,6 +47,8 @@ type importer struct {
 	devices map[string]bool        // the skipped entries
 	records [][]byte               // encoded entries without the end of their runs, parents first
 	entries map[string]importEntry // by cleaned name in the archive
+	acls    map[int]pendingACLs    // by index in records
+	owners  ownerIDs
 	memory  int64
 	counted int64 // the part of memory that has been added to total
 	total   *atomic.Int64
@@ -72,7 +75,7 @@ func (s *Store) Import(ctx context.Context, key Key, name string, strip *int, ar
 	in := &zeroCounter{r: stream}
 	im := &importer{Builder: s.NewBuilder(key, ""), volume: name, entries: map[string]importEntry{}, devices: map[string]bool{}, buf: make([]byte, blockSize)}
 	im.encoder = newEncoder(key.derive("block", nil), func(f *frame) error { return im.storeFrame(ctx, f) })
-	im.total = &s.importMemory
+	im.total, im.acls, im.owners = &s.importMemory, map[int]pendingACLs{}, ownerIDs{}
 	defer func() { im.total.Add(-im.counted) }()
 	if strip != nil {
 		im.strip = *strip
@@ -97,7 +100,7 @@ func (s *Store) Import(ctx context.Context, key Key, name string, strip *int, ar
 		return Result{}, errs.New(errs.InvalidArchive, "cannot tell which directory to import: all files in the archive are inside the directory %q", errs.Clip(dir)).WithField("strip_components").
 			WithHint("to import only the contents of that directory, add --strip-components %d. To import the directory itself, add --strip-components 0", strings.Count(dir, "/")+1)
 	}
-	if err := im.encoder.flush(); err != nil {
+	if err := cmp.Or(im.resolveACLs(), im.encoder.flush()); err != nil {
 		return Result{}, err
 	}
 	endOfRuns := appendNumbers(nil, 0)
@@ -180,7 +183,13 @@ func (im *importer) addEntry(ctx context.Context, from *tar.Header, content io.R
 	}
 	h, err := im.header(from)
 	if err == nil {
-		err = im.record(h)
+		name := h.Name
+		if err = im.record(h); err == nil {
+			err = im.addACLs(from, h, im.entries[name].record)
+		}
+	}
+	if code := errs.CodeOf(err); code == errs.TooLarge || code == errs.Conflict { // from checkMemory
+		return err
 	}
 	if err != nil {
 		return invalidArchive(fmt.Errorf("%q %w", errs.Clip(from.Name), err))
@@ -240,7 +249,8 @@ func components(name string) []string {
 // strips components.
 func (im *importer) localName(name string) (string, error) {
 	parts := components(name)
-	if len(name) > maxPath || slices.Contains(parts, "..") {
+	invalid := func(part string) bool { return part == ".." || len(part) > maxComponent }
+	if len(im.volume)+len(name)+len("//") > maxString || slices.ContainsFunc(parts, invalid) {
 		return "", errors.New("is outside the volume or has a name that is too long")
 	}
 	if len(parts) < im.strip {
@@ -267,7 +277,7 @@ func (im *importer) header(from *tar.Header) (*tar.Header, error) {
 	case tar.TypeReg, tar.TypeGNUSparse:
 		h.Typeflag, h.Size = tar.TypeReg, from.Size
 	case tar.TypeSymlink:
-		if h.Linkname = from.Linkname; h.Linkname == "" || len(h.Linkname) > maxPath {
+		if h.Linkname = from.Linkname; h.Linkname == "" || len(h.Linkname) > maxLinkTarget {
 			return nil, errors.New("has an invalid link target")
 		}
 	case tar.TypeLink:
@@ -308,10 +318,11 @@ func (im *importer) record(h *tar.Header) error {
 	if name == "." && !dir {
 		return errors.New("must be a directory")
 	}
-	if parent, found := im.entries[path.Dir(name)]; found && !parent.dir {
+	above := cmp.Or(name[:max(strings.LastIndexByte(name, '/'), 0)], ".") // unlike path.Dir, this does not scan the whole name
+	if parent, found := im.entries[above]; found && !parent.dir {
 		return errors.New("is below a file or a symbolic link")
 	} else if !found && name != "." {
-		if err := im.record(&tar.Header{Typeflag: tar.TypeDir, Name: path.Dir(name), Mode: 0o755, Uid: h.Uid, Gid: h.Gid, ModTime: time.Now()}); err != nil {
+		if err := im.record(&tar.Header{Typeflag: tar.TypeDir, Name: above, Mode: 0o755, Uid: h.Uid, Gid: h.Gid, ModTime: time.Now()}); err != nil {
 			return err
 		}
 	}
@@ -324,5 +335,5 @@ func (im *importer) record(h *tar.Header) error {
 	}
 	im.records[old.record] = appendHeader([]byte{recordEntry}, h)
 	im.memory += entryCost + 3*int64(len(im.records[old.record]))
-	return nil
+	return im.checkMemory() // here, because one deep name adds many parents
 }

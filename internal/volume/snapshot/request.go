@@ -7,9 +7,12 @@ import (
 	"sync/atomic"
 )
 
-// minReusedPack is the minimum size of a pack that a new snapshot may reuse. The blocks of a smaller pack are stored
-// again, so that small packs do not accumulate.
-const minReusedPack = 256 << 10
+// If a snapshot has more than maxSmallPacks packs below smallPack bytes, the next one stores their blocks again, so that small
+// packs do not accumulate.
+const (
+	smallPack     = 256 << 10
+	maxSmallPacks = 4
+)
 
 // writeRequest tells the scanner which blocks and files the previous snapshot has. It omits the parts that are damaged or missing.
 func (b *Builder) writeRequest(ctx context.Context, w *bufio.Writer) error {
@@ -24,13 +27,23 @@ func (b *Builder) writeRequest(ctx context.Context, w *bufio.Writer) error {
 // the pack can be deleted when the older snapshots expire.
 func (s *Store) reusablePacks(ctx context.Context, root Root) []bool {
 	reusable := make([]bool, len(root.Packs))
+	small := 0
+	for _, p := range root.Packs {
+		if p.Size < smallPack {
+			small++
+		}
+	}
 	var next atomic.Int64
 	var wg sync.WaitGroup
 	for range workers() {
 		wg.Go(func() {
 			for i := int(next.Add(1)) - 1; i < len(reusable); i = int(next.Add(1)) - 1 {
 				p := root.Packs[i]
-				reusable[i] = p.Size >= minReusedPack && p.Used >= p.Size/2 && s.Blobs.Verify(ctx, p.Digest, nil) == nil
+				worthwhile := p.Used >= p.Size/2
+				if p.Size < smallPack {
+					worthwhile = small <= maxSmallPacks
+				}
+				reusable[i] = worthwhile && s.intact(ctx, p.Digest)
 			}
 		})
 	}

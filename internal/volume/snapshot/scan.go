@@ -122,6 +122,7 @@ func inodeOf(st *unix.Stat_t) inode { return inode{uint64(st.Dev), st.Ino} }
 type scannedFile struct {
 	size, ctime int64
 	settled     bool           // whether any later write is certain to change ctime
+	partial     bool           // whether blocks lacks those in packs that cannot be shared
 	noXattrs    bool           // whether the file is known to have no extended attributes; setting one changes ctime
 	blocks      []scannedBlock // sorted by index, without holes
 }
@@ -132,7 +133,11 @@ type scannedBlock struct {
 	number int32  // in the encoder
 }
 
-func (f *scannedFile) unchanged(st *unix.Stat_t) bool {
+// unchanged reports whether nothing has to be read from the file.
+func (f *scannedFile) unchanged(st *unix.Stat_t) bool { return f.sameVersion(st) && !f.partial }
+
+// sameVersion reports whether the known blocks are certain to be current.
+func (f *scannedFile) sameVersion(st *unix.Stat_t) bool {
 	return f != nil && f.settled && f.size == st.Size && f.ctime == st.Ctim.Nano()
 }
 
@@ -198,10 +203,12 @@ func (s *scanner) addEntry(h *tar.Header, path string, st *unix.Stat_t) (err err
 	switch id := inodeOf(st); {
 	case h.Typeflag == 0:
 		return nil
+	case len(name) >= maxString:
+		return fmt.Errorf("the path %.100q… is longer than the limit of %d KiB; move or delete it", name, maxString>>10)
 	case h.Typeflag == tar.TypeDir:
 		h.Name += "/"
 	case h.Typeflag == tar.TypeSymlink:
-		h.Linkname, err = os.Readlink(path)
+		h.Linkname, err = volume.ResultAt(path, os.Readlink)
 	case h.Typeflag == tar.TypeFifo:
 	case s.links[id] != "":
 		h.Typeflag, h.Linkname = tar.TypeLink, s.links[id]
@@ -237,7 +244,7 @@ func (s *scanner) addEntry(h *tar.Header, path string, st *unix.Stat_t) (err err
 
 // read updates what is known about a file's inode, and encodes the blocks that have changed.
 func (s *scanner) read(path string) (*scannedFile, error) {
-	file, err := os.OpenFile(path, os.O_RDONLY|unix.O_NOFOLLOW|unix.O_NONBLOCK, 0)
+	file, err := openPath(path, unix.O_NONBLOCK)
 	if err != nil {
 		return nil, err
 	}
@@ -257,9 +264,10 @@ func (s *scanner) read(path string) (*scannedFile, error) {
 		f = &scannedFile{}
 		s.files[inodeOf(&st)] = f
 	}
+	current := f.sameVersion(&st)
 	f.size, f.ctime, f.noXattrs = st.Size, st.Ctim.Nano(), tracked && hasNoXattrs(file)
-	err = s.diff(file, f)
-	f.settled = err == nil && tracked
+	err = s.diff(file, f, current)
+	f.settled, f.partial = err == nil && tracked, false
 	return f, err
 }
 

@@ -64,7 +64,7 @@ func (f *fixture) write(name string, offset int64, data []byte) {
 // try creates a snapshot. change runs between the live passes and the pause.
 func (f *fixture) try(previous string, change func()) (Result, error) {
 	b := f.NewBuilder(f.key, previous)
-	b.Hook = f.hook
+	b.Hook, b.ReuseRoot = f.hook, true
 	inR, inW := io.Pipe()
 	outR, outW := io.Pipe()
 	done := make(chan struct{})

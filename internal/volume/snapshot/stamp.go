@@ -48,7 +48,7 @@ func (s *scanner) inherit(d *decoder) {
 	stamp := decoder{r: bufio.NewReaderSize(strings.NewReader(numbers), 0)}
 	id := inode{uint64(stamp.signed()), uint64(stamp.signed())}
 	f.ctime = stamp.signed()
-	f.settled = f.ctime != 0 && int64(len(f.blocks)) == count // the blocks of packs that cannot be shared must be read again
+	f.settled, f.partial = f.ctime != 0, int64(len(f.blocks)) != count
 	if sameBoot && stamp.err == nil {
 		s.files[id] = f
 	}

@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"sync"
 	"sync/atomic"
 
 	"kontiki/errs"
@@ -24,6 +25,8 @@ type Store struct {
 	Space func() (free, total int64, err error)
 
 	importMemory atomic.Int64 // estimated bytes that the imports in progress use
+	// verified maps digests to their last verification. It is not stored, so a node verifies all files when it starts.
+	verified sync.Map
 }
 
 // Open opens the store in dir, and creates it if necessary.
@@ -113,20 +116,27 @@ func (s *Store) put(ctx context.Context, b []byte) (blob.Ref, error) {
 	if err := s.checkSpace(int64(len(b))); err != nil {
 		return blob.Ref{}, err
 	}
-	return s.Blobs.Put(ctx, bytes.NewReader(b), 0)
+	ref, err := s.Blobs.Put(ctx, bytes.NewReader(b), 0)
+	if err == nil {
+		s.markVerified(ref.Digest)
+	}
+	return ref, err
 }
 
 // Fetch makes sure that the store has all files of a snapshot. It calls download for each file that is missing, damaged or
-// unreadable. It reads only the files that are not in verified, and adds them to it.
+// unreadable. It reads only the files that are not in verified, and adds them to it. download must check the digest.
 func (s *Store) Fetch(ctx context.Context, digest string, verified map[string]bool, download func(ctx context.Context, digest string) error) error {
 	ensure := func(f blob.Ref) error {
 		_, err := s.Blobs.Stat(f.Digest)
 		if err == nil && !verified[f.Digest] {
-			err = s.Blobs.Verify(ctx, f.Digest, nil)
+			err = s.verify(ctx, f.Digest)
 		}
 		if err != nil && ctx.Err() == nil { // including I/O errors, which is how most disks report damage
 			if err = s.checkSpace(f.Size); err == nil {
 				err = download(ctx, f.Digest)
+			}
+			if err == nil {
+				s.markVerified(f.Digest)
 			}
 		}
 		verified[f.Digest] = err == nil
@@ -164,6 +174,7 @@ func (s *Store) Collect(keep []string) error {
 	all, err := s.Blobs.List()
 	for _, f := range all {
 		if err == nil && !used[f.Digest] {
+			s.verified.Delete(f.Digest)
 			err = s.Blobs.Remove(f.Digest)
 		}
 	}

@@ -7,6 +7,8 @@ import (
 	"slices"
 
 	"golang.org/x/sys/unix"
+
+	"kontiki/internal/volume"
 )
 
 // walkBatch is the number of entries that are passed between goroutines at once.
@@ -41,6 +43,11 @@ func walkTree(root string) iter.Seq[*dirEntry] {
 	}
 }
 
+// openPath opens a path of any length for reading, unless it is a symbolic link.
+func openPath(path string, flags int) (*os.File, error) {
+	return volume.ResultAt(path, func(path string) (*os.File, error) { return os.OpenFile(path, os.O_RDONLY|unix.O_NOFOLLOW|flags, 0) })
+}
+
 // treeWalker lists a tree. Its methods return false once the reader has stopped.
 type treeWalker struct {
 	batch       []dirEntry
@@ -49,7 +56,7 @@ type treeWalker struct {
 }
 
 func (w *treeWalker) list(path string) bool {
-	dir, err := os.OpenFile(path, os.O_RDONLY|unix.O_DIRECTORY|unix.O_NOFOLLOW, 0)
+	dir, err := openPath(path, unix.O_DIRECTORY)
 	if err != nil {
 		return w.add(dirEntry{path: path, err: err})
 	}

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"sync"
 	"time"
 
 	"kontiki/errs"
@@ -16,7 +17,9 @@ import (
 
 const (
 	// otherCopies is the number of nodes that keep a copy of a snapshot, in addition to the node that has the volumes.
-	otherCopies    = 2
+	otherCopies = 2
+	// verifyInterval is how often each copy is checked. Only the files that have changed or are due are read; see
+	// snapshot.Store.Verified.
 	verifyInterval = 24 * time.Hour
 	copyRetry      = time.Minute
 )
@@ -36,8 +39,7 @@ func assigned(s *fsm.State, v *fsm.VolumeSnapshot, node string) bool {
 
 // maintenance is the state of the loop that copies, verifies and removes files.
 type maintenance struct {
-	files     map[string]bool      // digests of the files verified in the current verifyInterval
-	next      map[string]time.Time // time of each snapshot's next check, keyed by root digest
+	next      map[fsm.SnapshotRef]time.Time // time of each snapshot's next check
 	expiry    time.Time
 	collected string // hash of the snapshot list at the last garbage collection
 }
@@ -46,20 +48,21 @@ func (m *Snapshotter) maintain(ctx context.Context) {
 	var w maintenance
 	for ctx.Err() == nil {
 		if time.Now().After(w.expiry) {
-			w = maintenance{files: map[string]bool{}, next: map[string]time.Time{}, expiry: time.Now().Add(verifyInterval)}
+			w = maintenance{next: map[fsm.SnapshotRef]time.Time{}, expiry: time.Now().Add(verifyInterval)}
 		}
 		changed, s := m.Replica.Changed(), m.Replica.State()
+		verified := sync.OnceValue(func() map[string]bool { return m.Store.Verified(time.Now()) })
 		for _, v := range slices.Backward(s.VolumeSnapshots("")) {
-			if v.Root == "" || s.InTransit(v) || time.Now().Before(w.next[v.Root]) || !slices.Contains(v.Copies, m.Node) && !assigned(s, v, m.Node) && !m.hasRoot(v) {
+			if v.Root == "" || s.InTransit(v) || time.Now().Before(w.next[v.Ref()]) || !slices.Contains(v.Copies, m.Node) && !assigned(s, v, m.Node) && !m.hasRoot(v) {
 				continue
 			}
 			if len(v.Copies) == 0 && recovering(s) {
 				continue // leave the disk and the network to the snapshots that services are waiting for
 			}
-			w.next[v.Root] = w.expiry
-			if err := m.keep(ctx, v, w.files); err != nil && ctx.Err() == nil {
+			w.next[v.Ref()] = w.expiry
+			if err := m.keep(ctx, v, verified()); err != nil && ctx.Err() == nil {
 				m.Logger.Warn("failed to store a copy of a snapshot on this node", "project", v.Project, "snapshot", v.Number, "error", err)
-				w.next[v.Root] = time.Now().Add(copyRetry)
+				w.next[v.Ref()] = time.Now().Add(copyRetry)
 			}
 		}
 		if err := m.collect(ctx, &w); err != nil && ctx.Err() == nil {

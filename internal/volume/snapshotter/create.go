@@ -94,6 +94,7 @@ func (m *Snapshotter) scan(ctx context.Context, v *fsm.VolumeSnapshot, seen time
 		}
 	}
 	builder := m.Store.NewBuilder(key, m.previous(v.Project))
+	builder.ReuseRoot = m.Replica.State().Level() >= fsm.Level9 // lower levels identify a snapshot by its root
 	var delay time.Duration
 	if v.Hook != nil {
 		builder.Hook = snapshot.Hook{Volume: v.Hook.Volume, Run: func() error {

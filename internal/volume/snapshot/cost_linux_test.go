@@ -1,0 +1,132 @@
+package snapshot
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"testing"
+	"time"
+
+	"golang.org/x/sys/unix"
+)
+
+// bytesRead returns how much this process reads from files while f runs.
+func bytesRead(t *testing.T, f func()) int64 {
+	total := func() (n int64) {
+		text, err := os.ReadFile("/proc/self/io")
+		must(t, err)
+		_, err = fmt.Sscanf(string(text), "rchar: %d", &n)
+		must(t, err)
+		return n
+	}
+	before := total()
+	f()
+	return total() - before
+}
+
+// requireTracking skips a test on a file system where every snapshot reads all files.
+func (f *fixture) requireTracking() {
+	probe, err := os.CreateTemp(f.t.TempDir(), "")
+	must(f.t, err)
+	defer probe.Close()
+	var fs unix.Statfs_t
+	if must(f.t, unix.Fstatfs(int(probe.Fd()), &fs)); !trackWrites(probe) {
+		if fs.Type == unix.EXT4_SUPER_MAGIC {
+			f.t.Fatal("writes are not tracked on ext4")
+		}
+		f.t.Skip("the temporary directory's file system does not track writes")
+	}
+}
+
+func noDownload(context.Context, string) error { return errors.New("no other copy") }
+
+func TestUnchangedVolumeIsNeitherReadNorStored(t *testing.T) {
+	const size = 2 << 20
+	f := newFixture(t)
+	f.requireTracking()
+	f.write("table", 0, random(size))
+	var r Result
+	for i := range int64(maxSmallPacks + 3) { // each change adds a small pack, until they are merged
+		f.write("table", i*blockSize, []byte("changed"))
+		f.settle()
+		changed := f.create(r.Root, func() {})
+		if changed.Root == r.Root {
+			t.Fatal("a change was missed")
+		}
+		root, err := f.Store.root(changed.Root)
+		must(t, err)
+		merged := len(root.Packs) > 1+maxSmallPacks
+		before, err := f.Blobs.List()
+		must(t, err)
+		verified := f.Verified(time.Now())
+		read := bytesRead(t, func() {
+			r = f.create(changed.Root, func() {})
+			if !merged && verified[root.Packs[len(root.Packs)-1].Digest] { // unless it has just become due
+				must(t, f.Fetch(t.Context(), r.Root, verified, noDownload))
+			}
+		})
+		after, err := f.Blobs.List()
+		must(t, err)
+		if merged && read > size/10 {
+			t.Errorf("merging the small packs read %d bytes", read)
+		}
+		if !merged && (read > size/100 || r.Root != changed.Root || r.Added != 0 || r.Size != size || len(after) != len(before)) {
+			t.Errorf("round %d read %d bytes and added %d files: %+v", i, read, len(after)-len(before), r)
+		}
+	}
+	f.restore(r.Root)
+	must(t, os.Chmod(f.path(""), 0o700))
+	f.restore(f.create(r.Root, func() {}).Root)
+}
+
+func TestDamageInPlaceIsNotInherited(t *testing.T) {
+	for _, silent := range []bool{false, true} {
+		f := newFixture(t)
+		f.write("table", 0, random(2*smallPack))
+		f.settle()
+		r := f.create("", func() {})
+		root, err := f.Store.root(r.Root)
+		must(t, err)
+		pack := root.Packs[0].Digest
+		file, err := os.OpenFile(f.blobPath(pack), os.O_WRONLY, 0)
+		must(t, err)
+		_, err = file.WriteAt(random(16), smallPack)
+		must(t, errors.Join(err, file.Close()))
+		if silent { // a failing disk leaves the metadata unchanged, so only the periodic verification finds the damage
+			f.markVerified(pack)
+			if f.Fetch(t.Context(), r.Root, f.Verified(time.Now().Add(verifyPeriod)), noDownload) == nil {
+				t.Fatal("the damage was not found")
+			}
+		}
+		if f.Verified(time.Now())[pack] {
+			t.Error("the damaged pack counts as verified")
+		}
+		f.restore(f.create(r.Root, func() {}).Root)
+	}
+}
+
+func TestDirectWritesAreNeverSkipped(t *testing.T) {
+	f := newFixture(t)
+	f.requireTracking()
+	f.write("table", 0, random(20*blockSize))
+	file, err := os.OpenFile(f.path("table"), os.O_WRONLY|unix.O_DIRECT, 0)
+	must(t, err)
+	defer file.Close()
+	aligned, err := unix.Mmap(-1, 0, blockSize, unix.PROT_READ|unix.PROT_WRITE, unix.MAP_PRIVATE|unix.MAP_ANON)
+	must(t, err)
+	defer unix.Munmap(aligned)
+	change := func() { // the scanner has left the old data in the page cache
+		copy(aligned, random(blockSize))
+		_, err := file.WriteAt(aligned, blockSize)
+		must(t, err)
+	}
+	f.settle()
+	r := f.create("", change)
+	f.restore(r.Root)
+	f.settle()
+	r = f.create(r.Root, func() {})
+	change()
+	f.settle()
+	f.restore(f.create(r.Root, func() {}).Root)
+}
