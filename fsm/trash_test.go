@@ -48,6 +48,13 @@ func TestNamesakeStartsEmptyUntilTrashIsRestored(t *testing.T) {
 	m.finishAllRepairs()
 
 	live := m.serve(exclusive(2), "n2")
+	wantMove := func(from, to string) {
+		t.Helper()
+		m.wantVolumeNodes(live, to)
+		if s, d := m.state(), m.deployment(live); s.CheckVolumePlacement(d, from) == nil || s.CheckVolumePlacement(d, to) != nil {
+			t.Errorf("the service may start on %s, or may not start on %s", from, to)
+		}
+	}
 	m.wantGeneration("n1", 1)
 	if !m.state().ProjectDeleted(m.state().TrashEntry(old[0])) {
 		t.Error("the entry belongs to the new project")
@@ -60,13 +67,11 @@ func TestNamesakeStartsEmptyUntilTrashIsRestored(t *testing.T) {
 	replaced := m.wantTrash("data@n2/0")
 	m.wantVolumes("data@n1")
 	m.wantGeneration("n1", 0)
-	m.wantVolumeNodes(live, "n1")
-	m.wantPlaceable(live, "n1")
+	wantMove("n2", "n1")
 
 	m.ok(TrashRestore{Project: "blog", IDs: replaced})
 	m.wantTrash("data@n1/0")
-	m.wantVolumeNodes(live, "n2")
-	m.wantPlaceable(live, "n2")
+	wantMove("n1", "n2")
 }
 
 func TestTrashRestoreCreatesTheProject(t *testing.T) {

@@ -228,10 +228,11 @@ func (c *cluster) damage(t *testing.T, project, text, server string) (deployment
 // damageVolumes reports every hostile text as the error of a snapshot and of a restore, and returns the pages that show volumes.
 func (c *cluster) damageVolumes(t *testing.T) []string {
 	t.Helper()
-	pages := []string{"/nodes/n1"}
+	pages := []string{"/nodes/n1", "/trash"}
 	for i, text := range fsmtest.Hostile {
 		project, line := fmt.Sprintf("db%d", i), errs.Line(text)
 		c.deployDatabase(t, project)
+		c.Must(t, fsm.TrashAdd{Project: project, Name: "old " + errs.ClipTo(line, 500), Node: "n1", Reason: errs.ClipTo(line, 500)})
 		c.Must(t, fsm.SnapshotCreate{Project: project})
 		c.finishSnapshot(t, project)
 		c.Must(t, fsm.SnapshotCreate{Project: project})

@@ -112,7 +112,7 @@ func (o View) reportAlerts(node string, rules fsm.AlertRules, add func(severity,
 	}
 	o.networkAlerts(node, told, add)
 	if severity := low(rules, told.Disk); severity != "" {
-		add(severity, "disk_low", "free up disk space, or keep fewer deployments: kontiki settings set keep=…; kontiki gc",
+		add(severity, "disk_low", freeSpaceHint(o.State, node),
 			"is low on disk space: %s of %s free", bytesize.Format(told.Disk.Free), bytesize.Format(told.Disk.Total))
 	}
 	if told.Damaged > 0 {
