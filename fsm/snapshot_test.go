@@ -57,6 +57,7 @@ func full(t testing.TB) *machine {
 	m.ok(JobStart{JobRef: JobRef{Project: "reports", Job: "report"}, ID: nth(7)})
 	m.ok(SnapshotCreate{Project: "reports"})
 	m.ok(LeaseRenew{Node: "n5", Projects: map[string]Millis{"reports": defaultLease}})
+	m.ok(TrashAdd{Project: "deleted", Name: "data", Node: "n5", Reason: "test"})
 	for _, table := range tables {
 		if _, err := m.f.State().txn.First(table.name, byID); err != nil {
 			t.Fatal(err)

@@ -68,6 +68,8 @@ func idOf(o any) (string, bool) {
 		return snapshotID(o.Project, o.Number), true
 	case *Lease:
 		return o.Node, true
+	case *TrashEntry:
+		return o.ID, true
 	case *Job:
 		return o.Key(), true
 	case *Backup:

@@ -46,7 +46,7 @@ type fakeEngine struct {
 	busy       map[string]time.Time       // deployment → when its in-flight requests end
 	tasks      []string                   // tasks that were started, in order
 	volumes    []engine.Volume
-	written    []string // names of the volumes that have content
+	written    []string        // names of the volumes that have content
 	deaf       map[string]bool // deployments that have no port
 	declares   []string        // paths that every image declares as VOLUME
 	platforms  []string        // platforms available in the registry

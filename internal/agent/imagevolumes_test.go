@@ -45,7 +45,10 @@ func TestNextDeploymentAdoptsImageVolumes(t *testing.T) {
 		s.wantVolumes("shop/image.data of " + id(1))
 		s.must(fsm.ProjectDelete{Name: "shop"})
 		pass(time.Minute)
-		s.wantVolumes()
+		s.wantVolumes("shop/image.data of " + id(1))
+		if s.f.State().TrashEntryOf("shop", "image.data", "n1", 0) == nil {
+			t.Error("the volume is not in the trash")
+		}
 	})
 }
 

@@ -12,28 +12,37 @@ import (
 	"io/fs"
 	"net/http/httputil"
 	"os"
-	"path/filepath"
 	"syscall"
 )
+
+// walkTree visits a file and everything below it, at any depth, parents first. It skips files that are removed meanwhile.
+func walkTree(path string, visit func(path string, info fs.FileInfo) error) error {
+	info, err := ResultAt(path, os.Lstat)
+	if err != nil {
+		return err
+	}
+	if err := visit(path, info); err != nil || !info.IsDir() {
+		return err
+	}
+	entries, err := ResultAt(path, os.ReadDir)
+	for i := 0; err == nil && i < len(entries); i++ {
+		if err = walkTree(path+"/"+entries[i].Name(), visit); errors.Is(err, fs.ErrNotExist) {
+			err = nil
+		}
+	}
+	return err
+}
 
 // measure writes the Usage of a directory as one line of JSON. Files may change meanwhile.
 func measure(root string, out io.Writer) error {
 	var u Usage
 	linked := map[inode]bool{}
-	err := filepath.WalkDir(root, func(path string, d fs.DirEntry, err error) error {
-		if path == root {
-			return err
+	err := walkTree(root, func(path string, info fs.FileInfo) error {
+		if path != root {
+			u.Entries++
 		}
-		u.Entries++
-		var info fs.FileInfo
-		if err == nil && d.Type().IsRegular() {
-			info, err = d.Info()
-		}
-		if errors.Is(err, fs.ErrNotExist) {
+		if !info.Mode().IsRegular() {
 			return nil
-		}
-		if info == nil {
-			return err
 		}
 		st := info.Sys().(*syscall.Stat_t)
 		if id := (inode{uint64(st.Dev), st.Ino}); st.Nlink > 1 {
@@ -69,13 +78,9 @@ func export(root string, in io.Reader, out io.Writer) error {
 	chunks := httputil.NewChunkedWriter(out)
 	buffer := bufio.NewWriterSize(chunks, 256<<10)
 	archive, p := tar.NewWriter(buffer), packer{first: map[inode]string{}}
-	err := filepath.WalkDir(root, func(path string, d fs.DirEntry, err error) error {
-		if err != nil || d.Type()&(fs.ModeSocket|fs.ModeDevice) != 0 {
-			return err
-		}
-		info, err := d.Info()
-		if err != nil {
-			return err
+	err := walkTree(root, func(path string, info fs.FileInfo) error {
+		if info.Mode()&(fs.ModeSocket|fs.ModeDevice) != 0 {
+			return nil
 		}
 		h, err := p.header(path, "."+path[len(root):], info)
 		if err == nil {
@@ -84,7 +89,7 @@ func export(root string, in io.Reader, out io.Writer) error {
 		if err != nil || h.Typeflag != tar.TypeReg {
 			return err
 		}
-		f, err := os.Open(path)
+		f, err := ResultAt(path, os.Open)
 		if err != nil {
 			return err
 		}
