@@ -122,7 +122,7 @@ func (t *tx) importSnapshots(b SnapshotsImport) {
 		}
 	}
 	for _, v := range b.Snapshots {
-		v.Project, v.Status, v.Error, v.Copies, v.Indexes = p.Name, SnapshotComplete, "", nil, Indexes{}
+		v.Project, v.Status, v.Error, v.Copies, v.Damaged, v.Indexes = p.Name, SnapshotComplete, "", nil, nil, Indexes{}
 		switch known, other := existing[t.snapshotIdentity(&v)], s.VolumeSnapshot(p.Name, v.Number); {
 		case known != nil:
 			location := cmp.Or(known.S3, v.S3)

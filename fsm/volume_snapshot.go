@@ -56,7 +56,7 @@ type VolumeSnapshot struct {
 	Pause      Millis           `json:"pause,omitempty"`  // how long containers were paused
 	Copies     []string         `json:"copies,omitempty"` // the nodes that have a verified copy, sorted
 	// Damaged lists the nodes whose copy failed verification and could not be repaired yet, sorted; from Level9 on.
-	Damaged []string `json:"damaged,omitempty"`
+	Damaged []string `json:"damaged,omitempty" level:"9,optional"`
 	// S3 is the s3:// URL of the directory that has a verified copy, or "".
 	S3 string `json:"s3,omitempty"`
 	// Discarded lists the volumes whose data in the snapshot is not in their current lineage, sorted; see State.ChooseSnapshot.
