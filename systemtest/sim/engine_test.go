@@ -13,8 +13,8 @@ import (
 	"kontiki/fsm"
 	"kontiki/internal/agent"
 	"kontiki/internal/engine"
-	"kontiki/internal/volume"
 	"kontiki/internal/secret/credential"
+	"kontiki/internal/volume"
 	"kontiki/inventory"
 )
 
