@@ -25,5 +25,8 @@ func (s Spec) OverFile(file Spec, d *fsm.Deployment) (fsm.Spec, fsm.SetBy) {
 	for _, key := range spec.ChangedKeys(withFile) {
 		setBy[key] = fsm.SetByRequest
 	}
+	if d.Rebuilds != "" { // the file is not new, and a rollback to it may have kept a later schedule
+		spec.Snapshots, spec.Failover, setBy = d.Spec.Snapshots, d.Spec.Failover, setBy.WithProtection(d.SetBy)
+	}
 	return spec, setBy
 }

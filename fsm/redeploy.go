@@ -27,7 +27,7 @@ func (s *State) Redeployment(p *Project, b DeploymentRollback) (*Deployment, err
 		// old password.
 		d.Spec.Edge.Access = live.Spec.Edge.Access
 	}
-	if live != nil && s.Level() >= Level9 {
+	if live != nil && s.Level() >= Level9 && !(promotes && d.Spec.Snapshots.Enabled()) {
 		d.keepProtection(p, live)
 	}
 	if !b.Variables && !promotes {

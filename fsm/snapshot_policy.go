@@ -77,8 +77,9 @@ func (p *Project) SnapshotsByDefault(spec Spec) bool {
 	return p.DefaultSnapshots && !spec.Snapshots.Enabled() && !spec.Snapshots.Off
 }
 
-// keepProtection makes a rollback or a promotion keep the live deployment's snapshot schedule and failover policy, which
-// protect the data and do not depend on the code. The hook does depend on it, so it stays that of d unless failover excludes it.
+// keepProtection makes a rollback, or the promotion of a preview without a schedule, keep the live deployment's snapshot schedule
+// and failover policy, which protect the data and do not depend on the code. The hook does depend on it, so it stays that of d
+// unless failover excludes it.
 func (d *Deployment) keepProtection(p *Project, live *Deployment) {
 	hook := d.Spec.Snapshots.Hook
 	switch {
@@ -94,20 +95,26 @@ func (d *Deployment) keepProtection(p *Project, live *Deployment) {
 	d.Spec.Snapshots.Hook = hook
 
 	// The origins decide whether the next project file can remove these settings.
+	d.SetBy = d.SetBy.WithProtection(live.SetBy)
+}
+
+// WithProtection returns a copy of m in which the snapshot schedule and the failover policy have the origins in from.
+func (m SetBy) WithProtection(from SetBy) SetBy {
 	kept := func(key string) bool {
 		return key != "snapshots.hook" && (strings.HasPrefix(key, "snapshots.") || strings.HasPrefix(key, "failover."))
 	}
-	d.SetBy = maps.Clone(d.SetBy)
-	maps.DeleteFunc(d.SetBy, func(key string, _ Setter) bool { return kept(key) })
-	for _, key := range sortedKeys(live.SetBy) {
+	m = maps.Clone(m)
+	maps.DeleteFunc(m, func(key string, _ Setter) bool { return kept(key) })
+	for _, key := range sortedKeys(from) {
 		if !kept(key) {
 			continue
 		}
-		if d.SetBy == nil {
-			d.SetBy = SetBy{}
+		if m == nil {
+			m = SetBy{}
 		}
-		d.SetBy[key] = live.SetBy[key]
+		m[key] = from[key]
 	}
+	return m
 }
 
 // RollsBack reports whether d returns to an earlier deployment, as opposed to promoting a preview or redeploying the live one.

@@ -197,3 +197,36 @@ func TestRoutineShrinksKeepFewSnapshots(t *testing.T) {
 		t.Errorf("%d snapshots are held, want the first 10", len(held))
 	}
 }
+
+func TestSnapshotsOfADeletedVolumeExpire(t *testing.T) {
+	l := newPolicyLog(t, fsm.Level9)
+	spec := api.Spec{Volumes: []fsm.Volume{{Name: "data", Path: "/data"}, {Name: "old", Path: "/old"}}}
+	l.DeployImage(t, "db", "n1", spec.WithDefaults())
+	l.snapshotAfter(0, fsm.SnapshotOrder{Deployment: l.project().Active}, 1)
+	l.DeployImage(t, "db", "n1", spec.WithDefaults())
+	l.snapshotAfter(0, fsm.SnapshotOrder{Deployment: l.project().Active}, 1)
+	l.deployWith(api.Spec{})
+	l.Must(t, fsm.VolumeDelete{Project: "db", Name: "old"})
+	for range 5 {
+		l.snapshotAfter(49, fsm.SnapshotOrder{Deployment: l.deployWith(api.Spec{})}, 1)
+	}
+	if first := l.State().VolumeSnapshots("db")[0]; first.Number != 2 {
+		t.Errorf("the oldest snapshot is %d, want only the last one of the deleted volume", first.Number)
+	}
+}
+
+func TestPromotionKeepsThePreviewsOwnSchedule(t *testing.T) {
+	for every, want := range map[fsm.Millis]fsm.Millis{0: 24 * oneHour, 60_000: 60_000} {
+		l := newPolicyLog(t, fsm.Level9)
+		l.deployWith(api.Spec{Snapshots: &fsm.SnapshotPolicy{Every: 24 * oneHour}})
+		live := l.State().ActiveOf(l.project())
+		spec, preview, id := fsm.DefaultSpec(), fsm.NewID(), fsm.NewID()
+		spec.Snapshots.Every = every
+		l.Must(t, fsm.DeploymentCreate{ID: preview, Project: "db", Source: live.Source, Spec: spec, Preview: true}, fsm.DeploymentStart{ID: preview, Builder: "n1", Targets: []string{"n1"}})
+		l.FinishImage(t, preview, "n1")
+		l.Must(t, fsm.DeploymentRollback{ID: id, Project: "db", Target: preview})
+		if got := l.State().Deployment(id).Spec.Snapshots.Every; got != want {
+			t.Errorf("promoting a preview with the interval %d gives %d, want %d", every, got, want)
+		}
+	}
+}

@@ -20,7 +20,8 @@ func (t *tx) pruneSnapshots(p *Project, node string) {
 	}{{hour, policy.KeepHourly, -1}, {24 * hour, policy.KeepDaily, -1}, {7 * 24 * hour, policy.KeepWeekly, -1}}
 	seen, failed := map[SnapshotTrigger]int{}, 0
 	// stored and replicated hold the volumes for which a newer snapshot has any copy, or a copy on another node.
-	stored, replicated := map[string]bool{}, map[string]bool{}
+	// discarded holds those for which a newer snapshot has data that was replaced.
+	stored, replicated, discarded := map[string]bool{}, map[string]bool{}, map[string]bool{}
 	// While uploads fail or lag behind, the newest snapshot in S3 is the only one that survives the loss of all nodes.
 	inS3, usesS3 := map[string]bool{}, t.state().Settings().SnapshotsTo != ""
 	for _, v := range slices.Backward(t.state().VolumeSnapshots(p.Name)) {
@@ -28,7 +29,7 @@ func (t *tx) pruneSnapshots(p *Project, node string) {
 			continue
 		}
 		if v.Status == SnapshotFailed {
-			if failed++; failed > keepFailed {
+			if failed++; failed > keepFailed && !(p.Restore.uses(v.Number) && p.Restore.Recovery) {
 				erase(t, tableVolumeSnapshots, v)
 			}
 			continue
@@ -46,7 +47,8 @@ func (t *tx) pruneSnapshots(p *Project, node string) {
 			}
 			for _, name := range v.Volumes {
 				if slices.Contains(v.Discarded, name) { // it must not displace the snapshot that a recovery would choose
-					keep = keep || !stored[name]
+					keep = keep || !stored[name] && !discarded[name]
+					discarded[name] = true
 					continue
 				}
 				keep = keep || !stored[name] || v.Replicated() && !replicated[name] || usesS3 && v.S3 != "" && !inS3[name]
