@@ -159,7 +159,7 @@ func (t *tx) enqueue(d *Deployment, actor, what string, older []*Deployment) {
 // checkQueue returns the project's queued deployments. It returns an error if the project's or the cluster's queue is full, or
 // during a restore, which could not stop and start the services while a deployment is in progress.
 func (t *tx) checkQueue(project string) ([]*Deployment, error) {
-	if p := t.state().Project(project); p != nil && p.Restore.Active() && !t.state().recoversUnused(p) {
+	if p := t.state().Project(project); p != nil && t.state().RestoreBlocks(p) {
 		return nil, p.checkNoRestore()
 	}
 	total := 0

@@ -113,7 +113,10 @@ func (s *State) snapshotNodes(project string) (p *Project, nodes []string, err e
 			nodes = with(nodes, r.Node)
 		}
 	}
-	return p, nodes, p.checkNoRestore()
+	if s.RestoreBlocks(p) {
+		err = p.checkNoRestore()
+	}
+	return p, nodes, err
 }
 
 func (s *State) checkReady(node string) error {

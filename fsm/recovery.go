@@ -187,10 +187,11 @@ func (p *Project) stillMissing(r *Restore) bool {
 	})
 }
 
-// recoversUnused reports whether the project's restore only recovers volumes that no service needs. Such a restore does not
-// delay deployments.
-func (s *State) recoversUnused(p *Project) bool {
-	return p.Restore.Recovery && !slices.ContainsFunc(p.Restore.Volumes, func(name string) bool { return s.VolumeInUse(p.Name, name) })
+// RestoreBlocks reports whether a restore in progress excludes the project's deployments and snapshots. The recovery of
+// volumes that no service needs does not.
+func (s *State) RestoreBlocks(p *Project) bool {
+	r := p.Restore
+	return r.Active() && (!r.Recovery || slices.ContainsFunc(r.Volumes, func(name string) bool { return s.VolumeInUse(p.Name, name) }))
 }
 
 // recordRecovery starts the services of a recovery that is complete, or records its error in the volumes. The error is kept

@@ -144,3 +144,32 @@ func TestRestoreSetsAsideDataThatCannotBeSnapshotted(t *testing.T) {
 		}
 	}
 }
+
+func TestRecoveryOfAnUnusedVolumeBlocksNoSnapshot(t *testing.T) {
+	l := restoreWithUnusedVolume(t, "n1")
+	l.startRecovery("data")
+	l.refuse(errs.Conflict, fsm.SnapshotOrder{Project: "db", Node: "n1"})
+	l.finishRecovery()
+	l.finish(0, "")
+	l.startRecovery("cache")
+	l.report("", fsm.RestoreStopping)
+	l.report("", fsm.RestoreSnapshotting, "cache")
+	for range 4 { // retention must keep the failed snapshot that the restore is waiting for
+		l.finish(0, "the disk is full")
+		l.Must(t, fsm.SnapshotOrder{Project: "db", Node: "n1"})
+	}
+	l.report("", fsm.RestoreWriting)
+}
+
+func TestRecoveryOnAnotherNodeSetsAsideUnrecordedData(t *testing.T) {
+	l := restoreWithUnusedVolume(t, "removed")
+	l.startRecovery("cache")
+	l.report("", fsm.RestoreStopping)
+	l.report("", fsm.RestoreSnapshotting, "cache")
+	l.finish(0, "input/output error")
+	l.report("", fsm.RestoreWriting)
+	l.report("", fsm.RestoreComplete)
+	if p := l.project(); len(p.Volumes) != 2 || p.Volumes[0].Missing != "" || len(p.StaleVolumes) != 1 {
+		t.Errorf("the volumes are %+v, and the stale ones %+v", p.Volumes, p.StaleVolumes)
+	}
+}

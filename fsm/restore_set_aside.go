@@ -9,8 +9,12 @@ func (t *tx) setAsideForRestore(project string, r *Restore, failed *VolumeSnapsh
 	}
 	for _, name := range failed.Volumes {
 		var old VolumeRecord
+		recorded := t.state().Project(project).volume(name, r.Node) >= 0
 		t.editVolumes(project, func(p *Project) { old = *p.record(name, r.Node) })
 		t.setAside(project, name, r.Node, "replaced by a restore from "+r.Origin())
+		if !recorded { // the restore replaces the record of another node
+			continue
+		}
 		t.editVolumes(project, func(p *Project) {
 			*p.record(name, r.Node) = VolumeRecord{Name: name, Node: r.Node, Path: old.Path, Epoch: old.Epoch, Missing: notRestored, MissingAt: t.now}
 		})

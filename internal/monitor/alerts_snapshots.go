@@ -24,7 +24,7 @@ func (o View) snapshotAlerts() (out []api.Alert) {
 				Message: fmt.Sprintf("snapshots of project %s cannot be stored in S3: %s", p.Name, p.SnapshotUploadError)})
 		}
 		out = append(out, o.shrinkAlerts(p)...)
-		if !o.State.SnapshotPolicy(p).Enabled() || p.Restore.Active() {
+		if !o.State.SnapshotPolicy(p).Enabled() || o.State.RestoreBlocks(p) {
 			continue
 		}
 		for n := range o.State.Nodes() {

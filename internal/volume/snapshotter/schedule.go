@@ -23,11 +23,13 @@ const retryAbandoned = fsm.Time(60 * 60_000)
 // due reports whether a node should create a scheduled snapshot of a project.
 func due(s *fsm.State, p *fsm.Project, node string, now fsm.Time) bool {
 	policy, n := s.SnapshotPolicy(p), s.Node(node)
-	if !policy.Enabled() || p.Restore.Active() || n == nil || n.State != fsm.NodeReady || len(s.SnapshotVolumes(p, node)) == 0 {
+	if !policy.Enabled() || s.RestoreBlocks(p) || n == nil || n.State != fsm.NodeReady || len(s.SnapshotVolumes(p, node)) == 0 {
 		return false
 	}
 	for _, v := range slices.Backward(s.VolumeSnapshots(p.Name)) {
-		if v.Node != node || v.Trigger != fsm.SnapshotSchedule {
+		// Until a snapshot follows a restore or migration, a failover has no current data. The schedule retries one that failed.
+		retry := v.Status == fsm.SnapshotFailed && (v.Trigger == fsm.SnapshotPostRestore || v.Trigger == fsm.SnapshotPostMigration)
+		if v.Node != node || v.Trigger != fsm.SnapshotSchedule && !retry {
 			continue
 		}
 		if v.Abandoned() {

@@ -35,6 +35,16 @@ func TestDefaultSchedule(t *testing.T) {
 	log.Must(t, fsm.SnapshotReport{Ref: log.State().VolumeSnapshot("db", 1).Ref(), Root: "sha256:" + strings.Repeat("a", 64)})
 	want(50, false)
 	want(60, true)
+
+	id := fsm.NewID()
+	log.Must(t, fsm.ProjectStop{Project: "db"}, fsm.RestoreStart{ID: id, Project: "db", Snapshot: 1})
+	for _, phase := range []fsm.RestorePhase{fsm.RestoreVerifying, fsm.RestoreStopping, fsm.RestoreWriting} {
+		want(60, false)
+		log.Must(t, fsm.RestoreReport{Project: "db", ID: id, Phase: phase})
+	}
+	log.Must(t, fsm.SnapshotReport{Ref: log.State().VolumeSnapshot("db", 2).Ref(), Error: "the snapshot after the restore failed"})
+	want(5, false)
+	want(10, true)
 }
 
 func TestSnapshotFailsIfItsDeploymentStopsWaiting(t *testing.T) {

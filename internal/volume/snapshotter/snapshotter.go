@@ -182,7 +182,7 @@ func (m *Snapshotter) nextJob(s *fsm.State, p *fsm.Project, slots slots) func(co
 	case p.Restore.Moving() && p.Restore.Node == m.Node:
 		return func(ctx context.Context) error { return m.receive(ctx, s, p) }
 	case p.Restore.Moving():
-	case p.Restore.Active() && p.Restore.Worker() == m.Node:
+	case p.Restore.Active() && p.Restore.Worker() == m.Node && !due(s, p, m.Node, fsm.Now()): // see fsm.State.RestoreBlocks
 		return func(ctx context.Context) error { return m.restore(ctx, s, p) }
 	case p.Failover.Active() && p.Failover.To == m.Node:
 		return func(ctx context.Context) error { return m.failOver(ctx, s, p) }
