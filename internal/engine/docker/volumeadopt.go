@@ -42,11 +42,19 @@ func (e *Engine) AdoptImageVolumes(ctx context.Context, d *fsm.Deployment) error
 	if err != nil {
 		return err
 	}
+	owned, err := e.volumesOf(ctx, d.Project)
+	if err != nil {
+		return err
+	}
 	for _, v := range d.Spec.Container.ImageData() {
 		full := e.volumeName(d.Project, v.Name)
 		for _, c := range have {
 			for _, m := range c.Mounts {
 				if m.Type != mount.TypeVolume || m.Destination != v.Path || m.Name == "" || m.Name == full {
+					continue
+				}
+				// The data may be an earlier generation that is stale or in the trash, and must not become the current one.
+				if slices.ContainsFunc(owned, func(o *volume.Volume) bool { return dataOf(*o) == m.Name }) {
 					continue
 				}
 				kept, err := e.createVolume(ctx, d, v.Name, m.Name)

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"net/http"
 	"slices"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -153,6 +154,22 @@ func TestAnonymousVolumesAreOwnedResources(t *testing.T) {
 	}
 	if has, err = e.OwnedResources(t.Context()); err != nil || len(has.Volumes) != 0 {
 		t.Errorf("it still has %+v, %v", has.Volumes, err)
+	}
+}
+
+// A volume can go to the trash, or to another node, before its container is removed.
+func TestEarlierGenerationIsNotAdopted(t *testing.T) {
+	t.Parallel()
+	var generation atomic.Uint64
+	e := open(t, func(c *engine.Config) { c.VolumeGeneration = func(string, string) uint64 { return generation.Load() } })
+	d := e.keeps(t, e.deploy(t, declaring))
+	e.ensureApp(t, d, nil)
+	generation.Store(1)
+	if err := e.AdoptImageVolumes(t.Context(), d); err != nil {
+		t.Fatal(err)
+	}
+	if names, err := e.VolumeNames(t.Context(), d.Project); err != nil || len(names) > 0 {
+		t.Errorf("the new generation has the volumes %v: %v", names, err)
 	}
 }
 
