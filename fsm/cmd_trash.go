@@ -32,11 +32,10 @@ func (VolumeKeep) Kind() Kind { return "volume.keep" }
 // TrashAdd is a node's request to put data that the state does not list into the trash. It is idempotent. The fields are
 // those of TrashEntry.
 type TrashAdd struct {
-	Project      string `cbor:"project"`
-	Name         string `cbor:"name"`
-	Node         string `cbor:"node"`
-	Generation   uint64 `cbor:"generation,omitempty"`
-	DockerVolume string `cbor:"docker_volume,omitempty"`
+	Project    string `cbor:"project"`
+	Name       string `cbor:"name"`
+	Node       string `cbor:"node"`
+	Generation uint64 `cbor:"generation,omitempty"`
 	// Index is the CreateIndex of the deployment that the data was created for. It shows whether the data belongs to the
 	// current project of that name.
 	Index  uint64 `cbor:"index,omitempty"`
@@ -168,32 +167,22 @@ func applyVolumeKeep(t *tx, _ Command, b VolumeKeep) (any, error) {
 func applyTrashAdd(t *tx, _ Command, b TrashAdd) (any, error) {
 	s := t.state()
 	if CheckProjectName(b.Project) != nil || b.Name == "" || b.Generation > 1<<32 ||
-		slices.ContainsFunc([]string{b.Name, b.DockerVolume, b.Reason}, func(text string) bool { return len(text) > 1000 || !Printable(text) }) {
+		slices.ContainsFunc([]string{b.Name, b.Reason}, func(text string) bool { return len(text) > 1000 || !Printable(text) }) {
 		return nil, errs.New(errs.BadCommand, "the trash entry for project %q is not valid", clip(b.Project))
 	}
 	if s.Node(b.Node) == nil {
 		return nil, notFound("node", b.Node)
 	}
-	if b.DockerVolume == "" && s.HasVolumeData(b.Project, b.Name, b.Node, b.Generation) || b.DockerVolume != "" && s.TrashEntryIn(b.Project, b.Node, b.DockerVolume) != nil {
+	if s.HasVolumeData(b.Project, b.Name, b.Node, b.Generation) {
 		return nil, nil
 	}
-	e := TrashEntry{Project: b.Project, Name: b.Name, Node: b.Node, Generation: b.Generation, DockerVolume: b.DockerVolume, Reason: b.Reason}
+	e := TrashEntry{Project: b.Project, Name: b.Name, Node: b.Node, Generation: b.Generation, Reason: b.Reason}
 	if p := s.Project(b.Project); p != nil && b.Index >= p.CreateIndex {
 		e.ProjectIndex = p.CreateIndex
 	}
 	t.addTrash(e)
 	t.skipTrashed(b.Project, b.Name, b.Node)
 	return nil, nil
-}
-
-// TrashEntryIn returns the project's entry with the given DockerVolume on a node, or nil.
-func (s *State) TrashEntryIn(project, node, dockerVolume string) *TrashEntry {
-	for _, e := range s.trashOf(project) {
-		if e.Node == node && e.DockerVolume == dockerVolume {
-			return e
-		}
-	}
-	return nil
 }
 
 // TrashEntryNotFound returns the error for an entry that does not exist, or that the caller may not see.

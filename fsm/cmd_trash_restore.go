@@ -36,8 +36,6 @@ func (b TrashRestore) Select(s *State) (entries []*TrashEntry, replaced []Volume
 			return nil, nil, TrashEntryNotFound(id)
 		case e.Purging:
 			return nil, nil, errs.New(errs.Conflict, "trash entry %s is being purged", id)
-		case e.DockerVolume != "":
-			return nil, nil, errs.New(errs.Conflict, "trash entry %s is not a volume of the project", id).WithHint("download its files: kontiki volume trash export %s", id)
 		case !s.staying(e.Node):
 			return nil, nil, errs.New(errs.Conflict, "trash entry %s is on node %s, which is being removed", id, e.Node).WithHint("download its files: kontiki volume trash export %s", id)
 		case slices.ContainsFunc(entries, func(o *TrashEntry) bool { return o.is(e.Name, e.Node) }):

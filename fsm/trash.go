@@ -25,10 +25,7 @@ type TrashEntry struct {
 	ProjectIndex uint64 `json:"project_index,omitempty"`
 	Name         string `json:"name"`
 	Node         string `json:"node"`
-	Generation   uint64 `json:"generation"` // see VolumeGeneration
-	// DockerVolume is set instead of Generation if the data is not a volume of the project, such as writes to a source
-	// folder. Name then only describes the data, which can be exported but not restored.
-	DockerVolume string `json:"docker_volume,omitempty"`
+	Generation   uint64 `json:"generation"`     // see VolumeGeneration
 	Path         string `json:"path,omitempty"` // see VolumeRecord
 	Reason       string `json:"reason"`
 	// Size is the number of bytes of data. Until the node has measured it, it is taken from a snapshot, or is 0.
@@ -66,9 +63,7 @@ func (s *State) TrashEntryOf(project, name, node string, generation uint64) *Tra
 }
 
 // is reports whether the entry is a generation of the volume.
-func (e *TrashEntry) is(name, node string) bool {
-	return e.DockerVolume == "" && e.Name == name && e.Node == node
-}
+func (e *TrashEntry) is(name, node string) bool { return e.Name == name && e.Node == node }
 
 // ProjectDeleted reports whether the project that had the entry's data no longer exists. Another may have its name.
 func (s *State) ProjectDeleted(e *TrashEntry) bool {
@@ -92,7 +87,7 @@ func (t *tx) addTrash(e TrashEntry) {
 	if t.state().Node(e.Node) == nil {
 		return
 	}
-	sum := sha256.Sum256(fmt.Appendf(nil, "%d %s %s %s %d %s", t.index, e.Project, e.Name, e.Node, e.Generation, e.DockerVolume))
+	sum := sha256.Sum256(fmt.Appendf(nil, "%d %s %s %s %d", t.index, e.Project, e.Name, e.Node, e.Generation))
 	e.ID, e.DeletedAt, e.ExpiresAt = hex.EncodeToString(sum[:6]), t.now, t.trashExpiry()
 	put(t, tableTrash, &e, &e.Indexes)
 }
@@ -140,9 +135,7 @@ func (t *tx) trashProject(p *Project) {
 // avoidTrash makes a new project use other Docker volumes than those of its deleted namesakes.
 func (t *tx) avoidTrash(project string) {
 	for _, e := range t.state().trashOf(project) {
-		if e.DockerVolume == "" {
-			t.skipTrashed(project, e.Name, e.Node)
-		}
+		t.skipTrashed(project, e.Name, e.Node)
 	}
 }
 

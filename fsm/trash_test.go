@@ -114,9 +114,8 @@ func TestTrashEntryEnds(t *testing.T) {
 	leftover := TrashAdd{Project: "blog", Name: "cache", Node: "n2", Reason: "left"}
 	m.ok(leftover)
 	m.ok(leftover)
-	m.ok(TrashAdd{Project: "blog", Name: "files", Node: "n3", DockerVolume: "files-1", Reason: "writes"})
+	m.ok(TrashAdd{Project: "blog", Name: "files", Node: "n3", Reason: "writes"})
 	ids := m.wantTrash("data@n1/0 cache@n2/0 files@n3/0")
-	m.refuse(errs.Conflict, TrashRestore{Project: "blog", IDs: ids[2:]})
 
 	expired := TrashReport{ID: ids[0], Event: TrashExpired}
 	m.refuse(errs.StaleReport, expired)

@@ -7,13 +7,11 @@ import (
 	"kontiki/internal/volume"
 )
 
-// VolumeRef identifies data on this node, whether or not it is in use: one generation of a project's volume or, if
-// DockerVolume is set, another volume that the node has created for the project.
+// VolumeRef identifies one generation of a project's volume on this node, whether or not it is in use.
 type VolumeRef struct {
-	Project      string `json:"project"`
-	Name         string `json:"name"`
-	Generation   uint64 `json:"generation,omitempty"`
-	DockerVolume string `json:"docker_volume,omitempty"`
+	Project    string `json:"project"`
+	Name       string `json:"name"`
+	Generation uint64 `json:"generation,omitempty"`
 }
 
 // VolumeData reads and removes the data of single volumes.

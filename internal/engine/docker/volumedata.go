@@ -2,7 +2,6 @@ package docker
 
 import (
 	"bufio"
-	"cmp"
 	"context"
 	"io"
 
@@ -16,7 +15,7 @@ import (
 
 // ownVolume returns the volume that ref identifies, or nil if this node and the project own no such volume.
 func (e *Engine) ownVolume(ctx context.Context, ref engine.VolumeRef) (*dockervolume.Volume, error) {
-	v, err := e.lookUpVolume(ctx, cmp.Or(ref.DockerVolume, e.volumeNameAt(ref.Project, ref.Name, ref.Generation)))
+	v, err := e.lookUpVolume(ctx, e.volumeNameAt(ref.Project, ref.Name, ref.Generation))
 	if v == nil || !e.hasNodeLabels(v.Labels) || v.Labels[labelProject] != ref.Project {
 		return nil, err
 	}

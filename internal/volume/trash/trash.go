@@ -96,7 +96,7 @@ func (t *Trash) purge(ctx context.Context, e *fsm.TrashEntry) error {
 }
 
 func refOf(e *fsm.TrashEntry) engine.VolumeRef {
-	return engine.VolumeRef{Project: e.Project, Name: e.Name, Generation: e.Generation, DockerVolume: e.DockerVolume}
+	return engine.VolumeRef{Project: e.Project, Name: e.Name, Generation: e.Generation}
 }
 
 // commit proposes a command and waits until this node has applied it. A stale report is not an error.
