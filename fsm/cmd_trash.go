@@ -115,6 +115,8 @@ func (s *State) checkVolumeIdle(p *Project, name, node string) error {
 		case w.Live() && (node == "" || w.Serves(node) || slices.Contains(w.Targets, node)):
 			return errs.New(errs.Conflict, "volume %q is in use by %s", name, w.DisplayName()).
 				WithHint("deploy without the volume, or stop the project first: kontiki stop %s", p.Name)
+		case s.JobUsing(w) != nil:
+			return errs.New(errs.Conflict, "volume %q is in use by job %s", name, s.JobUsing(w).Spec.Name).WithHint("try again when its run has finished")
 		}
 	}
 	if p.Failover.Active() {
@@ -234,6 +236,7 @@ func applyTrashReport(t *tx, _ Command, b TrashReport) (any, error) {
 	switch {
 	case b.Event == TrashGone:
 		erase(t, tableTrash, old)
+		t.dropGeneration(old)
 		return nil, nil
 	case b.Event == TrashMeasured && !e.Measured:
 		// The data of a node that was down could not be exported, so its retention starts now.

@@ -119,9 +119,14 @@ func (t *tx) trashVolume(project, name, node, reason string) {
 func (s *State) UsesTrash(p *Project) bool { return s.Level() >= Level9 && !IsPreviewName(p.Name) }
 
 // trashProject adds entries for the recorded and stale volumes of a project that is being deleted. The nodes add any other
-// volumes that they find.
+// volumes that they find. A preview's entries are purged instead, because the nodes remove all of its volumes.
 func (t *tx) trashProject(p *Project) {
 	if !t.state().UsesTrash(p) {
+		for _, old := range t.state().trashOf(p.Name) {
+			e := *old
+			e.Purging = true
+			put(t, tableTrash, &e, &e.Indexes)
+		}
 		return
 	}
 	for _, r := range p.Volumes {
@@ -166,6 +171,20 @@ func (t *tx) nextGeneration(p *Project, name, node string) uint64 {
 func (t *tx) putGeneration(project string, g VolumeGeneration) {
 	p := *t.state().Project(project)
 	p.VolumeGenerations = append(slices.DeleteFunc(slices.Clone(p.VolumeGenerations), func(o VolumeGeneration) bool { return o.Name == g.Name && o.Node == g.Node }), g)
+	put(t, tableProjects, &p, &p.Indexes)
+}
+
+// dropGeneration forgets that a purged entry raised its volume's generation, if nothing has used the volume since. Each saved
+// source folder has a new name, so the project would otherwise grow with every deployment.
+func (t *tx) dropGeneration(e *TrashEntry) {
+	s, raised := t.state(), VolumeGeneration{Name: e.Name, Node: e.Node, Generation: 1, Trashed: true}
+	old := s.Project(e.Project)
+	if old == nil || e.Generation != 0 || !slices.Contains(old.VolumeGenerations, raised) || old.volume(e.Name, e.Node) >= 0 || old.Restore.Active() ||
+		slices.ContainsFunc(collect(s.WorkloadsOf(e.Project)), func(w *Deployment) bool { return w.mounts(e.Name) }) {
+		return
+	}
+	p := *old
+	p.VolumeGenerations = slices.DeleteFunc(slices.Clone(p.VolumeGenerations), func(g VolumeGeneration) bool { return g == raised })
 	put(t, tableProjects, &p, &p.Indexes)
 }
 

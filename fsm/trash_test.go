@@ -130,6 +130,22 @@ func TestTrashEntryEnds(t *testing.T) {
 	m.wantTrash("cache@n2/0!")
 }
 
+func TestPurgeForgetsUnusedGenerations(t *testing.T) {
+	m := forTrash(t)
+	m.serve(exclusive(1), "n1")
+	m.ok(ProjectStop{Project: "blog"})
+	m.finishAllRepairs()
+	m.ok(VolumeDelete{Project: "blog", Name: "data"})
+	m.ok(TrashAdd{Project: "blog", Name: "source-web", Node: "n1", Reason: "writes"})
+	for _, id := range m.wantTrash("data@n1/0 source-web@n1/0") {
+		m.ok(TrashReport{ID: id, Event: TrashGone})
+	}
+	m.wantGeneration("n1", 1) // the stopped service may be starting with it
+	if got := m.state().Project("blog").VolumeGenerations; len(got) != 1 {
+		t.Errorf("the project has the generations %v", got)
+	}
+}
+
 func TestRetryFindsTheVolumeOfAFailedDeployment(t *testing.T) {
 	m := forTrash(t)
 	failed := m.begin(exclusive(1), "n2")
