@@ -58,6 +58,17 @@ func TestLevel9DropsInferredOverlap(t *testing.T) {
 	wantExclusive(requested.ID)
 }
 
+func TestLevel9DropsInferredOverlapOfEditedServices(t *testing.T) {
+	m := forServices(t)
+	m.deployServices(1, []Service{service("db", 1, withVolume("data"), overlaps), service("backup", 1, withVolume("data"), overlaps)})
+	volumes := append([]Volume{{Name: "archive", Path: "/archive"}}, m.member(nth(1), "db").Spec.Container.Volumes...)
+	m.operateServices(nth(2), ProjectConfigure{ID: nth(2), Project: "shop", Services: []ServiceUpdate{{Name: "db", Volumes: volumes}}})
+	m.ok(ClusterLevel{Level: Level9})
+	if !m.member(nth(2), "db").Spec.Exclusive() {
+		t.Error("a restart would run two containers of the service")
+	}
+}
+
 func TestApplyingVariablesKeepsEditedSettings(t *testing.T) {
 	for _, editedAt := range []Level{Level8, Level9} {
 		m := forServices(t)

@@ -31,17 +31,19 @@ func (t *tx) dropInferredOverlap(project string) {
 }
 
 // mayHaveInferredOverlap reports whether d is a single-replica service of a compose file that allows overlap, and other
-// long-running services in peers write to every volume that d writes to.
+// long-running services in peers write to every volume that d writes to. An update may have added volumes, so one such
+// volume is enough for an edited service.
 func (d *Deployment) mayHaveInferredOverlap(peers []*Deployment) bool {
 	c := d.Spec.Container
 	if !d.IsChild() || !c.Overlap || d.OverlapRequested || d.OneShot || d.Scale > 1 || d.Spec.Replicas == ReplicasAll || d.Spec.Build.Auto {
 		return false
 	}
 	written := slices.DeleteFunc(c.NamedVolumes(), func(v Volume) bool { return v.ReadOnly })
-	return len(written) > 0 && !slices.ContainsFunc(written, func(v Volume) bool {
-		return !slices.ContainsFunc(peers, func(peer *Deployment) bool {
+	unshared := slices.DeleteFunc(slices.Clone(written), func(v Volume) bool {
+		return slices.ContainsFunc(peers, func(peer *Deployment) bool {
 			return peer.Service != d.Service && !peer.OneShot &&
 				slices.ContainsFunc(peer.Spec.Container.Volumes, func(o Volume) bool { return o.Name == v.Name && !o.ReadOnly })
 		})
 	})
+	return len(unshared) < len(written) && (len(unshared) == 0 || d.Edited())
 }
