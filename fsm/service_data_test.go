@@ -141,4 +141,11 @@ func TestOperationsTakeOverWritableSourceFolders(t *testing.T) {
 	if err := CheckVolumeName(first.SavedFolders()[0]); err != nil {
 		t.Error(err)
 	}
+	m.ok(ProjectStop{Project: "shop"})
+	m.finishAllRepairs()
+	id := m.declare(creation(5, "shop"), []Service{service("web", 3, uploads)})
+	m.runServices(id)
+	if !slices.ContainsFunc(collect(m.state().PendingRepairs(next.Targets[0])), func(r *Repair) bool { return r.Kind == RepairRetire && r.Deployment == next.ID }) {
+		t.Error("nothing moves the folders of a stopped service to the trash")
+	}
 }

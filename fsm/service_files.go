@@ -35,17 +35,28 @@ func (t *tx) inheritFiles(d, c *Deployment) {
 	c.setHandover(c.Scale <= 1 && c.Spec.Replicas != ReplicasAll)
 }
 
-// logReplacedFolders records in the events of d, a parent that goes live, which writable source folders it does not take over.
-func (t *tx) logReplacedFolders(d *Deployment) {
+// releaseFolders handles the writable source folders that d, a parent that goes live, does not take over. It names them in d's
+// events. Nodes save them when they retire a workload, so it orders that for stopped workloads, which have no instances.
+func (t *tx) releaseFolders(d *Deployment) {
 	s := t.state()
 	if t.level() < Level9 || d.Preview {
 		return
 	}
 	for _, old := range s.ActiveWorkloads(s.Project(d.Project)) {
-		if len(old.SavedFolders()) > 0 && !slices.ContainsFunc(s.Workloads(d), func(w *Deployment) bool {
-			return w.ID == old.ID || w.FilesOf == old.FilesOwner() && (old.Stopped || slices.ContainsFunc(w.Targets, old.Serves))
+		nodes := old.nodes()
+		if old.Stopped {
+			nodes = old.Targets
+		}
+		if len(old.SavedFolders()) == 0 || slices.ContainsFunc(s.Workloads(d), func(w *Deployment) bool {
+			return w.ID == old.ID || w.FilesOf == old.FilesOwner() && (w.Stopped || slices.ContainsFunc(w.Targets, func(n string) bool { return slices.Contains(nodes, n) }))
 		}) {
-			t.event(d, "", "service "+old.Service+": any changes to "+strings.Join(old.Spec.WritableFolders(), ", ")+" are moved to the trash")
+			continue
+		}
+		t.event(d, "", "service "+old.Service+": any changes to "+strings.Join(old.Spec.WritableFolders(), ", ")+" are moved to the trash")
+		if old.Stopped {
+			for _, node := range nodes {
+				t.retireOn(node, old)
+			}
 		}
 	}
 }

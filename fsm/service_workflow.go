@@ -262,7 +262,7 @@ func (t *tx) recheck(d *Deployment) (started bool) {
 // switchServices makes a parent and all of its children live in this log entry.
 func (t *tx) switchServices(d *Deployment) {
 	t.follow(d, PhaseHealthCheck)
-	t.logReplacedFolders(d)
+	t.releaseFolders(d)
 	d.Targets = nil
 	for _, c := range t.state().children(d) {
 		c = c.clone()

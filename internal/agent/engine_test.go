@@ -21,6 +21,7 @@ import (
 // fakeEngine is the part of the fake disk that holds images and containers and simulates their sources. The disk's lock
 // guards it.
 type fakeEngine struct {
+	unsavable  []engine.FilesCopy               // unused copies of source files
 	images     map[string]bool                  // IDs the engine has
 	tags       map[string]string                // project/deployment → ID
 	names      map[string]fsm.ImageRef          // references the engine has
@@ -235,11 +236,16 @@ func (d *disk) Load(ctx context.Context, r io.Reader, img fsm.ImageRef) error {
 // apps wraps the disk to implement methods whose names clash with those of other interfaces.
 type apps struct{ d *disk }
 
-// UnusedFilesCopies implements Containers. The fake containers mount no source files.
-func (apps) UnusedFilesCopies(context.Context, string) ([]engine.FilesCopy, error) { return nil, nil }
+// UnusedFilesCopies implements Containers.
+func (a apps) UnusedFilesCopies(context.Context, string) (copies []engine.FilesCopy, err error) {
+	a.d.set(func() { copies = a.d.unsavable })
+	return copies, nil
+}
 
 // SaveFolder implements Containers.
-func (apps) SaveFolder(context.Context, engine.FilesCopy, int) (bool, error) { return false, nil }
+func (apps) SaveFolder(context.Context, engine.FilesCopy, int) (bool, error) {
+	return false, errs.New(errs.DiskFull, "not enough disk space")
+}
 
 // RemoveFilesCopy implements Containers.
 func (apps) RemoveFilesCopy(context.Context, engine.FilesCopy) error { return nil }

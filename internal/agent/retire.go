@@ -80,7 +80,7 @@ func (a *Agent) retire(ctx context.Context, r *fsm.Repair, report *fsm.RepairRep
 	if err := a.stopApp(ctx, r.Project, r.Deployment, d, a.graceOf(d)); err != nil {
 		return fmt.Errorf("failed to shut down the old container of deployment %s: %w", r.Deployment, err)
 	}
-	if err := a.releaseFiles(ctx, r.Project); err != nil {
+	if err := a.releaseFiles(ctx, r.Project, d); err != nil {
 		return err
 	}
 	return fault.Point("agent.retire.after")
@@ -116,13 +116,13 @@ func (a *Agent) removeApp(ctx context.Context, s *fsm.State, project, deployment
 	}
 	err := a.stopApp(ctx, project, deployment, s.Deployment(deployment), grace)
 	if err == nil {
-		err = a.releaseFiles(ctx, project)
-	}
-	if err == nil {
 		err = a.cfg.Apps.Containers.RemoveImages(ctx, d, func(names []string) bool { return a.needsImage(names, deployment) })
 	}
 	if err == nil && (d.Status.InVain() || d.Collected) {
 		err = a.removeVolumes(ctx, d)
+	}
+	if err == nil {
+		err = a.releaseFiles(ctx, project, s.Deployment(deployment))
 	}
 	if err != nil {
 		return fmt.Errorf("failed to remove the container and images of deployment %s: %w", deployment, err)
@@ -158,14 +158,14 @@ func (a *Agent) forgetApps(ctx context.Context, s *fsm.State, r *fsm.Repair) err
 	if err := a.stopDeleted(ctx, s, project); err != nil {
 		return err
 	}
-	if err := a.releaseFiles(ctx, project); err != nil {
-		return err
-	}
 	err := a.cfg.Apps.Containers.RemoveImages(ctx, &fsm.Deployment{Project: project}, func(names []string) bool { return a.needsImage(names, "") })
 	if err != nil {
 		return fmt.Errorf("failed to remove the images of project %s: %w", project, err)
 	}
-	return a.trashVolumesBefore(ctx, project, r.CreateIndex)
+	if err := a.trashVolumesBefore(ctx, project, r.CreateIndex); err != nil {
+		return err
+	}
+	return a.releaseFiles(ctx, project, nil) // last, because it needs disk space, which purging the volumes may free
 }
 
 // endApp stops the container of a deployment that no longer serves. It does not block other work on the project, so

@@ -2,6 +2,7 @@ package agent
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -11,36 +12,44 @@ import (
 	"kontiki/internal/engine"
 )
 
-// releaseFiles removes the project's copies of mounted source files that no workload needs any more. Folders that a service
-// has changed are moved to the trash first.
-func (a *Agent) releaseFiles(ctx context.Context, project string) error {
-	release, err := a.starts.Exclusive(ctx, project+"/.files", nil) // no service has this name
-	if err != nil {
-		return err
-	}
-	defer release()
+// releaseFiles removes copies of mounted source files that no workload needs any more: that of d or, if d is nil or collected,
+// all of the project's. A copy that cannot be saved, for example for lack of space, thus does not keep other services from
+// stopping. Folders that a service has changed are moved to the trash first.
+func (a *Agent) releaseFiles(ctx context.Context, project string, d *fsm.Deployment) error {
 	copies, err := a.cfg.Apps.Containers.UnusedFilesCopies(ctx, project)
 	if err != nil {
 		return fmt.Errorf("failed to list the mounted files of project %s: %w", project, err)
 	}
 	for _, c := range copies {
-		s := a.cfg.Replica.State()
-		if s.FilesInUse(project, c.Owner, a.cfg.Node) {
-			continue
+		if d == nil || d.Collected || d.FilesOwner() == c.Owner {
+			err = errors.Join(err, a.releaseCopy(ctx, c))
 		}
-		for w := range s.WorkloadsOf(project) {
-			if c.Folders == nil && w.FilesOwner() == c.Owner { // an earlier version created the copy
-				c.Folders, c.Index = w.SavedFolders(), w.CreateIndex
-			}
+	}
+	return err
+}
+
+func (a *Agent) releaseCopy(ctx context.Context, c engine.FilesCopy) error {
+	release, err := a.starts.Exclusive(ctx, "files "+c.Owner, nil)
+	if err != nil {
+		return err
+	}
+	defer release()
+	s := a.cfg.Replica.State()
+	if s.FilesInUse(c.Project, c.Owner, a.cfg.Node) {
+		return nil
+	}
+	for w := range s.WorkloadsOf(c.Project) {
+		if c.Folders == nil && w.FilesOwner() == c.Owner { // an earlier version created the copy
+			c.Folders, c.Index = w.SavedFolders(), w.CreateIndex
 		}
-		if s.Level() >= fsm.Level9 {
-			if err := a.trashFolders(ctx, c); err != nil {
-				return fmt.Errorf("failed to move the changed source folders of deployment %s to the trash: %w", c.Owner, err)
-			}
+	}
+	if s.Level() >= fsm.Level9 {
+		if err := a.trashFolders(ctx, c); err != nil {
+			return fmt.Errorf("failed to move the changed source folders of deployment %s to the trash: %w", c.Owner, err)
 		}
-		if err := a.cfg.Apps.Containers.RemoveFilesCopy(ctx, c); err != nil {
-			return fmt.Errorf("failed to remove the mounted files of deployment %s: %w", c.Owner, err)
-		}
+	}
+	if err := a.cfg.Apps.Containers.RemoveFilesCopy(ctx, c); err != nil {
+		return fmt.Errorf("failed to remove the mounted files of deployment %s: %w", c.Owner, err)
 	}
 	return nil
 }

@@ -73,3 +73,19 @@ func TestDeletedProjectKeepsItsVolumesInTheTrash(t *testing.T) {
 		}
 	})
 }
+
+// A restore waits for the services to stop, and must work on a full disk.
+func TestUnsavedSourceFolderDoesNotBlockAStop(t *testing.T) {
+	onStage(t, nil, func(s *stage) {
+		s.must(fsm.ClusterLevel{Level: fsm.Level9})
+		s.run(1, withVolume)
+		s.disk.set(func() {
+			s.disk.unsavable = []engine.FilesCopy{{Project: "shop", Owner: id(9), Folders: map[int]string{0: "source-web"}}}
+		})
+		s.must(fsm.ProjectStop{Project: "shop"})
+		pass(2 * time.Second)
+		if d := s.f.State().Deployment(id(1)); len(d.Instances) > 0 {
+			t.Errorf("the deployment still runs on %v", d.Instances)
+		}
+	})
+}
