@@ -65,7 +65,7 @@ func (e *Engine) inspect(ctx context.Context, id string) (c container.InspectRes
 		return err
 	})
 	if err == nil {
-		correctHealth(c, time.Now())
+		correctHealth(c, time.Now(), e.PausedSince)
 	}
 	return c, err
 }

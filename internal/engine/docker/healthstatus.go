@@ -15,7 +15,10 @@ const defaultHealthRetries = 3
 //
 // The engine marks a container unhealthy when it is paused, and leaves it so until a check passes, which is at least one interval
 // after it has resumed. In the meantime it also counts the failures in the start period.
-func correctHealth(c container.InspectResponse, now time.Time) {
+//
+// Checks also fail while a service that the container depends on is paused. If the last one overlapped such a pause, as
+// pausedSince reports, the status becomes starting, so that checkOwn runs the check again.
+func correctHealth(c container.InspectResponse, now time.Time, pausedSince func(project string, since time.Time) bool) {
 	h, check := c.State.Health, c.Config.Healthcheck
 	if h == nil || check == nil || h.Status != container.Unhealthy || !c.State.Running || c.State.Restarting {
 		return
@@ -25,7 +28,7 @@ func correctHealth(c container.InspectResponse, now time.Time) {
 	switch failed := h.FailingStreak >= cmp.Or(check.Retries, defaultHealthRetries); {
 	case !failed && passed:
 		h.Status = container.Healthy
-	case !failed, !passed && now.Sub(started) < check.StartPeriod:
+	case !failed, !passed && now.Sub(started) < check.StartPeriod, len(h.Log) > 0 && pausedSince(c.Config.Labels[labelProject], h.Log[len(h.Log)-1].Start):
 		h.Status = container.Starting
 	}
 }
