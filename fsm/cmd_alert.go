@@ -64,14 +64,8 @@ func applyAlertsNote(t *tx, _ Command, b AlertsNote) (any, error) {
 		old := t.state().Alert(n.ID)
 		switch {
 		case n.Over && old != nil && old.EndedAt == 0:
-			a := *old
-			a.EndedAt, ended = t.now, true
-			if a.Told != "" {
-				over := a.notice(NoticeOver)
-				over.Hint = "" // a resolved alert needs no action
-				t.notify(over)
-			}
-			put(t, tableAlerts, &a, &a.Indexes)
+			t.resolveAlert(*old)
+			ended = true
 		case n.Over || old != nil && old.EndedAt != 0 || old == nil && t.state().OpenAlert(n.Kind, n.Object) != nil:
 		default:
 			t.noteAlert(old, n)
@@ -99,9 +93,18 @@ func (t *tx) noteAlert(old *Alert, n AlertNote) {
 			event = NoticeWorse
 		}
 		a.Told = a.Severity
-		if a.Kind != AlertFailedOver || t.level() < Level9 { // see notifyFailover
-			t.notify(a.notice(event))
-		}
+		t.notify(a.notice(event))
+	}
+	put(t, tableAlerts, &a, &a.Indexes)
+}
+
+// resolveAlert ends a firing alert, and notifies channels if they have received it.
+func (t *tx) resolveAlert(a Alert) {
+	a.EndedAt = t.now
+	if a.Told != "" {
+		over := a.notice(NoticeOver)
+		over.Hint = "" // a resolved alert needs no action
+		t.notify(over)
 	}
 	put(t, tableAlerts, &a, &a.Indexes)
 }

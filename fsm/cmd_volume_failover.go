@@ -178,7 +178,7 @@ func applyFailoverReport(t *tx, _ Command, b FailoverReport) (any, error) {
 		t.revokeLease(f.From, p.Name)
 		t.reassignVolumes(reassignment{Project: p.Name, Volumes: f.Volumes, From: f.From, To: f.To, Snapshot: f.Snapshot, Reason: "failed over from node " + f.From + " to node " + f.To})
 		t.forkLineage(p.Name, f.Volumes, f.From, f.Snapshot)
-		t.notifyFailover(p.Name, &f)
+		t.alertFailover(p.Name, &f)
 	}
 	t.putFailover(p.Name, f)
 	switch {
@@ -193,7 +193,7 @@ func applyFailoverReport(t *tx, _ Command, b FailoverReport) (any, error) {
 	return nil, nil
 }
 
-// AlertFailedOver is the kind of the alert and of the notification for a failover that has completed.
+// AlertFailedOver is the kind of the alert for a failover that has completed.
 const AlertFailedOver = "failed_over"
 
 // Summary describes a complete failover of a project and the data that it lost, and says how to recover that data.
@@ -204,15 +204,17 @@ func (f *Failover) Summary(project string) (message, hint string) {
 		fmt.Sprintf("the data from before the failover is still on node %s; see kontiki volume list %s", f.From, project)
 }
 
-// notifyFailover notifies channels of a complete failover. The alert cannot do that, because it may still be firing for the
-// previous failover.
-func (t *tx) notifyFailover(project string, f *Failover) {
-	a := Alert{Kind: AlertFailedOver, Object: project, Project: project, Severity: SeverityWarning, BeganAt: t.now}
-	if t.level() < Level9 || t.state().SilenceOf(&a, t.now) != nil {
+// alertFailover raises the alert for a complete failover. It replaces that of the previous failover, so that each one is
+// notified and has its own incident. The leader resolves it like any other alert.
+func (t *tx) alertFailover(project string, f *Failover) {
+	if t.level() < Level9 {
 		return
 	}
-	a.Message, a.Hint = f.Summary(project)
-	t.notify(a.notice(NoticeAlert))
+	if old := t.state().OpenAlert(AlertFailedOver, project); old != nil {
+		t.resolveAlert(*old)
+	}
+	message, hint := f.Summary(project)
+	t.noteAlert(nil, AlertNote{ID: f.ID, Severity: SeverityWarning, Kind: AlertFailedOver, Object: project, Project: project, Message: message, Hint: hint})
 }
 
 // discardFailover orders the target of a failover that did not complete to delete what it has written.

@@ -170,9 +170,15 @@ func TestEveryFailoverIsNotified(t *testing.T) {
 		l.finishFailover("", fsm.FailoverComplete, nodes[1])
 		l.Must(t, fsm.AlertsNote{Alerts: []fsm.AlertNote{{ID: fsm.NewID(), Kind: fsm.AlertFailedOver, Object: "db", Project: "db", Severity: fsm.SeverityWarning, Message: "failed over"}}})
 	}
+	l.Must(t, fsm.AlertsNote{Alerts: []fsm.AlertNote{{ID: l.project().Failover.ID, Over: true}}})
 	got := slices.Collect(l.State().Notices("ops"))
-	if len(got) != 2 || !strings.Contains(got[0].Message, "s old") || !strings.Contains(got[0].Message, "skipped snapshot 2: no copy") || !strings.Contains(got[1].Message, "to node n3") {
-		t.Errorf("got %d notifications: %+v", len(got), got)
+	if len(got) != 4 || !strings.Contains(got[0].Message, "s old") || !strings.Contains(got[0].Message, "skipped snapshot 2: no copy") || !strings.Contains(got[2].Message, "to node n3") {
+		t.Fatalf("got %d notifications: %+v", len(got), got)
+	}
+	for pair := range slices.Chunk(got, 2) { // otherwise an incident stays open
+		if pair[0].Event != fsm.NoticeAlert || pair[1].Event != fsm.NoticeOver || pair[0].Began != pair[1].Began {
+			t.Errorf("%+v is not resolved by %+v", pair[0], pair[1])
+		}
 	}
 }
 
