@@ -70,6 +70,7 @@ faults: ## the system tests in full: kill nodes at every fault point of every so
 	$(ENGINE) KONTIKI_FAULTS=all go test -count=1 -timeout 90m -v ./internal/engine/docker -run '^TestSystemImagesOnNewerEngines'
 	$(ENGINE) CGO_ENABLED=0 go test -tags faults -count=1 -timeout 30m -v ./internal/network/router -run '^TestKernelWireGuard'
 	$(ENGINE) go test -tags faults -count=1 -timeout 30m -v ./internal/engine/docker -run '^TestICCIsolatesBuildSteps'
+	go test -tags faults -count=1 -v ./internal/volume/snapshot -run '^TestSnapshotDoesNotHideWriteErrors'
 	$(ENGINE) KONTIKI_FAULTS=all go test -tags faults -count=1 -timeout 8h -v ./systemtest
 
 sim: ## simulated clusters under random kills, pauses, cuts and partitions (SEED=n replays one)

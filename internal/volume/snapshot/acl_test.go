@@ -27,6 +27,7 @@ func describeACL(value string) string {
 }
 
 func TestImportKeepsOrRefusesACLs(t *testing.T) {
+	testtier.Slow(t)
 	const base, access = "user::rw-\ngroup::r--\nother::---\n", "SCHILY.acl.access"
 	with := func(entry string) string { return base + "mask::rwx\n" + entry }
 	user := func(id int) string { return fmt.Sprintf("1:-1:6 2:%d:5 4:-1:4 16:-1:7 32:-1:0", id) }

@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"kontiki/internal/base/testtier"
 )
 
 // bytesRead returns how much this process reads from files while f runs.
@@ -42,6 +44,7 @@ func (f *fixture) requireTracking() {
 func noDownload(context.Context, string) error { return errors.New("no other copy") }
 
 func TestUnchangedVolumeIsNeitherReadNorStored(t *testing.T) {
+	testtier.Slow(t)
 	const size = 2 << 20
 	f := newFixture(t)
 	f.requireTracking()
@@ -81,6 +84,7 @@ func TestUnchangedVolumeIsNeitherReadNorStored(t *testing.T) {
 }
 
 func TestDamageInPlaceIsNotInherited(t *testing.T) {
+	testtier.Slow(t)
 	for _, silent := range []bool{false, true} {
 		f := newFixture(t)
 		f.write("table", 0, random(2*smallPack))
@@ -107,6 +111,7 @@ func TestDamageInPlaceIsNotInherited(t *testing.T) {
 }
 
 func TestDirectWritesAreNeverSkipped(t *testing.T) {
+	testtier.Slow(t)
 	f := newFixture(t)
 	f.requireTracking()
 	f.write("table", 0, random(20*blockSize))

@@ -14,6 +14,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"kontiki/errs"
+	"kontiki/internal/base/testtier"
 	"kontiki/internal/volume"
 )
 
@@ -37,6 +38,7 @@ func packed(t *testing.T, root string) map[string]string {
 }
 
 func TestPathsBeyondPathMax(t *testing.T) {
+	testtier.Slow(t)
 	const depth = 45
 	f := newFixture(t)
 	deep := strings.Repeat(strings.Repeat("d", 200)+"/", depth)
@@ -79,6 +81,7 @@ func TestPathsBeyondPathMax(t *testing.T) {
 }
 
 func TestImportRefusesNamesThatCannotBeRestored(t *testing.T) {
+	testtier.Slow(t)
 	f := newFixture(t)
 	for _, name := range []string{strings.Repeat("x", maxComponent+1), strings.Repeat("x/", maxString/2) + "x"} {
 		if _, err := f.importArchive(archiveOf(t, tar.Header{Name: name})); errs.CodeOf(err) != errs.InvalidArchive {
