@@ -5,8 +5,6 @@ package systemtest
 import (
 	"fmt"
 	"io"
-	"net"
-	"net/http/httptest"
 	"net/url"
 	"os"
 	"path/filepath"
@@ -14,9 +12,6 @@ import (
 	"strings"
 	"testing"
 	"time"
-
-	"github.com/johannesboyne/gofakes3"
-	"github.com/johannesboyne/gofakes3/backend/s3mem"
 
 	"kontiki/api"
 	"kontiki/client"
@@ -26,57 +21,6 @@ import (
 	projectbackup "kontiki/internal/backup/project"
 	"kontiki/internal/engine/docker/dockertest"
 )
-
-// storeSnapshotsInS3 starts an S3 server that listens on ip, configures the cluster to use it, and returns a function
-// that lists its objects.
-func (c *cluster) storeSnapshotsInS3(t *testing.T, ip string) (list func() []string) {
-	t.Helper()
-	backend := s3mem.New()
-	if err := backend.CreateBucket("bucket"); err != nil {
-		t.Fatal(err)
-	}
-	listener, err := net.Listen("tcp", ip+":0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	server := httptest.NewUnstartedServer(gofakes3.New(backend).Server())
-	server.Listener.Close()
-	server.Listener = listener
-	server.Start()
-	t.Cleanup(server.Close)
-	secret := filepath.Join(t.TempDir(), "secret")
-	if err := os.WriteFile(secret, []byte("secret key"), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	c.kontiki(t, c.nodes[0], "credential", "set", "s3", "--kind", "s3", "--host", listener.Addr().String(), "--username", "access", "--secret-file", secret)
-	c.kontiki(t, c.nodes[0], "settings", "set", "backup_credential=s3", "backup_endpoint="+server.URL, "snapshots_to=s3://bucket/snapshots")
-	return func() (keys []string) {
-		all, err := backend.ListBucket("bucket", &gofakes3.Prefix{}, gofakes3.ListBucketPage{})
-		if err != nil {
-			t.Fatal(err)
-		}
-		for _, o := range all.Contents {
-			keys = append(keys, o.Key)
-		}
-		return keys
-	}
-}
-
-// awaitS3 waits until the project's newest snapshot is in S3, and returns it.
-func (c *cluster) awaitS3(t *testing.T, project string) (newest fsm.VolumeSnapshot) {
-	t.Helper()
-	await(t, "the newest snapshot of "+project+" is in S3", 2*time.Minute, func() error {
-		all, err := c.client(t).Snapshots(t.Context(), project)
-		if err != nil {
-			return err
-		}
-		if newest = all.Items[len(all.Items)-1]; newest.S3 == "" {
-			return fmt.Errorf("the snapshots are %+v", all.Items)
-		}
-		return nil
-	})
-	return newest
-}
 
 // backUp creates a backup with volume data, and returns the arguments that read it.
 func (c *cluster) backUp(t *testing.T) []string {
