@@ -81,7 +81,9 @@ func (a *Agent) inUse(v engine.Volume) bool {
 	for d := range a.cfg.Replica.State().WorkloadsOf(v.Project) {
 		under := d.Status == fsm.StatusQueued || d.Status == fsm.StatusRunning
 		ended := d.Status.InVain() || d.IsChild() && d.Preview && d.Collected
-		if !ended && (!under || a.prepares(d)) && mounts(d, v) {
+		// A deployment from before the volume was created had another volume of that name, which has since been deleted.
+		earlier := !under && !d.Live() && !d.IsJob() && !d.Preview && d.CreateIndex < v.Index
+		if !ended && !earlier && (!under || a.prepares(d)) && mounts(d, v) {
 			return true
 		}
 	}

@@ -58,6 +58,25 @@ func TestFailedDeploymentKeepsVolumeThatMayHaveContent(t *testing.T) {
 	}
 }
 
+func TestFailedDeploymentKeepsVolumeWithTheNameOfADeletedOne(t *testing.T) {
+	onStage(t, nil, func(s *stage) {
+		s.must(fsm.ClusterLevel{Level: fsm.Level9})
+		s.run(1, withVolume)
+		s.must(fsm.ProjectStop{Project: "shop"})
+		pass(time.Second)
+		s.must(fsm.VolumeDelete{Project: "shop", Name: "data"})
+		s.disk.set(func() { s.disk.volumes, s.disk.written = nil, []string{"data"} })
+		s.disk.on(hanging("Containers.CheckContainer"))
+		s.run(2, withVolume)
+		s.disk.set(func() { s.disk.volumes[0].Generation = 1 })
+		s.must(fsm.DeploymentCancel{ID: id(2)})
+		pass(time.Second)
+		if !s.f.State().HasVolumeData("shop", "data", "n1", 1) {
+			t.Error("the new volume is not recorded")
+		}
+	})
+}
+
 func TestDeletedProjectKeepsItsVolumesInTheTrash(t *testing.T) {
 	onStage(t, nil, func(s *stage) {
 		s.must(fsm.ClusterLevel{Level: fsm.Level9})
