@@ -14,7 +14,6 @@ import (
 	"kontiki/internal/agent"
 	"kontiki/internal/engine"
 	"kontiki/internal/secret/credential"
-	"kontiki/internal/volume"
 	"kontiki/inventory"
 )
 
@@ -23,12 +22,13 @@ type engines struct {
 	w *world
 
 	mu         sync.Mutex
-	containers map[[2]string]*container    // by node and deployment
-	volumes    map[[2]string]engine.Volume // by node and name
+	containers map[[2]string]*container // by node and deployment
+	volumes    []*dockerVolume
 }
 
 type container struct {
 	d       *fsm.Deployment
+	mounts  []*dockerVolume
 	stopped bool
 	taskEnd time.Time // zero unless it is a task
 }
@@ -45,12 +45,7 @@ type nodeEngine struct {
 }
 
 func (e nodeEngine) apps() agent.Apps {
-	return agent.Apps{Sources: composeUploads{uploads{e.n.disk}}, Images: e, Containers: e, Output: e, Builds: 2}
-}
-
-// MeasureVolume reports every volume as empty.
-func (e nodeEngine) MeasureVolume(context.Context, engine.VolumeRef) (volume.Usage, error) {
-	return volume.Usage{}, nil
+	return agent.Apps{Sources: composeUploads{uploads{e.n.disk}}, Images: e, Containers: e, Output: e, FindVolumes: e.findVolumes, Builds: 2}
 }
 
 func (e nodeEngine) do(ctx context.Context, effect func() error) error {
@@ -63,20 +58,14 @@ func (e nodeEngine) do(ctx context.Context, effect func() error) error {
 
 func (e nodeEngine) key(name string) [2]string { return [2]string{e.n.id, name} }
 
-// create starts a container, after checking that no database or migration would run twice.
+// create starts a container, after checking that no migration would run twice.
 func (e nodeEngine) create(d *fsm.Deployment, taskEnd time.Time) {
 	for at, other := range e.containers {
-		if at != e.key(d.ID) && other.running() && other.d.Service == d.Service && !d.Preview && !other.d.Preview &&
-			(d.OneShot || d.Spec.Exclusive() && at[0] == e.n.id) {
+		if at != e.key(d.ID) && other.running() && other.d.Service == d.Service && d.OneShot && !d.Preview && !other.d.Preview {
 			e.w.t.Errorf("seed %d: service %s of #%d starts on %s while that of #%d runs on %s", e.w.seed, d.Service, d.Number, e.n.id, other.d.Number, at[0])
 		}
 	}
-	for _, v := range d.Spec.Container.Volumes {
-		if _, exists := e.volumes[e.key(v.Name)]; !exists {
-			e.volumes[e.key(v.Name)] = engine.Volume{Project: d.Project, Deployment: d.ID, Index: d.CreateIndex, Name: v.Name}
-		}
-	}
-	e.containers[e.key(d.ID)] = &container{d: d, taskEnd: taskEnd}
+	e.containers[e.key(d.ID)] = &container{d: d, taskEnd: taskEnd, mounts: e.mount(d)}
 }
 
 func containerID(deployment string) string { return digestOf([]byte(deployment))[len("sha256:"):] }
@@ -141,7 +130,7 @@ func (e nodeEngine) remove(deployment string) {
 		return
 	}
 	s := e.n.fsm.State()
-	if d := s.Deployment(deployment); d.Status != fsm.StatusActive {
+	if d := s.Deployment(deployment); d == nil || d.Status != fsm.StatusActive || d.Stopped {
 		return
 	}
 	for w := range s.WorkloadsOf(c.d.Project) {
@@ -150,21 +139,6 @@ func (e nodeEngine) remove(deployment string) {
 		}
 	}
 	e.w.t.Errorf("seed %d: %s stops the database of #%d, which is carried over", e.w.seed, e.n.id, c.d.Number)
-}
-
-func (e nodeEngine) RemoveVolumes(ctx context.Context, _ string, keep func(engine.Volume) bool) error {
-	return e.do(ctx, func() error {
-		for at, v := range e.volumes {
-			if at[0] != e.n.id || keep(v) {
-				continue
-			}
-			if slices.ContainsFunc(e.n.fsm.State().Project(v.Project).Volumes, func(r fsm.VolumeRecord) bool { return e.key(r.Name) == at && r.Node == e.n.id }) {
-				e.w.t.Errorf("seed %d: %s deletes the recorded volume %s", e.w.seed, e.n.id, v.Name)
-			}
-			delete(e.volumes, at)
-		}
-		return nil
-	})
 }
 
 func (e nodeEngine) Containers(ctx context.Context, _ ...string) (out []inventory.ContainerState, err error) {
@@ -228,8 +202,9 @@ type composeUploads struct{ uploads }
 // Inspect implements agent.Sources.
 func (u composeUploads) Inspect(ctx context.Context, _ agent.Blob, d *fsm.Deployment) (agent.Inspection, error) {
 	app, db, _ := strings.Cut(d.Source.Label, " ")
+	db, files, _ := strings.Cut(db, " ")
 	declare := func(context.Context, map[string]string, agent.Secrets, func(context.Context, io.Reader) (fsm.Held, error)) (agent.Declaration, error) {
-		return agent.Declaration{Services: shopServices(app, db)}, nil
+		return agent.Declaration{Services: shopServices(app, db, files)}, nil
 	}
 	return agent.Inspection{Declare: declare}, u.d.do(ctx, func() error { return nil })
 }

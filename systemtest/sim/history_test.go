@@ -114,7 +114,7 @@ func (w *checker) serving() {
 		if d.IsChild() && !s.ActiveOf(s.Project(d.Project)).Includes(d) {
 			w.b.t.Errorf("at index %d service %s of #%d is active without its deployment", s.Index, d.Service, d.Number)
 		}
-		if len(d.Instances) == 0 {
+		if len(d.Instances) == 0 && !d.Stopped {
 			w.b.t.Errorf("at index %d nobody serves %s, the active deployment of %s", s.Index, d.ID, d.Project)
 		}
 		for _, i := range d.Instances {

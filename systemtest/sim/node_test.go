@@ -16,6 +16,7 @@ import (
 	"kontiki/fsm"
 	"kontiki/internal/agent"
 	"kontiki/internal/reconcile"
+	"kontiki/internal/volume/trash"
 	"kontiki/inventory"
 )
 
@@ -79,8 +80,26 @@ func (n *node) start() {
 	n.wg.Go(func() { _ = c.Run(ctx, n.lead(c, logger)) }) // ends with ctx
 	a := n.agent
 	n.wg.Go(func() { n.work(ctx, c, n.fsm, a) })
+	if n.w.engines != nil {
+		t := n.trash(logger)
+		n.wg.Go(func() { t.Run(ctx) })
+	}
 	n.wg.Go(func() { n.introduce(ctx, proposer{c, n.seam, "report"}) })
 	n.up.Store(true)
+}
+
+// trash returns the node's part of the volume trash.
+func (n *node) trash(logger *slog.Logger) *trash.Trash {
+	c, f := n.cluster, n.fsm
+	catchUp := func(ctx context.Context) error {
+		index, err := c.ReadIndex(ctx)
+		if err != nil {
+			return err
+		}
+		return f.Wait(ctx, index)
+	}
+	return &trash.Trash{Node: n.id, Replica: f, CatchUp: catchUp, Propose: proposer{c, n.seam, "report"}.Propose,
+		Engine: nodeEngine{engines: n.w.engines, n: n}, Logger: logger}
 }
 
 // work starts the agent once the node has applied all previously committed entries.

@@ -11,14 +11,14 @@ import (
 
 	"kontiki/fsm"
 	"kontiki/internal/base/testtier"
-	"kontiki/internal/engine"
 )
 
 // brokenVersion is the version of the shop whose migration fails.
 const brokenVersion = "broken"
 
 // shopServices returns a web service with two replicas, a worker and a migration at one version, and a database at another.
-func shopServices(app, db string) []fsm.Service {
+// Unless files is empty, the migration and the worker share a volume of that name.
+func shopServices(app, db, files string) []fsm.Service {
 	service := func(name, version string, after ...fsm.Dependency) fsm.Service {
 		return fsm.Service{ServiceConfig: fsm.ServiceConfig{Name: name, DependsOn: after}, Spec: fsm.DefaultSpec(), Input: name + ":" + version,
 			Image: &fsm.Image{Reference: "registry.example.org/" + name + ":" + version}}
@@ -27,6 +27,10 @@ func shopServices(app, db string) []fsm.Service {
 	database, migrate := service("db", db), service("migrate", app, fsm.Dependency{Service: "db", Condition: fsm.ServiceHealthy})
 	web, worker := service("web", app, migrated), service("worker", app, migrated)
 	database.Spec.Container.Volumes = []fsm.Volume{{Name: "data", Path: "/data"}}
+	if files != "" {
+		migrate.Spec.Container.Volumes = []fsm.Volume{{Name: files, Path: "/files"}}
+		worker.Spec.Container.Volumes = migrate.Spec.Container.Volumes
+	}
 	migrate.OneShot, web.Spec.Replicas, web.Routes = true, 2, []fsm.Route{{}}
 	return []fsm.Service{database, migrate, web, worker}
 }
@@ -52,10 +56,10 @@ func TestSimulationOfServices(t *testing.T) {
 func simulateServices(t *testing.T, seed uint64) (p played) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, seed, 3)
-		w.engines = &engines{w: w, containers: map[[2]string]*container{}, volumes: map[[2]string]engine.Volume{}}
+		w.engines = &engines{w: w, containers: map[[2]string]*container{}}
 		defer w.stop()
 		w.form()
-		w.propose(fsm.ClusterLevel{Level: fsm.Level8})
+		w.propose(fsm.ClusterLevel{Level: fsm.LevelNewest})
 		all := &clients{w: w, stop: make(chan struct{}), acked: map[string]uint64{}, deployed: map[string]string{}}
 		c := &client{clients: all, name: "client", rng: rand.New(rand.NewPCG(seed, 10))}
 		c.deployShopUntilLive("1")
@@ -69,6 +73,7 @@ func simulateServices(t *testing.T, seed uint64) (p played) {
 		w.until(patience, "exactly the live services run", w.servicesAsCommitted)
 		s := w.nodes[0].fsm.State()
 		w.checkWrites(s, all)
+		w.checkOriginalDatabase(s)
 		for d := range s.DeploymentsOf("shop", 0) {
 			w.tally.count(string(d.Status))
 			if m := d.Member("db"); m != nil && !d.Status.InVain() && !d.Replaces(*m) {
@@ -161,14 +166,25 @@ func (e *engines) crash(rng *rand.Rand) {
 	}
 }
 
+// checkOriginalDatabase checks that the database has the volume of the first deployment.
+func (w *world) checkOriginalDatabase(s *fsm.State) {
+	w.engines.mu.Lock()
+	defer w.engines.mu.Unlock()
+	p := s.Project("shop")
+	db := s.Workload(s.ActiveOf(p), "db")
+	if v := w.engines.containers[[2]string{db.Instances[0].Node, db.ID}].mounts[0]; len(p.Volumes) != 1 || s.Deployment(v.Deployment).Number != 1 {
+		w.t.Errorf("seed %d: the database does not have its original volume: %+v, recorded as %+v", w.seed, v, p.Volumes)
+	}
+}
+
 // servicesAsCommitted describes how the engines differ from the live services, or returns "" if they match.
 func (w *world) servicesAsCommitted() string {
 	e, s := w.engines, w.nodes[0].fsm.State()
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	for at, c := range e.containers {
-		if d := s.Deployment(at[1]); !d.Live() || !d.Serves(at[0]) {
-			return fmt.Sprintf("%s has a container of %s of #%d, which is %s; its repairs were%s", at[0], c.d.Service, c.d.Number, d.Status, repairsOf(s, at[0], d.ID))
+		if d := s.Deployment(at[1]); d == nil || !d.Live() || !d.Serves(at[0]) {
+			return fmt.Sprintf("%s has a container of %s of #%d, which is not live there; its repairs were%s", at[0], c.d.Service, c.d.Number, repairsOf(s, at[0], at[1]))
 		}
 	}
 	p := s.Project("shop")
@@ -179,10 +195,6 @@ func (w *world) servicesAsCommitted() string {
 		if c := e.containers[[2]string{d.Instances[0].Node, d.ID}]; c == nil || !c.running() {
 			return fmt.Sprintf("%s of #%d is not running; its repairs were%s", d.Service, d.Number, repairsOf(s, d.Instances[0].Node, d.ID))
 		}
-	}
-	db := s.Workload(s.ActiveOf(p), "db").Instances[0].Node
-	if v := e.volumes[[2]string{db, "data"}]; len(p.Volumes) != 1 || v.Deployment == "" || s.Deployment(v.Deployment).Number != 1 {
-		return fmt.Sprintf("the database on %s does not have its original volume: %+v, recorded as %+v", db, v, p.Volumes)
 	}
 	if p.Health.Status != fsm.HealthHealthy {
 		return fmt.Sprintf("the project is %+v", p.Health)

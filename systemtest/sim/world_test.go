@@ -18,6 +18,7 @@ type world struct {
 	t     *testing.T
 	seed  uint64
 	rng   *rand.Rand // for the fault schedule; used only by the test's goroutine
+	drawn uint64     // faults drawn so far
 	net   *cluster.MemoryNetwork
 	nodes []*node
 	book  *history
@@ -200,8 +201,9 @@ func (w *world) injectFaults(span time.Duration) {
 		sum += f.weight
 	}
 	began, at := time.Now(), time.Duration(0)
-	for n := uint64(0); ; n++ {
-		w.rng = rand.New(rand.NewPCG(w.seed, 1000+n))
+	for {
+		w.rng = rand.New(rand.NewPCG(w.seed, 1000+w.drawn))
+		w.drawn++
 		if at += time.Duration(50+w.rng.IntN(3000)) * time.Millisecond; at > span {
 			return
 		}

@@ -1,0 +1,153 @@
+package sim
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"kontiki/errs"
+	"kontiki/fsm"
+	"kontiki/internal/engine"
+	"kontiki/internal/volume"
+)
+
+// emptyVolume is the name of the only volume that containers do not write to.
+const emptyVolume = "empty"
+
+// dockerVolume is one generation of a volume on a node, with what the user has allowed to happen to it.
+type dockerVolume struct {
+	engine.Volume
+	node, id  string
+	restored  bool // later projects of the same name may mount it
+	purgeable bool
+}
+
+func (v *dockerVolume) hasData() bool {
+	return v.Name != emptyVolume && !fsm.Volume{Name: v.Name}.OfPreview()
+}
+
+// volume returns nil if there is no such volume.
+func (e *engines) volume(node, name string, generation uint64) *dockerVolume {
+	for _, v := range e.volumes {
+		if v.node == node && v.Name == name && v.Generation == generation {
+			return v
+		}
+	}
+	return nil
+}
+
+// mount returns the volumes of a new container, and creates those that are missing. It checks that the container gets no data
+// of a deleted project, and shares no volume with another instance of its service.
+func (e nodeEngine) mount(d *fsm.Deployment) (mounts []*dockerVolume) {
+	p := e.n.fsm.State().Project(d.Project)
+	for _, m := range d.Spec.Container.Volumes {
+		generation := p.VolumeGeneration(m.Name, e.n.id)
+		v := e.volume(e.n.id, m.Name, generation)
+		if v == nil {
+			v = &dockerVolume{Volume: engine.Volume{Project: d.Project, Deployment: d.ID, Index: d.CreateIndex, Name: m.Name, Generation: generation},
+				node: e.n.id, id: fsm.NewID()}
+			e.volumes = append(e.volumes, v)
+		}
+		if p != nil && d.CreateIndex >= p.CreateIndex && v.Index < p.CreateIndex && v.hasData() && !v.restored {
+			e.w.t.Errorf("seed %d: service %s of #%d mounts a volume of a deleted project: %+v", e.w.seed, d.Service, d.Number, v)
+		}
+		for _, other := range e.containers {
+			if other.running() && other.d.Service == d.Service && slices.Contains(other.mounts, v) {
+				e.w.t.Errorf("seed %d: service %s of #%d and #%d both write to %+v", e.w.seed, d.Service, d.Number, other.d.Number, v)
+			}
+		}
+		mounts = append(mounts, v)
+	}
+	return mounts
+}
+
+// removeVolume checks that the volume's data may be lost. Like Docker, it refuses to remove a volume that a container mounts.
+func (e nodeEngine) removeVolume(v *dockerVolume) error {
+	if v.hasData() && !v.purgeable {
+		e.w.t.Errorf("seed %d: a volume with data is removed before it was purged or has expired: %+v", e.w.seed, v)
+	}
+	if e.n.fsm.State().TrashEntryOf(v.Project, v.Name, v.node, v.Generation) == nil && e.n.fsm.State().HasVolumeData(v.Project, v.Name, v.node, v.Generation) {
+		e.w.t.Errorf("seed %d: a recorded volume is removed: %+v", e.w.seed, v)
+	}
+	for _, c := range e.containers {
+		if slices.Contains(c.mounts, v) {
+			return errs.New(errs.Unavailable, "the volume is in use")
+		}
+	}
+	e.volumes = slices.DeleteFunc(e.volumes, func(o *dockerVolume) bool { return o == v })
+	return nil
+}
+
+func (e nodeEngine) RemoveVolumes(ctx context.Context, _ string, keep func(engine.Volume) bool) error {
+	return e.do(ctx, func() error {
+		for _, v := range slices.Clone(e.volumes) {
+			if v.node != e.n.id || keep(v.Volume) {
+				continue
+			}
+			if err := e.removeVolume(v); err != nil {
+				return err
+			}
+		}
+		return nil
+	})
+}
+
+func (e nodeEngine) PurgeVolume(ctx context.Context, ref engine.VolumeRef) error {
+	return e.do(ctx, func() error {
+		if v := e.volume(e.n.id, ref.Name, ref.Generation); v != nil {
+			return e.removeVolume(v)
+		}
+		return nil
+	})
+}
+
+func (e nodeEngine) MeasureVolume(ctx context.Context, ref engine.VolumeRef) (u volume.Usage, err error) {
+	err = e.do(ctx, func() error {
+		switch v := e.volume(e.n.id, ref.Name, ref.Generation); {
+		case v == nil:
+			return errs.New(errs.NotFound, "no such volume")
+		case v.hasData():
+			u = volume.Usage{Entries: 1, Bytes: 1}
+		}
+		return nil
+	})
+	return u, err
+}
+
+func (e nodeEngine) findVolumes(ctx context.Context, project string, names []string) (all []fsm.FoundVolume, err error) {
+	err = e.do(ctx, func() error {
+		for _, name := range names {
+			found := fsm.FoundVolume{Name: name, Generation: e.n.fsm.State().Project(project).VolumeGeneration(name, e.n.id)}
+			if v := e.volume(e.n.id, name, found.Generation); v != nil {
+				found.ID = v.id
+			}
+			all = append(all, found)
+		}
+		return nil
+	})
+	return all, err
+}
+
+// volumesAsCommitted describes how the engines differ from the recorded volumes and the trash, or returns "" if they match.
+func (w *world) volumesAsCommitted() string {
+	e, s := w.engines, w.nodes[0].fsm.State()
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	for _, v := range e.volumes {
+		if v.hasData() && !s.HasVolumeData(v.Project, v.Name, v.node, v.Generation) {
+			return fmt.Sprintf("the state does not list %+v", v)
+		}
+	}
+	for _, t := range s.Trash() {
+		if t.Purging || !t.Measured || e.volume(t.Node, t.Name, t.Generation) == nil {
+			return fmt.Sprintf("the trash has %+v", t)
+		}
+	}
+	p := s.Project("shop")
+	for i, r := range p.Volumes {
+		if r.Missing != "" || e.volume(r.Node, r.Name, p.VolumeGeneration(r.Name, r.Node)) == nil || i > 0 && p.Volumes[i-1].Name == r.Name {
+			return fmt.Sprintf("volume %s is missing or on two nodes: %+v", r.Name, p.Volumes)
+		}
+	}
+	return ""
+}
