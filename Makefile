@@ -67,6 +67,7 @@ bench: ## run the benchmarks, each beside its baseline
 faults: ALSO := chromium newer debian haproxy emulator wine kernel images runtimes
 faults: ## the system tests in full: kill nodes at every fault point of every source, damage their files and containers, disturb engines, stop and start Postgres at random (KONTIKI_SEED=n repeats a run), fill disks; `make test-system` has a sample
 	KONTIKI_FAULTS=all go test -count=1 -v ./fsm -run '^Test(The|System)ReleasedVersion'
+	KONTIKI_FAULTS=all go test -count=1 ./fsm -run '^TestAnyCommandsKeepTrackOfVolumeData'
 	$(ENGINE) KONTIKI_FAULTS=all go test -count=1 -timeout 90m -v ./internal/engine/docker -run '^TestSystemImagesOnNewerEngines'
 	$(ENGINE) CGO_ENABLED=0 go test -tags faults -count=1 -timeout 30m -v ./internal/network/router -run '^TestKernelWireGuard'
 	$(ENGINE) go test -tags faults -count=1 -timeout 30m -v ./internal/engine/docker -run '^TestICCIsolatesBuildSteps'
