@@ -32,3 +32,13 @@ func TestComposePlansWarnOfUnmountedVolumes(t *testing.T) {
 		t.Errorf("the rollback's plan is %q, %v", changeMessages(plan.Plan), err)
 	}
 }
+
+func TestDeletePlanNamesTheVolumesOfServices(t *testing.T) {
+	g := newGroup(t, 1, nil)
+	g.must(t, fsm.ClusterLevel{Level: fsm.Level9})
+	g.deployShop(t, "1", "db1")
+	plan, err := g.client(t, adminSecret, 0).PlanVolumeDelete(t.Context(), "shop", "", "")
+	if want := []api.DeletedVolume{{Name: "data", Node: "n1", Path: "/data"}}; err != nil || plan.Permanent || !slices.Equal(plan.Items, want) {
+		t.Errorf("the plan is %+v: %v", plan, err)
+	}
+}
