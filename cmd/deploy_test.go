@@ -160,7 +160,7 @@ func TestDeployRequests(t *testing.T) {
 func TestScriptsCaptureTheIDAndTheURL(t *testing.T) {
 	site := siteFolder(t, map[string]string{"index.html": "x"})
 	end := fsm.Deployment{ID: fsm.NewID(), Project: "shop", Number: 3}
-	end.Status = fsm.StatusActive
+	end.Status, end.Instances = fsm.StatusActive, []fsm.Instance{{Node: "n1"}}
 	server := httptest.NewServer(&fakeNode{t: t, end: end})
 	defer server.Close()
 	for _, args := range [][]string{{"deploy", site, "-p", "shop"}, {"rollback", "shop"}} {
