@@ -120,6 +120,7 @@ func requireEverySpecField(t *testing.T, s *fsm.State) {
 	for d := range s.Deployments("") {
 		eachField(reflect.ValueOf(d.Spec), "Spec", func(path string, v reflect.Value) { set[path] = set[path] || !v.IsZero() })
 	}
+	delete(set, "Spec.Container.Compose.Handover") // the state sets it, and only while a deployment is in progress
 	for path, covered := range set {
 		if !covered {
 			t.Errorf("no restored deployment sets %s: add it to randomCluster.spec", path)
@@ -162,7 +163,7 @@ func compareTables(t *testing.T, before, after *fsm.FSM) {
 		},
 		"Network": func(s *fsm.State) any { return s.Network().Services },
 		// These describe the former nodes, and are checked below.
-		"Nodes": nil, "Removed": nil, "JoinTokens": nil, "Repairs": nil, "Tombstones": nil, "Leases": nil,
+		"Nodes": nil, "Removed": nil, "JoinTokens": nil, "Repairs": nil, "Tombstones": nil, "Leases": nil, "Trash": nil,
 	}
 	source, err := os.ReadFile("../fsm/snapshot.go")
 	must(t, err)
@@ -187,6 +188,9 @@ func compareTables(t *testing.T, before, after *fsm.FSM) {
 		if b.Node(n.ID) != nil || !b.Removed(n.ID) || b.Network().Nodes[n.ID] != nil || len(b.Lease(n.ID).Projects) > 0 {
 			t.Errorf("node %s is still a member", n.ID)
 		}
+	}
+	if left := is['G']; len(left) > 0 {
+		t.Errorf("the trash still lists data of the former nodes: %q", left)
 	}
 	for n := range a.RemovedNodes() {
 		if !b.Removed(n.ID) {

@@ -22,6 +22,8 @@ var covered = map[string]string{
 	"agent.job.":        "systemtest.TestJobRunsOnceAfterAKill",
 	"preview.status.":   "internal/preview.TestStatusSurvivesALeaderChange",
 	"jobs.trigger.":     "internal/jobs.TestSchedulerRecoversFromFaults",
+	"agent.folder.":     "systemtest.TestWritesToASourceFolderAreNotLost",
+	"trash.purge.":      "systemtest.TestSystemTrash",
 	"agent.stray.":      "internal/agent.TestFaultAtEveryPoint",
 	"agent.declare.":    "internal/agent.TestFaultWhileServicesAreDeclared",
 	"agent.task.stop.":  "internal/agent.TestFaultAtEveryPointOfTasks",

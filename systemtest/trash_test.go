@@ -31,7 +31,8 @@ func (c *cluster) purgeTrash(t *testing.T) {
 // A deleted project's data is hidden from its namesake, and can be exported and restored until it is purged.
 func TestSystemTrash(t *testing.T) {
 	t.Parallel()
-	c := startCluster(t, 1, options{engines: machine[:1]})
+	faults := map[string]string{"trash.purge.before": "error", "trash.purge.after": "error"}
+	c := startCluster(t, 1, options{engines: machine[:1], env: func(n *node) []string { return n.faultEnv(t, faults) }})
 	n, image := c.nodes[0], appImage(t, "v1")
 	spec := api.Spec{Health: quick(), StopGrace: ptr(fsm.Millis(1000)), Volumes: []fsm.Volume{{Name: "data", Path: "/data"}}}
 	run := func(args ...string) string { return c.kontiki(t, n, args...) }
@@ -70,7 +71,13 @@ func TestSystemTrash(t *testing.T) {
 
 	run("stop", "db")
 	run("volume", "delete", "db", "data", "--yes")
+	for point := range faults {
+		n.arm(t, point)
+	}
 	c.purgeTrash(t)
+	for point := range faults {
+		n.awaitFired(t, point)
+	}
 	if left := c.ownedBy(t, "db", "volume ls"); len(left) > 0 {
 		t.Errorf("the volumes %v are left", left)
 	}

@@ -59,7 +59,7 @@ func (a *Agent) trashFolders(ctx context.Context, c engine.FilesCopy) error {
 	for _, folder := range slices.Sorted(maps.Keys(c.Folders)) {
 		add := fsm.TrashAdd{Project: c.Project, Name: c.Folders[folder], Node: a.cfg.Node, Index: c.Index, Reason: "changes to a folder mounted from the source"}
 		add.Generation = a.cfg.Replica.State().Project(c.Project).VolumeGeneration(add.Name, a.cfg.Node)
-		if err := fault.Point("agent.retire.folder.before"); err != nil {
+		if err := fault.Point("agent.folder.before"); err != nil {
 			return err
 		}
 		saved, err := a.cfg.Apps.Containers.SaveFolder(ctx, c, folder)
@@ -69,7 +69,7 @@ func (a *Agent) trashFolders(ctx context.Context, c engine.FilesCopy) error {
 		if err != nil {
 			return err
 		}
-		if err := fault.Point("agent.retire.folder.after"); err != nil {
+		if err := fault.Point("agent.folder.after"); err != nil {
 			return err
 		}
 	}

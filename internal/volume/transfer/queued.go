@@ -15,9 +15,21 @@ import (
 // ExportQueued writes the named volumes of the backup data that is waiting to be restored, as an archive for volume.Unpack.
 // It does not complete the archive if the data is damaged.
 func (t *Volumes) ExportQueued(ctx context.Context, kept fsm.KeptVolumes, names []string, w io.Writer) error {
+	return restoring(func() error { return t.exportQueued(ctx, kept, names, w) })
+}
+
+// restoring runs write, which writes backup data to volumes, between its fault points.
+func restoring(write func() error) error {
 	if err := fault.Point("restore.volumes.before"); err != nil {
 		return err
 	}
+	if err := write(); err != nil {
+		return err
+	}
+	return fault.Point("restore.volumes.after")
+}
+
+func (t *Volumes) exportQueued(ctx context.Context, kept fsm.KeptVolumes, names []string, w io.Writer) error {
 	r, err := t.OpenStaged(ctx, kept)
 	if err != nil {
 		return err
@@ -40,5 +52,5 @@ func (t *Volumes) ExportQueued(ctx context.Context, kept fsm.KeptVolumes, names 
 	if len(found) != len(names) {
 		return errs.New(errs.InvalidArchive, "the backup data does not contain all of the volumes %q", names)
 	}
-	return fault.Point("restore.volumes.after")
+	return nil
 }

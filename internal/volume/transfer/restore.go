@@ -11,7 +11,6 @@ import (
 
 	"kontiki/errs"
 	"kontiki/fsm"
-	"kontiki/internal/base/fault"
 	"kontiki/internal/blob"
 	"kontiki/internal/peer"
 )
@@ -83,13 +82,7 @@ func (t *Volumes) restoreSet(ctx context.Context, d *fsm.Deployment, volume stri
 	if kept.Digest == "" || kept.Done {
 		return t.Replica.Wait(ctx, result.Index)
 	}
-	if err := fault.Point("restore.volumes.before"); err != nil {
-		return err
-	}
-	if err := t.fillVolumes(ctx, d, kept); err != nil {
-		return err
-	}
-	if err := fault.Point("restore.volumes.after"); err != nil {
+	if err := restoring(func() error { return t.fillVolumes(ctx, d, kept) }); err != nil {
 		return err
 	}
 	result, err = t.Propose(ctx, fsm.NewCommand(fsm.VolumesBack{Project: d.Project, Node: t.Node, Volume: volume}, fsm.NodeActor(t.Node)))
