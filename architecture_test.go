@@ -139,11 +139,12 @@ var arrows = map[string][]string{
 	"systemtest/released/replay":          {"fsm"},
 
 	// Programs that users could write: public packages only.
-	"examples/compose":                     {},
-	"examples/deploy":                      {"api", "client", "errs", "fsm"},
-	"systemtest/testdata/shop":             {},
-	"systemtest/testdata/programs/112726b": {"api", "client", "errs", "fsm", "inventory"},
-	"systemtest/testdata/programs/95c9a5f": {"api", "client", "errs", "fsm", "inventory"},
+	"examples/compose":                      {},
+	"examples/deploy":                       {"api", "client", "errs", "fsm"},
+	"systemtest/testdata/shop":              {},
+	"systemtest/testdata/programs/112726b":  {"api", "client", "errs", "fsm", "inventory"},
+	"systemtest/testdata/programs/95c9a5f":  {"api", "client", "errs", "fsm", "inventory"},
+	"systemtest/testdata/programs/a0a66357": {"api", "client", "errs", "fsm"},
 }
 
 // importers maps a library's import path prefix to the only package that may import it. An empty value allows any

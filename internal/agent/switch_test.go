@@ -258,7 +258,7 @@ func TestFaultAtEveryPoint(t *testing.T) {
 }
 
 // ofApps matches the fault points that only images, builds and repositories reach.
-var ofApps = regexp.MustCompile(`^agent\.(app|build|clone|container|declare|fetch|job|load|pull|restart|retire|save|task)\.`)
+var ofApps = regexp.MustCompile(`^agent\.(app|build|clone|container|declare|fetch|folder|job|load|pull|restart|retire|save|task)\.`)
 
 // Like TestFaultAtEveryPoint, for the points that only images, builds and repositories reach.
 func TestFaultAtEveryPointOfApps(t *testing.T) {
