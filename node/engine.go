@@ -96,6 +96,7 @@ func (n *Node) rememberEngine() error {
 func (n *Node) openContainers(ctx context.Context) (engine.Engine, error) {
 	e, err := openContainerEngine(ctx, engine.Config{Host: n.cfg.DockerHost, ClusterID: n.identity.ClusterID, NodeID: n.ID(),
 		DataDir: n.cfg.DataDir, Logger: n.cfg.Logger, SaveOutput: n.logs.KeepOutput, Lazy: n.identity.Docker, Attach: n.attachToNetwork, OpenBlob: n.blobs.Open, Leases: leaseGate{n},
+		PausedSince: n.snapshots.PausedSince,
 		AttachOneOff: func(ctx context.Context, deployment, id string) (network.Attachment, error) {
 			return n.network.AttachOneOff(ctx, deployment, id)
 		},
@@ -134,7 +135,7 @@ func (n *Node) agentApps() agent.Apps {
 	if n.containers != nil {
 		apps.Images, apps.Containers, apps.Output, apps.PutBack = n.containers, n.containers, n.containers, n.volumes.Restore
 		apps.FindVolumes, apps.Traffic, apps.Jobs = n.containers.FindVolumes, n.proxy, n.containers
-		apps.PausedSince = n.containers.PausedSince
+		apps.PausedSince = n.snapshots.PausedSince
 		apps.Snapshot = n.snapshots.BeforeDeployment
 	}
 	return apps

@@ -55,8 +55,9 @@ type Apps struct {
 	// FindVolumes looks up a project's volumes in the engine and returns one result per name, in order. It is nil if
 	// the node has no container engine.
 	FindVolumes func(ctx context.Context, project string, names []string) ([]fsm.FoundVolume, error)
-	// PausedSince reports whether a snapshot has paused a container of the project since the given time. It may be nil.
-	PausedSince func(project string, since time.Time) bool
+	// PausedSince reports whether a pause on any node can explain a failed health check of the project that began at the given
+	// time. It may be nil.
+	PausedSince func(ctx context.Context, project string, since time.Time) bool
 	// Mask returns a function that redacts the given secret values from a text. If Mask is nil, the whole text is
 	// redacted.
 	Mask func(values []string) func(text string) string

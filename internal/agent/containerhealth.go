@@ -2,6 +2,7 @@ package agent
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"strings"
 	"sync"
@@ -148,13 +149,19 @@ func (a *Agent) appHealth(ctx context.Context, d *fsm.Deployment, all []inventor
 	return c, true
 }
 
+// errPaused is the result of a health check that does not count; see overlapsPause.
+var errPaused = errors.New("the health check was interrupted by a volume snapshot")
+
 // checkTimes checks a container until it passes or runs out of retries. failed is the last check's failure. err is set
 // if the container cannot be checked at all.
 func (a *Agent) checkTimes(ctx context.Context, d *fsm.Deployment) (failed, err error) {
 	for try := 1; ; try++ {
+		began := time.Now()
 		switch failed = a.checkApp(ctx, d); {
 		case failed == nil:
 			return nil, nil
+		case a.overlapsPause(ctx, d, began, failed):
+			return nil, errPaused
 		case errs.CodeOf(failed) != errs.Unhealthy:
 			return nil, failed
 		case hasEnded(failed) || try >= min(d.Spec.Health.Retries, maxTries):

@@ -66,6 +66,7 @@ func (a *Agent) ensureAppHealthy(ctx context.Context, d *fsm.Deployment, log *st
 	failures, counts := 0, began.Add(h.StartPeriod.Std())
 	var ended error // the last exit, if the restart policy has restarted the container
 	for try := 0; ; try++ {
+		checked := time.Now()
 		err := a.checkApp(ctx, d)
 		if isRestarting(err) {
 			ended = err
@@ -79,7 +80,7 @@ func (a *Agent) ensureAppHealthy(ctx context.Context, d *fsm.Deployment, log *st
 		if wasInterrupted(err) { // the step's next attempt restarts the container
 			return err
 		}
-		if now := time.Now(); !now.Before(counts) && !isStillStarting(err) && err != errPaused {
+		if now := time.Now(); !now.Before(counts) && !isStillStarting(err) && !a.overlapsPause(ctx, d, checked, err) {
 			failures++
 			// An engine error says nothing about the application, so the step is retried.
 			if errs.CodeOf(err) == errs.Unhealthy {
@@ -157,21 +158,21 @@ func pauseAfter(try int, interval time.Duration) time.Duration {
 	return min(firstPause<<min(try/2, 10), maxPause, interval)
 }
 
-// errPaused is the result of a health check that failed while a snapshot paused the container, or another one that it may depend on.
-// Such a check does not count.
-var errPaused = errors.New("the health check was interrupted by a volume snapshot")
+// overlapsPause reports whether a check that began at the given time may have failed because a snapshot or backup paused the
+// container, or another one that it may depend on. Such a check does not count.
+func (a *Agent) overlapsPause(ctx context.Context, d *fsm.Deployment, began time.Time, failed error) bool {
+	paused := a.cfg.Apps.PausedSince
+	return paused != nil && !hasEnded(failed) && !isStillStarting(failed) && paused(ctx, d.Project, began)
+}
 
 // checkApp runs one health check of the deployment's container, of the type in its spec.
 func (a *Agent) checkApp(ctx context.Context, d *fsm.Deployment) error {
-	began := time.Now()
 	http, err := a.cfg.Apps.Containers.CheckContainer(ctx, d)
 	if err == nil && http {
 		err = a.cfg.Prober.Probe(ctx, d)
 	}
 	if err == nil {
 		a.passed.note(d.ID)
-	} else if paused := a.cfg.Apps.PausedSince; paused != nil && !hasEnded(err) && paused(d.Project, began) {
-		return errPaused
 	}
 	return err
 }

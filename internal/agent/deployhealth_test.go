@@ -78,6 +78,20 @@ func TestHealthChecksThatFail(t *testing.T) {
 	})
 }
 
+func TestAPauseDoesNotFailADeployment(t *testing.T) {
+	onStage(t, nil, func(s *stage) {
+		s.failingChecks(1 << 40)
+		s.agent.cfg.Apps.PausedSince = pausedUntil(time.Now().Add(30 * time.Second))
+		s.run(1, func(s *fsm.Spec) { s.Health.StartPeriod, s.Health.Interval = 1_000, 1_000 })
+		pass(29 * time.Second)
+		s.want(1, fsm.StatusRunning)
+		pass(10 * time.Second)
+		if f := s.failed(1, errs.Unhealthy); !strings.Contains(f.Message, "connection refused") {
+			t.Errorf("failure %+v", f)
+		}
+	})
+}
+
 // restarting is the check error for a container that its restart policy is about to restart.
 type restarting struct{ error }
 

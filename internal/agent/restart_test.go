@@ -49,12 +49,18 @@ func TestCopiedContainerIsNotUnhealthy(t *testing.T) {
 	})
 }
 
+func pausedUntil(resumed time.Time) func(context.Context, string, time.Time) bool {
+	return func(_ context.Context, project string, since time.Time) bool {
+		return project == "shop" && since.Before(resumed)
+	}
+}
+
 func TestAHealthCheckThatOverlapsASnapshotDoesNotCount(t *testing.T) {
 	onStage(t, nil, func(s *stage) {
 		s.run(1)
 		s.disk.set(func() { s.disk.containers["shop/"+id(1)].answers, s.disk.http = "500", true })
 		resumed := time.Now().Add(time.Minute)
-		s.agent.cfg.Apps.PausedSince = func(project string, since time.Time) bool { return project == "shop" && since.Before(resumed) }
+		s.agent.cfg.Apps.PausedSince = pausedUntil(resumed)
 		if got := s.look(inventory.Query{Projects: []string{"shop"}}).Holdings; len(got) != 0 {
 			t.Errorf("during the pause, the node reports %+v", got[0].Container)
 		}

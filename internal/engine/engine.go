@@ -87,8 +87,8 @@ type Engine interface {
 	// VolumesBusy reports whether a running container uses one of the named volumes of a project. It sees every one-off
 	// container that has passed Config.CheckVolumes.
 	VolumesBusy(ctx context.Context, project string, names []string) (bool, error)
-	// PausedSince reports whether a container of the project has been paused for a copy of its volumes at any time since the
-	// given one.
+	// PausedSince reports whether a container of the project on this node has been paused for a copy of its volumes at any
+	// time since the given one.
 	PausedSince(project string, since time.Time) bool
 	// SweepCopies cleans up the volume copies of a killed process: it removes their helper containers and resumes the
 	// containers that they paused. Copies that the current process has started are not affected.
@@ -139,6 +139,9 @@ type Config struct {
 	// AttachOneOff is like Attach for a one-off container of the deployment. The address is reserved only until ctx is
 	// done, so the container must be created before then.
 	AttachOneOff func(ctx context.Context, deployment, id string) (network.Attachment, error)
+	// PausedSince reports whether a pause on any node can explain a failed health check of the project that began at the given
+	// time. It may be nil.
+	PausedSince func(ctx context.Context, project string, since time.Time) bool
 	// CheckVolumes returns an error if a one-off container may not mount the deployment's volumes now. It may be nil.
 	CheckVolumes func(deployment string) error
 	// VolumeGeneration returns the generation of this node's Docker volume for a project's volume; see fsm.VolumeGeneration.

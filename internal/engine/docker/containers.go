@@ -65,7 +65,9 @@ func (e *Engine) inspect(ctx context.Context, id string) (c container.InspectRes
 		return err
 	})
 	if err == nil {
-		correctHealth(c, time.Now(), e.PausedSince)
+		correctHealth(c, time.Now(), func(project string, since time.Time) bool {
+			return e.cfg.PausedSince != nil && e.cfg.PausedSince(ctx, project, since)
+		})
 	}
 	return c, err
 }

@@ -16,7 +16,7 @@ const defaultHealthRetries = 3
 // The engine marks a container unhealthy when it is paused, and leaves it so until a check passes, which is at least one interval
 // after it has resumed. In the meantime it also counts the failures in the start period.
 //
-// Checks also fail while a service that the container depends on is paused. If the last one overlapped such a pause, as
+// Checks also fail while a service that the container depends on is paused, on any node. If the last one overlapped such a pause, as
 // pausedSince reports, the status becomes starting, so that checkOwn runs the check again.
 func correctHealth(c container.InspectResponse, now time.Time, pausedSince func(project string, since time.Time) bool) {
 	h, check := c.State.Health, c.Config.Healthcheck

@@ -34,6 +34,7 @@ type Engine interface {
 	AwaitExecs(ctx context.Context, d *fsm.Deployment) error
 	ScanVolumes(ctx context.Context, project string, names, pausing []string, maxPause time.Duration, session engine.ScanSession) error
 	PackVolumes(ctx context.Context, project string, names []string, w io.Writer) error
+	PausedSince(project string, since time.Time) bool
 	RemoveVolumes(ctx context.Context, project string, keep func(engine.Volume) bool) error
 	VolumesBusy(ctx context.Context, project string, names []string) (bool, error)
 	StopContainer(ctx context.Context, project, deployment string, grace time.Duration) error
@@ -83,9 +84,10 @@ func (s slots) pool(v *fsm.VolumeSnapshot) chan struct{} {
 	return s.plain
 }
 
-// Serve registers the handler through which other nodes fetch snapshot files.
+// Serve registers the handlers through which other nodes fetch snapshot files and ask about pauses.
 func (m *Snapshotter) Serve(mux *http.ServeMux) {
 	mux.Handle("GET /snapshots/", http.StripPrefix("/snapshots", blob.Handler(m.Store.Blobs)))
+	mux.Handle("POST "+pausesPath, peer.Take(1<<10, func(_ *http.Request, q pauseQuery) (bool, error) { return m.pausedHere(q), nil }))
 }
 
 // Run works until ctx ends.

@@ -1,0 +1,59 @@
+package snapshotter
+
+import (
+	"context"
+	"net/http"
+	"slices"
+	"time"
+
+	"kontiki/fsm"
+	"kontiki/internal/peer"
+)
+
+const (
+	// pauseRecovery is how long the clients of a paused service may need after it has resumed, for example to reconnect.
+	pauseRecovery = 5 * time.Second
+	pausesPath    = "/pauses"
+)
+
+// pauseQuery asks a node whether it has recently paused a container of a project. It has a duration instead of a time, because
+// the nodes' clocks may differ.
+type pauseQuery struct {
+	Project string        `json:"project"`
+	Within  time.Duration `json:"within"`
+}
+
+// PausedSince reports whether a snapshot or backup on any node can explain a failed health check of the project that began at the
+// given time. It asks the nodes that store the project's volumes, so the result does not depend on the leader. A node that does
+// not respond counts as not pausing, so that its failure does not prevent repairs.
+func (m *Snapshotter) PausedSince(ctx context.Context, project string, since time.Time) bool {
+	q := pauseQuery{Project: project, Within: time.Since(since.Add(-pauseRecovery))}
+	if m.pausedHere(q) {
+		return true
+	}
+	s := m.Replica.State()
+	var nodes []string
+	for _, r := range s.Volumes(s.Project(project)) {
+		if n := s.Node(r.Node); n != nil && n.ID != m.Node && n.State != fsm.NodeAway && n.State != fsm.NodeLost && !slices.Contains(nodes, n.ID) {
+			nodes = append(nodes, n.ID)
+		}
+	}
+	results := make(chan bool, len(nodes))
+	for _, node := range nodes {
+		go func() {
+			var paused bool
+			err := m.Peers.Do(ctx, node, peer.Call{Method: http.MethodPost, Path: pausesPath, In: q, Within: peer.Timeout}, &paused)
+			results <- err == nil && paused
+		}()
+	}
+	for range nodes {
+		if <-results {
+			return true
+		}
+	}
+	return false
+}
+
+func (m *Snapshotter) pausedHere(q pauseQuery) bool {
+	return m.Engine != nil && m.Engine.PausedSince(q.Project, time.Now().Add(-q.Within))
+}
