@@ -1,6 +1,7 @@
 # `make help` lists the targets.
 SHELL   := /bin/bash -o pipefail
-VERSION ?= $(shell git describe --tags --always --dirty 2>/dev/null || echo dev)
+COMMIT   = $(shell git describe --always --exclude='*' --abbrev=8 --dirty=.dirty 2>/dev/null)
+VERSION ?= $(shell cat internal/base/buildinfo/VERSION)$(addprefix +,$(COMMIT))
 ENGINE   = env=$$(scripts/setup compiler git docker engines postgres bind prometheus $(ALSO)) && eval "$$env" &&
 .DEFAULT_GOAL := help
 PREFIX  ?= /usr/local

@@ -84,13 +84,13 @@ var arrows = map[string][]string{
 	"internal/ingress/proxy":             {"internal/base/rawconn", "errs", "fsm", "internal/base/halfopen"},
 	"api":                                {"errs", "fsm", "inventory", "internal/base/input"},
 	"internal/logs":                      {"api", "internal/engine", "internal/base/disk", "errs", "internal/base/fault", "fsm", "inventory", "internal/peer", "internal/secret"},
-	"internal/upgrade":                   {"api", "client", "errs", "fsm", "internal/base/backoff", "internal/base/disk", "internal/base/fault", "internal/config"},
+	"internal/upgrade":                   {"internal/base/buildinfo", "api", "client", "errs", "fsm", "internal/base/backoff", "internal/base/disk", "internal/base/fault", "internal/config"},
 	"internal/monitor/usage":             {"api", "internal/engine", "fsm"},
 	"internal/monitor":                   {"api", "errs", "fsm", "inventory", "internal/base/backoff", "internal/plantext", "internal/base/bytesize"},
 	"internal/monitor/notify":            {"errs", "internal/base/fault", "fsm", "internal/base/backoff", "internal/secret", "internal/base/netguard"},
 	"httpapi":                            {"api", "internal/forge", "internal/jobs/cron", "internal/certs/certfile", "internal/config", "internal/base/deadline", "errs", "fsm", "inventory", "internal/monitor", "internal/auth", "internal/auth/oidc", "internal/base/backoff", "internal/plantext", "internal/logs", "internal/reconcile/impact", "internal/reconcile/placement", "internal/base/input", "internal/exec", "internal/exec/stream"},
 	"internal/plantext":                  {"api", "fsm"}, // config parses pasted environment files
-	"internal/dashboard":                 {"internal/detect", "api", "internal/backup", "internal/certs/certfile", "internal/config", "internal/config/compose", "internal/base/deadline", "errs", "fsm", "internal/auth", "internal/plantext", "internal/source", "internal/base/bytesize", "internal/base/coalesce", "internal/base/input"},
+	"internal/dashboard":                 {"internal/base/buildinfo", "internal/detect", "api", "internal/backup", "internal/certs/certfile", "internal/config", "internal/config/compose", "internal/base/deadline", "errs", "fsm", "internal/auth", "internal/plantext", "internal/source", "internal/base/bytesize", "internal/base/coalesce", "internal/base/input"},
 	"client":                             {"api", "errs", "internal/base/fault", "fsm", "internal/base/backoff", "internal/base/input", "internal/exec/stream"},
 	"internal/build":                     {"internal/detect", "internal/base/disk", "api", "errs", "fsm", "internal/agent", "internal/engine", "internal/ingress/rules", "internal/plantext", "internal/secret/credential", "internal/source", "internal/config", "internal/config/compose", "internal/source/treemount"},
 	"internal/blob/replicate":            {"errs", "fsm", "internal/agent", "internal/blob", "internal/peer", "internal/reconcile/placement"},
@@ -135,16 +135,16 @@ var arrows = map[string][]string{
 	"internal/mirror/postgrestest":       {"internal/mirror/pgserver", "internal/base/testtier"},
 
 	"internal/base/deadline/deadlinetest": {},
-	"systemtest/released":                 {"internal/base/testtier"},
+	"systemtest/released":                 {"internal/base/buildinfo", "internal/base/testtier"},
 	"systemtest/released/replay":          {"fsm"},
 
 	// Programs that users could write: public packages only.
-	"examples/compose":                      {},
-	"examples/deploy":                       {"api", "client", "errs", "fsm"},
-	"systemtest/testdata/shop":              {},
-	"systemtest/testdata/programs/112726b":  {"api", "client", "errs", "fsm", "inventory"},
-	"systemtest/testdata/programs/95c9a5f":  {"api", "client", "errs", "fsm", "inventory"},
-	"systemtest/testdata/programs/a0a66357": {"api", "client", "errs", "fsm"},
+	"examples/compose":                   {},
+	"examples/deploy":                    {"api", "client", "errs", "fsm"},
+	"systemtest/testdata/shop":           {},
+	"systemtest/testdata/programs/0.1.0": {"api", "client", "errs", "fsm", "inventory"},
+	"systemtest/testdata/programs/0.2.0": {"api", "client", "errs", "fsm", "inventory"},
+	"systemtest/testdata/programs/0.3.0": {"api", "client", "errs", "fsm"},
 }
 
 // importers maps a library's import path prefix to the only package that may import it. An empty value allows any

@@ -16,7 +16,7 @@ type ClusterStatus struct {
 	// with a leader.
 	Stale fsm.Millis `json:"stale,omitempty"`
 	Peers []Peer     `json:"peers"` // sorted by ID
-	// Upgrade reports the nodes' versions. Nodes built from commit 112726b omit this field.
+	// Upgrade reports the nodes' versions. Nodes of version 0.1.0 omit this field.
 	Upgrade Upgrade `json:"upgrade,omitzero"`
 	// Fence is set if the responding node is fenced, which means that it rejects writes because its cluster was recovered on
 	// another node.

@@ -19,7 +19,7 @@ type JoinRequest struct {
 	Node  JoinNode `json:"node"`
 	CSR   []byte   `json:"csr"` // certificate request, DER; base64 in JSON
 	// Level is the highest feature level that the joining node supports. It is sent in HeaderLevel instead of the body,
-	// because nodes built from commit 112726b reject unknown body fields.
+	// because nodes of version 0.1.0 reject unknown body fields.
 	Level fsm.Level `json:"-"`
 }
 

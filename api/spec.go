@@ -10,7 +10,7 @@ import (
 // Spec holds the settings of a deployment request or of kontiki.yaml. Omitted fields fall back to the project file,
 // then to the defaults.
 //
-// In Spec and Health, an empty list is treated as omitted, because clients written for commit 112726b send an empty
+// In Spec and Health, an empty list is treated as omitted, because clients written for version 0.1.0 send an empty
 // list for an omitted field. In Release, Jobs and Runtime, an empty list instead clears the project file's value.
 type Spec struct {
 	Replicas  *fsm.Replicas     `json:"replicas,omitempty"`

@@ -20,7 +20,7 @@ func (c *Client) Ready(ctx context.Context) error { return c.readyFor(ctx, "/rea
 // ReadyForWrites returns nil if the first node knows a leader and has caught up. It does not retry.
 func (c *Client) ReadyForWrites(ctx context.Context) error {
 	err := c.readyFor(ctx, "/readyz?for="+api.ForWrites)
-	if errs.CodeOf(err) == errs.UnknownField { // nodes built from commit 112726b reject the parameter; their /readyz always checks readiness for writes
+	if errs.CodeOf(err) == errs.UnknownField { // nodes of version 0.1.0 reject the parameter; their /readyz always checks readiness for writes
 		return c.Ready(ctx)
 	}
 	return err

@@ -7,7 +7,7 @@ import (
 	"kontiki/api"
 )
 
-// Upgrade returns the cluster's feature level and the progress of a rolling upgrade. Nodes built from commit 112726b
+// Upgrade returns the cluster's feature level and the progress of a rolling upgrade. Nodes of version 0.1.0
 // return errs.NotFound.
 func (c *Client) Upgrade(ctx context.Context) (api.Upgrade, error) {
 	return get[api.Upgrade](ctx, c, "/api/cluster/upgrade", nil)

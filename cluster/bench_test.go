@@ -50,7 +50,7 @@ func startReleasedBench(t *testing.T) *benchGroup {
 	build := exec.Command("go", "test", "-c", "-tags", "bench", "-o", program, "./cluster")
 	build.Dir = released.First.Source(t)
 	if out, err := build.CombinedOutput(); err != nil {
-		t.Fatalf("build the nodes of %s: %v\n%s", released.First.Commit, err, out)
+		t.Fatalf("build the nodes of %s: %v\n%s", released.First.Name, err, out)
 	}
 	return startBenchOf(t, program, false)
 }
@@ -206,7 +206,7 @@ func TestBenchPropose(t *testing.T) {
 	first, ours, bare := startReleasedBench(t), startBench(t, false), startBench(t, true)
 	fmt.Printf("\nPropose, 300-byte commands, 3 processes, synced, in the leader's process; best of 3 rounds, %d cores\n", runtime.NumCPU())
 	fmt.Printf("raw write+fdatasync of 4 KiB: %.0f/s\n", syncRate(t))
-	fmt.Printf("%10s %14s %12s %12s %14s %12s %12s %8s %8s %8s\n", "proposers", "kontiki/s", "p50", "p99", "bare raft/s", "p50", "p99", "ratio", "target", released.First.Commit)
+	fmt.Printf("%10s %14s %12s %12s %14s %12s %12s %8s %8s %8s\n", "proposers", "kontiki/s", "p50", "p99", "bare raft/s", "p50", "p99", "ratio", "target", released.First.Name)
 	for _, c := range []struct {
 		proposers int
 		target    float64

@@ -28,7 +28,7 @@ type Status struct {
 	Stalled bool          `json:"stalled,omitempty"`
 	NoVote  *NoVote       `json:"no_vote,omitempty"` // nil if the node votes normally
 	// Level is the highest feature level that the node's version supports. The first version of Kontiki (commit
-	// 112726b) omits it, which means level 1. Ready is how long the node has been continuously ready.
+	// 0.1.0) omits it, which means level 1. Ready is how long the node has been continuously ready.
 	Level fsm.Level     `json:"level,omitempty"`
 	Ready time.Duration `json:"ready,omitempty"`
 }

@@ -159,7 +159,7 @@ func TestACopiedLogWaitsForTheOthers(t *testing.T) {
 	}
 }
 
-// Commit 112726b does not support this request, which must not block other nodes.
+// Version 0.1.0 does not support this request, which must not block other nodes.
 func TestAnEarlierVersionHasSeenNothing(t *testing.T) {
 	g := newGroup(t, true, nil)
 	n := g.open("n1")

@@ -11,6 +11,7 @@ import (
 
 	"kontiki/errs"
 	"kontiki/internal/backup"
+	"kontiki/internal/base/buildinfo"
 )
 
 func newBackupVerify(a *app) *cobra.Command {
@@ -87,7 +88,7 @@ func (a *app) showBackup(file string, m backup.Manifest) error {
 	if m.Incomplete() {
 		state = "incomplete"
 	}
-	err := a.table(nil, [][]string{{"backup", file + ", " + state}, {"cluster", m.Cluster}, {"made", m.CreatedAt.Std().Local().Format(time.DateTime) + " by " + m.Version},
+	err := a.table(nil, [][]string{{"backup", file + ", " + state}, {"cluster", m.Cluster}, {"made", m.CreatedAt.Std().Local().Format(time.DateTime) + " by " + buildinfo.Display(m.Version)},
 		{"log index", fmt.Sprint(m.Index)}, {"projects", fmt.Sprint(m.Projects)}, {"content", content}, {"volumes", volumesIn(m)}, {"nodes", strings.Join(m.Nodes, ", ")}})
 	for _, v := range m.Volumes {
 		if !m.Has(v) {

@@ -33,7 +33,7 @@ func (f *fakeNode) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	parts := strings.Split(strings.TrimPrefix(r.URL.Path, "/api/"), "/")
 	var answer any
 	switch last := parts[len(parts)-1]; {
-	case last == "plan" && r.Method == http.MethodPost: // respond like a node of 95c9a5f
+	case last == "plan" && r.Method == http.MethodPost: // respond like a node of 0.2.0
 		w.WriteHeader(http.StatusMethodNotAllowed)
 		answer = api.ErrorBody{Error: api.Error{Error: errs.Error{Code: errs.MethodNotAllowed, Message: "the method POST is not allowed"}}}
 	case last == "plan":

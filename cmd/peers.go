@@ -7,6 +7,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"kontiki/api"
+	"kontiki/internal/base/buildinfo"
 )
 
 func newPeers(a *app) *cobra.Command {
@@ -43,7 +44,7 @@ func peerRows(peers []api.Peer) [][]string {
 		if !p.Reachable {
 			reachable, index, lag = "no", "-", "-"
 		}
-		rows[i] = []string{p.ID, p.Role, string(p.Shown()), orDash(string(p.Health.Status)), reachable, index, lag, orDash(p.Engine), orDash(p.Version), p.APIAddr, p.IngressAddr}
+		rows[i] = []string{p.ID, p.Role, string(p.Shown()), orDash(string(p.Health.Status)), reachable, index, lag, orDash(p.Engine), orDash(buildinfo.Display(p.Version)), p.APIAddr, p.IngressAddr}
 	}
 	return rows
 }

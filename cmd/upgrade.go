@@ -14,6 +14,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"kontiki/errs"
+	"kontiki/internal/base/buildinfo"
 	"kontiki/internal/config/nodeconf"
 	"kontiki/internal/upgrade"
 	"kontiki/node"
@@ -193,7 +194,7 @@ func (u *upgradeCmd) showPlan(p *upgrade.Plan) error {
 		if t.Updated {
 			state = "upgraded"
 		}
-		rows[i] = []string{fmt.Sprint(i + 1), t.Node, orDash(t.Role), orDash(t.Version), state, t.Ready}
+		rows[i] = []string{fmt.Sprint(i + 1), t.Node, orDash(t.Role), orDash(buildinfo.Display(t.Version)), state, t.Ready}
 	}
 	if err := u.app.table([]string{"order", "node", "role?", "version?", "state", "readiness URL"}, rows); err != nil {
 		return err

@@ -10,6 +10,7 @@ import (
 	"kontiki/client"
 	"kontiki/errs"
 	"kontiki/fsm"
+	"kontiki/internal/base/buildinfo"
 )
 
 // upgradeStatusCmd is the part of kontiki upgrade that works on any machine.
@@ -51,7 +52,7 @@ func levelsUnsupported(ctx context.Context, c *client.Client) error {
 	if err != nil {
 		return err
 	}
-	return errs.New(errs.UpgradePending, "node %s runs kontiki %s, which supports only feature level %d, so the cluster cannot enable newer features", v.Node, v.Version, fsm.Level1).
+	return errs.New(errs.UpgradePending, "node %s runs kontiki %s, which supports only feature level %d, so the cluster cannot enable newer features", v.Node, buildinfo.Display(v.Version), fsm.Level1).
 		WithHint("upgrade kontiki on %s. To check the other nodes, connect to an upgraded node with kontiki upgrade --server …", v.Node)
 }
 
@@ -66,10 +67,10 @@ func (u *upgradeStatusCmd) print(up api.Upgrade) error {
 		if n.Level > 0 {
 			level = fmt.Sprint(n.Level)
 		}
-		if n.Ready > 0 { // nodes built from commit 112726b do not report Ready
+		if n.Ready > 0 { // nodes of version 0.1.0 do not report Ready
 			ready = round(n.Ready)
 		}
-		rows[i] = []string{n.ID, orDash(n.Version), level, ready, orDash(upgradeBlockers[n.Lacks])}
+		rows[i] = []string{n.ID, orDash(buildinfo.Display(n.Version)), level, ready, orDash(upgradeBlockers[n.Lacks])}
 	}
 	if err := u.app.table([]string{"node", "version", "supports", "ready for", "waits for"}, rows); err != nil {
 		return err

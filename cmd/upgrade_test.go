@@ -8,16 +8,17 @@ import (
 	"kontiki/api"
 	"kontiki/errs"
 	"kontiki/fsm"
+	"kontiki/internal/base/buildinfo"
 	"kontiki/internal/upgrade"
 )
 
 func TestUpgrade(t *testing.T) {
 	k := &fakeCluster{t: t, upgrade: api.Upgrade{Level: 1, Newest: 2, Nodes: []api.UpgradingNode{
-		{ID: "n1", Version: "v2", Level: 2, Ready: 300_000, Lacks: api.LacksTime}, {ID: "n2", Version: "v1", Level: 1, Ready: 900_000, Lacks: api.LacksUpdate}, {ID: "n3", Lacks: api.LacksContact}}}}
-	k.run(ExitOK, "upgrade", "2, once every node is upgraded", "v2", "5m0s", "its upgrade", "a response", "Keep the data")
+		{ID: "n1", Version: "v2", Level: 2, Ready: 300_000, Lacks: api.LacksTime}, {ID: "n2", Version: buildinfo.Commits["0.1.0"], Level: 1, Ready: 900_000, Lacks: api.LacksUpdate}, {ID: "n3", Lacks: api.LacksContact}}}}
+	k.run(ExitOK, "upgrade", "2, once every node is upgraded", "v2", "0.1.0+", "5m0s", "its upgrade", "a response", "Keep the data")
 	k.upgrade.Next, k.upgrade.In = 2, 60_000
 	k.run(ExitOK, "upgrade", "level 2 will be enabled in 1m0s", "kontiki upgrade --finish")
-	k.run(ExitOK, "upgrade --json", `"next":2`)
+	k.run(ExitOK, "upgrade --json", `"next":2`, `"version":"`+buildinfo.Commits["0.1.0"]+`"`)
 	k.wantAsked("GET /api/cluster/upgrade", "GET /api/cluster/upgrade", "GET /api/cluster/upgrade")
 	k.upgrade = api.Upgrade{Level: 2, Newest: 2}
 	k.run(ExitOK, "upgrade --finish", "2", "none")

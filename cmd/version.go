@@ -50,7 +50,7 @@ func (v *versionCmd) run(ctx context.Context) error {
 	rows := [][]string{{"kontiki", out.Version, out.Go}}
 	switch {
 	case out.Server != nil:
-		rows = append(rows, []string{"node " + out.Server.Node, out.Server.Version, out.Server.Go})
+		rows = append(rows, []string{"node " + out.Server.Node, buildinfo.Display(out.Server.Version), out.Server.Go})
 	case !v.client:
 		rows = append(rows, []string{"node", "unreachable: " + out.Problem, ""})
 	}

@@ -6,7 +6,7 @@ import (
 	"slices"
 )
 
-// This file keeps the exported names from commit 112726b available under their old spelling. Deprecated fields are never
+// This file keeps the exported names from version 0.1.0 available under their old spelling. Deprecated fields are never
 // encoded, so they are not part of the log, of snapshots or of the state hash, and Apply must not read them.
 
 // Well is the former name of HealthStatus.

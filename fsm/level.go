@@ -22,7 +22,7 @@ type Level int
 
 // The levels.
 const (
-	// Level1 is the level of commit 112726b, which predates levels.
+	// Level1 is the level of version 0.1.0, which predates levels.
 	Level1 Level = 1
 	// Level2 adds levels, the second format of entries and snapshots, and errors that are stored by code and arguments.
 	Level2 Level = 2

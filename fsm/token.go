@@ -24,7 +24,7 @@ type Token struct {
 	Indexes
 }
 
-// The values of Token.Role. The version at commit 112726b treats TokenAdmin as unlimited and rejects every other value.
+// The values of Token.Role. Version 0.1.0 treats TokenAdmin as unlimited and rejects every other value.
 const (
 	TokenAdmin   = "admin"
 	TokenLimited = "limited"

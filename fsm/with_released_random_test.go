@@ -34,7 +34,7 @@ func TestSystemReleasedVersionAppliesRandomLogs(t *testing.T) {
 	t.Logf("again with %s=%d", seedEnv, seed)
 	first := busy(t).log
 	for _, v := range released.All {
-		t.Run(v.Commit, func(t *testing.T) {
+		t.Run(v.Name, func(t *testing.T) {
 			b, newest := newBoth(t, v), Level(v.Level)
 			for i := range logs {
 				made := 0

@@ -81,8 +81,8 @@ func (b *both) apply(what string, e logEntry) []Result {
 	b.t.Helper()
 	results := b.f.Apply(e.index, e.term, e.entry)
 	if now, old := b.old.OutcomeOf(b.f, EncodeResults(results)), b.old.Apply(e.index, e.term, e.entry); now != old {
-		b.t.Fatalf("%s at level %d: after entry %d\n%sthis version has\n%+v\ncommit %s has\n%+v\nthis version answers %s",
-			what, b.f.Level(), e.index, described(e.entry), now, b.version.Commit, old, answers(results))
+		b.t.Fatalf("%s at level %d: after entry %d\n%sthis version has\n%+v\nversion %s has\n%+v\nthis version answers %s",
+			what, b.f.Level(), e.index, described(e.entry), now, b.version.Name, old, answers(results))
 	}
 	encoded, _ := DecodeEntry(e.entry) // an unreadable one has no commands
 	for i, r := range results {
@@ -195,7 +195,7 @@ func TestTheReleasedVersionAppliesWhatTestsHaveSent(t *testing.T) {
 		allLogs = append(allLogs, m.log)
 	}
 	for _, v := range released.All {
-		t.Run(v.Commit, func(t *testing.T) {
+		t.Run(v.Name, func(t *testing.T) {
 			b, newest, entries := newBoth(t, v), Level(v.Level), 0
 			for i, log := range allLogs {
 				// A log runs once: as recorded if it chooses its level, and otherwise at one of the higher levels, in rotation.

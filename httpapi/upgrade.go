@@ -11,7 +11,7 @@ import (
 )
 
 // joinerLevel returns the highest feature level that a joining node supports. It returns 1 if the header is absent;
-// nodes built from commit 112726b do not send it.
+// nodes of version 0.1.0 do not send it.
 func joinerLevel(h http.Header) fsm.Level {
 	n, err := strconv.Atoi(h.Get(api.HeaderLevel))
 	if err != nil {

@@ -75,7 +75,7 @@ func TestSystemPostgreSQLBackupAndRestore(t *testing.T) {
 	}
 }
 
-// Commit 95c9a5f wrote backups with image volumes that it could not restore, and kept a byte order mark in the passphrase.
+// Version 0.2.0 wrote backups with image volumes that it could not restore, and kept a byte order mark in the passphrase.
 func TestSystemRestoreBackupOfLatestRelease(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 1, options{binary: released.Second.Binary(t), engines: machine[:1]})

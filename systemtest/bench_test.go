@@ -209,7 +209,7 @@ func TestBenchHTTPWrites(t *testing.T) {
 		best[2] = max(best[2], first())
 	}
 	header("HTTP writes acknowledged, 32 clients: any node's API against net/http + raft.Apply on the leader; best of 2", "kontiki/s", "bare/s", "ratio", "target",
-		released.First.Commit)
+		released.First.Name)
 	row(fmt.Sprintf("%.0f", best[0]), fmt.Sprintf("%.0f", best[1]), fmt.Sprintf("%.2fx", best[0]/best[1]), "0.90x", fmt.Sprintf("%.2fx", best[2]/best[1]))
 	if best[0] < 0.9*best[1] {
 		t.Errorf("%.2fx of bare, the target is 0.90x", best[0]/best[1])
@@ -343,7 +343,7 @@ func deployRate(t *testing.T, o options) (perSecond float64, entries string) {
 func TestBenchDeployThroughput(t *testing.T) {
 	first, _ := deployRate(t, options{binary: released.First.Binary(t)})
 	got, entries := deployRate(t, options{})
-	header("Complete static deployments, 20 files, three replicas, 64 clients through all nodes", "deployments/s", "entries each", "target", released.First.Commit)
+	header("Complete static deployments, 20 files, three replicas, 64 clients through all nodes", "deployments/s", "entries each", "target", released.First.Name)
 	row(fmt.Sprintf("%.0f", got), entries, "100", fmt.Sprintf("%.0f", first))
 	if got < 100 {
 		t.Errorf("%.0f/s, the target is 100/s", got)

@@ -19,7 +19,7 @@ func TestSystemReleasedClientProgramsWork(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, v := range released.All {
-		source := filepath.Join("testdata", "programs", v.Commit, "main.go")
+		source := filepath.Join("testdata", "programs", v.Name, "main.go")
 		outputs := map[string]string{}
 		for name, module := range map[string]string{"released": v.Source(t), "current": "."} {
 			out, err := c.program(t, buildProgram(t, module, source), name+"-"+v.Commit, archive).CombinedOutput()

@@ -24,7 +24,7 @@ var rewrite = flag.Bool("rewrite", false, "have the released version write anew 
 // releasedFile returns the path of a file that records a released version's interface: a table of its commands, flags, metrics,
 // settings and keys, its OpenAPI document, and its example files with what it reads from them.
 func releasedFile(v released.Version, name string) string {
-	return filepath.Join("testdata", "released", v.Commit, name)
+	return filepath.Join("testdata", "released", v.Name, name)
 }
 
 // Everything in the interface of each released version is still there, with the same types and defaults.
@@ -33,7 +33,7 @@ func TestSystemReleasedInterfaceIsPreserved(t *testing.T) {
 	n := startQueried(t, "")
 	commands, keys, is := n.commands(t), n.keys(t), readDocument(t, n.answered(t, "/api/openapi.json"))
 	for _, v := range released.All {
-		t.Run(v.Commit, func(t *testing.T) {
+		t.Run(v.Name, func(t *testing.T) {
 			if *rewrite {
 				writeReleased(t, v)
 			}
@@ -63,7 +63,7 @@ func TestFilesOfTheReleasedVersionAreRead(t *testing.T) {
 	testtier.Slow(t)
 	t.Parallel()
 	for _, v := range released.All {
-		t.Run(v.Commit, func(t *testing.T) {
+		t.Run(v.Name, func(t *testing.T) {
 			n := (&cluster{}).addNode(t, t.TempDir(), "n1")
 			var was, is any
 			if err := json.Unmarshal(readReleased(t, v, "project.json"), &was); err != nil {

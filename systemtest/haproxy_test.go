@@ -96,7 +96,7 @@ func (h haproxy) awaitUp(t *testing.T, servers int) {
 	})
 }
 
-// The cluster is created by 95c9a5f, whose manual had operators copy ca.crt for HAProxy, and whose CA allows no intermediate certificates.
+// The cluster is created by 0.2.0, whose manual had operators copy ca.crt for HAProxy, and whose CA allows no intermediate certificates.
 func TestSystemHAProxySurvivesCAReplacements(t *testing.T) {
 	t.Parallel()
 	guide, err := os.ReadFile("../docs/operations/load-balancers.md")

@@ -98,7 +98,7 @@ func installed(t testing.TB, name string) *dockertest.Machine {
 // nextVersion repacks the machine's package as a later version, with a different but equivalent binary.
 func nextVersion(t testing.TB, m *dockertest.Machine) {
 	t.Helper()
-	m.Run(t, `dpkg-deb -R kontiki.deb next; echo >> next/usr/bin/kontiki; sed -i 's/^Version: .*/Version: 1.0.1/' next/DEBIAN/control
+	m.Run(t, `dpkg-deb -R kontiki.deb next; echo >> next/usr/bin/kontiki; sed -i 's/^Version: .*/Version: 1:1.0.1/' next/DEBIAN/control
 dpkg-deb -Znone -b next kontiki.deb; rm -r next`)
 }
 
@@ -144,6 +144,7 @@ systemctl is-enabled kontiki; test "$(systemctl is-system-running)" = running`
 func TestSystemPackageOnCleanDebian(t *testing.T) {
 	t.Parallel()
 	m := installed(t, "n1")
+	has(t, m.Run(t, "dpkg-query -W kontiki"), "\t1:1.0.0")
 	startsNothing(t, m)
 	if out, code := m.Try(t, "su - admin -c 'kontiki init' 2>&1"); code != 2 || !strings.Contains(out, "next: sudo kontiki init") {
 		t.Errorf("without sudo it ends with %d and says %s", code, out)

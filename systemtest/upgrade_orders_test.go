@@ -13,7 +13,7 @@ import (
 // killed instead of stopped, and users and scripts retry failed connections.
 func TestAClusterIsUpdatedInEveryOrder(t *testing.T) {
 	for _, from := range released.All {
-		t.Run(from.Commit, func(t *testing.T) { newRollout(t, from, options{engines: machine}).upgradeInEveryOrder(t) })
+		t.Run(from.Name, func(t *testing.T) { newRollout(t, from, options{engines: machine}).upgradeInEveryOrder(t) })
 	}
 }
 

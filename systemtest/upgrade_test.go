@@ -65,7 +65,7 @@ func newRollout(t *testing.T, from released.Version, o options) *rollout {
 func (r *rollout) replace(t *testing.T, n *node, binary string, between func()) {
 	t.Helper()
 	// The manual asks for this interval while nodes of that version remain; see "Older versions" in upgrade.md.
-	if r.from.Commit == "95c9a5f" && slices.ContainsFunc(r.others(n), func(other *node) bool { return other.binary == r.old }) {
+	if r.from == released.Second && slices.ContainsFunc(r.others(n), func(other *node) bool { return other.binary == r.old }) {
 		time.Sleep(time.Until(r.stopped.Add(10 * time.Second)))
 	}
 	began := time.Now()
@@ -111,7 +111,7 @@ func (r *rollout) works(t *testing.T, when string) {
 func TestSystemRollingUpgradeUnderLoad(t *testing.T) {
 	t.Parallel()
 	for _, from := range released.All {
-		t.Run(from.Commit, func(t *testing.T) {
+		t.Run(from.Name, func(t *testing.T) {
 			t.Parallel()
 			newRollout(t, from, options{}).upgrade(t)
 		})
@@ -171,7 +171,7 @@ func (r *rollout) refusesTheOld(t *testing.T, n *node) {
 type bothVersions struct {
 	*fsm.FSM
 	t       *testing.T
-	commit  string
+	version string
 	old     *released.Machine
 	entries int
 }
@@ -179,7 +179,7 @@ type bothVersions struct {
 // sameLog fails the test unless both versions have the same state after each entry in the log of a stopped node.
 func (r *rollout) sameLog(t *testing.T, n *node, upTo uint64) {
 	t.Helper()
-	b := &bothVersions{FSM: fsm.New(), t: t, commit: r.from.Commit, old: r.from.Replay(t)}
+	b := &bothVersions{FSM: fsm.New(), t: t, version: r.from.Name, old: r.from.Replay(t)}
 	if err := raftlog.Replay(n.data("raft"), upTo, b, nil); err != nil {
 		t.Fatal(err)
 	}
@@ -194,7 +194,7 @@ func (b *bothVersions) Apply(index, term uint64, entry []byte) []fsm.Result {
 	results := b.FSM.Apply(index, term, entry)
 	b.entries++
 	if now, old := b.old.OutcomeOf(b.FSM, fsm.EncodeResults(results)), b.old.Apply(index, term, entry); now != old {
-		b.t.Fatalf("after entry %d this version has\n%+v\nand commit %s\n%+v\nThe entry is %q", index, now, b.commit, old, entry)
+		b.t.Fatalf("after entry %d this version has\n%+v\nand version %s\n%+v\nThe entry is %q", index, now, b.version, old, entry)
 	}
 	return results
 }
@@ -209,7 +209,7 @@ func (b *bothVersions) Restore(r io.Reader) error {
 		return err
 	}
 	if now, old := b.old.OutcomeOf(b.FSM, fsm.EncodeResults(nil)), b.old.Restore(all); now != old {
-		b.t.Fatalf("after a snapshot this version has\n%+v\nand commit %s\n%+v", now, b.commit, old)
+		b.t.Fatalf("after a snapshot this version has\n%+v\nand version %s\n%+v", now, b.version, old)
 	}
 	return nil
 }

@@ -116,7 +116,7 @@ func TestRequestUnsetsProjectFileSettings(t *testing.T) {
 	}
 }
 
-// Programs written for commit 112726b send empty lists for what they leave to the project file.
+// Programs written for version 0.1.0 send empty lists for what they leave to the project file.
 func TestEmptyListKeepsProjectFileSettings(t *testing.T) {
 	tree := treeOf(t, map[string]string{"Dockerfile": "FROM scratch",
 		"kontiki.yaml": "domains: a.example.org\ncommand: [a]\nvolumes: [\"a:/a\"]\nhealth: {type: command, command: [b]}\n"})

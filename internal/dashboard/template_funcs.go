@@ -11,6 +11,7 @@ import (
 
 	"kontiki/api"
 	"kontiki/fsm"
+	"kontiki/internal/base/buildinfo"
 	"kontiki/internal/base/bytesize"
 )
 
@@ -21,8 +22,8 @@ var templateFuncs = template.FuncMap{
 	"clock": func(t fsm.Time) string { return t.Std().Format("15:04:05") },
 	"day":   func(t fsm.Time) string { return t.Std().Format("2 Jan 2006") },
 	"now":   clock, "asset": assetURL,
-	"words": words,
-	"size":  bytesize.Format, "duration": formatDuration, "millis": func(m fsm.Millis) string { return formatDuration(m.Std()) }, "sentence": sentence, "label": labelOf, "summary": summarize, "source": sourceLabel, "number": number,
+	"words": words, "version": buildinfo.Display,
+	"size": bytesize.Format, "duration": formatDuration, "millis": func(m fsm.Millis) string { return formatDuration(m.Std()) }, "sentence": sentence, "label": labelOf, "summary": summarize, "source": sourceLabel, "number": number,
 	"between": func(from, to fsm.Time) string { return formatDuration(time.Duration(to-from) * time.Millisecond) },
 	"roles": func() []string {
 		return []string{"", string(fsm.Viewer), string(fsm.Deployer), string(fsm.Operator), string(fsm.Admin)}

@@ -15,7 +15,7 @@ const levelStatusTimeout = 3 * time.Second
 
 // upgradeProgress returns the progress of a rolling upgrade. statuses holds each peer's status, or nil if the peer did
 // not respond. Such a peer blocks the upgrade, because its version is unknown. A status without a level comes from a
-// node of commit 112726b. The level is due to be raised when Next is non-zero and In is zero.
+// node of version 0.1.0. The level is due to be raised when Next is non-zero and In is zero.
 func upgradeProgress(level fsm.Level, peers []api.Peer, statuses []*cluster.Status, steady time.Duration) api.Upgrade {
 	out := api.Upgrade{Level: level, Newest: level, Nodes: make([]api.UpgradingNode, len(peers))}
 	lowest, shortest := fsm.LevelNewest, steady

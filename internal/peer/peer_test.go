@@ -46,7 +46,7 @@ func TestNodeErrorsKeepTheirCode(t *testing.T) {
 		"an error":               {Call{Method: http.MethodPut, Path: "/take", In: question{"that"}}, errs.Conflict, "ask for this"},
 		"a question too long":    {Call{Method: http.MethodPut, Path: "/take", In: question{strings.Repeat("x", 100)}}, errs.TooLarge, "limit of 100"},
 		"no JSON":                {Call{Method: http.MethodPut, Path: "/take", Body: strings.NewReader("{"), Size: 1}, errs.InvalidJSON, "read the request"},
-		"text of 112726b":        {Call{Path: "/text"}, errs.Unavailable, "the disk is slow"},
+		"text of 0.1.0":          {Call{Path: "/text"}, errs.Unavailable, "the disk is slow"},
 		"a path of a later one":  {Call{Path: "/later?x=1"}, errs.NotFound, "404 Not Found for /later"},
 		"an answer that is none": {Call{Path: "/rubbish"}, errs.Unavailable, "read the response"},
 		"no answer in time":      {Call{Path: "/never", Within: 50 * time.Millisecond}, errs.Unavailable, "is unreachable"},

@@ -121,7 +121,7 @@ func (u *Upgrader) queryCluster(ctx context.Context, p *Plan) error {
 	if p.Cluster != "" && cluster.ID != p.Cluster { // the context points to another cluster
 		return errs.New(errs.IdentityMismatch, "the node belongs to cluster %s, but the current context points to cluster %s", p.Cluster, cluster.ID)
 	}
-	p.Cluster, p.Level = cluster.ID, max(cluster.Upgrade.Level, fsm.Level1) // nodes built from commit 112726b report no level
+	p.Cluster, p.Level = cluster.ID, max(cluster.Upgrade.Level, fsm.Level1) // nodes of version 0.1.0 report no level
 	p.status.ClusterStatus = cluster
 	if m, err := c.Mirror(ctx); err == nil {
 		p.status.Mirror = &m
@@ -208,7 +208,7 @@ func downNodes(cluster api.ClusterStatus, except string) (names []string) {
 	return names
 }
 
-// isUp reports whether a node is reachable and ready. Nodes built from commit 112726b do not report readiness, so they
+// isUp reports whether a node is reachable and ready. Nodes of version 0.1.0 do not report readiness, so they
 // only have to be reachable.
 func isUp(cluster api.ClusterStatus, p api.Peer) bool {
 	i := slices.IndexFunc(cluster.Upgrade.Nodes, func(n api.UpgradingNode) bool { return n.ID == p.ID })

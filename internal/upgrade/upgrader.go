@@ -11,6 +11,7 @@ import (
 
 	"kontiki/client"
 	"kontiki/errs"
+	"kontiki/internal/base/buildinfo"
 	"kontiki/internal/config"
 )
 
@@ -133,7 +134,7 @@ func (u *Upgrader) apply(ctx context.Context, p *Plan, m installation) error {
 		return u.abort(p, m)
 	}
 	if !u.Installed || u.resumed {
-		question := fmt.Sprintf("Replace %s (currently version %s) and restart node %s?", m.binary, p.Installed.Version, p.Node)
+		question := fmt.Sprintf("Replace %s (currently version %s) and restart node %s?", m.binary, buildinfo.Display(p.Installed.Version), p.Node)
 		if u.resumed {
 			question = fmt.Sprintf("An interrupted upgrade has already replaced %s. Restart node %s with it?", m.binary, p.Node)
 		}

@@ -19,13 +19,13 @@ import (
 // public lists the packages that the compatibility promise covers.
 var public = []string{"kontiki/api", "kontiki/client", "kontiki/errs", "kontiki/fsm", "kontiki/inventory", "kontiki/pki"}
 
-// The only incompatible changes since a released version are those listed in testdata/<commit>.txt.
+// The only incompatible changes since a released version are those listed in testdata/<version>.txt.
 func TestPublicPackagesStayCompatible(t *testing.T) {
 	testtier.Slow(t)
 	current := load(t, ".")
 	for _, v := range released.All {
-		t.Run(v.Commit, func(t *testing.T) {
-			file := filepath.Join("testdata", v.Commit+".txt")
+		t.Run(v.Name, func(t *testing.T) {
+			file := filepath.Join("testdata", v.Name+".txt")
 			known, found := readKnown(t, file), incompatible(load(t, v.Source(t)), current)
 			for _, change := range found {
 				if !slices.Contains(known, change) {
@@ -33,7 +33,7 @@ func TestPublicPackagesStayCompatible(t *testing.T) {
 				}
 			}
 			if t.Failed() {
-				t.Logf("Programs written for commit %s must still compile: keep the old declaration, mark it deprecated, and add a new one.", v.Commit)
+				t.Logf("Programs written for version %s must still compile: keep the old declaration, mark it deprecated, and add a new one.", v.Name)
 			}
 			for _, change := range known {
 				if !slices.Contains(found, change) {

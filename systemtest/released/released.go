@@ -19,22 +19,28 @@ import (
 	"syscall"
 	"testing"
 
+	"kontiki/internal/base/buildinfo"
 	"kontiki/internal/base/testtier"
 )
 
 // Version is a released version. Its clusters, scripts, project files and Go programs must keep working.
 type Version struct {
+	Name   string
 	Commit string
 	Level  int // the highest fsm.Level that it supports
 }
 
 // The released versions.
 var (
-	First  = Version{Commit: "112726b", Level: 1}
-	Second = Version{Commit: "95c9a5f", Level: 7}
-	Third  = Version{Commit: "a0a66357", Level: 8}
+	First  = release("0.1.0", 1)
+	Second = release("0.2.0", 7)
+	Third  = release("0.3.0", 8)
 	All    = []Version{First, Second, Third}
 )
+
+func release(name string, level int) Version {
+	return Version{Name: name, Commit: buildinfo.Commits[name], Level: level}
+}
 
 //go:embed replay/main.go
 var replaySource []byte

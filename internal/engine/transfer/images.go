@@ -128,7 +128,7 @@ func (t *Images) fetch(ctx context.Context, node *fsm.Node, reference string) (e
 		timer.Stop()
 		cancel()
 		var text peer.Text
-		// Check the status too, because Kontiki version 112726b sends no error code.
+		// Check the status too, because Kontiki version 0.1.0 sends no error code.
 		if errs.CodeOf(err) == errs.NoEngine || errors.As(err, &text) && text.Status == errs.Status(errs.ImageMissing) {
 			err = errs.New(errs.ImageMissing, "%w", err)
 		}

@@ -1,5 +1,5 @@
 // Command replay applies log entries and reports the outcome of each. It is also built with the state machines of released
-// versions, so it may use only the parts of package fsm that commit 112726b has. Requests and responses are encoded with gob, on
+// versions, so it may use only the parts of package fsm that version 0.1.0 has. Requests and responses are encoded with gob, on
 // standard input and output.
 package main
 

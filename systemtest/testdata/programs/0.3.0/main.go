@@ -1,4 +1,4 @@
-// This program uses the Go API as commit a0a66357 has it, mainly for volumes and services. Do not modernize it. Its arguments
+// This program uses the Go API as version 0.3.0 has it, mainly for volumes and services. Do not modernize it. Its arguments
 // are a project to create and an archive to deploy.
 package main
 

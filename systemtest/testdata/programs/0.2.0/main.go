@@ -1,4 +1,4 @@
-// This program uses the Go API as commit 95c9a5f has it, including every signature that differs from commit 112726b. Do not
+// This program uses the Go API as version 0.2.0 has it, including every signature that differs from version 0.1.0. Do not
 // modernize it. Its arguments are a project to create and an archive to deploy.
 package main
 

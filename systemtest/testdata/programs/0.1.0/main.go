@@ -1,4 +1,4 @@
-// This program uses the Go API as commit 112726b has it, including every name that was deprecated since. Do not modernize it.
+// This program uses the Go API as version 0.1.0 has it, including every name that was deprecated since. Do not modernize it.
 // Its arguments are a project to create and an archive to deploy.
 package main
 
