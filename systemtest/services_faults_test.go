@@ -25,6 +25,7 @@ type ledger struct {
 	*linked
 	project    string
 	variables  map[string]string
+	extra      string // appended to the compose file
 	versions   int    // number of versions created so far
 	version    string // the live version
 	migrations string // what the migrations must have written
@@ -54,7 +55,7 @@ func (l *ledger) files(t *testing.T, version string) map[string][]byte {
 	if err != nil {
 		t.Fatal(err)
 	}
-	return map[string][]byte{"compose.yaml": compose, "version.txt": []byte(version)}
+	return map[string][]byte{"compose.yaml": append(compose, l.extra...), "version.txt": []byte(version)}
 }
 
 // start requests the deployment of a new version through a node. migration replaces the migration's command unless it is "".

@@ -14,12 +14,18 @@ import (
 	"kontiki/systemtest/released"
 )
 
-// This version opens a data directory and a mirror that the latest release wrote, raises the level, and continues the mirror
+// This version opens a data directory and a mirror that a release wrote, raises the level, and continues the mirror
 // without rebuilding it.
-func TestSystemStoredDataOfTheLatestReleaseOpens(t *testing.T) {
+func TestSystemStoredDataOfReleasesOpens(t *testing.T) {
 	t.Parallel()
+	for _, from := range released.All[1:] { // 0.1.0 has no users
+		t.Run(from.Name, func(t *testing.T) { checkStoredData(t, from) })
+	}
+}
+
+func checkStoredData(t *testing.T, from released.Version) {
 	db := postgrestest.Start(t, postgrestest.Options{}).Database(t)
-	c := startCluster(t, 1, options{binary: released.Second.Binary(t), env: func(*node) []string { return []string{"KONTIKI_POSTGRES=" + db.DSN()} }})
+	c := startCluster(t, 1, options{binary: from.Binary(t), env: func(*node) []string { return []string{"KONTIKI_POSTGRES=" + db.DSN()} }})
 	n, f, mirrored := c.nodes[0], &filled{cluster: c}, &mirroredCluster{cluster: c, t: t}
 	first := f.deploy(t, "shop", "one", api.Deploy{}, fsm.StatusActive)
 	f.deploy(t, "shop", "two", api.Deploy{}, fsm.StatusActive)
@@ -32,7 +38,7 @@ func TestSystemStoredDataOfTheLatestReleaseOpens(t *testing.T) {
 	n.start(t)
 	c.awaitReady(t, n)
 	c.serves(t, host("shop"), "/", "two")
-	c.wantLevel(t, fsm.Level(released.Second.Level))
+	c.wantLevel(t, fsm.Level(from.Level))
 	if _, err := c.client(t).FinishUpgrade(t.Context()); err != nil {
 		t.Fatal(err)
 	}
