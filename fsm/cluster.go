@@ -24,5 +24,7 @@ type Cluster struct {
 	Authorities []Authority `json:"authorities,omitempty"`
 	// SSO is nil unless single sign-on is configured.
 	SSO *SSO `json:"sso,omitempty"`
+	// Uptime changes without a new ModifyIndex; see State.Uptime.
+	Uptime Millis `json:"-" cbor:"uptime,omitempty"`
 	Indexes
 }

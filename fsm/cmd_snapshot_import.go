@@ -123,6 +123,7 @@ func (t *tx) importSnapshots(b SnapshotsImport) {
 	}
 	for _, v := range b.Snapshots {
 		v.Project, v.Status, v.Error, v.Copies, v.Damaged, v.Indexes = p.Name, SnapshotComplete, "", nil, nil, Indexes{}
+		v.Uptime = s.Uptime()
 		switch known, other := existing[t.snapshotIdentity(&v)], s.VolumeSnapshot(p.Name, v.Number); {
 		case known != nil:
 			location := cmp.Or(known.S3, v.S3)

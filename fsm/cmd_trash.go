@@ -240,8 +240,9 @@ func applyTrashReport(t *tx, _ Command, b TrashReport) (any, error) {
 		return nil, nil
 	case b.Event == TrashMeasured && !e.Measured:
 		// The data of a node that was down could not be exported, so its retention starts now.
-		e.Size, e.Measured, e.ExpiresAt = max(b.Size, 0), true, max(e.ExpiresAt, t.trashExpiry())
-	case b.Event == TrashExpired && t.now >= e.ExpiresAt:
+		e.Size, e.Measured = max(b.Size, 0), true
+		t.startRetention(&e)
+	case b.Event == TrashExpired && t.state().TrashExpired(old, t.now):
 		e.Purging = true
 	default:
 		return nil, errs.New(errs.StaleReport, "outdated report: trash entry %q has changed", e.ID)

@@ -267,6 +267,7 @@ func applySnapshotReport(t *tx, _ Command, b SnapshotReport) (any, error) {
 				v.Sizes[name] = max(b.Sizes[name], 0)
 			}
 		}
+		v.Uptime = t.state().Uptime()
 		v.TakenAt = v.CreatedAt + min(Time(b.Delay), max(t.now-v.CreatedAt, 0))
 	}
 	put(t, tableVolumeSnapshots, &v, &v.Indexes)

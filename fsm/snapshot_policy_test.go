@@ -34,6 +34,15 @@ func (l snapshotLog) deployWith(spec api.Spec) string {
 // snapshotAfter orders a snapshot and completes it with the given size, that many hours from now.
 func (l snapshotLog) snapshotAfter(hours fsm.Time, order fsm.SnapshotOrder, size int64) {
 	l.t.Helper()
+	for s := l.State(); s.Level() >= fsm.Level9 && s.Uptime() < fsm.Millis(hours*oneHour); s = l.State() {
+		l.Must(l.t, fsm.ClusterUptime{Uptime: min(s.Uptime()+fsm.Longest, fsm.Millis(hours*oneHour))})
+	}
+	l.snapshotWithSkew(hours, order, size)
+}
+
+// snapshotWithSkew orders a snapshot and completes it on a node whose clock is that many hours ahead.
+func (l snapshotLog) snapshotWithSkew(hours fsm.Time, order fsm.SnapshotOrder, size int64) {
+	l.t.Helper()
 	order.Project = "db"
 	l.Must(l.t, order)
 	cmd := fsm.NewCommand(fsm.SnapshotReport{Ref: l.State().VolumeSnapshot("db", l.project().LastSnapshot).Ref(),
@@ -126,6 +135,32 @@ func TestSafetySnapshotsHaveAMinimumAge(t *testing.T) {
 		attempt(49)
 		if n := len(l.State().VolumeSnapshots("db")); n != 5 {
 			t.Errorf("level %d: %d snapshots are left after 49 hours, want 5", level, n)
+		}
+	}
+}
+
+func TestAWrongClockEndsNoMinimumAge(t *testing.T) {
+	const year = 365 * 24
+	for _, skew := range [][3]fsm.Time{{0, 0, year}, {-year, -year, 0}, {0, -year, 0}} {
+		for _, shrinks := range []bool{false, true} {
+			l := newPolicyLog(t, fsm.Level9)
+			l.snapshotAfter(0, fsm.SnapshotOrder{Deployment: l.deployWith(api.Spec{})}, 0)
+			l.Must(t, fsm.ClusterUptime{Uptime: fsm.Longest})
+			l.snapshotWithSkew(skew[0], fsm.SnapshotOrder{Deployment: l.deployWith(api.Spec{})}, 1)
+			size := int64(1)
+			if shrinks {
+				size = 0
+			}
+			l.snapshotWithSkew(skew[1], fsm.SnapshotOrder{Deployment: l.deployWith(api.Spec{})}, size)
+			if shrinks { // only the shrink holds it now
+				l.Must(t, fsm.ClusterUptime{Uptime: fsm.Longest + 72*oneHour})
+			}
+			for range 6 {
+				l.snapshotWithSkew(skew[2]+72, fsm.SnapshotOrder{Deployment: l.deployWith(api.Spec{})}, size)
+			}
+			if s := l.State(); s.VolumeSnapshot("db", 1) != nil || s.VolumeSnapshot("db", 2) == nil {
+				t.Errorf("skew %v, shrinks %t: the oldest snapshot is %d, want 2", skew, shrinks, s.VolumeSnapshots("db")[0].Number)
+			}
 		}
 	}
 }

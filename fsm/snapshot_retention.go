@@ -36,12 +36,13 @@ func (t *tx) pruneSnapshots(p *Project, node string) {
 		}
 		keep := v.Trigger == SnapshotManual || v.Trigger == SnapshotSchedule && !policy.Enabled() || p.Restore.uses(v.Number) || p.Failover.uses(v.Number) || seen[v.Trigger] < keepPerTrigger
 		if v.Restorable() { // only snapshots that can be restored count toward the limits
-			keep = keep || t.level() >= Level9 && v.held(t.now)
+			now := t.retentionTime(v)
+			keep = keep || t.level() >= Level9 && v.held(now)
 			seen[v.Trigger]++
 			for i, promised := range []int{v.Retention.KeepHourly, v.Retention.KeepDaily, v.Retention.KeepWeekly} {
 				x := &periods[i]
 				if at := int64(v.FinishedAt) / int64(x.length); v.Trigger == SnapshotSchedule && at != x.last {
-					keep = keep || x.left > 0 || int64(t.now)/int64(x.length)-at < int64(promised)
+					keep = keep || x.left > 0 || int64(now)/int64(x.length)-at < int64(promised)
 					x.left, x.last = x.left-1, at
 				}
 			}
@@ -60,6 +61,15 @@ func (t *tx) pruneSnapshots(p *Project, node string) {
 			erase(t, tableVolumeSnapshots, v)
 		}
 	}
+}
+
+// retentionTime returns the time to compare with a snapshot's timestamps. From Level9 on, it is no later than the cluster's
+// uptime confirms, so neither a clock that is ahead nor one that was behind makes the snapshot look older than it is.
+func (t *tx) retentionTime(v *VolumeSnapshot) Time {
+	if t.level() < Level9 {
+		return t.now
+	}
+	return min(t.now, v.FinishedAt+Time(t.state().UptimeSince(v.Uptime)))
 }
 
 // held reports whether retention must keep the snapshot, however many newer ones there are. Otherwise, a few attempts at a

@@ -58,7 +58,8 @@ func (t *tx) noteShrinks(v *VolumeSnapshot) {
 		}
 		marked := *previous
 		marked.Shrunk = slices.DeleteFunc(slices.Clone(marked.Shrunk), func(x VolumeShrink) bool { return x.Volume == name })
-		marked.Shrunk = append(marked.Shrunk, VolumeShrink{Volume: name, Size: v.Sizes[name], At: t.now})
+		at := max(t.now, previous.FinishedAt+Time(t.state().UptimeSince(previous.Uptime))) // the node's clock may be behind
+		marked.Shrunk = append(marked.Shrunk, VolumeShrink{Volume: name, Size: v.Sizes[name], At: at})
 		put(t, tableVolumeSnapshots, &marked, &marked.Indexes)
 	}
 }

@@ -34,7 +34,14 @@ type TrashEntry struct {
 	DeletedAt Time  `json:"deleted_at"`
 	ExpiresAt Time  `json:"expires_at"`
 	Purging   bool  `json:"purging,omitempty"` // the node has yet to remove the data
+	// Uptime is the cluster's uptime when the retention began.
+	Uptime Millis `json:"-" cbor:"uptime,omitempty"`
 	Indexes
+}
+
+// TrashExpired reports whether an entry's retention has ended, both by a wall clock and by the cluster's uptime.
+func (s *State) TrashExpired(e *TrashEntry, now Time) bool {
+	return now >= e.ExpiresAt && s.UptimeSince(e.Uptime).Std() >= TrashRetention
 }
 
 // Trash returns the entries of the trash, oldest first.
@@ -88,7 +95,8 @@ func (t *tx) addTrash(e TrashEntry) {
 		return
 	}
 	sum := sha256.Sum256(fmt.Appendf(nil, "%d %s %s %s %d", t.index, e.Project, e.Name, e.Node, e.Generation))
-	e.ID, e.DeletedAt, e.ExpiresAt = hex.EncodeToString(sum[:6]), t.now, t.trashExpiry()
+	e.ID, e.DeletedAt = hex.EncodeToString(sum[:6]), t.now
+	t.startRetention(&e)
 	put(t, tableTrash, &e, &e.Indexes)
 }
 
@@ -197,5 +205,7 @@ func (t *tx) forgetTrashNode(node string) {
 	}
 }
 
-// trashExpiry returns when data that is put in the trash now expires.
-func (t *tx) trashExpiry() Time { return t.now + Time(TrashRetention.Milliseconds()) }
+// startRetention keeps an entry for TrashRetention from now.
+func (t *tx) startRetention(e *TrashEntry) {
+	e.ExpiresAt, e.Uptime = max(e.ExpiresAt, t.now+Time(TrashRetention.Milliseconds())), t.state().Uptime()
+}

@@ -119,9 +119,15 @@ func TestTrashEntryEnds(t *testing.T) {
 
 	expired := TrashReport{ID: ids[0], Event: TrashExpired}
 	m.refuse(errs.StaleReport, expired)
-	late := m.stamp(expired)
-	late.Time = m.state().TrashEntry(ids[0]).ExpiresAt
-	m.send(late)
+	week := Millis(TrashRetention.Milliseconds())
+	for _, uptime := range []Millis{0, week, week + UptimeStep} {
+		m.wantTrash("data@n1/0 cache@n2/0 files@n3/0") // a clock that is ahead expires nothing
+		m.ok(ClusterUptime{Uptime: uptime})
+		m.refuse(errs.StaleReport, expired)
+		late := m.stamp(expired)
+		late.Time = m.state().TrashEntry(ids[0]).ExpiresAt
+		m.send(late)
+	}
 	m.ok(TrashPurge{Project: "blog", ID: ids[1]})
 	m.wantTrash("data@n1/0! cache@n2/0! files@n3/0")
 	m.refuse(errs.Conflict, TrashRestore{Project: "blog", IDs: ids[:1]})

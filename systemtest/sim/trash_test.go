@@ -129,17 +129,14 @@ func (c *client) chooseTrash() (*fsm.TrashEntry, *dockerVolume) {
 	return nil, nil
 }
 
-// expireTrash checks that the trash is intact an hour before its retention ends, and empty afterward. The cluster is shut down
-// in between, which makes the wait free.
+// expireTrash checks that the trash is intact after the clocks have jumped past its retention, and empty once the cluster's
+// uptime has followed.
 func (w *world) expireTrash() {
-	shutDown := func(d time.Duration) {
-		w.stop()
-		time.Sleep(d)
-		w.recover()
-		time.Sleep(10 * time.Second)
-	}
 	entries := w.nodes[0].fsm.State().Trash()
-	shutDown(fsm.TrashRetention - time.Hour)
+	w.stop()
+	time.Sleep(fsm.TrashRetention + time.Hour)
+	w.recover()
+	time.Sleep(10 * time.Second)
 	w.engines.mu.Lock()
 	for _, t := range entries {
 		if v := w.engines.volume(t.Node, t.Name, t.Generation); v != nil { // removeVolume has reported the others
@@ -148,7 +145,7 @@ func (w *world) expireTrash() {
 		}
 	}
 	w.engines.mu.Unlock()
-	shutDown(time.Hour)
+	w.propose(fsm.ClusterUptime{Uptime: fsm.Millis(fsm.TrashRetention.Milliseconds()) + fsm.UptimeStep})
 	w.until(patience, "the trash is empty", func() string {
 		if s := w.nodes[0].fsm.State(); s.Project("shop") == nil || len(s.Trash()) > 0 {
 			return fmt.Sprintf("at index %d, it has %d entries", s.Index, len(s.Trash()))

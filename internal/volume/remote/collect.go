@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"io"
 	"slices"
 	"time"
 
@@ -106,8 +107,8 @@ func (u *Uploader) expireLoop(ctx context.Context) {
 	}
 }
 
-// expire marks the directories of deleted projects, and deletes those that were marked more than keepDeleted ago. It
-// keeps a directory while a restored project has snapshots in it.
+// expire marks the directories of deleted projects, and deletes those that were marked more than keepDeleted ago, by the
+// wall clock and by the cluster's uptime. It keeps a directory while a restored project has snapshots in it.
 func (u *Uploader) expire(ctx context.Context, now time.Time) error {
 	url, err := u.checkGeneration(ctx, true)
 	if url == "" {
@@ -138,11 +139,20 @@ func (u *Uploader) expire(ctx context.Context, now time.Time) error {
 			if marker != nil && (inUse || now.Sub(marker.Modified) <= keepDeleted) {
 				continue
 			}
+			if marker != nil {
+				uptime, err := deletionUptime(ctx, dir)
+				if err != nil {
+					return err
+				}
+				if s.Level() >= fsm.Level9 && s.UptimeSince(uptime).Std() < keepDeleted {
+					continue
+				}
+			}
 			if err := fault.Point("snapshot.s3.expire.before"); err != nil {
 				return err
 			}
 			if marker == nil {
-				err = dir.putBytes(ctx, deletedMarker, []byte(now.UTC().Format(time.RFC3339)+"\n"))
+				err = dir.putBytes(ctx, deletedMarker, fmt.Appendf(nil, "%s\n%d\n", now.UTC().Format(time.RFC3339), s.Uptime()))
 			} else {
 				err = removeProject(ctx, dir)
 			}
@@ -152,6 +162,16 @@ func (u *Uploader) expire(ctx context.Context, now time.Time) error {
 		}
 	}
 	return nil
+}
+
+// deletionUptime returns the cluster's uptime when a directory was marked, or 0 for the marker of an earlier version.
+func deletionUptime(ctx context.Context, dir directory) (uptime fsm.Millis, err error) {
+	err = dir.read(ctx, deletedMarker, func(r io.Reader) error {
+		text, err := io.ReadAll(io.LimitReader(r, 1<<10))
+		_, _ = fmt.Sscan(string(text), new(string), &uptime) // leaves it 0 if there is no second line
+		return err
+	})
+	return uptime, err
 }
 
 // removeProject deletes a project's directory: the catalogs first and the marker last, so that it can be interrupted.

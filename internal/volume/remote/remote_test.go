@@ -371,12 +371,20 @@ func TestARestoredClusterDeletesNothingOfTheFormerOne(t *testing.T) {
 
 func TestADeletedProjectExpiresAfterAWeek(t *testing.T) {
 	c := newCluster(t)
+	c.Must(t, fsm.ClusterLevel{Level: fsm.Level9})
 	c.snapshot("db", "pack")
 	must(t, c.sync("db"))
 	deleted := c.State().Project("db")
 	c.Must(t, fsm.ProjectDelete{Name: "db"})
-	expire := func(after time.Duration) { must(t, c.uploader.expire(t.Context(), time.Now().Add(after))) }
+	expire := func(after time.Duration) {
+		c.Must(t, fsm.ClusterUptime{Uptime: fsm.Millis((keepDeleted + after).Milliseconds())})
+		must(t, c.uploader.expire(t.Context(), time.Now().Add(after)))
+	}
 	expire(0)
+	stored := c.objects("")
+	if must(t, c.uploader.expire(t.Context(), time.Now().Add(2*keepDeleted))); !slices.Equal(c.objects(""), stored) {
+		t.Fatal("a clock that is ahead has deleted the snapshots")
+	}
 	expire(keepDeleted - time.Hour)
 	if imported, err := c.importSnapshots(c.State().Cluster().Generation); err != nil || len(imported.Projects) > 0 {
 		t.Errorf("imported %+v: %v", imported, err)

@@ -53,8 +53,9 @@ func (t *Trash) Run(ctx context.Context) {
 
 // pass does the next step for each of the node's entries. An entry that fails does not hold up the others.
 func (t *Trash) pass(ctx context.Context) (failed error) {
-	for _, e := range t.Replica.State().Trash() {
-		if e.Node != t.Node || e.Measured && !e.Purging && fsm.Now() < e.ExpiresAt {
+	s := t.Replica.State()
+	for _, e := range s.Trash() {
+		if e.Node != t.Node || e.Measured && !e.Purging && !s.TrashExpired(e, fsm.Now()) {
 			continue
 		}
 		// Catch up first, because a Docker volume's name can be used again once its entry is gone.
