@@ -13,6 +13,9 @@ type TrashEntry struct {
 	// ProjectDeleted reports whether the project that had the data has been deleted. Only callers with a role on the whole
 	// cluster have access to such entries.
 	ProjectDeleted bool `json:"project_deleted,omitempty"`
+	// Variables names the variables that the project had when it was deleted, sorted. Restoring the entry also restores those
+	// that the project does not have.
+	Variables []string `json:"variables,omitempty"`
 }
 
 // TrashRestore is a request to make trash entries the volumes of their project again.

@@ -97,8 +97,8 @@ func newProjectDelete(a *app) *cobra.Command {
 	p := &projectDeleteCmd{app: a}
 	c := &cobra.Command{
 		Use: "delete <name>", Short: "Delete a project and all its deployments", Args: cobra.ExactArgs(1),
-		Long: `Deletes a project with its deployments, variables and snapshots. Its volumes are kept in the trash for 7 days; see
-kontiki volume trash. A new project with the same name starts with empty volumes.`,
+		Long: `Deletes a project with its deployments and snapshots. Its volumes are kept in the trash for 7 days, together with its
+variables; see kontiki volume trash. A new project with the same name starts with empty volumes and no variables.`,
 		RunE: func(c *cobra.Command, args []string) error { return p.run(c.Context(), args[0]) },
 	}
 	c.Flags().BoolVar(&p.yes, "yes", false, "skip the confirmation prompt")

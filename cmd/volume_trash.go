@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -39,7 +40,7 @@ func newVolumeTrash(a *app) *cobra.Command {
 		Use: "restore [id]...", Short: "Restore deleted volumes", Args: cobra.ArbitraryArgs,
 		Long: `Makes trash entries the volumes of their project again, on the node that has the data. If the project no longer exists, it
 is created, and its next deployment uses the volumes. If it has volumes of the same names, stop it first; those volumes
-then go to the trash.`,
+then go to the trash. A deleted project's variables are restored too, except those that the project has now.`,
 		Example: "  kontiki volume trash restore --project shop\n  kontiki volume trash restore 3f9a1c07b2e4",
 	}, t.restore)
 	restore.Flags().StringVar(&t.project, "project", "", "restore the volumes that the project with this `name` had when it was last deleted")
@@ -123,6 +124,23 @@ func lastDeletion(entries []api.TrashEntry) []api.TrashEntry {
 	return slices.DeleteFunc(entries, func(e api.TrashEntry) bool { return e.CreateIndex != last })
 }
 
+// trashVariables splits the names of the entries' variables into those that a restore adds to env, and those that env has.
+func trashVariables(entries []api.TrashEntry, env map[string]fsm.Sealed) (restored, kept []string) {
+	var names []string
+	for _, e := range entries {
+		names = append(names, e.Variables...)
+	}
+	slices.Sort(names)
+	for _, name := range slices.Compact(names) {
+		if _, has := env[name]; has {
+			kept = append(kept, name)
+		} else {
+			restored = append(restored, name)
+		}
+	}
+	return restored, kept
+}
+
 func (t *trashCmd) restore(ctx context.Context, c *client.Client, args []string) error {
 	entries, err := t.selected(ctx, c, args)
 	if err != nil {
@@ -154,6 +172,13 @@ func (t *trashCmd) restore(ctx context.Context, c *client.Client, args []string)
 		ids = append(ids, e.ID)
 		t.app.notice("- restore volume %s on %s (%s)", visible(e.Name), e.Node, trashSize(e))
 	}
+	restored, kept := trashVariables(entries, current.Env)
+	if len(restored) > 0 {
+		t.app.notice("- restore the variables %s", visible(strings.Join(restored, ", ")))
+	}
+	if len(kept) > 0 {
+		t.app.notice("- keep the current values of %s; to restore the deleted values instead, first remove them with kontiki env unset", visible(strings.Join(kept, ", ")))
+	}
 	if err := t.app.confirm(t.yes, fmt.Sprintf("Restore these volumes into project %s?", project)); err != nil {
 		return err
 	}
@@ -167,6 +192,9 @@ func (t *trashCmd) restore(ctx context.Context, c *client.Client, args []string)
 	next := "kontiki deploy --project " + project
 	if current.Stopped() {
 		next = "kontiki start " + project
+		if len(restored) > 0 {
+			next += ", and kontiki env apply to use the restored variables"
+		}
 	}
 	t.app.say("Restored %s into project %s.\n  next: %s", count(len(ids), "volume", "volumes"), project, next)
 	return nil

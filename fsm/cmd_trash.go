@@ -209,9 +209,7 @@ func applyTrashPurge(t *tx, _ Command, b TrashPurge) (any, error) {
 	if old == nil || old.Project != b.Project {
 		return nil, TrashEntryNotFound(b.ID)
 	}
-	e := *old
-	e.Purging = true
-	put(t, tableTrash, &e, &e.Indexes)
+	t.purgeTrash(*old)
 	return nil, nil
 }
 
@@ -243,7 +241,8 @@ func applyTrashReport(t *tx, _ Command, b TrashReport) (any, error) {
 		e.Size, e.Measured = max(b.Size, 0), true
 		t.startRetention(&e)
 	case b.Event == TrashExpired && t.state().TrashExpired(old, t.now):
-		e.Purging = true
+		t.purgeTrash(e)
+		return nil, nil
 	default:
 		return nil, errs.New(errs.StaleReport, "outdated report: trash entry %q has changed", e.ID)
 	}

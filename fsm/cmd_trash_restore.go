@@ -8,7 +8,8 @@ import (
 )
 
 // TrashRestore makes trash entries the volumes of the project with their project's name, and creates that project if necessary.
-// No data is copied. The project's current volumes of the same names go to the trash.
+// No data is copied. The project's current volumes of the same names go to the trash. Variables that were deleted with the
+// data are restored too, unless the project has variables of those names.
 type TrashRestore struct {
 	Project string   `cbor:"project"`
 	IDs     []string `cbor:"ids"`
@@ -21,7 +22,28 @@ func init() {
 	registerAt(Level9, true, applyTrashRestore, func(b TrashRestore) string { return b.Project })
 }
 
-func (b TrashRestore) changes(s *State) []string { return s.describeTrash(b.IDs...) }
+func (b TrashRestore) changes(s *State) []string {
+	changes := s.describeTrash(b.IDs...)
+	if names := sortedKeys(b.variables(s)); len(names) > 0 {
+		changes = append(changes, labelled("variables", names))
+	}
+	return changes
+}
+
+// variables returns the entries' variables that the project does not have.
+func (b TrashRestore) variables(s *State) (env map[string]Sealed) {
+	for _, id := range b.IDs {
+		if e := s.TrashEntry(id); e != nil && e.Project == b.Project {
+			env = envOver(e.Env, env)
+		}
+	}
+	if p := s.Project(b.Project); p != nil {
+		for name := range p.Env {
+			delete(env, name)
+		}
+	}
+	return env
+}
 
 // Select returns the entries to restore and the volumes that they replace, or an error if they cannot be restored now.
 func (b TrashRestore) Select(s *State) (entries []*TrashEntry, replaced []VolumeRecord, err error) {
@@ -46,6 +68,9 @@ func (b TrashRestore) Select(s *State) (entries []*TrashEntry, replaced []Volume
 	p := s.Project(b.Project)
 	if p == nil {
 		return entries, nil, nil
+	}
+	if err := checkEnv(envOver(p.Env, b.variables(s)), s.Level()); err != nil {
+		return nil, nil, errs.New(errs.Conflict, "cannot restore the deleted project's variables: %w", err).WithHint("remove unused variables first: kontiki env unset")
 	}
 	replaced = slices.DeleteFunc(slices.Clone(p.Volumes), func(r VolumeRecord) bool { return !slices.Contains(names, r.Name) })
 	if err := p.checkNotRestoring(replaced); err != nil {
@@ -88,13 +113,18 @@ func (s *State) checkSameNode(p *Project, e *TrashEntry, entries []*TrashEntry) 
 	return nil
 }
 
-func applyTrashRestore(t *tx, _ Command, b TrashRestore) (any, error) {
+func applyTrashRestore(t *tx, cmd Command, b TrashRestore) (any, error) {
 	entries, replaced, err := b.Select(t.state())
 	if err != nil {
 		return nil, err
 	}
 	if t.state().Project(b.Project) == nil {
 		if err := t.createProject(ProjectCreate{Name: b.Project}); err != nil {
+			return nil, err
+		}
+	}
+	if env := b.variables(t.state()); len(env) > 0 {
+		if _, err := applyProjectEnv(t, cmd, ProjectEnv{Project: b.Project, Set: env}); err != nil {
 			return nil, err
 		}
 	}

@@ -34,6 +34,8 @@ type TrashEntry struct {
 	DeletedAt Time  `json:"deleted_at"`
 	ExpiresAt Time  `json:"expires_at"`
 	Purging   bool  `json:"purging,omitempty"` // the node has yet to remove the data
+	// Env holds the variables that the project had when it was deleted, because its data may be useless without them.
+	Env map[string]Sealed `json:"-" cbor:"env,omitempty"`
 	// Uptime is the cluster's uptime when the retention began.
 	Uptime Millis `json:"-" cbor:"uptime,omitempty"`
 	Indexes
@@ -126,14 +128,13 @@ func (t *tx) trashVolume(project, name, node, reason string) {
 // UsesTrash reports whether a project's volumes go to the trash when it is deleted. Those of previews are disposable.
 func (s *State) UsesTrash(p *Project) bool { return s.Level() >= Level9 && !IsPreviewName(p.Name) }
 
-// trashProject adds entries for the recorded and stale volumes of a project that is being deleted. The nodes add any other
-// volumes that they find. A preview's entries are purged instead, because the nodes remove all of its volumes.
+// trashProject adds entries for the recorded and stale volumes of a project that is being deleted, and keeps its variables
+// with its entries. The nodes add any other volumes that they find. A preview's entries are purged instead, because the nodes
+// remove all of its volumes.
 func (t *tx) trashProject(p *Project) {
 	if !t.state().UsesTrash(p) {
 		for _, old := range t.state().trashOf(p.Name) {
-			e := *old
-			e.Purging = true
-			put(t, tableTrash, &e, &e.Indexes)
+			t.purgeTrash(*old)
 		}
 		return
 	}
@@ -143,6 +144,18 @@ func (t *tx) trashProject(p *Project) {
 	for _, v := range p.StaleVolumes {
 		t.addTrash(TrashEntry{Project: p.Name, ProjectIndex: p.CreateIndex, Name: v.Name, Node: v.Node, Generation: v.Generation, Reason: "stale volume: " + v.Reason, Purging: v.Deleting})
 	}
+	for _, old := range t.state().trashOf(p.Name) {
+		if e := *old; e.ProjectIndex == p.CreateIndex && !e.Purging {
+			e.Env = p.Env
+			put(t, tableTrash, &e, &e.Indexes)
+		}
+	}
+}
+
+// purgeTrash orders an entry's node to remove its data.
+func (t *tx) purgeTrash(e TrashEntry) {
+	e.Purging, e.Env = true, nil
+	put(t, tableTrash, &e, &e.Indexes)
 }
 
 // avoidTrash makes a new project use other Docker volumes than those of its deleted namesakes.

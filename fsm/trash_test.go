@@ -86,6 +86,31 @@ func TestTrashRestoreCreatesTheProject(t *testing.T) {
 	m.wantVolumeNodes(m.begin(exclusive(2), "n2"), "n2")
 }
 
+func TestTrashKeepsTheVariablesOfADeletedProject(t *testing.T) {
+	m := forTrash(t)
+	m.serve(exclusive(1), "n1")
+	m.ok(ProjectEnv{Project: "blog", Set: map[string]Sealed{"KEY": box("old"), "URL": box("old")}})
+	m.ok(TrashAdd{Project: "blog", Name: "files", Node: "n1", Index: m.index, Reason: "deleted earlier"})
+	m.ok(ProjectDelete{Name: "blog"})
+	m.ok(ProjectCreate{Name: "blog"})
+	m.ok(ProjectEnv{Project: "blog", Set: map[string]Sealed{"URL": box("new")}})
+	ids := m.wantTrash("files@n1/0 data@n1/0")
+	if env := m.state().Project("blog").Env; len(env) != 1 || len(m.state().TrashEntry(ids[0]).Env) != 2 {
+		t.Fatalf("the new project has the variables %v, or the earlier entry has none", names(env))
+	}
+	m.ok(TrashRestore{Project: "blog", IDs: ids[1:]})
+	if env := m.state().Project("blog").Env; !env["KEY"].equal(box("old")) || !env["URL"].equal(box("new")) {
+		t.Errorf("the restored project has the variables %v", env)
+	}
+	m.ok(ProjectDelete{Name: "blog"})
+	if !m.state().TrashEntry(ids[0]).Env["URL"].equal(box("old")) {
+		t.Error("an entry got the variables of a later project")
+	}
+	if m.ok(TrashPurge{Project: "blog", ID: ids[0]}); m.state().TrashEntry(ids[0]).Env != nil {
+		t.Error("a purged entry keeps its variables until its node reports")
+	}
+}
+
 func TestVolumeDelete(t *testing.T) {
 	m := forTrash(t)
 	m.serve(exclusive(1), "n1")

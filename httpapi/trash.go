@@ -4,7 +4,9 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"maps"
 	"net/http"
+	"slices"
 	"time"
 
 	"kontiki/api"
@@ -58,7 +60,7 @@ func replyTrash(c *call, state *fsm.State, project string) error {
 	out := api.Trash{Items: []api.TrashEntry{}}
 	for _, e := range state.Trash() {
 		if (project == "" || e.Project == project) && c.mayAccess(state, e, fsm.Viewer) {
-			out.Items = append(out.Items, api.TrashEntry{TrashEntry: *e, ProjectDeleted: state.ProjectDeleted(e)})
+			out.Items = append(out.Items, api.TrashEntry{TrashEntry: *e, ProjectDeleted: state.ProjectDeleted(e), Variables: slices.Sorted(maps.Keys(e.Env))})
 		}
 	}
 	return c.reply(http.StatusOK, out)

@@ -2,6 +2,7 @@ package httpapi_test
 
 import (
 	"io"
+	"slices"
 	"testing"
 
 	"kontiki/api"
@@ -14,6 +15,7 @@ func TestProjectRightsDoNotReachADeletedNamesake(t *testing.T) {
 	admin := g.client(t, adminSecret, 0)
 	g.must(t, fsm.ProjectCreate{Name: "shop"})
 	g.must(t, fsm.TrashAdd{Project: "shop", Name: "old", Node: "n1", Index: 1 << 40, Reason: "test"})
+	g.must(t, fsm.ProjectEnv{Project: "shop", Set: map[string]fsm.Sealed{"KEY": {Key: "k1", Box: []byte("sealed")}}})
 	g.must(t, fsm.ProjectDelete{Name: "shop"})
 	g.must(t, fsm.ProjectCreate{Name: "shop"})
 	g.must(t, fsm.TrashAdd{Project: "shop", Name: "own", Node: "n1", Index: 1 << 40, Reason: "test"})
@@ -24,7 +26,7 @@ func TestProjectRightsDoNotReachADeletedNamesake(t *testing.T) {
 	operator := g.client(t, token.Secret, 0)
 
 	all, err := admin.Trash(ctx, "")
-	if err != nil || len(all.Items) != 2 || !all.Items[0].ProjectDeleted || all.Items[1].ProjectDeleted {
+	if err != nil || len(all.Items) != 2 || !all.Items[0].ProjectDeleted || all.Items[1].ProjectDeleted || !slices.Equal(all.Items[0].Variables, []string{"KEY"}) {
 		t.Fatalf("an admin sees %+v: %v", all, err)
 	}
 	old, own := all.Items[0].ID, all.Items[1].ID
@@ -38,8 +40,8 @@ func TestProjectRightsDoNotReachADeletedNamesake(t *testing.T) {
 	_, err = operator.ExportTrash(ctx, "shop", old, io.Discard)
 	wantCode(t, err, errs.NotFound)
 
-	if _, err := operator.RestoreTrash(ctx, "shop", own); err != nil {
-		t.Error(err)
+	if _, err := operator.RestoreTrash(ctx, "shop", own); err != nil || len(g.State().Project("shop").Env) > 0 {
+		t.Errorf("the project's operator restores the variables %v: %v", g.State().Project("shop").Env, err)
 	}
 	if volumes, err := admin.RestoreTrash(ctx, "shop", old); err != nil || len(volumes.Items) != 2 {
 		t.Errorf("after both restores, the project has %+v: %v", volumes, err)

@@ -56,6 +56,11 @@ func sealedObjects(s *fsm.State) func(yield func(sealedObject) bool) {
 				return
 			}
 		}
+		for _, e := range s.Trash() {
+			if len(e.Env) > 0 && !yield(sealedObject{"trash:" + e.ID, e.Env, scopeEnv}) {
+				return
+			}
+		}
 		for c := range s.Credentials() {
 			if !yield(single("credential:"+c.Name, scopeCredential(c.Name), c.Secret)) {
 				return

@@ -29,6 +29,25 @@ func TestRotationResealsThePreviewsVariables(t *testing.T) {
 	}
 }
 
+func TestRotationResealsTheVariablesInTheTrash(t *testing.T) {
+	l := newLone(t, true)
+	env, err := l.SealEnv(t.Context(), map[string]string{"KEY": "value"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	l.f.Must(t, fsm.ClusterLevel{Level: fsm.LevelNewest}, fsm.ProjectCreate{Name: "p"}, fsm.ProjectEnv{Project: "p", Set: env},
+		fsm.TrashAdd{Project: "p", Name: "data", Node: "n1", Index: 1 << 40, Reason: "test"}, fsm.ProjectDelete{Name: "p"})
+	r, err := l.Rotate(t.Context(), "root")
+	if err != nil {
+		t.Fatal(err)
+	}
+	l.f.Must(t, fsm.TrashRestore{Project: "p", IDs: []string{l.f.State().Trash()[0].ID}})
+	env = l.f.State().Project("p").Env
+	if got, err := l.Env(t.Context(), env); err != nil || got["KEY"] != "value" || env["KEY"].Key != r.Key {
+		t.Errorf("restored %v, encrypted with %s instead of %s: %v", got, env["KEY"].Key, r.Key, err)
+	}
+}
+
 func TestRotationResealsAllAndRemovesTheOldKey(t *testing.T) {
 	l := newLone(t, true)
 	first := l.currentID()
