@@ -9,46 +9,57 @@ import (
 	"os"
 	"os/exec"
 	"runtime"
+	"slices"
+	"strconv"
 	"syscall"
+	"time"
 )
 
 // runDeterministic runs a Go program deterministically for a seed. The program uses one processor, and its runtime's random
 // numbers are seeded. Nothing depends on real time: garbage collection starts only at 2 GiB, the runtime's preemption
 // thread stays stopped, and the clock is frozen, because a mutex changes its handoff mode after waiters have waited for
-// a millisecond. If the system does not allow this, the program runs normally and why gives the reason.
+// a millisecond. The program must call startupDone. If the system does not allow this, the program runs normally and why
+// gives the reason.
 func runDeterministic(program func() *exec.Cmd, seed uint64) (why, err error) {
 	runtime.LockOSThread() // only the thread that started a traced process may control it
 	defer runtime.UnlockOSThread()
 	cmd := program()
-	cmd.Env = append(cmd.Environ(), "GOMAXPROCS=1", "GOGC=off", "GOMEMLIMIT=2GiB", "GODEBUG=asyncpreemptoff=1")
+	cmd.Env = append(cmd.Env, "GOMAXPROCS=1", "GOGC=off", "GOMEMLIMIT=2GiB", "GODEBUG=asyncpreemptoff=1")
 	cmd.SysProcAttr = &syscall.SysProcAttr{Ptrace: true, Pdeathsig: syscall.SIGKILL}
 	if err := cmd.Start(); err != nil {
 		return err, program().Run()
 	}
-	watch, err := begin(cmd.Process.Pid, seed)
-	if err != nil {
-		return errors.Join(err, cmd.Process.Kill(), cmd.Wait()), program().Run()
+	monitor, why := begin(cmd.Process.Pid, seed)
+	if why == nil {
+		why = serializeStartup(cmd.Process.Pid, monitor)
 	}
-	_, _ = syscall.Wait4(watch, nil, wall, nil) // the process cannot exit until this traced thread is reaped
-	return nil, cmd.Wait()
+	if why != nil {
+		why = errors.Join(why, cmd.Process.Kill())
+	}
+	if monitor != 0 {
+		_, _ = syscall.Wait4(monitor, nil, wall, nil) // the process cannot exit until this traced thread is reaped
+	}
+	if err = cmd.Wait(); why != nil {
+		err = program().Run()
+	}
+	return why, err
 }
 
-// From linux/ptrace.h, linux/wait.h and linux/auxvec.h.
+// From linux/wait.h and linux/auxvec.h.
 const (
-	traceClone  = 0x8        // PTRACE_O_TRACECLONE
 	wall        = 0x40000000 // __WALL: threads too
 	auxvRandom  = 25         // AT_RANDOM
 	auxvLibrary = 33         // AT_SYSINFO_EHDR
 )
 
-// begin resumes a process that is stopped before its first instruction. It returns the runtime's monitor thread, which
-// is the first thread started and is left stopped.
-func begin(pid int, seed uint64) (watch int, err error) {
+// begin runs a process from before its first instruction until it has started the runtime's monitor thread, which is its
+// first. It returns that thread, and leaves both stopped.
+func begin(pid int, seed uint64) (monitor int, err error) {
 	var status syscall.WaitStatus
 	if _, err := syscall.Wait4(pid, &status, 0, nil); err != nil {
 		return 0, err
 	}
-	if err := errors.Join(prepare(pid, seed), syscall.PtraceSetOptions(pid, traceClone)); err != nil {
+	if err := errors.Join(prepare(pid, seed), syscall.PtraceSetOptions(pid, syscall.PTRACE_O_TRACECLONE)); err != nil {
 		return 0, err
 	}
 	for status.Stopped() {
@@ -66,9 +77,54 @@ func begin(pid int, seed uint64) (watch int, err error) {
 			return 0, err
 		}
 		_, err = syscall.Wait4(int(thread), &status, wall, nil)
-		return int(thread), errors.Join(err, syscall.PtraceDetach(pid))
+		return int(thread), err
 	}
-	return 0, errors.New("the program has ended before it began")
+	return 0, errors.New("the program exited before its runtime started")
+}
+
+// startupSignal is ignored by a program that is not traced.
+const startupSignal = syscall.SIGWINCH
+
+// startupDone ends serializeStartup. From here on, all goroutines run on the main thread.
+func startupDone() error { return syscall.Tgkill(os.Getpid(), os.Getpid(), startupSignal) }
+
+// serializeStartup holds the main thread at each system call until the other threads sleep. It releases the process once that
+// calls startupDone or exits.
+//
+// While packages are initialized, the runtime passes its processor between threads, and creates another thread if the previous
+// one is not asleep yet. A thread's stacks are on the heap, so that race would shift all later addresses, and with them the
+// iteration order of maps with pointer keys, such as the children of a context.
+func serializeStartup(pid, monitor int) error {
+	if err := syscall.PtraceSetOptions(pid, syscall.PTRACE_O_TRACEEXIT); err != nil {
+		return err
+	}
+	for {
+		var status syscall.WaitStatus
+		if err := syscall.PtraceSyscall(pid, 0); err != nil {
+			return err
+		}
+		if _, err := syscall.Wait4(pid, &status, 0, nil); err != nil {
+			return err
+		}
+		if status.StopSignal() != syscall.SIGTRAP || status.TrapCause() == syscall.PTRACE_EVENT_EXIT {
+			return syscall.PtraceDetach(pid)
+		}
+		for anyAwake(pid, monitor) {
+			time.Sleep(50 * time.Microsecond) // the kernel has no notification for this
+		}
+	}
+}
+
+// anyAwake reports whether a thread other than the main thread and the monitor can run.
+func anyAwake(pid, monitor int) bool {
+	threads, _ := os.ReadDir(fmt.Sprintf("/proc/%d/task", pid)) // the next ptrace call reports a process that is gone
+	return slices.ContainsFunc(threads, func(thread os.DirEntry) bool {
+		if thread.Name() == strconv.Itoa(pid) || thread.Name() == strconv.Itoa(monitor) {
+			return false
+		}
+		stat, err := os.ReadFile(fmt.Sprintf("/proc/%d/task/%s/stat", pid, thread.Name()))
+		return err == nil && !bytes.Contains(stat, []byte(") S "))
+	})
 }
 
 // prepare overwrites the kernel's random bytes, which seed the Go runtime, with the seed, and freezes the clock.

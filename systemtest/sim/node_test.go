@@ -7,7 +7,6 @@ import (
 	"log/slog"
 	"net/http"
 	"net/url"
-	"os"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -51,10 +50,7 @@ func (n *node) start() {
 	n.net, n.paused = n.w.net.Node(n.id), false
 	n.seam = seam{n.net, n.w.tally}
 	n.disk.begin(n.seam)
-	logger := slog.New(slog.DiscardHandler)
-	if *trace {
-		logger = slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelDebug})).With("on", n.id)
-	}
+	logger := slog.New(slog.NewTextHandler(childLog{}, &slog.HandlerOptions{Level: slog.LevelDebug})).With("on", n.id)
 	c, err := cluster.Open(cluster.Config{NodeID: n.id, ClusterID: "sim", Memory: n.store, Expect: n.known, Network: n.net, Timing: timing,
 		Machine: n.w.book.checker(n.id, n.fsm, n.seam), Snapshots: cluster.Snapshots{Threshold: 100, Trailing: 30, Interval: 5 * time.Second}, Logger: logger})
 	if err != nil {

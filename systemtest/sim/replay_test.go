@@ -6,8 +6,8 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"runtime"
 	"strings"
+	"syscall"
 	"testing"
 	"testing/cryptotest"
 )
@@ -16,8 +16,13 @@ import (
 // remaining randomness comes from the Go runtime: goroutine scheduling, select cases, map iteration order, IDs and Raft
 // timeouts. Each simulation therefore runs in its own process, in which the runtime is seeded too.
 
-// playedIn is the environment variable that names the output directory of such a process.
-const playedIn = "KONTIKI_SIM_PLAYED_IN"
+// inChild is the environment variable that marks such a process. Its working directory is its own.
+const inChild = "KONTIKI_SIM_CHILD"
+
+// childLog writes to the file that such a process inherits for its log.
+type childLog struct{}
+
+func (childLog) Write(b []byte) (int, error) { return syscall.Write(3, b) }
 
 // played is the result of a simulation.
 type played struct {
@@ -30,12 +35,14 @@ type played struct {
 // else in that process.
 func play(t *testing.T, seed uint64, simulation func(t *testing.T, seed uint64) played) played {
 	t.Helper()
-	if dir := os.Getenv(playedIn); dir != "" {
+	if os.Getenv(inChild) != "" {
+		if err := startupDone(); err != nil {
+			t.Fatal(err)
+		}
 		cryptotest.SetGlobalRandom(t, seed)
-		takeNewThread()
 		out, err := json.Marshal(simulation(t, seed))
 		if err == nil {
-			err = os.WriteFile(filepath.Join(dir, "played"), out, 0o600)
+			err = os.WriteFile("played", out, 0o600)
 		}
 		if err != nil {
 			t.Fatal(err)
@@ -46,39 +53,31 @@ func play(t *testing.T, seed uint64, simulation func(t *testing.T, seed uint64) 
 	return runInChild(t, t.Name(), seed)
 }
 
-// takeNewThread locks the process's existing threads to idle goroutines. Each thread has its own random state, and it
-// is not deterministic which of the initial threads runs the test. The next new thread is always the same.
-func takeNewThread() {
-	for range 16 {
-		taken := make(chan struct{})
-		go func() {
-			runtime.LockOSThread()
-			close(taken)
-			select {}
-		}()
-		<-taken
-	}
-}
-
-// runInChild runs the named test's simulation in a child process.
+// runInChild runs the named test's simulation in a child process. The child's arguments and environment depend only on the test
+// and the seed, and it always writes its log, because a single additional allocation can change the run.
 func runInChild(t *testing.T, name string, seed uint64) (p played) {
 	t.Helper()
-	dir, out := t.TempDir(), &strings.Builder{}
-	why, err := runDeterministic(func() *exec.Cmd {
-		cmd := exec.Command(os.Args[0], "-test.run=^"+strings.ReplaceAll(name, "/", "$/^")+"$", "-test.timeout=30m", fmt.Sprint("-seed=", seed),
-			fmt.Sprint("-trace=", *trace))
-		cmd.Env = append(os.Environ(), playedIn+"="+dir)
-		if cmd.Stdout, cmd.Stderr = out, out; *trace {
-			cmd.Stdout, cmd.Stderr = os.Stdout, os.Stderr
+	binary, err := os.Executable()
+	if err != nil {
+		t.Fatal(err)
+	}
+	dir, out, log := t.TempDir(), &strings.Builder{}, os.Stderr
+	if !*trace {
+		if log, err = os.OpenFile(os.DevNull, os.O_WRONLY, 0); err != nil {
+			t.Fatal(err)
 		}
-		return cmd
+		defer log.Close()
+	}
+	why, err := runDeterministic(func() *exec.Cmd {
+		return &exec.Cmd{Path: binary, Dir: dir, Env: []string{inChild + "=1", "GORACE=atexit_sleep_ms=0"}, Stdout: out, Stderr: out, ExtraFiles: []*os.File{log},
+			Args: []string{"sim", "-test.run=^" + strings.ReplaceAll(name, "/", "$/^") + "$", fmt.Sprint("-seed=", seed)}}
 	}, seed)
 	if why != nil {
 		t.Logf("another run of this seed may differ: %v", why)
 	}
 	if err != nil {
 		test, _, _ := strings.Cut(name, "/")
-		t.Fatalf("%v\n%s\nreplay it with: go test ./sim -run '^%s$' -seed %d -trace", err, out, test, seed)
+		t.Fatalf("seed %d: %v\n%s\nreplay it with: go test ./systemtest/sim -run '^%s$' -seed %d -trace", seed, err, out, test, seed)
 	}
 	b, err := os.ReadFile(filepath.Join(dir, "played"))
 	if err == nil {
