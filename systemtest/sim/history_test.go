@@ -275,7 +275,7 @@ func (t *countEvents) wantAll(tt *testing.T) {
 			tt.Errorf("no %s was ever lost", d.name)
 		}
 	}
-	for _, what := range []string{"repairs place", "repairs cleanup", "drains", "nodes drained"} {
+	for _, what := range []string{"repairs place", "repairs cleanup", "drains", "nodes drained", "upgrades"} {
 		if t.n[what] == 0 {
 			tt.Errorf("there were no %s", what)
 		}

@@ -20,6 +20,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"kontiki/fsm"
 	"kontiki/internal/base/testtier"
 )
 
@@ -67,8 +68,10 @@ func simulate(t *testing.T, seed uint64) (p played) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, seed, 3)
 		defer w.stop()
+		w.startBelowNewest(fsm.Level1)
 		w.form()
 		clients := w.startClients()
+		clients.upgradeWithin(time.Minute)
 		w.injectFaults(time.Minute)
 		w.recover()
 		clients.finish()

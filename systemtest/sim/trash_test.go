@@ -36,7 +36,6 @@ func simulateTrash(t *testing.T, seed uint64) (p played) {
 		w.engines = &engines{w: w, containers: map[[2]string]*container{}}
 		defer w.stop()
 		w.form()
-		w.propose(fsm.ClusterLevel{Level: fsm.LevelNewest})
 		all := &clients{w: w, stop: make(chan struct{}), acked: map[string]uint64{}, deployed: map[string]string{}}
 		c := &client{clients: all, name: "client", rng: rand.New(rand.NewPCG(seed, 10))}
 		c.deployShopUntilLive("1")

@@ -18,6 +18,7 @@ type world struct {
 	t     *testing.T
 	seed  uint64
 	rng   *rand.Rand // for the fault schedule; used only by the test's goroutine
+	level fsm.Level  // at which the cluster is formed
 	drawn uint64     // faults drawn so far
 	net   *cluster.MemoryNetwork
 	nodes []*node
@@ -31,7 +32,7 @@ func newWorld(t *testing.T, seed uint64, count int) *world {
 	if seed%5 == 0 {
 		count = 5
 	}
-	w := &world{t: t, seed: seed, rng: rand.New(rand.NewPCG(seed, 1)), net: cluster.NewMemoryNetwork(), book: newBook(t), tally: newTally()}
+	w := &world{t: t, seed: seed, level: fsm.LevelNewest, rng: rand.New(rand.NewPCG(seed, 1)), net: cluster.NewMemoryNetwork(), book: newBook(t), tally: newTally()}
 	for i := range count {
 		id := fmt.Sprintf("n%d", i+1)
 		w.book.disks[id] = newDisk(rand.New(rand.NewPCG(seed, uint64(100+i))))
@@ -66,6 +67,9 @@ func (w *world) form() {
 	}
 	w.propose(fsm.ClusterInit{ID: "sim", Settings: w.settings(), Node: fsm.Node{ID: first.id, ClusterAddr: first.id, Incarnation: first.id},
 		Token: fsm.Token{ID: "t1", Name: "root", Hash: []byte("root")}})
+	if w.level > fsm.Level1 {
+		w.propose(fsm.ClusterLevel{Level: w.level})
+	}
 	for _, n := range w.nodes[1:] {
 		token := strings.Repeat(n.id, 32)
 		w.propose(fsm.JoinTokenCreate{ID: token, ExpiresAt: 1 << 50})
