@@ -138,7 +138,7 @@ func TestOperationsTakeOverWritableSourceFolders(t *testing.T) {
 			t.Errorf("deployment %d mentions the trash: %v", n, logged)
 		}
 	}
-	if err := CheckVolumeName(first.SavedFolders()[0]); err != nil {
+	if err := CheckVolumeName(first.SavedFolders()[0].Volume); err != nil {
 		t.Error(err)
 	}
 	m.ok(ProjectStop{Project: "shop"})

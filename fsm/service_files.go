@@ -4,16 +4,20 @@ import (
 	"cmp"
 	"crypto/sha256"
 	"encoding/hex"
+	"path"
 	"regexp"
 	"slices"
 	"strings"
 )
 
-// WritableFolders returns the container paths of the source folders that the service may store data in; see Mount.MayHoldData.
+// keepsWrites reports whether m is a file or folder of the source whose changes must not be lost.
+func (m Mount) keepsWrites() bool { return m.Type == MountTree && !m.ReadOnly && !m.DiscardWrites }
+
+// WritableFolders returns the container paths of the source folders and single files that the service may store data in.
 func (s Spec) WritableFolders() (paths []string) {
 	if c := s.Container.Compose; c != nil {
 		for _, m := range c.Mounts {
-			if m.MayHoldData {
+			if m.keepsWrites() {
 				paths = append(paths, m.Target)
 			}
 		}
@@ -83,18 +87,25 @@ func (s *State) FilesInUse(project, owner, node string) bool {
 	return false
 }
 
+// SavedFolder says where the changes to a mounted folder or file of the source are saved.
+type SavedFolder struct {
+	Volume string `json:"volume"`
+	File   string `json:"file"` // the name that a single file gets in the volume
+}
+
 // SavedFolders names the volumes in which changes to d's writable source folders are saved for the trash. The keys are
 // indexes of Compose.TreePaths. Previews are disposable, so nothing of theirs is saved.
-func (d *Deployment) SavedFolders() map[int]string {
-	c, names := d.Spec.Container.Compose, map[int]string{}
+func (d *Deployment) SavedFolders() map[int]SavedFolder {
+	c, names := d.Spec.Container.Compose, map[int]SavedFolder{}
 	if c == nil || d.Preview || IsPreviewName(d.Project) {
 		return names
 	}
 	for _, m := range c.Mounts {
-		if m.MayHoldData {
+		if m.keepsWrites() {
 			// A compose file can mount a volume under its own name only if that has at most 48 characters.
 			name, sum := notInVolumeName.ReplaceAllString(strings.ToLower("source/"+d.Service+m.Target), "-"), sha256.Sum256([]byte(d.FilesOwner()+m.Source))
-			names[slices.Index(c.TreePaths(), m.Source)] = strings.TrimSuffix(name[:min(len(name), 39)], "-") + "-" + hex.EncodeToString(sum[:4])
+			names[slices.Index(c.TreePaths(), m.Source)] = SavedFolder{
+				Volume: strings.TrimSuffix(name[:min(len(name), 39)], "-") + "-" + hex.EncodeToString(sum[:4]), File: path.Base(m.Source)}
 		}
 	}
 	return names

@@ -93,6 +93,8 @@ type Mount struct {
 	// MayHoldData marks a writable mount of a source directory, unless the compose file declares that writes to the
 	// directory may be discarded. Such a directory must not be mounted where the image stores data.
 	MayHoldData bool `json:"may_hold_data,omitempty"`
+	// DiscardWrites is set if the compose file declares that writes to a file or directory of the source may be discarded.
+	DiscardWrites bool `json:"discard_writes,omitempty" level:"9,optional"`
 	// UID, GID and Mode apply to MountVariable. Mode 0 means 0444.
 	UID  int    `json:"uid,omitempty"`
 	GID  int    `json:"gid,omitempty"`

@@ -204,6 +204,7 @@ func (c *randomCluster) withCompose(t *testing.T, project string, s fsm.Spec, on
 		Devices: []fsm.Device{{Source: "/dev/a", Target: "/dev/b", Permissions: "r"}}, Files: c.blob.Digest, PreviewTasks: fsm.PreviewTasksSkip,
 		Mounts: []fsm.Mount{{Type: fsm.MountTree, Source: c.word(), Target: "/mnt/tree", ReadOnly: true},
 			{Type: fsm.MountTree, Source: c.word(), Target: "/mnt/uploads", MayHoldData: true},
+			{Type: fsm.MountTree, Source: c.word(), Target: "/mnt/cache", DiscardWrites: true},
 			{Type: fsm.MountVariable, Source: "KEY", Target: "/mnt/key", UID: 1, GID: 2, Mode: 0o400},
 			{Type: fsm.MountDriver, Source: "nfs", Target: "/mnt/nfs", Driver: "local", Options: map[string]string{"type": "nfs"}}}}
 	if s.Container.Compose = compose; oneShot {

@@ -21,7 +21,8 @@ import (
 // fakeEngine is the part of the fake disk that holds images and containers and simulates their sources. The disk's lock
 // guards it.
 type fakeEngine struct {
-	unsavable  []engine.FilesCopy               // unused copies of source files
+	copies     []engine.FilesCopy               // unused copies of source files
+	copied     int                              // number of paths in each of the copies; if 0, saving fails
 	images     map[string]bool                  // IDs the engine has
 	tags       map[string]string                // project/deployment → ID
 	names      map[string]fsm.ImageRef          // references the engine has
@@ -238,13 +239,18 @@ type apps struct{ d *disk }
 
 // UnusedFilesCopies implements Containers.
 func (a apps) UnusedFilesCopies(context.Context, string) (copies []engine.FilesCopy, err error) {
-	a.d.set(func() { copies = a.d.unsavable })
+	a.d.set(func() { copies = a.d.copies })
 	return copies, nil
 }
 
 // SaveFolder implements Containers.
-func (apps) SaveFolder(context.Context, engine.FilesCopy, int) (bool, error) {
-	return false, errs.New(errs.DiskFull, "not enough disk space")
+func (a apps) SaveFolder(_ context.Context, _ engine.FilesCopy, n int, to fsm.SavedFolder) (saved, exists bool, err error) {
+	a.d.set(func() {
+		if exists = n < a.d.copied; a.d.copied == 0 {
+			err = errs.New(errs.DiskFull, "not enough disk space")
+		}
+	})
+	return exists, exists, errors.Join(err, fsm.CheckVolumeName(to.Volume))
 }
 
 // RemoveFilesCopy implements Containers.

@@ -2,6 +2,7 @@ package agent
 
 import (
 	"context"
+	"crypto/sha256"
 	"errors"
 	"fmt"
 	"maps"
@@ -54,24 +55,36 @@ func (a *Agent) releaseCopy(ctx context.Context, c engine.FilesCopy) error {
 	return nil
 }
 
-// trashFolders adds each folder of c that was changed to the trash, as a volume of its own.
+// trashFolders adds each folder or file of c that was changed to the trash, as a volume of its own.
 func (a *Agent) trashFolders(ctx context.Context, c engine.FilesCopy) error {
-	for _, folder := range slices.Sorted(maps.Keys(c.Folders)) {
-		add := fsm.TrashAdd{Project: c.Project, Name: c.Folders[folder], Node: a.cfg.Node, Index: c.Index, Reason: "changes to a folder mounted from the source"}
-		add.Generation = a.cfg.Replica.State().Project(c.Project).VolumeGeneration(add.Name, a.cfg.Node)
-		if err := fault.Point("agent.folder.before"); err != nil {
+	for _, n := range slices.Sorted(maps.Keys(c.Folders)) {
+		if _, err := a.trashFolder(ctx, c, n, c.Folders[n]); err != nil {
 			return err
 		}
-		saved, err := a.cfg.Apps.Containers.SaveFolder(ctx, c, folder)
-		if err == nil && saved {
-			err = a.propose(ctx, add)
-		}
-		if err != nil {
-			return err
-		}
-		if err := fault.Point("agent.folder.after"); err != nil {
+	}
+	// Nothing records the writable paths of a copy that an earlier version created for a deleted project, so save all of them.
+	for n := 0; c.Folders == nil && !fsm.IsPreviewName(c.Project); n++ {
+		sum := sha256.Sum256([]byte(c.Owner))
+		if exists, err := a.trashFolder(ctx, c, n, fsm.SavedFolder{Volume: fmt.Sprintf("source-%x-%d", sum[:4], n), File: "file"}); err != nil || !exists {
 			return err
 		}
 	}
 	return nil
+}
+
+// trashFolder adds the nth folder or file of c to the trash if it was changed, and reports whether c has it.
+func (a *Agent) trashFolder(ctx context.Context, c engine.FilesCopy, n int, to fsm.SavedFolder) (bool, error) {
+	add := fsm.TrashAdd{Project: c.Project, Name: to.Volume, Node: a.cfg.Node, Index: c.Index, Reason: "changes to a file or folder mounted from the source"}
+	add.Generation = a.cfg.Replica.State().Project(c.Project).VolumeGeneration(add.Name, a.cfg.Node)
+	if err := fault.Point("agent.folder.before"); err != nil {
+		return false, err
+	}
+	saved, exists, err := a.cfg.Apps.Containers.SaveFolder(ctx, c, n, to)
+	if err == nil && saved {
+		err = a.propose(ctx, add)
+	}
+	if err != nil {
+		return false, err
+	}
+	return exists, fault.Point("agent.folder.after")
 }

@@ -93,13 +93,26 @@ func TestDeletedProjectKeepsItsVolumesInTheTrash(t *testing.T) {
 	})
 }
 
+func TestDeletedProjectKeepsTheSourceFoldersOfAnEarlierVersion(t *testing.T) {
+	onStage(t, nil, func(s *stage) {
+		s.must(fsm.ClusterLevel{Level: fsm.Level9})
+		s.run(1, withVolume)
+		s.disk.set(func() { s.disk.copies, s.disk.copied = []engine.FilesCopy{{Project: "shop", Owner: id(1)}}, 2 })
+		s.must(fsm.ProjectDelete{Name: "shop"})
+		pass(time.Second)
+		if trash := s.f.State().Trash(); len(trash) != 3 {
+			t.Errorf("the trash has %d entries, want the volume and two folders", len(trash))
+		}
+	})
+}
+
 // A restore waits for the services to stop, and must work on a full disk.
 func TestUnsavedSourceFolderDoesNotBlockAStop(t *testing.T) {
 	onStage(t, nil, func(s *stage) {
 		s.must(fsm.ClusterLevel{Level: fsm.Level9})
 		s.run(1, withVolume)
 		s.disk.set(func() {
-			s.disk.unsavable = []engine.FilesCopy{{Project: "shop", Owner: id(9), Folders: map[int]string{0: "source-web"}}}
+			s.disk.copies = []engine.FilesCopy{{Project: "shop", Owner: id(9), Folders: map[int]fsm.SavedFolder{0: {Volume: "source-web"}}}}
 		})
 		s.must(fsm.ProjectStop{Project: "shop"})
 		pass(2 * time.Second)

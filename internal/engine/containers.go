@@ -36,8 +36,9 @@ type Containers interface {
 	// UnusedFilesCopies lists the project's copies of source files that no container mounts. A copy with writable folders
 	// outlives its container, so that the next container of the same fsm.Deployment.FilesOwner can mount it.
 	UnusedFilesCopies(ctx context.Context, project string) ([]FilesCopy, error)
-	// SaveFolder copies one of c.Folders to the project volume that is named there, if a container has changed the folder.
-	SaveFolder(ctx context.Context, c FilesCopy, folder int) (saved bool, err error)
+	// SaveFolder copies the nth mounted folder or file of c to a project volume, if a container may have changed it. exists is
+	// false if c has no such entry, or was never complete.
+	SaveFolder(ctx context.Context, c FilesCopy, n int, to fsm.SavedFolder) (saved, exists bool, err error)
 	// RemoveFilesCopy removes a copy of source files, with everything that was written to it.
 	RemoveFilesCopy(ctx context.Context, c FilesCopy) error
 	// RemoveImages removes a deployment's unused images: its build results and the deployment's image itself. It calls
@@ -74,9 +75,9 @@ type Volume struct {
 type FilesCopy struct {
 	ID      string
 	Project string
-	Owner   string         // see fsm.Deployment.FilesOwner
-	Index   uint64         // log index at which the deployment was created
-	Folders map[int]string // see fsm.Deployment.SavedFolders; nil, with Index 0, if an earlier version created the copy
+	Owner   string                  // see fsm.Deployment.FilesOwner
+	Index   uint64                  // log index at which the deployment was created
+	Folders map[int]fsm.SavedFolder // see fsm.Deployment.SavedFolders; nil, with Index 0, if an earlier version created the copy
 }
 
 // Output reads the output of applications.

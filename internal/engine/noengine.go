@@ -92,7 +92,9 @@ func (n None) StopContainer(context.Context, string, string, time.Duration) erro
 func (n None) UnusedFilesCopies(context.Context, string) ([]FilesCopy, error) { return nil, n.err() }
 
 // SaveFolder implements Containers.
-func (n None) SaveFolder(context.Context, FilesCopy, int) (bool, error) { return false, n.err() }
+func (n None) SaveFolder(context.Context, FilesCopy, int, fsm.SavedFolder) (bool, bool, error) {
+	return false, false, n.err()
+}
 
 // RemoveFilesCopy implements Containers.
 func (n None) RemoveFilesCopy(context.Context, FilesCopy) error { return n.err() }

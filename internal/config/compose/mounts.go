@@ -173,7 +173,9 @@ func (s *service) mountBind(v types.ServiceVolumeConfig, at origin) {
 func (s *service) mountTree(source string, isDir bool, v types.ServiceVolumeConfig, at origin) {
 	m := fsm.Mount{Type: fsm.MountTree, Source: source, Target: v.Target, ReadOnly: v.ReadOnly}
 	switch {
-	case v.ReadOnly || slices.ContainsFunc(s.settings.DiscardWrites, func(p string) bool { return path.Clean(p) == path.Clean(v.Target) }):
+	case v.ReadOnly:
+	case slices.ContainsFunc(s.settings.DiscardWrites, func(p string) bool { return path.Clean(p) == path.Clean(v.Target) }):
+		m.DiscardWrites = true
 	case isDir && s.isDatastore() && !configPath.MatchString(v.Target):
 		s.fail(at, fsm.DiscardedWritesHint, "data written to %s would be lost on redeploy: the service is a database, and each deployment copies %s from the project's files", v.Target, source)
 	case !isDir && (databaseFile.MatchString(source) || databaseFile.MatchString(v.Target)):

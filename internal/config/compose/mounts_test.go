@@ -5,6 +5,17 @@ import (
 	"testing"
 )
 
+func TestWritesToAMountedFileAreKept(t *testing.T) {
+	app, err := Load(files{"acme.json": "a", "compose.yaml": `services: {s: {image: app, x-kontiki: {discard_writes: [/b]},
+  volumes: ["./acme.json:/a", "./acme.json:/b", "./acme.json:/c:ro"]}}`}.tree(), Options{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if got := fmt.Sprint(app.Services[0].Spec.WritableFolders()); got != "[/a]" {
+		t.Errorf("the writes to %s are kept, want those to /a", got)
+	}
+}
+
 func TestADatabaseCannotWriteToACopyOfTheSource(t *testing.T) {
 	for service, want := range map[string]string{
 		`{image: postgres, volumes: ["./db:/var/lib/postgresql/data"]}`:                               "compose.yaml:1: services.s.volumes: data written to /var/lib/postgresql/data would be lost",

@@ -81,7 +81,7 @@ func checkComposeService(t *testing.T, e *Engine) {
 		s.Container.Port, s.Container.Command, s.Container.Runtime.ReadOnly = 8080, []string{"serve", "${" + password + "}"}, true
 		s.Container.Compose = &fsm.Compose{WorkingDir: "/html", TTY: true, ExtraHosts: []string{"legacy:192.0.2.7"}, CapDrop: []string{"MKNOD"},
 			Sysctls: map[string]string{"net.core.somaxconn": "777"}, Files: "digest", Mounts: []fsm.Mount{
-				{Type: fsm.MountTree, Source: "html", Target: "/html"},
+				{Type: fsm.MountTree, Source: "html", Target: "/html", DiscardWrites: true},
 				{Type: fsm.MountTree, Source: "app.conf", Target: "/etc/app.conf", ReadOnly: true},
 				{Type: fsm.MountVariable, Source: password, Target: "/run/secrets/password", ReadOnly: true, Mode: 0o440, UID: 7},
 				{Type: fsm.MountTmpfs, Target: "/cache", Options: map[string]string{"size": "1m"}},

@@ -12,6 +12,7 @@ import (
 	"strings"
 
 	cerrdefs "github.com/containerd/errdefs"
+	"github.com/docker/docker/api/types/container"
 	"github.com/docker/docker/api/types/mount"
 	"github.com/docker/docker/api/types/volume"
 
@@ -74,16 +75,24 @@ func (e *Engine) filesComplete(ctx context.Context, v *volume.Volume) (complete 
 	if v.Labels[labelModified] == "" {
 		return true, nil
 	}
+	entry, err := e.statFiles(ctx, v, completeEntry)
+	return entry != nil, err
+}
+
+// statFiles describes a top-level entry of a files volume, or returns nil if there is none.
+func (e *Engine) statFiles(ctx context.Context, v *volume.Volume, entry string) (found *container.PathStat, err error) {
 	err = e.withCopier(ctx, v.Labels[labelProject], helperPack, []mount.Mount{wholeFiles(v)}, func(id string) error {
 		return call(ctx, e.limits.call, "inspect the files in volume "+v.Name, func(ctx context.Context) error {
-			_, err := e.api.ContainerStatPath(ctx, id, path.Join(filesMount, completeEntry))
-			if complete = err == nil; cerrdefs.IsNotFound(err) {
+			stat, err := e.api.ContainerStatPath(ctx, id, path.Join(filesMount, entry))
+			if err == nil {
+				found = &stat
+			} else if cerrdefs.IsNotFound(err) {
 				_, err = e.api.ContainerStatPath(ctx, id, filesMount) // fails if it was the container that was not found
 			}
 			return err
 		})
 	})
-	return complete, err
+	return found, err
 }
 
 // UnusedFilesCopies implements engine.Containers.
@@ -102,16 +111,23 @@ func (e *Engine) UnusedFilesCopies(ctx context.Context, project string) (copies 
 }
 
 // SaveFolder implements engine.Containers.
-func (e *Engine) SaveFolder(ctx context.Context, c engine.FilesCopy, folder int) (saved bool, err error) {
+func (e *Engine) SaveFolder(ctx context.Context, c engine.FilesCopy, n int, to fsm.SavedFolder) (saved, exists bool, err error) {
 	v, err := e.lookUpVolume(ctx, c.ID)
 	if err != nil || v == nil {
-		return false, err
+		return false, false, err
 	}
 	if complete, err := e.filesComplete(ctx, v); err != nil || !complete {
-		return false, err
+		return false, false, err
 	}
-	name := c.Folders[folder]
-	mounts := []mount.Mount{wholeFiles(v), {Type: mount.TypeBind, Source: path.Join(v.Mountpoint, treemount.Entry(folder)), Target: path.Join(volumesMount, name), ReadOnly: true}}
+	entry, err := e.statFiles(ctx, v, treemount.Entry(n))
+	if err != nil || entry == nil {
+		return false, false, err
+	}
+	name := to.Volume
+	if !entry.Mode.IsDir() {
+		name = path.Join(name, to.File)
+	}
+	mounts := []mount.Mount{wholeFiles(v), {Type: mount.TypeBind, Source: path.Join(v.Mountpoint, treemount.Entry(n)), Target: path.Join(volumesMount, name), ReadOnly: true}}
 	read := func(use func(io.Reader) error) error {
 		r, w := io.Pipe()
 		done := make(chan struct{})
@@ -130,14 +146,14 @@ func (e *Engine) SaveFolder(ctx context.Context, c engine.FilesCopy, folder int)
 		})
 	}
 	if err != nil || !changed {
-		return false, err
+		return false, true, err
 	}
 	d := &fsm.Deployment{ID: c.Owner, Project: c.Project}
 	d.CreateIndex = c.Index
-	return true, read(func(r io.Reader) error { return e.FillVolumes(ctx, d, []string{name}, r) })
+	return true, true, read(func(r io.Reader) error { return e.FillVolumes(ctx, d, []string{to.Volume}, r) })
 }
 
-// modifiedSince reports whether an entry of a folder in an archive no longer has the modification time that it was written with.
+// modifiedSince reports whether a file, or an entry of a folder, in an archive no longer has the modification time that it was written with.
 // Creating, removing or renaming an entry changes the time of its directory.
 func modifiedSince(r io.Reader, folder string, written int64) (bool, error) {
 	archive := tar.NewReader(r)

@@ -4,6 +4,7 @@ import (
 	"archive/tar"
 	"bytes"
 	"errors"
+	"io"
 	"strings"
 	"testing"
 	"time"
@@ -24,7 +25,7 @@ func TestSystemWritesToASourceFolderOutliveTheContainer(t *testing.T) {
 	d := e.deploy(t, dockertest.Image{Ports: []string{"8080/tcp"}}, func(s *fsm.Spec) {
 		s.Container.Port, s.Container.Command = 8080, []string{"serve"}
 		s.Container.Compose = &fsm.Compose{Files: "digest", Mounts: []fsm.Mount{
-			{Type: fsm.MountTree, Source: "html", Target: "/html", MayHoldData: true}, {Type: fsm.MountTree, Source: "app.conf", Target: "/etc/app.conf", ReadOnly: true}}}
+			{Type: fsm.MountTree, Source: "html", Target: "/html", MayHoldData: true}, {Type: fsm.MountTree, Source: "app.conf", Target: "/etc/app.conf"}}}
 	})
 	run := func(d *fsm.Deployment, request string) {
 		t.Helper()
@@ -40,29 +41,38 @@ func TestSystemWritesToASourceFolderOutliveTheContainer(t *testing.T) {
 	if err != nil || len(copies) != 1 || copies[0].Owner != d.ID {
 		t.Fatalf("the copies are %+v, %v", copies, err)
 	}
-	if saved, err := e.SaveFolder(ctx, copies[0], 1); saved || err != nil {
-		t.Fatalf("saving an unchanged folder returned %v, %v", saved, err)
+	c := copies[0]
+	save := func(n int, wantSaved, wantExists bool) {
+		t.Helper()
+		if saved, exists, err := e.SaveFolder(ctx, c, n, c.Folders[n]); saved != wantSaved || exists != wantExists || err != nil {
+			t.Fatalf("entry %d is saved: %t, exists: %t: %v", n, saved, exists, err)
+		}
 	}
-	run(d, "/write?path=/html/photo") // as after a repair
+	save(0, false, true)
+	save(1, false, true)
+	save(2, false, false)
+	run(d, "/write?path=/html/photo&text=cat") // as after a repair
 	restarted := *d
 	restarted.ID, restarted.FilesOf = fsm.NewID(), d.ID
 	run(&restarted, "/read?path=/html/photo")
+	run(&restarted, "/write?path=/etc/app.conf&text=edited")
 
-	if saved, err := e.SaveFolder(ctx, copies[0], 1); !saved || err != nil {
-		t.Fatalf("saving a changed folder returned %v, %v", saved, err)
-	}
+	save(0, true, true)
+	save(1, true, true)
 	var archive bytes.Buffer
-	name := copies[0].Folders[1]
-	if err := errors.Join(e.RemoveFilesCopy(ctx, copies[0]), e.PackVolumes(ctx, d.Project, []string{name}, &archive)); err != nil {
+	file, folder := c.Folders[0].Volume, c.Folders[1].Volume
+	if err := errors.Join(e.RemoveFilesCopy(ctx, c), e.PackVolumes(ctx, d.Project, []string{file, folder}, &archive)); err != nil {
 		t.Fatal(err)
 	}
-	found := false
-	for r := tar.NewReader(&archive); !found; {
+	want := map[string]string{file + "/app.conf": "edited", folder + "/photo": "cat"}
+	for r := tar.NewReader(&archive); len(want) > 0; {
 		h, err := r.Next()
 		if err != nil {
-			t.Fatalf("the saved folder lacks the new file: %v", err)
+			t.Fatalf("the saved volumes lack %v: %v", want, err)
 		}
-		found = h.Name == name+"/photo"
+		if content, _ := io.ReadAll(r); want[h.Name] == string(content) {
+			delete(want, h.Name)
+		}
 	}
-	e.wantVolumes(t, 1)
+	e.wantVolumes(t, 2)
 }
