@@ -363,6 +363,13 @@ func (s *State) keepOperations(d, c *Deployment) {
 	}
 }
 
+// RollbackKeepsScale reports whether a service of the rollback d can run as many replicas as it has now.
+func (s *State) RollbackKeepsScale(d *Deployment, service string) bool {
+	w, live := s.Workload(d, service), s.ActiveOf(s.Project(d.Project))
+	// A service that had several replicas may share its volumes again; see startRollback.
+	return len(d.Member(service).Replicas) > 0 || w.Spec.Replicas != ReplicasAll && checkScale(w, s.ReplicasOf(live, service)) == nil
+}
+
 // KeepsScale reports whether d, a deployment without Compose services, inherits the replica count that a user set by
 // scaling the live deployment. Only a rollback or a deployment that sets no replica count can inherit it.
 func (s *State) KeepsScale(d *Deployment) bool {

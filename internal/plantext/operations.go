@@ -166,13 +166,28 @@ func earlierOperations(s *fsm.State, live, next *fsm.Deployment) []api.PlanChang
 		} else if w.Edited() && next.RollbackOf == "" {
 			l.add(api.PlanRemove, true, m.Name, "reset the edited settings of service %s to the values in the compose file", m.Name)
 		}
-		if count := replicaCount(s.ReplicasOf(live, m.Name)); m.ScaledFrom > 1 && next.RollbackOf == "" && !s.KeepsEdits(next) {
-			l.add(api.PlanUpdate, true, m.Name, "reset service %s (now %s) to the replica count in the compose file", m.Name, count)
-		} else if m.ScaledFrom > 0 {
-			l.add(api.PlanUpdate, false, m.Name, "keep service %s at %s", m.Name, count)
-		}
+		l.earlierScale(s, next, m, w)
 	}
 	return l
+}
+
+// earlierScale says what next does to the replica count of the live service m, which w runs, if it was scaled.
+func (l *changeList) earlierScale(s *fsm.State, next *fsm.Deployment, m fsm.Member, w *fsm.Deployment) {
+	count, alone := replicaCount(fsm.Replicas(1+len(m.Replicas))), w.Spec
+	alone.Container.Overlap = false
+	switch target := s.Workload(next, m.Name); {
+	case m.ScaledFrom == 0 || next.IsParent() && target == nil:
+	case m.ScaledFrom > 1 && next.RollbackOf == "" && !s.KeepsEdits(next):
+		l.add(api.PlanUpdate, true, m.Name, "reset service %s (now %s) to the replica count in the compose file", m.Name, count)
+	case next.IsParent() && !s.RollbackKeepsScale(next, m.Name):
+		l.add(api.PlanUpdate, true, m.Name, "reset service %s (now %s) to its replica count in deployment #%d, whose settings do not allow scaling it", m.Name, count, target.Number)
+	case !next.IsParent() && m.ScaledFrom == 1 && len(m.Replicas) > 0 && alone.Exclusive():
+		// Earlier versions allowed overlap without a request, and only the build shows whether the file has one.
+		l.add(api.PlanUpdate, !w.OverlapRequested, m.Name, "keep service %s at %s if the compose file sets deploy.update_config.order to start-first; "+
+			"otherwise reset it to the file's replica count, because its replicas share volumes", m.Name, count)
+	default:
+		l.add(api.PlanUpdate, false, m.Name, "keep service %s at %s", m.Name, count)
+	}
 }
 
 // OperationSteps renders the plan of an operation. Its changes already say which containers are replaced.
