@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"path/filepath"
 	"testing"
 	"time"
 
@@ -27,18 +28,25 @@ func bytesRead(t *testing.T, f func()) int64 {
 	return total() - before
 }
 
-// requireTracking skips a test on a file system where every snapshot reads all files.
+// requireTracking puts the volume on a file system that tracks writes. On others, every snapshot reads all files.
 func (f *fixture) requireTracking() {
-	probe, err := os.CreateTemp(f.t.TempDir(), "")
-	must(f.t, err)
-	defer probe.Close()
-	var fs unix.Statfs_t
-	if must(f.t, unix.Fstatfs(int(probe.Fd()), &fs)); !trackWrites(probe) {
-		if fs.Type == unix.EXT4_SUPER_MAGIC {
-			f.t.Fatal("writes are not tracked on ext4")
+	candidates := []string{os.TempDir(), "/var/tmp", os.Getenv("HOME")}
+	for _, parent := range candidates {
+		dir, err := os.MkdirTemp(parent, "kontiki-snapshot-test-")
+		if err != nil {
+			continue
 		}
-		f.t.Skip("the temporary directory's file system does not track writes")
+		f.t.Cleanup(func() { must(f.t, os.RemoveAll(dir)) })
+		probe, err := os.Create(filepath.Join(dir, "probe"))
+		must(f.t, err)
+		tracked := trackWrites(probe)
+		if must(f.t, errors.Join(probe.Close(), os.Remove(probe.Name()))); tracked {
+			f.root = dir
+			must(f.t, os.Mkdir(f.path(""), 0o750))
+			return
+		}
 	}
+	f.t.Fatalf("writes are not tracked in any of %q: set TMPDIR to a directory on ext4, XFS, Btrfs or ZFS", candidates)
 }
 
 func noDownload(context.Context, string) error { return errors.New("no other copy") }
