@@ -101,7 +101,7 @@ var arrows = map[string][]string{
 	"internal/volume/remote":             {"api", "errs", "fsm", "internal/backup/store", "internal/base/backoff", "internal/base/fault", "internal/blob", "internal/secret", "internal/secret/credential", "internal/volume/snapshot", "pki", "internal/volume/remote/layout"},
 	"internal/volume/remote/layout":      {"fsm", "pki"},
 	"internal/backup/project":            {"errs", "fsm", "internal/backup", "internal/base/fault", "internal/secret", "internal/volume/remote", "pki", "internal/volume/remote/layout"},
-	"internal/volume/snapshotter":        {"api", "errs", "fsm", "internal/base/backoff", "internal/base/fault", "internal/blob", "internal/engine", "internal/peer", "internal/secret", "internal/volume/snapshot", "internal/volume/trash"},
+	"internal/volume/snapshotter":        {"api", "errs", "fsm", "internal/base/backoff", "internal/base/fault", "internal/base/lock", "internal/blob", "internal/engine", "internal/peer", "internal/secret", "internal/volume/snapshot", "internal/volume/trash"},
 	"internal/volume/trash":              {"errs", "fsm", "internal/base/backoff", "internal/base/fault", "internal/engine", "internal/peer"},
 	"internal/volume/transfer":           {"errs", "fsm", "internal/base/fault", "internal/blob", "internal/peer", "internal/volume", "inventory"},
 	"internal/backup/create":             {"api", "errs", "fsm", "internal/backup", "internal/backup/schedule", "internal/backup/store", "internal/base/fault", "internal/blob", "internal/reconcile", "internal/secret/credential", "internal/volume", "pki"},

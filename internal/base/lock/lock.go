@@ -31,6 +31,14 @@ func (l *Locks) Exclusive(ctx context.Context, key string, r *Semaphore) (releas
 	return l.take(ctx, key, r, func(holders int) (int, bool) { return heldExclusively, holders == 0 })
 }
 
+// TryExclusive acquires the key's lock exclusively if it is free.
+func (l *Locks) TryExclusive(key string) (release func(), ok bool) {
+	ctx, cancel := context.WithCancel(context.Background())
+	cancel()
+	release, err := l.Exclusive(ctx, key, nil)
+	return release, err == nil
+}
+
 // Shared acquires the key's lock in shared mode, together with a slot in r unless r is nil.
 func (l *Locks) Shared(ctx context.Context, key string, r *Semaphore) (release func(), err error) {
 	return l.take(ctx, key, r, func(holders int) (int, bool) { return holders + 1, holders != heldExclusively })

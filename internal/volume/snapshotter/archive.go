@@ -11,8 +11,11 @@ import (
 // Import stores a tar archive on this node as the data of a project's volume, and calls start with the digest of its root.
 // start must commit an fsm.VolumeImport and wait until this node has applied it; otherwise the data is deleted.
 func (m *Snapshotter) Import(ctx context.Context, project, volume string, strip *int, archive io.Reader, start func(root string) error) error {
-	m.files.RLock()
-	defer m.files.RUnlock()
+	unlock, err := m.files.Shared(ctx, "", nil)
+	if err != nil {
+		return err
+	}
+	defer unlock()
 	defer m.imports.Add(1)
 	key, err := m.key(ctx, project)
 	if err != nil {
@@ -40,8 +43,11 @@ func importRoots(s *fsm.State) (roots []string) {
 
 // Export fetches and verifies a snapshot, and then writes one of its volumes as a tar archive to the writer that open returns.
 func (m *Snapshotter) Export(ctx context.Context, v *fsm.VolumeSnapshot, volume string, sparse bool, open func() io.Writer) error {
-	m.files.RLock()
-	defer m.files.RUnlock()
+	unlock, err := m.files.Shared(ctx, "", nil)
+	if err != nil {
+		return err
+	}
+	defer unlock()
 	key, err := m.key(ctx, v.Project)
 	if err != nil {
 		return err

@@ -43,8 +43,11 @@ func (m *Snapshotter) exportTemporary(ctx context.Context, project string, names
 		defer cancel()
 		_ = m.collect(ctx, &maintenance{}) // maintain tries again, and logs the error
 	}()
-	m.files.RLock()
-	defer m.files.RUnlock()
+	unlock, err := m.files.Shared(ctx, "", nil)
+	if err != nil {
+		return false, err
+	}
+	defer unlock()
 
 	var key snapshot.Key
 	rand.Read(key[:])

@@ -94,7 +94,8 @@ func TestFetchingACopyBlocksGarbageCollection(t *testing.T) {
 	m := &Snapshotter{Node: "n1", Store: store, Replica: fsmtest.New(t, fsm.DefaultSettings(), fsm.Node{ID: "n1", ClusterAddr: "n1:1"}).FSM}
 	locked := false
 	store.Space = func() (int64, int64, error) { // called before each download
-		locked = !m.files.TryLock()
+		_, free := m.files.TryExclusive("")
+		locked = !free
 		return 0, 1 << 40, nil
 	}
 	if err := m.keep(t.Context(), &fsm.VolumeSnapshot{Root: "sha256:" + strings.Repeat("a", 64)}, map[string]bool{}); err == nil || !locked {

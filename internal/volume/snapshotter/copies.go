@@ -80,9 +80,12 @@ func (m *Snapshotter) hasRoot(v *fsm.VolumeSnapshot) bool {
 
 // keep fetches, verifies or repairs this node's copy of a snapshot, and records whether the node has one.
 func (m *Snapshotter) keep(ctx context.Context, v *fsm.VolumeSnapshot, verified map[string]bool) error {
-	m.files.RLock() // a backup collects garbage from another goroutine
-	defer m.files.RUnlock()
-	err := m.fetch(ctx, v, verified)
+	unlock, err := m.files.Shared(ctx, "", nil) // a backup collects garbage from another goroutine
+	if err != nil {
+		return err
+	}
+	defer unlock()
+	err = m.fetch(ctx, v, verified)
 	if ctx.Err() != nil || slices.Contains(v.Copies, m.Node) == (err == nil) {
 		return err
 	}
@@ -147,10 +150,14 @@ func (m *Snapshotter) collect(ctx context.Context, w *maintenance) error {
 		fmt.Fprintln(sum, m.imports.Load(), importRoots(s))
 		return string(sum.Sum(nil)), creating
 	}
-	if now, creating := summary(m.Replica.State()); creating || now == w.collected || !m.files.TryLock() {
+	if now, creating := summary(m.Replica.State()); creating || now == w.collected {
 		return nil
 	}
-	defer m.files.Unlock()
+	unlock, ok := m.files.TryExclusive("")
+	if !ok {
+		return nil
+	}
+	defer unlock()
 	if files, err := m.Store.Blobs.List(); err != nil || len(files) == 0 {
 		w.collected, _ = summary(m.Replica.State())
 		return err

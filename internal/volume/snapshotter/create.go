@@ -31,11 +31,14 @@ func (m *Snapshotter) create(ctx context.Context, v *fsm.VolumeSnapshot) error {
 	if now := m.Replica.State().VolumeSnapshot(v.Project, v.Number); now == nil || now.Status != fsm.SnapshotPending {
 		return nil
 	}
-	m.files.RLock()
-	defer m.files.RUnlock()
+	unlock, err := m.files.Shared(ctx, "", nil)
+	if err != nil {
+		return err
+	}
+	defer unlock()
 	var scanned bool
 	var reportErr error
-	err := retryScan(func() error {
+	err = retryScan(func() error {
 		err := m.scan(ctx, v, seen, func(r fsm.SnapshotReport) { scanned, reportErr = true, m.report(ctx, r) })
 		if scanned { // the snapshot is complete, whatever happens to the helper afterwards
 			return nil

@@ -19,6 +19,7 @@ import (
 	"kontiki/errs"
 	"kontiki/fsm"
 	"kontiki/internal/base/backoff"
+	"kontiki/internal/base/lock"
 	"kontiki/internal/blob"
 	"kontiki/internal/engine"
 	"kontiki/internal/peer"
@@ -57,7 +58,7 @@ type Snapshotter struct {
 	ExportBackup func(ctx context.Context, data fsm.KeptVolumes, names []string, w io.Writer) error
 	Logger       *slog.Logger
 
-	files   sync.RWMutex  // held exclusively during garbage collection
+	files   lock.Locks    // held exclusively during garbage collection
 	stages  sync.Map      // the set of engine.Stage that may exist on this node
 	imports atomic.Uint64 // number of finished uploads and backups, each of which may have left garbage
 }

@@ -92,8 +92,11 @@ func (w *stageWriter) replace(ctx context.Context, v *fsm.VolumeSnapshot) error 
 // read fetches the files of a snapshot that this node lacks, and calls read. Reading authenticates the data, so the files
 // that the node already has are verified and repaired only if read finds damage. It is then called again.
 func (m *Snapshotter) read(ctx context.Context, v *fsm.VolumeSnapshot, read func(snapshot.Key) error) error {
-	m.files.RLock()
-	defer m.files.RUnlock()
+	unlock, err := m.files.Shared(ctx, "", nil)
+	if err != nil {
+		return err
+	}
+	defer unlock()
 	key, err := m.key(ctx, v.Project)
 	if err != nil {
 		return err
