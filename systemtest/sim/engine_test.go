@@ -13,23 +13,29 @@ import (
 	"kontiki/fsm"
 	"kontiki/internal/agent"
 	"kontiki/internal/engine"
+	"kontiki/internal/secret"
 	"kontiki/internal/secret/credential"
+	"kontiki/internal/volume/lease"
 	"kontiki/inventory"
 )
 
 // engines holds the containers and volumes of all nodes, so that it can check what must hold across them.
 type engines struct {
-	w *world
+	w    *world
+	keys *secret.Keyring // of all nodes
+	spec fsm.Spec        // of the shop
 
 	mu         sync.Mutex
 	containers map[[2]string]*container // by node and deployment
 	volumes    []*dockerVolume
+	ledger     *ledger // nil unless the database accepts writes
 }
 
 type container struct {
 	d       *fsm.Deployment
 	mounts  []*dockerVolume
 	stopped bool
+	started time.Time // zero until then
 	taskEnd time.Time // zero unless it is a task
 }
 
@@ -37,15 +43,14 @@ func (c *container) running() bool {
 	return !c.stopped && (c.taskEnd.IsZero() || time.Now().Before(c.taskEnd))
 }
 
+func (c *container) isDatabase() bool { return c.d.Service == "db" }
+
 // nodeEngine is one node's Docker engine, with a registry that has every image. Like the disk, it outlives the process.
 type nodeEngine struct {
 	engine.None
 	*engines
-	n *node
-}
-
-func (e nodeEngine) apps() agent.Apps {
-	return agent.Apps{Sources: composeUploads{uploads{e.n.disk}}, Images: e, Containers: e, Output: e, FindVolumes: e.findVolumes, Builds: 2}
+	n      *node
+	leases *lease.Keeper // set only for the agent
 }
 
 func (e nodeEngine) do(ctx context.Context, effect func() error) error {
@@ -58,35 +63,64 @@ func (e nodeEngine) do(ctx context.Context, effect func() error) error {
 
 func (e nodeEngine) key(name string) [2]string { return [2]string{e.n.id, name} }
 
-// create starts a container, after checking that no migration would run twice.
-func (e nodeEngine) create(d *fsm.Deployment, taskEnd time.Time) {
-	for at, other := range e.containers {
-		if at != e.key(d.ID) && other.running() && other.d.Service == d.Service && d.OneShot && !d.Preview && !other.d.Preview {
-			e.w.t.Errorf("seed %d: service %s of #%d starts on %s while that of #%d runs on %s", e.w.seed, d.Service, d.Number, e.n.id, other.d.Number, at[0])
+// run creates a container unless it exists, and starts it once the node's leases admit it. A task starts only once.
+func (e nodeEngine) run(ctx context.Context, d *fsm.Deployment, task bool) error {
+	var c *container
+	err := e.do(ctx, func() error {
+		if old := e.containers[e.key(d.ID)]; old == nil || old.started.IsZero() || !task && !old.running() {
+			c = &container{d: d, stopped: true, mounts: e.mount(d)}
+			e.containers[e.key(d.ID)] = c
+		}
+		return nil
+	})
+	if err != nil || c == nil {
+		return err
+	}
+	if len(c.mounts) > 0 && e.leases.Active() {
+		if err := e.leases.Admit(ctx, engine.VolumeUser{ID: containerID(d.ID), Project: d.Project, Deployment: d.ID}); err != nil {
+			return err
 		}
 	}
-	e.containers[e.key(d.ID)] = &container{d: d, taskEnd: taskEnd, mounts: e.mount(d)}
+	return e.do(ctx, func() error {
+		if e.containers[e.key(d.ID)] != c {
+			return errs.New(errs.DockerError, "the container was removed")
+		}
+		e.checkAlone(c)
+		if c.stopped, c.started = false, time.Now(); task {
+			c.taskEnd = c.started.Add(2 * time.Second)
+			e.w.tally.count("migrations")
+		}
+		return nil
+	})
+}
+
+// checkAlone checks that a container that starts shares no volume with another instance of its service, and that no migration
+// runs twice.
+func (e nodeEngine) checkAlone(c *container) {
+	d := c.d
+	for at, other := range e.containers {
+		if !other.running() || other.d.Service != d.Service {
+			continue
+		}
+		if d.OneShot && !d.Preview && !other.d.Preview {
+			e.w.t.Errorf("seed %d: service %s of #%d starts on %s while that of #%d runs on %s", e.w.seed, d.Service, d.Number, e.n.id, other.d.Number, at[0])
+		}
+		for _, v := range c.mounts {
+			if slices.Contains(other.mounts, v) {
+				e.w.t.Errorf("seed %d: service %s of #%d and #%d both write to %+v", e.w.seed, d.Service, d.Number, other.d.Number, v)
+			}
+		}
+	}
 }
 
 func containerID(deployment string) string { return digestOf([]byte(deployment))[len("sha256:"):] }
 
 func (e nodeEngine) EnsureContainer(ctx context.Context, d *fsm.Deployment, _ map[string]string) (fsm.Instance, error) {
-	return fsm.Instance{Node: e.n.id, Container: containerID(d.ID)}, e.do(ctx, func() error {
-		if c := e.containers[e.key(d.ID)]; c == nil || !c.running() {
-			e.create(d, time.Time{})
-		}
-		return nil
-	})
+	return fsm.Instance{Node: e.n.id, Container: containerID(d.ID)}, e.run(ctx, d, false)
 }
 
 func (e nodeEngine) StartTask(ctx context.Context, d *fsm.Deployment, _ int, _ map[string]string) error {
-	return e.do(ctx, func() error {
-		if e.containers[e.key(d.ID)] == nil {
-			e.create(d, time.Now().Add(2*time.Second))
-			e.w.tally.count("migrations")
-		}
-		return nil
-	})
+	return e.run(ctx, d, true)
 }
 
 type exitError struct{ error }
@@ -97,7 +131,7 @@ func (e nodeEngine) WaitTask(ctx context.Context, _, deployment string, _ func(s
 	e.mu.Lock()
 	c := e.containers[e.key(deployment)]
 	e.mu.Unlock()
-	if c == nil {
+	if c == nil || c.started.IsZero() {
 		return errs.New(errs.NotFound, "no task was started")
 	}
 	pause(ctx, time.Until(c.taskEnd))
@@ -125,8 +159,13 @@ func (e nodeEngine) StopContainer(ctx context.Context, _, deployment string, _ t
 // remove removes a container, which must not be that of a database that no deployment has tried to replace.
 func (e nodeEngine) remove(deployment string) {
 	c := e.containers[e.key(deployment)]
-	delete(e.containers, e.key(deployment))
-	if c == nil || c.d.Service != "db" || c.stopped {
+	defer delete(e.containers, e.key(deployment))
+	if c == nil || !c.isDatabase() || c.stopped {
+		return
+	}
+	if e.ledger != nil { // it knows which operations may stop the database
+		e.ledger.write()
+		e.ledger.stops++
 		return
 	}
 	s := e.n.fsm.State()

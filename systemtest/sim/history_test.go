@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -20,6 +21,8 @@ import (
 type history struct {
 	t     *testing.T
 	disks map[string]*disk
+	// observe, if set, is called once for each entry, with the commands that took effect.
+	observe atomic.Pointer[func(*fsm.State, []fsm.Kind)]
 
 	mu      sync.Mutex
 	entries map[uint64]string // index → the entry and its results
@@ -29,11 +32,13 @@ type history struct {
 	story   []string // events in order
 }
 
-// logEvent adds a line to the story.
+// logEvent adds a line to the story and the log.
 func (b *history) logEvent(format string, args ...any) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.story = append(b.story, time.Now().Format("04:05.000000000 ")+fmt.Sprintf(format, args...))
+	line := time.Now().Format("04:05.000000000 ") + fmt.Sprintf(format, args...)
+	b.story = append(b.story, line)
+	fmt.Fprintln(childLog{}, line)
 }
 
 func newBook(t *testing.T) *history {
@@ -74,15 +79,18 @@ func (w *checker) Restore(r io.Reader) error {
 func (w *checker) Apply(index, term uint64, entry []byte) []fsm.Result {
 	_ = w.process.hold("entry") // a killed process finishes applying, but nothing observes the result
 	results := w.FSM.Apply(index, term, entry)
-	w.b.note(w.node, index, entry, results)
+	applied := w.b.note(w.node, index, entry, results)
 	if index%16 == 0 {
 		w.b.same(w.b.hashes, w.node, index, hashOf(w.FSM))
 	}
 	w.checkTransition()
 	if w.b.leading(index) {
-		w.b.logEvent("%s applies entry %d of term %d: %x", w.node, index, term, sha256.Sum256(entry))
+		w.b.logEvent("%s applies entry %d of term %d: %v %x", w.node, index, term, applied, sha256.Sum256(entry))
 		w.serving()
 		w.fenced(index, term, entry, results)
+		if observe := w.b.observe.Load(); observe != nil {
+			(*observe)(w.State(), applied)
+		}
 	}
 	return results
 }
@@ -114,7 +122,9 @@ func (w *checker) serving() {
 		if d.IsChild() && !s.ActiveOf(s.Project(d.Project)).Includes(d) {
 			w.b.t.Errorf("at index %d service %s of #%d is active without its deployment", s.Index, d.Service, d.Number)
 		}
-		if len(d.Instances) == 0 && !d.Stopped {
+		// Once its volumes are reassigned, a service has no instance until it starts on their new node.
+		reassigned := d.HasVolumes() && len(s.Project(d.Project).VolumeGenerations) > 0
+		if len(d.Instances) == 0 && !d.Stopped && !reassigned {
 			w.b.t.Errorf("at index %d nobody serves %s, the active deployment of %s", s.Index, d.ID, d.Project)
 		}
 		for _, i := range d.Instances {
@@ -151,12 +161,13 @@ func (w *checker) fenced(index, term uint64, entry []byte, results []fsm.Result)
 
 func hashOf(f *fsm.FSM) string { return f.Snapshot().(*fsm.Snapshot).Hash() }
 
-func (b *history) note(node string, index uint64, entry []byte, results []fsm.Result) {
+// note records an entry, and returns the commands that took effect, unless another node has applied it before.
+func (b *history) note(node string, index uint64, entry []byte, results []fsm.Result) (applied []fsm.Kind) {
 	b.same(b.entries, node, index, string(entry)+"\x00"+string(fsm.EncodeResults(results)))
 	commands, err := fsm.DecodeEntry(entry)
 	if err != nil || len(commands) != len(results) {
 		b.t.Errorf("entry %d: %d commands, %d results: %v", index, len(commands), len(results), err)
-		return
+		return nil
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -164,8 +175,10 @@ func (b *history) note(node string, index uint64, entry []byte, results []fsm.Re
 		cmd, err := fsm.DecodeCommand(commands[i])
 		if err == nil && r.Err == nil && !r.Replayed && !slices.Contains(b.applied[cmd.ID], index) {
 			b.applied[cmd.ID] = append(b.applied[cmd.ID], index)
+			applied = append(applied, cmd.Kind)
 		}
 	}
+	return applied
 }
 
 // same reports an error if two nodes disagree at one index.

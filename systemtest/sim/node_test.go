@@ -15,17 +15,17 @@ import (
 	"kontiki/fsm"
 	"kontiki/internal/agent"
 	"kontiki/internal/reconcile"
-	"kontiki/internal/volume/trash"
 	"kontiki/inventory"
 )
 
 // node is a simulated node. store and disk survive a kill -9; the other fields belong to the process.
 type node struct {
-	w     *world
-	id    string
-	store *cluster.MemoryStore
-	disk  *disk
-	known bool // it has had state before
+	w       *world
+	id      string
+	store   *cluster.MemoryStore
+	disk    *disk
+	machine *machine // nil unless the node runs containers
+	known   bool     // it has had state before
 
 	paused bool      // used only by the fault schedule
 	gone   time.Time // do not restart before this time
@@ -67,7 +67,7 @@ func (n *node) start() {
 	server := &http.Server{Handler: mux}
 	apps := n.disk.apps()
 	if n.w.engines != nil {
-		apps = nodeEngine{engines: n.w.engines, n: n}.apps()
+		apps = n.startEngine(ctx, mux, logger)
 	}
 	n.agent = agent.New(agent.Config{Node: n.id, Replica: n.fsm, Proposer: proposer{c, n.seam, "report"}, Blobs: blobs, Sites: n.disk, SiteServers: n.disk, Prober: n.disk, Logs: n.disk,
 		Inspector: n.disk, Apps: apps, Logger: logger, Heartbeat: 5 * time.Second})
@@ -76,26 +76,8 @@ func (n *node) start() {
 	n.wg.Go(func() { _ = c.Run(ctx, n.lead(c, logger)) }) // ends with ctx
 	a := n.agent
 	n.wg.Go(func() { n.work(ctx, c, n.fsm, a) })
-	if n.w.engines != nil {
-		t := n.trash(logger)
-		n.wg.Go(func() { t.Run(ctx) })
-	}
 	n.wg.Go(func() { n.introduce(ctx, proposer{c, n.seam, "report"}) })
 	n.up.Store(true)
-}
-
-// trash returns the node's part of the volume trash.
-func (n *node) trash(logger *slog.Logger) *trash.Trash {
-	c, f := n.cluster, n.fsm
-	catchUp := func(ctx context.Context) error {
-		index, err := c.ReadIndex(ctx)
-		if err != nil {
-			return err
-		}
-		return f.Wait(ctx, index)
-	}
-	return &trash.Trash{Node: n.id, Replica: f, CatchUp: catchUp, Propose: proposer{c, n.seam, "report"}.Propose,
-		Engine: nodeEngine{engines: n.w.engines, n: n}, Logger: logger}
 }
 
 // work starts the agent once the node has applied all previously committed entries.

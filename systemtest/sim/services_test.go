@@ -56,9 +56,8 @@ func TestSimulationOfServices(t *testing.T) {
 func simulateServices(t *testing.T, seed uint64) (p played) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, seed, 3)
-		w.engines = &engines{w: w, containers: map[[2]string]*container{}}
 		defer w.stop()
-		w.form()
+		w.formWithEngines()
 		all := &clients{w: w, stop: make(chan struct{}), acked: map[string]uint64{}, deployed: map[string]string{}}
 		c := &client{clients: all, name: "client", rng: rand.New(rand.NewPCG(seed, 10))}
 		c.deployShopUntilLive("1")
@@ -119,7 +118,7 @@ func (c *client) deployShop(app, db string, preview bool) string {
 		ctx, cancel := context.WithTimeout(context.Background(), 4*time.Second)
 		defer cancel()
 		held, err := (&blobs{n: n, client: n.net.Client()}).Put(ctx, bytes.NewReader([]byte(app+db)))
-		return fsm.DeploymentCreate{ID: fsm.NewID(), Project: "shop", Create: true, Preview: preview, Spec: fsm.DefaultSpec(), Nodes: held.Nodes, ClusterWide: true,
+		return fsm.DeploymentCreate{ID: fsm.NewID(), Project: "shop", Create: true, Preview: preview, Spec: c.w.engines.spec, Nodes: held.Nodes, ClusterWide: true,
 			Source: fsm.Source{Type: fsm.SourceUpload, Digest: held.Digest, Size: held.Size, Format: "tar", Label: app + " " + db}}, err
 	})
 	var created fsm.DeploymentCreated

@@ -1,7 +1,8 @@
 // Package sim runs whole clusters in one process, in virtual time. It uses the real Raft group, state machines,
 // reconciler and agents, with an in-memory network and disks. A seed determines a schedule of writes and faults: nodes
 // are killed and restarted, paused and resumed, isolated, partitioned in one or both directions, and drained. Once all
-// faults have ended, the design's invariants must hold. Other simulations remove nodes until one is left.
+// faults have ended, the design's invariants must hold. Other simulations remove nodes until one is left, or run
+// services and their volumes, with the real snapshotter, leases and trash.
 //
 // Each simulation runs in a testing/synctest bubble, so minutes pass in under a second. A seed reproduces its run; see
 // play.
@@ -87,18 +88,27 @@ func simulate(t *testing.T, seed uint64) (p played) {
 // Running a seed again reproduces the same run.
 func TestASeedReplaysItsRun(t *testing.T) {
 	testtier.Slow(t)
-	first, again := runInChild(t, "TestSimulation/seeds/1", 1), runInChild(t, "TestSimulation/seeds/1", 1)
+	first := replay(t, "TestSimulation/seeds/1")
+	if other := runInChild(t, "TestSimulation/seeds/2", 2); slices.Equal(other.schedule(), first.schedule()) {
+		t.Error("another seed has the same schedule")
+	}
+	if *seeds >= 40 { // this one uses real files, and takes too long with the race detector
+		replay(t, "TestSimulationOfVolumeData/seeds/1")
+	}
+}
+
+// replay runs seed 1 of a simulation twice, and compares the runs.
+func replay(t *testing.T, name string) played {
+	first, again := runInChild(t, name, 1), runInChild(t, name, 1)
 	one, two := first.Story, again.Story
 	if !first.exact || !again.exact {
 		one, two = first.schedule(), again.schedule()
 	}
 	if len(first.schedule()) < 20 {
-		t.Errorf("the schedule is %q", first.schedule())
+		t.Errorf("the schedule of %s is %q", name, first.schedule())
 	}
 	if diff := cmp.Diff(one, two); diff != "" {
-		t.Error(diff)
+		t.Errorf("%s: %s", name, diff)
 	}
-	if other := runInChild(t, "TestSimulation/seeds/2", 2); slices.Equal(other.schedule(), first.schedule()) {
-		t.Error("another seed has the same schedule")
-	}
+	return first
 }

@@ -33,9 +33,8 @@ func TestSimulationOfTheTrash(t *testing.T) {
 func simulateTrash(t *testing.T, seed uint64) (p played) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, seed, 3)
-		w.engines = &engines{w: w, containers: map[[2]string]*container{}}
 		defer w.stop()
-		w.form()
+		w.formWithEngines()
 		all := &clients{w: w, stop: make(chan struct{}), acked: map[string]uint64{}, deployed: map[string]string{}}
 		c := &client{clients: all, name: "client", rng: rand.New(rand.NewPCG(seed, 10))}
 		c.deployShopUntilLive("1")

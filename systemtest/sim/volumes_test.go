@@ -18,6 +18,8 @@ const emptyVolume = "empty"
 type dockerVolume struct {
 	engine.Volume
 	node, id  string
+	content   int  // see ledger
+	mounted   bool // at some time
 	restored  bool // later projects of the same name may mount it
 	purgeable bool
 }
@@ -36,37 +38,47 @@ func (e *engines) volume(node, name string, generation uint64) *dockerVolume {
 	return nil
 }
 
-// mount returns the volumes of a new container, and creates those that are missing. It checks that the container gets no data
-// of a deleted project, and shares no volume with another instance of its service.
+// ensureVolume returns the current generation of a volume, and creates it for d if it is missing.
+func (e nodeEngine) ensureVolume(d *fsm.Deployment, name string) *dockerVolume {
+	generation := e.n.fsm.State().Project(d.Project).VolumeGeneration(name, e.n.id)
+	v := e.volume(e.n.id, name, generation)
+	if v == nil {
+		v = &dockerVolume{Volume: engine.Volume{Project: d.Project, Deployment: d.ID, Index: d.CreateIndex, Name: name, Generation: generation},
+			node: e.n.id, id: fsm.NewID()}
+		e.volumes = append(e.volumes, v)
+	}
+	return v
+}
+
+// mount returns the volumes of a new container. It checks that the container gets no data of a deleted project.
 func (e nodeEngine) mount(d *fsm.Deployment) (mounts []*dockerVolume) {
 	p := e.n.fsm.State().Project(d.Project)
 	for _, m := range d.Spec.Container.Volumes {
-		generation := p.VolumeGeneration(m.Name, e.n.id)
-		v := e.volume(e.n.id, m.Name, generation)
-		if v == nil {
-			v = &dockerVolume{Volume: engine.Volume{Project: d.Project, Deployment: d.ID, Index: d.CreateIndex, Name: m.Name, Generation: generation},
-				node: e.n.id, id: fsm.NewID()}
-			e.volumes = append(e.volumes, v)
-		}
+		v := e.ensureVolume(d, m.Name)
 		if p != nil && d.CreateIndex >= p.CreateIndex && v.Index < p.CreateIndex && v.hasData() && !v.restored {
 			e.w.t.Errorf("seed %d: service %s of #%d mounts a volume of a deleted project: %+v", e.w.seed, d.Service, d.Number, v)
 		}
-		for _, other := range e.containers {
-			if other.running() && other.d.Service == d.Service && slices.Contains(other.mounts, v) {
-				e.w.t.Errorf("seed %d: service %s of #%d and #%d both write to %+v", e.w.seed, d.Service, d.Number, other.d.Number, v)
-			}
-		}
+		v.mounted = true
 		mounts = append(mounts, v)
 	}
 	return mounts
 }
 
+// isDiscardedCopy reports whether the volume was written by a move, restore or failover that did not complete.
+func (e nodeEngine) isDiscardedCopy(v *dockerVolume) bool {
+	p := e.n.fsm.State().Project(v.Project)
+	return !v.mounted && p != nil && slices.ContainsFunc(p.StaleVolumes, func(s fsm.StaleVolume) bool {
+		return s.Deleting && s.Name == v.Name && s.Node == v.node && s.Generation == v.Generation
+	})
+}
+
 // removeVolume checks that the volume's data may be lost. Like Docker, it refuses to remove a volume that a container mounts.
 func (e nodeEngine) removeVolume(v *dockerVolume) error {
-	if v.hasData() && !v.purgeable {
+	switch s := e.n.fsm.State(); {
+	case e.isDiscardedCopy(v):
+	case v.hasData() && !v.purgeable:
 		e.w.t.Errorf("seed %d: a volume with data is removed before it was purged or has expired: %+v", e.w.seed, v)
-	}
-	if e.n.fsm.State().TrashEntryOf(v.Project, v.Name, v.node, v.Generation) == nil && e.n.fsm.State().HasVolumeData(v.Project, v.Name, v.node, v.Generation) {
+	case s.TrashEntryOf(v.Project, v.Name, v.node, v.Generation) == nil && s.HasVolumeData(v.Project, v.Name, v.node, v.Generation):
 		e.w.t.Errorf("seed %d: a recorded volume is removed: %+v", e.w.seed, v)
 	}
 	for _, c := range e.containers {
@@ -114,7 +126,7 @@ func (e nodeEngine) MeasureVolume(ctx context.Context, ref engine.VolumeRef) (u 
 	return u, err
 }
 
-func (e nodeEngine) findVolumes(ctx context.Context, project string, names []string) (all []fsm.FoundVolume, err error) {
+func (e nodeEngine) FindVolumes(ctx context.Context, project string, names []string) (all []fsm.FoundVolume, err error) {
 	err = e.do(ctx, func() error {
 		for _, name := range names {
 			found := fsm.FoundVolume{Name: name, Generation: e.n.fsm.State().Project(project).VolumeGeneration(name, e.n.id)}

@@ -126,7 +126,9 @@ func (w *world) fatalf(format string, args ...any) {
 
 func (w *world) stop() {
 	for _, n := range w.nodes {
-		n.kill()
+		if n.kill(); n.machine != nil {
+			n.machine.watchdog.Stop(false)
+		}
 	}
 }
 
@@ -154,7 +156,7 @@ var faults = []struct {
 		return n != nil
 	}},
 	{"start", 7, func(w *world) bool {
-		n := w.choose(func(n *node) bool { return !n.running() && !time.Now().Before(n.gone) })
+		n := w.choose(func(n *node) bool { return !n.running() && n.hasPower() && !time.Now().Before(n.gone) })
 		if n != nil {
 			n.start()
 		}

@@ -33,6 +33,8 @@ type Config struct {
 	Propose func(ctx context.Context, cmd fsm.Command) (fsm.Result, error)
 	Engine  engine.Leases
 	Logger  *slog.Logger
+	// Memory, if set, replaces the watchdog in a container. Engine must start and stop it.
+	Memory *MemoryWatchdog
 }
 
 const (
@@ -59,6 +61,9 @@ type Keeper struct {
 // NewKeeper returns a Keeper that continues with the leases of the node's previous process.
 func NewKeeper(cfg Config) *Keeper {
 	k := &Keeper{cfg: cfg, sync: syncAny, guarded: map[string]bool{}}
+	if cfg.Memory != nil {
+		k.sync = cfg.Memory.sync
+	}
 	stored, err := readGrants(cfg.Dir)
 	if err != nil {
 		cfg.Logger.Warn("treating this node's failover leases as expired", "error", err)
