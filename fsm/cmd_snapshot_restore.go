@@ -153,6 +153,7 @@ func (t *tx) startRestore(project string, r Restore, v *VolumeSnapshot, to strin
 		return err
 	}
 	r.Phase, r.CreatedAt = RestoreVerifying, t.now
+	t.preemptRecovery(project)
 	t.putRestore(project, r)
 	return nil
 }
@@ -179,7 +180,7 @@ func (s *State) planRestore(project string, r *Restore, v *VolumeSnapshot, to st
 	if err != nil {
 		return err
 	}
-	if old := p.Restore; old.Active() { // a restore that keeps failing can be replaced by one that overwrites the same volumes
+	if old := p.Restore; s.RestoreBlocks(p) { // a restore that keeps failing can be replaced by one that overwrites the same volumes
 		if old.Error == "" || old.Node != r.Node || old.Owner != r.Owner || slices.ContainsFunc(old.Targets(), func(n string) bool { return !slices.Contains(r.Targets(), n) }) {
 			return p.checkNoRestore()
 		}
@@ -212,6 +213,11 @@ func applyRestoreCancel(t *tx, cmd Command, b RestoreCancel) (any, error) {
 		return nil, errs.New(errs.Conflict, "the restore cannot be canceled, because it is already replacing the data").
 			WithHint("wait for the restore to finish. To undo it, restore the snapshot of the previous data; see: kontiki volume snapshots %s", p.Name)
 	}
+	t.cancelRestore(cmd, p)
+	return nil, nil
+}
+
+func (t *tx) cancelRestore(cmd Command, p *Project) {
 	r := *p.Restore
 	if v := t.state().VolumeSnapshot(p.Name, r.Previous); v != nil && v.Status == SnapshotPending {
 		erase(t, tableVolumeSnapshots, v)
@@ -222,7 +228,6 @@ func applyRestoreCancel(t *tx, cmd Command, b RestoreCancel) (any, error) {
 	}
 	r.Phase, r.Error, r.Incomplete = RestoreCanceled, "", false
 	t.endRestore(cmd, p.Name, r)
-	return nil, nil
 }
 
 func applyRestoreReport(t *tx, cmd Command, b RestoreReport) (any, error) {
@@ -253,8 +258,11 @@ func applyRestoreReport(t *tx, cmd Command, b RestoreReport) (any, error) {
 			return nil, err
 		}
 	case r.Phase == RestoreStopping && len(b.Existing) > 0 && !r.Incomplete && r.Preview == 0:
-		r.Previous = t.addSnapshot(VolumeSnapshot{Project: p.Name, Node: r.Worker(), Volumes: b.Existing, Trigger: SnapshotRestore, MaxPause: maxSnapshotPause})
-		r.Phase = RestoreSnapshotting
+		v := VolumeSnapshot{Project: p.Name, Node: r.Worker(), Volumes: b.Existing, Trigger: SnapshotRestore, MaxPause: maxSnapshotPause}
+		if r.Recovery { // what is in the place of a missing volume is not its data, even if the recovery never completes
+			v.Discarded = slices.Sorted(slices.Values(b.Existing))
+		}
+		r.Phase, r.Previous = RestoreSnapshotting, t.addSnapshot(v)
 	case r.Phase == RestoreSnapshotting && s.VolumeSnapshot(p.Name, r.Previous).Status != SnapshotComplete && t.level() < Level9:
 		r.Phase, r.Error = RestoreFailed, "cannot snapshot the current data: "+s.VolumeSnapshot(p.Name, r.Previous).Error
 	case r.Phase != RestoreWriting:

@@ -37,7 +37,7 @@ func applyStaleVolumeSnapshot(t *tx, _ Command, b StaleVolumeSnapshot) (any, err
 	if i < 0 || p.StaleVolumes[i].Deleting {
 		return nil, errs.New(errs.NotFound, "the specified stale volume was not found in project %q", p.Name).WithHint("list its volumes: kontiki volume list %s", p.Name)
 	}
-	if err := p.checkNoRestore(); err != nil {
+	if err := s.checkRestoreBlocks(p); err != nil {
 		return nil, err
 	}
 	if err := s.checkReady(b.Node); err != nil {

@@ -101,7 +101,7 @@ func (b VolumeDelete) Select(s *State) ([]VolumeRecord, error) {
 	if len(records) == 0 {
 		return nil, errs.New(errs.NotFound, "project %q has no matching volume", p.Name).WithHint("list its volumes: kontiki volume list %s", p.Name)
 	}
-	return records, cmp.Or(p.checkNotRestoring(records), s.checkVolumeIdle(p, b.Name, b.Node))
+	return records, cmp.Or(s.checkNotRestoring(p, records), s.checkVolumeIdle(p, b.Name, b.Node))
 }
 
 // checkVolumeIdle returns an error if anything uses a volume on the node, or is about to. An empty node means any node.

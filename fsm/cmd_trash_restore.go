@@ -73,7 +73,7 @@ func (b TrashRestore) Select(s *State) (entries []*TrashEntry, replaced []Volume
 		return nil, nil, errs.New(errs.Conflict, "cannot restore the deleted project's variables: %w", err).WithHint("remove unused variables first: kontiki env unset")
 	}
 	replaced = slices.DeleteFunc(slices.Clone(p.Volumes), func(r VolumeRecord) bool { return !slices.Contains(names, r.Name) })
-	if err := p.checkNotRestoring(replaced); err != nil {
+	if err := s.checkNotRestoring(p, replaced); err != nil {
 		return nil, nil, err
 	}
 	for _, e := range entries {

@@ -122,6 +122,7 @@ func applyFailoverStart(t *tx, _ Command, b FailoverStart) (any, error) {
 	if p.Failover.Active() { // its node is unreachable
 		t.discardFailover(p.Name, *p.Failover)
 	}
+	t.preemptRecovery(p.Name)
 	t.claimVolumes(p.Name, plan.Volumes, plan.To)
 	f := Failover{ID: b.ID, From: b.From, To: plan.To, Volumes: plan.Volumes, Snapshot: plan.Snapshot.Number, SnapshotAt: plan.Snapshot.Instant(),
 		Automatic: b.Expired != 0, Phase: FailoverStaging, RenewIndex: lease.RenewIndex, CreatedAt: t.now}

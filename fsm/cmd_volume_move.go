@@ -124,7 +124,7 @@ func (s *State) PlanMove(b MoveStart) (r Restore, err error) {
 	if p == nil {
 		return r, notFound("project", b.Project)
 	}
-	if err := cmp.Or(p.checkNoRestore(), p.checkNoFailover()); err != nil {
+	if err := cmp.Or(s.checkRestoreBlocks(p), p.checkNoFailover()); err != nil {
 		return r, err
 	}
 	if s.backupBlocks(p) {
@@ -241,6 +241,7 @@ func applyMoveStart(t *tx, _ Command, b MoveStart) (any, error) {
 	if err = cmp.Or(err, checkNewID(t.state(), b.ID)); err != nil {
 		return nil, err
 	}
+	t.preemptRecovery(b.Project)
 	t.claimVolumes(b.Project, r.Volumes, r.Node)
 	for _, w := range t.state().runningUsers(t.state().Project(b.Project), r.Volumes) {
 		t.orderOnce(&Repair{Kind: RepairFetchImage, Node: r.Node, Project: b.Project, Deployment: w.ID, Reason: "the service's volumes are being moved to this node"})

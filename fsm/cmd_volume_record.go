@@ -107,7 +107,7 @@ func applyVolumeAcceptEmpty(t *tx, _ Command, b VolumeAcceptEmpty) (any, error) 
 	if err != nil {
 		return nil, err
 	}
-	if err := t.state().Project(b.Project).checkNotRestoring(lost); err != nil {
+	if err := t.state().checkNotRestoring(t.state().Project(b.Project), lost); err != nil {
 		return nil, err
 	}
 	t.editVolumes(b.Project, func(p *Project) {
@@ -117,9 +117,11 @@ func applyVolumeAcceptEmpty(t *tx, _ Command, b VolumeAcceptEmpty) (any, error) 
 	return nil, nil
 }
 
-func (p *Project) checkNotRestoring(records []VolumeRecord) error {
-	if err := p.checkNoRestore(); err != nil {
-		return err
+// checkNotRestoring returns an error if a restore keeps the records from being changed.
+func (s *State) checkNotRestoring(p *Project, records []VolumeRecord) error {
+	written := func(r VolumeRecord) bool { return p.Restore.Active() && slices.Contains(p.Restore.Volumes, r.Name) }
+	if s.RestoreBlocks(p) || slices.ContainsFunc(records, written) {
+		return p.checkNoRestore()
 	}
 	if i := slices.IndexFunc(records, func(r VolumeRecord) bool { return p.Restoring(r) && r.RestoreError == "" }); i >= 0 {
 		return errs.New(errs.Conflict, "volume %q of project %q is being restored from a backup", records[i].Name, p.Name).
@@ -134,7 +136,7 @@ func applyVolumeAdopt(t *tx, _ Command, b VolumeAdopt) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := cmp.Or(s.Project(b.Project).checkNotRestoring(missing), b.CheckTarget(s, missing)); err != nil {
+	if err := cmp.Or(s.checkNotRestoring(s.Project(b.Project), missing), b.CheckTarget(s, missing)); err != nil {
 		return nil, err
 	}
 	t.editVolumes(b.Project, func(p *Project) {

@@ -113,10 +113,7 @@ func (s *State) snapshotNodes(project string) (p *Project, nodes []string, err e
 			nodes = with(nodes, r.Node)
 		}
 	}
-	if s.RestoreBlocks(p) {
-		err = p.checkNoRestore()
-	}
-	return p, nodes, err
+	return p, nodes, s.checkRestoreBlocks(p)
 }
 
 func (s *State) checkReady(node string) error {

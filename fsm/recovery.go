@@ -32,8 +32,11 @@ func applyRecoveryStart(t *tx, _ Command, b RecoveryStart) (any, error) {
 	if p == nil {
 		return nil, notFound("project", b.Project)
 	}
-	if err := cmp.Or(checkNewID(s, b.ID), p.checkNoRestore(), p.checkNoFailover()); err != nil {
+	if err := cmp.Or(checkNewID(s, b.ID), s.checkRestoreBlocks(p), p.checkNoFailover()); err != nil {
 		return nil, err
+	}
+	if p.Restore.Active() && !s.VolumeInUse(p.Name, b.Volume) {
+		return nil, p.checkNoRestore()
 	}
 	i := p.volume(b.Volume, b.Node)
 	if i < 0 || !p.AwaitsRecovery(p.Volumes[i]) {
@@ -44,6 +47,7 @@ func applyRecoveryStart(t *tx, _ Command, b RecoveryStart) (any, error) {
 		return nil, err
 	}
 	r.ID, r.Phase, r.CreatedAt = b.ID, RestoreVerifying, t.now
+	t.preemptRecovery(p.Name)
 	t.putRestore(p.Name, r)
 	return nil, nil
 }
@@ -78,7 +82,7 @@ func (p *Project) QueuedBackup(digest string) (KeptVolumes, error) {
 
 // PendingRecoveries returns the volumes whose automatic restore can start now, those of the live deployment first.
 func (s *State) PendingRecoveries(p *Project) []VolumeRecord {
-	if len(p.Kept)+len(p.Recoveries) == 0 || p.Restore.Active() || p.Failover.Active() || s.Level() < Level9 {
+	if len(p.Kept)+len(p.Recoveries) == 0 || s.RestoreBlocks(p) || p.Failover.Active() || s.Level() < Level9 {
 		return nil
 	}
 	var used, unused []VolumeRecord
@@ -91,7 +95,7 @@ func (s *State) PendingRecoveries(p *Project) []VolumeRecord {
 		}
 		if s.VolumeInUse(p.Name, r.Name) {
 			used = append(used, r)
-		} else {
+		} else if !p.Restore.Active() {
 			unused = append(unused, r)
 		}
 	}
@@ -187,11 +191,26 @@ func (p *Project) stillMissing(r *Restore) bool {
 	})
 }
 
-// RestoreBlocks reports whether a restore in progress excludes the project's deployments and snapshots. The recovery of
-// volumes that no service needs does not.
+// RestoreBlocks reports whether a restore in progress excludes the project's other operations. The recovery of volumes that
+// no service needs does not; see preemptRecovery.
 func (s *State) RestoreBlocks(p *Project) bool {
 	r := p.Restore
 	return r.Active() && (!r.Recovery || slices.ContainsFunc(r.Volumes, func(name string) bool { return s.VolumeInUse(p.Name, name) }))
+}
+
+func (s *State) checkRestoreBlocks(p *Project) error {
+	if !s.RestoreBlocks(p) {
+		return nil
+	}
+	return p.checkNoRestore()
+}
+
+// preemptRecovery cancels the recovery of unused volumes, which may be slow or on a node that is down, for another operation that
+// writes volumes. That is safe in any phase, because the volumes stay missing. The leader starts the recovery again later.
+func (t *tx) preemptRecovery(project string) {
+	if p := t.state().Project(project); p.Restore.Active() && !t.state().RestoreBlocks(p) {
+		t.cancelRestore(Command{}, p) // a recovery has no services to start, which is all that needs the command
+	}
 }
 
 // recordRecovery starts the services of a recovery that is complete, or records its error in the volumes. The error is kept

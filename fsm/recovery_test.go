@@ -1,6 +1,7 @@
 package fsm_test
 
 import (
+	"fmt"
 	"slices"
 	"strings"
 	"testing"
@@ -45,6 +46,12 @@ func (l snapshotLog) finishRecovery() {
 	l.report("", fsm.RestoreStopping)
 	l.report("", fsm.RestoreWriting)
 	l.report("", fsm.RestoreComplete)
+}
+
+// lose reports that a node no longer has a volume.
+func (l snapshotLog) lose(name, node string) {
+	l.t.Helper()
+	l.Must(l.t, fsm.VolumesReport{Project: "db", Node: node, Volumes: []fsm.FoundVolume{{Name: name, Generation: l.project().VolumeGeneration(name, node)}}})
 }
 
 func TestRecoveryGivesEachVolumeItsNewestData(t *testing.T) {
@@ -171,5 +178,60 @@ func TestRecoveryOnAnotherNodeSetsAsideUnrecordedData(t *testing.T) {
 	l.report("", fsm.RestoreComplete)
 	if p := l.project(); len(p.Volumes) != 2 || p.Volumes[0].Missing != "" || len(p.StaleVolumes) != 1 {
 		t.Errorf("the volumes are %+v, and the stale ones %+v", p.Volumes, p.StaleVolumes)
+	}
+}
+
+// The node that recovers the unused volume never reports again, as if it were down.
+func TestRecoveryOfAnUnusedVolumeYieldsToOtherOperations(t *testing.T) {
+	operations := map[string]func(snapshotLog){
+		"failover": func(l snapshotLog) {
+			l.Must(l.t, fsm.NodeStatus{ID: "n1", State: fsm.NodeLost}, manualFailover())
+			l.Must(l.t, fsm.FailoverReport{Project: "db", ID: l.project().Failover.ID})
+		},
+		"move":    func(l snapshotLog) { l.moveToN2() },
+		"restore": func(l snapshotLog) { l.replaceData(restoreOf(1)) },
+		"recovery": func(l snapshotLog) {
+			l.lose("data", "n1")
+			l.Must(l.t, fsm.VolumeRestore{Project: "db", Data: backupData("c", "n1", "data")})
+			l.startRecovery("data")
+			l.finishRecovery()
+		},
+	}
+	for name, operate := range operations {
+		for _, phases := range [][]fsm.RestorePhase{nil, {fsm.RestoreStopping, fsm.RestoreWriting}} {
+			t.Run(fmt.Sprint(name, phases), func(t *testing.T) {
+				l := restoreWithUnusedVolume(t, "n3")
+				l.startRecovery("data")
+				l.finishRecovery()
+				l.replicate("n2")
+				r := l.startRecovery("cache")
+				for _, phase := range phases {
+					l.report("", phase)
+				}
+				operate(l)
+				p := l.project()
+				if cache, data := p.Volumes[0], p.Volumes[1]; cache.Missing == "" || data.Missing != "" || (data.Node == "n2") != (name == "failover" || name == "move") {
+					t.Fatalf("the volumes are %+v", p.Volumes)
+				}
+				l.refuse(errs.StaleReport, fsm.RestoreReport{Project: "db", ID: r.ID, Phase: fsm.RestoreWriting})
+				l.startRecovery("cache")
+				l.finishRecovery()
+			})
+		}
+	}
+}
+
+func TestRecoveryOfAnUnusedVolumeLocksOnlyThatVolume(t *testing.T) {
+	l := restoreWithUnusedVolume(t, "n3")
+	l.startRecovery("data")
+	l.report("damaged", fsm.RestoreFailed)
+	l.startRecovery("cache")
+	l.refuse(errs.Conflict, fsm.RecoveryStart{ID: fsm.NewID(), Project: "db", Volume: "cache", Node: "n3"})
+	l.refuse(errs.Conflict, fsm.VolumeAcceptEmpty{Project: "db", Name: "cache"})
+	l.Must(t, fsm.VolumeAcceptEmpty{Project: "db", Name: "data"})
+	l.report("", fsm.RestoreStopping)
+	l.report("", fsm.RestoreSnapshotting, "cache")
+	if l.finish(0, ""); l.State().LatestSnapshot("db", "cache", "n3") != nil {
+		t.Error("the data that was found in place of the missing volume is in its lineage")
 	}
 }

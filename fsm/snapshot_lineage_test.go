@@ -185,7 +185,7 @@ func TestEveryFailoverIsNotified(t *testing.T) {
 // moveToN2 moves the project's volume from n1 to n2.
 func (l snapshotLog) moveToN2() {
 	l.t.Helper()
-	l.Must(l.t, fsm.MoveStart{ID: fsm.NewID(), Project: "db", To: "n2"})
+	l.Must(l.t, fsm.MoveStart{ID: fsm.NewID(), Project: "db", From: "n1", To: "n2"})
 	for r := l.project().Restore; r.Moving(); r = l.project().Restore {
 		if report := l.project().MoveReport(); r.Phase == fsm.RestoreCopying || r.Phase == fsm.RestoreStopping {
 			l.replicate()

@@ -189,7 +189,7 @@ func (s *State) checkFailoverConflicts(p *Project, from string) *errs.Error {
 	case p.Restore.Active() && !p.Restore.Moving() && !p.Restore.Incomplete && p.Restore.Owner == from:
 		return errs.New(errs.Conflict, "cannot fail over: the volumes of project %q are being restored on node %s, and the restore requires node %s", p.Name, p.Restore.Node, from).
 			WithHint("cancel the restore first: kontiki volume restore %s --cancel", p.Name)
-	case p.Restore.Active() && p.Restore.Node != from:
+	case s.RestoreBlocks(p) && p.Restore.Node != from:
 		return errs.From(p.checkNoRestore())
 	case s.backupBlocks(p):
 		return errs.New(errs.Conflict, "the volumes of project %q are being restored from a backup", p.Name).WithHint("follow the progress with: kontiki volume list %s", p.Name)
