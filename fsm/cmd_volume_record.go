@@ -143,7 +143,7 @@ func applyVolumeAdopt(t *tx, _ Command, b VolumeAdopt) (any, error) {
 		p.Volumes = slices.DeleteFunc(p.Volumes, func(r VolumeRecord) bool { return slices.Contains(missing, r) })
 		for _, r := range missing {
 			if b.To != "" && b.To != r.Node {
-				r.Node, r.Missing = b.To, "the node has not verified the restored volume yet"
+				r.Node, r.Base, r.Missing = b.To, 0, "the node has not verified the restored volume yet"
 			}
 			r.Adopt = true
 			*p.record(r.Name, r.Node) = r

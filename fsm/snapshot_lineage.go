@@ -49,12 +49,12 @@ const (
 // ChooseSnapshot returns the newest available snapshot in the current lineage of the volumes. Every automatic or default
 // recovery uses it.
 func (s *State) ChooseSnapshot(q SnapshotQuery) (c SnapshotChoice) {
-	snapshots := s.VolumeSnapshots(q.Project)
+	p, snapshots := s.Project(q.Project), s.VolumeSnapshots(q.Project)
 	if q.Node == "" { // an import renumbers snapshots whose numbers were used again
 		slices.SortStableFunc(snapshots, func(a, b *VolumeSnapshot) int { return cmp.Compare(a.Instant(), b.Instant()) })
 	}
 	for _, v := range slices.Backward(snapshots) {
-		if v.Status != SnapshotComplete || q.Node != "" && v.Node != q.Node || !containsAny(v.Volumes, q.Volumes) {
+		if v.Status != SnapshotComplete || q.Node != "" && v.Node != q.Node && !p.restoredFrom(v, q.Node, q.Volumes...) || !containsAny(v.Volumes, q.Volumes) {
 			continue
 		}
 		reason := q.unusable(v)
@@ -67,6 +67,14 @@ func (s *State) ChooseSnapshot(q SnapshotQuery) (c SnapshotChoice) {
 		}
 	}
 	return c
+}
+
+// restoredFrom reports whether a node's data of all the volumes was last restored from v.
+func (p *Project) restoredFrom(v *VolumeSnapshot, node string, volumes ...string) bool {
+	return !slices.ContainsFunc(volumes, func(name string) bool {
+		i := p.volume(name, node)
+		return i < 0 || p.Volumes[i].Base != v.Number
+	})
 }
 
 // unusable returns why the query cannot choose v, or "".
@@ -113,22 +121,30 @@ func (s *State) migrationAfter(v *VolumeSnapshot) uint64 {
 	return 0
 }
 
-// forkLineage records that the data of volumes, which were on the given node, has been replaced with the snapshot base. base is 0
-// for data from elsewhere, such as an archive.
+// forkLineage records that the data of volumes on the given node has been replaced with the snapshot base. base is 0 for data
+// from elsewhere, such as an archive. Volumes that change their owner must already be recorded on the new one.
 func (t *tx) forkLineage(project string, volumes []string, node string, base uint64) {
 	if t.level() < Level9 {
 		return
 	}
+	t.editVolumes(project, func(p *Project) {
+		for _, name := range volumes {
+			if i := p.volume(name, node); i >= 0 {
+				p.Volumes[i].Base = base
+			}
+		}
+	})
 	s := t.state()
-	from := s.VolumeSnapshot(project, base)
+	p, from := s.Project(project), s.VolumeSnapshot(project, base)
 	for _, name := range volumes {
 		// If base had been discarded, it is unknown which of the earlier snapshots it descends from.
 		keepEarlier := from != nil && !slices.Contains(from.Discarded, name)
-		owners := nodesOf(s.Project(project).Volumes, name) // the other replicas have their own lineages
+		replicas := without(nodesOf(p.Volumes, name), node) // they have their own lineages
 		for _, old := range s.VolumeSnapshots(project) {
 			v := *old
+			ofReplica := slices.ContainsFunc(replicas, func(n string) bool { return v.Node == n || p.restoredFrom(old, n, name) })
 			switch {
-			case !slices.Contains(v.Volumes, name) || len(owners) > 1 && v.Node != node && slices.Contains(owners, v.Node) && v.Number != base:
+			case !slices.Contains(v.Volumes, name) || ofReplica && v.Number != base:
 				continue
 			case v.Number == base:
 				v.Discarded = without(v.Discarded, name)
@@ -150,9 +166,12 @@ func (t *tx) restoreLineage(before *Project, r Restore) {
 	if r.Source != "" {
 		base = 0
 	}
-	t.forkLineage(before.Name, r.Volumes, cmp.Or(r.Owner, r.Node), base)
-	if !before.isRecovery(&r) { // a recovery's snapshot is already the newest
-		t.snapshotAfter(before.Name, r.Node, SnapshotPostRestore, r.Volumes...)
+	t.forkLineage(before.Name, r.Volumes, r.Node, base)
+	// A recovery's snapshot is already the newest. A new node gets one of its own, but not while that would delay other services.
+	s := t.state()
+	p, v := s.Project(before.Name), s.VolumeSnapshot(before.Name, base)
+	if !before.isRecovery(&r) || v != nil && v.Node != r.Node && !slices.ContainsFunc(s.ExpectedVolumes(p), p.AwaitsRecovery) {
+		t.snapshotAfter(p.Name, r.Node, SnapshotPostRestore, r.Volumes...)
 	}
 }
 

@@ -231,3 +231,39 @@ func TestStaleVolumeIsRestoredFromItsSnapshot(t *testing.T) {
 		t.Errorf("after the restore %+v, a recovery would use snapshot %d", l.project().Restore, c.Snapshot.Number)
 	}
 }
+
+func TestFailoverAfterARecoveryOnAnotherNode(t *testing.T) {
+	l := newLineageLog(t, fsm.SnapshotPolicy{})
+	b, catalog := l.exportAndDelete(), catalogOf(1000, 2000, 3000)
+	catalog.Snapshots[1].Node, catalog.Snapshots[2].Node = "removed", "removed" // the volume was on n1 before
+	b.Project.Volumes, b.Snapshots = []fsm.VolumeRecord{{Name: "data", Node: "removed"}}, &catalog
+	l.Must(t, b)
+	if r := l.startRecovery("data"); r.Node != "n1" || r.Snapshot != 3 {
+		t.Fatalf("the recovery is %+v", r)
+	}
+	l.finishRecovery()
+	l.wantChoice(3)
+	if v := l.State().VolumeSnapshot("db", 4); v == nil || v.Trigger != fsm.SnapshotPostRestore || v.Node != "n1" {
+		t.Fatalf("the snapshot after the recovery is %+v", v)
+	}
+	l.replicate("n3")
+	l.wantChoice(4)
+}
+
+// The snapshot that a volume was restored from protects it only if another node has a copy.
+func TestFailoverAfterARestoreOfAnotherNodesSnapshot(t *testing.T) {
+	l := newLineageLog(t, fsm.SnapshotPolicy{})
+	l.moveToN2()
+	l.Must(t, fsm.StaleVolumeSnapshot{Project: "db", Name: "data", Node: "n1"})
+	l.replicate("n2")
+	stale := l.State().VolumeSnapshot("db", l.project().LastSnapshot)
+	l.replaceData(restoreOf(stale.Number))
+	l.finish(0, "the disk is full")
+	if plan := l.State().PlanFailover(l.project(), "n2", "", 0); plan.Refused != nil || plan.Snapshot.Number != stale.Number {
+		t.Fatalf("the plan is %+v", plan)
+	}
+	l.Must(t, fsm.SnapshotCopy{Ref: stale.Ref(), Node: "n1", Lost: true})
+	if v := l.State().LatestReplicatedSnapshot("db", "data", "n2"); v != nil {
+		t.Errorf("%+v would not survive the loss of n2", v)
+	}
+}

@@ -7,6 +7,9 @@ import "slices"
 func (s *State) LatestReplicatedSnapshot(project, volume, node string) *VolumeSnapshot {
 	surviving := func(old *VolumeSnapshot) *VolumeSnapshot {
 		v := *old
+		if v.Node != node { // see VolumeRecord.Base
+			v.Origin, v.Node = v.CreatedOn(), node
+		}
 		v.Copies = slices.DeleteFunc(slices.Clone(v.Copies), func(id string) bool { n := s.Node(id); return n == nil || n.State == NodeLost })
 		return &v
 	}

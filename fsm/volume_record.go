@@ -24,6 +24,9 @@ type VolumeRecord struct {
 	// Adopt is set when an operator has restored the volume manually. The node's next report is then accepted even if the
 	// volume has a different ID.
 	Adopt bool `json:"adopt,omitempty"`
+	// Base is the number of the snapshot that the data was last restored from, or 0. That snapshot is in the volume's lineage even if it
+	// belongs to another node.
+	Base uint64 `json:"base,omitempty" level:"9,optional"`
 	// RestoreError is why the last automatic restore of the missing volume failed.
 	RestoreError string `json:"restore_error,omitempty" level:"9,optional"`
 }

@@ -85,8 +85,8 @@ func TestSnapshotsInS3OutliveTheCluster(t *testing.T) {
 	if _, err := db.client(t).Volumes(t.Context(), "deleted"); errs.CodeOf(err) != errs.NotFound {
 		t.Errorf("the deleted project: %v", err)
 	}
-	if number := db.snapshot(t); number != 4 {
-		t.Errorf("the restored cluster's first snapshot has the number %d", number)
+	if number := db.snapshot(t); number != 5 { // snapshot 4 follows the recovery
+		t.Errorf("the restored cluster's first manual snapshot has the number %d", number)
 	}
 	db.awaitS3(t, "db")
 	db.kontiki(t, db.owner, "volume", "delete-snapshot", "db", "2", "--yes")
