@@ -110,18 +110,25 @@ func applyVolumeAcceptEmpty(t *tx, _ Command, b VolumeAcceptEmpty) (any, error) 
 	if err := t.state().checkNotRestoring(t.state().Project(b.Project), lost); err != nil {
 		return nil, err
 	}
-	t.editVolumes(b.Project, func(p *Project) {
-		p.Volumes = slices.DeleteFunc(p.Volumes, func(r VolumeRecord) bool { return slices.Contains(lost, r) })
-	})
+	for _, r := range lost {
+		t.abandonLineage(b.Project, r)
+		t.editVolumes(b.Project, func(p *Project) {
+			p.Volumes = slices.DeleteFunc(p.Volumes, func(o VolumeRecord) bool { return o.Name == r.Name && o.Node == r.Node })
+		})
+	}
 	t.retryPlacement(b.Project, lost, "a user chose to start with an empty volume")
 	return nil, nil
 }
 
-// checkNotRestoring returns an error if a restore keeps the records from being changed.
+// checkNotRestoring returns an error if a restore or failover keeps the records from being changed.
 func (s *State) checkNotRestoring(p *Project, records []VolumeRecord) error {
 	written := func(r VolumeRecord) bool { return p.Restore.Active() && slices.Contains(p.Restore.Volumes, r.Name) }
 	if s.RestoreBlocks(p) || slices.ContainsFunc(records, written) {
 		return p.checkNoRestore()
+	}
+	// A service could otherwise start on the failover's target while that node replaces the volume.
+	if f := p.Failover; f.Active() && s.Level() >= Level9 && s.isReady(f.To) {
+		return p.checkNoFailover()
 	}
 	if i := slices.IndexFunc(records, func(r VolumeRecord) bool { return p.Restoring(r) && r.RestoreError == "" }); i >= 0 {
 		return errs.New(errs.Conflict, "volume %q of project %q is being restored from a backup", records[i].Name, p.Name).

@@ -7,8 +7,8 @@ import (
 )
 
 // The lineage of a volume is the chain of snapshots from which its current data descends. A restore, import or failover forks
-// it: the snapshots of the data that was replaced are marked in VolumeSnapshot.Discarded. Each snapshot carries its own
-// marks, so backups and S3 catalogs preserve the lineage.
+// it, and an empty volume starts a new one: the snapshots of the data that was replaced are marked in VolumeSnapshot.Discarded. Each
+// snapshot carries its own marks, so backups and S3 catalogs preserve the lineage.
 
 // The triggers of the snapshots that follow a change after which earlier snapshots are outdated; from Level9 on.
 const (
@@ -43,7 +43,7 @@ type SkippedSnapshot struct {
 
 const (
 	maxSkipped       = 5
-	skippedDiscarded = "its data was replaced by a restore or failover"
+	skippedDiscarded = "its data was replaced or discarded"
 )
 
 // ChooseSnapshot returns the newest available snapshot in the current lineage of the volumes. Every automatic or default
@@ -156,6 +156,15 @@ func (t *tx) forkLineage(project string, volumes []string, node string, base uin
 	}
 }
 
+// abandonLineage starts a new lineage for a missing volume that is replaced with an empty one. Retention keeps the last snapshot of
+// the old data as it does for any volume that has lost its content, because it may be the only copy.
+func (t *tx) abandonLineage(project string, r VolumeRecord) {
+	if v := t.state().LatestSnapshot(project, r.Name, r.Node); v != nil && t.level() >= Level9 {
+		t.markShrunk(v, r.Name, 0)
+	}
+	t.forkLineage(project, []string{r.Name}, r.Node, 0)
+}
+
 // restoreLineage forks the lineage for a restore that has just completed, and snapshots the restored data. before is the project
 // before the restore was recorded.
 func (t *tx) restoreLineage(before *Project, r Restore) {
@@ -209,7 +218,8 @@ func (t *tx) adoptLineages() {
 
 // importLineage applies the lineage of a catalog to the snapshots that have been imported from it. current reports whether the
 // catalog is at least as new as the state was. A catalog from before Level9 has no marks, and only the snapshots taken
-// before restores are known to have been replaced.
+// before restores are known to have been replaced. The catalog knows nothing about the data that this cluster has, so it adds no
+// snapshot to that data's lineage, except ancestors of the one that was restored.
 func (t *tx) importLineage(b SnapshotsImport, current bool) {
 	if t.level() < Level9 {
 		return
@@ -219,14 +229,28 @@ func (t *tx) importLineage(b SnapshotsImport, current bool) {
 	for _, v := range t.state().VolumeSnapshots(b.Project) {
 		existing[t.snapshotIdentity(v)] = v
 	}
+	records := t.state().Project(b.Project).Volumes
 	for _, entry := range b.Snapshots {
-		switch v := existing[t.snapshotIdentity(&entry)]; {
-		case v == nil:
-		case marked && current:
-			t.putDiscarded(v, slices.Sorted(slices.Values(entry.Discarded)))
-		case !marked && v.Trigger == SnapshotRestore && v.CreateIndex == t.index:
-			t.putDiscarded(v, slices.Sorted(slices.Values(v.Volumes)))
+		v := existing[t.snapshotIdentity(&entry)]
+		if v == nil {
+			continue
 		}
+		var discarded []string
+		for _, name := range v.Volumes {
+			recorded := func(match func(VolumeRecord) bool) bool {
+				return slices.ContainsFunc(records, func(r VolumeRecord) bool { return r.Name == name && match(r) })
+			}
+			missing := recorded(func(r VolumeRecord) bool { return r.Missing != "" })
+			unrelated := !missing && recorded(func(r VolumeRecord) bool { return r.Base < v.Number })
+			added, mark := v.CreateIndex == t.index, slices.Contains(v.Discarded, name)
+			if marked && current {
+				mark = slices.Contains(entry.Discarded, name) || mark && !missing
+			}
+			if mark || added && (unrelated || !marked && v.Trigger == SnapshotRestore) {
+				discarded = with(discarded, name)
+			}
+		}
+		t.putDiscarded(v, discarded)
 	}
 }
 

@@ -267,3 +267,67 @@ func TestFailoverAfterARestoreOfAnotherNodesSnapshot(t *testing.T) {
 		t.Errorf("%+v would not survive the loss of n2", v)
 	}
 }
+
+// startEmpty replaces the project's volume with an empty one.
+func (l snapshotLog) startEmpty() {
+	l.t.Helper()
+	l.lose("data", "n1")
+	l.Must(l.t, fsm.VolumeAcceptEmpty{Project: "db"})
+	l.DeployImage(l.t, "db", "n1", l.State().ActiveOf(l.project()).Spec)
+}
+
+func TestAcceptEmptyStartsANewLineage(t *testing.T) {
+	const day = 24 * 3_600_000
+	l := newLineageLog(t, fsm.SnapshotPolicy{Every: 60_000, KeepHourly: 1, KeepDaily: 1, KeepWeekly: 1})
+	schedule := fsm.SnapshotOrder{Project: "db", Node: "n1"}
+	l.Must(t, schedule)
+	l.replicate("n3")
+	l.startEmpty()
+	if plan := l.wantChoice(0, 1); !strings.Contains(plan.Refused.Hint, "--snapshot 1") {
+		t.Errorf("the failover is refused with %+v", plan.Refused)
+	}
+	l.Must(t, schedule)
+	l.replicate("n3")
+	l.wantChoice(2)
+
+	// Snapshots of the empty volume do not displace the old data, so the operator can still return to it.
+	for range 7 {
+		l.Must(t, schedule)
+		l.finish(l.State().LogTime+4*day, "")
+	}
+	if old := l.State().VolumeSnapshot("db", 1); old == nil || l.State().StillShrunk(old, "data") {
+		t.Fatalf("the snapshot of the old data is gone, or raises an alert: %+v", old)
+	}
+	l.replaceData(restoreOf(1))
+	if v := l.State().LatestSnapshot("db", "data", "n1"); v.Number != 1 {
+		t.Errorf("after the old data was restored, a failover would use snapshot %d", v.Number)
+	}
+}
+
+func TestAcceptEmptyWaitsForAFailover(t *testing.T) {
+	l := newLineageLog(t, fsm.SnapshotPolicy{})
+	l.snapshotTo("n3")
+	l.Must(t, fsm.NodeStatus{ID: "n1", State: fsm.NodeLost}, fsm.NodeRemove{ID: "n1"}, manualFailover())
+	l.refuse(errs.Conflict, fsm.VolumeAcceptEmpty{Project: "db"})
+	l.Must(t, fsm.NodeStatus{ID: "n3", State: fsm.NodeLost}, fsm.VolumeAcceptEmpty{Project: "db"})
+}
+
+func TestImportDoesNotExtendTheLineageOfExistingData(t *testing.T) {
+	l := newLineageLog(t, fsm.SnapshotPolicy{})
+	catalog := catalogOf(1000, 2000, 3000, 4000, 5000)
+	catalog.Snapshots[0].Discarded = []string{"data"}
+	first := catalog
+	first.Snapshots, first.Last = catalog.Snapshots[:2], 2
+	l.lose("data", "n1")
+	l.Must(t, first)
+	l.startRecovery("data")
+	l.finishRecovery()
+	l.wantChoice(2)
+	l.startEmpty()
+	l.Must(t, first)
+	l.wantChoice(0, 2, 1)
+
+	l.snapshotTo("n3")
+	l.Must(t, catalog) // its third snapshot gets the number 6
+	l.wantChoice(3, 6, 5, 4)
+}

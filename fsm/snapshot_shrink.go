@@ -56,12 +56,17 @@ func (t *tx) noteShrinks(v *VolumeSnapshot) {
 		if previous == nil || holds >= maxShrinkHolds || !lostMost(previous.Sizes[name], v.Sizes[name]) {
 			continue
 		}
-		marked := *previous
-		marked.Shrunk = slices.DeleteFunc(slices.Clone(marked.Shrunk), func(x VolumeShrink) bool { return x.Volume == name })
-		at := max(t.now, previous.FinishedAt+Time(t.state().UptimeSince(previous.Uptime))) // the node's clock may be behind
-		marked.Shrunk = append(marked.Shrunk, VolumeShrink{Volume: name, Size: v.Sizes[name], At: at})
-		put(t, tableVolumeSnapshots, &marked, &marked.Indexes)
+		t.markShrunk(previous, name, v.Sizes[name])
 	}
+}
+
+// markShrunk records that a volume has shrunk to the given size since the snapshot.
+func (t *tx) markShrunk(old *VolumeSnapshot, volume string, size int64) {
+	v := *old
+	v.Shrunk = slices.DeleteFunc(slices.Clone(v.Shrunk), func(x VolumeShrink) bool { return x.Volume == volume })
+	at := max(t.now, v.FinishedAt+Time(t.state().UptimeSince(v.Uptime))) // the node's clock may be behind
+	v.Shrunk = append(v.Shrunk, VolumeShrink{Volume: volume, Size: size, At: at})
+	put(t, tableVolumeSnapshots, &v, &v.Indexes)
 }
 
 // StillShrunk reports whether a volume that shrank after the snapshot v has neither been restored nor grown back since.

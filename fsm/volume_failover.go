@@ -137,7 +137,7 @@ func (s *State) failoverSnapshot(f FailoverPlan, number uint64) (SnapshotChoice,
 	case c.Snapshot != nil:
 		return c, nil
 	case number == 0 && replaced >= 0:
-		return c, errs.New(errs.Conflict, "no other node has a snapshot of the current data on node %s; the data in snapshot %d was replaced by a restore or failover", f.From, c.Skipped[replaced].Number).
+		return c, errs.New(errs.Conflict, "no other node has a snapshot of the current data on node %s; the data in snapshot %d was replaced or discarded", f.From, c.Skipped[replaced].Number).
 			WithHint("start the node again, or return to the replaced data: kontiki node failover %s %s --snapshot %d", f.From, f.Project, c.Skipped[replaced].Number)
 	case number != 0:
 		return c, errs.New(errs.Conflict, "snapshot %d does not contain all volumes on node %s, or has no copy on another node", number, f.From).

@@ -23,10 +23,16 @@ const retryAbandoned = fsm.Time(60 * 60_000)
 // due reports whether a node should create a scheduled snapshot of a project.
 func due(s *fsm.State, p *fsm.Project, node string, now fsm.Time) bool {
 	policy, n := s.SnapshotPolicy(p), s.Node(node)
-	if !policy.Enabled() || s.RestoreBlocks(p) || n == nil || n.State != fsm.NodeReady || len(s.SnapshotVolumes(p, node)) == 0 {
+	if !policy.Enabled() || s.RestoreBlocks(p) || n == nil || n.State != fsm.NodeReady {
 		return false
 	}
+	volumes := s.SnapshotVolumes(p, node)
+	if len(volumes) == 0 {
+		return false
+	}
+	covered := false // a volume that is new on the node does not wait for the next interval
 	for _, v := range slices.Backward(s.VolumeSnapshots(p.Name)) {
+		covered = covered || v.Node == node && covers(v, volumes)
 		// Until a snapshot follows a restore or migration, a failover has no current data. The schedule retries one that failed.
 		retry := v.Status == fsm.SnapshotFailed && (v.Trigger == fsm.SnapshotPostRestore || v.Trigger == fsm.SnapshotPostMigration)
 		if v.Node != node || v.Trigger != fsm.SnapshotSchedule && !retry {
@@ -38,9 +44,16 @@ func due(s *fsm.State, p *fsm.Project, node string, now fsm.Time) bool {
 		if v.Status == fsm.SnapshotFailed {
 			return now >= v.FinishedAt+fsm.Time(min(policy.Every, retryFailed))
 		}
-		return v.Status == fsm.SnapshotComplete && now >= v.CreatedAt+fsm.Time(policy.Every)
+		return v.Status == fsm.SnapshotComplete && (!covered || now >= v.CreatedAt+fsm.Time(policy.Every))
 	}
 	return !p.SnapshotsByDefault(s.ActiveOf(p).Spec) || now >= p.CreatedAt+firstDefaultDelay
+}
+
+// covers reports whether a snapshot has the current data of all the volumes, or the dump that replaces it.
+func covers(v *fsm.VolumeSnapshot, volumes []string) bool {
+	return v.Status == fsm.SnapshotComplete && !slices.ContainsFunc(volumes, func(name string) bool {
+		return slices.Contains(v.Discarded, name) || !slices.Contains(v.Volumes, name) && !slices.Contains(v.Omitted, name)
+	})
 }
 
 // BeforeDeployment snapshots the project's volumes once per deployment, and waits until that is done. d must not be a

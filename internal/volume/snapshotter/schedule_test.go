@@ -47,6 +47,30 @@ func TestDefaultSchedule(t *testing.T) {
 	want(10, true)
 }
 
+func TestScheduleCoversNewVolumesAtOnce(t *testing.T) {
+	log := withDefaultSchedule(t)
+	spec := log.State().ActiveOf(log.State().Project("db")).Spec
+	for i, change := range []func(){
+		func() {},
+		func() {
+			spec.Container.Volumes = []fsm.Volume{{Name: "data", Path: "/data"}, {Name: "files", Path: "/files"}}
+		},
+		func() {
+			log.Must(t, fsm.VolumesReport{Project: "db", Node: "n1", Volumes: []fsm.FoundVolume{{Name: "data"}}}, fsm.VolumeAcceptEmpty{Project: "db"})
+		},
+	} {
+		change()
+		log.DeployImage(t, "db", "n1", spec)
+		isDue := func() bool { s := log.State(); return due(s, s.Project("db"), "n1", s.LogTime+firstDefaultDelay) }
+		before := isDue()
+		log.Must(t, fsm.SnapshotOrder{Project: "db", Node: "n1"})
+		log.Must(t, fsm.SnapshotReport{Ref: log.State().VolumeSnapshot("db", uint64(i+1)).Ref(), Root: "sha256:" + strings.Repeat("a", 64)})
+		if !before || isDue() {
+			t.Errorf("change %d: due before the snapshot: %t, and after it: %t", i, before, isDue())
+		}
+	}
+}
+
 func TestSnapshotFailsIfItsDeploymentStopsWaiting(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		log := withDefaultSchedule(t)
