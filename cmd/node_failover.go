@@ -123,6 +123,10 @@ func (f *failoverCmd) execute(ctx context.Context, c *client.Client, plans []fsm
 		}
 		f.app.say("Project %s failed over to node %s from snapshot %d", p.Project, result.To, result.Snapshot)
 		done = append(done, result)
+		if len(p.Remaining) > 0 {
+			failed = errors.Join(failed, errs.New(errs.Conflict, "project %s still has volumes on node %s: %s", p.Project, p.From, strings.Join(p.Remaining, ", ")).
+				WithHint("fail them over from their own snapshot: kontiki node failover %s %s", p.From, p.Project))
+		}
 	}
 	return done, failed
 }

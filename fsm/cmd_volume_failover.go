@@ -40,7 +40,8 @@ type Failover struct {
 
 // FailoverDetails describes what a failover leaves out, apart from the writes after its snapshot.
 type FailoverDetails struct {
-	Warnings []string `json:"warnings"` // see FailoverPlan.Warnings
+	Warnings  []string `json:"warnings"`            // see FailoverPlan.Warnings
+	Remaining []string `json:"remaining,omitempty"` // see FailoverPlan.Remaining
 }
 
 // Warnings returns the warnings of the failover's plan.
@@ -127,7 +128,7 @@ func applyFailoverStart(t *tx, _ Command, b FailoverStart) (any, error) {
 	f := Failover{ID: b.ID, From: b.From, To: plan.To, Volumes: plan.Volumes, Snapshot: plan.Snapshot.Number, SnapshotAt: plan.Snapshot.Instant(),
 		Automatic: b.Expired != 0, Phase: FailoverStaging, RenewIndex: lease.RenewIndex, CreatedAt: t.now}
 	if warnings := plan.Warnings(); len(warnings) > 0 && t.level() >= Level9 {
-		f.Details = &FailoverDetails{warnings}
+		f.Details = &FailoverDetails{warnings, plan.Remaining}
 	}
 	t.putFailover(p.Name, f)
 	return nil, nil
@@ -147,10 +148,14 @@ func (s *State) CheckFailover(p *Project) string {
 	f := p.Failover
 	lease := s.Lease(f.From)
 	_, held := lease.Projects[p.Name]
+	planned := f.Volumes
+	if f.Details != nil {
+		planned = slices.Sorted(slices.Values(slices.Concat(planned, f.Details.Remaining)))
+	}
 	switch {
 	case s.Node(f.From) != nil && lease.RenewIndex != f.RenewIndex && (held || f.Automatic), !f.Automatic && s.CheckUnreachable(f.From) != nil:
 		return "node " + f.From + " has returned"
-	case !slices.Equal(s.failoverVolumes(p, f.From), f.Volumes):
+	case !slices.Equal(s.failoverVolumes(p, f.From), planned):
 		return "the project's volumes have changed"
 	}
 	return ""

@@ -9,6 +9,7 @@ import (
 	"kontiki/api"
 	"kontiki/errs"
 	"kontiki/fsm"
+	"kontiki/fsm/fsmtest"
 )
 
 // newLineageLog returns a cluster at Level9 whose project "db" has the volume "data" on n1.
@@ -183,9 +184,11 @@ func TestEveryFailoverIsNotified(t *testing.T) {
 }
 
 // moveToN2 moves the project's volume from n1 to n2.
-func (l snapshotLog) moveToN2() {
+func (l snapshotLog) moveToN2() { l.t.Helper(); l.move("data", "n2") }
+
+func (l snapshotLog) move(volume, to string) {
 	l.t.Helper()
-	l.Must(l.t, fsm.MoveStart{ID: fsm.NewID(), Project: "db", From: "n1", To: "n2"})
+	l.Must(l.t, fsm.MoveStart{ID: fsm.NewID(), Project: "db", Volume: volume, To: to})
 	for r := l.project().Restore; r.Moving(); r = l.project().Restore {
 		if report := l.project().MoveReport(); r.Phase == fsm.RestoreCopying || r.Phase == fsm.RestoreStopping {
 			l.replicate()
@@ -213,6 +216,87 @@ func TestMoveKeepsItsWayBackUntilHealthy(t *testing.T) {
 	}
 	if left := l.State().VolumeSnapshots("db"); len(left) > 0 {
 		t.Errorf("the move has left %d snapshots", len(left))
+	}
+}
+
+// withTwoServices returns a cluster whose project "db" has a service with the volume "data" and one with "files", both on n1.
+func withTwoServices(t *testing.T, spec fsm.Spec) snapshotLog {
+	l := newSnapshotLog(t, fsm.SnapshotPolicy{}, true)
+	l.Must(t, fsm.ClusterLevel{Level: fsm.Level9})
+	db, web := fsmtest.Service("postgres", "a"), fsmtest.Service("web", "c")
+	db.Spec.Container.Volumes, web.Spec.Container.Volumes = []fsm.Volume{{Name: "data", Path: "/data"}}, []fsm.Volume{{Name: "files", Path: "/files"}}
+	l.DeployServices(t, "db", "n1", spec, db, web)
+	return l
+}
+
+// failOver fails over from a node as a client does, and checks the volumes and the snapshot.
+func (l snapshotLog) failOver(from string, snapshot uint64, volumes ...string) {
+	l.t.Helper()
+	plan := l.State().PlanFailover(l.project(), from, "", 0)
+	if plan.Refused != nil {
+		l.t.Fatal(plan.Refused)
+	}
+	id := fsm.NewID()
+	l.Must(l.t, fsm.FailoverStart{ID: id, Project: "db", From: from, To: plan.To, Snapshot: plan.Snapshot.Number}, fsm.FailoverReport{Project: "db", ID: id})
+	if f := l.project().Failover; f.Phase != fsm.FailoverComplete || f.Snapshot != snapshot || !slices.Equal(f.Volumes, volumes) || !slices.Equal(f.Warnings(), plan.Warnings()) {
+		l.t.Fatalf("the failover is %+v, want %v from snapshot %d", f, volumes, snapshot)
+	}
+}
+
+func TestMoveKeepsItsWayBackFromANodeWithOtherVolumes(t *testing.T) {
+	l := withTwoServices(t, fsm.DefaultSpec())
+	l.move("files", "n2")
+	l.Must(t, fsm.SnapshotDelete{Project: "db", Number: l.project().LastSnapshot})
+	l.move("data", "n2")
+	l.Must(t, fsm.NodeStatus{ID: "n2", State: fsm.NodeLost})
+	l.failOver("n2", l.project().LastSnapshot, "data")
+	if got := l.project().Failover.Warnings(); len(got) != 1 || !strings.HasSuffix(got[0], "on node n2: files") {
+		t.Errorf("the warnings are %q", got)
+	}
+	if v := l.project().Volumes; v[0].Node != "n1" || v[1].Node != "n2" || l.State().PlanFailover(l.project(), "n2", "", 0).Refused == nil {
+		t.Errorf("the volumes are %+v, or the one without a snapshot can fail over", v)
+	}
+}
+
+func TestFailoverPrefersAMovesSnapshotToAnOlderOneOfAllVolumes(t *testing.T) {
+	spec := fsm.DefaultSpec()
+	spec.Snapshots.Every, spec.Failover.MaxLoss = 60_000, 120_000
+	l := withTwoServices(t, spec)
+	l.snapshotTo("n3")
+	l.move("data", "n2")
+	l.move("data", "n1")
+	moved := l.project().LastSnapshot
+	l.renewLease(0)
+	l.Must(t, fsm.NodeStatus{ID: "n1", State: fsm.NodeLost})
+	l.refuse(errs.Conflict, l.expiredFailover()) // only an operator may leave a part of the project behind
+	if plan := l.State().PlanFailover(l.project(), "n1", "", 1); len(plan.Volumes) != 2 {
+		t.Errorf("with the older snapshot, the plan is %+v", plan)
+	}
+	l.Must(t, fsm.LeaseRenew{Node: "n1", Seen: l.State().Lease("n1").ModifyIndex}) // releases the lease
+	l.failOver("n1", moved, "data")
+	l.failOver("n1", 1, "files")
+}
+
+// The snapshot of a move that failed with its source does not keep the project from failing over as a whole.
+func TestFailoverDuringAMoveIsNotSplit(t *testing.T) {
+	l := withTwoServices(t, fsm.DefaultSpec())
+	l.snapshotTo("n3")
+	l.Must(t, fsm.MoveStart{ID: fsm.NewID(), Project: "db", Volume: "data", To: "n2"})
+	l.replicate("n2")
+	l.Must(t, fsm.NodeStatus{ID: "n1", State: fsm.NodeLost})
+	l.failOver("n1", 1, "data", "files")
+}
+
+func TestFailoverOfOtherVolumesDoesNotBringBackDiscardedData(t *testing.T) {
+	l := withTwoServices(t, fsm.DefaultSpec())
+	l.snapshotTo("n3")
+	l.lose("files", "n1")
+	l.Must(t, fsm.VolumeAcceptEmpty{Project: "db"})
+	for _, r := range slices.Collect(l.State().PendingRepairs("n1")) {
+		l.Must(t, fsm.RepairReport{ID: r.ID, Node: "n1", Attempt: r.Attempt, Instance: fsm.Instance{Node: "n1", Endpoint: "http://n1:80", Container: "c1"}})
+	}
+	if plan := l.State().PlanFailover(l.project(), "n1", "", 0); len(plan.Volumes) != 2 || plan.Refused == nil {
+		t.Errorf("the plan is %+v", plan)
 	}
 }
 

@@ -1,7 +1,9 @@
 package fsm
 
 import (
+	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"kontiki/errs"
@@ -14,6 +16,8 @@ type FailoverPlan struct {
 	To       string   `json:"to,omitempty"`
 	Volumes  []string `json:"volumes"`
 	Services []string `json:"services,omitempty"` // the running services that mount the volumes; "" for a single container
+	// Remaining lists the node's other volumes in use, which need another failover because the snapshot does not have them.
+	Remaining []string `json:"remaining,omitempty"`
 	// Snapshot is the newest snapshot in the current lineage of all the volumes that has a copy on another ready node or in S3.
 	Snapshot *VolumeSnapshot `json:"snapshot,omitempty"`
 	// Skipped and Migration are as in SnapshotChoice.
@@ -46,6 +50,9 @@ func (s *State) PlanFailover(p *Project, from, to string, snapshot uint64) Failo
 		f.Refused = errs.New(errs.Conflict, "project %q has no volumes in use on node %q", p.Name, clip(from)).WithHint("list its volumes: kontiki volume list %s", p.Name)
 		return f
 	}
+	if part := s.failoverPart(p, f, snapshot); part != nil {
+		f.Volumes, f.Remaining = part, slices.DeleteFunc(f.Volumes, func(name string) bool { return slices.Contains(part, name) })
+	}
 	for _, w := range s.volumeUsers(p, f.Volumes) {
 		if !w.Stopped && !w.OneShot {
 			f.Services = with(f.Services, w.Service)
@@ -63,7 +70,11 @@ func (s *State) PlanFailover(p *Project, from, to string, snapshot uint64) Failo
 
 // Warnings describes what the failover would leave out, apart from the writes after its snapshot.
 func (f FailoverPlan) Warnings() []string {
-	return SnapshotChoice{f.Snapshot, f.Skipped, f.Migration}.Warnings()
+	warnings := SnapshotChoice{f.Snapshot, f.Skipped, f.Migration}.Warnings()
+	if len(f.Remaining) > 0 {
+		warnings = append(warnings, fmt.Sprintf("a separate failover is required for the other volumes on node %s: %s", f.From, strings.Join(f.Remaining, ", ")))
+	}
+	return warnings
 }
 
 // CheckAutomatic returns why the project would not fail over automatically if its node last renewed the lease at the given
@@ -77,6 +88,8 @@ func (f FailoverPlan) CheckAutomatic(lastRenewal Time) *errs.Error {
 		err = errs.New(errs.Conflict, "automatic failover is not enabled")
 	case f.Lease == 0:
 		err = errs.New(errs.Conflict, "node %s does not hold the project's failover lease", f.From)
+	case len(f.Remaining) > 0:
+		err = errs.New(errs.Conflict, "no other node has a current snapshot that includes all volumes on node %s", f.From)
 	case len(f.Services) == 0:
 		err = errs.New(errs.Conflict, "there is nothing to fail over: no running service uses the project's volumes")
 	case f.Loss(lastRenewal) > f.MaxLoss:
@@ -125,11 +138,36 @@ func (s *State) failoverVolumes(p *Project, node string) (names []string) {
 	return slices.Compact(names)
 }
 
-// failoverSnapshot returns the snapshot with the given number if the failover can use it, or the newest usable one for 0.
-func (s *State) failoverSnapshot(f FailoverPlan, number uint64) (SnapshotChoice, *errs.Error) {
-	c := s.ChooseSnapshot(SnapshotQuery{Project: f.Project, Volumes: f.Volumes, Node: f.From, Number: number, Available: func(v *VolumeSnapshot) bool {
+// chooseForFailover chooses among the snapshots that can be read without the plan's node.
+func (s *State) chooseForFailover(f FailoverPlan, volumes []string, number uint64) SnapshotChoice {
+	return s.ChooseSnapshot(SnapshotQuery{Project: f.Project, Volumes: volumes, Node: f.From, Number: number, Available: func(v *VolumeSnapshot) bool {
 		return v.S3 != "" || slices.ContainsFunc(v.Copies, func(n string) bool { return n != f.From && s.isReady(n) })
 	}})
+}
+
+// failoverPart returns the volumes that must fail over without the others, or nil. That is the case if no snapshot has all of them,
+// or if they have arrived from another node since the last one that does, such as by a move. It never splits a service's volumes.
+func (s *State) failoverPart(p *Project, f FailoverPlan, number uint64) (part []string) {
+	if s.Level() < Level9 || len(f.Volumes) == 1 || s.RestoreBlocks(p) { // a failover ends the restore, which may involve any volume
+		return nil
+	}
+	all, newest := s.chooseForFailover(f, f.Volumes, number).Snapshot, uint64(0)
+	for _, name := range f.Volumes {
+		switch v := s.chooseForFailover(f, s.VolumeGroup(p, f.From, []string{name}), number).Snapshot; {
+		case v == nil, all != nil && (v.Number == all.Number || v.CreatedOn() == f.From):
+		case number == 0 && containsAny(v.Discarded, f.Volumes): // clients name the plan's snapshot, which would select that data too
+		case v.Number > newest:
+			newest, part = v.Number, []string{name}
+		case v.Number == newest:
+			part = append(part, name)
+		}
+	}
+	return part
+}
+
+// failoverSnapshot returns the snapshot with the given number if the failover can use it, or the newest usable one for 0.
+func (s *State) failoverSnapshot(f FailoverPlan, number uint64) (SnapshotChoice, *errs.Error) {
+	c := s.chooseForFailover(f, f.Volumes, number)
 	if s.Level() < Level9 {
 		c.Migration = 0 // it would block automatic failovers that this level accepts
 	}
