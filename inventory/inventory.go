@@ -60,6 +60,8 @@ type Holding struct {
 type Disk struct {
 	Free  int64 `json:"free"`
 	Total int64 `json:"total"`
+	// CopyStopped is set if a copy of volume data recently stopped because this disk, or Docker's, lacked space.
+	CopyStopped bool `json:"copy_stopped,omitempty"`
 }
 
 // Hint notifies the leader that something changed on a node.

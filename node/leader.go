@@ -3,6 +3,7 @@ package node
 import (
 	"context"
 	"sync"
+	"time"
 
 	"kontiki/api"
 	"kontiki/cluster"
@@ -28,7 +29,7 @@ func (n *Node) openLeader() {
 
 func (n *Node) localInventory(ctx context.Context, q inventory.Query) (inventory.Report, error) {
 	out, err := n.agent.Inventory(ctx, q)
-	out.Unserved = n.unserved()
+	out.Unserved, out.Disk.CopyStopped = n.unserved(), n.shortage.active(time.Now())
 	if s := n.fsm.State(); s.Level() >= fsm.Level8 {
 		if self := s.Node(n.ID()); self != nil && self.Info != nil {
 			out.Usage = n.usage.Current(self.Info.Memory)

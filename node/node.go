@@ -92,6 +92,7 @@ type Node struct {
 	leases        *lease.Keeper // nil without a Docker engine
 	s3            *remote.Uploader
 	staging       *volumetransfer.Staging // volume data that is waiting to be restored
+	shortage      diskShortage
 
 	// Monitoring.
 	logs     *logs.Logs

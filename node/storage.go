@@ -39,6 +39,7 @@ func (n *Node) openStorage() error {
 	if n.snapshots.Store, err = snapshot.Open(n.cfg.path(snapshotsDir)); err != nil {
 		return err
 	}
+	n.staging.OnDiskFull, n.snapshots.Store.OnDiskFull = n.copyStopped, n.copyStopped
 	if n.local, err = static.Open(n.cfg.DataDir, syncer); err != nil {
 		return fmt.Errorf("failed to open the directory of static sites: %w", err)
 	}

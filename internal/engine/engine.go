@@ -142,6 +142,8 @@ type Config struct {
 	// PausedSince reports whether a pause on any node can explain a failed health check of the project that began at the given
 	// time. It may be nil.
 	PausedSince func(ctx context.Context, project string, since time.Time) bool
+	// OnDiskFull is called when staging volume data stops at the disk reserve. It may be nil.
+	OnDiskFull func()
 	// CheckVolumes returns an error if a one-off container may not mount the deployment's volumes now. It may be nil.
 	CheckVolumes func(deployment string) error
 	// VolumeGeneration returns the generation of this node's Docker volume for a project's volume; see fsm.VolumeGeneration.

@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"kontiki/fsm"
+	"kontiki/inventory"
 )
 
 func TestLowDiskAlertNamesWhatToPurge(t *testing.T) {
@@ -20,5 +21,15 @@ func TestLowDiskAlertNamesWhatToPurge(t *testing.T) {
 	want(t, "the alerts", kinds(alerts), "warning disk_low n2")
 	if hint := alerts[0].Hint; !strings.Contains(hint, "old/data (3") || !strings.Contains(hint, "kontiki volume trash purge "+id) || strings.Contains(hint, "elsewhere") {
 		t.Errorf("the hint is %q", hint)
+	}
+
+	// A copy that does not fit is deleted, so the disk may have much free space.
+	n2 := o.Leader.Nodes["n2"]
+	n2.Disk = inventory.Disk{Free: 50 << 30, Total: 100 << 30, CopyStopped: true}
+	o.Leader.Nodes["n2"] = n2
+	stopped := o.Alerts()
+	want(t, "the alerts after a copy stopped", kinds(stopped), "warning disk_low n2")
+	if stopped[0].Hint != alerts[0].Hint || !strings.Contains(stopped[0].Message, "does not fit") {
+		t.Errorf("the alert is %+v", stopped[0])
 	}
 }

@@ -114,6 +114,9 @@ func (o View) reportAlerts(node string, rules fsm.AlertRules, add func(severity,
 	if severity := low(rules, told.Disk); severity != "" {
 		add(severity, "disk_low", freeSpaceHint(o.State, node),
 			"is low on disk space: %s of %s free", bytesize.Format(told.Disk.Free), bytesize.Format(told.Disk.Total))
+	} else if told.Disk.CopyStopped {
+		add(api.SeverityWarning, "disk_low", freeSpaceHint(o.State, node),
+			"is low on disk space: a snapshot, move or restore stopped because the data does not fit in its data directory or Docker's")
 	}
 	if told.Damaged > 0 {
 		add(api.SeverityWarning, "blob_damaged", "check the node's disk. Damaged files are restored from other nodes automatically. Follow the progress: kontiki repairs --node "+node,

@@ -81,7 +81,7 @@ func Stage(dir, version string, open func(staged string) (archive io.Reader, inc
 			return err
 		}
 	}
-	if err := Unpack(root, &reserveReader{r: archive, dir: dir}); err != nil {
+	if err := Unpack(root, KeepReserve(archive, dir)); err != nil {
 		return err
 	}
 	temp := filepath.Join(dir, stageVersion+".tmp")
@@ -100,7 +100,12 @@ const (
 	reserveCheck = 1 << 20 // bytes between checks
 )
 
-// reserveReader fails before the data that it returns fills dir's disk.
+// ErrReserve is the error of a copy that would use the reserve.
+var ErrReserve = errors.New("not enough disk space for a second copy of the data")
+
+// KeepReserve returns a reader that fails with ErrReserve before the data that it returns fills dir's disk.
+func KeepReserve(r io.Reader, dir string) io.Reader { return &reserveReader{r: r, dir: dir} }
+
 type reserveReader struct {
 	r         io.Reader
 	dir       string
@@ -115,7 +120,7 @@ func (r *reserveReader) Read(b []byte) (int, error) {
 		}
 		r.unchecked = 0
 		if reserve := min(st.Blocks*uint64(st.Bsize)/20, maxReserve); st.Bavail*uint64(st.Bsize) < reserve {
-			return 0, fmt.Errorf("not enough disk space for a second copy of the data; %d MiB is reserved for running services", reserve>>20)
+			return 0, fmt.Errorf("%w; %d MiB is reserved for running services", ErrReserve, reserve>>20)
 		}
 	}
 	n, err := r.r.Read(b)

@@ -118,6 +118,9 @@ func (w *stageWriter) Write(ctx context.Context, version string, source volume.S
 	err = w.run(ctx, mount.Mount{Type: mount.TypeVolume, Source: v.Name}, func(in io.Writer, out *bufio.Reader) error {
 		return volume.SendArchive(in, out, version, source)
 	})
+	if err != nil && strings.Contains(err.Error(), volume.ErrReserve.Error()) && w.e.cfg.OnDiskFull != nil {
+		w.e.cfg.OnDiskFull()
+	}
 	if err != nil {
 		return err
 	}

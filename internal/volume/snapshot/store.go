@@ -23,6 +23,8 @@ type Store struct {
 	Blobs *blob.Store
 	// Space returns the available and total bytes of the store's disk.
 	Space func() (free, total int64, err error)
+	// OnDiskFull, if set, is called when a file is refused because it would use the reserve.
+	OnDiskFull func()
 
 	importMemory atomic.Int64 // estimated bytes that the imports in progress use
 	// verified maps digests to their last verification. It is not stored, so a node verifies all files when it starts.
@@ -106,8 +108,11 @@ const maxReserve = 5 << 30
 func (s *Store) checkSpace(size int64) error {
 	free, total, err := s.Space()
 	if reserve := min(total/10, maxReserve); err == nil && free-size < reserve {
+		if s.OnDiskFull != nil {
+			s.OnDiskFull()
+		}
 		return errs.New(errs.DiskFull, "not enough disk space: %s is available, and at least %s must remain free after a snapshot", bytesize.Format(free), bytesize.Format(reserve)).
-			WithHint("free disk space on the node, or delete old snapshots")
+			WithHint("free disk space on the node; to see what can be deleted: kontiki alerts")
 	}
 	return err
 }

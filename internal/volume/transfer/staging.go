@@ -20,6 +20,9 @@ import (
 
 // Staging holds volume data from backups until a node has written it to the volumes. Its directory exists only while it has data.
 type Staging struct {
+	// OnDiskFull, if set, is called when an upload stops at the disk reserve.
+	OnDiskFull func()
+
 	dir, node string
 
 	mu      sync.Mutex
@@ -82,7 +85,14 @@ func (k *Staging) Stage(ctx context.Context, archive io.Reader, names []string) 
 	if err != nil {
 		return fsm.KeptVolumes{}, nil, err
 	}
-	data, err := stageVolumes(ctx, store, archive, names)
+	data, err := stageVolumes(ctx, store, k.dir, archive, names)
+	if errors.Is(err, volume.ErrReserve) {
+		err = errs.New(errs.DiskFull, "cannot store the backup's volumes on node %s: %w", k.node, err).
+			WithHint("free disk space on the node; to see what can be deleted: kontiki alerts")
+	}
+	if errs.CodeOf(err) == errs.DiskFull && k.OnDiskFull != nil {
+		k.OnDiskFull()
+	}
 	if err != nil {
 		release()
 		return data, nil, err
@@ -91,7 +101,7 @@ func (k *Staging) Stage(ctx context.Context, archive io.Reader, names []string) 
 	return data, release, nil
 }
 
-func stageVolumes(ctx context.Context, store *blob.Store, archive io.Reader, names []string) (data fsm.KeptVolumes, err error) {
+func stageVolumes(ctx context.Context, store *blob.Store, dir string, archive io.Reader, names []string) (data fsm.KeptVolumes, err error) {
 	if err := fault.Point("restore.stage.before"); err != nil {
 		return data, err
 	}
@@ -107,7 +117,7 @@ func stageVolumes(ctx context.Context, store *blob.Store, archive io.Reader, nam
 		}
 		w.CloseWithError(err)
 	})
-	ref, err := store.Put(ctx, r, 0)
+	ref, err := store.Put(ctx, volume.KeepReserve(r, dir), 0)
 	r.CloseWithError(err)
 	wg.Wait()
 	if err != nil {
