@@ -28,8 +28,8 @@ type TrashEntry struct {
 	Generation   uint64 `json:"generation"`     // see VolumeGeneration
 	Path         string `json:"path,omitempty"` // see VolumeRecord
 	Reason       string `json:"reason"`
-	// Size is the number of bytes of data. Until the node has measured it, it is taken from a snapshot, or is 0.
-	Size      int64 `json:"size"`
+	// Size is the number of bytes of data. Until the node has measured it, it is taken from a snapshot, or is omitted.
+	Size      int64 `json:"size,omitempty"`
 	Measured  bool  `json:"measured,omitempty"`
 	DeletedAt Time  `json:"deleted_at"`
 	ExpiresAt Time  `json:"expires_at"`

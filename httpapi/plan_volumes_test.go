@@ -2,6 +2,7 @@ package httpapi_test
 
 import (
 	"slices"
+	"strings"
 	"testing"
 
 	"kontiki/api"
@@ -37,8 +38,27 @@ func TestDeletePlanNamesTheVolumesOfServices(t *testing.T) {
 	g := newGroup(t, 1, nil)
 	g.must(t, fsm.ClusterLevel{Level: fsm.Level9})
 	g.deployShop(t, "1", "db1")
-	plan, err := g.client(t, adminSecret, 0).PlanVolumeDelete(t.Context(), "shop", "", "")
-	if want := []api.DeletedVolume{{Name: "data", Node: "n1", Path: "/data"}}; err != nil || plan.Permanent || !slices.Equal(plan.Items, want) {
-		t.Errorf("the plan is %+v: %v", plan, err)
+	// No node measures the volume.
+	plan := func() []api.DeletedVolume {
+		plan, err := g.client(t, adminSecret, 0).PlanVolumeDelete(t.Context(), "shop", "", "")
+		if err != nil || plan.Permanent || len(plan.Items) != 1 {
+			t.Fatalf("the plan is %+v: %v", plan, err)
+		}
+		return plan.Items
+	}
+	snapshot := func(number uint64, size int64) {
+		g.must(t, fsm.SnapshotOrder{Project: "shop", Node: "n1"})
+		g.must(t, fsm.SnapshotReport{Ref: g.replicas[0].State().VolumeSnapshot("shop", number).Ref(), Root: "sha256:" + strings.Repeat("a", 64), Size: size})
+	}
+	unknown := []api.DeletedVolume{{Name: "data", Node: "n1", Path: "/data"}}
+	if got := plan(); !slices.Equal(got, unknown) {
+		t.Errorf("without a snapshot, the plan is %+v", got)
+	}
+	if snapshot(1, 0); !slices.Equal(plan(), unknown) {
+		t.Errorf("after an empty snapshot, the plan is %+v", plan())
+	}
+	snapshot(2, 4096)
+	if got := plan()[0]; !got.Estimated || *got.Size != 4096 {
+		t.Errorf("after a snapshot, the plan is %+v", got)
 	}
 }

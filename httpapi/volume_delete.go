@@ -50,7 +50,7 @@ func (s *server) planVolumeDelete(c *call) error {
 	for i, r := range records {
 		v := &out.Items[i]
 		*v = api.DeletedVolume{Name: r.Name, Node: r.Node, Path: r.Path, Missing: r.Missing != ""}
-		if known := s.describeVolume(state, p, r); known.Snapshot != nil && !v.Missing {
+		if known := s.describeVolume(state, p, r); known.Size > 0 && !v.Missing { // a volume that was empty at its last snapshot may have data now
 			v.Size, v.Estimated = &known.Size, true
 		}
 		measure(v, p.VolumeGeneration(r.Name, r.Node))
