@@ -15,9 +15,12 @@ import (
 const HealthCheckAgent = "kontiki-health-check"
 
 const (
-	// A replica's requests keep failing once minFailures of them have failed over minFailing, and none has succeeded.
+	// A replica's requests keep failing once minFailures of them have failed over minFailing, none has succeeded, and
+	// the failures have outnumbered the client errors throughout.
 	minFailures = 5
 	minFailing  = 30 * time.Second
+	// maxLead is how many client errors in a row end a series of any length.
+	maxLead = 20
 	// failureMemory is how long after the last failure a series ends, if no request arrives that could end it.
 	failureMemory = 2 * time.Minute
 	// abandonedAfter is how long a client must have waited for its disconnection to count as a failure.
@@ -48,6 +51,7 @@ type outcomes struct {
 type series struct {
 	live        string // ID of the project's live deployment during the series
 	count       int
+	lead        int // failures minus client errors, at most maxLead
 	first, last time.Time
 	path        string // of the first failure
 	general     bool   // the failures are not limited to one broken URL of a working application
@@ -58,40 +62,54 @@ func (s series) failing() bool {
 	return s.general && s.count >= minFailures && s.last.Sub(s.first) >= minFailing
 }
 
-// observeResponse records a response of a replica. Client errors and unsupported requests prove nothing either way.
+// observeResponse records a response of a replica. Unsupported requests prove nothing either way. A client error is no success,
+// because a broken application can still reject requests, but some applications receive nothing else.
 func (f *Failures) observeResponse(d *fsm.Deployment, r *http.Request, status int, now time.Time) {
 	switch {
 	case status < http.StatusBadRequest:
-		f.record(d, r, "", now)
-	case status >= http.StatusInternalServerError && status != http.StatusNotImplemented && status != http.StatusHTTPVersionNotSupported:
-		f.record(d, r, fmt.Sprint("the application responds with status ", status), now)
+		f.record(d, r, func(o *outcomes) { o.working, o.series = r.URL.Path, series{} })
+	case status < http.StatusInternalServerError:
+		f.record(d, r, func(o *outcomes) {
+			if o.lead--; o.lead <= 0 {
+				o.series = series{}
+			}
+		})
+	case status != http.StatusNotImplemented && status != http.StatusHTTPVersionNotSupported:
+		f.recordFailure(d, r, fmt.Sprint("the application responds with status ", status), now)
 	}
 }
 
 // observeError records a request that got no response, unless the client may be at fault.
 func (f *Failures) observeError(d *fsm.Deployment, r *http.Request, err error, began, now time.Time) {
 	if errors.Is(err, errResponseTimeout) || r.ContentLength == 0 && (r.Context().Err() == nil || now.Sub(began) >= abandonedAfter) {
-		f.record(d, r, "the application does not respond", now)
+		f.recordFailure(d, r, "the application does not respond", now)
 	}
 }
 
-// record counts a failure with the given cause, or a success for "".
-func (f *Failures) record(d *fsm.Deployment, r *http.Request, cause string, now time.Time) {
-	if r.UserAgent() == HealthCheckAgent {
-		return
-	}
-	o, path := f.of(d.ID), r.URL.Path
-	o.mu.Lock()
-	was := o.failing()
-	if cause == "" {
-		o.working, o.series = path, series{}
-	} else if live := f.expire(o, d.Project, now); live != "" {
+// recordFailure counts a failure with the given cause.
+func (f *Failures) recordFailure(d *fsm.Deployment, r *http.Request, cause string, now time.Time) {
+	f.record(d, r, func(o *outcomes) {
+		live, path := f.expire(o, d.Project, now), r.URL.Path
+		if live == "" {
+			return
+		}
 		if o.count++; o.count == 1 {
 			o.live, o.first, o.path = live, now, path
 		}
-		o.last, o.cause = now, cause
+		o.last, o.cause, o.lead = now, cause, min(o.lead+1, maxLead)
 		o.general = o.general || path != o.path || path == "/" || path == o.working || o.working == ""
+	})
+}
+
+// record updates a replica's history with a request, and reports the start or end of an outage.
+func (f *Failures) record(d *fsm.Deployment, r *http.Request, update func(*outcomes)) {
+	if r.UserAgent() == HealthCheckAgent {
+		return
 	}
+	o := f.of(d.ID)
+	o.mu.Lock()
+	was := o.failing()
+	update(o)
 	is := o.failing()
 	o.mu.Unlock()
 	switch {

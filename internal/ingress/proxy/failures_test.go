@@ -76,6 +76,18 @@ func TestFailingRequests(t *testing.T) {
 			w.respond(1, "/missing", 404)
 			w.respond(2, "/b", 500)
 		}},
+		{"a few failures among client errors", "", func(_ *testing.T, w *watched) {
+			for range 10 {
+				w.respond(2, "/missing", 404)
+				w.respond(1, "/", 500)
+			}
+		}},
+		{"client errors end the outage", "", func(_ *testing.T, w *watched) {
+			w.respond(100, "/", 500)
+			for range maxLead {
+				w.observeResponse(w.web, httptest.NewRequest(http.MethodGet, "/", nil), 401, w.now)
+			}
+		}},
 		{"clients give up", "does not respond", func(_ *testing.T, w *watched) { w.abandon(8 * time.Second) }},
 		{"clients disconnect at once", "", func(_ *testing.T, w *watched) { w.abandon(time.Second) }},
 		{"a success ends the outage", "", func(t *testing.T, w *watched) {
