@@ -174,9 +174,24 @@ func deploymentSummary(end fsm.Deployment, what string, took time.Duration) stri
 		return fmt.Sprintf("Finished %s in %.1fs, already superseded by a newer deployment", what, took.Seconds())
 	}
 	if reason, _ := end.NotRunning(); reason != "" {
+		if i := unknownReplica(end); i != nil {
+			return fmt.Sprintf("Finished %s in %.1fs, but its health is unknown: %s", what, took.Seconds(), i.Reason)
+		}
 		return fmt.Sprintf("Finished %s in %.1fs, but nothing is running: %s", what, took.Seconds(), reason)
 	}
 	return fmt.Sprintf("Deployed %s in %.1fs (%s replicas)", what, took.Seconds(), strings.Replace(serving(end, nil), " of ", "/", 1))
+}
+
+// unknownReplica returns a replica of the deployment whose health is unknown, or nil.
+func unknownReplica(end fsm.Deployment) *fsm.Instance {
+	replicas := slices.Clone(end.Instances)
+	for _, s := range end.Services {
+		replicas = append(replicas, s.Instances...)
+	}
+	if i := slices.IndexFunc(replicas, func(i fsm.Instance) bool { return i.Status == fsm.HealthUnknown }); i >= 0 {
+		return &replicas[i]
+	}
+	return nil
 }
 
 // notRunningError returns an error if a deployment went live, but none of the replicas that it should have is running.

@@ -120,7 +120,8 @@ func TestDeployedIsNotPrintedWithNothingRunning(t *testing.T) {
 		{[]fsm.ServiceStatus{service(fsm.HealthStopped), {OneShot: true}}, "nothing is running: all services are stopped", ExitOK},
 		{[]fsm.ServiceStatus{{OneShot: true}}, "nothing is running: the project has only", ExitOK},
 		{[]fsm.ServiceStatus{service(fsm.HealthStarting)}, "nothing is running", ExitOK},
-		{[]fsm.ServiceStatus{service(fsm.HealthUnknown)}, "nothing is running: node n1 is lost", ExitDeployment},
+		{[]fsm.ServiceStatus{service(fsm.HealthUnknown)}, "Finished #1 in 1.0s, but its health is unknown: node n1 is lost", ExitOK},
+		{[]fsm.ServiceStatus{service(fsm.HealthUnhealthy)}, "nothing is running: node n1 is lost", ExitDeployment},
 		{nil, "nothing is running: no replica is scheduled", ExitDeployment},
 	} {
 		end := fsm.Deployment{Project: "shop", Number: 1}

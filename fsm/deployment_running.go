@@ -6,7 +6,7 @@ import (
 )
 
 // NotRunning returns why an active deployment or a preview has no running replica, or "" if it has one or has another
-// status. down is set if that is a failure, rather than intended or transient. A parent must have its Services filled in.
+// status. down is set if that is a failure, rather than intended, transient or unknown. A parent must have its Services filled in.
 func (d *Deployment) NotRunning() (reason string, down bool) {
 	if d.Status != StatusActive && d.Status != StatusPreview {
 		return "", false
@@ -35,5 +35,5 @@ func (d *Deployment) NotRunning() (reason string, down bool) {
 		return "", false
 	}
 	return cmp.Or(replicas[0].Reason, "the replicas are "+string(replicas[0].Status)),
-		!slices.ContainsFunc(replicas, func(i Instance) bool { return i.Status == HealthStarting })
+		!slices.ContainsFunc(replicas, func(i Instance) bool { return i.Status == HealthStarting || i.Status == HealthUnknown })
 }
