@@ -26,7 +26,8 @@ type prober struct {
 	missed map[string]int // consecutive missed probes by node ID
 }
 
-func (p *prober) run(ctx context.Context, current func() *network.Plan) {
+// run probes until ctx is done. It signals missed after a round with a missed probe, so that resets do not wait for the next check.
+func (p *prober) run(ctx context.Context, current func() *network.Plan, missed chan<- struct{}) {
 	tick := time.NewTicker(probeInterval)
 	defer tick.Stop()
 	for {
@@ -35,13 +36,17 @@ func (p *prober) run(ctx context.Context, current func() *network.Plan) {
 			return
 		case <-tick.C:
 		}
-		if plan := current(); plan != nil {
-			p.probe(ctx, plan)
+		if plan := current(); plan != nil && !p.probe(ctx, plan) {
+			select {
+			case missed <- struct{}{}:
+			default:
+			}
 		}
 	}
 }
 
-func (p *prober) probe(ctx context.Context, plan *network.Plan) {
+// probe reports whether all peers responded.
+func (p *prober) probe(ctx context.Context, plan *network.Plan) bool {
 	failed := make([]error, len(plan.Peers))
 	var wg sync.WaitGroup
 	for i, peer := range plan.Peers {
@@ -60,6 +65,7 @@ func (p *prober) probe(ctx context.Context, plan *network.Plan) {
 		}
 	}
 	p.missed = missed
+	return len(missed) == 0
 }
 
 // silent reports whether a peer has missed the last probe.

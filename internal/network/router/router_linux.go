@@ -30,8 +30,9 @@ func RunRouter(ctx context.Context, cfg Config) error {
 	r := &router{tunnel: tunnel{Config: cfg}, dns: newResolver(cfg.Upstream)}
 	defer r.tunnel.close()
 	defer r.dns.close()
-	wg.Go(func() { r.probes.run(ctx, r.plan.Load) })
-	return (&daemon{Config: cfg, program: r}).run(ctx, nil)
+	wake := make(chan struct{}, 1)
+	wg.Go(func() { r.probes.run(ctx, r.plan.Load, wake) })
+	return (&daemon{Config: cfg, program: r}).run(ctx, wake)
 }
 
 type router struct {
