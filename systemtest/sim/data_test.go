@@ -13,8 +13,8 @@ import (
 )
 
 // A database accepts writes while its volume is snapshotted, restored, moved, failed over and deleted, under the faults of
-// TestSimulation and outages of its node. Odd seeds fail over automatically. The ledger checks that only a restore, a deletion
-// or a failover loses acknowledged writes, and only those that it names.
+// TestSimulation and outages of its node. The seed selects a single container or services, and manual or automatic
+// failover. The ledger checks that only a restore, a deletion or a failover loses acknowledged writes, and only those that it names.
 func TestSimulationOfVolumeData(t *testing.T) {
 	testtier.Slow(t)
 	total, all := newTally(), list(*seeds/8)
@@ -25,7 +25,7 @@ func TestSimulationOfVolumeData(t *testing.T) {
 	})
 	t.Log(total)
 	for _, what := range []string{"snapshots", "restores complete", "moves complete", "moves failed", "incremental copies", "manual failovers",
-		"automatic failovers", "containers fenced", "deletions", "restores from the trash"} {
+		"automatic failovers", "containers fenced", "deletions", "restores from the trash", "upgrades"} {
 		if len(all) >= 25 && total.n[what] == 0 {
 			t.Errorf("the simulation had no %q", what)
 		}
@@ -36,7 +36,11 @@ func simulateData(t *testing.T, seed uint64) (p played) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, seed, 3)
 		defer w.stop()
+		w.startBelowNewest(fsm.Level8)
 		w.formWithEngines()
+		if spec := &w.engines.spec; seed%4 >= 2 {
+			spec.Replicas, spec.Container.Volumes = 1, []fsm.Volume{{Name: "data", Path: "/data"}}
+		}
 		if spec := &w.engines.spec; seed%2 == 1 {
 			spec.Snapshots.Every, spec.Failover = 60_000, fsm.FailoverPolicy{MaxLoss: 120_000, Lease: 15_000}
 		}
@@ -47,8 +51,9 @@ func simulateData(t *testing.T, seed uint64) (p played) {
 		c.deployShopUntilLive("1")
 		c.snapshot()
 		all.wg.Go(c.operateData)
+		all.upgradeWithin(time.Minute)
 		for range 6 {
-			if operator.rng.IntN(3) == 0 {
+			if operator.rng.IntN(3) == 0 && w.latest().Level() >= fsm.Level9 { // before, a failover may choose replaced data
 				operator.loseDatabaseNode()
 			} else {
 				w.injectFaults(12 * time.Second)
@@ -98,6 +103,7 @@ func (c *client) operateData() {
 			_ = c.submit(fsm.MoveCancel{Project: "shop"}) || c.submit(fsm.RestoreCancel{Project: "shop"})
 		case at < 22 && len(snapshots) > 0:
 			c.submit(fsm.SnapshotDelete{Project: "shop", Number: snapshots[c.rng.IntN(len(snapshots))].Number})
+		case s.Level() < fsm.Level9: // it has no trash
 		case at < 23:
 			c.submit(fsm.ProjectDelete{Name: "shop"})
 		default:

@@ -43,7 +43,7 @@ func (c *container) running() bool {
 	return !c.stopped && (c.taskEnd.IsZero() || time.Now().Before(c.taskEnd))
 }
 
-func (c *container) isDatabase() bool { return c.d.Service == "db" }
+func (c *container) isDatabase() bool { return c.d.Service == "db" || !c.d.IsChild() }
 
 // nodeEngine is one node's Docker engine, with a registry that has every image. Like the disk, it outlives the process.
 type nodeEngine struct {

@@ -122,13 +122,14 @@ func (w *checker) serving() {
 		if d.IsChild() && !s.ActiveOf(s.Project(d.Project)).Includes(d) {
 			w.b.t.Errorf("at index %d service %s of #%d is active without its deployment", s.Index, d.Service, d.Number)
 		}
-		// Once its volumes are reassigned, a service has no instance until it starts on their new node.
-		reassigned := d.HasVolumes() && len(s.Project(d.Project).VolumeGenerations) > 0
-		if len(d.Instances) == 0 && !d.Stopped && !reassigned {
+		// After a move or failover, a service with volumes has no instance until it has started again.
+		p := s.Project(d.Project)
+		restarting := d.HasVolumes() && (p.Restore != nil || len(p.VolumeGenerations) > 0)
+		if len(d.Instances) == 0 && !d.Stopped && !restarting {
 			w.b.t.Errorf("at index %d nobody serves %s, the active deployment of %s", s.Index, d.ID, d.Project)
 		}
 		for _, i := range d.Instances {
-			if !d.IsChild() && !w.b.disks[i.Node].serves(d) { // the engines check services
+			if !d.IsImage() && !w.b.disks[i.Node].serves(d) { // the engines check containers
 				w.b.t.Errorf("at index %d %s does not have %s, the active deployment of %s", s.Index, i.Node, d.ID, d.Project)
 			}
 		}

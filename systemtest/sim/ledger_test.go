@@ -70,14 +70,17 @@ func (l *ledger) errorf(format string, args ...any) {
 	l.w.t.Errorf("seed %d: at %s, index %d: %s", l.w.seed, time.Now().Format("04:05.000"), l.state.Index, fmt.Sprintf(format, args...))
 }
 
-// writers returns the volume of each database that accepts writes. Nobody relies on those whose project or volume was deleted.
+// writers returns the volume of each database that accepts writes. Nobody relies on those whose project or volume was deleted, or
+// on the new volume of a deployment that is not live yet.
 func (l *ledger) writers() (volumes []*dockerVolume) {
 	p := l.state.Project("shop")
 	for _, c := range l.containers {
 		if p == nil || !c.isDatabase() || !c.running() || time.Since(c.started) < startupTime || c.d.CreateIndex < p.CreateIndex {
 			continue
 		}
-		if v := c.mounts[0]; l.state.TrashEntryOf(v.Project, v.Name, v.node, v.Generation) == nil {
+		v, d := c.mounts[0], l.state.Deployment(c.d.ID)
+		v.wasLive = v.wasLive || d != nil && d.Live() && d.Serves(v.node)
+		if (v.wasLive || v.content != 0) && l.state.TrashEntryOf(v.Project, v.Name, v.node, v.Generation) == nil {
 			volumes = append(volumes, v)
 		}
 	}

@@ -115,6 +115,10 @@ func (c *client) operateShop() {
 // deployShop queues a deployment and returns its ID, or "" if it was rejected.
 func (c *client) deployShop(app, db string, preview bool) string {
 	r := c.write("deploy", func(n *node) (fsm.Body, error) {
+		if spec := c.w.engines.spec; len(spec.Container.Volumes) > 0 { // the shop is only its database, as a single container
+			return fsm.DeploymentCreate{ID: fsm.NewID(), Project: "shop", Create: true, Spec: spec,
+				Source: fsm.Source{Type: fsm.SourceImage, Image: &fsm.Image{Reference: "registry.example.org/db:" + db}}}, nil
+		}
 		ctx, cancel := context.WithTimeout(context.Background(), 4*time.Second)
 		defer cancel()
 		held, err := (&blobs{n: n, client: n.net.Client()}).Put(ctx, bytes.NewReader([]byte(app+db)))

@@ -20,6 +20,7 @@ type dockerVolume struct {
 	node, id  string
 	content   int  // see ledger
 	mounted   bool // at some time
+	wasLive   bool // a live deployment has used it
 	restored  bool // later projects of the same name may mount it
 	purgeable bool
 }
