@@ -63,6 +63,9 @@ func simulateData(t *testing.T, seed uint64) (p played) {
 		}
 		all.finish()
 		w.until(10*ended, "every operation has ended", w.operating)
+		w.calm(true)
+		c.submit(fsm.ProjectStart{ID: fsm.NewID(), Project: "shop"}) // a deployment leaves stopped services stopped
+		w.until(patience, "every operation has ended", w.operating)
 		c.deployShopUntilLive("last")
 		w.until(patience, "exactly the live services run", w.servicesAsCommitted)
 		c.snapshot()

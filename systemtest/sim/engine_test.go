@@ -86,6 +86,7 @@ func (e nodeEngine) run(ctx context.Context, d *fsm.Deployment, task bool) error
 			return errs.New(errs.DockerError, "the container was removed")
 		}
 		e.checkAlone(c)
+		e.w.book.logEvent("%s starts %q of #%d", e.n.id, d.Service, d.Number)
 		if c.stopped, c.started = false, time.Now(); task {
 			c.taskEnd = c.started.Add(2 * time.Second)
 			e.w.tally.count("migrations")
@@ -159,8 +160,12 @@ func (e nodeEngine) StopContainer(ctx context.Context, _, deployment string, _ t
 // remove removes a container, which must not be that of a database that no deployment has tried to replace.
 func (e nodeEngine) remove(deployment string) {
 	c := e.containers[e.key(deployment)]
+	if c == nil {
+		return
+	}
 	defer delete(e.containers, e.key(deployment))
-	if c == nil || !c.isDatabase() || c.stopped {
+	e.w.book.logEvent("%s removes %q of #%d", e.n.id, c.d.Service, c.d.Number)
+	if !c.isDatabase() || c.stopped {
 		return
 	}
 	if e.ledger != nil { // it knows which operations may stop the database

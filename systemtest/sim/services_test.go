@@ -137,15 +137,8 @@ func (c *client) deployShop(app, db string, preview bool) string {
 
 // deployShopUntilLive deploys without faults of the disks, and requires the deployment to go live.
 func (c *client) deployShopUntilLive(app string) {
-	calm := func(on bool) {
-		for _, n := range c.w.nodes {
-			n.disk.mu.Lock()
-			n.disk.calm = on
-			n.disk.mu.Unlock()
-		}
-	}
-	calm(true)
-	defer calm(false)
+	c.w.calm(true)
+	defer c.w.calm(false)
 	id := c.deployShop(app, "1", false)
 	c.w.until(3*ended, "the shop goes live", func() string {
 		if d := c.w.nodes[0].fsm.State().Deployment(id); d == nil || d.Status != fsm.StatusActive {
@@ -202,4 +195,13 @@ func (w *world) servicesAsCommitted() string {
 		return fmt.Sprintf("the project is %+v", p.Health)
 	}
 	return w.unrepaired()
+}
+
+// calm turns the random failures of all disks off or on.
+func (w *world) calm(on bool) {
+	for _, n := range w.nodes {
+		n.disk.mu.Lock()
+		n.disk.calm = on
+		n.disk.mu.Unlock()
+	}
 }

@@ -47,6 +47,7 @@ func (e nodeEngine) ensureVolume(d *fsm.Deployment, name string) *dockerVolume {
 		v = &dockerVolume{Volume: engine.Volume{Project: d.Project, Deployment: d.ID, Index: d.CreateIndex, Name: name, Generation: generation},
 			node: e.n.id, id: fsm.NewID()}
 		e.volumes = append(e.volumes, v)
+		e.w.book.logEvent("%s creates generation %d of volume %s for #%d", e.n.id, generation, name, d.Number)
 	}
 	return v
 }
