@@ -1,7 +1,9 @@
 package agent
 
 import (
+	"context"
 	"testing"
+	"time"
 
 	"kontiki/errs"
 	"kontiki/fsm"
@@ -43,5 +45,30 @@ func TestDeploymentWithoutAPort(t *testing.T) {
 			s.must(fsm.DeploymentStart{ID: id(4), Builder: "n1", Targets: []string{"n1"}})
 			s.want(4, fsm.StatusActive)
 		})
+	})
+}
+
+// A container with volumes is not reported as stopped while a start of it is in progress.
+func TestRetireWaitsForAStartWithVolumes(t *testing.T) {
+	onStage(t, nil, func(s *stage) {
+		s.must(fsm.ClusterLevel{Level: fsm.LevelNewest})
+		s.run(1, withVolume)
+		pass(time.Second)
+		s.disk.on(func(_ context.Context, call string) error {
+			if call == "Containers.EnsureContainer" {
+				time.Sleep(5 * time.Second)
+			}
+			return nil
+		})
+		s.order(fsm.RepairOrder{Repair: fsm.RepairPlace, Project: "shop", Deployment: id(1)})
+		pass(time.Second)
+		s.must(fsm.ProjectStop{Project: "shop"})
+		pass(2 * time.Second)
+		early := !s.get(1).Serves("n1")
+		pass(time.Minute)
+		if early || s.get(1).Serves("n1") {
+			t.Errorf("retired during the start: %t; instances: %+v", early, s.get(1).Instances)
+		}
+		s.wantRunning()
 	})
 }

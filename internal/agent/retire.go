@@ -70,6 +70,15 @@ func (a *Agent) retire(ctx context.Context, r *fsm.Repair, report *fsm.RepairRep
 		return err
 	}
 	defer unlock()
+	// Wait for a start that has already passed its checks, because a move or restore relies on the report that nothing
+	// writes to the volumes.
+	if d != nil && d.HasVolumes() {
+		release, err := a.starts.Exclusive(ctx, startLock(d), nil)
+		if err != nil {
+			return err
+		}
+		release()
+	}
 	if d = a.cfg.Replica.State().Deployment(r.Deployment); d != nil && d.Live() && d.Serves(a.cfg.Node) {
 		report.Message = "not removed: the deployment is live again"
 		return nil
