@@ -69,7 +69,9 @@ func TestDjangoKeepsItsData(t *testing.T) {
 	users.rest(t)
 	t.Logf("%d requests during the snapshots", users.check(t))
 	checkServices()
-	if repairs, err := a.allRepairs(t); err != nil || len(repairs) > 0 {
+	repairs, err := a.allRepairs(t)
+	repairs = slices.DeleteFunc(repairs, func(r fsm.Repair) bool { return r.Kind == fsm.RepairRetire }) // of the completed migration
+	if err != nil || len(repairs) > 0 {
 		t.Errorf("the snapshots caused the repairs %+v (%v)", repairs, err)
 	}
 
