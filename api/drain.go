@@ -22,4 +22,6 @@ type DrainMove struct {
 	To         []string         `json:"to,omitempty"`   // nodes on which replacement replicas are started first
 	Preview    bool             `json:"preview,omitempty"`
 	Volumes    bool             `json:"volumes,omitempty"` // the deployment has volumes on the node and moves only with them
+	// Folders lists the writable mounts from the source. What the replica wrote to them does not move with it.
+	Folders []string `json:"folders,omitempty"`
 }

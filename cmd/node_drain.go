@@ -130,6 +130,9 @@ func renderDrain(plan api.DrainPlan, volumes ...projectMove) string {
 		default:
 			fmt.Fprintf(&b, "  ! %s runs only on this node, and stays on it until another node can run it\n", what)
 		}
+		if len(m.Folders) > 0 {
+			fmt.Fprintf(&b, "    ! its changes to %s do not move to another node; use a volume for data\n", strings.Join(m.Folders, ", "))
+		}
 	}
 	for _, v := range volumes {
 		fmt.Fprintln(&b, renderMove(v.project, v.VolumeMove))

@@ -11,7 +11,7 @@ import (
 
 func TestDrainShowsItsPlanAndWaits(t *testing.T) {
 	serving := api.DrainPlan{Node: "n1", State: fsm.NodeReady, Moves: []api.DrainMove{
-		{Project: "app", Number: 4}, {Project: "hello", Number: 1, Stay: []string{"n2"}}, {Project: "shop", Number: 2, To: []string{"n3"}, Stay: []string{"n2"}}, {Project: "shop", Number: 3, Preview: true, To: []string{"n3"}},
+		{Project: "app", Number: 4}, {Project: "hello", Number: 1, Stay: []string{"n2"}}, {Project: "shop", Number: 2, To: []string{"n3"}, Stay: []string{"n2"}}, {Project: "shop", Number: 3, Preview: true, To: []string{"n3"}, Folders: []string{"./uploads"}},
 		{Project: "shop", Number: 4, Preview: true}, {Project: "shop", Number: 5, Preview: true, Stay: []string{"n2"}}, {Project: "store", Number: 6, Volumes: true, Stay: []string{"n2"}}}}
 	draining, drained := serving, api.DrainPlan{Node: "n1", State: fsm.NodeDrained, Drain: fsm.NodeDrained, Moves: []api.DrainMove{}}
 	draining.State, draining.Drain, draining.Moves = fsm.NodeDraining, fsm.NodeDraining, serving.Moves[:1]
@@ -20,6 +20,7 @@ func TestDrainShowsItsPlanAndWaits(t *testing.T) {
   - deployment 1 of project hello stops on this node; it also runs on n2
   ~ deployment 2 of project shop moves to n3; it also runs on n2
   ~ preview 3 of project shop moves to n3
+    ! its changes to ./uploads do not move to another node; use a volume for data
   ! preview 4 of project shop runs only on this node, and stays on it until another node can run it
   - preview 5 of project shop stops on this node; it also runs on n2
   ! deployment 6 of project store has volumes on this node, so the drain will not complete without --move-volumes

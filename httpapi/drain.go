@@ -63,6 +63,7 @@ func (s *server) drainPlan(c *call) error {
 
 func move(state *fsm.State, d *fsm.Deployment, node string) api.DrainMove {
 	m := api.DrainMove{Project: d.Project, Service: d.Service, Deployment: d.ID, Number: d.Number, Preview: d.Status == fsm.StatusPreview, Volumes: d.HasVolumes()}
+	m.Folders = d.Spec.WritableFolders()
 	if d.Artifact != nil {
 		m.Kind = d.Artifact.Kind
 	}

@@ -66,9 +66,18 @@ func replyTrash(c *call, state *fsm.State, project string) error {
 	return c.reply(http.StatusOK, out)
 }
 
-// changeTrash commits a command about entries, if the caller may use them. An entry that no longer exists is left for the
-// command to report, because the request may be the retry of one that has succeeded.
-func (s *server) changeTrash(c *call, body fsm.Body, ids ...string) error {
+// changeTrash commits a command about an entry, if the caller may use it.
+func (s *server) changeTrash(c *call, body fsm.Body, id string) error {
+	if err := s.authorizeTrash(c, id); err != nil {
+		return err
+	}
+	_, err := s.propose(c, body, c.doc)
+	return err
+}
+
+// authorizeTrash returns an error unless the caller has the route's role for the entries. An entry that no longer exists is left
+// for the command to report, because the request may be the retry of one that has succeeded.
+func (s *server) authorizeTrash(c *call, ids ...string) error {
 	if err := s.catchUp(c); err != nil {
 		return err
 	}
@@ -83,8 +92,25 @@ func (s *server) changeTrash(c *call, body fsm.Body, ids ...string) error {
 			return fsm.TrashEntryNotFound(id)
 		}
 	}
-	_, err := s.propose(c, body, c.doc)
-	return err
+	return nil
+}
+
+// checkTrashData returns an error if an entry's node reports that the data is gone, so that a restore does not replace a volume
+// with nothing. If the node cannot tell now, it reports a missing volume before a service starts.
+func (s *server) checkTrashData(ctx context.Context, ids []string) error {
+	ctx, cancel := context.WithTimeout(ctx, measureTimeout)
+	defer cancel()
+	for _, id := range ids {
+		e := s.Replica.State().TrashEntry(id)
+		if e == nil || s.VolumeReader == nil {
+			continue
+		}
+		if _, err := s.VolumeReader.Size(ctx, e.Project, e.Name, e.Node, e.Generation); errs.CodeOf(err) == errs.NotFound {
+			return errs.New(errs.Conflict, "cannot restore trash entry %s: its Docker volume is no longer on node %s", id, e.Node).
+				WithHint("it was removed outside Kontiki, for example by docker volume prune. Restore a backup instead, and remove the entry: kontiki volume trash purge %s", id)
+		}
+	}
+	return nil
 }
 
 func (s *server) restoreTrash(c *call) error {
@@ -96,7 +122,13 @@ func (s *server) restoreTrash(c *call) error {
 	if err := confirmReplace(in.Confirm, project); err != nil {
 		return err
 	}
-	if err := s.changeTrash(c, fsm.TrashRestore{Project: project, IDs: in.IDs}, in.IDs...); err != nil {
+	if err := s.authorizeTrash(c, in.IDs...); err != nil {
+		return err
+	}
+	if err := s.checkTrashData(c.Request.Context(), in.IDs); err != nil {
+		return err
+	}
+	if _, err := s.propose(c, fsm.TrashRestore{Project: project, IDs: in.IDs}, c.doc); err != nil {
 		return err
 	}
 	return s.replyVolumes(c, s.Replica.State())

@@ -1,6 +1,7 @@
 package httpapi_test
 
 import (
+	"context"
 	"io"
 	"slices"
 	"testing"
@@ -8,6 +9,7 @@ import (
 	"kontiki/api"
 	"kontiki/errs"
 	"kontiki/fsm"
+	"kontiki/httpapi"
 )
 
 func TestProjectRightsDoNotReachADeletedNamesake(t *testing.T) {
@@ -45,5 +47,36 @@ func TestProjectRightsDoNotReachADeletedNamesake(t *testing.T) {
 	}
 	if volumes, err := admin.RestoreTrash(ctx, "shop", old); err != nil || len(volumes.Items) != 2 {
 		t.Errorf("after both restores, the project has %+v: %v", volumes, err)
+	}
+}
+
+// prunedVolumes is a cluster in which only the volumes named "pruned" are gone, and those named "away" are unreachable.
+type prunedVolumes struct{ httpapi.VolumeReader }
+
+func (prunedVolumes) Size(_ context.Context, _, name, _ string, _ uint64) (int64, error) {
+	switch name {
+	case "pruned":
+		return 0, errs.New(errs.NotFound, "no such volume")
+	case "away":
+		return 0, context.DeadlineExceeded
+	}
+	return 1, nil
+}
+
+func TestATrashEntryWithoutDataIsNotRestored(t *testing.T) {
+	g, ctx := current(t, 1, func(d *httpapi.Deps) { d.VolumeReader = prunedVolumes{} }), t.Context()
+	admin := g.client(t, adminSecret, 0)
+	var ids []string
+	for _, name := range []string{"intact", "away", "pruned"} {
+		g.must(t, fsm.TrashAdd{Project: "shop", Name: name, Node: "n1", Reason: "test"})
+		ids = append(ids, g.State().TrashEntryOf("shop", name, "n1", 0).ID)
+	}
+	_, err := admin.RestoreTrash(ctx, "shop", ids...)
+	wantCode(t, err, errs.Conflict)
+	if left := g.State().Trash(); len(left) != len(ids) {
+		t.Errorf("the refused restore left the entries %+v", left)
+	}
+	if volumes, err := admin.RestoreTrash(ctx, "shop", ids[:2]...); err != nil || len(volumes.Items) != 2 {
+		t.Errorf("the other entries are restored as %+v: %v", volumes, err)
 	}
 }
