@@ -345,3 +345,27 @@ func TestAllStopsAtAnError(t *testing.T) {
 		t.Errorf("%d parts for one item", pages)
 	}
 }
+
+// lateReader is a transport that reads the request's body only when the response's body is read. net/http checks for the end of
+// the body concurrently with the response, and closes the connection if that fails.
+type lateReader struct{ request io.Reader }
+
+func (l *lateReader) RoundTrip(r *http.Request) (*http.Response, error) {
+	l.request = r.Body
+	return &http.Response{StatusCode: http.StatusOK, Body: io.NopCloser(io.MultiReader(l, strings.NewReader("{}")))}, nil
+}
+
+func (l *lateReader) Read([]byte) (int, error) {
+	if _, err := io.Copy(io.Discard, l.request); err != nil {
+		return 0, err
+	}
+	return 0, io.EOF
+}
+
+func TestRequestBodyOutlastsTheResponse(t *testing.T) {
+	c := newClient(t, Config{}, dead(t))
+	c.http = &http.Client{Transport: &lateReader{}}
+	if _, err := send[struct{}](t.Context(), c, http.MethodPost, "/api/projects", "body"); err != nil {
+		t.Error(err)
+	}
+}

@@ -178,21 +178,26 @@ func (c *Client) attempt(ctx context.Context, k call, node *url.URL) (*response,
 		return nil, err
 	}
 	res, err := c.http.Do(req)
-	if upload != nil {
-		upload.detach() // the transport may still be reading the body, but the next attempt needs it
+	// The transport may still be reading the body, which the next attempt needs. Detaching it makes the transport close the
+	// connection, so that must wait until the response has been read.
+	end := func() {
+		stop()
+		if upload != nil {
+			upload.detach()
+		}
 	}
 	if err != nil {
 		if cause := context.Cause(ctx); cause != nil {
 			err = cause
 		}
-		stop()
+		end()
 		if onlyNodes(err) {
 			return nil, c.wrongPort(node)
 		}
 		return nil, retryable{fmt.Errorf("request to %s: %w", node.Host, err)}
 	}
 	touch()
-	done := func() { _ = res.Body.Close(); stop() }
+	done := func() { _ = res.Body.Close(); end() }
 	if index, err := strconv.ParseUint(res.Header.Get(api.HeaderIndex), 10, 64); err == nil {
 		c.Observe(index)
 	}
