@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"slices"
 	"strings"
 
 	"kontiki/errs"
@@ -79,6 +80,8 @@ func (t *tx) projectOf(kind Kind, object string) string {
 	what, _, _ := strings.Cut(string(kind), ".")
 	switch {
 	case what == "project" || what == "hook" || what == "volume" || kind == DeploymentCreate{}.Kind() || kind == DeploymentRollback{}.Kind() || kind == RepairOrder{}.Kind():
+		return clip(object)
+	case t.level() >= Level9 && slices.Contains([]string{"snapshot", "trash", "failover", "previews"}, what) && kind != SnapshotsDisown{}.Kind():
 		return clip(object)
 	case what == "host_right" || what == "container":
 		project, _, _ := strings.Cut(object, " ")

@@ -75,12 +75,13 @@ func (s *server) listAudit(c *call) error {
 	if err != nil {
 		return err
 	}
-	if _, err := s.view(c); err != nil {
+	state, err := s.view(c)
+	if err != nil {
 		return err
 	}
 	operates := c.rights.Role("").Covers(c.route.rule.Role)
 	wanted := func(a *fsm.Audit) bool {
-		return f.matches(a) && (operates || a.Project != "" && c.rights.Role(a.Project).Covers(c.route.rule.Role))
+		return f.matches(a) && (operates || ofCurrentProject(state, a) && c.rights.Role(a.Project).Covers(c.route.rule.Role))
 	}
 	if format != "" {
 		return s.exportAudit(c, format, wanted)
@@ -103,6 +104,13 @@ func (s *server) listAudit(c *call) error {
 		}
 	}
 	return p.respond(c)
+}
+
+// ofCurrentProject reports whether a record is about an existing project or one of its previews. Rights on a project are granted
+// by name, so they do not extend to the records of a deleted project with that name.
+func ofCurrentProject(state *fsm.State, a *fsm.Audit) bool {
+	p := state.Project(fsm.ParentProject(a.Project))
+	return p != nil && a.Index >= p.CreateIndex
 }
 
 // exportAudit writes all matching records in one response, newest first, as CSV or JSON lines.

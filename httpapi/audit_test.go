@@ -238,3 +238,26 @@ func sleepFor(t *testing.T, seconds int) {
 	time.Sleep(time.Duration(seconds) * time.Second)
 	synctest.Wait()
 }
+
+func TestAProjectsOperatorSeesItsAuditAndNotANamesakes(t *testing.T) {
+	g := current(t, 1, nil)
+	g.must(t, fsm.ProjectCreate{Name: "shop"})
+	g.must(t, fsm.ProjectDelete{Name: "shop"})
+	operator := g.client(t, g.limited(t, "operator", in(fsm.Operator, "shop")), 0)
+	want := func(want ...fsm.Kind) {
+		t.Helper()
+		records, err := operator.Audit(t.Context(), client.AuditFilter{})
+		var got []fsm.Kind
+		for _, a := range records.Items {
+			got = append(got, a.Action)
+		}
+		if err != nil || !slices.Equal(got, want) {
+			t.Errorf("the operator sees %v, want %v: %v", got, want, err)
+		}
+	}
+	want()
+	g.must(t, fsm.ProjectCreate{Name: "shop"})
+	g.must(t, fsm.TrashAdd{Project: "shop", Name: "data", Node: "n1", Index: 1 << 40, Reason: "test"})
+	g.must(t, fsm.TrashExport{Project: "shop", ID: g.State().Trash()[0].ID})
+	want("trash.export", "project.create")
+}
