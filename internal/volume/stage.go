@@ -94,10 +94,11 @@ func Stage(dir, version string, open func(staged string) (archive io.Reader, inc
 	return errors.Join(os.Rename(temp, filepath.Join(dir, stageVersion)), lock.Sync())
 }
 
-// Staging leaves 5% of the disk free for the running services, but at most maxReserve bytes.
+// Staging leaves 5% of the disk free for the running services, but at most maxReserve bytes and maxInodeReserve inodes.
 const (
-	maxReserve   = 1 << 30
-	reserveCheck = 1 << 20 // bytes between checks
+	maxInodeReserve = 1 << 16
+	maxReserve      = 1 << 30
+	reserveCheck    = 1 << 20 // bytes between checks
 )
 
 // ErrReserve is the error of a copy that would use the reserve.
@@ -121,6 +122,9 @@ func (r *reserveReader) Read(b []byte) (int, error) {
 		r.unchecked = 0
 		if reserve := min(st.Blocks*uint64(st.Bsize)/20, maxReserve); st.Bavail*uint64(st.Bsize) < reserve {
 			return 0, fmt.Errorf("%w; %d MiB is reserved for running services", ErrReserve, reserve>>20)
+		}
+		if reserve := min(st.Files/20, maxInodeReserve); st.Ffree < reserve { // a file system without an inode limit reports 0 for both
+			return 0, fmt.Errorf("%w; too few inodes are free, and %d are reserved for running services", ErrReserve, reserve)
 		}
 	}
 	n, err := r.r.Read(b)
