@@ -190,3 +190,6 @@ type FinalOutput struct {
 
 // Blob is an open blob.
 type Blob = disk.File
+
+// PauseExceeded starts the error message of a scan that needed a longer pause than its limit.
+const PauseExceeded = "the changed files could not be copied within the maximum pause time"

@@ -112,7 +112,8 @@ func (e *Engine) pauseWriters(ctx context.Context, project string, mounts []moun
 	paused, err := e.whilePaused(ctx, users, limit, func(ctx context.Context, _ func()) error { return during(ctx) })
 	switch {
 	case errors.Is(err, errPauseEnded) && strings.Contains(err.Error(), leaseExpired):
-		return 0, errs.New(errs.Timeout, "the changed files could not be copied within the maximum pause time (%s)", limit).WithHint("raise snapshots.max_pause, or use kontiki volume snapshot --max-pause")
+		return 0, errs.New(errs.Timeout, "%s (%s)", engine.PauseExceeded, limit).
+			WithHint("raise snapshots.max_pause, or create a snapshot with kontiki volume snapshot --max-pause; volume export --snapshot can then use it")
 	case err != nil:
 		return 0, err
 	}

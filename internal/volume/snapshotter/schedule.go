@@ -4,10 +4,12 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"strings"
 	"time"
 
 	"kontiki/errs"
 	"kontiki/fsm"
+	"kontiki/internal/engine"
 )
 
 // firstDefaultDelay is the age at which a project gets its first snapshot by default. Until then, its services are usually
@@ -42,11 +44,27 @@ func due(s *fsm.State, p *fsm.Project, node string, now fsm.Time) bool {
 			return now >= v.FinishedAt+retryAbandoned
 		}
 		if v.Status == fsm.SnapshotFailed {
-			return now >= v.FinishedAt+fsm.Time(min(policy.Every, retryFailed))
+			return now >= v.FinishedAt+fsm.Time(min(policy.Every, retryFailed))*pauseBackoff(s, v, policy.MaxPause)
 		}
 		return v.Status == fsm.SnapshotComplete && (!covered || now >= v.CreatedAt+fsm.Time(policy.Every))
 	}
 	return !p.SnapshotsByDefault(s.ActiveOf(p).Spec) || now >= p.CreatedAt+firstDefaultDelay
+}
+
+// pauseBackoff returns the factor for the delay after a failed snapshot. One that exceeds the pause limit freezes the application
+// for nothing, so the factor grows if the snapshots before it did too.
+func pauseBackoff(s *fsm.State, last *fsm.VolumeSnapshot, limit fsm.Millis) fsm.Time {
+	factors, exceeded := []fsm.Time{1, 1, 6, 36}, 0
+	for _, v := range slices.Backward(s.VolumeSnapshots(last.Project)) {
+		if v.Node != last.Node || v.Status == fsm.SnapshotPending {
+			continue
+		}
+		if v.MaxPause < limit || !strings.Contains(v.Error, engine.PauseExceeded) {
+			break
+		}
+		exceeded++
+	}
+	return factors[min(exceeded, len(factors)-1)]
 }
 
 // covers reports whether a snapshot has the current data of all the volumes, or the dump that replaces it.
