@@ -141,7 +141,7 @@ func (p *projectDeleteCmd) run(ctx context.Context, name string) error {
 	}
 	p.app.say("deleted project %s", name)
 	if len(plan.Items) > 0 && !plan.Permanent {
-		p.app.say("  to restore its volumes: kontiki volume trash restore --project %s", name)
+		p.app.say("  to restore its volumes: kontiki volume trash restore --project %s\n  this requires the operator role on the whole cluster", name)
 	}
 	return nil
 }

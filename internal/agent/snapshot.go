@@ -35,7 +35,7 @@ func (a *Agent) snapshotFirst(ctx context.Context, d *fsm.Deployment, log *stepL
 func (a *Agent) snapshot(ctx context.Context, owner *fsm.Deployment, log *stepLog) error {
 	numbers, err := a.cfg.Apps.Snapshot(ctx, owner)
 	for _, n := range numbers {
-		log.line("info", fmt.Sprintf("created snapshot %d of the project's volumes", n))
+		log.line("info", fmt.Sprintf("created snapshot %d of the project's volumes; to return to it: kontiki volume restore %s --snapshot %[1]d", n, owner.Project))
 	}
 	return err
 }
