@@ -182,7 +182,8 @@ func TestComposeApplicationFailsOver(t *testing.T) {
 		t.Fatalf("after the rollback, the database runs on %s", now.name)
 	}
 
-	// That deployment has no lease, so the old container runs until its node returns.
+	// A rollback keeps the failover setting. Without it there is no lease, so the old container runs until its node returns.
+	shop.releaseWith(t, "snapshots: {every: 5m, max_pause: 1m}\nfailover: off\n")
 	shop.awaitPlan(t, second, false)
 	await(t, "the watchdogs are removed", time.Minute, func() error {
 		for i := range c.nodes {
