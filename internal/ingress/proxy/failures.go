@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"path"
 	"slices"
 	"sync"
 	"time"
@@ -62,12 +63,13 @@ func (s series) failing() bool {
 	return s.general && s.count >= minFailures && s.last.Sub(s.first) >= minFailing
 }
 
-// observeResponse records a response of a replica. Unsupported requests prove nothing either way. A client error is no success,
-// because a broken application can still reject requests, but some applications receive nothing else.
+// observeResponse records a response of a replica. Unsupported requests and missing files prove nothing either way. A client error
+// is no success, because a broken application can still reject requests, but some applications receive nothing else.
 func (f *Failures) observeResponse(d *fsm.Deployment, r *http.Request, status int, now time.Time) {
 	switch {
 	case status < http.StatusBadRequest:
 		f.record(d, r, func(o *outcomes) { o.working, o.series = r.URL.Path, series{} })
+	case status == http.StatusNotFound && path.Ext(r.URL.Path) != "": // browsers ask for /favicon.ico after every error page
 	case status < http.StatusInternalServerError:
 		f.record(d, r, func(o *outcomes) {
 			if o.lead--; o.lead <= 0 {

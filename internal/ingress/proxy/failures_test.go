@@ -82,6 +82,12 @@ func TestFailingRequests(t *testing.T) {
 				w.respond(1, "/", 500)
 			}
 		}},
+		{"a browser requests a missing icon after each failure", "status 500", func(_ *testing.T, w *watched) {
+			for range minFailures {
+				w.respond(1, "/", 500)
+				w.respond(1, "/favicon.ico", 404)
+			}
+		}},
 		{"client errors end the outage", "", func(_ *testing.T, w *watched) {
 			w.respond(100, "/", 500)
 			for range maxLead {
