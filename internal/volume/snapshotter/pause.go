@@ -13,7 +13,9 @@ import (
 const (
 	// pauseRecovery is how long the clients of a paused service may need after it has resumed, for example to reconnect.
 	pauseRecovery = 5 * time.Second
-	pausesPath    = "/pauses"
+	// silentSkip is how long a node is not asked after it let a query time out. Otherwise, every check would wait for it again.
+	silentSkip = 30 * time.Second
+	pausesPath = "/pauses"
 )
 
 // pauseQuery asks a node whether it has recently paused a container of a project. It has a duration instead of a time, because
@@ -40,11 +42,7 @@ func (m *Snapshotter) PausedSince(ctx context.Context, project string, since tim
 	}
 	results := make(chan bool, len(nodes))
 	for _, node := range nodes {
-		go func() {
-			var paused bool
-			err := m.Peers.Do(ctx, node, peer.Call{Method: http.MethodPost, Path: pausesPath, In: q, Within: peer.Timeout}, &paused)
-			results <- err == nil && paused
-		}()
+		go func() { results <- m.pausedOn(ctx, node, q) }()
 	}
 	for range nodes {
 		if <-results {
@@ -52,6 +50,18 @@ func (m *Snapshotter) PausedSince(ctx context.Context, project string, since tim
 		}
 	}
 	return false
+}
+
+func (m *Snapshotter) pausedOn(ctx context.Context, node string, q pauseQuery) (paused bool) {
+	if at, found := m.silent.Load(node); found && time.Since(at.(time.Time)) < silentSkip {
+		return false
+	}
+	began := time.Now()
+	err := m.Peers.Do(ctx, node, peer.Call{Method: http.MethodPost, Path: pausesPath, In: q, Within: peer.Timeout}, &paused)
+	if err != nil && time.Since(began) >= peer.Timeout {
+		m.silent.Store(node, time.Now())
+	}
+	return err == nil && paused
 }
 
 func (m *Snapshotter) pausedHere(q pauseQuery) bool {

@@ -31,7 +31,7 @@ func (h *handlerTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 	}
 	w := httptest.NewRecorder()
 	h.handler.ServeHTTP(w, r)
-	return w.Result(), nil
+	return w.Result(), r.Context().Err()
 }
 
 func TestAPauseIsKnownOnEveryNode(t *testing.T) {
@@ -65,5 +65,17 @@ func TestAPauseIsKnownOnEveryNode(t *testing.T) {
 				t.Errorf("a node that %s counts as pausing", name)
 			}
 		}
+
+		network.handler = http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) { <-r.Context().Done() })
+		asked := time.Now()
+		for range 3 {
+			other.PausedSince(t.Context(), "db", began)
+		}
+		if waited := time.Since(asked); waited != peer.Timeout {
+			t.Errorf("three checks waited %s for a silent node", waited)
+		}
+		network.handler = mux
+		time.Sleep(silentSkip)
+		want("after the node has responded again", began, true)
 	})
 }
