@@ -159,7 +159,11 @@ func (t *tx) forkLineage(project string, volumes []string, node string, base uin
 // abandonLineage starts a new lineage for a missing volume that is replaced with an empty one. Retention keeps the last snapshot of
 // the old data as it does for any volume that has lost its content, because it may be the only copy.
 func (t *tx) abandonLineage(project string, r VolumeRecord) {
-	if v := t.state().LatestSnapshot(project, r.Name, r.Node); v != nil && t.level() >= Level9 {
+	s, node := t.state(), r.Node
+	if !slices.ContainsFunc(s.Project(project).Volumes, func(o VolumeRecord) bool { return o.Name == r.Name && o.Node != r.Node }) {
+		node = "" // imported snapshots can name another node
+	}
+	if v := s.LatestSnapshot(project, r.Name, node); v != nil && t.level() >= Level9 {
 		t.markShrunk(v, r.Name, 0)
 	}
 	t.forkLineage(project, []string{r.Name}, r.Node, 0)
