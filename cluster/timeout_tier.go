@@ -11,6 +11,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"kontiki/fsm"
+	"kontiki/internal/base/feature"
 )
 
 // timeoutTiers are the sets of Raft timeouts that a cluster can use, fastest first. The current tier is replicated
@@ -192,7 +193,7 @@ func (c *Cluster) ManageTiming(ctx context.Context, term uint64) {
 			next = min(next+1, len(timeoutTiers)-1)
 		}
 		fresh = false
-		if next == c.committedTier() || c.cfg.Machine.Level() < fsm.Level2 {
+		if next == c.committedTier() || !c.cfg.Machine.Level().Has(feature.AdaptiveTimeouts) {
 			continue
 		}
 		cmd := fsm.NewCommand(fsm.ClusterTiming{Step: next}, fsm.NodeActor(c.cfg.NodeID))

@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"kontiki/errs"
+	"kontiki/internal/base/feature"
 )
 
 // Audit is an audit log record of one change made by a user.
@@ -46,10 +47,10 @@ const (
 // audit returns the audit record for a command.
 func (t *tx) audit(cmd Command, object string, refused errs.Code) Audit {
 	a := Audit{Index: t.index, At: cmd.Time, Actor: cmd.Actor, Action: cmd.Kind, Object: clip(object), Refused: string(refused)}
-	if t.level() < Level6 {
+	if !t.has(feature.AuditDetails) {
 		return a
 	}
-	if cmd.Kind == (AlertSilence{}).Kind() && t.level() >= Level7 {
+	if cmd.Kind == (AlertSilence{}).Kind() && t.has(feature.SilenceNames) {
 		a.Object = strings.TrimSuffix(a.Object, "/") // a silence without an object is named "<kind>/"
 	}
 	a.Project = t.projectOf(cmd.Kind, object)
@@ -81,7 +82,7 @@ func (t *tx) projectOf(kind Kind, object string) string {
 	switch {
 	case what == "project" || what == "hook" || what == "volume" || kind == DeploymentCreate{}.Kind() || kind == DeploymentRollback{}.Kind() || kind == RepairOrder{}.Kind():
 		return clip(object)
-	case t.level() >= Level9 && slices.Contains([]string{"snapshot", "trash", "failover", "previews"}, what) && kind != SnapshotsDisown{}.Kind():
+	case t.has(feature.VolumeAudit) && slices.Contains([]string{"snapshot", "trash", "failover", "previews"}, what) && kind != SnapshotsDisown{}.Kind():
 		return clip(object)
 	case what == "host_right" || what == "container":
 		project, _, _ := strings.Cut(object, " ")

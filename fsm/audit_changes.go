@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"kontiki/internal/base/feature"
 )
 
 // maxChanges is the maximum size of Audit.Changes in bytes.
@@ -22,7 +24,7 @@ type changer interface {
 // changesOf returns the value of Audit.Changes for a command that is about to be applied.
 func (t *tx) changesOf(b Body) string {
 	c, ok := b.(changer)
-	if !ok || t.level() < Level8 {
+	if !ok || !t.has(feature.AuditChanges) {
 		return ""
 	}
 	text := strings.Join(slices.DeleteFunc(c.changes(t.state()), func(s string) bool { return s == "" }), "; ")

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"kontiki/errs"
+	"kontiki/internal/base/feature"
 )
 
 // checkResolved validates the resolved source in a pulling_source report.
@@ -99,7 +100,7 @@ func (t *tx) learn(d *Deployment, b StepReport) *errs.Error {
 func (t *tx) learnSpec(d *Deployment, spec Spec, setBy SetBy) error {
 	spec = t.state().ConfineToPreview(d.Project, spec).sorted()
 	spec.Env, setBy = d.MergeFileEnv(spec.Env, setBy)
-	if t.level() < Level8 {
+	if !t.has(feature.InheritedSettings) {
 		setBy = nil
 	}
 	if err := cmp.Or(spec.checkPreview(d.Preview), setBy.check()); err != nil {
@@ -139,7 +140,7 @@ func (t *tx) fixTargets(d *Deployment) *errs.Error {
 		return err
 	}
 	t.state().keepScale(d) // must run first: whether the image's volumes are kept depends on the replica count
-	if d.IsImage() && t.level() >= Level4 {
+	if d.IsImage() && t.has(feature.ImageVolumes) {
 		t.keepImageData(d)
 	}
 	return t.state().FixTargets(d)

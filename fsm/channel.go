@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"kontiki/errs"
+	"kontiki/internal/base/feature"
 )
 
 // ChannelKind is the delivery method of a notification channel.
@@ -129,7 +130,7 @@ const maxNotices = 1000
 
 // notify queues a notice for every channel that subscribes to it.
 func (t *tx) notify(n Notice) {
-	if t.level() < Level6 {
+	if !t.has(feature.Alerts) {
 		return
 	}
 	for _, c := range collect(t.state().Channels()) {
@@ -176,7 +177,7 @@ func (t *tx) notifyDeployment(d *Deployment, event string) {
 	if f := d.Failure; f != nil {
 		n.Severity, n.Message, n.Hint = SeverityWarning, errs.ClipTo(f.Message, MaxAlertText), errs.ClipTo(f.Hint, MaxAlertText)
 	}
-	if event == NoticeDeployed && t.level() >= Level9 {
+	if event == NoticeDeployed && t.has(feature.OutageNotices) {
 		n.NotRunning, _ = t.state().WithServices(d).NotRunning()
 	}
 	if of := t.state().Deployment(d.RollbackOf); event == NoticeDeployed && of != nil && !of.Preview {

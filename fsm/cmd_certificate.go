@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"kontiki/errs"
+	"kontiki/internal/base/feature"
 )
 
 // CertificateOrdered is the leader's assignment of a certificate order to a node. Attempt must be one more than the
@@ -299,7 +300,7 @@ func applyCertificateVouch(t *tx, _ Command, b CertificateVouch) (any, error) {
 	case b.Host == s.Settings().BaseDomain || strings.HasSuffix(b.Host, "."+s.Settings().BaseDomain) || b.Host == s.Settings().APIDomain:
 		return nil, errs.New(errs.Exists, "%s is reserved for the cluster", b.Host)
 	}
-	if t.level() >= Level8 {
+	if t.has(feature.DomainOwnership) {
 		if err := cmp.Or(s.checkReserved(b.Project, b.Host), s.CheckDomainClaim(b.Project, b.Host), s.checkWildcardClaim(b.Project, b.Host)); err != nil {
 			return nil, err
 		}

@@ -7,6 +7,7 @@ import (
 	"unicode/utf8"
 
 	"kontiki/errs"
+	"kontiki/internal/base/feature"
 )
 
 // CredentialSet creates or replaces a credential.
@@ -145,7 +146,7 @@ func applyCredentialSet(t *tx, _ Command, b CredentialSet) (any, error) {
 	settings := t.state().Settings().BackupSettings
 	service := t.state().backupService(settings)
 	put(t, tableCredentials, c, &c.Indexes)
-	if t.level() >= Level8 && b.Name == t.state().Settings().DNSCredential {
+	if t.has(feature.WildcardDomains) && b.Name == t.state().Settings().DNSCredential {
 		t.retryWildcards()
 	}
 	if t.state().backupService(settings) != service {

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"kontiki/errs"
+	"kontiki/internal/base/feature"
 )
 
 // DeploymentRollback queues a deployment with the artifact and spec of an earlier deployment of the same project. Its
@@ -71,9 +72,9 @@ func applyDeploymentRollback(t *tx, cmd Command, b DeploymentRollback) (any, err
 		return nil, errs.New(errs.Conflict, "project %q has a newer deployment in progress", p.Name)
 	}
 	switch {
-	case b.Variables, t.level() >= Level8 && s.Promotes(d):
+	case b.Variables, t.has(feature.InheritedSettings) && s.Promotes(d):
 		d.EnvIndex = t.index
-	case t.level() >= Level6:
+	case t.has(feature.VariableHistory):
 		d.EnvIndex = cmp.Or(target.EnvIndex, s.envSince(target))
 	}
 	t.enqueue(d, cmd.Actor, cmp.Or(b.Reason, "queued as a rollback to deployment "+target.ID), older)

@@ -1,6 +1,9 @@
 package fsm
 
-import "kontiki/errs"
+import (
+	"kontiki/errs"
+	"kontiki/internal/base/feature"
+)
 
 // JoinTokenCreate adds a token that admits one node.
 type JoinTokenCreate struct {
@@ -28,7 +31,7 @@ func applyJoinTokenCreate(t *tx, _ Command, b JoinTokenCreate) (any, error) {
 		return nil, errs.New(errs.Exists, "the join token already exists").WithHint("create a new join token")
 	}
 	keep := Time(0)
-	if t.level() >= Level2 {
+	if t.has(feature.JoinTokenRetention) {
 		keep = keepJoinToken
 	}
 	for _, old := range collect(t.state().JoinTokens()) {

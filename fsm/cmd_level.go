@@ -4,6 +4,7 @@ import (
 	"maps"
 
 	"kontiki/errs"
+	"kontiki/internal/base/feature"
 )
 
 // ClusterLevel raises the cluster's feature level, which can never be lowered. The command is proposed once every
@@ -42,15 +43,15 @@ func applyClusterLevel(t *tx, _ Command, b ClusterLevel) (any, error) {
 	before := t.level()
 	t.migratePhases(&next, before)
 	put(t, tableCluster, &next, &next.Indexes)
-	if before < Level8 {
+	if !before.Has(feature.VolumeRecords) {
 		t.adoptVolumes()
 	}
-	if before < Level9 {
+	if !before.Has(feature.ExplicitOverlap) {
 		for _, p := range collect(t.state().Projects("")) {
 			t.queueBackup(p.Name)
 		}
 	}
-	if before < Level9 && b.Level >= Level9 {
+	if !before.Has(feature.Lineage) && b.Level.Has(feature.Lineage) {
 		t.adoptLineages()
 		for _, p := range collect(t.state().Projects("")) {
 			t.dropInferredOverlap(p.Name)

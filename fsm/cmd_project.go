@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"kontiki/errs"
+	"kontiki/internal/base/feature"
 )
 
 // ProjectCreate adds a project.
@@ -73,7 +74,7 @@ func (t *tx) createProject(b ProjectCreate) error {
 		return err
 	}
 	p := &Project{Name: b.Name, Domains: domains, Metadata: b.Metadata, NextNumber: 1, CreatedAt: t.now, UpdatedAt: t.now}
-	p.DefaultSnapshots = t.level() >= Level9 && !IsPreviewName(b.Name)
+	p.DefaultSnapshots = t.has(feature.DefaultSnapshots) && !IsPreviewName(b.Name)
 	put(t, tableProjects, p, &p.Indexes)
 	t.avoidTrash(p.Name)
 	return nil
@@ -107,7 +108,7 @@ func (t *tx) domains(project string, in []string) ([]string, error) {
 		if other := s.ProjectByDomain(d); other != nil && other.Name != project {
 			return nil, t.domainTaken(d, other.Name)
 		}
-		if t.level() >= Level8 {
+		if t.has(feature.DomainOwnership) {
 			if err := s.CheckDomainClaim(project, d); err != nil {
 				return nil, err
 			}
@@ -120,7 +121,7 @@ func (t *tx) domains(project string, in []string) ([]string, error) {
 // roles, it does not name that project: the requester, or a reader of the deployment's events, may not be allowed to
 // see it.
 func (t *tx) domainTaken(domain, owner string) error {
-	if t.level() < Level6 {
+	if !t.has(feature.Users) {
 		return errs.New(errs.Exists, "%s is already a domain of project %q", domain, owner).WithField("domains").WithHint("remove the domain from that project first")
 	}
 	return errs.New(errs.Exists, "%s is already a domain of another project", domain).WithField("domains").

@@ -1,6 +1,10 @@
 package fsm
 
-import "maps"
+import (
+	"maps"
+
+	"kontiki/internal/base/feature"
+)
 
 // ProjectEnv changes the project's variables, which apply to future deployments.
 type ProjectEnv struct {
@@ -60,7 +64,7 @@ func applyProjectEnv(t *tx, cmd Command, b ProjectEnv) (any, error) {
 	}
 	c := *p
 	c.Env, c.UpdatedAt = env, t.now
-	if t.level() >= Level6 {
+	if t.has(feature.VariableHistory) {
 		c.EnvChanged = t.envChanged(p, b, cmd.Actor)
 	}
 	put(t, tableProjects, &c, &c.Indexes)

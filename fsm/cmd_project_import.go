@@ -6,6 +6,7 @@ import (
 	"strconv"
 
 	"kontiki/errs"
+	"kontiki/internal/base/feature"
 )
 
 // ProjectImport creates a project from its copy in a backup. The live deployment gets a new ID and has no replicas, so
@@ -265,7 +266,7 @@ func (t *tx) importDeployments(cmd Command, b ProjectImport) {
 		t.event(d, "", "restored from a backup")
 		put(t, tableDeployments, d, &d.Indexes)
 	}
-	if t.level() >= Level9 {
+	if t.has(feature.ExplicitOverlap) {
 		t.dropInferredOverlap(b.Project.Name)
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"kontiki/errs"
+	"kontiki/internal/base/feature"
 )
 
 // RepairOrder orders one node to perform a repair, outside of a deployment's phases.
@@ -49,7 +50,7 @@ const keepRepairs = 1000
 
 // check validates a repair order. The names in it become paths on the node's disk.
 func (b RepairOrder) check(level Level) error {
-	if b.named(level) && b.objectFits() && (b.Repair != RepairFetchImage || level >= Level8) {
+	if b.named(level) && b.objectFits() && (b.Repair != RepairFetchImage || level.Has(feature.Failover)) {
 		return nil
 	}
 	return errs.New(errs.BadCommand, "invalid repair %q (project %q, deployment %q, blob %q, object %q)", clip(string(b.Repair)),
@@ -57,7 +58,7 @@ func (b RepairOrder) check(level Level) error {
 }
 
 func (b RepairOrder) named(level Level) bool {
-	project := CheckName("project", b.Project) == nil || level >= Level8 && IsPreviewName(b.Project)
+	project := CheckName("project", b.Project) == nil || level.Has(feature.PullRequestPreviews) && IsPreviewName(b.Project)
 	switch b.Repair {
 	case RepairPlace, RepairRestart, RepairCleanup, RepairRetire, RepairFetchImage:
 		return project && ValidID(b.Deployment)

@@ -1,6 +1,9 @@
 package fsm
 
-import "kontiki/errs"
+import (
+	"kontiki/errs"
+	"kontiki/internal/base/feature"
+)
 
 // SessionBegin starts a session: a token that the browser sends with each request. From Level8 on, Token.Maker may name the API token
 // that was used to sign in instead of a password. The session then has that token's rights.
@@ -55,7 +58,7 @@ func init() {
 func applySessionBegin(t *tx, _ Command, b SessionBegin) (any, error) {
 	tok := b.Token
 	u := t.state().User(tok.User)
-	if t.level() < Level8 {
+	if !t.has(feature.TokenSessions) {
 		tok.Maker = ""
 	}
 	switch {

@@ -1,6 +1,9 @@
 package fsm
 
-import "kontiki/errs"
+import (
+	"kontiki/errs"
+	"kontiki/internal/base/feature"
+)
 
 // SettingsPut replaces the cluster's settings with a modified copy of the settings read at index From. It fails with a
 // conflict if the settings have changed since then, so that no acknowledged change is lost. Its result is the new
@@ -32,21 +35,21 @@ func applySettingsPut(t *tx, cmd Command, b SettingsPut) (any, error) {
 		return nil, err
 	}
 	c := *old
-	if t.level() >= Level5 {
+	if t.has(feature.HTTPS) {
 		if err := t.state().checkOwnHosts(b.Settings, old.Settings); err != nil {
 			return nil, err
 		}
 	}
-	if t.level() >= Level5 && b.Settings.BaseDomain != old.Settings.BaseDomain {
+	if t.has(feature.HTTPS) && b.Settings.BaseDomain != old.Settings.BaseDomain {
 		c.FormerBases = formerBases(old, b.Settings.BaseDomain, t.now)
 	}
 	if now := b.Settings; now.ACMEDirectory != old.Settings.ACMEDirectory || now.ACMEEmail != old.Settings.ACMEEmail || now.ACMECredential != old.Settings.ACMECredential {
 		c.ACMEPause = nil // the pause applied to a different account or CA
 	}
-	if former := old.Settings.DirectoryURL(); t.level() >= Level8 && b.Settings.DirectoryURL() != former {
+	if former := old.Settings.DirectoryURL(); t.has(feature.CASwitch) && b.Settings.DirectoryURL() != former {
 		t.switchCA(former)
 	}
-	if t.level() >= Level8 && b.Settings.DNSCredential != old.Settings.DNSCredential {
+	if t.has(feature.WildcardDomains) && b.Settings.DNSCredential != old.Settings.DNSCredential {
 		t.retryWildcards()
 	}
 	was, now := old.Settings.BackupSettings, b.Settings.BackupSettings
@@ -57,7 +60,7 @@ func applySettingsPut(t *tx, cmd Command, b SettingsPut) (any, error) {
 	c.Settings = b.Settings
 	put(t, tableCluster, &c, &c.Indexes)
 	inForce := c.Settings
-	if t.level() >= Level6 {
+	if t.has(feature.Alerts) {
 		inForce.Alerts = inForce.Alerts.complete()
 	}
 	return inForce, nil

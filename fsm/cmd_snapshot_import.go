@@ -6,6 +6,7 @@ import (
 	"strconv"
 
 	"kontiki/errs"
+	"kontiki/internal/base/feature"
 )
 
 // SnapshotsImport adds the snapshots of a catalog in S3 to a project, and creates the project if necessary. It can be
@@ -97,7 +98,7 @@ func applySnapshotsImport(t *tx, _ Command, b SnapshotsImport) (any, error) {
 // snapshotIdentity returns what identifies a snapshot across imports, which may renumber it. From level 9 on, snapshots of
 // unchanged volumes share a root.
 func (t *tx) snapshotIdentity(v *VolumeSnapshot) string {
-	if t.level() < Level9 {
+	if !t.has(feature.UnchangedSnapshots) {
 		return v.Root
 	}
 	return v.Root + " " + strconv.FormatInt(int64(v.CreatedAt), 10)
@@ -184,7 +185,7 @@ func (t *tx) planRecoveries(p *Project, b SnapshotsImport) {
 		// nor its own from before a move.
 		latest := nodesOf(b.Volumes, name)
 		single := len(nodesOf(p.Volumes, name)) == 1 && len(latest) <= 1
-		if t.level() >= Level9 && (single || slices.Contains(latest, node)) {
+		if t.has(feature.Lineage) && (single || slices.Contains(latest, node)) {
 			q := SnapshotQuery{Project: p.Name, Volumes: []string{name}, Node: node}
 			if single {
 				q.Node = ""
@@ -202,7 +203,7 @@ func (t *tx) planRecoveries(p *Project, b SnapshotsImport) {
 		v := newest(name, node)
 		return b.BackupAt != 0 && v != nil && v.Instant() > b.BackupAt
 	}
-	if t.level() >= Level9 {
+	if t.has(feature.Recovery) {
 		p.dropBackupData(outdated)
 	} else {
 		p.Kept = slices.DeleteFunc(slices.Clone(p.Kept), func(k KeptVolumes) bool {

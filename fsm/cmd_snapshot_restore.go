@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"kontiki/errs"
+	"kontiki/internal/base/feature"
 )
 
 // RestoreStart starts a restore from a snapshot.
@@ -263,7 +264,7 @@ func applyRestoreReport(t *tx, cmd Command, b RestoreReport) (any, error) {
 			v.Discarded = slices.Sorted(slices.Values(b.Existing))
 		}
 		r.Phase, r.Previous = RestoreSnapshotting, t.addSnapshot(v)
-	case r.Phase == RestoreSnapshotting && s.VolumeSnapshot(p.Name, r.Previous).Status != SnapshotComplete && t.level() < Level9:
+	case r.Phase == RestoreSnapshotting && s.VolumeSnapshot(p.Name, r.Previous).Status != SnapshotComplete && !t.has(feature.Recovery):
 		r.Phase, r.Error = RestoreFailed, "cannot snapshot the current data: "+s.VolumeSnapshot(p.Name, r.Previous).Error
 	case r.Phase != RestoreWriting:
 		if v := s.VolumeSnapshot(p.Name, r.Previous); r.Phase == RestoreSnapshotting && v.Status != SnapshotComplete {

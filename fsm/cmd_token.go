@@ -5,6 +5,7 @@ import (
 	"cmp"
 
 	"kontiki/errs"
+	"kontiki/internal/base/feature"
 )
 
 // TokenCreate adds an API token.
@@ -39,13 +40,13 @@ func applyTokenCreate(t *tx, _ Command, b TokenCreate) (any, error) {
 	for other := range t.state().Tokens() {
 		if other.ID == tok.ID || bytes.Equal(other.Hash, tok.Hash) || other.Name == tok.Name && other.holdsName(tok.User, t.now) {
 			hint := "choose another name or revoke that one"
-			if t.level() >= Level6 {
+			if t.has(feature.Users) {
 				hint += ": kontiki token list"
 			}
 			return nil, errs.New(errs.Exists, "token %q already exists", tok.Name).WithField("name").WithHint("%s", hint)
 		}
 	}
-	if t.level() >= Level6 {
+	if t.has(feature.Users) {
 		if err := t.checkLimits(&tok); err != nil {
 			return nil, err
 		}
@@ -70,7 +71,7 @@ func applyTokenRevoke(t *tx, _ Command, b TokenRevoke) (any, error) {
 	if tok.RevokedAt != 0 {
 		return nil, nil
 	}
-	if t.level() >= Level6 {
+	if t.has(feature.Users) {
 		if tok.Role == TokenAdmin && !t.hasOtherAdmin(tok.ID, "") {
 			return nil, t.lastAdmin(tok.Name)
 		}

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"kontiki/errs"
+	"kontiki/internal/base/feature"
 )
 
 // FailoverPhase is a phase of a failover.
@@ -127,7 +128,7 @@ func applyFailoverStart(t *tx, _ Command, b FailoverStart) (any, error) {
 	t.claimVolumes(p.Name, plan.Volumes, plan.To)
 	f := Failover{ID: b.ID, From: b.From, To: plan.To, Volumes: plan.Volumes, Snapshot: plan.Snapshot.Number, SnapshotAt: plan.Snapshot.Instant(),
 		Automatic: b.Expired != 0, Phase: FailoverStaging, RenewIndex: lease.RenewIndex, CreatedAt: t.now}
-	if warnings := plan.Warnings(); len(warnings) > 0 && t.level() >= Level9 {
+	if warnings := plan.Warnings(); len(warnings) > 0 && t.has(feature.OutageNotices) {
 		f.Details = &FailoverDetails{warnings, plan.Remaining}
 	}
 	t.putFailover(p.Name, f)
@@ -213,7 +214,7 @@ func (f *Failover) Summary(project string) (message, hint string) {
 // alertFailover raises the alert for a complete failover. It replaces that of the previous failover, so that each one is
 // notified and has its own incident. The leader resolves it like any other alert.
 func (t *tx) alertFailover(project string, f *Failover) {
-	if t.level() < Level9 {
+	if !t.has(feature.OutageNotices) {
 		return
 	}
 	if old := t.state().OpenAlert(AlertFailedOver, project); old != nil {

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"kontiki/errs"
+	"kontiki/internal/base/feature"
 )
 
 // VolumesReport is a node's report of which of a project's volumes exist in its Docker engine.
@@ -127,7 +128,7 @@ func (s *State) checkNotRestoring(p *Project, records []VolumeRecord) error {
 		return p.checkNoRestore()
 	}
 	// A service could otherwise start on the failover's target while that node replaces the volume.
-	if f := p.Failover; f.Active() && s.Level() >= Level9 && s.isReady(f.To) {
+	if f := p.Failover; f.Active() && s.Has(feature.Recovery) && s.isReady(f.To) {
 		return p.checkNoFailover()
 	}
 	if i := slices.IndexFunc(records, func(r VolumeRecord) bool { return p.Restoring(r) && r.RestoreError == "" }); i >= 0 {

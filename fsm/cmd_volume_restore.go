@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"kontiki/errs"
+	"kontiki/internal/base/feature"
 )
 
 // KeptVolumes is the backed-up volume data that a project had on one node. After a cluster is restored, one node stores
@@ -122,7 +123,7 @@ func applyVolumesClaim(t *tx, _ Command, b VolumesClaim) (any, error) {
 	if t.state().Node(b.Node) == nil {
 		return nil, notFound("node", b.Node)
 	}
-	if t.level() >= Level9 { // see RecoveryStart
+	if t.has(feature.Recovery) { // see RecoveryStart
 		return KeptVolumes{}, nil
 	}
 	mine := slices.IndexFunc(p.Kept, func(k KeptVolumes) bool { return k.Node == b.Node && k.Contains(b.Volume) })
@@ -203,7 +204,7 @@ func RefuseKept(node string, kept []KeptData) error {
 
 // PutsBack reports whether the node that should restore the data is currently working on the project.
 func (s *State) PutsBack(k KeptData) bool {
-	if p := s.Project(k.Project); p != nil && s.Level() >= Level9 {
+	if p := s.Project(k.Project); p != nil && s.Has(feature.Recovery) {
 		return p.Restore.Active() && p.Restore.Root == k.Digest
 	}
 	for d := range s.DeploymentsIn(StatusRunning) {
@@ -272,7 +273,7 @@ func applyVolumeRestore(t *tx, _ Command, b VolumeRestore) (any, error) {
 		missing = append(missing, one...)
 	}
 	k.Node, k.Done = "", false
-	if t.level() >= Level9 {
+	if t.has(feature.Recovery) {
 		return nil, t.requeueBackup(b.Project, k)
 	}
 	if err := s.Project(b.Project).checkNoRestore(); err != nil {

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"kontiki/errs"
+	"kontiki/internal/base/feature"
 )
 
 // SnapshotCreate requests a snapshot of a project's volumes on each node that has some. Its result is a SnapshotsCreated.
@@ -283,7 +284,7 @@ func applySnapshotCopy(t *tx, _ Command, b SnapshotCopy) (any, error) {
 		return nil, notFound("node", b.Node)
 	case b.Lost:
 		v.Copies = without(v.Copies, b.Node)
-		if t.level() >= Level9 {
+		if t.has(feature.DamageReports) {
 			v.Damaged = with(v.Damaged, b.Node)
 		}
 	default:

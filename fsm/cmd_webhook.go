@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"kontiki/errs"
+	"kontiki/internal/base/feature"
 )
 
 // ProjectHook sets the project's webhook, or removes it if Hook is nil. Replacing a webhook keeps its record of seen
@@ -116,7 +117,7 @@ func applyHookPush(t *tx, cmd Command, b HookPush) (any, error) {
 		return nil, invalid("ref", "invalid branch name %q", clip(b.Ref))
 	case !ValidCommit(b.Commit):
 		return nil, invalid("commit", "invalid commit ID %q", clip(b.Commit))
-	case slices.Contains(p.Hook.Seen, b.Delivery) && (t.level() < Level3 || !t.state().failedPush(b.Project, b.Commit)):
+	case slices.Contains(p.Hook.Seen, b.Delivery) && (!t.has(feature.PushRedelivery) || !t.state().failedPush(b.Project, b.Commit)):
 		return HookPushed{Ignored: t.sprintf("delivery %s was already processed", b.Delivery)}, nil
 	case !p.Hook.wants(b.Ref):
 		return HookPushed{Ignored: fmt.Sprintf("the branch %s is not deployed", b.Ref)}, nil
@@ -126,7 +127,7 @@ func applyHookPush(t *tx, cmd Command, b HookPush) (any, error) {
 	if d := t.state().newestOfGit(b.Project); d != nil && (d.Source.Git.Commit == b.Commit || d.Source.Git.Ref == b.Commit) {
 		t.seen(b.Project, b.Delivery)
 		out := HookPushed{Ignored: t.sprintf("that commit is already deployed as #%d", d.Number)}
-		if t.level() >= Level4 {
+		if t.has(feature.DuplicatePushes) {
 			out.ID = d.ID
 		}
 		return out, nil

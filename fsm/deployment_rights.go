@@ -4,13 +4,15 @@ import (
 	"strings"
 
 	"github.com/oklog/ulid/v2"
+
+	"kontiki/internal/base/feature"
 )
 
 // ClusterWide reports whether the deployment was requested by someone with the deployer role for the whole cluster.
 // Below Level8 the requester's role is not recorded, so the result is true only if every user and token with the
 // deployment's actor name has that role.
 func (s *State) ClusterWide(d *Deployment) bool {
-	if s.Level() >= Level8 {
+	if s.Has(feature.ClusterWideRights) {
 		return d.ClusterWide
 	}
 	if u := s.User(d.Actor); u != nil && !roleIn(u.Grants, "").Covers(Deployer) {

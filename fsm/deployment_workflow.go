@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"kontiki/errs"
+	"kontiki/internal/base/feature"
 )
 
 // event adds a line to the deployment's timeline.
@@ -116,7 +117,7 @@ func (t *tx) activate(d *Deployment) {
 		d.Replaced = old.ID
 	}
 	// Add volumes for the image's VOLUME paths, which are missing if the deployment was built below Level4.
-	if t.level() >= Level4 {
+	if t.has(feature.ImageVolumes) {
 		d.Spec = d.Keeping().Spec
 	}
 	t.replacePreviews(d)
@@ -199,7 +200,7 @@ func (t *tx) stoppedPreviews(d *Deployment, nodes []string) (out []*Deployment) 
 func (t *tx) free(p *Project, d *Deployment) []string {
 	var out []string
 	for _, domain := range t.state().DomainsAfter(p, d) {
-		kept := t.level() >= Level8 && slices.Contains(p.Domains, domain)
+		kept := t.has(feature.DomainOwnership) && slices.Contains(p.Domains, domain)
 		if _, err := t.domains(d.Project, []string{domain}); err != nil && !kept {
 			t.event(d, "", t.sprintf("domain skipped: %s", t.worded(err).Message))
 			continue

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"kontiki/errs"
+	"kontiki/internal/base/feature"
 )
 
 // ReservedHost reports whether host is an address of the cluster itself: an IP address, the host name of a node, one of
@@ -123,7 +124,7 @@ func (s *State) CheckNewDomains(project string, domains []string, clusterWide bo
 		}
 		// Leave the check to Apply where possible: this node may not have seen the domain's removal from
 		// another project yet.
-		if s.Level() < Level8 && s.ProjectByDomain(domain) == nil {
+		if !s.Has(feature.DomainOwnership) && s.ProjectByDomain(domain) == nil {
 			if err := s.CheckDomainClaim(project, domain); err != nil {
 				return err
 			}

@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"kontiki/errs"
+	"kontiki/internal/base/feature"
 )
 
 // IsWildcard reports whether name has the form *.<domain>. As in a certificate, the asterisk matches exactly one label.
@@ -20,7 +21,7 @@ func WildcardFor(host string) string {
 func CheckProjectDomain(domain string) error { return checkProjectDomain(domain, LevelNewest) }
 
 func checkProjectDomain(domain string, level Level) error {
-	if level < Level8 || !strings.Contains(domain, "*") {
+	if !level.Has(feature.WildcardDomains) || !strings.Contains(domain, "*") {
 		return CheckDomain(domain)
 	}
 	if !IsWildcard(domain) || len(domain) > maxDomain || CheckDomain(domain[2:]) != nil || isIPv4(domain[2:]) {

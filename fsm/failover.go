@@ -1,5 +1,7 @@
 package fsm
 
+import "kontiki/internal/base/feature"
+
 // ReasonFailover is the reason of a placement that replaces unreachable replicas; see FailsOver.
 const ReasonFailover = "no replica is reachable"
 
@@ -8,7 +10,7 @@ const ReasonFailover = "no replica is reachable"
 // two copies are harmless: to a live site or web service that has no data or host access, and whose old and new containers
 // already run side by side during a deployment. Failover requires Level8. d may be nil.
 func (s *State) FailsOver(d *Deployment) bool {
-	if d == nil || d.Status != StatusActive || d.Stopped || d.IsParent() || d.OneShot || s.Level() < Level8 || !d.Listens() {
+	if d == nil || d.Status != StatusActive || d.Stopped || d.IsParent() || d.OneShot || !s.Has(feature.Failover) || !d.Listens() {
 		return false
 	}
 	if !d.IsImage() {

@@ -5,6 +5,7 @@ import (
 	"crypto/sha256"
 
 	"kontiki/errs"
+	"kontiki/internal/base/feature"
 )
 
 // Retention of command results. A command has a Request if the client sent an Idempotency-Key. The result of such a command
@@ -47,7 +48,7 @@ type refusal struct {
 
 // refused returns the record with err stored in the format that the given level uses. err may be nil.
 func (r remembered) refused(err *errs.Error, level Level) remembered {
-	if err == nil || level < Level2 {
+	if err == nil || !level.Has(feature.Format2) {
 		r.Err = err
 		return r
 	}

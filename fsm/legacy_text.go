@@ -7,6 +7,7 @@ import (
 	"sync"
 
 	"kontiki/errs"
+	"kontiki/internal/base/feature"
 )
 
 // Below Level8, Apply must produce exactly the same text as released versions. The text ends up in results, events and the
@@ -28,7 +29,7 @@ var legacyFormats = sync.OnceValue(func() map[string]string {
 
 // sprintf formats text that is stored in the state, in the wording of the current level.
 func (t *tx) sprintf(format string, args ...any) string {
-	if t.level() < Level8 {
+	if !t.has(feature.StandardWording) {
 		if legacy, ok := legacyFormats()[format]; ok {
 			return fmt.Sprintf(legacy, args...)
 		}
@@ -38,7 +39,7 @@ func (t *tx) sprintf(format string, args ...any) string {
 
 // worded returns err in the wording of the current level, or nil if err is nil.
 func (t *tx) worded(err error) *errs.Error {
-	if err == nil || t.level() >= Level8 {
+	if err == nil || t.has(feature.StandardWording) {
 		return errs.From(err)
 	}
 	return errs.From(err).Reworded(legacyFormats())

@@ -7,6 +7,7 @@ import (
 	"sync"
 
 	"kontiki/errs"
+	"kontiki/internal/base/feature"
 )
 
 // Level is a cluster's feature level, which determines what the log may contain and what its entries mean. It is part
@@ -15,7 +16,7 @@ import (
 // levels, and docs/DEVELOPMENT-WORKFLOW.md explains how to add one.
 //
 // Each addition is marked where it is defined: a new command with registerAt, a new field of a command's body with the tag
-// `level:"n"`, and other changes to Apply by checking the state's Level. Below its level, such a command is unknown and such
+// `level:"n"`, and other changes to Apply by asking State.Has for a feature. Below its level, such a command is unknown and such
 // a field is dropped, exactly as in the earlier version. Command.Needs prevents the command or field from being proposed too
 // early, unless the tag is `level:"n,optional"`: that marks a field whose absence means the same below its level.
 type Level int
@@ -48,7 +49,7 @@ const (
 
 // Format returns the version of the entry and snapshot format at the level.
 func (l Level) Format() int {
-	if l < Level2 {
+	if !l.Has(feature.Format2) {
 		return 1
 	}
 	return 2
@@ -67,6 +68,14 @@ func (f *FSM) Level() Level { return f.State().Level() }
 
 // level returns the level at which the current command is applied.
 func (t *tx) level() Level { return t.state().Level() }
+
+// Has reports whether the level includes a feature.
+func (l Level) Has(f feature.Feature) bool { return l >= Level(f) }
+
+// Has reports whether the cluster's current level includes a feature.
+func (s *State) Has(f feature.Feature) bool { return s.Level().Has(f) }
+
+func (t *tx) has(f feature.Feature) bool { return t.state().Has(f) }
 
 // UpgradePending returns the error for an operation that requires a higher level than the cluster's. waiting lists the
 // nodes that still run an older version; it is empty if all nodes are upgraded but the level has not been raised yet.

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"kontiki/errs"
+	"kontiki/internal/base/feature"
 )
 
 // Operation says how a deployment was derived from the live one. Such a deployment reuses the live deployment's images
@@ -323,7 +324,7 @@ func (s *State) applyUpdate(d, c *Deployment) {
 	}
 	c.Stopped = false
 	if len(s.EditedKeys(d, *u)) > 0 {
-		if s.Level() >= Level9 {
+		if s.Has(feature.ServiceEdits) {
 			c.recordEdits(*u)
 		}
 		c.Spec, c.Input = u.Over(c.Spec), editedPrefix+d.ID

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"kontiki/errs"
+	"kontiki/internal/base/feature"
 )
 
 // RecoveryStart starts the automatic restore of a missing volume from the backup data or snapshot that it is waiting for.
@@ -82,7 +83,7 @@ func (p *Project) QueuedBackup(digest string) (KeptVolumes, error) {
 
 // PendingRecoveries returns the volumes whose automatic restore can start now, those of the live deployment first.
 func (s *State) PendingRecoveries(p *Project) []VolumeRecord {
-	if len(p.Kept)+len(p.Recoveries) == 0 || s.RestoreBlocks(p) || p.Failover.Active() || s.Level() < Level9 {
+	if len(p.Kept)+len(p.Recoveries) == 0 || s.RestoreBlocks(p) || p.Failover.Active() || !s.Has(feature.Recovery) {
 		return nil
 	}
 	var used, unused []VolumeRecord
@@ -106,7 +107,7 @@ func (s *State) PendingRecoveries(p *Project) []VolumeRecord {
 
 // RecoveryProblem returns why the automatic restore of a volume has failed or cannot start, or "".
 func (s *State) RecoveryProblem(p *Project, r VolumeRecord) string {
-	if s.Level() < Level9 || !p.AwaitsRecovery(r) {
+	if !s.Has(feature.Recovery) || !p.AwaitsRecovery(r) {
 		return ""
 	}
 	if _, err := s.planRecovery(p, r); err != nil {
@@ -249,7 +250,7 @@ func (t *tx) setRestoreError(project string, volumes []string, node, problem str
 // It drops the data that no missing volume needs.
 func (t *tx) queueBackup(project string) {
 	old := t.state().Project(project)
-	if t.level() < Level9 || len(old.Kept) == 0 {
+	if !t.has(feature.Recovery) || len(old.Kept) == 0 {
 		return
 	}
 	p := *old
@@ -288,4 +289,4 @@ func (p *Project) dropBackupData(match func(name, node string) bool) {
 
 // backupBlocks reports whether queued backup data excludes restores, moves and failovers. From Level9 on it never does,
 // because a Restore writes it.
-func (s *State) backupBlocks(p *Project) bool { return len(p.Kept) > 0 && s.Level() < Level9 }
+func (s *State) backupBlocks(p *Project) bool { return len(p.Kept) > 0 && !s.Has(feature.Recovery) }

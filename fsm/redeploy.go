@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"kontiki/errs"
+	"kontiki/internal/base/feature"
 )
 
 // Redeployment returns the deployment that a rollback, a promotion or an update of variables would queue. The
@@ -21,13 +22,13 @@ func (s *State) Redeployment(p *Project, b DeploymentRollback) (*Deployment, err
 	d := s.reuse(target)
 	d.ID, d.Automatic, d.ConfirmStateful = b.ID, b.Automatic, b.ConfirmStateful
 	s.keepScale(d)
-	live, promotes := s.ActiveOf(p), s.Level() >= Level8 && s.Promotes(d)
-	if live != nil && s.Level() >= Level8 && b.Automatic && live.Spec.Edge.Access.Restricted() {
+	live, promotes := s.ActiveOf(p), s.Has(feature.InheritedSettings) && s.Promotes(d)
+	if live != nil && s.Has(feature.InheritedSettings) && b.Automatic && live.Spec.Edge.Access.Restricted() {
 		// No user reviews a plan for an automatic rollback, so the rollback must not make the project public or restore an
 		// old password.
 		d.Spec.Edge.Access = live.Spec.Edge.Access
 	}
-	if live != nil && s.Level() >= Level9 && !(promotes && d.Spec.Snapshots.Enabled()) {
+	if live != nil && s.Has(feature.DefaultSnapshots) && !(promotes && d.Spec.Snapshots.Enabled()) {
 		d.keepProtection(p, live)
 	}
 	if !b.Variables && !promotes {
@@ -44,7 +45,7 @@ func (s *State) Redeployment(p *Project, b DeploymentRollback) (*Deployment, err
 func (s *State) reuse(target *Deployment) *Deployment {
 	d := &Deployment{Project: target.Project, Source: target.Source, Spec: target.Spec}
 	d.RollbackOf, d.Environment, d.Artifact, d.Members, d.Scaled = target.ID, target.Environment, target.Artifact, target.Members, target.Scaled
-	if s.Level() >= Level8 {
+	if s.Has(feature.InheritedSettings) {
 		d.Requested, d.Inherits, d.SetBy = target.Requested, target.Inherits, target.SetBy
 	}
 	return d
@@ -107,7 +108,7 @@ func (s *State) DomainsAfter(p *Project, d *Deployment) []string {
 	switch {
 	case d.Preview || d.Spec.Domains == nil:
 		return p.Domains
-	case s.Level() < Level8:
+	case !s.Has(feature.InheritedSettings):
 		return d.Spec.Domains
 	case !s.declaresDomains(d):
 		return p.Domains

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"kontiki/errs"
+	"kontiki/internal/base/feature"
 )
 
 // checkServices validates the parts of a report that concern services. Only a successful build of a parent may declare
@@ -141,7 +142,7 @@ func (t *tx) startChildren(d *Deployment, children map[string]*Deployment) {
 func (t *tx) startChild(d, c *Deployment) {
 	c.Status, c.CreatedAt, c.StartedAt, c.StartedIndex = StatusRunning, t.now, t.now, t.index
 	c.Builder, c.Targets = d.Builder, d.Targets
-	if t.level() >= Level9 {
+	if t.has(feature.ExplicitOverlap) {
 		c.OverlapRequested = c.Spec.Container.Overlap
 		t.inheritFiles(d, c)
 	}

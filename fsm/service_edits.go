@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"slices"
 	"strings"
+
+	"kontiki/internal/base/feature"
 )
 
 // ServiceEdits records how updates have changed a service since its compose file was last deployed; from Level9 on.
@@ -53,7 +55,7 @@ func (c *Deployment) recordEdits(u ServiceUpdate) {
 // KeepsEdits reports whether d keeps the edited settings and replica counts of its services, because it only applies changed
 // variables to a deployment that was live.
 func (s *State) KeepsEdits(d *Deployment) bool {
-	return s.Level() >= Level9 && d.Rebuilds != "" && !s.Promotes(d)
+	return s.Has(feature.ServiceEdits) && d.Rebuilds != "" && !s.Promotes(d)
 }
 
 // editedWorkload returns the workload whose edits d keeps for a service, or nil.

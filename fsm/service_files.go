@@ -8,6 +8,8 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+
+	"kontiki/internal/base/feature"
 )
 
 // keepsWrites reports whether m is a file or folder of the source whose changes must not be lost.
@@ -43,7 +45,7 @@ func (t *tx) inheritFiles(d, c *Deployment) {
 // events. Nodes save them when they retire a workload, so it orders that for stopped workloads, which have no instances.
 func (t *tx) releaseFolders(d *Deployment) {
 	s := t.state()
-	if t.level() < Level9 || d.Preview {
+	if !t.has(feature.SourceFolders) || d.Preview {
 		return
 	}
 	for _, old := range s.ActiveWorkloads(s.Project(d.Project)) {

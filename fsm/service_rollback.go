@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"kontiki/errs"
+	"kontiki/internal/base/feature"
 )
 
 // rebuild returns a new deployment that builds the source of target, a parent deployment, with the project's current
@@ -88,7 +89,7 @@ func (t *tx) startRollback(d *Deployment) {
 		c.Source, c.Artifact, c.RollbackOf = old.Source, old.Artifact, old.ID
 		c.Edits = old.Edits
 		c.setScale(1 + len(d.Member(old.Service).Replicas))
-		if t.level() >= Level9 && c.Scale > 1 && c.Spec.Exclusive() { // the service was scaled before its inferred overlap was dropped
+		if t.has(feature.ExplicitOverlap) && c.Scale > 1 && c.Spec.Exclusive() { // the service was scaled before its inferred overlap was dropped
 			c.Spec.Container.Overlap = true
 		}
 		children[old.Service] = c

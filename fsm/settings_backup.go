@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"kontiki/errs"
+	"kontiki/internal/base/feature"
 )
 
 // BackupSettings configure automatic backups: their schedule, destination and encryption.
@@ -57,9 +58,9 @@ func (s BackupSettings) validate(level Level, bad func(field, hint string) error
 		return bad("backup_keep", "use a number from 1 to 1000")
 	case s.BackupTo != "" && !backupPlace(s.BackupTo):
 		return bad("backup_to", "use a directory that exists on the nodes, such as /mnt/backups/kontiki, or s3://<bucket>/<prefix>")
-	case s.BackupEndpoint != "" && level >= Level8 && !endpoint(endpointPath.ReplaceAllString(s.BackupEndpoint, "$1")):
+	case s.BackupEndpoint != "" && level.Has(feature.BackupEndpointPath) && !endpoint(endpointPath.ReplaceAllString(s.BackupEndpoint, "$1")):
 		return bad("backup_endpoint", "use the URL of the S3 service, such as http://minio.example.org:9000 or https://example.org/storage/v1/s3")
-	case s.BackupEndpoint != "" && level < Level8 && !endpoint(s.BackupEndpoint):
+	case s.BackupEndpoint != "" && !level.Has(feature.BackupEndpointPath) && !endpoint(s.BackupEndpoint):
 		return bad("backup_endpoint", "use the URL of the S3 service without a path, such as http://minio.example.org:9000")
 	case s.BackupCredential != "" && CheckName("credential", s.BackupCredential) != nil:
 		return bad("backup_credential", "use the name of an s3 credential")

@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+
+	"kontiki/internal/base/feature"
 )
 
 // The lineage of a volume is the chain of snapshots from which its current data descends. A restore, import or failover forks
@@ -124,7 +126,7 @@ func (s *State) migrationAfter(v *VolumeSnapshot) uint64 {
 // forkLineage records that the data of volumes on the given node has been replaced with the snapshot base. base is 0 for data
 // from elsewhere, such as an archive. Volumes that change their owner must already be recorded on the new one.
 func (t *tx) forkLineage(project string, volumes []string, node string, base uint64) {
-	if t.level() < Level9 {
+	if !t.has(feature.Lineage) {
 		return
 	}
 	t.editVolumes(project, func(p *Project) {
@@ -163,7 +165,7 @@ func (t *tx) abandonLineage(project string, r VolumeRecord) {
 	if !slices.ContainsFunc(s.Project(project).Volumes, func(o VolumeRecord) bool { return o.Name == r.Name && o.Node != r.Node }) {
 		node = "" // imported snapshots can name another node
 	}
-	if v := s.LatestSnapshot(project, r.Name, node); v != nil && t.level() >= Level9 {
+	if v := s.LatestSnapshot(project, r.Name, node); v != nil && t.has(feature.Lineage) {
 		t.markShrunk(v, r.Name, 0)
 	}
 	t.forkLineage(project, []string{r.Name}, r.Node, 0)
@@ -225,7 +227,7 @@ func (t *tx) adoptLineages() {
 // before restores are known to have been replaced. The catalog knows nothing about the data that this cluster has, so it adds no
 // snapshot to that data's lineage, except ancestors of the one that was restored.
 func (t *tx) importLineage(b SnapshotsImport, current bool) {
-	if t.level() < Level9 {
+	if !t.has(feature.Lineage) {
 		return
 	}
 	marked := slices.ContainsFunc(b.Snapshots, func(v VolumeSnapshot) bool { return len(v.Discarded) > 0 })
@@ -262,7 +264,7 @@ func (t *tx) importLineage(b SnapshotsImport, current bool) {
 func (t *tx) snapshotAfterMigration(d *Deployment) {
 	s := t.state()
 	migrated := func(w *Deployment) bool { return w.Tasks.Done > 0 && (w.ID == d.ID || w.Parent == d.ID) }
-	if t.level() < Level9 || d.Preview || !slices.ContainsFunc(s.Workloads(d), migrated) || len(s.VolumeSnapshots(d.Project)) == 0 {
+	if !t.has(feature.SafetySnapshots) || d.Preview || !slices.ContainsFunc(s.Workloads(d), migrated) || len(s.VolumeSnapshots(d.Project)) == 0 {
 		return
 	}
 	live := d.clone() // the caller has not stored d yet, and it determines which volumes are in use
@@ -283,7 +285,7 @@ func (t *tx) snapshotAfter(project, node string, trigger SnapshotTrigger, also .
 	for _, name := range also {
 		volumes = with(volumes, name)
 	}
-	if t.level() >= Level9 && len(volumes) > 0 && s.isReady(node) {
+	if t.has(feature.SafetySnapshots) && len(volumes) > 0 && s.isReady(node) {
 		t.addSnapshot(s.withHook(VolumeSnapshot{Project: project, Node: node, Volumes: volumes, Trigger: trigger}, s.SnapshotPolicy(p).Hook))
 	}
 }

@@ -1,6 +1,10 @@
 package fsm
 
-import "slices"
+import (
+	"slices"
+
+	"kontiki/internal/base/feature"
+)
 
 const (
 	keepPerTrigger = 5 // newest automatic snapshots that are kept for each node and trigger
@@ -37,7 +41,7 @@ func (t *tx) pruneSnapshots(p *Project, node string) {
 		keep := v.Trigger == SnapshotManual || v.Trigger == SnapshotSchedule && !policy.Enabled() || p.Restore.uses(v.Number) || p.Failover.uses(v.Number) || seen[v.Trigger] < keepPerTrigger
 		if v.Restorable() { // only snapshots that can be restored count toward the limits
 			now := t.retentionTime(v)
-			keep = keep || t.level() >= Level9 && v.held(now)
+			keep = keep || t.has(feature.SafetySnapshots) && v.held(now)
 			seen[v.Trigger]++
 			for i, promised := range []int{v.Retention.KeepHourly, v.Retention.KeepDaily, v.Retention.KeepWeekly} {
 				x := &periods[i]
@@ -66,7 +70,7 @@ func (t *tx) pruneSnapshots(p *Project, node string) {
 // retentionTime returns the time to compare with a snapshot's timestamps. From Level9 on, it is no later than the cluster's
 // uptime confirms, so neither a clock that is ahead nor one that was behind makes the snapshot look older than it is.
 func (t *tx) retentionTime(v *VolumeSnapshot) Time {
-	if t.level() < Level9 {
+	if !t.has(feature.Uptime) {
 		return t.now
 	}
 	return min(t.now, v.FinishedAt+Time(t.state().UptimeSince(v.Uptime)))

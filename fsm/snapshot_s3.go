@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"kontiki/errs"
+	"kontiki/internal/base/feature"
 )
 
 // SnapshotS3Copy reports that S3 has a verified copy of a snapshot, or no longer has one.
@@ -90,7 +91,7 @@ func (s *State) S3Endpoint() string { return s.s3Endpoint(s.Settings().BackupSet
 // Recovering reports whether a missing volume is waiting to be restored automatically, and nothing
 // indicates that this cannot succeed.
 func (s *State) Recovering(p *Project, r VolumeRecord) bool {
-	if s.Level() >= Level9 {
+	if s.Has(feature.Recovery) {
 		return p.AwaitsRecovery(r) && s.RecoveryProblem(p, r) == ""
 	}
 	v := s.VolumeSnapshot(p.Name, p.RecoverySnapshot(r))

@@ -1,6 +1,10 @@
 package fsm
 
-import "slices"
+import (
+	"slices"
+
+	"kontiki/internal/base/feature"
+)
 
 // VolumeShrink records that a volume lost most of its content between two snapshots. It is stored in the earlier one.
 type VolumeShrink struct {
@@ -35,7 +39,7 @@ func (v *VolumeSnapshot) inLineage(volume string) bool {
 
 // noteShrinks compares each volume of a new snapshot with its previous one, and marks that snapshot if most of the content is gone.
 func (t *tx) noteShrinks(v *VolumeSnapshot) {
-	if t.level() < Level9 {
+	if !t.has(feature.SafetySnapshots) {
 		return
 	}
 	for _, name := range sortedKeys(v.Sizes) {

@@ -9,6 +9,7 @@ import (
 	"unicode/utf8"
 
 	"kontiki/errs"
+	"kontiki/internal/base/feature"
 )
 
 // Limits on a spec. The limits on variables keep a log entry well below Raft's recommended size.
@@ -43,7 +44,7 @@ var (
 func CheckEnvName(field, name string) error { return LevelNewest.checkEnvName(field, name) }
 
 func (l Level) checkEnvName(field, name string) error {
-	if l < Level3 {
+	if !l.Has(feature.DottedVariables) {
 		return checkShellName(field, name)
 	}
 	if envName.MatchString(name) {
@@ -203,7 +204,7 @@ func (c Container) validate() error {
 // checkMemory rejects a path that is both a volume and a tmpfs. Docker would accept that silently and persist nothing.
 func (c Container) checkMemory(level Level) error {
 	for _, v := range c.Volumes {
-		if level >= Level4 && slices.Contains(c.Runtime.Tmpfs, v.Path) {
+		if level.Has(feature.ImageVolumes) && slices.Contains(c.Runtime.Tmpfs, v.Path) {
 			return invalid("tmpfs", "%s is both a tmpfs and a volume", clip(v.Path)).WithHint("remove the path from tmpfs or from volumes")
 		}
 	}

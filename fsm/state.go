@@ -4,6 +4,8 @@ import (
 	"strings"
 
 	"github.com/hashicorp/go-memdb"
+
+	"kontiki/internal/base/feature"
 )
 
 // State is a consistent, immutable view of exactly the entries up to Index.
@@ -71,7 +73,7 @@ func (s *State) Settings() Settings {
 		return DefaultSettings()
 	}
 	settings := c.Settings.complete()
-	if s.Level() >= Level6 {
+	if s.Has(feature.Alerts) {
 		settings.Alerts = settings.Alerts.complete()
 	}
 	return settings

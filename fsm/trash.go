@@ -7,6 +7,8 @@ import (
 	"fmt"
 	"slices"
 	"time"
+
+	"kontiki/internal/base/feature"
 )
 
 // TrashRetention is how long the trash keeps an entry.
@@ -126,7 +128,7 @@ func (t *tx) trashVolume(project, name, node, reason string) {
 }
 
 // UsesTrash reports whether a project's volumes go to the trash when it is deleted. Those of previews are disposable.
-func (s *State) UsesTrash(p *Project) bool { return s.Level() >= Level9 && !IsPreviewName(p.Name) }
+func (s *State) UsesTrash(p *Project) bool { return s.Has(feature.Trash) && !IsPreviewName(p.Name) }
 
 // trashProject adds entries for the recorded and stale volumes of a project that is being deleted, and keeps its variables
 // with its entries. The nodes add any other volumes that they find. A preview's entries are purged instead, because the nodes

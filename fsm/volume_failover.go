@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"kontiki/errs"
+	"kontiki/internal/base/feature"
 )
 
 // FailoverPlan describes how a project's services with volumes would fail over from a node.
@@ -148,7 +149,7 @@ func (s *State) chooseForFailover(f FailoverPlan, volumes []string, number uint6
 // failoverPart returns the volumes that must fail over without the others, or nil. That is the case if no snapshot has all of them,
 // or if they have arrived from another node since the last one that does, such as by a move. It never splits a service's volumes.
 func (s *State) failoverPart(p *Project, f FailoverPlan, number uint64) (part []string) {
-	if s.Level() < Level9 || len(f.Volumes) == 1 || s.RestoreBlocks(p) { // a failover ends the restore, which may involve any volume
+	if !s.Has(feature.Lineage) || len(f.Volumes) == 1 || s.RestoreBlocks(p) { // a failover ends the restore, which may involve any volume
 		return nil
 	}
 	all, newest := s.chooseForFailover(f, f.Volumes, number).Snapshot, uint64(0)
@@ -168,7 +169,7 @@ func (s *State) failoverPart(p *Project, f FailoverPlan, number uint64) (part []
 // failoverSnapshot returns the snapshot with the given number if the failover can use it, or the newest usable one for 0.
 func (s *State) failoverSnapshot(f FailoverPlan, number uint64) (SnapshotChoice, *errs.Error) {
 	c := s.chooseForFailover(f, f.Volumes, number)
-	if s.Level() < Level9 {
+	if !s.Has(feature.Lineage) {
 		c.Migration = 0 // it would block automatic failovers that this level accepts
 	}
 	switch replaced := slices.IndexFunc(c.Skipped, func(x SkippedSnapshot) bool { return x.Reason == skippedDiscarded }); {

@@ -1,6 +1,10 @@
 package fsm
 
-import "slices"
+import (
+	"slices"
+
+	"kontiki/internal/base/feature"
+)
 
 // enterMovePhase stores a move in a new phase.
 func (t *tx) enterMovePhase(project string, r Restore, phase RestorePhase) {
@@ -83,7 +87,7 @@ func (t *tx) completeMove(p *Project, r Restore) {
 	t.resumeServices(p.Name, r.From, reason)
 	t.reassignVolumes(reassignment{Project: p.Name, Volumes: r.Volumes, From: r.From, To: r.Node, Snapshot: r.Snapshot, Reason: reason})
 	t.eraseMoveSnapshots(p.Name, r, func(v *VolumeSnapshot) bool {
-		return v.Number == r.Snapshot && (t.level() >= Level9 || t.state().SnapshotPolicy(p).Enabled())
+		return v.Number == r.Snapshot && (t.has(feature.SafetySnapshots) || t.state().SnapshotPolicy(p).Enabled())
 	})
 }
 
@@ -93,7 +97,7 @@ func (t *tx) releaseMoveSnapshot(project string) {
 	s := t.state()
 	p := s.Project(project)
 	r := p.Restore
-	if t.level() < Level9 || r == nil || r.Move == nil || r.Phase != RestoreComplete || s.SnapshotPolicy(p).Enabled() || p.Failover.uses(r.Snapshot) {
+	if !t.has(feature.SafetySnapshots) || r == nil || r.Move == nil || r.Phase != RestoreComplete || s.SnapshotPolicy(p).Enabled() || p.Failover.uses(r.Snapshot) {
 		return
 	}
 	healthy := func(w *Deployment) bool {

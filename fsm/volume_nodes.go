@@ -1,6 +1,10 @@
 package fsm
 
-import "slices"
+import (
+	"slices"
+
+	"kontiki/internal/base/feature"
+)
 
 // HasVolumes reports whether the deployment's containers keep data on their nodes.
 func (d *Deployment) HasVolumes() bool { return d.IsImage() && len(d.Spec.Container.Volumes) > 0 }
@@ -15,7 +19,7 @@ func (s *State) VolumeNodes(d *Deployment) (nodes []string) {
 	if nodes = slices.DeleteFunc(s.lastNodes(d), func(n string) bool { return !s.staying(n) }); len(nodes) > 0 {
 		return nodes
 	}
-	if nodes = s.RecordedNodes(d); len(nodes) > 0 || s.Level() < Level9 {
+	if nodes = s.RecordedNodes(d); len(nodes) > 0 || !s.Has(feature.Trash) {
 		return nodes
 	}
 	return s.cleaningNodes(d)

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"kontiki/errs"
+	"kontiki/internal/base/feature"
 )
 
 // VolumeRecord states that a node has a volume of a project. It is created when a container that mounts the volume goes live, and lasts
@@ -57,7 +58,7 @@ func (s *State) Volumes(p *Project) []VolumeRecord {
 	if p == nil {
 		return nil
 	}
-	if s.Level() >= Level8 {
+	if s.Has(feature.VolumeRecords) {
 		return p.Volumes
 	}
 	return s.inferVolumes(p)
@@ -110,7 +111,7 @@ func (p *Project) Restoring(r VolumeRecord) bool {
 // RestoresTo reports whether backup data for the volume is waiting to be restored, and the node has claimed or can claim
 // that data. From Level9 on, nodes claim nothing; see RecoveryStart.
 func (s *State) RestoresTo(p *Project, node, name string) bool {
-	return s.Level() < Level9 && slices.ContainsFunc(p.Kept, func(k KeptVolumes) bool {
+	return !s.Has(feature.Recovery) && slices.ContainsFunc(p.Kept, func(k KeptVolumes) bool {
 		return k.waits() && slices.Contains(k.Names, name) && (k.Node == node || p.volume(name, node) < 0 && s.Node(k.Node) == nil)
 	})
 }
@@ -243,14 +244,14 @@ func (s *State) inferVolumes(p *Project) []VolumeRecord {
 // editVolumes applies edit to a copy of the project, and stores the copy if its records changed. It does nothing below Level8.
 func (t *tx) editVolumes(project string, edit func(p *Project)) {
 	old := t.state().Project(project)
-	if old == nil || t.level() < Level8 {
+	if old == nil || !t.has(feature.VolumeRecords) {
 		return
 	}
 	p := *old
 	p.Volumes = slices.Clone(old.Volumes)
 	edit(&p)
 	p.dropRecoveries()
-	if t.level() >= Level9 {
+	if t.has(feature.Recovery) {
 		p.dropRestoredBackup()
 	}
 	if len(p.Volumes) == 0 {

@@ -10,6 +10,7 @@ import (
 	"kontiki/api"
 	"kontiki/errs"
 	"kontiki/fsm"
+	"kontiki/internal/base/feature"
 	"kontiki/internal/monitor"
 )
 
@@ -59,8 +60,8 @@ func (s *server) listAlerts(c *call) error {
 	if err != nil {
 		return err
 	}
-	if level := state.Level(); level < fsm.Level6 {
-		return fsm.UpgradePending(fsm.Level6, level, nil).WithHint("run 'kontiki status' to see current problems, or 'kontiki upgrade' to see what is blocking the upgrade")
+	if level := state.Level(); !level.Has(feature.Alerts) {
+		return fsm.UpgradePending(fsm.Level(feature.Alerts), level, nil).WithHint("run 'kontiki status' to see current problems, or 'kontiki upgrade' to see what is blocking the upgrade")
 	}
 	var all []*fsm.Alert
 	for a := range state.Alerts() {

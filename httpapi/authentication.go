@@ -8,6 +8,7 @@ import (
 	"kontiki/api"
 	"kontiki/errs"
 	"kontiki/fsm"
+	"kontiki/internal/base/feature"
 )
 
 // admit validates the query, rejects cross-origin writes and authenticates the request.
@@ -55,7 +56,7 @@ func (s *server) authorize(c *call) error {
 	}
 	if c.token.Session {
 		c.session, c.token = c.token, c.rights.Token
-	} else if api.Via(c.Request.Context()) == fsm.ViaPage && c.route.path != pathTokenSignIn && c.state.Level() >= fsm.Level8 {
+	} else if api.Via(c.Request.Context()) == fsm.ViaPage && c.route.path != pathTokenSignIn && c.state.Has(feature.TokenSessions) {
 		// Earlier versions stored the API token in the cookie. Such a cookie is accepted only below Level8, where nodes
 		// may still run those versions.
 		return errs.New(errs.Unauthorized, "the session is no longer valid").WithHint("sign in again")

@@ -9,6 +9,7 @@ import (
 	"kontiki/api"
 	"kontiki/errs"
 	"kontiki/fsm"
+	"kontiki/internal/base/feature"
 )
 
 // createBackup streams a backup. A failure after the response has started aborts the connection, so that the client can
@@ -25,7 +26,7 @@ func (s *server) createBackup(c *call) error {
 	if err != nil {
 		return err
 	}
-	if c.state.Level() >= fsm.Level6 {
+	if c.state.Has(feature.AuditDetails) {
 		if _, err := s.propose(c, fsm.BackupMade{StateOnly: in.StateOnly}, nil); err != nil {
 			return err
 		}

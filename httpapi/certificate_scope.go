@@ -6,6 +6,7 @@ import (
 
 	"kontiki/errs"
 	"kontiki/fsm"
+	"kontiki/internal/base/feature"
 )
 
 // foreignHost reports whether host belongs to the cluster or to a project that the caller does not operate.
@@ -50,7 +51,7 @@ func (s *server) mayCertificate(c *call, name string) error {
 // scopeCertificate limits an upload to the projects that the caller operates, and rejects a certificate that is valid
 // for a host outside those projects.
 func (c *call) scopeCertificate(state *fsm.State, set *fsm.CertificateSet) error {
-	recorded := state.Level() >= fsm.Level8
+	recorded := state.Has(feature.DomainOwnership)
 	if c.operates("") {
 		set.ClusterWide = recorded
 		return nil

@@ -12,6 +12,7 @@ import (
 	"kontiki/api"
 	"kontiki/errs"
 	"kontiki/fsm"
+	"kontiki/internal/base/feature"
 	"kontiki/internal/plantext"
 )
 
@@ -316,7 +317,7 @@ func (s *server) beginUpload(c *call) (done func(), err error) {
 // create commits the deployment and responds with it.
 func (s *server) create(c *call, r *request) error {
 	r.cmd.ID = fsm.NewID()
-	r.cmd.ClusterWide = s.Replica.State().Level() >= fsm.Level8 && c.rights.Role("").Covers(fsm.Deployer)
+	r.cmd.ClusterWide = s.Replica.State().Has(feature.ClusterWideRights) && c.rights.Role("").Covers(fsm.Deployer)
 	state := s.Replica.State()
 	warnings := plantext.Warnings(r.draft(state, "", nil).changes(state))
 	result, err := s.propose(c, r.cmd, r.content)

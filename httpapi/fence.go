@@ -8,6 +8,7 @@ import (
 	"kontiki/api"
 	"kontiki/errs"
 	"kontiki/fsm"
+	"kontiki/internal/base/feature"
 )
 
 // Fencer reads and changes a node's fencing state after a recovery.
@@ -93,7 +94,7 @@ func (s *server) forgetFormer(c *call) error {
 // change itself requires no quorum.
 func (s *server) auditFencing(c *call, change fsm.Body) {
 	var err error
-	if c.state.Level() >= fsm.Level8 {
+	if c.state.Has(feature.Fencing) {
 		_, err = s.propose(c, change, nil)
 	}
 	s.Logger.Info("read-only (fencing) status changed", "action", change.Kind(), "actor", c.rights.Name(), "request_id", c.id, "audit_error", err)

@@ -8,6 +8,7 @@ import (
 	"kontiki/api"
 	"kontiki/errs"
 	"kontiki/fsm"
+	"kontiki/internal/base/feature"
 )
 
 // requested is the JSON structure stored in fsm.Origin.Requested.
@@ -78,7 +79,7 @@ func inherit(state *fsm.State, base *fsm.Deployment, preview bool) inheritance {
 	spec.Domains = slices.DeleteFunc(slices.Clone(spec.Domains), func(domain string) bool {
 		return !base.Status.InVain() && !base.Preview && !slices.Contains(project.Domains, domain) || state.CheckDomainClaim(project.Name, domain) != nil
 	})
-	if len(spec.Domains) == 0 || state.Level() < fsm.Level8 {
+	if len(spec.Domains) == 0 || !state.Has(feature.InheritedSettings) {
 		spec.Domains = nil
 	}
 	spec.Env = state.CurrentEnv(project, base)
@@ -139,14 +140,14 @@ func (h inheritance) apply(cmd *fsm.DeploymentCreate, level fsm.Level) {
 		delete(h.setBy, fsm.EnvKey(name))
 	}
 	cmd.Spec.Env = env
-	if level >= fsm.Level8 {
+	if level.Has(feature.InheritedSettings) {
 		cmd.Inherits, cmd.SetBy = h.from, h.setBy
 	}
 }
 
 // inheritForPush makes a push keep every setting that its project file does not name.
 func (s *server) inheritForPush(c *call, push *fsm.HookPush) error {
-	if s.Replica.State().Level() < fsm.Level8 {
+	if !s.Replica.State().Has(feature.InheritedSettings) {
 		return nil
 	}
 	if err := s.catchUp(c); err != nil {

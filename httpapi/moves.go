@@ -8,6 +8,7 @@ import (
 	"kontiki/api"
 	"kontiki/errs"
 	"kontiki/fsm"
+	"kontiki/internal/base/feature"
 )
 
 func (s *server) moveRoutes() []route {
@@ -26,8 +27,8 @@ func (s *server) planMove(c *call) error {
 	if err != nil {
 		return err
 	}
-	if state.Level() < fsm.Level8 {
-		return fsm.UpgradePending(fsm.Level8, state.Level(), nil).WithHint("finish the upgrade first: kontiki upgrade --finish")
+	if !state.Has(feature.VolumeTransfers) {
+		return fsm.UpgradePending(fsm.Level(feature.VolumeTransfers), state.Level(), nil).WithHint("finish the upgrade first: kontiki upgrade --finish")
 	}
 	r, err := state.PlanMove(fsm.MoveStart{Project: p.Name, From: c.query["from"], To: c.query["to"], Service: c.query["service"], Volume: c.query["volume"]})
 	if err != nil {

@@ -8,6 +8,7 @@ import (
 	"kontiki/api"
 	"kontiki/errs"
 	"kontiki/fsm"
+	"kontiki/internal/base/feature"
 	"kontiki/internal/plantext"
 )
 
@@ -47,8 +48,8 @@ func (s *server) planDeploy(c *call) error {
 	if state.Project(r.cmd.Project) == nil && !in.Create {
 		return noProject(r.cmd.Project)
 	}
-	if len(in.Services) > 0 && state.Level() < fsm.Level8 {
-		return fsm.UpgradePending(fsm.Level8, state.Level(), nil).WithHint("compose files require a newer Kontiki version on all nodes: see `kontiki upgrade`")
+	if len(in.Services) > 0 && !state.Has(feature.Services) {
+		return fsm.UpgradePending(fsm.Level(feature.Services), state.Level(), nil).WithHint("compose files require a newer Kontiki version on all nodes: see `kontiki upgrade`")
 	}
 	r.cmd.Spec.Env = placeholders(in.Spec.Env)
 	base.apply(&r.cmd, state.Level())

@@ -9,6 +9,7 @@ import (
 
 	"kontiki/api"
 	"kontiki/fsm"
+	"kontiki/internal/base/feature"
 )
 
 // Imports reads projects from backups and snapshots from S3.
@@ -38,8 +39,8 @@ func (s *server) checkImports(c *call) error {
 	if err := s.catchUp(c); err != nil {
 		return err
 	}
-	if level := s.Replica.State().Level(); level < fsm.Level8 {
-		return fsm.UpgradePending(fsm.Level8, level, nil).WithHint("finish the upgrade first: kontiki upgrade --finish")
+	if level := s.Replica.State().Level(); !level.Has(feature.ProjectRestore) {
+		return fsm.UpgradePending(fsm.Level(feature.ProjectRestore), level, nil).WithHint("finish the upgrade first: kontiki upgrade --finish")
 	}
 	return nil
 }

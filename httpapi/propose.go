@@ -9,6 +9,7 @@ import (
 	"kontiki/api"
 	"kontiki/errs"
 	"kontiki/fsm"
+	"kontiki/internal/base/feature"
 )
 
 // propose commits body and waits until this node has applied it. content is the request's payload (nil if none), and
@@ -39,7 +40,7 @@ func (s *server) propose(c *call, body fsm.Body, content any) (fsm.Result, error
 // command builds the command for a request, including the caller's details for the audit log.
 func (s *server) command(c *call, body fsm.Body) fsm.Command {
 	cmd := fsm.NewCommand(body, c.actor())
-	if s.Replica.State().Level() >= fsm.Level6 {
+	if s.Replica.State().Has(feature.AuditDetails) {
 		cmd.Caller = &fsm.Caller{Token: c.token.Name, Via: api.Via(c.Request.Context()), Address: s.address(c.Request), Request: c.id}
 	}
 	return cmd

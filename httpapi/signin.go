@@ -13,6 +13,7 @@ import (
 	"kontiki/errs"
 	"kontiki/fsm"
 	"kontiki/internal/auth"
+	"kontiki/internal/base/feature"
 )
 
 // signInState holds this node's rate limits, password checker and local sessions.
@@ -224,7 +225,7 @@ func (f *failures) first(name string) bool {
 // auditFailedSignIn records a failed sign-in by proposing a command that Apply rejects. An attempt with an unknown
 // username takes just as long, but is not recorded, because users sometimes type their password in that field.
 func (s *server) auditFailedSignIn(c *call, state *fsm.State, name string) {
-	if state.Level() < fsm.Level6 || !s.signInState.failed.first(errs.Clip(name)) {
+	if !state.Has(feature.AuditDetails) || !s.signInState.failed.first(errs.Clip(name)) {
 		return
 	}
 	if state.User(name) == nil {

@@ -11,6 +11,7 @@ import (
 	"kontiki/errs"
 	"kontiki/fsm"
 	"kontiki/internal/auth/oidc"
+	"kontiki/internal/base/feature"
 	"kontiki/internal/base/input"
 )
 
@@ -57,8 +58,8 @@ func (s *server) setSSO(c *call) error {
 		return err
 	}
 	state := s.Replica.State()
-	if level := state.Level(); level < fsm.Level8 {
-		return fsm.UpgradePending(fsm.Level8, level, nil)
+	if level := state.Level(); !level.Has(feature.SingleSignOn) {
+		return fsm.UpgradePending(fsm.Level(feature.SingleSignOn), level, nil)
 	}
 	set := fsm.SSOSet{Groups: in.Groups}
 	var err error

@@ -9,6 +9,7 @@ import (
 	"kontiki/api"
 	"kontiki/errs"
 	"kontiki/fsm"
+	"kontiki/internal/base/feature"
 )
 
 // pathTokenSignIn is the only route to which the dashboard may send an API token.
@@ -39,8 +40,8 @@ func (s *server) signInWithToken(c *call) error {
 }
 
 func (s *server) replicatedSession(c *call) (secret string, session fsm.Token, err error) {
-	if level := c.state.Level(); level < fsm.Level8 {
-		return "", session, fsm.UpgradePending(fsm.Level8, level, nil)
+	if level := c.state.Level(); !level.Has(feature.TokenSessions) {
+		return "", session, fsm.UpgradePending(fsm.Level(feature.TokenSessions), level, nil)
 	}
 	if err := s.Node.Ready(); err != nil {
 		return "", session, errs.New(errs.Unavailable, "this node cannot save the session: %w", err)

@@ -12,6 +12,7 @@ import (
 	"kontiki/errs"
 	"kontiki/fsm"
 	"kontiki/internal/base/backoff"
+	"kontiki/internal/base/feature"
 )
 
 const (
@@ -92,7 +93,7 @@ func (l *Ledger) commit(ctx context.Context) error {
 
 // used records a use of the token, unless a recent use is already committed.
 func (l *Ledger) used(s *fsm.State, t *fsm.Token, now fsm.Time) {
-	if l == nil || now < t.LastUsedAt+fsm.TokenUseStep || s.Level() < fsm.Level6 {
+	if l == nil || now < t.LastUsedAt+fsm.TokenUseStep || !s.Has(feature.Users) {
 		return
 	}
 	l.mu.Lock()
@@ -133,7 +134,7 @@ func (l *Ledger) refuse(cmd fsm.Command, route string) {
 // recordDenial adds a write or an exec session that was denied for lack of a role to the audit log.
 func (s *server) recordDenial(c *call, err error) {
 	reads := c.Request.Method == http.MethodGet || c.Request.Method == http.MethodHead
-	if s.Ledger == nil || reads && !c.route.websocket || c.rights.Token == nil || errs.CodeOf(err) != errs.Forbidden || c.state.Level() < fsm.Level6 {
+	if s.Ledger == nil || reads && !c.route.websocket || c.rights.Token == nil || errs.CodeOf(err) != errs.Forbidden || !c.state.Has(feature.AuditDetails) {
 		return
 	}
 	route := c.route.method + " " + c.route.path

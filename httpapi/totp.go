@@ -9,6 +9,7 @@ import (
 	"kontiki/errs"
 	"kontiki/fsm"
 	"kontiki/internal/auth"
+	"kontiki/internal/base/feature"
 )
 
 // totpRoutes returns the routes for two-factor authentication.
@@ -39,8 +40,8 @@ func (s *server) totpUser(c *call) (*fsm.State, *fsm.User, error) {
 	case u.Password == "":
 		return nil, nil, errs.New(errs.Conflict, "two-factor authentication requires a password, but user %s has none", u.Name).
 			WithHint("if you use single sign-on, enable two-factor authentication at your identity provider")
-	case state.Level() < fsm.Level8:
-		return nil, nil, fsm.UpgradePending(fsm.Level8, state.Level(), nil)
+	case !state.Has(feature.TwoFactor):
+		return nil, nil, fsm.UpgradePending(fsm.Level(feature.TwoFactor), state.Level(), nil)
 	default:
 		return state, u, nil
 	}

@@ -8,6 +8,7 @@ import (
 
 	"kontiki/errs"
 	"kontiki/fsm"
+	"kontiki/internal/base/feature"
 )
 
 // maxDeltaBases is the number of a project's most recent source archives whose chunks a delta may refer to.
@@ -17,8 +18,8 @@ const maxDeltaBases = 8
 // URL are included, so a caller cannot obtain another project's content by knowing its digest.
 func (s *server) deltaBases(c *call) (digests []string, err error) {
 	state := s.Replica.State()
-	if level := state.Level(); level < fsm.Level8 {
-		return nil, fsm.UpgradePending(fsm.Level8, level, nil).WithHint("upload the complete archive until all nodes are upgraded")
+	if level := state.Level(); !level.Has(feature.ChunkedBlobs) {
+		return nil, fsm.UpgradePending(fsm.Level(feature.ChunkedBlobs), level, nil).WithHint("upload the complete archive until all nodes are upgraded")
 	}
 	for d := range state.DeploymentsOf(c.Param("project"), 0) {
 		if digest := d.Source.Digest; digest != "" && state.Blob(digest) != nil && !slices.Contains(digests, digest) {

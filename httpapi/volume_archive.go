@@ -13,6 +13,7 @@ import (
 	"kontiki/api"
 	"kontiki/errs"
 	"kontiki/fsm"
+	"kontiki/internal/base/feature"
 )
 
 // VolumeArchives converts between tar archives and snapshots.
@@ -64,8 +65,8 @@ func (s *server) importVolume(c *call) error {
 		return err
 	}
 	state := s.Replica.State()
-	if state.Level() < fsm.Level8 {
-		return fsm.UpgradePending(fsm.Level8, state.Level(), nil).WithHint("finish the upgrade first: kontiki upgrade --finish")
+	if !state.Has(feature.VolumeTransfers) {
+		return fsm.UpgradePending(fsm.Level(feature.VolumeTransfers), state.Level(), nil).WithHint("finish the upgrade first: kontiki upgrade --finish")
 	}
 	if err := b.Check(state); err != nil {
 		return err

@@ -9,6 +9,7 @@ import (
 	"kontiki/api"
 	"kontiki/errs"
 	"kontiki/fsm"
+	"kontiki/internal/base/feature"
 )
 
 // measureTimeout limits how long a plan waits for nodes to measure their volumes.
@@ -25,8 +26,8 @@ func (s *server) planVolumeDelete(c *call) error {
 	}
 	records, stale := state.Volumes(p), p.StaleVolumes
 	if name := c.query["name"]; name != "" {
-		if state.Level() < fsm.Level9 {
-			return fsm.UpgradePending(fsm.Level9, state.Level(), nil).WithHint("finish the upgrade first: kontiki upgrade --finish")
+		if !state.Has(feature.Trash) {
+			return fsm.UpgradePending(fsm.Level(feature.Trash), state.Level(), nil).WithHint("finish the upgrade first: kontiki upgrade --finish")
 		}
 		if records, err = (fsm.VolumeDelete{Project: p.Name, Name: name, Node: c.query["node"]}).Select(state); err != nil {
 			return err

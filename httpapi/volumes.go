@@ -11,6 +11,7 @@ import (
 	"kontiki/api"
 	"kontiki/errs"
 	"kontiki/fsm"
+	"kontiki/internal/base/feature"
 )
 
 // VolumeData restores missing volumes for the API.
@@ -171,8 +172,8 @@ func (s *server) restoreVolumes(c *call) error {
 		return err
 	}
 	state := s.Replica.State()
-	if state.Level() < fsm.Level8 {
-		return fsm.UpgradePending(fsm.Level8, state.Level(), nil).WithHint("finish the upgrade first: kontiki upgrade --finish")
+	if !state.Has(feature.ProjectRestore) {
+		return fsm.UpgradePending(fsm.Level(feature.ProjectRestore), state.Level(), nil).WithHint("finish the upgrade first: kontiki upgrade --finish")
 	}
 	missing, err := state.SelectMissing(project, c.query["name"], node)
 	if err != nil {

@@ -22,6 +22,7 @@ import (
 	"kontiki/api"
 	"kontiki/errs"
 	"kontiki/fsm"
+	"kontiki/internal/base/feature"
 	"kontiki/internal/forge"
 )
 
@@ -293,7 +294,7 @@ func ignoresBranch(hook *fsm.Hook, branch, defaultBranch string) string {
 // webhookCommand builds the command for a delivery to the webhook in the path.
 func (s *server) webhookCommand(c *call, body fsm.Body) fsm.Command {
 	cmd := fsm.NewCommand(body, fsm.WebhookActor(c.Param("project")))
-	if s.Replica.State().Level() >= fsm.Level6 {
+	if s.Replica.State().Has(feature.AuditDetails) {
 		cmd.Caller = &fsm.Caller{Via: fsm.ViaWebhook, Address: s.address(c.Request), Request: c.id}
 	}
 	return cmd

@@ -8,6 +8,7 @@ import (
 	"kontiki/api"
 	"kontiki/cluster"
 	"kontiki/fsm"
+	"kontiki/internal/base/feature"
 	"kontiki/internal/jobs"
 	"kontiki/internal/leader"
 	"kontiki/internal/member"
@@ -30,7 +31,7 @@ func (n *Node) openLeader() {
 func (n *Node) localInventory(ctx context.Context, q inventory.Query) (inventory.Report, error) {
 	out, err := n.agent.Inventory(ctx, q)
 	out.Unserved, out.Disk.CopyStopped = n.unserved(), n.shortage.active(time.Now())
-	if s := n.fsm.State(); s.Level() >= fsm.Level8 {
+	if s := n.fsm.State(); s.Has(feature.NodeCapacity) {
 		if self := s.Node(n.ID()); self != nil && self.Info != nil {
 			out.Usage = n.usage.Current(self.Info.Memory)
 		}

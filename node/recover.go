@@ -14,6 +14,7 @@ import (
 	"kontiki/fsm"
 	"kontiki/internal/base/disk"
 	"kontiki/internal/base/fault"
+	"kontiki/internal/base/feature"
 	"kontiki/internal/fence"
 	"kontiki/internal/member"
 	"kontiki/pki"
@@ -151,7 +152,7 @@ func Recover(ctx context.Context, dataDir, start string) (Recovery, error) {
 // cluster and does not delete them, as after a restore.
 func recoveryCommands(s *fsm.State, id string) (out []fsm.Body) {
 	leave := removeOtherNodes(s, id, "the cluster permanently lost its quorum")
-	if len(leave) > 0 && s.Level() >= fsm.Level7 {
+	if len(leave) > 0 && s.Has(feature.Backups) {
 		out = append(out, fsm.BackupDisown{})
 	}
 	if c := s.Cluster(); len(leave) > 0 && c != nil && c.Generation != "" {
@@ -160,7 +161,7 @@ func recoveryCommands(s *fsm.State, id string) (out []fsm.Body) {
 	if len(leave) > 0 && s.HasJobs() {
 		out = append(out, fsm.JobsReset{})
 	}
-	if s.Level() < fsm.Level8 && len(describeRecovery(s, Identity{NodeID: id}).Volumes) > 0 {
+	if !s.Has(feature.VolumeRecords) && len(describeRecovery(s, Identity{NodeID: id}).Volumes) > 0 {
 		// Raise the cluster to level 8 before the other nodes are removed, so that their volumes are recorded.
 		// Otherwise the services that use those volumes would start with empty ones.
 		out = append(out, fsm.ClusterLevel{Level: fsm.Level8})

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"kontiki/fsm"
+	"kontiki/internal/base/feature"
 )
 
 // register commits the node's current addresses, engine and version, and records in the identity that the node has Raft
@@ -66,7 +67,7 @@ func (n *Node) registerPlatform(ctx context.Context) {
 func (n *Node) tryDescribe(ctx context.Context) bool {
 	s := n.fsm.State()
 	own := s.Node(n.ID())
-	if s.Level() < fsm.Level8 || own == nil {
+	if !s.Has(feature.NodeCapacity) || own == nil {
 		return false
 	}
 	memory, milliCPU, err := n.containers.Capacity(ctx)
@@ -84,7 +85,7 @@ func (n *Node) tryDescribe(ctx context.Context) bool {
 func (n *Node) tryRegisterPlatform(ctx context.Context) bool {
 	s := n.fsm.State()
 	own := s.Node(n.ID())
-	if s.Level() < fsm.Level4 || own == nil || own.Engine == "" { // the node must register itself first
+	if !s.Has(feature.ImageIdentity) || own == nil || own.Engine == "" { // the node must register itself first
 		return false
 	}
 	platform, err := n.containers.Platform(ctx)

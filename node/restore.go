@@ -15,6 +15,7 @@ import (
 	"kontiki/fsm"
 	"kontiki/internal/backup"
 	"kontiki/internal/base/fault"
+	"kontiki/internal/base/feature"
 	"kontiki/internal/blob"
 	"kontiki/internal/member"
 	"kontiki/pki"
@@ -78,7 +79,7 @@ func (o RestoreOptions) restore(ctx context.Context, m backup.Manifest) error {
 	if err != nil {
 		return fmt.Errorf("failed to create the blob store: %w", err)
 	}
-	store.EnableChunking(func() bool { return m.Level >= fsm.Level8 })
+	store.EnableChunking(func() bool { return m.Level.Has(feature.ChunkedBlobs) })
 	var bundle *pki.Bundle
 	var id Identity
 	write := backup.Visitor{
@@ -161,7 +162,7 @@ func restoreCommands(s *fsm.State, id Identity, m backup.Manifest) []fsm.Body {
 	first := id.node("")
 	first.ClusterAddr, first.Incarnation = "restored.invalid:1", first.Incarnation+"-restored"
 	out := []fsm.Body{fsm.JoinTokenCreate{ID: member.JoinTokenID(token), ExpiresAt: expires}, fsm.NodeJoin{TokenID: member.JoinTokenID(token), Node: first}}
-	if s.Level() >= fsm.Level7 {
+	if s.Has(feature.Backups) {
 		out = append(out, fsm.BackupDisown{}) // the original cluster may still be running and need its backups
 	}
 	if c := s.Cluster(); c != nil && c.Generation != "" {
@@ -170,7 +171,7 @@ func restoreCommands(s *fsm.State, id Identity, m backup.Manifest) []fsm.Body {
 	if s.HasJobs() {
 		out = append(out, fsm.JobsReset{})
 	}
-	if s.Level() < fsm.Level9 && len(m.Volumes)+len(m.Data)+len(m.StoredImages()) > 0 {
+	if !s.Has(feature.Recovery) && len(m.Volumes)+len(m.Data)+len(m.StoredImages()) > 0 {
 		// Raise the level before the old nodes are removed, so that their volumes are recorded. From level 9 on, each volume
 		// is restored separately from its newest data.
 		out = append(out, fsm.ClusterLevel{Level: fsm.Level9})

@@ -7,6 +7,7 @@ import (
 	"kontiki/fsm"
 	"kontiki/internal/backup/create"
 	"kontiki/internal/backup/schedule"
+	"kontiki/internal/base/feature"
 	"kontiki/internal/blob"
 	"kontiki/internal/blob/replicate"
 	imagetransfer "kontiki/internal/engine/transfer"
@@ -31,7 +32,7 @@ func (n *Node) openStorage() error {
 	}
 	n.onClose(func() { n.warn("close the data directory", syncer.Close()) })
 	store.ShareSyncs(syncer)
-	store.EnableChunking(func() bool { return n.fsm.Level() >= fsm.Level8 })
+	store.EnableChunking(func() bool { return n.fsm.Level().Has(feature.ChunkedBlobs) })
 	if n.staging, err = volumetransfer.OpenStaging(n.cfg.path(stagingDir), n.ID()); err != nil {
 		return err
 	}

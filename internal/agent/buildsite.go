@@ -6,6 +6,7 @@ import (
 	"fmt"
 
 	"kontiki/fsm"
+	"kontiki/internal/base/feature"
 )
 
 // buildSite writes the manifest and stores it on a majority of nodes. The source archive serves as the content:
@@ -23,7 +24,7 @@ func (st *step) buildSite(ctx context.Context, archive Blob, found Inspection, r
 		return err
 	}
 	encoded, level := m.Encoded, st.a.cfg.Replica.State().Level()
-	if m.Dated != nil && level >= fsm.Level4 {
+	if m.Dated != nil && level.Has(feature.SiteTimestamps) {
 		before := st.manifestBefore(ctx)
 		encoded = m.Dated(before, st.d.CreatedAt.Std())
 		if before != nil {
@@ -36,7 +37,7 @@ func (st *step) buildSite(ctx context.Context, archive Blob, found Inspection, r
 		return fmt.Errorf("failed to store the manifest: %w", err)
 	}
 	report.Artifact = &fsm.Artifact{Kind: fsm.ArtifactStatic, Content: src.Digest, Format: src.Format, Manifest: held.Digest,
-		Files: m.Files, Bytes: m.Bytes, Rules: m.Rules && level >= fsm.Level5, RulesVersion: m.RulesVersion}
+		Files: m.Files, Bytes: m.Bytes, Rules: m.Rules && level.Has(feature.SiteRules), RulesVersion: m.RulesVersion}
 	report.Held = []fsm.Held{held}
 	report.Metadata = map[string]string{"files": fmt.Sprint(m.Files), "bytes": fmt.Sprint(m.Bytes), "kind": "static"}
 	return nil

@@ -10,11 +10,12 @@ import (
 	"kontiki/errs"
 	"kontiki/fsm"
 	"kontiki/internal/base/backoff"
+	"kontiki/internal/base/feature"
 )
 
 // declare records the image's VOLUME paths in the artifact, and explains in the step's log what happens to their data.
 func (st *step) declare(ctx context.Context, art *fsm.Artifact, spec fsm.Spec) error {
-	if st.a.cfg.Replica.State().Level() < fsm.Level4 {
+	if !st.a.cfg.Replica.State().Has(feature.ImageVolumes) {
 		return nil
 	}
 	volumes, err := st.a.cfg.Apps.Images.Volumes(ctx, *art.Image)
@@ -57,7 +58,7 @@ func describeVolumes(d *fsm.Deployment) []string {
 // Once the paths are known, it immediately turns the containers' anonymous volumes on this node into project volumes.
 // An operator who removes the node is then warned about their data.
 func (a *Agent) sweepImages(ctx context.Context, s *fsm.State) {
-	if s.Level() < fsm.Level4 || !a.hasEngine() {
+	if !s.Has(feature.ImageVolumes) || !a.hasEngine() {
 		return
 	}
 	for d := range s.DeploymentsSince(a.described) {
@@ -125,7 +126,7 @@ func (a *Agent) keepActive(ctx context.Context, project string) error {
 // asks the engine, because a container that was created below Level4 may have to be stopped or replaced before the
 // volumes are recorded.
 func (a *Agent) withImageVolumes(ctx context.Context, d *fsm.Deployment) (*fsm.Deployment, error) {
-	if a.cfg.Replica.State().Level() < fsm.Level4 || !d.Undescribed() {
+	if !a.cfg.Replica.State().Has(feature.ImageVolumes) || !d.Undescribed() {
 		return d.Keeping(), nil
 	}
 	volumes, err := a.cfg.Apps.Images.Volumes(ctx, *d.Artifact.Image)

@@ -12,6 +12,7 @@ import (
 	"kontiki/errs"
 	"kontiki/fsm"
 	"kontiki/internal/base/fault"
+	"kontiki/internal/base/feature"
 	"kontiki/internal/engine"
 	"kontiki/internal/secret/credential"
 )
@@ -115,7 +116,7 @@ type obtained struct {
 // artifact returns the image as an artifact, with only the fields that the cluster level allows.
 func (o obtained) artifact(level fsm.Level) *fsm.Artifact {
 	ref := o.ImageRef
-	if level < fsm.Level4 {
+	if !level.Has(feature.ImageIdentity) {
 		ref.Identity, ref.Platforms = "", nil
 	}
 	return &fsm.Artifact{Kind: fsm.ArtifactImage, Bytes: o.Bytes, Image: &ref}

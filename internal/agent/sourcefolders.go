@@ -10,6 +10,7 @@ import (
 
 	"kontiki/fsm"
 	"kontiki/internal/base/fault"
+	"kontiki/internal/base/feature"
 	"kontiki/internal/engine"
 )
 
@@ -44,7 +45,7 @@ func (a *Agent) releaseCopy(ctx context.Context, c engine.FilesCopy) error {
 			c.Folders, c.Index = w.SavedFolders(), w.CreateIndex
 		}
 	}
-	if s.Level() >= fsm.Level9 {
+	if s.Has(feature.SourceFolders) {
 		if err := a.trashFolders(ctx, c); err != nil {
 			return fmt.Errorf("failed to move the changed source folders of deployment %s to the trash: %w", c.Owner, err)
 		}

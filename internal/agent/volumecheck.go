@@ -8,6 +8,7 @@ import (
 	"kontiki/errs"
 	"kontiki/fsm"
 	"kontiki/internal/base/fault"
+	"kontiki/internal/base/feature"
 	"kontiki/inventory"
 )
 
@@ -55,7 +56,7 @@ func (a *Agent) checkVolumes(ctx context.Context, project string, records []fsm.
 
 // reportVolumes commits the result of a check if it differs from the records.
 func (a *Agent) reportVolumes(ctx context.Context, project string, c volumeCheck) error {
-	if !c.changed || a.cfg.Replica.State().Level() < fsm.Level8 {
+	if !c.changed || !a.cfg.Replica.State().Has(feature.VolumeRecords) {
 		return nil
 	}
 	if err := fault.Point("volume.report.before"); err != nil {
@@ -148,7 +149,7 @@ func (a *Agent) withoutVolume(ctx context.Context, d *fsm.Deployment, c *invento
 // sweepVolumes reports the IDs of this node's volumes that were recorded without an ID: new volumes, and existing
 // volumes that were first recorded at Level8.
 func (a *Agent) sweepVolumes(ctx context.Context, s *fsm.State) {
-	if s.Level() < fsm.Level8 || a.cfg.Apps.FindVolumes == nil {
+	if !s.Has(feature.VolumeRecords) || a.cfg.Apps.FindVolumes == nil {
 		return
 	}
 	for d := range s.DeploymentsSince(a.identified) {

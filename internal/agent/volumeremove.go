@@ -7,6 +7,7 @@ import (
 
 	"kontiki/errs"
 	"kontiki/fsm"
+	"kontiki/internal/base/feature"
 	"kontiki/internal/engine"
 	"kontiki/internal/volume/trash"
 )
@@ -58,7 +59,7 @@ func (a *Agent) removeIfEmpty(ctx context.Context, d *fsm.Deployment, v engine.V
 	case err != nil:
 		a.cfg.Logger.Warn("cannot check whether a failed deployment's volume is empty; keeping it", "project", d.Project, "volume", v.Name, "error", err)
 	}
-	if a.cfg.Replica.State().Level() < fsm.Level9 {
+	if !a.cfg.Replica.State().Has(feature.Trash) {
 		return nil
 	}
 	if err := a.propose(ctx, fsm.VolumeKeep{Project: d.Project, Deployment: d.ID, Name: v.Name, Node: a.cfg.Node, Generation: v.Generation}); err != nil && !stale(err) {

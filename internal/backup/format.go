@@ -28,6 +28,7 @@ import (
 
 	"kontiki/errs"
 	"kontiki/fsm"
+	"kontiki/internal/base/feature"
 )
 
 // Format is the current format version. Below cluster level 8, a backup is written in the oldest format that can hold
@@ -141,7 +142,7 @@ func Write(w io.Writer, to []age.Recipient, c Content) error {
 	}
 	t := &writer{tar: tar.NewWriter(sealed), at: c.CreatedAt.Std()}
 	switch {
-	case c.Level >= fsm.Level8:
+	case c.Level.Has(feature.ChunkedBlobs):
 		c.Format = Format
 	case len(c.Data) > 0:
 		c.Format = formatVolumes

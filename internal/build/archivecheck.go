@@ -10,6 +10,7 @@ import (
 
 	"kontiki/api"
 	"kontiki/fsm"
+	"kontiki/internal/base/feature"
 	"kontiki/internal/source"
 )
 
@@ -46,8 +47,8 @@ func CheckArchive(ctx context.Context, archive *os.File, in api.Deploy) error {
 // cluster level.
 func CheckHead(head []byte, contentType string, level fsm.Level) error {
 	format, err := source.DetectHead(head, contentType)
-	if err == nil && level < fsm.Level4 && (format == source.TarXz || format == source.TarBzip2) {
-		return fsm.UpgradePending(fsm.Level4, level, nil).WithHint("use tar.gz until all nodes are upgraded: older versions cannot read %s", format)
+	if err == nil && !level.Has(feature.MoreArchives) && (format == source.TarXz || format == source.TarBzip2) {
+		return fsm.UpgradePending(fsm.Level(feature.MoreArchives), level, nil).WithHint("use tar.gz until all nodes are upgraded: older versions cannot read %s", format)
 	}
 	return err
 }

@@ -13,6 +13,7 @@ import (
 	"kontiki/errs"
 	"kontiki/fsm"
 	"kontiki/internal/agent"
+	"kontiki/internal/base/feature"
 	"kontiki/internal/detect"
 	"kontiki/internal/engine"
 	"kontiki/internal/source"
@@ -21,7 +22,7 @@ import (
 // detected returns the plan for a generated Dockerfile, or nil if the source is deployed in another way.
 func (a application) detected(ctx context.Context) (*detect.Plan, error) {
 	b := a.spec.Build
-	requested, unbuilt := b.Auto || b.CustomizesAuto(), a.survey.Unbuilt() && (a.level == nil || a.level() >= fsm.Level8)
+	requested, unbuilt := b.Auto || b.CustomizesAuto(), a.survey.Unbuilt() && (a.level == nil || a.level().Has(feature.GeneratedBuilds))
 	if !detect.Applies(a.spec, a.survey.Has, a.survey.ComposeFiles() != nil, unbuilt) {
 		return nil, nil
 	}

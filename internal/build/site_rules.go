@@ -9,6 +9,7 @@ import (
 
 	"kontiki/fsm"
 	"kontiki/internal/agent"
+	"kontiki/internal/base/feature"
 	"kontiki/internal/ingress/rules"
 	"kontiki/internal/source"
 )
@@ -20,7 +21,7 @@ func (s Sources) siteWithRules(ctx context.Context, archive agent.Blob, format s
 	if s.level != nil {
 		level = s.level()
 	}
-	if level < fsm.Level5 {
+	if !level.Has(feature.SiteRules) {
 		return ManifestOf(site), nil, nil
 	}
 	top, found := survey.TopFiles(), ruleFiles(site)
@@ -41,7 +42,7 @@ func (s Sources) siteWithRules(ctx context.Context, archive agent.Blob, format s
 	}
 	warnings = append(rules.CheckForeign(append(pathsOf(top), paths...)), warnings...)
 	netlify := rules.HasNetlifyRules(files[rules.NetlifyFile])
-	if level < fsm.Level8 {
+	if !level.Has(feature.NetlifyRules) {
 		if netlify {
 			warnings = slices.Insert(warnings, 0, "the rules in netlify.toml are ignored until all nodes are upgraded and the site is redeployed")
 		}

@@ -13,6 +13,7 @@ import (
 	"kontiki/errs"
 	"kontiki/fsm"
 	"kontiki/internal/agent"
+	"kontiki/internal/base/feature"
 	"kontiki/internal/config"
 	"kontiki/internal/detect"
 	"kontiki/internal/engine"
@@ -213,7 +214,7 @@ func (s Sources) withProject(file []byte, d *fsm.Deployment) (agent.Inspection, 
 	if err := spec.Validate(); err != nil {
 		return agent.Inspection{}, err
 	}
-	if s.level != nil && s.level() >= fsm.Level8 {
+	if s.level != nil && s.level().Has(feature.InheritedSettings) {
 		found.SetBy = setBy
 	}
 	return found, nil

@@ -22,6 +22,7 @@ import (
 	"kontiki/errs"
 	"kontiki/fsm"
 	"kontiki/internal/base/fault"
+	"kontiki/internal/base/feature"
 	"kontiki/internal/secret"
 	"kontiki/pki"
 )
@@ -209,7 +210,7 @@ func (r *Rotator) reportCertificate(ctx context.Context) error {
 	own, latest := b.Span(), b.Latest()
 	cert := fsm.NodeCertificate{Authority: b.CA.Fingerprint(), From: fsm.TimeOf(own.From), Until: fsm.TimeOf(own.Until),
 		Latest: latest.Fingerprint(), LatestFrom: fsm.TimeOf(latest.Span().From), LatestUntil: fsm.TimeOf(latest.Span().Until)}
-	if known := s.Node(r.Node); s.Level() < fsm.Level7 || known == nil || known.Certificate == cert {
+	if known := s.Node(r.Node); !s.Has(feature.CARotation) || known == nil || known.Certificate == cert {
 		return nil
 	}
 	_, err := r.Propose(ctx, fsm.NewCommand(fsm.NodeCertified{ID: r.Node, Certificate: cert}, fsm.NodeActor(r.Node)))
@@ -237,7 +238,7 @@ func (r *Rotator) rotateCA(ctx context.Context, term uint64) error {
 	s := r.Replica.State()
 	last, latest := s.Authority(), r.Bundle().Latest()
 	switch {
-	case s.Level() < fsm.Level7:
+	case !s.Has(feature.CARotation):
 		return nil
 	case last != nil && last.Fingerprint != latest.Fingerprint():
 		return nil // this node has not adopted the new CA yet

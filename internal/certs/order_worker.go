@@ -10,6 +10,7 @@ import (
 	"kontiki/fsm"
 	"kontiki/internal/base/backoff"
 	"kontiki/internal/base/fault"
+	"kontiki/internal/base/feature"
 )
 
 // commitTimeout is how long to retry committing a result. It is long because a lost certificate still counts against the
@@ -74,7 +75,7 @@ func (c *Certs) place(ctx context.Context, of *fsm.Certificate) {
 		log.Warn("certificate order failed", "error", err, "retry", f.retry)
 	} else {
 		report.Issued = issued.Issued
-		if c.cfg.State().Level() >= fsm.Level8 {
+		if c.cfg.State().Has(feature.CASwitch) {
 			report.Directory = issued.directory
 		}
 		log.Info("certificate issued", "issuer", issued.Issuer, "until", issued.NotAfter.Std())

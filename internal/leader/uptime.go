@@ -6,6 +6,7 @@ import (
 
 	"kontiki/fsm"
 	"kontiki/internal/base/backoff"
+	"kontiki/internal/base/feature"
 )
 
 // Uptime advances the cluster's uptime; see fsm.State.Uptime.
@@ -23,7 +24,7 @@ func (u Uptime) Lead(ctx context.Context) {
 		if backoff.For(ctx, fsm.UptimeStep.Std()) != nil {
 			return
 		}
-		if s.Level() < fsm.Level9 {
+		if !s.Has(feature.Uptime) {
 			continue
 		}
 		cmd := fsm.NewCommand(fsm.ClusterUptime{Uptime: s.Uptime() + fsm.UptimeStep}, fsm.NodeActor(u.Node))

@@ -8,6 +8,7 @@ import (
 
 	"kontiki/errs"
 	"kontiki/fsm"
+	"kontiki/internal/base/feature"
 )
 
 const (
@@ -39,7 +40,7 @@ func (r *Recorder) Lead(ctx context.Context, term uint64) {
 			return
 		case <-tick.C:
 		}
-		if r.State().Level() < fsm.Level6 {
+		if !r.State().Has(feature.Alerts) {
 			continue
 		}
 		view, leads := r.View(ctx)

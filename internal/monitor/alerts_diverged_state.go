@@ -7,6 +7,7 @@ import (
 
 	"kontiki/api"
 	"kontiki/fsm"
+	"kontiki/internal/base/feature"
 )
 
 // replacedSpan is how long the alert about a replaced state lasts.
@@ -46,7 +47,7 @@ func stateHint(done, node string, level fsm.Level) string {
 		return "no action needed. The node is resyncing from the other nodes and does not vote until it finishes; its previous state is saved in raft/aside/ in its data directory"
 	case done == api.StateAgain:
 		return "check the node's disk and memory, because its state diverged again soon after a resync; " + remove
-	case level < fsm.Level2:
+	case !level.Has(feature.Resync):
 		return remove + "; to enable automatic repair, upgrade the cluster to feature level 2 or later: kontiki upgrade"
 	}
 	return "no action needed yet. If the next check confirms that the node's state has diverged, it is resynced automatically"

@@ -8,6 +8,7 @@ import (
 
 	"kontiki/api"
 	"kontiki/fsm"
+	"kontiki/internal/base/feature"
 )
 
 // changeList collects the changes of a plan that concern services.
@@ -45,7 +46,7 @@ func Operation(s *fsm.State, next *fsm.Deployment, fromFile []string) []api.Plan
 				spec = next.Keeping().Spec
 			}
 			replaced = append(replaced, m.Name)
-			if spec.Container.Compose != nil && s.Level() >= fsm.Level9 && len(spec.WritableFolders()) > 0 && *cmp.Or(u.Replicas, new(s.ReplicasOf(live, m.Name))) == 1 {
+			if spec.Container.Compose != nil && s.Has(feature.SourceFolders) && len(spec.WritableFolders()) > 0 && *cmp.Or(u.Replicas, new(s.ReplicasOf(live, m.Name))) == 1 {
 				spec.Container.Compose = new(*spec.Container.Compose)
 				spec.Container.Compose.Handover = true
 			}
@@ -120,7 +121,7 @@ func (l *changeList) overwrittenByCompose(s *fsm.State, m fsm.Member, keys []str
 		keys = append(keys, "replicas")
 	}
 	by := "push or deployment"
-	if s.Level() < fsm.Level9 {
+	if !s.Has(feature.ServiceEdits) {
 		by = "push, deployment or `kontiki env apply`"
 	}
 	if len(keys) > 0 {

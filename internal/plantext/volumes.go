@@ -6,6 +6,7 @@ import (
 
 	"kontiki/api"
 	"kontiki/fsm"
+	"kontiki/internal/base/feature"
 )
 
 // ServiceVolumes compares the volumes of the live deployment's services and jobs with those in after, as Diff does for a
@@ -77,7 +78,7 @@ func replacedFolders(s *fsm.State, next *fsm.Deployment) []api.PlanChange {
 
 // folderFate says what happens to the changes that w made to its source folders when nothing uses them any more.
 func folderFate(s *fsm.State, w *fsm.Deployment) string {
-	if s.Level() < fsm.Level9 || len(w.SavedFolders()) == 0 {
+	if !s.Has(feature.SourceFolders) || len(w.SavedFolders()) == 0 {
 		return "discarded"
 	}
 	return "moved to the trash"
@@ -89,7 +90,7 @@ func (l *changeList) keptFolders(s *fsm.State, w *fsm.Deployment, replaces, remo
 	switch {
 	case folders == "":
 		return
-	case replaces && s.Level() < fsm.Level9:
+	case replaces && !s.Has(feature.SourceFolders):
 		l.add(api.PlanRemove, true, w.Service, "service %s: its changes to %s are discarded", w.Service, folders)
 		return
 	case replaces:

@@ -9,6 +9,7 @@ import (
 
 	"kontiki/errs"
 	"kontiki/fsm"
+	"kontiki/internal/base/feature"
 	"kontiki/internal/reconcile/placement"
 	"kontiki/inventory"
 )
@@ -166,7 +167,7 @@ func (p *planner) updateInstance(d *fsm.Deployment, x *fsm.Instance, h *inventor
 		if h.Container != nil {
 			counted := p.o.Restarts[InstanceID{x.Node, d.ID}]
 			x.Restarts = max(x.Restarts, counted.Total, runOf(h.Container).Restarts)
-			if p.s.Level() >= fsm.Level8 {
+			if p.s.Has(feature.RestartCounts) {
 				x.Run = counted.Run
 			}
 		}

@@ -14,6 +14,7 @@ import (
 	"kontiki/fsm"
 	"kontiki/internal/backup"
 	"kontiki/internal/base/fault"
+	"kontiki/internal/base/feature"
 	"kontiki/internal/blob"
 	"kontiki/internal/reconcile"
 	"kontiki/internal/secret/credential"
@@ -100,8 +101,8 @@ func (c *Creator) prepare(ctx context.Context, in api.Backup, progress func()) (
 	if err := c.CatchUp(ctx); err != nil {
 		return nil, err
 	}
-	if level := c.Replica.Level(); in.Volumes && level < fsm.Level7 {
-		return nil, fsm.UpgradePending(fsm.Level7, level, nil)
+	if level := c.Replica.Level(); in.Volumes && !level.Has(feature.Backups) {
+		return nil, fsm.UpgradePending(fsm.Level(feature.Backups), level, nil)
 	}
 	if in.Volumes && in.StateOnly {
 		return nil, errs.New(errs.Invalid, "a state-only backup cannot include volume data").WithField("volumes").WithHint("omit state_only")

@@ -19,6 +19,7 @@ import (
 	"kontiki/api"
 	"kontiki/errs"
 	"kontiki/fsm"
+	"kontiki/internal/base/feature"
 	"kontiki/internal/peer"
 	"kontiki/pki"
 )
@@ -108,7 +109,7 @@ func (c *Checker) Lead(ctx context.Context) {
 			equalAt = h.Index
 		}
 		c.record(h, now)
-		if c.Replica.Level() >= fsm.Level2 && len(now.differ) > 0 {
+		if c.Replica.Level().Has(feature.Resync) && len(now.differ) > 0 {
 			wait = min(wait, retryInterval)
 			if slices.Equal(now.differ, last.differ) { // resync only after seeing the same difference twice
 				c.resyncDiverged(ctx, h, now)

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"kontiki/fsm"
+	"kontiki/internal/base/feature"
 )
 
 // Scheduler selects nodes from one view of the cluster.
@@ -98,7 +99,7 @@ func (s Scheduler) Order(d *fsm.Deployment, nodes []*fsm.Node, preferred []strin
 
 // Usage returns the measured usage of the nodes for placing the services of d, or nil if d cannot have services.
 func (s Scheduler) Usage(d *fsm.Deployment) (all map[string]fsm.NodeUsage) {
-	if s.State.Level() < fsm.Level8 || !d.IsParent() && (d.IsImage() || d.RollbackOf != "") {
+	if !s.State.Has(feature.NodeCapacity) || !d.IsParent() && (d.IsImage() || d.RollbackOf != "") {
 		return nil
 	}
 	for _, n := range s.Nodes {

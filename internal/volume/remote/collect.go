@@ -12,6 +12,7 @@ import (
 	"kontiki/fsm"
 	"kontiki/internal/base/backoff"
 	"kontiki/internal/base/fault"
+	"kontiki/internal/base/feature"
 	"kontiki/internal/volume/remote/layout"
 )
 
@@ -144,7 +145,7 @@ func (u *Uploader) expire(ctx context.Context, now time.Time) error {
 				if err != nil {
 					return err
 				}
-				if s.Level() >= fsm.Level9 && s.UptimeSince(uptime).Std() < keepDeleted {
+				if s.Has(feature.Uptime) && s.UptimeSince(uptime).Std() < keepDeleted {
 					continue
 				}
 			}

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"kontiki/fsm"
+	"kontiki/internal/base/feature"
 )
 
 // recoverLoop starts the automatic restores of missing volumes. It retries one that fails after maxRetry, and starts the
@@ -28,7 +29,7 @@ func (u *Uploader) recoverLoop(ctx context.Context) {
 
 // nextRecovery returns the command that starts the project's next automatic restore, or nil. It records the attempt in tried.
 func nextRecovery(s *fsm.State, p *fsm.Project, tried map[string]time.Time, now time.Time) fsm.Body {
-	if s.Level() < fsm.Level9 {
+	if !s.Has(feature.Recovery) {
 		b, ok := s.NextRecovery(p)
 		id := fmt.Sprint(projectDir(p), b.Snapshot, b.Volume)
 		if !ok || now.Sub(tried[id]) < maxRetry {

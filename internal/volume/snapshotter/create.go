@@ -10,6 +10,7 @@ import (
 	"kontiki/errs"
 	"kontiki/fsm"
 	"kontiki/internal/base/fault"
+	"kontiki/internal/base/feature"
 	"kontiki/internal/engine"
 	"kontiki/internal/volume/snapshot"
 )
@@ -97,7 +98,7 @@ func (m *Snapshotter) scan(ctx context.Context, v *fsm.VolumeSnapshot, seen time
 		}
 	}
 	builder := m.Store.NewBuilder(key, m.previous(v.Project))
-	builder.ReuseRoot = m.Replica.State().Level() >= fsm.Level9 // lower levels identify a snapshot by its root
+	builder.ReuseRoot = m.Replica.State().Has(feature.UnchangedSnapshots) // lower levels identify a snapshot by its root
 	var delay time.Duration
 	if v.Hook != nil {
 		builder.Hook = snapshot.Hook{Volume: v.Hook.Volume, Run: func() error {

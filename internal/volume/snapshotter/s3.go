@@ -7,6 +7,7 @@ import (
 
 	"kontiki/errs"
 	"kontiki/fsm"
+	"kontiki/internal/base/feature"
 	"kontiki/internal/blob"
 )
 
@@ -42,7 +43,7 @@ func (m *Snapshotter) downloadS3(ctx context.Context, v *fsm.VolumeSnapshot, dig
 func recovering(s *fsm.State) bool {
 	untried := func(r fsm.VolumeRecord) bool { return r.RestoreError == "" }
 	for p := range s.Projects("") {
-		if _, next := s.NextRecovery(p); next && s.Level() < fsm.Level9 || slices.ContainsFunc(s.PendingRecoveries(p), untried) || len(p.Recoveries) > 0 && p.Restore.Active() {
+		if _, next := s.NextRecovery(p); next && !s.Has(feature.Recovery) || slices.ContainsFunc(s.PendingRecoveries(p), untried) || len(p.Recoveries) > 0 && p.Restore.Active() {
 			return true
 		}
 	}

@@ -11,6 +11,7 @@ import (
 
 	"kontiki/errs"
 	"kontiki/fsm"
+	"kontiki/internal/base/feature"
 	"kontiki/internal/blob"
 	"kontiki/internal/peer"
 )
@@ -20,7 +21,7 @@ import (
 // nothing, because an fsm.Restore writes the data; see ExportQueued.
 func (t *Volumes) Restore(ctx context.Context, d *fsm.Deployment) error {
 	p := t.Replica.State().Project(d.Project)
-	if p == nil || len(p.Kept) == 0 || t.Replica.Level() >= fsm.Level9 {
+	if p == nil || len(p.Kept) == 0 || t.Replica.Level().Has(feature.Recovery) {
 		return nil
 	}
 	if !d.IsChild() {

@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"kontiki/fsm"
+	"kontiki/internal/base/feature"
 	"kontiki/internal/engine"
 )
 
@@ -33,7 +34,7 @@ func (l Leftovers) Collect(ctx context.Context, project string, before uint64) e
 	err := l.RemoveVolumes(ctx, project, func(v engine.Volume) bool {
 		switch {
 		case v.Index >= before:
-		case s.Level() < fsm.Level9 || fsm.IsPreviewName(project) || fsm.Volume{Name: v.Name}.OfPreview():
+		case !s.Has(feature.Trash) || fsm.IsPreviewName(project) || fsm.Volume{Name: v.Name}.OfPreview():
 			return false
 		case !s.HasVolumeData(project, v.Name, l.Node, v.Generation):
 			found = append(found, v)

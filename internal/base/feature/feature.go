@@ -1,0 +1,73 @@
+// Package feature names the behavior that depends on a cluster's feature level. Code asks for a feature with fsm.State.Has or
+// fsm.Level.Has instead of comparing levels. New commands and fields are marked where they are defined; see fsm.Level.
+package feature
+
+// A Feature's value is the level that introduces it. It never changes once that level is released.
+type Feature int
+
+// The features, by level.
+const (
+	Format2            Feature = 2 // the second format of entries and snapshots, with errors stored by code and arguments
+	AdaptiveTimeouts   Feature = 2 // Raft timeouts that the leader adjusts
+	Resync             Feature = 2 // automatic resync of a diverged node
+	JoinTokenRetention Feature = 2 // used and expired join tokens are kept for a while
+
+	DottedVariables Feature = 3 // variable names that a shell does not accept
+	PushRedelivery  Feature = 3 // a webhook delivery is accepted again if its deployment failed
+
+	ImageVolumes    Feature = 4 // the data in images' volumes is kept
+	ImageIdentity   Feature = 4 // images' identities and platforms, and engines' platforms
+	SiteTimestamps  Feature = 4 // Last-Modified for sites
+	MoreArchives    Feature = 4 // xz and bzip2 archives
+	DuplicatePushes Feature = 4 // a push names the deployment that already has its commit
+
+	HTTPS     Feature = 5 // certificates, and redirects from former base domains
+	SiteRules Feature = 5 // _redirects and _headers
+
+	Users           Feature = 6 // users with roles, and limited tokens
+	AuditDetails    Feature = 6 // audit records name their project and caller, and include downloads and denials
+	Alerts          Feature = 6 // stored alerts, thresholds and notifications
+	VariableHistory Feature = 6 // who changed a variable, and which deployments have the change
+
+	Backups      Feature = 7 // scheduled backups, and volumes in backups
+	CARotation   Feature = 7 // replacing the cluster's CA
+	SilenceNames Feature = 7 // the audit log names a silence without a trailing slash
+
+	StandardWording     Feature = 8 // Apply's reworded messages
+	AuditChanges        Feature = 8 // audit records say what changed
+	InheritedSettings   Feature = 8 // a redeploy keeps settings and domains, and a promotion is not a rollback
+	DomainOwnership     Feature = 8 // domains and certificates belong to a project
+	WildcardDomains     Feature = 8 // wildcard domains, and DNS credentials
+	CASwitch            Feature = 8 // certificates record the CA that issued them
+	ClusterWideRights   Feature = 8 // deployments record whether their creator had a role on the whole cluster
+	TokenSessions       Feature = 8 // dashboard sessions for tokens
+	TwoFactor           Feature = 8 // two-factor authentication
+	SingleSignOn        Feature = 8 // sign-in through an OpenID Connect provider
+	Fencing             Feature = 8 // fencing after a recovery is audited
+	Services            Feature = 8 // compose files and their services
+	NodeCapacity        Feature = 8 // nodes' labels, capacity and usage
+	RestartCounts       Feature = 8 // instances record the run that their restart count refers to
+	PullRequestPreviews Feature = 8 // previews of pull requests
+	GeneratedBuilds     Feature = 8 // builds without a Dockerfile
+	NetlifyRules        Feature = 8 // rules in netlify.toml, and the scheme of URLs in site rules
+	ChunkedBlobs        Feature = 8 // deduplicated storage, incremental uploads and compressed backups
+	BackupEndpointPath  Feature = 8 // a path in backup_endpoint
+	ProjectRestore      Feature = 8 // restoring one project, or its volumes, from a backup
+	VolumeRecords       Feature = 8 // the state lists each volume and its node
+	VolumeTransfers     Feature = 8 // moves and imports of volumes
+	Failover            Feature = 8 // replacing the replicas of an unreachable node
+
+	Trash              Feature = 9 // deleted volumes are kept for a while, as are those of failed deployments
+	SourceFolders      Feature = 9 // writes to mounted source files are kept
+	ExplicitOverlap    Feature = 9 // replicas share a volume only if the compose file asks for it
+	ServiceEdits       Feature = 9 // env apply keeps edited service settings
+	DefaultSnapshots   Feature = 9 // snapshots by default, and a rollback keeps their schedule
+	SafetySnapshots    Feature = 9 // snapshots around a change, a move or a loss of content are kept
+	Lineage            Feature = 9 // a recovery chooses among the snapshots of the current data
+	Recovery           Feature = 9 // one workflow restores backups and snapshots
+	UnchangedSnapshots Feature = 9 // snapshots of unchanged data share their root
+	DamageReports      Feature = 9 // damaged copies of snapshots are recorded
+	OutageNotices      Feature = 9 // notifications of failovers, and of deployments that do not run
+	Uptime             Feature = 9 // retention counts the cluster's uptime
+	VolumeAudit        Feature = 9 // audit records of snapshots, failovers and the trash name their project
+)
