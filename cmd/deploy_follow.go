@@ -77,7 +77,7 @@ func (a *app) failed(ctx context.Context, c *client.Client, end fsm.Deployment) 
 	} else if end.Failure != nil {
 		writeFailure(a.Err, end.ID, end.Failure, containerTail(ctx, c, end))
 	}
-	return &exitError{code: ExitDeployment, err: deploymentError(end, stillServing(ctx, c, end.Project))}
+	return &exitError{code: ExitDeployment, err: deploymentError(end, stillServing(ctx, c, end.Project, end.ID))}
 }
 
 // tailLines is the number of log lines shown for a failed container.
@@ -298,7 +298,7 @@ func writeFailure(w io.Writer, id string, f *fsm.Failure, container []string) {
 }
 
 // stillServing describes what a project serves after a failed deployment, or returns "" if that is unknown.
-func stillServing(ctx context.Context, c *client.Client, project string) string {
+func stillServing(ctx context.Context, c *client.Client, project, failed string) string {
 	p, err := c.Project(ctx, project)
 	switch {
 	case err != nil:
@@ -307,6 +307,8 @@ func stillServing(ctx context.Context, c *client.Client, project string) string 
 		return "; project " + project + " has no live deployment yet"
 	case p.Stopped():
 		return "; project " + project + " is still stopped"
+	case p.Restore != nil && p.Restore.ID == failed:
+		return "; these services are still stopped: " + strings.Join(p.Restore.Services, ", ")
 	case p.Health.Status == fsm.HealthUnhealthy || p.Health.Status == fsm.HealthUnknown:
 		return "; the previous deployment is still live, but its health is " + string(p.Health.Status)
 	}

@@ -243,8 +243,9 @@ func TestAPIHintsAreRewrittenForTheCLI(t *testing.T) {
 func TestFailedFirstDeploymentReportsThatNothingIsLive(t *testing.T) {
 	for fields, want := range map[string]string{
 		`"active":""`: "project shop has no live deployment yet",
-		`"active":"D1","health":{"well":"healthy"}`:   "the previous deployment is still live",
-		`"active":"D1","health":{"well":"unhealthy"}`: "the previous deployment is still live, but its health is unhealthy",
+		`"active":"D1","health":{"well":"healthy"}`:             "the previous deployment is still live",
+		`"active":"D1","restore":{"id":"D2","services":["db"]}`: "these services are still stopped: db",
+		`"active":"D1","health":{"well":"unhealthy"}`:           "the previous deployment is still live, but its health is unhealthy",
 	} {
 		server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 			fmt.Fprintf(w, `{"name":"shop",%s}`, fields)
@@ -253,7 +254,7 @@ func TestFailedFirstDeploymentReportsThatNothingIsLive(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if got := stillServing(t.Context(), c, "shop"); got != "; "+want {
+		if got := stillServing(t.Context(), c, "shop", "D2"); got != "; "+want {
 			t.Errorf("with %s it prints %q", fields, got)
 		}
 		c.Close()

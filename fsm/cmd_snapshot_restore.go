@@ -197,8 +197,24 @@ func (s *State) planRestore(project string, r *Restore, v *VolumeSnapshot, to st
 				r.Services = with(r.Services, name)
 			}
 		}
+	} else if s.Has(feature.Recovery) && r.Preview == 0 && s.restoreLeftStopped(p) { // undoing that restore brings them back
+		for _, w := range s.RestoreWorkloads(p, r) {
+			if slices.Contains(old.Services, w.Service) {
+				r.Services = with(r.Services, w.Service)
+			}
+		}
 	}
 	return nil
+}
+
+// restoreLeftStopped reports whether the services that the last restore or move stopped have failed to start, and no deployment
+// has gone live since.
+func (s *State) restoreLeftStopped(p *Project) bool {
+	if p.Restore == nil {
+		return false
+	}
+	start, live := s.Deployment(p.Restore.ID), s.ActiveOf(p)
+	return start != nil && live != nil && start.Status == StatusFailed && live.CreateIndex < start.CreateIndex
 }
 
 func applyRestoreCancel(t *tx, cmd Command, b RestoreCancel) (any, error) {

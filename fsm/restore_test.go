@@ -228,3 +228,21 @@ func TestRestoreIntoAPreviewLeavesTheProjectRunning(t *testing.T) {
 		t.Errorf("placed is %t, and the volumes are %+v", placed, l.project().Volumes)
 	}
 }
+
+func TestUndoingARestoreStartsTheServicesThatItLeftStopped(t *testing.T) {
+	for _, compose := range []bool{false, true} {
+		l := withSnapshot(t, compose)
+		l.Must(t, fsm.ClusterLevel{Level: fsm.LevelNewest})
+		for range 2 {
+			l.Must(t, restoreOf(1))
+			for _, phase := range []fsm.RestorePhase{fsm.RestoreStopping, fsm.RestoreWriting, fsm.RestoreComplete} {
+				l.report("", phase)
+			}
+			r := l.project().Restore
+			if !r.Started {
+				t.Fatalf("with compose = %t, the restore %+v starts nothing", compose, r)
+			}
+			l.Must(t, fsm.DeploymentFail{ID: r.ID, Phase: fsm.PhaseQueued, Failure: fsm.Failure{Code: errs.Internal, Message: "the container exited"}})
+		}
+	}
+}
