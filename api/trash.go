@@ -22,6 +22,8 @@ type TrashEntry struct {
 type TrashRestore struct {
 	IDs     []string `json:"ids"`
 	Confirm string   `json:"confirm"` // must be the project's name
+	// KeepVariables keeps the project's variables, and discards deleted ones of the same names. Without it, such a restore is refused.
+	KeepVariables bool `json:"keep_variables,omitempty"`
 }
 
 // VolumeDelete is a request to move a volume to the trash.

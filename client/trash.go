@@ -43,8 +43,9 @@ func (c *Client) Trash(ctx context.Context, project string) (api.Trash, error) {
 
 // RestoreTrash makes entries the volumes of their project again, and creates the project if necessary. Its current volumes
 // of the same names go to the trash.
-func (c *Client) RestoreTrash(ctx context.Context, project string, ids ...string) (api.Volumes, error) {
-	return send[api.Volumes](ctx, c, http.MethodPost, trashPath(project, "restore"), api.TrashRestore{IDs: ids, Confirm: project})
+func (c *Client) RestoreTrash(ctx context.Context, project string, in api.TrashRestore) (api.Volumes, error) {
+	in.Confirm = project
+	return send[api.Volumes](ctx, c, http.MethodPost, trashPath(project, "restore"), in)
 }
 
 // PurgeTrash permanently deletes the data of an entry. The entry stays in the list until its node has removed the data.

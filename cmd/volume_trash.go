@@ -17,10 +17,11 @@ import (
 )
 
 type trashCmd struct {
-	app     *app
-	project string
-	output  string
-	yes     bool
+	app           *app
+	project       string
+	output        string
+	yes           bool
+	keepVariables bool
 }
 
 func newVolumeTrash(a *app) *cobra.Command {
@@ -40,10 +41,12 @@ func newVolumeTrash(a *app) *cobra.Command {
 		Use: "restore [id]...", Short: "Restore deleted volumes", Args: cobra.ArbitraryArgs,
 		Long: `Makes trash entries the volumes of their project again, on the node that has the data. If the project no longer exists, it
 is created, and its next deployment uses the volumes. If it has volumes of the same names, stop it first; those volumes
-then go to the trash. A deleted project's variables are restored too, except those that the project has now.`,
+then go to the trash. A deleted project's variables are restored too. If some have been set again, remove them first,
+or pass --keep-variables.`,
 		Example: "  kontiki volume trash restore --project shop\n  kontiki volume trash restore 3f9a1c07b2e4",
 	}, t.restore)
 	restore.Flags().StringVar(&t.project, "project", "", "restore the volumes that the project with this `name` had when it was last deleted")
+	restore.Flags().BoolVar(&t.keepVariables, "keep-variables", false, "keep the project's variables, and discard deleted ones of the same names")
 	purge := command(&cobra.Command{
 		Use: "purge [id]...", Short: "Permanently delete volumes from the trash", Args: cobra.ArbitraryArgs,
 		Long:    "Permanently deletes the data of trash entries. If a node is down, its data is deleted when the node comes back online.",
@@ -177,13 +180,13 @@ func (t *trashCmd) restore(ctx context.Context, c *client.Client, args []string)
 	if len(restored) > 0 {
 		t.app.notice("- restore the variables %s", visible(strings.Join(restored, ", ")))
 	}
-	if len(kept) > 0 {
-		t.app.notice("- keep the current values of %s; to restore the deleted values instead, first remove them with kontiki env unset", visible(strings.Join(kept, ", ")))
+	if len(kept) > 0 && t.keepVariables {
+		t.app.notice("- keep the current values of %s, and permanently discard the deleted ones", visible(strings.Join(kept, ", ")))
 	}
 	if err := t.app.confirm(t.yes, fmt.Sprintf("Restore these volumes into project %s?", project)); err != nil {
 		return err
 	}
-	volumes, err := c.RestoreTrash(ctx, project, ids...)
+	volumes, err := c.RestoreTrash(ctx, project, api.TrashRestore{IDs: ids, KeepVariables: t.keepVariables})
 	if err != nil {
 		return err
 	}
@@ -191,11 +194,8 @@ func (t *trashCmd) restore(ctx context.Context, c *client.Client, args []string)
 		return t.app.printJSON(volumes)
 	}
 	next := "kontiki deploy --project " + project
-	if current.Stopped() {
+	if current.Stopped() && len(restored) == 0 { // start would not use restored variables
 		next = "kontiki start " + project
-		if len(restored) > 0 {
-			next += ", and kontiki env apply to use the restored variables"
-		}
 	}
 	t.app.say("Restored %s into project %s.\n  next: %s", count(len(ids), "volume", "volumes"), project, next)
 	return nil

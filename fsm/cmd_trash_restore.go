@@ -9,10 +9,12 @@ import (
 
 // TrashRestore makes trash entries the volumes of the project with their project's name, and creates that project if necessary.
 // No data is copied. The project's current volumes of the same names go to the trash. Variables that were deleted with the
-// data are restored too, unless the project has variables of those names.
+// data are restored too.
 type TrashRestore struct {
 	Project string   `cbor:"project"`
 	IDs     []string `cbor:"ids"`
+	// KeepVariables keeps the project's variables, and discards deleted ones of the same names. Without it, such a restore is refused.
+	KeepVariables bool `cbor:"keep_variables,omitempty"`
 }
 
 // Kind implements Body.
@@ -69,6 +71,10 @@ func (b TrashRestore) Select(s *State) (entries []*TrashEntry, replaced []Volume
 	if p == nil {
 		return entries, nil, nil
 	}
+	if names := conflictingVariables(p, entries); len(names) > 0 && !b.KeepVariables {
+		return nil, nil, errs.New(errs.Conflict, "project %q has new values for %s, but the restored data may need the deleted ones", p.Name, strings.Join(names, ", ")).
+			WithField("keep_variables").WithHint("to restore the deleted values, first remove the new ones with kontiki env unset. To discard the deleted values permanently, add --keep-variables")
+	}
 	if err := checkEnv(envOver(p.Env, b.variables(s)), s.Level()); err != nil {
 		return nil, nil, errs.New(errs.Conflict, "cannot restore the deleted project's variables: %w", err).WithHint("remove unused variables first: kontiki env unset")
 	}
@@ -85,6 +91,16 @@ func (b TrashRestore) Select(s *State) (entries []*TrashEntry, replaced []Volume
 		}
 	}
 	return entries, replaced, nil
+}
+
+// conflictingVariables returns the sorted names of the entries' variables that have been set again since the deletion.
+func conflictingVariables(p *Project, entries []*TrashEntry) []string {
+	return slices.DeleteFunc(sortedKeys(p.Env), func(name string) bool {
+		return !slices.ContainsFunc(entries, func(e *TrashEntry) bool {
+			deleted, found := e.Env[name]
+			return found && !deleted.equal(p.Env[name])
+		})
+	})
 }
 
 // checkSameNode returns an error if restoring the entries would leave a service with e on one node and a volume on another.

@@ -98,7 +98,8 @@ func TestTrashKeepsTheVariablesOfADeletedProject(t *testing.T) {
 	if env := m.state().Project("blog").Env; len(env) != 1 || len(m.state().TrashEntry(ids[0]).Env) != 2 {
 		t.Fatalf("the new project has the variables %v, or the earlier entry has none", names(env))
 	}
-	m.ok(TrashRestore{Project: "blog", IDs: ids[1:]})
+	m.refuse(errs.Conflict, TrashRestore{Project: "blog", IDs: ids[1:]})
+	m.ok(TrashRestore{Project: "blog", IDs: ids[1:], KeepVariables: true})
 	if env := m.state().Project("blog").Env; !env["KEY"].equal(box("old")) || !env["URL"].equal(box("new")) {
 		t.Errorf("the restored project has the variables %v", env)
 	}
@@ -190,4 +191,15 @@ func TestRetryFindsTheVolumeOfAFailedDeployment(t *testing.T) {
 
 	m.ok(VolumeKeep{Project: "blog", Deployment: failed, Name: "data", Node: "n2"})
 	m.wantTrash("")
+}
+
+func TestEntriesWithTheSameVariablesAreRestoredOneByOne(t *testing.T) {
+	m := forTrash(t)
+	m.serve(exclusive(1), "n1")
+	m.ok(ProjectEnv{Project: "blog", Set: map[string]Sealed{"KEY": box("old")}})
+	m.ok(TrashAdd{Project: "blog", Name: "files", Node: "n1", Index: m.index, Reason: "deleted earlier"})
+	m.ok(ProjectDelete{Name: "blog"})
+	for _, id := range m.wantTrash("files@n1/0 data@n1/0") {
+		m.ok(TrashRestore{Project: "blog", IDs: []string{id}})
+	}
 }

@@ -128,7 +128,7 @@ func (s *server) restoreTrash(c *call) error {
 	if err := s.checkTrashData(c.Request.Context(), in.IDs); err != nil {
 		return err
 	}
-	if _, err := s.propose(c, fsm.TrashRestore{Project: project, IDs: in.IDs}, c.doc); err != nil {
+	if _, err := s.propose(c, fsm.TrashRestore{Project: project, IDs: in.IDs, KeepVariables: in.KeepVariables}, c.doc); err != nil {
 		return err
 	}
 	return s.replyVolumes(c, s.Replica.State())

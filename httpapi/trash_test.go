@@ -35,17 +35,17 @@ func TestProjectRightsDoNotReachADeletedNamesake(t *testing.T) {
 	if seen, err := operator.Trash(ctx, "shop"); err != nil || len(seen.Items) != 1 || seen.Items[0].ID != own {
 		t.Errorf("the project's operator sees %+v: %v", seen, err)
 	}
-	_, err = operator.RestoreTrash(ctx, "shop", own, old)
+	_, err = operator.RestoreTrash(ctx, "shop", api.TrashRestore{IDs: []string{own, old}})
 	wantCode(t, err, errs.NotFound)
 	_, err = operator.PurgeTrash(ctx, "shop", old)
 	wantCode(t, err, errs.NotFound)
 	_, err = operator.ExportTrash(ctx, "shop", old, io.Discard)
 	wantCode(t, err, errs.NotFound)
 
-	if _, err := operator.RestoreTrash(ctx, "shop", own); err != nil || len(g.State().Project("shop").Env) > 0 {
+	if _, err := operator.RestoreTrash(ctx, "shop", api.TrashRestore{IDs: []string{own}}); err != nil || len(g.State().Project("shop").Env) > 0 {
 		t.Errorf("the project's operator restores the variables %v: %v", g.State().Project("shop").Env, err)
 	}
-	if volumes, err := admin.RestoreTrash(ctx, "shop", old); err != nil || len(volumes.Items) != 2 {
+	if volumes, err := admin.RestoreTrash(ctx, "shop", api.TrashRestore{IDs: []string{old}}); err != nil || len(volumes.Items) != 2 {
 		t.Errorf("after both restores, the project has %+v: %v", volumes, err)
 	}
 }
@@ -71,12 +71,12 @@ func TestATrashEntryWithoutDataIsNotRestored(t *testing.T) {
 		g.must(t, fsm.TrashAdd{Project: "shop", Name: name, Node: "n1", Reason: "test"})
 		ids = append(ids, g.State().TrashEntryOf("shop", name, "n1", 0).ID)
 	}
-	_, err := admin.RestoreTrash(ctx, "shop", ids...)
+	_, err := admin.RestoreTrash(ctx, "shop", api.TrashRestore{IDs: ids})
 	wantCode(t, err, errs.Conflict)
 	if left := g.State().Trash(); len(left) != len(ids) {
 		t.Errorf("the refused restore left the entries %+v", left)
 	}
-	if volumes, err := admin.RestoreTrash(ctx, "shop", ids[:2]...); err != nil || len(volumes.Items) != 2 {
+	if volumes, err := admin.RestoreTrash(ctx, "shop", api.TrashRestore{IDs: ids[:2]}); err != nil || len(volumes.Items) != 2 {
 		t.Errorf("the other entries are restored as %+v: %v", volumes, err)
 	}
 }

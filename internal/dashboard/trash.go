@@ -27,7 +27,7 @@ func trashPage(v *request) (view, error) {
 }
 
 func restoreTrashEntry(v *request) (string, error) {
-	in := api.TrashRestore{IDs: []string{v.PathValue("entry")}, Confirm: v.PostForm.Get("confirm")}
+	in := api.TrashRestore{IDs: []string{v.PathValue("entry")}, Confirm: v.PostForm.Get("confirm"), KeepVariables: v.PostForm.Has("keep_variables")}
 	if err := v.api.send(http.MethodPost, projectPath(v)+"/trash/restore", nil, in, nil); err != nil {
 		return "/trash", err
 	}
