@@ -72,7 +72,7 @@ func simulateData(t *testing.T, seed uint64) (p played) {
 		w.until(patience, "the state lists exactly the data that exists", w.volumesAsCommitted)
 		w.until(patience, "every operation has ended", w.operating)
 		time.Sleep(2 * writeInterval) // the next write checks the final content
-		p = played{Tally: w.tally.n, Story: w.book.story}
+		p = played{Tally: w.tally.n, Story: w.book.events()}
 	})
 	return p
 }

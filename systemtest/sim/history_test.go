@@ -41,6 +41,13 @@ func (b *history) logEvent(format string, args ...any) {
 	fmt.Fprintln(childLog{}, line)
 }
 
+// events returns the story so far.
+func (b *history) events() []string {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return slices.Clone(b.story)
+}
+
 func newBook(t *testing.T) *history {
 	return &history{t: t, disks: map[string]*disk{}, entries: map[uint64]string{}, hashes: map[uint64]string{}, applied: map[string][]uint64{}}
 }

@@ -78,7 +78,7 @@ func simulateServices(t *testing.T, seed uint64) (p played) {
 				w.tally.count("carried over")
 			}
 		}
-		p = played{Tally: w.tally.n, Story: w.book.story}
+		p = played{Tally: w.tally.n, Story: w.book.events()}
 	})
 	return p
 }

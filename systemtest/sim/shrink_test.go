@@ -44,7 +44,7 @@ func shrink(t *testing.T, seed uint64) (p played) {
 				w.fatalf("project %s is lost", name)
 			}
 		}
-		p = played{Tally: w.tally.n, Story: w.book.story}
+		p = played{Tally: w.tally.n, Story: w.book.events()}
 	})
 	return p
 }

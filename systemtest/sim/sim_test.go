@@ -80,7 +80,7 @@ func simulate(t *testing.T, seed uint64) (p played) {
 		w.checkRecovered()
 		w.check(clients)
 		w.tally.count("simulations")
-		p = played{Tally: w.tally.n, Story: w.book.story}
+		p = played{Tally: w.tally.n, Story: w.book.events()}
 	})
 	return p
 }

@@ -50,7 +50,7 @@ func simulateTrash(t *testing.T, seed uint64) (p played) {
 		w.until(patience, "exactly the live services run", w.servicesAsCommitted)
 		w.until(patience, "the state lists exactly the data that exists", w.volumesAsCommitted)
 		w.expireTrash()
-		p = played{Tally: w.tally.n, Story: w.book.story}
+		p = played{Tally: w.tally.n, Story: w.book.events()}
 	})
 	return p
 }
