@@ -13,8 +13,8 @@ type TrashEntry struct {
 	// ProjectDeleted reports whether the project that had the data has been deleted. Only callers with a role on the whole
 	// cluster have access to such entries.
 	ProjectDeleted bool `json:"project_deleted,omitempty"`
-	// Variables names the variables that the project had when it was deleted, sorted. Restoring the entry also restores those
-	// that the project does not have.
+	// Variables names the variables that the project had when it was deleted, sorted. Restoring the entry also restores
+	// them; see TrashRestore.KeepVariables.
 	Variables []string `json:"variables,omitempty"`
 }
 

@@ -27,8 +27,8 @@ type Status struct {
 	Write   time.Duration `json:"write"`
 	Stalled bool          `json:"stalled,omitempty"`
 	NoVote  *NoVote       `json:"no_vote,omitempty"` // nil if the node votes normally
-	// Level is the highest feature level that the node's version supports. The first version of Kontiki (commit
-	// 0.1.0) omits it, which means level 1. Ready is how long the node has been continuously ready.
+	// Level is the highest feature level that the node's version supports. Version 0.1.0
+	// omits it, which means level 1. Ready is how long the node has been continuously ready.
 	Level fsm.Level     `json:"level,omitempty"`
 	Ready time.Duration `json:"ready,omitempty"`
 }

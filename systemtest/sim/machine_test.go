@@ -19,7 +19,7 @@ import (
 	"kontiki/internal/volume/trash"
 )
 
-// machine is what a node with an engine has in addition to its containers and volumes. It outlives the process. The node's
+// machine holds the state of a node's host, other than its containers and volumes. It survives restarts. The node's
 // snapshots and leases are real files, in a directory that is named after the node.
 type machine struct {
 	stages     map[engine.Stage]stagedData // guarded by engines.mu
