@@ -11,11 +11,9 @@ func (d *Deployment) NotRunning() (reason string, down bool) {
 	if d.Status != StatusActive && d.Status != StatusPreview {
 		return "", false
 	}
-	replicas, wanted, stopped := d.Instances, !d.Stopped, d.Stopped
-	if len(d.Services) > 0 {
-		replicas, wanted = nil, false
-	}
-	for _, s := range d.Services {
+	var replicas []Instance
+	wanted, stopped := false, d.Stopped
+	for _, s := range d.ServiceStatuses() {
 		switch {
 		case s.OneShot:
 		case s.Health.Status == HealthStopped:

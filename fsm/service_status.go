@@ -34,13 +34,8 @@ func (s *State) WithServices(d *Deployment) *Deployment {
 	}
 	c, main := *d, d.mainService()
 	for _, w := range s.Workloads(d) {
-		status := ServiceStatus{Name: w.Service, Replica: w.Replica, Deployment: w.ID, Number: w.Number, OneShot: w.OneShot, Job: w.IsJob(),
-			Routes: d.Member(w.Service).Routes, Volumes: w.Spec.Container.Volumes, Global: w.Spec.Replicas == ReplicasAll, Status: w.Status,
-			Phase: w.Phase, WaitingFor: w.WaitingFor, Health: w.Health, Instances: w.Instances, PlacementReason: w.PlacementReason}
-		status.Passthrough = s.passthroughRoutes(d, w.Service)
-		if w.Source.Image != nil {
-			status.Image = w.Source.Image.Reference
-		}
+		status := w.serviceStatus()
+		status.Routes, status.Passthrough = d.Member(w.Service).Routes, s.passthroughRoutes(d, w.Service)
 		c.Services = append(c.Services, status)
 		if warning := w.PhaseMetadata[MetadataSnapshotWarning]; warning != "" && w.Number == d.Number {
 			c.PhaseMetadata = merge(c.PhaseMetadata, map[string]string{MetadataSnapshotWarning: warning})
@@ -78,8 +73,8 @@ func (d *Deployment) mainService() string {
 // first.
 func (s *State) NumberedIn(status Status) func(yield func(*Deployment) bool) {
 	return func(yield func(*Deployment) bool) {
-		for d := range s.DeploymentsIn(status) {
-			if !d.IsChild() && !yield(d) {
+		for d := range Numbered(s.DeploymentsIn(status)) {
+			if !yield(d) {
 				return
 			}
 		}
