@@ -11,11 +11,11 @@ import (
 )
 
 // Below Level8, Apply must produce exactly the same text as released versions. The text ends up in results, events and the
-// state hash, which all nodes of a cluster with mixed versions must agree on. Each line of legacy_text.tsv has a format
+// state hash, which all nodes of a cluster with mixed versions must agree on. Each line of compat_text.tsv has a format
 // string of this package, a tab, and the format that released versions use with the same arguments. To reword a message that
 // can occur below Level8, add a line or change its first column. The second column never changes.
 //
-//go:embed legacy_text.tsv
+//go:embed compat_text.tsv
 var legacyTable string
 
 var legacyFormats = sync.OnceValue(func() map[string]string {

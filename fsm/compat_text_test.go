@@ -42,7 +42,7 @@ func TestLegacyTextMatchesTheSource(t *testing.T) {
 	verb := regexp.MustCompile(`%\+?[a-z]`)
 	for current, legacy := range legacyFormats() {
 		if !literals[current] {
-			t.Errorf("the source has no string %q: update its line in legacy_text.tsv", current)
+			t.Errorf("the source has no string %q: update its line in compat_text.tsv", current)
 		}
 		if legacy == "" || !slices.Equal(verb.FindAllString(strings.ReplaceAll(current, "%.0s", "%s"), -1), verb.FindAllString(legacy, -1)) {
 			t.Errorf("%q and %q do not take the same arguments", current, legacy)
