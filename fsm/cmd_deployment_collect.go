@@ -30,7 +30,7 @@ func applyDeploymentCollect(t *tx, _ Command, b DeploymentCollect) (any, error) 
 func (t *tx) collect(d *Deployment, reason string) {
 	c := d.clone()
 	c.Collected, c.WantedAt = true, 0
-	t.event(c, "", "collected: "+reason)
+	t.event(c, "", eventCollected, reason)
 	put(t, tableDeployments, c, &c.Indexes)
 	t.orderCleanups(c, t.nodesWithData(c), reason)
 	if c.IsParent() {

@@ -98,11 +98,11 @@ func applyDeploymentCreate(t *tx, cmd Command, b DeploymentCreate) (any, error) 
 	if t.state().Project(b.Project) != nil && IsPreviewName(b.Project) {
 		return nil, notForPreview(b.Project, "deployments of other sources")
 	}
-	return t.createDeployment(cmd, b, "queued")
+	return t.createDeployment(cmd, b, eventQueued)
 }
 
-// createDeployment queues a deployment. The argument what is the message of the first event in the deployment's timeline.
-func (t *tx) createDeployment(cmd Command, b DeploymentCreate, what string) (any, error) {
+// createDeployment queues a deployment. code and args describe the first event in its timeline.
+func (t *tx) createDeployment(cmd Command, b DeploymentCreate, code eventCode, args ...string) (any, error) {
 	s := t.state()
 	if err := b.check(s); err != nil {
 		return nil, err
@@ -131,7 +131,7 @@ func (t *tx) createDeployment(cmd Command, b DeploymentCreate, what string) (any
 			return nil, err
 		}
 	}
-	t.enqueue(d, cmd.Actor, what, older)
+	t.enqueue(d, cmd.Actor, older, code, args...)
 	if b.Source.Digest != "" {
 		t.holds(b.Source.Digest, b.Source.Size, b.Nodes...)
 	}
@@ -140,12 +140,12 @@ func (t *tx) createDeployment(cmd Command, b DeploymentCreate, what string) (any
 
 // enqueue numbers the deployment and adds it to the queue of its project, which must exist. A newer deployment replaces
 // those still queued. Previews are independent: they never replace a queued deployment and are never replaced.
-func (t *tx) enqueue(d *Deployment, actor, what string, older []*Deployment) {
+func (t *tx) enqueue(d *Deployment, actor string, older []*Deployment, code eventCode, args ...string) {
 	p := *t.state().Project(d.Project)
 	d.Number = p.NextNumber
 	d.Status, d.Phase, d.PhaseUpdatedAt, d.Attempt = StatusQueued, PhaseQueued, t.now, 1
 	d.Actor, d.CreatedAt = actor, t.now
-	t.event(d, "", what)
+	t.event(d, "", code, args...)
 	if t.state().Settings().Queue == "latest" && !d.Preview {
 		t.supersedeQueued(older, d)
 	}
@@ -187,7 +187,7 @@ func (t *tx) supersedeQueued(older []*Deployment, newer *Deployment) {
 			newer.QueuedIndex = q.Waits()
 		}
 		c := q.clone()
-		t.finish(c, StatusCancelled, "replaced in the queue by a newer deployment, "+newer.ID)
+		t.finish(c, StatusCancelled, eventReplacedInQueue, newer.ID)
 		put(t, tableDeployments, c, &c.Indexes)
 	}
 }

@@ -77,7 +77,11 @@ func applyDeploymentRollback(t *tx, cmd Command, b DeploymentRollback) (any, err
 	case t.has(feature.VariableHistory):
 		d.EnvIndex = cmp.Or(target.EnvIndex, s.envSince(target))
 	}
-	t.enqueue(d, cmd.Actor, cmp.Or(b.Reason, "queued as a rollback to deployment "+target.ID), older)
+	if b.Reason != "" {
+		t.enqueue(d, cmd.Actor, older, eventReason, b.Reason)
+	} else {
+		t.enqueue(d, cmd.Actor, older, eventQueuedRollback, target.ID)
+	}
 	if failed := s.ActiveOf(p); b.Automatic && failed != nil {
 		t.notifyRollback(failed, b.Reason)
 	}

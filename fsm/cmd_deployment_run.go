@@ -173,7 +173,7 @@ func applyDeploymentAssign(t *tx, _ Command, b DeploymentAssign) (any, error) {
 		d.Steps = append(d.Steps, Step{Phase: d.Phase, Node: node, Attempt: attempt, State: StepPending, StartedAt: t.now, Term: t.term})
 	}
 	d.PhaseUpdatedAt = t.now
-	t.event(d, "", "reassigned: "+b.Reason)
+	t.event(d, "", eventReassigned, b.Reason)
 	t.explainTaskLock(d)
 	t.advance(d)
 	t.store(d)
@@ -193,7 +193,7 @@ func applyDeploymentRetry(t *tx, _ Command, b DeploymentRetry) (any, error) {
 	s.State, s.StartedAt, s.FinishedAt, s.Term = StepPending, t.now, 0, t.term
 	d.Attempt, d.PhaseUpdatedAt = max(d.Attempt, s.Attempt), t.now
 	d.countStuck(b.Code)
-	t.event(d, b.Node, b.Reason)
+	t.event(d, b.Node, eventReason, b.Reason)
 	put(t, tableDeployments, d, &d.Indexes)
 	return nil, nil
 }
@@ -211,7 +211,7 @@ func applyDeploymentFail(t *tx, _ Command, b DeploymentFail) (any, error) {
 	f.Phase = b.Phase
 	d.Failure = &f
 	d.countStuck(f.Code)
-	t.abort(d, StatusFailed, "failed in "+string(b.Phase)+": "+f.Message)
+	t.abort(d, StatusFailed, eventFailed, string(b.Phase), f.Message)
 	t.store(d)
 	return nil, nil
 }
@@ -232,7 +232,7 @@ func applyDeploymentCancel(t *tx, cmd Command, b DeploymentCancel) (any, error) 
 		return nil, errs.New(errs.Conflict, "cannot cancel deployment %s: its status is %s", b.ID, d.Status).WithHint("only a queued or running deployment can be cancelled")
 	}
 	c := d.clone()
-	t.abort(c, StatusCancelled, "cancelled by "+cmd.Actor)
+	t.abort(c, StatusCancelled, eventCancelledBy, cmd.Actor)
 	t.store(c)
 	return nil, nil
 }

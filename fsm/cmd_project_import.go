@@ -263,7 +263,7 @@ func (t *tx) importDeployments(cmd Command, b ProjectImport) {
 				d.Health = d.Health.withStatus(HealthStarting, "", t.now)
 			}
 		}
-		t.event(d, "", "restored from a backup")
+		t.event(d, "", eventImported)
 		put(t, tableDeployments, d, &d.Indexes)
 	}
 	if t.has(feature.ExplicitOverlap) {

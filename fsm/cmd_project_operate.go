@@ -80,7 +80,7 @@ func (t *tx) operate(cmd Command, op Operation, b ProjectConfigure) (any, error)
 		return nil, err
 	}
 	d.ID = b.ID
-	t.enqueue(d, cmd.Actor, "queued to "+d.OperationSummary(), older)
+	t.enqueue(d, cmd.Actor, older, eventQueuedOperation, d.OperationSummary())
 	return DeploymentCreated{ID: d.ID, Number: d.Number}, nil
 }
 

@@ -87,7 +87,7 @@ func (t *tx) stop(w *Deployment, reason string) {
 		c.Instances[i].Condition = x.withStatus(HealthStopped, "", t.now)
 		t.orderOnce(&Repair{Kind: RepairRetire, Node: x.Node, Project: c.Project, Deployment: c.ID, Reason: reason})
 	}
-	t.event(c, "", reason)
+	t.event(c, "", eventReason, reason)
 	put(t, tableDeployments, c, &c.Indexes)
 }
 
@@ -100,7 +100,7 @@ func (t *tx) skipStart(c *Deployment) {
 		return
 	}
 	c.Phase, c.PhaseProgress, c.WaitingFor = PhaseHealthCheck, PhaseHealthCheck.Progress(), waitingForSwitch
-	t.event(c, "", "not started: the service is stopped")
+	t.event(c, "", eventNotStarted)
 }
 
 // checkStoppedDependencies returns an error if a child of d has tasks to run, and depends on a service that stays stopped.

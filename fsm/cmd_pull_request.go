@@ -228,7 +228,7 @@ func (t *tx) queuePreview(cmd Command, project string, r PullRequest) error {
 	number := "#" + strconv.Itoa(r.Number)
 	_, err := t.createDeployment(cmd, DeploymentCreate{ID: r.Deployment, Project: name, Spec: t.state().previewSpec(parent, name),
 		Source: Source{Type: SourceGit, Git: &g, Label: "PR " + number}, Environment: parent.Previews.Environment, Requested: []byte("{}")},
-		"queued for pull request "+number)
+		eventQueuedForPullRequest, number)
 	return err
 }
 
@@ -251,7 +251,7 @@ func (t *tx) deletePreview(name, why string) {
 	for _, d := range collect(t.state().DeploymentsOf(name, 0)) {
 		if !d.Status.Terminal() {
 			c := d.clone()
-			t.abort(c, StatusCancelled, "cancelled: "+why)
+			t.abort(c, StatusCancelled, eventCancelled, why)
 			t.store(c)
 		}
 	}

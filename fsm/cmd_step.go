@@ -1,7 +1,7 @@
 package fsm
 
 import (
-	"fmt"
+	"strconv"
 
 	"kontiki/errs"
 )
@@ -155,7 +155,7 @@ func (t *tx) reported(d *Deployment, s *Step, b StepReport) {
 	}
 	if b.Failure != nil {
 		s.State = StepFailed
-		t.event(d, b.Node, fmt.Sprintf("attempt %d failed: %s", b.Attempt, b.Failure.Message))
+		t.event(d, b.Node, eventAttemptFailed, strconv.Itoa(b.Attempt), b.Failure.Message)
 		return
 	}
 	if err := t.learn(d, b); err != nil {

@@ -200,7 +200,7 @@ func (t *tx) retryPlacement(project string, records []VolumeRecord, reason strin
 			continue
 		}
 		c := d.clone()
-		t.event(c, "", reason)
+		t.event(c, "", eventReason, reason)
 		put(t, tableDeployments, c, &c.Indexes)
 		for _, node := range nodes {
 			for _, r := range collect(t.state().PendingRepairs(node)) {

@@ -142,7 +142,7 @@ func applyHookPush(t *tx, cmd Command, b HookPush) (any, error) {
 	if b.Spec != nil && b.SetBy != nil {
 		create.Spec, create.Inherits, create.SetBy = *b.Spec, b.Inherits, *b.SetBy
 	}
-	if _, err := t.createDeployment(cmd, create, "queued for a push to "+b.Ref); err != nil {
+	if _, err := t.createDeployment(cmd, create, eventQueuedForPush, b.Ref); err != nil {
 		return nil, err
 	}
 	t.seen(b.Project, b.Delivery)

@@ -29,12 +29,57 @@ var legacyFormats = sync.OnceValue(func() map[string]string {
 
 // sprintf formats text that is stored in the state, in the wording of the current level.
 func (t *tx) sprintf(format string, args ...any) string {
-	if !t.has(feature.StandardWording) {
-		if legacy, ok := legacyFormats()[format]; ok {
-			return fmt.Sprintf(legacy, args...)
-		}
+	return fmt.Sprintf(t.wording(format), args...)
+}
+
+// wording returns the format that the current level uses in place of format.
+func (t *tx) wording(format string) string {
+	if legacy, ok := legacyFormats()[format]; ok && !t.has(feature.StandardWording) {
+		return legacy
 	}
-	return fmt.Sprintf(format, args...)
+	return format
+}
+
+// frozenEventFormat returns the wording of an event at a level that stores events as text.
+func (t *tx) frozenEventFormat(code eventCode) string { return t.wording(frozenEventFormats[code]) }
+
+// frozenEventFormats has the wording of events at Level8. It never changes.
+var frozenEventFormats = map[eventCode]string{
+	eventQueued:               "queued",
+	eventQueuedForPush:        "queued for a push to %s",
+	eventQueuedForPullRequest: "queued for pull request %s",
+	eventQueuedRollback:       "queued as a rollback to deployment %s",
+	eventQueuedOperation:      "queued to %s",
+	eventImported:             "restored from a backup",
+	eventEntered:              "entered %s",
+	eventAttemptFailed:        "attempt %s failed: %s",
+	eventReassigned:           "reassigned: %s",
+	eventTaskLocked:           "waiting: %s; %s",
+	eventReady:                "ready on %s",
+	eventActive:               "active on %s",
+	eventDomainSkipped:        "domain skipped: %s",
+	eventReplaced:             "replaced by deployment %s",
+	eventReplacedInQueue:      "replaced in the queue by a newer deployment, %s",
+	eventFailed:               "failed in %s: %s",
+	eventCancelledBy:          "cancelled by %s",
+	eventCancelled:            "cancelled: %s",
+	eventCancelledWithParent:  "cancelled because the deployment ended: %s",
+	eventSkipped:              "skipped: no watched paths changed",
+	eventCollected:            "collected: %s",
+	eventResumed:              "resumed",
+	eventReason:               "%s",
+	eventPlaced:               "placed on %s: %s",
+	eventWaiting:              "waiting for %s",
+	eventRechecking:           "rechecking health before switching traffic",
+	eventReadyToRun:           "ready to run on %s",
+	eventCompleted:            "completed on %s",
+	eventNotStarted:           "not started: the service is stopped",
+	eventNotNeeded:            "not needed: the service is unchanged",
+	eventServiceStarting:      "starting service %s on %s: %s",
+	eventServiceUnchanged:     "service %s is unchanged",
+	eventServiceScaled:        "service %s is scaled from %s to %s",
+	eventServiceKeepsImage:    "service %s keeps its current image, because it has persistent data",
+	eventServiceEnded:         "service %s %s",
 }
 
 // worded returns err in the wording of the current level, or nil if err is nil.

@@ -167,18 +167,6 @@ type Failure struct {
 	Transient bool      `json:"transient"`          // a retry may succeed
 }
 
-// Event is one line of the timeline.
-type Event struct {
-	Index    uint64 `json:"index"`
-	Term     uint64 `json:"term"`
-	At       Time   `json:"at"`
-	Phase    Phase  `json:"phase"`
-	Progress int    `json:"progress"`
-	Attempt  int    `json:"attempt,omitempty"`
-	Node     string `json:"node,omitempty"`
-	Message  string `json:"message"`
-}
-
 // Step returns the newest step of a node in a phase, or nil.
 func (d *Deployment) Step(phase Phase, node string) *Step {
 	for i := len(d.Steps) - 1; i >= 0; i-- {

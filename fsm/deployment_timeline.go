@@ -1,6 +1,9 @@
 package fsm
 
-import "slices"
+import (
+	"cmp"
+	"slices"
+)
 
 // maxEvents bounds a deployment's timeline: the first events and the newest are kept.
 const maxEvents = 200
@@ -22,7 +25,7 @@ func (d *Deployment) excess() []Event {
 // count adds each event to the tally n times.
 func (y *tally) count(events []Event, n int) {
 	for i := range events {
-		y.add(n, n*(eventBytes+len(events[i].Node)+len(events[i].Message)))
+		y.add(n, n*(eventBytes+len(events[i].Node)+len(cmp.Or(events[i].Coded, events[i].Message))))
 	}
 }
 

@@ -23,7 +23,7 @@ func (m *machine) lengthen(id string, lines int, text string) {
 	c := m.deployment(id).clone()
 	m.entry(func(x *tx) {
 		for range lines {
-			x.event(c, "", text)
+			x.event(c, "", eventReason, text)
 		}
 		put(x, tableDeployments, c, &c.Indexes)
 	})

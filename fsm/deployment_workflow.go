@@ -8,16 +8,6 @@ import (
 	"kontiki/internal/base/feature"
 )
 
-// event adds a line to the deployment's timeline.
-func (t *tx) event(d *Deployment, node, message string) {
-	e := Event{Index: t.index, Term: t.term, At: t.now, Phase: d.Phase, Progress: d.PhaseProgress, Attempt: d.Attempt,
-		Node: node, Message: message}
-	if len(d.Events) >= maxEvents {
-		d.Events = t.cut(d.Events)
-	}
-	d.Events = append(slices.Clip(d.Events), e)
-}
-
 // enter moves the deployment into a phase and creates its steps. It passes straight through phases that have no work or
 // whose work was completed early.
 func (t *tx) enter(d *Deployment, phase Phase) {
@@ -28,7 +18,7 @@ func (t *tx) enter(d *Deployment, phase Phase) {
 		t.snapshotAfterMigration(d)
 		return
 	}
-	t.event(d, "", "entered "+string(phase))
+	t.event(d, "", eventEntered, string(phase))
 	if !t.claimPorts(d) {
 		return
 	}
@@ -106,7 +96,7 @@ func (t *tx) activate(d *Deployment) {
 	}
 	if d.Preview {
 		d.Status = StatusPreview
-		t.event(d, "", "ready on "+strings.Join(d.Targets, ", "))
+		t.event(d, "", eventReady, strings.Join(d.Targets, ", "))
 		t.notifyDeployment(d, NoticeDeployed)
 		t.clearLeftOut(d)
 		return
@@ -127,7 +117,7 @@ func (t *tx) activate(d *Deployment) {
 	}
 	p.Active, p.UpdatedAt, p.Health = d.ID, t.now, p.Health.withStatus(health, reason, t.now)
 	d.Status = StatusActive
-	t.event(d, "", "active on "+strings.Join(d.Targets, ", "))
+	t.event(d, "", eventActive, strings.Join(d.Targets, ", "))
 	t.notifyDeployment(d, NoticeDeployed)
 	if d.Spec.Domains != nil {
 		p.Domains = t.free(&p, d)
@@ -141,7 +131,7 @@ func (t *tx) activate(d *Deployment) {
 // dependencies.
 func (t *tx) supersede(old, next *Deployment) {
 	c := old.clone()
-	t.finish(c, StatusSuperseded, "replaced by deployment "+next.ID)
+	t.finish(c, StatusSuperseded, eventReplaced, next.ID)
 	// Save the current nodes in Targets, because the replicas may have moved since the start. Once the instances are
 	// gone, VolumeNodes uses Targets to find the volumes.
 	if c.HasVolumes() && len(c.Instances) > 0 && !c.Stopped {
@@ -175,7 +165,7 @@ func (t *tx) replacePreviews(d *Deployment) {
 		}
 		reason := t.sprintf("the project's volumes are now in use by deployment %s", d.ID)
 		c.Collected = true
-		t.event(c, "", "collected: "+reason)
+		t.event(c, "", eventCollected, reason)
 		put(t, tableDeployments, c, &c.Indexes)
 		t.orderCleanups(c, t.nodesWithData(c), reason)
 	}
@@ -202,7 +192,7 @@ func (t *tx) free(p *Project, d *Deployment) []string {
 	for _, domain := range t.state().DomainsAfter(p, d) {
 		kept := t.has(feature.DomainOwnership) && slices.Contains(p.Domains, domain)
 		if _, err := t.domains(d.Project, []string{domain}); err != nil && !kept {
-			t.event(d, "", t.sprintf("domain skipped: %s", t.worded(err).Message))
+			t.event(d, "", eventDomainSkipped, t.worded(err).Message)
 			continue
 		}
 		out = with(out, domain)
@@ -231,16 +221,16 @@ func (t *tx) clearLeftOut(d *Deployment) {
 
 // finish sets the deployment's final status. A superseded deployment stays in PhaseActive; every other status moves it
 // to PhaseFailed.
-func (t *tx) finish(d *Deployment, status Status, message string) {
+func (t *tx) finish(d *Deployment, status Status, code eventCode, args ...string) {
 	d.Status, d.FinishedAt, d.PhaseUpdatedAt, d.WaitingFor = status, t.now, t.now, ""
 	if status != StatusSuperseded {
 		d.Phase, d.PhaseProgress = PhaseFailed, PhaseFailed.Progress()
 	}
-	t.event(d, "", message)
+	t.event(d, "", code, args...)
 }
 
 // abort ends an unsuccessful deployment and orders every node that took part to clean up.
-func (t *tx) abort(d *Deployment, status Status, message string) {
+func (t *tx) abort(d *Deployment, status Status, code eventCode, args ...string) {
 	var nodes []string
 	for i := range d.Steps {
 		s := &d.Steps[i]
@@ -252,7 +242,7 @@ func (t *tx) abort(d *Deployment, status Status, message string) {
 		}
 	}
 	d.Instances = nil
-	t.finish(d, status, message)
+	t.finish(d, status, code, args...)
 	if status == StatusFailed && !d.IsChild() {
 		t.notifyDeployment(d, NoticeFailed)
 	}
@@ -286,7 +276,7 @@ func (t *tx) restartReplaced(d *Deployment) {
 func (t *tx) giveUp(d *Deployment, node string, err *errs.Error) {
 	err = t.worded(err)
 	d.Failure = &Failure{Phase: d.Phase, Node: node, Code: err.Code, Message: err.Message, Hint: err.Hint}
-	t.abort(d, StatusFailed, "failed in "+string(d.Phase)+": "+err.Message)
+	t.abort(d, StatusFailed, eventFailed, string(d.Phase), err.Message)
 }
 
 // instance returns the deployment's instances, updated with the instance i that a node reported. The reported health is

@@ -124,7 +124,7 @@ func (t *tx) startChildren(d *Deployment, children map[string]*Deployment) {
 		s := t.state()
 		s.keepOperations(d, c)
 		if s.keepsRunning(d, c) {
-			t.carryOver(d, c, "is unchanged")
+			t.carryOver(d, c, eventServiceUnchanged)
 			continue
 		}
 		if live := s.Unchanged(c); live != nil {
@@ -186,14 +186,15 @@ func (t *tx) resize(d, template, first *Deployment) {
 
 // carryOver adds the live child deployments of an unchanged service to d, so that they keep running. c is the child
 // that would have replaced them; only its replica count is used.
-func (t *tx) carryOver(d, c *Deployment, why string) {
+func (t *tx) carryOver(d, c *Deployment, why eventCode) {
 	m, live := d.Member(c.Service), t.state().ActiveOf(t.state().Project(d.Project)).Member(c.Service)
 	m.Deployment, m.Replicas = live.Deployment, live.Replicas
 	if before, after := 1+len(live.Replicas), max(c.Scale, 1); before != after {
-		why = "is scaled from " + strconv.Itoa(before) + " to " + strconv.Itoa(after)
 		t.resize(d, c, t.state().Deployment(live.Deployment))
+		t.event(d, "", eventServiceScaled, c.Service, strconv.Itoa(before), strconv.Itoa(after))
+		return
 	}
-	t.event(d, "", "service "+c.Service+" "+why)
+	t.event(d, "", why, c.Service)
 }
 
 // keepsRunning reports whether the parent deployment d can reuse a service's live child deployments instead of

@@ -58,7 +58,7 @@ func (t *tx) releaseFolders(d *Deployment) {
 		}) {
 			continue
 		}
-		t.event(d, "", "service "+old.Service+": any changes to "+strings.Join(old.Spec.WritableFolders(), ", ")+" are moved to the trash")
+		t.event(d, "", eventFoldersTrashed, old.Service, strings.Join(old.Spec.WritableFolders(), ", "))
 		if old.Stopped {
 			for _, node := range nodes {
 				t.retireOn(node, old)

@@ -121,7 +121,7 @@ func (t *tx) placeChildren(d *Deployment) *errs.Error {
 		for _, c := range children {
 			c = c.clone()
 			c.Targets, c.PlacementReason = nodes, reason
-			t.event(c, "", "placed on "+strings.Join(nodes, ", ")+": "+reason)
+			t.event(c, "", eventPlaced, strings.Join(nodes, ", "), reason)
 			put(t, tableDeployments, c, &c.Indexes)
 			p.record(c)
 		}

@@ -82,7 +82,7 @@ func (t *tx) startRollback(d *Deployment) {
 		if live := s.ActiveFor(old); d.Automatic && slices.Contains(keep, live) {
 			kept := *live
 			kept.Scale = len(s.Siblings(live))
-			t.carryOver(d, &kept, "keeps its current image, because it has persistent data")
+			t.carryOver(d, &kept, eventServiceKeepsImage)
 			continue
 		}
 		c := d.newChild(Service{ServiceConfig: d.Member(old.Service).ServiceConfig, Spec: old.Spec, Input: old.Input, Scheduling: old.Scheduling})

@@ -120,7 +120,7 @@ func (t *tx) failWithChild(d *Deployment) {
 			d.Failure = &f
 		}
 		d.Stuck += c.Stuck
-		t.abort(d, c.Status, "service "+c.Service+" "+c.Events[len(c.Events)-1].Message)
+		t.abort(d, c.Status, eventServiceEnded, c.Service, c.Events[len(c.Events)-1].coded())
 		return
 	}
 }
@@ -131,7 +131,7 @@ func (t *tx) abortChildren(d *Deployment) {
 	for _, c := range slices.Backward(t.state().children(d)) {
 		if c.Status == StatusRunning {
 			c = c.clone()
-			t.abort(c, StatusCancelled, "cancelled because the deployment ended: "+string(d.Status))
+			t.abort(c, StatusCancelled, eventCancelledWithParent, string(d.Status))
 			put(t, tableDeployments, c, &c.Indexes)
 		}
 	}
@@ -143,9 +143,9 @@ func (t *tx) dropUnchanged(d *Deployment) {
 	for _, c := range t.state().children(d) {
 		if c.Replica == 0 && t.state().keepsRunning(d, c) {
 			dropped := c.clone()
-			t.finish(dropped, StatusCancelled, "not needed: the service is unchanged")
+			t.finish(dropped, StatusCancelled, eventNotNeeded)
 			put(t, tableDeployments, dropped, &dropped.Indexes)
-			t.carryOver(d, c, "is unchanged")
+			t.carryOver(d, c, eventServiceUnchanged)
 		}
 	}
 }
@@ -184,10 +184,10 @@ func (t *tx) setGate(d, c *Deployment, waitingFor string) {
 	}
 	c = c.clone()
 	if c.WaitingFor = waitingFor; waitingFor == "" {
-		t.event(d, "", "starting service "+c.Service+" on "+strings.Join(c.Targets, ", ")+": "+c.PlacementReason)
+		t.event(d, "", eventServiceStarting, c.Service, strings.Join(c.Targets, ", "), c.PlacementReason)
 		t.enter(c, t.level().Next(PhaseBuilding))
 	} else {
-		t.event(c, "", "waiting for "+waitingFor)
+		t.event(c, "", eventWaiting, waitingFor)
 	}
 	put(t, tableDeployments, c, &c.Indexes)
 }
@@ -228,7 +228,7 @@ func (t *tx) follow(d *Deployment, to Phase) {
 	for d.Phase.Order() < to.Order() {
 		d.Phase, d.Attempt = t.level().Next(d.Phase), 1
 		d.PhaseProgress = d.Phase.Progress()
-		t.event(d, "", "entered "+string(d.Phase))
+		t.event(d, "", eventEntered, string(d.Phase))
 	}
 }
 
@@ -251,7 +251,7 @@ func (t *tx) recheck(d *Deployment) (started bool) {
 			}
 		}
 		if c.Rechecked {
-			t.event(c, "", "rechecking health before switching traffic")
+			t.event(c, "", eventRechecking)
 			put(t, tableDeployments, c, &c.Indexes)
 			started = true
 		}
@@ -284,7 +284,7 @@ func (t *tx) activateChild(c *Deployment) {
 	t.clearLeftOut(c)
 	if c.IsJob() { // a job has no volumes to record until its first run creates them
 		c.Status, c.Instances = StatusCompleted, nil
-		t.event(c, "", "ready to run on "+strings.Join(c.Targets, ", "))
+		t.event(c, "", eventReadyToRun, strings.Join(c.Targets, ", "))
 		return
 	}
 	t.recordVolumes(c, c.nodes()...)
@@ -293,7 +293,7 @@ func (t *tx) activateChild(c *Deployment) {
 			t.orderOnce(&Repair{Kind: RepairRetire, Node: node, Project: c.Project, Deployment: c.ID, Reason: "the one-shot service completed"})
 		}
 		c.Status, c.Instances = StatusCompleted, nil
-		t.event(c, "", "completed on "+strings.Join(c.Targets, ", "))
+		t.event(c, "", eventCompleted, strings.Join(c.Targets, ", "))
 		return
 	}
 	for i := range c.Instances {
@@ -310,7 +310,7 @@ func (t *tx) activateChild(c *Deployment) {
 	}
 	if !c.Stopped {
 		t.replacePreviews(c)
-		t.event(c, "", "ready on "+strings.Join(c.Targets, ", "))
+		t.event(c, "", eventReady, strings.Join(c.Targets, ", "))
 	}
 }
 

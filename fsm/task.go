@@ -120,13 +120,12 @@ func (t *tx) explainTaskLock(d *Deployment) {
 		return
 	}
 	err := d.TaskLockError()
-	message := "waiting: " + err.Message + "; " + err.Hint
 	if !d.IsChild() {
-		t.event(d, "", message)
+		t.event(d, "", eventTaskLocked, err.Message, err.Hint)
 		return
 	}
 	parent := t.state().Deployment(d.Parent).clone()
-	t.event(parent, "", message)
+	t.event(parent, "", eventTaskLocked, err.Message, err.Hint)
 	put(t, tableDeployments, parent, &parent.Indexes)
 }
 

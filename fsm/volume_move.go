@@ -157,7 +157,7 @@ func (t *tx) resumeServices(project, except, reason string) {
 		for i, x := range c.Instances {
 			c.Instances[i].Condition = x.withStatus(HealthStarting, reason, t.now)
 		}
-		t.event(c, "", "resumed")
+		t.event(c, "", eventResumed)
 		put(t, tableDeployments, c, &c.Indexes)
 		for _, node := range without(c.Targets, except) {
 			if t.state().Node(node) == nil { // the source may be removed while the target writes

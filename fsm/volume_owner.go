@@ -188,7 +188,7 @@ func (t *tx) reassignWorkload(w *Deployment, a reassignment) {
 	} else {
 		c.Targets = with(c.nodes(), a.To)
 	}
-	t.event(c, a.To, a.Reason)
+	t.event(c, a.To, eventReason, a.Reason)
 	put(t, tableDeployments, c, &c.Indexes)
 	if c.Live() && !c.OneShot {
 		t.orderOnce(&Repair{Kind: RepairPlace, Node: a.To, Project: c.Project, Deployment: c.ID, Reason: a.Reason})

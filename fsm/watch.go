@@ -60,7 +60,7 @@ func (d *Deployment) Skipped() bool {
 // it does not count toward the limit.
 func (t *tx) skip(d *Deployment) {
 	d.PhaseMetadata = merge(d.PhaseMetadata, map[string]string{metadataSkipped: "true"})
-	t.abort(d, StatusCancelled, "skipped: no watched paths changed")
+	t.abort(d, StatusCancelled, eventSkipped)
 	t.store(d)
 	if project, number := SplitPreviewName(d.Project); number != 0 && t.state().Project(d.Project).Active == "" {
 		if r, err := t.state().openPullRequest(project, number); err == nil && r.Deployment == d.ID {

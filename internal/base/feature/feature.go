@@ -69,5 +69,6 @@ const (
 	DamageReports      Feature = 9 // damaged copies of snapshots are recorded
 	OutageNotices      Feature = 9 // notifications of failovers, and of deployments that do not run
 	Uptime             Feature = 9 // retention counts the cluster's uptime
+	CodedEvents        Feature = 9 // events store a code and arguments instead of text
 	VolumeAudit        Feature = 9 // audit records of snapshots, failovers and the trash name their project
 )
