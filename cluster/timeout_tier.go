@@ -12,6 +12,7 @@ import (
 
 	"kontiki/fsm"
 	"kontiki/internal/base/feature"
+	"kontiki/internal/base/loop"
 )
 
 // timeoutTiers are the sets of Raft timeouts that a cluster can use, fastest first. The current tier is replicated
@@ -175,16 +176,10 @@ func (c *Cluster) ManageTiming(ctx context.Context, term uint64) {
 	if !c.cfg.Timing.tiered() {
 		return
 	}
-	tick := time.NewTicker(time.Second)
-	defer tick.Stop()
 	c.transport.delays.take()
 	var delays []time.Duration
-	for fresh := true; ; {
-		select {
-		case <-tick.C:
-		case <-ctx.Done():
-			return
-		}
+	fresh := true
+	for range loop.AfterEvery(ctx, time.Second) {
 		if d, ok := majorityDelay(c.transport.delays.take(), c.Members()); ok {
 			delays = append(delays[max(0, len(delays)-stableSeconds+1):], d)
 		}

@@ -14,6 +14,7 @@ import (
 
 	"kontiki/errs"
 	"kontiki/internal/base/listen"
+	"kontiki/internal/base/loop"
 	"kontiki/internal/ingress"
 	"kontiki/inventory"
 )
@@ -206,14 +207,7 @@ func (n *Node) startListening(e *ingressListener) (s server, err error) {
 
 // listenWhenFree waits until the address is free and starts listening. It returns false if ctx is cancelled first.
 func (n *Node) listenWhenFree(ctx context.Context, e *ingressListener) (server, bool) {
-	tick := time.NewTicker(time.Second)
-	defer tick.Stop()
-	for {
-		select {
-		case <-tick.C:
-		case <-ctx.Done():
-			return server{}, false
-		}
+	for range loop.AfterEvery(ctx, time.Second) {
 		s, err := n.startListening(e)
 		if err != nil {
 			continue
@@ -222,6 +216,7 @@ func (n *Node) listenWhenFree(ctx context.Context, e *ingressListener) (server, 
 		n.hints.Notify("", "the port for "+e.scheme+" is available again")
 		return s, true
 	}
+	return server{}, false
 }
 
 // handshakeTimeout is the TLS handshake timeout. It is long because a handshake may wait for a host's first certificate

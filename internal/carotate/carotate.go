@@ -23,6 +23,7 @@ import (
 	"kontiki/fsm"
 	"kontiki/internal/base/fault"
 	"kontiki/internal/base/feature"
+	"kontiki/internal/base/loop"
 	"kontiki/internal/secret"
 	"kontiki/pki"
 )
@@ -220,14 +221,7 @@ func (r *Rotator) reportCertificate(ctx context.Context) error {
 // Lead runs on the leader. It creates the next CA before the current CA expires, and retires the old CA after an
 // operator has requested a replacement.
 func (r *Rotator) Lead(ctx context.Context, term uint64) {
-	tick := time.NewTicker(pki.LookEvery())
-	defer tick.Stop()
-	for {
-		select {
-		case <-tick.C:
-		case <-ctx.Done():
-			return
-		}
+	for range loop.AfterEvery(ctx, pki.LookEvery()) {
 		if err := r.rotateCA(ctx, term); err != nil && ctx.Err() == nil && errs.CodeOf(err) != errs.StaleReport {
 			r.Logger.Warn("failed to rotate the cluster CA", "term", term, "error", err)
 		}

@@ -6,8 +6,8 @@ import (
 
 	"kontiki/errs"
 	"kontiki/fsm"
-	"kontiki/internal/base/backoff"
 	"kontiki/internal/base/fault"
+	"kontiki/internal/base/loop"
 )
 
 const (
@@ -20,25 +20,13 @@ const (
 func (c *Certs) Lead(ctx context.Context, term uint64) {
 	watch := newWatch(c)
 	defer watch.stop()
-	for ctx.Err() == nil {
-		changed := c.cfg.Changed()
+	for next := range (loop.Pace{Interval: planInterval, Changed: c.cfg.Changed, Wake: watch.updated}).Passes(ctx) {
 		began, state := time.Now(), c.cfg.State()
 		plan := Plan(state, fsm.Now(), watch.seen(state))
-		took := time.Since(began)
+		next.MinDelay = min(max(minPlanInterval, planShare*time.Since(began)), planInterval)
 		if err := c.leadOnce(ctx, term, plan); err != nil && ctx.Err() == nil {
 			c.cfg.Logger.Warn("failed to schedule some certificate orders", "term", term, "error", err)
 		}
-		if backoff.For(ctx, min(max(minPlanInterval, planShare*took), planInterval)) != nil {
-			return
-		}
-		tick := time.NewTimer(planInterval)
-		select {
-		case <-changed:
-		case <-watch.updated:
-		case <-tick.C:
-		case <-ctx.Done():
-		}
-		tick.Stop()
 	}
 }
 

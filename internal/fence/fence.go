@@ -22,6 +22,7 @@ import (
 	"kontiki/api"
 	"kontiki/errs"
 	"kontiki/fsm"
+	"kontiki/internal/base/loop"
 	"kontiki/internal/peer"
 	"kontiki/pki"
 )
@@ -198,15 +199,8 @@ func (s *Service) receiveRecord(r *http.Request, in recordRequest) (peer.None, e
 
 // Run pushes the record to members that do not have it, until ctx is done.
 func (s *Service) Run(ctx context.Context) {
-	tick := time.NewTicker(pushInterval)
-	defer tick.Stop()
-	for {
-		select {
-		case <-tick.C:
-			s.push(ctx)
-		case <-ctx.Done():
-			return
-		}
+	for range loop.AfterEvery(ctx, pushInterval) {
+		s.push(ctx)
 	}
 }
 

@@ -16,6 +16,7 @@ import (
 	"kontiki/api"
 	"kontiki/errs"
 	"kontiki/fsm"
+	"kontiki/internal/base/loop"
 	"kontiki/internal/peer"
 	"kontiki/pki"
 )
@@ -29,15 +30,8 @@ const (
 // Lead checks the former nodes and fences those that respond, until ctx is done. Only the leader calls it.
 func (s *Service) Lead(ctx context.Context) {
 	defer s.setSeen(nil)
-	tick := time.NewTicker(checkInterval)
-	defer tick.Stop()
-	for {
+	for range loop.Every(ctx, checkInterval) {
 		s.check(ctx)
-		select {
-		case <-tick.C:
-		case <-ctx.Done():
-			return
-		}
 	}
 }
 

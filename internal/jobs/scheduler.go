@@ -10,8 +10,8 @@ import (
 
 	"kontiki/errs"
 	"kontiki/fsm"
-	"kontiki/internal/base/backoff"
 	"kontiki/internal/base/fault"
+	"kontiki/internal/base/loop"
 )
 
 // Scheduler proposes the runs that are due. All exported fields are required.
@@ -35,20 +35,11 @@ const (
 // Lead runs the scheduler until ctx is done. term is the Raft term in which this node is the leader.
 func (s *Scheduler) Lead(ctx context.Context, term uint64) {
 	var plan planner
-	for {
-		changed := s.Changed()
-		commands, next := plan.pass(s.State(), fsm.Now(), s.EngineDown())
+	for pace := range (loop.Pace{MinDelay: minDelay, Changed: s.Changed}).Passes(ctx) {
+		now := fsm.Now()
+		commands, next := plan.pass(s.State(), now, s.EngineDown())
+		pace.Interval = fsm.Millis(next - now).Std()
 		s.proposeAll(ctx, term, commands)
-		if backoff.For(ctx, minDelay) != nil {
-			return
-		}
-		timer := time.NewTimer(fsm.Millis(next - fsm.Now()).Std())
-		select {
-		case <-changed:
-		case <-timer.C:
-		case <-ctx.Done():
-		}
-		timer.Stop()
 	}
 }
 

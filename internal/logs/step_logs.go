@@ -19,6 +19,7 @@ import (
 	"kontiki/errs"
 	"kontiki/fsm"
 	"kontiki/internal/base/fault"
+	"kontiki/internal/base/loop"
 	"kontiki/internal/peer"
 )
 
@@ -180,18 +181,11 @@ func (l *Logs) remove(name string) error {
 
 // Sweep removes old logs immediately and then every minute, until ctx is done.
 func (l *Logs) Sweep(ctx context.Context) {
-	tick := time.NewTicker(time.Minute)
-	defer tick.Stop()
-	for {
+	for range loop.Every(ctx, time.Minute) {
 		if err := l.sweep(l.cfg.State); err != nil {
 			l.cfg.Logger.Warn("failed to remove old logs", "error", err)
 		}
 		l.masks.Clear() // masks are rebuilt on demand
-		select {
-		case <-tick.C:
-		case <-ctx.Done():
-			return
-		}
 	}
 }
 

@@ -16,6 +16,7 @@ import (
 	"kontiki/errs"
 	"kontiki/fsm"
 	"kontiki/internal/base/fault"
+	"kontiki/internal/base/loop"
 	"kontiki/internal/peer"
 	"kontiki/pki"
 )
@@ -91,8 +92,6 @@ func (a *Announcer) addressCommitted() bool {
 // cancelled, and an error if another process runs as the same node or if the node was removed. A removed node may never
 // receive the entry that removes it, and would otherwise see only that there is no leader.
 func (a *Announcer) Run(ctx context.Context) error {
-	tick := time.NewTicker(time.Second)
-	defer tick.Stop()
 	logged := ""
 	warn := func(err error) { // do not log the same error twice in a row
 		if err != nil && err.Error() != logged && ctx.Err() == nil {
@@ -100,12 +99,7 @@ func (a *Announcer) Run(ctx context.Context) error {
 			a.Logger.Warn("cannot announce the address of this node to its peers", "addr", a.Port.Addr(), "error", err)
 		}
 	}
-	for {
-		select {
-		case <-tick.C:
-		case <-ctx.Done():
-			return nil
-		}
+	for range loop.AfterEvery(ctx, time.Second) {
 		leader, _, _ := a.Raft.Leader()
 		if leader != "" && a.addressCommitted() {
 			warn(a.saveAll())
@@ -125,6 +119,7 @@ func (a *Announcer) Run(ctx context.Context) error {
 		}
 		warn(err)
 	}
+	return nil
 }
 
 // announcement is a node's announcement of its address.

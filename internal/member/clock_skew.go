@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"kontiki/fsm"
+	"kontiki/internal/base/loop"
 	"kontiki/internal/peer"
 )
 
@@ -62,9 +63,7 @@ func (c *Clocks) Offsets() map[string]fsm.Millis {
 // Poll sends a request to each other node periodically, until ctx is cancelled. peers must pass its responses to
 // Record.
 func (c *Clocks) Poll(ctx context.Context, self string, state func() *fsm.State, peers peer.Members) {
-	tick := time.NewTicker(clockInterval)
-	defer tick.Stop()
-	for {
+	for range loop.Every(ctx, clockInterval) {
 		var wg sync.WaitGroup
 		for node := range state().Nodes() {
 			if node.ID != self {
@@ -74,10 +73,5 @@ func (c *Clocks) Poll(ctx context.Context, self string, state func() *fsm.State,
 			}
 		}
 		wg.Wait()
-		select {
-		case <-tick.C:
-		case <-ctx.Done():
-			return
-		}
 	}
 }

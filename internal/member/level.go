@@ -8,6 +8,7 @@ import (
 	"kontiki/cluster"
 	"kontiki/errs"
 	"kontiki/fsm"
+	"kontiki/internal/base/loop"
 )
 
 // levelStatusTimeout is how long the leader waits for a node's status before it raises the level.
@@ -50,16 +51,12 @@ func upgradeProgress(level fsm.Level, peers []api.Peer, statuses []*cluster.Stat
 // RaiseLevel runs on the leader. It raises the cluster's level once all nodes support a higher level and have been
 // ready for long enough.
 func (g *Group) RaiseLevel(ctx context.Context, term uint64) {
-	tick := time.NewTicker(max(g.Steady/60, 10*time.Millisecond))
-	defer tick.Stop()
-	for g.Replica.Level() < fsm.LevelNewest { // stop at LevelNewest, the highest level that this binary supports
+	for range loop.Every(ctx, max(g.Steady/60, 10*time.Millisecond)) {
+		if g.Replica.Level() >= fsm.LevelNewest { // the highest level that this binary supports
+			return
+		}
 		if err := g.raiseOnce(ctx, term); err != nil && ctx.Err() == nil {
 			g.Logger.Warn("failed to raise the cluster's feature level", "term", term, "error", err)
-		}
-		select {
-		case <-tick.C:
-		case <-ctx.Done():
-			return
 		}
 	}
 }

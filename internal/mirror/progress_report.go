@@ -9,6 +9,7 @@ import (
 	"kontiki/api"
 	"kontiki/errs"
 	"kontiki/fsm"
+	"kontiki/internal/base/loop"
 )
 
 // The mirror's progress is checked every progressInterval and committed to the Raft log every reportInterval. It is
@@ -43,10 +44,8 @@ func (r *Reporter) Lead(ctx context.Context, term uint64) {
 }
 
 func (r *Reporter) report(ctx context.Context, term uint64) {
-	tick := time.NewTicker(progressInterval)
-	defer tick.Stop()
 	lastReport := time.Time{}
-	for ctx.Err() == nil {
+	for range loop.Every(ctx, progressInterval) {
 		status := r.observe()
 		known := r.State().Mirror()
 		b, due := nextReport(known, status)
@@ -55,10 +54,6 @@ func (r *Reporter) report(ctx context.Context, term uint64) {
 			cmd := fsm.NewCommand(b, fsm.NodeActor(r.Node))
 			cmd.Term = term
 			r.commit(ctx, cmd)
-		}
-		select {
-		case <-tick.C:
-		case <-ctx.Done():
 		}
 	}
 }

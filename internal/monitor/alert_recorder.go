@@ -9,6 +9,7 @@ import (
 	"kontiki/errs"
 	"kontiki/fsm"
 	"kontiki/internal/base/feature"
+	"kontiki/internal/base/loop"
 )
 
 const (
@@ -31,15 +32,8 @@ type Recorder struct {
 // Lead commits new and resolved alerts while this node is the leader in term. Below Level6 the state has no
 // alerts.
 func (r *Recorder) Lead(ctx context.Context, term uint64) {
-	tick := time.NewTicker(AlertInterval)
-	defer tick.Stop()
 	var watch Watch
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-tick.C:
-		}
+	for range loop.AfterEvery(ctx, AlertInterval) {
 		if !r.State().Has(feature.Alerts) {
 			continue
 		}

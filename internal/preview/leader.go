@@ -14,7 +14,7 @@ import (
 
 	"kontiki/errs"
 	"kontiki/fsm"
-	"kontiki/internal/base/backoff"
+	"kontiki/internal/base/loop"
 	"kontiki/internal/secret/credential"
 )
 
@@ -41,8 +41,8 @@ func (m *Manager) Lead(ctx context.Context, term uint64) {
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	var reporting sync.Map // the projects that have a reporter; each has its own, so that a slow git server delays no other
-	for {
-		changed, s := m.Changed(), m.State()
+	for range (loop.Pace{Interval: maxDelay, MinDelay: minDelay, Changed: m.Changed}).Passes(ctx) {
+		s := m.State()
 		for p := range s.Projects("") {
 			for _, cmd := range due(p, fsm.Now(), m.Node) {
 				if err := m.propose(ctx, term, cmd); err != nil && ctx.Err() == nil {
@@ -58,14 +58,6 @@ func (m *Manager) Lead(ctx context.Context, term uint64) {
 					m.report(ctx, term, p.Name)
 				})
 			}
-		}
-		if backoff.For(ctx, minDelay) != nil {
-			return
-		}
-		select {
-		case <-changed:
-		case <-time.After(maxDelay):
-		case <-ctx.Done():
 		}
 	}
 }

@@ -13,6 +13,7 @@ import (
 	"kontiki/errs"
 	"kontiki/fsm"
 	"kontiki/internal/base/fault"
+	"kontiki/internal/base/loop"
 )
 
 const (
@@ -152,16 +153,9 @@ func (s *Sealer) newKey(ctx context.Context, actor string) (string, error) {
 // also re-encrypts values that still use an old key, which happens if a rotation is interrupted or a value is committed
 // during a rotation.
 func (s *Sealer) Lead(ctx context.Context, term uint64) {
-	tick := time.NewTicker(resealInterval)
-	defer tick.Stop()
-	for {
+	for range loop.Every(ctx, resealInterval) {
 		if err := s.leadOnce(ctx, term); err != nil && ctx.Err() == nil {
 			s.cfg.Logger.Warn("some secrets are not encrypted with the current key", "term", term, "error", err)
-		}
-		select {
-		case <-tick.C:
-		case <-ctx.Done():
-			return
 		}
 	}
 }

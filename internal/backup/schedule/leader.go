@@ -6,8 +6,8 @@ import (
 
 	"kontiki/errs"
 	"kontiki/fsm"
-	"kontiki/internal/base/backoff"
 	"kontiki/internal/base/fault"
+	"kontiki/internal/base/loop"
 )
 
 const (
@@ -19,21 +19,10 @@ const (
 // Lead schedules the creation and removal of backups while this node is the leader in term.
 func (s *Schedule) Lead(ctx context.Context, term uint64) {
 	var watch watch
-	for ctx.Err() == nil {
-		changed := s.cfg.Changed()
+	for range (loop.Pace{Interval: planInterval, MinDelay: minPlanInterval, Changed: s.cfg.Changed}).Passes(ctx) {
 		if err := s.leadOnce(ctx, term, &watch); err != nil && ctx.Err() == nil {
 			s.cfg.Logger.Warn("failed to schedule a backup", "term", term, "error", err)
 		}
-		if backoff.For(ctx, minPlanInterval) != nil {
-			return
-		}
-		tick := time.NewTimer(planInterval)
-		select {
-		case <-changed:
-		case <-tick.C:
-		case <-ctx.Done():
-		}
-		tick.Stop()
 	}
 }
 

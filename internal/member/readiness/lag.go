@@ -4,6 +4,8 @@ import (
 	"context"
 	"sync/atomic"
 	"time"
+
+	"kontiki/internal/base/loop"
 )
 
 const (
@@ -36,10 +38,8 @@ type target struct {
 // TrackLag measures replication lag until ctx is cancelled. An unreachable leader alone does not mark this node as
 // lagging.
 func (t *Tracker) TrackLag(ctx context.Context) {
-	tick := time.NewTicker(pollInterval)
-	defer tick.Stop()
 	upToDate, next := time.Now(), (*target)(nil)
-	for {
+	for range loop.Every(ctx, pollInterval) {
 		sent := time.Now()
 		index, err := t.leaderCommitIndex(ctx)
 		switch {
@@ -59,11 +59,6 @@ func (t *Tracker) TrackLag(ctx context.Context) {
 		case t.Raft.Stats().DiskStalled: // a leader whose disk hangs may already have been replaced
 			since := upToDate
 			t.lag.behind.Store(&since)
-		}
-		select {
-		case <-tick.C:
-		case <-ctx.Done():
-			return
 		}
 	}
 }

@@ -4,6 +4,8 @@ import (
 	"context"
 	"sync/atomic"
 	"time"
+
+	"kontiki/internal/base/loop"
 )
 
 // Uptime measures how long a node has continuously been able to serve, sampled once a second. Losing the leader does
@@ -13,15 +15,8 @@ type Uptime struct{ since atomic.Pointer[time.Time] }
 
 // Track samples the function serves, normally Tracker.Serves, until ctx is cancelled.
 func (u *Uptime) Track(ctx context.Context, serves func() error) {
-	tick := time.NewTicker(time.Second)
-	defer tick.Stop()
-	for {
+	for range loop.Every(ctx, time.Second) {
 		u.Sample(serves() == nil)
-		select {
-		case <-tick.C:
-		case <-ctx.Done():
-			return
-		}
 	}
 }
 

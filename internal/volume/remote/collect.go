@@ -88,8 +88,8 @@ func (p *pass) removeUnused(ctx context.Context, own *inventory, snapshots []*fs
 func (u *Uploader) expireLoop(ctx context.Context) {
 	var done string
 	var at time.Time
-	for ctx.Err() == nil {
-		changed, s := u.Replica.Changed(), u.Replica.State()
+	for range u.passes(ctx) {
+		s := u.Replica.State()
 		now := layout.OwnGeneration(s)
 		for p := range s.Projects("") {
 			if p.SnapshotKey != nil {
@@ -104,7 +104,6 @@ func (u *Uploader) expireLoop(ctx context.Context) {
 				_ = backoff.For(ctx, maxRetry) // the loop checks ctx
 			}
 		}
-		await(ctx, changed)
 	}
 }
 

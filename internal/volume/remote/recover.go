@@ -14,8 +14,8 @@ import (
 // others meanwhile.
 func (u *Uploader) recoverLoop(ctx context.Context) {
 	tried := map[string]time.Time{}
-	for ctx.Err() == nil {
-		changed, s := u.Replica.Changed(), u.Replica.State()
+	for range u.passes(ctx) {
+		s := u.Replica.State()
 		for p := range s.Projects("") {
 			if b := nextRecovery(s, p, tried, time.Now()); b != nil {
 				if err := u.commit(ctx, b); err != nil && ctx.Err() == nil {
@@ -23,7 +23,6 @@ func (u *Uploader) recoverLoop(ctx context.Context) {
 				}
 			}
 		}
-		await(ctx, changed)
 	}
 }
 

@@ -5,6 +5,7 @@ import (
 	"crypto/sha256"
 	"fmt"
 	"io"
+	"iter"
 	"log/slog"
 	"strings"
 	"sync"
@@ -13,6 +14,7 @@ import (
 	"kontiki/errs"
 	"kontiki/fsm"
 	"kontiki/internal/base/backoff"
+	"kontiki/internal/base/loop"
 	"kontiki/internal/blob"
 	"kontiki/internal/volume/remote/layout"
 )
@@ -66,8 +68,8 @@ func (u *Uploader) Lead(ctx context.Context) {
 	wg.Go(func() { u.expireLoop(ctx) })
 	wg.Go(func() { u.recoverLoop(ctx) })
 	slots, projects := make(chan struct{}, maxProjects), map[string]*progress{}
-	for ctx.Err() == nil {
-		changed, s := u.Replica.Changed(), u.Replica.State()
+	for range u.passes(ctx) {
+		s := u.Replica.State()
 		known := projects
 		projects = map[string]*progress{}
 		for p := range s.Projects("") {
@@ -92,7 +94,6 @@ func (u *Uploader) Lead(ctx context.Context) {
 				u.update(ctx, p.Name, w)
 			})
 		}
-		await(ctx, changed)
 	}
 }
 
@@ -130,14 +131,8 @@ func (u *Uploader) checkGeneration(ctx context.Context, force bool) (string, err
 	return layout.OwnGeneration(u.Replica.State()), nil
 }
 
-// await waits until the state has changed, or for idleInterval.
-func await(ctx context.Context, changed <-chan struct{}) {
-	_ = backoff.For(ctx, pollInterval) // the caller checks ctx
-	select {
-	case <-changed:
-	case <-time.After(idleInterval):
-	case <-ctx.Done():
-	}
+func (u *Uploader) passes(ctx context.Context) iter.Seq[*loop.Pace] {
+	return loop.Pace{Interval: idleInterval, MinDelay: pollInterval, Changed: u.Replica.Changed}.Passes(ctx)
 }
 
 // fingerprint summarizes the parts of the state that determine what S3 should have for a project.
