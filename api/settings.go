@@ -276,3 +276,10 @@ func (x Setting) normalize(text string) string {
 	}
 	return text
 }
+
+// SettingsChange is the body of a settings update. Omitted fields are unchanged, and a null duration is unset.
+type SettingsChange struct {
+	fsm.Settings
+	Deadlines   map[fsm.Phase]*fsm.Millis `json:"deadlines"`
+	StuckPhases map[fsm.Phase]*fsm.Millis `json:"stuck_phases"`
+}

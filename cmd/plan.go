@@ -9,6 +9,7 @@ import (
 	"kontiki/client"
 	"kontiki/errs"
 	"kontiki/fsm"
+	"kontiki/internal/deploy"
 	"kontiki/internal/plantext"
 	"kontiki/internal/source"
 	"kontiki/internal/upload"
@@ -36,9 +37,9 @@ func fetchPlan(ctx context.Context, c *client.Client, project string, in api.Dep
 		return plan, err
 	}
 	before, after := fsm.Spec{Domains: plan.Domains}, in.Spec.Over(fsm.Spec{Domains: plan.Domains})
-	plan.Changes = append(plantext.Diff(before, fsm.Spec{Domains: after.Domains}), plantext.LeftData(plan.LeavesData)...)
+	plan.Changes = append(deploy.Diff(before, fsm.Spec{Domains: after.Domains}), deploy.LeftData(plan.LeavesData)...)
 	if plan.Restricted && !after.Edge.Access.Restricted() {
-		plan.Changes = append(plan.Changes, plantext.Public)
+		plan.Changes = append(plan.Changes, deploy.Public)
 	}
 	if plan.Replaces != nil {
 		plan.Changes = append(plan.Changes, api.PlanChange{Action: api.PlanUpdate, Kind: api.ChangeSetting, Warning: true,
@@ -55,9 +56,9 @@ func renderPlan(plan api.Plan, content upload.Content) string {
 // renderRollback is like renderPlan, for a redeployment of an earlier deployment.
 func renderRollback(plan api.RollbackPlan) string {
 	if !plan.Compared { // the node runs an earlier version
-		plan.Changes = plantext.LeftData(plan.LeavesData)
+		plan.Changes = deploy.LeftData(plan.LeavesData)
 		if plan.Restricted && !plan.Target.Spec.Edge.Access.Restricted() {
-			plan.Changes = append(plan.Changes, plantext.Public)
+			plan.Changes = append(plan.Changes, deploy.Public)
 		}
 	}
 	return planLines(plan.Project, plantext.Rollback(plan, age(plan.Target.CreatedAt)))

@@ -39,8 +39,8 @@ func in(role fsm.UserRole, projects ...string) fsm.Grant {
 func TestEveryRouteByEveryRole(t *testing.T) {
 	g := current(t, 1, nil)
 	admin := g.client(t, adminSecret, 0)
-	d := deploy(t, admin, "shop", "one")
-	deploy(t, admin, "other", "two")
+	d := deploySite(t, admin, "shop", "one")
+	deploySite(t, admin, "other", "two")
 	var callers []struct {
 		secret string
 		grant  fsm.Grant
@@ -56,16 +56,8 @@ func TestEveryRouteByEveryRole(t *testing.T) {
 	}
 	// The cluster rejects writes, so authorized requests have no effect.
 	g.down.Store(errs.New(errs.NoLeader, "no leader, for the test"))
-	there := map[string]bool{}
-	known, _ := httpapi.Routes()
-	for _, at := range known {
-		there[at] = true
-	}
 	asked := 0
 	for _, at := range slices.Sorted(maps.Keys(api.Rules)) {
-		if !there[at] {
-			continue // reported by TestEveryRouteHasItsRule
-		}
 		rule := api.Rules[at]
 		method, path, _ := strings.Cut(at, " ")
 		id := "n2"
@@ -104,7 +96,7 @@ func TestEveryRouteByEveryRole(t *testing.T) {
 func TestEveryRouteByLimitedTokens(t *testing.T) {
 	testtier.Slow(t)
 	g := current(t, 1, nil)
-	d := deploy(t, g.client(t, adminSecret, 0), "shop", "one")
+	d := deploySite(t, g.client(t, adminSecret, 0), "shop", "one")
 	tokens := map[string]fsm.Token{"expired": {ExpiresAt: fsm.Now() - 1000}, "revoked": {}}
 	for action := range api.Actions {
 		tokens[action] = fsm.Token{Actions: []string{action}}
@@ -158,7 +150,7 @@ func TestNothingOfOtherProjectsIsShown(t *testing.T) {
 	m, l := &memory{has: map[string]fsm.Deployment{}}, twoNodesReport()
 	g := current(t, 1, func(d *httpapi.Deps) { d.Mirror, d.Monitor = m, l })
 	admin := g.client(t, adminSecret, 0)
-	mine, theirs := deploy(t, admin, "shop", "one"), deploy(t, admin, "hidden", "two")
+	mine, theirs := deploySite(t, admin, "shop", "one"), deploySite(t, admin, "hidden", "two")
 	g.bring(t, theirs.ID)
 	g.bring(t, mine.ID)
 	for _, name := range []string{"shop", "hidden"} {
@@ -200,7 +192,7 @@ func TestFilteredListsAreComplete(t *testing.T) {
 	var want []string
 	for i := range 9 {
 		name := "p" + string(rune('0'+i))
-		d := deploy(t, admin, name, "one")
+		d := deploySite(t, admin, name, "one")
 		if i%3 == 0 {
 			want = append(want, d.ID)
 		}
@@ -224,7 +216,7 @@ func TestPastDeploymentsAreFilteredByRole(t *testing.T) {
 	m := &memory{has: map[string]fsm.Deployment{}}
 	g := current(t, 1, func(d *httpapi.Deps) { d.Mirror = m })
 	admin := g.client(t, adminSecret, 0)
-	deploy(t, admin, "shop", "one")
+	deploySite(t, admin, "shop", "one")
 	past := fsm.Deployment{ID: fsm.NewID(), Project: "shop", Number: 7}
 	m.has[past.ID] = past
 	if d, err := g.client(t, g.limited(t, "mine", in(fsm.Viewer, "shop")), 0).Deployment(t.Context(), past.ID); err != nil || d.Number != 7 {
@@ -239,8 +231,8 @@ func TestEventStreamIsFilteredByRole(t *testing.T) {
 	g := current(t, 1, nil)
 	admin := g.client(t, adminSecret, 0)
 	res := g.ask(t, http.MethodGet, "/api/events", "", "Authorization", "Bearer "+g.limited(t, "mine", in(fsm.Viewer, "shop")))
-	deploy(t, admin, "hidden", "one")
-	d := deploy(t, admin, "shop", "two")
+	deploySite(t, admin, "hidden", "one")
+	d := deploySite(t, admin, "shop", "two")
 	var got strings.Builder
 	b := make([]byte, 4096)
 	for !strings.Contains(got.String(), d.ID) {

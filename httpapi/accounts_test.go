@@ -308,7 +308,7 @@ func TestRemovedUserLosesAccessImmediately(t *testing.T) {
 	}
 	_, err = session.Me(t.Context())
 	refusedWith(t, "the session of a removed person", err, errs.Unauthorized)
-	secret := deploy(t, admin, "secret-project", "x").ID // wakes the stream, which must end without sending this event
+	secret := deploySite(t, admin, "secret-project", "x").ID // wakes the stream, which must end without sending this event
 	for lines.Scan() {
 		if strings.Contains(lines.Text(), secret) {
 			t.Errorf("an open stream tells a removed person %s", lines.Text())

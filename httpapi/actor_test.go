@@ -41,7 +41,7 @@ func TestATokenIsNeverRecordedAsAUser(t *testing.T) {
 			tokens["token:"+name] = x.token(x.shop, name)
 		}
 		for want, c := range tokens {
-			d := deploy(t, c, "shop", want)
+			d := deploySite(t, c, "shop", want)
 			if _, err := c.ChangeEnv(t.Context(), "shop", api.EnvChange{Set: map[string]string{"A": want}}); err != nil {
 				t.Fatal(err)
 			}

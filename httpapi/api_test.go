@@ -56,7 +56,7 @@ func TestEveryRouteThroughAFollower(t *testing.T) {
 	if len(list.Items) != 1 || list.NextCursor != "" {
 		t.Errorf("projects %+v", list)
 	}
-	d := deploy(t, c, "hello", "one")
+	d := deploySite(t, c, "hello", "one")
 	if d.Number != 1 || d.Source.Format != "tar.gz" || d.Source.Label != "one" || d.Status != fsm.StatusQueued || d.Actor != "admin" {
 		t.Errorf("deployment %+v", d)
 	}
@@ -66,7 +66,7 @@ func TestEveryRouteThroughAFollower(t *testing.T) {
 	if got.Status != fsm.StatusActive || len(got.Steps) == 0 || len(got.Events) == 0 {
 		t.Errorf("deployment %+v", got)
 	}
-	second := deploy(t, c, "hello", "two")
+	second := deploySite(t, c, "hello", "two")
 	plan, err := c.Plan(ctx, "hello", client.PlanRequest{How: client.How{Replicas: 1}})
 	no(err)
 	if plan.CreateProject || plan.Number != 3 || plan.Replaces == nil || plan.Replaces.ID != d.ID || len(plan.Cancels) != 1 || len(plan.Nodes) != 1 || plan.Host != "hello.kontiki.localhost" {
@@ -247,7 +247,7 @@ func TestListsWalk(t *testing.T) {
 	g.must(t, fsm.SettingsPut{From: 1, Settings: func() fsm.Settings { s := fsm.DefaultSettings(); s.Queue = "all"; return s }()})
 	var made []string
 	for i := range 7 {
-		d := deploy(t, c, fmt.Sprintf("p%d", i%2), fmt.Sprint(i))
+		d := deploySite(t, c, fmt.Sprintf("p%d", i%2), fmt.Sprint(i))
 		made = append([]string{d.ID}, made...)
 		if i%3 == 0 {
 			if _, err := c.Cancel(ctx, d.ID); err != nil {

@@ -56,7 +56,7 @@ func TestTheAuditByFilter(t *testing.T) {
 		g.ask(t, http.MethodPost, "/api/projects", body, "X-Forwarded-For", "203.0.113.7", api.HeaderRequestID, "r-1")
 	}
 	c := g.client(t, adminSecret, 0)
-	deploy(t, c, "shop", "one")
+	deploySite(t, c, "shop", "one")
 	list := func(f client.AuditFilter) (out []string) {
 		t.Helper()
 		for a, err := range client.All(func(l client.List) (api.Page[fsm.Audit], error) {
@@ -118,17 +118,6 @@ func TestTheAuditForOtherPrograms(t *testing.T) {
 		t.Errorf("%d lines: %s", n, lines.String())
 	}
 	wantCode(t, c.ExportAudit(t.Context(), client.AuditFilter{}, "xls", &lines), errs.Invalid)
-}
-
-// Some spreadsheets start a new cell at a semicolon, tab or newline, even within quotes. Text without a formula is
-// unchanged.
-func TestNoCellIsCalculated(t *testing.T) {
-	for text, want := range map[string]string{"=1": "'=1", " +1": " '+1", "\t@x": "\t'@x", "a;=1;;-2": "a;'=1;;'-2", "a\r\n=1": "a\r\n'=1", "\uff1d1": "'\uff1d1",
-		"": "", "a=1, b-2 @c": "a=1, b-2 @c", "10.0.0.1:7400": "10.0.0.1:7400", "two\nlines; and more": "two\nlines; and more"} {
-		if got := httpapi.Cell(text); got != want {
-			t.Errorf("%q is the cell %q, want %q", text, got, want)
-		}
-	}
 }
 
 // only is a node with nothing but state. Requests to it either concern the state or are refused.

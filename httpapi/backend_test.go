@@ -21,6 +21,7 @@ import (
 	"kontiki/fsm"
 	"kontiki/fsm/fsmtest"
 	"kontiki/httpapi"
+	"kontiki/httpapi/internal/deployments"
 	"kontiki/internal/logs"
 )
 
@@ -153,7 +154,7 @@ func (r *replica) CheckHead(head []byte, _ string) error {
 	if len(head) == 0 {
 		return errs.New(errs.InvalidArchive, "the upload is empty")
 	}
-	if len(head) > httpapi.HeadSize || !bytes.HasPrefix(head, []byte{0x1f, 0x8b}) {
+	if len(head) > deployments.HeadSize || !bytes.HasPrefix(head, []byte{0x1f, 0x8b}) {
 		return errs.New(errs.InvalidArchive, "the upload is not an archive of a known format")
 	}
 	return nil
@@ -257,8 +258,8 @@ func (b *syncBuffer) String() string {
 // archive returns content that these tests accept as an archive.
 func archive(text string) []byte { return append([]byte{0x1f, 0x8b}, text...) }
 
-// deploy queues a deployment through the real client.
-func deploy(t testing.TB, c *client.Client, project, text string) fsm.Deployment {
+// deploySite queues a deployment through the real client.
+func deploySite(t testing.TB, c *client.Client, project, text string) fsm.Deployment {
 	t.Helper()
 	d, err := c.Deploy(t.Context(), client.DeployRequest{Project: project, Archive: bytes.NewReader(archive(text)),
 		ContentType: "application/gzip", How: client.How{Create: true, Label: text}})

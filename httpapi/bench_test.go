@@ -21,7 +21,7 @@ import (
 func BenchmarkRead(b *testing.B) {
 	g := newGroup(b, 1, nil)
 	c := g.client(b, adminSecret, 0)
-	d := deploy(b, c, "hello", "x")
+	d := deploySite(b, c, "hello", "x")
 	g.bring(b, d.ID)
 	path := "/api/deployments/" + d.ID
 	body := []byte(read(b, g.ask(b, "GET", path, "")))

@@ -20,7 +20,7 @@ import (
 	"kontiki/client"
 	"kontiki/errs"
 	"kontiki/fsm"
-	"kontiki/httpapi"
+	"kontiki/internal/certs/certfile"
 )
 
 // issued is a certificate with its key.
@@ -133,7 +133,7 @@ func TestCertificatesAreCheckedAsBrowsersWill(t *testing.T) {
 		{"without a certificate", "shop.example.org", leaf.keyText(t), leaf.keyText(t), known, "chain", "no certificate"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			made, err := httpapi.CheckCertificate(tt.host, api.CertificateSet{Chain: tt.chain, Key: tt.key}, tt.roots, time.Now())
+			made, err := certfile.Check(tt.host, api.CertificateSet{Chain: tt.chain, Key: tt.key}, tt.roots, time.Now())
 			if tt.field == "" {
 				if err != nil {
 					t.Fatalf("%v", err)
@@ -148,7 +148,7 @@ func TestCertificatesAreCheckedAsBrowsersWill(t *testing.T) {
 			}
 		})
 	}
-	made, err := httpapi.CheckCertificate("shop.example.org", api.CertificateSet{Chain: chainOf(leaf, between), Key: leaf.keyText(t)}, known, time.Now())
+	made, err := certfile.Check("shop.example.org", api.CertificateSet{Chain: chainOf(leaf, between), Key: leaf.keyText(t)}, known, time.Now())
 	if err != nil || !cmp.Equal(made.Hosts, []string{"shop.example.org", "*.example.org"}) || made.Issuer != "Test R1" {
 		t.Errorf("%v by %s, %v", made.Hosts, made.Issuer, err)
 	}
@@ -192,7 +192,7 @@ func TestCertificateChainIsBuiltFromAnyOrder(t *testing.T) {
 	} {
 		roots := x509.NewCertPool()
 		roots.AddCert(tt.trusted.Certificate)
-		got, err := httpapi.CheckCertificate("shop.example.org", api.CertificateSet{Chain: chainOf(tt.uploaded...) + leaf.keyText(t)}, roots, time.Now())
+		got, err := certfile.Check("shop.example.org", api.CertificateSet{Chain: chainOf(tt.uploaded...) + leaf.keyText(t)}, roots, time.Now())
 		message := got.Warning
 		if err != nil {
 			message = err.Error()

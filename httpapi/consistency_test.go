@@ -184,7 +184,7 @@ func TestPanicReturnsAnErrorResponse(t *testing.T) {
 		d.Logger = slog.New(slog.NewTextHandler(logs, nil))
 	})
 	c := g.client(t, adminSecret, 0)
-	d := deploy(t, c, "hello", "x")
+	d := deploySite(t, c, "hello", "x")
 	res := g.ask(t, "GET", "/api/deployments/"+d.ID+"/logs", "", "X-Request-Id", "my.request_1")
 	if e := refusal(t, res); e.Code != errs.Internal || e.RequestID != "my.request_1" || strings.Contains(e.Message, "secret thing") {
 		t.Errorf("%+v", e)

@@ -209,13 +209,9 @@ func (c *copied) Write(b []byte) (int, error) {
 	return c.ResponseWriter.Write(b)
 }
 
-// Every route documents its request and response with existing schemas, and no schema is declared for a nonexistent
-// route.
+// Every route documents its request and response with existing schemas.
 func TestTheDocumentHasTheShapeOfEveryBody(t *testing.T) {
 	c := document()
-	if known, unknown := httpapi.Shaped(); len(known) == 0 || len(unknown) > 0 {
-		t.Errorf("%d routes have a shape, and so have %v, which are none", len(known), unknown)
-	}
 	without := []string{"get /metrics", "post /api/backup", "post /api/projects/{project}/snapshots/{number}/export", "post /api/projects/{project}/trash/{entry}/export", "get /api/openapi.json", "get /api/events", "get /api/deployments/{id}/events",
 		"get /api/projects/{project}/exec", "get /api/projects/{project}/run", "get /api/projects/{project}/port-forward",
 		"get /api/projects/{project}/upload", "get /api/projects/{project}/download", "delete /api/projects/{project}",

@@ -6,6 +6,10 @@ import (
 
 	"kontiki/api"
 	"kontiki/fsm"
+	"kontiki/httpapi/internal/cluster"
+	"kontiki/httpapi/internal/deployments"
+	"kontiki/httpapi/internal/rest"
+	"kontiki/httpapi/internal/volumes"
 	"kontiki/internal/monitor"
 	"kontiki/inventory"
 )
@@ -13,7 +17,7 @@ import (
 // Operations holds the dependencies for cluster administration. A request that needs a nil field fails with
 // errs.Unavailable.
 type Operations struct {
-	Monitor Monitor
+	Monitor rest.Monitor
 	// SetLogLevel sets the log level of any node and returns the level now in effect. It fails with errs.Unavailable if
 	// the node is unreachable.
 	SetLogLevel func(ctx context.Context, node string, level api.LogLevel) (api.LogLevel, error)
@@ -37,13 +41,13 @@ type Operations struct {
 	// Backup prepares a backup and returns the function that writes it. It is nil if the node cannot create backups.
 	Backup func(ctx context.Context, in api.Backup) (write func(io.Writer) error, lacks string, err error)
 	// Imports restores projects from backups and imports snapshots from S3.
-	Imports Imports
+	Imports volumes.Imports
 	// VolumeData restores missing volumes. It is nil if the node cannot restore volumes.
-	VolumeData VolumeData
+	VolumeData volumes.VolumeData
 	// VolumeArchives imports and exports volumes. It is nil if the node has no snapshot store.
-	VolumeArchives VolumeArchives
+	VolumeArchives volumes.VolumeArchives
 	// VolumeReader measures volumes and exports trash entries. It may be nil.
-	VolumeReader VolumeReader
+	VolumeReader volumes.VolumeReader
 	// CheckRecipients rejects keys that a backup cannot be encrypted to. If nil, all keys are accepted.
 	CheckRecipients func(keys []string) error
 	// Authority describes the cluster CA. ReplaceAuthority replaces the CA with a new one immediately, on behalf of
@@ -60,33 +64,8 @@ type Operations struct {
 	Raft func() monitor.RaftStats
 }
 
-// Monitor queries the leader from any node. Every method can fail with errs.NoLeader, or with errs.Unavailable if the
-// leader is unreachable.
-type Monitor interface {
-	Status(ctx context.Context) (api.LeaderStatus, error)
-	// Trigger runs a full reconciliation pass over all nodes. If dry is true, it only reports the commands that it
-	// would propose.
-	Trigger(ctx context.Context, dry bool) (api.Pass, error)
-	// Stuck returns the deployments that are stuck, by the leader's clock.
-	Stuck(ctx context.Context) ([]api.StuckDeployment, error)
-}
-
 // Mirror accesses the PostgreSQL mirror, which the leader writes. Monitor.Status reports its status.
 type Mirror interface {
-	// Verify compares the mirror with the state and repairs any differences. It fails with errs.NoLeader or a database
-	// error.
-	Verify(ctx context.Context) (api.MirrorVerification, error)
-	// Rebuild rewrites the mirror from the state. It fails with errs.NoLeader or a database error.
-	Rebuild(ctx context.Context) (api.MirrorRebuilt, error)
-	// Past returns at most q.Limit deployments from the mirror, newest first. It fails with errs.Unavailable if the
-	// mirror is unreachable.
-	Past(ctx context.Context, q PastQuery) ([]fsm.Deployment, error)
-}
-
-// PastQuery selects deployments in the mirror.
-type PastQuery struct {
-	ID      string // selects one deployment, with its timeline
-	Project string // "" selects all projects
-	Before  string // only IDs lower than this; "" for all
-	Limit   int
+	cluster.Mirror
+	deployments.History
 }

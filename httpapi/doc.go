@@ -1,5 +1,5 @@
-// Package httpapi implements a node's HTTP API: routes, authorisation, validation, errors, pagination and event
-// streams.
+// Package httpapi implements a node's HTTP API: it registers api.Routes, authenticates and authorizes requests,
+// and passes them to the handlers in its internal packages, one package per subject.
 //
 // Handlers behave the same on the leader and on followers. Reads use the node's local copy of the state. Writes go
 // through Replica.Propose, which locates the leader, and return once this node has applied them. HTTP requests are

@@ -41,7 +41,7 @@ func timeline(d *fsm.Deployment) []string {
 func TestFollow(t *testing.T) {
 	g := newGroup(t, 2, nil)
 	c := g.client(t, adminSecret, 1)
-	d := deploy(t, c, "hello", "x")
+	d := deploySite(t, c, "hello", "x")
 	g.start(t, d.ID)
 	next := 0
 	var s told
@@ -89,7 +89,7 @@ func TestFollow(t *testing.T) {
 func TestFollowResumesThroughAnotherNode(t *testing.T) {
 	g := newGroup(t, 2, nil)
 	c := g.client(t, adminSecret, 0, 1)
-	d := deploy(t, c, "hello", "x")
+	d := deploySite(t, c, "hello", "x")
 	g.start(t, d.ID)
 	next, ends := 0, 0
 	var s told
@@ -120,7 +120,7 @@ func TestFollowResumesThroughAnotherNode(t *testing.T) {
 func TestFollowAFailureAndADeletion(t *testing.T) {
 	g := newGroup(t, 1, nil)
 	c := g.client(t, adminSecret, 0)
-	d := deploy(t, c, "hello", "x")
+	d := deploySite(t, c, "hello", "x")
 	g.start(t, d.ID)
 	g.must(t, fsm.DeploymentFail{ID: d.ID, Phase: fsm.PhasePullingSource, Failure: fsm.Failure{Code: errs.BlobMissing, Message: "nobody has it"}})
 	var end api.Event
@@ -130,7 +130,7 @@ func TestFollowAFailureAndADeletion(t *testing.T) {
 	if end.Status != fsm.StatusFailed || end.Failure == nil || end.Failure.Message != "nobody has it" {
 		t.Errorf("end %+v", end)
 	}
-	d = deploy(t, c, "hello", "y")
+	d = deploySite(t, c, "hello", "y")
 	err := c.Follow(t.Context(), d.ID, 0, func(e api.Event) error {
 		if e.Type == api.EventProgress {
 			g.must(t, fsm.ProjectDelete{Name: "hello"})
@@ -146,7 +146,7 @@ func TestFollowAFailureAndADeletion(t *testing.T) {
 func TestFollowEndsWithTheCallersError(t *testing.T) {
 	g := newGroup(t, 1, nil)
 	c := g.client(t, adminSecret, 0)
-	d := deploy(t, c, "hello", "x")
+	d := deploySite(t, c, "hello", "x")
 	mine := errors.New("enough")
 	if err := c.Follow(t.Context(), d.ID, 0, func(api.Event) error { return mine }); !errors.Is(err, mine) {
 		t.Errorf("%v", err)
@@ -163,10 +163,10 @@ func TestFollowEndsWithTheCallersError(t *testing.T) {
 func TestEvents(t *testing.T) {
 	g := newGroup(t, 1, nil)
 	c := g.client(t, adminSecret, 0)
-	old := deploy(t, c, "hello", "old")
+	old := deploySite(t, c, "hello", "old")
 	since := c.Index()
-	a := deploy(t, c, "hello", "a")
-	b := deploy(t, c, "other", "b")
+	a := deploySite(t, c, "hello", "a")
+	b := deploySite(t, c, "other", "b")
 	g.bring(t, a.ID)
 	enough := errors.New("enough")
 	collect := func(project string, since uint64, stop func(api.Event) bool) *told {
@@ -258,7 +258,7 @@ func TestRevokedTokenReceivesNothing(t *testing.T) {
 	if err := c.RevokeToken(t.Context(), made.Token.ID); err != nil {
 		t.Fatal(err)
 	}
-	deploy(t, c, "hello", "x")
+	deploySite(t, c, "hello", "x")
 	if text := read(t, res); strings.Contains(text, "hello") {
 		t.Errorf("told %q", text)
 	}
@@ -268,7 +268,7 @@ func TestRevokedTokenReceivesNothing(t *testing.T) {
 func TestResumeInsideAnEntry(t *testing.T) {
 	g := newGroup(t, 1, nil)
 	c := g.client(t, adminSecret, 0)
-	d := deploy(t, c, "hello", "x")
+	d := deploySite(t, c, "hello", "x")
 	g.bring(t, d.ID)
 	text := read(t, g.ask(t, "GET", "/api/deployments/"+d.ID+"/events", ""))
 	messages := strings.Split(strings.TrimSpace(text), "\n\n")

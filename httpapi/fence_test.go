@@ -31,15 +31,14 @@ func TestAFencedNodeRefusesEveryChange(t *testing.T) {
 	f.fence.Store(&api.Fence{RecoveredOn: "n7", RecoveredAt: 1000})
 	g := newGroup(t, 1, func(d *httpapi.Deps) { d.Fencer = f })
 	g.must(t, fsm.ClusterLevel{Level: fsm.Level8})
-	routes, open := httpapi.Routes()
 	var accepted []string
-	for _, at := range slices.Concat(routes, open) {
-		method, path, _ := strings.Cut(at, " ")
+	for _, r := range api.Routes {
+		method, path := r.Method, r.Path
 		if method == http.MethodGet || path == "/api/fence/lift" {
 			continue
 		}
 		if res := g.ask(t, method, strings.ReplaceAll(path, ":", ""), "", "Authorization", "Bearer "+adminSecret); codeOf(t, res) != errs.Fenced {
-			accepted = append(accepted, at)
+			accepted = append(accepted, method+" "+path)
 		}
 	}
 	// A plan changes nothing, whichever method requests it.

@@ -34,7 +34,7 @@ func TestTheGuideNamesEveryMetric(t *testing.T) {
 	g.must(t, fsm.MirrorReport{}, fsm.ClusterLevel{Level: fsm.Level5}, fsm.CertificateSet{Name: "shop.example.org", Issued: fsm.Issued{
 		Chain: []byte("PEM"), Key: fsm.Sealed{Key: "key-1", Box: []byte("box")}, Hosts: []string{"shop.example.org"}, NotBefore: 1, NotAfter: fsm.Now()}})
 	g.scrape(t, 0)
-	g.bring(t, deploy(t, c, "hello", "one").ID)
+	g.bring(t, deploySite(t, c, "hello", "one").ID)
 	g.scrape(t, 0)
 	m.ProjectRequest("hello", 200, time.Millisecond)
 	families := g.scrape(t, 0)

@@ -122,7 +122,7 @@ func TestMetricsOfTheLeader(t *testing.T) {
 func TestProjectRequestMetrics(t *testing.T) {
 	m := monitor.NewNodeMetrics()
 	g := monitored(t, twoNodesReport(), func(d *httpapi.Deps) { d.Metrics = m })
-	deploy(t, g.client(t, adminSecret, 0), "hello", "one")
+	deploySite(t, g.client(t, adminSecret, 0), "hello", "one")
 	for _, status := range []int{200, 204, 503} {
 		m.ProjectRequest("hello", status, time.Millisecond)
 		m.ProjectRequest("deleted", status, time.Millisecond)
@@ -139,19 +139,19 @@ func TestMetricsCountWhatHappens(t *testing.T) {
 	testtier.Slow(t)
 	g := newGroup(t, 2, nil)
 	c := g.client(t, adminSecret, 0)
-	g.bring(t, deploy(t, c, "hello", "before").ID)
+	g.bring(t, deploySite(t, c, "hello", "before").ID)
 	for node := range 2 {
 		wantMetrics(t, g.scrape(t, node), map[string]float64{`kontiki_deployments_total{outcome="succeeded"}`: 0, `kontiki_deployments_total{outcome="failed"}`: 0,
 			`kontiki_deployments{phase="active",status="active"}`: 1, `kontiki_projects{health="healthy"}`: 1})
 	}
-	g.bring(t, deploy(t, c, "hello", "won").ID)
-	lost := deploy(t, c, "hello", "lost")
+	g.bring(t, deploySite(t, c, "hello", "won").ID)
+	lost := deploySite(t, c, "hello", "lost")
 	g.start(t, lost.ID)
 	g.must(t, fsm.DeploymentFail{ID: lost.ID, Phase: fsm.PhasePullingSource, Failure: fsm.Failure{Code: errs.BuildFailed, Message: "no"}})
-	if _, err := c.Cancel(t.Context(), deploy(t, c, "hello", "cancelled").ID); err != nil {
+	if _, err := c.Cancel(t.Context(), deploySite(t, c, "hello", "cancelled").ID); err != nil {
 		t.Fatal(err)
 	}
-	g.start(t, deploy(t, c, "hello", "running").ID)
+	g.start(t, deploySite(t, c, "hello", "running").ID)
 	g.must(t, fsm.RepairOrder{Repair: fsm.RepairFetchBlob, Node: "n1", Digest: "sha256:" + strings.Repeat("a", 64)})
 	repair := firstPending(g, "n1", fsm.RepairFetchBlob)
 	g.must(t, fsm.RepairReport{ID: repair.ID, Node: "n1", Attempt: 1, Failed: true})
@@ -177,7 +177,7 @@ func TestMetricsCountWhatHappens(t *testing.T) {
 // initial value.
 func TestMetricsOfUnhealthyProjects(t *testing.T) {
 	g := newGroup(t, 1, nil)
-	d := deploy(t, g.client(t, adminSecret, 0), "hello", "one")
+	d := deploySite(t, g.client(t, adminSecret, 0), "hello", "one")
 	g.start(t, d.ID)
 	for _, p := range working {
 		r := fsm.StepReport{StepKey: fsm.StepKey{Deployment: d.ID, Phase: p, Attempt: 1, Node: "n1"}}
@@ -217,7 +217,7 @@ func TestMetricsCountNothingUntilTheNodeHasCaughtUp(t *testing.T) {
 	g.replicas[1].notUp.Store(errs.New(errs.Unavailable, "it is catching up"))
 	g.replicas[1].hold(true)
 	g.scrape(t, 1)
-	g.bring(t, deploy(t, g.client(t, adminSecret, 0), "hello", "past").ID)
+	g.bring(t, deploySite(t, g.client(t, adminSecret, 0), "hello", "past").ID)
 	g.replicas[1].hold(false)
 	g.scrape(t, 1)
 	g.replicas[1].notUp.Store(nil)

@@ -104,15 +104,15 @@ func TestStats(t *testing.T) {
 	l.status.Stuck, l.status.Silent = 2, map[string]string{"n3": "it did not answer"}
 	g := monitored(t, l)
 	c := g.client(t, adminSecret, 1)
-	won := deploy(t, c, "hello", "one")
+	won := deploySite(t, c, "hello", "one")
 	g.bring(t, won.ID)
-	lost := deploy(t, c, "hello", "two")
+	lost := deploySite(t, c, "hello", "two")
 	g.start(t, lost.ID)
 	g.must(t, fsm.DeploymentFail{ID: lost.ID, Phase: fsm.PhasePullingSource, Failure: fsm.Failure{Code: errs.BuildFailed, Message: "no"}})
-	if _, err := c.Cancel(t.Context(), deploy(t, c, "hello", "three").ID); err != nil {
+	if _, err := c.Cancel(t.Context(), deploySite(t, c, "hello", "three").ID); err != nil {
 		t.Fatal(err)
 	}
-	deploy(t, c, "hello", "four")
+	deploySite(t, c, "hello", "four")
 	got, err := c.Stats(t.Context())
 	if err != nil {
 		t.Fatal(err)
@@ -142,7 +142,7 @@ func TestStatsWithoutTheLeader(t *testing.T) {
 	l := twoNodesReport()
 	l.err = errs.New(errs.NoLeader, "there is no leader")
 	g := monitored(t, l)
-	deploy(t, g.client(t, adminSecret, 0), "hello", "one")
+	deploySite(t, g.client(t, adminSecret, 0), "hello", "one")
 	body := read(t, g.ask(t, "GET", "/api/monitoring/stats", ""))
 	for _, want := range []string{`"containers":null`, `"zombies":null`, `"pass":null`, `"stuck":null`, `"unknown":"there is no leader"`, `"queued":1`} {
 		if !strings.Contains(body, want) {
@@ -208,7 +208,7 @@ func TestDrainsArePlannedAndOrdered(t *testing.T) {
 	}
 	g := monitored(t, twoNodesReport(), func(d *httpapi.Deps) { d.Elsewhere = elsewhere })
 	c := g.client(t, adminSecret, 1)
-	g.bring(t, deploy(t, c, "hello", "one").ID)
+	g.bring(t, deploySite(t, c, "hello", "one").ID)
 	plan, err := c.DrainPlan(t.Context(), "n1")
 	if err != nil || len(plan.Moves) != 1 || plan.Moves[0].Project != "hello" || len(plan.Moves[0].Stay) != 0 || plan.Moves[0].To[0] != "not-n1-hello-1000" {
 		t.Errorf("%+v, %v", plan, err)

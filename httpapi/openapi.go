@@ -6,26 +6,25 @@ import (
 	"strings"
 
 	"kontiki/api"
+	"kontiki/fsm"
+	"kontiki/httpapi/internal/rest"
 )
 
-func (s *server) openapi(c *call) error {
-	if _, err := s.view(c); err != nil {
-		return err
-	}
-	c.send(http.StatusOK, s.document)
+func (s *server) GetOpenAPI(c *rest.Call, _ *fsm.State) error {
+	c.Send(http.StatusOK, s.document)
 	return nil
 }
 
-// document returns the OpenAPI document for the routes.
-func document(routes []route) []byte {
+// document returns the OpenAPI document of api.Routes.
+func document() []byte {
 	paths, named := map[string]map[string]any{}, schemas{"Error": errorSchema()}
-	for i := range routes {
-		r := &routes[i]
-		path := openPath(r.path)
+	for i := range api.Routes {
+		r := &api.Routes[i]
+		path := openPath(r.Path)
 		if paths[path] == nil {
 			paths[path] = map[string]any{}
 		}
-		paths[path][strings.ToLower(r.method)] = r.operation(named)
+		paths[path][strings.ToLower(r.Method)] = operation(r, named)
 	}
 	doc := map[string]any{
 		"openapi": "3.1.0",
@@ -55,57 +54,57 @@ func openPath(path string) string {
 	return strings.Join(parts, "/")
 }
 
-func (r *route) operation(named schemas) map[string]any {
+func operation(r *api.Route, named schemas) map[string]any {
 	params := []any{}
 	add := func(name, in string, required bool) {
 		params = append(params, map[string]any{"name": name, "in": in, "required": required, "schema": map[string]any{"type": "string"}})
 	}
-	for p := range strings.SplitSeq(r.path, "/") {
+	for p := range strings.SplitSeq(r.Path, "/") {
 		if name, ok := strings.CutPrefix(p, ":"); ok {
 			add(name, "path", true)
 		}
 	}
-	for _, name := range r.query {
+	for _, name := range r.Query {
 		add(name, "query", false)
 	}
 	switch {
-	case r.write && !r.open:
+	case r.Write && !r.Public:
 		add(api.HeaderKey, "header", false)
-	case r.websocket:
+	case r.WebSocket:
 		add(api.HeaderMinIndex, "header", false)
-	case r.stream:
+	case r.Stream:
 		add(api.HeaderLastEvent, "header", false)
-	case !r.open:
-		add(paramConsistent, "query", false)
+	case !r.Public:
+		add(rest.ParamConsistent, "query", false)
 		add(api.HeaderMinIndex, "header", false)
 	}
 	security := []any{map[string]any{"token": []string{}}}
-	if r.open {
+	if r.Public {
 		security = []any{}
 	}
-	form, done := shapes[r.method+" "+r.path], map[string]any{"description": "Success."}
-	if form.out != nil {
-		done["content"] = map[string]any{api.ContentTypeJSON: map[string]any{"schema": named.of(form.out)}}
+	done := map[string]any{"description": "Success."}
+	if r.Response != nil {
+		done["content"] = map[string]any{api.ContentTypeJSON: map[string]any{"schema": named.of(r.Response)}}
 	}
 	success := "2XX"
-	if r.websocket {
+	if r.WebSocket {
 		success = "101"
 	}
-	op := map[string]any{"summary": r.about, "parameters": params, "security": security, "responses": map[string]any{
+	op := map[string]any{"summary": r.Summary, "parameters": params, "security": security, "responses": map[string]any{
 		success: done,
 		"default": map[string]any{"description": "The request was rejected or failed.", "content": map[string]any{
 			api.ContentTypeJSON: map[string]any{"schema": map[string]any{"$ref": "#/components/schemas/Error"}}}},
 	}}
-	media := r.body
-	if media == nil && form.in != nil {
-		media = jsonBody
+	media := r.Media
+	if media == nil && r.Request != nil {
+		media = []string{api.ContentTypeJSON}
 	}
 	if len(media) > 0 {
 		content := map[string]any{}
 		for _, m := range media {
 			content[m] = map[string]any{}
-			if m == api.ContentTypeJSON && form.in != nil {
-				content[m] = map[string]any{"schema": named.request(form.in)}
+			if m == api.ContentTypeJSON && r.Request != nil {
+				content[m] = map[string]any{"schema": named.request(r.Request)}
 			}
 		}
 		op["requestBody"] = map[string]any{"content": content}

@@ -14,7 +14,7 @@ import (
 	"kontiki/errs"
 	"kontiki/fsm"
 	"kontiki/internal/base/testtier"
-	"kontiki/internal/plantext"
+	"kontiki/internal/deploy"
 	"kontiki/internal/reconcile"
 )
 
@@ -57,7 +57,7 @@ func TestPlanAndResponseWarnOfRemovals(t *testing.T) {
 			g.image(t, c, api.Deploy{Spec: protectedSpec()}, "n1")
 			entries := g.length()
 			plan, err := c.PlanDeploy(t.Context(), "app", api.PlanRequest{Deploy: tt.in})
-			if diff := cmp.Diff(tt.want, plantext.Warnings(plan.Changes)); err != nil || diff != "" || g.length() != entries {
+			if diff := cmp.Diff(tt.want, deploy.Warnings(plan.Changes)); err != nil || diff != "" || g.length() != entries {
 				t.Errorf("plan: %v, %d new log entries\n%s", err, g.length()-entries, diff)
 			}
 			if text := fmt.Sprint(plan); strings.Contains(text, canary) || strings.Contains(text, teamHash) {
@@ -107,8 +107,8 @@ func TestPlansOfRollbackAndEnvApply(t *testing.T) {
 		t.Errorf("env apply warns %q", got)
 	}
 	plan, err = c.RollbackPlan(t.Context(), "app", "1")
-	warnings := []string{"unmount volume data from /data: its data stays on the node", "remove variable DATABASE_URL", "remove variable OLD", plantext.Public.Message}
-	if diff := cmp.Diff(warnings, plantext.Warnings(plan.Changes)); err != nil || diff != "" {
+	warnings := []string{"unmount volume data from /data: its data stays on the node", "remove variable DATABASE_URL", "remove variable OLD", deploy.Public.Message}
+	if diff := cmp.Diff(warnings, deploy.Warnings(plan.Changes)); err != nil || diff != "" {
 		t.Errorf("rollback: %v\n%s", err, diff)
 	}
 	if diff := cmp.Diff(warnings, g.warnings(t, "rollback", api.Rollback{Deployment: "1"})); diff != "" {
@@ -117,7 +117,7 @@ func TestPlansOfRollbackAndEnvApply(t *testing.T) {
 	queued := slices.Collect(g.State().DeploymentsIn(fsm.StatusQueued))[0]
 	g.must(t, fsm.DeploymentStart{ID: queued.ID, Builder: "n1", Targets: []string{"n1"}})
 	undo := fmt.Sprintf("revert deployment #%d, which is still in progress. When it finishes, it is replaced by a redeployment of #2", queued.Number)
-	if plan, err = c.ApplyEnvPlan(t.Context(), "app"); err != nil || !slices.Contains(plantext.Warnings(plan.Changes), undo) {
+	if plan, err = c.ApplyEnvPlan(t.Context(), "app"); err != nil || !slices.Contains(deploy.Warnings(plan.Changes), undo) {
 		t.Errorf("env apply during a deployment: %+v, %v", plan.Changes, err)
 	}
 }

@@ -101,9 +101,9 @@ func TestNodeCatchesUpBeforeRejecting(t *testing.T) {
 		}},
 		{"project", func() error { _, err := c.CreateProject(t.Context(), api.ProjectCreate{Name: "app"}); return err },
 			func(ctx context.Context, c *client.Client) error { _, err := c.Project(ctx, "app"); return err }},
-		{"deployment", func() error { made = deploy(t, c, "hello", "x"); return nil },
+		{"deployment", func() error { made = deploySite(t, c, "hello", "x"); return nil },
 			func(ctx context.Context, c *client.Client) error { _, err := c.Deployment(ctx, made.ID); return err }},
-		{"deployment's logs", func() error { made = deploy(t, c, "hello", "y"); return nil },
+		{"deployment's logs", func() error { made = deploySite(t, c, "hello", "y"); return nil },
 			func(ctx context.Context, c *client.Client) error { _, err := c.Logs(ctx, made.ID); return err }},
 		{"node", func() error {
 			g.must(t, fsm.JoinTokenCreate{ID: strings.Repeat("ab", 32), ExpiresAt: fsm.Now() + 3_600_000})

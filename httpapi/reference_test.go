@@ -27,7 +27,7 @@ var subjects = []struct {
 	{"Keys, backups and other routes", []string{"/"}},
 }
 
-// The API reference in the documentation matches the route table and api.Rules.
+// The API reference in the documentation matches api.Routes.
 func TestTheManualHasEveryRoute(t *testing.T) {
 	const manual, head = "../docs/API.md", "\n## Reference\n"
 	text, err := os.ReadFile(manual)
@@ -38,7 +38,7 @@ func TestTheManualHasEveryRoute(t *testing.T) {
 	if !found {
 		t.Fatalf("%s has no heading%s", manual, head)
 	}
-	want := before + head + reference((&server{}).routes())
+	want := before + head + reference(api.Routes)
 	if string(text) == want {
 		return
 	}
@@ -50,12 +50,12 @@ func TestTheManualHasEveryRoute(t *testing.T) {
 	}
 }
 
-func reference(routes []route) string {
+func reference(routes []api.Route) string {
 	parts := make([]strings.Builder, len(subjects))
 	for i := range routes {
 		r := &routes[i]
-		part := &parts[subjectOf(r.path)]
-		fmt.Fprintf(part, "| `%s %s` | %s | %s | %s |\n", r.method, r.path, r.who(), r.about, r.takes())
+		part := &parts[subjectOf(r.Path)]
+		fmt.Fprintf(part, "| `%s %s` | %s | %s | %s |\n", r.Method, r.Path, who(r), r.Summary, takes(r))
 	}
 	var out strings.Builder
 	out.WriteString("\nThis reference is generated from the route table. *Role and command* lists the minimum role and the equivalent CLI\ncommand. `:name` in a path is a parameter.\n")
@@ -77,31 +77,30 @@ func subjectOf(path string) int {
 }
 
 // who returns the role that a route requires and the commands that use it.
-func (r *route) who() string {
-	if r.open {
+func who(r *api.Route) string {
+	if r.Public {
 		return "no token"
 	}
-	rule := api.Rules[r.method+" "+r.path]
-	role := string(rule.Role)
+	role := string(r.Role)
 	if role == "" {
 		role = "any role"
 	}
-	if rule.Of == api.OfCluster {
+	if r.Of == api.OfCluster {
 		role += ", for the cluster"
 	}
-	if len(rule.Commands) > 0 {
-		role += ": `" + strings.Join(rule.Commands, "`, `") + "`"
+	if len(r.Commands) > 0 {
+		role += ": `" + strings.Join(r.Commands, "`, `") + "`"
 	}
 	return role
 }
 
 // takes lists a route's parameters and JSON fields.
-func (r *route) takes() string {
+func takes(r *api.Route) string {
 	var out []string
-	if len(r.query) > 0 {
-		out = append(out, "query: `"+strings.Join(r.query, "`, `")+"`")
+	if len(r.Query) > 0 {
+		out = append(out, "query: `"+strings.Join(r.Query, "`, `")+"`")
 	}
-	if in := shapes[r.method+" "+r.path].in; in != nil {
+	if in := r.Request; in != nil {
 		out = append(out, "JSON: `"+strings.Join(fieldNames(in), "`, `")+"`")
 	}
 	if len(out) == 0 {

@@ -12,11 +12,12 @@ import (
 	"kontiki/errs"
 	"kontiki/fsm"
 	"kontiki/httpapi"
+	"kontiki/httpapi/internal/rest"
 )
 
 // meeting is a replica whose first proposal waits until another node has made one from the same state.
 type meeting struct {
-	httpapi.Replica
+	rest.Replica
 	first sync.Once
 	all   *sync.WaitGroup
 }
@@ -96,7 +97,7 @@ func TestSettingsReplayAfterConflict(t *testing.T) {
 
 // before is a replica that calls do before every proposal.
 type before struct {
-	httpapi.Replica
+	rest.Replica
 	do func()
 }
 

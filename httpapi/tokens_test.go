@@ -193,7 +193,7 @@ func TestATokenForDeployingOnly(t *testing.T) {
 		t.Fatal(err)
 	}
 	c := g.client(t, made.Secret, 0)
-	d := deploy(t, c, "shop", "one")
+	d := deploySite(t, c, "shop", "one")
 	g.bring(t, d.ID)
 	if _, err := c.Deployment(t.Context(), d.ID); err != nil {
 		t.Error(err)

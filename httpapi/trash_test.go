@@ -10,6 +10,7 @@ import (
 	"kontiki/errs"
 	"kontiki/fsm"
 	"kontiki/httpapi"
+	"kontiki/httpapi/internal/volumes"
 )
 
 func TestProjectRightsDoNotReachADeletedNamesake(t *testing.T) {
@@ -51,7 +52,7 @@ func TestProjectRightsDoNotReachADeletedNamesake(t *testing.T) {
 }
 
 // prunedVolumes is a cluster in which only the volumes named "pruned" are gone, and those named "away" are unreachable.
-type prunedVolumes struct{ httpapi.VolumeReader }
+type prunedVolumes struct{ volumes.VolumeReader }
 
 func (prunedVolumes) Size(_ context.Context, _, name, _ string, _ uint64) (int64, error) {
 	switch name {

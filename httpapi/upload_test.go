@@ -10,11 +10,12 @@ import (
 	"kontiki/client"
 	"kontiki/errs"
 	"kontiki/httpapi"
+	"kontiki/httpapi/internal/deployments"
 )
 
 // slowStore blocks each upload until the test releases it.
 type slowStore struct {
-	httpapi.Uploads
+	deployments.Uploads
 	began, let chan struct{}
 }
 
@@ -71,7 +72,7 @@ func TestRefusedUploadLeavesNothingBehind(t *testing.T) {
 	if len(r.blobs) != 0 {
 		t.Errorf("%d refused uploads are stored", len(r.blobs))
 	}
-	for _, size := range []int{0, httpapi.HeadSize - 3, httpapi.HeadSize - 2, httpapi.HeadSize - 1, 300_000} {
+	for _, size := range []int{0, deployments.HeadSize - 3, deployments.HeadSize - 2, deployments.HeadSize - 1, 300_000} {
 		text := strings.Repeat("x", size)
 		res := g.ask(t, "POST", path, string(archive(text)), "Content-Type", "application/gzip")
 		if res.StatusCode != 201 {

@@ -16,7 +16,7 @@ import (
 	"kontiki/fsm"
 	"kontiki/internal/agent"
 	"kontiki/internal/config/compose"
-	"kontiki/internal/plantext"
+	"kontiki/internal/deploy"
 	"kontiki/internal/source"
 	"kontiki/internal/source/treemount"
 )
@@ -143,7 +143,7 @@ func (a application) removedFromServices(state *fsm.State, app *compose.App) []s
 		uses = append(uses, state.WithEdits(a.d, s.Service).VolumeUses()...)
 	}
 	live := state.ActiveOf(state.Project(a.d.Project))
-	return plantext.Warnings(append(plantext.WithServices(state, nil, live, app.Names()), plantext.ServiceVolumes(state, live, uses, app.Names())...))
+	return deploy.Warnings(append(deploy.WithServices(state, nil, live, app.Names()), deploy.ServiceVolumes(state, live, uses, app.Names())...))
 }
 
 // applyProjectSettings copies the settings of kontiki.yaml that apply to individual services.

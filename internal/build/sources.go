@@ -15,9 +15,9 @@ import (
 	"kontiki/internal/agent"
 	"kontiki/internal/base/feature"
 	"kontiki/internal/config"
+	"kontiki/internal/deploy"
 	"kontiki/internal/detect"
 	"kontiki/internal/engine"
-	"kontiki/internal/plantext"
 	"kontiki/internal/secret/credential"
 	"kontiki/internal/source"
 )
@@ -235,11 +235,11 @@ func (s Sources) removals(found agent.Inspection, d *fsm.Deployment, unknown ...
 		next.Spec = *found.Spec
 		next.Spec.Env, _ = d.MergeFileEnv(file, nil)
 	}
-	changes := plantext.Changes(s.state(), &next, unknown...)
+	changes := deploy.Changes(s.state(), &next, unknown...)
 	// List these warnings first, because the deployment stores only the beginning of a long list.
 	urgent := []api.ChangeKind{api.ChangeVolume, api.ChangeAccess}
 	slices.SortStableFunc(changes, func(a, b api.PlanChange) int { return slices.Index(urgent, b.Kind) - slices.Index(urgent, a.Kind) })
-	return plantext.Warnings(changes)
+	return deploy.Warnings(changes)
 }
 
 // checkCredential prevents a project file from choosing a stored credential for its build, because anyone who can push

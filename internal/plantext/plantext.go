@@ -1,5 +1,4 @@
-// Package plantext compares a deployment with the live one, and renders plans and repairs for the command line, the
-// dashboard and alerts.
+// Package plantext renders plans and repairs for the command line, the dashboard and alerts.
 package plantext
 
 import (
@@ -247,4 +246,13 @@ func labelled(label string) string {
 		return ""
 	}
 	return " (" + label + ")"
+}
+
+// OperationSteps renders the plan of an operation. Its changes already say which containers are replaced.
+func OperationSteps(plan api.Plan) []Line {
+	b := changeLines(plan.Changes)
+	if len(plan.Nodes) > 0 {
+		planNodes(&b, plan)
+	}
+	return b
 }

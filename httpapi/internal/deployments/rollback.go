@@ -1,0 +1,160 @@
+package deployments
+
+import (
+	"cmp"
+	"maps"
+	"net/http"
+	"strconv"
+
+	"kontiki/api"
+	"kontiki/errs"
+	"kontiki/fsm"
+	"kontiki/httpapi/internal/rest"
+	"kontiki/internal/deploy"
+)
+
+// Rollback handles a rollback, the promotion of a preview, or a redeploy of the live deployment with the current
+// variables. It reuses the build output, except that the last two redeploy Compose and Procfile services from their source.
+func (s *Handlers) Rollback(c *rest.Call, in api.Rollback) error {
+	b, err := s.rollbackCommand(c, in)
+	if err != nil {
+		return err
+	}
+	var warnings []string
+	state := c.Replica.State()
+	if p := state.Project(b.Project); p != nil {
+		if d, err := state.Redeployment(p, b); err == nil { // ignore an error here: Apply returns the same error
+			b.Missing, b.Because = s.missingImage(c, state, d)
+			warnings = deploy.Warnings(deploy.Redeployment(d).Changes(state))
+		}
+	}
+	result, err := c.Propose(b, c.Doc)
+	if err != nil {
+		return err
+	}
+	return s.created(c, result, warnings)
+}
+
+// rollbackCommand returns the command for a request.
+func (s *Handlers) rollbackCommand(c *rest.Call, in api.Rollback) (b fsm.DeploymentRollback, err error) {
+	b = fsm.DeploymentRollback{ID: fsm.NewID(), Project: c.Param("project"), Variables: in.Variables, ConfirmStateful: in.ConfirmStateful,
+		Reason: "rolled back by " + c.Actor()}
+	if !in.Variables {
+		b.Target, err = s.rollbackTarget(c, b.Project, in.Deployment)
+		return b, err
+	}
+	if in.Deployment != "" {
+		return b, errs.New(errs.Invalid, "new environment variables can only be applied to the live deployment, but deployment %s was specified", errs.Clip(in.Deployment)).WithField("deployment").
+			WithHint("omit the deployment field, or first roll back to the specified deployment")
+	}
+	b.Reason = "redeployed with the current variables by " + c.Actor()
+	return b, nil
+}
+
+// PlanRollback returns the target and the plan of a rollback, a promotion or an update of variables.
+func (s *Handlers) PlanRollback(c *rest.Call) error {
+	if err := rest.CheckName("project", "project", fsm.ParentProject(c.Param("project"))); err != nil {
+		return err
+	}
+	variables, err := c.Query.Flag("variables")
+	if err != nil {
+		return err
+	}
+	b, err := s.rollbackCommand(c, api.Rollback{Deployment: c.Query["deployment"], Variables: variables})
+	if err != nil {
+		return err
+	}
+	state, project, err := c.ViewProject()
+	if err != nil {
+		return err
+	}
+	d, err := state.Redeployment(project, b)
+	if err != nil {
+		return err
+	}
+	target := state.Deployment(cmp.Or(d.RollbackOf, d.Rebuilds))
+	if _, why := s.missingImage(c, state, d); why != "" {
+		return fsm.ImageGone(target, why)
+	}
+	plan := api.RollbackPlan{Plan: deploy.Redeployment(d).Plan(state, s.Hosts(c.Request.Context())), Target: *state.WithServices(target)}
+	for _, live := range state.StatefulChanges(d) {
+		plan.Stateful = append(plan.Stateful, cmp.Or(live.Service, live.Project))
+	}
+	users := maps.Clone(target.Spec.Edge.Access.Users)
+	for name := range users {
+		users[name] = "" // a plan must not reveal password hashes
+	}
+	plan.Target.Spec.Edge.Access.Users = users
+	return c.Reply(http.StatusOK, plan)
+}
+
+// missingImage checks that the images needed by the rollback d are still available. If no node can get one of them, it
+// returns the ID of the deployment or service that needs it, and the reason.
+func (s *Handlers) missingImage(c *rest.Call, state *fsm.State, d *fsm.Deployment) (id, why string) {
+	for _, w := range state.Workloads(state.Deployment(d.RollbackOf)) {
+		if w.OneShot || w.Replica > 0 || w.IsChild() && state.Unchanged(w) != nil {
+			continue
+		}
+		if why := s.unobtainable(c, w); why != "" {
+			return w.ID, why
+		}
+	}
+	return "", ""
+}
+
+// unobtainable returns the reason why no node can get the deployment's image, or "" if a node can get it or the answer
+// is unknown. The cluster keeps no copy of images that come from a registry.
+func (s *Handlers) unobtainable(c *rest.Call, d *fsm.Deployment) string {
+	if s.Obtainable == nil || d.Artifact.Image == nil || d.Artifact.Content != "" {
+		return ""
+	}
+	err := s.Obtainable(c.Request.Context(), d)
+	if errs.CodeOf(err) != errs.ImageMissing {
+		return ""
+	}
+	return errs.Line(err.Error())
+}
+
+// rollbackTarget resolves a deployment ID or number within the project to an ID. It returns "" for an empty name. If
+// the deployment is not found locally, it catches up with the leader and looks again.
+func (s *Handlers) rollbackTarget(c *rest.Call, project, name string) (string, error) {
+	if name == "" {
+		return "", nil
+	}
+	number, err := strconv.ParseUint(name, 10, 64)
+	if err != nil && !fsm.ValidID(name) || err == nil && number == 0 {
+		return "", errs.New(errs.Invalid, "%q is not a deployment number or ID", errs.Clip(name)).WithField("deployment").WithHint("use the deployment's number or ID")
+	}
+	for round := range 2 {
+		state := c.Replica.State()
+		if d := deploymentNamed(state, project, name, number); d != nil {
+			return d.ID, nil
+		}
+		if round == 0 {
+			if err := c.CatchUp(); err != nil {
+				return "", err
+			}
+		}
+	}
+	if c.Replica.State().Project(project) == nil {
+		return "", fsm.NotFound("project", project)
+	}
+	return "", errs.New(errs.NotFound, "project %q has no deployment %s", errs.Clip(project), errs.Clip(name)).WithField("deployment").
+		WithHint("list the project's deployments with: kontiki deployments --project %s", project)
+}
+
+func deploymentNamed(state *fsm.State, project, name string, number uint64) *fsm.Deployment {
+	if number == 0 {
+		if d := state.Deployment(name); d != nil && d.Project == project {
+			return d
+		}
+		return nil
+	}
+	for d := range state.DeploymentsOf(project, number+1) {
+		if d.Number == number {
+			return d
+		}
+		break
+	}
+	return nil
+}

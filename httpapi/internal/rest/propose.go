@@ -1,0 +1,74 @@
+package rest
+
+import (
+	"context"
+	"crypto/sha256"
+	"encoding/hex"
+	"strconv"
+
+	"kontiki/api"
+	"kontiki/errs"
+	"kontiki/fsm"
+	"kontiki/internal/base/feature"
+)
+
+// Propose commits body and waits until this node has applied it. content is the request's payload (nil if none), and
+// distinguishes a retry from a different request with the same idempotency key. If Apply rejects the command, its error
+// is returned.
+func (c *Call) Propose(body fsm.Body, content any) (fsm.Result, error) {
+	if err := c.checkHostClaims(c.Replica.State(), body); err != nil {
+		return fsm.Result{}, err
+	}
+	cmd := c.Command(body)
+	key, err := c.IdempotencyKey()
+	if err != nil {
+		return fsm.Result{}, err
+	}
+	if key != "" {
+		if cmd.Request, err = c.fingerprint(content); err != nil {
+			return fsm.Result{}, err
+		}
+		sum := sha256.Sum256([]byte(c.Token.ID + ":" + key)) // fixed length, whatever the key's length
+		cmd.ID = "k:" + hex.EncodeToString(sum[:])
+		if c.Round > 0 {
+			cmd.ID += "#" + strconv.Itoa(c.Round)
+		}
+	}
+	return c.Commit(cmd)
+}
+
+// Command builds the command for a request, including the caller's details for the audit log.
+func (c *Call) Command(body fsm.Body) fsm.Command {
+	cmd := fsm.NewCommand(body, c.Actor())
+	if c.Replica.State().Has(feature.AuditDetails) {
+		cmd.Caller = &fsm.Caller{Token: c.Token.Name, Via: api.Via(c.Request.Context()), Address: c.Address(), Request: c.ID}
+	}
+	return cmd
+}
+
+// Commit proposes a command and waits until this node has applied it.
+func (c *Call) Commit(cmd fsm.Command) (fsm.Result, error) {
+	ctx, cancel := context.WithTimeout(c.Request.Context(), WaitForWrite)
+	defer cancel()
+	result, err := c.Replica.Propose(ctx, cmd)
+	if err != nil && result.Err == nil { // a command that Apply rejected was still committed
+		return fsm.Result{}, err
+	}
+	if result.Replayed {
+		c.Writer.Header()[api.HeaderReplayed] = []string{"true"}
+	}
+	if err := c.Replica.Wait(ctx, result.Index); err != nil {
+		return fsm.Result{}, errs.New(errs.Timeout, "the change was saved, but is not visible on this node yet: %w", err).
+			WithHint("retry with the same Idempotency-Key, or use another node")
+	}
+	c.Stamp(result.Index)
+	return result, err
+}
+
+// Submit proposes the command of a request that has no body, and responds with 204 No Content.
+func (c *Call) Submit(body fsm.Body) error {
+	if _, err := c.Propose(body, nil); err != nil {
+		return err
+	}
+	return c.Empty()
+}

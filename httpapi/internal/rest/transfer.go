@@ -1,0 +1,90 @@
+package rest
+
+import (
+	"errors"
+	"io"
+	"mime"
+	"slices"
+	"time"
+
+	"kontiki/api"
+	"kontiki/errs"
+)
+
+// downloadStall is how long a download may stall.
+const downloadStall = time.Minute
+
+// deadlineWriter extends the write deadline before each write, so a download lasts as long as the client keeps reading.
+type deadlineWriter struct{ c *Call }
+
+func (p deadlineWriter) Write(b []byte) (int, error) {
+	p.c.extend(time.Time{}, time.Now().Add(downloadStall))
+	return p.c.Writer.Write(b)
+}
+
+// uploadIdleTimeout is how long an upload may stall, and uploadResponseTimeout is how long its response may take.
+const (
+	uploadIdleTimeout     = 30 * time.Second
+	uploadResponseTimeout = 5 * time.Minute
+)
+
+// ArchiveMedia returns the media type in a Content-Type header, which must be one of api.ArchiveTypes.
+func ArchiveMedia(header string) (string, error) {
+	media, _, err := mime.ParseMediaType(header)
+	if err != nil || !slices.Contains(api.ArchiveTypes, media) {
+		return "", errs.New(errs.UnsupportedType, "unsupported Content-Type %q", errs.Clip(header)).WithField("Content-Type").
+			WithHint("send an archive as application/gzip, application/x-tar, application/zstd, application/zip or application/octet-stream, " +
+				"and a git repository or an image as application/json")
+	}
+	return media, nil
+}
+
+// UploadBody reads an upload that may take any time in total, but must not stall or exceed the limit.
+type UploadBody struct {
+	call     *Call
+	from     io.Reader
+	n, limit int64
+	over     func() error
+	extended time.Time
+	// ended is set at EOF. From then on net/http reads the connection itself, and a read deadline would cancel the
+	// request.
+	ended bool
+	Err   error // first read error
+}
+
+// Read implements io.Reader.
+func (b *UploadBody) Read(p []byte) (int, error) {
+	switch {
+	case b.Err != nil:
+		return 0, b.Err
+	case b.ended:
+		return 0, io.EOF
+	}
+	if now := time.Now(); now.Sub(b.extended) > time.Second {
+		b.extended = now
+		b.call.extend(now.Add(uploadIdleTimeout), now.Add(uploadResponseTimeout))
+	}
+	n, err := b.from.Read(p)
+	b.n += int64(n)
+	b.ended = errors.Is(err, io.EOF)
+	switch {
+	case b.n > b.limit:
+		b.Err = b.over()
+		return 0, b.Err
+	case err != nil && !b.ended:
+		b.Err = BodyReadError(b.call.Request, b.n, err)
+		return n, b.Err
+	}
+	return n, err
+}
+
+// LimitedBody returns a reader of an upload. It fails with the error that over returns once limit bytes are exceeded.
+func (c *Call) LimitedBody(from io.Reader, limit int64, over func() error) *UploadBody {
+	return &UploadBody{call: c, from: from, limit: limit, over: over}
+}
+
+// Uploaded starts the deadline for the response to an upload.
+func (c *Call) Uploaded() { c.extend(time.Time{}, time.Now().Add(uploadResponseTimeout)) }
+
+// Download returns a writer for a response body that may take any time in total, but must not stall.
+func (c *Call) Download() io.Writer { return deadlineWriter{c} }

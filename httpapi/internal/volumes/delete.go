@@ -1,0 +1,72 @@
+package volumes
+
+import (
+	"context"
+	"net/http"
+	"sync"
+	"time"
+
+	"kontiki/api"
+	"kontiki/errs"
+	"kontiki/fsm"
+	"kontiki/httpapi/internal/rest"
+	"kontiki/internal/base/feature"
+)
+
+// measureTimeout limits how long a plan waits for nodes to measure their volumes.
+const measureTimeout = 8 * time.Second
+
+func (s *Handlers) PlanVolumeDelete(c *rest.Call, state *fsm.State) error {
+	p := state.Project(c.Param("project"))
+	if p == nil {
+		return fsm.NotFound("project", c.Param("project"))
+	}
+	records, stale := state.Volumes(p), p.StaleVolumes
+	if name := c.Query["name"]; name != "" {
+		if !state.Has(feature.Trash) {
+			return fsm.UpgradePending(fsm.Level(feature.Trash), state.Level(), nil).WithHint("finish the upgrade first: kontiki upgrade --finish")
+		}
+		var err error
+		if records, err = (fsm.VolumeDelete{Project: p.Name, Name: name, Node: c.Query["node"]}).Select(state); err != nil {
+			return err
+		}
+		stale = nil
+	}
+	out := api.VolumeDeletePlan{Items: make([]api.DeletedVolume, len(records)+len(stale)), Permanent: c.Query["name"] == "" && !state.UsesTrash(p)}
+	ctx, cancel := context.WithTimeout(c.Request.Context(), measureTimeout)
+	defer cancel()
+	var wg sync.WaitGroup
+	measure := func(v *api.DeletedVolume, generation uint64) {
+		if n := state.Node(v.Node); s.VolumeReader == nil || v.Missing || n == nil || n.State == fsm.NodeAway || n.State == fsm.NodeLost {
+			return
+		}
+		wg.Go(func() {
+			if size, err := s.VolumeReader.Size(ctx, p.Name, v.Name, v.Node, generation); err == nil { // otherwise the plan says that the size is uncertain
+				v.Size, v.Estimated = &size, false
+			}
+		})
+	}
+	for i, r := range records {
+		v := &out.Items[i]
+		*v = api.DeletedVolume{Name: r.Name, Node: r.Node, Path: r.Path, Missing: r.Missing != ""}
+		if known := s.describeVolume(state, p, r); known.Size > 0 && !v.Missing { // a volume that was empty at its last snapshot may have data now
+			v.Size, v.Estimated = &known.Size, true
+		}
+		measure(v, p.VolumeGeneration(r.Name, r.Node))
+	}
+	for i, old := range stale {
+		v := &out.Items[len(records)+i]
+		*v = api.DeletedVolume{Name: old.Name, Node: old.Node, Stale: true}
+		measure(v, old.Generation)
+	}
+	wg.Wait()
+	return c.Reply(http.StatusOK, out)
+}
+
+func (s *Handlers) DeleteVolume(c *rest.Call, in api.VolumeDelete) error {
+	project := c.Param("project")
+	if in.Confirm != project {
+		return errs.New(errs.Invalid, "deleting a volume requires confirmation").WithField("confirm").WithHint("enter %s to confirm", errs.Clip(project))
+	}
+	return s.changeVolumes(c, fsm.VolumeDelete{Project: project, Name: in.Name, Node: in.Node}, c.Doc)
+}

@@ -1,0 +1,66 @@
+package volumes
+
+import (
+	"cmp"
+	"net/http"
+	"slices"
+
+	"kontiki/api"
+	"kontiki/errs"
+	"kontiki/fsm"
+	"kontiki/httpapi/internal/rest"
+	"kontiki/internal/base/feature"
+)
+
+func (s *Handlers) PlanMove(c *rest.Call, state *fsm.State, p *fsm.Project) error {
+	if !state.Has(feature.VolumeTransfers) {
+		return fsm.UpgradePending(fsm.Level(feature.VolumeTransfers), state.Level(), nil).WithHint("finish the upgrade first: kontiki upgrade --finish")
+	}
+	r, err := state.PlanMove(fsm.MoveStart{Project: p.Name, From: c.Query["from"], To: c.Query["to"], Service: c.Query["service"], Volume: c.Query["volume"]})
+	if err != nil {
+		return err
+	}
+	return c.Reply(http.StatusOK, api.VolumeMove{From: r.From, To: r.Node, Volumes: r.Volumes, Services: r.Services, Total: movedBytes(state, p, &r)})
+}
+
+func (s *Handlers) StartMove(c *rest.Call, in api.MoveVolumes) error {
+	project := c.Param("project")
+	if _, err := c.Propose(fsm.MoveStart{ID: fsm.NewID(), Project: project, From: in.From, To: in.To, Service: in.Service, Volume: in.Volume}, c.Doc); err != nil {
+		return err
+	}
+	state := c.Replica.State()
+	move := describeMove(state, state.Project(project))
+	if move == nil {
+		return errs.New(errs.Conflict, "the volume move has already ended").WithHint("see where the volumes are: kontiki volume list %s", project)
+	}
+	return c.Reply(http.StatusAccepted, move)
+}
+
+func (s *Handlers) CancelMove(c *rest.Call) error {
+	return c.Submit(fsm.MoveCancel{Project: c.Param("project")})
+}
+
+// describeMove returns the project's current or most recent move, or nil. p may be nil.
+func describeMove(state *fsm.State, p *fsm.Project) *api.VolumeMove {
+	if p == nil || p.Restore == nil || p.Restore.Move == nil {
+		return nil
+	}
+	r := p.Restore
+	m := &api.VolumeMove{ID: r.ID, From: r.From, To: r.Node, Volumes: r.Volumes, Services: r.Services, Phase: r.Phase, Round: r.Move.Round,
+		Done: r.Move.Done, Total: movedBytes(state, p, r), Error: r.Error, CreatedAt: r.CreatedAt}
+	for order := range state.PendingRepairs(r.Node) {
+		w := state.Deployment(order.Deployment)
+		if r.Phase == fsm.RestoreComplete && order.Kind == fsm.RepairPlace && order.Project == p.Name && w != nil && !w.Serves(r.Node) && slices.Contains(r.Services, w.Service) {
+			m.Phase, m.Error = api.MoveStarting, cmp.Or(m.Error, order.Message)
+		}
+	}
+	return m
+}
+
+// movedBytes returns the size of the newest snapshot that has exactly the volumes of a move, or 0.
+func movedBytes(state *fsm.State, p *fsm.Project, r *fsm.Restore) int64 {
+	if v := state.LatestSnapshot(p.Name, r.Volumes[0], r.From); v != nil && slices.Equal(v.Volumes, r.Volumes) {
+		return v.Size
+	}
+	return 0
+}

@@ -1,0 +1,100 @@
+package volumes
+
+import (
+	"context"
+	"io"
+	"math"
+	"net/http"
+
+	"kontiki/api"
+	"kontiki/fsm"
+	"kontiki/httpapi/internal/rest"
+	"kontiki/internal/base/feature"
+)
+
+// Imports reads projects from backups and snapshots from S3.
+type Imports interface {
+	// Import stores the content of a project archive, and calls commit with the commands that create the project.
+	Import(ctx context.Context, project string, archive io.Reader, commit func(fsm.ProjectImport, []fsm.SnapshotsImport) error) error
+	// Remaining returns the commands that finish the project's UnfinishedImport, given the archive that it was restored from.
+	Remaining(ctx context.Context, p *fsm.Project, archive io.Reader) ([]fsm.SnapshotsImport, error)
+	// ImportSnapshots reads the snapshot catalogs in S3, and calls commit for each command that imports them.
+	ImportSnapshots(ctx context.Context, in api.ImportSnapshots, backupAt fsm.Time, commit func(fsm.Body) error) (api.ImportedSnapshots, error)
+}
+
+// checkImports returns an error unless this node is up to date and the cluster supports imports.
+func (s *Handlers) checkImports(c *rest.Call) error {
+	if s.Imports == nil {
+		return rest.NotConfigured("importing")
+	}
+	if err := c.CatchUp(); err != nil {
+		return err
+	}
+	if level := c.Replica.State().Level(); !level.Has(feature.ProjectRestore) {
+		return fsm.UpgradePending(fsm.Level(feature.ProjectRestore), level, nil).WithHint("finish the upgrade first: kontiki upgrade --finish")
+	}
+	return nil
+}
+
+func (s *Handlers) RestoreProject(c *rest.Call) error {
+	if _, err := rest.ArchiveMedia(c.Request.Header.Get("Content-Type")); err != nil {
+		return err
+	}
+	if err := s.checkImports(c); err != nil {
+		return err
+	}
+	project := c.Param("project")
+	if err := s.importProject(c, project); err != nil {
+		return err
+	}
+	state := c.Replica.State()
+	p := state.Project(project)
+	if p == nil {
+		return fsm.NotFound("project", project)
+	}
+	return c.Reply(http.StatusCreated, api.ImportedProjectOf(state, p))
+}
+
+func (s *Handlers) importProject(c *rest.Call, project string) (err error) {
+	body := c.LimitedBody(c.Request.Body, math.MaxInt64, nil) // the store rejects data that does not fit on the disk
+	var older []fsm.SnapshotsImport
+	p := c.Replica.State().Project(project)
+	if p != nil && p.UnfinishedImport != "" { // an earlier request was interrupted after it had created the project
+		older, err = s.Imports.Remaining(c.Request.Context(), p, body)
+		c.Uploaded()
+	}
+	switch {
+	case p == nil:
+		err = s.Imports.Import(c.Request.Context(), project, body, func(b fsm.ProjectImport, rest []fsm.SnapshotsImport) error {
+			c.Uploaded()
+			_, err := c.Propose(b, project)
+			older = rest
+			return err
+		})
+	case err == nil && len(older) == 0:
+		// If this is a retry of the request that created the project, its result is replayed. Otherwise the command is rejected.
+		_, err = c.Propose(fsm.ProjectImport{Project: fsm.Project{Name: project}}, project)
+	}
+	for i := 0; err == nil && i < len(older); i++ {
+		_, err = c.Commit(c.Command(older[i]))
+	}
+	if err != nil && body.Err != nil {
+		return body.Err
+	}
+	return err
+}
+
+func (s *Handlers) ImportSnapshots(c *rest.Call, in api.ImportSnapshots) error {
+	if err := s.checkImports(c); err != nil {
+		return err
+	}
+	c.Uploaded()
+	out, err := s.Imports.ImportSnapshots(c.Request.Context(), in, 0, func(b fsm.Body) error {
+		_, err := c.Commit(c.Command(b)) // an import can be repeated, so it needs no idempotency key
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	return c.Reply(http.StatusOK, out)
+}

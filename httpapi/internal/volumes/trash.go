@@ -1,0 +1,159 @@
+package volumes
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"maps"
+	"net/http"
+	"slices"
+
+	"kontiki/api"
+	"kontiki/errs"
+	"kontiki/fsm"
+	"kontiki/httpapi/internal/rest"
+)
+
+// VolumeReader reads volumes on any node.
+type VolumeReader interface {
+	// Size returns the number of bytes in one generation of a volume.
+	Size(ctx context.Context, project, name, node string, generation uint64) (int64, error)
+	// Export writes the data of a trash entry as a tar archive.
+	Export(ctx context.Context, e *fsm.TrashEntry, w io.Writer) error
+}
+
+// mayAccess reports whether the caller has a role for an entry. Rights on a project are granted by name, so they do not extend
+// to the data of a deleted project with that name.
+func mayAccess(c *rest.Call, state *fsm.State, e *fsm.TrashEntry, role fsm.UserRole) bool {
+	if state.ProjectDeleted(e) {
+		return c.Rights.Role("").Covers(role)
+	}
+	return c.Rights.Role(e.Project).Covers(role)
+}
+
+func (s *Handlers) ListTrash(c *rest.Call, state *fsm.State) error {
+	return replyTrash(c, state, c.Query["project"])
+}
+
+// replyTrash responds with the entries of a project name, or of all projects for "".
+func replyTrash(c *rest.Call, state *fsm.State, project string) error {
+	out := api.Trash{Items: []api.TrashEntry{}}
+	for _, e := range state.Trash() {
+		if (project == "" || e.Project == project) && mayAccess(c, state, e, fsm.Viewer) {
+			out.Items = append(out.Items, api.TrashEntry{TrashEntry: *e, ProjectDeleted: state.ProjectDeleted(e), Variables: slices.Sorted(maps.Keys(e.Env))})
+		}
+	}
+	return c.Reply(http.StatusOK, out)
+}
+
+// changeTrash commits a command about an entry, if the caller may use it.
+func (s *Handlers) changeTrash(c *rest.Call, body fsm.Body, id string) error {
+	if err := s.authorizeTrash(c, id); err != nil {
+		return err
+	}
+	_, err := c.Propose(body, c.Doc)
+	return err
+}
+
+// authorizeTrash returns an error unless the caller has the route's role for the entries. An entry that no longer exists is left
+// for the command to report, because the request may be the retry of one that has succeeded.
+func (s *Handlers) authorizeTrash(c *rest.Call, ids ...string) error {
+	if err := c.CatchUp(); err != nil {
+		return err
+	}
+	state := c.Replica.State()
+	for _, id := range ids {
+		switch e := state.TrashEntry(id); {
+		case e == nil || mayAccess(c, state, e, c.Route.Role):
+		case mayAccess(c, state, e, fsm.Viewer):
+			return errs.New(errs.Forbidden, "trash entry %s belongs to a deleted project or to another project", id).
+				WithHint("ask a user who has the %s role on the whole cluster", c.Route.Role)
+		default:
+			return fsm.TrashEntryNotFound(id)
+		}
+	}
+	return nil
+}
+
+// checkTrashData returns an error if an entry's node reports that the data is gone, so that a restore does not replace a volume
+// with nothing. If the node cannot tell now, it reports a missing volume before a service starts.
+func (s *Handlers) checkTrashData(c *rest.Call, ids []string) error {
+	ctx, cancel := context.WithTimeout(c.Request.Context(), measureTimeout)
+	defer cancel()
+	for _, id := range ids {
+		e := c.Replica.State().TrashEntry(id)
+		if e == nil || s.VolumeReader == nil {
+			continue
+		}
+		if _, err := s.VolumeReader.Size(ctx, e.Project, e.Name, e.Node, e.Generation); errs.CodeOf(err) == errs.NotFound {
+			return errs.New(errs.Conflict, "cannot restore trash entry %s: its Docker volume is no longer on node %s", id, e.Node).
+				WithHint("it was removed outside Kontiki, for example by docker volume prune. Restore a backup instead, and remove the entry: kontiki volume trash purge %s", id)
+		}
+	}
+	return nil
+}
+
+func (s *Handlers) RestoreTrash(c *rest.Call, in api.TrashRestore) error {
+	project := c.Param("project")
+	if err := confirmReplace(in.Confirm, project); err != nil {
+		return err
+	}
+	if err := s.authorizeTrash(c, in.IDs...); err != nil {
+		return err
+	}
+	if err := s.checkTrashData(c, in.IDs); err != nil {
+		return err
+	}
+	if _, err := c.Propose(fsm.TrashRestore{Project: project, IDs: in.IDs, KeepVariables: in.KeepVariables}, c.Doc); err != nil {
+		return err
+	}
+	return s.replyVolumes(c, c.Replica.State())
+}
+
+func (s *Handlers) PurgeTrash(c *rest.Call) error {
+	b := fsm.TrashPurge{Project: c.Param("project"), ID: c.Param("entry")}
+	if err := s.changeTrash(c, b, b.ID); err != nil {
+		return err
+	}
+	return replyTrash(c, c.Replica.State(), b.Project)
+}
+
+func (s *Handlers) ExportTrash(c *rest.Call) error {
+	b := fsm.TrashExport{Project: c.Param("project"), ID: c.Param("entry")}
+	if err := s.changeTrash(c, b, b.ID); err != nil {
+		return err
+	}
+	e := c.Replica.State().TrashEntry(b.ID)
+	if e == nil {
+		return fsm.TrashEntryNotFound(b.ID)
+	}
+	if s.VolumeReader == nil {
+		return rest.NotConfigured("volume data storage")
+	}
+	c.ClearDeadlines()
+	out := &archiveResponse{call: c, filename: fmt.Sprintf("%s-%s.tar", e.Project, e.ID)}
+	err := s.VolumeReader.Export(c.Request.Context(), e, out)
+	if err != nil && out.started {
+		c.Logger.Warn("volume export was interrupted", "project", e.Project, "error", err, "request_id", c.ID)
+		panic(http.ErrAbortHandler) // ending the response normally would make a partial archive look complete
+	}
+	c.ClearDeadlines()
+	return err
+}
+
+// archiveResponse sends the headers with the first data, so that an earlier error can still be the response.
+type archiveResponse struct {
+	call     *rest.Call
+	filename string
+	started  bool
+}
+
+func (a *archiveResponse) Write(b []byte) (int, error) {
+	if w := a.call.Writer; !a.started {
+		a.started = true
+		w.Header().Set("Content-Type", api.ContentTypeTar)
+		w.Header().Set("Content-Disposition", fmt.Sprintf("attachment; filename=%q", a.filename))
+		w.WriteHeader(http.StatusOK)
+	}
+	return a.call.Download().Write(b)
+}

@@ -1,0 +1,192 @@
+package deploy
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+
+	"kontiki/api"
+	"kontiki/fsm"
+	"kontiki/internal/base/feature"
+)
+
+// changeList collects the changes of a plan that concern services.
+type changeList []api.PlanChange
+
+func (l *changeList) add(action api.PlanAction, warning bool, service, format string, args ...any) {
+	*l = append(*l, api.PlanChange{Action: action, Kind: api.ChangeService, Name: service, Warning: warning, Message: fmt.Sprintf(format, args...)})
+}
+
+// Operation lists the changes that an operation, such as a restart or scale, makes to the live deployment. next is the
+// deployment that the operation creates. fromFile holds the keys of the settings that a single-container project takes
+// from its project file.
+func Operation(s *fsm.State, next *fsm.Deployment, fromFile []string) []api.PlanChange {
+	var l changeList
+	live := s.Deployment(next.RollbackOf)
+	var replaced []string
+	for _, m := range startOrder(live) {
+		w, u := s.Workload(live, m.Name), next.Update(m.Name)
+		follows := slices.ContainsFunc(m.DependsOn, func(dep fsm.Dependency) bool { return dep.Restart && slices.Contains(replaced, dep.Service) })
+		if m.OneShot || u == nil && (!follows || w.Stopped) {
+			continue
+		}
+		if u == nil {
+			u = &fsm.ServiceUpdate{Name: m.Name}
+		}
+		keys, spec := s.EditedKeys(live, *u), u.Over(w.Spec)
+		l.settings(w, spec, keys)
+		scales := u.Replicas != nil && *u.Replicas != s.ReplicasOf(live, m.Name)
+		if scales {
+			l.scale(w, s.ReplicasOf(live, m.Name), *u.Replicas)
+		}
+		replaces := w.Stopped || follows || len(keys) > 0 || !w.IsChild() || next.Operation == fsm.OperationRestart
+		if replaces {
+			if !w.IsChild() { // use the full new spec, because the replica count determines whether image volumes are kept
+				spec = next.Keeping().Spec
+			}
+			replaced = append(replaced, m.Name)
+			if spec.Container.Compose != nil && s.Has(feature.SourceFolders) && len(spec.WritableFolders()) > 0 && *cmp.Or(u.Replicas, new(s.ReplicasOf(live, m.Name))) == 1 {
+				spec.Container.Compose = new(*spec.Container.Compose)
+				spec.Container.Compose.Handover = true
+			}
+			l.replace(w, spec)
+		}
+		l.keptFolders(s, w, replaces, scales && *u.Replicas < s.ReplicasOf(live, m.Name))
+		if w.IsChild() {
+			l.overwrittenByCompose(s, m, keys, scales)
+		} else {
+			l.overwrittenByFile(keys, scales, fromFile)
+		}
+	}
+	return l
+}
+
+// startOrder returns the services of d in start order. A plain deployment has one service without a name.
+func startOrder(d *fsm.Deployment) []fsm.Member {
+	if d.IsParent() {
+		return fsm.StartOrder(d.Members)
+	}
+	return []fsm.Member{{}}
+}
+
+func (l *changeList) settings(w *fsm.Deployment, spec fsm.Spec, keys []string) {
+	if len(keys) == 0 {
+		return
+	}
+	for _, c := range Diff(w.Spec, spec) {
+		if c.Name == "port" && c.Kind == api.ChangeSetting {
+			c.Message = fmt.Sprintf("change port to %d", spec.Container.Port)
+		}
+		if w.IsChild() {
+			c.Message = w.DisplayName() + ": " + c.Message
+		}
+		*l = append(*l, c)
+	}
+}
+
+func (l *changeList) scale(w *fsm.Deployment, from, to fsm.Replicas) {
+	l.add(api.PlanUpdate, false, w.Service, "scale %s from %s to %s", w.DisplayName(), replicaCount(from), replicaCount(to))
+	if !w.IsChild() && w.HasVolumes() {
+		l.add(api.PlanUpdate, true, "", "each replica has its own volumes: a new replica starts with empty volumes, and a removed replica's data stays on its node")
+	}
+}
+
+func replicaCount(n fsm.Replicas) string {
+	switch n {
+	case fsm.ReplicasAll:
+		return "one replica per node"
+	case 1:
+		return "1 replica"
+	}
+	return fmt.Sprintf("%d replicas", n)
+}
+
+func (l *changeList) replace(w *fsm.Deployment, spec fsm.Spec) {
+	switch {
+	case w.Stopped:
+		l.add(api.PlanAdd, false, w.Service, "start %s", w.DisplayName())
+	case !w.IsImage():
+	case spec.Exclusive():
+		l.add(api.PlanUpdate, true, w.Service, "stop and then start %s; this causes downtime, because the old and new containers cannot use the same volumes at once", w.DisplayName())
+	case w.OverlapRequested && slices.ContainsFunc(spec.Container.Volumes, func(v fsm.Volume) bool { return !v.ReadOnly }):
+		l.add(api.PlanUpdate, false, w.Service, "replace the containers of %s without downtime; the old and new containers share its volumes, as start-first, overlap or several replicas allow", w.DisplayName())
+	default:
+		l.add(api.PlanUpdate, false, w.Service, "replace the containers of %s without downtime", w.DisplayName())
+	}
+}
+
+func (l *changeList) overwrittenByCompose(s *fsm.State, m fsm.Member, keys []string, scales bool) {
+	if scales && (m.ScaledFrom > 1 || m.ScaledFrom == 0 && len(m.Replicas) > 0) {
+		keys = append(keys, "replicas")
+	}
+	by := "push or deployment"
+	if !s.Has(feature.ServiceEdits) {
+		by = "push, deployment or `kontiki env apply`"
+	}
+	if len(keys) > 0 {
+		l.overwritten(true, "the next %s resets %s of service %s to the value in the compose file; update the file to keep this change", by, strings.Join(keys, ", "), m.Name)
+	}
+}
+
+func (l *changeList) overwrittenByFile(keys []string, scales bool, fromFile []string) {
+	inFile := slices.DeleteFunc(slices.Clone(keys), func(key string) bool { return !slices.Contains(fromFile, key) })
+	others := slices.DeleteFunc(slices.Clone(keys), func(key string) bool { return slices.Contains(fromFile, key) })
+	if scales && slices.Contains(fromFile, "replicas") {
+		inFile = append(inFile, "replicas")
+	}
+	if len(inFile) > 0 {
+		l.overwritten(true, "the next push or deployment resets %s to the value in kontiki.yaml; update the file to keep this change", strings.Join(inFile, ", "))
+	}
+	if len(others) > 0 {
+		l.overwritten(false, "the next `kontiki deploy` resets %s; pass --inherit live to keep this change. A git push keeps the change, unless kontiki.yaml overrides it", strings.Join(others, ", "))
+	}
+}
+
+func (l *changeList) overwritten(warning bool, format string, args ...any) {
+	*l = append(*l, api.PlanChange{Action: api.PlanUpdate, Kind: api.ChangeOverwrite, Warning: warning, Message: fmt.Sprintf(format, args...)})
+}
+
+// earlierOperations lists what a deployment or rollback does to services that were stopped, scaled or edited.
+func earlierOperations(s *fsm.State, live, next *fsm.Deployment) []api.PlanChange {
+	var l changeList
+	p := s.Project(live.Project)
+	if p.Stopped() {
+		l.add(api.PlanAdd, true, "", "start project %s, which is stopped", p.Name)
+	}
+	for _, m := range live.Members {
+		w := s.Workload(live, m.Name)
+		if m.OneShot {
+			continue
+		}
+		if w.Stopped && !p.Stopped() {
+			l.add(api.PlanUpdate, false, m.Name, "keep service %s stopped", m.Name)
+		}
+		if w.Edited() && s.KeepsEdits(next) {
+			l.add(api.PlanUpdate, false, m.Name, "keep the edited settings of service %s", m.Name)
+		} else if w.Edited() && next.RollbackOf == "" {
+			l.add(api.PlanRemove, true, m.Name, "reset the edited settings of service %s to the values in the compose file", m.Name)
+		}
+		l.earlierScale(s, next, m, w)
+	}
+	return l
+}
+
+// earlierScale says what next does to the replica count of the live service m, which w runs, if it was scaled.
+func (l *changeList) earlierScale(s *fsm.State, next *fsm.Deployment, m fsm.Member, w *fsm.Deployment) {
+	count, alone := replicaCount(fsm.Replicas(1+len(m.Replicas))), w.Spec
+	alone.Container.Overlap = false
+	switch target := s.Workload(next, m.Name); {
+	case m.ScaledFrom == 0 || next.IsParent() && target == nil:
+	case m.ScaledFrom > 1 && next.RollbackOf == "" && !s.KeepsEdits(next):
+		l.add(api.PlanUpdate, true, m.Name, "reset service %s (now %s) to the replica count in the compose file", m.Name, count)
+	case next.IsParent() && !s.RollbackKeepsScale(next, m.Name):
+		l.add(api.PlanUpdate, true, m.Name, "reset service %s (now %s) to its replica count in deployment #%d, whose settings do not allow scaling it", m.Name, count, target.Number)
+	case !next.IsParent() && m.ScaledFrom == 1 && len(m.Replicas) > 0 && alone.Exclusive():
+		// Earlier versions allowed overlap without a request, and only the build shows whether the file has one.
+		l.add(api.PlanUpdate, !w.OverlapRequested, m.Name, "keep service %s at %s if the compose file sets deploy.update_config.order to start-first; "+
+			"otherwise reset it to the file's replica count, because its replicas share volumes", m.Name, count)
+	default:
+		l.add(api.PlanUpdate, false, m.Name, "keep service %s at %s", m.Name, count)
+	}
+}

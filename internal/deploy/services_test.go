@@ -1,0 +1,96 @@
+package deploy
+
+import (
+	"slices"
+	"strings"
+	"testing"
+
+	"kontiki/api"
+	"kontiki/fsm"
+	"kontiki/fsm/fsmtest"
+)
+
+func TestPlansDescribeServiceChanges(t *testing.T) {
+	log := fsmtest.New(t, fsm.DefaultSettings(), fsm.Node{ID: "n1", ClusterAddr: "n1:1", Engine: fsm.EngineDocker})
+	log.Must(t, fsm.ClusterLevel{Level: fsm.Level8})
+	db := fsmtest.Service("db", "1")
+	db.Spec.Container.Volumes = []fsm.Volume{{Name: "data", Path: "/data"}}
+	log.DeployServices(t, "shop", "n1", fsm.DefaultSpec(), db, fsmtest.Service("web", "1"))
+
+	image := &fsm.Deployment{Project: "shop", Source: fsm.Source{Type: fsm.SourceImage}, Spec: fsm.DefaultSpec()}
+	if got, want := Warnings(Changes(log.State(), image)), []string{"remove service db; its volumes are kept", "remove service web; its volumes are kept",
+		"service db: unmount volume data from /data: its data stays on the node"}; !slices.Equal(got, want) {
+		t.Errorf("an image in place of the services warns of %q", got)
+	}
+
+	id := fsm.NewID()
+	log.Must(t, fsm.DeploymentRollback{ID: id, Project: "shop", Variables: true}, fsm.DeploymentStart{ID: id, Builder: "n1", Targets: []string{"n1"}})
+	changes := Changes(log.State(), log.State().Deployment(id))
+	if len(Warnings(changes)) > 0 || !slices.ContainsFunc(changes, func(c api.PlanChange) bool { return c.Kind == api.ChangeService && c.Name == "db" }) {
+		t.Errorf("applying variables must say that the database may stop first, without warnings: %+v", changes)
+	}
+}
+
+// The service is scaled while an earlier version has allowed overlap without a request.
+func TestPlansSayWhenAScaledServiceIsReset(t *testing.T) {
+	for _, rollback := range []bool{false, true} {
+		log := fsmtest.New(t, fsm.DefaultSettings(), fsm.Node{ID: "n1", ClusterAddr: "n1:1", Engine: fsm.EngineDocker})
+		log.Must(t, fsm.ClusterLevel{Level: fsm.Level8})
+		services := func(version string, overlap bool) (all []fsm.Service) {
+			for _, name := range []string{"web", "worker"} {
+				s := fsmtest.Service(name, version)
+				s.Spec.Container.Volumes, s.Spec.Container.Overlap = []fsm.Volume{{Name: "data", Path: "/data"}}, overlap
+				all = append(all, s)
+			}
+			return all
+		}
+		start := func(id string) fsm.Body { return fsm.DeploymentStart{ID: id, Builder: "n1", Targets: []string{"n1"}} }
+		first := log.DeployServices(t, "shop", "n1", fsm.DefaultSpec(), services("1", true)...)
+		log.DeployServices(t, "shop", "n1", fsm.DefaultSpec(), services("2", true)...)
+		scale, id := fsm.NewID(), fsm.NewID()
+		log.Must(t, fsm.ProjectConfigure{ID: scale, Project: "shop", Services: []fsm.ServiceUpdate{{Name: "web", Replicas: new(fsm.Replicas(2))}}}, start(scale))
+		log.FinishServices(t, scale)
+		log.Must(t, fsm.ClusterLevel{Level: fsm.Level9})
+
+		next, want := fsm.DeploymentRollback{ID: id, Project: "shop", Variables: true}, "otherwise reset it to the file's replica count"
+		if rollback {
+			next, want = fsm.DeploymentRollback{ID: id, Project: "shop", Target: first, ConfirmStateful: true}, "reset service web (now 2 replicas)"
+		}
+		log.Must(t, next)
+		if got := strings.Join(Warnings(Changes(log.State(), log.State().Deployment(id))), "\n"); !strings.Contains(got, want) {
+			t.Errorf("the plan warns of %q, want %q", got, want)
+		}
+		log.Must(t, start(id))
+		log.FinishServices(t, id, services("3", false)...)
+		if got := log.State().ReplicasOf(log.State().Deployment(id), "web"); got != 1 {
+			t.Errorf("rollback %t: web has %d replicas", rollback, got)
+		}
+	}
+}
+
+func TestPlansDescribeJobChanges(t *testing.T) {
+	log := fsmtest.New(t, fsm.DefaultSettings(), fsm.Node{ID: "n1", ClusterAddr: "n1:1", Engine: fsm.EngineDocker})
+	log.Must(t, fsm.ClusterLevel{Level: fsm.Level8})
+	job := fsmtest.Service("report", "1")
+	job.OneShot, job.Spec.Jobs = true, []fsm.JobSpec{{Name: "report"}}
+	job.Spec.Container.Compose = &fsm.Compose{Worker: true, Restart: fsm.RestartNo}
+	first := log.DeployServices(t, "shop", "n1", fsm.DefaultSpec(), fsmtest.Service("web", "1"))
+	live := log.DeployServices(t, "shop", "n1", fsm.DefaultSpec(), fsmtest.Service("web", "2"), job)
+	id := fsm.NewID()
+	log.Must(t, fsm.DeploymentRollback{ID: id, Project: "shop", Target: first})
+	s, want := log.State(), []string{"remove job report"}
+	if got := Warnings(Changes(s, s.Deployment(id))); !slices.Equal(got, want) {
+		t.Errorf("a rollback warns of %q", got)
+	}
+	if got := Warnings(WithServices(s, nil, s.Deployment(live), []string{"web"})); !slices.Equal(got, want) {
+		t.Errorf("a compose file without the job warns of %q", got)
+	}
+
+	var got []string
+	for _, c := range Diff(fsm.Spec{Jobs: []fsm.JobSpec{{Name: "a"}, {Name: "b"}}}, fsm.Spec{Jobs: []fsm.JobSpec{{Name: "b", Retries: 1}, {Name: "c"}}}) {
+		got = append(got, c.Message)
+	}
+	if !slices.Equal(got, []string{"add job c", "remove job a", "update job b"}) {
+		t.Errorf("the changes are %q", got)
+	}
+}

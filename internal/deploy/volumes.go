@@ -1,0 +1,102 @@
+package deploy
+
+import (
+	"slices"
+	"strings"
+
+	"kontiki/api"
+	"kontiki/fsm"
+	"kontiki/internal/base/feature"
+)
+
+// ServiceVolumes compares the volumes of the live deployment's services and jobs with those in after, as Diff does for a
+// single container. If the new images are unknown, the services in services are assumed to keep their image volumes.
+// live may be nil.
+func ServiceVolumes(s *fsm.State, live *fsm.Deployment, after []fsm.VolumeUse, services []string) (changes []api.PlanChange) {
+	if live == nil {
+		return nil
+	}
+	before := s.VolumeUses(live)
+	mounts := func(uses []fsm.VolumeUse, name string) bool {
+		return slices.ContainsFunc(uses, func(u fsm.VolumeUse) bool { return u.Name == name })
+	}
+	after = slices.DeleteFunc(slices.Clone(after), func(u fsm.VolumeUse) bool { return u.IfExists && !mounts(before, u.Name) })
+	var users []string
+	for _, u := range slices.Concat(before, after) {
+		if u.Service != "" { // Diff covers a single container
+			users = append(users, u.Service)
+		}
+	}
+	slices.Sort(users)
+	for _, service := range slices.Compact(users) {
+		old, kind := volumesOf(before, service, "")
+		next, kind := volumesOf(after, service, kind)
+		var d diff
+		d.volumes(old.NamedVolumes(), next.NamedVolumes())
+		for _, v := range old.ImageData() {
+			if !slices.Contains(services, service) && !slices.ContainsFunc(next.Volumes, func(n fsm.Volume) bool { return n.Name == v.Name }) {
+				d.changes = append(d.changes, LeftData([]string{v.Path})...)
+			}
+		}
+		for _, c := range d.changes {
+			c.Message = string(kind) + " " + service + ": " + c.Message
+			changes = append(changes, c)
+		}
+	}
+	return changes
+}
+
+// volumesOf returns a container with the volumes that a service uses, and the service's kind, or fallback if it uses none.
+func volumesOf(uses []fsm.VolumeUse, service string, fallback fsm.VolumeUserKind) (c fsm.Container, kind fsm.VolumeUserKind) {
+	kind = fallback
+	for _, u := range uses {
+		if u.Service == service {
+			c.Volumes, kind = append(c.Volumes, u.Volume), u.Kind
+		}
+	}
+	return c, kind
+}
+
+// replacedFolders warns about the writable source folders of the live services that next replaces or removes.
+func replacedFolders(s *fsm.State, next *fsm.Deployment) []api.PlanChange {
+	var l changeList
+	for _, old := range s.ActiveWorkloads(s.Project(next.Project)) {
+		folders := strings.Join(old.Spec.WritableFolders(), ", ")
+		switch w := s.Workload(next, old.Service); {
+		case folders == "" || old.Replica > 0:
+		case !next.IsParent():
+			l.add(api.PlanRemove, true, old.Service, "if service %s is replaced or removed, its changes to %s are %s", old.Service, folders, folderFate(s, old))
+		case w == nil || s.Unchanged(w) == nil || slices.ContainsFunc(next.Member(old.Service).DependsOn, func(d fsm.Dependency) bool { return d.Restart }):
+			l.add(api.PlanRemove, true, old.Service, "service %s: its changes to %s are %s", old.Service, folders, folderFate(s, old))
+		}
+	}
+	for i := range l {
+		l[i].Kind = api.ChangeVolume
+	}
+	return l
+}
+
+// folderFate says what happens to the changes that w made to its source folders when nothing uses them any more.
+func folderFate(s *fsm.State, w *fsm.Deployment) string {
+	if !s.Has(feature.SourceFolders) || len(w.SavedFolders()) == 0 {
+		return "discarded"
+	}
+	return "moved to the trash"
+}
+
+// keptFolders says what an operation that replaces or removes replicas of w's service does with their writable source folders.
+func (l *changeList) keptFolders(s *fsm.State, w *fsm.Deployment, replaces, removes bool) {
+	folders := strings.Join(w.Spec.WritableFolders(), ", ")
+	switch {
+	case folders == "":
+		return
+	case replaces && !s.Has(feature.SourceFolders):
+		l.add(api.PlanRemove, true, w.Service, "service %s: its changes to %s are discarded", w.Service, folders)
+		return
+	case replaces:
+		l.add(api.PlanUpdate, false, w.Service, "service %s: its changes to %s are kept if it stays on its node, and otherwise %s", w.Service, folders, folderFate(s, w))
+	}
+	if removes {
+		l.add(api.PlanRemove, true, w.Service, "service %s: the changes that the removed replicas made to %s are %s", w.Service, folders, folderFate(s, w))
+	}
+}
