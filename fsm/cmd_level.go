@@ -40,9 +40,14 @@ func applyClusterLevel(t *tx, _ Command, b ClusterLevel) (any, error) {
 	}
 	next := *c
 	next.Level = b.Level
-	before := t.level()
-	t.migratePhases(&next, before)
-	put(t, tableCluster, &next, &next.Indexes)
+	t.migrate(&next, t.level())
+	return nil, nil
+}
+
+// migrate stores the cluster with its new level, and converts what the levels up to before have stored.
+func (t *tx) migrate(c *Cluster, before Level) {
+	t.migratePhases(c, before)
+	put(t, tableCluster, c, &c.Indexes)
 	if !before.Has(feature.VolumeRecords) {
 		t.adoptVolumes()
 	}
@@ -51,13 +56,12 @@ func applyClusterLevel(t *tx, _ Command, b ClusterLevel) (any, error) {
 			t.queueBackup(p.Name)
 		}
 	}
-	if !before.Has(feature.Lineage) && b.Level.Has(feature.Lineage) {
+	if !before.Has(feature.Lineage) && c.Level.Has(feature.Lineage) {
 		t.adoptLineages()
 		for _, p := range collect(t.state().Projects("")) {
 			t.dropInferredOverlap(p.Name)
 		}
 	}
-	return nil, nil
 }
 
 // migratePhases prepares the state for the phases that the new level adds. The new phases get their default deadlines.

@@ -207,6 +207,11 @@ func (s *State) PutsBack(k KeptData) bool {
 	if p := s.Project(k.Project); p != nil && s.Has(feature.Recovery) {
 		return p.Restore.Active() && p.Restore.Root == k.Digest
 	}
+	return s.claimantWorksOn(k)
+}
+
+// claimantWorksOn reports whether the node that has claimed the data is deploying or repairing its project.
+func (s *State) claimantWorksOn(k KeptData) bool {
 	for d := range s.DeploymentsIn(StatusRunning) {
 		if d.Project == k.Project && slices.Contains(d.Targets, k.Node) {
 			return true
@@ -276,16 +281,22 @@ func applyVolumeRestore(t *tx, _ Command, b VolumeRestore) (any, error) {
 	if t.has(feature.Recovery) {
 		return nil, t.requeueBackup(b.Project, k)
 	}
-	if err := s.Project(b.Project).checkNoRestore(); err != nil {
-		return nil, err
+	return nil, t.offerBackup(b.Project, k, missing)
+}
+
+// offerBackup queues backup data for a node to claim, and has the nodes of the missing volumes try again.
+func (t *tx) offerBackup(project string, k KeptVolumes, missing []VolumeRecord) error {
+	s := t.state()
+	if err := s.Project(project).checkNoRestore(); err != nil {
+		return err
 	}
 	if s.staying(k.From) {
 		k.Node = k.From
 	}
 	// A node claims only one data set, so the new set replaces earlier sets for the same node.
-	p := *s.Project(b.Project)
+	p := *s.Project(project)
 	p.Kept = append(slices.DeleteFunc(slices.Clone(p.Kept), func(o KeptVolumes) bool { return o.Done || o.From == k.From || k.Node != "" && o.Node == k.Node }), k)
 	put(t, tableProjects, &p, &p.Indexes)
-	t.retryPlacement(b.Project, missing, "a volume is being restored from a backup")
-	return nil, nil
+	t.retryPlacement(project, missing, "a volume is being restored from a backup")
+	return nil
 }
