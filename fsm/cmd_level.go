@@ -1,11 +1,6 @@
 package fsm
 
-import (
-	"maps"
-
-	"kontiki/errs"
-	"kontiki/internal/base/feature"
-)
+import "kontiki/errs"
 
 // ClusterLevel raises the cluster's feature level, which can never be lowered. The command is proposed once every
 // member supports the new level. A node that does not support the level halts at this log entry, before it could
@@ -42,42 +37,4 @@ func applyClusterLevel(t *tx, _ Command, b ClusterLevel) (any, error) {
 	next.Level = b.Level
 	t.migrate(&next, t.level())
 	return nil, nil
-}
-
-// migrate stores the cluster with its new level, and converts what the levels up to before have stored.
-func (t *tx) migrate(c *Cluster, before Level) {
-	t.migratePhases(c, before)
-	put(t, tableCluster, c, &c.Indexes)
-	if !before.Has(feature.VolumeRecords) {
-		t.adoptVolumes()
-	}
-	if !before.Has(feature.ExplicitOverlap) {
-		for _, p := range collect(t.state().Projects("")) {
-			t.queueBackup(p.Name)
-		}
-	}
-	if !before.Has(feature.Lineage) && c.Level.Has(feature.Lineage) {
-		t.adoptLineages()
-		for _, p := range collect(t.state().Projects("")) {
-			t.dropInferredOverlap(p.Name)
-		}
-	}
-}
-
-// migratePhases prepares the state for the phases that the new level adds. The new phases get their default deadlines.
-// Phases that nodes completed early are repeated, because those nodes skipped the new phases.
-func (t *tx) migratePhases(c *Cluster, before Level) {
-	if len(c.Level.Phases()) == len(before.Phases()) {
-		return
-	}
-	all := deadlines(before, c.Level)
-	maps.Copy(all, c.Settings.Deadlines)
-	c.Settings.Deadlines = all
-	for _, d := range collect(t.state().DeploymentsIn(StatusRunning)) {
-		d = d.clone()
-		for i := range d.Steps {
-			d.Steps[i].Through = ""
-		}
-		put(t, tableDeployments, d, &d.Indexes)
-	}
 }

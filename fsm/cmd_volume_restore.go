@@ -51,33 +51,6 @@ func CheckVolumeName(name string) error {
 	return CheckName("volume", name)
 }
 
-// VolumesClaim assigns to a node the backed-up volume data that the node must restore before it starts the project's first
-// container. Each node gets a different data set. The result is a KeptVolumes, with an empty digest if there is no data for
-// the node.
-type VolumesClaim struct {
-	Project string `cbor:"project"`
-	Node    string `cbor:"node"`
-	// Fresh means that the node has no volumes of the project yet. If Fresh is false, the node gets only data that it
-	// claimed earlier.
-	Fresh bool `cbor:"fresh,omitempty"`
-	// Volume limits the claim to a data set that contains this volume. Services keep different volumes on different
-	// nodes, so one node may claim several sets.
-	Volume string `cbor:"volume,omitempty" level:"8"`
-}
-
-// Kind implements Body.
-func (VolumesClaim) Kind() Kind { return "volumes.claim" }
-
-// VolumesBack reports that a node has restored its claimed data.
-type VolumesBack struct {
-	Project string `cbor:"project"`
-	Node    string `cbor:"node"`
-	Volume  string `cbor:"volume,omitempty" level:"8"` // the same value as in VolumesClaim
-}
-
-// Kind implements Body.
-func (VolumesBack) Kind() Kind { return "volumes.back" }
-
 func init() {
 	registerAt(Level7, true, applyVolumesKeep, func(b VolumesKeep) string { return b.Project })
 	registerAt(Level7, false, applyVolumesClaim, func(b VolumesClaim) string { return b.Project })
@@ -112,51 +85,6 @@ func applyVolumesKeep(t *tx, _ Command, b VolumesKeep) (any, error) {
 	p.Kept = b.Kept
 	put(t, tableProjects, p, &p.Indexes)
 	t.queueBackup(p.Name)
-	return nil, nil
-}
-
-func applyVolumesClaim(t *tx, _ Command, b VolumesClaim) (any, error) {
-	p, err := t.withKept(b.Project)
-	if err != nil {
-		return nil, err
-	}
-	if t.state().Node(b.Node) == nil {
-		return nil, notFound("node", b.Node)
-	}
-	if t.has(feature.Recovery) { // see RecoveryStart
-		return KeptVolumes{}, nil
-	}
-	mine := slices.IndexFunc(p.Kept, func(k KeptVolumes) bool { return k.Node == b.Node && k.Contains(b.Volume) })
-	if mine >= 0 {
-		return p.Kept[mine], nil
-	}
-	free := slices.IndexFunc(p.Kept, func(k KeptVolumes) bool {
-		return k.waits() && k.Contains(b.Volume) && (k.Node == "" || t.state().Node(k.Node) == nil)
-	})
-	if free < 0 || !b.Fresh {
-		return KeptVolumes{}, nil
-	}
-	p.Kept[free].Node = b.Node
-	put(t, tableProjects, p, &p.Indexes)
-	return p.Kept[free], nil
-}
-
-func applyVolumesBack(t *tx, _ Command, b VolumesBack) (any, error) {
-	p, err := t.withKept(b.Project)
-	if err != nil {
-		return nil, err
-	}
-	mine := slices.IndexFunc(p.Kept, func(k KeptVolumes) bool { return k.Node == b.Node && k.waits() && k.Contains(b.Volume) })
-	if mine < 0 {
-		return nil, errs.New(errs.StaleReport, "node %q has no volume data to restore for project %q", b.Node, b.Project)
-	}
-	restored := p.Kept[mine]
-	p.Kept[mine].Done = true
-	if !slices.ContainsFunc(p.Kept, KeptVolumes.waits) {
-		p.Kept = nil
-	}
-	put(t, tableProjects, p, &p.Indexes)
-	t.recordRestored(b.Project, restored)
 	return nil, nil
 }
 
@@ -208,21 +136,6 @@ func (s *State) PutsBack(k KeptData) bool {
 		return p.Restore.Active() && p.Restore.Root == k.Digest
 	}
 	return s.claimantWorksOn(k)
-}
-
-// claimantWorksOn reports whether the node that has claimed the data is deploying or repairing its project.
-func (s *State) claimantWorksOn(k KeptData) bool {
-	for d := range s.DeploymentsIn(StatusRunning) {
-		if d.Project == k.Project && slices.Contains(d.Targets, k.Node) {
-			return true
-		}
-	}
-	for r := range s.PendingRepairs(k.Node) {
-		if r.Project == k.Project {
-			return true
-		}
-	}
-	return false
 }
 
 // loseVolumes discards the unrestored backup data that a removed node held. From Level8 on, the volumes remain marked
@@ -282,21 +195,4 @@ func applyVolumeRestore(t *tx, _ Command, b VolumeRestore) (any, error) {
 		return nil, t.requeueBackup(b.Project, k)
 	}
 	return nil, t.offerBackup(b.Project, k, missing)
-}
-
-// offerBackup queues backup data for a node to claim, and has the nodes of the missing volumes try again.
-func (t *tx) offerBackup(project string, k KeptVolumes, missing []VolumeRecord) error {
-	s := t.state()
-	if err := s.Project(project).checkNoRestore(); err != nil {
-		return err
-	}
-	if s.staying(k.From) {
-		k.Node = k.From
-	}
-	// A node claims only one data set, so the new set replaces earlier sets for the same node.
-	p := *s.Project(project)
-	p.Kept = append(slices.DeleteFunc(slices.Clone(p.Kept), func(o KeptVolumes) bool { return o.Done || o.From == k.From || k.Node != "" && o.Node == k.Node }), k)
-	put(t, tableProjects, &p, &p.Indexes)
-	t.retryPlacement(project, missing, "a volume is being restored from a backup")
-	return nil
 }

@@ -286,7 +286,3 @@ func (p *Project) dropBackupData(match func(name, node string) bool) {
 	}
 	p.Kept = left
 }
-
-// backupBlocks reports whether queued backup data excludes restores, moves and failovers. From Level9 on it never does,
-// because a Restore writes it.
-func (s *State) backupBlocks(p *Project) bool { return len(p.Kept) > 0 && !s.Has(feature.Recovery) }

@@ -201,27 +201,6 @@ func (t *tx) putDiscarded(old *VolumeSnapshot, volumes []string) {
 	put(t, tableVolumeSnapshots, &v, &v.Indexes)
 }
 
-// adoptLineages derives the lineages when the cluster reaches Level9. Only a project's last restore and last failover are known.
-// Of earlier restores, the snapshots of the data that they replaced remain.
-func (t *tx) adoptLineages() {
-	for _, v := range t.state().VolumeSnapshots("") {
-		p, discarded := t.state().Project(v.Project), []string(nil)
-		r, f := p.Restore, p.Failover
-		done := r != nil && r.Phase == RestoreComplete && r.Move == nil && r.Preview == 0
-		for _, name := range v.Volumes {
-			restored := done && slices.Contains(r.Volumes, name) && v.Node == cmp.Or(r.Owner, r.Node)
-			switch {
-			case done && r.Source == "" && v.Number == r.Snapshot:
-			case v.Trigger == SnapshotRestore && (r == nil || done || v.Number != r.Previous),
-				restored && (v.Number < r.Previous || v.CreatedAt < r.CreatedAt) && (r.Source != "" || v.Number > r.Snapshot),
-				f != nil && f.Phase == FailoverComplete && slices.Contains(f.Volumes, name) && v.Node == f.From && v.Number > f.Snapshot && v.CreatedAt < f.FinishedAt:
-				discarded = with(discarded, name)
-			}
-		}
-		t.putDiscarded(v, discarded)
-	}
-}
-
 // importLineage applies the lineage of a catalog to the snapshots that have been imported from it. current reports whether the
 // catalog is at least as new as the state was. A catalog from before Level9 has no marks, and only the snapshots taken
 // before restores are known to have been replaced. The catalog knows nothing about the data that this cluster has, so it adds no

@@ -125,29 +125,3 @@ func (p *Project) dropRecoveries() {
 		p.Recoveries = nil
 	}
 }
-
-// NextRecovery returns the restore, without an ID, that recovers some of the project's missing volumes. ok is false if
-// none can start now. From Level9 on, use PendingRecoveries.
-func (s *State) NextRecovery(p *Project) (b RestoreStart, ok bool) {
-	if len(p.Recoveries) == 0 || p.Restore.Active() || len(p.Kept) > 0 || s.checkNoDeployment(p) != nil {
-		return b, false
-	}
-	for _, x := range p.Recoveries {
-		v := s.VolumeSnapshot(p.Name, x.Snapshot)
-		if v == nil || !v.Restorable() {
-			continue
-		}
-		b, volumes := RestoreStart{Project: p.Name, Snapshot: v.Number}, v.Volumes
-		if slices.ContainsFunc(v.Volumes, func(name string) bool { return !slices.Contains(p.Recoveries, Recovery{name, x.Node, x.Snapshot}) }) {
-			b.Volume, volumes = x.Volume, []string{x.Volume}
-		}
-		// Never overwrite a volume that exists.
-		plan := Restore{Volumes: volumes}
-		if s.placeRestore(p, &plan, v, "") == nil && !slices.ContainsFunc(p.Volumes, func(r VolumeRecord) bool {
-			return r.Node == plan.Node && r.Missing == "" && slices.Contains(volumes, r.Name)
-		}) {
-			return b, true
-		}
-	}
-	return b, false
-}

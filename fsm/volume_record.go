@@ -108,14 +108,6 @@ func (p *Project) Restoring(r VolumeRecord) bool {
 	})
 }
 
-// RestoresTo reports whether backup data for the volume is waiting to be restored, and the node has claimed or can claim
-// that data. From Level9 on, nodes claim nothing; see RecoveryStart.
-func (s *State) RestoresTo(p *Project, node, name string) bool {
-	return !s.Has(feature.Recovery) && slices.ContainsFunc(p.Kept, func(k KeptVolumes) bool {
-		return k.waits() && slices.Contains(k.Names, name) && (k.Node == node || p.volume(name, node) < 0 && s.Node(k.Node) == nil)
-	})
-}
-
 // CheckVolumePlacement returns an error if the deployment would start on the node with an empty or outdated volume, because
 // the volume with the current data is on another node or was lost with its node. It does not check that the node still has
 // its own volumes; each node verifies that locally.
@@ -214,33 +206,6 @@ func (p *Project) record(name, node string) *VolumeRecord {
 	return &p.Volumes[i]
 }
 
-// inferVolumes derives volume records from the deployment history. A volume is assumed to be on the nodes of the last
-// active deployment that mounted it, and on the nodes of the live deployments that mount it.
-func (s *State) inferVolumes(p *Project) []VolumeRecord {
-	var out Project
-	seen := map[string]bool{}
-	for d := range s.WorkloadsOf(p.Name) {
-		if !d.HasVolumes() {
-			continue
-		}
-		for _, v := range d.createdVolumes() {
-			var nodes []string
-			if d.Live() {
-				nodes = d.nodes()
-			}
-			if !seen[v.Name] && (d.Status == StatusActive || d.Status == StatusSuperseded) {
-				seen[v.Name] = true
-				nodes = append(nodes, s.lastNodes(&Deployment{Project: p.Name, Spec: Spec{Container: Container{Volumes: []Volume{v}}}})...)
-			}
-			for _, node := range nodes {
-				r := out.record(v.Name, node)
-				r.Path = cmp.Or(r.Path, v.Path)
-			}
-		}
-	}
-	return out.Volumes
-}
-
 // editVolumes applies edit to a copy of the project, and stores the copy if its records changed. It does nothing below Level8.
 func (t *tx) editVolumes(project string, edit func(p *Project)) {
 	old := t.state().Project(project)
@@ -281,25 +246,6 @@ func (t *tx) recordVolumes(d *Deployment, nodes ...string) {
 	}
 }
 
-// adoptVolumes records the volumes that exist when the cluster reaches Level8.
-func (t *tx) adoptVolumes() {
-	s := t.state()
-	for _, old := range collect(s.Projects("")) {
-		t.editVolumes(old.Name, func(p *Project) {
-			p.Volumes = slices.DeleteFunc(s.inferVolumes(old), func(r VolumeRecord) bool { return !s.staying(r.Node) })
-			// A restore from a backup is in progress. Mark its volumes as missing until their data is written.
-			for _, k := range old.Kept {
-				for _, name := range k.Names {
-					if k.waits() && s.Node(k.From) == nil {
-						r := p.record(name, k.From)
-						r.Missing, r.MissingAt = nodeRemoved, t.now
-					}
-				}
-			}
-		})
-	}
-}
-
 const nodeRemoved = "the node was removed from the cluster"
 
 // orphanVolumes marks the project's volumes as missing on a node that is being removed. If the node only has the volume of a
@@ -322,16 +268,29 @@ func (t *tx) orphanVolumes(p *Project, node string) {
 	})
 }
 
-// recordRestored moves the records of volumes whose data was restored from a backup to the node that has the data now.
-func (t *tx) recordRestored(project string, k KeptVolumes) {
-	t.editVolumes(project, func(p *Project) {
-		for _, name := range k.Names {
-			var path string
-			if i := p.volume(name, k.From); i >= 0 && p.Volumes[i].Missing != "" {
-				path = p.Volumes[i].Path
-				p.Volumes = slices.Delete(p.Volumes, i, i+1)
-			}
-			*p.record(name, k.Node) = VolumeRecord{Name: name, Node: k.Node, Path: path}
+// inferVolumes derives volume records from the deployment history. A volume is assumed to be on the nodes of the last
+// active deployment that mounted it, and on the nodes of the live deployments that mount it.
+func (s *State) inferVolumes(p *Project) []VolumeRecord {
+	var out Project
+	seen := map[string]bool{}
+	for d := range s.WorkloadsOf(p.Name) {
+		if !d.HasVolumes() {
+			continue
 		}
-	})
+		for _, v := range d.createdVolumes() {
+			var nodes []string
+			if d.Live() {
+				nodes = d.nodes()
+			}
+			if !seen[v.Name] && (d.Status == StatusActive || d.Status == StatusSuperseded) {
+				seen[v.Name] = true
+				nodes = append(nodes, s.lastNodes(&Deployment{Project: p.Name, Spec: Spec{Container: Container{Volumes: []Volume{v}}}})...)
+			}
+			for _, node := range nodes {
+				r := out.record(v.Name, node)
+				r.Path = cmp.Or(r.Path, v.Path)
+			}
+		}
+	}
+	return out.Volumes
 }

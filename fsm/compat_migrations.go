@@ -1,0 +1,135 @@
+package fsm
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+
+	"kontiki/internal/base/feature"
+)
+
+// This file converts the state when the cluster reaches a new level.
+
+// migrate stores the cluster with its new level, and converts what the levels up to before have stored.
+func (t *tx) migrate(c *Cluster, before Level) {
+	t.migratePhases(c, before)
+	put(t, tableCluster, c, &c.Indexes)
+	if !before.Has(feature.VolumeRecords) {
+		t.adoptVolumes()
+	}
+	if !before.Has(feature.ExplicitOverlap) {
+		for _, p := range collect(t.state().Projects("")) {
+			t.queueBackup(p.Name)
+		}
+	}
+	if !before.Has(feature.Lineage) && c.Level.Has(feature.Lineage) {
+		t.adoptLineages()
+		for _, p := range collect(t.state().Projects("")) {
+			t.dropInferredOverlap(p.Name)
+		}
+	}
+}
+
+// migratePhases prepares the state for the phases that the new level adds. The new phases get their default deadlines.
+// Phases that nodes completed early are repeated, because those nodes skipped the new phases.
+func (t *tx) migratePhases(c *Cluster, before Level) {
+	if len(c.Level.Phases()) == len(before.Phases()) {
+		return
+	}
+	all := deadlines(before, c.Level)
+	maps.Copy(all, c.Settings.Deadlines)
+	c.Settings.Deadlines = all
+	for _, d := range collect(t.state().DeploymentsIn(StatusRunning)) {
+		d = d.clone()
+		for i := range d.Steps {
+			d.Steps[i].Through = ""
+		}
+		put(t, tableDeployments, d, &d.Indexes)
+	}
+}
+
+// adoptVolumes records the volumes that exist when the cluster reaches Level8.
+func (t *tx) adoptVolumes() {
+	s := t.state()
+	for _, old := range collect(s.Projects("")) {
+		t.editVolumes(old.Name, func(p *Project) {
+			p.Volumes = slices.DeleteFunc(s.inferVolumes(old), func(r VolumeRecord) bool { return !s.staying(r.Node) })
+			// A restore from a backup is in progress. Mark its volumes as missing until their data is written.
+			for _, k := range old.Kept {
+				for _, name := range k.Names {
+					if k.waits() && s.Node(k.From) == nil {
+						r := p.record(name, k.From)
+						r.Missing, r.MissingAt = nodeRemoved, t.now
+					}
+				}
+			}
+		})
+	}
+}
+
+// adoptLineages derives the lineages when the cluster reaches Level9. Only a project's last restore and last failover are known.
+// Of earlier restores, the snapshots of the data that they replaced remain.
+func (t *tx) adoptLineages() {
+	for _, v := range t.state().VolumeSnapshots("") {
+		p, discarded := t.state().Project(v.Project), []string(nil)
+		r, f := p.Restore, p.Failover
+		done := r != nil && r.Phase == RestoreComplete && r.Move == nil && r.Preview == 0
+		for _, name := range v.Volumes {
+			restored := done && slices.Contains(r.Volumes, name) && v.Node == cmp.Or(r.Owner, r.Node)
+			switch {
+			case done && r.Source == "" && v.Number == r.Snapshot:
+			case v.Trigger == SnapshotRestore && (r == nil || done || v.Number != r.Previous),
+				restored && (v.Number < r.Previous || v.CreatedAt < r.CreatedAt) && (r.Source != "" || v.Number > r.Snapshot),
+				f != nil && f.Phase == FailoverComplete && slices.Contains(f.Volumes, name) && v.Node == f.From && v.Number > f.Snapshot && v.CreatedAt < f.FinishedAt:
+				discarded = with(discarded, name)
+			}
+		}
+		t.putDiscarded(v, discarded)
+	}
+}
+
+// dropInferredOverlap makes a project's stored services exclusive if their compose file may not have asked for overlap.
+// Builders below Level9 also allowed overlap if other services wrote to the same volumes, and did not record why. A
+// service that does set start-first gets it back with its next deployment.
+func (t *tx) dropInferredOverlap(project string) {
+	s := t.state()
+	inferred, scaled := map[string]bool{}, map[string]bool{}
+	for d := range s.DeploymentsOf(project, 0) {
+		workloads := s.Workloads(d)
+		for _, w := range workloads {
+			inferred[w.ID] = inferred[w.ID] || w.mayHaveInferredOverlap(workloads)
+			if w.IsChild() && len(d.Member(w.Service).Replicas) > 0 && (d.Status == StatusActive || d.Status == StatusRunning) {
+				scaled[w.ID] = true
+			}
+		}
+	}
+	for _, w := range collect(s.WorkloadsOf(project)) {
+		if !inferred[w.ID] || scaled[w.ID] {
+			continue
+		}
+		w = w.clone()
+		w.Spec.Container.Overlap = false
+		if !w.Edited() {
+			w.Input = "exclusive." + w.Input // the spec no longer matches the builder's input
+		}
+		put(t, tableDeployments, w, &w.Indexes)
+	}
+}
+
+// mayHaveInferredOverlap reports whether d is a single-replica service of a compose file that allows overlap, and other
+// long-running services in peers write to every volume that d writes to. An update may have added volumes, so one such
+// volume is enough for an edited service.
+func (d *Deployment) mayHaveInferredOverlap(peers []*Deployment) bool {
+	c := d.Spec.Container
+	if !d.IsChild() || !c.Overlap || d.OverlapRequested || d.OneShot || d.Scale > 1 || d.Spec.Replicas == ReplicasAll || d.Spec.Build.Auto {
+		return false
+	}
+	written := slices.DeleteFunc(c.NamedVolumes(), func(v Volume) bool { return v.ReadOnly })
+	unshared := slices.DeleteFunc(slices.Clone(written), func(v Volume) bool {
+		return slices.ContainsFunc(peers, func(peer *Deployment) bool {
+			return peer.Service != d.Service && !peer.OneShot &&
+				slices.ContainsFunc(peer.Spec.Container.Volumes, func(o Volume) bool { return o.Name == v.Name && !o.ReadOnly })
+		})
+	})
+	return len(unshared) < len(written) && (len(unshared) == 0 || d.Edited())
+}
