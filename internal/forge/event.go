@@ -1,5 +1,5 @@
-// Package forge speaks the formats of GitHub, GitLab and Gitea: it parses their pull request events and builds their commit
-// status requests. It keeps no state and opens no connections.
+// Package forge speaks the formats of GitHub, GitLab, Gitea and Azure DevOps: it verifies and parses their webhook
+// deliveries, and builds commit status requests. It keeps no state and opens no connections.
 package forge
 
 import (
@@ -10,7 +10,6 @@ import (
 	"time"
 	"unicode"
 
-	"kontiki/errs"
 	"kontiki/fsm"
 )
 
@@ -23,11 +22,6 @@ type PullRequestEvent struct {
 	// Repository is the target repository's path, such as team/app. Target is the branch to merge into, and DefaultBranch
 	// is that repository's default branch.
 	Repository, Target, DefaultBranch string
-}
-
-// IsPullRequestEvent reports whether the value of a delivery's event header names a pull request event.
-func IsPullRequestEvent(event string) bool {
-	return event == "pull_request" || event == "Merge Request Hook"
 }
 
 // Relevant reports whether the event's action can change the pull request's state, head commit or target branch.
@@ -53,15 +47,15 @@ func repositoryPath(gitURL string) string {
 	return strings.Trim(strings.TrimSuffix(strings.Trim(path, "/"), ".git"), "/")
 }
 
-// ParsePullRequestEvent parses the JSON body of a verified delivery. It ignores unknown fields.
-func ParsePullRequestEvent(provider fsm.GitProvider, body []byte) (PullRequestEvent, error) {
+// parsePullRequest parses the JSON body of a verified delivery. It ignores unknown fields.
+func parsePullRequest(provider fsm.GitProvider, body []byte) (PullRequestEvent, error) {
 	parse := parseGitHub
 	if provider == fsm.GitLab {
 		parse = parseGitLab
 	}
 	e, err := parse(body)
 	if err != nil {
-		return e, errs.New(errs.InvalidJSON, "cannot parse the webhook delivery: %w", err).WithHint("set the content type to application/json on the git server")
+		return e, invalidPayload(err)
 	}
 	e.Provider, e.Title, e.Author, e.Branch = provider, plain(e.Title), plain(e.Author), plain(e.Branch)
 	if u, err := url.Parse(e.URL); err != nil || u.Scheme != "https" && u.Scheme != "http" || plain(e.URL) != e.URL {

@@ -19,7 +19,7 @@ func TestParsePullRequestEvent(t *testing.T) {
 		for _, in := range []forgetest.PullRequest{{Action: "opened"}, {Action: "synchronize", Fork: true}, {Action: "closed"}, {Action: "labeled"}} {
 			in.Number, in.Commit, in.Second = 7, commit, 5
 			body, _ := in.Delivery(provider, "")
-			e, err := ParsePullRequestEvent(provider, []byte(body))
+			e, err := parsePullRequest(provider, []byte(body))
 			want := fsm.PullRequestInfo{Provider: provider, Number: 7, Title: "Add search", Author: "dev", URL: e.URL, Branch: "search", Commit: commit, Fork: in.Fork,
 				UpdatedAt: fsm.TimeOf(time.Date(2026, 3, 1, 12, 0, 5, 0, time.UTC))}
 			if err != nil || e.PullRequestInfo != want || e.URL == "" || e.Closed != (in.Action == "closed") || e.Relevant() == (in.Action == "labeled") || e.Target != "main" || e.DefaultBranch != "main" {
@@ -31,11 +31,11 @@ func TestParsePullRequestEvent(t *testing.T) {
 
 func TestUnknownOriginCountsAsFork(t *testing.T) {
 	for _, head := range []string{`{"ref":"x","repo":null}`, `{"ref":"refs/pull/7/head","repo":{"id":1}}`, `{"repo":{"id":1}}`} {
-		if e, err := ParsePullRequestEvent(fsm.Gitea, []byte(`{"pull_request":{"base":{"repo":{"id":1}},"head":`+head+`}}`)); err != nil || !e.Fork {
+		if e, err := parsePullRequest(fsm.Gitea, []byte(`{"pull_request":{"base":{"repo":{"id":1}},"head":`+head+`}}`)); err != nil || !e.Fork {
 			t.Errorf("%s: %+v, %v", head, e, err)
 		}
 	}
-	if e, err := ParsePullRequestEvent(fsm.GitLab, []byte(`{"object_attributes":{"source_project_id":null}}`)); err != nil || !e.Fork {
+	if e, err := parsePullRequest(fsm.GitLab, []byte(`{"object_attributes":{"source_project_id":null}}`)); err != nil || !e.Fork {
 		t.Errorf("%+v, %v", e, err)
 	}
 }
@@ -55,7 +55,7 @@ func FuzzParsePullRequestEvent(f *testing.F) {
 		f.Add(strings.NewReplacer("Add search", `\u001b[2J\u202e`+strings.Repeat("é", 200), "https:", "javascript:").Replace(body), provider == fsm.GitLab)
 	}
 	f.Fuzz(func(t *testing.T, body string, gitlab bool) {
-		e, err := ParsePullRequestEvent(map[bool]fsm.GitProvider{true: fsm.GitLab, false: fsm.GitHub}[gitlab], []byte(body))
+		e, err := parsePullRequest(map[bool]fsm.GitProvider{true: fsm.GitLab, false: fsm.GitHub}[gitlab], []byte(body))
 		for _, text := range []string{e.Title, e.Author, e.Branch, e.URL} {
 			if err == nil && (!fsm.Printable(text) || len(text) > fsm.MaxPullRequestText || e.URL != "" && !strings.HasPrefix(strings.ToLower(e.URL), "http")) {
 				t.Errorf("%+v", e)

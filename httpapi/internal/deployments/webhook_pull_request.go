@@ -13,7 +13,7 @@ import (
 
 // pullRequest handles a verified delivery about a pull request. The state machine recognizes duplicate and late deliveries by
 // their content, so the delivery ID is not used.
-func (s *Handlers) pullRequest(c *rest.Call, provider fsm.GitProvider, raw []byte, hook *fsm.Hook) error {
+func (s *Handlers) pullRequest(c *rest.Call, d forge.Delivery, hook *fsm.Hook) error {
 	project := c.Param("project")
 	if err := c.CatchUp(); err != nil {
 		return err
@@ -21,10 +21,7 @@ func (s *Handlers) pullRequest(c *rest.Call, provider fsm.GitProvider, raw []byt
 	if !c.Replica.State().Project(project).PreviewsEnabled() {
 		return ignored(c, "pull request previews are not enabled; enable them with: kontiki pr enable "+project)
 	}
-	if payload, is := formPayload(c.Request.Header.Get("Content-Type"), raw); is {
-		raw = payload
-	}
-	e, err := forge.ParsePullRequestEvent(provider, raw)
+	e, err := d.PullRequest()
 	switch {
 	case err != nil:
 		return err
@@ -34,7 +31,7 @@ func (s *Handlers) pullRequest(c *rest.Call, provider fsm.GitProvider, raw []byt
 		return ignored(c, "the pull request belongs to "+errs.Clip(e.Repository)+", which is not the webhook's repository")
 	}
 	// A pull request into a branch that is not deployed counts as closed, because its target may have been changed.
-	why := ignoresBranch(hook, e.Target, e.DefaultBranch)
+	why := forge.IgnoresBranch(hook, e.Target, e.DefaultBranch)
 	update := fsm.PullRequestUpdate{ID: fsm.NewID(), Project: project, Info: e.PullRequestInfo, Before: e.Before, Closed: e.Closed || why != ""}
 	result, err := c.Commit(s.webhookCommand(c, update))
 	if err != nil {

@@ -2,22 +2,13 @@ package deployments
 
 import (
 	"bytes"
-	"cmp"
-	"crypto/hmac"
 	"crypto/rand"
 	"crypto/sha256"
-	"crypto/subtle"
 	"encoding/hex"
-	"encoding/json"
 	"errors"
 	"io"
-	"mime"
 	"net/http"
-	"net/url"
-	"path"
-	"regexp"
 	"strconv"
-	"strings"
 	"time"
 
 	"kontiki/api"
@@ -36,68 +27,7 @@ const (
 	largePart     = 5 * time.Second // time allowed for each further largeDelivery bytes of the body
 	maxLarge      = 4
 	readDelivery  = 30 * time.Second
-	maxDeliveryID = 200
 )
-
-// delivery is what a git server sends to a webhook.
-type delivery struct {
-	server   string // github, gitea, gitlab or azure
-	event    string
-	id       string
-	verified func(secret string) bool
-}
-
-// headersOf identifies the git server from the headers and chooses how to verify the delivery. Gitea also sends
-// GitHub's headers, so it is checked first.
-func headersOf(h http.Header, raw []byte) delivery {
-	switch {
-	case h.Get("X-Gitea-Event") != "":
-		if payload, is := formPayload(h.Get("Content-Type"), raw); is {
-			raw = payload // Gitea signs only the payload field
-		}
-		return delivery{"gitea", h.Get("X-Gitea-Event"), h.Get("X-Gitea-Delivery"), signed(h.Get("X-Gitea-Signature"), raw)}
-	case h.Get("X-GitHub-Event") != "":
-		signature, ok := strings.CutPrefix(h.Get("X-Hub-Signature-256"), "sha256=")
-		if !ok {
-			signature = ""
-		}
-		return delivery{"github", h.Get("X-GitHub-Event"), h.Get("X-GitHub-Delivery"), signed(signature, raw)}
-	case h.Get("X-Gitlab-Event") != "":
-		return delivery{"gitlab", h.Get("X-Gitlab-Event"), h.Get("X-Gitlab-Event-UUID"), sameToken(h.Get("X-Gitlab-Token"))}
-	}
-	return azureDelivery(h)
-}
-
-// read parses the delivery. It returns a zero pushEvent if the event is not a push.
-func (d *delivery) read(contentType string, raw []byte, hook *fsm.Hook) (pushEvent, error) {
-	if d.server == azure {
-		return d.readAzure(raw, hook)
-	}
-	if !d.isPush() {
-		return pushEvent{}, nil
-	}
-	return readPush(contentType, raw)
-}
-
-func (d *delivery) isPush() bool { return d.event == "push" || d.event == "Push Hook" }
-
-// signed returns a function that checks a hex-encoded HMAC of the raw body.
-func signed(signature string, raw []byte) func(string) bool {
-	return func(secret string) bool {
-		mac := hmac.New(sha256.New, []byte(secret))
-		_, _ = mac.Write(raw) // never fails
-		got, err := hex.DecodeString(signature)
-		return hmac.Equal(got, mac.Sum(nil)) && err == nil
-	}
-}
-
-// sameToken returns a function that compares token with the secret in constant time.
-func sameToken(token string) func(string) bool {
-	return func(secret string) bool {
-		a, b := sha256.Sum256([]byte(token)), sha256.Sum256([]byte(secret))
-		return subtle.ConstantTimeCompare(a[:], b[:]) == 1
-	}
-}
 
 // ReceiveWebhook handles a webhook delivery from a git server. It verifies the signature before parsing the body. The response to
 // a delivery without a valid signature does not reveal whether the project exists.
@@ -107,7 +37,7 @@ func (s *Handlers) ReceiveWebhook(c *rest.Call) error {
 		return err
 	}
 	project := c.Param("project")
-	d := headersOf(c.Request.Header, raw)
+	d := forge.NewDelivery(c.Request.Header, raw)
 	before := c.Replica.State().Index
 	hook, err := s.verify(c, project, d)
 	if errs.CodeOf(err) == errs.Unauthorized && c.RefreshState(before) {
@@ -116,31 +46,17 @@ func (s *Handlers) ReceiveWebhook(c *rest.Call) error {
 	if err != nil {
 		return err
 	}
-	if forge.IsPullRequestEvent(d.event) {
-		return s.pullRequest(c, fsm.GitProvider(d.server), raw, hook)
+	if d.IsPullRequest() {
+		return s.pullRequest(c, d, hook)
 	}
-	p, err := d.read(c.Request.Header.Get("Content-Type"), raw, hook)
+	push, why, err := d.Push(hook)
 	if err != nil {
 		return err
 	}
-	if !d.isPush() {
-		return ignored(c, "the event is "+errs.Clip(d.event)+", and only push events trigger a deployment")
-	}
-	branch, why := p.branch(hook)
 	if why != "" {
 		return ignored(c, why)
 	}
-	if d.id == "" { // old GitLab versions send no delivery ID, so derive one from the push
-		sum := sha256.Sum256([]byte(p.Ref + "\x00" + p.Before + "\x00" + p.After))
-		d.id = "push " + hex.EncodeToString(sum[:16])
-	}
-	if len(d.id) > maxDeliveryID || !fsm.Printable(d.id) {
-		return errs.New(errs.Invalid, "invalid webhook delivery ID: must be at most %d bytes of printable text", maxDeliveryID).WithField("delivery").WithHint("send at most %d printable bytes", maxDeliveryID)
-	}
-	push := fsm.HookPush{Project: project, Delivery: d.server + ":" + d.id, Ref: branch, Commit: p.After}
-	if hook.StatusCredential != "" && d.server != azure {
-		push.Provider = fsm.GitProvider(d.server)
-	}
+	push.Project = project
 	if err := s.inheritForPush(c, &push); err != nil {
 		return err
 	}
@@ -196,7 +112,7 @@ func (s *Handlers) readLarge(c *rest.Call, begun []byte, until time.Time) ([]byt
 
 // verify returns the project's webhook if the delivery was signed with its secret. If there is no webhook it verifies
 // against a random secret, so that the response time does not reveal whether the webhook exists.
-func (s *Handlers) verify(c *rest.Call, project string, d delivery) (*fsm.Hook, error) {
+func (s *Handlers) verify(c *rest.Call, project string, d forge.Delivery) (*fsm.Hook, error) {
 	if c.Secrets == nil {
 		return nil, rest.NotConfigured("secrets")
 	}
@@ -211,86 +127,11 @@ func (s *Handlers) verify(c *rest.Call, project string, d delivery) (*fsm.Hook, 
 			return nil, err
 		}
 	}
-	if !d.verified(secret) || hook == nil {
+	if !d.Verify(secret) || hook == nil {
 		return nil, errs.New(errs.Unauthorized, "the webhook delivery is not signed with this project's webhook secret").
 			WithHint("enter the webhook secret on the git server; if it is lost, create a new one: kontiki webhook set")
 	}
 	return hook, nil
-}
-
-// pushEvent holds the fields of a push that GitHub, GitLab and Gitea have in common.
-type pushEvent struct {
-	Ref        string `json:"ref"`
-	Before     string `json:"before"`
-	After      string `json:"after"`
-	Deleted    bool   `json:"deleted"`
-	Repository struct {
-		DefaultBranch string `json:"default_branch"`
-	} `json:"repository"`
-	Project struct {
-		DefaultBranch string `json:"default_branch"`
-	} `json:"project"` // GitLab only
-}
-
-var (
-	commitForm = regexp.MustCompile(`^([0-9a-f]{40}|[0-9a-f]{64})$`)
-	noCommit   = regexp.MustCompile(`^0+$`)
-)
-
-// readPush parses the verified body: JSON, or a form that contains JSON, which is GitHub's default. Unknown fields are
-// ignored, because git servers add them freely.
-func readPush(contentType string, raw []byte) (pushEvent, error) {
-	var p pushEvent
-	if payload, is := formPayload(contentType, raw); is {
-		raw = payload
-	}
-	if err := json.Unmarshal(raw, &p); err != nil {
-		return p, errs.New(errs.InvalidJSON, "cannot parse the webhook delivery: %w", err).WithHint("set the content type to application/json on the git server")
-	}
-	return p, nil
-}
-
-// formPayload returns the form's payload field and whether the body is a form.
-func formPayload(contentType string, raw []byte) (payload []byte, is bool) {
-	if media, _, _ := mime.ParseMediaType(contentType); media != "application/x-www-form-urlencoded" {
-		return nil, false
-	}
-	form, err := url.ParseQuery(string(raw))
-	if err != nil {
-		return nil, true // an empty payload fails to parse as JSON
-	}
-	return []byte(form.Get("payload")), true
-}
-
-// branch returns the pushed branch, or the reason why the webhook ignores the push.
-func (p pushEvent) branch(hook *fsm.Hook) (branch, ignored string) {
-	branch, ok := strings.CutPrefix(p.Ref, "refs/heads/")
-	switch {
-	case !ok:
-		return "", errs.Clip(p.Ref) + " is not a branch"
-	case p.Deleted || noCommit.MatchString(p.After):
-		return "", "the branch " + errs.Clip(branch) + " was deleted"
-	case !commitForm.MatchString(p.After):
-		return "", "the push has no commit ID"
-	}
-	return branch, ignoresBranch(hook, branch, cmp.Or(p.Repository.DefaultBranch, p.Project.DefaultBranch))
-}
-
-// ignoresBranch returns why the webhook does not deploy a branch, or "" if it does.
-func ignoresBranch(hook *fsm.Hook, branch, defaultBranch string) string {
-	if len(hook.Branches) == 0 {
-		own := cmp.Or(hook.Git.Ref, defaultBranch)
-		if branch != own {
-			return "the branch " + errs.Clip(branch) + " does not match the webhook's branch, " + errs.Clip(own)
-		}
-		return ""
-	}
-	for _, pattern := range hook.Branches {
-		if match, err := path.Match(pattern, branch); match && err == nil {
-			return ""
-		}
-	}
-	return "the branch " + errs.Clip(branch) + " does not match any of the webhook's branch patterns: " + strings.Join(hook.Branches, ", ")
 }
 
 // webhookCommand builds the command for a delivery to the webhook in the path.
@@ -306,7 +147,7 @@ func ignored(c *rest.Call, why string) error {
 	return c.Reply(http.StatusOK, api.HookAnswer{Ignored: why})
 }
 
-// pushAttempts is how many times a rejected delivery can be redelivered.
+// pushAttempts is how many times a rejected forge.Delivery can be redelivered.
 const pushAttempts = 16
 
 // pushed commits a push. The command ID is derived from the delivery, so a redelivery through any node is deduplicated.
