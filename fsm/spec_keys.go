@@ -54,3 +54,16 @@ func (s Spec) WithKeys(from Spec, keys ...string) Spec {
 	}
 	return s
 }
+
+// Setting returns the value of a setting that ChangedKeys names, or nil if JSON omits it as unset.
+func (s Spec) Setting(key string) any {
+	index, ok := specFields[key]
+	if !ok {
+		return nil
+	}
+	value := reflect.ValueOf(s).FieldByIndex(index)
+	if value.IsZero() && strings.Contains(reflect.TypeOf(s).FieldByIndex(index).Tag.Get("json"), ",omit") {
+		return nil
+	}
+	return value.Interface()
+}

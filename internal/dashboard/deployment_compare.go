@@ -1,7 +1,6 @@
 package dashboard
 
 import (
-	"encoding/json"
 	"fmt"
 	"maps"
 	"net/url"
@@ -12,21 +11,19 @@ import (
 	"kontiki/errs"
 	"kontiki/fsm"
 	"kontiki/internal/base/bytesize"
+	specdiff "kontiki/internal/deploy"
 )
 
 // comparePage shows the differences between two deployments of a project.
 type comparePage struct {
 	Of, With fsm.Deployment // the deployment, and the baseline that it is compared with
-	Source   []difference
-	Services []difference // one entry per changed service or service setting
-	Spec     []difference // one entry per changed key of kontiki.yaml
-	Env      []difference
-	Domains  []difference
+	Source   []specdiff.Difference
+	Services []specdiff.Difference // one entry per changed service or service setting
+	Spec     []specdiff.Difference // one entry per changed key of kontiki.yaml
+	Env      []specdiff.Difference
+	Domains  []specdiff.Difference
 	Others   []fsm.Deployment // other possible baselines
 }
-
-// difference is one changed value; "" means unset.
-type difference struct{ Name, Was, Is string }
 
 func compare(v *request) (view, error) {
 	var p comparePage
@@ -60,11 +57,11 @@ func compare(v *request) (view, error) {
 	if p.Services, err = v.diffServices(p.With, p.Of); err != nil {
 		return view{}, err
 	}
-	if p.With.IsParent() && p.Of.IsParent() { // the API fills in Spec.Replicas from a single service, so do not compare it
+	if len(p.With.ServiceNames()) > 0 && len(p.Of.ServiceNames()) > 0 { // the API fills in Spec.Replicas from a single service, so do not compare it
 		p.With.Spec.Replicas = p.Of.Spec.Replicas
 	}
-	p.Source = diffSource(p.With, p.Of)
-	p.Spec = diff(specKeys(p.With.Spec), specKeys(p.Of.Spec))
+	p.Source = specdiff.Differences(sourceOf(p.With), sourceOf(p.Of))
+	p.Spec = specdiff.Settings(p.With.Spec, p.Of.Spec)
 	p.Env = diffEnv(p.With, p.Of, project.EnvChanged)
 	p.Domains = diffDomains(p.With.Spec.Domains, p.Of.Spec.Domains)
 	return view{name: "compare", title: fmt.Sprintf("#%d and #%d of %s", p.With.Number, p.Of.Number, p.Of.Project), data: p}, nil
@@ -87,26 +84,11 @@ func defaultBaseline(d fsm.Deployment, active string, others []fsm.Deployment) s
 	return ""
 }
 
-// diff returns the entries that differ between two maps, sorted by name.
-func diff(was, is map[string]string) []difference {
-	all := maps.Clone(was)
-	maps.Copy(all, is)
-	var out []difference
-	for _, name := range slices.Sorted(maps.Keys(all)) {
-		if was[name] != is[name] {
-			out = append(out, difference{name, was[name], is[name]})
-		}
-	}
-	return out
-}
-
-func diffSource(was, is fsm.Deployment) []difference { return diff(sourceOf(was), sourceOf(is)) }
-
 // diffServices lists the services that were added or removed, and the changes to the others.
-func (v *request) diffServices(was, is fsm.Deployment) (out []difference, err error) {
+func (v *request) diffServices(was, is fsm.Deployment) (out []specdiff.Difference, err error) {
 	byName := map[string][2]*service{}
 	for side, d := range []fsm.Deployment{was, is} {
-		if !d.IsParent() {
+		if len(d.ServiceNames()) == 0 {
 			continue
 		}
 		services, err := v.readServices(d)
@@ -122,25 +104,24 @@ func (v *request) diffServices(was, is fsm.Deployment) (out []difference, err er
 	for _, name := range slices.Sorted(maps.Keys(byName)) {
 		switch before, after := byName[name][0], byName[name][1]; {
 		case before == nil:
-			out = append(out, difference{Name: name, Is: after.Image()})
+			out = append(out, specdiff.Difference{Name: name, Is: after.Image()})
 		case after == nil:
-			out = append(out, difference{Name: name, Was: before.Image()})
+			out = append(out, specdiff.Difference{Name: name, Was: before.Image()})
 		default:
 			if before.ID != after.ID && !after.OneShot { // report every redeployment, because changed variables and mounted files do not appear in the diff below
-				out = append(out, difference{name, "deployed in #" + number(before.Deployment), "deployed in #" + number(after.Deployment)})
+				out = append(out, specdiff.Difference{Name: name, Was: "deployed in #" + number(before.Deployment), Is: "deployed in #" + number(after.Deployment)})
 			}
-			for _, d := range diff(serviceKeys(*before), serviceKeys(*after)) {
-				out = append(out, difference{name + ": " + d.Name, d.Was, d.Is})
+			for _, d := range append(specdiff.Differences(serviceKeys(*before), serviceKeys(*after)), specdiff.Settings(before.scaledSpec(), after.scaledSpec())...) {
+				out = append(out, specdiff.Difference{Name: name + ": " + d.Name, Was: d.Was, Is: d.Is})
 			}
 		}
 	}
 	return out, nil
 }
 
-// serviceKeys flattens the settings of a service.
+// serviceKeys describes the image, routes and variables of a service.
 func serviceKeys(s service) map[string]string {
-	out := specKeys(s.scaledSpec())
-	out["image"] = s.Image()
+	out := map[string]string{"image": s.Image()}
 	if s.Artifact != nil && s.Artifact.Image != nil {
 		out["image ID"] = fmt.Sprintf("%.12s", strings.TrimPrefix(s.Artifact.Image.ID, "sha256:"))
 	}
@@ -170,59 +151,9 @@ func sourceOf(d fsm.Deployment) map[string]string {
 	return out
 }
 
-// inlineSections lists the sections of a spec whose keys are top-level keys in kontiki.yaml.
-var inlineSections = []string{"container", "runtime", "edge"}
-
-// specKeys flattens a spec into kontiki.yaml keys. It omits passwords. It also omits variables and domains, which are
-// compared separately.
-func specKeys(spec fsm.Spec) map[string]string {
-	users := slices.Sorted(maps.Keys(spec.Edge.Access.Users))
-	spec.Env, spec.Domains, spec.Edge.Access.Users = nil, nil, nil
-	b, err := json.Marshal(spec)
-	keys := map[string]any{}
-	if err == nil {
-		err = json.Unmarshal(b, &keys)
-	}
-	if err != nil {
-		panic(err) // cannot fail: the spec was decoded from JSON
-	}
-	out := map[string]string{}
-	flatten(out, "", keys)
-	if len(users) > 0 {
-		out["access.users"] = strings.Join(users, ", ")
-	}
-	if cpu := spec.Container.Resources.MilliCPU; cpu != 0 {
-		delete(out, "resources.milli_cpu")
-		out["resources.cpus"] = fmt.Sprint(float64(cpu) / 1000)
-	}
-	return out
-}
-
-func flatten(out map[string]string, above string, keys map[string]any) {
-	for name, value := range keys {
-		path := above + name
-		switch value := value.(type) {
-		case map[string]any:
-			if slices.Contains(inlineSections, path) {
-				path = ""
-			} else {
-				path += "."
-			}
-			flatten(out, path, value)
-		case string:
-			out[path] = value
-		case float64:
-			out[path] = fmt.Sprintf("%.0f", value)
-		default:
-			b, _ := json.Marshal(value) // cannot fail: the value was decoded from JSON
-			out[path] = string(b)
-		}
-	}
-}
-
 // diffEnv compares variables by name. Values are hidden, so it can only report that a project variable was set
 // again.
-func diffEnv(was, is fsm.Deployment, changed map[string]fsm.EnvChange) []difference {
+func diffEnv(was, is fsm.Deployment, changed map[string]fsm.EnvChange) []specdiff.Difference {
 	names := func(d fsm.Deployment) map[string]string {
 		out := map[string]string{}
 		for name := range d.Spec.Env {
@@ -232,20 +163,20 @@ func diffEnv(was, is fsm.Deployment, changed map[string]fsm.EnvChange) []differe
 		}
 		return out
 	}
-	out := diff(names(was), names(is))
+	out := specdiff.Differences(names(was), names(is))
 	from, to := min(was.EnvSince(), is.EnvSince()), max(was.EnvSince(), is.EnvSince())
 	for _, name := range slices.Sorted(maps.Keys(changed)) {
 		c := changed[name]
 		_, had := was.Spec.Env[name]
 		if _, has := is.Spec.Env[name]; had && has && !c.Removed && c.Index >= from && c.Index < to {
-			out = append(out, difference{Name: name, Was: "set", Is: "updated by " + c.By})
+			out = append(out, specdiff.Difference{Name: name, Was: "set", Is: "updated by " + c.By})
 		}
 	}
 	return out
 }
 
 // diffDomains compares the domains of two deployments. A deployment that lists none keeps the project's domains.
-func diffDomains(was, is []string) []difference {
+func diffDomains(was, is []string) []specdiff.Difference {
 	if len(is) == 0 {
 		return nil
 	}
@@ -256,5 +187,5 @@ func diffDomains(was, is []string) []difference {
 		}
 		return out
 	}
-	return diff(hosts(was), hosts(is))
+	return specdiff.Differences(hosts(was), hosts(is))
 }

@@ -13,6 +13,7 @@ import (
 	"kontiki/fsm"
 	"kontiki/internal/base/buildinfo"
 	"kontiki/internal/base/bytesize"
+	specdiff "kontiki/internal/deploy"
 )
 
 // templateFuncs are the template functions.
@@ -33,7 +34,7 @@ var templateFuncs = template.FuncMap{
 	"idempotencyKey": rand.Text,
 	"short":          func(s string) string { return s[:min(len(s), 12)] },
 	"count":          count, "join": func(items []string) string { return strings.Join(items, ", ") }, "hint": renderHint, "action": actionLabel,
-	"section": func(title string, rows []difference, none string) map[string]any {
+	"section": func(title string, rows []specdiff.Difference, none string) map[string]any {
 		return map[string]any{"Title": title, "Rows": rows, "None": none}
 	},
 }

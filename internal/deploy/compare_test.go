@@ -1,4 +1,4 @@
-package dashboard
+package deploy
 
 import (
 	"reflect"
@@ -56,7 +56,7 @@ func TestEveryFieldOfASpecIsCompared(t *testing.T) {
 		t.Fatalf("only %d fields were found", len(specs))
 	}
 	for name, spec := range specs {
-		differs := diff(specKeys(fsm.DefaultSpec()), specKeys(spec))
+		differs := Settings(fsm.DefaultSpec(), spec)
 		if len(differs) == 0 {
 			t.Errorf("a change of %s is not shown", name)
 		}
