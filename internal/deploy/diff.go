@@ -55,7 +55,7 @@ func Changes(s *fsm.State, next *fsm.Deployment, unread ...api.ChangeKind) []api
 		return changes
 	}
 	changes = slices.Concat(changes, serviceChanges(s, live, next), replacedFolders(s, next), earlierOperations(s, live, next))
-	if next.IsParent() || next.IsImage() || next.Artifact != nil { // otherwise the services are not known before the build
+	if next.ServicesKnown() {
 		changes = append(changes, ServiceVolumes(s, live, s.VolumeUses(next), nil)...)
 	}
 	for running := range s.NumberedIn(fsm.StatusRunning) {

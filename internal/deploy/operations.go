@@ -25,7 +25,7 @@ func Operation(s *fsm.State, next *fsm.Deployment, fromFile []string) []api.Plan
 	var l changeList
 	live := s.Deployment(next.RollbackOf)
 	var replaced []string
-	for _, m := range startOrder(live) {
+	for _, m := range fsm.StartOrder(live.AllServices()) {
 		w, u := s.Workload(live, m.Name), next.Update(m.Name)
 		follows := slices.ContainsFunc(m.DependsOn, func(dep fsm.Dependency) bool { return dep.Restart && slices.Contains(replaced, dep.Service) })
 		if m.OneShot || u == nil && (!follows || w.Stopped) {
@@ -40,9 +40,9 @@ func Operation(s *fsm.State, next *fsm.Deployment, fromFile []string) []api.Plan
 		if scales {
 			l.scale(w, s.ReplicasOf(live, m.Name), *u.Replicas)
 		}
-		replaces := w.Stopped || follows || len(keys) > 0 || !w.IsChild() || next.Operation == fsm.OperationRestart
+		replaces := w.Stopped || follows || len(keys) > 0 || w.Service == "" || next.Operation == fsm.OperationRestart
 		if replaces {
-			if !w.IsChild() { // use the full new spec, because the replica count determines whether image volumes are kept
+			if w.Service == "" { // use the full new spec, because the replica count determines whether image volumes are kept
 				spec = next.Keeping().Spec
 			}
 			replaced = append(replaced, m.Name)
@@ -53,21 +53,13 @@ func Operation(s *fsm.State, next *fsm.Deployment, fromFile []string) []api.Plan
 			l.replace(w, spec)
 		}
 		l.keptFolders(s, w, replaces, scales && *u.Replicas < s.ReplicasOf(live, m.Name))
-		if w.IsChild() {
+		if w.Service != "" {
 			l.overwrittenByCompose(s, m, keys, scales)
 		} else {
 			l.overwrittenByFile(keys, scales, fromFile)
 		}
 	}
 	return l
-}
-
-// startOrder returns the services of d in start order. A plain deployment has one service without a name.
-func startOrder(d *fsm.Deployment) []fsm.Member {
-	if d.IsParent() {
-		return fsm.StartOrder(d.Members)
-	}
-	return []fsm.Member{{}}
 }
 
 func (l *changeList) settings(w *fsm.Deployment, spec fsm.Spec, keys []string) {
@@ -78,16 +70,14 @@ func (l *changeList) settings(w *fsm.Deployment, spec fsm.Spec, keys []string) {
 		if c.Name == "port" && c.Kind == api.ChangeSetting {
 			c.Message = fmt.Sprintf("change port to %d", spec.Container.Port)
 		}
-		if w.IsChild() {
-			c.Message = w.DisplayName() + ": " + c.Message
-		}
+		c.Message = w.Qualify(c.Message)
 		*l = append(*l, c)
 	}
 }
 
 func (l *changeList) scale(w *fsm.Deployment, from, to fsm.Replicas) {
 	l.add(api.PlanUpdate, false, w.Service, "scale %s from %s to %s", w.DisplayName(), replicaCount(from), replicaCount(to))
-	if !w.IsChild() && w.HasVolumes() {
+	if w.Service == "" && w.HasVolumes() {
 		l.add(api.PlanUpdate, true, "", "each replica has its own volumes: a new replica starts with empty volumes, and a removed replica's data stays on its node")
 	}
 }
@@ -177,12 +167,12 @@ func (l *changeList) earlierScale(s *fsm.State, next *fsm.Deployment, m fsm.Memb
 	count, alone := replicaCount(fsm.Replicas(1+len(m.Replicas))), w.Spec
 	alone.Container.Overlap = false
 	switch target := s.Workload(next, m.Name); {
-	case m.ScaledFrom == 0 || next.IsParent() && target == nil:
+	case m.ScaledFrom == 0 || hasNamedServices(next) && target == nil:
 	case m.ScaledFrom > 1 && next.RollbackOf == "" && !s.KeepsEdits(next):
 		l.add(api.PlanUpdate, true, m.Name, "reset service %s (now %s) to the replica count in the compose file", m.Name, count)
-	case next.IsParent() && !s.RollbackKeepsScale(next, m.Name):
+	case hasNamedServices(next) && !s.RollbackKeepsScale(next, m.Name):
 		l.add(api.PlanUpdate, true, m.Name, "reset service %s (now %s) to its replica count in deployment #%d, whose settings do not allow scaling it", m.Name, count, target.Number)
-	case !next.IsParent() && m.ScaledFrom == 1 && len(m.Replicas) > 0 && alone.Exclusive():
+	case !hasNamedServices(next) && m.ScaledFrom == 1 && len(m.Replicas) > 0 && alone.Exclusive():
 		// Earlier versions allowed overlap without a request, and only the build shows whether the file has one.
 		l.add(api.PlanUpdate, !w.OverlapRequested, m.Name, "keep service %s at %s if the compose file sets deploy.update_config.order to start-first; "+
 			"otherwise reset it to the file's replica count, because its replicas share volumes", m.Name, count)

@@ -22,7 +22,7 @@ func (in Draft) Plan(state *fsm.State, hosts map[string]placement.Host) api.Plan
 	if b := d.Spec.Build; in.Kind == "" && d.Source.Type == fsm.SourceUpload {
 		plan.DefaultBuild = b.Dockerfile+b.Output+b.Context == "" && !b.Auto && !b.CustomizesAuto() && !d.Spec.Compose.IsSet()
 	}
-	if d.IsParent() || d.Rebuilds != "" || !d.IsImage() && d.Artifact == nil && in.Kind != fsm.ArtifactStatic && live != nil && live.IsParent() {
+	if hasNamedServices(d) || d.Rebuilds != "" || !d.ServicesKnown() && in.Kind != fsm.ArtifactStatic && hasNamedServices(live) {
 		// The nodes are not known yet, because each service is scheduled only once its image is known. plan.Changes
 		// lists the services that stop.
 		plan.Number, plan.Domains, plan.Nodes, plan.NodesPending = project.NextNumber, project.Domains, []string{}, true
@@ -124,7 +124,7 @@ func planContainers(plan *api.Plan, state *fsm.State, project *fsm.Project, in D
 	}
 	stopFirst := in.Exclusive && in.Kind != fsm.ArtifactStatic
 	others := false // whether some containers keep serving in the meantime
-	for _, i := range active.Instances {
+	for _, i := range state.WithServices(active).Instances {
 		shared := stopFirst && slices.Contains(plan.Nodes, i.Node)
 		if plan.Preview && !shared {
 			// A preview stops a container only if the two would share an exclusive volume.

@@ -8,6 +8,11 @@ import (
 	"kontiki/fsm"
 )
 
+// hasNamedServices reports whether a compose file or a Procfile declared the services of d, which may be nil.
+func hasNamedServices(d *fsm.Deployment) bool {
+	return slices.ContainsFunc(d.ServiceNames(), func(name string) bool { return name != "" })
+}
+
 func removeService(name string) api.PlanChange {
 	return api.PlanChange{Action: api.PlanRemove, Kind: api.ChangeService, Name: name, Warning: true, Message: fmt.Sprintf("remove service %s; its volumes are kept", name)}
 }
@@ -31,7 +36,7 @@ func WithServices(s *fsm.State, changes []api.PlanChange, live *fsm.Deployment, 
 	}
 	for _, m := range live.Members {
 		removal := removeService(m.Name)
-		if m.OneShot || slices.Contains(services, m.Name) || slices.Contains(changes, removal) {
+		if m.Name == "" || m.OneShot || slices.Contains(services, m.Name) || slices.Contains(changes, removal) {
 			continue
 		}
 		changes = append(slices.DeleteFunc(changes, func(c api.PlanChange) bool { return c.Kind == api.ChangeService && c.Name == m.Name }), removal)
@@ -43,31 +48,28 @@ func WithServices(s *fsm.State, changes []api.PlanChange, live *fsm.Deployment, 
 
 // serviceChanges lists the service differences between the live deployment and the pending deployment (next). A
 // rollback's services are known in advance. For any other deployment, they can be compared only after the build.
-func serviceChanges(s *fsm.State, live, next *fsm.Deployment) (out []api.PlanChange) {
-	add := func(action api.PlanAction, warning bool, name, format string, args ...any) {
-		out = append(out, api.PlanChange{Action: action, Kind: api.ChangeService, Name: name, Warning: warning, Message: fmt.Sprintf(format, args...)})
-	}
-	known := next.IsParent() || next.IsImage() || next.Artifact != nil
-	if !known && live.IsParent() {
-		add(api.PlanUpdate, false, "", "replace only the services that changed. New background workers may start before traffic switches to the new deployment")
+func serviceChanges(s *fsm.State, live, next *fsm.Deployment) (out changeList) {
+	known := next.ServicesKnown()
+	if !known && hasNamedServices(live) {
+		out.add(api.PlanUpdate, false, "", "replace only the services that changed. New background workers may start before traffic switches to the new deployment")
 	}
 	stateful := s.StatefulChanges(next)
 	for _, old := range s.ActiveWorkloads(s.Project(next.Project)) {
 		w := s.Workload(next, old.Service)
 		switch {
-		case !old.IsChild() || old.Replica > 0:
+		case old.Service == "" || old.Replica > 0:
 		case !known && old.Spec.Exclusive():
-			add(api.PlanUpdate, false, old.Service, "if service %s changed, stop its old containers before starting the new ones, because they cannot run at the same time", old.Service)
+			out.add(api.PlanUpdate, false, old.Service, "if service %s changed, stop its old containers before starting the new ones, because they cannot run at the same time", old.Service)
 		case !known:
 		case w == nil || w.OneShot:
 			out = append(out, removeService(old.Service))
 		case slices.Contains(stateful, old):
-			add(api.PlanUpdate, true, old.Service, "stop service %s and start it with the image of deployment #%d, which may not be able to read the service's current data", old.Service, w.Number)
+			out.add(api.PlanUpdate, true, old.Service, "stop service %s and start it with the image of deployment #%d, which may not be able to read the service's current data", old.Service, w.Number)
 		case s.Unchanged(w) != nil:
 		case w.Spec.Exclusive():
-			add(api.PlanUpdate, false, old.Service, "stop service %s, then start it as it was in deployment #%d", old.Service, w.Number)
+			out.add(api.PlanUpdate, false, old.Service, "stop service %s, then start it as it was in deployment #%d", old.Service, w.Number)
 		default:
-			add(api.PlanUpdate, false, old.Service, "replace service %s with its version from deployment #%d", old.Service, w.Number)
+			out.add(api.PlanUpdate, false, old.Service, "replace service %s with its version from deployment #%d", old.Service, w.Number)
 		}
 	}
 	if known {
@@ -76,12 +78,12 @@ func serviceChanges(s *fsm.State, live, next *fsm.Deployment) (out []api.PlanCha
 	for _, m := range next.Members {
 		if w := s.Deployment(m.Deployment); w != nil && w.IsJob() {
 			if !live.Includes(w) {
-				add(api.PlanUpdate, false, m.Name, "restore job %s as it was in deployment #%d", m.Name, w.Number)
+				out.add(api.PlanUpdate, false, m.Name, "restore job %s as it was in deployment #%d", m.Name, w.Number)
 			}
 		} else if m.OneShot {
-			add(api.PlanUpdate, false, m.Name, "skip one-shot service %s: a rollback does not run or undo migrations", m.Name)
+			out.add(api.PlanUpdate, false, m.Name, "skip one-shot service %s: a rollback does not run or undo migrations", m.Name)
 		} else if live.Member(m.Name) == nil {
-			add(api.PlanAdd, false, m.Name, "add service %s", m.Name)
+			out.add(api.PlanAdd, false, m.Name, "add service %s", m.Name)
 		}
 	}
 	return out

@@ -17,7 +17,7 @@ func previewTasks(live, next *fsm.Deployment) []api.PlanChange {
 	case len(next.Spec.Container.Release) > 0:
 		return []api.PlanChange{{Action: api.PlanUpdate, Kind: api.ChangeSetting, Name: "release",
 			Message: "skip the release command until the preview is promoted, because previews use the same variables as the live deployment"}}
-	case live != nil && live.IsParent() && !next.IsImage():
+	case hasNamedServices(live) && !next.IsImage():
 		return []api.PlanChange{isolateTasks}
 	}
 	return nil

@@ -64,7 +64,7 @@ func replacedFolders(s *fsm.State, next *fsm.Deployment) []api.PlanChange {
 		folders := strings.Join(old.Spec.WritableFolders(), ", ")
 		switch w := s.Workload(next, old.Service); {
 		case folders == "" || old.Replica > 0:
-		case !next.IsParent():
+		case !hasNamedServices(next):
 			l.add(api.PlanRemove, true, old.Service, "if service %s is replaced or removed, its changes to %s are %s", old.Service, folders, folderFate(s, old))
 		case w == nil || s.Unchanged(w) == nil || slices.ContainsFunc(next.Member(old.Service).DependsOn, func(d fsm.Dependency) bool { return d.Restart }):
 			l.add(api.PlanRemove, true, old.Service, "service %s: its changes to %s are %s", old.Service, folders, folderFate(s, old))

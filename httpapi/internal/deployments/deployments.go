@@ -46,7 +46,7 @@ type filter struct {
 }
 
 func (f filter) matches(d *fsm.Deployment) bool {
-	return !d.IsChild() && (f.project == "" || d.Project == f.project) && (f.status == "" || d.Status == f.status) && (f.phase == "" || d.Phase == f.phase) &&
+	return d.CreatedBy() == d.ID && (f.project == "" || d.Project == f.project) && (f.status == "" || d.Status == f.status) && (f.phase == "" || d.Phase == f.phase) &&
 		(f.rights == nil || f.rights.Role(d.Project) != "")
 }
 

@@ -112,8 +112,8 @@ func (f *feed) next(s *fsm.State) []api.Event {
 	if f.only != "" {
 		out = f.one(s)
 	} else {
-		for d := range s.DeploymentsSince(f.since) {
-			if !d.IsChild() && (f.project == "" || d.Project == f.project) {
+		for d := range fsm.Numbered(s.DeploymentsSince(f.since)) {
+			if f.project == "" || d.Project == f.project {
 				out = append(out, f.of(d)...)
 			}
 		}

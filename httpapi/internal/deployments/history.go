@@ -244,9 +244,10 @@ func merged(l rest.Listing, kept, past part, history *api.History) *rest.Page[fs
 func (s *Handlers) GetDeployment(c *rest.Call, state *fsm.State) error {
 	id := c.Param("id")
 	// Do not cache a deployment with services, because its services can change while the deployment itself does not.
-	if d := state.Deployment(id); d != nil && d.IsParent() {
-		return c.Reply(http.StatusOK, state.WithServices(d))
-	} else if d != nil {
+	if d := state.Deployment(id); d != nil {
+		if shown := state.WithServices(d); shown != d {
+			return c.Reply(http.StatusOK, shown)
+		}
 		return c.ReplyCached(d)
 	}
 	d, err := s.PastDeployment(c, id)
