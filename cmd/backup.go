@@ -32,7 +32,8 @@ type backupCmd struct {
 // keyFlags select the key that encrypts or decrypts a backup.
 type keyFlags struct{ passphraseFile, identityFile string }
 
-func newBackup(a *app) *cobra.Command {
+// newBackup returns kontiki backup.
+func newBackup(a *app, verify verifier) *cobra.Command {
 	b := &backupCmd{app: a}
 	c := &cobra.Command{
 		Use: "backup [file]", Short: "Back up the cluster's state, content and keys to an encrypted file", Args: cobra.MaximumNArgs(1),
@@ -65,7 +66,7 @@ To set up scheduled backups, see kontiki backup key --help.`,
 	c.Flags().BoolVar(&b.images, "images", false, "include the images from registries, so that a restore needs no registry")
 	c.Flags().BoolVar(&b.incomplete, "allow-incomplete", false, "write the backup even if some volumes or deployment content cannot be read")
 	c.Flags().BoolVar(&b.yes, "yes", false, "overwrite an existing file without confirmation")
-	c.AddCommand(newBackupVerify(a), newBackupKey(a), newBackupNow(a), newBackupList(a), newBackupForget(a))
+	c.AddCommand(newBackupVerify(a, verify), newBackupKey(a), newBackupNow(a), newBackupList(a), newBackupForget(a))
 	return c
 }
 

@@ -14,7 +14,10 @@ import (
 	"kontiki/internal/base/buildinfo"
 )
 
-func newBackupVerify(a *app) *cobra.Command {
+// verifier reads a backup and checks that it can be restored. How much it can check depends on the operating system.
+type verifier func(io.Reader, backup.Openers) (backup.Manifest, error)
+
+func newBackupVerify(a *app, verify verifier) *cobra.Command {
 	var key keyFlags
 	c := &cobra.Command{
 		Use: "verify <file>", Short: "Check that a backup can be restored and show what it contains", Args: cobra.ExactArgs(1),
@@ -23,20 +26,20 @@ func newBackupVerify(a *app) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return a.verify(args[0], with)
+			return a.verifyFile(args[0], with, verify)
 		},
 	}
 	key.add(c)
 	return c
 }
 
-func (a *app) verify(file string, with backup.Openers) error {
+func (a *app) verifyFile(file string, with backup.Openers, verify verifier) error {
 	f, err := os.Open(file)
 	if err != nil {
 		return usage("specify a file that kontiki backup created", "failed to read the backup: %w", err)
 	}
 	defer f.Close()
-	m, err := verifyBackup(f, with)
+	m, err := verify(f, with)
 	if err != nil {
 		return configError(err)
 	}

@@ -49,7 +49,7 @@ func TestChannelDestination(t *testing.T) {
 		{nil, "https://h.example.org/secret", api.ChannelSet{Kind: fsm.ChannelWebhook, URL: "https://h.example.org/secret"}},
 		{[]string{"--new-key"}, "", api.ChannelSet{NewKey: true}},
 	} {
-		env := map[string]string{"KONTIKI_SERVER": node.URL, "KONTIKI_TOKEN": "t", envChannelURL: row.env}
+		env := map[string]string{"KONTIKI_SERVER": node.URL, "KONTIKI_TOKEN": "t", "KONTIKI_CHANNEL_URL": row.env}
 		code, out, messages := cmdline{args: append([]string{"channel", "set", "ops"}, row.args...), env: env}.run(t)
 		if code != ExitOK || !cmp.Equal(got, row.want) || (strings.TrimSpace(out) == "whsec_key") != (row.want.Kind == fsm.ChannelWebhook) {
 			t.Errorf("%v: exit code %d, %q, %s: %s", row.args, code, out, messages, cmp.Diff(row.want, got))

@@ -1,10 +1,9 @@
 package cmd
 
 import (
+	"regexp"
 	"strings"
 	"testing"
-
-	"kontiki/api"
 )
 
 func TestColorIsOnlyForTerminalsThatAllowIt(t *testing.T) {
@@ -19,7 +18,7 @@ func TestColorIsOnlyForTerminalsThatAllowIt(t *testing.T) {
 		{"terminal", true, nil, true}, {"pipe", false, nil, false},
 		{"NO_COLOR", true, noColor, false}, {"dumb terminal", true, map[string]string{"TERM": "dumb"}, false},
 	} {
-		var out, log strings.Builder
+		var out strings.Builder
 		a := &app{Env: Env{Out: &out, Err: &out, Screen: tt.screen, ErrScreen: tt.screen, Getenv: func(key string) string { return tt.vars[key] }}}
 		if err := a.table([]string{"project", "health"}, [][]string{{"failed", "healthy"}}); err != nil {
 			t.Fatal(err)
@@ -28,17 +27,10 @@ func TestColorIsOnlyForTerminalsThatAllowIt(t *testing.T) {
 		a.showError(usage("retry", "refused"))
 		want := colored
 		if !tt.color {
-			want = colorCodes.ReplaceAllString(want, "")
+			want = regexp.MustCompile("\x1b\\[[0-9]+m").ReplaceAllString(want, "")
 		}
 		if out.String() != want {
 			t.Errorf("%s: got %q, want %q", tt.name, &out, want)
-		}
-		a.Out = &log
-		if err := (&logsCmd{app: a, keep: -1}).printLine(api.LogLine{Line: "\x1b[32mgreen"}); err != nil {
-			t.Fatal(err)
-		}
-		if kept := colorCodes.MatchString(log.String()); kept != (tt.color || !tt.screen) { // a pipe gets the log unmodified
-			t.Errorf("%s: the log line is %q", tt.name, &log)
 		}
 	}
 }

@@ -13,6 +13,8 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 	"github.com/spf13/cobra"
+
+	"kontiki/internal/base/loopback"
 )
 
 var rewrite = flag.Bool("rewrite", false, "update the golden files")
@@ -137,10 +139,7 @@ func TestUsageErrorsExitWith2AndAHint(t *testing.T) {
 }
 
 func TestUnreachableNodesExitWith3(t *testing.T) {
-	free, err := freePorts(1)
-	if err != nil {
-		t.Fatal(err)
-	}
+	free := freeAddresses(t, 1)
 	code, _, problems := kontiki(t, "peers", "--server", free[0])
 	if code != ExitUnreachable || !strings.Contains(problems, "no node is reachable") || !strings.Contains(problems, "next: ") {
 		t.Errorf("exit code %d:\n%s", code, problems)
@@ -202,4 +201,17 @@ func descendants(c *cobra.Command) []*cobra.Command {
 		}
 	}
 	return all
+}
+
+// freeAddresses reserves n loopback addresses on which nothing listens.
+func freeAddresses(t *testing.T, n int) (addrs []string) {
+	t.Helper()
+	for range n {
+		addr, err := loopback.Address()
+		if err != nil {
+			t.Fatal(err)
+		}
+		addrs = append(addrs, addr)
+	}
+	return addrs
 }

@@ -20,7 +20,7 @@ func TestContextSetAndShow(t *testing.T) {
 		}
 		return out
 	}
-	if out := run("context"); !strings.Contains(out, localServer) || !strings.Contains(out, "none") {
+	if out := run("context"); !strings.Contains(out, "http://127.0.0.1:7400") || !strings.Contains(out, "none") {
 		t.Errorf("without a file it shows:\n%s", out)
 	}
 	run("context", "set", "--server", "https://a:1,https://b:2", "--token", "kt_secret: #1")

@@ -208,7 +208,7 @@ func TestFailedDeploymentShowsContainerLogs(t *testing.T) {
 	defer server.Close()
 	code, _, problems := cmdline{args: []string{"deploy", "--image", "x", "-p", "shop", "--server", server.URL}}.run(t)
 	want := "    | check 3 failed\n  last container log lines:\n    | n1  a\n"
-	if code != ExitDeployment || !strings.Contains(problems, want) || !strings.Contains(problems, "    | n1  panic:here\n") || strings.Count(problems, "| n1") != tailLines || strings.Count(problems, "told already") != 1 {
+	if code != ExitDeployment || !strings.Contains(problems, want) || !strings.Contains(problems, "    | n1  panic:here\n") || strings.Count(problems, "| n1") != 10 || strings.Count(problems, "told already") != 1 {
 		t.Errorf("exit code %d:\n%s", code, problems)
 	}
 	server.Close()

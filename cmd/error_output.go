@@ -55,7 +55,7 @@ func (a *app) showError(err error) {
 	e.Hint = hintForCLI(e.Code, e.Hint)
 	next := nextSteps[e.Code]
 	if e.Code == errs.Unavailable {
-		next = a.unreachableHint()
+		next = unreachableHint(a)
 	}
 	if e.Code == errs.Unavailable && e.Hint != "" && !errors.As(err, new(net.Error)) {
 		next = "" // the node responded, so do not suggest starting it

@@ -11,10 +11,7 @@ import (
 func TestInitJoinAndServerRejectInvalidSetups(t *testing.T) {
 	data := filepath.Join(t.TempDir(), "d1")
 	env := map[string]string{"HOME": t.TempDir()}
-	ports, err := freePorts(3)
-	if err != nil {
-		t.Fatal(err)
-	}
+	ports := freeAddresses(t, 3)
 	addresses := []string{"--cluster-addr", ports[0], "--api-addr", ports[1], "--ingress-addr", ports[2]}
 	run := func(wantCode int, args ...string) (out, problems string) {
 		t.Helper()
@@ -93,6 +90,15 @@ func TestReachable(t *testing.T) {
 	for listen, want := range map[string]string{":7400": "h:7400", "0.0.0.0:7400": "h:7400", "[::]:1": "h:1", "10.0.0.1:7400": "10.0.0.1:7400", "rubbish": "rubbish"} {
 		if got := reachable(listen, "h"); got != want {
 			t.Errorf("%s is reached at %s, want %s", listen, got, want)
+		}
+	}
+}
+
+func TestJoinTokenFileIsDecoded(t *testing.T) {
+	const secret = "seven green bottlés"
+	for encoding, content := range savedAs(secret) {
+		if token, err := (&joinCmd{app: &app{}, tokenFile: writeFile(t, "secret", content)}).token(); err != nil || token != secret {
+			t.Errorf("%s: the join token is %q: %v", encoding, token, err)
 		}
 	}
 }

@@ -2,6 +2,7 @@ package cmd
 
 import (
 	"bytes"
+	"strings"
 	"testing"
 
 	"kontiki/api"
@@ -30,6 +31,27 @@ func TestLogLinesAreEscapedOnATerminal(t *testing.T) {
 			if got := out.String(); got != clock(0)+"  n1       stdout            "+text+"\n" {
 				t.Errorf("%q is printed as %q (terminal: %t)", line, got, terminal)
 			}
+		}
+	}
+}
+
+func TestLogsKeepTheirColorUnlessTheTerminalForbidsIt(t *testing.T) {
+	for _, tt := range []struct {
+		name   string
+		screen bool
+		vars   map[string]string
+		kept   bool
+	}{
+		{"terminal", true, nil, true}, {"pipe", false, nil, true}, // a pipe gets the log unmodified
+		{"NO_COLOR", true, map[string]string{"NO_COLOR": "1"}, false}, {"dumb terminal", true, map[string]string{"TERM": "dumb"}, false},
+	} {
+		var log strings.Builder
+		a := &app{Env: Env{Out: &log, Screen: tt.screen, Getenv: func(key string) string { return tt.vars[key] }}}
+		if err := (&logsCmd{app: a, keep: -1}).printLine(api.LogLine{Line: "\x1b[32mgreen"}); err != nil {
+			t.Fatal(err)
+		}
+		if colorCodes.MatchString(log.String()) != tt.kept {
+			t.Errorf("%s: the log line is %q", tt.name, &log)
 		}
 	}
 }

@@ -37,36 +37,36 @@ func verifyBackup(r io.Reader, with backup.Openers) (backup.Manifest, error) {
 }
 
 // unreachableHint returns the next step if no node responds.
-func (a *app) unreachableHint() string {
+func unreachableHint(a *app) string {
 	if a.nodeSources().PackageConfig() != "" {
 		return "check this machine's node: systemctl status " + nodeconf.PackageUnit + ", or connect to another node with --server"
 	}
 	return "start the node with kontiki server --data …, or connect to another node with --server"
 }
 
-// onNode creates an admin token using the identity of a local node.
-func (t *tokenCreateCmd) onNode(ctx context.Context, name string) error {
-	id, err := node.LoadIdentity(t.data)
+// createAdminToken creates an admin token using the identity of a local node.
+func createAdminToken(ctx context.Context, a *app, data, name string) error {
+	id, err := node.LoadIdentity(data)
 	if err != nil {
 		return configError(err)
 	}
-	created, secret, err := node.AdminToken(ctx, t.data, name)
+	created, secret, err := node.AdminToken(ctx, data, name)
 	if err != nil {
 		return err
 	}
 	found := initResult{Server: "https://" + reachable(id.APIAddr, id.Advertise), Token: secret, Fingerprint: id.Fingerprint}
-	if err := t.app.storeContexts(&found); err != nil {
+	if err := a.storeContexts(&found); err != nil {
 		return err
 	}
-	if t.app.json {
-		return t.app.printJSON(api.TokenCreated{Token: created, Secret: secret})
+	if a.json {
+		return a.printJSON(api.TokenCreated{Token: created, Secret: secret})
 	}
 	if files := found.stored(); len(files) > 0 {
-		t.app.say("saved the context in %s", strings.Join(files, ", "))
+		a.say("saved the context in %s", strings.Join(files, ", "))
 	} else {
-		t.app.say("to use it: kontiki context set --server %s --ca %s --token-file -", found.Server, found.Fingerprint)
+		a.say("to use it: kontiki context set --server %s --ca %s --token-file -", found.Server, found.Fingerprint)
 	}
-	t.app.say("created token %s (%s, role %s); it is shown only once:", created.ID, created.Name, roleText(created))
-	_, err = fmt.Fprintln(t.app.Out, secret)
+	a.say("created token %s (%s, role %s); it is shown only once:", created.ID, created.Name, roleText(created))
+	_, err = fmt.Fprintln(a.Out, secret)
 	return err
 }

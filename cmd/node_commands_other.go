@@ -32,7 +32,8 @@ func requiresLinux(command string) error {
 		"%s is not available on this system, because nodes run on Linux only", command)
 }
 
-func (*tokenCreateCmd) onNode(context.Context, string) error {
+// createAdminToken returns an error, because it requires a local node.
+func createAdminToken(context.Context, *app, string, string) error {
 	return requiresLinux("kontiki token create --data")
 }
 
@@ -62,6 +63,6 @@ func verifyBackup(r io.Reader, with backup.Openers) (backup.Manifest, error) {
 }
 
 // unreachableHint returns the next step if no node responds.
-func (*app) unreachableHint() string {
+func unreachableHint(*app) string {
 	return "check the address with kontiki context, or connect to a cluster: kontiki login --server https://…"
 }

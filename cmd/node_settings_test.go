@@ -2,6 +2,7 @@ package cmd
 
 import (
 	"bytes"
+	"io"
 	"log/slog"
 	"maps"
 	"os"
@@ -40,7 +41,7 @@ func writeFile(t *testing.T, name, content string) string {
 }
 
 func TestExampleNodeConfigurationIsValid(t *testing.T) {
-	n, err := settingsOf(t, nil, "--config", "../kontiki.example.yaml")
+	n, err := settingsOf(t, nil, "--config", "../../../kontiki.example.yaml")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -150,9 +151,10 @@ func TestSavedSettingsOverrideTheFileUntilItIsEdited(t *testing.T) {
 	file := writeFile(t, "kontiki.yaml", "engine: docker\nbuilds: 2\ntrusted_proxies: 10.0.0.1\ndocker_host: unix:///a.sock\napi_addr: :9000\nnode: n7\npostgres: "+other+"\n")
 	data := filepath.Join(t.TempDir(), "d")
 	env := map[string]string{"HOME": t.TempDir(), "KONTIKI_DOCKER_HOST": "unix:///b.sock", "KONTIKI_POSTGRES": "postgres://kontiki:hunter3@db/kontiki"}
-	code, _, problems := cmdline{args: []string{"init", "--config", file, "--data", data, "--node", "n1", "--engine", "embedded", "--trusted-proxies", "10.0.0.2", "--api-addr", ":9001"}, env: env}.run(t)
-	if code != ExitOK {
-		t.Fatal(problems)
+	create := newInit(&app{Env: Env{Out: io.Discard, Err: io.Discard, Getenv: func(key string) string { return env[key] }}})
+	create.SetArgs([]string{"--config", file, "--data", data, "--node", "n1", "--engine", "embedded", "--trusted-proxies", "10.0.0.2", "--api-addr", ":9001"})
+	if err := create.ExecuteContext(t.Context()); err != nil {
+		t.Fatal(err)
 	}
 	settings := filepath.Join(data, node.SettingsFile)
 	if text, err := os.ReadFile(settings); err != nil || strings.Contains(string(text), "hunter") {

@@ -3,8 +3,6 @@ package cmd
 import (
 	"testing"
 
-	"github.com/google/go-cmp/cmp"
-
 	"kontiki/api"
 	"kontiki/fsm"
 )
@@ -26,11 +24,8 @@ func TestDrainShowsItsPlanAndWaits(t *testing.T) {
   ! deployment 6 of project store has volumes on this node, so the drain will not complete without --move-volumes
     no new replicas will be scheduled on this node
 `
-	if diff := cmp.Diff(want, renderDrain(serving)); diff != "" {
-		t.Error(diff)
-	}
 	k := &fakeCluster{t: t, plans: []api.DrainPlan{serving, draining, drained}}
-	k.run(ExitUsage, "node drain n1", "Drain node n1?", "--yes")
+	k.run(ExitUsage, "node drain n1", want+"kontiki: ", "Drain node n1?", "--yes")
 	k.plans = []api.DrainPlan{serving, draining, drained}
 	k.asked = nil
 	k.run(ExitOK, "node drain n1 --yes", "1 deployment is left on node n1: app", "node n1 is drained", "kontiki node undrain n1")

@@ -24,10 +24,7 @@ func newInstalledMachine(t *testing.T) *installedMachine {
 	t.Helper()
 	dir := t.TempDir()
 	m := &installedMachine{t, filepath.Join(dir, "kontiki.yaml"), filepath.Join(dir, "data"), map[string]string{"HOME": t.TempDir()}}
-	ports, err := freePorts(3)
-	if err != nil {
-		t.Fatal(err)
-	}
+	ports := freeAddresses(t, 3)
 	text := "data: " + m.data + "\ncluster_addr: " + ports[0] + "\napi_addr: " + ports[1] + "\ningress_addr: " + ports[2] + "\n"
 	if err := os.WriteFile(m.config, []byte(text), 0o600); err != nil {
 		t.Fatal(err)

@@ -117,7 +117,7 @@ every column and one line per row. To turn color off, set ´NO_COLOR´ to any va
 
 ## Exit codes`)
 	var codes [][]string
-	for line := range strings.Lines(exitCodesHelp) {
+	for line := range strings.Lines(newExitCodes().Long) {
 		if code, meaning, ok := strings.Cut(strings.TrimSpace(line), "  "); ok {
 			codes = append(codes, []string{code, inline(meaning)})
 		}

@@ -38,7 +38,7 @@ func withHeldRemovals(t *testing.T) (env map[string]string, confirmed *[]api.Rem
 			t.Error("a look at what is held back orders something")
 		}
 		pass := api.Pass{Held: []api.HeldRemoval{{Node: "n1", Object: "release:D1", Project: "shop", Deployment: "D1"}, {Node: "n2", Object: "sha256:other"}}}
-		for range maxObjectsInPrompt {
+		for range 20 { // as many as a prompt lists
 			pass.Held = append(pass.Held, api.HeldRemoval{Node: "n1", Object: "sha256:abc", Bytes: 2048})
 		}
 		_ = json.NewEncoder(w).Encode(pass)

@@ -133,10 +133,10 @@ nodes form a Raft group: if one fails, the others continue.
 	a.addAccessFlags(root.PersistentFlags())
 	root.AddGroup(&cobra.Group{ID: "use", Title: "Deploying:"}, &cobra.Group{ID: "operate", Title: "Operating the cluster:"},
 		&cobra.Group{ID: "node", Title: "Running nodes:"})
-	addTo(root, "use", newDeploy(a), newRollback(a), newCancel(a), newStatus(a), newPS(a), newLogs(a), newExec(a), newRun(a), newPortForward(a), newCp(a), newRestart(a), newStop(a), newStart(a), newScale(a), newProjects(a), newDeployments(a),
-		newPreviews(a), newPR(a), newMaintenance(a), newVolume(a), newJobs(a), newEnv(a), newConfig(a), newHashPassword(a), newWebhook(a))
-	addTo(root, "operate", newPeers(a), newUser(a), newSSO(a), newTOTP(a), newToken(a), newSettings(a), newCertificate(a), newChannel(a), newCredential(a), newHostRights(a), newSecrets(a), newAuthority(a), newFence(a), newGC(a), newRemovals(a), newRepairs(a),
-		newReconcile(a), newAlerts(a), newStuck(a), newMirror(a), newStats(a), newUsage(a), newNode(a), newUpgrade(a), newBackup(a), newLogLevel(a), newHashes(a), newAudit(a), newContext(a), newLogin(a), newLogout(a))
+	addTo(root, "use", append(deployCommands(a), projectCommands(a)...)...)
+	addTo(root, "use", newVolume(a))
+	addTo(root, "operate", append(accessCommands(a, createAdminToken), clusterCommands(a, newNodeCleanup(a))...)...)
+	addTo(root, "operate", newBackup(a, verifyBackup), newUpgrade(a))
 	addTo(root, "node", nodeCommands(a)...)
 	root.AddCommand(newVersion(a), newCompletion(), newManual(), newExitCodes(), newRoles())
 	a.addConventions(root)
@@ -161,4 +161,29 @@ func group(use, short string, run func(*cobra.Command, []string) error, subs ...
 	}
 	c.AddCommand(subs...)
 	return c
+}
+
+// deployCommands returns the package's top-level commands.
+func deployCommands(a *app) []*cobra.Command {
+	return []*cobra.Command{newDeploy(a), newRollback(a), newCancel(a), newRestart(a), newStop(a), newStart(a), newScale(a),
+		newDeployments(a), newPreviews(a), newPR(a), newEnv(a), newConfig(a), newHashPassword(a), newWebhook(a)}
+}
+
+// projectCommands returns the package's top-level commands.
+func projectCommands(a *app) []*cobra.Command {
+	return []*cobra.Command{newProjects(a), newStatus(a), newPS(a), newLogs(a), newExec(a), newRun(a), newPortForward(a),
+		newCp(a), newMaintenance(a), newJobs(a)}
+}
+
+// accessCommands returns the package's top-level commands. onNode implements kontiki token create --data.
+func accessCommands(a *app, onNode localTokenFunc) []*cobra.Command {
+	return []*cobra.Command{newUser(a), newSSO(a), newTOTP(a), newToken(a, onNode), newCredential(a), newHostRights(a),
+		newAudit(a), newContext(a), newLogin(a), newLogout(a)}
+}
+
+// clusterCommands returns the package's top-level commands. cleanup is kontiki node cleanup, which runs on the node.
+func clusterCommands(a *app, cleanup *cobra.Command) []*cobra.Command {
+	return []*cobra.Command{newPeers(a), newNode(a, cleanup), newSettings(a), newCertificate(a), newChannel(a), newSecrets(a),
+		newAuthority(a), newFence(a), newGC(a), newRemovals(a), newRepairs(a), newReconcile(a), newAlerts(a), newStuck(a),
+		newMirror(a), newStats(a), newUsage(a), newLogLevel(a), newHashes(a)}
 }

@@ -51,10 +51,6 @@ func TestSecretFilesAreDecoded(t *testing.T) {
 				t.Errorf("%s: kontiki %s sent %q, want %s: %s", encoding, line, body, want, messages)
 			}
 		}
-		a := &app{}
-		if token, err := (&joinCmd{app: a, tokenFile: file}).token(); err != nil || token != secret {
-			t.Errorf("%s: the join token is %q: %v", encoding, token, err)
-		}
 	}
 	if _, err := decodeSecret([]byte("caf\xe9 au lait"), "passphrase", false); err == nil || strings.Contains(err.Error(), "e9") {
 		t.Errorf("a secret in Latin-1: %v", err)
@@ -137,7 +133,13 @@ func TestWhitespaceAroundAPassphrase(t *testing.T) {
 		if err != nil {
 			t.Errorf("open with %q: %v", content, err)
 		}
-		_, _, stderr := cmdline{args: []string{"backup", "-", "--passphrase-file", name}}.run(t)
+	}
+}
+
+func TestNewPassphraseWithWhitespaceGetsAWarning(t *testing.T) {
+	const passphrase = "seven green bottles"
+	for _, content := range []string{passphrase + " \n", passphrase + "\n  \n", " " + passphrase} {
+		_, _, stderr := cmdline{args: []string{"backup", "-", "--passphrase-file", writeFile(t, "passphrase", content)}}.run(t)
 		if !strings.Contains(stderr, "starts or ends with whitespace") {
 			t.Errorf("no warning for a new backup with %q: %s", content, stderr)
 		}

@@ -13,9 +13,12 @@ import (
 	"kontiki/fsm"
 )
 
-func newToken(a *app) *cobra.Command {
+// localTokenFunc creates and prints an admin token, using the data directory of a node on this machine.
+type localTokenFunc func(ctx context.Context, a *app, data, name string) error
+
+func newToken(a *app, onNode localTokenFunc) *cobra.Command {
 	return group("token", "Manage API tokens and join tokens", nil,
-		newTokenJoin(a), newTokenCreate(a), newTokenList(a), newTokenRevoke(a))
+		newTokenJoin(a), newTokenCreate(a, onNode), newTokenList(a), newTokenRevoke(a))
 }
 
 type tokenJoinCmd struct {
@@ -70,10 +73,11 @@ type tokenCreateCmd struct {
 	in      api.TokenCreate
 	expires string
 	data    string
+	onNode  localTokenFunc
 }
 
-func newTokenCreate(a *app) *cobra.Command {
-	t := &tokenCreateCmd{app: a}
+func newTokenCreate(a *app, onNode localTokenFunc) *cobra.Command {
+	t := &tokenCreateCmd{app: a, onNode: onNode}
 	c := &cobra.Command{
 		Use: "create <name>", Short: "Create an API token", Args: cobra.ExactArgs(1),
 		Long: `Creates an API token, which is shown only once. Without --role it is a personal token: it has your permissions and is revoked when you are
@@ -103,7 +107,7 @@ For the permissions of each role, see kontiki help roles.`,
 
 func (t *tokenCreateCmd) run(ctx context.Context, name string) error {
 	if t.data != "" {
-		return t.onNode(ctx, name)
+		return t.onNode(ctx, t.app, t.data, name)
 	}
 	if t.expires != "" {
 		span, err := api.ParseSpan(t.expires)
