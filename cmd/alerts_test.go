@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"kontiki/api"
+	"kontiki/cmd/internal/cli"
 	"kontiki/fsm"
 )
 
@@ -47,14 +48,14 @@ func TestAlertsAreShownWithHints(t *testing.T) {
 		asks  string
 		words []string
 	}{
-		{[]string{"alerts"}, ExitOK, "GET /api/alerts?limit=200&state=open", []string{"stuck", "3m ago", "next: wait", "silenced until " + until + " by ops: the new disk comes", "resolved 2m ago", "with no matching alert: node_away until " + until}},
-		{[]string{"alerts", "--since", "24h", "--project", "shop"}, ExitOK, "GET /api/alerts?limit=200&project=shop&since=24h", nil},
-		{[]string{"alerts", "--all", "--json"}, ExitOK, "GET /api/alerts?limit=200", []string{`"silences":[{`, `"items":[{`}},
-		{[]string{"alerts", "silence", "disk_low", "n2", "--for", "2h", "--reason", "the new disk comes"}, ExitOK, "PUT /api/alerts/silences", []string{"kontiki alerts unsilence disk_low n2"}},
-		{[]string{"alerts", "unsilence", "disk_low", "n2"}, ExitOK, "DELETE /api/alerts/silences?kind=disk_low&object=n2", []string{"notifications for disk_low n2 are enabled again"}},
-		{[]string{"alerts", "silence", "disk_low"}, ExitUsage, "", []string{"a silence requires a reason", "next: "}},
-		{[]string{"alerts", "silence", "disk_low", "--for", "-1h", "--reason", "x"}, ExitUsage, "", []string{"positive duration"}},
-		{[]string{"alerts", "--since", "soon"}, ExitUsage, "", []string{"invalid --since"}},
+		{[]string{"alerts"}, cli.ExitOK, "GET /api/alerts?limit=200&state=open", []string{"stuck", "3m ago", "next: wait", "silenced until " + until + " by ops: the new disk comes", "resolved 2m ago", "with no matching alert: node_away until " + until}},
+		{[]string{"alerts", "--since", "24h", "--project", "shop"}, cli.ExitOK, "GET /api/alerts?limit=200&project=shop&since=24h", nil},
+		{[]string{"alerts", "--all", "--json"}, cli.ExitOK, "GET /api/alerts?limit=200", []string{`"silences":[{`, `"items":[{`}},
+		{[]string{"alerts", "silence", "disk_low", "n2", "--for", "2h", "--reason", "the new disk comes"}, cli.ExitOK, "PUT /api/alerts/silences", []string{"kontiki alerts unsilence disk_low n2"}},
+		{[]string{"alerts", "unsilence", "disk_low", "n2"}, cli.ExitOK, "DELETE /api/alerts/silences?kind=disk_low&object=n2", []string{"notifications for disk_low n2 are enabled again"}},
+		{[]string{"alerts", "silence", "disk_low"}, cli.ExitUsage, "", []string{"a silence requires a reason", "next: "}},
+		{[]string{"alerts", "silence", "disk_low", "--for", "-1h", "--reason", "x"}, cli.ExitUsage, "", []string{"positive duration"}},
+		{[]string{"alerts", "--since", "soon"}, cli.ExitUsage, "", []string{"invalid --since"}},
 	} {
 		asked = nil
 		code, out, problems := cmdline{args: row.args, env: map[string]string{"KONTIKI_SERVER": s.URL, "KONTIKI_TOKEN": "x"}}.run(t)

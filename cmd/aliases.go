@@ -3,10 +3,11 @@ package cmd
 import (
 	"context"
 	"slices"
-	"strings"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
+
+	"kontiki/cmd/internal/cli"
 )
 
 // synonyms are sets of interchangeable command names.
@@ -35,42 +36,28 @@ var listedByPlural = []string{"backup", "channel", "context", "credential", "nod
 // shorthands are the one-letter forms of flags, on every command that has the flag.
 var shorthands = map[string]string{"yes": "y", "project": "p"}
 
-// annotationSameAs marks a command that is a copy of another one. Its value is the original's path.
-const annotationSameAs = "same-as"
-
-// sameAs marks c as a copy of the command with the given path.
-func sameAs(path string, c *cobra.Command) *cobra.Command {
-	c.Annotations = map[string]string{annotationSameAs: path}
-	return c
-}
-
-// commandPath returns the path of c without the program name.
-func commandPath(c *cobra.Command) string {
-	return strings.TrimPrefix(c.CommandPath(), c.Root().Name()+" ")
-}
-
 // addConventions gives all commands below parent the aliases and shorthands that users know from other tools.
-func (a *app) addConventions(parent *cobra.Command) {
+func addConventions(a *cli.App, parent *cobra.Command) {
 	for _, c := range parent.Commands() {
 		addAliases(c)
-		a.acceptProject(c)
+		acceptProject(a, c)
 		addShorthands(c)
-		switch path := commandPath(c); {
+		switch path := cli.CommandPath(c); {
 		case slices.Contains(listings, path):
 			acceptListArgument(c)
 		case slices.Contains(projectListings, path):
-			a.acceptListBeforeProject(c)
+			acceptListBeforeProject(a, c)
 		case slices.Contains(listedByPlural, path):
 			listByPlural(c)
 		}
-		a.addConventions(c)
+		addConventions(a, c)
 	}
 }
 
 // synonymsOf returns the set of synonyms that applies to c, or nil if there is none.
 func synonymsOf(c *cobra.Command) []string {
 	for _, names := range synonyms {
-		if slices.Contains(names, c.Name()) || slices.Contains(names, verbs[commandPath(c)]) {
+		if slices.Contains(names, c.Name()) || slices.Contains(names, verbs[cli.CommandPath(c)]) {
 			return names
 		}
 	}
@@ -114,15 +101,15 @@ func startsWithList(args []string) bool {
 
 // acceptListBeforeProject lets c accept "list" or "ls" before its optional project argument. If "list" or "ls" is the
 // only argument and a project with that name exists, it is treated as the project's name.
-func (a *app) acceptListBeforeProject(c *cobra.Command) {
+func acceptListBeforeProject(a *cli.App, c *cobra.Command) {
 	validate, run := c.Args, c.RunE
 	c.Args = cobra.ArbitraryArgs
 	c.RunE = func(c *cobra.Command, args []string) error {
-		if startsWithList(args) && (len(args) > 1 || c.Flags().Changed("project") || !a.projectExists(c.Context(), args[0])) {
+		if startsWithList(args) && (len(args) > 1 || c.Flags().Changed("project") || !projectExists(c.Context(), a, args[0])) {
 			args = args[1:]
 		}
 		if err := validate(c, args); err != nil {
-			return usageError(err, c, nil)
+			return cli.UsageError(err, c, nil)
 		}
 		return run(c, args)
 	}
@@ -130,8 +117,8 @@ func (a *app) acceptListBeforeProject(c *cobra.Command) {
 
 // projectExists reports whether the user can see a project. It ignores errors, because the command's own request
 // reports them.
-func (a *app) projectExists(ctx context.Context, name string) bool {
-	c, err := a.client()
+func projectExists(ctx context.Context, a *cli.App, name string) bool {
+	c, err := a.Client()
 	if err != nil {
 		return false
 	}

@@ -6,19 +6,20 @@ import (
 	"testing"
 
 	"kontiki/api"
+	"kontiki/cmd/internal/cli"
 	"kontiki/fsm"
 	"kontiki/node"
 )
 
 func TestAliasesResolveToTheirCommands(t *testing.T) {
-	root := newRoot(&app{})
+	root := newRoot(&cli.App{})
 	for alias, want := range map[string]string{
 		"project ls": "projects list", "projects rm": "projects delete", "project remove": "projects delete", "users delete": "user remove",
 		"nodes ls": "node list", "node rm": "node remove", "peer delete": "peers remove", "tokens rm": "token revoke", "env rm": "env unset",
 		"setting ls": "settings get", "channels rm": "channel delete", "log": "logs", "deployment": "deployments", "volumes ls": "volume list",
 	} {
-		if c, rest, err := root.Find(strings.Fields(alias)); err != nil || len(rest) > 0 || commandPath(c) != want {
-			t.Errorf("%q resolves to %q with arguments %q (%v), want %q", alias, commandPath(c), rest, err, want)
+		if c, rest, err := root.Find(strings.Fields(alias)); err != nil || len(rest) > 0 || cli.CommandPath(c) != want {
+			t.Errorf("%q resolves to %q with arguments %q (%v), want %q", alias, cli.CommandPath(c), rest, err, want)
 		}
 	}
 	for _, c := range descendants(root) {
@@ -36,20 +37,20 @@ func TestAliasesSendTheSameRequests(t *testing.T) {
 		"node list": "peers", "nodes": "peers", "node rm n3 -y": "peers remove n3 --yes", "repairs ls -p shop": "repairs --project shop",
 		"usage -p shop": "usage shop", "deployments -p shop": "deployments shop",
 	} {
-		k.run(ExitOK, original)
+		k.run(cli.ExitOK, original)
 		want := k.asked
 		k.asked = nil
-		k.run(ExitOK, alias)
+		k.run(cli.ExitOK, alias)
 		k.wantAsked(want...)
 	}
-	k.run(ExitUsage, "usage shop -p other", "the project is specified twice")
-	k.run(ExitNotFound, "logs -p a/b", `cannot be "a/b"`)
+	k.run(cli.ExitUsage, "usage shop -p other", "the project is specified twice")
+	k.run(cli.ExitNotFound, "logs -p a/b", `cannot be "a/b"`)
 }
 
 func TestListIsAcceptedBeforeAnOptionalProject(t *testing.T) {
 	k := &fakeCluster{t: t}
 	lastRequest := func(args string) string {
-		k.run(ExitOK, args)
+		k.run(cli.ExitOK, args)
 		return k.asked[len(k.asked)-1]
 	}
 	for _, command := range projectListings {
@@ -59,7 +60,7 @@ func TestListIsAcceptedBeforeAnOptionalProject(t *testing.T) {
 				t.Errorf("%s%s requests %s, want %s", command, alias, got, want)
 			}
 		}
-		k.run(ExitUsage, command+" list a b", "accepts at most 1 arg(s)", "next: kontiki "+command+" --help")
+		k.run(cli.ExitUsage, command+" list a b", "accepts at most 1 arg(s)", "next: kontiki "+command+" --help")
 		k.project.Name = "list"
 		if got := lastRequest(command + " list"); !strings.Contains(got, "project=list") {
 			t.Errorf("with a project named list, %s list requests %s", command, got)
@@ -70,11 +71,11 @@ func TestListIsAcceptedBeforeAnOptionalProject(t *testing.T) {
 func TestProjectStatusShowsTheURL(t *testing.T) {
 	k := &fakeCluster{t: t, project: fsm.Project{Name: "shop", Active: "D1"}}
 	k.list.Items = []fsm.Deployment{{ID: "D1", Project: "shop", Number: 1, Progress: fsm.Progress{Status: fsm.StatusActive}}}
-	k.run(ExitOK, "status -p shop", "http://shop.example.org/")
+	k.run(cli.ExitOK, "status -p shop", "http://shop.example.org/")
 }
 
 func TestVersionFlag(t *testing.T) {
-	if code, out, _ := kontiki(t, "--version"); code != ExitOK || out != "kontiki version "+node.Version+"\n" {
+	if code, out, _ := kontiki(t, "--version"); code != cli.ExitOK || out != "kontiki version "+node.Version+"\n" {
 		t.Errorf("exit code %d: %q", code, out)
 	}
 }
@@ -85,7 +86,7 @@ func TestInternalCommandsAreHidden(t *testing.T) {
 		if strings.Contains(out, "\n  "+name+" ") {
 			t.Errorf("the help lists %s", name)
 		}
-		if code, _, problems := kontiki(t, name, "--help"); code != ExitOK {
+		if code, _, problems := kontiki(t, name, "--help"); code != cli.ExitOK {
 			t.Errorf("%s: exit code %d: %s", name, code, problems)
 		}
 	}
@@ -94,17 +95,17 @@ func TestInternalCommandsAreHidden(t *testing.T) {
 func TestOmittedProjectDefaultsToTheProjectFile(t *testing.T) {
 	t.Chdir(t.TempDir())
 	k := &fakeCluster{t: t, logs: []api.LogLine{{Line: "hello"}}}
-	k.run(ExitUsage, "logs", "accepts 1 arg(s)")
+	k.run(cli.ExitUsage, "logs", "accepts 1 arg(s)")
 	// Only the name is read: the rest of the file needs a variable and an env file that do not exist.
 	file := "project: shop\nport: ${PORT}\nenv_file: missing.env\nenvironments:\n  staging:\n    project: shop-staging\n"
 	if err := os.WriteFile("kontiki.yaml", []byte(file), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	k.run(ExitOK, "logs", "using project shop from kontiki.yaml", "hello")
+	k.run(cli.ExitOK, "logs", "using project shop from kontiki.yaml", "hello")
 	k.wantAsked("GET /api/projects/shop/logs")
-	k.run(ExitOK, "logs -p other")
+	k.run(cli.ExitOK, "logs -p other")
 	k.wantAsked("GET /api/projects/other/logs")
-	k.run(ExitOK, "deployments") // the project is optional here
+	k.run(cli.ExitOK, "deployments") // the project is optional here
 	if len(k.asked) != 1 || strings.Contains(k.asked[0], "shop") {
 		t.Errorf("requests: %q", k.asked)
 	}
@@ -114,7 +115,7 @@ func TestOmittedProjectDefaultsToTheProjectFile(t *testing.T) {
 		}
 	}
 	for _, args := range []string{"projects delete -y", "webhook remove -y", "env unset A -y", "volume accept-empty -y"} {
-		k.run(ExitUsage, args, "arg(s)")
+		k.run(cli.ExitUsage, args, "arg(s)")
 	}
 }
 
@@ -126,9 +127,9 @@ func TestLogsTail(t *testing.T) {
 		for line := range strings.Lines(out) {
 			got = append(got, strings.Fields(line)[1])
 		}
-		if code != ExitOK || strings.Join(got, " ") != want {
+		if code != cli.ExitOK || strings.Join(got, " ") != want {
 			t.Errorf("--tail %s: exit code %d, lines %q, want %q\n%s", tail, code, got, want, problems)
 		}
 	}
-	k.run(ExitUsage, "logs shop --tail -1", `invalid --tail "-1"`)
+	k.run(cli.ExitUsage, "logs shop --tail -1", `invalid --tail "-1"`)
 }

@@ -3,6 +3,8 @@ package cmd
 import (
 	"strings"
 	"testing"
+
+	"kontiki/cmd/internal/cli"
 )
 
 // Invalid names are rejected without a request: this test has no node.
@@ -22,7 +24,7 @@ func TestInvalidNamesAreRejectedWithAnExample(t *testing.T) {
 		{[]string{"deploy", site, "--project", "../x"}, `the project cannot be "../x"`, "--project shop"},
 	} {
 		code, out, problems := kontiki(t, row.args...)
-		if code != ExitNotFound || out != "" || !strings.Contains(problems, row.says) || !strings.Contains(problems, "next: ") || !strings.Contains(problems, row.next) {
+		if code != cli.ExitNotFound || out != "" || !strings.Contains(problems, row.says) || !strings.Contains(problems, "next: ") || !strings.Contains(problems, row.next) {
 			t.Errorf("%q: exit code %d\n%s%s", row.args, code, out, problems)
 		}
 	}
@@ -30,9 +32,9 @@ func TestInvalidNamesAreRejectedWithAnExample(t *testing.T) {
 
 func TestNewNamesAreValidatedByTheAPI(t *testing.T) {
 	for _, args := range [][]string{{"deployments", ""}, {"projects", "create", ""}, {"certificate", "remove", "*.example.org"}, {"maintenance", "off", "Shop"}, {"settings", "get"}} {
-		c, rest, err := newRoot(&app{}).Find(args)
+		c, rest, err := newRoot(&cli.App{}).Find(args)
 		if err == nil {
-			err = checkNameArgument(c, rest)
+			err = cli.CheckNameArgument(c, rest)
 		}
 		if err != nil {
 			t.Errorf("%q: %v", args, err)

@@ -11,6 +11,8 @@ import (
 	"testing"
 	"time"
 
+	"kontiki/cmd/internal/cli"
+	"kontiki/cmd/internal/cli/clitest"
 	"kontiki/internal/backup"
 	"kontiki/internal/base/testtier"
 )
@@ -31,16 +33,16 @@ func TestBackupVerifyAndRestore(t *testing.T) {
 	}
 	right, wrong, short, file := at("right", "a passphrase for tests\n"), at("wrong", "another passphrase it is"), at("short", "short"), at("cluster.age", "")
 
-	l.run(ExitUsage, "backup", file, "--passphrase-file", short)
+	l.run(cli.ExitUsage, "backup", file, "--passphrase-file", short)
 	l.has("backup "+file+" --passphrase-file "+right, "complete", "projects", "1")
 	l.has("backup verify "+file+" --passphrase-file "+right, "complete", "dev")
-	l.run(ExitUsage, "backup", dir, "--passphrase-file", right)
+	l.run(cli.ExitUsage, "backup", dir, "--passphrase-file", right)
 	before, err := os.ReadFile(file)
 	if err != nil {
 		t.Fatal(err)
 	}
 	again := cmdline{args: []string{"backup", file, "--passphrase-file", right}, env: env, in: "n\n", terminal: true}
-	if code, _, messages := again.run(t); code != ExitFailed || !strings.Contains(messages, "Replace "+file) {
+	if code, _, messages := again.run(t); code != cli.ExitFailed || !strings.Contains(messages, "Replace "+file) {
 		t.Errorf("for an existing file it exits with %d and prints %q", code, messages)
 	}
 	if now, err := os.ReadFile(file); err != nil || string(now) != string(before) {
@@ -49,17 +51,17 @@ func TestBackupVerifyAndRestore(t *testing.T) {
 	if info, err := os.Stat(file); err != nil || info.Mode().Perm() != 0o600 {
 		t.Errorf("others can read the file: %v, %v", info, err)
 	}
-	if _, messages := l.run(ExitUsage, "backup", "verify", file, "--passphrase-file", wrong); !strings.Contains(messages, "different passphrase") {
+	if _, messages := l.run(cli.ExitUsage, "backup", "verify", file, "--passphrase-file", wrong); !strings.Contains(messages, "different passphrase") {
 		t.Errorf("with another passphrase it prints %q", messages)
 	}
 
 	data := at("n2", "")
 	flags := []string{"restore", file, "--passphrase-file", right, "--data", data, "--cluster-addr", "127.0.0.1:7401", "--api-addr", "127.0.0.1:7400", "--ingress-addr", "127.0.0.1:7480"}
-	if _, messages := l.run(ExitFailed, append(flags, "--node", "dev")...); !strings.Contains(messages, "choose a new node ID") {
+	if _, messages := l.run(cli.ExitFailed, append(flags, "--node", "dev")...); !strings.Contains(messages, "choose a new node ID") {
 		t.Errorf("with the ID of a former node it prints %q", messages)
 	}
-	l.run(ExitOK, append(flags, "--node", "n2")...)
-	found, _ := l.run(ExitUsage, "recover", "--data", data) // there is no terminal to confirm on
+	l.run(cli.ExitOK, append(flags, "--node", "n2")...)
+	found, _ := l.run(cli.ExitUsage, "recover", "--data", data) // there is no terminal to confirm on
 	if !strings.Contains(found, "projects") {
 		t.Errorf("recover prints %q", found)
 	}
@@ -80,20 +82,20 @@ func TestSystemTruncatedBackupReplacesNothing(t *testing.T) {
 	send := whole.Bytes()
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { _, _ = w.Write(send) }))
 	t.Cleanup(s.Close)
-	file, passphrase := writeFile(t, "cluster.age", "the one of yesterday"), writeFile(t, "passphrase", "a passphrase for tests\n")
+	file, passphrase := clitest.WriteFile(t, "cluster.age", "the one of yesterday"), clitest.WriteFile(t, "passphrase", "a passphrase for tests\n")
 	run := func(file string) (int, string) {
 		code, _, messages := cmdline{args: []string{"backup", file, "--passphrase-file", passphrase}, env: map[string]string{"KONTIKI_SERVER": s.URL, "KONTIKI_TOKEN": "x"}}.run(t)
 		return code, messages
 	}
 	send = whole.Bytes()[:whole.Len()-1]
-	if code, messages := run(file); code != ExitUnreachable || !strings.Contains(messages, "is incomplete or corrupt") || !strings.Contains(messages, "next: try again; if "+file+" already existed, it was not changed") {
+	if code, messages := run(file); code != cli.ExitUnreachable || !strings.Contains(messages, "is incomplete or corrupt") || !strings.Contains(messages, "next: try again; if "+file+" already existed, it was not changed") {
 		t.Errorf("for a truncated backup it exits with %d and prints %q", code, messages)
 	}
 	if now, err := os.ReadFile(file); err != nil || string(now) != "the one of yesterday" {
 		t.Errorf("there is %q, %v", now, err)
 	}
 	send = whole.Bytes()
-	if code, messages := run(file); code != ExitOK { // nightly scripts replace the file without a terminal
+	if code, messages := run(file); code != cli.ExitOK { // nightly scripts replace the file without a terminal
 		t.Errorf("for a complete backup it exits with %d and prints %q", code, messages)
 	}
 	if now, err := os.ReadFile(file); err != nil || !bytes.Equal(now, whole.Bytes()) {
@@ -103,7 +105,7 @@ func TestSystemTruncatedBackupReplacesNothing(t *testing.T) {
 	if err := syscall.Mkfifo(pipe, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if code, messages := run(pipe); code != ExitUsage || !strings.Contains(messages, "kontiki backup -") {
+	if code, messages := run(pipe); code != cli.ExitUsage || !strings.Contains(messages, "kontiki backup -") {
 		t.Errorf("for a pipe it exits with %d and prints %q", code, messages)
 	}
 	for _, dir := range []string{filepath.Dir(file), filepath.Dir(pipe)} {
@@ -118,18 +120,18 @@ func TestScheduledBackups(t *testing.T) {
 	l, dir := live{t, env}, t.TempDir()
 	refused := func(hint string, args ...string) {
 		t.Helper()
-		if out, messages := l.run(ExitFailed, args...); !strings.Contains(messages, hint) {
+		if out, messages := l.run(cli.ExitFailed, args...); !strings.Contains(messages, hint) {
 			t.Errorf("kontiki %s prints %q%s, want %q", strings.Join(args, " "), messages, out, hint)
 		}
 	}
 	refused("kontiki backup key", "backup", "now")
 	refused("kontiki backup key", "settings", "set", "backup_every=24h", "backup_to="+dir)
 	key := filepath.Join(dir, "backup.key")
-	public, messages := l.run(ExitOK, "backup", "key", key)
+	public, messages := l.run(cli.ExitOK, "backup", "key", key)
 	if !strings.Contains(messages, "outside the cluster") {
 		t.Errorf("a key is made, and it prints %q", messages)
 	}
-	l.run(ExitUsage, "backup", "key", key)
+	l.run(cli.ExitUsage, "backup", "key", key)
 	to := filepath.Join(dir, "share")
 	l.has("settings set backup_to="+to+" backup_every=24h backup_at=02:30 backup_keep=1 backup_recipients="+public, "backup_recipients", to)
 	refused("mkdir -p "+to, "backup", "now")
@@ -137,8 +139,8 @@ func TestScheduledBackups(t *testing.T) {
 	if err := os.Mkdir(to, 0o700); err != nil {
 		t.Fatal(err)
 	}
-	l.run(ExitOK, "backup", "now")
-	l.run(ExitOK, "backup", "now")
+	l.run(cli.ExitOK, "backup", "now")
+	l.run(cli.ExitOK, "backup", "now")
 	l.has("backup list", "whole", to, "dev")
 	l.has("status", to)
 	var files []string

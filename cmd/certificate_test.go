@@ -22,7 +22,8 @@ import (
 	"software.sslmate.com/src/go-pkcs12"
 
 	"kontiki/api"
-	"kontiki/fsm"
+	"kontiki/cmd/internal/cli"
+	"kontiki/cmd/internal/cli/clitest"
 )
 
 // selfSigned returns a PEM certificate and key for a host and a local address.
@@ -49,22 +50,22 @@ func TestHTTPSAgainstARunningNode(t *testing.T) {
 	env, _ := devNode(t)
 	l := live{t, env}
 	site := siteFolder(t, map[string]string{"index.html": "<h1>shop</h1>"})
-	l.run(ExitOK, "projects", "create", "shop", "--domain", "shop.example.org", "--domain", "www.example.org")
-	l.run(ExitOK, "deploy", site, "--project", "shop")
+	l.run(cli.ExitOK, "projects", "create", "shop", "--domain", "shop.example.org", "--domain", "www.example.org")
+	l.run(cli.ExitOK, "deploy", site, "--project", "shop")
 	l.has("certificates", "HOST", "shop.kontiki.localhost", "\nshop.example.org, www.example.org: automatic certificates are disabled because acme_email is not set\n  next: ",
 		"kontiki settings set acme_email=", "\nshop.kontiki.localhost: certificate authorities do not issue")
 
 	cert, key := selfSigned(t, "shop.example.org")
-	certFile, keyFile := writeFile(t, "cert.pem", cert), writeFile(t, "key.pem", key)
-	if _, messages := l.run(ExitOK, "certificate", "set", "shop.example.org", "--cert-file", certFile, "--key-file", keyFile); !strings.Contains(messages, "shop.example.org now uses the certificate shop.example.org (issuer Test CA, expires 20") {
+	certFile, keyFile := clitest.WriteFile(t, "cert.pem", cert), clitest.WriteFile(t, "key.pem", key)
+	if _, messages := l.run(cli.ExitOK, "certificate", "set", "shop.example.org", "--cert-file", certFile, "--key-file", keyFile); !strings.Contains(messages, "shop.example.org now uses the certificate shop.example.org (issuer Test CA, expires 20") {
 		t.Errorf("it prints:\n%s", messages)
 	}
 	l.has("certificate list", "own", "Test CA", "(in 60 days)")
 	l.has("certificates --json", `{"items":[{"host":"shop.example.org","project":"shop","from":"own"`)
-	if _, messages := l.run(ExitFailed, "certificate", "set", "www.example.org", "--cert-file", certFile, "--key-file", keyFile); !strings.Contains(messages, "the certificate is valid for shop.example.org, not for www.example.org") {
+	if _, messages := l.run(cli.ExitFailed, "certificate", "set", "www.example.org", "--cert-file", certFile, "--key-file", keyFile); !strings.Contains(messages, "the certificate is valid for shop.example.org, not for www.example.org") {
 		t.Errorf("it prints:\n%s", messages)
 	}
-	l.run(ExitUsage, "certificate", "set", "www.example.org", "--cert-file", certFile)
+	l.run(cli.ExitUsage, "certificate", "set", "www.example.org", "--cert-file", certFile)
 
 	pair, err := tls.X509KeyPair([]byte(cert), []byte(key))
 	if err != nil {
@@ -74,36 +75,36 @@ func TestHTTPSAgainstARunningNode(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	pfxFile := writeFile(t, "shop.pfx", string(pfx))
-	l.run(ExitUsage, "certificate", "set", "shop.example.org", "--cert-file", pfxFile)
-	l.run(ExitFailed, "certificate", "set", "shop.example.org", "--cert-file", pfxFile, "--password-file", writeFile(t, "wrong", "guess"))
-	l.run(ExitOK, "certificate", "set", "shop.example.org", "--cert-file", pfxFile, "--password-file", writeFile(t, "password", "secret\r\n"))
+	pfxFile := clitest.WriteFile(t, "shop.pfx", string(pfx))
+	l.run(cli.ExitUsage, "certificate", "set", "shop.example.org", "--cert-file", pfxFile)
+	l.run(cli.ExitFailed, "certificate", "set", "shop.example.org", "--cert-file", pfxFile, "--password-file", clitest.WriteFile(t, "wrong", "guess"))
+	l.run(cli.ExitOK, "certificate", "set", "shop.example.org", "--cert-file", pfxFile, "--password-file", clitest.WriteFile(t, "password", "secret\r\n"))
 
 	t.Run("maintenance", func(t *testing.T) { maintenance(t, live{t, env}) })
 	t.Run("settings", func(t *testing.T) { checkHTTPSSettings(t, live{t, env}, certFile) })
 
-	if _, messages := l.run(ExitUsage, "certificate", "remove", "shop.example.org"); !strings.Contains(messages, "- remove the custom certificate for shop.example.org (issuer Test CA") {
+	if _, messages := l.run(cli.ExitUsage, "certificate", "remove", "shop.example.org"); !strings.Contains(messages, "- remove the custom certificate for shop.example.org (issuer Test CA") {
 		t.Errorf("it prints:\n%s", messages)
 	}
-	l.run(ExitOK, "certificate", "remove", "shop.example.org", "--yes")
-	l.run(ExitNotFound, "certificate", "remove", "shop.example.org", "--yes")
-	l.run(ExitNotFound, "certificate", "remove", "nobody.example.org", "--yes")
+	l.run(cli.ExitOK, "certificate", "remove", "shop.example.org", "--yes")
+	l.run(cli.ExitNotFound, "certificate", "remove", "shop.example.org", "--yes")
+	l.run(cli.ExitNotFound, "certificate", "remove", "nobody.example.org", "--yes")
 }
 
 func maintenance(t *testing.T, l live) {
-	page := writeFile(t, "soon.html", "<h1>soon</h1>")
-	out, messages := l.run(ExitOK, "maintenance", "on", "shop", "--page", page, "--retry-after", "10m")
+	page := clitest.WriteFile(t, "soon.html", "<h1>soon</h1>")
+	out, messages := l.run(cli.ExitOK, "maintenance", "on", "shop", "--page", page, "--retry-after", "10m")
 	if link, pass, _ := strings.Cut(strings.TrimSpace(out), "/?kontiki-pass="); link != "https://shop.example.org" || len(pass) < 20 || !strings.Contains(messages, "kontiki maintenance off shop") {
 		t.Errorf("it prints %sand prints:\n%s", out, messages)
 	}
 	l.has("status shop", "maintenance", "visitors get status 503")
 	l.has("projects", ", maintenance")
 	l.has("projects --json", `"maintenance":{"retry_after":"10m0s"`)
-	l.run(ExitOK, "maintenance", "off", "shop")
+	l.run(cli.ExitOK, "maintenance", "off", "shop")
 	if out := l.has("status shop"); strings.Contains(out, "maintenance") {
 		t.Errorf("it goes on:\n%s", out)
 	}
-	l.run(ExitNotFound, "maintenance", "on", "nothing")
+	l.run(cli.ExitNotFound, "maintenance", "on", "nothing")
 }
 
 func checkHTTPSSettings(t *testing.T, l live, ca string) {
@@ -112,20 +113,20 @@ func checkHTTPSSettings(t *testing.T, l live, ca string) {
 	if strings.Contains(out, "BEGIN") {
 		t.Errorf("the CA is shown as it is:\n%s", out)
 	}
-	l.run(ExitFailed, "settings", "set", "acme_credential=ca")
-	secret := writeFile(t, "hmac", "q80-_w\n")
-	if _, messages := l.run(ExitOK, "credential", "set", "ca", "--kind", "acme", "--host", "acme.example.org", "--username", "kid-1", "--secret-file", secret); !strings.Contains(messages, "next: kontiki settings set acme_credential=ca") {
+	l.run(cli.ExitFailed, "settings", "set", "acme_credential=ca")
+	secret := clitest.WriteFile(t, "hmac", "q80-_w\n")
+	if _, messages := l.run(cli.ExitOK, "credential", "set", "ca", "--kind", "acme", "--host", "acme.example.org", "--username", "kid-1", "--secret-file", secret); !strings.Contains(messages, "next: kontiki settings set acme_credential=ca") {
 		t.Errorf("it prints:\n%s", messages)
 	}
 	l.has("settings set acme_credential=ca", "acme_credential")
-	l.run(ExitFailed, "credential", "remove", "ca", "--yes")
+	l.run(cli.ExitFailed, "credential", "remove", "ca", "--yes")
 
-	if _, messages := l.run(ExitOK, "webhook", "set", "shop", "--git", "https://git.example.org/shop.git"); !strings.Contains(messages, "URL: https://kontiki.example.org:8443/hooks/shop\n") {
+	if _, messages := l.run(cli.ExitOK, "webhook", "set", "shop", "--git", "https://git.example.org/shop.git"); !strings.Contains(messages, "URL: https://kontiki.example.org:8443/hooks/shop\n") {
 		t.Errorf("it prints:\n%s", messages)
 	}
 	l.has("webhook show shop", "https://kontiki.example.org:8443/hooks/shop")
 
-	if _, messages := l.run(ExitOK, "settings", "set", "base_domain=apps.example.org"); !strings.Contains(messages, "subdomains of kontiki.localhost are redirected to subdomains of apps.example.org for 30 days, until 20") {
+	if _, messages := l.run(cli.ExitOK, "settings", "set", "base_domain=apps.example.org"); !strings.Contains(messages, "subdomains of kontiki.localhost are redirected to subdomains of apps.example.org for 30 days, until 20") {
 		t.Errorf("it prints:\n%s", messages)
 	}
 	out = l.has("settings set acme_email= public_addresses= https_port= acme_ca_file= acme_credential= api_domain= resolver= acme_directory=")
@@ -134,31 +135,9 @@ func checkHTTPSSettings(t *testing.T, l live, ca string) {
 			t.Errorf("%s is not unset:\n%s", name, out)
 		}
 	}
-	l.run(ExitUsage, "settings", "set", "https_port=https")
-	if _, messages := l.run(ExitUsage, "settings", "set", "acme_mail=x"); !strings.Contains(messages, "did you mean acme_email?") {
+	l.run(cli.ExitUsage, "settings", "set", "https_port=https")
+	if _, messages := l.run(cli.ExitUsage, "settings", "set", "acme_mail=x"); !strings.Contains(messages, "did you mean acme_email?") {
 		t.Errorf("it prints:\n%s", messages)
-	}
-}
-
-func TestCertificateProblemsAreGroupedByReason(t *testing.T) {
-	all := make([]api.Certificate, maxHostsPerProblem+3)
-	for i := range all {
-		all[i] = api.Certificate{Host: "h", Reason: "no", Hint: "do"}
-	}
-	var out strings.Builder
-	(&app{Env: Env{Out: &out}}).printProblems(all)
-	if got, want := out.String(), "\n"+strings.Repeat("h, ", maxHostsPerProblem-1)+"h and 3 more: no\n  next: do\n"; got != want {
-		t.Errorf("it prints %q, want %q", got, want)
-	}
-}
-
-func TestExpiryDate(t *testing.T) {
-	now := time.Date(2027, 1, 10, 12, 0, 0, 0, time.Local)
-	at := func(d time.Duration) fsm.Time { return fsm.Time(now.Add(d).UnixMilli()) }
-	for want, end := range map[string]fsm.Time{"-": 0, "2027-01-12 (in 2 days)": at(49 * time.Hour), "2027-01-09 (expired)": at(-24 * time.Hour)} {
-		if got := expiryDate(end, now); got != want {
-			t.Errorf("%q, want %q", got, want)
-		}
 	}
 }
 
@@ -187,13 +166,13 @@ func TestAPublicCertificateNeedsNoFingerprint(t *testing.T) {
 		{"known, with a fingerprint", roots, []string{"--ca", strings.Repeat("ab", 32)}, true},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			file := writeFile(t, "context.yaml", "server: https://127.0.0.1:1\ntoken: kt\nca: "+strings.Repeat("ab", 32)+"\n")
+			file := clitest.WriteFile(t, "context.yaml", "server: https://127.0.0.1:1\ntoken: kt\nca: "+strings.Repeat("ab", 32)+"\n")
 			var out, messages strings.Builder
-			env := Env{In: strings.NewReader(""), Out: &out, Err: &messages, Roots: tt.roots, Getenv: func(name string) string { return map[string]string{"KONTIKI_CONTEXT": file}[name] }}
-			if code := Execute(t.Context(), append([]string{"context", "set", "--server", server.URL}, tt.args...), env); code != ExitOK {
+			env := cli.Env{In: strings.NewReader(""), Out: &out, Err: &messages, Roots: tt.roots, Getenv: func(name string) string { return map[string]string{"KONTIKI_CONTEXT": file}[name] }}
+			if code := Execute(t.Context(), append([]string{"context", "set", "--server", server.URL}, tt.args...), env); code != cli.ExitOK {
 				t.Fatalf("exit code %d: %s", code, messages.String())
 			}
-			x, err := (&app{Env: env}).loadContext()
+			x, err := (&cli.App{Env: env}).LoadContext()
 			if err != nil || (x.CA != "") != tt.keeps || x.Token != "kt" || strings.Contains(messages.String(), "no CA fingerprint is needed") == tt.keeps {
 				t.Errorf("%+v, %v; it prints %s", x, err, messages.String())
 			}
@@ -215,7 +194,7 @@ func TestCertificatesReportNodesWithoutAnHTTPSPort(t *testing.T) {
 	}))
 	t.Cleanup(s.Close)
 	code, out, problems := cmdline{args: []string{"certificates"}, env: map[string]string{"KONTIKI_SERVER": s.URL, "KONTIKI_TOKEN": "x"}}.run(t)
-	if code != ExitOK || !strings.HasSuffix(out, "\n\nwarning: node n2 serves no users over HTTPS\n  next: stop it\n") || strings.Contains(out, "n3") {
+	if code != cli.ExitOK || !strings.HasSuffix(out, "\n\nwarning: node n2 serves no users over HTTPS\n  next: stop it\n") || strings.Contains(out, "n3") {
 		t.Errorf("exit code %d\n%s%s", code, out, problems)
 	}
 }

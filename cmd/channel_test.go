@@ -14,6 +14,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"kontiki/api"
+	"kontiki/cmd/internal/cli"
 	"kontiki/fsm"
 )
 
@@ -51,20 +52,12 @@ func TestChannelDestination(t *testing.T) {
 	} {
 		env := map[string]string{"KONTIKI_SERVER": node.URL, "KONTIKI_TOKEN": "t", "KONTIKI_CHANNEL_URL": row.env}
 		code, out, messages := cmdline{args: append([]string{"channel", "set", "ops"}, row.args...), env: env}.run(t)
-		if code != ExitOK || !cmp.Equal(got, row.want) || (strings.TrimSpace(out) == "whsec_key") != (row.want.Kind == fsm.ChannelWebhook) {
+		if code != cli.ExitOK || !cmp.Equal(got, row.want) || (strings.TrimSpace(out) == "whsec_key") != (row.want.Kind == fsm.ChannelWebhook) {
 			t.Errorf("%v: exit code %d, %q, %s: %s", row.args, code, out, messages, cmp.Diff(row.want, got))
 		}
 	}
-	if code, _, messages := kontiki(t, "channel", "set", "ops", "--email", "a@example.org", "--webhook", "https://h/"); code != ExitUsage || !strings.Contains(messages, "one destination") {
+	if code, _, messages := kontiki(t, "channel", "set", "ops", "--email", "a@example.org", "--webhook", "https://h/"); code != cli.ExitUsage || !strings.Contains(messages, "one destination") {
 		t.Errorf("two places: exit code %d, %s", code, messages)
-	}
-}
-
-func TestMailSettings(t *testing.T) {
-	changes, err := settingChanges([]string{"mail_server=mail.example.org:587", "mail_from=kontiki@example.org", "mail_credential="})
-	want := map[string]any{"mail_server": "mail.example.org:587", "mail_from": "kontiki@example.org", "mail_credential": ""}
-	if err != nil || !cmp.Equal(changes, want) {
-		t.Errorf("%v, %v", changes, err)
 	}
 }
 
@@ -80,11 +73,11 @@ func channelsOfARunningNode(t *testing.T, l live, site string) {
 	}))
 	defer receiver.Close()
 	l.has("channel set told --events deployed --webhook "+receiver.URL, "whsec_")
-	l.run(ExitOK, "channel", "test", "told")
+	l.run(cli.ExitOK, "channel", "test", "told")
 	if body := <-got; !strings.Contains(body, `"event":"test"`) {
 		t.Errorf("the test message is %s", body)
 	}
-	l.run(ExitOK, "deploy", site, "--project", "told")
+	l.run(cli.ExitOK, "deploy", site, "--project", "told")
 	select {
 	case body := <-got:
 		if !strings.Contains(body, `"event":"deployed"`) || !strings.Contains(body, `"project":"told"`) {
@@ -94,10 +87,10 @@ func channelsOfARunningNode(t *testing.T, l live, site string) {
 		t.Error("no notification about the deployment")
 	}
 	l.has("channel list", "told", "webhook", "deployed")
-	if _, messages := l.run(ExitUsage, "channel", "set", "nowhere"); !strings.Contains(messages, "specify its destination") {
+	if _, messages := l.run(cli.ExitUsage, "channel", "set", "nowhere"); !strings.Contains(messages, "specify its destination") {
 		t.Errorf("a channel to nowhere: %s", messages)
 	}
-	l.run(ExitOK, "channel", "delete", "told", "--yes")
-	l.run(ExitNotFound, "channel", "test", "told")
-	l.run(ExitOK, "projects", "delete", "told", "--yes")
+	l.run(cli.ExitOK, "channel", "delete", "told", "--yes")
+	l.run(cli.ExitNotFound, "channel", "test", "told")
+	l.run(cli.ExitOK, "projects", "delete", "told", "--yes")
 }

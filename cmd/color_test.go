@@ -4,6 +4,8 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+
+	"kontiki/cmd/internal/cli"
 )
 
 func TestColorIsOnlyForTerminalsThatAllowIt(t *testing.T) {
@@ -19,12 +21,12 @@ func TestColorIsOnlyForTerminalsThatAllowIt(t *testing.T) {
 		{"NO_COLOR", true, noColor, false}, {"dumb terminal", true, map[string]string{"TERM": "dumb"}, false},
 	} {
 		var out strings.Builder
-		a := &app{Env: Env{Out: &out, Err: &out, Screen: tt.screen, ErrScreen: tt.screen, Getenv: func(key string) string { return tt.vars[key] }}}
-		if err := a.table([]string{"project", "health"}, [][]string{{"failed", "healthy"}}); err != nil {
+		a := &cli.App{Env: cli.Env{Out: &out, Err: &out, Screen: tt.screen, ErrScreen: tt.screen, Getenv: func(key string) string { return tt.vars[key] }}}
+		if err := a.Table([]string{"project", "health"}, [][]string{{"failed", "healthy"}}); err != nil {
 			t.Fatal(err)
 		}
-		a.say("  - remove A")
-		a.showError(usage("retry", "refused"))
+		a.Say("  - remove A")
+		showError(a, cli.Usage("retry", "refused"))
 		want := colored
 		if !tt.color {
 			want = regexp.MustCompile("\x1b\\[[0-9]+m").ReplaceAllString(want, "")

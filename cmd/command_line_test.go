@@ -14,6 +14,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"github.com/spf13/cobra"
 
+	"kontiki/cmd/internal/cli"
 	"kontiki/internal/base/loopback"
 )
 
@@ -35,7 +36,7 @@ func (l cmdline) run(t *testing.T) (code int, out, problems string) {
 		l.env = merge(l.env, map[string]string{"HOME": t.TempDir()})
 	}
 	var stdout, stderr bytes.Buffer
-	code = Execute(t.Context(), l.args, Env{In: strings.NewReader(l.in), Out: &stdout, Err: &stderr, Terminal: l.terminal, Screen: l.screen, Attended: !l.job,
+	code = Execute(t.Context(), l.args, cli.Env{In: strings.NewReader(l.in), Out: &stdout, Err: &stderr, Terminal: l.terminal, Screen: l.screen, Attended: !l.job,
 		Getenv: func(key string) string { return l.env[key] }, Patience: 50 * time.Millisecond})
 	return code, stdout.String(), stderr.String()
 }
@@ -78,20 +79,20 @@ func golden(t *testing.T, file, got string) {
 }
 
 func TestHelpOfEveryCommandIsAsWritten(t *testing.T) {
-	root := newRoot(&app{})
+	root := newRoot(&cli.App{})
 	for _, c := range append(descendants(root), root) {
 		name := strings.ReplaceAll(c.CommandPath(), " ", "-")
 		t.Run(name, func(t *testing.T) {
 			args := append(strings.Fields(c.CommandPath())[1:], "--help")
 			code, out, problems := kontiki(t, args...)
-			if code != ExitOK || problems != "" {
+			if code != cli.ExitOK || problems != "" {
 				t.Fatalf("exit code %d, %q", code, problems)
 			}
 			golden(t, filepath.Join("help", name+".txt"), out)
 			text, _, _ := strings.Cut(out, "Examples:")
 			_, flags, _ := strings.Cut(out, "Flags:")
 			for line := range strings.Lines(text + flags) {
-				if n := utf8.RuneCountInString(line); n > helpWidth+6 { // flag descriptions wrap at word boundaries and may run slightly over
+				if n := utf8.RuneCountInString(line); n > cli.HelpWidth+6 { // flag descriptions wrap at word boundaries and may run slightly over
 					t.Errorf("a line has %d columns: %s", n, line)
 				}
 			}
@@ -126,8 +127,8 @@ func TestUsageErrorsExitWith2AndAHint(t *testing.T) {
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			code, out, problems := kontiki(t, tt.args...)
-			if code != ExitUsage || out != "" {
-				t.Errorf("exit code %d, output %q, want code %d and none", code, out, ExitUsage)
+			if code != cli.ExitUsage || out != "" {
+				t.Errorf("exit code %d, output %q, want code %d and none", code, out, cli.ExitUsage)
 			}
 			for _, want := range append(tt.want, "next: ") {
 				if !strings.Contains(problems, want) {
@@ -141,19 +142,19 @@ func TestUsageErrorsExitWith2AndAHint(t *testing.T) {
 func TestUnreachableNodesExitWith3(t *testing.T) {
 	free := freeAddresses(t, 1)
 	code, _, problems := kontiki(t, "peers", "--server", free[0])
-	if code != ExitUnreachable || !strings.Contains(problems, "no node is reachable") || !strings.Contains(problems, "next: ") {
+	if code != cli.ExitUnreachable || !strings.Contains(problems, "no node is reachable") || !strings.Contains(problems, "next: ") {
 		t.Errorf("exit code %d:\n%s", code, problems)
 	}
 	code, _, problems = kontiki(t, "--json", "peers", "--server", free[0])
-	if code != ExitUnreachable || !strings.HasPrefix(problems, `{"error":{"code":"unavailable"`) {
+	if code != cli.ExitUnreachable || !strings.HasPrefix(problems, `{"error":{"code":"unavailable"`) {
 		t.Errorf("with --json exit code %d:\n%s", code, problems)
 	}
 	code, _, problems = kontiki(t, "login", "--no-browser", "--server", free[0])
-	if code != ExitUnreachable || !strings.Contains(problems, "no node is reachable") || !strings.Contains(problems, "next: ") {
+	if code != cli.ExitUnreachable || !strings.Contains(problems, "no node is reachable") || !strings.Contains(problems, "next: ") {
 		t.Errorf("login: exit code %d:\n%s", code, problems)
 	}
 	code, out, _ := kontiki(t, "version", "--server", free[0])
-	if code != ExitOK || !strings.Contains(out, "unreachable") {
+	if code != cli.ExitOK || !strings.Contains(out, "unreachable") {
 		t.Errorf("version without a node: exit code %d:\n%s", code, out)
 	}
 }
@@ -162,15 +163,15 @@ func TestInterruptedCommandsExitWith130(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	var out, problems bytes.Buffer
-	env := Env{In: strings.NewReader(""), Out: &out, Err: &problems, Getenv: func(string) string { return "" }}
-	if code := Execute(ctx, []string{"peers"}, env); code != ExitInterrupted {
+	env := cli.Env{In: strings.NewReader(""), Out: &out, Err: &problems, Getenv: func(string) string { return "" }}
+	if code := Execute(ctx, []string{"peers"}, env); code != cli.ExitInterrupted {
 		t.Errorf("exit code %d:\n%s", code, &problems)
 	}
 }
 
 func TestExitCodesAreExplained(t *testing.T) {
 	code, out, _ := kontiki(t, "help", "exit-codes")
-	if code != ExitOK {
+	if code != cli.ExitOK {
 		t.Fatalf("exit code %d", code)
 	}
 	for _, known := range []string{"  0 ", "  1 ", "  2 ", "  3 ", "  4 ", "  5 ", "  6 ", "130 "} {
@@ -183,12 +184,12 @@ func TestExitCodesAreExplained(t *testing.T) {
 func TestCompletionScripts(t *testing.T) {
 	for _, shell := range []string{"bash", "zsh", "fish", "powershell"} {
 		code, out, problems := kontiki(t, "completion", shell)
-		if code != ExitOK || !strings.Contains(out, "kontiki") {
+		if code != cli.ExitOK || !strings.Contains(out, "kontiki") {
 			t.Errorf("%s: exit code %d, %d bytes, %s", shell, code, len(out), problems)
 		}
 	}
 	code, out, _ := kontiki(t, "__complete", "dep")
-	if code != ExitOK || !strings.Contains(out, "deploy\t") || !strings.Contains(out, "deployments\t") {
+	if code != cli.ExitOK || !strings.Contains(out, "deploy\t") || !strings.Contains(out, "deployments\t") {
 		t.Errorf("completing dep: exit code %d:\n%s", code, out)
 	}
 }

@@ -4,6 +4,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"kontiki/cmd/internal/cli"
 )
 
 func TestConfigCheckOfComposeFiles(t *testing.T) {
@@ -19,14 +21,14 @@ func TestConfigCheckOfComposeFiles(t *testing.T) {
 		code int
 		want []string
 	}{
-		{[]string{dir, password}, ExitOK, []string{"compose.yaml can be deployed", "routes / to port 3000", "--profile tools"}},
-		{[]string{filepath.Join(dir, "compose.yaml"), password, "--json"}, ExitOK, []string{`"env":["PASSWORD"]`, `"${KONTIKI_VAR_PASSWORD}"`}},
-		{[]string{dir}, ExitUsage, []string{"required variables are not set: PASSWORD (compose.yaml:2)"}},
-		{[]string{dir, password, "--profile", "tools"}, ExitUsage, []string{"admin:4000, web:3000", "--route"}},
-		{[]string{dir, password, "--profile", "tools", "--route", "web"}, ExitOK, []string{"publishes 4000/tcp", "host permissions privileged"}},
-		{[]string{dir, password, "-f", "compose.yaml", "-f", "./compose.bad.yaml"}, ExitUsage, []string{"compose.bad.yaml:3: services.web.gpus: not supported"}},
-		{[]string{dir, "-f", "../compose.yaml"}, ExitUsage, []string{"not a path in the source"}},
-		{[]string{"../examples/compose"}, ExitOK, []string{"routes / to port 8080", "runs once"}},
+		{[]string{dir, password}, cli.ExitOK, []string{"compose.yaml can be deployed", "routes / to port 3000", "--profile tools"}},
+		{[]string{filepath.Join(dir, "compose.yaml"), password, "--json"}, cli.ExitOK, []string{`"env":["PASSWORD"]`, `"${KONTIKI_VAR_PASSWORD}"`}},
+		{[]string{dir}, cli.ExitUsage, []string{"required variables are not set: PASSWORD (compose.yaml:2)"}},
+		{[]string{dir, password, "--profile", "tools"}, cli.ExitUsage, []string{"admin:4000, web:3000", "--route"}},
+		{[]string{dir, password, "--profile", "tools", "--route", "web"}, cli.ExitOK, []string{"publishes 4000/tcp", "host permissions privileged"}},
+		{[]string{dir, password, "-f", "compose.yaml", "-f", "./compose.bad.yaml"}, cli.ExitUsage, []string{"compose.bad.yaml:3: services.web.gpus: not supported"}},
+		{[]string{dir, "-f", "../compose.yaml"}, cli.ExitUsage, []string{"not a path in the source"}},
+		{[]string{"../examples/compose"}, cli.ExitOK, []string{"routes / to port 8080", "runs once"}},
 	} {
 		code, out, problems := kontiki(t, append([]string{"config", "check"}, row.args...)...)
 		if code != row.code || strings.Contains(out+problems, canary) {

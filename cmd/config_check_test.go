@@ -5,6 +5,9 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"kontiki/cmd/internal/cli"
+	"kontiki/cmd/internal/cli/clitest"
 )
 
 const projectText = `project: shop
@@ -29,15 +32,15 @@ func TestConfigCheck(t *testing.T) {
 		code int
 		says []string
 	}{
-		{"folder", []string{dir}, ExitOK, []string{"shop", "8080", "LEVEL, PASSWORD", "data at /data", "can be deployed"}},
-		{"file", []string{filepath.Join(dir, "kontiki.yaml")}, ExitOK, []string{"8080"}},
-		{"environment", []string{dir, "--environment", "staging"}, ExitOK, []string{"shop-staging"}},
-		{"image", []string{dir, "--environment", "stable"}, ExitOK, []string{"nginx:1.27"}},
-		{"as JSON", []string{dir, "--json"}, ExitOK, []string{`"env":["LEVEL","PASSWORD"]`, `"port":8080`}},
-		{"unknown environment", []string{dir, "--environment", "stagin"}, ExitUsage, []string{"stagin", "staging", "next: "}},
-		{"no file", []string{t.TempDir()}, ExitUsage, []string{"no such file", "next: "}},
-		{"unknown key", []string{writeFile(t, "x.yaml", "port: 80\nprt: 90\n")}, ExitUsage, []string{"x.yaml:2", "did you mean port?"}},
-		{"bad port", []string{writeFile(t, "y.yaml", "port: 70000\n")}, ExitUsage, []string{"y.yaml:1", "65535"}},
+		{"folder", []string{dir}, cli.ExitOK, []string{"shop", "8080", "LEVEL, PASSWORD", "data at /data", "can be deployed"}},
+		{"file", []string{filepath.Join(dir, "kontiki.yaml")}, cli.ExitOK, []string{"8080"}},
+		{"environment", []string{dir, "--environment", "staging"}, cli.ExitOK, []string{"shop-staging"}},
+		{"image", []string{dir, "--environment", "stable"}, cli.ExitOK, []string{"nginx:1.27"}},
+		{"as JSON", []string{dir, "--json"}, cli.ExitOK, []string{`"env":["LEVEL","PASSWORD"]`, `"port":8080`}},
+		{"unknown environment", []string{dir, "--environment", "stagin"}, cli.ExitUsage, []string{"stagin", "staging", "next: "}},
+		{"no file", []string{t.TempDir()}, cli.ExitUsage, []string{"no such file", "next: "}},
+		{"unknown key", []string{clitest.WriteFile(t, "x.yaml", "port: 80\nprt: 90\n")}, cli.ExitUsage, []string{"x.yaml:2", "did you mean port?"}},
+		{"bad port", []string{clitest.WriteFile(t, "y.yaml", "port: 70000\n")}, cli.ExitUsage, []string{"y.yaml:1", "65535"}},
 	} {
 		t.Run(row.name, func(t *testing.T) {
 			code, out, problems := kontiki(t, append([]string{"config", "check"}, row.args...)...)
@@ -61,7 +64,7 @@ func TestConfigCheckShowsEverySetting(t *testing.T) {
 	}
 	dir := siteFolder(t, map[string]string{"kontiki.yaml": string(example), "shop.env": "A=" + canary})
 	code, out, problems := kontiki(t, "config", "check", dir)
-	if code != ExitOK || strings.Contains(out, canary) || strings.Contains(out, "$2a$") {
+	if code != cli.ExitOK || strings.Contains(out, canary) || strings.Contains(out, "$2a$") {
 		t.Fatalf("exit code %d:\n%s%s", code, out, problems)
 	}
 	got := map[string]string{}
@@ -83,11 +86,11 @@ func TestConfigCheckShowsEverySetting(t *testing.T) {
 
 func TestProjectFileMayEndInYml(t *testing.T) {
 	dir := siteFolder(t, map[string]string{"index.html": "x", "kontiki.yml": "project: shop\nreplicas: 2\n"})
-	if code, out, problems := kontiki(t, "config", "check", dir); code != ExitOK || !strings.Contains(out, "shop") {
+	if code, out, problems := kontiki(t, "config", "check", dir); code != cli.ExitOK || !strings.Contains(out, "shop") {
 		t.Errorf("exit code %d: %s %s", code, out, problems)
 	}
 	both := siteFolder(t, map[string]string{"index.html": "x", "kontiki.yml": "project: a", "kontiki.yaml": "project: b"})
-	if code, _, problems := kontiki(t, "config", "check", both); code != ExitUsage || !strings.Contains(problems, "remove one of them") {
+	if code, _, problems := kontiki(t, "config", "check", both); code != cli.ExitUsage || !strings.Contains(problems, "remove one of them") {
 		t.Errorf("with both: exit code %d: %s", code, problems)
 	}
 }

@@ -4,12 +4,14 @@ import (
 	"net/http/httptest"
 	"strings"
 	"testing"
+
+	"kontiki/cmd/internal/cli"
 )
 
 func TestConfigDockerfile(t *testing.T) {
 	dir := siteFolder(t, map[string]string{"requirements.txt": "flask", "Procfile": "web: gunicorn app:app", "kontiki.yaml": "port: 5000", ".gitignore": "uv.lock", "uv.lock": ""})
 	code, out, messages := kontiki(t, "config", "dockerfile", dir)
-	if code != ExitOK || !strings.HasPrefix(out, "# Generated") || !strings.Contains(out, "EXPOSE 5000\n") || !strings.Contains(messages, "pip (requirements.txt)") {
+	if code != cli.ExitOK || !strings.HasPrefix(out, "# Generated") || !strings.Contains(out, "EXPOSE 5000\n") || !strings.Contains(messages, "pip (requirements.txt)") {
 		t.Errorf("exit code %d:\n%s\n%s", code, out, messages)
 	}
 }
@@ -20,7 +22,7 @@ func TestUnrecognizedFolderIsRefusedBeforeUpload(t *testing.T) {
 	defer server.Close()
 	for name, says := range map[string]string{"notes.txt": "looked for package.json, requirements.txt", "requirements.txt": "found a Python project, but no start command"} {
 		code, _, messages := kontiki(t, "deploy", siteFolder(t, map[string]string{name: "x"}), "-p", "shop", "--server", server.URL)
-		if code != ExitDeployment || !strings.Contains(messages, says) || node.plan != "" || node.archive != nil {
+		if code != cli.ExitDeployment || !strings.Contains(messages, says) || node.plan != "" || node.archive != nil {
 			t.Errorf("%s: exit code %d: %s", name, code, messages)
 		}
 	}

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"kontiki/cmd/internal/cli"
 	"kontiki/internal/config/contexts"
 )
 
@@ -48,23 +49,23 @@ func TestCommandsFindADevNode(t *testing.T) {
 		}
 	}
 	notThatOne := "instead of https://127.0.0.1:1 from " + stored
-	want(ExitOK, env, "status", first.Cluster, "using the --dev node at https://"+first.API, notThatOne)
-	if code, out, messages := (cmdline{args: []string{"context"}, env: env, job: true}).run(t); code != ExitOK || !strings.Contains(out, "https://127.0.0.1:1") || messages != "" {
+	want(cli.ExitOK, env, "status", first.Cluster, "using the --dev node at https://"+first.API, notThatOne)
+	if code, out, messages := (cmdline{args: []string{"context"}, env: env, job: true}).run(t); code != cli.ExitOK || !strings.Contains(out, "https://127.0.0.1:1") || messages != "" {
 		t.Errorf("a job goes elsewhere than before, exit code %d:\n%s%s", code, out, messages)
 	}
-	want(ExitOK, env, "status --json", first.Cluster, `{"notice":"using the --dev node`)
-	want(ExitOK, env, "context", first.Context, first.API, "used only while it is running")
+	want(cli.ExitOK, env, "status --json", first.Cluster, `{"notice":"using the --dev node`)
+	want(cli.ExitOK, env, "context", first.Context, first.API, "used only while it is running")
 	for _, chosen := range []map[string]string{{"KONTIKI_SERVER": "https://127.0.0.1:2"}, {"KONTIKI_CONTEXT": stored}, {"KONTIKI_TOKEN": "kt_y"}} {
-		want(ExitUnreachable, merge(env, chosen), "status", "no node is reachable: request to 127.0.0.1:")
+		want(cli.ExitUnreachable, merge(env, chosen), "status", "no node is reachable: request to 127.0.0.1:")
 	}
-	want(ExitUnreachable, env, "status --server https://127.0.0.1:2", "127.0.0.1:2")
+	want(cli.ExitUnreachable, env, "status --server https://127.0.0.1:2", "127.0.0.1:2")
 
 	second, stopSecond := startDev(t, env)
-	want(ExitOK, env, "status", second.Cluster, "2 --dev nodes are running; using the newest (https://"+second.API, first.API)
+	want(cli.ExitOK, env, "status", second.Cluster, "2 --dev nodes are running; using the newest (https://"+second.API, first.API)
 	stopSecond()
-	want(ExitOK, env, "status", first.Cluster)
+	want(cli.ExitOK, env, "status", first.Cluster)
 	stopFirst()
-	want(ExitUnreachable, env, "status", "127.0.0.1:1")
+	want(cli.ExitUnreachable, env, "status", "127.0.0.1:1")
 	left, err := os.ReadDir(filepath.Dir(stored))
 	if err != nil || len(left) != 1 {
 		t.Errorf("left over: %v (%v)", left, err)
@@ -79,7 +80,7 @@ func TestCommandsFindADevNode(t *testing.T) {
 func TestCommandsNeverBypassARunningDevNode(t *testing.T) {
 	home, stored := storedContext(t)
 	env := map[string]string{"HOME": home}
-	place, err := (&app{Env: Env{Getenv: func(key string) string { return env[key] }}}).contexts().LockDev()
+	place, err := (&cli.App{Env: cli.Env{Getenv: func(key string) string { return env[key] }}}).Contexts().LockDev()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -87,7 +88,7 @@ func TestCommandsNeverBypassARunningDevNode(t *testing.T) {
 	fails := func(says string) {
 		t.Helper()
 		code, _, messages := cmdline{args: []string{"status"}, env: env}.run(t)
-		if code != ExitUnreachable || !strings.Contains(messages, says) || !strings.Contains(messages, "to use https://127.0.0.1:1: KONTIKI_CONTEXT="+stored) {
+		if code != cli.ExitUnreachable || !strings.Contains(messages, says) || !strings.Contains(messages, "to use https://127.0.0.1:1: KONTIKI_CONTEXT="+stored) {
 			t.Errorf("exit code %d, and it prints %s", code, messages)
 		}
 	}
@@ -101,12 +102,12 @@ func TestCommandsNeverBypassARunningDevNode(t *testing.T) {
 	defer there.Close()
 	published := make(chan error, 1)
 	go func() { published <- place.Publish(contexts.Context{Servers: []string{there.URL}}) }()
-	out, _ := live{t, env}.run(ExitOK, "context")
+	out, _ := live{t, env}.run(cli.ExitOK, "context")
 	if err := <-published; err != nil || !strings.Contains(out, there.URL) {
 		t.Errorf("a command that waits for the node finds %s (%v)", out, err)
 	}
 	place.Release()
-	if out, messages := (live{t, env}).run(ExitOK, "context"); !strings.Contains(out, "https://127.0.0.1:1") || messages != "" {
+	if out, messages := (live{t, env}).run(cli.ExitOK, "context"); !strings.Contains(out, "https://127.0.0.1:1") || messages != "" {
 		t.Errorf("after the node it finds %s%s", out, messages)
 	}
 }
@@ -154,7 +155,7 @@ func TestDevClusterPersistsWithData(t *testing.T) {
 	data, home := filepath.Join(t.TempDir(), "playground"), t.TempDir()
 	at, stop := startDev(t, map[string]string{"HOME": home}, "--data", data)
 	l := live{t, map[string]string{"HOME": home}}
-	l.run(ExitOK, "deploy", siteFolder(t, map[string]string{"index.html": "kept"}), "--project", "kept")
+	l.run(cli.ExitOK, "deploy", siteFolder(t, map[string]string{"index.html": "kept"}), "--project", "kept")
 	stop()
 	again, _ := startDev(t, map[string]string{"HOME": home}, "--data", data)
 	if again.Cluster != at.Cluster || again.Token != at.Token || again.Data != data {

@@ -5,6 +5,8 @@ import (
 	"net/http/httptest"
 	"strings"
 	"testing"
+
+	"kontiki/cmd/internal/cli"
 )
 
 func TestNamedContextIsNotMixedWithAnotherCluster(t *testing.T) {
@@ -26,18 +28,18 @@ func TestNamedContextIsNotMixedWithAnotherCluster(t *testing.T) {
 		code int
 		want string
 	}{
-		{"context set --context staging --token kt_login_secret --server " + staging, nil, ExitOK, "saved"},
-		{"context use staging", nil, ExitOK, "switched"},
-		{"projects --server " + other, nil, ExitUsage, "refusing to send the token of context staging"},
-		{"projects", env{"KONTIKI_SERVER": other}, ExitUsage, "refusing to send the token of context staging"},
-		{"logout --server " + other, nil, ExitUsage, "refusing to send the token of context staging"},
-		{"login --server " + other, nil, ExitUsage, "context staging is for " + staging},
-		{"context set --server " + other, nil, ExitUsage, "context staging is for " + staging},
-		{"context", env{"KONTIKI_SERVER": other, "KONTIKI_TOKEN": "kt_other"}, ExitOK, other},
-		{"context --server " + staging + "/", nil, ExitOK, "set"},
-		{"sso disable", nil, ExitFailed, "Context: staging (" + staging + ")"},
-		{"logout", env{"KONTIKI_SERVER": other}, ExitOK, "logged out"},
-		{"context set --context staging --server " + other, nil, ExitOK, "saved"},
+		{"context set --context staging --token kt_login_secret --server " + staging, nil, cli.ExitOK, "saved"},
+		{"context use staging", nil, cli.ExitOK, "switched"},
+		{"projects --server " + other, nil, cli.ExitUsage, "refusing to send the token of context staging"},
+		{"projects", env{"KONTIKI_SERVER": other}, cli.ExitUsage, "refusing to send the token of context staging"},
+		{"logout --server " + other, nil, cli.ExitUsage, "refusing to send the token of context staging"},
+		{"login --server " + other, nil, cli.ExitUsage, "context staging is for " + staging},
+		{"context set --server " + other, nil, cli.ExitUsage, "context staging is for " + staging},
+		{"context", env{"KONTIKI_SERVER": other, "KONTIKI_TOKEN": "kt_other"}, cli.ExitOK, other},
+		{"context --server " + staging + "/", nil, cli.ExitOK, "set"},
+		{"sso disable", nil, cli.ExitFailed, "Context: staging (" + staging + ")"},
+		{"logout", env{"KONTIKI_SERVER": other}, cli.ExitOK, "logged out"},
+		{"context set --context staging --server " + other, nil, cli.ExitOK, "saved"},
 	} {
 		code, out, messages := cmdline{args: strings.Fields(step.args), env: merge(step.env, env{"HOME": home}), terminal: true}.run(t)
 		if code != step.code || !strings.Contains(out+messages, step.want) {

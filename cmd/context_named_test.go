@@ -6,6 +6,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"kontiki/cmd/internal/cli"
 )
 
 func TestNamedContexts(t *testing.T) {
@@ -25,22 +27,22 @@ func TestNamedContexts(t *testing.T) {
 		code int
 		want string
 	}{
-		{"context set --context staging --token kt_staging", nil, ExitUsage, "requires --server"},
-		{"context set --context staging --server https://127.0.0.1:2 --token kt_staging", nil, ExitOK, "kontiki context use staging"},
-		{"context", nil, ExitOK, "https://127.0.0.1:1"},
-		{"context --context staging", env{"KONTIKI_SERVER": "https://127.0.0.1:3"}, ExitOK, "https://127.0.0.1:2"},
-		{"context", env{"KONTIKI_CONTEXT": "staging"}, ExitOK, "https://127.0.0.1:2"},
-		{"context --context stagin", nil, ExitUsage, `context "stagin" does not exist`},
-		{"context --context=", nil, ExitUsage, "invalid context name"},
-		{"context use ../context", nil, ExitUsage, "invalid context name"},
-		{"context use stagin", nil, ExitUsage, "does not exist"},
-		{"context use staging", env{"KONTIKI_TOKEN": "x"}, ExitOK, "KONTIKI_TOKEN is set"},
-		{"context", nil, ExitOK, "https://127.0.0.1:2"},
-		{"context list --json", nil, ExitOK, `{"name":"staging","current":true,"servers":["https://127.0.0.1:2"]}`},
-		{"context remove staging --yes", nil, ExitUsage, "is the current context"},
-		{"context use default", nil, ExitOK, "switched"},
-		{"context remove staging --yes", nil, ExitOK, "removed"},
-		{"context --context staging", nil, ExitUsage, "does not exist"},
+		{"context set --context staging --token kt_staging", nil, cli.ExitUsage, "requires --server"},
+		{"context set --context staging --server https://127.0.0.1:2 --token kt_staging", nil, cli.ExitOK, "kontiki context use staging"},
+		{"context", nil, cli.ExitOK, "https://127.0.0.1:1"},
+		{"context --context staging", env{"KONTIKI_SERVER": "https://127.0.0.1:3"}, cli.ExitOK, "https://127.0.0.1:2"},
+		{"context", env{"KONTIKI_CONTEXT": "staging"}, cli.ExitOK, "https://127.0.0.1:2"},
+		{"context --context stagin", nil, cli.ExitUsage, `context "stagin" does not exist`},
+		{"context --context=", nil, cli.ExitUsage, "invalid context name"},
+		{"context use ../context", nil, cli.ExitUsage, "invalid context name"},
+		{"context use stagin", nil, cli.ExitUsage, "does not exist"},
+		{"context use staging", env{"KONTIKI_TOKEN": "x"}, cli.ExitOK, "KONTIKI_TOKEN is set"},
+		{"context", nil, cli.ExitOK, "https://127.0.0.1:2"},
+		{"context list --json", nil, cli.ExitOK, `{"name":"staging","current":true,"servers":["https://127.0.0.1:2"]}`},
+		{"context remove staging --yes", nil, cli.ExitUsage, "is the current context"},
+		{"context use default", nil, cli.ExitOK, "switched"},
+		{"context remove staging --yes", nil, cli.ExitOK, "removed"},
+		{"context --context staging", nil, cli.ExitUsage, "does not exist"},
 	} {
 		all := env{"HOME": home}
 		maps.Copy(all, step.env)
@@ -58,14 +60,14 @@ func TestRunningCommandKeepsItsContext(t *testing.T) {
 	home := t.TempDir()
 	env := map[string]string{"HOME": home}
 	cmdline{args: []string{"context", "set", "--context", "staging", "--server", "https://127.0.0.1:2"}, env: env}.run(t)
-	a := &app{Env: Env{Getenv: func(key string) string { return env[key] }}}
-	if err := a.selectContext(newRoot(a)); err != nil {
+	a := &cli.App{Env: cli.Env{Getenv: func(key string) string { return env[key] }}}
+	if err := a.SelectContext(newRoot(a)); err != nil {
 		t.Fatal(err)
 	}
-	if err := a.contexts().Use("staging"); err != nil {
+	if err := a.Contexts().Use("staging"); err != nil {
 		t.Fatal(err)
 	}
-	if file, err := a.contexts().Path(); filepath.Base(file) != "context.yaml" {
+	if file, err := a.Contexts().Path(); filepath.Base(file) != "context.yaml" {
 		t.Errorf("the command would save its token in %s (%v)", file, err)
 	}
 }

@@ -11,6 +11,8 @@ import (
 	"testing"
 
 	"kontiki/api"
+	"kontiki/cmd/internal/cli"
+	"kontiki/cmd/internal/cli/clitest"
 	"kontiki/fsm"
 	"kontiki/pki"
 )
@@ -62,9 +64,9 @@ func TestContextFollowsAReplacedCA(t *testing.T) {
 		t.Fatal(err)
 	}
 	node := nodesOf(t, 1, next)[0]
-	file := writeFile(t, "context.yaml", "server: "+node.URL+"\ntoken: kt_x\nca: "+first.Fingerprint()+"\n")
+	file := clitest.WriteFile(t, "context.yaml", "server: "+node.URL+"\ntoken: kt_x\nca: "+first.Fingerprint()+"\n")
 	for range 2 {
-		if code, _, messages := (cmdline{args: []string{"peers"}, env: map[string]string{"KONTIKI_CONTEXT": file}}).run(t); code != ExitOK {
+		if code, _, messages := (cmdline{args: []string{"peers"}, env: map[string]string{"KONTIKI_CONTEXT": file}}).run(t); code != cli.ExitOK {
 			t.Fatal(messages)
 		}
 		if text, err := os.ReadFile(file); err != nil || !strings.Contains(string(text), next.Fingerprint()) || !strings.Contains(string(text), "kt_x") {
@@ -76,22 +78,22 @@ func TestContextFollowsAReplacedCA(t *testing.T) {
 // kontiki init stores one node. Commands discover the other nodes and use them if that one is lost.
 func TestContextCachesTheOtherNodes(t *testing.T) {
 	nodes, fingerprint := clusterNodes(t, 3)
-	file := writeFile(t, "context.yaml", "server: "+nodes[0].URL+"\ntoken: kt_x\nca: "+fingerprint+"\n")
+	file := clitest.WriteFile(t, "context.yaml", "server: "+nodes[0].URL+"\ntoken: kt_x\nca: "+fingerprint+"\n")
 	run := func(args ...string) (code int, out, messages string) {
 		return cmdline{args: args, env: map[string]string{"KONTIKI_CONTEXT": file}}.run(t)
 	}
-	if code, _, messages := run("peers"); code != ExitOK {
+	if code, _, messages := run("peers"); code != cli.ExitOK {
 		t.Fatal(messages)
 	}
 	nodes[0].Close()
 	nodes[1].Close()
-	if code, out, messages := run("peers"); code != ExitOK || !strings.Contains(out, nodes[2].Listener.Addr().String()) {
+	if code, out, messages := run("peers"); code != cli.ExitOK || !strings.Contains(out, nodes[2].Listener.Addr().String()) {
 		t.Errorf("without the node that the context names: exit code %d\n%s", code, messages)
 	}
 	if _, out, _ := run("context"); strings.Count(out, "https://") != 3 || !strings.Contains(out, nodes[0].URL) {
 		t.Errorf("the context is\n%s", out)
 	}
-	if code, _, messages := run("context", "set", "--server", "https://other:1"); code != ExitOK {
+	if code, _, messages := run("context", "set", "--server", "https://other:1"); code != cli.ExitOK {
 		t.Fatal(messages)
 	}
 	if _, out, _ := run("context"); strings.Count(out, "https://") != 1 {
@@ -102,7 +104,7 @@ func TestContextCachesTheOtherNodes(t *testing.T) {
 // A read-only command does not make a shared context file inaccessible to its other users.
 func TestASharedContextIsLeftAlone(t *testing.T) {
 	nodes, fingerprint := clusterNodes(t, 2)
-	file := writeFile(t, "context.yaml", "server: "+nodes[0].URL+"\ntoken: kt_x\nca: "+fingerprint+"\n")
+	file := clitest.WriteFile(t, "context.yaml", "server: "+nodes[0].URL+"\ntoken: kt_x\nca: "+fingerprint+"\n")
 	if err := os.Chmod(file, 0o640); err != nil {
 		t.Fatal(err)
 	}
@@ -112,7 +114,7 @@ func TestASharedContextIsLeftAlone(t *testing.T) {
 	}
 	for _, path := range []string{file, link} {
 		l := cmdline{args: []string{"peers"}, env: map[string]string{"KONTIKI_CONTEXT": path}}
-		if code, _, messages := l.run(t); code != ExitOK {
+		if code, _, messages := l.run(t); code != cli.ExitOK {
 			t.Fatal(messages)
 		}
 	}
@@ -128,9 +130,9 @@ func TestASharedContextIsLeftAlone(t *testing.T) {
 func TestContextCachesOnlyItsOwnCluster(t *testing.T) {
 	nodes, fingerprint := clusterNodes(t, 2)
 	content := "server: https://127.0.0.1:1\ntoken: kt_x\nca: " + strings.Repeat("ab", 32) + "\n"
-	file := writeFile(t, "context.yaml", content)
+	file := clitest.WriteFile(t, "context.yaml", content)
 	l := cmdline{args: []string{"peers", "--server", nodes[0].URL, "--ca", fingerprint}, env: map[string]string{"KONTIKI_CONTEXT": file}}
-	if code, _, messages := l.run(t); code != ExitOK {
+	if code, _, messages := l.run(t); code != cli.ExitOK {
 		t.Fatal(messages)
 	}
 	if after, err := os.ReadFile(file); err != nil || string(after) != content {
@@ -141,10 +143,10 @@ func TestContextCachesOnlyItsOwnCluster(t *testing.T) {
 // A context left over from an earlier cluster is named in the error, which does not mention join tokens.
 func TestOtherClustersContextIsReported(t *testing.T) {
 	nodes, _ := clusterNodes(t, 1)
-	file := writeFile(t, "context.yaml", "server: "+nodes[0].URL+"\nca: "+strings.Repeat("ab", 32)+"\n")
+	file := clitest.WriteFile(t, "context.yaml", "server: "+nodes[0].URL+"\nca: "+strings.Repeat("ab", 32)+"\n")
 	l := cmdline{args: []string{"peers"}, env: map[string]string{"KONTIKI_CONTEXT": file}}
 	code, _, messages := l.run(t)
-	if code == ExitOK || strings.Contains(messages, "token join") || !strings.Contains(messages, "fingerprint") || !strings.Contains(messages, "kontiki context set --ca") {
+	if code == cli.ExitOK || strings.Contains(messages, "token join") || !strings.Contains(messages, "fingerprint") || !strings.Contains(messages, "kontiki context set --ca") {
 		t.Errorf("exit code %d:\n%s", code, messages)
 	}
 }

@@ -6,6 +6,8 @@ import (
 	"strings"
 	"testing"
 
+	"kontiki/cmd/internal/cli"
+	"kontiki/cmd/internal/cli/clitest"
 	"kontiki/internal/config/contexts"
 )
 
@@ -15,7 +17,7 @@ func TestContextSetAndShow(t *testing.T) {
 	run := func(args ...string) string {
 		t.Helper()
 		code, out, problems := cmdline{args: args, env: env}.run(t)
-		if code != ExitOK {
+		if code != cli.ExitOK {
 			t.Fatalf("kontiki %s: exit code %d: %s", strings.Join(args, " "), code, problems)
 		}
 		return out
@@ -42,27 +44,16 @@ func TestContextSetAndShow(t *testing.T) {
 	}
 }
 
-func TestConnectionSettingsPrecedence(t *testing.T) {
-	file := writeFile(t, "context.yaml", "server: https://file:1\ntoken: from-file\nca: ca-file\n")
-	env := map[string]string{"KONTIKI_CONTEXT": file, "KONTIKI_TOKEN": "from-env"}
-	a := &app{Env: Env{Getenv: func(key string) string { return env[key] }}}
-	a.access.CA = "ca-flag"
-	x, err := a.resolve()
-	if err != nil || x.Token != "from-env" || x.CA != "ca-flag" || strings.Join(x.Servers, ",") != "https://file:1" {
-		t.Errorf("%+v, %v", x, err)
-	}
-}
-
 func TestInvalidContextFileIsReported(t *testing.T) {
-	file := writeFile(t, "context.yaml", "server: https://file:1\ntokn: x\n")
+	file := clitest.WriteFile(t, "context.yaml", "server: https://file:1\ntokn: x\n")
 	code, _, problems := cmdline{args: []string{"projects"}, env: map[string]string{"KONTIKI_CONTEXT": file}}.run(t)
-	if code != ExitUsage || !strings.Contains(problems, file+":2:tokn: unknown key") || !strings.Contains(problems, "did you mean token?") {
+	if code != cli.ExitUsage || !strings.Contains(problems, file+":2:tokn: unknown key") || !strings.Contains(problems, "did you mean token?") {
 		t.Errorf("exit code %d:\n%s", code, problems)
 	}
 }
 
 func TestACertificateFileIsTrusted(t *testing.T) {
-	x := contexts.Context{Servers: []string{"https://127.0.0.1:1"}, CA: writeFile(t, "ca.crt", "no certificate")}
+	x := contexts.Context{Servers: []string{"https://127.0.0.1:1"}, CA: clitest.WriteFile(t, "ca.crt", "no certificate")}
 	if _, err := x.Client(0); err == nil || !strings.Contains(err.Error(), "contains no certificate") {
 		t.Errorf("rubbish: %v", err)
 	}

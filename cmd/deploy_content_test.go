@@ -11,6 +11,8 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"kontiki/cmd/internal/cli"
+	"kontiki/cmd/internal/cli/clitest"
 	"kontiki/fsm"
 	"kontiki/internal/source"
 )
@@ -39,12 +41,12 @@ func TestArchivesAreValidatedBeforeUpload(t *testing.T) {
 		archive, says string
 		code          int
 	}{
-		{writeFile(t, "site.zip", "this is no archive"), "not an archive of a known format", ExitFailed},
-		{writeFile(t, "site.tar", strings.Repeat("\x00", 10240)), "the archive contains no files", ExitFailed},
-		{packedFolder(t, nil), "the archive contains no files", ExitDeployment},
-		{packedFolder(t, map[string]string{"main.go": "x"}), "nothing to deploy: looked for Dockerfile and index.html", ExitDeployment},
-		{packedFolder(t, map[string]string{"index.html": "x", "kontiki.yaml": "prt: 80"}), "kontiki.yaml:1:prt: unknown key", ExitDeployment},
-		{packedFolder(t, map[string]string{"index.html": "x", "kontiki.yaml": "build: {output: dist}"}), "no index.html in the output directory", ExitDeployment},
+		{clitest.WriteFile(t, "site.zip", "this is no archive"), "not an archive of a known format", cli.ExitFailed},
+		{clitest.WriteFile(t, "site.tar", strings.Repeat("\x00", 10240)), "the archive contains no files", cli.ExitFailed},
+		{packedFolder(t, nil), "the archive contains no files", cli.ExitDeployment},
+		{packedFolder(t, map[string]string{"main.go": "x"}), "nothing to deploy: looked for Dockerfile and index.html", cli.ExitDeployment},
+		{packedFolder(t, map[string]string{"index.html": "x", "kontiki.yaml": "prt: 80"}), "kontiki.yaml:1:prt: unknown key", cli.ExitDeployment},
+		{packedFolder(t, map[string]string{"index.html": "x", "kontiki.yaml": "build: {output: dist}"}), "no index.html in the output directory", cli.ExitDeployment},
 	} {
 		code, _, problems := kontiki(t, "deploy", row.archive, "-p", "shop", "--server", server.URL)
 		if code != row.code || !strings.Contains(problems, row.says) {
@@ -70,7 +72,7 @@ func TestEnvFilesAreNotUploaded(t *testing.T) {
 		server := httptest.NewServer(node)
 		code, _, problems := kontiki(t, "deploy", dir, "--detach", "--project", "shop", "--server", server.URL, "--environment", environment, "--env-file", filepath.Join(link, ".env"))
 		server.Close()
-		if code != ExitOK || node.created.Spec.Env["PASSWORD"] != canary {
+		if code != cli.ExitOK || node.created.Spec.Env["PASSWORD"] != canary {
 			t.Fatalf("exit code %d, sent %v\n%s", code, node.created.Spec.Env, problems)
 		}
 		if want := "  + upload 2 files, 107 B\n    skip uploading .env, shop.env, staging.env, which is only read locally to set environment variables\n"; !strings.Contains(problems, want) {
@@ -105,7 +107,7 @@ func packed(t *testing.T, archive []byte) (names []string) {
 
 func TestInvalidSources(t *testing.T) {
 	site := siteFolder(t, map[string]string{"index.html": "x"})
-	env := writeFile(t, "bad.env", "OK=1\nnot a name="+canary+"\n")
+	env := clitest.WriteFile(t, "bad.env", "OK=1\nnot a name="+canary+"\n")
 	for _, row := range []struct {
 		name string
 		args []string
@@ -128,7 +130,7 @@ func TestInvalidSources(t *testing.T) {
 	} {
 		t.Run(row.name, func(t *testing.T) {
 			code, out, problems := kontiki(t, append([]string{"deploy", "--project", "x"}, row.args...)...)
-			if code != ExitUsage || out != "" || !strings.Contains(problems, row.says) || !strings.Contains(problems, "next: ") || strings.Contains(problems, canary) {
+			if code != cli.ExitUsage || out != "" || !strings.Contains(problems, row.says) || !strings.Contains(problems, "next: ") || strings.Contains(problems, canary) {
 				t.Errorf("exit code %d, %q:\n%s", code, out, problems)
 			}
 		})

@@ -14,6 +14,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"kontiki/api"
+	"kontiki/cmd/internal/cli"
 	"kontiki/errs"
 	"kontiki/fsm"
 )
@@ -143,7 +144,7 @@ func TestDeployRequests(t *testing.T) {
 			server := httptest.NewServer(node)
 			defer server.Close()
 			code, out, problems := cmdline{args: append([]string{"deploy", "--detach", "--server", server.URL}, row.args...), env: map[string]string{"SECRET": canary}}.run(t)
-			if code != ExitOK || strings.Contains(out+problems, canary) {
+			if code != cli.ExitOK || strings.Contains(out+problems, canary) {
 				t.Fatalf("exit code %d:\n%s%s", code, out, problems)
 			}
 			if diff := cmp.Diff(row.want, node.created); diff != "" {
@@ -167,7 +168,7 @@ func TestScriptsCaptureTheIDAndTheURL(t *testing.T) {
 		run := func(more ...string) string {
 			t.Helper()
 			code, out, messages := cmdline{args: append(append(args, "--server", server.URL), more...)}.run(t)
-			if code != ExitOK || strings.Contains(messages, "Plan for project shop") == (len(more) > 1) {
+			if code != cli.ExitOK || strings.Contains(messages, "Plan for project shop") == (len(more) > 1) {
 				t.Errorf("kontiki %s %v: exit code %d, it prints:\n%s", args[0], more, code, messages)
 			}
 			return out
@@ -193,7 +194,7 @@ func TestAPasswordInAGitURLIsNotShown(t *testing.T) {
 	for _, project := range [][]string{nil, {"-p", "leak"}} {
 		args := append([]string{"deploy", "--server", server.URL, "--git", "https://bot:" + canary + "@git.example.org/x.git"}, project...)
 		code, out, messages := cmdline{args: args}.run(t)
-		if code != ExitUsage || strings.Contains(out+messages, canary) || !strings.Contains(messages, "kontiki credential set") || node.plan != "" {
+		if code != cli.ExitUsage || strings.Contains(out+messages, canary) || !strings.Contains(messages, "kontiki credential set") || node.plan != "" {
 			t.Errorf("exit code %d:\n%s%s", code, out, messages)
 		}
 	}
@@ -206,10 +207,10 @@ func TestAnEmptyProjectFlagIsNotIgnoredSilently(t *testing.T) {
 	server := httptest.NewServer(node)
 	defer server.Close()
 	deploy := []string{"deploy", "--detach", "--server", server.URL, "-p", ""}
-	if code, _, stderr := (cmdline{args: append(deploy, "--image", "nginx")}).run(t); code != ExitUsage || !strings.Contains(stderr, "--project is empty") || node.to != "" {
+	if code, _, stderr := (cmdline{args: append(deploy, "--image", "nginx")}).run(t); code != cli.ExitUsage || !strings.Contains(stderr, "--project is empty") || node.to != "" {
 		t.Errorf("an image: exit code %d, deployed to %q:\n%s", code, node.to, stderr)
 	}
-	if code, _, stderr := (cmdline{args: append(deploy, ".")}).run(t); code != ExitOK || !strings.Contains(stderr, "--project is empty") || node.to != "shop" {
+	if code, _, stderr := (cmdline{args: append(deploy, ".")}).run(t); code != cli.ExitOK || !strings.Contains(stderr, "--project is empty") || node.to != "shop" {
 		t.Errorf("a folder: exit code %d, deployed to %q:\n%s", code, node.to, stderr)
 	}
 }

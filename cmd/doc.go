@@ -1,9 +1,7 @@
-// Package cmd implements Kontiki's command line. Each command has its own file, with a struct for its flags, a
-// constructor and a run method.
+// Package cmd assembles Kontiki's command line from the packages in cmd/internal, one per subject, and adds what applies to
+// all commands: aliases, help and error output.
 //
 // A command prints its plan, then its result, then the next step. Data goes to standard output (with --json as one JSON
-// document, or one per line for streams); progress and messages go to standard error. Exit codes are listed in exit.go
-// and in `kontiki help exit-codes`.
-//
-// An app and its commands are not safe for concurrent use unless documented otherwise.
+// document, or one per line for streams); progress and messages go to standard error. `kontiki help exit-codes` lists the
+// exit codes.
 package cmd

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"kontiki/api"
+	"kontiki/cmd/internal/cli"
 )
 
 func TestEnvApplyAsksOnATerminalBeforeRemovingSomething(t *testing.T) {
@@ -28,7 +29,7 @@ func TestEnvApplyAsksOnATerminalBeforeRemovingSomething(t *testing.T) {
 		}
 		code, _, problems := cmdline{args: strings.Fields("env apply shop --detach " + tt.flags), env: k.env(), terminal: tt.terminal, in: tt.answer}.run(t)
 		applied := slices.ContainsFunc(k.asked, func(request string) bool { return strings.HasPrefix(request, "POST") })
-		if asked := strings.Contains(problems, "[y/N]"); asked != tt.asks || applied != tt.applies || (code == ExitOK) != tt.applies {
+		if asked := strings.Contains(problems, "[y/N]"); asked != tt.asks || applied != tt.applies || (code == cli.ExitOK) != tt.applies {
 			t.Errorf("%s: asked %t, applied %t, exit code %d:\n%s", tt.name, asked, applied, code, problems)
 		}
 	}

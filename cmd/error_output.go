@@ -10,6 +10,8 @@ import (
 	"strings"
 
 	"kontiki/api"
+	"kontiki/cmd/internal/cli"
+	"kontiki/cmd/internal/server"
 	"kontiki/errs"
 )
 
@@ -44,7 +46,7 @@ func hintForCLI(code errs.Code, hint string) string {
 }
 
 // showError prints an error to standard error, as text or JSON.
-func (a *app) showError(err error) {
+func showError(a *cli.App, err error) {
 	e := *errs.From(err)
 	if errs.CodeOf(err) == errs.Internal {
 		e.Message = err.Error()
@@ -55,7 +57,7 @@ func (a *app) showError(err error) {
 	e.Hint = hintForCLI(e.Code, e.Hint)
 	next := nextSteps[e.Code]
 	if e.Code == errs.Unavailable {
-		next = unreachableHint(a)
+		next = server.UnreachableHint(a)
 	}
 	if e.Code == errs.Unavailable && e.Hint != "" && !errors.As(err, new(net.Error)) {
 		next = "" // the node responded, so do not suggest starting it
@@ -63,15 +65,15 @@ func (a *app) showError(err error) {
 	if e.Hint == "" || strings.Contains(e.Hint, "kontiki ") {
 		e.Hint, next = cmp.Or(e.Hint, next), ""
 	}
-	if a.json {
+	if a.JSON {
 		line, _ := json.Marshal(api.ErrorBody{Error: api.Error{Error: e}}) // plain strings always encode
 		fmt.Fprintln(a.Err, string(line))
 		return
 	}
-	fmt.Fprintln(a.Err, a.errColor().paint(red, "kontiki:"), strings.Join(collapse(strings.Split(e.Message, "\n")), "\n"))
+	fmt.Fprintln(a.Err, a.ErrColor().Paint(cli.Red, "kontiki:"), strings.Join(cli.Collapse(strings.Split(e.Message, "\n")), "\n"))
 	for _, step := range []string{e.Hint, next} {
 		if step != "" {
-			fmt.Fprintln(a.Err, a.errColor().message("  next: "+step))
+			fmt.Fprintln(a.Err, a.ErrColor().Message("  next: "+step))
 		}
 	}
 }

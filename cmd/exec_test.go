@@ -3,6 +3,8 @@ package cmd
 import (
 	"strings"
 	"testing"
+
+	"kontiki/cmd/internal/cli"
 )
 
 func TestExecRejectsInvalidArguments(t *testing.T) {
@@ -17,23 +19,9 @@ func TestExecRejectsInvalidArguments(t *testing.T) {
 		"cp ./a:b shop/web:app":               "must be absolute",
 	} {
 		var out strings.Builder
-		code := Execute(t.Context(), strings.Fields(line), Env{In: strings.NewReader(""), Out: &out, Err: &out, Getenv: func(string) string { return "" }})
-		if code != ExitUsage || !strings.Contains(out.String(), want) {
+		code := Execute(t.Context(), strings.Fields(line), cli.Env{In: strings.NewReader(""), Out: &out, Err: &out, Getenv: func(string) string { return "" }})
+		if code != cli.ExitUsage || !strings.Contains(out.String(), want) {
 			t.Errorf("%s: exit code %d, output %q", line, code, out.String())
 		}
 	}
-}
-
-func FuzzExecArguments(f *testing.F) {
-	for _, arg := range []string{"5432", ":80", "1:65536", "shop/web:/a:b", "./a:b", ":"} {
-		f.Add(arg)
-	}
-	f.Fuzz(func(t *testing.T, arg string) {
-		if local, remote, err := parsePorts(arg); err == nil && (local > 65535 || remote < 1 || remote > 65535) {
-			t.Errorf("got the ports %d and %d", local, remote)
-		}
-		if p, ok := parseContainerPath(arg); ok && (p.project == "" || !strings.HasPrefix(arg, p.project) || !strings.HasSuffix(arg, ":"+p.path)) {
-			t.Errorf("got %+v", p)
-		}
-	})
 }

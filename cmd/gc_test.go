@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"kontiki/api"
+	"kontiki/cmd/internal/cli"
 	"kontiki/inventory"
 )
 
@@ -25,7 +26,7 @@ func TestGCShowsWhatTheLeaderRemovesByItself(t *testing.T) {
 	run := func(args ...string) string {
 		t.Helper()
 		code, out, problems := cmdline{args: args, env: map[string]string{"KONTIKI_SERVER": s.URL, "KONTIKI_TOKEN": "x"}}.run(t)
-		if code != ExitOK {
+		if code != cli.ExitOK {
 			t.Errorf("%v ends with %d:\n%s", args, code, problems)
 		}
 		return out + problems

@@ -4,6 +4,8 @@ import (
 	"bytes"
 	"strings"
 	"testing"
+
+	"kontiki/cmd/internal/cli"
 )
 
 func TestGitBashProblemsAreExplained(t *testing.T) {
@@ -18,8 +20,8 @@ func TestGitBashProblemsAreExplained(t *testing.T) {
 		{[]string{"context", "set", "--token-file", "-"}, "winpty"},
 	} {
 		var out bytes.Buffer
-		code := Execute(t.Context(), tt.args, Env{In: strings.NewReader(""), Out: &out, Err: &out, Mintty: true, Getenv: func(key string) string { return env[key] }})
-		if code != ExitUsage || !strings.Contains(out.String(), tt.want) {
+		code := Execute(t.Context(), tt.args, cli.Env{In: strings.NewReader(""), Out: &out, Err: &out, Mintty: true, Getenv: func(key string) string { return env[key] }})
+		if code != cli.ExitUsage || !strings.Contains(out.String(), tt.want) {
 			t.Errorf("%q: exit code %d, want %q:\n%s", tt.args, code, tt.want, &out)
 		}
 	}

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"testing"
 
+	"kontiki/cmd/internal/cli"
 	"kontiki/fsm"
 	"kontiki/internal/base/testtier"
 	"kontiki/internal/ingress/rules"
@@ -20,20 +21,20 @@ func TestHashPasswordOutputIsValidInAProjectFile(t *testing.T) {
 	testtier.Slow(t)
 	code, out, problems := cmdline{args: []string{"hash-password"}, in: canary + "\n"}.run(t)
 	hash := strings.TrimSuffix(out, "\n")
-	if code != ExitOK || problems != "" || !strings.HasPrefix(hash, "$2a$") || strings.Contains(out, canary) {
+	if code != cli.ExitOK || problems != "" || !strings.HasPrefix(hash, "$2a$") || strings.Contains(out, canary) {
 		t.Fatalf("%d %q %q", code, out, problems)
 	}
 	file := filepath.Join(t.TempDir(), "kontiki.yaml")
 	if err := os.WriteFile(file, []byte("access:\n  users:\n    team: "+hash+"\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if code, out, problems := kontiki(t, "config", "check", file); code != ExitOK || !strings.Contains(out, "access") || !strings.Contains(out, "team") {
+	if code, out, problems := kontiki(t, "config", "check", file); code != cli.ExitOK || !strings.Contains(out, "access") || !strings.Contains(out, "team") {
 		t.Errorf("%d %s %s", code, out, problems)
 	}
 
 	var messages struct{ Hash string }
 	code, out, _ = cmdline{args: []string{"hash-password", "--json"}, in: canary + "\n", terminal: true}.run(t)
-	if err := json.Unmarshal([]byte(out), &messages); code != ExitOK || err != nil || len(messages.Hash) != 60 || messages.Hash == hash {
+	if err := json.Unmarshal([]byte(out), &messages); code != cli.ExitOK || err != nil || len(messages.Hash) != 60 || messages.Hash == hash {
 		t.Errorf("%d %s %v", code, out, err)
 	}
 	for name, in := range map[string]string{"UTF-16": "\xff\xfep\x00a\x00s\x00s\x00\r\x00\n\x00"} { // as Windows saves it
@@ -46,7 +47,7 @@ func TestHashPasswordOutputIsValidInAProjectFile(t *testing.T) {
 		}
 	}
 	for _, in := range []string{"", "\n", strings.Repeat("x", 73)} {
-		if code, out, problems := (cmdline{args: []string{"hash-password"}, in: in}).run(t); code != ExitUsage || out != "" || problems == "" {
+		if code, out, problems := (cmdline{args: []string{"hash-password"}, in: in}).run(t); code != cli.ExitUsage || out != "" || problems == "" {
 			t.Errorf("%q: %d %s %s", in, code, out, problems)
 		}
 	}
@@ -54,7 +55,7 @@ func TestHashPasswordOutputIsValidInAProjectFile(t *testing.T) {
 
 func TestHashPasswordWarnsAboutAGuessablePassword(t *testing.T) {
 	code, out, messages := cmdline{args: []string{"hash-password"}, in: "password1234\n"}.run(t)
-	if code != ExitOK || !strings.HasPrefix(out, "$2a$") || !strings.Contains(messages, "easy to guess") {
+	if code != cli.ExitOK || !strings.HasPrefix(out, "$2a$") || !strings.Contains(messages, "easy to guess") {
 		t.Errorf("exit code %d, output %q, messages %q", code, out, messages)
 	}
 }

@@ -7,12 +7,11 @@ import (
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
+
+	"kontiki/cmd/internal/cli"
 )
 
-// helpWidth is the maximum width of help text, in columns.
-const helpWidth = 100
-
-// showHelp prints a command's help, wrapped to helpWidth. Paragraphs with indented lines are not wrapped.
+// showHelp prints a command's help, wrapped to HelpWidth. Paragraphs with indented lines are not wrapped.
 func showHelp(c *cobra.Command, _ []string) {
 	out := c.OutOrStdout()
 	fmt.Fprintln(out, wrapText(cmp.Or(c.Long, c.Short)))
@@ -21,7 +20,7 @@ func showHelp(c *cobra.Command, _ []string) {
 	}
 	usage := c.UsageString()
 	for _, flags := range []*pflag.FlagSet{c.LocalFlags(), c.InheritedFlags()} {
-		usage = strings.Replace(usage, strings.TrimRight(flags.FlagUsages(), "\n"), strings.TrimRight(flags.FlagUsagesWrapped(helpWidth), "\n"), 1)
+		usage = strings.Replace(usage, strings.TrimRight(flags.FlagUsages(), "\n"), strings.TrimRight(flags.FlagUsagesWrapped(cli.HelpWidth), "\n"), 1)
 	}
 	fmt.Fprint(out, "\n", usage)
 }
@@ -31,7 +30,7 @@ func wrapText(text string) string {
 	paragraphs := strings.Split(strings.TrimSpace(text), "\n\n")
 	for i, p := range paragraphs {
 		if !strings.HasPrefix(p, " ") && !strings.Contains(p, "\n ") {
-			paragraphs[i] = strings.Join(wrapWords(p, helpWidth), "\n")
+			paragraphs[i] = strings.Join(cli.WrapWords(p, cli.HelpWidth), "\n")
 		}
 	}
 	return strings.Join(paragraphs, "\n\n")

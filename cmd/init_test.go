@@ -6,6 +6,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"kontiki/cmd/internal/cli"
 )
 
 func TestInitJoinAndServerRejectInvalidSetups(t *testing.T) {
@@ -21,14 +23,14 @@ func TestInitJoinAndServerRejectInvalidSetups(t *testing.T) {
 		}
 		return out, problems
 	}
-	run(ExitUsage, "init", "--data", data)
-	run(ExitUsage, "server", "--data", data)
+	run(cli.ExitUsage, "init", "--data", data)
+	run(cli.ExitUsage, "server", "--data", data)
 	for _, args := range [][]string{{"init", "--node", "n1"}, {"join", "--node", "n2", "--token", "kj1.rubbish", "https://127.0.0.1:1"}} {
-		if _, messages := run(ExitUsage, append(args, "--data", data, "--api-addr", "127.0.0.1:0")...); !strings.Contains(messages, "--api-addr: 127.0.0.1:0 is not a fixed port") {
+		if _, messages := run(cli.ExitUsage, append(args, "--data", data, "--api-addr", "127.0.0.1:0")...); !strings.Contains(messages, "--api-addr: 127.0.0.1:0 is not a fixed port") {
 			t.Errorf("%s prints:\n%s", args[0], messages)
 		}
 	}
-	out, messages := run(ExitOK, append([]string{"init", "--data", data, "--node", "n1"}, addresses...)...)
+	out, messages := run(cli.ExitOK, append([]string{"init", "--data", data, "--node", "n1"}, addresses...)...)
 	if !strings.Contains(out, "kt_") || !strings.Contains(out, "CA fingerprint") || !strings.Contains(messages, "next: kontiki server --data "+data) {
 		t.Errorf("init prints:\n%s%s", out, messages)
 	}
@@ -36,21 +38,21 @@ func TestInitJoinAndServerRejectInvalidSetups(t *testing.T) {
 		t.Errorf("init prints:\n%s%s", out, messages)
 	}
 	again := filepath.Join(t.TempDir(), "d 3")
-	_, messages = run(ExitOK, append([]string{"init", "--data", again, "--node", "n1", "--engine", "embedded", "--builds", "2", "--log-level", "error", "--token", "kt_x"}, addresses...)...)
+	_, messages = run(cli.ExitOK, append([]string{"init", "--data", again, "--node", "n1", "--engine", "embedded", "--builds", "2", "--log-level", "error", "--token", "kt_x"}, addresses...)...)
 	if want := "next: kontiki server --data '" + again + "'\n"; !strings.Contains(messages, want) {
 		t.Errorf("init does not print %q:\n%s", want, messages)
 	}
-	run(ExitUsage, append([]string{"init", "--data", data, "--node", "n1"}, addresses...)...)
-	if _, messages := run(ExitUsage, "server", "--dev", "--data", data); !strings.Contains(messages, "was not created with --dev") {
+	run(cli.ExitUsage, append([]string{"init", "--data", data, "--node", "n1"}, addresses...)...)
+	if _, messages := run(cli.ExitUsage, "server", "--dev", "--data", data); !strings.Contains(messages, "was not created with --dev") {
 		t.Errorf("server --dev with the data of a cluster prints:\n%s", messages)
 	}
-	if _, messages := run(ExitUsage, "server", "--data", data, "--node", "n2"); !strings.Contains(messages, "belongs to node n1, not n2") {
+	if _, messages := run(cli.ExitUsage, "server", "--data", data, "--node", "n2"); !strings.Contains(messages, "belongs to node n1, not n2") {
 		t.Errorf("server prints:\n%s", messages)
 	}
 	other := filepath.Join(t.TempDir(), "d2")
-	run(ExitUsage, "join", "--data", other, "--node", "n2", "https://127.0.0.1:1")
-	run(ExitDenied, "join", "--data", other, "--node", "n2", "--token", "kj1.rubbish", "https://127.0.0.1:1")
-	run(ExitUsage, "join", "--data", other, "--node", "n2", "--token-file", "/nonexistent", "https://127.0.0.1:1")
+	run(cli.ExitUsage, "join", "--data", other, "--node", "n2", "https://127.0.0.1:1")
+	run(cli.ExitDenied, "join", "--data", other, "--node", "n2", "--token", "kj1.rubbish", "https://127.0.0.1:1")
+	run(cli.ExitUsage, "join", "--data", other, "--node", "n2", "--token-file", "/nonexistent", "https://127.0.0.1:1")
 	if _, err := os.Stat(other); err == nil {
 		t.Error("a refused join leaves its data directory behind")
 	}
@@ -61,7 +63,7 @@ func TestInitWritesTheContextFileOnce(t *testing.T) {
 	init := func(node string) string {
 		l := cmdline{args: []string{"init", "--json", "--data", filepath.Join(t.TempDir(), node), "--node", node}, env: map[string]string{"HOME": home}}
 		code, out, problems := l.run(t)
-		if code != ExitOK {
+		if code != cli.ExitOK {
 			t.Fatalf("exit code %d: %s", code, problems)
 		}
 		return out
@@ -83,22 +85,5 @@ func TestInitWritesTheContextFileOnce(t *testing.T) {
 	}
 	if after, err := os.ReadFile(file); err != nil || !bytes.Equal(before, after) {
 		t.Errorf("a second init changed the context (%v)", err)
-	}
-}
-
-func TestReachable(t *testing.T) {
-	for listen, want := range map[string]string{":7400": "h:7400", "0.0.0.0:7400": "h:7400", "[::]:1": "h:1", "10.0.0.1:7400": "10.0.0.1:7400", "rubbish": "rubbish"} {
-		if got := reachable(listen, "h"); got != want {
-			t.Errorf("%s is reached at %s, want %s", listen, got, want)
-		}
-	}
-}
-
-func TestJoinTokenFileIsDecoded(t *testing.T) {
-	const secret = "seven green bottlés"
-	for encoding, content := range savedAs(secret) {
-		if token, err := (&joinCmd{app: &app{}, tokenFile: writeFile(t, "secret", content)}).token(); err != nil || token != secret {
-			t.Errorf("%s: the join token is %q: %v", encoding, token, err)
-		}
 	}
 }

@@ -1,14 +1,12 @@
 package cmd
 
 import (
-	"os"
-	"path/filepath"
-	"strings"
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
 
 	"kontiki/api"
+	"kontiki/cmd/internal/cli"
 	"kontiki/errs"
 	"kontiki/fsm"
 )
@@ -34,30 +32,30 @@ last error  1h ago, write to database db at h:5432: it does not answer (unavaila
 retained    history after log index 800, until it is mirrored
 lost        7 history records dropped because the backlog overflowed, most recently at log index 830
 `
-	if diff := cmp.Diff(want, out); diff != "" || code != ExitOK {
+	if diff := cmp.Diff(want, out); diff != "" || code != cli.ExitOK {
 		t.Errorf("exit code %d: %s", code, diff)
 	}
-	k.run(ExitOK, "mirror status --json", `"lag_entries":30`, `"code":"unavailable"`)
+	k.run(cli.ExitOK, "mirror status --json", `"lag_entries":30`, `"code":"unavailable"`)
 	k.mirror = api.MirrorStatus{State: api.MirrorOff, Node: "n2"}
 	code, out, _ = cmdline{args: []string{"mirror", "status"}, env: k.env()}.run(t)
-	if diff := cmp.Diff("state       off\nwritten by  n2\nretained    nothing\n", out); diff != "" || code != ExitOK {
+	if diff := cmp.Diff("state       off\nwritten by  n2\nretained    nothing\n", out); diff != "" || code != cli.ExitOK {
 		t.Errorf("exit code %d: %s", code, diff)
 	}
 	k.mirror.Unknown = "n2 does not answer"
-	k.run(ExitOK, "mirror status", "cannot reach the leader: n2 does not answer")
+	k.run(cli.ExitOK, "mirror status", "cannot reach the leader: n2 does not answer")
 }
 
 func TestMirrorVerifyRebuildForget(t *testing.T) {
 	k := &fakeCluster{t: t, mirror: api.MirrorStatus{Verified: &api.MirrorVerified{}}}
-	k.run(ExitOK, "mirror verify", "no differences found")
+	k.run(cli.ExitOK, "mirror verify", "no differences found")
 	k.mirror.Verified.MirrorVerification = api.MirrorVerification{Missing: 1, Differing: 2, Foreign: 3, Altered: 4}
-	k.run(ExitOK, "mirror verify", "corrected 1 missing, 2 modified and 3 unexpected rows; 4 history rows were altered")
-	k.run(ExitOK, "mirror verify --json", `"altered":4`)
-	k.run(ExitUsage, "mirror rebuild", "Rebuild the PostgreSQL mirror?", "--yes")
-	k.run(ExitUsage, "mirror forget", "Stop keeping history for the PostgreSQL mirror?", "--yes")
+	k.run(cli.ExitOK, "mirror verify", "corrected 1 missing, 2 modified and 3 unexpected rows; 4 history rows were altered")
+	k.run(cli.ExitOK, "mirror verify --json", `"altered":4`)
+	k.run(cli.ExitUsage, "mirror rebuild", "Rebuild the PostgreSQL mirror?", "--yes")
+	k.run(cli.ExitUsage, "mirror forget", "Stop keeping history for the PostgreSQL mirror?", "--yes")
 	k.asked = nil
-	k.run(ExitOK, "mirror rebuild --yes", "rebuilt the mirror up to Raft log index 9 (120 rows in 1.5s)")
-	k.run(ExitOK, "mirror forget --yes", "stopped queueing history")
+	k.run(cli.ExitOK, "mirror rebuild --yes", "rebuilt the mirror up to Raft log index 9 (120 rows in 1.5s)")
+	k.run(cli.ExitOK, "mirror forget --yes", "stopped queueing history")
 	k.wantAsked("POST /api/mirror/rebuild", "POST /api/mirror/forget")
 }
 
@@ -72,63 +70,12 @@ func TestOlderDeploymentsComeFromTheMirror(t *testing.T) {
 D2          hello    1       failed           failed  0 %       -      -
 D1          hello    1       cancelled, past  failed  0 %       -      -
 `
-	if diff := cmp.Diff(want, out); diff != "" || code != ExitOK || problems != "" {
+	if diff := cmp.Diff(want, out); diff != "" || code != cli.ExitOK || problems != "" {
 		t.Errorf("exit code %d: %s%s", code, problems, diff)
 	}
 	k.list.History = &api.History{Reason: "the database does not answer"}
-	k.run(ExitOK, "deployments", "older deployments are not shown: the database does not answer")
+	k.run(cli.ExitOK, "deployments", "older deployments are not shown: the database does not answer")
 	if _, _, problems := (cmdline{args: []string{"deployments", "--limit", "2"}, env: k.env()}).run(t); problems != "" {
 		t.Errorf("more than was asked for is missed: %s", problems)
 	}
 }
-
-// A password on the command line, which other users can read, is rejected. Passwords are never printed.
-func TestMirrorSettings(t *testing.T) {
-	base := []string{"--data", "/d", "--node", "n1"}
-	file := filepath.Join(t.TempDir(), "password")
-	if err := os.WriteFile(file, []byte("geheim-in-file\n"), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	empty := filepath.Join(t.TempDir(), "empty")
-	if err := os.WriteFile(empty, []byte("\n"), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	for _, tt := range []struct {
-		name, want, hint string
-		env              map[string]string
-		args             []string
-	}{
-		{"password in a flag", "--postgres: a password on the command line", "--postgres-password-file", nil, []string{"--postgres", "postgres://u:geheim@h/d"}},
-		{"as a parameter", "--postgres: a password on the command line", "KONTIKI_POSTGRES", nil, []string{"--postgres", "postgres://u@h/d?password=geheim"}},
-		{"among keywords", "--postgres: a password on the command line", "KONTIKI_POSTGRES", nil, []string{"--postgres", "host=h user=u PASSWORD = geheim"}},
-		{"in no URL", "--postgres: a password on the command line", "KONTIKI_POSTGRES", nil, []string{"--postgres", "postgres://u:geh%zzeim@h/d"}},
-		{"bad flag", "--postgres: invalid PostgreSQL connection string", "postgres://", nil, []string{"--postgres", "postgres://u@h:port/geheim"}},
-		{"bad environment", "KONTIKI_POSTGRES: invalid PostgreSQL connection string", "postgres://", map[string]string{"KONTIKI_POSTGRES": "postgres://u:geheim@h:x/d"}, nil},
-		{"no password file", "--postgres-password-file: failed to read the password", "this user can read", nil, []string{"--postgres", "postgres://u@h/d", "--postgres-password-file", file + "x"}},
-		{"empty password file", "--postgres-password-file: the file is empty", "to the file", nil, []string{"--postgres", "postgres://u@h/d", "--postgres-password-file", empty}},
-		{"a password for nothing", "--postgres-password-file: a password is set, but no PostgreSQL URL is configured", "set the URL with --postgres", nil, []string{"--postgres-password-file", file}},
-	} {
-		_, err := settingsOf(t, tt.env, append(base, tt.args...)...)
-		if err == nil || exitCode(err) != ExitUsage || !strings.Contains(err.Error(), tt.want) || !strings.Contains(hintOf(err), tt.hint) {
-			t.Errorf("%s: %v", tt.name, err)
-		} else if strings.Contains(err.Error()+hintOf(err), "geh") {
-			t.Errorf("%s: the password is shown: %v", tt.name, err)
-		}
-	}
-	n, err := settingsOf(t, map[string]string{"KONTIKI_POSTGRES": "postgres://u:geheim@h/d?sslmode=verify-full"}, append(base, "--postgres-password-file", file)...)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if cfg, err := n.config(); err != nil || cfg.Mirror.Password != "geheim-in-file" || cfg.Mirror.DSN != "postgres://u:geheim@h/d?sslmode=verify-full" {
-		t.Errorf("%+v, %v", cfg.Mirror, err)
-	}
-	yaml := writeFile(t, "kontiki.yaml", "data: /d\nnode: n1\npostgres: postgres://u:geheim@h:x/d\n")
-	if _, err := settingsOf(t, nil, "--config", yaml); err == nil || exitCode(err) != ExitUsage || !strings.Contains(err.Error(), yaml+":3:postgres: ") || strings.Contains(err.Error(), "geheim") {
-		t.Errorf("in a file: %v", err)
-	}
-	if n, err := settingsOf(t, nil, base...); err != nil || n.Mirror.DSN != "" {
-		t.Errorf("without one: %+v, %v", n.Mirror, err)
-	}
-}
-
-func hintOf(err error) string { return errs.From(err).Hint }

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"kontiki/api"
+	"kontiki/cmd/internal/cli"
 	"kontiki/fsm"
 )
 
@@ -23,7 +24,7 @@ func printed(t *testing.T, path string, response any, args ...string) string {
 	server := httptest.NewServer(mux)
 	defer server.Close()
 	code, out, notes := cmdline{args: args, screen: true, env: map[string]string{"KONTIKI_SERVER": server.URL, "KONTIKI_TOKEN": "x", "NO_COLOR": "1"}}.run(t)
-	if code != ExitOK {
+	if code != cli.ExitOK {
 		t.Fatalf("kontiki %v: exit code %d: %s", args, code, notes)
 	}
 	return out + notes

@@ -4,6 +4,7 @@ import (
 	"testing"
 
 	"kontiki/api"
+	"kontiki/cmd/internal/cli"
 	"kontiki/fsm"
 )
 
@@ -25,23 +26,23 @@ func TestDrainShowsItsPlanAndWaits(t *testing.T) {
     no new replicas will be scheduled on this node
 `
 	k := &fakeCluster{t: t, plans: []api.DrainPlan{serving, draining, drained}}
-	k.run(ExitUsage, "node drain n1", want+"kontiki: ", "Drain node n1?", "--yes")
+	k.run(cli.ExitUsage, "node drain n1", want+"kontiki: ", "Drain node n1?", "--yes")
 	k.plans = []api.DrainPlan{serving, draining, drained}
 	k.asked = nil
-	k.run(ExitOK, "node drain n1 --yes", "1 deployment is left on node n1: app", "node n1 is drained", "kontiki node undrain n1")
+	k.run(cli.ExitOK, "node drain n1 --yes", "1 deployment is left on node n1: app", "node n1 is drained", "kontiki node undrain n1")
 	k.wantAsked("GET /api/cluster/peers/n1/drain", "POST /api/cluster/peers/n1/drain", "GET /api/cluster/peers/n1/drain", "GET /api/cluster/peers/n1/drain")
-	k.run(ExitOK, "node drain n1 --yes", "is already drained")
+	k.run(cli.ExitOK, "node drain n1 --yes", "is already drained")
 	k.plans = []api.DrainPlan{serving, draining}
-	k.run(ExitOK, "node drain n1 --yes --detach", "node n1 is draining")
+	k.run(cli.ExitOK, "node drain n1 --yes --detach", "node n1 is draining")
 	k.plans = []api.DrainPlan{serving}
-	k.run(ExitFailed, "node drain n1 --yes", "the drain was cancelled", "was undrained")
+	k.run(cli.ExitFailed, "node drain n1 --yes", "the drain was cancelled", "was undrained")
 	lost := draining
 	lost.State = fsm.NodeLost
 	k.plans = []api.DrainPlan{lost}
-	k.run(ExitUnreachable, "node drain n1 --yes", "is unreachable", "kontiki peers remove n1")
+	k.run(cli.ExitUnreachable, "node drain n1 --yes", "is unreachable", "kontiki peers remove n1")
 	bound := draining
 	bound.Moves = []api.DrainMove{{Project: "db", Number: 1, Volumes: true}}
 	k.plans = []api.DrainPlan{bound}
-	k.run(ExitOK, "node drain n1 --yes", "volumes on it", ": db", "kontiki node undrain n1")
-	k.run(ExitOK, "node undrain n1", "node n1 is ready")
+	k.run(cli.ExitOK, "node drain n1 --yes", "volumes on it", ": db", "kontiki node undrain n1")
+	k.run(cli.ExitOK, "node undrain n1", "node n1 is ready")
 }

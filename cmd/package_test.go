@@ -8,6 +8,8 @@ import (
 	"syscall"
 	"testing"
 
+	"kontiki/cmd/internal/cli"
+	"kontiki/cmd/internal/cli/clitest"
 	"kontiki/internal/base/testtier"
 	"kontiki/internal/config/nodeconf"
 	"kontiki/node"
@@ -35,7 +37,7 @@ func newInstalledMachine(t *testing.T) *installedMachine {
 func (m *installedMachine) run(wantCode int, args ...string) string {
 	m.t.Helper()
 	var out bytes.Buffer
-	env := Env{In: strings.NewReader(""), Out: &out, Err: &out, SystemConfig: m.config, Getenv: func(key string) string { return m.env[key] }}
+	env := cli.Env{In: strings.NewReader(""), Out: &out, Err: &out, SystemConfig: m.config, Getenv: func(key string) string { return m.env[key] }}
 	if code := Execute(m.t.Context(), args, env); code != wantCode {
 		m.t.Errorf("kontiki %s: exit code %d, want %d\n%s", strings.Join(args, " "), code, wantCode, &out)
 	}
@@ -46,14 +48,14 @@ func TestPackageConfigurationIsTheDefault(t *testing.T) {
 	testtier.Slow(t)
 	m := newInstalledMachine(t)
 	m.env["KONTIKI_DATA"] = filepath.Join(t.TempDir(), "other")
-	if out := m.run(ExitUsage, "init"); !strings.Contains(out, "node setting is required") {
+	if out := m.run(cli.ExitUsage, "init"); !strings.Contains(out, "node setting is required") {
 		t.Errorf("with KONTIKI_DATA it prints %s", out)
 	}
 	delete(m.env, "KONTIKI_DATA")
-	if out := m.run(ExitOK, "init"); !strings.Contains(out, "next: systemctl start kontiki") {
+	if out := m.run(cli.ExitOK, "init"); !strings.Contains(out, "next: systemctl start kontiki") {
 		t.Errorf("it prints %s", out)
 	}
-	if out := m.run(ExitUnreachable, "status"); !strings.Contains(out, "systemctl status kontiki") { // the service may be in a crash loop
+	if out := m.run(cli.ExitUnreachable, "status"); !strings.Contains(out, "systemctl status kontiki") { // the service may be in a crash loop
 		t.Errorf("while the node does not run it prints %s", out)
 	}
 	id, err := node.LoadIdentity(m.data)
@@ -70,10 +72,10 @@ func TestPackageConfigurationIsTheDefault(t *testing.T) {
 	if want := nodeconf.MachineAddress(); want != "" && id.Advertise != want {
 		t.Errorf("it is found at %s, not at %s", id.Advertise, want)
 	}
-	if out := m.run(ExitUsage, "init"); !strings.Contains(out, "this machine is already a node") {
+	if out := m.run(cli.ExitUsage, "init"); !strings.Contains(out, "this machine is already a node") {
 		t.Errorf("the second time it prints %s", out)
 	}
-	if out := m.run(ExitUsage, "recover"); !strings.Contains(out, id.ClusterID) {
+	if out := m.run(cli.ExitUsage, "recover"); !strings.Contains(out, id.ClusterID) {
 		t.Errorf("recover finds %s", out)
 	}
 }
@@ -81,18 +83,18 @@ func TestPackageConfigurationIsTheDefault(t *testing.T) {
 // The service runs the node in the package's data directory, even if that was passed with --data.
 func TestDataFlagMayNameThePackageDirectory(t *testing.T) {
 	m := newInstalledMachine(t)
-	if out := m.run(ExitOK, "init", "--data", m.data+"/", "--node", "n1"); !strings.Contains(out, "next: systemctl start kontiki") {
+	if out := m.run(cli.ExitOK, "init", "--data", m.data+"/", "--node", "n1"); !strings.Contains(out, "next: systemctl start kontiki") {
 		t.Errorf("for the package's directory it prints %s", out)
 	}
 	if err := os.RemoveAll(m.data); err != nil {
 		t.Fatal(err)
 	}
-	m.run(ExitOK, "init", "--data", m.data, "--node", "n1", "--config", writeFile(t, "other.yaml", "builds: 3\n"))
+	m.run(cli.ExitOK, "init", "--data", m.data, "--node", "n1", "--config", clitest.WriteFile(t, "other.yaml", "builds: 3\n"))
 	if kept, err := os.ReadFile(filepath.Join(m.data, node.SettingsFile)); err != nil || !strings.Contains(string(kept), "\nbuilds: \"3\"\n") {
 		t.Errorf("for a file that the service does not read it saves %s (%v)", kept, err)
 	}
 	other := filepath.Join(t.TempDir(), "other")
-	if out := m.run(ExitOK, "init", "--data", other, "--node", "n1"); !strings.Contains(out, "next: kontiki server --data "+other) {
+	if out := m.run(cli.ExitOK, "init", "--data", other, "--node", "n1"); !strings.Contains(out, "next: kontiki server --data "+other) {
 		t.Errorf("for another directory it prints %s", out)
 	}
 }
@@ -115,7 +117,7 @@ func TestNodeCreatedByRootBelongsToTheServiceUser(t *testing.T) {
 	if owner == nil {
 		t.Fatal("the directory has no owner")
 	}
-	m.run(ExitOK, "init", "--data", m.data, "--node", "n1")
+	m.run(cli.ExitOK, "init", "--data", m.data, "--node", "n1")
 	for _, name := range []string{"", "identity.json", "raft", "tls"} {
 		info, err := os.Stat(filepath.Join(m.data, name))
 		if err != nil {
@@ -126,7 +128,7 @@ func TestNodeCreatedByRootBelongsToTheServiceUser(t *testing.T) {
 		}
 	}
 	for _, args := range [][]string{{"server"}, {"server", "--data", m.data}, {"server", "--config", m.config}} {
-		if out := m.run(ExitUsage, args...); !strings.Contains(out, "but you are running as root") {
+		if out := m.run(cli.ExitUsage, args...); !strings.Contains(out, "but you are running as root") {
 			t.Errorf("%v prints %s", args, out)
 		}
 	}

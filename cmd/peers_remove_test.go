@@ -4,6 +4,7 @@ import (
 	"testing"
 
 	"kontiki/api"
+	"kontiki/cmd/internal/cli"
 	"kontiki/errs"
 	"kontiki/fsm"
 )
@@ -12,16 +13,16 @@ func TestARemovalNamesTheKeptVolumesThatAreLost(t *testing.T) {
 	kept := []fsm.KeptData{{Project: "shop", KeptVolumes: fsm.KeptVolumes{Names: []string{"data", "uploads"}, From: "old1", Size: 3 << 20}}}
 	k := &fakeCluster{t: t, removal: api.PeerRemoval{Node: "n3", State: fsm.NodeReady, Kept: kept}}
 	const ask, remove = "GET /api/cluster/peers/n3/removal", "DELETE /api/cluster/peers/n3"
-	k.run(ExitFailed, "peers remove n3 --yes", `project "shop"`, "kontiki peers remove n3 --discard-kept-volumes")
+	k.run(cli.ExitFailed, "peers remove n3 --yes", `project "shop"`, "kontiki peers remove n3 --discard-kept-volumes")
 	k.wantAsked(ask)
-	k.run(ExitOK, "peers remove n3 --yes --discard-kept-volumes", "discard the unrestored backup of project shop's volumes (originally on node old1): data, uploads, 3.0 MiB", "removed node n3")
+	k.run(cli.ExitOK, "peers remove n3 --yes --discard-kept-volumes", "discard the unrestored backup of project shop's volumes (originally on node old1): data, uploads, 3.0 MiB", "removed node n3")
 	k.wantAsked(ask, remove+"?discard_kept_volumes=true", "GET /api/cluster/peers")
-	k.run(ExitOK, "peers remove n3 --yes --discard-kept-volumes --json", `"discarded":[{"project":"shop"`)
+	k.run(cli.ExitOK, "peers remove n3 --yes --discard-kept-volumes --json", `"discarded":[{"project":"shop"`)
 	k.asked = nil
 	k.refused = errs.New(errs.UnknownField, "there is no parameter %q", "discard_kept_volumes")
-	k.run(ExitFailed, "peers remove n3 --yes --discard-kept-volumes", "does not support the request, and nothing was changed")
+	k.run(cli.ExitFailed, "peers remove n3 --yes --discard-kept-volumes", "does not support the request, and nothing was changed")
 	k.asked, k.refused = nil, nil
 	k.removal.State = fsm.NodeLost
-	k.run(ExitOK, "peers remove n3 --yes", "discard the unrestored backup of project shop's volumes", "removed node n3")
+	k.run(cli.ExitOK, "peers remove n3 --yes", "discard the unrestored backup of project shop's volumes", "removed node n3")
 	k.wantAsked(ask, remove, "GET /api/cluster/peers")
 }

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"kontiki/cmd/internal/cli"
 	"kontiki/internal/base/testtier"
 	"kontiki/internal/config/nodeconf"
 )
@@ -15,15 +16,15 @@ import (
 func TestRecoverPrintsTheStartCommand(t *testing.T) {
 	testtier.Slow(t)
 	m := newInstalledMachine(t)
-	m.run(ExitOK, "init", "--node", "n1")
+	m.run(cli.ExitOK, "init", "--node", "n1")
 	for _, args := range [][]string{{"recover", "--yes"}, {"recover", "--yes", "--data", m.data + "/"}} {
-		if out := m.run(ExitOK, args...); !strings.Contains(out, "next: systemctl start kontiki") {
+		if out := m.run(cli.ExitOK, args...); !strings.Contains(out, "next: systemctl start kontiki") {
 			t.Errorf("%v prints of the package's node %s", args, out)
 		}
 	}
 	other := filepath.Join(t.TempDir(), "other")
-	m.run(ExitOK, "init", "--data", other, "--node", "n1")
-	if out := m.run(ExitOK, "recover", "--yes", "--data", other); !strings.Contains(out, "next: kontiki server --data "+other) {
+	m.run(cli.ExitOK, "init", "--data", other, "--node", "n1")
+	if out := m.run(cli.ExitOK, "recover", "--yes", "--data", other); !strings.Contains(out, "next: kontiki server --data "+other) {
 		t.Errorf("for another directory it prints %s", out)
 	}
 	if os.Geteuid() != 0 {
@@ -34,7 +35,7 @@ func TestRecoverPrintsTheStartCommand(t *testing.T) {
 	if err := os.Chown(other, nobody, nobody); err != nil {
 		t.Fatal(err)
 	}
-	if out := m.run(ExitOK, "recover", "--yes", "--data", other); !strings.Contains(out, "next: runuser -u "+nodeconf.OwnerOf(other, false).Name+" -- kontiki server --data "+other) {
+	if out := m.run(cli.ExitOK, "recover", "--yes", "--data", other); !strings.Contains(out, "next: runuser -u "+nodeconf.OwnerOf(other, false).Name+" -- kontiki server --data "+other) {
 		t.Errorf("for another user's directory it prints %s", out)
 	}
 }

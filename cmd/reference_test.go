@@ -13,6 +13,8 @@ import (
 	"github.com/spf13/pflag"
 
 	"kontiki/api"
+	"kontiki/cmd/internal/cli"
+	"kontiki/cmd/internal/cluster"
 	"kontiki/internal/config"
 	"kontiki/internal/config/nodeconf"
 )
@@ -46,7 +48,7 @@ func (p *page) help(text string) {
 		if strings.HasPrefix(paragraph, " ") || strings.Contains(paragraph, "\n ") {
 			p.code(paragraph)
 		} else {
-			p.text(strings.Join(wrapWords(inline(paragraph), 120), "\n"))
+			p.text(strings.Join(cli.WrapWords(inline(paragraph), 120), "\n"))
 		}
 	}
 }
@@ -88,7 +90,7 @@ func codeSpan(text string) string {
 }
 
 func cliReference() string {
-	root := newRoot(&app{})
+	root := newRoot(&cli.App{})
 	p := newPage("CLI reference")
 	p.text("´kontiki <command> --help´ prints the same text. [Roles](../operations/users.md#roles) lists who may run each command.")
 	p.text("[Commands](#commands) · [Global flags](#global-flags) · [Aliases](#aliases) · [Output](#output) · [Exit codes](#exit-codes)")
@@ -98,7 +100,7 @@ func cliReference() string {
 		var rows [][]string
 		for _, c := range root.Commands() {
 			if c.GroupID == g.ID && c.IsAvailableCommand() {
-				rows = append(rows, []string{commandLink(commandPath(c)), inline(c.Short)})
+				rows = append(rows, []string{commandLink(cli.CommandPath(c)), inline(c.Short)})
 				commands = append(append(commands, c), descendants(c)...)
 			}
 		}
@@ -117,7 +119,7 @@ every column and one line per row. To turn color off, set ´NO_COLOR´ to any va
 
 ## Exit codes`)
 	var codes [][]string
-	for line := range strings.Lines(newExitCodes().Long) {
+	for line := range strings.Lines(cli.NewExitCodes().Long) {
 		if code, meaning, ok := strings.Cut(strings.TrimSpace(line), "  "); ok {
 			codes = append(codes, []string{code, inline(meaning)})
 		}
@@ -165,7 +167,7 @@ func (p *page) command(c *cobra.Command) {
 		level = "###"
 	}
 	p.text(level + " " + c.CommandPath())
-	if original := c.Annotations[annotationSameAs]; original != "" {
+	if original := c.Annotations[cli.AnnotationSameAs]; original != "" {
 		p.text("Same as " + commandLink(original) + ".")
 		return
 	}
@@ -239,7 +241,7 @@ precedence, and [kontiki.example.yaml](../../kontiki.example.yaml) for an exampl
 		for _, s := range g.Settings {
 			about := inline(s.About)
 			if s.Name == "acme_ca" {
-				about += "; " + codeSpan(caFile) + " reads it from a file"
+				about += "; " + codeSpan(cluster.CAFile) + " reads it from a file"
 			}
 			rows = append(rows, []string{codeSpan(s.Name), string(s.Kind()), codeSpan(s.Default()), about})
 		}

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"kontiki/api"
+	"kontiki/cmd/internal/cli"
 	"kontiki/fsm"
 )
 
@@ -51,7 +52,7 @@ func withHeldRemovals(t *testing.T) (env map[string]string, confirmed *[]api.Rem
 func TestStatusRaisesTheAlert(t *testing.T) {
 	env, _ := withHeldRemovals(t)
 	code, out, problems := cmdline{args: []string{"status"}, env: env}.run(t)
-	if code != ExitOK || !strings.Contains(out, "warning: node n1 has many objects that the cluster does not know: 6 of 7") || !strings.Contains(out, "kontiki removals --confirm n1") ||
+	if code != cli.ExitOK || !strings.Contains(out, "warning: node n1 has many objects that the cluster does not know: 6 of 7") || !strings.Contains(out, "kontiki removals --confirm n1") ||
 		strings.Contains(out, "node n2 would") || !strings.Contains(out, "degraded") {
 		t.Errorf("exit code %d\n%s%s", code, out, problems)
 	}
@@ -63,7 +64,7 @@ func TestRemovalsAreConfirmed(t *testing.T) {
 		return cmdline{args: append([]string{"removals"}, args...), env: env}.run(t)
 	}
 	code, out, problems := run()
-	if code != ExitOK || strings.Contains(out, "n2") {
+	if code != cli.ExitOK || strings.Contains(out, "n2") {
 		t.Errorf("the list, exit code %d\n%s%s", code, out, problems)
 	}
 	for _, want := range []string{"n1    release:D1  -        shop     D1", "n1    sha256:abc  2.0 KiB  -        -"} {
@@ -71,20 +72,20 @@ func TestRemovalsAreConfirmed(t *testing.T) {
 			t.Errorf("%q is missing in\n%s", want, out)
 		}
 	}
-	if code, out, _ := run("--json"); code != ExitOK || !strings.Contains(out, `{"items":[{"id":"n1"`) || !strings.Contains(out, `"objects":[{"node":"n1","object":"release:D1"`) {
+	if code, out, _ := run("--json"); code != cli.ExitOK || !strings.Contains(out, `{"items":[{"id":"n1"`) || !strings.Contains(out, `"objects":[{"node":"n1","object":"release:D1"`) {
 		t.Errorf("as JSON, exit code %d: %s", code, out)
 	}
-	if code, _, problems := run("--confirm", "n1"); code != ExitUsage || !strings.Contains(problems, "--yes") || !strings.Contains(problems, "  release:D1  -  shop  D1\n") ||
+	if code, _, problems := run("--confirm", "n1"); code != cli.ExitUsage || !strings.Contains(problems, "--yes") || !strings.Contains(problems, "  release:D1  -  shop  D1\n") ||
 		!strings.Contains(problems, "and 1 more: kontiki removals") {
 		t.Errorf("with nobody to ask, exit code %d: %s", code, problems)
 	}
-	if code, _, problems := run("--confirm", "n2", "--yes"); code == ExitOK || !strings.Contains(problems, `no removals on node "n2" require confirmation`) {
+	if code, _, problems := run("--confirm", "n2", "--yes"); code == cli.ExitOK || !strings.Contains(problems, `no removals on node "n2" require confirmation`) {
 		t.Errorf("a node that holds nothing back, exit code %d: %s", code, problems)
 	}
 	if len(*confirmed) != 0 {
 		t.Fatalf("confirmed without a word: %v", *confirmed)
 	}
-	if code, _, problems := run("--confirm", "n1", "--yes"); code != ExitOK || len(*confirmed) != 1 || (*confirmed)[0].Count != 6 {
+	if code, _, problems := run("--confirm", "n1", "--yes"); code != cli.ExitOK || len(*confirmed) != 1 || (*confirmed)[0].Count != 6 {
 		t.Errorf("exit code %d, confirmed %v: %s", code, *confirmed, problems)
 	}
 }

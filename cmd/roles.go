@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"kontiki/api"
+	"kontiki/cmd/internal/cli"
 	"kontiki/fsm"
 )
 
@@ -63,7 +64,7 @@ before it. With a project role, commands can access only that project.
 	return out.String()
 }
 
-// writeCommands writes a label followed by the commands, wrapped to helpWidth.
+// writeCommands writes a label followed by the commands, wrapped to HelpWidth.
 func writeCommands(out *strings.Builder, what string, commands []string) {
 	const indent = 22
 	line := fmt.Sprintf("    %-*s", indent-4, what+":")
@@ -71,7 +72,7 @@ func writeCommands(out *strings.Builder, what string, commands []string) {
 		if i+1 < len(commands) {
 			c += ","
 		}
-		if len(line)+len(c) >= helpWidth {
+		if len(line)+len(c) >= cli.HelpWidth {
 			out.WriteString(strings.TrimRight(line, " ") + "\n")
 			line = strings.Repeat(" ", indent)
 		}

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"kontiki/api"
+	"kontiki/cmd/internal/cli"
 )
 
 // local lists the commands that do not contact a cluster, or that authenticate as a node or with a join token.
@@ -18,10 +19,10 @@ func TestEveryCommandHasItsRole(t *testing.T) {
 	for _, rule := range api.Rules {
 		inRules = append(inRules, rule.Commands...)
 	}
-	root := newRoot(&app{})
+	root := newRoot(&cli.App{})
 	for _, c := range descendants(root) {
-		name := commandPath(c)
-		if original := c.Annotations[annotationSameAs]; original != "" {
+		name := cli.CommandPath(c)
+		if original := c.Annotations[cli.AnnotationSameAs]; original != "" {
 			name = original
 		}
 		hasRule := slices.ContainsFunc(inRules, func(r string) bool { return r == name || strings.HasPrefix(r, name+" --") })
@@ -47,11 +48,11 @@ func TestEveryCommandHasItsRole(t *testing.T) {
 
 func TestHelpListsTheRoleOfEachCommand(t *testing.T) {
 	code, out, problems := kontiki(t, "help", "roles")
-	if code != ExitOK || problems != "" {
+	if code != cli.ExitOK || problems != "" {
 		t.Fatalf("exit code %d, %q", code, problems)
 	}
 	for line := range strings.Lines(out) {
-		if len(line) > helpWidth+1 {
+		if len(line) > cli.HelpWidth+1 {
 			t.Errorf("a line has %d columns: %s", len(line), line)
 		}
 	}

@@ -14,6 +14,9 @@ import (
 	"testing"
 	"time"
 
+	"kontiki/cmd/internal/cli"
+	"kontiki/cmd/internal/cli/clitest"
+	"kontiki/cmd/internal/server"
 	"kontiki/fsm"
 	"kontiki/internal/base/testtier"
 )
@@ -33,7 +36,7 @@ func devNode(t *testing.T) (env map[string]string, ingress string) {
 }
 
 // startDev runs `kontiki server --dev` in this process, until the test ends or it is stopped.
-func startDev(t *testing.T, env map[string]string, args ...string) (at serverInfo, stop func()) {
+func startDev(t *testing.T, env map[string]string, args ...string) (at server.Info, stop func()) {
 	t.Helper()
 	testtier.Slow(t)
 	ctx, cancel := context.WithCancel(context.Background())
@@ -42,12 +45,12 @@ func startDev(t *testing.T, env map[string]string, args ...string) (at serverInf
 	ended := make(chan int, 1)
 	go func() {
 		ended <- Execute(ctx, append([]string{"server", "--dev", "--json", "--log-level", "warn", "--engine", "embedded"}, args...),
-			Env{In: strings.NewReader(""), Out: write, Err: &log, Getenv: func(key string) string { return env[key] }})
+			cli.Env{In: strings.NewReader(""), Out: write, Err: &log, Getenv: func(key string) string { return env[key] }})
 		_ = write.Close()
 	}()
 	stop = sync.OnceFunc(func() {
 		cancel()
-		if code := <-ended; code != ExitOK && code != ExitInterrupted {
+		if code := <-ended; code != cli.ExitOK && code != cli.ExitInterrupted {
 			t.Errorf("the node ended with exit code %d:\n%s", code, &log)
 		}
 	})
@@ -71,7 +74,7 @@ type live struct {
 func (l live) run(wantCode int, args ...string) (out, problems string) {
 	l.t.Helper()
 	var stdout, stderr bytes.Buffer
-	code := Execute(l.t.Context(), args, Env{In: strings.NewReader(""), Out: &stdout, Err: &stderr, Patience: 20 * time.Second, Attended: true,
+	code := Execute(l.t.Context(), args, cli.Env{In: strings.NewReader(""), Out: &stdout, Err: &stderr, Patience: 20 * time.Second, Attended: true,
 		Getenv: func(key string) string { return l.env[key] }})
 	if code != wantCode {
 		l.t.Errorf("kontiki %s: exit code %d, want %d\n%s%s", strings.Join(args, " "), code, wantCode, &stdout, &stderr)
@@ -82,7 +85,7 @@ func (l live) run(wantCode int, args ...string) (out, problems string) {
 // has runs a command that must succeed and print the words.
 func (l live) has(args string, words ...string) string {
 	l.t.Helper()
-	out, _ := l.run(ExitOK, strings.Fields(args)...)
+	out, _ := l.run(cli.ExitOK, strings.Fields(args)...)
 	for _, word := range words {
 		if !strings.Contains(out, word) {
 			l.t.Errorf("kontiki %s does not print %q:\n%s", args, word, out)
@@ -107,7 +110,7 @@ func TestCommandsAgainstARunningNode(t *testing.T) {
 	l := live{t, env}
 	site := siteFolder(t, map[string]string{"index.html": "<h1>hello</h1>", "style.css": "body{}"})
 
-	out, messages := l.run(ExitOK, "deploy", site, "--project", "hello")
+	out, messages := l.run(cli.ExitOK, "deploy", site, "--project", "hello")
 	for _, want := range []string{"+ create project hello, served at hello.kontiki.localhost", "+ upload 2 files, 20 B", "+ run deployment #1 on dev", "Deployed #1 in ", "(1/1 replicas)"} {
 		if !strings.Contains(messages, want) {
 			t.Errorf("deploy does not print %q:\n%s", want, messages)
@@ -118,7 +121,7 @@ func TestCommandsAgainstARunningNode(t *testing.T) {
 	}
 	wantPage(t, ingress, "hello.kontiki.localhost", "<h1>hello</h1>")
 
-	out, _ = l.run(ExitOK, "deploy", site, "--project", "hello", "--label", "again", "--json")
+	out, _ = l.run(cli.ExitOK, "deploy", site, "--project", "hello", "--label", "again", "--json")
 	var last struct {
 		Deployment fsm.Deployment `json:"deployment"`
 		URL        string         `json:"url"`
@@ -136,7 +139,7 @@ func TestCommandsAgainstARunningNode(t *testing.T) {
 	t.Run("a token for one project", func(t *testing.T) { limitedToken(t, live{t, env}, site) })
 	t.Run("denied", func(t *testing.T) {
 		denied := live{t, merge(env, map[string]string{"KONTIKI_TOKEN": "kt_wrong"})}
-		if _, messages := denied.run(ExitDenied, "projects"); !strings.Contains(messages, "next: ") || strings.Contains(messages, "kt_wrong") {
+		if _, messages := denied.run(cli.ExitDenied, "projects"); !strings.Contains(messages, "next: ") || strings.Contains(messages, "kt_wrong") {
 			t.Errorf("it prints:\n%s", messages)
 		}
 	})
@@ -162,7 +165,7 @@ func wantPage(t *testing.T, ingress, host, want string) {
 
 func failingDeployment(t *testing.T, l live, ingress string) {
 	noIndex := siteFolder(t, map[string]string{"page.txt": "no index", "kontiki.yaml": "build: {output: .}"})
-	_, messages := l.run(ExitDeployment, "deploy", noIndex, "--project", "hello")
+	_, messages := l.run(cli.ExitDeployment, "deploy", noIndex, "--project", "hello")
 	for _, want := range []string{"~ replace #2 (again), which stays live until the new deployment is ready", "failed in building on node dev", "index.html", "last log lines:", "hint: ", "the previous deployment is still live", "next: ", "kontiki status "} {
 		if !strings.Contains(messages, want) {
 			t.Errorf("%q is missing from:\n%s", want, messages)
@@ -174,8 +177,8 @@ func failingDeployment(t *testing.T, l live, ingress string) {
 	}
 	wantPage(t, ingress, "hello.kontiki.localhost", "<h1>hello</h1>")
 
-	notAnArchive := writeFile(t, "site.zip", "this is no archive")
-	if _, messages := l.run(ExitFailed, "deploy", notAnArchive, "--project", "hello"); !strings.Contains(messages, "archive") {
+	notAnArchive := clitest.WriteFile(t, "site.zip", "this is no archive")
+	if _, messages := l.run(cli.ExitFailed, "deploy", notAnArchive, "--project", "hello"); !strings.Contains(messages, "archive") {
 		t.Errorf("it prints:\n%s", messages)
 	}
 }
@@ -191,15 +194,15 @@ func looking(t *testing.T, l live, id string) {
 	l.has("peers", "dev", "leader", "embedded")
 	l.has("hashes", "dev")
 	l.has("repairs --since 1h --node dev", "REASON", "TOOK")
-	l.run(ExitUsage, "repairs", "--since", "yesterday")
+	l.run(cli.ExitUsage, "repairs", "--since", "yesterday")
 	l.has("stats", "leader", "dev, term", "active 1", "last hour")
 	l.has("status", "health")
 	for list, args := range map[string]string{"peers": "node drain nothing --yes", "token list": "token revoke nothing --yes", "projects": "status nothing"} {
-		if _, messages := l.run(ExitNotFound, strings.Fields(args)...); !strings.Contains(messages, "next: list them with: kontiki "+list+"\n") {
+		if _, messages := l.run(cli.ExitNotFound, strings.Fields(args)...); !strings.Contains(messages, "next: list them with: kontiki "+list+"\n") {
 			t.Errorf("kontiki %s prints:\n%s", args, messages)
 		}
 	}
-	l.run(ExitUsage, "node", "drain", "dev")
+	l.run(cli.ExitUsage, "node", "drain", "dev")
 	l.has("settings", "base_domain", "kontiki.localhost")
 	l.has("logs "+id, "building", "dev")
 	l.has("logs -f --json "+id, `"phase":"building"`)
@@ -208,14 +211,14 @@ func looking(t *testing.T, l live, id string) {
 	l.has("previews", "URL")
 	l.has("env list hello", "KEY")
 	l.has("credential list", "SERVER")
-	l.run(ExitNotFound, "webhook", "show", "hello")
-	l.run(ExitNotFound, "rollback", "nothing")
-	l.run(ExitNotFound, "rollback", "hello", "--to", "99")
-	l.run(ExitNotFound, "status", "nothing")
-	l.run(ExitNotFound, "logs", "nothing")
-	l.run(ExitNotFound, "deployments", "--project", "nothing")
-	l.run(ExitNotFound, "status", "01ARZ3NDEKTSV4RRFFQ69G5FAV")
-	if out, _ := l.run(ExitOK, "deployments", "--json", "--status", "cancelled"); out != "{\"items\":[]}\n" {
+	l.run(cli.ExitNotFound, "webhook", "show", "hello")
+	l.run(cli.ExitNotFound, "rollback", "nothing")
+	l.run(cli.ExitNotFound, "rollback", "hello", "--to", "99")
+	l.run(cli.ExitNotFound, "status", "nothing")
+	l.run(cli.ExitNotFound, "logs", "nothing")
+	l.run(cli.ExitNotFound, "deployments", "--project", "nothing")
+	l.run(cli.ExitNotFound, "status", "01ARZ3NDEKTSV4RRFFQ69G5FAV")
+	if out, _ := l.run(cli.ExitOK, "deployments", "--json", "--status", "cancelled"); out != "{\"items\":[]}\n" {
 		t.Errorf("an empty list is %q", out)
 	}
 }
@@ -223,48 +226,48 @@ func looking(t *testing.T, l live, id string) {
 func changing(t *testing.T, l live) {
 	l.has("settings set keep=9 deadlines.building=45m", "keep", "9", "45m0s")
 	l.has("settings set stuck_phases.building=20m full_pass=2m", "stuck_phases.building", "20m0s", "2m0s")
-	l.run(ExitUsage, "settings", "set", "stuck_phases.active=20m")
-	if _, messages := l.run(ExitUsage, "settings", "set", "kep=9"); !strings.Contains(messages, "did you mean keep?") {
+	l.run(cli.ExitUsage, "settings", "set", "stuck_phases.active=20m")
+	if _, messages := l.run(cli.ExitUsage, "settings", "set", "kep=9"); !strings.Contains(messages, "did you mean keep?") {
 		t.Errorf("it prints:\n%s", messages)
 	}
-	l.run(ExitFailed, "settings", "set", "queue=random")
-	l.run(ExitOK, "projects", "create", "empty", "--domain", "www.example.org", "--metadata", "team=web")
-	l.run(ExitFailed, "projects", "create", "empty")
+	l.run(cli.ExitFailed, "settings", "set", "queue=random")
+	l.run(cli.ExitOK, "projects", "create", "empty", "--domain", "www.example.org", "--metadata", "team=web")
+	l.run(cli.ExitFailed, "projects", "create", "empty")
 	l.has("projects", "www.example.org")
-	if _, messages := l.run(ExitUsage, "projects", "delete", "empty"); !strings.Contains(messages, "add --yes") {
+	if _, messages := l.run(cli.ExitUsage, "projects", "delete", "empty"); !strings.Contains(messages, "add --yes") {
 		t.Errorf("it prints:\n%s", messages)
 	}
-	l.run(ExitOK, "projects", "delete", "empty", "--yes")
-	l.run(ExitNotFound, "projects", "delete", "empty", "--yes")
+	l.run(cli.ExitOK, "projects", "delete", "empty", "--yes")
+	l.run(cli.ExitNotFound, "projects", "delete", "empty", "--yes")
 
 	secret := strings.TrimSpace(l.has("token create ci"))
 	other := live{t, merge(l.env, map[string]string{"KONTIKI_TOKEN": secret})}
 	other.has("projects", "hello")
-	var tokens items[fsm.Token]
+	var tokens cli.Items[fsm.Token]
 	if err := json.Unmarshal([]byte(l.has("token list --json")), &tokens); err != nil || len(tokens.Items) != 2 {
 		t.Fatalf("%d tokens, %v", len(tokens.Items), err)
 	}
 	for _, token := range tokens.Items {
 		if token.Name == "ci" {
-			l.run(ExitOK, "token", "revoke", token.ID, "--yes")
+			l.run(cli.ExitOK, "token", "revoke", token.ID, "--yes")
 		}
 	}
-	other.run(ExitDenied, "projects")
+	other.run(cli.ExitDenied, "projects")
 	l.has("token join --ttl 10m", "kj1.")
-	l.run(ExitUsage, "peers", "remove", "dev")
-	l.run(ExitFailed, "peers", "remove", "dev", "--yes")
+	l.run(cli.ExitUsage, "peers", "remove", "dev")
+	l.run(cli.ExitFailed, "peers", "remove", "dev", "--yes")
 
 	site := siteFolder(t, map[string]string{"index.html": "x"})
 	id := strings.TrimSpace(l.has("deploy " + site + " --project later --detach"))
 	l.has("logs -f "+id, "health_check")
-	l.run(ExitFailed, "cancel", id, "--yes")
+	l.run(cli.ExitFailed, "cancel", id, "--yes")
 }
 
 // An unbuilt site whose build output is unknown is deployed as is, with a warning both before the upload and at the end.
 func unbuiltSite(t *testing.T, l live) {
 	site := siteFolder(t, map[string]string{"index.html": `<script type="module" src="/src/main.ts"></script>`, "package.json": `{"scripts": {"build": "tsc"}}`})
 	const warns = "index.html loads src/main.ts"
-	if _, messages := l.run(ExitOK, "deploy", site, "--project", "unbuilt"); !strings.Contains(messages, "  ! "+warns) || !strings.Contains(messages, "warning: "+warns) {
+	if _, messages := l.run(cli.ExitOK, "deploy", site, "--project", "unbuilt"); !strings.Contains(messages, "  ! "+warns) || !strings.Contains(messages, "warning: "+warns) {
 		t.Errorf("for a folder it prints:\n%s", messages)
 	}
 }

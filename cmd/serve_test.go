@@ -11,10 +11,12 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"kontiki/cmd/internal/cli"
 )
 
-// project creates a project directory with two releases, of which the second is current.
-func project(t *testing.T) string {
+// siteDirectory creates a project directory with two releases, of which the second is current.
+func siteDirectory(t *testing.T) string {
 	t.Helper()
 	root := filepath.Join(t.TempDir(), "hello")
 	for _, release := range []string{"r1", "r2"} {
@@ -40,7 +42,7 @@ func startServe(t *testing.T, args ...string) (url string, stop func() int) {
 	ended := make(chan int, 1)
 	go func() {
 		args := append([]string{"serve", "--listen", "127.0.0.1:0"}, args...)
-		ended <- Execute(ctx, args, Env{In: strings.NewReader(""), Out: io.Discard, Err: write, Getenv: func(string) string { return "" }})
+		ended <- Execute(ctx, args, cli.Env{In: strings.NewReader(""), Out: io.Discard, Err: write, Getenv: func(string) string { return "" }})
 		_ = write.Close() // closing a pipe cannot fail
 	}()
 	messages := bufio.NewReader(read)
@@ -72,7 +74,7 @@ func TestServeServesAFolder(t *testing.T) {
 	if got := get(t, url, ""); got != "as it lies there" {
 		t.Errorf("got %q", got)
 	}
-	if code := stop(); code != ExitInterrupted {
+	if code := stop(); code != cli.ExitInterrupted {
 		t.Errorf("it ended with exit code %d", code)
 	}
 }
@@ -80,7 +82,7 @@ func TestServeServesAFolder(t *testing.T) {
 func TestServeServesTheCurrentReleaseAndThePinnedOne(t *testing.T) {
 	for _, trust := range []bool{false, true} {
 		t.Run(fmt.Sprintf("trust %v", trust), func(t *testing.T) {
-			url, stop := startServe(t, "--root", project(t), fmt.Sprintf("--trust-release-header=%v", trust))
+			url, stop := startServe(t, "--root", siteDirectory(t), fmt.Sprintf("--trust-release-header=%v", trust))
 			want := map[string]string{"": "release r2", "r1": "release r2"}
 			if trust {
 				want["r1"] = "release r1"
@@ -90,16 +92,16 @@ func TestServeServesTheCurrentReleaseAndThePinnedOne(t *testing.T) {
 					t.Errorf("asked for %q got %q, want %q", pinned, got, body)
 				}
 			}
-			if code, _, problems := kontiki(t, "serve", "--check", url); code != ExitOK {
+			if code, _, problems := kontiki(t, "serve", "--check", url); code != cli.ExitOK {
 				t.Errorf("check of a healthy server: exit code %d: %s", code, problems)
 			}
-			if code, _, _ := kontiki(t, "serve", "--check", url+"nothing"); code != ExitFailed {
+			if code, _, _ := kontiki(t, "serve", "--check", url+"nothing"); code != cli.ExitFailed {
 				t.Errorf("check of a page that is not there: exit code %d", code)
 			}
-			if code := stop(); code != ExitInterrupted {
+			if code := stop(); code != cli.ExitInterrupted {
 				t.Errorf("it ended with exit code %d", code)
 			}
-			if code, _, _ := kontiki(t, "serve", "--check", url); code != ExitFailed {
+			if code, _, _ := kontiki(t, "serve", "--check", url); code != cli.ExitFailed {
 				t.Errorf("check of a server that is gone: exit code %d", code)
 			}
 		})

@@ -9,7 +9,6 @@ import (
 	"net/url"
 	"os"
 	"path/filepath"
-	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -18,6 +17,7 @@ import (
 
 	"kontiki/api"
 	"kontiki/client"
+	"kontiki/cmd/internal/cli"
 	"kontiki/errs"
 )
 
@@ -44,23 +44,23 @@ func manageTOTP(t *testing.T, admin, ann live, password string) {
 		t.Helper()
 		var out bytes.Buffer
 		messages.Reset()
-		env := Env{In: in, Out: &out, Err: &messages, Patience: 20 * time.Second, Getenv: func(k string) string { return ann.env[k] }}
+		env := cli.Env{In: in, Out: &out, Err: &messages, Patience: 20 * time.Second, Getenv: func(k string) string { return ann.env[k] }}
 		if code := Execute(t.Context(), []string{"totp", command}, env); code != want {
 			t.Fatalf("totp %s: exit code %d, want %d\n%s", command, code, want, &messages)
 		}
 		return strings.Fields(out.String())
 	}
 	both := func(code string) io.Reader { return strings.NewReader(password + "\n" + code) }
-	run(ExitUsage, "enable", strings.NewReader(password))
+	run(cli.ExitUsage, "enable", strings.NewReader(password))
 	ann.has("totp", "is disabled")
-	old := run(ExitOK, "enable", authenticator{password, &messages})
+	old := run(cli.ExitOK, "enable", authenticator{password, &messages})
 	admin.has("user list", "enabled")
-	codes := run(ExitOK, "recovery-codes", both(old[0]))
+	codes := run(cli.ExitOK, "recovery-codes", both(old[0]))
 	ann.has("totp status", "Recovery codes left: 10")
-	run(ExitDenied, "disable", both(old[1]))
-	run(ExitOK, "disable", both(codes[0]))
-	run(ExitOK, "enable", authenticator{password, &messages})
-	admin.run(ExitOK, "user", "reset-totp", "ann")
+	run(cli.ExitDenied, "disable", both(old[1]))
+	run(cli.ExitOK, "disable", both(codes[0]))
+	run(cli.ExitOK, "enable", authenticator{password, &messages})
+	admin.run(cli.ExitOK, "user", "reset-totp", "ann")
 	ann.has("totp --json", `"enabled":false`)
 }
 
@@ -76,10 +76,10 @@ func TestOnlyAdminResetsTOTPWithANewToken(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	cli := func(token string) live {
+	withToken := func(token string) live {
 		return live{t, map[string]string{"KONTIKI_SERVER": server, "KONTIKI_CA": ca, "KONTIKI_TOKEN": token, "HOME": t.TempDir()}}
 	}
-	link, err := url.Parse(strings.TrimSpace(cli(at.Token).has("user add ann --role admin")))
+	link, err := url.Parse(strings.TrimSpace(withToken(at.Token).has("user add ann --role admin")))
 	must(err)
 	invite, err := url.ParseQuery(link.Fragment)
 	must(err)
@@ -95,29 +95,22 @@ func TestOnlyAdminResetsTOTPWithANewToken(t *testing.T) {
 	must(anonymous.SetPassword(ctx, api.PasswordSet{Name: "ann", Key: invite.Get("key"), Password: signIn.Password}))
 	session, err := anonymous.SignIn(ctx, signIn)
 	must(err)
-	ann := cli(session.Secret)
+	ann := withToken(session.Secret)
 	var messages bytes.Buffer
-	env := Env{In: authenticator{signIn.Password, &messages}, Out: io.Discard, Err: &messages, Patience: 20 * time.Second, Getenv: func(k string) string { return ann.env[k] }}
-	if code := Execute(ctx, []string{"totp", "enable"}, env); code != ExitOK {
+	env := cli.Env{In: authenticator{signIn.Password, &messages}, Out: io.Discard, Err: &messages, Patience: 20 * time.Second, Getenv: func(k string) string { return ann.env[k] }}
+	if code := Execute(ctx, []string{"totp", "enable"}, env); code != cli.ExitOK {
 		t.Fatalf("totp enable: exit code %d\n%s", code, &messages)
 	}
 	ann.has("token revoke admin --yes")
-	ann.run(ExitDenied, "user", "reset-totp", "ann")
+	ann.run(cli.ExitDenied, "user", "reset-totp", "ann")
 	if _, err := anonymous.SignIn(ctx, signIn); errs.CodeOf(err) != errs.TOTPRequired {
 		t.Fatalf("signing in without a code: %v", err)
 	}
 
-	token, _ := live{t, map[string]string{"HOME": t.TempDir()}}.run(ExitOK, "token", "create", "rescue", "--data", data)
-	cli(strings.TrimSpace(token)).has("user reset-totp ann")
-	ann.run(ExitDenied, "totp", "status")
+	token, _ := live{t, map[string]string{"HOME": t.TempDir()}}.run(cli.ExitOK, "token", "create", "rescue", "--data", data)
+	withToken(strings.TrimSpace(token)).has("user reset-totp ann")
+	ann.run(cli.ExitDenied, "totp", "status")
 	session, err = anonymous.SignIn(ctx, signIn)
 	must(err)
-	cli(session.Secret).has("token revoke rescue --yes")
-}
-
-func TestTerminalQRCode(t *testing.T) {
-	got := terminalQRCode([][]bool{{true, true, false}, {true, false, true}, {false, true, false}})
-	if got = regexp.MustCompile("\x1b[^m]*m").ReplaceAllString(got, ""); got != "█▀▄\n ▀ \n" {
-		t.Errorf("got %q", got)
-	}
+	withToken(session.Secret).has("token revoke rescue --yes")
 }

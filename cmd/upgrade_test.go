@@ -1,30 +1,28 @@
 package cmd
 
 import (
-	"os"
-	"path/filepath"
 	"testing"
 
 	"kontiki/api"
+	"kontiki/cmd/internal/cli"
 	"kontiki/errs"
 	"kontiki/fsm"
 	"kontiki/internal/base/buildinfo"
-	"kontiki/internal/upgrade"
 )
 
 func TestUpgrade(t *testing.T) {
 	k := &fakeCluster{t: t, upgrade: api.Upgrade{Level: 1, Newest: 2, Nodes: []api.UpgradingNode{
 		{ID: "n1", Version: "v2", Level: 2, Ready: 300_000, Lacks: api.LacksTime}, {ID: "n2", Version: buildinfo.Commits["0.1.0"], Level: 1, Ready: 900_000, Lacks: api.LacksUpdate}, {ID: "n3", Lacks: api.LacksContact}}}}
-	k.run(ExitOK, "upgrade", "2, once every node is upgraded", "v2", "0.1.0+", "5m0s", "its upgrade", "a response", "Keep the data")
+	k.run(cli.ExitOK, "upgrade", "2, once every node is upgraded", "v2", "0.1.0+", "5m0s", "its upgrade", "a response", "Keep the data")
 	k.upgrade.Next, k.upgrade.In = 2, 60_000
-	k.run(ExitOK, "upgrade", "level 2 will be enabled in 1m0s", "kontiki upgrade --finish")
-	k.run(ExitOK, "upgrade --json", `"next":2`, `"version":"`+buildinfo.Commits["0.1.0"]+`"`)
+	k.run(cli.ExitOK, "upgrade", "level 2 will be enabled in 1m0s", "kontiki upgrade --finish")
+	k.run(cli.ExitOK, "upgrade --json", `"next":2`, `"version":"`+buildinfo.Commits["0.1.0"]+`"`)
 	k.wantAsked("GET /api/cluster/upgrade", "GET /api/cluster/upgrade", "GET /api/cluster/upgrade")
 	k.upgrade = api.Upgrade{Level: 2, Newest: 2}
-	k.run(ExitOK, "upgrade --finish", "2", "none")
+	k.run(cli.ExitOK, "upgrade --finish", "2", "none")
 	k.wantAsked("POST /api/cluster/upgrade")
 	k.unaware = errs.New(errs.NotFound, "there is nothing at /api/cluster/upgrade")
-	k.run(ExitFailed, "upgrade", "node n1 runs kontiki v1", "upgrade kontiki on n1")
+	k.run(cli.ExitFailed, "upgrade", "node n1 runs kontiki v1", "upgrade kontiki on n1")
 }
 
 // Without a local node, the check queries the cluster that the CLI is configured to use.
@@ -33,30 +31,9 @@ func TestUpgradeCheckWithoutALocalNode(t *testing.T) {
 		{Node: fsm.Node{ID: "n1", APIAddr: "n1:7400"}, Role: api.RoleLeader, Reachable: true},
 		{Node: fsm.Node{ID: "n2", APIAddr: "n2:7400"}, Role: api.RoleFollower, Reachable: true}}}}
 	k.group.ID, k.group.Upgrade.Level = "C", 6
-	k.run(ExitOK, "upgrade --check", "cluster C can be upgraded", "the cluster is at feature level 6", "https://n2:7400/readyz?for=writes")
-	k.run(ExitOK, "upgrade --check --json", `"order":[{"node":"n2"`)
+	k.run(cli.ExitOK, "upgrade --check", "cluster C can be upgraded", "the cluster is at feature level 6", "https://n2:7400/readyz?for=writes")
+	k.run(cli.ExitOK, "upgrade --check --json", `"order":[{"node":"n2"`)
 	k.group.Upgrade.Level = fsm.LevelNewest + 1
-	k.run(ExitFailed, "upgrade --check", "cannot be upgraded", "install a version that supports this feature level")
-	k.run(ExitUsage, "upgrade --installed", "--previous")
-}
-
-// A node's data directory is resolved as its process resolves it, relative to that process's working directory.
-func TestDataDirOfAProcess(t *testing.T) {
-	dir := t.TempDir()
-	if err := os.WriteFile(filepath.Join(dir, "node.yaml"), []byte("data: from-file\n"), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	for _, tt := range []struct {
-		args, env []string
-		want      string
-	}{
-		{[]string{"server", "--data", "d1"}, nil, "d1"}, {[]string{"--json", "server", "--data=d1", "--new-flag", "x"}, nil, "d1"},
-		{[]string{"server", "--config", "node.yaml"}, nil, "from-file"}, {[]string{"server"}, []string{"KONTIKI_CONFIG=node.yaml"}, "from-file"},
-		{[]string{"server"}, []string{"KONTIKI_DATA=d2"}, "d2"}, {[]string{"server"}, nil, ""},
-	} {
-		got, err := dataDirOf(upgrade.Process{Args: tt.args, Env: tt.env, Dir: dir})
-		if want := filepath.Join(dir, tt.want); tt.want != "" && (err != nil || got != want) || tt.want == "" && err == nil {
-			t.Errorf("%v %v: %q, %v", tt.args, tt.env, got, err)
-		}
-	}
+	k.run(cli.ExitFailed, "upgrade --check", "cannot be upgraded", "install a version that supports this feature level")
+	k.run(cli.ExitUsage, "upgrade --installed", "--previous")
 }

@@ -3,6 +3,8 @@ package cmd
 import (
 	"strings"
 	"testing"
+
+	"kontiki/cmd/internal/cli"
 )
 
 func TestUsageErrorsExplainTheMistake(t *testing.T) {
@@ -10,7 +12,7 @@ func TestUsageErrorsExplainTheMistake(t *testing.T) {
 		"version --json=maybe": "use true or false\n",
 		"audit --limit=many":   "flag: not a valid number\n",
 	} {
-		if code, out, problems := (cmdline{args: strings.Fields(args)}).run(t); code != ExitUsage || !strings.Contains(out+problems, want) {
+		if code, out, problems := (cmdline{args: strings.Fields(args)}).run(t); code != cli.ExitUsage || !strings.Contains(out+problems, want) {
 			t.Errorf("%s: exit code %d, want %q in:\n%s%s", args, code, want, out, problems)
 		}
 	}

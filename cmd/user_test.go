@@ -12,40 +12,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/google/go-cmp/cmp"
-
+	"kontiki/cmd/internal/cli"
 	"kontiki/fsm"
 )
-
-func TestRoleFlags(t *testing.T) {
-	g := func(role fsm.UserRole, projects ...string) fsm.Grant {
-		return fsm.Grant{Role: role, Projects: projects}
-	}
-	for _, tt := range []struct {
-		roles, projects []string
-		want            []fsm.Grant
-	}{
-		{[]string{"admin"}, nil, []fsm.Grant{g(fsm.Admin)}},
-		{[]string{"deployer"}, []string{"shop", "docs"}, []fsm.Grant{g(fsm.Deployer, "shop", "docs")}},
-		{[]string{"viewer", "deployer:shop,docs"}, nil, []fsm.Grant{g(fsm.Viewer), g(fsm.Deployer, "shop", "docs")}},
-		{[]string{"viewer", "deployer:shop"}, []string{"docs"}, []fsm.Grant{g(fsm.Viewer, "docs"), g(fsm.Deployer, "shop")}},
-		{nil, nil, nil}, {[]string{"king"}, nil, nil}, {[]string{"deployer:"}, nil, nil}, {[]string{"viewer", "deployer"}, []string{"shop"}, nil}, {[]string{"viewer:docs"}, []string{"shop"}, nil},
-	} {
-		got, err := (&roleFlags{roles: tt.roles, projects: tt.projects}).grants()
-		if diff := cmp.Diff(tt.want, got); diff != "" || (err != nil) != (tt.want == nil) || err != nil && exitCode(err) != ExitUsage {
-			t.Errorf("--role %v --project %v: %v\n%s", tt.roles, tt.projects, err, diff)
-		}
-	}
-}
-
-func TestLoginName(t *testing.T) {
-	for host, end := range map[string]string{"": "", "Ann's--MacBook.local": "-ann-s-macbook", strings.Repeat("a", 39) + "-b": "-" + strings.Repeat("a", 39)} {
-		name := loginName(host, nil)
-		if err := fsm.CheckName("token", name); err != nil || !strings.HasSuffix(name, end) || len(name) != len("login-")+6+len(end) {
-			t.Errorf("%q gives %s: %v", host, name, err)
-		}
-	}
-}
 
 // browser is an HTTP client with one user's cookies.
 type browser struct {
@@ -91,16 +60,16 @@ func (b browser) open(path string, fields url.Values) (at, body string) {
 func TestUserCommands(t *testing.T) {
 	env, _ := devNode(t)
 	l := live{t, env}
-	out, messages := l.run(ExitOK, "user", "add", "ann", "--role", "viewer", "--role", "deployer:shop")
+	out, messages := l.run(cli.ExitOK, "user", "add", "ann", "--role", "viewer", "--role", "deployer:shop")
 	link, err := url.Parse(strings.TrimSpace(out))
 	if err != nil || !strings.HasPrefix(out, env["KONTIKI_SERVER"]+"/invite#") || !strings.Contains(messages, "only once") {
 		t.Fatalf("it prints %s%s (%v)", out, messages, err)
 	}
 	l.has("user", "ann", "deployer:shop", "invited")
-	l.run(ExitFailed, "user", "add", "ann", "--role", "viewer")
-	l.run(ExitUsage, "user", "add", "otto")
-	l.run(ExitNotFound, "user", "invite", "otto")
-	l.run(ExitNotFound, "user", "set", "../x", "--role", "viewer")
+	l.run(cli.ExitFailed, "user", "add", "ann", "--role", "viewer")
+	l.run(cli.ExitUsage, "user", "add", "otto")
+	l.run(cli.ExitNotFound, "user", "invite", "otto")
+	l.run(cli.ExitNotFound, "user", "set", "../x", "--role", "viewer")
 
 	given, err := url.ParseQuery(link.Fragment)
 	if err != nil {
@@ -115,39 +84,39 @@ func TestUserCommands(t *testing.T) {
 	loginAndOut(t, live{t, home}, ann, func() { manageTOTP(t, l, live{t, home}, password) })
 	ann.open("/sign-in", url.Values{"name": {"ann"}, "password": {password}})
 
-	l.run(ExitOK, "user", "set", "ann", "--role", "viewer", "--role", "deployer:shop,docs")
+	l.run(cli.ExitOK, "user", "set", "ann", "--role", "viewer", "--role", "deployer:shop,docs")
 	l.has("user list", "viewer deployer:docs,shop", "set")
-	if out, _ := l.run(ExitOK, "user", "invite", "ann", "--json"); !strings.Contains(out, `"link":"`+env["KONTIKI_SERVER"]+`/invite#`) {
+	if out, _ := l.run(cli.ExitOK, "user", "invite", "ann", "--json"); !strings.Contains(out, `"link":"`+env["KONTIKI_SERVER"]+`/invite#`) {
 		t.Errorf("it prints %s", out)
 	}
-	l.run(ExitOK, "user", "sign-out", "ann")
+	l.run(cli.ExitOK, "user", "sign-out", "ann")
 	if at, _ := ann.open("/people", nil); !strings.HasPrefix(at, "/sign-in") {
 		t.Errorf("after being signed out she is at %s", at)
 	}
-	l.run(ExitUsage, "user", "remove", "ann")
-	l.run(ExitOK, "user", "remove", "ann", "--yes")
-	l.run(ExitNotFound, "user", "remove", "ann", "--yes")
+	l.run(cli.ExitUsage, "user", "remove", "ann")
+	l.run(cli.ExitOK, "user", "remove", "ann", "--yes")
+	l.run(cli.ExitNotFound, "user", "remove", "ann", "--yes")
 }
 
 // loginAndOut runs kontiki login and approves it in the browser. It calls loggedIn before it logs out.
 func loginAndOut(t *testing.T, l live, ann browser, loggedIn func()) {
 	t.Helper()
-	if _, messages := l.run(ExitUsage, "logout"); !strings.Contains(messages, "next: kontiki login") {
+	if _, messages := l.run(cli.ExitUsage, "logout"); !strings.Contains(messages, "next: kontiki login") {
 		t.Errorf("without a login it prints:\n%s", messages)
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
-	l.run(ExitOK, "context", "set", "--token", "kt_of_init")
-	if _, messages := l.run(ExitUsage, "login", "--server", ann.base); !strings.Contains(messages, "replaces the stored API token") {
+	l.run(cli.ExitOK, "context", "set", "--token", "kt_of_init")
+	if _, messages := l.run(cli.ExitUsage, "login", "--server", ann.base); !strings.Contains(messages, "replaces the stored API token") {
 		t.Errorf("with another token stored it prints:\n%s", messages)
 	}
-	if l.run(ExitUsage, "logout"); storedToken(t, l) != "kt_of_init" {
+	if l.run(cli.ExitUsage, "logout"); storedToken(t, l) != "kt_of_init" {
 		t.Error("logging out has forgotten another token")
 	}
 	opened, ended := make(chan string, 1), make(chan int, 1)
 	var out, messages bytes.Buffer // read after the command exits
 	go func() {
-		ended <- Execute(ctx, []string{"login", "--yes", "--server", ann.base}, Env{In: strings.NewReader(""), Out: &out, Err: &messages, Getenv: func(k string) string { return l.env[k] },
+		ended <- Execute(ctx, []string{"login", "--yes", "--server", ann.base}, cli.Env{In: strings.NewReader(""), Out: &out, Err: &messages, Getenv: func(k string) string { return l.env[k] },
 			Browse: func(address string) error { opened <- address; return nil }})
 	}()
 	var address string
@@ -168,7 +137,7 @@ func loginAndOut(t *testing.T, l live, ann browser, loggedIn func()) {
 	if at, body := ann.open("/login", url.Values{"hash": asked.Query()["hash"], "name": asked.Query()["name"]}); !strings.Contains(body, "is signed in") {
 		t.Fatalf("approving the login leads to %s with\n%s", at, body)
 	}
-	if code := <-ended; code != ExitOK || !strings.Contains(messages.String(), "logged in as ann") {
+	if code := <-ended; code != cli.ExitOK || !strings.Contains(messages.String(), "logged in as ann") {
 		t.Fatalf("it exits with %d:\n%s", code, &messages)
 	}
 	_, code, _ := strings.Cut(messages.String(), "code: ")
@@ -187,15 +156,15 @@ func loginAndOut(t *testing.T, l live, ann browser, loggedIn func()) {
 		t.Errorf("her tokens are %+v", me.Items)
 	}
 	stolen := live{t, map[string]string{"HOME": t.TempDir(), "KONTIKI_SERVER": ann.base, "KONTIKI_TOKEN": storedToken(t, l)}}
-	stolen.run(ExitOK, "projects")
+	stolen.run(cli.ExitOK, "projects")
 	loggedIn()
-	l.run(ExitOK, "logout")
-	stolen.run(ExitDenied, "projects")
+	l.run(cli.ExitOK, "logout")
+	stolen.run(cli.ExitDenied, "projects")
 }
 
 func storedToken(t *testing.T, l live) string {
 	t.Helper()
-	x, err := (&app{Env: Env{Getenv: func(k string) string { return l.env[k] }}}).loadContext()
+	x, err := (&cli.App{Env: cli.Env{Getenv: func(k string) string { return l.env[k] }}}).LoadContext()
 	if err != nil || x.Token == "" {
 		t.Fatalf("the context has no token: %v", err)
 	}

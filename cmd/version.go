@@ -8,17 +8,18 @@ import (
 	"github.com/spf13/cobra"
 
 	"kontiki/api"
+	"kontiki/cmd/internal/cli"
 	"kontiki/errs"
 	"kontiki/fsm"
 	"kontiki/internal/base/buildinfo"
 )
 
 type versionCmd struct {
-	app    *app
+	app    *cli.App
 	client bool
 }
 
-func newVersion(a *app) *cobra.Command {
+func newVersion(a *cli.App) *cobra.Command {
 	v := &versionCmd{app: a}
 	c := &cobra.Command{
 		Use: "version", Short: "Show the client and server versions", Args: cobra.NoArgs,
@@ -44,8 +45,8 @@ func (v *versionCmd) run(ctx context.Context) error {
 			out.Problem = errs.From(err).Message
 		}
 	}
-	if v.app.json {
-		return v.app.printJSON(out)
+	if v.app.JSON {
+		return v.app.PrintJSON(out)
 	}
 	rows := [][]string{{"kontiki", out.Version, out.Go}}
 	switch {
@@ -54,12 +55,12 @@ func (v *versionCmd) run(ctx context.Context) error {
 	case !v.client:
 		rows = append(rows, []string{"node", "unreachable: " + out.Problem, ""})
 	}
-	return v.app.table(nil, rows)
+	return v.app.Table(nil, rows)
 }
 
 // serverVersion fetches the node's version with a short timeout, because the client version is useful without it.
 func (v *versionCmd) serverVersion(ctx context.Context) (api.Version, error) {
-	c, err := v.app.client()
+	c, err := v.app.Client()
 	if err != nil {
 		return api.Version{}, err
 	}

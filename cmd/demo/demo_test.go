@@ -16,6 +16,7 @@ import (
 
 	"kontiki/api"
 	"kontiki/cmd"
+	"kontiki/cmd/internal/cli"
 	"kontiki/fsm"
 	"kontiki/internal/base/testtier"
 	"kontiki/internal/engine/docker/dockertest"
@@ -117,7 +118,7 @@ func want(t *testing.T, text string, parts ...string) {
 
 // demo runs the command in this process.
 func demo(ctx context.Context, out, said io.Writer, flags ...string) int {
-	return cmd.Execute(ctx, append([]string{"demo"}, flags...), cmd.Env{In: strings.NewReader(""), Out: out, Err: said, Getenv: func(string) string { return "" }})
+	return cmd.Execute(ctx, append([]string{"demo"}, flags...), cli.Env{In: strings.NewReader(""), Out: out, Err: said, Getenv: func(string) string { return "" }})
 }
 
 func TestDemoWithoutDockerAndPostgres(t *testing.T) {
@@ -127,7 +128,7 @@ func TestDemoWithoutDockerAndPostgres(t *testing.T) {
 	t.Setenv("TMPDIR", t.TempDir())
 	t.Setenv("DOCKER_HOST", "unix://"+filepath.Join(t.TempDir(), "docker.sock"))
 	var out, said bytes.Buffer
-	if code := demo(t.Context(), &out, &said, "--json"); code != cmd.ExitOK || said.Len() > 0 {
+	if code := demo(t.Context(), &out, &said, "--json"); code != cli.ExitOK || said.Len() > 0 {
 		t.Fatalf("exit code %d\n%s\n%s", code, &said, &out)
 	}
 	var found struct {
@@ -154,7 +155,7 @@ func TestTheDemoCleansUpWhenItIsInterrupted(t *testing.T) {
 	defer cancel()
 	var out bytes.Buffer
 	said := &cancelAt{word: "node n1 runs", cancel: cancel}
-	if code := demo(ctx, &out, said); code != cmd.ExitInterrupted {
+	if code := demo(ctx, &out, said); code != cli.ExitInterrupted {
 		t.Errorf("exit code %d:\n%s%s", code, &said.text, &out)
 	}
 	wantNothingLeft(t)

@@ -1,0 +1,42 @@
+package access
+
+import (
+	"context"
+
+	"github.com/spf13/cobra"
+
+	"kontiki/cmd/internal/cli"
+)
+
+type userRemoveCmd struct {
+	app *cli.App
+	yes bool
+}
+
+func newUserRemove(a *cli.App) *cobra.Command {
+	u := &userRemoveCmd{app: a}
+	c := &cobra.Command{
+		Use: "remove <user>", Short: "Remove a user and revoke their sessions and tokens", Args: cobra.ExactArgs(1),
+		RunE: func(c *cobra.Command, args []string) error { return u.run(c.Context(), args[0]) },
+	}
+	c.Flags().BoolVar(&u.yes, "yes", false, "skip the confirmation prompt")
+	return c
+}
+
+func (u *userRemoveCmd) run(ctx context.Context, name string) error {
+	if err := u.app.Confirm(u.yes, "Remove "+name+" and revoke all their sessions and tokens?"); err != nil {
+		return err
+	}
+	c, err := u.app.Client()
+	if err != nil {
+		return err
+	}
+	if err := c.RemoveUser(ctx, name); err != nil {
+		return err
+	}
+	if u.app.JSON {
+		return u.app.PrintJSON(map[string]string{"removed": name})
+	}
+	u.app.Say("removed %s", name)
+	return nil
+}

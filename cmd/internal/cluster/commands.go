@@ -1,0 +1,15 @@
+// Package cluster implements the commands that configure, monitor and repair a cluster and its nodes.
+package cluster
+
+import (
+	"github.com/spf13/cobra"
+
+	"kontiki/cmd/internal/cli"
+)
+
+// Commands returns the package's top-level commands. cleanup is kontiki node cleanup, which runs on the node.
+func Commands(a *cli.App, cleanup *cobra.Command) []*cobra.Command {
+	return []*cobra.Command{newPeers(a), newNode(a, cleanup), newSettings(a), newCertificate(a), newChannel(a), newSecrets(a),
+		newAuthority(a), newFence(a), newGC(a), newRemovals(a), newRepairs(a), newReconcile(a), newAlerts(a), newStuck(a),
+		newMirror(a), newStats(a), newUsage(a), newLogLevel(a), newHashes(a)}
+}

@@ -1,0 +1,47 @@
+package cluster
+
+import (
+	"context"
+
+	"github.com/spf13/cobra"
+
+	"kontiki/cmd/internal/cli"
+)
+
+type mirrorRebuildCmd struct {
+	app *cli.App
+	yes bool
+}
+
+func newMirrorRebuild(a *cli.App) *cobra.Command {
+	m := &mirrorRebuildCmd{app: a}
+	c := &cobra.Command{
+		Use: "rebuild", Short: "Rebuild the PostgreSQL mirror from the cluster's state", Args: cobra.NoArgs,
+		Long: `Compares the entire PostgreSQL mirror with the cluster's state and corrects it in one transaction. Use this if the mirror is ahead of the cluster, as
+happens after restoring an older backup. A mirror that is behind or empty catches up automatically. Rows for objects that the cluster no longer
+has are kept. The cluster keeps working during the rebuild.`,
+		RunE: func(c *cobra.Command, _ []string) error { return m.run(c.Context()) },
+	}
+	c.Flags().BoolVar(&m.yes, "yes", false, "skip the confirmation prompt")
+	return c
+}
+
+func (m *mirrorRebuildCmd) run(ctx context.Context) error {
+	c, err := m.app.Client()
+	if err != nil {
+		return err
+	}
+	m.app.Say("~ rebuild the PostgreSQL mirror from the cluster's state")
+	if err := m.app.Confirm(m.yes, "Rebuild the PostgreSQL mirror?"); err != nil {
+		return err
+	}
+	done, err := c.RebuildMirror(ctx)
+	if err != nil {
+		return err
+	}
+	if m.app.JSON {
+		return m.app.PrintJSON(done)
+	}
+	m.app.Say("rebuilt the mirror up to Raft log index %d (%s in %s)", done.Applied, cli.Count(done.Rows, "row", "rows"), done.Took.Std())
+	return nil
+}

@@ -1,0 +1,12 @@
+package cluster
+
+import (
+	"github.com/spf13/cobra"
+
+	"kontiki/cmd/internal/cli"
+)
+
+func newNode(a *cli.App, cleanup *cobra.Command) *cobra.Command {
+	return cli.Group("node", "List, drain, remove and clean up nodes", nil,
+		cli.SameAs("peers list", newPeerList(a)), cli.SameAs("peers remove", newPeerRemove(a)), newNodeImpact(a), newNodeDrain(a), newNodeUndrain(a), newNodeFailover(a), cleanup)
+}

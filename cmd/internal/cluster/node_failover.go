@@ -1,0 +1,209 @@
+package cluster
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"kontiki/api"
+	"kontiki/client"
+	"kontiki/cmd/internal/cli"
+	"kontiki/cmd/internal/volume"
+	"kontiki/errs"
+	"kontiki/fsm"
+	"kontiki/internal/base/backoff"
+)
+
+type failoverCmd struct {
+	app    *cli.App
+	query  api.FailoverQuery
+	yes    bool
+	dryRun bool
+}
+
+// failoverStartTimeout is how long the command waits for the services to start after their volumes have been reassigned.
+const failoverStartTimeout = 10 * time.Minute
+
+func newNodeFailover(a *cli.App) *cobra.Command {
+	f := &failoverCmd{app: a}
+	c := &cobra.Command{
+		Use: "failover <node> [project]", Short: "Restart a lost node's stateful services on other nodes, from snapshots", Args: cobra.RangeArgs(1, 2),
+		Long: `Moves services with volumes from a lost node to other nodes, restoring each from its newest snapshot. Everything written after that snapshot
+is lost. The command shows the age of each snapshot and asks for confirmation.
+
+Make sure that the node's machine is off. A node that is only cut off from the cluster keeps running these services, unless they have
+automatic failover. If the node returns, it stops them and keeps their data as stale volumes.
+
+If you interrupt the command, the failovers that have started continue.`,
+		Example: "  kontiki node failover n2 --dry-run\n  kontiki node failover n2\n  kontiki node failover n2 db --to n3 --snapshot 12",
+		RunE: func(c *cobra.Command, args []string) error {
+			if len(args) > 1 {
+				f.query.Project = args[1]
+			} else if f.query != (api.FailoverQuery{}) {
+				return cli.Usage("add the project's name after the node", "--to and --snapshot require a project")
+			}
+			return f.run(c.Context(), args[0])
+		},
+	}
+	c.Flags().StringVar(&f.query.To, "to", "", "`node` on which to start the services (default: one that has the snapshot)")
+	c.Flags().Uint64Var(&f.query.Snapshot, "snapshot", 0, "`number` of the snapshot to start from (default: the newest)")
+	c.Flags().BoolVar(&f.dryRun, "dry-run", false, "show the plan and change nothing")
+	c.Flags().BoolVar(&f.yes, "yes", false, "skip the prompt that asks whether the node is powered off")
+	return c
+}
+
+func (f *failoverCmd) run(ctx context.Context, node string) error {
+	c, err := f.app.Client()
+	if err != nil {
+		return err
+	}
+	plans, err := c.FailoverPlans(ctx, node, f.query)
+	if err != nil {
+		return err
+	}
+	if f.dryRun && f.app.JSON {
+		return f.app.PrintJSON(plans)
+	}
+	f.app.Say("%s", renderFailover(node, plans.Items))
+	if f.dryRun {
+		return nil
+	}
+	if plans.Reachable {
+		return errs.New(errs.Conflict, "node %s is still reachable, and a failover would lose recent writes", node).
+			WithHint("to move the node's volumes without data loss, run kontiki node drain %s --move-volumes", node)
+	}
+	var failed []error
+	usable := slices.DeleteFunc(plans.Items, func(p fsm.FailoverPlan) bool {
+		if p.Refused != nil {
+			failed = append(failed, fmt.Errorf("project %s cannot fail over: %w", p.Project, p.Refused))
+		}
+		return p.Refused != nil
+	})
+	done := []fsm.Failover{}
+	if len(usable) > 0 {
+		if err := f.app.Confirm(f.yes, fmt.Sprintf("Data written after these snapshots will be lost. Is node %s powered off?", node)); err != nil {
+			return err
+		}
+		done, err = f.execute(ctx, c, usable, plans.Wait.Std())
+		failed = append(failed, err)
+	}
+	if err := errors.Join(failed...); err != nil || !f.app.JSON {
+		return err
+	}
+	return f.app.PrintJSON(done)
+}
+
+// execute starts all failovers and then waits for each. It continues after a failure.
+func (f *failoverCmd) execute(ctx context.Context, c *client.Client, plans []fsm.FailoverPlan, lease time.Duration) (done []fsm.Failover, failed error) {
+	if lease > 0 {
+		lease = lease.Truncate(time.Second) + 2*time.Second
+		f.app.Notice("Waiting %s for the lost node's lease to expire, so that its services do not run twice", lease)
+		if err := backoff.For(ctx, lease); err != nil {
+			return nil, err
+		}
+	}
+	var started []fsm.FailoverPlan
+	for _, p := range plans {
+		_, err := c.StartFailover(ctx, p.Project, api.StartFailover{From: p.From, To: p.To, Snapshot: p.Snapshot.Number, Confirm: p.From})
+		if err != nil && !failedOverAutomatically(ctx, c, p) {
+			failed = errors.Join(failed, fmt.Errorf("failover of project %s failed: %w", p.Project, err))
+			continue
+		}
+		started = append(started, p)
+	}
+	for _, p := range started {
+		result, err := f.await(ctx, c, p)
+		if err != nil {
+			failed = errors.Join(failed, err)
+			continue
+		}
+		f.app.Say("Project %s failed over to node %s from snapshot %d", p.Project, result.To, result.Snapshot)
+		done = append(done, result)
+		if len(p.Remaining) > 0 {
+			failed = errors.Join(failed, errs.New(errs.Conflict, "project %s still has volumes on node %s: %s", p.Project, p.From, strings.Join(p.Remaining, ", ")).
+				WithHint("fail them over from their own snapshot: kontiki node failover %s %s", p.From, p.Project))
+		}
+	}
+	return done, failed
+}
+
+// failedOverAutomatically reports whether the leader has started the planned failover in the meantime.
+func failedOverAutomatically(ctx context.Context, c *client.Client, plan fsm.FailoverPlan) bool {
+	p, err := c.Project(ctx, plan.Project)
+	f := p.Failover
+	return err == nil && f != nil && f.Automatic && f.From == plan.From && f.Snapshot == plan.Snapshot.Number && (f.Active() || f.Phase == fsm.FailoverComplete)
+}
+
+// await waits until a project's volumes have been reassigned and its services run on the new node.
+func (f *failoverCmd) await(ctx context.Context, c *client.Client, plan fsm.FailoverPlan) (fsm.Failover, error) {
+	f.app.Notice("Restoring snapshot %d of project %s", plan.Snapshot.Number, plan.Project)
+	for {
+		p, err := c.Project(ctx, plan.Project)
+		if err != nil {
+			return fsm.Failover{}, err
+		}
+		result := *cmp.Or(p.Failover, &fsm.Failover{Error: "the project was deleted"})
+		switch {
+		case result.Active():
+		case result.Phase != fsm.FailoverComplete:
+			return result, errs.New(errs.Conflict, "project %s did not fail over: %s", plan.Project, result.Error).WithHint("nothing was changed; for details, run kontiki status %s", plan.Project)
+		default:
+			repairs, err := c.Repairs(ctx, client.RepairFilter{Project: plan.Project, Node: result.To, State: fsm.StepPending})
+			if err != nil || !slices.ContainsFunc(repairs.Items, func(r fsm.Repair) bool { return r.Kind == fsm.RepairPlace }) {
+				return result, err
+			}
+			if time.Since(result.FinishedAt.Std()) > failoverStartTimeout {
+				return result, errs.New(errs.Timeout, "the volumes of project %s were restored on node %s, but its services did not start in time", plan.Project, result.To).
+					WithHint("for details, run kontiki status %s", plan.Project)
+			}
+		}
+		if err := backoff.For(ctx, volume.SnapshotPoll); err != nil {
+			return result, err
+		}
+	}
+}
+
+func renderFailover(node string, plans []fsm.FailoverPlan) string {
+	if len(plans) == 0 {
+		return fmt.Sprintf("Node %s has no volumes in use.", node)
+	}
+	lines := []string{fmt.Sprintf("Failover plan for node %s:", node)}
+	for _, p := range plans {
+		if p.Refused != nil {
+			lines = append(lines, fmt.Sprintf("  ! %s cannot fail over: %s", p.Project, p.Refused.Message))
+			continue
+		}
+		lines = append(lines, fmt.Sprintf("  ~ %s: restore %s on node %s from snapshot %d, created at %s (%s)", p.Project, strings.Join(p.Volumes, ", "), p.To,
+			p.Snapshot.Number, p.Snapshot.Instant().Std().Local().Format(time.DateTime), cli.Age(p.Snapshot.Instant())))
+		for _, warning := range p.Warnings() {
+			lines = append(lines, "    ! "+warning)
+		}
+	}
+	return strings.Join(lines, "\n")
+}
+
+// FailoverRows returns the rows of a project's status about failover.
+func FailoverRows(p api.Project, live *fsm.Deployment) (rows [][]string) {
+	if live != nil && live.Spec.Failover.Enabled() {
+		rows = append(rows, []string{"failover", "automatic, max_loss " + live.Spec.Failover.MaxLoss.Std().String() +
+			"; without a quorum, services with volumes stop when their lease expires"})
+	}
+	f := p.Failover
+	if f == nil {
+		return rows
+	}
+	text := fmt.Sprintf("%s to %s from snapshot %d, %s: %s", f.From, f.To, f.Snapshot, cli.Age(f.CreatedAt), f.Phase)
+	if f.Phase == fsm.FailoverComplete {
+		text += "; writes after " + f.SnapshotAt.Std().Local().Format(time.DateTime) + " were lost"
+		text = strings.Join(append([]string{text}, f.Warnings()...), "; ")
+	} else if f.Error != "" {
+		text += ": " + f.Error
+	}
+	return append(rows, []string{"last failover", text})
+}

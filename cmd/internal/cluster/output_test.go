@@ -1,0 +1,26 @@
+package cluster
+
+import (
+	"strings"
+	"testing"
+
+	"kontiki/api"
+	"kontiki/cmd/internal/cli"
+	"kontiki/fsm/fsmtest"
+)
+
+// A terminal displays user-supplied text without interpreting its control sequences.
+func TestUserTextCannotControlTheTerminal(t *testing.T) {
+	for _, text := range fsmtest.Hostile {
+		var out, told strings.Builder
+		a := &cli.App{Env: cli.Env{Out: &out, Err: &told}}
+		a.Say("silenced: %s", text)
+		PrintAlerts(a, []api.Alert{{Severity: api.SeverityWarning, Message: text, Hint: text}})
+		if err := a.Table(nil, [][]string{{"who", text}, {"what", "x"}}); err != nil {
+			t.Fatal(err)
+		}
+		if all := out.String() + told.String(); strings.ContainsAny(all, "\x00\x1b\r\t\u202e\u2066") || !strings.Contains(out.String(), "\nwhat  x\n") {
+			t.Errorf("a terminal gets %q", all)
+		}
+	}
+}

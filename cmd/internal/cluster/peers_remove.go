@@ -1,0 +1,166 @@
+package cluster
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"kontiki/api"
+	"kontiki/client"
+	"kontiki/cmd/internal/cli"
+	"kontiki/fsm"
+	"kontiki/internal/engine"
+	"kontiki/inventory"
+)
+
+type peerRemoveCmd struct {
+	app     *cli.App
+	yes     bool
+	discard bool
+}
+
+func newPeerRemove(a *cli.App) *cobra.Command {
+	p := &peerRemoveCmd{app: a}
+	c := &cobra.Command{
+		Use: "remove <node>", Short: "Permanently remove a node from the cluster", Args: cobra.ExactArgs(1),
+		Long: `Permanently removes a node from the cluster. Replicas that run only on this node are moved to other nodes first. The node's ID can never be
+reused, but the machine can rejoin with a new ID. The removal is refused if the cluster would lose quorum.
+
+This command does not move volumes. Move them first with kontiki volume move or, if the node is lost, fail over with kontiki node failover.
+Otherwise, projects with volumes on this node stay stopped until you run kontiki node failover, kontiki volume restore or kontiki volume accept-empty.
+The old volumes stay on the node's Docker engine, and this command lists them.
+
+After kontiki restore, the first node holds the backup's volume data until the volumes are restored. To remove that node before then and discard the data, pass
+--discard-kept-volumes. The command lists what is lost.
+
+The node removes its containers before it stops. If it is unreachable, this command prints a cleanup command to run on its machine.
+
+The removal continues if you interrupt the command, or if it stops waiting after a minute.`,
+		RunE: func(c *cobra.Command, args []string) error { return p.run(c.Context(), args[0]) },
+	}
+	c.Flags().BoolVar(&p.yes, "yes", false, "skip the confirmation prompt")
+	c.Flags().BoolVar(&p.discard, "discard-kept-volumes", false, "remove the node even if it holds unrestored volume data from a backup; that data is discarded")
+	return c
+}
+
+func (p *peerRemoveCmd) run(ctx context.Context, id string) error {
+	has := p.fetchRemovalPlan(ctx, id)
+	if len(has.Kept) > 0 && has.State != fsm.NodeLost && !p.discard {
+		return fsm.RefuseKept(id, has.Kept)
+	}
+	p.app.Say("- remove node %s; its ID can never be used again\n  ! projects with volumes on this node stay stopped until you restore the volumes or choose to start with empty volumes%s", id, removalPlan(has))
+	if err := p.app.Confirm(p.yes, fmt.Sprintf("Permanently remove node %s?", id)); err != nil {
+		return err
+	}
+	c, err := p.app.Client()
+	if err != nil {
+		return err
+	}
+	remove := c.RemovePeer
+	if p.discard {
+		remove = c.DiscardPeer
+	}
+	if err := remove(ctx, id); err != nil {
+		return err
+	}
+	gone, err := awaitRemoved(ctx, c, id)
+	if err != nil {
+		return err
+	}
+	if p.app.JSON {
+		out := peerRemoved{Volumes: has.Volumes, Engine: has.Engine, Cleanup: has.Cleanup, Discarded: has.Kept}
+		if out.Leaving = id; gone {
+			out.Leaving, out.Removed = "", id
+		}
+		return p.app.PrintJSON(out)
+	}
+	if gone {
+		p.app.Say("removed node %s", id)
+	} else {
+		p.app.Say("node %s is leaving: it will be removed once its replicas run on other nodes", id)
+	}
+	p.app.Say("%s  next: kontiki peers", describeLeftovers(has))
+	return nil
+}
+
+// peerRemoved is what the command prints with --json.
+type peerRemoved struct {
+	Removed string                `json:"removed,omitempty"`
+	Leaving string                `json:"leaving,omitempty"`
+	Engine  string                `json:"engine,omitempty"`
+	Volumes []inventory.Belonging `json:"volumes,omitempty"` // volumes that stay on the node's engine
+	Cleanup string                `json:"cleanup,omitempty"` // command to run on the node's machine
+	// Discarded is the volume data on the node that had not been restored yet.
+	Discarded []fsm.KeptData `json:"discarded,omitempty"`
+}
+
+// removalPlanTimeout is the timeout for fetching the removal plan. After the timeout, the removal proceeds without a
+// plan.
+const removalPlanTimeout = 5 * time.Second
+
+// fetchRemovalPlan fetches the node's containers and volumes. Older nodes do not report them.
+func (p *peerRemoveCmd) fetchRemovalPlan(ctx context.Context, id string) (has api.PeerRemoval) {
+	if !p.yes && !p.app.Terminal {
+		return has // no plan is needed, because confirm will refuse the removal
+	}
+	ctx, cancel := context.WithTimeout(ctx, removalPlanTimeout)
+	defer cancel()
+	if c, err := p.app.Client(); err == nil {
+		has, _ = c.PeerRemoval(ctx, id)
+	}
+	return has
+}
+
+func removalPlan(has api.PeerRemoval) string {
+	var b strings.Builder
+	for _, k := range has.Kept {
+		fmt.Fprintf(&b, "\n  - discard the unrestored backup of project %s's volumes (originally on node %s): %s, %s", k.Project, k.From, strings.Join(k.Names, ", "), cli.Size(k.Size))
+	}
+	switch {
+	case has.Cleanup != "":
+		b.WriteString("\n  ! the node is unreachable: its containers will keep running on its machine")
+	case len(has.Containers) > 0:
+		fmt.Fprintf(&b, "\n  - remove its %s", cli.Count(len(has.Containers), "container", "containers"))
+	}
+	return b.String()
+}
+
+// describeLeftovers lists what remains on the node's machine, with the commands to clean it up.
+func describeLeftovers(has api.PeerRemoval) string {
+	var b strings.Builder
+	if has.Cleanup != "" {
+		fmt.Fprintf(&b, "  ! the node's containers may still be running; to remove them, run this on its machine: %s\n", has.Cleanup)
+	}
+	for _, v := range has.Volumes {
+		inspect, remove := engine.VolumeCommands(has.Engine, v.ID)
+		fmt.Fprintf(&b, "  ! volume %s of project %s stays on the node's machine. Inspect it with %s, or remove it with %s\n", v.Name, v.Project, inspect, remove)
+	}
+	return b.String()
+}
+
+// removalTimeout is how long the command waits for the node's replicas to move.
+const removalTimeout = time.Minute
+
+// awaitRemoved waits until the node is no longer a member, and reports whether that happened in time. Request errors are
+// ignored, because the removed node may be the leader or the node that is queried.
+func awaitRemoved(ctx context.Context, c *client.Client, id string) (bool, error) {
+	limit, cancel := context.WithTimeout(ctx, removalTimeout)
+	defer cancel()
+	tick := time.NewTicker(200 * time.Millisecond)
+	defer tick.Stop()
+	for {
+		peers, err := c.Peers(limit)
+		if err == nil && !slices.ContainsFunc(peers.Items, func(p api.Peer) bool { return p.ID == id }) {
+			return true, nil
+		}
+		select {
+		case <-tick.C:
+		case <-limit.Done():
+			return false, ctx.Err()
+		}
+	}
+}

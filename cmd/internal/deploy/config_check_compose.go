@@ -1,0 +1,109 @@
+package deploy
+
+import (
+	"cmp"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/spf13/pflag"
+
+	"kontiki/cmd/internal/cli"
+	"kontiki/fsm"
+	"kontiki/internal/config"
+	"kontiki/internal/config/compose"
+	"kontiki/internal/source"
+	"kontiki/internal/upload"
+)
+
+// runCompose checks the Compose application at path, which is a folder or a Compose file. It returns false if path is
+// not a Compose application.
+func (k *configCheckCmd) runCompose(flags *pflag.FlagSet, path string) (bool, error) {
+	dir, file := path, ""
+	if info, err := os.Stat(path); err != nil {
+		return false, nil // the caller reports this as a missing project file
+	} else if !info.IsDir() {
+		if dir, file = filepath.Dir(path), filepath.Base(path); !strings.Contains(file, "compose") || strings.HasPrefix(file, "kontiki") {
+			return false, nil
+		}
+	}
+	var warnings []string // collected instead of printed, so that a project file's warnings do not appear twice
+	p, err := config.LoadFolder(dir, config.Reading{Environment: k.environment, Lookup: k.app.Lookup, Warn: func(w string) { warnings = append(warnings, w) }})
+	if err != nil {
+		return false, cli.ConfigError(err)
+	}
+	if file != "" {
+		p.Spec.Compose = cmp.Or(p.Spec.Compose, &fsm.ComposeOptions{})
+		p.Spec.Compose.Files = []string{file}
+	}
+	if err := applyDeployFlags(k.app, flags, &p); err != nil {
+		return false, err
+	}
+	folder, err := source.OpenFolder(dir)
+	if err != nil {
+		return false, cli.ConfigError(err)
+	}
+	defer folder.Close()
+	uses, files := upload.UsesCompose(folder, p.Spec)
+	if p.Git != nil || p.Image != nil {
+		return false, nil
+	}
+	if !uses && files != nil {
+		if project, err := config.FindProjectFile(dir); err == nil && folder.Has(filepath.Base(project)) {
+			k.app.Warn(source.UnusedCompose(files))
+			return false, nil
+		}
+		warnings = append(warnings, "kontiki deploy would use the Dockerfile or the static site instead of the compose file: "+source.UnusedCompose(files))
+	} else if !uses {
+		return false, nil
+	}
+	return true, k.checkCompose(folder, p, warnings)
+}
+
+// checkCompose shows the services of the Compose application in a folder.
+func (k *configCheckCmd) checkCompose(folder *source.Folder, p config.Project, warnings []string) error {
+	spec := p.Spec.WithDefaults()
+	app, err := compose.Load(folder, compose.Options{ComposeOptions: spec.Compose, Project: p.Name, Access: spec.Edge.Access, Variables: p.Spec.Env, URL: compose.ExampleURL})
+	if err != nil {
+		return cli.ConfigError(err)
+	}
+	warnings, generated := slices.Concat(warnings, compose.UnusedSettings(spec), app.Warnings), slices.Sorted(maps.Keys(app.Generated))
+	if k.app.JSON {
+		type service struct {
+			fsm.ServiceConfig
+			Image      *fsm.Image `json:"image,omitempty"`
+			Spec       fsm.Spec   `json:"spec"`
+			Env        []string   `json:"env,omitempty"`
+			HostRights []string   `json:"host_rights,omitempty"`
+		}
+		var services []service
+		for _, s := range app.Services {
+			services = append(services, service{s.ServiceConfig, s.Image, s.Spec, s.VariableNames(), s.Spec.HostRights()})
+		}
+		return k.app.PrintJSON(map[string]any{"files": app.Files, "project": p.Name, "services": services, "generated": append([]string{}, generated...),
+			"notes": append([]string{}, app.Notes...), "warnings": append([]string{}, warnings...)})
+	}
+	for _, note := range app.Notes {
+		k.app.Say("note: %s", note)
+	}
+	if len(generated) > 0 {
+		k.app.Say("note: the first deployment generates values for %s", strings.Join(generated, ", "))
+	}
+	for _, warning := range warnings {
+		k.app.Warn(warning)
+	}
+	k.app.Say("%s can be deployed", strings.Join(app.Files, " with "))
+	var rows [][]string
+	for _, s := range app.Services {
+		details, name := s.Details(), s.Name
+		if names := s.VariableNames(); len(names) > 0 {
+			details = append(details, cli.Count(len(names), "variable", "variables"))
+		}
+		for _, detail := range details {
+			rows, name = append(rows, []string{name, detail}), ""
+		}
+	}
+	return k.app.Table([]string{"SERVICE", "SETTINGS"}, rows)
+}

@@ -1,0 +1,202 @@
+package deploy
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/spf13/cobra"
+
+	"kontiki/api"
+	"kontiki/client"
+	"kontiki/cmd/internal/cli"
+	"kontiki/fsm"
+	"kontiki/internal/config"
+	"kontiki/internal/source"
+	"kontiki/internal/upload"
+)
+
+type deployCmd struct {
+	app         *cli.App
+	project     string
+	label       string
+	environment string
+	inherit     string
+	preview     bool
+	yes         bool
+	detach      bool
+	dryRun      bool
+}
+
+func newDeploy(a *cli.App) *cobra.Command {
+	d := &deployCmd{app: a}
+	c := &cobra.Command{
+		Use: "deploy [folder | archive] --project <name>", Short: "Deploy a site, a container or a Compose application", Args: cobra.MaximumNArgs(1),
+		Long: `Deploys a folder, an archive (` + source.Formats + `), a git repository (--git) or a container image (--image). It shows a plan, uploads
+the files and reports each phase until the deployment is live. The previous deployment keeps serving until then.
+
+A source with a Dockerfile is built into an image. A source with an index.html, or with build.output set in its kontiki.yaml, is a static
+site. Otherwise, a source with a compose file (or -f) is deployed as a Compose application. For any other source, Kontiki detects
+the stack and generates a Dockerfile; see kontiki config dockerfile. A source may contain at most 200,000 files and 1 GiB.
+
+Uploads exclude .git, paths listed in .kontikiignore, and env files. Files that the cluster would reject are reported before the upload.
+
+For a folder, kontiki.yaml is read on this machine. For an archive or repository, it is read on the build node. Flags override the file.
+All other settings are reset to their defaults, unless you pass --inherit live.
+
+On a terminal the command asks for confirmation. If you interrupt it, the deployment continues. Standard output contains only the URL
+(or the deployment ID, with --detach). With --dry-run, it contains the plan instead, and nothing is uploaded or changed.`,
+		Example: `  kontiki deploy ./site --project hello
+  kontiki deploy site.tar.zst --project hello --replicas 2 --label v1.4 --yes
+  kontiki deploy --git https://git.example.org/team/app.git --ref main --project app
+  kontiki deploy --image registry.example.org/team/app:v3 --port 8080 --env DATABASE_URL --project app
+  kontiki deploy . -f compose.yaml -f compose.prod.yaml --project shop
+  kontiki deploy ./site --project hello --preview`,
+		RunE: func(c *cobra.Command, args []string) error { return d.run(c, args) },
+	}
+	f := c.Flags()
+	addFieldFlags(f, "")
+	f.StringVar(&d.label, "label", "", "custom label for this deployment")
+	f.StringVar(&d.environment, "environment", "", "use this environment's overrides from kontiki.yaml")
+	f.StringVar(&d.inherit, "inherit", "", "inherit settings from this `deployment` (live, or a number); flags and kontiki.yaml override them")
+	f.BoolVar(&d.preview, "preview", false, "deploy as a preview with its own URL, without changing the live deployment")
+	f.BoolVar(&d.dryRun, "dry-run", false, "print the plan and change nothing")
+	f.BoolVar(&d.yes, "yes", false, "skip the confirmation prompt")
+	f.BoolVar(&d.detach, "detach", false, "do not wait for the deployment to finish")
+	return c
+}
+
+// request builds the deployment request from the command line. It contacts the cluster only for --inherit.
+func (d *deployCmd) request(c *cobra.Command, args []string) (api.Deploy, upload.Content, error) {
+	in := api.Deploy{Create: true, Label: d.label, Preview: d.preview, Environment: d.environment, Inherit: d.inherit}
+	p := config.Project{Git: &fsm.Git{}, Image: &fsm.Image{}}
+	if err := applyFieldFlags(c.Flags(), "", &p); err != nil {
+		return in, upload.Content{}, err
+	}
+	emptyProject := c.Flags().Changed("project") && p.Name == "" // usually an unset shell variable
+	if len(args) == 0 && c.Flags().Changed("file") && p.Git.URL+p.Image.Reference == "" {
+		args = []string{"."}
+	}
+	content, err := contentOf(args, p.Git, p.Image)
+	if err != nil {
+		return in, content, err
+	}
+	if content.IsFolder() {
+		if p, err = config.LoadFolder(content.Path, config.Reading{Environment: d.environment, Lookup: d.app.Lookup, Warn: d.app.Warn}); err != nil {
+			return in, content, cli.ConfigError(err)
+		}
+		in.Complete = true
+		// A source in the project file replaces the folder. Clear it in p, so that the source flags cannot modify it.
+		content, p.Git, p.Image = content.OrSourceOf(p), nil, nil
+		content.EnvFiles = append(p.EnvFiles, flagStrings(c.Flags(), "env-file")...)
+	}
+	if err := applyDeployFlags(d.app, c.Flags(), &p); err != nil {
+		return in, content, err
+	}
+	in.Git, in.Image, in.Spec, d.project = content.Git, content.Image, p.Spec, p.Name
+	switch {
+	case emptyProject && d.project != "":
+		// Warn instead of failing, because existing scripts rely on an empty --project falling back to kontiki.yaml.
+		d.app.Warn("--project is empty; using the project name from kontiki.yaml: " + d.project)
+	case emptyProject:
+		return in, content, cli.Usage(fmt.Sprintf("kontiki deploy %s --project <name>", sourceArgs(content)), "no project specified: --project is empty")
+	case d.project == "":
+		if d.project, err = d.app.DefaultProject(c); err != nil {
+			return in, content, err
+		}
+	}
+	if d.project == "" {
+		return in, content, cli.Usage(fmt.Sprintf("kontiki deploy %s --project <name>", sourceArgs(content)), "no project specified")
+	}
+	if !cli.IsPathSegment(d.project) {
+		return in, content, cli.InvalidNameError("the project", d.project, fmt.Sprintf("kontiki deploy %s --project shop", sourceArgs(content)))
+	}
+	if content.IsFolder() && in.Inherit != "" {
+		if content.Inherits, err = d.inheritsBuild(c.Context(), in); err != nil {
+			return in, content, err
+		}
+	}
+	if err := checkContent(c.Context(), &content, d.project, &in); err != nil {
+		return in, content, err
+	}
+	content.InferKind(in.Spec)
+	return in, content, nil
+}
+
+// inheritsBuild asks the cluster whether inherited settings may select the build, which decides the files to upload.
+func (d *deployCmd) inheritsBuild(ctx context.Context, in api.Deploy) (bool, error) {
+	c, err := d.app.Client()
+	if err != nil {
+		return false, err
+	}
+	plan, err := fetchPlan(ctx, c, d.project, in, upload.Content{})
+	return !plan.DefaultBuild && !plan.CreateProject, err
+}
+
+func (d *deployCmd) run(command *cobra.Command, args []string) error {
+	ctx := command.Context()
+	in, content, err := d.request(command, args)
+	if err != nil {
+		return err
+	}
+	c, err := d.app.Client()
+	if err != nil {
+		return err
+	}
+	plan, err := fetchPlan(ctx, c, d.project, in, content)
+	if err != nil {
+		return err
+	}
+	if err := d.showPlan(plan, content); err != nil || d.dryRun {
+		return err
+	}
+	if err := d.app.ConfirmOnTerminal(d.yes, fmt.Sprintf("Deploy to project %s?", d.project)); err != nil {
+		return err
+	}
+	created, err := d.send(ctx, c, content, in)
+	if err != nil {
+		return err
+	}
+	if d.detach {
+		return queued(d.app, created)
+	}
+	return Follow(ctx, d.app, c, created)
+}
+
+// legacyPlanRequest returns the plan query for nodes of earlier versions.
+func legacyPlanRequest(in api.Deploy, content upload.Content) client.PlanRequest {
+	spec := in.Spec.WithDefaults()
+	r := client.PlanRequest{How: client.How{Create: in.Create, Replicas: spec.Replicas, Health: spec.Health},
+		Source: content.SourceType(), Kind: content.Kind, Preview: in.Preview, Exclusive: spec.Exclusive(), Overlap: spec.Container.Overlap, ImageVolumes: spec.Container.ImageVolumes,
+		Unread: content.Image == nil && !in.Complete}
+	r.Health.Path = ""
+	return r
+}
+
+func (d *deployCmd) showPlan(plan api.Plan, content upload.Content) error {
+	if d.app.JSON && (d.dryRun || !d.detach) { // with --detach, the deployment is the only JSON document
+		return d.app.PrintJSON(map[string]any{"plan": plan, "files": content.Files, "bytes": content.Bytes, "left_out": append([]string{}, content.Excluded...),
+			"lfs_pointers": append([]string{}, content.LFSPointers...), "warnings": append([]string{}, content.Warnings...)})
+	}
+	return printPlan(d.app, renderPlan(plan, content), d.dryRun)
+}
+
+// send submits the deployment, uploading its content if needed.
+func (d *deployCmd) send(ctx context.Context, c *client.Client, content upload.Content, in api.Deploy) (fsm.Deployment, error) {
+	if content.Path == "" {
+		return c.DeploySource(ctx, d.project, in)
+	}
+	bar := d.app.NewBar()
+	defer bar.Clear()
+	return content.Send(ctx, c, d.project, in, func(p upload.Progress) { bar.Draw(int(100*p.Done/max(p.Total, 1)), uploadText(p)) })
+}
+
+// uploadText returns the label of an upload's progress bar.
+func uploadText(p upload.Progress) string {
+	switch {
+	case p.Packing:
+		return fmt.Sprintf("reading files, %s of %s", cli.Size(p.Done), cli.Size(p.Total))
+	case p.Reused > 0:
+		return fmt.Sprintf("uploading, %s of %s (%s unchanged)", cli.Size(p.Done), cli.Size(p.Total), cli.Size(p.Reused))
+	}
+	return fmt.Sprintf("uploading, %s of %s", cli.Size(p.Done), cli.Size(p.Total))
+}

@@ -1,0 +1,86 @@
+package deploy
+
+import (
+	"context"
+	"os"
+
+	"kontiki/api"
+	"kontiki/cmd/internal/cli"
+	"kontiki/errs"
+	"kontiki/fsm"
+	"kontiki/internal/build"
+	"kontiki/internal/source"
+	"kontiki/internal/upload"
+)
+
+// sourceArgs returns the source as command-line arguments.
+func sourceArgs(c upload.Content) string {
+	switch {
+	case c.Git != nil:
+		return "--git " + c.Git.URL
+	case c.Image != nil:
+		return "--image " + c.Image.Reference
+	}
+	return c.Path
+}
+
+// contentOf returns the source that the argument or the flags specify.
+func contentOf(args []string, git *fsm.Git, image *fsm.Image) (upload.Content, error) {
+	named := len(args)
+	for _, name := range []string{git.URL, image.Reference} {
+		if name != "" {
+			named++
+		}
+	}
+	switch {
+	case named != 1:
+		return upload.Content{}, cli.Usage("kontiki deploy ./site --project <name>", "expected one source, got %d: specify exactly one folder, archive, --git or --image", named)
+	case git.URL == "" && (git.Ref != "" || git.Submodules || git.LFS):
+		return upload.Content{}, cli.Usage("specify the repository with --git", "--ref, --submodules and --lfs require --git")
+	case image.Reference == "" && image.Pull != "":
+		return upload.Content{}, cli.Usage("specify the image with --image", "--pull requires --image")
+	case git.URL != "":
+		// The cluster applies its own rules. Here, reject only what no cluster accepts, such as a password in the URL,
+		// so that the plan does not print it.
+		if err := source.CheckGit(git.URL, git.Ref, source.GitRules{Local: true, Private: true}); err != nil {
+			return upload.Content{}, cli.ConfigError(err)
+		}
+		return upload.Content{Git: git}, nil
+	case image.Reference != "":
+		image.Credential = git.Credential
+		return upload.Content{Image: image, Kind: fsm.ArtifactImage}, nil
+	case git.Credential != "":
+		return upload.Content{}, cli.Usage("remove --credential", "--credential requires --git or --image")
+	}
+	content, err := upload.Stat(args[0])
+	return content, cli.ConfigError(err)
+}
+
+// checkContent rejects a folder or an archive that no node would accept.
+func checkContent(ctx context.Context, c *upload.Content, project string, in *api.Deploy) error {
+	if c.Image != nil && in.Spec.Compose != nil {
+		return cli.Usage("remove these flags, or deploy a Compose application instead of --image", "--file, --profile and --route cannot be used with --image")
+	}
+	if c.IsFolder() {
+		err := c.ScanFolder(project, &in.Spec)
+		if errs.CodeOf(err) == errs.NoIndex {
+			return &cli.ExitError{Code: cli.ExitDeployment, Err: err} // as for an archive
+		}
+		return cli.ConfigError(err)
+	}
+	if !c.Archive {
+		return nil
+	}
+	f, err := os.Open(c.Path)
+	if err != nil {
+		return cli.Usage("check the file's permissions", "failed to open the archive: %w", err)
+	}
+	defer f.Close()
+	if _, err := source.Detect(f, ""); err != nil {
+		return err
+	}
+	if err := build.CheckArchive(ctx, f, *in); err != nil {
+		return &cli.ExitError{Code: cli.ExitDeployment, Err: err} // scripts get the same exit code as for a failed deployment
+	}
+	return nil
+}

@@ -1,0 +1,65 @@
+package deploy
+
+import (
+	"context"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"kontiki/api"
+	"kontiki/cmd/internal/cli"
+	"kontiki/errs"
+)
+
+type envApplyCmd struct {
+	app    *cli.App
+	yes    bool
+	detach bool
+}
+
+func newEnvApply(a *cli.App) *cobra.Command {
+	e := &envApplyCmd{app: a}
+	c := &cobra.Command{
+		Use: "apply <project>", Short: "Redeploy the live deployment with the current variables", Args: cobra.ExactArgs(1),
+		Long: `Redeploys the live deployment with the project's current variables.
+
+A project with Compose or Procfile services is deployed again from the same source, so images may be pulled or built, and migrations run.
+For any other project, nothing is pulled or built, and no migration runs.
+
+On a terminal the command asks for confirmation if its plan removes something.
+
+Standard output contains only the URL (or the deployment ID, with --detach).`,
+		Example: "  kontiki env set app LOG_LEVEL=debug\n  kontiki env apply app",
+		RunE:    func(c *cobra.Command, args []string) error { return e.run(c.Context(), args[0]) },
+	}
+	c.Flags().BoolVar(&e.yes, "yes", false, "skip the confirmation prompt")
+	c.Flags().BoolVar(&e.detach, "detach", false, "do not wait for the deployment")
+	return c
+}
+
+func (e *envApplyCmd) run(ctx context.Context, project string) error {
+	c, err := e.app.Client()
+	if err != nil {
+		return err
+	}
+	switch plan, err := c.ApplyEnvPlan(ctx, project); {
+	case err == nil:
+		e.app.Say("%s", strings.TrimSuffix(renderRollback(plan), "\n"))
+		removes := slices.ContainsFunc(plan.Changes, func(change api.PlanChange) bool { return change.Action == api.PlanRemove })
+		if err := e.app.ConfirmOnTerminal(e.yes || !removes, "Apply the variables to project "+project+"?"); err != nil {
+			return err
+		}
+	case errs.From(err).Field != "variables":
+		// Older nodes reject the "variables" field in a plan request. Continue without a plan in that case.
+		return err
+	}
+	created, err := c.ApplyEnv(ctx, project)
+	if err != nil {
+		return err
+	}
+	if e.detach {
+		return queued(e.app, created)
+	}
+	return Follow(ctx, e.app, c, created)
+}

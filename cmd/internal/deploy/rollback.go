@@ -1,0 +1,96 @@
+package deploy
+
+import (
+	"context"
+	"fmt"
+	"strconv"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"kontiki/api"
+	"kontiki/client"
+	"kontiki/cmd/internal/cli"
+	"kontiki/fsm"
+)
+
+type rollbackCmd struct {
+	app      *cli.App
+	to       uint64
+	yes      bool
+	detach   bool
+	stateful bool
+}
+
+func newRollback(a *cli.App) *cobra.Command {
+	r := &rollbackCmd{app: a}
+	c := &cobra.Command{
+		Use: "rollback <project | deployment>", Short: "Roll back to an earlier deployment", Args: cobra.ExactArgs(1),
+		Long: `Redeploys an earlier deployment with the same content and settings. Nothing is pulled or built. The project's domains do not change.
+
+For a project, it rolls back to the previously live deployment, or to the one given with --to. You can also specify a deployment ID, including that of a
+preview. As an exception, a preview with Compose or Procfile services is deployed again from its source.
+
+The current deployment stays live until the rollback completes, and you can roll back to it later. Standard output contains only the URL
+(or the deployment ID, with --detach).`,
+		Example: "  kontiki rollback hello\n  kontiki rollback hello --to 12",
+		RunE:    func(c *cobra.Command, args []string) error { return r.run(c.Context(), args[0]) },
+	}
+	c.Flags().Uint64Var(&r.to, "to", 0, "number of the deployment to roll back to")
+	c.Flags().BoolVar(&r.yes, "yes", false, "skip the confirmation prompt")
+	c.Flags().BoolVar(&r.stateful, "confirm-stateful", false, "allow changing the image of services that have data, such as databases")
+	c.Flags().BoolVar(&r.detach, "detach", false, "do not wait for the deployment")
+	return c
+}
+
+func (r *rollbackCmd) run(ctx context.Context, name string) error {
+	c, err := r.app.Client()
+	if err != nil {
+		return err
+	}
+	plan, err := r.plan(ctx, c, name)
+	if err != nil {
+		return err
+	}
+	if err := r.showPlan(plan); err != nil {
+		return err
+	}
+	if err := r.app.ConfirmOnTerminal(r.yes, fmt.Sprintf("Roll back project %s?", plan.Project)); err != nil {
+		return err
+	}
+	created, err := c.RollbackWith(ctx, plan.Project, api.Rollback{Deployment: plan.Target.ID, ConfirmStateful: r.stateful})
+	if err != nil {
+		return err
+	}
+	if r.detach {
+		return queued(r.app, created)
+	}
+	return Follow(ctx, r.app, c, created)
+}
+
+// plan fetches the rollback plan. If no target is specified, the cluster chooses it.
+func (r *rollbackCmd) plan(ctx context.Context, c *client.Client, name string) (api.RollbackPlan, error) {
+	if !fsm.ValidID(name) {
+		number := ""
+		if r.to != 0 {
+			number = strconv.FormatUint(r.to, 10)
+		}
+		return c.RollbackPlan(ctx, name, number)
+	}
+	if r.to != 0 {
+		return api.RollbackPlan{}, cli.Usage("specify a project name instead of the deployment ID, or omit --to", "--to cannot be combined with a deployment ID")
+	}
+	d, err := c.Deployment(ctx, name)
+	if err != nil {
+		return api.RollbackPlan{}, err
+	}
+	return c.RollbackPlan(ctx, d.Project, d.ID)
+}
+
+func (r *rollbackCmd) showPlan(plan api.RollbackPlan) error {
+	if r.app.JSON && !r.detach { // as in deploy: with --detach, the deployment is the only JSON document
+		return r.app.PrintJSON(map[string]any{"plan": plan.Plan, "target": plan.Target.ID})
+	}
+	r.app.Say("%s", strings.TrimSuffix(renderRollback(plan), "\n"))
+	return nil
+}

@@ -1,0 +1,26 @@
+package deploy
+
+import (
+	"github.com/spf13/cobra"
+
+	"kontiki/api"
+	"kontiki/client"
+	"kontiki/cmd/internal/cli"
+)
+
+func newStart(a *cli.App) *cobra.Command {
+	var detach bool
+	c := &cobra.Command{
+		Use: "start <project> [service]...", Short: "Start a stopped project or some of its services", Args: cobra.MinimumNArgs(1),
+		Long: `Starts stopped services in dependency order. This creates a deployment with the same images, variables and volumes. If the deployment
+fails, the services stay stopped. To run a node, use "kontiki server".`,
+		Example: "  kontiki start shop\n  kontiki start shop worker",
+		RunE: func(c *cobra.Command, args []string) error {
+			return operate(c.Context(), a, detach, func(cl *client.Client) (api.QueuedDeployment, error) {
+				return cl.Start(c.Context(), args[0], args[1:]...)
+			})
+		},
+	}
+	c.Flags().BoolVar(&detach, "detach", false, "do not wait for the deployment")
+	return c
+}

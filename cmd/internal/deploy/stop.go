@@ -1,0 +1,127 @@
+package deploy
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"kontiki/api"
+	"kontiki/client"
+	"kontiki/cmd/internal/cli"
+	"kontiki/fsm"
+	"kontiki/internal/base/backoff"
+)
+
+const (
+	stopPoll   = 200 * time.Millisecond // interval at which stop checks whether the containers have exited
+	quietPolls = 15                     // checks before stop says what it is waiting for
+)
+
+type stopCmd struct {
+	app    *cli.App
+	yes    bool
+	detach bool
+}
+
+func newStop(a *cli.App) *cobra.Command {
+	s := &stopCmd{app: a}
+	c := &cobra.Command{
+		Use: "stop <project> [service]...", Short: "Stop a project or some of its services", Args: cobra.MinimumNArgs(1),
+		Long: `Stops services after their in-flight requests have finished. New requests get status 503. Volumes are kept, previews keep running,
+and no alert is raised.
+
+If you stop individual services, they stay stopped until you run "kontiki start", even if you deploy again. If you stop the whole project,
+"kontiki deploy" and "kontiki rollback" also start it again, but git pushes are ignored.`,
+		Example: "  kontiki stop shop\n  kontiki stop shop worker --yes",
+		RunE:    func(c *cobra.Command, args []string) error { return s.run(c.Context(), args[0], args[1:]) },
+	}
+	c.Flags().BoolVar(&s.yes, "yes", false, "skip the confirmation prompt")
+	c.Flags().BoolVar(&s.detach, "detach", false, "do not wait for the containers to exit")
+	return c
+}
+
+func (s *stopCmd) run(ctx context.Context, project string, services []string) error {
+	c, err := s.app.Client()
+	if err != nil {
+		return err
+	}
+	if err := s.app.ConfirmOnTerminal(s.yes, fmt.Sprintf("Stop %s?", describeServices(project, services))); err != nil {
+		return err
+	}
+	p, err := c.Stop(ctx, project, services...)
+	if err != nil {
+		return err
+	}
+	return s.finish(ctx, c, p, services)
+}
+
+func describeServices(project string, services []string) string {
+	if len(services) == 0 {
+		return "project " + project
+	}
+	return strings.Join(services, ", ") + " in project " + project
+}
+
+// finish waits for a committed stop, unless detach is set, and prints the result.
+func (s *stopCmd) finish(ctx context.Context, c *client.Client, p fsm.Project, services []string) error {
+	result := "Stopping"
+	if !s.detach {
+		if err := s.wait(ctx, c, p.Active); err != nil {
+			return err
+		}
+		result = "Stopped"
+	}
+	if s.app.JSON {
+		return s.app.PrintJSON(p)
+	}
+	s.app.Say("%s %s\n  next: kontiki start %s", result, describeServices(p.Name, services), strings.Join(append([]string{p.Name}, services...), " "))
+	return nil
+}
+
+// wait waits until the stopped containers of a deployment have exited on all reachable nodes.
+func (s *stopCmd) wait(ctx context.Context, c *client.Client, id string) error {
+	for polls := 0; ; polls++ {
+		d, err := c.Deployment(ctx, id)
+		if err != nil {
+			return err
+		}
+		peers, err := c.Peers(ctx)
+		if err != nil {
+			return err
+		}
+		nodes := stoppingOn(d)
+		if !slices.ContainsFunc(peers.Items, func(n api.Peer) bool {
+			return n.State != fsm.NodeAway && n.State != fsm.NodeLost && slices.Contains(nodes, n.ID)
+		}) {
+			for _, node := range nodes {
+				s.app.Warn("node " + node + " is unreachable; its containers will stop when it reconnects")
+			}
+			return nil
+		}
+		if polls == quietPolls {
+			s.app.Say("waiting for requests to finish and containers to exit on %s", strings.Join(nodes, ", "))
+		}
+		if err := backoff.For(ctx, stopPoll); err != nil {
+			return err
+		}
+	}
+}
+
+// stoppingOn returns the sorted nodes that still have a container of a stopped service of d.
+func stoppingOn(d fsm.Deployment) (nodes []string) {
+	instances := slices.Clone(d.Instances)
+	for _, s := range d.Services {
+		instances = append(instances, s.Instances...)
+	}
+	for _, i := range instances {
+		if i.Status == fsm.HealthStopped {
+			nodes = append(nodes, i.Node)
+		}
+	}
+	slices.Sort(nodes)
+	return slices.Compact(nodes)
+}

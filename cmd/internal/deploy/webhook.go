@@ -1,0 +1,170 @@
+package deploy
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"kontiki/api"
+	"kontiki/cmd/internal/cli"
+	"kontiki/fsm"
+	"kontiki/internal/config"
+)
+
+func newWebhook(a *cli.App) *cobra.Command {
+	return cli.Group("webhook", "Manage webhooks that deploy on git push", nil, newWebhookSet(a), newWebhookShow(a), newWebhookRemove(a))
+}
+
+type webhookSetCmd struct {
+	app        *cli.App
+	in         api.HookSet
+	secretFile string
+}
+
+func newWebhookSet(a *cli.App) *cobra.Command {
+	w := &webhookSetCmd{app: a}
+	c := &cobra.Command{
+		Use: "set <project> --git <URL>", Short: "Set a project's webhook", Args: cobra.ExactArgs(1),
+		Long: `Sets a project's webhook and prints its secret, which is shown only once. Add the URL and secret to GitHub, GitLab or Gitea for push events.
+For Azure DevOps, create a web hook for the "Code pushed" event with basic authentication: any username, and the secret as the password.
+
+A push to a matching branch deploys the pushed commit; duplicate deliveries are ignored. --branch selects the branches, and defaults to the
+branch in --ref or the repository's default branch.
+
+Pushes are deployed with the repository's kontiki.yaml and the overrides for --environment. Settings that the file does not mention are kept from
+the live deployment.
+
+Git servers do not trust node certificates, which are issued by the cluster's own CA. To give the webhook URL a publicly trusted certificate, run
+"kontiki settings set api_domain=kontiki.example.org". Alternatively, disable certificate verification on the git server; deliveries are still authenticated
+by the secret.`,
+		Example: "  kontiki webhook set app --git https://git.example.org/team/app.git --branch main --branch 'release/*' --environment production",
+		RunE:    func(c *cobra.Command, args []string) error { return w.run(c, args[0]) },
+	}
+	f := c.Flags()
+	addFieldFlags(f, "git.")
+	f.Lookup("ref").Usage = "branch to deploy"
+	f.StringArrayVar(&w.in.Branches, "branch", nil, "a `branch` to deploy, or a pattern such as release/*; repeatable")
+	f.StringVar(&w.in.Environment, "environment", "", "use this environment's overrides from the repository's kontiki.yaml")
+	f.StringVar(&w.in.StatusCredential, "status-credential", "", "`name` of the git credential whose access token is used to report commit statuses")
+	f.StringVar(&w.secretFile, "secret-file", "", "`file` with a custom secret, - for standard input")
+	return c
+}
+
+func (w *webhookSetCmd) run(command *cobra.Command, project string) error {
+	err := applyFieldFlags(command.Flags(), "git.", &config.Project{Git: &w.in.Git})
+	if err != nil {
+		return err
+	}
+	if w.in.Git.URL == "" {
+		return cli.Usage("kontiki webhook set "+project+" --git <URL>", "--git is required")
+	}
+	if w.secretFile != "" {
+		if w.in.Secret, err = w.app.Secret(w.secretFile, "secret", false); err != nil {
+			return err
+		}
+	}
+	c, err := w.app.Client()
+	if err != nil {
+		return err
+	}
+	// Fetch the settings before creating the webhook. If this failed afterwards, the webhook's secret would be lost.
+	settings, err := c.Settings(command.Context())
+	if err != nil {
+		return err
+	}
+	created, err := c.SetHook(command.Context(), project, w.in)
+	if err != nil {
+		return err
+	}
+	if w.app.JSON {
+		return w.app.PrintJSON(created)
+	}
+	url := "https://<a node, or the load balancer>" + created.Path +
+		"\n    git servers do not trust a node's certificate. Set api_domain, or disable certificate verification on the git server; see kontiki webhook set --help"
+	if settings.APIDomain != "" {
+		url = hookURL(created.Path, settings)
+	}
+	w.app.Say("add this webhook to the git server, for push and pull request events, with the content type application/json:\n  URL: %s\n  secret, shown only once:", url)
+	_, err = fmt.Fprintln(w.app.Out, created.Secret)
+	return err
+}
+
+// hookURL returns the URL of a webhook on the cluster's API domain.
+func hookURL(path string, settings fsm.Settings) string {
+	return SecureURL(settings.APIDomain, settings).JoinPath(path).String()
+}
+
+func newWebhookShow(a *cli.App) *cobra.Command {
+	return &cobra.Command{
+		Use: "show <project>", Short: "Show a project's webhook, without its secret", Args: cobra.ExactArgs(1),
+		RunE: func(c *cobra.Command, args []string) error { return runWebhookShow(c.Context(), a, args[0]) },
+	}
+}
+
+func runWebhookShow(ctx context.Context, a *cli.App, project string) error {
+	c, err := a.Client()
+	if err != nil {
+		return err
+	}
+	h, err := c.Hook(ctx, project)
+	if err != nil {
+		return err
+	}
+	if a.JSON {
+		return a.PrintJSON(h)
+	}
+	branches := strings.Join(h.Branches, ", ")
+	if branches == "" {
+		branches = cmp.Or(h.Git.Ref, "the default branch")
+	}
+	rows := [][]string{{"path", h.Path}}
+	if settings, err := c.Settings(ctx); err == nil && settings.APIDomain != "" {
+		rows = append(rows, []string{"URL", hookURL(h.Path, settings)})
+	}
+	if h.StatusCredential != "" {
+		rows = append(rows, []string{"status credential", h.StatusCredential}, []string{"status error", cli.OrDash(h.StatusError)})
+	}
+	return a.Table(nil, append(rows, [][]string{{"repository", h.Git.URL}, {"branches", branches},
+		{"environment", cli.OrDash(h.Environment)}, {"credential", cli.OrDash(h.Git.Credential)}, {"key", h.Key}}...))
+}
+
+type webhookRemoveCmd struct {
+	app *cli.App
+	yes bool
+}
+
+func newWebhookRemove(a *cli.App) *cobra.Command {
+	w := &webhookRemoveCmd{app: a}
+	c := &cobra.Command{
+		Use: "remove <project>", Short: "Remove a project's webhook", Args: cobra.ExactArgs(1),
+		RunE: func(c *cobra.Command, args []string) error { return w.run(c.Context(), args[0]) },
+	}
+	c.Flags().BoolVar(&w.yes, "yes", false, "skip the confirmation prompt")
+	return c
+}
+
+func (w *webhookRemoveCmd) run(ctx context.Context, project string) error {
+	c, err := w.app.Client()
+	if err != nil {
+		return err
+	}
+	h, err := c.Hook(ctx, project)
+	if err != nil {
+		return err
+	}
+	w.app.Say("- remove the webhook of project %s: pushes to %s will no longer trigger deployments", project, h.Git.URL)
+	if err := w.app.Confirm(w.yes, "Remove the webhook of project "+project+"?"); err != nil {
+		return err
+	}
+	if err := c.DeleteHook(ctx, project); err != nil {
+		return err
+	}
+	if w.app.JSON {
+		return w.app.PrintJSON(map[string]string{"removed": project})
+	}
+	w.app.Say("removed the webhook of project %s", project)
+	return nil
+}

@@ -1,0 +1,149 @@
+package project
+
+import (
+	"context"
+	"fmt"
+	"strconv"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"kontiki/api"
+	"kontiki/client"
+	"kontiki/cmd/internal/cli"
+	"kontiki/cmd/internal/volume"
+	"kontiki/errs"
+	"kontiki/fsm"
+)
+
+func newProjects(a *cli.App) *cobra.Command {
+	list := func(c *cobra.Command, _ []string) error { return runProjects(c.Context(), a) }
+	c := cli.Group("projects", "Manage projects", list,
+		&cobra.Command{Use: "list", Short: "List the projects", Args: cobra.NoArgs, RunE: list},
+		newProjectCreate(a), newProjectDomains(a), newProjectDelete(a), newProjectRestore(a))
+	return c
+}
+
+func runProjects(ctx context.Context, a *cli.App) error {
+	c, err := a.Client()
+	if err != nil {
+		return err
+	}
+	all, err := cli.ListAll(0, func(l client.List) (api.Page[fsm.Project], error) { return c.Projects(ctx, l) })
+	if err != nil {
+		return err
+	}
+	failed := map[string]bool{}
+	for _, p := range all {
+		if a.JSON || p.Active != "" || p.NextNumber < 2 {
+			continue
+		}
+		newest, err := c.Deployments(ctx, client.Filter{Project: p.Name, List: client.List{Limit: 1}})
+		if err != nil && errs.CodeOf(err) != errs.NotFound { // NotFound means that the project was deleted in the meantime
+			return err
+		}
+		failed[p.Name] = len(newest.Items) > 0 && newest.Items[0].Status == fsm.StatusFailed
+	}
+	return cli.PrintList(a, all, []string{"project", "health", "active?", "deployments?", "domains", "changed?"}, func(p fsm.Project) []string {
+		created := max(p.NextNumber, 1) - 1
+		health := cli.OrDash(string(p.Health.Status))
+		if failed[p.Name] {
+			health = "failed"
+		}
+		if p.Maintenance != nil {
+			health += ", maintenance"
+		}
+		return []string{p.Name, health, cli.OrDash(p.Active), strconv.FormatUint(created, 10), cli.OrDash(strings.Join(p.Domains, " ")), cli.Age(p.UpdatedAt)}
+	})
+}
+
+type projectCreateCmd struct {
+	app      *cli.App
+	domains  []string
+	metadata map[string]string
+}
+
+func newProjectCreate(a *cli.App) *cobra.Command {
+	p := &projectCreateCmd{app: a}
+	c := &cobra.Command{
+		Use: "create <name>", Short: "Create a project", Args: cobra.ExactArgs(1),
+		RunE: func(c *cobra.Command, args []string) error { return p.run(c.Context(), args[0]) },
+	}
+	c.Flags().StringSliceVar(&p.domains, "domain", nil, "custom domain for the project, in addition to <name>.<base domain>; repeatable")
+	c.Flags().StringToStringVar(&p.metadata, "metadata", nil, "custom `key=value` metadata to store with the project; repeatable")
+	return c
+}
+
+func (p *projectCreateCmd) run(ctx context.Context, name string) error {
+	c, err := p.app.Client()
+	if err != nil {
+		return err
+	}
+	created, err := c.CreateProject(ctx, api.ProjectCreate{Name: name, Domains: p.domains, Metadata: p.metadata})
+	if err != nil {
+		return err
+	}
+	if p.app.JSON {
+		return p.app.PrintJSON(created)
+	}
+	p.app.Say("created project %s\n  next: kontiki deploy ./site --project %s", created.Name, created.Name)
+	return nil
+}
+
+type projectDeleteCmd struct {
+	app *cli.App
+	yes bool
+}
+
+func newProjectDelete(a *cli.App) *cobra.Command {
+	p := &projectDeleteCmd{app: a}
+	c := &cobra.Command{
+		Use: "delete <name>", Short: "Delete a project and all its deployments", Args: cobra.ExactArgs(1),
+		Long: `Deletes a project with its deployments and snapshots. Its volumes are kept in the trash for 7 days, together with its
+variables; see kontiki volume trash. A new project with the same name starts with empty volumes and no variables.`,
+		RunE: func(c *cobra.Command, args []string) error { return p.run(c.Context(), args[0]) },
+	}
+	c.Flags().BoolVar(&p.yes, "yes", false, "skip the confirmation prompt")
+	return c
+}
+
+func (p *projectDeleteCmd) run(ctx context.Context, name string) error {
+	c, err := p.app.Client()
+	if err != nil {
+		return err
+	}
+	project, err := c.Project(ctx, name)
+	if err != nil {
+		return err
+	}
+	what := "no live deployment"
+	if project.Active != "" {
+		what = "currently live"
+	}
+	plan, err := volume.PlanProjectDelete(ctx, c, project)
+	if err != nil {
+		return err
+	}
+	p.app.Say("- delete project %s (%s) and all its deployments", name, what)
+	volume.ShowDeletePlan(p.app, plan)
+	if project.PreviewsEnabled() {
+		p.app.Say("- delete its pull request previews and their volumes")
+	}
+	if project.LastSnapshot > 0 {
+		p.app.Say("- delete all snapshots of the project's volumes")
+	}
+	if err := p.app.Confirm(p.yes, fmt.Sprintf("Permanently delete project %s?", name)); err != nil {
+		return err
+	}
+	if err := c.DeleteProject(ctx, name); err != nil {
+		return err
+	}
+	if p.app.JSON {
+		return p.app.PrintJSON(map[string]string{"deleted": name})
+	}
+	p.app.Say("deleted project %s", name)
+	if len(plan.Items) > 0 && !plan.Permanent {
+		p.app.Say("  to restore its volumes: kontiki volume trash restore --project %s\n  this requires the operator role on the whole cluster", name)
+	}
+	return nil
+}

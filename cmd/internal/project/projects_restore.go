@@ -1,0 +1,92 @@
+package project
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"kontiki/cmd/internal/backup"
+	"kontiki/cmd/internal/cli"
+	"kontiki/cmd/internal/volume"
+	projectbackup "kontiki/internal/backup/project"
+)
+
+type projectRestoreCmd struct {
+	app     *cli.App
+	key     backup.KeyFlags
+	options projectbackup.Options
+	yes     bool
+}
+
+func newProjectRestore(a *cli.App) *cobra.Command {
+	p := &projectRestoreCmd{app: a}
+	c := &cobra.Command{
+		Use: "restore <name> <backup>", Short: "Restore one project from a cluster backup", Args: cobra.ExactArgs(2),
+		Long: `Creates a project with the domains, variables, webhook and live deployment that it has in a backup of this or another cluster. The
+project must not exist. The backup is decrypted and verified on this machine, and only this project is uploaded.
+
+Each volume is restored from the backup's volume data or from its newest snapshot in S3, whichever is newer. A service does not start until
+its volumes are restored.`,
+		Example: "  kontiki projects restore shop cluster.age",
+		RunE:    func(c *cobra.Command, args []string) error { return p.run(c.Context(), args[0], args[1]) },
+	}
+	p.key.Add(c)
+	c.Flags().BoolVar(&p.options.NoSnapshots, "no-snapshots", false, "do not restore volumes from snapshots in S3")
+	c.Flags().BoolVar(&p.options.NoDomains, "no-domains", false, "do not restore the project's custom domains")
+	c.Flags().BoolVar(&p.yes, "yes", false, "skip the confirmation prompt")
+	return c
+}
+
+func (p *projectRestoreCmd) run(ctx context.Context, name, file string) error {
+	c, err := p.app.Client()
+	if err != nil {
+		return err
+	}
+	o := p.options
+	o.Project, o.File = name, file
+	if o.With, err = backup.Openers(p.app, p.key); err != nil {
+		return err
+	}
+	archive, err := projectbackup.Open(o)
+	if err != nil {
+		return cli.ConfigError(err)
+	}
+	defer archive.Stop()
+	p.showPlan(archive)
+	if err := p.app.Confirm(p.yes, fmt.Sprintf("Restore project %s?", name)); err != nil {
+		return err
+	}
+	restored, err := c.RestoreProject(ctx, name, archive, archive.Size)
+	if err != nil {
+		return err
+	}
+	if p.app.JSON {
+		return p.app.PrintJSON(restored)
+	}
+	p.app.Say("Restored project %s", name)
+	volume.ShowImportedProject(p.app, restored, archive.Data)
+	p.app.Say("  next: kontiki status %s", name)
+	return nil
+}
+
+func (p *projectRestoreCmd) showPlan(a *projectbackup.Archive) {
+	p.app.Notice("+ project %s from the backup created at %s (cluster %s)", a.Project.Name, a.Manifest.CreatedAt.Std().UTC().Format(time.RFC3339), a.Manifest.Cluster)
+	switch {
+	case a.Live != nil:
+		p.app.Notice("+ deployment #%d", a.Live.Number)
+	case a.Project.Active != "":
+		p.app.Warn("the backup does not contain the files or image of the live deployment, so you must redeploy")
+	}
+	if len(a.Project.Domains) > 0 {
+		p.app.Notice("+ domains: %s", strings.Join(a.Project.Domains, ", "))
+	}
+	if len(a.Project.HostRights) > 0 {
+		p.app.Notice("+ permissions to access the host: %s", strings.Join(a.Project.HostRights, ", "))
+	}
+	for _, d := range a.Data {
+		p.app.Notice("+ volume data: %s (%s)", strings.Join(d.Names, ", "), cli.Size(d.Size))
+	}
+}

@@ -1,0 +1,47 @@
+package project
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"kontiki/api"
+	"kontiki/fsm"
+)
+
+func TestHealthIsShownWithItsReasons(t *testing.T) {
+	p := projectStatus{Project: api.Project{Project: fsm.Project{Name: "hello", Active: "D1", Health: fsm.Condition{Status: fsm.HealthDegraded, Reason: "1 of 2 replicas serve"}}},
+		Active: &fsm.Deployment{ID: "D1", Placement: fsm.Placement{Instances: []fsm.Instance{{Node: "n1", Condition: fsm.Condition{Status: fsm.HealthHealthy}},
+			{Node: "n2", Condition: fsm.Condition{Status: fsm.HealthUnhealthy, Reason: "it keeps ending"}, Restarts: 7}}}}}
+	var text string
+	for _, row := range p.rows(nil) {
+		text += strings.Join(row, "|") + "\n"
+	}
+	for _, want := range []string{"health|degraded: 1 of 2 replicas serve\n", "on n2|unhealthy: it keeps ending; its container was restarted 7 times\n"} {
+		if !strings.Contains(text, want) {
+			t.Errorf("%q is not in\n%s", want, text)
+		}
+	}
+	if strings.Contains(text, "on n1") {
+		t.Errorf("what is well is listed:\n%s", text)
+	}
+}
+
+func TestOnDemandDeploymentsAreShown(t *testing.T) {
+	d := fsm.Deployment{ID: "D1", Progress: fsm.Progress{Status: fsm.StatusSuperseded}, Placement: fsm.Placement{WantedAt: fsm.Now() - 90*60_000}}
+	if rows := originRows(d); len(rows) != 1 || rows[0][0] != "on-demand" || !strings.Contains(rows[0][1], "1h ago") {
+		t.Errorf("it is shown as %v", rows)
+	}
+}
+
+// Each failed attempt gets one row; the announcement of a retry gets none.
+func TestFailedAttemptsAreShownWithTimeAndReason(t *testing.T) {
+	at := fsm.Now()
+	rows := failedAttemptRows([]fsm.Event{{At: at, Phase: fsm.PhaseBuilding, Message: "entered building"},
+		{At: at, Phase: fsm.PhaseBuilding, Node: "n2", Message: "attempt 1 failed: no route to host"},
+		{At: at, Phase: fsm.PhaseBuilding, Node: "n2", Message: "attempt 2 of 5 follows"},
+		{At: at, Phase: fsm.PhaseBuilding, Node: "n2", Message: "attempt 2 failed: no route to host"}})
+	if len(rows) != 2 || rows[0][0] != at.Std().Local().Format(time.DateTime) || rows[1][3] != "attempt 2 failed: no route to host" {
+		t.Errorf("it shows %v", rows)
+	}
+}

@@ -1,0 +1,133 @@
+//go:build linux
+
+package server
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"kontiki/cmd/internal/cli"
+	"kontiki/internal/config/nodeconf"
+	"kontiki/node"
+)
+
+type recoverCmd struct {
+	app  *cli.App
+	data string
+	yes  bool
+}
+
+func newRecover(a *cli.App) *cobra.Command {
+	r := &recoverCmd{app: a}
+	c := &cobra.Command{
+		Use: "recover", Short: "Recover the cluster from this node after most nodes are permanently lost", Args: cobra.NoArgs,
+		Long: `Turns this node into a single-node cluster, using its data directory. This is a last resort for when a majority of the nodes is permanently
+lost and no leader can be elected. Stop the node first.
+
+Acknowledged writes that had not reached this node are lost. If several nodes survive, recover the one with the highest log index, and
+rejoin the others with empty data directories.
+
+Volume data on the other nodes is also lost, and the projects that used it stay stopped. To start them from a snapshot that has a copy on this node, run
+kontiki node failover. Otherwise, run kontiki volume restore or kontiki volume accept-empty.
+
+The command first contacts the other nodes, and refuses if they have a leader or form a quorum with this node; in that case just start this
+node. It shows what would be lost, asks for confirmation, and backs up the log before changing it. After the recovery, the other nodes can no longer connect.
+If they return and form their own cluster, the recovered cluster raises an alert and makes them read-only (see kontiki fence).`,
+		Example: "  kontiki recover --data /var/lib/kontiki",
+		RunE:    func(c *cobra.Command, _ []string) error { return r.run(c.Context()) },
+	}
+	c.Flags().StringVar(&r.data, "data", "", "the node's data directory")
+	c.Flags().BoolVar(&r.yes, "yes", false, "skip the confirmation prompt")
+	return c
+}
+
+func (r *recoverCmd) run(ctx context.Context) (err error) {
+	if r.data == "" {
+		if r.data, err = nodeSources(r.app).PackageData("sudo kontiki recover"); err != nil {
+			return cli.ConfigError(err)
+		}
+	}
+	if r.data == "" {
+		return cli.Usage("kontiki recover --data /var/lib/kontiki", "--data is required")
+	}
+	owner := nodeconf.OwnerOf(r.data, false)
+	defer func() { err = cmp.Or(err, owner.Chown(r.data)) }() // deferred, so that ownership is also restored after a partial failure
+	start := nodeSources(r.app).StartCommand(r.data, owner)
+	found, err := node.PreviewRecovery(ctx, r.data, start)
+	if err != nil {
+		return err
+	}
+	if !r.app.JSON {
+		if err := r.show(found); err != nil {
+			return err
+		}
+	}
+	if err := r.app.Confirm(r.yes, describeLoss(found)+" Recover as a single-node cluster?"); err != nil {
+		return err
+	}
+	done, err := node.Recover(ctx, r.data, start)
+	if err != nil {
+		return err
+	}
+	if r.app.JSON {
+		return r.app.PrintJSON(done)
+	}
+	r.app.Say("node %s is now a single-node cluster; the previous log is saved in %s\n  next: %s", done.Node, done.Copy, start)
+	for _, other := range done.Running {
+		r.app.Say("  then: node %s will stop because it is no longer in the cluster; rejoin its machine with a new ID and an empty data directory", other.Node)
+	}
+	return nil
+}
+
+// show prints the node's state and what the recovery would lose.
+func (r *recoverCmd) show(found node.Recovery) error {
+	rows := [][]string{{"cluster", found.Cluster}, {"node", found.Node}, {"log index", fmt.Sprint(found.Index)},
+		{"last change", found.At.Std().Local().Format(time.DateTime)}, {"projects", fmt.Sprint(found.Projects)},
+		{"content stored only on other nodes", fmt.Sprintf("%d blobs", len(found.Missing))}, {"nodes to be removed", cli.OrDash(strings.Join(found.Leave, ", "))}}
+	for _, other := range found.Running {
+		rows = append(rows, []string{"other running node (no quorum)", fmt.Sprintf("%s (last log index %d)", other.Node, other.Index)})
+	}
+	title := "volumes that will be lost"
+	for _, v := range found.Volumes {
+		rows = append(rows, []string{title, fmt.Sprintf("%s of project %s, on node %s", strings.Join(v.Names, ", "), v.Project, v.Node)})
+		title = ""
+	}
+	if len(found.Volumes) == 0 {
+		rows = append(rows, []string{title, "-"})
+	}
+	if err := r.app.Table(nil, rows); err != nil {
+		return err
+	}
+	for _, other := range found.Running {
+		if other.Index > found.Index {
+			r.app.Say("! node %s has more recent data. To keep that data, stop that node and run kontiki recover there instead", other.Node)
+		}
+	}
+	return nil
+}
+
+// maxProjectsInPrompt is the maximum number of projects listed in the prompt.
+const maxProjectsInPrompt = 10
+
+// describeLoss summarizes the data loss for the confirmation prompt.
+func describeLoss(found node.Recovery) string {
+	text := fmt.Sprintf("Changes that this node did not receive (after log index %d) will be lost.", found.Index)
+	var projects []string
+	for _, v := range found.Volumes {
+		projects = append(projects, v.Project)
+	}
+	projects = slices.Compact(projects) // the volumes are sorted by project
+	if more := len(projects) - maxProjectsInPrompt; more > 0 {
+		projects = append(projects[:maxProjectsInPrompt], fmt.Sprintf("%d more", more))
+	}
+	if len(projects) > 0 {
+		text += " These projects will also lose their volumes on other nodes: " + strings.Join(projects, ", ") + "."
+	}
+	return text
+}

@@ -1,0 +1,104 @@
+//go:build linux
+
+package server
+
+import (
+	"context"
+	"io"
+	"os"
+
+	"github.com/spf13/cobra"
+
+	"kontiki/api"
+	"kontiki/cmd/internal/backup"
+	"kontiki/cmd/internal/cli"
+	"kontiki/cmd/internal/volume"
+	"kontiki/internal/config"
+	"kontiki/node"
+)
+
+type restoreCmd struct {
+	app  *cli.App
+	node *nodeConfig
+	key  backup.KeyFlags
+
+	noSnapshots bool
+	generation  string
+}
+
+func newRestore(a *cli.App) *cobra.Command {
+	r := &restoreCmd{app: a}
+	c := &cobra.Command{
+		Use: "restore <backup>", Short: "Restore a cluster from a backup, with this machine as its first node", Args: cobra.ExactArgs(1),
+		Long: `Restores a cluster from a kontiki backup file into an empty data directory. The entire file is verified before anything is written. Start the
+node afterwards with kontiki server, and join more nodes as usual.
+
+The cluster keeps its ID, certificate authority, tokens, webhooks and secrets, so clients and git servers only need the new address. The former
+nodes can no longer connect. This node needs an ID that none of them used. Sites are served as soon as the node starts, and
+containers once it has a Docker engine. Volume data in the backup is held on this node, and restored before a project's first container starts
+on any node. Deployments that were in progress at backup time are ended or restarted on this node.
+
+If snapshots_to is set, the snapshots in S3 are imported, including those created after the backup. Each volume is restored from its newest
+snapshot, unless the backup has newer data.
+
+The settings and the path of the configuration file are saved in the data directory, so kontiki server needs only --data. Settings that contain
+a password are not saved; the command lists those that you must pass to kontiki server again.`,
+		Example: "  kontiki restore --data /var/lib/kontiki --node n4 --advertise 10.0.0.4 cluster.age",
+		RunE:    func(c *cobra.Command, args []string) error { return r.run(c.Context(), args[0]) },
+	}
+	r.node = addNodeFlags(a, c)
+	r.key.Add(c)
+	c.Flags().BoolVar(&r.noSnapshots, "no-snapshots", false, "do not import volume snapshots from S3")
+	c.Flags().StringVar(&r.generation, "generation", "", volume.GenerationUsage)
+	c.MarkFlagsMutuallyExclusive("no-snapshots", "generation")
+	return c
+}
+
+func (r *restoreCmd) run(ctx context.Context, file string) error {
+	if err := r.node.loadForNewNode(); err != nil {
+		return err
+	}
+	r.node.SetDefault("log_level", "warn") // hide the startup log messages
+	cfg, err := r.node.config()
+	if err != nil {
+		return err
+	}
+	with, err := backup.Openers(r.app, r.key)
+	if err != nil {
+		return err
+	}
+	owner := r.node.Owner()
+	var imported *api.ImportedSnapshots
+	m, err := node.Restore(ctx, node.RestoreOptions{Config: cfg, NodeID: r.node.Text("node"), With: with, Open: func() (io.ReadCloser, error) { return os.Open(file) },
+		NoSnapshots: r.noSnapshots, Generation: r.generation, Imported: func(x api.ImportedSnapshots) { imported = &x }})
+	if err != nil {
+		return cli.ConfigError(err)
+	}
+	if err := owner.Chown(cfg.DataDir); err != nil {
+		return err
+	}
+	id, err := node.LoadIdentity(cfg.DataDir)
+	if err != nil {
+		return err
+	}
+	server := "https://" + reachable(id.APIAddr, id.Advertise)
+	if r.app.JSON {
+		out := map[string]any{"backup": m, "node": id.NodeID, "server": server, "fingerprint": id.Fingerprint}
+		if imported != nil {
+			out["snapshots"] = imported
+		}
+		return r.app.PrintJSON(out)
+	}
+	if err := backup.Show(r.app, file, m); err != nil {
+		return err
+	}
+	if imported != nil {
+		volume.ShowImportedSnapshots(r.app, *imported, m.Data)
+	}
+	r.app.Say(`
+restored cluster %s with node %s
+  next: %s
+  then, with an existing token: kontiki context set --server %s --ca %s --token-file -
+  or, if you have none: kontiki token create <name> --data %s`, m.Cluster, id.NodeID, r.node.StartCommand(), server, id.Fingerprint, config.ShellQuote(cfg.DataDir))
+	return nil
+}

@@ -1,0 +1,72 @@
+//go:build linux
+
+package server
+
+import (
+	"fmt"
+	"io"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"kontiki/cmd/internal/cli"
+	"kontiki/internal/volume"
+	"kontiki/internal/volume/snapshot"
+	"kontiki/node"
+)
+
+// newVolumeData returns the commands that a node runs in helper containers. Nodes do not use unpack, which exists
+// for compatibility with released versions.
+func newVolumeData(a *cli.App) *cobra.Command {
+	confirmed := false
+	pack := &cobra.Command{Use: "pack <folder>", Short: "Write a folder's content to standard output", Args: cobra.ExactArgs(1),
+		RunE: func(_ *cobra.Command, args []string) error { return packVolumes(a, args[0], confirmed) }}
+	pack.Flags().BoolVar(&confirmed, "confirmed", false, "write the byte count to standard error, and wait for standard input to close")
+	var pause node.Pause
+	hold := &cobra.Command{Use: "pause <container>...", Short: "Keep containers paused until standard input is closed (run by a node)", Args: cobra.MinimumNArgs(1),
+		RunE: func(c *cobra.Command, ids []string) error {
+			pause.Containers = ids
+			return node.HoldPaused(c.Context(), pause, a.In, a.Out)
+		}}
+	hold.Flags().DurationVar(&pause.Lease, "lease", 30*time.Second, "maximum pause time, after which the containers are unpaused and the command fails")
+	hold.Flags().StringVar(&pause.Image, "image", "", "helper image used to unpause a container if Docker cannot unpause it")
+	hold.Flags().StringVar(&pause.Cluster, "cluster", "", "cluster ID for the helper container's labels")
+	hold.Flags().StringVar(&pause.Node, "node", "", "node ID for the helper container's labels")
+	var frozen bool
+	freeze := &cobra.Command{Use: "freeze <cgroup root> <container>", Short: "Freeze or thaw a container's cgroup (run by a node)", Args: cobra.ExactArgs(2),
+		RunE: func(_ *cobra.Command, args []string) error { return node.SetFrozen(args[0], args[1], frozen) }}
+	freeze.Flags().BoolVar(&frozen, "frozen", false, "freeze the cgroup instead of thawing it")
+	c := cli.Group("volume-data", "Pack and unpack volume data (runs in containers)", nil, pack, hold, freeze,
+		&cobra.Command{Use: "unpack <folder>", Short: "Replace a folder's content with the output of pack", Args: cobra.ExactArgs(1),
+			RunE: func(_ *cobra.Command, args []string) error { return volume.Replace(args[0], a.In) }},
+		&cobra.Command{Use: "write <folder>", Short: "Replace a volume's data, following commands on standard input", Args: cobra.ExactArgs(1),
+			RunE: func(_ *cobra.Command, args []string) error { return volume.Serve(args[0], a.In, a.Out) }},
+		&cobra.Command{Use: "scan <folder>", Short: "Send a folder's content to the node that creates a snapshot", Args: cobra.ExactArgs(1),
+			RunE: func(_ *cobra.Command, args []string) error { return snapshot.Scan(args[0], a.In, a.Out) }})
+	c.Hidden = true
+	return c
+}
+
+// packVolumes writes a folder's content to standard output. Docker forwards a container's output for at most two
+// seconds after it exits, so if confirmed is set, packVolumes waits until the reader acknowledges the data by closing standard input.
+func packVolumes(a *cli.App, folder string, confirmed bool) error {
+	out := &countingWriter{w: a.Out}
+	if err := volume.Pack(folder, out); err != nil || !confirmed {
+		return err
+	}
+	fmt.Fprintln(a.Err, out.n)
+	_, err := io.Copy(io.Discard, a.In)
+	return err
+}
+
+// countingWriter counts the bytes written.
+type countingWriter struct {
+	w io.Writer
+	n int64
+}
+
+func (c *countingWriter) Write(b []byte) (int, error) {
+	n, err := c.w.Write(b)
+	c.n += int64(n)
+	return n, err
+}

@@ -1,0 +1,142 @@
+package volume
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"slices"
+
+	"github.com/spf13/cobra"
+
+	"kontiki/api"
+	"kontiki/client"
+	"kontiki/cmd/internal/cli"
+	"kontiki/errs"
+	"kontiki/fsm"
+	"kontiki/internal/base/backoff"
+)
+
+type volumeExportCmd struct {
+	app      *cli.App
+	output   string
+	node     string
+	snapshot uint64
+	stale    staleFlags
+	sparse   bool
+	yes      bool
+}
+
+func newVolumeExport(a *cli.App) *cobra.Command {
+	v := &volumeExportCmd{app: a}
+	c := &cobra.Command{
+		Use: "export <project> <volume>", Short: "Download a volume as a tar archive", Args: cobra.ExactArgs(2),
+		Long: `Writes a volume's files as a plain, unencrypted tar archive. Without --snapshot, it creates a temporary snapshot, which briefly pauses
+the containers that use the volume.`,
+		Example: `  kontiki volume export db data -o data.tar
+  kontiki volume export db data --stale --node n1 -o old.tar
+  kontiki volume export db data --snapshot 12 | docker run -i -v data:/d busybox tar x -C /d`,
+		RunE: func(c *cobra.Command, args []string) error { return v.run(c.Context(), args[0], args[1]) },
+	}
+	c.Flags().StringVarP(&v.output, "output", "o", "-", "write to this `file`; - is standard output")
+	c.Flags().Uint64Var(&v.snapshot, "snapshot", 0, "export the snapshot with this `number` instead of the current data")
+	c.Flags().StringVar(&v.node, "node", "", "export the replica's or stale volume on this `node`")
+	v.stale.add(c, "export")
+	c.Flags().BoolVar(&v.sparse, "sparse", false, "store sparse files efficiently, like tar --sparse; not supported by BusyBox tar")
+	c.Flags().BoolVar(&v.yes, "yes", false, "overwrite the file without asking")
+	return c
+}
+
+func (v *volumeExportCmd) run(ctx context.Context, project, volume string) error {
+	if err := v.stale.check(v.snapshot); err != nil {
+		return err
+	}
+	if v.snapshot != 0 && v.node != "" {
+		return cli.Usage("remove --node", "--node cannot be combined with --snapshot")
+	}
+	if err := checkArchiveOutput(v.app, v.output, v.yes); err != nil {
+		return err
+	}
+	c, err := v.app.Client()
+	if err != nil {
+		return err
+	}
+	if v.snapshot != 0 {
+		return v.download(ctx, c, project, volume, v.snapshot)
+	}
+	if v.stale.enabled {
+		number, err := v.stale.snapshot(ctx, v.app, c, project, api.VolumeSelector{Name: volume, Node: v.node})
+		if err != nil {
+			return err
+		}
+		defer v.deleteTemporary(ctx, c, project, number)
+		if err := awaitSnapshot(ctx, c, project, number); err != nil {
+			return err
+		}
+		return v.download(ctx, c, project, volume, number)
+	}
+	if err := v.selectNode(ctx, c, project, volume); err != nil {
+		return err
+	}
+	created, err := c.CreateSnapshot(ctx, project, api.CreateSnapshot{NoHook: true})
+	if err != nil {
+		return err
+	}
+	for _, s := range created.Items {
+		defer v.deleteTemporary(ctx, c, project, s.Number)
+	}
+	i := slices.IndexFunc(created.Items, func(s fsm.VolumeSnapshot) bool { return s.Node == v.node && slices.Contains(s.Volumes, volume) })
+	if i < 0 {
+		return errs.New(errs.Conflict, "cannot export volume %q: it is unused, so new snapshots do not include it", volume).
+			WithHint("export an earlier snapshot with --snapshot; list them with: kontiki volume snapshots %s", project)
+	}
+	if err := awaitSnapshot(ctx, c, project, created.Items[i].Number); err != nil {
+		return err
+	}
+	return v.download(ctx, c, project, volume, created.Items[i].Number)
+}
+
+func (v *volumeExportCmd) deleteTemporary(ctx context.Context, c *client.Client, project string, number uint64) {
+	if err := c.DeleteSnapshot(context.WithoutCancel(ctx), project, number); err != nil {
+		v.app.Warn(fmt.Sprintf("cannot delete the temporary snapshot %d: %v", number, err))
+	}
+}
+
+// selectNode sets v.node to the node that has the volume.
+func (v *volumeExportCmd) selectNode(ctx context.Context, c *client.Client, project, volume string) error {
+	all, err := c.Volumes(ctx, project)
+	if err != nil {
+		return err
+	}
+	found := slices.DeleteFunc(all.Items, func(o api.Volume) bool {
+		return o.Name != volume || o.Status == api.VolumeMissing || v.node != "" && o.Node != v.node
+	})
+	switch len(found) {
+	case 0:
+		return errs.New(errs.NotFound, "volume %q of project %q was not found", volume, project).WithHint("list the volumes with: kontiki volume list %s", project)
+	case 1:
+		v.node = found[0].Node
+		return nil
+	}
+	return cli.Usage("select a replica with --node", "volume %q is on several nodes", volume)
+}
+
+// awaitSnapshot waits until a snapshot is complete.
+func awaitSnapshot(ctx context.Context, c *client.Client, project string, number uint64) error {
+	for {
+		s, err := findSnapshot(ctx, c, project, number)
+		switch {
+		case err != nil || s.Status == fsm.SnapshotComplete:
+			return err
+		case s.Status == fsm.SnapshotFailed:
+			return errs.New(errs.Conflict, "the snapshot failed on node %s: %s", s.Node, s.Error).WithHint("fix the cause and try again")
+		}
+		if err := backoff.For(ctx, SnapshotPoll); err != nil {
+			return err
+		}
+	}
+}
+
+func (v *volumeExportCmd) download(ctx context.Context, c *client.Client, project, volume string, snapshot uint64) error {
+	in := api.ExportVolume{Volume: volume, Sparse: v.sparse}
+	return saveArchive(v.app, v.output, volume, func(w io.Writer) (int64, error) { return c.ExportVolume(ctx, project, snapshot, in, w) })
+}

@@ -1,0 +1,72 @@
+package volume
+
+import (
+	"context"
+	"fmt"
+	"os"
+
+	"github.com/spf13/cobra"
+
+	"kontiki/api"
+	"kontiki/cmd/internal/cli"
+)
+
+type volumeImportCmd struct {
+	app *cli.App
+	in  api.ImportVolume
+	yes bool
+}
+
+func newVolumeImport(a *cli.App) *cobra.Command {
+	v := &volumeImportCmd{app: a}
+	var strip int
+	c := &cobra.Command{
+		Use: "import <project> <volume> <file>", Short: "Replace a volume's data with a tar archive", Args: cobra.ExactArgs(3),
+		Long: `Uploads and verifies a tar archive, which may be compressed with gzip, bzip2, xz or zstd. It then stops the services that use the
+volume, snapshots the current data, replaces it, and starts the services again. To read standard input, use "-" with --yes.
+
+An archive that wraps its files in a directory, as "tar -cf backup.tar /dbdata" does, requires --strip-components.
+
+To import data before a service first starts, run "kontiki projects create", then import the archive, and then deploy.`,
+		Example: `  kontiki volume import db data data.tar.gz
+  kontiki volume import db data backup.tar --strip-components 1
+  docker run --rm -v data:/d busybox tar c -C /d . | kontiki volume import db data - --yes`,
+		RunE: func(c *cobra.Command, args []string) error {
+			if c.Flags().Changed("strip-components") {
+				v.in.StripComponents = &strip
+			}
+			return v.run(c.Context(), args[0], args[1], args[2])
+		},
+	}
+	c.Flags().StringVar(&v.in.To, "to", "", "target `node`: the volume is created or replaced on this node")
+	c.Flags().IntVar(&strip, "strip-components", 0, "strip this `number` of leading directories from file names; a leading ./ is not counted")
+	c.Flags().BoolVar(&v.yes, "yes", false, "skip the confirmation prompt")
+	return c
+}
+
+func (v *volumeImportCmd) run(ctx context.Context, project, volume, file string) error {
+	archive := v.app.In
+	if file != "-" {
+		f, err := os.Open(file)
+		if err != nil {
+			return cli.Usage("specify a tar archive, or - for standard input", "cannot read the archive: %w", err)
+		}
+		defer f.Close()
+		archive = f
+	} else if !v.yes {
+		return cli.Usage("add --yes", "cannot prompt for confirmation, because the archive is read from standard input")
+	}
+	c, err := v.app.Client()
+	if err != nil {
+		return err
+	}
+	if err := v.app.Confirm(v.yes, fmt.Sprintf("Stop the services of %s that use %s, and replace the data?", project, volume)); err != nil {
+		return err
+	}
+	v.app.Notice("Uploading the archive")
+	started, err := c.ImportVolume(ctx, project, volume, v.in, archive)
+	if err != nil {
+		return err
+	}
+	return followRestore(ctx, v.app, c, project, started.Restore)
+}

@@ -1,0 +1,232 @@
+package volume
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"kontiki/api"
+	"kontiki/client"
+	"kontiki/cmd/internal/cli"
+	"kontiki/errs"
+	"kontiki/fsm"
+	"kontiki/internal/base/backoff"
+)
+
+// moveOutage is how long the command keeps following a move while the API is unavailable.
+const moveOutage = 2 * time.Minute
+
+type volumeMoveCmd struct {
+	app                 *cli.App
+	request             api.MoveVolumes
+	yes, detach, cancel bool
+}
+
+func newVolumeMove(a *cli.App) *cobra.Command {
+	v := &volumeMoveCmd{app: a}
+	c := &cobra.Command{
+		Use: "move <project>", Short: "Move a project's volumes and their services to another node", Args: cobra.ExactArgs(1),
+		Long: `Copies the volumes while their services run, stops the services, copies the remaining changes, and starts the services on the
+other node. Services that share a volume move together. No write is lost. If the move fails, the services run on the old node again.
+
+The old node keeps its data as a stale volume until you run kontiki volume delete-stale. If you interrupt the command, the move
+continues.`,
+		Example: "  kontiki volume move db --to n2\n  kontiki volume move shop --service postgres --to n2\n  kontiki volume move db --cancel",
+		RunE:    func(c *cobra.Command, args []string) error { return v.run(c.Context(), args[0]) },
+	}
+	c.Flags().StringVar(&v.request.To, "to", "", "the `node` to move to (default: the suitable node with the lowest load)")
+	c.Flags().StringVar(&v.request.From, "from", "", "move only the volumes on this `node`")
+	c.Flags().StringVar(&v.request.Service, "service", "", "move only the volumes of the service with this `name`")
+	c.Flags().StringVar(&v.request.Volume, "volume", "", "move only the volume with this `name`")
+	c.Flags().BoolVar(&v.yes, "yes", false, "skip the confirmation prompt")
+	c.Flags().BoolVar(&v.detach, "detach", false, "do not wait for the move to finish")
+	c.Flags().BoolVar(&v.cancel, "cancel", false, "cancel the move that is in progress")
+	return c
+}
+
+func (v *volumeMoveCmd) run(ctx context.Context, project string) error {
+	if v.cancel && v.request != (api.MoveVolumes{}) {
+		return cli.Usage("run: kontiki volume move "+project+" --cancel", "--cancel cannot be combined with --to, --from, --service or --volume")
+	}
+	c, err := v.app.Client()
+	if err != nil {
+		return err
+	}
+	if v.cancel {
+		return v.cancelMove(ctx, c, project)
+	}
+	plan, err := c.MovePlan(ctx, project, v.request)
+	if err != nil {
+		return err
+	}
+	v.app.Say("Plan for project %s:\n%s", project, RenderMove(project, plan))
+	if err := v.app.Confirm(v.yes, fmt.Sprintf("Move the volumes of %s to node %s?", project, plan.To)); err != nil {
+		return err
+	}
+	v.request.From, v.request.To = plan.From, plan.To
+	move, err := c.MoveVolumes(ctx, project, v.request)
+	if err == nil && !v.detach {
+		move, err = followMove(ctx, v.app, c, project, move)
+	}
+	switch {
+	case err != nil:
+		return err
+	case v.app.JSON:
+		return v.app.PrintJSON(move)
+	case v.detach:
+		v.app.Say("Moving %s to node %s\n  next: kontiki volume list %s", strings.Join(move.Volumes, ", "), move.To, project)
+	default:
+		v.app.Say("%s\n  next: to free the space on %s, run kontiki volume delete-stale %s --node %[2]s", movedSummary(project, move), move.From, project)
+	}
+	return nil
+}
+
+func (v *volumeMoveCmd) cancelMove(ctx context.Context, c *client.Client, project string) error {
+	if err := c.CancelMove(ctx, project); err != nil {
+		return err
+	}
+	if v.app.JSON {
+		return v.app.PrintJSON(map[string]string{"canceled": project})
+	}
+	v.app.Say("Canceled the move. The volumes stay on their node.\n  next: kontiki status %s", project)
+	return nil
+}
+
+// RenderMove returns the lines of a move's plan.
+func RenderMove(project string, m api.VolumeMove) string {
+	volumes := strings.Join(m.Volumes, ", ")
+	if m.Total > 0 {
+		volumes += " (" + cli.Size(m.Total) + ")"
+	}
+	text := fmt.Sprintf("  ~ move %s of %s from %s to %s", volumes, project, m.From, m.To)
+	if len(m.Services) > 0 {
+		text += fmt.Sprintf("\n  ! %s will be stopped during the final copy", cmp.Or(strings.Join(m.Services, ", "), project))
+	}
+	return text + fmt.Sprintf("\n    the old copy of the data stays on %s until you delete it", m.From)
+}
+
+func movedSummary(project string, m api.VolumeMove) string {
+	return fmt.Sprintf("Moved %s of %s from node %s to node %s", strings.Join(m.Volumes, ", "), project, m.From, m.To)
+}
+
+// moveProgress returns the percentage and the activity of a move in progress.
+func moveProgress(m api.VolumeMove) (percent int, activity string) {
+	span := func(from, to int) int {
+		if m.Total == 0 {
+			return from
+		}
+		return from + int(int64(to-from)*min(m.Done, m.Total)/m.Total)
+	}
+	switch {
+	case m.Phase == fsm.RestoreCopying && m.Round == 1:
+		return span(0, 35), "Reading the volumes on " + m.From
+	case m.Phase == fsm.RestoreVerifying && m.Round == 1:
+		return span(35, 70), "Copying to " + m.To
+	case m.Phase == fsm.RestoreCopying, m.Phase == fsm.RestoreVerifying:
+		return 65 + 5*m.Round, fmt.Sprintf("Copying recent changes (round %d)", m.Round)
+	case m.Phase == fsm.RestoreSyncing:
+		return 85, "Preparing the final copy"
+	case m.Phase == fsm.RestoreStopping:
+		return 90, "Stopping services on " + m.From
+	case m.Phase == fsm.RestoreWriting:
+		return 94, "Copying the last changes"
+	}
+	return 98, "Starting services on " + m.To
+}
+
+// followMove shows the progress of a move until its services run on the target. It returns an error if the move fails.
+func followMove(ctx context.Context, a *cli.App, c *client.Client, project string, m api.VolumeMove) (api.VolumeMove, error) {
+	bar, shown := a.NewBar(), ""
+	defer bar.Clear()
+	for answered := time.Now(); m.Active() && m.Error == ""; {
+		percent, activity := moveProgress(m)
+		if activity != shown {
+			shown = activity
+			bar.Clear()
+			a.Notice("%s %3d %%  %s", cli.Clock(fsm.Now()), percent, activity)
+		}
+		if m.Done > 0 {
+			activity += ": " + cli.Size(m.Done)
+		}
+		bar.Draw(percent, activity)
+		if backoff.For(ctx, SnapshotPoll) != nil {
+			bar.Clear()
+			a.Notice("Stopped waiting. The move continues in the background.\n  to cancel it: kontiki volume move %s --cancel", project)
+			return m, &cli.ExitError{Code: cli.ExitInterrupted, Err: errors.New("interrupted")}
+		}
+		switch volumes, err := c.Volumes(ctx, project); {
+		case err == nil && (volumes.Move == nil || volumes.Move.ID != m.ID):
+			return m, errs.New(errs.Conflict, "cannot report the result of the volume move: it has already ended, and another operation has started on the volumes").WithHint("see where the volumes are: kontiki volume list %s", project)
+		case err == nil:
+			m, answered = *volumes.Move, time.Now()
+		case errs.CodeOf(err) == errs.NotFound, time.Since(answered) > moveOutage:
+			return m, err
+		}
+	}
+	switch m.Phase {
+	case fsm.RestoreFailed:
+		return m, errs.New(errs.Conflict, "the move failed: %s", m.Error).WithHint("the volumes and their services stay on node %s; fix the cause and try again", m.From)
+	case api.MoveStarting:
+		return m, errs.New(errs.Conflict, "the volumes were moved, but a service did not start on node %s: %s", m.To, m.Error).
+			WithHint("the node keeps trying to start the service. Check kontiki status %[1]s, or move the volumes back with kontiki volume move %[1]s --from %[2]s --to %[3]s", project, m.To, m.From)
+	}
+	return m, nil
+}
+
+// DescribeMove summarizes a move that is in progress or has failed.
+func DescribeMove(m api.VolumeMove) string {
+	text := fmt.Sprintf("%s from %s to %s: %s", strings.Join(m.Volumes, ", "), m.From, m.To, m.Phase)
+	if percent, _ := moveProgress(m); m.Active() {
+		text += fmt.Sprintf(" (%d%%)", percent)
+	}
+	return strings.TrimSuffix(text+": "+cli.Visible(m.Error), ": ")
+}
+
+// ProjectMove is a planned move of a project's volumes off a node that is being drained.
+type ProjectMove struct {
+	Project string
+	api.VolumeMove
+}
+
+// PlanMoves plans a move for each project that has volumes on a node. It fails if volumes that keep the node from being
+// drained cannot move.
+func PlanMoves(ctx context.Context, a *cli.App, c *client.Client, plan api.DrainPlan) (moves []ProjectMove, err error) {
+	volumes, err := c.AllVolumes(ctx)
+	if err != nil {
+		return nil, err
+	}
+	onNode := slices.DeleteFunc(volumes.Items, func(v api.Volume) bool { return v.Node != plan.Node })
+	for _, v := range slices.CompactFunc(onNode, func(a, b api.Volume) bool { return a.Project == b.Project }) {
+		switch move, err := c.MovePlan(ctx, v.Project, api.MoveVolumes{From: plan.Node}); {
+		case err == nil:
+			moves = append(moves, ProjectMove{v.Project, move})
+		case slices.ContainsFunc(plan.Moves, func(d api.DrainMove) bool { return d.Project == v.Project && d.Volumes }):
+			return nil, fmt.Errorf("cannot move the volumes of project %s: %w", v.Project, err)
+		case errs.CodeOf(err) != errs.NotFound: // not found means that the node has only a former replica's volumes
+			a.Warn(fmt.Sprintf("cannot move the volumes of project %s, so they stay on the node: %v", v.Project, err))
+		}
+	}
+	return moves, nil
+}
+
+// MoveAll runs the moves of a drain, one at a time.
+func MoveAll(ctx context.Context, a *cli.App, c *client.Client, moves []ProjectMove) error {
+	for _, m := range moves {
+		a.Notice("Moving the volumes of %s to node %s", m.Project, m.To)
+		move, err := c.MoveVolumes(ctx, m.Project, api.MoveVolumes{From: m.From, To: m.To})
+		if err == nil {
+			move, err = followMove(ctx, a, c, m.Project, move)
+		}
+		if err != nil {
+			return err
+		}
+		a.Say("%s", movedSummary(m.Project, move))
+	}
+	return nil
+}

@@ -1,0 +1,163 @@
+package volume
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"kontiki/api"
+	"kontiki/client"
+	"kontiki/cmd/internal/cli"
+	"kontiki/cmd/internal/deploy"
+	"kontiki/errs"
+	"kontiki/fsm"
+	"kontiki/internal/base/backoff"
+)
+
+var restorePhases = map[fsm.RestorePhase]string{
+	fsm.RestoreVerifying:    "Verifying and staging the data",
+	fsm.RestoreStopping:     "Stopping services",
+	fsm.RestoreSnapshotting: "Creating a snapshot of the current data",
+	fsm.RestoreWriting:      "Replacing the volume data",
+}
+
+func findSnapshot(ctx context.Context, c *client.Client, project string, number uint64) (fsm.VolumeSnapshot, error) {
+	all, err := c.Snapshots(ctx, project)
+	if err != nil {
+		return fsm.VolumeSnapshot{}, err
+	}
+	if i := slices.IndexFunc(all.Items, func(s fsm.VolumeSnapshot) bool { return s.Number == number }); i >= 0 {
+		return all.Items[i], nil
+	}
+	return fsm.VolumeSnapshot{}, errs.New(errs.NotFound, "project %q has no snapshot %d", project, number).WithHint("list the snapshots with kontiki volume snapshots %s", project)
+}
+
+// fromSnapshot restores volumes from a snapshot.
+func (v *volumeRestoreCmd) fromSnapshot(ctx context.Context, project string) error {
+	c, err := v.app.Client()
+	if err != nil {
+		return err
+	}
+	s, err := findSnapshot(ctx, c, project, v.snapshot)
+	if err != nil {
+		return err
+	}
+	v.app.Notice("Snapshot %d was created at %s (%s).", s.Number, s.CreatedAt.Std().Local().Format(time.DateTime), cli.Age(s.CreatedAt))
+	noteOmitted(v.app, s)
+	target, volumes := cmp.Or(v.into, project), cmp.Or(v.selector.Name, strings.Join(s.Volumes, ", "))
+	_, err = c.Volumes(ctx, target)
+	create := errs.CodeOf(err) == errs.NotFound && v.preview == 0
+	question := fmt.Sprintf("Stop the services of %s that use %s, and replace the data?", target, volumes)
+	switch {
+	case create:
+		question = fmt.Sprintf("Create project %s with a copy of %s?", target, volumes)
+	case err != nil:
+		return err
+	case v.preview != 0:
+		question = fmt.Sprintf("Permanently replace %s in preview #%d of %s?", volumes, v.preview, target)
+	}
+	if err := v.app.Confirm(v.yes, question); err != nil {
+		return err
+	}
+	if create {
+		if _, err := c.CreateProject(ctx, api.ProjectCreate{Name: target}); err != nil {
+			return err
+		}
+	}
+	started, err := c.RestoreSnapshot(ctx, project, s.Number, api.RestoreSnapshot{Volume: v.selector.Name, To: v.to, Into: v.into, Preview: v.preview, Confirm: target})
+	if err != nil {
+		return err
+	}
+	if err = followRestore(ctx, v.app, c, target, started.Restore); err == nil && create {
+		v.app.Notice("To use the restored data, deploy project %s with the same volume names.", target)
+	}
+	return err
+}
+
+// cancelRestore cancels the project's restore or import.
+func (v *volumeRestoreCmd) cancelRestore(ctx context.Context, project string) error {
+	c, err := v.app.Client()
+	if err != nil {
+		return err
+	}
+	canceled, err := c.CancelRestore(ctx, project)
+	if err != nil {
+		return err
+	}
+	if !v.app.JSON {
+		v.app.Say("Canceled the restore. The volumes were not changed.")
+	}
+	return followRestart(ctx, v.app, c, project, canceled.Restore)
+}
+
+// followRestore follows a restore, and then the deployment that starts its services again.
+func followRestore(ctx context.Context, a *cli.App, c *client.Client, project string, started *fsm.Restore) error {
+	r, err := awaitRestore(ctx, a, c, project, started)
+	if err != nil {
+		return err
+	}
+	if !a.JSON {
+		if r.Snapshot == 0 {
+			a.Say("Imported volume %s on node %s", r.Volumes[0], r.Node)
+		} else {
+			a.Say("Restored %s on node %s", r.Origin(), r.Node)
+		}
+		if r.Previous != 0 {
+			a.Say("  to undo: kontiki volume restore %s --snapshot %d", project, r.Previous)
+		}
+		if r.SetAside != "" {
+			a.Warn(fmt.Sprintf("the replaced data could not be snapshotted (%s). It was kept as a stale volume; see kontiki volume list %s", r.SetAside, project))
+		}
+	}
+	return followRestart(ctx, a, c, project, r)
+}
+
+// followRestart follows the deployment that starts the services of a restore that has ended.
+func followRestart(ctx context.Context, a *cli.App, c *client.Client, project string, r *fsm.Restore) error {
+	switch {
+	case r.Error != "":
+		return errs.New(errs.Conflict, "%s", r.Error).WithHint("start the services with: kontiki start %s", project)
+	case r.Started:
+		d, err := c.Deployment(ctx, r.ID)
+		if err != nil {
+			return err
+		}
+		return deploy.Follow(ctx, a, c, d)
+	case a.JSON:
+		return a.PrintJSON(r)
+	}
+	return nil
+}
+
+// awaitRestore prints the phases of a restore until its data is written, and returns an error if it fails.
+func awaitRestore(ctx context.Context, a *cli.App, c *client.Client, project string, r *fsm.Restore) (*fsm.Restore, error) {
+	var shown fsm.RestorePhase
+	for first := r; r != nil && r.ID == first.ID; {
+		switch {
+		case r.Phase == fsm.RestoreComplete:
+			return r, nil
+		case r.Phase == fsm.RestoreCanceled:
+			return nil, errs.New(errs.Conflict, "the restore was canceled").WithHint("the volumes were not changed")
+		case r.Phase == fsm.RestoreFailed:
+			return nil, errs.New(errs.Conflict, "the restore failed: %s", r.Error).WithHint("the volumes were not changed; check the services with: kontiki status %s", project)
+		case r.Error != "":
+			return nil, errs.New(errs.Conflict, "the restore is incomplete: %s", r.Error).
+				WithHint("the services stay stopped while node %s retries the restore. Fix the error, or choose another snapshot from kontiki volume snapshots %s", r.Node, project)
+		case r.Phase != shown:
+			shown = r.Phase
+			a.Notice("%s", restorePhases[shown])
+		}
+		if err := backoff.For(ctx, SnapshotPoll); err != nil {
+			return nil, err
+		}
+		all, err := c.Snapshots(ctx, project)
+		if err != nil {
+			return nil, err
+		}
+		r = all.Restore
+	}
+	return nil, errs.New(errs.Conflict, "this restore was superseded by a newer restore").WithHint("check the status of the newer restore with kontiki volume snapshots %s", project)
+}

@@ -1,0 +1,243 @@
+package volume
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"kontiki/api"
+	"kontiki/cmd/internal/cli"
+	"kontiki/errs"
+	"kontiki/fsm"
+	"kontiki/internal/base/backoff"
+)
+
+const (
+	SnapshotPoll = 200 * time.Millisecond
+	// copyWait is how long the snapshot command waits for a copy on another node and in S3.
+	copyWait = time.Minute
+)
+
+type volumeSnapshotCmd struct {
+	app      *cli.App
+	maxPause time.Duration
+	noHook   bool
+	detach   bool
+}
+
+func newVolumeSnapshot(a *cli.App) *cobra.Command {
+	v := &volumeSnapshotCmd{app: a}
+	c := &cobra.Command{
+		Use: "snapshot <project>", Short: "Create a snapshot of a project's volumes", Args: cobra.ExactArgs(1),
+		Long: `Creates a crash-consistent snapshot on each node that has volumes of the project, and copies it to up to two other nodes. The
+containers that use the volumes are paused briefly. The snapshot is kept until you delete it or delete the project.
+
+To create snapshots on a schedule, add "snapshots: 1h" to kontiki.yaml.`,
+		Example: "  kontiki volume snapshot db",
+		RunE:    func(c *cobra.Command, args []string) error { return v.run(c.Context(), args[0]) },
+	}
+	c.Flags().DurationVar(&v.maxPause, "max-pause", 0, "fail if containers would be paused for longer than this (default: the project's setting, or 10s)")
+	c.Flags().BoolVar(&v.noHook, "no-hook", false, "pause the containers and copy all volumes, instead of running the project's snapshot hook")
+	c.Flags().BoolVar(&v.detach, "detach", false, "do not wait for the snapshot")
+	return c
+}
+
+func (v *volumeSnapshotCmd) run(ctx context.Context, project string) error {
+	c, err := v.app.Client()
+	if err != nil {
+		return err
+	}
+	created, err := c.CreateSnapshot(ctx, project, api.CreateSnapshot{MaxPause: fsm.Millis(v.maxPause.Milliseconds()), NoHook: v.noHook})
+	if err != nil {
+		return err
+	}
+	if v.detach {
+		return showSnapshots(v.app, project, created)
+	}
+	peers, err := c.Peers(ctx)
+	others := err != nil || len(slices.DeleteFunc(peers.Items, func(n api.Peer) bool { return n.State != fsm.NodeReady })) > 1
+	for began, deadline := time.Now(), time.Now().Add(copyWait); ; {
+		now, err := c.Snapshots(ctx, project)
+		if err != nil {
+			return err
+		}
+		now.Items = slices.DeleteFunc(now.Items, func(s fsm.VolumeSnapshot) bool {
+			return !slices.ContainsFunc(created.Items, func(o fsm.VolumeSnapshot) bool { return o.Number == s.Number })
+		})
+		copying := slices.ContainsFunc(now.Items, func(s fsm.VolumeSnapshot) bool {
+			return s.Status == fsm.SnapshotComplete && (others && !s.Replicated() || now.S3 && now.UploadError == "" && s.S3 == "")
+		})
+		switch {
+		case len(now.Items) < len(created.Items):
+			return errs.New(errs.Conflict, "the snapshot was deleted").WithHint("list the snapshots with: kontiki volume snapshots %s", project)
+		case slices.ContainsFunc(now.Items, func(s fsm.VolumeSnapshot) bool { return s.Status == fsm.SnapshotPending }):
+			deadline = time.Now().Add(copyWait)
+		case !copying || time.Now().After(deadline):
+			return v.finish(now)
+		}
+		if err := backoff.For(ctx, min(SnapshotPoll, (time.Second+time.Since(began))/40)); err != nil { // most snapshots take about a second
+			return err
+		}
+	}
+}
+
+func (v *volumeSnapshotCmd) finish(result api.Snapshots) (failed error) {
+	for _, s := range result.Items {
+		if s.Status == fsm.SnapshotFailed {
+			failed = errs.New(errs.Conflict, "snapshot %d failed on node %s: %s", s.Number, s.Node, s.Error).WithHint("the volumes are unchanged; fix the cause and try again")
+			continue
+		}
+		if !v.app.JSON {
+			v.app.Say("Created snapshot %d of %s (%s total, %s new; containers paused for %s). Copies: %s", s.Number, strings.Join(s.Volumes, ", "), cli.Size(s.Size), cli.Size(s.Added), s.Pause.Std(), strings.Join(s.Locations(), ", "))
+		}
+		noteOmitted(v.app, s)
+		if !s.Replicated() {
+			v.app.Warn(fmt.Sprintf("snapshot %d has no copy on another node yet, and would be lost with node %s", s.Number, s.Node))
+		}
+		if result.S3 && s.S3 == "" {
+			v.app.Warn(fmt.Sprintf("snapshot %d is not in S3 yet: %s", s.Number, cmp.Or(result.UploadError, "the upload continues in the background")))
+		}
+	}
+	if failed == nil && v.app.JSON {
+		return v.app.PrintJSON(result)
+	}
+	return failed
+}
+
+// noteOmitted tells the user which volumes a snapshot lacks because of its hook.
+func noteOmitted(a *cli.App, s fsm.VolumeSnapshot) {
+	if s.Hook != nil && len(s.Omitted) > 0 {
+		a.Notice("Snapshot %d does not contain %s. To recover that data, load the dump that the snapshot hook wrote to volume %s.", s.Number, strings.Join(s.Omitted, ", "), s.Hook.Volume)
+	}
+}
+
+func newVolumeSnapshots(a *cli.App) *cobra.Command {
+	return &cobra.Command{
+		Use: "snapshots <project>", Short: "List the snapshots of a project's volumes", Args: cobra.ExactArgs(1),
+		RunE: func(c *cobra.Command, args []string) error {
+			cl, err := a.Client()
+			if err != nil {
+				return err
+			}
+			all, err := cl.Snapshots(c.Context(), args[0])
+			if err != nil {
+				return err
+			}
+			return showSnapshots(a, args[0], all)
+		},
+	}
+}
+
+func showSnapshots(a *cli.App, project string, all api.Snapshots) error {
+	if a.JSON {
+		return a.PrintJSON(all)
+	}
+	if len(all.Items) == 0 {
+		a.Say("Project %s has no snapshots.\n  next: kontiki volume snapshot %[1]s", project)
+		saySchedule(a, all)
+		return nil
+	}
+	var rows [][]string
+	for _, s := range all.Items {
+		data, added := "-", "-"
+		if s.Status == fsm.SnapshotComplete {
+			data, added = cli.Size(s.Size), cli.Size(s.Added)
+		}
+		rows = append(rows, []string{strconv.FormatUint(s.Number, 10), cli.Age(s.CreatedAt), string(s.Trigger), string(s.Status), s.CreatedOn(), strings.Join(s.Volumes, ", "), data, added, cli.OrDash(strings.Join(s.Locations(), ", "))})
+	}
+	if err := a.Table([]string{"snapshot", "age", "trigger", "status", "node", "volumes", "size", "added?", "copies"}, rows); err != nil {
+		return err
+	}
+	saySchedule(a, all)
+	var discarded []string
+	for _, s := range all.Items {
+		if s.Status == fsm.SnapshotComplete && len(s.Discarded) > 0 {
+			discarded = append(discarded, strconv.FormatUint(s.Number, 10))
+		}
+	}
+	if len(discarded) > 0 {
+		a.Say("\nSnapshots of data that has since been replaced, which failovers and recoveries skip: %s", strings.Join(discarded, ", "))
+	}
+	if last := all.Items[len(all.Items)-1]; last.Error != "" {
+		a.Say("\nSnapshot %d failed: %s", last.Number, last.Error)
+	}
+	if all.UploadError != "" {
+		a.Say("\nUploads to S3 are failing: %s", all.UploadError)
+	}
+	if r := all.Restore; r.Active() || r != nil && r.Error != "" {
+		a.Say("\nRestore of %s", DescribeRestore(r))
+	}
+	return nil
+}
+
+func saySchedule(a *cli.App, all api.Snapshots) {
+	if schedule := DescribeSchedule(all); schedule != "" {
+		a.Say("\nSnapshots: %s", schedule)
+	}
+}
+
+// DescribeSchedule describes a project's snapshot schedule, or says how to add one. It returns "" if snapshots are turned off.
+func DescribeSchedule(all api.Snapshots) string {
+	switch {
+	case all.Default:
+		return "hourly and before each migration (default)"
+	case all.Every > 0:
+		return "every " + all.Every.Std().String()
+	case all.Hint != "":
+		return "not scheduled; " + all.Hint
+	}
+	return ""
+}
+
+// DescribeRestore describes a restore in one line.
+func DescribeRestore(r *fsm.Restore) string {
+	return strings.TrimSuffix(fmt.Sprintf("%s on node %s: %s: %s", r.Origin(), r.Node, r.Phase, r.Error), ": ")
+}
+
+func newVolumeDeleteSnapshot(a *cli.App) *cobra.Command {
+	var yes bool
+	c := &cobra.Command{
+		Use: "delete-snapshot <project> <number>", Short: "Permanently delete a snapshot", Args: cobra.ExactArgs(2),
+		RunE: func(c *cobra.Command, args []string) error {
+			number, err := strconv.ParseUint(args[1], 10, 64)
+			if err != nil {
+				return cli.Usage("list the snapshots with kontiki volume snapshots "+args[0], "invalid snapshot number %q", args[1])
+			}
+			cl, err := a.Client()
+			if err != nil {
+				return err
+			}
+			if err := a.Confirm(yes, fmt.Sprintf("Permanently delete snapshot %d of %s?", number, args[0])); err != nil {
+				return err
+			}
+			if err := cl.DeleteSnapshot(c.Context(), args[0], number); err != nil {
+				return err
+			}
+			if a.JSON {
+				return a.PrintJSON(map[string]uint64{"deleted": number})
+			}
+			a.Say("Deleted snapshot %d", number)
+			return nil
+		},
+	}
+	c.Flags().BoolVar(&yes, "yes", false, "skip the confirmation prompt")
+	return c
+}
+
+// DescribeSnapshot summarizes how well a volume is protected against the loss of its node.
+func DescribeSnapshot(v api.Volume) string {
+	switch s := v.Snapshot; {
+	case s == nil:
+		return "no snapshot"
+	case !s.Replicated():
+		return fmt.Sprintf("snapshot %d (%s) has no copy on another node", s.Number, cli.Age(s.CreatedAt))
+	default:
+		return fmt.Sprintf("snapshot %d (%s) is stored on %s", s.Number, cli.Age(s.CreatedAt), strings.Join(s.Locations(), ", "))
+	}
+}

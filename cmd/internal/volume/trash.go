@@ -1,0 +1,239 @@
+package volume
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"kontiki/api"
+	"kontiki/client"
+	"kontiki/cmd/internal/cli"
+	"kontiki/errs"
+	"kontiki/fsm"
+)
+
+type trashCmd struct {
+	app           *cli.App
+	project       string
+	output        string
+	yes           bool
+	keepVariables bool
+}
+
+func newVolumeTrash(a *cli.App) *cobra.Command {
+	t := &trashCmd{app: a}
+	command := func(c *cobra.Command, run func(context.Context, *client.Client, []string) error) *cobra.Command {
+		c.RunE = func(c *cobra.Command, args []string) error {
+			cl, err := a.Client()
+			if err != nil {
+				return err
+			}
+			return run(c.Context(), cl, args)
+		}
+		return c
+	}
+	list := command(&cobra.Command{Use: "list [project]", Short: "List deleted volumes", Args: cobra.MaximumNArgs(1)}, t.list)
+	restore := command(&cobra.Command{
+		Use: "restore [id]...", Short: "Restore deleted volumes", Args: cobra.ArbitraryArgs,
+		Long: `Makes trash entries the volumes of their project again, on the node that has the data. If the project no longer exists, it
+is created, and its next deployment uses the volumes. If it has volumes of the same names, stop it first; those volumes
+then go to the trash. A deleted project's variables are restored too. If some have been set again, remove them first,
+or pass --keep-variables.`,
+		Example: "  kontiki volume trash restore --project shop\n  kontiki volume trash restore 3f9a1c07b2e4",
+	}, t.restore)
+	restore.Flags().StringVar(&t.project, "project", "", "restore the volumes that the project with this `name` had when it was last deleted")
+	restore.Flags().BoolVar(&t.keepVariables, "keep-variables", false, "keep the project's variables, and discard deleted ones of the same names")
+	purge := command(&cobra.Command{
+		Use: "purge [id]...", Short: "Permanently delete volumes from the trash", Args: cobra.ArbitraryArgs,
+		Long:    "Permanently deletes the data of trash entries. If a node is down, its data is deleted when the node comes back online.",
+		Example: "  kontiki volume trash purge 3f9a1c07b2e4\n  kontiki volume trash purge --project shop",
+	}, t.purge)
+	purge.Flags().StringVar(&t.project, "project", "", "purge all entries of the project with this `name`")
+	for _, c := range []*cobra.Command{restore, purge} {
+		c.Flags().BoolVar(&t.yes, "yes", false, "skip the confirmation prompt")
+	}
+	export := command(&cobra.Command{Use: "export <id>", Short: "Download a trash entry as a tar archive", Args: cobra.ExactArgs(1),
+		Example: "  kontiki volume trash export 3f9a1c07b2e4 -o data.tar"}, t.export)
+	export.Flags().StringVarP(&t.output, "output", "o", "-", "write to this `file`; - is standard output")
+	export.Flags().BoolVar(&t.yes, "yes", false, "overwrite the file without asking")
+	return cli.Group("trash", "List, restore and purge deleted volumes", nil, list, restore, export, purge)
+}
+
+func (t *trashCmd) list(ctx context.Context, c *client.Client, args []string) error {
+	trash, err := c.Trash(ctx, append(args, "")[0])
+	switch {
+	case err != nil:
+		return err
+	case t.app.JSON:
+		return t.app.PrintJSON(trash)
+	case len(trash.Items) == 0:
+		t.app.Say("The trash is empty.")
+		return nil
+	}
+	var rows [][]string
+	for _, e := range trash.Items {
+		expires := e.ExpiresAt.Std().Local().Format(time.DateOnly)
+		if e.Purging {
+			expires = "purging"
+		}
+		rows = append(rows, []string{e.ID, e.Project, cli.Visible(e.Name), e.Node, trashSize(e), cli.Age(e.DeletedAt), expires, cli.Visible(e.Reason)})
+	}
+	return t.app.Table([]string{"id", "project", "volume", "node", "size", "age", "expires", "reason?"}, rows)
+}
+
+func trashSize(e api.TrashEntry) string {
+	if !e.Measured && e.Size == 0 {
+		return "unknown"
+	}
+	return cli.Size(e.Size)
+}
+
+// selected returns the entries with the IDs or, without IDs, those of --project.
+func (t *trashCmd) selected(ctx context.Context, c *client.Client, ids []string) (entries []api.TrashEntry, err error) {
+	if len(ids) == 0 && t.project == "" {
+		return nil, cli.Usage("list the entries with: kontiki volume trash list", "specify the IDs of trash entries, or --project")
+	}
+	trash, err := c.Trash(ctx, t.project)
+	if err != nil {
+		return nil, err
+	}
+	if len(ids) == 0 && len(trash.Items) == 0 {
+		return nil, errs.New(errs.NotFound, "the trash has no entries of project %q", t.project).
+			WithHint("list the entries: kontiki volume trash list. Those of deleted projects require a role on the whole cluster")
+	}
+	if len(ids) == 0 {
+		return trash.Items, nil
+	}
+	for _, id := range ids {
+		i := slices.IndexFunc(trash.Items, func(e api.TrashEntry) bool { return e.ID == id })
+		if i < 0 {
+			return nil, fsm.TrashEntryNotFound(id)
+		}
+		entries = append(entries, trash.Items[i])
+	}
+	return entries, nil
+}
+
+// lastDeletion returns the entries of the volumes that the project had when it was last deleted.
+func lastDeletion(entries []api.TrashEntry) []api.TrashEntry {
+	entries = slices.DeleteFunc(entries, func(e api.TrashEntry) bool { return e.Reason != fsm.TrashedWithProject || e.Purging })
+	if len(entries) == 0 {
+		return nil
+	}
+	last := entries[len(entries)-1].CreateIndex
+	return slices.DeleteFunc(entries, func(e api.TrashEntry) bool { return e.CreateIndex != last })
+}
+
+// trashVariables splits the names of the entries' variables into those that a restore adds to env, and those that env has.
+func trashVariables(entries []api.TrashEntry, env map[string]fsm.Sealed) (restored, kept []string) {
+	var names []string
+	for _, e := range entries {
+		names = append(names, e.Variables...)
+	}
+	slices.Sort(names)
+	for _, name := range slices.Compact(names) {
+		if _, has := env[name]; has {
+			kept = append(kept, name)
+		} else {
+			restored = append(restored, name)
+		}
+	}
+	return restored, kept
+}
+
+func (t *trashCmd) restore(ctx context.Context, c *client.Client, args []string) error {
+	entries, err := t.selected(ctx, c, args)
+	if err != nil {
+		return err
+	}
+	if len(args) == 0 {
+		if entries = lastDeletion(entries); len(entries) == 0 {
+			return errs.New(errs.NotFound, "the trash has no volumes from a deletion of project %q", t.project).
+				WithHint("restore other entries by ID; list them with: kontiki volume trash list %s", t.project)
+		}
+	}
+	project := entries[0].Project
+	if slices.ContainsFunc(entries, func(e api.TrashEntry) bool { return e.Project != project }) {
+		return cli.Usage("restore one project at a time", "the entries belong to different projects")
+	}
+	current, err := c.Project(ctx, project)
+	if errs.CodeOf(err) == errs.NotFound {
+		t.app.Notice("- create project %s", project)
+	} else if err != nil {
+		return err
+	}
+	for _, r := range current.Volumes {
+		if slices.ContainsFunc(entries, func(e api.TrashEntry) bool { return e.Name == r.Name }) {
+			t.app.Notice("- move the current volume %s on %s to the trash", r.Name, r.Node)
+		}
+	}
+	var ids []string
+	for _, e := range entries {
+		ids = append(ids, e.ID)
+		t.app.Notice("- restore volume %s on %s (%s)", cli.Visible(e.Name), e.Node, trashSize(e))
+	}
+	restored, kept := trashVariables(entries, current.Env)
+	if len(restored) > 0 {
+		t.app.Notice("- restore the variables %s", cli.Visible(strings.Join(restored, ", ")))
+	}
+	if len(kept) > 0 && t.keepVariables {
+		t.app.Notice("- keep the current values of %s, and permanently discard the deleted ones", cli.Visible(strings.Join(kept, ", ")))
+	}
+	if err := t.app.Confirm(t.yes, fmt.Sprintf("Restore these volumes into project %s?", project)); err != nil {
+		return err
+	}
+	volumes, err := c.RestoreTrash(ctx, project, api.TrashRestore{IDs: ids, KeepVariables: t.keepVariables})
+	if err != nil {
+		return err
+	}
+	if t.app.JSON {
+		return t.app.PrintJSON(volumes)
+	}
+	next := "kontiki deploy --project " + project
+	if current.Stopped() && len(restored) == 0 { // start would not use restored variables
+		next = "kontiki start " + project
+	}
+	t.app.Say("Restored %s into project %s.\n  next: %s", cli.Count(len(ids), "volume", "volumes"), project, next)
+	return nil
+}
+
+func (t *trashCmd) purge(ctx context.Context, c *client.Client, args []string) error {
+	entries, err := t.selected(ctx, c, args)
+	if err != nil {
+		return err
+	}
+	for _, e := range entries {
+		t.app.Notice("- permanently delete %s of project %s on %s (%s)", cli.Visible(e.Name), e.Project, e.Node, trashSize(e))
+	}
+	if err := t.app.Confirm(t.yes, "Permanently delete this data?"); err != nil {
+		return err
+	}
+	for i, e := range entries {
+		if _, err := c.PurgeTrash(ctx, e.Project, e.ID); err != nil && errs.CodeOf(err) != errs.NotFound { // it may have been purged meanwhile
+			return err
+		}
+		entries[i].Purging = true
+	}
+	if t.app.JSON {
+		return t.app.PrintJSON(api.Trash{Items: entries})
+	}
+	t.app.Say("Purging %s.", cli.Count(len(entries), "trash entry", "trash entries"))
+	return nil
+}
+
+func (t *trashCmd) export(ctx context.Context, c *client.Client, args []string) error {
+	if err := checkArchiveOutput(t.app, t.output, t.yes); err != nil {
+		return err
+	}
+	entries, err := t.selected(ctx, c, args)
+	if err != nil {
+		return err
+	}
+	e := entries[0]
+	return saveArchive(t.app, t.output, cli.Visible(e.Name), func(w io.Writer) (int64, error) { return c.ExportTrash(ctx, e.Project, e.ID, w) })
+}

@@ -1,0 +1,180 @@
+// Package volume implements kontiki volume.
+package volume
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/spf13/cobra"
+
+	"kontiki/api"
+	"kontiki/cmd/internal/cli"
+	"kontiki/errs"
+	"kontiki/fsm"
+)
+
+// Command returns kontiki volume.
+func Command(a *cli.App) *cobra.Command {
+	return cli.Group("volume", "List, snapshot, restore and move volumes", nil, newVolumeList(a), newVolumeSnapshot(a), newVolumeSnapshots(a), newVolumeDeleteSnapshot(a),
+		newVolumeRestore(a), newVolumeExport(a), newVolumeImport(a), newVolumeImportSnapshots(a), newVolumeMove(a), newVolumeDelete(a), newVolumeTrash(a), newVolumeDeleteStale(a), newVolumeAcceptEmpty(a), newVolumeAcceptChange(a))
+}
+
+func runVolumeList(ctx context.Context, a *cli.App, project string) error {
+	c, err := a.Client()
+	if err != nil {
+		return err
+	}
+	volumes, err := c.Volumes(ctx, project)
+	if err != nil {
+		return err
+	}
+	return showVolumes(a, project, volumes)
+}
+
+// showVolumes prints a project's volumes, and the next steps for those that need attention.
+func showVolumes(a *cli.App, project string, volumes api.Volumes) error {
+	if a.JSON {
+		return a.PrintJSON(volumes)
+	}
+	if len(volumes.Items) == 0 {
+		a.Say("No volumes are recorded for project %s.", project)
+	} else if err := volumeTable(a, volumes.Items); err != nil {
+		return err
+	}
+	if m := volumes.Move; m != nil && m.Phase != fsm.RestoreComplete {
+		a.Say("\nMove of %s", DescribeMove(*m))
+	}
+	if err := showStaleVolumes(a, project, volumes.Stale); err != nil {
+		return err
+	}
+	if slices.ContainsFunc(volumes.Items, func(v api.Volume) bool { return v.Status == api.VolumeMissing }) {
+		a.Say("\nRestore from a backup:   kontiki volume restore %[1]s <backup>\nStart without the data:  kontiki volume accept-empty %[1]s", project)
+	}
+	for _, v := range volumes.Items {
+		if v.Status == api.VolumeMissing && v.Snapshot != nil {
+			a.Say("\nRestore %s from its newest snapshot:\n  kontiki volume restore %s --snapshot %d --volume %[1]s", v.Name, project, v.Snapshot.Number)
+		}
+		for _, m := range v.Manual {
+			a.Say("\nTo restore %s manually on %s, create the Docker volume there, copy the data into it, and confirm:\n  %s\n  kontiki volume restore %s --manual --volume %s --node %s --to %s",
+				v.Name, m.Node, m.Command, project, v.Name, v.Node, m.Node)
+		}
+	}
+	switch change := volumes.Change; {
+	case change == nil:
+	case change.Accepted:
+		a.Say("\nThe changed volume paths of deployment #%d are approved. Deploy again to apply them.", change.Number)
+	default:
+		a.Say("\nDeployment #%d was refused: %s.\n  To allow it: kontiki volume accept-change %s", change.Number, cli.Visible(change.Description), project)
+	}
+	return nil
+}
+
+// addVolumeSelector adds the flags that select missing volumes.
+func addVolumeSelector(c *cobra.Command, which *api.VolumeSelector) {
+	c.Flags().StringVar(&which.Name, "volume", "", "apply only to the volume with this `name`")
+	c.Flags().StringVar(&which.Node, "node", "", "apply only to volumes that are missing on this `node`")
+}
+
+// missingVolumes returns the selected volumes that are missing, and an error if there are none.
+func missingVolumes(project string, volumes api.Volumes, which api.VolumeSelector) ([]api.Volume, error) {
+	missing := slices.DeleteFunc(slices.Clone(volumes.Items), func(v api.Volume) bool {
+		return !v.Lost() || which.Name != "" && v.Name != which.Name || which.Node != "" && v.Node != which.Node
+	})
+	if len(missing) == 0 {
+		return nil, errs.New(errs.Conflict, "no missing volume in project %q matches this request", project).
+			WithHint("check kontiki volume list %s. If the cluster is being upgraded, run kontiki upgrade --finish first", project)
+	}
+	return missing, nil
+}
+
+type volumeAcceptEmptyCmd struct {
+	app      *cli.App
+	selector api.VolumeSelector
+	yes      bool
+}
+
+func newVolumeAcceptEmpty(a *cli.App) *cobra.Command {
+	v := &volumeAcceptEmptyCmd{app: a}
+	c := &cobra.Command{
+		Use: "accept-empty <project>", Short: "Start a project with empty volumes in place of its missing volumes", Args: cobra.ExactArgs(1),
+		Long: `Replaces a project's missing volumes with empty volumes, so that the project can start. Other volumes are unchanged.
+
+Future backups contain the empty volumes, and eventually replace the backups that still contain the data. To keep the data, use kontiki volume restore.`,
+		RunE: func(c *cobra.Command, args []string) error { return v.run(c.Context(), args[0]) },
+	}
+	addVolumeSelector(c, &v.selector)
+	c.Flags().BoolVar(&v.yes, "yes", false, "skip the confirmation prompt")
+	return c
+}
+
+func (v *volumeAcceptEmptyCmd) run(ctx context.Context, project string) error {
+	c, err := v.app.Client()
+	if err != nil {
+		return err
+	}
+	volumes, err := c.Volumes(ctx, project)
+	if err != nil {
+		return err
+	}
+	missing, err := missingVolumes(project, volumes, v.selector)
+	if err != nil {
+		return err
+	}
+	for _, m := range missing {
+		v.app.Say("- discard the data of volume %s on node %s", m.Name, m.Node)
+	}
+	if err := v.app.Confirm(v.yes, fmt.Sprintf("Start %s with empty volumes in place of the missing data?", project)); err != nil {
+		return err
+	}
+	// Send only the volumes that the user confirmed, even if another volume has gone missing since.
+	for _, m := range missing {
+		if volumes, err = c.AcceptEmptyVolumes(ctx, project, api.VolumeSelector{Name: m.Name, Node: m.Node}); err != nil {
+			return err
+		}
+	}
+	if v.app.JSON {
+		return v.app.PrintJSON(volumes)
+	}
+	v.app.Say("Discarded the data of %s.\n  next: kontiki status %s", cli.Count(len(missing), "volume", "volumes"), project)
+	return nil
+}
+
+func newVolumeAcceptChange(a *cli.App) *cobra.Command {
+	var yes bool
+	c := &cobra.Command{
+		Use: "accept-change <project>", Short: "Allow a deployment that changes volume paths to start without the existing data", Args: cobra.ExactArgs(1),
+		Long: `A deployment is rejected if its image moves or removes a VOLUME that contains data, for example when upgrading from postgres 17 to 18. This
+command approves the volume paths of the last rejected deployment. When you deploy again, the project starts without the existing data.
+
+Export the data first if you need it. The old volume stays on its node until the project is deleted, and a rollback uses it again.`,
+		RunE: func(c *cobra.Command, args []string) error {
+			return runVolumeAcceptChange(c.Context(), a, args[0], yes)
+		},
+	}
+	c.Flags().BoolVar(&yes, "yes", false, "skip the confirmation prompt")
+	return c
+}
+
+func runVolumeAcceptChange(ctx context.Context, a *cli.App, project string, yes bool) error {
+	c, err := a.Client()
+	if err != nil {
+		return err
+	}
+	volumes, err := c.Volumes(ctx, project)
+	if err != nil {
+		return err
+	}
+	change := volumes.Change
+	if change == nil {
+		return errs.New(errs.Conflict, "project %q has no volume path change waiting for approval", project).WithHint("deploy the new image first, and run this command if that deployment is rejected")
+	}
+	a.Say("! #%d: %s", change.Number, cli.Visible(change.Description))
+	if err := a.Confirm(yes, fmt.Sprintf("Allow the next deployment of %s to start without this data?", project)); err != nil {
+		return err
+	}
+	if volumes, err = c.AcceptVolumeChange(ctx, project, change.Deployment); err != nil {
+		return err
+	}
+	return showVolumes(a, project, volumes)
+}
