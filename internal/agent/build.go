@@ -33,7 +33,7 @@ func (st *step) ensureBuilt(ctx context.Context) (fsm.StepReport, error) {
 	}
 	defer archive.Close()
 	build := st.buildSource
-	if st.d.IsChild() {
+	if st.d.Service != "" {
 		build = st.buildService
 	}
 	report, err := build(ctx, archive)

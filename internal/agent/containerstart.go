@@ -119,11 +119,12 @@ func (a *Agent) whenReady(ctx context.Context, d *fsm.Deployment, log *stepLog, 
 }
 
 // requirePort rejects a deployment without a port if the active deployment has a port. Usually the image has lost its
-// EXPOSE, and every request would fail. Rollbacks are exempt, because the user asked for that earlier deployment.
+// EXPOSE, and every request would fail. Rollbacks are exempt, because the user asked for that earlier deployment, and so are
+// declared workers.
 func (a *Agent) requirePort(ctx context.Context, d *fsm.Deployment) error {
 	s := a.cfg.Replica.State()
 	active := s.ActiveFor(d)
-	if d.Status != fsm.StatusRunning || d.IsChild() || d.RollbackOf != "" || active == nil || !active.Listens() {
+	if d.Status != fsm.StatusRunning || d.Spec.Container.Compose != nil || d.RollbackOf != "" || active == nil || !active.Listens() {
 		return nil
 	}
 	o, err := a.cfg.Apps.Containers.ExpectedContainer(ctx, d)
@@ -149,46 +150,11 @@ func (a *Agent) mustNotStart(d *fsm.Deployment) bool {
 // needs exclusive use of the volumes is starting on this node.
 func (a *Agent) displaced(s *fsm.State, d *fsm.Deployment) bool {
 	for w := range s.DeploymentsIn(fsm.StatusRunning) {
-		if w.Project != d.Project || !w.IsImage() || !w.Spec.Exclusive() || w.Phase.Order() < fsm.PhaseCopyingFiles.Order() || !slices.Contains(w.Targets, a.cfg.Node) {
-			continue
-		}
-		if !w.IsChild() && !d.IsChild() && !canRunTogether(w, d) || displaces(s, w, d) {
+		if w.Project == d.Project && w.Phase.Order() >= fsm.PhaseCopyingFiles.Order() && slices.Contains(w.Targets, a.cfg.Node) && s.Excludes(w, d) {
 			return true
 		}
 	}
 	return false
-}
-
-func displaces(s *fsm.State, d, other *fsm.Deployment) bool {
-	return slices.ContainsFunc(s.Displaced(d), func(w *fsm.Deployment) bool { return w.ID == other.ID })
-}
-
-// mustStop reports whether other's container must stop before d's container starts. d is a deployment that needs
-// exclusive use of its volumes. other is another deployment of the project, or nil if it is no longer in the state.
-// Services that are deployed together may share volumes, so they do not stop each other.
-func mustStop(s *fsm.State, d, other *fsm.Deployment) bool {
-	switch {
-	case d.IsChild() && d.Preview: // a preview has its own volumes
-		return false
-	case other == nil:
-		return true
-	case !d.IsChild() && !other.IsChild():
-		return len(other.Spec.Container.Volumes) > 0 && !canRunTogether(d, other)
-	case other.OneShot || other.IsChild() && other.Preview:
-		return false
-	case other.Status == fsm.StatusActive:
-		return d.Status == fsm.StatusRunning && displaces(s, d, other)
-	case other.Service == d.Service:
-		return other.Spec.Exclusive() || other.Spec.SharesVolume(d.Spec)
-	}
-	owner := s.Owner(d)
-	return other.Status != fsm.StatusRunning && other.Spec.SharesVolume(d.Spec) && (owner == nil || owner.Member(other.Service) == nil)
-}
-
-// canRunTogether reports whether two deployments may run concurrently even though one of them needs exclusive use of its
-// volumes. This is allowed if they share no volume and one of them is a preview or an on-demand deployment.
-func canRunTogether(d, other *fsm.Deployment) bool {
-	return other != nil && (d.OwnHostOnly() || other.OwnHostOnly()) && !d.Spec.SharesVolume(other.Spec)
 }
 
 // stopOthers stops the containers on this node that must not overlap with the deployment's container. The caller holds the
@@ -211,7 +177,7 @@ func (a *Agent) stopOthers(ctx context.Context, d *fsm.Deployment, log *stepLog)
 	for _, c := range all {
 		s := a.cfg.Replica.State()
 		other := s.Deployment(c.Deployment)
-		if c.Project != d.Project || c.Deployment == d.ID || !mustStop(s, d, other) {
+		if c.Project != d.Project || c.Deployment == d.ID || !s.Excludes(d, other) {
 			continue
 		}
 		if d.Preview {

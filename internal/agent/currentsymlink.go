@@ -29,16 +29,16 @@ func (a *Agent) placementOf(d *fsm.Deployment) placementKey {
 // symlink a moment later. Container deployments have no symlink.
 func (a *Agent) sweepActive(ctx context.Context, s *fsm.State) {
 	waits := uint64(0) // log index of the first deployment that the next sweep must revisit; 0 if none
-	for d := range s.DeploymentsSince(a.seen) {
-		if d.Status == fsm.StatusActive && d.IsParent() {
-			a.stopOrder.note(d)
+	for d := range fsm.Numbered(s.DeploymentsSince(a.seen)) {
+		if d.Status != fsm.StatusActive {
+			continue
 		}
-		if d.Status == fsm.StatusActive && !d.IsChild() && d.Serves(a.cfg.Node) && !a.sweepCurrent(ctx, d) && waits == 0 {
+		a.stopOrder.note(d)
+		if d.Serves(a.cfg.Node) && !a.sweepCurrent(ctx, d) && waits == 0 {
 			waits = d.ModifyIndex
 		}
-		a.seen = d.ModifyIndex
 	}
-	if waits > 0 {
+	if a.seen = s.Index; waits > 0 {
 		a.seen = waits - 1
 	}
 }
@@ -47,9 +47,7 @@ func (a *Agent) sweepActive(ctx context.Context, s *fsm.State) {
 // another switch of the project is in progress, and must then be called again after that switch ends.
 func (a *Agent) sweepCurrent(ctx context.Context, d *fsm.Deployment) bool {
 	placed, project := a.placementOf(d), d.Project
-	if d.IsImage() {
-		a.settled.follows(d)
-	} else if a.current[project] != placed {
+	if !d.IsImage() && a.current[project] != placed {
 		key := jobKey{kind: jobSwitch, id: project}
 		if a.jobs[key] != nil {
 			return false
@@ -102,11 +100,7 @@ func (a *Agent) follow(ctx context.Context, project string) error {
 	for {
 		s := a.cfg.Replica.State()
 		d := s.ActiveOf(s.Project(project))
-		if d == nil || !d.Serves(a.cfg.Node) {
-			return nil
-		}
-		if d.IsImage() {
-			a.settled.follows(d)
+		if d == nil || !d.Serves(a.cfg.Node) || d.IsImage() {
 			return nil
 		}
 		if err := a.switchTo(ctx, d); err != nil {

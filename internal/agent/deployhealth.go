@@ -71,7 +71,7 @@ func (a *Agent) ensureAppHealthy(ctx context.Context, d *fsm.Deployment, log *st
 		if isRestarting(err) {
 			ended = err
 		}
-		if err == nil || isStillStarting(err) && ended == nil && time.Since(began) >= newServiceUptime && d.IsChild() && a.cfg.Replica.State().ActiveFor(d) == nil {
+		if err == nil || isStillStarting(err) && ended == nil && time.Since(began) >= newServiceUptime && d.Service != "" && a.cfg.Replica.State().ActiveFor(d) == nil {
 			return nil
 		}
 		if ctx.Err() != nil {

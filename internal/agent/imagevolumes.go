@@ -68,7 +68,7 @@ func (a *Agent) sweepImages(ctx context.Context, s *fsm.State) {
 				a.persist(ctx, "inspect image "+img.ID, func() error { return a.describe(ctx, img) })
 			})
 		}
-		if d.Status == fsm.StatusActive && !d.IsChild() && d.Serves(a.cfg.Node) && len(d.Spec.Container.ImageData()) > 0 && a.kept[d.Project] != d.ID {
+		if d.Status == fsm.StatusActive && mayHaveAnonymousVolumes(d) && d.Serves(a.cfg.Node) && len(d.Spec.Container.ImageData()) > 0 && a.kept[d.Project] != d.ID {
 			a.kept[d.Project] = d.ID
 			a.start(ctx, jobKey{kind: jobKeep, id: d.Project}, func(ctx context.Context) {
 				a.persist(ctx, "preserve the image volumes of project "+d.Project, func() error { return a.keepActive(ctx, d.Project) })
@@ -77,6 +77,10 @@ func (a *Agent) sweepImages(ctx context.Context, s *fsm.State) {
 		a.described = d.ModifyIndex
 	}
 }
+
+// mayHaveAnonymousVolumes reports whether a workload's container may predate Level4. Named services were introduced later,
+// so their image volumes are project volumes from the start.
+func mayHaveAnonymousVolumes(d *fsm.Deployment) bool { return d.Service == "" }
 
 // persist retries a background job until it succeeds or is no longer needed.
 func (a *Agent) persist(ctx context.Context, job string, do func() error) {
@@ -154,7 +158,7 @@ func (a *Agent) withKeptData(ctx context.Context, d *fsm.Deployment) (*fsm.Deplo
 // with the container, so keepData must run before the container is stopped. The active deployment is processed first,
 // so that its data takes precedence if two deployments have such data.
 func (a *Agent) keepData(ctx context.Context, d *fsm.Deployment) error {
-	if d == nil || d.IsChild() { // a service's image volumes are project volumes from the start
+	if d == nil || !mayHaveAnonymousVolumes(d) {
 		return nil
 	}
 	s := a.cfg.Replica.State()

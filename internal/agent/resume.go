@@ -3,8 +3,6 @@ package agent
 import (
 	"context"
 	"errors"
-	"maps"
-	"slices"
 
 	"kontiki/fsm"
 )
@@ -12,48 +10,39 @@ import (
 // resumeAll restores, once at startup, everything that this node should serve: after a reboot the files exist but no
 // containers run. Remaining problems appear in the node's inventory, and the leader orders their repair.
 func (a *Agent) resumeAll(ctx context.Context, s *fsm.State) {
-	var projects []string
-	byID := map[string]string{} // maps deployment IDs to project names
+	var served []*fsm.Deployment
 	for d := range s.Deployments("") {
-		switch {
-		case !d.Live() || !d.Serves(a.cfg.Node):
-		case d.Status == fsm.StatusActive && !d.IsChild():
-			projects = append(projects, d.Project)
-		default:
-			byID[d.ID] = d.Project
+		if d.Live() && d.Serves(a.cfg.Node) {
+			served = append(served, d)
 		}
 	}
-	a.settled.begin(slices.AppendSeq(slices.Clone(projects), maps.Keys(byID)))
-	for _, project := range projects {
-		a.start(ctx, jobKey{kind: jobResume, id: project}, func(ctx context.Context) {
-			defer a.settled.resumed(project)
-			a.repairSlots.Do(ctx, func() {
-				a.resume(ctx, project, func(s *fsm.State) *fsm.Deployment { return s.ActiveOf(s.Project(project)) })
-			})
-		})
-	}
-	for id, project := range byID {
-		a.start(ctx, jobKey{kind: jobResume, id: id}, func(ctx context.Context) {
-			defer a.settled.resumed(id)
-			a.repairSlots.Do(ctx, func() { a.resume(ctx, project, func(s *fsm.State) *fsm.Deployment { return s.Deployment(id) }) })
+	a.settled.begin(served)
+	for _, d := range served {
+		a.start(ctx, jobKey{kind: jobResume, id: d.ID}, func(ctx context.Context) {
+			defer a.settled.resumed(d)
+			a.repairSlots.Do(ctx, func() { a.resume(ctx, d) })
 		})
 	}
 }
 
-// resume acquires the project's lock, calls find, and restores the deployment that it returns.
-func (a *Agent) resume(ctx context.Context, project string, find func(*fsm.State) *fsm.Deployment) {
-	unlock, err := a.locks.Shared(ctx, project, nil)
+// resume restores a workload that was live at startup. If it was active, the workload that is active now takes its place.
+func (a *Agent) resume(ctx context.Context, was *fsm.Deployment) {
+	unlock, err := a.locks.Shared(ctx, was.Project, nil)
 	if err != nil {
 		return // the node is shutting down
 	}
 	defer unlock()
-	d := find(a.cfg.Replica.State())
+	s := a.cfg.Replica.State()
+	d := s.Deployment(was.ID)
+	if was.Status == fsm.StatusActive {
+		d = s.ActiveFor(was)
+	}
 	if d == nil || !d.Live() || !d.Serves(a.cfg.Node) {
 		return
 	}
 	log := &stepLog{logger: a.cfg.Logger}
 	_, _, err = a.ensureServed(ctx, a.repairSlots, d, log)
 	if err != nil && ctx.Err() == nil && !errors.Is(err, errReplaced) {
-		a.cfg.Logger.Warn("cannot resume a deployment after startup", "project", project, "deployment", d.ID, "error", log.masked(err.Error()))
+		a.cfg.Logger.Warn("cannot resume a deployment after startup", "project", d.Project, "deployment", d.ID, "error", log.masked(err.Error()))
 	}
 }

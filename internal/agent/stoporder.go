@@ -32,14 +32,15 @@ func (a *Agent) awaitDependents(ctx context.Context, deployment string) error {
 // stop. It returns 0 if none of them is running.
 func dependentsNeed(s *fsm.State, deployment string) (longest time.Duration) {
 	d := s.Deployment(deployment)
-	if d == nil || !d.IsChild() || d.Live() || d.OneShot {
+	if d == nil || d.Live() || d.OneShot {
 		return 0
 	}
 	owner := s.Owner(d)
 	if owner == nil {
 		return 0
 	}
-	for i, m := range fsm.StartOrder(owner.Members) {
+	services := fsm.StartOrder(owner.AllServices())
+	for i, m := range services {
 		if !slices.ContainsFunc(m.DependsOn, func(on fsm.Dependency) bool { return on.Service == d.Service }) {
 			continue
 		}
@@ -50,7 +51,7 @@ func dependentsNeed(s *fsm.State, deployment string) (longest time.Duration) {
 			}) {
 				// Multiply the time for one stop, because this dependent may first wait for every service that starts
 				// after it.
-				longest = max(longest, (w.Spec.DrainsFor()+2*w.Spec.Container.StopGrace.Std()+time.Second)*time.Duration(len(owner.Members)-i))
+				longest = max(longest, (w.Spec.DrainsFor()+2*w.Spec.Container.StopGrace.Std()+time.Second)*time.Duration(len(services)-i))
 			}
 		}
 	}
@@ -64,10 +65,10 @@ type stopOrder struct {
 	positions map[string]map[string]int // start position, keyed by project and deployment
 }
 
-// note records the start order of an active parent deployment's services.
-func (o *stopOrder) note(parent *fsm.Deployment) {
+// note records the start order of an active deployment's services.
+func (o *stopOrder) note(d *fsm.Deployment) {
 	positions := map[string]int{}
-	for i, m := range fsm.StartOrder(parent.Members) {
+	for i, m := range fsm.StartOrder(d.AllServices()) {
 		for _, id := range m.Children() {
 			positions[id] = i
 		}
@@ -77,7 +78,7 @@ func (o *stopOrder) note(parent *fsm.Deployment) {
 	if o.positions == nil {
 		o.positions = map[string]map[string]int{}
 	}
-	o.positions[parent.Project] = positions
+	o.positions[d.Project] = positions
 }
 
 // sort sorts a project's deployments so that each deployment comes before the deployments that it depends on.

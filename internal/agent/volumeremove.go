@@ -16,12 +16,12 @@ import (
 // deployments that were kept only for this one. It removes the empty ones, and records the others so that a retry finds their
 // data. For a Compose preview, it removes the volumes once all of the preview's services are gone.
 func (a *Agent) removeVolumes(ctx context.Context, d *fsm.Deployment) error {
-	if len(d.Spec.Container.Volumes) == 0 || !d.Status.InVain() && !(d.IsChild() && d.Preview) {
+	if len(d.Spec.Container.Volumes) == 0 || !d.Status.InVain() && !d.HasPreviewVolumes() {
 		return nil
 	}
 	var unused []engine.Volume
 	err := a.cfg.Apps.Containers.RemoveVolumes(ctx, d.Project, func(v engine.Volume) bool {
-		if d.IsChild() && d.Preview {
+		if d.HasPreviewVolumes() {
 			return !mounts(d, v) || !(fsm.Volume{Name: v.Name}).OfPreview() || a.inUse(v)
 		}
 		if !a.leftUnused(d, v) {
@@ -81,7 +81,7 @@ func (a *Agent) fromFailedDeployment(v engine.Volume) bool {
 func (a *Agent) inUse(v engine.Volume) bool {
 	for d := range a.cfg.Replica.State().WorkloadsOf(v.Project) {
 		under := d.Status == fsm.StatusQueued || d.Status == fsm.StatusRunning
-		ended := d.Status.InVain() || d.IsChild() && d.Preview && d.Collected
+		ended := d.Status.InVain() || d.HasPreviewVolumes() && d.Collected
 		// A deployment from before the volume was created had another volume of that name, which has since been deleted.
 		earlier := !under && !d.Live() && !d.IsJob() && !d.Preview && d.CreateIndex < v.Index
 		if !ended && !earlier && (!under || a.prepares(d)) && mounts(d, v) {

@@ -33,7 +33,7 @@ func (s Sources) isCompose(survey source.Survey, spec fsm.Spec, d *fsm.Deploymen
 		return kind == source.KindCompose, err
 	}
 	state := s.state()
-	if live := state.ActiveOf(state.Project(d.Project)); live == nil || !live.IsParent() {
+	if state.ActiveOf(state.Project(d.Project)).ServiceNames() == nil {
 		return false, nil
 	}
 	if len(d.Requested) > 0 && survey.ComposeFiles() != nil {

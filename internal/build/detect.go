@@ -127,7 +127,7 @@ func (a application) generated(plan *detect.Plan) *agent.Generated {
 		b.Spec.Dockerfile, b.Spec.Target, b.Spec.Args = detect.DockerfileName, "", maps.Collect(maps.All(b.Spec.Args))
 		variables := detect.VariablesFile(b.Secrets)
 		if b.Secrets = nil; variables != "" {
-			b.Secrets, b.Spec.Args[detect.DeploymentArg] = map[string]string{detect.VariablesSecret: variables}, cmp.Or(a.d.Parent, a.d.ID)
+			b.Secrets, b.Spec.Args[detect.DeploymentArg] = map[string]string{detect.VariablesSecret: variables}, a.d.CreatedBy()
 		}
 	}}
 	if plan.Output != "" {

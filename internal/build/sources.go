@@ -96,7 +96,7 @@ func (s Sources) Inspect(ctx context.Context, archive agent.Blob, d *fsm.Deploym
 		return agent.Inspection{}, err
 	}
 	found, spec := agent.Inspection{}, d.Spec
-	if d.IsChild() {
+	if d.Service != "" { // the services have been declared, and this is the build of one of them
 		return application{s, archive, survey, d, spec}.inspectProcess(ctx)
 	}
 	if len(d.Requested) > 0 {

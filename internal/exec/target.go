@@ -97,23 +97,22 @@ func workloadsOf(s *fsm.State, kind Kind, t api.ExecTarget) ([]*fsm.Deployment, 
 		return nil, errs.New(errs.Conflict, "project %q is stopped", p.Name).WithHint("start the project: kontiki start %s", p.Name)
 	case !d.Live() && d.ID != p.Active:
 		return nil, errs.New(errs.Conflict, "deployment #%d is not running", d.Number).WithHint("select the live deployment or a preview")
-	case !d.IsParent() && !d.IsImage():
+	case !d.HasContainers():
 		return nil, errs.New(errs.Conflict, "project %q is a static site, so it has no containers", p.Name)
-	case !d.IsParent() && t.Service != "" && t.Service != p.Name:
+	}
+	names := d.ServiceNames()
+	for _, m := range d.AllServices() {
+		if t.Service == m.Name || t.Service == p.Name && names == nil || t.Service == "" && len(names) <= 1 {
+			return s.ServiceWorkloads(d, m.Name), nil
+		}
+	}
+	if names == nil {
 		return nil, errs.New(errs.NotFound, "project %q has a single container and no service %q", p.Name, errs.Clip(t.Service)).WithField("service").
 			WithHint("omit the service name. To run a command, put it after --")
-	case !d.IsParent() || t.Service == "" && len(d.Members) == 1:
-		return s.Workloads(d), nil
-	case d.Member(t.Service) != nil:
-		return slices.DeleteFunc(s.Workloads(d), func(w *fsm.Deployment) bool { return w.Service != t.Service }), nil
 	}
 	err := errs.New(errs.NotFound, "project %q has no service %q", p.Name, errs.Clip(t.Service))
 	if t.Service == "" {
 		err = errs.New(errs.Invalid, "a service name is required, because project %q has several services", p.Name)
-	}
-	names := make([]string, len(d.Members))
-	for i, m := range d.Members {
-		names[i] = m.Name
 	}
 	return nil, err.WithField("service").WithHint("specify one of: %s", strings.Join(names, ", "))
 }

@@ -1,6 +1,7 @@
 package ingress
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -143,12 +144,10 @@ func sendCheck(client *http.Client, req *http.Request, meant func(*http.Response
 // shownHost returns the Host header for health checks. It is a public host of the project, because many applications
 // reject all others.
 func shownHost(s *fsm.State, d *fsm.Deployment) string {
-	domains := d.Spec.Domains
-	if owner := s.Owner(d); d.IsChild() && owner != nil {
-		domains = owner.Spec.Domains
-		if m := owner.Member(d.Service); m != nil && len(m.Routes) > 0 && m.Routes[0].Host != "" {
-			domains = []string{m.Routes[0].Host}
-		}
+	owner := cmp.Or(s.Owner(d), d)
+	domains := owner.Spec.Domains
+	if routes := owner.ServiceConfig(d.Service).Routes; len(routes) > 0 && routes[0].Host != "" {
+		domains = []string{routes[0].Host}
 	}
 	if p := s.Project(d.Project); domains == nil && p != nil {
 		domains = p.Domains

@@ -43,7 +43,7 @@ func (l *Logs) own(ctx context.Context, q Query) ([]NodeLine, error) {
 	}
 	for _, d := range selected(l.cfg.State(), q) {
 		// When one deployment is requested, skip the step logs of services that it reused from an earlier deployment.
-		if q.Build && (q.Deployment == "" || q.Deployment == d.ID || q.Deployment == d.Parent) {
+		if q.Build && (q.Deployment == "" || q.Deployment == d.ID || q.Deployment == d.CreatedBy()) {
 			lines, err := l.stepLines(d, q)
 			if err != nil {
 				return nil, err
@@ -67,7 +67,7 @@ func (l *Logs) own(ctx context.Context, q Query) ([]NodeLine, error) {
 func selected(s *fsm.State, q Query) []*fsm.Deployment {
 	all := slices.Collect(s.DeploymentsOf(q.Project, 0))
 	for w := range s.WorkloadsOf(q.Project) {
-		if w.IsChild() {
+		if w.CreatedBy() != w.ID {
 			all = append(all, w)
 		}
 	}

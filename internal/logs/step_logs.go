@@ -208,11 +208,10 @@ func (l *Logs) Logs(ctx context.Context, deployment string) ([]api.LogLine, erro
 	if d == nil {
 		return nil, errs.New(errs.NotFound, "deployment %q not found", deployment)
 	}
-	all := append(slices.DeleteFunc(s.Workloads(d), func(w *fsm.Deployment) bool { return w.Parent != d.ID }), d)
 	var mu sync.Mutex
 	var lines []api.LogLine
 	var wg sync.WaitGroup
-	for _, w := range all {
+	for _, w := range s.WithWorkloads(d) {
 		for _, id := range participants(w) {
 			wg.Go(func() {
 				part, err := l.readAt(ctx, id, w.ID)

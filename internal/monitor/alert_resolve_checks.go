@@ -80,7 +80,7 @@ func fromServing(o View, a *fsm.Alert, _ time.Duration) bool {
 	// The project's committed health already accounts for services that are down. Only services that are recorded as
 	// serving need to be confirmed by a node's report.
 	return p.Health.Status.Serving() && !slices.ContainsFunc(o.State.ActiveWorkloads(p), func(d *fsm.Deployment) bool {
-		return (!d.IsChild() || d.Health.Status.Serving()) && !slices.ContainsFunc(d.Instances, serving)
+		return o.State.HealthOf(d).Status.Serving() && !slices.ContainsFunc(d.Instances, serving)
 	})
 }
 

@@ -49,7 +49,7 @@ func (o View) repairAlerts(rules fsm.AlertRules) []api.Alert {
 // restartLoop returns the crash loop alert for a replica. count describes how often it was restarted.
 func restartLoop(d *fsm.Deployment, node, count string) api.Alert {
 	what, logs := "project "+d.Project, d.Project
-	if d.IsChild() {
+	if d.Service != "" {
 		what, logs = "service "+d.Service+" of "+what, logs+" --service "+d.Service
 	}
 	return api.Alert{Severity: api.SeverityWarning, Kind: "restart_loop", Object: d.Project, Project: d.Project,

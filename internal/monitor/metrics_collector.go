@@ -154,7 +154,7 @@ func (x *collector) projects(e emitter, state *fsm.State) {
 		e.send("kontiki_projects", float64(now[status]), label{"health", string(status)})
 	}
 	for d := range state.DeploymentsIn(fsm.StatusActive) {
-		if d.IsChild() {
+		if d.Service != "" {
 			e.send("kontiki_service_replica", 1, label{"project", d.Project}, label{"service", d.Service}, label{"deployment", d.ID}, label{"health", string(d.Health.Status)})
 		}
 	}

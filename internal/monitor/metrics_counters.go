@@ -63,8 +63,8 @@ func (t *tracker) follow(s *fsm.State) {
 		return // a concurrent scrape already saw a newer state
 	}
 	if t.started {
-		for d := range s.DeploymentsSince(t.index) {
-			if at := outcomeOf(d); at != nil && at.Index > t.index && !d.IsChild() {
+		for d := range fsm.Numbered(s.DeploymentsSince(t.index)) {
+			if at := outcomeOf(d); at != nil && at.Index > t.index {
 				t.ended(d, at)
 			}
 		}

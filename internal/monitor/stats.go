@@ -51,8 +51,8 @@ func healthOf(p *fsm.Project) fsm.HealthStatus {
 func deploymentStats(state *fsm.State, of func(project string) bool) api.DeploymentStats {
 	out := api.DeploymentStats{ByPhase: map[fsm.Phase]int{}, ByStatus: map[fsm.Status]int{}}
 	var lastHour, lastDay tally
-	for d := range state.Deployments("") {
-		if !of(d.Project) || d.IsChild() {
+	for d := range fsm.Numbered(state.Deployments("")) {
+		if !of(d.Project) {
 			continue
 		}
 		out.ByPhase[d.Phase]++

@@ -38,7 +38,7 @@ func (t *topology) withdrawn(project, self string) (out []Withdrawn) {
 
 // isBackend reports whether a container of a workload receives new connections for the workload's service.
 func (t *topology) isBackend(d *fsm.Deployment, addr netip.Addr) bool {
-	return slices.ContainsFunc(t.view(d), func(replicas []*fsm.Deployment) bool {
+	return slices.ContainsFunc(t.s.Reachable(d), func(replicas []*fsm.Deployment) bool {
 		return replicas[0].Service == d.Service && slices.Contains(t.backends(replicas), addr)
 	})
 }

@@ -12,19 +12,11 @@ import (
 )
 
 // hasPassthrough reports whether a workload's service has a TLS passthrough route, either in the live deployment or in
-// the workload's own parent deployment. Checking both makes a new container reachable before traffic switches to it,
+// the deployment that created the workload. Checking both makes a new container reachable before traffic switches to it,
 // and lets an old container keep its connections while it drains.
 func (t *topology) hasPassthrough(d *fsm.Deployment) bool {
-	return d.IsChild() && (passthroughOf(t.s.Deployment(d.Parent), d.Service).Enabled() ||
-		passthroughOf(t.s.ActiveOf(t.s.Project(d.Project)), d.Service).Enabled())
-}
-
-// passthroughOf returns the passthrough settings of a service in a parent deployment. parent may be nil.
-func passthroughOf(parent *fsm.Deployment, service string) fsm.Passthrough {
-	if parent == nil || parent.Member(service) == nil {
-		return fsm.Passthrough{}
-	}
-	return parent.Member(service).Passthrough
+	return t.s.Deployment(d.CreatedBy()).ServiceConfig(d.Service).Passthrough.Enabled() ||
+		t.s.ActiveOf(t.s.Project(d.Project)).ServiceConfig(d.Service).Passthrough.Enabled()
 }
 
 // withPassthrough adds a router port for each live service that has a passthrough route. The port number is the offset
@@ -40,7 +32,7 @@ func (t *topology) withPassthrough(ports []Port) []Port {
 	for _, project := range slices.Sorted(maps.Keys(t.byProject)) {
 		for _, replicas := range t.live(project) {
 			service := replicas[0].Service
-			p, number := passthroughOf(t.s.ActiveOf(t.s.Project(project)), service), int(t.s.Network().Services[project][service])
+			p, number := t.s.ActiveOf(t.s.Project(project)).ServiceConfig(service).Passthrough, int(t.s.Network().Services[project][service])
 			for used[number] {
 				number--
 			}

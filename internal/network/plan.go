@@ -189,7 +189,7 @@ func previewOf(d *fsm.Deployment) string {
 	if !d.Preview {
 		return ""
 	}
-	return cmp.Or(d.Parent, d.ID)
+	return d.CreatedBy()
 }
 
 // sharedSegments returns b's memberships in the network segments that both a and b have joined.
@@ -218,25 +218,10 @@ func (t *topology) allowed(g *group) (out []netip.Addr) {
 	return slices.Compact(out)
 }
 
-// view returns the services that a workload's names resolve to, including the workload's own service. Each service is a
-// list of replicas.
-func (t *topology) view(d *fsm.Deployment) (out [][]*fsm.Deployment) {
-	if !d.IsChild() {
-		return [][]*fsm.Deployment{{d}}
-	}
-	for _, peer := range t.s.View(d) {
-		if len(out) == 0 || out[len(out)-1][0].Service != peer.Name {
-			out = append(out, nil)
-		}
-		out[len(out)-1] = append(out[len(out)-1], peer.Workload)
-	}
-	return out
-}
-
 // live returns the services of a project that receive traffic from links and published ports.
 func (t *topology) live(project string) [][]*fsm.Deployment {
 	if active := t.s.ActiveWorkloads(t.s.Project(project)); len(active) > 0 {
-		return t.view(active[0])
+		return t.s.Reachable(active[0])
 	}
 	return nil
 }
@@ -254,7 +239,7 @@ func (t *topology) services(g *group) (out []Service) {
 			out = append(out, Service{slices.Compact(names), t.pool.Addr(offset), t.backends(replicas)})
 		}
 	}
-	for _, replicas := range t.view(g.Deployment) {
+	for _, replicas := range t.s.Reachable(g.Deployment) {
 		add(replicas, ownNames(g.Deployment, replicas[0]))
 	}
 	for _, project := range slices.Compact(slices.Sorted(slices.Values(g.Spec.Network.Links))) {
@@ -263,7 +248,7 @@ func (t *topology) services(g *group) (out []Service) {
 		}
 		for _, replicas := range t.live(project) {
 			names := []string{strings.TrimPrefix(replicas[0].Service+"."+project+".internal", ".")}
-			if !replicas[0].IsChild() && !slices.ContainsFunc(out, func(s Service) bool { return slices.Contains(s.Names, project) }) {
+			if replicas[0].Service == "" && !slices.ContainsFunc(out, func(s Service) bool { return slices.Contains(s.Names, project) }) {
 				names = append(names, project)
 			}
 			add(replicas, names)

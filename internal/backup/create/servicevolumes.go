@@ -11,10 +11,10 @@ import (
 	"kontiki/internal/volume"
 )
 
-// currentVolumes returns the source of a project's volume data. For a project with services, it omits a node's stale copy
+// currentVolumes returns the source of a project's volume data. For named services, it omits a node's stale copy
 // of a volume that is now on another node, because a restore looks up a service's data by volume name alone.
 func currentVolumes(all Volumes, s *fsm.State, p *fsm.Project) Volumes {
-	if active := s.ActiveOf(p); active == nil || !active.IsParent() {
+	if s.ActiveOf(p).ServiceNames() == nil {
 		return all
 	}
 	expected := s.ExpectedVolumes(p)

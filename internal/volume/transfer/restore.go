@@ -24,7 +24,7 @@ func (t *Volumes) Restore(ctx context.Context, d *fsm.Deployment) error {
 	if p == nil || len(p.Kept) == 0 || t.Replica.Level().Has(feature.Recovery) {
 		return nil
 	}
-	if !d.IsChild() {
+	if d.Service == "" { // each replica of a single container takes one node's volumes as a set
 		return t.restoreSet(ctx, d, "")
 	}
 	for _, v := range d.Spec.Container.Volumes {
