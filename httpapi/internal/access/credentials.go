@@ -21,17 +21,9 @@ var credentialKinds = []fsm.CredentialKind{fsm.CredentialRegistry, fsm.Credentia
 const maxSecret = 16 << 10
 
 func (s *Handlers) ListCredentials(c *rest.Call, state *fsm.State) error {
-	l, err := c.Listing("credentials")
-	if err != nil {
-		return err
-	}
-	p := &rest.Page[*fsm.Credential]{Listing: l}
-	for o := range state.Credentials() {
-		if o.Name > l.After && !p.Add(o, o.Name) {
-			break
-		}
-	}
-	return p.Respond(c)
+	return rest.List(c, "credentials", state.Credentials(), func(o *fsm.Credential) (*fsm.Credential, string, bool) {
+		return o, o.Name, true
+	})
 }
 
 func (s *Handlers) GetCredential(c *rest.Call, state *fsm.State) error {

@@ -29,23 +29,14 @@ func (s *Handlers) GetMe(c *rest.Call, state *fsm.State) error {
 }
 
 func (s *Handlers) ListSessions(c *rest.Call, state *fsm.State) error {
-	l, err := c.Listing("sessions")
-	if err != nil {
-		return err
-	}
-	p, now := &rest.Page[api.Session]{Listing: l}, fsm.Now()
-	for t := range state.Tokens() {
-		if t.ID <= l.After || !t.Session || c.Rights.User == nil || t.User != c.Rights.User.Name {
-			continue
+	return rest.List(c, "sessions", state.Tokens(), func(t *fsm.Token) (api.Session, string, bool) {
+		if !t.Session || c.Rights.User == nil || t.User != c.Rights.User.Name {
+			return api.Session{}, t.ID, false
 		}
-		if _, err := state.RightsOf(t, now); err != nil { // the session has expired, or its token was revoked
-			continue
-		}
-		if !p.Add(api.Session{ID: t.ID, This: c.Session != nil && t.ID == c.Session.ID, Address: t.Address, CreatedAt: t.CreatedAt, LastUsedAt: t.LastUsedAt, ExpiresAt: t.ExpiresAt}, t.ID) {
-			break
-		}
-	}
-	return p.Respond(c)
+		_, err := state.RightsOf(t, fsm.Now()) // fails if the session has expired, or its token was revoked
+		return api.Session{ID: t.ID, This: c.Session != nil && t.ID == c.Session.ID, Address: t.Address, CreatedAt: t.CreatedAt,
+			LastUsedAt: t.LastUsedAt, ExpiresAt: t.ExpiresAt}, t.ID, err == nil
+	})
 }
 
 // EndSessions signs out one or all of the caller's sessions.

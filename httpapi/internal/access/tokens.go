@@ -22,17 +22,9 @@ const (
 
 // ListTokens lists the tokens that the caller may revoke. It excludes sessions.
 func (s *Handlers) ListTokens(c *rest.Call, state *fsm.State) error {
-	l, err := c.Listing("tokens")
-	if err != nil {
-		return err
-	}
-	p := &rest.Page[*fsm.Token]{Listing: l}
-	for t := range state.Tokens() {
-		if t.ID > l.After && managesToken(c, t) && !p.Add(t, t.ID) {
-			break
-		}
-	}
-	return p.Respond(c)
+	return rest.List(c, "tokens", state.Tokens(), func(t *fsm.Token) (*fsm.Token, string, bool) {
+		return t, t.ID, managesToken(c, t)
+	})
 }
 
 // managesToken reports whether the caller may see and revoke a token. A cluster administrator manages all tokens. Other

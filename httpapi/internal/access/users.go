@@ -90,26 +90,14 @@ func (s *Handlers) managedUser(c *rest.Call) (*fsm.User, error) {
 }
 
 func (s *Handlers) ListUsers(c *rest.Call, state *fsm.State) error {
-	l, err := c.Listing("users")
-	if err != nil {
-		return err
-	}
-	p := &rest.Page[fsm.User]{Listing: l}
-	for u := range state.Users() {
-		if u.Name <= l.After {
-			continue
+	return rest.List(c, "users", state.Users(), func(u *fsm.User) (fsm.User, string, bool) {
+		shown := *u
+		shown.Grants = append([]fsm.Grant{}, ownGrants(c, u.Grants)...)
+		if u.SSO != nil && !c.Administers("") { // the groups would reveal the user's other roles
+			shown.SSO = &fsm.SSOIdentity{Issuer: u.SSO.Issuer, Subject: u.SSO.Subject, ExpiresAt: u.SSO.ExpiresAt}
 		}
-		if shown := *u; c.Administers("") || len(ownGrants(c, u.Grants)) > 0 {
-			shown.Grants = append([]fsm.Grant{}, ownGrants(c, u.Grants)...)
-			if u.SSO != nil && !c.Administers("") { // the groups would reveal the user's other roles
-				shown.SSO = &fsm.SSOIdentity{Issuer: u.SSO.Issuer, Subject: u.SSO.Subject, ExpiresAt: u.SSO.ExpiresAt}
-			}
-			if !p.Add(shown, u.Name) {
-				break
-			}
-		}
-	}
-	return p.Respond(c)
+		return shown, u.Name, c.Administers("") || len(shown.Grants) > 0
+	})
 }
 
 func (s *Handlers) AddUser(c *rest.Call, in api.UserAdd) error {

@@ -1,7 +1,6 @@
 package cluster
 
 import (
-	"fmt"
 	"net/http"
 	"slices"
 	"time"
@@ -13,8 +12,7 @@ import (
 	"kontiki/internal/base/feature"
 )
 
-// CreateBackup streams a backup. A failure after the response has started aborts the connection, so that the client can
-// tell that the file is truncated.
+// CreateBackup streams a backup.
 func (s *Handlers) CreateBackup(c *rest.Call) error {
 	if s.Backup == nil {
 		return errs.New(errs.Unavailable, "this node cannot create backups")
@@ -32,18 +30,12 @@ func (s *Handlers) CreateBackup(c *rest.Call) error {
 			return err
 		}
 	}
-	h := c.Writer.Header()
-	h.Set("Content-Type", api.ContentTypeBackup)
-	h.Set("Content-Disposition", fmt.Sprintf(`attachment; filename="kontiki-%s.age"`, time.Now().UTC().Format("20060102T150405Z")))
 	if without != "" {
-		h.Set(api.HeaderLacks, errs.Line(without))
+		c.Writer.Header().Set(api.HeaderLacks, errs.Line(without))
 	}
-	c.Writer.WriteHeader(http.StatusOK)
-	if err := write(c.Download()); err != nil {
-		c.Logger.Warn("backup was interrupted", "error", err, "actor", c.Actor(), "request_id", c.ID)
-		panic(http.ErrAbortHandler)
+	if err := c.Attach(api.ContentTypeBackup, "kontiki-"+time.Now().UTC().Format("20060102T150405Z")+".age", write); err != nil {
+		return err
 	}
-	c.ClearDeadlines()
 	c.Logger.Info("backup created", "actor", c.Actor(), "request_id", c.ID)
 	return nil
 }

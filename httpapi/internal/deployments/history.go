@@ -53,7 +53,7 @@ func (x *mirrorOutage) begin(reason string) {
 	x.until, x.reason = time.Now().Add(silentMirror), reason
 }
 
-// ListDeployments lists deployments without their steps and timeline, which getDeployment returns.
+// ListDeployments lists deployments without their steps and timeline, which GetDeployment returns.
 func (s *Handlers) ListDeployments(c *rest.Call) error {
 	f, err := parseFilter(c)
 	if err != nil {

@@ -39,17 +39,9 @@ func currentChannel(state *fsm.State, c *fsm.Channel) api.Channel {
 }
 
 func (s *Handlers) ListChannels(c *rest.Call, state *fsm.State) error {
-	l, err := c.Listing("channels")
-	if err != nil {
-		return err
-	}
-	p := &rest.Page[api.Channel]{Listing: l}
-	for o := range state.Channels() {
-		if o.Name > l.After && c.Operates(o.Project) && !p.Add(currentChannel(state, o), o.Name) {
-			break
-		}
-	}
-	return p.Respond(c)
+	return rest.List(c, "channels", state.Channels(), func(o *fsm.Channel) (api.Channel, string, bool) {
+		return currentChannel(state, o), o.Name, c.Operates(o.Project)
+	})
 }
 
 // channel returns the channel named in the path, if the caller may manage it.

@@ -2,6 +2,7 @@ package rest
 
 import (
 	"encoding/base64"
+	"iter"
 	"net/http"
 	"strings"
 
@@ -91,4 +92,20 @@ func (p *Page[T]) Part() api.Page[T] {
 func (p *Page[T]) Respond(c *Call) error {
 	c.MarkHistory(p.History)
 	return c.Reply(http.StatusOK, p.Part())
+}
+
+// List responds with one page of a list. all must be sorted by position. show returns an object's item and its position,
+// and whether the caller may see it.
+func List[O, T any](c *Call, kind string, all iter.Seq[O], show func(O) (item T, position string, visible bool)) error {
+	l, err := c.Listing(kind)
+	if err != nil {
+		return err
+	}
+	p := &Page[T]{Listing: l}
+	for o := range all {
+		if item, at, visible := show(o); visible && at > l.After && !p.Add(item, at) {
+			break
+		}
+	}
+	return p.Respond(c)
 }

@@ -2,8 +2,10 @@ package rest
 
 import (
 	"errors"
+	"fmt"
 	"io"
 	"mime"
+	"net/http"
 	"slices"
 	"time"
 
@@ -13,14 +15,6 @@ import (
 
 // downloadStall is how long a download may stall.
 const downloadStall = time.Minute
-
-// deadlineWriter extends the write deadline before each write, so a download lasts as long as the client keeps reading.
-type deadlineWriter struct{ c *Call }
-
-func (p deadlineWriter) Write(b []byte) (int, error) {
-	p.c.extend(time.Time{}, time.Now().Add(downloadStall))
-	return p.c.Writer.Write(b)
-}
 
 // uploadIdleTimeout is how long an upload may stall, and uploadResponseTimeout is how long its response may take.
 const (
@@ -86,5 +80,31 @@ func (c *Call) LimitedBody(from io.Reader, limit int64, over func() error) *Uplo
 // Uploaded starts the deadline for the response to an upload.
 func (c *Call) Uploaded() { c.extend(time.Time{}, time.Now().Add(uploadResponseTimeout)) }
 
-// Download returns a writer for a response body that may take any time in total, but must not stall.
-func (c *Call) Download() io.Writer { return deadlineWriter{c} }
+// Attach responds with the file that write produces, which may take any time in total but must not stall. An error before
+// the first data is returned. A later one aborts the connection, so that a partial file does not look complete.
+func (c *Call) Attach(contentType, filename string, write func(io.Writer) error) error {
+	c.ClearDeadlines()
+	defer c.ClearDeadlines()
+	err := write(attachment{c, contentType, filename})
+	if err != nil && c.Writer.Written() {
+		c.Logger.Warn("download was interrupted", "file", filename, "error", err, "actor", c.Actor(), "request_id", c.ID)
+		panic(http.ErrAbortHandler)
+	}
+	return err
+}
+
+// attachment sends the header with the first data, and extends the write deadline before each write.
+type attachment struct {
+	call                  *Call
+	contentType, filename string
+}
+
+func (a attachment) Write(b []byte) (int, error) {
+	w := a.call.Writer
+	if !w.Written() {
+		w.Header().Set("Content-Type", a.contentType)
+		w.Header().Set("Content-Disposition", fmt.Sprintf("attachment; filename=%q", a.filename))
+	}
+	a.call.extend(time.Time{}, time.Now().Add(downloadStall))
+	return w.Write(b)
+}

@@ -26,16 +26,19 @@ type VolumeArchives interface {
 	Export(ctx context.Context, v *fsm.VolumeSnapshot, volume string, sparse bool, open func() io.Writer) error
 }
 
-func confirmReplace(confirm, project string) error {
-	if confirm != project {
-		return errs.New(errs.Invalid, "replacing a volume's data requires confirmation").WithField("confirm").WithHint("enter %s to confirm", errs.Clip(project))
+// confirm returns an error unless the caller has confirmed an action by entering the project's name.
+func confirm(action, entered, project string) error {
+	if entered != project {
+		return errs.New(errs.Invalid, "%s requires confirmation", action).WithField("confirm").WithHint("enter %s to confirm", errs.Clip(project))
 	}
 	return nil
 }
 
+const replaceData = "replacing a volume's data"
+
 func (s *Handlers) ImportVolume(c *rest.Call) error {
 	b := fsm.VolumeImport{ID: fsm.NewID(), Project: c.Param("project"), Volume: c.Query["volume"], To: c.Query["to"], Node: c.Node.ID()}
-	if err := confirmReplace(c.Query["confirm"], b.Project); err != nil {
+	if err := confirm(replaceData, c.Query["confirm"], b.Project); err != nil {
 		return err
 	}
 	if s.VolumeArchives == nil {
@@ -94,19 +97,7 @@ func (s *Handlers) ExportVolume(c *rest.Call, in api.ExportVolume) error {
 	if err != nil {
 		return err
 	}
-	c.ClearDeadlines() // fetching the snapshot from other nodes can take long
-	started := false
-	err = s.VolumeArchives.Export(c.Request.Context(), v, in.Volume, in.Sparse, func() io.Writer {
-		started = true
-		c.Writer.Header().Set("Content-Type", api.ContentTypeTar)
-		c.Writer.Header().Set("Content-Disposition", fmt.Sprintf(`attachment; filename="%s-%s-%d.tar"`, project, in.Volume, number))
-		c.Writer.WriteHeader(http.StatusOK)
-		return c.Download()
+	return c.Attach(api.ContentTypeTar, fmt.Sprintf("%s-%s-%d.tar", project, in.Volume, number), func(w io.Writer) error {
+		return s.VolumeArchives.Export(c.Request.Context(), v, in.Volume, in.Sparse, func() io.Writer { return w })
 	})
-	if err != nil && started {
-		c.Logger.Warn("volume export was interrupted", "project", project, "error", err, "request_id", c.ID)
-		panic(http.ErrAbortHandler) // ending the response normally would make a partial archive look complete
-	}
-	c.ClearDeadlines()
-	return err
 }

@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"kontiki/api"
-	"kontiki/errs"
 	"kontiki/fsm"
 	"kontiki/httpapi/internal/rest"
 	"kontiki/internal/base/feature"
@@ -65,8 +64,8 @@ func (s *Handlers) PlanVolumeDelete(c *rest.Call, state *fsm.State) error {
 
 func (s *Handlers) DeleteVolume(c *rest.Call, in api.VolumeDelete) error {
 	project := c.Param("project")
-	if in.Confirm != project {
-		return errs.New(errs.Invalid, "deleting a volume requires confirmation").WithField("confirm").WithHint("enter %s to confirm", errs.Clip(project))
+	if err := confirm("deleting a volume", in.Confirm, project); err != nil {
+		return err
 	}
 	return s.changeVolumes(c, fsm.VolumeDelete{Project: project, Name: in.Name, Node: in.Node}, c.Doc)
 }

@@ -80,7 +80,7 @@ func (s *Handlers) RestoreSnapshot(c *rest.Call, in api.RestoreSnapshot) error {
 	}
 	source := c.Param("project")
 	target := cmp.Or(in.Into, source)
-	if err := cmp.Or(c.MayIn(target), confirmReplace(in.Confirm, target)); err != nil {
+	if err := cmp.Or(c.MayIn(target), confirm(replaceData, in.Confirm, target)); err != nil {
 		return err
 	}
 	b := fsm.RestoreStart{ID: fsm.NewID(), Project: target, Snapshot: number, Volume: in.Volume, To: in.To, Preview: in.Preview}

@@ -95,7 +95,7 @@ func (s *Handlers) checkTrashData(c *rest.Call, ids []string) error {
 
 func (s *Handlers) RestoreTrash(c *rest.Call, in api.TrashRestore) error {
 	project := c.Param("project")
-	if err := confirmReplace(in.Confirm, project); err != nil {
+	if err := confirm(replaceData, in.Confirm, project); err != nil {
 		return err
 	}
 	if err := s.authorizeTrash(c, in.IDs...); err != nil {
@@ -130,30 +130,7 @@ func (s *Handlers) ExportTrash(c *rest.Call) error {
 	if s.VolumeReader == nil {
 		return rest.NotConfigured("volume data storage")
 	}
-	c.ClearDeadlines()
-	out := &archiveResponse{call: c, filename: fmt.Sprintf("%s-%s.tar", e.Project, e.ID)}
-	err := s.VolumeReader.Export(c.Request.Context(), e, out)
-	if err != nil && out.started {
-		c.Logger.Warn("volume export was interrupted", "project", e.Project, "error", err, "request_id", c.ID)
-		panic(http.ErrAbortHandler) // ending the response normally would make a partial archive look complete
-	}
-	c.ClearDeadlines()
-	return err
-}
-
-// archiveResponse sends the headers with the first data, so that an earlier error can still be the response.
-type archiveResponse struct {
-	call     *rest.Call
-	filename string
-	started  bool
-}
-
-func (a *archiveResponse) Write(b []byte) (int, error) {
-	if w := a.call.Writer; !a.started {
-		a.started = true
-		w.Header().Set("Content-Type", api.ContentTypeTar)
-		w.Header().Set("Content-Disposition", fmt.Sprintf("attachment; filename=%q", a.filename))
-		w.WriteHeader(http.StatusOK)
-	}
-	return a.call.Download().Write(b)
+	return c.Attach(api.ContentTypeTar, fmt.Sprintf("%s-%s.tar", e.Project, e.ID), func(w io.Writer) error {
+		return s.VolumeReader.Export(c.Request.Context(), e, w)
+	})
 }

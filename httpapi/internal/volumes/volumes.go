@@ -124,16 +124,16 @@ func (s *Handlers) changeVolumes(c *rest.Call, body fsm.Body, content any) error
 
 func (s *Handlers) AcceptEmptyVolumes(c *rest.Call, in api.VolumeAcceptEmpty) error {
 	project := c.Param("project")
-	if in.Confirm != project {
-		return errs.New(errs.Invalid, "discarding a volume's data requires confirmation").WithField("confirm").WithHint("enter %s to confirm", errs.Clip(project))
+	if err := confirm("discarding a volume's data", in.Confirm, project); err != nil {
+		return err
 	}
 	return s.changeVolumes(c, fsm.VolumeAcceptEmpty{Project: project, Name: in.Name, Node: in.Node}, c.Doc)
 }
 
 func (s *Handlers) DeleteStaleVolume(c *rest.Call, in api.VolumeDeleteStale) error {
 	project := c.Param("project")
-	if in.Confirm != project {
-		return errs.New(errs.Invalid, "deleting a stale volume requires confirmation").WithField("confirm").WithHint("enter %s to confirm", errs.Clip(project))
+	if err := confirm("deleting a stale volume", in.Confirm, project); err != nil {
+		return err
 	}
 	return s.changeVolumes(c, fsm.StaleVolumeDelete{Project: project, Name: in.Name, Node: in.Node, Generation: in.Generation}, c.Doc)
 }
