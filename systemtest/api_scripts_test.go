@@ -14,12 +14,13 @@ import (
 
 	"kontiki/api"
 	"kontiki/fsm"
+	"kontiki/systemtest/harness"
 )
 
 // script simulates an API client behind a load balancer. It writes a number to its project, reads it back through any
 // node, and reads other objects.
 type script struct {
-	balancer *node
+	balancer *harness.Node
 	token    string
 	project  string
 	client   *http.Client
@@ -35,13 +36,13 @@ type script struct {
 }
 
 // runScripts starts scripts that each have a project.
-func runScripts(t *testing.T, c *cluster, b *balancer, number int) []*script {
+func runScripts(t *testing.T, c *harness.Cluster, b *harness.Balancer, number int) []*script {
 	t.Helper()
 	all := make([]*script, number)
 	for i := range all {
-		s := &script{balancer: b.api, token: c.token, project: fmt.Sprintf("script-%d", i), quit: make(chan struct{}),
+		s := &script{balancer: b.API, token: c.Token, project: fmt.Sprintf("script-%d", i), quit: make(chan struct{}),
 			client: &http.Client{Timeout: 30 * time.Second, Transport: &http.Transport{}}}
-		d, err := c.client(t).CreateProject(t.Context(), api.ProjectCreate{Name: s.project})
+		d, err := c.Client(t).CreateProject(t.Context(), api.ProjectCreate{Name: s.project})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -134,7 +135,7 @@ func (s *script) ask(method, path, body string) ([]byte, error) {
 }
 
 func (s *script) send(method, path, body, key string) (*http.Response, error) {
-	req, err := http.NewRequest(method, "http://"+s.balancer.api+path, strings.NewReader(body))
+	req, err := http.NewRequest(method, "http://"+s.balancer.APIAddr+path, strings.NewReader(body))
 	if err != nil {
 		return nil, err
 	}

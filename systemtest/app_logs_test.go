@@ -13,6 +13,7 @@ import (
 	"kontiki/api"
 	"kontiki/client"
 	"kontiki/fsm"
+	"kontiki/systemtest/harness"
 )
 
 // followed counts the log lines that were received, by node.
@@ -46,7 +47,7 @@ func (f *followed) take(l api.LogLine) error {
 // awaitLine waits until a node's line was received.
 func (f *followed) awaitLine(t *testing.T, node, line string) {
 	t.Helper()
-	await(t, node+" to have written "+line, 30*time.Second, func() error {
+	harness.Await(t, node+" to have written "+line, 30*time.Second, func() error {
 		f.mu.Lock()
 		defer f.mu.Unlock()
 		if f.lines[node][line] == 0 {
@@ -58,11 +59,11 @@ func (f *followed) awaitLine(t *testing.T, node, line string) {
 
 // say makes the application log a line, by a request through the node, and returns the line. Each attempt logs a
 // different line.
-func say(t *testing.T, n *node, what string) (line string) {
+func say(t *testing.T, n *harness.Node, what string) (line string) {
 	t.Helper()
-	await(t, n.name+" to write a line", 30*time.Second, func() error {
-		line = fmt.Sprintf("%s-%s-%s", what, n.name, rand.Text())
-		_, err := get(n, host("shop"), "/say?line="+line)
+	harness.Await(t, n.Name+" to write a line", 30*time.Second, func() error {
+		line = fmt.Sprintf("%s-%s-%s", what, n.Name, rand.Text())
+		_, err := harness.Get(n, harness.Host("shop"), "/say?line="+line)
 		return err
 	})
 	return line
@@ -70,15 +71,15 @@ func say(t *testing.T, n *node, what string) (line string) {
 
 // hears waits for a new log line from the node's own container and returns the last line received. It retries, because
 // a node whose container has just started briefly forwards requests to other nodes.
-func (f *followed) hears(t *testing.T, n *node, what string) (last api.LogLine) {
+func (f *followed) hears(t *testing.T, n *harness.Node, what string) (last api.LogLine) {
 	t.Helper()
 	var said []string
-	await(t, "the container of "+n.name+" to have written a line", 30*time.Second, func() error {
+	harness.Await(t, "the container of "+n.Name+" to have written a line", 30*time.Second, func() error {
 		said = append(said, say(t, n, what))
 		f.mu.Lock()
 		defer f.mu.Unlock()
 		last = f.last
-		if !slices.ContainsFunc(said, func(line string) bool { return f.lines[n.name][line] > 0 }) {
+		if !slices.ContainsFunc(said, func(line string) bool { return f.lines[n.Name][line] > 0 }) {
 			return fmt.Errorf("told are %v", f.lines)
 		}
 		return nil
@@ -90,27 +91,27 @@ func (f *followed) hears(t *testing.T, n *node, what string) (last api.LogLine) 
 // receives each line once. The killed node's lines arrive after it restarts.
 func TestSystemLogsFromAllNodes(t *testing.T) {
 	t.Parallel()
-	c := startCluster(t, 3, options{engines: machine})
-	d := c.ends(t, c.image(t, "shop", appImage(t, "one"), api.Spec{Replicas: everywhere(), Health: quick()}), fsm.StatusActive)
-	c.serves(t, host("shop"), "/", "one")
+	c := harness.StartCluster(t, 3, harness.Options{Engines: harness.SharedEngine})
+	d := c.AwaitStatus(t, c.DeployImage(t, "shop", harness.AppImage(t, "one"), api.Spec{Replicas: harness.AllReplicas(), Health: harness.QuickHealthCheck()}), fsm.StatusActive)
+	c.AwaitServing(t, harness.Host("shop"), "/", "one")
 	ctx, stop := context.WithCancel(t.Context())
 	defer stop()
-	f := followLogs(ctx, c.client(t, c.nodes[0], c.nodes[1]), "shop")
-	told := func(what string, nodes ...*node) (last api.LogLine) {
+	f := followLogs(ctx, c.Client(t, c.Nodes[0], c.Nodes[1]), "shop")
+	told := func(what string, nodes ...*harness.Node) (last api.LogLine) {
 		t.Helper()
 		for _, n := range nodes {
 			last = f.hears(t, n, what)
 		}
 		return last
 	}
-	told("before", c.nodes...)
-	parting := say(t, c.nodes[0], "parting")
-	c.nodes[0].kill(t)
-	last := told("meanwhile", c.nodes[1:]...)
-	c.nodes[0].start(t)
-	c.awaitReady(t, c.nodes[0])
+	told("before", c.Nodes...)
+	parting := say(t, c.Nodes[0], "parting")
+	c.Nodes[0].Kill(t)
+	last := told("meanwhile", c.Nodes[1:]...)
+	c.Nodes[0].Start(t)
+	c.AwaitReady(t, c.Nodes[0])
 	f.awaitLine(t, "n1", parting)
-	told("after", c.nodes...)
+	told("after", c.Nodes...)
 	stop()
 	if err := <-f.end; err == nil {
 		t.Error("the stream has ended by itself")
@@ -122,15 +123,15 @@ func TestSystemLogsFromAllNodes(t *testing.T) {
 			}
 		}
 	}
-	c.since(t, d, last)
+	logsSince(t, c, d, last)
 }
 
-// since reads a deployment's logs starting at the given line and checks that earlier lines are omitted.
-func (c *cluster) since(t *testing.T, d fsm.Deployment, first api.LogLine) {
+// logsSince reads a deployment's logs starting at the given line and checks that earlier lines are omitted.
+func logsSince(t *testing.T, c *harness.Cluster, d fsm.Deployment, first api.LogLine) {
 	t.Helper()
 	from := first.At.Std().Format(time.RFC3339Nano)
-	await(t, "the lines since "+from, 10*time.Second, func() error {
-		logs, err := c.client(t, c.nodes[1]).ProjectLogs(t.Context(), "shop", client.LogFilter{Since: from, NoBuild: true, Deployment: d.ID})
+	harness.Await(t, "the lines since "+from, 10*time.Second, func() error {
+		logs, err := c.Client(t, c.Nodes[1]).ProjectLogs(t.Context(), "shop", client.LogFilter{Since: from, NoBuild: true, Deployment: d.ID})
 		if err == nil && len(logs.Silent) > 0 {
 			err = fmt.Errorf("silent are %v", logs.Silent)
 		}

@@ -19,6 +19,7 @@ import (
 	"kontiki/errs"
 	"kontiki/fsm"
 	"kontiki/internal/mirror/postgrestest"
+	"kontiki/systemtest/harness"
 	"kontiki/testdata/canary"
 )
 
@@ -28,9 +29,9 @@ func TestSystemSecretsDoNotLeak(t *testing.T) {
 	t.Parallel()
 	server := postgrestest.Start(t, postgrestest.Options{Settings: []string{"log_statement=all"}})
 	db := server.Database(t)
-	c := startCluster(t, 3, options{engines: machine, settings: map[string]any{"max_attempts": 1},
-		env: func(*node) []string { return []string{"KONTIKI_POSTGRES=" + db.DSN()} }})
-	all := c.client(t)
+	c := harness.StartCluster(t, 3, harness.Options{Engines: harness.SharedEngine, Settings: map[string]any{"max_attempts": 1},
+		Env: func(*harness.Node) []string { return []string{"KONTIKI_POSTGRES=" + db.DSN()} }})
+	all := c.Client(t)
 	ofProject, ofDeployment, ofCredential := canary.New("project"), canary.New("deployment"), canary.New("credential")
 	planted := []string{ofProject, ofDeployment, ofCredential}
 	arguments := watchArguments(t, planted)
@@ -44,17 +45,17 @@ func TestSystemSecretsDoNotLeak(t *testing.T) {
 		Username: "u", Secret: ofCredential}); err != nil {
 		t.Fatal(err)
 	}
-	name := appImage(t, "one")
-	spec := api.Spec{Replicas: everywhere(), Health: quick(), Env: map[string]string{"OF_DEPLOYMENT": ofDeployment, "VERSION": "v1"}}
-	d := c.ends(t, c.image(t, "shop", name, spec), fsm.StatusActive)
-	c.serves(t, host("shop"), "/env?name=OF_PROJECT", ofProject)
-	c.serves(t, host("shop"), "/env?name=OF_DEPLOYMENT", ofDeployment)
+	name := harness.AppImage(t, "one")
+	spec := api.Spec{Replicas: harness.AllReplicas(), Health: harness.QuickHealthCheck(), Env: map[string]string{"OF_DEPLOYMENT": ofDeployment, "VERSION": "v1"}}
+	d := c.AwaitStatus(t, c.DeployImage(t, "shop", name, spec), fsm.StatusActive)
+	c.AwaitServing(t, harness.Host("shop"), "/env?name=OF_PROJECT", ofProject)
+	c.AwaitServing(t, harness.Host("shop"), "/env?name=OF_DEPLOYMENT", ofDeployment)
 
-	if _, err := get(c.nodes[0], host("shop"), "/say?line="+ofDeployment); err != nil {
+	if _, err := harness.Get(c.Nodes[0], harness.Host("shop"), "/say?line="+ofDeployment); err != nil {
 		t.Fatal(err)
 	}
 	spec.Command = []string{"leak", "3", "OF_DEPLOYMENT"}
-	failed := c.ends(t, c.image(t, "shop", name, spec), fsm.StatusFailed)
+	failed := c.AwaitStatus(t, c.DeployImage(t, "shop", name, spec), fsm.StatusFailed)
 	if f := failed.Failure; f == nil || !slices.ContainsFunc(f.LogTail, func(line string) bool { return strings.Contains(line, "it is ***") }) {
 		t.Errorf("the failure does not show the container's last words, masked: %+v", f)
 	}
@@ -65,7 +66,7 @@ func TestSystemSecretsDoNotLeak(t *testing.T) {
 	if errs.CodeOf(err) != errs.Conflict { // it is still active
 		t.Fatalf("%+v, %v", again, err)
 	}
-	await(t, "the line is in the logs, masked", 20*time.Second, func() error {
+	harness.Await(t, "the line is in the logs, masked", 20*time.Second, func() error {
 		logs, err := all.ProjectLogs(t.Context(), "shop", client.LogFilter{})
 		if err != nil {
 			return err
@@ -78,22 +79,22 @@ func TestSystemSecretsDoNotLeak(t *testing.T) {
 	for _, path := range []string{"/api/projects", "/api/projects/shop", "/api/projects/shop/env", "/api/credentials", "/api/deployments/" + d.ID,
 		"/api/deployments", "/api/repairs", "/api/audit", "/api/projects/shop/logs?build=true", "/api/deployments/" + d.ID + "/logs",
 		"/api/deployments/" + failed.ID, "/api/deployments/" + failed.ID + "/logs", "/api/monitoring/health", "/api/monitoring/stats"} {
-		for _, n := range c.nodes {
-			a, err := c.once(n, http.MethodGet, path, "", "")
-			if err != nil || a.status != http.StatusOK {
-				t.Errorf("GET %s: %d, %v", path, a.status, err)
+		for _, n := range c.Nodes {
+			a, err := c.RequestOnce(n, http.MethodGet, path, "", "")
+			if err != nil || a.Status != http.StatusOK {
+				t.Errorf("GET %s: %d, %v", path, a.Status, err)
 			}
-			for _, found := range canary.In("GET "+path, a.body, planted...) {
+			for _, found := range canary.In("GET "+path, a.Body, planted...) {
 				t.Error(found)
 			}
 		}
 	}
-	c.awaitEqual(t)
+	c.AwaitEqual(t)
 	now, err := all.Status(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}
-	mirrored := c.mirrored(t, db, now.Commit)
+	mirrored := mirroredText(t, c, db, now.Commit)
 	for _, want := range []string{d.ID, failed.ID, "it is ***", "OF_DEPLOYMENT"} { // confirms that the rows that could contain secrets were mirrored
 		if !strings.Contains(string(mirrored), want) {
 			t.Errorf("the mirror does not have %s", want)
@@ -102,12 +103,12 @@ func TestSystemSecretsDoNotLeak(t *testing.T) {
 	for _, found := range canary.In("the mirror", mirrored, planted...) {
 		t.Error(found)
 	}
-	for _, n := range c.nodes {
-		n.stop(t)
-		for _, found := range canary.In("a snapshot of node "+n.name, n.snapshot(t, now.Commit, failed.ID), planted...) {
+	for _, n := range c.Nodes {
+		n.Stop(t)
+		for _, found := range canary.In("a snapshot of node "+n.Name, raftSnapshot(t, n, now.Commit, failed.ID), planted...) {
 			t.Error(found)
 		}
-		found, err := canary.InFiles(n.dir, planted...)
+		found, err := canary.InFiles(n.Dir, planted...)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -126,11 +127,11 @@ func TestSystemSecretsDoNotLeak(t *testing.T) {
 	arguments.check(t)
 }
 
-// mirrored waits until the mirror reaches the log index, and returns all rows of its tables and views as text.
-func (c *cluster) mirrored(t *testing.T, db *postgrestest.Database, index uint64) []byte {
+// mirroredText waits until the mirror reaches the log index, and returns all rows of its tables and views as text.
+func mirroredText(t *testing.T, c *harness.Cluster, db *postgrestest.Database, index uint64) []byte {
 	t.Helper()
-	all := c.client(t)
-	await(t, "the mirror has all that is committed", 30*time.Second, func() error {
+	all := c.Client(t)
+	harness.Await(t, "the mirror has all that is committed", 30*time.Second, func() error {
 		m, err := all.Mirror(t.Context())
 		if err == nil && m.Applied < index {
 			err = fmt.Errorf("it is %s at entry %d of %d: %+v", m.State, m.Applied, index, m.LastError)
@@ -148,11 +149,11 @@ func (c *cluster) mirrored(t *testing.T, db *postgrestest.Database, index uint64
 	return out.Bytes()
 }
 
-// snapshot returns the snapshot that the stopped node would write at the log index. It must contain the deployment.
-func (n *node) snapshot(t *testing.T, index uint64, deployment string) []byte {
+// raftSnapshot returns the snapshot that the stopped node would write at the log index. It must contain the deployment.
+func raftSnapshot(t *testing.T, n *harness.Node, index uint64, deployment string) []byte {
 	t.Helper()
 	f := fsm.New()
-	if err := raftlog.Replay(n.data("raft"), index, f, nil); err != nil {
+	if err := raftlog.Replay(n.Data("raft"), index, f, nil); err != nil {
 		t.Fatal(err)
 	}
 	var out bytes.Buffer

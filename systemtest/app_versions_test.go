@@ -13,41 +13,42 @@ import (
 	"kontiki/api"
 	"kontiki/client"
 	"kontiki/fsm"
+	"kontiki/systemtest/harness"
 )
 
 // Two deployments of a service with a volume never run at the same time. The volume keeps its files, and the old
 // deployment is restored if the new one fails.
 func TestVolumeHasOneDeploymentAtATime(t *testing.T) {
 	t.Parallel()
-	c := startCluster(t, 1, options{engines: machine[:1], settings: map[string]any{"max_attempts": 1}})
-	name := appImage(t, "one")
-	spec := api.Spec{Health: quick(), Env: map[string]string{"VERSION": "v1"}, StopGrace: ptr(fsm.Millis(2000)),
+	c := harness.StartCluster(t, 1, harness.Options{Engines: harness.SharedEngine[:1], Settings: map[string]any{"max_attempts": 1}})
+	name := harness.AppImage(t, "one")
+	spec := api.Spec{Health: harness.QuickHealthCheck(), Env: map[string]string{"VERSION": "v1"}, StopGrace: new(fsm.Millis(2000)),
 		Volumes: []fsm.Volume{{Name: "data", Path: "/data"}}}
-	first := c.ends(t, c.image(t, "store", name, spec), fsm.StatusActive)
-	if _, err := get(c.nodes[0], host("store"), "/write?path=/data/file&text=kept"); err != nil {
+	first := c.AwaitStatus(t, c.DeployImage(t, "store", name, spec), fsm.StatusActive)
+	if _, err := harness.Get(c.Nodes[0], harness.Host("store"), "/write?path=/data/file&text=kept"); err != nil {
 		t.Fatal(err)
 	}
 	spec.Env = map[string]string{"VERSION": "v2"}
-	second := c.ends(t, c.image(t, "store", name, spec), fsm.StatusActive)
-	c.serves(t, host("store"), "/", "v2")
-	c.serves(t, host("store"), "/read?path=/data/file", "kept")
-	c.gone(t, first.ID)
-	if got, err := get(c.nodes[0], "d1--"+host("store"), "/"); err == nil || !strings.Contains(err.Error(), "409") {
+	second := c.AwaitStatus(t, c.DeployImage(t, "store", name, spec), fsm.StatusActive)
+	c.AwaitServing(t, harness.Host("store"), "/", "v2")
+	c.AwaitServing(t, harness.Host("store"), "/read?path=/data/file", "kept")
+	c.AwaitNoContainers(t, first.ID)
+	if got, err := harness.Get(c.Nodes[0], "d1--"+harness.Host("store"), "/"); err == nil || !strings.Contains(err.Error(), "409") {
 		t.Errorf("the version before answers %q beside it, %v", got, err)
 	}
 	// Visitors get a neutral page; the reason is in the node's log.
-	if log, err := os.ReadFile(c.nodes[0].logFile()); err != nil || !regexp.MustCompile(`"request rejected".*volumes`).Match(log) {
+	if log, err := os.ReadFile(c.Nodes[0].LogFile()); err != nil || !regexp.MustCompile(`"request rejected".*volumes`).Match(log) {
 		t.Errorf("the log does not name the volumes as the reason: %v", err)
 	}
 
 	spec.Command = []string{"crash", "1", "no such option"}
-	crashed := c.ends(t, c.image(t, "store", name, spec), fsm.StatusFailed)
-	c.serves(t, host("store"), "/", "v2")
-	c.serves(t, host("store"), "/read?path=/data/file", "kept")
-	c.gone(t, crashed.ID)
-	c.wrote(t, crashed, "no such option")
-	c.wrote(t, first, "serving on 8080")
-	if found := c.containers(t, "kontiki.project=store"); len(found) != 1 {
+	crashed := c.AwaitStatus(t, c.DeployImage(t, "store", name, spec), fsm.StatusFailed)
+	c.AwaitServing(t, harness.Host("store"), "/", "v2")
+	c.AwaitServing(t, harness.Host("store"), "/read?path=/data/file", "kept")
+	c.AwaitNoContainers(t, crashed.ID)
+	wrote(t, c, crashed, "no such option")
+	wrote(t, c, first, "serving on 8080")
+	if found := c.Containers(t, "kontiki.project=store"); len(found) != 1 {
 		t.Errorf("%v run, besides that of %s", found, second.ID)
 	}
 }
@@ -56,20 +57,20 @@ func TestVolumeHasOneDeploymentAtATime(t *testing.T) {
 // when one container returns 500.
 func TestAutomaticRollback(t *testing.T) {
 	t.Parallel()
-	c := startCluster(t, 3, options{engines: machine})
-	name := appImage(t, "one")
+	c := harness.StartCluster(t, 3, harness.Options{Engines: harness.SharedEngine})
+	name := harness.AppImage(t, "one")
 	t.Run("ends", func(t *testing.T) {
-		c.rollsBack(t, "shop", name, func() {
-			for _, n := range c.nodes { // repeated, because the engine restarts the container
-				_, _ = get(n, host("shop"), "/exit?code=1") // fails: the container exits before responding, or is down
+		rollsBack(t, c, "shop", name, func() {
+			for _, n := range c.Nodes { // repeated, because the engine restarts the container
+				_, _ = harness.Get(n, harness.Host("shop"), "/exit?code=1") // fails: the container exits before responding, or is down
 			}
 		})
 	})
 	t.Run("answers 500", func(t *testing.T) {
 		var once sync.Once
-		c.rollsBack(t, "sick", name, func() {
+		rollsBack(t, c, "sick", name, func() {
 			once.Do(func() {
-				if _, err := get(c.nodes[0], host("sick"), "/sicken"); err != nil {
+				if _, err := harness.Get(c.Nodes[0], harness.Host("sick"), "/sicken"); err != nil {
 					t.Fatal(err)
 				}
 			})
@@ -78,14 +79,14 @@ func TestAutomaticRollback(t *testing.T) {
 }
 
 // rollsBack deploys twice, then calls harm to make the second deployment unhealthy until the first is live again.
-func (c *cluster) rollsBack(t *testing.T, project, image string, harm func()) {
+func rollsBack(t *testing.T, c *harness.Cluster, project, image string, harm func()) {
 	spec := func(version string) api.Spec {
-		return api.Spec{Replicas: ptr(fsm.Replicas(2)), Health: quick(), Env: map[string]string{"VERSION": version}, RollbackWindow: ptr(fsm.Millis(120_000))}
+		return api.Spec{Replicas: new(fsm.Replicas(2)), Health: harness.QuickHealthCheck(), Env: map[string]string{"VERSION": version}, RollbackWindow: new(fsm.Millis(120_000))}
 	}
-	first := c.ends(t, c.image(t, project, image, spec("good")), fsm.StatusActive)
-	bad := c.ends(t, c.image(t, project, image, spec("bad")), fsm.StatusActive)
-	all := c.client(t)
-	await(t, "the version before to be active again", 60*time.Second, func() error {
+	first := c.AwaitStatus(t, c.DeployImage(t, project, image, spec("good")), fsm.StatusActive)
+	bad := c.AwaitStatus(t, c.DeployImage(t, project, image, spec("bad")), fsm.StatusActive)
+	all := c.Client(t)
+	harness.Await(t, "the version before to be active again", 60*time.Second, func() error {
 		p, err := all.Project(t.Context(), project)
 		if err != nil {
 			return err
@@ -97,16 +98,16 @@ func (c *cluster) rollsBack(t *testing.T, project, image string, harm func()) {
 		}
 		return err
 	})
-	c.serves(t, host(project), "/", "good")
-	c.gone(t, bad.ID)
-	c.wrote(t, bad, "serving on 8080") // the logs say why it was rolled back
+	c.AwaitServing(t, harness.Host(project), "/", "good")
+	c.AwaitNoContainers(t, bad.ID)
+	wrote(t, c, bad, "serving on 8080") // the logs say why it was rolled back
 }
 
 // wrote waits until a deployment's logs contain the line. Its containers may already be removed.
-func (c *cluster) wrote(t *testing.T, d fsm.Deployment, line string) {
+func wrote(t *testing.T, c *harness.Cluster, d fsm.Deployment, line string) {
 	t.Helper()
-	await(t, "the lines of deployment "+d.ID, 10*time.Second, func() error {
-		logs, err := c.client(t).ProjectLogs(t.Context(), d.Project, client.LogFilter{Deployment: d.ID, NoBuild: true})
+	harness.Await(t, "the lines of deployment "+d.ID, 10*time.Second, func() error {
+		logs, err := c.Client(t).ProjectLogs(t.Context(), d.Project, client.LogFilter{Deployment: d.ID, NoBuild: true})
 		if err == nil && !slices.ContainsFunc(logs.Lines, func(l api.LogLine) bool { return strings.Contains(l.Line, line) }) {
 			err = fmt.Errorf("%q is not in %+v, silent %v", line, logs.Lines, logs.Silent)
 		}

@@ -12,6 +12,7 @@ import (
 	"kontiki/errs"
 	"kontiki/fsm"
 	"kontiki/pki"
+	"kontiki/systemtest/harness"
 )
 
 // certificateLife is the lifetime of all certificates in this test. A new CA is created after two thirds of it and
@@ -22,33 +23,33 @@ const certificateLife = time.Minute
 // CA's fingerprint keeps working, and a node that was down when the new CA was created receives it.
 func TestSystemClusterSurvivesCAExpiry(t *testing.T) {
 	t.Parallel()
-	c := startCluster(t, 3, options{env: func(*node) []string {
+	c := harness.StartCluster(t, 3, harness.Options{Env: func(*harness.Node) []string {
 		return []string{"KONTIKI_TEST_CERTIFICATE_LIFETIME=" + certificateLife.String()}
 	}})
-	down := c.others(c.leader(t))[0]
-	through := c.others(down)
+	down := c.Others(c.Leader(t))[0]
+	through := c.Others(down)
 	authority := func() api.Authority {
-		now, err := c.client(t, through...).Authority(t.Context())
+		now, err := c.Client(t, through...).Authority(t.Context())
 		if err != nil {
 			t.Fatal(err)
 		}
 		return now
 	}
 	first := authority()
-	c.ends(t, c.upload(t, "site", site(t, "first"), api.Deploy{}), fsm.StatusActive)
+	c.AwaitStatus(t, c.DeployUpload(t, "site", harness.Site(t, "first"), api.Deploy{}), fsm.StatusActive)
 	users := startBalancedUsers(t, c, "site", "first", 2)
-	answers := askByFingerprint(t, through, c.token, first.Fingerprint)
+	answers := askByFingerprint(t, through, c.Token, first.Fingerprint)
 
-	down.stop(t)
-	await(t, "the next authority to be made", 2*certificateLife, func() error {
+	down.Stop(t)
+	harness.Await(t, "the next authority to be made", 2*certificateLife, func() error {
 		if now := authority(); now.Next == "" {
 			return errors.New("there is none")
 		}
 		return nil
 	})
-	down.start(t)
-	c.awaitReady(t, down)
-	await(t, "the first authority to be over", 2*certificateLife, func() error {
+	down.Start(t)
+	c.AwaitReady(t, down)
+	harness.Await(t, "the first authority to be over", 2*certificateLife, func() error {
 		now := authority()
 		if now.Fingerprint == first.Fingerprint || time.Now().Before(first.Until.Std()) {
 			return errors.New("it is in use")
@@ -60,21 +61,21 @@ func TestSystemClusterSurvivesCAExpiry(t *testing.T) {
 		}
 		return nil
 	})
-	c.awaitMembers(t)
+	c.AwaitMembers(t)
 	users.stop(t)
 	if n := answers(); n == 0 {
 		t.Error("nobody has asked by the first fingerprint")
 	}
-	c.awaitEqual(t)
+	c.AwaitEqual(t)
 }
 
 // askByFingerprint sends HTTPS requests to the nodes until stop is called, which returns the request count. Every
 // request must succeed.
-func askByFingerprint(t *testing.T, nodes []*node, token, fingerprint string) (stop func() int64) {
+func askByFingerprint(t *testing.T, nodes []*harness.Node, token, fingerprint string) (stop func() int64) {
 	t.Helper()
 	cfg := client.Config{Token: token, TLS: pki.PinnedTLS(fingerprint, errs.New(errs.IdentityMismatch, "it is another cluster"))}
 	for _, n := range nodes {
-		cfg.Addresses = append(cfg.Addresses, "https://"+n.api)
+		cfg.Addresses = append(cfg.Addresses, "https://"+n.APIAddr)
 	}
 	var asked atomic.Int64
 	quit, ended := make(chan struct{}), make(chan struct{})

@@ -10,27 +10,28 @@ import (
 
 	"kontiki/api"
 	"kontiki/fsm"
+	"kontiki/systemtest/harness"
 )
 
 func TestSystemBackupFailsWhileVolumeNodeIsDown(t *testing.T) {
 	t.Parallel()
-	c := startCluster(t, 3, options{engines: machine, settings: map[string]any{"node_away": "2s"}})
-	spec := api.Spec{Health: quick(), StopGrace: ptr(fsm.Millis(1000)), Volumes: []fsm.Volume{{Name: "data", Path: "/data"}}}
-	d := c.ends(t, c.image(t, "db", appImage(t, "v1"), spec), fsm.StatusActive)
-	holder := c.nodes[slices.IndexFunc(c.nodes, func(n *node) bool { return d.Serves(n.name) })]
-	through := c.others(holder)[0]
+	c := harness.StartCluster(t, 3, harness.Options{Engines: harness.SharedEngine, Settings: map[string]any{"node_away": "2s"}})
+	spec := api.Spec{Health: harness.QuickHealthCheck(), StopGrace: new(fsm.Millis(1000)), Volumes: []fsm.Volume{{Name: "data", Path: "/data"}}}
+	d := c.AwaitStatus(t, c.DeployImage(t, "db", harness.AppImage(t, "v1"), spec), fsm.StatusActive)
+	holder := c.Nodes[slices.IndexFunc(c.Nodes, func(n *harness.Node) bool { return d.Serves(n.Name) })]
+	through := c.Others(holder)[0]
 	file := filepath.Join(t.TempDir(), "cluster.age")
-	public := strings.TrimSpace(string(through.run(t, "backup", "key", filepath.Join(t.TempDir(), "key"))))
-	c.kontiki(t, through, "settings", "set", "backup_to="+t.TempDir(), "backup_recipients="+public, "backup_volumes=true")
+	public := strings.TrimSpace(string(through.Run(t, "backup", "key", filepath.Join(t.TempDir(), "key"))))
+	c.CLI(t, through, "settings", "set", "backup_to="+t.TempDir(), "backup_recipients="+public, "backup_volumes=true")
 	backup := []string{"backup", "--volumes", "--recipient", public, file}
-	c.kontiki(t, through, backup...)
+	c.CLI(t, through, backup...)
 	complete, err := os.ReadFile(file)
 	if err != nil {
 		t.Fatal(err)
 	}
 
-	holder.kill(t)
-	c.awaitState(t, holder, fsm.NodeAway)
+	holder.Kill(t)
+	c.AwaitState(t, holder, fsm.NodeAway)
 	for _, tt := range []struct {
 		args     []string
 		code     int
@@ -41,9 +42,9 @@ func TestSystemBackupFailsWhileVolumeNodeIsDown(t *testing.T) {
 		{[]string{"backup", "now", "--allow-incomplete"}, 0, false},
 		{append(slices.Clone(backup), "--allow-incomplete"), 0, true},
 	} {
-		cmd := through.command(t, append(tt.args, "--server", c.url(through), "--token", c.token)...)
+		cmd := through.Command(t, append(tt.args, "--server", c.URL(through), "--token", c.Token)...)
 		out, err := cmd.CombinedOutput()
-		if cmd.ProcessState.ExitCode() != tt.code || !strings.Contains(string(out), "project db on node "+holder.name) {
+		if cmd.ProcessState.ExitCode() != tt.code || !strings.Contains(string(out), "project db on node "+holder.Name) {
 			t.Errorf("%v: want exit code %d and the volume's node, got %v: %s", tt.args, tt.code, err, out)
 		}
 		if now, err := os.ReadFile(file); err != nil || bytes.Equal(now, complete) == tt.replaced {

@@ -10,33 +10,35 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"kontiki/systemtest/harness"
 )
 
 // balancedUsers simulates users behind a load balancer such as HAProxy with `option httpchk`, `retries` and `option
 // redispatch`. Requests go to nodes whose /readyz returns 200, and to the next node if a connection fails. If no node
 // is ready, the result is 503.
 type balancedUsers struct {
-	nodes []*node
+	nodes []*harness.Node
 	quit  chan struct{}
 	wg    sync.WaitGroup
 
 	mu       sync.Mutex
-	up       map[*node]bool
+	up       map[*harness.Node]bool
 	requests int
 	failures []string
 }
 
 // startBalancedUsers starts users that continuously request a project's page. Every response must equal want.
-func startBalancedUsers(t *testing.T, c *cluster, project, want string, users int) *balancedUsers {
+func startBalancedUsers(t *testing.T, c *harness.Cluster, project, want string, users int) *balancedUsers {
 	t.Helper()
-	u := &balancedUsers{nodes: c.nodes, quit: make(chan struct{}), up: map[*node]bool{}}
-	for _, n := range c.nodes {
+	u := &balancedUsers{nodes: c.Nodes, quit: make(chan struct{}), up: map[*harness.Node]bool{}}
+	for _, n := range c.Nodes {
 		u.wg.Go(func() { u.repeat(20*time.Millisecond, func() { u.check(n) }) })
 	}
 	u.awaitAll(t)
 	for i := range users {
 		turn := i
-		u.wg.Go(func() { u.repeat(5*time.Millisecond, func() { turn++; u.ask(turn, host(project), want) }) })
+		u.wg.Go(func() { u.repeat(5*time.Millisecond, func() { turn++; u.ask(turn, harness.Host(project), want) }) })
 	}
 	t.Cleanup(func() { u.stop(t) })
 	return u
@@ -45,7 +47,7 @@ func startBalancedUsers(t *testing.T, c *cluster, project, want string, users in
 // awaitAll waits until the load balancer has seen that every node is ready, and sends users to all of them.
 func (u *balancedUsers) awaitAll(t *testing.T) {
 	t.Helper()
-	await(t, "the load balancer finds every node ready", 30*time.Second, func() error {
+	harness.Await(t, "the load balancer finds every node ready", 30*time.Second, func() error {
 		if up := u.ready(); len(up) != len(u.nodes) {
 			return fmt.Errorf("%d are", len(up))
 		}
@@ -67,8 +69,8 @@ func (u *balancedUsers) repeat(pause time.Duration, f func()) {
 }
 
 // check probes one node's readiness. The node keeps its previous state until it responds.
-func (u *balancedUsers) check(n *node) {
-	res, err := noKeepAlive.Get("http://" + n.api + "/readyz")
+func (u *balancedUsers) check(n *harness.Node) {
+	res, err := harness.NoKeepAlive.Get("http://" + n.APIAddr + "/readyz")
 	if err == nil {
 		_ = res.Body.Close() // only the status matters
 	}
@@ -77,7 +79,7 @@ func (u *balancedUsers) check(n *node) {
 	u.up[n] = err == nil && res.StatusCode == http.StatusOK
 }
 
-func (u *balancedUsers) ready() (up []*node) {
+func (u *balancedUsers) ready() (up []*harness.Node) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	for _, n := range u.nodes {
@@ -113,11 +115,11 @@ func (u *balancedUsers) round(turn int, host, want string) (failure string, agai
 	up := u.ready()
 	for i := range up {
 		n := up[(turn+i)%len(up)]
-		status, body, err := fetch(noKeepAlive, n, host)
+		status, body, err := harness.Fetch(harness.NoKeepAlive, n, host)
 		if err == nil && status == http.StatusOK && body == want {
 			return "", false
 		}
-		failure = fmt.Sprintf("node %s: %d %q, %v", n.name, status, body, err)
+		failure = fmt.Sprintf("node %s: %d %q, %v", n.Name, status, body, err)
 		if err == nil || !broken(err) {
 			return failure, false
 		}

@@ -17,12 +17,13 @@ import (
 	"time"
 
 	"kontiki/api"
+	"kontiki/systemtest/harness"
 )
 
 // resident returns the resident memory of a node's process, in MB.
-func (n *node) resident(t *testing.T) int {
+func resident(t *testing.T, n *harness.Node) int {
 	t.Helper()
-	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", n.cmd.Process.Pid))
+	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", n.Cmd.Process.Pid))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -34,11 +35,11 @@ func (n *node) resident(t *testing.T) int {
 	return kb / 1000
 }
 
-// stored returns the disk usage of a node's files, in MB.
-func (n *node) stored(t *testing.T) int64 {
+// storedBytes returns the disk usage of a node's files, in MB.
+func storedBytes(t *testing.T, n *harness.Node) int64 {
 	t.Helper()
 	var blocks int64
-	err := filepath.WalkDir(n.data(), func(_ string, d fs.DirEntry, err error) error {
+	err := filepath.WalkDir(n.Data(), func(_ string, d fs.DirEntry, err error) error {
 		if err != nil {
 			return err
 		}
@@ -57,47 +58,47 @@ func (n *node) stored(t *testing.T) int64 {
 	return blocks * 512 / 1_000_000
 }
 
-// failover kills the leader and returns the time until another node acknowledges a write.
-func (c *cluster) failover(t *testing.T, name string) time.Duration {
+// measureFailover kills the leader and returns the time until another node acknowledges a write.
+func measureFailover(t *testing.T, c *harness.Cluster, name string) time.Duration {
 	t.Helper()
-	leader := c.leader(t)
-	through := c.client(t, c.others(leader)...)
+	leader := c.Leader(t)
+	through := c.Client(t, c.Others(leader)...)
 	began := time.Now()
-	leader.kill(t)
+	leader.Kill(t)
 	if _, err := through.CreateProject(t.Context(), api.ProjectCreate{Name: name}); err != nil {
 		t.Fatal(err)
 	}
 	took := time.Since(began)
-	leader.start(t)
-	c.awaitReady(t, leader)
-	c.awaitMembers(t)
+	leader.Start(t)
+	c.AwaitReady(t, leader)
+	c.AwaitMembers(t)
 	return took
 }
 
 // TestBenchCapacity measures a three-node cluster with 1000 sites (set KONTIKI_LOAD to change the number). The nodes,
 // clients, users and database all share this machine.
 func TestBenchCapacity(t *testing.T) {
-	l := startLoaded(t, 1000, options{})
-	l.deploy = deploySite(t)
-	empty := l.nodes[0].resident(t)
-	first, again := l.round(t, "first"), l.round(t, "second")
+	l := harness.StartLoaded(t, 1000, harness.Options{})
+	l.Deploy = harness.DeploySite(t)
+	empty := resident(t, l.Nodes[0])
+	first, again := l.Round(t, "first"), l.Round(t, "second")
 	web := benchClient()
 	pages := rate(t, ingressClients, func(w, i int) error {
-		status, body, err := fetch(web, l.nodes[i%len(l.nodes)], host(l.projects[(w*7919+i)%len(l.projects)].name))
+		status, body, err := harness.Fetch(web, l.Nodes[i%len(l.Nodes)], harness.Host(l.Projects[(w*7919+i)%len(l.Projects)].Name))
 		if err == nil && (status != http.StatusOK || body != "second") {
 			err = fmt.Errorf("%d %.200q", status, body)
 		}
 		return err
 	})
 	most, disk := 0, int64(0)
-	for _, n := range l.nodes {
-		most, disk = max(most, n.resident(t)), max(disk, n.stored(t))
+	for _, n := range l.Nodes {
+		most, disk = max(most, resident(t, n)), max(disk, storedBytes(t, n))
 	}
 	var failovers []time.Duration
 	for i := range 5 {
-		failovers = append(failovers, l.failover(t, fmt.Sprint("after-", i)))
+		failovers = append(failovers, measureFailover(t, l.Cluster, fmt.Sprint("after-", i)))
 	}
-	header(fmt.Sprintf("Three nodes with %d sites of 20 files on %d cores, load %s", len(l.projects), runtime.NumCPU(), load()),
+	header(fmt.Sprintf("Three nodes with %d sites of 20 files on %d cores, load %s", len(l.Projects), runtime.NumCPU(), load()),
 		"deployed/min", "replaced/min", "pages/s", "failover p50", "MB at first", "MB a node", "disk MB a node")
-	row(fmt.Sprintf("%.0f", first), fmt.Sprintf("%.0f", again), fmt.Sprintf("%.0f", pages), median(failovers).Round(time.Millisecond), empty, most, disk)
+	row(fmt.Sprintf("%.0f", first), fmt.Sprintf("%.0f", again), fmt.Sprintf("%.0f", pages), harness.Median(failovers).Round(time.Millisecond), empty, most, disk)
 }

@@ -25,6 +25,7 @@ import (
 	"github.com/prometheus/procfs"
 
 	"kontiki/internal/engine/docker/dockertest"
+	"kontiki/systemtest/harness"
 )
 
 const (
@@ -50,11 +51,11 @@ func writeBenchFile(t *testing.T, path string, content []byte) {
 }
 
 // contentBytes returns the disk space of a node's blobs and releases. It counts hard links once.
-func (n *node) contentBytes(t *testing.T) (total int64) {
+func contentBytes(t *testing.T, n *harness.Node) (total int64) {
 	t.Helper()
 	seen := map[uint64]bool{}
 	for _, dir := range []string{"blobs", "static"} {
-		err := filepath.WalkDir(n.data(dir), func(path string, _ fs.DirEntry, err error) error {
+		err := filepath.WalkDir(n.Data(dir), func(path string, _ fs.DirEntry, err error) error {
 			var stat syscall.Stat_t
 			if err == nil {
 				err = syscall.Lstat(path, &stat)
@@ -73,9 +74,9 @@ func (n *node) contentBytes(t *testing.T) (total int64) {
 
 // deployFolder runs kontiki deploy against a server. It returns the time until the deployment is live, and the CLI's
 // resource usage.
-func (c *cluster) deployFolder(t *testing.T, server, dir, project string) (time.Duration, *syscall.Rusage) {
+func deployFolder(t *testing.T, c *harness.Cluster, server, dir, project string) (time.Duration, *syscall.Rusage) {
 	t.Helper()
-	cli := c.nodes[0].command(t, "deploy", dir, "--project", project, "--yes", "--server", server, "--token", c.token)
+	cli := c.Nodes[0].Command(t, "deploy", dir, "--project", project, "--yes", "--server", server, "--token", c.Token)
 	syscall.Sync() // so that the node's syncs do not flush the benchmark's own files
 	began := time.Now()
 	if out, err := cli.CombinedOutput(); err != nil {
@@ -85,19 +86,19 @@ func (c *cluster) deployFolder(t *testing.T, server, dir, project string) (time.
 }
 
 // checkChangeCost deploys a changed folder through a proxy, and checks how many bytes are sent and stored.
-func (c *cluster) checkChangeCost(t *testing.T, dir, project string) {
+func checkChangeCost(t *testing.T, c *harness.Cluster, dir, project string) {
 	t.Helper()
-	n := c.nodes[0]
+	n := c.Nodes[0]
 	var sent atomic.Int64
-	forward := httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: n.api})
+	forward := httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: n.APIAddr})
 	proxy := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		sent.Add(r.ContentLength)
 		forward.ServeHTTP(w, r)
 	}))
 	defer proxy.Close()
-	before := n.contentBytes(t)
-	c.deployFolder(t, proxy.URL, dir, project)
-	stored := n.contentBytes(t) - before
+	before := contentBytes(t, n)
+	deployFolder(t, c, proxy.URL, dir, project)
+	stored := contentBytes(t, n) - before
 	row("bytes sent", sent.Load(), "", "", changeBudget)
 	row("bytes stored", stored, "", "", changeBudget)
 	if sent.Load() > changeBudget || stored > changeBudget {
@@ -106,8 +107,8 @@ func (c *cluster) checkChangeCost(t *testing.T, dir, project string) {
 }
 
 func TestBenchSiteChange(t *testing.T) {
-	c := startCluster(t, 1, withDefaults(1))
-	dir, server := t.TempDir(), "http://"+c.nodes[0].api
+	c := harness.StartCluster(t, 1, withDefaults(1))
+	dir, server := t.TempDir(), "http://"+c.Nodes[0].APIAddr
 	index, project := filepath.Join(dir, "index.html"), ""
 	var first, changed times
 	for round := range changeRounds {
@@ -116,9 +117,9 @@ func TestBenchSiteChange(t *testing.T) {
 		for i, list := range []*times{&first, &changed} {
 			text := strings.Repeat("a line\n", 1+100*i)
 			writeBenchFile(t, index, []byte(text))
-			took, _ := c.deployFolder(t, server, dir, project)
+			took, _ := deployFolder(t, c, server, dir, project)
 			list.add(took, true)
-			answered(t, c.nodes[0].ingress, host(project), text)
+			answered(t, c.Nodes[0].IngressAddr, harness.Host(project), text)
 		}
 	}
 	header(fmt.Sprintf("One line changed in a site of 200 MB and 2,000 files, median of %d, load %s", changeRounds, load()), "", "change", "first", "ratio", "target")
@@ -126,12 +127,12 @@ func TestBenchSiteChange(t *testing.T) {
 	atMost(t, "the time for a change", changed.p(middle), first.p(middle)/4)
 	writeTextFiles(t, dir, changeRounds-1, 2000, 100_000) // the same files with new modification times, as after a checkout
 	writeBenchFile(t, index, []byte("another line\n"))
-	c.checkChangeCost(t, dir, project)
+	checkChangeCost(t, c, dir, project)
 }
 
 func TestBenchImageChange(t *testing.T) {
-	c := startCluster(t, 1, withDefaults(1))
-	dir, server := t.TempDir(), "http://"+c.nodes[0].api
+	c := harness.StartCluster(t, 1, withDefaults(1))
+	dir, server := t.TempDir(), "http://"+c.Nodes[0].APIAddr
 	app, err := os.ReadFile(dockertest.App(t))
 	if err == nil {
 		err = os.WriteFile(filepath.Join(dir, "app"), app, 0o755)
@@ -147,7 +148,7 @@ func TestBenchImageChange(t *testing.T) {
 	for round := range changeRounds + 1 { // the first round fills the build caches
 		version := fmt.Sprint("v", round)
 		writeBenchFile(t, filepath.Join(dir, "version"), []byte(version))
-		took, _ := c.deployFolder(t, server, dir, "app")
+		took, _ := deployFolder(t, c, server, dir, "app")
 		ours.add(took, round > 0)
 
 		writeBenchFile(t, filepath.Join(dir, "version"), []byte(version+" without Kontiki"))
@@ -175,7 +176,7 @@ func TestBenchImageChange(t *testing.T) {
 	row("docker save", time.Since(began).Round(time.Millisecond), "", "", "")
 	atMost(t, "the time for a change", ours.p(middle), docker.p(middle)*13/10)
 	writeBenchFile(t, filepath.Join(dir, "version"), []byte("last"))
-	c.checkChangeCost(t, dir, "app")
+	checkChangeCost(t, c, dir, "app")
 }
 
 // Ten times the files may take at most fifteen times the CPU time and memory, of the CLI and the node together.
@@ -184,12 +185,12 @@ func TestBenchManyFiles(t *testing.T) {
 	var memory [2]int64
 	header("First deployment of a site with files of 200 bytes, load "+load(), "files", "until live", "CPU time", "peak MB")
 	for i, files := range []int{20_000, 200_000} {
-		c, dir := startCluster(t, 1, options{}), t.TempDir()
+		c, dir := harness.StartCluster(t, 1, harness.Options{}), t.TempDir()
 		writeTextFiles(t, dir, 0, files-1, 200)
 		writeBenchFile(t, filepath.Join(dir, "index.html"), []byte("home"))
-		took, cli := c.deployFolder(t, "http://"+c.nodes[0].api, dir, "docs")
-		answered(t, c.nodes[0].ingress, host("docs"), "home")
-		process, err := procfs.NewProc(c.nodes[0].cmd.Process.Pid)
+		took, cli := deployFolder(t, c, "http://"+c.Nodes[0].APIAddr, dir, "docs")
+		answered(t, c.Nodes[0].IngressAddr, harness.Host("docs"), "home")
+		process, err := procfs.NewProc(c.Nodes[0].Cmd.Process.Pid)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -13,13 +13,14 @@ import (
 	"kontiki/api"
 	"kontiki/fsm"
 	"kontiki/internal/engine/docker/dockertest"
+	"kontiki/systemtest/harness"
 )
 
 const fiveServices = "testdata/five/compose.yaml"
 
 // composeBench is a node whose engine has already pulled the image of the five services.
 type composeBench struct {
-	*cluster
+	*harness.Cluster
 	engine, image string
 	archive       []byte
 }
@@ -36,22 +37,22 @@ func startComposeBench(t *testing.T) *composeBench {
 		t.Fatal(err)
 	}
 	b.archive = dockertest.Tree(t, map[string][]byte{"compose.yaml": file})
-	b.cluster = startCluster(t, 1, options{engines: []string{b.engine}, autoEngine: true})
+	b.Cluster = harness.StartCluster(t, 1, harness.Options{Engines: []string{b.engine}, AutoEngine: true})
 	return b
 }
 
 // deploy deploys the five services, and returns the time until the ingress serves the version.
 func (b *composeBench) deploy(t *testing.T, project, version string) time.Duration {
 	began := time.Now()
-	d := b.upload(t, project, b.archive, api.Deploy{Spec: api.Spec{Env: map[string]string{"IMAGE": b.image, "VERSION": version}}})
-	b.ends(t, d, fsm.StatusActive)
-	answered(t, b.nodes[0].ingress, host(project), version)
+	d := b.DeployUpload(t, project, b.archive, api.Deploy{Spec: api.Spec{Env: map[string]string{"IMAGE": b.image, "VERSION": version}}})
+	b.AwaitStatus(t, d, fsm.StatusActive)
+	answered(t, b.Nodes[0].IngressAddr, harness.Host(project), version)
 	return time.Since(began)
 }
 
 // awaitContainers waits until the engine has that many containers with the label.
 func (b *composeBench) awaitContainers(t *testing.T, label string, want int) {
-	await(t, fmt.Sprint(want, " containers with ", label), time.Minute, func() error {
+	harness.Await(t, fmt.Sprint(want, " containers with ", label), time.Minute, func() error {
 		if found := dockertest.Containers(t, b.engine, label); len(found) != want {
 			return fmt.Errorf("there are %v", found)
 		}
@@ -61,10 +62,10 @@ func (b *composeBench) awaitContainers(t *testing.T, label string, want int) {
 
 // delete deletes a project, and waits until only that many of the cluster's containers are left.
 func (b *composeBench) delete(t *testing.T, project string, left int) {
-	if err := b.client(t).DeleteProject(t.Context(), project); err != nil {
+	if err := b.Client(t).DeleteProject(t.Context(), project); err != nil {
 		t.Fatal(err)
 	}
-	b.awaitContainers(t, "kontiki.cluster="+b.id, left)
+	b.awaitContainers(t, "kontiki.cluster="+b.ID, left)
 }
 
 // compose starts a Docker Compose command, and returns a function that waits for it to succeed.
@@ -100,7 +101,7 @@ func medianRow(what string, ours, theirs times) {
 
 // The first project on a node also starts the node's three network containers. Both cases must meet the target.
 func TestBenchComposeFirstDeployment(t *testing.T) {
-	if !inNamespace(t) {
+	if !harness.InNamespace(t) {
 		return
 	}
 	const rounds, services, networkContainers = 3, 5, 3
@@ -123,7 +124,7 @@ func TestBenchComposeFirstDeployment(t *testing.T) {
 }
 
 func TestBenchComposeRedeploy(t *testing.T) {
-	if !inNamespace(t) {
+	if !harness.InNamespace(t) {
 		return
 	}
 	const rounds = 11
@@ -133,7 +134,7 @@ func TestBenchComposeRedeploy(t *testing.T) {
 		version := fmt.Sprint("v", i)
 		service.add(b.deploy(t, "five", version), i > 0)
 		b.awaitContainers(t, "kontiki.project=five", 5)
-		_, answer := b.redeploy(t, b.image, version)
+		_, answer := measureRedeploy(t, b.Cluster, b.image, version)
 		single.add(answer, i > 0)
 	}
 	header(fmt.Sprintf("Redeploy of one of five services until the first response, against a single container; median of %d, load %s", rounds, load()),

@@ -14,14 +14,15 @@ import (
 
 	"kontiki/api"
 	"kontiki/fsm"
+	"kontiki/systemtest/harness"
 )
 
 func TestBenchExec(t *testing.T) {
-	c := startCluster(t, 3, withDefaults(3))
-	d := c.ends(t, c.image(t, "shop", appImage(t, "v1"), api.Spec{Health: quick(), Replicas: new(fsm.Replicas(1))}), fsm.StatusActive)
-	owner := c.node(d.Instances[0].Node)
-	entry := c.others(owner, c.leader(t))[0]
-	u := c.cliUser(t, entry, c.token)
+	c := harness.StartCluster(t, 3, withDefaults(3))
+	d := c.AwaitStatus(t, c.DeployImage(t, "shop", harness.AppImage(t, "v1"), api.Spec{Health: harness.QuickHealthCheck(), Replicas: new(fsm.Replicas(1))}), fsm.StatusActive)
+	owner := c.Node(d.Instances[0].Node)
+	entry := c.Others(owner, c.Leader(t))[0]
+	u := c.CLIUser(t, entry, c.Token)
 
 	// A command is ready once it has echoed its first byte.
 	ready := func(cmd *exec.Cmd) time.Duration {
@@ -38,7 +39,7 @@ func TestBenchExec(t *testing.T) {
 	}
 	var ours, docker []time.Duration
 	for range 21 {
-		ours = append(ours, ready(u.command(t, "exec", "shop", "-i", "--", "/app", "pipe")))
+		ours = append(ours, ready(u.Command(t, "exec", "shop", "-i", "--", "/app", "pipe")))
 		docker = append(docker, ready(exec.Command("docker", "exec", "-i", d.Instances[0].Container, "/app", "pipe")))
 	}
 	slices.Sort(ours)
@@ -49,31 +50,31 @@ func TestBenchExec(t *testing.T) {
 
 	const size, flatMB = 1 << 30, 32
 	sent, received := sha256.New(), sha256.New()
-	p := &cliProcess{Cmd: u.command(t, "exec", "shop", "-i", "--", "/app", "pipe")}
-	p.Stdin, p.Stdout, p.Stderr = io.TeeReader(io.LimitReader(rand.NewChaCha8([32]byte{}), size), sent), received, &p.stderr
-	nodes := []*node{entry, owner}
-	before := []int{entry.resident(t), owner.resident(t)}
+	p := &harness.CLIProcess{Cmd: u.Command(t, "exec", "shop", "-i", "--", "/app", "pipe")}
+	p.Stdin, p.Stdout, p.Stderr = io.TeeReader(io.LimitReader(rand.NewChaCha8([32]byte{}), size), sent), received, &p.ErrOut
+	nodes := []*harness.Node{entry, owner}
+	before := []int{resident(t, entry), resident(t, owner)}
 	peak, began := slices.Clone(before), time.Now()
-	p.begin(t)
+	p.Begin(t)
 	for running := true; running; {
 		select {
-		case <-p.done:
+		case <-p.Done:
 			running = false
 		case <-time.After(50 * time.Millisecond):
 		}
 		for i, n := range nodes {
-			peak[i] = max(peak[i], n.resident(t))
+			peak[i] = max(peak[i], resident(t, n))
 		}
 	}
 	took := time.Since(began)
-	if p.exits(t, 0, ""); !bytes.Equal(sent.Sum(nil), received.Sum(nil)) {
+	if p.Exits(t, 0, ""); !bytes.Equal(sent.Sum(nil), received.Sum(nil)) {
 		t.Error("the output differs from the input")
 	}
 	header("1 GiB through exec and back; growth of resident memory", "MB/s", "relaying MB", "container's MB")
 	row(int(size/took.Seconds()/1e6), peak[0]-before[0], peak[1]-before[1])
 	for i, n := range nodes {
 		if peak[i]-before[i] > flatMB {
-			t.Errorf("the memory of %s grew by %d MB", n.name, peak[i]-before[i])
+			t.Errorf("the memory of %s grew by %d MB", n.Name, peak[i]-before[i])
 		}
 	}
 }

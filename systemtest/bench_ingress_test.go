@@ -24,6 +24,7 @@ import (
 
 	"kontiki/api"
 	"kontiki/fsm"
+	"kontiki/systemtest/harness"
 )
 
 const (
@@ -221,12 +222,12 @@ func compare(t *testing.T, what, want string, ours, bare *server) {
 }
 
 func TestBenchIngress(t *testing.T) {
-	plain, docker := startCluster(t, 1, options{}), startCluster(t, 1, options{engines: []string{""}})
-	first := benchDeploy(t, plain.client(t), "site", "v1")
-	second := benchDeploy(t, docker.client(t), "site", "v1")
-	app := docker.ends(t, docker.image(t, "app", appImage(t, "v1"), api.Spec{Port: ptr(8080), Health: quick()}), fsm.StatusActive)
+	plain, docker := harness.StartCluster(t, 1, harness.Options{}), harness.StartCluster(t, 1, harness.Options{Engines: []string{""}})
+	first := benchDeploy(t, plain.Client(t), "site", "v1")
+	second := benchDeploy(t, docker.Client(t), "site", "v1")
+	app := docker.AwaitStatus(t, docker.DeployImage(t, "app", harness.AppImage(t, "v1"), api.Spec{Port: new(8080), Health: harness.QuickHealthCheck()}), fsm.StatusActive)
 	var endpoint string
-	if d, err := docker.client(t).Deployment(t.Context(), second); err != nil || len(d.Instances) != 1 {
+	if d, err := docker.Client(t).Deployment(t.Context(), second); err != nil || len(d.Instances) != 1 {
 		t.Fatal(err, d.Instances)
 	} else {
 		endpoint = d.Instances[0].Endpoint
@@ -234,14 +235,14 @@ func TestBenchIngress(t *testing.T) {
 
 	header(fmt.Sprintf("Ingress against httputil.ReverseProxy with the same backend, %d clients, load %s; targets 0.90x, p99 1.11x", ingressClients, load()),
 		"", "kontiki/s", "bare/s", "ratio", "p99", "bare p99", "ratio", "CPU each", "bare CPU")
-	node := func(c *cluster, project string) *server {
-		return &server{address: c.nodes[0].ingress, host: host(project), pids: []int{c.nodes[0].cmd.Process.Pid}}
+	node := func(c *harness.Cluster, project string) *server {
+		return &server{address: c.Nodes[0].IngressAddr, host: harness.Host(project), pids: []int{c.Nodes[0].Cmd.Process.Pid}}
 	}
 	bare := func(env ...string) *server {
 		address, pid := bareProcess(t, env...)
 		return &server{address: address, host: "x", pids: []int{pid}}
 	}
-	files, _ := bareProcess(t, benchFiles+"="+filepath.Join(plain.nodes[0].data("static", "site", "releases"), first))
+	files, _ := bareProcess(t, benchFiles+"="+filepath.Join(plain.Nodes[0].Data("static", "site", "releases"), first))
 	compare(t, "site, embedded", "v1", node(plain, "site"), bare(benchProxy+"=http://"+files))
 	compare(t, "site, Docker", "v1", node(docker, "site"), bare(benchProxy+"="+endpoint, benchPin+"="+second))
 	compare(t, "container", "v1", node(docker, "app"), bare(benchProxy+"="+app.Instances[0].Endpoint))

@@ -11,16 +11,17 @@ import (
 	"kontiki/api"
 	"kontiki/client"
 	"kontiki/fsm"
+	"kontiki/systemtest/harness"
 )
 
 // A job's start is the time at which the engine records its first line of output.
 func TestBenchJobStart(t *testing.T) {
 	const runs = 10
-	c := startCluster(t, 3, withDefaults(3))
-	c.ends(t, c.image(t, "shop", appImage(t, "one"), api.Spec{Health: quick(),
+	c := harness.StartCluster(t, 3, withDefaults(3))
+	c.AwaitStatus(t, c.DeployImage(t, "shop", harness.AppImage(t, "one"), api.Spec{Health: harness.QuickHealthCheck(),
 		Jobs: []fsm.JobSpec{{Name: "tick", Command: []string{"say", "started"}, Schedules: []fsm.JobSchedule{{Cron: "*/4 * * * * *", Concurrency: fsm.ConcurrencyQueue}}}}}), fsm.StatusActive)
 	time.Sleep((runs + 2) * 4 * time.Second)
-	all := c.client(t)
+	all := c.Client(t)
 	job, err := all.Job(t.Context(), "shop", "tick")
 	if job.Runs = slices.DeleteFunc(job.Runs, func(r fsm.JobRun) bool { return r.Status != fsm.JobSucceeded }); err != nil || len(job.Runs) < runs {
 		t.Fatalf("the successful runs are %+v: %v", job.Runs, err)
@@ -43,14 +44,14 @@ func TestBenchJobStart(t *testing.T) {
 // The cost of idle jobs is the leader's CPU time with them, minus its time with the same projects without jobs.
 func TestBenchIdleJobs(t *testing.T) {
 	const projects, each, period = 20, 50, 30 * time.Second
-	c := startCluster(t, 3, withDefaults(3))
-	image := appImage(t, "one")
+	c := harness.StartCluster(t, 3, withDefaults(3))
+	image := harness.AppImage(t, "one")
 	measure := func(jobs []fsm.JobSpec) float64 {
 		for i := range projects {
-			c.ends(t, c.image(t, fmt.Sprint("shop", i), image, api.Spec{Health: quick(), Jobs: jobs}), fsm.StatusActive)
+			c.AwaitStatus(t, c.DeployImage(t, fmt.Sprint("shop", i), image, api.Spec{Health: harness.QuickHealthCheck(), Jobs: jobs}), fsm.StatusActive)
 		}
 		time.Sleep(15 * time.Second) // let the replaced containers stop
-		pid := c.leader(t).cmd.Process.Pid
+		pid := c.Leader(t).Cmd.Process.Pid
 		before, began := cpuTime(t, pid), time.Now()
 		time.Sleep(period)
 		return 100 * float64(cpuTime(t, pid)-before) / float64(time.Since(began))

@@ -13,19 +13,20 @@ import (
 
 	"kontiki/api"
 	"kontiki/internal/mirror/postgrestest"
+	"kontiki/systemtest/harness"
 )
 
 // TestBenchMirrorLag measures how far the mirror is behind while 32 clients write as fast as they can.
 func TestBenchMirrorLag(t *testing.T) {
 	db := postgrestest.Start(t, postgrestest.Options{Durable: true}).Database(t)
-	c := startCluster(t, 3, options{env: func(*node) []string { return []string{"KONTIKI_POSTGRES=" + db.DSN()} }})
+	c := harness.StartCluster(t, 3, harness.Options{Env: func(*harness.Node) []string { return []string{"KONTIKI_POSTGRES=" + db.DSN()} }})
 	hc := benchClient()
 	for w := range 32 {
-		if err := send(hc, http.MethodPost, "http://"+c.nodes[0].api+"/api/projects", c.token, fmt.Appendf(nil, `{"name":"p%d"}`, w)); err != nil {
+		if err := send(hc, http.MethodPost, "http://"+c.Nodes[0].APIAddr+"/api/projects", c.Token, fmt.Appendf(nil, `{"name":"p%d"}`, w)); err != nil {
 			t.Fatal(err)
 		}
 	}
-	leader := c.client(t, c.leader(t))
+	leader := c.Client(t, c.Leader(t))
 	var lags []float64
 	var before, last api.MirrorStatus
 	ctx, stop := context.WithCancel(t.Context())
@@ -43,8 +44,8 @@ func TestBenchMirrorLag(t *testing.T) {
 		}
 	})
 	got := rate(t, 32, func(w, i int) error {
-		n := c.nodes[w%len(c.nodes)]
-		return send(hc, http.MethodPatch, fmt.Sprintf("http://%s/api/projects/p%d", n.api, w), c.token, fmt.Appendf(nil, `{"metadata":{"count":"%d"}}`, i))
+		n := c.Nodes[w%len(c.Nodes)]
+		return send(hc, http.MethodPatch, fmt.Sprintf("http://%s/api/projects/p%d", n.APIAddr, w), c.Token, fmt.Appendf(nil, `{"metadata":{"count":"%d"}}`, i))
 	})
 	stop()
 	wg.Wait()

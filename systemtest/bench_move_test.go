@@ -9,17 +9,18 @@ import (
 
 	"kontiki/api"
 	"kontiki/fsm"
+	"kontiki/systemtest/harness"
 )
 
 // The downtime lasts from the last write that the old node acknowledges until the new node receives traffic and answers a query.
 func TestBenchVolumeMove(t *testing.T) {
 	const target = 5 * time.Second
-	db := startBenchDatabase(t, startCluster(t, 2, withDefaults(2)))
-	all, to, size := db.client(t), db.others(db.owner)[0], sizeOfTree(db.onlyVolumePath(t))
-	running := db.startPgbench(t)
-	acknowledged, _ := writeRows(t, db.cluster, db.owner)
-	rows, lastWrite, began := awaitWrites(t, acknowledged), time.Now(), time.Now()
-	move, err := all.MoveVolumes(t.Context(), "db", api.MoveVolumes{To: to.name})
+	db := startBenchDatabase(t, harness.StartCluster(t, 2, withDefaults(2)))
+	all, to, size := db.Client(t), db.Others(db.Owner)[0], sizeOfTree(onlyVolumePath(t, db.Cluster))
+	running := startPgbench(t, db)
+	acknowledged, _ := harness.WriteRows(t, db.Cluster, db.Owner)
+	rows, lastWrite, began := harness.AwaitWrites(t, acknowledged), time.Now(), time.Now()
+	move, err := all.MoveVolumes(t.Context(), "db", api.MoveVolumes{To: to.Name})
 	entered := map[fsm.RestorePhase]time.Time{}
 	for err == nil && move.Active() && move.Error == "" {
 		time.Sleep(20 * time.Millisecond)
@@ -39,8 +40,8 @@ func TestBenchVolumeMove(t *testing.T) {
 	if err != nil || move.Phase != fsm.RestoreComplete {
 		t.Fatalf("the move is %+v: %v", move, err)
 	}
-	db.owner = to
-	db.awaitSQL(t, to, "SELECT 1")
+	db.Owner = to
+	db.AwaitSQL(t, to, "SELECT 1")
 	downtime := time.Since(lastWrite)
 	between := func(from, to fsm.RestorePhase) time.Duration {
 		return entered[to].Sub(entered[from]).Round(10 * time.Millisecond)
@@ -48,6 +49,6 @@ func TestBenchVolumeMove(t *testing.T) {
 	header(fmt.Sprintf("Move of PostgreSQL (%d MB with its log) under pgbench, load %s", size/1e6, load()), "total", "downtime", "target", "stop and read", "write", "start")
 	row(time.Since(began).Round(time.Second), downtime.Round(10*time.Millisecond), target,
 		between(fsm.RestoreStopping, fsm.RestoreWriting), between(fsm.RestoreWriting, api.MoveStarting), between(api.MoveStarting, fsm.RestoreComplete))
-	db.wantRows(t, acknowledged.Load(), acknowledged.Load()+1)
+	db.WantRows(t, acknowledged.Load(), acknowledged.Load()+1)
 	atMost(t, "the downtime", downtime, target)
 }

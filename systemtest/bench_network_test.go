@@ -20,23 +20,24 @@ import (
 	"kontiki/api"
 	"kontiki/fsm"
 	"kontiki/internal/engine/docker/dockertest"
+	"kontiki/systemtest/harness"
 )
 
 const sinkPort = 9000
 
 // startNetworkBench runs web and db on the project network, and two projects on the shared bridge, on each of the nodes.
-func startNetworkBench(t *testing.T, nodes int) *linked {
-	c := &linked{}
+func startNetworkBench(t *testing.T, nodes int) *harness.LinkedCluster {
+	c := &harness.LinkedCluster{}
 	for range nodes {
 		h := dockertest.NewHost(t)
-		c.hosts, c.engines = append(c.hosts, h), append(c.engines, h.StartEngine(t, "").Host)
+		c.Hosts, c.Engines = append(c.Hosts, h), append(c.Engines, h.StartEngine(t, "").Host)
 	}
-	c.cluster = startCluster(t, nodes, options{hosts: c.hosts, engines: c.engines, autoEngine: true})
-	c.app = appImage(t, "v1", c.engines...)
-	plain := api.Spec{Replicas: everywhere(), Health: quick()}
-	for _, d := range []fsm.Deployment{c.deploy(t, "web", fsm.Network{Links: []string{"db"}}), c.deploy(t, "db", fsm.Network{Links: []string{"web"}}),
-		c.image(t, "client", c.app, plain), c.image(t, "server", c.app, plain)} {
-		c.ends(t, d, fsm.StatusActive)
+	c.Cluster = harness.StartCluster(t, nodes, harness.Options{Hosts: c.Hosts, Engines: c.Engines, AutoEngine: true})
+	c.App = harness.AppImage(t, "v1", c.Engines...)
+	plain := api.Spec{Replicas: harness.AllReplicas(), Health: harness.QuickHealthCheck()}
+	for _, d := range []fsm.Deployment{c.Deploy(t, "web", fsm.Network{Links: []string{"db"}}), c.Deploy(t, "db", fsm.Network{Links: []string{"web"}}),
+		c.DeployImage(t, "client", c.App, plain), c.DeployImage(t, "server", c.App, plain)} {
+		c.AwaitStatus(t, d, fsm.StatusActive)
 	}
 	return c
 }
@@ -73,7 +74,7 @@ type networkPath struct {
 // throughput sends on one connection for a second, and returns the megabytes per second that arrived.
 func (p networkPath) throughput(t *testing.T) float64 {
 	var conn dockertest.Conn
-	await(t, "the sink accepts a connection", 10*time.Second, func() (err error) {
+	harness.Await(t, "the sink accepts a connection", 10*time.Second, func() (err error) {
 		conn, err = p.from.Dial("tcp", p.to, time.Second)
 		return err
 	})
@@ -111,20 +112,20 @@ func compareThroughput(t *testing.T, title string, ours, baseline networkPath, t
 }
 
 func TestBenchNetworkOnOneNode(t *testing.T) {
-	if !inNamespace(t) {
+	if !harness.InNamespace(t) {
 		return
 	}
 	c := startNetworkBench(t, 1)
-	web := c.inside(t, 0, "web")
-	sink(t, c.inside(t, 0, "db"))
-	compareThroughput(t, "To a service on the same node, against a plain bridge", networkPath{web, netip.AddrPortFrom(c.resolve(t, web, "db").Addr(), sinkPort)},
-		networkPath{c.inside(t, 0, "client"), sink(t, c.inside(t, 0, "server"))}, 0.85)
+	web := c.Inside(t, 0, "web")
+	sink(t, c.Inside(t, 0, "db"))
+	compareThroughput(t, "To a service on the same node, against a plain bridge", networkPath{web, netip.AddrPortFrom(c.Resolve(t, web, "db").Addr(), sinkPort)},
+		networkPath{c.Inside(t, 0, "client"), sink(t, c.Inside(t, 0, "server"))}, 0.85)
 
 	// The program's code is not counted: the kernel can drop those pages, and site servers share them.
 	header("Anonymous memory of the network containers", "container", "MB")
 	total := 0.0
 	for _, role := range []string{"holder", "router", "guard"} {
-		process := strings.TrimSuffix(dockertest.NamespaceOf(t, c.engines[0], c.container(t, 0, "kontiki.role="+role).ID).Path, "ns/net")
+		process := strings.TrimSuffix(dockertest.NamespaceOf(t, c.Engines[0], c.Container(t, 0, "kontiki.role="+role).ID).Path, "ns/net")
 		status, err := os.ReadFile(process + "status")
 		_, anonymous, _ := strings.Cut(string(status), "RssAnon:")
 		var kib float64
@@ -140,21 +141,21 @@ func TestBenchNetworkOnOneNode(t *testing.T) {
 }
 
 func TestBenchNetworkAcrossNodes(t *testing.T) {
-	if !inNamespace(t) {
+	if !harness.InNamespace(t) {
 		return
 	}
 	c := startNetworkBench(t, 2)
 	dir := t.TempDir()
 	pem := filepath.Join(dir, "proxy.pem")
-	c.hosts[0].Run(t, "", "openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:prime256v1", "-nodes", "-subj", "/CN=proxy", "-keyout", pem+".key", "-out", pem)
-	entry, relay := netip.AddrPortFrom(addressOn(t, c.hosts[0], "docker0"), sinkPort), netip.AddrPortFrom(c.hosts[1].Addr, sinkPort)
+	c.Hosts[0].Run(t, "", "openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:prime256v1", "-nodes", "-subj", "/CN=proxy", "-keyout", pem+".key", "-out", pem)
+	entry, relay := netip.AddrPortFrom(addressOn(t, c.Hosts[0], "docker0"), sinkPort), netip.AddrPortFrom(c.Hosts[1].Addr, sinkPort)
 	for i, proxy := range []string{fmt.Sprintf("bind %s\n  server next %s ssl verify none", entry, relay),
-		fmt.Sprintf("bind %s ssl crt %s\n  server next %s", relay, pem, sink(t, c.inside(t, 1, "server")))} {
+		fmt.Sprintf("bind %s ssl crt %s\n  server next %s", relay, pem, sink(t, c.Inside(t, 1, "server")))} {
 		config := filepath.Join(dir, fmt.Sprint(i, ".cfg"))
 		if err := os.WriteFile(config, []byte("listen relay\n  mode tcp\n  timeout connect 10s\n  timeout client 10s\n  timeout server 10s\n  retries 100\n  "+proxy+"\n"), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		line := append(c.hosts[i].Enter(), cmp.Or(os.Getenv("KONTIKI_HAPROXY"), "haproxy"), "-db", "-f", config)
+		line := append(c.Hosts[i].Enter(), cmp.Or(os.Getenv("KONTIKI_HAPROXY"), "haproxy"), "-db", "-f", config)
 		cmd := exec.Command(line[0], line[1:]...)
 		cmd.Stderr, cmd.SysProcAttr = t.Output(), &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 		if err := cmd.Start(); err != nil {
@@ -162,6 +163,6 @@ func TestBenchNetworkAcrossNodes(t *testing.T) {
 		}
 		t.Cleanup(func() { _, _ = cmd.Process.Kill(), cmd.Wait() })
 	}
-	compareThroughput(t, "To a container on another node, against HAProxy with TLS", networkPath{c.inside(t, 0, "web"), sink(t, c.inside(t, 1, "db"))},
-		networkPath{c.inside(t, 0, "client"), entry}, 0.5)
+	compareThroughput(t, "To a container on another node, against HAProxy with TLS", networkPath{c.Inside(t, 0, "web"), sink(t, c.Inside(t, 1, "db"))},
+		networkPath{c.Inside(t, 0, "client"), entry}, 0.5)
 }

@@ -13,6 +13,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"kontiki/systemtest/harness"
 )
 
 // cpuTime returns the CPU time that a process has used.
@@ -32,8 +34,8 @@ func cpuTime(t testing.TB, pid int) time.Duration {
 }
 
 func TestBenchIdleLeader(t *testing.T) {
-	c := startCluster(t, 3, options{})
-	pid := c.leader(t).cmd.Process.Pid
+	c := harness.StartCluster(t, 3, harness.Options{})
+	pid := c.Leader(t).Cmd.Process.Pid
 	time.Sleep(5 * time.Second) // let startup work finish
 	before, began := cpuTime(t, pid), time.Now()
 	time.Sleep(20 * time.Second)
@@ -71,15 +73,15 @@ func TestBenchStarved(t *testing.T) {
 		}
 	}
 	runtime.LockOSThread() // the busy processes exit with the thread that started them
-	c := startCluster(t, 3, options{})
-	before, err := c.client(t).Status(t.Context())
+	c := harness.StartCluster(t, 3, harness.Options{})
+	before, err := c.Client(t).Status(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}
 	busy(t, 4*runtime.NumCPU())
 	time.Sleep(long)
-	c.leader(t)
-	after, err := c.client(t).Status(t.Context())
+	c.Leader(t)
+	after, err := c.Client(t).Status(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -94,11 +96,11 @@ func TestBenchStarved(t *testing.T) {
 // TestBenchRestartAfterABurst kills each node in turn right after two thousand deployments.
 func TestBenchRestartAfterABurst(t *testing.T) {
 	const deployments, workers = 2000, 32
-	c := startCluster(t, 3, options{})
+	c := harness.StartCluster(t, 3, harness.Options{})
 	var next atomic.Int64
 	done := make(chan error, workers)
 	for w := range workers {
-		cl := c.client(t)
+		cl := c.Client(t)
 		go func() {
 			for {
 				i := next.Add(1)
@@ -119,13 +121,13 @@ func TestBenchRestartAfterABurst(t *testing.T) {
 		}
 	}
 	header(fmt.Sprintf("A node killed after %d deployments, from its start to ready", deployments), "node", "took", "target")
-	for _, n := range c.nodes {
-		n.kill(t)
+	for _, n := range c.Nodes {
+		n.Kill(t)
 		began := time.Now()
-		n.start(t)
-		c.awaitReady(t, n)
+		n.Start(t)
+		c.AwaitReady(t, n)
 		took := time.Since(began)
-		row(n.name, took.Round(10*time.Millisecond), "5s")
+		row(n.Name, took.Round(10*time.Millisecond), "5s")
 		atMost(t, "a killed node's way to ready", took, 5*time.Second)
 	}
 }

@@ -20,6 +20,7 @@ import (
 	"kontiki/api"
 	"kontiki/client"
 	"kontiki/fsm"
+	"kontiki/systemtest/harness"
 )
 
 // part sorts the durations and returns the given quantile.
@@ -29,13 +30,13 @@ func part(took []time.Duration, share float64) time.Duration {
 }
 
 // fillProjects creates projects, each with a live deployment.
-func fillProjects(t *testing.T, c *cluster, projects int) {
+func fillProjects(t *testing.T, c *harness.Cluster, projects int) {
 	t.Helper()
 	const workers = 16
 	var wg sync.WaitGroup
 	next := make(chan int)
 	for range workers {
-		cl := c.client(t)
+		cl := c.Client(t)
 		wg.Go(func() {
 			for i := range next {
 				if _, err := deployToEnd(t, cl, fmt.Sprintf("site-%04d", i), fmt.Sprint("release ", i)); err != nil {
@@ -53,10 +54,10 @@ func fillProjects(t *testing.T, c *cluster, projects int) {
 
 func TestBenchFirstPage(t *testing.T) {
 	const projects, rounds = 1000, 21
-	c := startCluster(t, 3, options{})
+	c := harness.StartCluster(t, 3, harness.Options{})
 	fillProjects(t, c, projects)
-	p := newPerson(t, c.leader(t).api)
-	p.signIn(c.token)
+	p := harness.NewBrowser(t, c.Leader(t).APIAddr)
+	p.SignIn(c.Token)
 	// Milliseconds from the request to the first response byte, to the end of the stylesheet, and to the first paint.
 	const paint = "performance.getEntriesByName('first-contentful-paint')[0]"
 	const load = "performance.getEntriesByType('navigation')[0]"
@@ -66,26 +67,26 @@ func TestBenchFirstPage(t *testing.T) {
 	size := 0
 	for i := range 2 * rounds {
 		if i%2 == 0 { // changed state and a cold browser cache
-			if _, err := chromedp.Call(p.tab, network.ClearBrowserCache, cdp.Empty{}); err != nil {
+			if _, err := chromedp.Call(p.Tab, network.ClearBrowserCache, cdp.Empty{}); err != nil {
 				t.Fatal(err)
 			}
-			if _, err := c.client(t).CreateProject(t.Context(), api.ProjectCreate{Name: fmt.Sprintf("new-%d", i)}); err != nil {
+			if _, err := c.Client(t).CreateProject(t.Context(), api.ProjectCreate{Name: fmt.Sprintf("new-%d", i)}); err != nil {
 				t.Fatal(err)
 			}
 		}
-		p.open("/")
-		p.finds("see the page painted", paint)
+		p.Open("/")
+		p.AwaitCondition("see the page painted", paint)
 		into := &first
 		if i%2 == 1 {
 			into = &again
 		}
-		for part, took := range asks[[3]float64](p, times) {
+		for part, took := range harness.Evaluate[[3]float64](p, times) {
 			into[part] = append(into[part], time.Duration(took*float64(time.Millisecond)).Round(time.Millisecond))
 		}
 		if i%2 == 1 {
 			continue
 		}
-		size = asks[int](p, load+".transferSize + performance.getEntriesByType('resource').reduce((n, r) => n + r.transferSize, 0)")
+		size = harness.Evaluate[int](p, load+".transferSize + performance.getEntriesByType('resource').reduce((n, r) => n + r.transferSize, 0)")
 	}
 	header(fmt.Sprintf("The first page with %d projects, from request on", projects), "", "answered", "styled", "painted", "p95", "best", "target")
 	row("nothing kept", part(first[0], .5), part(first[1], .5), part(first[2], .5), part(first[2], .95), part(first[2], 0), "300ms")
@@ -99,10 +100,10 @@ func TestBenchFirstPage(t *testing.T) {
 }
 
 // openPage simulates the dashboard's script: it follows the event stream and reloads the page on each change.
-func openPage(t *testing.T, n *node, token string, wg *sync.WaitGroup) {
+func openPage(t *testing.T, n *harness.Node, token string, wg *sync.WaitGroup) {
 	cookie := signedIn(t, n, token)
 	page := func() string {
-		req, err := http.NewRequestWithContext(t.Context(), http.MethodGet, "http://"+n.api+"/", nil)
+		req, err := http.NewRequestWithContext(t.Context(), http.MethodGet, "http://"+n.APIAddr+"/", nil)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -125,7 +126,7 @@ func openPage(t *testing.T, n *node, token string, wg *sync.WaitGroup) {
 	if was == "" {
 		t.Fatal("the home page has no fingerprint")
 	}
-	req, err := http.NewRequestWithContext(t.Context(), http.MethodGet, "http://"+n.api+"/page/events", nil)
+	req, err := http.NewRequestWithContext(t.Context(), http.MethodGet, "http://"+n.APIAddr+"/page/events", nil)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -145,9 +146,9 @@ func openPage(t *testing.T, n *node, token string, wg *sync.WaitGroup) {
 	})
 }
 
-func signedIn(t *testing.T, n *node, token string) *http.Cookie {
+func signedIn(t *testing.T, n *harness.Node, token string) *http.Cookie {
 	t.Helper()
-	req, err := http.NewRequestWithContext(t.Context(), http.MethodPost, "http://"+n.api+"/sign-in", strings.NewReader("token="+token))
+	req, err := http.NewRequestWithContext(t.Context(), http.MethodPost, "http://"+n.APIAddr+"/sign-in", strings.NewReader("token="+token))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -166,11 +167,11 @@ func signedIn(t *testing.T, n *node, token string) *http.Cookie {
 
 func TestBenchOpenPages(t *testing.T) {
 	const pages, long = 200, 30 * time.Second
-	c := startCluster(t, 3, options{})
+	c := harness.StartCluster(t, 3, harness.Options{})
 	fillProjects(t, c, 20)
 	used := func() (all time.Duration) {
-		for _, n := range c.nodes {
-			all += cpuTime(t, n.cmd.Process.Pid)
+		for _, n := range c.Nodes {
+			all += cpuTime(t, n.Cmd.Process.Pid)
 		}
 		return all
 	}
@@ -184,7 +185,7 @@ func TestBenchOpenPages(t *testing.T) {
 	var wg sync.WaitGroup
 	t.Run("pages", func(t *testing.T) { // the pages close when this subtest ends
 		for i := range pages {
-			openPage(t, c.nodes[i%len(c.nodes)], c.token, &wg)
+			openPage(t, c.Nodes[i%len(c.Nodes)], c.Token, &wg)
 		}
 		open := share()
 		header(fmt.Sprintf("What %d open pages cost three nodes when nothing happens", pages), "without", "with", "of a core", "target")
@@ -212,19 +213,19 @@ const phasesSeen = `(() => {
 
 func TestBenchPhaseOnPage(t *testing.T) {
 	const versions = 40
-	c := startCluster(t, 3, options{})
-	cl := c.client(t)
+	c := harness.StartCluster(t, 3, harness.Options{})
+	cl := c.Client(t)
 	if _, err := deployToEnd(t, cl, "shop", "first"); err != nil {
 		t.Fatal(err)
 	}
-	p := newPerson(t, c.others(c.leader(t))[0].api)
-	p.signIn(c.token)
-	p.open("/projects/shop")
-	p.finds("hear from the stream", "document.querySelector('#live [data-word]').textContent === 'live'")
-	asks[bool](p, phasesSeen)
+	p := harness.NewBrowser(t, c.Others(c.Leader(t))[0].APIAddr)
+	p.SignIn(c.Token)
+	p.Open("/projects/shop")
+	p.AwaitCondition("hear from the stream", "document.querySelector('#live [data-word]').textContent === 'live'")
+	harness.Evaluate[bool](p, phasesSeen)
 	committed := map[string]int64{}
 	for i := range versions {
-		d, err := cl.Deploy(t.Context(), client.DeployRequest{Project: "shop", Archive: strings.NewReader(string(site(t, fmt.Sprint("v", i)))), ContentType: "application/x-tar"})
+		d, err := cl.Deploy(t.Context(), client.DeployRequest{Project: "shop", Archive: strings.NewReader(string(harness.Site(t, fmt.Sprint("v", i)))), ContentType: "application/x-tar"})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -238,9 +239,9 @@ func TestBenchPhaseOnPage(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		p.finds("see it serve", fmt.Sprintf("seen['#%d %s']", d.Number, fsm.PhaseActive))
+		p.AwaitCondition("see it serve", fmt.Sprintf("seen['#%d %s']", d.Number, fsm.PhaseActive))
 	}
-	seen := asks[map[string]int64](p, "seen")
+	seen := harness.Evaluate[map[string]int64](p, "seen")
 	var took []time.Duration
 	for phase, at := range committed {
 		if seen[phase] == 0 {

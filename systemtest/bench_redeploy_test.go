@@ -24,6 +24,7 @@ import (
 	"kontiki/api"
 	"kontiki/fsm"
 	"kontiki/internal/engine/docker/dockertest"
+	"kontiki/systemtest/harness"
 )
 
 const (
@@ -71,7 +72,7 @@ func answered(t *testing.T, address, host, version string) {
 }
 
 func page(c *http.Client, address, host string) (string, error) {
-	status, body, err := fetch(c, &node{ports: ports{ingress: address}}, host)
+	status, body, err := harness.Fetch(c, &harness.Node{Ports: harness.Ports{IngressAddr: address}}, host)
 	if err == nil && status != http.StatusOK {
 		err = fmt.Errorf("status %d: %.200s", status, body)
 	}
@@ -113,30 +114,30 @@ func (d *direct) remove(id string) {
 	}
 }
 
-// redeploy deploys the image to a single-node cluster. It returns the time until a following client sees the deployment
+// measureRedeploy deploys the image to a single-node cluster. It returns the time until a following client sees the deployment
 // active, and the time until the ingress serves it. It waits for the previous deployment to be removed.
-func (c *cluster) redeploy(t *testing.T, image, version string) (active, answer time.Duration) {
+func measureRedeploy(t *testing.T, c *harness.Cluster, image, version string) (active, answer time.Duration) {
 	t.Helper()
 	before := ""
-	if p, err := c.client(t).Project(t.Context(), "shop"); err == nil {
+	if p, err := c.Client(t).Project(t.Context(), "shop"); err == nil {
 		before = p.Active
 	}
 	ended := make(chan time.Duration, 1)
 	began := time.Now()
 	go func() {
-		answered(t, c.nodes[0].ingress, host("shop"), version)
+		answered(t, c.Nodes[0].IngressAddr, harness.Host("shop"), version)
 		ended <- time.Since(began)
 	}()
-	d := c.image(t, "shop", image, api.Spec{Port: ptr(8080), Health: quick(), Env: map[string]string{"VERSION": version}})
+	d := c.DeployImage(t, "shop", image, api.Spec{Port: new(8080), Health: harness.QuickHealthCheck(), Env: map[string]string{"VERSION": version}})
 	status := fsm.Status("")
-	if err := c.client(t).Follow(t.Context(), d.ID, 0, func(e api.Event) error { status = e.Status; return nil }); err != nil || status != fsm.StatusActive {
+	if err := c.Client(t).Follow(t.Context(), d.ID, 0, func(e api.Event) error { status = e.Status; return nil }); err != nil || status != fsm.StatusActive {
 		t.Fatalf("deployment %s ended %s: %v", d.ID, status, err)
 	}
 	active = time.Since(began)
 	answer = <-ended
 	if before != "" {
-		await(t, "the container before is gone", time.Minute, func() error {
-			if found := dockertest.Containers(t, engineOf(c.nodes[0]), "kontiki.deployment="+before); len(found) > 0 {
+		harness.Await(t, "the container before is gone", time.Minute, func() error {
+			if found := dockertest.Containers(t, engineOf(c.Nodes[0]), "kontiki.deployment="+before); len(found) > 0 {
 				return fmt.Errorf("there is %v", found)
 			}
 			return nil
@@ -146,7 +147,7 @@ func (c *cluster) redeploy(t *testing.T, image, version string) (active, answer 
 }
 
 // engineOf returns the host of the node's Docker engine.
-func engineOf(n *node) string { return n.engine[len(n.engine)-1] }
+func engineOf(n *harness.Node) string { return n.Engine[len(n.Engine)-1] }
 
 // times is a list of measurements.
 type times []time.Duration
@@ -191,14 +192,14 @@ func load() string {
 }
 
 func TestBenchRedeploy(t *testing.T) {
-	c := startCluster(t, 1, withDefaults(1))
-	name := appImage(t, "one")
+	c := harness.StartCluster(t, 1, withDefaults(1))
+	name := harness.AppImage(t, "one")
 	bare := newDirect(t, "", name)
 	var direct, active, answer times
 	inTurn(func(version string, counts bool) {
 		direct.add(bare.redeploy(version), counts)
 	}, func(version string, counts bool) {
-		a, b := c.redeploy(t, name, version)
+		a, b := measureRedeploy(t, c, name, version)
 		active.add(a, counts)
 		answer.add(b, counts)
 	})
@@ -315,7 +316,7 @@ func (s *service) redeploy(version string) time.Duration {
 	}
 	s.answers(ctx, address, version)
 	took := time.Since(began)
-	await(s.t, "the update is over", time.Minute, func() error {
+	harness.Await(s.t, "the update is over", time.Minute, func() error {
 		now, _, err := s.ServiceInspectWithRaw(s.t.Context(), s.id, swarm.ServiceInspectOptions{})
 		if err == nil && (now.UpdateStatus == nil || now.UpdateStatus.State != swarm.UpdateStateCompleted) {
 			err = fmt.Errorf("it is %+v", now.UpdateStatus)
@@ -327,12 +328,12 @@ func (s *service) redeploy(version string) time.Duration {
 
 func TestBenchRedeployAgainstSwarm(t *testing.T) {
 	e := dockertest.Start(t)
-	name := appImage(t, "one", e.Host)
+	name := harness.AppImage(t, "one", e.Host)
 	s := startSwarm(t, e.Host, name)
-	c := startCluster(t, 1, options{engines: []string{e.Host}, autoEngine: true})
+	c := harness.StartCluster(t, 1, harness.Options{Engines: []string{e.Host}, AutoEngine: true})
 	var ours, theirs, direct times
 	inTurn(func(version string, counts bool) {
-		_, answer := c.redeploy(t, name, version)
+		_, answer := measureRedeploy(t, c, name, version)
 		ours.add(answer, counts)
 	}, func(version string, counts bool) {
 		theirs.add(s.redeploy(version), counts)

@@ -15,6 +15,7 @@ import (
 	"kontiki/api"
 	"kontiki/fsm"
 	"kontiki/internal/engine/docker/dockertest"
+	"kontiki/systemtest/harness"
 )
 
 const (
@@ -28,12 +29,12 @@ const (
 )
 
 // deployKilobyte deploys one replica of an application that responds with 1 KiB.
-func deployKilobyte(t *testing.T, c *cluster) fsm.Instance {
+func deployKilobyte(t *testing.T, c *harness.Cluster) fsm.Instance {
 	t.Helper()
 	name := "kontiki-systemtest/app-" + strings.ToLower(rand.Text()[:8]) + ":1k"
 	dockertest.Load(t, "", dockertest.Image{Tag: name, Env: []string{"VERSION=" + strings.Repeat("x", 1<<10)}, Ports: []string{"8080/tcp"},
 		Labels: map[string]string{"of": name}})
-	return c.ends(t, c.image(t, "app", name, api.Spec{Port: ptr(8080), Health: quick()}), fsm.StatusActive).Instances[0]
+	return c.AwaitStatus(t, c.DeployImage(t, "app", name, api.Spec{Port: new(8080), Health: harness.QuickHealthCheck()}), fsm.StatusActive).Instances[0]
 }
 
 // containerAddress returns the application's address on the container's own network.
@@ -51,16 +52,16 @@ func containerAddress(t *testing.T, app fsm.Instance) string {
 	return net.JoinHostPort(found.NetworkSettings.Networks["bridge"].IPAddress, "8080")
 }
 
-func ingressOf(n *node, project string, others ...*node) *server {
-	s := &server{address: n.ingress, host: host(project)}
+func ingressOf(n *harness.Node, project string, others ...*harness.Node) *server {
+	s := &server{address: n.IngressAddr, host: harness.Host(project)}
 	for _, m := range append(others, n) {
-		s.pids = append(s.pids, m.cmd.Process.Pid)
+		s.pids = append(s.pids, m.Cmd.Process.Pid)
 	}
 	return s
 }
 
 func TestBenchContainerAgainstNginx(t *testing.T) {
-	c := startCluster(t, 1, withDefaults(1))
+	c := harness.StartCluster(t, 1, withDefaults(1))
 	upstream := containerAddress(t, deployKilobyte(t, c))
 	nginx, workers := startNginx(t, fmt.Sprintf(`upstream app { server %s; keepalive 64; keepalive_requests 1000000; }
 	server { listen ADDRESS; location / { proxy_pass http://app; proxy_http_version 1.1; proxy_set_header Connection ""; proxy_set_header Host $host;
@@ -68,7 +69,7 @@ func TestBenchContainerAgainstNginx(t *testing.T) {
 	caddy, caddyPIDs := startCaddy(t, "reverse_proxy "+upstream+" {\ntransport http {\nkeepalive_idle_conns_per_host 64\ncompression off\n}\n}")
 	header(fmt.Sprintf("1 KiB from a container, %d connections by wrk, load %s; targets %.2fx nginx and %.2fx Caddy, both connected to the container's address", ingressClients, load(), proxyTarget, caddyTarget),
 		"kontiki", "nginx", "ratio", "Caddy", "ratio", "CPU each", "nginx CPU", "Caddy CPU")
-	ours, theirs, third := ingressOf(c.nodes[0], "app"), &server{address: nginx, host: "x", pids: workers}, &server{address: caddy, host: "x", pids: caddyPIDs}
+	ours, theirs, third := ingressOf(c.Nodes[0], "app"), &server{address: nginx, host: "x", pids: workers}, &server{address: caddy, host: "x", pids: caddyPIDs}
 	takeTurns(t, ask{path: "/"}, webRounds, ours, theirs, third)
 	row(perSecond(ours), perSecond(theirs), shareOf(ours, theirs), perSecond(third), shareOf(ours, third), ours.eachAnswer(), theirs.eachAnswer(), third.eachAnswer())
 	ours.atLeast(t, "relative to nginx", proxyTarget, theirs, proxyTakes)
@@ -76,9 +77,9 @@ func TestBenchContainerAgainstNginx(t *testing.T) {
 }
 
 func TestBenchRelay(t *testing.T) {
-	c := startCluster(t, 2, withDefaults(2))
+	c := harness.StartCluster(t, 2, withDefaults(2))
 	one := fsm.Replicas(1)
-	site := c.ends(t, c.upload(t, "site", siteWith(t, "v1", pageSize), api.Deploy{Spec: api.Spec{Replicas: &one}}), fsm.StatusActive).Instances[0]
+	site := c.AwaitStatus(t, c.DeployUpload(t, "site", harness.SiteWith(t, "v1", pageSize), api.Deploy{Spec: api.Spec{Replicas: &one}}), fsm.StatusActive).Instances[0]
 	app := deployKilobyte(t, c)
 	header(fmt.Sprintf("From the node that has the replica and through the other one, load %s; targets %s more for one connection, %.2fx the rate for %d", load(), relayTarget, relayShareTarget, ingressClients),
 		"", "connections", "local/s", "relayed/s", "ratio", "local p50", "relayed p50", "local CPU", "relayed CPU")
@@ -90,8 +91,8 @@ func TestBenchRelay(t *testing.T) {
 		{"site", site.Node, ask{path: "/large.txt", clients: ingressClients}},
 		{"app", app.Node, ask{path: "/", clients: ingressClients}},
 	} {
-		has, relays := c.nodes[0], c.nodes[1]
-		if what.node != has.name {
+		has, relays := c.Nodes[0], c.Nodes[1]
+		if what.node != has.Name {
 			has, relays = relays, has
 		}
 		near, far := ingressOf(has, what.project), ingressOf(relays, what.project, has)

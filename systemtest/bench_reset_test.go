@@ -15,31 +15,32 @@ import (
 	"kontiki/client"
 	"kontiki/fsm"
 	"kontiki/internal/engine/docker/dockertest"
+	"kontiki/systemtest/harness"
 )
 
 // A node loses its network while a container on another node has an idle connection to one of its replicas.
 func TestBenchConnectionReset(t *testing.T) {
-	if !inNamespace(t) {
+	if !harness.InNamespace(t) {
 		return
 	}
 	const rounds, probeInterval = 9, 2 * time.Second
-	c := &linked{}
+	c := &harness.LinkedCluster{}
 	for range 3 {
 		h := dockertest.NewHost(t)
-		c.hosts, c.engines = append(c.hosts, h), append(c.engines, h.StartEngine(t, "").Host)
+		c.Hosts, c.Engines = append(c.Hosts, h), append(c.Engines, h.StartEngine(t, "").Host)
 	}
-	c.cluster = startCluster(t, 3, options{hosts: c.hosts, engines: c.engines, autoEngine: true})
-	c.app = appImage(t, "v1", c.engines...)
-	c.ends(t, c.deploy(t, "web", fsm.Network{Links: []string{"db"}}), fsm.StatusActive)
-	c.deployDB(t)
+	c.Cluster = harness.StartCluster(t, 3, harness.Options{Hosts: c.Hosts, Engines: c.Engines, AutoEngine: true})
+	c.App = harness.AppImage(t, "v1", c.Engines...)
+	c.AwaitStatus(t, c.Deploy(t, "web", fsm.Network{Links: []string{"db"}}), fsm.StatusActive)
+	c.DeployDB(t)
 
 	header("Reset of an idle connection to an unreachable replica", "since the loss", "since withdrawal")
 	var times []time.Duration
 	for round := range rounds {
-		leader := slices.Index(c.nodes, c.leader(t))
+		leader := slices.Index(c.Nodes, c.Leader(t))
 		victim, observer := (leader+1)%3, (leader+2)%3
-		web, leaderAPI := c.inside(t, observer, "web"), c.client(t, c.nodes[leader])
-		conn := connect(t, web, "tcp", c.resolve(t, web, "db"), c.nodes[victim].name+"#1")
+		web, leaderAPI := c.Inside(t, observer, "web"), c.Client(t, c.Nodes[leader])
+		conn := harness.Connect(t, web, "tcp", c.Resolve(t, web, "db"), c.Nodes[victim].Name+"#1")
 		if err := errors.Join(conn.Conn.(*net.TCPConn).SetKeepAlive(false), conn.SetReadDeadline(time.Now().Add(time.Minute))); err != nil {
 			t.Fatal(err)
 		}
@@ -52,20 +53,20 @@ func TestBenchConnectionReset(t *testing.T) {
 		}()
 		// Let the router see its peer again, and spread the rounds over its probe interval.
 		time.Sleep(time.Until(time.Now().Truncate(probeInterval).Add(3*probeInterval + time.Duration(round)*probeInterval/rounds)))
-		c.hosts[victim].Run(t, `table ip outage {
+		c.Hosts[victim].Run(t, `table ip outage {
 			chain in { type filter hook prerouting priority -400; iifname "eth0" drop; }
 			chain out { type filter hook postrouting priority 400; oifname "eth0" drop; }
 		}`, "nft", "-f", "-")
 		lost := time.Now()
-		withdrawn := lastReady(t, leaderAPI, c.nodes[victim].name)
+		withdrawn := lastReady(t, leaderAPI, c.Nodes[victim].Name)
 		if err := <-ended; !errors.Is(err, syscall.ECONNRESET) {
 			t.Fatalf("the connection was not reset: %v", err)
 		}
 		times = append(times, resetAt.Sub(withdrawn))
 		row(resetAt.Sub(lost).Round(time.Millisecond), resetAt.Sub(withdrawn).Round(time.Millisecond))
-		c.hosts[victim].Run(t, "", "nft", "delete", "table", "ip", "outage")
-		await(t, "the node is ready again", time.Minute, func() error {
-			if state := stateOfNode(t, leaderAPI, c.nodes[victim].name); state != fsm.NodeReady {
+		c.Hosts[victim].Run(t, "", "nft", "delete", "table", "ip", "outage")
+		harness.Await(t, "the node is ready again", time.Minute, func() error {
+			if state := stateOfNode(t, leaderAPI, c.Nodes[victim].Name); state != fsm.NodeReady {
 				return fmt.Errorf("it is %s", state)
 			}
 			return nil

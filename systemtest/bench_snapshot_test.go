@@ -23,6 +23,7 @@ import (
 	"kontiki/api"
 	"kontiki/fsm"
 	"kontiki/internal/mirror/pgserver"
+	"kontiki/systemtest/harness"
 )
 
 const (
@@ -32,9 +33,9 @@ const (
 )
 
 // pgbench returns a pgbench command that connects to the database on its current owner.
-func (db *database) pgbench(t *testing.T, args ...string) *exec.Cmd {
+func pgbench(t *testing.T, db *harness.Database, args ...string) *exec.Cmd {
 	t.Helper()
-	published := dockerWords(t, "port", db.containers(t, "kontiki.node="+db.owner.name)[0], "5432/tcp")
+	published := harness.DockerFields(t, "port", db.Containers(t, "kontiki.node="+db.Owner.Name)[0], "5432/tcp")
 	address, port, err := net.SplitHostPort(published[0])
 	bin, missing := pgserver.Programs()
 	if err := errors.Join(err, missing); err != nil {
@@ -44,20 +45,20 @@ func (db *database) pgbench(t *testing.T, args ...string) *exec.Cmd {
 }
 
 // startBenchDatabase deploys PostgreSQL with default settings as the project "db", and fills it with 1 GB of pgbench data.
-func startBenchDatabase(t *testing.T, c *cluster) *database {
+func startBenchDatabase(t *testing.T, c *harness.Cluster) *harness.Database {
 	t.Helper()
-	db := startDatabase(t, c, api.Spec{})
-	if out, err := db.pgbench(t, "--initialize", "--init-steps", "dtGvp", "--scale", pgbenchScale).CombinedOutput(); err != nil {
+	db := harness.StartDatabase(t, c, api.Spec{})
+	if out, err := pgbench(t, db, "--initialize", "--init-steps", "dtGvp", "--scale", pgbenchScale).CombinedOutput(); err != nil {
 		t.Fatalf("pgbench --initialize: %v\n%s", err, out)
 	}
-	db.awaitSQL(t, db.owner, "CHECKPOINT")
+	db.AwaitSQL(t, db.Owner, "CHECKPOINT")
 	return db
 }
 
 // startPgbench runs pgbench until the test ends or the database closes its connections. running reports whether it still does.
-func (db *database) startPgbench(t *testing.T) (running func() bool) {
+func startPgbench(t *testing.T, db *harness.Database) (running func() bool) {
 	t.Helper()
-	cmd, done := db.pgbench(t, "--no-vacuum", "--client", "4", "--rate", pgbenchRate, "--time", "3600"), make(chan struct{})
+	cmd, done := pgbench(t, db, "--no-vacuum", "--client", "4", "--rate", pgbenchRate, "--time", "3600"), make(chan struct{})
 	if err := cmd.Start(); err != nil {
 		t.Fatal(err)
 	}
@@ -74,9 +75,9 @@ func (db *database) startPgbench(t *testing.T) (running func() bool) {
 }
 
 // onlyVolumePath returns the directory of the only volume of the cluster's only application container.
-func (c *cluster) onlyVolumePath(t *testing.T) string {
+func onlyVolumePath(t *testing.T, c *harness.Cluster) string {
 	t.Helper()
-	return dockerWords(t, "inspect", "--format", `{{range .Mounts}}{{if eq .Type "volume"}}{{.Source}}{{end}}{{end}}`, c.containers(t)[0])[0]
+	return harness.DockerFields(t, "inspect", "--format", `{{range .Mounts}}{{if eq .Type "volume"}}{{.Source}}{{end}}{{end}}`, c.Containers(t)[0])[0]
 }
 
 // sizeOfTree returns the total size of the files below dir. It skips files that are removed meanwhile.
@@ -94,11 +95,11 @@ func sizeOfTree(dir string) (total int64) {
 
 // memoryWithHelpers returns the proportional set size, in bytes, of the node, its child processes and its helper containers.
 // suffix is the end of the names of the cluster's volumes.
-func memoryWithHelpers(n *node, suffix string) (total uint64) {
+func memoryWithHelpers(n *harness.Node, suffix string) (total uint64) {
 	all, _ := procfs.AllProcs() // processes exit while they are read, so errors are skipped
 	for _, p := range all {
 		stat, _ := p.Stat()
-		counts := p.PID == n.cmd.Process.Pid || stat.PPID == n.cmd.Process.Pid
+		counts := p.PID == n.Cmd.Process.Pid || stat.PPID == n.Cmd.Process.Pid
 		if line, _ := p.CmdLine(); !counts && slices.Contains(line, "volume-data") {
 			mounts, _ := os.ReadFile(fmt.Sprintf("/proc/%d/mountinfo", p.PID))
 			counts = bytes.Contains(mounts, []byte(suffix))
@@ -113,9 +114,9 @@ func memoryWithHelpers(n *node, suffix string) (total uint64) {
 
 // checkSnapshotMemory creates a first and an incremental snapshot of the project "db" and restores one. It checks the peak
 // memory of each step against that of the idle node.
-func (c *cluster) checkSnapshotMemory(t *testing.T, title string, between func()) {
+func checkSnapshotMemory(t *testing.T, c *harness.Cluster, title string, between func()) {
 	t.Helper()
-	n, volume := c.nodes[0], filepath.Base(filepath.Dir(c.onlyVolumePath(t)))
+	n, volume := c.Nodes[0], filepath.Base(filepath.Dir(onlyVolumePath(t, c)))
 	suffix := volume[strings.LastIndex(volume, "_"):]
 	idle := memoryWithHelpers(n, suffix)
 	header(title+": peak memory of the node and its helpers beyond the idle node's, load "+load(), "", "MB", "target", "time")
@@ -135,7 +136,7 @@ func (c *cluster) checkSnapshotMemory(t *testing.T, title string, between func()
 		func() {
 			defer sampler.Wait()
 			defer close(done)
-			t.Log(c.kontiki(t, n, append([]string{"volume"}, args...)...))
+			t.Log(c.CLI(t, n, append([]string{"volume"}, args...)...))
 		}()
 		extra := (peak - idle) / 1e6
 		row(what, extra, snapshotMemoryMB, time.Since(began).Round(100*time.Millisecond))
@@ -153,8 +154,8 @@ func (c *cluster) checkSnapshotMemory(t *testing.T, title string, between func()
 // consistent.
 func TestBenchSnapshot(t *testing.T) {
 	const rounds = 3
-	db := startBenchDatabase(t, startCluster(t, 1, withDefaults(1)))
-	data, repository, cache := db.onlyVolumePath(t), t.TempDir(), t.TempDir()
+	db := startBenchDatabase(t, harness.StartCluster(t, 1, withDefaults(1)))
+	data, repository, cache := onlyVolumePath(t, db.Cluster), t.TempDir(), t.TempDir()
 	restic := func(args ...string) {
 		cmd := exec.CommandContext(t.Context(), "restic", append(args, "--quiet", "--repo", repository, "--cache-dir", cache)...)
 		cmd.Env = append(os.Environ(), "RESTIC_PASSWORD=benchmark")
@@ -167,12 +168,12 @@ func TestBenchSnapshot(t *testing.T) {
 		store  string
 		backUp func()
 	}{
-		{store: db.owner.data("snapshots"), backUp: func() { db.kontiki(t, db.owner, "volume", "snapshot", "db") }},
+		{store: db.Owner.Data("snapshots"), backUp: func() { db.CLI(t, db.Owner, "volume", "snapshot", "db") }},
 		{store: repository, backUp: func() { restic("backup", data) }},
 	}
 	restic("init")
 	tools[1].backUp()
-	running := db.startPgbench(t)
+	running := startPgbench(t, db)
 	tools[0].backUp()
 	for _, interval := range []time.Duration{3 * time.Second, time.Minute} { // a minute is the shortest schedule
 		var took [2][]time.Duration
@@ -186,7 +187,7 @@ func TestBenchSnapshot(t *testing.T) {
 			}
 		}
 		// The first round follows a different interval.
-		ours, theirs := median(took[0][1:]), median(took[1][1:])
+		ours, theirs := harness.Median(took[0][1:]), harness.Median(took[1][1:])
 		ourBytes, theirBytes := slices.Sorted(slices.Values(added[0][1:]))[rounds/2], slices.Sorted(slices.Values(added[1][1:]))[rounds/2]
 		header(fmt.Sprintf("Incremental snapshot of PostgreSQL (%d MB with its log) after %s of pgbench, median of %d, load %s", sizeOfTree(data)/1e6, interval, rounds, load()), "", "kontiki", "restic", "ratio")
 		row("time", ours.Round(time.Millisecond), theirs.Round(time.Millisecond), fmt.Sprintf("%.2fx", ours.Seconds()/theirs.Seconds()))
@@ -195,7 +196,7 @@ func TestBenchSnapshot(t *testing.T) {
 			t.Errorf("after %s: the target is less time and fewer bytes than restic", interval)
 		}
 	}
-	all, err := db.client(t).Snapshots(t.Context(), "db")
+	all, err := db.Client(t).Snapshots(t.Context(), "db")
 	if err != nil || !running() {
 		t.Fatalf("pgbench is running: %t; listing the snapshots: %v", running(), err)
 	}
@@ -210,22 +211,22 @@ func TestBenchSnapshot(t *testing.T) {
 // Background load does not affect these figures much.
 func TestBenchSnapshotMemory(t *testing.T) {
 	t.Run("PostgreSQL", func(t *testing.T) {
-		db := startBenchDatabase(t, startCluster(t, 1, withDefaults(1)))
-		running := db.startPgbench(t)
-		db.checkSnapshotMemory(t, "PostgreSQL under pgbench", func() {
+		db := startBenchDatabase(t, harness.StartCluster(t, 1, withDefaults(1)))
+		running := startPgbench(t, db)
+		checkSnapshotMemory(t, db.Cluster, "PostgreSQL under pgbench", func() {
 			if !running() {
 				t.Error("pgbench has exited")
 			}
 		})
 	})
 	withFiles := func(t *testing.T, title string, fill func(dir string)) {
-		c := startCluster(t, 1, withDefaults(1))
-		c.ends(t, c.image(t, "db", appImage(t, "v1"), api.Spec{Health: quick(), Snapshots: noSnapshots(), Volumes: []fsm.Volume{{Name: "data", Path: "/data"}}}), fsm.StatusActive)
-		dir := c.onlyVolumePath(t)
+		c := harness.StartCluster(t, 1, withDefaults(1))
+		c.AwaitStatus(t, c.DeployImage(t, "db", harness.AppImage(t, "v1"), api.Spec{Health: harness.QuickHealthCheck(), Snapshots: harness.NoSnapshots(), Volumes: []fsm.Volume{{Name: "data", Path: "/data"}}}), fsm.StatusActive)
+		dir := onlyVolumePath(t, c)
 		fill(dir)
 		want := sizeOfTree(dir)
-		c.checkSnapshotMemory(t, title, func() {})
-		if got := sizeOfTree(c.onlyVolumePath(t)); got != want {
+		checkSnapshotMemory(t, c, title, func() {})
+		if got := sizeOfTree(onlyVolumePath(t, c)); got != want {
 			t.Errorf("restored %d of %d bytes", got, want)
 		}
 	}

@@ -10,6 +10,7 @@ import (
 	"kontiki/api"
 	"kontiki/fsm"
 	"kontiki/internal/certs/acmetest"
+	"kontiki/systemtest/harness"
 )
 
 const (
@@ -23,14 +24,14 @@ const (
 )
 
 // withDefaults configures nodes that have Docker and the default engine setting.
-func withDefaults(nodes int) options {
-	return options{engines: make([]string, nodes), autoEngine: true}
+func withDefaults(nodes int) harness.Options {
+	return harness.Options{Engines: make([]string, nodes), AutoEngine: true}
 }
 
 func TestBenchStatic(t *testing.T) {
-	c := startCluster(t, 1, withDefaults(1))
-	d := c.ends(t, c.upload(t, "site", siteWith(t, "v1", pageSize), api.Deploy{}), fsm.StatusActive)
-	folder := c.nodes[0].data("static", "site", "releases", d.ID)
+	c := harness.StartCluster(t, 1, withDefaults(1))
+	d := c.AwaitStatus(t, c.DeployUpload(t, "site", harness.SiteWith(t, "v1", pageSize), api.Deploy{}), fsm.StatusActive)
+	folder := c.Nodes[0].Data("static", "site", "releases", d.ID)
 	bare, pid := bareProcess(t, benchPage+"="+filepath.Join(folder, "large.txt"))
 	nginx, workers := startNginx(t, fmt.Sprintf("server { listen ADDRESS; root %s; }", folder))
 	caddy, caddyPIDs := startCaddy(t, "root * "+folder+"\nencode gzip\nfile_server")
@@ -44,7 +45,7 @@ func TestBenchStatic(t *testing.T) {
 		{"plain", ask{path: "/large.txt"}},
 		{"with gzip", ask{path: "/large.txt", headers: []string{"Accept-Encoding: gzip"}}},
 	} {
-		ours := &server{address: c.nodes[0].ingress, host: host("site"), pids: []int{c.nodes[0].cmd.Process.Pid}}
+		ours := &server{address: c.Nodes[0].IngressAddr, host: harness.Host("site"), pids: []int{c.Nodes[0].Cmd.Process.Pid}}
 		plain, theirs := &server{address: bare, host: "x", pids: []int{pid}}, &server{address: nginx, host: "x", pids: workers}
 		third := &server{address: caddy, host: "x", pids: caddyPIDs}
 		takeTurns(t, what.ask, webRounds, ours, plain, theirs, third)
@@ -60,12 +61,12 @@ func TestBenchStatic(t *testing.T) {
 func TestBenchHTTPS(t *testing.T) {
 	secure := acmetest.Address(t)
 	o := withDefaults(1)
-	o.env = func(*node) []string { return []string{"KONTIKI_INGRESS_TLS_ADDR=" + secure} }
-	c := startCluster(t, 1, o)
-	d := c.ends(t, c.upload(t, "site", siteWith(t, "v1", pageSize), api.Deploy{}), fsm.StatusActive)
-	folder, name := c.nodes[0].data("static", "site", "releases", d.ID), host("site")
+	o.Env = func(*harness.Node) []string { return []string{"KONTIKI_INGRESS_TLS_ADDR=" + secure} }
+	c := harness.StartCluster(t, 1, o)
+	d := c.AwaitStatus(t, c.DeployUpload(t, "site", harness.SiteWith(t, "v1", pageSize), api.Deploy{}), fsm.StatusActive)
+	folder, name := c.Nodes[0].Data("static", "site", "releases", d.ID), harness.Host("site")
 	pair := certificateFor(t, name)
-	if _, err := c.client(t).SetCertificate(t.Context(), name, api.CertificateSet{Chain: pair.chain, Key: pair.key}); err != nil {
+	if _, err := c.Client(t).SetCertificate(t.Context(), name, api.CertificateSet{Chain: pair.chain, Key: pair.key}); err != nil {
 		t.Fatal(err)
 	}
 	bare, pid := bareProcess(t, benchPage+"="+filepath.Join(folder, "large.txt"), benchChain+"="+pair.chainFile, benchKey+"="+pair.keyFile)
@@ -81,7 +82,7 @@ func TestBenchHTTPS(t *testing.T) {
 		{"pages, HTTP/2", ask{path: "/large.txt", http2: true}},
 		{"handshakes", ask{path: "/index.html", secure: true, openssl: withoutSessions, headers: []string{"Connection: close"}}},
 	} {
-		ours := &server{address: secure, host: name, pids: []int{c.nodes[0].cmd.Process.Pid}}
+		ours := &server{address: secure, host: name, pids: []int{c.Nodes[0].Cmd.Process.Pid}}
 		plain, theirs := &server{address: bare, host: name, pids: []int{pid}}, &server{address: nginx, host: name, pids: workers}
 		takeTurns(t, what.ask, webRounds, ours, plain, theirs)
 		row(what.name, perSecond(ours), perSecond(plain), shareOf(ours, plain), perSecond(theirs), shareOf(ours, theirs), ours.eachAnswer(), plain.eachAnswer(), theirs.eachAnswer())

@@ -25,6 +25,7 @@ import (
 	"kontiki/api"
 	"kontiki/client"
 	"kontiki/errs"
+	"kontiki/systemtest/harness"
 	"kontiki/systemtest/released"
 )
 
@@ -86,7 +87,7 @@ type bareReply struct {
 
 func startBare(t *testing.T) *bareGroup {
 	t.Helper()
-	dir := runDir(t)
+	dir := harness.RunDir(t)
 	path := filepath.Join(dir, "bare")
 	if out, err := exec.Command("go", "test", "-c", "-tags", "bench", "-o", path, "kontiki/cluster").CombinedOutput(); err != nil {
 		t.Fatalf("build the bare nodes: %v\n%s", err, out)
@@ -145,7 +146,7 @@ func (g *bareGroup) reply(p *bareProc) (r bareReply) {
 func (g *bareGroup) leaderURL() string {
 	g.t.Helper()
 	var leader string
-	await(g.t, "a bare leader", 30*time.Second, func() error {
+	harness.Await(g.t, "a bare leader", 30*time.Second, func() error {
 		for id := range g.procs {
 			if g.ask(id, "status").Leader == id {
 				leader = id
@@ -182,24 +183,24 @@ func send(c *http.Client, method, url, token string, body []byte) error {
 }
 
 // writeLoad creates a project per client, and returns a function that measures the rate of updates through all nodes.
-func writeLoad(t *testing.T, c *cluster) func() float64 {
+func writeLoad(t *testing.T, c *harness.Cluster) func() float64 {
 	hc := benchClient()
 	for w := range 32 {
-		if err := send(hc, http.MethodPost, "http://"+c.nodes[0].api+"/api/projects", c.token, fmt.Appendf(nil, `{"name":"p%d"}`, w)); err != nil {
+		if err := send(hc, http.MethodPost, "http://"+c.Nodes[0].APIAddr+"/api/projects", c.Token, fmt.Appendf(nil, `{"name":"p%d"}`, w)); err != nil {
 			t.Fatal(err)
 		}
 	}
 	return func() float64 {
 		return rate(t, 32, func(w, i int) error {
-			n := c.nodes[w%len(c.nodes)]
-			return send(hc, http.MethodPatch, fmt.Sprintf("http://%s/api/projects/p%d", n.api, w), c.token, fmt.Appendf(nil, `{"metadata":{"count":"%d"}}`, i))
+			n := c.Nodes[w%len(c.Nodes)]
+			return send(hc, http.MethodPatch, fmt.Sprintf("http://%s/api/projects/p%d", n.APIAddr, w), c.Token, fmt.Appendf(nil, `{"metadata":{"count":"%d"}}`, i))
 		})
 	}
 }
 
 func TestBenchHTTPWrites(t *testing.T) {
-	first := writeLoad(t, startCluster(t, 3, options{binary: released.First.Binary(t)}))
-	ours, url, hc := writeLoad(t, startCluster(t, 3, options{})), startBare(t).leaderURL(), benchClient()
+	first := writeLoad(t, harness.StartCluster(t, 3, harness.Options{Binary: released.First.Binary(t)}))
+	ours, url, hc := writeLoad(t, harness.StartCluster(t, 3, harness.Options{})), startBare(t).leaderURL(), benchClient()
 	var best [3]float64
 	for range 2 {
 		best[0] = max(best[0], ours())
@@ -217,19 +218,19 @@ func TestBenchHTTPWrites(t *testing.T) {
 }
 
 func TestBenchHTTPReads(t *testing.T) {
-	c := startCluster(t, 3, options{})
-	d := benchDeploy(t, c.client(t), "site", "v1")
-	follower := c.nodes[0]
-	if c.leader(t) == follower {
-		follower = c.nodes[1]
+	c := harness.StartCluster(t, 3, harness.Options{})
+	d := benchDeploy(t, c.Client(t), "site", "v1")
+	follower := c.Nodes[0]
+	if c.Leader(t) == follower {
+		follower = c.Nodes[1]
 	}
-	hc, url := benchClient(), "http://"+follower.api+"/api/deployments/"+d
+	hc, url := benchClient(), "http://"+follower.APIAddr+"/api/deployments/"+d
 	var body bytes.Buffer
 	req, err := http.NewRequest(http.MethodGet, url, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
-	req.Header.Set("Authorization", "Bearer "+c.token)
+	req.Header.Set("Authorization", "Bearer "+c.Token)
 	res, err := hc.Do(req)
 	if err != nil {
 		t.Fatal(err)
@@ -250,7 +251,7 @@ func TestBenchHTTPReads(t *testing.T) {
 	defer bare.Close()
 	var best [2]float64
 	for range 2 {
-		best[0] = max(best[0], rate(t, 32, func(int, int) error { return send(hc, http.MethodGet, url, c.token, nil) }))
+		best[0] = max(best[0], rate(t, 32, func(int, int) error { return send(hc, http.MethodGet, url, c.Token, nil) }))
 		best[1] = max(best[1], rate(t, 32, func(int, int) error { return send(hc, http.MethodGet, "http://"+l.Addr().String(), "", nil) }))
 	}
 	header(fmt.Sprintf("HTTP reads of one deployment (%d bytes), 32 clients: a follower against a bare net/http handler; best of 2", body.Len()),
@@ -271,7 +272,7 @@ func benchDeploy(t *testing.T, c *client.Client, project, version string) string
 }
 
 func deployToEnd(t *testing.T, c *client.Client, project, version string) (string, error) {
-	d, err := c.Deploy(t.Context(), client.DeployRequest{Project: project, Archive: bytes.NewReader(site(t, version)),
+	d, err := c.Deploy(t.Context(), client.DeployRequest{Project: project, Archive: bytes.NewReader(harness.Site(t, version)),
 		ContentType: "application/x-tar", How: client.How{Create: true}})
 	if err != nil {
 		return "", err
@@ -301,8 +302,8 @@ func entriesEach(t *testing.T, c *client.Client, since uint64, deployments int) 
 }
 
 func TestBenchDeployLatency(t *testing.T) {
-	c := startCluster(t, 3, options{})
-	cl := c.client(t)
+	c := harness.StartCluster(t, 3, harness.Options{})
+	cl := c.Client(t)
 	var took []time.Duration
 	since := logIndex(t, cl)
 	for i := range 150 {
@@ -322,13 +323,13 @@ func TestBenchDeployLatency(t *testing.T) {
 }
 
 // deployRate returns the deployments per second of a new cluster, and the log entries per deployment.
-func deployRate(t *testing.T, o options) (perSecond float64, entries string) {
-	c := startCluster(t, 3, o)
-	defer c.end(t)
+func deployRate(t *testing.T, o harness.Options) (perSecond float64, entries string) {
+	c := harness.StartCluster(t, 3, o)
+	defer c.End(t)
 	clients := make([]*client.Client, 64)
 	for w := range clients {
-		order := append(slices.Clone(c.nodes[w%3:]), c.nodes[:w%3]...)
-		clients[w] = c.client(t, order...)
+		order := append(slices.Clone(c.Nodes[w%3:]), c.Nodes[:w%3]...)
+		clients[w] = c.Client(t, order...)
 	}
 	since := logIndex(t, clients[0])
 	var ended atomic.Int64
@@ -341,8 +342,8 @@ func deployRate(t *testing.T, o options) (perSecond float64, entries string) {
 }
 
 func TestBenchDeployThroughput(t *testing.T) {
-	first, _ := deployRate(t, options{binary: released.First.Binary(t)})
-	got, entries := deployRate(t, options{})
+	first, _ := deployRate(t, harness.Options{Binary: released.First.Binary(t)})
+	got, entries := deployRate(t, harness.Options{})
 	header("Complete static deployments, 20 files, three replicas, 64 clients through all nodes", "deployments/s", "entries each", "target", released.First.Name)
 	row(fmt.Sprintf("%.0f", got), entries, "100", fmt.Sprintf("%.0f", first))
 	if got < 100 {

@@ -22,6 +22,7 @@ import (
 	"kontiki/api"
 	"kontiki/fsm"
 	"kontiki/internal/engine/docker/dockertest"
+	"kontiki/systemtest/harness"
 )
 
 // writeTables fills dir with files of up to 1 GB. A sixteenth of each page is random, so that the snapshot fits in the memory
@@ -93,24 +94,24 @@ func TestBenchUnchangedSnapshot(t *testing.T) {
 		t.Fatal("KONTIKI_BENCH_VOLUME_MB must be a positive number")
 	}
 	e := dockertest.Start(t)
-	c := startCluster(t, 1, options{engines: []string{e.Host}, autoEngine: true})
-	n := c.nodes[0]
+	c := harness.StartCluster(t, 1, harness.Options{Engines: []string{e.Host}, AutoEngine: true})
+	n := c.Nodes[0]
 	var requests atomic.Int64
-	c.storeSnapshotsInS3(t, "127.0.0.1", func(*http.Request) { requests.Add(1) })
-	c.ends(t, c.image(t, "db", appImage(t, "v1", e.Host), api.Spec{Health: quick(), Snapshots: noSnapshots(), Volumes: []fsm.Volume{{Name: "data", Path: "/data"}}}), fsm.StatusActive)
+	c.StoreSnapshotsInS3(t, "127.0.0.1", func(*http.Request) { requests.Add(1) })
+	c.AwaitStatus(t, c.DeployImage(t, "db", harness.AppImage(t, "v1", e.Host), api.Spec{Health: harness.QuickHealthCheck(), Snapshots: harness.NoSnapshots(), Volumes: []fsm.Volume{{Name: "data", Path: "/data"}}}), fsm.StatusActive)
 	app := dockertest.Containers(t, e.Host, "kontiki.role=app")[0]
-	data := dockerWords(t, "--host", e.Host, "inspect", "--format", `{{range .Mounts}}{{if eq .Type "volume"}}{{.Source}}{{end}}{{end}}`, app)[0]
+	data := harness.DockerFields(t, "--host", e.Host, "inspect", "--format", `{{range .Mounts}}{{if eq .Type "volume"}}{{.Source}}{{end}}{{end}}`, app)[0]
 	writeTables(t, data, megabytes)
 	time.Sleep(2 * time.Second) // a file that has just changed is read again by the next snapshot
 	snapshot := func() (fsm.VolumeSnapshot, time.Duration) {
 		began := time.Now()
-		c.kontiki(t, n, "volume", "snapshot", "db")
-		took, v := time.Since(began), c.awaitS3(t, "db")
+		c.CLI(t, n, "volume", "snapshot", "db")
+		took, v := time.Since(began), c.AwaitS3(t, "db")
 		time.Sleep(idle)
 		return v, took
 	}
 	first, _ := snapshot()
-	dirs, size := []string{data, n.data("snapshots")}, sizeOfTree(data)
+	dirs, size := []string{data, n.Data("snapshots")}, sizeOfTree(data)
 	if evict(t, dirs...); evict(t, dirs...) > size/1000 {
 		t.Fatal("cannot remove files from the page cache; set TMPDIR to a directory on a disk")
 	}

@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"kontiki/internal/certs/acmetest"
+	"kontiki/systemtest/harness"
 )
 
 // barePage sends one page from memory, and does nothing else.
@@ -40,7 +41,7 @@ type pair struct{ chain, key, chainFile, keyFile string }
 func certificateFor(t *testing.T, host string) pair {
 	t.Helper()
 	chain, key := acmetest.SelfSigned(t, 24*time.Hour, host)
-	dir := runDir(t)
+	dir := harness.RunDir(t)
 	p := pair{chain, key, filepath.Join(dir, "chain.pem"), filepath.Join(dir, "key.pem")}
 	if err := errors.Join(os.WriteFile(p.chainFile, []byte(chain), 0o600), os.WriteFile(p.keyFile, []byte(key), 0o600)); err != nil {
 		t.Fatal(err)
@@ -57,7 +58,7 @@ func startNginx(t *testing.T, lines string) (address string, pids []int) {
 		t.Fatal("this benchmark needs nginx: eval \"$(scripts/setup web)\"")
 	}
 	address = acmetest.Address(t)
-	dir := runDir(t)
+	dir := harness.RunDir(t)
 	conf := filepath.Join(dir, "nginx.conf")
 	text := fmt.Sprintf(`daemon off;
 worker_processes auto;
@@ -95,7 +96,7 @@ http {
 		_ = cmd.Wait()
 	})
 	awaitListening(t, "nginx", address)
-	await(t, "nginx has its workers", 30*time.Second, func() error {
+	harness.Await(t, "nginx has its workers", 30*time.Second, func() error {
 		text, err := os.ReadFile(fmt.Sprintf("/proc/%[1]d/task/%[1]d/children", cmd.Process.Pid))
 		pids = nil
 		for _, word := range strings.Fields(string(text)) {
@@ -119,7 +120,7 @@ func startCaddy(t *testing.T, site string) (address string, pids []int) {
 	}
 	address = acmetest.Address(t)
 	ip, port, _ := net.SplitHostPort(address)
-	dir := runDir(t)
+	dir := harness.RunDir(t)
 	conf := filepath.Join(dir, "Caddyfile")
 	text := fmt.Sprintf("{\nadmin off\nauto_https off\nlog {\noutput discard\n}\n}\n:%s {\nbind %s\n%s\n}\n", port, ip, site)
 	if err := os.WriteFile(conf, []byte(text), 0o600); err != nil {
@@ -141,7 +142,7 @@ func startCaddy(t *testing.T, site string) (address string, pids []int) {
 
 func awaitListening(t *testing.T, name, address string) {
 	t.Helper()
-	await(t, name+" listens", 30*time.Second, func() error {
+	harness.Await(t, name+" listens", 30*time.Second, func() error {
 		conn, err := net.Dial("tcp", address)
 		if err != nil {
 			return err

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"kontiki/internal/engine/docker/dockertest"
+	"kontiki/systemtest/harness"
 	"kontiki/testdata/canary"
 )
 
@@ -16,7 +17,7 @@ import (
 // links, empty directories, times, modes, build secrets and .dockerignore.
 func TestSystemBuildMatchesDockerBuild(t *testing.T) {
 	t.Parallel()
-	c := startCluster(t, 1, options{engines: machine})
+	c := harness.StartCluster(t, 1, harness.Options{Engines: harness.SharedEngine})
 	dir, token := t.TempDir(), canary.New("token")
 	program, err := os.ReadFile(dockertest.App(t))
 	if err != nil {
@@ -51,29 +52,29 @@ ENTRYPOINT ["/app"]
 	if err != nil {
 		t.Fatal(err)
 	}
-	out := c.kontiki(t, c.nodes[0], "deploy", dir, "--project", "docs", "--yes", "--env", "TOKEN="+token)
-	logs := c.kontiki(t, c.nodes[0], "logs", "docs")
+	out := c.CLI(t, c.Nodes[0], "deploy", dir, "--project", "docs", "--yes", "--env", "TOKEN="+token)
+	logs := c.CLI(t, c.Nodes[0], "logs", "docs")
 	if found := canary.In("what is said", []byte(out+logs), token); len(found) > 0 || !strings.Contains(logs, "RUN --mount=type=cache") {
 		t.Errorf("%q: %s", found, logs)
 	}
 	for path, want := range map[string]string{"/stat?path=/srv/index.html": "-rw------- 2021 ", "/stat?path=/srv/latest": "Lrwxrwxrwx " + link.ModTime().UTC().Format("2006") + " index.html",
 		"/read?path=/made": "made by "} {
-		if got, err := get(c.nodes[0], host("docs"), path); err != nil || !strings.HasPrefix(got, want) {
+		if got, err := harness.Get(c.Nodes[0], harness.Host("docs"), path); err != nil || !strings.HasPrefix(got, want) {
 			t.Errorf("%s is %q, %v", path, got, err)
 		}
 	}
-	if got, err := get(c.nodes[0], host("docs"), "/stat?path=/data"); err != nil || !strings.HasPrefix(got, "drwx") {
+	if got, err := harness.Get(c.Nodes[0], harness.Host("docs"), "/stat?path=/data"); err != nil || !strings.HasPrefix(got, "drwx") {
 		t.Errorf("the empty folder is %q, %v", got, err)
 	}
 	for _, path := range []string{"/srv/Dockerfile", "/srv/.dockerignore", "/srv/node_modules"} {
-		if got, err := get(c.nodes[0], host("docs"), "/stat?path="+path); err == nil {
+		if got, err := harness.Get(c.Nodes[0], harness.Host("docs"), "/stat?path="+path); err == nil {
 			t.Errorf("%s is in the image: %q", path, got)
 		}
 	}
 	if err := os.WriteFile(filepath.Join(dir, "Dockerfile"), []byte("FROM scratch\nCOPPY app /app\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	refused, err := c.nodes[0].command(t, "deploy", dir, "--project", "docs", "--yes", "--server", "http://127.0.0.1:1").CombinedOutput() // refused before any request
+	refused, err := c.Nodes[0].Command(t, "deploy", dir, "--project", "docs", "--yes", "--server", "http://127.0.0.1:1").CombinedOutput() // refused before any request
 	if err == nil || !strings.Contains(string(refused), "Dockerfile:2: ") {
 		t.Errorf("a Dockerfile that makes no sense: %v: %s", err, refused)
 	}

@@ -20,6 +20,7 @@ import (
 	"kontiki/client"
 	"kontiki/fsm"
 	"kontiki/internal/engine/docker/dockertest"
+	"kontiki/systemtest/harness"
 )
 
 // stall holds requests until the client gives up, and records when it did.
@@ -53,7 +54,7 @@ func (s *stall) asked() error {
 // over waits until all requests are abandoned and returns the time of the last one.
 func (s *stall) over(t *testing.T) time.Time {
 	t.Helper()
-	await(t, "whoever asked to give up", 10*time.Second, func() error {
+	harness.Await(t, "whoever asked to give up", 10*time.Second, func() error {
 		if s.asked() == nil {
 			return errors.New("somebody asks")
 		}
@@ -126,7 +127,7 @@ type cancelCase struct {
 
 // cancelCluster is a two-node cluster with separate engines and one active deployment.
 type cancelCluster struct {
-	*cluster
+	*harness.Cluster
 	recorders []*dockertest.Recorder
 	hosts     []string // the engines behind them
 	registry  *dockertest.Registry
@@ -136,55 +137,55 @@ type cancelCluster struct {
 
 func startCancelCluster(t *testing.T) *cancelCluster {
 	c := &cancelCluster{registry: dockertest.NewRegistry(t)}
-	var o options
+	var o harness.Options
 	for range 2 {
 		c.hosts = append(c.hosts, dockertest.Start(t).Host)
 		c.recorders = append(c.recorders, dockertest.Record(t, c.hosts[len(c.hosts)-1]))
-		o.engines = append(o.engines, c.recorders[len(c.hosts)-1].Host)
+		o.Engines = append(o.Engines, c.recorders[len(c.hosts)-1].Host)
 	}
-	o.settings = map[string]any{"sources": map[string]any{"private": true}}
-	c.cluster = startCluster(t, 2, o)
-	spec := api.Spec{Replicas: everywhere(), Health: quick()}
-	c.before = appImage(t, "before", c.hosts...)
-	c.ends(t, c.cluster.image(t, "shop", c.before, spec), fsm.StatusActive)
-	c.serves(t, host("shop"), "/", "before")
-	c.image = appImage(t, "never", c.hosts[0])
+	o.Settings = map[string]any{"sources": map[string]any{"private": true}}
+	c.Cluster = harness.StartCluster(t, 2, o)
+	spec := api.Spec{Replicas: harness.AllReplicas(), Health: harness.QuickHealthCheck()}
+	c.before = harness.AppImage(t, "before", c.hosts...)
+	c.AwaitStatus(t, c.Cluster.DeployImage(t, "shop", c.before, spec), fsm.StatusActive)
+	c.AwaitServing(t, harness.Host("shop"), "/", "before")
+	c.image = harness.AppImage(t, "never", c.hosts[0])
 	return c
 }
 
 func (c *cancelCluster) cases(t *testing.T) []cancelCase {
 	clone, pull, load := &stall{}, &stall{}, &stall{}
 	server := silentServer(t, clone)
-	c.registry.Push(t, "team/app", "1", dockertest.Image{Env: []string{"VERSION=pulled"}, Files: map[string][]byte{"own": []byte(c.id)}})
-	spec := api.Spec{Replicas: everywhere(), Health: quick()}
-	sick := api.Spec{Replicas: everywhere(), Health: &api.HealthSpec{Type: ptr(fsm.HealthCommand), Command: []string{"/app", "crash", "1", "not well"},
-		Interval: ptr(fsm.Millis(200)), Timeout: ptr(fsm.Millis(2000)), Retries: ptr(1000), StartPeriod: ptr(fsm.Millis(60_000))}}
+	c.registry.Push(t, "team/app", "1", dockertest.Image{Env: []string{"VERSION=pulled"}, Files: map[string][]byte{"own": []byte(c.ID)}})
+	spec := api.Spec{Replicas: harness.AllReplicas(), Health: harness.QuickHealthCheck()}
+	sick := api.Spec{Replicas: harness.AllReplicas(), Health: &api.HealthSpec{Type: new(fsm.HealthCommand), Command: []string{"/app", "crash", "1", "not well"},
+		Interval: new(fsm.Millis(200)), Timeout: new(fsm.Millis(2000)), Retries: new(1000), StartPeriod: new(fsm.Millis(60_000))}}
 	return []cancelCase{
 		{name: "clone", phase: fsm.PhasePullingSource, stall: clone, start: func(t *testing.T) fsm.Deployment {
-			return c.source(t, "shop", api.Deploy{Git: &fsm.Git{URL: "https://" + server + "/shop.git", Ref: "main"}})
+			return c.DeploySource(t, "shop", api.Deploy{Git: &fsm.Git{URL: "https://" + server + "/shop.git", Ref: "main"}})
 		}},
 		{name: "pull", phase: fsm.PhasePullingSource, stall: pull, start: func(t *testing.T) fsm.Deployment {
 			c.registry.Slow(pull.add)
-			return c.cluster.image(t, "shop", c.registry.Host+"/team/app:1", spec)
+			return c.Cluster.DeployImage(t, "shop", c.registry.Host+"/team/app:1", spec)
 		}},
 		{name: "build", phase: fsm.PhaseBuilding, start: func(t *testing.T) fsm.Deployment {
-			return c.upload(t, "shop", dockerfile(t, "never", `RUN ["/app", "sleep"]`), api.Deploy{})
+			return c.DeployUpload(t, "shop", harness.Dockerfile(t, "never", `RUN ["/app", "sleep"]`), api.Deploy{})
 		}, under: func(d fsm.Deployment) error { return c.says(t, d, "asleep") }},
 		{name: "load", phase: fsm.PhaseCopyingFiles, stall: load, start: func(t *testing.T) fsm.Deployment {
 			for _, r := range c.recorders {
 				r.Intercept(load.half)
 			}
-			return c.cluster.image(t, "shop", c.image, spec)
+			return c.Cluster.DeployImage(t, "shop", c.image, spec)
 		}},
 		{name: "health check", phase: fsm.PhaseHealthCheck, start: func(t *testing.T) fsm.Deployment {
-			return c.cluster.image(t, "shop", c.image, sick)
+			return c.Cluster.DeployImage(t, "shop", c.image, sick)
 		}, under: func(d fsm.Deployment) error { return c.says(t, d, "started health_check") }},
 	}
 }
 
 // says returns an error unless the deployment's log contains the line.
 func (c *cancelCluster) says(t *testing.T, d fsm.Deployment, line string) error {
-	logs, err := c.client(t).Logs(t.Context(), d.ID)
+	logs, err := c.Client(t).Logs(t.Context(), d.ID)
 	if err == nil && !slices.ContainsFunc(logs.Lines, func(l api.LogLine) bool { return strings.Contains(l.Line, line) }) {
 		err = fmt.Errorf("%d log lines", len(logs.Lines))
 	}
@@ -207,8 +208,8 @@ func (c *cancelCluster) has(t *testing.T) map[string]bool {
 			all[fmt.Sprintf("engine %d: volume %s", i+1, v)] = true
 		}
 	}
-	for _, n := range c.nodes {
-		clones, err := filepath.Glob(n.data("clones", "*"))
+	for _, n := range c.Nodes {
+		clones, err := filepath.Glob(n.Data("clones", "*"))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -228,8 +229,8 @@ func (c *cancelCluster) cleaned(t *testing.T, d fsm.Deployment) (cancelled, clea
 			cancelled = e.At.Std()
 		}
 	}
-	await(t, "the nodes to have cleaned up", 30*time.Second, func() error {
-		page, err := c.client(t).Repairs(t.Context(), client.RepairFilter{Project: d.Project, Kind: fsm.RepairCleanup})
+	harness.Await(t, "the nodes to have cleaned up", 30*time.Second, func() error {
+		page, err := c.Client(t).Repairs(t.Context(), client.RepairFilter{Project: d.Project, Kind: fsm.RepairCleanup})
 		if err != nil {
 			return err
 		}
@@ -261,16 +262,16 @@ func (c *cancelCluster) cancel(t *testing.T, x cancelCase) time.Duration {
 			r.Intercept(nil)
 		}
 	}()
-	await(t, x.name+" to be under way", 60*time.Second, func() error {
+	harness.Await(t, x.name+" to be under way", 60*time.Second, func() error {
 		if x.stall != nil {
 			return x.stall.asked()
 		}
 		return x.under(d)
 	})
-	if _, err := c.client(t).Cancel(t.Context(), d.ID); err != nil {
+	if _, err := c.Client(t).Cancel(t.Context(), d.ID); err != nil {
 		t.Fatal(err)
 	}
-	d = c.ends(t, d, fsm.StatusCancelled)
+	d = c.AwaitStatus(t, d, fsm.StatusCancelled)
 	if !slices.ContainsFunc(d.Steps, func(s fsm.Step) bool { return s.Phase == x.phase && s.State == fsm.StepAbandoned }) {
 		t.Fatalf("no step of %s was abandoned: %+v", x.phase, d.Steps)
 	}
@@ -285,7 +286,7 @@ func (c *cancelCluster) cancel(t *testing.T, x cancelCase) time.Duration {
 			ended = at
 		}
 	}
-	c.serves(t, host("shop"), "/", "before")
+	c.AwaitServing(t, harness.Host("shop"), "/", "before")
 	return ended.Sub(cancelled)
 }
 
@@ -317,7 +318,7 @@ func TestSystemACancelEndsWorkWithinASecond(t *testing.T) {
 					bare = c.removal(t)
 				}
 				t.Logf("ended and cleaned up after %s; the engines alone take %s", took, bare)
-				if took <= time.Second+bare || !fullRun() {
+				if took <= time.Second+bare || !harness.FullRun() {
 					return
 				}
 				if try == 3 {
@@ -326,5 +327,5 @@ func TestSystemACancelEndsWorkWithinASecond(t *testing.T) {
 			}
 		})
 	}
-	c.awaitEqual(t)
+	c.AwaitEqual(t)
 }

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"testing"
 
+	"kontiki/systemtest/harness"
 	"kontiki/systemtest/released"
 )
 
@@ -27,22 +28,22 @@ func (n *queriedNode) commands(t *testing.T) []string {
 	t.Helper()
 	lines := n.help(t)
 	for _, hidden := range []string{"serve", "volume-data"} { // not listed in the help, and missing in some released versions
-		if n.command(t, hidden, "--help").Run() == nil {
+		if n.Command(t, hidden, "--help").Run() == nil {
 			lines = append(lines, n.help(t, hidden)...)
 		}
 	}
-	for line := range strings.Lines(string(n.run(t, "help", "exit-codes"))) {
+	for line := range strings.Lines(string(n.Run(t, "help", "exit-codes"))) {
 		if found := exitCode.FindStringSubmatch(line); found != nil {
 			lines = append(lines, "exit "+found[1])
 		}
 	}
-	server := []string{"--server", "http://" + n.api}
+	server := []string{"--server", "http://" + n.APIAddr}
 	for what, args := range map[string][]string{
-		"done": append(server, "--token", n.token, "status"), "a wrong command line": {"status", "--never-heard"},
-		"nobody there":  {"--server", "http://" + n.cluster.nodes[0].ports.cluster, "--token", n.token, "projects"},
-		"a wrong token": append(server, "--token", "kt_wrong", "projects"), "nothing of that name": append(server, "--token", n.token, "status", "nope"),
+		"done": append(server, "--token", n.Token, "status"), "a wrong command line": {"status", "--never-heard"},
+		"nobody there":  {"--server", "http://" + n.Cluster.Nodes[0].Ports.ClusterAddr, "--token", n.Token, "projects"},
+		"a wrong token": append(server, "--token", "kt_wrong", "projects"), "nothing of that name": append(server, "--token", n.Token, "status", "nope"),
 	} {
-		cmd := n.command(t, args...)
+		cmd := n.Command(t, args...)
 		if _, ended := cmd.Run().(*exec.ExitError); !ended && cmd.ProcessState == nil {
 			t.Fatalf("kontiki %v does not run", args)
 		}
@@ -74,7 +75,7 @@ func (n *queriedNode) help(t *testing.T, path ...string) []string {
 			lines = append(lines, strings.Replace(line, " "+head[1]+" ", " ", 1))
 		}
 	}
-	for line := range strings.SplitSeq(string(n.run(t, append(path, "--help")...)), "\n") {
+	for line := range strings.SplitSeq(string(n.Run(t, append(path, "--help")...)), "\n") {
 		if line != "" && line[0] != ' ' {
 			flagDone()
 			section, described = line, described || line == "Usage:"
@@ -100,7 +101,7 @@ func (n *queriedNode) help(t *testing.T, path ...string) []string {
 func (n *queriedNode) keys(t *testing.T) []string {
 	t.Helper()
 	var lines, above []string
-	for line := range strings.SplitSeq(string(n.run(t, "config", "docs")), "\n") {
+	for line := range strings.SplitSeq(string(n.Run(t, "config", "docs")), "\n") {
 		found := keyLine.FindStringSubmatch(line)
 		if found == nil {
 			continue
@@ -111,8 +112,8 @@ func (n *queriedNode) keys(t *testing.T) []string {
 	return lines
 }
 
-// projectFile returns how the node's binary parses the released version's example project file.
-func (n *node) projectFile(t *testing.T, v released.Version) []byte {
+// projectFileKeys returns how the node's binary parses the released version's example project file.
+func projectFileKeys(t *testing.T, n *harness.Node, v released.Version) []byte {
 	t.Helper()
 	dir := t.TempDir()
 	for name, content := range map[string][]byte{"kontiki.yaml": readReleased(t, v, "kontiki.project.example.yaml"), "shop.env": []byte("FROM_FILE=1\n")} {
@@ -121,7 +122,7 @@ func (n *node) projectFile(t *testing.T, v released.Version) []byte {
 		}
 	}
 	var read map[string]any
-	if err := json.Unmarshal(n.run(t, "config", "check", "--json", dir), &read); err != nil {
+	if err := json.Unmarshal(n.Run(t, "config", "check", "--json", dir), &read); err != nil {
 		t.Fatal(err)
 	}
 	delete(read, "file") // the path varies

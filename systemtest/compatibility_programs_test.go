@@ -7,28 +7,29 @@ import (
 	"path/filepath"
 	"testing"
 
+	"kontiki/systemtest/harness"
 	"kontiki/systemtest/released"
 )
 
 // A program written for a released version compiles with this version's packages, and prints the same as with its own.
 func TestSystemReleasedClientProgramsWork(t *testing.T) {
 	t.Parallel()
-	c := startCluster(t, 1, options{})
+	c := harness.StartCluster(t, 1, harness.Options{})
 	archive := filepath.Join(t.TempDir(), "site.tar")
-	if err := os.WriteFile(archive, site(t, "one"), 0o600); err != nil {
+	if err := os.WriteFile(archive, harness.Site(t, "one"), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	for _, v := range released.All {
 		source := filepath.Join("testdata", "programs", v.Name, "main.go")
 		outputs := map[string]string{}
 		for name, module := range map[string]string{"released": v.Source(t), "current": "."} {
-			out, err := c.program(t, buildProgram(t, module, source), name+"-"+v.Commit, archive).CombinedOutput()
+			out, err := runProgram(t, c, buildProgram(t, module, source), name+"-"+v.Commit, archive).CombinedOutput()
 			if err != nil {
 				t.Fatalf("%s with the %s packages: %v\n%s", source, name, err, out)
 			}
 			outputs[name] = string(out)
 		}
-		wantText(t, outputs["released"], "project: healthy")
+		harness.WantText(t, outputs["released"], "project: healthy")
 		if outputs["current"] != outputs["released"] {
 			t.Errorf("%s prints\n%s\nand with the packages of its own version\n%s", source, outputs["current"], outputs["released"])
 		}
@@ -37,21 +38,21 @@ func TestSystemReleasedClientProgramsWork(t *testing.T) {
 
 func TestTheClientExampleDeploysASite(t *testing.T) {
 	t.Parallel()
-	c := startCluster(t, 1, options{})
+	c := harness.StartCluster(t, 1, harness.Options{})
 	example, dir := buildProgram(t, ".", "../examples/deploy/main.go"), t.TempDir()
 	if err := os.WriteFile(filepath.Join(dir, "index.html"), []byte("from the example"), 0o644); err != nil {
 		t.Fatal(err)
 	}
-	cmd := c.program(t, example, "hello", dir)
-	cmd.Env = append(cmd.Env, "KONTIKI_SERVER=https://"+c.nodes[0].api, "KONTIKI_CA="+c.nodes[0].data("tls", "ca.crt"))
+	cmd := runProgram(t, c, example, "hello", dir)
+	cmd.Env = append(cmd.Env, "KONTIKI_SERVER=https://"+c.Nodes[0].APIAddr, "KONTIKI_CA="+c.Nodes[0].Data("tls", "ca.crt"))
 	out, err := cmd.CombinedOutput()
 	if err != nil {
 		t.Fatalf("%v\n%s", err, out)
 	}
-	wantText(t, string(out), "Deployed #1. Project hello is healthy.")
-	c.serves(t, host("hello"), "/", "from the example")
+	harness.WantText(t, string(out), "Deployed #1. Project hello is healthy.")
+	c.AwaitServing(t, harness.Host("hello"), "/", "from the example")
 
-	cmd = c.program(t, example, "hello", dir)
+	cmd = runProgram(t, c, example, "hello", dir)
 	cmd.Env = append(cmd.Env, "KONTIKI_TOKEN=kt_wrong")
 	if out, err := cmd.CombinedOutput(); err == nil || !bytes.Contains(out, []byte("code: unauthorized")) {
 		t.Errorf("with a wrong token: %v\n%s", err, out)
@@ -74,9 +75,9 @@ func buildProgram(t *testing.T, dir, file string) string {
 	return path
 }
 
-// program returns a command that has the cluster's address and token in its environment.
-func (c *cluster) program(t *testing.T, path string, args ...string) *exec.Cmd {
+// runProgram returns a command that has the cluster's address and token in its environment.
+func runProgram(t *testing.T, c *harness.Cluster, path string, args ...string) *exec.Cmd {
 	cmd := exec.CommandContext(t.Context(), path, args...)
-	cmd.Env = []string{"KONTIKI_SERVER=" + c.url(c.nodes[0]), "KONTIKI_TOKEN=" + c.token}
+	cmd.Env = []string{"KONTIKI_SERVER=" + c.URL(c.Nodes[0]), "KONTIKI_TOKEN=" + c.Token}
 	return cmd
 }

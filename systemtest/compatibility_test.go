@@ -16,6 +16,7 @@ import (
 	"kontiki/api"
 	"kontiki/fsm"
 	"kontiki/internal/base/testtier"
+	"kontiki/systemtest/harness"
 	"kontiki/systemtest/released"
 )
 
@@ -49,7 +50,7 @@ func TestSystemReleasedInterfaceIsPreserved(t *testing.T) {
 				t.Error(difference)
 			}
 			var there []string
-			await(t, "everything that the released version offers", 20*time.Second, func() error { // some metrics come a moment later
+			harness.Await(t, "everything that the released version offers", 20*time.Second, func() error { // some metrics come a moment later
 				there = append(n.metrics(t), there...)
 				return missing(table, slices.Concat(there, n.defaults(t)), "metric", "setting")
 			})
@@ -64,12 +65,12 @@ func TestFilesOfTheReleasedVersionAreRead(t *testing.T) {
 	t.Parallel()
 	for _, v := range released.All {
 		t.Run(v.Name, func(t *testing.T) {
-			n := (&cluster{}).addNode(t, t.TempDir(), "n1")
+			n := (&harness.Cluster{}).AddNode(t, t.TempDir(), "n1")
 			var was, is any
 			if err := json.Unmarshal(readReleased(t, v, "project.json"), &was); err != nil {
 				t.Fatal(err)
 			}
-			if err := json.Unmarshal(n.projectFile(t, v), &is); err != nil {
+			if err := json.Unmarshal(projectFileKeys(t, n, v), &is); err != nil {
 				t.Fatal(err)
 			}
 			for _, difference := range lacks(was, is, "kontiki.yaml") {
@@ -80,7 +81,7 @@ func TestFilesOfTheReleasedVersionAreRead(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			n.run(t, append([]string{"init", "--no-context", "--config", example, "--advertise", "127.0.0.1"}, n.flags()...)...)
+			n.Run(t, append([]string{"init", "--no-context", "--config", example, "--advertise", "127.0.0.1"}, n.Flags()...)...)
 		})
 	}
 }
@@ -125,29 +126,29 @@ func widened(was, is string) bool {
 
 // queriedNode is a node with a site that has received requests, so that it exports all metrics.
 type queriedNode struct {
-	*node
-	*cluster
+	*harness.Node
+	*harness.Cluster
 }
 
 func startQueried(t *testing.T, binary string) *queriedNode {
 	t.Helper()
-	c := startCluster(t, 1, options{binary: binary})
-	f := &filled{cluster: c}
+	c := harness.StartCluster(t, 1, harness.Options{Binary: binary})
+	f := &filled{Cluster: c}
 	f.deploy(t, "shop", "one", api.Deploy{}, fsm.StatusActive)
-	c.serves(t, host("shop"), "/", "one")
-	if _, err := get(c.nodes[0], "nobody.example.org", "/"); err == nil {
+	c.AwaitServing(t, harness.Host("shop"), "/", "one")
+	if _, err := harness.Get(c.Nodes[0], "nobody.example.org", "/"); err == nil {
 		t.Error("an unknown host is served")
 	}
-	return &queriedNode{c.nodes[0], c}
+	return &queriedNode{c.Nodes[0], c}
 }
 
 func (n *queriedNode) answered(t *testing.T, path string) []byte {
 	t.Helper()
-	a, err := n.once(n.node, http.MethodGet, path, "", "")
-	if err != nil || a.status != http.StatusOK {
-		t.Fatalf("GET %s: %d, %v", path, a.status, err)
+	a, err := n.RequestOnce(n.Node, http.MethodGet, path, "", "")
+	if err != nil || a.Status != http.StatusOK {
+		t.Fatalf("GET %s: %d, %v", path, a.Status, err)
 	}
-	return a.body
+	return a.Body
 }
 
 var metricLine = regexp.MustCompile(`^(kontiki_[a-z0-9_]+)(?:\{(.*)\})? `)
@@ -217,7 +218,7 @@ func writeReleased(t *testing.T, v released.Version) {
 			t.Fatal(err)
 		}
 	}
-	if err := os.WriteFile(releasedFile(v, "project.json"), n.projectFile(t, v), 0o644); err != nil {
+	if err := os.WriteFile(releasedFile(v, "project.json"), projectFileKeys(t, n.Node, v), 0o644); err != nil {
 		t.Fatal(err)
 	}
 }

@@ -10,6 +10,7 @@ import (
 	"kontiki/api"
 	"kontiki/fsm"
 	"kontiki/internal/engine/docker/dockertest"
+	"kontiki/systemtest/harness"
 	"kontiki/testdata/canary"
 )
 
@@ -35,14 +36,14 @@ secrets:
 // A folder is deployed with the CLI, redeployed with a changed variable after a key rotation, and deployed again from its
 // repository. Only the services that changed are replaced, and no secret is stored or shown in clear.
 func TestComposeFromAFolderAndARepository(t *testing.T) {
-	if !inNamespace(t) {
+	if !harness.InNamespace(t) {
 		return
 	}
 	t.Setenv("DOCKER_HOST", new(dockertest.Namespace).StartEngine(t, "").Host)
-	c := startCluster(t, 1, options{engines: []string{""}, settings: map[string]any{"sources": map[string]any{"local": true}}})
-	n, all, r := c.nodes[0], c.client(t), newRepository(t)
+	c := harness.StartCluster(t, 1, harness.Options{Engines: []string{""}, Settings: map[string]any{"sources": map[string]any{"local": true}}})
+	n, all, r := c.Nodes[0], c.Client(t), harness.NewRepository(t)
 	token, fromFile := canary.New("token"), canary.New("file")
-	r.commit(map[string]string{"compose.yaml": composeWithFiles, "conf/site.conf": "one", ".gitignore": ".env", ".env": "FROM_FILE=" + fromFile,
+	r.Commit(map[string]string{"compose.yaml": composeWithFiles, "conf/site.conf": "one", ".gitignore": ".env", ".env": "FROM_FILE=" + fromFile,
 		"web/Dockerfile": `ARG BASE
 FROM $BASE
 ARG ARGUMENT
@@ -80,42 +81,42 @@ RUN --mount=type=secret,id=token,required ["/app", "cat", "/run/secrets/token"]`
 		}
 	}
 
-	set(map[string]string{"BASE": appImage(t, "one"), "GREETING": "hello", "TOKEN": token})
-	output := c.kontiki(t, n, "deploy", r.dir, "--project", "shop", "--yes")
+	set(map[string]string{"BASE": harness.AppImage(t, "one"), "GREETING": "hello", "TOKEN": token})
+	output := c.CLI(t, n, "deploy", r.Dir, "--project", "shop", "--yes")
 	t.Log(output)
 	wantReplaced("db", "web")
-	c.serves(t, host("shop"), "/env?name=ARGUMENT", "hello")
-	c.serves(t, host("shop"), "/read?path=/run/secrets/token", token)
-	password, err := get(n, host("shop"), "/env?name=PASSWORD")
+	c.AwaitServing(t, harness.Host("shop"), "/env?name=ARGUMENT", "hello")
+	c.AwaitServing(t, harness.Host("shop"), "/read?path=/run/secrets/token", token)
+	password, err := harness.Get(n, harness.Host("shop"), "/env?name=PASSWORD")
 	if err != nil || len(password) != 32 {
 		t.Fatalf("the generated password is %q: %v", password, err)
 	}
 
-	c.kontiki(t, n, "secrets", "rotate", "--yes")
+	c.CLI(t, n, "secrets", "rotate", "--yes")
 	set(map[string]string{"GREETING": "welcome"})
-	output += c.kontiki(t, n, "env", "apply", "shop", "--yes")
+	output += c.CLI(t, n, "env", "apply", "shop", "--yes")
 	wantReplaced("web")
-	c.serves(t, host("shop"), "/env?name=GREETING", "welcome")
+	c.AwaitServing(t, harness.Host("shop"), "/env?name=GREETING", "welcome")
 
-	r.commit(map[string]string{"conf/site.conf": "two"})
-	c.ends(t, c.source(t, "shop", api.Deploy{Git: &fsm.Git{URL: r.dir}, Inherit: api.InheritLive}), fsm.StatusActive)
+	r.Commit(map[string]string{"conf/site.conf": "two"})
+	c.AwaitStatus(t, c.DeploySource(t, "shop", api.Deploy{Git: &fsm.Git{URL: r.Dir}, Inherit: api.InheritLive}), fsm.StatusActive)
 	wantReplaced("web")
-	c.serves(t, host("shop"), "/read?path=/conf/site.conf", "two")
-	c.serves(t, host("shop"), "/env?name=PASSWORD", password)
+	c.AwaitServing(t, harness.Host("shop"), "/read?path=/conf/site.conf", "two")
+	c.AwaitServing(t, harness.Host("shop"), "/env?name=PASSWORD", password)
 
 	planted := []string{token, fromFile, password}
 	found := canary.In("the CLI's output", []byte(output), planted...)
 	for _, id := range deployments {
 		for _, path := range []string{"/api/deployments/" + id, "/api/deployments/" + id + "/logs"} {
-			a, err := c.once(n, http.MethodGet, path, "", "")
-			if err != nil || a.status != http.StatusOK {
-				t.Errorf("GET %s: %d, %v", path, a.status, err)
+			a, err := c.RequestOnce(n, http.MethodGet, path, "", "")
+			if err != nil || a.Status != http.StatusOK {
+				t.Errorf("GET %s: %d, %v", path, a.Status, err)
 			}
-			found = append(found, canary.In("GET "+path, a.body, planted...)...)
+			found = append(found, canary.In("GET "+path, a.Body, planted...)...)
 		}
 	}
-	n.stop(t) // a running node may remove a file during the search
-	onDisk, err := canary.InFiles(n.dir, planted...)
+	n.Stop(t) // a running node may remove a file during the search
+	onDisk, err := canary.InFiles(n.Dir, planted...)
 	if found = append(found, onDisk...); err != nil || len(found) > 0 {
 		t.Errorf("%s (%v)", strings.Join(found, "\n"), err)
 	}

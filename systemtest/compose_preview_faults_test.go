@@ -12,16 +12,17 @@ import (
 	"kontiki/api"
 	"kontiki/fsm"
 	"kontiki/internal/engine/docker/dockertest"
+	"kontiki/systemtest/harness"
 )
 
 // The project's variables name a database outside the cluster. A preview's migrations do not reach it unless the compose
 // file allows that.
 func TestPreviewDoesNotMigrateTheProductionDatabase(t *testing.T) {
 	t.Parallel()
-	if !inNamespace(t) {
+	if !harness.InNamespace(t) {
 		return
 	}
-	c, r := shopRepository(t)
+	c, r := harness.ShopRepository(t)
 	var database net.Listener
 	outside := dockertest.NewHost(t)
 	err := outside.Do(func() (err error) {
@@ -45,16 +46,16 @@ func TestPreviewDoesNotMigrateTheProductionDatabase(t *testing.T) {
 			_ = conn.Close()
 		}
 	}()
-	r.commit(map[string]string{"compose.yaml": `
+	r.Commit(map[string]string{"compose.yaml": `
 x-app: &app {build: app, environment: [DATABASE_ADDR], x-kontiki: {preview_tasks: "${TASKS:-isolated}"}}
 services:
   web: {<<: *app, command: [web, EUR], expose: [8080], pre_start: [{command: [ping]}]}
   migrate: {<<: *app, command: [ping]}`})
-	c.kontiki(t, c.nodes[0], "projects", "create", "shop")
-	c.kontiki(t, c.nodes[0], "env", "set", "shop", "DATABASE_ADDR="+database.Addr().String())
+	c.CLI(t, c.Nodes[0], "projects", "create", "shop")
+	c.CLI(t, c.Nodes[0], "env", "set", "shop", "DATABASE_ADDR="+database.Addr().String())
 	deploy := func(preview bool, tasks string, status fsm.Status, want int32) fsm.Deployment {
 		t.Helper()
-		d := c.ends(t, c.source(t, "shop", api.Deploy{Preview: preview, Git: &fsm.Git{URL: r.dir}, Spec: api.Spec{Env: map[string]string{"TASKS": tasks}}}), status)
+		d := c.AwaitStatus(t, c.DeploySource(t, "shop", api.Deploy{Preview: preview, Git: &fsm.Git{URL: r.Dir}, Spec: api.Spec{Env: map[string]string{"TASKS": tasks}}}), status)
 		if got := migrations.Swap(0); got != want {
 			t.Errorf("preview %t, preview_tasks %q: the database was migrated %d times, want %d", preview, tasks, got, want)
 		}

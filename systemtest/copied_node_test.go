@@ -7,15 +7,16 @@ import (
 	"time"
 
 	"kontiki/errs"
+	"kontiki/systemtest/harness"
 )
 
 // copyOf returns a node with a copy of n's data and its own ports. n must be stopped.
-func (n *node) copyOf(t *testing.T) *node {
+func copyOf(t *testing.T, n *harness.Node) *harness.Node {
 	t.Helper()
-	m := &node{name: n.name, dir: filepath.Join(filepath.Dir(n.dir), n.name+"-copy"), ports: freePorts(t)}
-	shell(t, "cp", "-a", n.dir, m.dir)
-	m.engine = []string{"--engine", "embedded", "--cluster-addr", m.cluster, "--api-addr", m.api, "--ingress-addr", m.ingress}
-	t.Cleanup(func() { m.end(t) })
+	m := &harness.Node{Name: n.Name, Dir: filepath.Join(filepath.Dir(n.Dir), n.Name+"-copy"), Ports: harness.FreePorts(t)}
+	harness.Shell(t, "cp", "-a", n.Dir, m.Dir)
+	m.Engine = []string{"--engine", "embedded", "--cluster-addr", m.ClusterAddr, "--api-addr", m.APIAddr, "--ingress-addr", m.IngressAddr}
+	t.Cleanup(func() { m.End(t) })
 	return m
 }
 
@@ -23,33 +24,33 @@ func (n *node) copyOf(t *testing.T) *node {
 // the node is down takes over its identity at the new address, and the original exits when restarted. No write is lost.
 func TestSystemDuplicateNodeID(t *testing.T) {
 	t.Parallel()
-	c := startCluster(t, 3, options{})
-	n := c.others(c.leader(t))[0]
-	writers := c.write(t, 1, c.others(n)...)
-	n.stop(t)
-	twin := n.copyOf(t)
-	n.start(t)
-	c.awaitReady(t, n)
-	says := []string{string(errs.IdentityMismatch), "another process is already running as node", n.cluster, "kontiki join"}
-	elsewhere := append([]string{"server", "--json", "--data", twin.data()}, twin.engine...)
-	wantText(t, twin.refused(t, 1, elsewhere...), says...)
-	wantText(t, twin.refused(t, 1, twin.serverArgs()...), says...) // on the node's own addresses
-	wantText(t, n.refused(t, 1, n.serverArgs()...), says...)
-	if !n.alive() {
+	c := harness.StartCluster(t, 3, harness.Options{})
+	n := c.Others(c.Leader(t))[0]
+	writers := startWriter(t, c, 1, c.Others(n)...)
+	n.Stop(t)
+	twin := copyOf(t, n)
+	n.Start(t)
+	c.AwaitReady(t, n)
+	says := []string{string(errs.IdentityMismatch), "another process is already running as node", n.ClusterAddr, "kontiki join"}
+	elsewhere := append([]string{"server", "--json", "--data", twin.Data()}, twin.Engine...)
+	harness.WantText(t, twin.Refused(t, 1, elsewhere...), says...)
+	harness.WantText(t, twin.Refused(t, 1, twin.ServerArgs()...), says...) // on the node's own addresses
+	harness.WantText(t, n.Refused(t, 1, n.ServerArgs()...), says...)
+	if !n.Running() {
 		t.Error("the node has ended for its copy")
 	}
 
-	n.stop(t)
-	twin.start(t)
-	c.awaitReady(t, twin)
-	n.start(t)
-	if s := n.awaitEnd(t, 20*time.Second); s.ExitCode() != 1 {
+	n.Stop(t)
+	twin.Start(t)
+	c.AwaitReady(t, twin)
+	n.Start(t)
+	if s := n.AwaitEnd(t, 20*time.Second); s.ExitCode() != 1 {
 		t.Errorf("what it was copied from ended with %s", s)
 	}
-	wantText(t, n.lastLines(20), says[1], twin.cluster, says[3])
-	c.nodes[slices.Index(c.nodes, n)] = twin
+	harness.WantText(t, n.LastLines(20), says[1], twin.ClusterAddr, says[3])
+	c.Nodes[slices.Index(c.Nodes, n)] = twin
 	writers.stop()
-	c.awaitMembers(t)
+	c.AwaitMembers(t)
 	writers.check(t, c)
-	c.awaitEqual(t)
+	c.AwaitEqual(t)
 }

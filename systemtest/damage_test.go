@@ -14,12 +14,13 @@ import (
 	"kontiki/api"
 	"kontiki/fsm"
 	"kontiki/internal/engine/docker/dockertest"
+	"kontiki/systemtest/harness"
 )
 
 // damagedCluster runs an application with two replicas and a site. Both receive continuous requests while the cluster
 // is damaged.
 type damagedCluster struct {
-	*cluster
+	*harness.Cluster
 	shop, blog fsm.Deployment
 	outside    string          // a directory that Kontiki does not own
 	known      map[string]bool // repairs that were seen, by ID
@@ -29,7 +30,7 @@ type damagedCluster struct {
 // damage is a manual change that breaks a node serving the application.
 type damage struct {
 	name   string
-	do     func(t *testing.T, c *damagedCluster, n *node)
+	do     func(t *testing.T, c *damagedCluster, n *harness.Node)
 	part   string // object of the repair; "" where none is needed, as after a restart
 	blog   bool   // targets the site
 	sample bool   // also done in a short run
@@ -53,7 +54,7 @@ var damages = []damage{
 	{name: "webroot link deleted", do: onDisk(func(s sitePaths) error { return os.Remove(s.webroot) }), part: fsm.ObjectWebroot, blog: true, sample: true},
 	{name: "container disconnected", do: toContainer(dockertest.Disconnect), part: fsm.ObjectContainer},
 	{name: "webroot link pointing outside", do: onDisk(func(s sitePaths) error { return s.lead(s.webroot, s.outside) }), part: fsm.ObjectWebroot, blog: true},
-	{name: "leader killed", do: func(t *testing.T, c *damagedCluster, _ *node) { restart(t, c, c.leader(t)) }, sample: true},
+	{name: "leader killed", do: func(t *testing.T, c *damagedCluster, _ *harness.Node) { restart(t, c, c.Leader(t)) }, sample: true},
 	{name: "release deleted", do: onDisk(func(s sitePaths) error { return os.RemoveAll(s.release) }), part: fsm.ObjectRelease, blog: true, sample: true},
 	{name: "start page deleted", do: onDisk(func(s sitePaths) error { return os.Remove(filepath.Join(s.release, "index.html")) }), part: fsm.ObjectRelease, blog: true, sample: true},
 	{name: "container and image deleted", do: withoutImage, part: fsm.ObjectContainer},
@@ -61,14 +62,14 @@ var damages = []damage{
 	{name: "node killed", do: restart, sample: true},
 	{name: "site's server killed", do: toServer(dockertest.Kill), part: fsm.ObjectContainer, blog: true},
 	{name: "page altered without changing its size", do: onDisk(func(s sitePaths) error { return s.write("PAGE 0 OF BLOG\n") }), part: fsm.ObjectDeep, blog: true},
-	{name: "engine restarted", do: func(t *testing.T, _ *damagedCluster, n *node) { n.daemon.Stop(); n.daemon.Restart(t) }},
+	{name: "engine restarted", do: func(t *testing.T, _ *damagedCluster, n *harness.Node) { n.Daemon.Stop(); n.Daemon.Restart(t) }},
 	{name: "site's server removed", do: toServer(dockertest.Remove), part: fsm.ObjectContainer, blog: true},
-	{name: "node rebooted", do: func(t *testing.T, c *damagedCluster, n *node) {
-		n.kill(t)
-		n.daemon.Stop()
-		n.daemon.Restart(t)
-		n.start(t)
-		c.awaitReady(t, n)
+	{name: "node rebooted", do: func(t *testing.T, c *damagedCluster, n *harness.Node) {
+		n.Kill(t)
+		n.Daemon.Stop()
+		n.Daemon.Restart(t)
+		n.Start(t)
+		c.AwaitReady(t, n)
 	}},
 }
 
@@ -88,13 +89,13 @@ func (s sitePaths) write(page string) error {
 	return os.WriteFile(filepath.Join(s.release, "pages", "page-0.html"), []byte(page), 0o644)
 }
 
-func (c *damagedCluster) site(n *node) sitePaths {
-	return sitePaths{current: n.data("static", "blog", "current"), webroot: n.data("www", "blog"),
-		release: n.data("static", "blog", "releases", c.blog.ID), outside: c.outside}
+func (c *damagedCluster) site(n *harness.Node) sitePaths {
+	return sitePaths{current: n.Data("static", "blog", "current"), webroot: n.Data("www", "blog"),
+		release: n.Data("static", "blog", "releases", c.blog.ID), outside: c.outside}
 }
 
-func onDisk(do func(s sitePaths) error) func(*testing.T, *damagedCluster, *node) {
-	return func(t *testing.T, c *damagedCluster, n *node) {
+func onDisk(do func(s sitePaths) error) func(*testing.T, *damagedCluster, *harness.Node) {
+	return func(t *testing.T, c *damagedCluster, n *harness.Node) {
 		t.Helper()
 		if err := do(c.site(n)); err != nil {
 			t.Fatal(err)
@@ -102,90 +103,90 @@ func onDisk(do func(s sitePaths) error) func(*testing.T, *damagedCluster, *node)
 	}
 }
 
-func toContainer(do func(t testing.TB, host, name string)) func(*testing.T, *damagedCluster, *node) {
-	return func(t *testing.T, c *damagedCluster, n *node) {
+func toContainer(do func(t testing.TB, host, name string)) func(*testing.T, *damagedCluster, *harness.Node) {
+	return func(t *testing.T, c *damagedCluster, n *harness.Node) {
 		t.Helper()
-		do(t, n.engineHost, c.container(t, n))
+		do(t, n.EngineHost, c.container(t, n))
 	}
 }
 
-func toServer(do func(t testing.TB, host, name string)) func(*testing.T, *damagedCluster, *node) {
-	return func(t *testing.T, c *damagedCluster, n *node) {
+func toServer(do func(t testing.TB, host, name string)) func(*testing.T, *damagedCluster, *harness.Node) {
+	return func(t *testing.T, c *damagedCluster, n *harness.Node) {
 		t.Helper()
-		do(t, n.engineHost, c.one(t, n.engineHost, "kontiki.node="+n.name, "kontiki.role=static", "kontiki.project=blog"))
+		do(t, n.EngineHost, c.OnlyContainer(t, n.EngineHost, "kontiki.node="+n.Name, "kontiki.role=static", "kontiki.project=blog"))
 	}
 }
 
-func renamed(t *testing.T, c *damagedCluster, n *node) {
+func renamed(t *testing.T, c *damagedCluster, n *harness.Node) {
 	name := c.container(t, n)
-	dockertest.Rename(t, n.engineHost, name, name+"-by-hand")
+	dockertest.Rename(t, n.EngineHost, name, name+"-by-hand")
 }
 
-func withoutImage(t *testing.T, c *damagedCluster, n *node) {
-	dockertest.Remove(t, n.engineHost, c.container(t, n))
-	dockertest.RemoveImage(t, n.engineHost, strings.TrimPrefix(c.shop.Artifact.Image.ID, "sha256:"))
+func withoutImage(t *testing.T, c *damagedCluster, n *harness.Node) {
+	dockertest.Remove(t, n.EngineHost, c.container(t, n))
+	dockertest.RemoveImage(t, n.EngineHost, strings.TrimPrefix(c.shop.Artifact.Image.ID, "sha256:"))
 }
 
 // restart kills a node and starts it.
-func restart(t *testing.T, c *damagedCluster, n *node) {
-	n.kill(t)
-	n.start(t)
-	c.awaitReady(t, n)
+func restart(t *testing.T, c *damagedCluster, n *harness.Node) {
+	n.Kill(t)
+	n.Start(t)
+	c.AwaitReady(t, n)
 }
 
 // container returns the application's only container on a node.
-func (c *damagedCluster) container(t testing.TB, n *node) string {
+func (c *damagedCluster) container(t testing.TB, n *harness.Node) string {
 	t.Helper()
-	return c.one(t, n.engineHost, "kontiki.node="+n.name, "kontiki.deployment="+c.shop.ID)
+	return c.OnlyContainer(t, n.EngineHost, "kontiki.node="+n.Name, "kontiki.deployment="+c.shop.ID)
 }
 
 // startDamaged starts the cluster and deploys the application and the site. Without engines all nodes use the machine's.
 func startDamaged(t *testing.T, engines []*dockertest.Daemon) *damagedCluster {
 	t.Helper()
-	o := options{engines: machine, settings: map[string]any{"full_pass": "5s", "deep_pass": "8s", "node_away": "1s", "node_lost": "10m"}} // no replica moves to another node
+	o := harness.Options{Engines: harness.SharedEngine, Settings: map[string]any{"full_pass": "5s", "deep_pass": "8s", "node_away": "1s", "node_lost": "10m"}} // no replica moves to another node
 	hosts := []string{""}
 	if engines != nil {
-		o.engines, hosts = nil, nil
+		o.Engines, hosts = nil, nil
 		for _, e := range engines {
-			o.engines, hosts = append(o.engines, e.Host), append(hosts, e.Host)
+			o.Engines, hosts = append(o.Engines, e.Host), append(hosts, e.Host)
 		}
 	}
-	c := &damagedCluster{cluster: startCluster(t, 3, o), outside: runDir(t), known: map[string]bool{}}
-	for i, n := range c.nodes {
+	c := &damagedCluster{Cluster: harness.StartCluster(t, 3, o), outside: harness.RunDir(t), known: map[string]bool{}}
+	for i, n := range c.Nodes {
 		if engines != nil {
-			n.engineHost, n.daemon = engines[i].Host, engines[i]
+			n.EngineHost, n.Daemon = engines[i].Host, engines[i]
 		}
-		n.addForeignFiles(t, "blog")
+		n.AddForeignFiles(t, "blog")
 	}
-	if err := os.WriteFile(filepath.Join(c.outside, "index.html"), []byte(foreignText), 0o644); err != nil {
+	if err := os.WriteFile(filepath.Join(c.outside, "index.html"), []byte(harness.ForeignText), 0o644); err != nil {
 		t.Fatal(err)
 	}
-	image := "kontiki-systemtest/damage-" + strings.ToLower(c.id[len(c.id)-8:]) + ":1"
+	image := "kontiki-systemtest/damage-" + strings.ToLower(c.ID[len(c.ID)-8:]) + ":1"
 	for _, h := range hosts {
 		dockertest.Load(t, h, dockertest.Image{Tag: image, Env: []string{"VERSION=shop"}, Ports: []string{"8080/tcp"}})
 	}
-	c.shop = c.ends(t, c.image(t, "shop", image, api.Spec{Replicas: ptr(fsm.Replicas(2)), Health: quick()}), fsm.StatusActive)
-	c.blog = c.ends(t, c.upload(t, "blog", site(t, "blog"), api.Deploy{}), fsm.StatusActive)
+	c.shop = c.AwaitStatus(t, c.DeployImage(t, "shop", image, api.Spec{Replicas: new(fsm.Replicas(2)), Health: harness.QuickHealthCheck()}), fsm.StatusActive)
+	c.blog = c.AwaitStatus(t, c.DeployUpload(t, "blog", harness.Site(t, "blog"), api.Deploy{}), fsm.StatusActive)
 	return c
 }
 
 // try damages a node and waits until that is repaired.
-func (c *damagedCluster) try(t *testing.T, x damage, n *node) {
+func (c *damagedCluster) try(t *testing.T, x damage, n *harness.Node) {
 	t.Helper()
 	began := time.Now()
 	x.do(t, c, n)
-	s := doneDamage{damage: x, node: n.name}
+	s := doneDamage{damage: x, node: n.Name}
 	if x.part != "" {
-		await(t, x.name+" on node "+n.name+" to be mended", 120*time.Second, func() (err error) { s.repair, err = c.repairOf(t, x, n, began); return err })
+		harness.Await(t, x.name+" on node "+n.Name+" to be mended", 120*time.Second, func() (err error) { s.repair, err = c.repairOf(t, x, n, began); return err })
 	}
-	await(t, "node "+n.name+" to be as it was", 60*time.Second, func() error { return c.intact(t, n) })
+	harness.Await(t, "node "+n.Name+" to be as it was", 60*time.Second, func() error { return c.intact(t, n) })
 	c.done = append(c.done, s)
-	t.Logf("%s on node %s: repaired after %s", x.name, n.name, time.Since(began).Round(time.Millisecond))
+	t.Logf("%s on node %s: repaired after %s", x.name, n.Name, time.Since(began).Round(time.Millisecond))
 }
 
 // repairOf returns the ID of the new repair that fixed the damage.
-func (c *damagedCluster) repairOf(t testing.TB, x damage, n *node, began time.Time) (string, error) {
-	all, err := c.allRepairs(t)
+func (c *damagedCluster) repairOf(t testing.TB, x damage, n *harness.Node, began time.Time) (string, error) {
+	all, err := c.AllRepairs(t)
 	if err != nil {
 		return "", err
 	}
@@ -194,7 +195,7 @@ func (c *damagedCluster) repairOf(t testing.TB, x damage, n *node, began time.Ti
 		project = "blog"
 	}
 	for _, r := range all {
-		if r.Node == n.name && r.Project == project && x.repairedBy(r) && !c.known[r.ID] && int64(r.OrderedAt) >= began.UnixMilli() && r.State == fsm.StepDone {
+		if r.Node == n.Name && r.Project == project && x.repairedBy(r) && !c.known[r.ID] && int64(r.OrderedAt) >= began.UnixMilli() && r.State == fsm.StepDone {
 			for _, r := range all {
 				c.known[r.ID] = true
 			}
@@ -211,15 +212,15 @@ func (x damage) repairedBy(r fsm.Repair) bool {
 }
 
 // intact returns an error unless a node has the expected containers and files.
-func (c *damagedCluster) intact(t testing.TB, n *node) error {
-	found := dockertest.ListAll(t, n.engineHost).Containers
+func (c *damagedCluster) intact(t testing.TB, n *harness.Node) error {
+	found := dockertest.ListAll(t, n.EngineHost).Containers
 	want := map[string]bool{"static ": true}
-	if c.shop.Serves(n.name) {
+	if c.shop.Serves(n.Name) {
 		want["app "+c.shop.ID] = true
 	}
 	for _, x := range found {
 		l, name := x.Labels, strings.TrimPrefix(x.Names[0], "/")
-		if l["kontiki.cluster"] != c.id || l["kontiki.node"] != n.name || l["kontiki.managed"] != "true" {
+		if l["kontiki.cluster"] != c.ID || l["kontiki.node"] != n.Name || l["kontiki.managed"] != "true" {
 			continue
 		}
 		key := l["kontiki.role"] + " " + l["kontiki.deployment"]
@@ -231,7 +232,7 @@ func (c *damagedCluster) intact(t testing.TB, n *node) error {
 	if len(want) > 0 {
 		return fmt.Errorf("there is no container of %v", want)
 	}
-	if err := n.linked("blog", c.blog.ID); err != nil {
+	if err := n.Linked("blog", c.blog.ID); err != nil {
 		return err
 	}
 	page, err := os.ReadFile(filepath.Join(c.site(n).release, "pages", "page-0.html"))
@@ -247,54 +248,54 @@ func (c *damagedCluster) intact(t testing.TB, n *node) error {
 func TestDamageByHandIsRepaired(t *testing.T) {
 	var engines []*dockertest.Daemon
 	rounds := 1
-	if fullRun() {
+	if harness.FullRun() {
 		rounds = 2
 		for range 3 {
 			engines = append(engines, dockertest.Start(t))
 		}
 	}
 	c := startDamaged(t, engines)
-	foreign := dockertest.Create(t, c.nodes[0].engineHost, "by-hand-"+strings.ToLower(c.id), c.shop.Source.Image.Reference, map[string]string{"kontiki.cluster": c.id, "kontiki.project": "shop"})
-	users := []*prober{probe(t, c.cluster, "shop", 2, 20*time.Millisecond), probe(t, c.cluster, "blog", 2, 20*time.Millisecond)}
-	users[0].allow("shop")
-	users[1].allow("blog")
+	foreign := dockertest.Create(t, c.Nodes[0].EngineHost, "by-hand-"+strings.ToLower(c.ID), c.shop.Source.Image.Reference, map[string]string{"kontiki.cluster": c.ID, "kontiki.project": "shop"})
+	users := []*harness.Prober{harness.Probe(t, c.Cluster, "shop", 2, 20*time.Millisecond), harness.Probe(t, c.Cluster, "blog", 2, 20*time.Millisecond)}
+	users[0].Allow("shop")
+	users[1].Allow("blog")
 	for round := range rounds {
 		for i, x := range damages {
-			if !fullRun() && !x.sample {
+			if !harness.FullRun() && !x.sample {
 				continue
 			}
-			n := c.node(c.shop.Instances[(round+i)%2].Node) // the other one in the second round: repeated repairs of one replica are delayed
+			n := c.Node(c.shop.Instances[(round+i)%2].Node) // the other one in the second round: repeated repairs of one replica are delayed
 			if x.part == fsm.ObjectRelease {                // deleted pages return 404 until they are restored
-				users[1].rest(t)
+				users[1].Rest(t)
 			}
 			if !t.Run(x.name, func(t *testing.T) { c.try(t, x, n) }) {
 				t.FailNow()
 			}
-			users[1].allow("blog")
+			users[1].Allow("blog")
 		}
 	}
 	for _, u := range users {
-		t.Logf("%d requests of %s", u.check(t), u.host)
+		t.Logf("%d requests of %s", u.Check(t), u.Host)
 	}
 	c.checkRepairs(t)
-	if got := dockertest.Containers(t, c.nodes[0].engineHost, "kontiki.cluster="+c.id, "kontiki.project=shop"); !slices.Contains(got, "by-hand-"+strings.ToLower(c.id)) {
+	if got := dockertest.Containers(t, c.Nodes[0].EngineHost, "kontiki.cluster="+c.ID, "kontiki.project=shop"); !slices.Contains(got, "by-hand-"+strings.ToLower(c.ID)) {
 		t.Errorf("somebody else's container %s is gone; there are %v", foreign, got)
 	}
-	if b, err := os.ReadFile(filepath.Join(c.outside, "index.html")); err != nil || string(b) != foreignText {
+	if b, err := os.ReadFile(filepath.Join(c.outside, "index.html")); err != nil || string(b) != harness.ForeignText {
 		t.Errorf("what links were led to is %q, %v", b, err)
 	}
-	for _, n := range c.nodes {
-		n.checkForeignFiles(t, "blog")
+	for _, n := range c.Nodes {
+		n.CheckForeignFiles(t, "blog")
 	}
-	c.awaitEqual(t)
+	c.AwaitEqual(t)
 }
 
 // checkRepairs waits for the last repairs and compares the list of repairs with the damage that was done.
 func (c *damagedCluster) checkRepairs(t *testing.T) {
 	t.Helper()
 	var all []fsm.Repair
-	await(t, "every repair to be done", 60*time.Second, func() (err error) {
-		all, err = c.allRepairs(t)
+	harness.Await(t, "every repair to be done", 60*time.Second, func() (err error) {
+		all, err = c.AllRepairs(t)
 		if open := slices.IndexFunc(all, func(r fsm.Repair) bool { return r.State != fsm.StepDone }); err == nil && open >= 0 {
 			err = fmt.Errorf("there is %+v", all[open])
 		}

@@ -17,11 +17,12 @@ import (
 	"kontiki/fsm"
 	"kontiki/internal/base/backoff"
 	"kontiki/internal/engine/docker/dockertest"
+	"kontiki/systemtest/harness"
 )
 
 // threeDatabases is the application in testdata/databases, which has PostgreSQL, MariaDB and SQLite, on three hosts.
 type threeDatabases struct {
-	*application
+	*harness.Application
 	hosts     []*dockertest.Namespace // by node
 	databases []*databaseClient
 }
@@ -49,32 +50,32 @@ type databaseWrite struct {
 // startDatabases deploys the application with the given settings in kontiki.yaml, and starts the clients.
 func startDatabases(t *testing.T, settings string, kills []string) *threeDatabases {
 	t.Helper()
-	o := separateHosts(t, 3)
+	o := harness.SeparateHosts(t, 3)
 	actions := map[string]string{}
 	for _, point := range kills {
 		actions[point] = "kill"
 	}
-	o.env = func(n *node) []string { return n.faultEnv(t, actions) }
+	o.Env = func(n *harness.Node) []string { return n.FaultEnv(t, actions) }
 	for _, image := range []string{"postgres", "mariadb", "django"} {
-		importImage(t, o.engines[0], image)
+		harness.ImportImage(t, o.Engines[0], image)
 	}
-	l := &threeDatabases{application: newApplication(t, startCluster(t, 3, o), o.engines, "databases"), hosts: o.hosts, databases: []*databaseClient{
+	l := &threeDatabases{Application: harness.NewApplication(t, harness.StartCluster(t, 3, o), o.Engines, "databases"), hosts: o.Hosts, databases: []*databaseClient{
 		{service: "postgres", word: "postgres", client: []string{"psql", "-XAtq", "-v", "ON_ERROR_STOP=1", "-U", "ledger"}, intact: "ok",
 			check: "CREATE EXTENSION IF NOT EXISTS amcheck; SELECT bt_index_parent_check('entries_pkey', true); SELECT coalesce(max(msg), 'ok') FROM verify_heapam('entries');"},
 		{service: "mariadb", word: "mariadbd", client: []string{"mariadb", "--no-defaults", "-NBn", "--skip-reconnect", "-h127.0.0.1", "-uledger", "-phunter2", "ledger"}, intact: "OK",
 			check: "CHECK TABLE entries EXTENDED;"},
 		{service: "sqlite", word: "infinity", client: []string{"python3", "/sql.py"}, intact: "ok", check: "PRAGMA integrity_check;"},
 	}}
-	l.edit(t, "kontiki.yaml", "", "compose: compose.yaml\n"+settings)
-	l.ends(t, l.start(t, "deploy", l.dir), fsm.StatusActive)
+	l.Edit(t, "kontiki.yaml", "", "compose: compose.yaml\n"+settings)
+	l.AwaitStatus(t, l.Start(t, "deploy", l.Dir), fsm.StatusActive)
 	for _, db := range l.databases {
 		l.query(t, db, "CREATE TABLE IF NOT EXISTS entries (id int PRIMARY KEY, body text);")
 	}
 	ctx, cancel := context.WithCancel(t.Context())
 	var clients sync.WaitGroup
 	t.Cleanup(func() { cancel(); clients.Wait() })
-	for i, engine := range o.engines {
-		clients.Go(func() { l.runClients(ctx, l.nodes[i].name, engine) })
+	for i, engine := range o.Engines {
+		clients.Go(func() { l.runClients(ctx, l.Nodes[i].Name, engine) })
 	}
 	l.awaitWrites(t)
 	return l
@@ -159,7 +160,7 @@ func (l *threeDatabases) awaitWrites(t *testing.T, not ...string) {
 	t.Helper()
 	since := time.Now()
 	for _, db := range l.databases {
-		await(t, db.service+" accepts writes", 90*time.Second, func() error {
+		harness.Await(t, db.service+" accepts writes", 90*time.Second, func() error {
 			db.mu.Lock()
 			defer db.mu.Unlock()
 			if last := db.writes[max(0, len(db.writes)-1):]; len(last) == 0 || last[0].sent.Before(since) || slices.Contains(not, last[0].node) {
@@ -173,8 +174,8 @@ func (l *threeDatabases) awaitWrites(t *testing.T, not ...string) {
 // query runs SQL in the database's container, and returns the words of the output.
 func (l *threeDatabases) query(t *testing.T, db *databaseClient, sql string) (words []string) {
 	t.Helper()
-	await(t, db.service+" runs "+sql, time.Minute, func() error {
-		for _, engine := range l.engines {
+	harness.Await(t, db.service+" runs "+sql, time.Minute, func() error {
+		for _, engine := range l.Engines {
 			if id := runningContainers(t.Context(), engine)[db.word]; id != "" {
 				cmd := db.command(t.Context(), engine, id)
 				cmd.Stdin = strings.NewReader(sql + "\n")

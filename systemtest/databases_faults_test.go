@@ -13,39 +13,40 @@ import (
 
 	"kontiki/fsm"
 	"kontiki/internal/engine/docker/dockertest"
+	"kontiki/systemtest/harness"
 )
 
-// killAt calls trigger, kills the nodes that then reach the fault point, and starts them again.
+// KillAt calls trigger, kills the nodes that then reach the fault point, and starts them again.
 func (l *threeDatabases) killAt(t *testing.T, point string, trigger func()) {
 	t.Helper()
 	t.Log("killing at", point)
-	for _, n := range l.nodes {
-		n.arm(t, point)
+	for _, n := range l.Nodes {
+		n.Arm(t, point)
 	}
 	trigger()
-	await(t, "a node is killed at "+point, time.Minute, func() error {
-		if !slices.ContainsFunc(l.nodes, func(n *node) bool { return !n.alive() }) {
+	harness.Await(t, "a node is killed at "+point, time.Minute, func() error {
+		if !slices.ContainsFunc(l.Nodes, func(n *harness.Node) bool { return !n.Running() }) {
 			return errors.New("all nodes are running")
 		}
 		return nil
 	})
-	for _, n := range l.nodes {
-		if !n.alive() {
-			n.awaitFired(t, point)
+	for _, n := range l.Nodes {
+		if !n.Running() {
+			n.AwaitFired(t, point)
 		}
-		n.touch(t, point, "fired")
+		n.Touch(t, point, "fired")
 	}
-	await(t, "all nodes are ready", time.Minute, func() error {
-		for _, n := range l.nodes {
-			if !n.alive() {
-				n.start(t)
+	harness.Await(t, "all nodes are ready", time.Minute, func() error {
+		for _, n := range l.Nodes {
+			if !n.Running() {
+				n.Start(t)
 			}
 		}
-		status, err := l.client(t).Status(t.Context())
+		status, err := l.Client(t).Status(t.Context())
 		if err != nil {
 			return err
 		}
-		return settledPeers(status, len(l.nodes))
+		return harness.SettledPeers(status, len(l.Nodes))
 	})
 }
 
@@ -53,7 +54,7 @@ func (l *threeDatabases) killAt(t *testing.T, point string, trigger func()) {
 // no operation in progress.
 func (l *threeDatabases) runWithKill(t *testing.T, point string, args ...string) error {
 	t.Helper()
-	cmd := l.command(t, args...)
+	cmd := l.Command(t, args...)
 	cmd.Stdout = cmd.Stderr
 	l.killAt(t, point, func() {
 		if err := cmd.Start(); err != nil {
@@ -62,8 +63,8 @@ func (l *threeDatabases) runWithKill(t *testing.T, point string, args ...string)
 		t.Cleanup(func() { _ = cmd.Process.Kill() }) // it has usually exited
 	})
 	result := cmd.Wait()
-	await(t, "the operation ends", time.Minute, func() error {
-		all, err := l.client(t).Snapshots(t.Context(), l.project)
+	harness.Await(t, "the operation ends", time.Minute, func() error {
+		all, err := l.Client(t).Snapshots(t.Context(), l.Project)
 		if all.Restore.Active() || slices.ContainsFunc(all.Items, func(v fsm.VolumeSnapshot) bool { return v.Status == fsm.SnapshotPending }) {
 			return fmt.Errorf("the restore is %+v, and the snapshots are %+v", all.Restore, all.Items)
 		}
@@ -78,7 +79,7 @@ func (l *threeDatabases) gather(t *testing.T, to string) {
 	t.Helper()
 	for _, db := range l.databases {
 		if from := db.owner(); from != to {
-			l.cli(t, "volume", "move", l.project, "--from", from, "--to", to, "--yes")
+			l.CLI(t, "volume", "move", l.Project, "--from", from, "--to", to, "--yes")
 			l.awaitWrites(t)
 		}
 	}
@@ -88,7 +89,7 @@ func (l *threeDatabases) gather(t *testing.T, to string) {
 // exactly to the snapshot, and a move loses nothing.
 func TestDatabasesSurviveRestoresAndMoves(t *testing.T) {
 	t.Parallel()
-	if !inNamespace(t) {
+	if !harness.InNamespace(t) {
 		return
 	}
 	snapshotPoints := []string{"snapshot.paused", "snapshot.pack.after", "snapshot.report.before", "snapshot.copy.before"}
@@ -101,7 +102,7 @@ func TestDatabasesSurviveRestoresAndMoves(t *testing.T) {
 	var began, ended time.Time // the last snapshot was created in between
 	for _, point := range snapshotPoints {
 		began = time.Now()
-		if err := l.runWithKill(t, point, "volume", "snapshot", l.project); err != nil {
+		if err := l.runWithKill(t, point, "volume", "snapshot", l.Project); err != nil {
 			t.Fatalf("the snapshot was not resumed after %s: %v", point, err)
 		}
 		ended = time.Now()
@@ -110,7 +111,7 @@ func TestDatabasesSurviveRestoresAndMoves(t *testing.T) {
 
 	for _, point := range restorePoints {
 		started := time.Now()
-		if err := l.runWithKill(t, point, "volume", "restore", l.project, "--snapshot", strconv.Itoa(len(snapshotPoints)), "--yes"); err != nil {
+		if err := l.runWithKill(t, point, "volume", "restore", l.Project, "--snapshot", strconv.Itoa(len(snapshotPoints)), "--yes"); err != nil {
 			t.Fatalf("the restore was not resumed after %s: %v", point, err)
 		}
 		for _, db := range l.databases {
@@ -125,8 +126,8 @@ func TestDatabasesSurviveRestoresAndMoves(t *testing.T) {
 
 	for _, point := range movePoints {
 		from := l.databases[0].owner()
-		to, started := l.nodes[(slices.Index(l.nodes, l.node(from))+1)%len(l.nodes)].name, time.Now()
-		if err := l.runWithKill(t, point, "volume", "move", l.project, "--to", to, "--yes"); err != nil { // the node was away for too long
+		to, started := l.Nodes[(slices.Index(l.Nodes, l.Node(from))+1)%len(l.Nodes)].Name, time.Now()
+		if err := l.runWithKill(t, point, "volume", "move", l.Project, "--to", to, "--yes"); err != nil { // the node was away for too long
 			t.Logf("the move failed: %v", err)
 			l.gather(t, to)
 		}
@@ -134,14 +135,14 @@ func TestDatabasesSurviveRestoresAndMoves(t *testing.T) {
 		l.wantOneWriter(t, started)
 		l.wantNothingLost(t)
 	}
-	l.awaitEqual(t)
+	l.AwaitEqual(t)
 }
 
 // Three databases fail over automatically, first from a partitioned node whose clients keep writing, and then from a dead
 // one. At most max_loss of writes is lost, and two instances never accept writes at once, also when the old node returns.
 func TestDatabasesFailOver(t *testing.T) {
 	t.Parallel()
-	if !inNamespace(t) {
+	if !harness.InNamespace(t) {
 		return
 	}
 	const maxLoss = 2 * time.Minute
@@ -156,32 +157,32 @@ func TestDatabasesFailOver(t *testing.T) {
 
 	failOver := func(point string, disconnect, reconnect func(i int)) {
 		t.Helper()
-		l.cli(t, "volume", "snapshot", l.project)
+		l.CLI(t, "volume", "snapshot", l.Project)
 		from, started := l.databases[0].owner(), time.Now()
-		i := slices.Index(l.nodes, l.node(from))
-		others := l.others(l.nodes[i])
+		i := slices.Index(l.Nodes, l.Node(from))
+		others := l.Others(l.Nodes[i])
 		for _, n := range others {
-			n.arm(t, point)
+			n.Arm(t, point)
 		}
 		disconnect(i)
-		await(t, "the new owner is killed at "+point, time.Minute, func() error {
-			if others[0].alive() && others[1].alive() {
+		harness.Await(t, "the new owner is killed at "+point, time.Minute, func() error {
+			if others[0].Running() && others[1].Running() {
 				return errors.New("both nodes are running")
 			}
 			return nil
 		})
 		for _, n := range others {
-			if !n.alive() {
-				n.awaitFired(t, point)
-				n.start(t)
+			if !n.Running() {
+				n.AwaitFired(t, point)
+				n.Start(t)
 			}
-			n.touch(t, point, "fired")
+			n.Touch(t, point, "fired")
 		}
 		l.awaitWrites(t, from)
 		reconnect(i)
-		l.awaitMembers(t)
-		await(t, "the old node removes its containers", time.Minute, func() error {
-			if left := dockertest.Containers(t, l.engines[i], "kontiki.role=app"); len(left) > 0 {
+		l.AwaitMembers(t)
+		harness.Await(t, "the old node removes its containers", time.Minute, func() error {
+			if left := dockertest.Containers(t, l.Engines[i], "kontiki.role=app"); len(left) > 0 {
 				return fmt.Errorf("it has %v", left)
 			}
 			return nil
@@ -195,10 +196,10 @@ func TestDatabasesFailOver(t *testing.T) {
 				}
 			}
 		}
-		volumes, err := l.client(t).Volumes(t.Context(), l.project)
+		volumes, err := l.Client(t).Volumes(t.Context(), l.Project)
 		stale := 0
 		for _, v := range volumes.Stale {
-			if v.Node == from && slices.Contains(dockerWords(t, "--host", l.engines[i], "volume", "ls", "-q"), v.DockerVolume) {
+			if v.Node == from && slices.Contains(harness.DockerFields(t, "--host", l.Engines[i], "volume", "ls", "-q"), v.DockerVolume) {
 				stale++
 			}
 		}
@@ -212,10 +213,10 @@ func TestDatabasesFailOver(t *testing.T) {
 		l.hosts[i].Run(t, "", "nft", "delete table ip cut")
 	})
 	failOver("failover.report.after", func(i int) {
-		l.nodes[i].kill(t)
-		engine := []string{"--host", l.engines[i]}
-		await(t, "the node's containers are killed", time.Minute, func() error {
-			running := dockerWords(t, append(engine, "ps", "-q")...)
+		l.Nodes[i].Kill(t)
+		engine := []string{"--host", l.Engines[i]}
+		harness.Await(t, "the node's containers are killed", time.Minute, func() error {
+			running := harness.DockerFields(t, append(engine, "ps", "-q")...)
 			if len(running) == 0 {
 				return nil
 			}
@@ -224,7 +225,7 @@ func TestDatabasesFailOver(t *testing.T) {
 			return fmt.Errorf("%v were running: %s", running, out)
 		})
 	}, func(i int) {
-		l.nodes[i].start(t)
+		l.Nodes[i].Start(t)
 	})
-	l.awaitEqual(t)
+	l.AwaitEqual(t)
 }

@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"kontiki/internal/engine/docker/dockertest"
+	"kontiki/systemtest/harness"
 )
 
 // freshCloneEnv starts an engine, and returns the environment of a user who has that engine, Go's caches and the URL of
@@ -39,14 +40,14 @@ func TestMakeDemoInAFreshClone(t *testing.T) {
 	if out, err := exec.CommandContext(t.Context(), "go", "list", "-deps", "github.com/letsencrypt/pebble/v2/cmd/pebble").CombinedOutput(); err != nil {
 		t.Fatalf("%v\n%s", err, out)
 	}
-	if !inNamespace(t) {
+	if !harness.InNamespace(t) {
 		return
 	}
 	engine, env := freshCloneEnv(t)
-	s := typed{text: `git clone "$URL" kontiki && cd kontiki` + "\nmake demo\n" + `test -z "$(git status --porcelain)"`}
-	out := s.run(t, runDir(t), env...)
+	s := harness.Script{Text: `git clone "$URL" kontiki && cd kontiki` + "\nmake demo\n" + `test -z "$(git status --porcelain)"`}
+	out := s.Run(t, harness.RunDir(t), env...)
 	t.Log(out)
-	has(t, out, "Hello, visitor", "Welcome, visitor", "the store service kept running")
+	harness.WantContains(t, out, "Hello, visitor", "Welcome, visitor", "the store service kept running")
 	if all := dockertest.ListAll(t, engine); len(all.Containers)+len(all.Images)+len(all.Volumes) > 0 {
 		t.Errorf("the engine still has %+v", all)
 	}
@@ -57,10 +58,10 @@ func TestMakeDemoInAFreshClone(t *testing.T) {
 
 // The README's Compose commands work after its quick start, and print what their comments say.
 func TestReadmeCompose(t *testing.T) {
-	if !inNamespace(t) {
+	if !harness.InNamespace(t) {
 		return
 	}
-	kontiki, err := binary()
+	kontiki, err := harness.Binary()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -70,10 +71,10 @@ func TestReadmeCompose(t *testing.T) {
 		t.Fatalf("the README has no Compose example: %v", err)
 	}
 	_, env := freshCloneEnv(t)
-	s := typed{text: pageBlocks(t, "../README.md", "") + "PATH=$PATH:$GOROOT/bin\n" + string(commands[1]) +
+	s := harness.Script{Text: harness.PageBlocks(t, "../README.md", "") + "PATH=$PATH:$GOROOT/bin\n" + string(commands[1]) +
 		"curl -H 'Host: counter.kontiki.localhost' http://127.0.0.1:7480/\nkill $(jobs -p) && wait\n"}
-	s.replace(t, "&& make ", "&& install -D "+kontiki+" kontiki/bin/kontiki && make ") // make install uses this binary when Go is not installed
-	out := s.run(t, runDir(t), append(env, "PATH=/usr/sbin:/usr/bin:/sbin:/bin")...)
+	s.Replace(t, "&& make ", "&& install -D "+kontiki+" kontiki/bin/kontiki && make ") // make install uses this binary when Go is not installed
+	out := s.Run(t, harness.RunDir(t), append(env, "PATH=/usr/sbin:/usr/bin:/sbin:/bin")...)
 	t.Log(out)
-	has(t, out, "Hello, visitor 1\n", "Welcome, visitor 2\n", "Hello, visitor 3\n")
+	harness.WantContains(t, out, "Hello, visitor 1\n", "Welcome, visitor 2\n", "Hello, visitor 3\n")
 }

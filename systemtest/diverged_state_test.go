@@ -3,24 +3,24 @@ package systemtest
 import (
 	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
 	"time"
 
 	"kontiki/api"
+	"kontiki/systemtest/harness"
 )
 
-// awaitAlert waits for an alert of a kind about an object.
-func (c *cluster) awaitAlert(t *testing.T, severity, kind, object string) {
+// AwaitAlert waits for an alert of a kind about an object.
+func awaitAlert(t *testing.T, c *harness.Cluster, severity, kind, object string) {
 	t.Helper()
-	await(t, kind+" of "+object, 40*time.Second, func() error { return c.alerts(t, severity, kind, object) })
+	harness.Await(t, kind+" of "+object, 40*time.Second, func() error { return listAlerts(t, c, severity, kind, object) })
 }
 
-// alerts returns an error unless there is an alert of the given kind for the object.
-func (c *cluster) alerts(t *testing.T, severity, kind, object string) error {
-	h, err := c.client(t).MonitoringHealth(t.Context())
+// listAlerts returns an error unless there is an alert of the given kind for the object.
+func listAlerts(t *testing.T, c *harness.Cluster, severity, kind, object string) error {
+	h, err := c.Client(t).MonitoringHealth(t.Context())
 	if err != nil {
 		return err
 	}
@@ -37,31 +37,31 @@ func (c *cluster) alerts(t *testing.T, severity, kind, object string) error {
 func TestSystemDivergedNodeResyncs(t *testing.T) {
 	t.Parallel()
 	const point = "cluster.apply.before"
-	c := startCluster(t, 3, options{settings: map[string]any{"full_pass": "1s"},
-		env: func(n *node) []string { return n.faultEnv(t, map[string]string{point: "error"}) }})
-	n := c.others(c.leader(t))[0]
-	before, err := c.client(t).Status(t.Context())
+	c := harness.StartCluster(t, 3, harness.Options{Settings: map[string]any{"full_pass": "1s"},
+		Env: func(n *harness.Node) []string { return n.FaultEnv(t, map[string]string{point: "error"}) }})
+	n := c.Others(c.Leader(t))[0]
+	before, err := c.Client(t).Status(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}
-	n.arm(t, point)
-	writers := c.write(t, 1, c.others(n)...)
-	n.awaitFired(t, point)
-	c.awaitAlert(t, api.SeverityCritical, "state_differs", n.name)
-	await(t, "the node begins anew and keeps what it had", 2*time.Minute, func() error {
-		if kept, err := filepath.Glob(n.data("raft", "aside", "*", "raft.db")); err != nil || len(kept) == 0 {
+	n.Arm(t, point)
+	writers := startWriter(t, c, 1, c.Others(n)...)
+	n.AwaitFired(t, point)
+	awaitAlert(t, c, api.SeverityCritical, "state_differs", n.Name)
+	harness.Await(t, "the node begins anew and keeps what it had", 2*time.Minute, func() error {
+		if kept, err := filepath.Glob(n.Data("raft", "aside", "*", "raft.db")); err != nil || len(kept) == 0 {
 			return fmt.Errorf("it keeps %q: %v", kept, err)
 		}
 		return nil
 	})
 	writers.stop()
-	c.awaitReady(t, n)
-	c.awaitMembers(t)
+	c.AwaitReady(t, n)
+	c.AwaitMembers(t)
 	writers.check(t, c)
-	c.awaitEqual(t)
-	await(t, "word of it, which only the leader that saw to it has", 40*time.Second, func() error {
-		err := c.alerts(t, api.SeverityInfo, "state_replaced", n.name)
-		if now, failed := c.client(t).Status(t.Context()); failed == nil && now.Term != before.Term {
+	c.AwaitEqual(t)
+	harness.Await(t, "word of it, which only the leader that saw to it has", 40*time.Second, func() error {
+		err := listAlerts(t, c, api.SeverityInfo, "state_replaced", n.Name)
+		if now, failed := c.Client(t).Status(t.Context()); failed == nil && now.Term != before.Term {
 			return nil
 		}
 		return err
@@ -72,72 +72,65 @@ func TestSystemDivergedNodeResyncs(t *testing.T) {
 // acknowledged writes. They must not elect a leader until the third node, which has the writes, is back.
 func TestSystemStaleDataDirectoryLosesNoWrite(t *testing.T) {
 	t.Parallel()
-	c := startCluster(t, 3, options{})
-	leader := c.leader(t)
-	older, away := c.others(leader)[0], c.others(leader)[1]
-	older.stop(t)
-	copied := filepath.Join(older.dir, "copy")
-	shell(t, "cp", "-a", older.data(), copied)
-	older.start(t)
-	c.awaitReady(t, older)
-	away.stop(t)
+	c := harness.StartCluster(t, 3, harness.Options{})
+	leader := c.Leader(t)
+	older, away := c.Others(leader)[0], c.Others(leader)[1]
+	older.Stop(t)
+	copied := filepath.Join(older.Dir, "copy")
+	harness.Shell(t, "cp", "-a", older.Data(), copied)
+	older.Start(t)
+	c.AwaitReady(t, older)
+	away.Stop(t)
 	var names []string
 	for i := range 10 {
 		names = append(names, fmt.Sprintf("kept-%d", i))
-		if _, err := c.client(t).CreateProject(t.Context(), api.ProjectCreate{Name: names[i]}); err != nil {
+		if _, err := c.Client(t).CreateProject(t.Context(), api.ProjectCreate{Name: names[i]}); err != nil {
 			t.Fatal(err)
 		}
 	}
-	for _, n := range []*node{leader, older} {
-		n.kill(t)
+	for _, n := range []*harness.Node{leader, older} {
+		n.Kill(t)
 	}
-	if err := os.RemoveAll(older.data()); err != nil {
+	if err := os.RemoveAll(older.Data()); err != nil {
 		t.Fatal(err)
 	}
-	shell(t, "cp", "-a", copied, older.data())
-	older.start(t)
-	away.start(t)
-	await(t, "it waits for the others' word", 20*time.Second, func() error {
-		if log := older.lastLines(200); !strings.Contains(log, "was moved or copied since the last run") {
+	harness.Shell(t, "cp", "-a", copied, older.Data())
+	older.Start(t)
+	away.Start(t)
+	harness.Await(t, "it waits for the others' word", 20*time.Second, func() error {
+		if log := older.LastLines(200); !strings.Contains(log, "was moved or copied since the last run") {
 			return fmt.Errorf("it says:\n%s", log)
 		}
 		return nil
 	})
 	for end := time.Now().Add(2 * time.Second); time.Now().Before(end); { // a busy machine polls less often, which is harmless
-		if s, err := c.client(t, away).Status(t.Context()); err == nil && s.Leader != "" {
+		if s, err := c.Client(t, away).Status(t.Context()); err == nil && s.Leader != "" {
 			t.Fatalf("%s leads without the writes", s.Leader)
 		}
 		time.Sleep(50 * time.Millisecond) // poll interval
 	}
-	leader.start(t)
-	c.awaitReady(t, c.nodes...)
-	c.awaitMembers(t)
-	for _, n := range c.nodes {
-		one := c.client(t, n)
-		one.Observe(c.latest(t)) // a follower may still be applying the log
+	leader.Start(t)
+	c.AwaitReady(t, c.Nodes...)
+	c.AwaitMembers(t)
+	for _, n := range c.Nodes {
+		one := c.Client(t, n)
+		one.Observe(latestWrite(t, c)) // a follower may still be applying the log
 		for _, name := range names {
 			if _, err := one.Project(t.Context(), name); err != nil {
-				t.Errorf("%s lost the acknowledged project %s: %v", n.name, name, err)
+				t.Errorf("%s lost the acknowledged project %s: %v", n.Name, name, err)
 			}
 		}
 	}
-	c.awaitEqual(t)
+	c.AwaitEqual(t)
 
 	// A cluster whose nodes were all moved to other disks starts as usual.
-	for _, n := range c.nodes {
-		n.kill(t)
-		n.moveData(t)
+	for _, n := range c.Nodes {
+		n.Kill(t)
+		n.MoveData(t)
 	}
-	for _, n := range c.nodes {
-		n.start(t)
+	for _, n := range c.Nodes {
+		n.Start(t)
 	}
-	c.awaitReady(t, c.nodes...)
-	c.awaitEqual(t)
-}
-
-func shell(t *testing.T, name string, args ...string) {
-	t.Helper()
-	if out, err := exec.Command(name, args...).CombinedOutput(); err != nil {
-		t.Fatalf("%s %s: %v: %s", name, strings.Join(args, " "), err, out)
-	}
+	c.AwaitReady(t, c.Nodes...)
+	c.AwaitEqual(t)
 }

@@ -13,29 +13,30 @@ import (
 	"time"
 
 	"kontiki/fsm"
+	"kontiki/systemtest/harness"
 )
 
 // Django and PostgreSQL, with default settings and a pg_isready check, go through ten snapshots under load without a restart or a
 // failed request. They then have the right data after a failover, a move and a restore of the cluster.
 func TestDjangoKeepsItsData(t *testing.T) {
-	if !inNamespace(t) {
+	if !harness.InNamespace(t) {
 		return
 	}
 	const ssd = "KONTIKI_LABELS=disk=ssd"
-	o := separateHosts(t, 3)
-	o.env = func(*node) []string { return []string{ssd} }
-	for _, engine := range o.engines {
+	o := harness.SeparateHosts(t, 3)
+	o.Env = func(*harness.Node) []string { return []string{ssd} }
+	for _, engine := range o.Engines {
 		for _, image := range []string{"django", "postgres", "redis"} {
-			importImage(t, engine, image)
+			harness.ImportImage(t, engine, image)
 		}
 	}
-	a := newApplication(t, startCluster(t, 3, o), o.engines, "django")
-	a.edit(t, "compose.yaml", "disk != ssd", "disk == ssd")
-	site, through := host(a.project), a.nodes[0]
+	a := harness.NewApplication(t, harness.StartCluster(t, 3, o), o.Engines, "django")
+	a.Edit(t, "compose.yaml", "disk != ssd", "disk == ssd")
+	site, through := harness.Host(a.Project), a.Nodes[0]
 	query := func(sql string) (got string) {
 		t.Helper()
-		await(t, sql, 2*time.Minute, func() (err error) {
-			if got, err = get(through, site, "/sql?q="+url.QueryEscape(sql)); err != nil {
+		harness.Await(t, sql, 2*time.Minute, func() (err error) {
+			if got, err = harness.Get(through, site, "/sql?q="+url.QueryEscape(sql)); err != nil {
 				time.Sleep(200 * time.Millisecond) // leave the CPU to the application
 			}
 			return err
@@ -55,66 +56,66 @@ func TestDjangoKeepsItsData(t *testing.T) {
 		}
 	}
 
-	a.ends(t, a.start(t, "deploy", a.dir, "--file", "compose.yaml", "--env", "POSTGRES_PASSWORD=hunter2"), fsm.StatusActive)
-	a.serves(t, site, "/", "v1")
-	checkServices := a.keepsRunning(t, "db", "redis", "worker")
-	users := probe(t, a.cluster, a.project, 3, 250*time.Millisecond)
-	users.allow("v1")
-	db := a.process(t, "db")
+	a.AwaitStatus(t, a.Start(t, "deploy", a.Dir, "--file", "compose.yaml", "--env", "POSTGRES_PASSWORD=hunter2"), fsm.StatusActive)
+	a.AwaitServing(t, site, "/", "v1")
+	checkServices := a.KeepsRunning(t, "db", "redis", "worker")
+	users := harness.Probe(t, a.Cluster, a.Project, 3, 250*time.Millisecond)
+	users.Allow("v1")
+	db := a.Process(t, "db")
 	for range 10 {
-		a.cli(t, "volume", "snapshot", a.project)
+		a.CLI(t, "volume", "snapshot", a.Project)
 		// Docker reports a paused container as unhealthy until its next probe.
-		await(t, "the database passes its next health check", time.Minute, func() error { return a.checkHealthy(t, db) })
+		harness.Await(t, "the database passes its next health check", time.Minute, func() error { return checkHealthy(t, a, db) })
 	}
-	users.rest(t)
-	t.Logf("%d requests during the snapshots", users.check(t))
+	users.Rest(t)
+	t.Logf("%d requests during the snapshots", users.Check(t))
 	checkServices()
-	repairs, err := a.allRepairs(t)
+	repairs, err := a.AllRepairs(t)
 	repairs = slices.DeleteFunc(repairs, func(r fsm.Repair) bool { return r.Kind == fsm.RepairRetire }) // of the completed migration
 	if err != nil || len(repairs) > 0 {
 		t.Errorf("the snapshots caused the repairs %+v (%v)", repairs, err)
 	}
 
 	saved := order()
-	a.cli(t, "volume", "snapshot", a.project)
+	a.CLI(t, "volume", "snapshot", a.Project)
 	order() // the failover loses this one
-	lost := a.node(db.node)
-	at, rest := slices.Index(a.nodes, lost), a.others(lost)
-	o.hosts[at].IP(t, "link set eth0 down")
-	lost.kill(t)
+	lost := a.Node(db.Node)
+	at, rest := slices.Index(a.Nodes, lost), a.Others(lost)
+	o.Hosts[at].IP(t, "link set eth0 down")
+	lost.Kill(t)
 	through = rest[0]
-	a.engines = slices.Delete(slices.Clone(a.engines), at, at+1)
-	a.nodes, a.ca = rest, through.data("tls", "ca.crt")
-	a.awaitState(t, lost, fsm.NodeLost)
-	t.Log(a.cli(t, "node", "failover", lost.name, "--yes"))
+	a.Engines = slices.Delete(slices.Clone(a.Engines), at, at+1)
+	a.Nodes, a.CA = rest, through.Data("tls", "ca.crt")
+	a.AwaitState(t, lost, fsm.NodeLost)
+	t.Log(a.CLI(t, "node", "failover", lost.Name, "--yes"))
 	wantOrders("failover", saved)
-	a.cli(t, "peers", "remove", lost.name, "--yes")
+	a.CLI(t, "peers", "remove", lost.Name, "--yes")
 
 	saved = order()
-	target := a.others(a.node(a.process(t, "db").node))[0]
-	a.cli(t, "volume", "move", a.project, "--service", "db", "--to", target.name, "--yes")
-	if move := a.awaitMoveEnd(t, a.project); a.process(t, "db").node != target.name {
-		t.Fatalf("the database does not run on %s after the move %+v", target.name, move)
+	target := a.Others(a.Node(a.Process(t, "db").Node))[0]
+	a.CLI(t, "volume", "move", a.Project, "--service", "db", "--to", target.Name, "--yes")
+	if move := awaitMoveEnd(t, a.Cluster, a.Project); a.Process(t, "db").Node != target.Name {
+		t.Fatalf("the database does not run on %s after the move %+v", target.Name, move)
 	}
 	wantOrders("move", saved)
 
 	saved = order()
-	dir := runDir(t)
+	dir := harness.RunDir(t)
 	file, key := filepath.Join(dir, "cluster.age"), filepath.Join(dir, "key")
-	a.cli(t, "backup", file, "--volumes", "--recipient", a.cli(t, "backup", "key", key))
-	for _, n := range a.nodes {
-		n.stop(t)
+	a.CLI(t, "backup", file, "--volumes", "--recipient", a.CLI(t, "backup", "key", key))
+	for _, n := range a.Nodes {
+		n.Stop(t)
 	}
-	a.restore(t, file, key, []string{ssd})
-	through = a.nodes[0]
+	a.Restore(t, file, key, []string{ssd})
+	through = a.Nodes[0]
 	wantOrders("restore", saved)
-	a.serves(t, site, "/", "v1")
+	a.AwaitServing(t, site, "/", "v1")
 }
 
 // checkHealthy returns an error unless Docker reports a container as healthy.
-func (a *application) checkHealthy(t *testing.T, p process) error {
-	engine := a.engines[slices.Index(a.nodes, a.node(p.node))]
-	out, err := exec.CommandContext(t.Context(), "docker", "--host", engine, "inspect", "--format", "{{.State.Health.Status}}", p.container).Output()
+func checkHealthy(t *testing.T, a *harness.Application, p harness.Process) error {
+	engine := a.Engines[slices.Index(a.Nodes, a.Node(p.Node))]
+	out, err := exec.CommandContext(t.Context(), "docker", "--host", engine, "inspect", "--format", "{{.State.Health.Status}}", p.Container).Output()
 	if got := strings.TrimSpace(string(out)); err == nil && got != "healthy" {
 		err = fmt.Errorf("it is %s", got)
 	}

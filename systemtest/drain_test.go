@@ -10,20 +10,8 @@ import (
 	"kontiki/api"
 	"kontiki/fsm"
 	"kontiki/internal/engine/docker/dockertest"
+	"kontiki/systemtest/harness"
 )
-
-// kontiki runs a CLI command against a node and returns its output.
-func (c *cluster) kontiki(t *testing.T, through *node, args ...string) string {
-	t.Helper()
-	if args = append(args, "--server", c.url(through), "--token", c.token); c.trust != nil {
-		args = append(args, "--ca", c.fingerprint)
-	}
-	out, err := through.command(t, args...).CombinedOutput()
-	if err != nil {
-		t.Fatalf("kontiki %s: %v\n%s", strings.Join(args, " "), err, out)
-	}
-	return string(out)
-}
 
 // firstCall returns the time of the first engine call after since that has the path suffix and targets one of the
 // deployment's containers.
@@ -41,39 +29,39 @@ func firstCall(r *dockertest.Recorder, suffix, deployment string, since time.Tim
 func TestADrainedNodeServesNothing(t *testing.T) {
 	t.Parallel()
 	recorders := map[string]*dockertest.Recorder{}
-	o := options{settings: slowNodeAway}
+	o := harness.Options{Settings: harness.SlowNodeAway}
 	for _, name := range []string{"n1", "n2", "n3"} {
 		recorders[name] = dockertest.Record(t, "")
-		o.engines = append(o.engines, recorders[name].Host)
+		o.Engines = append(o.Engines, recorders[name].Host)
 	}
-	c := startCluster(t, 3, o)
-	image := c.slowImage(t, "")
-	shop, _ := c.deployOne(t, "", "shop", image)
-	all := c.ends(t, c.image(t, "all", image, api.Spec{Replicas: everywhere(), Health: quick()}), fsm.StatusActive)
-	blog := c.ends(t, c.upload(t, "blog", site(t, "blog"), api.Deploy{}), fsm.StatusActive)
-	var users []*prober
+	c := harness.StartCluster(t, 3, o)
+	image := c.SlowImage(t, "")
+	shop, _ := c.DeployOne(t, "", "shop", image)
+	all := c.AwaitStatus(t, c.DeployImage(t, "all", image, api.Spec{Replicas: harness.AllReplicas(), Health: harness.QuickHealthCheck()}), fsm.StatusActive)
+	blog := c.AwaitStatus(t, c.DeployUpload(t, "blog", harness.Site(t, "blog"), api.Deploy{}), fsm.StatusActive)
+	var users []*harness.Prober
 	for project, says := range map[string]string{"shop": "kept", "all": "kept", "blog": "blog"} {
-		u := probe(t, c, project, 1, 20*time.Millisecond)
-		u.allow(says)
+		u := harness.Probe(t, c, project, 1, 20*time.Millisecond)
+		u.Allow(says)
 		users = append(users, u)
 	}
-	drained := c.node(shop.Instances[0].Node)
+	drained := c.Node(shop.Instances[0].Node)
 	began := time.Now()
-	said := c.kontiki(t, c.others(drained)[0], "node", "drain", drained.name, "--yes")
-	if !strings.Contains(said, "node "+drained.name+" is drained") {
+	said := c.CLI(t, c.Others(drained)[0], "node", "drain", drained.Name, "--yes")
+	if !strings.Contains(said, "node "+drained.Name+" is drained") {
 		t.Errorf("the command says %s", said)
 	}
-	c.awaitEqual(t) // the CLI may have used another node than the following reads
+	c.AwaitEqual(t) // the CLI may have used another node than the following reads
 	for _, d := range []fsm.Deployment{shop, all, blog} {
-		now, err := c.client(t).Deployment(t.Context(), d.ID)
-		if err != nil || now.Serves(drained.name) || len(now.Instances) == 0 {
+		now, err := c.Client(t).Deployment(t.Context(), d.ID)
+		if err != nil || now.Serves(drained.Name) || len(now.Instances) == 0 {
 			t.Errorf("%s is served by %+v, %v", d.Project, now.Instances, err)
 		}
 	}
-	if found := c.containers(t, "kontiki.node="+drained.name); len(found) > 0 {
+	if found := c.Containers(t, "kontiki.node="+drained.Name); len(found) > 0 {
 		t.Errorf("there are still %v", found)
 	}
-	now, err := c.client(t).Deployment(t.Context(), shop.ID)
+	now, err := c.Client(t).Deployment(t.Context(), shop.ID)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -81,26 +69,26 @@ func TestADrainedNodeServesNothing(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	stopped, err := firstCall(recorders[drained.name], "/stop", shop.ID, began)
+	stopped, err := firstCall(recorders[drained.Name], "/stop", shop.ID, began)
 	if err != nil || !started.Before(stopped) {
 		t.Errorf("it was started on node %s at %s and stopped at %s, %v", now.Instances[0].Node, started, stopped, err)
 	}
 
-	c.kontiki(t, drained, "node", "undrain", drained.name)
+	c.CLI(t, drained, "node", "undrain", drained.Name)
 	for _, d := range []fsm.Deployment{all, blog} {
-		await(t, d.Project+" on the node again", 30*time.Second, func() error {
-			now, err := c.client(t).Deployment(t.Context(), d.ID)
-			if err == nil && !now.Serves(drained.name) {
+		harness.Await(t, d.Project+" on the node again", 30*time.Second, func() error {
+			now, err := c.Client(t).Deployment(t.Context(), d.ID)
+			if err == nil && !now.Serves(drained.Name) {
 				err = fmt.Errorf("it is served by %+v", now.Instances)
 			}
 			return err
 		})
 	}
-	if found := c.containers(t, "kontiki.node="+drained.name, "kontiki.deployment="+all.ID); len(found) != 1 {
+	if found := c.Containers(t, "kontiki.node="+drained.Name, "kontiki.deployment="+all.ID); len(found) != 1 {
 		t.Errorf("the node that works again has %v", found)
 	}
 	for _, u := range users {
-		t.Logf("%d requests of %s", u.check(t), u.host)
+		t.Logf("%d requests of %s", u.Check(t), u.Host)
 	}
-	c.awaitEqual(t)
+	c.AwaitEqual(t)
 }

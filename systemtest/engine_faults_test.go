@@ -19,6 +19,7 @@ import (
 	"kontiki/errs"
 	"kontiki/fsm"
 	"kontiki/internal/engine/docker/dockertest"
+	"kontiki/systemtest/harness"
 )
 
 // disturbance is an engine fault injected into one deployment's calls, and its expected effect on the deployment.
@@ -91,18 +92,18 @@ func onlyOf(r *dockertest.Recorder, project, image string, others map[string]boo
 }
 
 // ownImage returns an image that is unique to this version and this test.
-func (c *cluster) ownImage(version string) dockertest.Image {
-	return dockertest.Image{Tag: "kontiki-systemtest/own-" + strings.ToLower(c.id[len(c.id)-8:]) + ":" + strings.ReplaceAll(version, " ", "-"),
-		Env: []string{"VERSION=" + version}, Ports: []string{"8080/tcp"}, Files: map[string][]byte{"own": []byte(c.id)}}
+func ownImage(c *harness.Cluster, version string) dockertest.Image {
+	return dockertest.Image{Tag: "kontiki-systemtest/own-" + strings.ToLower(c.ID[len(c.ID)-8:]) + ":" + strings.ReplaceAll(version, " ", "-"),
+		Env: []string{"VERSION=" + version}, Ports: []string{"8080/tcp"}, Files: map[string][]byte{"own": []byte(c.ID)}}
 }
 
 // shows waits until the deployment shows the failure of its first attempt on the node.
-func (d disturbance) shows(t *testing.T, all *client.Client, id string, victim *node) {
+func (d disturbance) shows(t *testing.T, all *client.Client, id string, victim *harness.Node) {
 	t.Helper()
 	if d.code == "" {
 		return // check verifies it after the deployment finishes
 	}
-	await(t, "the first attempt to fail with "+string(d.code), 60*time.Second, func() error {
+	harness.Await(t, "the first attempt to fail with "+string(d.code), 60*time.Second, func() error {
 		now, err := all.Deployment(t.Context(), id)
 		if err != nil {
 			return err
@@ -110,7 +111,7 @@ func (d disturbance) shows(t *testing.T, all *client.Client, id string, victim *
 		if now.Status.Terminal() {
 			t.Fatalf("it is %s already: %+v", now.Status, now.Steps)
 		}
-		s := now.Step(fsm.PhaseCopyingFiles, victim.name)
+		s := now.Step(fsm.PhaseCopyingFiles, victim.Name)
 		if s == nil || s.Attempt < 2 || s.Failure == nil || s.Failure.Code != d.code {
 			return fmt.Errorf("its steps are %+v", now.Steps)
 		}
@@ -119,13 +120,13 @@ func (d disturbance) shows(t *testing.T, all *client.Client, id string, victim *
 }
 
 // check returns an error unless the deployment's step on the node had the expected outcome.
-func (d disturbance) check(end fsm.Deployment, victim *node, fired int32) error {
-	s := end.Step(fsm.PhaseCopyingFiles, victim.name)
+func (d disturbance) check(end fsm.Deployment, victim *harness.Node, fired int32) error {
+	s := end.Step(fsm.PhaseCopyingFiles, victim.Name)
 	if s == nil {
 		return errors.New("the node has no step")
 	}
 	failed := slices.ContainsFunc(end.Events, func(e fsm.Event) bool {
-		return e.Node == victim.name && strings.HasPrefix(e.Message, "attempt 1 failed: ")
+		return e.Node == victim.Name && strings.HasPrefix(e.Message, "attempt 1 failed: ")
 	})
 	took := fsm.Millis(s.FinishedAt - s.StartedAt).Std()
 	if fired == 0 || failed != (d.code != "") || failed != (s.Attempt > 1) || took < d.took {
@@ -138,78 +139,78 @@ func (d disturbance) check(end fsm.Deployment, victim *node, fired int32) error 
 // other nodes. Once the engine recovers, the new deployment has one container on each node.
 func TestEngineWithInjectedErrors(t *testing.T) {
 	recorders := map[string]*dockertest.Recorder{}
-	var o options
+	var o harness.Options
 	for _, name := range []string{"n1", "n2", "n3"} {
 		recorders[name] = dockertest.Record(t, "")
-		o.engines = append(o.engines, recorders[name].Host)
+		o.Engines = append(o.Engines, recorders[name].Host)
 	}
-	c := startCluster(t, 3, o)
-	all := c.client(t)
-	plain := c.slowImage(t, "")
+	c := harness.StartCluster(t, 3, o)
+	all := c.Client(t)
+	plain := c.SlowImage(t, "")
 	spec := func(version string, replicas fsm.Replicas) api.Spec {
-		return api.Spec{Replicas: &replicas, Health: quick(), Env: map[string]string{"VERSION": version}}
+		return api.Spec{Replicas: &replicas, Health: harness.QuickHealthCheck(), Env: map[string]string{"VERSION": version}}
 	}
-	before := c.ends(t, c.image(t, "shop", plain, spec("before", fsm.ReplicasAll)), fsm.StatusActive)
-	other := c.ends(t, c.image(t, "other", plain, spec("before", 1)), fsm.StatusActive)
-	victim := c.others(c.nodes[0], c.node(other.Instances[0].Node))[0] // not the first node, which receives the requests and builds
-	users, others := probe(t, c, "shop", 2, 20*time.Millisecond), probe(t, c, "other", 1, 20*time.Millisecond)
-	users.allow("before")
-	others.allow("before")
+	before := c.AwaitStatus(t, c.DeployImage(t, "shop", plain, spec("before", fsm.ReplicasAll)), fsm.StatusActive)
+	other := c.AwaitStatus(t, c.DeployImage(t, "other", plain, spec("before", 1)), fsm.StatusActive)
+	victim := c.Others(c.Nodes[0], c.Node(other.Instances[0].Node))[0] // not the first node, which receives the requests and builds
+	users, others := harness.Probe(t, c, "shop", 2, 20*time.Millisecond), harness.Probe(t, c, "other", 1, 20*time.Millisecond)
+	users.Allow("before")
+	others.Allow("before")
 	known := map[string]bool{before.ID: true}
 	for _, d := range disturbances {
 		if !t.Run(d.name, func(t *testing.T) {
 			var fired atomic.Int32
 			over := make(chan struct{})
-			image := c.ownImage(d.name)
+			image := ownImage(c, d.name)
 			id := dockertest.Load(t, "", image)
-			users.also(d.name)
-			others.also(d.name)
-			recorder := recorders[victim.name]
+			users.AlsoAllow(d.name)
+			others.AlsoAllow(d.name)
+			recorder := recorders[victim.Name]
 			recorder.Intercept(onlyOf(recorder, "shop", id, maps.Clone(known), d.how(&fired, over)))
-			next := c.image(t, "shop", image.Tag, api.Spec{Replicas: everywhere(), Health: quick()})
+			next := c.DeployImage(t, "shop", image.Tag, api.Spec{Replicas: harness.AllReplicas(), Health: harness.QuickHealthCheck()})
 			known[next.ID] = true
-			beside := c.image(t, "other", plain, spec(d.name, 1))
+			beside := c.DeployImage(t, "other", plain, spec(d.name, 1))
 			d.shows(t, all, next.ID, victim)
-			c.ends(t, beside, fsm.StatusActive)
+			c.AwaitStatus(t, beside, fsm.StatusActive)
 			close(over)
-			next = c.ends(t, next, fsm.StatusActive)
+			next = c.AwaitStatus(t, next, fsm.StatusActive)
 			recorder.Intercept(nil)
 			if err := d.check(next, victim, fired.Load()); err != nil {
 				t.Error(err)
 			}
-			c.serves(t, host("shop"), "/", d.name)
-			c.gone(t, next.Replaced)
-			for _, n := range c.nodes {
-				c.one(t, n.engineHost, "kontiki.node="+n.name, "kontiki.deployment="+next.ID)
+			c.AwaitServing(t, harness.Host("shop"), "/", d.name)
+			c.AwaitNoContainers(t, next.Replaced)
+			for _, n := range c.Nodes {
+				c.OnlyContainer(t, n.EngineHost, "kontiki.node="+n.Name, "kontiki.deployment="+next.ID)
 			}
-			users.allow(d.name)
-			others.allow(d.name)
-			t.Logf("disturbed %d times; %d requests", fired.Load(), users.check(t)+others.check(t))
+			users.Allow(d.name)
+			others.Allow(d.name)
+			t.Logf("disturbed %d times; %d requests", fired.Load(), users.Check(t)+others.Check(t))
 		}) {
 			t.FailNow()
 		}
 	}
-	c.awaitEqual(t)
+	c.AwaitEqual(t)
 }
 
 // An engine is restarted during a deployment. The outage does not use up the deployment's only attempt.
 func TestADeploymentSurvivesTheEnginesRestart(t *testing.T) {
 	t.Parallel()
 	e := dockertest.Start(t)
-	c := startCluster(t, 1, options{engines: []string{e.Host}})
-	all := c.client(t)
+	c := harness.StartCluster(t, 1, harness.Options{Engines: []string{e.Host}})
+	all := c.Client(t)
 	if _, err := all.UpdateSettings(t.Context(), map[string]any{"max_attempts": 1}); err != nil {
 		t.Fatal(err)
 	}
-	d := c.image(t, "shop", c.slowImage(t, e.Host), api.Spec{Health: quick(), Env: map[string]string{"START_AFTER_MS": "3000"}})
-	await(t, "its container to be there", 30*time.Second, func() error {
+	d := c.DeployImage(t, "shop", c.SlowImage(t, e.Host), api.Spec{Health: harness.QuickHealthCheck(), Env: map[string]string{"START_AFTER_MS": "3000"}})
+	harness.Await(t, "its container to be there", 30*time.Second, func() error {
 		if len(dockertest.Containers(t, e.Host, "kontiki.deployment="+d.ID)) == 0 {
 			return errors.New("there is none")
 		}
 		return nil
 	})
 	e.Stop()
-	await(t, "an attempt to fail for want of the engine", 60*time.Second, func() error {
+	harness.Await(t, "an attempt to fail for want of the engine", 60*time.Second, func() error {
 		now, err := all.Deployment(t.Context(), d.ID)
 		if err == nil && !slices.ContainsFunc(now.Events, func(e fsm.Event) bool { return strings.HasPrefix(e.Message, "attempt 1 failed: ") }) {
 			err = fmt.Errorf("it is %s in %s", now.Status, now.Phase)
@@ -217,6 +218,6 @@ func TestADeploymentSurvivesTheEnginesRestart(t *testing.T) {
 		return err
 	})
 	e.Restart(t)
-	c.ends(t, d, fsm.StatusActive)
-	awaitPage(t, c.nodes[0], "shop", "kept", time.Now())
+	c.AwaitStatus(t, d, fsm.StatusActive)
+	harness.AwaitPage(t, c.Nodes[0], "shop", "kept", time.Now())
 }

@@ -19,51 +19,33 @@ import (
 	"kontiki/client"
 	"kontiki/fsm"
 	"kontiki/internal/engine/docker/dockertest"
+	"kontiki/systemtest/harness"
 )
 
 // releaseWith deploys the ledger with a project file, and without the constraint that ties its database to one node.
-func (l *ledger) releaseWith(t *testing.T, projectFile string) {
+func releaseWith(t *testing.T, l *harness.Ledger, projectFile string) {
 	t.Helper()
-	l.versions++
-	l.version = fmt.Sprint("v", l.versions)
-	l.variables["VERSION"], l.migrations = l.version, l.migrations+l.version+"\n"
-	files := l.files(t, l.version)
+	l.Versions++
+	l.Version = fmt.Sprint("v", l.Versions)
+	l.Variables["VERSION"], l.Migrations = l.Version, l.Migrations+l.Version+"\n"
+	files := l.Files(t, l.Version)
 	files["kontiki.yaml"] = []byte(projectFile)
 	files["compose.yaml"] = bytes.Replace(files["compose.yaml"], []byte("node.id == ${DB_NODE}"), []byte("node.id != none"), 1)
 	archive := dockertest.Tree(t, files)
-	wantStatus(t, (&testbed{cluster: l.cluster}).request(t, l.nodes[0], func(ctx context.Context, c *client.Client) (fsm.Deployment, error) {
-		return c.DeployUpload(ctx, client.Upload{Project: l.project, Archive: bytes.NewReader(archive), Deploy: api.Deploy{Create: true, Spec: api.Spec{Env: l.variables}}})
-	}).end(t), fsm.StatusActive)
-}
-
-// awaitPlan snapshots the project, and waits until a failover from the node would use that snapshot and the node holds a lease or not.
-func (l *ledger) awaitPlan(t *testing.T, from *node, leased bool) {
-	t.Helper()
-	created, err := l.client(t).CreateSnapshot(t.Context(), l.project, api.CreateSnapshot{MaxPause: 60_000})
-	if err != nil {
-		t.Fatal(err)
-	}
-	await(t, "the project can fail over", 2*time.Minute, func() error {
-		plans, err := l.client(t).FailoverPlans(t.Context(), from.name, api.FailoverQuery{Project: l.project})
-		if err != nil {
-			return err
-		}
-		if p := plans.Items[0]; p.Refused != nil || p.Snapshot.Number < created.Items[0].Number || (p.Lease > 0) != leased {
-			return fmt.Errorf("the plan is %+v", p)
-		}
-		return nil
-	})
+	harness.WantStatus(t, (&harness.Testbed{Cluster: l.Cluster}).Request(t, l.Nodes[0], func(ctx context.Context, c *client.Client) (fsm.Deployment, error) {
+		return c.DeployUpload(ctx, client.Upload{Project: l.Project, Archive: bytes.NewReader(archive), Deploy: api.Deploy{Create: true, Spec: api.Spec{Env: l.Variables}}})
+	}).End(t), fsm.StatusActive)
 }
 
 // databasesOn returns the IDs of a node's running containers that belong to the database service.
-func (l *ledger) databasesOn(t *testing.T, n *node) (ids []string) {
+func databasesOn(t *testing.T, l *harness.Ledger, n *harness.Node) (ids []string) {
 	t.Helper()
-	d, err := l.live(t)
+	d, err := l.Live(t)
 	if err != nil {
 		t.Fatal(err)
 	}
 	db := d.Services[slices.IndexFunc(d.Services, func(s fsm.ServiceStatus) bool { return s.Name == "db" })]
-	for _, c := range l.owned(t, slices.Index(l.nodes, n), "kontiki.deployment="+db.Deployment) {
+	for _, c := range l.Owned(t, slices.Index(l.Nodes, n), "kontiki.deployment="+db.Deployment) {
 		if c.State != "exited" && c.State != "created" {
 			ids = append(ids, c.ID)
 		}
@@ -72,12 +54,12 @@ func (l *ledger) databasesOn(t *testing.T, n *node) (ids []string) {
 }
 
 // awaitData waits until the web service reads all migrations from the database, through each of the nodes.
-func (l *ledger) awaitData(t *testing.T, through ...*node) {
+func awaitData(t *testing.T, l *harness.Ledger, through ...*harness.Node) {
 	t.Helper()
 	for _, n := range through {
-		await(t, "the database responds through "+n.name, 2*time.Minute, func() error {
-			got, err := get(n, host(l.project), "/fetch?from=db:8080&path="+url.QueryEscape("/read?path=/data/migrations"))
-			if err == nil && got != l.migrations {
+		harness.Await(t, "the database responds through "+n.Name, 2*time.Minute, func() error {
+			got, err := harness.Get(n, harness.Host(l.Project), "/fetch?from=db:8080&path="+url.QueryEscape("/read?path=/data/migrations"))
+			if err == nil && got != l.Migrations {
 				err = fmt.Errorf("it has %q", got)
 			}
 			return err
@@ -86,20 +68,20 @@ func (l *ledger) awaitData(t *testing.T, through ...*node) {
 }
 
 // awaitReturn starts a node whose database has failed over, and checks that it stops the old container and keeps the data.
-func (l *ledger) awaitReturn(t *testing.T, n *node) {
+func awaitReturn(t *testing.T, l *harness.Ledger, n *harness.Node) {
 	t.Helper()
-	n.start(t)
-	l.awaitReady(t, n)
-	l.awaitState(t, n, fsm.NodeReady)
-	await(t, "the old database stops", time.Minute, func() error {
-		if ids := l.databasesOn(t, n); len(ids) > 0 {
+	n.Start(t)
+	l.AwaitReady(t, n)
+	l.AwaitState(t, n, fsm.NodeReady)
+	harness.Await(t, "the old database stops", time.Minute, func() error {
+		if ids := databasesOn(t, l, n); len(ids) > 0 {
 			return fmt.Errorf("%v is running", ids)
 		}
 		return nil
 	})
-	l.awaitData(t, l.nodes...)
-	wantText(t, l.kontiki(t, n, "volume", "list", l.project), "stale")
-	if volumes := dockertest.ListAll(t, l.engines[slices.Index(l.nodes, n)]).Volumes; !slices.ContainsFunc(volumes, func(name string) bool { return strings.Contains(name, l.project+"_data") }) {
+	awaitData(t, l, l.Nodes...)
+	harness.WantText(t, l.CLI(t, n, "volume", "list", l.Project), "stale")
+	if volumes := dockertest.ListAll(t, l.Engines[slices.Index(l.Nodes, n)]).Volumes; !slices.ContainsFunc(volumes, func(name string) bool { return strings.Contains(name, l.Project+"_data") }) {
 		t.Errorf("the old data is gone: %v", volumes)
 	}
 }
@@ -107,115 +89,115 @@ func (l *ledger) awaitReturn(t *testing.T, n *node) {
 // The database of a Compose application fails over automatically and then manually, while nodes are killed at every fault point.
 // Only the node processes die, so the old containers would keep running if nothing stopped them.
 func TestComposeApplicationFailsOver(t *testing.T) {
-	if !inNamespace(t) {
+	if !harness.InNamespace(t) {
 		return
 	}
 	kills := map[string]string{"lease.renew.before": "kill", "lease.renew.after": "kill", "failover.report.before": "kill", "failover.report.after": "kill"}
-	c, _ := startHosts(t, options{env: func(n *node) []string { return n.faultEnv(t, kills) }})
-	shop := newLedger(c, "shop", c.nodes[0])
-	shop.releaseWith(t, "snapshots: {every: 5m, max_pause: 1m}\nfailover: off\n")
-	shop.variables["DB_VERSION"] += "+" // so that the rollback replaces the database's container
-	shop.releaseWith(t, "snapshots: {every: 5m, max_pause: 1m}\nfailover: 10m\n")
-	first, container := shop.instance(t, "db")
-	shop.awaitPlan(t, first, true)
-	_, err := shop.client(t).StartFailover(t.Context(), shop.project, api.StartFailover{From: first.name, Confirm: first.name})
-	wantText(t, fmt.Sprint(err), "still reachable")
+	c, _ := harness.StartHosts(t, harness.Options{Env: func(n *harness.Node) []string { return n.FaultEnv(t, kills) }})
+	shop := harness.NewLedger(c, "shop", c.Nodes[0])
+	releaseWith(t, shop, "snapshots: {every: 5m, max_pause: 1m}\nfailover: off\n")
+	shop.Variables["DB_VERSION"] += "+" // so that the rollback replaces the database's container
+	releaseWith(t, shop, "snapshots: {every: 5m, max_pause: 1m}\nfailover: 10m\n")
+	first, container := shop.Instance(t, "db")
+	shop.AwaitPlan(t, first, true)
+	_, err := shop.Client(t).StartFailover(t.Context(), shop.Project, api.StartFailover{From: first.Name, Confirm: first.Name})
+	harness.WantText(t, fmt.Sprint(err), "still reachable")
 
-	crash := func(n *node, point string) {
-		n.awaitFired(t, point)
-		<-n.ended
+	crash := func(n *harness.Node, point string) {
+		n.AwaitFired(t, point)
+		<-n.Ended
 	}
-	first.arm(t, "lease.renew.before")
+	first.Arm(t, "lease.renew.before")
 	crash(first, "lease.renew.before")
-	first.start(t)
-	c.awaitReady(t, first)
-	c.awaitState(t, first, fsm.NodeReady)
-	if _, now := shop.instance(t, "db"); now != container {
+	first.Start(t)
+	c.AwaitReady(t, first)
+	c.AwaitState(t, first, fsm.NodeReady)
+	if _, now := shop.Instance(t, "db"); now != container {
 		t.Error("the database did not outlast a restart of its node")
 	}
 
-	rest := c.others(first)
+	rest := c.Others(first)
 	for _, n := range rest {
-		n.arm(t, "failover.report.before")
-		n.arm(t, "failover.report.after")
+		n.Arm(t, "failover.report.before")
+		n.Arm(t, "failover.report.after")
 	}
-	first.arm(t, "lease.renew.after")
+	first.Arm(t, "lease.renew.after")
 	crash(first, "lease.renew.after")
 	var failover *fsm.Failover
-	await(t, "the failover starts", 3*time.Minute, func() error {
+	harness.Await(t, "the failover starts", 3*time.Minute, func() error {
 		for _, n := range rest {
-			if p, err := c.client(t, n).Project(t.Context(), shop.project); err == nil && p.Failover != nil {
+			if p, err := c.Client(t, n).Project(t.Context(), shop.Project); err == nil && p.Failover != nil {
 				failover = p.Failover
 				return nil
 			}
 		}
 		return fmt.Errorf("it has not")
 	})
-	second := c.node(failover.To)
-	if ids := shop.databasesOn(t, first); len(ids) > 0 || !failover.Automatic {
+	second := c.Node(failover.To)
+	if ids := databasesOn(t, shop, first); len(ids) > 0 || !failover.Automatic {
 		t.Fatalf("container %v still runs during the failover %+v", ids, failover)
 	}
 	for _, point := range []string{"failover.report.before", "failover.report.after"} {
 		crash(second, point)
-		second.start(t)
+		second.Start(t)
 	}
-	third := c.others(first, second)[0]
-	third.touch(t, "failover.report.before", "fired")
-	third.touch(t, "failover.report.after", "fired")
-	shop.awaitData(t, rest...)
-	t.Log(c.kontiki(t, second, "status", shop.project))
-	shop.awaitReturn(t, first)
+	third := c.Others(first, second)[0]
+	third.Touch(t, "failover.report.before", "fired")
+	third.Touch(t, "failover.report.after", "fired")
+	awaitData(t, shop, rest...)
+	t.Log(c.CLI(t, second, "status", shop.Project))
+	awaitReturn(t, shop, first)
 
 	// A token that is limited to the project cannot fail it over, but can roll it back to a deployment that last ran on the old node.
-	created, err := c.client(t).CreateToken(t.Context(), api.TokenCreate{Name: "shop", Role: "operator", Projects: []string{shop.project}})
+	created, err := c.Client(t).CreateToken(t.Context(), api.TokenCreate{Name: "shop", Role: "operator", Projects: []string{shop.Project}})
 	if err != nil {
 		t.Fatal(err)
 	}
-	limited := c.cliUser(t, third, created.Secret)
-	wantText(t, limited.launch(t, nil, "status "+shop.project).exits(t, 0, ""), first.name+" to "+second.name)
-	refused := limited.launch(t, nil, "node failover "+second.name+" "+shop.project+" --yes")
-	<-refused.done
-	wantText(t, refused.stderr.String(), "role on the cluster")
-	limited.launch(t, nil, "rollback "+shop.project+" --yes").exits(t, 0, "")
-	shop.awaitData(t, c.nodes...)
-	if now, _ := shop.instance(t, "db"); now != second || len(shop.databasesOn(t, first)) > 0 {
-		t.Fatalf("after the rollback, the database runs on %s", now.name)
+	limited := c.CLIUser(t, third, created.Secret)
+	harness.WantText(t, limited.Launch(t, nil, "status "+shop.Project).Exits(t, 0, ""), first.Name+" to "+second.Name)
+	refused := limited.Launch(t, nil, "node failover "+second.Name+" "+shop.Project+" --yes")
+	<-refused.Done
+	harness.WantText(t, refused.ErrOut.String(), "role on the cluster")
+	limited.Launch(t, nil, "rollback "+shop.Project+" --yes").Exits(t, 0, "")
+	awaitData(t, shop, c.Nodes...)
+	if now, _ := shop.Instance(t, "db"); now != second || len(databasesOn(t, shop, first)) > 0 {
+		t.Fatalf("after the rollback, the database runs on %s", now.Name)
 	}
 
 	// A rollback keeps the failover setting. Without it there is no lease, so the old container runs until its node returns.
-	shop.releaseWith(t, "snapshots: {every: 5m, max_pause: 1m}\nfailover: off\n")
-	shop.awaitPlan(t, second, false)
-	await(t, "the watchdogs are removed", time.Minute, func() error {
-		for i := range c.nodes {
-			if found := c.owned(t, i, "kontiki.role=watchdog"); len(found) > 0 {
+	releaseWith(t, shop, "snapshots: {every: 5m, max_pause: 1m}\nfailover: off\n")
+	shop.AwaitPlan(t, second, false)
+	harness.Await(t, "the watchdogs are removed", time.Minute, func() error {
+		for i := range c.Nodes {
+			if found := c.Owned(t, i, "kontiki.role=watchdog"); len(found) > 0 {
 				return fmt.Errorf("there is %+v", found)
 			}
 		}
 		return nil
 	})
-	second.kill(t)
-	c.awaitState(t, second, fsm.NodeLost)
-	out := c.kontiki(t, first, "node", "failover", second.name, shop.project, "--to", first.name, "--yes")
+	second.Kill(t)
+	c.AwaitState(t, second, fsm.NodeLost)
+	out := c.CLI(t, first, "node", "failover", second.Name, shop.Project, "--to", first.Name, "--yes")
 	t.Log(out)
-	wantText(t, out, "ago", "failed over to node "+first.name)
-	shop.awaitData(t, c.others(second)...)
-	if len(shop.databasesOn(t, second)) != 1 {
+	harness.WantText(t, out, "ago", "failed over to node "+first.Name)
+	awaitData(t, shop, c.Others(second)...)
+	if len(databasesOn(t, shop, second)) != 1 {
 		t.Error("the old container was stopped although it had no lease")
 	}
-	shop.awaitReturn(t, second)
-	c.awaitEqual(t)
+	awaitReturn(t, shop, second)
+	c.AwaitEqual(t)
 }
 
 // awaitFailover waits until an automatic failover from a node has started, and returns its target.
-func (l *ledger) awaitFailover(t *testing.T, from *node) (to *node) {
+func awaitFailover(t *testing.T, l *harness.Ledger, from *harness.Node) (to *harness.Node) {
 	t.Helper()
-	await(t, "the failover starts", 3*time.Minute, func() error {
-		p, err := l.client(t, l.others(from)[0]).Project(t.Context(), l.project)
-		if err == nil && (p.Failover == nil || p.Failover.From != from.name || !p.Failover.Automatic) {
+	harness.Await(t, "the failover starts", 3*time.Minute, func() error {
+		p, err := l.Client(t, l.Others(from)[0]).Project(t.Context(), l.Project)
+		if err == nil && (p.Failover == nil || p.Failover.From != from.Name || !p.Failover.Automatic) {
 			err = fmt.Errorf("the last one is %+v", p.Failover)
 		}
 		if err == nil {
-			to = l.node(p.Failover.To)
+			to = l.Node(p.Failover.To)
 		}
 		return err
 	})
@@ -236,54 +218,54 @@ func wantKilled(t *testing.T, procDir string) {
 	}
 }
 
-func (l *ledger) wantExited(t *testing.T, n *node, container string) {
+func wantExited(t *testing.T, l *harness.Ledger, n *harness.Node, container string) {
 	t.Helper()
-	for _, c := range dockertest.ListAll(t, l.engines[slices.Index(l.nodes, n)]).Containers {
+	for _, c := range dockertest.ListAll(t, l.Engines[slices.Index(l.Nodes, n)]).Containers {
 		if c.ID == container && c.State != "exited" {
-			t.Fatalf("the old container on %s is %s", n.name, c.State)
+			t.Fatalf("the old container on %s is %s", n.Name, c.State)
 		}
 	}
 }
 
 // The old container stops before the failover starts, whichever part of its node has failed.
 func TestLeaseStopsTheOldContainer(t *testing.T) {
-	if !inNamespace(t) {
+	if !harness.InNamespace(t) {
 		return
 	}
-	c, daemons := startHosts(t, options{})
-	shop := newLedger(c, "shop", c.nodes[0])
-	shop.releaseWith(t, "snapshots: {every: 5m, max_pause: 1m}\nfailover: {max_loss: 15m, lease: 30s}\n")
+	c, daemons := harness.StartHosts(t, harness.Options{})
+	shop := harness.NewLedger(c, "shop", c.Nodes[0])
+	releaseWith(t, shop, "snapshots: {every: 5m, max_pause: 1m}\nfailover: {max_loss: 15m, lease: 30s}\n")
 
 	t.Log("The node process hangs, and the container is paused. Then the engine restarts.")
-	first, namespace := shop.instance(t, "db")
-	shop.awaitPlan(t, first, true)
-	at, old := slices.Index(c.nodes, first), shop.databasesOn(t, first)[0]
-	first.pause(t)
-	dockertest.Pause(t, c.engines[at], old)
-	second := shop.awaitFailover(t, first)
+	first, namespace := shop.Instance(t, "db")
+	shop.AwaitPlan(t, first, true)
+	at, old := slices.Index(c.Nodes, first), databasesOn(t, shop, first)[0]
+	first.Pause(t)
+	dockertest.Pause(t, c.Engines[at], old)
+	second := awaitFailover(t, shop, first)
 	wantKilled(t, strings.TrimSuffix(namespace, "/ns/net"))
 	daemons[at].Stop()
 	daemons[at].Restart(t)
-	c.container(t, at, "kontiki.role=watchdog")
-	shop.wantExited(t, first, old)
-	shop.awaitData(t, c.others(first)...)
-	first.resume(t)
-	c.awaitState(t, first, fsm.NodeReady)
-	shop.awaitData(t, first)
-	shop.wantExited(t, first, old)
+	c.Container(t, at, "kontiki.role=watchdog")
+	wantExited(t, shop, first, old)
+	awaitData(t, shop, c.Others(first)...)
+	first.Resume(t)
+	c.AwaitState(t, first, fsm.NodeReady)
+	awaitData(t, shop, first)
+	wantExited(t, shop, first, old)
 
 	t.Log("The node is partitioned, and its watchdog is removed.")
-	shop.awaitPlan(t, second, true)
-	at, old = slices.Index(c.nodes, second), shop.databasesOn(t, second)[0]
-	c.hosts[at].IP(t, "link set eth0 down")
-	dockertest.Remove(t, c.engines[at], c.container(t, at, "kontiki.role=watchdog").ID)
-	shop.awaitFailover(t, second)
-	shop.wantExited(t, second, old)
-	shop.awaitData(t, c.others(second)...)
-	shop.wantExited(t, second, old)
-	c.hosts[at].IP(t, "link set eth0 up", "route replace default via "+dockertest.LANGateway.String())
-	c.awaitState(t, second, fsm.NodeReady)
-	shop.awaitData(t, second)
-	shop.wantExited(t, second, old)
-	c.awaitEqual(t)
+	shop.AwaitPlan(t, second, true)
+	at, old = slices.Index(c.Nodes, second), databasesOn(t, shop, second)[0]
+	c.Hosts[at].IP(t, "link set eth0 down")
+	dockertest.Remove(t, c.Engines[at], c.Container(t, at, "kontiki.role=watchdog").ID)
+	awaitFailover(t, shop, second)
+	wantExited(t, shop, second, old)
+	awaitData(t, shop, c.Others(second)...)
+	wantExited(t, shop, second, old)
+	c.Hosts[at].IP(t, "link set eth0 up", "route replace default via "+dockertest.LANGateway.String())
+	c.AwaitState(t, second, fsm.NodeReady)
+	awaitData(t, shop, second)
+	wantExited(t, shop, second, old)
+	c.AwaitEqual(t)
 }

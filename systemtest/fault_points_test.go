@@ -1,19 +1,15 @@
 package systemtest
 
 import (
-	"fmt"
 	"go/ast"
-	"go/parser"
 	"go/token"
-	"io/fs"
-	"os"
 	"path"
 	"slices"
 	"strings"
-	"sync"
 	"testing"
 
 	"kontiki/internal/base/testtier"
+	"kontiki/systemtest/harness"
 )
 
 // covered lists the fault points that no scenario reaches, by prefix, with the test that does, as package.Function.
@@ -106,7 +102,7 @@ func coveredBy(point string) string {
 // TestEveryFaultPointIsReachedOrCovered compares the fault points in the source code with the scenarios and with covered.
 func TestEveryFaultPointIsReachedOrCovered(t *testing.T) {
 	testtier.Slow(t)
-	all, tests := allPoints(t), testLiterals(t)
+	all, tests := harness.AllPoints(t), testLiterals(t)
 	reached := map[string]bool{}
 	for _, s := range slices.Concat(embeddedScenarios, engineScenarios) {
 		found := s.reaches(all)
@@ -152,7 +148,7 @@ var incidental = []string{"cluster.", "artifact.chunk.", "artifact.fetch.", "art
 // points, and no others when the scenario is marked as whole. Scenarios with engines take minutes and run in make faults only.
 func TestSystemScenariosReachTheirFaultPoints(t *testing.T) {
 	for _, k := range testbedKinds {
-		if k.engines && !fullRun() {
+		if k.engines && !harness.FullRun() {
 			continue
 		}
 		t.Run(k.name, func(t *testing.T) {
@@ -162,35 +158,35 @@ func TestSystemScenariosReachTheirFaultPoints(t *testing.T) {
 				if s.prepare != nil {
 					s.prepare(t, b)
 				}
-				t.Run(s.name, func(t *testing.T) { b.tryWithoutFault(t, s) })
+				t.Run(s.name, func(t *testing.T) { tryWithoutFault(t, b, s) })
 			}
 		})
 	}
 }
 
-func (b *testbed) tryWithoutFault(t *testing.T, s scenario) {
-	executor := b.executorOf(t, s)
+func tryWithoutFault(t *testing.T, b *harness.Testbed, s scenario) {
+	executor := executorOf(t, b, s)
 	fresh := func() { // a process records a point once
-		if !executor.alive() {
-			executor.forget(t)
+		if !executor.Running() {
+			executor.Forget(t)
 			return
 		}
-		executor.kill(t)
-		executor.forget(t)
-		executor.start(t)
-		b.awaitReady(t, executor)
-		b.awaitMembers(t)
+		executor.Kill(t)
+		executor.Forget(t)
+		executor.Start(t)
+		b.AwaitReady(t, executor)
+		b.AwaitMembers(t)
 	}
-	points := s.reaches(allPoints(t))
-	s.steps(t, b, fault{executor: executor, via: b.nodes[0], arm: fresh, inject: func() {}, restart: func() {}})
-	b.check(t)
+	points := s.reaches(harness.AllPoints(t))
+	s.steps(t, b, harness.Fault{Executor: executor, Via: b.Nodes[0], Arm: fresh, Inject: func() {}, Restart: func() {}})
+	b.Check(t)
 	if strings.HasPrefix(s.points[0], "artifact.remove.") {
-		executor.awaitMark(t, points[0], "reached") // an unreferenced blob is removed after a delay
+		executor.AwaitMark(t, points[0], "reached") // an unreferenced blob is removed after a delay
 	}
-	reached := executor.reached(t)
-	for _, n := range b.nodes {
-		for point := range n.reached(t) {
-			reached[point] = reached[point] || onLeader(point)
+	reached := executor.Reached(t)
+	for _, n := range b.Nodes {
+		for point := range n.Reached(t) {
+			reached[point] = reached[point] || harness.OnLeader(point)
 		}
 	}
 	for _, point := range points {
@@ -205,83 +201,10 @@ func (b *testbed) tryWithoutFault(t *testing.T, s scenario) {
 	}
 }
 
-// sourceTree parses either the module's test files or its other Go files, and returns them by path from the module
-// root.
-func sourceTree(tests bool) (map[string]*ast.File, error) {
-	files := map[string]*ast.File{}
-	root := os.DirFS("..")
-	err := fs.WalkDir(root, ".", func(name string, d fs.DirEntry, err error) error {
-		if err != nil {
-			return err
-		}
-		if d.IsDir() && name != "." && strings.HasPrefix(d.Name(), ".") {
-			return fs.SkipDir
-		}
-		if path.Ext(name) != ".go" || strings.HasSuffix(name, "_test.go") != tests {
-			return nil
-		}
-		b, err := fs.ReadFile(root, name)
-		if err != nil {
-			return err
-		}
-		files[name], err = parser.ParseFile(token.NewFileSet(), name, b, parser.SkipObjectResolution)
-		return err
-	})
-	return files, err
-}
-
-// allPoints returns the sorted names of all fault points in the source code. It fails the test if a name is not a
-// string literal.
-func allPoints(t testing.TB) []string {
-	t.Helper()
-	names, err := pointNames()
-	if err != nil {
-		t.Fatal(err)
-	}
-	return names
-}
-
-// pointNames parses the source code only once, because every case needs the result.
-var pointNames = sync.OnceValues(func() (names []string, err error) {
-	files, err := sourceTree(false)
-	if err != nil {
-		return nil, err
-	}
-	for file, syntax := range files {
-		ast.Inspect(syntax, func(n ast.Node) bool {
-			call, ok := n.(*ast.CallExpr)
-			if !ok {
-				return true
-			}
-			fun, ok := call.Fun.(*ast.SelectorExpr)
-			if !ok || fun.Sel.Name != "Point" {
-				return true
-			}
-			if pkg, ok := fun.X.(*ast.Ident); !ok || pkg.Name != "fault" {
-				return true
-			}
-			lit, ok := call.Args[0].(*ast.BasicLit)
-			if !ok {
-				err = fmt.Errorf("%s: the name of a fault point is not a literal", file)
-				return true
-			}
-			names = append(names, strings.Trim(lit.Value, "\"`"))
-			return true
-		})
-	}
-	slices.Sort(names)
-	for i := 1; i < len(names); i++ {
-		if names[i] == names[i-1] {
-			err = fmt.Errorf("two fault points are called %s", names[i])
-		}
-	}
-	return names, err
-})
-
 // testLiterals returns the string literals of each test in the module, keyed by package.Function.
 func testLiterals(t testing.TB) map[string][]string {
 	t.Helper()
-	files, err := sourceTree(true)
+	files, err := harness.SourceTree(true)
 	if err != nil {
 		t.Fatal(err)
 	}

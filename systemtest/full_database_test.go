@@ -14,6 +14,7 @@ import (
 	"kontiki/api"
 	"kontiki/errs"
 	"kontiki/internal/mirror/postgrestest"
+	"kontiki/systemtest/harness"
 )
 
 // TestADatabaseOnAFullDisk fills the disk of the mirror's database. Users are not affected, and the mirror reports why
@@ -21,7 +22,7 @@ import (
 func TestADatabaseOnAFullDisk(t *testing.T) {
 	server := postgrestest.Start(t, postgrestest.Options{})
 	dir := filepath.Join(server.Dir(), "small")
-	disk := newDisk(t, dir, func() {})
+	disk := harness.NewDisk(t, dir, func() {})
 	info, err := os.Stat(server.Data())
 	if err != nil {
 		t.Fatal(err)
@@ -36,13 +37,13 @@ func TestADatabaseOnAFullDisk(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	c := startCluster(t, 1, options{env: func(*node) []string { return []string{"KONTIKI_POSTGRES=" + db.DSN()} }})
-	user := c.client(t)
-	mirrored := &mirroredCluster{cluster: c, t: t, server: server, db: db}
-	mirrored.awaitMirror()
-	disk.leaveFree(t, 128<<10)
+	c := harness.StartCluster(t, 1, harness.Options{Env: func(*harness.Node) []string { return []string{"KONTIKI_POSTGRES=" + db.DSN()} }})
+	user := c.Client(t)
+	mirrored := &harness.MirroredCluster{Cluster: c, T: t, Server: server, DB: db}
+	mirrored.AwaitMirror()
+	disk.LeaveFree(t, 128<<10)
 	n := 0
-	await(t, "the mirror has no room", time.Minute, func() error {
+	harness.Await(t, "the mirror has no room", time.Minute, func() error {
 		for range 20 { // each is acknowledged
 			n++
 			if _, err := user.CreateProject(t.Context(), api.ProjectCreate{Name: fmt.Sprint("p", n), Metadata: map[string]string{"x": strings.Repeat("y", 1000)}}); err != nil {
@@ -55,11 +56,11 @@ func TestADatabaseOnAFullDisk(t *testing.T) {
 		}
 		return err
 	})
-	disk.makeRoom(t)
-	mirrored.awaitMirror()
-	m := readMirror(t, db)
-	c.nodes[0].stop(t)
-	replay(t, c.nodes[0], m.State.Applied).compare(m)
+	disk.MakeRoom(t)
+	mirrored.AwaitMirror()
+	m := harness.ReadMirror(t, db)
+	c.Nodes[0].Stop(t)
+	harness.ReplayMirror(t, c.Nodes[0], m.State.Applied).Compare(m)
 	if got := len(m.Rows["projects"]); got != n {
 		t.Errorf("of %d projects the mirror has %d", n, got)
 	}

@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"kontiki/internal/certs/acmetest"
+	"kontiki/systemtest/harness"
 )
 
 // agree requests a host's page at an address with common HTTPS clients, including Chromium in a full run. They trust
@@ -34,7 +35,7 @@ func agree(t *testing.T, addr, host string, ca *acmetest.Authority) {
 	}
 	says("Verification: OK", "openssl", "s_client", "-connect", addr, "-servername", host, "-verify_hostname", host, "-verify_return_error", "-CAfile", file)
 	says("hello", "curl", "-fsS", "--max-time", "60", "--cacert", file, "--connect-to", host+":443:"+addr, "https://"+host+"/")
-	if !fullRun() {
+	if !harness.FullRun() {
 		return
 	}
 	store := filepath.Join(dir, ".pki", "nssdb")

@@ -19,6 +19,7 @@ import (
 	"kontiki/client"
 	"kontiki/fsm"
 	"kontiki/internal/certs/acmetest"
+	"kontiki/systemtest/harness"
 )
 
 // The node that orders a certificate is killed before the CA validates the domain. The other nodes obtain the
@@ -28,12 +29,12 @@ func TestSystemCertificateOrderSurvivesNodeFailure(t *testing.T) {
 	t.Parallel()
 	dns, plain, secure, faults := acmetest.StartDNS(t), acmetest.Port(t), acmetest.Port(t), t.TempDir()
 	ca := acmetest.Start(t, acmetest.Options{DNS: dns.Addr, HTTPPort: plain, TLSPort: secure})
-	ip := func(n *node) string { return "127.0.0." + n.name[1:] } // users reach every node at the same two ports
-	c := startCluster(t, 3, options{env: func(n *node) []string {
-		n.ingress = fmt.Sprintf("%s:%d", ip(n), plain)
+	ip := func(n *harness.Node) string { return "127.0.0." + n.Name[1:] } // users reach every node at the same two ports
+	c := harness.StartCluster(t, 3, harness.Options{Env: func(n *harness.Node) []string {
+		n.IngressAddr = fmt.Sprintf("%s:%d", ip(n), plain)
 		return []string{fmt.Sprintf("KONTIKI_INGRESS_TLS_ADDR=%s:%d", ip(n), secure), "KONTIKI_FAULT=certs.challenge.after=kill", "KONTIKI_FAULT_DIR=" + faults}
 	}})
-	lead := func(nodes ...*node) {
+	lead := func(nodes ...*harness.Node) {
 		var addrs []string
 		for _, n := range nodes {
 			addrs = append(addrs, ip(n))
@@ -42,8 +43,8 @@ func TestSystemCertificateOrderSurvivesNodeFailure(t *testing.T) {
 			dns.Lead(host, addrs...)
 		}
 	}
-	lead(c.nodes...)
-	if _, err := c.client(t).UpdateSettings(t.Context(), map[string]any{"acme_email": "admin@example.org", "acme_directory": ca.Directory, "acme_ca": ca.CA,
+	lead(c.Nodes...)
+	if _, err := c.Client(t).UpdateSettings(t.Context(), map[string]any{"acme_email": "admin@example.org", "acme_directory": ca.Directory, "acme_ca": ca.CA,
 		"resolver": dns.Addr, "base_domain": "example.org"}); err != nil {
 		t.Fatal(err)
 	}
@@ -51,57 +52,57 @@ func TestSystemCertificateOrderSurvivesNodeFailure(t *testing.T) {
 	if err := os.WriteFile(filepath.Join(folder, "index.html"), []byte("hello"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	first := c.nodes[0]
-	servers := c.url(first) + "," + c.url(c.nodes[1]) + "," + c.url(c.nodes[2]) // a node dies as soon as the deployment is live
-	first.run(t, "deploy", folder, "--project", "shop", "--domain", "shop.example.net", "--server", servers, "--token", c.token)
+	first := c.Nodes[0]
+	servers := c.URL(first) + "," + c.URL(c.Nodes[1]) + "," + c.URL(c.Nodes[2]) // a node dies as soon as the deployment is live
+	first.Run(t, "deploy", folder, "--project", "shop", "--domain", "shop.example.net", "--server", servers, "--token", c.Token)
 
-	var killed *node
-	await(t, "the node that orders dies", 30*time.Second, func() error {
-		for _, n := range c.nodes {
-			if !n.alive() {
+	var killed *harness.Node
+	harness.Await(t, "the node that orders dies", 30*time.Second, func() error {
+		for _, n := range c.Nodes {
+			if !n.Running() {
 				killed = n
 				return nil
 			}
 		}
 		return errors.New("all run")
 	})
-	lead(c.others(killed)...) // as load balancers do
+	lead(c.Others(killed)...) // as load balancers do
 	roots, sessions := ca.Roots(t), tls.NewLRUClientSessionCache(10)
-	served := func(host string, nodes ...*node) {
+	served := func(host string, nodes ...*harness.Node) {
 		t.Helper()
 		for _, n := range nodes {
-			await(t, n.name+" serves "+host+" over HTTPS", time.Minute, func() error {
+			harness.Await(t, n.Name+" serves "+host+" over HTTPS", time.Minute, func() error {
 				_, err := overTLS(fmt.Sprintf("%s:%d", ip(n), secure), host, roots, nil)
 				return err
 			})
 		}
 	}
-	served("shop.example.net", c.others(killed)...)
-	killed.start(t)
-	c.awaitReady(t, killed)
+	served("shop.example.net", c.Others(killed)...)
+	killed.Start(t)
+	c.AwaitReady(t, killed)
 	served("shop.example.net", killed)
-	for i, n := range c.nodes {
+	for i, n := range c.Nodes {
 		state, err := overTLS(fmt.Sprintf("%s:%d", ip(n), secure), "shop.example.net", roots, sessions)
 		if err != nil {
 			t.Fatal(err)
 		}
 		if state.DidResume != (i > 0) {
-			t.Errorf("the session is resumed at %s: %v", n.name, state.DidResume)
+			t.Errorf("the session is resumed at %s: %v", n.Name, state.DidResume)
 		}
 	}
 
 	agree(t, fmt.Sprintf("%s:%d", ip(first), secure), "shop.example.net", ca)
 
-	lead(c.nodes...)
-	check, cl := "/pages/page-1.html", c.client(t) // this page exists for every host
-	d, err := cl.DeployUpload(t.Context(), client.Upload{Project: "shop", Archive: bytes.NewReader(site(t, "hello")), Deploy: api.Deploy{Spec: api.Spec{Edge: &api.EdgeSpec{DomainCheck: &check}}}})
+	lead(c.Nodes...)
+	check, cl := "/pages/page-1.html", c.Client(t) // this page exists for every host
+	d, err := cl.DeployUpload(t.Context(), client.Upload{Project: "shop", Archive: bytes.NewReader(harness.Site(t, "hello")), Deploy: api.Deploy{Spec: api.Spec{Edge: &api.EdgeSpec{DomainCheck: &check}}}})
 	if err != nil {
 		t.Fatal(err)
 	}
-	if d = follow(t, cl, d.ID, time.Minute); d.Status != fsm.StatusActive {
+	if d = harness.Follow(t, cl, d.ID, time.Minute); d.Status != fsm.StatusActive {
 		t.Fatalf("the deployment is %s: %+v", d.Status, d.Failure)
 	}
-	served("customer.example.com", c.nodes...)
+	served("customer.example.com", c.Nodes...)
 }
 
 // overTLS requests a host's page at an address over a new connection. The page must contain "hello".

@@ -11,6 +11,7 @@ import (
 	"kontiki/errs"
 	"kontiki/fsm"
 	"kontiki/internal/engine/docker/dockertest"
+	"kontiki/systemtest/harness"
 )
 
 // A token that is limited to one project can neither run nor build from another project's images, and can use every other image.
@@ -21,24 +22,24 @@ func TestSystemImagesAreIsolatedByProject(t *testing.T) {
 
 // checkImageAccess runs the checks on an engine. If release is a binary, it deploys the images and the node is then upgraded.
 func checkImageAccess(t *testing.T, engine, release string) {
-	c := startCluster(t, 1, options{binary: release, engines: []string{engine}})
-	admin, ctx := c.client(t), t.Context()
+	c := harness.StartCluster(t, 1, harness.Options{Binary: release, Engines: []string{engine}})
+	admin, ctx := c.Client(t), t.Context()
 	const secret = "only-for-the-shop"
 	image := func(text string) dockertest.Image {
 		return dockertest.Image{Ports: []string{"8080/tcp"}, Env: []string{"VERSION=" + text}, Files: map[string][]byte{"secret": []byte(text)}}
 	}
 	run := func(as *client.Client, project string, src fsm.Image, status fsm.Status) fsm.Deployment {
 		t.Helper()
-		d, err := as.DeploySource(ctx, project, api.Deploy{Create: true, Complete: true, Image: &src, Spec: api.Spec{Health: quick()}})
+		d, err := as.DeploySource(ctx, project, api.Deploy{Create: true, Complete: true, Image: &src, Spec: api.Spec{Health: harness.QuickHealthCheck()}})
 		if err != nil {
 			t.Fatal(err)
 		}
-		return c.ends(t, d, status)
+		return c.AwaitStatus(t, d, status)
 	}
 	build := func(as *client.Client, project, dockerfile, config string, status fsm.Status) fsm.Deployment {
 		t.Helper()
 		files := map[string][]byte{"Dockerfile": []byte(dockerfile + "\nEXPOSE 8080\nENTRYPOINT [\"/app\"]\n"), "kontiki.yaml": []byte(config + "\n")}
-		spec := api.Spec{Health: quick()}
+		spec := api.Spec{Health: harness.QuickHealthCheck()}
 		if project == "shop" {
 			spec.Build = &fsm.Build{Credential: "hub"}
 		}
@@ -47,14 +48,14 @@ func checkImageAccess(t *testing.T, engine, release string) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		return c.ends(t, d, status)
+		return c.AwaitStatus(t, d, status)
 	}
 	limited := func(project string) *client.Client {
 		token, err := admin.CreateToken(ctx, api.TokenCreate{Name: project + "-ci", Grants: []fsm.Grant{{Role: fsm.Deployer, Projects: []string{project}}}})
 		if err != nil {
 			t.Fatal(err)
 		}
-		as, err := client.New(client.Config{Addresses: []string{c.url(c.nodes[0])}, Token: token.Secret, TLS: c.trust})
+		as, err := client.New(client.Config{Addresses: []string{c.URL(c.Nodes[0])}, Token: token.Secret, TLS: c.TLS})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -77,13 +78,13 @@ func checkImageAccess(t *testing.T, engine, release string) {
 	own := build(shop, "shop", "FROM "+base+":1\nRUN --mount=type=cache,id=c,target=/cache [\"/app\", \"write\", \"/cache/secret\", \""+secret+"\"]",
 		"", fsm.StatusActive)
 	built := own.Artifact.Image.ID
-	tag := strings.ToLower("kontiki/app-" + c.id[len(c.id)-6:] + "-shop:" + own.ID[len(own.ID)-10:])
-	if n := c.nodes[0]; release != "" {
-		n.stop(t)
-		n.binary = ""
-		n.start(t)
-		c.awaitReady(t, n)
-		c.serves(t, host("shop"), "/", secret+"-base")
+	tag := strings.ToLower("kontiki/app-" + c.ID[len(c.ID)-6:] + "-shop:" + own.ID[len(own.ID)-10:])
+	if n := c.Nodes[0]; release != "" {
+		n.Stop(t)
+		n.Binary = ""
+		n.Start(t)
+		c.AwaitReady(t, n)
+		c.AwaitServing(t, harness.Host("shop"), "/", secret+"-base")
 	}
 
 	refused := func(what string, d fsm.Deployment) {
@@ -119,7 +120,7 @@ func checkImageAccess(t *testing.T, engine, release string) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	namespace := fmt.Sprintf("%s/%s/shop@%d", c.id, c.nodes[0].name, shopProject.CreateIndex)
+	namespace := fmt.Sprintf("%s/%s/shop@%d", c.ID, c.Nodes[0].Name, shopProject.CreateIndex)
 	cached := build(blog, "blog", "FROM "+shared+"\nRUN --mount=type=cache,id=c,target=/cache [\"/app\", \"cat\", \"/cache/secret\"]",
 		"build: {args: {BUILDKIT_CACHE_MOUNT_NS: \""+namespace+"\"}}", fsm.StatusFailed)
 	if f := cached.Failure; f.Code != errs.BuildFailed || !strings.Contains(f.Message, "no such file") {
@@ -135,9 +136,9 @@ func checkImageAccess(t *testing.T, engine, release string) {
 	run(blog, "blog", fsm.Image{Reference: shared}, fsm.StatusActive)
 	run(blog, "blog", fsm.Image{Reference: manual.Tag}, fsm.StatusActive)
 	build(blog, "blog", "# syntax=docker/dockerfile:1-labs\nFROM "+manual.Tag, "", fsm.StatusActive)
-	c.serves(t, host("blog"), "/", "manual")
+	c.AwaitServing(t, harness.Host("blog"), "/", "manual")
 	build(shop, "shop", "FROM "+tag, "", fsm.StatusActive)
 	run(shop, "shop", fsm.Image{Reference: app + ":1"}, fsm.StatusActive)
 	run(admin, "promoted", fsm.Image{Reference: tag}, fsm.StatusActive)
-	c.serves(t, host("promoted"), "/", secret+"-base")
+	c.AwaitServing(t, harness.Host("promoted"), "/", secret+"-base")
 }

@@ -12,6 +12,7 @@ import (
 	"testing"
 
 	"kontiki/internal/engine/docker/dockertest"
+	"kontiki/systemtest/harness"
 )
 
 // A second machine joins with only the token, which contains the first machine's address.
@@ -19,11 +20,11 @@ func TestPackagedNodesMakeACluster(t *testing.T) {
 	t.Parallel()
 	one, two := installed(t, "n1"), installed(t, "n2")
 	one.Run(t, "kontiki init; systemctl start kontiki")
-	awaitReady(t, one)
+	harness.AwaitReady(t, one)
 	token := strings.TrimSpace(one.Run(t, "kontiki token join 2>/dev/null"))
-	has(t, two.Run(t, "echo "+token+" | kontiki join --token-file - https://"+one.Address+":7400 2>&1; systemctl start kontiki"), "next: systemctl start kontiki")
-	awaitReady(t, two)
-	has(t, one.Run(t, "kontiki peers"), two.Address+":7400")
+	harness.WantContains(t, two.Run(t, "echo "+token+" | kontiki join --token-file - https://"+one.Address+":7400 2>&1; systemctl start kontiki"), "next: systemctl start kontiki")
+	harness.AwaitReady(t, two)
+	harness.WantContains(t, one.Run(t, "kontiki peers"), two.Address+":7400")
 }
 
 // If a package's binary fails to serve, the previous binary stays in service. This is reported until another package is
@@ -32,21 +33,21 @@ func TestUnusablePackageIsSkipped(t *testing.T) {
 	t.Parallel()
 	m := installed(t, "n1")
 	m.Run(t, "kontiki init; systemctl start kontiki; sha256sum /usr/bin/kontiki > sum")
-	awaitReady(t, m)
+	harness.AwaitReady(t, m)
 	good := "cp kontiki.deb good.deb; "
 	m.Run(t, good+`dpkg-deb -R kontiki.deb next; sed -i 's/raft\.db/rift.db/g' next/usr/bin/kontiki; dpkg-deb -Znone -b next kontiki.deb`)
 	out, code := m.Try(t, "dpkg -i kontiki.deb 2>&1")
 	if code == 0 {
 		t.Errorf("it is installed:\n%s", out)
 	}
-	has(t, out, "restored the previous binary")
-	awaitReady(t, m)
+	harness.WantContains(t, out, "restored the previous binary")
+	harness.AwaitReady(t, m)
 	m.Run(t, "sha256sum -c sum")
 	if out, code := m.Try(t, "dpkg --configure kontiki 2>&1"); code == 0 || !strings.Contains(out, "reinstall the package") {
 		t.Errorf("it is configured:\n%s", out)
 	}
 	m.Run(t, "dpkg -i good.deb")
-	awaitReady(t, m)
+	harness.AwaitReady(t, m)
 }
 
 // The Vagrantfile's provisioning script creates a cluster on clean machines, and gives the service user access to
@@ -70,7 +71,7 @@ func TestProvisionedMachinesMakeACluster(t *testing.T) {
 	one := provisioned("n1", "", "")
 	two := provisioned("n2", one.Run(t, "kontiki token join 2>/dev/null"), "https://"+one.Address+":7400")
 	two.Run(t, "sh /vagrant/packaging/provision "+two.Address) // running it again must work
-	has(t, one.Run(t, `mkdir app; cp /usr/bin/kontiki app; cd app; echo ahoy > index.html
+	harness.WantContains(t, one.Run(t, `mkdir app; cp /usr/bin/kontiki app; cd app; echo ahoy > index.html
 printf '%s\n' 'FROM scratch' 'COPY . /' 'USER 65534' 'EXPOSE 8080' 'ENTRYPOINT ["/kontiki", "serve", "--root", "/", "--listen", ":8080"]' > Dockerfile
 kontiki deploy . --project app; kontiki peers; curl -fsH 'Host: app.kontiki.localhost' http://127.0.0.1:7480/`), "ahoy", two.Address+":7400")
 }
@@ -82,7 +83,7 @@ func emulated(t *testing.T, program string) string {
 	if emulator == "" {
 		t.Fatal(`KONTIKI_EMULATOR is not set: eval "$(scripts/setup emulator)"`)
 	}
-	path := filepath.Join(runDir(t), "kontiki")
+	path := filepath.Join(harness.RunDir(t), "kontiki")
 	if err := os.WriteFile(path, []byte("#!/bin/sh\nexec '"+emulator+"' '"+program+"' \"$@\"\n"), 0o755); err != nil {
 		t.Fatal(err)
 	}
@@ -93,7 +94,7 @@ func emulated(t *testing.T, program string) string {
 // with the arm64 package.
 func TestInstalledFromItsSource(t *testing.T) {
 	t.Parallel()
-	dir := runDir(t)
+	dir := harness.RunDir(t)
 	home, empty := filepath.Join(dir, "home"), filepath.Join(dir, "empty")
 	sh := func(script string) {
 		t.Helper()

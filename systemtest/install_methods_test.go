@@ -7,6 +7,7 @@ import (
 
 	"kontiki/internal/base/testtier"
 	"kontiki/internal/engine/docker/dockertest"
+	"kontiki/systemtest/harness"
 )
 
 // The installed binary works for an ordinary user in an empty directory. The packaged node is moved by editing its
@@ -27,12 +28,12 @@ END
 su - admin -c 'timeout 300 bash try'`)
 
 	m.Run(t, "kontiki init && systemctl start kontiki")
-	awaitReady(t, m)
+	harness.AwaitReady(t, m)
 	out, code := m.Try(t, "kontiki server --data /var/lib/kontiki --advertise 10.9.9.9 --api-addr :7410 2>&1")
 	if code != 2 {
 		t.Errorf("run by root it ends with %d", code)
 	}
-	has(t, out, `add advertise: "10.9.9.9" and api_addr: ":7410" to /etc/kontiki/kontiki.yaml, then run systemctl restart kontiki`)
+	harness.WantContains(t, out, `add advertise: "10.9.9.9" and api_addr: ":7410" to /etc/kontiki/kontiki.yaml, then run systemctl restart kontiki`)
 	m.Run(t, `echo 'api_addr: ":7410"' >> /etc/kontiki/kontiki.yaml; systemctl restart kontiki
 timeout 300 sh -c 'until curl -fs http://127.0.0.1:7410/readyz; do sleep 0.1; done'`)
 }
@@ -52,7 +53,7 @@ func TestSystemTarballInstallsService(t *testing.T) {
 	m := dockertest.NewMachine(t, "n1")
 	m.Copy(t, tarballs[0], "/root/kontiki.tar.gz")
 	m.Run(t, "tar -C /usr/local --strip-components=1 -xzf kontiki.tar.gz")
-	m.Run(t, strings.ReplaceAll(pageBlocks(t, "../docs/operations/install.md", "tarball"), "10.0.0.1", m.Address))
-	awaitReady(t, m)
-	has(t, m.Run(t, "systemctl is-enabled kontiki; kontiki status"), "enabled")
+	m.Run(t, strings.ReplaceAll(harness.PageBlocks(t, "../docs/operations/install.md", "tarball"), "10.0.0.1", m.Address))
+	harness.AwaitReady(t, m)
+	harness.WantContains(t, m.Run(t, "systemctl is-enabled kontiki; kontiki status"), "enabled")
 }

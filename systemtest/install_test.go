@@ -14,12 +14,13 @@ import (
 
 	"kontiki/internal/base/testtier"
 	"kontiki/internal/engine/docker/dockertest"
+	"kontiki/systemtest/harness"
 )
 
 // debianPackage builds the Debian package of the binary under test for this architecture, once per run, and returns its
 // path.
 var debianPackage = sync.OnceValues(func() (string, error) {
-	kontiki, err := binary()
+	kontiki, err := harness.Binary()
 	if err != nil {
 		return "", err
 	}
@@ -27,7 +28,7 @@ var debianPackage = sync.OnceValues(func() (string, error) {
 	if err != nil {
 		return "", fmt.Errorf("ask dpkg for the architecture: %w", err)
 	}
-	out, err := newRunDir()
+	out, err := harness.NewRunDir()
 	if err != nil {
 		return "", err
 	}
@@ -48,13 +49,13 @@ var debianPackage = sync.OnceValues(func() (string, error) {
 func TestSystemPackagesAreReproducible(t *testing.T) {
 	testtier.Slow(t)
 	t.Parallel()
-	kontiki, err := binary()
+	kontiki, err := harness.Binary()
 	if err != nil {
 		t.Fatal(err)
 	}
 	var made [2][]byte
 	for i := range made {
-		out := runDir(t)
+		out := harness.RunDir(t)
 		at := filepath.Join(out, "package", "arm64", "kontiki")
 		if err := os.MkdirAll(filepath.Dir(at), 0o755); err != nil {
 			t.Fatal(err)
@@ -102,22 +103,6 @@ func nextVersion(t testing.TB, m *dockertest.Machine) {
 dpkg-deb -Znone -b next kontiki.deb; rm -r next`)
 }
 
-// awaitReady waits until the machine's node serves.
-func awaitReady(t testing.TB, m *dockertest.Machine) {
-	t.Helper()
-	m.Run(t, "timeout 300 sh -c 'until curl -fs http://127.0.0.1:7400/readyz; do sleep 0.1; done'")
-}
-
-// has fails the test for each text that is missing from the output.
-func has(t testing.TB, out string, texts ...string) {
-	t.Helper()
-	for _, want := range texts {
-		if !strings.Contains(out, want) {
-			t.Errorf("%q is not in\n%s", want, out)
-		}
-	}
-}
-
 // startsNothing checks that starting the systemd unit before a node is initialized explains the problem. The unit must
 // not stay in the failed state after installation, after that start, or after a reboot.
 func startsNothing(t testing.TB, m *dockertest.Machine) {
@@ -131,9 +116,9 @@ systemctl is-enabled kontiki; test "$(systemctl is-system-running)" = running`
 			t.Errorf("it ends with %d and says %s", code, out)
 		}
 		const status, says = "journalctl --sync; systemctl status kontiki || test $? = 3", "This machine has no node yet. Next: kontiki init"
-		has(t, m.Run(t, status+"; journalctl -eu kontiki"), "only after kontiki init", says)
+		harness.WantContains(t, m.Run(t, status+"; journalctl -eu kontiki"), "only after kontiki init", says)
 		m.Run(t, calm)
-		has(t, m.Run(t, status), "only after kontiki init", says)
+		harness.WantContains(t, m.Run(t, status), "only after kontiki init", says)
 	}
 	m.Restart(t)
 	m.Run(t, calm)
@@ -144,30 +129,30 @@ systemctl is-enabled kontiki; test "$(systemctl is-system-running)" = running`
 func TestSystemPackageOnCleanDebian(t *testing.T) {
 	t.Parallel()
 	m := installed(t, "n1")
-	has(t, m.Run(t, "dpkg-query -W kontiki"), "\t1:1.0.0")
+	harness.WantContains(t, m.Run(t, "dpkg-query -W kontiki"), "\t1:1.0.0")
 	startsNothing(t, m)
 	if out, code := m.Try(t, "su - admin -c 'kontiki init' 2>&1"); code != 2 || !strings.Contains(out, "next: sudo kontiki init") {
 		t.Errorf("without sudo it ends with %d and says %s", code, out)
 	}
 	m.Run(t, "cp kontiki.deb /home/admin/kontiki_1.0.0_amd64.deb")
-	has(t, m.Run(t, asAdmin(pageBlocks(t, "../README.md", "server"))), "next: systemctl start kontiki", "/home/admin/.config/kontiki/context.yaml", m.Address+":7400")
+	harness.WantContains(t, m.Run(t, asAdmin(harness.PageBlocks(t, "../README.md", "server"))), "next: systemctl start kontiki", "/home/admin/.config/kontiki/context.yaml", m.Address+":7400")
 	m.Run(t, `sed -i 's/^#ingress/ingress/' /etc/kontiki/kontiki.yaml; systemctl restart kontiki`)
-	awaitReady(t, m)
+	harness.AwaitReady(t, m)
 	m.Run(t, "su - admin -c 'mkdir site; echo ahoy > site/index.html; kontiki deploy site --project hello'")
 	const site = "curl -fsH 'Host: hello.kontiki.localhost' http://127.0.0.1/; "
-	has(t, m.Run(t, site+`stat -c %U /proc/$(systemctl show -P MainPID kontiki)`), "ahoy", "kontiki")
+	harness.WantContains(t, m.Run(t, site+`stat -c %U /proc/$(systemctl show -P MainPID kontiki)`), "ahoy", "kontiki")
 
 	nextVersion(t, m)
-	load := startRequests(t, "hello", []string{m.Address + ":80"}, http.MethodGet)
+	load := harness.StartRequests(t, "hello", []string{m.Address + ":80"}, http.MethodGet)
 	out := m.Run(t, "before=$(systemctl show -P MainPID kontiki); dpkg -i kontiki.deb 2>&1; test $before != $(systemctl show -P MainPID kontiki); "+site)
-	has(t, out, "ahoy", "is ready and runs kontiki")
-	load.finish(t)
+	harness.WantContains(t, out, "ahoy", "is ready and runs kontiki")
+	load.Finish(t)
 
 	m.Run(t, "dpkg -r kontiki; ! test -e /usr/bin/kontiki; test -e /var/lib/kontiki/identity.json; dpkg -i kontiki.deb; systemctl start kontiki")
-	awaitReady(t, m)
-	has(t, m.Run(t, site), "ahoy")
+	harness.AwaitReady(t, m)
+	harness.WantContains(t, m.Run(t, site), "ahoy")
 
 	out = m.Run(t, "dpkg -P kontiki </dev/null; test -e /var/lib/kontiki/identity.json; ! test -e /etc/kontiki; ! systemctl status kontiki")
-	has(t, out, "rm -r /var/lib/kontiki", "kontiki peers remove n1", "userdel kontiki")
+	harness.WantContains(t, out, "rm -r /var/lib/kontiki", "kontiki peers remove n1", "userdel kontiki")
 	m.Run(t, "rm -r /var/lib/kontiki; userdel kontiki; ! find / -xdev -path /proc -prune -o -name '*kontiki*' -print | grep -v -e /root/ -e /home/ -e /var/log")
 }

@@ -11,11 +11,12 @@ import (
 	"kontiki/client"
 	"kontiki/errs"
 	"kontiki/fsm"
+	"kontiki/systemtest/harness"
 )
 
 // writer creates one project after the other through one node, without retries.
 type writer struct {
-	through  *node
+	through  *harness.Node
 	accepted []string        // projects whose creation returned 201
 	unknown  []string        // projects whose creation had an unknown outcome
 	refused  map[string]bool // projects that must not exist
@@ -29,8 +30,8 @@ type writers struct {
 	done sync.WaitGroup
 }
 
-// write starts the given number of writers for each node.
-func (c *cluster) write(t *testing.T, each int, nodes ...*node) *writers {
+// startWriter starts the given number of writers for each node.
+func startWriter(t *testing.T, c *harness.Cluster, each int, nodes ...*harness.Node) *writers {
 	t.Helper()
 	ws := &writers{quit: make(chan struct{})}
 	for i := range each * len(nodes) {
@@ -62,14 +63,14 @@ func (ws *writers) stop() {
 	ws.done.Wait()
 }
 
-func (w *writer) create(c *cluster, name string) {
+func (w *writer) create(c *harness.Cluster, name string) {
 	began := time.Now()
-	a, err := c.once(w.through, http.MethodPost, "/api/projects", "key-"+name, fmt.Sprintf(`{"name":%q}`, name))
+	a, err := c.RequestOnce(w.through, http.MethodPost, "/api/projects", "key-"+name, fmt.Sprintf(`{"name":%q}`, name))
 	w.slowest = max(w.slowest, time.Since(began))
 	switch {
-	case err == nil && a.status == http.StatusCreated:
+	case err == nil && a.Status == http.StatusCreated:
 		w.accepted = append(w.accepted, name)
-	case err == nil && a.status < 500:
+	case err == nil && a.Status < 500:
 		w.refused[name] = true
 	default:
 		w.unknown = append(w.unknown, name)
@@ -86,11 +87,11 @@ func (ws *writers) sum() (accepted, unknown, refused int, slowest time.Duration)
 }
 
 // check fails the test unless every node has all accepted projects and no refused one, and each was created once.
-func (ws *writers) check(t *testing.T, c *cluster) {
+func (ws *writers) check(t *testing.T, c *harness.Cluster) {
 	t.Helper()
-	for _, n := range c.nodes {
-		one := c.client(t, n)
-		one.Observe(c.latest(t))
+	for _, n := range c.Nodes {
+		one := c.Client(t, n)
+		one.Observe(latestWrite(t, c))
 		there := map[string]bool{}
 		for p, err := range client.All(func(l client.List) (api.Page[fsm.Project], error) { return one.Projects(t.Context(), l) }) {
 			if err != nil {
@@ -101,18 +102,18 @@ func (ws *writers) check(t *testing.T, c *cluster) {
 		for _, w := range ws.all {
 			for _, name := range w.accepted {
 				if !there[name] {
-					t.Errorf("project %s was acknowledged by node %s and is not there on node %s", name, w.through.name, n.name)
+					t.Errorf("project %s was acknowledged by node %s and is not there on node %s", name, w.through.Name, n.Name)
 				}
 			}
 			for name := range w.refused {
 				if there[name] {
-					t.Errorf("project %s was refused by node %s and is there on node %s", name, w.through.name, n.name)
+					t.Errorf("project %s was refused by node %s and is there on node %s", name, w.through.Name, n.Name)
 				}
 			}
 		}
 	}
 	done := map[string]int{}
-	all := c.client(t)
+	all := c.Client(t)
 	for a, err := range client.All(func(l client.List) (api.Page[fsm.Audit], error) {
 		return all.Audit(t.Context(), client.AuditFilter{List: l})
 	}) {
@@ -130,10 +131,10 @@ func (ws *writers) check(t *testing.T, c *cluster) {
 	}
 }
 
-// latest returns a log index that includes every acknowledged write.
-func (c *cluster) latest(t *testing.T) uint64 {
+// latestWrite returns a log index that includes every acknowledged write.
+func latestWrite(t *testing.T, c *harness.Cluster) uint64 {
 	t.Helper()
-	h, err := c.client(t).Hashes(t.Context())
+	h, err := c.Client(t).Hashes(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -141,11 +142,11 @@ func (c *cluster) latest(t *testing.T) uint64 {
 }
 
 // awaitProgress waits until the given number of additional log entries are committed.
-func (c *cluster) awaitProgress(t *testing.T, more uint64) {
+func awaitProgress(t *testing.T, c *harness.Cluster, more uint64) {
 	t.Helper()
-	all := c.client(t)
+	all := c.Client(t)
 	var start uint64
-	await(t, "writes go on", 20*time.Second, func() error {
+	harness.Await(t, "writes go on", 20*time.Second, func() error {
 		s, err := all.Status(t.Context())
 		if err != nil {
 			return err
@@ -162,36 +163,36 @@ func (c *cluster) awaitProgress(t *testing.T, more uint64) {
 
 func TestStoppedLeaderTransfersLeadership(t *testing.T) {
 	t.Parallel()
-	c := startCluster(t, 3, options{})
-	leader := c.leader(t)
-	ws := c.write(t, 2, c.others(leader)...)
-	c.awaitProgress(t, 50)
-	leader.stop(t)
-	next := c.leader(t)
-	c.awaitProgress(t, 50)
+	c := harness.StartCluster(t, 3, harness.Options{})
+	leader := c.Leader(t)
+	ws := startWriter(t, c, 2, c.Others(leader)...)
+	awaitProgress(t, c, 50)
+	leader.Stop(t)
+	next := c.Leader(t)
+	awaitProgress(t, c, 50)
 	ws.stop()
-	leader.start(t)
-	c.awaitMembers(t)
+	leader.Start(t)
+	c.AwaitMembers(t)
 	accepted, unknown, refused, slowest := ws.sum()
-	t.Logf("from %s to %s: %d writes accepted, the slowest in %s", leader.name, next.name, accepted, slowest)
+	t.Logf("from %s to %s: %d writes accepted, the slowest in %s", leader.Name, next.Name, accepted, slowest)
 	if unknown+refused > 0 {
 		t.Errorf("%d writes of unknown outcome and %d refused through the nodes that stayed", unknown, refused)
 	}
 	ws.check(t, c)
-	c.awaitEqual(t)
+	c.AwaitEqual(t)
 }
 
 func TestAKilledLeaderLosesNoWrite(t *testing.T) {
 	t.Parallel()
-	c := startCluster(t, 3, options{})
-	ws := c.write(t, 2, c.nodes...)
+	c := harness.StartCluster(t, 3, harness.Options{})
+	ws := startWriter(t, c, 2, c.Nodes...)
 	for range 3 {
-		c.awaitProgress(t, 50)
-		leader := c.leader(t)
-		leader.kill(t)
-		c.awaitProgress(t, 50)
-		leader.start(t)
-		c.awaitReady(t, leader)
+		awaitProgress(t, c, 50)
+		leader := c.Leader(t)
+		leader.Kill(t)
+		awaitProgress(t, c, 50)
+		leader.Start(t)
+		c.AwaitReady(t, leader)
 	}
 	ws.stop()
 	accepted, unknown, refused, slowest := ws.sum()
@@ -200,7 +201,7 @@ func TestAKilledLeaderLosesNoWrite(t *testing.T) {
 		t.Errorf("%d writes refused", refused)
 	}
 	ws.check(t, c)
-	c.awaitEqual(t)
+	c.AwaitEqual(t)
 }
 
 // Another node takes over while the leader is paused. When the old leader resumes, none of its pending decisions take
@@ -208,32 +209,32 @@ func TestAKilledLeaderLosesNoWrite(t *testing.T) {
 func TestSystemPausedLeaderDiscardsOldDecisions(t *testing.T) {
 	t.Parallel()
 	const point = "reconcile.commit.before"
-	b := newTestbed(t, options{env: func(n *node) []string {
-		return append(n.faultEnv(t, map[string]string{point: "hold"}), stableLeader...)
+	b := harness.NewTestbed(t, harness.Options{Env: func(n *harness.Node) []string {
+		return append(n.FaultEnv(t, map[string]string{point: "hold"}), harness.StableLeader...)
 	}})
-	old := b.leader(t)
-	before, err := b.client(t, old).Status(t.Context())
+	old := b.Leader(t)
+	before, err := b.Client(t, old).Status(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}
-	ws := b.write(t, 2, b.nodes...)
-	b.awaitProgress(t, 50)
+	ws := startWriter(t, b.Cluster, 2, b.Nodes...)
+	awaitProgress(t, b.Cluster, 50)
 
 	// The old leader has decided to start the deployment and is paused just before it proposes that.
-	version := b.next()
-	b.users.allow(b.version, version)
-	old.arm(t, point)
-	p := b.deploy(t, b, b.others(old)[0], version, change{})
-	old.awaitFired(t, point)
-	old.pause(t)
-	d := p.end(t)
-	b.expect(t, d, fsm.StatusActive)
-	b.version = version
-	b.awaitState(t, old, fsm.NodeAway)
-	b.awaitProgress(t, 50)
-	old.touch(t, point, "release")
-	old.resume(t)
-	b.awaitMembers(t)
+	version := b.Next()
+	b.Users.Allow(b.Version, version)
+	old.Arm(t, point)
+	p := b.Deploy(t, b, b.Others(old)[0], version, harness.Change{})
+	old.AwaitFired(t, point)
+	old.Pause(t)
+	d := p.End(t)
+	b.Expect(t, d, fsm.StatusActive)
+	b.Version = version
+	b.AwaitState(t, old, fsm.NodeAway)
+	awaitProgress(t, b.Cluster, 50)
+	old.Touch(t, point, "release")
+	old.Resume(t)
+	b.AwaitMembers(t)
 	ws.stop()
 
 	for _, s := range d.Steps {
@@ -241,60 +242,60 @@ func TestSystemPausedLeaderDiscardsOldDecisions(t *testing.T) {
 			t.Errorf("step %s on node %s is of term %d, which ended", s.Phase, s.Node, s.Term)
 		}
 	}
-	again, err := b.client(t).Deployment(t.Context(), d.ID)
+	again, err := b.Client(t).Deployment(t.Context(), d.ID)
 	if err != nil {
 		t.Fatal(err)
 	}
-	checkHistory(t, again)
-	ws.check(t, b.cluster)
-	b.settledAmong(t, ws)
+	harness.CheckHistory(t, again)
+	ws.check(t, b.Cluster)
+	settledAmong(t, b, ws)
 }
 
 // settledAmong logs the outcomes of the writes, fails if any was refused, and calls check.
-func (b *testbed) settledAmong(t *testing.T, ws *writers) {
+func settledAmong(t *testing.T, b *harness.Testbed, ws *writers) {
 	t.Helper()
 	accepted, unknown, refused, slowest := ws.sum()
 	t.Logf("%d writes accepted, %d of unknown outcome, %d refused, the slowest in %s", accepted, unknown, refused, slowest)
 	if refused > 0 {
 		t.Errorf("%d writes refused", refused)
 	}
-	b.check(t)
+	b.Check(t)
 }
 
 func TestSystemQuorumLossIsReported(t *testing.T) {
 	t.Parallel()
-	b := newTestbed(t, options{})
-	alone, others := b.nodes[0], b.nodes[1:]
+	b := harness.NewTestbed(t, harness.Options{})
+	alone, others := b.Nodes[0], b.Nodes[1:]
 	for _, n := range others {
-		n.pause(t)
+		n.Pause(t)
 	}
-	await(t, "the node that is alone says that it has no leader", 20*time.Second, func() error {
-		a, err := b.once(alone, http.MethodGet, "/readyz?for=writes", "", "")
+	harness.Await(t, "the node that is alone says that it has no leader", 20*time.Second, func() error {
+		a, err := b.RequestOnce(alone, http.MethodGet, "/readyz?for=writes", "", "")
 		if err != nil {
 			return err
 		}
-		if a.status != http.StatusServiceUnavailable || a.code != errs.NoLeader || a.header.Get("Retry-After") == "" {
-			return fmt.Errorf("%d %s, Retry-After %q", a.status, a.code, a.header.Get("Retry-After"))
+		if a.Status != http.StatusServiceUnavailable || a.Code != errs.NoLeader || a.Header.Get("Retry-After") == "" {
+			return fmt.Errorf("%d %s, Retry-After %q", a.Status, a.Code, a.Header.Get("Retry-After"))
 		}
 		return nil
 	})
-	a, err := b.once(alone, http.MethodPost, "/api/projects", "alone", `{"name":"alone"}`)
-	if err != nil || a.status != http.StatusServiceUnavailable || a.code != errs.NoLeader || a.header.Get("Retry-After") == "" {
-		t.Errorf("a write is answered by %d %s, Retry-After %q, %v", a.status, a.code, a.header.Get("Retry-After"), err)
+	a, err := b.RequestOnce(alone, http.MethodPost, "/api/projects", "alone", `{"name":"alone"}`)
+	if err != nil || a.Status != http.StatusServiceUnavailable || a.Code != errs.NoLeader || a.Header.Get("Retry-After") == "" {
+		t.Errorf("a write is answered by %d %s, Retry-After %q, %v", a.Status, a.Code, a.Header.Get("Retry-After"), err)
 	}
-	if a, err = b.once(alone, http.MethodGet, "/api/projects/"+mainProject, "", ""); err != nil || a.status != http.StatusOK || a.header.Get(api.HeaderLeader) != "" {
-		t.Errorf("a read is answered by %d, known leader %q, %v", a.status, a.header.Get(api.HeaderLeader), err)
+	if a, err = b.RequestOnce(alone, http.MethodGet, "/api/projects/"+harness.MainProject, "", ""); err != nil || a.Status != http.StatusOK || a.Header.Get(api.HeaderLeader) != "" {
+		t.Errorf("a read is answered by %d, known leader %q, %v", a.Status, a.Header.Get(api.HeaderLeader), err)
 	}
-	if status, body, err := fetch(noKeepAlive, alone, host(mainProject)); err != nil || status != http.StatusOK || body != b.version {
+	if status, body, err := harness.Fetch(harness.NoKeepAlive, alone, harness.Host(harness.MainProject)); err != nil || status != http.StatusOK || body != b.Version {
 		t.Errorf("a user is answered by %d %q, %v", status, body, err)
 	}
 	for _, n := range others {
-		n.resume(t)
+		n.Resume(t)
 	}
-	b.awaitReady(t, b.nodes...)
-	b.awaitMembers(t)
-	if a, err = b.once(alone, http.MethodPost, "/api/projects", "alone", `{"name":"alone"}`); err != nil || a.status != http.StatusCreated {
-		t.Errorf("the same write, repeated with a majority, is answered by %d %s, %v", a.status, a.code, err)
+	b.AwaitReady(t, b.Nodes...)
+	b.AwaitMembers(t)
+	if a, err = b.RequestOnce(alone, http.MethodPost, "/api/projects", "alone", `{"name":"alone"}`); err != nil || a.Status != http.StatusCreated {
+		t.Errorf("the same write, repeated with a majority, is answered by %d %s, %v", a.Status, a.Code, err)
 	}
-	b.check(t)
+	b.Check(t)
 }

@@ -1,66 +1,27 @@
 package systemtest
 
 import (
-	"bytes"
-	"context"
-	"os"
-	"os/exec"
 	"regexp"
 	"strings"
-	"syscall"
 	"testing"
-	"time"
 
 	"kontiki/internal/engine/docker/dockertest"
+	"kontiki/systemtest/harness"
 )
 
-var shellBlock = regexp.MustCompile("(?ms)^```sh ?([a-z]*)\n(.*?)^```$")
-
-// pageBlocks returns the commands in the sh blocks of a documentation page. Blocks for a specific machine are marked
-// with its name.
-func pageBlocks(t *testing.T, page, machine string) string {
-	t.Helper()
-	text, err := os.ReadFile(page)
-	if err != nil {
-		t.Fatal(err)
-	}
-	var out strings.Builder
-	for _, block := range shellBlock.FindAllStringSubmatch(string(text), -1) {
-		if block[1] == machine {
-			out.WriteString(block[2] + "\n")
-		}
-	}
-	if out.Len() == 0 {
-		t.Fatalf("%s has no commands for machine %q", page, machine)
-	}
-	return out.String()
-}
-
-// typed holds the commands that a reader types.
-type typed struct{ text string }
-
-// replace substitutes a test value for text from the page.
-func (s *typed) replace(t *testing.T, named, ours string) {
-	t.Helper()
-	if !strings.Contains(s.text, named) {
-		t.Fatalf("%q is not in the manual any more, which this test replaces", named)
-	}
-	s.text = strings.ReplaceAll(s.text, named, ours)
-}
-
 // usePorts replaces the ports that the pages name by free ones.
-func (s *typed) usePorts(t *testing.T) {
+func usePorts(t *testing.T, s *harness.Script) {
 	t.Helper()
-	first := freePorts(t)
-	s.replace(t, "kontiki init ", "kontiki init --cluster-addr "+first.cluster+" --api-addr "+first.api+" --ingress-addr "+first.ingress+" ")
-	pairs := []string{":7400", port(first.api), ":7480", port(first.ingress)}
+	first := harness.FreePorts(t)
+	s.Replace(t, "kontiki init ", "kontiki init --cluster-addr "+first.ClusterAddr+" --api-addr "+first.APIAddr+" --ingress-addr "+first.IngressAddr+" ")
+	pairs := []string{":7400", port(first.APIAddr), ":7480", port(first.IngressAddr)}
 	for _, named := range [][4]string{{":7411", ":7410", ":7490", ":7453"}, {":7421", ":7420", ":7500", ":7463"}, {":7431", ":7430", ":7510", ":7473"}} {
-		if strings.Contains(s.text, named[0]) {
-			free := freePorts(t)
-			pairs = append(pairs, named[0], port(free.cluster), named[1], port(free.api), named[2], port(free.ingress), named[3], port(freePorts(t).ingress))
+		if strings.Contains(s.Text, named[0]) {
+			free := harness.FreePorts(t)
+			pairs = append(pairs, named[0], port(free.ClusterAddr), named[1], port(free.APIAddr), named[2], port(free.IngressAddr), named[3], port(harness.FreePorts(t).IngressAddr))
 		}
 	}
-	s.text = strings.NewReplacer(pairs...).Replace(s.text)
+	s.Text = strings.NewReplacer(pairs...).Replace(s.Text)
 }
 
 func port(address string) string { return address[strings.LastIndex(address, ":"):] }
@@ -70,29 +31,6 @@ func asAdmin(commands string) string {
 	return "cat > /tmp/commands <<'COMMANDS'\nset -euo pipefail\n" + commands + "\nCOMMANDS\nsu - admin -s /bin/bash -c 'bash /tmp/commands' 2>&1"
 }
 
-// run runs the commands in one shell in dir, stopping at the first failure. It returns the traced commands and their
-// output.
-func (s *typed) run(t *testing.T, dir string, env ...string) string {
-	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), slack*4*time.Minute)
-	defer cancel()
-	cmd := exec.CommandContext(ctx, "bash", "-euo", "pipefail", "-c", "set -x\n"+s.text)
-	cmd.Dir = dir
-	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // the group includes the nodes it starts
-	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) }
-	cmd.WaitDelay = 10 * time.Second
-	cmd.Env = append(append(os.Environ(), "HOME="+dir, "XDG_CONFIG_HOME="), env...)
-	var out bytes.Buffer
-	cmd.Stdout, cmd.Stderr = &out, &out
-	if err := cmd.Run(); err != nil {
-		if cmd.Process != nil {
-			_ = syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) // there may be none left
-		}
-		t.Errorf("%v\n%s", err, &out)
-	}
-	return out.String()
-}
-
 // awaitDeployments waits for the deployments that the API examples start, because a project cannot be deleted during one.
 const awaitDeployments = `while { ask "$API/api/deployments?status=queued"; ask "$API/api/deployments?status=running"; } | grep -c '"id"'; do sleep 0.1; done` + "\n"
 
@@ -100,22 +38,22 @@ const awaitDeployments = `while { ask "$API/api/deployments?status=queued"; ask 
 // restoring a backup and cleaning up.
 func TestSystemManual(t *testing.T) {
 	t.Parallel()
-	dir := runDir(t)
-	path, err := binary()
+	dir := harness.RunDir(t)
+	path, err := harness.Binary()
 	if err != nil {
 		t.Fatal(err)
 	}
-	started, backup, found := strings.Cut(pageBlocks(t, "../docs/GETTING-STARTED.md", ""), "echo 'correct horse")
+	started, backup, found := strings.Cut(harness.PageBlocks(t, "../docs/GETTING-STARTED.md", ""), "echo 'correct horse")
 	if !found {
 		t.Fatal("Getting started makes no backup any more")
 	}
-	s := typed{text: "export PATH=$PWD/bin:$PATH\nmkdir bin && cp " + path + " bin/kontiki\n" +
-		started + pageBlocks(t, "../docs/DEPLOYING.md", "") + pageBlocks(t, "../docs/API.md", "") + awaitDeployments + "echo 'correct horse" + backup}
-	s.usePorts(t)
-	image := appImage(t, "web") // loaded into the default engine
-	s.replace(t, "nginx:1.27 --port 80", image+" --port 8080")
-	s.replace(t, `"nginx:1.27"}, "spec": {"port": 80}`, `"`+image+`"}, "spec": {"port": 8080}`)
-	out := s.run(t, dir)
+	s := harness.Script{Text: "export PATH=$PWD/bin:$PATH\nmkdir bin && cp " + path + " bin/kontiki\n" +
+		started + harness.PageBlocks(t, "../docs/DEPLOYING.md", "") + harness.PageBlocks(t, "../docs/API.md", "") + awaitDeployments + "echo 'correct horse" + backup}
+	usePorts(t, &s)
+	image := harness.AppImage(t, "web") // loaded into the default engine
+	s.Replace(t, "nginx:1.27 --port 80", image+" --port 8080")
+	s.Replace(t, `"nginx:1.27"}, "spec": {"port": 80}`, `"`+image+`"}, "spec": {"port": 8080}`)
+	out := s.Run(t, dir)
 	id := regexp.MustCompile(`of cluster ([0-9A-Z]{26})`).FindStringSubmatch(out)
 	if id == nil {
 		t.Fatalf("no cluster came to be:\n%s", out)

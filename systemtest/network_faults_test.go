@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"kontiki/errs"
+	"kontiki/systemtest/harness"
 )
 
 // The leader is partitioned from the other nodes, first in both directions and then only outbound. Clients and users
@@ -12,30 +13,30 @@ import (
 // users.
 func TestSystemLeaderIsPartitioned(t *testing.T) {
 	t.Parallel()
-	inNetwork(t, func(t *testing.T, n *lan) {
-		b := newTestbed(t, options{network: n})
-		clients := startRegisterClients(t, b.cluster, 6, n.seed)
-		for _, ways := range []func(leader, others []*node) []way{between, to} {
-			clients.awaitAnswers(t, 50)
-			old := b.leader(t)
-			others := b.others(old)
-			cut := ways([]*node{old}, others)
-			n.cut(cut...)
-			next := b.leaderAmong(t, others)
-			b.awaitNotFor(t, old, "writes")
-			a, err := b.once(old, http.MethodPost, "/api/projects", "", `{"name":"late"}`)
-			if err != nil || a.code != errs.NoLeader {
-				t.Errorf("node %s, which is cut off, answers a write with %d %s, %v", old.name, a.status, a.code, err)
+	harness.InNetwork(t, func(t *testing.T, n *harness.LAN) {
+		b := harness.NewTestbed(t, harness.Options{Network: n})
+		clients := harness.StartRegisterClients(t, b.Cluster, 6, n.Seed)
+		for _, ways := range []func(leader, others []*harness.Node) []harness.Link{harness.LinksBetween, harness.LinksTo} {
+			clients.AwaitResponses(t, 50)
+			old := b.Leader(t)
+			others := b.Others(old)
+			cut := ways([]*harness.Node{old}, others)
+			n.Cut(cut...)
+			next := b.LeaderAmong(t, others)
+			awaitNotFor(t, b.Cluster, old, "writes")
+			a, err := b.RequestOnce(old, http.MethodPost, "/api/projects", "", `{"name":"late"}`)
+			if err != nil || a.Code != errs.NoLeader {
+				t.Errorf("node %s, which is cut off, answers a write with %d %s, %v", old.Name, a.Status, a.Code, err)
 			}
-			clients.awaitAnswers(t, 60)
-			if _, lost := n.counted(cut...); lost == 0 {
+			clients.AwaitResponses(t, 60)
+			if _, lost := n.Counted(cut...); lost == 0 {
 				t.Error("the wire has lost nothing")
 			}
-			n.heal()
-			t.Logf("from %s to %s", old.name, next.name)
-			b.awaitMembers(t)
+			n.Heal()
+			t.Logf("from %s to %s", old.Name, next.Name)
+			b.AwaitMembers(t)
 		}
-		clients.check(t)
-		b.check(t)
+		clients.Check(t)
+		b.Check(t)
 	})
 }

@@ -13,23 +13,24 @@ import (
 	"kontiki/api"
 	"kontiki/fsm"
 	"kontiki/internal/engine/docker/dockertest"
+	"kontiki/systemtest/harness"
 )
 
 // staysStopped runs a full reconciliation pass, and checks that it neither starts a project nor raises an alert about it.
-func (c *cluster) staysStopped(t *testing.T, project string, engines ...string) {
+func staysStopped(t *testing.T, c *harness.Cluster, project string, engines ...string) {
 	t.Helper()
-	n := c.leader(t)
-	c.kontiki(t, n, "reconcile")
-	c.unavailable(t, project)
+	n := c.Leader(t)
+	c.CLI(t, n, "reconcile")
+	c.AwaitUnavailable(t, project)
 	for _, engine := range engines {
-		if found := dockertest.Containers(t, engine, "kontiki.cluster="+c.id, "kontiki.role=app"); len(found) > 0 {
+		if found := dockertest.Containers(t, engine, "kontiki.cluster="+c.ID, "kontiki.role=app"); len(found) > 0 {
 			t.Fatalf("the stopped project has containers: %v", found)
 		}
 	}
-	if out := c.kontiki(t, n, "reconcile", "--dry-run"); strings.Contains(out, project) {
+	if out := c.CLI(t, n, "reconcile", "--dry-run"); strings.Contains(out, project) {
 		t.Fatalf("the leader would change the stopped project:\n%s", out)
 	}
-	if out := c.kontiki(t, n, "alerts"); strings.Contains(out, "project "+project) {
+	if out := c.CLI(t, n, "alerts"); strings.Contains(out, "project "+project) {
 		t.Fatalf("the stopped project has an alert:\n%s", out)
 	}
 }
@@ -38,16 +39,16 @@ func (c *cluster) staysStopped(t *testing.T, project string, engines ...string) 
 // fails, no migration runs, and the database keeps running. Stopped, it outlasts another kill, and starts with its data.
 func TestFaultsOperateComposeWithLeaderKills(t *testing.T) {
 	t.Parallel()
-	if !inNamespace(t) {
+	if !harness.InNamespace(t) {
 		return
 	}
-	o := separateHosts(t, 3)
-	c := startCluster(t, 3, o)
-	in := api.Deploy{Spec: api.Spec{Env: map[string]string{"CURRENCY": "EUR", "API_KEY": "hunter2", "POSTGRES_IMAGE": postgresImage(t, c, o.engines[0])}}}
-	c.ends(t, c.upload(t, "shop", shopTree(t)("v1", "CREATE TABLE orders (id serial, shipped_by text)"), in), fsm.StatusActive)
-	c.serves(t, host("shop"), "/", "v1")
+	o := harness.SeparateHosts(t, 3)
+	c := harness.StartCluster(t, 3, o)
+	in := api.Deploy{Spec: api.Spec{Env: map[string]string{"CURRENCY": "EUR", "API_KEY": "hunter2", "POSTGRES_IMAGE": harness.PostgresImage(t, c, o.Engines[0])}}}
+	c.AwaitStatus(t, c.DeployUpload(t, "shop", harness.ShopTree(t)("v1", "CREATE TABLE orders (id serial, shipped_by text)"), in), fsm.StatusActive)
+	c.AwaitServing(t, harness.Host("shop"), "/", "v1")
 	path := func(query string) string { return "/sql?q=" + url.QueryEscape(query) }
-	started, err := get(c.nodes[0], host("shop"), path("SELECT pg_postmaster_start_time()"))
+	started, err := harness.Get(c.Nodes[0], harness.Host("shop"), path("SELECT pg_postmaster_start_time()"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -70,69 +71,69 @@ func TestFaultsOperateComposeWithLeaderKills(t *testing.T) {
 	}
 	killLeader := func() {
 		t.Helper()
-		leader := c.leader(t)
-		leader.kill(t)
-		c.leader(t)
-		leader.start(t)
-		c.awaitReady(t, leader)
+		leader := c.Leader(t)
+		leader.Kill(t)
+		c.Leader(t)
+		leader.Start(t)
+		c.AwaitReady(t, leader)
 	}
 
-	users := probe(t, c, "shop", 3, 50*time.Millisecond)
-	users.allow("v1")
-	t.Log(c.kontiki(t, c.nodes[1], "scale", "shop", "web=4", "worker=2"))
-	restart := queued(c.client(t).Restart(t.Context(), "shop", "web"))
-	await(t, "the restart leaves the queue", time.Minute, func() error {
-		if d, err := c.client(t).Deployment(t.Context(), restart.ID); err != nil || d.Status == fsm.StatusQueued {
+	users := harness.Probe(t, c, "shop", 3, 50*time.Millisecond)
+	users.Allow("v1")
+	t.Log(c.CLI(t, c.Nodes[1], "scale", "shop", "web=4", "worker=2"))
+	restart := queued(c.Client(t).Restart(t.Context(), "shop", "web"))
+	harness.Await(t, "the restart leaves the queue", time.Minute, func() error {
+		if d, err := c.Client(t).Deployment(t.Context(), restart.ID); err != nil || d.Status == fsm.StatusQueued {
 			return fmt.Errorf("it is %s, %v", d.Status, err)
 		}
 		return nil
 	})
 	killLeader()
-	wantServices(c.ends(t, restart, fsm.StatusActive), "db#1 migrate#1 web#3 web#3 web#3 web#3 worker#1 worker#2")
-	edit := api.UpdateServices{Services: []fsm.ServiceUpdate{{Name: "web", Replicas: ptr(fsm.Replicas(1))}, {Name: "worker", Resources: &fsm.Resources{Memory: 64 << 20}}}}
-	wantServices(c.ends(t, queued(c.client(t).UpdateServices(t.Context(), "shop", edit)), fsm.StatusActive), "db#1 migrate#1 web#3 worker#4 worker#4")
-	await(t, "the worker's memory limit is measured", 2*time.Minute, func() error {
-		found, err := c.client(t).Replicas(t.Context(), "shop")
+	wantServices(c.AwaitStatus(t, restart, fsm.StatusActive), "db#1 migrate#1 web#3 web#3 web#3 web#3 worker#1 worker#2")
+	edit := api.UpdateServices{Services: []fsm.ServiceUpdate{{Name: "web", Replicas: new(fsm.Replicas(1))}, {Name: "worker", Resources: &fsm.Resources{Memory: 64 << 20}}}}
+	wantServices(c.AwaitStatus(t, queued(c.Client(t).UpdateServices(t.Context(), "shop", edit)), fsm.StatusActive), "db#1 migrate#1 web#3 worker#4 worker#4")
+	harness.Await(t, "the worker's memory limit is measured", 2*time.Minute, func() error {
+		found, err := c.Client(t).Replicas(t.Context(), "shop")
 		if err != nil || len(found.Items) != 4 || found.Items[3].MemoryLimit != 64<<20 || found.Items[3].Memory == nil {
 			return fmt.Errorf("%+v, %v", found, err)
 		}
 		return nil
 	})
-	t.Logf("%d requests\n%s", users.check(t), c.kontiki(t, c.nodes[2], "ps"))
-	c.serves(t, host("shop"), path("SELECT pg_postmaster_start_time()"), started)
+	t.Logf("%d requests\n%s", users.Check(t), c.CLI(t, c.Nodes[2], "ps"))
+	c.AwaitServing(t, harness.Host("shop"), path("SELECT pg_postmaster_start_time()"), started)
 
-	t.Log(c.kontiki(t, c.nodes[0], "stop", "shop"))
-	c.kontiki(t, c.nodes[0], "env", "set", "shop", "CURRENCY=USD")
+	t.Log(c.CLI(t, c.Nodes[0], "stop", "shop"))
+	c.CLI(t, c.Nodes[0], "env", "set", "shop", "CURRENCY=USD")
 	killLeader()
-	c.staysStopped(t, "shop", o.engines...)
-	t.Log(c.kontiki(t, c.nodes[0], "status", "shop"), c.kontiki(t, c.nodes[0], "start", "shop"))
-	c.serves(t, host("shop"), path("SELECT string_agg(version, ' ') FROM runs"), "v1")
-	c.serves(t, host("shop"), path("SELECT string_agg(version, ' ') FROM hooks"), "v1")
+	staysStopped(t, c, "shop", o.Engines...)
+	t.Log(c.CLI(t, c.Nodes[0], "status", "shop"), c.CLI(t, c.Nodes[0], "start", "shop"))
+	c.AwaitServing(t, harness.Host("shop"), path("SELECT string_agg(version, ' ') FROM runs"), "v1")
+	c.AwaitServing(t, harness.Host("shop"), path("SELECT string_agg(version, ' ') FROM hooks"), "v1")
 }
 
 // A stopped project is backed up with its data, is still stopped after a restore, and starts with that data.
 func TestFaultsRestoreAStoppedProject(t *testing.T) {
 	t.Parallel()
-	c := startCluster(t, 1, options{engines: machine[:1]})
-	n, image := c.nodes[0], "kontiki-systemtest/stopped:"+strings.ToLower(c.id)
+	c := harness.StartCluster(t, 1, harness.Options{Engines: harness.SharedEngine[:1]})
+	n, image := c.Nodes[0], "kontiki-systemtest/stopped:"+strings.ToLower(c.ID)
 	dockertest.Load(t, "", dockertest.Image{Tag: image, Ports: []string{"8080/tcp"}, Volumes: []string{"/data"}, Labels: map[string]string{"of": image}})
-	c.ends(t, c.image(t, "store", image, api.Spec{Health: quick()}), fsm.StatusActive)
-	if _, err := get(n, host("store"), "/write?path=/data/file&text=kept"); err != nil {
+	c.AwaitStatus(t, c.DeployImage(t, "store", image, api.Spec{Health: harness.QuickHealthCheck()}), fsm.StatusActive)
+	if _, err := harness.Get(n, harness.Host("store"), "/write?path=/data/file&text=kept"); err != nil {
 		t.Fatal(err)
 	}
-	t.Log(c.kontiki(t, n, "restart", "store"))
-	c.kontiki(t, n, "stop", "store")
-	n.stop(t)
-	n.start(t)
-	c.awaitReady(t, n)
-	c.staysStopped(t, "store", "")
+	t.Log(c.CLI(t, n, "restart", "store"))
+	c.CLI(t, n, "stop", "store")
+	n.Stop(t)
+	n.Start(t)
+	c.AwaitReady(t, n)
+	staysStopped(t, c, "store", "")
 
 	file, key := filepath.Join(t.TempDir(), "cluster.age"), filepath.Join(t.TempDir(), "key")
-	c.kontiki(t, n, "backup", file, "--volumes", "--recipient", strings.TrimSpace(string(n.run(t, "backup", "key", key))))
-	n.stop(t)
-	next, restored := c.restoredOnDocker(t, file, "--identity-file", key)
-	next.staysStopped(t, "store", "")
-	t.Log(next.kontiki(t, restored, "status"), next.kontiki(t, restored, "volume", "list", "store"))
-	next.kontiki(t, restored, "start", "store")
-	next.serves(t, host("store"), "/read?path=/data/file", "kept")
+	c.CLI(t, n, "backup", file, "--volumes", "--recipient", strings.TrimSpace(string(n.Run(t, "backup", "key", key))))
+	n.Stop(t)
+	next, restored := c.RestoredOnDocker(t, file, "--identity-file", key)
+	staysStopped(t, next, "store", "")
+	t.Log(next.CLI(t, restored, "status"), next.CLI(t, restored, "volume", "list", "store"))
+	next.CLI(t, restored, "start", "store")
+	next.AwaitServing(t, harness.Host("store"), "/read?path=/data/file", "kept")
 }

@@ -15,6 +15,7 @@ import (
 	"kontiki/api"
 	"kontiki/internal/certs/testca"
 	"kontiki/internal/engine/docker/dockertest"
+	"kontiki/systemtest/harness"
 )
 
 const pastedCompose = `services:
@@ -39,20 +40,20 @@ jobs:
 `
 
 // paste replaces the content of a field, as pasting does.
-func (p *person) paste(field, text string) {
-	p.t.Helper()
-	at := byName(field, "input,textarea")
-	p.does("focus "+field, chromedp.Click(at))
-	asks[bool](p, string(at)+".select() === undefined")
-	if _, err := chromedp.Call(p.tab, input.InsertText, input.InsertTextParams{Text: text}); err != nil {
-		p.t.Fatalf("paste into %s: %v", field, err)
+func paste(p *harness.Browser, field, text string) {
+	p.T.Helper()
+	at := harness.ByName(field, "input,textarea")
+	p.Do("focus "+field, chromedp.Click(at))
+	harness.Evaluate[bool](p, string(at)+".select() === undefined")
+	if _, err := chromedp.Call(p.Tab, input.InsertText, input.InsertTextParams{Text: text}); err != nil {
+		p.T.Fatalf("paste into %s: %v", field, err)
 	}
 }
 
 // A user goes from an empty cluster to a scaled Compose application with a domain, and operates it, in the browser alone.
 func TestSystemDashboardOperatesAComposeApplication(t *testing.T) {
 	t.Parallel()
-	if !inNamespace(t) {
+	if !harness.InNamespace(t) {
 		return
 	}
 	engine := new(dockertest.Namespace).StartEngine(t, "").Host
@@ -66,82 +67,82 @@ func TestSystemDashboardOperatesAComposeApplication(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer dns.Close()
-	c := startCluster(t, 2, options{engines: []string{engine, engine}, autoEngine: true, settings: map[string]any{"resolver": dns.Addr, "sources": map[string]any{"private": true}}})
+	c := harness.StartCluster(t, 2, harness.Options{Engines: []string{engine, engine}, AutoEngine: true, Settings: map[string]any{"resolver": dns.Addr, "sources": map[string]any{"private": true}}})
 	const domain = "shop.example.org"
-	p := newPerson(t, c.nodes[0].api)
+	p := harness.NewBrowser(t, c.Nodes[0].APIAddr)
 	// settled waits for the project page to show a live deployment. Until then, its buttons may be replaced.
 	settled := func(number int, text string) {
 		t.Helper()
-		p.finds("see "+text, fmt.Sprintf("(text => text.includes('#%d is live') && text.includes(%s))(document.body.innerText) && !document.querySelector('.in-progress')", number, quoted(text)))
+		p.AwaitCondition("see "+text, fmt.Sprintf("(text => text.includes('#%d is live') && text.includes(%s))(document.body.innerText) && !document.querySelector('.in-progress')", number, harness.Quoted(text)))
 	}
 
-	p.signIn(c.token)
-	p.press("Deploy")
-	p.press("Compose file")
-	p.fill("Project", "shop")
-	p.paste("compose.yaml", fmt.Sprintf(pastedCompose, registry.Host+"/team/app:1"))
-	p.sees("service web: image")
-	p.fill("GREETING", "Ahoy")
-	p.press("Deploy #1")
-	p.finds("see the deployment", "location.pathname.startsWith('/deployments/')")
-	p.press("shop")
+	p.SignIn(c.Token)
+	p.Press("Deploy")
+	p.Press("Compose file")
+	p.Fill("Project", "shop")
+	paste(p, "compose.yaml", fmt.Sprintf(pastedCompose, registry.Host+"/team/app:1"))
+	p.AwaitText("service web: image")
+	p.Fill("GREETING", "Ahoy")
+	p.Press("Deploy #1")
+	p.AwaitCondition("see the deployment", "location.pathname.startsWith('/deployments/')")
+	p.Press("shop")
 	settled(1, "2 of 2 replicas serving")
 
-	p.press("Scale web")
-	p.paste("Replicas of web", "3")
-	p.press("Review changes")
-	p.sees("scale service web from 1 replica to 3 replicas")
-	p.press("Apply changes")
+	p.Press("Scale web")
+	paste(p, "Replicas of web", "3")
+	p.Press("Review changes")
+	p.AwaitText("scale service web from 1 replica to 3 replicas")
+	p.Press("Apply changes")
 	settled(2, "4 of 4 replicas serving")
 
-	p.fill("Domain", domain)
-	p.press("Add domain")
-	p.sees("Waiting for DNS")
-	address := asks[string](p, "document.querySelector('[data-label=Value] code').firstChild.textContent")
+	p.Fill("Domain", domain)
+	p.Press("Add domain")
+	p.AwaitText("Waiting for DNS")
+	address := harness.Evaluate[string](p, "document.querySelector('[data-label=Value] code').firstChild.textContent")
 	if net.ParseIP(address) == nil {
 		t.Fatalf("the record points to %q", address)
 	}
 	dns.Lead(domain, address)
-	p.sees("DNS configured")
-	c.serves(t, domain, "/env?name=GREETING", "Ahoy")
+	p.AwaitText("DNS configured")
+	c.AwaitServing(t, domain, "/env?name=GREETING", "Ahoy")
 
 	// Requests to both nodes are summed, and a relayed request counts once.
 	const missing = 3
-	for _, n := range c.nodes {
+	for _, n := range c.Nodes {
 		for range missing {
-			if _, err := get(n, domain, "/read?path=/missing"); err == nil {
+			if _, err := harness.Get(n, domain, "/read?path=/missing"); err == nil {
 				t.Fatal("a missing file was served")
 			}
 		}
 	}
-	await(t, "the requests are counted", 10*time.Second, func() error {
-		got, err := c.client(t).Traffic(t.Context(), "shop", api.TrafficHour)
+	harness.Await(t, "the requests are counted", 10*time.Second, func() error {
+		got, err := c.Client(t).Traffic(t.Context(), "shop", api.TrafficHour)
 		if err == nil && (got.Total.Requests < 2*missing+2 || got.Total.ClientErrors != 2*missing) {
 			err = fmt.Errorf("got %+v", got.Total)
 		}
 		return err
 	})
-	p.press("shop")
-	p.finds("see the charts", "document.querySelector('.graph path.client-errors')?.getAttribute('d') && document.querySelector('.graph .marker').textContent === '#2'")
+	p.Press("shop")
+	p.AwaitCondition("see the charts", "document.querySelector('.graph path.client-errors')?.getAttribute('d') && document.querySelector('.graph .marker').textContent === '#2'")
 
-	p.press("Settings of web")
-	p.paste("Memory", "64MiB")
-	p.press("Review changes")
-	p.sees("This change will be overwritten")
-	p.press("Apply changes")
+	p.Press("Settings of web")
+	paste(p, "Memory", "64MiB")
+	p.Press("Review changes")
+	p.AwaitText("This change will be overwritten")
+	p.Press("Apply changes")
 	settled(3, "64MiB")
 
-	p.press("Run report now")
-	p.sees("report sent")
-	p.sees("succeeded")
-	p.press("shop")
+	p.Press("Run report now")
+	p.AwaitText("report sent")
+	p.AwaitText("succeeded")
+	p.Press("shop")
 
-	p.press("Stop shop")
-	p.press("Stop project")
-	p.press("Start shop")
+	p.Press("Stop shop")
+	p.Press("Stop project")
+	p.Press("Start shop")
 	settled(4, "4 of 4 replicas serving")
-	c.serves(t, domain, "/env?name=GREETING", "Ahoy")
-	if problems := p.complaints(); len(problems) > 0 {
+	c.AwaitServing(t, domain, "/env?name=GREETING", "Ahoy")
+	if problems := p.ConsoleErrors(); len(problems) > 0 {
 		t.Errorf("the browser reported %q", problems)
 	}
 }

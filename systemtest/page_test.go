@@ -21,12 +21,13 @@ import (
 
 	"kontiki/api"
 	"kontiki/fsm"
+	"kontiki/systemtest/harness"
 )
 
-// served serves the repository over HTTPS. It returns the URL and the environment that makes nodes trust the server.
+// serveRepository serves the repository over HTTPS. It returns the URL and the environment that makes nodes trust the server.
 // Requests block until goOn is closed.
-func (r *repository) served(goOn <-chan struct{}) (url string, env []string) {
-	backend := &cgi.Handler{Path: filepath.Join(r.git("--exec-path"), "git-http-backend"), Env: []string{"GIT_PROJECT_ROOT=" + r.dir, "GIT_HTTP_EXPORT_ALL=1"}}
+func serveRepository(r *harness.Repository, goOn <-chan struct{}) (url string, env []string) {
+	backend := &cgi.Handler{Path: filepath.Join(r.Git("--exec-path"), "git-http-backend"), Env: []string{"GIT_PROJECT_ROOT=" + r.Dir, "GIT_HTTP_EXPORT_ALL=1"}}
 	server := httptest.NewTLSServer(http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
 		select {
 		case <-goOn:
@@ -34,49 +35,49 @@ func (r *repository) served(goOn <-chan struct{}) (url string, env []string) {
 		case <-req.Context().Done():
 		}
 	}))
-	r.t.Cleanup(server.Close)
-	roots := filepath.Join(r.dir, "..", "roots.pem")
+	r.T.Cleanup(server.Close)
+	roots := filepath.Join(r.Dir, "..", "roots.pem")
 	if err := os.WriteFile(roots, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: server.Certificate().Raw}), 0o600); err != nil {
-		r.t.Fatal(err)
+		r.T.Fatal(err)
 	}
 	return server.URL + "/.git", []string{"SSL_CERT_FILE=" + roots}
 }
 
 func TestSystemDashboardFollowsDeploymentAcrossFailover(t *testing.T) {
 	t.Parallel()
-	r, goOn := newRepository(t), make(chan struct{})
-	r.commit(map[string]string{"index.html": "two"})
-	url, env := r.served(goOn)
-	c := startCluster(t, 3, options{env: func(*node) []string { return env }, settings: map[string]any{"sources": map[string]any{"private": true}}})
-	c.publish(t, "shop", "one")
-	p := newPerson(t, balance(t, c).api.api)
-	p.signIn(c.token)
-	p.press("shop")
-	p.sees("Deployments")
+	r, goOn := harness.NewRepository(t), make(chan struct{})
+	r.Commit(map[string]string{"index.html": "two"})
+	url, env := serveRepository(r, goOn)
+	c := harness.StartCluster(t, 3, harness.Options{Env: func(*harness.Node) []string { return env }, Settings: map[string]any{"sources": map[string]any{"private": true}}})
+	c.Publish(t, "shop", "one")
+	p := harness.NewBrowser(t, harness.Balance(t, c).API.APIAddr)
+	p.SignIn(c.Token)
+	p.Press("shop")
+	p.AwaitText("Deployments")
 
-	d := c.source(t, "shop", api.Deploy{Git: &fsm.Git{URL: url, Ref: "main"}})
-	p.sees("pulling source")
-	p.press("#2")
-	p.finds("see the phase at work", "document.querySelector('.steps .now')?.textContent.includes('pulling source')")
-	c.leader(t).kill(t)
+	d := c.DeploySource(t, "shop", api.Deploy{Git: &fsm.Git{URL: url, Ref: "main"}})
+	p.AwaitText("pulling source")
+	p.Press("#2")
+	p.AwaitCondition("see the phase at work", "document.querySelector('.steps .now')?.textContent.includes('pulling source')")
+	c.Leader(t).Kill(t)
 	close(goOn)
-	p.finds("see its end", "document.querySelector('h1+.st')?.textContent === 'active'")
-	p.finds("see that the page is live again", "document.querySelector('#live [data-word]').textContent === 'live'")
-	if got := follow(t, c.client(t), d.ID, patience); got.Status != fsm.StatusActive {
+	p.AwaitCondition("see its end", "document.querySelector('h1+.st')?.textContent === 'active'")
+	p.AwaitCondition("see that the page is live again", "document.querySelector('#live [data-word]').textContent === 'live'")
+	if got := harness.Follow(t, c.Client(t), d.ID, harness.BrowserTimeout); got.Status != fsm.StatusActive {
 		t.Errorf("the page says that it is active, and it is %s", got.Status)
 	}
-	p.press("shop")
-	p.finds("see the new version serve", "document.querySelector('#deployments tbody tr')?.innerText.includes('active')")
+	p.Press("shop")
+	p.AwaitCondition("see the new version serve", "document.querySelector('#deployments tbody tr')?.innerText.includes('active')")
 }
 
 // everyPage crawls links from the home page and returns one path for each kind of page. Targets of broken links are
 // included.
-func everyPage(p *person) []string {
+func everyPage(p *harness.Browser) []string {
 	ids := regexp.MustCompile(`^/(projects|deployments)/[^/?]+`)
 	seen, found := map[string]bool{"/": true}, []string{"/"}
 	for i := 0; i < len(found) && i < 50; i++ {
-		p.open(found[i])
-		for _, link := range asks[[]string](p, "[...document.querySelectorAll('a[href]:not([download])')].filter(a => a.origin === location.origin).map(a => a.pathname)") {
+		p.Open(found[i])
+		for _, link := range harness.Evaluate[[]string](p, "[...document.querySelectorAll('a[href]:not([download])')].filter(a => a.origin === location.origin).map(a => a.pathname)") {
 			if kind := ids.ReplaceAllString(link, "/$1/…"); !seen[kind] && !strings.HasSuffix(link, ".txt") {
 				seen[kind] = true
 				found = append(found, link)
@@ -93,32 +94,32 @@ const unnamed = `[...[...document.querySelectorAll('input:not([type=hidden]),sel
 
 func TestEveryPageInABrowser(t *testing.T) {
 	t.Parallel()
-	c := startCluster(t, 1, options{})
-	c.publish(t, "shop", strings.Repeat("a-long-version-", 10))
-	p := newPerson(t, c.nodes[0].api)
-	p.signIn(c.token)
+	c := harness.StartCluster(t, 1, harness.Options{})
+	c.Publish(t, "shop", strings.Repeat("a-long-version-", 10))
+	p := harness.NewBrowser(t, c.Nodes[0].APIAddr)
+	p.SignIn(c.Token)
 	for _, path := range everyPage(p) {
 		t.Run(strings.ReplaceAll(path, "/", "_"), func(t *testing.T) {
-			p := &person{t: t, tab: p.tab, site: p.site}
+			p := &harness.Browser{T: t, Tab: p.Tab, Site: p.Site}
 			for _, w := range []struct {
 				width int64
 				theme string
 			}{{390, "light"}, {1280, "dark"}} {
-				p.does("change the window", chromedp.EmulateViewport(w.width, 800))
-				p.open(path)
-				p.press(strings.ToUpper(w.theme[:1]) + w.theme[1:])
-				if got := asks[string](p, "getComputedStyle(document.documentElement).colorScheme"); got != w.theme {
+				p.Do("change the window", chromedp.EmulateViewport(w.width, 800))
+				p.Open(path)
+				p.Press(strings.ToUpper(w.theme[:1]) + w.theme[1:])
+				if got := harness.Evaluate[string](p, "getComputedStyle(document.documentElement).colorScheme"); got != w.theme {
 					t.Errorf("the colours are %s, not %s", got, w.theme)
 				}
-				if over := asks[int](p, "document.scrollingElement.scrollWidth - innerWidth"); over > 0 {
+				if over := harness.Evaluate[int](p, "document.scrollingElement.scrollWidth - innerWidth"); over > 0 {
 					t.Errorf("in a window of %d pixels the page is %d wider", w.width, over)
 				}
 			}
-			for _, problem := range asks[[]string](p, unnamed) {
+			for _, problem := range harness.Evaluate[[]string](p, unnamed) {
 				t.Error(problem)
 			}
 		})
-		for _, said := range p.complaints() {
+		for _, said := range p.ConsoleErrors() {
 			t.Errorf("%s: the browser says: %s", path, said)
 		}
 	}
@@ -126,52 +127,52 @@ func TestEveryPageInABrowser(t *testing.T) {
 
 func TestSystemDashboardLogsResume(t *testing.T) {
 	t.Parallel()
-	c := startCluster(t, 3, options{})
-	c.publish(t, "shop", "one")
-	p := newPerson(t, balance(t, c).api.api)
-	p.signIn(c.token)
-	p.press("shop")
-	p.press("Logs")
-	p.sees("Following")
-	lines := asks[int](p, "document.querySelectorAll('#lines li').length")
-	c.publish(t, "shop", "two")
-	p.finds("see the lines of the next version", fmt.Sprintf("document.querySelectorAll('#lines li').length > %d && document.getElementById('lines').innerText.includes('#2')", lines))
-	c.leader(t).kill(t)
-	c.publish(t, "shop", "three")
-	p.finds("see lines through another node", "document.getElementById('lines').innerText.includes('#3')")
-	if twice := asks[[]string](p, "[...document.querySelectorAll('#lines li')].map(l => l.querySelector('time').title + l.innerText)"); len(slices.Compact(slices.Sorted(slices.Values(twice)))) != len(twice) {
+	c := harness.StartCluster(t, 3, harness.Options{})
+	c.Publish(t, "shop", "one")
+	p := harness.NewBrowser(t, harness.Balance(t, c).API.APIAddr)
+	p.SignIn(c.Token)
+	p.Press("shop")
+	p.Press("Logs")
+	p.AwaitText("Following")
+	lines := harness.Evaluate[int](p, "document.querySelectorAll('#lines li').length")
+	c.Publish(t, "shop", "two")
+	p.AwaitCondition("see the lines of the next version", fmt.Sprintf("document.querySelectorAll('#lines li').length > %d && document.getElementById('lines').innerText.includes('#2')", lines))
+	c.Leader(t).Kill(t)
+	c.Publish(t, "shop", "three")
+	p.AwaitCondition("see lines through another node", "document.getElementById('lines').innerText.includes('#3')")
+	if twice := harness.Evaluate[[]string](p, "[...document.querySelectorAll('#lines li')].map(l => l.querySelector('time').title + l.innerText)"); len(slices.Compact(slices.Sorted(slices.Values(twice)))) != len(twice) {
 		t.Errorf("some lines are there twice:\n%s", strings.Join(twice, "\n"))
 	}
 }
 
 func TestSystemDashboardKeepsFocusOnUpdate(t *testing.T) {
 	t.Parallel()
-	c := startCluster(t, 1, options{})
+	c := harness.StartCluster(t, 1, harness.Options{})
 	for _, name := range []string{"alpha", "beta", "gamma"} {
-		c.publish(t, name, "one")
+		c.Publish(t, name, "one")
 	}
-	p := newPerson(t, c.nodes[0].api)
-	p.signIn(c.token)
-	p.finds("hear from the stream", "document.querySelector('#live [data-word]').textContent === 'live'")
-	p.keys("jj")
+	p := harness.NewBrowser(t, c.Nodes[0].APIAddr)
+	p.SignIn(c.Token)
+	p.AwaitCondition("hear from the stream", "document.querySelector('#live [data-word]').textContent === 'live'")
+	p.Keys("jj")
 	const at = "document.activeElement.textContent"
-	if got := asks[string](p, at); got != "beta" {
+	if got := harness.Evaluate[string](p, at); got != "beta" {
 		t.Fatalf("after the keys j and j the focus is on %q", got)
 	}
-	c.publish(t, "beta", "two")
-	p.finds("see the new version", "document.getElementById('projects').innerText.includes('#2')")
-	if got := asks[string](p, at); got != "beta" {
+	c.Publish(t, "beta", "two")
+	p.AwaitCondition("see the new version", "document.getElementById('projects').innerText.includes('#2')")
+	if got := harness.Evaluate[string](p, at); got != "beta" {
 		t.Errorf("when its row has changed the focus is on %q", got)
 	}
-	p.fill("Search projects", "gam\r")
-	p.finds("see what was searched for", "document.querySelectorAll('.projects tbody th').length === 1")
-	p.sees("gamma")
+	p.Fill("Search projects", "gam\r")
+	p.AwaitCondition("see what was searched for", "document.querySelectorAll('.projects tbody th').length === 1")
+	p.AwaitText("gamma")
 }
 
 func TestDashboardUploadAndRollback(t *testing.T) {
 	t.Parallel()
-	c := startCluster(t, 1, options{})
-	c.publish(t, "shop", "one")
+	c := harness.StartCluster(t, 1, harness.Options{})
+	c.Publish(t, "shop", "one")
 	folder := filepath.Join(t.TempDir(), "shop")
 	for name, content := range map[string]string{"index.html": "dropped", "assets/style.css": "body{}", "notes/todo.txt": "not for users", ".kontikiignore": "notes\n"} {
 		path := filepath.Join(folder, name)
@@ -181,91 +182,91 @@ func TestDashboardUploadAndRollback(t *testing.T) {
 	}
 	serves := func(want string) {
 		t.Helper()
-		await(t, "users see "+want, patience, func() error {
-			if status, body, err := fetch(noKeepAlive, c.nodes[0], host("shop")); err != nil || body != want {
+		harness.Await(t, "users see "+want, harness.BrowserTimeout, func() error {
+			if status, body, err := harness.Fetch(harness.NoKeepAlive, c.Nodes[0], harness.Host("shop")); err != nil || body != want {
 				return fmt.Errorf("they see %d %q, %v", status, body, err)
 			}
 			return nil
 		})
 	}
-	p := newPerson(t, c.nodes[0].api)
-	p.signIn(c.token)
-	p.press("Deploy")
-	p.sees("Drop a folder or an archive here")
-	p.fill("Project", "shop")
-	p.drop(folder, "Drop a folder or an archive here")
-	p.sees("upload 2 files")
+	p := harness.NewBrowser(t, c.Nodes[0].APIAddr)
+	p.SignIn(c.Token)
+	p.Press("Deploy")
+	p.AwaitText("Drop a folder or an archive here")
+	p.Fill("Project", "shop")
+	p.Drop(folder, "Drop a folder or an archive here")
+	p.AwaitText("upload 2 files")
 	serves("one") // a plan changes nothing
-	p.press("Deploy #2")
-	p.finds("see that it is active", "document.querySelector('h1+.st')?.textContent === 'active'")
+	p.Press("Deploy #2")
+	p.AwaitCondition("see that it is active", "document.querySelector('h1+.st')?.textContent === 'active'")
 	serves("dropped")
 
-	p.press("shop")
-	p.press("Roll back to #1")
-	p.sees("Roll back to #1?")
-	p.sees("Nothing is pulled or built. #2 stays live until the rollback completes.")
+	p.Press("shop")
+	p.Press("Roll back to #1")
+	p.AwaitText("Roll back to #1?")
+	p.AwaitText("Nothing is pulled or built. #2 stays live until the rollback completes.")
 	serves("dropped")
-	p.confirm("Roll back to #1")
-	p.finds("see that it is active", "document.querySelector('h1+.st')?.textContent === 'active'")
+	p.Confirm("Roll back to #1")
+	p.AwaitCondition("see that it is active", "document.querySelector('h1+.st')?.textContent === 'active'")
 	serves("one")
-	if said := p.complaints(); len(said) > 0 {
+	if said := p.ConsoleErrors(); len(said) > 0 {
 		t.Errorf("the browser says: %s", strings.Join(said, "\n"))
 	}
 }
 
 // enableTOTP sets up two-factor authentication for the signed-in user, and returns a recovery code.
-func (p *person) enableTOTP(password string) string {
-	p.t.Helper()
-	p.press("Users")
-	p.press("Set up two-factor authentication")
-	p.fill("Password", password)
-	code, err := totp.GenerateCode(asks[string](p, "document.querySelector('[name=secret]').value"), time.Now().Add(30*time.Second))
+func enableTOTP(p *harness.Browser, password string) string {
+	p.T.Helper()
+	p.Press("Users")
+	p.Press("Set up two-factor authentication")
+	p.Fill("Password", password)
+	code, err := totp.GenerateCode(harness.Evaluate[string](p, "document.querySelector('[name=secret]').value"), time.Now().Add(30*time.Second))
 	if err != nil {
-		p.t.Fatal(err)
+		p.T.Fatal(err)
 	}
-	p.fill("Authentication code", code+"\r")
-	p.sees("Store these codes securely")
-	return strings.Fields(asks[string](p, "document.querySelector('#created .cmd').innerText"))[0]
+	p.Fill("Authentication code", code+"\r")
+	p.AwaitText("Store these codes securely")
+	return strings.Fields(harness.Evaluate[string](p, "document.querySelector('#created .cmd').innerText"))[0]
 }
 
 func TestSystemDashboardViewerIsReadOnly(t *testing.T) {
 	t.Parallel()
 	const password = "four words in a row"
-	c := startCluster(t, 1, options{})
-	c.publish(t, "shop", "one")
-	c.publish(t, "shop", "two")
+	c := harness.StartCluster(t, 1, harness.Options{})
+	c.Publish(t, "shop", "one")
+	c.Publish(t, "shop", "two")
 	admin := func(args ...string) string {
-		return strings.TrimSpace(string(c.nodes[0].run(t, append(args, "--server", "http://"+c.nodes[0].api, "--token", c.token)...)))
+		return strings.TrimSpace(string(c.Nodes[0].Run(t, append(args, "--server", "http://"+c.Nodes[0].APIAddr, "--token", c.Token)...)))
 	}
 	link, err := url.Parse(admin("user", "add", "vera", "--role", "deployer"))
 	if err != nil {
 		t.Fatal(err)
 	}
-	p := newPerson(t, c.nodes[0].api)
-	p.open(link.Path + "#" + link.EscapedFragment())
-	p.fill("New password", password)
-	p.fill("Confirm password", password+"\r")
-	recoveryCode := p.enableTOTP(password)
+	p := harness.NewBrowser(t, c.Nodes[0].APIAddr)
+	p.Open(link.Path + "#" + link.EscapedFragment())
+	p.Fill("New password", password)
+	p.Fill("Confirm password", password+"\r")
+	recoveryCode := enableTOTP(p, password)
 	// A page that notices the end of its session reloads, and the next sign-in then returns to it instead of the home page.
-	p.open("/")
-	p.press("Sign out")
-	p.fill("Username", "vera")
-	p.fill("Password", password+"\r")
-	p.fill("Authentication code", recoveryCode+"\r")
-	p.press("shop")
-	p.press("Roll back to #1")
-	p.sees("Roll back to #1?")
+	p.Open("/")
+	p.Press("Sign out")
+	p.Fill("Username", "vera")
+	p.Fill("Password", password+"\r")
+	p.Fill("Authentication code", recoveryCode+"\r")
+	p.Press("shop")
+	p.Press("Roll back to #1")
+	p.AwaitText("Roll back to #1?")
 
 	// The open page still shows the button after the user loses the role that it requires.
 	admin("user", "set", "vera", "--role", "viewer")
-	p.confirm("Roll back to #1")
-	p.finds("see why not", "document.querySelector('#back .problem')?.textContent.includes('deployer')")
-	p.open("/projects/shop?back=1")
-	p.sees("requires the deployer role")
-	if !asks[bool](p, fmt.Sprintf(named, quoted("Roll back to #1"), quoted("button"))+".disabled") {
+	p.Confirm("Roll back to #1")
+	p.AwaitCondition("see why not", "document.querySelector('#back .problem')?.textContent.includes('deployer')")
+	p.Open("/projects/shop?back=1")
+	p.AwaitText("requires the deployer role")
+	if !harness.Evaluate[bool](p, fmt.Sprintf(harness.Named, harness.Quoted("Roll back to #1"), harness.Quoted("button"))+".disabled") {
 		t.Error("a viewer can press the button")
 	}
-	if d, err := c.client(t).Project(t.Context(), "shop"); err != nil || d.NextNumber != 3 {
+	if d, err := c.Client(t).Project(t.Context(), "shop"); err != nil || d.NextNumber != 3 {
 		t.Errorf("after what she tried the next version is #%d, %v; should be #3", d.NextNumber, err)
 	}
 }

@@ -13,6 +13,7 @@ import (
 	"kontiki/client"
 	"kontiki/fsm"
 	"kontiki/internal/engine/docker/dockertest"
+	"kontiki/systemtest/harness"
 )
 
 // intent is a committed step or repair. It authorizes a node to change a deployment on its engine.
@@ -23,10 +24,10 @@ type intent struct {
 }
 
 // intents returns all deployment steps and repairs.
-func (c *cluster) intents(t *testing.T) (out []intent) {
+func intents(t *testing.T, c *harness.Cluster) (out []intent) {
 	t.Helper()
-	all := c.client(t)
-	ds, err := deployments(t, all)
+	all := c.Client(t)
+	ds, err := harness.Deployments(t, all)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -45,7 +46,7 @@ func (c *cluster) intents(t *testing.T) (out []intent) {
 			out = append(out, intent{s.Node, d.Project, d.ID, at(s.StartedAt), at(s.FinishedAt), s.Term})
 		}
 	}
-	repairs, err := c.allRepairs(t)
+	repairs, err := c.AllRepairs(t)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -65,11 +66,11 @@ func (i intent) explains(node string, c dockertest.Call) bool {
 }
 
 // explained fails the test for every engine call that no intent authorizes, and returns the number of calls.
-func explained(t *testing.T, n *node, calls []dockertest.Call, all []intent) int {
+func explained(t *testing.T, n *harness.Node, calls []dockertest.Call, all []intent) int {
 	t.Helper()
 	for _, c := range calls {
-		if !slices.ContainsFunc(all, func(i intent) bool { return i.explains(n.name, c) }) {
-			t.Errorf("nothing committed explains that node %s did %s %s at %s, to what has %v", n.name, c.Method, c.Path, c.At.Format(time.RFC3339Nano), c.Labels)
+		if !slices.ContainsFunc(all, func(i intent) bool { return i.explains(n.Name, c) }) {
+			t.Errorf("nothing committed explains that node %s did %s %s at %s, to what has %v", n.Name, c.Method, c.Path, c.At.Format(time.RFC3339Nano), c.Labels)
 		}
 	}
 	return len(calls)
@@ -81,64 +82,64 @@ func explained(t *testing.T, n *node, calls []dockertest.Call, all []intent) int
 func TestPauseTheLeaderInMidPass(t *testing.T) {
 	const point = "reconcile.commit.before"
 	recorders := []*dockertest.Recorder{dockertest.Record(t, ""), dockertest.Record(t, ""), dockertest.Record(t, "")}
-	o := options{settings: map[string]any{"node_away": "1s"}}
+	o := harness.Options{Settings: map[string]any{"node_away": "1s"}}
 	for _, r := range recorders {
-		o.engines = append(o.engines, r.Host)
+		o.Engines = append(o.Engines, r.Host)
 	}
-	o.env = func(n *node) []string { return n.faultEnv(t, map[string]string{point: "hold"}) }
-	c := startCluster(t, 3, o)
-	image := c.slowImage(t, "")
+	o.Env = func(n *harness.Node) []string { return n.FaultEnv(t, map[string]string{point: "hold"}) }
+	c := harness.StartCluster(t, 3, o)
+	image := c.SlowImage(t, "")
 	spec := func(version string) api.Spec {
-		return api.Spec{Replicas: everywhere(), Health: quick(), Env: map[string]string{"VERSION": version}}
+		return api.Spec{Replicas: harness.AllReplicas(), Health: harness.QuickHealthCheck(), Env: map[string]string{"VERSION": version}}
 	}
-	first := c.ends(t, c.image(t, "shop", image, spec("one")), fsm.StatusActive)
-	users := probe(t, c, "shop", 2, 20*time.Millisecond)
-	users.allow("one")
+	first := c.AwaitStatus(t, c.DeployImage(t, "shop", image, spec("one")), fsm.StatusActive)
+	users := harness.Probe(t, c, "shop", 2, 20*time.Millisecond)
+	users.Allow("one")
 
-	old := c.leader(t)
-	victim, bystander := c.others(old)[0], c.others(old)[1]
-	term := c.term(t, bystander)
-	old.arm(t, point)
-	dockertest.Kill(t, "", c.one(t, victim.engineHost, "kontiki.node="+victim.name, "kontiki.deployment="+first.ID))
-	old.awaitFired(t, point) // it has decided on the repair
-	old.pause(t)
+	old := c.Leader(t)
+	victim, bystander := c.Others(old)[0], c.Others(old)[1]
+	term := currentTerm(t, c, bystander)
+	old.Arm(t, point)
+	dockertest.Kill(t, "", c.OnlyContainer(t, victim.EngineHost, "kontiki.node="+victim.Name, "kontiki.deployment="+first.ID))
+	old.AwaitFired(t, point) // it has decided on the repair
+	old.Pause(t)
 	paused := time.Now()
-	users.asks(3) // one node is paused and one has no container
-	if before := c.placed(t, victim, first.ID); len(before) != 0 {
+	users.SetAttempts(3) // one node is paused and one has no container
+	if before := placed(t, c, victim, first.ID); len(before) != 0 {
 		t.Fatalf("the repair is committed, so the leader is not in the middle of its pass: %+v", before)
 	}
-	await(t, "another leader's repair", 30*time.Second, func() error {
-		if found := c.placed(t, victim, first.ID); len(found) != 1 || found[0].State != fsm.StepDone {
+	harness.Await(t, "another leader's repair", 30*time.Second, func() error {
+		if found := placed(t, c, victim, first.ID); len(found) != 1 || found[0].State != fsm.StepDone {
 			return fmt.Errorf("there is %+v", found)
 		}
 		return nil
 	})
-	users.also("two")
-	second := c.ends(t, c.image(t, "shop", image, spec("two")), fsm.StatusActive)
-	users.allow("two", "one") // the paused node still has "one"
-	if now := c.term(t, bystander); now <= term {
+	users.AlsoAllow("two")
+	second := c.AwaitStatus(t, c.DeployImage(t, "shop", image, spec("two")), fsm.StatusActive)
+	users.Allow("two", "one") // the paused node still has "one"
+	if now := currentTerm(t, c, bystander); now <= term {
 		t.Errorf("the term is %d, was %d", now, term)
 	}
 	resumed := time.Now()
-	old.touch(t, point, "release")
-	old.resume(t)
-	c.awaitMembers(t)
-	c.gone(t, first.ID)
-	c.serves(t, host("shop"), "/", "two")
-	users.check(t)
-	c.awaitEqual(t)
+	old.Touch(t, point, "release")
+	old.Resume(t)
+	c.AwaitMembers(t)
+	c.AwaitNoContainers(t, first.ID)
+	c.AwaitServing(t, harness.Host("shop"), "/", "two")
+	users.Check(t)
+	c.AwaitEqual(t)
 
-	if found := c.placed(t, victim, first.ID); len(found) != 1 {
+	if found := placed(t, c, victim, first.ID); len(found) != 1 {
 		t.Errorf("what the paused leader had decided came to something: %+v", found)
 	}
-	all := c.intents(t)
+	all := intents(t, c)
 	after := slices.DeleteFunc(slices.Clone(all), func(i intent) bool { return i.term != 0 && i.term <= term || i.term == 0 && i.from.Before(paused) })
-	for i, n := range c.nodes {
+	for i, n := range c.Nodes {
 		calls := recorders[i].Calls()
 		late := slices.DeleteFunc(slices.Clone(calls), func(c dockertest.Call) bool { return !c.At.After(resumed) })
-		t.Logf("node %s made %d calls that change something, %d of them after the pause, for none but the new leader", n.name, explained(t, n, calls, all), explained(t, n, late, after))
-		if made := count(calls, n.name, first.ID); made != 1 {
-			t.Errorf("node %s made %d containers of the first version", n.name, made)
+		t.Logf("node %s made %d calls that change something, %d of them after the pause, for none but the new leader", n.Name, explained(t, n, calls, all), explained(t, n, late, after))
+		if made := count(calls, n.Name, first.ID); made != 1 {
+			t.Errorf("node %s made %d containers of the first version", n.Name, made)
 		}
 	}
 	for _, s := range second.Steps {
@@ -159,9 +160,9 @@ func count(calls []dockertest.Call, node, deployment string) (n int) {
 }
 
 // placed returns the repairs that place a deployment on a node.
-func (c *cluster) placed(t *testing.T, n *node, deployment string) (out []fsm.Repair) {
+func placed(t *testing.T, c *harness.Cluster, n *harness.Node, deployment string) (out []fsm.Repair) {
 	t.Helper()
-	found, err := c.client(t).Repairs(t.Context(), client.RepairFilter{Node: n.name, Kind: fsm.RepairPlace})
+	found, err := c.Client(t).Repairs(t.Context(), client.RepairFilter{Node: n.Name, Kind: fsm.RepairPlace})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -173,9 +174,9 @@ func (c *cluster) placed(t *testing.T, n *node, deployment string) (out []fsm.Re
 	return out
 }
 
-func (c *cluster) term(t *testing.T, n *node) uint64 {
+func currentTerm(t *testing.T, c *harness.Cluster, n *harness.Node) uint64 {
 	t.Helper()
-	s, err := c.client(t, n).Status(t.Context())
+	s, err := c.Client(t, n).Status(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -5,13 +5,14 @@ import (
 	"testing"
 
 	"kontiki/internal/base/testtier"
+	"kontiki/systemtest/harness"
 )
 
 // The README's quick start takes a new user from the repository to a running site.
 func TestReadme(t *testing.T) {
 	testtier.Slow(t)
 	t.Parallel()
-	kontiki, err := binary()
+	kontiki, err := harness.Binary()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -25,10 +26,10 @@ func followReadme(t *testing.T, kontiki string) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	first := freePorts(t)
-	s := typed{text: pageBlocks(t, "../README.md", "") + "kill $(jobs -p) && wait\n"}
-	s.replace(t, "&& make ", "&& install -D "+kontiki+" kontiki/bin/kontiki && make ") // make install uses this binary when Go is not installed
-	s.replace(t, "server --dev", "server --dev --cluster-addr "+first.cluster+" --api-addr "+first.api+" --ingress-addr "+first.ingress)
-	s.replace(t, ":7480", port(first.ingress))
-	has(t, s.run(t, runDir(t), "URL="+source, "PATH=/usr/sbin:/usr/bin:/sbin:/bin"), "Deployed #1 in ", "(1/1 replicas)", "\n<h1>Hello</h1>\n")
+	first := harness.FreePorts(t)
+	s := harness.Script{Text: harness.PageBlocks(t, "../README.md", "") + "kill $(jobs -p) && wait\n"}
+	s.Replace(t, "&& make ", "&& install -D "+kontiki+" kontiki/bin/kontiki && make ") // make install uses this binary when Go is not installed
+	s.Replace(t, "server --dev", "server --dev --cluster-addr "+first.ClusterAddr+" --api-addr "+first.APIAddr+" --ingress-addr "+first.IngressAddr)
+	s.Replace(t, ":7480", port(first.IngressAddr))
+	harness.WantContains(t, s.Run(t, harness.RunDir(t), "URL="+source, "PATH=/usr/sbin:/usr/bin:/sbin:/bin"), "Deployed #1 in ", "(1/1 replicas)", "\n<h1>Hello</h1>\n")
 }

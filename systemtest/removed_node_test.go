@@ -11,19 +11,20 @@ import (
 	"kontiki/api"
 	"kontiki/fsm"
 	"kontiki/internal/engine/docker/dockertest"
+	"kontiki/systemtest/harness"
 )
 
-// has returns a node's application and site containers on the default engine.
-func (c *cluster) has(t testing.TB, n *node) []string {
+// hasObjects returns a node's application and site containers on the default engine.
+func hasObjects(t testing.TB, c *harness.Cluster, n *harness.Node) []string {
 	t.Helper()
-	return dockertest.Containers(t, "", "kontiki.cluster="+c.id, "kontiki.node="+n.name)
+	return dockertest.Containers(t, "", "kontiki.cluster="+c.ID, "kontiki.node="+n.Name)
 }
 
 // servesOn waits until the CLI reports that a project is served on count nodes.
-func (c *cluster) servesOn(t *testing.T, through *node, project, count string) {
+func servesOn(t *testing.T, c *harness.Cluster, through *harness.Node, project, count string) {
 	t.Helper()
-	await(t, project+" on "+count+" nodes", 60*time.Second, func() error {
-		if said := c.kontiki(t, through, "status", project); !strings.Contains(said, "on "+count+" nodes") {
+	harness.Await(t, project+" on "+count+" nodes", 60*time.Second, func() error {
+		if said := c.CLI(t, through, "status", project); !strings.Contains(said, "on "+count+" nodes") {
 			return fmt.Errorf("status says %s", said)
 		}
 		return nil
@@ -34,63 +35,63 @@ func (c *cluster) servesOn(t *testing.T, through *node, project, count string) {
 // its containers. The serving node removes its own containers and lists the remaining volumes. No request fails.
 func TestSystemRemovedNodeLeavesNoContainer(t *testing.T) {
 	t.Parallel()
-	c := startCluster(t, 3, options{engines: machine, settings: slowNodeAway})
-	image := c.slowImage(t, "")
-	c.ends(t, c.image(t, "all", image, api.Spec{Replicas: everywhere(), Health: quick()}), fsm.StatusActive)
-	shop := c.ends(t, c.image(t, "shop", image, api.Spec{Health: quick(), Volumes: []fsm.Volume{{Name: "data", Path: "/data"}}}), fsm.StatusActive)
-	c.ends(t, c.upload(t, "blog", site(t, "blog"), api.Deploy{}), fsm.StatusActive)
-	leaving := c.node(shop.Instances[0].Node)
-	lost, last := c.others(leaving)[0], c.others(leaving)[1]
+	c := harness.StartCluster(t, 3, harness.Options{Engines: harness.SharedEngine, Settings: harness.SlowNodeAway})
+	image := c.SlowImage(t, "")
+	c.AwaitStatus(t, c.DeployImage(t, "all", image, api.Spec{Replicas: harness.AllReplicas(), Health: harness.QuickHealthCheck()}), fsm.StatusActive)
+	shop := c.AwaitStatus(t, c.DeployImage(t, "shop", image, api.Spec{Health: harness.QuickHealthCheck(), Volumes: []fsm.Volume{{Name: "data", Path: "/data"}}}), fsm.StatusActive)
+	c.AwaitStatus(t, c.DeployUpload(t, "blog", harness.Site(t, "blog"), api.Deploy{}), fsm.StatusActive)
+	leaving := c.Node(shop.Instances[0].Node)
+	lost, last := c.Others(leaving)[0], c.Others(leaving)[1]
 
-	c.setNodeTimeouts(t, "1s", "2s")
-	lost.kill(t)
-	(&testbed{cluster: c}).awaitState(t, lost, fsm.NodeLost)
-	said := c.kontiki(t, last, "peers", "remove", lost.name, "--yes")
-	cleanup := "kontiki node cleanup --cluster " + c.id + " --node " + lost.name
+	c.SetNodeTimeouts(t, "1s", "2s")
+	lost.Kill(t)
+	(&harness.Testbed{Cluster: c}).AwaitState(t, lost, fsm.NodeLost)
+	said := c.CLI(t, last, "peers", "remove", lost.Name, "--yes")
+	cleanup := "kontiki node cleanup --cluster " + c.ID + " --node " + lost.Name
 	if !strings.Contains(said, cleanup) {
 		t.Fatalf("the answer names no command that cleans up there: %s", said)
 	}
-	if found := c.has(t, lost); len(found) < 2 {
+	if found := hasObjects(t, c, lost); len(found) < 2 {
 		t.Fatalf("of a node that was killed there are only %v", found)
 	}
-	args := append(strings.Fields(cleanup)[1:], lost.engine[2:]...) // the test engine may have a different address
-	if out, err := lost.command(t, args...).CombinedOutput(); err == nil || !strings.Contains(string(out), "--yes") || len(c.has(t, lost)) == 0 {
+	args := append(strings.Fields(cleanup)[1:], lost.Engine[2:]...) // the test engine may have a different address
+	if out, err := lost.Command(t, args...).CombinedOutput(); err == nil || !strings.Contains(string(out), "--yes") || len(hasObjects(t, c, lost)) == 0 {
 		t.Errorf("it does not ask: %s, %v", out, err)
 	}
-	lost.run(t, append(args, "--yes")...)
-	if found := c.has(t, lost); len(found) > 0 {
+	lost.Run(t, append(args, "--yes")...)
+	if found := hasObjects(t, c, lost); len(found) > 0 {
 		t.Errorf("when it has been cleaned up there are still %v", found)
 	}
 
-	c.nodes = c.others(lost)
-	c.setNodeTimeouts(t, "30s", "30s") // the next node must be removed while it is reachable
-	c.awaitMembers(t)
-	c.servesOn(t, last, "all", "2 of 2")
-	users := probe(t, c, "all", 2, 10*time.Millisecond)
-	users.asks(3)
-	users.allow("kept")
-	said = c.kontiki(t, last, "peers", "remove", leaving.name, "--yes")
+	c.Nodes = c.Others(lost)
+	c.SetNodeTimeouts(t, "30s", "30s") // the next node must be removed while it is reachable
+	c.AwaitMembers(t)
+	servesOn(t, c, last, "all", "2 of 2")
+	users := harness.Probe(t, c, "all", 2, 10*time.Millisecond)
+	users.SetAttempts(3)
+	users.Allow("kept")
+	said = c.CLI(t, last, "peers", "remove", leaving.Name, "--yes")
 	if !strings.Contains(said, "volume data of project shop stays") || strings.Contains(said, "cleanup") {
 		t.Errorf("the command says %s", said)
 	}
-	if s := leaving.awaitEnd(t, 60*time.Second); s.ExitCode() != 5 {
+	if s := leaving.AwaitEnd(t, 60*time.Second); s.ExitCode() != 5 {
 		t.Errorf("the removed node ended with %s", s)
 	}
-	if found := c.has(t, leaving); len(found) > 0 {
+	if found := hasObjects(t, c, leaving); len(found) > 0 {
 		t.Errorf("the node that was removed has left %v", found)
 	}
-	c.nodes = c.others(leaving)
-	t.Logf("%d requests", users.check(t))
-	c.servesOn(t, last, "all", "1 of 1")
-	c.checkVolumes(t, leaving)
+	c.Nodes = c.Others(leaving)
+	t.Logf("%d requests", users.Check(t))
+	servesOn(t, c, last, "all", "1 of 1")
+	checkVolumes(t, c, leaving)
 }
 
 // checkVolumes fails the test unless a removed node's volume is still there and can be deleted.
-func (c *cluster) checkVolumes(t *testing.T, gone *node) {
+func checkVolumes(t *testing.T, c *harness.Cluster, gone *harness.Node) {
 	t.Helper()
 	for _, want := range []int{1, 0} {
 		var found struct{ Engines []api.PeerRemoval }
-		out := gone.run(t, "node", "cleanup", "--data", gone.data(), "--volumes", "--yes", "--json")
+		out := gone.Run(t, "node", "cleanup", "--data", gone.Data(), "--volumes", "--yes", "--json")
 		if err := json.Unmarshal(out, &found); err != nil || len(found.Engines) != 1 || len(found.Engines[0].Volumes) != want {
 			t.Errorf("there should be %d volumes: %s, %v", want, out, err)
 		}
@@ -101,45 +102,45 @@ func (c *cluster) checkVolumes(t *testing.T, gone *node) {
 // restarted with another address of the same engine, and keeps its containers.
 func TestSystemNodeChangesEngine(t *testing.T) {
 	t.Parallel()
-	c := startCluster(t, 2, options{engines: machine[:2]})
-	image := c.slowImage(t, "")
-	shop, _ := c.deployOne(t, "", "shop", image)
-	changed := c.node(shop.Instances[0].Node)
-	other := c.others(changed)[0]
-	changed.stop(t)
-	changed.engine = []string{"--engine", "embedded"}
-	changed.start(t)
-	c.awaitReady(t, changed)
-	c.servesOn(t, other, "shop", "1 of 1")
-	await(t, "the node has nothing on the engine that it has left", 30*time.Second, func() error {
-		if found := c.has(t, changed); len(found) > 0 {
+	c := harness.StartCluster(t, 2, harness.Options{Engines: harness.SharedEngine[:2]})
+	image := c.SlowImage(t, "")
+	shop, _ := c.DeployOne(t, "", "shop", image)
+	changed := c.Node(shop.Instances[0].Node)
+	other := c.Others(changed)[0]
+	changed.Stop(t)
+	changed.Engine = []string{"--engine", "embedded"}
+	changed.Start(t)
+	c.AwaitReady(t, changed)
+	servesOn(t, c, other, "shop", "1 of 1")
+	harness.Await(t, "the node has nothing on the engine that it has left", 30*time.Second, func() error {
+		if found := hasObjects(t, c, changed); len(found) > 0 {
 			return fmt.Errorf("there are %v", found)
 		}
 		return nil
 	})
-	await(t, "only one node is said to serve it", 60*time.Second, func() error {
-		now, err := c.client(t).Deployment(t.Context(), shop.ID)
-		if err == nil && (len(now.Instances) != 1 || now.Instances[0].Node != other.name) {
+	harness.Await(t, "only one node is said to serve it", 60*time.Second, func() error {
+		now, err := c.Client(t).Deployment(t.Context(), shop.ID)
+		if err == nil && (len(now.Instances) != 1 || now.Instances[0].Node != other.Name) {
 			err = fmt.Errorf("it is served by %+v", now.Instances)
 		}
 		return err
 	})
-	c.serves(t, host("shop"), "/", "kept")
+	c.AwaitServing(t, harness.Host("shop"), "/", "kept")
 
-	before := c.has(t, other)
-	other.stop(t)
-	other.engine = []string{"--engine", "docker", "--docker-host", dockertest.Record(t, "").Host}
-	other.start(t)
-	c.awaitReady(t, other)
-	await(t, "the node has made sure that the engine is the same", 30*time.Second, func() error {
-		b, err := os.ReadFile(other.data("engines.json"))
+	before := hasObjects(t, c, other)
+	other.Stop(t)
+	other.Engine = []string{"--engine", "docker", "--docker-host", dockertest.Record(t, "").Host}
+	other.Start(t)
+	c.AwaitReady(t, other)
+	harness.Await(t, "the node has made sure that the engine is the same", 30*time.Second, func() error {
+		b, err := os.ReadFile(other.Data("engines.json"))
 		if err == nil && strings.Contains(string(b), "left") {
 			err = fmt.Errorf("it says %s", b)
 		}
 		return err
 	})
-	if after := c.has(t, other); len(before) != 1 || fmt.Sprint(before) != fmt.Sprint(after) {
+	if after := hasObjects(t, c, other); len(before) != 1 || fmt.Sprint(before) != fmt.Sprint(after) {
 		t.Errorf("it had %v and has %v", before, after)
 	}
-	c.serves(t, host("shop"), "/", "kept")
+	c.AwaitServing(t, harness.Host("shop"), "/", "kept")
 }

@@ -17,17 +17,18 @@ import (
 	"kontiki/api"
 	"kontiki/errs"
 	"kontiki/fsm"
+	"kontiki/systemtest/harness"
 )
 
 // awaitRestore waits until the restore of "db" has ended in the given phase, and its staged data has been deleted.
-func (db *database) awaitRestore(t *testing.T, phase fsm.RestorePhase) *fsm.Restore {
+func awaitRestore(t *testing.T, db *harness.Database, phase fsm.RestorePhase) *fsm.Restore {
 	t.Helper()
-	r := db.awaitSnapshots(t, "the restore ends", func(all api.Snapshots, _ fsm.VolumeSnapshot) bool { return !all.Restore.Active() }).Restore
+	r := awaitSnapshots(t, db, "the restore ends", func(all api.Snapshots, _ fsm.VolumeSnapshot) bool { return !all.Restore.Active() }).Restore
 	if r.Phase != phase {
 		t.Fatalf("the restore is %+v, want phase %s", r, phase)
 	}
-	await(t, "the staging volume is removed", 2*time.Minute, func() error {
-		if left := dockerWords(t, "volume", "ls", "-q", "--filter", "label=kontiki.cluster="+db.id, "--filter", "label=kontiki.stage"); len(left) > 0 {
+	harness.Await(t, "the staging volume is removed", 2*time.Minute, func() error {
+		if left := harness.DockerFields(t, "volume", "ls", "-q", "--filter", "label=kontiki.cluster="+db.ID, "--filter", "label=kontiki.stage"); len(left) > 0 {
 			return fmt.Errorf("found %v", left)
 		}
 		return nil
@@ -35,19 +36,19 @@ func (db *database) awaitRestore(t *testing.T, phase fsm.RestorePhase) *fsm.Rest
 	return r
 }
 
-func (db *database) startRestore(t *testing.T, through *node, number uint64) (r *fsm.Restore) {
+func startRestore(t *testing.T, db *harness.Database, through *harness.Node, number uint64) (r *fsm.Restore) {
 	t.Helper()
-	await(t, "the restore is accepted", time.Minute, func() error {
-		started, err := db.client(t, through).RestoreSnapshot(t.Context(), "db", number, api.RestoreSnapshot{Confirm: "db"})
+	harness.Await(t, "the restore is accepted", time.Minute, func() error {
+		started, err := db.Client(t, through).RestoreSnapshot(t.Context(), "db", number, api.RestoreSnapshot{Confirm: "db"})
 		r = started.Restore
 		return err
 	})
 	return r
 }
 
-func (db *database) wantCount(t *testing.T, want string) {
+func wantCount(t *testing.T, db *harness.Database, want string) {
 	t.Helper()
-	if got := db.awaitSQL(t, db.owner, "SELECT count(*) FROM entries"); got != want {
+	if got := db.AwaitSQL(t, db.Owner, "SELECT count(*) FROM entries"); got != want {
 		t.Fatalf("the table has %s rows, want %s", got, want)
 	}
 }
@@ -60,101 +61,101 @@ func TestRestoreExportAndImport(t *testing.T) {
 	for _, point := range []string{"volume.stage.before", "volume.stage.after", "volume.switch.before", "volume.switch.after", "volume.discard.before", "volume.import.after", "restore.report.before"} {
 		kills[point] = "kill"
 	}
-	db := startDatabase(t, startCluster(t, 3, options{engines: machine, env: func(n *node) []string { return n.faultEnv(t, kills) }}), api.Spec{})
-	other := db.others(db.owner)[0]
-	db.awaitSQL(t, db.owner, "INSERT INTO entries SELECT generate_series(1, 100)")
-	db.awaitCopies(t, db.snapshot(t), 3)
-	db.awaitSQL(t, db.owner, "INSERT INTO entries SELECT generate_series(101, 200)")
-	volumes, err := db.client(t).Volumes(t.Context(), "db")
+	db := harness.StartDatabase(t, harness.StartCluster(t, 3, harness.Options{Engines: harness.SharedEngine, Env: func(n *harness.Node) []string { return n.FaultEnv(t, kills) }}), api.Spec{})
+	other := db.Others(db.Owner)[0]
+	db.AwaitSQL(t, db.Owner, "INSERT INTO entries SELECT generate_series(1, 100)")
+	awaitCopies(t, db, takeSnapshot(t, db), 3)
+	db.AwaitSQL(t, db.Owner, "INSERT INTO entries SELECT generate_series(101, 200)")
+	volumes, err := db.Client(t).Volumes(t.Context(), "db")
 	if err != nil {
 		t.Fatal(err)
 	}
 	volume, file := volumes.Items[0].Name, filepath.Join(t.TempDir(), "data.tar")
-	db.kontiki(t, other, "volume", "export", "db", volume, "-o", file)
+	db.CLI(t, other, "volume", "export", "db", volume, "-o", file)
 	archive, err := os.ReadFile(file)
 	if err != nil {
 		t.Fatal(err)
 	}
-	db.awaitSQL(t, db.owner, "INSERT INTO entries SELECT generate_series(201, 300)")
-	running := db.containers(t)
+	db.AwaitSQL(t, db.Owner, "INSERT INTO entries SELECT generate_series(201, 300)")
+	running := db.Containers(t)
 
 	// A full disk: the staging volume is replaced by a small tmpfs before the node creates it.
 	var r *fsm.Restore
-	db.crash(t, db.owner, "volume.stage.before", func() { r = db.startRestore(t, other, 1) }, func() {
-		name := dockerWords(t, "volume", "ls", "-q", "--filter", "label=kontiki.cluster="+db.id, "--filter", "label=kontiki.volume="+volume)[0]
+	crashDatabase(t, db, db.Owner, "volume.stage.before", func() { r = startRestore(t, db, other, 1) }, func() {
+		name := harness.DockerFields(t, "volume", "ls", "-q", "--filter", "label=kontiki.cluster="+db.ID, "--filter", "label=kontiki.volume="+volume)[0]
 		args := []string{"volume", "create", "-o", "type=tmpfs", "-o", "device=tmpfs", "-o", "o=size=8m"}
-		for _, label := range []string{"cluster=" + db.id, "node=" + db.owner.name, "project=db", "managed=true", "stage=" + r.ID} {
+		for _, label := range []string{"cluster=" + db.ID, "node=" + db.Owner.Name, "project=db", "managed=true", "stage=" + r.ID} {
 			args = append(args, "--label", "kontiki."+label)
 		}
-		dockerWords(t, append(args, strings.Replace(name, "_"+volume+"_", "_stage."+strings.ToLower(r.ID)+"_", 1))...)
+		harness.DockerFields(t, append(args, strings.Replace(name, "_"+volume+"_", "_stage."+strings.ToLower(r.ID)+"_", 1))...)
 	})
-	wantText(t, db.awaitRestore(t, fsm.RestoreFailed).Error, "space")
+	harness.WantText(t, awaitRestore(t, db, fsm.RestoreFailed).Error, "space")
 
-	db.owner.arm(t, "volume.discard.before")
-	db.crash(t, db.owner, "volume.stage.after", func() { db.startRestore(t, other, 1) }, func() {
-		await(t, "the restore is canceled", time.Minute, func() error {
-			_, err := db.client(t, other).CancelRestore(t.Context(), "db")
+	db.Owner.Arm(t, "volume.discard.before")
+	crashDatabase(t, db, db.Owner, "volume.stage.after", func() { startRestore(t, db, other, 1) }, func() {
+		harness.Await(t, "the restore is canceled", time.Minute, func() error {
+			_, err := db.Client(t, other).CancelRestore(t.Context(), "db")
 			return err
 		})
-		db.owner.start(t)
-		db.owner.awaitFired(t, "volume.discard.before")
-		<-db.owner.ended
+		db.Owner.Start(t)
+		db.Owner.AwaitFired(t, "volume.discard.before")
+		<-db.Owner.Ended
 	})
-	db.awaitRestore(t, fsm.RestoreCanceled)
+	awaitRestore(t, db, fsm.RestoreCanceled)
 
-	if _, err := db.client(t, other).ImportVolume(t.Context(), "db", volume, api.ImportVolume{}, bytes.NewReader(archive[:len(archive)-1024])); errs.CodeOf(err) != errs.InvalidArchive {
+	if _, err := db.Client(t, other).ImportVolume(t.Context(), "db", volume, api.ImportVolume{}, bytes.NewReader(archive[:len(archive)-1024])); errs.CodeOf(err) != errs.InvalidArchive {
 		t.Errorf("importing a truncated archive: %v", err)
 	}
-	db.crash(t, other, "volume.import.after", func() {
-		if _, err := db.client(t, other).ImportVolume(t.Context(), "db", volume, api.ImportVolume{}, bytes.NewReader(archive)); err == nil {
+	crashDatabase(t, db, other, "volume.import.after", func() {
+		if _, err := db.Client(t, other).ImportVolume(t.Context(), "db", volume, api.ImportVolume{}, bytes.NewReader(archive)); err == nil {
 			t.Error("a killed node accepted the import")
 		}
 	}, func() {})
-	if now := db.containers(t); !slices.Equal(now, running) {
+	if now := db.Containers(t); !slices.Equal(now, running) {
 		t.Errorf("the container %v was replaced by %v", running, now)
 	}
-	db.wantCount(t, "300")
+	wantCount(t, db, "300")
 
 	points := []string{"restore.report.before", "volume.switch.before", "volume.switch.after"}
 	for _, point := range points {
-		db.owner.arm(t, point)
+		db.Owner.Arm(t, point)
 	}
-	if _, err := db.client(t, other).ImportVolume(t.Context(), "db", volume, api.ImportVolume{}, bytes.NewReader(archive)); err != nil {
+	if _, err := db.Client(t, other).ImportVolume(t.Context(), "db", volume, api.ImportVolume{}, bytes.NewReader(archive)); err != nil {
 		t.Fatal(err)
 	}
 	for _, point := range points {
-		db.owner.awaitFired(t, point)
-		<-db.owner.ended
-		db.owner.start(t)
+		db.Owner.AwaitFired(t, point)
+		<-db.Owner.Ended
+		db.Owner.Start(t)
 	}
-	db.awaitReady(t, db.owner)
-	previous := db.awaitRestore(t, fsm.RestoreComplete).Previous
-	db.wantCount(t, "200")
+	db.AwaitReady(t, db.Owner)
+	previous := awaitRestore(t, db, fsm.RestoreComplete).Previous
+	wantCount(t, db, "200")
 
-	await(t, "the restore on another node is accepted", time.Minute, func() error {
-		_, err := db.client(t, other).RestoreSnapshot(t.Context(), "db", previous, api.RestoreSnapshot{To: other.name, Confirm: "db"})
+	harness.Await(t, "the restore on another node is accepted", time.Minute, func() error {
+		_, err := db.Client(t, other).RestoreSnapshot(t.Context(), "db", previous, api.RestoreSnapshot{To: other.Name, Confirm: "db"})
 		return err
 	})
-	db.awaitRestore(t, fsm.RestoreComplete)
-	first := db.owner
-	db.owner = other
-	db.wantCount(t, "300")
+	awaitRestore(t, db, fsm.RestoreComplete)
+	first := db.Owner
+	db.Owner = other
+	wantCount(t, db, "300")
 
-	wantText(t, db.kontiki(t, other, "volume", "restore", "db", "--snapshot", "1", "--into", "copy", "--to", first.name, "--yes"), "Restored snapshot 1 of project db")
-	db.ends(t, db.cluster.image(t, "copy", db.image, api.Spec{}), fsm.StatusActive)
-	db.owner = first
-	db.wantCount(t, "100")
+	harness.WantText(t, db.CLI(t, other, "volume", "restore", "db", "--snapshot", "1", "--into", "copy", "--to", first.Name, "--yes"), "Restored snapshot 1 of project db")
+	db.AwaitStatus(t, db.Cluster.DeployImage(t, "copy", db.Image, api.Spec{}), fsm.StatusActive)
+	db.Owner = first
+	wantCount(t, db, "100")
 }
 
 // An archive is imported before a Compose application first starts, and its snapshot is restored into a preview.
 func TestImportBeforeFirstStartAndRestoreIntoPreview(t *testing.T) {
 	t.Parallel()
-	if !inNamespace(t) {
+	if !harness.InNamespace(t) {
 		return
 	}
-	c, r := shopRepository(t)
-	n := c.nodes[0]
-	r.commit(map[string]string{"compose.yaml": `
+	c, r := harness.ShopRepository(t)
+	n := c.Nodes[0]
+	r.Commit(map[string]string{"compose.yaml": `
 services:
   web: {build: app, command: [web, EUR], expose: [8080], volumes: ["data:/data"]}
 volumes: {data: {}}`})
@@ -163,15 +164,15 @@ volumes: {data: {}}`})
 	if err := w.WriteHeader(&tar.Header{Name: "imported", Mode: 0o640, Uid: 7}); err != nil || w.Close() != nil {
 		t.Fatal("cannot write the archive: ", err)
 	}
-	c.kontiki(t, n, "projects", "create", "shop")
-	cmd := n.command(t, "volume", "import", "shop", "data", "-", "--yes", "--server", c.url(n), "--token", c.token)
+	c.CLI(t, n, "projects", "create", "shop")
+	cmd := n.Command(t, "volume", "import", "shop", "data", "-", "--yes", "--server", c.URL(n), "--token", c.Token)
 	cmd.Stdin = &archive
 	if out, err := cmd.CombinedOutput(); err != nil {
 		t.Fatalf("%v: %s", err, out)
 	}
 	imported := func(d fsm.Deployment) error {
-		engine := n.engine[len(n.engine)-1]
-		found := dockerWords(t, "-H", engine, "ps", "-q", "--filter", "label=kontiki.role=app", "--filter", "label=kontiki.deployment="+fsm.ChildID(d.ID, "web"))
+		engine := n.Engine[len(n.Engine)-1]
+		found := harness.DockerFields(t, "-H", engine, "ps", "-q", "--filter", "label=kontiki.role=app", "--filter", "label=kontiki.deployment="+fsm.ChildID(d.ID, "web"))
 		if len(found) != 1 {
 			return fmt.Errorf("no running container among %v", found)
 		}
@@ -184,15 +185,15 @@ volumes: {data: {}}`})
 		}
 		return nil
 	}
-	live := c.ends(t, c.source(t, "shop", api.Deploy{Git: &fsm.Git{URL: r.dir}}), fsm.StatusActive)
+	live := c.AwaitStatus(t, c.DeploySource(t, "shop", api.Deploy{Git: &fsm.Git{URL: r.Dir}}), fsm.StatusActive)
 	if err := imported(live); err != nil {
 		t.Fatal(err)
 	}
-	c.kontiki(t, n, "volume", "snapshot", "shop", "--max-pause", "1m")
-	preview := c.ends(t, c.source(t, "shop", api.Deploy{Preview: true, Git: &fsm.Git{URL: r.dir}}), fsm.StatusPreview)
+	c.CLI(t, n, "volume", "snapshot", "shop", "--max-pause", "1m")
+	preview := c.AwaitStatus(t, c.DeploySource(t, "shop", api.Deploy{Preview: true, Git: &fsm.Git{URL: r.Dir}}), fsm.StatusPreview)
 	if imported(preview) == nil {
 		t.Fatal("the new preview has the live data")
 	}
-	c.kontiki(t, n, "volume", "restore", "shop", "--snapshot", "2", "--preview", fmt.Sprint(preview.Number), "--yes")
-	await(t, "the preview runs with the data", time.Minute, func() error { return imported(preview) })
+	c.CLI(t, n, "volume", "restore", "shop", "--snapshot", "2", "--preview", fmt.Sprint(preview.Number), "--yes")
+	harness.Await(t, "the preview runs with the data", time.Minute, func() error { return imported(preview) })
 }

@@ -9,26 +9,28 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"kontiki/systemtest/harness"
 )
 
 // runbook runs the commands in a section of the Troubleshooting page. The cluster must be in the state that the section
 // describes. Each command must eventually print the documented output, where "…" matches any text, or any lines when
 // it is alone on a line. pairs replace names in the page with this cluster's values.
-func (c *cluster) runbook(t *testing.T, section string, pairs ...string) {
+func runbook(t *testing.T, c *harness.Cluster, section string, pairs ...string) {
 	t.Helper()
-	at := c.nodes[0]
-	pairs = append(pairs, "http://127.0.0.1:7400", "http://"+at.api, "/var/lib/kontiki", at.data(), "sudo ", "")
+	at := c.Nodes[0]
+	pairs = append(pairs, "http://127.0.0.1:7400", "http://"+at.APIAddr, "/var/lib/kontiki", at.Data(), "sudo ", "")
 	for _, step := range runbookSteps(t, section, strings.NewReplacer(pairs...)) {
 		switch step.command { // the node runs under the test, not under systemd
 		case "systemctl stop kontiki":
-			at.stop(t)
+			at.Stop(t)
 			continue
 		case "systemctl start kontiki":
-			at.start(t)
+			at.Start(t)
 			continue
 		}
-		await(t, fmt.Sprintf("%s: what the manual says that %q answers", section, step.command), 20*time.Second, func() error {
-			out, err := c.shell(t, at, step.command)
+		harness.Await(t, fmt.Sprintf("%s: what the manual says that %q answers", section, step.command), 20*time.Second, func() error {
+			out, err := runbookShell(t, c, at, step.command)
 			if !step.answer.MatchString(out) {
 				return fmt.Errorf("it answers (%v)\n%s\nand should\n%s", err, out, step.text)
 			}
@@ -37,14 +39,14 @@ func (c *cluster) runbook(t *testing.T, section string, pairs ...string) {
 	}
 }
 
-// shell runs a command line as an operator on the node's machine would.
-func (c *cluster) shell(t *testing.T, n *node, line string) (string, error) {
+// runbookShell runs a command line as an operator on the node's machine would.
+func runbookShell(t *testing.T, c *harness.Cluster, n *harness.Node, line string) (string, error) {
 	t.Helper()
-	path, err := binary()
+	path, err := harness.Binary()
 	if err != nil {
 		t.Fatal(err)
 	}
-	bin := filepath.Join(n.dir, "bin")
+	bin := filepath.Join(n.Dir, "bin")
 	if err := os.MkdirAll(bin, 0o755); err != nil {
 		t.Fatal(err)
 	}
@@ -52,8 +54,8 @@ func (c *cluster) shell(t *testing.T, n *node, line string) (string, error) {
 		t.Fatal(err)
 	}
 	cmd := exec.CommandContext(t.Context(), "bash", "-c", line)
-	cmd.Dir = n.dir
-	cmd.Env = []string{"HOME=" + n.dir, "PATH=" + bin + ":" + os.Getenv("PATH"), "KONTIKI_SERVER=http://" + n.api, "KONTIKI_TOKEN=" + c.token}
+	cmd.Dir = n.Dir
+	cmd.Env = []string{"HOME=" + n.Dir, "PATH=" + bin + ":" + os.Getenv("PATH"), "KONTIKI_SERVER=http://" + n.APIAddr, "KONTIKI_TOKEN=" + c.Token}
 	out, err := cmd.CombinedOutput()
 	return strings.TrimSuffix(string(out), "\n") + "\n", err
 }

@@ -1,20 +1,20 @@
 package systemtest
 
 import (
-	"os"
 	"slices"
 	"strings"
 	"testing"
 
 	"kontiki/fsm"
 	"kontiki/internal/engine/docker/dockertest"
+	"kontiki/systemtest/harness"
 )
 
 // scenario is a sequence of steps in which one node, the executor, reaches some fault points. It runs once for each of these
 // points and each kind of fault.
 type scenario struct {
 	name    string
-	prepare func(t *testing.T, b *testbed) // adds the workload; nil to reuse the previous scenario's
+	prepare func(t *testing.T, b *harness.Testbed) // adds the workload; nil to reuse the previous scenario's
 	steps
 	points  []string // name prefixes of the points that the executor reaches
 	sample  []string // points that a short run tries
@@ -23,9 +23,6 @@ type scenario struct {
 	another bool     // the executor is not the builder
 	alone   bool     // the executor has the only replica
 }
-
-// fullRun reports whether tests run in full, as in make faults, instead of as a sample.
-func fullRun() bool { return os.Getenv("KONTIKI_FAULTS") == "all" }
 
 var (
 	// logPoints are reached by every deployment.
@@ -57,7 +54,7 @@ var embeddedScenarios = []scenario{
 		sample: []string{"agent.health_check.before"}},
 	{name: "retention", steps: collecting, points: []string{"agent.repair.", "static.remove.", "cluster.forward.", "cluster.store."},
 		sample: []string{"static.remove.after"}},
-	{name: "git", whole: true, prepare: prepareGit("git", gitSite), steps: redeploy, points: concat(sitePoints, sourcePoints, clonePoints, blobPoints, unpackPoints),
+	{name: "git", whole: true, prepare: prepareGit("git", harness.GitSite), steps: redeploy, points: concat(sitePoints, sourcePoints, clonePoints, blobPoints, unpackPoints),
 		sample: []string{"agent.clone.after", "source.clone.fetched"}},
 }
 
@@ -65,10 +62,10 @@ var embeddedScenarios = []scenario{
 var engineScenarios = []scenario{
 	{name: "upload to an engine", whole: true, steps: redeploy, points: concat(sitePoints, sourcePoints, blobPoints, unpackPoints), sample: []string{"agent.switch.before"}},
 	{name: "first upload to an engine", steps: firstVersion, points: []string{"docker.create.", "docker.start."}, sample: []string{"docker.start.before"}},
-	{name: "Dockerfile", whole: true, prepare: prepareProject("dockerfile", uploadDockerfile), steps: redeploy, points: concat(appPoints, sourcePoints, buildPoints, savePoints, blobPoints),
+	{name: "Dockerfile", whole: true, prepare: prepareProject("dockerfile", harness.UploadDockerfile), steps: redeploy, points: concat(appPoints, sourcePoints, buildPoints, savePoints, blobPoints),
 		sample: []string{"docker.build.after", "docker.create.after", "agent.retire.before"}},
 	{name: "load", steps: redeploy, another: true, points: []string{"agent.load.", "docker.load."}, sample: []string{"docker.load.after"}},
-	{name: "Dockerfile of git", whole: true, prepare: prepareGit("git-dockerfile", gitDockerfile), steps: redeploy, points: concat(appPoints, sourcePoints, clonePoints, buildPoints, savePoints, blobPoints),
+	{name: "Dockerfile of git", whole: true, prepare: prepareGit("git-dockerfile", harness.GitDockerfile), steps: redeploy, points: concat(appPoints, sourcePoints, clonePoints, buildPoints, savePoints, blobPoints),
 		sample: []string{"agent.clone.after", "agent.save.before"}},
 	{name: "image", whole: true, prepare: prepareImage, steps: redeploy, points: concat(appPoints, []string{"agent.pulling_source.", "agent.pull.", "docker.tag."}, savePoints, blobPoints),
 		sample: []string{"agent.pull.before", "docker.save.after", "agent.container.before"}},
@@ -87,25 +84,27 @@ var engineScenarios = []scenario{
 		sample: []string{"agent.task.finished"}},
 }
 
-func prepareProject(project string, deploy deployer) func(*testing.T, *testbed) {
-	return func(t *testing.T, b *testbed) { b.addWorkload(t, project, deploy) }
+func prepareProject(project string, deploy harness.Deployer) func(*testing.T, *harness.Testbed) {
+	return func(t *testing.T, b *harness.Testbed) { b.AddWorkload(t, project, deploy) }
 }
 
-func prepareGit(project string, m func(*repository) deployer) func(*testing.T, *testbed) {
-	return func(t *testing.T, b *testbed) { b.addWorkload(t, project, m(newRepository(t))) }
+func prepareGit(project string, m func(*harness.Repository) harness.Deployer) func(*testing.T, *harness.Testbed) {
+	return func(t *testing.T, b *harness.Testbed) { b.AddWorkload(t, project, m(harness.NewRepository(t))) }
 }
 
-func prepareImage(t *testing.T, b *testbed) { b.addWorkload(t, "image", engineImage(t)) }
+func prepareImage(t *testing.T, b *harness.Testbed) {
+	b.AddWorkload(t, "image", harness.EngineImage(t))
+}
 
-func prepareRegistry(t *testing.T, b *testbed) {
-	b.addWorkload(t, "registry", registryImage(dockertest.NewRegistry(t)))
+func prepareRegistry(t *testing.T, b *harness.Testbed) {
+	b.AddWorkload(t, "registry", harness.RegistryImage(dockertest.NewRegistry(t)))
 }
 
 // withVolume uploads a Dockerfile whose container has a volume.
-func withVolume(t *testing.T, b *testbed, through *node, version string, c change) *pendingDeployment {
+func withVolume(t *testing.T, b *harness.Testbed, through *harness.Node, version string, c harness.Change) *harness.PendingDeployment {
 	t.Helper()
-	c.volumes = []fsm.Volume{{Name: "data", Path: "/data"}}
-	return uploadDockerfile(t, b, through, version, c)
+	c.Volumes = []fsm.Volume{{Name: "data", Path: "/data"}}
+	return harness.UploadDockerfile(t, b, through, version, c)
 }
 
 // reaches filters all to the points that the scenario's executor reaches.
@@ -148,26 +147,26 @@ var testbedKinds = []testbedKind{{name: "embedded", scenarios: embeddedScenarios
 
 // newTestbedOf makes a testbed whose nodes act at every fault point when it is armed. Where action is nil they only record
 // the points that they reach.
-func newTestbedOf(t *testing.T, k testbedKind, action func(point string) string, timeouts ...string) *testbed {
+func newTestbedOf(t *testing.T, k testbedKind, action func(point string) string, timeouts ...string) *harness.Testbed {
 	t.Helper()
-	o := options{settings: map[string]any{"node_away": "1s", "keep": 2, "sources": map[string]any{"local": true}}}
-	if !fullRun() { // a stalled executor must keep its work, or it never reaches the armed point
-		o.settings["node_away"] = "3s"
+	o := harness.Options{Settings: map[string]any{"node_away": "1s", "keep": 2, "sources": map[string]any{"local": true}}}
+	if !harness.FullRun() { // a stalled executor must keep its work, or it never reaches the armed point
+		o.Settings["node_away"] = "3s"
 	}
 	actions := map[string]string{}
 	if action != nil {
-		for _, p := range allPoints(t) {
+		for _, p := range harness.AllPoints(t) {
 			actions[p] = action(p)
 		}
 	}
 	if action == nil { // an unplanned election would change which points a node reaches
-		timeouts = stableLeader
+		timeouts = harness.StableLeader
 	}
-	o.env = func(n *node) []string { return append(n.faultEnv(t, actions), timeouts...) }
+	o.Env = func(n *harness.Node) []string { return append(n.FaultEnv(t, actions), timeouts...) }
 	if k.engines {
 		for range 3 {
-			o.engines = append(o.engines, dockertest.Start(t).Host)
+			o.Engines = append(o.Engines, dockertest.Start(t).Host)
 		}
 	}
-	return newTestbed(t, o)
+	return harness.NewTestbed(t, o)
 }

@@ -11,12 +11,13 @@ import (
 
 	"kontiki/fsm"
 	"kontiki/internal/engine/docker/dockertest"
+	"kontiki/systemtest/harness"
 )
 
 // TestScreenshotsOfServices deploys examples/compose from the browser, changes a variable that only one service uses, and takes
 // the screenshot of the project's page.
 func TestScreenshotsOfServices(t *testing.T) {
-	if !inNamespace(t) {
+	if !harness.InNamespace(t) {
 		return
 	}
 	folder := filepath.Join(t.TempDir(), "counter")
@@ -29,36 +30,36 @@ func TestScreenshotsOfServices(t *testing.T) {
 		t.Fatalf("build the example: %v\n%s", err, out)
 	}
 	t.Setenv("DOCKER_HOST", new(dockertest.Namespace).StartEngine(t, "").Host)
-	c := startCluster(t, 3, options{engines: []string{"", "", ""}, settings: map[string]any{"base_domain": "harbour.example.org"}})
-	p := newPerson(t, c.nodes[0].api)
-	p.signIn(c.token)
-	p.press("Light")
-	p.press("Deploy")
-	p.fill("Project", "counter")
-	p.drop(folder, "Drop a folder or an archive here")
-	p.sees("service store: build Dockerfile")
-	p.press("Deploy #1")
+	c := harness.StartCluster(t, 3, harness.Options{Engines: []string{"", "", ""}, Settings: map[string]any{"base_domain": "harbour.example.org"}})
+	p := harness.NewBrowser(t, c.Nodes[0].APIAddr)
+	p.SignIn(c.Token)
+	p.Press("Light")
+	p.Press("Deploy")
+	p.Fill("Project", "counter")
+	p.Drop(folder, "Drop a folder or an archive here")
+	p.AwaitText("service store: build Dockerfile")
+	p.Press("Deploy #1")
 	goesLive := func() {
 		t.Helper()
-		p.finds("see the deployment", "location.pathname.startsWith('/deployments/')")
-		c.ends(t, fsm.Deployment{ID: path.Base(asks[string](p, "location.pathname"))}, fsm.StatusActive)
-		p.finds("see that it is active", "document.querySelector('h1+.st')?.textContent === 'active'")
+		p.AwaitCondition("see the deployment", "location.pathname.startsWith('/deployments/')")
+		c.AwaitStatus(t, fsm.Deployment{ID: path.Base(harness.Evaluate[string](p, "location.pathname"))}, fsm.StatusActive)
+		p.AwaitCondition("see that it is active", "document.querySelector('h1+.st')?.textContent === 'active'")
 	}
 	goesLive()
 
-	p.open("/projects/counter")
-	p.press("Edit variables")
-	p.fill("One variable per line, or paste a .env file", "GREETING=Ahoy")
-	p.press("Save")
-	p.sees("Redeploy #1")
-	p.press("Redeploy #1")
+	p.Open("/projects/counter")
+	p.Press("Edit variables")
+	p.Fill("One variable per line, or paste a .env file", "GREETING=Ahoy")
+	p.Press("Save")
+	p.AwaitText("Redeploy #1")
+	p.Press("Redeploy #1")
 	goesLive()
-	p.sees("unchanged")
-	p.open("/projects/counter")
-	p.sees("unchanged since #1")
-	p.finds("see that the page is live", "document.querySelector('#live [data-word]').textContent === 'live'")
-	p.picture("services")
-	if problems := p.complaints(); len(problems) > 0 {
+	p.AwaitText("unchanged")
+	p.Open("/projects/counter")
+	p.AwaitText("unchanged since #1")
+	p.AwaitCondition("see that the page is live", "document.querySelector('#live [data-word]').textContent === 'live'")
+	takeScreenshot(p, "services")
+	if problems := p.ConsoleErrors(); len(problems) > 0 {
 		t.Errorf("the browser reported %q", problems)
 	}
 }

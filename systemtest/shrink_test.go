@@ -7,39 +7,40 @@ import (
 
 	"kontiki/api"
 	"kontiki/fsm"
+	"kontiki/systemtest/harness"
 )
 
 // The leader of three nodes is removed, and then one of the other two, while users read and write. No acknowledged
 // write is lost, writes continue, no site request fails, and the removed nodes exit.
 func TestSystemNodeRemovalUnderLoad(t *testing.T) {
 	t.Parallel()
-	c := startCluster(t, 3, options{})
-	blog := c.ends(t, c.upload(t, "blog", site(t, "blog"), api.Deploy{}), fsm.StatusActive)
-	c.serves(t, host("blog"), "/", "blog")
-	last := c.others(c.leader(t))[0]
-	users := probe(t, c, "blog", 2, 10*time.Millisecond)
-	users.asks(3)
-	users.allow("blog")
-	writers := c.write(t, 2, last)
-	for len(c.nodes) > 1 {
-		gone := c.leader(t)
+	c := harness.StartCluster(t, 3, harness.Options{})
+	blog := c.AwaitStatus(t, c.DeployUpload(t, "blog", harness.Site(t, "blog"), api.Deploy{}), fsm.StatusActive)
+	c.AwaitServing(t, harness.Host("blog"), "/", "blog")
+	last := c.Others(c.Leader(t))[0]
+	users := harness.Probe(t, c, "blog", 2, 10*time.Millisecond)
+	users.SetAttempts(3)
+	users.Allow("blog")
+	writers := startWriter(t, c, 2, last)
+	for len(c.Nodes) > 1 {
+		gone := c.Leader(t)
 		if gone == last {
-			gone = c.others(last)[0]
+			gone = c.Others(last)[0]
 		}
-		await(t, "the removal is accepted", 20*time.Second, func() error {
-			out, err := last.command(t, "peers", "remove", gone.name, "--yes", "--server", c.url(last), "--token", c.token).CombinedOutput()
+		harness.Await(t, "the removal is accepted", 20*time.Second, func() error {
+			out, err := last.Command(t, "peers", "remove", gone.Name, "--yes", "--server", c.URL(last), "--token", c.Token).CombinedOutput()
 			if err != nil && !strings.Contains(string(out), "lose quorum") { // a stalled follower counts as unreachable
 				t.Fatalf("kontiki peers remove: %v\n%s", err, out)
 			}
 			return err
 		})
-		if s := gone.awaitEnd(t, 30*time.Second); s.ExitCode() != 5 {
-			t.Errorf("node %s ended with %s", gone.name, s)
+		if s := gone.AwaitEnd(t, 30*time.Second); s.ExitCode() != 5 {
+			t.Errorf("node %s ended with %s", gone.Name, s)
 		}
-		c.nodes = c.others(gone)
-		c.awaitMembers(t)
-		c.awaitProgress(t, 20)
-		t.Logf("without node %s: %d requests", gone.name, users.check(t))
+		c.Nodes = c.Others(gone)
+		c.AwaitMembers(t)
+		awaitProgress(t, c, 20)
+		t.Logf("without node %s: %d requests", gone.Name, users.Check(t))
 	}
 	writers.stop()
 	accepted, unknown, refused, slowest := writers.sum()
@@ -48,12 +49,12 @@ func TestSystemNodeRemovalUnderLoad(t *testing.T) {
 		t.Error("writes do not go on")
 	}
 	writers.check(t, c)
-	c.serves(t, host("blog"), "/", "blog")
-	if now, err := c.client(t).Deployment(t.Context(), blog.ID); err != nil || now.Status != fsm.StatusActive {
+	c.AwaitServing(t, harness.Host("blog"), "/", "blog")
+	if now, err := c.Client(t).Deployment(t.Context(), blog.ID); err != nil || now.Status != fsm.StatusActive {
 		t.Errorf("it is %s, %v", now.Status, err)
 	}
-	c.ends(t, c.upload(t, "blog", site(t, "later"), api.Deploy{}), fsm.StatusActive)
-	c.awaitEqual(t)
+	c.AwaitStatus(t, c.DeployUpload(t, "blog", harness.Site(t, "later"), api.Deploy{}), fsm.StatusActive)
+	c.AwaitEqual(t)
 }
 
 // One of two nodes is removed, and the leader is killed while demoting it. After a restart, the leader completes the
@@ -62,25 +63,25 @@ func TestSystemKillLeaderDuringNodeRemoval(t *testing.T) {
 	t.Parallel()
 	for _, point := range []string{"cluster.members.before", "cluster.members.after"} {
 		t.Run(point, func(t *testing.T) {
-			c := startCluster(t, 2, options{env: func(n *node) []string { return n.faultEnv(t, map[string]string{point: "kill"}) }})
-			leader := c.leader(t)
-			gone := c.others(leader)[0]
-			leader.arm(t, point)
-			removal := gone.command(t, "peers", "remove", gone.name, "--yes", "--server", "http://"+gone.api, "--token", c.token)
+			c := harness.StartCluster(t, 2, harness.Options{Env: func(n *harness.Node) []string { return n.FaultEnv(t, map[string]string{point: "kill"}) }})
+			leader := c.Leader(t)
+			gone := c.Others(leader)[0]
+			leader.Arm(t, point)
+			removal := gone.Command(t, "peers", "remove", gone.Name, "--yes", "--server", "http://"+gone.APIAddr, "--token", c.Token)
 			if err := removal.Start(); err != nil {
 				t.Fatal(err)
 			}
 			defer func() { _, _ = removal.Process.Kill(), removal.Wait() }() // it retries at the removed node for a minute
-			leader.awaitFired(t, point)
-			leader.awaitEnd(t, 10*time.Second)
-			leader.start(t)
-			if s := gone.awaitEnd(t, 30*time.Second); s.ExitCode() != 5 {
+			leader.AwaitFired(t, point)
+			leader.AwaitEnd(t, 10*time.Second)
+			leader.Start(t)
+			if s := gone.AwaitEnd(t, 30*time.Second); s.ExitCode() != 5 {
 				t.Errorf("the removed node ended with %s", s)
 			}
-			c.nodes = []*node{leader}
-			c.awaitMembers(t)
-			c.ends(t, c.upload(t, "blog", site(t, "alone"), api.Deploy{}), fsm.StatusActive)
-			c.serves(t, host("blog"), "/", "alone")
+			c.Nodes = []*harness.Node{leader}
+			c.AwaitMembers(t)
+			c.AwaitStatus(t, c.DeployUpload(t, "blog", harness.Site(t, "alone"), api.Deploy{}), fsm.StatusActive)
+			c.AwaitServing(t, harness.Host("blog"), "/", "alone")
 		})
 	}
 }

@@ -11,6 +11,7 @@ import (
 	"kontiki/api"
 	"kontiki/fsm"
 	"kontiki/internal/engine/docker/dockertest"
+	"kontiki/systemtest/harness"
 )
 
 // A site configures its response for missing paths. The response is the same from the embedded server and from
@@ -25,15 +26,15 @@ func TestSystemSiteResponsesMatchAcrossEngines(t *testing.T) {
 				e := dockertest.Start(t)
 				hosts = []string{e.Host, e.Host}
 			}
-			c := startCluster(t, 2, options{engines: hosts})
-			archive := siteWith(t, "v1", 4000)
-			one := ptr(fsm.Replicas(1)) // so that one node proxies to the other
-			c.ends(t, c.upload(t, "app", archive, api.Deploy{Spec: api.Spec{Replicas: one, Edge: &api.EdgeSpec{SPA: ptr(true), NotFound: ptr("/pages/page-1")}}}), fsm.StatusActive)
-			c.ends(t, c.upload(t, "plain", archive, api.Deploy{}), fsm.StatusActive)
-			c.serves(t, host("app"), "/", "v1")
-			c.serves(t, host("plain"), "/", "v1")
+			c := harness.StartCluster(t, 2, harness.Options{Engines: hosts})
+			archive := harness.SiteWith(t, "v1", 4000)
+			one := new(fsm.Replicas(1)) // so that one node proxies to the other
+			c.AwaitStatus(t, c.DeployUpload(t, "app", archive, api.Deploy{Spec: api.Spec{Replicas: one, Edge: &api.EdgeSpec{SPA: new(true), NotFound: new("/pages/page-1")}}}), fsm.StatusActive)
+			c.AwaitStatus(t, c.DeployUpload(t, "plain", archive, api.Deploy{}), fsm.StatusActive)
+			c.AwaitServing(t, harness.Host("app"), "/", "v1")
+			c.AwaitServing(t, harness.Host("plain"), "/", "v1")
 			tags := map[string]string{}
-			for _, n := range c.nodes {
+			for _, n := range c.Nodes {
 				for _, row := range []struct {
 					project, path string
 					status        int
@@ -44,15 +45,15 @@ func TestSystemSiteResponsesMatchAcrossEngines(t *testing.T) {
 					{"plain", "/users/7", 404, "404 page not found\n"},
 					{"plain", "/gone.js", 404, "404 page not found\n"},
 				} {
-					status, header, body := browse(t, n, host(row.project), row.path, "")
+					status, header, body := browse(t, n, harness.Host(row.project), row.path, "")
 					if status != row.status || body != row.body {
-						t.Errorf("%s of %s through %s: %d %q %v", row.path, row.project, n.name, status, body, header)
+						t.Errorf("%s of %s through %s: %d %q %v", row.path, row.project, n.Name, status, body, header)
 					}
 				}
 				for _, accept := range []string{"identity", "gzip"} {
-					status, header, body := browse(t, n, host("plain"), "/large.txt", accept)
+					status, header, body := browse(t, n, harness.Host("plain"), "/large.txt", accept)
 					if status != 200 || (header.Get("Content-Encoding") == "gzip") != (accept == "gzip") || (len(body) < 3000) != (accept == "gzip") {
-						t.Errorf("as %s through %s: %d, %d bytes, %v", accept, n.name, status, len(body), header)
+						t.Errorf("as %s through %s: %d, %d bytes, %v", accept, n.Name, status, len(body), header)
 					}
 					tag := header.Get("ETag")
 					if known := tags[accept]; tag == "" || known != "" && known != tag {
@@ -69,9 +70,9 @@ func TestSystemSiteResponsesMatchAcrossEngines(t *testing.T) {
 }
 
 // browse requests a page from a node and returns the response as received.
-func browse(t *testing.T, n *node, host, path, accept string) (int, http.Header, string) {
+func browse(t *testing.T, n *harness.Node, host, path, accept string) (int, http.Header, string) {
 	t.Helper()
-	req, err := http.NewRequestWithContext(t.Context(), http.MethodGet, "http://"+n.ingress+path, nil)
+	req, err := http.NewRequestWithContext(t.Context(), http.MethodGet, "http://"+n.IngressAddr+path, nil)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -10,6 +10,7 @@ import (
 
 	"kontiki/api"
 	"kontiki/errs"
+	"kontiki/systemtest/harness"
 )
 
 // A follower whose disk hangs still receives heartbeats but cannot store new entries. It reports that to load
@@ -17,48 +18,48 @@ import (
 func TestSystemStalledDiskIsReported(t *testing.T) {
 	t.Parallel()
 	const point = "cluster.store.before"
-	c := startCluster(t, 3, options{env: func(n *node) []string { return n.faultEnv(t, map[string]string{point: "hold"}) }})
-	victim := c.others(c.leader(t))[0]
-	healthy := c.others(victim)
-	victim.arm(t, point)
-	if _, err := c.client(t, healthy...).CreateProject(t.Context(), api.ProjectCreate{Name: "meanwhile"}); err != nil {
+	c := harness.StartCluster(t, 3, harness.Options{Env: func(n *harness.Node) []string { return n.FaultEnv(t, map[string]string{point: "hold"}) }})
+	victim := c.Others(c.Leader(t))[0]
+	healthy := c.Others(victim)
+	victim.Arm(t, point)
+	if _, err := c.Client(t, healthy...).CreateProject(t.Context(), api.ProjectCreate{Name: "meanwhile"}); err != nil {
 		t.Fatal(err)
 	}
-	victim.awaitFired(t, point)
-	await(t, "node "+victim.name+" says that it is not ready, and how old its state is", 30*time.Second, func() error {
-		a, err := c.once(victim, http.MethodGet, "/readyz", "", "")
+	victim.AwaitFired(t, point)
+	harness.Await(t, "node "+victim.Name+" says that it is not ready, and how old its state is", 30*time.Second, func() error {
+		a, err := c.RequestOnce(victim, http.MethodGet, "/readyz", "", "")
 		if err != nil {
 			return err
 		}
-		if ago, _ := strconv.Atoi(a.header.Get(api.HeaderStale)); a.status != http.StatusServiceUnavailable || a.code != errs.Unavailable || ago < 1000 {
-			return fmt.Errorf("%d %s, %d ms old", a.status, a.code, ago)
+		if ago, _ := strconv.Atoi(a.Header.Get(api.HeaderStale)); a.Status != http.StatusServiceUnavailable || a.Code != errs.Unavailable || ago < 1000 {
+			return fmt.Errorf("%d %s, %d ms old", a.Status, a.Code, ago)
 		}
-		a, err = c.once(victim, http.MethodGet, "/metrics", "", "")
-		if err == nil && (!strings.Contains(string(a.body), "\nkontiki_log_stalled 1\n") || strings.Contains(string(a.body), "\nkontiki_raft_lag_entries 0\n")) {
+		a, err = c.RequestOnce(victim, http.MethodGet, "/metrics", "", "")
+		if err == nil && (!strings.Contains(string(a.Body), "\nkontiki_log_stalled 1\n") || strings.Contains(string(a.Body), "\nkontiki_raft_lag_entries 0\n")) {
 			err = fmt.Errorf("its metrics do not tell")
 		}
 		return err
 	})
-	others := c.client(t, healthy...)
-	await(t, "the other nodes report the stalled disk", 30*time.Second, func() error {
+	others := c.Client(t, healthy...)
+	harness.Await(t, "the other nodes report the stalled disk", 30*time.Second, func() error {
 		health, err := others.MonitoringHealth(t.Context())
-		if err == nil && (len(health.Alerts) == 0 || health.Alerts[0].Kind != "disk_slow" || health.Alerts[0].Object != victim.name) {
+		if err == nil && (len(health.Alerts) == 0 || health.Alerts[0].Kind != "disk_slow" || health.Alerts[0].Object != victim.Name) {
 			err = fmt.Errorf("the alerts are %+v", health.Alerts)
 		}
 		return err
 	})
-	c.awaitReady(t, healthy...)
+	c.AwaitReady(t, healthy...)
 
 	// When no other node is reachable, it serves users from its stale state.
 	for _, n := range healthy {
-		n.pause(t)
+		n.Pause(t)
 	}
-	c.awaitReadyForUsers(t, victim, true)
+	awaitReadyForUsers(t, c, victim, true)
 	for _, n := range healthy {
-		n.resume(t)
+		n.Resume(t)
 	}
-	c.awaitNotFor(t, victim, "users")
-	victim.touch(t, point, "release")
-	c.awaitReady(t, victim)
-	c.awaitEqual(t)
+	awaitNotFor(t, c, victim, "users")
+	victim.Touch(t, point, "release")
+	c.AwaitReady(t, victim)
+	c.AwaitEqual(t)
 }

@@ -13,13 +13,14 @@ import (
 
 	"kontiki/api"
 	"kontiki/fsm"
+	"kontiki/systemtest/harness"
 )
 
 // awaitSnapshots waits until the project's snapshots satisfy a condition.
-func (db *database) awaitSnapshots(t *testing.T, what string, ok func(all api.Snapshots, last fsm.VolumeSnapshot) bool) (all api.Snapshots) {
+func awaitSnapshots(t *testing.T, db *harness.Database, what string, ok func(all api.Snapshots, last fsm.VolumeSnapshot) bool) (all api.Snapshots) {
 	t.Helper()
-	await(t, what, 2*time.Minute, func() (err error) {
-		if all, err = db.client(t).Snapshots(t.Context(), "db"); err == nil && (len(all.Items) == 0 || !ok(all, all.Items[len(all.Items)-1])) {
+	harness.Await(t, what, 2*time.Minute, func() (err error) {
+		if all, err = db.Client(t).Snapshots(t.Context(), "db"); err == nil && (len(all.Items) == 0 || !ok(all, all.Items[len(all.Items)-1])) {
 			err = fmt.Errorf("the snapshots are %+v, and the restore is %+v", all.Items, all.Restore)
 		}
 		return err
@@ -27,31 +28,31 @@ func (db *database) awaitSnapshots(t *testing.T, what string, ok func(all api.Sn
 	return all
 }
 
-func (db *database) awaitCopies(t *testing.T, number uint64, copies int) {
+func awaitCopies(t *testing.T, db *harness.Database, number uint64, copies int) {
 	t.Helper()
-	db.awaitSnapshots(t, fmt.Sprintf("snapshot %d has %d copies", number, copies), func(_ api.Snapshots, last fsm.VolumeSnapshot) bool {
+	awaitSnapshots(t, db, fmt.Sprintf("snapshot %d has %d copies", number, copies), func(_ api.Snapshots, last fsm.VolumeSnapshot) bool {
 		return last.Number == number && len(last.Copies) == copies
 	})
 }
 
-// crash kills a node at a fault point that trigger makes it reach, calls whileDown, and starts it again.
-func (db *database) crash(t *testing.T, n *node, point string, trigger, whileDown func()) {
+// crashDatabase kills a node at a fault point that trigger makes it reach, calls whileDown, and starts it again.
+func crashDatabase(t *testing.T, db *harness.Database, n *harness.Node, point string, trigger, whileDown func()) {
 	t.Helper()
-	n.arm(t, point)
+	n.Arm(t, point)
 	trigger()
-	n.awaitFired(t, point)
-	<-n.ended
+	n.AwaitFired(t, point)
+	<-n.Ended
 	whileDown()
-	n.start(t)
-	db.awaitReady(t, n)
-	db.awaitState(t, n, fsm.NodeReady)
+	n.Start(t)
+	db.AwaitReady(t, n)
+	db.AwaitState(t, n, fsm.NodeReady)
 }
 
-func (db *database) snapshot(t *testing.T) uint64 {
+func takeSnapshot(t *testing.T, db *harness.Database) uint64 {
 	t.Helper()
 	var created api.Snapshots
-	await(t, "a snapshot is accepted", time.Minute, func() (err error) {
-		created, err = db.client(t, db.owner).CreateSnapshot(t.Context(), "db", api.CreateSnapshot{MaxPause: 60_000})
+	harness.Await(t, "a snapshot is accepted", time.Minute, func() (err error) {
+		created, err = db.Client(t, db.Owner).CreateSnapshot(t.Context(), "db", api.CreateSnapshot{MaxPause: 60_000})
 		return err
 	})
 	return created.Items[0].Number
@@ -64,49 +65,49 @@ func TestSnapshotsSurviveKills(t *testing.T) {
 	for _, point := range []string{"snapshot.paused", "snapshot.pack.after", "snapshot.report.before", "snapshot.copy.before", "snapshot.collect.before", "volume.switch.before", "volume.switch.after"} {
 		kills[point] = "kill"
 	}
-	db := startDatabase(t, startCluster(t, 3, options{engines: machine, env: func(n *node) []string { return n.faultEnv(t, kills) }}), api.Spec{})
-	other := db.others(db.owner)[0]
-	acknowledged, stopWriting := writeRows(t, db.cluster, db.owner)
+	db := harness.StartDatabase(t, harness.StartCluster(t, 3, harness.Options{Engines: harness.SharedEngine, Env: func(n *harness.Node) []string { return n.FaultEnv(t, kills) }}), api.Spec{})
+	other := db.Others(db.Owner)[0]
+	acknowledged, stopWriting := harness.WriteRows(t, db.Cluster, db.Owner)
 	var number uint64
 	var before, after int64
 	for _, point := range []string{"snapshot.paused", "snapshot.pack.after", "snapshot.report.before", "snapshot.copy.before"} {
-		victim := db.owner
+		victim := db.Owner
 		if point == "snapshot.copy.before" {
 			victim = other
 		}
-		before = awaitWrites(t, acknowledged)
-		db.crash(t, victim, point, func() { number = db.snapshot(t) }, func() { awaitWrites(t, acknowledged) })
-		db.awaitCopies(t, number, 3)
+		before = harness.AwaitWrites(t, acknowledged)
+		crashDatabase(t, db, victim, point, func() { number = takeSnapshot(t, db) }, func() { harness.AwaitWrites(t, acknowledged) })
+		awaitCopies(t, db, number, 3)
 		after = acknowledged.Load() + 1
 	}
-	db.crash(t, db.owner, "snapshot.collect.before", func() { db.kontiki(t, other, "volume", "delete-snapshot", "db", "1", "--yes") }, func() {})
-	db.kontiki(t, other, "secrets", "rotate", "--yes")
-	last := awaitWrites(t, acknowledged)
+	crashDatabase(t, db, db.Owner, "snapshot.collect.before", func() { db.CLI(t, other, "volume", "delete-snapshot", "db", "1", "--yes") }, func() {})
+	db.CLI(t, other, "secrets", "rotate", "--yes")
+	last := harness.AwaitWrites(t, acknowledged)
 	stopWriting()
 
 	restore := func(point string, number uint64) (previous uint64) {
-		db.crash(t, db.owner, point, func() {
-			await(t, "the restore is accepted", time.Minute, func() error {
-				_, err := db.client(t, other).RestoreSnapshot(t.Context(), "db", number, api.RestoreSnapshot{Confirm: "db"})
+		crashDatabase(t, db, db.Owner, point, func() {
+			harness.Await(t, "the restore is accepted", time.Minute, func() error {
+				_, err := db.Client(t, other).RestoreSnapshot(t.Context(), "db", number, api.RestoreSnapshot{Confirm: "db"})
 				return err
 			})
 		}, func() {})
-		r := db.awaitSnapshots(t, "the restore completes", func(all api.Snapshots, _ fsm.VolumeSnapshot) bool { return all.Restore.Started }).Restore
+		r := awaitSnapshots(t, db, "the restore completes", func(all api.Snapshots, _ fsm.VolumeSnapshot) bool { return all.Restore.Started }).Restore
 		if r.Phase != fsm.RestoreComplete {
 			t.Fatalf("the restore is %+v", r)
 		}
 		return r.Previous
 	}
 	previous := restore("volume.switch.before", number)
-	db.wantRows(t, before, after)
+	db.WantRows(t, before, after)
 	restore("volume.switch.after", previous)
-	db.wantRows(t, last, acknowledged.Load()+1)
+	db.WantRows(t, last, acknowledged.Load()+1)
 }
 
 // corruptSnapshots damages the large snapshot files of a node.
-func corruptSnapshots(t *testing.T, n *node) {
+func corruptSnapshots(t *testing.T, n *harness.Node) {
 	t.Helper()
-	files, _ := filepath.Glob(n.data("snapshots", "sha256", "*", "*"))
+	files, _ := filepath.Glob(n.Data("snapshots", "sha256", "*", "*"))
 	damaged := 0
 	for _, file := range files {
 		if b, err := os.ReadFile(file); err == nil && len(b) > 1<<20 {
@@ -117,7 +118,7 @@ func corruptSnapshots(t *testing.T, n *node) {
 		}
 	}
 	if damaged == 0 {
-		t.Fatalf("node %s has no pack", n.name)
+		t.Fatalf("node %s has no pack", n.Name)
 	}
 }
 
@@ -126,39 +127,39 @@ func corruptSnapshots(t *testing.T, n *node) {
 func TestSnapshotsOutliveTheirNode(t *testing.T) {
 	t.Parallel()
 	spec := api.Spec{Snapshots: &fsm.SnapshotPolicy{Every: 3_600_000, MaxPause: 60_000}}
-	db := startDatabase(t, startCluster(t, 3, options{engines: machine}), spec)
-	db.awaitCopies(t, 1, 3)
-	acknowledged, stopWriting := writeRows(t, db.cluster, db.owner)
-	before := awaitWrites(t, acknowledged)
+	db := harness.StartDatabase(t, harness.StartCluster(t, 3, harness.Options{Engines: harness.SharedEngine}), spec)
+	awaitCopies(t, db, 1, 3)
+	acknowledged, stopWriting := harness.WriteRows(t, db.Cluster, db.Owner)
+	before := harness.AwaitWrites(t, acknowledged)
 	spec.Env = map[string]string{"CHANGED": "1"}
-	db.ends(t, db.cluster.image(t, "db", db.image, spec), fsm.StatusActive)
+	db.AwaitStatus(t, db.Cluster.DeployImage(t, "db", db.Image, spec), fsm.StatusActive)
 	stopWriting()
-	db.awaitCopies(t, 2, 3)
-	lost, rest := db.owner, db.others(db.owner)
-	list := db.kontiki(t, rest[0], "volume", "snapshots", "db")
-	t.Log(list, db.kontiki(t, rest[0], "volume", "list", "db"))
-	wantText(t, list, "schedule", "deployment")
+	awaitCopies(t, db, 2, 3)
+	lost, rest := db.Owner, db.Others(db.Owner)
+	list := db.CLI(t, rest[0], "volume", "snapshots", "db")
+	t.Log(list, db.CLI(t, rest[0], "volume", "list", "db"))
+	harness.WantText(t, list, "schedule", "deployment")
 
-	lost.kill(t)
-	dockerWords(t, append([]string{"rm", "-f"}, db.containers(t, "kontiki.node="+lost.name)...)...)
-	db.awaitState(t, lost, fsm.NodeLost)
+	lost.Kill(t)
+	harness.DockerFields(t, append([]string{"rm", "-f"}, db.Containers(t, "kontiki.node="+lost.Name)...)...)
+	db.AwaitState(t, lost, fsm.NodeLost)
 	restore := func(number uint64) []string {
-		return []string{"volume", "restore", "db", "--snapshot", strconv.FormatUint(number, 10), "--yes", "--server", db.url(rest[0]), "--token", db.token}
+		return []string{"volume", "restore", "db", "--snapshot", strconv.FormatUint(number, 10), "--yes", "--server", db.URL(rest[0]), "--token", db.Token}
 	}
-	wantText(t, rest[0].refused(t, 1, restore(2)...), "is not ready", "kontiki peers remove")
-	db.kontiki(t, rest[0], "peers", "remove", lost.name, "--yes")
+	harness.WantText(t, rest[0].Refused(t, 1, restore(2)...), "is not ready", "kontiki peers remove")
+	db.CLI(t, rest[0], "peers", "remove", lost.Name, "--yes")
 	corruptSnapshots(t, rest[1]) // repaired from the other copy
-	t.Log(string(rest[0].run(t, append(restore(2), "--to", rest[1].name)...)))
-	db.setOwner(rest[1].name)
-	db.wantRows(t, before, acknowledged.Load()+1)
+	t.Log(string(rest[0].Run(t, append(restore(2), "--to", rest[1].Name)...)))
+	db.SetOwner(rest[1].Name)
+	db.WantRows(t, before, acknowledged.Load()+1)
 
-	db.awaitCopies(t, 4, 2) // the new node's first scheduled snapshot, which follows the one after the restore
-	container := strings.Join(db.containers(t), " ")
+	awaitCopies(t, db, 4, 2) // the new node's first scheduled snapshot, which follows the one after the restore
+	container := strings.Join(db.Containers(t), " ")
 	corruptSnapshots(t, rest[0])
 	corruptSnapshots(t, rest[1])
-	wantText(t, rest[0].refused(t, 1, restore(2)...), "damaged or incomplete")
-	if now := strings.Join(db.containers(t), " "); now != container {
+	harness.WantText(t, rest[0].Refused(t, 1, restore(2)...), "damaged or incomplete")
+	if now := strings.Join(db.Containers(t), " "); now != container {
 		t.Errorf("the container %s was replaced by %s", container, now)
 	}
-	db.wantRows(t, before, acknowledged.Load()+1)
+	db.WantRows(t, before, acknowledged.Load()+1)
 }

@@ -19,6 +19,7 @@ import (
 
 	"kontiki/api"
 	"kontiki/fsm"
+	"kontiki/systemtest/harness"
 )
 
 // A hook dumps PostgreSQL under writes. Its snapshots never contain the data directory, and the dump recovers the database after its
@@ -32,63 +33,63 @@ func TestSnapshotHookReplacesThePause(t *testing.T) {
 		[ ! -s /dumps/busy ] || exit 9; echo yes > /dumps/busy; while [ -s /dumps/wait ]; do ` + dump + `; done; ` + dump + ` && : > /dumps/busy`
 	spec := api.Spec{Volumes: []fsm.Volume{{Name: "data", Path: "/var/lib/postgresql/data"}, {Name: "dumps", Path: "/dumps"}},
 		Snapshots: &fsm.SnapshotPolicy{Off: true, Hook: &fsm.SnapshotHook{Command: []string{"sh", "-c", script}, Volume: "dumps", Timeout: 60_000}}}
-	db := startDatabase(t, startCluster(t, 3, options{engines: machine, env: func(n *node) []string { return n.faultEnv(t, kills) }}), spec)
-	other, container := db.others(db.owner)[0], db.containers(t)[0]
+	db := harness.StartDatabase(t, harness.StartCluster(t, 3, harness.Options{Engines: harness.SharedEngine, Env: func(n *harness.Node) []string { return n.FaultEnv(t, kills) }}), spec)
+	other, container := db.Others(db.Owner)[0], db.Containers(t)[0]
 	write := func(name, text string) {
-		dockerWords(t, "exec", container, "sh", "-c", `printf %s "$1" > /dumps/`+name, "-", text)
+		harness.DockerFields(t, "exec", container, "sh", "-c", `printf %s "$1" > /dumps/`+name, "-", text)
 	}
-	acknowledged, stopWriting := writeRows(t, db.cluster, db.owner)
-	before := awaitWrites(t, acknowledged)
-	wantText(t, db.kontiki(t, other, "volume", "snapshot", "db"), "Created snapshot 1 of dumps ", "paused for 0s", "does not contain data")
+	acknowledged, stopWriting := harness.WriteRows(t, db.Cluster, db.Owner)
+	before := harness.AwaitWrites(t, acknowledged)
+	harness.WantText(t, db.CLI(t, other, "volume", "snapshot", "db"), "Created snapshot 1 of dumps ", "paused for 0s", "does not contain data")
 
 	// After a restart, the node waits for the hook that it had started.
 	var number uint64
 	write("wait", "yes")
-	db.crash(t, db.owner, "snapshot.hook.started", func() { number = db.snapshot(t) }, func() {})
-	db.awaitSnapshots(t, "the second attempt starts", func(_ api.Snapshots, last fsm.VolumeSnapshot) bool { return last.Attempts == 2 })
-	awaitWrites(t, acknowledged)
+	crashDatabase(t, db, db.Owner, "snapshot.hook.started", func() { number = takeSnapshot(t, db) }, func() {})
+	awaitSnapshots(t, db, "the second attempt starts", func(_ api.Snapshots, last fsm.VolumeSnapshot) bool { return last.Attempts == 2 })
+	harness.AwaitWrites(t, acknowledged)
 	write("wait", "")
-	db.awaitCopies(t, number, 3)
-	db.crash(t, db.owner, "snapshot.hook.after", func() { number = db.snapshot(t) }, func() {})
-	db.awaitCopies(t, number, 3)
+	awaitCopies(t, db, number, 3)
+	crashDatabase(t, db, db.Owner, "snapshot.hook.after", func() { number = takeSnapshot(t, db) }, func() {})
+	awaitCopies(t, db, number, 3)
 
-	snapshot := []string{"volume", "snapshot", "db", "--server", db.url(other), "--token", db.token}
+	snapshot := []string{"volume", "snapshot", "db", "--server", db.URL(other), "--token", db.Token}
 	for hook, want := range map[string][]string{
 		dump + " missing": {"hook exited with code 1", `database "missing" does not exist`},
 		"true":            {`did not write a file to volume "dumps"`},
 	} {
 		write("hook", hook)
-		wantText(t, other.refused(t, 1, snapshot...), want...)
+		harness.WantText(t, other.Refused(t, 1, snapshot...), want...)
 	}
 	write("hook", "")
-	if events := dockerWords(t, "events", "--since", "1", "--until", "0s", "--filter", "container="+container, "--filter", "event=pause"); len(events) > 0 {
+	if events := harness.DockerFields(t, "events", "--since", "1", "--until", "0s", "--filter", "container="+container, "--filter", "event=pause"); len(events) > 0 {
 		t.Errorf("the database was paused: %v", events)
 	}
 
 	// A restore in place replaces only the dump, and says so.
-	last := awaitWrites(t, acknowledged)
+	last := harness.AwaitWrites(t, acknowledged)
 	stopWriting()
-	wantText(t, db.kontiki(t, other, "volume", "restore", "db", "--snapshot", "1", "--yes"), "does not contain data", "Restored snapshot 1")
-	db.wantRows(t, last, acknowledged.Load()+1)
+	harness.WantText(t, db.CLI(t, other, "volume", "restore", "db", "--snapshot", "1", "--yes"), "does not contain data", "Restored snapshot 1")
+	db.WantRows(t, last, acknowledged.Load()+1)
 
-	lost, rest := db.owner, db.others(db.owner)
-	lost.kill(t)
-	dockerWords(t, append([]string{"rm", "-f"}, db.containers(t, "kontiki.node="+lost.name)...)...)
-	db.awaitState(t, lost, fsm.NodeLost)
-	db.kontiki(t, rest[0], "peers", "remove", lost.name, "--yes")
-	wantText(t, rest[0].refused(t, 1, "volume", "restore", "db", "--snapshot", fmt.Sprint(number), "--volume", "data", "--yes", "--server", db.url(rest[0]), "--token", db.token), "a hook replaced it with a dump")
-	db.kontiki(t, rest[0], "volume", "accept-empty", "db", "--yes")
-	await(t, "the empty database is restarted with the dump", 2*time.Minute, func() error {
-		out, err := rest[0].command(t, "volume", "restore", "db", "--snapshot", fmt.Sprint(number), "--yes", "--server", db.url(rest[0]), "--token", db.token).CombinedOutput()
+	lost, rest := db.Owner, db.Others(db.Owner)
+	lost.Kill(t)
+	harness.DockerFields(t, append([]string{"rm", "-f"}, db.Containers(t, "kontiki.node="+lost.Name)...)...)
+	db.AwaitState(t, lost, fsm.NodeLost)
+	db.CLI(t, rest[0], "peers", "remove", lost.Name, "--yes")
+	harness.WantText(t, rest[0].Refused(t, 1, "volume", "restore", "db", "--snapshot", fmt.Sprint(number), "--volume", "data", "--yes", "--server", db.URL(rest[0]), "--token", db.Token), "a hook replaced it with a dump")
+	db.CLI(t, rest[0], "volume", "accept-empty", "db", "--yes")
+	harness.Await(t, "the empty database is restarted with the dump", 2*time.Minute, func() error {
+		out, err := rest[0].Command(t, "volume", "restore", "db", "--snapshot", fmt.Sprint(number), "--yes", "--server", db.URL(rest[0]), "--token", db.Token).CombinedOutput()
 		if err != nil {
 			return fmt.Errorf("%w: %s", err, out)
 		}
 		return nil
 	})
-	db.setOwner(db.awaitSnapshots(t, "the restore is listed", func(all api.Snapshots, _ fsm.VolumeSnapshot) bool { return all.Restore != nil }).Restore.Node)
-	db.awaitSQL(t, db.owner, "SELECT 1")
-	rest[0].run(t, "exec", "db", "--server", db.url(rest[0]), "--token", db.token, "--", "psql", "-h", "127.0.0.1", "-U", "postgres", "-v", "ON_ERROR_STOP=1", "-f", "/dumps/db.sql")
-	db.wantRows(t, before, acknowledged.Load()+1)
+	db.SetOwner(awaitSnapshots(t, db, "the restore is listed", func(all api.Snapshots, _ fsm.VolumeSnapshot) bool { return all.Restore != nil }).Restore.Node)
+	db.AwaitSQL(t, db.Owner, "SELECT 1")
+	rest[0].Run(t, "exec", "db", "--server", db.URL(rest[0]), "--token", db.Token, "--", "psql", "-h", "127.0.0.1", "-U", "postgres", "-v", "ON_ERROR_STOP=1", "-f", "/dumps/db.sql")
+	db.WantRows(t, before, acknowledged.Load()+1)
 }
 
 // A hook cannot pass off the live data directory as a dump, and is stopped at its timeout.
@@ -96,26 +97,26 @@ func TestSnapshotHookIsChecked(t *testing.T) {
 	t.Parallel()
 	hook := &fsm.SnapshotHook{Command: []string{"sh", "-c", `pg_dump -h 127.0.0.1 -U postgres -f "$PGDATA/db.sql"`}, Volume: "data"}
 	spec := api.Spec{Volumes: []fsm.Volume{{Name: "data", Path: "/var/lib/postgresql/data"}}, Snapshots: &fsm.SnapshotPolicy{Off: true, Hook: hook}}
-	db := startDatabase(t, startCluster(t, 1, options{engines: machine[:1]}), spec)
-	n := db.owner
-	snapshot := []string{"volume", "snapshot", "db", "--server", db.url(n), "--token", db.token}
-	acknowledged, stopWriting := writeRows(t, db.cluster, n)
-	awaitWrites(t, acknowledged)
-	wantText(t, n.refused(t, 1, snapshot...), "changed after the snapshot hook had finished")
+	db := harness.StartDatabase(t, harness.StartCluster(t, 1, harness.Options{Engines: harness.SharedEngine[:1]}), spec)
+	n := db.Owner
+	snapshot := []string{"volume", "snapshot", "db", "--server", db.URL(n), "--token", db.Token}
+	acknowledged, stopWriting := harness.WriteRows(t, db.Cluster, n)
+	harness.AwaitWrites(t, acknowledged)
+	harness.WantText(t, n.Refused(t, 1, snapshot...), "changed after the snapshot hook had finished")
 	stopWriting()
-	wantText(t, db.kontiki(t, n, "volume", "snapshot", "db", "--no-hook", "--max-pause", "1m"), "Created snapshot 2 of data")
+	harness.WantText(t, db.CLI(t, n, "volume", "snapshot", "db", "--no-hook", "--max-pause", "1m"), "Created snapshot 2 of data")
 
 	hook.Command, hook.Timeout = []string{"sh", "-c", "while :; do pg_dump -h 127.0.0.1 -U postgres; done # endless"}, 2000
-	db.ends(t, db.cluster.image(t, "db", db.image, spec), fsm.StatusActive)
-	wantText(t, n.refused(t, 1, snapshot...), "the snapshot hook timed out after 2s")
-	if running := dockerWords(t, "top", db.containers(t)[0]); slices.Contains(running, "endless") {
+	db.AwaitStatus(t, db.Cluster.DeployImage(t, "db", db.Image, spec), fsm.StatusActive)
+	harness.WantText(t, n.Refused(t, 1, snapshot...), "the snapshot hook timed out after 2s")
+	if running := harness.DockerFields(t, "top", db.Containers(t)[0]); slices.Contains(running, "endless") {
 		t.Errorf("the hook is still running: %v", running)
 	}
 
 	// A hook that fails does not block a deployment.
 	hook.Command, spec.Snapshots.Every, spec.Snapshots.MaxPause = []string{"sh", "-c", "exit 3"}, 3_600_000, 60_000
-	db.ends(t, db.cluster.image(t, "db", db.image, spec), fsm.StatusActive)
-	db.awaitSnapshots(t, "the deployment has paused the service instead", func(all api.Snapshots, _ fsm.VolumeSnapshot) bool {
+	db.AwaitStatus(t, db.Cluster.DeployImage(t, "db", db.Image, spec), fsm.StatusActive)
+	awaitSnapshots(t, db, "the deployment has paused the service instead", func(all api.Snapshots, _ fsm.VolumeSnapshot) bool {
 		return slices.ContainsFunc(all.Items, func(v fsm.VolumeSnapshot) bool {
 			return v.Trigger == fsm.SnapshotDeployment && v.Status == fsm.SnapshotComplete && v.Hook == nil
 		})
@@ -167,11 +168,11 @@ func TestSnapshotMetadataAndPauseLimit(t *testing.T) {
 		t.Fatal("this test requires root, to access the volume's directory")
 	}
 	const paused = "snapshot.paused"
-	c := startCluster(t, 1, options{engines: machine[:1], env: func(n *node) []string { return n.faultEnv(t, map[string]string{paused: "hold"}) }})
-	n := c.nodes[0]
-	c.ends(t, c.image(t, "db", appImage(t, "v1"), api.Spec{Health: quick(), Volumes: []fsm.Volume{{Name: "data", Path: "/data"}}}), fsm.StatusActive)
-	volume := func(c *cluster, n *node) string {
-		return dockerWords(t, "inspect", "--format", `{{range .Mounts}}{{if eq .Type "volume"}}{{.Source}}{{end}}{{end}}`, c.containers(t, "kontiki.node="+n.name)[0])[0]
+	c := harness.StartCluster(t, 1, harness.Options{Engines: harness.SharedEngine[:1], Env: func(n *harness.Node) []string { return n.FaultEnv(t, map[string]string{paused: "hold"}) }})
+	n := c.Nodes[0]
+	c.AwaitStatus(t, c.DeployImage(t, "db", harness.AppImage(t, "v1"), api.Spec{Health: harness.QuickHealthCheck(), Volumes: []fsm.Volume{{Name: "data", Path: "/data"}}}), fsm.StatusActive)
+	volume := func(c *harness.Cluster, n *harness.Node) string {
+		return harness.DockerFields(t, "inspect", "--format", `{{range .Mounts}}{{if eq .Type "volume"}}{{.Source}}{{end}}{{end}}`, c.Containers(t, "kontiki.node="+n.Name)[0])[0]
 	}
 	dir := volume(c, n)
 	at := func(name string) string { return filepath.Join(dir, name) }
@@ -191,37 +192,37 @@ func TestSnapshotMetadataAndPauseLimit(t *testing.T) {
 			t.Errorf("after restoring the %s:\ngot  %q\nwant %q", what, got, want)
 		}
 	}
-	c.kontiki(t, n, "volume", "snapshot", "db", "--max-pause", "1m")
+	c.CLI(t, n, "volume", "snapshot", "db", "--max-pause", "1m")
 	if err := errors.Join(os.RemoveAll(at("dir")), os.Remove(at("sparse")), os.Chown(dir, 0, 0), os.WriteFile(at("new"), nil, 0o600)); err != nil {
 		t.Fatal(err)
 	}
-	c.kontiki(t, n, "volume", "restore", "db", "--snapshot", "1", "--yes")
+	c.CLI(t, n, "volume", "restore", "db", "--snapshot", "1", "--yes")
 	check("snapshot", volume(c, n))
 
 	file, key := filepath.Join(t.TempDir(), "cluster.age"), filepath.Join(t.TempDir(), "key")
-	c.kontiki(t, n, "backup", file, "--volumes", "--recipient", strings.TrimSpace(string(n.run(t, "backup", "key", key))))
+	c.CLI(t, n, "backup", file, "--volumes", "--recipient", strings.TrimSpace(string(n.Run(t, "backup", "key", key))))
 
-	n.arm(t, paused)
-	c.kontiki(t, n, "volume", "snapshot", "db", "--max-pause", "5s", "--detach")
-	n.awaitFired(t, paused)
-	await(t, "the container resumes while its node hangs", time.Minute, func() error {
-		events := dockerWords(t, "events", "--since", "1", "--until", "0s", "--filter", "container="+c.containers(t)[0], "--filter", "event=unpause", "--format", "{{.Action}}")
+	n.Arm(t, paused)
+	c.CLI(t, n, "volume", "snapshot", "db", "--max-pause", "5s", "--detach")
+	n.AwaitFired(t, paused)
+	harness.Await(t, "the container resumes while its node hangs", time.Minute, func() error {
+		events := harness.DockerFields(t, "events", "--since", "1", "--until", "0s", "--filter", "container="+c.Containers(t)[0], "--filter", "event=unpause", "--format", "{{.Action}}")
 		if len(events) != 2 { // one is the backup's
 			return fmt.Errorf("the events are %v", events)
 		}
 		return nil
 	})
-	if err := os.WriteFile(n.faultFile(paused, "release"), nil, 0o600); err != nil {
+	if err := os.WriteFile(n.FaultFile(paused, "release"), nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	(&database{cluster: c}).awaitSnapshots(t, "the snapshot fails", func(_ api.Snapshots, last fsm.VolumeSnapshot) bool {
+	awaitSnapshots(t, (&harness.Database{Cluster: c}), "the snapshot fails", func(_ api.Snapshots, last fsm.VolumeSnapshot) bool {
 		return strings.Contains(last.Error, "maximum pause time (5s)")
 	})
-	n.stop(t)
+	n.Stop(t)
 
-	next, restored := c.restoredOnDocker(t, file, "--identity-file", key)
-	await(t, "the restored service", 90*time.Second, func() error {
-		_, err := get(restored, host("db"), "/")
+	next, restored := c.RestoredOnDocker(t, file, "--identity-file", key)
+	harness.Await(t, "the restored service", 90*time.Second, func() error {
+		_, err := harness.Get(restored, harness.Host("db"), "/")
 		return err
 	})
 	check("backup", volume(next, restored))

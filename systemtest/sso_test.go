@@ -16,20 +16,21 @@ import (
 
 	"kontiki/fsm"
 	"kontiki/internal/auth/oidc/oidctest"
+	"kontiki/systemtest/harness"
 )
 
 // A user runs kontiki login and signs in at a provider on another site. A load balancer sends the callback to a different node
 // than the other requests.
 func TestSystemSingleSignOn(t *testing.T) {
 	t.Parallel()
-	c := startCluster(t, 2, options{})
-	first, provider, dir := c.nodes[0], oidctest.Start(t), t.TempDir()
+	c := harness.StartCluster(t, 2, harness.Options{})
+	first, provider, dir := c.Nodes[0], oidctest.Start(t), t.TempDir()
 	balancer := httptest.NewServer(&httputil.ReverseProxy{Rewrite: func(r *httputil.ProxyRequest) {
 		target := first
 		if r.In.URL.Path == fsm.SSOCallbackPath {
-			target = c.nodes[1]
+			target = c.Nodes[1]
 		}
-		r.SetURL(&url.URL{Scheme: "http", Host: target.api})
+		r.SetURL(&url.URL{Scheme: "http", Host: target.APIAddr})
 	}, ErrorHandler: func(w http.ResponseWriter, _ *http.Request, _ error) { w.WriteHeader(http.StatusBadGateway) }})
 	t.Cleanup(func() { balancer.CloseClientConnections(); balancer.Close() })
 	site := strings.Replace(balancer.URL, "127.0.0.1", "localhost", 1)
@@ -40,17 +41,17 @@ func TestSystemSingleSignOn(t *testing.T) {
 		}
 		return path
 	}
-	admin := &node{dir: t.TempDir(), env: []string{"KONTIKI_SERVER=http://" + first.api, "KONTIKI_TOKEN=" + c.token}}
-	admin.run(t, "sso", "set", "--issuer", provider.Issuer+"/", "--client-id", provider.ClientID, "--client-secret-file", write("secret", provider.ClientSecret+"\n"),
+	admin := &harness.Node{Dir: t.TempDir(), Env: []string{"KONTIKI_SERVER=http://" + first.APIAddr, "KONTIKI_TOKEN=" + c.Token}}
+	admin.Run(t, "sso", "set", "--issuer", provider.Issuer+"/", "--client-id", provider.ClientID, "--client-secret-file", write("secret", provider.ClientSecret+"\n"),
 		"--provider-ca", write("ca.pem", provider.CA), "--allow-private", "--redirect-url", site+fsm.SSOCallbackPath, "--display-name", "Corp")
-	admin.run(t, "sso", "map", "/eng/shop", "--role", "deployer:shop")
-	if _, err := c.client(t, first).RotateSecrets(t.Context()); err != nil {
+	admin.Run(t, "sso", "map", "/eng/shop", "--role", "deployer:shop")
+	if _, err := c.Client(t, first).RotateSecrets(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	c.awaitEqual(t) // the callback's node must have the configuration
+	c.AwaitEqual(t) // the callback's node must have the configuration
 
-	laptop := &node{dir: t.TempDir()}
-	login := laptop.command(t, "login", "--no-browser", "--json", "--server", "http://"+first.api)
+	laptop := &harness.Node{Dir: t.TempDir()}
+	login := laptop.Command(t, "login", "--no-browser", "--json", "--server", "http://"+first.APIAddr)
 	out, err := login.StdoutPipe()
 	if err == nil {
 		err = login.Start()
@@ -65,37 +66,37 @@ func TestSystemSingleSignOn(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	p := newPerson(t, first.api)
-	if _, err := chromedp.Call(p.tab, security.SetIgnoreCertificateErrors, security.SetIgnoreCertificateErrorsParams{Ignore: true}); err != nil {
+	p := harness.NewBrowser(t, first.APIAddr)
+	if _, err := chromedp.Call(p.Tab, security.SetIgnoreCertificateErrors, security.SetIgnoreCertificateErrorsParams{Ignore: true}); err != nil {
 		t.Fatal(err)
 	}
 	signIn := func(groups ...string) {
 		provider.Queue(oidctest.Member("vera", groups...))
-		p.press("Sign in with Corp")
-		p.finds("reach the provider", "document.getElementById('continue')")
-		p.press("Continue")
+		p.Press("Sign in with Corp")
+		p.AwaitCondition("reach the provider", "document.getElementById('continue')")
+		p.Press("Continue")
 	}
-	p.open(strings.TrimPrefix(prompt.URL, p.site))
+	p.Open(strings.TrimPrefix(prompt.URL, p.Site))
 	signIn("sales")
-	p.sees("none of your groups has a role")
+	p.AwaitText("none of your groups has a role")
 	signIn("sales", "/eng/shop")
-	p.sees(prompt.Code)
-	p.press("Confirm code and authorize")
+	p.AwaitText(prompt.Code)
+	p.Press("Confirm code and authorize")
 	if err := printed.Decode(&done); err != nil || done.Name != "vera" {
 		t.Fatalf("kontiki login prints %+v, %v", done, err)
 	}
 	var tokens struct{ Items []fsm.Token }
-	if err := json.Unmarshal(laptop.run(t, "token", "list", "--json"), &tokens); err != nil || len(tokens.Items) != 1 || tokens.Items[0].ExpiresAt == 0 {
+	if err := json.Unmarshal(laptop.Run(t, "token", "list", "--json"), &tokens); err != nil || len(tokens.Items) != 1 || tokens.Items[0].ExpiresAt == 0 {
 		t.Errorf("the user's tokens are %+v, %v", tokens, err)
 	}
 
-	admin.run(t, "sso", "unmap", "/eng/shop")
-	if out, err := laptop.command(t, "token", "list").CombinedOutput(); err == nil {
+	admin.Run(t, "sso", "unmap", "/eng/shop")
+	if out, err := laptop.Command(t, "token", "list").CombinedOutput(); err == nil {
 		t.Errorf("the CLI still has access:\n%s", out)
 	}
 	provider.Down.Store(true)
-	p = newPerson(t, first.api) // the first window leaves its page by itself now that its session has ended
-	p.signIn(c.token)
-	p.open("/sso")
-	p.sees("No groups are mapped")
+	p = harness.NewBrowser(t, first.APIAddr) // the first window leaves its page by itself now that its session has ended
+	p.SignIn(c.Token)
+	p.Open("/sso")
+	p.AwaitText("No groups are mapped")
 }

@@ -15,20 +15,21 @@ import (
 
 	"kontiki/api"
 	"kontiki/fsm"
+	"kontiki/systemtest/harness"
 )
 
 // An application with one replica crashes until the engine gives up, is repaired, and does so again.
 func TestSystemCrashLoopStatus(t *testing.T) {
 	t.Parallel()
-	o := options{engines: machine, settings: map[string]any{"full_pass": "5s", "node_away": "30s"}} // a slow restart must not move the replica
+	o := harness.Options{Engines: harness.SharedEngine, Settings: map[string]any{"full_pass": "5s", "node_away": "30s"}} // a slow restart must not move the replica
 	// A new leader does not know when the earlier restarts happened, so it would detect the crash loop later.
-	o.env = func(*node) []string { return stableLeader }
-	c := startCluster(t, 3, o)
-	d := c.ends(t, c.image(t, "shop", appImage(t, "v1"), api.Spec{Health: quick()}), fsm.StatusActive)
-	home, status, all := c.node(d.Instances[0].Node), watchStatus(t, c, "shop"), c.client(t)
+	o.Env = func(*harness.Node) []string { return harness.StableLeader }
+	c := harness.StartCluster(t, 3, o)
+	d := c.AwaitStatus(t, c.DeployImage(t, "shop", harness.AppImage(t, "v1"), api.Spec{Health: harness.QuickHealthCheck()}), fsm.StatusActive)
+	home, status, all := c.Node(d.Instances[0].Node), harness.WatchStatus(t, c, "shop"), c.Client(t)
 	reported := func(health fsm.HealthStatus, restarts int) (replica fsm.Instance) {
 		t.Helper()
-		await(t, fmt.Sprintf("the replica is %s after %d restarts", health, restarts), time.Minute, func() error {
+		harness.Await(t, fmt.Sprintf("the replica is %s after %d restarts", health, restarts), time.Minute, func() error {
 			now, err := all.Deployment(t.Context(), d.ID)
 			if err != nil {
 				return err
@@ -38,7 +39,7 @@ func TestSystemCrashLoopStatus(t *testing.T) {
 			}
 			return nil
 		})
-		status.check(t)
+		status.Check(t)
 		return replica
 	}
 	for crashes, before := range []fsm.HealthStatus{"healthy", "healthy", "healthy", "healthy", "healthy", "degraded", "degraded", "degraded"} {
@@ -48,13 +49,13 @@ func TestSystemCrashLoopStatus(t *testing.T) {
 	if replica := reported(fsm.HealthUnhealthy, 7); replica.Reason != "crash loop: container exited with code 3" {
 		t.Errorf("the reason is %q", replica.Reason)
 	}
-	wantText(t, string(home.run(t, "status", "shop", "--server", c.url(home), "--token", c.token)), "on 0 of 1 nodes", "restarted 7 times")
+	harness.WantText(t, string(home.Run(t, "status", "shop", "--server", c.URL(home), "--token", c.Token)), "on 0 of 1 nodes", "restarted 7 times")
 
-	old := c.leader(t)
+	old := c.Leader(t)
 	if old == home {
-		c.depose(t, old)
+		c.Depose(t, old)
 	} else {
-		old.kill(t)
+		old.Kill(t)
 	}
 	if replica := reported(fsm.HealthDegraded, 8); !replica.InCrashLoop() {
 		t.Errorf("under the next leader it is %+v", replica)
@@ -63,14 +64,14 @@ func TestSystemCrashLoopStatus(t *testing.T) {
 
 // crash makes a project's application exit once. It sends a POST, because the ingress would retry a GET on the restarted
 // container.
-func crash(t *testing.T, n *node, project string) {
+func crash(t *testing.T, n *harness.Node, project string) {
 	t.Helper()
-	req, err := http.NewRequest(http.MethodPost, "http://"+n.ingress+"/exit?code=3", nil)
+	req, err := http.NewRequest(http.MethodPost, "http://"+n.IngressAddr+"/exit?code=3", nil)
 	if err != nil {
 		t.Fatal(err)
 	}
-	req.Host = host(project)
-	res, err := noKeepAlive.Do(req)
+	req.Host = harness.Host(project)
+	res, err := harness.NoKeepAlive.Do(req)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -82,29 +83,29 @@ func crash(t *testing.T, n *node, project string) {
 
 func TestSystemLostNodeReportsNoUsage(t *testing.T) {
 	t.Parallel()
-	c := startCluster(t, 3, options{settings: map[string]any{"node_away": "1s", "node_lost": "2s"}})
-	leader := c.leader(t)
-	lost, all := c.others(leader)[0], c.client(t, leader)
+	c := harness.StartCluster(t, 3, harness.Options{Settings: map[string]any{"node_away": "1s", "node_lost": "2s"}})
+	leader := c.Leader(t)
+	lost, all := c.Others(leader)[0], c.Client(t, leader)
 	peer := func() api.Peer {
 		peers, err := all.Peers(t.Context())
 		if err != nil {
 			t.Fatal(err)
 		}
-		return peers.Items[slices.IndexFunc(peers.Items, func(p api.Peer) bool { return p.ID == lost.name })]
+		return peers.Items[slices.IndexFunc(peers.Items, func(p api.Peer) bool { return p.ID == lost.Name })]
 	}
-	await(t, "the node has reported", time.Minute, func() error {
+	harness.Await(t, "the node has reported", time.Minute, func() error {
 		if p := peer(); p.Disk == nil {
 			return fmt.Errorf("it is %+v", p)
 		}
 		return nil
 	})
-	lost.kill(t)
-	c.awaitState(t, lost, fsm.NodeLost)
+	lost.Kill(t)
+	c.AwaitState(t, lost, fsm.NodeLost)
 	if p := peer(); p.Lag == 0 || p.Disk != nil || p.Containers != nil {
 		t.Errorf("the lost node is %+v", p)
 	}
-	metrics, err := c.once(c.leaderAmong(t, c.others(lost)), http.MethodGet, "/metrics", "", "")
-	if text := string(metrics.body); err != nil || !strings.Contains(text, "kontiki_nodes") || strings.Contains(text, `kontiki_node_disk_free_bytes{node="`+lost.name) {
+	metrics, err := c.RequestOnce(c.LeaderAmong(t, c.Others(lost)), http.MethodGet, "/metrics", "", "")
+	if text := string(metrics.Body); err != nil || !strings.Contains(text, "kontiki_nodes") || strings.Contains(text, `kontiki_node_disk_free_bytes{node="`+lost.Name) {
 		t.Errorf("the metrics are %s, %v", text, err)
 	}
 }
@@ -112,24 +113,24 @@ func TestSystemLostNodeReportsNoUsage(t *testing.T) {
 // The first request after /readyz succeeds, for a site and for an application that starts slowly.
 func TestSystemRestoredNodeReadiness(t *testing.T) {
 	t.Parallel()
-	c := startCluster(t, 1, options{engines: machine[:1]})
-	first := c.nodes[0]
-	c.publish(t, "site", "one")
-	c.ends(t, c.image(t, "shop", appImage(t, "v1"), api.Spec{Health: quick(), Env: map[string]string{"START_AFTER_MS": "1000"}}), fsm.StatusActive)
+	c := harness.StartCluster(t, 1, harness.Options{Engines: harness.SharedEngine[:1]})
+	first := c.Nodes[0]
+	c.Publish(t, "site", "one")
+	c.AwaitStatus(t, c.DeployImage(t, "shop", harness.AppImage(t, "v1"), api.Spec{Health: harness.QuickHealthCheck(), Env: map[string]string{"START_AFTER_MS": "1000"}}), fsm.StatusActive)
 	key, file := filepath.Join(t.TempDir(), "key"), filepath.Join(t.TempDir(), "backup.age")
-	public := strings.TrimSpace(string(first.run(t, "backup", "key", key)))
-	first.run(t, "backup", file, "--recipient", public, "--server", c.url(first), "--token", c.token)
-	first.stop(t)
+	public := strings.TrimSpace(string(first.Run(t, "backup", "key", key)))
+	first.Run(t, "backup", file, "--recipient", public, "--server", c.URL(first), "--token", c.Token)
+	first.Stop(t)
 
-	next := &cluster{id: c.id, token: c.token}
-	t.Cleanup(func() { next.end(t) })
-	n := next.addNode(t, filepath.Join(runDir(t), "n2"), "n2")
-	next.onDocker(t, n, "")
-	n.run(t, append([]string{"restore", file, "--identity-file", key}, n.flags()...)...)
-	n.start(t)
-	await(t, "the restored node is ready", 2*time.Minute, func() error { return next.client(t).Ready(t.Context()) })
+	next := &harness.Cluster{ID: c.ID, Token: c.Token}
+	t.Cleanup(func() { next.End(t) })
+	n := next.AddNode(t, filepath.Join(harness.RunDir(t), "n2"), "n2")
+	next.OnDocker(t, n, "")
+	n.Run(t, append([]string{"restore", file, "--identity-file", key}, n.Flags()...)...)
+	n.Start(t)
+	harness.Await(t, "the restored node is ready", 2*time.Minute, func() error { return next.Client(t).Ready(t.Context()) })
 	for project, want := range map[string]string{"site": "one", "shop": "v1"} {
-		if got, err := get(n, host(project), "/"); err != nil || got != want {
+		if got, err := harness.Get(n, harness.Host(project), "/"); err != nil || got != want {
 			t.Errorf("the node is ready, and %s responds with %q, %v", project, got, err)
 		}
 	}
@@ -193,25 +194,25 @@ func (p *unreliableProxy) copy(to io.Writer, from io.Reader) {
 
 func TestSystemDashboardShowsLostConnection(t *testing.T) {
 	t.Parallel()
-	c := startCluster(t, 1, options{})
-	c.publish(t, "shop", "one")
+	c := harness.StartCluster(t, 1, harness.Options{})
+	c.Publish(t, "shop", "one")
 	for name, silent := range map[string]bool{"closed": false, "hanging": true} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			proxy := &unreliableProxy{silent: silent}
-			p := newPerson(t, proxy.listen(t, c.nodes[0].api))
-			p.signIn(c.token)
+			p := harness.NewBrowser(t, proxy.listen(t, c.Nodes[0].APIAddr))
+			p.SignIn(c.Token)
 			const online = "document.querySelector('#summary .st:not(.unknown)') && !document.getElementById('offline').checkVisibility()"
 			const colour = "getComputedStyle(document.querySelector('.lanes .up')).backgroundColor"
-			p.finds("see the cluster's status", online+" && document.querySelector('.lanes .up')")
-			green := asks[string](p, colour)
+			p.AwaitCondition("see the cluster's status", online+" && document.querySelector('.lanes .up')")
+			green := harness.Evaluate[string](p, colour)
 			proxy.down.Store(true)
-			p.sees("Connection lost.")
-			if verdict := asks[string](p, "document.querySelector('#summary h1').innerText"); verdict != "Unknown" || asks[string](p, colour) == green {
-				t.Errorf("without a connection the verdict is %q and the replica is %s", verdict, asks[string](p, colour))
+			p.AwaitText("Connection lost.")
+			if verdict := harness.Evaluate[string](p, "document.querySelector('#summary h1').innerText"); verdict != "Unknown" || harness.Evaluate[string](p, colour) == green {
+				t.Errorf("without a connection the verdict is %q and the replica is %s", verdict, harness.Evaluate[string](p, colour))
 			}
 			proxy.down.Store(false)
-			p.finds("see the status again", online+" && "+colour+" === "+quoted(green))
+			p.AwaitCondition("see the status again", online+" && "+colour+" === "+harness.Quoted(green))
 		})
 	}
 }

@@ -11,15 +11,16 @@ import (
 
 	"kontiki/api"
 	"kontiki/fsm"
+	"kontiki/systemtest/harness"
 )
 
 // purgeTrash purges all entries, and waits until their nodes have removed the data.
-func (c *cluster) purgeTrash(t *testing.T) {
+func purgeTrash(t *testing.T, c *harness.Cluster) {
 	t.Helper()
-	await(t, "the trash to be purged", time.Minute, func() error {
-		trash, err := c.client(t).Trash(t.Context(), "")
+	harness.Await(t, "the trash to be purged", time.Minute, func() error {
+		trash, err := c.Client(t).Trash(t.Context(), "")
 		for _, e := range trash.Items {
-			_, err = c.client(t).PurgeTrash(t.Context(), e.Project, e.ID)
+			_, err = c.Client(t).PurgeTrash(t.Context(), e.Project, e.ID)
 		}
 		if len(trash.Items) > 0 {
 			err = fmt.Errorf("it has %+v: %v", trash.Items, err)
@@ -32,26 +33,26 @@ func (c *cluster) purgeTrash(t *testing.T) {
 func TestSystemTrash(t *testing.T) {
 	t.Parallel()
 	faults := map[string]string{"trash.purge.before": "error", "trash.purge.after": "error"}
-	c := startCluster(t, 1, options{engines: machine[:1], env: func(n *node) []string { return n.faultEnv(t, faults) }})
-	n, image := c.nodes[0], appImage(t, "v1")
-	spec := api.Spec{Health: quick(), StopGrace: ptr(fsm.Millis(1000)), Volumes: []fsm.Volume{{Name: "data", Path: "/data"}}}
-	run := func(args ...string) string { return c.kontiki(t, n, args...) }
-	c.ends(t, c.image(t, "db", image, spec), fsm.StatusActive)
+	c := harness.StartCluster(t, 1, harness.Options{Engines: harness.SharedEngine[:1], Env: func(n *harness.Node) []string { return n.FaultEnv(t, faults) }})
+	n, image := c.Nodes[0], harness.AppImage(t, "v1")
+	spec := api.Spec{Health: harness.QuickHealthCheck(), StopGrace: new(fsm.Millis(1000)), Volumes: []fsm.Volume{{Name: "data", Path: "/data"}}}
+	run := func(args ...string) string { return c.CLI(t, n, args...) }
+	c.AwaitStatus(t, c.DeployImage(t, "db", image, spec), fsm.StatusActive)
 	writeFileIn(t, n, "db", "/data/file", "first")
 
-	if out := run("projects", "delete", "db", "--yes"); !strings.Contains(out, "volume data on "+n.name+" (/data, 5 B) to the trash") {
+	if out := run("projects", "delete", "db", "--yes"); !strings.Contains(out, "volume data on "+n.Name+" (/data, 5 B) to the trash") {
 		t.Errorf("the plan does not name the volume and its size: %s", out)
 	}
-	c.ends(t, c.image(t, "db", image, spec), fsm.StatusActive)
-	if got, err := get(n, host("db"), "/read?path=/data/file"); err == nil && got == "first" {
+	c.AwaitStatus(t, c.DeployImage(t, "db", image, spec), fsm.StatusActive)
+	if got, err := harness.Get(n, harness.Host("db"), "/read?path=/data/file"); err == nil && got == "first" {
 		t.Fatal("the new project reads the data of the deleted one")
 	}
-	trash, err := c.client(t).Trash(t.Context(), "db")
+	trash, err := c.Client(t).Trash(t.Context(), "db")
 	if err != nil || len(trash.Items) != 1 {
 		t.Fatalf("the trash has %+v: %v", trash, err)
 	}
 	var archive bytes.Buffer
-	if _, err := c.client(t).ExportTrash(t.Context(), "db", trash.Items[0].ID, &archive); err != nil {
+	if _, err := c.Client(t).ExportTrash(t.Context(), "db", trash.Items[0].ID, &archive); err != nil {
 		t.Fatal(err)
 	}
 	for r := tar.NewReader(&archive); ; {
@@ -72,13 +73,13 @@ func TestSystemTrash(t *testing.T) {
 	run("stop", "db")
 	run("volume", "delete", "db", "data", "--yes")
 	for point := range faults {
-		n.arm(t, point)
+		n.Arm(t, point)
 	}
-	c.purgeTrash(t)
+	purgeTrash(t, c)
 	for point := range faults {
-		n.awaitFired(t, point)
+		n.AwaitFired(t, point)
 	}
-	if left := c.ownedBy(t, "db", "volume ls"); len(left) > 0 {
+	if left := c.OwnedBy(t, "db", "volume ls"); len(left) > 0 {
 		t.Errorf("the volumes %v are left", left)
 	}
 }

@@ -13,6 +13,7 @@ import (
 	"kontiki/client"
 	"kontiki/errs"
 	"kontiki/fsm"
+	"kontiki/systemtest/harness"
 )
 
 // A hundred clients send the same upload with the same idempotency key through all nodes while the leader is killed.
@@ -20,14 +21,14 @@ import (
 func TestSystemDuplicateRequestsCreateOneDeployment(t *testing.T) {
 	t.Parallel()
 	const key = "the-only-one"
-	c := startCluster(t, 3, options{})
-	archive := site(t, "once")
-	leader := c.leader(t)
+	c := harness.StartCluster(t, 3, harness.Options{})
+	archive := harness.Site(t, "once")
+	leader := c.Leader(t)
 	made := make(chan fsm.Deployment, 100)
 	var clients sync.WaitGroup
 	for i := range 100 {
-		order := append(append([]*node{}, c.nodes[i%3:]...), c.nodes[:i%3]...)
-		one := c.clientWith(t, client.Config{Patience: slack * 60 * time.Second}, order...)
+		order := append(append([]*harness.Node{}, c.Nodes[i%3:]...), c.Nodes[:i%3]...)
+		one := c.ClientWith(t, client.Config{Patience: harness.Slack * 60 * time.Second}, order...)
 		clients.Go(func() {
 			d, err := one.Deploy(client.WithKey(t.Context(), key),
 				client.DeployRequest{Project: "once", Archive: bytes.NewReader(archive), How: client.How{Create: true}})
@@ -38,29 +39,29 @@ func TestSystemDuplicateRequestsCreateOneDeployment(t *testing.T) {
 		})
 	}
 	first := <-made
-	leader.kill(t)
+	leader.Kill(t)
 	clients.Wait()
 	close(made)
-	all := c.client(t)
+	all := c.Client(t)
 	for d := range made {
 		all.Observe(d.ModifyIndex)
 		if d.ID != first.ID {
 			t.Errorf("one of the hundred made deployment %s, another one %s", first.ID, d.ID)
 		}
 	}
-	d := follow(t, all, first.ID, 60*time.Second)
+	d := harness.Follow(t, all, first.ID, 60*time.Second)
 	if d.Status != fsm.StatusActive || d.Number != 1 {
 		t.Errorf("deployment %d is %s: %+v", d.Number, d.Status, d.Failure)
 	}
-	leader.start(t)
-	c.awaitReady(t, leader)
-	c.awaitSettled(t, map[string]string{"once": first.ID})
-	if ds, err := deployments(t, c.client(t)); err != nil || len(ds) != 1 {
+	leader.Start(t)
+	c.AwaitReady(t, leader)
+	c.AwaitSettled(t, map[string]string{"once": first.ID})
+	if ds, err := harness.Deployments(t, c.Client(t)); err != nil || len(ds) != 1 {
 		t.Errorf("there are %d deployments, %v", len(ds), err)
 	}
 
-	_, err := c.client(t).Deploy(client.WithKey(t.Context(), key),
-		client.DeployRequest{Project: "once", Archive: bytes.NewReader(site(t, "another"))})
+	_, err := c.Client(t).Deploy(client.WithKey(t.Context(), key),
+		client.DeployRequest{Project: "once", Archive: bytes.NewReader(harness.Site(t, "another"))})
 	if errs.CodeOf(err) != errs.IdempotencyReuse {
 		t.Errorf("another upload under the same key: %v", err)
 	}
@@ -68,11 +69,11 @@ func TestSystemDuplicateRequestsCreateOneDeployment(t *testing.T) {
 
 func TestSystemStatesAreEqualUnderLoad(t *testing.T) {
 	t.Parallel()
-	c := startCluster(t, 3, options{})
-	ws := c.write(t, 4, c.nodes...)
+	c := harness.StartCluster(t, 3, harness.Options{})
+	ws := startWriter(t, c, 4, c.Nodes...)
 	stop := make(chan struct{})
 	var deploying sync.WaitGroup
-	one := c.client(t)
+	one := c.Client(t)
 	deploying.Go(func() {
 		for i := 0; ; i++ {
 			select {
@@ -81,7 +82,7 @@ func TestSystemStatesAreEqualUnderLoad(t *testing.T) {
 			default:
 			}
 			d, err := one.Deploy(t.Context(), client.DeployRequest{Project: fmt.Sprintf("site-%d", i%5),
-				Archive: bytes.NewReader(site(t, fmt.Sprint(i))), How: client.How{Create: true}})
+				Archive: bytes.NewReader(harness.Site(t, fmt.Sprint(i))), How: client.How{Create: true}})
 			if err == nil {
 				err = one.Follow(t.Context(), d.ID, 0, func(api.Event) error { return nil })
 			}
@@ -90,10 +91,10 @@ func TestSystemStatesAreEqualUnderLoad(t *testing.T) {
 			}
 		}
 	})
-	all, indexes := c.client(t), map[uint64]bool{}
+	all, indexes := c.Client(t), map[uint64]bool{}
 	for range 50 {
 		var h api.Hashes
-		await(t, "every node reports its hash", 20*time.Second, func() (err error) {
+		harness.Await(t, "every node reports its hash", 20*time.Second, func() (err error) {
 			if h, err = all.Hashes(t.Context()); err == nil && len(h.Errors) > 0 {
 				return fmt.Errorf("%v", h.Errors)
 			}
@@ -103,7 +104,7 @@ func TestSystemStatesAreEqualUnderLoad(t *testing.T) {
 			t.Errorf("at index %d: %v", h.Index, h.Hashes)
 		}
 		indexes[h.Index] = true
-		c.awaitProgress(t, 3)
+		awaitProgress(t, c, 3)
 	}
 	close(stop)
 	deploying.Wait()
@@ -124,9 +125,9 @@ type slowReader struct {
 
 const largeSize = 24 << 20 // larger than the kernel's socket buffers
 
-func startReading(t *testing.T, n *node, host string) *slowReader {
+func startReading(t *testing.T, n *harness.Node, host string) *slowReader {
 	t.Helper()
-	req, err := http.NewRequest(http.MethodGet, "http://"+n.ingress+"/large.txt", nil)
+	req, err := http.NewRequest(http.MethodGet, "http://"+n.IngressAddr+"/large.txt", nil)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -137,7 +138,7 @@ func startReading(t *testing.T, n *node, host string) *slowReader {
 	}
 	t.Cleanup(func() { _ = res.Body.Close() })
 	if res.StatusCode != http.StatusOK {
-		t.Fatalf("node %s answers %s", n.name, res.Status)
+		t.Fatalf("node %s answers %s", n.Name, res.Status)
 	}
 	return &slowReader{body: res.Body}
 }
@@ -153,42 +154,42 @@ func (r *slowReader) read(t *testing.T, most int64) {
 // a client that is still reading the old deployment's page.
 func TestSystemSwitchDropsNoRequest(t *testing.T) {
 	t.Parallel()
-	b := newTestbed(t, options{settings: fastNodeAway, large: largeSize})
-	more := probe(t, b.cluster, mainProject, 4, 20*time.Millisecond) // 200 requests per second, in addition to the testbed's 130
+	b := harness.NewTestbed(t, harness.Options{Settings: fastNodeAway, LargePage: largeSize})
+	more := harness.Probe(t, b.Cluster, harness.MainProject, 4, 20*time.Millisecond) // 200 requests per second, in addition to the testbed's 130
 	began, requests := time.Now(), 0
 	rounds := 2 // one without and one with a killed leader
-	if fullRun() {
+	if harness.FullRun() {
 		rounds = 6
 	}
 	for round := range rounds {
-		old, next := b.version, b.next()
-		readers := make([]*slowReader, 0, len(b.nodes))
-		leader := b.leader(t)
-		for _, n := range b.others(leader) {
-			r := startReading(t, n, host(mainProject))
+		old, next := b.Version, b.Next()
+		readers := make([]*slowReader, 0, len(b.Nodes))
+		leader := b.Leader(t)
+		for _, n := range b.Others(leader) {
+			r := startReading(t, n, harness.Host(harness.MainProject))
 			r.read(t, largeSize/4)
 			readers = append(readers, r)
 		}
-		b.users.allow(old, next)
-		more.allow(old, next)
-		p := b.deploy(t, b, b.others(leader)[0], next, change{})
+		b.Users.Allow(old, next)
+		more.Allow(old, next)
+		p := b.Deploy(t, b, b.Others(leader)[0], next, harness.Change{})
 		if round%2 == 1 {
-			leader.kill(t)
+			leader.Kill(t)
 		}
-		b.expect(t, p.end(t), fsm.StatusActive)
+		b.Expect(t, p.End(t), fsm.StatusActive)
 		if round%2 == 1 {
-			leader.start(t)
+			leader.Start(t)
 		}
-		b.version = next
-		b.check(t)
-		more.allow(next)
+		b.Version = next
+		b.Check(t)
+		more.Allow(next)
 		for _, r := range readers {
 			r.read(t, largeSize)
-			if want := largePage(old, largeSize); !bytes.Equal(r.got.Bytes(), want) {
+			if want := harness.LargePage(old, largeSize); !bytes.Equal(r.got.Bytes(), want) {
 				t.Errorf("a slow reader of %q got %d bytes, not its %d", old, r.got.Len(), len(want))
 			}
 		}
-		requests += more.check(t)
+		requests += more.Check(t)
 	}
 	t.Logf("%d requests in %s, none failed", requests, time.Since(began).Round(time.Millisecond))
 }

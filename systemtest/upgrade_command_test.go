@@ -12,25 +12,26 @@ import (
 	"time"
 
 	"kontiki/internal/base/testtier"
+	"kontiki/systemtest/harness"
 	"kontiki/systemtest/released"
 )
 
 // supervised is a node whose process is restarted whenever it exits, as with systemd. It runs its own copy of the
 // binary.
 type supervised struct {
-	*node
+	*harness.Node
 	installed string
 	restart   string // command for kontiki upgrade
 }
 
-func supervise(t *testing.T, n *node, binary string) *supervised {
+func supervise(t *testing.T, n *harness.Node, binary string) *supervised {
 	t.Helper()
-	s := &supervised{node: n, installed: filepath.Join(n.dir, "kontiki")}
-	pid := filepath.Join(n.dir, "pid")
+	s := &supervised{Node: n, installed: filepath.Join(n.Dir, "kontiki")}
+	pid := filepath.Join(n.Dir, "pid")
 	s.restart = fmt.Sprintf("kill $(cat '%s')", pid)
 	s.install(t, binary)
-	n.binary = s.installed
-	log, err := os.OpenFile(n.logFile(), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
+	n.Binary = s.installed
+	log, err := os.OpenFile(n.LogFile(), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -44,7 +45,7 @@ func supervise(t *testing.T, n *node, binary string) *supervised {
 	})
 	go func() {
 		for {
-			c := n.command(t, n.serverArgs()...)
+			c := n.Command(t, n.ServerArgs()...)
 			c.Stdout, c.Stderr, c.SysProcAttr = log, log, &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 			if err := c.Start(); err != nil {
 				ended <- err
@@ -99,12 +100,12 @@ func (s *supervised) install(t *testing.T, binary string) {
 // upgrade runs kontiki upgrade with the binary under test, checks its exit code and returns its output.
 func (s *supervised) upgrade(t *testing.T, code int, args ...string) string {
 	t.Helper()
-	tested, began := *s.node, time.Now()
-	tested.binary = ""
+	tested, began := *s.Node, time.Now()
+	tested.Binary = ""
 	defer func() {
 		t.Logf("kontiki upgrade %s took %s", args[len(args)-1], time.Since(began).Round(100*time.Millisecond))
 	}()
-	return tested.refused(t, code, append([]string{"upgrade", "--to", s.installed, "--data", s.data(), "--restart", s.restart}, args...)...)
+	return tested.Refused(t, code, append([]string{"upgrade", "--to", s.installed, "--data", s.Data(), "--restart", s.restart}, args...)...)
 }
 
 // neverServes builds a program that identifies as kontiki but never serves.
@@ -140,25 +141,25 @@ func main() {
 func TestANodeIsUpgradedInPlace(t *testing.T) {
 	testtier.Slow(t)
 	t.Parallel()
-	tested, err := binary()
+	tested, err := harness.Binary()
 	if err != nil {
 		t.Fatal(err)
 	}
 	old := released.First.Binary(t)
-	c := startCluster(t, 1, options{binary: old})
-	c.nodes[0].stop(t)
-	s := supervise(t, c.nodes[0], old)
-	server := []string{"--server", "http://" + s.api, "--token", c.token}
-	await(t, "the released version serves", 20*time.Second, func() error { return c.client(t, s.node).ReadyForWrites(t.Context()) })
+	c := harness.StartCluster(t, 1, harness.Options{Binary: old})
+	c.Nodes[0].Stop(t)
+	s := supervise(t, c.Nodes[0], old)
+	server := []string{"--server", "http://" + s.APIAddr, "--token", c.Token}
+	harness.Await(t, "the released version serves", 20*time.Second, func() error { return c.Client(t, s.Node).ReadyForWrites(t.Context()) })
 
-	released, err := c.client(t, s.node).Version(t.Context())
+	released, err := c.Client(t, s.Node).Version(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}
 
-	wantText(t, s.upgrade(t, 0, append(server, "--check")...), "node n1 of cluster", "can be upgraded", "the cluster is at feature level 1")
-	wantText(t, s.upgrade(t, 2, server...), "add --yes")
-	wantText(t, s.upgrade(t, 0, append(server, "--yes")...), "node n1 is ready and runs kontiki")
+	harness.WantText(t, s.upgrade(t, 0, append(server, "--check")...), "node n1 of cluster", "can be upgraded", "the cluster is at feature level 1")
+	harness.WantText(t, s.upgrade(t, 2, server...), "add --yes")
+	harness.WantText(t, s.upgrade(t, 0, append(server, "--yes")...), "node n1 is ready and runs kontiki")
 	s.wantInstalled(t, tested)
 
 	// An upgrade interrupted between replacing the binary and restarting is resumed by the next one.
@@ -166,24 +167,24 @@ func TestANodeIsUpgradedInPlace(t *testing.T) {
 	if out, err := exec.Command("sh", "-c", s.restart).CombinedOutput(); err != nil {
 		t.Fatalf("%v: %s", err, out)
 	}
-	await(t, "the released version serves again", 20*time.Second, func() error {
-		v, err := c.client(t, s.node).Version(t.Context())
+	harness.Await(t, "the released version serves again", 20*time.Second, func() error {
+		v, err := c.Client(t, s.Node).Version(t.Context())
 		if err == nil && v.Version != released.Version {
 			err = fmt.Errorf("%s still runs", v.Version)
 		}
-		return cmp.Or(err, c.client(t, s.node).ReadyForWrites(t.Context()))
+		return cmp.Or(err, c.Client(t, s.Node).ReadyForWrites(t.Context()))
 	})
 	if err := os.Link(s.installed, s.installed+".previous"); err != nil {
 		t.Fatal(err)
 	}
 	s.install(t, tested)
-	wantText(t, s.upgrade(t, 2, server...), "An interrupted upgrade", "add --yes")
-	wantText(t, s.upgrade(t, 0, append(server, "--yes")...), "node n1 is ready and runs kontiki")
+	harness.WantText(t, s.upgrade(t, 2, server...), "An interrupted upgrade", "add --yes")
+	harness.WantText(t, s.upgrade(t, 0, append(server, "--yes")...), "node n1 is ready and runs kontiki")
 	if _, err := os.Stat(s.installed + ".previous"); !os.IsNotExist(err) {
 		t.Errorf("the earlier binary is still kept: %v", err)
 	}
 
-	previous := filepath.Join(s.dir, "earlier")
+	previous := filepath.Join(s.Dir, "earlier")
 	for _, tt := range []struct {
 		binary, says string
 	}{{neverServes(t), "rolled back to the previous one"}, {old, "restored the previous binary"}} {
@@ -191,10 +192,10 @@ func TestANodeIsUpgradedInPlace(t *testing.T) {
 			t.Fatal(err)
 		}
 		s.install(t, tt.binary)
-		wantText(t, s.upgrade(t, 7, "--installed", "--previous", previous, "--within", "3s"), tt.says)
+		harness.WantText(t, s.upgrade(t, 7, "--installed", "--previous", previous, "--within", "3s"), tt.says)
 		s.wantInstalled(t, tested)
-		await(t, "the node serves", 20*time.Second, func() error { return c.client(t, s.node).ReadyForWrites(t.Context()) })
-		s.run(t, append(server, "upgrade", "--finish")...) // from now on the released version is refused
+		harness.Await(t, "the node serves", 20*time.Second, func() error { return c.Client(t, s.Node).ReadyForWrites(t.Context()) })
+		s.Run(t, append(server, "upgrade", "--finish")...) // from now on the released version is refused
 		if err := os.Remove(previous); err != nil {
 			t.Fatal(err)
 		}

@@ -14,21 +14,22 @@ import (
 	"kontiki/api"
 	"kontiki/client"
 	"kontiki/fsm"
+	"kontiki/systemtest/harness"
 )
 
 // filled is a cluster with every kind of object, and the API's responses for them.
 type filled struct {
-	*cluster
+	*harness.Cluster
 	paths  []string // API paths of the objects
 	before map[string]any
 	sites  map[string]string // home page content by host
 }
 
 // fill creates every kind of object using the released version.
-func fill(t *testing.T, c *cluster) *filled {
+func fill(t *testing.T, c *harness.Cluster) *filled {
 	t.Helper()
-	f := &filled{cluster: c, sites: map[string]string{}}
-	all := c.client(t)
+	f := &filled{Cluster: c, sites: map[string]string{}}
+	all := c.Client(t)
 	ctx := t.Context()
 	must := func(_ any, err error) {
 		t.Helper()
@@ -52,88 +53,88 @@ func fill(t *testing.T, c *cluster) *filled {
 	f.deploy(t, "shop", "shop two", api.Deploy{}, fsm.StatusActive)
 	f.rollback(t, "shop", first.ID)
 	preview := f.deploy(t, "shop", "shop three", api.Deploy{Preview: true}, fsm.StatusPreview)
-	failed := f.deploy(t, "shop", "shop ill", api.Deploy{Spec: change{unhealthy: true}.site()}, fsm.StatusFailed)
-	f.sites[host("shop")], f.sites["shop.example.org"] = "shop one", "shop one"
-	f.sites[fmt.Sprintf("d%d--%s", preview.Number, host("shop"))] = "shop three"
+	failed := f.deploy(t, "shop", "shop ill", api.Deploy{Spec: harness.Change{Unhealthy: true}.Site()}, fsm.StatusFailed)
+	f.sites[harness.Host("shop")], f.sites["shop.example.org"] = "shop one", "shop one"
+	f.sites[fmt.Sprintf("d%d--%s", preview.Number, harness.Host("shop"))] = "shop three"
 	pushed := f.push(t)
-	if c.nodes[0].engine != nil {
-		spec := api.Spec{Replicas: everywhere(), Health: quick(), Env: map[string]string{"VERSION": "app one"}, StopGrace: ptr(fsm.Millis(5000))}
-		f.ends(t, f.image(t, "app", appImage(t, "one"), spec), fsm.StatusActive)
-		f.sites[host("app")] = "app one"
+	if c.Nodes[0].Engine != nil {
+		spec := api.Spec{Replicas: harness.AllReplicas(), Health: harness.QuickHealthCheck(), Env: map[string]string{"VERSION": "app one"}, StopGrace: new(fsm.Millis(5000))}
+		f.AwaitStatus(t, f.DeployImage(t, "app", harness.AppImage(t, "one"), spec), fsm.StatusActive)
+		f.sites[harness.Host("app")] = "app one"
 	}
-	must(all.Drain(ctx, c.nodes[2].name))
+	must(all.Drain(ctx, c.Nodes[2].Name))
 	f.paths = []string{"/api/projects", "/api/projects/shop", "/api/projects/shop/env", "/api/projects/web/hook", "/api/projects/shop/deployments",
 		"/api/deployments/" + first.ID, "/api/deployments/" + preview.ID, "/api/deployments/" + failed.ID, "/api/deployments/" + pushed,
 		"/api/deployments/" + failed.ID + "/logs", "/api/tokens", "/api/credentials", "/api/credentials/git", "/api/cluster/settings", "/api/cluster/peers",
 		"/api/projects/shop/plan", "/api/projects/shop/rollback", "/api/monitoring/deployments/stuck"}
-	await(t, "the node is drained", 20*time.Second, func() error {
+	harness.Await(t, "the node is drained", 20*time.Second, func() error {
 		peers, err := all.Peers(ctx)
 		if err == nil && peers.Items[2].Drain != fsm.NodeDrained {
 			err = fmt.Errorf("it is %q", peers.Items[2].Drain)
 		}
 		return err
 	})
-	if f.before, err = f.look(c.nodes[0]); err != nil {
+	if f.before, err = f.look(c.Nodes[0]); err != nil {
 		t.Fatal(err)
 	}
 	return f
 }
 
 // deploy uploads a site and waits until the deployment has the status.
-func (f *filled) deploy(t *testing.T, project, version string, in api.Deploy, status fsm.Status, through ...*node) fsm.Deployment {
+func (f *filled) deploy(t *testing.T, project, version string, in api.Deploy, status fsm.Status, through ...*harness.Node) fsm.Deployment {
 	t.Helper()
 	in.Create, in.Label = true, version
-	d, err := f.client(t, through...).DeployUpload(t.Context(), client.Upload{Project: project, Archive: bytes.NewReader(site(t, version)), Deploy: in})
+	d, err := f.Client(t, through...).DeployUpload(t.Context(), client.Upload{Project: project, Archive: bytes.NewReader(harness.Site(t, version)), Deploy: in})
 	if err != nil {
 		t.Fatalf("deploy %s: %v", project, err)
 	}
-	return f.ends(t, d, status)
+	return f.AwaitStatus(t, d, status)
 }
 
-func (f *filled) rollback(t *testing.T, project, to string, through ...*node) fsm.Deployment {
+func (f *filled) rollback(t *testing.T, project, to string, through ...*harness.Node) fsm.Deployment {
 	t.Helper()
-	d, err := f.client(t, through...).Rollback(t.Context(), project, to)
+	d, err := f.Client(t, through...).Rollback(t.Context(), project, to)
 	if err != nil {
 		t.Fatalf("roll %s back: %v", project, err)
 	}
-	return f.ends(t, d, fsm.StatusActive)
+	return f.AwaitStatus(t, d, fsm.StatusActive)
 }
 
 // push creates a project with a webhook, and returns the deployment triggered by a push.
 func (f *filled) push(t *testing.T) string {
 	t.Helper()
-	r := newRepository(t)
-	r.commit(map[string]string{"index.html": "web one"})
-	f.ends(t, f.source(t, "web", api.Deploy{Create: true, Git: &fsm.Git{URL: r.dir, Ref: "main"}}), fsm.StatusActive)
-	hook, err := f.client(t).SetHook(t.Context(), "web", api.HookSet{Git: fsm.Git{URL: r.dir}, Branches: []string{"main"}})
+	r := harness.NewRepository(t)
+	r.Commit(map[string]string{"index.html": "web one"})
+	f.AwaitStatus(t, f.DeploySource(t, "web", api.Deploy{Create: true, Git: &fsm.Git{URL: r.Dir, Ref: "main"}}), fsm.StatusActive)
+	hook, err := f.Client(t).SetHook(t.Context(), "web", api.HookSet{Git: fsm.Git{URL: r.Dir}, Branches: []string{"main"}})
 	if err != nil {
 		t.Fatal(err)
 	}
-	commit := r.commit(map[string]string{"index.html": "web two"})
-	status, answer := deliver(t, f.nodes[0], "web", hook.Secret, fmt.Sprintf(`{"ref":"refs/heads/main","after":%q,"repository":{"default_branch":"main"}}`, commit))
+	commit := r.Commit(map[string]string{"index.html": "web two"})
+	status, answer := harness.DeliverWebhook(t, f.Nodes[0], "web", hook.Secret, fmt.Sprintf(`{"ref":"refs/heads/main","after":%q,"repository":{"default_branch":"main"}}`, commit))
 	if status != http.StatusAccepted {
 		t.Fatalf("a push is answered %d %+v", status, answer)
 	}
-	d, err := f.client(t).Deployment(t.Context(), answer.Deployment)
+	d, err := f.Client(t).Deployment(t.Context(), answer.Deployment)
 	if err != nil {
 		t.Fatal(err)
 	}
-	f.ends(t, d, fsm.StatusActive)
-	f.sites[host("web")] = "web two"
+	f.AwaitStatus(t, d, fsm.StatusActive)
+	f.sites[harness.Host("web")] = "web two"
 	return d.ID
 }
 
 // look returns a node's responses for all objects, by path.
-func (f *filled) look(n *node) (map[string]any, error) {
+func (f *filled) look(n *harness.Node) (map[string]any, error) {
 	said := map[string]any{}
 	for _, path := range f.paths {
-		a, err := f.once(n, http.MethodGet, path, "", "")
-		if err != nil || a.status != http.StatusOK {
-			return nil, fmt.Errorf("GET %s of node %s: %d %s, %w", path, n.name, a.status, a.body, err)
+		a, err := f.RequestOnce(n, http.MethodGet, path, "", "")
+		if err != nil || a.Status != http.StatusOK {
+			return nil, fmt.Errorf("GET %s of node %s: %d %s, %w", path, n.Name, a.Status, a.Body, err)
 		}
 		var value any
-		if err := json.Unmarshal(a.body, &value); err != nil {
-			return nil, fmt.Errorf("GET %s of node %s: %w", path, n.name, err)
+		if err := json.Unmarshal(a.Body, &value); err != nil {
+			return nil, fmt.Errorf("GET %s of node %s: %w", path, n.Name, err)
 		}
 		said[path] = value
 	}
@@ -143,17 +144,17 @@ func (f *filled) look(n *node) (map[string]any, error) {
 // unchanged returns an error that lists everything missing or changed in the nodes' API responses and sites.
 func (f *filled) unchanged() error {
 	var all []error
-	for _, n := range f.nodes {
+	for _, n := range f.Nodes {
 		now, err := f.look(n)
 		if err != nil {
 			return err
 		}
 		for _, difference := range lacks(f.before, now, "") {
-			all = append(all, fmt.Errorf("node %s: %s", n.name, difference))
+			all = append(all, fmt.Errorf("node %s: %s", n.Name, difference))
 		}
 		for host, want := range f.sites {
-			if got, err := get(n, host, "/"); err != nil || got != want {
-				all = append(all, fmt.Errorf("node %s answers %q for %s, should be %q (%w)", n.name, got, host, want, err))
+			if got, err := harness.Get(n, host, "/"); err != nil || got != want {
+				all = append(all, fmt.Errorf("node %s answers %q for %s, should be %q (%w)", n.Name, got, host, want, err))
 			}
 		}
 	}

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"testing"
 
+	"kontiki/systemtest/harness"
 	"kontiki/systemtest/released"
 )
 
@@ -13,7 +14,9 @@ import (
 // killed instead of stopped, and users and scripts retry failed connections.
 func TestAClusterIsUpdatedInEveryOrder(t *testing.T) {
 	for _, from := range released.All {
-		t.Run(from.Name, func(t *testing.T) { newRollout(t, from, options{engines: machine}).upgradeInEveryOrder(t) })
+		t.Run(from.Name, func(t *testing.T) {
+			newRollout(t, from, harness.Options{Engines: harness.SharedEngine}).upgradeInEveryOrder(t)
+		})
 	}
 }
 
@@ -24,24 +27,24 @@ func (r *rollout) upgradeInEveryOrder(t *testing.T) {
 		r.patient(killed)
 		for _, binary := range []string{"", r.old} {
 			for _, at := range order {
-				n := r.nodes[at]
+				n := r.Nodes[at]
 				if killed {
-					n.kill(t)
-					n.binary = binary
-					n.start(t)
-					r.awaitReady(t, n)
+					n.Kill(t)
+					n.Binary = binary
+					n.Start(t)
+					r.AwaitReady(t, n)
 				} else {
 					r.replace(t, n, binary, nil)
 				}
-				r.works(t, fmt.Sprintf("order %v, killed: %v, node %s has %q", order, killed, n.name, binary))
+				r.works(t, fmt.Sprintf("order %v, killed: %v, node %s has %q", order, killed, n.Name, binary))
 			}
 		}
 	}
 	r.patient(false)
-	for _, n := range r.nodes {
+	for _, n := range r.Nodes {
 		r.replace(t, n, "", nil)
 	}
-	last := r.nodes[0]
+	last := r.Nodes[0]
 	applied := r.applied(t, last)
 	r.replace(t, last, "", func() { r.sameLog(t, last, applied) })
 	r.finish(t)
@@ -55,7 +58,7 @@ func (r *rollout) patient(yes bool) {
 		tries = 3
 	}
 	for _, u := range r.users {
-		u.asks(tries)
+		u.SetAttempts(tries)
 	}
 	for _, s := range r.scripts {
 		s.tries.Store(int32(tries))

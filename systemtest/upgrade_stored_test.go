@@ -11,6 +11,7 @@ import (
 	"kontiki/client"
 	"kontiki/fsm"
 	"kontiki/internal/mirror/postgrestest"
+	"kontiki/systemtest/harness"
 	"kontiki/systemtest/released"
 )
 
@@ -25,45 +26,45 @@ func TestSystemStoredDataOfReleasesOpens(t *testing.T) {
 
 func checkStoredData(t *testing.T, from released.Version) {
 	db := postgrestest.Start(t, postgrestest.Options{}).Database(t)
-	c := startCluster(t, 1, options{binary: from.Binary(t), env: func(*node) []string { return []string{"KONTIKI_POSTGRES=" + db.DSN()} }})
-	n, f, mirrored := c.nodes[0], &filled{cluster: c}, &mirroredCluster{cluster: c, t: t}
+	c := harness.StartCluster(t, 1, harness.Options{Binary: from.Binary(t), Env: func(*harness.Node) []string { return []string{"KONTIKI_POSTGRES=" + db.DSN()} }})
+	n, f, mirrored := c.Nodes[0], &filled{Cluster: c}, &harness.MirroredCluster{Cluster: c, T: t}
 	first := f.deploy(t, "shop", "one", api.Deploy{}, fsm.StatusActive)
 	f.deploy(t, "shop", "two", api.Deploy{}, fsm.StatusActive)
 	secrets := f.addUsers(t)
-	mirrored.awaitMirror()
-	n.stop(t)
-	before := readMirror(t, db)
+	mirrored.AwaitMirror()
+	n.Stop(t)
+	before := harness.ReadMirror(t, db)
 
-	n.binary = ""
-	n.start(t)
-	c.awaitReady(t, n)
-	c.serves(t, host("shop"), "/", "two")
-	c.wantLevel(t, fsm.Level(from.Level))
-	if _, err := c.client(t).FinishUpgrade(t.Context()); err != nil {
+	n.Binary = ""
+	n.Start(t)
+	c.AwaitReady(t, n)
+	c.AwaitServing(t, harness.Host("shop"), "/", "two")
+	wantLevel(t, c, fsm.Level(from.Level))
+	if _, err := c.Client(t).FinishUpgrade(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	c.wantLevel(t, fsm.LevelNewest)
-	c.wantAccepted(t, secrets)
+	wantLevel(t, c, fsm.LevelNewest)
+	wantAccepted(t, c, secrets)
 	f.rollback(t, "shop", first.ID)
-	c.serves(t, host("shop"), "/", "one")
+	c.AwaitServing(t, harness.Host("shop"), "/", "one")
 
-	mirrored.awaitMirror()
-	if found, err := c.client(t).VerifyMirror(t.Context()); err != nil || found != (api.MirrorVerification{}) {
+	mirrored.AwaitMirror()
+	if found, err := c.Client(t).VerifyMirror(t.Context()); err != nil || found != (api.MirrorVerification{}) {
 		t.Errorf("verifying the mirror finds %+v, %v", found, err)
 	}
-	n.stop(t)
-	after := readMirror(t, db)
+	n.Stop(t)
+	after := harness.ReadMirror(t, db)
 	if after.State.From != before.State.From || len(after.Rows["deployments"]) != 3 {
 		t.Errorf("the mirror has %d deployments and history from entry %d, want 3 and %d", len(after.Rows["deployments"]), after.State.From, before.State.From)
 	}
-	replay(t, n, after.State.Applied).compare(after)
+	harness.ReplayMirror(t, n, after.State.Applied).Compare(after)
 }
 
 // addUsers creates a user with a session and a token limited to the project shop, which require level 6. It returns their secrets.
 func (f *filled) addUsers(t *testing.T) []string {
 	t.Helper()
 	const password = "seven quiet herons at the weir"
-	all := f.client(t)
+	all := f.Client(t)
 	invited, err := all.AddUser(t.Context(), api.UserAdd{Name: "vera", Grants: []fsm.Grant{{Role: fsm.Deployer, Projects: []string{"shop"}}}})
 	if err != nil {
 		t.Fatal(err)
@@ -88,22 +89,22 @@ func (f *filled) addUsers(t *testing.T) []string {
 }
 
 // wantAccepted checks that each secret from addUsers still lists the project shop, and no other.
-func (c *cluster) wantAccepted(t *testing.T, secrets []string) {
+func wantAccepted(t *testing.T, c *harness.Cluster, secrets []string) {
 	t.Helper()
 	for i, secret := range secrets {
-		limited := &cluster{nodes: c.nodes, token: secret}
-		if projects, err := limited.client(t).Projects(t.Context(), client.List{}); err != nil || len(projects.Items) != 1 || projects.Items[0].Name != "shop" {
+		limited := &harness.Cluster{Nodes: c.Nodes, Token: secret}
+		if projects, err := limited.Client(t).Projects(t.Context(), client.List{}); err != nil || len(projects.Items) != 1 || projects.Items[0].Name != "shop" {
 			t.Errorf("secret %d lists %+v, %v", i, projects.Items, err)
 		}
 	}
 }
 
 // wantLevel waits until every node reports the cluster's level.
-func (c *cluster) wantLevel(t *testing.T, want fsm.Level) {
+func wantLevel(t *testing.T, c *harness.Cluster, want fsm.Level) {
 	t.Helper()
-	for _, n := range c.nodes {
-		one := c.client(t, n)
-		await(t, fmt.Sprintf("node %s is at level %d", n.name, want), 10*time.Second, func() error {
+	for _, n := range c.Nodes {
+		one := c.Client(t, n)
+		harness.Await(t, fmt.Sprintf("node %s is at level %d", n.Name, want), 10*time.Second, func() error {
 			u, err := one.Upgrade(t.Context())
 			if err == nil && u.Level != want {
 				err = fmt.Errorf("it is at level %d", u.Level)

@@ -12,6 +12,7 @@ import (
 	"kontiki/api"
 	raftlog "kontiki/cluster"
 	"kontiki/fsm"
+	"kontiki/systemtest/harness"
 	"kontiki/systemtest/released"
 )
 
@@ -21,39 +22,39 @@ type rollout struct {
 	from     released.Version
 	old      string   // its binary
 	secrets  []string // a session and a limited token, if the version supports them
-	balancer *balancer
-	users    []*prober // the first one probes mainProject
+	balancer *harness.Balancer
+	users    []*harness.Prober // the first one probes MainProject
 	scripts  []*script
-	versions int       // number of mainProject deployments
+	versions int       // number of MainProject deployments
 	stopped  time.Time // when a node last stopped gracefully
 }
 
 // newRollout starts three nodes of the released version behind a balancer, with every kind of object. Users and scripts
 // send requests continuously.
-func newRollout(t *testing.T, from released.Version, o options) *rollout {
+func newRollout(t *testing.T, from released.Version, o harness.Options) *rollout {
 	t.Helper()
 	r := &rollout{from: from, old: from.Binary(t)}
-	if _, err := binary(); err != nil { // build now, so that no node waits for it later
+	if _, err := harness.Binary(); err != nil { // build now, so that no node waits for it later
 		t.Fatal(err)
 	}
-	o.binary = r.old
-	o.env = func(*node) []string { // for a busy machine
+	o.Binary = r.old
+	o.Env = func(*harness.Node) []string { // for a busy machine
 		return []string{"KONTIKI_RAFT_HEARTBEAT=500ms", "KONTIKI_RAFT_ELECTION=500ms", "KONTIKI_RAFT_LEASE=400ms"}
 	}
-	o.settings = map[string]any{"sources": map[string]any{"local": true}, "max_attempts": 2}
-	c := startCluster(t, 3, o)
+	o.Settings = map[string]any{"sources": map[string]any{"local": true}, "max_attempts": 2}
+	c := harness.StartCluster(t, 3, o)
 	r.filled = fill(t, c)
 	if fsm.Level(from.Level) >= fsm.Level6 {
 		r.secrets = r.addUsers(t)
 	}
-	r.deploy(t, mainProject, "version-0", api.Deploy{}, fsm.StatusActive)
-	b := balance(t, c)
+	r.deploy(t, harness.MainProject, "version-0", api.Deploy{}, fsm.StatusActive)
+	b := harness.Balance(t, c)
 	r.balancer = b
-	front := &cluster{nodes: []*node{b.users}}
-	for _, site := range [][2]string{{mainProject, "version-0"}, {"shop", "shop one"}, {"web", "web two"}} {
-		users := probe(t, front, site[0], 2, 40*time.Millisecond)
-		users.asks(1)
-		users.allow(site[1])
+	front := &harness.Cluster{Nodes: []*harness.Node{b.Users}}
+	for _, site := range [][2]string{{harness.MainProject, "version-0"}, {"shop", "shop one"}, {"web", "web two"}} {
+		users := harness.Probe(t, front, site[0], 2, 40*time.Millisecond)
+		users.SetAttempts(1)
+		users.Allow(site[1])
 		r.users = append(r.users, users)
 	}
 	r.scripts = runScripts(t, c, b, 2)
@@ -62,45 +63,45 @@ func newRollout(t *testing.T, from released.Version, o options) *rollout {
 
 // replace restarts a node with another binary, or with the one under test for "". If between is not nil, it is called
 // while the node is stopped.
-func (r *rollout) replace(t *testing.T, n *node, binary string, between func()) {
+func (r *rollout) replace(t *testing.T, n *harness.Node, binary string, between func()) {
 	t.Helper()
 	// The manual asks for this interval while nodes of that version remain; see "Older versions" in upgrade.md.
-	if r.from == released.Second && slices.ContainsFunc(r.others(n), func(other *node) bool { return other.binary == r.old }) {
+	if r.from == released.Second && slices.ContainsFunc(r.Others(n), func(other *harness.Node) bool { return other.Binary == r.old }) {
 		time.Sleep(time.Until(r.stopped.Add(10 * time.Second)))
 	}
 	began := time.Now()
-	n.stop(t)
+	n.Stop(t)
 	r.stopped = time.Now()
 	if between != nil {
 		between()
 	}
-	n.binary = binary
+	n.Binary = binary
 	again := time.Now()
-	n.start(t)
-	r.awaitReady(t, n)
-	t.Logf("node %s stops within %s and is ready after %s", n.name, r.stopped.Sub(began).Round(time.Millisecond), time.Since(again).Round(time.Millisecond))
+	n.Start(t)
+	r.AwaitReady(t, n)
+	t.Logf("node %s stops within %s and is ready after %s", n.Name, r.stopped.Sub(began).Round(time.Millisecond), time.Since(again).Round(time.Millisecond))
 }
 
 // works deploys through one node and rolls back through another. It fails the test if an object has changed or a request failed.
 func (r *rollout) works(t *testing.T, when string) {
 	t.Helper()
 	r.versions++
-	version, through := fmt.Sprintf("version-%d", r.versions), r.nodes[r.versions%3]
-	r.users[0].also(version)
-	r.deploy(t, mainProject, version, api.Deploy{}, fsm.StatusActive, through)
-	r.rollback(t, mainProject, "", r.others(through)...)
-	r.awaitEqual(t)
-	await(t, "the objects are as they were", 20*time.Second, r.unchanged)
-	r.wantAccepted(t, r.secrets)
+	version, through := fmt.Sprintf("version-%d", r.versions), r.Nodes[r.versions%3]
+	r.users[0].AlsoAllow(version)
+	r.deploy(t, harness.MainProject, version, api.Deploy{}, fsm.StatusActive, through)
+	r.rollback(t, harness.MainProject, "", r.Others(through)...)
+	r.AwaitEqual(t)
+	harness.Await(t, "the objects are as they were", 20*time.Second, r.unchanged)
+	wantAccepted(t, r.Cluster, r.secrets)
 	asked, called := 0, 0
 	for _, u := range r.users {
-		asked += u.check(t)
+		asked += u.Check(t)
 	}
 	for _, s := range r.scripts {
 		called += s.check(t)
 	}
-	t.Logf("%s: %s leads; meanwhile there were %d requests of users and %d of scripts", when, r.leader(t).name, asked, called)
-	if broken := r.balancer.said(); t.Failed() {
+	t.Logf("%s: %s leads; meanwhile there were %d requests of users and %d of scripts", when, r.Leader(t).Name, asked, called)
+	if broken := r.balancer.Log(); t.Failed() {
 		t.Fatalf("broken connections: %s", strings.Join(broken, "\n"))
 	}
 }
@@ -113,20 +114,20 @@ func TestSystemRollingUpgradeUnderLoad(t *testing.T) {
 	for _, from := range released.All {
 		t.Run(from.Name, func(t *testing.T) {
 			t.Parallel()
-			newRollout(t, from, options{}).upgrade(t)
+			newRollout(t, from, harness.Options{}).upgrade(t)
 		})
 	}
 }
 
 func (r *rollout) upgrade(t *testing.T) {
 	r.works(t, "all are old")
-	leader := r.leader(t)
-	order := append(r.others(leader), leader)
+	leader := r.Leader(t)
+	order := append(r.Others(leader), leader)
 	for i, n := range order {
 		r.replace(t, n, "", nil)
 		r.works(t, fmt.Sprintf("%d are new", i+1))
 	}
-	back := r.others(r.leader(t))[0]
+	back := r.Others(r.Leader(t))[0]
 	r.replace(t, back, r.old, nil)
 	r.works(t, "one went back")
 	applied := r.applied(t, back)
@@ -137,9 +138,9 @@ func (r *rollout) upgrade(t *testing.T) {
 }
 
 // applied returns the index of the last entry that a node has applied.
-func (r *rollout) applied(t *testing.T, n *node) uint64 {
+func (r *rollout) applied(t *testing.T, n *harness.Node) uint64 {
 	t.Helper()
-	s, err := r.client(t, n).Status(t.Context())
+	s, err := r.Client(t, n).Status(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -149,21 +150,21 @@ func (r *rollout) applied(t *testing.T, n *node) uint64 {
 // finish raises the cluster's level.
 func (r *rollout) finish(t *testing.T) {
 	t.Helper()
-	r.nodes[1].run(t, "upgrade", "--finish", "--server", "http://"+r.nodes[1].api, "--token", r.token)
-	r.wantLevel(t, fsm.LevelNewest)
-	r.awaitEqual(t)
+	r.Nodes[1].Run(t, "upgrade", "--finish", "--server", "http://"+r.Nodes[1].APIAddr, "--token", r.Token)
+	wantLevel(t, r.Cluster, fsm.LevelNewest)
+	r.AwaitEqual(t)
 }
 
 // refusesTheOld checks that the released version refuses to start a node when the update is finished. It then starts the node with
 // the tested version.
-func (r *rollout) refusesTheOld(t *testing.T, n *node) {
+func (r *rollout) refusesTheOld(t *testing.T, n *harness.Node) {
 	t.Helper()
-	n.stop(t)
-	n.binary = r.old
-	wantText(t, n.refused(t, 1, n.serverArgs()...), "update this node's kontiki")
-	n.binary = ""
-	n.start(t)
-	r.awaitReady(t, n)
+	n.Stop(t)
+	n.Binary = r.old
+	harness.WantText(t, n.Refused(t, 1, n.ServerArgs()...), "update this node's kontiki")
+	n.Binary = ""
+	n.Start(t)
+	r.AwaitReady(t, n)
 	r.works(t, "a node was started with the old version meanwhile")
 }
 
@@ -177,14 +178,14 @@ type bothVersions struct {
 }
 
 // sameLog fails the test unless both versions have the same state after each entry in the log of a stopped node.
-func (r *rollout) sameLog(t *testing.T, n *node, upTo uint64) {
+func (r *rollout) sameLog(t *testing.T, n *harness.Node, upTo uint64) {
 	t.Helper()
 	b := &bothVersions{FSM: fsm.New(), t: t, version: r.from.Name, old: r.from.Replay(t)}
-	if err := raftlog.Replay(n.data("raft"), upTo, b, nil); err != nil {
+	if err := raftlog.Replay(n.Data("raft"), upTo, b, nil); err != nil {
 		t.Fatal(err)
 	}
 	if b.entries == 0 {
-		t.Errorf("the log of node %s has no entry", n.name)
+		t.Errorf("the log of node %s has no entry", n.Name)
 	}
 	t.Logf("%d entries up to %d mean the same to both versions", b.entries, upTo)
 }

@@ -12,6 +12,7 @@ import (
 	"kontiki/api"
 	"kontiki/fsm"
 	"kontiki/internal/engine/docker/dockertest"
+	"kontiki/systemtest/harness"
 	"kontiki/systemtest/released"
 )
 
@@ -31,20 +32,20 @@ jobs:
 // is redeployed, and restored from a snapshot that the release created.
 func TestUpgradeKeepsServicesJobsAndSnapshots(t *testing.T) {
 	old := released.Third.Binary(t) // the build may download modules, which it cannot do in the namespace
-	if !inNamespace(t) {
+	if !harness.InNamespace(t) {
 		return
 	}
-	c, _ := startHosts(t, options{binary: old, settings: slowNodeAway})
-	owner := c.nodes[1] // upgraded in the middle, so that each version copies the other's snapshots
-	c.storeSnapshotsInS3(t, dockertest.LANGateway.String())
-	shop := newLedger(c, "shop", owner)
-	shop.extra = tickJob
-	shop.release(t, noFault(owner))
+	c, _ := harness.StartHosts(t, harness.Options{Binary: old, Settings: harness.SlowNodeAway})
+	owner := c.Nodes[1] // upgraded in the middle, so that each version copies the other's snapshots
+	c.StoreSnapshotsInS3(t, dockertest.LANGateway.String())
+	shop := harness.NewLedger(c, "shop", owner)
+	shop.Extra = tickJob
+	shop.Release(t, harness.NoFault(owner))
 	inDB := func(path string) string { return "/fetch?from=db:8080&path=" + url.QueryEscape(path) }
 
 	containers := func() (ids []string) {
-		for i := range c.nodes {
-			for _, x := range c.owned(t, i, "kontiki.role=app") {
+		for i := range c.Nodes {
+			for _, x := range c.Owned(t, i, "kontiki.role=app") {
 				if x.State == "running" {
 					ids = append(ids, x.ID)
 				}
@@ -53,80 +54,80 @@ func TestUpgradeKeepsServicesJobsAndSnapshots(t *testing.T) {
 		return slices.Sorted(slices.Values(ids))
 	}
 	before := containers()
-	_, db := shop.instance(t, "db")
+	_, db := shop.Instance(t, "db")
 	var lastRun fsm.JobRun
 	works := func(note string) fsm.VolumeSnapshot {
 		t.Helper()
-		c.serves(t, host(shop.project), "/", shop.version)
-		c.serves(t, host(shop.project), inDB("/write?path=/data/note&text="+note), "")
-		c.kontiki(t, owner, "volume", "snapshot", shop.project, "--max-pause", "1m")
-		snapshot, since := c.awaitS3(t, shop.project), fsm.Now()
-		await(t, "the job runs again", time.Minute, func() error {
-			run := c.awaitRun(t, shop.project, "tick", fsm.JobSucceeded)
+		c.AwaitServing(t, harness.Host(shop.Project), "/", shop.Version)
+		c.AwaitServing(t, harness.Host(shop.Project), inDB("/write?path=/data/note&text="+note), "")
+		c.CLI(t, owner, "volume", "snapshot", shop.Project, "--max-pause", "1m")
+		snapshot, since := c.AwaitS3(t, shop.Project), fsm.Now()
+		harness.Await(t, "the job runs again", time.Minute, func() error {
+			run := c.AwaitRun(t, shop.Project, "tick", fsm.JobSucceeded)
 			if run.ScheduledAt < since || run.Number <= lastRun.Number {
 				return fmt.Errorf("its last run is %+v, after %+v", run, lastRun)
 			}
 			lastRun = run
 			return nil
 		})
-		if _, now := shop.instance(t, "db"); now != db {
+		if _, now := shop.Instance(t, "db"); now != db {
 			t.Fatalf("%s: the database was restarted", note)
 		}
 		if now := containers(); !slices.Equal(now, before) {
 			t.Fatalf("%s: the containers are %v, were %v", note, now, before)
 		}
-		c.awaitEqual(t)
+		c.AwaitEqual(t)
 		return snapshot
 	}
 
-	first, migrations := works("released"), shop.migrations
-	for _, n := range c.nodes {
-		n.stop(t)
-		n.binary = ""
-		n.start(t)
-		c.awaitReady(t, n)
-		c.awaitMembers(t)
-		works("upgraded-" + n.name)
+	first, migrations := works("released"), shop.Migrations
+	for _, n := range c.Nodes {
+		n.Stop(t)
+		n.Binary = ""
+		n.Start(t)
+		c.AwaitReady(t, n)
+		c.AwaitMembers(t)
+		works("upgraded-" + n.Name)
 	}
-	c.kontiki(t, owner, "upgrade", "--finish")
-	c.wantLevel(t, fsm.LevelNewest)
+	c.CLI(t, owner, "upgrade", "--finish")
+	wantLevel(t, c.Cluster, fsm.LevelNewest)
 	works("finished")
 
-	shop.release(t, noFault(owner))
-	c.serves(t, host(shop.project), "/", shop.version)
-	c.serves(t, host(shop.project), inDB("/read?path=/data/migrations"), shop.migrations)
-	c.serves(t, host(shop.project), inDB("/read?path=/data/note"), "finished")
+	shop.Release(t, harness.NoFault(owner))
+	c.AwaitServing(t, harness.Host(shop.Project), "/", shop.Version)
+	c.AwaitServing(t, harness.Host(shop.Project), inDB("/read?path=/data/migrations"), shop.Migrations)
+	c.AwaitServing(t, harness.Host(shop.Project), inDB("/read?path=/data/note"), "finished")
 
-	c.kontiki(t, owner, "volume", "restore", shop.project, "--snapshot", fmt.Sprint(first.Number), "--yes")
-	c.serves(t, host(shop.project), inDB("/read?path=/data/migrations"), migrations)
-	c.serves(t, host(shop.project), inDB("/read?path=/data/note"), "released")
-	c.awaitEqual(t)
+	c.CLI(t, owner, "volume", "restore", shop.Project, "--snapshot", fmt.Sprint(first.Number), "--yes")
+	c.AwaitServing(t, harness.Host(shop.Project), inDB("/read?path=/data/migrations"), migrations)
+	c.AwaitServing(t, harness.Host(shop.Project), inDB("/read?path=/data/note"), "released")
+	c.AwaitEqual(t)
 }
 
 // This version restores a lost cluster from a backup and a bucket that the release wrote. Only the bucket has the newest data.
 func TestReleasedSnapshotsInS3AreRestored(t *testing.T) {
 	t.Parallel()
-	c := startCluster(t, 1, options{binary: released.Third.Binary(t), engines: machine[:1]})
-	n := c.nodes[0]
-	c.storeSnapshotsInS3(t, "127.0.0.1")
-	c.ends(t, c.image(t, "shop", appImage(t, "one"), api.Spec{Health: quick(), Volumes: []fsm.Volume{{Name: "data", Path: "/data"}}}), fsm.StatusActive)
-	c.serves(t, host("shop"), "/write?path=/data/note&text=backup", "")
-	backup := c.backUp(t)
-	c.serves(t, host("shop"), "/write?path=/data/note&text=snapshot", "")
-	c.kontiki(t, n, "volume", "snapshot", "shop", "--max-pause", "1m")
-	c.awaitS3(t, "shop")
-	c.serves(t, host("shop"), "/write?path=/data/note&text=lost", "")
-	n.kill(t)
-	dockerWords(t, append([]string{"rm", "-f"}, c.containers(t, "kontiki.node="+n.name)...)...)
+	c := harness.StartCluster(t, 1, harness.Options{Binary: released.Third.Binary(t), Engines: harness.SharedEngine[:1]})
+	n := c.Nodes[0]
+	c.StoreSnapshotsInS3(t, "127.0.0.1")
+	c.AwaitStatus(t, c.DeployImage(t, "shop", harness.AppImage(t, "one"), api.Spec{Health: harness.QuickHealthCheck(), Volumes: []fsm.Volume{{Name: "data", Path: "/data"}}}), fsm.StatusActive)
+	c.AwaitServing(t, harness.Host("shop"), "/write?path=/data/note&text=backup", "")
+	backup := c.BackUp(t)
+	c.AwaitServing(t, harness.Host("shop"), "/write?path=/data/note&text=snapshot", "")
+	c.CLI(t, n, "volume", "snapshot", "shop", "--max-pause", "1m")
+	c.AwaitS3(t, "shop")
+	c.AwaitServing(t, harness.Host("shop"), "/write?path=/data/note&text=lost", "")
+	n.Kill(t)
+	harness.DockerFields(t, append([]string{"rm", "-f"}, c.Containers(t, "kontiki.node="+n.Name)...)...)
 
-	c, n = c.restoredOnDocker(t, backup[0], backup[1:]...)
-	await(t, "the restored project serves its data", 2*time.Minute, func() error {
-		got, err := get(n, host("shop"), "/read?path=/data/note")
+	c, n = c.RestoredOnDocker(t, backup[0], backup[1:]...)
+	harness.Await(t, "the restored project serves its data", 2*time.Minute, func() error {
+		got, err := harness.Get(n, harness.Host("shop"), "/read?path=/data/note")
 		if err == nil && got != "snapshot" {
 			t.Fatalf("the volume has the data %q, want that of the snapshot", got)
 		}
 		return err
 	})
-	c.kontiki(t, n, "volume", "snapshot", "shop", "--max-pause", "1m")
-	c.awaitS3(t, "shop")
+	c.CLI(t, n, "volume", "snapshot", "shop", "--max-pause", "1m")
+	c.AwaitS3(t, "shop")
 }

@@ -22,11 +22,12 @@ import (
 	"kontiki/api"
 	"kontiki/fsm"
 	"kontiki/internal/engine/docker/dockertest"
+	"kontiki/systemtest/harness"
 )
 
 // windowsMachine runs the Windows binary under Wine, in the root file system that scripts/setup wine creates.
 type windowsMachine struct {
-	*cliUser
+	*harness.CLIUser
 	drive string // the directory of drive C:
 }
 
@@ -40,7 +41,7 @@ func startWindows(t *testing.T) *windowsMachine {
 	if root == "" {
 		t.Fatal(`Wine is missing: run eval "$(scripts/setup wine)"`)
 	}
-	dir := runDir(t)
+	dir := harness.RunDir(t)
 	build := exec.Command("go", "build", "-o", filepath.Join(dir, "kontiki.exe"), "kontiki/cmd/kontiki")
 	build.Env = append(os.Environ(), "CGO_ENABLED=0", "GOOS=windows", "GOARCH=amd64")
 	if existing := os.Getenv("KONTIKI_WINDOWS_BINARY"); existing != "" {
@@ -62,7 +63,7 @@ func startWindows(t *testing.T) *windowsMachine {
 		t.Fatal(err)
 	}
 	run := func(program string, args ...string) error {
-		c := (&node{enter: enter, binary: "/usr/lib/wine/" + program, env: env}).command(t, args...)
+		c := (&harness.Node{Enter: enter, Binary: "/usr/lib/wine/" + program, Env: env}).Command(t, args...)
 		c.Stdout, c.Stderr = log, log
 		return c.Run()
 	}
@@ -71,7 +72,7 @@ func startWindows(t *testing.T) *windowsMachine {
 		text, _ := os.ReadFile(log.Name())
 		t.Fatalf("failed to start Wine: %v\n%s", err, text)
 	}
-	return &windowsMachine{&cliUser{node{enter: slices.Concat(enter, []string{"/usr/lib/wine/wine64"}), binary: "/tmp/kontiki.exe", env: env}}, filepath.Join(dir, "prefix", "drive_c")}
+	return &windowsMachine{&harness.CLIUser{Node: harness.Node{Enter: slices.Concat(enter, []string{"/usr/lib/wine/wine64"}), Binary: "/tmp/kontiki.exe", Env: env}}, filepath.Join(dir, "prefix", "drive_c")}
 }
 
 // write creates files without executable bits on drive C:.
@@ -86,9 +87,9 @@ func (w *windowsMachine) write(t *testing.T, dir string, files map[string]string
 }
 
 // approveLogin does what a new administrator does in the browser.
-func (c *cluster) approveLogin(t *testing.T, address string) {
+func approveLogin(t *testing.T, c *harness.Cluster, address string) {
 	t.Helper()
-	invited, err := c.client(t).AddUser(t.Context(), api.UserAdd{Name: "ann", Grants: []fsm.Grant{{Role: fsm.Admin}}})
+	invited, err := c.Client(t).AddUser(t.Context(), api.UserAdd{Name: "ann", Grants: []fsm.Grant{{Role: fsm.Admin}}})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -98,7 +99,7 @@ func (c *cluster) approveLogin(t *testing.T, address string) {
 	jar, _ := cookiejar.New(nil) // never fails without options
 	browser := &http.Client{Jar: jar}
 	for _, form := range [][2]string{{"/invite", fragment + "&" + url.Values{"password": {password}, "again": {password}}.Encode()}, {"/login", query}} {
-		req, err := http.NewRequestWithContext(t.Context(), http.MethodPost, c.url(c.nodes[0])+form[0], strings.NewReader(form[1]))
+		req, err := http.NewRequestWithContext(t.Context(), http.MethodPost, c.URL(c.Nodes[0])+form[0], strings.NewReader(form[1]))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -116,11 +117,11 @@ func (c *cluster) approveLogin(t *testing.T, address string) {
 
 func TestWindowsCLI(t *testing.T) {
 	w := startWindows(t)
-	c := startCluster(t, 1, options{engines: make([]string, 1), autoEngine: true})
-	n := c.nodes[0]
+	c := harness.StartCluster(t, 1, harness.Options{Engines: make([]string, 1), AutoEngine: true})
+	n := c.Nodes[0]
 	check := func(t *testing.T, code int, stderr, line string) string {
 		t.Helper()
-		return w.launch(t, nil, line).exits(t, code, stderr)
+		return w.Launch(t, nil, line).Exits(t, code, stderr)
 	}
 	prints := func(t *testing.T, line, want string) {
 		t.Helper()
@@ -129,13 +130,13 @@ func TestWindowsCLI(t *testing.T) {
 		}
 	}
 
-	login := w.launch(t, nil, "login --json --context staging --server https://"+n.api+" --ca "+c.fingerprint)
+	login := w.Launch(t, nil, "login --json --context staging --server https://"+n.APIAddr+" --ca "+c.Fingerprint)
 	var started struct{ URL string }
-	if err := json.Unmarshal([]byte(login.prints(t, "\n").stdout.String()), &started); err != nil {
+	if err := json.Unmarshal([]byte(login.Prints(t, "\n").Out.String()), &started); err != nil {
 		t.Fatal(err)
 	}
-	c.approveLogin(t, started.URL)
-	login.exits(t, 0, "")
+	approveLogin(t, c, started.URL)
+	login.Exits(t, 0, "")
 	check(t, 0, "", "context use staging")
 	prints(t, "context", `\AppData\Roaming\kontiki\contexts\staging.yaml`)
 
@@ -149,11 +150,11 @@ func TestWindowsCLI(t *testing.T) {
 		w.write(t, "site", map[string]string{"index.html": "home", "docs/index.html": "docs", ".env": "A=1", "drafts/index.html": "draft", ".kontikiignore": "\ufeffdrafts/\r\n"})
 		check(t, 0, "Deployed", `deploy C:\site\ --project site`)
 		for path, want := range map[string]int{"/": 200, "/docs/": 200, "/.env": 404, "/drafts/": 404} {
-			req, err := http.NewRequestWithContext(t.Context(), http.MethodGet, "http://"+n.ingress+path, nil)
+			req, err := http.NewRequestWithContext(t.Context(), http.MethodGet, "http://"+n.IngressAddr+path, nil)
 			if err != nil {
 				t.Fatal(err)
 			}
-			req.Host = host("site")
+			req.Host = harness.Host("site")
 			res, err := http.DefaultClient.Do(req)
 			if err != nil {
 				t.Fatal(err)
@@ -176,12 +177,12 @@ func TestWindowsCLI(t *testing.T) {
 	w.write(t, "shop", map[string]string{"app": string(program), "bin/start": "#!/app serve\r\n", "tmp/cache/large": "", "tmp/cache/keep": "kept",
 		".dockerignore": "tmp\r\n!tmp/cache/keep\r\n", "Dockerfile": "FROM scratch\r\nCOPY . /\r\nEXPOSE 8080\r\nENTRYPOINT [\"/bin/start\"]\r\n"})
 	check(t, 0, "Deployed", `deploy C:/shop --project shop`)
-	t.Run("logs", func(t *testing.T) { w.launch(t, nil, "logs shop --follow").prints(t, "serving on 8080") })
+	t.Run("logs", func(t *testing.T) { w.Launch(t, nil, "logs shop --follow").Prints(t, "serving on 8080") })
 	t.Run("exec", func(t *testing.T) {
 		prints(t, "exec shop -- /app cat /tmp/cache/keep", "kept")
 		check(t, 1, "no such file", "exec shop -- /app cat /tmp/cache/large")
 		const data = "a\r\nb\n\x1a\x00c"
-		if got := w.launch(t, strings.NewReader(data), "exec shop -i -- /app pipe").exits(t, 0, ""); got != data {
+		if got := w.Launch(t, strings.NewReader(data), "exec shop -i -- /app pipe").Exits(t, 0, ""); got != data {
 			t.Errorf("piping returned %q", got)
 		}
 	})
@@ -205,20 +206,20 @@ func TestWindowsCLI(t *testing.T) {
 		prints(t, `backup verify C:\cluster.age --passphrase-file C:\passphrase.txt`, "complete")
 	})
 	t.Run("terminal", func(t *testing.T) {
-		x := w.inTerminal(t, "exec shop -it -- /app size")
-		x.prints(t, "size=31x101")
-		x.press(t, "\x1a", "^Z") // the container's terminal echoes the key; Wine passes on neither Ctrl-C nor a resize
+		x := w.InTerminal(t, "exec shop -it -- /app size")
+		x.Prints(t, "size=31x101")
+		x.Press(t, "\x1a", "^Z") // the container's terminal echoes the key; Wine passes on neither Ctrl-C nor a resize
 
-		x = w.inTerminal(t, "exec shop -it -- /app cat /tmp/cache/keep /dev/stdin")
-		x.prints(t, "kept")
-		x.press(t, "grüße", "grüße")
+		x = w.InTerminal(t, "exec shop -it -- /app cat /tmp/cache/keep /dev/stdin")
+		x.Prints(t, "kept")
+		x.Press(t, "grüße", "grüße")
 	})
 	t.Run("browser", func(t *testing.T) {
-		registry := &cliUser{node{enter: w.enter, binary: "reg", env: w.env}}
-		registry.launch(t, nil, `delete HKCR\https\shell\open /f`).exits(t, 0, "")
-		registry.run(t, "add", `HKCR\https\shell\open\command`, "/ve", "/d", `cmd /c echo "%1" >C:\url.txt`, "/f")
-		w.inTerminal(t, "login --context browser --server https://"+n.api+" --ca "+c.fingerprint)
-		await(t, "the browser receives the whole URL", 10*time.Second, func() error {
+		registry := &harness.CLIUser{Node: harness.Node{Enter: w.Enter, Binary: "reg", Env: w.Env}}
+		registry.Launch(t, nil, `delete HKCR\https\shell\open /f`).Exits(t, 0, "")
+		registry.Run(t, "add", `HKCR\https\shell\open\command`, "/ve", "/d", `cmd /c echo "%1" >C:\url.txt`, "/f")
+		w.InTerminal(t, "login --context browser --server https://"+n.APIAddr+" --ca "+c.Fingerprint)
+		harness.Await(t, "the browser receives the whole URL", 10*time.Second, func() error {
 			if text, err := os.ReadFile(filepath.Join(w.drive, "url.txt")); !strings.Contains(string(text), "&name=login-") {
 				return fmt.Errorf("got %q: %v", text, err)
 			}

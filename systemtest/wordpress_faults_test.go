@@ -15,26 +15,27 @@ import (
 	"time"
 
 	"kontiki/fsm"
+	"kontiki/systemtest/harness"
 )
 
 // WordPress with php-fpm, nginx and MariaDB is installed through HTTP. A post, an upload and a session survive a
 // redeploy that changes nginx's configuration, which restarts no other service.
 func TestWordPressSurvivesRedeploy(t *testing.T) {
-	if !inNamespace(t) {
+	if !harness.InNamespace(t) {
 		return
 	}
-	o := separateHosts(t, 3)
+	o := harness.SeparateHosts(t, 3)
 	for _, image := range []string{"nginx", "wordpress", "mariadb"} {
-		importImage(t, o.engines[0], image)
+		harness.ImportImage(t, o.Engines[0], image)
 	}
-	a := newApplication(t, startCluster(t, 3, o), o.engines, "wordpress")
-	a.edit(t, ".env", "", "DB_PASSWORD=hunter2\n")
-	site := host(a.project)
-	a.ends(t, a.start(t, "deploy", a.dir), fsm.StatusActive)
-	a.serves(t, site, "/version", "v1")
+	a := harness.NewApplication(t, harness.StartCluster(t, 3, o), o.Engines, "wordpress")
+	a.Edit(t, ".env", "", "DB_PASSWORD=hunter2\n")
+	site := harness.Host(a.Project)
+	a.AwaitStatus(t, a.Start(t, "deploy", a.Dir), fsm.StatusActive)
+	a.AwaitServing(t, site, "/version", "v1")
 	// php-fpm has no health check, and listens only after its entrypoint has filled the volume.
-	await(t, "WordPress offers to install", time.Minute, func() error {
-		_, err := get(a.nodes[0], site, "/wp-admin/install.php")
+	harness.Await(t, "WordPress offers to install", time.Minute, func() error {
+		_, err := harness.Get(a.Nodes[0], site, "/wp-admin/install.php")
 		return err
 	})
 
@@ -43,11 +44,11 @@ func TestWordPressSurvivesRedeploy(t *testing.T) {
 		t.Fatal(err)
 	}
 	// request sends a request through a node with the administrator's cookies, and returns a body that contains want.
-	request := func(n *node, method, path string, header http.Header, body, want string) string {
+	request := func(n *harness.Node, method, path string, header http.Header, body, want string) string {
 		t.Helper()
-		browser := http.Client{Jar: jar, Timeout: slack * time.Minute, Transport: &http.Transport{DisableKeepAlives: true,
+		browser := http.Client{Jar: jar, Timeout: harness.Slack * time.Minute, Transport: &http.Transport{DisableKeepAlives: true,
 			DialContext: func(ctx context.Context, network, _ string) (net.Conn, error) {
-				return new(net.Dialer).DialContext(ctx, network, n.ingress)
+				return new(net.Dialer).DialContext(ctx, network, n.IngressAddr)
 			}}}
 		req, err := http.NewRequestWithContext(t.Context(), method, "http://"+site+path, strings.NewReader(body))
 		if err != nil {
@@ -67,32 +68,32 @@ func TestWordPressSurvivesRedeploy(t *testing.T) {
 		}
 		return string(got)
 	}
-	submit := func(n *node, path string, form url.Values, want string) string {
+	submit := func(n *harness.Node, path string, form url.Values, want string) string {
 		t.Helper()
 		return request(n, http.MethodPost, path, http.Header{"Content-Type": {"application/x-www-form-urlencoded"}}, form.Encode(), want)
 	}
 	const password, text, attachment = "correct horse", "Written before the redeploy", "Uploaded before the redeploy"
-	submit(a.nodes[0], "/wp-admin/install.php?step=2", url.Values{"weblog_title": {"Blog"}, "user_name": {"admin"}, "admin_email": {"admin@example.org"},
+	submit(a.Nodes[0], "/wp-admin/install.php?step=2", url.Values{"weblog_title": {"Blog"}, "user_name": {"admin"}, "admin_email": {"admin@example.org"},
 		"admin_password": {password}, "admin_password2": {password}}, "Success!")
-	nonce := submit(a.nodes[1], "/wp-login.php", url.Values{"log": {"admin"}, "pwd": {password}, "redirect_to": {"/wp-admin/admin-ajax.php?action=rest-nonce"}}, "")
+	nonce := submit(a.Nodes[1], "/wp-login.php", url.Values{"log": {"admin"}, "pwd": {password}, "redirect_to": {"/wp-admin/admin-ajax.php?action=rest-nonce"}}, "")
 	restAPI := func(route string) string {
 		return "/?rest_route=/wp/v2/" + route + "&_wpnonce=" + url.QueryEscape(nonce)
 	}
-	submit(a.nodes[2], restAPI("posts"), url.Values{"title": {"News"}, "content": {text}, "status": {"publish"}}, text)
+	submit(a.Nodes[2], restAPI("posts"), url.Values{"title": {"News"}, "content": {text}, "status": {"publish"}}, text)
 	var upload struct {
 		URL string `json:"source_url"`
 	}
-	response := request(a.nodes[0], http.MethodPost, restAPI("media"), http.Header{"Content-Type": {"text/plain"}, "Content-Disposition": {"attachment; filename=note.txt"}}, attachment, "source_url")
+	response := request(a.Nodes[0], http.MethodPost, restAPI("media"), http.Header{"Content-Type": {"text/plain"}, "Content-Disposition": {"attachment; filename=note.txt"}}, attachment, "source_url")
 	if err := json.Unmarshal([]byte(response), &upload); err != nil {
 		t.Fatalf("%v: %s", err, response)
 	}
-	checkOthers := a.keepsRunning(t, "wordpress", "db")
+	checkOthers := a.KeepsRunning(t, "wordpress", "db")
 
-	a.edit(t, "nginx.conf", "v1", "v2")
-	a.ends(t, a.start(t, "deploy", a.dir), fsm.StatusActive)
-	a.serves(t, site, "/version", "v2")
-	a.serves(t, site, strings.TrimPrefix(upload.URL, "http://"+site), attachment) // nginx reads what php-fpm wrote
-	for _, n := range a.nodes {
+	a.Edit(t, "nginx.conf", "v1", "v2")
+	a.AwaitStatus(t, a.Start(t, "deploy", a.Dir), fsm.StatusActive)
+	a.AwaitServing(t, site, "/version", "v2")
+	a.AwaitServing(t, site, strings.TrimPrefix(upload.URL, "http://"+site), attachment) // nginx reads what php-fpm wrote
+	for _, n := range a.Nodes {
 		request(n, http.MethodGet, "/", nil, "", text)
 		request(n, http.MethodGet, restAPI("users/me"), nil, "", `"name":"admin"`)
 	}
