@@ -34,7 +34,7 @@ func ImportImage(t *testing.T, engine, name string) {
 		t.Fatalf("%v; run scripts/setup images", err)
 	}
 	defer root.Close()
-	script, err := os.ReadFile("testdata/images/" + name + ".sh")
+	script, err := os.ReadFile("../testdata/images/" + name + ".sh")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -68,7 +68,7 @@ type Application struct {
 func NewApplication(t *testing.T, c *Cluster, engines []string, name string) *Application {
 	t.Helper()
 	a := &Application{Cluster: c, Project: name, Dir: t.TempDir(), Engines: engines, CA: c.Nodes[0].Data("tls", "ca.crt")}
-	if err := os.CopyFS(a.Dir, os.DirFS("testdata/"+name)); err != nil {
+	if err := os.CopyFS(a.Dir, os.DirFS("../testdata/"+name)); err != nil {
 		t.Fatal(err)
 	}
 	a.LogContainersOnFailure(t)

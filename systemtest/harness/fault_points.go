@@ -18,7 +18,7 @@ import (
 // root.
 func SourceTree(tests bool) (map[string]*ast.File, error) {
 	files := map[string]*ast.File{}
-	root := os.DirFS("..")
+	root := os.DirFS("../..")
 	err := fs.WalkDir(root, ".", func(name string, d fs.DirEntry, err error) error {
 		if err != nil {
 			return err

@@ -37,7 +37,7 @@ func NewLedger(c *LinkedCluster, project string, db *Node) *Ledger {
 // Files returns the application's files at a version.
 func (l *Ledger) Files(t *testing.T, version string) map[string][]byte {
 	t.Helper()
-	compose, err := os.ReadFile("testdata/ledger/compose.yaml")
+	compose, err := os.ReadFile("../testdata/ledger/compose.yaml")
 	if err != nil {
 		t.Fatal(err)
 	}

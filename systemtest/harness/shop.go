@@ -13,7 +13,7 @@ import (
 func ShopRepository(t *testing.T) (*Cluster, *Repository) {
 	t.Helper()
 	r := NewRepository(t)
-	build := exec.CommandContext(t.Context(), "go", "build", "-ldflags=-s -w", "-o", filepath.Join(r.Dir, "app", "shop"), "./testdata/shop")
+	build := exec.CommandContext(t.Context(), "go", "build", "-ldflags=-s -w", "-o", filepath.Join(r.Dir, "app", "shop"), "../testdata/shop")
 	build.Env = append(os.Environ(), "CGO_ENABLED=0")
 	if out, err := build.CombinedOutput(); err != nil {
 		t.Fatalf("build the shop: %v\n%s", err, out)
@@ -27,7 +27,7 @@ func ShopRepository(t *testing.T) (*Cluster, *Repository) {
 func ShopTree(t *testing.T) func(version string, migrations ...string) []byte {
 	t.Helper()
 	program := filepath.Join(t.TempDir(), "shop")
-	build := exec.CommandContext(t.Context(), "go", "build", "-ldflags=-s -w", "-o", program, "./testdata/shop")
+	build := exec.CommandContext(t.Context(), "go", "build", "-ldflags=-s -w", "-o", program, "../testdata/shop")
 	build.Env = append(os.Environ(), "CGO_ENABLED=0")
 	if out, err := build.CombinedOutput(); err != nil {
 		t.Fatalf("build the shop: %v\n%s", err, out)
@@ -40,7 +40,7 @@ func ShopTree(t *testing.T) func(version string, migrations ...string) []byte {
 		return b
 	}
 	return func(version string, migrations ...string) []byte {
-		files := map[string][]byte{"shop": read(program), "compose.yaml": read("testdata/shop/compose.yaml"), "kontiki.yaml": []byte("compose: compose.yaml\n"),
+		files := map[string][]byte{"shop": read(program), "compose.yaml": read("../testdata/shop/compose.yaml"), "kontiki.yaml": []byte("compose: compose.yaml\n"),
 			"Dockerfile": []byte("FROM scratch\nCOPY shop /shop\nENV VERSION=" + version + "\nENTRYPOINT [\"/shop\"]\n")}
 		for i, sql := range migrations {
 			files["migrations/"+string(rune('1'+i))+".sql"] = []byte(sql)

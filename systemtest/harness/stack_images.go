@@ -146,7 +146,7 @@ func finishWheel(wheel *zip.Writer, name string) error {
 func CopyStack(t *testing.T, name string, files map[string]string) string {
 	t.Helper()
 	dir := t.TempDir()
-	if err := os.CopyFS(dir, os.DirFS("testdata/stacks/"+name)); err != nil {
+	if err := os.CopyFS(dir, os.DirFS("../testdata/stacks/"+name)); err != nil {
 		t.Fatal(err)
 	}
 	ChangeFiles(t, dir, files)
