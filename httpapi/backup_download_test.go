@@ -55,6 +55,27 @@ func TestBackupDownload(t *testing.T) {
 	}
 }
 
+// A failure is the response until data has been sent. Afterwards the download must not look complete.
+func TestBackupThatFailsEarlyReturnsItsError(t *testing.T) {
+	g := newGroup(t, 1, func(d *httpapi.Deps) {
+		d.Backup = func(_ context.Context, in api.Backup) (func(io.Writer) error, string, error) {
+			return func(w io.Writer) error {
+				if !in.StateOnly {
+					_, _ = w.Write(make([]byte, 64<<10))
+				}
+				return errs.New(errs.Conflict, "a volume is missing")
+			}, "", nil
+		}
+	})
+	c := g.client(t, adminSecret, 0)
+	if _, _, err := c.Backup(t.Context(), api.Backup{StateOnly: true}, io.Discard); errs.CodeOf(err) != errs.Conflict {
+		t.Errorf("a failure before any data: %v", err)
+	}
+	if _, _, err := c.Backup(t.Context(), api.Backup{}, io.Discard); err == nil || errs.CodeOf(err) == errs.Conflict {
+		t.Errorf("a failure after some data: %v", err)
+	}
+}
+
 type fullDisk struct{}
 
 func (fullDisk) Write([]byte) (int, error) { return 0, syscall.ENOSPC }

@@ -22,7 +22,7 @@ import (
 	"kontiki/internal/source"
 )
 
-// replica implements httpapi.Replica.
+// replica implements httpapi.Deps.Replica.
 type replica struct {
 	*fsm.FSM
 	n *Node
@@ -90,7 +90,7 @@ func (n *Node) apiOperations(in *ingress.Ingress) httpapi.Operations {
 		}}
 }
 
-// members implements httpapi.Members.
+// members implements httpapi.Deps.Members.
 type members struct {
 	*member.Admission
 	*member.Group

@@ -25,7 +25,7 @@ func (n *Node) openS3() error {
 	return err
 }
 
-// imports implements httpapi.Imports.
+// imports implements httpapi.Deps.Imports.
 type imports struct {
 	*project.Importer
 	*remote.Storage

@@ -69,7 +69,7 @@ func (n *Node) openBackups() {
 		Create: n.backupCreator.Create, Remove: n.backupCreator.Remove, Logger: n.cfg.Logger})
 }
 
-// volumeData implements httpapi.VolumeData.
+// volumeData implements httpapi.Deps.VolumeData.
 type volumeData struct{ *volumetransfer.Staging }
 
 func (volumeData) Manual(cluster, node string, p *fsm.Project, r fsm.VolumeRecord) (name, create string) {
