@@ -9,75 +9,12 @@ import (
 	"kontiki/errs"
 )
 
-const (
-	// assumedMemory is what a container with neither a reservation nor a limit is expected to use.
-	assumedMemory = 128 << 20
-	// highUsagePercent is the threshold for a node's expected memory or CPU use. Above it, the scheduler prefers other
-	// nodes.
-	highUsagePercent = 80
-)
+// Below feature.LeaderPlacement, Apply ranks the nodes itself. It also does so for a deployment that started before the level
+// was raised. This ranking must never change; the current one is in internal/reconcile/placement.
 
-// NodeLoad is the resources that a node's workloads need. It is computed from their specs, not measured.
-type NodeLoad struct {
-	Memory, MilliCPU int64 // sum of the reservations
-	ExpectedMemory   int64 // expected memory use: each container's reservation, or else its limit, or else assumedMemory
-}
-
-// With returns the load with one more container of each workload.
-func (l NodeLoad) With(workloads ...*Deployment) NodeLoad {
-	for _, w := range workloads {
-		l.Memory += w.Scheduling.Memory
-		l.MilliCPU += w.Scheduling.MilliCPU
-		l.ExpectedMemory += cmp.Or(w.Scheduling.Memory, w.Spec.Container.Resources.Memory, assumedMemory)
-	}
-	return l
-}
-
-// Percent returns the larger of the expected memory use and the reserved CPU, as a percentage of the node's capacity.
-// It returns 0 if the capacity is unknown.
-func (l NodeLoad) Percent(n *Node) int64 {
-	if n.Info == nil || n.Info.Memory < 100 || n.Info.MilliCPU == 0 {
-		return 0
-	}
-	return max(l.ExpectedMemory/(n.Info.Memory/100), 100*l.MilliCPU/n.Info.MilliCPU)
-}
-
-// Crowded reports whether the load on n exceeds highUsagePercent. The scheduler prefers nodes that are not crowded.
-func (l NodeLoad) Crowded(n *Node) bool { return l.Percent(n) > highUsagePercent }
-
-// Lacks returns "memory" or "CPU" if adding the workloads' reservations to this load would exceed that capacity of n.
-// It returns "" if the workloads fit.
-func (l NodeLoad) Lacks(n *Node, workloads ...*Deployment) string {
-	switch after := l.With(workloads...); {
-	case n.Info == nil:
-	case after.Memory > l.Memory && n.Info.Memory > 0 && after.Memory > n.Info.Memory:
-		return "memory"
-	case after.MilliCPU > l.MilliCPU && n.Info.MilliCPU > 0 && after.MilliCPU > n.Info.MilliCPU:
-		return "CPU"
-	}
-	return ""
-}
-
-// NodeLoads returns the load of each node. It counts live containers and services that are starting, except workloads
-// for which skip returns true.
-func (s *State) NodeLoads(skip func(*Deployment) bool) map[string]NodeLoad {
-	loads := map[string]NodeLoad{}
-	for _, status := range []Status{StatusActive, StatusPreview, StatusRunning} {
-		for w := range s.DeploymentsIn(status) {
-			if !w.IsImage() || w.OneShot || skip(w) {
-				continue
-			}
-			nodes := w.nodes()
-			if w.IsChild() && status == StatusRunning && s.Deployment(w.Parent).Phase.Order() > PhaseBuilding.Order() {
-				nodes = w.Targets
-			}
-			for _, node := range nodes {
-				loads[node] = loads[node].With(w)
-			}
-		}
-	}
-	return loads
-}
+// usageTolerance is the difference in percentage points below which the measured usage of two nodes counts as equal, so
+// that noise does not move services.
+const usageTolerance = 10
 
 // placer chooses the nodes of a parent's children.
 type placer struct {
@@ -267,4 +204,42 @@ func (p *placer) explain(best *Node, candidates []*Node, children []*Deployment)
 		}
 	}
 	return reason
+}
+
+// usage returns the usage that a node would have with the children: its measured usage, plus the expected needs of the
+// children and of the services placed so far. For a node without a measurement, the usage is computed from the specs. The
+// result is zero if no node has a measurement.
+func (p *placer) usage(n *Node, children []*Deployment) NodeUsage {
+	if len(p.parent.NodeUsage) == 0 || n.Info == nil || n.Info.Memory < 100 || n.Info.MilliCPU == 0 {
+		return NodeUsage{}
+	}
+	u, measured := p.parent.NodeUsage[n.ID]
+	added := p.added[n.ID].With(children...)
+	if !measured {
+		added = p.loads[n.ID].With(children...)
+	}
+	return NodeUsage{Memory: u.Memory + added.ExpectedMemory/(n.Info.Memory/100), CPU: u.CPU + 100*added.MilliCPU/n.Info.MilliCPU}
+}
+
+// lowestUsage is the lowest usage among the eligible nodes. Nodes are ranked by how far their usage exceeds this value.
+type lowestUsage struct {
+	NodeUsage
+	peak int64
+}
+
+func (p *placer) lowestUsage(candidates []*Node, children []*Deployment) (low lowestUsage) {
+	for i, n := range candidates {
+		u := p.usage(n, children)
+		if i == 0 {
+			low = lowestUsage{u, u.peak()}
+		}
+		low = lowestUsage{NodeUsage{min(low.Memory, u.Memory), min(low.CPU, u.CPU)}, min(low.peak, u.peak())}
+	}
+	return low
+}
+
+// shortOf reports whether a node is short of a resource, and another node has clearly more of that resource free. percent is
+// the node's usage, and lowest is the lowest usage among the eligible nodes.
+func shortOf(percent, lowest int64) bool {
+	return percent > highUsagePercent && percent >= lowest+usageTolerance
 }
