@@ -146,9 +146,9 @@ func (t *tx) fixTargets(d *Deployment) *errs.Error {
 	return t.state().FixTargets(d)
 }
 
-// FixTargets resolves the replica count of d and narrows its targets to the nodes that will run it. d must have an artifact.
-// It is modified, so it must not be an object that is stored in the state. Deployment plans call FixTargets to predict what
-// Apply will decide.
+// FixTargets resolves the replica count of d and checks that some node can run it. Unless the leader will place d, it also
+// narrows the targets to the nodes that will run it. d must have an artifact. It is modified, so it must not be an object
+// that is stored in the state. Deployment plans call FixTargets to predict what Apply will decide.
 func (s *State) FixTargets(d *Deployment) *errs.Error {
 	if err := s.CheckHostRights(d); err != nil { // rollbacks also pass through here, so they cannot bypass this check
 		return err
@@ -165,9 +165,13 @@ func (s *State) FixTargets(d *Deployment) *errs.Error {
 		d.Spec.Replicas = d.DefaultReplicas()
 	}
 	if !d.IsImage() {
+		d.Unplaced = false // a site runs on the targets that it started with
 		return nil
 	}
 	fit, unfit := s.withEngine(d)
+	if !d.Unplaced {
+		s.rankTargets(d, fit)
+	}
 	// None of the targets has the deployment's volume data, because they were chosen before the volumes were known. Use
 	// the nodes that have the data instead. If those are unavailable, the leader waits for them or fails the
 	// deployment.
@@ -187,6 +191,9 @@ func (s *State) FixTargets(d *Deployment) *errs.Error {
 		return errs.New(errs.NoEngine, "the deployment requires Docker, but none of its nodes has Docker: %s", strings.Join(unfit, ", ")).
 			WithHint("install Docker on one of those nodes and restart Kontiki there, or deploy a static site")
 	}
+	if d.Unplaced {
+		return nil
+	}
 	if d.Spec.Replicas > 0 {
 		fit = fit[:min(len(fit), int(d.Spec.Replicas))]
 	}
@@ -195,8 +202,7 @@ func (s *State) FixTargets(d *Deployment) *errs.Error {
 	return nil
 }
 
-// withEngine returns the nodes that can run the deployment's containers, in order of preference: nodes that have its
-// volumes, nodes that serve the project now, its builder, then the rest by ID. fit holds the targets that have a Docker
+// withEngine returns the nodes that can run the deployment's containers. fit holds the targets that have a Docker
 // engine. If there are too few, fit also includes other nodes, because the targets may have been chosen before it was
 // known that the deployment needs an engine. unfit holds the targets that cannot run the deployment.
 func (s *State) withEngine(d *Deployment) (fit, unfit []string) {
@@ -213,20 +219,5 @@ func (s *State) withEngine(d *Deployment) (fit, unfit []string) {
 			fit = append(fit, n.ID)
 		}
 	}
-	active, have := s.ActiveFor(d), s.VolumeNodes(d)
-	first := func(id string) int {
-		switch {
-		case slices.Contains(have, id):
-			return 0
-		case active != nil && active.Serves(id):
-			return 1
-		case id == d.Builder:
-			return 2
-		}
-		return 3
-	}
-	slices.SortFunc(fit, func(a, b string) int {
-		return cmp.Or(cmp.Compare(first(a), first(b)), strings.Compare(a, b))
-	})
 	return fit, unfit
 }

@@ -11,7 +11,10 @@ type DeploymentStart struct {
 	ID      string   `cbor:"id"`
 	Builder string   `cbor:"builder"`
 	Targets []string `cbor:"targets"`
-	// Usage is the nodes' measured resource usage, by node ID. It is used to place services.
+	// PlaceLater makes a deployment of containers wait for a DeploymentPlace once its images are known. Targets is final
+	// only for a static site. Without PlaceLater, Apply chooses the nodes as it does below Level9.
+	PlaceLater bool `cbor:"place_later,omitempty" level:"9"`
+	// Usage is the nodes' measured resource usage, by node ID. Apply uses it to place services if PlaceLater is not set.
 	Usage map[string]NodeUsage `cbor:"usage,omitempty" level:"8"`
 }
 
@@ -123,7 +126,7 @@ func applyDeploymentStart(t *tx, _ Command, b DeploymentStart) (any, error) {
 	}
 	c := d.clone()
 	c.Status, c.StartedAt, c.StartedIndex, c.Builder, c.Targets = StatusRunning, t.now, t.index, b.Builder, targets
-	c.NodeUsage = b.Usage
+	c.NodeUsage, c.Unplaced = b.Usage, b.PlaceLater
 	if err := s.CheckStateful(c); err != nil { // the live deployment may have changed while this deployment was queued
 		t.giveUp(c, "", errs.From(err))
 	} else if c.IsParent() {
@@ -145,6 +148,9 @@ func applyDeploymentAssign(t *tx, _ Command, b DeploymentAssign) (any, error) {
 	targets, err := t.checkAssignment(b.Builder, b.Targets)
 	if err != nil {
 		return nil, err
+	}
+	if d.AwaitsPlacement() {
+		return nil, errs.New(errs.StaleReport, "deployment %s is waiting to be placed", d.ID)
 	}
 	if d.Immovable() {
 		return nil, errs.New(errs.StaleReport, "service %s of deployment %s cannot be moved to another node in phase %s", d.Service, d.Parent, d.Phase)

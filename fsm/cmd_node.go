@@ -136,7 +136,9 @@ func applyNodeStatus(t *tx, _ Command, b NodeStatus) (any, error) {
 		return nil, errs.New(errs.StaleReport, "cannot change the status of node %q: it is being removed from the cluster", b.ID)
 	}
 	c := *n
-	c.State, c.Reason, c.StateAt = b.State, b.Reason, t.now
+	if c.State, c.Reason, c.StateAt = b.State, b.Reason, t.now; n.State == NodeLost && b.State == NodeReady {
+		t.requestRebalance(&c)
+	}
 	put(t, tableNodes, &c, &c.Indexes)
 	if b.State == NodeReady {
 		t.settle(n.ID)

@@ -1,6 +1,9 @@
 package fsm
 
-import "kontiki/errs"
+import (
+	"kontiki/errs"
+	"kontiki/internal/base/feature"
+)
 
 // NodeDrain drains a node: its replicas are placed elsewhere first and then stopped. Undrain resumes scheduling on it.
 // The command is idempotent.
@@ -12,7 +15,19 @@ type NodeDrain struct {
 // Kind implements Body.
 func (NodeDrain) Kind() Kind { return "node.drain" }
 
-func init() { register(true, applyNodeDrain, func(b NodeDrain) string { return b.ID }) }
+// NodeRebalanced records that the leader has no more replicas to move to a node that has returned.
+type NodeRebalanced struct {
+	ID    string `cbor:"id"`
+	Index uint64 `cbor:"index"` // the node's RebalanceIndex
+}
+
+// Kind implements Body.
+func (NodeRebalanced) Kind() Kind { return "node.rebalanced" }
+
+func init() {
+	register(true, applyNodeDrain, func(b NodeDrain) string { return b.ID })
+	registerAt(Level9, false, applyNodeRebalanced, func(b NodeRebalanced) string { return b.ID })
+}
 
 func applyNodeDrain(t *tx, _ Command, b NodeDrain) (any, error) {
 	s := t.state()
@@ -31,8 +46,28 @@ func applyNodeDrain(t *tx, _ Command, b NodeDrain) (any, error) {
 			return nil, errs.New(errs.Conflict, "cannot drain node %q: no other node is ready to run its replicas", b.ID).
 				WithHint("start or undrain another node first")
 		}
-		c.Drain, c.DrainAt = NodeDraining, t.now
+		c.Drain, c.DrainAt, c.RebalanceIndex = NodeDraining, t.now, 0
+	} else {
+		t.requestRebalance(&c)
 	}
+	put(t, tableNodes, &c, &c.Indexes)
+	return nil, nil
+}
+
+// requestRebalance asks the leader to move replicas back to n, which is a copy.
+func (t *tx) requestRebalance(n *Node) {
+	if t.has(feature.LeaderPlacement) && n.Drain == "" {
+		n.RebalanceIndex = t.index
+	}
+}
+
+func applyNodeRebalanced(t *tx, _ Command, b NodeRebalanced) (any, error) {
+	n := t.state().Node(b.ID)
+	if n == nil || n.RebalanceIndex != b.Index {
+		return nil, errs.New(errs.StaleReport, "the status of node %q has changed", clip(b.ID))
+	}
+	c := *n
+	c.RebalanceIndex = 0
 	put(t, tableNodes, &c, &c.Indexes)
 	return nil, nil
 }

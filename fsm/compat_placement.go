@@ -243,3 +243,23 @@ func (p *placer) lowestUsage(candidates []*Node, children []*Deployment) (low lo
 func shortOf(percent, lowest int64) bool {
 	return percent > highUsagePercent && percent >= lowest+usageTolerance
 }
+
+// rankTargets sorts the nodes for a single container: those that have its volumes, those that serve the project now, its
+// builder, then the rest by ID.
+func (s *State) rankTargets(d *Deployment, fit []string) {
+	active, have := s.ActiveFor(d), s.VolumeNodes(d)
+	first := func(id string) int {
+		switch {
+		case slices.Contains(have, id):
+			return 0
+		case active != nil && active.Serves(id):
+			return 1
+		case id == d.Builder:
+			return 2
+		}
+		return 3
+	}
+	slices.SortFunc(fit, func(a, b string) int {
+		return cmp.Or(cmp.Compare(first(a), first(b)), strings.Compare(a, b))
+	})
+}

@@ -78,8 +78,11 @@ type Progress struct {
 
 // Placement lists the nodes that work on a deployment, and the artifact and instances that they produced.
 type Placement struct {
-	Builder   string     `json:"builder,omitempty"` // node ID
-	Targets   []string   `json:"targets,omitempty"` // node IDs, sorted
+	Builder string   `json:"builder,omitempty"` // node ID
+	Targets []string `json:"targets,omitempty"` // node IDs, sorted
+	// Unplaced is set while Targets is provisional, because the leader has yet to place the deployment's containers; see
+	// DeploymentPlace.
+	Unplaced  bool       `json:"-" cbor:"unplaced,omitempty" level:"9"`
 	Artifact  *Artifact  `json:"artifact,omitempty"`
 	Instances []Instance `json:"instances,omitempty"` // sorted by node
 	// WantedAt is the time of the last request to a superseded deployment's own host name; see OnDemand.

@@ -82,7 +82,7 @@ func (c Container) ImageData() []Volume {
 // KeepsImageData reports whether data at the image's VOLUME paths, if it has any, outlives the containers.
 func (d *Deployment) KeepsImageData() bool {
 	one := d.Spec.Replicas == 1 || d.Spec.Replicas == ReplicasAuto
-	return one && !d.Preview && !d.OneShot && d.Spec.Container.ImageVolumes != ImageVolumesFresh
+	return one && (d.Service != "" || d.Scale <= 1) && !d.Preview && !d.OneShot && d.Spec.Container.ImageVolumes != ImageVolumesFresh
 }
 
 // WithImageData returns a copy of the deployment with its generated volumes replaced by volumes for the declared paths,

@@ -103,7 +103,7 @@ func (d *Deployment) OnProjectNetwork() bool {
 
 // OnSharedBridge reports whether d is a single-container deployment on the engine's default bridge. d may be nil.
 func (d *Deployment) OnSharedBridge() bool {
-	return d != nil && d.IsImage() && !d.IsParent() && !d.IsChild() && !d.Spec.Network.Private
+	return d != nil && d.IsImage() && !d.hasNamedServices() && d.Service == "" && !d.Spec.Network.Private
 }
 
 // SharedBridgeProjects returns the sorted names of the projects that have, or are about to have, a container on the default bridge.

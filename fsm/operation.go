@@ -173,9 +173,9 @@ func (d *Deployment) resolveService(name string) (string, error) {
 	switch {
 	case slices.Contains(names, name):
 		return name, nil
-	case name == "" && len(names) == 1, !d.IsParent() && (name == "web" || name == d.Project):
+	case name == "" && len(names) == 1, !d.hasNamedServices() && (name == "web" || name == d.Project):
 		return names[0], nil
-	case !d.IsParent():
+	case !d.hasNamedServices():
 		return "", errs.New(errs.NotFound, "project %q has no service %q", d.Project, clip(name)).WithField("services").
 			WithHint("the project is not a Compose application; omit the service name")
 	case name == "":
@@ -265,13 +265,13 @@ func checkScale(w *Deployment, n Replicas) error {
 	case n == w.Spec.Replicas:
 	case n == ReplicasAuto || n < ReplicasAll || n > 1000:
 		return invalid("replicas", "invalid replica count").WithHint("use a number from 1 to 1000")
-	case w.IsChild() && (n == ReplicasAll || w.Spec.Replicas == ReplicasAll):
+	case w.Service != "" && (n == ReplicasAll || w.Spec.Replicas == ReplicasAll):
 		return invalid("replicas", "scaling cannot switch %s between global mode (one replica per node) and a fixed replica count", w.DisplayName()).WithHint("change deploy.mode in the compose file")
 	case n == 1:
 	case len(data) > 0:
 		return invalid("replicas", "%s cannot have several replicas: it stores data in the image's volume at %s", w.DisplayName(), data[0].Path).
 			WithHint("use one replica to keep the data. If the data does not need to persist, set the replica count in the project's configuration and redeploy")
-	case w.Spec.Exclusive() && w.IsChild():
+	case w.Spec.Exclusive() && w.Service != "":
 		return invalid("replicas", "%s cannot have several replicas: it requires exclusive use of its volumes or host ports", w.DisplayName()).
 			WithHint("if several containers can safely share the volumes and ports, set deploy.update_config.order to start-first in the compose file")
 	}

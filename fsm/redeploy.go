@@ -16,7 +16,7 @@ func (s *State) Redeployment(p *Project, b DeploymentRollback) (*Deployment, err
 	if err != nil {
 		return nil, err
 	}
-	if target.IsParent() && (b.Variables || target.Preview) {
+	if target.hasNamedServices() && (b.Variables || target.Preview) {
 		return s.rebuild(p, target, b.ID)
 	}
 	d := s.reuse(target)
@@ -44,7 +44,10 @@ func (s *State) Redeployment(p *Project, b DeploymentRollback) (*Deployment, err
 // reuse returns a new deployment, without an ID, that runs the artifact or services of target with the same settings.
 func (s *State) reuse(target *Deployment) *Deployment {
 	d := &Deployment{Project: target.Project, Source: target.Source, Spec: target.Spec}
-	d.RollbackOf, d.Environment, d.Artifact, d.Members, d.Scaled = target.ID, target.Environment, target.Artifact, target.Members, target.Scaled
+	d.RollbackOf, d.Environment, d.Artifact, d.Scaled = target.ID, target.Environment, target.Artifact, target.Scaled
+	if target.hasNamedServices() {
+		d.Members = target.Members
+	}
 	if s.Has(feature.InheritedSettings) {
 		d.Requested, d.Inherits, d.SetBy = target.Requested, target.Inherits, target.SetBy
 	}

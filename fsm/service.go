@@ -89,8 +89,8 @@ func (m Member) Children() []string { return append([]string{m.Deployment}, m.Re
 
 // Membership links the deployments of a multi-service project; from Level8 on. The parent deployment holds the
 // deployment number, the source and the project's settings, and runs no containers. Each child deployment runs one
-// replica of a service or, for a service with ReplicasAll, one replica on every node. Plain deployments have none of
-// these fields.
+// replica of a service or, for a service with ReplicasAll, one replica on every node. Plain deployments have only
+// PlacementReason and WaitingFor. A single container with several replicas on a node is also a parent; see tx.replicate.
 type Membership struct {
 	Members []Member `json:"members,omitempty"` // a parent's services, sorted by name
 	// Services is set only in API responses; see State.WithServices.
@@ -106,11 +106,11 @@ type Membership struct {
 	Scale      int        `json:"scale,omitempty"`
 	Replica    int        `json:"replica,omitempty"`
 	Scheduling Scheduling `json:"scheduling,omitzero"`
-	// PlacementReason says why the scheduler chose the child deployment's node.
+	// PlacementReason says why the scheduler chose the workload's nodes.
 	PlacementReason string `json:"placement_reason,omitempty"`
 	// NodeUsage is a copy of DeploymentStart.Usage. It is cleared once the deployment has been placed.
 	NodeUsage map[string]NodeUsage `json:"-" cbor:"node_usage,omitempty"`
-	// WaitingFor describes what blocks a running child that has finished its current phase, or is "".
+	// WaitingFor describes what blocks a running deployment that has finished its current phase, or is "".
 	WaitingFor string `json:"waiting_for,omitempty"`
 	// Rechecked is set once a child deployment has been asked to repeat its health check before going live.
 	Rechecked bool `json:"-" cbor:"rechecked,omitempty"`
@@ -138,9 +138,9 @@ func (d *Deployment) IsParent() bool { return len(d.Members) > 0 }
 // IsChild reports whether the deployment runs one service of a parent.
 func (d *Deployment) IsChild() bool { return d.Parent != "" }
 
-// DisplayName returns "service <name>" for a child, and otherwise "project <name>".
+// DisplayName returns "service <name>" for a named service, and otherwise "project <name>".
 func (d *Deployment) DisplayName() string {
-	if d.IsChild() {
+	if d.Service != "" {
 		return "service " + d.Service
 	}
 	return "project " + d.Project

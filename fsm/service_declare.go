@@ -141,7 +141,7 @@ func (t *tx) startChildren(d *Deployment, children map[string]*Deployment) {
 
 func (t *tx) startChild(d, c *Deployment) {
 	c.Status, c.CreatedAt, c.StartedAt, c.StartedIndex = StatusRunning, t.now, t.now, t.index
-	c.Builder, c.Targets = d.Builder, d.Targets
+	c.Builder, c.Targets, c.Unplaced = d.Builder, d.Targets, d.Unplaced
 	if t.has(feature.ExplicitOverlap) {
 		c.OverlapRequested = c.Spec.Container.Overlap
 		t.inheritFiles(d, c)

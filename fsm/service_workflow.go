@@ -10,8 +10,9 @@ import (
 
 // Values of WaitingFor that do not name a dependency.
 const (
-	waitingForImages = "the images of the other services"
-	waitingForSwitch = "the other services"
+	waitingForImages    = "the images of the other services"
+	waitingForSwitch    = "the other services"
+	waitingForScheduler = "the scheduler"
 )
 
 // store saves a deployment that was queued or running. If the deployment is part of a multi-service deployment, store then
@@ -26,14 +27,16 @@ func (t *tx) store(d *Deployment) {
 	}
 }
 
-// hold pauses a child deployment that has finished its phase but must wait for other services, and reports whether it
-// paused the child. Only coordinate resumes a paused child.
+// hold pauses a deployment that has finished its phase but must wait for other services or for the scheduler, and reports
+// whether it did. Only coordinate and DeploymentPlace resume it.
 func (d *Deployment) hold() bool {
 	switch {
 	case d.IsChild() && d.Phase == PhaseBuilding:
 		d.WaitingFor = waitingForImages
 	case d.IsChild() && d.Phase == PhaseHealthCheck:
 		d.WaitingFor = waitingForSwitch
+	case d.Unplaced && d.IsImage() && d.Phase == PhaseBuilding:
+		d.WaitingFor = waitingForScheduler
 	}
 	return d.WaitingFor != ""
 }
@@ -50,7 +53,7 @@ func (t *tx) coordinate(d *Deployment) {
 	if d.Status == StatusRunning {
 		t.failWithChild(d)
 	}
-	if d.Status == StatusRunning && d.Phase.Order() <= PhaseBuilding.Order() && every(s.children(d), (*Deployment).awaitsStart) {
+	if d.Status == StatusRunning && d.Phase.Order() <= PhaseBuilding.Order() && !d.AwaitsPlacement() && every(s.children(d), (*Deployment).awaitsStart) {
 		t.schedule(d)
 	}
 	switch {
@@ -75,7 +78,7 @@ func (t *tx) coordinate(d *Deployment) {
 	put(t, tableDeployments, d, &d.Indexes)
 }
 
-// schedule decides which child deployments run and on which nodes, once all of their images are known.
+// schedule decides which child deployments run, once all of their images are known. They then wait to be placed.
 func (t *tx) schedule(d *Deployment) {
 	t.dropUnchanged(d)
 	t.addReplicas(d)
@@ -86,13 +89,21 @@ func (t *tx) schedule(d *Deployment) {
 	if s := t.state(); slices.ContainsFunc(s.children(d), func(c *Deployment) bool { return s.TaskCount(c) > 0 }) {
 		err = s.CheckTaskLock(d) // fail now, so that no database is stopped for a deployment that cannot finish
 	}
-	if err = cmp.Or(err, t.state().checkStoppedDependencies(d)); err == nil {
+	if err = cmp.Or(err, t.state().checkStoppedDependencies(d)); err == nil && !d.Unplaced {
 		err = t.placeChildren(d)
 	}
 	if d.NodeUsage = nil; err != nil {
 		t.giveUp(d, "", err)
-		return
+	} else if d.Unplaced && len(t.state().children(d)) > 0 {
+		d.WaitingFor = waitingForScheduler
+	} else {
+		t.startServices(d)
 	}
+}
+
+// startServices moves a parent whose children have been placed to the phase in which they start.
+func (t *tx) startServices(d *Deployment) {
+	d.Unplaced = false
 	t.follow(d, PhaseCopyingFiles)
 	for _, c := range t.state().children(d) {
 		if c.Stopped {
@@ -116,11 +127,11 @@ func (t *tx) failWithChild(d *Deployment) {
 		}
 		if c.Failure != nil {
 			f := *c.Failure
-			f.Message = "service " + c.Service + ": " + f.Message
+			f.Message = c.Qualify(f.Message)
 			d.Failure = &f
 		}
 		d.Stuck += c.Stuck
-		t.abort(d, c.Status, eventServiceEnded, c.Service, c.Events[len(c.Events)-1].coded())
+		t.abort(d, c.Status, eventServiceEnded, cmp.Or(c.Service, c.Project), c.Events[len(c.Events)-1].coded())
 		return
 	}
 }
@@ -184,7 +195,7 @@ func (t *tx) setGate(d, c *Deployment, waitingFor string) {
 	}
 	c = c.clone()
 	if c.WaitingFor = waitingFor; waitingFor == "" {
-		t.event(d, "", eventServiceStarting, c.Service, strings.Join(c.Targets, ", "), c.PlacementReason)
+		t.event(d, "", eventServiceStarting, cmp.Or(c.Service, c.Project), strings.Join(c.Targets, ", "), c.PlacementReason)
 		t.enter(c, t.level().Next(PhaseBuilding))
 	} else {
 		t.event(c, "", eventWaiting, waitingFor)
@@ -343,7 +354,7 @@ func (s *State) servicesHealth(d *Deployment) (HealthStatus, string) {
 			status = HealthDegraded
 		}
 		if slices.Index(bySeverity, status) > slices.Index(bySeverity, worst) {
-			worst, reason = status, "service "+w.Service+": "+w.Health.Reason
+			worst, reason = status, w.Qualify(w.Health.Reason)
 		}
 	}
 	switch {

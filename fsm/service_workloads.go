@@ -60,7 +60,7 @@ func (s *State) ActiveFor(w *Deployment) *Deployment {
 	if active == nil || active.OneShot {
 		return nil
 	}
-	if m := owner.Member(w.Service); w.Replica > 0 && w.Replica <= len(m.Replicas) {
+	if m := owner.Member(w.Service); m != nil && w.Replica > 0 && w.Replica <= len(m.Replicas) {
 		return s.Deployment(m.Replicas[w.Replica-1])
 	}
 	return active

@@ -82,7 +82,7 @@ func (s *State) holdsTaskLock(d *Deployment) bool {
 // TaskName describes the deployment's nth task for messages.
 func (d *Deployment) TaskName(n int) string {
 	switch {
-	case !d.IsChild():
+	case d.Service == "":
 		return "release command"
 	case n < len(d.Spec.Container.Release):
 		return fmt.Sprintf("pre_start step %d of service %s", n+1, d.Service)

@@ -84,7 +84,7 @@ func (s *State) CheckVolumeChange(d *Deployment) error {
 // several replicas, or a preview. For services, it also reports a different volume at the same path, because a service's
 // volumes may be named after a folder of the source or after the service.
 func VolumeChange(live, next *Deployment) string {
-	if (live.IsChild() || next.IsChild()) && !next.Preview && !next.OneShot {
+	if (live.Service != "" || next.Service != "") && !next.Preview && !next.OneShot {
 		for _, old := range live.Spec.Container.Volumes {
 			for _, v := range next.Spec.Container.Volumes {
 				if v.Path == old.Path && v.Name != old.Name && !old.ReadOnly {

@@ -21,7 +21,7 @@ func (d *Deployment) AllServices() []Member {
 // ServiceNames returns the sorted names of the services that a compose file or a Procfile declared. The service of a single
 // container or a site has no name. d may be nil.
 func (d *Deployment) ServiceNames() (names []string) {
-	if d != nil {
+	if d != nil && d.hasNamedServices() {
 		for _, m := range d.Members {
 			names = append(names, m.Name)
 		}

@@ -138,10 +138,7 @@ func (p *planner) planRollbacks() {
 			continue
 		}
 		ordered[d.Project] = true
-		reason := p.o.Failing[id]
-		if d.IsChild() {
-			reason = d.DisplayName() + ": " + reason
-		}
+		reason := d.Qualify(p.o.Failing[id])
 		p.emit(fsm.DeploymentRollback{Project: d.Project, Target: target.ID, Automatic: true, From: p.s.Owner(d).ID,
 			Reason: fmt.Sprintf("queued to roll back from deployment %d: %s", d.Number, reason)})
 	}

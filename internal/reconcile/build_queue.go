@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"kontiki/fsm"
+	"kontiki/internal/base/feature"
 	"kontiki/internal/reconcile/placement"
 )
 
@@ -29,7 +30,22 @@ func (p *planner) startQueued() {
 		if d.RoleIn(fsm.PhasePullingSource) == fsm.RoleBuilder {
 			p.load[builder]++
 		}
-		p.emit(fsm.DeploymentStart{ID: d.ID, Builder: builder, Targets: targets, Usage: p.scheduler().Usage(d)})
+		p.scheduler().Reserve(d, targets...)
+		p.emit(fsm.DeploymentStart{ID: d.ID, Builder: builder, Targets: targets, PlaceLater: p.s.Has(feature.LeaderPlacement), Usage: p.scheduler().Usage(d)})
+	}
+}
+
+// placeBuilt places the deployments whose images are known.
+func (p *planner) placeBuilt() {
+	for d := range p.s.NumberedIn(fsm.StatusRunning) {
+		if !d.AwaitsPlacement() {
+			continue
+		}
+		if assignments, err := p.scheduler().Place(d); err != nil {
+			p.emit(fsm.DeploymentFail{ID: d.ID, Phase: d.Phase, Failure: fsm.Failure{Phase: d.Phase, Code: err.Code, Message: err.Message, Hint: err.Hint}})
+		} else if assignments != nil {
+			p.emit(fsm.DeploymentPlace{ID: d.ID, Workloads: assignments})
+		}
 	}
 }
 

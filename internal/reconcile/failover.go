@@ -16,7 +16,7 @@ func (p *planner) failOver(d *fsm.Deployment) {
 		return
 	}
 	if free := p.free(d); len(free) > 0 {
-		p.emit(fsm.RepairOrder{Repair: fsm.RepairPlace, Node: free[0], Project: d.Project, Deployment: d.ID, Reason: fsm.ReasonFailover})
+		p.start(d, free[0], fsm.ReasonFailover)
 	}
 }
 
@@ -56,12 +56,11 @@ func (p *planner) planStandby(d *fsm.Deployment) {
 
 // standbyFor returns the node that would take over from a deployment's only replica, or "".
 func (p *planner) standbyFor(d *fsm.Deployment, stateful bool) string {
-	if stateful {
-		if plan := p.s.PlanFailover(p.s.Project(d.Project), d.Instances[0].Node, "", 0); plan.Refused == nil {
-			return plan.To
-		}
-	} else if free := p.free(d); len(free) > 0 {
-		return free[0]
+	if !stateful {
+		return p.scheduler().Standby(d, p.eligible(d))
+	}
+	if plan := p.s.PlanFailover(p.s.Project(d.Project), d.Instances[0].Node, "", 0); plan.Refused == nil {
+		return plan.To
 	}
 	return ""
 }

@@ -35,10 +35,7 @@ func (p *planner) planHealth() {
 			}
 		}
 		note.Status, note.Reason = overall(after, p.desired(d))
-		was := p.s.Project(d.Project).Health
-		if d.IsChild() {
-			was = d.Health
-		}
+		was := p.s.HealthOf(d)
 		if len(note.Instances) > 0 || d.Status == fsm.StatusActive && (note.Status != was.Status || note.Reason != was.Reason) {
 			p.emit(note)
 		}

@@ -95,6 +95,9 @@ func (p *planner) reassign(d *fsm.Deployment) bool {
 		builder = targets[0]
 	}
 	p.load[builder]++
+	if d.RoleIn(d.Phase) == fsm.RoleTarget {
+		p.scheduler().Reserve(d, p.only(targets, func(n string) bool { return !slices.Contains(d.Targets, n) })...)
+	}
 	p.emit(fsm.DeploymentAssign{ID: d.ID, Phase: d.Phase, Builder: builder, Targets: targets, Reason: p.describeUnavailable(d)})
 	return true
 }

@@ -1,8 +1,6 @@
 package reconcile
 
 import (
-	"slices"
-
 	"kontiki/fsm"
 	"kontiki/internal/reconcile/placement"
 )
@@ -20,6 +18,7 @@ func plan(s *fsm.State, o Observation) *planner {
 	p.planNodes()
 	p.planVolumeFailovers()
 	p.planRunning()
+	p.placeBuilt()
 	p.startQueued()
 	p.planOnDemand()
 	p.planPlacement()
@@ -31,6 +30,7 @@ func plan(s *fsm.State, o Observation) *planner {
 	p.planDrains(r)
 	p.planEngines(r)
 	p.planBalance(r)
+	p.planReturn()
 	if o.Scope == nil || p.orphansReported() {
 		r.complete = true
 		p.planRetention(r)
@@ -51,15 +51,14 @@ func (p *planner) orphansReported() bool {
 	return false
 }
 
-// Targets returns the sorted nodes on which a new deployment of the project would run now. image is true if the
-// deployment runs containers. This may be unknown until the source is inspected, at which point the final placement is
-// decided.
+// Targets returns the sorted nodes on which a new deployment of the project would start now. image is true if the
+// deployment runs containers.
 func Targets(s *fsm.State, project string, spec fsm.Spec, image bool) []string {
 	d := &fsm.Deployment{Project: project, Spec: spec}
 	if image {
 		d.Source.Type = fsm.SourceImage
 	}
-	return placement.Scheduler{State: s, Nodes: slices.Collect(s.Nodes())}.Targets(d)
+	return placement.New(s, nil).Targets(d)
 }
 
 type planner struct {
@@ -91,18 +90,18 @@ func (p *planner) ready(id string) bool {
 
 // planRunning checks every running deployment for missing content, lost nodes, and failed or stuck steps.
 func (p *planner) planRunning() {
-	building := map[string]bool{} // parent deployments whose services hold a build slot
+	building := map[string]bool{} // numbered deployments that hold a build slot
 	for d := range p.s.DeploymentsIn(fsm.StatusRunning) {
 		if d.WaitingFor != "" && (d.Phase == fsm.PhaseBuilding || d.Stopped) {
-			continue // it is waiting for other services; its nodes are checked once it starts
+			continue // it is waiting for the scheduler or other services; its nodes are checked once it starts
 		}
 		if failure := p.missingContent(d); failure != nil {
 			p.emit(fsm.DeploymentFail{ID: d.ID, Phase: d.Phase, Failure: *failure})
 			continue
 		}
-		if d.RoleIn(d.Phase) == fsm.RoleBuilder && !building[d.Parent] {
+		if d.RoleIn(d.Phase) == fsm.RoleBuilder && !building[d.CreatedBy()] {
 			p.load[d.Builder]++ // a deployment occupies a build slot only until it is built
-			building[d.Parent] = d.IsChild()
+			building[d.CreatedBy()] = true
 		}
 		if d.Immovable() {
 			p.planImmovable(d)
@@ -112,7 +111,10 @@ func (p *planner) planRunning() {
 	}
 }
 
-// scheduler returns the planner's view of the nodes for placement decisions.
-func (p *planner) scheduler() placement.Scheduler {
-	return placement.Scheduler{State: p.s, Nodes: p.nodes, Hosts: p.o.Hosts}
+// scheduler returns the scheduler for all placement decisions of this plan.
+func (p *planner) scheduler() *placement.Scheduler {
+	if p.sched == nil {
+		p.sched = &placement.Scheduler{State: p.s, Nodes: p.nodes, Hosts: p.o.Hosts}
+	}
+	return p.sched
 }

@@ -5,11 +5,13 @@ import (
 	"strings"
 
 	"kontiki/fsm"
+	"kontiki/internal/reconcile/placement"
 	"kontiki/inventory"
 )
 
 // index caches the lookups that a plan repeats. Each field is computed on first use.
 type index struct {
+	sched   *placement.Scheduler
 	pending *pending
 	byName  map[string][]*fsm.Deployment // running deployments by project
 	need    map[string]bool

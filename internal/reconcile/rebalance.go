@@ -6,6 +6,56 @@ import (
 	"kontiki/fsm"
 )
 
+// planReturn moves replicas to a node that was drained or lost and has returned, one application at a time. It starts the new
+// replicas; planBalance retires the old ones once all are healthy.
+func (p *planner) planReturn() {
+	n := p.scheduler().Returned()
+	// A node that has just come back may fail again.
+	if n == nil || p.s.Node(n.ID).State != fsm.NodeReady || p.o.Now-n.StateAt < fsm.Time(p.settings.NodeLost) || p.o.Complete[n.ID] == nil {
+		return
+	}
+	if slices.ContainsFunc(p.actives(), func(d *fsm.Deployment) bool { return p.arriving(d, n.ID) }) {
+		return
+	}
+	finished := !slices.ContainsFunc(p.nodes, func(n *fsm.Node) bool { return n.State == fsm.NodeAway })
+	for _, move := range p.scheduler().Moves(n) {
+		switch {
+		case slices.ContainsFunc(move, failing):
+		case slices.ContainsFunc(move, func(d *fsm.Deployment) bool { return !p.settled(d, n.ID) }):
+			finished = false
+		default:
+			for _, d := range move {
+				p.start(d, n.ID, "rebalancing after the node returned")
+			}
+			return
+		}
+	}
+	if finished {
+		p.emit(fsm.NodeRebalanced{ID: n.ID, Index: n.RebalanceIndex})
+	}
+}
+
+// arriving reports whether a container of the deployment is starting on the node, or is waiting to take over from another.
+func (p *planner) arriving(d *fsm.Deployment, node string) bool {
+	return d.IsImage() && (slices.Contains(p.startingOn(d), node) || d.Serves(node) && p.replicas(d) > p.desired(d) && !failing(d))
+}
+
+// failing reports whether one of the deployment's replicas is known to have a problem.
+func failing(d *fsm.Deployment) bool {
+	return slices.ContainsFunc(d.Instances, func(i fsm.Instance) bool { return i.Status == fsm.HealthUnhealthy || i.Status == fsm.HealthDegraded })
+}
+
+// settled reports whether moving the deployment to the node would interfere with nothing: no deployment, job or repair.
+func (p *planner) settled(d *fsm.Deployment, node string) bool {
+	for j := range p.s.JobsOf(d.Project) {
+		if j.Deployment == d.ID && j.Unfinished() != nil {
+			return false
+		}
+	}
+	return len(p.running()[d.Project]) == 0 && !p.repairing(node, d.ID) && len(p.startingOn(d)) == 0 && p.replicas(d) <= p.desired(d) &&
+		!slices.ContainsFunc(d.Instances, func(i fsm.Instance) bool { return p.ready(i.Node) && !p.o.Complete[i.Node][d.ID] })
+}
+
 // planBalance retires surplus replicas, for example when a node returns after others took over for it. It relies on the
 // nodes' reports of the remaining replicas, because a node that has just returned may have nothing running.
 func (p *planner) planBalance(r *removals) {
@@ -23,7 +73,7 @@ func (p *planner) planBalance(r *removals) {
 	}
 }
 
-// trim retires surplus replicas. If one node has a much higher load than another, trim retires the replica on that node
+// trim retires surplus replicas. It keeps a container on a node that is being rebalanced. If one node has a much higher load than another, trim retires the replica on that node
 // first. Otherwise it retires the newest replicas. If the deployment has volumes, it always retires the newest
 // replicas, because the older replicas hold the original data.
 func (p *planner) trim(d *fsm.Deployment, surplus int, r *removals) {
@@ -40,6 +90,9 @@ func (p *planner) trim(d *fsm.Deployment, surplus int, r *removals) {
 			return
 		}
 		all = append(all, i)
+	}
+	if n := p.scheduler().Returned(); n != nil && d.IsImage() && !d.HasVolumes() {
+		all = slices.DeleteFunc(all, func(i fsm.Instance) bool { return i.Node == n.ID })
 	}
 	for range surplus {
 		i := p.bestToRetire(all, d.HasVolumes())

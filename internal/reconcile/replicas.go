@@ -81,15 +81,23 @@ func (p *planner) placing(d *fsm.Deployment) (nodes []string) {
 	return nodes
 }
 
-// free returns the nodes that could run another replica, best first. A node with a pending cleanup of the deployment is
+// eligible returns the nodes that could run another replica. A node with a pending cleanup of the deployment is
 // excluded, because the two repairs would undo each other. The first replica goes to the node with the deployment's
 // volumes.
-func (p *planner) free(d *fsm.Deployment) []string {
-	free := slices.DeleteFunc(slices.Clone(p.nodes), func(n *fsm.Node) bool {
+func (p *planner) eligible(d *fsm.Deployment) []*fsm.Node {
+	return slices.DeleteFunc(slices.Clone(p.nodes), func(n *fsm.Node) bool {
 		return !p.scheduler().Eligible(d, n) || d.Serves(n.ID) || p.repairing(n.ID, d.ID) || len(d.Instances) == 0 && p.s.Parted(d, n.ID) ||
 			p.s.CheckVolumePlacement(d, n.ID) != nil
 	})
-	return placement.IDs(p.scheduler().Order(d, free, append(slices.Clip(p.s.RecordedNodes(d)), d.Standby)))
+}
+
+// free returns the eligible nodes that have room for the replica, best first. The standby is preferred during an outage.
+func (p *planner) free(d *fsm.Deployment) []string {
+	preferred := slices.Clip(p.s.RecordedNodes(d))
+	if !p.reachable(d) || d.HasVolumes() {
+		preferred = append(preferred, d.Standby)
+	}
+	return placement.IDs(p.scheduler().Order(d, p.eligible(d), preferred))
 }
 
 // place orders up to n more nodes to serve the deployment.
@@ -105,6 +113,12 @@ func (p *planner) place(d *fsm.Deployment, n int) {
 		reason = "the deployment's nodes are lost or drained"
 	}
 	for _, node := range free[:min(n, len(free))] {
-		p.emit(fsm.RepairOrder{Repair: fsm.RepairPlace, Node: node, Project: d.Project, Deployment: d.ID, Reason: reason})
+		p.start(d, node, reason)
 	}
+}
+
+// start orders a node to serve a live deployment.
+func (p *planner) start(d *fsm.Deployment, node, reason string) {
+	p.scheduler().Reserve(d, node)
+	p.emit(fsm.RepairOrder{Repair: fsm.RepairPlace, Node: node, Project: d.Project, Deployment: d.ID, Reason: reason})
 }

@@ -36,8 +36,12 @@ type shop struct {
 }
 
 func newShop(t testing.TB, settings fsm.Settings) *shop {
+	return newShopAt(t, settings, fsm.LevelNewest)
+}
+
+func newShopAt(t testing.TB, settings fsm.Settings, level fsm.Level) *shop {
 	w := newWorld(t, settings, "n1", "n2", "n3")
-	w.must(fsm.ClusterLevel{Level: fsm.Level8})
+	w.must(fsm.ClusterLevel{Level: level})
 	for _, n := range []string{"n1", "n2", "n3"} {
 		if err := w.engine(n, "docker"); err != nil {
 			t.Fatal(err)
@@ -91,6 +95,7 @@ func (s *shop) work(paused ...string) (out []fsm.Body) {
 func (s *shop) settle(paused ...string) {
 	for range 1000 {
 		s.pass(Observation{})
+		s.pass(Observation{}) // a rollback is started in one pass, and placed in the next
 		work := s.work(paused...)
 		if len(work) == 0 {
 			return
@@ -216,7 +221,7 @@ func TestSystemServicesKeepTheirInvariants(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		settings := fsm.DefaultSettings()
 		settings.Keep, settings.Queue = rapid.IntRange(1, 2).Draw(rt, "keep"), rapid.SampledFrom([]string{"latest", "all"}).Draw(rt, "queue")
-		s := newShop(t, settings)
+		s := newShopAt(t, settings, rapid.SampledFrom([]fsm.Level{fsm.Level8, fsm.LevelNewest}).Draw(rt, "level"))
 		for range rapid.IntRange(1, 30).Draw(rt, "steps") {
 			s.disturb(rt)
 			for range rapid.SampledFrom([]int{0, 3, 10, 30}).Draw(rt, "reports") {
@@ -246,7 +251,7 @@ func (s *shop) disturb(rt *rapid.T) {
 	if all := slices.Collect(before.Deployments("")); len(all) > 0 {
 		some = rapid.SampledFrom(all).Draw(rt, "deployment").ID
 	}
-	switch rapid.SampledFrom([]string{"deploy", "deploy", "deploy", "preview", "rollback", "variables", "cancel", "fail", "node", "collect"}).Draw(rt, "event") {
+	switch rapid.SampledFrom([]string{"deploy", "deploy", "deploy", "preview", "rollback", "variables", "cancel", "fail", "node", "collect", "upgrade"}).Draw(rt, "event") {
 	case "deploy":
 		services := shopServices(rapid.IntRange(1, 3).Draw(rt, "app"), rapid.SampledFrom([]int{1, 1, 1, 2}).Draw(rt, "db"))
 		services[2].Spec.Replicas = fsm.Replicas(rapid.SampledFrom([]int{-1, 0, 0, 4}).Draw(rt, "replicas"))
@@ -267,6 +272,8 @@ func (s *shop) disturb(rt *rapid.T) {
 		}
 	case "node":
 		s.silent[rapid.SampledFrom([]string{"n1", "n2", "n3"}).Draw(rt, "node")] = rapid.SampledFrom([]time.Duration{0, 0, 4 * time.Second, time.Hour}).Draw(rt, "silent")
+	case "upgrade":
+		_ = s.try(fsm.ClusterLevel{Level: fsm.LevelNewest})
 	case "collect":
 		_ = s.try(fsm.DeploymentCollect{ID: some})
 	}

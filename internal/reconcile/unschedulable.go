@@ -35,13 +35,5 @@ func (p *planner) displaced(d *fsm.Deployment) bool {
 }
 
 func (p *planner) displaces(next, d *fsm.Deployment) bool {
-	switch {
-	case !next.IsImage() || !next.Spec.Exclusive() || next.Phase.Order() <= fsm.PhaseBuilding.Order():
-		return false
-	case !next.IsChild() && !d.IsChild():
-		return true
-	case d.OwnHostOnly():
-		return !d.IsChild() && next.Spec.SharesVolume(d.Spec)
-	}
-	return slices.Contains(p.s.Displaced(next), d)
+	return next.Phase.Order() > fsm.PhaseBuilding.Order() && p.s.Excludes(next, d)
 }

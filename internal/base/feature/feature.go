@@ -70,5 +70,6 @@ const (
 	OutageNotices      Feature = 9 // notifications of failovers, and of deployments that do not run
 	Uptime             Feature = 9 // retention counts the cluster's uptime
 	CodedEvents        Feature = 9 // events store a code and arguments instead of text
+	LeaderPlacement    Feature = 9 // the leader places all containers, and moves replicas back to a node that returns
 	VolumeAudit        Feature = 9 // audit records of snapshots, failovers and the trash name their project
 )

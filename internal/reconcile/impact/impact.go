@@ -63,7 +63,6 @@ type prediction struct {
 	node   string
 	quorum api.QuorumImpact
 	after  *fsm.State
-	loads  map[string]fsm.NodeLoad // in after; computed on first use
 }
 
 // service identifies the deployments that run the replicas of one service.

@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"kontiki/fsm"
+	"kontiki/internal/reconcile/placement"
 )
 
 // whyNotReplaced explains why the deployment's replica on the node has no replacement after the simulation.
@@ -16,12 +17,16 @@ func (p *prediction) whyNotReplaced(d *fsm.Deployment) string {
 		return "nothing is rescheduled without a quorum"
 	}
 	var obstacles []string
+	scheduler := placement.New(p.after, p.Hosts)
 	nodes := map[string][]string{} // by obstacle
 	for n := range p.after.Nodes() {
 		if n.ID == p.node || d.Serves(n.ID) {
 			continue
 		}
-		obstacle := p.obstacle(d, n)
+		obstacle := scheduler.Obstacle(d, n)
+		if slices.Contains(p.down, n.ID) {
+			obstacle = "unreachable"
+		}
 		if obstacle == "" {
 			return "no replacement is scheduled"
 		}
@@ -51,31 +56,6 @@ func (p *prediction) whyNoFailover(d *fsm.Deployment) string {
 		return "; automatic failover is blocked: " + err.Message
 	case plan.Refused == nil:
 		return "; you can fail it over to " + plan.To
-	}
-	return ""
-}
-
-// obstacle returns why the node cannot run a replica of the deployment, or "" if it can.
-func (p *prediction) obstacle(d *fsm.Deployment, n *fsm.Node) string {
-	switch host := p.Hosts[n.ID]; {
-	case slices.Contains(p.down, n.ID):
-		return "unreachable"
-	case !n.TakesWork():
-		return string(n.Shown())
-	case host.Full():
-		return "disk full"
-	case host.Engine != "":
-		return "Docker is not responding"
-	case !n.Runs(d):
-		return "cannot run the image"
-	case d.Scheduling.Unmet(n) != "":
-		return "does not satisfy " + d.Scheduling.Unmet(n)
-	}
-	if p.loads == nil {
-		p.loads = p.after.NodeLoads(func(*fsm.Deployment) bool { return false })
-	}
-	if resource := p.loads[n.ID].Lacks(n, d); resource != "" {
-		return "too little unreserved " + resource
 	}
 	return ""
 }

@@ -1,31 +1,70 @@
-// Package placement decides which nodes run a deployment: it filters the eligible nodes and ranks them. Its functions
-// are pure and deterministic.
+// Package placement is the scheduler: it decides which nodes run a workload, by filtering the eligible nodes and ranking
+// them. It is deterministic. The leader commits its choices, and Apply only validates them, so the ranking can change
+// without a feature level.
 package placement
 
 import (
+	"cmp"
 	"slices"
-	"strings"
 
 	"kontiki/fsm"
 	"kontiki/internal/base/feature"
 )
 
-// Scheduler selects nodes from one view of the cluster.
+// Scheduler selects nodes from one view of the cluster. It remembers its choices, so that those of one pass do not all fall on
+// the same node. It is not safe for concurrent use.
 type Scheduler struct {
-	State *fsm.State
-	Nodes []*fsm.Node     // all members, sorted by ID
-	Hosts map[string]Host // keyed by node ID; a missing node counts as having disk space and a working engine
+	State  *fsm.State
+	Nodes  []*fsm.Node     // all members, sorted by ID
+	Hosts  map[string]Host // keyed by node ID; a missing node counts as having disk space and a working engine
+	ledger *ledger
+}
+
+// New returns a scheduler for the members of a cluster.
+func New(s *fsm.State, hosts map[string]Host) *Scheduler {
+	return &Scheduler{State: s, Nodes: slices.Collect(s.Nodes()), Hosts: hosts}
 }
 
 // Schedulable reports whether the node can accept new work: it is reachable, not drained, and has disk space and a
 // working engine.
-func (s Scheduler) Schedulable(n *fsm.Node) bool {
-	h := s.Hosts[n.ID]
-	return n.TakesWork() && !h.Full() && h.Engine == ""
+func (s *Scheduler) Schedulable(n *fsm.Node) bool { return s.unavailable(n) == "" }
+
+// unavailable returns why the node is not schedulable, or "".
+func (s *Scheduler) unavailable(n *fsm.Node) string {
+	switch h := s.Hosts[n.ID]; {
+	case !n.TakesWork():
+		return string(n.Shown())
+	case h.Full():
+		return "disk full"
+	case h.Engine != "":
+		return "Docker is not responding"
+	}
+	return ""
+}
+
+// unfit returns why a node with the given load cannot run the workloads, whatever its status, or "".
+func unfit(n *fsm.Node, l load, workloads ...*fsm.Deployment) string {
+	for _, w := range workloads {
+		if !n.Runs(w) {
+			return "cannot run the image"
+		}
+		if constraint := w.Scheduling.Unmet(n); constraint != "" {
+			return "does not satisfy " + constraint
+		}
+	}
+	if resource := l.Lacks(n, workloads...); resource != "" {
+		return "too little unreserved " + resource
+	}
+	return ""
+}
+
+// Obstacle returns why a new replica of the workload cannot start on the node, or "".
+func (s *Scheduler) Obstacle(w *fsm.Deployment, n *fsm.Node) string {
+	return cmp.Or(s.unavailable(n), unfit(n, s.current().loads[n.ID], w))
 }
 
 // Eligible reports whether a new replica of the deployment may start on the node.
-func (s Scheduler) Eligible(d *fsm.Deployment, n *fsm.Node) bool {
+func (s *Scheduler) Eligible(d *fsm.Deployment, n *fsm.Node) bool {
 	return s.Schedulable(n) && Fits(d, n)
 }
 
@@ -34,7 +73,7 @@ func Fits(d *fsm.Deployment, n *fsm.Node) bool { return n.Runs(d) && d.Schedulin
 
 // Builders returns the ready nodes that may build a deployment. Whether a source needs Docker is unknown until the
 // source is inspected, so nodes with an engine are used whenever there are any.
-func (s Scheduler) Builders(d *fsm.Deployment) []*fsm.Node {
+func (s *Scheduler) Builders(d *fsm.Deployment) []*fsm.Node {
 	var all, withEngine []*fsm.Node
 	for _, n := range s.Nodes {
 		if !s.Schedulable(n) {
@@ -51,12 +90,11 @@ func (s Scheduler) Builders(d *fsm.Deployment) []*fsm.Node {
 	return all
 }
 
-// Targets returns the sorted ready nodes for a deployment, one per desired replica. It prefers nodes that have its
-// volumes or already serve the project, then spreads projects over the other nodes. It returns nil while all nodes with
-// the deployment's volumes are unavailable.
-func (s Scheduler) Targets(d *fsm.Deployment) []string {
+// Targets returns the sorted ready nodes on which a deployment starts or continues, at most one per desired replica. It
+// returns nil while all nodes with the deployment's volumes are unavailable. A source that has not been built counts as a site.
+func (s *Scheduler) Targets(d *fsm.Deployment) []string {
 	preferred := s.State.VolumeNodes(d)
-	if active := s.State.ActiveFor(d); active != nil && len(preferred) == 0 {
+	if active := s.State.ActiveFor(d); active != nil && len(preferred) == 0 && !d.IsImage() {
 		for _, i := range active.Instances {
 			preferred = append(preferred, i.Node)
 		}
@@ -71,35 +109,39 @@ func (s Scheduler) Targets(d *fsm.Deployment) []string {
 	return targets
 }
 
-// Order sorts the nodes for a new replica of the deployment, best first, starting with the preferred nodes. For a
-// service, it drops the nodes that cannot satisfy its resource reservations, and avoids crowded nodes and nodes that
-// run its other replicas.
-func (s Scheduler) Order(d *fsm.Deployment, nodes []*fsm.Node, preferred []string) []*fsm.Node {
-	if !d.IsChild() || d.HasVolumes() { // services that share volumes must all choose the same node
+// Order sorts the nodes for a new replica of a workload, best first, and drops those that cannot satisfy its reservations.
+// preferred lists the nodes that already have its content or volumes.
+func (s *Scheduler) Order(d *fsm.Deployment, nodes []*fsm.Node, preferred []string) []*fsm.Node {
+	// Sites cause no load. Live services that share volumes are replaced one by one, but must all choose the same node.
+	if !d.IsImage() || d.HasVolumes() && d.Live() {
 		Rank(nodes, In(preferred), Spread(d.Project))
 		return nodes
 	}
-	loads := s.State.NodeLoads(func(w *fsm.Deployment) bool {
-		return w.Project == d.Project && w.Service == d.Service && w.Replica == d.Replica
-	})
-	replicas := map[string]uint64{}
-	for _, w := range s.State.Workloads(s.State.Owner(d)) {
-		for _, i := range w.Instances {
-			if w.Service == d.Service {
-				replicas[i.Node]++
-			}
-		}
-	}
-	nodes = slices.DeleteFunc(nodes, func(n *fsm.Node) bool { return loads[n.ID].Lacks(n, d) != "" })
-	Rank(nodes, func(n *fsm.Node) uint64 { return replicas[n.ID] }, Prefer(func(n *fsm.Node) bool { return !loads[n.ID].With(d).Crowded(n) }),
-		In(preferred), Prefer(func(n *fsm.Node) bool { u := s.Hosts[n.ID].Usage; return u == nil || !u.Crowded() }),
-		Spread(d.Project+strings.Repeat("#", d.Replica)))
+	a := s.application(d)
+	nodes = slices.DeleteFunc(nodes, func(n *fsm.Node) bool { return unfit(n, a.loads[n.ID], d) != "" })
+	a.rank([]*fsm.Deployment{d}, nodes, preferred...)
 	return nodes
 }
 
-// Usage returns the measured usage of the nodes for placing the services of d, or nil if d cannot have services.
-func (s Scheduler) Usage(d *fsm.Deployment) (all map[string]fsm.NodeUsage) {
-	if !s.State.Has(feature.NodeCapacity) || !d.IsParent() && (d.IsImage() || d.RollbackOf != "") {
+// Standby returns the node that should keep a copy of a workload's image, or "". The present load says little about the time
+// of a failure, so the standbys of different projects are spread evenly.
+func (s *Scheduler) Standby(d *fsm.Deployment, nodes []*fsm.Node) string {
+	if nodes = s.Order(d, nodes, nil); len(nodes) == 0 {
+		return ""
+	}
+	Rank(nodes, Prefer(func(n *fsm.Node) bool { return s.hasRoom(n, d) }), Spread(d.Project))
+	return nodes[0].ID
+}
+
+// hasRoom reports whether a node can run new containers of the workloads without being short of memory or CPU.
+func (s *Scheduler) hasRoom(n *fsm.Node, workloads ...*fsm.Deployment) bool {
+	after := s.current().loads[n.ID].with(workloads...)
+	return !after.Crowded(n) && !fsm.NodeUsage{Memory: s.usage(n, after).Memory}.Crowded()
+}
+
+// Usage returns the measured usage of the nodes if Apply may need it to place the services of d, and otherwise nil.
+func (s *Scheduler) Usage(d *fsm.Deployment) (all map[string]fsm.NodeUsage) {
+	if !s.State.Has(feature.NodeCapacity) || s.State.Has(feature.LeaderPlacement) || len(d.ServiceNames()) == 0 && (d.IsImage() || d.RollbackOf != "") {
 		return nil
 	}
 	for _, n := range s.Nodes {

@@ -2,7 +2,6 @@ package placement
 
 import (
 	"maps"
-	"slices"
 	"testing"
 	"time"
 
@@ -16,7 +15,7 @@ func TestReportedUsageIsPassedOnForDeploymentsThatMayHaveServices(t *testing.T) 
 	usage := fsm.NodeUsage{Memory: 40, CPU: 10}
 	of := func(source fsm.SourceType) map[string]fsm.NodeUsage {
 		hosts := map[string]Host{"n1": Host{}.Next(inventory.Report{Usage: &usage}, time.Time{}, time.Time{})}
-		return Scheduler{State: log.State(), Nodes: slices.Collect(log.State().Nodes()), Hosts: hosts}.Usage(&fsm.Deployment{Source: fsm.Source{Type: source}})
+		return New(log.State(), hosts).Usage(&fsm.Deployment{Source: fsm.Source{Type: source}})
 	}
 	if got := of(fsm.SourceGit); got != nil {
 		t.Errorf("below level 8: %v", got)
