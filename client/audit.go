@@ -19,6 +19,8 @@ type AuditFilter struct {
 	Refused bool   // only denied requests
 	Since   string // a duration before now such as 7d, or a time in RFC 3339
 	Until   string
+	// NoAutomatic omits the changes that the cluster made by itself.
+	NoAutomatic bool
 	List
 }
 
@@ -29,6 +31,9 @@ func (f AuditFilter) query() url.Values {
 	setIf(v, "object", f.Object)
 	setIf(v, "since", f.Since)
 	setIf(v, "until", f.Until)
+	if f.NoAutomatic {
+		v.Set("automatic", "false")
+	}
 	if f.Refused {
 		v.Set("refused", "true")
 	}

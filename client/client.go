@@ -37,7 +37,7 @@ type Config struct {
 	TLS *tls.Config
 	// HTTPClient sends the requests. If nil, the Client creates its own.
 	HTTPClient *http.Client
-	// Patience is how long a failed request is retried; 0 means 15 s.
+	// Patience is how long a failed request is retried; 0 means 15 s. If it is negative, each node is tried once.
 	Patience time.Duration
 	// Idle is how long a request may go without any progress; 0 means 20 s. It is extended for uploads in proportion to
 	// their size.

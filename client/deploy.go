@@ -38,6 +38,12 @@ func (c *Client) DeployUpload(ctx context.Context, u Upload) (fsm.Deployment, er
 	return c.upload(ctx, u, "application/octet-stream", 0)
 }
 
+// DeployStream is like DeployUpload for an archive that can be read only once. It is not retried after any of the archive
+// has been sent.
+func (c *Client) DeployStream(ctx context.Context, project string, in api.Deploy, archive io.Reader) (fsm.Deployment, error) {
+	return c.DeployUpload(ctx, Upload{Project: project, Deploy: in, Archive: &oneShot{from: archive}})
+}
+
 // Chunks lists the chunks that an incremental upload to the project can omit.
 func (c *Client) Chunks(ctx context.Context, project string) (api.Chunks, error) {
 	return get[api.Chunks](ctx, c, projectPath(project)+"/chunks", nil)
@@ -102,7 +108,10 @@ func newForm(deployment api.Deploy, archive io.ReadSeeker, media string) (*form,
 		return nil, "", errs.New(errs.Invalid, "failed to encode the request: %w", err)
 	}
 	tail := bytes.Clone(b.Bytes()[len(head):])
-	return &form{head: head, tail: tail, archive: archive, size: int64(len(head)+len(tail)) + size}, w.FormDataContentType(), nil
+	if size >= 0 {
+		size += int64(len(head) + len(tail))
+	}
+	return &form{head: head, tail: tail, archive: archive, size: size}, w.FormDataContentType(), nil
 }
 
 // Read implements io.Reader.

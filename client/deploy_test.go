@@ -189,3 +189,23 @@ func TestFollowingLogsGivesUp(t *testing.T) {
 		t.Errorf("its own error: %v", err)
 	}
 }
+
+func TestStreamIsSentOnlyOnce(t *testing.T) {
+	var archives []string
+	node := start(t, func(w http.ResponseWriter, r *http.Request) {
+		archives = append(archives, r.FormValue("archive"))
+		if len(archives) > 1 {
+			refuse(w, errs.NoLeader)
+			return
+		}
+		_, _ = io.WriteString(w, `{"id":"D1"}`)
+	})
+	c := newClient(t, Config{}, node, node)
+	if d, err := c.DeployStream(t.Context(), "shop", api.Deploy{}, strings.NewReader("first")); err != nil || d.ID != "D1" {
+		t.Errorf("created %q: %v", d.ID, err)
+	}
+	_, err := c.DeployStream(t.Context(), "shop", api.Deploy{}, strings.NewReader("second"))
+	if got := strings.Join(archives, " "); err == nil || got != "first second" {
+		t.Errorf("the node received %q: %v", got, err)
+	}
+}

@@ -55,3 +55,23 @@ func (t *touching) Read(p []byte) (int, error) {
 	t.touch()
 	return n, err
 }
+
+// oneShot is a stream that can be rewound only until it has been read.
+type oneShot struct {
+	from io.Reader
+	used bool
+}
+
+// Read implements io.Reader.
+func (s *oneShot) Read(p []byte) (int, error) {
+	s.used = true
+	return s.from.Read(p)
+}
+
+// Seek implements io.Seeker. It returns -1, because the size is unknown.
+func (s *oneShot) Seek(int64, int) (int64, error) {
+	if s.used {
+		return 0, errors.New("the stream was already sent to a node that failed")
+	}
+	return -1, nil
+}

@@ -3,12 +3,12 @@ package dashboard
 import (
 	"fmt"
 	"maps"
-	"net/url"
 	"slices"
 	"strings"
 	"time"
 
 	"kontiki/api"
+	"kontiki/client"
 	"kontiki/errs"
 	"kontiki/fsm"
 	"kontiki/internal/plantext"
@@ -53,12 +53,8 @@ func alerts(v *request) (view, error) {
 	if err := p.list(v, h.Alerts); err != nil {
 		return view{}, err
 	}
-	q := url.Values{"limit": {"30"}}
-	if cursor := v.URL.Query().Get("cursor"); cursor != "" {
-		q.Set("cursor", cursor)
-	}
-	var repairs api.Page[fsm.Repair]
-	if err := v.api.get("/api/repairs", q, &repairs); err != nil {
+	repairs, err := v.api.Repairs(v.Context(), client.RepairFilter{List: client.List{Limit: 30, Cursor: v.URL.Query().Get("cursor")}})
+	if err != nil {
 		return view{}, err
 	}
 	for _, r := range repairs.Items {
@@ -72,7 +68,7 @@ func alerts(v *request) (view, error) {
 		p.Older = withQuery(v.URL, "cursor", repairs.NextCursor)
 	}
 	if v.layout.Lacks("GET /api/monitoring/stats", "") == "" {
-		stats, err := v.server.stats.get(v, cachedResponse[api.Stats]("/api/monitoring/stats"))
+		stats, err := v.server.stats.get(v, (*apiClient).Stats)
 		if err != nil {
 			return view{}, err
 		}
@@ -82,11 +78,11 @@ func alerts(v *request) (view, error) {
 			}
 		}
 	}
-	var stuck api.StuckDeployments
-	if err := v.api.get("/api/monitoring/deployments/stuck", nil, &stuck); err != nil {
+	stuck, err := v.api.Stuck(v.Context())
+	if err != nil {
 		p.StuckError = errs.From(err).Message
 	}
-	p.Stuck = stuck.Items
+	p.Stuck = stuck
 	for _, n := range h.Nodes {
 		if n.Removals.Held > 0 {
 			p.Held = append(p.Held, n.Node)
@@ -98,8 +94,8 @@ func alerts(v *request) (view, error) {
 // list fills in the active alerts and the alerts resolved in the last 24 hours. Clusters below level 6 keep no alert
 // history.
 func (p *alertsPage) list(v *request, now []api.Alert) error {
-	var past api.Alerts
-	if err := v.api.get("/api/alerts", url.Values{"state": {api.AlertOver}, "since": {"24h"}, "limit": {"20"}}, &past); err != nil && errs.CodeOf(err) != errs.UpgradePending {
+	past, err := v.api.Alerts(v.Context(), client.AlertFilter{State: api.AlertOver, Since: "24h", List: client.List{Limit: 20}})
+	if err != nil && errs.CodeOf(err) != errs.UpgradePending {
 		return err
 	}
 	p.Resolved = past.Items

@@ -2,11 +2,13 @@ package dashboard
 
 import (
 	"cmp"
+	"io"
 	"net/http"
 	"net/url"
 	"strings"
 
 	"kontiki/api"
+	"kontiki/client"
 	"kontiki/errs"
 	"kontiki/fsm"
 )
@@ -64,33 +66,22 @@ var actionLabels = map[fsm.Kind]string{
 // actionLabel returns the description of an action, or its name if it has none.
 func actionLabel(k fsm.Kind) string { return cmp.Or(actionLabels[k], string(k)) }
 
-// auditQuery converts the page's query parameters to the API's.
-func auditQuery(page url.Values) url.Values {
-	q := url.Values{}
-	for name, value := range map[string]string{"who": page.Get("who"), "object": page.Get("object"), "since": page.Get("span"), "action": page.Get("what")} {
-		if value != "" {
-			q.Set(name, value)
-		}
+// auditFilter converts the page's query parameters to a filter.
+func auditFilter(page url.Values) client.AuditFilter {
+	f := client.AuditFilter{Who: page.Get("who"), Object: page.Get("object"), Since: page.Get("span"), Action: page.Get("what")}
+	f.NoAutomatic = page.Get("automatic") == "" && !strings.HasPrefix(f.Who, fsm.NodeActor(""))
+	if f.Action == deniedOnly {
+		f.Action, f.Refused = "", true
 	}
-	if page.Get("automatic") == "" && !strings.HasPrefix(page.Get("who"), fsm.NodeActor("")) {
-		q.Set("automatic", "false")
-	}
-	if q.Get("action") == deniedOnly {
-		q.Del("action")
-		q.Set("refused", "true")
-	}
-	return q
+	return f
 }
 
 func audit(v *request) (view, error) {
 	query := v.URL.Query()
-	q, cursor := auditQuery(query), query.Get("cursor")
-	q.Set("limit", "100")
-	if cursor != "" {
-		q.Set("cursor", cursor)
-	}
-	var found api.Page[fsm.Audit]
-	if err := v.api.get("/api/audit", q, &found); err != nil {
+	filter, cursor := auditFilter(query), query.Get("cursor")
+	filter.List = client.List{Limit: 100, Cursor: cursor}
+	found, err := v.api.Audit(v.Context(), filter)
+	if err != nil {
 		return view{}, err
 	}
 	query.Del("cursor")
@@ -119,12 +110,9 @@ func (s *server) exportAudit(w http.ResponseWriter, r *http.Request) {
 		redirectToSignIn(w, r)
 		return
 	}
-	q := auditQuery(r.URL.Query())
-	q.Set("format", r.URL.Query().Get("format"))
-	asked, err := s.newRequest(r, token).api.request("/api/audit", q)
-	if err != nil {
+	a := s.client(r, token)
+	a.download = w
+	if err := a.ExportAudit(r.Context(), auditFilter(r.URL.Query()), r.URL.Query().Get("format"), io.Discard); err != nil {
 		http.Error(w, err.Error(), errs.Status(errs.CodeOf(err)))
-		return
 	}
-	s.api.ServeHTTP(w, asked)
 }

@@ -1,11 +1,8 @@
 package dashboard
 
 import (
-	"bytes"
-	"encoding/json"
-	"fmt"
 	"html/template"
-	"maps"
+	"io"
 	"net/http"
 	"net/url"
 	"slices"
@@ -49,13 +46,13 @@ type backupKey struct {
 func (s *server) backupPages() {
 	s.pages.HandleFunc("POST /backups/download", s.downloadBackup)
 	s.handleForm("POST /backups", func(v *request) (string, error) {
-		return "/settings/backups", v.api.send(http.MethodPost, "/api/backups", nil, nil, nil)
+		return "/settings/backups", errOf(v.api.AskBackup(v.Context()))
 	})
 }
 
 func (v *request) showBackups(settings fsm.Settings, form settingsPart) (view, error) {
-	var list api.Backups
-	if err := v.api.get("/api/backups", nil, &list); err != nil {
+	list, err := v.api.Backups(v.Context())
+	if err != nil {
 		return view{}, err
 	}
 	p := backupsPage{BackupSummary: list.BackupSummary, Form: form, MinPassphrase: backup.MinPassphrase,
@@ -135,39 +132,8 @@ func (v *request) streamBackup(w http.ResponseWriter) error {
 	if in.Passphrase != v.PostForm.Get("again") {
 		return errs.New(errs.Invalid, "the passphrases do not match").WithField("again").WithHint("go back and enter the same passphrase twice")
 	}
-	body, err := json.Marshal(in)
-	if err != nil {
-		return fmt.Errorf("failed to build API request: %w", err)
-	}
-	r, err := v.api.requestWithBody(http.MethodPost, "/api/backup", nil, api.ContentTypeJSON, bytes.NewReader(body))
-	if err != nil {
-		return err
-	}
-	out := &attachment{response: response{header: http.Header{}}, to: w}
-	v.api.handler.ServeHTTP(out, r)
-	return out.err()
+	a := v.server.client(v.Request, v.api.token)
+	a.download = w
+	_, _, err := a.Backup(v.Context(), in, io.Discard)
+	return err
 }
-
-// attachment is an http.ResponseWriter that passes a successful response on to the browser, and buffers an error so
-// that it can be shown as a page.
-type attachment struct {
-	response
-	to http.ResponseWriter
-}
-
-func (w *attachment) WriteHeader(status int) {
-	if w.status = status; status == http.StatusOK {
-		maps.Copy(w.to.Header(), w.header)
-		w.to.WriteHeader(status)
-	}
-}
-
-func (w *attachment) Write(b []byte) (int, error) {
-	if w.status == http.StatusOK {
-		return w.to.Write(b)
-	}
-	return w.body.Write(b)
-}
-
-// Unwrap lets the API extend the connection's write deadline.
-func (w *attachment) Unwrap() http.ResponseWriter { return w.to }

@@ -25,21 +25,12 @@ type sharedRead[T any] struct {
 // cacheKey identifies the callers that get the same API responses. All sessions of one API token share a key.
 func (a *apiClient) cacheKey() string { return cmp.Or(a.tokenID, "secret "+a.token) }
 
-// cachedResponse returns a function that fetches one API path.
-func cachedResponse[T any](path string) func(*apiClient) (T, error) {
-	return func(a *apiClient) (out T, err error) {
-		err = a.get(path, nil, &out)
-		return out, err
-	}
-}
-
 // get returns the result of a read that starts after the call.
-func (r *sharedRead[T]) get(v *request, read func(*apiClient) (T, error)) (T, error) {
+func (r *sharedRead[T]) get(v *request, read func(*apiClient, context.Context) (T, error)) (T, error) {
 	if err := v.Context().Err(); err != nil { // do not start a read for a page that was closed
 		var none T
 		return none, errs.New(errs.Unavailable, "request cancelled: %w", err)
 	}
-	client := &apiClient{handler: v.api.handler, token: v.api.token}
 	request := v.Clone(context.WithoutCancel(v.Context())) // the read may outlive the request
 	found, err := r.group.Do(v.Context(), v.api.cacheKey(), func() (found T, err error) {
 		defer func() { // net/http does not recover from a panic in this goroutine
@@ -50,8 +41,7 @@ func (r *sharedRead[T]) get(v *request, read func(*apiClient) (T, error)) (T, er
 		}()
 		ctx, cancel := context.WithTimeout(request.Context(), sharedReadTimeout)
 		defer cancel()
-		client.incoming = request.WithContext(ctx)
-		return read(client)
+		return read(v.server.client(request, v.api.token), ctx)
 	})
 	if err != nil && v.Context().Err() != nil {
 		err = errs.New(errs.Unavailable, "request cancelled: %w", v.Context().Err())
@@ -77,16 +67,16 @@ type indexed[T any] struct {
 const cacheTTL = time.Minute
 
 // get returns a result that is at least as recent as the state v has seen.
-func (k *cachedRead[T]) get(v *request, read func(*apiClient) (T, error)) (T, error) {
+func (k *cachedRead[T]) get(v *request, read func(*apiClient, context.Context) (T, error)) (T, error) {
 	k.mu.Lock()
 	have, ok := k.by[v.api.cacheKey()]
 	k.mu.Unlock()
 	if ok && have.index != 0 && have.index >= v.api.latest && v.now.Sub(have.at) < cacheTTL {
 		return have.found, nil
 	}
-	now, err := k.reads.get(v, func(a *apiClient) (out indexed[T], err error) {
+	now, err := k.reads.get(v, func(a *apiClient, ctx context.Context) (out indexed[T], err error) {
 		out.at = time.Now()
-		out.found, err = read(a)
+		out.found, err = read(a, ctx)
 		out.index = a.earliest
 		return out, err
 	})

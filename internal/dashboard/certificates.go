@@ -2,8 +2,7 @@ package dashboard
 
 import (
 	"cmp"
-	"net/http"
-	"net/url"
+	"context"
 	"slices"
 	"strings"
 	"time"
@@ -20,8 +19,8 @@ const expiringWithin = 14 * 24 * time.Hour
 
 // allCertificates returns the certificate status of every host.
 func (v *request) allCertificates() ([]api.Certificate, error) {
-	return v.server.certificates.get(v, func(a *apiClient) ([]api.Certificate, error) {
-		return all[api.Certificate](a, "/api/certificates", nil)
+	return v.server.certificates.get(v, func(a *apiClient, ctx context.Context) ([]api.Certificate, error) {
+		return all(ctx, a.Certificates)
 	})
 }
 
@@ -154,8 +153,8 @@ func storeCertificate(v *request) (string, error) {
 		return certfile.Encode([]byte(cmp.Or(v.PostForm.Get(field+"_file"), v.PostForm.Get(field))))
 	}
 	in := api.CertificateSet{Chain: file("chain"), Key: file("key"), Password: v.PostForm.Get("password")}
-	var stored api.Certificate
-	if err := v.api.send(http.MethodPut, "/api/certificates/"+url.PathEscape(name), nil, in, &stored); err != nil || stored.Warning == "" {
+	stored, err := v.api.SetCertificate(v.Context(), name, in)
+	if err != nil || stored.Warning == "" {
 		return "/certificates", err
 	}
 	if _, err := v.loadLayout(); err != nil {
@@ -173,5 +172,5 @@ func removeCertificate(v *request) (string, error) {
 	if name == "" {
 		return "", errs.New(errs.Invalid, "no certificate is selected").WithField("name").WithHint("select a certificate")
 	}
-	return "/certificates", v.api.send(http.MethodDelete, "/api/certificates/"+url.PathEscape(name), nil, nil, nil)
+	return "/certificates", v.api.RemoveCertificate(v.Context(), name)
 }

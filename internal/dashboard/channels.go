@@ -61,7 +61,7 @@ var eventDescriptions = []eventChoice{
 }
 
 func channels(v *request) (view, error) {
-	found, err := all[api.Channel](v.api, "/api/channels", nil)
+	found, err := all(v.Context(), v.api.Channels)
 	if err != nil {
 		return view{}, err
 	}
@@ -127,8 +127,8 @@ func (s *server) channelActions() {
 	s.handleForm("POST /channels", saveChannel)
 	s.handleForm("POST /channels/{name}/test", func(v *request) (string, error) {
 		name := v.PathValue("name")
-		var went api.ChannelTest
-		if err := v.api.send("POST", "/api/channels/"+url.PathEscape(name)+"/test", nil, nil, &went); err != nil {
+		went, err := v.api.TestChannel(v.Context(), name)
+		if err != nil {
 			return "", err
 		}
 		if !went.Delivered {
@@ -137,7 +137,7 @@ func (s *server) channelActions() {
 		return "/channels?tried=" + url.QueryEscape(name), nil
 	})
 	s.handleForm("POST /channels/{name}/remove", func(v *request) (string, error) {
-		return "/channels", v.api.send("DELETE", "/api/channels/"+url.PathEscape(v.PathValue("name")), nil, nil, nil)
+		return "/channels", v.api.DeleteChannel(v.Context(), v.PathValue("name"))
 	})
 }
 
@@ -156,5 +156,5 @@ func saveChannel(v *request) (string, error) {
 	if name == "" {
 		return "", errs.New(errs.Invalid, "a channel name is required").WithHint("enter a name, such as ops")
 	}
-	return "/channels", v.api.send("PUT", "/api/channels/"+url.PathEscape(name), nil, in, nil)
+	return "/channels", errOf(v.api.SetChannel(v.Context(), name, in))
 }

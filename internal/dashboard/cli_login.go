@@ -1,7 +1,6 @@
 package dashboard
 
 import (
-	"net/http"
 	"strings"
 
 	"kontiki/api"
@@ -28,6 +27,6 @@ func confirmLogin(v *request) (view, error) {
 }
 
 func allowLogin(v *request) (string, error) {
-	in := tokenForm{Name: v.PostFormValue("name"), Hash: v.PostFormValue("hash")}
-	return "/login?done", v.api.send(http.MethodPost, "/api/tokens", nil, in, nil)
+	in := api.TokenCreate{Name: v.PostFormValue("name"), Hash: v.PostFormValue("hash")}
+	return "/login?done", errOf(v.api.CreateToken(v.Context(), in))
 }

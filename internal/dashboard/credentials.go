@@ -1,8 +1,6 @@
 package dashboard
 
 import (
-	"net/http"
-	"net/url"
 	"strings"
 	"unicode"
 
@@ -16,7 +14,7 @@ func credentials(v *request) (view, error) {
 	if lacks := v.layout.Lacks("GET /api/credentials", ""); lacks != "" {
 		return view{}, errs.New(errs.Forbidden, "you need the %s role to view credentials", lacks).WithHint("ask an admin for access")
 	}
-	found, err := all[fsm.Credential](v.api, "/api/credentials", nil)
+	found, err := all(v.Context(), v.api.Credentials)
 	if err != nil {
 		return view{}, err
 	}
@@ -34,7 +32,7 @@ func storeCredential(v *request) (string, error) {
 	if name == "" {
 		return "", errs.New(errs.Invalid, "a credential name is required").WithField("name").WithHint("enter a name, such as registry")
 	}
-	return "/settings/credentials", v.api.send(http.MethodPut, "/api/credentials/"+url.PathEscape(name), nil, in, nil)
+	return "/settings/credentials", errOf(v.api.SetCredential(v.Context(), name, in))
 }
 
 func removeCredential(v *request) (string, error) {
@@ -42,5 +40,5 @@ func removeCredential(v *request) (string, error) {
 	if name == "" {
 		return "", errs.New(errs.Invalid, "no credential is selected").WithField("name").WithHint("select a credential")
 	}
-	return "/settings/credentials", v.api.send(http.MethodDelete, "/api/credentials/"+url.PathEscape(name), nil, nil, nil)
+	return "/settings/credentials", v.api.DeleteCredential(v.Context(), name)
 }

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"kontiki/api"
+	"kontiki/client"
 	"kontiki/errs"
 	"kontiki/fsm"
 	"kontiki/internal/base/input"
@@ -196,7 +197,7 @@ type deployPage struct {
 func deploy(v *request) (view, error) {
 	q := v.URL.Query()
 	p := deployPage{Form: deployFormOf(q)}
-	found, err := all[api.Project](v.api, "/api/projects", nil)
+	found, err := all(v.Context(), v.api.Projects)
 	if err != nil {
 		return view{}, err
 	}
@@ -210,8 +211,8 @@ func deploy(v *request) (view, error) {
 		if one.Name != p.Form.Project || q.Has("from") {
 			continue
 		}
-		var newest api.Page[fsm.Deployment]
-		if err := v.api.get("/api/projects/"+url.PathEscape(one.Name)+"/deployments", url.Values{"limit": {"1"}}, &newest); err != nil {
+		newest, err := v.api.Deployments(v.Context(), client.Filter{Project: one.Name, List: client.List{Limit: 1}})
+		if err != nil {
 			return view{}, err
 		}
 		for _, d := range newest.Items {

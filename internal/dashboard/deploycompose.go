@@ -2,7 +2,6 @@ package dashboard
 
 import (
 	"maps"
-	"net/url"
 	"path"
 	"slices"
 	"strings"
@@ -39,23 +38,22 @@ func (v *request) currentSettings(f deployForm) (c currentSettings, err error) {
 	if fsm.CheckName("project", f.Project) != nil { // not an error here: the plan request reports the invalid name
 		return c, nil
 	}
-	var project api.Project
-	at := "/api/projects/" + url.PathEscape(f.Project)
-	if err := v.api.get(at, nil, &project); errs.CodeOf(err) == errs.NotFound {
+	project, err := v.api.Project(v.Context(), f.Project)
+	if errs.CodeOf(err) == errs.NotFound {
 		return c, nil
 	} else if err != nil {
 		return c, err
 	}
 	c.project = &project.Project
-	var env api.EnvNames
-	if err := v.api.get(at+"/env", nil, &env); err != nil {
+	env, err := v.api.Env(v.Context(), f.Project)
+	if err != nil {
 		return c, err
 	}
 	for _, e := range env.Items {
 		c.variables = append(c.variables, e.Name)
 	}
-	var volumes api.Volumes
-	if err := v.api.get(at+"/volumes", nil, &volumes); err != nil {
+	volumes, err := v.api.Volumes(v.Context(), f.Project)
+	if err != nil {
 		return c, err
 	}
 	for _, volume := range volumes.Items {
@@ -68,8 +66,8 @@ func (v *request) currentSettings(f deployForm) (c currentSettings, err error) {
 	if inherited == "" {
 		return c, nil
 	}
-	var d fsm.Deployment
-	if err := v.api.get("/api/deployments/"+url.PathEscape(inherited), nil, &d); err != nil {
+	d, err := v.api.Deployment(v.Context(), inherited)
+	if err != nil {
 		return c, err
 	}
 	c.hasServices = d.IsParent()

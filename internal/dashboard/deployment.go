@@ -3,13 +3,12 @@ package dashboard
 import (
 	"cmp"
 	"fmt"
-	"net/http"
 	"net/url"
 	"slices"
 	"strings"
 	"time"
 
-	"kontiki/api"
+	"kontiki/client"
 	"kontiki/fsm"
 )
 
@@ -89,8 +88,8 @@ func (v *request) findLive(p *deploymentPage) error {
 	if p.Status == fsm.StatusActive || p.Preview {
 		return nil
 	}
-	var active api.Page[fsm.Deployment]
-	if err := v.api.get("/api/deployments", url.Values{"project": {p.Project}, "status": {string(fsm.StatusActive)}}, &active); err != nil {
+	active, err := v.api.Deployments(v.Context(), client.Filter{Project: p.Project, Status: fsm.StatusActive})
+	if err != nil {
 		return err
 	}
 	if len(active.Items) > 0 {
@@ -175,8 +174,7 @@ func summarizePhase(d fsm.Deployment, phase fsm.Phase, now fsm.Time) phaseStep {
 }
 
 func cancelDeploy(v *request) (string, error) {
-	id := url.PathEscape(v.PathValue("id"))
-	return "/deployments/" + id, v.api.send(http.MethodPost, "/api/deployments/"+id+"/cancel", nil, nil, nil)
+	return "/deployments/" + url.PathEscape(v.PathValue("id")), errOf(v.api.Cancel(v.Context(), v.PathValue("id")))
 }
 
 // deploymentURL returns the deployment's own URL, or "" if it is not served there.

@@ -3,11 +3,9 @@ package dashboard
 import (
 	"fmt"
 	"maps"
-	"net/url"
 	"slices"
 	"strings"
 
-	"kontiki/api"
 	"kontiki/errs"
 	"kontiki/fsm"
 	"kontiki/internal/base/bytesize"
@@ -31,16 +29,15 @@ func compare(v *request) (view, error) {
 	if p.Of, err = v.readNumbered(v.PathValue("id")); err != nil {
 		return view{}, err
 	}
-	path := "/api/projects/" + url.PathEscape(p.Of.Project)
-	var project api.Project
-	if err := v.api.get(path, nil, &project); err != nil {
+	project, err := v.api.Project(v.Context(), p.Of.Project)
+	if err != nil {
 		return view{}, err
 	}
-	var deployments api.Page[fsm.Deployment]
-	if err := v.api.get(path+"/deployments", url.Values{"limit": {"50"}}, &deployments); err != nil {
+	recent, err := v.recentDeployments(p.Of.Project)
+	if err != nil {
 		return view{}, err
 	}
-	p.Others = slices.DeleteFunc(deployments.Items, func(d fsm.Deployment) bool { return d.ID == p.Of.ID })
+	p.Others = slices.DeleteFunc(recent, func(d fsm.Deployment) bool { return d.ID == p.Of.ID })
 	with := v.URL.Query().Get("with")
 	if with == "" {
 		with = defaultBaseline(p.Of, project.Active, p.Others)

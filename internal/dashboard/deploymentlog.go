@@ -1,7 +1,6 @@
 package dashboard
 
 import (
-	"net/url"
 	"slices"
 	"strings"
 	"time"
@@ -42,7 +41,7 @@ func (v *request) readLog(p *deploymentPage) error {
 		})
 	} else {
 		var log api.Logs
-		err = v.api.get("/api/deployments/"+url.PathEscape(p.ID)+"/logs", nil, &log)
+		log, err = v.api.Logs(v.Context(), p.ID)
 		p.Omitted = max(0, len(log.Lines)-shownLines)
 		lines = log.Lines[p.Omitted:]
 	}

@@ -2,7 +2,6 @@ package dashboard
 
 import (
 	"io"
-	"net/http"
 	"net/url"
 	"strings"
 	"time"
@@ -62,15 +61,14 @@ func (v *request) saveVariables(project string, in *api.Deploy, fields url.Value
 	}
 	// Send these requests without the form's idempotency key. Keys are numbered in request order, and the deployment
 	// request must get the same number on a retry.
-	client := *v.api
-	client.idempotencyKey = ""
+	a := v.server.client(v.Request, v.api.token)
 	set := func() error {
-		return client.send(http.MethodPatch, "/api/projects/"+url.PathEscape(project)+"/env", nil, api.EnvChange{Set: values}, nil)
+		return errOf(a.ChangeEnv(v.Context(), project, api.EnvChange{Set: values}))
 	}
 	if err := set(); errs.CodeOf(err) != errs.NotFound {
 		return err
 	}
-	if err := client.send(http.MethodPost, "/api/projects", nil, api.ProjectCreate{Name: project}, nil); err != nil {
+	if _, err := a.CreateProject(v.Context(), api.ProjectCreate{Name: project}); err != nil {
 		return err
 	}
 	return set()

@@ -3,12 +3,9 @@ package dashboard
 import (
 	"encoding/json"
 	"errors"
-	"fmt"
 	"io"
 	"mime"
 	"mime/multipart"
-	"net/http"
-	"net/textproto"
 	"net/url"
 	"path"
 	"strings"
@@ -38,7 +35,7 @@ type uploadedFile struct {
 
 // startDeploy creates the deployment, streaming any upload to the API.
 func startDeploy(v *request) (string, error) {
-	if err := v.api.get("/api/me", nil, nil); err != nil { // authenticate before reading the body
+	if _, err := v.api.Me(v.Context()); err != nil { // authenticate before reading the body
 		return "", err
 	}
 	kind, args, _ := mime.ParseMediaType(v.Header.Get("Content-Type")) // an invalid type is rejected below
@@ -57,7 +54,6 @@ func startDeploy(v *request) (string, error) {
 		return "", err
 	}
 	var made fsm.Deployment
-	to := "/api/projects/" + url.PathEscape(form.Project) + "/deployments"
 	if form.From == fromFolder && first == nil {
 		return "", errs.New(errs.Invalid, "no folder or archive is selected").WithField(partArchive).WithHint("select a folder or an archive")
 	}
@@ -66,11 +62,11 @@ func startDeploy(v *request) (string, error) {
 	}
 	switch form.From {
 	case fromFolder:
-		err = v.forwardUpload(to, in, (&folderParts{parts: parts, next: first, names: files, folder: form.Name}).writeTo, &made)
+		made, err = v.forwardUpload(form.Project, in, (&folderParts{parts: parts, next: first, names: files, folder: form.Name}).writeTo)
 	case fromCompose:
-		err = v.forwardUpload(to, in, packPasted(form.Content), &made)
+		made, err = v.forwardUpload(form.Project, in, packPasted(form.Content))
 	default:
-		err = v.api.send(http.MethodPost, to, nil, in, &made)
+		made, err = v.api.DeploySource(v.Context(), form.Project, in)
 	}
 	if err != nil {
 		return "", err
@@ -138,45 +134,20 @@ func fileName(p *multipart.Part) string {
 var errUploadRejected = errors.New("the API stopped reading the upload")
 
 // forwardUpload streams the archive that pack writes to the API.
-func (v *request) forwardUpload(to string, in api.Deploy, pack func(io.Writer) error, made *fsm.Deployment) error {
+func (v *request) forwardUpload(project string, in api.Deploy, pack func(io.Writer) error) (fsm.Deployment, error) {
 	from, pipe := io.Pipe()
-	body, packed := multipart.NewWriter(pipe), make(chan error, 1)
+	packed := make(chan error, 1)
 	go func() {
-		err := writeUpload(body, in, pack)
+		err := pack(pipe)
 		_ = pipe.CloseWithError(err) // never fails
 		packed <- err
 	}()
-	err := v.api.stream(http.MethodPost, to, nil, body.FormDataContentType(), from, made)
+	created, err := v.api.DeployStream(v.Context(), project, in, from)
 	_ = from.CloseWithError(errUploadRejected) // never fails
 	if problem := <-packed; problem != nil && !errors.Is(problem, errUploadRejected) {
-		return problem // report the read error: the API saw only a truncated body
+		return created, problem // report the read error: the API saw only a truncated body
 	}
-	return err
-}
-
-// writeUpload writes the two parts of the API request: the deployment and the archive.
-func writeUpload(body *multipart.Writer, in api.Deploy, pack func(io.Writer) error) error {
-	doc, err := json.Marshal(in)
-	if err != nil {
-		return fmt.Errorf("failed to build API request: %w", err)
-	}
-	part := func(name, kind string) (io.Writer, error) {
-		return body.CreatePart(textproto.MIMEHeader{"Content-Disposition": {fmt.Sprintf("form-data; name=%q", name)}, "Content-Type": {kind}})
-	}
-	to, err := part("deployment", api.ContentTypeJSON)
-	if err == nil {
-		_, err = to.Write(doc)
-	}
-	if err == nil {
-		to, err = part(partArchive, "application/octet-stream")
-	}
-	if err == nil {
-		err = pack(to)
-	}
-	if err != nil {
-		return err
-	}
-	return body.Close()
+	return created, err
 }
 
 // folderParts reads the files of a form: an archive, or the files of a folder.

@@ -1,7 +1,6 @@
 package dashboard
 
 import (
-	"net/http"
 	"slices"
 	"strings"
 	"time"
@@ -14,8 +13,8 @@ import (
 // changeDomains adds the entered domains and removes the selected ones. Domains added since the page was loaded are
 // kept.
 func changeDomains(v *request) (string, error) {
-	var p api.Project
-	if err := v.api.get(projectPath(v), nil, &p); err != nil {
+	p, err := v.api.Project(v.Context(), v.project())
+	if err != nil {
 		return "", err
 	}
 	add, remove := input.List(v.PostForm.Get("add")), v.PostForm["remove"]
@@ -28,7 +27,7 @@ func changeDomains(v *request) (string, error) {
 			domains = append(domains, d)
 		}
 	}
-	if err := v.api.send(http.MethodPatch, projectPath(v), nil, api.ProjectUpdate{Domains: &domains}, nil); err != nil {
+	if _, err := v.api.UpdateProject(v.Context(), v.project(), api.ProjectUpdate{Domains: &domains}); err != nil {
 		return "", err
 	}
 	if len(domains) > 0 {
@@ -53,16 +52,16 @@ type domainRow struct {
 func (d domainRow) Alias() bool { return len(d.Records) == 1 && d.Records[0].Type == "CNAME" }
 
 func projectDomains(v *request) (view, error) {
-	var checks api.DNSChecks
-	if err := v.api.get(projectPath(v)+"/dns", nil, &checks); err != nil {
+	checks, err := v.api.CheckDNS(v.Context(), v.project())
+	if err != nil {
 		return view{}, err
 	}
 	certificates, err := v.certificates()
 	if err != nil {
 		return view{}, err
 	}
-	p, refresh := domainsPage{Project: v.PathValue("project")}, time.Minute
-	for _, check := range checks.Items {
+	p, refresh := domainsPage{Project: v.project()}, time.Minute
+	for _, check := range checks {
 		row := domainRow{DNSCheck: check, Host: v.host(check.Domain, certificates[check.Domain])}
 		row.State, row.Label, row.Advice = describeDNS(check)
 		if p.Domains = append(p.Domains, row); check.Status != api.DNSValid {

@@ -31,15 +31,14 @@ func (s *server) proxy(w http.ResponseWriter, r *http.Request, path string, quer
 	for name, v := range query {
 		q[name] = v
 	}
-	a := &apiClient{handler: s.api, incoming: r, token: tokenOf(r)}
-	req, err := a.request(path, q)
+	// Forward HEAD as HEAD, so that the API does not start an endless stream.
+	req, err := http.NewRequestWithContext(r.Context(), r.Method, path+"?"+q.Encode(), nil)
 	if err != nil {
 		http.Error(w, err.Error(), http.StatusInternalServerError)
 		return
 	}
-	req.Method = r.Method // forward HEAD as HEAD, so that the API does not start an endless stream
 	if last := r.Header.Get(api.HeaderLastEvent); last != "" {
 		req.Header.Set(api.HeaderLastEvent, last)
 	}
-	s.api.ServeHTTP(w, req)
+	s.client(r, tokenOf(r)).serve(w, req)
 }

@@ -1,12 +1,7 @@
 package dashboard
 
 import (
-	"net/http"
-	"net/url"
-	"strconv"
-
 	"kontiki/api"
-	"kontiki/errs"
 	"kontiki/fsm"
 )
 
@@ -18,9 +13,8 @@ type failoverRow struct {
 }
 
 // readFailovers loads the failover plans of an unreachable node. at is the node's API path.
-func (v *request) readFailovers(at string) (rows []failoverRow, err error) {
-	var plans api.FailoverPlans
-	err = v.api.get(at+"/failover", nil, &plans)
+func (v *request) readFailovers(node string) (rows []failoverRow, err error) {
+	plans, err := v.api.FailoverPlans(v.Context(), node, api.FailoverQuery{})
 	for _, plan := range plans.Items {
 		row := failoverRow{FailoverPlan: plan}
 		if blocked := plan.CheckAutomatic(plan.LeaseExpiry - fsm.Time(plan.Lease)); blocked == nil {
@@ -35,11 +29,10 @@ func (v *request) readFailovers(at string) (rows []failoverRow, err error) {
 
 // startFailover uses the snapshot and target that the form showed, so that the user gets what they confirmed.
 func startFailover(v *request) (string, error) {
-	snapshot, err := strconv.ParseUint(v.PostForm.Get("snapshot"), 10, 64)
+	snapshot, err := parseNumber("snapshot", v.PostForm.Get("snapshot"))
 	if err != nil {
-		return "", errs.New(errs.Invalid, "the snapshot number is missing").WithField("snapshot").WithHint("reload the page")
+		return "", err
 	}
-	project := "/projects/" + url.PathEscape(v.PathValue("project"))
 	in := api.StartFailover{From: v.PathValue("node"), To: v.PostForm.Get("to"), Snapshot: snapshot, Confirm: v.PostForm.Get("confirm")}
-	return project + "/volumes", v.api.send(http.MethodPost, "/api"+project+"/failover", nil, in, nil)
+	return volumesURL(v), errOf(v.api.StartFailover(v.Context(), v.project(), in))
 }

@@ -162,3 +162,21 @@ func (f *layout) CanDeploy() bool {
 	}
 	return f.Lacks(route, "") == ""
 }
+
+// parseNumber parses a number that the dashboard put in a form or in its path.
+func parseNumber(field, text string) (uint64, error) {
+	n, err := strconv.ParseUint(text, 10, 63)
+	if err != nil {
+		return 0, errs.New(errs.Invalid, "the form is incomplete: the %q field is missing or is not a number", field).WithField(field).WithHint("reload the page")
+	}
+	return n, nil
+}
+
+// checkConfirmed returns an error unless the user typed the project's name to confirm an action. The client confirms
+// such requests by itself, so the API does not check this.
+func (v *request) checkConfirmed(action string) error {
+	if v.PostForm.Get("confirm") != v.project() {
+		return errs.New(errs.Invalid, "%s requires confirmation", action).WithField("confirm").WithHint("enter %s to confirm", errs.Clip(v.project()))
+	}
+	return nil
+}

@@ -1,6 +1,7 @@
 package dashboard
 
 import (
+	"context"
 	"encoding/json"
 	"fmt"
 	"hash/fnv"
@@ -43,9 +44,9 @@ func fingerprintOf(a *apiClient, h api.MonitoringHealth) string {
 	return text
 }
 
-func readHeartbeat(a *apiClient) (heartbeat, error) {
-	var h api.MonitoringHealth
-	if err := a.get("/api/monitoring/health", nil, &h); err != nil {
+func readHeartbeat(a *apiClient, ctx context.Context) (heartbeat, error) {
+	h, err := a.MonitoringHealth(ctx)
+	if err != nil {
 		return heartbeat{}, err
 	}
 	asOf := time.Now()

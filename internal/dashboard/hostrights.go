@@ -2,11 +2,11 @@ package dashboard
 
 import (
 	"cmp"
-	"net/http"
+	"context"
 	"slices"
 	"strings"
 
-	"kontiki/api"
+	"kontiki/client"
 	"kontiki/fsm"
 )
 
@@ -31,9 +31,8 @@ func hostRightsOf(p fsm.Project, services []service) (out []hostRight) {
 }
 
 // changeHostRight returns the handler of the form that grants or revokes a host right.
-func changeHostRight(action string) func(*request) (string, error) {
+func changeHostRight(change func(c *client.Client, ctx context.Context, project, right string) (fsm.Project, error)) func(*request) (string, error) {
 	return func(v *request) (string, error) {
-		in := api.HostRight{Right: strings.TrimSpace(v.PostForm.Get("right"))}
-		return projectURL(v), v.api.send(http.MethodPost, projectPath(v)+"/host-rights/"+action, nil, in, nil)
+		return projectURL(v), errOf(change(v.api.Client, v.Context(), v.project(), strings.TrimSpace(v.PostForm.Get("right"))))
 	}
 }

@@ -50,7 +50,7 @@ func (s *server) newPassword(w http.ResponseWriter, r *http.Request, set api.Pas
 	if set.Password = r.PostFormValue("password"); set.Password != r.PostFormValue("again") {
 		return "", errs.New(errs.Invalid, "the passwords do not match").WithField("again").WithHint("enter the same password in both fields")
 	}
-	if err := (&apiClient{handler: s.api, incoming: r}).send(http.MethodPost, "/api/password", nil, set, nil); err != nil {
+	if err := s.client(r, "").SetPassword(r.Context(), set); err != nil {
 		return "", err
 	}
 	if set.Code != "" {

@@ -3,7 +3,6 @@ package dashboard
 import (
 	"cmp"
 	"fmt"
-	"net/http"
 	"net/url"
 	"slices"
 	"strconv"
@@ -59,8 +58,8 @@ func jobsRefresh(jobs ...jobRow) time.Duration {
 }
 
 func (v *request) readJobs(p *projectPage) error {
-	var jobs api.Jobs
-	if err := v.api.get(projectPath(v)+"/jobs", nil, &jobs); err != nil {
+	jobs, err := v.api.Jobs(v.Context(), v.project())
+	if err != nil {
 		return err
 	}
 	for _, j := range jobs.Items {
@@ -78,11 +77,13 @@ type jobPage struct {
 	Silent    map[string]string // why a node's output is missing, by node
 }
 
-func jobPath(v *request) string { return "/jobs/" + url.PathEscape(v.PathValue("job")) }
+func runURL(v *request, run uint64) string {
+	return fmt.Sprintf("%s/jobs/%s?run=%d", projectURL(v), url.PathEscape(v.PathValue("job")), run)
+}
 
 func job(v *request) (view, error) {
-	var found api.Job
-	if err := v.api.get(projectPath(v)+jobPath(v), nil, &found); err != nil {
+	found, err := v.api.Job(v.Context(), v.project(), v.PathValue("job"))
+	if err != nil {
 		return view{}, err
 	}
 	p, number := jobPage{jobRow: jobRowOf(found)}, v.URL.Query().Get("run")
@@ -109,13 +110,14 @@ func job(v *request) (view, error) {
 }
 
 func runJob(v *request) (string, error) {
-	var run fsm.JobRun
-	err := v.api.send(http.MethodPost, projectPath(v)+jobPath(v)+"/runs", nil, nil, &run)
-	return fmt.Sprintf("%s%s?run=%d", projectURL(v), jobPath(v), run.Number), err
+	run, err := v.api.RunJob(v.Context(), v.project(), v.PathValue("job"))
+	return runURL(v, run.Number), err
 }
 
 func cancelJobRun(v *request) (string, error) {
-	number := v.PostForm.Get("run")
-	err := v.api.send(http.MethodPost, projectPath(v)+jobPath(v)+"/runs/"+url.PathEscape(number)+"/cancel", nil, nil, nil)
-	return projectURL(v) + jobPath(v) + "?" + url.Values{"run": {number}}.Encode(), err
+	run, err := parseNumber("run", v.PostForm.Get("run"))
+	if err != nil {
+		return "", err
+	}
+	return runURL(v, run), errOf(v.api.CancelJobRun(v.Context(), v.project(), v.PathValue("job"), run))
 }

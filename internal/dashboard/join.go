@@ -2,7 +2,6 @@ package dashboard
 
 import (
 	"net"
-	"net/http"
 	"net/netip"
 	"net/url"
 	"slices"
@@ -111,8 +110,8 @@ func createJoinToken(v *request) (string, error) {
 	if p.Problem != nil {
 		return "", p.Problem
 	}
-	var created api.JoinTokenCreated
-	if err := v.api.send(http.MethodPost, "/api/cluster/join-tokens", nil, api.JoinTokenCreate{}, &created); err != nil {
+	created, err := v.api.CreateJoinToken(v.Context(), 0)
+	if err != nil {
 		return "", err
 	}
 	p.Commands, p.Expires = p.commands(created.Token), created.ExpiresAt

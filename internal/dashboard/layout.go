@@ -46,16 +46,16 @@ const staleAfter = 3 * time.Second
 // loadLayout fetches the data that every page shows.
 func (v *request) loadLayout() (*layout, error) {
 	f := &layout{Theme: theme(v.Request), gzip: acceptsGzip(v.Request)}
-	if err := v.api.get("/api/me", nil, &f.Me); err != nil {
+	var err error
+	if f.Me, err = v.api.Me(v.Context()); err != nil {
 		return f, err
 	}
 	v.api.tokenID = f.Me.ID
-	if err := v.api.get("/api/cluster/settings", nil, &f.settings); err != nil {
+	if f.settings, err = v.api.Settings(v.Context()); err != nil {
 		return f, err
 	}
 	f.Cluster = f.settings.BaseDomain
-	var err error
-	if f.health, err = v.server.health.get(v, cachedResponse[api.MonitoringHealth]("/api/monitoring/health")); err != nil {
+	if f.health, err = v.server.health.get(v, (*apiClient).MonitoringHealth); err != nil {
 		return f, err
 	}
 	f.Status, f.Fingerprint = overallStatusOf(f.health), fingerprintOf(v.api, f.health)

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"kontiki/api"
+	"kontiki/client"
 	"kontiki/errs"
 	"kontiki/fsm"
 )
@@ -79,7 +80,7 @@ func (q logQuery) matches(l api.LogLine) bool {
 
 func (v *request) logQuery() (logQuery, logPage, error) {
 	q := v.URL.Query()
-	in := logQuery{project: v.PathValue("project"), search: strings.TrimSpace(strings.ToValidUTF8(q.Get("q"), "\uFFFD")), cursor: q.Get("cursor"),
+	in := logQuery{project: v.project(), search: strings.TrimSpace(strings.ToValidUTF8(q.Get("q"), "\uFFFD")), cursor: q.Get("cursor"),
 		node: q.Get("node"), version: q.Get("version"), by: q.Get("by"), service: q.Get("service")}
 	p := logPage{Node: in.node, Deployment: in.version, Source: in.by, Service: in.service, Selected: in.node+in.version+in.by != "",
 		Project: in.project, Search: in.search, Span: q.Get("span"), From: q.Get("from"), To: q.Get("to"), Follow: true}
@@ -192,8 +193,7 @@ func projectLogs(v *request) (view, error) {
 
 // recentDeployments returns a project's latest deployments, newest first.
 func (v *request) recentDeployments(project string) ([]fsm.Deployment, error) {
-	var newest api.Page[fsm.Deployment]
-	err := v.api.get("/api/projects/"+url.PathEscape(project)+"/deployments", url.Values{"limit": {"50"}}, &newest)
+	newest, err := v.api.Deployments(v.Context(), client.Filter{Project: project, List: client.List{Limit: 50}})
 	return newest.Items, err
 }
 
@@ -214,29 +214,12 @@ func numbersOf(deployments []fsm.Deployment) map[string]uint64 {
 func (v *request) readLogs(in logQuery, parts int, take func(api.ProjectLogs) error) (cursor string, more bool, err error) {
 	cursor = in.cursor
 	for range parts {
-		q := url.Values{}
-		if in.deployment != "" {
-			q.Set("deployment", in.deployment)
+		filter := client.LogFilter{Deployment: cmp.Or(in.version, in.deployment), Service: in.service, Run: in.run, NoBuild: in.by == byContainers, Cursor: cursor}
+		if cursor == "" {
+			filter.Since = in.since
 		}
-		if cursor != "" {
-			q.Set("cursor", cursor)
-		} else if in.since != "" {
-			q.Set("since", in.since)
-		}
-		if in.version != "" {
-			q.Set("deployment", in.version)
-		}
-		if in.service != "" {
-			q.Set("service", in.service)
-		}
-		if in.run != "" {
-			q.Set("run", in.run)
-		}
-		if in.by == byContainers {
-			q.Set("build", "false")
-		}
-		var part api.ProjectLogs
-		if err := v.api.get("/api/projects/"+url.PathEscape(in.project)+"/logs", q, &part); err != nil {
+		part, err := v.api.ProjectLogs(v.Context(), in.project, filter)
+		if err != nil {
 			return cursor, false, err
 		}
 		cursor = part.Cursor
@@ -259,7 +242,7 @@ func (s *server) download(w http.ResponseWriter, r *http.Request) {
 		redirectToSignIn(w, r)
 		return
 	}
-	v := &request{Request: r, server: s, api: &apiClient{handler: s.api, incoming: r, token: token}, now: time.Now()}
+	v := s.newRequest(r, token)
 	in, _, err := v.logQuery()
 	var recent []fsm.Deployment
 	if err == nil {

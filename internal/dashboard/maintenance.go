@@ -3,7 +3,6 @@ package dashboard
 import (
 	"crypto/sha256"
 	"encoding/hex"
-	"net/http"
 	"net/url"
 
 	"kontiki/api"
@@ -20,7 +19,7 @@ func beginMaintenance(v *request) (string, error) {
 	pass := hex.EncodeToString(made[:16])
 	sum := sha256.Sum256([]byte(pass))
 	in := api.MaintenanceSet{Page: v.PostForm.Get("page"), Pass: hex.EncodeToString(sum[:])}
-	if err := v.api.send(http.MethodPut, projectPath(v)+"/maintenance", nil, in, nil); err != nil {
+	if _, err := v.api.BeginMaintenance(v.Context(), v.project(), in); err != nil {
 		return "", err
 	}
 	return "", v.redisplay(func(p *projectPage) { p.Pass = p.Hosts[0].URL + "?" + url.Values{"kontiki-pass": {pass}}.Encode() })
@@ -30,5 +29,5 @@ func beginMaintenance(v *request) (string, error) {
 const minKeyLength = 20
 
 func endMaintenance(v *request) (string, error) {
-	return projectURL(v), v.api.send(http.MethodDelete, projectPath(v)+"/maintenance", nil, nil, nil)
+	return projectURL(v), v.api.EndMaintenance(v.Context(), v.project())
 }

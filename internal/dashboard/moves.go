@@ -1,9 +1,6 @@
 package dashboard
 
 import (
-	"net/http"
-	"net/url"
-
 	"kontiki/api"
 	"kontiki/errs"
 )
@@ -18,8 +15,9 @@ type movePlan struct {
 
 // planMove loads the plan for moving a volume from a node.
 func (v *request) planMove(volume, from string) *movePlan {
-	p := &movePlan{Volume: volume}
-	if err := v.api.get(projectPath(v)+"/volumes/move", url.Values{"volume": {volume}, "from": {from}}, &p.VolumeMove); err != nil {
+	plan, err := v.api.MovePlan(v.Context(), v.project(), api.MoveVolumes{Volume: volume, From: from})
+	p := &movePlan{VolumeMove: plan, Volume: volume}
+	if err != nil {
 		p.Refused = errs.From(err)
 	}
 	for _, n := range v.layout.health.Nodes {
@@ -32,9 +30,9 @@ func (v *request) planMove(volume, from string) *movePlan {
 
 func startMove(v *request) (string, error) {
 	in := api.MoveVolumes{Volume: v.PostForm.Get("volume"), From: v.PostForm.Get("from"), To: v.PostForm.Get("to")}
-	return volumesURL(v), v.api.send(http.MethodPost, projectPath(v)+"/volumes/move", nil, in, nil)
+	return volumesURL(v), errOf(v.api.MoveVolumes(v.Context(), v.project(), in))
 }
 
 func cancelMove(v *request) (string, error) {
-	return volumesURL(v), v.api.send(http.MethodDelete, projectPath(v)+"/volumes/move", nil, nil, nil)
+	return volumesURL(v), v.api.CancelMove(v.Context(), v.project())
 }

@@ -1,7 +1,6 @@
 package dashboard
 
 import (
-	"net/url"
 	"slices"
 
 	"kontiki/api"
@@ -71,8 +70,8 @@ func (v *request) readLink(from, to string) (link, error) {
 	if v.layout.Lacks("GET /api/projects/:project", to) != "" {
 		return link{Project: to, State: "unknown", Label: "the other project must also declare this network link for it to take effect"}, nil
 	}
-	var other api.Project
-	if err := v.api.get("/api/projects/"+url.PathEscape(to), nil, &other); errs.CodeOf(err) == errs.NotFound {
+	other, err := v.api.Project(v.Context(), to)
+	if errs.CodeOf(err) == errs.NotFound {
 		return link{Project: to, State: "warning", Label: "project not found"}, nil
 	} else if err != nil {
 		return link{}, err

@@ -1,10 +1,8 @@
 package dashboard
 
 import (
-	"net/http"
 	"net/url"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
@@ -51,31 +49,23 @@ var (
 func (s *server) nodeActions() {
 	s.joinPages()
 	s.handleForm("POST /nodes/{node}/failover/{project}", startFailover)
-	for action, do := range map[string]func(v *request, at string) error{
-		"drain":   func(v *request, at string) error { return v.api.send(http.MethodPost, at+"/drain", nil, nil, nil) },
-		"undrain": func(v *request, at string) error { return v.api.send(http.MethodPost, at+"/undrain", nil, nil, nil) },
-		"removals": func(v *request, at string) error {
-			count, err := strconv.Atoi(v.PostForm.Get("count"))
-			if err != nil {
-				return errs.New(errs.Invalid, "the form is incomplete: the number of objects to remove is missing").WithField("count").WithHint("reload the page")
-			}
-			return v.api.send(http.MethodPost, at+"/removals", nil, api.RemovalsConfirm{Count: count}, nil)
-		},
+	for action, do := range map[string]func(v *request, node string) error{
+		"drain":    func(v *request, node string) error { return errOf(v.api.Drain(v.Context(), node)) },
+		"undrain":  func(v *request, node string) error { return errOf(v.api.Undrain(v.Context(), node)) },
+		"removals": confirmRemovals,
 	} {
 		s.handleForm("POST /nodes/{node}/"+action, func(v *request) (string, error) {
-			id := url.PathEscape(v.PathValue("node"))
-			return "/nodes/" + id, do(v, "/api/cluster/peers/"+id)
+			return "/nodes/" + url.PathEscape(v.PathValue("node")), do(v, v.PathValue("node"))
 		})
 	}
 	s.handleForm("POST /nodes/{node}/remove", func(v *request) (string, error) {
 		if v.PostForm.Get("sure") == "" {
 			return "", errs.New(errs.Invalid, "confirmation is required, because removing a node cannot be undone").WithField("sure").WithHint("select the checkbox to confirm")
 		}
-		var q url.Values
 		if v.PostForm.Get("kept") != "" {
-			q = url.Values{"discard_kept_volumes": {"true"}}
+			return "/nodes", v.api.DiscardPeer(v.Context(), v.PathValue("node"))
 		}
-		return "/nodes", v.api.send(http.MethodDelete, "/api/cluster/peers/"+url.PathEscape(v.PathValue("node")), q, nil, nil)
+		return "/nodes", v.api.RemovePeer(v.Context(), v.PathValue("node"))
 	})
 	s.handleForm("POST /nodes/{node}/log-level", func(v *request) (string, error) {
 		span, known := logSpans[v.PostForm.Get("for")]
@@ -84,27 +74,24 @@ func (s *server) nodeActions() {
 		}
 		id, level := url.PathEscape(v.PathValue("node")), v.PostForm.Get("level")
 		in := api.LogLevel{Level: level, For: fsm.Millis(span.Milliseconds())}
-		return "/nodes/" + id + "?" + url.Values{"level": {level}}.Encode(), v.api.send(http.MethodPut, "/api/nodes/"+id+"/log-level", nil, in, nil)
+		return "/nodes/" + id + "?" + url.Values{"level": {level}}.Encode(), errOf(v.api.SetLogLevel(v.Context(), v.PathValue("node"), in))
 	})
 }
 
 func node(v *request) (view, error) {
 	id := v.PathValue("node")
-	at := "/api/cluster/peers/" + url.PathEscape(id)
-	var plan api.DrainPlan
-	if err := v.api.get(at+"/drain", nil, &plan); err != nil {
+	plan, err := v.api.DrainPlan(v.Context(), id)
+	if err != nil {
 		return view{}, err
 	}
-	var used api.Usage
-	_ = v.api.get("/api/monitoring/usage", url.Values{"node": {id}}, &used) // missing usage is shown as unknown
+	used, _ := v.api.Usage(v.Context(), id, "") // missing usage is shown as unknown
 	n := v.node(id)
 	p := nodePage{nodeRow: v.nodeRow(n, used), Plan: v.destinations(plan), Levels: logLevels, Leaving: n.State == fsm.NodeLeaving}
 	p.matchContainers(plan.Moves, used.Containers)
-	var err error
 	if plan.State == fsm.NodeAway || plan.State == fsm.NodeLost {
-		p.Failovers, err = v.readFailovers(at)
+		p.Failovers, err = v.readFailovers(id)
 	} else {
-		p.Impact, err = v.readImpact(at)
+		p.Impact, err = v.readImpact(id)
 	}
 	if err != nil {
 		return view{}, err
@@ -114,7 +101,7 @@ func node(v *request) (view, error) {
 	}
 	if v.URL.Query().Has("remove") && v.layout.Lacks("GET /api/cluster/peers/:id/removal", "") == "" {
 		p.Removal = new(api.PeerRemoval)
-		if err := v.api.get(at+"/removal", nil, p.Removal); err != nil {
+		if *p.Removal, err = v.api.PeerRemoval(v.Context(), id); err != nil {
 			return view{}, err
 		}
 	}

@@ -33,11 +33,12 @@ func (g impactGroup) State() string {
 }
 
 // readImpact loads the impact of a node's failure. at is the node's API path.
-func (v *request) readImpact(at string) (*impactSection, error) {
-	out := &impactSection{}
-	if err := v.api.get(at+"/impact", nil, &out.NodeImpact); err != nil {
+func (v *request) readImpact(node string) (*impactSection, error) {
+	impact, err := v.api.NodeImpact(v.Context(), node)
+	if err != nil {
 		return nil, err
 	}
+	out := &impactSection{NodeImpact: impact}
 	out.QuorumText = plantext.Quorum(out.Quorum)
 	for _, s := range out.Services {
 		details := plantext.ServiceImpact(s)

@@ -35,7 +35,7 @@ type nodeRow struct {
 }
 
 func nodes(v *request) (view, error) {
-	status, err := v.server.cluster.get(v, cachedResponse[api.ClusterStatus]("/api/cluster"))
+	status, err := v.server.cluster.get(v, (*apiClient).Status)
 	if err != nil {
 		return view{}, err
 	}

@@ -32,7 +32,7 @@ type view struct {
 }
 
 func (s *server) newRequest(r *http.Request, token string) *request {
-	return &request{Request: r, server: s, api: &apiClient{handler: s.api, incoming: r, token: token}, now: time.Now()}
+	return &request{Request: r, server: s, api: s.client(r, token), now: time.Now()}
 }
 
 // page renders a page for signed-in users and redirects others to the sign-in page.

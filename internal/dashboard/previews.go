@@ -1,10 +1,10 @@
 package dashboard
 
 import (
-	"net/http"
-	"net/url"
+	"context"
 
 	"kontiki/api"
+	"kontiki/client"
 	"kontiki/fsm"
 )
 
@@ -35,8 +35,7 @@ func (v *request) readPreviews(p *projectPage) error {
 	if !p.PreviewsEnabled() {
 		return nil
 	}
-	var previews api.Previews
-	err := v.api.get(projectPath(v)+"/previews", nil, &previews)
+	previews, err := v.api.Previews(v.Context(), v.project())
 	for _, r := range previews.PullRequests {
 		p.PullRequests = append(p.PullRequests, pullRequestRow{r})
 	}
@@ -44,9 +43,12 @@ func (v *request) readPreviews(p *projectPage) error {
 }
 
 // deployPullRequest returns the handler of the form that approves or redeploys the commit that the page showed.
-func deployPullRequest(verb string) func(*request) (string, error) {
+func deployPullRequest(deploy func(c *client.Client, ctx context.Context, project string, number int, commit string) (api.PullRequest, error)) func(*request) (string, error) {
 	return func(v *request) (string, error) {
-		path := projectPath(v) + "/pull-requests/" + url.PathEscape(v.PathValue("number")) + "/" + verb
-		return projectURL(v), v.api.send(http.MethodPost, path, nil, api.PreviewCommit{Commit: v.PostForm.Get("commit")}, nil)
+		number, err := parseNumber("number", v.PathValue("number"))
+		if err != nil {
+			return "", err
+		}
+		return projectURL(v), errOf(deploy(v.api.Client, v.Context(), v.project(), int(number), v.PostForm.Get("commit")))
 	}
 }

@@ -1,7 +1,6 @@
 package dashboard
 
 import (
-	"net/http"
 	"net/url"
 	"slices"
 	"strconv"
@@ -9,6 +8,7 @@ import (
 	"time"
 
 	"kontiki/api"
+	"kontiki/client"
 	"kontiki/errs"
 	"kontiki/fsm"
 	"kontiki/internal/base/input"
@@ -42,10 +42,10 @@ type projectPage struct {
 	Alerts     []api.Alert // see api.DataAlerts
 }
 
-func projectPath(v *request) string { return "/api/projects/" + url.PathEscape(v.PathValue("project")) }
+func (v *request) project() string { return v.PathValue("project") }
 
 // projectURL returns the URL of the project's page.
-func projectURL(v *request) string { return "/projects/" + url.PathEscape(v.PathValue("project")) }
+func projectURL(v *request) string { return "/projects/" + url.PathEscape(v.project()) }
 
 func project(v *request) (view, error) {
 	p, err := readProject(v)
@@ -70,9 +70,8 @@ func projectEvents(project string) string {
 
 // readProject loads the page data of the project in the request path.
 func readProject(v *request) (*projectPage, error) {
-	path := projectPath(v)
-	var found api.Project
-	if err := v.api.get(path, nil, &found); err != nil {
+	found, err := v.api.Project(v.Context(), v.project())
+	if err != nil {
 		return nil, err
 	}
 	p := &projectPage{projectRow: projectRow{Project: found.Project, State: stateOf(found.Project)}}
@@ -84,14 +83,14 @@ func readProject(v *request) (*projectPage, error) {
 	if err := v.readDeployments(p); err != nil {
 		return nil, err
 	}
-	if err := v.api.get(path+"/env", nil, &p.Env); err != nil {
+	if p.Env, err = v.api.Env(v.Context(), v.project()); err != nil {
 		return nil, err
 	}
 	p.Env.Deployment = slices.DeleteFunc(p.Env.Deployment, func(e api.EnvName) bool { return isInternalVariable(e.Name) })
 	if p.Env.Pending() {
 		p.EnvPlan = v.planEnvApply()
 	}
-	if err := v.readVolumes(p); err != nil {
+	if p.VolumeList, err = v.api.Volumes(v.Context(), v.project()); err != nil {
 		return nil, err
 	}
 	if err := v.readJobs(p); err != nil {
@@ -121,10 +120,11 @@ func (v *request) readLive(p *projectPage) error {
 		p.Rights = hostRightsOf(p.Project, nil)
 		return nil
 	}
-	p.Active = new(fsm.Deployment)
-	if err := v.api.get("/api/deployments/"+p.Project.Active, nil, p.Active); err != nil {
+	live, err := v.api.Deployment(v.Context(), p.Project.Active)
+	if err != nil {
 		return err
 	}
+	p.Active = &live
 	p.Serving = replicaStatusOf(*p.Active, v.layout.health.Nodes)
 	p.State = p.Serving.confirm(p.State)
 	services, err := v.readServices(*p.Active)
@@ -145,14 +145,12 @@ func (v *request) readLive(p *projectPage) error {
 
 // readDeployments loads one page of deployments, the deployment in progress and, if requested, a rollback plan.
 func (v *request) readDeployments(p *projectPage) error {
-	path := projectPath(v) + "/deployments"
-	q := url.Values{"limit": {"20"}}
-	if cursor := v.URL.Query().Get("cursor"); cursor != "" {
-		q.Set("cursor", cursor)
+	cursor := v.URL.Query().Get("cursor")
+	if cursor != "" {
 		p.Newest = projectURL(v)
 	}
-	var deployments api.Page[fsm.Deployment]
-	if err := v.api.get(path, q, &deployments); err != nil {
+	deployments, err := v.api.Deployments(v.Context(), client.Filter{Project: v.project(), List: client.List{Limit: 20, Cursor: cursor}})
+	if err != nil {
 		return err
 	}
 	p.Deployments, p.History = deployments.Items, deployments.History
@@ -162,8 +160,8 @@ func (v *request) readDeployments(p *projectPage) error {
 		p.Older = projectURL(v) + "?" + url.Values{"cursor": {deployments.NextCursor}}.Encode()
 	}
 	for _, status := range []fsm.Status{fsm.StatusQueued, fsm.StatusRunning} {
-		var some api.Page[fsm.Deployment]
-		if err := v.api.get(path, url.Values{"status": {string(status)}}, &some); err != nil {
+		some, err := v.api.Deployments(v.Context(), client.Filter{Project: v.project(), Status: status})
+		if err != nil {
 			return err
 		}
 		if len(some.Items) > 0 {
@@ -184,8 +182,8 @@ func (v *request) addTimelines(list []fsm.Deployment) {
 		if d.Status != fsm.StatusSuperseded {
 			continue
 		}
-		var full fsm.Deployment
-		if err := v.api.get("/api/deployments/"+d.ID, nil, &full); err != nil {
+		full, err := v.api.Deployment(v.Context(), d.ID)
+		if err != nil {
 			d.FinishedAt = 0
 		}
 		d.Events = full.Events
@@ -210,23 +208,22 @@ func (s *server) projectActions() {
 	s.handleForm("POST /projects/{project}/jobs/{job}/run", runJob)
 	s.handleForm("POST /projects/{project}/jobs/{job}/cancel", cancelJobRun)
 	s.handleForm("POST /projects/{project}/services", updateService)
-	for _, verb := range []string{"restart", "stop", "start"} {
-		s.handleForm("POST /projects/{project}/"+verb, operateServices(verb))
-	}
+	s.handleForm("POST /projects/{project}/restart", operateServices((*client.Client).Restart))
+	s.handleForm("POST /projects/{project}/stop", operateServices((*client.Client).Stop))
+	s.handleForm("POST /projects/{project}/start", operateServices((*client.Client).Start))
 	s.handleForm("POST /new", createProject)
 	s.handleForm("POST /projects/{project}/rollback", rollBack)
 	s.handleForm("POST /projects/{project}/domains", changeDomains)
 	s.handleForm("POST /projects/{project}/env", changeEnv)
 	s.handleForm("POST /projects/{project}/hook", setHook)
 	s.handleForm("POST /projects/{project}/hook/remove", removeHook)
-	for _, verb := range []string{"approve", "redeploy"} {
-		s.handleForm("POST /projects/{project}/pull-requests/{number}/"+verb, deployPullRequest(verb))
-	}
+	s.handleForm("POST /projects/{project}/pull-requests/{number}/approve", deployPullRequest((*client.Client).ApprovePullRequest))
+	s.handleForm("POST /projects/{project}/pull-requests/{number}/redeploy", deployPullRequest((*client.Client).RedeployPullRequest))
 	s.handleForm("POST /projects/{project}/maintenance", beginMaintenance)
 	s.handleForm("POST /projects/{project}/maintenance/end", endMaintenance)
 	s.volumeActions()
-	s.handleForm("POST /projects/{project}/host-rights/grant", changeHostRight("grant"))
-	s.handleForm("POST /projects/{project}/host-rights/revoke", changeHostRight("revoke"))
+	s.handleForm("POST /projects/{project}/host-rights/grant", changeHostRight((*client.Client).GrantHostRight))
+	s.handleForm("POST /projects/{project}/host-rights/revoke", changeHostRight((*client.Client).RevokeHostRight))
 	s.handleForm("POST /projects/{project}/delete", deleteProject)
 }
 
@@ -235,7 +232,7 @@ func newProject(*request) (view, error) { return view{name: "new", title: "New p
 
 func createProject(v *request) (string, error) {
 	in := api.ProjectCreate{Name: strings.TrimSpace(v.PostForm.Get("name")), Domains: input.List(v.PostForm.Get("domains"))}
-	if err := v.api.send(http.MethodPost, "/api/projects", nil, in, nil); err != nil {
+	if _, err := v.api.CreateProject(v.Context(), in); err != nil {
 		return "", err
 	}
 	return "/projects/" + url.PathEscape(in.Name), nil
@@ -243,10 +240,10 @@ func createProject(v *request) (string, error) {
 
 // deleteProject requires the project's name as confirmation, because deletion is permanent.
 func deleteProject(v *request) (string, error) {
-	if name := v.PathValue("project"); v.PostForm.Get("name") != name {
+	if name := v.project(); v.PostForm.Get("name") != name {
 		return "", errs.New(errs.Invalid, "the confirmation %q does not match the project name", errs.Clip(v.PostForm.Get("name"))).WithField("name").WithHint("type %s to confirm", name)
 	}
-	if err := v.api.send(http.MethodDelete, projectPath(v), nil, nil, nil); err != nil {
+	if err := v.api.DeleteProject(v.Context(), v.project()); err != nil {
 		return "", err
 	}
 	return "/", nil

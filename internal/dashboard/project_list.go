@@ -2,12 +2,13 @@ package dashboard
 
 import (
 	"cmp"
-	"net/url"
+	"context"
 	"slices"
 	"strings"
 	"sync"
 
 	"kontiki/api"
+	"kontiki/client"
 	"kontiki/errs"
 	"kontiki/fsm"
 )
@@ -102,7 +103,7 @@ const routeStats = "GET /api/monitoring/stats"
 
 // cachedStats returns cached statistics. Only the deployment counts are guaranteed to be current.
 func (v *request) cachedStats() (api.Stats, error) {
-	return v.server.cachedStats.get(v, cachedResponse[api.Stats]("/api/monitoring/stats"))
+	return v.server.cachedStats.get(v, (*apiClient).Stats)
 }
 
 // prefetch starts loading data that is slow to read in a large cluster, while the caller loads the projects. It ignores
@@ -123,22 +124,21 @@ type projectIndex struct {
 	failed          map[string]*fsm.Deployment // failed deployments of projects that have no live one
 }
 
-func readProjectIndex(a *apiClient) (projectIndex, error) {
+func readProjectIndex(a *apiClient, ctx context.Context) (projectIndex, error) {
 	out := projectIndex{active: map[string]*fsm.Deployment{}, running: map[string]*fsm.Deployment{}, failed: map[string]*fsm.Deployment{}}
 	var err error
-	if out.projects, err = all[fsm.Project](a, "/api/projects", nil); err != nil {
+	if out.projects, err = all(ctx, a.Projects); err != nil {
 		return out, err
 	}
 	for _, status := range []fsm.Status{fsm.StatusActive, fsm.StatusQueued, fsm.StatusRunning} {
-		some, err := all[fsm.Deployment](a, "/api/deployments", url.Values{"status": {string(status)}})
-		if err != nil {
-			return out, err
-		}
-		for i := range some {
-			if status == fsm.StatusActive {
-				out.active[some[i].Project] = &some[i]
-			} else {
-				out.running[some[i].Project] = &some[i] // a running deployment takes precedence over queued ones
+		for d, err := range a.Every(ctx, client.Filter{Status: status}) {
+			switch {
+			case err != nil:
+				return out, err
+			case status == fsm.StatusActive:
+				out.active[d.Project] = &d
+			default:
+				out.running[d.Project] = &d // a running deployment takes precedence over queued ones
 			}
 		}
 	}
@@ -146,7 +146,7 @@ func readProjectIndex(a *apiClient) (projectIndex, error) {
 		if p.Active != "" || p.NextNumber < 2 || out.running[p.Name] != nil {
 			continue
 		}
-		if out.failed[p.Name], err = lastFailed(a, p.Name); err != nil {
+		if out.failed[p.Name], err = lastFailed(ctx, a, p.Name); err != nil {
 			return out, err
 		}
 	}
@@ -154,9 +154,8 @@ func readProjectIndex(a *apiClient) (projectIndex, error) {
 }
 
 // lastFailed returns the project's newest deployment if it has failed, otherwise nil.
-func lastFailed(a *apiClient, project string) (*fsm.Deployment, error) {
-	var newest api.Page[fsm.Deployment]
-	err := a.get("/api/projects/"+project+"/deployments", url.Values{"limit": {"1"}}, &newest)
+func lastFailed(ctx context.Context, a *apiClient, project string) (*fsm.Deployment, error) {
+	newest, err := a.Deployments(ctx, client.Filter{Project: project, List: client.List{Limit: 1}})
 	switch {
 	case errs.CodeOf(err) == errs.NotFound: // the project was deleted meanwhile
 		return nil, nil
@@ -204,7 +203,7 @@ func (v *request) addDetails(rows []projectRow) error {
 		if p.Failed != nil || p.Running != nil || p.NextNumber < 2 || p.Active != nil && p.Active.Number == p.NextNumber-1 {
 			continue
 		}
-		failed, err := lastFailed(v.api, p.Name)
+		failed, err := lastFailed(v.Context(), v.api, p.Name)
 		if err != nil {
 			return err
 		}

@@ -1,9 +1,6 @@
 package dashboard
 
 import (
-	"net/http"
-	"net/url"
-
 	"kontiki/api"
 	"kontiki/errs"
 	"kontiki/fsm"
@@ -30,11 +27,12 @@ func (r *rollback) Rebuilds() bool {
 const previousDeployment = "before"
 
 func (v *request) planRollback(to string) *rollback {
-	out, q := &rollback{Number: to}, url.Values{"deployment": {to}}
 	if to == previousDeployment {
-		out.Number, q = "", nil
+		to = ""
 	}
-	if err := v.api.get(projectPath(v)+"/rollback", q, &out.Plan); err != nil {
+	plan, err := v.api.RollbackPlan(v.Context(), v.project(), to)
+	out := &rollback{Number: to, Plan: plan}
+	if err != nil {
 		out.Refused = errs.From(err)
 		return out
 	}
@@ -44,11 +42,11 @@ func (v *request) planRollback(to string) *rollback {
 
 // planEnvApply returns the plan of redeploying with the current variables.
 func (v *request) planEnvApply() *rollback {
-	out := &rollback{}
-	if err := v.api.get(projectPath(v)+"/rollback", url.Values{"variables": {"true"}}, &out.Plan); err != nil {
-		out.Refused = errs.From(err)
+	plan, err := v.api.ApplyEnvPlan(v.Context(), v.project())
+	if err != nil {
+		return &rollback{Refused: errs.From(err)}
 	}
-	return out
+	return &rollback{Plan: plan}
 }
 
 // rollBack rolls back to a deployment or, if the variables field is set, redeploys the live one with the current
@@ -56,8 +54,8 @@ func (v *request) planEnvApply() *rollback {
 func rollBack(v *request) (string, error) {
 	in := api.Rollback{Deployment: v.PostForm.Get("deployment"), Variables: v.PostForm.Get("variables") != "",
 		ConfirmStateful: v.PostForm.Get("confirm_stateful") != ""}
-	var made fsm.Deployment
-	if err := v.api.send(http.MethodPost, projectPath(v)+"/rollback", nil, in, &made); err != nil {
+	made, err := v.api.RollbackWith(v.Context(), v.project(), in)
+	if err != nil {
 		return "", err
 	}
 	return "/deployments/" + made.ID, nil

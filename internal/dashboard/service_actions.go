@@ -2,12 +2,13 @@ package dashboard
 
 import (
 	"cmp"
-	"net/http"
+	"context"
 	"net/url"
 	"slices"
 	"strings"
 
 	"kontiki/api"
+	"kontiki/client"
 	"kontiki/errs"
 	"kontiki/fsm"
 	"kontiki/internal/config"
@@ -15,13 +16,13 @@ import (
 )
 
 // operateServices returns the handler that restarts, stops or starts the form's service, or else all services.
-func operateServices(verb string) func(*request) (string, error) {
+func operateServices[T any](operate func(c *client.Client, ctx context.Context, project string, services ...string) (T, error)) func(*request) (string, error) {
 	return func(v *request) (string, error) {
-		var in api.ServiceSelection
+		var services []string
 		if name := v.PostForm.Get("service"); name != "" {
-			in.Services = []string{name}
+			services = []string{name}
 		}
-		return projectURL(v), v.api.send(http.MethodPost, projectPath(v)+"/"+verb, nil, in, nil)
+		return projectURL(v), errOf(operate(v.api.Client, v.Context(), v.project(), services...))
 	}
 }
 
@@ -65,15 +66,15 @@ func (p editPage) Field(key, label, placeholder string) editField {
 // readEdit loads the service that a form names, and returns the update for the form's values. An invalid value is reported in
 // the page's Error.
 func (v *request) readEdit(form url.Values) (p editPage, in api.UpdateServices, err error) {
-	var project api.Project
-	if err := v.api.get(projectPath(v), nil, &project); err != nil {
+	project, err := v.api.Project(v.Context(), v.project())
+	if err != nil {
 		return p, in, err
 	}
 	if project.Active == "" {
 		return p, in, errs.New(errs.Conflict, "project %q has no live deployment", project.Name).WithHint("deploy the project first")
 	}
-	var live fsm.Deployment
-	if err := v.api.get("/api/deployments/"+project.Active, nil, &live); err != nil {
+	live, err := v.api.Deployment(v.Context(), project.Active)
+	if err != nil {
 		return p, in, err
 	}
 	services, err := v.readServices(live)
@@ -106,8 +107,8 @@ func editService(v *request) (view, error) {
 		return view{}, err
 	}
 	if q.Has("review") && p.Error == nil {
-		var plan api.Plan
-		if err := v.api.send(http.MethodPost, projectPath(v)+"/services/plan", nil, in, &plan); err != nil {
+		plan, err := v.api.PlanUpdateServices(v.Context(), v.project(), in)
+		if err != nil {
 			p.Error = errs.From(err)
 		} else {
 			q.Del("review")
@@ -141,5 +142,5 @@ func updateService(v *request) (string, error) {
 	if p.Error != nil {
 		return "", p.Error
 	}
-	return projectURL(v), v.api.send(http.MethodPatch, projectPath(v)+"/services", nil, in, nil)
+	return projectURL(v), errOf(v.api.UpdateServices(v.Context(), v.project(), in))
 }

@@ -2,7 +2,6 @@ package dashboard
 
 import (
 	"cmp"
-	"net/url"
 	"slices"
 	"strings"
 	"time"
@@ -34,8 +33,8 @@ func (v *request) readServices(d fsm.Deployment) (out []service, err error) {
 			s.Passthrough = d.Services[i].Passthrough
 		}
 		for _, id := range m.Children() {
-			var child fsm.Deployment
-			if err := v.api.get("/api/deployments/"+url.PathEscape(id), nil, &child); errs.CodeOf(err) == errs.NotFound {
+			child, err := v.api.Deployment(v.Context(), id)
+			if errs.CodeOf(err) == errs.NotFound {
 				continue
 			} else if err != nil {
 				return nil, err
@@ -105,15 +104,15 @@ func shortImage(reference string) string {
 // readNumbered loads a top-level deployment. id may be that of a service's child deployment, because alerts and node
 // pages link to those. In that case it loads the parent, or the live deployment if the child has outlived its parent.
 func (v *request) readNumbered(id string) (d fsm.Deployment, err error) {
-	if err := v.api.get("/api/deployments/"+url.PathEscape(id), nil, &d); err != nil || !d.IsChild() {
+	if d, err = v.api.Deployment(v.Context(), id); err != nil || !d.IsChild() {
 		return d, err
 	}
 	parent, err := v.readNumbered(d.Parent)
 	if errs.CodeOf(err) != errs.NotFound || d.Status != fsm.StatusActive {
 		return parent, err
 	}
-	var p api.Project
-	if err := v.api.get("/api/projects/"+url.PathEscape(d.Project), nil, &p); err != nil {
+	p, err := v.api.Project(v.Context(), d.Project)
+	if err != nil {
 		return d, err
 	}
 	return v.readNumbered(p.Active)

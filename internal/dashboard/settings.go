@@ -2,7 +2,6 @@ package dashboard
 
 import (
 	"cmp"
-	"net/http"
 	"slices"
 	"strconv"
 	"strings"
@@ -183,8 +182,8 @@ func changeSettings(v *request) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	var settings fsm.Settings
-	if err := v.api.get("/api/cluster/settings", nil, &settings); err != nil {
+	settings, err := v.api.Settings(v.Context())
+	if err != nil {
 		return "", err
 	}
 	if group.Name == backupsGroup && v.PostForm.Has("generate") {
@@ -208,7 +207,7 @@ func changeSettings(v *request) (string, error) {
 		}
 	}
 	if len(problems) == 0 && len(changes) > 0 {
-		if err := v.api.send(http.MethodPatch, "/api/cluster/settings", nil, changes, nil); err != nil {
+		if _, err := v.api.UpdateSettings(v.Context(), changes); err != nil {
 			e := errs.From(err)
 			problems[e.Field] = e
 		}

@@ -69,13 +69,13 @@ func (s *server) openForm(w http.ResponseWriter, r *http.Request) (signInForm, e
 
 // signInAs starts a session and stores its secret in a cookie. It ends the browser's previous session.
 func (s *server) signInAs(w http.ResponseWriter, r *http.Request, name, password string) error {
-	a := &apiClient{handler: s.api, incoming: r}
+	a := s.client(r, "")
 	in := api.SignIn{Name: name, Password: password, Code: r.PostFormValue("code")}
 	if c, err := r.Cookie(hostCookie(r, "kontiki-browser")); err == nil {
 		in.Browser = c.Value
 	}
-	var session api.SignedIn
-	if err := a.send(http.MethodPost, "/api/sessions", nil, in, &session); err != nil {
+	session, err := a.SignIn(r.Context(), in)
+	if err != nil {
 		return err
 	}
 	s.replaceToken(w, r, session.Secret)
@@ -85,15 +85,13 @@ func (s *server) signInAs(w http.ResponseWriter, r *http.Request, name, password
 }
 
 func (s *server) endSession(r *http.Request, secret string) error {
-	a := &apiClient{handler: s.api, incoming: r, token: secret}
-	return a.send(http.MethodDelete, "/api/sessions", url.Values{"id": {api.ThisSession}}, nil, nil)
+	return s.client(r, secret).EndSessions(r.Context(), api.ThisSession)
 }
 
 // signInWithToken exchanges an API token for a session. Only the session's secret is stored in the cookie.
 func (s *server) signInWithToken(w http.ResponseWriter, r *http.Request, token string) error {
-	a := &apiClient{handler: s.api, incoming: r, token: token}
-	var session api.SignedIn
-	if err := a.send(http.MethodPost, "/api/sessions/token", nil, nil, &session); err != nil {
+	session, err := s.client(r, token).SignInWithToken(r.Context())
+	if err != nil {
 		return err
 	}
 	s.replaceToken(w, r, session.Secret)

@@ -1,12 +1,10 @@
 package dashboard
 
 import (
-	"fmt"
-	"net/url"
 	"slices"
 	"time"
 
-	"kontiki/api"
+	"kontiki/client"
 	"kontiki/errs"
 	"kontiki/fsm"
 )
@@ -24,9 +22,8 @@ func (v *request) markSlowPhase(p *deploymentPage) error {
 	if at < 0 || p.Steps[at].Took < slowMargin {
 		return nil
 	}
-	var succeeded api.Page[fsm.Deployment]
-	q := url.Values{"status": {string(fsm.StatusSuperseded)}, "limit": {fmt.Sprint(sampleSize)}}
-	if err := v.api.get("/api/projects/"+url.PathEscape(p.Project)+"/deployments", q, &succeeded); err != nil {
+	succeeded, err := v.api.Deployments(v.Context(), client.Filter{Project: p.Project, Status: fsm.StatusSuperseded, List: client.List{Limit: sampleSize}})
+	if err != nil {
 		return err
 	}
 	if p.Live != nil {
@@ -34,8 +31,7 @@ func (v *request) markSlowPhase(p *deploymentPage) error {
 	}
 	var times []time.Duration
 	for _, item := range succeeded.Items {
-		var d fsm.Deployment
-		err := v.api.get("/api/deployments/"+url.PathEscape(item.ID), nil, &d)
+		d, err := v.api.Deployment(v.Context(), item.ID)
 		if errs.CodeOf(err) == errs.NotFound {
 			continue
 		}

@@ -1,8 +1,6 @@
 package dashboard
 
 import (
-	"net/http"
-	"net/url"
 	"slices"
 	"strconv"
 	"time"
@@ -31,10 +29,6 @@ type volumesPage struct {
 
 func volumesURL(v *request) string { return projectURL(v) + "/volumes" }
 
-func snapshotPath(v *request) string {
-	return projectPath(v) + "/snapshots/" + url.PathEscape(v.PathValue("number"))
-}
-
 // volumeActions registers the volumes page and the forms that change volumes.
 func (s *server) volumeActions() {
 	s.pages.HandleFunc("GET /projects/{project}/volumes", s.page(projectVolumes))
@@ -51,26 +45,26 @@ func (s *server) volumeActions() {
 }
 
 func projectVolumes(v *request) (view, error) {
-	var volumes api.Volumes
-	if err := v.api.get(projectPath(v)+"/volumes", nil, &volumes); err != nil {
+	volumes, err := v.api.Volumes(v.Context(), v.project())
+	if err != nil {
 		return view{}, err
 	}
-	var snapshots api.Snapshots
-	if err := v.api.get(projectPath(v)+"/snapshots", nil, &snapshots); err != nil {
+	snapshots, err := v.api.Snapshots(v.Context(), v.project())
+	if err != nil {
 		return view{}, err
 	}
-	var project api.Project
-	if err := v.api.get(projectPath(v), nil, &project); err != nil {
+	project, err := v.api.Project(v.Context(), v.project())
+	if err != nil {
 		return view{}, err
 	}
 	var live fsm.Deployment
 	if project.Active != "" {
-		if err := v.api.get("/api/deployments/"+project.Active, nil, &live); err != nil {
+		if live, err = v.api.Deployment(v.Context(), project.Active); err != nil {
 			return view{}, err
 		}
 	}
 	slices.Reverse(snapshots.Items)
-	p := &volumesPage{Project: v.PathValue("project"), Volumes: volumes.Items, Stale: volumes.Stale, Snapshots: snapshots.Items, Restore: snapshots.Restore,
+	p := &volumesPage{Project: v.project(), Volumes: volumes.Items, Stale: volumes.Stale, Snapshots: snapshots.Items, Restore: snapshots.Restore,
 		Move: volumes.Move, Failover: project.Failover, MaxLoss: live.Spec.Failover.MaxLoss, UploadError: snapshots.UploadError,
 		Every: snapshots.Every, ByDefault: snapshots.Default}
 	if q := v.URL.Query(); q.Get("move") != "" {
@@ -106,14 +100,22 @@ func (p *volumesPage) RestorePercent() int {
 }
 
 func createSnapshot(v *request) (string, error) {
-	return volumesURL(v), v.api.send(http.MethodPost, projectPath(v)+"/snapshots", nil, api.CreateSnapshot{}, nil)
+	return volumesURL(v), errOf(v.api.CreateSnapshot(v.Context(), v.project(), api.CreateSnapshot{}))
 }
 
 func deleteSnapshot(v *request) (string, error) {
-	return volumesURL(v), v.api.send(http.MethodDelete, snapshotPath(v), nil, nil, nil)
+	number, err := parseNumber("number", v.PathValue("number"))
+	if err != nil {
+		return "", err
+	}
+	return volumesURL(v), v.api.DeleteSnapshot(v.Context(), v.project(), number)
 }
 
 func restoreSnapshot(v *request) (string, error) {
+	number, err := parseNumber("number", v.PathValue("number"))
+	if err != nil {
+		return "", err
+	}
 	in := api.RestoreSnapshot{Volume: v.PostForm.Get("volume"), Confirm: v.PostForm.Get("confirm")}
-	return volumesURL(v), v.api.send(http.MethodPost, snapshotPath(v)+"/restore", nil, in, nil)
+	return volumesURL(v), errOf(v.api.RestoreSnapshot(v.Context(), v.project(), number, in))
 }

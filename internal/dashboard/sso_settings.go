@@ -1,7 +1,6 @@
 package dashboard
 
 import (
-	"net/http"
 	"slices"
 	"strings"
 
@@ -37,7 +36,8 @@ func showSSO(v *request) (view, error) {
 		return view{}, errs.New(errs.Forbidden, "you need the %s role to view the single sign-on settings", lacks).WithHint("ask an admin for access")
 	}
 	p := ssoPage{Saved: v.URL.Query().Has("saved"), Grants: []grantRow{{Role: string(fsm.Viewer)}, {}}}
-	err := v.api.get("/api/sso", nil, &p.SSO)
+	var err error
+	p.SSO, err = v.api.SSO(v.Context())
 	if p.Enabled = err == nil; errs.CodeOf(err) == errs.NotFound {
 		if p.RedirectURL = "http://" + v.Host + fsm.SSOCallbackPath; isHTTPS(v.Request) {
 			p.RedirectURL = "https://" + v.Host + fsm.SSOCallbackPath
@@ -63,7 +63,7 @@ func saveSSO(v *request) (string, error) {
 		}
 		*in.SessionLifetime = fsm.Millis(lifetime.Milliseconds())
 	}
-	return ssoSettingsPath + "?saved", v.api.send(http.MethodPatch, "/api/sso", nil, in, nil)
+	return ssoSettingsPath + "?saved", errOf(v.api.SetSSO(v.Context(), in))
 }
 
 func mapGroup(v *request) (string, error) {
@@ -78,9 +78,9 @@ func unmapGroup(v *request) (string, error) { return setGroup(v, []fsm.Grant{}) 
 
 func setGroup(v *request, grants []fsm.Grant) (string, error) {
 	in := api.SSOSet{Groups: []fsm.SSOGroup{{Name: input.Trim(v.PostFormValue("group")), Grants: grants}}}
-	return ssoSettingsPath, v.api.send(http.MethodPatch, "/api/sso", nil, in, nil)
+	return ssoSettingsPath, errOf(v.api.SetSSO(v.Context(), in))
 }
 
 func disableSSO(v *request) (string, error) {
-	return ssoSettingsPath, v.api.send(http.MethodDelete, "/api/sso", nil, nil, nil)
+	return ssoSettingsPath, v.api.DisableSSO(v.Context())
 }

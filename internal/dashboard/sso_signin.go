@@ -26,8 +26,8 @@ type ssoButton struct{ Name, URL string }
 // ssoButton returns nil unless single sign-on is enabled. The link points to the host of the redirect URL, whichever host
 // shows the page, because the callback needs the cookie that the link sets.
 func (s *server) ssoButton(r *http.Request, back string) *ssoButton {
-	var status api.SSOStatus
-	if a := (&apiClient{handler: s.api, incoming: r}); a.get("/api/sso/status", nil, &status) != nil || !status.Enabled {
+	status, err := s.client(r, "").SSOStatus(r.Context())
+	if err != nil || !status.Enabled {
 		return nil
 	}
 	start := strings.TrimSuffix(status.RedirectURL, fsm.SSOCallbackPath) + ssoStartPath + "?" + url.Values{"back": {back}}.Encode()
@@ -41,9 +41,8 @@ func (s *server) startSSO(w http.ResponseWriter, r *http.Request) {
 	if len(back) > maxReturnPath {
 		back = "/"
 	}
-	var started api.SSOAuthorization
-	a := &apiClient{handler: s.api, incoming: r}
-	if err := a.send(http.MethodPost, "/api/sso/authorizations", nil, nil, &started); err != nil {
+	started, err := s.client(r, "").StartSSO(r.Context())
+	if err != nil {
 		s.showSSOError(w, r, back, err)
 		return
 	}
@@ -72,11 +71,11 @@ func (s *server) finishSSO(w http.ResponseWriter, r *http.Request) {
 	path, _ := base64.RawURLEncoding.DecodeString(encoded) // localPath rejects the result if this fails
 	back := localPath(string(path))
 	var session api.SignedIn
-	a := &apiClient{handler: s.api, incoming: r}
+	a := s.client(r, "")
 	if code := q.Get("error"); code != "" {
 		err = errs.New(errs.Forbidden, "the provider returned an error: %s", errs.Line(code+" "+q.Get("error_description")))
 	} else {
-		err = a.send(http.MethodPost, "/api/sessions/sso", nil, api.SSOCallback{Secret: secret, State: q.Get("state"), Code: q.Get("code")}, &session)
+		session, err = a.SignInWithSSO(r.Context(), api.SSOCallback{Secret: secret, State: q.Get("state"), Code: q.Get("code")})
 	}
 	if err != nil {
 		s.showSSOError(w, r, back, err)

@@ -2,7 +2,6 @@ package dashboard
 
 import (
 	"fmt"
-	"net/http"
 	"net/url"
 	"strings"
 
@@ -35,8 +34,8 @@ func showTOTP(v *request) (view, error) {
 	if v.layout.Me.TOTP {
 		return *totpView(totpPage{}), nil
 	}
-	var key api.TOTPKey
-	if err := v.api.send(http.MethodPost, "/api/totp/key", nil, nil, &key); err != nil {
+	key, err := v.api.NewTOTPKey(v.Context())
+	if err != nil {
 		return view{}, err
 	}
 	rows, err := auth.QRCode(key.URL)
@@ -55,25 +54,23 @@ func showTOTP(v *request) (view, error) {
 }
 
 func enableTOTP(v *request) (string, error) {
-	return showRecoveryCodes(v, "/api/totp", api.TOTPEnable{Password: v.PostFormValue("password"), Secret: v.PostFormValue("secret"), Code: v.PostFormValue("code")})
+	return v.showRecoveryCodes(v.api.EnableTOTP(v.Context(), api.TOTPEnable{Password: v.PostFormValue("password"), Secret: v.PostFormValue("secret"), Code: v.PostFormValue("code")}))
 }
 
 func regenerateRecoveryCodes(v *request) (string, error) {
-	return showRecoveryCodes(v, "/api/totp/recovery-codes", totpConfirmOf(v))
+	return v.showRecoveryCodes(v.api.RegenerateRecoveryCodes(v.Context(), totpConfirmOf(v)))
 }
 
 // showRecoveryCodes sends a request that returns recovery codes, and shows them in place of the form.
-func showRecoveryCodes[T api.TOTPEnable | api.TOTPConfirm](v *request, path string, in T) (string, error) {
-	var out api.RecoveryCodes
-	if err := v.api.send(http.MethodPost, path, nil, in, &out); err != nil {
-		return "", err
+func (v *request) showRecoveryCodes(codes api.RecoveryCodes, err error) (string, error) {
+	if err == nil {
+		v.result = totpView(totpPage{Codes: codes.Codes})
 	}
-	v.result = totpView(totpPage{Codes: out.Codes})
-	return "", nil
+	return "", err
 }
 
 func disableTOTP(v *request) (string, error) {
-	return "/people#me", v.api.send(http.MethodPost, "/api/totp/disable", nil, totpConfirmOf(v), nil)
+	return "/people#me", v.api.DisableTOTP(v.Context(), totpConfirmOf(v))
 }
 
 func totpConfirmOf(v *request) api.TOTPConfirm {
@@ -81,5 +78,5 @@ func totpConfirmOf(v *request) api.TOTPConfirm {
 }
 
 func resetTOTP(v *request) (string, error) {
-	return "/people/" + url.PathEscape(v.PathValue("name")), v.api.send(http.MethodDelete, userPath(v)+"/totp", nil, nil, nil)
+	return "/people/" + url.PathEscape(v.PathValue("name")), v.api.ResetTOTP(v.Context(), v.PathValue("name"))
 }

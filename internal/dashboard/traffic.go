@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"maps"
 	"math"
-	"net/url"
 	"slices"
 	"strconv"
 	"strings"
@@ -50,10 +49,14 @@ func (v *request) loadTraffic() func() (api.Traffic, error) {
 	if v.URL.Query().Get("range") == string(api.TrafficDay) {
 		period = api.TrafficDay
 	}
-	client, path := *v.api, projectPath(v)+"/traffic"
+	a := v.server.client(v.Request, v.api.token)
 	var traffic api.Traffic
 	done := make(chan error, 1)
-	go func() { done <- client.get(path, url.Values{"range": {string(period)}}, &traffic) }()
+	go func() {
+		var err error
+		traffic, err = a.Traffic(v.Context(), v.project(), period)
+		done <- err
+	}()
 	return func() (api.Traffic, error) {
 		err := <-done
 		return traffic, err

@@ -1,13 +1,10 @@
 package dashboard
 
 import (
-	"net/http"
-	"net/url"
 	"slices"
 	"time"
 
 	"kontiki/api"
-	"kontiki/errs"
 )
 
 // trashActions registers the trash page and its forms.
@@ -18,8 +15,8 @@ func (s *server) trashActions() {
 }
 
 func trashPage(v *request) (view, error) {
-	var trash api.Trash
-	if err := v.api.get("/api/trash", nil, &trash); err != nil {
+	trash, err := v.api.Trash(v.Context(), "")
+	if err != nil {
 		return view{}, err
 	}
 	slices.Reverse(trash.Items)
@@ -27,16 +24,16 @@ func trashPage(v *request) (view, error) {
 }
 
 func restoreTrashEntry(v *request) (string, error) {
-	in := api.TrashRestore{IDs: []string{v.PathValue("entry")}, Confirm: v.PostForm.Get("confirm"), KeepVariables: v.PostForm.Has("keep_variables")}
-	if err := v.api.send(http.MethodPost, projectPath(v)+"/trash/restore", nil, in, nil); err != nil {
-		return "/trash", err
+	if err := v.checkConfirmed("restoring from the trash"); err != nil {
+		return "", err
 	}
-	return volumesURL(v), nil
+	in := api.TrashRestore{IDs: []string{v.PathValue("entry")}, KeepVariables: v.PostForm.Has("keep_variables")}
+	return volumesURL(v), errOf(v.api.RestoreTrash(v.Context(), v.project(), in))
 }
 
 func purgeTrashEntry(v *request) (string, error) {
-	if project := v.PathValue("project"); v.PostForm.Get("confirm") != project {
-		return "/trash", errs.New(errs.Invalid, "purging a trash entry requires confirmation").WithField("confirm").WithHint("enter %s to confirm", errs.Clip(project))
+	if err := v.checkConfirmed("purging a trash entry"); err != nil {
+		return "", err
 	}
-	return "/trash", v.api.send(http.MethodDelete, projectPath(v)+"/trash/"+url.PathEscape(v.PathValue("entry")), nil, nil, nil)
+	return "/trash", errOf(v.api.PurgeTrash(v.Context(), v.project(), v.PathValue("entry")))
 }

@@ -2,7 +2,7 @@ package dashboard
 
 import (
 	"cmp"
-	"net/url"
+	"context"
 	"slices"
 
 	"kontiki/api"
@@ -24,7 +24,7 @@ func containerOf(u api.ContainerUsage) container {
 // usage returns the resource usage of all nodes and containers. On error it returns no data, so that the page still
 // renders.
 func (v *request) usage() api.Usage {
-	found, err := v.server.usage.get(v, cachedResponse[api.Usage]("/api/monitoring/usage"))
+	found, err := v.server.usage.get(v, func(a *apiClient, ctx context.Context) (api.Usage, error) { return a.Usage(ctx, "", "") })
 	if err != nil {
 		return api.Usage{}
 	}
@@ -33,8 +33,7 @@ func (v *request) usage() api.Usage {
 
 // projectUsage returns the resource usage of a project's containers. On error it returns none, which is shown as unknown.
 func (v *request) projectUsage(project string) []api.ContainerUsage {
-	var used api.Usage
-	_ = v.api.get("/api/monitoring/usage", url.Values{"project": {project}}, &used)
+	used, _ := v.api.Usage(v.Context(), "", project)
 	return used.Containers
 }
 

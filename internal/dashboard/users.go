@@ -46,17 +46,17 @@ func listUsers(v *request) (view, error) {
 	p.DeployToken, p.Project = v.URL.Query().Get("token") == api.ActionDeploy, v.URL.Query().Get("project")
 	var err error
 	if v.layout.Lacks("GET /api/users", "") == "" {
-		if p.Users, err = all[fsm.User](v.api, "/api/users", nil); err != nil {
+		if p.Users, err = all(v.Context(), v.api.Users); err != nil {
 			return view{}, err
 		}
 	}
 	if v.layout.Lacks("GET /api/tokens", "") == "" {
-		if p.Tokens, err = all[fsm.Token](v.api, "/api/tokens", nil); err != nil {
+		if p.Tokens, err = all(v.Context(), v.api.Tokens); err != nil {
 			return view{}, err
 		}
 		p.Tokens = slices.DeleteFunc(p.Tokens, func(t fsm.Token) bool { return t.Session || t.RevokedAt != 0 })
 	}
-	if p.Sessions, err = all[api.Session](v.api, "/api/sessions", nil); err != nil {
+	if p.Sessions, err = all(v.Context(), v.api.Sessions); err != nil {
 		return view{}, err
 	}
 	return view{name: "users", title: "Users", data: p}, nil
@@ -71,7 +71,7 @@ type userPage struct {
 
 func showUser(v *request) (view, error) {
 	name := v.PathValue("name")
-	users, err := all[fsm.User](v.api, "/api/users", nil)
+	users, err := all(v.Context(), v.api.Users)
 	if err != nil {
 		return view{}, err
 	}
@@ -83,18 +83,14 @@ func showUser(v *request) (view, error) {
 	return view{name: "user", title: name, data: p}, nil
 }
 
-func userPath(v *request) string { return "/api/users/" + url.PathEscape(v.PathValue("name")) }
-
 func addUser(v *request) (secret, error) {
 	in := api.UserAdd{Name: strings.TrimSpace(v.PostFormValue("name")), Grants: grantsOf(v.PostForm)}
-	var made api.Invited
-	err := v.api.send(http.MethodPost, "/api/users", nil, in, &made)
+	made, err := v.api.AddUser(v.Context(), in)
 	return linkOf(made), err
 }
 
 func inviteUser(v *request) (secret, error) {
-	var made api.Invited
-	err := v.api.send(http.MethodPost, userPath(v)+"/invite", nil, nil, &made)
+	made, err := v.api.InviteUser(v.Context(), v.PathValue("name"))
 	return linkOf(made), err
 }
 
@@ -104,20 +100,16 @@ func linkOf(made api.Invited) secret {
 }
 
 func signOutUser(v *request) (string, error) {
-	return "/people/" + url.PathEscape(v.PathValue("name")), v.api.send(http.MethodDelete, userPath(v)+"/sessions", nil, nil, nil)
+	return "/people/" + url.PathEscape(v.PathValue("name")), v.api.SignOutUser(v.Context(), v.PathValue("name"))
 }
 
 func removeUser(v *request) (string, error) {
-	return "/people", v.api.send(http.MethodDelete, userPath(v), nil, nil, nil)
+	return "/people", v.api.RemoveUser(v.Context(), v.PathValue("name"))
 }
 
 // endSessions ends the user's sessions: the one that the form names, or all.
 func endSessions(v *request) (string, error) {
-	q := url.Values{}
-	if id := v.PostFormValue("id"); id != "" {
-		q.Set("id", id)
-	}
-	return "/people#me", v.api.send(http.MethodDelete, "/api/sessions", q, nil, nil)
+	return "/people#me", v.api.EndSessions(v.Context(), v.PostFormValue("id"))
 }
 
 // changePassword changes the signed-in user's password.
@@ -131,7 +123,7 @@ func (s *server) changePassword(w http.ResponseWriter, r *http.Request) {
 	_, err := s.openForm(w, r)
 	var me api.Me
 	if err == nil {
-		err = v.api.get("/api/me", nil, &me)
+		me, err = v.api.Me(v.Context())
 	}
 	if err == nil && !me.User {
 		err = errs.New(errs.Conflict, "this action requires a user account, but you are signed in with an API token").WithHint("sign in with a username")

@@ -2,7 +2,6 @@ package dashboard
 
 import (
 	"maps"
-	"net/http"
 	"net/url"
 	"slices"
 	"strings"
@@ -51,7 +50,7 @@ func grantsOf(form url.Values) (grants []fsm.Grant) {
 }
 
 func setRoles(v *request) (string, error) {
-	return "/people", v.api.send(http.MethodPatch, userPath(v), nil, api.UserSet{Grants: grantsOf(v.PostForm)}, nil)
+	return "/people", errOf(v.api.SetUser(v.Context(), v.PathValue("name"), api.UserSet{Grants: grantsOf(v.PostForm)}))
 }
 
 // roleRow lists the commands that a role may run in addition to those of lower roles.

@@ -1,7 +1,6 @@
 package dashboard
 
 import (
-	"net/http"
 	"net/url"
 	"strings"
 	"time"
@@ -11,20 +10,11 @@ import (
 	"kontiki/fsm"
 )
 
-// tokenForm is the request for a new token; see api.TokenCreate.
-type tokenForm struct {
-	Name    string      `json:"name"`
-	Grants  []fsm.Grant `json:"grants,omitempty"`
-	Actions []string    `json:"actions,omitempty"`
-	TTL     fsm.Millis  `json:"ttl,omitempty"`
-	Hash    string      `json:"hash,omitempty"`
-}
-
 // spans maps the form's expiry options to durations.
 var spans = map[string]time.Duration{"": 0, "7d": 7 * 24 * time.Hour, "90d": 90 * 24 * time.Hour, "365d": 365 * 24 * time.Hour}
 
 func createToken(v *request) (secret, error) {
-	in := tokenForm{Name: strings.TrimSpace(v.PostFormValue("name")), Grants: grantsOf(v.PostForm)}
+	in := api.TokenCreate{Name: strings.TrimSpace(v.PostFormValue("name")), Grants: grantsOf(v.PostForm)}
 	span, known := spans[v.PostFormValue("expires")]
 	if !known {
 		return secret{}, errs.New(errs.Invalid, "invalid expiry %q", errs.Clip(v.PostFormValue("expires"))).WithField("expires")
@@ -36,12 +26,11 @@ func createToken(v *request) (secret, error) {
 		advice = "Store this token as the secret KONTIKI_TOKEN in your CI system."
 	}
 	in.TTL = fsm.Millis(span.Milliseconds())
-	var made api.TokenCreated
-	err := v.api.send(http.MethodPost, "/api/tokens", nil, in, &made)
+	made, err := v.api.CreateToken(v.Context(), in)
 	return secret{What: "Token " + made.Token.Name, Value: made.Secret, Until: made.Token.ExpiresAt, Back: "/people#tokens",
 		Advice: advice}, err
 }
 
 func revokeToken(v *request) (string, error) {
-	return "/people#tokens", v.api.send(http.MethodDelete, "/api/tokens/"+url.PathEscape(v.PathValue("id")), nil, nil, nil)
+	return "/people#tokens", v.api.RevokeToken(v.Context(), v.PathValue("id"))
 }

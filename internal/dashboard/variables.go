@@ -1,7 +1,6 @@
 package dashboard
 
 import (
-	"net/http"
 	"strings"
 
 	"kontiki/api"
@@ -18,8 +17,8 @@ func changeEnv(v *request) (string, error) {
 	if in.File == "" && len(in.Unset) == 0 {
 		return "", errs.New(errs.Invalid, "no variables were entered").WithHint("enter NAME=value, or select a variable to remove")
 	}
-	var now api.EnvNames
-	if err := v.api.send(http.MethodPatch, projectPath(v)+"/env", nil, in, &now); err != nil {
+	now, err := v.api.ChangeEnv(v.Context(), v.project(), in)
+	if err != nil {
 		return "", err
 	}
 	if len(now.Warnings) == 0 {

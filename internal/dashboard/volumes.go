@@ -1,47 +1,43 @@
 package dashboard
 
 import (
-	"net/http"
 	"slices"
-	"strconv"
 	"strings"
 
 	"kontiki/api"
-	"kontiki/errs"
 )
-
-// readVolumes reads the project's volumes. The page omits them if the responding node runs an older version without
-// this API route.
-func (v *request) readVolumes(p *projectPage) error {
-	return v.api.get(projectPath(v)+"/volumes", nil, &p.VolumeList)
-}
 
 func selectedVolume(v *request) api.VolumeSelector {
 	return api.VolumeSelector{Name: v.PostForm.Get("volume"), Node: v.PostForm.Get("node")}
 }
 
 func acceptEmptyVolume(v *request) (string, error) {
-	in := api.VolumeAcceptEmpty{VolumeSelector: selectedVolume(v), Confirm: v.PostForm.Get("confirm")}
-	return projectURL(v), v.api.send(http.MethodPost, projectPath(v)+"/volumes/accept-empty", nil, in, nil)
+	if err := v.checkConfirmed("discarding a volume's data"); err != nil {
+		return "", err
+	}
+	return projectURL(v), errOf(v.api.AcceptEmptyVolumes(v.Context(), v.project(), selectedVolume(v)))
 }
 
 func adoptVolume(v *request) (string, error) {
 	in := api.VolumeAdopt{VolumeSelector: selectedVolume(v), To: v.PostForm.Get("to")}
-	return projectURL(v), v.api.send(http.MethodPost, projectPath(v)+"/volumes/adopt", nil, in, nil)
+	return projectURL(v), errOf(v.api.AdoptVolumes(v.Context(), v.project(), in))
 }
 
 func acceptVolumeChange(v *request) (string, error) {
-	in := api.VolumeAcceptChange{Deployment: v.PostForm.Get("deployment")}
-	return projectURL(v), v.api.send(http.MethodPost, projectPath(v)+"/volumes/accept-change", nil, in, nil)
+	return projectURL(v), errOf(v.api.AcceptVolumeChange(v.Context(), v.project(), v.PostForm.Get("deployment")))
 }
 
 func deleteStaleVolume(v *request) (string, error) {
-	generation, err := strconv.ParseUint(v.PostForm.Get("generation"), 10, 64)
+	generation, err := parseNumber("generation", v.PostForm.Get("generation"))
 	if err != nil {
-		return "", errs.New(errs.Invalid, "the form is incomplete: the \"generation\" field is missing").WithField("generation").WithHint("reload the page")
+		return "", err
 	}
-	in := api.VolumeDeleteStale{Name: v.PostForm.Get("volume"), Node: v.PostForm.Get("node"), Generation: generation, Confirm: v.PostForm.Get("confirm")}
-	return volumesURL(v), v.api.send(http.MethodPost, projectPath(v)+"/volumes/delete-stale", nil, in, nil)
+	if err := v.checkConfirmed("deleting a stale volume"); err != nil {
+		return "", err
+	}
+	var stale api.StaleVolume
+	stale.Name, stale.Node, stale.Generation = v.PostForm.Get("volume"), v.PostForm.Get("node"), generation
+	return volumesURL(v), errOf(v.api.DeleteStaleVolume(v.Context(), v.project(), stale))
 }
 
 // firstProjects returns the first few projects of volumes that are named project/volume.

@@ -1,7 +1,6 @@
 package dashboard
 
 import (
-	"net/http"
 	"net/url"
 	"strings"
 
@@ -24,8 +23,7 @@ func (v *request) readHook(p *projectPage) error {
 	if p.Project.Hook == nil {
 		return nil
 	}
-	var found api.Hook
-	err := v.api.get(projectPath(v)+"/hook", nil, &found)
+	found, err := v.api.Hook(v.Context(), v.project())
 	if errs.CodeOf(err) == errs.NotFound { // removed in the meantime
 		return nil
 	}
@@ -57,8 +55,8 @@ func (h hookPart) Repository() string {
 func setHook(v *request) (string, error) {
 	in := api.HookSet{Git: fsm.Git{URL: strings.TrimSpace(v.PostForm.Get("url")), Credential: v.PostForm.Get("credential")}, Branches: input.List(v.PostForm.Get("branches")),
 		Environment: strings.TrimSpace(v.PostForm.Get("environment")), StatusCredential: strings.TrimSpace(v.PostForm.Get("status_credential"))}
-	var made api.HookCreated
-	if err := v.api.send(http.MethodPut, projectPath(v)+"/hook", nil, in, &made); err != nil {
+	made, err := v.api.SetHook(v.Context(), v.project(), in)
+	if err != nil {
 		return "", err
 	}
 	return "", v.redisplay(func(p *projectPage) {
@@ -69,5 +67,5 @@ func setHook(v *request) (string, error) {
 }
 
 func removeHook(v *request) (string, error) {
-	return projectURL(v), v.api.send(http.MethodDelete, projectPath(v)+"/hook", nil, nil, nil)
+	return projectURL(v), v.api.DeleteHook(v.Context(), v.project())
 }
