@@ -9,11 +9,20 @@ BIN     := bin/kontiki
 # The race detector slows password hashing and xz down many times, so those packages are not instrumented. It also sleeps
 # for a second when a process exits, which adds up in tests that start processes. make lint runs go vet.
 NORACE  := $(addprefix golang.org/x/crypto/,scrypt argon2 blowfish) github.com/ulikunitz/xz/...
-RACE     = GORACE=atexit_sleep_ms=0 go test -race -vet=off $(NORACE:%=-gcflags=%=-race=false)
+RACEFLAGS := -race $(NORACE:%=-gcflags=%=-race=false)
+RACE     = GORACE=atexit_sleep_ms=0 go test -vet=off $(RACEFLAGS)
 CROSS   := CGO_ENABLED=0 go build -trimpath -gcflags='all=-N -l -dwarf=false' -ldflags='-s -w' -o /dev/null ./cmd/kontiki
 SYSTEM  := ^TestSystem[A-Z]
+# make test-system runs these packages in full. make test runs only the quick tests of LONG, and the SMOKE tests of AREAS.
+# The slowest packages are listed first, so that they start first.
+AREAS   := $(addprefix ./systemtest/,consensus deploy soak manual volume compose access upgrade dashboard)
+LONG    := ./internal/engine/docker/... ./node ./fsm
+SMOKE   := ^Test(ImageDeployments|AKilledLeaderLosesNoWrite|EveryFaultPoint.*|EveryDocumentedFailure.*|ManualLinksResolve|TheManualHasEveryFolder)$$
+OTHERS   = $$(go list ./... | grep -vxFf <(go list $(AREAS) $(LONG)))
 COUNT   ?= 30
-.PHONY: help build install package cross test test-system flakes demo screenshots bench faults sim cover lint fmt clean
+SEEDS   ?= 200
+DURATION ?= 10m
+.PHONY: help build install package cross test test-system test-areas test-packages flakes demo screenshots bench faults soak sim cover lint fmt clean
 
 help: ## list the targets
 	@sed -nE 's/^([a-z-]+):.*## (.*)/\1\t\2/p' Makefile | expand -t 13
@@ -41,14 +50,27 @@ cross: ## check that the CLI compiles and links for macOS and Windows
 	GOOS=darwin GOARCH=arm64 $(CROSS)
 	GOOS=windows GOARCH=amd64 $(CROSS)
 
-# The slowest packages are listed first, so that they start first. make lint runs the test in systemtest/apidiff.
+# make lint runs the test in systemtest/apidiff.
 test: ALSO := chromium
-test: ## the quick and slow tests with the race detector, including an end-to-end test of each feature
-	$(ENGINE) $(RACE) -count=1 -p 2 -timeout 30m -skip '$(SYSTEM)|^TestPublicPackagesStayCompatible$$' ./systemtest ./node ./internal/engine/docker ./...
+test: ## the quick and most slow tests with the race detector, and a few end-to-end tests
+	$(ENGINE) $(RACE) -count=1 -p 2 -timeout 30m -skip '$(SYSTEM)|^TestPublicPackagesStayCompatible$$' $(OTHERS)
+	$(RACE) -count=1 -p 2 -short -skip '$(SYSTEM)' $(LONG)
+	$(ENGINE) $(RACE) -count=1 -p 2 -run '$(SMOKE)' $(addprefix ./systemtest/,deploy consensus manual)
 
+# At most two tests with clusters of real processes run at once, beside one other package: more load causes timeouts.
 test-system: ALSO := chromium newer debian haproxy
-test-system: ## the system tests with the race detector: crashes, partitions, upgrades, packages and the manual
-	$(ENGINE) $(RACE) -count=1 -p 2 -timeout 60m -run '$(SYSTEM)' ./systemtest $$(grep -rl --include='*_test.go' '^func TestSystem[A-Z]' . | xargs dirname)
+test-system: ## the end-to-end tests with the race detector: every feature, crashes, partitions, upgrades, packages and the manual
+	$(ENGINE) $(MAKE) --no-print-directory -k -j 2 test-areas test-packages
+
+# Nodes copy their own binary into helper containers, so the race build must be static too.
+test-areas:
+	go build $(RACEFLAGS) -ldflags '-s -w -linkmode external -extldflags -static' -o bin/kontiki-race ./cmd/kontiki
+	KONTIKI_RACE_BINARY=$(CURDIR)/bin/kontiki-race $(RACE) -count=1 -p 2 -parallel 1 -timeout 60m -skip '$(SMOKE)' $(AREAS)
+
+test-packages:
+	$(RACE) -count=1 -p 1 -timeout 60m $(LONG); status=$$?; \
+	$(RACE) -count=1 -p 1 -timeout 60m -run '$(SYSTEM)' \
+		$$(go list $$(grep -rl --include='*_test.go' '^func TestSystem[A-Z]' . | xargs dirname) | grep -xF "$(OTHERS)") && exit $$status
 
 flakes: ## repeat the quick tests 30 times (COUNT=n), shuffled, with the race detector
 	scripts/setup compiler && $(RACE) -short -shuffle=on -count=$(COUNT) -timeout 0 ./...
@@ -59,31 +81,27 @@ demo: build ## nodes, a redeploy, a killed leader, HTTPS and, with Docker, conta
 	@env=$$(scripts/setup look) && eval "$$env" && bin/kontiki demo --compose examples/compose $(if $(filter 1,$(KEEP)),--keep)
 
 screenshots: ## retake the screenshots in docs/images, using a temporary cluster
-	env=$$(scripts/setup chromium) && eval "$$env" && go test -tags screenshots -count=1 -v -run '^TestScreenshots' ./systemtest
+	env=$$(scripts/setup chromium) && eval "$$env" && go test -tags screenshots -count=1 -v -run '^TestScreenshots' ./systemtest/dashboard
 
 bench: ALSO := web chromium debian haproxy compose restic runtimes
 bench: ## run the benchmarks, each beside its baseline
 	$(ENGINE) go test -tags bench -count=1 -p 1 -timeout 2h -v -run '^TestBench' ./...
 
-faults: ALSO := chromium newer debian haproxy emulator wine kernel images runtimes
-faults: ## the system tests in full: kill nodes at every fault point of every source, damage their files and containers, disturb engines, stop and start Postgres at random (KONTIKI_SEED=n repeats a run), fill disks; `make test-system` has a sample
-	KONTIKI_FAULTS=all go test -count=1 -v ./fsm -run '^Test(The|System)ReleasedVersion'
-	KONTIKI_FAULTS=all go test -count=1 ./fsm -run '^TestAnyCommandsKeepTrackOfVolumeData'
-	$(ENGINE) KONTIKI_FAULTS=all go test -count=1 -timeout 90m -v ./internal/engine/docker -run '^TestSystemImagesOnNewerEngines'
-	$(ENGINE) CGO_ENABLED=0 go test -tags faults -count=1 -timeout 30m -v ./internal/network/router -run '^TestKernelWireGuard'
-	$(ENGINE) go test -tags faults -count=1 -timeout 30m -v ./internal/engine/docker -run '^TestICCIsolatesBuildSteps'
-	go test -tags faults -count=1 -v ./internal/volume/snapshot -run '^TestSnapshotDoesNotHideWriteErrors'
-	$(ENGINE) KONTIKI_FAULTS=all go test -tags faults -count=1 -timeout 8h -v ./systemtest
+faults: ## the system tests in full, with every fault point; AREA=volume runs one area, and KONTIKI_SEED=n repeats a run
+	scripts/faults $(AREA)
 
-sim: ## simulated clusters under random kills, pauses, cuts and partitions (SEED=n replays one)
-	go test -count=1 -timeout 15m ./systemtest/sim -run '^TestSimulation' $(if $(SEED),-v -args -seed $(SEED) -trace,-args -seeds 200)
+soak: ## random operations and faults on three real nodes (DURATION=10m; SEED=n repeats a run)
+	$(ENGINE) go test -tags soak -count=1 -timeout 0 -v ./systemtest/soak -run '^TestSoak$$' -args -duration $(DURATION) $(if $(SEED),-seed $(SEED))
+
+sim: ## simulated clusters under random kills, pauses, cuts and partitions (SEEDS=200; SEED=n replays one)
+	go test -count=1 -timeout 0 ./systemtest/sim -run '^TestSimulation' $(if $(SEED),-v -args -seed $(SEED) -trace,-args -seeds $(SEEDS))
 
 cover: ## check that the core packages have at least 85 % of their statements tested
 	$(ENGINE) scripts/cover 85 fsm cluster internal/reconcile internal/agent
 
 lint: ## gofmt, go vet, staticcheck, and apidiff against the released versions
 	@files=$$(gofmt -l .); [[ -z $$files ]] || { echo "not formatted, run make fmt:"; echo "$$files"; exit 1; }
-	go vet -tags 'bench faults' ./... && go tool staticcheck ./...
+	go vet -tags 'bench faults soak' ./... && go tool staticcheck ./...
 	go test -count=1 ./systemtest/apidiff
 
 fmt: ## format the Go files
