@@ -1,7 +1,9 @@
 package consensus
 
 import (
+	"cmp"
 	"fmt"
+	"os"
 	"path/filepath"
 	"slices"
 	"sync/atomic"
@@ -30,6 +32,15 @@ func (c faultCase) String() string {
 	return c.name + "/" + c.point + "/" + when
 }
 
+// shard returns which part of the cases this run tries: KONTIKI_SHARD=2/4 selects the second of every four.
+func shard(t *testing.T) (index, count int64) {
+	value := cmp.Or(os.Getenv("KONTIKI_SHARD"), "1/1")
+	if _, err := fmt.Sscanf(value, "%d/%d", &index, &count); err != nil || index < 1 || index > count {
+		t.Fatalf("KONTIKI_SHARD is %q, want a value such as 2/4", value)
+	}
+	return index - 1, count
+}
+
 // casesOf returns a scenario's cases: all of them in a full run, otherwise those in the sample.
 func casesOf(t *testing.T, s scenario, sample []string) (cases []faultCase) {
 	for _, point := range s.reaches(harness.AllPoints(t)) {
@@ -49,9 +60,10 @@ func casesOf(t *testing.T, s scenario, sample []string) (cases []faultCase) {
 // container creation.
 func TestSystemKillAtEveryFaultPoint(t *testing.T) {
 	var tried, parts atomic.Int64
+	_, shards := shard(t)
 	t.Cleanup(func() {
 		t.Logf("%d cases", tried.Load())
-		if harness.FullRun() && parts.Load() == 4 && tried.Load() < 210 {
+		if harness.FullRun() && parts.Load() == 4 && tried.Load()*shards < 210 {
 			t.Errorf("only %d cases were tried", tried.Load())
 		}
 	})
@@ -90,7 +102,12 @@ func tryAll(t *testing.T, b *harness.Testbed, s scenario, inject harness.Injecto
 	if s.prepare != nil {
 		s.prepare(t, b)
 	}
-	for _, c := range casesOf(t, s, sample) {
+	index, shards := shard(t)
+	for i, c := range casesOf(t, s, sample) {
+		// The offset spreads the first cases of the scenarios over the shards.
+		if int64(i+len(s.name))%shards != index {
+			continue
+		}
 		ok := t.Run(c.String(), func(t *testing.T) {
 			tried++
 			f := inject(t, b, executorOf(t, b, s), c.point)

@@ -69,7 +69,7 @@ func TestSystemDuplicateRequestsCreateOneDeployment(t *testing.T) {
 
 func TestSystemStatesAreEqualUnderLoad(t *testing.T) {
 	t.Parallel()
-	c := harness.StartCluster(t, 3, harness.Options{})
+	c := harness.StartCluster(t, 3, harness.Options{Race: true})
 	ws := startWriter(t, c, 4, c.Nodes...)
 	stop := make(chan struct{})
 	var deploying sync.WaitGroup

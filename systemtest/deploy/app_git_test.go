@@ -14,8 +14,7 @@ import (
 // A branch is deployed at its current commit: as a site, as the output directory that its project file names, and as an image
 // when it has a Dockerfile.
 func TestGitDeployments(t *testing.T) {
-	t.Parallel()
-	c := harness.StartCluster(t, 3, harness.Options{Engines: harness.SharedEngine, Settings: map[string]any{"node_away": "30s", "sources": map[string]any{"local": true}}})
+	c := threeNodes.Use(t, "web")
 	r := harness.NewRepository(t)
 	first := r.Commit(map[string]string{"index.html": "site one"})
 	in := api.Deploy{Create: true, Git: &fsm.Git{URL: r.Dir, Ref: "main"}}

@@ -15,8 +15,7 @@ import (
 // A push keeps previously set access rules and a manually added domain, and reports the domain that its project file
 // removes.
 func TestSystemPushChangesOnlyProjectFileSettings(t *testing.T) {
-	t.Parallel()
-	c := harness.StartCluster(t, 1, harness.Options{Settings: map[string]any{"sources": map[string]any{"local": true}}})
+	c := oneNode.Use(t, "web")
 	cl, r := c.Client(t), harness.NewRepository(t)
 	first := r.Commit(map[string]string{"index.html": "one", "kontiki.yaml": "spa: true\ndomains: [a.example.org, b.example.org]\n"})
 	private := api.Spec{Edge: &api.EdgeSpec{Access: &fsm.Access{Networks: []string{"192.0.2.0/24"}}}}

@@ -19,8 +19,7 @@ import (
 // Two deployments of a service with a volume never run at the same time. The volume keeps its files, and the old
 // deployment is restored if the new one fails.
 func TestVolumeHasOneDeploymentAtATime(t *testing.T) {
-	t.Parallel()
-	c := harness.StartCluster(t, 1, harness.Options{Engines: harness.SharedEngine[:1], Settings: map[string]any{"max_attempts": 1}})
+	c := noRetries.Use(t, "store")
 	name := harness.AppImage(t, "one")
 	spec := api.Spec{Health: harness.QuickHealthCheck(), Env: map[string]string{"VERSION": "v1"}, StopGrace: new(fsm.Millis(2000)),
 		Volumes: []fsm.Volume{{Name: "data", Path: "/data"}}}
@@ -56,8 +55,7 @@ func TestVolumeHasOneDeploymentAtATime(t *testing.T) {
 // A deployment that becomes unhealthy within its rollback window is rolled back automatically, both on a crash loop and
 // when one container returns 500.
 func TestAutomaticRollback(t *testing.T) {
-	t.Parallel()
-	c := harness.StartCluster(t, 3, harness.Options{Engines: harness.SharedEngine})
+	c := threeNodes.Use(t, "shop", "sick")
 	name := harness.AppImage(t, "one")
 	t.Run("ends", func(t *testing.T) {
 		rollsBack(t, c, "shop", name, func() {

@@ -189,8 +189,7 @@ func TestSystemImageIsCopiedBetweenEngines(t *testing.T) {
 
 // A folder with a Dockerfile is built once and its image is copied to every node. Its project file applies.
 func TestDockerfileDeployments(t *testing.T) {
-	t.Parallel()
-	c := harness.StartCluster(t, 3, harness.Options{Engines: harness.SharedEngine, Settings: harness.SlowNodeAway})
+	c := threeNodes.Use(t, "api")
 	d := c.AwaitStatus(t, c.DeployUpload(t, "api", harness.Dockerfile(t, "built"), api.Deploy{}), fsm.StatusActive)
 	if d.Artifact.Kind != fsm.ArtifactImage || len(d.Instances) != 3 {
 		t.Fatalf("%+v on %+v", d.Artifact, d.Instances)

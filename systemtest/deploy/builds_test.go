@@ -16,8 +16,7 @@ import (
 // Building a directory produces the same image as docker build. This covers current Dockerfile syntax on any engine,
 // links, empty directories, times, modes, build secrets and .dockerignore.
 func TestSystemBuildMatchesDockerBuild(t *testing.T) {
-	t.Parallel()
-	c := harness.StartCluster(t, 1, harness.Options{Engines: harness.SharedEngine})
+	c := oneNode.Use(t, "docs")
 	dir, token := t.TempDir(), canary.New("token")
 	program, err := os.ReadFile(dockertest.App(t))
 	if err != nil {

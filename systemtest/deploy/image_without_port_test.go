@@ -14,8 +14,7 @@ import (
 // An image without a port does not replace a deployment that serves users. A worker that fails at startup never becomes
 // active.
 func TestSystemImagesWithoutPort(t *testing.T) {
-	t.Parallel()
-	c := harness.StartCluster(t, 1, harness.Options{Engines: harness.SharedEngine[:1], Settings: map[string]any{"max_attempts": 1}})
+	c := noRetries.Use(t, "shop", "worker")
 	bare := func(version string, cmd ...string) string {
 		name := "kontiki-systemtest/bare-" + strings.ToLower(c.ID[len(c.ID)-8:]) + ":" + version
 		dockertest.Load(t, "", dockertest.Image{Tag: name, Cmd: cmd, Labels: map[string]string{"of": name}})

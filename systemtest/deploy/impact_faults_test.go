@@ -68,7 +68,7 @@ func TestNodeImpactMatchesARealFailure(t *testing.T) {
 	deploy("shop", impactCompose, "== "+dead.Name, "snapshots: off")
 	deploy("bank", failoverCompose, "== "+dead.Name, "snapshots: off")
 	deploy("bank", failoverCompose, "!= none", "snapshots: {every: 10m, max_pause: 1m}\nfailover: 20m")
-	(&harness.Ledger{LinkedCluster: c, Project: "bank"}).AwaitPlan(t, dead, true)
+	c.AwaitFailoverPlan(t, "bank", dead, true)
 	c.CLI(t, survivor, "volume", "snapshot", "bank", "--max-pause", "1m") // waits for the copies, which determine the target
 	c.CLI(t, survivor, "volume", "snapshot", "shop", "--max-pause", "1m")
 

@@ -15,8 +15,7 @@ import (
 
 // The jobs of a single-container project run on schedule and on request, and a redeploy does not stop them.
 func TestJobs(t *testing.T) {
-	t.Parallel()
-	c := harness.StartCluster(t, 1, harness.Options{Engines: harness.SharedEngine})
+	c := oneNode.Use(t, "shop")
 	n, image := c.Nodes[0], harness.AppImage(t, "one")
 	spec := api.Spec{Health: harness.QuickHealthCheck(), Env: map[string]string{"TOKEN": "a-secret-value"}, Volumes: []fsm.Volume{{Name: "data", Path: "/data"}}, StopGrace: new(fsm.Millis(1000)),
 		Jobs: []fsm.JobSpec{{Name: "tick", Command: []string{"write", "/data/tick", "tock"}, Schedules: []fsm.JobSchedule{{Cron: "*/2 * * * * *", Timezone: "Nowhere"}}},

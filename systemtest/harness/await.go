@@ -93,3 +93,22 @@ func (c *Cluster) AllRepairs(t testing.TB) (out []fsm.Repair, err error) {
 	}
 	return out, nil
 }
+
+// AwaitFailoverPlan snapshots a project, and waits until a failover from the node would use that snapshot and the node holds a lease or not.
+func (c *Cluster) AwaitFailoverPlan(t *testing.T, project string, from *Node, leased bool) {
+	t.Helper()
+	created, err := c.Client(t).CreateSnapshot(t.Context(), project, api.CreateSnapshot{MaxPause: 60_000})
+	if err != nil {
+		t.Fatal(err)
+	}
+	Await(t, "the project can fail over", 2*time.Minute, func() error {
+		plans, err := c.Client(t).FailoverPlans(t.Context(), from.Name, api.FailoverQuery{Project: project})
+		if err != nil {
+			return err
+		}
+		if p := plans.Items[0]; p.Refused != nil || p.Snapshot.Number < created.Items[0].Number || (p.Lease > 0) != leased {
+			return fmt.Errorf("the plan is %+v", p)
+		}
+		return nil
+	})
+}

@@ -31,6 +31,9 @@ type Cluster struct {
 	Token       string
 	TLS         *tls.Config // TLS configuration for nodes on separate machines; nil for plain HTTP
 	Fingerprint string      // of the CA
+
+	shared bool               // the cluster outlives the test that starts it
+	atEnd  []func(*testing.T) // cleanups of a shared cluster
 }
 
 // Options configures a test cluster. The zero value selects the defaults.
@@ -43,6 +46,7 @@ type Options struct {
 	Hosts        []*dockertest.Namespace // the host of each node, in a test that is InNamespace
 	Unprivileged bool                    // run the nodes as a user other than root; requires engines
 	Engines      []string                // host of each node's Docker engine, "" for the machine's; none for embedded nodes
+	Race         bool                    // run the first node's server with the race detector, if KONTIKI_RACE_BINARY is set
 	AutoEngine   bool                    // with engines: use the default engine setting, which serves sites without containers
 }
 
@@ -61,12 +65,18 @@ func (c *Cluster) SetNodeTimeouts(t *testing.T, away, lost string) {
 func StartCluster(t *testing.T, n int, o Options) *Cluster {
 	t.Helper()
 	c := &Cluster{}
+	c.start(t, n, o)
+	return c
+}
+
+func (c *Cluster) start(t *testing.T, n int, o Options) {
+	t.Helper()
 	dir := RunDir(t)
-	t.Cleanup(func() { c.End(t) })
+	c.onEnd(t, c.End)
 	for i := range n {
 		name := fmt.Sprintf("n%d", i+1)
 		m := c.AddNode(t, filepath.Join(dir, name), name)
-		m.Binary = o.Binary
+		m.Binary, m.race = o.Binary, o.Race && i == 0
 		if o.Network != nil {
 			o.Network.place(t, m)
 		}
@@ -109,7 +119,6 @@ func StartCluster(t *testing.T, n int, o Options) *Cluster {
 		c.AwaitReady(t, m)
 	}
 	c.AwaitMembers(t)
-	return c
 }
 
 // AddNode creates a node's directory and allocates its ports. The node has not joined yet.
@@ -142,9 +151,20 @@ func (c *Cluster) Join(t *testing.T, m *Node) {
 	m.Run(t, append([]string{"join", c.URL(c.Nodes[0])}, m.Flags()...)...)
 }
 
+// End kills the nodes and checks their logs.
 func (c *Cluster) End(t *testing.T) {
 	for _, n := range c.Nodes {
 		n.End(t)
+	}
+	c.checkLogs(t)
+}
+
+// checkLogs fails the test if a node has reported a data race, and prints the logs if the test has failed.
+func (c *Cluster) checkLogs(t *testing.T) {
+	for _, n := range c.Nodes {
+		if report := n.newRaceReport(); report != "" {
+			t.Errorf("node %s reports a data race:\n%s", n.Name, report)
+		}
 		if t.Failed() {
 			t.Logf("last log lines of %s:\n%s", n.Name, n.LastLines(60))
 		}

@@ -4,11 +4,11 @@ import (
 	"bufio"
 	"fmt"
 	"io/fs"
+	"maps"
 	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
-	"regexp"
 	"strconv"
 	"strings"
 	"sync"
@@ -177,20 +177,7 @@ exec $as_postgres postgres -c 'listen_addresses=*' -c unix_socket_directories=
 		check(err)
 	}
 	lib := output(filepath.Join(bin, "pg_config"), "--pkglibdir")
-	programs := map[string]string{}
-	for _, path := range []string{bin + "/postgres", bin + "/initdb", bin + "/pg_dump", bin + "/psql", lib + "/plpgsql.so", lib + "/dict_snowball.so"} {
-		programs[path] = path
-	}
-	for _, name := range []string{"sh", "chown", "setpriv"} {
-		programs["/bin/"+name], err = exec.LookPath(name)
-		check(err)
-	}
-	for to, from := range programs {
-		add(to, from)
-		for _, library := range regexp.MustCompile(`/\S+`).FindAllString(output("ldd", from), -1) {
-			add(library, library)
-		}
-	}
+	maps.Copy(files, ProgramFiles(t, "sh", "chown", "setpriv", bin+"/postgres", bin+"/initdb", bin+"/pg_dump", bin+"/psql", lib+"/plpgsql.so", lib+"/dict_snowball.so"))
 	check(filepath.WalkDir(output(filepath.Join(bin, "pg_config"), "--sharedir"), func(path string, d fs.DirEntry, err error) error {
 		if err == nil && d.Type().IsRegular() && !strings.Contains(path, "/man/") {
 			add(path, path)
@@ -199,7 +186,7 @@ exec $as_postgres postgres -c 'listen_addresses=*' -c unix_socket_directories=
 	}))
 	files["usr/share/zoneinfo/.keep"] = nil // a server that was built with the system's time zones requires the directory
 	tag = "kontiki-systemtest/postgres:" + strings.ToLower(c.ID)
-	dockertest.Load(t, engine, dockertest.Image{Tag: tag, Program: programs["/bin/sh"], Entrypoint: []string{"/bin/sh", "/entrypoint"}, Files: files, Ports: []string{"5432/tcp"},
+	dockertest.Load(t, engine, dockertest.Image{Tag: tag, Program: "/bin/sh", Entrypoint: []string{"/bin/sh", "/entrypoint"}, Files: files, Ports: []string{"5432/tcp"},
 		Env: []string{"PGDATA=/var/lib/postgresql/data", "PATH=/bin:" + bin}, Volumes: []string{"/var/lib/postgresql/data"}, Labels: map[string]string{"of": tag},
 		StopSignal: "SIGINT"}) // as in the official image; with SIGTERM, PostgreSQL waits for its clients to disconnect
 	return tag

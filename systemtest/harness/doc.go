@@ -10,12 +10,13 @@
 //  3. [Prober.Check] reports each failed request, and [Cluster.AwaitSettled] waits until the cluster matches its desired
 //     state with no leftovers.
 //
-// A [Testbed] runs these steps once for every fault point.
+// A [Testbed] runs these steps once for every fault point. Tests that inject no fault use a [SharedCluster].
 //
 // Waits return as soon as their condition holds, and time out only because of a bug. Processes exit with their test, or
 // are killed by the kernel if the test is killed. A failing test prints the nodes' logs. Paths are relative to the
 // test's package, which must be a subdirectory of systemtest.
 //
 // Set KONTIKI_BINARY to test an existing binary instead of building one. With KONTIKI_FAULTS=all, nodes are killed at
-// every fault point; otherwise a sample is used.
+// every fault point; otherwise a sample is used. KONTIKI_RACE_BINARY names a static binary with the race detector, for
+// clusters that set [Options.Race]. A race report in a node's log fails the test.
 package harness

@@ -78,7 +78,7 @@ func (c *Cluster) OnDocker(t *testing.T, n *Node, host string) {
 		host = "unix:///var/run/docker.sock"
 	}
 	n.Engine = []string{"--engine", "docker", "--docker-host", host}
-	t.Cleanup(func() {
+	c.onEnd(t, func(t *testing.T) {
 		n.End(t)
 		for _, other := range c.Nodes {
 			if slices.Equal(other.Engine, n.Engine) { // it would recreate its containers while they are being removed

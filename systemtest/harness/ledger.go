@@ -173,22 +173,3 @@ func (l *Ledger) Check(t *testing.T) {
 		l.Users.Check(t)
 	}
 }
-
-// AwaitPlan snapshots the project, and waits until a failover from the node would use that snapshot and the node holds a lease or not.
-func (l *Ledger) AwaitPlan(t *testing.T, from *Node, leased bool) {
-	t.Helper()
-	created, err := l.Client(t).CreateSnapshot(t.Context(), l.Project, api.CreateSnapshot{MaxPause: 60_000})
-	if err != nil {
-		t.Fatal(err)
-	}
-	Await(t, "the project can fail over", 2*time.Minute, func() error {
-		plans, err := l.Client(t).FailoverPlans(t.Context(), from.Name, api.FailoverQuery{Project: l.Project})
-		if err != nil {
-			return err
-		}
-		if p := plans.Items[0]; p.Refused != nil || p.Snapshot.Number < created.Items[0].Number || (p.Lease > 0) != leased {
-			return fmt.Errorf("the plan is %+v", p)
-		}
-		return nil
-	})
-}

@@ -45,6 +45,9 @@ type Node struct {
 	Ended  chan struct{} // closed when the process has ended
 	paused bool
 
+	race       bool // its server is built with the race detector
+	raceOffset int  // how much of its log has been searched for race reports
+
 	blobsAtKill map[string]bool // digests of its complete blobs when it was killed before reporting an image
 
 	EngineHost string // set if the node has a dedicated engine, which settled checks completely
@@ -99,7 +102,11 @@ func (n *Node) Start(t testing.TB) {
 		t.Fatal(err)
 	}
 	defer log.Close()
-	cmd := n.Command(t, append([]string{"server", "--data", n.Data()}, n.engineFlags()...)...)
+	server := *n
+	if path := os.Getenv("KONTIKI_RACE_BINARY"); n.race && path != "" {
+		server.Binary, server.Env = path, append(slices.Clone(n.Env), "GORACE=atexit_sleep_ms=0")
+	}
+	cmd := server.Command(t, append([]string{"server", "--data", n.Data()}, n.engineFlags()...)...)
 	cmd.Stdout, cmd.Stderr = log, log
 	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 	if err := cmd.Start(); err != nil {
@@ -181,6 +188,15 @@ func (n *Node) End(t testing.TB) {
 		_ = n.Cmd.Process.Kill() // it may have exited already
 		n.AwaitEnd(t, 10*time.Second)
 	}
+}
+
+// newRaceReport returns the first race report that the node has logged since the last call, or "".
+func (n *Node) newRaceReport() string {
+	log, _ := os.ReadFile(n.LogFile()) // a node that never started has no log
+	_, report, _ := bytes.Cut(log[min(n.raceOffset, len(log)):], []byte("WARNING: DATA RACE\n"))
+	n.raceOffset = bytes.LastIndexByte(log, '\n') + 1
+	report, _, _ = bytes.Cut(report, []byte("=================="))
+	return string(report)
 }
 
 // LastLines returns the end of the node's log.

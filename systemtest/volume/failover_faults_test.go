@@ -99,7 +99,7 @@ func TestComposeApplicationFailsOver(t *testing.T) {
 	shop.Variables["DB_VERSION"] += "+" // so that the rollback replaces the database's container
 	releaseWith(t, shop, "snapshots: {every: 5m, max_pause: 1m}\nfailover: 10m\n")
 	first, container := shop.Instance(t, "db")
-	shop.AwaitPlan(t, first, true)
+	shop.AwaitFailoverPlan(t, shop.Project, first, true)
 	_, err := shop.Client(t).StartFailover(t.Context(), shop.Project, api.StartFailover{From: first.Name, Confirm: first.Name})
 	harness.WantText(t, fmt.Sprint(err), "still reachable")
 
@@ -166,7 +166,7 @@ func TestComposeApplicationFailsOver(t *testing.T) {
 
 	// A rollback keeps the failover setting. Without it there is no lease, so the old container runs until its node returns.
 	releaseWith(t, shop, "snapshots: {every: 5m, max_pause: 1m}\nfailover: off\n")
-	shop.AwaitPlan(t, second, false)
+	shop.AwaitFailoverPlan(t, shop.Project, second, false)
 	harness.Await(t, "the watchdogs are removed", time.Minute, func() error {
 		for i := range c.Nodes {
 			if found := c.Owned(t, i, "kontiki.role=watchdog"); len(found) > 0 {
@@ -238,7 +238,7 @@ func TestLeaseStopsTheOldContainer(t *testing.T) {
 
 	t.Log("The node process hangs, and the container is paused. Then the engine restarts.")
 	first, namespace := shop.Instance(t, "db")
-	shop.AwaitPlan(t, first, true)
+	shop.AwaitFailoverPlan(t, shop.Project, first, true)
 	at, old := slices.Index(c.Nodes, first), databasesOn(t, shop, first)[0]
 	first.Pause(t)
 	dockertest.Pause(t, c.Engines[at], old)
@@ -255,7 +255,7 @@ func TestLeaseStopsTheOldContainer(t *testing.T) {
 	wantExited(t, shop, first, old)
 
 	t.Log("The node is partitioned, and its watchdog is removed.")
-	shop.AwaitPlan(t, second, true)
+	shop.AwaitFailoverPlan(t, shop.Project, second, true)
 	at, old = slices.Index(c.Nodes, second), databasesOn(t, shop, second)[0]
 	c.Hosts[at].IP(t, "link set eth0 down")
 	dockertest.Remove(t, c.Engines[at], c.Container(t, at, "kontiki.role=watchdog").ID)
