@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"cmp"
 	"slices"
 
 	"kontiki/errs"
@@ -59,6 +60,8 @@ type JobUpdate struct {
 	JobRef
 	// EngineDown lists the nodes whose Docker engine is down, as observed by the leader.
 	EngineDown []string `cbor:"engine_down,omitempty"`
+	// Node is the leader's choice for a pending run that cannot start on its usual nodes. It is ignored if the run cannot start there.
+	Node string `cbor:"node,omitempty" level:"9"`
 }
 
 // Kind implements Body.
@@ -222,7 +225,7 @@ func applyJobUpdate(t *tx, _ Command, b JobUpdate) (any, error) {
 		switch r := j.Unfinished(); {
 		case r == nil:
 		case r.Status == JobPending:
-			r.Node = t.state().JobNode(j, r.Node, b.EngineDown...)
+			r.Node = t.state().JobNode(j, cmp.Or(b.Node, r.Node), b.EngineDown...)
 		case t.state().lost(r.Node):
 			was := *r
 			t.endRun(r, JobUnknown, "node "+r.Node+" was lost")

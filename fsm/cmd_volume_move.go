@@ -208,34 +208,6 @@ func (s *State) holdsCurrentData(p *Project, r VolumeRecord) bool {
 	return len(nodes) == 0 || slices.Contains(nodes, r.Node)
 }
 
-// moveTarget checks the requested node. If there is none, it returns the suitable node with the lowest load.
-func (s *State) moveTarget(p *Project, volumes []string, to string) (string, error) {
-	if to != "" {
-		return to, s.CheckVolumeTarget(p, volumes, to)
-	}
-	var candidates []*Node
-	var refusals []string
-	for n := range s.Nodes() {
-		if err := s.CheckVolumeTarget(p, volumes, n.ID); err != nil {
-			refusals = append(refusals, errs.From(err).Message)
-		} else if !slices.ContainsFunc(volumes, func(name string) bool { return p.volume(name, n.ID) >= 0 }) {
-			candidates = append(candidates, n)
-		}
-	}
-	if len(candidates) == 0 {
-		return "", errs.New(errs.Conflict, "no node is available to store the volumes of project %q", p.Name).WithField("to").WithHint("add a node, or fix an existing node: %s", strings.Join(refusals, "; "))
-	}
-	loads, counts := s.NodeLoads(func(*Deployment) bool { return false }), map[string]int{}
-	for other := range s.Projects("") {
-		for _, r := range other.Volumes {
-			counts[r.Node]++
-		}
-	}
-	return slices.MinFunc(candidates, func(a, b *Node) int {
-		return cmp.Or(cmp.Compare(loads[a.ID].Percent(a), loads[b.ID].Percent(b)), cmp.Compare(counts[a.ID], counts[b.ID]))
-	}).ID, nil
-}
-
 func applyMoveStart(t *tx, _ Command, b MoveStart) (any, error) {
 	r, err := t.state().PlanMove(b)
 	if err = cmp.Or(err, checkNewID(t.state(), b.ID)); err != nil {

@@ -10,7 +10,8 @@ import (
 )
 
 // Below feature.LeaderPlacement, Apply ranks the nodes itself. It also does so for a deployment that started before the level
-// was raised. This ranking must never change; the current one is in internal/reconcile/placement.
+// was raised, and for a move or a failover whose command names no target. This ranking must never change; the current one
+// is in internal/reconcile/placement.
 
 // usageTolerance is the difference in percentage points below which the measured usage of two nodes counts as equal, so
 // that noise does not move services.
@@ -262,4 +263,65 @@ func (s *State) rankTargets(d *Deployment, fit []string) {
 	slices.SortFunc(fit, func(a, b string) int {
 		return cmp.Or(cmp.Compare(first(a), first(b)), strings.Compare(a, b))
 	})
+}
+
+// moveTarget checks the requested node. If there is none, it returns the suitable node with the lowest load.
+func (s *State) moveTarget(p *Project, volumes []string, to string) (string, error) {
+	if to != "" {
+		return to, s.CheckVolumeTarget(p, volumes, to)
+	}
+	var candidates []*Node
+	var refusals []string
+	for n := range s.Nodes() {
+		if err := s.CheckVolumeTarget(p, volumes, n.ID); err != nil {
+			refusals = append(refusals, errs.From(err).Message)
+		} else if !slices.ContainsFunc(volumes, func(name string) bool { return p.volume(name, n.ID) >= 0 }) {
+			candidates = append(candidates, n)
+		}
+	}
+	if len(candidates) == 0 {
+		return "", errs.New(errs.Conflict, "no node is available to store the volumes of project %q", p.Name).WithField("to").WithHint("add a node, or fix an existing node: %s", strings.Join(refusals, "; "))
+	}
+	loads, counts := s.NodeLoads(func(*Deployment) bool { return false }), map[string]int{}
+	for other := range s.Projects("") {
+		for _, r := range other.Volumes {
+			counts[r.Node]++
+		}
+	}
+	return slices.MinFunc(candidates, func(a, b *Node) int {
+		return cmp.Or(cmp.Compare(loads[a.ID].Percent(a), loads[b.ID].Percent(b)), cmp.Compare(counts[a.ID], counts[b.ID]))
+	}).ID, nil
+}
+
+// failoverTarget checks the given target, or chooses one for "". It prefers nodes that have a copy of the snapshot, and among
+// them one that has the images. It avoids the node on which the last attempt failed.
+func (s *State) failoverTarget(p *Project, f FailoverPlan, to string) (string, *errs.Error) {
+	if to == f.From {
+		return "", invalid("to", "cannot fail over from node %s to itself", to).WithHint("choose another node; list them with: kontiki peers")
+	}
+	if to != "" {
+		if err := s.CheckVolumeTarget(p, f.Volumes, to); err != nil {
+			return "", errs.From(err)
+		}
+		return to, nil
+	}
+	candidates := slices.Clone(f.Snapshot.Copies)
+	for _, w := range s.volumeUsers(p, f.Volumes) {
+		if slices.Contains(f.Snapshot.Copies, w.Standby) {
+			candidates = slices.Insert(candidates, 0, w.Standby)
+		}
+	}
+	for n := range s.Nodes() {
+		candidates = append(candidates, n.ID)
+	}
+	if last := p.Failover; last != nil && last.Phase == FailoverFailed {
+		candidates = append(without(candidates, last.To), last.To)
+	}
+	for _, id := range candidates {
+		if id != f.From && s.CheckVolumeTarget(p, f.Volumes, id) == nil {
+			return id, nil
+		}
+	}
+	return "", errs.New(errs.Conflict, "no other node can run the services of project %q", p.Name).
+		WithHint("a target node must be ready, be able to run the images, meet the placement constraints and have enough unreserved resources")
 }

@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"slices"
 	"strings"
+
+	"kontiki/internal/base/feature"
 )
 
 // Job is a job of a project's live deployment, with its recent runs; from Level8 on.
@@ -182,8 +184,8 @@ func (s *State) JobEnabled(j *Job) bool {
 }
 
 // JobNode returns the node for the job's next run, or "" if no node can run it now. A job with volumes runs where its
-// data is. Any other job prefers the current node, and then the nodes that already have its image. A node in
-// engineDown is chosen only if no other node can run the job.
+// data is. Any other job prefers the current node, and then the nodes that already have its image. From Level9 on, only
+// the leader chooses another node; see JobUpdate. A node in engineDown is chosen only if no other node can run the job.
 func (s *State) JobNode(j *Job, current string, engineDown ...string) (fallback string) {
 	w := s.Deployment(j.Deployment)
 	if w == nil {
@@ -196,7 +198,9 @@ func (s *State) JobNode(j *Job, current string, engineDown ...string) (fallback 
 	}
 	candidates := slices.Concat([]string{current}, usual)
 	for n := range s.Nodes() {
-		candidates = append(candidates, n.ID)
+		if len(data) > 0 || !s.Has(feature.LeaderPlacement) {
+			candidates = append(candidates, n.ID)
+		}
 	}
 	for _, id := range candidates {
 		n := s.Node(id)

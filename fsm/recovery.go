@@ -15,7 +15,8 @@ type RecoveryStart struct {
 	ID      string `cbor:"id"` // ULID, chosen by the proposer
 	Project string `cbor:"project"`
 	Volume  string `cbor:"volume"`
-	Node    string `cbor:"node"` // the node on which the volume is missing
+	Node    string `cbor:"node"`         // the node on which the volume is missing
+	To      string `cbor:"to,omitempty"` // one of RecoveryPlan.Nodes; "" for the first
 }
 
 // Kind implements Body.
@@ -43,9 +44,13 @@ func applyRecoveryStart(t *tx, _ Command, b RecoveryStart) (any, error) {
 	if i < 0 || !p.AwaitsRecovery(p.Volumes[i]) {
 		return nil, errs.New(errs.StaleReport, "volume %q of project %q is not waiting to be restored", clip(b.Volume), p.Name)
 	}
-	r, err := s.planRecovery(p, p.Volumes[i])
+	plan, err := s.PlanRecovery(p, p.Volumes[i])
 	if err != nil {
 		return nil, err
+	}
+	r := plan.Restore
+	if r.Node = cmp.Or(b.To, plan.Nodes[0]); !slices.Contains(plan.Nodes, r.Node) {
+		return nil, errs.New(errs.StaleReport, "volume %q of project %q cannot be restored on node %q", clip(b.Volume), p.Name, clip(b.To))
 	}
 	r.ID, r.Phase, r.CreatedAt = b.ID, RestoreVerifying, t.now
 	t.preemptRecovery(p.Name)
@@ -91,7 +96,7 @@ func (s *State) PendingRecoveries(p *Project) []VolumeRecord {
 		if !p.AwaitsRecovery(r) {
 			continue
 		}
-		if _, err := s.planRecovery(p, r); err != nil {
+		if _, err := s.PlanRecovery(p, r); err != nil {
 			continue
 		}
 		if s.VolumeInUse(p.Name, r.Name) {
@@ -110,26 +115,33 @@ func (s *State) RecoveryProblem(p *Project, r VolumeRecord) string {
 	if !s.Has(feature.Recovery) || !p.AwaitsRecovery(r) {
 		return ""
 	}
-	if _, err := s.planRecovery(p, r); err != nil {
+	if _, err := s.PlanRecovery(p, r); err != nil {
 		return "the automatic restore cannot start: " + errs.From(err).Message
 	}
 	return r.RestoreError
 }
 
-// planRecovery returns the restore that recovers a volume that is waiting for one.
-func (s *State) planRecovery(p *Project, missing VolumeRecord) (r Restore, err error) {
+// RecoveryPlan describes the automatic restore of a missing volume.
+type RecoveryPlan struct {
+	Restore Restore  // without its node
+	Nodes   []string // the nodes that can restore it; never empty
+	Holders []string // the nodes that have the data
+}
+
+// PlanRecovery returns the restore that recovers a volume that is waiting for one.
+func (s *State) PlanRecovery(p *Project, missing VolumeRecord) (plan RecoveryPlan, err error) {
 	source := p.recoverySource(missing)
-	r = Restore{Recovery: true, From: missing.Node, Snapshot: source.snapshot, Backup: source.backup != "", Root: source.backup}
-	var holders []string
+	r := &plan.Restore
+	*r = Restore{Recovery: true, From: missing.Node, Snapshot: source.snapshot, Backup: source.backup != "", Root: source.backup}
 	if r.Backup {
 		k, _ := p.QueuedBackup(source.backup) // recoverySource has found it
-		holders = []string{k.Holder}
+		plan.Holders = []string{k.Holder}
 	} else {
 		v, err := s.readableSnapshot(p.Name, source.snapshot, missing.Name)
 		if err != nil {
-			return r, err
+			return plan, err
 		}
-		r.Root, holders = v.Root, v.Copies
+		r.Root, plan.Holders = v.Root, v.Copies
 	}
 	group := s.mountedTogether(p, []string{missing.Name})
 	for _, x := range p.Volumes {
@@ -138,16 +150,16 @@ func (s *State) planRecovery(p *Project, missing VolumeRecord) (r Restore, err e
 		}
 	}
 	if s.Node(missing.Node) != nil {
-		r.Node = missing.Node
-		return r, s.checkReady(r.Node)
+		plan.Nodes = []string{missing.Node}
+		return plan, s.checkReady(missing.Node)
 	}
-	r.Node, err = s.recoveryNode(p, r.Volumes, group, holders)
-	return r, err
+	plan.Nodes, err = s.recoveryNodes(p, r.Volumes, group)
+	return plan, err
 }
 
-// recoveryNode chooses a node for volumes whose own node is no longer a member. group lists the volumes that must be on one
-// node with them, and holders the nodes that have the data.
-func (s *State) recoveryNode(p *Project, volumes, group, holders []string) (string, error) {
+// recoveryNodes returns the possible nodes for volumes whose own node is no longer a member. group lists the volumes that must be on one
+// node with them.
+func (s *State) recoveryNodes(p *Project, volumes, group []string) ([]string, error) {
 	free := func(node string) bool {
 		return s.Node(node) != nil && !slices.ContainsFunc(volumes, func(name string) bool { return p.volume(name, node) >= 0 })
 	}
@@ -156,9 +168,7 @@ func (s *State) recoveryNode(p *Project, volumes, group, holders []string) (stri
 		if free(r.Node) && slices.Contains(group, r.Name) {
 			required = append(required, r.Node)
 		}
-		candidates = append(candidates, r.Node) // another deployment may mount the project's volumes together
 	}
-	candidates = append(candidates, holders...)
 	for n := range s.Nodes() {
 		candidates = append(candidates, n.ID)
 	}
@@ -174,14 +184,11 @@ func (s *State) recoveryNode(p *Project, volumes, group, holders []string) (stri
 	switch {
 	case len(candidates) > 0:
 	case len(required) > 0:
-		return "", errs.New(errs.Conflict, "node %s has the service's other volumes, but cannot run the service", required[0])
+		return nil, errs.New(errs.Conflict, "node %s has the service's other volumes, but cannot run the service", required[0])
 	default:
-		return "", errs.New(errs.Conflict, "no suitable node for %s (requires a ready node with Docker that can run the service and has no other replica of it)", strings.Join(volumes, ", "))
+		return nil, errs.New(errs.Conflict, "no suitable node for %s (requires a ready node with Docker that can run the service and has no other replica of it)", strings.Join(volumes, ", "))
 	}
-	loads := s.NodeLoads(func(w *Deployment) bool { return w.Project == p.Name && w.mountsAny(volumes) })
-	services := slices.DeleteFunc(users, func(w *Deployment) bool { return w.OneShot })
-	fits := slices.IndexFunc(candidates, func(id string) bool { return loads[id].Lacks(s.Node(id), services...) == "" })
-	return candidates[max(fits, 0)], nil
+	return candidates, nil
 }
 
 // stillMissing reports whether the volumes of a recovery are missing, so that it overwrites nothing that has returned.

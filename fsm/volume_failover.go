@@ -186,39 +186,6 @@ func (s *State) failoverSnapshot(f FailoverPlan, number uint64) (SnapshotChoice,
 		WithHint("start the node again, or remove it and restore the volumes: kontiki volume restore %s", f.Project)
 }
 
-// failoverTarget checks the given target, or chooses one for "". It prefers nodes that have a copy of the snapshot, and among
-// them one that has the images. It avoids the node on which the last attempt failed.
-func (s *State) failoverTarget(p *Project, f FailoverPlan, to string) (string, *errs.Error) {
-	if to == f.From {
-		return "", invalid("to", "cannot fail over from node %s to itself", to).WithHint("choose another node; list them with: kontiki peers")
-	}
-	if to != "" {
-		if err := s.CheckVolumeTarget(p, f.Volumes, to); err != nil {
-			return "", errs.From(err)
-		}
-		return to, nil
-	}
-	candidates := slices.Clone(f.Snapshot.Copies)
-	for _, w := range s.volumeUsers(p, f.Volumes) {
-		if slices.Contains(f.Snapshot.Copies, w.Standby) {
-			candidates = slices.Insert(candidates, 0, w.Standby)
-		}
-	}
-	for n := range s.Nodes() {
-		candidates = append(candidates, n.ID)
-	}
-	if last := p.Failover; last != nil && last.Phase == FailoverFailed {
-		candidates = append(without(candidates, last.To), last.To)
-	}
-	for _, id := range candidates {
-		if id != f.From && s.CheckVolumeTarget(p, f.Volumes, id) == nil {
-			return id, nil
-		}
-	}
-	return "", errs.New(errs.Conflict, "no other node can run the services of project %q", p.Name).
-		WithHint("a target node must be ready, be able to run the images, meet the placement constraints and have enough unreserved resources")
-}
-
 // checkFailoverConflicts returns an error if another operation is writing the project's volumes. Operations on an unreachable node
 // do not count, because they cannot finish.
 func (s *State) checkFailoverConflicts(p *Project, from string) *errs.Error {

@@ -15,7 +15,7 @@ import (
 	"kontiki/fsm"
 	"kontiki/internal/base/testtier"
 	"kontiki/internal/deploy"
-	"kontiki/internal/reconcile"
+	"kontiki/internal/reconcile/placement"
 )
 
 const teamHash = "$2a$10$N9qo8uLOickgx2ZMRZoMyeIjZAgcfl7p92ldGxad68LJZdL17lhWy"
@@ -130,7 +130,7 @@ func TestPlanNamesOnlyNodesThatAreUsed(t *testing.T) {
 	for i := range 8 {
 		project, in := fmt.Sprintf("db%d", i), api.Deploy{Create: true, Image: &fsm.Image{Reference: "postgres"}}
 		plan, err := c.PlanDeploy(t.Context(), project, api.PlanRequest{Deploy: in})
-		want := reconcile.Targets(g.State(), project, fsm.DefaultSpec(), true)
+		want := placement.New(g.State(), nil).Targets(&fsm.Deployment{Project: project, Source: fsm.Source{Type: fsm.SourceImage}})
 		if err != nil || plan.NodesPending || !slices.Equal(plan.Nodes, want) {
 			t.Fatalf("%s is planned on %v and the leader picks %v: %v", project, plan.Nodes, want, err)
 		}

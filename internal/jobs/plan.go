@@ -5,6 +5,7 @@ import (
 
 	"kontiki/fsm"
 	"kontiki/internal/jobs/cron"
+	"kontiki/internal/reconcile/placement"
 )
 
 const (
@@ -29,11 +30,16 @@ type planner struct {
 func (p *planner) pass(s *fsm.State, now fsm.Time, engineDown []string) (commands []fsm.Body, next fsm.Time) {
 	next = now + fsm.Time(maxDelay.Milliseconds())
 	due := make(map[*fsm.Job]fsm.Time, len(p.due))
+	hosts := map[string]placement.Host{}
+	for _, node := range engineDown {
+		hosts[node] = placement.Host{Engine: "not responding"}
+	}
+	scheduler := placement.New(s, hosts)
 	for j := range s.Jobs() {
 		ref := fsm.JobRef{Project: j.Project, Job: j.Spec.Name}
-		switch {
-		case s.JobNeedsUpdate(j, engineDown):
-			commands = append(commands, fsm.JobUpdate{JobRef: ref, EngineDown: engineDown})
+		switch node := scheduler.JobNode(j); {
+		case node != "" || s.JobNeedsUpdate(j, engineDown):
+			commands = append(commands, fsm.JobUpdate{JobRef: ref, EngineDown: engineDown, Node: node})
 		case len(j.Spec.Schedules) == 0 || !s.JobEnabled(j):
 		case j.Cursor == 0 || j.Cursor.Std().Sub(now.Std()) > maxSkew:
 			commands = append(commands, fsm.JobTrigger{JobRef: ref, ID: fsm.NewID(), From: j.Cursor, To: now})

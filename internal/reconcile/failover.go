@@ -59,8 +59,5 @@ func (p *planner) standbyFor(d *fsm.Deployment, stateful bool) string {
 	if !stateful {
 		return p.scheduler().Standby(d, p.eligible(d))
 	}
-	if plan := p.s.PlanFailover(p.s.Project(d.Project), d.Instances[0].Node, "", 0); plan.Refused == nil {
-		return plan.To
-	}
-	return ""
+	return p.scheduler().VolumeStandby(p.s.Project(d.Project), d.Instances[0].Node)
 }

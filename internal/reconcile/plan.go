@@ -51,16 +51,6 @@ func (p *planner) orphansReported() bool {
 	return false
 }
 
-// Targets returns the sorted nodes on which a new deployment of the project would start now. image is true if the
-// deployment runs containers.
-func Targets(s *fsm.State, project string, spec fsm.Spec, image bool) []string {
-	d := &fsm.Deployment{Project: project, Spec: spec}
-	if image {
-		d.Source.Type = fsm.SourceImage
-	}
-	return placement.New(s, nil).Targets(d)
-}
-
 type planner struct {
 	s        *fsm.State
 	o        Observation

@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"kontiki/fsm"
+	"kontiki/internal/reconcile/placement"
 )
 
 // Projects spread evenly: of 300 projects with one replica each, each of three nodes gets between 70 and 130.
@@ -12,7 +13,7 @@ func TestProjectsSpread(t *testing.T) {
 	w := newWorld(t, fsm.DefaultSettings(), "n1", "n2", "n3")
 	count := map[string]int{}
 	for i := range 300 {
-		count[Targets(w.f.State(), fmt.Sprintf("site-%d", i), fsm.Spec{Replicas: 1}, false)[0]]++
+		count[siteNode(w.f.State(), fmt.Sprintf("site-%d", i))]++
 	}
 	for _, n := range []string{"n1", "n2", "n3"} {
 		if count[n] < 70 || count[n] > 130 {
@@ -28,7 +29,7 @@ func TestJoiningNodeMovesProjectsOnlyToItself(t *testing.T) {
 	moved := 0
 	for i := range 300 {
 		p := fmt.Sprintf("site-%d", i)
-		before, after := Targets(three, p, fsm.Spec{Replicas: 1}, false)[0], Targets(four, p, fsm.Spec{Replicas: 1}, false)[0]
+		before, after := siteNode(three, p), siteNode(four, p)
 		if before != after && after != "n4" {
 			t.Errorf("%s moves from %s to %s", p, before, after)
 		}
@@ -39,4 +40,9 @@ func TestJoiningNodeMovesProjectsOnlyToItself(t *testing.T) {
 	if moved == 0 {
 		t.Error("n4 gets nothing")
 	}
+}
+
+// siteNode returns the node of a new site with one replica.
+func siteNode(s *fsm.State, project string) string {
+	return placement.New(s, nil).Targets(&fsm.Deployment{Project: project, Spec: fsm.Spec{Replicas: 1}})[0]
 }

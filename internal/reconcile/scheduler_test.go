@@ -324,6 +324,48 @@ func TestPlacementWaitsForAnUnreachableNodeUntilItIsLost(t *testing.T) {
 	}
 }
 
+// busyFleet returns a cluster in which project app is on one node, a large container on another, and the third is idle.
+func busyFleet(t *testing.T, change func(*fsm.Spec)) (f *fleet, own, idle string) {
+	f = newFleet(t, fsm.LevelNewest, 3)
+	f.container("app", false, change)
+	f.settle()
+	f.container("big", false, func(s *fsm.Spec) { s.Container.Resources.MilliCPU = 2000 })
+	f.settle()
+	own = f.nodesOf("app")[0]
+	return f, own, slices.DeleteFunc(f.nodes(), func(n string) bool { return n == own || n == f.nodesOf("big")[0] })[0]
+}
+
+func TestAMoveGoesToTheNodeWithTheLowestLoad(t *testing.T) {
+	f, _, idle := busyFleet(t, func(s *fsm.Spec) { s.Container.Volumes = []fsm.Volume{{Name: "data", Path: "/data"}} })
+	move := fsm.MoveStart{ID: fsm.NewID(), Project: "app"}
+	if r, err := placement.New(f.f.State(), nil).PlanMove(move); err != nil || r.Node != idle {
+		t.Errorf("the move goes to %q, want %s: %v", r.Node, idle, err)
+	}
+	full := map[string]placement.Host{idle: {Disk: inventory.Disk{Total: 100 * gib}}}
+	if r, err := placement.New(f.f.State(), full).PlanMove(move); err != nil || r.Node != f.nodesOf("big")[0] {
+		t.Errorf("with a full disk on %s, the move goes to %q: %v", idle, r.Node, err)
+	}
+}
+
+func TestTheLeaderPlacesAJobWhoseNodeIsUnreachable(t *testing.T) {
+	f, own, idle := busyFleet(t, func(s *fsm.Spec) { s.Jobs = []fsm.JobSpec{{Name: "report", Command: []string{"report"}}} })
+	ref := fsm.JobRef{Project: "app", Job: "report"}
+	check := func(assigned, chosen string) {
+		t.Helper()
+		j := f.f.State().Job("app", "report")
+		if got := placement.New(f.f.State(), nil).JobNode(j); j.Unfinished().Node != assigned || got != chosen {
+			t.Fatalf("the run is on %q and the scheduler chooses %q, want %q and %q", j.Unfinished().Node, got, assigned, chosen)
+		}
+	}
+	f.must(fsm.JobStart{JobRef: ref, ID: fsm.NewID()})
+	check(own, "")
+	f.must(fsm.NodeStatus{ID: own, State: fsm.NodeAway})
+	f.must(fsm.JobUpdate{JobRef: ref, Node: own})
+	check("", idle)
+	f.must(fsm.JobUpdate{JobRef: ref, Node: idle})
+	check(idle, "")
+}
+
 // A deposed leader's choice may be committed late, twice or never.
 func TestAnOutdatedPlacementIsRejected(t *testing.T) {
 	f := newFleet(t, fsm.LevelNewest, 3)

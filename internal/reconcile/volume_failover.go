@@ -24,7 +24,7 @@ func (p *planner) planVolumeFailovers() {
 			if last := project.Failover; last != nil && last.Phase == fsm.FailoverFailed && p.o.Now < last.FinishedAt+failoverRetry {
 				continue
 			}
-			if f := p.s.PlanFailover(project, n.ID, "", 0); f.CheckAutomatic(lease.RenewedAt) == nil {
+			if f := p.scheduler().PlanFailover(project, n.ID, "", 0); f.CheckAutomatic(lease.RenewedAt) == nil {
 				p.emit(fsm.FailoverStart{Project: name, From: n.ID, To: f.To, Snapshot: f.Snapshot.Number, Expired: lease.RenewIndex})
 			}
 		}

@@ -11,7 +11,7 @@ import (
 )
 
 func (s *Handlers) PlanFailover(c *rest.Call, state *fsm.State) error {
-	node := c.Param("id")
+	node, scheduler := c.Param("id"), s.scheduler(c, state)
 	out := api.FailoverPlans{Items: []fsm.FailoverPlan{}, Reachable: state.CheckUnreachable(node) != nil}
 	switch project, number := c.Query["project"], c.Query["snapshot"]; {
 	case project != "":
@@ -23,11 +23,13 @@ func (s *Handlers) PlanFailover(c *rest.Call, state *fsm.State) error {
 		if err != nil && number != "" {
 			return errs.New(errs.Invalid, "invalid snapshot number %q", errs.Clip(number)).WithField("snapshot").WithHint("list the snapshots with: kontiki volume snapshots %s", p.Name)
 		}
-		out.Items = append(out.Items, state.PlanFailover(p, node, c.Query["to"], snapshot))
+		out.Items = append(out.Items, scheduler.PlanFailover(p, node, c.Query["to"], snapshot))
 	case number != "" || c.Query["to"] != "":
 		return errs.New(errs.Invalid, "a target node or a snapshot can only be specified together with a project").WithField("project").WithHint("add the project parameter to the request")
 	default:
-		out.Items = append(out.Items, state.PlanFailovers(node)...)
+		for _, plan := range state.PlanFailovers(node) {
+			out.Items = append(out.Items, scheduler.PlanFailover(state.Project(plan.Project), node, "", 0))
+		}
 	}
 	if state.Node(node) == nil && (len(out.Items) == 0 || len(out.Items[0].Volumes) == 0) { // the volumes of a removed node can still fail over
 		return fsm.NotFound("node", node)
@@ -45,7 +47,10 @@ func (s *Handlers) StartFailover(c *rest.Call, in api.StartFailover) error {
 	if in.Confirm != in.From {
 		return errs.New(errs.Invalid, "a failover requires confirmation that the failed node is powered off").WithField("confirm").WithHint("enter %s to confirm", errs.Clip(in.From))
 	}
-	project := c.Param("project")
+	project, state := c.Param("project"), c.Replica.State()
+	if p := state.Project(project); p != nil && in.To == "" {
+		in.To = s.scheduler(c, state).PlanFailover(p, in.From, "", in.Snapshot).To
+	}
 	if _, err := c.Propose(fsm.FailoverStart{ID: fsm.NewID(), Project: project, From: in.From, To: in.To, Snapshot: in.Snapshot}, c.Doc); err != nil {
 		return err
 	}

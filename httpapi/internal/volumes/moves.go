@@ -10,13 +10,14 @@ import (
 	"kontiki/fsm"
 	"kontiki/httpapi/internal/rest"
 	"kontiki/internal/base/feature"
+	"kontiki/internal/reconcile/placement"
 )
 
 func (s *Handlers) PlanMove(c *rest.Call, state *fsm.State, p *fsm.Project) error {
 	if !state.Has(feature.VolumeTransfers) {
 		return fsm.UpgradePending(fsm.Level(feature.VolumeTransfers), state.Level(), nil).WithHint("finish the upgrade first: kontiki upgrade --finish")
 	}
-	r, err := state.PlanMove(fsm.MoveStart{Project: p.Name, From: c.Query["from"], To: c.Query["to"], Service: c.Query["service"], Volume: c.Query["volume"]})
+	r, err := s.scheduler(c, state).PlanMove(fsm.MoveStart{Project: p.Name, From: c.Query["from"], To: c.Query["to"], Service: c.Query["service"], Volume: c.Query["volume"]})
 	if err != nil {
 		return err
 	}
@@ -25,7 +26,11 @@ func (s *Handlers) PlanMove(c *rest.Call, state *fsm.State, p *fsm.Project) erro
 
 func (s *Handlers) StartMove(c *rest.Call, in api.MoveVolumes) error {
 	project := c.Param("project")
-	if _, err := c.Propose(fsm.MoveStart{ID: fsm.NewID(), Project: project, From: in.From, To: in.To, Service: in.Service, Volume: in.Volume}, c.Doc); err != nil {
+	start := fsm.MoveStart{ID: fsm.NewID(), Project: project, From: in.From, To: in.To, Service: in.Service, Volume: in.Volume}
+	if r, err := s.scheduler(c, c.Replica.State()).PlanMove(start); err == nil { // otherwise Apply reports the error, or replays an earlier result
+		start.To = r.Node
+	}
+	if _, err := c.Propose(start, c.Doc); err != nil {
 		return err
 	}
 	state := c.Replica.State()
@@ -38,6 +43,11 @@ func (s *Handlers) StartMove(c *rest.Call, in api.MoveVolumes) error {
 
 func (s *Handlers) CancelMove(c *rest.Call) error {
 	return c.Submit(fsm.MoveCancel{Project: c.Param("project")})
+}
+
+// scheduler returns a scheduler with the leader's view of the nodes.
+func (s *Handlers) scheduler(c *rest.Call, state *fsm.State) *placement.Scheduler {
+	return placement.New(state, s.Observer.Hosts(c.Request.Context()))
 }
 
 // describeMove returns the project's current or most recent move, or nil. p may be nil.

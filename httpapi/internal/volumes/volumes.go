@@ -17,6 +17,7 @@ import (
 
 // Handlers holds the handlers' dependencies, which httpapi.Deps documents.
 type Handlers struct {
+	Observer       *rest.Observer
 	VolumeData     VolumeData
 	VolumeArchives VolumeArchives
 	VolumeReader   VolumeReader

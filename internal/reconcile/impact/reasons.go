@@ -47,7 +47,7 @@ func (p *prediction) whyNotReplaced(d *fsm.Deployment) string {
 // whyNoFailover returns a clause that says why the deployment's automatic failover does not happen, or that a manual one is
 // possible. It returns "" if neither applies.
 func (p *prediction) whyNoFailover(d *fsm.Deployment) string {
-	plan := p.after.PlanFailover(p.after.Project(d.Project), p.node, "", 0)
+	plan := placement.New(p.after, p.Hosts).PlanFailover(p.after.Project(d.Project), p.node, "", 0)
 	if !p.quorum.Holds || d.Preview || !slices.Contains(plan.Services, d.Service) {
 		return ""
 	}

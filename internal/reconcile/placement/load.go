@@ -116,6 +116,9 @@ func (s *Scheduler) current() *ledger {
 			for _, i := range w.Instances {
 				l.add(w, i.Node, false)
 			}
+			if p := s.State.Project(w.Project); w.HasVolumes() && p != nil && destination(p, w) != "" {
+				l.add(w, destination(p, w), true)
+			}
 		}
 	}
 	for w := range s.State.DeploymentsIn(fsm.StatusRunning) {

@@ -8,6 +8,7 @@ import (
 
 	"kontiki/fsm"
 	"kontiki/internal/base/feature"
+	"kontiki/internal/reconcile/placement"
 )
 
 // recoverLoop starts the automatic restores of missing volumes. It retries one that fails after maxRetry, and starts the
@@ -16,8 +17,9 @@ func (u *Uploader) recoverLoop(ctx context.Context) {
 	tried := map[string]time.Time{}
 	for range u.passes(ctx) {
 		s := u.Replica.State()
+		scheduler := placement.New(s, nil)
 		for p := range s.Projects("") {
-			if b := nextRecovery(s, p, tried, time.Now()); b != nil {
+			if b := nextRecovery(scheduler, p, tried, time.Now()); b != nil {
 				if err := u.commit(ctx, b); err != nil && ctx.Err() == nil {
 					u.Logger.Warn("failed to start restoring missing volumes", "project", p.Name, "error", err)
 				}
@@ -27,7 +29,8 @@ func (u *Uploader) recoverLoop(ctx context.Context) {
 }
 
 // nextRecovery returns the command that starts the project's next automatic restore, or nil. It records the attempt in tried.
-func nextRecovery(s *fsm.State, p *fsm.Project, tried map[string]time.Time, now time.Time) fsm.Body {
+func nextRecovery(scheduler *placement.Scheduler, p *fsm.Project, tried map[string]time.Time, now time.Time) fsm.Body {
+	s := scheduler.State
 	if !s.Has(feature.Recovery) {
 		b, ok := s.NextRecovery(p)
 		id := fmt.Sprint(projectDir(p), b.Snapshot, b.Volume)
@@ -56,5 +59,5 @@ func nextRecovery(s *fsm.State, p *fsm.Project, tried map[string]time.Time, now 
 	for _, name := range s.VolumeGroup(p, r.Node, []string{r.Name}) {
 		delete(tried, key(name, r.Node))
 	}
-	return fsm.RecoveryStart{ID: fsm.NewID(), Project: p.Name, Volume: r.Name, Node: r.Node}
+	return fsm.RecoveryStart{ID: fsm.NewID(), Project: p.Name, Volume: r.Name, Node: r.Node, To: scheduler.RecoveryNode(p, r)}
 }

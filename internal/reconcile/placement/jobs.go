@@ -1,0 +1,24 @@
+package placement
+
+import (
+	"slices"
+
+	"kontiki/fsm"
+	"kontiki/internal/base/feature"
+)
+
+// JobNode returns a node for a job's pending run if none of the nodes of its workload can run it, and otherwise "".
+func (s *Scheduler) JobNode(j *fsm.Job) string {
+	r, w := j.Unfinished(), s.State.Deployment(j.Deployment)
+	if r == nil || r.Status != fsm.JobPending || w == nil || !s.State.Has(feature.LeaderPlacement) {
+		return ""
+	}
+	runs := func(n *fsm.Node) bool { return s.Hosts[n.ID].Engine == "" && s.State.JobNode(j, n.ID) == n.ID }
+	usual := func(n *fsm.Node) bool { return n.ID == r.Node || w.Serves(n.ID) || slices.Contains(w.Targets, n.ID) }
+	nodes := slices.DeleteFunc(slices.Clone(s.Nodes), func(n *fsm.Node) bool { return !runs(n) })
+	if len(nodes) == 0 || slices.ContainsFunc(nodes, usual) {
+		return ""
+	}
+	s.application(w).rank([]*fsm.Deployment{w}, nodes)
+	return nodes[0].ID
+}
