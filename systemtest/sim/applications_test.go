@@ -9,198 +9,133 @@ import (
 	"time"
 
 	"kontiki/fsm"
+	"kontiki/internal/base/feature"
 	"kontiki/internal/base/testtier"
 )
 
-// A database accepts writes while its volume is snapshotted, restored, moved, failed over and deleted, under the faults of
-// TestSimulation and outages of its node. The seed selects a single container or services, and manual or automatic
-// failover. The ledger checks that only a restore, a deletion or a failover loses acknowledged writes, and only those that it names.
-func TestSimulationOfVolumeData(t *testing.T) {
+// A user interleaves every operation on an application, while nodes, their engines and the network fail. The seed selects the
+// application's shape, the mix of operations and the amount of faults. The ledger checks the data, the auditor checks what
+// restarts and what status says, and the engines check what runs at the same time.
+func TestSimulationOfApplications(t *testing.T) {
 	testtier.Slow(t)
-	total, all := newTally(), list(*seeds/8)
+	total, all := newTally(), list(defaultSeeds/3)
 	t.Run("seeds", func(t *testing.T) {
 		for _, seed := range all {
-			t.Run(fmt.Sprint(seed), func(t *testing.T) { total.add(play(t, seed, simulateData).Tally) })
+			t.Run(fmt.Sprint(seed), func(t *testing.T) { total.add(play(t, seed, simulateApplication).Tally) })
 		}
 	})
 	t.Log(total)
-	for _, what := range []string{"snapshots", "restores complete", "moves complete", "moves failed", "incremental copies", "manual failovers",
-		"automatic failovers", "containers fenced", "deletions", "restores from the trash", "upgrades"} {
-		if len(all) >= 25 && total.n[what] == 0 {
+	var want []string
+	if len(all) >= 10 {
+		want = []string{"kill leader", "restart engine", "crashes", "migrations", "superseded", "failed", "carried over", "snapshots", "job runs"}
+	}
+	if len(all) >= 200 {
+		want = append(want, "cancelled", "restores complete", "moves complete", "moves failed", "incremental copies", "manual failovers", "automatic failovers",
+			"containers fenced", "restores from the trash", "restores from a backup", "expired", "upgrades")
+		for _, op := range operations {
+			want = append(want, op.name)
+		}
+	}
+	for _, what := range want {
+		if total.n[what] == 0 {
 			t.Errorf("the simulation had no %q", what)
 		}
 	}
 }
 
-func simulateData(t *testing.T, seed uint64) (p played) {
+func simulateApplication(t *testing.T, seed uint64) (p played) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t, seed, 3)
-		defer w.stop()
+		w := newWorld(t, seed, clusterSize(seed, 10, 3))
+		defer w.end()
+		rng := rand.New(rand.NewPCG(seed, 11))
 		w.startBelowNewest(fsm.Level8)
-		w.formWithEngines()
-		if spec := &w.engines.spec; seed%4 >= 2 {
-			spec.Replicas, spec.Container.Volumes = 1, []fsm.Volume{{Name: "data", Path: "/data"}}
-		}
-		if spec := &w.engines.spec; seed%2 == 1 {
-			spec.Snapshots.Every, spec.Failover = 60_000, fsm.FailoverPolicy{MaxLoss: 120_000, Lease: 15_000}
-		}
-		defer w.startLedger()()
-		all := &clients{w: w, stop: make(chan struct{}), acked: map[string]uint64{}, deployed: map[string]string{}}
-		c := &client{clients: all, name: "client", rng: rand.New(rand.NewPCG(seed, 10))}
-		operator := &client{clients: all, name: "operator", rng: rand.New(rand.NewPCG(seed, 11))}
-		c.deployShopUntilLive("1")
-		c.snapshot()
-		all.wg.Go(c.operateData)
+		w.formWithEngines(newShop(rng))
+		w.startModels()
+		defer w.stopModels()
+		all := w.newClients()
+		user := &user{client: &client{clients: all, name: "user", rng: rand.New(rand.NewPCG(seed, 10))}}
+		operator := &client{clients: all, name: "operator", rng: rng}
+		user.deployUntilLive("1")
+		all.wg.Go(user.run)
 		all.upgradeWithin(time.Minute)
-		for range 6 {
-			if operator.rng.IntN(3) == 0 && w.latest().Level() >= fsm.Level9 { // before, a failover may choose replaced data
-				operator.loseDatabaseNode()
-			} else {
-				w.injectFaults(12 * time.Second)
-			}
-			w.recover()
-			time.Sleep(15 * time.Second)
-		}
+		operator.disturb()
 		all.finish()
-		w.until(10*ended, "every operation has ended", w.operating)
-		w.calm(true)
-		c.submit(fsm.ProjectStart{ID: fsm.NewID(), Project: "shop"}) // a deployment leaves stopped services stopped
-		w.until(patience, "every operation has ended", w.operating)
-		c.deployShopUntilLive("last")
-		w.until(patience, "exactly the live services run", w.servicesAsCommitted)
-		c.snapshot()
-		w.until(patience, "the state lists exactly the data that exists", w.volumesAsCommitted)
-		w.until(patience, "every operation has ended", w.operating)
-		time.Sleep(2 * writeInterval) // the next write checks the final content
+		user.finishOperations()
+		w.checkWrites(w.nodes[0].fsm.State(), all)
+		w.expireTrash()
 		p = played{Tally: w.tally.n, Story: w.book.events()}
 	})
 	return p
 }
 
-// latest returns the newest committed state.
-func (w *world) latest() *fsm.State {
-	w.engines.mu.Lock()
-	defer w.engines.mu.Unlock()
-	return w.engines.ledger.state
-}
-
-// operateData performs a sequence of operations determined only by the seed.
-func (c *client) operateData() {
-	for n := uint64(1); !c.stopped(); n++ {
-		c.rng = rand.New(rand.NewPCG(c.w.seed, 1_000_000+n))
-		s, to := c.w.latest(), ""
-		if c.rng.IntN(2) == 0 {
-			to = c.w.nodes[c.rng.IntN(len(c.w.nodes))].id
-		}
-		p, snapshots := s.Project("shop"), s.VolumeSnapshots("shop")
-		switch at := c.rng.IntN(26); {
-		case at < 3, p == nil || p.Active == "":
-			c.deployShop(fmt.Sprint(n), fmt.Sprint(1+c.rng.IntN(2)), false)
-		case at < 7:
-			c.snapshot()
-		case at < 12 && len(snapshots) > 0:
-			c.submit(fsm.RestoreStart{ID: fsm.NewID(), Project: "shop", Snapshot: snapshots[c.rng.IntN(len(snapshots))].Number, To: to})
-		case at < 19:
-			c.submit(fsm.MoveStart{ID: fsm.NewID(), Project: "shop", To: to})
-		case at < 21:
-			_ = c.submit(fsm.MoveCancel{Project: "shop"}) || c.submit(fsm.RestoreCancel{Project: "shop"})
-		case at < 22 && len(snapshots) > 0:
-			c.submit(fsm.SnapshotDelete{Project: "shop", Number: snapshots[c.rng.IntN(len(snapshots))].Number})
-		case s.Level() < fsm.Level9: // it has no trash
-		case at < 23:
-			c.submit(fsm.ProjectDelete{Name: "shop"})
+// disturb alternates between faults and recovery, because a long outage would leave time for few operations. Some seeds have few
+// faults or none, so that nothing excuses a restart.
+func (c *client) disturb() {
+	w, share := c.w, c.rng.IntN(6)
+	for range 5 {
+		switch {
+		case c.rng.IntN(4) >= share:
+			time.Sleep(12 * time.Second)
+		case c.rng.IntN(2) == 0 && w.latest().Has(feature.Lineage): // without it, a failover may choose replaced data
+			c.loseVolumeNode()
 		default:
-			c.replaceVolume(at < 24)
+			w.injectFaults(12 * time.Second)
 		}
-		time.Sleep(time.Duration(c.rng.IntN(10_000)) * time.Millisecond)
+		w.recover()
+		time.Sleep(15 * time.Second)
 	}
 }
 
-// replaceVolume stops the shop, deletes its volume or restores one from the trash, and starts it again.
-func (c *client) replaceVolume(remove bool) {
-	t, v := c.chooseTrash()
-	if !c.submit(fsm.ProjectStop{Project: "shop"}) {
-		return
-	}
-	time.Sleep(time.Duration(c.rng.IntN(5000)) * time.Millisecond)
-	if remove || t == nil {
-		c.submit(fsm.VolumeDelete{Project: "shop", Name: "data"})
-	} else {
-		c.allow(&v.restored, fsm.TrashRestore{Project: "shop", IDs: []string{t.ID}})
-	}
-	c.submit(fsm.ProjectStart{ID: fsm.NewID(), Project: "shop"})
-}
-
-// snapshot requests a snapshot and waits for it for a while. Unless something else is in progress, the database must not be stopped.
-func (c *client) snapshot() {
-	e := c.w.engines
-	stops := func() int {
-		e.mu.Lock()
-		defer e.mu.Unlock()
-		return e.ledger.stops
-	}
-	before, s := stops(), c.w.latest()
-	idle := unfinished(s) == "" && !hasRepairs(s)
-	if !c.submit(fsm.SnapshotCreate{Project: "shop"}) {
-		return
-	}
-	for range 20 {
-		if time.Sleep(time.Second); unfinished(c.w.latest()) == "" {
-			break
-		}
-	}
-	failover := func(s *fsm.State) (id string) {
-		if p := s.Project("shop"); p != nil && p.Failover != nil {
-			id = p.Failover.ID
-		}
-		return id
-	}
-	if idle && failover(s) == failover(c.w.latest()) {
-		if c.w.tally.count("undisturbed snapshots"); stops() != before {
-			c.w.t.Errorf("seed %d: the database was stopped during a snapshot, between indexes %d and %d", c.w.seed, s.Index, c.w.latest().Index)
-		}
-	}
-}
-
-func hasRepairs(s *fsm.State) bool {
-	for n := range s.Nodes() {
-		for range s.PendingRepairs(n.ID) {
-			return true
-		}
-	}
-	return false
-}
-
-// loseDatabaseNode makes the database's node unreachable, usually for long enough that it fails over. The operator requests a
+// loseVolumeNode makes a node with a volume unreachable, usually for long enough that it fails over. The operator requests a
 // failover only if the node is off, as the command requires.
-func (c *client) loseDatabaseNode() {
+func (c *client) loseVolumeNode() {
 	w := c.w
 	p := w.latest().Project("shop")
 	if p == nil || len(p.Volumes) == 0 {
 		return
 	}
-	n := w.nodes[slices.IndexFunc(w.nodes, func(n *node) bool { return n.id == p.Volumes[0].Node })]
-	if w.engines.spec.Failover.Enabled() {
-		outages := []func(){n.powerOff, n.kill, n.pause, func() { w.net.Isolate(n.id) }}
+	n := w.node(p.Volumes[c.rng.IntN(len(p.Volumes))].Node)
+	if n == nil {
+		return
+	}
+	w.beginFaults()
+	if w.engines.shop.spec.Failover.Enabled() {
+		outages := []func(){n.powerOff, n.kill, n.pause, func() { w.isolate(n) }}
 		outages[c.rng.IntN(len(outages))]()
 		time.Sleep(time.Duration(28_000+c.rng.IntN(12_000)) * time.Millisecond)
 	} else {
 		n.powerOff()
-		for range 5 {
-			if time.Sleep(4 * time.Second); c.submit(fsm.FailoverStart{ID: fsm.NewID(), Project: "shop", From: n.id}) {
-				break
-			}
+		for range 4 { // the volumes may fail over in parts
+			time.Sleep(4 * time.Second)
+			c.submit(fsm.FailoverStart{ID: fsm.NewID(), Project: "shop", From: n.id})
 		}
 	}
 	w.injectFaults(time.Duration(c.rng.IntN(8000)) * time.Millisecond)
-	n.machine.off = false
+}
+
+// finishOperations requires that every operation ends once the faults have, and that the application then works.
+func (u *user) finishOperations() {
+	w := u.w
+	w.until(10*ended, "every operation has ended", w.operating)
+	w.calm(true)
+	u.undrain()
+	u.submit(fsm.ProjectStart{ID: fsm.NewID(), Project: "shop"}) // a deployment leaves stopped services stopped
+	w.until(patience, "every operation has ended", w.operating)
+	w.until(patience, "the database runs", w.engines.databaseDown)
+	u.deployUntilLive("last")
+	w.until(patience, "exactly the live services run", w.servicesAsCommitted)
+	u.submit(fsm.SnapshotCreate{Project: "shop"})
+	w.until(patience, "the state lists exactly the data that exists", w.volumesAsCommitted)
+	w.until(patience, "every operation has ended", w.operating)
+	time.Sleep(2 * writeInterval) // the next write checks the final content
+	w.until(patience, "all nodes are at one index", w.apart)
 }
 
 // unfinished describes an operation that is in progress, or returns "".
 func unfinished(s *fsm.State) string {
 	for _, status := range []fsm.Status{fsm.StatusQueued, fsm.StatusRunning} {
 		for d := range s.DeploymentsIn(status) {
-			return fmt.Sprintf("deployment #%d is %s in %s, steps %+v", d.Number, d.Status, d.Phase, d.Steps)
+			return fmt.Sprintf("deployment #%d of %q is %s in %s, waits for %q, steps %+v", d.Number, d.Service, d.Status, d.Phase, d.WaitingFor, d.Steps)
 		}
 	}
 	for _, v := range s.VolumeSnapshots("") {
@@ -214,23 +149,91 @@ func unfinished(s *fsm.State) string {
 		return fmt.Sprintf("restore %+v", p.Restore)
 	case p.Failover.Active():
 		return fmt.Sprintf("failover %+v", p.Failover)
+	case slices.ContainsFunc(p.Volumes, p.AwaitsRecovery):
+		return fmt.Sprintf("the recovery of one of %+v", p.Volumes)
 	case slices.ContainsFunc(p.StaleVolumes, func(v fsm.StaleVolume) bool { return v.Deleting }):
 		return fmt.Sprintf("the deletion of one of %+v", p.StaleVolumes)
 	}
 	return ""
 }
 
-// operating is like unfinished, and also describes staged data that no operation has removed.
+// operating is like unfinished, and also describes runs of jobs, and staged data that no operation has removed.
 func (w *world) operating() string {
-	w.engines.mu.Lock()
-	defer w.engines.mu.Unlock()
-	if what := unfinished(w.engines.ledger.state); what != "" {
+	s := w.latest()
+	if what := unfinished(s); what != "" {
 		return what
 	}
+	for j := range s.Jobs() {
+		if i := slices.IndexFunc(j.Runs, fsm.JobRun.Open); i >= 0 {
+			return fmt.Sprintf("run %+v", j.Runs[i])
+		}
+	}
+	w.engines.mu.Lock()
+	defer w.engines.mu.Unlock()
 	for _, n := range w.nodes {
 		if len(n.machine.stages) > 0 {
 			return fmt.Sprintf("%s has the stages %+v", n.id, n.machine.stages)
 		}
 	}
 	return ""
+}
+
+// servicesAsCommitted describes how the engines differ from the live services, or returns "" if they match.
+func (w *world) servicesAsCommitted() string {
+	e, s := w.engines, w.nodes[0].fsm.State()
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	for _, c := range e.containers {
+		if d := s.Deployment(c.d.ID); c.job != nil || d == nil || !d.Live() || !d.Serves(c.node) {
+			return fmt.Sprintf("%s is not live there; its repairs were%s", c, repairsOf(s, c.node, c.d.ID))
+		}
+	}
+	p := s.Project("shop")
+	for _, d := range s.ActiveWorkloads(p) {
+		if len(d.Instances) != int(d.Spec.Replicas) && (d.Spec.Replicas != fsm.ReplicasAuto || len(d.Instances) != 1) {
+			return fmt.Sprintf("%q of #%d has the instances %+v", d.Service, d.Number, d.Instances)
+		}
+		for _, i := range d.Instances {
+			if c := e.container(i.Node, containerID(d.ID)); c == nil || !c.running() {
+				return fmt.Sprintf("%q of #%d is not running; its repairs were%s", d.Service, d.Number, repairsOf(s, i.Node, d.ID))
+			}
+		}
+	}
+	if p.Health.Status != fsm.HealthHealthy {
+		return fmt.Sprintf("the project is %+v", p.Health)
+	}
+	return w.unrepaired()
+}
+
+// expireTrash checks that the trash is intact after the clocks have jumped past its retention, and empty once the cluster's
+// uptime has followed.
+func (w *world) expireTrash() {
+	entries := w.latest().Trash()
+	if len(entries) == 0 {
+		return
+	}
+	w.beginFaults()
+	w.stopModels()
+	w.book.observe.Store(nil)
+	for _, n := range w.nodes {
+		n.powerOff()
+	}
+	time.Sleep(fsm.TrashRetention + time.Hour)
+	w.recover()
+	time.Sleep(5 * time.Second)
+	w.engines.mu.Lock()
+	for _, t := range entries {
+		if v := w.engines.volume(t.Node, t.Name, t.Generation); v != nil { // removeVolume has reported the others
+			v.purgeable = true
+			w.tally.count("expired")
+		}
+	}
+	w.engines.mu.Unlock()
+	w.propose(fsm.ClusterUptime{Uptime: fsm.Millis(fsm.TrashRetention.Milliseconds()) + fsm.UptimeStep})
+	w.until(patience, "the trash is empty", func() string {
+		if s := w.nodes[0].fsm.State(); s.Project("shop") == nil || len(s.Trash()) > 0 {
+			return fmt.Sprintf("at index %d, it has %d entries", s.Index, len(s.Trash()))
+		}
+		return w.volumesAsCommitted()
+	})
 }

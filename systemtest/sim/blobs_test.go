@@ -10,6 +10,7 @@ import (
 	"net/http"
 	"os"
 	"slices"
+	"strings"
 	"time"
 
 	"kontiki/cluster"
@@ -98,6 +99,13 @@ func (b *blobs) Put(ctx context.Context, r io.Reader) (fsm.Held, error) {
 		return fsm.Held{}, errs.New(errs.Unavailable, "%s is on %v only", held.Digest, held.Nodes)
 	}
 	return held, nil
+}
+
+// upload stores a client's upload.
+func (n *node) upload(content string) (fsm.Held, error) {
+	ctx, cancel := context.WithTimeout(context.Background(), 4*time.Second)
+	defer cancel()
+	return (&blobs{n: n, client: n.net.Client()}).Put(ctx, strings.NewReader(content))
 }
 
 // Drop implements agent.Blobs.

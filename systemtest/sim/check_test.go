@@ -32,11 +32,7 @@ func (w *world) settle() {
 
 // checkRecovered deploys once more after all faults have ended. The deployment must become active on every node.
 func (w *world) checkRecovered() {
-	for _, n := range w.nodes {
-		n.disk.mu.Lock()
-		n.disk.calm = true
-		n.disk.mu.Unlock()
-	}
+	w.calm(true)
 	content := []byte("the last one")
 	for _, n := range w.nodes {
 		n.disk.put(digestOf(content), content)

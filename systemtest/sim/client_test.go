@@ -1,9 +1,9 @@
 package sim
 
 import (
-	"bytes"
 	"context"
 	"crypto/sha256"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"math/rand/v2"
@@ -27,8 +27,12 @@ type clients struct {
 	deployed map[string]string            // deployment → project
 }
 
+func (w *world) newClients() *clients {
+	return &clients{w: w, stop: make(chan struct{}), acked: map[string]uint64{}, metadata: map[string]map[string]string{}, deployed: map[string]string{}}
+}
+
 func (w *world) startClients() *clients {
-	c := &clients{w: w, stop: make(chan struct{}), acked: map[string]uint64{}, metadata: map[string]map[string]string{}, deployed: map[string]string{}}
+	c := w.newClients()
 	for i := range 3 {
 		one := &client{clients: c, name: fmt.Sprintf("client-%d", i), number: uint64(i)}
 		c.wg.Go(one.run)
@@ -118,13 +122,11 @@ func (c *client) readBack(k, v string) {
 // deploy uploads and deploys through a node. Attempts on different nodes are independent, so each generates its own ID.
 func (c *client) deploy() {
 	project := fmt.Sprintf("site-%d", c.rng.IntN(3))
-	content := fmt.Appendf(nil, "%s %d", c.name, c.writes)
+	content := fmt.Sprintf("%s %d", c.name, c.writes)
 	spec := fsm.DefaultSpec()
 	spec.Replicas = []fsm.Replicas{fsm.ReplicasAll, fsm.ReplicasAll, 1, 2}[c.rng.IntN(4)]
 	r := c.write("deploy", func(n *node) (fsm.Body, error) {
-		ctx, cancel := context.WithTimeout(context.Background(), 4*time.Second)
-		defer cancel()
-		held, err := (&blobs{n: n, client: n.net.Client()}).Put(ctx, bytes.NewReader(content))
+		held, err := n.upload(content)
 		return fsm.DeploymentCreate{ID: fsm.NewID(), Project: project, Create: true, Spec: spec, Nodes: held.Nodes,
 			Source: fsm.Source{Type: fsm.SourceUpload, Digest: held.Digest, Size: held.Size, Format: "tar"}}, err
 	})
@@ -168,11 +170,9 @@ func (c *client) drain() {
 
 // deployAndDelete deploys a short-lived project, creating it if needed, and deletes it.
 func (c *client) deployAndDelete() {
-	content := fmt.Appendf(nil, "%s %d", c.name, c.writes)
+	content := fmt.Sprintf("%s %d", c.name, c.writes)
 	c.write("brief", func(n *node) (fsm.Body, error) {
-		ctx, cancel := context.WithTimeout(context.Background(), 4*time.Second)
-		defer cancel()
-		held, err := (&blobs{n: n, client: n.net.Client()}).Put(ctx, bytes.NewReader(content))
+		held, err := n.upload(content)
 		return fsm.DeploymentCreate{ID: fsm.NewID(), Project: "brief", Create: true, Spec: fsm.DefaultSpec(), Nodes: held.Nodes,
 			Source: fsm.Source{Type: fsm.SourceUpload, Digest: held.Digest, Size: held.Size, Format: "tar"}}, err
 	})
@@ -248,6 +248,7 @@ func (c *client) ask(p proposer, key string, request []byte, body func() (fsm.Bo
 	}
 	cmd := fsm.NewCommand(b, c.name)
 	cmd.ID, cmd.Request = key, request
+	c.w.book.noteRequest(cmd, b)
 	ctx, cancel := context.WithTimeout(context.Background(), 4*time.Second)
 	defer cancel()
 	r, err := p.Propose(ctx, cmd)
@@ -255,7 +256,24 @@ func (c *client) ask(p proposer, key string, request []byte, body func() (fsm.Bo
 		if errs.CodeOf(r.Err) == errs.TooMany {
 			return r, r.Err
 		}
+		c.w.book.logStep("%s: %s is rejected: %s", c.name, describe(b), errs.From(r.Err).Message)
 		return r, nil
 	}
+	if err == nil {
+		c.w.book.logStep("%s: %s", c.name, describe(b))
+	}
 	return r, err
+}
+
+// describe returns a command as one line.
+func describe(b fsm.Body) string {
+	var arguments any = b
+	switch b := b.(type) {
+	case fsm.DeploymentCreate:
+		arguments = []any{b.Project, b.Source.Label, b.Source.Image, b.Spec.Container.Volumes, map[string]bool{"preview": b.Preview}}
+	case fsm.ProjectImport:
+		arguments = b.Data
+	}
+	encoded, _ := json.Marshal(arguments) // commands have only plain fields
+	return fmt.Sprintf("%s %s", b.Kind(), encoded)
 }

@@ -80,6 +80,23 @@ func (d *disk) do(ctx context.Context, effect func() error) error {
 	return effect()
 }
 
+// pauseTime returns how long a snapshot pauses containers. It is within the default limit.
+func (d *disk) pauseTime() time.Duration {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return time.Duration(d.rng.IntN(pick(d.rng, 300, 300, 9000))) * time.Millisecond
+}
+
+// calm turns the random failures of all disks off or on, and returns the previous setting.
+func (w *world) calm(on bool) (was bool) {
+	for _, n := range w.nodes {
+		n.disk.mu.Lock()
+		was, n.disk.calm = n.disk.calm, on
+		n.disk.mu.Unlock()
+	}
+	return was
+}
+
 // Manifest implements agent.Sites.
 func (d *disk) Manifest(ctx context.Context, _ agent.Blob, _, _ string) (agent.Manifest, error) {
 	return agent.Manifest{Encoded: []byte("manifest"), Files: 1, Bytes: 1}, d.do(ctx, func() error {

@@ -2,8 +2,7 @@ package sim
 
 import (
 	"context"
-	"io"
-	"maps"
+	"fmt"
 	"slices"
 	"strings"
 	"sync"
@@ -11,7 +10,6 @@ import (
 
 	"kontiki/errs"
 	"kontiki/fsm"
-	"kontiki/internal/agent"
 	"kontiki/internal/engine"
 	"kontiki/internal/secret"
 	"kontiki/internal/secret/credential"
@@ -21,29 +19,75 @@ import (
 
 // engines holds the containers and volumes of all nodes, so that it can check what must hold across them.
 type engines struct {
-	w    *world
-	keys *secret.Keyring // of all nodes
-	spec fsm.Spec        // of the shop
+	w       *world
+	shop    shop
+	keys    *secret.Keyring // of all nodes
+	secrets *secret.Sealer  // for the user and the checks
 
 	mu         sync.Mutex
-	containers map[[2]string]*container // by node and deployment
+	containers []*container
 	volumes    []*dockerVolume
-	ledger     *ledger // nil unless the database accepts writes
+	jobRuns    map[string]string // the container that ran each scheduled time or requested run
+	ledger     *ledger
+	auditor    *auditor
 }
 
 type container struct {
-	d       *fsm.Deployment
-	mounts  []*dockerVolume
-	stopped bool
-	started time.Time // zero until then
-	taskEnd time.Time // zero unless it is a task
+	node, id string
+	d        *fsm.Deployment
+	job      *engine.JobContainer // nil unless it runs a job
+	mounts   []*dockerVolume
+	stopped  bool // it has not started, or was killed
+	paused   bool
+	started  time.Time // zero until then
+	taskEnd  time.Time // zero unless it is a task or a job
+	mayStop  bool      // an operation or a fault justifies stopping it; see auditor
+}
+
+func (c *container) String() string {
+	return fmt.Sprintf("%q of #%d on %s", c.d.Service, c.d.Number, c.node)
 }
 
 func (c *container) running() bool {
 	return !c.stopped && (c.taskEnd.IsZero() || time.Now().Before(c.taskEnd))
 }
 
-func (c *container) isDatabase() bool { return c.d.Service == "db" || !c.d.IsChild() }
+func (c *container) kill() { c.stopped = c.stopped || c.running() }
+
+func (c *container) hasVersion(version string) bool {
+	return strings.HasSuffix(c.d.Source.Image.Reference, ":"+version)
+}
+
+// container returns nil if there is no such container.
+func (e *engines) container(node, id string) *container {
+	for _, c := range e.containers {
+		if c.node == node && c.id == id {
+			return c
+		}
+	}
+	return nil
+}
+
+// database returns the running container of the Compose application's database, or nil.
+func (e *engines) database() *container {
+	for _, c := range e.containers {
+		if c.d.Service == "db" && !c.d.Preview && c.running() {
+			return c
+		}
+	}
+	return nil
+}
+
+// databaseDown says so if a migration would fail because the live database is not running, and otherwise returns "".
+func (e *engines) databaseDown() string {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	s := e.ledger.state
+	if db := s.Workload(s.ActiveOf(s.Project("shop")), "db"); db != nil && !db.Stopped && e.database() == nil {
+		return fmt.Sprintf("it has the instances %+v", db.Instances)
+	}
+	return ""
+}
 
 // nodeEngine is one node's Docker engine, with a registry that has every image. Like the disk, it outlives the process.
 type nodeEngine struct {
@@ -57,40 +101,82 @@ func (e nodeEngine) do(ctx context.Context, effect func() error) error {
 	return e.n.disk.do(ctx, func() error {
 		e.mu.Lock()
 		defer e.mu.Unlock()
+		if time.Now().Before(e.n.machine.engineBack) {
+			return errs.New(errs.DockerError, "cannot connect to the Docker daemon")
+		}
 		return effect()
 	})
 }
 
-func (e nodeEngine) key(name string) [2]string { return [2]string{e.n.id, name} }
+// local returns the node's containers.
+func (e nodeEngine) local() []*container {
+	return slices.DeleteFunc(slices.Clone(e.containers), func(c *container) bool { return c.node != e.n.id })
+}
 
-// run creates a container unless it exists, and starts it once the node's leases admit it. A task starts only once.
+func (e nodeEngine) lookUp(id string) *container {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	return e.container(e.n.id, id)
+}
+
+// create creates a container, in place of a stopped one with the same ID.
+func (e nodeEngine) create(id string, d *fsm.Deployment) *container {
+	e.remove(id)
+	c := &container{node: e.n.id, id: id, d: d, stopped: true, mounts: e.mount(d)}
+	e.containers = append(e.containers, c)
+	return c
+}
+
+// run creates a deployment's container unless it exists, and starts it. A task starts only once.
 func (e nodeEngine) run(ctx context.Context, d *fsm.Deployment, task bool) error {
 	var c *container
 	err := e.do(ctx, func() error {
-		if old := e.containers[e.key(d.ID)]; old == nil || old.started.IsZero() || !task && !old.running() {
-			c = &container{d: d, stopped: true, mounts: e.mount(d)}
-			e.containers[e.key(d.ID)] = c
+		if old := e.container(e.n.id, containerID(d.ID)); old != nil && !old.started.IsZero() && (task || old.running()) {
+			return nil
 		}
+		s := e.n.fsm.State()
+		if now := s.Deployment(d.ID); now != nil { // as engine.Config.CheckVolumes
+			if err := s.CheckVolumePlacement(now, e.n.id); err != nil {
+				return err
+			}
+		}
+		c = e.create(containerID(d.ID), d)
 		return nil
 	})
 	if err != nil || c == nil {
 		return err
 	}
+	return e.start(ctx, c, func() {
+		e.checkAlone(c)
+		if c.stopped = !task && c.hasVersion(failsToStart); task {
+			c.taskEnd = c.started.Add(2 * time.Second)
+			e.w.tally.count("migrations")
+		}
+	})
+}
+
+// start starts a new container once the node's leases admit it, and then calls started.
+func (e nodeEngine) start(ctx context.Context, c *container, started func()) error {
 	if len(c.mounts) > 0 && e.leases.Active() {
-		if err := e.leases.Admit(ctx, engine.VolumeUser{ID: containerID(d.ID), Project: d.Project, Deployment: d.ID}); err != nil {
+		if err := e.leases.Admit(ctx, engine.VolumeUser{ID: c.id, Project: c.d.Project, Deployment: c.d.ID}); err != nil {
 			return err
 		}
 	}
 	return e.do(ctx, func() error {
-		if e.containers[e.key(d.ID)] != c {
-			return errs.New(errs.DockerError, "the container was removed")
+		if e.container(e.n.id, c.id) != c {
+			return errs.New(errs.NotFound, "the container was removed")
 		}
-		e.checkAlone(c)
-		e.w.book.logEvent("%s starts %q of #%d", e.n.id, d.Service, d.Number)
-		if c.stopped, c.started = false, time.Now(); task {
-			c.taskEnd = c.started.Add(2 * time.Second)
-			e.w.tally.count("migrations")
+		if !c.started.IsZero() {
+			return nil
 		}
+		e.w.book.logEvent("%s starts", c)
+		c.stopped, c.started = false, time.Now()
+		for _, v := range c.mounts {
+			v.hasData = v.acceptsWrites()
+		}
+		started()
+		d := e.ledger.state.Deployment(c.d.ID)
+		c.mayStop = c.mayStop || d != nil && d.Stopped || e.auditor.mayStop(e.ledger.state, c) // the node may not know yet
 		return nil
 	})
 }
@@ -98,17 +184,16 @@ func (e nodeEngine) run(ctx context.Context, d *fsm.Deployment, task bool) error
 // checkAlone checks that a container that starts shares no volume with another instance of its service, and that no migration
 // runs twice.
 func (e nodeEngine) checkAlone(c *container) {
-	d := c.d
-	for at, other := range e.containers {
-		if !other.running() || other.d.Service != d.Service {
+	for _, other := range e.containers {
+		if other == c || !other.running() || other.job != nil || other.d.Service != c.d.Service {
 			continue
 		}
-		if d.OneShot && !d.Preview && !other.d.Preview {
-			e.w.t.Errorf("seed %d: service %s of #%d starts on %s while that of #%d runs on %s", e.w.seed, d.Service, d.Number, e.n.id, other.d.Number, at[0])
+		if c.d.OneShot && !c.d.Preview && !other.d.Preview {
+			e.w.fatalf("%s starts while %s runs", c, other)
 		}
 		for _, v := range c.mounts {
 			if slices.Contains(other.mounts, v) {
-				e.w.t.Errorf("seed %d: service %s of #%d and #%d both write to %+v", e.w.seed, d.Service, d.Number, other.d.Number, v)
+				e.w.fatalf("%s and %s both write to %+v", c, other, v)
 			}
 		}
 	}
@@ -128,78 +213,79 @@ type exitError struct{ error }
 
 func (exitError) Ended() bool { return true }
 
-func (e nodeEngine) WaitTask(ctx context.Context, _, deployment string, _ func(string)) error {
-	e.mu.Lock()
-	c := e.containers[e.key(deployment)]
-	e.mu.Unlock()
+// wait calls exited once a task or job has ended.
+func (e nodeEngine) wait(ctx context.Context, id string, exited func(*container) error) error {
+	c := e.lookUp(id)
 	if c == nil || c.started.IsZero() {
-		return errs.New(errs.NotFound, "no task was started")
+		return errs.New(errs.NotFound, "no such container was started")
 	}
 	pause(ctx, time.Until(c.taskEnd))
-	return e.do(ctx, func() error {
-		if strings.HasSuffix(c.d.Input, brokenVersion) {
+	return e.do(ctx, func() error { return exited(c) })
+}
+
+// WaitTask waits for a migration, which needs the database.
+func (e nodeEngine) WaitTask(ctx context.Context, _, deployment string, _ func(string)) error {
+	return e.wait(ctx, containerID(deployment), func(c *container) error {
+		db := e.database()
+		reachable := db != nil && e.ledger.state.Node(db.node).State == fsm.NodeReady
+		if c.stopped || c.hasVersion(failsToMigrate) || e.shop.single == "" && !c.d.Preview && !reachable {
 			return exitError{errs.New(errs.Unhealthy, "exited with code 1")}
 		}
+		e.ledger.migrated[c.d.Number] = fsm.TimeOf(c.started)
 		return nil
 	})
 }
 
+// CheckContainer fails for a paused container, and for a web service whose database is paused.
 func (e nodeEngine) CheckContainer(ctx context.Context, d *fsm.Deployment) (bool, error) {
 	return false, e.do(ctx, func() error {
-		if c := e.containers[e.key(d.ID)]; c == nil || !c.running() {
+		switch c, db := e.container(e.n.id, containerID(d.ID)), e.database(); {
+		case c == nil || !c.running():
 			return errs.New(errs.Unhealthy, "%w", exitError{errs.New(errs.Unhealthy, "the container is not running")})
+		case c.paused:
+			return errs.New(errs.Unhealthy, "the health check timed out")
+		case d.Service == "web" && db != nil && db.paused:
+			c.mayStop = c.mayStop || db.node != c.node && e.w.everFaulty.Load() // the node may be unable to learn of the pause
+			e.w.tally.count("checks during a pause")
+			return errs.New(errs.Unhealthy, "the database does not respond")
 		}
 		return nil
 	})
 }
 
 func (e nodeEngine) StopContainer(ctx context.Context, _, deployment string, _ time.Duration) error {
-	return e.do(ctx, func() error { e.remove(deployment); return nil })
+	return e.do(ctx, func() error { e.remove(containerID(deployment)); return nil })
 }
 
-// remove removes a container, which must not be that of a database that no deployment has tried to replace.
-func (e nodeEngine) remove(deployment string) {
-	c := e.containers[e.key(deployment)]
+func (e nodeEngine) remove(id string) {
+	c := e.container(e.n.id, id)
 	if c == nil {
 		return
 	}
-	defer delete(e.containers, e.key(deployment))
-	e.w.book.logEvent("%s removes %q of #%d", e.n.id, c.d.Service, c.d.Number)
-	if !c.isDatabase() || c.stopped {
-		return
+	if e.w.book.logEvent("%s is removed", c); c.running() {
+		e.ledger.write() // it finishes its requests
+		e.auditor.checkStop(c)
 	}
-	if e.ledger != nil { // it knows which operations may stop the database
-		e.ledger.write()
-		e.ledger.stops++
-		return
-	}
-	s := e.n.fsm.State()
-	if d := s.Deployment(deployment); d == nil || d.Status != fsm.StatusActive || d.Stopped {
-		return
-	}
-	for w := range s.WorkloadsOf(c.d.Project) {
-		if w.Service == "db" && w.Number > c.d.Number && !w.Preview {
-			return
-		}
-	}
-	e.w.t.Errorf("seed %d: %s stops the database of #%d, which is carried over", e.w.seed, e.n.id, c.d.Number)
+	c.kill()
+	e.containers = slices.DeleteFunc(e.containers, func(o *container) bool { return o == c })
 }
 
 func (e nodeEngine) Containers(ctx context.Context, _ ...string) (out []inventory.ContainerState, err error) {
-	return out, e.do(ctx, func() error { out = e.list(); return nil })
-}
-
-func (e nodeEngine) list() (out []inventory.ContainerState) {
-	for _, at := range slices.SortedFunc(maps.Keys(e.containers), func(a, b [2]string) int { return slices.Compare(a[:], b[:]) }) {
-		if c := e.containers[at]; at[0] == e.n.id {
-			state := inventory.ContainerState{Project: c.d.Project, Deployment: c.d.ID, Container: containerID(c.d.ID), Image: c.d.Artifact.Image.ID, State: "exited"}
-			if c.running() {
+	err = e.do(ctx, func() error {
+		for _, c := range e.local() {
+			state := inventory.ContainerState{Project: c.d.Project, Deployment: c.d.ID, Container: c.id, Image: c.d.Artifact.Image.ID, State: "exited"}
+			if c.running() && c.paused {
+				state.State, state.Copied = "paused", true
+			} else if c.running() {
 				state.State, state.Running = "running", true
 			}
-			out = append(out, state)
+			if c.job == nil {
+				out = append(out, state)
+			}
 		}
-	}
-	return out
+		return nil
+	})
+	return out, err
 }
 
 func (e nodeEngine) ListOwned(ctx context.Context) (out []inventory.Zombie, err error) {
@@ -238,17 +324,4 @@ func (nodeEngine) RemoveImages(context.Context, *fsm.Deployment, func([]string) 
 
 func (nodeEngine) ExpectedContainer(_ context.Context, d *fsm.Deployment) (inventory.ContainerOrder, error) {
 	return inventory.ContainerOrder{Image: d.Artifact.Image.ID}, nil
-}
-
-// composeUploads treats every upload as the shop, at the versions in the deployment's label.
-type composeUploads struct{ uploads }
-
-// Inspect implements agent.Sources.
-func (u composeUploads) Inspect(ctx context.Context, _ agent.Blob, d *fsm.Deployment) (agent.Inspection, error) {
-	app, db, _ := strings.Cut(d.Source.Label, " ")
-	db, files, _ := strings.Cut(db, " ")
-	declare := func(context.Context, map[string]string, agent.Secrets, func(context.Context, io.Reader) (fsm.Held, error)) (agent.Declaration, error) {
-		return agent.Declaration{Services: shopServices(app, db, files)}, nil
-	}
-	return agent.Inspection{Declare: declare}, u.d.do(ctx, func() error { return nil })
 }

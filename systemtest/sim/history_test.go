@@ -21,15 +21,17 @@ import (
 type history struct {
 	t     *testing.T
 	disks map[string]*disk
-	// observe, if set, is called once for each entry, with the commands that took effect.
-	observe atomic.Pointer[func(*fsm.State, []fsm.Kind)]
+	// observe, if set, is called once for each entry, with the clients' commands that took effect.
+	observe atomic.Pointer[func(*fsm.State, []fsm.Body)]
 
-	mu      sync.Mutex
-	entries map[uint64]string // index → the entry and its results
-	hashes  map[uint64]string
-	applied map[string][]uint64 // command ID → the indexes at which it took effect
-	newest  uint64
-	story   []string // events in order
+	mu       sync.Mutex
+	entries  map[uint64]string // index → the entry and its results
+	hashes   map[uint64]string
+	applied  map[string][]uint64 // command ID → the indexes at which it took effect
+	newest   uint64
+	requests map[string]fsm.Body // the clients' commands, by their encoding
+	story    []string            // events in order
+	summary  []string            // those that a failure prints: commands, faults and outcomes
 }
 
 // logEvent adds a line to the story and the log.
@@ -41,6 +43,30 @@ func (b *history) logEvent(format string, args ...any) {
 	fmt.Fprintln(childLog{}, line)
 }
 
+const stepTime = "04:05.000"
+
+// logStep is like logEvent, for a line that a failure prints.
+func (b *history) logStep(format string, args ...any) {
+	line := fmt.Sprintf(format, args...)
+	b.logEvent("%s", line)
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.summary = append(b.summary, time.Now().Format(stepTime)+" "+line)
+}
+
+func (b *history) steps() string {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return strings.Join(b.summary, "\n")
+}
+
+// noteRequest records a command that a client proposes.
+func (b *history) noteRequest(cmd fsm.Command, body fsm.Body) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.requests[string(cmd.Kind)+string(cmd.Body)] = body
+}
+
 // events returns the story so far.
 func (b *history) events() []string {
 	b.mu.Lock()
@@ -49,7 +75,8 @@ func (b *history) events() []string {
 }
 
 func newBook(t *testing.T) *history {
-	return &history{t: t, disks: map[string]*disk{}, entries: map[uint64]string{}, hashes: map[uint64]string{}, applied: map[string][]uint64{}}
+	return &history{t: t, disks: map[string]*disk{}, entries: map[uint64]string{}, hashes: map[uint64]string{}, applied: map[string][]uint64{},
+		requests: map[string]fsm.Body{}}
 }
 
 // checker wraps a node's state machine and checks the invariants with every entry.
@@ -86,8 +113,8 @@ func (w *checker) Restore(r io.Reader) error {
 func (w *checker) Apply(index, term uint64, entry []byte) []fsm.Result {
 	_ = w.process.hold("entry") // a killed process finishes applying, but nothing observes the result
 	results := w.FSM.Apply(index, term, entry)
-	applied := w.b.note(w.node, index, entry, results)
-	if index%16 == 0 {
+	applied, requests := w.b.note(w.node, index, entry, results)
+	if index%16 == 0 && (index <= 128 || index%128 == 0) { // the state keeps growing, and a difference would last
 		w.b.same(w.b.hashes, w.node, index, hashOf(w.FSM))
 	}
 	w.checkTransition()
@@ -96,7 +123,7 @@ func (w *checker) Apply(index, term uint64, entry []byte) []fsm.Result {
 		w.serving()
 		w.fenced(index, term, entry, results)
 		if observe := w.b.observe.Load(); observe != nil {
-			(*observe)(w.State(), applied)
+			(*observe)(w.State(), requests)
 		}
 	}
 	return results
@@ -129,9 +156,10 @@ func (w *checker) serving() {
 		if d.IsChild() && !s.ActiveOf(s.Project(d.Project)).Includes(d) {
 			w.b.t.Errorf("at index %d service %s of #%d is active without its deployment", s.Index, d.Service, d.Number)
 		}
-		// After a move or failover, a service with volumes has no instance until it has started again.
+		// After a move or failover, a service with volumes has no instance until it has started again. Nor has
+		// any service that was restored with its project.
 		p := s.Project(d.Project)
-		restarting := d.HasVolumes() && (p.Restore != nil || len(p.VolumeGenerations) > 0)
+		restarting := d.HasVolumes() && (p.Restore != nil || len(p.VolumeGenerations) > 0) || d.CreateIndex == p.CreateIndex && d.StartedIndex == d.CreateIndex
 		if len(d.Instances) == 0 && !d.Stopped && !restarting {
 			w.b.t.Errorf("at index %d nobody serves %s, the active deployment of %s", s.Index, d.ID, d.Project)
 		}
@@ -169,13 +197,13 @@ func (w *checker) fenced(index, term uint64, entry []byte, results []fsm.Result)
 
 func hashOf(f *fsm.FSM) string { return f.Snapshot().(*fsm.Snapshot).Hash() }
 
-// note records an entry, and returns the commands that took effect, unless another node has applied it before.
-func (b *history) note(node string, index uint64, entry []byte, results []fsm.Result) (applied []fsm.Kind) {
+// note records an entry, and returns the commands that took effect and the clients' among them, unless another node has applied it before.
+func (b *history) note(node string, index uint64, entry []byte, results []fsm.Result) (applied []fsm.Kind, requests []fsm.Body) {
 	b.same(b.entries, node, index, string(entry)+"\x00"+string(fsm.EncodeResults(results)))
 	commands, err := fsm.DecodeEntry(entry)
 	if err != nil || len(commands) != len(results) {
 		b.t.Errorf("entry %d: %d commands, %d results: %v", index, len(commands), len(results), err)
-		return nil
+		return nil, nil
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -184,9 +212,12 @@ func (b *history) note(node string, index uint64, entry []byte, results []fsm.Re
 		if err == nil && r.Err == nil && !r.Replayed && !slices.Contains(b.applied[cmd.ID], index) {
 			b.applied[cmd.ID] = append(b.applied[cmd.ID], index)
 			applied = append(applied, cmd.Kind)
+			if body := b.requests[string(cmd.Kind)+string(cmd.Body)]; body != nil {
+				requests = append(requests, body)
+			}
 		}
 	}
-	return applied
+	return applied, requests
 }
 
 // same reports an error if two nodes disagree at one index.

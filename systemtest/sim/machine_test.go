@@ -6,6 +6,8 @@ import (
 	"net/http"
 	"path/filepath"
 	"slices"
+	"strings"
+	"time"
 
 	"kontiki/fsm"
 	"kontiki/internal/agent"
@@ -14,8 +16,10 @@ import (
 	"kontiki/internal/peer"
 	"kontiki/internal/secret"
 	"kontiki/internal/volume/lease"
+	"kontiki/internal/volume/remote"
 	"kontiki/internal/volume/snapshot"
 	"kontiki/internal/volume/snapshotter"
+	"kontiki/internal/volume/transfer"
 	"kontiki/internal/volume/trash"
 )
 
@@ -23,24 +27,29 @@ import (
 // snapshots and leases are real files, in a directory that is named after the node.
 type machine struct {
 	stages     map[engine.Stage]stagedData // guarded by engines.mu
+	pausedAt   time.Time                   // when a snapshot last paused or resumed a container; guarded by engines.mu
+	engineBack time.Time                   // the engine is down until then; guarded by engines.mu
 	stageLocks lock.Locks
 	watchdog   *lease.MemoryWatchdog
 	off        bool // used only by the fault schedule
 }
 
 // formWithEngines forms a cluster whose nodes run containers.
-func (w *world) formWithEngines() {
+func (w *world) formWithEngines(shop shop) {
 	keys, key, err := secret.Create("keys")
 	if err != nil {
 		w.t.Fatal(err)
 	}
-	w.engines = &engines{w: w, keys: keys, spec: fsm.DefaultSpec(), containers: map[[2]string]*container{}}
+	w.engines = &engines{w: w, keys: keys, shop: shop, jobRuns: map[string]string{}}
+	w.faults = slices.Concat(faults, engineFaults)
 	for _, n := range w.nodes {
 		n.machine = &machine{stages: map[engine.Stage]stagedData{},
 			watchdog: &lease.MemoryWatchdog{Dir: filepath.Join(n.id, "lease"), Kill: nodeEngine{engines: w.engines, n: n}.killAll}}
 	}
 	w.form()
 	w.propose(fsm.SecretKey{Key: key})
+	s := w.nodes[0].fsm.State()
+	w.engines.secrets = secret.NewSealer(secret.Config{Keys: keys, State: func() *fsm.State { return s }})
 }
 
 // startEngine starts the controllers of the node's volumes, as package node does, and returns the agent's dependencies.
@@ -59,31 +68,74 @@ func (n *node) startEngine(ctx context.Context, mux *http.ServeMux, logger *slog
 		n.w.fatalf("start %s: %v", n.id, err)
 	}
 	store.Space = func() (free, total int64, err error) { return 1 << 30, 2 << 30, nil }
+	peers := peer.Members{Client: peer.Client{HTTP: n.net.Client()}, Addr: func(id string) (string, bool) { return id, true }}
+	secrets := secret.NewSealer(secret.Config{Keys: e.keys, State: f.State})
 	snapshots := &snapshotter.Snapshotter{Node: n.id, Replica: f, CatchUp: catchUp, Propose: propose, Engine: e, Store: store, Logger: logger,
-		Peers:   peer.Members{Client: peer.Client{HTTP: n.net.Client()}, Addr: func(id string) (string, bool) { return id, true }},
-		Secrets: secret.NewSealer(secret.Config{Keys: e.keys, State: f.State})}
+		Peers: peers, Secrets: secrets}
+	staging, err := transfer.OpenStaging(filepath.Join(n.id, "staging"), n.id)
+	if err != nil {
+		n.w.fatalf("start %s: %v", n.id, err)
+	}
+	n.volumes = &transfer.Volumes{Node: n.id, Replica: f, Propose: propose, Peers: peers, Engine: e, Read: snapshots.ReadVolumes, Staging: staging, Logger: logger}
+	snapshots.ExportBackup = n.volumes.ExportQueued
+	n.volumes.Serve(mux)
 	snapshots.Serve(mux)
 	keeper := lease.NewKeeper(lease.Config{Node: n.id, Dir: n.machine.watchdog.Dir, Replica: f, CatchUp: catchUp, Propose: propose, Engine: e,
 		Logger: logger, Memory: n.machine.watchdog})
 	bin := &trash.Trash{Node: n.id, Replica: f, CatchUp: catchUp, Propose: propose, Engine: e, Logger: logger}
+	n.recovery = &remote.Uploader{Storage: &remote.Storage{State: f.State, Secrets: secrets}, Node: n.id, Replica: f, CatchUp: catchUp, Propose: propose, Logger: logger}
 	n.wg.Go(func() { snapshots.Run(ctx) })
 	n.wg.Go(func() { keeper.Run(ctx) })
 	n.wg.Go(func() { bin.Run(ctx) })
 	e.leases = keeper
-	return agent.Apps{Sources: composeUploads{uploads{n.disk}}, Images: e, Containers: e, Output: e, FindVolumes: e.FindVolumes,
-		Snapshot: snapshots.BeforeDeployment, Builds: 2}
+	return agent.Apps{Sources: composeUploads{uploads{n.disk}, e.shop}, Images: e, Containers: e, Output: e, Jobs: e, Secrets: secrets,
+		FindVolumes: e.FindVolumes, PutBack: n.volumes.Restore, Snapshot: snapshots.BeforeDeployment, PausedSince: snapshots.PausedSince, Builds: 2,
+		Mask: func([]string) func(string) string { return strings.Clone }}
 }
 
-// powerOff stops the process, the containers and the watchdog. The node stays off until off is reset.
+// engineFaults are the additional faults of nodes that run containers.
+var engineFaults = []fault{
+	{"power off", 2, func(w *world) bool {
+		n := pick(w.rng, w.nodes...)
+		was := n.machine.off
+		n.powerOff()
+		n.machine.off = was
+		return true
+	}},
+	{"restart engine", 4, func(w *world) bool {
+		pick(w.rng, w.nodes...).stopEngine(time.Duration(w.rng.IntN(15_000)) * time.Millisecond)
+		return true
+	}},
+	{"crashes", 4, func(w *world) bool {
+		w.engines.mu.Lock()
+		defer w.engines.mu.Unlock()
+		c := pick(w.rng, w.engines.containers...)
+		if c != nil {
+			w.book.logStep("%s crashes", c)
+			c.kill()
+		}
+		return c != nil
+	}},
+}
+
+// powerOff stops the process, the containers and the watchdog. The node stays off until off is reset or the world recovers.
 func (n *node) powerOff() {
 	n.kill()
+	n.stopEngine(0)
 	n.machine.off = true
 	n.machine.watchdog.Stop(true)
-	e := n.w.engines
+}
+
+// stopEngine stops the containers and the watchdog, and makes the engine unavailable for a while.
+func (n *node) stopEngine(span time.Duration) {
+	n.w.book.logStep("the engine of %s stops for %s", n.id, span)
+	n.machine.watchdog.Stop(false)
+	e := nodeEngine{engines: n.w.engines, n: n}
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	for at, c := range e.containers {
-		c.stopped = c.stopped || at[0] == n.id
+	n.machine.engineBack, e.auditor.relocates = time.Now().Add(span), true
+	for _, c := range e.local() {
+		c.kill()
 	}
 }
 
@@ -97,9 +149,12 @@ func (e nodeEngine) killAll(ids []string) (killed int) {
 }
 
 func (e nodeEngine) kill(ids []string) (killed int) {
-	for at, c := range e.containers {
-		if len(ids) > 0 && at[0] == e.n.id && c.running() && slices.Contains(ids, containerID(c.d.ID)) {
-			c.stopped = true
+	for _, c := range e.containers {
+		if c.node == e.n.id && c.running() && slices.Contains(ids, c.id) {
+			if e.w.book.logEvent("%s is fenced", c); !e.w.everFaulty.Load() {
+				e.auditor.checkStop(c)
+			}
+			c.kill()
 			killed++
 			e.w.tally.count("containers fenced")
 		}
@@ -112,7 +167,11 @@ func (e nodeEngine) KillContainer(ctx context.Context, id string) error {
 }
 
 func (e nodeEngine) EnsureWatchdog(ctx context.Context, _ string, _ func(context.Context, string, string) error) error {
-	return e.n.disk.do(ctx, func() error { e.n.machine.watchdog.Start(); return nil })
+	if err := e.do(ctx, func() error { return nil }); err != nil {
+		return err
+	}
+	e.n.machine.watchdog.Start()
+	return nil
 }
 
 func (e nodeEngine) RemoveWatchdog(ctx context.Context) error {
@@ -121,9 +180,9 @@ func (e nodeEngine) RemoveWatchdog(ctx context.Context) error {
 
 func (e nodeEngine) VolumeUsers(ctx context.Context, project string) (users []engine.VolumeUser, err error) {
 	err = e.do(ctx, func() error {
-		for _, c := range e.list() {
-			if c.Project == project && len(e.containers[e.key(c.Deployment)].mounts) > 0 {
-				users = append(users, engine.VolumeUser{ID: c.Container, Project: project, Deployment: c.Deployment})
+		for _, c := range e.local() {
+			if len(c.mounts) > 0 {
+				users = append(users, engine.VolumeUser{ID: c.id, Project: project, Deployment: c.d.ID})
 			}
 		}
 		return nil

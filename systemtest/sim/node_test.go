@@ -14,7 +14,10 @@ import (
 	"kontiki/cluster"
 	"kontiki/fsm"
 	"kontiki/internal/agent"
+	"kontiki/internal/jobs"
 	"kontiki/internal/reconcile"
+	"kontiki/internal/volume/remote"
+	"kontiki/internal/volume/transfer"
 	"kontiki/inventory"
 )
 
@@ -30,14 +33,17 @@ type node struct {
 	paused bool      // used only by the fault schedule
 	gone   time.Time // do not restart before this time
 
-	up      atomic.Bool
-	fsm     *fsm.FSM
-	cluster *cluster.Cluster
-	agent   *agent.Agent
-	net     *cluster.MemoryNode
-	seam    seam
-	cancel  context.CancelFunc
-	wg      *sync.WaitGroup
+	up       atomic.Bool
+	fsm      *fsm.FSM
+	cluster  *cluster.Cluster
+	agent    *agent.Agent
+	net      *cluster.MemoryNode
+	seam     seam
+	volumes  *transfer.Volumes // nil unless the node runs containers
+	recovery *remote.Uploader  // the same; without S3, it only starts the restores of missing volumes
+	ctx      context.Context
+	cancel   context.CancelFunc
+	wg       *sync.WaitGroup
 }
 
 // timing is slower than the default, so that the simulation sends fewer messages and takes less real time.
@@ -46,6 +52,7 @@ var timing = cluster.Timing{Heartbeat: 600 * time.Millisecond, Election: 600 * t
 
 // start starts the node's process, as node.Open and Run do.
 func (n *node) start() {
+	n.w.book.logStep("%s starts", n.id)
 	n.fsm, n.wg = fsm.New(), &sync.WaitGroup{}
 	n.net, n.paused = n.w.net.Node(n.id), false
 	n.seam = seam{n.net, n.w.tally}
@@ -58,7 +65,7 @@ func (n *node) start() {
 	}
 	n.cluster = c
 	ctx, cancel := context.WithCancel(context.Background())
-	n.cancel = cancel
+	n.ctx, n.cancel = ctx, cancel
 	blobs := &blobs{n: n, client: n.net.Client()}
 	mux := http.NewServeMux()
 	mux.Handle("/cluster/", c.Handler())
@@ -136,12 +143,26 @@ func (n *node) lead(c *cluster.Cluster, logger *slog.Logger) func(ctx context.Co
 	return func(ctx context.Context, term uint64) {
 		var wg sync.WaitGroup
 		wg.Go(func() { c.ManageMembers(ctx, desired, f.Changed) })
-		wg.Go(func() {
-			reconcile.NewLoop(reconcile.Config{Node: n.id, Term: term, Replica: f, Proposer: proposer{c, process, "decision"}, Silence: silence,
-				Voters: voters, Inventory: ask, Logger: logger}).Run(ctx)
-		})
+		decisions := proposer{c, process, "decision"}
+		loop := reconcile.NewLoop(reconcile.Config{Node: n.id, Term: term, Replica: f, Proposer: decisions, Silence: silence, Voters: voters, Inventory: ask, Logger: logger})
+		wg.Go(func() { loop.Run(ctx) })
+		if n.w.engines != nil {
+			scheduler := &jobs.Scheduler{Node: n.id, State: f.State, Changed: f.Changed, Propose: decisions.Propose, Logger: logger,
+				EngineDown: func() []string { return enginesDown(loop) }}
+			wg.Go(func() { scheduler.Lead(ctx, term) })
+			wg.Go(func() { n.recovery.Lead(ctx) })
+		}
 		wg.Wait()
 	}
+}
+
+func enginesDown(loop *reconcile.Loop) (nodes []string) {
+	for id, host := range loop.Status().Hosts {
+		if host.Engine != "" {
+			nodes = append(nodes, id)
+		}
+	}
+	return nodes
 }
 
 func (n *node) serveInventory(w http.ResponseWriter, r *http.Request) {
@@ -184,6 +205,7 @@ func (n *node) kill() {
 	if !n.up.Swap(false) {
 		return
 	}
+	n.w.book.logStep("%s is killed", n.id)
 	_ = n.net.Close() // cannot fail
 	n.cancel()
 	n.cluster.Kill()
@@ -198,6 +220,7 @@ func (n *node) close() {
 	if !n.up.Swap(false) {
 		return
 	}
+	n.w.book.logStep("%s shuts down", n.id)
 	if err := n.cluster.TransferLeadership(ctx); err != nil && !errors.Is(err, context.DeadlineExceeded) {
 		n.w.tally.count("nobody to hand over to")
 	}

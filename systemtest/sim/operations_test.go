@@ -1,153 +1,263 @@
 package sim
 
 import (
+	"context"
 	"fmt"
 	"math/rand/v2"
-	"testing"
-	"testing/synctest"
+	"slices"
 	"time"
 
 	"kontiki/fsm"
-	"kontiki/internal/base/testtier"
+	"kontiki/internal/base/feature"
 )
 
-// Deployments with new volumes fail, volumes and their project are deleted, and the trash is restored and purged, all under
-// the faults of TestSimulation. Then the trash expires. The engines check that no other data disappears, that a new project
-// starts empty, and that two instances of a service never share a volume.
-func TestSimulationOfTheTrash(t *testing.T) {
-	testtier.Slow(t)
-	total, all := newTally(), list(*seeds/8)
-	t.Run("seeds", func(t *testing.T) {
-		for _, seed := range all {
-			t.Run(fmt.Sprint(seed), func(t *testing.T) { total.add(play(t, seed, simulateTrash).Tally) })
-		}
-	})
-	t.Log(total)
-	for _, what := range []string{"project.delete", "volume.delete", "trash.restore", "trash.purge", "expired"} {
-		if len(all) >= 25 && total.n[what] == 0 {
-			t.Errorf("the simulation had no %q", what)
-		}
+// user operates the shop. Its operations depend only on the seed and on the state.
+type user struct {
+	*client
+	step   int
+	last   revision
+	backup *backup // the newest one
+}
+
+// operation is something that a user does. do reports whether the cluster accepted it. The project exists.
+type operation struct {
+	name   string
+	weight int
+	do     func(u *user, s *fsm.State, p *fsm.Project) bool
+}
+
+var operations = []operation{
+	{"deploy", 4, func(u *user, _ *fsm.State, _ *fsm.Project) bool {
+		return u.deploy(u.next(fmt.Sprint(u.step)), false) != ""
+	}},
+	{"failing deploy", 3, func(u *user, _ *fsm.State, _ *fsm.Project) bool {
+		return u.deploy(u.next(pick(u.rng, failsToMigrate, failsToStart)), false) != ""
+	}},
+	{"preview", 1, func(u *user, _ *fsm.State, _ *fsm.Project) bool {
+		return u.w.engines.shop.single == "" && u.deploy(u.next(fmt.Sprint(u.step)), true) != ""
+	}},
+	{"cancel", 3, (*user).cancelAny},
+	{"rollback", 2, func(u *user, _ *fsm.State, _ *fsm.Project) bool {
+		return u.submit(fsm.DeploymentRollback{ID: fsm.NewID(), Project: "shop", ConfirmStateful: u.rng.IntN(3) > 0})
+	}},
+	{"edit a service", 3, (*user).edit},
+	{"variables", 3, (*user).setVariable},
+	{"scale", 2, func(u *user, _ *fsm.State, _ *fsm.Project) bool {
+		update := fsm.ServiceUpdate{Name: pick(u.rng, "web", "web", "worker"), Replicas: new(fsm.Replicas(1 + u.rng.IntN(4)))}
+		return u.w.engines.shop.single != "db" && u.configure(update) // each replica of a single container would have its own data
+	}},
+	{"restart", 2, func(u *user, _ *fsm.State, _ *fsm.Project) bool {
+		return u.submit(fsm.ProjectRestart{ID: fsm.NewID(), Project: "shop", Services: u.someServices()})
+	}},
+	{"stop and start", 1, func(u *user, _ *fsm.State, _ *fsm.Project) bool {
+		return u.whileStopped(u.someServices(), func() bool { return true })
+	}},
+	{"snapshot", 3, func(u *user, _ *fsm.State, _ *fsm.Project) bool { return u.submit(fsm.SnapshotCreate{Project: "shop"}) }},
+	{"delete a snapshot", 1, func(u *user, s *fsm.State, _ *fsm.Project) bool {
+		v := pick(u.rng, s.VolumeSnapshots("shop")...)
+		return v != nil && u.submit(fsm.SnapshotDelete{Project: "shop", Number: v.Number})
+	}},
+	{"restore", 4, func(u *user, s *fsm.State, _ *fsm.Project) bool {
+		v := pick(u.rng, s.VolumeSnapshots("shop")...)
+		return v != nil && u.submit(fsm.RestoreStart{ID: fsm.NewID(), Project: "shop", Snapshot: v.Number, To: u.someNode(),
+			Volume: pick(u.rng, "", pick(u.rng, v.Volumes...))})
+	}},
+	{"move", 5, func(u *user, _ *fsm.State, p *fsm.Project) bool {
+		return u.submit(fsm.MoveStart{ID: fsm.NewID(), Project: "shop", To: u.someNode(), Volume: pick(u.rng, "", pick(u.rng, p.Volumes...).Name)})
+	}},
+	{"drain", 2, func(u *user, _ *fsm.State, _ *fsm.Project) bool {
+		return u.undrain() || u.submit(fsm.NodeDrain{ID: pick(u.rng, u.w.nodes...).id})
+	}},
+	{"run a job", 1, func(u *user, _ *fsm.State, _ *fsm.Project) bool {
+		return u.submit(fsm.JobStart{JobRef: fsm.JobRef{Project: "shop", Job: "report"}, ID: fsm.NewID()})
+	}},
+	{"backup", 2, (*user).backUp},
+	{"restore a backup", 2, (*user).restoreBackup},
+	{"delete the project", 1, func(u *user, s *fsm.State, _ *fsm.Project) bool {
+		return s.Has(feature.Trash) && u.submit(fsm.ProjectDelete{Name: "shop"})
+	}},
+	{"delete a volume", 1, func(u *user, s *fsm.State, p *fsm.Project) bool {
+		b := fsm.VolumeDelete{Project: "shop", Name: pick(u.rng, p.Volumes...).Name}
+		return s.Has(feature.Trash) && b.Name != "" && (u.submit(b) || u.whileStopped(nil, func() bool { return u.submit(b) }))
+	}},
+	{"delete a stale volume", 1, func(u *user, _ *fsm.State, p *fsm.Project) bool {
+		v := pick(u.rng, p.StaleVolumes...)
+		return v.Name != "" && u.submit(fsm.StaleVolumeDelete{Project: "shop", Name: v.Name, Node: v.Node, Generation: v.Generation})
+	}},
+	{"restore from the trash", 3, func(u *user, s *fsm.State, _ *fsm.Project) bool {
+		t := pick(u.rng, s.Trash()...)
+		return t != nil && u.whileStopped(nil, func() bool {
+			return u.submit(fsm.TrashRestore{Project: "shop", IDs: []string{t.ID}, KeepVariables: true})
+		})
+	}},
+	{"purge the trash", 1, func(u *user, s *fsm.State, _ *fsm.Project) bool {
+		t := pick(u.rng, s.Trash()...)
+		return t != nil && u.submit(fsm.TrashPurge{Project: "shop", ID: t.ID})
+	}},
+}
+
+// pick returns a random element, or the zero value if there is none.
+func pick[T any](rng *rand.Rand, all ...T) (one T) {
+	if len(all) > 0 {
+		one = all[rng.IntN(len(all))]
 	}
+	return one
 }
 
-func simulateTrash(t *testing.T, seed uint64) (p played) {
-	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t, seed, 3)
-		defer w.stop()
-		w.formWithEngines()
-		all := &clients{w: w, stop: make(chan struct{}), acked: map[string]uint64{}, deployed: map[string]string{}}
-		c := &client{clients: all, name: "client", rng: rand.New(rand.NewPCG(seed, 10))}
-		c.deployShopUntilLive("1")
-		all.wg.Go(c.operateVolumes)
-		for range 8 { // long outages would leave time for few operations
-			w.injectFaults(15 * time.Second)
-			w.recover()
-			time.Sleep(5 * time.Second)
+// run performs operations until the clients stop. Each seed omits some kinds and favors others, so that it explores the
+// combinations of a few in depth.
+func (u *user) run() {
+	var mix []*operation
+	for i, op := range operations {
+		mix = append(mix, slices.Repeat([]*operation{&operations[i]}, op.weight*pick(u.rng, 0, 0, 1, 1, 4))...)
+	}
+	for u.step = 2; !u.stopped(); u.step++ {
+		u.rng = rand.New(rand.NewPCG(u.w.seed, uint64(1_000_000+u.step)))
+		s, op := u.w.latest(), pick(u.rng, mix...)
+		p := s.Project("shop")
+		if op == nil || p == nil || p.Active == "" && u.rng.IntN(2) == 0 {
+			op = &operations[0]
 		}
-		all.finish()
-		w.until(10*ended, "every deployment is terminal", w.running)
-		c.deployShopUntilLive("last")
-		w.until(patience, "exactly the live services run", w.servicesAsCommitted)
-		w.until(patience, "the state lists exactly the data that exists", w.volumesAsCommitted)
-		w.expireTrash()
-		p = played{Tally: w.tally.n, Story: w.book.events()}
-	})
-	return p
-}
-
-// operateVolumes performs a sequence of operations determined only by the seed.
-func (c *client) operateVolumes() {
-	for n := uint64(1); !c.stopped(); n++ {
-		c.rng = rand.New(rand.NewPCG(c.w.seed, 1_000_000+n))
-		files := []string{"files", "uploads", emptyVolume}[c.rng.IntN(3)]
-		switch at := c.rng.IntN(14); {
-		case at < 3:
-			c.deployShop(fmt.Sprint(n), "1 "+files, false)
-		case at < 5:
-			c.deployShop(brokenVersion, "1 "+files, false)
-		case at < 6:
-			c.cancel()
-		case at < 7:
-			c.submit(fsm.DeploymentRollback{ID: fsm.NewID(), Project: "shop", ConfirmStateful: true})
-		case at < 9:
-			c.submit(fsm.ProjectDelete{Name: "shop"})
-		case at < 11:
-			c.submit(fsm.ProjectStop{Project: "shop"})
-			c.submit(fsm.VolumeDelete{Project: "shop", Name: []string{"data", files}[at%2]})
-		case at < 13:
-			c.submit(fsm.ProjectStop{Project: "shop"})
-			if t, v := c.chooseTrash(); t != nil {
-				c.allow(&v.restored, fsm.TrashRestore{Project: "shop", IDs: []string{t.ID}})
-			}
-		default:
-			if t, v := c.chooseTrash(); t != nil {
-				c.allow(&v.purgeable, fsm.TrashPurge{Project: "shop", ID: t.ID})
-			}
+		if !op.do(u, s, p) {
+			time.Sleep(500 * time.Millisecond)
+			continue
 		}
-		time.Sleep(time.Duration(c.rng.IntN(8000)) * time.Millisecond)
+		u.w.tally.count(op.name)
+		time.Sleep(time.Duration(u.rng.IntN(4000)) * time.Millisecond)
+		for wait := u.rng.IntN(3) * 15; wait > 0 && unfinished(u.w.latest()) != ""; wait-- { // most operations exclude each other
+			time.Sleep(time.Second)
+		}
 	}
 }
 
 // submit commits a command, and reports whether it was accepted.
 func (c *client) submit(b fsm.Body) bool {
-	accepted := c.write(string(b.Kind()), func(*node) (fsm.Body, error) { return b, nil }).Err == nil
-	if accepted {
-		c.w.tally.count(string(b.Kind()))
-	}
-	return accepted
+	return c.write(string(b.Kind()), func(*node) (fsm.Body, error) { return b, nil }).Err == nil
 }
 
-// allow sets a flag of a volume and submits the command that justifies it. It resets the flag if the command is rejected.
-func (c *client) allow(flag *bool, b fsm.Body) {
-	set := func(to bool) (was bool) {
-		c.w.engines.mu.Lock()
-		defer c.w.engines.mu.Unlock()
-		was, *flag = *flag, to
-		return was
+// next returns a revision with the given version, and sometimes with another database or other volumes.
+func (u *user) next(app string) revision {
+	if u.last.app = app; u.rng.IntN(4) == 0 {
+		u.last.db = fmt.Sprint(u.step)
 	}
-	if was := set(true); !c.submit(b) {
-		set(was)
+	if u.rng.IntN(2) == 0 {
+		u.last.files = pick(u.rng, "", "files", "uploads", emptyVolume)
 	}
+	return u.last
 }
 
-// chooseTrash returns a random entry and its volume, or nil.
-func (c *client) chooseTrash() (*fsm.TrashEntry, *dockerVolume) {
-	e, n := c.w.engines, c.w.nodes[c.rng.IntN(len(c.w.nodes))]
-	if !n.running() {
-		return nil, nil
-	}
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	if all := n.fsm.State().Trash(); len(all) > 0 {
-		t := all[c.rng.IntN(len(all))]
-		if v := e.volume(t.Node, t.Name, t.Generation); v != nil {
-			return t, v
+// deploy queues a deployment and returns its ID, or "" if it was rejected.
+func (u *user) deploy(r revision, preview bool) string {
+	shop := u.w.engines.shop
+	result := u.write("deploy", func(n *node) (fsm.Body, error) {
+		b := fsm.DeploymentCreate{ID: fsm.NewID(), Project: "shop", Create: true, Preview: preview, Spec: shop.spec, ClusterWide: true}
+		if shop.single != "" {
+			b.Source.Type = fsm.SourceImage
+			b.Spec, b.Source.Image = shop.container(r)
+			return b, nil
 		}
+		held, err := n.upload(r.String())
+		b.Source, b.Nodes = fsm.Source{Type: fsm.SourceUpload, Digest: held.Digest, Size: held.Size, Format: "tar", Label: r.String()}, held.Nodes
+		return b, err
+	})
+	var created fsm.DeploymentCreated
+	if result.Err != nil || result.Decode(&created) != nil {
+		return ""
 	}
-	return nil, nil
+	return created.ID
 }
 
-// expireTrash checks that the trash is intact after the clocks have jumped past its retention, and empty once the cluster's
-// uptime has followed.
-func (w *world) expireTrash() {
-	entries := w.nodes[0].fsm.State().Trash()
-	w.stop()
-	time.Sleep(fsm.TrashRetention + time.Hour)
-	w.recover()
-	time.Sleep(10 * time.Second)
-	w.engines.mu.Lock()
-	for _, t := range entries {
-		if v := w.engines.volume(t.Node, t.Name, t.Generation); v != nil { // removeVolume has reported the others
-			v.purgeable = true
-			w.tally.count("expired")
+// deployUntilLive deploys without faults of the disks, and requires the deployment to go live.
+func (u *user) deployUntilLive(app string) {
+	defer u.w.calm(u.w.calm(true))
+	u.last = revision{app: app, db: "1"}
+	id := u.deploy(u.last, false)
+	u.w.until(3*ended, "the shop goes live", func() string {
+		s := u.w.latest()
+		if d := s.Deployment(id); d == nil {
+			return "the deployment was rejected"
+		} else if d.Status != fsm.StatusActive {
+			return fmt.Sprintf("#%d is %s: %+v; %s", d.Number, d.Status, d.Progress, unfinished(s))
 		}
-	}
-	w.engines.mu.Unlock()
-	w.propose(fsm.ClusterUptime{Uptime: fsm.Millis(fsm.TrashRetention.Milliseconds()) + fsm.UptimeStep})
-	w.until(patience, "the trash is empty", func() string {
-		if s := w.nodes[0].fsm.State(); s.Project("shop") == nil || len(s.Trash()) > 0 {
-			return fmt.Sprintf("at index %d, it has %d entries", s.Index, len(s.Trash()))
-		}
-		return w.volumesAsCommitted()
+		return ""
 	})
 }
+
+// cancelAny cancels a move, restore, deployment or run that is in progress.
+func (u *user) cancelAny(s *fsm.State, p *fsm.Project) bool {
+	var all []fsm.Body
+	if p.Restore.Moving() {
+		all = append(all, fsm.MoveCancel{Project: "shop"})
+	} else if p.Restore.Active() {
+		all = append(all, fsm.RestoreCancel{Project: "shop"})
+	}
+	for d := range s.DeploymentsOf("shop", 0) {
+		if !d.Status.Terminal() {
+			all = append(all, fsm.DeploymentCancel{ID: d.ID})
+		}
+	}
+	for j := range s.Jobs() {
+		if r := j.Unfinished(); r != nil {
+			all = append(all, fsm.JobCancel{JobRef: fsm.JobRef{Project: "shop", Job: j.Spec.Name}, Number: r.Number})
+		}
+	}
+	return len(all) > 0 && u.submit(pick(u.rng, all...))
+}
+
+func (u *user) configure(update fsm.ServiceUpdate) bool {
+	return u.submit(fsm.ProjectConfigure{ID: fsm.NewID(), Project: "shop", Services: []fsm.ServiceUpdate{update}})
+}
+
+// edit changes a service's memory limit, or adds or removes a volume.
+func (u *user) edit(s *fsm.State, p *fsm.Project) bool {
+	d := pick(u.rng, s.ActiveWorkloads(p)...)
+	if d == nil {
+		return false
+	}
+	if u.rng.IntN(2) == 0 || d.Service == "web" || u.w.engines.shop.single == "web" {
+		return u.configure(fsm.ServiceUpdate{Name: d.Service, Resources: &fsm.Resources{Memory: int64(64+u.step) << 20}})
+	}
+	added, mounted := volumes("cache")[0], d.Spec.Container.Volumes
+	next := slices.DeleteFunc(append([]fsm.Volume{}, mounted...), func(v fsm.Volume) bool { return v == added })
+	if len(next) == len(mounted) {
+		next = append(next, added)
+	}
+	return u.configure(fsm.ServiceUpdate{Name: d.Service, Volumes: next})
+}
+
+// setVariable changes the shop's variable, and usually applies it.
+func (u *user) setVariable(*fsm.State, *fsm.Project) bool {
+	env, err := u.w.engines.secrets.SealEnv(context.Background(), map[string]string{shopVariable: fmt.Sprint(u.step)})
+	if err != nil {
+		u.w.fatalf("%v", err)
+	}
+	return u.submit(fsm.ProjectEnv{Project: "shop", Set: env}) &&
+		(u.rng.IntN(4) == 0 || u.submit(fsm.DeploymentRollback{ID: fsm.NewID(), Project: "shop", Variables: true}))
+}
+
+// whileStopped stops services, calls do a little later, and starts them again.
+func (u *user) whileStopped(services []string, do func() bool) bool {
+	u.submit(fsm.ProjectStop{Project: "shop", Services: services})
+	time.Sleep(time.Duration(u.rng.IntN(5000)) * time.Millisecond)
+	defer u.submit(fsm.ProjectStart{ID: fsm.NewID(), Project: "shop"})
+	return do()
+}
+
+// undrain resumes scheduling on all nodes, and reports whether one was drained.
+func (u *user) undrain() (found bool) {
+	for n := range u.w.latest().Nodes() {
+		found = n.Drain != "" && u.submit(fsm.NodeDrain{ID: n.ID, Undrain: true}) || found
+	}
+	return found
+}
+
+// someServices returns one service, or nil for all.
+func (u *user) someServices() []string {
+	if u.w.engines.shop.single != "" {
+		return nil
+	}
+	return pick(u.rng, nil, []string{"db"}, []string{"web"}, []string{"worker"})
+}
+
+// someNode returns a node, or "" to let the cluster choose.
+func (u *user) someNode() string { return pick(u.rng, "", pick(u.rng, u.w.nodes...).id) }

@@ -65,12 +65,16 @@ func (p proposer) Propose(ctx context.Context, cmd fsm.Command) (fsm.Result, err
 
 // pause pauses the node's process, if it is not paused already.
 func (n *node) pause() {
+	n.w.book.logStep("%s is paused", n.id)
 	n.paused = true
 	n.w.net.Pause(n.id)
 }
 
 // resume resumes the node's process, if it is paused.
 func (n *node) resume() {
+	if n.paused {
+		n.w.book.logStep("%s resumes", n.id)
+	}
 	n.paused = false
 	n.w.net.Continue(n.id)
 }

@@ -6,6 +6,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"runtime"
 	"strings"
 	"syscall"
 	"testing"
@@ -39,6 +40,7 @@ func play(t *testing.T, seed uint64, simulation func(t *testing.T, seed uint64) 
 		if err := startupDone(); err != nil {
 			t.Fatal(err)
 		}
+		useHugePages()
 		cryptotest.SetGlobalRandom(t, seed)
 		out, err := json.Marshal(simulation(t, seed))
 		if err == nil {
@@ -53,6 +55,12 @@ func play(t *testing.T, seed uint64, simulation func(t *testing.T, seed uint64) 
 	return runInChild(t, t.Name(), seed)
 }
 
+// useHugePages prepares the heap of a process that never reuses memory, and would spend a quarter of its time on page faults.
+func useHugePages() {
+	_ = syscall.Madvise(make([]byte, 512<<20), syscall.MADV_HUGEPAGE) // it is only slower without them
+	runtime.GC()
+}
+
 // runInChild runs the named test's simulation in a child process. The child's arguments and environment depend only on the test
 // and the seed, and it always writes its log, because a single additional allocation can change the run.
 func runInChild(t *testing.T, name string, seed uint64) (p played) {
@@ -61,7 +69,7 @@ func runInChild(t *testing.T, name string, seed uint64) (p played) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	dir, out, log := t.TempDir(), &strings.Builder{}, os.Stderr
+	dir, out, log := tempDir(t), &strings.Builder{}, os.Stderr
 	if !*trace {
 		if log, err = os.OpenFile(os.DevNull, os.O_WRONLY, 0); err != nil {
 			t.Fatal(err)
@@ -70,7 +78,7 @@ func runInChild(t *testing.T, name string, seed uint64) (p played) {
 	}
 	why, err := runDeterministic(func() *exec.Cmd {
 		return &exec.Cmd{Path: binary, Dir: dir, Env: []string{inChild + "=1", "GORACE=atexit_sleep_ms=0"}, Stdout: out, Stderr: out, ExtraFiles: []*os.File{log},
-			Args: []string{"sim", "-test.run=^" + strings.ReplaceAll(name, "/", "$/^") + "$", fmt.Sprint("-seed=", seed)}}
+			Args: []string{"sim", "-test.v", "-test.run=^" + strings.ReplaceAll(name, "/", "$/^") + "$", fmt.Sprint("-seed=", seed)}}
 	}, seed)
 	if why != nil {
 		t.Logf("another run of this seed may differ: %v", why)
@@ -88,6 +96,16 @@ func runInChild(t *testing.T, name string, seed uint64) (p played) {
 	}
 	p.exact = why == nil
 	return p
+}
+
+// tempDir returns a directory that is in memory if possible, which makes the nodes' files much cheaper.
+func tempDir(t *testing.T) string {
+	dir, err := os.MkdirTemp("/dev/shm", "kontiki-sim")
+	if err != nil {
+		return t.TempDir()
+	}
+	t.Cleanup(func() { _ = os.RemoveAll(dir) }) // what remains is small
+	return dir
 }
 
 // schedule returns only the story's lines about the fault schedule.

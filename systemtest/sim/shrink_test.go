@@ -16,16 +16,16 @@ import (
 // keep working alone and have every acknowledged write.
 func TestSimulationOfRemovals(t *testing.T) {
 	testtier.Slow(t)
-	for _, seed := range list(*seeds / 2) {
+	for _, seed := range list(defaultSeeds / 2) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) { play(t, seed, shrink) })
 	}
 }
 
 func shrink(t *testing.T, seed uint64) (p played) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t, seed, 2+int((seed+1)%2))
+		w := newWorld(t, seed, clusterSize(seed, 5, 2+int((seed+1)%2)))
 		all := w.nodes
-		defer func() { w.nodes = all; w.stop() }()
+		defer func() { w.nodes = all; w.end() }()
 		w.form()
 		var written []string
 		for len(w.nodes) > 1 {

@@ -1,17 +1,18 @@
 // Package sim runs whole clusters in one process, in virtual time. It uses the real Raft group, state machines,
 // reconciler and agents, with an in-memory network and disks. A seed determines a schedule of writes and faults: nodes
 // are killed and restarted, paused and resumed, isolated, partitioned in one or both directions, and drained. Once all
-// faults have ended, the design's invariants must hold. Other simulations remove nodes until one is left, or run
-// services and their volumes, with the real snapshotter, leases and trash.
+// faults have ended, the design's invariants must hold. Another simulation removes nodes until one is left. A
+// third interleaves every operation on an application, with the real snapshotter, leases, trash and job scheduler.
 //
 // Each simulation runs in a testing/synctest bubble, so minutes pass in under a second. A seed reproduces its run; see
 // play.
 //
-// `go test ./systemtest/sim` runs 40 seeds, or 15 with -race. Add `-seeds 200` to run more, or `-run TestSimulation
+// `go test ./systemtest/sim` runs a few seeds of each. Add `-seeds 200` to run more, or `-run TestSimulation
 // -seed 17` to run one; -trace then prints the nodes' logs.
 package sim
 
 import (
+	"cmp"
 	"flag"
 	"fmt"
 	"slices"
@@ -19,32 +20,33 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/google/go-cmp/cmp"
+	gocmp "github.com/google/go-cmp/cmp"
 
 	"kontiki/fsm"
 	"kontiki/internal/base/testtier"
 )
 
 var (
-	seeds = flag.Int("seeds", defaultSeeds, "how many seeds to simulate, from 1 on")
+	seeds = flag.Int("seeds", 0, "how many seeds of each simulation to run, instead of a few")
+	first = flag.Uint64("first", 1, "the first of those seeds")
 	seed  = flag.Uint64("seed", 0, "the one seed to simulate instead")
 	trace = flag.Bool("trace", false, "let the nodes log to standard error")
 )
 
-// list returns the seeds to simulate.
+// list returns the seeds to simulate. count is their default number.
 func list(count int) (all []uint64) {
 	if *seed != 0 {
 		return []uint64{*seed}
 	}
-	for i := range count {
-		all = append(all, uint64(i+1))
+	for i := range cmp.Or(*seeds, count) {
+		all = append(all, *first+uint64(i))
 	}
 	return all
 }
 
 func TestSimulation(t *testing.T) {
 	testtier.Slow(t)
-	total, all := newTally(), list(*seeds)
+	total, all := newTally(), list(defaultSeeds)
 	t.Run("seeds", func(t *testing.T) {
 		for _, seed := range all {
 			t.Run(fmt.Sprint(seed), func(t *testing.T) { total.add(play(t, seed, simulate).Tally) })
@@ -67,8 +69,8 @@ func TestSimulation(t *testing.T) {
 
 func simulate(t *testing.T, seed uint64) (p played) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t, seed, 3)
-		defer w.stop()
+		w := newWorld(t, seed, clusterSize(seed, 5, 3))
+		defer w.end()
 		w.startBelowNewest(fsm.Level1)
 		w.form()
 		clients := w.startClients()
@@ -92,8 +94,8 @@ func TestASeedReplaysItsRun(t *testing.T) {
 	if other := runInChild(t, "TestSimulation/seeds/2", 2); slices.Equal(other.schedule(), first.schedule()) {
 		t.Error("another seed has the same schedule")
 	}
-	if *seeds >= 40 { // this one uses real files, and takes too long with the race detector
-		replay(t, "TestSimulationOfVolumeData/seeds/1")
+	if defaultSeeds >= 40 { // this one uses real files, and takes too long with the race detector
+		replay(t, "TestSimulationOfApplications/seeds/1")
 	}
 }
 
@@ -107,7 +109,7 @@ func replay(t *testing.T, name string) played {
 	if len(first.schedule()) < 20 {
 		t.Errorf("the schedule of %s is %q", name, first.schedule())
 	}
-	if diff := cmp.Diff(one, two); diff != "" {
+	if diff := gocmp.Diff(one, two); diff != "" {
 		t.Errorf("%s: %s", name, diff)
 	}
 	return first

@@ -38,7 +38,10 @@ func (e nodeEngine) ScanVolumes(ctx context.Context, project string, names, _ []
 	}
 	out := bytes.NewBufferString("p") // ready for the pause
 	return session(io.Discard, out, func(during func() error) (time.Duration, error) {
+		var paused []*container
 		err := e.do(ctx, func() error {
+			paused = e.users(mounts)
+			e.setPaused(paused, true)
 			out.WriteByte('r') // scanned
 			for _, v := range mounts {
 				out.Write(manifestEntry(tar.TypeDir, v.Name+"/", ""))
@@ -49,8 +52,28 @@ func (e nodeEngine) ScanVolumes(ctx context.Context, project string, names, _ []
 		if err != nil {
 			return 0, err
 		}
-		return 0, during()
+		took := time.Duration(0)
+		if len(paused) > 0 {
+			took = e.n.disk.pauseTime()
+		}
+		pause(ctx, took)
+		e.mu.Lock()
+		e.setPaused(paused, false)
+		e.mu.Unlock()
+		return took, during()
 	})
+}
+
+func (e nodeEngine) setPaused(containers []*container, paused bool) {
+	for _, c := range containers {
+		c.paused, e.n.machine.pausedAt = paused, time.Now()
+	}
+}
+
+func (e nodeEngine) PausedSince(_ string, since time.Time) bool {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	return e.n.machine.pausedAt.After(since) || slices.ContainsFunc(e.local(), func(c *container) bool { return c.paused })
 }
 
 // manifestEntry encodes an entry without data, as docs/design/volumes.md specifies it.
@@ -76,14 +99,15 @@ func (e nodeEngine) existing(project string, names []string) (found []*dockerVol
 	return found
 }
 
+// users returns the running containers that mount one of the volumes.
+func (e nodeEngine) users(volumes []*dockerVolume) []*container {
+	return slices.DeleteFunc(e.local(), func(c *container) bool {
+		return !c.running() || !slices.ContainsFunc(c.mounts, func(v *dockerVolume) bool { return slices.Contains(volumes, v) })
+	})
+}
+
 func (e nodeEngine) busy(project string, names []string) bool {
-	volumes := e.existing(project, names)
-	for _, c := range e.containers {
-		if c.running() && slices.ContainsFunc(c.mounts, func(v *dockerVolume) bool { return slices.Contains(volumes, v) }) {
-			return true
-		}
-	}
-	return false
+	return len(e.users(e.existing(project, names))) > 0
 }
 
 func (e nodeEngine) VolumesBusy(ctx context.Context, project string, names []string) (busy bool, err error) {
@@ -167,7 +191,7 @@ func (w stageWriter) Switch(ctx context.Context, version string, d *fsm.Deployme
 			}
 			if content, pending := data.contents[staged[i]]; pending {
 				v := w.ensureVolume(d, name)
-				v.content, data.switched = content, true
+				v.content, v.hasData, data.switched = content, v.acceptsWrites(), true
 				delete(data.contents, staged[i])
 			}
 			w.n.machine.stages[w.stage] = data
@@ -197,12 +221,23 @@ func (e nodeEngine) DiscardStage(ctx context.Context, s engine.Stage) error {
 	return e.do(ctx, func() error { delete(e.n.machine.stages, s); return nil })
 }
 
-func (nodeEngine) PausedSince(string, time.Time) bool { return false } // a pause takes no time
+// VolumeNames returns the current volumes that the node has.
+func (e nodeEngine) VolumeNames(ctx context.Context, project string) (names []string, err error) {
+	err = e.do(ctx, func() error {
+		for _, v := range e.volumes {
+			if slices.Contains(e.existing(project, []string{v.Name}), v) && !(fsm.Volume{Name: v.Name}).OfPreview() {
+				names = append(names, v.Name)
+			}
+		}
+		return nil
+	})
+	slices.Sort(names)
+	return names, err
+}
 
-var errNotSimulated = errors.New("the simulation has no backups or snapshot hooks")
+var errNotSimulated = errors.New("the simulation has no snapshot hooks, full disks or restores of backups below level 9")
 
-func (nodeEngine) VolumeNames(context.Context, string) ([]string, error) { return nil, errNotSimulated }
-func (nodeEngine) AwaitExecs(context.Context, *fsm.Deployment) error     { return errNotSimulated }
+func (nodeEngine) AwaitExecs(context.Context, *fsm.Deployment) error { return errNotSimulated }
 
 func (nodeEngine) PackVolumes(context.Context, string, []string, io.Writer) error {
 	return errNotSimulated

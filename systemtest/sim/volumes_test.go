@@ -7,6 +7,7 @@ import (
 
 	"kontiki/errs"
 	"kontiki/fsm"
+	"kontiki/internal/base/feature"
 	"kontiki/internal/engine"
 	"kontiki/internal/volume"
 )
@@ -19,13 +20,15 @@ type dockerVolume struct {
 	engine.Volume
 	node, id  string
 	content   int  // see ledger
+	hasData   bool // a container or a restore has written to it
 	mounted   bool // at some time
+	mayBeLost bool // it was created before the state recorded the volumes of failed deployments
 	wasLive   bool // a live deployment has used it
 	restored  bool // later projects of the same name may mount it
 	purgeable bool
 }
 
-func (v *dockerVolume) hasData() bool {
+func (v *dockerVolume) acceptsWrites() bool {
 	return v.Name != emptyVolume && !fsm.Volume{Name: v.Name}.OfPreview()
 }
 
@@ -45,7 +48,7 @@ func (e nodeEngine) ensureVolume(d *fsm.Deployment, name string) *dockerVolume {
 	v := e.volume(e.n.id, name, generation)
 	if v == nil {
 		v = &dockerVolume{Volume: engine.Volume{Project: d.Project, Deployment: d.ID, Index: d.CreateIndex, Name: name, Generation: generation},
-			node: e.n.id, id: fsm.NewID()}
+			node: e.n.id, id: fsm.NewID(), mayBeLost: !e.n.fsm.State().Has(feature.Trash)}
 		e.volumes = append(e.volumes, v)
 		e.w.book.logEvent("%s creates generation %d of volume %s for #%d", e.n.id, generation, name, d.Number)
 	}
@@ -57,8 +60,8 @@ func (e nodeEngine) mount(d *fsm.Deployment) (mounts []*dockerVolume) {
 	p := e.n.fsm.State().Project(d.Project)
 	for _, m := range d.Spec.Container.Volumes {
 		v := e.ensureVolume(d, m.Name)
-		if p != nil && d.CreateIndex >= p.CreateIndex && v.Index < p.CreateIndex && v.hasData() && !v.restored {
-			e.w.t.Errorf("seed %d: service %s of #%d mounts a volume of a deleted project: %+v", e.w.seed, d.Service, d.Number, v)
+		if p != nil && d.CreateIndex >= p.CreateIndex && v.Index < p.CreateIndex && v.hasData && !v.restored {
+			e.w.fatalf("service %s of #%d mounts a volume of a deleted project: %+v", d.Service, d.Number, v)
 		}
 		v.mounted = true
 		mounts = append(mounts, v)
@@ -77,17 +80,18 @@ func (e nodeEngine) isDiscardedCopy(v *dockerVolume) bool {
 // removeVolume checks that the volume's data may be lost. Like Docker, it refuses to remove a volume that a container mounts.
 func (e nodeEngine) removeVolume(v *dockerVolume) error {
 	switch s := e.n.fsm.State(); {
-	case e.isDiscardedCopy(v):
-	case v.hasData() && !v.purgeable:
-		e.w.t.Errorf("seed %d: a volume with data is removed before it was purged or has expired: %+v", e.w.seed, v)
+	case e.isDiscardedCopy(v), v.purgeable:
+	case v.hasData:
+		e.w.fatalf("a volume with data is removed before it was purged or has expired: %+v", v)
 	case s.TrashEntryOf(v.Project, v.Name, v.node, v.Generation) == nil && s.HasVolumeData(v.Project, v.Name, v.node, v.Generation):
-		e.w.t.Errorf("seed %d: a recorded volume is removed: %+v", e.w.seed, v)
+		e.w.fatalf("a recorded volume is removed: %+v", v)
 	}
 	for _, c := range e.containers {
 		if slices.Contains(c.mounts, v) {
 			return errs.New(errs.Unavailable, "the volume is in use")
 		}
 	}
+	e.w.book.logEvent("%s removes generation %d of volume %s", v.node, v.Generation, v.Name)
 	e.volumes = slices.DeleteFunc(e.volumes, func(o *dockerVolume) bool { return o == v })
 	return nil
 }
@@ -120,7 +124,7 @@ func (e nodeEngine) MeasureVolume(ctx context.Context, ref engine.VolumeRef) (u 
 		switch v := e.volume(e.n.id, ref.Name, ref.Generation); {
 		case v == nil:
 			return errs.New(errs.NotFound, "no such volume")
-		case v.hasData():
+		case v.hasData:
 			u = volume.Usage{Entries: 1, Bytes: 1}
 		}
 		return nil
@@ -148,7 +152,9 @@ func (w *world) volumesAsCommitted() string {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	for _, v := range e.volumes {
-		if v.hasData() && !s.HasVolumeData(v.Project, v.Name, v.node, v.Generation) {
+		d := s.Deployment(v.Deployment)
+		ofPreview := fsm.Volume{Name: v.Name}.OfPreview() && d != nil && !d.Collected && !d.Status.InVain()
+		if !ofPreview && !v.mayBeLost && !s.HasVolumeData(v.Project, v.Name, v.node, v.Generation) {
 			return fmt.Sprintf("the state does not list %+v", v)
 		}
 	}

@@ -4,8 +4,10 @@ import (
 	"context"
 	"fmt"
 	"math/rand/v2"
+	"os"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -25,20 +27,31 @@ type world struct {
 	book  *history
 	tally *countEvents
 	// engines is nil unless the nodes run containers.
-	engines *engines
+	engines    *engines
+	stopModels func()
+
+	faults     []fault
+	faulty     atomic.Bool // faults have been injected since the last recovery
+	everFaulty atomic.Bool
 }
 
 func newWorld(t *testing.T, seed uint64, count int) *world {
-	if seed%5 == 0 {
-		count = 5
-	}
-	w := &world{t: t, seed: seed, level: fsm.LevelNewest, rng: rand.New(rand.NewPCG(seed, 1)), net: cluster.NewMemoryNetwork(), book: newBook(t), tally: newTally()}
+	w := &world{t: t, seed: seed, level: fsm.LevelNewest, rng: rand.New(rand.NewPCG(seed, 1)), net: cluster.NewMemoryNetwork(), book: newBook(t), tally: newTally(),
+		faults: faults}
 	for i := range count {
 		id := fmt.Sprintf("n%d", i+1)
 		w.book.disks[id] = newDisk(rand.New(rand.NewPCG(seed, uint64(100+i))))
 		w.nodes = append(w.nodes, &node{w: w, id: id, store: cluster.NewMemoryStore(), disk: w.book.disks[id]})
 	}
 	return w
+}
+
+// clusterSize returns five nodes for one seed in every, and otherwise the usual number.
+func clusterSize(seed, every uint64, usual int) int {
+	if seed%every == 0 {
+		return 5
+	}
+	return usual
 }
 
 // settings returns shorter intervals than the defaults, so that everything happens within a minute. Some seeds also
@@ -119,12 +132,25 @@ func (w *world) until(limit time.Duration, what string, missing func() string) {
 	}
 }
 
+// fatalf prints the commands and faults so far and a failure, and ends the simulation's process. Any goroutine may call it.
 func (w *world) fatalf(format string, args ...any) {
-	w.t.Helper()
-	w.t.Fatalf("seed %d: %s", w.seed, fmt.Sprintf(format, args...))
+	fmt.Printf("%s\n%s FAILURE of seed %d: %s\n", w.book.steps(), time.Now().Format(stepTime), w.seed, fmt.Sprintf(format, args...))
+	os.Exit(1)
 }
 
-func (w *world) stop() {
+// node returns nil if there is no such node.
+func (w *world) node(id string) *node {
+	if i := slices.IndexFunc(w.nodes, func(n *node) bool { return n.id == id }); i >= 0 {
+		return w.nodes[i]
+	}
+	return nil
+}
+
+// end stops all nodes.
+func (w *world) end() {
+	if w.t.Failed() {
+		w.fatalf("see the errors above")
+	}
 	for _, n := range w.nodes {
 		if n.kill(); n.machine != nil {
 			n.machine.watchdog.Stop(false)
@@ -140,12 +166,14 @@ func (w *world) choose(which func(*node) bool) *node {
 	return fit[w.rng.IntN(len(fit))]
 }
 
-// faults are what injectFaults chooses from. Each reports whether it had an effect.
-var faults = []struct {
+// fault is what injectFaults chooses from. do reports whether it had an effect.
+type fault struct {
 	name   string
 	weight int
 	do     func(w *world) bool
-}{
+}
+
+var faults = []fault{
 	{"kill", 4, func(w *world) bool { return w.kill(w.choose((*node).running)) }},
 	{"kill leader", 3, func(w *world) bool { return w.kill(w.choose((*node).leads)) }},
 	{"stop", 1, func(w *world) bool {
@@ -162,11 +190,11 @@ var faults = []struct {
 		}
 		return n != nil
 	}},
-	{"isolate", 2, func(w *world) bool { w.net.Isolate(w.nodes[w.rng.IntN(len(w.nodes))].id); return true }},
+	{"isolate", 2, func(w *world) bool { w.isolate(pick(w.rng, w.nodes...)); return true }},
 	{"isolate leader", 2, func(w *world) bool {
 		n := w.choose((*node).leads)
 		if n != nil {
-			w.net.Isolate(n.id)
+			w.isolate(n)
 		}
 		return n != nil
 	}},
@@ -176,11 +204,13 @@ var faults = []struct {
 		for _, i := range perm[:1+w.rng.IntN(len(perm)-1)] {
 			side = append(side, w.nodes[i].id)
 		}
+		w.book.logStep("%v are partitioned from the others", side)
 		w.net.Partition(side...)
 		return true
 	}},
 	{"one-way cut", 2, func(w *world) bool {
 		perm := w.rng.Perm(len(w.nodes))
+		w.book.logStep("%s cannot reach %s", w.nodes[perm[0]].id, w.nodes[perm[1]].id)
 		w.net.Cut(w.nodes[perm[0]].id, w.nodes[perm[1]].id)
 		return true
 	}},
@@ -189,7 +219,22 @@ var faults = []struct {
 	{"continue", 5, (*world).resumeOne},
 	{"lose a node", 2, (*world).loseOne},
 	{"drift", 6, (*world).driftOne},
-	{"heal", 5, func(w *world) bool { w.net.Heal(); return true }},
+	{"heal", 5, func(w *world) bool { w.heal(); return true }},
+}
+
+func (w *world) isolate(n *node) {
+	w.book.logStep("%s is isolated", n.id)
+	w.net.Isolate(n.id)
+}
+
+func (w *world) heal() {
+	w.book.logStep("the network heals")
+	w.net.Heal()
+}
+
+func (w *world) beginFaults() {
+	w.faulty.Store(true)
+	w.everFaulty.Store(true)
 }
 
 func (w *world) kill(n *node) bool {
@@ -202,8 +247,9 @@ func (w *world) kill(n *node) bool {
 // injectFaults injects faults for the given duration. The seed determines the faults and their timing; the target also
 // depends on which node is the leader.
 func (w *world) injectFaults(span time.Duration) {
+	w.beginFaults()
 	sum := 0
-	for _, f := range faults {
+	for _, f := range w.faults {
 		sum += f.weight
 	}
 	began, at := time.Now(), time.Duration(0)
@@ -215,7 +261,7 @@ func (w *world) injectFaults(span time.Duration) {
 		}
 		time.Sleep(time.Until(began.Add(at)))
 		which := w.rng.IntN(sum)
-		for _, f := range faults {
+		for _, f := range w.faults {
 			if which -= f.weight; which < 0 {
 				w.book.logEvent("fault: %s after %s", f.name, at)
 				if f.do(w) {
@@ -229,9 +275,14 @@ func (w *world) injectFaults(span time.Duration) {
 
 // recover ends all faults.
 func (w *world) recover() {
-	w.net.Heal()
+	if !w.faulty.Swap(false) {
+		return
+	}
+	w.heal()
 	for _, n := range w.nodes {
-		n.resume()
+		if n.resume(); n.machine != nil {
+			n.machine.off = false
+		}
 		if !n.running() {
 			n.start()
 		}
