@@ -47,7 +47,7 @@ func (e *Engine) wantApp(d *fsm.Deployment, env map[string]string, img image.Ins
 	env, private := spec.SplitEnv(env)
 	stop := wholeSeconds(spec.StopGrace.Std())
 	b := blueprint{part: p, name: e.name(p), private: private, config: &container.Config{
-		Image: img.ID, Cmd: spec.Command, Env: environment(env), Labels: e.labels(p), Healthcheck: check, StopTimeout: &stop,
+		Image: img.ID, Cmd: spec.Command, Env: pairs(env), Labels: e.labels(p), Healthcheck: check, StopTimeout: &stop,
 	}, host: &container.HostConfig{
 		Mounts:        e.mounts(d.Project, spec.Volumes),
 		RestartPolicy: container.RestartPolicy{Name: container.RestartPolicyOnFailure, MaximumRetryCount: maxRetries},
@@ -61,7 +61,7 @@ func (e *Engine) wantApp(d *fsm.Deployment, env map[string]string, img image.Ins
 		b.config.ExposedPorts = nat.PortSet{port: {}}
 		b.host.PortBindings = nat.PortMap{port: {{HostIP: "127.0.0.1"}}} // the engine chooses the port
 	}
-	b.run(spec.Runtime)
+	applyRuntime(b, spec.Runtime)
 	if spec.Compose != nil {
 		e.applyCompose(b, d)
 	}
@@ -88,8 +88,8 @@ func hasVariable(img image.InspectResponse, name string) bool {
 	return img.Config != nil && slices.ContainsFunc(img.Config.Env, func(pair string) bool { return strings.HasPrefix(pair, name+"=") })
 }
 
-// run applies the spec's runtime settings to the blueprint.
-func (b blueprint) run(r fsm.Runtime) {
+// applyRuntime applies the spec's runtime settings to the blueprint.
+func applyRuntime(b blueprint, r fsm.Runtime) {
 	b.config.Entrypoint, b.config.User = r.Entrypoint, r.User
 	b.host.ReadonlyRootfs, b.host.ShmSize = r.ReadOnly, r.ShmSize
 	if slices.Contains(r.CapAdd, "ALL") {
@@ -122,16 +122,6 @@ func resources(r fsm.Resources) container.Resources {
 		memory = appMemory
 	}
 	return container.Resources{Memory: memory, NanoCPUs: r.MilliCPU * 1_000_000, PidsLimit: &pids}
-}
-
-// environment returns the variables as sorted NAME=value pairs.
-func environment(env map[string]string) []string {
-	var pairs []string
-	for k, v := range env {
-		pairs = append(pairs, k+"="+v)
-	}
-	slices.Sort(pairs)
-	return pairs
 }
 
 // appPort returns the port that the application listens on, or "" for a worker without a port.

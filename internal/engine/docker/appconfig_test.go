@@ -50,7 +50,7 @@ func (e *Engine) ensureApp(t *testing.T, d *fsm.Deployment, env map[string]strin
 		t.Fatal(err)
 	}
 	if inst.Endpoint != "" {
-		eventually(t, "the application answers", func() bool { return e.checkResponds(t.Context(), inst.Endpoint) == nil })
+		eventually(t, "the application answers", func() bool { return checkResponds(t.Context(), inst.Endpoint) == nil })
 	}
 	return inst
 }

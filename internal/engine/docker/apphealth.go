@@ -125,24 +125,22 @@ func (e *Engine) checkOwn(ctx context.Context, p part, c container.InspectRespon
 
 // execute runs the health check command inside the container.
 func (e *Engine) execute(ctx context.Context, p part, c container.InspectResponse, limit time.Duration) error {
-	t, err := e.tracked(p)
-	if err != nil {
-		return err
+	// The engine cannot kill a check that has timed out, so new checks would pile up.
+	if id, ok := e.timedOutChecks.Load(p); ok {
+		if last, err := e.inspectExec(ctx, id.(string)); err == nil && last.Running {
+			return errs.New(errs.Unhealthy, "the previous health check of %s is still running", p)
+		}
+		e.timedOutChecks.CompareAndDelete(p, id)
 	}
-	if err := e.checkStillRunning(ctx, p, t); err != nil {
-		return err
-	}
-	var made container.ExecCreateResponse
-	err = call(ctx, e.limits.call, "prepare the health check of "+p.String(), func(ctx context.Context) (err error) {
-		made, err = e.api.ContainerExecCreate(ctx, c.ID, container.ExecOptions{Cmd: command(c.Config), AttachStdout: true, AttachStderr: true})
-		return err
+	made, err := query(ctx, e, "prepare the health check of "+p.String(), func(ctx context.Context) (container.ExecCreateResponse, error) {
+		return e.api.ContainerExecCreate(ctx, c.ID, container.ExecOptions{Cmd: command(c.Config), AttachStdout: true, AttachStderr: true})
 	})
 	if err != nil {
 		return err
 	}
 	output, err := e.attach(ctx, made.ID, limit)
 	if errs.CodeOf(err) == errs.DockerTimeout && ctx.Err() == nil {
-		t.check.Store(&made.ID)
+		e.timedOutChecks.Store(p, made.ID)
 		return errs.New(errs.Unhealthy, "the health check of %s timed out after %s: %s", p, limit, output)
 	}
 	if err != nil {
@@ -155,32 +153,15 @@ func (e *Engine) execute(ctx context.Context, p part, c container.InspectRespons
 	return err
 }
 
-// checkStillRunning returns an error while a timed-out check is still running. The engine cannot kill a running check,
-// so new checks would pile up.
-func (e *Engine) checkStillRunning(ctx context.Context, p part, t *tracked) error {
-	id := t.check.Load()
-	if id == nil {
-		return nil
-	}
-	if last, err := e.inspectExec(ctx, *id); err == nil && last.Running {
-		return errs.New(errs.Unhealthy, "the previous health check of %s is still running", p)
-	}
-	t.check.CompareAndSwap(id, nil)
-	return nil
-}
-
-func (e *Engine) inspectExec(ctx context.Context, id string) (out container.ExecInspect, err error) {
-	err = call(ctx, e.limits.call, "inspect health check "+id, func(ctx context.Context) (err error) {
-		out, err = e.api.ContainerExecInspect(ctx, id)
-		return err
-	})
-	return out, err
+// inspectExec returns the state of a command in a container.
+func (e *Engine) inspectExec(ctx context.Context, id string) (container.ExecInspect, error) {
+	return query(ctx, e, "inspect command "+id, func(ctx context.Context) (container.ExecInspect, error) { return e.api.ContainerExecInspect(ctx, id) })
 }
 
 // attach starts an exec, waits for it to finish and returns the end of its output.
 func (e *Engine) attach(ctx context.Context, id string, limit time.Duration) (string, error) {
 	var output tailBuffer
-	err := call(ctx, limit, "run health check "+id, func(ctx context.Context) error {
+	err := callWithin(ctx, limit, "run health check "+id, func(ctx context.Context) error {
 		conn, err := e.api.ContainerExecAttach(ctx, id, container.ExecAttachOptions{})
 		if err != nil {
 			return err

@@ -22,11 +22,11 @@ func (e *Engine) EnsureContainer(ctx context.Context, d *fsm.Deployment, env map
 	if !fsm.ValidID(d.ID) {
 		return fsm.Instance{}, errs.New(errs.Invalid, "%q is not a valid deployment ID", d.ID)
 	}
-	t, err := e.hold(ctx, application(d.Project, d.ID))
+	unlock, err := e.lock(ctx, application(d.Project, d.ID))
 	if err != nil {
 		return fsm.Instance{}, err
 	}
-	defer t.release()
+	defer unlock()
 	img, err := e.imageOf(ctx, d)
 	if err != nil {
 		return fsm.Instance{}, err
@@ -41,7 +41,7 @@ func (e *Engine) EnsureContainer(ctx context.Context, d *fsm.Deployment, env map
 	if err := e.AdoptImageVolumes(ctx, d); err != nil {
 		return fsm.Instance{}, err
 	}
-	c, err := e.run(ctx, t, desiredContainer{blueprint: b, grace: d.Spec.Container.StopGrace.Std(), exclusive: d.Spec.Exclusive(),
+	c, err := e.run(ctx, desiredContainer{blueprint: b, grace: d.Spec.Container.StopGrace.Std(), exclusive: d.Spec.Exclusive(),
 		limit: e.limits.ready + startupTimeout(d.Spec.Health), late: errs.Unhealthy,
 		prepare: func(ctx context.Context) error { return e.prepareApp(ctx, d, env, img, b) },
 		ready: func(ctx context.Context, c container.InspectResponse) error {

@@ -11,11 +11,11 @@ import (
 // and removes it. Its volumes are kept. A missing container is not an error.
 func (e *Engine) StopContainer(ctx context.Context, project, deployment string, grace time.Duration) error {
 	p := application(project, deployment)
-	t, err := e.hold(ctx, p)
+	unlock, err := e.lock(ctx, p)
 	if err != nil {
 		return err
 	}
-	defer t.release()
+	defer unlock()
 	found, err := e.find(ctx, p)
 	if err != nil {
 		return err
@@ -41,10 +41,7 @@ func (e *Engine) StopContainer(ctx context.Context, project, deployment string, 
 			return err
 		}
 	}
-	t.cached.set("")
-	if err := e.removeFiles(ctx, p); err != nil {
-		return err
-	}
-	e.drop(p, t)
-	return nil
+	e.dropEndpoint(p)
+	e.timedOutChecks.Delete(p)
+	return e.removeFiles(ctx, p)
 }

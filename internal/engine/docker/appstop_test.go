@@ -305,8 +305,8 @@ func TestEntriesOfRemovedContainersAreDropped(t *testing.T) {
 	e := open(t)
 	d := e.deploy(t, serving)
 	e.ensureApp(t, d, nil)
-	if len(e.parts) != 1 {
-		t.Fatalf("remembered are %v", e.parts)
+	if len(e.endpoints) != 1 {
+		t.Fatalf("remembered are %v", e.endpoints)
 	}
 	var stops sync.WaitGroup
 	for range 3 { // waiting requests see that another has already dropped the entry
@@ -323,16 +323,16 @@ func TestEntriesOfRemovedContainersAreDropped(t *testing.T) {
 	if err := e.RemoveServer(t.Context(), "shop"); err != nil {
 		t.Error(err)
 	}
-	if len(e.parts) != 0 {
-		t.Errorf("remembered are %v", e.parts)
+	if len(e.endpoints) != 0 {
+		t.Errorf("remembered are %v", e.endpoints)
 	}
 	if _, err := e.get(d, "/"); errs.CodeOf(err) != errs.Unavailable {
 		t.Errorf("gone: %v", err)
 	}
-	e.parts[application(d.Project, d.ID)].cached.lookedUpAt = time.Now().Add(-2 * absentFor)
+	e.endpoints[application(d.Project, d.ID)].lookedUpAt = time.Now().Add(-2 * absentFor)
 	other := application("shop", fsm.NewID())
-	if _, err := e.tracked(other); err != nil || len(e.parts) != 1 || e.parts[other] == nil {
-		t.Errorf("remembered are %v, %v", e.parts, err)
+	if _, err := e.cacheOf(other); err != nil || len(e.endpoints) != 1 || e.endpoints[other] == nil {
+		t.Errorf("remembered are %v, %v", e.endpoints, err)
 	}
 }
 

@@ -8,8 +8,6 @@ import (
 	"fmt"
 	"slices"
 
-	cerrdefs "github.com/containerd/errdefs"
-
 	"kontiki/errs"
 	"kontiki/fsm"
 	"kontiki/internal/engine"
@@ -24,7 +22,7 @@ const (
 	// versions that did not use BuildKit also set it on each intermediate image.
 	labelBuild = "kontiki.build"
 
-	roleBuild = "build" // role of the entry in Engine.parts whose lock serializes a project's builds
+	roleBuild = "build" // role of the lock that serializes a project's builds
 )
 
 // Build builds the image with the engine's BuildKit, unless it is already built, and reports output and progress to
@@ -32,12 +30,11 @@ const (
 // build, which leaves only cache entries behind.
 func (e *Engine) Build(ctx context.Context, b engine.Build, progress engine.ProgressFunc) (fsm.ImageRef, error) {
 	p := part{role: roleBuild, project: b.Project}
-	t, err := e.hold(ctx, p)
+	unlock, err := e.lock(ctx, p)
 	if err != nil {
 		return fsm.ImageRef{}, err
 	}
-	defer t.release()
-	defer e.drop(p, t)
+	defer unlock()
 	labels, err := e.resultLabels(b)
 	if err != nil {
 		return fsm.ImageRef{}, err
@@ -77,11 +74,8 @@ func (e *Engine) resultLabels(b engine.Build) (map[string]string, error) {
 // built returns the image of an earlier build with the same inputs, if there is one.
 func (e *Engine) built(ctx context.Context, b engine.Build, labels map[string]string) (ref fsm.ImageRef, there bool, err error) {
 	img, err := e.inspectImage(ctx, e.appTag(b.Project, b.Deployment))
-	if cerrdefs.IsNotFound(err) {
-		return ref, false, nil
-	}
 	if err != nil {
-		return ref, false, err
+		return ref, false, ignoreNotFound(err)
 	}
 	for k, v := range labels { // the tag already identifies the cluster and project
 		if img.Config == nil || img.Config.Labels[k] != v {
@@ -107,7 +101,7 @@ func (e *Engine) newBuilder() *buildkit.Builder {
 		MemoryLimit: e.cfg.BuildMemory, CacheLimit: e.cfg.BuildCache, Logger: e.cfg.Logger,
 		Dial: e.upgrade, WrapError: engineFailed, BaseImage: e.baseImage, CopiesLayers: e.copiesLayers, StartLimiter: e.startLimiter,
 		Call: func(ctx context.Context, action string, f func(context.Context) error) error {
-			return call(ctx, e.limits.image, action, f)
+			return callWithin(ctx, e.limits.image, action, f)
 		},
 	})
 }

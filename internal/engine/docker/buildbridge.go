@@ -20,7 +20,7 @@ func (e *Engine) checkForkBuild(ctx context.Context, b engine.Build) error {
 		return nil
 	}
 	reachable := false
-	err := call(ctx, e.limits.call, "check the default bridge network", func(ctx context.Context) error {
+	err := e.call(ctx, "check the default bridge network", func(ctx context.Context) error {
 		if !b.BridgeInUse { // static site servers and containers that are being drained may still be there
 			running, err := e.api.ContainerList(ctx, container.ListOptions{Filters: labelled(map[string]string{labelCluster: e.cfg.ClusterID})})
 			if err != nil || !slices.ContainsFunc(running, func(c container.Summary) bool {

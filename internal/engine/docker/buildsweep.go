@@ -44,12 +44,8 @@ func (e *Engine) SweepBuilds(ctx context.Context) error {
 // BuildKit, was killed. Containers that users create from a built image have the same labels, so steps are recognized
 // by their host configuration.
 func (e *Engine) removeStepContainers(ctx context.Context) error {
-	var listed []container.Summary
-	err := call(ctx, e.limits.call, "list build step containers", func(ctx context.Context) (err error) {
-		listed, err = e.api.ContainerList(ctx, container.ListOptions{All: true, Filters: filters.NewArgs(filters.Arg("label", labelBuild),
-			filters.Arg("status", "created"), filters.Arg("status", "exited"), filters.Arg("status", "dead"))})
-		return err
-	})
+	listed, err := e.listContainers(ctx, "build step containers", container.ListOptions{All: true, Filters: filters.NewArgs(filters.Arg("label", labelBuild),
+		filters.Arg("status", "created"), filters.Arg("status", "exited"), filters.Arg("status", "dead"))})
 	for _, l := range listed {
 		if !strings.HasPrefix(l.Labels[labelBuild], e.buildMark("")) || l.Labels[labelManaged] != "" && !copied(l.Labels, l.ImageID) {
 			continue // skip other containers without inspecting them, because there may be many
@@ -64,7 +60,7 @@ func (e *Engine) removeStepContainers(ctx context.Context) error {
 		if h := c.HostConfig; h == nil || h.LogConfig.Type != "none" || h.CPUPeriod != legacyStepPeriod || h.CPUQuota <= 0 {
 			continue
 		}
-		err = call(ctx, e.limits.call, "remove build step container "+l.ID, func(ctx context.Context) error {
+		err = e.call(ctx, "remove build step container "+l.ID, func(ctx context.Context) error {
 			return e.api.ContainerRemove(ctx, l.ID, container.RemoveOptions{RemoveVolumes: true})
 		})
 		if err != nil && !cerrdefs.IsNotFound(err) && !cerrdefs.IsConflict(err) { // a conflict means that it is being removed or is running again
@@ -76,27 +72,12 @@ func (e *Engine) removeStepContainers(ctx context.Context) error {
 
 // ifIdle runs f unless the project is being built, and blocks new builds meanwhile.
 func (e *Engine) ifIdle(project string, f func() error) error {
-	p := part{role: roleBuild, project: project}
-	t, err := e.tracked(p)
-	if err != nil {
-		return err
-	}
-	select {
-	case t.work <- struct{}{}:
-		defer t.release()
-		if !e.current(p, t) {
-			return e.ifIdle(project, f) // a build ended and dropped the entry, so retry
-		}
-		defer e.drop(p, t)
-		return f()
-	default:
-		return nil
-	}
+	return e.ifUnlocked(part{role: roleBuild, project: project}, f)
 }
 
 // sweepStages removes a project's build leftovers once the project has no tagged image.
 func (e *Engine) sweepStages(ctx context.Context, project string) error {
-	images, err := e.listImages(ctx, image.ListOptions{Filters: filters.NewArgs(filters.Arg("reference", e.appRepository(project)))})
+	images, err := e.projectImages(ctx, project)
 	if err != nil || len(images) > 0 {
 		return err
 	}
@@ -134,7 +115,7 @@ func (e *Engine) removeStage(ctx context.Context, id string) (gone bool, err err
 	if err := fault.Point("docker.sweep.before"); err != nil {
 		return false, err
 	}
-	err = call(ctx, e.limits.call, "remove image "+id, func(ctx context.Context) error {
+	err = e.call(ctx, "remove image "+id, func(ctx context.Context) error {
 		_, err := e.api.ImageRemove(ctx, id, image.RemoveOptions{})
 		return err
 	})

@@ -16,10 +16,6 @@ import (
 	"kontiki/fsm"
 )
 
-// labelHostPort holds the port that requests are routed to, for a container that uses the host's network and so publishes
-// no port.
-const labelHostPort = "kontiki.host-port"
-
 // applyCompose replaces Kontiki's defaults with Docker's and applies the settings of a compose service.
 func (e *Engine) applyCompose(b blueprint, d *fsm.Deployment) {
 	c, limits := d.Spec.Container.Compose, d.Spec.Container.Resources

@@ -235,7 +235,7 @@ func TestSystemServiceUsesItsHostRights(t *testing.T) {
 	if _, err := e.CheckContainer(t.Context(), d); err != nil || inst.Endpoint != "http://"+addr {
 		t.Errorf("endpoint %s: %v", inst.Endpoint, err)
 	}
-	if found, err := e.list(t.Context(), application(d.Project, d.ID), ""); err != nil || endpointOf(found[0]) != inst.Endpoint {
+	if found, err := e.list(t.Context(), application(d.Project, d.ID)); err != nil || endpointOf(found[0]) != inst.Endpoint {
 		t.Errorf("the listed container has another endpoint: %v", err)
 	}
 	if got := respond(t, inst.Endpoint+"/read?path=/proc/self/mounts") + respond(t, inst.Endpoint+"/stat?path=/dev/extra"); !strings.Contains(got, "tmpfs /memory tmpfs") || !strings.Contains(got, "200 Dc") {

@@ -2,8 +2,6 @@ package docker
 
 import (
 	"context"
-	"errors"
-	"io"
 	"sync"
 	"time"
 
@@ -67,20 +65,9 @@ func (e *Engine) replayExits(ctx context.Context) error {
 	for _, a := range []events.Action{events.ActionDie, events.ActionOOM, events.ActionDestroy} {
 		args.Add("event", string(a))
 	}
-	return call(ctx, e.limits.ping, "read the engine's past events", func(ctx context.Context) error {
-		messages, failed := e.api.Events(ctx, events.ListOptions{Since: "1", Until: time.Now().Format(time.RFC3339Nano), Filters: args})
-		for {
-			select {
-			case m := <-messages:
-				if _, ours := e.partOf(m.Actor.Attributes, m.Actor.Attributes["image"]); ours {
-					e.exits.note(m)
-				}
-			case err := <-failed:
-				if errors.Is(err, io.EOF) {
-					return nil
-				}
-				return err
-			}
+	return e.pastEvents(ctx, e.limits.ping, events.ListOptions{Since: "1", Until: time.Now().Format(time.RFC3339Nano), Filters: args}, func(m events.Message) {
+		if _, ours := e.partOf(m.Actor.Attributes, m.Actor.Attributes["image"]); ours {
+			e.exits.note(m)
 		}
 	})
 }

@@ -17,26 +17,15 @@ import (
 	"kontiki/internal/base/fault"
 )
 
-// list returns this node's containers for the part. If health is not "", it returns only those with that health status.
-func (e *Engine) list(ctx context.Context, p part, health string) ([]container.Summary, error) {
-	args := e.filter(p)
-	if health != "" {
-		args.Add("health", health)
-	}
-	var listed []container.Summary
-	err := call(ctx, e.limits.call, "list containers for "+p.String(), func(ctx context.Context) (err error) {
-		listed, err = e.api.ContainerList(ctx, container.ListOptions{All: true, Filters: args})
-		return err
-	})
-	if err != nil {
-		return nil, err
-	}
-	return slices.DeleteFunc(listed, func(c container.Summary) bool { return !e.owned(c.Labels, c.ImageID, p) }), nil
+// list returns this node's containers of the part, in any state.
+func (e *Engine) list(ctx context.Context, p part) ([]container.Summary, error) {
+	listed, err := e.listContainers(ctx, "containers for "+p.String(), container.ListOptions{All: true, Filters: labelled(e.labels(p))})
+	return slices.DeleteFunc(listed, func(c container.Summary) bool { return !e.owned(c.Labels, c.ImageID, p) }), err
 }
 
 // find inspects this node's containers of the part, in any state.
 func (e *Engine) find(ctx context.Context, p part) ([]container.InspectResponse, error) {
-	listed, err := e.list(ctx, p, "")
+	listed, err := e.list(ctx, p)
 	if err != nil {
 		return nil, err
 	}
@@ -57,7 +46,7 @@ func (e *Engine) find(ctx context.Context, p part) ([]container.InspectResponse,
 
 // inspect inspects a container by ID or name.
 func (e *Engine) inspect(ctx context.Context, id string) (c container.InspectResponse, err error) {
-	err = call(ctx, e.limits.call, "inspect container "+id, func(ctx context.Context) (err error) {
+	err = e.call(ctx, "inspect container "+id, func(ctx context.Context) (err error) {
 		c, err = e.api.ContainerInspect(ctx, id)
 		if err == nil && (c.ContainerJSONBase == nil || c.State == nil || c.Config == nil || c.NetworkSettings == nil) {
 			err = errors.New("incomplete response from the Docker engine")
@@ -178,7 +167,7 @@ func (e *Engine) createContainer(ctx context.Context, want blueprint, old []cont
 	config.Env = slices.Concat(config.Env, want.extraEnv)
 	expand(&config, want.private)
 	var made container.CreateResponse
-	err := call(ctx, e.limits.call, "create container "+want.name, func(ctx context.Context) (err error) {
+	err := e.call(ctx, "create container "+want.name, func(ctx context.Context) (err error) {
 		return retryOnRemoval(func() error {
 			made, err = e.api.ContainerCreate(ctx, &config, want.host, want.network, nil, want.name)
 			return err
@@ -215,7 +204,7 @@ func (e *Engine) rename(ctx context.Context, id, name string) error {
 	if err := fault.Point("docker.rename.before"); err != nil {
 		return err
 	}
-	err := call(ctx, e.limits.call, "rename container "+id, func(ctx context.Context) error {
+	err := e.call(ctx, "rename container "+id, func(ctx context.Context) error {
 		return e.api.ContainerRename(ctx, id, name)
 	})
 	if err != nil && !cerrdefs.IsNotFound(err) {
@@ -231,7 +220,7 @@ func (e *Engine) start(ctx context.Context, id string) error {
 	if err := fault.Point("docker.start.before"); err != nil {
 		return err
 	}
-	err := call(ctx, e.limits.call, "start container "+id, func(ctx context.Context) error {
+	err := e.call(ctx, "start container "+id, func(ctx context.Context) error {
 		return e.api.ContainerStart(ctx, id, container.StartOptions{})
 	})
 	if err != nil {
@@ -250,7 +239,7 @@ func (e *Engine) unpause(ctx context.Context, p part, all []container.InspectRes
 		if err := fault.Point("docker.unpause.before"); err != nil {
 			return err
 		}
-		err := call(ctx, e.limits.call, "unpause container "+c.ID, func(ctx context.Context) error { return e.api.ContainerUnpause(ctx, c.ID) })
+		err := e.call(ctx, "unpause container "+c.ID, func(ctx context.Context) error { return e.api.ContainerUnpause(ctx, c.ID) })
 		if err != nil {
 			e.cfg.Logger.Warn("cannot resume a paused container", p.attrs("container", c.ID, "error", err)...)
 			continue
@@ -284,12 +273,12 @@ func (e *Engine) removeWith(ctx context.Context, p part, id string, grace time.D
 		return err
 	}
 	seconds := wholeSeconds(grace)
-	err := call(ctx, e.limits.call+grace, "stop container "+id, func(ctx context.Context) error {
+	err := callWithin(ctx, e.limits.call+grace, "stop container "+id, func(ctx context.Context) error {
 		return e.api.ContainerStop(ctx, id, container.StopOptions{Timeout: &seconds})
 	})
 	if err == nil {
 		e.keepOutput(ctx, p, id, grace)
-		err = call(ctx, e.limits.call, "remove container "+id, func(ctx context.Context) error {
+		err = e.call(ctx, "remove container "+id, func(ctx context.Context) error {
 			return e.api.ContainerRemove(ctx, id, container.RemoveOptions{Force: true, RemoveVolumes: volumes})
 		})
 	}

@@ -36,7 +36,7 @@ func (e *Engine) states(ctx context.Context, p part, projects []string) ([]inven
 		p.project = projects[0]
 	}
 	began := time.Now()
-	listed, err := e.list(ctx, p, "")
+	listed, err := e.list(ctx, p)
 	if err != nil {
 		return nil, err
 	}
@@ -64,37 +64,23 @@ func (e *Engine) states(ctx context.Context, p part, projects []string) ([]inven
 
 // inspectAll inspects the listed containers concurrently, and omits those that have been removed since.
 func (e *Engine) inspectAll(ctx context.Context, listed []container.Summary) ([]container.InspectResponse, error) {
-	found := make([]*container.InspectResponse, len(listed))
-	failed := make([]error, len(listed))
-	slots := make(chan struct{}, 8)
-	var wg sync.WaitGroup
-	for i, l := range listed {
-		if c, ok := e.inspections.known(l); ok {
-			found[i] = &c
-			continue
+	found, failed := make([]container.InspectResponse, len(listed)), make([]error, len(listed))
+	concurrently(len(listed), 8, func(i int) {
+		var known bool
+		if found[i], known = e.inspections.known(listed[i]); known {
+			return
 		}
-		slots <- struct{}{}
-		wg.Go(func() {
-			defer func() { <-slots }()
-			epoch := e.inspections.now()
-			c, err := e.inspect(ctx, l.ID)
-			switch {
-			case err == nil:
-				e.inspections.note(l, c, epoch)
-				found[i] = &c
-			case !cerrdefs.IsNotFound(err):
-				failed[i] = err
-			}
-		})
-	}
-	wg.Wait()
+		epoch := e.inspections.now()
+		if found[i], failed[i] = e.inspect(ctx, listed[i].ID); failed[i] == nil {
+			e.inspections.note(listed[i], found[i], epoch)
+		}
+	})
 	var out []container.InspectResponse
-	for i := range listed {
-		if failed[i] != nil {
-			return nil, failed[i]
-		}
-		if found[i] != nil {
-			out = append(out, *found[i])
+	for i, err := range failed {
+		if err == nil {
+			out = append(out, found[i])
+		} else if !cerrdefs.IsNotFound(err) {
+			return nil, err
 		}
 	}
 	return out, nil

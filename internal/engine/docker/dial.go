@@ -85,13 +85,13 @@ func (d *directConns) sweep() {
 // and falls back to the published port.
 func (e *Engine) Dial(ctx context.Context, project, deployment, addr string) (net.Conn, error) {
 	p := endpointPart(project, deployment)
-	t, err := e.tracked(p)
+	cache, err := e.cacheOf(p)
 	if err != nil {
 		return nil, &net.OpError{Op: "dial", Net: "tcp", Err: err}
 	}
 	var stale *route
 	for range 2 { // a restarted container may have the same port, but a new link
-		r := e.routeTo(ctx, p, &t.cached.direct, addr, stale)
+		r := e.routeTo(ctx, p, &cache.direct, addr, stale)
 		if r.err != nil {
 			return nil, &net.OpError{Op: "dial", Net: "tcp", Err: r.err}
 		}
@@ -100,7 +100,7 @@ func (e *Engine) Dial(ctx context.Context, project, deployment, addr string) (ne
 		}
 		conn, err := r.dial(ctx)
 		if err == nil {
-			t.cached.direct.open.add(conn.(*net.TCPConn), r.link)
+			cache.direct.open.add(conn.(*net.TCPConn), r.link)
 		}
 		if err == nil || ctx.Err() != nil {
 			return conn, err
@@ -113,7 +113,7 @@ func (e *Engine) Dial(ctx context.Context, project, deployment, addr string) (ne
 		// usually means that the application is still starting.
 		if !errors.Is(err, syscall.ECONNREFUSED) {
 			e.cfg.Logger.Debug("cannot reach a container's address; using its published port", "project", project, "address", r.address, "error", err)
-			t.cached.direct.replace(r, &route{published: addr, expires: time.Now().Add(retryDirect)})
+			cache.direct.replace(r, &route{published: addr, expires: time.Now().Add(retryDirect)})
 		}
 		break
 	}
@@ -170,7 +170,7 @@ func (e *Engine) routeTo(ctx context.Context, p part, cache *routeCache, addr st
 
 // findRoute returns the direct route to the part's container that publishes addr.
 func (e *Engine) findRoute(ctx context.Context, p part, addr string) (*route, error) {
-	found, err := e.list(ctx, p, "")
+	found, err := e.list(ctx, p)
 	if err != nil {
 		return nil, err
 	}
@@ -196,4 +196,27 @@ func (e *Engine) directRoute(c container.InspectResponse, addr string) (*route, 
 	}
 	link, err := veth.Find(c.State.Pid, inside.Addr())
 	return &route{published: addr, address: inside.String(), link: link}, err
+}
+
+// dialDirect connects to any port on the own address of the part's container. It returns nil if that is not possible.
+func (e *Engine) dialDirect(ctx context.Context, p part, c container.InspectResponse, port int) *net.TCPConn {
+	cache, err := e.cacheOf(p)
+	if err != nil || !local(e.api.DaemonHost()) {
+		return nil
+	}
+	for _, n := range c.NetworkSettings.Networks {
+		addr, err := netip.ParseAddr(n.IPAddress)
+		if err != nil {
+			continue
+		}
+		r := route{address: netip.AddrPortFrom(addr, uint16(port)).String()}
+		if r.link, err = veth.Find(c.State.Pid, addr); err != nil {
+			continue
+		}
+		if conn, err := r.dial(ctx); err == nil {
+			cache.direct.open.add(conn.(*net.TCPConn), r.link)
+			return conn.(*net.TCPConn)
+		}
+	}
+	return nil
 }

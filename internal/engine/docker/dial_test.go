@@ -38,8 +38,8 @@ func TestDialUsesTheContainersAddress(t *testing.T) {
 	}
 	defer waiting.Close()
 
-	tracked, _ := e.tracked(application(d.Project, d.ID))
-	cache := &tracked.cached.direct
+	cached, _ := e.cacheOf(application(d.Project, d.ID))
+	cache := &cached.direct
 	direct := *cache.current
 	cache.current = &route{published: port, address: "127.0.0.1:0", link: direct.link}
 	expect("its address is unreachable", port)

@@ -2,12 +2,14 @@ package docker
 
 import (
 	"context"
+	"maps"
 	"sync/atomic"
 	"time"
 
 	"github.com/docker/docker/api/types/container"
 
 	"kontiki/errs"
+	"kontiki/fsm"
 )
 
 // endpointCache caches the endpoint of a server or an application.
@@ -37,6 +39,49 @@ func (p *endpointCache) forget() {
 	p.direct.open.endDetached()
 }
 
+// absentFor is how long the cache of a part is kept after a lookup found no container for the part.
+const absentFor = time.Minute
+
+// absent reports whether the last lookup, more than absentFor ago, found no container.
+func (p *endpointCache) absent() bool {
+	select {
+	case p.lookupLock <- struct{}{}:
+		defer func() { <-p.lookupLock }()
+		return p.endpoint() == "" && !p.lookedUpAt.IsZero() && time.Since(p.lookedUpAt) > absentFor
+	default:
+		return false
+	}
+}
+
+// cacheOf returns the cache of a server or an application, creating it if necessary. It validates the project name.
+func (e *Engine) cacheOf(p part) (*endpointCache, error) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	if e.endpoints[p] == nil {
+		if err := fsm.CheckProjectName(p.project); err != nil {
+			return nil, err
+		}
+		maps.DeleteFunc(e.endpoints, func(_ part, cache *endpointCache) bool { return cache.absent() })
+		e.endpoints[p] = &endpointCache{lookupLock: make(chan struct{}, 1)}
+	}
+	return e.endpoints[p], nil
+}
+
+// setEndpoint caches the part's endpoint. A container that belongs to no project has none.
+func (e *Engine) setEndpoint(p part, endpoint string) {
+	if cache, err := e.cacheOf(p); err == nil {
+		cache.set(endpoint)
+	}
+}
+
+// dropEndpoint removes the cache of a part that no longer exists.
+func (e *Engine) dropEndpoint(p part) {
+	e.setEndpoint(p, "") // for requests that already have the cache
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	delete(e.endpoints, p)
+}
+
 // endpointPart returns the deployment's application, or the project's site server if deployment is "".
 func endpointPart(project, deployment string) part {
 	if deployment == "" {
@@ -48,14 +93,14 @@ func endpointPart(project, deployment string) part {
 // Endpoint implements engine.Engine.
 func (e *Engine) Endpoint(ctx context.Context, project, deployment, stale string) (string, error) {
 	p := endpointPart(project, deployment)
-	t, err := e.tracked(p)
+	cache, err := e.cacheOf(p)
 	if err != nil {
 		return "", err
 	}
-	if cached := t.cached.endpoint(); cached != "" && cached != stale {
+	if cached := cache.endpoint(); cached != "" && cached != stale {
 		return cached, nil
 	}
-	endpoint, err := e.locate(ctx, p, t)
+	endpoint, err := e.locate(ctx, p, cache)
 	if err == nil && endpoint == "" {
 		err = errs.New(errs.Unavailable, "%s is not running on node %q", p, e.cfg.NodeID)
 	}
@@ -63,8 +108,7 @@ func (e *Engine) Endpoint(ctx context.Context, project, deployment, stale string
 }
 
 // locate looks up the part's endpoint in the engine. It reuses a very recent result.
-func (e *Engine) locate(ctx context.Context, p part, t *tracked) (string, error) {
-	cache := &t.cached
+func (e *Engine) locate(ctx context.Context, p part, cache *endpointCache) (string, error) {
 	if err := acquire(ctx, cache.lookupLock); err != nil {
 		return "", err
 	}
@@ -73,7 +117,7 @@ func (e *Engine) locate(ctx context.Context, p part, t *tracked) (string, error)
 		return cache.endpoint(), cache.failed
 	}
 	before, began := cache.url.Load(), time.Now()
-	found, err := e.list(ctx, p, "")
+	found, err := e.list(ctx, p)
 	if ctx.Err() != nil {
 		return "", err // the client disconnected, which is not an engine failure
 	}

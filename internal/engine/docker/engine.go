@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"maps"
 	"net"
 	"net/url"
 	"path/filepath"
@@ -20,7 +19,6 @@ import (
 	"github.com/docker/docker/client"
 
 	"kontiki/errs"
-	"kontiki/fsm"
 	"kontiki/internal/engine"
 	"kontiki/internal/engine/buildkit"
 )
@@ -73,25 +71,17 @@ type Engine struct {
 	exits         exits
 	// naming is a lock that keeps cleanup from removing a pulled image while the image is being tagged for a
 	// deployment.
-	naming chan struct{}
-	opened time.Time
-	mu     sync.Mutex // guards parts and imageConfigs
-	// parts has an entry for each server, application, build and pull that is active or may exist.
-	parts map[part]*tracked
+	naming    chan struct{}
+	opened    time.Time
+	mu        sync.Mutex // guards the maps below
+	locks     map[part]*partLock
+	endpoints map[part]*endpointCache // has an entry for each server and application that may exist
+	// pauseEnds holds when each project's last pause for a volume copy ended, or when the current one must end.
+	pauseEnds sync.Map
 	// imageConfigs caches the image of each deployment, which is immutable, for ExpectedContainer.
-	imageConfigs map[string]image.InspectResponse
+	imageConfigs   map[string]image.InspectResponse
+	timedOutChecks sync.Map // exec ID of a health check that timed out, by part
 }
-
-// tracked holds the in-memory state of one server or application.
-type tracked struct {
-	work   chan struct{} // held while the container is being changed
-	cached endpointCache
-	check  atomic.Pointer[string] // exec ID of a health check that timed out
-	// pauseEnd is when the container's last pause for a volume copy ended, or when the current one must end; nil if there was none.
-	pauseEnd atomic.Pointer[time.Time]
-}
-
-func (t *tracked) release() { <-t.work }
 
 // Usable returns an error unless this program can run containers on the engine at host (see Config.Host). The engine
 // must respond and run on this machine, and the program must be statically linked.
@@ -158,19 +148,21 @@ func Open(ctx context.Context, cfg engine.Config) (*Engine, error) {
 		return nil, errors.Join(err, api.Close())
 	}
 	e := &Engine{cfg: cfg, api: api, binary: bin, limits: defaultLimits,
-		image: make(chan struct{}, 1), naming: make(chan struct{}, 1), opened: time.Now(), parts: map[part]*tracked{}, imageConfigs: map[string]image.InspectResponse{}}
+		image: make(chan struct{}, 1), naming: make(chan struct{}, 1), opened: time.Now(), locks: map[part]*partLock{}, endpoints: map[part]*endpointCache{}, imageConfigs: map[string]image.InspectResponse{}}
 	e.builder = e.newBuilder()
 	return e, nil
 }
 
 // Platform returns the engine's platform, such as linux/arm64.
-func (e *Engine) Platform(ctx context.Context) (platform string, err error) {
-	err = call(ctx, e.limits.call, "query the Docker engine's platform", func(ctx context.Context) error {
-		v, err := e.api.ServerVersion(ctx)
-		platform = platformOf(v.Os, v.Arch)
-		return err
-	})
-	return platform, err
+func (e *Engine) Platform(ctx context.Context) (string, error) {
+	v, err := query(ctx, e, "query the Docker engine's platform", e.api.ServerVersion)
+	return platformOf(v.Os, v.Arch), err
+}
+
+// Capacity implements engine.Engine.
+func (e *Engine) Capacity(ctx context.Context) (memory, milliCPU int64, err error) {
+	info, err := query(ctx, e, "query the Docker engine's capacity", e.api.Info)
+	return info.MemTotal, int64(info.NCPU) * 1000, err
 }
 
 // Close closes the connections to the engine. Containers keep running.
@@ -210,7 +202,7 @@ func newClient(host string) (*client.Client, error) {
 
 // negotiate pings the engine and negotiates the API version. It closes the client on failure.
 func negotiate(ctx context.Context, api *client.Client, limit time.Duration) error {
-	err := call(ctx, limit, "reach the Docker engine at "+api.DaemonHost(), func(ctx context.Context) error {
+	err := callWithin(ctx, limit, "reach the Docker engine at "+api.DaemonHost(), func(ctx context.Context) error {
 		ping, err := api.Ping(ctx)
 		if err == nil {
 			api.NegotiateAPIVersionPing(ping)
@@ -227,9 +219,9 @@ func negotiate(ctx context.Context, api *client.Client, limit time.Duration) err
 	return nil
 }
 
-// call runs one engine call with a timeout. The error wraps the engine's and has the code DockerTimeout, DiskFull or
+// callWithin runs one engine call with a timeout. The error wraps the engine's and has the code DockerTimeout, DiskFull or
 // DockerError.
-func call(ctx context.Context, limit time.Duration, action string, f func(context.Context) error) error {
+func callWithin(ctx context.Context, limit time.Duration, action string, f func(context.Context) error) error {
 	limited, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	err := f(limited)
@@ -256,83 +248,4 @@ func engineFailed(action string, err error) error {
 		return errs.New(errs.DiskFull, "failed to %s: %w", action, err).WithHint("free disk space in Docker's data directory; to see what uses it: docker system df")
 	}
 	return errs.New(errs.DockerError, "failed to %s: %w", action, err)
-}
-
-// tracked returns the in-memory state of a part, creating it if necessary. It validates the project name, except for
-// pulls.
-func (e *Engine) tracked(p part) (*tracked, error) {
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	t := e.parts[p]
-	if t == nil {
-		if err := fsm.CheckProjectName(p.project); err != nil && p.role != rolePull {
-			return nil, err
-		}
-		t = &tracked{work: make(chan struct{}, 1), cached: endpointCache{lookupLock: make(chan struct{}, 1)}}
-		maps.DeleteFunc(e.parts, func(_ part, t *tracked) bool { return t.absent() })
-		e.parts[p] = t
-	}
-	return t, nil
-}
-
-// hold returns the entry of a part with its work lock held.
-func (e *Engine) hold(ctx context.Context, p part) (*tracked, error) {
-	for {
-		t, err := e.tracked(p)
-		if err != nil {
-			return nil, err
-		}
-		if err := acquire(ctx, t.work); err != nil {
-			return nil, err
-		}
-		if e.current(p, t) {
-			return t, nil
-		}
-		t.release() // the entry was dropped while waiting for its lock, so retry with a new one
-	}
-}
-
-func (e *Engine) current(p part, t *tracked) bool {
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	return e.parts[p] == t
-}
-
-// drop removes the entry of a part that no longer exists. The caller holds its work lock.
-func (e *Engine) drop(p part, t *tracked) {
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	if e.parts[p] == t {
-		delete(e.parts, p)
-	}
-}
-
-// absentFor is how long the entry of a part is kept after a lookup found no container for the part.
-const absentFor = time.Minute
-
-// absent reports whether the entry is unused and its last lookup, more than absentFor ago, found no container.
-func (t *tracked) absent() bool {
-	select {
-	case t.work <- struct{}{}:
-		defer t.release()
-	default:
-		return false
-	}
-	select {
-	case t.cached.lookupLock <- struct{}{}:
-		defer func() { <-t.cached.lookupLock }()
-	default:
-		return false
-	}
-	return t.cached.endpoint() == "" && !t.cached.lookedUpAt.IsZero() && time.Since(t.cached.lookedUpAt) > absentFor
-}
-
-// acquire takes a lock implemented as a channel of capacity one, or fails when ctx is done.
-func acquire(ctx context.Context, lock chan struct{}) error {
-	select {
-	case lock <- struct{}{}:
-		return nil
-	case <-ctx.Done():
-		return errs.New(errs.DockerTimeout, "another operation on the same container is still in progress: %w", ctx.Err())
-	}
 }

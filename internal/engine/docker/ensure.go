@@ -28,8 +28,8 @@ type desiredContainer struct {
 // run ensures that one matching container of the part is running, and returns it. A matching container is kept: it is
 // started if stopped, resumed if paused, and renamed back if necessary. A container that cannot be started, does not
 // match or is unhealthy is replaced. The replacement becomes ready before the old container is stopped, unless the two
-// must not overlap. If nothing is replaced, run does not wait for readiness. The caller holds the part's work lock.
-func (e *Engine) run(ctx context.Context, t *tracked, want desiredContainer) (c container.InspectResponse, err error) {
+// must not overlap. If nothing is replaced, run does not wait for readiness. The caller holds the part's lock.
+func (e *Engine) run(ctx context.Context, want desiredContainer) (c container.InspectResponse, err error) {
 	have, err := e.find(ctx, want.part)
 	if err != nil {
 		return c, err
@@ -62,7 +62,7 @@ func (e *Engine) run(ctx context.Context, t *tracked, want desiredContainer) (c 
 	if c, err = e.ensureRunning(ctx, want, keep, serving); err != nil {
 		return c, err
 	}
-	t.cached.set(published(c))
+	e.setEndpoint(want.part, published(c))
 	if err := e.removeAll(ctx, want, serving); err != nil {
 		return c, err
 	}

@@ -89,7 +89,7 @@ func (e *Engine) listen(ctx context.Context, began func(), notify func(engine.Ch
 }
 
 func (e *Engine) ping(ctx context.Context) error {
-	return call(ctx, e.limits.ping, "reach the Docker engine at "+e.api.DaemonHost(), func(ctx context.Context) error {
+	return callWithin(ctx, e.limits.ping, "reach the Docker engine at "+e.api.DaemonHost(), func(ctx context.Context) error {
 		_, err := e.api.Ping(ctx)
 		return err
 	})
@@ -140,17 +140,17 @@ func (e *Engine) partOf(labels map[string]string, image string) (part, bool) {
 // invalidateEndpoint invalidates the part's cached endpoint.
 func (e *Engine) invalidateEndpoint(p part) {
 	e.mu.Lock()
-	t := e.parts[p]
+	cache := e.endpoints[p]
 	e.mu.Unlock()
-	if t != nil {
-		t.cached.forget()
+	if cache != nil {
+		cache.forget()
 	}
 }
 
 func (e *Engine) invalidateEndpoints() {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	for _, t := range e.parts {
-		t.cached.forget()
+	for _, cache := range e.endpoints {
+		cache.forget()
 	}
 }

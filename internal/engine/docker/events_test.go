@@ -120,7 +120,7 @@ func TestSystemWatchSurvivesEngineRestart(t *testing.T) {
 			return c.All && !c.Recovered && strings.Contains(c.Description, "is unreachable")
 		})
 	})
-	if tr, err := e.tracked(application(d.Project, d.ID)); err != nil || tr.cached.endpoint() != "" {
+	if cache, err := e.cacheOf(application(d.Project, d.ID)); err != nil || cache.endpoint() != "" {
 		t.Errorf("it is still known where the container was: %v", err)
 	}
 	if found, err := e.Containers(t.Context()); err == nil {

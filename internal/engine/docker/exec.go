@@ -65,7 +65,7 @@ func (e *Engine) StartExec(ctx context.Context, d *fsm.Deployment, cmd api.ExecC
 		return nil, err
 	}
 	// Ignore cancellation until the process ID is known, so that Close can always end the command.
-	err = call(context.WithoutCancel(ctx), e.limits.call, "start the command", func(ctx context.Context) error {
+	err = e.call(context.WithoutCancel(ctx), "start the command", func(ctx context.Context) error {
 		created, err := e.api.ContainerExecCreate(ctx, c.ID, container.ExecOptions{Cmd: cmd.Args, Env: cmd.Env, User: cmd.User, WorkingDir: cmd.WorkingDir,
 			Tty: cmd.TTY, ConsoleSize: consoleSize(cmd), AttachStdin: cmd.Stdin, AttachStdout: true, AttachStderr: true, DetachKeys: noDetachKeys})
 		if err != nil {
@@ -197,7 +197,7 @@ func (p *execProcess) Wait(ctx context.Context, stdout, stderr io.Writer) (code 
 	if err := p.copyOutput(ctx, stdout, stderr, p.running); err != nil {
 		return 0, err
 	}
-	err = call(ctx, p.e.limits.call, "get the exit code", func(ctx context.Context) error {
+	err = p.e.call(ctx, "get the exit code", func(ctx context.Context) error {
 		state, err := p.await(ctx, func(s container.ExecInspect) bool { return !s.Running })
 		code = state.ExitCode
 		return err
@@ -211,7 +211,7 @@ func (p *execProcess) Wait(ctx context.Context, stdout, stderr io.Writer) (code 
 
 // Resize implements engine.Process.
 func (p *execProcess) Resize(ctx context.Context, size api.TerminalSize) error {
-	return call(ctx, p.e.limits.call, "resize the terminal", func(ctx context.Context) error {
+	return p.e.call(ctx, "resize the terminal", func(ctx context.Context) error {
 		return p.e.api.ContainerExecResize(ctx, p.id, container.ResizeOptions{Width: uint(size.Columns), Height: uint(size.Rows)})
 	})
 }
@@ -238,12 +238,11 @@ func (p *execProcess) signal(ctx context.Context, action string, args ...string)
 	if state, err := p.e.inspectExec(ctx, p.id); cerrdefs.IsNotFound(err) || err == nil && !state.Running {
 		return nil
 	}
-	host := container.HostConfig{PidMode: "host", UsernsMode: "host", NetworkMode: "none", CapAdd: []string{"KILL"},
-		SecurityOpt: []string{"label=disable", "apparmor=unconfined"}} // the profiles block signals to other containers
+	h := helper{purpose: "signal a command", project: p.project, args: append([]string{action, p.container, strconv.Itoa(p.pid)}, args...),
+		host: container.HostConfig{PidMode: "host", UsernsMode: "host", CapAdd: []string{"KILL"},
+			SecurityOpt: []string{"label=disable", "apparmor=unconfined"}}} // the profiles block signals to other containers
 	return withSignalFaults(func() error {
-		return p.e.withExecHelper(ctx, p.project, host, append([]string{action, p.container, strconv.Itoa(p.pid)}, args...), func(h *containerProcess) error {
-			return h.waitHelper(ctx, io.Discard)
-		})
+		return p.e.withExecHelper(ctx, h, func(c *containerProcess) error { return c.waitHelper(ctx, io.Discard) })
 	})
 }
 

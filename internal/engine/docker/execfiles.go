@@ -51,7 +51,7 @@ func (e *Engine) StatPath(ctx context.Context, d *fsm.Deployment, name string) (
 
 func (e *Engine) statPath(ctx context.Context, c container.InspectResponse, name string) (info engine.PathInfo, err error) {
 	var stat container.PathStat
-	err = call(ctx, e.limits.call, "look up "+name, func(ctx context.Context) (err error) {
+	err = e.call(ctx, "look up "+name, func(ctx context.Context) (err error) {
 		// If the path is a symbolic link, use its target, which the engine has resolved inside the container.
 		if stat, err = e.api.ContainerStatPath(ctx, c.ID, name); stat.LinkTarget != "" {
 			name = stat.LinkTarget
@@ -90,7 +90,7 @@ func (e *Engine) userOf(ctx context.Context, c container.InspectResponse) (uid, 
 // numeric ID needs no entry.
 func (e *Engine) lookUpID(ctx context.Context, containerID, file, name string) (id, group int, err error) {
 	var content []byte
-	err = call(ctx, e.limits.call, "read "+file, func(ctx context.Context) error {
+	err = e.call(ctx, "read "+file, func(ctx context.Context) error {
 		r, _, err := e.api.CopyFromContainer(ctx, containerID, file)
 		if err != nil {
 			return err

@@ -3,15 +3,12 @@ package docker
 import (
 	"context"
 	"io"
-	"net"
-	"net/netip"
 	"strconv"
 
 	"github.com/docker/docker/api/types/container"
 
 	"kontiki/fsm"
 	"kontiki/internal/engine"
-	"kontiki/internal/network/veth"
 )
 
 // DialPort implements engine.Exec. It connects to the container's own address if it can. Otherwise it connects from a
@@ -21,23 +18,8 @@ func (e *Engine) DialPort(ctx context.Context, d *fsm.Deployment, port int) (eng
 	if err != nil {
 		return nil, err
 	}
-	t, err := e.tracked(application(d.Project, d.ID))
-	if err != nil {
-		return nil, err
-	}
-	for _, n := range c.NetworkSettings.Networks {
-		addr, err := netip.ParseAddr(n.IPAddress)
-		if err != nil || !local(e.api.DaemonHost()) {
-			continue
-		}
-		r := route{address: netip.AddrPortFrom(addr, uint16(port)).String()}
-		if r.link, err = veth.Find(c.State.Pid, addr); err != nil {
-			continue
-		}
-		if conn, err := r.dial(ctx); err == nil {
-			t.cached.direct.open.add(conn.(*net.TCPConn), r.link)
-			return conn.(*net.TCPConn), nil
-		}
+	if conn := e.dialDirect(ctx, application(d.Project, d.ID), c, port); conn != nil {
+		return conn, nil
 	}
 	return e.dialInside(ctx, d.Project, c.ID, port)
 }
@@ -49,8 +31,9 @@ func (e *Engine) dialInside(ctx context.Context, project, id string, port int) (
 	conn := &helperConn{PipeReader: r, cancel: cancel, done: make(chan struct{})}
 	go func() {
 		defer close(conn.done)
-		host := container.HostConfig{NetworkMode: container.NetworkMode("container:" + id)}
-		w.CloseWithError(e.withExecHelper(ctx, project, host, []string{"connect", strconv.Itoa(port)}, func(p *containerProcess) error {
+		h := helper{purpose: "forward a port", project: project, args: []string{"connect", strconv.Itoa(port)},
+			host: container.HostConfig{NetworkMode: container.NetworkMode("container:" + id)}}
+		w.CloseWithError(e.withExecHelper(ctx, h, func(p *containerProcess) error {
 			conn.attachment = &p.attachment
 			err := p.waitHelper(ctx, w)
 			w.CloseWithError(err) // unblock the reader now, without waiting for the helper's removal

@@ -24,7 +24,7 @@ func (e *Engine) StartRun(ctx context.Context, d *fsm.Deployment, env map[string
 	// Ignore cancellation, because the engine could otherwise create a container whose ID is never returned.
 	creating, cancel := context.WithTimeout(context.WithoutCancel(ctx), e.limits.image)
 	defer cancel()
-	p := &runProcess{containerProcess: containerProcess{attachment: attachment{tty: cmd.TTY}, e: e}, d: d}
+	p := &runProcess{containerProcess: containerProcess{attachment: attachment{tty: cmd.TTY}, e: e, detach: func() {}}, d: d}
 	var err error
 	p.id, err = e.createOneOff(creating, d, env, roleRun, fsm.NewID(), func(b *blueprint) { e.configureRun(b, cmd) })
 	if err == nil {
@@ -90,28 +90,19 @@ func (p *runProcess) Close() error {
 	p.detach()
 	ctx, cancel := context.WithTimeout(context.Background(), p.e.limits.image)
 	defer cancel()
-	return p.e.removeRun(ctx, part{roleRun, p.d.Project, p.d.ID}, p.id)
+	return p.e.removeOneOff(ctx, part{role: roleRun, project: p.d.Project, deployment: p.d.ID}, p.d.ID, p.id, runGrace)
 }
 
 // runGrace is how long the command of an abandoned one-off container has to exit.
 const runGrace = 2 * time.Second
 
-// removeRun removes a one-off container, unless id is "", and its mounted files.
-func (e *Engine) removeRun(ctx context.Context, p part, id string) error {
-	if id != "" {
-		if err := e.remove(ctx, p, id, runGrace); err != nil {
-			return err
-		}
-	}
-	return e.removeOneOffFiles(ctx, p.project, p.deployment)
-}
-
 // SweepRuns implements engine.Exec.
 func (e *Engine) SweepRuns(ctx context.Context) error {
-	found, err := e.list(ctx, part{role: roleRun}, "")
+	found, err := e.list(ctx, part{role: roleRun})
 	for _, c := range found {
 		if c.Labels[labelProcess] != e.process() {
-			err = errors.Join(err, e.removeRun(ctx, part{roleRun, c.Labels[labelProject], c.Labels[labelDeployment]}, c.ID))
+			p := part{role: roleRun, project: c.Labels[labelProject], deployment: c.Labels[labelDeployment]}
+			err = errors.Join(err, e.removeOneOff(ctx, p, p.deployment, c.ID, runGrace))
 		}
 	}
 	return err
@@ -120,37 +111,22 @@ func (e *Engine) SweepRuns(ctx context.Context) error {
 // containerProcess is the main process of a container that the engine removes when it exits.
 type containerProcess struct {
 	attachment
-	e           *Engine
-	id          string
-	exit        <-chan exit
-	stopWaiting context.CancelFunc // nil until the container is attached
+	e      *Engine
+	id     string
+	exited <-chan exit
+	detach func()
 }
 
 // start attaches to the container and starts it. The caller must call detach, even after an error.
 func (p *containerProcess) start(ctx context.Context, stdin bool) error {
-	err := call(ctx, p.e.limits.call, "attach to container "+p.id, func(ctx context.Context) (err error) {
-		p.conn, err = p.e.api.ContainerAttach(ctx, p.id, container.AttachOptions{Stream: true, Stdin: stdin, Stdout: true, Stderr: true, DetachKeys: noDetachKeys})
-		return err
-	})
-	if err != nil {
-		return err
-	}
-	var waiting context.Context
-	waiting, p.stopWaiting = context.WithCancel(ctx)
-	p.exit = p.e.exitOf(waiting, p.id) // start waiting before the container starts, because it is removed as soon as it exits
-	return p.e.start(ctx, p.id)
+	at, err := p.e.startAttached(ctx, p.id, stdin)
+	p.conn, p.exited, p.detach = at.conn, at.exited, at.detach
+	return err
 }
 
 func (p *containerProcess) running(ctx context.Context) bool {
 	c, err := p.e.inspect(ctx, p.id)
 	return err == nil && c.State.Running
-}
-
-func (p *containerProcess) detach() {
-	if p.stopWaiting != nil {
-		p.stopWaiting()
-		p.conn.Close()
-	}
 }
 
 // Wait implements engine.Process.
@@ -159,7 +135,7 @@ func (p *containerProcess) Wait(ctx context.Context, stdout, stderr io.Writer) (
 		return 0, err
 	}
 	select {
-	case x := <-p.exit:
+	case x := <-p.exited:
 		return int(x.code), x.err
 	case <-ctx.Done():
 		return 0, ctx.Err()
@@ -168,7 +144,7 @@ func (p *containerProcess) Wait(ctx context.Context, stdout, stderr io.Writer) (
 
 // Resize implements engine.Process.
 func (p *containerProcess) Resize(ctx context.Context, size api.TerminalSize) error {
-	return call(ctx, p.e.limits.call, "resize the terminal", func(ctx context.Context) error {
+	return p.e.call(ctx, "resize the terminal", func(ctx context.Context) error {
 		return p.e.api.ContainerResize(ctx, p.id, container.ResizeOptions{Width: uint(size.Columns), Height: uint(size.Rows)})
 	})
 }
@@ -176,7 +152,7 @@ func (p *containerProcess) Resize(ctx context.Context, size api.TerminalSize) er
 // Signal implements engine.Process.
 func (p *containerProcess) Signal(ctx context.Context, name string) error {
 	return withSignalFaults(func() error {
-		err := call(ctx, p.e.limits.call, "signal container "+p.id, func(ctx context.Context) error { return p.e.api.ContainerKill(ctx, p.id, name) })
+		err := p.e.call(ctx, "signal container "+p.id, func(ctx context.Context) error { return p.e.api.ContainerKill(ctx, p.id, name) })
 		if cerrdefs.IsNotFound(err) || cerrdefs.IsConflict(err) { // the container has exited
 			return nil
 		}
@@ -184,37 +160,18 @@ func (p *containerProcess) Signal(ctx context.Context, name string) error {
 	})
 }
 
-// withExecHelper starts `kontiki exec-helper` in a container, calls run, and removes the container. The container has the
-// labels of a copy helper, so SweepCopies removes it after a crash.
-func (e *Engine) withExecHelper(ctx context.Context, project string, host container.HostConfig, args []string, run func(*containerProcess) error) (err error) {
-	labels := e.labels(part{role: roleCopy, project: project})
-	labels[labelProcess] = e.process()
-	host.CapDrop, host.SecurityOpt = []string{"ALL"}, append(host.SecurityOpt, "no-new-privileges:true")
-	host.ReadonlyRootfs, host.AutoRemove, host.LogConfig = true, true, container.LogConfig{Type: "none"}
-	created := false
-	create := func(img string) (id string, err error) {
-		err = call(context.WithoutCancel(ctx), e.limits.call, "create a helper container", func(ctx context.Context) error {
-			c, err := e.api.ContainerCreate(ctx, &container.Config{Image: img, Labels: labels, Entrypoint: []string{binaryPath, "exec-helper"}, Cmd: args,
-				AttachStdin: true, OpenStdin: true, StdinOnce: true}, &host, nil, nil, "")
-			id, created = c.ID, err == nil
+// withExecHelper starts `kontiki exec-helper` in a helper container, calls run, and removes the container.
+func (e *Engine) withExecHelper(ctx context.Context, h helper, run func(*containerProcess) error) error {
+	h.args = append([]string{"exec-helper"}, h.args...)
+	return e.withHelper(ctx, h, func(id string) error {
+		p := &containerProcess{e: e, id: id}
+		err := p.start(ctx, true)
+		defer p.detach()
+		if err != nil {
 			return err
-		})
-		return id, err
-	}
-	for range 3 { // another helper may remove the shared image just before it is used here
-		err = e.withHelper(ctx, create, func(id string) error {
-			p := &containerProcess{e: e, id: id}
-			defer p.detach()
-			if err := p.start(ctx, true); err != nil {
-				return err
-			}
-			return run(p)
-		})
-		if created || !cerrdefs.IsNotFound(err) {
-			break
 		}
-	}
-	return err
+		return run(p)
+	})
 }
 
 // waitHelper copies a helper's output until it exits, and returns its error message if it has failed.

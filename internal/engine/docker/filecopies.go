@@ -33,16 +33,12 @@ const (
 
 // filesVolumes lists the files volumes of a project or deployment, oldest first.
 func (e *Engine) filesVolumes(ctx context.Context, project, deployment string, temporary, onlyUnused bool) ([]*volume.Volume, error) {
-	args := e.filter(part{roleFiles, project, deployment})
+	args := labelled(e.labels(part{role: roleFiles, project: project, deployment: deployment}))
 	if onlyUnused {
 		args.Add("dangling", "true")
 	}
-	var listed volume.ListResponse
-	err := call(ctx, e.limits.call, "list the mounted files of project "+project, func(ctx context.Context) (err error) {
-		listed, err = e.api.VolumeList(ctx, volume.ListOptions{Filters: args})
-		return err
-	})
-	found := slices.DeleteFunc(listed.Volumes, func(v *volume.Volume) bool {
+	listed, err := e.listVolumes(ctx, "the mounted files of project "+project, args)
+	found := slices.DeleteFunc(listed, func(v *volume.Volume) bool {
 		return !e.hasNodeLabels(v.Labels) || v.Labels[labelRole] != roleFiles || (v.Labels[labelTemporary] != "") != temporary
 	})
 	slices.SortFunc(found, func(a, b *volume.Volume) int { return strings.Compare(a.CreatedAt, b.CreatedAt) })
@@ -81,8 +77,8 @@ func (e *Engine) filesComplete(ctx context.Context, v *volume.Volume) (complete 
 
 // statFiles describes a top-level entry of a files volume, or returns nil if there is none.
 func (e *Engine) statFiles(ctx context.Context, v *volume.Volume, entry string) (found *container.PathStat, err error) {
-	err = e.withCopier(ctx, v.Labels[labelProject], helperPack, []mount.Mount{wholeFiles(v)}, func(id string) error {
-		return call(ctx, e.limits.call, "inspect the files in volume "+v.Name, func(ctx context.Context) error {
+	err = e.withHelper(ctx, copier(v.Labels[labelProject], helperPack, wholeFiles(v)), func(id string) error {
+		return e.call(ctx, "inspect the files in volume "+v.Name, func(ctx context.Context) error {
 			stat, err := e.api.ContainerStatPath(ctx, id, path.Join(filesMount, entry))
 			if err == nil {
 				found = &stat
@@ -133,7 +129,7 @@ func (e *Engine) SaveFolder(ctx context.Context, c engine.FilesCopy, n int, to f
 		done := make(chan struct{})
 		go func() {
 			defer close(done)
-			w.CloseWithError(e.copyVolumes(ctx, c.Project, helperPack, mounts, nil, w))
+			w.CloseWithError(e.runHelper(ctx, copier(c.Project, helperPack, mounts...), nil, w))
 		}()
 		defer func() { r.Close(); <-done }()
 		return use(r)

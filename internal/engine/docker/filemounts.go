@@ -46,7 +46,7 @@ func hasFiles(d *fsm.Deployment) bool {
 func variableEntry(n int) string { return "variable-" + strconv.Itoa(n) }
 
 // ensureFiles adds the mounts of the deployment's files to the blueprint, and creates their volume unless an earlier
-// container has left one. These mounts are not part of the configuration digest. The caller holds the part's work lock,
+// container has left one. These mounts are not part of the configuration digest. The caller holds the part's lock,
 // and calls removeFiles before it releases the lock.
 func (e *Engine) ensureFiles(ctx context.Context, d *fsm.Deployment, env map[string]string, want blueprint, keep bool) (err error) {
 	if !hasFiles(d) {
@@ -81,7 +81,7 @@ func (e *Engine) ensureFiles(ctx context.Context, d *fsm.Deployment, env map[str
 
 // createFiles creates and fills a files volume. If keep is set, the volume outlives its container.
 func (e *Engine) createFiles(ctx context.Context, d *fsm.Deployment, env map[string]string, want blueprint, keep bool) (*volume.Volume, error) {
-	labels := e.labels(part{roleFiles, d.Project, d.ID})
+	labels := e.labels(part{role: roleFiles, project: d.Project, deployment: d.ID})
 	if keep {
 		folders, err := json.Marshal(d.SavedFolders())
 		if err != nil {
@@ -92,11 +92,7 @@ func (e *Engine) createFiles(ctx context.Context, d *fsm.Deployment, env map[str
 	} else {
 		labels[labelTemporary] = "true"
 	}
-	var v volume.Volume
-	err := call(ctx, e.limits.call, "create a volume for the files of "+want.part.String(), func(ctx context.Context) (err error) {
-		v, err = e.api.VolumeCreate(ctx, volume.CreateOptions{Name: want.name + "-files-" + tail(fsm.NewID(), 8), Labels: labels})
-		return err
-	})
+	v, err := e.createDockerVolume(ctx, want.name+"-files-"+tail(fsm.NewID(), 8), labels)
 	if err != nil {
 		return nil, err
 	}
@@ -112,37 +108,23 @@ func filesModified(d *fsm.Deployment) time.Time {
 }
 
 // fillFiles copies the deployment's files to a volume, through a helper container that is never started.
-func (e *Engine) fillFiles(ctx context.Context, d *fsm.Deployment, env map[string]string, image string, to mount.Mount) (err error) {
-	labels := e.labels(part{role: roleCopy, project: d.Project})
-	labels[labelProcess], labels[labelImage] = e.process(), image
-	var helper container.CreateResponse
-	uncanceled := context.WithoutCancel(ctx) // ignore cancellation, so that the helper's ID is returned and the helper can be removed
-	err = call(uncanceled, e.limits.call, "create a container to copy files", func(ctx context.Context) (err error) {
-		helper, err = e.api.ContainerCreate(ctx, &container.Config{Image: image, Labels: labels, Entrypoint: []string{"none"}, NetworkDisabled: true},
-			&container.HostConfig{Mounts: []mount.Mount{to}, NetworkMode: "none"}, nil, nil, "")
-		return err
+func (e *Engine) fillFiles(ctx context.Context, d *fsm.Deployment, env map[string]string, image string, to mount.Mount) error {
+	h := helper{purpose: "copy files", project: d.Project, image: image, host: container.HostConfig{Mounts: []mount.Mount{to}}}
+	return e.withHelper(ctx, h, func(id string) error {
+		r, w := io.Pipe()
+		written := make(chan error, 1)
+		go func() {
+			err := e.writeFiles(w, d, env)
+			w.CloseWithError(err)
+			written <- err
+		}()
+		err := e.api.CopyToContainer(ctx, id, filesMount, r, container.CopyToContainerOptions{})
+		r.Close()
+		if failed := <-written; failed != nil && !errors.Is(failed, io.ErrClosedPipe) {
+			return failed
+		}
+		return engineFailed("copy the mounted files", err)
 	})
-	if err != nil {
-		return err
-	}
-	defer func() {
-		err = errors.Join(err, call(uncanceled, e.limits.call, "remove container "+helper.ID, func(ctx context.Context) error {
-			return e.api.ContainerRemove(ctx, helper.ID, container.RemoveOptions{Force: true, RemoveVolumes: true})
-		}))
-	}()
-	r, w := io.Pipe()
-	written := make(chan error, 1)
-	go func() {
-		err := e.writeFiles(w, d, env)
-		w.CloseWithError(err)
-		written <- err
-	}()
-	err = e.api.CopyToContainer(ctx, helper.ID, filesMount, r, container.CopyToContainerOptions{})
-	r.Close()
-	if failed := <-written; failed != nil && !errors.Is(failed, io.ErrClosedPipe) {
-		return failed
-	}
-	return engineFailed("copy the mounted files", err)
 }
 
 // writeFiles writes the content of a files volume as a tar.
@@ -175,7 +157,7 @@ func (e *Engine) writeFiles(w io.Writer, d *fsm.Deployment, env map[string]strin
 	return errors.Join(archive.WriteHeader(&tar.Header{Typeflag: tar.TypeReg, Name: completeEntry, Mode: 0o444, ModTime: modified}), archive.Close())
 }
 
-// removeFiles removes the temporary files volumes of an application that no container uses. The caller holds the part's work lock.
+// removeFiles removes the temporary files volumes of an application that no container uses. The caller holds the part's lock.
 func (e *Engine) removeFiles(ctx context.Context, p part) error {
 	if p.role != roleApp {
 		return nil
@@ -184,7 +166,7 @@ func (e *Engine) removeFiles(ctx context.Context, p part) error {
 	if err != nil {
 		return err
 	}
-	return call(ctx, e.limits.call, "remove the mounted files of "+p.String(), func(ctx context.Context) error {
+	return e.call(ctx, "remove the mounted files of "+p.String(), func(ctx context.Context) error {
 		for _, v := range found {
 			if err := e.api.VolumeRemove(ctx, v.Name, false); err != nil && !cerrdefs.IsNotFound(err) {
 				return err

@@ -65,25 +65,10 @@ func (f freezer) set(ctx context.Context, id string, frozen bool) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, f.limits.image)
 	defer cancel()
-	labels := f.labels(part{role: roleCopy})
-	labels[labelProcess] = f.process()
-	create := func(image string) (string, error) {
-		created, err := f.api.ContainerCreate(ctx, &container.Config{Image: image, Labels: labels, User: "0:0", NetworkDisabled: true,
-			Entrypoint: []string{binaryPath, "volume-data", "freeze", "--frozen=" + strconv.FormatBool(frozen), hostCgroups, id}, AttachStdout: true, AttachStderr: true},
-			&container.HostConfig{Mounts: []mount.Mount{{Type: mount.TypeBind, Source: "/sys/fs/cgroup", Target: hostCgroups}},
-				NetworkMode: "none", UsernsMode: "host", CapDrop: []string{"ALL"}, SecurityOpt: []string{"no-new-privileges:true", "label=disable"},
-				ReadonlyRootfs: true, LogConfig: container.LogConfig{Type: "none"}, Resources: container.Resources{Memory: memoryLimit}, AutoRemove: true}, nil, nil, "")
-		return created.ID, engineFailed("create a helper container to unpause container "+id, err)
-	}
-	run := func(helper string) error { return f.stream(ctx, helper, strings.NewReader(""), io.Discard) }
-	if f.image == "" {
-		return f.withHelper(ctx, create, run)
-	}
-	helper, err := create(f.image)
-	if err != nil {
-		return err
-	}
-	return run(helper)
+	return f.runHelper(ctx, helper{purpose: "unpause container " + id, image: f.image,
+		args: []string{"volume-data", "freeze", "--frozen=" + strconv.FormatBool(frozen), hostCgroups, id},
+		host: container.HostConfig{Mounts: []mount.Mount{cgroupsMount}, UsernsMode: "host", SecurityOpt: []string{"label=disable"},
+			Resources: container.Resources{Memory: memoryLimit}}}, strings.NewReader(""), io.Discard)
 }
 
 // await returns the result of an engine call for a container. It thaws the container at each interval until then.
@@ -104,7 +89,7 @@ func (f freezer) unpause(ctx context.Context, id string, stall time.Duration) (p
 	go func() {
 		state, err := f.containerState(ctx, id)
 		if paused = state == container.StatePaused; paused {
-			err = call(ctx, f.limits.call, "resume container "+id, func(ctx context.Context) error { return f.api.ContainerUnpause(ctx, id) })
+			err = f.call(ctx, "resume container "+id, func(ctx context.Context) error { return f.api.ContainerUnpause(ctx, id) })
 		}
 		if err == nil && state == container.StateRunning {
 			err = errNotPaused
@@ -169,13 +154,10 @@ func (e *Engine) resume(ctx context.Context, ids ...string) error {
 }
 
 // containerState returns a container's state, or "" if it is not running. Unlike inspect, it does not need the container's lock.
-func (e *Engine) containerState(ctx context.Context, id string) (state container.ContainerState, err error) {
-	err = call(ctx, e.limits.call, "find container "+id, func(ctx context.Context) error {
-		found, err := e.api.ContainerList(ctx, container.ListOptions{Filters: filters.NewArgs(filters.Arg("id", id))})
-		if len(found) > 0 {
-			state = found[0].State
-		}
-		return err
-	})
-	return state, err
+func (e *Engine) containerState(ctx context.Context, id string) (container.ContainerState, error) {
+	found, err := e.listContainers(ctx, "container "+id, container.ListOptions{Filters: filters.NewArgs(filters.Arg("id", id))})
+	if len(found) == 0 {
+		return "", err
+	}
+	return found[0].State, nil
 }

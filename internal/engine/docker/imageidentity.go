@@ -45,6 +45,7 @@ func identityOf(img image.InspectResponse) (string, error) {
 // nonNil turns a nil list into an empty one, because one image store returns nil where the other returns an empty list.
 func nonNil(list []string) []string { return append([]string{}, list...) }
 
+// pairs returns the entries as sorted name=value pairs.
 func pairs(set map[string]string) []string {
 	list := []string{}
 	for k, v := range set {

@@ -54,12 +54,8 @@ func (e *Engine) fromBuild(ctx context.Context, id string, labels map[string]str
 
 // history returns an image's build instructions, newest first. Each instruction includes the ID of the image that it
 // produced, if the engine has that image.
-func (e *Engine) history(ctx context.Context, name string) (history []image.HistoryResponseItem, err error) {
-	err = call(ctx, e.limits.call, "read the history of image "+name, func(ctx context.Context) (err error) {
-		history, err = e.api.ImageHistory(ctx, name)
-		return err
-	})
-	return history, err
+func (e *Engine) history(ctx context.Context, name string) ([]image.HistoryResponseItem, error) {
+	return query(ctx, e, "read the history of image "+name, func(ctx context.Context) ([]image.HistoryResponseItem, error) { return e.api.ImageHistory(ctx, name) })
 }
 
 // removeSteps removes the intermediate images in the history of an untagged image, as long as this node built them and

@@ -1,11 +1,13 @@
 package docker
 
 import (
+	"context"
 	"crypto/sha256"
 	"encoding/hex"
 	"slices"
 	"strings"
 
+	"github.com/docker/docker/api/types/filters"
 	"github.com/docker/docker/api/types/image"
 
 	"kontiki/internal/engine"
@@ -18,6 +20,11 @@ import (
 // appRepository returns the repository of the project's images.
 func (e *Engine) appRepository(project string) string {
 	return "kontiki/app-" + e.clusterMark() + "-" + project
+}
+
+// projectImages lists the images that are tagged for the project's deployments. project may be "*".
+func (e *Engine) projectImages(ctx context.Context, project string) ([]image.Summary, error) {
+	return e.listImages(ctx, image.ListOptions{Filters: filters.NewArgs(filters.Arg("reference", e.appRepository(project)))})
 }
 
 // appTag returns the tag of a deployment's image.

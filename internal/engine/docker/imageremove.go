@@ -82,7 +82,7 @@ func (e *Engine) removeProjectImages(ctx context.Context, project string, keep f
 	if err := fsm.CheckProjectName(project); err != nil {
 		return err
 	}
-	listed, err := e.listImages(ctx, image.ListOptions{Filters: filters.NewArgs(filters.Arg("reference", e.appRepository(project)))})
+	listed, err := e.projectImages(ctx, project)
 	if err != nil {
 		return err
 	}
@@ -163,13 +163,9 @@ func (e *Engine) inUse(ctx context.Context, id string) (bool, error) {
 }
 
 // containersOf returns the containers that match args and were created from the image or a descendant of it.
-func (e *Engine) containersOf(ctx context.Context, id string, args filters.Args) (found []container.Summary, err error) {
+func (e *Engine) containersOf(ctx context.Context, id string, args filters.Args) ([]container.Summary, error) {
 	args.Add("ancestor", id)
-	err = call(ctx, e.limits.call, "list containers of image "+id, func(ctx context.Context) (err error) {
-		found, err = e.api.ContainerList(ctx, container.ListOptions{All: true, Filters: args})
-		return err
-	})
-	return found, err
+	return e.listContainers(ctx, "containers of image "+id, container.ListOptions{All: true, Filters: args})
 }
 
 // isManagedImage reports whether Kontiki built, pulled or loaded the image.
@@ -186,7 +182,7 @@ func (e *Engine) removeImage(ctx context.Context, name string) error {
 	}
 	history, err := e.history(ctx, name)
 	if err == nil {
-		err = call(ctx, e.limits.call, "remove image "+name, func(ctx context.Context) error {
+		err = e.call(ctx, "remove image "+name, func(ctx context.Context) error {
 			_, err := e.api.ImageRemove(ctx, name, image.RemoveOptions{})
 			return err
 		})

@@ -18,7 +18,7 @@ import (
 
 // inspectImage inspects an image by name or ID. If it is absent, the error satisfies cerrdefs.IsNotFound.
 func (e *Engine) inspectImage(ctx context.Context, name string) (img image.InspectResponse, err error) {
-	err = call(ctx, e.limits.call, "inspect image "+name, func(ctx context.Context) (err error) {
+	err = e.call(ctx, "inspect image "+name, func(ctx context.Context) (err error) {
 		img, err = e.api.ImageInspect(ctx, name)
 		return err
 	})
@@ -29,11 +29,8 @@ func (e *Engine) inspectImage(ctx context.Context, name string) (img image.Inspe
 // Has reports whether the engine has the image. If the image came from an interrupted pull, Has adds the ownership tag.
 func (e *Engine) Has(ctx context.Context, ref fsm.ImageRef) (bool, error) {
 	img, err := e.lookUpImage(ctx, ref)
-	if cerrdefs.IsNotFound(err) {
-		return false, nil
-	}
 	if err != nil {
-		return false, err
+		return false, ignoreNotFound(err)
 	}
 	return true, e.endPulls(ctx, img)
 }
@@ -87,7 +84,7 @@ func (e *Engine) tagImage(ctx context.Context, id, name string) error {
 	if err := fault.Point("docker.tag.before"); err != nil {
 		return err
 	}
-	err := call(ctx, e.limits.call, "tag image "+id, func(ctx context.Context) error {
+	err := e.call(ctx, "tag image "+id, func(ctx context.Context) error {
 		return e.api.ImageTag(ctx, id, name)
 	})
 	if err != nil {
@@ -116,7 +113,7 @@ func (e *Engine) Save(ctx context.Context, ref fsm.ImageRef, w io.Writer) error 
 			return err
 		}
 		defer r.Close()
-		_, err = io.Copy(writeFunc(func(b []byte) (int, error) {
+		_, err = io.Copy(writerFunc(func(b []byte) (int, error) {
 			n, err := w.Write(b)
 			written = err
 			return n, err
@@ -131,10 +128,6 @@ func (e *Engine) Save(ctx context.Context, ref fsm.ImageRef, w io.Writer) error 
 	}
 	return fault.Point("docker.save.after")
 }
-
-type writeFunc func([]byte) (int, error)
-
-func (f writeFunc) Write(b []byte) (int, error) { return f(b) }
 
 // Load reads an archive written by Save, with either image store. If the archive contains a different image, Load
 // removes what it added and returns errs.Digest. Load does nothing if the image is already present.
@@ -237,7 +230,7 @@ func (e *Engine) imageIDs(ctx context.Context) ([]string, error) {
 }
 
 func (e *Engine) listImages(ctx context.Context, opts image.ListOptions) (images []image.Summary, err error) {
-	err = call(ctx, e.limits.call, "list images", func(ctx context.Context) (err error) {
+	err = e.call(ctx, "list images", func(ctx context.Context) (err error) {
 		return retryOnRemoval(func() error {
 			images, err = e.api.ImageList(ctx, opts)
 			return err

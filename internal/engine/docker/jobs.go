@@ -3,23 +3,18 @@ package docker
 import (
 	"context"
 	"fmt"
-	"slices"
 	"strconv"
 	"time"
 
 	cerrdefs "github.com/containerd/errdefs"
 	"github.com/docker/docker/api/types/container"
-	"github.com/docker/docker/api/types/mount"
 
 	"kontiki/errs"
 	"kontiki/fsm"
 	"kontiki/internal/engine"
 )
 
-const (
-	roleJob  = "job"
-	labelRun = "kontiki.job-run" // ID of the run
-)
+const labelRun = "kontiki.job-run" // ID of the run
 
 // CreateJob implements engine.Jobs.
 func (e *Engine) CreateJob(ctx context.Context, d *fsm.Deployment, run string, index uint64, command []string, env map[string]string) (string, error) {
@@ -74,8 +69,7 @@ func (e *Engine) StartJob(ctx context.Context, id string) error {
 	if err != nil || c.State.Status != container.StateCreated || c.State.Error != "" {
 		return err
 	}
-	volumes := slices.ContainsFunc(c.Mounts, func(m container.MountPoint) bool { return m.Type == mount.TypeVolume })
-	failed := e.startOneOff(ctx, c.Config.Labels[labelProject], c.Config.Labels[labelDeployment], volumes, func() error { return e.start(ctx, id) })
+	failed := e.startOneOff(ctx, c.Config.Labels[labelProject], c.Config.Labels[labelDeployment], mountsVolume(c.Mounts), func() error { return e.start(ctx, id) })
 	if failed != nil {
 		if c, err := e.inspectJob(ctx, id); err == nil && c.State.Error != "" {
 			return nil
@@ -112,7 +106,7 @@ func (e *Engine) WaitJob(ctx context.Context, id string, timeout time.Duration) 
 	case err := <-failed:
 		return "", engineFailed("wait for container "+id, err)
 	case <-expired:
-		return fmt.Sprintf("timed out after %s", timeout), call(ctx, e.limits.call+e.stopTimeout(c), "stop container "+id, func(ctx context.Context) error {
+		return fmt.Sprintf("timed out after %s", timeout), callWithin(ctx, e.limits.call+e.stopTimeout(c), "stop container "+id, func(ctx context.Context) error {
 			return e.api.ContainerStop(ctx, id, container.StopOptions{})
 		})
 	}
@@ -128,7 +122,7 @@ func (e *Engine) stopTimeout(c container.InspectResponse) time.Duration {
 
 // JobContainers implements engine.Jobs.
 func (e *Engine) JobContainers(ctx context.Context) (out []engine.JobContainer, err error) {
-	listed, err := e.list(ctx, part{role: roleJob}, "")
+	listed, err := e.list(ctx, part{role: roleJob})
 	for _, c := range listed {
 		index, _ := strconv.ParseUint(c.Labels[labelIndex], 10, 64) // cannot fail: CreateJob wrote the label
 		out = append(out, engine.JobContainer{ID: c.ID, Run: c.Labels[labelRun], Index: index})
@@ -146,8 +140,5 @@ func (e *Engine) RemoveJob(ctx context.Context, id string) error {
 		return err
 	}
 	labels := c.Config.Labels
-	if err := e.remove(ctx, part{roleJob, labels[labelProject], labels[labelRun]}, id, e.stopTimeout(c)); err != nil {
-		return err
-	}
-	return e.removeOneOffFiles(ctx, labels[labelProject], labels[labelDeployment])
+	return e.removeOneOff(ctx, part{role: roleJob, project: labels[labelProject], deployment: labels[labelRun]}, labels[labelDeployment], id, e.stopTimeout(c))
 }

@@ -2,6 +2,8 @@ package docker
 
 import (
 	"fmt"
+	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/docker/docker/api/types/filters"
@@ -19,10 +21,35 @@ const (
 	labelDeployment = "kontiki.deployment" // empty for a site server, which serves all releases of its project
 	labelImage      = "kontiki.image"      // image ID; absent on containers older than this label
 	labelConfig     = "kontiki.config"     // digest of the container's configuration, except the values of its variables
-
-	roleStatic = "static"
-	roleApp    = "app"
+	labelProcess    = "kontiki.process"    // the process that created a helper or one-off container; see process
+	labelIndex      = "kontiki.index"      // log index at which a volume's deployment or a job's run was created
+	labelTask       = "kontiki.task"       // index of the task that an application's container runs
+	labelHostPort   = "kontiki.host-port"  // port that requests are routed to, for a container on the host's network
+	labelAddress    = "kontiki.address"    // <address on the project network>@<ID of the engine's network>
 )
+
+// Roles of containers, and of locks.
+const (
+	roleStatic   = "static"
+	roleApp      = "app"
+	roleRun      = "run" // created by kontiki run
+	roleJob      = "job"
+	roleCopy     = "copy"     // any helper container; as a lock, the copying of a project's volumes
+	rolePull     = "pull"     // the lock that serializes pulls of one image
+	roleWatchdog = "watchdog" // enforces the node's leases
+	roleGuard    = "guard"
+	roleHolder   = "holder"
+	roleRouter   = "router"
+)
+
+// networkRoles are the roles of a node's network containers, in the order in which they start.
+var networkRoles = []string{roleGuard, roleHolder, roleRouter}
+
+// isWorkload reports whether containers with the role run an application's image.
+func isWorkload(role string) bool { return role == roleApp || role == roleRun || role == roleJob }
+
+// process returns the value of labelProcess for this process.
+func (e *Engine) process() string { return strconv.FormatInt(e.opened.UnixNano(), 36) }
 
 // part identifies a container's purpose: a project's site server or a deployment's application. An empty project or
 // deployment acts as a wildcard.
@@ -34,16 +61,18 @@ func application(project, deployment string) part {
 	return part{role: roleApp, project: project, deployment: deployment}
 }
 
-// isHelper reports whether the part serves the whole node instead of one project.
-func (p part) isHelper() bool { return p.isNetwork() || p.role == roleWatchdog }
+// isNodeWide reports whether the part serves the whole node instead of one project.
+func (p part) isNodeWide() bool {
+	return slices.Contains(networkRoles, p.role) || p.role == roleWatchdog
+}
 
 // String describes the part for messages.
 func (p part) String() string {
 	switch {
-	case p.isNetwork():
-		return "the network " + p.role
 	case p.role == roleWatchdog:
 		return "the watchdog"
+	case p.isNodeWide():
+		return "the network " + p.role
 	case p.role == roleStatic && p.project == "":
 		return "the static site servers"
 	case p.role == roleStatic:
@@ -69,7 +98,7 @@ func tail(id string, n int) string { return strings.ToLower(id[max(0, len(id)-n)
 // name returns the container's name. It is deterministic, so that a retry after a lost response cannot create a
 // duplicate.
 func (e *Engine) name(p part) string {
-	if p.isHelper() { // the underscore prevents collisions, because project names cannot contain one
+	if p.isNodeWide() { // the underscore prevents collisions, because project names cannot contain one
 		return strings.ToLower("kontiki_" + p.role + "-" + e.cfg.NodeID + "-" + e.clusterMark())
 	}
 	what := "static"
@@ -98,17 +127,12 @@ func (e *Engine) owned(labels map[string]string, image string, p part) bool {
 			return false
 		}
 	}
-	return (labels[labelProject] != "" || p.isHelper()) && !copied(labels, image)
+	return (labels[labelProject] != "" || p.isNodeWide()) && !copied(labels, image)
 }
 
 // copied reports whether a container inherited its labels from an image committed from one of Kontiki's containers.
 func copied(labels map[string]string, image string) bool {
 	return labels[labelImage] != "" && labels[labelImage] != image
-}
-
-// filter returns the engine filter for the part's containers.
-func (e *Engine) filter(p part) filters.Args {
-	return labelled(e.labels(p))
 }
 
 // labelled returns a filter that requires all the labels.

@@ -6,17 +6,12 @@ import (
 	"slices"
 	"time"
 
-	cerrdefs "github.com/containerd/errdefs"
 	"github.com/docker/docker/api/types/container"
 	"github.com/docker/docker/api/types/mount"
 
 	"kontiki/errs"
 	"kontiki/internal/engine"
-	"kontiki/inventory"
 )
-
-// roleWatchdog is the role of the container that enforces a node's leases. It belongs to no project.
-const roleWatchdog = "watchdog"
 
 const (
 	leaseMount = "/lease"
@@ -26,8 +21,8 @@ const (
 
 // wantWatchdog returns the watchdog's blueprint. The engine restarts it after a crash, and with the engine itself.
 func (e *Engine) wantWatchdog(dir, name string) blueprint {
-	b := e.networkBlueprint(roleWatchdog)
-	b.config.Cmd, b.config.StopTimeout = []string{"watchdog", "--dir", leaseMount, "--name", name}, new(wholeSeconds(watchdogGrace))
+	b := e.nodeBlueprint(roleWatchdog, "watchdog", "--dir", leaseMount, "--name", name)
+	b.config.StopTimeout = new(wholeSeconds(watchdogGrace))
 	b.host.RestartPolicy = container.RestartPolicy{Name: container.RestartPolicyAlways}
 	b.host.NetworkMode, b.host.PidMode, b.host.CgroupnsMode = "none", "host", container.CgroupnsModeHost
 	b.host.CapAdd = []string{"DAC_OVERRIDE", "KILL"}                                        // DAC_OVERRIDE gives access to the shared directory, which the node's user owns
@@ -40,7 +35,7 @@ func (e *Engine) wantWatchdog(dir, name string) blueprint {
 func (e *Engine) EnsureWatchdog(ctx context.Context, dir string, check func(ctx context.Context, dir, name string) error) error {
 	name := e.binary.digest[:16]
 	b := e.wantWatchdog(dir, name)
-	c, err := e.runHelper(ctx, b, false, func(ctx context.Context) error { return check(ctx, dir, name) })
+	c, err := e.runOwn(ctx, b, false, discardProgress, func(ctx context.Context, _ container.InspectResponse) error { return check(ctx, dir, name) })
 	if errs.CodeOf(err) == errs.DockerTimeout && c.ContainerJSONBase != nil && ctx.Err() == nil { // it hangs, so the next attempt starts another process
 		err = errors.Join(err, e.KillContainer(ctx, c.ID))
 	}
@@ -53,16 +48,9 @@ func (e *Engine) RemoveWatchdog(ctx context.Context) error {
 	return err
 }
 
-// takeDownWatchdog removes the watchdog if the given list includes it, and returns the names of the removed containers.
-func (e *Engine) takeDownWatchdog(ctx context.Context, which []inventory.Belonging) ([]string, error) {
-	return e.removeWatchdogs(ctx, func(c container.Summary) bool {
-		return slices.ContainsFunc(which, func(b inventory.Belonging) bool { return b.ID == c.ID })
-	})
-}
-
 func (e *Engine) removeWatchdogs(ctx context.Context, selected func(container.Summary) bool) (gone []string, err error) {
 	p := part{role: roleWatchdog}
-	all, err := e.list(ctx, p, "")
+	all, err := e.list(ctx, p)
 	for _, c := range all {
 		if !selected(c) {
 			continue
@@ -101,7 +89,7 @@ func (e *Engine) admit(ctx context.Context, id string) error {
 		return err
 	}
 	labels := c.Config.Labels
-	if role := labels[labelRole]; role != roleApp && !slices.Contains(oneOffRoles, role) || !mountsVolume(c.Mounts) {
+	if !isWorkload(labels[labelRole]) || !mountsVolume(c.Mounts) {
 		return nil
 	}
 	return e.cfg.Leases.Admit(ctx, engine.VolumeUser{ID: c.ID, Project: labels[labelProject], Deployment: labels[labelDeployment]})
@@ -115,25 +103,19 @@ func (e *Engine) SetAutoRestart(ctx context.Context, id string, enabled bool) er
 		if enabled && c.Config.Labels[labelRole] == roleApp && c.Config.Labels[labelTask] == "" {
 			policy = container.RestartPolicy{Name: container.RestartPolicyOnFailure, MaximumRetryCount: maxRetries}
 		}
-		err = call(ctx, e.limits.call, "change the restart policy of container "+id, func(ctx context.Context) error {
+		err = e.call(ctx, "change the restart policy of container "+id, func(ctx context.Context) error {
 			_, err := e.api.ContainerUpdate(ctx, id, container.UpdateConfig{RestartPolicy: policy})
 			return err
 		})
 	}
-	if cerrdefs.IsNotFound(err) {
-		return nil
-	}
-	return err
+	return ignoreNotFound(err)
 }
 
 // KillContainer implements engine.Leases.
 func (e *Engine) KillContainer(ctx context.Context, id string) error {
 	// Unlike a kill request, a stop request also ends a paused container, and succeeds for a stopped one.
-	err := call(ctx, e.limits.call, "kill container "+id, func(ctx context.Context) error {
+	err := e.call(ctx, "kill container "+id, func(ctx context.Context) error {
 		return e.api.ContainerStop(ctx, id, container.StopOptions{Timeout: new(0)})
 	})
-	if cerrdefs.IsNotFound(err) {
-		return nil
-	}
-	return err
+	return ignoreNotFound(err)
 }

@@ -23,7 +23,7 @@ import (
 func (e *Engine) containerLogs(ctx context.Context, project, deployment string, since time.Time, follow bool,
 	fn func(at time.Time, stderr bool, line string) error) error {
 	p := application(project, deployment)
-	found, err := e.list(ctx, p, "")
+	found, err := e.list(ctx, p)
 	if err != nil {
 		return err
 	}

@@ -23,10 +23,6 @@ import (
 	"kontiki/internal/network"
 )
 
-// labelAddress has the form <address>@<network ID>: a container's address on the project network, and the ID of the
-// engine's network.
-const labelAddress = "kontiki.address"
-
 // joinNetwork attaches the blueprint to the project network, if the deployment uses it. It is called after the digest is
 // computed, so the digest does not depend on the address.
 func (e *Engine) joinNetwork(ctx context.Context, d *fsm.Deployment, b *blueprint) error {
@@ -94,10 +90,8 @@ func (e *Engine) AttachedAddresses(ctx context.Context) (addrs []netip.Addr, err
 
 // findBridge returns the cluster's network, or nil if the engine has none.
 func (e *Engine) findBridge(ctx context.Context) (*dockernet.Summary, error) {
-	var listed []dockernet.Summary
-	err := call(ctx, e.limits.call, "list networks", func(ctx context.Context) (err error) {
-		listed, err = e.api.NetworkList(ctx, dockernet.ListOptions{Filters: labelled(e.bridgeLabels())})
-		return err
+	listed, err := query(ctx, e, "list networks", func(ctx context.Context) ([]dockernet.Summary, error) {
+		return e.api.NetworkList(ctx, dockernet.ListOptions{Filters: labelled(e.bridgeLabels())})
 	})
 	i := slices.IndexFunc(listed, func(n dockernet.Summary) bool {
 		return n.Name == network.BridgeName(e.cfg.ClusterID) && n.Labels[labelCluster] == e.cfg.ClusterID
@@ -130,13 +124,11 @@ func (e *Engine) EnsureBridge(ctx context.Context, pool fsm.Pool, mtu int) (stri
 		return "", err
 	}
 	name := network.BridgeName(e.cfg.ClusterID)
-	var created dockernet.CreateResponse
-	err = call(ctx, e.limits.call, "create the network "+name, func(ctx context.Context) (err error) {
-		created, err = e.api.NetworkCreate(ctx, name, dockernet.CreateOptions{Driver: "bridge", Labels: e.bridgeLabels(), EnableIPv6: new(false),
+	created, err := query(ctx, e, "create the network "+name, func(ctx context.Context) (dockernet.CreateResponse, error) {
+		return e.api.NetworkCreate(ctx, name, dockernet.CreateOptions{Driver: "bridge", Labels: e.bridgeLabels(), EnableIPv6: new(false),
 			IPAM: &dockernet.IPAM{Config: []dockernet.IPAMConfig{{Subnet: pool.String(), Gateway: pool.Gateway().String()}}},
 			Options: map[string]string{"com.docker.network.bridge.name": name, "com.docker.network.bridge.enable_icc": "true",
 				"com.docker.network.driver.mtu": strconv.Itoa(mtu)}})
-		return err
 	})
 	// Another node on this engine may be creating the network. In that case the network may not be listed yet, because
 	// the engine reserves the subnet first.
@@ -160,18 +152,12 @@ func (e *Engine) removeBridge(ctx context.Context) error {
 	if err != nil || found == nil {
 		return err
 	}
-	var users []container.Summary
-	err = call(ctx, e.limits.call, "remove the network "+found.Name, func(ctx context.Context) (err error) {
-		args := labelled(e.bridgeLabels())
-		// Keep the network if any container has an address on it. The engine's own check ignores stopped containers.
-		args.Add("label", labelAddress)
-		if users, err = e.api.ContainerList(ctx, container.ListOptions{All: true, Filters: args}); err != nil || len(users) > 0 {
-			return err
-		}
-		return e.api.NetworkRemove(ctx, found.ID)
-	})
-	if cerrdefs.IsNotFound(err) {
-		return nil
+	// Keep the network if any container has an address on it. The engine's own check ignores stopped containers.
+	args := labelled(e.bridgeLabels())
+	args.Add("label", labelAddress)
+	users, err := e.listContainers(ctx, "the containers on the network "+found.Name, container.ListOptions{All: true, Filters: args})
+	if err != nil || len(users) > 0 {
+		return err
 	}
-	return err
+	return ignoreNotFound(e.call(ctx, "remove the network "+found.Name, func(ctx context.Context) error { return e.api.NetworkRemove(ctx, found.ID) }))
 }

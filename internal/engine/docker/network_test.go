@@ -15,8 +15,8 @@ import (
 	"kontiki/internal/network"
 )
 
-// attached returns the blueprint of a service on the project network, for an engine with the given API version.
-func attached(t *testing.T, version, project, service string) blueprint {
+// onNetwork returns the blueprint of a service on the project network, for an engine with the given API version.
+func onNetwork(t *testing.T, version, project, service string) blueprint {
 	t.Helper()
 	api, err := client.NewClientWithOpts(client.WithHost("unix:///nonexistent"), client.WithVersion(version))
 	if err != nil {
@@ -42,9 +42,9 @@ func attached(t *testing.T, version, project, service string) blueprint {
 func TestTheEngineGetsNoNameThatAUserChose(t *testing.T) {
 	seen := map[string]bool{"db": true}
 	for _, name := range [][2]string{{"shop", "db"}, {"blog", "db"}, {"shop", "api.example.org"}, {"shop", strings.Repeat("long_", 12)}} {
-		b := attached(t, "1.41", name[0], name[1])
+		b := onNetwork(t, "1.41", name[0], name[1])
 		host := b.config.Hostname
-		if seen[host] || len(host) > 63 || strings.ContainsAny(host, "._") || host != attached(t, "1.41", name[0], name[1]).config.Hostname {
+		if seen[host] || len(host) > 63 || strings.ContainsAny(host, "._") || host != onNetwork(t, "1.41", name[0], name[1]).config.Hostname {
 			t.Errorf("the host name of %v is %q: it must be a unique and stable label", name, host)
 		}
 		seen[host] = true
@@ -57,7 +57,7 @@ func TestTheEngineGetsNoNameThatAUserChose(t *testing.T) {
 func TestTheHardwareAddressIsWhereTheEngineReadsIt(t *testing.T) {
 	const mac = "02:4b:0a:d2:04:02"
 	for version, want := range map[string][2]string{"1.41": {mac, ""}, "1.44": {"", mac}} {
-		b := attached(t, version, "shop", "db")
+		b := onNetwork(t, version, "shop", "db")
 		//lint:ignore SA1019 older engines read it
 		if got := [2]string{b.config.MacAddress, b.network.EndpointsConfig["kontiki-luster"].MacAddress}; got != want {
 			t.Errorf("API %s: the container and the endpoint have %q, want %q", version, got, want)

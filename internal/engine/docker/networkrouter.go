@@ -15,21 +15,9 @@ import (
 	"github.com/docker/go-connections/nat"
 
 	"kontiki/errs"
+	"kontiki/internal/engine"
 	"kontiki/internal/network"
-	"kontiki/inventory"
 )
-
-// Roles of a node's network containers, in the order in which they start. They belong to no project.
-const (
-	roleGuard  = "guard"
-	roleHolder = "holder"
-	roleRouter = "router"
-)
-
-var networkRoles = []string{roleGuard, roleHolder, roleRouter}
-
-// isNetwork reports whether the part is one of the node's network containers.
-func (p part) isNetwork() bool { return slices.Contains(networkRoles, p.role) }
 
 // Paths in the network containers.
 const (
@@ -67,7 +55,7 @@ func (e *Engine) EnsureRouter(ctx context.Context, r network.RouterConfig) (rout
 
 // runNetwork ensures that a network container is running and responds.
 func (e *Engine) runNetwork(ctx context.Context, b blueprint, dir string) (container.InspectResponse, error) {
-	return e.runHelper(ctx, b, b.part.role != roleRouter, func(ctx context.Context) error {
+	return e.runOwn(ctx, b, b.part.role != roleRouter, discardProgress, func(ctx context.Context, _ container.InspectResponse) error {
 		if b.part.role == roleHolder {
 			return nil
 		}
@@ -79,8 +67,9 @@ func (e *Engine) runNetwork(ctx context.Context, b blueprint, dir string) (conta
 	})
 }
 
-// runHelper ensures that a container of Kontiki's own image is running, and waits until check succeeds.
-func (e *Engine) runHelper(ctx context.Context, b blueprint, exclusive bool, check func(context.Context) error) (c container.InspectResponse, err error) {
+// runOwn ensures that a container of Kontiki's own image is running, and waits until check succeeds.
+func (e *Engine) runOwn(ctx context.Context, b blueprint, exclusive bool, progress engine.ProgressFunc,
+	check func(context.Context, container.InspectResponse) error) (c container.InspectResponse, err error) {
 	if b.config.Labels[labelConfig] == "" {
 		if b.config.Labels[labelConfig], err = b.digest(); err != nil {
 			return c, err
@@ -88,17 +77,17 @@ func (e *Engine) runHelper(ctx context.Context, b blueprint, exclusive bool, che
 	}
 	want := desiredContainer{blueprint: b, grace: e.limits.grace, exclusive: exclusive, limit: e.limits.ready, late: errs.DockerTimeout,
 		prepare: func(ctx context.Context) (err error) {
-			b.config.Image, err = e.ensureImage(ctx, discardProgress)
+			b.config.Image, err = e.ensureImage(ctx, progress)
 			return err
 		},
 		ready: func(ctx context.Context, c container.InspectResponse) error {
 			if ended(c.State) {
 				return e.exited(ctx, errs.DockerError, b.part, c)
 			}
-			return check(ctx)
+			return check(ctx, c)
 		}}
 	for range 3 { // another node may remove the shared image just before it is used here
-		if c, err = e.run(ctx, new(tracked), want); !cerrdefs.IsNotFound(err) {
+		if c, err = e.run(ctx, want); !cerrdefs.IsNotFound(err) {
 			break
 		}
 	}
@@ -108,12 +97,12 @@ func (e *Engine) runHelper(ctx context.Context, b blueprint, exclusive bool, che
 	return e.await(ctx, want, c)
 }
 
-// networkBlueprint returns what the network containers have in common. They restart with the engine, so that
-// application containers have network access even if the node does not start.
-func (e *Engine) networkBlueprint(role string, args ...string) blueprint {
+// nodeBlueprint returns what the containers that serve the whole node have in common. They restart with the engine, so that
+// applications have network access even if the node does not start.
+func (e *Engine) nodeBlueprint(role string, args ...string) blueprint {
 	p := part{role: role}
 	return blueprint{part: p, name: e.name(p), config: &container.Config{
-		Image: e.binary.tag(), Entrypoint: []string{binaryPath}, Cmd: append([]string{"network", role}, args...), Labels: e.labels(p),
+		Image: e.binary.tag(), Entrypoint: []string{binaryPath}, Cmd: args, Labels: e.labels(p),
 	}, host: &container.HostConfig{
 		RestartPolicy:  container.RestartPolicy{Name: container.RestartPolicyUnlessStopped},
 		LogConfig:      container.LogConfig{Type: "json-file", Config: map[string]string{"max-size": "5m", "max-file": "2"}},
@@ -126,7 +115,7 @@ func (e *Engine) networkBlueprint(role string, args ...string) blueprint {
 
 // daemonBlueprint returns what the router and the guard have in common.
 func (e *Engine) daemonBlueprint(role, dir string, args ...string) blueprint {
-	b := e.networkBlueprint(role, append(args, "--dir", sharedMount, "--socket", e.socketOf(role))...)
+	b := e.nodeBlueprint(role, slices.Concat([]string{"network", role}, args, []string{"--dir", sharedMount, "--socket", e.socketOf(role)})...)
 	b.host.CapAdd = []string{"DAC_OVERRIDE", "NET_ADMIN"} // DAC_OVERRIDE gives access to the shared directory, which the node's user owns
 	b.host.SecurityOpt = append(b.host.SecurityOpt, "label=disable")
 	b.host.Mounts = []mount.Mount{{Type: mount.TypeBind, Source: dir, Target: sharedMount}}
@@ -144,11 +133,11 @@ func (e *Engine) wantGuard(r network.RouterConfig) blueprint {
 // rules and tracked connections. Replacing the holder breaks those connections, so its configuration label does not
 // depend on the Kontiki version.
 func (e *Engine) wantHolder(r network.RouterConfig) blueprint {
-	b := e.networkBlueprint(roleHolder)
+	b := e.nodeBlueprint(roleHolder, "network", roleHolder)
 	e.connect(&b, r.Bridge, r.Address, network.RouterMAC)
 	number := strconv.Itoa(int(r.Tunnel.Port()))
 	port := nat.Port(number + "/udp")
-	b.config.User, b.config.ExposedPorts = nobody+":"+nobody, nat.PortSet{port: {}}
+	b.config.User, b.config.ExposedPorts = nobody, nat.PortSet{port: {}}
 	b.host.PortBindings = nat.PortMap{port: {{HostIP: r.Tunnel.Addr().String(), HostPort: number}}}
 	b.host.Sysctls = map[string]string{
 		"net.ipv4.ip_forward":                 "0", // the router enables forwarding once its firewall rules are in place
@@ -173,7 +162,7 @@ func (e *Engine) wantRouter(r network.RouterConfig, holder container.InspectResp
 // networkContainers lists the node's network containers, in the order in which they are removed.
 func (e *Engine) networkContainers(ctx context.Context) (all []container.Summary, err error) {
 	for _, role := range slices.Backward(networkRoles) {
-		found, err := e.list(ctx, part{role: role}, "")
+		found, err := e.list(ctx, part{role: role})
 		if err != nil {
 			return nil, err
 		}
@@ -218,7 +207,7 @@ func (e *Engine) uninstallGuard(ctx context.Context, id string) error {
 	if err := e.SetAutoRestart(ctx, id, false); err != nil {
 		return err
 	}
-	return call(ctx, e.limits.call+e.limits.grace, "signal the firewall container (kontiki_guard)", func(ctx context.Context) error {
+	return callWithin(ctx, e.limits.call+e.limits.grace, "signal the firewall container (kontiki_guard)", func(ctx context.Context) error {
 		if err := e.api.ContainerKill(ctx, id, "HUP"); err != nil {
 			return err
 		}
@@ -231,22 +220,4 @@ func (e *Engine) uninstallGuard(ctx context.Context, id string) error {
 		}
 		return nil
 	})
-}
-
-// takeDownNetwork removes the project network if the given list includes one of the network containers, and returns the
-// names of the removed containers.
-func (e *Engine) takeDownNetwork(ctx context.Context, which []inventory.Belonging) (gone []string, err error) {
-	all, err := e.networkContainers(ctx)
-	named := false
-	for _, c := range all {
-		gone = append(gone, nameOf(c))
-		named = named || slices.ContainsFunc(which, func(b inventory.Belonging) bool { return b.ID == c.ID })
-	}
-	if err == nil && named {
-		err = e.RemoveNetwork(ctx)
-	}
-	if err != nil || !named {
-		return nil, err
-	}
-	return gone, nil
 }

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/docker/docker/api/types/container"
 
@@ -14,13 +15,10 @@ import (
 
 // A one-off container runs beside a deployment's container, with the same image, variables, volumes and network access.
 // Unlike a task, it has its own role, name and address, so it receives no traffic and the agent ignores it.
-const roleRun = "run" // created by kontiki run
-
-var oneOffRoles = []string{roleRun, roleJob}
 
 // createOneOff creates a one-off container of the deployment without starting it, and returns the container's ID. id is
-// an ID from fsm.NewID. configure adjusts the blueprint, which has no port, health check or restart policy. After the
-// container is removed, the caller calls removeOneOffFiles.
+// an ID from fsm.NewID. configure adjusts the blueprint, which has no port, health check or restart policy. The caller
+// calls removeOneOff, even after an error.
 func (e *Engine) createOneOff(ctx context.Context, d *fsm.Deployment, env map[string]string, role, id string, configure func(*blueprint)) (string, error) {
 	ctx, created := context.WithCancel(ctx)
 	defer created()
@@ -34,9 +32,7 @@ func (e *Engine) createOneOff(ctx context.Context, d *fsm.Deployment, env map[st
 	}
 	b.part.role, b.config.Labels[labelRole] = role, role
 	b.name = strings.ToLower("kontiki-" + d.Project + "-" + role + "-" + tail(id, 10) + "-" + e.cfg.NodeID + "-" + e.clusterMark())
-	b.config.ExposedPorts, b.host.PortBindings, b.config.Healthcheck = nil, nil, &container.HealthConfig{Test: []string{"NONE"}}
-	b.host.RestartPolicy = container.RestartPolicy{Name: container.RestartPolicyDisabled}
-	delete(b.config.Labels, labelHostPort)
+	runOnce(b)
 	configure(&b)
 	if d.Spec.Network.Private {
 		at, err := e.cfg.AttachOneOff(ctx, d.ID, id)
@@ -45,11 +41,11 @@ func (e *Engine) createOneOff(ctx context.Context, d *fsm.Deployment, env map[st
 		}
 		e.useAttachment(&b, d, at)
 	}
-	t, err := e.hold(ctx, application(d.Project, d.ID)) // hold the lock, so that removeFiles cannot remove the files before the container exists
+	unlock, err := e.lock(ctx, application(d.Project, d.ID)) // hold the lock, so that removeFiles cannot remove the files before the container exists
 	if err != nil {
 		return "", err
 	}
-	defer t.release()
+	defer unlock()
 	if err := e.requireVolumes(ctx, d); err != nil {
 		return "", err
 	}
@@ -64,13 +60,8 @@ func (e *Engine) createOneOff(ctx context.Context, d *fsm.Deployment, env map[st
 
 // lockVolumes acquires the lock that keeps a one-off container from starting while the project's volumes are copied. A
 // copy pauses only the containers that are already running, so a new one could write to the volumes during the copy.
-func (e *Engine) lockVolumes(ctx context.Context, project string) (release func(), err error) {
-	p := part{role: roleCopy, project: project}
-	t, err := e.hold(ctx, p)
-	if err != nil {
-		return nil, err
-	}
-	return func() { e.drop(p, t); t.release() }, nil
+func (e *Engine) lockVolumes(ctx context.Context, project string) (unlock func(), err error) {
+	return e.lock(ctx, part{role: roleCopy, project: project})
 }
 
 // startOneOff calls start, which starts a one-off container. If the container mounts volumes, startOneOff first waits
@@ -106,28 +97,35 @@ func (e *Engine) requireVolumes(ctx context.Context, d *fsm.Deployment) error {
 	return nil
 }
 
-// removeOneOffFiles removes the mounted files of the deployment's removed one-off containers.
-func (e *Engine) removeOneOffFiles(ctx context.Context, project, deployment string) error {
-	p := application(project, deployment)
-	t, err := e.hold(ctx, p)
+// removeOneOff removes a one-off container of the deployment, unless id is "", and its mounted files.
+func (e *Engine) removeOneOff(ctx context.Context, p part, deployment, id string, grace time.Duration) error {
+	if id != "" {
+		if err := e.remove(ctx, p, id, grace); err != nil {
+			return err
+		}
+	}
+	app := application(p.project, deployment)
+	unlock, err := e.lock(ctx, app)
 	if err != nil {
 		return err
 	}
-	defer t.release()
-	return e.removeFiles(ctx, p)
+	defer unlock()
+	return e.removeFiles(ctx, app)
+}
+
+// runOnce turns the blueprint of an application into one for a command that runs to completion: it has no port, health check
+// or restart policy.
+func runOnce(b blueprint) {
+	b.config.ExposedPorts, b.host.PortBindings, b.config.Healthcheck = nil, nil, &container.HealthConfig{Test: []string{"NONE"}}
+	b.host.RestartPolicy = container.RestartPolicy{Name: container.RestartPolicyDisabled}
+	delete(b.config.Labels, labelHostPort)
 }
 
 // projectContainers lists this node's application containers and one-off containers.
-func (e *Engine) projectContainers(ctx context.Context) (all []container.Summary, err error) {
-	err = call(ctx, e.limits.call, "list the containers of all projects", func(ctx context.Context) (err error) {
-		all, err = e.api.ContainerList(ctx, container.ListOptions{All: true, Filters: labelled(e.nodeLabels())})
-		return err
-	})
-	if err != nil {
-		return nil, err
-	}
+func (e *Engine) projectContainers(ctx context.Context) ([]container.Summary, error) {
+	all, err := e.listContainers(ctx, "the containers of all projects", container.ListOptions{All: true, Filters: labelled(e.nodeLabels())})
 	return slices.DeleteFunc(all, func(c container.Summary) bool {
 		role := c.Labels[labelRole]
-		return role != roleApp && !slices.Contains(oneOffRoles, role) || !e.owned(c.Labels, c.ImageID, part{role: role})
-	}), nil
+		return !isWorkload(role) || !e.owned(c.Labels, c.ImageID, part{role: role})
+	}), err
 }

@@ -8,7 +8,6 @@ import (
 
 	cerrdefs "github.com/containerd/errdefs"
 	"github.com/docker/docker/api/types/filters"
-	"github.com/docker/docker/api/types/image"
 
 	"kontiki/errs"
 	"kontiki/fsm"
@@ -24,7 +23,7 @@ func (e *Engine) ListOwned(ctx context.Context) ([]inventory.Zombie, error) {
 		p    part
 		kind inventory.ZombieKind
 	}{{application("", ""), inventory.ZombieContainer}, {server(""), inventory.ZombieServer}} {
-		listed, err := e.list(ctx, kind.p, "")
+		listed, err := e.list(ctx, kind.p)
 		if err != nil {
 			return nil, err
 		}
@@ -44,7 +43,7 @@ func (e *Engine) ListOwned(ctx context.Context) ([]inventory.Zombie, error) {
 
 // namedImages returns the images that are tagged for this cluster's deployments.
 func (e *Engine) namedImages(ctx context.Context) ([]inventory.Zombie, error) {
-	images, err := e.listImages(ctx, image.ListOptions{Filters: filters.NewArgs(filters.Arg("reference", e.appRepository("*")))})
+	images, err := e.projectImages(ctx, "*")
 	if err != nil {
 		return nil, err
 	}
@@ -94,7 +93,7 @@ func (e *Engine) buildLeftovers(ctx context.Context) ([]inventory.Zombie, error)
 			continue
 		}
 		if _, known := kept[project]; !known {
-			named, err := e.listImages(ctx, image.ListOptions{Filters: filters.NewArgs(filters.Arg("reference", e.appRepository(project)))})
+			named, err := e.projectImages(ctx, project)
 			if err != nil {
 				return nil, err
 			}
@@ -127,7 +126,7 @@ func (e *Engine) isBuilding(project string) bool {
 func (e *Engine) RemoveZombie(ctx context.Context, s inventory.Zombie, grace time.Duration) error {
 	switch s.Kind {
 	case inventory.ZombieContainer:
-		return e.removeZombieContainer(ctx, part{roleApp, s.Project, s.Deployment}, s.ID, grace)
+		return e.removeZombieContainer(ctx, part{role: roleApp, project: s.Project, deployment: s.Deployment}, s.ID, grace)
 	case inventory.ZombieServer:
 		return e.removeZombieContainer(ctx, server(s.Project), s.ID, e.limits.grace)
 	case inventory.ZombieBuild:
@@ -137,20 +136,14 @@ func (e *Engine) RemoveZombie(ctx context.Context, s inventory.Zombie, grace tim
 }
 
 func (e *Engine) removeZombieContainer(ctx context.Context, p part, id string, grace time.Duration) error {
-	t, err := e.tracked(p)
+	unlock, err := e.lock(ctx, p)
 	if err != nil {
 		return err
 	}
-	if err := acquire(ctx, t.work); err != nil {
-		return err
-	}
-	defer t.release()
+	defer unlock()
 	c, err := e.inspect(ctx, id)
-	if cerrdefs.IsNotFound(err) {
-		return nil
-	}
 	if err != nil {
-		return err
+		return ignoreNotFound(err)
 	}
 	if c.ID != id || p.role == roleApp && p.deployment == "" || !e.owned(c.Config.Labels, c.Image, p) {
 		return errs.New(errs.Conflict, "container %s was not removed: its Docker labels do not match %s on this node", id, p)
@@ -158,6 +151,6 @@ func (e *Engine) removeZombieContainer(ctx context.Context, p part, id string, g
 	if err := e.remove(ctx, p, id, grace); err != nil {
 		return err
 	}
-	t.cached.forget()
+	e.invalidateEndpoint(p)
 	return e.removeFiles(ctx, p)
 }

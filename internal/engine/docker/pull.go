@@ -50,12 +50,11 @@ func (e *Engine) Pull(ctx context.Context, src fsm.Image, auth credential.Creden
 	}
 	exact := named.Repository() + "@" + found.Digest.String()
 	p := part{role: rolePull, deployment: exact}
-	lock, err := e.hold(ctx, p) // serialize pulls of the same image, because they use the same marker file
+	unlock, err := e.lock(ctx, p) // serialize pulls of the same image, because they use the same marker file
 	if err != nil {
 		return fsm.ImageRef{}, err
 	}
-	defer lock.release()
-	defer e.drop(p, lock)
+	defer unlock()
 	img, err := e.inspectImage(ctx, exact)
 	switch {
 	case cerrdefs.IsNotFound(err) || err == nil && e.pullMarker(exact).open():
@@ -119,7 +118,7 @@ func (e *Engine) resolve(ctx context.Context, named engine.ImageName, shown stri
 // queryRegistry looks up a tag or digest in the registry.
 func (e *Engine) queryRegistry(ctx context.Context, named engine.ImageName, shown string) (resolved, error) {
 	var found registry.DistributionInspect
-	err := call(ctx, e.limits.registry, "query the registry for "+named.String(), func(ctx context.Context) (err error) {
+	err := callWithin(ctx, e.limits.registry, "query the registry for "+named.String(), func(ctx context.Context) (err error) {
 		found, err = e.api.DistributionInspect(ctx, named.String(), shown)
 		return err
 	})

@@ -179,8 +179,8 @@ func TestSystemOneImageIsPulledByManyAtATime(t *testing.T) {
 	if left, err := os.ReadDir(filepath.Join(e.cfg.DataDir, "docker", "pulling")); err != nil || len(left) != 0 {
 		t.Errorf("left are %v, %v", left, err)
 	}
-	if len(e.parts) != 0 {
-		t.Errorf("remembered are %v", e.parts)
+	if len(e.locks) != 0 {
+		t.Errorf("remembered are %v", e.locks)
 	}
 	if err := e.pullMarker("what has ended").end(); err != nil {
 		t.Errorf("one that another has ended: %v", err)

@@ -17,8 +17,6 @@ import (
 	"kontiki/internal/engine"
 )
 
-const rolePull = "pull" // role of the entry in Engine.parts whose lock serializes pulls of one image
-
 // pullMarker is the path of a marker file for a started pull. The file lists the images that the engine had before the
 // pull, so that after a crash the pulled image can be told apart from users' images.
 type pullMarker string
@@ -157,12 +155,11 @@ func (e *Engine) endPull(ctx context.Context, exact, id string) error {
 		return nil
 	}
 	p := part{role: rolePull, deployment: exact}
-	lock, err := e.hold(ctx, p) // wait for the pull, in case it is still running
+	unlock, err := e.lock(ctx, p) // wait for the pull, in case it is still running
 	if err != nil {
 		return err
 	}
-	defer lock.release()
-	defer e.drop(p, lock)
+	defer unlock()
 	if !intent.open() {
 		return nil
 	}

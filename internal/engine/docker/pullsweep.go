@@ -45,15 +45,14 @@ func (e *Engine) cleanUpPull(ctx context.Context, exact string, keep func(names 
 	p, intent := part{role: rolePull, deployment: exact}, e.pullMarker(exact)
 	brief, cancel := context.WithTimeout(ctx, pullsBusy)
 	defer cancel()
-	lock, err := e.hold(brief, p)
+	unlock, err := e.lock(brief, p)
 	if err != nil {
 		if brief.Err() != nil && ctx.Err() == nil {
 			return nil
 		}
 		return err
 	}
-	defer lock.release()
-	defer e.drop(p, lock)
+	defer unlock()
 	if !intent.open() {
 		return nil
 	}

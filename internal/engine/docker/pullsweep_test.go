@@ -93,14 +93,14 @@ func TestSystemPullsAreSettledLater(t *testing.T) {
 
 	id, exact := e.pullCutOff(t, r, "docker.pull.after")
 	e.age(t, exact)
-	lock, err := e.hold(t.Context(), part{role: rolePull, deployment: exact})
+	unlock, err := e.lock(t.Context(), part{role: rolePull, deployment: exact})
 	if err != nil {
 		t.Fatal(err)
 	}
 	if settle(); !e.pullMarker(exact).open() || slices.Contains(e.names(t, id), e.ownTag(id)) {
 		t.Errorf("it is pulled just now, and is called %q", e.names(t, id))
 	}
-	lock.release()
+	unlock()
 	if settle(); e.pullMarker(exact).open() || e.names(t, id) != nil {
 		t.Errorf("one that nobody uses is left as %q", e.names(t, id))
 	}

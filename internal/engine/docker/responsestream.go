@@ -23,7 +23,7 @@ type message struct {
 	Error string `json:"error"`
 }
 
-// messages calls each for every message in the response. An error in the stream is returned as an engineError.
+// messages calls each for every message in the response. It returns an error that the stream reports.
 func messages(r io.Reader, each func(message)) error {
 	for lines := json.NewDecoder(r); ; {
 		var m message
@@ -33,16 +33,11 @@ func messages(r io.Reader, each func(message)) error {
 		case err != nil:
 			return fmt.Errorf("failed to read the Docker engine's response: %w", err)
 		case m.Error != "":
-			return engineError(m.Error)
+			return errors.New(m.Error)
 		}
 		each(m)
 	}
 }
-
-// engineError is an error that the engine reports after its response has started.
-type engineError string
-
-func (e engineError) Error() string { return string(e) }
 
 type readFunc func([]byte) (int, error)
 

@@ -10,12 +10,10 @@ import (
 	"syscall"
 	"time"
 
-	cerrdefs "github.com/containerd/errdefs"
 	"github.com/docker/docker/api/types/container"
 	"github.com/docker/docker/api/types/mount"
 	"github.com/docker/go-connections/nat"
 
-	"kontiki/errs"
 	"kontiki/fsm"
 	"kontiki/internal/engine"
 )
@@ -24,57 +22,36 @@ import (
 // the server is replaced, because the old mount would not show the new directory.
 const labelSite = "kontiki.site"
 
+// maxRetries is how many times the engine restarts a container that exits with an error before the leader takes over.
+// A server that is stopped by a signal also exits non-zero, so the engine also restarts it after an engine or
+// machine restart. The engine never restarts a container that was stopped through its API, so this cannot conflict
+// with a removal.
+const maxRetries = 3
+
 const (
 	siteMount  = "/site"
 	serverPort = nat.Port("80/tcp")
 
-	memoryLimit = 256 << 20 // bytes, including the page cache, which the kernel reclaims under pressure
-	softMemory  = "GOMEMLIMIT=192MiB"
-	pidsLimit   = 512
-	// maxRetries is how many times the engine restarts a server that exits with an error before the leader takes over.
-	// A server that is stopped by a signal also exits non-zero, so the engine also restarts it after an engine or
-	// machine restart. The engine never restarts a container that was stopped through its API, so this cannot conflict
-	// with RemoveServer.
-	maxRetries = 3
-	nobody     = "65534" // user and group when the node itself is root
+	pidsLimit = 512
 )
 
 // EnsureServer ensures that the project's server is running, waits until it responds and returns its local URL; see
 // run.
 func (e *Engine) EnsureServer(ctx context.Context, project string, health fsm.Health, progress engine.ProgressFunc) (string, error) {
-	t, err := e.hold(ctx, server(project))
+	unlock, err := e.lock(ctx, server(project))
 	if err != nil {
 		return "", err
 	}
-	defer t.release()
+	defer unlock()
 	b, err := e.wantServer(project, health)
 	if err != nil {
 		return "", err
 	}
-	want := desiredContainer{blueprint: b, grace: e.limits.grace, limit: e.limits.ready, late: errs.DockerTimeout,
-		prepare: func(ctx context.Context) (err error) {
-			b.config.Image, err = e.ensureImage(ctx, progress)
-			return err
-		},
-		ready: func(ctx context.Context, c container.InspectResponse) error {
-			if ended(c.State) {
-				return e.exited(ctx, errs.DockerError, b.part, c)
-			}
-			return e.checkResponds(ctx, published(c))
-		}}
-	var c container.InspectResponse
-	for range 3 { // another node may remove the shared image just before it is used here
-		if c, err = e.run(ctx, t, want); !cerrdefs.IsNotFound(err) {
-			break
-		}
-	}
-	if err == nil {
-		c, err = e.await(ctx, want, c)
-	}
+	c, err := e.runOwn(ctx, b, false, progress, func(ctx context.Context, c container.InspectResponse) error { return checkResponds(ctx, published(c)) })
 	if err != nil {
 		return "", err
 	}
-	t.cached.set(published(c))
+	e.setEndpoint(b.part, published(c))
 	return published(c), nil
 }
 
@@ -82,7 +59,7 @@ var probeTransport = &http.Transport{DisableKeepAlives: true, DisableCompression
 
 // checkResponds returns an error unless the server responds to HTTP, with any status. An accepted connection proves
 // nothing, because the engine's proxy accepts connections even if the server is not listening.
-func (e *Engine) checkResponds(ctx context.Context, endpoint string) error {
+func checkResponds(ctx context.Context, endpoint string) error {
 	if endpoint == "" {
 		return errors.New("the static site server has no published port")
 	}
@@ -102,23 +79,23 @@ func (e *Engine) checkResponds(ctx context.Context, endpoint string) error {
 // RemoveServer stops and removes the project's server on this node, in any state. A missing server is not an error.
 func (e *Engine) RemoveServer(ctx context.Context, project string) error {
 	p := server(project)
-	t, err := e.hold(ctx, p)
+	unlock, err := e.lock(ctx, p)
 	if err != nil {
 		return err
 	}
-	defer t.release()
-	found, err := e.list(ctx, p, "")
+	defer unlock()
+	found, err := e.list(ctx, p)
 	if err != nil {
 		return err
 	}
-	t.cached.set("")
+	e.setEndpoint(p, "")
 	for _, c := range found {
 		if err := e.remove(ctx, p, c.ID, e.limits.grace); err != nil {
 			return err
 		}
 		e.dropServerImage(ctx, c.ImageID)
 	}
-	e.drop(p, t)
+	e.dropEndpoint(p)
 	return nil
 }
 
@@ -173,7 +150,7 @@ func (e *Engine) siteFolder(project string) (dir, id string, err error) {
 // Releases are world-readable.
 func user() string {
 	if os.Getuid() == 0 {
-		return nobody + ":" + nobody
+		return nobody
 	}
 	return fmt.Sprintf("%d:%d", os.Getuid(), os.Getgid())
 }

@@ -32,6 +32,13 @@ const (
 	importedAs = "kontiki's project server"
 )
 
+// Settings for the containers of the image.
+const (
+	memoryLimit = 256 << 20 // bytes, including the page cache, which the kernel reclaims under pressure
+	softMemory  = "GOMEMLIMIT=192MiB"
+	nobody      = "65534:65534" // user and group of a container that does not need root
+)
+
 // binary is the program in the server image.
 type binary struct {
 	path   string
@@ -94,7 +101,7 @@ func (e *Engine) ensureImage(ctx context.Context, progress engine.ProgressFunc) 
 	defer e.creatingImage.Store(false)
 	progress(creatingServerImage, 0)
 	began := time.Now()
-	err = call(ctx, e.limits.image, "create the server's image "+e.binary.tag(), func(ctx context.Context) error { return e.importImage(ctx, progress) })
+	err = callWithin(ctx, e.limits.image, "create the server's image "+e.binary.tag(), func(ctx context.Context) error { return e.importImage(ctx, progress) })
 	if err == nil {
 		err = e.dropUntagged(ctx)
 	}

@@ -9,7 +9,6 @@ import (
 	"testing"
 	"time"
 
-	cerrdefs "github.com/containerd/errdefs"
 	"github.com/docker/docker/api/types/filters"
 	"github.com/docker/docker/api/types/image"
 
@@ -104,11 +103,16 @@ func TestHelpersKeepTheirImage(t *testing.T) {
 	own, old := strings.Repeat("0", 64), time.Now().Add(-2*oldImage).Unix()
 	var mu sync.Mutex
 	var removed []string
+	creations := 0
 	daemon := newEngine(t, oldestAPI, func(w http.ResponseWriter, r *http.Request) {
 		mu.Lock()
 		defer mu.Unlock()
 		var response any = map[string]any{"Id": "own", "Comment": importedAs, "Config": map[string]any{"Labels": map[string]string{labelBinary: own}}}
 		switch _, name, found := strings.Cut(r.URL.Path, "/images/"); {
+		case r.Method == http.MethodPost:
+			if creations++; creations == 1 { // the image is removed just before the first attempt
+				w.WriteHeader(http.StatusNotFound)
+			}
 		case found && r.Method == http.MethodDelete:
 			removed, response = append(removed, name), []string{}
 		case name == "json":
@@ -124,12 +128,7 @@ func TestHelpersKeepTheirImage(t *testing.T) {
 	}
 	defer e.Close()
 	e.binary.digest = own
-	failure := error(cerrdefs.ErrNotFound) // the image is removed just before the first attempt
-	create := func(string) (id string, err error) {
-		err, failure = failure, nil
-		return "helper", err
-	}
-	if err := e.withHelper(t.Context(), create, func(string) error { return nil }); err != nil {
+	if err := e.withHelper(t.Context(), helper{args: []string{"version"}}, func(string) error { return nil }); err != nil {
 		t.Fatal(err)
 	}
 	e.dropOldImages(t.Context())

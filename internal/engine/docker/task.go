@@ -18,7 +18,6 @@ import (
 
 // A task runs as the deployment's application container, with a different configuration. It is therefore found, logged
 // and removed like any application container, and the next task or the application itself replaces it.
-const labelTask = "kontiki.task" // the task's index
 
 // taskRetries is how often the engine restarts a failed one-shot service with the restart policy on-failure.
 const taskRetries = 5
@@ -26,11 +25,11 @@ const taskRetries = 5
 // StartTask implements engine.Containers.
 func (e *Engine) StartTask(ctx context.Context, d *fsm.Deployment, n int, env map[string]string) error {
 	p := application(d.Project, d.ID)
-	t, err := e.hold(ctx, p)
+	unlock, err := e.lock(ctx, p)
 	if err != nil {
 		return err
 	}
-	defer t.release()
+	defer unlock()
 	img, err := e.imageOf(ctx, d)
 	if err != nil {
 		return err
@@ -83,15 +82,13 @@ func (e *Engine) wantTask(d *fsm.Deployment, n int, env map[string]string, img i
 	if err != nil {
 		return b, err
 	}
-	b.config.ExposedPorts, b.host.PortBindings, b.config.Healthcheck = nil, nil, &container.HealthConfig{Test: []string{"NONE"}}
-	b.host.RestartPolicy = container.RestartPolicy{Name: container.RestartPolicyDisabled}
+	runOnce(b)
 	if c := d.Spec.Container.Compose; release == nil && c != nil && c.Restart == fsm.RestartOnFailure {
 		b.host.RestartPolicy = container.RestartPolicy{Name: container.RestartPolicyOnFailure, MaximumRetryCount: taskRetries}
 	}
 	if release != nil {
 		b.config.Cmd, b.config.User, b.config.WorkingDir = release.Command, cmp.Or(release.User, b.config.User), cmp.Or(release.WorkingDir, b.config.WorkingDir)
 	}
-	delete(b.config.Labels, labelHostPort)
 	b.config.Labels[labelTask] = strconv.Itoa(n)
 	b.config.Labels[labelConfig], err = b.digest()
 	return b, err

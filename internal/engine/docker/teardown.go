@@ -7,11 +7,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"sync"
 
-	cerrdefs "github.com/containerd/errdefs"
 	"github.com/docker/docker/api/types/container"
-	"github.com/docker/docker/api/types/volume"
 
 	"kontiki/inventory"
 )
@@ -40,19 +37,15 @@ func (e *Engine) OwnedResources(ctx context.Context) (inventory.Belongings, erro
 	if err != nil {
 		return out, err
 	}
-	watchdogs, err := e.list(ctx, part{role: roleWatchdog}, "")
+	watchdogs, err := e.list(ctx, part{role: roleWatchdog})
 	if err != nil {
 		return out, err
 	}
 	for _, c := range slices.Concat(containers, routing, watchdogs) {
 		out.Containers = append(out.Containers, inventory.Belonging{ID: c.ID, Name: nameOf(c), Project: c.Labels[labelProject], Created: strconv.FormatInt(c.Created, 10)})
 	}
-	var listed volume.ListResponse
-	err = call(ctx, e.limits.call, "list the volumes of node "+e.cfg.NodeID, func(ctx context.Context) (err error) {
-		listed, err = e.api.VolumeList(ctx, volume.ListOptions{Filters: labelled(e.nodeLabels())})
-		return err
-	})
-	for _, v := range listed.Volumes {
+	listed, err := e.listVolumes(ctx, "the volumes of node "+e.cfg.NodeID, labelled(e.nodeLabels()))
+	for _, v := range listed {
 		if e.hasNodeLabels(v.Labels) && v.Labels[labelRole] == roleFiles && v.Labels[labelTemporary] == "" {
 			out.Volumes = append(out.Volumes, inventory.Belonging{ID: v.Name, Name: "mounted source files", Project: v.Labels[labelProject], Created: v.CreatedAt})
 		}
@@ -90,7 +83,7 @@ func (e *Engine) ownedContainers(ctx context.Context) ([]container.Summary, erro
 	if err != nil {
 		return nil, err
 	}
-	servers, err := e.list(ctx, server(""), "")
+	servers, err := e.list(ctx, server(""))
 	return append(apps, servers...), err
 }
 
@@ -101,27 +94,16 @@ func (e *Engine) TakeDown(ctx context.Context, which []inventory.Belonging) (gon
 	if err != nil {
 		return nil, err
 	}
-	var mu sync.Mutex
-	var wg sync.WaitGroup
-	slots := make(chan struct{}, 8)
-	for _, c := range all {
-		if !slices.ContainsFunc(which, func(b inventory.Belonging) bool { return b.ID == c.ID }) {
-			continue
-		}
-		slots <- struct{}{}
-		wg.Go(func() {
-			defer func() { <-slots }()
-			failed := e.takeDown(ctx, c)
-			mu.Lock()
-			defer mu.Unlock()
-			if failed != nil {
-				err = errors.Join(err, fmt.Errorf("failed to remove container %s: %w", nameOf(c), failed))
-				return
-			}
+	all = slices.DeleteFunc(all, func(c container.Summary) bool { return !includes(which, c) })
+	failed := make([]error, len(all))
+	concurrently(len(all), 8, func(i int) { failed[i] = e.takeDown(ctx, all[i]) })
+	for i, c := range all {
+		if failed[i] != nil {
+			err = errors.Join(err, fmt.Errorf("failed to remove container %s: %w", nameOf(c), failed[i]))
+		} else {
 			gone = append(gone, nameOf(c))
-		})
+		}
 	}
-	wg.Wait()
 	for _, takeDown := range []func(context.Context, []inventory.Belonging) ([]string, error){e.takeDownWatchdog, e.takeDownNetwork} {
 		if err == nil {
 			var helpers []string
@@ -136,13 +118,10 @@ func (e *Engine) TakeDown(ctx context.Context, which []inventory.Belonging) (gon
 
 func (e *Engine) takeDown(ctx context.Context, listed container.Summary) error {
 	c, err := e.inspect(ctx, listed.ID)
-	if cerrdefs.IsNotFound(err) {
-		return nil
-	}
 	if err != nil {
-		return err
+		return ignoreNotFound(err)
 	}
-	p := part{c.Config.Labels[labelRole], c.Config.Labels[labelProject], c.Config.Labels[labelDeployment]}
+	p := part{role: c.Config.Labels[labelRole], project: c.Config.Labels[labelProject], deployment: c.Config.Labels[labelDeployment]}
 	if err := e.unpause(ctx, p, []container.InspectResponse{c}); err != nil {
 		return err
 	}
@@ -162,4 +141,29 @@ func (e *Engine) Discard(ctx context.Context, volumes []inventory.Belonging) err
 		failed = errors.Join(failed, e.removeVolume(ctx, v.Project, v.ID))
 	}
 	return failed
+}
+
+func includes(which []inventory.Belonging, c container.Summary) bool {
+	return slices.ContainsFunc(which, func(b inventory.Belonging) bool { return b.ID == c.ID })
+}
+
+// takeDownWatchdog removes the watchdog if the given list includes it, and returns the names of the removed containers.
+func (e *Engine) takeDownWatchdog(ctx context.Context, which []inventory.Belonging) ([]string, error) {
+	return e.removeWatchdogs(ctx, func(c container.Summary) bool { return includes(which, c) })
+}
+
+// takeDownNetwork removes the project network if the given list includes one of the network containers, and returns the
+// names of the removed containers.
+func (e *Engine) takeDownNetwork(ctx context.Context, which []inventory.Belonging) (gone []string, err error) {
+	all, err := e.networkContainers(ctx)
+	if err != nil || !slices.ContainsFunc(all, func(c container.Summary) bool { return includes(which, c) }) {
+		return nil, err
+	}
+	if err := e.RemoveNetwork(ctx); err != nil {
+		return nil, err
+	}
+	for _, c := range all {
+		gone = append(gone, nameOf(c))
+	}
+	return gone, nil
 }

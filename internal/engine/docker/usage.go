@@ -3,6 +3,7 @@ package docker
 import (
 	"context"
 	"encoding/json"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -19,39 +20,37 @@ const statsConcurrency = 32
 // Usage returns the resource usage of this node's running containers. A container that times out is listed without
 // usage values.
 func (e *Engine) Usage(ctx context.Context) (engine.Usage, error) {
-	var out engine.Usage
-	err := call(ctx, e.limits.call, "query the Docker engine's version", func(ctx context.Context) error {
-		v, err := e.api.ServerVersion(ctx)
-		out.Engine = strings.TrimSpace("docker " + v.Version)
-		return err
-	})
+	v, err := query(ctx, e, "query the Docker engine's version", e.api.ServerVersion)
 	if err != nil {
-		return out, err
+		return engine.Usage{}, err
 	}
+	out := engine.Usage{Engine: strings.TrimSpace("docker " + v.Version)}
 	listed, err := e.ownedContainers(ctx)
 	if err != nil {
 		return out, err
 	}
+	listed = slices.DeleteFunc(listed, func(c container.Summary) bool {
+		return c.State != container.StateRunning && c.State != container.StateRestarting
+	})
 	for _, c := range listed {
-		if c.State == container.StateRunning || c.State == container.StateRestarting {
-			out.Containers = append(out.Containers, engine.ContainerUsage{Project: c.Labels[labelProject], Deployment: c.Labels[labelDeployment], Container: c.ID})
-		}
+		out.Containers = append(out.Containers, engine.ContainerUsage{Project: c.Labels[labelProject], Deployment: c.Labels[labelDeployment], Container: c.ID})
 	}
-	byID := map[string]container.Summary{}
-	for _, c := range listed {
-		byID[c.ID] = c
-	}
-	slots := make(chan struct{}, statsConcurrency)
+	concurrently(len(listed), statsConcurrency, func(i int) { e.measure(ctx, listed[i], &out.Containers[i]) })
+	return out, nil
+}
+
+// concurrently calls f for 0 to n-1, at most limit at a time, and waits for all calls.
+func concurrently(n, limit int, f func(i int)) {
+	slots := make(chan struct{}, limit)
 	var wg sync.WaitGroup
-	for i := range out.Containers {
+	for i := range n {
 		slots <- struct{}{}
 		wg.Go(func() {
 			defer func() { <-slots }()
-			e.measure(ctx, byID[out.Containers[i].Container], &out.Containers[i])
+			f(i)
 		})
 	}
 	wg.Wait()
-	return out, nil
 }
 
 // measure fills in a container's usage, or leaves it unchanged if the engine does not report it.
@@ -75,7 +74,7 @@ func (e *Engine) measure(ctx context.Context, listed container.Summary, use *eng
 }
 
 func (e *Engine) stats(ctx context.Context, id string) (out container.StatsResponse, err error) {
-	err = call(ctx, e.limits.stats, "read container "+id+" stats", func(ctx context.Context) error {
+	err = callWithin(ctx, e.limits.stats, "read container "+id+" stats", func(ctx context.Context) error {
 		res, err := e.api.ContainerStatsOneShot(ctx, id)
 		if err != nil {
 			return err

@@ -18,7 +18,6 @@ import (
 // Volume labels, in addition to those of the project and of the deployment that created the volume.
 const (
 	labelVolume     = "kontiki.volume"     // volume name in the spec
-	labelIndex      = "kontiki.index"      // log index at which the deployment was created
 	labelGeneration = "kontiki.generation" // see fsm.VolumeGeneration; absent for generation 0
 )
 
@@ -77,12 +76,19 @@ func (e *Engine) RemoveVolumes(ctx context.Context, project string, keep func(v 
 
 // volumesOf lists the project's volumes on this node.
 func (e *Engine) volumesOf(ctx context.Context, project string) ([]*volume.Volume, error) {
-	var listed volume.ListResponse
-	err := call(ctx, e.limits.call, "list the volumes of project "+project, func(ctx context.Context) (err error) {
-		listed, err = e.api.VolumeList(ctx, volume.ListOptions{Filters: labelled(e.volumeLabels(project))})
-		return err
+	return e.listVolumes(ctx, "the volumes of project "+project, labelled(e.volumeLabels(project)))
+}
+
+// createDockerVolume creates a Docker volume unless it exists, and returns it. An existing volume keeps its labels.
+func (e *Engine) createDockerVolume(ctx context.Context, name string, labels map[string]string) (volume.Volume, error) {
+	return query(ctx, e, "create volume "+name, func(ctx context.Context) (volume.Volume, error) {
+		return e.api.VolumeCreate(ctx, volume.CreateOptions{Name: name, Labels: labels})
 	})
-	return listed.Volumes, err
+}
+
+// inspectVolume inspects a Docker volume by name.
+func (e *Engine) inspectVolume(ctx context.Context, name string) (volume.Volume, error) {
+	return query(ctx, e, "inspect volume "+name, func(ctx context.Context) (volume.Volume, error) { return e.api.VolumeInspect(ctx, name) })
 }
 
 // createVolume creates the project's volume unless it exists, and returns it. The data argument is the name of an
@@ -99,11 +105,7 @@ func (e *Engine) createVolume(ctx context.Context, d *fsm.Deployment, name, data
 	if data != "" {
 		labels[labelData] = data
 	}
-	var v volume.Volume
-	err := call(ctx, e.limits.call, "create volume "+full, func(ctx context.Context) (err error) {
-		v, err = e.api.VolumeCreate(ctx, volume.CreateOptions{Name: full, Labels: labels}) // returns the existing volume, if any
-		return err
-	})
+	v, err := e.createDockerVolume(ctx, full, labels)
 	if err != nil {
 		return v, err
 	}
@@ -118,11 +120,7 @@ func (e *Engine) createVolume(ctx context.Context, d *fsm.Deployment, name, data
 
 // removeVolume removes a volume. If an anonymous volume holds its data, the anonymous volume is removed first.
 func (e *Engine) removeVolume(ctx context.Context, project, name string) error {
-	var v volume.Volume
-	err := call(ctx, e.limits.call, "inspect volume "+name, func(ctx context.Context) (err error) {
-		v, err = e.api.VolumeInspect(ctx, name)
-		return err
-	})
+	v, err := e.inspectVolume(ctx, name)
 	if err != nil && !cerrdefs.IsNotFound(err) {
 		return err
 	}
@@ -138,7 +136,7 @@ func (e *Engine) dropVolume(ctx context.Context, project, name string) error {
 	if err := fault.Point("docker.discard.before"); err != nil {
 		return err
 	}
-	err := call(ctx, e.limits.call, "remove volume "+name, func(ctx context.Context) error { return e.api.VolumeRemove(ctx, name, false) })
+	err := e.call(ctx, "remove volume "+name, func(ctx context.Context) error { return e.api.VolumeRemove(ctx, name, false) })
 	switch {
 	case cerrdefs.IsConflict(err):
 		return errs.New(errs.Unavailable, "volume %s of project %q is in use by a container that is being removed: %w", name, project, err)

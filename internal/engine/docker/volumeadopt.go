@@ -4,7 +4,6 @@ import (
 	"context"
 	"slices"
 
-	cerrdefs "github.com/containerd/errdefs"
 	"github.com/docker/docker/api/types/container"
 	"github.com/docker/docker/api/types/mount"
 	"github.com/docker/docker/api/types/volume"
@@ -98,11 +97,8 @@ func dataOf(v volume.Volume) string {
 // container.
 func (e *Engine) holdsData(ctx context.Context, p part, id string) (bool, error) {
 	c, err := e.inspect(ctx, id)
-	if cerrdefs.IsNotFound(err) {
-		return false, nil
-	}
 	if err != nil {
-		return false, err
+		return false, ignoreNotFound(err)
 	}
 	nameless := func(m container.MountPoint) bool {
 		return m.Type == mount.TypeVolume && (c.HostConfig == nil || !slices.ContainsFunc(c.HostConfig.Mounts, func(o mount.Mount) bool { return o.Source == m.Name }))

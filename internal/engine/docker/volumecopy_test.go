@@ -150,30 +150,26 @@ func TestSystemVolumeDataIsReadAndRestored(t *testing.T) {
 
 	// A copy container is removed when the process that started it exits, whatever it is doing. Containers that were
 	// never started and paused applications are kept.
-	image, err := from.ensureImage(t.Context(), discardProgress)
-	if err != nil {
-		t.Fatal(err)
-	}
 	for _, what := range []string{helperScan, helperWrite} {
-		id, err := from.createCopier(t.Context(), "shop", image, what, nil)
+		err := from.withHelper(t.Context(), copier("shop", what), func(id string) error {
+			at, err := from.startAttached(t.Context(), id, true)
+			defer at.detach()
+			if err != nil {
+				return err
+			}
+			at.conn.Close()
+			return (<-at.exited).err // sent once the engine has removed the container
+		})
 		if err != nil {
-			t.Fatal(err)
-		}
-		at, err := from.api.ContainerAttach(t.Context(), id, container.AttachOptions{Stream: true, Stdin: true, Stdout: true, Stderr: true})
-		if err != nil {
-			t.Fatal(err)
-		}
-		gone := from.exitOf(t.Context(), id)
-		if err := from.start(t.Context(), id); err != nil {
-			t.Fatal(err)
-		}
-		at.Close()
-		if end := <-gone; end.err != nil {
-			t.Errorf("%s: %v", what, end.err)
+			t.Errorf("%s: %v", what, err)
 		}
 	}
 	if c := from.copiers(t); len(c) > 0 {
 		t.Errorf("of processes that are gone there is %+v", c)
+	}
+	image, err := from.ensureImage(t.Context(), discardProgress)
+	if err != nil {
+		t.Fatal(err)
 	}
 	labels := from.labels(part{role: roleCopy, project: "shop"})
 	labels[labelProcess] = "another"
@@ -302,7 +298,7 @@ func (e *Engine) checkScanPause(t *testing.T, d *fsm.Deployment) {
 	}
 	err = scan(time.Hour, func(io.Reader) error {
 		mounts, err := e.existingMounts(t.Context(), "shop", []string{"data"})
-		return errors.Join(err, e.copyVolumes(t.Context(), "shop", "pack", mounts, strings.NewReader(""), io.Discard))
+		return errors.Join(err, e.runHelper(t.Context(), copier("shop", "pack", mounts...), strings.NewReader(""), io.Discard))
 	})
 	if errs.CodeOf(err) != errs.Conflict {
 		t.Errorf("a scan during which a container started and exited: %v", err)
@@ -312,7 +308,7 @@ func (e *Engine) checkScanPause(t *testing.T, d *fsm.Deployment) {
 // copiers lists the containers that copy volumes.
 func (e *Engine) copiers(t *testing.T) []container.Summary {
 	t.Helper()
-	found, err := e.listed(t.Context(), part{role: roleCopy})
+	found, err := e.listContainers(t.Context(), "helpers", container.ListOptions{All: true, Filters: labelled(e.labels(part{role: roleCopy}))})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -68,11 +68,7 @@ func (e *Engine) findVolume(ctx context.Context, project, name string) (fsm.Foun
 
 // lookUpVolume returns nil only if the engine says that there is no such volume.
 func (e *Engine) lookUpVolume(ctx context.Context, name string) (*volume.Volume, error) {
-	var v volume.Volume
-	err := call(ctx, e.limits.call, "inspect volume "+name, func(ctx context.Context) (err error) {
-		v, err = e.api.VolumeInspect(ctx, name)
-		return err
-	})
+	v, err := e.inspectVolume(ctx, name)
 	if err == nil {
 		return &v, nil
 	}

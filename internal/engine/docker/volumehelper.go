@@ -45,7 +45,7 @@ func (e *Engine) startWriteHelper(ctx context.Context, project string, m mount.M
 	go func() {
 		defer close(h.removed)
 		defer cancel()
-		h.err = e.copyVolumes(ctx, project, helperWrite, []mount.Mount{m}, stdin, stdout)
+		h.err = e.runHelper(ctx, copier(project, helperWrite, m), stdin, stdout)
 		stdin.Close()
 		stdout.Close()
 	}()

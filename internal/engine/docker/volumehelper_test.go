@@ -24,6 +24,8 @@ func TestHelperThatIsBeingRemovedIsAwaited(t *testing.T) {
 		switch {
 		case strings.Contains(r.URL.Path, "/images/"):
 			fmt.Fprintf(w, `{"Id":"own","Config":{"Labels":{%q:%q}}}`, labelBinary, digest)
+		case r.Method == http.MethodPost:
+			fmt.Fprint(w, `{"Id":"helper"}`)
 		case r.Method == http.MethodDelete:
 			http.Error(w, "removal of container helper is already in progress", http.StatusConflict)
 		case inspections.Add(1) == 1:
@@ -38,7 +40,7 @@ func TestHelperThatIsBeingRemovedIsAwaited(t *testing.T) {
 	}
 	defer e.Close()
 	e.binary.digest = digest
-	err = e.withHelper(t.Context(), func(string) (string, error) { return "helper", nil }, func(string) error { return nil })
+	err = e.withHelper(t.Context(), helper{args: []string{"version"}}, func(string) error { return nil })
 	if err != nil || inspections.Load() != 2 {
 		t.Errorf("returned after %d inspections, want 2: %v", inspections.Load(), err)
 	}
@@ -55,7 +57,7 @@ func (e *Engine) fillAfterHelpersDie(t *testing.T, d *fsm.Deployment, names []st
 		}
 	}
 	helpers := func() []container.Summary {
-		found, err := e.listed(t.Context(), part{role: roleCopy})
+		found, err := e.listContainers(t.Context(), "helpers", container.ListOptions{All: true, Filters: labelled(e.labels(part{role: roleCopy}))})
 		check(err)
 		return found
 	}

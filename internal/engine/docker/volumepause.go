@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"log/slog"
 	"os"
 	"os/exec"
 	"os/signal"
@@ -51,7 +52,7 @@ func HoldPaused(ctx context.Context, p Pause, in io.Reader, out io.Writer) error
 		return err
 	}
 	defer api.Close()
-	e := &Engine{api: api, limits: defaultLimits, cfg: engine.Config{ClusterID: p.Cluster, NodeID: p.Node}}
+	e := &Engine{api: api, limits: defaultLimits, cfg: engine.Config{ClusterID: p.Cluster, NodeID: p.Node, Logger: slog.New(slog.DiscardHandler)}}
 	before, err := e.startTimes(ctx, p.Containers) // inspecting a paused container may block
 	if err != nil {
 		return err
@@ -94,7 +95,7 @@ func (f freezer) pause(ctx context.Context, ids []string) error {
 	for i, id := range ids {
 		result := make(chan error, 1)
 		go func() {
-			err := call(detached, maxCopyPause, "pause container "+id, func(ctx context.Context) error { return f.api.ContainerPause(ctx, id) })
+			err := callWithin(detached, maxCopyPause, "pause container "+id, func(ctx context.Context) error { return f.api.ContainerPause(ctx, id) })
 			if cerrdefs.IsNotFound(err) || cerrdefs.IsConflict(err) { // a conflict means that it is not running
 				err = nil
 			}
@@ -191,35 +192,35 @@ func (e *Engine) whilePaused(ctx context.Context, ids []string, duration time.Du
 	return time.ParseDuration(strings.TrimSpace(strings.TrimPrefix(stdout.String(), "paused")))
 }
 
-// lockUsers locks the project's containers that mount one of the volumes. Nothing else on this node changes
-// these containers until unlock is called. The caller must call unlock even after an error.
+// lockUsers locks the project's volumes, and its containers that mount one of the given ones. Nothing else on this node
+// changes these containers or starts a one-off container until unlock is called. The caller must call unlock even after an error.
 func (e *Engine) lockUsers(ctx context.Context, project string, of []mount.Mount) (unlock func(), err error) {
-	held := map[part]*tracked{}
-	unlock = func() {
-		for _, t := range held {
-			t.pauseEnd.Store(new(time.Now()))
-			t.release()
-		}
+	unlockVolumes, err := e.lockVolumes(ctx, project)
+	if err != nil {
+		return func() {}, err
 	}
-	var found []container.Summary
-	err = call(ctx, e.limits.call, "list the containers of project "+project, func(ctx context.Context) (err error) {
-		found, err = e.api.ContainerList(ctx, container.ListOptions{Filters: labelled(e.volumeLabels(project))})
-		return err
-	})
+	held := map[part]func(){}
+	unlock = func() {
+		for _, unlock := range held {
+			e.pauseEnds.Store(project, time.Now())
+			unlock()
+		}
+		unlockVolumes()
+	}
+	found, err := e.listContainers(ctx, "the containers of project "+project, container.ListOptions{Filters: labelled(e.volumeLabels(project))})
 	for _, c := range found {
-		if role := c.Labels[labelRole]; role != roleApp && !slices.Contains(oneOffRoles, role) || !slices.ContainsFunc(c.Mounts, func(m container.MountPoint) bool {
+		p := application(project, c.Labels[labelDeployment])
+		if held[p] != nil || !isWorkload(c.Labels[labelRole]) || !slices.ContainsFunc(c.Mounts, func(m container.MountPoint) bool {
 			return slices.ContainsFunc(of, func(o mount.Mount) bool { return o.Source == m.Name })
 		}) {
 			continue
 		}
-		if p := application(project, c.Labels[labelDeployment]); held[p] == nil {
-			t, err := e.hold(ctx, p)
-			if err != nil {
-				return unlock, err
-			}
-			t.pauseEnd.Store(new(time.Now().Add(maxCopyPause)))
-			held[p] = t
+		unlockPart, err := e.lock(ctx, p)
+		if err != nil {
+			return unlock, err
 		}
+		e.pauseEnds.Store(project, time.Now().Add(maxCopyPause))
+		held[p] = unlockPart
 	}
 	return unlock, err
 }
@@ -229,12 +230,6 @@ const maxCopyPause = 10 * time.Minute
 
 // PausedSince implements engine.Engine.
 func (e *Engine) PausedSince(project string, since time.Time) bool {
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	for p, t := range e.parts {
-		if end := t.pauseEnd.Load(); p.project == project && end != nil && end.After(since) {
-			return true
-		}
-	}
-	return false
+	end, ok := e.pauseEnds.Load(project)
+	return ok && end.(time.Time).After(since)
 }

@@ -22,30 +22,21 @@ import (
 // volume, and rename(2) does not cross mounts, so the helper that renames mounts the directory that contains the volumes. The
 // helper that unpacks data mounts only the staging volume.
 const (
-	labelStage  = "kontiki.stage" // ID of the operation that a staging volume belongs to
-	roleStage   = "stage"         // used only for locking
-	helperWrite = "write"         // the helper that runs volume.Serve
+	labelStage = "kontiki.stage" // ID of the operation that a staging volume belongs to
+	roleStage  = "stage"         // used only for locking
 )
 
 func (e *Engine) stageName(s engine.Stage) string { return e.volumeName(s.Project, "stage."+s.ID) }
 
-func (e *Engine) lockStage(ctx context.Context, s engine.Stage) (release func(), err error) {
-	p := part{role: roleStage, project: s.Project, deployment: s.ID}
-	t, err := e.hold(ctx, p)
-	if err != nil {
-		return nil, err
-	}
-	return func() { e.drop(p, t); t.release() }, nil
+func (e *Engine) lockStage(ctx context.Context, s engine.Stage) (unlock func(), err error) {
+	return e.lock(ctx, part{role: roleStage, project: s.Project, deployment: s.ID})
 }
 
 // createStage creates a staging volume, unless it exists.
 func (e *Engine) createStage(ctx context.Context, s engine.Stage) (v dockervolume.Volume, err error) {
 	name, labels := e.stageName(s), e.volumeLabels(s.Project)
 	labels[labelStage] = s.ID
-	err = call(ctx, e.limits.call, "create volume "+name, func(ctx context.Context) (err error) {
-		v, err = e.api.VolumeCreate(ctx, dockervolume.CreateOptions{Name: name, Labels: labels})
-		return err
-	})
+	v, err = e.createDockerVolume(ctx, name, labels)
 	if err == nil && !e.hasNodeLabels(v.Labels) {
 		err = errs.New(errs.Conflict, "the volume name %s is in use by a volume that Kontiki does not manage", name).WithHint("remove that Docker volume")
 	}
@@ -176,13 +167,9 @@ func splitMountpoint(mountpoint string) (root, dir string) {
 }
 
 // dataDir returns the directory with a project volume's data, relative to root.
-func (e *Engine) dataDir(ctx context.Context, root string, v dockervolume.Volume) (string, error) {
+func (e *Engine) dataDir(ctx context.Context, root string, v dockervolume.Volume) (_ string, err error) {
 	if name := dataOf(v); name != v.Name { // create the anonymous volume if it was lost
-		err := call(ctx, e.limits.call, "create volume "+name, func(ctx context.Context) (err error) {
-			v, err = e.api.VolumeCreate(ctx, dockervolume.CreateOptions{Name: name})
-			return err
-		})
-		if err != nil {
+		if v, err = e.createDockerVolume(ctx, name, nil); err != nil {
 			return "", err
 		}
 	}
@@ -196,12 +183,8 @@ func (e *Engine) dataDir(ctx context.Context, root string, v dockervolume.Volume
 
 // Stages implements engine.VolumeWriter.
 func (e *Engine) Stages(ctx context.Context) (stages []engine.Stage, err error) {
-	var listed dockervolume.ListResponse
-	err = call(ctx, e.limits.call, "list the staging volumes", func(ctx context.Context) (err error) {
-		listed, err = e.api.VolumeList(ctx, dockervolume.ListOptions{Filters: labelled(e.nodeLabels())})
-		return err
-	})
-	for _, v := range listed.Volumes {
+	listed, err := e.listVolumes(ctx, "the staging volumes", labelled(e.nodeLabels()))
+	for _, v := range listed {
 		if s := (engine.Stage{Project: v.Labels[labelProject], ID: v.Labels[labelStage]}); s.ID != "" && v.Name == e.stageName(s) {
 			stages = append(stages, s)
 		}

@@ -22,11 +22,8 @@ import (
 	"kontiki/internal/engine"
 )
 
-const (
-	helperScan = "scan"
-	// scanMemory limits the scanner, whose memory grows with the number of blocks and files. It includes the page cache.
-	scanMemory = 4 << 30
-)
+// scanMemory limits the scanner, whose memory grows with the number of blocks and files. It includes the page cache.
+const scanMemory = 4 << 30
 
 // ScanVolumes implements engine.Engine.
 func (e *Engine) ScanVolumes(ctx context.Context, project string, names, pausing []string, maxPause time.Duration, session engine.ScanSession) error {
@@ -35,12 +32,12 @@ func (e *Engine) ScanVolumes(ctx context.Context, project string, names, pausing
 		return err
 	}
 	pausedMounts := slices.DeleteFunc(slices.Clone(mounts), func(m mount.Mount) bool { return !slices.Contains(pausing, path.Base(m.Target)) })
-	return e.withCopier(ctx, project, helperScan, mounts, func(copier string) error {
+	return e.withHelper(ctx, copier(project, helperScan, mounts...), func(id string) error {
 		stdin, in := io.Pipe()
 		out, stdout := io.Pipe()
 		ended := make(chan error, 1)
 		go func() {
-			err := e.stream(ctx, copier, stdin, stdout)
+			err := e.stream(ctx, id, stdin, stdout)
 			stdin.Close()
 			stdout.Close()
 			ended <- err
@@ -91,11 +88,6 @@ func (e *Engine) existingMounts(ctx context.Context, project string, names []str
 // pauseWriters calls during while all containers that use the volumes are paused, and returns how long that took. The
 // watchdog resumes the containers after limit, whatever happens to this process.
 func (e *Engine) pauseWriters(ctx context.Context, project string, mounts []mount.Mount, limit time.Duration, during func(context.Context) error) (time.Duration, error) {
-	release, err := e.lockVolumes(ctx, project)
-	if err != nil {
-		return 0, err
-	}
-	defer release()
 	unlock, err := e.lockUsers(ctx, project, mounts)
 	defer unlock()
 	if err != nil {
@@ -129,13 +121,9 @@ func (e *Engine) pauseWriters(ctx context.Context, project string, mounts []moun
 }
 
 // engineTime returns the time of the engine's clock, in RFC 3339 format.
-func (e *Engine) engineTime(ctx context.Context) (now string, err error) {
-	err = call(ctx, e.limits.call, "read the engine's time", func(ctx context.Context) error {
-		info, err := e.api.Info(ctx)
-		now = info.SystemTime
-		return err
-	})
-	return now, err
+func (e *Engine) engineTime(ctx context.Context) (string, error) {
+	info, err := query(ctx, e, "read the engine's time", e.api.Info)
+	return info.SystemTime, err
 }
 
 // unmountedSince returns the containers that have unmounted one of the volumes since the given engineTime.
@@ -145,20 +133,9 @@ func (e *Engine) unmountedSince(ctx context.Context, since string, of []mount.Mo
 		return nil, err
 	}
 	args := filters.NewArgs(filters.Arg("type", string(events.VolumeEventType)), filters.Arg("event", string(events.ActionUnmount)))
-	err = call(ctx, e.limits.call, "list volume events", func(ctx context.Context) error {
-		messages, ended := e.api.Events(ctx, events.ListOptions{Since: since, Until: until, Filters: args})
-		for {
-			select {
-			case m := <-messages:
-				if slices.ContainsFunc(of, func(o mount.Mount) bool { return o.Source == m.Actor.ID }) {
-					ids = append(ids, m.Actor.Attributes["container"])
-				}
-			case err := <-ended:
-				if errors.Is(err, io.EOF) {
-					return nil
-				}
-				return err
-			}
+	err = e.pastEvents(ctx, e.limits.call, events.ListOptions{Since: since, Until: until, Filters: args}, func(m events.Message) {
+		if slices.ContainsFunc(of, func(o mount.Mount) bool { return o.Source == m.Actor.ID }) {
+			ids = append(ids, m.Actor.Attributes["container"])
 		}
 	})
 	return ids, err
@@ -166,11 +143,7 @@ func (e *Engine) unmountedSince(ctx context.Context, since string, of []mount.Mo
 
 // volumeUsers returns the project's running containers, including tasks, that mount one of the volumes.
 func (e *Engine) volumeUsers(ctx context.Context, project string, of []mount.Mount) (ids []string, err error) {
-	var found []container.Summary
-	err = call(ctx, e.limits.call, "list the containers of project "+project, func(ctx context.Context) (err error) {
-		found, err = e.api.ContainerList(ctx, container.ListOptions{Filters: labelled(e.volumeLabels(project))})
-		return err
-	})
+	found, err := e.listContainers(ctx, "the containers of project "+project, container.ListOptions{Filters: labelled(e.volumeLabels(project))})
 	for _, c := range found {
 		uses := func(m container.MountPoint) bool {
 			return slices.ContainsFunc(of, func(o mount.Mount) bool { return o.Source == m.Name && (m.RW || c.Labels[labelRole] != roleCopy) })
