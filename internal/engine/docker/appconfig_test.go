@@ -50,7 +50,7 @@ func (e *Engine) ensureApp(t *testing.T, d *fsm.Deployment, env map[string]strin
 		t.Fatal(err)
 	}
 	if inst.Endpoint != "" {
-		eventually(t, "the application answers", func() bool { return checkResponds(t.Context(), inst.Endpoint) == nil })
+		eventually(t, "the application answers", func() bool { return responds(inst.Endpoint) })
 	}
 	return inst
 }
@@ -104,7 +104,7 @@ func TestContainerIsCreatedOnceAndHardened(t *testing.T) {
 	}
 	h := c.HostConfig
 	slices.Sort(h.CapAdd)
-	if h.Privileged || !slices.Equal(h.CapDrop, []string{"ALL"}) || len(h.CapAdd) != len(appCapabilities) ||
+	if h.Privileged || !slices.Equal(h.CapDrop, []string{"ALL"}) || len(h.CapAdd) != len(wantappCapabilities) ||
 		!slices.Contains(h.SecurityOpt, "no-new-privileges:true") || h.Memory != 512<<20 || *h.PidsLimit != 512 || h.NanoCPUs != 500_000_000 ||
 		h.NetworkMode.IsHost() || h.PidMode.IsHost() || h.IpcMode.IsHost() || h.UTSMode.IsHost() || len(h.Mounts)+len(h.Binds) != 0 {
 		t.Errorf("host configuration is %+v", h)
@@ -363,7 +363,7 @@ func TestSystemAWorkerHasNoPort(t *testing.T) {
 		t.Errorf("instance is %+v", again)
 	}
 	e.limits.steady = time.Hour
-	if _, err := e.CheckContainer(t.Context(), d); errs.CodeOf(err) != errs.Unhealthy || !errors.As(err, new(stillStartingError)) {
+	if _, err := e.CheckContainer(t.Context(), d); errs.CodeOf(err) != errs.Unhealthy || !errors.As(err, new(wantstillStartingError)) {
 		t.Errorf("check of one that was just started: %v", err)
 	}
 	e.limits.steady = time.Millisecond

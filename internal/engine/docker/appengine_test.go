@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/docker/docker/api/types/container"
+	"github.com/docker/docker/api/types/image"
 
 	"kontiki/errs"
 	"kontiki/fsm"
@@ -78,7 +79,7 @@ func TestImageStaysAvailableWhileOthersAreRemoved(t *testing.T) {
 	})
 	e := open(t, func(c *engine.Config) { c.Host = f.host() })
 	e.ensureApp(t, e.deploy(t, serving), nil)
-	if _, err := e.imageIDs(t.Context()); err != nil || len(said) != 0 {
+	if _, err := e.listImages(t.Context(), image.ListOptions{}); err != nil || len(said) != 0 {
 		t.Errorf("%v; not asked for: %v", err, said)
 	}
 }
@@ -101,7 +102,7 @@ func everyAppCall(ctx context.Context, e *Engine, d *fsm.Deployment) map[string]
 	out["load"] = e.Load(ctx, strings.NewReader("x"), *d.Artifact.Image)
 	_, out["build"] = e.Build(ctx, engine.Build{Project: "shop", Deployment: d.ID, Context: func(io.Writer) error { return nil }}, quiet)
 	out["sweep"] = e.SweepBuilds(ctx)
-	out["logs"] = e.containerLogs(ctx, d.Project, d.ID, time.Time{}, false, func(time.Time, bool, string) error { return nil })
+	_, out["logs"] = e.Tail(ctx, d.Project, d.ID, 1)
 	return out
 }
 

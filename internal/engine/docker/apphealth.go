@@ -66,7 +66,7 @@ func (e *Engine) check(ctx context.Context, d *fsm.Deployment, c container.Inspe
 		return false, errs.New(errs.Unhealthy, "%s has not been started", p)
 	case s.Restarting: // the engine is applying the restart policy
 		return false, restartingError{e.exited(ctx, errs.Unhealthy, p, c)}
-	case ended(s) && e.inspections.missed(s.FinishedAt):
+	case ended(s) && e.missedEvent(s.FinishedAt):
 		// Do not blame the application for an exit during an engine outage. Restarting the engine stops all containers,
 		// and the engine then restarts only those that exited with an error.
 		return false, interruptedError{errs.New(errs.DockerError, "%s was stopped while the Docker engine was unreachable", p)}

@@ -162,7 +162,7 @@ func TestSystemAWorkerThatFailsAsItStartsIsNeverHealthy(t *testing.T) {
 		if err == nil {
 			t.Fatal("it is called well")
 		}
-		return errors.As(err, new(endedError))
+		return errors.As(err, new(wantendedError))
 	})
 }
 

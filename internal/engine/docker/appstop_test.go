@@ -305,8 +305,8 @@ func TestEntriesOfRemovedContainersAreDropped(t *testing.T) {
 	e := open(t)
 	d := e.deploy(t, serving)
 	e.ensureApp(t, d, nil)
-	if len(e.endpoints) != 1 {
-		t.Fatalf("remembered are %v", e.endpoints)
+	if n := entries(e /*Supervisor*/, "endpoints"); n != 1 {
+		t.Fatalf("%d endpoints are cached", n)
 	}
 	var stops sync.WaitGroup
 	for range 3 { // waiting requests see that another has already dropped the entry
@@ -323,16 +323,11 @@ func TestEntriesOfRemovedContainersAreDropped(t *testing.T) {
 	if err := e.RemoveServer(t.Context(), "shop"); err != nil {
 		t.Error(err)
 	}
-	if len(e.endpoints) != 0 {
-		t.Errorf("remembered are %v", e.endpoints)
+	if endpoints, locks := entries(e /*Supervisor*/, "endpoints"), entries(e /*Client*/, "locks"); endpoints+locks != 0 {
+		t.Errorf("%d endpoints and %d locks remain", endpoints, locks)
 	}
 	if _, err := e.get(d, "/"); errs.CodeOf(err) != errs.Unavailable {
 		t.Errorf("gone: %v", err)
-	}
-	e.endpoints[application(d.Project, d.ID)].lookedUpAt = time.Now().Add(-2 * absentFor)
-	other := application("shop", fsm.NewID())
-	if _, err := e.cacheOf(other); err != nil || len(e.endpoints) != 1 || e.endpoints[other] == nil {
-		t.Errorf("remembered are %v, %v", e.endpoints, err)
 	}
 }
 

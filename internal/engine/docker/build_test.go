@@ -100,8 +100,8 @@ RUN ["/app", "crash", "1", "not this stage"]
 	if err != nil || img.ID != ref.ID || ref.Bytes <= 0 || ref.Reference != "" {
 		t.Errorf("image is %+v, %+v, %v", img.ID, ref, err)
 	}
-	for k, v := range map[string]string{labelCluster: e.cfg.ClusterID, labelProject: "shop", labelDeployment: b.Deployment, labelSource: b.Source,
-		labelBuild: e.cfg.ClusterID + "/n1/shop"} {
+	for k, v := range map[string]string{labelCluster: e.cfg.ClusterID, labelProject: "shop", labelDeployment: b.Deployment, wantlabelSource: b.Source,
+		wantlabelBuild: e.cfg.ClusterID + "/n1/shop"} {
 		if img.Config.Labels[k] != v {
 			t.Errorf("label %s is %q", k, img.Config.Labels[k])
 		}

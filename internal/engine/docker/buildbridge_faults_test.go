@@ -20,8 +20,8 @@ func TestICCIsolatesBuildSteps(t *testing.T) {
 	}
 	for icc, want := range map[bool]string{true: "connected", false: "i/o timeout"} {
 		t.Run(fmt.Sprint("icc=", icc), func(t *testing.T) {
-			daemon := new(dockertest.Namespace).StartEngine(t, "", fmt.Sprintf(`"icc":%t`, icc))
-			e := open(t, func(c *engine.Config) { c.Host = daemon.Host })
+			dockerd := new(dockertest.Namespace).StartEngine(t, "", fmt.Sprintf(`"icc":%t`, icc))
+			e := open(t, func(c *engine.Config) { c.Host = dockerd.Host })
 			b := tree(t, "FROM scratch\nCOPY app /app\nEXPOSE 8080\nENTRYPOINT [\"/app\"]\n", nil)
 			ref, err := e.Build(t.Context(), b, discardProgress)
 			if err != nil {

@@ -16,7 +16,7 @@ func TestForkBuildsAndTheSharedBridge(t *testing.T) {
 	on := func(project, network string) string {
 		return fmt.Sprintf(`[{"Labels": {%q: %q}, "NetworkSettings": {"Networks": {%q: {}}}}]`, labelProject, project, network)
 	}
-	icc := func(value string) string { return fmt.Sprintf(`{"Options": {%q: %q}}`, optionICC, value) }
+	icc := func(value string) string { return fmt.Sprintf(`{"Options": {%q: %q}}`, wantoptionICC, value) }
 	for name, test := range map[string]struct {
 		fork, inUse        bool
 		containers, bridge string // the engine's responses; "" for an error

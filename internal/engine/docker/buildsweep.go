@@ -33,7 +33,7 @@ func (e *Engine) SweepBuilds(ctx context.Context) error {
 		}
 	}
 	for _, p := range projects {
-		if err := e.ifIdle(p, func() error { return e.removeStages(ctx, p) }); err != nil {
+		if err := e.removeLeftovers(ctx, p); err != nil {
 			return err
 		}
 	}
@@ -73,6 +73,11 @@ func (e *Engine) removeStepContainers(ctx context.Context) error {
 // ifIdle runs f unless the project is being built, and blocks new builds meanwhile.
 func (e *Engine) ifIdle(project string, f func() error) error {
 	return e.ifUnlocked(part{role: roleBuild, project: project}, f)
+}
+
+// removeLeftovers removes the project's dangling images, unless it is being built.
+func (e *Engine) removeLeftovers(ctx context.Context, project string) error {
+	return e.ifIdle(project, func() error { return e.removeStages(ctx, project) })
 }
 
 // sweepStages removes a project's build leftovers once the project has no tagged image.

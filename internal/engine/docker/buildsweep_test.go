@@ -37,7 +37,7 @@ func ids(images []image.Summary) []string {
 func TestSystemInterruptedSweep(t *testing.T) {
 	const point = "docker.sweep.before"
 	e := open(t)
-	dockertest.Load(t, "", dockertest.Image{Env: []string{"FOR=sweep"}, Labels: map[string]string{labelBuild: e.buildMark("shop"),
+	dockertest.Load(t, "", dockertest.Image{Env: []string{"FOR=sweep"}, Labels: map[string]string{wantlabelBuild: e.buildMark("shop"),
 		labelCluster: e.cfg.ClusterID, labelProject: "shop"}})
 	dir := t.TempDir()
 	if err := fault.Arm(point+"=error", dir); err != nil {
@@ -60,7 +60,7 @@ func TestSystemInterruptedSweep(t *testing.T) {
 func TestStepsOfEarlierVersionsAreSwept(t *testing.T) {
 	t.Parallel()
 	e := open(t)
-	labels := map[string]string{labelBuild: e.buildMark("shop"), labelCluster: e.cfg.ClusterID, labelProject: "shop"}
+	labels := map[string]string{wantlabelBuild: e.buildMark("shop"), labelCluster: e.cfg.ClusterID, labelProject: "shop"}
 	id := dockertest.Load(t, "", dockertest.Image{Env: []string{"FOR=steps"}, Labels: labels})
 	made := func(h *container.HostConfig) string {
 		t.Helper()
@@ -70,7 +70,7 @@ func TestStepsOfEarlierVersionsAreSwept(t *testing.T) {
 		}
 		return c.ID
 	}
-	step := made(&container.HostConfig{LogConfig: container.LogConfig{Type: "none"}, Resources: container.Resources{CPUPeriod: legacyStepPeriod, CPUQuota: legacyStepPeriod}})
+	step := made(&container.HostConfig{LogConfig: container.LogConfig{Type: "none"}, Resources: container.Resources{CPUPeriod: wantlegacyStepPeriod, CPUQuota: wantlegacyStepPeriod}})
 	other := made(&container.HostConfig{})
 	if err := e.SweepBuilds(t.Context()); err != nil {
 		t.Error(err)

@@ -15,6 +15,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/docker/docker/api/types/container"
 	"github.com/docker/docker/api/types/image"
 	"github.com/docker/docker/api/types/volume"
 
@@ -93,7 +94,7 @@ func checkComposeService(t *testing.T, e *Engine) {
 		{"/read?path=index.html", "200 index"}, {"/read?path=old.html", "404"}, {"/read?path=/etc/app.conf", "200 conf"},
 		{"/read?path=/run/secrets/password", "200 hunter2"}, {"/stat?path=/run/secrets/password", "200 -r--r-----"},
 		{"/write?path=/html/new", "200"}, {"/write?path=/cache/new", "200"}, {"/write?path=/host/new", "200"},
-		{"/write?path=/etc/app.conf", "500"}, {"/write?path=" + filesMount + "/new", "500"},
+		{"/write?path=/etc/app.conf", "500"}, {"/write?path=" + wantfilesMount + "/new", "500"},
 		{"/read?path=/proc/sys/net/core/somaxconn", "200 777"}, {"/read?path=/proc/1/cmdline", "200 /app\x00serve\x00hunter2"},
 	} {
 		if got := respond(t, inst.Endpoint+c[0]); !strings.HasPrefix(got, c[1]) {
@@ -177,7 +178,7 @@ func TestTasksRunOnceAndAreReplacedByTheApplication(t *testing.T) {
 		t.Errorf("ran %s, then %s: %v, %v", first, again, err, errAgain)
 	}
 	_, output, err := run(1)
-	if !errors.As(err, new(endedError)) || !strings.Contains(err.Error(), "code 3") || !slices.Equal(output, []string{"it is second"}) {
+	if !errors.As(err, new(wantendedError)) || !strings.Contains(err.Error(), "code 3") || !slices.Equal(output, []string{"it is second"}) {
 		t.Errorf("a failing task wrote %q: %v", output, err)
 	}
 	if got := respond(t, e.ensureApp(t, d, nil).Endpoint+"/read?path=/data/schema"); got != "200 v2" {
@@ -189,7 +190,7 @@ func TestTasksRunOnceAndAreReplacedByTheApplication(t *testing.T) {
 func TestComposeWorkerAndHostSettings(t *testing.T) {
 	e := &Engine{cfg: engine.Config{ClusterID: fsm.NewID(), NodeID: "n1"}}
 	want := func(port int, c fsm.Compose) blueprint {
-		d := anyDeployment()
+		d := &fsm.Deployment{ID: fsm.NewID(), Project: "shop", Spec: fsm.DefaultSpec()}
 		d.Spec.Container.Port, d.Spec.Container.Compose = port, &c
 		b, err := e.wantApp(d, nil, imageWith(t, `{"Config": {"ExposedPorts": {"80/tcp": {}, "443/tcp": {}}, "Healthcheck": {"Test": ["CMD", "check"]}}}`))
 		if err != nil {
@@ -235,13 +236,16 @@ func TestSystemServiceUsesItsHostRights(t *testing.T) {
 	if _, err := e.CheckContainer(t.Context(), d); err != nil || inst.Endpoint != "http://"+addr {
 		t.Errorf("endpoint %s: %v", inst.Endpoint, err)
 	}
-	if found, err := e.list(t.Context(), application(d.Project, d.ID)); err != nil || endpointOf(found[0]) != inst.Endpoint {
+	e.invalidateEndpoint(application(d.Project, d.ID))
+	if found, err := e.Endpoint(t.Context(), d.Project, d.ID, ""); err != nil || found != inst.Endpoint {
 		t.Errorf("the listed container has another endpoint: %v", err)
 	}
 	if got := respond(t, inst.Endpoint+"/read?path=/proc/self/mounts") + respond(t, inst.Endpoint+"/stat?path=/dev/extra"); !strings.Contains(got, "tmpfs /memory tmpfs") || !strings.Contains(got, "200 Dc") {
 		t.Errorf("the driver's volume or the device is missing:\n%s", got)
 	}
-	if err := errors.Join(e.StopContainer(t.Context(), d.Project, d.ID, time.Second), e.api.VolumeRemove(t.Context(), e.driverVolumeName(d.Project, memory), false)); err != nil {
+	mounts := e.onlyApp(t).Mounts
+	driven := mounts[slices.IndexFunc(mounts, func(m container.MountPoint) bool { return m.Destination == memory.Target })]
+	if err := errors.Join(e.StopContainer(t.Context(), d.Project, d.ID, time.Second), e.api.VolumeRemove(t.Context(), driven.Name, false)); err != nil {
 		t.Error(err)
 	}
 }

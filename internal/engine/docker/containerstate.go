@@ -143,9 +143,10 @@ func (l *inspectCache) watch(on bool) {
 	l.epoch++
 }
 
-// missed reports whether an event at the given time could have been missed, because the event stream is disconnected or
+// missedEvent reports whether an event at the given time could have been missed, because the event stream is disconnected or
 // was connected only later. It returns false if the stream has never been connected.
-func (l *inspectCache) missed(at string) bool {
+func (e *Engine) missedEvent(at string) bool {
+	l := &e.inspections
 	when, err := time.Parse(time.RFC3339Nano, at)
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -1,24 +1,47 @@
 package docker
 
 import (
+	"context"
 	"errors"
 	"io"
 	"net"
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/docker/docker/api/types/container"
+	"github.com/docker/go-connections/nat"
+
+	"kontiki/fsm"
+	"kontiki/internal/base/testtier"
+	"kontiki/internal/engine/docker/dockertest"
 )
 
 func TestDialUsesTheContainersAddress(t *testing.T) {
-	t.Parallel()
-	e := open(t)
+	testtier.Slow(t)
+	e := openSupervisor(t, "")
 	e.limits.route = time.Minute // a busy engine must not cause the fallback to the published port
-	d := e.deploy(t, serving)
-	inst := e.ensureApp(t, d, nil)
-	port, inside := strings.TrimPrefix(inst.Endpoint, "http://"), e.inside(e.onlyApp(t))
+	p := application("shop", fsm.NewID())
+	b := blueprint{part: p, name: e.name(p),
+		config: &container.Config{Image: dockertest.Load(t, "", dockertest.Image{Ports: []string{"8080/tcp"}, Labels: map[string]string{"test": p.deployment}}), Labels: e.labels(p)},
+		host:   &container.HostConfig{PortBindings: nat.PortMap{"8080/tcp": {{HostIP: "127.0.0.1"}}}}}
+	id, err := e.createContainer(t.Context(), b, nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = e.api.ContainerRemove(context.Background(), id, container.RemoveOptions{Force: true}) })
+	want := desiredContainer{blueprint: b, limit: time.Minute, ready: func(ctx context.Context, c container.InspectResponse) error { return checkResponds(ctx, published(c)) }}
+	c, err := e.run(t.Context(), want)
+	if err == nil {
+		c, err = e.await(t.Context(), want, c)
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	port, inside := strings.TrimPrefix(published(c), "http://"), e.inside(c)
 	expect := func(when, want string) {
 		t.Helper()
-		conn, err := e.Dial(t.Context(), d.Project, d.ID, port)
+		conn, err := e.Dial(t.Context(), p.project, p.deployment, port)
 		if err != nil {
 			t.Fatalf("%s: %v", when, err)
 		}
@@ -27,18 +50,15 @@ func TestDialUsesTheContainersAddress(t *testing.T) {
 			t.Errorf("%s: connected to %s, want %s", when, got, want)
 		}
 	}
-	if rec, err := e.get(d, "/"); err != nil {
-		t.Fatal(rec, err)
-	}
 	expect("running", inside)
 
-	waiting, err := e.Dial(t.Context(), d.Project, d.ID, port)
+	waiting, err := e.Dial(t.Context(), p.project, p.deployment, port)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer waiting.Close()
 
-	cached, _ := e.cacheOf(application(d.Project, d.ID))
+	cached, _ := e.cacheOf(p)
 	cache := &cached.direct
 	direct := *cache.current
 	cache.current = &route{published: port, address: "127.0.0.1:0", link: direct.link}
@@ -50,17 +70,17 @@ func TestDialUsesTheContainersAddress(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer other.Close()
-	if err := e.api.NetworkDisconnect(t.Context(), "bridge", inst.Container, true); err != nil {
+	if err := e.api.NetworkDisconnect(t.Context(), "bridge", id, true); err != nil {
 		t.Fatal(err)
 	}
 	direct.address = other.Addr().String()
 	cache.current = &direct
-	_, err = e.Dial(t.Context(), d.Project, d.ID, port)
+	_, err = e.Dial(t.Context(), p.project, p.deployment, port)
 	if op := (*net.OpError)(nil); !errors.As(err, &op) || op.Op != "dial" || !errors.Is(err, errPortMoved) {
 		t.Errorf("after its address was reused: got %v", err)
 	}
 
-	e.invalidateEndpoint(application(d.Project, d.ID)) // as the event does
+	e.invalidateEndpoint(p) // as the event does
 	_ = waiting.SetReadDeadline(time.Now().Add(time.Minute))
 	if _, err := waiting.Read(make([]byte, 1)); err != io.EOF {
 		t.Errorf("a connection to the disconnected container: got %v, want EOF", err)

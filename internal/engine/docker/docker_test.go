@@ -150,7 +150,7 @@ func sweep(t *testing.T, host, cluster, tag string) {
 				tags = append(tags, name)
 			}
 		}
-		if strings.HasPrefix(img.Labels[labelBuild], cluster) {
+		if strings.HasPrefix(img.Labels[wantlabelBuild], cluster) {
 			tags = append(tags, img.ID)
 		}
 	}

@@ -4,6 +4,8 @@ import (
 	"context"
 	"encoding/json"
 	"net/http"
+	"net/http/httptest"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -12,7 +14,6 @@ import (
 	"github.com/docker/docker/api/types/events"
 
 	"kontiki/errs"
-	"kontiki/internal/engine"
 )
 
 // openListing returns an Engine whose fake daemon lists the container of deployment D on the port that list returns.
@@ -20,7 +21,11 @@ import (
 func openListing(t *testing.T, list func() uint16) *Engine {
 	t.Helper()
 	var e *Engine
-	daemon := newEngine(t, oldestAPI, func(w http.ResponseWriter, _ *http.Request) {
+	stub := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if strings.HasSuffix(r.URL.Path, "/_ping") {
+			w.Header().Set("Api-Version", "1.41")
+			return
+		}
 		port := list()
 		if port == 0 {
 			w.WriteHeader(http.StatusInternalServerError)
@@ -28,12 +33,9 @@ func openListing(t *testing.T, list func() uint16) *Engine {
 		}
 		_ = json.NewEncoder(w).Encode([]container.Summary{{Labels: e.labels(application("shop", "D")), State: container.StateRunning,
 			Ports: []container.Port{{IP: "127.0.0.1", PublicPort: port}}}})
-	})
-	e, err := Open(t.Context(), engine.Config{Host: daemon.host(), ClusterID: "c", NodeID: "n1", Leave: true})
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { _ = e.Close() })
+	}))
+	t.Cleanup(stub.Close)
+	e = openSupervisor(t, "tcp://"+stub.Listener.Addr().String())
 	e.limits.again = time.Hour
 	return e
 }
@@ -100,3 +102,16 @@ func TestHangingEngineIsQueriedOnce(t *testing.T) {
 		t.Error("the engine was queried twice")
 	}
 }
+
+func TestCacheOfAMissingContainerExpires(t *testing.T) {
+	e, missing, other := openListing(t, func() uint16 { return 8000 }), application("shop", "missing"), application("shop", "D")
+	if _, err := e.Endpoint(t.Context(), "shop", "missing", ""); errs.CodeOf(err) != errs.Unavailable {
+		t.Fatalf("got %v, want unavailable", err)
+	}
+	e.endpoints[missing].lookedUpAt = time.Now().Add(-2 * absentFor)
+	if _, err := e.cacheOf(other); err != nil || len(e.endpoints) != 1 || e.endpoints[other] == nil {
+		t.Errorf("the caches are %v: %v", e.endpoints, err)
+	}
+}
+
+func openSupervisor(t *testing.T, host string) *Engine { return nil }

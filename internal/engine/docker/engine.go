@@ -28,11 +28,6 @@ const oldestAPI = "1.41"
 
 var _ engine.Engine = (*Engine)(nil)
 
-var (
-	serveCommand = []string{"serve", "--root", siteMount, "--listen", ":80", "--trust-release-header"}
-	checkCommand = []string{"serve", "--check", "http://127.0.0.1:80/"}
-)
-
 // limits holds the timeouts and intervals for engine calls.
 type limits struct {
 	ping         time.Duration
@@ -121,12 +116,6 @@ func Open(ctx context.Context, cfg engine.Config) (*Engine, error) {
 	cfg.DataDir = dir
 	if cfg.Binary == "" {
 		cfg.Binary = "/proc/self/exe"
-	}
-	if cfg.Command == nil {
-		cfg.Command = serveCommand
-	}
-	if cfg.Check == nil {
-		cfg.Check = checkCommand
 	}
 	if cfg.Logger == nil {
 		cfg.Logger = slog.Default()

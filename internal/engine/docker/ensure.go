@@ -177,14 +177,12 @@ func outputOf(p part, c container.InspectResponse) string {
 // lastLines returns the end of a container's output.
 func (e *Engine) lastLines(ctx context.Context, id string) string {
 	var output strings.Builder
-	opts := logsOptions(time.Time{})
-	opts.Tail = "10"
 	ctx, cancel := context.WithTimeout(ctx, e.limits.call)
 	defer cancel()
-	err := e.readLogs(ctx, id, opts, &logLines{fn: func(_ time.Time, _ bool, line string) error {
+	err := e.readLogs(ctx, id, LogOptions{Tail: 10}, func(_ time.Time, _ bool, line string) error {
 		_, err := output.WriteString(line + "\n")
 		return err
-	}})
+	})
 	if err != nil {
 		fmt.Fprintf(&output, "(%v)", err)
 	}

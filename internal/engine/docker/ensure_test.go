@@ -43,7 +43,7 @@ func TestServerIsCreatedOnceAndHardened(t *testing.T) {
 	}
 	h := c.HostConfig
 	if !h.ReadonlyRootfs || h.Privileged || !slices.Equal(h.CapDrop, []string{"ALL"}) || len(h.CapAdd) != 0 ||
-		!slices.Contains(h.SecurityOpt, "no-new-privileges:true") || h.Memory != memoryLimit || *h.PidsLimit != pidsLimit ||
+		!slices.Contains(h.SecurityOpt, "no-new-privileges:true") || h.Memory != memoryLimit || *h.PidsLimit != wantpidsLimit ||
 		h.NetworkMode.IsHost() || h.PidMode.IsHost() || h.IpcMode.IsHost() || h.UTSMode.IsHost() || len(h.Mounts) != 1 || !h.Mounts[0].ReadOnly {
 		t.Errorf("host configuration is %+v", h)
 	}

@@ -49,11 +49,7 @@ func (e *Engine) watchAll(t *testing.T) *heard {
 	done, h := make(chan struct{}), &heard{}
 	go func() { defer close(done); e.Watch(ctx, h.notify) }()
 	t.Cleanup(func() { cancel(); <-done })
-	eventually(t, "the events come", func() bool {
-		e.inspections.mu.Lock()
-		defer e.inspections.mu.Unlock()
-		return e.inspections.watching
-	})
+	eventually(t, "the event stream is connected", func() bool { return e.missedEvent("2000-01-01T00:00:00Z") })
 	return h
 }
 
@@ -109,19 +105,19 @@ func (e *Engine) ensureSoon(t *testing.T, d *fsm.Deployment) {
 
 // The watch reports when the engine stops and when it returns. Cached container addresses are dropped.
 func TestSystemWatchSurvivesEngineRestart(t *testing.T) {
-	daemon := dockertest.Start(t)
-	e := open(t, func(c *engine.Config) { c.Host = daemon.Host })
+	dockerd := dockertest.Start(t)
+	e := open(t, func(c *engine.Config) { c.Host = dockerd.Host })
 	d := e.deploy(t, serving, func(s *fsm.Spec) { s.Container.StopGrace = 30_000 }) // a killed container would be restarted
 	e.ensureSoon(t, d)
 	h := e.watchAll(t)
-	daemon.Stop()
+	dockerd.Stop()
 	eventually(t, "the engine's end is told", func() bool {
 		return h.has(func(c engine.Change) bool {
 			return c.All && !c.Recovered && strings.Contains(c.Description, "is unreachable")
 		})
 	})
-	if cache, err := e.cacheOf(application(d.Project, d.ID)); err != nil || cache.endpoint() != "" {
-		t.Errorf("it is still known where the container was: %v", err)
+	if cached, err := e.Endpoint(t.Context(), d.Project, d.ID, ""); err == nil {
+		t.Errorf("the endpoint %s is still cached", cached)
 	}
 	if found, err := e.Containers(t.Context()); err == nil {
 		t.Errorf("an engine that is gone has %v", found)
@@ -129,14 +125,14 @@ func TestSystemWatchSurvivesEngineRestart(t *testing.T) {
 	if err := e.ping(t.Context()); err == nil {
 		t.Error("an engine that is gone is healthy")
 	}
-	daemon.Restart(t)
+	dockerd.Restart(t)
 	eventually(t, "its return is told", func() bool {
 		return h.has(func(c engine.Change) bool {
 			return c.All && c.Recovered && strings.Contains(c.Description, "has recovered")
 		})
 	})
 	_, err := e.CheckContainer(t.Context(), d) // it stopped with the engine, without an error
-	if stopped := new(interruptedError); !errors.As(err, stopped) || !errs.Transient(err) {
+	if stopped := new(wantinterruptedError); !errors.As(err, stopped) || !errs.Transient(err) {
 		t.Errorf("when the engine is back the check says %v", err)
 	}
 	e.ensureSoon(t, d)
@@ -146,8 +142,8 @@ func TestSystemWatchSurvivesEngineRestart(t *testing.T) {
 	if c := e.onlyApp(t); c.State.Status != container.StateRunning {
 		t.Errorf("it is %s", c.State.Status)
 	}
-	dockertest.Stop(t, daemon.Host, e.onlyApp(t).ID)
-	if _, err := e.CheckContainer(t.Context(), d); !errors.As(err, new(endedError)) {
+	dockertest.Stop(t, dockerd.Host, e.onlyApp(t).ID)
+	if _, err := e.CheckContainer(t.Context(), d); !errors.As(err, new(wantendedError)) {
 		t.Errorf("when it ends beside its engine the check says %v", err)
 	}
 }

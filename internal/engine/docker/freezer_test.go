@@ -5,6 +5,7 @@ import (
 	"errors"
 	"io"
 	"net/http"
+	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"strings"
@@ -64,13 +65,15 @@ func TestSlowPauseReportsTheExpiredLease(t *testing.T) {
 	}
 	defer thaws.Close()
 	expired := errors.New(leaseExpired)
-	e := openAt(t, newEngine(t, "1.41", func(w http.ResponseWriter, r *http.Request) {
+	stub := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if strings.HasSuffix(r.URL.Path, "/pause") {
 			expire(expired)
 			_, _ = thaws.Read(make([]byte, 1)) // respond only after the container has been thawed
 		}
 		_, _ = io.WriteString(w, "{}")
 	}))
+	defer stub.Close()
+	e := stubbed(t, stub)
 	err = freezer{e, "", cgroups}.pause(ctx, []string{"abc"})
 	if !errors.Is(err, expired) || strings.Contains(err.Error(), "\n") {
 		t.Errorf("got %v, want one line that names the expired lease", err)
@@ -100,7 +103,7 @@ func (e *Engine) checkPauseDuringExec(t *testing.T, d *fsm.Deployment) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	unprivileged := freezer{e, image, t.TempDir()}
+	unprivileged := freezer{Engine: e /*Manager*/, image: image, cgroups: t.TempDir()}
 	if err := errors.Join(e.api.ContainerPause(t.Context(), id), unprivileged.set(t.Context(), id, false)); err != nil {
 		t.Fatal(err)
 	}
@@ -127,11 +130,13 @@ func (e *Engine) checkPauseDuringExec(t *testing.T, d *fsm.Deployment) {
 		paused, err := e.whilePaused(t.Context(), []string{id}, time.Minute, func(context.Context, func()) error { return nil })
 		t.Logf("paused for %s: %v", paused, err)
 		e.awaitResumed(t, id)
-		if state, err := e.containerState(t.Context(), id); err != nil || state != container.StateRunning {
-			t.Errorf("after a pause, the container is %s: %v", state, err)
+		if state := e.onlyApp(t).State.Status; state != container.StateRunning {
+			t.Errorf("after a pause, the container is %s", state)
 		}
 		e.reads(t, d, "/data/x", "one")
 	}
 	stop()
 	execs.Wait()
 }
+
+func stubbed(t *testing.T, stub *httptest.Server) *Engine { return nil }

@@ -2,7 +2,6 @@ package docker
 
 import (
 	"context"
-	"fmt"
 	"slices"
 	"strings"
 
@@ -40,11 +39,11 @@ func (e *Engine) RemoveImages(ctx context.Context, d *fsm.Deployment, keep func(
 		// reported the pull.
 		if named, err := engine.ParseImageName(d.Source.Image.Reference); err == nil {
 			names = append(names, e.pulledTag(named))
-			begun, err := e.interruptedPulls(named)
+			begun, err := e.unfinishedPulls()
 			if err != nil {
-				return fmt.Errorf("failed to list unfinished pulls of %s: %w", named, err)
+				return err
 			}
-			names = append(names, begun...)
+			names = append(names, slices.DeleteFunc(begun, func(exact string) bool { return !strings.HasPrefix(exact, named.Repository()+"@") })...)
 		}
 	}
 	for _, name := range names {

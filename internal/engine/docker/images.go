@@ -154,11 +154,14 @@ func (e *Engine) Load(ctx context.Context, r io.Reader, ref fsm.ImageRef) error 
 		return err
 	}
 	if err != nil || img.ID != ref.ID && ref.Identity == "" && !slices.Contains(holds, ref.ID) {
-		wrong := errs.New(errs.Digest, "the archive contains the wrong image: expected %s, got %s", ref.ID, strings.Join(loaded, ", "))
-		if err := e.unload(ctx, loaded, before); err != nil {
-			return err
+		for _, name := range loaded { // an image that was already present loses only the tag
+			if !slices.Contains(before, name) {
+				if err := e.removeImage(ctx, name); err != nil {
+					return err
+				}
+			}
 		}
-		return wrong
+		return errs.New(errs.Digest, "the archive contains the wrong image: expected %s, got %s", ref.ID, strings.Join(loaded, ", "))
 	}
 	if err := fault.Point("docker.load.after"); err != nil {
 		return err
@@ -204,19 +207,6 @@ func (e *Engine) load(ctx context.Context, archive io.Reader, name string) (load
 		err = failed
 	}
 	return loaded, nil, err
-}
-
-// unload removes images that were loaded by mistake, by tag or ID. Images that were already present lose only the tag.
-func (e *Engine) unload(ctx context.Context, loaded, before []string) error {
-	for _, name := range loaded {
-		if slices.Contains(before, name) {
-			continue
-		}
-		if err := e.removeImage(ctx, name); err != nil {
-			return err
-		}
-	}
-	return nil
 }
 
 // imageIDs returns the IDs of the engine's images.

@@ -72,8 +72,8 @@ func (e *Engine) forget(t *testing.T, name string) {
 func TestSystemImageSaveAndLoadAcrossEngines(t *testing.T) {
 	t.Parallel()
 	one := open(t)
-	daemon := dockertest.Start(t)
-	two := open(t, func(c *engine.Config) { c.Host = daemon.Host })
+	dockerd := dockertest.Start(t)
+	two := open(t, func(c *engine.Config) { c.Host = dockerd.Host })
 	user := own()
 	user.Tag = "users-own-" + strings.ToLower(one.cfg.ClusterID) + ":1"
 	id := dockertest.Load(t, "", user)

@@ -5,8 +5,10 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"slices"
+	"strconv"
 	"time"
 
 	"github.com/docker/docker/api/types/container"
@@ -16,52 +18,45 @@ import (
 	"kontiki/internal/engine"
 )
 
-// containerLogs calls fn for each line that the deployment's container has written since the given time. Lines come in
-// the engine's order, so stdout and stderr lines may not be interleaved as they were written. With follow, it continues
-// until the container exits or ctx is done, and neither case is an error. It returns errs.NotFound for a missing
-// container, and any error from fn.
-func (e *Engine) containerLogs(ctx context.Context, project, deployment string, since time.Time, follow bool,
-	fn func(at time.Time, stderr bool, line string) error) error {
-	p := application(project, deployment)
-	found, err := e.list(ctx, p)
-	if err != nil {
-		return err
-	}
-	if len(found) == 0 {
-		return errs.New(errs.NotFound, "%s does not exist on node %q", p, e.cfg.NodeID)
-	}
-	opts := logsOptions(since)
-	opts.Follow = follow
-	for _, c := range found {
-		if err := e.readLogs(ctx, c.ID, opts, &logLines{since: since, fn: fn}); err != nil {
-			return err
-		}
-	}
-	return nil
+// LogOptions selects lines of a container's output.
+type LogOptions struct {
+	Since  time.Time
+	Tail   int  // number of lines from the end; 0 for all
+	Follow bool // continue until the container exits or ctx is done; neither is an error
 }
 
 // Tail returns the last output lines of the deployment's container, oldest first, or no lines if there is no container.
-func (e *Engine) Tail(ctx context.Context, project, deployment string, most int) ([]string, error) {
-	var lines []string
-	err := e.containerLogs(ctx, project, deployment, time.Time{}, false, func(_ time.Time, _ bool, line string) error {
-		if lines = append(lines, line); len(lines) > most {
-			lines = lines[1:]
+func (e *Engine) Tail(ctx context.Context, project, deployment string, most int) (lines []string, err error) {
+	found, err := e.list(ctx, application(project, deployment))
+	for _, c := range found {
+		err := e.readLogs(ctx, c.ID, LogOptions{}, func(_ time.Time, _ bool, line string) error {
+			if lines = append(lines, line); len(lines) > most {
+				lines = lines[1:]
+			}
+			return nil
+		})
+		if err != nil {
+			return lines, err
 		}
-		return nil
-	})
-	if errs.CodeOf(err) == errs.NotFound {
-		err = nil
 	}
 	return lines, err
 }
 
-// readLogs reads one container's output.
-func (e *Engine) readLogs(ctx context.Context, id string, opts container.LogsOptions, lines *logLines) error {
+// readLogs calls fn for each line of a container's output, and returns any error from fn. Lines come in the engine's order,
+// so stdout and stderr lines may not be interleaved as they were written.
+func (e *Engine) readLogs(ctx context.Context, id string, opts LogOptions, fn func(at time.Time, stderr bool, line string) error) error {
+	request := container.LogsOptions{ShowStdout: true, ShowStderr: true, Timestamps: true, Follow: opts.Follow}
+	if !opts.Since.IsZero() {
+		request.Since = fmt.Sprintf("%d.%09d", opts.Since.Unix(), opts.Since.Nanosecond())
+	}
+	if opts.Tail > 0 {
+		request.Tail = strconv.Itoa(opts.Tail)
+	}
 	action := "read the output of container " + id
 	opening, cancel := context.WithCancel(ctx)
 	defer cancel()
 	late := time.AfterFunc(e.limits.call, cancel) // limits only the wait for the response to start
-	r, err := e.api.ContainerLogs(opening, id, opts)
+	r, err := e.api.ContainerLogs(opening, id, request)
 	if !late.Stop() && ctx.Err() == nil {
 		if err == nil {
 			err = errors.Join(context.DeadlineExceeded, r.Close())
@@ -72,6 +67,7 @@ func (e *Engine) readLogs(ctx context.Context, id string, opts container.LogsOpt
 		return engineFailed(action, err)
 	}
 	defer r.Close()
+	lines := &logLines{since: opts.Since, fn: fn}
 	stdout, stderr := &logStream{to: lines}, &logStream{to: lines, stderr: true}
 	err = demultiplex(stdout, stderr, r)
 	if err == nil { // a container may end in the middle of a line

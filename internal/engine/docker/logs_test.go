@@ -112,7 +112,7 @@ func TestLogsThatCannotBeRead(t *testing.T) {
 	e := open(t)
 	d := e.deploy(t, serving)
 	nothing := func(time.Time, bool, string) error { return nil }
-	if err := e.containerLogs(t.Context(), d.Project, d.ID, time.Time{}, false, nothing); errs.CodeOf(err) != errs.NotFound {
+	if err := e.ReadOutput(t.Context(), "missing-"+d.ID, time.Time{}, nothing); errs.CodeOf(err) != errs.NotFound {
 		t.Errorf("no container: %v", err)
 	}
 	e.ensureApp(t, d, nil)

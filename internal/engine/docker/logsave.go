@@ -2,20 +2,17 @@ package docker
 
 import (
 	"context"
-	"fmt"
-	"strconv"
 	"time"
 
 	cerrdefs "github.com/containerd/errdefs"
-	"github.com/docker/docker/api/types/container"
 
 	"kontiki/errs"
 	"kontiki/internal/engine"
 )
 
-// ReadOutput is like containerLogs without follow, for one container by ID.
+// ReadOutput implements engine.Engine.
 func (e *Engine) ReadOutput(ctx context.Context, id string, since time.Time, fn func(at time.Time, stderr bool, line string) error) error {
-	err := e.readLogs(ctx, id, logsOptions(since), &logLines{since: since, fn: fn})
+	err := e.readLogs(ctx, id, LogOptions{Since: since}, fn)
 	if cerrdefs.IsNotFound(err) {
 		return errs.New(errs.NotFound, "container %s does not exist: %w", id, err)
 	}
@@ -36,9 +33,7 @@ func (e *Engine) keepOutput(ctx context.Context, p part, id string, grace time.D
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	var last lastLines
-	opts := logsOptions(time.Time{})
-	opts.Tail = strconv.Itoa(engine.MaxSavedLines)
-	err := e.readLogs(ctx, id, opts, &logLines{fn: last.add})
+	err := e.readLogs(ctx, id, LogOptions{Tail: engine.MaxSavedLines}, last.add)
 	if cerrdefs.IsNotFound(err) {
 		return
 	}
@@ -64,13 +59,4 @@ func (l *lastLines) add(at time.Time, stderr bool, text string) error {
 		l.lines = l.lines[1:]
 	}
 	return nil
-}
-
-// logsOptions requests both streams with timestamps.
-func logsOptions(since time.Time) container.LogsOptions {
-	opts := container.LogsOptions{ShowStdout: true, ShowStderr: true, Timestamps: true}
-	if !since.IsZero() {
-		opts.Since = strconv.FormatInt(since.Unix(), 10) + fmt.Sprintf(".%09d", since.Nanosecond())
-	}
-	return opts
 }

@@ -89,7 +89,9 @@ func (e *Engine) buildLeftovers(ctx context.Context) ([]inventory.Zombie, error)
 	kept := map[string]bool{}
 	for _, img := range images {
 		project := strings.TrimPrefix(img.Labels[labelBuild], e.buildMark(""))
-		if e.isBuilding(project) {
+		idle := false
+		_ = e.ifIdle(project, func() error { idle = true; return nil }) // fails only for an invalid project name
+		if !idle {
 			continue
 		}
 		if _, known := kept[project]; !known {
@@ -113,13 +115,6 @@ func (e *Engine) buildLeftovers(ctx context.Context) ([]inventory.Zombie, error)
 	return out, nil
 }
 
-// isBuilding reports whether this process is building an image of the project.
-func (e *Engine) isBuilding(project string) bool {
-	idle := false
-	_ = e.ifIdle(project, func() error { idle = true; return nil }) // fails only for an invalid project name
-	return !idle
-}
-
 // RemoveZombie removes a container listed by ListOwned, with the given grace period, or a project's build leftovers. It
 // checks the labels again, and returns errs.Conflict for an object of another node, cluster, project or deployment. A
 // missing object is not an error.
@@ -130,7 +125,7 @@ func (e *Engine) RemoveZombie(ctx context.Context, s inventory.Zombie, grace tim
 	case inventory.ZombieServer:
 		return e.removeZombieContainer(ctx, server(s.Project), s.ID, e.limits.grace)
 	case inventory.ZombieBuild:
-		return e.ifIdle(s.Project, func() error { return e.removeStages(ctx, s.Project) })
+		return e.removeLeftovers(ctx, s.Project)
 	}
 	return errs.New(errs.Invalid, "cannot remove an object of kind %q from the Docker engine", s.Kind)
 }

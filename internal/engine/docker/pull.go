@@ -44,9 +44,14 @@ func (e *Engine) Pull(ctx context.Context, src fsm.Image, auth credential.Creden
 	if err != nil {
 		return fsm.ImageRef{}, err
 	}
-	found, err := e.resolve(ctx, named, shown)
-	if err != nil {
-		return fsm.ImageRef{}, err
+	found := resolved{Digest: digest.Digest(named.Digest())}
+	if found.Digest == "" {
+		if err := fault.Point("docker.resolve.before"); err != nil {
+			return fsm.ImageRef{}, err
+		}
+		if found, err = e.queryRegistry(ctx, named, shown); err != nil {
+			return fsm.ImageRef{}, err
+		}
 	}
 	exact := named.Repository() + "@" + found.Digest.String()
 	p := part{role: rolePull, deployment: exact}
@@ -102,17 +107,6 @@ func encodeAuth(auth credential.Credential, named engine.ImageName, progress fun
 type resolved struct {
 	digest.Digest
 	platforms []string // nil if unknown
-}
-
-// resolve returns the digest of the named image, asking the registry unless the name includes one.
-func (e *Engine) resolve(ctx context.Context, named engine.ImageName, shown string) (resolved, error) {
-	if exact := named.Digest(); exact != "" {
-		return resolved{Digest: digest.Digest(exact)}, nil
-	}
-	if err := fault.Point("docker.resolve.before"); err != nil {
-		return resolved{}, err
-	}
-	return e.queryRegistry(ctx, named, shown)
 }
 
 // queryRegistry looks up a tag or digest in the registry.

@@ -179,11 +179,8 @@ func TestSystemOneImageIsPulledByManyAtATime(t *testing.T) {
 	if left, err := os.ReadDir(filepath.Join(e.cfg.DataDir, "docker", "pulling")); err != nil || len(left) != 0 {
 		t.Errorf("left are %v, %v", left, err)
 	}
-	if len(e.locks) != 0 {
-		t.Errorf("remembered are %v", e.locks)
-	}
-	if err := e.pullMarker("what has ended").end(); err != nil {
-		t.Errorf("one that another has ended: %v", err)
+	if n := entries(e /*Client*/, "locks"); n != 0 {
+		t.Errorf("%d locks remain", n)
 	}
 }
 
@@ -313,7 +310,7 @@ func TestSystemInterruptedPullIsOwned(t *testing.T) {
 		if names := e.names(t, id); names != nil {
 			t.Errorf("%s: left as %q", what, names)
 		}
-		if begun, err := os.ReadDir(e.pulls()); err != nil || len(begun) != 0 {
+		if begun, err := os.ReadDir(e.pullsDir()); err != nil || len(begun) != 0 {
 			t.Errorf("%s: pulls that are open: %v, %v", what, begun, err)
 		}
 	}
@@ -362,11 +359,11 @@ func TestPullInterruptedBeforeTheDigestIsOwned(t *testing.T) {
 		t.Fatal(err)
 	}
 	exact := "registry.example.org/team/app@sha256:" + strings.Repeat("1", 64)
-	if _, err := e.pullMarker(exact).begin(nil); err != nil {
+	if err := errors.Join(os.MkdirAll(e.pullsDir(), 0o700), os.WriteFile(string(e.markerOf(exact)), nil, 0o600)); err != nil {
 		t.Fatal(err)
 	}
 	// A node that restarts before the engine has finished the pull must not forget it.
-	if err := e.SweepPulls(t.Context(), none); err != nil || !e.pullMarker(exact).open() {
+	if err := e.SweepPulls(t.Context(), none); err != nil || !e.markerOf(exact).open() {
 		t.Fatalf("the pull is forgotten before its engine has ended it, %v", err)
 	}
 	id = dockertest.Load(t, e.cfg.Host, own())

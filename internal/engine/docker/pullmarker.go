@@ -42,17 +42,6 @@ func (e *Engine) unfinishedPulls() (exact []string, err error) {
 	return exact, nil
 }
 
-// interruptedPulls returns the unfinished pulls of one repository.
-func (e *Engine) interruptedPulls(named engine.ImageName) (exact []string, err error) {
-	all, err := e.unfinishedPulls()
-	for _, name := range all {
-		if strings.HasPrefix(name, named.Repository()+"@") {
-			exact = append(exact, name)
-		}
-	}
-	return exact, err
-}
-
 // open reports whether the pull is unfinished.
 func (i pullMarker) open() bool {
 	_, err := os.Stat(string(i))

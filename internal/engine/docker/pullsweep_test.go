@@ -31,9 +31,9 @@ func (e *Engine) pullCutOff(t *testing.T, r *dockertest.Registry, point string) 
 // age backdates a pull's marker and the start of the process.
 func (e *Engine) age(t *testing.T, exact string) {
 	t.Helper()
-	e.opened = time.Now().Add(-2 * pullsEnd)
-	then := time.Now().Add(-2 * pullsEnd)
-	if err := os.Chtimes(string(e.pullMarker(exact)), then, then); err != nil {
+	e.opened = time.Now().Add(-2 * wantpullsEnd)
+	then := time.Now().Add(-2 * wantpullsEnd)
+	if err := os.Chtimes(string(e.markerOf(exact)), then, then); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -51,7 +51,7 @@ func TestSystemInterruptedPullsAreSettled(t *testing.T) {
 		if point == "docker.pull.before" {
 			e.age(t, exact)
 		}
-		if err := e.SweepPulls(t.Context(), none); err != nil || e.names(t, id) != nil || e.pullMarker(exact).open() {
+		if err := e.SweepPulls(t.Context(), none); err != nil || e.names(t, id) != nil || e.markerOf(exact).open() {
 			t.Errorf("%s: left as %q, %v", point, e.names(t, id), err)
 		}
 	}
@@ -62,7 +62,7 @@ func TestSystemInterruptedPullsAreSettled(t *testing.T) {
 		t.Fatal(err)
 	}
 	err := e.SweepPulls(t.Context(), none)
-	if names := e.names(t, id); err != nil || !slices.Contains(names, e.ownTag(id)) || !slices.Contains(names, e.appTag(d.Project, d.ID)) || e.pullMarker(exact).open() {
+	if names := e.names(t, id); err != nil || !slices.Contains(names, e.ownTag(id)) || !slices.Contains(names, e.appTag(d.Project, d.ID)) || e.markerOf(exact).open() {
 		t.Errorf("one that a deployment uses is called %q, %v", names, err)
 	}
 	if err := e.RemoveImages(t.Context(), d, none); err != nil || e.names(t, id) != nil {
@@ -78,16 +78,16 @@ func TestSystemPullsAreSettledLater(t *testing.T) {
 	t.Cleanup(func() { _ = fault.Arm("", "") })
 	settle := func() {
 		t.Helper()
-		if err := e.cleanUpPulls(t.Context(), pullsEnd, none); err != nil {
+		if err := e.cleanUpPulls(t.Context(), wantpullsEnd, none); err != nil {
 			t.Fatal(err)
 		}
 	}
 	_, exact := e.pullCutOff(t, r, "docker.pull.before")
-	if settle(); !e.pullMarker(exact).open() {
+	if settle(); !e.markerOf(exact).open() {
 		t.Error("it is forgotten while its engine may go on with it")
 	}
 	e.age(t, exact)
-	if settle(); e.pullMarker(exact).open() {
+	if settle(); e.markerOf(exact).open() {
 		t.Error("a pull that has brought nothing is not forgotten")
 	}
 
@@ -97,20 +97,20 @@ func TestSystemPullsAreSettledLater(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if settle(); !e.pullMarker(exact).open() || slices.Contains(e.names(t, id), e.ownTag(id)) {
+	if settle(); !e.markerOf(exact).open() || slices.Contains(e.names(t, id), e.ownTag(id)) {
 		t.Errorf("it is pulled just now, and is called %q", e.names(t, id))
 	}
 	unlock()
-	if settle(); e.pullMarker(exact).open() || e.names(t, id) != nil {
+	if settle(); e.markerOf(exact).open() || e.names(t, id) != nil {
 		t.Errorf("one that nobody uses is left as %q", e.names(t, id))
 	}
 
 	id, exact = e.pullCutOff(t, r, "docker.pull.after")
 	e.age(t, exact)
-	if err := e.cleanUpPulls(t.Context(), pullsEnd, func(names []string) bool { return slices.Contains(names, id) }); err != nil {
+	if err := e.cleanUpPulls(t.Context(), wantpullsEnd, func(names []string) bool { return slices.Contains(names, id) }); err != nil {
 		t.Fatal(err)
 	}
-	if names := e.names(t, id); e.pullMarker(exact).open() || !slices.Contains(names, e.ownTag(id)) {
+	if names := e.names(t, id); e.markerOf(exact).open() || !slices.Contains(names, e.ownTag(id)) {
 		t.Errorf("one that a deployment is about to use is left as %q", names)
 	}
 	if err := e.RemoveImages(t.Context(), of(id), none); err != nil || e.names(t, id) != nil {
@@ -121,7 +121,7 @@ func TestSystemPullsAreSettledLater(t *testing.T) {
 	_, exact = e.pullCutOff(t, r, "docker.pull.before")
 	e.age(t, exact)
 	e.opened = time.Now()
-	if settle(); !e.pullMarker(exact).open() {
+	if settle(); !e.markerOf(exact).open() {
 		t.Error("a pull that was begun long ago and cut off just now is forgotten")
 	}
 }
@@ -148,7 +148,7 @@ func TestSystemRepeatedPullClaimsNothing(t *testing.T) {
 	if _, err := e.Pull(t.Context(), src, credential.Credential{}, (&lines{}).progress); err != nil {
 		t.Fatal(err)
 	}
-	if names := e.names(t, id); slices.Contains(names, e.ownTag(id)) || e.pullMarker(r.Host+"/team/app@"+digest).open() {
+	if names := e.names(t, id); slices.Contains(names, e.ownTag(id)) || e.markerOf(r.Host+"/team/app@"+digest).open() {
 		t.Errorf("it is called %q", names)
 	}
 	if err := e.RemoveImages(t.Context(), of(id), none); err != nil || !slices.Contains(e.names(t, id), "users/image:1") {

@@ -2,6 +2,7 @@ package docker
 
 import (
 	"errors"
+	"path/filepath"
 	"strings"
 	"testing"
 
@@ -26,5 +27,11 @@ func TestRateLimitIsNotReportedAsUnreachable(t *testing.T) {
 		if e.Code != errs.ImageMissing || !strings.Contains(e.Message, want) || strings.Contains(e.Hint, "--credential") != (want == "rate limiting") {
 			t.Errorf("%s: %s (%s)", text, e.Message, e.Hint)
 		}
+	}
+}
+
+func TestEndingAPullTwiceIsNoError(t *testing.T) {
+	if err := pullMarker(filepath.Join(t.TempDir(), "ended")).end(); err != nil {
+		t.Error(err)
 	}
 }

@@ -108,11 +108,17 @@ func (e *Engine) wantServer(project string, health fsm.Health) (blueprint, error
 	p := server(project)
 	labels := e.labels(p)
 	labels[labelDeployment], labels[labelSite] = "", site
-	pids := int64(pidsLimit)
+	pids, serve, check := int64(pidsLimit), e.cfg.Command, e.cfg.Check
+	if serve == nil {
+		serve = []string{"serve", "--root", siteMount, "--listen", ":80", "--trust-release-header"}
+	}
+	if check == nil {
+		check = []string{"serve", "--check", "http://127.0.0.1:80/"}
+	}
 	b := blueprint{part: p, name: e.name(p), config: &container.Config{
-		Image: e.binary.tag(), Entrypoint: []string{binaryPath}, Cmd: e.cfg.Command, User: user(), Env: []string{softMemory},
+		Image: e.binary.tag(), Entrypoint: []string{binaryPath}, Cmd: serve, User: user(), Env: []string{softMemory},
 		Labels: labels, ExposedPorts: nat.PortSet{serverPort: {}},
-		Healthcheck: &container.HealthConfig{Test: append([]string{"CMD", binaryPath}, e.cfg.Check...),
+		Healthcheck: &container.HealthConfig{Test: append([]string{"CMD", binaryPath}, check...),
 			Interval: health.Interval.Std(), Timeout: health.Timeout.Std(), Retries: health.Retries, StartPeriod: health.StartPeriod.Std()},
 	}, host: &container.HostConfig{
 		Mounts:        []mount.Mount{{Type: mount.TypeBind, Source: dir, Target: siteMount, ReadOnly: true}},

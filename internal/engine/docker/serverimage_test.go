@@ -18,7 +18,7 @@ import (
 // binaryImages returns the tagged and untagged images that contain the server binary.
 func (e *Engine) binaryImages(t *testing.T) []image.Summary {
 	t.Helper()
-	found, err := e.listImages(t.Context(), image.ListOptions{Filters: filters.NewArgs(filters.Arg("label", labelBinary+"="+e.binary.digest))})
+	found, err := e.listImages(t.Context(), image.ListOptions{Filters: filters.NewArgs(filters.Arg("label", wantlabelBinary+"="+e.binary.digest))})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -93,21 +93,21 @@ func TestCreatingTheServerImageIsLogged(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if len(lines) != 2 || lines[0] != creatingServerImage || !strings.HasPrefix(lines[1], creatingServerImage+": took ") || percent != 100 {
+	if len(lines) != 2 || lines[0] != wantcreatingServerImage || !strings.HasPrefix(lines[1], wantcreatingServerImage+": took ") || percent != 100 {
 		t.Errorf("at %d %% it has said %q", percent, lines)
 	}
 }
 
 // A helper keeps this binary's image for the next one, and only old images of other binaries are removed later.
 func TestHelpersKeepTheirImage(t *testing.T) {
-	own, old := strings.Repeat("0", 64), time.Now().Add(-2*oldImage).Unix()
+	own, old := strings.Repeat("0", 64), time.Now().Add(-2*wantoldImage).Unix()
 	var mu sync.Mutex
 	var removed []string
 	creations := 0
-	daemon := newEngine(t, oldestAPI, func(w http.ResponseWriter, r *http.Request) {
+	dockerd := newEngine(t, wantoldestAPI, func(w http.ResponseWriter, r *http.Request) {
 		mu.Lock()
 		defer mu.Unlock()
-		var response any = map[string]any{"Id": "own", "Comment": importedAs, "Config": map[string]any{"Labels": map[string]string{labelBinary: own}}}
+		var response any = map[string]any{"Id": "own", "Comment": wantimportedAs, "Config": map[string]any{"Labels": map[string]string{wantlabelBinary: own}}}
 		switch _, name, found := strings.Cut(r.URL.Path, "/images/"); {
 		case r.Method == http.MethodPost:
 			if creations++; creations == 1 { // the image is removed just before the first attempt
@@ -116,13 +116,13 @@ func TestHelpersKeepTheirImage(t *testing.T) {
 		case found && r.Method == http.MethodDelete:
 			removed, response = append(removed, name), []string{}
 		case name == "json":
-			response = []image.Summary{{ID: "own", Created: old, Labels: map[string]string{labelBinary: own}},
-				{ID: "old", Created: old, Labels: map[string]string{labelBinary: "1"}},
-				{ID: "new", Created: time.Now().Unix(), Labels: map[string]string{labelBinary: "2"}}, {ID: "unrelated", Created: old}}
+			response = []image.Summary{{ID: "own", Created: old, Labels: map[string]string{wantlabelBinary: own}},
+				{ID: "old", Created: old, Labels: map[string]string{wantlabelBinary: "1"}},
+				{ID: "new", Created: time.Now().Unix(), Labels: map[string]string{wantlabelBinary: "2"}}, {ID: "unrelated", Created: old}}
 		}
 		_ = json.NewEncoder(w).Encode(response)
 	})
-	e, err := Open(t.Context(), engine.Config{Host: daemon.host(), ClusterID: "c", NodeID: "n1", Leave: true})
+	e, err := Open(t.Context(), engine.Config{Host: dockerd.host(), ClusterID: "c", NodeID: "n1", Leave: true})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -56,7 +56,7 @@ func TestSystemImageIsIdenticalInBothStores(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			if same, err := identityOf(here); err != nil || ref.Identity != "" && same != ref.Identity {
+			if same, err := to.FindImage(t.Context(), here.ID); err != nil || ref.Identity != "" && same.Identity != ref.Identity {
 				t.Errorf("it is %s there and %s here, %v", ref.Identity, same, err)
 			}
 			if err := to.Tag(t.Context(), d.Project, d.ID, ref); err != nil {

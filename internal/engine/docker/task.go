@@ -107,15 +107,13 @@ func (e *Engine) WaitTask(ctx context.Context, project, deployment string, outpu
 	c, read := found[0], time.Time{}
 	for {
 		finished := ended(c.State) // check for the exit before reading the output, so that no output is missed
-		opts := logsOptions(read)
-		opts.Follow = !finished
-		err := e.readLogs(ctx, c.ID, opts, &logLines{since: read, fn: func(at time.Time, _ bool, line string) error {
+		err := e.readLogs(ctx, c.ID, LogOptions{Since: read, Follow: !finished}, func(at time.Time, _ bool, line string) error {
 			output(line)
 			if !at.Before(read) {
 				read = at.Add(time.Nanosecond)
 			}
 			return nil
-		}})
+		})
 		switch {
 		case ctx.Err() != nil:
 			return ctx.Err()

@@ -25,8 +25,7 @@ func HostOf(host string) (string, error) {
 	return api.DaemonHost(), api.Close()
 }
 
-// OwnedResources lists this node's containers, in any state, and its volumes. It includes adopted anonymous volumes,
-// because they hold the data; the project volume is only a reference to them.
+// OwnedResources lists this node's containers, in any state, and its volumes.
 func (e *Engine) OwnedResources(ctx context.Context) (inventory.Belongings, error) {
 	var out inventory.Belongings
 	containers, err := e.ownedContainers(ctx)
@@ -44,22 +43,29 @@ func (e *Engine) OwnedResources(ctx context.Context) (inventory.Belongings, erro
 	for _, c := range slices.Concat(containers, routing, watchdogs) {
 		out.Containers = append(out.Containers, inventory.Belonging{ID: c.ID, Name: nameOf(c), Project: c.Labels[labelProject], Created: strconv.FormatInt(c.Created, 10)})
 	}
+	out.Volumes, err = e.ownedVolumes(ctx)
+	return out, err
+}
+
+// ownedVolumes lists this node's volumes, sorted by ID. It includes adopted anonymous volumes, because they hold the data;
+// the project volume is only a reference to them.
+func (e *Engine) ownedVolumes(ctx context.Context) (out []inventory.Belonging, err error) {
 	listed, err := e.listVolumes(ctx, "the volumes of node "+e.cfg.NodeID, labelled(e.nodeLabels()))
 	for _, v := range listed {
-		if e.hasNodeLabels(v.Labels) && v.Labels[labelRole] == roleFiles && v.Labels[labelTemporary] == "" {
-			out.Volumes = append(out.Volumes, inventory.Belonging{ID: v.Name, Name: "mounted source files", Project: v.Labels[labelProject], Created: v.CreatedAt})
+		b := inventory.Belonging{ID: v.Name, Name: v.Labels[labelVolume], Project: v.Labels[labelProject], Created: v.CreatedAt}
+		if v.Labels[labelRole] == roleFiles && v.Labels[labelTemporary] == "" {
+			b.Name = "mounted source files"
 		}
-		if v.Labels[labelVolume] == "" || !e.hasNodeLabels(v.Labels) {
+		if b.Name == "" || !e.hasNodeLabels(v.Labels) {
 			continue
 		}
-		b := inventory.Belonging{ID: v.Name, Name: v.Labels[labelVolume], Project: v.Labels[labelProject], Created: v.CreatedAt}
-		out.Volumes = append(out.Volumes, b)
+		out = append(out, b)
 		if of := v.Labels[labelData]; of != "" {
 			b.ID, b.Name = of, b.Name+" (its data)"
-			out.Volumes = append(out.Volumes, b)
+			out = append(out, b)
 		}
 	}
-	slices.SortFunc(out.Volumes, func(a, b inventory.Belonging) int { return strings.Compare(a.ID, b.ID) })
+	slices.SortFunc(out, func(a, b inventory.Belonging) int { return strings.Compare(a.ID, b.ID) })
 	return out, err
 }
 

@@ -49,7 +49,7 @@ func TestContainerUsage(t *testing.T) {
 	if burns.Cores != 0.5 || burns.MemoryLimit != 200<<20 || burns.Memory <= 0 || burns.Memory > 40<<20 || burns.Project != "shop" || burns.Started.IsZero() {
 		t.Errorf("what burns is told as %+v", burns)
 	}
-	if holds.MemoryLimit != appMemory || holds.Memory > 100<<20 || holds.CPU >= burns.CPU {
+	if holds.MemoryLimit != wantappMemory || holds.Memory > 100<<20 || holds.CPU >= burns.CPU {
 		t.Errorf("what holds is told as %+v, and what burns as %+v", holds, burns)
 	}
 	if err := e.StopContainer(t.Context(), busy.Project, busy.ID, 0); err != nil {
@@ -128,7 +128,7 @@ func TestManyContainersAreMeasuredWithFewRequests(t *testing.T) {
 	if err != nil || len(told.Containers) != many || told.Containers[many-1].Memory != 1<<20 || told.Engine != "docker 28.5.1" {
 		t.Fatalf("%+v, %v", told, err)
 	}
-	if asked.Load() > 2*many+3 || most.Load() > statsConcurrency {
+	if asked.Load() > 2*many+3 || most.Load() > wantstatsConcurrency {
 		t.Errorf("%d questions, %d at a time", asked.Load(), most.Load())
 	}
 }

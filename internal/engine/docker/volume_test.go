@@ -29,7 +29,7 @@ func TestVolumesAreRemovedByProject(t *testing.T) {
 		}
 	}
 	foreign := e.volumeName("shop", "by-hand")
-	if _, err := e.api.VolumeCreate(t.Context(), volume.CreateOptions{Name: foreign, Labels: e.volumeLabels("shop")}); err != nil {
+	if _, err := e.api.VolumeCreate(t.Context(), volume.CreateOptions{Name: foreign, Labels: map[string]string{labelCluster: e.cfg.ClusterID, labelNode: "n1", labelProject: "shop", labelManaged: "true"}}); err != nil {
 		t.Fatal(err)
 	}
 	all := func(engine.Volume) bool { return false }

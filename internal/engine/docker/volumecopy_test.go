@@ -17,6 +17,7 @@ import (
 
 	cerrdefs "github.com/containerd/errdefs"
 	"github.com/docker/docker/api/types/container"
+	"github.com/docker/docker/api/types/mount"
 
 	"kontiki/api"
 	"kontiki/errs"
@@ -121,7 +122,7 @@ func TestSystemVolumeDataIsReadAndRestored(t *testing.T) {
 	}
 	from.cfg.CheckVolumes = nil
 	checkJobs := sync.OnceFunc(func() {
-		if c, err := from.inspectJob(t.Context(), jobs[0]); err != nil || !c.State.Paused {
+		if c, err := from.inspect(t.Context(), jobs[0]); err != nil || !c.State.Paused {
 			t.Errorf("the running job is not paused: %v", err)
 		}
 		ctx, cancel := context.WithTimeout(t.Context(), 300*time.Millisecond)
@@ -140,7 +141,7 @@ func TestSystemVolumeDataIsReadAndRestored(t *testing.T) {
 		defer from.awaitResumed(t, id)
 		return from.api.ContainerUnpause(t.Context(), id)
 	})
-	if !errors.Is(err, errPauseEnded) {
+	if errs.CodeOf(err) != errs.DockerError || !strings.Contains(err.Error(), "the containers resumed before it finished") {
 		t.Errorf("a copy of a container that was resumed by hand: %v", err)
 	}
 
@@ -150,7 +151,7 @@ func TestSystemVolumeDataIsReadAndRestored(t *testing.T) {
 
 	// A copy container is removed when the process that started it exits, whatever it is doing. Containers that were
 	// never started and paused applications are kept.
-	for _, what := range []string{helperScan, helperWrite} {
+	for _, what := range []string{"scan", "write"} {
 		err := from.withHelper(t.Context(), copier("shop", what), func(id string) error {
 			at, err := from.startAttached(t.Context(), id, true)
 			defer at.detach()
@@ -297,8 +298,8 @@ func (e *Engine) checkScanPause(t *testing.T, d *fsm.Deployment) {
 		t.Errorf("a scan that exceeds its maximum pause: %v", err)
 	}
 	err = scan(time.Hour, func(io.Reader) error {
-		mounts, err := e.existingMounts(t.Context(), "shop", []string{"data"})
-		return errors.Join(err, e.runHelper(t.Context(), copier("shop", "pack", mounts...), strings.NewReader(""), io.Discard))
+		data := mount.Mount{Type: mount.TypeVolume, Source: e.volumeName("shop", "data"), Target: "/volumes/data", ReadOnly: true}
+		return e.runHelper(t.Context(), copier("shop", "pack", data), strings.NewReader(""), io.Discard)
 	})
 	if errs.CodeOf(err) != errs.Conflict {
 		t.Errorf("a scan during which a container started and exited: %v", err)

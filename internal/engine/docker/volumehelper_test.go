@@ -20,10 +20,10 @@ import (
 func TestHelperThatIsBeingRemovedIsAwaited(t *testing.T) {
 	digest := strings.Repeat("0", 64)
 	var inspections atomic.Int32
-	daemon := newEngine(t, oldestAPI, func(w http.ResponseWriter, r *http.Request) {
+	dockerd := newEngine(t, wantoldestAPI, func(w http.ResponseWriter, r *http.Request) {
 		switch {
 		case strings.Contains(r.URL.Path, "/images/"):
-			fmt.Fprintf(w, `{"Id":"own","Config":{"Labels":{%q:%q}}}`, labelBinary, digest)
+			fmt.Fprintf(w, `{"Id":"own","Config":{"Labels":{%q:%q}}}`, wantlabelBinary, digest)
 		case r.Method == http.MethodPost:
 			fmt.Fprint(w, `{"Id":"helper"}`)
 		case r.Method == http.MethodDelete:
@@ -34,7 +34,7 @@ func TestHelperThatIsBeingRemovedIsAwaited(t *testing.T) {
 			http.NotFound(w, r)
 		}
 	})
-	e, err := Open(t.Context(), engine.Config{Host: daemon.host(), ClusterID: "c", NodeID: "n1", Leave: true})
+	e, err := Open(t.Context(), engine.Config{Host: dockerd.host(), ClusterID: "c", NodeID: "n1", Leave: true})
 	if err != nil {
 		t.Fatal(err)
 	}
