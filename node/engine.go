@@ -14,6 +14,9 @@ import (
 	"kontiki/internal/build"
 	"kontiki/internal/engine"
 	"kontiki/internal/engine/docker"
+	"kontiki/internal/engine/docker/daemon"
+	"kontiki/internal/engine/docker/images"
+	"kontiki/internal/engine/docker/volumes"
 	"kontiki/internal/ingress/local"
 	"kontiki/internal/ingress/proxy"
 	"kontiki/internal/network"
@@ -30,33 +33,33 @@ func openContainerEngine(ctx context.Context, cfg engine.Config) (engine.Engine,
 }
 
 // engineHost resolves host to the address of the engine that would be opened.
-func engineHost(host string) (string, error) { return docker.HostOf(host) }
+func engineHost(host string) (string, error) { return daemon.HostOf(host) }
 
 // EngineUsable returns an error if a node could not run containers on the engine at host ("" for the default).
 func EngineUsable(ctx context.Context, host string) error { return docker.Usable(ctx, host) }
 
 // manualVolume returns the engine's name for a missing volume on a node, and the command that creates it there.
-var manualVolume = docker.ManualVolume
+var manualVolume = volumes.ManualVolume
 
 // staleVolumeName returns the engine's name for a stale volume.
-var staleVolumeName = docker.StaleVolumeName
+var staleVolumeName = volumes.StaleVolumeName
 
 // EnforceBuildLimits runs the helper process that applies resource limits to build steps for a node that does not run as
-// root; see docker.EnforceBuildLimits.
+// root; see images.EnforceBuildLimits.
 func EnforceBuildLimits(ctx context.Context, args []string, in io.Reader, out io.Writer) error {
-	return docker.EnforceBuildLimits(ctx, args, in, out)
+	return images.EnforceBuildLimits(ctx, args, in, out)
 }
 
 // Pause is a request to HoldPaused.
-type Pause = docker.Pause
+type Pause = volumes.Pause
 
-// HoldPaused is the watchdog process that keeps containers paused while their volumes are copied; see docker.HoldPaused.
+// HoldPaused is the watchdog process that keeps containers paused while their volumes are copied; see volumes.HoldPaused.
 func HoldPaused(ctx context.Context, p Pause, in io.Reader, out io.Writer) error {
-	return docker.HoldPaused(ctx, p, in, out)
+	return volumes.HoldPaused(ctx, p, in, out)
 }
 
-// SetFrozen freezes or thaws a container's cgroup; see docker.SetFrozen.
-func SetFrozen(root, id string, frozen bool) error { return docker.SetFrozen(root, id, frozen) }
+// SetFrozen freezes or thaws a container's cgroup; see volumes.SetFrozen.
+func SetFrozen(root, id string, frozen bool) error { return volumes.SetFrozen(root, id, frozen) }
 
 // openEngine selects the engine that serves sites; a Docker engine also runs applications. A node that has used Docker keeps
 // using Docker even while the engine is unreachable, because Docker may start later than the node after a reboot, and

@@ -19,6 +19,7 @@ import (
 	"kontiki/fsm"
 	"kontiki/internal/base/fault"
 	"kontiki/internal/engine"
+	"kontiki/internal/engine/docker/daemon"
 	"kontiki/internal/engine/docker/dockertest"
 	"kontiki/internal/ingress/proxy"
 )
@@ -31,7 +32,7 @@ func (e *Engine) deploy(t *testing.T, img dockertest.Image, edit ...func(*fsm.Sp
 	if img.Labels == nil {
 		img.Labels = map[string]string{"test": d.ID}
 	}
-	id := dockertest.Load(t, e.cfg.Host, img)
+	id := dockertest.Load(t, e.Config.Host, img)
 	d.Artifact = &fsm.Artifact{Kind: fsm.ArtifactImage, Image: &fsm.ImageRef{ID: id}}
 	for _, f := range edit {
 		f(&d.Spec)
@@ -58,7 +59,7 @@ func (e *Engine) ensureApp(t *testing.T, d *fsm.Deployment, env map[string]strin
 // onlyApp returns the application container, and fails unless there is exactly one.
 func (e *Engine) onlyApp(t *testing.T) container.InspectResponse {
 	t.Helper()
-	found, err := e.find(t.Context(), application("", ""))
+	found, err := e.FindContainers(t.Context(), daemon.App("", ""))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -75,7 +76,7 @@ func (e *Engine) get(d *fsm.Deployment, path string) (*httptest.ResponseRecorder
 	r.Host = "shop.example"
 	r.Header.Set("X-Forwarded-For", "10.1.2.3")
 	r.Header.Set(proxy.HeaderRelease, d.ID)
-	p := proxy.New(e, e.cfg.Logger)
+	p := proxy.New(e, e.Config.Logger)
 	defer p.Close()
 	return rec, p.ServeApp(rec, r, d)
 }
@@ -93,18 +94,18 @@ func TestContainerIsCreatedOnceAndHardened(t *testing.T) {
 	if inst.Node != "n1" || inst.Container != c.ID || !strings.HasPrefix(inst.Endpoint, "http://127.0.0.1:") {
 		t.Errorf("instance is %+v", inst)
 	}
-	for k, v := range map[string]string{labelCluster: e.cfg.ClusterID, labelNode: "n1", labelProject: "shop", labelRole: "app",
-		labelManaged: "true", labelDeployment: d.ID} {
+	for k, v := range map[string]string{daemon.LabelCluster: e.Config.ClusterID, daemon.LabelNode: "n1", daemon.LabelProject: "shop", daemon.LabelRole: "app",
+		daemon.LabelManaged: "true", daemon.LabelDeployment: d.ID} {
 		if c.Config.Labels[k] != v {
 			t.Errorf("label %s is %q", k, c.Config.Labels[k])
 		}
 	}
-	if want := "/kontiki-shop-" + strings.ToLower(d.ID[16:]) + "-n1-" + strings.ToLower(e.cfg.ClusterID[20:]); c.Name != want {
+	if want := "/kontiki-shop-" + strings.ToLower(d.ID[16:]) + "-n1-" + strings.ToLower(e.Config.ClusterID[20:]); c.Name != want {
 		t.Errorf("name is %s, want %s", c.Name, want)
 	}
 	h := c.HostConfig
 	slices.Sort(h.CapAdd)
-	if h.Privileged || !slices.Equal(h.CapDrop, []string{"ALL"}) || len(h.CapAdd) != len(wantappCapabilities) ||
+	if h.Privileged || !slices.Equal(h.CapDrop, []string{"ALL"}) || len(h.CapAdd) != len(appCapabilities) ||
 		!slices.Contains(h.SecurityOpt, "no-new-privileges:true") || h.Memory != 512<<20 || *h.PidsLimit != 512 || h.NanoCPUs != 500_000_000 ||
 		h.NetworkMode.IsHost() || h.PidMode.IsHost() || h.IpcMode.IsHost() || h.UTSMode.IsHost() || len(h.Mounts)+len(h.Binds) != 0 {
 		t.Errorf("host configuration is %+v", h)
@@ -125,7 +126,7 @@ func TestContainerIsCreatedOnceAndHardened(t *testing.T) {
 	if got := rec.Header().Get("Asked"); got != "shop.example /a//b%2Fc?x=1;y=%zz 10.1.2.3" { // no release is sent
 		t.Errorf("the application was asked %q", got)
 	}
-	if img, err := e.inspectImage(t.Context(), e.appTag("shop", d.ID)); err != nil || img.ID != d.Artifact.Image.ID {
+	if img, err := e.InspectImage(t.Context(), e.AppTag("shop", d.ID)); err != nil || img.ID != d.Artifact.Image.ID {
 		t.Errorf("the deployment's image is %s, %v", img.ID, err)
 	}
 }
@@ -180,14 +181,14 @@ func TestSystemASuccessorTakesOverWhenItsHealthCheckPasses(t *testing.T) {
 	if len(asked) != 0 {
 		t.Errorf("%v was asked though nothing is replaced", asked)
 	}
-	e.limits.ready = 500 * time.Millisecond
+	e.Limits.Ready = 500 * time.Millisecond
 	if _, err := e.EnsureContainer(t.Context(), d, map[string]string{"VERSION": "two"}); errs.CodeOf(err) != errs.Unhealthy || !strings.Contains(err.Error(), "/healthz answers 500") {
 		t.Errorf("a successor that is not healthy: %v", err)
 	}
 	if c := e.onlyApp(t); c.ID != first.Container || !c.State.Running {
 		t.Errorf("left is %s, %s", c.ID, c.State.Status)
 	}
-	healthy, e.limits.ready = true, time.Minute
+	healthy, e.Limits.Ready = true, time.Minute
 	next := e.ensureApp(t, d, map[string]string{"VERSION": "two"})
 	if next.Container == first.Container || "http://"+asked[len(asked)-1] != next.Endpoint {
 		t.Errorf("it is %+v, asked was %v", next, asked)
@@ -211,11 +212,11 @@ func TestSystemAReplacementThatWasCutOffWaitsForItsSuccessor(t *testing.T) {
 	if _, err := e.EnsureContainer(ctx, d, map[string]string{"VERSION": "two"}); !errors.Is(err, context.Canceled) || checks != 1 {
 		t.Fatalf("after %d checks: %v", checks, err)
 	}
-	both, err := e.find(t.Context(), application(d.Project, d.ID))
+	both, err := e.FindContainers(t.Context(), daemon.App(d.Project, d.ID))
 	if err != nil || len(both) != 2 {
 		t.Fatalf("there are %d containers, %v", len(both), err)
 	}
-	e.cfg.Probe = func(context.Context, *fsm.Deployment, string) error { checks++; return nil }
+	e.Config.Probe = func(context.Context, *fsm.Deployment, string) error { checks++; return nil }
 	if next := e.ensureApp(t, d, map[string]string{"VERSION": "two"}); checks != 2 || next.Container == first.Container || e.onlyApp(t).ID != next.Container {
 		t.Errorf("after %d checks it is %+v", checks, next)
 	}
@@ -226,20 +227,20 @@ func TestSystemAnApplicationRenamedOrStoppedByHandIsAdopted(t *testing.T) {
 	e := open(t)
 	d := e.deploy(t, serving)
 	inst := e.ensureApp(t, d, nil)
-	if err := e.api.ContainerRename(t.Context(), inst.Container, "by-hand-"+strings.ToLower(d.ID)); err != nil {
+	if err := e.API.ContainerRename(t.Context(), inst.Container, "by-hand-"+strings.ToLower(d.ID)); err != nil {
 		t.Fatal(err)
 	}
 	if again := e.ensureApp(t, d, nil); again.Container != inst.Container {
 		t.Errorf("it is %s now", again.Container)
 	}
 	grace := 0
-	if err := e.api.ContainerStop(t.Context(), inst.Container, container.StopOptions{Timeout: &grace}); err != nil {
+	if err := e.API.ContainerStop(t.Context(), inst.Container, container.StopOptions{Timeout: &grace}); err != nil {
 		t.Fatal(err)
 	}
 	if again := e.ensureApp(t, d, nil); again.Container != inst.Container {
 		t.Errorf("it is %s now", again.Container)
 	}
-	if c := e.onlyApp(t); !c.State.Running || c.Name != "/"+e.name(application(d.Project, d.ID)) {
+	if c := e.onlyApp(t); !c.State.Running || c.Name != "/"+e.ContainerName(daemon.App(d.Project, d.ID)) {
 		t.Errorf("%s is %s", c.Name, c.State.Status)
 	}
 }
@@ -277,14 +278,14 @@ func TestAForeignContainerWithTheApplicationsNameStays(t *testing.T) {
 	t.Parallel()
 	e := open(t)
 	d := e.deploy(t, serving)
-	name := e.name(application(d.Project, d.ID))
-	foreign, err := e.api.ContainerCreate(t.Context(), &container.Config{Image: d.Artifact.Image.ID, Labels: map[string]string{labelProject: "shop"}},
+	name := e.ContainerName(daemon.App(d.Project, d.ID))
+	foreign, err := e.API.ContainerCreate(t.Context(), &container.Config{Image: d.Artifact.Image.ID, Labels: map[string]string{daemon.LabelProject: "shop"}},
 		nil, nil, nil, name)
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() {
-		if err := e.api.ContainerRemove(context.Background(), foreign.ID, container.RemoveOptions{Force: true}); err != nil {
+		if err := e.API.ContainerRemove(context.Background(), foreign.ID, container.RemoveOptions{Force: true}); err != nil {
 			t.Error(err)
 		}
 	})
@@ -294,7 +295,7 @@ func TestAForeignContainerWithTheApplicationsNameStays(t *testing.T) {
 	if err := e.StopContainer(t.Context(), d.Project, d.ID, time.Second); err != nil {
 		t.Error(err)
 	}
-	if c, err := e.inspect(t.Context(), foreign.ID); err != nil || c.Name != "/"+name || c.State.Status != container.StateCreated {
+	if c, err := e.InspectContainer(t.Context(), foreign.ID); err != nil || c.Name != "/"+name || c.State.Status != container.StateCreated {
 		t.Errorf("it is %+v, %v", c.State, err)
 	}
 }
@@ -362,11 +363,11 @@ func TestSystemAWorkerHasNoPort(t *testing.T) {
 	if again := e.ensureApp(t, d, nil); again.Container != e.onlyApp(t).ID {
 		t.Errorf("instance is %+v", again)
 	}
-	e.limits.steady = time.Hour
-	if _, err := e.CheckContainer(t.Context(), d); errs.CodeOf(err) != errs.Unhealthy || !errors.As(err, new(wantstillStartingError)) {
+	e.Limits.Steady = time.Hour
+	if _, err := e.CheckContainer(t.Context(), d); errs.CodeOf(err) != errs.Unhealthy || !errors.As(err, new(stillStartingError)) {
 		t.Errorf("check of one that was just started: %v", err)
 	}
-	e.limits.steady = time.Millisecond
+	e.Limits.Steady = time.Millisecond
 	eventually(t, "it has run for a while", func() bool {
 		http, err := e.CheckContainer(t.Context(), d)
 		return !http && err == nil
@@ -409,7 +410,7 @@ func TestContainerFollowsItsSpec(t *testing.T) {
 			Ulimits: map[string]fsm.Ulimit{"nofile": {Soft: 1000, Hard: 2000}}}
 	})
 	e.ensureApp(t, d, nil)
-	found, err := e.find(t.Context(), application(d.Project, d.ID))
+	found, err := e.FindContainers(t.Context(), daemon.App(d.Project, d.ID))
 	if err != nil || len(found) != 1 {
 		t.Fatalf("%d containers: %v", len(found), err)
 	}

@@ -18,6 +18,7 @@ import (
 	"kontiki/errs"
 	"kontiki/fsm"
 	"kontiki/internal/engine"
+	"kontiki/internal/engine/docker/daemon"
 	"kontiki/internal/engine/docker/dockertest"
 	"kontiki/internal/secret/credential"
 )
@@ -79,7 +80,7 @@ func TestImageStaysAvailableWhileOthersAreRemoved(t *testing.T) {
 	})
 	e := open(t, func(c *engine.Config) { c.Host = f.host() })
 	e.ensureApp(t, e.deploy(t, serving), nil)
-	if _, err := e.listImages(t.Context(), image.ListOptions{}); err != nil || len(said) != 0 {
+	if _, err := e.ListImages(t.Context(), image.ListOptions{}); err != nil || len(said) != 0 {
 		t.Errorf("%v; not asked for: %v", err, said)
 	}
 }
@@ -115,7 +116,7 @@ func TestAppOperationsFailOnAHangingEngine(t *testing.T) {
 	t.Parallel()
 	f := hangingEngine(t)
 	e := openAt(t, f)
-	e.limits.call, e.limits.registry = 50*time.Millisecond, 50*time.Millisecond
+	e.Limits.Call, e.Limits.Registry = 50*time.Millisecond, 50*time.Millisecond
 	for what, err := range everyAppCall(t.Context(), e, anyDeployment()) {
 		if code := errs.CodeOf(err); code != errs.DockerTimeout && (what != "pull always" || code != errs.ImageMissing) {
 			t.Errorf("%s: %v", what, err)
@@ -153,12 +154,12 @@ func TestAContainerThatCannotBeStartedIsReplaced(t *testing.T) {
 			t.Parallel()
 			failing, e := startsFail(t, c.starts)
 			d := e.deploy(t, scratch)
-			failing.replaces(t, c.failures, application(d.Project, d.ID), e, func() { e.ensureApp(t, d, nil) })
+			failing.replaces(t, c.failures, daemon.App(d.Project, d.ID), e, func() { e.ensureApp(t, d, nil) })
 		})
 		t.Run("server, "+what, func(t *testing.T) {
 			t.Parallel()
 			failing, e := startsFail(t, c.starts)
-			failing.replaces(t, c.failures, server("shop"), e, func() { e.ensure(t, "shop") })
+			failing.replaces(t, c.failures, daemon.Server("shop"), e, func() { e.ensure(t, "shop") })
 		})
 	}
 }
@@ -191,9 +192,9 @@ func startsFail(t *testing.T, starts bool) (*failingStarts, *Engine) {
 
 // replaces kills the part's only container and calls ensure while the given number of starts fail. Two failures cause a
 // replacement.
-func (s *failingStarts) replaces(t *testing.T, failures int32, p part, e *Engine, ensure func()) {
+func (s *failingStarts) replaces(t *testing.T, failures int32, p daemon.Part, e *Engine, ensure func()) {
 	only := func() container.InspectResponse {
-		found, err := e.find(t.Context(), p)
+		found, err := e.FindContainers(t.Context(), p)
 		if err != nil || len(found) != 1 || !found[0].State.Running {
 			t.Fatalf("there are %+v, %v", found, err)
 		}
@@ -211,9 +212,9 @@ func (s *failingStarts) replaces(t *testing.T, failures int32, p part, e *Engine
 		if m.Destination != "/scratch" {
 			continue
 		}
-		if _, err := e.api.VolumeInspect(t.Context(), m.Name); err != nil {
+		if _, err := e.API.VolumeInspect(t.Context(), m.Name); err != nil {
 			t.Errorf("what it had in a nameless volume is gone: %v", err)
 		}
-		t.Cleanup(func() { _ = e.api.VolumeRemove(context.Background(), m.Name, true) }) // the current container may still use it
+		t.Cleanup(func() { _ = e.API.VolumeRemove(context.Background(), m.Name, true) }) // the current container may still use it
 	}
 }

@@ -12,6 +12,7 @@ import (
 	"kontiki/errs"
 	"kontiki/fsm"
 	"kontiki/internal/engine"
+	"kontiki/internal/engine/docker/daemon"
 	"kontiki/internal/engine/docker/dockertest"
 )
 
@@ -20,7 +21,7 @@ import (
 func TestChecks(t *testing.T) {
 	t.Parallel()
 	e := open(t)
-	e.limits.open = 10 * time.Second // a busy proxy is slow to close the connection
+	e.Limits.Open = 10 * time.Second // a busy proxy is slow to close the connection
 	late := map[string]string{"START_AFTER_MS": "60000"}
 	own := dockertest.Image{Ports: []string{"8080/tcp"}, Check: []string{"CMD", "/app", "check"}, Every: time.Hour}
 	failing := dockertest.Image{Ports: []string{"8080/tcp"}, Check: []string{"CMD", "/app", "crash", "7", "it hurts"}, Every: time.Hour}
@@ -95,7 +96,7 @@ func TestSystemTheChecksTimeAndTheEnginesOwnResult(t *testing.T) {
 		return errs.CodeOf(err) == errs.Unhealthy && strings.Contains(err.Error(), "failed: really sick")
 	})
 	old := e.onlyOf(t, sick)
-	e.limits.ready, sick.Spec.Health.StartPeriod, sick.Spec.Health.Retries = 500*time.Millisecond, 0, 1
+	e.Limits.Ready, sick.Spec.Health.StartPeriod, sick.Spec.Health.Retries = 500*time.Millisecond, 0, 1
 	if _, err := e.EnsureContainer(t.Context(), sick, nil); errs.CodeOf(err) != errs.Unhealthy {
 		t.Errorf("a successor that is no better: %v", err)
 	}
@@ -126,7 +127,7 @@ func TestHealthCheckOutputKeepsOnlyItsTail(t *testing.T) {
 // onlyOf returns the deployment's only container.
 func (e *Engine) onlyOf(t *testing.T, d *fsm.Deployment) container.InspectResponse {
 	t.Helper()
-	found, err := e.find(t.Context(), application(d.Project, d.ID))
+	found, err := e.FindContainers(t.Context(), daemon.App(d.Project, d.ID))
 	if err != nil || len(found) != 1 {
 		t.Fatalf("there are %d containers, %v", len(found), err)
 	}
@@ -162,7 +163,7 @@ func TestSystemAWorkerThatFailsAsItStartsIsNeverHealthy(t *testing.T) {
 		if err == nil {
 			t.Fatal("it is called well")
 		}
-		return errors.As(err, new(wantendedError))
+		return errors.As(err, new(endedError))
 	})
 }
 
@@ -171,7 +172,7 @@ func TestSystemAContainerThatIsStartedAgainHasNotEnded(t *testing.T) {
 	e := open(t)
 	d := e.deploy(t, serving)
 	inst := e.ensureApp(t, d, nil)
-	c, err := e.inspect(t.Context(), inst.Container)
+	c, err := e.InspectContainer(t.Context(), inst.Container)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -180,11 +181,11 @@ func TestSystemAContainerThatIsStartedAgainHasNotEnded(t *testing.T) {
 		var e interface{ Ended() bool }
 		return errors.As(err, &e) && e.Ended()
 	}
-	if _, err := e.check(t.Context(), d, c); errs.CodeOf(err) != errs.Unhealthy || isEnded(err) || !strings.Contains(err.Error(), "exited with code 3") {
+	if _, err := e.Check(t.Context(), d, c); errs.CodeOf(err) != errs.Unhealthy || isEnded(err) || !strings.Contains(err.Error(), "exited with code 3") {
 		t.Errorf("while it restarts: %v", err)
 	}
 	c.State.Restarting, c.State.Running, c.State.Status = false, false, container.StateExited
-	if _, err := e.check(t.Context(), d, c); errs.CodeOf(err) != errs.Unhealthy || !isEnded(err) {
+	if _, err := e.Check(t.Context(), d, c); errs.CodeOf(err) != errs.Unhealthy || !isEnded(err) {
 		t.Errorf("when it has ended: %v", err)
 	}
 }
@@ -194,7 +195,7 @@ func TestSystemAPausedContainerIsUnhealthy(t *testing.T) {
 	e := open(t)
 	d := e.deploy(t, serving)
 	inst := e.ensureApp(t, d, nil)
-	if err := e.api.ContainerPause(t.Context(), inst.Container); err != nil {
+	if err := e.API.ContainerPause(t.Context(), inst.Container); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := e.CheckContainer(t.Context(), d); errs.CodeOf(err) != errs.Unhealthy || !strings.Contains(err.Error(), "docker unpause") {
@@ -221,7 +222,7 @@ func TestSystemATCPCheckOfAnEngineThatMayBeElsewhere(t *testing.T) {
 	if _, err := e.EnsureContainer(t.Context(), late, map[string]string{"START_AFTER_MS": "60000"}); err != nil {
 		t.Fatal(err)
 	}
-	e.limits.open = time.Minute // a busy proxy is slow to close the connection
+	e.Limits.Open = time.Minute // a busy proxy is slow to close the connection
 	if _, err := e.CheckContainer(t.Context(), late); errs.CodeOf(err) != errs.Unhealthy || !strings.Contains(err.Error(), "does not accept connections") {
 		t.Errorf("one that does not: %v", err)
 	}

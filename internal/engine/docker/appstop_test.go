@@ -25,9 +25,9 @@ import (
 // front serves the deployment's container as the ingress does.
 func (e *Engine) front(t *testing.T, d *fsm.Deployment) *httptest.Server {
 	t.Helper()
-	p := proxy.New(e, e.cfg.Logger)
+	p := proxy.New(e, e.Config.Logger)
 	t.Cleanup(p.Close)
-	e.cfg.Drain = p.Drain
+	e.Config.Drain = p.Drain
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if err := p.ServeApp(w, r, d); err != nil {
 			w.Header().Set("Failed", err.Error())
@@ -183,16 +183,16 @@ func TestSystemAContainerThatMovedIsFound(t *testing.T) {
 	e := open(t)
 	d := e.deploy(t, serving)
 	inst := e.ensureApp(t, d, map[string]string{"VERSION": "one"})
-	e.limits.again = 0
+	e.Limits.Again = 0
 	grace := 0
-	if err := e.api.ContainerRestart(t.Context(), inst.Container, container.StopOptions{Timeout: &grace}); err != nil {
+	if err := e.API.ContainerRestart(t.Context(), inst.Container, container.StopOptions{Timeout: &grace}); err != nil {
 		t.Fatal(err)
 	}
 	eventually(t, "answered after a restart by hand", func() bool {
 		rec, err := e.get(d, "/")
 		return err == nil && rec.Body.String() == "one"
 	})
-	fresh, err := Open(t.Context(), e.cfg) // a node that has just started
+	fresh, err := Open(t.Context(), e.Config) // a node that has just started
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -305,7 +305,7 @@ func TestEntriesOfRemovedContainersAreDropped(t *testing.T) {
 	e := open(t)
 	d := e.deploy(t, serving)
 	e.ensureApp(t, d, nil)
-	if n := entries(e /*Supervisor*/, "endpoints"); n != 1 {
+	if n := entries(e.Supervisor, "endpoints"); n != 1 {
 		t.Fatalf("%d endpoints are cached", n)
 	}
 	var stops sync.WaitGroup
@@ -323,7 +323,7 @@ func TestEntriesOfRemovedContainersAreDropped(t *testing.T) {
 	if err := e.RemoveServer(t.Context(), "shop"); err != nil {
 		t.Error(err)
 	}
-	if endpoints, locks := entries(e /*Supervisor*/, "endpoints"), entries(e /*Client*/, "locks"); endpoints+locks != 0 {
+	if endpoints, locks := entries(e.Supervisor, "endpoints"), entries(e.Client, "locks"); endpoints+locks != 0 {
 		t.Errorf("%d endpoints and %d locks remain", endpoints, locks)
 	}
 	if _, err := e.get(d, "/"); errs.CodeOf(err) != errs.Unavailable {
@@ -347,7 +347,7 @@ func TestAPausedContainerIsStopped(t *testing.T) {
 		}
 	})
 	eventually(t, "the request is under way", func() bool { return strings.Contains(e.output(t, d), "begun") })
-	if err := e.api.ContainerPause(t.Context(), inst.Container); err != nil {
+	if err := e.API.ContainerPause(t.Context(), inst.Container); err != nil {
 		t.Fatal(err)
 	}
 	if err := e.StopContainer(t.Context(), d.Project, d.ID, time.Minute); err != nil {

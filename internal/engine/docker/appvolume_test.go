@@ -12,6 +12,7 @@ import (
 	"kontiki/errs"
 	"kontiki/fsm"
 	"kontiki/internal/engine"
+	"kontiki/internal/engine/docker/daemon"
 )
 
 func TestVolumesOutliveContainers(t *testing.T) {
@@ -34,7 +35,7 @@ func TestVolumesOutliveContainers(t *testing.T) {
 	if err := e.StopContainer(t.Context(), d.Project, d.ID, time.Second); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := e.api.VolumeInspect(t.Context(), scratch); scratch == "" || err == nil {
+	if _, err := e.API.VolumeInspect(t.Context(), scratch); scratch == "" || err == nil {
 		t.Errorf("the nameless volume %q is still there: %v", scratch, err)
 	}
 	next := e.deploy(t, serving, volumes)
@@ -42,8 +43,8 @@ func TestVolumesOutliveContainers(t *testing.T) {
 	if rec, err := e.get(next, "/read?path=/data/x"); err != nil || rec.Body.String() != "kept" {
 		t.Errorf("read %q, %v", rec.Body, err)
 	}
-	v, err := e.api.VolumeInspect(t.Context(), "kontiki-shop_data_n1_"+e.clusterMark())
-	if err != nil || v.Labels[labelProject] != "shop" || v.Labels[labelManaged] != "true" {
+	v, err := e.API.VolumeInspect(t.Context(), "kontiki-shop_data_n1_"+e.ClusterMark())
+	if err != nil || v.Labels[daemon.LabelProject] != "shop" || v.Labels[daemon.LabelManaged] != "true" {
 		t.Errorf("the volume is %+v, %v", v, err)
 	}
 }
@@ -52,12 +53,12 @@ func TestNoTwoProjectsHaveAVolumeInCommon(t *testing.T) {
 	t.Parallel()
 	e := open(t)
 	for _, v := range [][2]string{{"shop", "api-data"}, {"shop-api", "data"}} {
-		if _, err := e.createVolume(t.Context(), &fsm.Deployment{ID: fsm.NewID(), Project: v[0]}, v[1], ""); err != nil {
+		if _, err := e.CreateVolume(t.Context(), &fsm.Deployment{ID: fsm.NewID(), Project: v[0]}, v[1], ""); err != nil {
 			t.Errorf("%v: %v", v, err)
 		}
 	}
-	other := open(t, func(c *engine.Config) { c.ClusterID, c.NodeID = e.cfg.ClusterID, "a-n1" })
-	if one, two := e.volumeName("shop", "data-a"), other.volumeName("shop", "data"); one == two {
+	other := open(t, func(c *engine.Config) { c.ClusterID, c.NodeID = e.Config.ClusterID, "a-n1" })
+	if one, two := e.VolumeName("shop", "data-a"), other.VolumeName("shop", "data"); one == two {
 		t.Errorf("of two nodes on one engine: %s", one)
 	}
 }
@@ -66,12 +67,12 @@ func TestForeignVolumeIsNotAdopted(t *testing.T) {
 	t.Parallel()
 	e := open(t)
 	d := e.deploy(t, serving, func(s *fsm.Spec) { s.Container.Volumes = []fsm.Volume{{Name: "data", Path: "/data"}} })
-	name := e.volumeName("shop", "data")
-	if _, err := e.api.VolumeCreate(t.Context(), volume.CreateOptions{Name: name}); err != nil {
+	name := e.VolumeName("shop", "data")
+	if _, err := e.API.VolumeCreate(t.Context(), volume.CreateOptions{Name: name}); err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() {
-		if err := e.api.VolumeRemove(context.Background(), name, false); err != nil {
+		if err := e.API.VolumeRemove(context.Background(), name, false); err != nil {
 			t.Error(err)
 		}
 	})

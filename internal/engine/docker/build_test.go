@@ -22,6 +22,7 @@ import (
 	"kontiki/fsm"
 	"kontiki/internal/base/fault"
 	"kontiki/internal/engine"
+	"kontiki/internal/engine/docker/daemon"
 	"kontiki/internal/engine/docker/dockertest"
 	"kontiki/internal/secret/credential"
 )
@@ -96,12 +97,12 @@ RUN ["/app", "crash", "1", "not this stage"]
 	if !slices.ContainsFunc(said.percents, func(p int) bool { return p > 50 && p < 100 }) {
 		t.Errorf("per cent were %v", said.percents)
 	}
-	img, err := e.inspectImage(t.Context(), e.appTag("shop", b.Deployment))
+	img, err := e.InspectImage(t.Context(), e.AppTag("shop", b.Deployment))
 	if err != nil || img.ID != ref.ID || ref.Bytes <= 0 || ref.Reference != "" {
 		t.Errorf("image is %+v, %+v, %v", img.ID, ref, err)
 	}
-	for k, v := range map[string]string{labelCluster: e.cfg.ClusterID, labelProject: "shop", labelDeployment: b.Deployment, wantlabelSource: b.Source,
-		wantlabelBuild: e.cfg.ClusterID + "/n1/shop"} {
+	for k, v := range map[string]string{daemon.LabelCluster: e.Config.ClusterID, daemon.LabelProject: "shop", daemon.LabelDeployment: b.Deployment, labelSource: b.Source,
+		labelBuild: e.Config.ClusterID + "/n1/shop"} {
 		if img.Config.Labels[k] != v {
 			t.Errorf("label %s is %q", k, img.Config.Labels[k])
 		}
@@ -153,7 +154,7 @@ func TestACancelledBuildEnds(t *testing.T) {
 	if left := e.left(t); len(left) != 0 {
 		t.Errorf("left are %q", left)
 	}
-	if _, err := e.inspectImage(t.Context(), e.appTag("shop", b.Deployment)); err == nil {
+	if _, err := e.InspectImage(t.Context(), e.AppTag("shop", b.Deployment)); err == nil {
 		t.Error("there is an image")
 	}
 }
@@ -284,11 +285,11 @@ func TestSystemABaseImageOfAPrivateRegistry(t *testing.T) {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { // remove it before its base image
-		if _, err := e.api.ImageRemove(context.Background(), ref.ID, image.RemoveOptions{Force: true, PruneChildren: true}); err != nil {
+		if _, err := e.API.ImageRemove(context.Background(), ref.ID, image.RemoveOptions{Force: true, PruneChildren: true}); err != nil {
 			t.Error(err)
 		}
 	})
-	img, err := e.inspectImage(t.Context(), ref.ID)
+	img, err := e.InspectImage(t.Context(), ref.ID)
 	if err != nil {
 		t.Fatal(err)
 	}

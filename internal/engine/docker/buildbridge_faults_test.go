@@ -11,6 +11,7 @@ import (
 	"kontiki/fsm"
 	"kontiki/internal/engine"
 	"kontiki/internal/engine/docker/dockertest"
+	"kontiki/internal/engine/docker/toolbox"
 )
 
 // A fork is built only on an engine where a RUN step cannot connect to a container on the default bridge.
@@ -23,7 +24,7 @@ func TestICCIsolatesBuildSteps(t *testing.T) {
 			dockerd := new(dockertest.Namespace).StartEngine(t, "", fmt.Sprintf(`"icc":%t`, icc))
 			e := open(t, func(c *engine.Config) { c.Host = dockerd.Host })
 			b := tree(t, "FROM scratch\nCOPY app /app\nEXPOSE 8080\nENTRYPOINT [\"/app\"]\n", nil)
-			ref, err := e.Build(t.Context(), b, discardProgress)
+			ref, err := e.Build(t.Context(), b, toolbox.DiscardProgress)
 			if err != nil {
 				t.Fatal(err)
 			}

@@ -9,14 +9,16 @@ import (
 	"kontiki/errs"
 	"kontiki/fsm"
 	"kontiki/internal/engine"
+	"kontiki/internal/engine/docker/daemon"
+	"kontiki/internal/engine/docker/toolbox"
 )
 
 func TestForkBuildsAndTheSharedBridge(t *testing.T) {
 	const preview, allowed = "pr7--shop", errs.Code("")
 	on := func(project, network string) string {
-		return fmt.Sprintf(`[{"Labels": {%q: %q}, "NetworkSettings": {"Networks": {%q: {}}}}]`, labelProject, project, network)
+		return fmt.Sprintf(`[{"Labels": {%q: %q}, "NetworkSettings": {"Networks": {%q: {}}}}]`, daemon.LabelProject, project, network)
 	}
-	icc := func(value string) string { return fmt.Sprintf(`{"Options": {%q: %q}}`, wantoptionICC, value) }
+	icc := func(value string) string { return fmt.Sprintf(`{"Options": {%q: %q}}`, optionICC, value) }
 	for name, test := range map[string]struct {
 		fork, inUse        bool
 		containers, bridge string // the engine's responses; "" for an error
@@ -50,12 +52,12 @@ func TestForkBuildsAndTheSharedBridge(t *testing.T) {
 			})
 			e, b := openAt(t, f), engine.Build{Project: preview, Deployment: fsm.NewID(), Fork: test.fork, BridgeInUse: test.inUse}
 			if test.want == allowed {
-				if err := e.checkForkBuild(t.Context(), b); err != nil {
+				if err := e.CheckForkBuild(t.Context(), b); err != nil {
 					t.Fatal(err)
 				}
 				return
 			}
-			_, err := e.Build(t.Context(), b, discardProgress)
+			_, err := e.Build(t.Context(), b, toolbox.DiscardProgress)
 			if errs.CodeOf(err) != test.want || f.changes.Load() != 0 {
 				t.Fatalf("got %v after %d mutating requests, want %s", err, f.changes.Load(), test.want)
 			}

@@ -92,7 +92,7 @@ func TestSystemBuildEndsWhenProcessIsKilled(t *testing.T) {
 // cacheIndex returns the cache records that the node counts as its own, by ID.
 func (e *Engine) cacheIndex(t *testing.T) (index map[string]json.RawMessage) {
 	t.Helper()
-	text, err := os.ReadFile(filepath.Join(e.cfg.DataDir, "docker", "build-cache.json"))
+	text, err := os.ReadFile(filepath.Join(e.Config.DataDir, "docker", "build-cache.json"))
 	if err == nil {
 		err = json.Unmarshal(text, &index)
 	}
@@ -106,7 +106,7 @@ func (e *Engine) cacheIndex(t *testing.T) (index map[string]json.RawMessage) {
 func (e *Engine) records(t *testing.T) map[string]*control.UsageRecord {
 	t.Helper()
 	conn, err := grpc.NewClient("passthrough:///buildkit", grpc.WithTransportCredentials(insecure.NewCredentials()),
-		grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) { return e.upgrade(ctx, "/grpc", "h2c", nil) }))
+		grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) { return e.Upgrade(ctx, "/grpc", "h2c", nil) }))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -131,7 +131,7 @@ func TestSystemBuildCacheLimitKeepsForeignEntries(t *testing.T) {
 		if _, err := e.Build(t.Context(), b, (&lines{}).progress); errs.CodeOf(err) != errs.BuildFailed {
 			t.Fatal(err)
 		}
-		e.builder.Wait()
+		e.Builder.Wait()
 	}
 	made := func(text string) (found []string) {
 		for id, r := range e.records(t) {
@@ -152,19 +152,19 @@ func TestSystemBuildCacheLimitKeepsForeignEntries(t *testing.T) {
 			t.Errorf("%s is taken for ours", id)
 		}
 	}
-	again, err := Open(t.Context(), engine.Config{ClusterID: e.cfg.ClusterID, NodeID: "n1", DataDir: e.cfg.DataDir, Binary: e.cfg.Binary, BuildCache: 1}) // as after a restart
+	again, err := Open(t.Context(), engine.Config{ClusterID: e.Config.ClusterID, NodeID: "n1", DataDir: e.Config.DataDir, Binary: e.Config.Binary, BuildCache: 1}) // as after a restart
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer again.Close()
 	build(again, fsm.NewID())
-	if err := again.builder.DropCache(t.Context(), "shop"); err != nil {
+	if err := again.Builder.DropCache(t.Context(), "shop"); err != nil {
 		t.Error(err)
 	}
 	if len(made(ours)) != 0 || len(made(theirs)) == 0 {
 		t.Errorf("ours are %q, theirs %q", made(ours), made(theirs))
 	}
-	if err := others.builder.DropCache(t.Context(), "shop"); err != nil || len(made(theirs)) != 0 {
+	if err := others.Builder.DropCache(t.Context(), "shop"); err != nil || len(made(theirs)) != 0 {
 		t.Errorf("theirs are %q, %v", made(theirs), err)
 	}
 }
@@ -178,8 +178,8 @@ func TestSystemImageIsCompleteWithoutTheBuildCache(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	e.builder.Wait()
-	copies, err := e.copiesLayers(t.Context())
+	e.Builder.Wait()
+	copies, err := e.CopiesLayers(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -191,7 +191,7 @@ func TestSystemImageIsCompleteWithoutTheBuildCache(t *testing.T) {
 	if err := e.Save(t.Context(), ref, io.Discard); err != nil {
 		t.Error(err)
 	}
-	dockertest.Create(t, e.cfg.Host, "kontiki-whole-"+strings.ToLower(text), ref.ID, nil)
+	dockertest.Create(t, e.Config.Host, "kontiki-whole-"+strings.ToLower(text), ref.ID, nil)
 }
 
 // The cache of a build that was interrupted by a node crash is ours: it counts towards the limit and is pruned when
@@ -212,7 +212,7 @@ func TestSystemInterruptedBuildCacheIsBounded(t *testing.T) {
 	b := tree(t, "FROM scratch\nCOPY app /app\nRUN [\"/app\", \"write\", \"/made\", \""+own+"\"]\nRUN --mount=type=cache,target=/cache [\"/app\", \"sleep\", \""+own+"\"]\n", nil)
 	if _, err := dying.Build(t.Context(), b, func(line string, _ int) {
 		if line == "asleep" {
-			dying.builder.Close() // it records nothing after this
+			dying.Builder.Close() // it records nothing after this
 			kill()
 		}
 	}); err == nil {
@@ -231,7 +231,7 @@ func TestSystemInterruptedBuildCacheIsBounded(t *testing.T) {
 	if _, err := others.Build(t.Context(), theirs, (&lines{}).progress); err != nil {
 		t.Fatal(err)
 	}
-	again, err := Open(t.Context(), engine.Config{ClusterID: dying.cfg.ClusterID, NodeID: "n1", DataDir: dying.cfg.DataDir, Binary: dying.cfg.Binary, BuildCache: 1}) // as after a restart
+	again, err := Open(t.Context(), engine.Config{ClusterID: dying.Config.ClusterID, NodeID: "n1", DataDir: dying.Config.DataDir, Binary: dying.Config.Binary, BuildCache: 1}) // as after a restart
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -261,10 +261,10 @@ func TestSystemInterruptedBuildCacheIsBounded(t *testing.T) {
 		}
 	}
 	has(left)
-	if files, err := os.ReadDir(filepath.Join(again.cfg.DataDir, "docker", "build-steps")); err != nil || len(files) != 0 {
+	if files, err := os.ReadDir(filepath.Join(again.Config.DataDir, "docker", "build-steps")); err != nil || len(files) != 0 {
 		t.Errorf("lists are left: %v, %v", files, err)
 	}
-	if err := again.builder.DropCache(t.Context(), "shop"); err != nil {
+	if err := again.Builder.DropCache(t.Context(), "shop"); err != nil {
 		t.Error(err)
 	}
 	has(map[string]bool{ofOthers: false})

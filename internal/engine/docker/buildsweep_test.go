@@ -11,13 +11,14 @@ import (
 	"github.com/docker/docker/api/types/image"
 
 	"kontiki/internal/base/fault"
+	"kontiki/internal/engine/docker/daemon"
 	"kontiki/internal/engine/docker/dockertest"
 )
 
 // left returns the untagged images that the project's builds left behind.
 func (e *Engine) left(t *testing.T) []string {
 	t.Helper()
-	images, err := e.dangling(t.Context(), "shop")
+	images, err := e.Dangling(t.Context(), "shop")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -37,8 +38,8 @@ func ids(images []image.Summary) []string {
 func TestSystemInterruptedSweep(t *testing.T) {
 	const point = "docker.sweep.before"
 	e := open(t)
-	dockertest.Load(t, "", dockertest.Image{Env: []string{"FOR=sweep"}, Labels: map[string]string{wantlabelBuild: e.buildMark("shop"),
-		labelCluster: e.cfg.ClusterID, labelProject: "shop"}})
+	dockertest.Load(t, "", dockertest.Image{Env: []string{"FOR=sweep"}, Labels: map[string]string{labelBuild: e.BuildMark("shop"),
+		daemon.LabelCluster: e.Config.ClusterID, daemon.LabelProject: "shop"}})
 	dir := t.TempDir()
 	if err := fault.Arm(point+"=error", dir); err != nil {
 		t.Fatal(err)
@@ -60,25 +61,25 @@ func TestSystemInterruptedSweep(t *testing.T) {
 func TestStepsOfEarlierVersionsAreSwept(t *testing.T) {
 	t.Parallel()
 	e := open(t)
-	labels := map[string]string{wantlabelBuild: e.buildMark("shop"), labelCluster: e.cfg.ClusterID, labelProject: "shop"}
+	labels := map[string]string{labelBuild: e.BuildMark("shop"), daemon.LabelCluster: e.Config.ClusterID, daemon.LabelProject: "shop"}
 	id := dockertest.Load(t, "", dockertest.Image{Env: []string{"FOR=steps"}, Labels: labels})
 	made := func(h *container.HostConfig) string {
 		t.Helper()
-		c, err := e.api.ContainerCreate(t.Context(), &container.Config{Image: id, Cmd: []string{"/app", "say", "x"}}, h, nil, nil, "")
+		c, err := e.API.ContainerCreate(t.Context(), &container.Config{Image: id, Cmd: []string{"/app", "say", "x"}}, h, nil, nil, "")
 		if err != nil {
 			t.Fatal(err)
 		}
 		return c.ID
 	}
-	step := made(&container.HostConfig{LogConfig: container.LogConfig{Type: "none"}, Resources: container.Resources{CPUPeriod: wantlegacyStepPeriod, CPUQuota: wantlegacyStepPeriod}})
+	step := made(&container.HostConfig{LogConfig: container.LogConfig{Type: "none"}, Resources: container.Resources{CPUPeriod: legacyStepPeriod, CPUQuota: legacyStepPeriod}})
 	other := made(&container.HostConfig{})
 	if err := e.SweepBuilds(t.Context()); err != nil {
 		t.Error(err)
 	}
-	if _, err := e.inspect(t.Context(), step); !cerrdefs.IsNotFound(err) {
+	if _, err := e.InspectContainer(t.Context(), step); !cerrdefs.IsNotFound(err) {
 		t.Errorf("the step is there: %v", err)
 	}
-	if _, err := e.inspect(t.Context(), other); err != nil {
+	if _, err := e.InspectContainer(t.Context(), other); err != nil {
 		t.Errorf("somebody's own is gone: %v", err)
 	}
 }

@@ -1,7 +1,6 @@
 package docker
 
 import (
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -16,7 +15,6 @@ import (
 	"time"
 
 	"github.com/docker/docker/api/types/container"
-	"github.com/docker/docker/api/types/image"
 	"github.com/docker/docker/api/types/volume"
 
 	"kontiki/errs"
@@ -24,6 +22,7 @@ import (
 	"kontiki/internal/base/fault"
 	"kontiki/internal/base/loopback"
 	"kontiki/internal/engine"
+	"kontiki/internal/engine/docker/daemon"
 	"kontiki/internal/engine/docker/dockertest"
 	"kontiki/internal/source/treemount"
 )
@@ -94,7 +93,7 @@ func checkComposeService(t *testing.T, e *Engine) {
 		{"/read?path=index.html", "200 index"}, {"/read?path=old.html", "404"}, {"/read?path=/etc/app.conf", "200 conf"},
 		{"/read?path=/run/secrets/password", "200 hunter2"}, {"/stat?path=/run/secrets/password", "200 -r--r-----"},
 		{"/write?path=/html/new", "200"}, {"/write?path=/cache/new", "200"}, {"/write?path=/host/new", "200"},
-		{"/write?path=/etc/app.conf", "500"}, {"/write?path=" + wantfilesMount + "/new", "500"},
+		{"/write?path=/etc/app.conf", "500"}, {"/write?path=" + filesMount + "/new", "500"},
 		{"/read?path=/proc/sys/net/core/somaxconn", "200 777"}, {"/read?path=/proc/1/cmdline", "200 /app\x00serve\x00hunter2"},
 	} {
 		if got := respond(t, inst.Endpoint+c[0]); !strings.HasPrefix(got, c[1]) {
@@ -112,7 +111,7 @@ func checkComposeService(t *testing.T, e *Engine) {
 	if h := c.HostConfig; h.Memory != 0 || h.PidsLimit != nil && *h.PidsLimit > 0 || strings.Contains(fmt.Sprint(c.Config.Env), "hunter2") || strings.Contains(fmt.Sprint(c.Config.Env), "PORT") {
 		t.Errorf("memory %d, pids %v, environment %v", h.Memory, h.PidsLimit, c.Config.Env)
 	}
-	if want, err := e.ExpectedContainer(t.Context(), d); err != nil || want.Config != c.Config.Labels[labelConfig] {
+	if want, err := e.ExpectedContainer(t.Context(), d); err != nil || want.Config != c.Config.Labels[daemon.LabelConfig] {
 		t.Errorf("the container does not match its expected state: %v", err)
 	}
 	eventually(t, "the engine has logged the output", func() bool { return e.output(t, d) != "" })
@@ -130,7 +129,7 @@ func checkComposeService(t *testing.T, e *Engine) {
 
 func (e *Engine) wantVolumes(t *testing.T, want int) {
 	t.Helper()
-	if got, err := e.api.VolumeList(t.Context(), volume.ListOptions{Filters: labelled(e.nodeLabels())}); err != nil || len(got.Volumes) != want {
+	if got, err := e.API.VolumeList(t.Context(), volume.ListOptions{Filters: daemon.Labelled(e.NodeLabels())}); err != nil || len(got.Volumes) != want {
 		t.Errorf("%d volumes exist, want %d: %v", len(got.Volumes), want, err)
 	}
 }
@@ -178,45 +177,13 @@ func TestTasksRunOnceAndAreReplacedByTheApplication(t *testing.T) {
 		t.Errorf("ran %s, then %s: %v, %v", first, again, err, errAgain)
 	}
 	_, output, err := run(1)
-	if !errors.As(err, new(wantendedError)) || !strings.Contains(err.Error(), "code 3") || !slices.Equal(output, []string{"it is second"}) {
+	if !errors.As(err, new(endedError)) || !strings.Contains(err.Error(), "code 3") || !slices.Equal(output, []string{"it is second"}) {
 		t.Errorf("a failing task wrote %q: %v", output, err)
 	}
 	if got := respond(t, e.ensureApp(t, d, nil).Endpoint+"/read?path=/data/schema"); got != "200 v2" {
 		t.Errorf("the application read %q", got)
 	}
 	e.onlyApp(t)
-}
-
-func TestComposeWorkerAndHostSettings(t *testing.T) {
-	e := &Engine{cfg: engine.Config{ClusterID: fsm.NewID(), NodeID: "n1"}}
-	want := func(port int, c fsm.Compose) blueprint {
-		d := &fsm.Deployment{ID: fsm.NewID(), Project: "shop", Spec: fsm.DefaultSpec()}
-		d.Spec.Container.Port, d.Spec.Container.Compose = port, &c
-		b, err := e.wantApp(d, nil, imageWith(t, `{"Config": {"ExposedPorts": {"80/tcp": {}, "443/tcp": {}}, "Healthcheck": {"Test": ["CMD", "check"]}}}`))
-		if err != nil {
-			t.Fatal(err)
-		}
-		return b
-	}
-	if b := want(0, fsm.Compose{Worker: true, NoImageHealthcheck: true}); len(b.host.PortBindings) > 0 || hasTest(b.config.Healthcheck.Test) {
-		t.Errorf("worker: ports %v, health check %v", b.host.PortBindings, b.config.Healthcheck)
-	}
-	b := want(80, fsm.Compose{HostNetwork: true, CapDrop: []string{"ALL"}, CapAdd: []string{"NET_ADMIN"}})
-	if got := hostEndpoint(b.config.Labels, string(b.host.NetworkMode)); got != "http://127.0.0.1:80" || len(b.host.PortBindings) > 0 ||
-		b.config.Healthcheck != nil || !slices.Equal(b.host.CapAdd, []string{"NET_ADMIN"}) {
-		t.Errorf("host network: endpoint %q, %+v", got, b.host)
-	}
-	if got := hostEndpoint(b.config.Labels, "bridge"); got != "" {
-		t.Errorf("an image's label routes requests to %s", got)
-	}
-}
-
-func imageWith(t *testing.T, inspection string) (img image.InspectResponse) {
-	t.Helper()
-	if err := json.Unmarshal([]byte(inspection), &img); err != nil {
-		t.Fatal(err)
-	}
-	return img
 }
 
 func TestSystemServiceUsesItsHostRights(t *testing.T) {
@@ -236,7 +203,7 @@ func TestSystemServiceUsesItsHostRights(t *testing.T) {
 	if _, err := e.CheckContainer(t.Context(), d); err != nil || inst.Endpoint != "http://"+addr {
 		t.Errorf("endpoint %s: %v", inst.Endpoint, err)
 	}
-	e.invalidateEndpoint(application(d.Project, d.ID))
+	e.InvalidateEndpoint(daemon.App(d.Project, d.ID))
 	if found, err := e.Endpoint(t.Context(), d.Project, d.ID, ""); err != nil || found != inst.Endpoint {
 		t.Errorf("the listed container has another endpoint: %v", err)
 	}
@@ -245,7 +212,7 @@ func TestSystemServiceUsesItsHostRights(t *testing.T) {
 	}
 	mounts := e.onlyApp(t).Mounts
 	driven := mounts[slices.IndexFunc(mounts, func(m container.MountPoint) bool { return m.Destination == memory.Target })]
-	if err := errors.Join(e.StopContainer(t.Context(), d.Project, d.ID, time.Second), e.api.VolumeRemove(t.Context(), driven.Name, false)); err != nil {
+	if err := errors.Join(e.StopContainer(t.Context(), d.Project, d.ID, time.Second), e.API.VolumeRemove(t.Context(), driven.Name, false)); err != nil {
 		t.Error(err)
 	}
 }

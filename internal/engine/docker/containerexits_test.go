@@ -3,6 +3,7 @@ package docker
 import (
 	"testing"
 
+	"kontiki/internal/engine/docker/daemon"
 	"kontiki/internal/engine/docker/dockertest"
 )
 
@@ -17,7 +18,7 @@ func TestSystemTheLastExitOfARunningContainerIsKnown(t *testing.T) {
 			e.watchAll(t)
 		}
 		dockertest.Kill(t, "", inst.Container)
-		eventually(t, "it has exited", func() bool { return ended(e.onlyOf(t, d).State) })
+		eventually(t, "it has exited", func() bool { return daemon.Ended(e.onlyOf(t, d).State) })
 		if !watchFirst {
 			e.watchAll(t)
 		}

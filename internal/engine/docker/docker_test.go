@@ -24,6 +24,8 @@ import (
 	"kontiki/fsm"
 	"kontiki/internal/base/testtier"
 	"kontiki/internal/engine"
+	"kontiki/internal/engine/docker/daemon"
+	"kontiki/internal/engine/docker/toolbox"
 	"kontiki/internal/ingress/proxy"
 )
 
@@ -75,12 +77,12 @@ func open(t *testing.T, edit ...func(*engine.Config)) *Engine {
 	if err != nil {
 		t.Fatalf("these tests need a Docker engine, which scripts/setup starts: %v", err)
 	}
-	e.limits.grace = 2 * time.Second
-	t.Cleanup(func() { sweep(t, cfg.Host, cfg.ClusterID, e.binary.tag()) })
+	e.Limits.Grace = 2 * time.Second
+	t.Cleanup(func() { sweep(t, cfg.Host, cfg.ClusterID, e.Binary.Tag()) })
 	t.Cleanup(func() {
-		e.builder.Wait()
+		e.Builder.Wait()
 		for _, project := range []string{"shop", "blog"} { // what builds of the test have left for others
-			if err := e.builder.DropCache(context.Background(), project); err != nil {
+			if err := e.Builder.DropCache(context.Background(), project); err != nil {
 				t.Log(err)
 			}
 		}
@@ -112,13 +114,14 @@ func ownBinary(t *testing.T, mark string) string {
 func sweep(t *testing.T, host, cluster, tag string) {
 	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Minute)
 	defer cancel()
-	api, err := connectedClient(ctx, host, 10*time.Second)
+	e, err := Open(ctx, engine.Config{Host: host, ClusterID: cluster, NodeID: "n1", Leave: true})
 	if err != nil {
 		t.Error(err)
 		return
 	}
-	defer api.Close()
-	ours := labelled(map[string]string{labelCluster: cluster})
+	defer e.Close()
+	api := e.API
+	ours := daemon.Labelled(map[string]string{daemon.LabelCluster: cluster})
 	found, err := api.ContainerList(ctx, container.ListOptions{All: true, Filters: ours})
 	if err != nil {
 		t.Error(err)
@@ -138,19 +141,17 @@ func sweep(t *testing.T, host, cluster, tag string) {
 		}
 	}
 	tags := []string{tag}
-	e := &Engine{cfg: engine.Config{ClusterID: cluster, NodeID: "n1"}, api: api, limits: defaultLimits}
-	e.builder = e.newBuilder()
-	images, err := e.listImages(ctx, image.ListOptions{})
+	images, err := e.ListImages(ctx, image.ListOptions{})
 	if err != nil {
 		t.Error(err)
 	}
 	for _, img := range images {
 		for _, name := range img.RepoTags {
-			if e.ownsTag(name) {
+			if e.OwnsTag(name) {
 				tags = append(tags, name)
 			}
 		}
-		if strings.HasPrefix(img.Labels[wantlabelBuild], cluster) {
+		if strings.HasPrefix(img.Labels[labelBuild], cluster) {
 			tags = append(tags, img.ID)
 		}
 	}
@@ -171,7 +172,7 @@ func sweep(t *testing.T, host, cluster, tag string) {
 // release writes a release with one page that contains its ID.
 func (e *Engine) release(t *testing.T, project, id string) {
 	t.Helper()
-	dir := filepath.Join(e.cfg.DataDir, "static", project, "releases", id)
+	dir := filepath.Join(e.Config.DataDir, "static", project, "releases", id)
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		t.Fatal(err)
 	}
@@ -184,7 +185,7 @@ var health = fsm.DefaultSpec().Health
 
 func (e *Engine) ensure(t *testing.T, project string) string {
 	t.Helper()
-	endpoint, err := e.EnsureServer(t.Context(), project, health, discardProgress)
+	endpoint, err := e.EnsureServer(t.Context(), project, health, toolbox.DiscardProgress)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -200,7 +201,7 @@ func (e *Engine) servers(t *testing.T) []container.InspectResponse {
 	}
 	var out []container.InspectResponse
 	for _, i := range infos {
-		c, err := e.inspect(t.Context(), i.Container)
+		c, err := e.InspectContainer(t.Context(), i.Container)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -225,7 +226,7 @@ func (e *Engine) ask(project, deployment string) (*httptest.ResponseRecorder, er
 	r := httptest.NewRequest(http.MethodGet, "/a//b%2Fc?x=1;y=%zz", nil)
 	r.Host = "shop.example"
 	r.Header.Set("X-Forwarded-For", "10.1.2.3")
-	p := proxy.New(e, e.cfg.Logger)
+	p := proxy.New(e, e.Config.Logger)
 	defer p.Close()
 	err := p.ServeRelease(rec, r, project, deployment)
 	return rec, err

@@ -1,12 +1,9 @@
 package docker
 
 import (
-	"archive/tar"
-	"bytes"
 	"context"
 	"encoding/json"
 	"fmt"
-	"io"
 	"net"
 	"net/http"
 	"net/http/httptest"
@@ -27,6 +24,8 @@ import (
 	"kontiki/errs"
 	"kontiki/internal/base/testtier"
 	"kontiki/internal/engine"
+	"kontiki/internal/engine/docker/daemon"
+	"kontiki/internal/engine/docker/toolbox"
 	"kontiki/inventory"
 )
 
@@ -75,7 +74,7 @@ func openAt(t *testing.T, f *stubServer) *Engine {
 // everything runs each operation and returns the errors.
 func everything(ctx context.Context, e *Engine) map[string]error {
 	out := map[string]error{}
-	_, out["ensure"] = e.EnsureServer(ctx, "shop", health, discardProgress)
+	_, out["ensure"] = e.EnsureServer(ctx, "shop", health, toolbox.DiscardProgress)
 	out["remove"] = e.RemoveServer(ctx, "shop")
 	_, _, out["list"] = e.Servers(ctx)
 	_, _, out["look"] = e.Servers(ctx, "shop")
@@ -114,7 +113,7 @@ func TestAnEngineThatHangs(t *testing.T) {
 	t.Parallel()
 	f := hangingEngine(t)
 	e := openAt(t, f)
-	e.limits.call = 50 * time.Millisecond
+	e.Limits.Call = 50 * time.Millisecond
 	for what, err := range everything(t.Context(), e) {
 		if errs.CodeOf(err) != errs.DockerTimeout {
 			t.Errorf("%s: %v", what, err)
@@ -141,7 +140,7 @@ func TestAnEngineThatFails(t *testing.T) {
 func TestFullDiskIsReported(t *testing.T) {
 	t.Parallel()
 	f := failingEngine(t, "write /var/lib/docker/x: no space left on device")
-	if _, err := openAt(t, f).EnsureServer(t.Context(), "shop", health, discardProgress); errs.CodeOf(err) != errs.DiskFull {
+	if _, err := openAt(t, f).EnsureServer(t.Context(), "shop", health, toolbox.DiscardProgress); errs.CodeOf(err) != errs.DiskFull {
 		t.Error(err)
 	}
 }
@@ -149,7 +148,7 @@ func TestFullDiskIsReported(t *testing.T) {
 func TestAnEngineThatIgnoresTheFilter(t *testing.T) {
 	t.Parallel()
 	foreign := []container.Summary{{ID: "foreign", Names: []string{"/kontiki-shop-static-n1-c"}, State: "running",
-		Labels: map[string]string{labelManaged: "true", labelProject: "shop", labelRole: "static", labelNode: "n1", labelCluster: "other"}}}
+		Labels: map[string]string{daemon.LabelManaged: "true", daemon.LabelProject: "shop", daemon.LabelRole: "static", daemon.LabelNode: "n1", daemon.LabelCluster: "other"}}}
 	f := newEngine(t, "1.41", func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("Content-Type", "application/json")
 		_ = json.NewEncoder(w).Encode(foreign)
@@ -175,7 +174,7 @@ func TestContainerRemovedExternally(t *testing.T) {
 		w.Header().Set("Content-Type", "application/json")
 		switch {
 		case strings.HasSuffix(r.URL.Path, "/containers/json"):
-			_ = json.NewEncoder(w).Encode([]container.Summary{{ID: "x", Labels: e.labels(server("shop"))}})
+			_ = json.NewEncoder(w).Encode([]container.Summary{{ID: "x", Labels: e.Labels(daemon.Server("shop"))}})
 		case strings.HasSuffix(r.URL.Path, "/stop"):
 			w.WriteHeader(http.StatusNoContent)
 		case r.Method == http.MethodDelete:
@@ -192,7 +191,7 @@ func TestContainerRemovedExternally(t *testing.T) {
 		t.Errorf("looked %d times, %v", looks.Load(), err)
 	}
 	looks.Store(-1 << 30)
-	e.limits.call = 300 * time.Millisecond
+	e.Limits.Call = 300 * time.Millisecond
 	if err := e.RemoveServer(t.Context(), "shop"); errs.CodeOf(err) != errs.DockerTimeout {
 		t.Errorf("it stays: %v", err)
 	}
@@ -250,8 +249,8 @@ func TestLostResponseCreatesNoSecondServer(t *testing.T) {
 				if h == 1 {
 					spec = other
 				}
-				if _, err := e.EnsureServer(t.Context(), "shop", spec, discardProgress); err != nil {
-					if _, err = e.EnsureServer(t.Context(), "shop", spec, discardProgress); err != nil {
+				if _, err := e.EnsureServer(t.Context(), "shop", spec, toolbox.DiscardProgress); err != nil {
+					if _, err = e.EnsureServer(t.Context(), "shop", spec, toolbox.DiscardProgress); err != nil {
 						t.Fatalf("ensure %d: %v", i, err)
 					}
 				}
@@ -295,7 +294,7 @@ func TestUsable(t *testing.T) {
 		t.Errorf("no engine: %v", err)
 	}
 	// The test binary may be dynamically linked. The error must then say so instead of blaming the engine.
-	_, unfit := readBinary("/proc/self/exe")
+	_, unfit := toolbox.ReadBinary("/proc/self/exe")
 	var err error
 	eventually(t, "the engine responds in time", func() bool {
 		err = Usable(t.Context(), "")
@@ -306,7 +305,7 @@ func TestUsable(t *testing.T) {
 	}
 	for host, own := range map[string]bool{"unix:///run/docker.sock": true, "tcp://127.0.0.1:2375": true, "tcp://localhost:2375": true,
 		"tcp://[::1]:2375": true, "tcp://10.0.0.7:2375": false, "tcp://docker:2375": false, "ssh://me@localhost": true} {
-		if local(host) != own {
+		if daemon.IsLocal(host) != own {
 			t.Errorf("%s is of this machine: %v", host, !own)
 		}
 	}
@@ -403,56 +402,5 @@ func TestOpenRefuses(t *testing.T) {
 		if _, err := Open(t.Context(), cfg); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("want %q, have: %v", want, err)
 		}
-	}
-}
-
-func TestTheImageHoldsTheBinaryAlone(t *testing.T) {
-	testtier.Slow(t)
-	t.Parallel()
-	bin, err := testBinary()
-	if err != nil {
-		t.Fatal(err)
-	}
-	var b bytes.Buffer
-	if err := pack(&b, bin, discardProgress); err != nil {
-		t.Fatal(err)
-	}
-	r := tar.NewReader(&b)
-	h, err := r.Next()
-	if err != nil || h.Name != "kontiki" || h.Mode != 0o755 {
-		t.Fatalf("first is %+v, %v", h, err)
-	}
-	got, err := io.ReadAll(r)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if want, err := os.ReadFile(bin); err != nil || !bytes.Equal(got, want) {
-		t.Errorf("it is another program, %v", err)
-	}
-	if _, err := r.Next(); err != io.EOF {
-		t.Errorf("then comes %v", err)
-	}
-}
-
-func TestNamesAndLabelsAreThoseOfOneNode(t *testing.T) {
-	t.Parallel()
-	e := &Engine{cfg: engine.Config{ClusterID: "01J0000000ABCDEF", NodeID: "n1"}}
-	if got := e.name(server("shop")); got != "kontiki-shop-static-n1-abcdef" {
-		t.Errorf("name is %s", got)
-	}
-	own := e.labels(server("shop"))
-	if !e.owned(own, "a", server("shop")) || !e.owned(own, "a", server("")) || e.owned(own, "a", server("blog")) || e.owned(nil, "a", server("")) || e.owned(own, "a", application("shop", "")) {
-		t.Error("ownership is not told by the labels")
-	}
-	for k := range own {
-		other := e.labels(server("shop"))
-		other[k] = "x"
-		if k != labelProject && e.owned(other, "a", server("")) || e.owned(other, "a", server("shop")) {
-			t.Errorf("owned with another %s", k)
-		}
-	}
-	own[labelImage] = "a"
-	if !e.owned(own, "a", server("shop")) || e.owned(own, "b", server("shop")) {
-		t.Error("ownership is not told by the image")
 	}
 }

@@ -17,6 +17,8 @@ import (
 	"kontiki/errs"
 	"kontiki/internal/base/fault"
 	"kontiki/internal/engine"
+	"kontiki/internal/engine/docker/daemon"
+	"kontiki/internal/engine/docker/toolbox"
 	"kontiki/inventory"
 )
 
@@ -32,18 +34,18 @@ func TestServerIsCreatedOnceAndHardened(t *testing.T) {
 	if !strings.HasPrefix(endpoint, "http://127.0.0.1:") {
 		t.Errorf("endpoint is %s", endpoint)
 	}
-	for k, v := range map[string]string{labelCluster: e.cfg.ClusterID, labelNode: "n1", labelProject: "shop", labelRole: "static",
-		labelManaged: "true", labelDeployment: ""} {
+	for k, v := range map[string]string{daemon.LabelCluster: e.Config.ClusterID, daemon.LabelNode: "n1", daemon.LabelProject: "shop", daemon.LabelRole: "static",
+		daemon.LabelManaged: "true", daemon.LabelDeployment: ""} {
 		if got, ok := c.Config.Labels[k]; !ok || got != v {
 			t.Errorf("label %s is %q, %v", k, got, ok)
 		}
 	}
-	if want := "/kontiki-shop-static-n1-" + strings.ToLower(e.cfg.ClusterID[20:]); c.Name != want {
+	if want := "/kontiki-shop-static-n1-" + strings.ToLower(e.Config.ClusterID[20:]); c.Name != want {
 		t.Errorf("name is %s, want %s", c.Name, want)
 	}
 	h := c.HostConfig
 	if !h.ReadonlyRootfs || h.Privileged || !slices.Equal(h.CapDrop, []string{"ALL"}) || len(h.CapAdd) != 0 ||
-		!slices.Contains(h.SecurityOpt, "no-new-privileges:true") || h.Memory != memoryLimit || *h.PidsLimit != wantpidsLimit ||
+		!slices.Contains(h.SecurityOpt, "no-new-privileges:true") || h.Memory != toolbox.MemoryLimit || *h.PidsLimit != pidsLimit ||
 		h.NetworkMode.IsHost() || h.PidMode.IsHost() || h.IpcMode.IsHost() || h.UTSMode.IsHost() || len(h.Mounts) != 1 || !h.Mounts[0].ReadOnly {
 		t.Errorf("host configuration is %+v", h)
 	}
@@ -65,22 +67,22 @@ func TestSystemDamagedServerIsRepaired(t *testing.T) {
 	e := open(t)
 	e.release(t, "shop", "r1")
 	for name, harm := range map[string]func(id string) error{
-		"killed": func(id string) error { return e.api.ContainerKill(t.Context(), id, "KILL") },
+		"killed": func(id string) error { return e.API.ContainerKill(t.Context(), id, "KILL") },
 		"removed": func(id string) error {
-			return e.api.ContainerRemove(t.Context(), id, container.RemoveOptions{Force: true})
+			return e.API.ContainerRemove(t.Context(), id, container.RemoveOptions{Force: true})
 		},
-		"stopped":      func(id string) error { return e.api.ContainerStop(t.Context(), id, container.StopOptions{}) },
-		"paused":       func(id string) error { return e.api.ContainerPause(t.Context(), id) },
-		"renamed":      func(id string) error { return e.api.ContainerRename(t.Context(), id, "renamed-"+id[:12]) },
-		"disconnected": func(id string) error { return e.api.NetworkDisconnect(t.Context(), "bridge", id, true) },
+		"stopped":      func(id string) error { return e.API.ContainerStop(t.Context(), id, container.StopOptions{}) },
+		"paused":       func(id string) error { return e.API.ContainerPause(t.Context(), id) },
+		"renamed":      func(id string) error { return e.API.ContainerRename(t.Context(), id, "renamed-"+id[:12]) },
+		"disconnected": func(id string) error { return e.API.NetworkDisconnect(t.Context(), "bridge", id, true) },
 		"image gone": func(id string) error {
-			if err := e.api.ContainerRemove(t.Context(), id, container.RemoveOptions{Force: true}); err != nil {
+			if err := e.API.ContainerRemove(t.Context(), id, container.RemoveOptions{Force: true}); err != nil {
 				return err
 			}
 			return e.dropImage(t)
 		},
 		"folder replaced": func(string) error {
-			dir := filepath.Join(e.cfg.DataDir, "static", "shop")
+			dir := filepath.Join(e.Config.DataDir, "static", "shop")
 			if err := os.Rename(dir, dir+"-old"); err != nil {
 				return err
 			}
@@ -106,7 +108,7 @@ func TestSystemDamagedServerIsRepaired(t *testing.T) {
 			if e.works(t, "blog") {
 				t.Error("another project's server is reported as working")
 			}
-			if c := e.only(t); !c.State.Running || c.Name != "/"+e.name(server("shop")) {
+			if c := e.only(t); !c.State.Running || c.Name != "/"+e.ContainerName(daemon.Server("shop")) {
 				t.Errorf("the server %s is %s", c.Name, c.State.Status)
 			}
 			if rec, err := e.ask("shop", "r1"); err != nil || rec.Body.String() != "r1" {
@@ -130,7 +132,7 @@ func (e *Engine) works(t *testing.T, project string) bool {
 
 // dropImage removes the tag of the server's image.
 func (e *Engine) dropImage(t *testing.T) error {
-	_, err := e.api.ImageRemove(t.Context(), e.binary.tag(), removeForced)
+	_, err := e.API.ImageRemove(t.Context(), e.Binary.Tag(), removeForced)
 	if cerrdefs.IsNotFound(err) {
 		return nil
 	}
@@ -142,7 +144,7 @@ func TestSystemAnUnhealthyServerIsReplaced(t *testing.T) {
 	e := open(t, func(c *engine.Config) { c.Check = []string{"fail"} })
 	quick := health
 	quick.Interval, quick.Retries, quick.StartPeriod = 50, 1, 0
-	if _, err := e.EnsureServer(t.Context(), "shop", quick, discardProgress); err != nil {
+	if _, err := e.EnsureServer(t.Context(), "shop", quick, toolbox.DiscardProgress); err != nil {
 		t.Fatal(err)
 	}
 	id := e.only(t).ID
@@ -153,7 +155,7 @@ func TestSystemAnUnhealthyServerIsReplaced(t *testing.T) {
 	if e.works(t, "shop") {
 		t.Error("an unhealthy server is said to work")
 	}
-	if _, err := e.EnsureServer(t.Context(), "shop", quick, discardProgress); err != nil {
+	if _, err := e.EnsureServer(t.Context(), "shop", quick, toolbox.DiscardProgress); err != nil {
 		t.Fatal(err)
 	}
 	if e.only(t).ID == id {
@@ -187,7 +189,7 @@ func TestSystemAnotherConfigurationReplacesTheServerWithoutAGap(t *testing.T) {
 	go func() {
 		other := health
 		other.Interval *= 2
-		_, err := e.EnsureServer(t.Context(), "shop", other, discardProgress)
+		_, err := e.EnsureServer(t.Context(), "shop", other, toolbox.DiscardProgress)
 		done <- err
 	}()
 	for running := true; running; {
@@ -216,8 +218,8 @@ func TestSystemASuccessorThatDoesNotComeUpLeavesTheOldServer(t *testing.T) {
 	e.release(t, "shop", "r1")
 	e.ensure(t, "shop")
 	old := e.only(t)
-	e.cfg.Command = []string{"crash"}
-	_, err := e.EnsureServer(t.Context(), "shop", health, discardProgress)
+	e.Config.Command = []string{"crash"}
+	_, err := e.EnsureServer(t.Context(), "shop", health, toolbox.DiscardProgress)
 	if errs.CodeOf(err) != errs.DockerError || !strings.Contains(err.Error(), "boom: cannot go on") || !strings.Contains(err.Error(), "exited with code 3") {
 		t.Errorf("error is %v", err)
 	}
@@ -227,7 +229,7 @@ func TestSystemASuccessorThatDoesNotComeUpLeavesTheOldServer(t *testing.T) {
 	if rec, err := e.ask("shop", "r1"); err != nil || rec.Body.String() != "r1" {
 		t.Errorf("answered %q, %v", rec.Body, err)
 	}
-	e.cfg.Command = []string{"serve"}
+	e.Config.Command = []string{"serve"}
 	e.ensure(t, "shop")
 	if c := e.only(t); c.ID != old.ID {
 		t.Error("the server was replaced for nothing")
@@ -237,8 +239,8 @@ func TestSystemASuccessorThatDoesNotComeUpLeavesTheOldServer(t *testing.T) {
 func TestAServerThatDoesNotListen(t *testing.T) {
 	t.Parallel()
 	e := open(t, func(c *engine.Config) { c.Command = []string{"idle"} })
-	e.limits.ready = time.Second
-	if _, err := e.EnsureServer(t.Context(), "shop", health, discardProgress); errs.CodeOf(err) != errs.DockerTimeout || !strings.Contains(err.Error(), "docker logs") {
+	e.Limits.Ready = time.Second
+	if _, err := e.EnsureServer(t.Context(), "shop", health, toolbox.DiscardProgress); errs.CodeOf(err) != errs.DockerTimeout || !strings.Contains(err.Error(), "docker logs") {
 		t.Errorf("error is %v", err)
 	}
 }
@@ -262,13 +264,13 @@ func TestSystemSiteServerResumesAfterEveryFault(t *testing.T) {
 					t.Fatal(err)
 				}
 			case strings.HasPrefix(point, "docker.rename") || strings.HasPrefix(point, "docker.remove"):
-				if _, err := e.EnsureServer(t.Context(), "shop", other, discardProgress); err != nil {
+				if _, err := e.EnsureServer(t.Context(), "shop", other, toolbox.DiscardProgress); err != nil {
 					t.Fatal(err)
 				}
 			}
 			if strings.HasPrefix(point, "docker.unpause") {
 				e.ensure(t, "shop")
-				if err := e.api.ContainerPause(t.Context(), e.only(t).ID); err != nil {
+				if err := e.API.ContainerPause(t.Context(), e.only(t).ID); err != nil {
 					t.Fatal(err)
 				}
 			}
@@ -276,7 +278,7 @@ func TestSystemSiteServerResumesAfterEveryFault(t *testing.T) {
 			if err := fault.Arm(point+"=error", dir); err != nil {
 				t.Fatal(err)
 			}
-			if _, err := e.EnsureServer(t.Context(), "shop", health, discardProgress); !errors.Is(err, fault.ErrInjected) {
+			if _, err := e.EnsureServer(t.Context(), "shop", health, toolbox.DiscardProgress); !errors.Is(err, fault.ErrInjected) {
 				t.Errorf("cut off: %v", err)
 			}
 			if _, err := os.Stat(filepath.Join(dir, point+".fired")); err != nil {
@@ -293,32 +295,32 @@ func TestSystemSiteServerResumesAfterEveryFault(t *testing.T) {
 func TestAForeignContainerIsNeverTouched(t *testing.T) {
 	t.Parallel()
 	e := open(t)
-	if _, err := e.ensureImage(t.Context(), discardProgress); err != nil {
+	if _, err := e.EnsureImage(t.Context(), toolbox.DiscardProgress); err != nil {
 		t.Fatal(err)
 	}
-	name := e.name(server("shop"))
-	foreign, err := e.api.ContainerCreate(t.Context(), &container.Config{Image: e.binary.tag(), Entrypoint: []string{"/kontiki", "idle"},
-		Labels: map[string]string{labelCluster: e.cfg.ClusterID, labelProject: "shop", labelNode: "n2", labelRole: "static", labelManaged: "true"}},
+	name := e.ContainerName(daemon.Server("shop"))
+	foreign, err := e.API.ContainerCreate(t.Context(), &container.Config{Image: e.Binary.Tag(), Entrypoint: []string{"/kontiki", "idle"},
+		Labels: map[string]string{daemon.LabelCluster: e.Config.ClusterID, daemon.LabelProject: "shop", daemon.LabelNode: "n2", daemon.LabelRole: "static", daemon.LabelManaged: "true"}},
 		nil, nil, nil, name)
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() {
-		if err := e.api.ContainerRemove(context.Background(), foreign.ID, container.RemoveOptions{Force: true}); err != nil {
+		if err := e.API.ContainerRemove(context.Background(), foreign.ID, container.RemoveOptions{Force: true}); err != nil {
 			t.Error(err)
 		}
 	})
-	before, err := e.inspect(t.Context(), foreign.ID)
+	before, err := e.InspectContainer(t.Context(), foreign.ID)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := e.EnsureServer(t.Context(), "shop", health, discardProgress); errs.CodeOf(err) != errs.Conflict || !strings.Contains(err.Error(), name) {
+	if _, err := e.EnsureServer(t.Context(), "shop", health, toolbox.DiscardProgress); errs.CodeOf(err) != errs.Conflict || !strings.Contains(err.Error(), name) {
 		t.Errorf("ensure: %v", err)
 	}
 	if err := e.RemoveServer(t.Context(), "shop"); err != nil {
 		t.Errorf("remove: %v", err)
 	}
-	after, err := e.inspect(t.Context(), foreign.ID)
+	after, err := e.InspectContainer(t.Context(), foreign.ID)
 	if err != nil || after.Name != before.Name || after.State.Status != before.State.Status {
 		t.Errorf("the foreign container is %+v, %v", after.State, err)
 	}
@@ -333,7 +335,7 @@ func TestConcurrentEnsureCreatesOneServer(t *testing.T) {
 	var all sync.WaitGroup
 	for range 8 {
 		all.Go(func() {
-			if _, err := e.EnsureServer(t.Context(), "shop", health, discardProgress); err != nil {
+			if _, err := e.EnsureServer(t.Context(), "shop", health, toolbox.DiscardProgress); err != nil {
 				t.Error(err)
 			}
 		})
@@ -353,7 +355,7 @@ func TestRemoveServer(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if c := e.only(t); c.Config.Labels[labelProject] != "blog" {
+	if c := e.only(t); c.Config.Labels[daemon.LabelProject] != "blog" {
 		t.Errorf("left is %v", c.Config.Labels)
 	}
 	rec, err := e.ask("shop", "r1")

@@ -15,6 +15,7 @@ import (
 	"kontiki/errs"
 	"kontiki/fsm"
 	"kontiki/internal/engine"
+	"kontiki/internal/engine/docker/daemon"
 	"kontiki/internal/engine/docker/dockertest"
 )
 
@@ -44,12 +45,12 @@ func (h *heard) has(match func(engine.Change) bool) bool {
 // watchAll watches the engine until the test ends.
 func (e *Engine) watchAll(t *testing.T) *heard {
 	t.Helper()
-	e.limits.ping = time.Minute // a slow ping would end the event stream, and events would be missed
+	e.Limits.Ping = time.Minute // a slow ping would end the event stream, and events would be missed
 	ctx, cancel := context.WithCancel(context.Background())
 	done, h := make(chan struct{}), &heard{}
 	go func() { defer close(done); e.Watch(ctx, h.notify) }()
 	t.Cleanup(func() { cancel(); <-done })
-	eventually(t, "the event stream is connected", func() bool { return e.missedEvent("2000-01-01T00:00:00Z") })
+	eventually(t, "the event stream is connected", func() bool { return e.MissedEvent("2000-01-01T00:00:00Z") })
 	return h
 }
 
@@ -61,7 +62,7 @@ func TestWatchReportsContainerEvents(t *testing.T) {
 	d := e.deploy(t, serving)
 	inst := e.ensureApp(t, d, nil)
 	h := e.watchAll(t)
-	other := dockertest.Create(t, "", "other-"+strings.ToLower(d.ID), d.Artifact.Image.ID, map[string]string{labelProject: "shop", labelCluster: e.cfg.ClusterID})
+	other := dockertest.Create(t, "", "other-"+strings.ToLower(d.ID), d.Artifact.Image.ID, map[string]string{daemon.LabelProject: "shop", daemon.LabelCluster: e.Config.ClusterID})
 	dockertest.Kill(t, "", other)
 	for what, harm := range map[string]func(){
 		"die":        func() { dockertest.Kill(t, "", inst.Container) },
@@ -122,7 +123,7 @@ func TestSystemWatchSurvivesEngineRestart(t *testing.T) {
 	if found, err := e.Containers(t.Context()); err == nil {
 		t.Errorf("an engine that is gone has %v", found)
 	}
-	if err := e.ping(t.Context()); err == nil {
+	if err := e.Ping(t.Context()); err == nil {
 		t.Error("an engine that is gone is healthy")
 	}
 	dockerd.Restart(t)
@@ -132,7 +133,7 @@ func TestSystemWatchSurvivesEngineRestart(t *testing.T) {
 		})
 	})
 	_, err := e.CheckContainer(t.Context(), d) // it stopped with the engine, without an error
-	if stopped := new(wantinterruptedError); !errors.As(err, stopped) || !errs.Transient(err) {
+	if stopped := new(interruptedError); !errors.As(err, stopped) || !errs.Transient(err) {
 		t.Errorf("when the engine is back the check says %v", err)
 	}
 	e.ensureSoon(t, d)
@@ -143,7 +144,7 @@ func TestSystemWatchSurvivesEngineRestart(t *testing.T) {
 		t.Errorf("it is %s", c.State.Status)
 	}
 	dockertest.Stop(t, dockerd.Host, e.onlyApp(t).ID)
-	if _, err := e.CheckContainer(t.Context(), d); !errors.As(err, new(wantendedError)) {
+	if _, err := e.CheckContainer(t.Context(), d); !errors.As(err, new(endedError)) {
 		t.Errorf("when it ends beside its engine the check says %v", err)
 	}
 }

@@ -13,6 +13,7 @@ import (
 
 	"kontiki/errs"
 	"kontiki/fsm"
+	"kontiki/internal/engine/docker/daemon"
 	"kontiki/internal/engine/docker/dockertest"
 	"kontiki/inventory"
 )
@@ -20,7 +21,7 @@ import (
 // commit creates an image from a container, like docker commit. An empty name leaves it untagged.
 func (e *Engine) commit(t *testing.T, id, name string) string {
 	t.Helper()
-	made, err := e.api.ContainerCommit(t.Context(), id, container.CommitOptions{Reference: name})
+	made, err := e.API.ContainerCommit(t.Context(), id, container.CommitOptions{Reference: name})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -41,12 +42,12 @@ func (e *Engine) buildAs(t *testing.T, dockerfile, name string) string {
 		opts.Tags = []string{name}
 	}
 	source := dockertest.Tree(t, map[string][]byte{"Dockerfile": []byte(dockerfile), "app": app})
-	res, err := e.api.ImageBuild(t.Context(), bytes.NewReader(source), opts)
+	res, err := e.API.ImageBuild(t.Context(), bytes.NewReader(source), opts)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer res.Body.Close()
-	err = messages(res.Body, func(m message) {
+	err = daemon.ReadMessages(res.Body, func(m daemon.Message) {
 		if built, found := strings.CutPrefix(m.Stream, "Successfully built "); found {
 			id = strings.TrimSpace(built)
 		}
@@ -54,7 +55,7 @@ func (e *Engine) buildAs(t *testing.T, dockerfile, name string) string {
 	if err != nil {
 		t.Fatal(err)
 	}
-	img, err := e.inspectImage(t.Context(), id)
+	img, err := e.InspectImage(t.Context(), id)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -100,7 +101,7 @@ func TestSystemACopyOfAContainerIsNotOurs(t *testing.T) {
 		t.Errorf("a copy keeps the images from going: %v", err)
 	}
 	for _, id := range copies {
-		if _, err := e.inspect(t.Context(), id); err != nil {
+		if _, err := e.InspectContainer(t.Context(), id); err != nil {
 			t.Errorf("a copy is gone: %v", err)
 		}
 	}
@@ -123,7 +124,7 @@ func TestSystemForeignUsesOfABuiltImageAreKept(t *testing.T) {
 	}
 	d := build("one")
 	snapshot := e.commit(t, e.ensureApp(t, d, nil).Container, "")
-	built := e.buildAs(t, "FROM "+e.appTag(d.Project, d.ID)+"\nENV MORE=tools\n", "")
+	built := e.buildAs(t, "FROM "+e.AppTag(d.Project, d.ID)+"\nENV MORE=tools\n", "")
 	build("two")
 	if err := e.SweepBuilds(t.Context()); err != nil {
 		t.Error(err)
@@ -139,7 +140,7 @@ func TestSystemForeignUsesOfABuiltImageAreKept(t *testing.T) {
 func TestANamelessBaseImageStays(t *testing.T) {
 	t.Parallel()
 	e := open(t)
-	name := "users-base-" + strings.ToLower(e.cfg.ClusterID) + ":1"
+	name := "users-base-" + strings.ToLower(e.Config.ClusterID) + ":1"
 	base := e.buildAs(t, "FROM scratch\nCOPY app /app\n", name)
 	b := tree(t, "FROM "+name+"\nENV A=b\nENTRYPOINT [\"/app\"]\n", nil)
 	ref, err := e.Build(t.Context(), b, (&lines{}).progress)

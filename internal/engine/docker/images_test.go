@@ -34,7 +34,7 @@ func own() dockertest.Image {
 // names returns the names of the image with the given local or cluster ID, or nil if it does not exist.
 func (e *Engine) names(t *testing.T, id string) []string {
 	t.Helper()
-	img, err := e.lookUpImage(t.Context(), fsm.ImageRef{ID: id})
+	img, err := e.LookUpImage(t.Context(), fsm.ImageRef{ID: id})
 	if cerrdefs.IsNotFound(err) {
 		return nil
 	}
@@ -45,7 +45,8 @@ func (e *Engine) names(t *testing.T, id string) []string {
 }
 
 func none([]string) bool { return false }
-func all([]string) bool  { return true }
+
+func all([]string) bool { return true }
 
 // of returns a deployment of the image.
 func of(id string) *fsm.Deployment {
@@ -56,13 +57,7 @@ func of(id string) *fsm.Deployment {
 func (e *Engine) forget(t *testing.T, name string) {
 	t.Helper()
 	t.Cleanup(func() {
-		api, err := connectedClient(context.Background(), e.cfg.Host, defaultLimits.call)
-		if err != nil {
-			t.Error(err)
-			return
-		}
-		defer api.Close()
-		_, err = api.ImageRemove(context.Background(), name, image.RemoveOptions{Force: true})
+		_, err := e.API.ImageRemove(context.Background(), name, image.RemoveOptions{Force: true})
 		if err != nil && !cerrdefs.IsNotFound(err) {
 			t.Error(err)
 		}
@@ -75,7 +70,7 @@ func TestSystemImageSaveAndLoadAcrossEngines(t *testing.T) {
 	dockerd := dockertest.Start(t)
 	two := open(t, func(c *engine.Config) { c.Host = dockerd.Host })
 	user := own()
-	user.Tag = "users-own-" + strings.ToLower(one.cfg.ClusterID) + ":1"
+	user.Tag = "users-own-" + strings.ToLower(one.Config.ClusterID) + ":1"
 	id := dockertest.Load(t, "", user)
 	var saved bytes.Buffer
 	if err := one.Save(t.Context(), fsm.ImageRef{ID: id}, &saved); err != nil {
@@ -96,7 +91,7 @@ func TestSystemImageSaveAndLoadAcrossEngines(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if names := two.names(t, id); !slices.Equal(names, []string{two.ownTag(id)}) {
+	if names := two.names(t, id); !slices.Equal(names, []string{two.OwnTag(id)}) {
 		t.Errorf("its names are %q", names)
 	}
 	d := of(id)
@@ -168,13 +163,13 @@ func TestImagesAreRemovedWithTheirLastDeployment(t *testing.T) {
 	if err := e.RemoveImages(t.Context(), first, all); err != nil {
 		t.Fatal(err)
 	}
-	if names := e.names(t, id); len(names) != 2 || slices.Contains(names, e.appTag("shop", first.ID)) {
+	if names := e.names(t, id); len(names) != 2 || slices.Contains(names, e.AppTag("shop", first.ID)) {
 		t.Errorf("names are %q", names)
 	}
 	second.Spec = fsm.DefaultSpec()
 	second.Spec.Container.StopGrace = 1000
 	e.ensureApp(t, second, nil)
-	neighbour := open(t, func(c *engine.Config) { c.ClusterID, c.NodeID = e.cfg.ClusterID, "n2" })
+	neighbour := open(t, func(c *engine.Config) { c.ClusterID, c.NodeID = e.Config.ClusterID, "n2" })
 	if err := neighbour.RemoveImages(t.Context(), &fsm.Deployment{Project: second.Project}, none); err != nil || len(e.names(t, id)) != 2 {
 		t.Errorf("another node of the same engine leaves it as %q, %v", e.names(t, id), err)
 	}
@@ -203,7 +198,7 @@ func TestAUsersImageKeepsItsNames(t *testing.T) {
 	t.Parallel()
 	e := open(t)
 	user := own()
-	user.Tag = "users-own-" + strings.ToLower(e.cfg.ClusterID) + ":1"
+	user.Tag = "users-own-" + strings.ToLower(e.Config.ClusterID) + ":1"
 	id := dockertest.Load(t, "", user)
 	if found, err := e.FindImage(t.Context(), user.Tag); err != nil || found.ID != id {
 		t.Fatalf("found %+v, %v", found, err)
@@ -224,7 +219,7 @@ func TestAUsersImageKeepsItsNames(t *testing.T) {
 		t.Errorf("its names are %q, %v", e.names(t, id), err)
 	}
 	tag()
-	if _, err := e.api.ImageRemove(t.Context(), user.Tag, image.RemoveOptions{}); err != nil {
+	if _, err := e.API.ImageRemove(t.Context(), user.Tag, image.RemoveOptions{}); err != nil {
 		t.Fatal(err)
 	}
 	if err := e.RemoveImages(t.Context(), d, none); err != nil || e.names(t, id) == nil {
@@ -279,7 +274,7 @@ func TestSystemStalledTransferTimesOut(t *testing.T) {
 	archive, other := own().Archive(t)
 	r := dockertest.NewRegistry(t)
 	r.Push(t, "team/app", "1", own())
-	e.limits.idle = 5 * time.Second // it must not expire before a request has been sent
+	e.Limits.Idle = 5 * time.Second // it must not expire before a request has been sent
 	for what, err := range map[string]error{"save": e.Save(t.Context(), fsm.ImageRef{ID: id}, io.Discard), "load": e.Load(t.Context(), bytes.NewReader(archive), fsm.ImageRef{ID: other})} {
 		if errs.CodeOf(err) != errs.DockerTimeout || !strings.Contains(err.Error(), "no progress") {
 			t.Errorf("%s: %v", what, err)
@@ -347,8 +342,8 @@ func TestAnImageThatGotAnotherNameStays(t *testing.T) {
 		d.ID = b.Deployment
 		deployments = append(deployments, d)
 	}
-	theirs := "users-own-" + strings.ToLower(e.cfg.ClusterID) + ":1" // a user's own tag for the built image
-	if err := e.api.ImageTag(t.Context(), deployments[0].Artifact.Image.ID, theirs); err != nil {
+	theirs := "users-own-" + strings.ToLower(e.Config.ClusterID) + ":1" // a user's own tag for the built image
+	if err := e.API.ImageTag(t.Context(), deployments[0].Artifact.Image.ID, theirs); err != nil {
 		t.Fatal(err)
 	}
 	e.forget(t, theirs)

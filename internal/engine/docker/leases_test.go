@@ -15,6 +15,7 @@ import (
 	"kontiki/fsm/fsmtest"
 	"kontiki/internal/base/testtier"
 	"kontiki/internal/engine"
+	"kontiki/internal/engine/docker/daemon"
 	"kontiki/internal/volume/lease"
 )
 
@@ -40,7 +41,7 @@ func TestSystemWatchdogKillsContainersWithoutALease(t *testing.T) {
 	log.Must(t, fsm.ClusterLevel{Level: fsm.Level8})
 	log.DeployImage(t, d.Project, "n1", d.Spec)
 	dir := t.TempDir()
-	keeper := lease.NewKeeper(lease.Config{Node: "n1", Dir: dir, Replica: log, CatchUp: func(context.Context) error { return nil }, Propose: log.Propose, Engine: e, Logger: e.cfg.Logger})
+	keeper := lease.NewKeeper(lease.Config{Node: "n1", Dir: dir, Replica: log, CatchUp: func(context.Context) error { return nil }, Propose: log.Propose, Engine: e, Logger: e.Config.Logger})
 	ctx, stop := context.WithCancel(t.Context())
 	var wg sync.WaitGroup
 	defer wg.Wait()
@@ -54,7 +55,7 @@ func TestSystemWatchdogKillsContainersWithoutALease(t *testing.T) {
 	}
 
 	watchdog := func() container.InspectResponse {
-		found, err := e.find(t.Context(), part{role: roleWatchdog})
+		found, err := e.FindContainers(t.Context(), daemon.Part{Role: daemon.RoleWatchdog})
 		if err != nil || len(found) != 1 {
 			t.Fatalf("there are %d watchdogs: %v", len(found), err)
 		}

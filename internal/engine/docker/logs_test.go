@@ -122,23 +122,3 @@ func TestLogsThatCannotBeRead(t *testing.T) {
 		t.Errorf("the reader's error: %v", err)
 	}
 }
-
-func TestPiecesOfALineAreJoined(t *testing.T) {
-	t.Parallel()
-	var got []string
-	s := &logStream{to: &logLines{fn: func(_ time.Time, _ bool, line string) error {
-		got = append(got, line)
-		return nil
-	}}}
-	for _, piece := range []string{"2026-01-02T03:04:05.123456789Z one ", "2026-01-02T03:04:06Z and two\n", "2026-01-02T03:04:07Z \n", "2026-01-02T03:04:08Z no end"} {
-		if n, err := s.Write([]byte(piece)); n != len(piece) || err != nil {
-			t.Fatal(n, err)
-		}
-	}
-	if err := s.flush(); err != nil || !slices.Equal(got, []string{"one and two", "", "no end"}) {
-		t.Errorf("lines are %q, %v", got, err)
-	}
-	if _, err := s.Write([]byte("no time\n")); errs.CodeOf(err) != errs.DockerError {
-		t.Errorf("no time: %v", err)
-	}
-}

@@ -3,9 +3,7 @@ package docker
 import (
 	"context"
 	"errors"
-	"fmt"
 	"slices"
-	"strings"
 	"testing"
 	"time"
 
@@ -22,14 +20,14 @@ func TestTheEndOfTheOutputIsKept(t *testing.T) {
 	var e *Engine
 	e = open(t, func(c *engine.Config) {
 		c.SaveOutput = func(ctx context.Context, last engine.FinalOutput) error {
-			if c, err := e.inspect(ctx, last.Container); err == nil && !c.State.Running {
+			if c, err := e.InspectContainer(ctx, last.Container); err == nil && !c.State.Running {
 				there++
 			}
 			kept = append(kept, last)
 			return nil
 		}
 	})
-	e.limits.forcedOutput, e.limits.output = time.Minute, time.Minute
+	e.Limits.ForcedOutput, e.Limits.Output = time.Minute, time.Minute
 	d := e.deploy(t, dockertest.Image{Cmd: []string{"say", "one", "two", "three"}})
 	e.ensureApp(t, d, nil)
 	eventually(t, "all is written", func() bool { return len(e.logs(t, d, time.Time{})) == 3 })
@@ -61,7 +59,7 @@ func TestSystemContainerIsRemovedIfSavingItsOutputFails(t *testing.T) {
 			e := open(t, func(c *engine.Config) {
 				c.SaveOutput = func(ctx context.Context, _ engine.FinalOutput) error { return keep(ctx) }
 			})
-			e.limits.output = 100 * time.Millisecond
+			e.Limits.Output = 100 * time.Millisecond
 			d := e.deploy(t, serving)
 			e.ensureApp(t, d, nil)
 			if err := e.StopContainer(t.Context(), d.Project, d.ID, 0); err != nil {
@@ -88,7 +86,7 @@ func TestSystemACancelDoesNotWaitLongForTheOutput(t *testing.T) {
 				return nil
 			}
 		})
-		e.limits.forcedOutput, e.limits.output = hasty, usual
+		e.Limits.ForcedOutput, e.Limits.Output = hasty, usual
 		d := e.deploy(t, serving)
 		e.ensureApp(t, d, nil)
 		eventually(t, "it has written", func() bool { return len(e.logs(t, d, time.Time{})) > 0 })
@@ -122,21 +120,5 @@ func TestOutputOfOneContainer(t *testing.T) {
 	}
 	if _, err := read(); errs.CodeOf(err) != errs.NotFound {
 		t.Errorf("of one that is gone: %v", err)
-	}
-}
-
-func TestOnlyTheLastLinesAreKept(t *testing.T) {
-	var l lastLines
-	for i := range engine.MaxSavedLines + 5 {
-		_ = l.add(time.Time{}, false, fmt.Sprint(i)) // never fails
-	}
-	if len(l.lines) != engine.MaxSavedLines || l.lines[0].Text != "5" {
-		t.Errorf("%d lines, the first one %+v", len(l.lines), l.lines[0])
-	}
-	for range 20 {
-		_ = l.add(time.Time{}, false, strings.Repeat("x", engine.MaxLineBytes))
-	}
-	if len(l.lines) != engine.MaxSavedBytes/engine.MaxLineBytes || l.bytes > engine.MaxSavedBytes {
-		t.Errorf("%d lines with %d bytes", len(l.lines), l.bytes)
 	}
 }

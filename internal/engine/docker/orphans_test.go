@@ -10,6 +10,7 @@ import (
 
 	"kontiki/errs"
 	"kontiki/fsm"
+	"kontiki/internal/engine/docker/daemon"
 	"kontiki/internal/engine/docker/dockertest"
 	"kontiki/inventory"
 )
@@ -25,9 +26,9 @@ func TestSystemRemainsAndTheirRemoval(t *testing.T) {
 	inst := e.ensureApp(t, d, nil)
 	serverID := e.only(t).ID
 	partly := dockertest.Create(t, "", "partly-"+strings.ToLower(d.ID), d.Artifact.Image.ID,
-		map[string]string{labelCluster: e.cfg.ClusterID, labelProject: "shop", labelDeployment: d.ID, labelRole: roleApp, labelNode: "n1"})
-	elsewhere := e.labels(application("shop", d.ID))
-	elsewhere[labelNode] = "n2"
+		map[string]string{daemon.LabelCluster: e.Config.ClusterID, daemon.LabelProject: "shop", daemon.LabelDeployment: d.ID, daemon.LabelRole: daemon.RoleApp, daemon.LabelNode: "n1"})
+	elsewhere := e.Labels(daemon.App("shop", d.ID))
+	elsewhere[daemon.LabelNode] = "n2"
 	others := dockertest.Create(t, "", "others-"+strings.ToLower(d.ID), d.Artifact.Image.ID, elsewhere)
 
 	want := []inventory.Zombie{
@@ -43,7 +44,7 @@ func TestSystemRemainsAndTheirRemoval(t *testing.T) {
 		{Kind: inventory.ZombieContainer, ID: others, Project: "shop", Deployment: d.ID},
 		{Kind: inventory.ZombieContainer, ID: inst.Container, Project: "shop", Deployment: fsm.NewID()},
 		{Kind: inventory.ZombieContainer, ID: inst.Container, Project: "shop"},
-		{Kind: inventory.ZombieContainer, ID: strings.TrimPrefix(e.name(application("shop", d.ID)), "/"), Project: "shop", Deployment: d.ID},
+		{Kind: inventory.ZombieContainer, ID: strings.TrimPrefix(e.ContainerName(daemon.App("shop", d.ID)), "/"), Project: "shop", Deployment: d.ID},
 		{Kind: inventory.ZombieServer, ID: inst.Container, Project: "shop"},
 	} {
 		if err := e.RemoveZombie(t.Context(), wrong, 0); errs.CodeOf(err) != errs.Conflict {
@@ -58,7 +59,7 @@ func TestSystemRemainsAndTheirRemoval(t *testing.T) {
 		}
 	}
 	for _, id := range []string{partly, others} {
-		if c, err := e.inspect(t.Context(), id); err != nil || c.State.Status != container.StateRunning {
+		if c, err := e.InspectContainer(t.Context(), id); err != nil || c.State.Status != container.StateRunning {
 			t.Errorf("a foreign one is gone: %v", err)
 		}
 	}

@@ -70,7 +70,7 @@ func TestSystemBuildTimesOutWhenBuildKitHangs(t *testing.T) {
 		}
 	})
 	e := open(t, func(c *engine.Config) { c.Host = f.host() })
-	e.limits.idle = time.Second
+	e.Limits.Idle = time.Second
 	_, err := e.Build(t.Context(), tree(t, "FROM scratch\nCOPY app /app\n", nil), (&lines{}).progress)
 	if errs.CodeOf(err) != errs.DockerTimeout || !strings.Contains(err.Error(), "BuildKit made no progress for 1s") {
 		t.Errorf("error is %v", err)

@@ -39,7 +39,7 @@ func TestPull(t *testing.T) {
 	if !strings.Contains(said.String(), "Status: Downloaded newer image") || said.percents[len(said.percents)-1] != 100 || !slices.IsSorted(said.percents) {
 		t.Errorf("said at %v:\n%s", said.percents, said.String())
 	}
-	if names := e.names(t, id); !slices.Contains(names, e.ownTag(id)) || slices.Contains(names, ref) {
+	if names := e.names(t, id); !slices.Contains(names, e.OwnTag(id)) || slices.Contains(names, ref) {
 		t.Errorf("its names are %q", names)
 	}
 	if found, err := e.FindImage(t.Context(), ref); found.ID != id || err != nil {
@@ -76,19 +76,19 @@ func TestPull(t *testing.T) {
 // containerd store, a loaded image differs from a pulled one, so there it is pulled from another repository.
 func (e *Engine) usersOwn(t *testing.T, r *dockertest.Registry, img dockertest.Image) {
 	t.Helper()
-	if !dockertest.InContainerd(t, e.cfg.Host) {
-		dockertest.Load(t, e.cfg.Host, img)
+	if !dockertest.InContainerd(t, e.Config.Host) {
+		dockertest.Load(t, e.Config.Host, img)
 		return
 	}
 	r.Push(t, "team/users", "1", img)
 	name := r.Host + "/team/users:1"
-	got, err := e.api.ImagePull(t.Context(), name, image.PullOptions{})
+	got, err := e.API.ImagePull(t.Context(), name, image.PullOptions{})
 	if err == nil {
 		_, err = io.Copy(io.Discard, got)
 		_ = got.Close()
 	}
 	if err == nil {
-		err = e.api.ImageTag(t.Context(), name, img.Tag)
+		err = e.API.ImageTag(t.Context(), name, img.Tag)
 	}
 	if err != nil {
 		t.Fatal(err)
@@ -103,7 +103,7 @@ func TestSystemAnImageThatWasThereIsNotOursAfterAPull(t *testing.T) {
 	r := dockertest.NewRegistry(t)
 	img := own()
 	_, id := r.Push(t, "team/app", "1", img)
-	img.Tag = "users-own-" + strings.ToLower(e.cfg.ClusterID) + ":1"
+	img.Tag = "users-own-" + strings.ToLower(e.Config.ClusterID) + ":1"
 	e.usersOwn(t, r, img)
 	if _, err := e.Pull(t.Context(), fsm.Image{Reference: r.Host + "/team/app:1"}, credential.Credential{}, (&lines{}).progress); err != nil {
 		t.Fatal(err)
@@ -112,7 +112,7 @@ func TestSystemAnImageThatWasThereIsNotOursAfterAPull(t *testing.T) {
 	if err := e.RemoveImages(t.Context(), d, none); err != nil {
 		t.Fatal(err)
 	}
-	if names := e.names(t, id); !slices.Contains(names, img.Tag) || slices.Contains(names, e.ownTag(id)) {
+	if names := e.names(t, id); !slices.Contains(names, img.Tag) || slices.Contains(names, e.OwnTag(id)) {
 		t.Errorf("its names are %q", names)
 	}
 }
@@ -133,7 +133,7 @@ func TestSystemAnImageThatWasPulledAndNotReportedIsRemoved(t *testing.T) {
 			if err := e.Tag(t.Context(), d.Project, d.ID, fsm.ImageRef{ID: id}); err != nil {
 				t.Fatal(err)
 			}
-			if err := e.removeImage(t.Context(), e.pulledTag(mustParse(t, src.Reference))); err != nil { // the tag has moved to a newer image
+			if err := e.RemoveImage(t.Context(), e.PulledTag(mustParse(t, src.Reference))); err != nil { // the tag has moved to a newer image
 				t.Fatal(err)
 			}
 		}
@@ -176,32 +176,11 @@ func TestSystemOneImageIsPulledByManyAtATime(t *testing.T) {
 		})
 	}
 	all.Wait()
-	if left, err := os.ReadDir(filepath.Join(e.cfg.DataDir, "docker", "pulling")); err != nil || len(left) != 0 {
+	if left, err := os.ReadDir(filepath.Join(e.Config.DataDir, "docker", "pulling")); err != nil || len(left) != 0 {
 		t.Errorf("left are %v, %v", left, err)
 	}
-	if n := entries(e /*Client*/, "locks"); n != 0 {
+	if n := entries(e.Client, "locks"); n != 0 {
 		t.Errorf("%d locks remain", n)
-	}
-}
-
-func TestTheUsualPortOfARegistryNeedNotBeNamed(t *testing.T) {
-	t.Parallel()
-	for at, server := range map[string]string{
-		"registry.example.org/a": "registry.example.org:443", "registry.example.org:443/a": "registry.example.org",
-		"registry.example.org:443/b": "https://Registry.example.org:443/", "nginx": "index.docker.io:443",
-	} {
-		named, err := engine.ParseImageName(at)
-		if err != nil {
-			t.Fatal(err)
-		}
-		if shown, err := encodeAuth(credential.Credential{Username: "u", Secret: "s", Server: server}, named, (&lines{}).progress); err != nil || shown == "" {
-			t.Errorf("%s is not shown the credential for %s: %v", at, server, err)
-		}
-		for _, other := range []string{"registry.example.org:5000", "other.example.org"} {
-			if shown, err := encodeAuth(credential.Credential{Username: "u", Secret: "s", Server: other}, named, (&lines{}).progress); err != nil || shown != "" {
-				t.Errorf("%s is shown the credential for %s: %v", at, other, err)
-			}
-		}
 	}
 }
 
@@ -343,7 +322,7 @@ func TestSystemInterruptedPullIsOwned(t *testing.T) {
 func TestPullInterruptedBeforeTheDigestIsOwned(t *testing.T) {
 	t.Parallel()
 	e := open(t)
-	id := dockertest.Load(t, e.cfg.Host, own()) // untagged
+	id := dockertest.Load(t, e.Config.Host, own()) // untagged
 	e.forget(t, id)
 	d := of(id)
 	keeps := func() error {
@@ -355,7 +334,7 @@ func TestPullInterruptedBeforeTheDigestIsOwned(t *testing.T) {
 	if err := keeps(); err != nil || len(e.names(t, id)) != 1 {
 		t.Fatalf("somebody's own image is left as %q, %v", e.names(t, id), err)
 	}
-	if _, err := e.api.ImageRemove(t.Context(), id, removeForced); err != nil {
+	if _, err := e.API.ImageRemove(t.Context(), id, removeForced); err != nil {
 		t.Fatal(err)
 	}
 	exact := "registry.example.org/team/app@sha256:" + strings.Repeat("1", 64)
@@ -366,7 +345,7 @@ func TestPullInterruptedBeforeTheDigestIsOwned(t *testing.T) {
 	if err := e.SweepPulls(t.Context(), none); err != nil || !e.markerOf(exact).open() {
 		t.Fatalf("the pull is forgotten before its engine has ended it, %v", err)
 	}
-	id = dockertest.Load(t, e.cfg.Host, own())
+	id = dockertest.Load(t, e.Config.Host, own())
 	e.forget(t, id)
 	d = of(id)
 	if err := keeps(); err != nil || e.names(t, id) != nil {
@@ -445,29 +424,5 @@ func TestSystemACancelledPullEnds(t *testing.T) {
 	hungUp.Wait()                           // the engine has aborted the pull too
 	if names := e.names(t, id); names != nil {
 		t.Errorf("the engine has the image as %q", names)
-	}
-}
-
-func TestThePercentOfAPull(t *testing.T) {
-	t.Parallel()
-	var said lines
-	p := &pullProgress{progress: said.progress}
-	step := func(id, status string, done, total int64) int {
-		m := message{ID: id, Status: status}
-		m.Progress.Current, m.Progress.Total = done, total
-		p.message(m)
-		return p.percent()
-	}
-	for i, got := range []int{
-		step("", "Pulling from team/app", 0, 0), step("a", "Pulling fs layer", 0, 0), step("b", "Already exists", 0, 0),
-		step("a", "Downloading", 50, 100), step("a", "Downloading", 51, 100), step("a", "Download complete", 0, 0),
-		step("a", "Extracting", 20, 40), step("c", "Download complete", 0, 0),
-		step("a", "Pull complete", 0, 0), step("", "Status: Downloaded newer image for team/app:1", 0, 0)} {
-		if want := []int{0, 0, 50, 68, 69, 87, 93, 87, 91, 100}[i]; got != want {
-			t.Errorf("step %d gave %d %%, want %d", i, got, want)
-		}
-	}
-	if strings.Count(said.String(), "a: Downloading") != 1 {
-		t.Errorf("said %s", said.String())
 	}
 }

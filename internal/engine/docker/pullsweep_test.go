@@ -9,6 +9,7 @@ import (
 
 	"kontiki/fsm"
 	"kontiki/internal/base/fault"
+	"kontiki/internal/engine/docker/daemon"
 	"kontiki/internal/engine/docker/dockertest"
 	"kontiki/internal/secret/credential"
 )
@@ -31,8 +32,8 @@ func (e *Engine) pullCutOff(t *testing.T, r *dockertest.Registry, point string) 
 // age backdates a pull's marker and the start of the process.
 func (e *Engine) age(t *testing.T, exact string) {
 	t.Helper()
-	e.opened = time.Now().Add(-2 * wantpullsEnd)
-	then := time.Now().Add(-2 * wantpullsEnd)
+	e.Opened = time.Now().Add(-2 * pullsEnd)
+	then := time.Now().Add(-2 * pullsEnd)
 	if err := os.Chtimes(string(e.markerOf(exact)), then, then); err != nil {
 		t.Fatal(err)
 	}
@@ -62,7 +63,7 @@ func TestSystemInterruptedPullsAreSettled(t *testing.T) {
 		t.Fatal(err)
 	}
 	err := e.SweepPulls(t.Context(), none)
-	if names := e.names(t, id); err != nil || !slices.Contains(names, e.ownTag(id)) || !slices.Contains(names, e.appTag(d.Project, d.ID)) || e.markerOf(exact).open() {
+	if names := e.names(t, id); err != nil || !slices.Contains(names, e.OwnTag(id)) || !slices.Contains(names, e.AppTag(d.Project, d.ID)) || e.markerOf(exact).open() {
 		t.Errorf("one that a deployment uses is called %q, %v", names, err)
 	}
 	if err := e.RemoveImages(t.Context(), d, none); err != nil || e.names(t, id) != nil {
@@ -78,7 +79,7 @@ func TestSystemPullsAreSettledLater(t *testing.T) {
 	t.Cleanup(func() { _ = fault.Arm("", "") })
 	settle := func() {
 		t.Helper()
-		if err := e.cleanUpPulls(t.Context(), wantpullsEnd, none); err != nil {
+		if err := e.CleanUpPulls(t.Context(), pullsEnd, none); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -93,11 +94,11 @@ func TestSystemPullsAreSettledLater(t *testing.T) {
 
 	id, exact := e.pullCutOff(t, r, "docker.pull.after")
 	e.age(t, exact)
-	unlock, err := e.lock(t.Context(), part{role: rolePull, deployment: exact})
+	unlock, err := e.Lock(t.Context(), daemon.Part{Role: daemon.RolePull, Deployment: exact})
 	if err != nil {
 		t.Fatal(err)
 	}
-	if settle(); !e.markerOf(exact).open() || slices.Contains(e.names(t, id), e.ownTag(id)) {
+	if settle(); !e.markerOf(exact).open() || slices.Contains(e.names(t, id), e.OwnTag(id)) {
 		t.Errorf("it is pulled just now, and is called %q", e.names(t, id))
 	}
 	unlock()
@@ -107,10 +108,10 @@ func TestSystemPullsAreSettledLater(t *testing.T) {
 
 	id, exact = e.pullCutOff(t, r, "docker.pull.after")
 	e.age(t, exact)
-	if err := e.cleanUpPulls(t.Context(), wantpullsEnd, func(names []string) bool { return slices.Contains(names, id) }); err != nil {
+	if err := e.CleanUpPulls(t.Context(), pullsEnd, func(names []string) bool { return slices.Contains(names, id) }); err != nil {
 		t.Fatal(err)
 	}
-	if names := e.names(t, id); e.markerOf(exact).open() || !slices.Contains(names, e.ownTag(id)) {
+	if names := e.names(t, id); e.markerOf(exact).open() || !slices.Contains(names, e.OwnTag(id)) {
 		t.Errorf("one that a deployment is about to use is left as %q", names)
 	}
 	if err := e.RemoveImages(t.Context(), of(id), none); err != nil || e.names(t, id) != nil {
@@ -120,7 +121,7 @@ func TestSystemPullsAreSettledLater(t *testing.T) {
 	// A pull that ran for a long time before its process was killed counts as just interrupted.
 	_, exact = e.pullCutOff(t, r, "docker.pull.before")
 	e.age(t, exact)
-	e.opened = time.Now()
+	e.Opened = time.Now()
 	if settle(); !e.markerOf(exact).open() {
 		t.Error("a pull that was begun long ago and cut off just now is forgotten")
 	}
@@ -148,7 +149,7 @@ func TestSystemRepeatedPullClaimsNothing(t *testing.T) {
 	if _, err := e.Pull(t.Context(), src, credential.Credential{}, (&lines{}).progress); err != nil {
 		t.Fatal(err)
 	}
-	if names := e.names(t, id); slices.Contains(names, e.ownTag(id)) || e.markerOf(r.Host+"/team/app@"+digest).open() {
+	if names := e.names(t, id); slices.Contains(names, e.OwnTag(id)) || e.markerOf(r.Host+"/team/app@"+digest).open() {
 		t.Errorf("it is called %q", names)
 	}
 	if err := e.RemoveImages(t.Context(), of(id), none); err != nil || !slices.Contains(e.names(t, id), "users/image:1") {

@@ -39,16 +39,16 @@ func TestServeReleaseFindsAServerThatMoved(t *testing.T) {
 	e := open(t)
 	e.release(t, "shop", "r1")
 	e.ensure(t, "shop")
-	e.limits.again = 0
+	e.Limits.Again = 0
 	grace := 0
-	if err := e.api.ContainerRestart(t.Context(), e.only(t).ID, container.StopOptions{Timeout: &grace}); err != nil {
+	if err := e.API.ContainerRestart(t.Context(), e.only(t).ID, container.StopOptions{Timeout: &grace}); err != nil {
 		t.Fatal(err)
 	}
 	eventually(t, "answered after a restart by hand", func() bool {
 		rec, err := e.ask("shop", "r1")
 		return err == nil && rec.Code == http.StatusOK && rec.Body.String() == "r1"
 	})
-	fresh, err := Open(t.Context(), e.cfg) // a node that has just started
+	fresh, err := Open(t.Context(), e.Config) // a node that has just started
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -13,12 +13,13 @@ import (
 	"github.com/docker/docker/api/types/image"
 
 	"kontiki/internal/engine"
+	"kontiki/internal/engine/docker/toolbox"
 )
 
 // binaryImages returns the tagged and untagged images that contain the server binary.
 func (e *Engine) binaryImages(t *testing.T) []image.Summary {
 	t.Helper()
-	found, err := e.listImages(t.Context(), image.ListOptions{Filters: filters.NewArgs(filters.Arg("label", wantlabelBinary+"="+e.binary.digest))})
+	found, err := e.ListImages(t.Context(), image.ListOptions{Filters: filters.NewArgs(filters.Arg("label", labelBinary+"="+e.Binary.Digest))})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -33,7 +34,7 @@ func TestSystemServerImageIsRemovedWithTheLastServer(t *testing.T) {
 	old.ensure(t, "shop")
 	old.ensure(t, "blog")
 	updated := open(t, func(c *engine.Config) {
-		c.Binary, c.ClusterID, c.DataDir = ownBinary(t, c.ClusterID), old.cfg.ClusterID, old.cfg.DataDir
+		c.Binary, c.ClusterID, c.DataDir = ownBinary(t, c.ClusterID), old.Config.ClusterID, old.Config.DataDir
 	})
 	updated.ensure(t, "shop")
 	if n := len(old.binaryImages(t)); n != 1 {
@@ -61,11 +62,11 @@ func TestUntaggedImagesAreRemoved(t *testing.T) {
 	t.Parallel()
 	e := open(t)
 	for range 2 {
-		if err := e.importImage(t.Context(), discardProgress); err != nil {
+		if err := e.ImportImage(t.Context(), toolbox.DiscardProgress); err != nil {
 			t.Fatal(err)
 		}
 	}
-	if err := e.dropUntagged(t.Context()); err != nil {
+	if err := e.DropUntagged(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	if found := e.binaryImages(t); len(found) != 1 || len(found[0].RepoTags) != 1 {
@@ -89,25 +90,25 @@ func TestCreatingTheServerImageIsLogged(t *testing.T) {
 		percent = at
 	}
 	for range 2 {
-		if _, err := e.ensureImage(t.Context(), progress); err != nil {
+		if _, err := e.EnsureImage(t.Context(), progress); err != nil {
 			t.Fatal(err)
 		}
 	}
-	if len(lines) != 2 || lines[0] != wantcreatingServerImage || !strings.HasPrefix(lines[1], wantcreatingServerImage+": took ") || percent != 100 {
+	if len(lines) != 2 || lines[0] != creatingServerImage || !strings.HasPrefix(lines[1], creatingServerImage+": took ") || percent != 100 {
 		t.Errorf("at %d %% it has said %q", percent, lines)
 	}
 }
 
 // A helper keeps this binary's image for the next one, and only old images of other binaries are removed later.
 func TestHelpersKeepTheirImage(t *testing.T) {
-	own, old := strings.Repeat("0", 64), time.Now().Add(-2*wantoldImage).Unix()
+	own, old := strings.Repeat("0", 64), time.Now().Add(-2*oldImage).Unix()
 	var mu sync.Mutex
 	var removed []string
 	creations := 0
-	dockerd := newEngine(t, wantoldestAPI, func(w http.ResponseWriter, r *http.Request) {
+	dockerd := newEngine(t, oldestAPI, func(w http.ResponseWriter, r *http.Request) {
 		mu.Lock()
 		defer mu.Unlock()
-		var response any = map[string]any{"Id": "own", "Comment": wantimportedAs, "Config": map[string]any{"Labels": map[string]string{wantlabelBinary: own}}}
+		var response any = map[string]any{"Id": "own", "Comment": importedAs, "Config": map[string]any{"Labels": map[string]string{labelBinary: own}}}
 		switch _, name, found := strings.Cut(r.URL.Path, "/images/"); {
 		case r.Method == http.MethodPost:
 			if creations++; creations == 1 { // the image is removed just before the first attempt
@@ -116,9 +117,9 @@ func TestHelpersKeepTheirImage(t *testing.T) {
 		case found && r.Method == http.MethodDelete:
 			removed, response = append(removed, name), []string{}
 		case name == "json":
-			response = []image.Summary{{ID: "own", Created: old, Labels: map[string]string{wantlabelBinary: own}},
-				{ID: "old", Created: old, Labels: map[string]string{wantlabelBinary: "1"}},
-				{ID: "new", Created: time.Now().Unix(), Labels: map[string]string{wantlabelBinary: "2"}}, {ID: "unrelated", Created: old}}
+			response = []image.Summary{{ID: "own", Created: old, Labels: map[string]string{labelBinary: own}},
+				{ID: "old", Created: old, Labels: map[string]string{labelBinary: "1"}},
+				{ID: "new", Created: time.Now().Unix(), Labels: map[string]string{labelBinary: "2"}}, {ID: "unrelated", Created: old}}
 		}
 		_ = json.NewEncoder(w).Encode(response)
 	})
@@ -127,11 +128,11 @@ func TestHelpersKeepTheirImage(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer e.Close()
-	e.binary.digest = own
-	if err := e.withHelper(t.Context(), helper{args: []string{"version"}}, func(string) error { return nil }); err != nil {
+	e.Binary.Digest = own
+	if err := e.WithHelper(t.Context(), toolbox.Helper{Args: []string{"version"}}, func(string) error { return nil }); err != nil {
 		t.Fatal(err)
 	}
-	e.dropOldImages(t.Context())
+	e.DropOldImages(t.Context())
 	mu.Lock()
 	defer mu.Unlock()
 	if !slices.Equal(removed, []string{"old"}) {

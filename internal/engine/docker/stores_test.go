@@ -28,7 +28,7 @@ func TestSystemImageIsIdenticalInBothStores(t *testing.T) {
 		to := engines[1-i]
 		user := own()
 		user.Tag = "users-own-" + strings.ToLower(fsm.NewID()) + ":1"
-		dockertest.Load(t, from.cfg.Host, user)
+		dockertest.Load(t, from.Config.Host, user)
 		ref, err := from.Pull(t.Context(), fsm.Image{Reference: user.Tag, Pull: fsm.PullMissing}, credential.Credential{}, (&lines{}).progress)
 		if err != nil || ref.Reference != "" || ref.Identity == "" || !slices.Equal(ref.Platforms, []string{"linux/amd64"}) {
 			t.Fatalf("an image that no registry has is %+v, %v", ref, err)
@@ -52,7 +52,7 @@ func TestSystemImageIsIdenticalInBothStores(t *testing.T) {
 			if err := to.Load(t.Context(), bytes.NewReader(saved.Bytes()), ref); err != nil {
 				t.Fatal(err)
 			}
-			here, err := to.lookUpImage(t.Context(), ref)
+			here, err := to.LookUpImage(t.Context(), ref)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -84,7 +84,7 @@ func TestSystemUntaggedUserImageIsKeptInBothStores(t *testing.T) {
 	img, r := own(), dockertest.NewRegistry(t)
 	digest, id := r.Push(t, "team/users", "1", img)
 	name := r.Host + "/team/users@" + digest
-	got, err := to.api.ImagePull(t.Context(), name, image.PullOptions{})
+	got, err := to.API.ImagePull(t.Context(), name, image.PullOptions{})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -101,7 +101,7 @@ func TestSystemUntaggedUserImageIsKeptInBothStores(t *testing.T) {
 	if err := from.Save(t.Context(), ref, &saved); err != nil {
 		t.Fatal(err)
 	}
-	apart, err := to.copiesLayers(t.Context()) // whether the engine treats them as separate images
+	apart, err := to.CopiesLayers(t.Context()) // whether the engine treats them as separate images
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -116,14 +116,6 @@ func TestSystemUntaggedUserImageIsKeptInBothStores(t *testing.T) {
 		}
 		if err := to.RemoveImages(t.Context(), d, none); err != nil || !slices.Equal(to.names(t, id), []string{name}) {
 			t.Errorf("it is left as %q, %v", to.names(t, id), err)
-		}
-	}
-}
-
-func TestAPlatformHasOneName(t *testing.T) {
-	for of, want := range map[[2]string]string{{"linux", "x86_64"}: "linux/amd64", {"linux", "aarch64"}: "linux/arm64", {"linux", "arm"}: "linux/arm", {"unknown", "unknown"}: ""} {
-		if got := platformOf(of[0], of[1]); got != want {
-			t.Errorf("%q is %q, not %s", of, got, want)
 		}
 	}
 }

@@ -6,108 +6,52 @@ import (
 	"fmt"
 	"slices"
 	"strconv"
-	"strings"
+	"time"
 
 	"github.com/docker/docker/api/types/container"
 
+	"kontiki/errs"
+	"kontiki/internal/engine/docker/daemon"
 	"kontiki/inventory"
 )
-
-// Host returns the engine's address, with the default resolved.
-func (e *Engine) Host() string { return e.api.DaemonHost() }
-
-// HostOf returns the address that an Engine with this Config.Host would use.
-func HostOf(host string) (string, error) {
-	api, err := newClient(host)
-	if err != nil {
-		return "", err
-	}
-	return api.DaemonHost(), api.Close()
-}
 
 // OwnedResources lists this node's containers, in any state, and its volumes.
 func (e *Engine) OwnedResources(ctx context.Context) (inventory.Belongings, error) {
 	var out inventory.Belongings
-	containers, err := e.ownedContainers(ctx)
+	containers, err := e.OwnedContainers(ctx)
 	if err != nil {
 		return out, err
 	}
-	routing, err := e.networkContainers(ctx)
+	routing, err := e.NetworkContainers(ctx)
 	if err != nil {
 		return out, err
 	}
-	watchdogs, err := e.list(ctx, part{role: roleWatchdog})
+	watchdogs, err := e.ContainersOf(ctx, daemon.Part{Role: daemon.RoleWatchdog})
 	if err != nil {
 		return out, err
 	}
 	for _, c := range slices.Concat(containers, routing, watchdogs) {
-		out.Containers = append(out.Containers, inventory.Belonging{ID: c.ID, Name: nameOf(c), Project: c.Labels[labelProject], Created: strconv.FormatInt(c.Created, 10)})
+		out.Containers = append(out.Containers, inventory.Belonging{ID: c.ID, Name: daemon.NameOf(c), Project: c.Labels[daemon.LabelProject], Created: strconv.FormatInt(c.Created, 10)})
 	}
-	out.Volumes, err = e.ownedVolumes(ctx)
+	out.Volumes, err = e.OwnedVolumes(ctx)
 	return out, err
-}
-
-// ownedVolumes lists this node's volumes, sorted by ID. It includes adopted anonymous volumes, because they hold the data;
-// the project volume is only a reference to them.
-func (e *Engine) ownedVolumes(ctx context.Context) (out []inventory.Belonging, err error) {
-	listed, err := e.listVolumes(ctx, "the volumes of node "+e.cfg.NodeID, labelled(e.nodeLabels()))
-	for _, v := range listed {
-		b := inventory.Belonging{ID: v.Name, Name: v.Labels[labelVolume], Project: v.Labels[labelProject], Created: v.CreatedAt}
-		if v.Labels[labelRole] == roleFiles && v.Labels[labelTemporary] == "" {
-			b.Name = "mounted source files"
-		}
-		if b.Name == "" || !e.hasNodeLabels(v.Labels) {
-			continue
-		}
-		out = append(out, b)
-		if of := v.Labels[labelData]; of != "" {
-			b.ID, b.Name = of, b.Name+" (its data)"
-			out = append(out, b)
-		}
-	}
-	slices.SortFunc(out, func(a, b inventory.Belonging) int { return strings.Compare(a.ID, b.ID) })
-	return out, err
-}
-
-func (e *Engine) nodeLabels() map[string]string {
-	return map[string]string{labelCluster: e.cfg.ClusterID, labelNode: e.cfg.NodeID, labelManaged: "true"}
-}
-
-// hasNodeLabels reports whether the labels belong to this node and cluster, without relying on the engine's filter.
-func (e *Engine) hasNodeLabels(labels map[string]string) bool {
-	for k, v := range e.nodeLabels() {
-		if labels[k] != v {
-			return false
-		}
-	}
-	return true
-}
-
-// ownedContainers lists this node's containers, applications first.
-func (e *Engine) ownedContainers(ctx context.Context) ([]container.Summary, error) {
-	apps, err := e.projectContainers(ctx)
-	if err != nil {
-		return nil, err
-	}
-	servers, err := e.list(ctx, server(""))
-	return append(apps, servers...), err
 }
 
 // TakeDown stops and removes the given containers if this node owns them, each with its own stop timeout. It continues
 // after a failure and returns the names of the removed containers. Named volumes are kept.
 func (e *Engine) TakeDown(ctx context.Context, which []inventory.Belonging) (gone []string, err error) {
-	all, err := e.ownedContainers(ctx)
+	all, err := e.OwnedContainers(ctx)
 	if err != nil {
 		return nil, err
 	}
 	all = slices.DeleteFunc(all, func(c container.Summary) bool { return !includes(which, c) })
 	failed := make([]error, len(all))
-	concurrently(len(all), 8, func(i int) { failed[i] = e.takeDown(ctx, all[i]) })
+	daemon.Concurrently(len(all), 8, func(i int) { failed[i] = e.takeDown(ctx, all[i]) })
 	for i, c := range all {
 		if failed[i] != nil {
-			err = errors.Join(err, fmt.Errorf("failed to remove container %s: %w", nameOf(c), failed[i]))
+			err = errors.Join(err, fmt.Errorf("failed to remove container %s: %w", daemon.NameOf(c), failed[i]))
 		} else {
-			gone = append(gone, nameOf(c))
+			gone = append(gone, daemon.NameOf(c))
 		}
 	}
 	for _, takeDown := range []func(context.Context, []inventory.Belonging) ([]string, error){e.takeDownWatchdog, e.takeDownNetwork} {
@@ -117,36 +61,27 @@ func (e *Engine) TakeDown(ctx context.Context, which []inventory.Belonging) (gon
 			gone = append(gone, helpers...)
 		}
 	}
-	e.dropOldImages(ctx)
+	e.DropOldImages(ctx)
 	slices.Sort(gone)
 	return gone, err
 }
 
 func (e *Engine) takeDown(ctx context.Context, listed container.Summary) error {
-	c, err := e.inspect(ctx, listed.ID)
+	c, err := e.InspectContainer(ctx, listed.ID)
 	if err != nil {
-		return ignoreNotFound(err)
+		return daemon.IgnoreNotFound(err)
 	}
-	p := part{role: c.Config.Labels[labelRole], project: c.Config.Labels[labelProject], deployment: c.Config.Labels[labelDeployment]}
-	if err := e.unpause(ctx, p, []container.InspectResponse{c}); err != nil {
+	p := daemon.Part{Role: c.Config.Labels[daemon.LabelRole], Project: c.Config.Labels[daemon.LabelProject], Deployment: c.Config.Labels[daemon.LabelDeployment]}
+	if err := e.Unpause(ctx, p, []container.InspectResponse{c}); err != nil {
 		return err
 	}
-	if err := e.remove(ctx, p, c.ID, e.stopTimeout(c)); err != nil {
+	if err := e.RemoveContainer(ctx, p, c.ID, e.StopTimeout(c)); err != nil {
 		return err
 	}
-	if p.role == roleStatic {
-		e.dropServerImage(ctx, c.Image)
+	if p.Role == daemon.RoleStatic {
+		e.DropServerImage(ctx, c.Image)
 	}
-	return e.removeFiles(ctx, p)
-}
-
-// Discard removes volumes of this node, including their data.
-func (e *Engine) Discard(ctx context.Context, volumes []inventory.Belonging) error {
-	var failed error
-	for _, v := range volumes {
-		failed = errors.Join(failed, e.removeVolume(ctx, v.Project, v.ID))
-	}
-	return failed
+	return e.RemoveFiles(ctx, p)
 }
 
 func includes(which []inventory.Belonging, c container.Summary) bool {
@@ -155,13 +90,13 @@ func includes(which []inventory.Belonging, c container.Summary) bool {
 
 // takeDownWatchdog removes the watchdog if the given list includes it, and returns the names of the removed containers.
 func (e *Engine) takeDownWatchdog(ctx context.Context, which []inventory.Belonging) ([]string, error) {
-	return e.removeWatchdogs(ctx, func(c container.Summary) bool { return includes(which, c) })
+	return e.RemoveWatchdogs(ctx, func(c container.Summary) bool { return includes(which, c) })
 }
 
 // takeDownNetwork removes the project network if the given list includes one of the network containers, and returns the
 // names of the removed containers.
 func (e *Engine) takeDownNetwork(ctx context.Context, which []inventory.Belonging) (gone []string, err error) {
-	all, err := e.networkContainers(ctx)
+	all, err := e.NetworkContainers(ctx)
 	if err != nil || !slices.ContainsFunc(all, func(c container.Summary) bool { return includes(which, c) }) {
 		return nil, err
 	}
@@ -169,7 +104,69 @@ func (e *Engine) takeDownNetwork(ctx context.Context, which []inventory.Belongin
 		return nil, err
 	}
 	for _, c := range all {
-		gone = append(gone, nameOf(c))
+		gone = append(gone, daemon.NameOf(c))
 	}
 	return gone, nil
+}
+
+// ListOwned lists this node's objects in the engine: containers by their labels, images by their deployment tags (once
+// per project), and unused build leftovers. The caller must compare them with the cluster state to find out which of
+// them are orphans.
+func (e *Engine) ListOwned(ctx context.Context) ([]inventory.Zombie, error) {
+	var out []inventory.Zombie
+	for _, kind := range []struct {
+		p    daemon.Part
+		kind inventory.ZombieKind
+	}{{daemon.App("", ""), inventory.ZombieContainer}, {daemon.Server(""), inventory.ZombieServer}} {
+		listed, err := e.ContainersOf(ctx, kind.p)
+		if err != nil {
+			return nil, err
+		}
+		for _, c := range listed {
+			out = append(out, inventory.Zombie{Kind: kind.kind, ID: c.ID, Project: c.Labels[daemon.LabelProject], Deployment: c.Labels[daemon.LabelDeployment]})
+		}
+	}
+	for _, more := range []func(context.Context) ([]inventory.Zombie, error){e.TaggedImages, e.BuildLeftovers} {
+		found, err := more(ctx)
+		if err != nil {
+			return nil, err
+		}
+		out = append(out, found...)
+	}
+	return out, nil
+}
+
+// RemoveZombie removes a container listed by ListOwned, with the given grace period, or a project's build leftovers. It
+// checks the labels again, and returns errs.Conflict for an object of another node, cluster, project or deployment. A
+// missing object is not an error.
+func (e *Engine) RemoveZombie(ctx context.Context, s inventory.Zombie, grace time.Duration) error {
+	switch s.Kind {
+	case inventory.ZombieContainer:
+		return e.removeZombieContainer(ctx, daemon.Part{Role: daemon.RoleApp, Project: s.Project, Deployment: s.Deployment}, s.ID, grace)
+	case inventory.ZombieServer:
+		return e.removeZombieContainer(ctx, daemon.Server(s.Project), s.ID, e.Limits.Grace)
+	case inventory.ZombieBuild:
+		return e.RemoveLeftovers(ctx, s.Project)
+	}
+	return errs.New(errs.Invalid, "cannot remove an object of kind %q from the Docker engine", s.Kind)
+}
+
+func (e *Engine) removeZombieContainer(ctx context.Context, p daemon.Part, id string, grace time.Duration) error {
+	unlock, err := e.Lock(ctx, p)
+	if err != nil {
+		return err
+	}
+	defer unlock()
+	c, err := e.InspectContainer(ctx, id)
+	if err != nil {
+		return daemon.IgnoreNotFound(err)
+	}
+	if c.ID != id || p.Role == daemon.RoleApp && p.Deployment == "" || !e.Owns(c.Config.Labels, c.Image, p) {
+		return errs.New(errs.Conflict, "container %s was not removed: its Docker labels do not match %s on this node", id, p)
+	}
+	if err := e.RemoveContainer(ctx, p, id, grace); err != nil {
+		return err
+	}
+	e.InvalidateEndpoint(p)
+	return e.RemoveFiles(ctx, p)
 }

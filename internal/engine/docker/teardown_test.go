@@ -9,6 +9,7 @@ import (
 	"kontiki/errs"
 	"kontiki/fsm"
 	"kontiki/internal/engine"
+	"kontiki/internal/engine/docker/daemon"
 	"kontiki/internal/engine/docker/dockertest"
 	"kontiki/inventory"
 )
@@ -22,11 +23,11 @@ func TestSystemNodeResourcesAreRemoved(t *testing.T) {
 	e.ensure(t, "blog")
 	d := e.deploy(t, serving, func(s *fsm.Spec) { s.Container.Volumes = []fsm.Volume{{Name: "data", Path: "/data"}} })
 	e.ensureApp(t, d, nil)
-	elsewhere := e.labels(application("shop", d.ID))
-	elsewhere[labelNode] = "n2"
-	other := dockertest.Create(t, "", "neighbour-"+tail(d.ID, 10), d.Artifact.Image.ID, elsewhere)
+	elsewhere := e.Labels(daemon.App("shop", d.ID))
+	elsewhere[daemon.LabelNode] = "n2"
+	other := dockertest.Create(t, "", "neighbour-"+daemon.Suffix(d.ID, 10), d.Artifact.Image.ID, elsewhere)
 
-	leaver, err := Open(t.Context(), engine.Config{ClusterID: e.cfg.ClusterID, NodeID: "n1", Leave: true})
+	leaver, err := Open(t.Context(), engine.Config{ClusterID: e.Config.ClusterID, NodeID: "n1", Leave: true})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -48,7 +49,7 @@ func TestSystemNodeResourcesAreRemoved(t *testing.T) {
 			t.Fatalf("gone is %v, %v", gone, err)
 		}
 	}
-	if c, err := e.inspect(t.Context(), other); err != nil || c.State.Status != container.StateRunning {
+	if c, err := e.InspectContainer(t.Context(), other); err != nil || c.State.Status != container.StateRunning {
 		t.Errorf("another node's container: %v", err)
 	}
 	if has, err = leaver.OwnedResources(t.Context()); err != nil || len(has.Containers) != 0 || len(has.Volumes) != 1 {

@@ -13,6 +13,7 @@ import (
 
 	"kontiki/fsm"
 	"kontiki/internal/engine"
+	"kontiki/internal/engine/docker/daemon"
 	"kontiki/internal/engine/docker/dockertest"
 )
 
@@ -49,7 +50,7 @@ func TestContainerUsage(t *testing.T) {
 	if burns.Cores != 0.5 || burns.MemoryLimit != 200<<20 || burns.Memory <= 0 || burns.Memory > 40<<20 || burns.Project != "shop" || burns.Started.IsZero() {
 		t.Errorf("what burns is told as %+v", burns)
 	}
-	if holds.MemoryLimit != wantappMemory || holds.Memory > 100<<20 || holds.CPU >= burns.CPU {
+	if holds.MemoryLimit != appMemory || holds.Memory > 100<<20 || holds.CPU >= burns.CPU {
 		t.Errorf("what holds is told as %+v, and what burns as %+v", holds, burns)
 	}
 	if err := e.StopContainer(t.Context(), busy.Project, busy.ID, 0); err != nil {
@@ -81,7 +82,7 @@ func TestSystemOneContainerIsNotTold(t *testing.T) {
 	one, two := e.deploy(t, dockertest.Image{Cmd: []string{"sleep"}}), e.deploy(t, dockertest.Image{Cmd: []string{"sleep"}})
 	hangs.Store(new(e.ensureApp(t, one, nil).Container))
 	e.ensureApp(t, two, nil)
-	e.limits.stats = 10 * time.Second // it must not expire for the other container
+	e.Limits.Stats = 10 * time.Second // it must not expire for the other container
 	told, err := e.Usage(t.Context())
 	if err != nil || len(told.Containers) != 2 {
 		t.Fatalf("%+v, %v", told, err)
@@ -97,7 +98,7 @@ func TestSystemOneContainerIsNotTold(t *testing.T) {
 func TestManyContainersAreMeasuredWithFewRequests(t *testing.T) {
 	t.Parallel()
 	const many = 100
-	labels := map[string]string{labelCluster: "c", labelNode: "n1", labelRole: roleApp, labelManaged: "true", labelProject: "shop"}
+	labels := map[string]string{daemon.LabelCluster: "c", daemon.LabelNode: "n1", daemon.LabelRole: daemon.RoleApp, daemon.LabelManaged: "true", daemon.LabelProject: "shop"}
 	var now, most, asked atomic.Int64
 	f := newEngine(t, "1.41", func(w http.ResponseWriter, r *http.Request) {
 		asked.Add(1)
@@ -128,24 +129,7 @@ func TestManyContainersAreMeasuredWithFewRequests(t *testing.T) {
 	if err != nil || len(told.Containers) != many || told.Containers[many-1].Memory != 1<<20 || told.Engine != "docker 28.5.1" {
 		t.Fatalf("%+v, %v", told, err)
 	}
-	if asked.Load() > 2*many+3 || most.Load() > wantstatsConcurrency {
+	if asked.Load() > 2*many+3 || most.Load() > statsConcurrency {
 		t.Errorf("%d questions, %d at a time", asked.Load(), most.Load())
-	}
-}
-
-func TestMemoryExcludesTheCache(t *testing.T) {
-	t.Parallel()
-	for _, row := range []struct {
-		stats container.MemoryStats
-		want  int64
-	}{
-		{container.MemoryStats{Usage: 100, Stats: map[string]uint64{"inactive_file": 30}}, 70},
-		{container.MemoryStats{Usage: 100, Stats: map[string]uint64{"inactive_file": 1, "total_inactive_file": 40}}, 60},
-		{container.MemoryStats{Usage: 100}, 100},
-		{container.MemoryStats{Usage: 100, Stats: map[string]uint64{"inactive_file": 200}}, 100},
-	} {
-		if got := withoutCache(row.stats); got != row.want {
-			t.Errorf("%+v is %d, want %d", row.stats, got, row.want)
-		}
 	}
 }

@@ -11,6 +11,7 @@ import (
 	"kontiki/fsm"
 	"kontiki/internal/base/fault"
 	"kontiki/internal/engine"
+	"kontiki/internal/engine/docker/daemon"
 )
 
 func TestVolumesAreRemovedByProject(t *testing.T) {
@@ -23,13 +24,13 @@ func TestVolumesAreRemovedByProject(t *testing.T) {
 	other.Project = "shop-2"
 	for _, v := range []*fsm.Deployment{&other, d} {
 		for _, name := range []string{"data", "cache"} {
-			if _, err := e.createVolume(t.Context(), v, name, ""); err != nil {
+			if _, err := e.CreateVolume(t.Context(), v, name, ""); err != nil {
 				t.Fatal(err)
 			}
 		}
 	}
-	foreign := e.volumeName("shop", "by-hand")
-	if _, err := e.api.VolumeCreate(t.Context(), volume.CreateOptions{Name: foreign, Labels: map[string]string{labelCluster: e.cfg.ClusterID, labelNode: "n1", labelProject: "shop", labelManaged: "true"}}); err != nil {
+	foreign := e.VolumeName("shop", "by-hand")
+	if _, err := e.API.VolumeCreate(t.Context(), volume.CreateOptions{Name: foreign, Labels: map[string]string{daemon.LabelCluster: e.Config.ClusterID, daemon.LabelNode: "n1", daemon.LabelProject: "shop", daemon.LabelManaged: "true"}}); err != nil {
 		t.Fatal(err)
 	}
 	all := func(engine.Volume) bool { return false }
@@ -39,7 +40,7 @@ func TestVolumesAreRemovedByProject(t *testing.T) {
 	if err := e.StopContainer(t.Context(), d.Project, d.ID, time.Second); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := e.createVolume(t.Context(), d, "cache", ""); err != nil {
+	if _, err := e.CreateVolume(t.Context(), d, "cache", ""); err != nil {
 		t.Fatal(err)
 	}
 	err := e.RemoveVolumes(t.Context(), "shop", func(v engine.Volume) bool {
@@ -51,9 +52,9 @@ func TestVolumesAreRemovedByProject(t *testing.T) {
 	if err != nil {
 		t.Error(err)
 	}
-	for name, want := range map[string]bool{e.volumeName("shop", "data"): false, e.volumeName("shop", "cache"): true, foreign: true,
-		e.volumeName("shop-2", "data"): true, e.volumeName("shop-2", "cache"): true} {
-		if _, err := e.api.VolumeInspect(t.Context(), name); (err == nil) != want {
+	for name, want := range map[string]bool{e.VolumeName("shop", "data"): false, e.VolumeName("shop", "cache"): true, foreign: true,
+		e.VolumeName("shop-2", "data"): true, e.VolumeName("shop-2", "cache"): true} {
+		if _, err := e.API.VolumeInspect(t.Context(), name); (err == nil) != want {
 			t.Errorf("volume %s: %v", name, err)
 		}
 	}
@@ -69,7 +70,7 @@ func TestSystemInterruptedVolumeRemoval(t *testing.T) {
 	all := func(engine.Volume) bool { return false }
 	for _, point := range []string{"docker.discard.before", "docker.discard.after"} {
 		for _, name := range []string{"data", "cache"} {
-			if _, err := e.createVolume(t.Context(), d, name, ""); err != nil {
+			if _, err := e.CreateVolume(t.Context(), d, name, ""); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -83,7 +84,7 @@ func TestSystemInterruptedVolumeRemoval(t *testing.T) {
 			t.Errorf("%s, again: %v", point, err)
 		}
 		for _, name := range []string{"data", "cache"} {
-			if _, err := e.api.VolumeInspect(t.Context(), e.volumeName("shop", name)); err == nil {
+			if _, err := e.API.VolumeInspect(t.Context(), e.VolumeName("shop", name)); err == nil {
 				t.Errorf("%s: volume %s is still there", point, name)
 			}
 		}

@@ -121,7 +121,7 @@ func TestSystemAnonymousVolumesAreAdopted(t *testing.T) {
 			t.Error(err)
 		}
 		for _, name := range nameless {
-			if _, err := e.api.VolumeInspect(t.Context(), name); err == nil {
+			if _, err := e.API.VolumeInspect(t.Context(), name); err == nil {
 				t.Errorf("%s: the nameless volume is still there", point)
 			}
 		}

@@ -12,7 +12,6 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	cerrdefs "github.com/containerd/errdefs"
@@ -26,6 +25,9 @@ import (
 	"kontiki/internal/base/fault"
 	"kontiki/internal/base/testtier"
 	"kontiki/internal/engine"
+	"kontiki/internal/engine/docker/daemon"
+	"kontiki/internal/engine/docker/toolbox"
+	"kontiki/internal/engine/docker/volumes"
 	"kontiki/internal/volume"
 	"kontiki/internal/volume/snapshot"
 	"kontiki/internal/volume/snapshotter"
@@ -56,10 +58,10 @@ func TestSystemVolumeDataIsReadAndRestored(t *testing.T) {
 		t.Fatal(err)
 	}
 	from := open(t, func(c *engine.Config) { c.Binary = bin })
-	volumes := func(s *fsm.Spec) {
+	withVolumes := func(s *fsm.Spec) {
 		s.Container.Volumes = []fsm.Volume{{Name: "data", Path: "/data"}, {Name: "cache", Path: "/cache"}}
 	}
-	d := from.deploy(t, serving, volumes, func(s *fsm.Spec) {
+	d := from.deploy(t, serving, withVolumes, func(s *fsm.Spec) {
 		s.Health.Type, s.Health.Command, s.Health.Interval = fsm.HealthCommand, []string{"/app", "check"}, 3_600_000 // no check follows the pause
 	})
 	from.ensureApp(t, d, nil)
@@ -85,7 +87,7 @@ func TestSystemVolumeDataIsReadAndRestored(t *testing.T) {
 		if all, err := from.Containers(t.Context()); err != nil || len(all) != 1 || !all[0].Copied || !from.onlyApp(t).State.Paused {
 			t.Errorf("during the pause, the container is %+v: %v", all, err)
 		}
-		from.invalidateEndpoint(application(d.Project, d.ID))
+		from.InvalidateEndpoint(daemon.App(d.Project, d.ID))
 		if _, err := from.Endpoint(t.Context(), d.Project, d.ID, ""); err != nil {
 			t.Errorf("during the pause, requests fail: %v", err)
 		}
@@ -113,16 +115,16 @@ func TestSystemVolumeDataIsReadAndRestored(t *testing.T) {
 		t.Fatal(err)
 	}
 	restoring := errors.New("restoring")
-	from.cfg.CheckVolumes = func(id string) error { return map[string]error{d.ID: restoring}[id] }
+	from.Config.CheckVolumes = func(id string) error { return map[string]error{d.ID: restoring}[id] }
 	if err := from.StartJob(t.Context(), jobs[1]); !errors.Is(err, restoring) {
 		t.Errorf("starting a job during a restore: %v", err)
 	}
 	if _, err := from.StartRun(t.Context(), d, nil, api.ExecCommand{}); !errors.Is(err, restoring) {
 		t.Errorf("starting a one-off command during a restore: %v", err)
 	}
-	from.cfg.CheckVolumes = nil
+	from.Config.CheckVolumes = nil
 	checkJobs := sync.OnceFunc(func() {
-		if c, err := from.inspect(t.Context(), jobs[0]); err != nil || !c.State.Paused {
+		if c, err := from.InspectContainer(t.Context(), jobs[0]); err != nil || !c.State.Paused {
 			t.Errorf("the running job is not paused: %v", err)
 		}
 		ctx, cancel := context.WithTimeout(t.Context(), 300*time.Millisecond)
@@ -139,7 +141,7 @@ func TestSystemVolumeDataIsReadAndRestored(t *testing.T) {
 	_, err = from.archive(t, names, func() error {
 		id := from.onlyApp(t).ID
 		defer from.awaitResumed(t, id)
-		return from.api.ContainerUnpause(t.Context(), id)
+		return from.API.ContainerUnpause(t.Context(), id)
 	})
 	if errs.CodeOf(err) != errs.DockerError || !strings.Contains(err.Error(), "the containers resumed before it finished") {
 		t.Errorf("a copy of a container that was resumed by hand: %v", err)
@@ -152,14 +154,14 @@ func TestSystemVolumeDataIsReadAndRestored(t *testing.T) {
 	// A copy container is removed when the process that started it exits, whatever it is doing. Containers that were
 	// never started and paused applications are kept.
 	for _, what := range []string{"scan", "write"} {
-		err := from.withHelper(t.Context(), copier("shop", what), func(id string) error {
-			at, err := from.startAttached(t.Context(), id, true)
-			defer at.detach()
+		err := from.WithHelper(t.Context(), volumes.Copier("shop", what), func(id string) error {
+			at, err := from.StartAttached(t.Context(), id, true)
+			defer at.Detach()
 			if err != nil {
 				return err
 			}
-			at.conn.Close()
-			return (<-at.exited).err // sent once the engine has removed the container
+			at.Conn.Close()
+			return (<-at.Exited).Err // sent once the engine has removed the container
 		})
 		if err != nil {
 			t.Errorf("%s: %v", what, err)
@@ -168,29 +170,29 @@ func TestSystemVolumeDataIsReadAndRestored(t *testing.T) {
 	if c := from.copiers(t); len(c) > 0 {
 		t.Errorf("of processes that are gone there is %+v", c)
 	}
-	image, err := from.ensureImage(t.Context(), discardProgress)
+	image, err := from.EnsureImage(t.Context(), toolbox.DiscardProgress)
 	if err != nil {
 		t.Fatal(err)
 	}
-	labels := from.labels(part{role: roleCopy, project: "shop"})
-	labels[labelProcess] = "another"
-	left, err := from.api.ContainerCreate(t.Context(), &container.Config{Image: image, Labels: labels, Entrypoint: []string{binaryPath}}, &container.HostConfig{}, nil, nil, "")
+	labels := from.Labels(daemon.Part{Role: daemon.RoleCopy, Project: "shop"})
+	labels[daemon.LabelProcess] = "another"
+	left, err := from.API.ContainerCreate(t.Context(), &container.Config{Image: image, Labels: labels, Entrypoint: []string{toolbox.BinaryPath}}, &container.HostConfig{}, nil, nil, "")
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := from.api.ContainerPause(t.Context(), from.onlyApp(t).ID); err != nil {
+	if err := from.API.ContainerPause(t.Context(), from.onlyApp(t).ID); err != nil {
 		t.Fatal(err)
 	}
 	if err := from.SweepCopies(t.Context()); err != nil {
 		t.Error(err)
 	}
-	if _, err := from.api.ContainerInspect(t.Context(), left.ID); !cerrdefs.IsNotFound(err) {
+	if _, err := from.API.ContainerInspect(t.Context(), left.ID); !cerrdefs.IsNotFound(err) {
 		t.Errorf("the container that copied: %v", err)
 	}
 	from.reads(t, d, "/data/x", "one")
 
 	to := open(t, func(c *engine.Config) { c.Binary, c.NodeID = bin, "n2" })
-	d = to.deploy(t, serving, volumes)
+	d = to.deploy(t, serving, withVolumes)
 	if err := to.FillVolumes(t.Context(), d, names, bytes.NewReader(archive.Bytes()[:archive.Len()/2])); errs.CodeOf(err) != errs.DockerError {
 		t.Errorf("data that are cut off: %v", err)
 	}
@@ -214,9 +216,9 @@ func (e *Engine) checkBackupWithoutSpace(t *testing.T) {
 		t.Fatal(err)
 	}
 	store.Space = func() (int64, int64, error) { return 0, 1 << 40, nil }
-	e.limits.packLease = time.Hour // so that an expired lease is not what resumes the container
+	e.Limits.PackLease = time.Hour // so that an expired lease is not what resumes the container
 	log := fsmtest.New(t, fsm.DefaultSettings(), fsm.Node{ID: "n1", ClusterAddr: "n1:1"})
-	m := &snapshotter.Snapshotter{Replica: log.FSM, Store: store, Engine: e, Logger: e.cfg.Logger, CatchUp: func(context.Context) error { return nil }}
+	m := &snapshotter.Snapshotter{Replica: log.FSM, Store: store, Engine: e, Logger: e.Config.Logger, CatchUp: func(context.Context) error { return nil }}
 	var archive bytes.Buffer
 	_, err = m.ReadVolumes(t.Context(), "shop", writer(func(b []byte) (int, error) {
 		if archive.Len() == 0 && !e.onlyApp(t).State.Paused {
@@ -236,24 +238,6 @@ func (e *Engine) checkBackupWithoutSpace(t *testing.T) {
 		t.Errorf("a backup whose writer fails: %v", err)
 	}
 	e.awaitResumed(t, e.onlyApp(t).ID)
-}
-
-func TestInputRenewsThePauseLease(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		in, renew := io.Pipe()
-		defer renew.Close()
-		ctx, cancel := withLease(t.Context(), time.Minute, in)
-		defer cancel()
-		start := time.Now()
-		time.Sleep(50 * time.Second)
-		if _, err := renew.Write([]byte{'\n'}); err != nil {
-			t.Fatal(err)
-		}
-		<-ctx.Done()
-		if got := time.Since(start); got != 110*time.Second {
-			t.Errorf("the lease expired after %s", got)
-		}
-	})
 }
 
 // archive snapshots the named volumes of the project "shop", and exports them. paused is called during the pause.
@@ -298,8 +282,8 @@ func (e *Engine) checkScanPause(t *testing.T, d *fsm.Deployment) {
 		t.Errorf("a scan that exceeds its maximum pause: %v", err)
 	}
 	err = scan(time.Hour, func(io.Reader) error {
-		data := mount.Mount{Type: mount.TypeVolume, Source: e.volumeName("shop", "data"), Target: "/volumes/data", ReadOnly: true}
-		return e.runHelper(t.Context(), copier("shop", "pack", data), strings.NewReader(""), io.Discard)
+		data := mount.Mount{Type: mount.TypeVolume, Source: e.VolumeName("shop", "data"), Target: "/volumes/data", ReadOnly: true}
+		return e.RunHelper(t.Context(), volumes.Copier("shop", "pack", data), strings.NewReader(""), io.Discard)
 	})
 	if errs.CodeOf(err) != errs.Conflict {
 		t.Errorf("a scan during which a container started and exited: %v", err)
@@ -309,7 +293,7 @@ func (e *Engine) checkScanPause(t *testing.T, d *fsm.Deployment) {
 // copiers lists the containers that copy volumes.
 func (e *Engine) copiers(t *testing.T) []container.Summary {
 	t.Helper()
-	found, err := e.listContainers(t.Context(), "helpers", container.ListOptions{All: true, Filters: labelled(e.labels(part{role: roleCopy}))})
+	found, err := e.ListContainers(t.Context(), "helpers", container.ListOptions{All: true, Filters: daemon.Labelled(e.Labels(daemon.Part{Role: daemon.RoleCopy}))})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -14,16 +14,18 @@ import (
 
 	"kontiki/fsm"
 	"kontiki/internal/engine"
+	"kontiki/internal/engine/docker/daemon"
+	"kontiki/internal/engine/docker/toolbox"
 )
 
 // The engine removes a helper that has exited. Its volumes cannot be removed until the engine has finished.
 func TestHelperThatIsBeingRemovedIsAwaited(t *testing.T) {
 	digest := strings.Repeat("0", 64)
 	var inspections atomic.Int32
-	dockerd := newEngine(t, wantoldestAPI, func(w http.ResponseWriter, r *http.Request) {
+	dockerd := newEngine(t, oldestAPI, func(w http.ResponseWriter, r *http.Request) {
 		switch {
 		case strings.Contains(r.URL.Path, "/images/"):
-			fmt.Fprintf(w, `{"Id":"own","Config":{"Labels":{%q:%q}}}`, wantlabelBinary, digest)
+			fmt.Fprintf(w, `{"Id":"own","Config":{"Labels":{%q:%q}}}`, labelBinary, digest)
 		case r.Method == http.MethodPost:
 			fmt.Fprint(w, `{"Id":"helper"}`)
 		case r.Method == http.MethodDelete:
@@ -39,8 +41,8 @@ func TestHelperThatIsBeingRemovedIsAwaited(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer e.Close()
-	e.binary.digest = digest
-	err = e.withHelper(t.Context(), helper{args: []string{"version"}}, func(string) error { return nil })
+	e.Binary.Digest = digest
+	err = e.WithHelper(t.Context(), toolbox.Helper{Args: []string{"version"}}, func(string) error { return nil })
 	if err != nil || inspections.Load() != 2 {
 		t.Errorf("returned after %d inspections, want 2: %v", inspections.Load(), err)
 	}
@@ -57,7 +59,7 @@ func (e *Engine) fillAfterHelpersDie(t *testing.T, d *fsm.Deployment, names []st
 		}
 	}
 	helpers := func() []container.Summary {
-		found, err := e.listContainers(t.Context(), "helpers", container.ListOptions{All: true, Filters: labelled(e.labels(part{role: roleCopy}))})
+		found, err := e.ListContainers(t.Context(), "helpers", container.ListOptions{All: true, Filters: daemon.Labelled(e.Labels(daemon.Part{Role: daemon.RoleCopy}))})
 		check(err)
 		return found
 	}
@@ -69,7 +71,7 @@ func (e *Engine) fillAfterHelpersDie(t *testing.T, d *fsm.Deployment, names []st
 		return len(slices.DeleteFunc(helpers(), func(c container.Summary) bool { return c.State != container.StateRunning })) == 2
 	})
 	for _, c := range helpers() {
-		check(e.api.ContainerKill(t.Context(), c.ID, "KILL"))
+		check(e.API.ContainerKill(t.Context(), c.ID, "KILL"))
 	}
 	eventually(t, "the killed helpers are removed", func() bool { return len(helpers()) == 0 })
 	check(w.Write(t.Context(), "1", func(string) (func(io.Writer) error, bool) {

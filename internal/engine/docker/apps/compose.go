@@ -1,0 +1,105 @@
+package apps
+
+import (
+	"cmp"
+	"crypto/sha256"
+	"encoding/hex"
+	"maps"
+	"os"
+	"slices"
+	"strings"
+
+	"github.com/docker/docker/api/types/container"
+	"github.com/docker/docker/api/types/mount"
+
+	"kontiki/fsm"
+	"kontiki/internal/engine/docker/daemon"
+)
+
+// applyCompose replaces Kontiki's defaults with Docker's and applies the settings of a compose service.
+func (rn *Runner) applyCompose(b daemon.Blueprint, d *fsm.Deployment) {
+	c, limits := d.Spec.Container.Compose, d.Spec.Container.Resources
+	b.Config.WorkingDir, b.Config.StopSignal = c.WorkingDir, c.StopSignal
+	b.Config.Tty, b.Config.OpenStdin = c.TTY, c.StdinOpen
+	maps.Copy(b.Config.Labels, c.Labels) // cannot overwrite Kontiki's labels, because services may not use the prefix "kontiki."
+	b.Host.ExtraHosts, b.Host.GroupAdd, b.Host.Sysctls = c.ExtraHosts, c.GroupAdd, c.Sysctls
+	b.Host.Memory = limits.Memory
+	if limits.Pids == 0 {
+		b.Host.PidsLimit = nil
+	}
+	b.Host.CapAdd, b.Host.CapDrop = capabilities(c)
+	b.Host.Privileged, b.Host.SecurityOpt = c.Privileged, slices.Clone(c.SecurityOpt)
+	if c.NoNewPrivileges {
+		b.Host.SecurityOpt = append(b.Host.SecurityOpt, "no-new-privileges:true")
+	}
+	if c.HostPID {
+		b.Host.PidMode = "host"
+	}
+	if c.HostIPC {
+		b.Host.IpcMode = container.IPCModeHost
+	}
+	if c.HostNetwork {
+		for port := range b.Host.PortBindings {
+			b.Config.Labels[daemon.LabelHostPort] = port.Port()
+		}
+		b.Host.NetworkMode, b.Host.PortBindings = "host", nil
+	}
+	for _, device := range c.Devices {
+		b.Host.Devices = append(b.Host.Devices,
+			container.DeviceMapping{PathOnHost: device.Source, PathInContainer: device.Target, CgroupPermissions: cmp.Or(device.Permissions, "rwm")})
+	}
+	for _, m := range c.Mounts {
+		rn.addMount(b, d.Project, m)
+	}
+}
+
+// capabilities returns the capabilities to add and to drop.
+func capabilities(c *fsm.Compose) (add, drop []string) {
+	if slices.Contains(c.CapAdd, "ALL") {
+		return []string{"ALL"}, slices.DeleteFunc(slices.Clone(c.CapDrop), func(name string) bool { return name == "ALL" })
+	}
+	if !slices.Contains(c.CapDrop, "ALL") {
+		add = slices.DeleteFunc(slices.Clone(fsm.DefaultCapabilities), func(name string) bool { return slices.Contains(c.CapDrop, name) })
+	}
+	return slices.Compact(slices.Sorted(slices.Values(append(add, c.CapAdd...)))), []string{"ALL"}
+}
+
+// addMount adds a mount to the blueprint, unless it is a file mount, which EnsureFiles adds.
+func (rn *Runner) addMount(b daemon.Blueprint, project string, m fsm.Mount) {
+	switch m.Type {
+	case fsm.MountTmpfs:
+		if b.Host.Tmpfs == nil {
+			b.Host.Tmpfs = map[string]string{}
+		}
+		options := m.OptionList()
+		if m.ReadOnly {
+			options = append(options, "ro")
+		}
+		b.Host.Tmpfs[m.Target] = strings.Join(options, ",")
+	case fsm.MountHost:
+		// The engine rejects a bind mount of a missing path. That is intended: a service must never start with an empty
+		// directory in place of its data.
+		if fsm.IsTimeZoneFile(m.Source) && !rn.hostHas(m.Source) {
+			return
+		}
+		b.Host.Mounts = append(b.Host.Mounts, mount.Mount{Type: mount.TypeBind, Source: m.Source, Target: m.Target, ReadOnly: m.ReadOnly})
+	case fsm.MountDriver:
+		b.Host.Mounts = append(b.Host.Mounts, mount.Mount{Type: mount.TypeVolume, Source: rn.driverVolumeName(project, m), Target: m.Target, ReadOnly: m.ReadOnly,
+			VolumeOptions: &mount.VolumeOptions{DriverConfig: &mount.Driver{Name: cmp.Or(m.Driver, "local"), Options: m.Options}}})
+	}
+}
+
+// hostHas reports whether a file exists on the engine's machine. It is used to skip the mounts of missing time zone
+// files, because many distributions have no /etc/timezone.
+func (rn *Runner) hostHas(name string) bool {
+	_, err := os.Stat(name)
+	return err == nil && daemon.IsLocal(rn.API.DaemonHost())
+}
+
+// driverVolumeName returns the engine's name for a volume that a volume driver provides. The name depends on the driver
+// options, because the engine ignores new options for an existing volume. Such a volume has no labels, so Kontiki
+// neither backs it up nor removes it.
+func (rn *Runner) driverVolumeName(project string, m fsm.Mount) string {
+	sum := sha256.Sum256([]byte(m.Driver + "\n" + strings.Join(m.OptionList(), "\n")))
+	return rn.volumes.VolumeName(project, "driver."+m.Source+"."+hex.EncodeToString(sum[:4]))
+}

@@ -1,0 +1,199 @@
+package apps
+
+import (
+	"maps"
+	"path"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/docker/docker/api/types/container"
+	"github.com/docker/docker/api/types/image"
+	"github.com/docker/docker/api/types/mount"
+	"github.com/docker/go-connections/nat"
+
+	"kontiki/errs"
+	"kontiki/fsm"
+	"kontiki/internal/engine/docker/containers"
+	"kontiki/internal/engine/docker/daemon"
+)
+
+const (
+	appMemory = 512 << 20 // default memory limit in bytes
+	appPids   = 512
+)
+
+// appCapabilities are the capabilities that third-party images commonly need when they start as root: to hand the data
+// directory to their own user (CHOWN, DAC_OVERRIDE, FOWNER), switch to that user (SETGID, SETUID), listen on a port
+// below 1024 (NET_BIND_SERVICE) and signal that user's processes (KILL). None of them reaches outside the container's
+// own files, network and processes. Docker's default has seven more, including NET_RAW and MKNOD.
+var appCapabilities = []string{"CHOWN", "DAC_OVERRIDE", "FOWNER", "KILL", "NET_BIND_SERVICE", "SETGID", "SETUID"}
+
+// wantApp returns the blueprint (the desired configuration) of an application container. All new and replacement
+// containers are created from the blueprint.
+func (rn *Runner) wantApp(d *fsm.Deployment, env map[string]string, img image.InspectResponse) (daemon.Blueprint, error) {
+	port, err := appPort(d.Spec, img)
+	if err != nil {
+		return daemon.Blueprint{}, err
+	}
+	check, err := appHealthcheck(d.Spec.Health, img, port)
+	if err != nil {
+		return daemon.Blueprint{}, err
+	}
+	if c := d.Spec.Container.Compose; check == nil && c != nil && c.NoImageHealthcheck {
+		check = &container.HealthConfig{Test: []string{"NONE"}}
+	}
+	spec, p := d.Spec.Container, daemon.App(d.Project, d.ID)
+	env, private := spec.SplitEnv(env)
+	stop := containers.WholeSeconds(spec.StopGrace.Std())
+	b := daemon.Blueprint{Part: p, Name: rn.ContainerName(p), Private: private, Config: &container.Config{
+		Image: img.ID, Cmd: spec.Command, Env: daemon.Pairs(env), Labels: rn.Labels(p), Healthcheck: check, StopTimeout: &stop,
+	}, Host: &container.HostConfig{
+		Mounts:        rn.mounts(d.Project, spec.Volumes),
+		RestartPolicy: container.RestartPolicy{Name: container.RestartPolicyOnFailure, MaximumRetryCount: containers.MaxRetries},
+		LogConfig:     container.LogConfig{Type: "json-file", Config: map[string]string{"max-size": "10m", "max-file": "3"}},
+		SecurityOpt:   []string{"no-new-privileges:true"},
+		CapDrop:       []string{"ALL"},
+		CapAdd:        appCapabilities,
+		Resources:     resources(spec.Resources),
+	}}
+	if port != "" {
+		b.Config.ExposedPorts = nat.PortSet{port: {}}
+		b.Host.PortBindings = nat.PortMap{port: {{HostIP: "127.0.0.1"}}} // the engine chooses the port
+	}
+	applyRuntime(b, spec.Runtime)
+	if spec.Compose != nil {
+		rn.applyCompose(b, d)
+	}
+	b.Config.Labels[daemon.LabelConfig], err = b.Digest()
+	if _, own := env[portVariable]; !own && port != "" && spec.Compose == nil && !hasVariable(img, portVariable) {
+		b.ExtraEnv = append(b.ExtraEnv, portVariable+"="+port.Port())
+	}
+	// Add the seccomp profile after computing the digest, so that a change to the profile does not replace running
+	// containers.
+	if err == nil && d.Spec.RestrictsRawSockets() {
+		var profile string
+		profile, err = restrictedRawProfile()
+		b.Host.SecurityOpt = append(b.Host.SecurityOpt, "seccomp="+profile)
+	}
+	return b, err
+}
+
+// portVariable is the environment variable that tells an application which port to listen on. Many applications read it
+// by convention.
+const portVariable = "PORT"
+
+// hasVariable reports whether the image itself sets a variable.
+func hasVariable(img image.InspectResponse, name string) bool {
+	return img.Config != nil && slices.ContainsFunc(img.Config.Env, func(pair string) bool { return strings.HasPrefix(pair, name+"=") })
+}
+
+// applyRuntime applies the spec's runtime settings to the blueprint.
+func applyRuntime(b daemon.Blueprint, r fsm.Runtime) {
+	b.Config.Entrypoint, b.Config.User = r.Entrypoint, r.User
+	b.Host.ReadonlyRootfs, b.Host.ShmSize = r.ReadOnly, r.ShmSize
+	if slices.Contains(r.CapAdd, "ALL") {
+		b.Host.CapAdd, b.Host.CapDrop = []string{"ALL"}, nil
+	} else if len(r.CapAdd) > 0 {
+		b.Host.CapAdd = slices.Compact(slices.Sorted(slices.Values(slices.Concat(b.Host.CapAdd, r.CapAdd))))
+	}
+	if r.Init {
+		b.Host.Init = &r.Init
+	}
+	for _, path := range r.Tmpfs {
+		if b.Host.Tmpfs == nil {
+			b.Host.Tmpfs = map[string]string{}
+		}
+		b.Host.Tmpfs[path] = ""
+	}
+	for _, name := range slices.Sorted(maps.Keys(r.Ulimits)) {
+		u := r.Ulimits[name]
+		b.Host.Ulimits = append(b.Host.Ulimits, &container.Ulimit{Name: name, Soft: u.Soft, Hard: u.Hard})
+	}
+}
+
+func resources(r fsm.Resources) container.Resources {
+	pids := r.Pids
+	if pids == 0 {
+		pids = appPids
+	}
+	memory := r.Memory
+	if memory == 0 {
+		memory = appMemory
+	}
+	return container.Resources{Memory: memory, NanoCPUs: r.MilliCPU * 1_000_000, PidsLimit: &pids}
+}
+
+// appPort returns the port that the application listens on, or "" for a worker without a port.
+func appPort(spec fsm.Spec, img image.InspectResponse) (nat.Port, error) {
+	if spec.Container.Port != 0 {
+		return nat.Port(strconv.Itoa(spec.Container.Port) + "/tcp"), nil
+	}
+	if c := spec.Container.Compose; c != nil && c.Worker {
+		return "", nil
+	}
+	exposed := exposedTCP(img)
+	switch len(exposed) {
+	case 0:
+		return "", nil
+	case 1:
+		return nat.Port(exposed[0] + "/tcp"), nil
+	}
+	return "", errs.New(errs.Invalid, "a port must be specified, because the image exposes several ports: %s", strings.Join(exposed, ", ")).WithField("port").
+		WithHint("set the port that receives requests, such as \"port: %s\" in kontiki.yaml", exposed[0])
+}
+
+// exposedTCP returns the TCP ports that an image exposes, in numeric order.
+func exposedTCP(img image.InspectResponse) []string {
+	if img.Config == nil {
+		return nil
+	}
+	var ports []int
+	for p := range img.Config.ExposedPorts {
+		if number := nat.Port(p); number.Proto() == "tcp" && number.Int() > 0 {
+			ports = append(ports, number.Int())
+		}
+	}
+	slices.Sort(ports)
+	var out []string
+	for _, p := range ports {
+		out = append(out, strconv.Itoa(p))
+	}
+	return out
+}
+
+// appHealthcheck returns the health check for the engine to run. The result is the spec's command for a command check,
+// nil to use the image's own check and timing, or NONE if this node runs the check itself.
+func appHealthcheck(h fsm.Health, img image.InspectResponse, port nat.Port) (*container.HealthConfig, error) {
+	own := img.Config != nil && img.Config.Healthcheck != nil && hasTest(img.Config.Healthcheck.Test)
+	switch {
+	case h.Type == fsm.HealthCommand:
+		return &container.HealthConfig{Test: append([]string{"CMD"}, h.Command...), Interval: h.Interval.Std(), Timeout: h.Timeout.Std(),
+			Retries: h.Retries, StartPeriod: h.StartPeriod.Std()}, nil
+	case h.Type == fsm.HealthDocker && !own:
+		return nil, errs.New(errs.Invalid, "the image has no HEALTHCHECK").WithField("health.type").
+			WithHint("set health.type to \"http\", \"tcp\" or \"command\", or add a HEALTHCHECK to the Dockerfile")
+	case (h.Type == fsm.HealthHTTP || h.Type == fsm.HealthTCP) && port == "":
+		return nil, errs.New(errs.Invalid, "the %s health check requires a port, but the image exposes none", h.Type).WithField("port").
+			WithHint("set the port that the application listens on, such as \"port: 8080\" in kontiki.yaml")
+	case own && (h.Type == "" || h.Type == fsm.HealthDocker):
+		return nil, nil
+	}
+	return &container.HealthConfig{Test: []string{"NONE"}}, nil
+}
+
+// hasTest reports whether a health check is defined and not disabled.
+func hasTest(test []string) bool { return len(test) > 1 && test[0] != "NONE" }
+
+// mounts returns the mounts of the volumes that the project declares. EnsureMounts adds the mounts of the volumes that
+// the image declares.
+func (rn *Runner) mounts(project string, volumes []fsm.Volume) []mount.Mount {
+	var out []mount.Mount
+	for _, v := range volumes {
+		if v.OfImage() {
+			continue
+		}
+		out = append(out, mount.Mount{Type: mount.TypeVolume, Source: rn.volumes.VolumeName(project, v.Name), Target: path.Clean(v.Path), ReadOnly: v.ReadOnly})
+	}
+	return out
+}

@@ -1,0 +1,138 @@
+package apps
+
+import (
+	"context"
+	"fmt"
+	"strconv"
+	"time"
+
+	cerrdefs "github.com/containerd/errdefs"
+	"github.com/docker/docker/api/types/container"
+
+	"kontiki/errs"
+	"kontiki/fsm"
+	"kontiki/internal/engine"
+	"kontiki/internal/engine/docker/containers"
+	"kontiki/internal/engine/docker/daemon"
+)
+
+const labelRun = "kontiki.job-run" // ID of the run
+
+// CreateJob implements engine.Jobs.
+func (rn *Runner) CreateJob(ctx context.Context, d *fsm.Deployment, run string, index uint64, command []string, env map[string]string) (string, error) {
+	all, err := rn.JobContainers(ctx)
+	if err != nil {
+		return "", err
+	}
+	for _, c := range all {
+		if c.Run != run {
+			continue
+		}
+		switch have, err := rn.inspectJob(ctx, c.ID); {
+		case err != nil:
+			return "", err
+		case have.Config.Labels[daemon.LabelDeployment] == d.ID || have.State.Status != container.StateCreated:
+			return c.ID, nil
+		}
+		// The project was redeployed before the run started, so replace the container of the old deployment.
+		if err := rn.RemoveJob(ctx, c.ID); err != nil {
+			return "", err
+		}
+	}
+	// Create the job's volumes, because there may be no service that has created them.
+	if d.IsJob() {
+		for _, v := range d.Spec.Container.Volumes {
+			if _, err := rn.volumes.CreateVolume(ctx, d, v.Name, ""); err != nil {
+				return "", err
+			}
+		}
+	}
+	id, err := rn.CreateOneOff(ctx, d, env, daemon.RoleJob, run, func(b *daemon.Blueprint) {
+		b.Config.Labels[labelRun], b.Config.Labels[daemon.LabelIndex] = run, strconv.FormatUint(index, 10)
+		if len(command) > 0 {
+			b.Config.Cmd = command
+		}
+	})
+	return id, containers.Refused(daemon.App(d.Project, d.ID), err)
+}
+
+// inspectJob inspects a job container of this node. It returns errs.NotFound if there is none with that ID.
+func (rn *Runner) inspectJob(ctx context.Context, id string) (container.InspectResponse, error) {
+	c, err := rn.InspectContainer(ctx, id)
+	if cerrdefs.IsNotFound(err) || err == nil && !rn.Owns(c.Config.Labels, c.Image, daemon.Part{Role: daemon.RoleJob}) {
+		return c, errs.New(errs.NotFound, "the job's container no longer exists")
+	}
+	return c, err
+}
+
+// StartJob implements engine.Jobs.
+func (rn *Runner) StartJob(ctx context.Context, id string) error {
+	c, err := rn.inspectJob(ctx, id)
+	if err != nil || c.State.Status != container.StateCreated || c.State.Error != "" {
+		return err
+	}
+	failed := rn.StartOneOff(ctx, c.Config.Labels[daemon.LabelProject], c.Config.Labels[daemon.LabelDeployment], daemon.MountsVolume(c.Mounts), func() error { return rn.StartContainer(ctx, id) })
+	if failed != nil {
+		if c, err := rn.inspectJob(ctx, id); err == nil && c.State.Error != "" {
+			return nil
+		}
+	}
+	return failed
+}
+
+// WaitJob implements engine.Jobs.
+func (rn *Runner) WaitJob(ctx context.Context, id string, timeout time.Duration) (string, error) {
+	c, err := rn.inspectJob(ctx, id)
+	switch {
+	case err != nil:
+		return "", err
+	case c.State.Status == container.StateCreated && c.State.Error != "":
+		return "the container cannot be started: " + c.State.Error, nil
+	case c.State.Status == container.StateCreated:
+		return "the container was never started", nil
+	case daemon.Ended(c.State) && c.State.ExitCode == 0:
+		return "", nil
+	case daemon.Ended(c.State):
+		return containers.DescribeExit(strconv.Itoa(c.State.ExitCode), c.State.OOMKilled), nil
+	}
+	var expired <-chan time.Time
+	if started, err := time.Parse(time.RFC3339Nano, c.State.StartedAt); err == nil && timeout > 0 {
+		expired = time.After(timeout - time.Since(started))
+	}
+	wait, cancel := context.WithCancel(ctx)
+	defer cancel()
+	exited, failed := rn.API.ContainerWait(wait, id, container.WaitConditionNotRunning)
+	select {
+	case <-exited:
+		return rn.WaitJob(ctx, id, timeout)
+	case err := <-failed:
+		return "", daemon.WrapError("wait for container "+id, err)
+	case <-expired:
+		return fmt.Sprintf("timed out after %s", timeout), daemon.CallWithin(ctx, rn.Limits.Call+rn.containers.StopTimeout(c), "stop container "+id, func(ctx context.Context) error {
+			return rn.API.ContainerStop(ctx, id, container.StopOptions{})
+		})
+	}
+}
+
+// JobContainers implements engine.Jobs.
+func (rn *Runner) JobContainers(ctx context.Context) (out []engine.JobContainer, err error) {
+	listed, err := rn.ContainersOf(ctx, daemon.Part{Role: daemon.RoleJob})
+	for _, c := range listed {
+		index, _ := strconv.ParseUint(c.Labels[daemon.LabelIndex], 10, 64) // cannot fail: CreateJob wrote the label
+		out = append(out, engine.JobContainer{ID: c.ID, Run: c.Labels[labelRun], Index: index})
+	}
+	return out, err
+}
+
+// RemoveJob implements engine.Jobs.
+func (rn *Runner) RemoveJob(ctx context.Context, id string) error {
+	c, err := rn.inspectJob(ctx, id)
+	if errs.CodeOf(err) == errs.NotFound {
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	labels := c.Config.Labels
+	return rn.RemoveOneOff(ctx, daemon.Part{Role: daemon.RoleJob, Project: labels[daemon.LabelProject], Deployment: labels[labelRun]}, labels[daemon.LabelDeployment], id, rn.containers.StopTimeout(c))
+}

@@ -1,0 +1,254 @@
+package containers
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	cerrdefs "github.com/containerd/errdefs"
+	"github.com/docker/docker/api/types/container"
+
+	"kontiki/errs"
+	"kontiki/fsm"
+	"kontiki/internal/base/fault"
+	"kontiki/internal/engine/docker/daemon"
+)
+
+// choose picks a container that matches the blueprint, preferring a running one. keep is nil if none matches.
+func choose(have []container.InspectResponse, want daemon.Blueprint) (keep *container.InspectResponse, rest []container.InspectResponse) {
+	best := -1
+	for i, c := range have {
+		if !want.Fit(c) {
+			continue
+		}
+		if best < 0 || c.State.Running && !have[best].State.Running {
+			best = i
+		}
+	}
+	for i, c := range have {
+		if i == best {
+			keep = &c
+			continue
+		}
+		rest = append(rest, c)
+	}
+	return keep, rest
+}
+
+// startRetryDelay is the delay before a failed container start is retried.
+const startRetryDelay = time.Second
+
+// startExisting starts the container that choose picked, unless it is already running. If the start fails twice, it
+// removes the container and returns nil. The reason is that an engine crash during a start can leave a container that
+// never starts again, and a new container is always equivalent. The removed container's anonymous volumes are kept for
+// manual recovery, but the new container does not use them.
+func (sv *Supervisor) startExisting(ctx context.Context, p daemon.Part, keep *container.InspectResponse, grace time.Duration) (*container.InspectResponse, error) {
+	if keep == nil || keep.State.Running {
+		return keep, nil
+	}
+	for again := false; ; again = true {
+		failed := sv.StartContainer(ctx, keep.ID)
+		if failed != nil && !cerrdefs.IsInternal(failed) {
+			return nil, Refused(p, failed)
+		}
+		c, err := sv.InspectContainer(ctx, keep.ID)
+		switch {
+		case err != nil:
+			return nil, err
+		case failed == nil || c.State.Running:
+			return &c, nil
+		case again:
+			sv.Config.Logger.Warn("replacing a container that cannot be started; its volumes are kept", p.Attrs("container", keep.ID, "error", failed)...)
+			return nil, sv.removeWith(ctx, p, keep.ID, grace, false)
+		}
+		select {
+		case <-time.After(startRetryDelay):
+		case <-ctx.Done():
+			return nil, failed
+		}
+	}
+}
+
+// CreateContainer creates a container from the blueprint without starting it. An old container with the same name is renamed and
+// keeps running.
+func (sv *Supervisor) CreateContainer(ctx context.Context, want daemon.Blueprint, old []container.InspectResponse) (string, error) {
+	for _, c := range old {
+		if strings.TrimPrefix(c.Name, "/") != want.Name {
+			continue
+		}
+		if err := sv.rename(ctx, c.ID, want.Name+"-old-"+c.ID[:min(12, len(c.ID))]); err != nil {
+			return "", err
+		}
+	}
+	if err := fault.Point("docker.create.before"); err != nil {
+		return "", err
+	}
+	want.Config.Labels[daemon.LabelImage] = want.Config.Image
+	config := *want.Config
+	config.Env = slices.Concat(config.Env, want.ExtraEnv)
+	expand(&config, want.Private)
+	var made container.CreateResponse
+	err := sv.Call(ctx, "create container "+want.Name, func(ctx context.Context) (err error) {
+		return daemon.RetryOnRemoval(func() error {
+			made, err = sv.API.ContainerCreate(ctx, &config, want.Host, want.Network, nil, want.Name)
+			return err
+		})
+	})
+	if err != nil {
+		made.ID, err = sv.adopt(ctx, want, err)
+	}
+	if err != nil {
+		return "", err
+	}
+	sv.Config.Logger.Info("container created", want.Part.Attrs("container", want.Name)...)
+	return made.ID, fault.Point("docker.create.after")
+}
+
+// adopt looks up the container with the wanted name after a create request has failed, because the engine may have
+// created the container and only the response was lost. The container is accepted only if its labels show that it
+// belongs to this node.
+func (sv *Supervisor) adopt(ctx context.Context, want daemon.Blueprint, failed error) (string, error) {
+	c, err := sv.InspectContainer(ctx, want.Name)
+	switch {
+	case err != nil:
+		return "", failed
+	case !sv.Owns(c.Config.Labels, c.Image, want.Part):
+		return "", errs.New(errs.Conflict, "the container name %s is required for %s, but is in use by a container that Kontiki does not manage", want.Name, want.Part).
+			WithHint("rename the existing container: docker rename %s another-name", want.Name)
+	case !want.Fit(c):
+		return "", failed
+	}
+	return c.ID, nil
+}
+
+func (sv *Supervisor) rename(ctx context.Context, id, name string) error {
+	if err := fault.Point("docker.rename.before"); err != nil {
+		return err
+	}
+	err := sv.Call(ctx, "rename container "+id, func(ctx context.Context) error {
+		return sv.API.ContainerRename(ctx, id, name)
+	})
+	if err != nil && !cerrdefs.IsNotFound(err) {
+		return err
+	}
+	return fault.Point("docker.rename.after")
+}
+
+// Unpause resumes a part's paused containers, so that their pending requests can continue. A container that cannot be
+// resumed stays marked as paused.
+func (sv *Supervisor) Unpause(ctx context.Context, p daemon.Part, all []container.InspectResponse) error {
+	for _, c := range all {
+		if !c.State.Paused {
+			continue
+		}
+		if err := fault.Point("docker.unpause.before"); err != nil {
+			return err
+		}
+		err := sv.Call(ctx, "unpause container "+c.ID, func(ctx context.Context) error { return sv.API.ContainerUnpause(ctx, c.ID) })
+		if err != nil {
+			sv.Config.Logger.Warn("cannot resume a paused container", p.Attrs("container", c.ID, "error", err)...)
+			continue
+		}
+		c.State.Paused = false
+		sv.Config.Logger.Info("paused container resumed", p.Attrs("container", c.ID)...)
+		if err := fault.Point("docker.unpause.after"); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// RemoveContainer stops a container within grace, saves an application's last output, and removes the container with its
+// anonymous volumes. A missing container is not an error.
+func (sv *Supervisor) RemoveContainer(ctx context.Context, p daemon.Part, id string, grace time.Duration) error {
+	return sv.removeWith(ctx, p, id, grace, true)
+}
+
+// removeWith is like remove, but removes anonymous volumes only if volumes is set. Volumes that the project has adopted
+// are always kept.
+func (sv *Supervisor) removeWith(ctx context.Context, p daemon.Part, id string, grace time.Duration, volumes bool) error {
+	if volumes && p.Role == daemon.RoleApp {
+		holds, err := sv.volumes.HoldsData(ctx, p, id)
+		if err != nil {
+			return err
+		}
+		volumes = !holds
+	}
+	if err := fault.Point("docker.remove.before"); err != nil {
+		return err
+	}
+	seconds := WholeSeconds(grace)
+	err := daemon.CallWithin(ctx, sv.Limits.Call+grace, "stop container "+id, func(ctx context.Context) error {
+		return sv.API.ContainerStop(ctx, id, container.StopOptions{Timeout: &seconds})
+	})
+	if err == nil {
+		sv.keepOutput(ctx, p, id, grace)
+		err = sv.Call(ctx, "remove container "+id, func(ctx context.Context) error {
+			return sv.API.ContainerRemove(ctx, id, container.RemoveOptions{Force: true, RemoveVolumes: volumes})
+		})
+	}
+	if cerrdefs.IsConflict(err) { // it is already being removed
+		err = sv.WaitRemoved(ctx, id, err)
+	}
+	if err != nil && !cerrdefs.IsNotFound(err) {
+		return err
+	}
+	sv.Config.Logger.Info("container removed", p.Attrs("container", id)...)
+	return fault.Point("docker.remove.after")
+}
+
+// WholeSeconds rounds up to seconds, the engine's smallest unit.
+func WholeSeconds(d time.Duration) int { return int((d + time.Second - 1) / time.Second) }
+
+// expand replaces the references to private variables in a container's configuration. It runs after the configuration
+// digest is computed, because the digest must not depend on secrets.
+func expand(config *container.Config, private map[string]string) {
+	if len(private) == 0 {
+		return
+	}
+	all := func(words []string) []string {
+		words = slices.Clone(words)
+		for i, word := range words {
+			words[i] = fsm.ExpandPrivate(word, private)
+		}
+		return words
+	}
+	config.Cmd, config.Entrypoint, config.Labels = all(config.Cmd), all(config.Entrypoint), maps.Clone(config.Labels)
+	for name, value := range config.Labels {
+		config.Labels[name] = fsm.ExpandPrivate(value, private)
+	}
+	if config.Healthcheck != nil {
+		check := *config.Healthcheck
+		check.Test = all(check.Test)
+		config.Healthcheck = &check
+	}
+}
+
+// StopTimeout returns the grace period that a container was created with.
+func (sv *Supervisor) StopTimeout(c container.InspectResponse) time.Duration {
+	if c.Config.StopTimeout == nil {
+		return sv.Limits.Grace
+	}
+	return time.Duration(*c.Config.StopTimeout) * time.Second
+}
+
+// Refused classifies an engine error: either the engine rejected the application's spec, or the engine itself failed.
+func Refused(p daemon.Part, err error) error {
+	switch {
+	case err == nil || errs.CodeOf(err) != errs.DockerError || p.Role != daemon.RoleApp:
+		return err
+	case cerrdefs.IsNotFound(err): // during a create, only the image can be missing
+		return errs.New(errs.ImageMissing, "the image of %s was not found: %w", p, err)
+	case !cerrdefs.IsInvalidArgument(err):
+		return err
+	}
+	for text, field := range map[string]string{"CPUs": "resources.cpu", "memory limit": "resources.memory", "executable file not found": "command",
+		"exec:": "command", "mount": "volumes"} {
+		if strings.Contains(err.Error(), text) {
+			return errs.New(errs.Invalid, "the Docker engine rejected %s: %w", p, err).WithField(field)
+		}
+	}
+	return errs.New(errs.Invalid, "the Docker engine rejected %s: %w", p, err)
+}

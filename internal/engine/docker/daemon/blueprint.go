@@ -1,0 +1,77 @@
+package daemon
+
+import (
+	"crypto/sha256"
+	"encoding/hex"
+	"encoding/json"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/docker/docker/api/types/container"
+	"github.com/docker/docker/api/types/network"
+)
+
+// Blueprint is the desired configuration of a container.
+type Blueprint struct {
+	Part     Part
+	Name     string
+	Config   *container.Config
+	Host     *container.HostConfig
+	Network  *network.NetworkingConfig // nil for the engine's default bridge
+	ExtraEnv []string                  // extra variables for a new container, ignored when an existing one is compared
+	// private holds the variables that the configuration refers to; see expand.
+	Private map[string]string
+}
+
+// Digest hashes the container's configuration, except the values of its variables. The values may be secret, and anyone
+// who can read the label that stores the digest could guess them from it. The fit method compares the values directly
+// instead.
+func (b Blueprint) Digest() (string, error) {
+	config := *b.Config
+	config.Env = nil
+	for _, pair := range b.Config.Env {
+		name, _, _ := strings.Cut(pair, "=")
+		config.Env = append(config.Env, name)
+	}
+	slices.Sort(config.Env)
+	text, err := json.Marshal([]any{config, b.Host})
+	if err != nil {
+		return "", fmt.Errorf("failed to encode the container's configuration: %w", err)
+	}
+	sum := sha256.Sum256(text)
+	return hex.EncodeToString(sum[:16]), nil
+}
+
+// Fit reports whether a container matches the blueprint and is either stopped or healthy.
+func (b Blueprint) Fit(c container.InspectResponse) bool {
+	s := c.State
+	if c.Config.Labels[LabelConfig] != b.Config.Labels[LabelConfig] || s.Dead || s.Paused || s.Status == container.StateRemoving {
+		return false
+	}
+	if b.Network != nil && c.Config.Labels[LabelAddress] != b.Config.Labels[LabelAddress] {
+		return false
+	}
+	for _, pair := range b.Config.Env {
+		if !slices.Contains(c.Config.Env, pair) {
+			return false
+		}
+	}
+	if !s.Running || s.Restarting {
+		return true
+	}
+	if len(b.Host.PortBindings) > 0 && Published(c) == "" {
+		return false
+	}
+	return s.Health == nil || s.Health.Status != container.Unhealthy
+}
+
+// Pairs returns the entries as sorted name=value pairs.
+func Pairs(set map[string]string) []string {
+	list := []string{}
+	for k, v := range set {
+		list = append(list, k+"="+v)
+	}
+	slices.Sort(list)
+	return list
+}

@@ -1,0 +1,161 @@
+package daemon
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"strings"
+	"sync"
+	"time"
+
+	cerrdefs "github.com/containerd/errdefs"
+	"github.com/docker/docker/api/types/events"
+	"github.com/docker/docker/api/types/filters"
+	"github.com/docker/docker/api/types/volume"
+	"github.com/docker/docker/client"
+
+	"kontiki/errs"
+	"kontiki/internal/engine"
+)
+
+// CallWithin runs one engine call with a timeout. The error wraps the engine's and has the code DockerTimeout, DiskFull or
+// DockerError.
+func CallWithin(ctx context.Context, limit time.Duration, action string, f func(context.Context) error) error {
+	limited, cancel := context.WithTimeout(ctx, limit)
+	defer cancel()
+	err := f(limited)
+	switch {
+	case err == nil:
+		return nil
+	case limited.Err() != nil && ctx.Err() == nil:
+		return errs.New(errs.DockerTimeout, "failed to %s: no response within %s: %w", action, limit, err).
+			WithHint("check that Docker is working: docker info")
+	}
+	return WrapError(action, err)
+}
+
+// WrapError wraps an engine error with the matching code and hint.
+func WrapError(action string, err error) error {
+	switch {
+	case err == nil:
+		return nil
+	case errors.Is(err, context.DeadlineExceeded):
+		return errs.New(errs.DockerTimeout, "failed to %s: %w", action, err).WithHint("check that Docker is working: docker info")
+	case client.IsErrConnectionFailed(err):
+		return errs.New(errs.DockerError, "failed to %s: %w", action, err).WithHint("start Docker: systemctl start docker")
+	case strings.Contains(err.Error(), "no space left on device"): // the engine has no error code for a full disk
+		return errs.New(errs.DiskFull, "failed to %s: %w", action, err).WithHint("free disk space in Docker's data directory; to see what uses it: docker system df")
+	}
+	return errs.New(errs.DockerError, "failed to %s: %w", action, err)
+}
+
+// Call runs one engine call with the default timeout; see CallWithin.
+func (cli *Client) Call(ctx context.Context, action string, f func(context.Context) error) error {
+	return CallWithin(ctx, cli.Limits.Call, action, f)
+}
+
+// Query is like call, for a request that returns a value.
+func Query[T any](ctx context.Context, e *Client, action string, f func(context.Context) (T, error)) (out T, err error) {
+	err = e.Call(ctx, action, func(ctx context.Context) (err error) {
+		out, err = f(ctx)
+		return err
+	})
+	return out, err
+}
+
+// IgnoreNotFound returns nil if err says that the object does not exist, and otherwise err.
+func IgnoreNotFound(err error) error {
+	if cerrdefs.IsNotFound(err) {
+		return nil
+	}
+	return err
+}
+
+// ListVolumes lists the volumes that match args. what describes them in an error.
+func (cli *Client) ListVolumes(ctx context.Context, what string, args filters.Args) ([]*volume.Volume, error) {
+	listed, err := Query(ctx, cli, "list "+what, func(ctx context.Context) (volume.ListResponse, error) {
+		return cli.API.VolumeList(ctx, volume.ListOptions{Filters: args})
+	})
+	return listed.Volumes, err
+}
+
+// PastEvents calls each for the events in the engine's buffer that match opts, which must have an end time.
+func (cli *Client) PastEvents(ctx context.Context, limit time.Duration, opts events.ListOptions, each func(events.Message)) error {
+	return CallWithin(ctx, limit, "read the engine's past events", func(ctx context.Context) error {
+		for messages, failed := cli.API.Events(ctx, opts); ; {
+			select {
+			case m := <-messages:
+				each(m)
+			case err := <-failed:
+				if errors.Is(err, io.EOF) {
+					return nil
+				}
+				return err
+			}
+		}
+	})
+}
+
+// Message is one line of the engine's response to a pull, load, import or build.
+type Message struct {
+	ID       string `json:"id"` // layer ID
+	Status   string `json:"status"`
+	Stream   string `json:"stream"` // output of a load
+	Progress struct {
+		Current int64 `json:"current"`
+		Total   int64 `json:"total"`
+	} `json:"progressDetail"`
+	Error string `json:"error"`
+}
+
+// ReadMessages calls each for every message in the response. It returns an error that the stream reports.
+func ReadMessages(r io.Reader, each func(Message)) error {
+	for lines := json.NewDecoder(r); ; {
+		var m Message
+		switch err := lines.Decode(&m); {
+		case errors.Is(err, io.EOF):
+			return nil
+		case err != nil:
+			return fmt.Errorf("failed to read the Docker engine's response: %w", err)
+		case m.Error != "":
+			return errors.New(m.Error)
+		}
+		each(m)
+	}
+}
+
+type ReaderFunc func([]byte) (int, error)
+
+func (f ReaderFunc) Read(b []byte) (int, error) { return f(b) }
+
+// Transfer runs a call that times out only if it stops making progress. It returns the same error codes as call.
+func (cli *Client) Transfer(ctx context.Context, action string, f func(context.Context, *engine.Watchdog) error) error {
+	watched, dog := engine.NewWatchdog(ctx, cli.Limits.Idle)
+	defer dog.Stop()
+	err := f(watched, dog)
+	if err != nil && dog.Expired() {
+		return errs.New(errs.DockerTimeout, "failed to %s: no progress for %s: %w", action, cli.Limits.Idle, err).
+			WithHint("check that Docker is working: docker info")
+	}
+	return WrapError(action, err)
+}
+
+type WriterFunc func([]byte) (int, error)
+
+func (f WriterFunc) Write(b []byte) (int, error) { return f(b) }
+
+// Concurrently calls f for 0 to n-1, at most limit at a time, and waits for all calls.
+func Concurrently(n, limit int, f func(i int)) {
+	slots := make(chan struct{}, limit)
+	var wg sync.WaitGroup
+	for i := range n {
+		slots <- struct{}{}
+		wg.Go(func() {
+			defer func() { <-slots }()
+			f(i)
+		})
+	}
+	wg.Wait()
+}

@@ -1,0 +1,124 @@
+// Package toolbox provides the image that contains only Kontiki's binary, and runs the short-lived helper containers that do
+// what the node's process cannot: read volumes, write to cgroups, signal processes and enter a container's network.
+package toolbox
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"io"
+	"sync/atomic"
+
+	cerrdefs "github.com/containerd/errdefs"
+	"github.com/docker/docker/api/types/container"
+	"github.com/docker/docker/api/types/mount"
+
+	"kontiki/internal/engine/docker/daemon"
+)
+
+// Toolbox creates the image of one binary, and runs helper containers.
+type Toolbox struct {
+	*daemon.Client
+	Binary Binary
+
+	image         chan struct{} // held while the image is created
+	creatingImage atomic.Bool   // whether the image is being created, which is slow
+}
+
+// New returns the Toolbox of a binary.
+func New(cli *daemon.Client, binary Binary) *Toolbox {
+	return &Toolbox{Client: cli, Binary: binary, image: make(chan struct{}, 1)}
+}
+
+// HostCgroups is where a helper container mounts the machine's cgroups.
+const HostCgroups = "/cgroup"
+
+// CgroupsMount gives a helper container write access to the machine's cgroups.
+var CgroupsMount = mount.Mount{Type: mount.TypeBind, Source: "/sys/fs/cgroup", Target: HostCgroups}
+
+// Helper describes a helper container: a short-lived container that runs a command of Kontiki's binary as root.
+type Helper struct {
+	Purpose string // completes "create a helper container to" in errors
+	Project string // "" if it serves the whole node
+	Image   string // "" for this binary's image, which is created if necessary
+	// args is the command. A helper without one is never started, and only gives the engine access to its mounts.
+	Args []string
+	Env  []string
+	// host has the mounts, limits and privileges. A helper has no capabilities and no network, unless host grants them.
+	Host container.HostConfig
+}
+
+// RunHelper runs a helper container with the given input and output; see stream.
+func (tb *Toolbox) RunHelper(ctx context.Context, h Helper, in io.Reader, out io.Writer) error {
+	return tb.WithHelper(ctx, h, func(id string) error { return tb.Stream(ctx, id, in, out) })
+}
+
+// WithHelper creates a helper container, calls use with its ID, and removes it. It keeps the image, because importing it
+// takes longer than most snapshots. DropOldImages removes it after an upgrade.
+func (tb *Toolbox) WithHelper(ctx context.Context, h Helper, use func(id string) error) (err error) {
+	var id string
+	for range 3 { // the image may be removed with a site's server just before it is used here
+		if id, err = tb.createHelper(ctx, h); !cerrdefs.IsNotFound(err) {
+			break
+		}
+	}
+	if err != nil {
+		return err
+	}
+	defer func() { // remove it even if it never started or does not exit
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), tb.Limits.Call)
+		defer cancel()
+		// Only an application's image declares anonymous volumes.
+		err := tb.API.ContainerRemove(ctx, id, container.RemoveOptions{Force: true, RemoveVolumes: h.Args == nil})
+		if cerrdefs.IsConflict(err) { // the engine is already removing it, and its volumes are in use until then
+			err = tb.WaitRemoved(ctx, id, err)
+		}
+		if daemon.IgnoreNotFound(err) != nil {
+			tb.Config.Logger.Warn("cannot remove a helper container", "container", id, "error", err)
+		}
+	}()
+	return use(id)
+}
+
+// createHelper creates a helper container. The engine removes it when it exits, even if this process is gone by then. If it
+// never starts, SweepHelpers removes it after a crash.
+func (tb *Toolbox) createHelper(ctx context.Context, h Helper) (id string, err error) {
+	if h.Image == "" {
+		if h.Image, err = tb.EnsureImage(ctx, DiscardProgress); err != nil {
+			return "", err
+		}
+	}
+	h.Host.NetworkMode = cmp.Or(h.Host.NetworkMode, "none")
+	config := container.Config{Image: h.Image, Labels: tb.Labels(daemon.Part{Role: daemon.RoleCopy, Project: h.Project}), NetworkDisabled: h.Host.NetworkMode.IsNone()}
+	config.Labels[daemon.LabelProcess] = tb.ProcessMark()
+	if h.Args == nil {
+		config.Entrypoint, config.Labels[daemon.LabelImage] = []string{"none"}, h.Image
+	} else {
+		config.Entrypoint, config.Cmd, config.Env, config.User = []string{BinaryPath}, h.Args, h.Env, "0:0"
+		config.AttachStdin, config.OpenStdin, config.StdinOnce, config.AttachStdout, config.AttachStderr = true, true, true, true, true
+		h.Host.CapDrop, h.Host.SecurityOpt = []string{"ALL"}, append([]string{"no-new-privileges:true"}, h.Host.SecurityOpt...)
+		h.Host.ReadonlyRootfs, h.Host.AutoRemove, h.Host.LogConfig = true, true, container.LogConfig{Type: "none"}
+	}
+	// A canceled request could still create the container, which would then keep its volumes from being removed.
+	created, err := daemon.Query(context.WithoutCancel(ctx), tb.Client, "create a helper container to "+h.Purpose, func(ctx context.Context) (container.CreateResponse, error) {
+		return tb.API.ContainerCreate(ctx, &config, &h.Host, nil, nil, "")
+	})
+	return created.ID, err
+}
+
+// SweepHelpers removes the helper containers of earlier processes.
+func (tb *Toolbox) SweepHelpers(ctx context.Context) error {
+	helpers, failed := tb.ListContainers(ctx, "helper containers", container.ListOptions{All: true, Filters: daemon.Labelled(tb.Labels(daemon.Part{Role: daemon.RoleCopy}))})
+	for _, c := range helpers {
+		if c.Labels[daemon.LabelProcess] == tb.ProcessMark() || daemon.Copied(c.Labels, c.ImageID) {
+			continue
+		}
+		err := tb.Call(ctx, "remove container "+c.ID, func(ctx context.Context) error {
+			return tb.API.ContainerRemove(ctx, c.ID, container.RemoveOptions{Force: true})
+		})
+		if !cerrdefs.IsConflict(err) { // a conflict means that it is already being removed
+			failed = errors.Join(failed, daemon.IgnoreNotFound(err))
+		}
+	}
+	return failed
+}

@@ -1,0 +1,249 @@
+package volumes
+
+import (
+	"context"
+	"errors"
+	"io"
+	"path"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/docker/docker/api/types/container"
+	"github.com/docker/docker/api/types/events"
+	"github.com/docker/docker/api/types/filters"
+	"github.com/docker/docker/api/types/mount"
+
+	"kontiki/errs"
+	"kontiki/internal/engine"
+	"kontiki/internal/engine/docker/daemon"
+	"kontiki/internal/engine/docker/toolbox"
+)
+
+// Volume data is read and written by a helper container of Kontiki's own image, which mounts only the volumes. This
+// works with remote engines and without local privileges, and preserves file owners. The container exits when its input
+// or output closes, so it ends with this process.
+const volumesMount = "/volumes"
+
+// copyCapabilities are the capabilities needed to read and write other users' files.
+var copyCapabilities = []string{"CHOWN", "DAC_OVERRIDE", "FOWNER", "FSETID", "SETFCAP"}
+
+// The commands of `kontiki volume-data` that run in a helper container.
+const (
+	helperPack  = "pack"
+	helperScan  = "scan"
+	helperWrite = "write" // runs volume.Serve
+)
+
+// Copier describes a helper container that runs a command of `kontiki volume-data` on the mounts.
+func Copier(project, command string, mounts ...mount.Mount) toolbox.Helper {
+	h := toolbox.Helper{Purpose: "copy volumes", Project: project, Args: []string{"volume-data", command, volumesMount}, Env: []string{toolbox.SoftMemory},
+		Host: container.HostConfig{Mounts: mounts, CapAdd: copyCapabilities, Resources: container.Resources{Memory: toolbox.MemoryLimit}}}
+	switch command {
+	case helperPack:
+		h.Args = append(h.Args, "--confirmed")
+	case helperScan:
+		h.Host.Memory, h.Env = scanMemory, nil
+	case helperWrite:
+		h.Host.Memory = writeMemory
+	}
+	if len(mounts) == 1 && mounts[0].Type == mount.TypeBind { // userns-remap and SELinux would deny renames in the engine's directory
+		h.Host.UsernsMode, h.Host.SecurityOpt = "host", []string{"label=disable"}
+	}
+	return h
+}
+
+// PackVolumes implements engine.Engine.
+func (vm *Manager) PackVolumes(ctx context.Context, project string, names []string, w io.Writer) error {
+	mounts, err := vm.requiredMounts(ctx, project, names)
+	if err != nil {
+		return err
+	}
+	return vm.toolbox.WithHelper(ctx, Copier(project, helperPack, mounts...), func(id string) error {
+		unlock, err := vm.lockUsers(ctx, project, mounts)
+		defer unlock()
+		if err != nil {
+			return err
+		}
+		users, err := vm.volumeUsers(ctx, project, mounts)
+		if err != nil {
+			return err
+		}
+		_, err = vm.WhilePaused(ctx, users, vm.Limits.PackLease, func(ctx context.Context, renew func()) error {
+			return vm.toolbox.Stream(ctx, id, nil, daemon.WriterFunc(func(b []byte) (int, error) { renew(); return w.Write(b) }))
+		})
+		return err
+	})
+}
+
+// SweepCopies implements engine.Engine.
+func (vm *Manager) SweepCopies(ctx context.Context) error {
+	swept := vm.toolbox.SweepHelpers(ctx)
+	apps, err := vm.ProjectContainers(ctx)
+	failed := []error{swept, err}
+	for _, c := range apps {
+		p := daemon.App(c.Labels[daemon.LabelProject], c.Labels[daemon.LabelDeployment])
+		if c.State != container.StatePaused {
+			continue
+		}
+		unlock, err := vm.Lock(ctx, p) // a copy in this process holds the lock until it resumes the container
+		if err != nil {
+			failed = append(failed, err)
+			continue
+		}
+		failed = append(failed, vm.resume(ctx, c.ID))
+		unlock()
+	}
+	vm.toolbox.DropOldImages(ctx)
+	return errors.Join(failed...)
+}
+
+// scanMemory limits the scanner, whose memory grows with the number of blocks and files. It includes the page cache.
+const scanMemory = 4 << 30
+
+// ScanVolumes implements engine.Engine.
+func (vm *Manager) ScanVolumes(ctx context.Context, project string, names, pausing []string, maxPause time.Duration, session engine.ScanSession) error {
+	mounts, err := vm.requiredMounts(ctx, project, names)
+	if err != nil {
+		return err
+	}
+	pausedMounts := slices.DeleteFunc(slices.Clone(mounts), func(m mount.Mount) bool { return !slices.Contains(pausing, path.Base(m.Target)) })
+	return vm.toolbox.WithHelper(ctx, Copier(project, helperScan, mounts...), func(id string) error {
+		stdin, in := io.Pipe()
+		out, stdout := io.Pipe()
+		ended := make(chan error, 1)
+		go func() {
+			err := vm.toolbox.Stream(ctx, id, stdin, stdout)
+			stdin.Close()
+			stdout.Close()
+			ended <- err
+		}()
+		err := session(in, out, func(during func() error) (time.Duration, error) {
+			return vm.pauseWriters(ctx, project, pausedMounts, maxPause, func(ctx context.Context) error {
+				defer context.AfterFunc(ctx, func() { out.Close() })() // do not keep the containers locked for a scan that will be discarded
+				return during()
+			})
+		})
+		in.CloseWithError(err)
+		out.Close()
+		failed := <-ended
+		if err == nil || failed != nil && (errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, io.ErrClosedPipe)) {
+			return failed // the container's error explains why the session was cut off
+		}
+		return err
+	})
+}
+
+// requiredMounts is like existingMounts, but fails if a volume is missing.
+func (vm *Manager) requiredMounts(ctx context.Context, project string, names []string) ([]mount.Mount, error) {
+	mounts, err := vm.existingMounts(ctx, project, names)
+	if err == nil && len(mounts) < len(names) {
+		err = errs.New(errs.NotFound, "a volume of project %q is missing", project).WithHint("list its volumes: kontiki volume list %s", project)
+	}
+	return mounts, err
+}
+
+// existingMounts returns read-only mounts of the named volumes that exist; see engine.VolumeAt.
+func (vm *Manager) existingMounts(ctx context.Context, project string, names []string) (mounts []mount.Mount, err error) {
+	all, err := vm.volumesOf(ctx, project)
+	for _, v := range all {
+		name := v.Labels[labelVolume]
+		if slices.ContainsFunc(names, func(wanted string) bool {
+			wanted, generation, explicit := engine.ParseVolumeAt(wanted)
+			if !explicit {
+				generation = vm.volumeGeneration(project, wanted)
+			}
+			return wanted == name && v.Name == vm.volumeNameAt(project, name, generation)
+		}) {
+			mounts = append(mounts, mount.Mount{Type: mount.TypeVolume, Source: dataOf(*v), Target: volumesMount + "/" + name, ReadOnly: true})
+		}
+	}
+	return mounts, err
+}
+
+// pauseWriters calls during while all containers that use the volumes are paused, and returns how long that took. The
+// watchdog resumes the containers after limit, whatever happens to this process.
+func (vm *Manager) pauseWriters(ctx context.Context, project string, mounts []mount.Mount, limit time.Duration, during func(context.Context) error) (time.Duration, error) {
+	unlock, err := vm.lockUsers(ctx, project, mounts)
+	defer unlock()
+	if err != nil {
+		return 0, err
+	}
+	since, err := vm.engineTime(ctx)
+	if err != nil {
+		return 0, err
+	}
+	users, err := vm.volumeUsers(ctx, project, mounts)
+	if err != nil {
+		return 0, err
+	}
+	paused, err := vm.WhilePaused(ctx, users, limit, func(ctx context.Context, _ func()) error { return during(ctx) })
+	switch {
+	case errors.Is(err, errPauseEnded) && strings.Contains(err.Error(), leaseExpired):
+		return 0, errs.New(errs.Timeout, "%s (%s)", engine.PauseExceeded, limit).
+			WithHint("raise snapshots.max_pause, or create a snapshot with kontiki volume snapshot --max-pause; volume export --snapshot can then use it")
+	case err != nil:
+		return 0, err
+	}
+	after, err := vm.volumeUsers(ctx, project, mounts)
+	if err != nil {
+		return 0, err
+	}
+	exited, err := vm.unmountedSince(ctx, since, mounts) // a job may have started and finished during the pause
+	if err == nil && slices.ContainsFunc(append(after, exited...), func(id string) bool { return !slices.Contains(users, id) }) {
+		err = errs.New(errs.Conflict, "another container used the volumes while they were being copied").WithHint("try again")
+	}
+	return paused, err
+}
+
+// engineTime returns the time of the engine's clock, in RFC 3339 format.
+func (vm *Manager) engineTime(ctx context.Context) (string, error) {
+	info, err := daemon.Query(ctx, vm.Client, "read the engine's time", vm.API.Info)
+	return info.SystemTime, err
+}
+
+// unmountedSince returns the containers that have unmounted one of the volumes since the given engineTime.
+func (vm *Manager) unmountedSince(ctx context.Context, since string, of []mount.Mount) (ids []string, err error) {
+	until, err := vm.engineTime(ctx)
+	if err != nil {
+		return nil, err
+	}
+	args := filters.NewArgs(filters.Arg("type", string(events.VolumeEventType)), filters.Arg("event", string(events.ActionUnmount)))
+	err = vm.PastEvents(ctx, vm.Limits.Call, events.ListOptions{Since: since, Until: until, Filters: args}, func(m events.Message) {
+		if slices.ContainsFunc(of, func(o mount.Mount) bool { return o.Source == m.Actor.ID }) {
+			ids = append(ids, m.Actor.Attributes["container"])
+		}
+	})
+	return ids, err
+}
+
+// volumeUsers returns the project's running containers, including tasks, that mount one of the volumes.
+func (vm *Manager) volumeUsers(ctx context.Context, project string, of []mount.Mount) (ids []string, err error) {
+	found, err := vm.ListContainers(ctx, "the containers of project "+project, container.ListOptions{Filters: daemon.Labelled(vm.volumeLabels(project))})
+	for _, c := range found {
+		uses := func(m container.MountPoint) bool {
+			return slices.ContainsFunc(of, func(o mount.Mount) bool {
+				return o.Source == m.Name && (m.RW || c.Labels[daemon.LabelRole] != daemon.RoleCopy)
+			})
+		}
+		if slices.ContainsFunc(c.Mounts, uses) {
+			ids = append(ids, c.ID)
+		}
+	}
+	return ids, err
+}
+
+// VolumesBusy implements engine.Engine.
+func (vm *Manager) VolumesBusy(ctx context.Context, project string, names []string) (bool, error) {
+	release, err := vm.LockVolumes(ctx, project)
+	if err != nil {
+		return false, err
+	}
+	defer release()
+	mounts, err := vm.existingMounts(ctx, project, names)
+	if err != nil {
+		return false, err
+	}
+	users, err := vm.volumeUsers(ctx, project, mounts)
+	return len(users) > 0, err
+}

@@ -1,0 +1,164 @@
+package volumes
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/docker/docker/api/types/container"
+	"github.com/docker/docker/api/types/filters"
+	"github.com/docker/docker/api/types/mount"
+
+	"kontiki/internal/base/backoff"
+	"kontiki/internal/engine/docker/toolbox"
+)
+
+// A pause can freeze the `runc init` of an exec that is starting. The engine then waits for that exec while it holds the
+// container's lock, so inspecting and unpausing the container block forever; only listing still works. Thawing the cgroup
+// directly ends the deadlock, but the engine still considers the container paused, and runc refuses to resume a cgroup that
+// is not frozen. The cgroup is therefore frozen once more, and the container is then unpaused normally.
+
+// stallTimeout is how long an engine call for a paused container may take before its cgroup is thawed directly.
+const stallTimeout = 500 * time.Millisecond
+
+// SetFrozen freezes or thaws a container's cgroup. root is where the machine's cgroups, version 1 or 2, are mounted.
+func SetFrozen(root, id string, frozen bool) error {
+	file, values := "cgroup.freeze", map[bool]string{true: "1", false: "0"}
+	if _, err := os.Stat(filepath.Join(root, "cgroup.controllers")); err != nil {
+		root, file, values = filepath.Join(root, "freezer"), "freezer.state", map[bool]string{true: "FROZEN", false: "THAWED"}
+	}
+	found := ""
+	_ = filepath.WalkDir(root, func(path string, d fs.DirEntry, err error) error { // cgroups come and go, so errors are skipped
+		if err == nil && d.IsDir() && (d.Name() == id || d.Name() == "docker-"+id+".scope") { // the cgroupfs and systemd drivers
+			found = path
+			return filepath.SkipAll
+		}
+		return nil
+	})
+	if found == "" {
+		return fmt.Errorf("container %s has no cgroup in %s", id, root)
+	}
+	return os.WriteFile(filepath.Join(found, file), []byte(values[frozen]), 0)
+}
+
+// Freezer resumes containers, even if the engine has deadlocked on them.
+type Freezer struct {
+	*Manager
+	Image   string // of the helper container; if empty, it is created when needed
+	Cgroups string // where this process sees the machine's cgroups
+}
+
+func (vm *Manager) newFreezer(image string) Freezer { return Freezer{vm, image, "/sys/fs/cgroup"} }
+
+// Set freezes or thaws a container's cgroup. It uses a helper container if this process cannot, because it is not root or
+// the engine is remote.
+func (f Freezer) Set(ctx context.Context, id string, frozen bool) error {
+	if SetFrozen(f.Cgroups, id, frozen) == nil {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, f.Limits.Image)
+	defer cancel()
+	return f.toolbox.RunHelper(ctx, toolbox.Helper{Purpose: "unpause container " + id, Image: f.Image,
+		Args: []string{"volume-data", "freeze", "--frozen=" + strconv.FormatBool(frozen), toolbox.HostCgroups, id},
+		Host: container.HostConfig{Mounts: []mount.Mount{toolbox.CgroupsMount}, UsernsMode: "host", SecurityOpt: []string{"label=disable"},
+			Resources: container.Resources{Memory: toolbox.MemoryLimit}}}, strings.NewReader(""), io.Discard)
+}
+
+// await returns the result of an engine call for a container. It thaws the container at each interval until then.
+func (f Freezer) await(ctx context.Context, id string, interval time.Duration, result <-chan error) error {
+	for {
+		select {
+		case err := <-result:
+			return err
+		case <-time.After(interval):
+			_ = f.Set(ctx, id, false) // the call has a timeout, and its error is the one to report
+		}
+	}
+}
+
+// unpause requests that the engine unpause a container, if it is paused. It reports whether it was.
+func (f Freezer) unpause(ctx context.Context, id string, stall time.Duration) (paused bool, err error) {
+	result := make(chan error, 1)
+	go func() {
+		state, err := f.containerState(ctx, id)
+		if paused = state == container.StatePaused; paused {
+			err = f.Call(ctx, "resume container "+id, func(ctx context.Context) error { return f.API.ContainerUnpause(ctx, id) })
+		}
+		if err == nil && state == container.StateRunning {
+			err = errNotPaused
+		}
+		result <- err
+	}()
+	err = f.await(ctx, id, stall, result)
+	return paused, err
+}
+
+// errNotPaused marks a container that was already running when it was to be resumed.
+var errNotPaused = errors.New("a container that should have been paused was running")
+
+// resumeOne unpauses a container, and retries until the timeout of one engine call expires. It returns errNotPaused if
+// something else had resumed the container.
+func (f Freezer) resumeOne(ctx context.Context, id string) error {
+	retry, cancel := context.WithTimeout(ctx, f.Limits.Call)
+	defer cancel()
+	wasPaused := false
+	for stall := stallTimeout; ; stall *= 2 { // a slow engine must eventually get enough time
+		paused, err := f.unpause(ctx, id, stall)
+		if err != nil && paused && f.Set(ctx, id, true) == nil {
+			if again, failed := f.unpause(ctx, id, 2*stall); again && failed == nil {
+				return nil
+			}
+		}
+		switch wasPaused = wasPaused || paused; {
+		case err == nil, errors.Is(err, errNotPaused) && wasPaused:
+			return nil
+		case errors.Is(err, errNotPaused):
+			return err
+		}
+		_ = f.Set(ctx, id, false) // let the container run, whatever the engine reports
+		if backoff.For(retry, stall) != nil {
+			return err
+		}
+	}
+}
+
+// Resume unpauses any of the containers that are paused, even if ctx is canceled. It reports whether one was running.
+func (f Freezer) Resume(ctx context.Context, ids ...string) (running bool, err error) {
+	results := make([]error, len(ids))
+	var wg sync.WaitGroup
+	for i, id := range ids {
+		wg.Go(func() { results[i] = f.resumeOne(context.WithoutCancel(ctx), id) })
+	}
+	wg.Wait()
+	for _, failed := range results {
+		if errors.Is(failed, errNotPaused) {
+			running = true
+		} else {
+			err = errors.Join(err, failed)
+		}
+	}
+	return running, err
+}
+
+// resume unpauses any of the containers that are paused, even if ctx is canceled.
+func (vm *Manager) resume(ctx context.Context, ids ...string) error {
+	_, err := vm.newFreezer("").Resume(ctx, ids...)
+	return err
+}
+
+// containerState returns a container's state, or "" if it is not running. Unlike inspect, it does not need the container's lock.
+func (vm *Manager) containerState(ctx context.Context, id string) (container.ContainerState, error) {
+	found, err := vm.ListContainers(ctx, "container "+id, container.ListOptions{Filters: filters.NewArgs(filters.Arg("id", id))})
+	if len(found) == 0 {
+		return "", err
+	}
+	return found[0].State, nil
+}
