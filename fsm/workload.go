@@ -143,3 +143,11 @@ func (s *State) Excludes(next, other *Deployment) bool {
 	owner := s.Owner(next)
 	return other.Status != StatusRunning && other.Spec.SharesVolume(next.Spec) && (owner == nil || owner.Member(other.Service) == nil)
 }
+
+// AllInstances returns the replicas of all services of a deployment in an API response.
+func (d *Deployment) AllInstances() (all []Instance) {
+	for _, s := range d.ServiceStatuses() {
+		all = append(all, s.Instances...)
+	}
+	return all
+}

@@ -51,10 +51,7 @@ func deployment(v *request) (view, error) {
 		return view{}, err
 	}
 	now := fsm.Time(v.now.UnixMilli())
-	p := deploymentPage{Deployment: d, Steps: stepsOf(withServiceSteps(d, services), now)}
-	if d.IsParent() {
-		p.Progress = progressOf(d, services, now)
-	}
+	p := deploymentPage{Deployment: d, Steps: stepsOf(withServiceSteps(d, services), now), Progress: progressOf(d, services, now)}
 	p.Ended = p.EndedAt()
 	p.Took = fsm.Millis(cmp.Or(p.Ended, now) - p.CreatedAt).Std()
 	if d.Failure != nil {
@@ -179,13 +176,10 @@ func cancelDeploy(v *request) (string, error) {
 
 // deploymentURL returns the deployment's own URL, or "" if it is not served there.
 func (v *request) deploymentURL(d fsm.Deployment) string {
-	served := d.Live() || d.Status == fsm.StatusSuperseded && !d.Collected && (!d.IsImage() || v.layout.settings.OnDemand != "off")
-	if d.IsParent() { // the services of a replaced deployment are not started on demand
-		served = d.Live() && slices.ContainsFunc(d.Members, func(m fsm.Member) bool { return len(m.Routes) > 0 })
-	} else if d.Status != fsm.StatusSuperseded && !d.Listens() {
-		served = false
-	}
-	if !served {
+	// Named services are not started on demand once they have been replaced.
+	onDemand := d.Status == fsm.StatusSuperseded && len(d.ServiceNames()) == 0 &&
+		(d.Live() || !d.Collected && (!d.IsImage() || v.layout.settings.OnDemand != "off"))
+	if served := onDemand || d.Live() && d.Listens(); !served {
 		return ""
 	}
 	return siteURL(fmt.Sprintf("d%d--%s.%s", d.Number, d.Project, v.layout.settings.BaseDomain), nil, v.layout.settings, v.layout.health.Nodes)

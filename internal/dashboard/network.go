@@ -30,7 +30,7 @@ type link struct {
 
 // readNetwork returns the network section, or nil if the live deployment is a static site.
 func (v *request) readNetwork(live fsm.Deployment, services []service) (*networkSection, error) {
-	if !live.IsImage() && !live.IsParent() {
+	if !live.HasContainers() {
 		return nil, nil
 	}
 	n := &networkSection{}
@@ -48,7 +48,7 @@ func (v *request) readNetwork(live fsm.Deployment, services []service) (*network
 		n.Links = append(n.Links, l)
 	}
 	for _, a := range v.layout.health.Alerts {
-		onNode := slices.ContainsFunc(instancesOf(live), func(i fsm.Instance) bool { return i.Node == a.Object })
+		onNode := slices.ContainsFunc(live.AllInstances(), func(i fsm.Instance) bool { return i.Node == a.Object })
 		if a.Kind == "published_port_taken" && a.Project == live.Project || n.Private && onNode && (a.Kind == "network_down" || a.Kind == "tunnel_blocked") {
 			n.Alerts = append(n.Alerts, a)
 		}

@@ -40,7 +40,7 @@ var bySeverity = []fsm.HealthStatus{fsm.HealthStopped, fsm.HealthHealthy, fsm.He
 
 func replicaStatusOf(d fsm.Deployment, nodes []api.Peer) replicaStatus {
 	s := replicaStatus{ReplicaCount: api.CountReplicas(d, nodes)}
-	instances := instancesOf(d)
+	instances := d.AllInstances()
 	for _, n := range nodes {
 		l := nodeState{Node: n.ID, State: "none", Class: "no"}
 		worst := -1

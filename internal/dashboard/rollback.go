@@ -20,7 +20,7 @@ func (r *rollback) Lines() []plantext.Line { return plantext.Steps(r.Plan.Plan) 
 // Rebuilds reports whether the redeployment reads the compose files again. That is needed when variables change,
 // because the services are derived from them.
 func (r *rollback) Rebuilds() bool {
-	return r.Plan.Target.IsParent() && (r.Plan.Target.Preview || r.Plan.Target.Status == fsm.StatusActive)
+	return len(r.Plan.Target.ServiceNames()) > 0 && (r.Plan.Target.Preview || r.Plan.Target.Status == fsm.StatusActive)
 }
 
 // previousDeployment is the rollback target that lets the cluster select the previous deployment.

@@ -24,16 +24,16 @@ type service struct {
 
 // readServices loads the services of a deployment, sorted by name. Children that have been pruned are omitted.
 func (v *request) readServices(d fsm.Deployment) (out []service, err error) {
-	if !d.IsParent() {
-		return []service{{Deployment: d, Children: []fsm.Deployment{d}}}, nil
-	}
-	for _, m := range d.Members {
+	for _, m := range d.AllServices() {
 		s := service{Name: m.Name, DependsOn: m.DependsOn, Routes: m.Routes}
 		if i := slices.IndexFunc(d.Services, func(status fsm.ServiceStatus) bool { return status.Name == m.Name }); i >= 0 {
 			s.Passthrough = d.Services[i].Passthrough
 		}
 		for _, id := range m.Children() {
-			child, err := v.api.Deployment(v.Context(), id)
+			child := d
+			if id != d.ID {
+				child, err = v.api.Deployment(v.Context(), id)
+			}
 			if errs.CodeOf(err) == errs.NotFound {
 				continue
 			} else if err != nil {
@@ -104,10 +104,10 @@ func shortImage(reference string) string {
 // readNumbered loads a top-level deployment. id may be that of a service's child deployment, because alerts and node
 // pages link to those. In that case it loads the parent, or the live deployment if the child has outlived its parent.
 func (v *request) readNumbered(id string) (d fsm.Deployment, err error) {
-	if d, err = v.api.Deployment(v.Context(), id); err != nil || !d.IsChild() {
+	if d, err = v.api.Deployment(v.Context(), id); err != nil || d.CreatedBy() == d.ID {
 		return d, err
 	}
-	parent, err := v.readNumbered(d.Parent)
+	parent, err := v.readNumbered(d.CreatedBy())
 	if errs.CodeOf(err) != errs.NotFound || d.Status != fsm.StatusActive {
 		return parent, err
 	}
@@ -116,18 +116,6 @@ func (v *request) readNumbered(id string) (d fsm.Deployment, err error) {
 		return d, err
 	}
 	return v.readNumbered(p.Active)
-}
-
-// instancesOf returns the instances of a deployment, or of all its services.
-func instancesOf(d fsm.Deployment) []fsm.Instance {
-	if len(d.Services) == 0 {
-		return d.Instances
-	}
-	var all []fsm.Instance
-	for _, s := range d.Services {
-		all = append(all, s.Instances...)
-	}
-	return all
 }
 
 // liveService is a service of the live deployment, as the project page shows it.
@@ -214,9 +202,12 @@ type serviceProgress struct {
 	Took         time.Duration
 }
 
-// progressOf returns what the deployment d did, or is doing, with each replica of its services.
+// progressOf returns what the deployment d did, or is doing, with each replica of its named services.
 func progressOf(d fsm.Deployment, services []service, now fsm.Time) (out []serviceProgress) {
 	for _, s := range services {
+		if s.Name == "" {
+			continue
+		}
 		for _, c := range s.Children {
 			row := serviceProgress{Name: s.Name, Image: s.Image(), Child: c, State: string(c.Status), Label: string(c.Status)}
 			switch {

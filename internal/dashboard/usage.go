@@ -77,14 +77,15 @@ func (v *request) addHealth(containers []container) error {
 		if d == nil {
 			continue
 		}
-		instances := d.Instances
-		if at := slices.IndexFunc(d.Services, func(s fsm.ServiceStatus) bool { return s.Deployment == containers[i].Deployment }); at >= 0 {
-			instances, containers[i].ServiceName = d.Services[at].Instances, d.Services[at].Name
-		} else if containers[i].Deployment != "" && containers[i].Deployment != d.ID {
-			continue
-		}
-		if at := slices.IndexFunc(instances, func(in fsm.Instance) bool { return in.Node == containers[i].Node }); at >= 0 {
-			containers[i].State = string(api.ReplicaHealth(instances[at], v.node(containers[i].Node)))
+		c := &containers[i]
+		for _, s := range d.ServiceStatuses() {
+			if s.Deployment != cmp.Or(c.Deployment, d.ID) {
+				continue
+			}
+			c.ServiceName = s.Name
+			if at := slices.IndexFunc(s.Instances, func(in fsm.Instance) bool { return in.Node == c.Node }); at >= 0 {
+				c.State = string(api.ReplicaHealth(s.Instances[at], v.node(c.Node)))
+			}
 		}
 	}
 	return nil

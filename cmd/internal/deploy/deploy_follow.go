@@ -94,7 +94,7 @@ func ContainerTail(ctx context.Context, c *client.Client, d fsm.Deployment) []st
 	filter := client.LogFilter{Deployment: d.ID, NoBuild: true}
 	if i := slices.IndexFunc(d.Services, func(s fsm.ServiceStatus) bool { return s.Status == fsm.StatusFailed }); i >= 0 {
 		filter.Deployment = d.Services[i].Deployment
-	} else if !d.IsImage() || d.IsParent() {
+	} else if !d.IsImage() || len(d.ServiceNames()) > 0 {
 		return nil
 	}
 	var tail []string
@@ -186,10 +186,7 @@ func deploymentSummary(end fsm.Deployment, what string, took time.Duration) stri
 
 // unknownReplica returns a replica of the deployment whose health is unknown, or nil.
 func unknownReplica(end fsm.Deployment) *fsm.Instance {
-	replicas := slices.Clone(end.Instances)
-	for _, s := range end.Services {
-		replicas = append(replicas, s.Instances...)
-	}
+	replicas := end.AllInstances()
 	if i := slices.IndexFunc(replicas, func(i fsm.Instance) bool { return i.Status == fsm.HealthUnknown }); i >= 0 {
 		return &replicas[i]
 	}

@@ -31,11 +31,11 @@ func Serving(d fsm.Deployment, nodes []api.Peer) string {
 	if d.Stopped {
 		return "0 of 0"
 	}
-	if d.IsParent() && (!d.Live() || len(nodes) == 0) {
-		return startedServices(d)
-	}
 	if d.Live() && len(nodes) > 0 {
 		return api.CountReplicas(d, nodes).String()
+	}
+	if len(d.ServiceNames()) > 0 {
+		return startedServices(d)
 	}
 	on := 0
 	for _, i := range d.Instances {

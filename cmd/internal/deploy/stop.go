@@ -113,11 +113,7 @@ func (s *stopCmd) wait(ctx context.Context, c *client.Client, id string) error {
 
 // stoppingOn returns the sorted nodes that still have a container of a stopped service of d.
 func stoppingOn(d fsm.Deployment) (nodes []string) {
-	instances := slices.Clone(d.Instances)
-	for _, s := range d.Services {
-		instances = append(instances, s.Instances...)
-	}
-	for _, i := range instances {
+	for _, i := range d.AllInstances() {
 		if i.Status == fsm.HealthStopped {
 			nodes = append(nodes, i.Node)
 		}

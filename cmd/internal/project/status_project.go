@@ -103,16 +103,16 @@ func (p projectStatus) rows(nodes []api.Peer) [][]string {
 		if now := api.CountReplicas(*p.Active, nodes).Confirm(health.Status); now != health.Status {
 			health = fsm.Condition{Status: now, Reason: "the nodes that run this project are unreachable"}
 		}
-		format := "#%d (%s) on %s nodes"
-		if p.Active.IsParent() {
-			format = "#%d (%s) with %s replicas"
+		format, replicas := "#%d (%s) on %s nodes", instanceRows(*p.Active)
+		if len(p.Active.ServiceNames()) > 0 { // printServices shows the replicas of named services
+			format, replicas = "#%d (%s) with %s replicas", nil
 		}
 		rows = append(rows, []string{"serving", fmt.Sprintf(format, p.Active.Number, p.Active.ID, deploy.Serving(*p.Active, nodes))},
 			[]string{"health", cluster.HealthText(health)})
 		if p.Project.Stopped() {
 			rows = append(rows, []string{"next", "kontiki start " + p.Project.Name})
 		}
-		rows = append(rows, instanceRows(*p.Active)...)
+		rows = append(rows, replicas...)
 		rows = append(rows, networkRows(p.Active)...)
 	}
 	if p.Newest != nil && p.Newest.ID != p.Project.Active {
@@ -126,9 +126,6 @@ func (p projectStatus) rows(nodes []api.Peer) [][]string {
 
 // instanceRows returns a row for each replica that is unhealthy or has restarted.
 func instanceRows(d fsm.Deployment) [][]string {
-	if d.IsParent() { // printServices shows the replicas of services
-		return nil
-	}
 	var rows [][]string
 	for _, i := range d.Instances {
 		if (i.Status == "" || i.Status == fsm.HealthHealthy) && i.Restarts == 0 {
