@@ -1,6 +1,9 @@
 package cmd
 
 import (
+	"net/http"
+	"slices"
+	"strings"
 	"testing"
 
 	"kontiki/api"
@@ -36,4 +39,23 @@ func TestUpgradeCheckWithoutALocalNode(t *testing.T) {
 	k.group.Upgrade.Level = fsm.LevelNewest + 1
 	k.run(cli.ExitFailed, "upgrade --check", "cannot be upgraded", "install a version that supports this feature level")
 	k.run(cli.ExitUsage, "upgrade --installed", "--previous")
+}
+
+// Scripts read the JSON, which keeps the commit that an older node reports. In tables, the version stays one word.
+func TestVersionOfAnOlderNode(t *testing.T) {
+	commit := buildinfo.Commits["0.3.0"]
+	env := respondingNode(t, func(r *http.Request) any {
+		if r.URL.Path == "/api/version" {
+			return api.Version{Node: "n1", Version: commit}
+		}
+		return api.Page[api.Peer]{Items: []api.Peer{{Node: fsm.Node{ID: "n1", Version: commit}}}}
+	})
+	for _, command := range []string{"version", "peers"} {
+		if _, out, _ := (cmdline{args: []string{command}, env: env}).run(t); !slices.Contains(strings.Fields(out), "0.3.0+"+commit) {
+			t.Errorf("kontiki %s prints\n%s", command, out)
+		}
+		if _, out, _ := (cmdline{args: []string{command, "--json"}, env: env}).run(t); !strings.Contains(out, `"version":"`+commit+`"`) {
+			t.Errorf("kontiki %s --json prints\n%s", command, out)
+		}
+	}
 }

@@ -72,19 +72,24 @@ func TestUnconfirmedFormsDoNotReachTheAPI(t *testing.T) {
 		}
 		fmt.Fprint(w, "{}")
 	}))
-	signedIn := httptest.NewRecorder()
-	(&server{}).replaceToken(signedIn, httptest.NewRequest(http.MethodGet, "/", nil), "secret")
 	for _, path := range []string{"volumes/accept-empty", "volumes/delete-stale", "trash/e1/restore", "trash/e1/purge"} {
 		form := url.Values{"confirm": {"other"}, "generation": {"1"}}
-		r := httptest.NewRequest(http.MethodPost, "/projects/shop/"+path, strings.NewReader(form.Encode()))
-		r.Header = http.Header{"Accept": {"text/html"}, "Content-Type": {"application/x-www-form-urlencoded"}}
-		for _, c := range signedIn.Result().Cookies() {
-			r.AddCookie(c)
-		}
-		w := httptest.NewRecorder()
-		dashboard.ServeHTTP(w, r)
+		w := serveSignedIn(dashboard, http.MethodPost, "/projects/shop/"+path, form)
 		if w.Code != http.StatusBadRequest || !strings.Contains(w.Body.String(), "requires confirmation") {
 			t.Errorf("%s: status %d\n%s", path, w.Code, w.Body)
 		}
 	}
+}
+
+// serveSignedIn passes a signed-in browser's request to a dashboard.
+func serveSignedIn(dashboard http.Handler, method, path string, form url.Values) *httptest.ResponseRecorder {
+	r, w := httptest.NewRequest(method, path, strings.NewReader(form.Encode())), httptest.NewRecorder()
+	r.Header = http.Header{"Accept": {"text/html"}, "Content-Type": {"application/x-www-form-urlencoded"}}
+	signedIn := httptest.NewRecorder()
+	(&server{}).replaceToken(signedIn, r, "secret")
+	for _, c := range signedIn.Result().Cookies() {
+		r.AddCookie(c)
+	}
+	dashboard.ServeHTTP(w, r)
+	return w
 }

@@ -25,7 +25,7 @@ func newVolumeDelete(a *cli.App) *cobra.Command {
 		Long: `Moves a volume that no running service mounts to the trash, where its data is kept for 7 days. A later deployment that
 uses the volume starts with an empty one. The project's snapshots are kept.`,
 		Example: "  kontiki volume delete shop cache",
-		RunE:    func(c *cobra.Command, args []string) error { return v.run(c.Context(), args[0], args[1]) },
+		RunE:    func(c *cobra.Command, args []string) error { return v.run(c.Context(), args[0], volumeName(args[1])) },
 	}
 	c.Flags().StringVar(&v.node, "node", "", "delete only the volume on this `node`")
 	c.Flags().BoolVar(&v.yes, "yes", false, "skip the confirmation prompt")

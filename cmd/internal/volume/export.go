@@ -35,7 +35,7 @@ the containers that use the volume.`,
 		Example: `  kontiki volume export db data -o data.tar
   kontiki volume export db data --stale --node n1 -o old.tar
   kontiki volume export db data --snapshot 12 | docker run -i -v data:/d busybox tar x -C /d`,
-		RunE: func(c *cobra.Command, args []string) error { return v.run(c.Context(), args[0], args[1]) },
+		RunE: func(c *cobra.Command, args []string) error { return v.run(c.Context(), args[0], volumeName(args[1])) },
 	}
 	c.Flags().StringVarP(&v.output, "output", "o", "-", "write to this `file`; - is standard output")
 	c.Flags().Uint64Var(&v.snapshot, "snapshot", 0, "export the snapshot with this `number` instead of the current data")

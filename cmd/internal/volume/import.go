@@ -4,11 +4,13 @@ import (
 	"context"
 	"fmt"
 	"os"
+	"strings"
 
 	"github.com/spf13/cobra"
 
 	"kontiki/api"
 	"kontiki/cmd/internal/cli"
+	"kontiki/errs"
 )
 
 type volumeImportCmd struct {
@@ -35,7 +37,7 @@ To import data before a service first starts, run "kontiki projects create", the
 			if c.Flags().Changed("strip-components") {
 				v.in.StripComponents = &strip
 			}
-			return v.run(c.Context(), args[0], args[1], args[2])
+			return v.run(c.Context(), args[0], volumeName(args[1]), args[2])
 		},
 	}
 	c.Flags().StringVar(&v.in.To, "to", "", "target `node`: the volume is created or replaced on this node")
@@ -66,7 +68,20 @@ func (v *volumeImportCmd) run(ctx context.Context, project, volume, file string)
 	v.app.Notice("Uploading the archive")
 	started, err := c.ImportVolume(ctx, project, volume, v.in, archive)
 	if err != nil {
-		return err
+		return importError(err, project)
 	}
 	return followRestore(ctx, v.app, c, project, started.Restore)
+}
+
+// importError replaces a hint that suggests --volume. The API shares its hints with kontiki volume restore, but an import
+// takes the volume as an argument.
+func importError(err error, project string) error {
+	switch e := errs.From(err); {
+	case !strings.Contains(e.Hint, "--volume"):
+		return err
+	case e.Code == errs.Conflict:
+		return e.WithHint("use --to to select the replica on one node. To list the volumes, run: kontiki volume list %s", project)
+	default:
+		return e.WithHint("list the volumes: kontiki volume list %s", project)
+	}
 }

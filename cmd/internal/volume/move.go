@@ -43,7 +43,7 @@ continues.`,
 	c.Flags().StringVar(&v.request.To, "to", "", "the `node` to move to (default: the suitable node with the lowest load)")
 	c.Flags().StringVar(&v.request.From, "from", "", "move only the volumes on this `node`")
 	c.Flags().StringVar(&v.request.Service, "service", "", "move only the volumes of the service with this `name`")
-	c.Flags().StringVar(&v.request.Volume, "volume", "", "move only the volume with this `name`")
+	c.Flags().Var((*nameFlag)(&v.request.Volume), "volume", "move only the volume with this `name`")
 	c.Flags().BoolVar(&v.yes, "yes", false, "skip the confirmation prompt")
 	c.Flags().BoolVar(&v.detach, "detach", false, "do not wait for the move to finish")
 	c.Flags().BoolVar(&v.cancel, "cancel", false, "cancel the move that is in progress")

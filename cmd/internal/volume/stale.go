@@ -128,7 +128,7 @@ If the node is down, the data is deleted when the node comes back online.`,
 		Example: "  kontiki volume delete-stale db --node n1",
 		RunE:    func(c *cobra.Command, args []string) error { return v.run(c.Context(), args[0]) },
 	}
-	c.Flags().StringVar(&v.name, "volume", "", "apply only to the volume with this `name`")
+	c.Flags().Var((*nameFlag)(&v.name), "volume", "apply only to the volume with this `name`")
 	c.Flags().StringVar(&v.node, "node", "", "apply only to stale volumes on this `node`")
 	c.Flags().BoolVar(&v.yes, "yes", false, "skip the confirmation prompt")
 	return c

@@ -72,7 +72,7 @@ func showVolumes(a *cli.App, project string, volumes api.Volumes) error {
 
 // addVolumeSelector adds the flags that select missing volumes.
 func addVolumeSelector(c *cobra.Command, which *api.VolumeSelector) {
-	c.Flags().StringVar(&which.Name, "volume", "", "apply only to the volume with this `name`")
+	c.Flags().Var((*nameFlag)(&which.Name), "volume", "apply only to the volume with this `name`")
 	c.Flags().StringVar(&which.Node, "node", "", "apply only to volumes that are missing on this `node`")
 }
 

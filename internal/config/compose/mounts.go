@@ -90,6 +90,14 @@ func uniqueName(text string) string {
 	return strings.TrimLeft(name[max(0, len(name)-40):]+"-"+hex.EncodeToString(sum[:3]), "-")
 }
 
+// VolumeName returns the name of the project volume for a named volume of a compose file.
+func VolumeName(declared string) string {
+	if name := slug(declared); name != "" && len(name) <= 48 {
+		return name
+	}
+	return uniqueName(declared)
+}
+
 // addVolume mounts a managed volume. source identifies what the volume name was derived from, to detect collisions.
 func (s *service) addVolume(name, source string, v types.ServiceVolumeConfig, at origin) {
 	if other, taken := s.volumes[name]; taken && other != source {
@@ -109,10 +117,7 @@ func (s *service) mountVolume(v types.ServiceVolumeConfig, at origin) {
 	if declared.Name != cmp.Or(s.Project, "project")+"_"+source { // the volume has an explicit name instead of compose-go's default
 		source = declared.Name
 	}
-	name := slug(source)
-	if name == "" || len(name) > 48 {
-		name = uniqueName(source)
-	}
+	name := VolumeName(source)
 	if declared.Driver != "" && declared.Driver != "local" || len(declared.DriverOpts) > 0 {
 		s.refuseSecrets(s.origins.find(keyPath{"volumes", v.Source, "driver_opts"}))
 		m := fsm.Mount{Type: fsm.MountDriver, Source: name, Target: v.Target, ReadOnly: v.ReadOnly, Options: maps.Clone(declared.DriverOpts)}

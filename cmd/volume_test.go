@@ -1,0 +1,65 @@
+package cmd
+
+import (
+	"encoding/json"
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"testing"
+
+	"kontiki/api"
+	"kontiki/cmd/internal/cli"
+	"kontiki/errs"
+)
+
+// respondingNode returns the environment for a node that responds with the value or the error that respond returns.
+func respondingNode(t *testing.T, respond func(*http.Request) any) map[string]string {
+	node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		_, _ = io.Copy(io.Discard, r.Body)
+		response := respond(r)
+		if e, ok := response.(*errs.Error); ok {
+			w.WriteHeader(errs.Status(e.Code))
+			response = api.ErrorBody{Error: api.Error{Error: *e}}
+		}
+		if err := json.NewEncoder(w).Encode(response); err != nil {
+			t.Error(err)
+		}
+	}))
+	t.Cleanup(node.Close)
+	return map[string]string{"KONTIKI_SERVER": node.URL, "KONTIKI_TOKEN": "x"}
+}
+
+func TestVolumeCommandsAcceptComposeNames(t *testing.T) {
+	env := respondingNode(t, func(r *http.Request) any {
+		if r.URL.Path == "/api/projects/shop/volumes" {
+			return api.Volumes{Items: []api.Volume{{Name: "db-data", Node: "n1", Status: api.VolumeMissing}}}
+		}
+		return errs.New(errs.Conflict, "received %s", r.URL.RequestURI())
+	})
+	for line, want := range map[string]string{
+		"delete shop db_data":                      "name=db-data",
+		"delete shop image.var-lib":                "name=image.var-lib",
+		"import shop DB_Data - --yes":              "volume=db-data",
+		"move shop --volume db_data":               "volume=db-data",
+		"accept-empty shop --volume db_data --yes": "received /api/projects/shop/volumes/accept-empty",
+	} {
+		if _, _, problems := (cmdline{args: strings.Fields("volume " + line), env: env}).run(t); !strings.Contains(problems, want) {
+			t.Errorf("kontiki volume %s: %q is not in\n%s", line, want, problems)
+		}
+	}
+}
+
+func TestVolumeImportSuggestsOnlyItsOwnFlags(t *testing.T) {
+	for want, refusal := range map[string]*errs.Error{
+		"next: list the volumes: kontiki volume list shop": errs.New(errs.NotFound, "no volume").WithHint("select a volume with --volume"),
+		"next: use --to to select the replica":             errs.New(errs.Conflict, "several nodes").WithHint("use --volume to select one volume, or --to"),
+		"next: wait":                                       errs.New(errs.Conflict, "busy").WithHint("wait"),
+	} {
+		env := respondingNode(t, func(*http.Request) any { return refusal })
+		code, _, problems := cmdline{args: strings.Fields("volume import shop data - --yes"), env: env}.run(t)
+		if code != cli.ExitCode(refusal) || !strings.Contains(problems, refusal.Message) || !strings.Contains(problems, want) || strings.Contains(problems, "--volume") {
+			t.Errorf("exit code %d, want %q in\n%s", code, want, problems)
+		}
+	}
+}
