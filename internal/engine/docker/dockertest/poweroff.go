@@ -1,0 +1,27 @@
+package dockertest
+
+import (
+	"os"
+	"path/filepath"
+	"syscall"
+	"time"
+)
+
+// PowerOff kills the engine and all of its containers, including paused ones, as a power failure would. It does not discard
+// writes that have yet to reach the disk. Restart starts the engine again.
+func (d *Daemon) PowerOff() {
+	d.Kill()
+	tick := time.NewTicker(10 * time.Millisecond)
+	defer tick.Stop()
+	for pids := processesOf(d.dir); len(pids) > 0; pids = processesOf(d.dir) {
+		for _, pid := range pids {
+			_ = syscall.Kill(pid, syscall.SIGKILL) // the process may have exited
+		}
+		// With cgroup v1, a paused process exits only when it is resumed.
+		containers, _ := os.ReadDir(filepath.Join(d.dir, "data", "containers")) // absent if it never ran a container
+		for _, c := range containers {
+			_ = os.WriteFile(filepath.Join("/sys/fs/cgroup/freezer/docker", c.Name(), "freezer.state"), []byte("THAWED"), 0) // absent unless it runs
+		}
+		<-tick.C
+	}
+}

@@ -1,0 +1,129 @@
+package soak
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"kontiki/api"
+	"kontiki/client"
+)
+
+// backup is a backup file, with the model's state when it was created.
+type backup struct {
+	file             string
+	earliest, latest instant
+	live             map[string]config
+	variables        map[string]string
+}
+
+func backUp(r *run, _ *application) {
+	if r.recipient == "" {
+		res := r.kontiki("backup key backup.key")
+		_, key, _ := strings.Cut(res.stdout+res.stderr, "age1")
+		r.recipient = "age1" + strings.Fields(key + " ?")[0]
+	}
+	b := &backup{file: fmt.Sprintf("backup-%d.age", r.step.number), earliest: now(), live: map[string]config{}, variables: map[string]string{}}
+	for !r.succeeded(r.kontiki("backup --volumes --recipient %s %s --yes", r.recipient, b.file)) {
+		b.earliest = now()
+	}
+	b.latest = now()
+	for _, a := range r.applications {
+		b.live[a.name], b.variables[a.name] = a.live, a.variable
+	}
+	r.backup = b
+}
+
+func (r *run) exists(a *application) bool {
+	return fetch(r, func(c *client.Client) (bool, error) {
+		_, err := c.Project(r.ctx, a.name)
+		if isNotFound(err) {
+			return false, nil
+		}
+		return true, err
+	})
+}
+
+// deleteProject deletes a project, and waits until its processes have ended. Those on a partitioned machine keep serving
+// its visitors until it is reconnected.
+func (r *run) deleteProject(a *application) {
+	r.mayStop(a, a.changed(config{})...)
+	r.observeFailovers()
+	r.repeat(func() bool { return !r.exists(a) }, "projects delete %s --yes", a.name)
+	r.setLive(a, config{})
+	a.forget()
+	r.awaitEnd("the deleted project's containers stop", func(p process) bool { return p.application == a.name })
+	for _, m := range r.machines {
+		if m.faulty.Load() {
+			r.abandon(a, m.Name)
+		}
+	}
+}
+
+// create deploys a project that has no deployment.
+func (r *run) create(a *application, withArchive, withFailover bool) {
+	c := r.newCode(a)
+	c.archive, c.failover = withArchive && a.stores[archive] != nil, withFailover
+	for !r.deploy(a, c) {
+	}
+}
+
+func (r *run) trash(a *application) []api.TrashEntry {
+	all := fetch(r, func(c *client.Client) (api.Trash, error) { return c.Trash(r.ctx, a.name) }).Items
+	return slices.DeleteFunc(all, func(e api.TrashEntry) bool { return e.Purging })
+}
+
+func restoreProject(r *run, a *application) {
+	if r.backup == nil {
+		backUp(r, a)
+	}
+	b, began := r.backup, now()
+	r.deleteProject(a)
+	r.repeat(nil, "projects restore %s %s --identity-file backup.key --yes", a.name, b.file)
+	a.variable = b.variables[a.name]
+	r.setLive(a, b.live[a.name])
+	r.recover()
+	for _, s := range a.stores {
+		s.restore(b.earliest, b.latest, began, now())
+	}
+	r.reapplyFailovers(a, began)
+}
+
+// deleteAndUndo deletes a project, and recovers all of its data from the trash.
+func deleteAndUndo(r *run, a *application) {
+	old := a.live
+	r.deleteProject(a)
+	entries := r.trash(a)
+	if len(entries) == 0 {
+		r.t.Fatal("the trash is empty")
+	}
+	r.repeat(nil, "volume trash export %s -o trash-%d.tar --yes", entries[len(entries)-1].ID, r.step.number)
+	r.repeat(func() bool { return len(r.trash(a)) < len(entries) }, "volume trash restore --project %s --yes", a.name)
+	r.create(a, old.archive, old.failover)
+}
+
+// deleteAndStartOver deletes a project, and creates another with its name, which must be empty before and after the purge.
+func deleteAndStartOver(r *run, a *application) {
+	r.deleteProject(a)
+	for _, s := range a.stores {
+		s.discard(now(), now())
+	}
+	a.variable = ""
+	r.create(a, r.chance(50), r.chance(30))
+	r.repeat(func() bool { return len(r.trash(a)) == 0 }, "volume trash purge --project %s --yes", a.name)
+}
+
+// deleteVolume deletes the archive while it is not mounted, and sometimes undoes that.
+func deleteVolume(r *run, a *application) {
+	s := a.stores[archive]
+	gone := func() bool { _, exists := r.volume(a, s); return !exists }
+	if !r.possible(!gone()) {
+		return
+	}
+	r.repeat(gone, "volume delete %s archive --yes", a.name)
+	if entries := r.trash(a); r.chance(50) && len(entries) > 0 {
+		r.repeat(func() bool { return !gone() }, "volume trash restore %s --yes", entries[len(entries)-1].ID)
+	} else {
+		s.discard(now(), now())
+	}
+}

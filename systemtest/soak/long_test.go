@@ -1,0 +1,41 @@
+//go:build soak
+
+package soak
+
+import (
+	"flag"
+	"fmt"
+	"math/rand/v2"
+	"os"
+	"testing"
+	"time"
+
+	"kontiki/systemtest/harness"
+)
+
+var (
+	duration = flag.Duration("duration", 20*time.Minute, "start no step after this time")
+	seed     = flag.Uint64("seed", 0, "the seed; 0 for a random one")
+	hold     = flag.Duration("hold", 0, "keep the cluster running for this long after a failure")
+)
+
+// optionsEnv passes the flags to the process that runs the test in its namespace.
+const optionsEnv = "KONTIKI_SOAK_OPTIONS"
+
+// TestSoak runs all applications. Its faults end before a node is away, before it is lost, or after its lease has expired.
+func TestSoak(t *testing.T) {
+	if os.Getenv(optionsEnv) == "" {
+		for *seed == 0 {
+			*seed = rand.Uint64N(1_000_000)
+		}
+		t.Setenv(optionsEnv, fmt.Sprintf("%d %d %d", *seed, *duration, *hold))
+	}
+	if !harness.InNamespace(t) {
+		return
+	}
+	o := options{names: []string{shop, wiki, notes}, faultLengths: []time.Duration{time.Second, 8 * time.Second, 8 * time.Second, 20 * time.Second, 40 * time.Second, 90 * time.Second}}
+	_, err := fmt.Sscan(os.Getenv(optionsEnv), &o.seed, &o.duration, &o.hold)
+	check(t, err)
+	t.Logf("repeat with: make soak SEED=%d DURATION=%s", o.seed, o.duration)
+	soak(t, o)
+}
