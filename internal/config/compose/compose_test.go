@@ -375,6 +375,14 @@ func TestRoutes(t *testing.T) {
 	equal(t, "ports", app.Services[0].Spec.Network.Ports, []fsm.PublishedPort{{Port: 15432, Target: 5432, Protocol: fsm.TCP}})
 }
 
+func TestDeclaredRoutesWarnOfAnUnroutedWebService(t *testing.T) {
+	source := files{"compose.yaml": "services: {web: {image: app, ports: ['80:8080']}, api: {image: app, x-kontiki: {routes: [{path: /api, port: 81}]}}}"}
+	contains(t, strings.Join(mustLoad(t, source, Options{}).Warnings, "\n"), "receives no HTTP requests, because other services declare routes. To serve it at the project's URL, use --route web:8080")
+	for _, route := range []string{"web:8080", "none"} {
+		equal(t, route, len(mustLoad(t, source, Options{ComposeOptions: fsm.ComposeOptions{Route: route}}).Warnings), 0)
+	}
+}
+
 func TestPassthroughRoutes(t *testing.T) {
 	const route = "{host: TLS.example.org, port: 444, passthrough: true}"
 	file := func(routes string) files {

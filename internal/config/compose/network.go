@@ -187,6 +187,9 @@ func (c *converter) route() {
 	} else if c.Route != "" && c.Route != fsm.NoRoute {
 		c.fail(at, routeHint, "the route refers to the service %q, which is not deployed", errs.Clip(name))
 	}
+	if explicit && c.Route == "" {
+		c.warnUnrouted()
+	}
 	if c.Route == fsm.NoRoute || explicit || c.routeTemplate() || c.Route != "" {
 		return
 	}
@@ -209,6 +212,17 @@ func (c *converter) route() {
 		c.fail(at, routeHint, "cannot determine which port serves the project's URL; all candidates are bound to a specific host IP: %s", listEndpoints(all))
 	default:
 		c.fail(at, routeHint, "cannot determine which port serves the project's URL; the candidates are: %s", listEndpoints(all))
+	}
+}
+
+// warnUnrouted warns of each service that publishes port 80 and receives no requests, because other services declare routes.
+func (c *converter) warnUnrouted() {
+	for _, s := range c.services {
+		for _, e := range s.endpoints() {
+			if e.on80 && len(s.out.Routes) == 0 && !s.compose.HostNetwork {
+				c.warn(s.at("ports"), "the service receives no HTTP requests, because other services declare routes. To serve it at the project's URL, use --route %s", e)
+			}
+		}
 	}
 }
 
