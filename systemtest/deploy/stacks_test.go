@@ -47,6 +47,7 @@ func importFakeGo(t *testing.T, tag string) string {
 	server, err := os.ReadFile(dockertest.App(t))
 	files := harness.ProgramFiles(t, "sh", "chown", "cp", "find", "mkdir")
 	files["server"], files["bin/go"] = server, []byte(fakeGo)
+	files["etc/passwd"], files["etc/group"] = []byte("root:x:0:0::/:/bin/sh\n"), []byte("root:x:0:\n")
 	files["etc/ssl/certs/ca-certificates.crt"], files["usr/share/zoneinfo/UTC"] = nil, nil
 	var archive bytes.Buffer
 	w := tar.NewWriter(&archive)
