@@ -58,12 +58,12 @@ func TestBenchRestartSingleNode(t *testing.T) {
 	m.Copy(t, kontiki, "/usr/local/bin/kontiki")
 	m.Copy(t, "../../packaging/tarball.service", "/etc/systemd/system/kontiki.service")
 	m.Run(t, "kontiki init --data /var/lib/kontiki --node n1; systemctl start kontiki")
-	harness.AwaitReady(t, m)
+	harness.AwaitMachineReady(t, m)
 	m.Run(t, "mkdir site; echo ahoy > site/index.html; kontiki deploy site --project hello")
 	load := harness.StartRequests(t, "hello", []string{m.Address + ":7480"}, http.MethodGet)
 	for range 4 {
 		m.Run(t, "systemctl restart kontiki")
-		harness.AwaitReady(t, m)
+		harness.AwaitMachineReady(t, m)
 		load.AwaitMore(t)
 	}
 	reportRequests(t, load, "systemctl restart of a single node, 4 times")

@@ -22,7 +22,7 @@ func rollBack(t *testing.T, l *harness.Ledger, f harness.Fault) {
 	before := l.Version
 	l.Release(t, harness.NoFault(f.Via))
 	f.Arm()
-	harness.WantStatus(t, f.During(t, (&harness.Testbed{Cluster: l.Cluster}).Request(t, f.Via, func(ctx context.Context, c *client.Client) (fsm.Deployment, error) {
+	harness.WantStatus(t, f.During(t, l.Request(t, f.Via, func(ctx context.Context, c *client.Client) (fsm.Deployment, error) {
 		return c.Rollback(ctx, l.Project, "")
 	})), fsm.StatusActive)
 	l.Version = before

@@ -78,7 +78,7 @@ func killAtServicePoints(t *testing.T, action func(point string) string, inject 
 	try := func(name, point string, steps func(t *testing.T, f harness.Fault)) {
 		if !t.Run(name+"/"+point, func(t *testing.T) {
 			c.Depose(t, executor)
-			f := inject(t, &harness.Testbed{Cluster: c.Cluster}, executor, point)
+			f := inject(t, c.Cluster, executor, point)
 			f.Via = executor
 			steps(t, f)
 			c.AwaitMembers(t)

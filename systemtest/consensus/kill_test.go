@@ -110,7 +110,7 @@ func tryAll(t *testing.T, b *harness.Testbed, s scenario, inject harness.Injecto
 		}
 		ok := t.Run(c.String(), func(t *testing.T) {
 			tried++
-			f := inject(t, b, executorOf(t, b, s), c.point)
+			f := inject(t, b.Cluster, executorOf(t, b, s), c.point)
 			f.Late, f.Via = c.late, f.Executor
 			if s.another {
 				f.Via = b.Nodes[0]

@@ -54,7 +54,7 @@ func TestSingleSignOnSurvivesLeaderKill(t *testing.T) {
 	c.AwaitReady(t, leader)
 	for _, n := range c.Nodes {
 		_, page := open(n, "/", http.StatusOK)
-		harness.WantContains(t, page, "vera")
+		harness.WantText(t, page, "vera")
 	}
 	c.AwaitEqual(t)
 }

@@ -60,7 +60,7 @@ func TestNodeImpactMatchesARealFailure(t *testing.T) {
 	survivor := c.Others(dead)[0]
 	deploy := func(project, compose, where, settings string) {
 		archive := dockertest.Tree(t, map[string][]byte{"compose.yaml": []byte(compose), "kontiki.yaml": []byte(settings)})
-		harness.WantStatus(t, (&harness.Testbed{Cluster: c.Cluster}).Request(t, survivor, func(ctx context.Context, cl *client.Client) (fsm.Deployment, error) {
+		harness.WantStatus(t, c.Request(t, survivor, func(ctx context.Context, cl *client.Client) (fsm.Deployment, error) {
 			return cl.DeployUpload(ctx, client.Upload{Project: project, Archive: bytes.NewReader(archive),
 				Deploy: api.Deploy{Create: true, Spec: api.Spec{Env: map[string]string{"IMAGE": c.App, "WHERE": where}}}})
 		}).End(t), fsm.StatusActive)

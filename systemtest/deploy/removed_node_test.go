@@ -45,7 +45,7 @@ func TestSystemRemovedNodeLeavesNoContainer(t *testing.T) {
 
 	c.SetNodeTimeouts(t, "1s", "2s")
 	lost.Kill(t)
-	(&harness.Testbed{Cluster: c}).AwaitState(t, lost, fsm.NodeLost)
+	c.AwaitState(t, lost, fsm.NodeLost)
 	said := c.CLI(t, last, "peers", "remove", lost.Name, "--yes")
 	cleanup := "kontiki node cleanup --cluster " + c.ID + " --node " + lost.Name
 	if !strings.Contains(said, cleanup) {

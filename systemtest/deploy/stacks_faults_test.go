@@ -49,7 +49,7 @@ func TestStacksDeployWithoutADockerfile(t *testing.T) {
 		}
 		s := harness.Script{Text: "kontiki() { " + path + ` "$@"; }` + "\n" + harness.PageBlocks(t, "../../docs/GETTING-STARTED.md", "flask")}
 		s.Replace(t, "127.0.0.1:7480", c.Nodes[0].IngressAddr)
-		prints(t, s.Run(t, t.TempDir(), c.DeveloperEnv()...), "detected Python 3.13, Flask", "Hello from Flask\n")
+		prints(t, s.Run(t, t.TempDir(), c.CLIUser(t, c.Nodes[0], c.Token).Env...), "detected Python 3.13, Flask", "Hello from Flask\n")
 	})
 	stack("Flask", "python", func(t *testing.T) {
 		const secret = "hunter2-canary"

@@ -7,17 +7,8 @@ import (
 	"time"
 )
 
-func WantText(t *testing.T, text string, parts ...string) {
-	t.Helper()
-	for _, p := range parts {
-		if !strings.Contains(text, p) {
-			t.Errorf("%q is missing in:\n%s", p, text)
-		}
-	}
-}
-
-// WantContains fails the test for each text that is missing from the output.
-func WantContains(t testing.TB, out string, texts ...string) {
+// WantText fails the test for each text that is missing from the output.
+func WantText(t testing.TB, out string, texts ...string) {
 	t.Helper()
 	for _, want := range texts {
 		if !strings.Contains(out, want) {

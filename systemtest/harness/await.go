@@ -32,8 +32,8 @@ func (c *Cluster) AwaitRemoved(t *testing.T, project string, engines ...string) 
 	}
 }
 
-// AwaitReady waits until the machine's node serves.
-func AwaitReady(t testing.TB, m *dockertest.Machine) {
+// AwaitMachineReady waits until the machine's node serves.
+func AwaitMachineReady(t testing.TB, m *dockertest.Machine) {
 	t.Helper()
 	m.Run(t, "timeout 300 sh -c 'until curl -fs http://127.0.0.1:7400/readyz; do sleep 0.1; done'")
 }

@@ -149,3 +149,13 @@ func (c *Cluster) CLI(t *testing.T, through *Node, args ...string) string {
 	}
 	return string(out)
 }
+
+// AsDeveloper runs a CLI command as the user who owns the test's files, and returns its output.
+func (c *Cluster) AsDeveloper(t *testing.T, args ...string) string {
+	t.Helper()
+	out, err := c.CLIUser(t, c.Nodes[0], c.Token).Command(t, args...).CombinedOutput()
+	if err != nil {
+		t.Fatalf("kontiki %s: %v\n%s", strings.Join(args, " "), err, out)
+	}
+	return string(out)
+}

@@ -2,6 +2,7 @@ package harness
 
 import (
 	"bytes"
+	"context"
 	"crypto/rand"
 	"fmt"
 	"io"
@@ -159,4 +160,41 @@ func (c *Cluster) DeployOne(t *testing.T, engine, project, image string) (d fsm.
 	t.Helper()
 	d = c.AwaitStatus(t, c.DeployImage(t, project, image, api.Spec{Health: QuickHealthCheck()}), fsm.StatusActive)
 	return d, c.OnlyContainer(t, engine, "kontiki.deployment="+d.ID)
+}
+
+// PendingDeployment is a deployment that was requested and may not be accepted yet.
+type PendingDeployment struct {
+	cluster *Cluster
+	done    chan struct{}
+	result  fsm.Deployment
+	err     error
+}
+
+// Request starts a deployment through a node, falling back to the others, and does not wait for the response.
+func (c *Cluster) Request(t *testing.T, through *Node, send func(ctx context.Context, c *client.Client) (fsm.Deployment, error)) *PendingDeployment {
+	t.Helper()
+	p := &PendingDeployment{cluster: c, done: make(chan struct{})}
+	all := c.ClientWith(t, client.Config{Patience: Slack * 60 * time.Second}, append([]*Node{through}, c.Others(through)...)...)
+	ctx, cancel := context.WithTimeout(t.Context(), Slack*60*time.Second)
+	go func() {
+		defer close(p.done)
+		defer cancel()
+		p.result, p.err = send(ctx, all)
+	}()
+	t.Cleanup(func() { cancel(); <-p.done })
+	return p
+}
+
+// End waits up to a minute for the deployment to finish.
+func (p *PendingDeployment) End(t *testing.T) fsm.Deployment {
+	t.Helper()
+	<-p.done
+	if p.err != nil {
+		t.Fatalf("deploy: %v", p.err)
+	}
+	c := p.cluster.Client(t)
+	c.Observe(p.result.ModifyIndex) // makes a lagging node wait until it has applied the deployment
+	d := Follow(t, c, p.result.ID, 60*time.Second)
+	CheckHistory(t, d)
+	return d
 }

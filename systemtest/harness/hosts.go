@@ -55,16 +55,29 @@ func (n *Node) dropPrivileges(t *testing.T, engine string) {
 	n.Enter = append(n.Enter, "setpriv", fmt.Sprint("--reuid=", user), fmt.Sprint("--regid=", user), fmt.Sprint("--groups=", stat.Gid), "--no-new-privs", "--pdeathsig=keep")
 }
 
+// SeparateHosts returns the options for unprivileged nodes that each have their own host and engine.
+func SeparateHosts(t *testing.T, count int) Options {
+	t.Helper()
+	o := Options{Unprivileged: true}
+	o.addHosts(t, count)
+	return o
+}
+
 // StartHosts starts three nodes that each have their own host and engine.
 func StartHosts(t *testing.T, o Options) (*LinkedCluster, []*dockertest.Daemon) {
 	t.Helper()
-	var daemons []*dockertest.Daemon
-	for range 3 {
+	daemons := o.addHosts(t, 3)
+	return &LinkedCluster{Cluster: StartCluster(t, 3, o), Hosts: o.Hosts, Engines: o.Engines, App: AppImage(t, "none", o.Engines...)}, daemons
+}
+
+func (o *Options) addHosts(t *testing.T, count int) (daemons []*dockertest.Daemon) {
+	t.Helper()
+	for range count {
 		h := dockertest.NewHost(t)
 		d := h.StartEngine(t, "")
 		daemons, o.Hosts, o.Engines = append(daemons, d), append(o.Hosts, h), append(o.Engines, d.Host)
 	}
-	return &LinkedCluster{Cluster: StartCluster(t, 3, o), Hosts: o.Hosts, Engines: o.Engines, App: AppImage(t, "none", o.Engines...)}, daemons
+	return daemons
 }
 
 // OnDocker configures a node to use a Docker engine. The cluster's objects are removed from the engine when the test
@@ -93,14 +106,3 @@ func (c *Cluster) OnDocker(t *testing.T, n *Node, host string) {
 
 // SharedEngine configures three nodes that share the default Docker engine.
 var SharedEngine = []string{"", "", ""}
-
-// SeparateHosts returns the options for unprivileged nodes that each have their own host and engine.
-func SeparateHosts(t *testing.T, count int) Options {
-	t.Helper()
-	o := Options{Unprivileged: true}
-	for range count {
-		h := dockertest.NewHost(t)
-		o.Hosts, o.Engines = append(o.Hosts, h), append(o.Engines, h.StartEngine(t, "").Host)
-	}
-	return o
-}

@@ -10,19 +10,19 @@ import (
 func OnLeader(point string) bool { return strings.HasPrefix(point, "reconcile.") }
 
 // Injector creates the fault for a case.
-type Injector func(t *testing.T, b *Testbed, executor *Node, point string) Fault
+type Injector func(t *testing.T, c *Cluster, executor *Node, point string) Fault
 
 // KillExecutor kills the node that reaches the point.
-func KillExecutor(t *testing.T, b *Testbed, executor *Node, point string) Fault {
+func KillExecutor(t *testing.T, c *Cluster, executor *Node, point string) Fault {
 	if OnLeader(point) {
-		executor = b.Leader(t)
+		executor = c.Leader(t)
 	}
 	return KillAt(t, executor, point)
 }
 
 // KillLeader kills the leader while the executor is at the point.
-func KillLeader(t *testing.T, b *Testbed, executor *Node, point string) Fault {
-	leader := b.Leader(t)
+func KillLeader(t *testing.T, c *Cluster, executor *Node, point string) Fault {
+	leader := c.Leader(t)
 	f := KillAt(t, leader, point)
 	if !diesItself(point) {
 		f = killWhileAt(t, executor, leader, point)

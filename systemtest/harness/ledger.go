@@ -55,7 +55,7 @@ func (l *Ledger) Start(t *testing.T, through *Node, migration string) (*PendingD
 		files["compose.yaml"] = bytes.Replace(files["compose.yaml"], []byte("append /data/migrations"), []byte(migration), 1)
 	}
 	archive := dockertest.Tree(t, files)
-	return (&Testbed{Cluster: l.Cluster}).Request(t, through, func(ctx context.Context, c *client.Client) (fsm.Deployment, error) {
+	return l.Request(t, through, func(ctx context.Context, c *client.Client) (fsm.Deployment, error) {
 		return c.DeployUpload(ctx, client.Upload{Project: l.Project, Archive: bytes.NewReader(archive), Deploy: api.Deploy{Create: true, Spec: api.Spec{Env: env}}})
 	}), version
 }

@@ -13,11 +13,7 @@ import (
 func ShopRepository(t *testing.T) (*Cluster, *Repository) {
 	t.Helper()
 	r := NewRepository(t)
-	build := exec.CommandContext(t.Context(), "go", "build", "-ldflags=-s -w", "-o", filepath.Join(r.Dir, "app", "shop"), "../testdata/shop")
-	build.Env = append(os.Environ(), "CGO_ENABLED=0")
-	if out, err := build.CombinedOutput(); err != nil {
-		t.Fatalf("build the shop: %v\n%s", err, out)
-	}
+	buildShop(t, filepath.Join(r.Dir, "app", "shop"))
 	r.Commit(map[string]string{"app/Dockerfile": "FROM scratch\nCOPY shop /shop\nENTRYPOINT [\"/shop\"]\n"})
 	return StartCluster(t, 1, Options{Engines: []string{new(dockertest.Namespace).StartEngine(t, "").Host},
 		Settings: map[string]any{"sources": map[string]any{"local": true}}}), r
@@ -27,11 +23,7 @@ func ShopRepository(t *testing.T) (*Cluster, *Repository) {
 func ShopTree(t *testing.T) func(version string, migrations ...string) []byte {
 	t.Helper()
 	program := filepath.Join(t.TempDir(), "shop")
-	build := exec.CommandContext(t.Context(), "go", "build", "-ldflags=-s -w", "-o", program, "../testdata/shop")
-	build.Env = append(os.Environ(), "CGO_ENABLED=0")
-	if out, err := build.CombinedOutput(); err != nil {
-		t.Fatalf("build the shop: %v\n%s", err, out)
-	}
+	buildShop(t, program)
 	read := func(name string) []byte {
 		b, err := os.ReadFile(name)
 		if err != nil {
@@ -46,5 +38,14 @@ func ShopTree(t *testing.T) func(version string, migrations ...string) []byte {
 			files["migrations/"+string(rune('1'+i))+".sql"] = []byte(sql)
 		}
 		return dockertest.Tree(t, files)
+	}
+}
+
+func buildShop(t *testing.T, path string) {
+	t.Helper()
+	cmd := exec.CommandContext(t.Context(), "go", "build", "-ldflags=-s -w", "-o", path, "../testdata/shop")
+	cmd.Env = append(os.Environ(), "CGO_ENABLED=0")
+	if out, err := cmd.CombinedOutput(); err != nil {
+		t.Fatalf("build the shop: %v\n%s", err, out)
 	}
 }

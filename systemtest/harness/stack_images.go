@@ -174,20 +174,3 @@ func NewestImage(t *testing.T, engine, project string) string {
 	t.Helper()
 	return DockerFields(t, "--host", engine, "images", "--quiet", "--filter", "label=kontiki.project="+project)[0]
 }
-
-// DeveloperEnv returns the variables that connect the CLI to the first node.
-func (c *Cluster) DeveloperEnv() []string {
-	n := c.Nodes[0]
-	return []string{"KONTIKI_SERVER=" + c.URL(n), "KONTIKI_TOKEN=" + c.Token, "KONTIKI_CA=" + n.Data("tls", "ca.crt")}
-}
-
-// AsDeveloper runs a CLI command as the user who owns the test's files, and returns its output.
-func (c *Cluster) AsDeveloper(t *testing.T, args ...string) string {
-	t.Helper()
-	user := Node{Dir: t.TempDir(), Env: c.DeveloperEnv()}
-	out, err := user.Command(t, args...).CombinedOutput()
-	if err != nil {
-		t.Fatalf("kontiki %s: %v\n%s", strings.Join(args, " "), err, out)
-	}
-	return string(out)
-}

@@ -1,12 +1,10 @@
 package harness
 
 import (
-	"context"
 	"fmt"
 	"testing"
 	"time"
 
-	"kontiki/client"
 	"kontiki/fsm"
 )
 
@@ -84,44 +82,7 @@ func (b *Testbed) Next() string {
 	return fmt.Sprintf("version-%d", b.Versions)
 }
 
-// PendingDeployment is a deployment that was requested and may not be accepted yet.
-type PendingDeployment struct {
-	b      *Testbed
-	done   chan struct{}
-	result fsm.Deployment
-	err    error
-}
-
-// Request starts a deployment through a node, falling back to the others, and does not wait for the response.
-func (b *Testbed) Request(t *testing.T, through *Node, send func(ctx context.Context, c *client.Client) (fsm.Deployment, error)) *PendingDeployment {
-	t.Helper()
-	p := &PendingDeployment{b: b, done: make(chan struct{})}
-	c := b.ClientWith(t, client.Config{Patience: Slack * 60 * time.Second}, append([]*Node{through}, b.Others(through)...)...)
-	ctx, cancel := context.WithTimeout(t.Context(), Slack*60*time.Second)
-	go func() {
-		defer close(p.done)
-		defer cancel()
-		p.result, p.err = send(ctx, c)
-	}()
-	t.Cleanup(func() { cancel(); <-p.done })
-	return p
-}
-
-// End waits up to a minute for the deployment to finish.
-func (p *PendingDeployment) End(t *testing.T) fsm.Deployment {
-	t.Helper()
-	<-p.done
-	if p.err != nil {
-		t.Fatalf("deploy: %v", p.err)
-	}
-	c := p.b.Client(t)
-	c.Observe(p.result.ModifyIndex) // makes a lagging node wait until it has applied the deployment
-	d := Follow(t, c, p.result.ID, 60*time.Second)
-	CheckHistory(t, d)
-	return d
-}
-
-// Expect fails the test unless the deployment has that status. check expects an active one to stay active.
+// Expect fails the test unless the deployment has that status. Check expects an active one to stay active.
 func (b *Testbed) Expect(t *testing.T, d fsm.Deployment, status fsm.Status) {
 	t.Helper()
 	if d.Status != status {

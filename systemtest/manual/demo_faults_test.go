@@ -47,7 +47,7 @@ func TestMakeDemoInAFreshClone(t *testing.T) {
 	s := harness.Script{Text: `git clone "$URL" kontiki && cd kontiki` + "\nmake demo\n" + `test -z "$(git status --porcelain)"`}
 	out := s.Run(t, harness.RunDir(t), env...)
 	t.Log(out)
-	harness.WantContains(t, out, "Hello, visitor", "Welcome, visitor", "the store service kept running")
+	harness.WantText(t, out, "Hello, visitor", "Welcome, visitor", "the store service kept running")
 	if all := dockertest.ListAll(t, engine); len(all.Containers)+len(all.Images)+len(all.Volumes) > 0 {
 		t.Errorf("the engine still has %+v", all)
 	}
@@ -76,5 +76,5 @@ func TestReadmeCompose(t *testing.T) {
 	s.Replace(t, "&& make ", "&& install -D "+kontiki+" kontiki/bin/kontiki && make ") // make install uses this binary when Go is not installed
 	out := s.Run(t, harness.RunDir(t), append(env, "PATH=/usr/sbin:/usr/bin:/sbin:/bin")...)
 	t.Log(out)
-	harness.WantContains(t, out, "Hello, visitor 1\n", "Welcome, visitor 2\n", "Hello, visitor 3\n")
+	harness.WantText(t, out, "Hello, visitor 1\n", "Welcome, visitor 2\n", "Hello, visitor 3\n")
 }

@@ -20,11 +20,11 @@ func TestPackagedNodesMakeACluster(t *testing.T) {
 	t.Parallel()
 	one, two := installed(t, "n1"), installed(t, "n2")
 	one.Run(t, "kontiki init; systemctl start kontiki")
-	harness.AwaitReady(t, one)
+	harness.AwaitMachineReady(t, one)
 	token := strings.TrimSpace(one.Run(t, "kontiki token join 2>/dev/null"))
-	harness.WantContains(t, two.Run(t, "echo "+token+" | kontiki join --token-file - https://"+one.Address+":7400 2>&1; systemctl start kontiki"), "next: systemctl start kontiki")
-	harness.AwaitReady(t, two)
-	harness.WantContains(t, one.Run(t, "kontiki peers"), two.Address+":7400")
+	harness.WantText(t, two.Run(t, "echo "+token+" | kontiki join --token-file - https://"+one.Address+":7400 2>&1; systemctl start kontiki"), "next: systemctl start kontiki")
+	harness.AwaitMachineReady(t, two)
+	harness.WantText(t, one.Run(t, "kontiki peers"), two.Address+":7400")
 }
 
 // If a package's binary fails to serve, the previous binary stays in service. This is reported until another package is
@@ -33,21 +33,21 @@ func TestUnusablePackageIsSkipped(t *testing.T) {
 	t.Parallel()
 	m := installed(t, "n1")
 	m.Run(t, "kontiki init; systemctl start kontiki; sha256sum /usr/bin/kontiki > sum")
-	harness.AwaitReady(t, m)
+	harness.AwaitMachineReady(t, m)
 	good := "cp kontiki.deb good.deb; "
 	m.Run(t, good+`dpkg-deb -R kontiki.deb next; sed -i 's/raft\.db/rift.db/g' next/usr/bin/kontiki; dpkg-deb -Znone -b next kontiki.deb`)
 	out, code := m.Try(t, "dpkg -i kontiki.deb 2>&1")
 	if code == 0 {
 		t.Errorf("it is installed:\n%s", out)
 	}
-	harness.WantContains(t, out, "restored the previous binary")
-	harness.AwaitReady(t, m)
+	harness.WantText(t, out, "restored the previous binary")
+	harness.AwaitMachineReady(t, m)
 	m.Run(t, "sha256sum -c sum")
 	if out, code := m.Try(t, "dpkg --configure kontiki 2>&1"); code == 0 || !strings.Contains(out, "reinstall the package") {
 		t.Errorf("it is configured:\n%s", out)
 	}
 	m.Run(t, "dpkg -i good.deb")
-	harness.AwaitReady(t, m)
+	harness.AwaitMachineReady(t, m)
 }
 
 // The Vagrantfile's provisioning script creates a cluster on clean machines, and gives the service user access to
@@ -71,7 +71,7 @@ func TestProvisionedMachinesMakeACluster(t *testing.T) {
 	one := provisioned("n1", "", "")
 	two := provisioned("n2", one.Run(t, "kontiki token join 2>/dev/null"), "https://"+one.Address+":7400")
 	two.Run(t, "sh /vagrant/packaging/provision "+two.Address) // running it again must work
-	harness.WantContains(t, one.Run(t, `mkdir app; cp /usr/bin/kontiki app; cd app; echo ahoy > index.html
+	harness.WantText(t, one.Run(t, `mkdir app; cp /usr/bin/kontiki app; cd app; echo ahoy > index.html
 printf '%s\n' 'FROM scratch' 'COPY . /' 'USER 65534' 'EXPOSE 8080' 'ENTRYPOINT ["/kontiki", "serve", "--root", "/", "--listen", ":8080"]' > Dockerfile
 kontiki deploy . --project app; kontiki peers; curl -fsH 'Host: app.kontiki.localhost' http://127.0.0.1:7480/`), "ahoy", two.Address+":7400")
 }

@@ -28,12 +28,12 @@ END
 su - admin -c 'timeout 300 bash try'`)
 
 	m.Run(t, "kontiki init && systemctl start kontiki")
-	harness.AwaitReady(t, m)
+	harness.AwaitMachineReady(t, m)
 	out, code := m.Try(t, "kontiki server --data /var/lib/kontiki --advertise 10.9.9.9 --api-addr :7410 2>&1")
 	if code != 2 {
 		t.Errorf("run by root it ends with %d", code)
 	}
-	harness.WantContains(t, out, `add advertise: "10.9.9.9" and api_addr: ":7410" to /etc/kontiki/kontiki.yaml, then run systemctl restart kontiki`)
+	harness.WantText(t, out, `add advertise: "10.9.9.9" and api_addr: ":7410" to /etc/kontiki/kontiki.yaml, then run systemctl restart kontiki`)
 	m.Run(t, `echo 'api_addr: ":7410"' >> /etc/kontiki/kontiki.yaml; systemctl restart kontiki
 timeout 300 sh -c 'until curl -fs http://127.0.0.1:7410/readyz; do sleep 0.1; done'`)
 }
@@ -54,6 +54,6 @@ func TestSystemTarballInstallsService(t *testing.T) {
 	m.Copy(t, tarballs[0], "/root/kontiki.tar.gz")
 	m.Run(t, "tar -C /usr/local --strip-components=1 -xzf kontiki.tar.gz")
 	m.Run(t, strings.ReplaceAll(harness.PageBlocks(t, "../../docs/operations/install.md", "tarball"), "10.0.0.1", m.Address))
-	harness.AwaitReady(t, m)
-	harness.WantContains(t, m.Run(t, "systemctl is-enabled kontiki; kontiki status"), "enabled")
+	harness.AwaitMachineReady(t, m)
+	harness.WantText(t, m.Run(t, "systemctl is-enabled kontiki; kontiki status"), "enabled")
 }

@@ -116,9 +116,9 @@ systemctl is-enabled kontiki; test "$(systemctl is-system-running)" = running`
 			t.Errorf("it ends with %d and says %s", code, out)
 		}
 		const status, says = "journalctl --sync; systemctl status kontiki || test $? = 3", "This machine has no node yet. Next: kontiki init"
-		harness.WantContains(t, m.Run(t, status+"; journalctl -eu kontiki"), "only after kontiki init", says)
+		harness.WantText(t, m.Run(t, status+"; journalctl -eu kontiki"), "only after kontiki init", says)
 		m.Run(t, calm)
-		harness.WantContains(t, m.Run(t, status), "only after kontiki init", says)
+		harness.WantText(t, m.Run(t, status), "only after kontiki init", says)
 	}
 	m.Restart(t)
 	m.Run(t, calm)
@@ -129,30 +129,30 @@ systemctl is-enabled kontiki; test "$(systemctl is-system-running)" = running`
 func TestSystemPackageOnCleanDebian(t *testing.T) {
 	t.Parallel()
 	m := installed(t, "n1")
-	harness.WantContains(t, m.Run(t, "dpkg-query -W kontiki"), "\t1:1.0.0")
+	harness.WantText(t, m.Run(t, "dpkg-query -W kontiki"), "\t1:1.0.0")
 	startsNothing(t, m)
 	if out, code := m.Try(t, "su - admin -c 'kontiki init' 2>&1"); code != 2 || !strings.Contains(out, "next: sudo kontiki init") {
 		t.Errorf("without sudo it ends with %d and says %s", code, out)
 	}
 	m.Run(t, "cp kontiki.deb /home/admin/kontiki_1.0.0_amd64.deb")
-	harness.WantContains(t, m.Run(t, asAdmin(harness.PageBlocks(t, "../../README.md", "server"))), "next: systemctl start kontiki", "/home/admin/.config/kontiki/context.yaml", m.Address+":7400")
+	harness.WantText(t, m.Run(t, asAdmin(harness.PageBlocks(t, "../../README.md", "server"))), "next: systemctl start kontiki", "/home/admin/.config/kontiki/context.yaml", m.Address+":7400")
 	m.Run(t, `sed -i 's/^#ingress/ingress/' /etc/kontiki/kontiki.yaml; systemctl restart kontiki`)
-	harness.AwaitReady(t, m)
+	harness.AwaitMachineReady(t, m)
 	m.Run(t, "su - admin -c 'mkdir site; echo ahoy > site/index.html; kontiki deploy site --project hello'")
 	const site = "curl -fsH 'Host: hello.kontiki.localhost' http://127.0.0.1/; "
-	harness.WantContains(t, m.Run(t, site+`stat -c %U /proc/$(systemctl show -P MainPID kontiki)`), "ahoy", "kontiki")
+	harness.WantText(t, m.Run(t, site+`stat -c %U /proc/$(systemctl show -P MainPID kontiki)`), "ahoy", "kontiki")
 
 	nextVersion(t, m)
 	load := harness.StartRequests(t, "hello", []string{m.Address + ":80"}, http.MethodGet)
 	out := m.Run(t, "before=$(systemctl show -P MainPID kontiki); dpkg -i kontiki.deb 2>&1; test $before != $(systemctl show -P MainPID kontiki); "+site)
-	harness.WantContains(t, out, "ahoy", "is ready and runs kontiki")
+	harness.WantText(t, out, "ahoy", "is ready and runs kontiki")
 	load.Finish(t)
 
 	m.Run(t, "dpkg -r kontiki; ! test -e /usr/bin/kontiki; test -e /var/lib/kontiki/identity.json; dpkg -i kontiki.deb; systemctl start kontiki")
-	harness.AwaitReady(t, m)
-	harness.WantContains(t, m.Run(t, site), "ahoy")
+	harness.AwaitMachineReady(t, m)
+	harness.WantText(t, m.Run(t, site), "ahoy")
 
 	out = m.Run(t, "dpkg -P kontiki </dev/null; test -e /var/lib/kontiki/identity.json; ! test -e /etc/kontiki; ! systemctl status kontiki")
-	harness.WantContains(t, out, "rm -r /var/lib/kontiki", "kontiki peers remove n1", "userdel kontiki")
+	harness.WantText(t, out, "rm -r /var/lib/kontiki", "kontiki peers remove n1", "userdel kontiki")
 	m.Run(t, "rm -r /var/lib/kontiki; userdel kontiki; ! find / -xdev -path /proc -prune -o -name '*kontiki*' -print | grep -v -e /root/ -e /home/ -e /var/log")
 }

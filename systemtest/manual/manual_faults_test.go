@@ -28,16 +28,16 @@ func TestGettingStartedOnMachines(t *testing.T) {
 		m := machineOf(t, name)
 		m.Run(t, "echo '"+strings.TrimSpace(token)+"' > "+userFile+"token")
 		m.Run(t, here(every+harness.PageBlocks(t, page, "other")))
-		harness.AwaitReady(t, m)
+		harness.AwaitMachineReady(t, m)
 	}
 	out := first.Run(t, here(rest+"kontiki peers; base64 -w0 cluster.age > encoded"))
-	harness.WantContains(t, out, "shop.example.org", "(3/3 replicas)", "n2", "n3")
+	harness.WantText(t, out, "shop.example.org", "(3/3 replicas)", "n2", "n3")
 
 	last := machineOf(t, "n4")
 	last.Run(t, "echo "+first.Run(t, "cat "+userFile+"encoded")+" | base64 -d > "+userFile+"cluster.age; echo 'correct horse battery staple' > "+userFile+"passphrase")
 	last.Run(t, here(every+harness.PageBlocks(t, page, "new")))
-	harness.AwaitReady(t, last)
-	harness.WantContains(t, last.Run(t, "curl -fsH 'Host: shop.example.org' http://127.0.0.1/"), "<h1>Shop</h1>")
+	harness.AwaitMachineReady(t, last)
+	harness.WantText(t, last.Run(t, "curl -fsH 'Host: shop.example.org' http://127.0.0.1/"), "<h1>Shop</h1>")
 }
 
 // machineOf returns a machine with the package file in the user's home directory, not yet installed.

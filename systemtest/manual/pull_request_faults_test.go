@@ -61,7 +61,7 @@ func TestGettingStartedPreviewsAPullRequest(t *testing.T) {
 	run := func(block string) string {
 		t.Helper()
 		commands := strings.ReplaceAll(harness.PageBlocks(t, page, block), "github.com/team/notes.git", server+"/"+forgetest.Repository)
-		out := (&harness.Script{Text: "kontiki() { " + program + ` "$@"; }` + "\n" + commands}).Run(t, home, c.DeveloperEnv()...)
+		out := (&harness.Script{Text: "kontiki() { " + program + ` "$@"; }` + "\n" + commands}).Run(t, home, c.CLIUser(t, c.Nodes[0], c.Token).Env...)
 		if t.Failed() {
 			t.FailNow()
 		}
@@ -86,7 +86,7 @@ func TestGettingStartedPreviewsAPullRequest(t *testing.T) {
 		})
 	}
 
-	harness.WantContains(t, run("flask"), "Hello from Flask\n")
+	harness.WantText(t, run("flask"), "Hello from Flask\n")
 	if err := os.CopyFS(r.Dir, os.DirFS(filepath.Join(home, "notes"))); err != nil {
 		t.Fatal(err)
 	}
@@ -107,7 +107,7 @@ func TestGettingStartedPreviewsAPullRequest(t *testing.T) {
 		t.Fatalf("the previews are %+v, %v", previews, err)
 	}
 	c.AwaitStatus(t, fsm.Deployment{ID: previews.PullRequests[0].Deployment}, fsm.StatusActive)
-	harness.WantContains(t, run("preview"), "https://pr1--"+production, "Hello from a branch\n")
+	harness.WantText(t, run("preview"), "https://pr1--"+production, "Hello from a branch\n")
 	awaitPage("https://pr1--"+production, "Hello from a branch")
 	awaitPage("https://"+production, "Hello from Flask")
 	if len(c.OwnedBy(t, preview, "--host "+engine+" ps")) == 0 {

@@ -31,5 +31,5 @@ func followReadme(t *testing.T, kontiki string) {
 	s.Replace(t, "&& make ", "&& install -D "+kontiki+" kontiki/bin/kontiki && make ") // make install uses this binary when Go is not installed
 	s.Replace(t, "server --dev", "server --dev --cluster-addr "+first.ClusterAddr+" --api-addr "+first.APIAddr+" --ingress-addr "+first.IngressAddr)
 	s.Replace(t, ":7480", port(first.IngressAddr))
-	harness.WantContains(t, s.Run(t, harness.RunDir(t), "URL="+source, "PATH=/usr/sbin:/usr/bin:/sbin:/bin"), "Deployed #1 in ", "(1/1 replicas)", "\n<h1>Hello</h1>\n")
+	harness.WantText(t, s.Run(t, harness.RunDir(t), "URL="+source, "PATH=/usr/sbin:/usr/bin:/sbin:/bin"), "Deployed #1 in ", "(1/1 replicas)", "\n<h1>Hello</h1>\n")
 }

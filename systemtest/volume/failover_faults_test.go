@@ -32,7 +32,7 @@ func releaseWith(t *testing.T, l *harness.Ledger, projectFile string) {
 	files["kontiki.yaml"] = []byte(projectFile)
 	files["compose.yaml"] = bytes.Replace(files["compose.yaml"], []byte("node.id == ${DB_NODE}"), []byte("node.id != none"), 1)
 	archive := dockertest.Tree(t, files)
-	harness.WantStatus(t, (&harness.Testbed{Cluster: l.Cluster}).Request(t, l.Nodes[0], func(ctx context.Context, c *client.Client) (fsm.Deployment, error) {
+	harness.WantStatus(t, l.Request(t, l.Nodes[0], func(ctx context.Context, c *client.Client) (fsm.Deployment, error) {
 		return c.DeployUpload(ctx, client.Upload{Project: l.Project, Archive: bytes.NewReader(archive), Deploy: api.Deploy{Create: true, Spec: api.Spec{Env: l.Variables}}})
 	}).End(t), fsm.StatusActive)
 }

@@ -249,7 +249,7 @@ func TestComposeServicesMoveTogether(t *testing.T) {
 	deploy := func(version string) {
 		t.Helper()
 		archive := dockertest.Tree(t, map[string][]byte{"compose.yaml": []byte(sharedVolumeCompose)})
-		harness.WantStatus(t, (&harness.Testbed{Cluster: c.Cluster}).Request(t, via, func(ctx context.Context, cl *client.Client) (fsm.Deployment, error) {
+		harness.WantStatus(t, c.Request(t, via, func(ctx context.Context, cl *client.Client) (fsm.Deployment, error) {
 			spec := api.Spec{Env: map[string]string{"IMAGE": c.App, "VERSION": version}}
 			return cl.DeployUpload(ctx, client.Upload{Project: "shop", Archive: bytes.NewReader(archive), Deploy: api.Deploy{Create: true, Spec: spec}})
 		}).End(t), fsm.StatusActive)
@@ -290,7 +290,7 @@ func TestComposeServicesMoveTogether(t *testing.T) {
 	c.CLI(t, via, "node", "drain", third.Name, "--yes")
 	harness.WantText(t, c.CLI(t, via, "node", "drain", second.Name, "--move-volumes", "--yes"), "Moved cache, data of shop", "is drained")
 	want(first, "v1\nv2\n")
-	harness.WantStatus(t, (&harness.Testbed{Cluster: c.Cluster}).Request(t, via, func(ctx context.Context, cl *client.Client) (fsm.Deployment, error) {
+	harness.WantStatus(t, c.Request(t, via, func(ctx context.Context, cl *client.Client) (fsm.Deployment, error) {
 		return cl.Rollback(ctx, "shop", "")
 	}).End(t), fsm.StatusActive)
 	want(first, "v1\nv2\n")
