@@ -60,7 +60,7 @@ func versionKeys() []key {
 		{name: "git", form: "string or mapping", doc: "Deploy this git repository instead of the folder. As a shorthand, the value can be just the repository URL.", keys: gitKeys()},
 		{name: keyCompose, form: "string, list or mapping", keys: composeKeys(),
 			doc: "Deploy the services of a compose file, even if the source has a Dockerfile or an index.html. As a shorthand, the value can be just a compose file or a list of them."},
-		{name: "replicas", form: "number, all or auto", doc: "Number of nodes that run the project. The default, auto, runs a static site on all nodes and a container on one.",
+		{name: "replicas", form: "number, all or auto", doc: "Number of replicas. Containers without volumes share nodes if there are too few. The default, auto, runs a static site on all nodes and a container on one.",
 			flag: Flag{Name: "replicas", Help: "`number` of replicas, or \"all\" for one per node (default: all for a site, 1 for a container)"},
 			set:  value(parseReplicas, func(p *Project, v fsm.Replicas) { p.Spec.Replicas = &v })},
 		{name: "port", form: "number", doc: "Port that the container listens on. Default: the one that its image exposes.",

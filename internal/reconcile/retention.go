@@ -105,12 +105,11 @@ func (p *planner) rollbacks() map[string]bool {
 	if p.pinned == nil {
 		p.pinned = map[string]bool{}
 		for _, status := range []fsm.Status{fsm.StatusQueued, fsm.StatusRunning} {
-			for d := range p.s.DeploymentsIn(status) {
-				p.pinned[d.RollbackOf] = true
+			for d := range p.s.NumberedIn(status) {
+				for _, w := range p.s.WithWorkloads(d) {
+					p.pinned[w.RollbackOf] = true
+				}
 			}
-		}
-		for d := range p.s.ParentsIn(fsm.StatusRunning) {
-			p.pinned[d.RollbackOf] = true
 		}
 	}
 	return p.pinned

@@ -202,7 +202,7 @@ func remaining(moves []api.DrainMove) string {
 func newNodeUndrain(a *cli.App) *cobra.Command {
 	return &cobra.Command{
 		Use: "undrain <node>", Short: "Resume scheduling on a drained node", Args: cobra.ExactArgs(1),
-		Long: `Resumes scheduling on a drained or draining node. Deployments that run on every node return to it; other replicas stay where they are.`,
+		Long: `Resumes scheduling on a drained or draining node. Replicas without volumes move back to it, one application at a time, until the load is even.`,
 		RunE: func(c *cobra.Command, args []string) error { return runUndrain(c.Context(), a, args[0]) },
 	}
 }
