@@ -5,8 +5,9 @@ import (
 	"os"
 	"slices"
 	"strings"
+	"unicode"
 
-	"github.com/goccy/go-yaml"
+	"go.yaml.in/yaml/v4"
 
 	"kontiki/errs"
 )
@@ -58,9 +59,13 @@ func flatten(it *item) (text string, flat bool) {
 
 // WriteFlat encodes key-value pairs, in order, in the format that ReadFlat reads.
 func WriteFlat(pairs ...[2]string) ([]byte, error) {
-	var all yaml.MapSlice
+	all := &yaml.Node{Kind: yaml.MappingNode}
 	for _, p := range pairs {
-		all = append(all, yaml.MapItem{Key: p[0], Value: p[1]})
+		value := &yaml.Node{Kind: yaml.ScalarNode, Tag: "!!str", Value: p[1]}
+		if strings.ContainsFunc(p[1], func(r rune) bool { return !unicode.IsPrint(r) }) {
+			value.Style = yaml.DoubleQuotedStyle
+		}
+		all.Content = append(all.Content, &yaml.Node{Kind: yaml.ScalarNode, Value: p[0]}, value)
 	}
 	return yaml.Marshal(all)
 }
