@@ -39,8 +39,8 @@ func New(cli *daemon.Client, st *images.Store, vm *volumes.Manager, sv *containe
 	return &Runner{Client: cli, images: st, volumes: vm, containers: sv, networks: br, imageConfigs: map[string]image.InspectResponse{}}
 }
 
-// EnsureContainer ensures that the deployment's container exists, matches its spec and is running; see run. env is in
-// plain text. EnsureContainer waits for the container to be ready only if the container replaces one that is serving.
+// EnsureContainer ensures that the deployment's container exists, matches its spec and is running; see Supervisor.Run.
+// env is in plain text. EnsureContainer waits for the container to be ready only if the container replaces one that is serving.
 // It returns errs.Invalid, with the name of the field, for an invalid spec or image, and errs.ImageMissing for a
 // missing image.
 func (rn *Runner) EnsureContainer(ctx context.Context, d *fsm.Deployment, env map[string]string) (fsm.Instance, error) {
@@ -142,7 +142,7 @@ func (rn *Runner) StopContainer(ctx context.Context, project, deployment string,
 	return rn.volumes.RemoveFiles(ctx, p)
 }
 
-// maxExpected is the size limit of Engine.imageConfigs.
+// maxExpected is the size limit of Runner.imageConfigs.
 const maxExpected = 8192
 
 // ExpectedContainer returns the expected state of a deployment's container. The expected state depends on the image, so

@@ -43,7 +43,7 @@ type Desired struct {
 	Grace     time.Duration                   // stop grace period
 	Exclusive bool                            // whether the part's other containers must stop before this one starts
 	Prepare   func(ctx context.Context) error // prepares what a new container needs, such as its image
-	// ready runs one readiness check.
+	// Ready runs one readiness check.
 	Ready func(ctx context.Context, c container.InspectResponse) error
 	Limit time.Duration // timeout from start to ready
 	Late  errs.Code     // error code for that timeout
@@ -52,7 +52,7 @@ type Desired struct {
 // Run ensures that one matching container of the part is running, and returns it. A matching container is kept: it is
 // started if stopped, resumed if paused, and renamed back if necessary. A container that cannot be started, does not
 // match or is unhealthy is replaced. The replacement becomes ready before the old container is stopped, unless the two
-// must not overlap. If nothing is replaced, run does not wait for readiness. The caller holds the part's lock.
+// must not overlap. If nothing is replaced, Run does not wait for readiness. The caller holds the part's lock.
 func (sv *Supervisor) Run(ctx context.Context, want Desired) (c container.InspectResponse, err error) {
 	have, err := sv.FindContainers(ctx, want.Part)
 	if err != nil {

@@ -191,6 +191,7 @@ func (x *exits) last(id string) string {
 	return ""
 }
 
+// DescribeExit describes a container's exit for users.
 func DescribeExit(code string, oom bool) string {
 	text := "container exited with code " + code
 	if oom {

@@ -49,6 +49,7 @@ func (sv *Supervisor) RemoveWatchdog(ctx context.Context) error {
 	return err
 }
 
+// RemoveWatchdogs removes the selected watchdog containers, and returns their names.
 func (sv *Supervisor) RemoveWatchdogs(ctx context.Context, selected func(container.Summary) bool) (gone []string, err error) {
 	p := daemon.Part{Role: daemon.RoleWatchdog}
 	all, err := sv.ContainersOf(ctx, p)

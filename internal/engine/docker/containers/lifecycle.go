@@ -166,7 +166,7 @@ func (sv *Supervisor) RemoveContainer(ctx context.Context, p daemon.Part, id str
 	return sv.removeWith(ctx, p, id, grace, true)
 }
 
-// removeWith is like remove, but removes anonymous volumes only if volumes is set. Volumes that the project has adopted
+// removeWith is like RemoveContainer, but removes anonymous volumes only if volumes is set. Volumes that the project has adopted
 // are always kept.
 func (sv *Supervisor) removeWith(ctx context.Context, p daemon.Part, id string, grace time.Duration, volumes bool) error {
 	if volumes && p.Role == daemon.RoleApp {

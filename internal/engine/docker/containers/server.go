@@ -33,7 +33,7 @@ const (
 )
 
 // EnsureServer ensures that the project's server is running, waits until it responds and returns its local URL; see
-// run.
+// Run.
 func (sv *Supervisor) EnsureServer(ctx context.Context, project string, health fsm.Health, progress engine.ProgressFunc) (string, error) {
 	unlock, err := sv.Lock(ctx, daemon.Server(project))
 	if err != nil {

@@ -20,12 +20,12 @@ type Blueprint struct {
 	Host     *container.HostConfig
 	Network  *network.NetworkingConfig // nil for the engine's default bridge
 	ExtraEnv []string                  // extra variables for a new container, ignored when an existing one is compared
-	// private holds the variables that the configuration refers to; see expand.
+	// Private holds the variables that the configuration refers to. They are expanded when the container is created.
 	Private map[string]string
 }
 
 // Digest hashes the container's configuration, except the values of its variables. The values may be secret, and anyone
-// who can read the label that stores the digest could guess them from it. The fit method compares the values directly
+// who can read the label that stores the digest could guess them from it. The Fit method compares the values directly
 // instead.
 func (b Blueprint) Digest() (string, error) {
 	config := *b.Config

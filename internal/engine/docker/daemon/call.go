@@ -56,7 +56,7 @@ func (cli *Client) Call(ctx context.Context, action string, f func(context.Conte
 	return CallWithin(ctx, cli.Limits.Call, action, f)
 }
 
-// Query is like call, for a request that returns a value.
+// Query is like Call, for a request that returns a value.
 func Query[T any](ctx context.Context, e *Client, action string, f func(context.Context) (T, error)) (out T, err error) {
 	err = e.Call(ctx, action, func(ctx context.Context) (err error) {
 		out, err = f(ctx)
@@ -126,6 +126,7 @@ func ReadMessages(r io.Reader, each func(Message)) error {
 	}
 }
 
+// ReaderFunc adapts a function to io.Reader.
 type ReaderFunc func([]byte) (int, error)
 
 func (f ReaderFunc) Read(b []byte) (int, error) { return f(b) }
@@ -142,6 +143,7 @@ func (cli *Client) Transfer(ctx context.Context, action string, f func(context.C
 	return WrapError(action, err)
 }
 
+// WriterFunc adapts a function to io.Writer.
 type WriterFunc func([]byte) (int, error)
 
 func (f WriterFunc) Write(b []byte) (int, error) { return f(b) }

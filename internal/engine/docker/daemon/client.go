@@ -62,7 +62,7 @@ type Limits struct {
 	Again        time.Duration // minimum interval between address lookups of a container
 	Route        time.Duration // timeout for looking up a container's own address, after which its published port is used
 	Output       time.Duration // timeout for saving a container's output before its removal
-	ForcedOutput time.Duration // like output, but for a removal without a grace period
+	ForcedOutput time.Duration // like Output, but for a removal without a grace period
 	PackLease    time.Duration // how long containers stay paused while PackVolumes makes no progress
 	Idle         time.Duration // a transfer without progress for this long is aborted
 }
@@ -129,6 +129,7 @@ func negotiate(ctx context.Context, api *client.Client, limit time.Duration) err
 	return nil
 }
 
+// Ping returns an error unless the daemon responds.
 func (cli *Client) Ping(ctx context.Context) error {
 	return CallWithin(ctx, cli.Limits.Ping, "reach the Docker engine at "+cli.API.DaemonHost(), func(ctx context.Context) error {
 		_, err := cli.API.Ping(ctx)

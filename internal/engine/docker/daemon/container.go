@@ -108,6 +108,7 @@ func (cli *Client) InspectExec(ctx context.Context, id string) (container.ExecIn
 	return Query(ctx, cli, "inspect command "+id, func(ctx context.Context) (container.ExecInspect, error) { return cli.API.ContainerExecInspect(ctx, id) })
 }
 
+// StartContainer starts a container, unless it needs a lease that the node does not have.
 func (cli *Client) StartContainer(ctx context.Context, id string) error {
 	if err := cli.admit(ctx, id); err != nil {
 		return err
@@ -161,10 +162,12 @@ func Ended(s *container.State) bool {
 	return !s.Running && !s.Restarting && s.Status != container.StateCreated
 }
 
+// MountsVolume reports whether one of a container's mounts is a volume.
 func MountsVolume(mounts []container.MountPoint) bool {
 	return slices.ContainsFunc(mounts, func(m container.MountPoint) bool { return m.Type == mount.TypeVolume })
 }
 
+// NameOf returns a container's name.
 func NameOf(c container.Summary) string {
 	if len(c.Names) == 0 {
 		return ""

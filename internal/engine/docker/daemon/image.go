@@ -22,6 +22,7 @@ func (cli *Client) InspectImage(ctx context.Context, name string) (img image.Ins
 	return img, err
 }
 
+// ListImages lists the images that match opts, with the same names in both image stores.
 func (cli *Client) ListImages(ctx context.Context, opts image.ListOptions) (images []image.Summary, err error) {
 	err = cli.Call(ctx, "list images", func(ctx context.Context) (err error) {
 		return RetryOnRemoval(func() error {

@@ -21,7 +21,7 @@ const (
 	LabelDeployment = "kontiki.deployment" // empty for a site server, which serves all releases of its project
 	LabelImage      = "kontiki.image"      // image ID; absent on containers older than this label
 	LabelConfig     = "kontiki.config"     // digest of the container's configuration, except the values of its variables
-	LabelProcess    = "kontiki.process"    // the process that created a helper or one-off container; see process
+	LabelProcess    = "kontiki.process"    // the process that created a helper or one-off container; see ProcessMark
 	LabelIndex      = "kontiki.index"      // log index at which a volume's deployment or a job's run was created
 	LabelTask       = "kontiki.task"       // index of the task that an application's container runs
 	LabelHostPort   = "kontiki.host-port"  // port that requests are routed to, for a container on the host's network
@@ -55,8 +55,10 @@ func (cli *Client) ProcessMark() string { return strconv.FormatInt(cli.Opened.Un
 // deployment acts as a wildcard.
 type Part struct{ Role, Project, Deployment string }
 
+// Server returns the part of a project's site server.
 func Server(project string) Part { return Part{Role: RoleStatic, Project: project} }
 
+// App returns the part of a deployment's application.
 func App(project, deployment string) Part {
 	return Part{Role: RoleApp, Project: project, Deployment: deployment}
 }
@@ -144,6 +146,7 @@ func Labelled(labels map[string]string) filters.Args {
 	return args
 }
 
+// NodeLabels returns the labels that all objects of this node have.
 func (cli *Client) NodeLabels() map[string]string {
 	return map[string]string{LabelCluster: cli.Config.ClusterID, LabelNode: cli.Config.NodeID, LabelManaged: "true"}
 }

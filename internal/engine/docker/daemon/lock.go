@@ -10,7 +10,7 @@ import (
 // partLock serializes the operations on one part.
 type partLock struct {
 	held  chan struct{}
-	users int // the holder and those that wait; guarded by Engine.mu
+	users int // the holder and those that wait; guarded by Client.mu
 }
 
 // Lock acquires the part's lock, and fails when ctx is done. It validates the project name, except for pulls.

@@ -104,7 +104,7 @@ func (st *Store) requireImage(ctx context.Context, ref fsm.ImageRef) (image.Insp
 	return img, err
 }
 
-// clusterTag matches the tags that any cluster on the engine creates, and captures their kind: see imagename.go.
+// clusterTag matches the tags that any cluster on the engine creates, and captures their kind: see names.go.
 var clusterTag = regexp.MustCompile(`^kontiki/(app|pulled|own)-[0-9a-z]{1,6}[-:]`)
 
 // Provenance implements engine.Images. It reads only tags and labels that earlier Kontiki versions also wrote.

@@ -41,14 +41,14 @@ type Helper struct {
 	Purpose string // completes "create a helper container to" in errors
 	Project string // "" if it serves the whole node
 	Image   string // "" for this binary's image, which is created if necessary
-	// args is the command. A helper without one is never started, and only gives the engine access to its mounts.
+	// Args is the command. A helper without one is never started, and only gives the engine access to its mounts.
 	Args []string
 	Env  []string
-	// host has the mounts, limits and privileges. A helper has no capabilities and no network, unless host grants them.
+	// Host has the mounts, limits and privileges. A helper has no capabilities and no network, unless Host grants them.
 	Host container.HostConfig
 }
 
-// RunHelper runs a helper container with the given input and output; see stream.
+// RunHelper runs a helper container with the given input and output; see Stream.
 func (tb *Toolbox) RunHelper(ctx context.Context, h Helper, in io.Reader, out io.Writer) error {
 	return tb.WithHelper(ctx, h, func(id string) error { return tb.Stream(ctx, id, in, out) })
 }

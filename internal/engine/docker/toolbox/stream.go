@@ -22,20 +22,20 @@ type Exit struct {
 	Err  error // set if the status is unknown
 }
 
-// attached is a connection to a container that the engine removes when it exits.
-type attached struct {
+// Attached is a connection to a container that the engine removes when it exits.
+type Attached struct {
 	Conn   types.HijackedResponse
 	Exited <-chan Exit
-	Detach func() // closes conn and stops waiting for the exit
+	Detach func() // closes Conn and stops waiting for the exit
 }
 
-// StartAttached attaches to a container and starts it. The caller must call detach, even after an error.
-func (tb *Toolbox) StartAttached(ctx context.Context, id string, stdin bool) (attached, error) {
+// StartAttached attaches to a container and starts it. The caller must call Detach, even after an error.
+func (tb *Toolbox) StartAttached(ctx context.Context, id string, stdin bool) (Attached, error) {
 	conn, err := daemon.Query(ctx, tb.Client, "attach to container "+id, func(ctx context.Context) (types.HijackedResponse, error) {
 		return tb.API.ContainerAttach(ctx, id, container.AttachOptions{Stream: true, Stdin: stdin, Stdout: true, Stderr: true, DetachKeys: NoDetachKeys})
 	})
 	if err != nil {
-		return attached{Detach: func() {}}, err
+		return Attached{Detach: func() {}}, err
 	}
 	waiting, cancel := context.WithCancel(ctx)
 	exited := make(chan Exit, 1)
@@ -48,7 +48,7 @@ func (tb *Toolbox) StartAttached(ctx context.Context, id string, stdin bool) (at
 			exited <- Exit{Err: daemon.WrapError("wait for container "+id, err)}
 		}
 	}()
-	return attached{conn, exited, func() { cancel(); conn.Close() }}, tb.StartContainer(ctx, id)
+	return Attached{conn, exited, func() { cancel(); conn.Close() }}, tb.StartContainer(ctx, id)
 }
 
 // Stream runs a helper with the given input and output, and returns an error if it fails. If in is nil, the helper waits for

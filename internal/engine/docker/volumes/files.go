@@ -39,6 +39,7 @@ const (
 
 func isFile(m fsm.Mount) bool { return m.Type == fsm.MountTree || m.Type == fsm.MountVariable }
 
+// HasFiles reports whether the deployment mounts source files, configs or secrets.
 func HasFiles(d *fsm.Deployment) bool {
 	c := d.Spec.Container.Compose
 	return c != nil && slices.ContainsFunc(c.Mounts, isFile)

@@ -154,7 +154,7 @@ func (vm *Manager) resume(ctx context.Context, ids ...string) error {
 	return err
 }
 
-// containerState returns a container's state, or "" if it is not running. Unlike inspect, it does not need the container's lock.
+// containerState returns a container's state, or "" if it is not running. Unlike InspectContainer, it does not need the container's lock.
 func (vm *Manager) containerState(ctx context.Context, id string) (container.ContainerState, error) {
 	found, err := vm.ListContainers(ctx, "container "+id, container.ListOptions{Filters: filters.NewArgs(filters.Arg("id", id))})
 	if len(found) == 0 {
