@@ -16,6 +16,7 @@ import (
 	"kontiki/internal/peer"
 	"kontiki/internal/secret"
 	"kontiki/internal/volume/lease"
+	"kontiki/internal/volume/lease/leasetest"
 	"kontiki/internal/volume/remote"
 	"kontiki/internal/volume/snapshot"
 	"kontiki/internal/volume/snapshotter"
@@ -30,7 +31,7 @@ type machine struct {
 	pausedAt   time.Time                   // when a snapshot last paused or resumed a container; guarded by engines.mu
 	engineBack time.Time                   // the engine is down until then; guarded by engines.mu
 	stageLocks lock.Locks
-	watchdog   *lease.MemoryWatchdog
+	watchdog   *leasetest.Watchdog
 	off        bool // used only by the fault schedule
 }
 
@@ -44,7 +45,7 @@ func (w *world) formWithEngines(shop shop) {
 	w.faults = slices.Concat(faults, engineFaults)
 	for _, n := range w.nodes {
 		n.machine = &machine{stages: map[engine.Stage]stagedData{},
-			watchdog: &lease.MemoryWatchdog{Dir: filepath.Join(n.id, "lease"), Kill: nodeEngine{engines: w.engines, n: n}.killAll}}
+			watchdog: &leasetest.Watchdog{Dir: filepath.Join(n.id, "lease"), Kill: nodeEngine{engines: w.engines, n: n}.killAll}}
 	}
 	w.form()
 	w.propose(fsm.SecretKey{Key: key})
@@ -81,7 +82,7 @@ func (n *node) startEngine(ctx context.Context, mux *http.ServeMux, logger *slog
 	n.volumes.Serve(mux)
 	snapshots.Serve(mux)
 	keeper := lease.NewKeeper(lease.Config{Node: n.id, Dir: n.machine.watchdog.Dir, Replica: f, CatchUp: catchUp, Propose: propose, Engine: e,
-		Logger: logger, Memory: n.machine.watchdog})
+		Logger: logger, Sync: n.machine.watchdog.Sync})
 	bin := &trash.Trash{Node: n.id, Replica: f, CatchUp: catchUp, Propose: propose, Engine: e, Logger: logger}
 	n.recovery = &remote.Uploader{Storage: &remote.Storage{State: f.State, Secrets: secrets}, Node: n.id, Replica: f, CatchUp: catchUp, Propose: propose, Logger: logger}
 	n.wg.Go(func() { snapshots.Run(ctx) })

@@ -15,7 +15,7 @@ import (
 // linuxHost recognizes a container's processes by their control group, whose name contains the container's ID.
 type linuxHost struct{ boot string }
 
-func openHost() (host, error) {
+func openHost() (Host, error) {
 	boot, err := os.ReadFile("/proc/sys/kernel/random/boot_id")
 	if err != nil {
 		return nil, fmt.Errorf("failed to read the boot ID: %w", err)
@@ -28,15 +28,15 @@ func openHost() (host, error) {
 	return linuxHost{strings.TrimSpace(string(boot))}, nil
 }
 
-func (h linuxHost) now() (instant, error) {
+func (h linuxHost) Now() (Instant, error) {
 	var t unix.Timespec
 	if err := unix.ClockGettime(unix.CLOCK_BOOTTIME, &t); err != nil {
-		return instant{}, fmt.Errorf("failed to read the clock: %w", err)
+		return Instant{}, fmt.Errorf("failed to read the clock: %w", err)
 	}
-	return instant{h.boot, time.Duration(t.Nano())}, nil
+	return Instant{h.boot, time.Duration(t.Nano())}, nil
 }
 
-func (linuxHost) signal(containers []string, kill bool) (found int, failed error) {
+func (linuxHost) Signal(containers []string, kill bool) (found int, failed error) {
 	if len(containers) == 0 {
 		return 0, nil
 	}

@@ -4,4 +4,4 @@ package lease
 
 import "errors"
 
-func openHost() (host, error) { return nil, errors.New("the watchdog requires Linux") }
+func openHost() (Host, error) { return nil, errors.New("the watchdog requires Linux") }

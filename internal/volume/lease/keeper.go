@@ -33,8 +33,8 @@ type Config struct {
 	Propose func(ctx context.Context, cmd fsm.Command) (fsm.Result, error)
 	Engine  engine.Leases
 	Logger  *slog.Logger
-	// Memory, if set, replaces the watchdog in a container. Engine must start and stop it.
-	Memory *MemoryWatchdog
+	// Sync, if set, replaces the request to the watchdog's socket in dir; see Watchdog.Sync.
+	Sync func(ctx context.Context, dir string) (Instant, error)
 }
 
 const (
@@ -46,7 +46,7 @@ const (
 // Keeper holds a node's leases. It is safe for concurrent use.
 type Keeper struct {
 	cfg  Config
-	sync func(ctx context.Context, dir string) (instant, error)
+	sync func(ctx context.Context, dir string) (Instant, error)
 
 	writing   sync.Mutex                           // held while the file is written; readers never wait for it, because the disk may hang
 	grants    atomic.Pointer[grants]               // the content of the file
@@ -61,8 +61,8 @@ type Keeper struct {
 // NewKeeper returns a Keeper that continues with the leases of the node's previous process.
 func NewKeeper(cfg Config) *Keeper {
 	k := &Keeper{cfg: cfg, sync: syncAny, guarded: map[string]bool{}}
-	if cfg.Memory != nil {
-		k.sync = cfg.Memory.sync
+	if cfg.Sync != nil {
+		k.sync = cfg.Sync
 	}
 	stored, err := readGrants(cfg.Dir)
 	if err != nil {
@@ -133,7 +133,7 @@ func (k *Keeper) renew(ctx context.Context) error {
 			return err
 		}
 	}
-	var began instant
+	var began Instant
 	if len(wanted) > 0 {
 		var err error
 		if began, err = k.guard(ctx, wanted, held); err != nil {
@@ -182,12 +182,12 @@ func (k *Keeper) commit(ctx context.Context, b fsm.LeaseRenew) error {
 }
 
 // watchdogClock reads the watchdog's clock. It starts a watchdog if none responds.
-func (k *Keeper) watchdogClock(ctx context.Context) (instant, error) {
+func (k *Keeper) watchdogClock(ctx context.Context) (Instant, error) {
 	if now, err := k.sync(ctx, k.cfg.Dir); err == nil {
 		return now, nil
 	}
 	if err := k.ensureWatchdog(ctx); err != nil {
-		return instant{}, err
+		return Instant{}, err
 	}
 	return k.sync(ctx, k.cfg.Dir)
 }
@@ -207,7 +207,7 @@ func (k *Keeper) ensureWatchdog(ctx context.Context) error {
 
 // guard puts the projects' containers under leases that expire no later than a renewal would make them. It returns an instant
 // from before that renewal, from which the leases count.
-func (k *Keeper) guard(ctx context.Context, wanted map[string]fsm.Millis, held fsm.Lease) (instant, error) {
+func (k *Keeper) guard(ctx context.Context, wanted map[string]fsm.Millis, held fsm.Lease) (Instant, error) {
 	now, err := k.watchdogClock(ctx)
 	if err != nil {
 		return now, err

@@ -32,7 +32,7 @@ type machine struct {
 	booted      time.Time
 	running     map[string]bool // has an entry for each container
 	noRestart   map[string]bool
-	watchdog    *watchdog // nil unless it runs
+	watchdog    *Watchdog // nil unless it runs
 	broken      bool      // the watchdog cannot be started
 	partitioned bool
 	slow        time.Duration // how long the engine takes to start a watchdog
@@ -80,11 +80,11 @@ func (m *machine) start() {
 		return err
 	}
 	k := NewKeeper(Config{Node: "n1", Dir: m.dir, Replica: m.log, CatchUp: reach, Propose: m.log.Propose, Engine: m, Logger: slog.New(slog.DiscardHandler)})
-	k.sync = func(context.Context, string) (instant, error) {
+	k.sync = func(context.Context, string) (Instant, error) {
 		if w := m.currentWatchdog(); w != nil {
 			return w.status().Now, nil
 		}
-		return instant{}, errors.New("the watchdog is not running")
+		return Instant{}, errors.New("the watchdog is not running")
 	}
 	ctx, cancel := context.WithCancel(context.Background())
 	var wg sync.WaitGroup
@@ -98,7 +98,7 @@ func (m *machine) set(change func()) {
 	change()
 }
 
-func (m *machine) currentWatchdog() (w *watchdog) {
+func (m *machine) currentWatchdog() (w *Watchdog) {
 	m.set(func() { w = m.watchdog })
 	return w
 }
@@ -138,12 +138,12 @@ func (m *machine) run(id string) error {
 	return nil
 }
 
-func (m *machine) now() (i instant, _ error) {
-	m.set(func() { i = instant{m.boot, time.Since(m.booted)} })
+func (m *machine) Now() (i Instant, _ error) {
+	m.set(func() { i = Instant{m.boot, time.Since(m.booted)} })
 	return i, nil
 }
 
-func (m *machine) signal(containers []string, kill bool) (found int, _ error) {
+func (m *machine) Signal(containers []string, kill bool) (found int, _ error) {
 	m.set(func() {
 		for _, id := range containers {
 			if m.running[id] {
@@ -162,7 +162,7 @@ func (m *machine) EnsureWatchdog(context.Context, string, func(context.Context, 
 		if m.broken {
 			err = errors.New("cannot start")
 		} else if m.watchdog == nil {
-			m.watchdog = &watchdog{dir: m.dir, host: m, logger: slog.New(slog.DiscardHandler)}
+			m.watchdog = &Watchdog{dir: m.dir, host: m, logger: slog.New(slog.DiscardHandler)}
 			m.watchdog.grants.Store(&grants{})
 		}
 	})
@@ -189,7 +189,7 @@ func (m *machine) SetAutoRestart(_ context.Context, id string, enabled bool) err
 }
 
 func (m *machine) KillContainer(_ context.Context, id string) error {
-	_, err := m.signal([]string{id}, true)
+	_, err := m.Signal([]string{id}, true)
 	return err
 }
 

@@ -29,16 +29,16 @@ const (
 	syncTimeout  = 3 * time.Second
 )
 
-// instant is a reading of the watchdog's clock, which counts time in suspend and never jumps.
-type instant struct {
+// Instant is a reading of the watchdog's clock, which counts time in suspend and never jumps.
+type Instant struct {
 	Boot   string        `json:"boot"` // the kernel's boot ID
 	Uptime time.Duration `json:"uptime"`
 }
 
-func (i instant) add(d time.Duration) instant { return instant{i.Boot, i.Uptime + d} }
+func (i Instant) add(d time.Duration) Instant { return Instant{i.Boot, i.Uptime + d} }
 
 // until returns the time from i to an expiry. An expiry from another boot has passed.
-func (i instant) until(expiry instant) time.Duration {
+func (i Instant) until(expiry Instant) time.Duration {
 	if i.Boot != expiry.Boot {
 		return 0
 	}
@@ -47,7 +47,7 @@ func (i instant) until(expiry instant) time.Duration {
 
 // grant is the lease of one project.
 type grant struct {
-	Expires    instant  `json:"expires"`
+	Expires    Instant  `json:"expires"`
 	Containers []string `json:"containers"` // full IDs
 }
 
@@ -84,7 +84,7 @@ func writeGrants(dir string, all grants) error {
 
 // status is the watchdog's response.
 type status struct {
-	Now   instant `json:"now"`
+	Now   Instant `json:"now"`
 	Error string  `json:"error,omitempty"` // why it cannot enforce the leases
 }
 
@@ -95,44 +95,44 @@ func Check(ctx context.Context, dir, name string) error {
 }
 
 // syncAny makes one of the watchdogs read the leases, and returns its clock. During an upgrade, there are two.
-func syncAny(ctx context.Context, dir string) (instant, error) {
+func syncAny(ctx context.Context, dir string) (Instant, error) {
 	entries, err := os.ReadDir(dir)
 	if err != nil {
-		return instant{}, fmt.Errorf("failed to find the watchdog: %w", err)
+		return Instant{}, fmt.Errorf("failed to find the watchdog: %w", err)
 	}
 	err = errors.New("the watchdog is not running")
 	for _, e := range entries {
 		if !strings.HasSuffix(e.Name(), socketSuffix) {
 			continue
 		}
-		var now instant
+		var now Instant
 		if now, err = query(ctx, dir, e.Name()); err == nil {
 			return now, nil
 		}
 	}
-	return instant{}, err
+	return Instant{}, err
 }
 
-func query(ctx context.Context, dir, socket string) (instant, error) {
+func query(ctx context.Context, dir, socket string) (Instant, error) {
 	ctx, cancel := context.WithTimeout(ctx, syncTimeout)
 	defer cancel()
 	d, err := os.Open(dir)
 	if err != nil {
-		return instant{}, err
+		return Instant{}, err
 	}
 	defer d.Close()
 	conn, err := new(net.Dialer).DialContext(ctx, "unix", shortPath(d, socket))
 	if err != nil {
-		return instant{}, fmt.Errorf("failed to connect to the watchdog: %w", errors.Unwrap(err))
+		return Instant{}, fmt.Errorf("failed to connect to the watchdog: %w", errors.Unwrap(err))
 	}
 	defer conn.Close()
 	defer context.AfterFunc(ctx, func() { _ = conn.Close() })()
 	var s status
 	if err := json.NewDecoder(conn).Decode(&s); err != nil {
-		return instant{}, fmt.Errorf("the failover watchdog is not responding: %w", err)
+		return Instant{}, fmt.Errorf("the failover watchdog is not responding: %w", err)
 	}
 	if s.Error != "" {
-		return instant{}, fmt.Errorf("the failover watchdog cannot stop containers when their lease expires: %s", s.Error)
+		return Instant{}, fmt.Errorf("the failover watchdog cannot stop containers when their lease expires: %s", s.Error)
 	}
 	return s.Now, nil
 }

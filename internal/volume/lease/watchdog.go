@@ -23,17 +23,17 @@ const (
 	StopGrace = 10 * time.Second
 )
 
-// host is the machine that a watchdog guards.
-type host interface {
-	now() (instant, error)
-	// signal finds the processes of the containers, kills them if kill is set, and returns their number.
-	signal(containers []string, kill bool) (int, error)
+// Host is the machine that a watchdog guards.
+type Host interface {
+	Now() (Instant, error)
+	// Signal finds the processes of the containers, kills them if kill is set, and returns their number.
+	Signal(containers []string, kill bool) (int, error)
 }
 
-// watchdog kills the containers whose lease has expired.
-type watchdog struct {
+// Watchdog kills the containers whose lease has expired.
+type Watchdog struct {
 	dir    string
-	host   host
+	host   Host
 	logger *slog.Logger
 
 	reading sync.Mutex // orders reads of the file; enforcement never waits for it, because the disk may hang
@@ -48,14 +48,23 @@ func RunWatchdog(ctx context.Context, dir, name string, logger *slog.Logger) err
 	if err != nil {
 		return err
 	}
-	return (&watchdog{dir: dir, host: h, logger: logger}).run(ctx, name)
+	return NewWatchdog(dir, h, logger).run(ctx, name)
 }
 
-func (w *watchdog) run(ctx context.Context, name string) error {
+// NewWatchdog returns a watchdog for the leases in dir. It knows none until Sync is called.
+func NewWatchdog(dir string, h Host, logger *slog.Logger) *Watchdog {
+	w := &Watchdog{dir: dir, host: h, logger: logger}
 	w.grants.Store(&grants{})
+	return w
+}
+
+// Enforce kills the containers whose lease has expired, until ctx is done.
+func (w *Watchdog) Enforce(ctx context.Context) { every(ctx, checkInterval, w.enforce) }
+
+func (w *Watchdog) run(ctx context.Context, name string) error {
 	running, stop := context.WithCancel(context.WithoutCancel(ctx))
 	defer stop()
-	go every(running, checkInterval, w.enforce)
+	go w.Enforce(running)
 	go every(running, reloadInterval, func() { _ = w.reload() }) // the node sees the error with its next request
 	// Keep enforcing if the socket fails, for example on a full disk. The node then stops renewing.
 	every(ctx, reloadInterval, func() {
@@ -77,7 +86,7 @@ func every(ctx context.Context, interval time.Duration, fn func()) {
 	}
 }
 
-func (w *watchdog) serve(ctx context.Context, socket string) error {
+func (w *Watchdog) serve(ctx context.Context, socket string) error {
 	d, err := os.Open(w.dir)
 	if err != nil {
 		return err
@@ -109,13 +118,19 @@ func (w *watchdog) serve(ctx context.Context, socket string) error {
 	}
 }
 
-func (w *watchdog) status() (s status) {
-	now, err := w.host.now()
+// Sync reads the leases and returns the host's clock. It returns an error if the watchdog cannot enforce them.
+func (w *Watchdog) Sync() (Instant, error) {
+	now, err := w.host.Now()
 	if err = errors.Join(err, w.reload()); err == nil {
 		if last := w.failure.Load(); last != nil {
 			err = *last
 		}
 	}
+	return now, err
+}
+
+func (w *Watchdog) status() status {
+	now, err := w.Sync()
 	if err != nil {
 		return status{Error: err.Error()}
 	}
@@ -123,7 +138,7 @@ func (w *watchdog) status() (s status) {
 }
 
 // reload reads the leases. After an error, the previous ones stay in effect.
-func (w *watchdog) reload() error {
+func (w *Watchdog) reload() error {
 	w.reading.Lock()
 	defer w.reading.Unlock()
 	all, err := readGrants(w.dir)
@@ -134,15 +149,15 @@ func (w *watchdog) reload() error {
 }
 
 // enforce kills the containers whose lease has expired. It does so on every call, because they may have been started again.
-func (w *watchdog) enforce() {
-	now, failed := w.host.now() // without a clock, every lease has expired
+func (w *Watchdog) enforce() {
+	now, failed := w.host.Now() // without a clock, every lease has expired
 	var projects, containers []string
 	for project, g := range *w.grants.Load() {
 		if now.until(g.Expires) == 0 {
 			projects, containers = append(projects, project), append(containers, g.Containers...)
 		}
 	}
-	killed, err := w.host.signal(containers, true)
+	killed, err := w.host.Signal(containers, true)
 	failed = errors.Join(failed, err)
 	w.failure.Store(&failed)
 	if killed > 0 {
@@ -152,7 +167,7 @@ func (w *watchdog) enforce() {
 
 // shutDown ensures that no container outlives the last watchdog. When the engine shuts down, it stops the containers too, so they
 // get some time to exit cleanly.
-func (w *watchdog) shutDown(ctx context.Context) error {
+func (w *Watchdog) shutDown(ctx context.Context) error {
 	if _, err := syncAny(ctx, w.dir); err == nil {
 		return nil // a newer version has taken over
 	}
@@ -162,11 +177,11 @@ func (w *watchdog) shutDown(ctx context.Context) error {
 		containers = append(containers, g.Containers...)
 	}
 	for deadline := time.Now().Add(StopGrace); time.Now().Before(deadline); time.Sleep(checkInterval) {
-		if running, err := w.host.signal(containers, false); running == 0 && err == nil {
+		if running, err := w.host.Signal(containers, false); running == 0 && err == nil {
 			return nil
 		}
 	}
-	if _, err := w.host.signal(containers, true); err != nil {
+	if _, err := w.host.Signal(containers, true); err != nil {
 		return fmt.Errorf("failed to kill the containers protected by the failover lease: %w", err)
 	}
 	return nil

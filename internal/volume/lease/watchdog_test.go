@@ -11,12 +11,12 @@ import (
 )
 
 // newTestWatchdog returns a watchdog on a machine that runs container "a" with a valid lease.
-func newTestWatchdog(t *testing.T, dir string) (*watchdog, *machine) {
+func newTestWatchdog(t *testing.T, dir string) (*Watchdog, *machine) {
 	m := &machine{t: t, boot: "first", booted: time.Now(), running: map[string]bool{"a": true}}
-	if err := writeGrants(dir, grants{"db": {instant{"first", time.Hour}, []string{"a"}}}); err != nil {
+	if err := writeGrants(dir, grants{"db": {Instant{"first", time.Hour}, []string{"a"}}}); err != nil {
 		t.Fatal(err)
 	}
-	w := &watchdog{dir: dir, host: m, logger: slog.New(slog.DiscardHandler)}
+	w := &Watchdog{dir: dir, host: m, logger: slog.New(slog.DiscardHandler)}
 	w.grants.Store(&grants{})
 	return w, m
 }
