@@ -64,6 +64,8 @@ type SnapshotReport struct {
 	// that a node whose clock is ahead cannot make its snapshots look newer than they are.
 	Delay Millis `cbor:"delay,omitempty"`
 	Error string `cbor:"error,omitempty"`
+	// PauseExceeded is set if the snapshot failed because it needed a longer pause than its limit.
+	PauseExceeded bool `cbor:"pause_exceeded,omitempty" level:"9,optional"`
 }
 
 // Kind implements Body.
@@ -256,7 +258,7 @@ func applySnapshotReport(t *tx, _ Command, b SnapshotReport) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	v.Status, v.Error, v.FinishedAt = SnapshotFailed, b.Error, t.now
+	v.Status, v.Error, v.PauseExceeded, v.FinishedAt = SnapshotFailed, b.Error, b.PauseExceeded && b.Error != "", t.now
 	if b.Error == "" {
 		v.Status, v.Root, v.Size, v.Added, v.Pause, v.Copies = SnapshotComplete, b.Root, b.Size, b.Added, b.Pause, []string{v.Node}
 		if len(b.Sizes) > 0 {

@@ -65,6 +65,8 @@ type VolumeSnapshot struct {
 	Generations map[string]uint64 `json:"generations,omitempty" level:"9,optional"`
 	// Shrunk lists the volumes that had lost most of their content by the next snapshot. Retention then keeps this one longer.
 	Shrunk []VolumeShrink `json:"shrunk,omitempty" level:"9,optional"`
+	// PauseExceeded is set if the snapshot failed because it needed a longer pause than MaxPause.
+	PauseExceeded bool `json:"-" cbor:"pause_exceeded,omitempty" level:"9,optional"`
 	// Uptime is the cluster's uptime when the snapshot was finished or imported.
 	Uptime Millis `json:"-" cbor:"uptime,omitempty" level:"9,optional"`
 	Indexes

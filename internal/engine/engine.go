@@ -15,6 +15,7 @@ package engine
 
 import (
 	"context"
+	"errors"
 	"io"
 	"log/slog"
 	"net"
@@ -191,5 +192,5 @@ type FinalOutput struct {
 // Blob is an open blob.
 type Blob = disk.File
 
-// PauseExceeded starts the error message of a scan that needed a longer pause than its limit.
-const PauseExceeded = "the changed files could not be copied within the maximum pause time"
+// ErrPauseExceeded is wrapped by the error of a scan that needed a longer pause than its limit.
+var ErrPauseExceeded = errors.New("the changed files could not be copied within the maximum pause time")

@@ -9,7 +9,9 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"path/filepath"
+	"slices"
 	"strings"
 
 	"github.com/klauspost/compress/s2"
@@ -47,6 +49,32 @@ const (
 	archiveFull        = 'f'
 	archiveIncremental = 'i'
 )
+
+// ErrPauseLimit is the error of the process that pauses containers for a copy, if the copy took too long.
+var ErrPauseLimit = errors.New("the pause reached its limit")
+
+// exitErrors are the errors that a helper process reports with its exit code, so that the node need not match their text.
+var exitErrors = map[int]error{80: ErrReserve, 81: ErrNotStaged, 82: ErrPauseLimit}
+
+// ExitCode returns the exit code with which a helper process reports err, or 0 if err has none of its own.
+func ExitCode(err error) int {
+	for _, code := range slices.Sorted(maps.Keys(exitErrors)) {
+		if errors.Is(err, exitErrors[code]) {
+			return code
+		}
+	}
+	return 0
+}
+
+// ExitError is the failure of a helper process. It wraps the error that its code stands for, if any.
+type ExitError struct {
+	Code    int
+	Message string
+}
+
+func (e ExitError) Error() string { return e.Message }
+
+func (e ExitError) Unwrap() error { return exitErrors[e.Code] }
 
 // Serve reads one Request from in and performs it on the directories below root.
 func Serve(root string, in io.Reader, out io.Writer) error {

@@ -26,7 +26,7 @@ func newVolumeData(a *cli.App) *cobra.Command {
 	hold := &cobra.Command{Use: "pause <container>...", Short: "Keep containers paused until standard input is closed (run by a node)", Args: cobra.MinimumNArgs(1),
 		RunE: func(c *cobra.Command, ids []string) error {
 			pause.Containers = ids
-			return node.HoldPaused(c.Context(), pause, a.In, a.Out)
+			return withExitCode(node.HoldPaused(c.Context(), pause, a.In, a.Out))
 		}}
 	hold.Flags().DurationVar(&pause.Lease, "lease", 30*time.Second, "maximum pause time, after which the containers are unpaused and the command fails")
 	hold.Flags().StringVar(&pause.Image, "image", "", "helper image used to unpause a container if Docker cannot unpause it")
@@ -40,11 +40,19 @@ func newVolumeData(a *cli.App) *cobra.Command {
 		&cobra.Command{Use: "unpack <folder>", Short: "Replace a folder's content with the output of pack", Args: cobra.ExactArgs(1),
 			RunE: func(_ *cobra.Command, args []string) error { return volume.Replace(args[0], a.In) }},
 		&cobra.Command{Use: "write <folder>", Short: "Replace a volume's data, following commands on standard input", Args: cobra.ExactArgs(1),
-			RunE: func(_ *cobra.Command, args []string) error { return volume.Serve(args[0], a.In, a.Out) }},
+			RunE: func(_ *cobra.Command, args []string) error { return withExitCode(volume.Serve(args[0], a.In, a.Out)) }},
 		&cobra.Command{Use: "scan <folder>", Short: "Send a folder's content to the node that creates a snapshot", Args: cobra.ExactArgs(1),
 			RunE: func(_ *cobra.Command, args []string) error { return snapshot.Scan(args[0], a.In, a.Out) }})
 	c.Hidden = true
 	return c
+}
+
+// withExitCode attaches the exit code by which the node recognizes err, if there is one.
+func withExitCode(err error) error {
+	if code := volume.ExitCode(err); code != 0 {
+		return &cli.ExitError{Code: code, Err: err}
+	}
+	return err
 }
 
 // packVolumes writes a folder's content to standard output. Docker forwards a container's output for at most two

@@ -278,7 +278,7 @@ func (e *Engine) checkScanPause(t *testing.T, d *fsm.Deployment) {
 		_, err := io.Copy(io.Discard, out) // the helper has received no request, and never responds
 		return err
 	})
-	if errs.CodeOf(err) != errs.Timeout {
+	if errs.CodeOf(err) != errs.Timeout || !errors.Is(err, engine.ErrPauseExceeded) {
 		t.Errorf("a scan that exceeds its maximum pause: %v", err)
 	}
 	err = scan(time.Hour, func(io.Reader) error {

@@ -12,6 +12,7 @@ import (
 
 	"github.com/docker/docker/api/types/container"
 
+	"kontiki/errs"
 	"kontiki/fsm"
 	"kontiki/internal/engine"
 	"kontiki/internal/engine/docker/daemon"
@@ -80,6 +81,9 @@ func (e *Engine) fillAfterHelpersDie(t *testing.T, d *fsm.Deployment, names []st
 			return err
 		}, false
 	}))
+	if err := w.Switch(t.Context(), "2", d, names, names); errs.CodeOf(err) != errs.NotFound {
+		t.Errorf("switching to a version that is not staged: %v", err)
+	}
 	check(w.Switch(t.Context(), "1", d, names, names))
 	w.Prepare(t.Context())
 	w.Close()

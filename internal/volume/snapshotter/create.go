@@ -3,6 +3,7 @@ package snapshotter
 import (
 	"cmp"
 	"context"
+	"errors"
 	"io"
 	"slices"
 	"time"
@@ -50,7 +51,7 @@ func (m *Snapshotter) create(ctx context.Context, v *fsm.VolumeSnapshot) error {
 		return reportErr
 	}
 	m.Logger.Warn("snapshot failed", "project", v.Project, "snapshot", v.Number, "error", err)
-	return m.report(ctx, fsm.SnapshotReport{Ref: v.Ref(), Error: describe(err)})
+	return m.report(ctx, fsm.SnapshotReport{Ref: v.Ref(), Error: describe(err), PauseExceeded: errors.Is(err, engine.ErrPauseExceeded)})
 }
 
 // report commits the result of a snapshot, unless it has been canceled.

@@ -4,12 +4,10 @@ import (
 	"context"
 	"errors"
 	"slices"
-	"strings"
 	"time"
 
 	"kontiki/errs"
 	"kontiki/fsm"
-	"kontiki/internal/engine"
 )
 
 // firstDefaultDelay is the age at which a project gets its first snapshot by default. Until then, its services are usually
@@ -59,7 +57,7 @@ func pauseBackoff(s *fsm.State, last *fsm.VolumeSnapshot, limit fsm.Millis) fsm.
 		if v.Node != last.Node || v.Status == fsm.SnapshotPending {
 			continue
 		}
-		if v.MaxPause < limit || !strings.Contains(v.Error, engine.PauseExceeded) {
+		if v.MaxPause < limit || !v.PauseExceeded {
 			break
 		}
 		exceeded++

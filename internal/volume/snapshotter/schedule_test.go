@@ -9,7 +9,6 @@ import (
 
 	"kontiki/fsm"
 	"kontiki/fsm/fsmtest"
-	"kontiki/internal/engine"
 )
 
 // withDefaultSchedule returns a cluster whose project "db" has a volume on n1 and no snapshot settings.
@@ -88,11 +87,11 @@ func TestSnapshotFailsIfItsDeploymentStopsWaiting(t *testing.T) {
 func TestScheduleBacksOffWhileThePauseIsTooLong(t *testing.T) {
 	log := withDefaultSchedule(t)
 	for i, step := range []struct {
-		failure string
-		minutes fsm.Time
-	}{{engine.PauseExceeded, 10}, {engine.PauseExceeded, 60}, {engine.PauseExceeded, 360}, {engine.PauseExceeded, 360}, {"the disk is full", 10}, {"the disk is full", 10}} {
+		exceeded bool
+		minutes  fsm.Time
+	}{{true, 10}, {true, 60}, {true, 360}, {true, 360}, {false, 10}, {false, 10}} {
 		log.Must(t, fsm.SnapshotOrder{Project: "db", Node: "n1"})
-		log.Must(t, fsm.SnapshotReport{Ref: log.State().VolumeSnapshot("db", uint64(i+1)).Ref(), Error: step.failure})
+		log.Must(t, fsm.SnapshotReport{Ref: log.State().VolumeSnapshot("db", uint64(i+1)).Ref(), Error: "failed", PauseExceeded: step.exceeded})
 		s := log.State()
 		if at := s.LogTime + step.minutes*60_000; due(s, s.Project("db"), "n1", at-60_000) || !due(s, s.Project("db"), "n1", at) {
 			t.Errorf("failure %d is not retried after %d minutes", i+1, step.minutes)

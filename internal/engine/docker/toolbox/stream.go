@@ -14,6 +14,7 @@ import (
 
 	"kontiki/errs"
 	"kontiki/internal/engine/docker/daemon"
+	"kontiki/internal/volume"
 )
 
 // Exit is a container's exit status.
@@ -131,7 +132,8 @@ func (tb *Toolbox) awaitExit(ctx context.Context, end <-chan Exit, out *copyOutp
 		case x.Err != nil:
 			return x.Err
 		case x.Code != 0:
-			return errs.New(errs.DockerError, "failed to copy volumes: %s", errs.Line(out.stderr.String())).WithHint("check that Docker has enough free disk space")
+			return errs.New(errs.DockerError, "failed to copy volumes: %w", volume.ExitError{Code: int(x.Code), Message: errs.Line(out.stderr.String())}).
+				WithHint("check that Docker has enough free disk space")
 		case out.confirm != nil:
 			return errs.New(errs.DockerError, "failed to copy volumes: received only %d bytes from the Docker engine", out.received).WithHint("try again")
 		}

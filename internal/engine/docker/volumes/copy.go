@@ -6,7 +6,6 @@ import (
 	"io"
 	"path"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/docker/docker/api/types/container"
@@ -18,6 +17,7 @@ import (
 	"kontiki/internal/engine"
 	"kontiki/internal/engine/docker/daemon"
 	"kontiki/internal/engine/docker/toolbox"
+	"kontiki/internal/volume"
 )
 
 // Volume data is read and written by a helper container of Kontiki's own image, which mounts only the volumes. This
@@ -179,8 +179,8 @@ func (vm *Manager) pauseWriters(ctx context.Context, project string, mounts []mo
 	}
 	paused, err := vm.WhilePaused(ctx, users, limit, func(ctx context.Context, _ func()) error { return during(ctx) })
 	switch {
-	case errors.Is(err, errPauseEnded) && strings.Contains(err.Error(), leaseExpired):
-		return 0, errs.New(errs.Timeout, "%s (%s)", engine.PauseExceeded, limit).
+	case errors.Is(err, volume.ErrPauseLimit):
+		return 0, errs.New(errs.Timeout, "%w (%s)", engine.ErrPauseExceeded, limit).
 			WithHint("raise snapshots.max_pause, or create a snapshot with kontiki volume snapshot --max-pause; volume export --snapshot can then use it")
 	case err != nil:
 		return 0, err

@@ -25,16 +25,11 @@ import (
 	"kontiki/internal/engine"
 	"kontiki/internal/engine/docker/daemon"
 	"kontiki/internal/engine/docker/toolbox"
+	"kontiki/internal/volume"
 )
 
 // The node never pauses a container itself: if it were killed or frozen, nothing would resume the container. It starts
 // a watchdog process (HoldPaused) that pauses the container for at most the duration of a lease, unless the node renews it.
-
-// errPauseEnded marks a copy during which a container may have written to its volumes.
-var errPauseEnded = errors.New("the volume copy was discarded because the containers resumed before it finished")
-
-// leaseExpired starts the watchdog's message about an expired lease.
-const leaseExpired = "the pause reached its limit of"
 
 // Pause is a request to HoldPaused.
 type Pause struct {
@@ -120,7 +115,7 @@ func (f Freezer) pause(ctx context.Context, ids []string) error {
 // Any data from the reader renews the lease.
 func withLease(ctx context.Context, lease time.Duration, in io.Reader) (context.Context, func()) {
 	ctx, cancel := context.WithCancelCause(ctx)
-	expiry := time.AfterFunc(lease, func() { cancel(fmt.Errorf("%s %s", leaseExpired, lease)) })
+	expiry := time.AfterFunc(lease, func() { cancel(fmt.Errorf("%w of %s", volume.ErrPauseLimit, lease)) })
 	go func() {
 		_, _ = io.Copy(daemon.WriterFunc(func(b []byte) (int, error) { expiry.Reset(lease); return len(b), nil }), in) // a read error also releases the pause
 		cancel(io.EOF)
@@ -144,7 +139,8 @@ func (vm *Manager) startTimes(ctx context.Context, ids []string) ([]string, erro
 }
 
 // WhilePaused calls read while the containers are paused, for at most the given duration, and returns how long they were
-// paused. If the pause ends early, read's context is canceled and the error wraps errPauseEnded. Calling renew restarts the duration.
+// paused. If the pause ends early, read's context is canceled and an error is returned, which wraps
+// volume.ErrPauseLimit if the duration was the cause. Calling renew restarts the duration.
 func (vm *Manager) WhilePaused(ctx context.Context, ids []string, duration time.Duration, read func(ctx context.Context, renew func()) error) (time.Duration, error) {
 	if len(ids) == 0 {
 		return 0, read(ctx, func() {})
@@ -181,7 +177,8 @@ func (vm *Manager) WhilePaused(ctx context.Context, ids []string, duration time.
 	_ = lease.Close() // Wait may have closed it
 	if failed := <-exited; failed != nil {
 		reason, _, _ := strings.Cut(strings.TrimPrefix(stderr.String(), "kontiki: "), "\n")
-		ended := errs.New(errs.DockerError, "%w: %s", errPauseEnded, errs.Line(cmp.Or(reason, failed.Error()))).WithHint("check the node's Docker engine and network, then try again")
+		ended := errs.New(errs.DockerError, "the volume copy was discarded because the containers resumed before it finished: %w",
+			volume.ExitError{Code: cmd.ProcessState.ExitCode(), Message: errs.Line(cmp.Or(reason, failed.Error()))}).WithHint("check the node's Docker engine and network, then try again")
 		return 0, errors.Join(ended, vm.resume(ctx, ids...)) // resume the containers here too, in case the watchdog was killed
 	}
 	if err != nil {

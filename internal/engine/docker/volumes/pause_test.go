@@ -16,6 +16,7 @@ import (
 
 	"kontiki/internal/engine"
 	"kontiki/internal/engine/docker/daemon"
+	"kontiki/internal/volume"
 )
 
 func TestSetFrozenFindsTheCgroup(t *testing.T) {
@@ -63,7 +64,7 @@ func TestSlowPauseReportsTheExpiredLease(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer thaws.Close()
-	expired := errors.New(leaseExpired)
+	expired := volume.ErrPauseLimit
 	stub := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if strings.HasSuffix(r.URL.Path, "/pause") {
 			expire(expired)

@@ -110,7 +110,7 @@ func (w *stageWriter) Write(ctx context.Context, version string, source volume.S
 	err = w.run(ctx, mount.Mount{Type: mount.TypeVolume, Source: v.Name}, func(in io.Writer, out *bufio.Reader) error {
 		return volume.SendArchive(in, out, version, source)
 	})
-	if err != nil && strings.Contains(err.Error(), volume.ErrReserve.Error()) && w.e.Config.OnDiskFull != nil {
+	if errors.Is(err, volume.ErrReserve) && w.e.Config.OnDiskFull != nil {
 		w.e.Config.OnDiskFull()
 	}
 	if err != nil {
@@ -152,7 +152,7 @@ func (w *stageWriter) Switch(ctx context.Context, version string, d *fsm.Deploym
 		}
 	}
 	err = w.run(ctx, mount.Mount{Type: mount.TypeBind, Source: root}, sendRequest(request))
-	if err != nil && strings.Contains(err.Error(), volume.ErrNotStaged.Error()) {
+	if errors.Is(err, volume.ErrNotStaged) {
 		return notStaged
 	}
 	if err != nil {
