@@ -137,9 +137,7 @@ func (s Spec) Over(base fsm.Spec) fsm.Spec {
 	if s.Volumes != nil {
 		c.Volumes = s.Volumes
 	}
-	if s.Domains != nil {
-		base.Domains = s.Domains
-	}
+	setList(&base.Domains, s.Domains)
 	if s.Health != nil {
 		s.Health.over(&base.Health)
 	}
@@ -158,12 +156,8 @@ func (e EdgeSpec) over(base *fsm.Edge) {
 	set(&base.Limits, e.Limits)
 	set(&base.Protocol, e.Protocol)
 	set(&base.DomainCheck, e.DomainCheck)
-	if e.Redirects != nil {
-		base.Redirects = e.Redirects
-	}
-	if e.Headers != nil {
-		base.Headers = e.Headers
-	}
+	setList(&base.Redirects, e.Redirects)
+	setList(&base.Headers, e.Headers)
 }
 
 func (r RuntimeSpec) over(base *fsm.Runtime) {
@@ -171,17 +165,11 @@ func (r RuntimeSpec) over(base *fsm.Runtime) {
 	set(&base.Init, r.Init)
 	set(&base.ReadOnly, r.ReadOnly)
 	set(&base.ShmSize, r.ShmSize)
-	if r.Entrypoint != nil {
-		base.Entrypoint = r.Entrypoint
-	}
-	if r.Tmpfs != nil {
-		base.Tmpfs = r.Tmpfs
-	}
+	setList(&base.Entrypoint, r.Entrypoint)
+	setList(&base.Tmpfs, r.Tmpfs)
+	setList(&base.CapAdd, r.CapAdd)
 	if r.Ulimits != nil {
 		base.Ulimits = r.Ulimits
-	}
-	if r.CapAdd != nil {
-		base.CapAdd = r.CapAdd
 	}
 }
 
@@ -193,9 +181,7 @@ func (h HealthSpec) over(base *fsm.Health) {
 	set(&base.Timeout, h.Timeout)
 	set(&base.Retries, h.Retries)
 	set(&base.StartPeriod, h.StartPeriod)
-	if h.Command != nil {
-		base.Command = h.Command
-	}
+	setList(&base.Command, h.Command)
 }
 
 // overBuild replaces the build settings in base as a whole. If s.Build sets only credentials, only the credentials are
@@ -221,5 +207,12 @@ func overCompose(base *fsm.ComposeOptions, c fsm.ComposeOptions) {
 func set[T any](to, from *T) {
 	if from != nil {
 		*to = *from
+	}
+}
+
+// setList is like set, for a list.
+func setList[S ~[]E, E any](to *S, from S) {
+	if from != nil {
+		*to = from
 	}
 }

@@ -9,6 +9,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"crypto/tls"
@@ -57,7 +58,7 @@ type Client struct {
 
 // New returns a Client without connecting. Its errors have the code errs.Invalid.
 func New(cfg Config) (*Client, error) {
-	c := &Client{token: input.Trim(cfg.Token), http: cfg.HTTPClient, retryTimeout: cfg.Patience, idle: cfg.Idle}
+	c := &Client{token: input.Trim(cfg.Token), http: cfg.HTTPClient, retryTimeout: cmp.Or(cfg.Patience, 15*time.Second), idle: cmp.Or(cfg.Idle, 20*time.Second)}
 	if !fsm.Printable(c.token) {
 		return nil, errs.New(errs.Invalid, "the token contains a line break or another control character").WithField("token").
 			WithHint("specify only the token, on one line")
@@ -72,12 +73,6 @@ func New(cfg Config) (*Client, error) {
 	if len(c.nodes) == 0 {
 		return nil, errs.New(errs.Invalid, "a node address is required").WithField("addresses").
 			WithHint("specify a node, such as https://127.0.0.1:7400")
-	}
-	if c.retryTimeout == 0 {
-		c.retryTimeout = 15 * time.Second
-	}
-	if c.idle == 0 {
-		c.idle = 20 * time.Second
 	}
 	if c.http == nil {
 		c.http = newHTTPClient(cfg.TLS)

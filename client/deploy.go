@@ -2,6 +2,7 @@ package client
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -179,15 +180,11 @@ func (c *Client) Deploy(ctx context.Context, r DeployRequest) (fsm.Deployment, e
 	if err != nil {
 		return fsm.Deployment{}, errs.New(errs.Invalid, "failed to find the archive's size: %w", err)
 	}
-	if r.ContentType == "" {
-		r.ContentType = "application/octet-stream"
-	}
+	r.ContentType = cmp.Or(r.ContentType, "application/octet-stream")
 	header := http.Header{api.HeaderKey: {keyFor(ctx)}, "Content-Type": {r.ContentType}}
 	if size > 256<<10 {
 		header.Set("Expect", "100-continue") // lets a node reject the request before the archive is sent
 	}
-	var out fsm.Deployment
-	err = c.do(ctx, call{method: http.MethodPost, path: projectPath(r.Project) + "/deployments", query: r.How.values(),
-		header: header, body: r.Archive, size: size, sent: r.OnSent}, &out)
-	return out, err
+	return receive[fsm.Deployment](ctx, c, call{method: http.MethodPost, path: projectPath(r.Project) + "/deployments", query: r.How.values(),
+		header: header, body: r.Archive, size: size, sent: r.OnSent})
 }

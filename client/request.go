@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"net/http"
 	"net/url"
 	"strconv"
@@ -35,11 +36,15 @@ type call struct {
 	longer time.Duration // extra time allowed for the response
 }
 
+// receive sends the call and returns the decoded response.
+func receive[T any](ctx context.Context, c *Client, k call) (out T, err error) {
+	err = c.do(ctx, k, &out)
+	return out, err
+}
+
 // get sends a GET request and decodes the response.
 func get[T any](ctx context.Context, c *Client, path string, query url.Values) (T, error) {
-	var out T
-	err := c.do(ctx, call{method: http.MethodGet, path: path, query: query}, &out)
-	return out, err
+	return receive[T](ctx, c, call{method: http.MethodGet, path: path, query: query})
 }
 
 // send sends a write request with an idempotency key, and decodes the response. The argument in is the JSON body, or nil for
@@ -131,8 +136,7 @@ func isResponse(err error) bool {
 // finally returns the error to report after the last attempt: an API error, a cancellation, or an error saying that no
 // node was reachable.
 func (c *Client) finally(ctx context.Context, last error) error {
-	var e *errs.Error
-	if errors.As(last, &e) {
+	if e, ok := errors.AsType[*errs.Error](last); ok {
 		return e
 	}
 	if ctx.Err() != nil {
@@ -218,9 +222,7 @@ func (c *Client) request(ctx context.Context, k call, node *url.URL, touch func(
 	if err != nil {
 		return nil, nil, errs.New(errs.Invalid, "failed to create the request: %w", err)
 	}
-	for name, values := range k.header {
-		req.Header[name] = values
-	}
+	maps.Copy(req.Header, k.header)
 	if c.token != "" {
 		req.Header.Set("Authorization", "Bearer "+c.token)
 	}
@@ -263,7 +265,5 @@ func maybeRetry(status int, e *errs.Error) error {
 
 // sendLong sends a POST without a body for a slow operation, with a longer timeout.
 func sendLong[T any](ctx context.Context, c *Client, path string) (T, error) {
-	var out T
-	err := c.do(ctx, call{method: http.MethodPost, path: path, header: http.Header{api.HeaderKey: {keyFor(ctx)}}, longer: 2 * time.Minute}, &out)
-	return out, err
+	return receive[T](ctx, c, call{method: http.MethodPost, path: path, header: http.Header{api.HeaderKey: {keyFor(ctx)}}, longer: 2 * time.Minute})
 }

@@ -28,9 +28,7 @@ func (c *Client) SSOStatus(ctx context.Context) (api.SSOStatus, error) {
 
 // StartSSO starts a sign-in at the provider. It requires no token.
 func (c *Client) StartSSO(ctx context.Context) (api.SSOAuthorization, error) {
-	var out api.SSOAuthorization
-	err := c.do(ctx, call{method: http.MethodPost, path: "/api/sso/authorizations"}, &out)
-	return out, err
+	return receive[api.SSOAuthorization](ctx, c, call{method: http.MethodPost, path: "/api/sso/authorizations"})
 }
 
 // SignInWithSSO completes a sign-in at the provider and creates a session. Its secret is returned only once.

@@ -24,9 +24,7 @@ func (c *Client) SignIn(ctx context.Context, in api.SignIn) (api.SignedIn, error
 
 // SignInWithToken exchanges the client's API token for a session with the same rights. The secret is returned only once.
 func (c *Client) SignInWithToken(ctx context.Context) (api.SignedIn, error) {
-	var out api.SignedIn
-	err := c.do(ctx, call{method: http.MethodPost, path: "/api/sessions/token"}, &out)
-	return out, err
+	return receive[api.SignedIn](ctx, c, call{method: http.MethodPost, path: "/api/sessions/token"})
 }
 
 // SetPassword sets a password, authenticated by the key from a one-time link or by the old password.

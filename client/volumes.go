@@ -42,9 +42,7 @@ func (c *Client) RestoreVolumes(ctx context.Context, project string, which api.V
 		query.Set("name", which.Name)
 	}
 	header := http.Header{api.HeaderKey: {keyFor(ctx)}, "Content-Type": {"application/x-tar"}}
-	var out api.Volumes
-	err := c.do(ctx, call{method: http.MethodPost, path: volumesPath(project) + "/restore", query: query, header: header, body: data, size: size}, &out)
-	return out, err
+	return receive[api.Volumes](ctx, c, call{method: http.MethodPost, path: volumesPath(project) + "/restore", query: query, header: header, body: data, size: size})
 }
 
 // AcceptVolumeChange approves the changed volume paths for which a deployment was rejected, so that the next deployment

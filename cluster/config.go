@@ -144,8 +144,6 @@ func (c Config) withDefaults() (Config, error) {
 	if err := c.Timing.check(); err != nil {
 		return c, err
 	}
-	if c.Logger == nil {
-		c.Logger = slog.New(slog.DiscardHandler)
-	}
+	c.Logger = cmp.Or(c.Logger, slog.New(slog.DiscardHandler))
 	return c, nil
 }

@@ -10,7 +10,6 @@ import (
 	"hash/crc64"
 	"io"
 	"io/fs"
-	"math"
 	"os"
 	"path/filepath"
 	"slices"
@@ -48,7 +47,7 @@ func Inspect(cfg Config) (out Inspection, err error) {
 	if err := store.checkState(cfg.Expect && !stored.files.inProgress()); err != nil {
 		return out, err
 	}
-	from, err := store.restoreBefore(math.MaxUint64, cfg.Machine)
+	from, err := store.restoreNewest(cfg.Machine)
 	if err != nil {
 		return out, err
 	}
@@ -232,4 +231,20 @@ func (s storedSnapshots) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, err
 // Create implements raft.SnapshotStore.
 func (s storedSnapshots) Create(raft.SnapshotVersion, uint64, uint64, raft.Configuration, uint64, raft.Transport) (raft.SnapshotSink, error) {
 	return nil, errs.New(errs.Internal, "%s is read-only", s.dir)
+}
+
+// restoreNewest restores the newest snapshot and returns its index, or 0 if there is none.
+func (g *guard) restoreNewest(machine StateMachine) (uint64, error) {
+	metas, err := g.snapshots.List()
+	if err != nil {
+		return 0, fmt.Errorf("failed to list the snapshots for %s: %w", g.path, err)
+	}
+	if len(metas) == 0 {
+		return 0, nil
+	}
+	meta, content, err := g.snapshots.Open(metas[0].ID)
+	if err != nil {
+		return 0, fmt.Errorf("failed to open the snapshot at entry %d: %w", metas[0].Index, err)
+	}
+	return meta.Index, errors.Join(machine.Restore(content), content.Close())
 }

@@ -83,9 +83,7 @@ func NewPort(cfg PortConfig) (*Port, error) {
 	if cfg.Elsewhere == nil {
 		cfg.Elsewhere = func(string) []string { return nil }
 	}
-	if cfg.Logger == nil {
-		cfg.Logger = slog.New(slog.DiscardHandler)
-	}
+	cfg.Logger = cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler))
 	p := &Port{cfg: cfg, listener: listener, addr: cmp.Or(cfg.Advertise, listener.Addr().String())}
 	p.bundle.Store(cfg.Bundle)
 	p.ctx, p.cancel = context.WithCancel(context.Background())

@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"maps"
 	"slices"
 	"strings"
 
@@ -156,9 +157,7 @@ func merge(base, changes map[string]string) map[string]string {
 		return base
 	}
 	out := make(map[string]string, len(base)+len(changes))
-	for k, v := range base {
-		out[k] = v
-	}
+	maps.Copy(out, base)
 	for k, v := range changes {
 		if out[k] = v; v == "" {
 			delete(out, k)

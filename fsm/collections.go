@@ -17,11 +17,7 @@ func without(set []string, s string) []string {
 
 // collect returns the items of seq as a slice. A table must not be modified while it is being iterated.
 func collect[T any](seq func(yield func(*T) bool)) []*T {
-	var out []*T
-	for o := range seq {
-		out = append(out, o)
-	}
-	return out
+	return slices.Collect(seq)
 }
 
 func count[T any](seq func(yield func(*T) bool)) int {

@@ -103,8 +103,7 @@ func encode(v any) []byte {
 
 func decode(b []byte, out any) error {
 	if err := decMode.Unmarshal(b, out); err != nil {
-		var wrong *cbor.UnmarshalTypeError
-		if errors.As(err, &wrong) && wrong.GoType == "fsm.HealthStatus" {
+		if wrong, ok := errors.AsType[*cbor.UnmarshalTypeError](err); ok && wrong.GoType == "fsm.HealthStatus" {
 			// Report the type under its former name. At Level1 the error text is part of the state, so it must match
 			// older versions.
 			wrong.GoType = "fsm.Well"

@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"maps"
 	"slices"
 
 	"kontiki/errs"
@@ -53,12 +54,7 @@ func registerAt[T Body](level Level, audited bool, apply func(t *tx, cmd Command
 
 // Kinds lists every kind this version knows, sorted.
 func Kinds() []Kind {
-	var kinds []Kind
-	for k := range handlers {
-		kinds = append(kinds, k)
-	}
-	slices.Sort(kinds)
-	return kinds
+	return slices.Sorted(maps.Keys(handlers))
 }
 
 // lists maps object types to the CLI commands that list them.

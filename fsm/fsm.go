@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"sync"
@@ -270,9 +271,7 @@ func (t *tx) state() *State { return t.view }
 
 // put stores an object. ix points to the object's own Indexes.
 func put[T any](t *tx, tbl string, o *T, ix *Indexes) {
-	if ix.CreateIndex == 0 {
-		ix.CreateIndex = t.index
-	}
+	ix.CreateIndex = cmp.Or(ix.CreateIndex, t.index)
 	ix.ModifyIndex = t.index
 	if err := t.txn.Insert(tbl, o); err != nil {
 		panic(err) // run converts the panic into the same error result on every node

@@ -2,6 +2,7 @@ package fsm
 
 import (
 	"io/fs"
+	"maps"
 	"path"
 	"regexp"
 	"slices"
@@ -365,10 +366,5 @@ func (s Spec) sorted() Spec {
 
 // sortedKeys returns a map's keys in order, so that validation reports the same invalid key first on every node.
 func sortedKeys[T any](m map[string]T) []string {
-	keys := make([]string, 0, len(m))
-	for k := range m {
-		keys = append(keys, k)
-	}
-	slices.Sort(keys)
-	return keys
+	return slices.Sorted(maps.Keys(m))
 }

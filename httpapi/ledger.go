@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"log/slog"
+	"maps"
 	"net/http"
 	"slices"
 	"sync"
@@ -114,11 +115,7 @@ func (l *Ledger) signal() {
 func (l *Ledger) refuse(cmd fsm.Command, route string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	for who, r := range l.refused {
-		if cmd.Time >= r.since+denialWindow {
-			delete(l.refused, who)
-		}
-	}
+	maps.DeleteFunc(l.refused, func(_ string, r *refusals) bool { return cmd.Time >= r.since+denialWindow })
 	r := l.refused[cmd.Actor]
 	if r == nil {
 		r = &refusals{since: cmd.Time}

@@ -86,13 +86,6 @@ const DefaultStopWithin = nodeconf.DefaultStopWithin
 // downgrade.
 const DefaultSteady = 10 * time.Minute
 
-// The default timings of the Raft group.
-const (
-	DefaultRaftHeartbeat = cluster.DefaultHeartbeat
-	DefaultRaftElection  = cluster.DefaultElection
-	DefaultRaftLease     = cluster.DefaultLease
-)
-
 func (c Config) withDefaults() Config {
 	c.ClusterAddr = cmp.Or(c.ClusterAddr, DefaultClusterAddr)
 	c.APIAddr = cmp.Or(c.APIAddr, DefaultAPIAddr)
@@ -102,12 +95,8 @@ func (c Config) withDefaults() Config {
 	c.MaxUpload = cmp.Or(c.MaxUpload, 512<<20)
 	c.StopWithin = cmp.Or(c.StopWithin, DefaultStopWithin)
 	c.Steady = cmp.Or(c.Steady, DefaultSteady)
-	if c.Builds == 0 {
-		c.Builds = max(1, runtime.NumCPU()/2)
-	}
-	if c.Logger == nil {
-		c.Logger = slog.New(slog.DiscardHandler)
-	}
+	c.Builds = cmp.Or(c.Builds, max(1, runtime.NumCPU()/2))
+	c.Logger = cmp.Or(c.Logger, slog.New(slog.DiscardHandler))
 	return c
 }
 

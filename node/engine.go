@@ -20,6 +20,7 @@ import (
 	"kontiki/internal/ingress/local"
 	"kontiki/internal/ingress/proxy"
 	"kontiki/internal/network"
+	volumetransfer "kontiki/internal/volume/transfer"
 )
 
 // openContainerEngine opens the engine at cfg.Host. To support another kind of engine, add a package like docker and
@@ -38,11 +39,16 @@ func engineHost(host string) (string, error) { return daemon.HostOf(host) }
 // EngineUsable returns an error if a node could not run containers on the engine at host ("" for the default).
 func EngineUsable(ctx context.Context, host string) error { return docker.Usable(ctx, host) }
 
-// manualVolume returns the engine's name for a missing volume on a node, and the command that creates it there.
-var manualVolume = volumes.ManualVolume
+// volumeData implements httpapi.Deps.VolumeData.
+type volumeData struct{ *volumetransfer.Staging }
 
-// staleVolumeName returns the engine's name for a stale volume.
-var staleVolumeName = volumes.StaleVolumeName
+func (volumeData) Manual(cluster, node string, p *fsm.Project, r fsm.VolumeRecord) (name, create string) {
+	return volumes.ManualVolume(cluster, node, p, r)
+}
+
+func (volumeData) StaleName(cluster, project string, v fsm.StaleVolume) string {
+	return volumes.StaleVolumeName(cluster, project, v)
+}
 
 // EnforceBuildLimits runs the helper process that applies resource limits to build steps for a node that does not run as
 // root; see images.EnforceBuildLimits.

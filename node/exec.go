@@ -10,11 +10,7 @@ import (
 
 // openExec creates the service for exec sessions. It is closed before the engine, so that it can end their commands.
 func (n *Node) openExec() {
-	cfg := exec.Config{Node: n.ID(), State: n.fsm.State, Env: n.secrets.Env, SpoolDir: n.cfg.DataDir, Peers: n.peers(), Logger: n.cfg.Logger}
-	if n.containers != nil {
-		cfg.Engine = n.containers
-	}
-	n.exec = exec.New(cfg)
+	n.exec = exec.New(exec.Config{Engine: n.containers, Node: n.ID(), State: n.fsm.State, Env: n.secrets.Env, SpoolDir: n.cfg.DataDir, Peers: n.peers(), Logger: n.cfg.Logger})
 	n.onClose(n.exec.Close)
 }
 

@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"kontiki/client"
-	"kontiki/fsm"
 	"kontiki/internal/ingress"
 	"kontiki/internal/network"
 )
@@ -44,7 +43,7 @@ func (n *Node) openNetwork(e network.Engine) error {
 	}
 	host, _, _ := net.SplitHostPort(n.cfg.IngressAddr) // the address was validated earlier
 	n.network = network.NewManager(network.Config{Node: n.ID(), Dir: dir, Listen: n.cfg.ClusterAddr, PortHost: host, FSM: n.fsm, Engine: e,
-		Propose: func(ctx context.Context, cmd fsm.Command) (fsm.Result, error) { return n.cluster.Propose(ctx, cmd) },
+		Propose: n.proposeCommand,
 		Routes:  network.HostRoutes, Changed: func() { n.hints.Notify("", "the project network has changed") }, Logger: n.cfg.Logger})
 	return nil
 }

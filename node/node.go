@@ -3,6 +3,7 @@ package node
 import (
 	"context"
 	"net/http"
+	"slices"
 	"time"
 
 	"kontiki/cluster"
@@ -180,9 +181,6 @@ func (n *Node) open(ctx context.Context) error {
 
 // output returns the engine to read container logs from, or nil.
 func (n *Node) output() logs.Engine {
-	if n.containers == nil {
-		return nil
-	}
 	return n.containers
 }
 
@@ -232,7 +230,7 @@ func (n *Node) close() {
 		defer cancel()
 		n.warn("stop Raft on this node", n.cluster.Close(ctx))
 	}
-	for i := len(n.closers) - 1; i >= 0; i-- {
-		n.closers[i]()
+	for _, closer := range slices.Backward(n.closers) {
+		closer()
 	}
 }

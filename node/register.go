@@ -5,7 +5,9 @@ import (
 	"time"
 
 	"kontiki/fsm"
+	"kontiki/internal/base/backoff"
 	"kontiki/internal/base/feature"
+	"kontiki/internal/base/loop"
 )
 
 // register commits the node's current addresses, engine and version, and records in the identity that the node has Raft
@@ -26,10 +28,7 @@ func (n *Node) register(ctx context.Context, fatal context.CancelCauseFunc) {
 			fatal(err)
 			return
 		}
-		select {
-		case <-time.After(time.Second):
-		case <-ctx.Done():
-		}
+		_ = backoff.For(ctx, time.Second) // the loop checks ctx
 	}
 }
 
@@ -51,14 +50,10 @@ func (n *Node) registerPlatform(ctx context.Context) {
 	if n.containers == nil {
 		return
 	}
-	tick := time.NewTicker(2 * time.Second)
-	defer tick.Stop()
 	for _, try := range []func(context.Context) bool{n.tryRegisterPlatform, n.tryDescribe} {
-		for !try(ctx) {
-			select {
-			case <-tick.C:
-			case <-ctx.Done():
-				return
+		for range loop.Every(ctx, 2*time.Second) {
+			if try(ctx) {
+				break
 			}
 		}
 	}

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"log"
 	"log/slog"
 	"net"
 	"net/http"
@@ -46,12 +45,7 @@ func (n *Node) serve(name string, l net.Listener, h http.Handler) *listen.Server
 // long.
 func (n *Node) httpServer(h http.Handler) *listen.Server {
 	return listen.NewServer(&http.Server{Handler: h, ReadHeaderTimeout: 10 * time.Second, IdleTimeout: 2 * time.Minute, MaxHeaderBytes: 64 << 10,
-		ErrorLog: debugLogger(n.cfg.Logger)})
-}
-
-// debugLogger returns a logger that sends net/http's errors, which are mostly client disconnects, to the debug log.
-func debugLogger(l *slog.Logger) *log.Logger {
-	return slog.NewLogLogger(l.Handler(), slog.LevelDebug)
+		ErrorLog: slog.NewLogLogger(n.cfg.Logger.Handler(), slog.LevelDebug)}) // mostly client disconnects
 }
 
 // peerHandler returns the handler for requests from other nodes, over mTLS.
@@ -95,12 +89,7 @@ func (n *Node) peerHandler(in *ingress.Ingress) http.Handler {
 
 // Addrs returns the listen addresses. ingressAddr is "" while another process holds that port.
 func (n *Node) Addrs() (clusterAddr, apiAddr, ingressAddr string) {
-	for _, s := range n.servers {
-		if s.name == "api" {
-			apiAddr = s.listener.Addr().String()
-		}
-	}
-	return n.port.Addr(), apiAddr, n.plain.addr()
+	return n.port.Addr(), n.apiListener.Addr().String(), n.plain.addr()
 }
 
 // TLSAddr returns the HTTPS ingress address, or "" while another process holds that address.

@@ -68,14 +68,3 @@ func (n *Node) openBackups() {
 	n.backups = schedule.New(schedule.Config{Node: n.ID(), State: n.fsm.State, Changed: n.fsm.Changed, ReadBarrier: n.Renew, Propose: n.cluster.Propose,
 		Create: n.backupCreator.Create, Remove: n.backupCreator.Remove, Logger: n.cfg.Logger})
 }
-
-// volumeData implements httpapi.Deps.VolumeData.
-type volumeData struct{ *volumetransfer.Staging }
-
-func (volumeData) Manual(cluster, node string, p *fsm.Project, r fsm.VolumeRecord) (name, create string) {
-	return manualVolume(cluster, node, p, r)
-}
-
-func (volumeData) StaleName(cluster, project string, v fsm.StaleVolume) string {
-	return staleVolumeName(cluster, project, v)
-}

@@ -11,11 +11,7 @@ import (
 )
 
 func (n *Node) openUsage() {
-	cfg := usage.Config{Node: n.ID(), Logger: n.cfg.Logger}
-	if n.containers != nil {
-		cfg.Engine = n.containers
-	}
-	n.usage = usage.New(cfg)
+	n.usage = usage.New(usage.Config{Engine: n.containers, Node: n.ID(), Logger: n.cfg.Logger})
 }
 
 // serveUsage serves this node's resource usage: GET /usage?project=…

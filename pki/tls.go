@@ -151,8 +151,7 @@ func verify(leaf, ca *x509.Certificate, usage x509.ExtKeyUsage) error {
 	roots.AddCert(ca)
 	options := x509.VerifyOptions{Roots: roots, KeyUsages: []x509.ExtKeyUsage{usage}, CurrentTime: time.Now()}
 	_, err := leaf.Verify(options)
-	var invalid x509.CertificateInvalidError
-	if errors.As(err, &invalid) && invalid.Reason == x509.Expired { // x509 checks the time before the signature, so verify again at a time when both certificates were valid
+	if invalid, ok := errors.AsType[x509.CertificateInvalidError](err); ok && invalid.Reason == x509.Expired { // x509 checks the time before the signature, so verify again at a time when both certificates were valid
 		now := options.CurrentTime
 		if options.CurrentTime = ca.NotBefore; leaf.NotBefore.After(ca.NotBefore) {
 			options.CurrentTime = leaf.NotBefore

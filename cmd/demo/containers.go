@@ -61,8 +61,7 @@ func (s *demoRun) addPeer(ctx context.Context) error {
 
 // quickHealth returns a health check that passes as soon as the container listens.
 func quickHealth() *api.HealthSpec {
-	path, interval := "/", fsm.Millis(200)
-	return &api.HealthSpec{Path: &path, Interval: &interval}
+	return &api.HealthSpec{Path: new("/"), Interval: new(fsm.Millis(200))}
 }
 
 // buildService uploads a folder with a Dockerfile and follows the deployment until its container serves requests.

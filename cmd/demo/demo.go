@@ -10,6 +10,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"slices"
 	"time"
 
 	"kontiki/client"
@@ -109,13 +110,7 @@ func (s *demoRun) end(failure error) {
 
 // probes returns the probes that have been started.
 func (s *demoRun) probes() []*probe {
-	var all []*probe
-	for _, p := range []*probe{s.probe, s.containerStage.probe} {
-		if p != nil {
-			all = append(all, p)
-		}
-	}
-	return all
+	return slices.DeleteFunc([]*probe{s.probe, s.containerStage.probe}, func(p *probe) bool { return p == nil })
 }
 
 // clearEngine deletes the projects, so that nothing is left in an external Docker engine.

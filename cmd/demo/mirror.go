@@ -25,7 +25,8 @@ type postgres struct {
 func (s *demoRun) startMirror(context.Context) error {
 	server, err := pgserver.New(pgserver.Options{})
 	if err != nil {
-		s.progress("continuing without a mirror: PostgreSQL is not installed (%s)", firstLine(err.Error()))
+		reason, _, _ := strings.Cut(err.Error(), "\n")
+		s.progress("continuing without a mirror: PostgreSQL is not installed (%s)", reason)
 		return nil
 	}
 	s.postgres.server = server
@@ -34,11 +35,6 @@ func (s *demoRun) startMirror(context.Context) error {
 	}
 	s.progress("started PostgreSQL (PID %d, socket in %s) to mirror the cluster state", server.Pid(), server.Dir())
 	return nil
-}
-
-func firstLine(text string) string {
-	line, _, _ := strings.Cut(text, "\n")
-	return line
 }
 
 // checkMirror waits until the mirror and the cluster agree on the site's deployments, despite the leader change.

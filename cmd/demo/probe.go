@@ -9,6 +9,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"kontiki/internal/base/loop"
 )
 
 const (
@@ -59,15 +61,10 @@ func (p *probe) start() {
 	paths := p.versions[0].paths()
 	for w := range probeWorkers {
 		p.run.wg.Go(func() {
-			tick := time.NewTicker(probePause)
-			defer tick.Stop()
-			for i := w; ; i += probeWorkers {
-				select {
-				case <-tick.C:
-					p.request(paths[i%len(paths)], i)
-				case <-ctx.Done():
-					return
-				}
+			i := w
+			for range loop.AfterEvery(ctx, probePause) {
+				p.request(paths[i%len(paths)], i)
+				i += probeWorkers
 			}
 		})
 	}

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
+	"maps"
 	"os"
 	"path"
 	"path/filepath"
@@ -68,12 +69,7 @@ func urlPath(file string) string {
 
 // paths returns the sorted URL paths of the version's pages.
 func (e version) paths() []string {
-	all := make([]string, 0, len(e.pages))
-	for p := range e.pages {
-		all = append(all, p)
-	}
-	slices.Sort(all)
-	return all
+	return slices.Sorted(maps.Keys(e.pages))
 }
 
 // pack writes the version's archive beside its folder.

@@ -1,6 +1,7 @@
 package auth
 
 import (
+	"maps"
 	"net/netip"
 	"strings"
 	"sync"
@@ -160,11 +161,7 @@ func (g *Guard) evict(now time.Time) {
 		func(c *count) bool { return c.failed < free },
 		func(*count) bool { return true },
 	} {
-		for k, c := range g.counts {
-			if dispensable(c) {
-				delete(g.counts, k)
-			}
-		}
+		maps.DeleteFunc(g.counts, func(_ string, c *count) bool { return dispensable(c) })
 		if len(g.counts) < maxCounters*9/10 {
 			return
 		}

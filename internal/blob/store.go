@@ -97,15 +97,7 @@ func ParseDigest(digest string) (string, error) {
 }
 
 func isHex(s string) bool {
-	if len(s) != hex.EncodedLen(sha256.Size) {
-		return false
-	}
-	for _, c := range []byte(s) {
-		if (c < '0' || c > '9') && (c < 'a' || c > 'f') {
-			return false
-		}
-	}
-	return true
+	return len(s) == hex.EncodedLen(sha256.Size) && strings.Trim(s, "0123456789abcdef") == ""
 }
 
 func (s *Store) path(digest string) (string, error) {
@@ -330,8 +322,7 @@ func copyLimited(ctx context.Context, w io.Writer, r io.Reader, limit int64) (in
 }
 
 func readError(err error, size int64) error {
-	var coded *errs.Error
-	if errors.As(err, &coded) || errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded) {
+	if _, ok := errors.AsType[*errs.Error](err); ok || errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded) {
 		return fmt.Errorf("failed to read content: %w", err)
 	}
 	return errs.New(errs.Unavailable, "the transfer was interrupted after %d bytes: %w", size, err).WithHint("upload the content again")

@@ -1,6 +1,7 @@
 package certs
 
 import (
+	"cmp"
 	"context"
 	"log/slog"
 
@@ -35,8 +36,6 @@ type Certs struct {
 
 // New returns the Certs for a node.
 func New(cfg Config) *Certs {
-	if cfg.Logger == nil {
-		cfg.Logger = slog.Default()
-	}
+	cfg.Logger = cmp.Or(cfg.Logger, slog.Default())
 	return &Certs{cfg: cfg, tickets: tickets{secret: cfg.Tickets}}
 }

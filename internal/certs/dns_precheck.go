@@ -71,8 +71,7 @@ func precheck(ctx context.Context, s *fsm.State, host string, ours func() ([]net
 	defer cancel()
 	settings := s.Settings()
 	found, err := lookup(ctx, settings.Resolver, host)
-	var failed *net.DNSError
-	if errors.As(err, &failed) && failed.IsNotFound {
+	if failed, ok := errors.AsType[*net.DNSError](err); ok && failed.IsNotFound {
 		return &precheckError{message: host + " does not exist in DNS, or has no address", hint: "create an A or AAAA record for the host that points to " + expectedTarget(s)}
 	}
 	if err != nil || len(settings.PublicAddresses) == 0 {

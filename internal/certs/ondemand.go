@@ -2,6 +2,7 @@ package certs
 
 import (
 	"context"
+	"maps"
 	"net/url"
 	"strings"
 	"sync"
@@ -186,11 +187,7 @@ func (q *hostChecks) forget() {
 	}
 	now := time.Now()
 	for _, all := range []bool{false, true} {
-		for host, x := range q.about {
-			if !x.until.IsZero() && (all || now.After(x.until)) {
-				delete(q.about, host)
-			}
-		}
+		maps.DeleteFunc(q.about, func(_ string, x *hostCheck) bool { return !x.until.IsZero() && (all || now.After(x.until)) })
 		if len(q.about) < maxCachedHosts {
 			return
 		}

@@ -66,8 +66,7 @@ func explain(of *fsm.Certificate, err error) failure {
 
 func reason(of *fsm.Certificate, err error) failure {
 	failures := of.Order.Failures + 1
-	var m *precheckError
-	if errors.As(err, &m) { // retry soon: a user may be waiting for a DNS change, and the CA is not contacted
+	if m, ok := errors.AsType[*precheckError](err); ok { // retry soon: a user may be waiting for a DNS change, and the CA is not contacted
 		return failure{message: m.message, hint: m.hint, retry: precheckBackoff(failures)}
 	}
 	if d := (dnsError{}); errors.As(err, &d) {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/sha256"
 	"encoding/hex"
+	"maps"
 	"sync"
 	"time"
 
@@ -39,11 +40,7 @@ func (a *TokenAges) Observe(s *fsm.State) {
 			a.applied[tok.ID] = time.Now()
 		}
 	}
-	for id := range a.applied {
-		if s.JoinToken(id) == nil {
-			delete(a.applied, id)
-		}
-	}
+	maps.DeleteFunc(a.applied, func(id string, _ time.Time) bool { return s.JoinToken(id) == nil })
 }
 
 // age returns the age of a token, and whether it is known.

@@ -26,8 +26,7 @@ const (
 
 // stateOf returns the SQLSTATE of a server error, or "" for other errors.
 func stateOf(err error) string {
-	var pg *pgconn.PgError
-	if errors.As(err, &pg) {
+	if pg, ok := errors.AsType[*pgconn.PgError](err); ok {
 		return pg.Code
 	}
 	return ""
@@ -40,8 +39,7 @@ func (m *Mirror) failure(doing string, err error) error {
 	if err == nil || errors.As(err, &known) {
 		return err
 	}
-	var refused *pgconn.PgError
-	if errors.As(err, &refused) {
+	if refused, ok := errors.AsType[*pgconn.PgError](err); ok {
 		return m.refusal(doing, refused)
 	}
 	if errors.Is(err, context.DeadlineExceeded) || pgconn.Timeout(err) {
@@ -49,8 +47,7 @@ func (m *Mirror) failure(doing string, err error) error {
 			WithHint("check the PostgreSQL server; the mirror catches up when it responds")
 	}
 	hint := "check the PostgreSQL server and the network; the mirror catches up when it responds"
-	var unknown *tls.CertificateVerificationError
-	if errors.As(err, &unknown) {
+	if _, ok := errors.AsType[*tls.CertificateVerificationError](err); ok {
 		hint = "set sslrootcert to the server's CA certificate file, and check that the server's certificate matches the host in the connection string"
 	}
 	// The driver's message may include the user and address, but never the password.

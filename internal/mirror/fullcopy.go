@@ -70,11 +70,7 @@ func (s *session) fill(ctx context.Context, c *changes) (total int, err error) {
 			return total, err
 		}
 	}
-	var of []*fsm.Deployment
-	for d := range c.state.Deployments("") {
-		of = append(of, d)
-	}
-	n, err := s.copyEvents(ctx, "deployment_events", eventColumns, of, 0, nil)
+	n, err := s.copyEvents(ctx, "deployment_events", eventColumns, slices.Collect(c.state.Deployments("")), 0, nil)
 	if err != nil {
 		return total, err
 	}

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"log/slog"
+	"maps"
 	"strings"
 	"sync"
 	"time"
@@ -114,9 +115,7 @@ func (m *Mirror) lockTimeout() time.Duration { return m.cfg.Timeout / 10 }
 // dial connects to the database. Errors have the code Unavailable.
 func (m *Mirror) dial(ctx context.Context, name string) (*pgx.Conn, error) {
 	conf := m.conn.Copy()
-	for k, v := range m.settings(name) {
-		conf.RuntimeParams[k] = v
-	}
+	maps.Copy(conf.RuntimeParams, m.settings(name))
 	settled(conf)
 	conn, err := pgx.ConnectConfig(ctx, conf)
 	if err != nil {

@@ -2,6 +2,7 @@ package mirror
 
 import (
 	"errors"
+	"slices"
 	"time"
 
 	"kontiki/errs"
@@ -141,12 +142,8 @@ func (m *Mirror) note(err error) (news bool) {
 
 // final reports whether err requires an operator to fix it.
 func final(err error) bool {
-	for _, code := range []errs.Code{errs.SchemaMismatch, errs.ForeignMirror, errs.MirrorAhead} {
-		if errors.Is(err, errs.New(code, "")) {
-			return true
-		}
-	}
-	return false
+	codes := []errs.Code{errs.SchemaMismatch, errs.ForeignMirror, errs.MirrorAhead}
+	return slices.ContainsFunc(codes, func(c errs.Code) bool { return errors.Is(err, errs.New(c, "")) })
 }
 
 // written records a committed transaction. taken is when its state was read.

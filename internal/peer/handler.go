@@ -42,8 +42,7 @@ func Take[In, Out any](most int64, f func(r *http.Request, in In) (Out, error)) 
 }
 
 func unreadable(err error) error {
-	var long *http.MaxBytesError
-	if errors.As(err, &long) {
+	if long, ok := errors.AsType[*http.MaxBytesError](err); ok {
 		return errs.New(errs.TooLarge, "the request exceeds the limit of %d bytes", long.Limit)
 	}
 	return errs.New(errs.InvalidJSON, "failed to read the request: %w", err)

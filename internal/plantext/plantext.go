@@ -2,6 +2,7 @@
 package plantext
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -132,11 +133,7 @@ func mayRunOn(plan api.Plan, c api.PlanContainer) bool {
 func planSource(b *lines, plan api.Plan, content Content) {
 	switch {
 	case content.Git != nil:
-		at := content.Git.Ref
-		if at == "" {
-			at = "its default branch"
-		}
-		b.add(New, "clone %s at %s", content.Git.URL, at)
+		b.add(New, "clone %s at %s", content.Git.URL, cmp.Or(content.Git.Ref, "its default branch"))
 	case content.Image != nil && content.Image.Pull == fsm.PullNever:
 		b.add(New, "use the local image %s without pulling it", content.Image.Reference)
 	case content.Image != nil:

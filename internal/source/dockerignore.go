@@ -2,6 +2,7 @@ package source
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -64,10 +65,7 @@ func hasExactName(file string) bool {
 
 // dockerfiles returns the paths to search for a Dockerfile. Like docker build, it also accepts the lower-case name.
 func dockerfiles(named string) []string {
-	if named == "" {
-		named = defaultDockerfile
-	}
-	named = path.Clean(named)
+	named = path.Clean(cmp.Or(named, defaultDockerfile))
 	if path.Base(named) != defaultDockerfile {
 		return []string{named}
 	}
@@ -116,13 +114,8 @@ func newDockerignore(dockerfile string, read func(name string) ([]byte, error)) 
 
 // excludes reports whether a file or folder is left out.
 func (d *dockerignore) excludes(name string) bool {
-	if d == nil {
+	if d == nil || slices.Contains(d.needed, name) {
 		return false
-	}
-	for _, n := range d.needed {
-		if n == name {
-			return false
-		}
 	}
 	out, err := d.patterns.MatchesOrParentMatches(name)
 	return err == nil && out // the patterns were validated when loaded
@@ -136,10 +129,8 @@ func (d *dockerignore) skips(name string, dir bool) bool {
 	if !dir {
 		return true
 	}
-	for _, n := range d.needed {
-		if strings.HasPrefix(n, name+"/") {
-			return false
-		}
+	if slices.ContainsFunc(d.needed, func(n string) bool { return strings.HasPrefix(n, name+"/") }) {
+		return false
 	}
 	if !d.patterns.Exclusions() {
 		return true

@@ -1,6 +1,7 @@
 package source
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -46,8 +47,7 @@ func (c *clone) connectSSH(u gitURL, cred GitCredential) (*sshRemote, error) {
 			WithHint("store a deploy key for %s and specify that credential", u.host)
 	}
 	key, err := ssh.ParsePrivateKey([]byte(strings.TrimSpace(cred.Secret) + "\n"))
-	var locked *ssh.PassphraseMissingError
-	if errors.As(err, &locked) {
+	if _, ok := errors.AsType[*ssh.PassphraseMissingError](err); ok {
 		return nil, gitFailed("the deploy key for %s is protected by a passphrase", u.host).WithField("git.credential").
 			WithHint("create a deploy key without a passphrase, and store it with: kontiki credential set")
 	}
@@ -204,10 +204,7 @@ func (r *sshRemote) refs(context.Context) (*packp.AdvRefs, error) {
 // refused returns an error with the message that the server printed instead of responding.
 func (s *sshSession) refused() error {
 	_ = s.Wait()
-	said := errs.Line(s.stderr.String())
-	if said == "" {
-		said = "the server closed the connection without a message"
-	}
+	said := cmp.Or(errs.Line(s.stderr.String()), "the server closed the connection without a message")
 	return fmt.Errorf("%w: %s", transport.ErrRepositoryNotFound, said)
 }
 

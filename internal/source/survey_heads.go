@@ -2,6 +2,7 @@ package source
 
 import (
 	"bytes"
+	"cmp"
 	"io"
 	"maps"
 	"os"
@@ -32,9 +33,7 @@ func (h *heads) wants(name string) bool {
 	if !slices.Contains(headFiles, base) || strings.Count(dir, "/") > 1 || strings.HasPrefix(dir, ".") || dir == macResources+"/" {
 		return false
 	}
-	if h.first == "" {
-		h.first = dir
-	}
+	h.first = cmp.Or(h.first, dir)
 	return dir == "" || dir == h.first
 }
 

@@ -94,10 +94,8 @@ func hexHash(stem string) bool {
 		return false
 	}
 	hash := stem[at+1:]
-	for _, c := range []byte(hash) {
-		if (c < '0' || c > '9') && (c < 'a' || c > 'f') {
-			return false
-		}
+	if strings.Trim(hash, "0123456789abcdef") != "" {
+		return false
 	}
 	return len(splitWords(hash)) > 3 && distinctChars(hash) > 4 // excludes colors such as ff00aa11, which have few distinct characters
 }

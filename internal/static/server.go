@@ -1,6 +1,7 @@
 package static
 
 import (
+	"cmp"
 	"errors"
 	"io/fs"
 	"log/slog"
@@ -176,9 +177,7 @@ func (a *responder) respond() error {
 	clean := path.Clean("/" + a.r.URL.Path)
 	name := strings.TrimPrefix(clean, "/")
 	slash := strings.HasSuffix(a.r.URL.Path, "/") || name == ""
-	if name == "" {
-		name = "."
-	}
+	name = cmp.Or(name, ".")
 	if a.fromMemory(name, slash) {
 		return nil
 	}

@@ -286,12 +286,7 @@ func (p *Plan) Err() error {
 
 // onlyNodesDown reports whether the only failed check is that other nodes are down.
 func (p *Plan) onlyNodesDown() bool {
-	for _, f := range p.Checks {
-		if f.Result == resultRefused && f.Check != nodesCheck {
-			return false
-		}
-	}
-	return true
+	return !slices.ContainsFunc(p.Checks, func(f Check) bool { return f.Result == resultRefused && f.Check != nodesCheck })
 }
 
 // next returns the next step of the cluster's upgrade.

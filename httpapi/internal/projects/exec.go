@@ -14,6 +14,7 @@ import (
 	"kontiki/errs"
 	"kontiki/fsm"
 	"kontiki/httpapi/internal/rest"
+	"kontiki/internal/base/loop"
 	"kontiki/internal/exec"
 	"kontiki/internal/exec/stream"
 )
@@ -161,20 +162,13 @@ func (s *Handlers) checkExec(c *rest.Call, r exec.Request) error {
 
 // watchExec returns once checkExec fails or ctx is done.
 func (s *Handlers) watchExec(ctx context.Context, c *rest.Call, r exec.Request) error {
-	tick := time.NewTicker(time.Second) // also poll, because a token's expiry causes no state change
-	defer tick.Stop()
-	for {
-		changed := c.Replica.Changed()
+	// Also poll, because a token's expiry causes no state change.
+	for range (loop.Pace{Interval: time.Second, Changed: c.Replica.Changed}).Passes(ctx) {
 		if err := s.checkExec(c, r); err != nil {
 			return err
 		}
-		select {
-		case <-changed:
-		case <-tick.C:
-		case <-ctx.Done():
-			return nil
-		}
 	}
+	return nil
 }
 
 func (s *Handlers) Exec(c *rest.Call) error { return s.execSession(c, exec.Exec) }

@@ -3,6 +3,7 @@ package projects
 import (
 	"encoding/base64"
 	"encoding/json"
+	"maps"
 	"time"
 
 	"kontiki/errs"
@@ -81,11 +82,7 @@ func (k *logCursor) pass(line logs.NodeLine, now time.Time) {
 		return
 	}
 	n.From = from
-	for stream, place := range n.Places {
-		if fsm.Time(place.At) < from {
-			delete(n.Places, stream)
-		}
-	}
+	maps.DeleteFunc(n.Places, func(_ string, p logPlace) bool { return fsm.Time(p.At) < from })
 }
 
 // after returns the time and the stream positions from which to read a node's logs.

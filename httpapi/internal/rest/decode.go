@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"mime"
 	"net/http"
 	"reflect"
@@ -108,8 +109,7 @@ func singleDocument(raw []byte) (SentJSON, error) {
 	dec := json.NewDecoder(bytes.NewReader(raw)) // decode the input to get a precise error
 	var doc json.RawMessage
 	if err := dec.Decode(&doc); err != nil {
-		var syntax *json.SyntaxError
-		if errors.As(err, &syntax) {
+		if syntax, ok := errors.AsType[*json.SyntaxError](err); ok {
 			return nil, bad("the body contains invalid JSON at offset %d: %w", syntax.Offset, err)
 		}
 		return nil, bad("the JSON body is truncated at offset %d", len(raw))
@@ -152,12 +152,7 @@ func checkFields(doc []byte, t reflect.Type, path string) error {
 			if err := forbidden(t, name, path); err != nil {
 				return err
 			}
-			known := make([]string, 0, len(fields))
-			for k := range fields {
-				known = append(known, k)
-			}
-			slices.Sort(known)
-			return UnknownName("field", name, path, known)
+			return UnknownName("field", name, path, slices.Sorted(maps.Keys(fields)))
 		}
 		return checkFields(value, ft, path)
 	})

@@ -6,6 +6,7 @@ import (
 	"crypto/sha256"
 	"encoding/hex"
 	"encoding/json"
+	"maps"
 	"slices"
 	"strings"
 
@@ -42,13 +43,8 @@ func (x Confidential) MarshalJSON() ([]byte, error) { return json.Marshal(x.Cont
 // keyed with the cluster's key or, if there is none, with the caller's token. The token works as a key because
 // idempotency keys are scoped to a token, so a retry always uses the same one.
 func (c *Call) fingerprint(content any) ([]byte, error) {
-	names := make([]string, 0, len(c.Query))
-	for name := range c.Query {
-		names = append(names, name)
-	}
-	slices.Sort(names)
 	parts := []string{c.Request.Method, c.Request.URL.Path}
-	for _, name := range names {
+	for _, name := range slices.Sorted(maps.Keys(c.Query)) {
 		parts = append(parts, name, c.Query[name])
 	}
 	b, err := json.Marshal([]any{parts, content})

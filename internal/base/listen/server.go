@@ -7,6 +7,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"kontiki/internal/base/backoff"
 )
 
 // firstRequestGrace is how long a server that is shutting down waits for the first request on a new connection.
@@ -87,10 +89,7 @@ func (s *Server) Shutdown(ctx context.Context) error {
 	grace, cancel := context.WithTimeout(ctx, firstRequestGrace)
 	defer cancel()
 	for s.pending.Load() > 0 && grace.Err() == nil {
-		select {
-		case <-time.After(2 * time.Millisecond):
-		case <-grace.Done():
-		}
+		_ = backoff.For(grace, 2*time.Millisecond) // the loop checks grace
 	}
 	for _, c := range s.unused() {
 		_ = c.Close() // the client has sent no request

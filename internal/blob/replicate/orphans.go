@@ -7,6 +7,7 @@ import (
 
 	"kontiki/errs"
 	"kontiki/fsm"
+	"kontiki/internal/base/loop"
 )
 
 // An upload is stored before its deployment is committed, so a rejected or abandoned upload leaves an orphan blob. The
@@ -20,7 +21,7 @@ const (
 // ReportOrphans periodically reports local blobs that are not in the state and frees unused chunks, until ctx is
 // cancelled.
 func (b *Store) ReportOrphans(ctx context.Context) {
-	for {
+	for range loop.Every(ctx, orphanInterval) {
 		if err := b.ReportOrphansOnce(ctx); err != nil && ctx.Err() == nil {
 			b.Logger.Warn("failed to report unreferenced stored files (blobs)", "error", err)
 		}
@@ -29,11 +30,6 @@ func (b *Store) ReportOrphans(ctx context.Context) {
 		}
 		if err := b.Local.SweepChunks(); err != nil {
 			b.Logger.Warn("failed to remove unused upload chunks", "error", err)
-		}
-		select {
-		case <-time.After(orphanInterval):
-		case <-ctx.Done():
-			return
 		}
 	}
 }

@@ -83,8 +83,7 @@ func fromPublicCA(c *x509.Certificate) bool {
 }
 
 func verifyError(leaf *x509.Certificate, err error) error {
-	var invalid x509.CertificateInvalidError
-	if errors.As(err, &invalid) && invalid.Reason == x509.IncompatibleUsage {
+	if invalid, ok := errors.AsType[x509.CertificateInvalidError](err); ok && invalid.Reason == x509.IncompatibleUsage {
 		return badChain("the certificate for %s is not a server certificate", subject(leaf)).WithHint("request a certificate with the extended key usage serverAuth")
 	}
 	return badChain("browsers would reject the certificate for %s: %w", subject(leaf), err).WithHint("request a new certificate from your CA")

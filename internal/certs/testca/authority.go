@@ -3,6 +3,7 @@
 package testca
 
 import (
+	"cmp"
 	"crypto/ecdsa"
 	"crypto/elliptic"
 	"crypto/rand"
@@ -63,10 +64,7 @@ func New(dir string, o Options) (*Authority, error) {
 		return nil, err
 	}
 	a.CA = cert
-	lifetime := o.Lifetime
-	if lifetime == 0 {
-		lifetime = 90 * 24 * time.Hour
-	}
+	lifetime := cmp.Or(o.Lifetime, 90*24*time.Hour)
 	config, err := json.Marshal(map[string]any{"pebble": map[string]any{"listenAddress": api, "managementListenAddress": manage,
 		"certificate": a.Path("cert.pem"), "privateKey": a.Path("key.pem"), "httpPort": o.HTTPPort, "tlsPort": o.TLSPort, "keyAlgorithm": "ecdsa",
 		"retryAfter":                     map[string]int{"authz": 1, "order": 1},

@@ -74,8 +74,7 @@ func (t *Tracker) leaderCommitIndex(ctx context.Context) (uint64, error) {
 	defer cancel()
 	index, err := t.Raft.ReadIndex(try)
 	if err == nil || t.anotherLeads(ctx) {
-		now := time.Now()
-		t.lag.leader.Store(&now)
+		t.lag.leader.Store(new(time.Now()))
 	}
 	return index, err
 }

@@ -13,6 +13,7 @@ import (
 	"kontiki/cluster"
 	"kontiki/errs"
 	"kontiki/fsm"
+	"kontiki/internal/base/backoff"
 )
 
 // Raft is the part of cluster.Cluster that a Tracker uses.
@@ -72,9 +73,7 @@ func (t *Tracker) CatchUp(ctx context.Context) error {
 // CatchUpAtStart retries CatchUp until it succeeds or ctx is cancelled. On success it calls done and then closes CaughtUp.
 func (t *Tracker) CatchUpAtStart(ctx context.Context, done func()) {
 	for t.CatchUp(ctx) != nil {
-		select {
-		case <-time.After(20 * time.Millisecond):
-		case <-ctx.Done():
+		if backoff.For(ctx, 20*time.Millisecond) != nil {
 			return
 		}
 	}
@@ -216,12 +215,8 @@ func (t *Tracker) AwaitState(ctx context.Context) bool {
 func pollCommitIndex(ctx context.Context, confirm func(context.Context) (uint64, error), confirmed *atomic.Pointer[time.Time]) {
 	for ctx.Err() == nil {
 		if _, err := confirm(ctx); err == nil {
-			now := time.Now()
-			confirmed.Store(&now)
+			confirmed.Store(new(time.Now()))
 		}
-		select {
-		case <-time.After(replayAfter / 4):
-		case <-ctx.Done():
-		}
+		_ = backoff.For(ctx, replayAfter/4) // the loop checks ctx
 	}
 }

@@ -26,8 +26,7 @@ func (u *Uptime) Sample(serving bool) {
 		u.since.Store(nil)
 		return
 	}
-	now := time.Now()
-	u.since.CompareAndSwap(nil, &now)
+	u.since.CompareAndSwap(nil, new(time.Now()))
 }
 
 // Duration returns how long the node has continuously been able to serve, or 0 if it cannot serve now.

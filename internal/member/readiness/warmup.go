@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"kontiki/fsm"
+	"kontiki/internal/base/backoff"
 )
 
 const (
@@ -39,9 +40,7 @@ func (t *Tracker) AwaitProjects(ctx context.Context, settled func(project, deplo
 		if !w.waits(time.Since(start), time.Since(progress), time.Since(active)) {
 			return
 		}
-		select {
-		case <-time.After(100 * time.Millisecond):
-		case <-ctx.Done():
+		if backoff.For(ctx, 100*time.Millisecond) != nil {
 			return
 		}
 	}

@@ -19,6 +19,7 @@ import (
 	"kontiki/api"
 	"kontiki/errs"
 	"kontiki/fsm"
+	"kontiki/internal/base/backoff"
 	"kontiki/internal/base/feature"
 	"kontiki/internal/peer"
 	"kontiki/pki"
@@ -123,9 +124,7 @@ func (c *Checker) Lead(ctx context.Context) {
 // returns false if ctx is cancelled first.
 func (c *Checker) awaitComparison(ctx context.Context, wait time.Duration, unreachable []string) bool {
 	for end := time.Now().Add(wait); ; {
-		select {
-		case <-time.After(min(time.Until(end), retryInterval)):
-		case <-ctx.Done():
+		if backoff.For(ctx, min(time.Until(end), retryInterval)) != nil {
 			return false
 		}
 		if !time.Now().Before(end) || slices.ContainsFunc(unreachable, c.inContact) {
@@ -217,9 +216,7 @@ func (c *Checker) resync(ctx context.Context, id string) error {
 	ctx, cancel := context.WithTimeout(ctx, nodeTimeout)
 	defer cancel()
 	for slices.Contains(c.Raft.Voters(), id) {
-		select {
-		case <-time.After(50 * time.Millisecond):
-		case <-ctx.Done():
+		if backoff.For(ctx, 50*time.Millisecond) != nil {
 			return errs.New(errs.QuorumLoss, "cannot demote node %s: the cluster would lose its quorum", id)
 		}
 	}
@@ -252,8 +249,7 @@ func (c *Checker) leaderOnly(next http.HandlerFunc) http.HandlerFunc {
 
 // handleDiverged handles the leader's notice that this node has diverged again after a resync.
 func (c *Checker) handleDiverged(w http.ResponseWriter, _ *http.Request) {
-	until := time.Now().Add(divergedFor)
-	c.divergedUntil.Store(&until)
+	c.divergedUntil.Store(new(time.Now().Add(divergedFor)))
 	peer.Respond(w, true)
 }
 
