@@ -1,9 +1,7 @@
 package client
 
 import (
-	"bytes"
 	"context"
-	"encoding/json"
 	"io"
 	"net/http"
 	"net/url"
@@ -48,12 +46,7 @@ func (c *Client) Backup(ctx context.Context, in api.Backup, w io.Writer) (size i
 }
 
 func (c *Client) requestBackup(ctx context.Context, in api.Backup) (*response, error) {
-	body, err := json.Marshal(in)
-	if err != nil {
-		return nil, errs.New(errs.Invalid, "failed to encode the request: %w", err)
-	}
-	return c.roundTrip(ctx, call{method: http.MethodPost, path: "/api/backup", header: http.Header{"Content-Type": {api.ContentTypeJSON}},
-		body: bytes.NewReader(body), size: int64(len(body)), longer: prepareBackup})
+	return c.roundTrip(ctx, call{method: http.MethodPost, path: "/api/backup", json: in, longer: prepareBackup})
 }
 
 // sink records a write error, so that a local write failure is not reported as a failure of the node.

@@ -32,7 +32,7 @@ func (c *Client) DeleteChannel(ctx context.Context, name string) error {
 
 // TestChannel sends a test message to a channel and returns the result.
 func (c *Client) TestChannel(ctx context.Context, name string) (api.ChannelTest, error) {
-	return receive[api.ChannelTest](ctx, c, call{method: http.MethodPost, path: channelPath(name) + "/test", header: http.Header{api.HeaderKey: {keyFor(ctx)}}, longer: 30 * time.Second})
+	return receive[api.ChannelTest](ctx, c, call{method: http.MethodPost, path: channelPath(name) + "/test", header: keyHeader(ctx), longer: 30 * time.Second})
 }
 
 func channelPath(name string) string { return "/api/channels/" + url.PathEscape(name) }

@@ -58,18 +58,16 @@ func (c *Client) DeployDelta(ctx context.Context, u Upload, size int64) (fsm.Dep
 
 // upload sends an archive of the given media type, and allows extra time for the response.
 func (c *Client) upload(ctx context.Context, u Upload, media string, extra time.Duration) (fsm.Deployment, error) {
-	var out fsm.Deployment
 	body, contentType, err := newForm(u.Deploy, u.Archive, media)
 	if err != nil {
-		return out, err
+		return fsm.Deployment{}, err
 	}
 	header := http.Header{api.HeaderKey: {keyFor(ctx)}, "Content-Type": {contentType}}
 	if body.size > 256<<10 {
 		header.Set("Expect", "100-continue") // lets a node reject the request before the archive is sent
 	}
-	err = c.do(ctx, call{method: http.MethodPost, path: projectPath(u.Project) + "/deployments", header: header, body: body,
-		size: body.size, sent: u.OnSent, longer: extra}, &out)
-	return out, err
+	return receive[fsm.Deployment](ctx, c, call{method: http.MethodPost, path: projectPath(u.Project) + "/deployments", header: header, body: body,
+		size: body.size, sent: u.OnSent, longer: extra})
 }
 
 // form is a multipart upload body. The archive is streamed; the rest of the form is kept in memory.

@@ -107,9 +107,7 @@ func (b upgradedBody) Close() error {
 
 func (c *Client) openSession(ctx context.Context, kind string, t api.ExecTarget, query url.Values) (*stream.Conn, error) {
 	for name, value := range map[string]string{"service": t.Service, "node": t.Node, "deployment": t.Deployment} {
-		if value != "" {
-			query.Set(name, value)
-		}
+		setIf(query, name, value)
 	}
 	if t.Replica != 0 {
 		query.Set("replica", strconv.Itoa(t.Replica))

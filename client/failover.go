@@ -13,12 +13,8 @@ import (
 // FailoverPlans returns how the services with volumes would fail over from a node. It changes nothing.
 func (c *Client) FailoverPlans(ctx context.Context, node string, q api.FailoverQuery) (api.FailoverPlans, error) {
 	query := url.Values{}
-	if q.Project != "" {
-		query.Set("project", q.Project)
-	}
-	if q.To != "" {
-		query.Set("to", q.To)
-	}
+	setIf(query, "project", q.Project)
+	setIf(query, "to", q.To)
 	if q.Snapshot != 0 {
 		query.Set("snapshot", strconv.FormatUint(q.Snapshot, 10))
 	}

@@ -21,5 +21,6 @@ func (c *Client) CreateJoinToken(ctx context.Context, ttl fsm.Millis) (api.JoinT
 // Join asks the cluster to admit a node, authenticated by the request's join token. It fails over like any other
 // request.
 func (c *Client) Join(ctx context.Context, r api.JoinRequest) (api.JoinAnswer, error) {
-	return sendWith[api.JoinAnswer](ctx, c, http.MethodPost, "/api/cluster/join", r, http.Header{api.HeaderLevel: {strconv.Itoa(int(r.Level))}})
+	header := http.Header{api.HeaderKey: {keyFor(ctx)}, api.HeaderLevel: {strconv.Itoa(int(r.Level))}}
+	return receive[api.JoinAnswer](ctx, c, call{method: http.MethodPost, path: "/api/cluster/join", header: header, json: r})
 }

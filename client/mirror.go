@@ -24,5 +24,5 @@ func (c *Client) RebuildMirror(ctx context.Context) (api.MirrorRebuilt, error) {
 
 // ForgetMirror unregisters a mirror that is no longer configured, so that the cluster stops retaining history for it.
 func (c *Client) ForgetMirror(ctx context.Context) error {
-	return c.do(ctx, call{method: http.MethodPost, path: "/api/mirror/forget", header: http.Header{api.HeaderKey: {keyFor(ctx)}}}, nil)
+	return c.do(ctx, call{method: http.MethodPost, path: "/api/mirror/forget", header: keyHeader(ctx)}, nil)
 }

@@ -22,9 +22,7 @@ func (c *Client) Stats(ctx context.Context) (api.Stats, error) {
 func (c *Client) Usage(ctx context.Context, node, project string) (api.Usage, error) {
 	q := url.Values{}
 	for name, value := range map[string]string{"node": node, "project": project} {
-		if value != "" {
-			q.Set(name, value)
-		}
+		setIf(q, name, value)
 	}
 	return get[api.Usage](ctx, c, "/api/monitoring/usage", q)
 }

@@ -12,9 +12,7 @@ import (
 func (c *Client) MovePlan(ctx context.Context, project string, in api.MoveVolumes) (api.VolumeMove, error) {
 	query := url.Values{}
 	for key, value := range map[string]string{"to": in.To, "from": in.From, "service": in.Service, "volume": in.Volume} {
-		if value != "" {
-			query.Set(key, value)
-		}
+		setIf(query, key, value)
 	}
 	return get[api.VolumeMove](ctx, c, volumesPath(project)+"/move", query)
 }

@@ -1,9 +1,7 @@
 package client
 
 import (
-	"bytes"
 	"context"
-	"encoding/json"
 	"io"
 	"net/http"
 	"net/url"
@@ -23,11 +21,5 @@ func (c *Client) RestoreProject(ctx context.Context, project string, archive io.
 
 // ImportSnapshots adds the snapshots in S3 that the cluster does not list, and creates their projects if necessary.
 func (c *Client) ImportSnapshots(ctx context.Context, in api.ImportSnapshots) (out api.ImportedSnapshots, err error) {
-	body, err := json.Marshal(in)
-	if err != nil {
-		return out, err
-	}
-	header := http.Header{api.HeaderKey: {keyFor(ctx)}, "Content-Type": {api.ContentTypeJSON}}
-	err = c.do(ctx, call{method: http.MethodPost, path: "/api/snapshots/import", header: header, body: bytes.NewReader(body), size: int64(len(body)), longer: importTime}, &out)
-	return out, err
+	return receive[api.ImportedSnapshots](ctx, c, call{method: http.MethodPost, path: "/api/snapshots/import", header: keyHeader(ctx), json: in, longer: importTime})
 }

@@ -30,6 +30,7 @@ type call struct {
 	path   string // escaped, relative to the node's URL
 	query  url.Values
 	header http.Header
+	json   any           // if not nil, it is encoded and sent as the body
 	body   io.ReadSeeker // nil for none; rewound for each attempt
 	size   int64         // size of the body in bytes, or -1 if unknown
 	sent   func(int64)   // optional; called with the number of bytes sent
@@ -42,6 +43,9 @@ func receive[T any](ctx context.Context, c *Client, k call) (out T, err error) {
 	return out, err
 }
 
+// keyHeader returns the header with the idempotency key of a write.
+func keyHeader(ctx context.Context) http.Header { return http.Header{api.HeaderKey: {keyFor(ctx)}} }
+
 // get sends a GET request and decodes the response.
 func get[T any](ctx context.Context, c *Client, path string, query url.Values) (T, error) {
 	return receive[T](ctx, c, call{method: http.MethodGet, path: path, query: query})
@@ -50,30 +54,12 @@ func get[T any](ctx context.Context, c *Client, path string, query url.Values) (
 // send sends a write request with an idempotency key, and decodes the response. The argument in is the JSON body, or nil for
 // no body.
 func send[T any](ctx context.Context, c *Client, method, path string, in any) (T, error) {
-	return sendWith[T](ctx, c, method, path, in, http.Header{})
-}
-
-// sendWith is like send, with additional headers.
-func sendWith[T any](ctx context.Context, c *Client, method, path string, in any, header http.Header) (T, error) {
-	var out T
-	header[api.HeaderKey] = []string{keyFor(ctx)}
-	k := call{method: method, path: path, header: header}
-	if in != nil {
-		b, err := json.Marshal(in)
-		if err != nil {
-			return out, errs.New(errs.Invalid, "failed to encode the request: %w", err)
-		}
-		k.body, k.size = bytes.NewReader(b), int64(len(b))
-		k.header.Set("Content-Type", api.ContentTypeJSON)
-	}
-	err := c.do(ctx, k, &out)
-	return out, err
+	return receive[T](ctx, c, call{method: method, path: path, header: keyHeader(ctx), json: in})
 }
 
 // remove sends a DELETE request with an idempotency key.
 func (c *Client) remove(ctx context.Context, path string) error {
-	header := http.Header{api.HeaderKey: {keyFor(ctx)}}
-	return c.do(ctx, call{method: http.MethodDelete, path: path, header: header}, nil)
+	return c.do(ctx, call{method: http.MethodDelete, path: path, header: keyHeader(ctx)}, nil)
 }
 
 // do sends the call and decodes the response into out, unless out is nil.
@@ -96,6 +82,13 @@ func (c *Client) do(ctx context.Context, k call, out any) error {
 // roundTrip tries the nodes in turn until the request succeeds or fails permanently, or the retry time runs out. Every node is
 // tried at least once, no matter how long the other nodes took to fail.
 func (c *Client) roundTrip(ctx context.Context, k call) (*response, error) {
+	if k.json != nil {
+		b, err := json.Marshal(k.json)
+		if err != nil {
+			return nil, errs.New(errs.Invalid, "failed to encode the request: %w", err)
+		}
+		k.body, k.size = bytes.NewReader(b), int64(len(b))
+	}
 	first := int(c.first.Load())
 	var giveUp time.Time
 	var why error // the last API error if there was one, otherwise the last connection error
@@ -223,6 +216,9 @@ func (c *Client) request(ctx context.Context, k call, node *url.URL, touch func(
 		return nil, nil, errs.New(errs.Invalid, "failed to create the request: %w", err)
 	}
 	maps.Copy(req.Header, k.header)
+	if k.json != nil {
+		req.Header.Set("Content-Type", api.ContentTypeJSON)
+	}
 	if c.token != "" {
 		req.Header.Set("Authorization", "Bearer "+c.token)
 	}
@@ -265,5 +261,5 @@ func maybeRetry(status int, e *errs.Error) error {
 
 // sendLong sends a POST without a body for a slow operation, with a longer timeout.
 func sendLong[T any](ctx context.Context, c *Client, path string) (T, error) {
-	return receive[T](ctx, c, call{method: http.MethodPost, path: path, header: http.Header{api.HeaderKey: {keyFor(ctx)}}, longer: 2 * time.Minute})
+	return receive[T](ctx, c, call{method: http.MethodPost, path: path, header: keyHeader(ctx), longer: 2 * time.Minute})
 }

@@ -56,6 +56,8 @@ func (t *touching) Read(p []byte) (int, error) {
 	return n, err
 }
 
+var errUnrepeatable = errors.New("the stream was already sent to a node that failed")
+
 // oneShot is a stream that can be rewound only until it has been read.
 type oneShot struct {
 	from io.Reader
@@ -71,7 +73,7 @@ func (s *oneShot) Read(p []byte) (int, error) {
 // Seek implements io.Seeker. It returns -1, because the size is unknown.
 func (s *oneShot) Seek(int64, int) (int64, error) {
 	if s.used {
-		return 0, errors.New("the stream was already sent to a node that failed")
+		return 0, errUnrepeatable
 	}
 	return -1, nil
 }

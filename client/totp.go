@@ -1,13 +1,10 @@
 package client
 
 import (
-	"bytes"
 	"context"
-	"encoding/json"
 	"net/http"
 
 	"kontiki/api"
-	"kontiki/errs"
 )
 
 // NewTOTPKey generates a key for the caller's authenticator app. Nothing changes until EnableTOTP confirms it.
@@ -28,12 +25,7 @@ func (c *Client) RegenerateRecoveryCodes(ctx context.Context, in api.TOTPConfirm
 
 // DisableTOTP disables two-factor authentication for the caller.
 func (c *Client) DisableTOTP(ctx context.Context, in api.TOTPConfirm) error {
-	body, err := json.Marshal(in)
-	if err != nil {
-		return errs.New(errs.Invalid, "failed to encode the request: %w", err)
-	}
-	header := http.Header{"Content-Type": {api.ContentTypeJSON}, api.HeaderKey: {keyFor(ctx)}}
-	return c.do(ctx, call{method: http.MethodPost, path: "/api/totp/disable", header: header, body: bytes.NewReader(body), size: int64(len(body))}, nil)
+	return c.do(ctx, call{method: http.MethodPost, path: "/api/totp/disable", header: keyHeader(ctx), json: in}, nil)
 }
 
 // ResetTOTP disables another user's two-factor authentication and signs out all of that user's sessions.

@@ -18,12 +18,8 @@ func trashPath(project, rest string) string {
 // node selects every node.
 func (c *Client) PlanVolumeDelete(ctx context.Context, project, name, node string) (api.VolumeDeletePlan, error) {
 	query := url.Values{}
-	if name != "" {
-		query.Set("name", name)
-	}
-	if node != "" {
-		query.Set("node", node)
-	}
+	setIf(query, "name", name)
+	setIf(query, "node", node)
 	return get[api.VolumeDeletePlan](ctx, c, volumesPath(project)+"/delete", query)
 }
 
@@ -35,9 +31,7 @@ func (c *Client) DeleteVolume(ctx context.Context, project, name, node string) (
 // Trash lists the trash entries of a project name, or of all projects for "".
 func (c *Client) Trash(ctx context.Context, project string) (api.Trash, error) {
 	query := url.Values{}
-	if project != "" {
-		query.Set("project", project)
-	}
+	setIf(query, "project", project)
 	return get[api.Trash](ctx, c, "/api/trash", query)
 }
 
@@ -55,7 +49,7 @@ func (c *Client) PurgeTrash(ctx context.Context, project, id string) (api.Trash,
 
 // ExportTrash writes an entry to w as a tar archive, and returns its size. After an error, discard what was written.
 func (c *Client) ExportTrash(ctx context.Context, project, id string, w io.Writer) (int64, error) {
-	return c.export(ctx, call{method: http.MethodPost, path: trashPath(project, id) + "/export", header: http.Header{api.HeaderKey: {keyFor(ctx)}}, longer: prepareBackup}, w)
+	return c.export(ctx, call{method: http.MethodPost, path: trashPath(project, id) + "/export", header: keyHeader(ctx), longer: prepareBackup}, w)
 }
 
 // purgeAllTrash purges every entry, and reports whether the trash is empty.

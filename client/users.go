@@ -1,14 +1,11 @@
 package client
 
 import (
-	"bytes"
 	"context"
-	"encoding/json"
 	"net/http"
 	"net/url"
 
 	"kontiki/api"
-	"kontiki/errs"
 	"kontiki/fsm"
 )
 
@@ -29,12 +26,7 @@ func (c *Client) SignInWithToken(ctx context.Context) (api.SignedIn, error) {
 
 // SetPassword sets a password, authenticated by the key from a one-time link or by the old password.
 func (c *Client) SetPassword(ctx context.Context, in api.PasswordSet) error {
-	body, err := json.Marshal(in)
-	if err != nil {
-		return errs.New(errs.Invalid, "failed to encode the request: %w", err)
-	}
-	header := http.Header{"Content-Type": {api.ContentTypeJSON}}
-	return c.do(ctx, call{method: http.MethodPost, path: "/api/password", header: header, body: bytes.NewReader(body), size: int64(len(body))}, nil)
+	return c.do(ctx, call{method: http.MethodPost, path: "/api/password", json: in}, nil)
 }
 
 // Sessions lists the caller's own sessions.

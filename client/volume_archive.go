@@ -1,9 +1,7 @@
 package client
 
 import (
-	"bytes"
 	"context"
-	"encoding/json"
 	"errors"
 	"io"
 	"net/http"
@@ -18,52 +16,22 @@ import (
 // with it. Snapshots reports the progress. The upload is not retried once it has begun.
 func (c *Client) ImportVolume(ctx context.Context, project, volume string, in api.ImportVolume, archive io.Reader) (api.Snapshots, error) {
 	query := url.Values{"volume": {volume}, "confirm": {project}}
-	if in.To != "" {
-		query.Set("to", in.To)
-	}
+	setIf(query, "to", in.To)
 	if in.StripComponents != nil {
 		query.Set("strip_components", strconv.Itoa(*in.StripComponents))
 	}
 	header := http.Header{api.HeaderKey: {keyFor(ctx)}, "Content-Type": {api.ContentTypeTar}}
-	var out api.Snapshots
-	body := &unrepeatable{Reader: archive}
-	err := c.do(ctx, call{method: http.MethodPost, path: volumesPath(project) + "/import", query: query, header: header, body: body, size: -1, longer: prepareBackup}, &out)
+	out, err := receive[api.Snapshots](ctx, c, call{method: http.MethodPost, path: volumesPath(project) + "/import", query: query, header: header, body: &oneShot{from: archive}, size: -1, longer: prepareBackup})
 	if errors.Is(err, errUnrepeatable) {
 		err = errs.New(errs.Unavailable, "the upload was interrupted").WithHint("the import may have started anyway; check with kontiki volume snapshots %s, and retry if it has not", project)
 	}
 	return out, err
 }
 
-var errUnrepeatable = errors.New("the body has already been read")
-
-// unrepeatable is a request body that can be rewound only until it has been read.
-type unrepeatable struct {
-	io.Reader
-	read bool
-}
-
-func (u *unrepeatable) Read(b []byte) (int, error) {
-	u.read = true
-	return u.Reader.Read(b)
-}
-
-func (u *unrepeatable) Seek(int64, int) (int64, error) {
-	if u.read {
-		return 0, errUnrepeatable
-	}
-	return 0, nil
-}
-
 // ExportVolume writes one volume of a snapshot to w as a tar archive, and returns its size. After an error, discard what was
 // written.
 func (c *Client) ExportVolume(ctx context.Context, project string, snapshot uint64, in api.ExportVolume, w io.Writer) (int64, error) {
-	body, err := json.Marshal(in)
-	if err != nil {
-		return 0, errs.New(errs.Invalid, "failed to encode the request: %w", err)
-	}
-	header := http.Header{api.HeaderKey: {keyFor(ctx)}, "Content-Type": {api.ContentTypeJSON}}
-	return c.export(ctx, call{method: http.MethodPost, path: snapshotPath(project, snapshot) + "/export", header: header,
-		body: bytes.NewReader(body), size: int64(len(body)), longer: prepareBackup}, w)
+	return c.export(ctx, call{method: http.MethodPost, path: snapshotPath(project, snapshot) + "/export", header: keyHeader(ctx), json: in, longer: prepareBackup}, w)
 }
 
 // export copies the archive in a response to w, and returns its size.

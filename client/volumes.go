@@ -38,9 +38,7 @@ func (c *Client) AdoptVolumes(ctx context.Context, project string, in api.Volume
 // are left unchanged. Missing volumes have the status api.VolumeRestoring until their data is written.
 func (c *Client) RestoreVolumes(ctx context.Context, project string, which api.VolumeSelector, data io.ReadSeeker, size int64) (api.Volumes, error) {
 	query := url.Values{"node": {which.Node}}
-	if which.Name != "" {
-		query.Set("name", which.Name)
-	}
+	setIf(query, "name", which.Name)
 	header := http.Header{api.HeaderKey: {keyFor(ctx)}, "Content-Type": {"application/x-tar"}}
 	return receive[api.Volumes](ctx, c, call{method: http.MethodPost, path: volumesPath(project) + "/restore", query: query, header: header, body: data, size: size})
 }
