@@ -102,28 +102,16 @@ func (r *Rotator) Bundle() *pki.Bundle { return r.current.Load() }
 
 // Run keeps the node's certificate and trusted CAs in sync with the cluster state until ctx is cancelled.
 func (r *Rotator) Run(ctx context.Context) {
-	tick := time.NewTicker(pki.LookEvery())
-	defer tick.Stop()
 	logged := ""
-	for {
-		changed, cluster := r.Replica.Changed(), r.Replica.State().Cluster()
+	for ctx.Err() == nil {
+		cluster := r.Replica.State().Cluster()
 		err := r.renew(ctx)
 		if err != nil && err.Error() != logged && ctx.Err() == nil {
 			logged = err.Error()
 			r.Logger.Warn("failed to update this node's certificate", "error", err)
 		}
-		// Wait until the cluster object changes or the ticker fires. Most log entries do not change that object.
-		for unchanged := true; unchanged; {
-			select {
-			case <-changed:
-				changed = r.Replica.Changed()
-				unchanged = r.Replica.State().Cluster() == cluster
-			case <-tick.C:
-				unchanged = false
-			case <-ctx.Done():
-				return
-			}
-		}
+		// Most log entries do not change the cluster object.
+		loop.Await(ctx, pki.LookEvery(), r.Replica.Changed, func() bool { return r.Replica.State().Cluster() != cluster })
 	}
 }
 

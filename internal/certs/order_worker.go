@@ -11,6 +11,7 @@ import (
 	"kontiki/internal/base/backoff"
 	"kontiki/internal/base/fault"
 	"kontiki/internal/base/feature"
+	"kontiki/internal/base/loop"
 )
 
 // commitTimeout is how long to retry committing a result. It is long because a lost certificate still counts against the
@@ -23,19 +24,13 @@ func (c *Certs) Run(ctx context.Context) {
 	var orders sync.WaitGroup
 	defer orders.Wait()
 	placed := map[placing]bool{}
-	for {
-		changed := c.cfg.Changed()
+	for range loop.Changes(ctx, c.cfg.Changed) {
 		var given []*fsm.Certificate
 		given, placed = c.assignedOrders(placed)
 		for _, of := range given {
 			orders.Go(func() { c.place(ctx, of) })
 		}
 		if backoff.For(ctx, minPlanInterval) != nil {
-			return
-		}
-		select {
-		case <-changed:
-		case <-ctx.Done():
 			return
 		}
 	}

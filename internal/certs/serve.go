@@ -14,6 +14,7 @@ import (
 
 	"kontiki/errs"
 	"kontiki/fsm"
+	"kontiki/internal/base/loop"
 )
 
 // handshakeWait is how long a handshake waits for a certificate that is being ordered.
@@ -73,8 +74,7 @@ func (c *Certs) awaited(ctx context.Context, host string, found func(*fsm.State)
 	if projectOf(c.cfg.State(), host) == nil && host != c.cfg.State().Settings().APIDomain && c.CheckOnDemand(ctx, host) != nil {
 		return false
 	}
-	for {
-		changed := c.cfg.Changed()
+	for range loop.Changes(ctx, c.cfg.Changed) {
 		s := c.cfg.State()
 		if found(s) {
 			return true
@@ -82,12 +82,8 @@ func (c *Certs) awaited(ctx context.Context, host string, found func(*fsm.State)
 		if !expected(s, host) {
 			return false
 		}
-		select {
-		case <-changed:
-		case <-ctx.Done():
-			return false
-		}
 	}
+	return false
 }
 
 // expected reports whether a certificate for a host is being ordered, or will be within moments.

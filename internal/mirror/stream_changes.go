@@ -39,31 +39,24 @@ func (s *session) stream(ctx context.Context) error {
 func (s *session) rest(ctx context.Context, changed <-chan struct{}) error {
 	var due <-chan time.Time
 	for {
-		compare := time.NewTimer(time.Until(s.pass.next))
 		select {
 		case <-changed:
 			changed = nil
 			s.m.markBehind()
-			timer := time.NewTimer(time.Until(s.last.Add(s.m.cfg.Interval)))
-			defer timer.Stop()
-			due = timer.C
+			due = time.After(time.Until(s.last.Add(s.m.cfg.Interval)))
 		case <-due:
-			compare.Stop()
 			return nil
-		case <-compare.C:
+		case <-time.After(time.Until(s.pass.next)):
 			if err := s.compare(ctx); err != nil {
 				return err
 			}
 		case j := <-s.m.jobs:
 			if err := s.do(ctx, j); err != nil {
-				compare.Stop()
 				return err
 			}
 		case <-ctx.Done():
-			compare.Stop()
 			return ctx.Err()
 		}
-		compare.Stop()
 	}
 }
 

@@ -13,6 +13,7 @@ import (
 	"kontiki/errs"
 	"kontiki/fsm"
 	"kontiki/internal/base/fault"
+	"kontiki/internal/base/loop"
 	"kontiki/internal/peer"
 )
 
@@ -150,21 +151,10 @@ func (s *Sealer) distribute(ctx context.Context, id string) error {
 // Keep fetches missing keys and deletes unused ones until ctx is done. It runs immediately, whenever the current key
 // changes, and every minute.
 func (s *Sealer) Keep(ctx context.Context, changed func() <-chan struct{}) {
-	tick := time.NewTicker(keySyncInterval)
-	defer tick.Stop()
-	for {
-		wake, before := changed(), s.currentID()
+	for ctx.Err() == nil {
+		before := s.currentID()
 		s.keepOnce(ctx, time.Now())
-		for waiting := true; waiting && s.currentID() == before; {
-			select {
-			case <-wake:
-				wake = changed()
-			case <-tick.C:
-				waiting = false
-			case <-ctx.Done():
-				return
-			}
-		}
+		loop.Await(ctx, keySyncInterval, changed, func() bool { return s.currentID() != before })
 	}
 }
 

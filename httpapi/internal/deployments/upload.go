@@ -162,8 +162,5 @@ func (s *Handlers) store(c *rest.Call, archive io.Reader, media string) (Stored,
 	if body.Err != nil {
 		return Stored{}, body.Err
 	}
-	if err != nil {
-		return Stored{}, err
-	}
-	return stored, nil
+	return stored, err
 }

@@ -56,3 +56,27 @@ func AfterEvery(ctx context.Context, interval time.Duration) iter.Seq[*Pace] {
 		}
 	}
 }
+
+// Changes yields at once, even if ctx is done, and then after each change. changed is like Pace.Changed.
+func Changes(ctx context.Context, changed func() <-chan struct{}) func(yield func() bool) {
+	return func(yield func() bool) {
+		for next := changed(); yield(); next = changed() {
+			select {
+			case <-next:
+			case <-ctx.Done():
+				return
+			}
+		}
+	}
+}
+
+// Await returns when a change makes done true, when the timeout expires, or when ctx is done.
+func Await(ctx context.Context, timeout time.Duration, changed func() <-chan struct{}, done func() bool) {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	for range Changes(ctx, changed) {
+		if done() {
+			return
+		}
+	}
+}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"iter"
 	"slices"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -50,4 +51,25 @@ func closedAfter(d time.Duration) <-chan struct{} {
 	c := make(chan struct{})
 	time.AfterFunc(d, func() { close(c) })
 	return c
+}
+
+func TestAwaitReturnsOnChangeOrTimeout(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var changes atomic.Int32
+		changed := func() <-chan struct{} { // one change per second
+			c := make(chan struct{})
+			time.AfterFunc(time.Second, func() { changes.Add(1); close(c) })
+			return c
+		}
+		start := time.Now()
+		Await(t.Context(), time.Hour, changed, func() bool { return changes.Load() == 3 })
+		if took := time.Since(start); took != 3*time.Second {
+			t.Errorf("returned after %s, want the third change", took)
+		}
+		start = time.Now()
+		Await(t.Context(), time.Minute, func() <-chan struct{} { return nil }, func() bool { return false })
+		if took := time.Since(start); took != time.Minute {
+			t.Errorf("returned after %s, want the timeout", took)
+		}
+	})
 }
