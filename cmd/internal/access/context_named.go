@@ -68,11 +68,7 @@ func runContextUse(a *cli.App, name string) error {
 			a.Warn(key + " is set and takes precedence over the current context")
 		}
 	}
-	if a.JSON {
-		return a.PrintJSON(map[string]string{"current": name})
-	}
-	a.Say("switched to context %s", name)
-	return nil
+	return a.Result(map[string]string{"current": name}, "switched to context %s", name)
 }
 
 func newContextRemove(a *cli.App) *cobra.Command {
@@ -83,7 +79,7 @@ func newContextRemove(a *cli.App) *cobra.Command {
 		ValidArgsFunction: completeContext(a),
 		RunE:              func(_ *cobra.Command, args []string) error { return runContextRemove(a, args[0], yes) },
 	}
-	c.Flags().BoolVar(&yes, "yes", false, "skip the confirmation prompt")
+	cli.AddYesFlag(c, &yes)
 	return c
 }
 

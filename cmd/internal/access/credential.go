@@ -115,25 +115,16 @@ func (k *credentialSetCmd) run(ctx context.Context, name string) error {
 func newCredentialList(a *cli.App) *cobra.Command {
 	return &cobra.Command{
 		Use: "list", Short: "List the credentials, without their secrets", Args: cobra.NoArgs,
-		RunE: func(c *cobra.Command, _ []string) error { return runCredentialList(c.Context(), a) },
+		RunE: a.WithClient(func(ctx context.Context, c *client.Client, _ []string) error {
+			all, err := cli.ListAll(0, func(l client.List) (api.Page[fsm.Credential], error) { return c.Credentials(ctx, l) })
+			if err != nil {
+				return err
+			}
+			return cli.PrintList(a, all, []string{"credential", "kind", "server", "username?", "key?", "changed?", "projects"}, func(o fsm.Credential) []string {
+				return []string{o.Name, string(o.Kind), o.Server, cli.OrDash(o.Username), o.Secret.Key, cli.Age(o.UpdatedAt), cmp.Or(strings.Join(o.Projects, ","), "all")}
+			})
+		}),
 	}
-}
-
-func runCredentialList(ctx context.Context, a *cli.App) error {
-	c, err := a.Client()
-	if err != nil {
-		return err
-	}
-	var all []fsm.Credential
-	for o, err := range client.All(func(l client.List) (api.Page[fsm.Credential], error) { return c.Credentials(ctx, l) }) {
-		if err != nil {
-			return err
-		}
-		all = append(all, o)
-	}
-	return cli.PrintList(a, all, []string{"credential", "kind", "server", "username?", "key?", "changed?", "projects"}, func(o fsm.Credential) []string {
-		return []string{o.Name, string(o.Kind), o.Server, cli.OrDash(o.Username), o.Secret.Key, cli.Age(o.UpdatedAt), cmp.Or(strings.Join(o.Projects, ","), "all")}
-	})
 }
 
 type credentialRemoveCmd struct {
@@ -145,17 +136,14 @@ func newCredentialRemove(a *cli.App) *cobra.Command {
 	k := &credentialRemoveCmd{app: a}
 	c := &cobra.Command{
 		Use: "remove <name>", Short: "Remove a credential", Args: cobra.ExactArgs(1),
-		RunE: func(c *cobra.Command, args []string) error { return k.run(c.Context(), args[0]) },
+		RunE: a.WithClient(k.run),
 	}
-	c.Flags().BoolVar(&k.yes, "yes", false, "skip the confirmation prompt")
+	cli.AddYesFlag(c, &k.yes)
 	return c
 }
 
-func (k *credentialRemoveCmd) run(ctx context.Context, name string) error {
-	c, err := k.app.Client()
-	if err != nil {
-		return err
-	}
+func (k *credentialRemoveCmd) run(ctx context.Context, c *client.Client, args []string) error {
+	name := args[0]
 	o, err := c.Credential(ctx, name)
 	if err != nil {
 		return err
@@ -175,9 +163,5 @@ func (k *credentialRemoveCmd) run(ctx context.Context, name string) error {
 	if err := c.DeleteCredential(ctx, name); err != nil {
 		return err
 	}
-	if k.app.JSON {
-		return k.app.PrintJSON(map[string]string{"removed": name})
-	}
-	k.app.Say("removed credential %s", name)
-	return nil
+	return k.app.Result(map[string]string{"removed": name}, "removed credential %s", name)
 }

@@ -14,7 +14,25 @@ import (
 func newHostRights(a *cli.App) *cobra.Command {
 	list := &cobra.Command{
 		Use: "list <project>", Short: "List a project's permissions to access the host", Args: cobra.ExactArgs(1),
-		RunE: func(c *cobra.Command, args []string) error { return runHostRightsList(c.Context(), a, args[0]) },
+		RunE: a.WithClient(func(ctx context.Context, c *client.Client, args []string) error {
+			project := args[0]
+			p, err := c.Project(ctx, project)
+			if err != nil {
+				return err
+			}
+			if a.JSON {
+				return a.PrintJSON(append([]string{}, p.HostRights...))
+			}
+			if len(p.HostRights) == 0 {
+				a.Say("%s has no permissions to access the host", project)
+			}
+			for _, right := range p.HostRights {
+				if _, err := fmt.Fprintln(a.Out, right); err != nil {
+					return err
+				}
+			}
+			return nil
+		}),
 	}
 	grant := &cobra.Command{
 		Use: "grant <project> <right>...", Short: "Grant a project's containers access to the host, such as paths or devices", Args: cobra.MinimumNArgs(2),
@@ -44,29 +62,6 @@ With most of these permissions, anyone who can deploy the project gets root acce
 		},
 	}
 	return cli.Group("host-rights", "Manage a project's access to host paths, devices and privileges", nil, list, grant, revoke)
-}
-
-func runHostRightsList(ctx context.Context, a *cli.App, project string) error {
-	c, err := a.Client()
-	if err != nil {
-		return err
-	}
-	p, err := c.Project(ctx, project)
-	if err != nil {
-		return err
-	}
-	if a.JSON {
-		return a.PrintJSON(append([]string{}, p.HostRights...))
-	}
-	if len(p.HostRights) == 0 {
-		a.Say("%s has no permissions to access the host", project)
-	}
-	for _, right := range p.HostRights {
-		if _, err := fmt.Fprintln(a.Out, right); err != nil {
-			return err
-		}
-	}
-	return nil
 }
 
 func runHostRightsChange(ctx context.Context, a *cli.App, project string, rights []string,

@@ -59,9 +59,5 @@ func runLogout(ctx context.Context, a *cli.App) error {
 	if err != nil {
 		return err
 	}
-	if a.JSON {
-		return a.PrintJSON(map[string]string{"revoked": me.Token, "file": file})
-	}
-	a.Say("logged out; removed the token from %s", file)
-	return nil
+	return a.Result(map[string]string{"revoked": me.Token, "file": file}, "logged out; removed the token from %s", file)
 }

@@ -9,30 +9,25 @@ import (
 	"github.com/spf13/cobra"
 
 	"kontiki/api"
+	"kontiki/client"
 	"kontiki/cmd/internal/cli"
 	"kontiki/fsm"
 )
 
 func newSSO(a *cli.App) *cobra.Command {
-	show := func(c *cobra.Command, _ []string) error { return runSSOShow(c.Context(), a) }
+	show := a.WithClient(func(ctx context.Context, c *client.Client, _ []string) error {
+		config, err := c.SSO(ctx)
+		if err != nil {
+			return err
+		}
+		return printSSO(a, config)
+	})
 	c := cli.Group("sso", "Manage single sign-on", show,
 		&cobra.Command{Use: "show", Short: "Show the provider and the group mappings", Args: cobra.NoArgs, RunE: show},
 		newSSOSet(a), newSSOMap(a), newSSOUnmap(a), newSSODisable(a))
 	c.Long = `With single sign-on, users sign in to the dashboard and to "kontiki login" through an OpenID Connect provider. They get the roles that
 their groups are mapped to, and have no access otherwise. Local users and API tokens keep working.`
 	return c
-}
-
-func runSSOShow(ctx context.Context, a *cli.App) error {
-	c, err := a.Client()
-	if err != nil {
-		return err
-	}
-	config, err := c.SSO(ctx)
-	if err != nil {
-		return err
-	}
-	return printSSO(a, config)
 }
 
 // changeSSO sends a change and prints the resulting configuration.

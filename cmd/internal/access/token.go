@@ -31,17 +31,13 @@ func newTokenJoin(a *cli.App) *cobra.Command {
 	t := &tokenJoinCmd{app: a}
 	c := &cobra.Command{
 		Use: "join", Short: "Create a token for joining one node", Args: cobra.NoArgs,
-		RunE: func(c *cobra.Command, _ []string) error { return t.run(c.Context()) },
+		RunE: a.WithClient(t.run),
 	}
 	c.Flags().DurationVar(&t.ttl, "ttl", time.Hour, "how long the token is valid, 1m to 168h")
 	return c
 }
 
-func (t *tokenJoinCmd) run(ctx context.Context) error {
-	c, err := t.app.Client()
-	if err != nil {
-		return err
-	}
+func (t *tokenJoinCmd) run(ctx context.Context, c *client.Client, _ []string) error {
 	created, err := c.CreateJoinToken(ctx, fsm.Millis(t.ttl.Milliseconds()))
 	if err != nil {
 		return err
@@ -167,26 +163,20 @@ func RoleText(t fsm.Token) string {
 func newTokenList(a *cli.App) *cobra.Command {
 	return &cobra.Command{
 		Use: "list", Short: "List the API tokens that you can manage", Args: cobra.NoArgs,
-		RunE: func(c *cobra.Command, _ []string) error { return runTokenList(c.Context(), a) },
+		RunE: a.WithClient(func(ctx context.Context, c *client.Client, _ []string) error {
+			all, err := cli.ListAll(0, func(l client.List) (api.Page[fsm.Token], error) { return c.Tokens(ctx, l) })
+			if err != nil {
+				return err
+			}
+			return cli.PrintList(a, all, []string{"token", "name", "role", "created?", "revoked", "owner?", "expires?", "last used?"}, func(t fsm.Token) []string {
+				expires := "-"
+				if t.ExpiresAt != 0 {
+					expires = t.ExpiresAt.Std().Local().Format(time.DateTime)
+				}
+				return []string{t.ID, t.Name, RoleText(t), cli.Age(t.CreatedAt), cli.Age(t.RevokedAt), cli.OrDash(t.User), expires, cli.Age(t.LastUsedAt)}
+			})
+		}),
 	}
-}
-
-func runTokenList(ctx context.Context, a *cli.App) error {
-	c, err := a.Client()
-	if err != nil {
-		return err
-	}
-	all, err := cli.ListAll(0, func(l client.List) (api.Page[fsm.Token], error) { return c.Tokens(ctx, l) })
-	if err != nil {
-		return err
-	}
-	return cli.PrintList(a, all, []string{"token", "name", "role", "created?", "revoked", "owner?", "expires?", "last used?"}, func(t fsm.Token) []string {
-		expires := "-"
-		if t.ExpiresAt != 0 {
-			expires = t.ExpiresAt.Std().Local().Format(time.DateTime)
-		}
-		return []string{t.ID, t.Name, RoleText(t), cli.Age(t.CreatedAt), cli.Age(t.RevokedAt), cli.OrDash(t.User), expires, cli.Age(t.LastUsedAt)}
-	})
 }
 
 type tokenRevokeCmd struct {
@@ -203,7 +193,7 @@ the ID in "kontiki token list" if several have that name.`,
 		Example: "  kontiki token revoke ci",
 		RunE:    func(c *cobra.Command, args []string) error { return t.run(c.Context(), args[0]) },
 	}
-	c.Flags().BoolVar(&t.yes, "yes", false, "skip the confirmation prompt")
+	cli.AddYesFlag(c, &t.yes)
 	return c
 }
 
@@ -218,9 +208,5 @@ func (t *tokenRevokeCmd) run(ctx context.Context, id string) error {
 	if err := c.RevokeToken(ctx, id); err != nil {
 		return err
 	}
-	if t.app.JSON {
-		return t.app.PrintJSON(map[string]string{"revoked": id})
-	}
-	t.app.Say("revoked token %s", id)
-	return nil
+	return t.app.Result(map[string]string{"revoked": id}, "revoked token %s", id)
 }

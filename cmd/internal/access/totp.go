@@ -191,9 +191,5 @@ func (t *totpCmd) disable(ctx context.Context) error {
 	if err := c.DisableTOTP(ctx, in); err != nil {
 		return err
 	}
-	if t.app.JSON {
-		return t.app.PrintJSON(map[string]bool{"enabled": false})
-	}
-	t.app.Say("Two-factor authentication is disabled.")
-	return nil
+	return t.app.Result(map[string]bool{"enabled": false}, "Two-factor authentication is disabled.")
 }

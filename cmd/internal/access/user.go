@@ -17,27 +17,21 @@ import (
 )
 
 func newUser(a *cli.App) *cobra.Command {
-	list := func(c *cobra.Command, _ []string) error { return runUserList(c.Context(), a) }
+	list := a.WithClient(func(ctx context.Context, c *client.Client, _ []string) error {
+		all, err := cli.ListAll(0, func(l client.List) (api.Page[fsm.User], error) { return c.Users(ctx, l) })
+		if err != nil {
+			return err
+		}
+		return cli.PrintList(a, all, []string{"name", "roles", "password", "signed in", "2FA"}, func(u fsm.User) []string {
+			return []string{u.Name, grantsText(u.Grants), passwordText(u, time.Now()), cli.Age(u.SignedInAt), totpText(u)}
+		})
+	})
 	c := cli.Group("user", "Manage users", list,
 		&cobra.Command{Use: "list", Short: "List users and their roles", Args: cobra.NoArgs, RunE: list},
 		newUserAdd(a), newUserSet(a), newUserInvite(a), newUserSignOut(a), newUserResetTOTP(a), newUserRemove(a))
 	c.Long = `Users sign in to the dashboard with a username and password. For the CLI, they run "kontiki login". Each user has roles for the whole cluster or for
 specific projects. A project administrator can manage users only in the projects that they administer.`
 	return c
-}
-
-func runUserList(ctx context.Context, a *cli.App) error {
-	c, err := a.Client()
-	if err != nil {
-		return err
-	}
-	all, err := cli.ListAll(0, func(l client.List) (api.Page[fsm.User], error) { return c.Users(ctx, l) })
-	if err != nil {
-		return err
-	}
-	return cli.PrintList(a, all, []string{"name", "roles", "password", "signed in", "2FA"}, func(u fsm.User) []string {
-		return []string{u.Name, grantsText(u.Grants), passwordText(u, time.Now()), cli.Age(u.SignedInAt), totpText(u)}
-	})
 }
 
 // passwordText returns the state of a user's password or invitation.

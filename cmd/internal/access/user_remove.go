@@ -19,7 +19,7 @@ func newUserRemove(a *cli.App) *cobra.Command {
 		Use: "remove <user>", Short: "Remove a user and revoke their sessions and tokens", Args: cobra.ExactArgs(1),
 		RunE: func(c *cobra.Command, args []string) error { return u.run(c.Context(), args[0]) },
 	}
-	c.Flags().BoolVar(&u.yes, "yes", false, "skip the confirmation prompt")
+	cli.AddYesFlag(c, &u.yes)
 	return c
 }
 
@@ -34,9 +34,5 @@ func (u *userRemoveCmd) run(ctx context.Context, name string) error {
 	if err := c.RemoveUser(ctx, name); err != nil {
 		return err
 	}
-	if u.app.JSON {
-		return u.app.PrintJSON(map[string]string{"removed": name})
-	}
-	u.app.Say("removed %s", name)
-	return nil
+	return u.app.Result(map[string]string{"removed": name}, "removed %s", name)
 }

@@ -41,9 +41,5 @@ func (u *userSetCmd) run(ctx context.Context, name string) error {
 	if err != nil {
 		return err
 	}
-	if u.app.JSON {
-		return u.app.PrintJSON(created)
-	}
-	u.app.Say("%s now has the roles: %s", created.Name, grantsText(created.Grants))
-	return nil
+	return u.app.Result(created, "%s now has the roles: %s", created.Name, grantsText(created.Grants))
 }

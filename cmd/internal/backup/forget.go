@@ -5,6 +5,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"kontiki/client"
 	"kontiki/cmd/internal/cli"
 	"kontiki/errs"
 )
@@ -27,18 +28,15 @@ are not deleted, now or later.`,
 			}
 			return nil
 		},
-		RunE: func(c *cobra.Command, args []string) error { return f.run(c.Context(), args) },
+		RunE: a.WithClient(f.run),
 	}
 	c.Flags().BoolVar(&f.all, "all", false, "remove all backups from the list")
-	c.Flags().BoolVar(&f.yes, "yes", false, "skip the confirmation prompt")
+	cli.AddYesFlag(c, &f.yes)
 	return c
 }
 
-func (f *backupForgetCmd) run(ctx context.Context, names []string) error {
-	c, err := f.app.Client()
-	if err != nil {
-		return err
-	}
+func (f *backupForgetCmd) run(ctx context.Context, c *client.Client, args []string) error {
+	names := args
 	if f.all {
 		known, err := c.Backups(ctx)
 		if err != nil {
@@ -62,9 +60,5 @@ func (f *backupForgetCmd) run(ctx context.Context, names []string) error {
 			return err
 		}
 	}
-	if f.app.JSON {
-		return f.app.PrintJSON(map[string][]string{"forgotten": names})
-	}
-	f.app.Say("removed %s from the list", cli.Count(len(names), "backup", "backups"))
-	return nil
+	return f.app.Result(map[string][]string{"forgotten": names}, "removed %s from the list", cli.Count(len(names), "backup", "backups"))
 }

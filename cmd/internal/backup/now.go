@@ -25,7 +25,7 @@ func newBackupNow(a *cli.App) *cobra.Command {
 	c := &cobra.Command{
 		Use: "now", Short: "Start a backup now, using the scheduled backup settings", Args: cobra.NoArgs,
 		Long: `Starts a backup with the destination and keys from the cluster's settings, and waits until it is complete. It counts as a scheduled backup.`,
-		RunE: func(c *cobra.Command, _ []string) error { return n.run(c.Context()) },
+		RunE: a.WithClient(n.run),
 	}
 	c.Flags().BoolVar(&n.detach, "detach", false, "do not wait for the backup to complete")
 	c.Flags().BoolVar(&n.incomplete, "allow-incomplete", false, "exit with code 0 even if some volumes or deployment content could not be read")
@@ -35,11 +35,7 @@ func newBackupNow(a *cli.App) *cobra.Command {
 // backupPollInterval is the polling interval while waiting for a backup.
 const backupPollInterval = 500 * time.Millisecond
 
-func (n *backupNowCmd) run(ctx context.Context) error {
-	c, err := n.app.Client()
-	if err != nil {
-		return err
-	}
+func (n *backupNowCmd) run(ctx context.Context, c *client.Client, _ []string) error {
 	b, err := c.AskBackup(ctx)
 	if err != nil {
 		return err

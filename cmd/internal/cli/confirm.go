@@ -4,7 +4,14 @@ import (
 	"bufio"
 	"fmt"
 	"strings"
+
+	"github.com/spf13/cobra"
 )
+
+// AddYesFlag adds the flag that skips Confirm.
+func AddYesFlag(c *cobra.Command, yes *bool) {
+	c.Flags().BoolVar(yes, "yes", false, "skip the confirmation prompt")
+}
 
 // Confirm asks for confirmation of an irreversible action. Without a terminal it requires --yes.
 func (a *App) Confirm(yes bool, question string) error {

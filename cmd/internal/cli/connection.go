@@ -2,6 +2,7 @@ package cli
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"slices"
 	"strings"
@@ -118,6 +119,17 @@ func (a *App) Client() (*client.Client, error) {
 	}
 	a.connected.Store(true)
 	return a.ClientFor(x)
+}
+
+// WithClient returns a cobra run function that creates a client and calls run.
+func (a *App) WithClient(run func(ctx context.Context, c *client.Client, args []string) error) func(*cobra.Command, []string) error {
+	return func(cmd *cobra.Command, args []string) error {
+		c, err := a.Client()
+		if err != nil {
+			return err
+		}
+		return run(cmd.Context(), c, args)
+	}
 }
 
 // describeTarget returns the context and server that the command is connected to. It returns "" if the command has not

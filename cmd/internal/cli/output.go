@@ -41,6 +41,15 @@ func Visible(text string) string {
 	}, text)
 }
 
+// Result prints the result of a command: v with --json, and otherwise a message.
+func (a *App) Result(v any, format string, args ...any) error {
+	if a.JSON {
+		return a.PrintJSON(v)
+	}
+	a.Say(format, args...)
+	return nil
+}
+
 // PrintJSON writes one line of JSON to standard output.
 func (a *App) PrintJSON(v any) error {
 	enc := json.NewEncoder(a.Out)

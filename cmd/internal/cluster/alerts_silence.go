@@ -54,11 +54,7 @@ func (s *silenceCmd) run(ctx context.Context, kind, object string) error {
 	if err != nil {
 		return err
 	}
-	if s.app.JSON {
-		return s.app.PrintJSON(created)
-	}
-	s.app.Say("silenced: %s\n  to end the silence: kontiki alerts unsilence %s", silenceText(created), subjectOf(kind, object))
-	return nil
+	return s.app.Result(created, "silenced: %s\n  to end the silence: kontiki alerts unsilence %s", silenceText(created), subjectOf(kind, object))
 }
 
 // subjectOf formats the kind and object of a silence as command-line arguments.
@@ -88,9 +84,5 @@ func runUnsilence(ctx context.Context, a *cli.App, kind, object string) error {
 	if err := c.EndSilence(ctx, kind, object); err != nil {
 		return err
 	}
-	if a.JSON {
-		return a.PrintJSON(map[string]string{"kind": kind, "object": object})
-	}
-	a.Say("notifications for %s are enabled again", subjectOf(kind, object))
-	return nil
+	return a.Result(map[string]string{"kind": kind, "object": object}, "notifications for %s are enabled again", subjectOf(kind, object))
 }

@@ -83,17 +83,13 @@ be compromised, for example because a node's disk was stolen. There is no downti
 Remove a stolen node first with kontiki peers remove. Its disk also holds the key for all stored secrets: run kontiki secrets rotate, and
 change the secrets themselves at their source.`,
 		Example: "  kontiki peers remove n3\n  kontiki authority replace\n  kontiki secrets rotate",
-		RunE:    func(c *cobra.Command, _ []string) error { return r.run(c.Context()) },
+		RunE:    a.WithClient(r.run),
 	}
-	c.Flags().BoolVar(&r.yes, "yes", false, "skip the confirmation prompt")
+	cli.AddYesFlag(c, &r.yes)
 	return c
 }
 
-func (r *authorityReplaceCmd) run(ctx context.Context) error {
-	c, err := r.app.Client()
-	if err != nil {
-		return err
-	}
+func (r *authorityReplaceCmd) run(ctx context.Context, c *client.Client, _ []string) error {
 	now, err := c.Authority(ctx)
 	if err != nil {
 		return err
@@ -109,11 +105,7 @@ func (r *authorityReplaceCmd) run(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if r.app.JSON {
-		return r.app.PrintJSON(done)
-	}
-	r.app.Say("the cluster has a new certificate authority\n  fingerprint: %s\n  next: if a node's disk may be compromised, run kontiki secrets rotate", done.Fingerprint)
-	return nil
+	return r.app.Result(done, "the cluster has a new certificate authority\n  fingerprint: %s\n  next: if a node's disk may be compromised, run kontiki secrets rotate", done.Fingerprint)
 }
 
 // renderReplacement returns the plan for replacing the CA.

@@ -16,7 +16,25 @@ import (
 )
 
 func newCertificate(a *cli.App) *cobra.Command {
-	list := func(c *cobra.Command, _ []string) error { return runCertificates(c.Context(), a) }
+	list := a.WithClient(func(ctx context.Context, c *client.Client, _ []string) error {
+		all, err := cli.ListAll(0, func(l client.List) (api.Page[api.Certificate], error) { return c.Certificates(ctx, l) })
+		if err != nil {
+			return err
+		}
+		err = cli.PrintList(a, all, []string{"host", "certificate", "issuer", "until"}, func(o api.Certificate) []string {
+			return []string{o.Host, o.From, cli.OrDash(o.Issuer), expiryDate(o.NotAfter, time.Now())}
+		})
+		if err != nil || a.JSON {
+			return err
+		}
+		printProblems(a, all)
+		health, err := c.MonitoringHealth(ctx)
+		if err != nil { // an older node or a transient error: skip the alerts
+			return nil
+		}
+		PrintAlerts(a, slices.DeleteFunc(health.Alerts, func(one api.Alert) bool { return one.Kind != "port_taken" }))
+		return nil
+	})
 	c := cli.Group("certificate", "Manage HTTPS certificates", list,
 		&cobra.Command{Use: "list", Short: "List hostnames and their certificates", Args: cobra.NoArgs, RunE: list},
 		newCertificateSet(a), newCertificateRemove(a))
@@ -28,30 +46,6 @@ The cluster obtains certificates automatically once acme_email is set.`
 	c.Example = `  kontiki settings set acme_email=admin@example.org
   kontiki certificates`
 	return c
-}
-
-func runCertificates(ctx context.Context, a *cli.App) error {
-	c, err := a.Client()
-	if err != nil {
-		return err
-	}
-	all, err := cli.ListAll(0, func(l client.List) (api.Page[api.Certificate], error) { return c.Certificates(ctx, l) })
-	if err != nil {
-		return err
-	}
-	err = cli.PrintList(a, all, []string{"host", "certificate", "issuer", "until"}, func(o api.Certificate) []string {
-		return []string{o.Host, o.From, cli.OrDash(o.Issuer), expiryDate(o.NotAfter, time.Now())}
-	})
-	if err != nil || a.JSON {
-		return err
-	}
-	printProblems(a, all)
-	health, err := c.MonitoringHealth(ctx)
-	if err != nil { // an older node or a transient error: skip the alerts
-		return nil
-	}
-	PrintAlerts(a, slices.DeleteFunc(health.Alerts, func(one api.Alert) bool { return one.Kind != "port_taken" }))
-	return nil
 }
 
 // expiryDate formats an expiry date and the number of days left.

@@ -23,7 +23,7 @@ func newCertificateRemove(a *cli.App) *cobra.Command {
 Until it is issued, the host is served with another matching certificate, or without HTTPS.`,
 		RunE: func(c *cobra.Command, args []string) error { return k.run(c.Context(), args[0]) },
 	}
-	c.Flags().BoolVar(&k.yes, "yes", false, "skip the confirmation prompt")
+	cli.AddYesFlag(c, &k.yes)
 	return c
 }
 
@@ -51,9 +51,5 @@ func (k *certificateRemoveCmd) run(ctx context.Context, host string) error {
 	if err := c.RemoveCertificate(ctx, host); err != nil {
 		return err
 	}
-	if k.app.JSON {
-		return k.app.PrintJSON(map[string]string{"removed": host})
-	}
-	k.app.Say("removed the certificate of %s\n  next: to see which certificate the host uses now, run kontiki certificates", host)
-	return nil
+	return k.app.Result(map[string]string{"removed": host}, "removed the certificate of %s\n  next: to see which certificate the host uses now, run kontiki certificates", host)
 }

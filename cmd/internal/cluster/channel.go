@@ -23,25 +23,16 @@ func newChannel(a *cli.App) *cobra.Command {
 func newChannelList(a *cli.App) *cobra.Command {
 	return &cobra.Command{
 		Use: "list", Short: "List channels and their delivery status", Args: cobra.NoArgs,
-		RunE: func(c *cobra.Command, _ []string) error { return runChannelList(c.Context(), a) },
+		RunE: a.WithClient(func(ctx context.Context, c *client.Client, _ []string) error {
+			all, err := cli.ListAll(0, func(l client.List) (api.Page[api.Channel], error) { return c.Channels(ctx, l) })
+			if err != nil {
+				return err
+			}
+			return cli.PrintList(a, all, []string{"channel", "kind", "to", "project?", "events?", "last message?", "waiting", "problem"}, func(o api.Channel) []string {
+				return []string{o.Name, string(o.Kind), channelTo(o), cli.OrDash(o.Project), strings.Join(o.Events, ","), cli.Age(o.Delivery.LastAt), fmt.Sprint(o.Waiting), cli.OrDash(o.Delivery.Error)}
+			})
+		}),
 	}
-}
-
-func runChannelList(ctx context.Context, a *cli.App) error {
-	c, err := a.Client()
-	if err != nil {
-		return err
-	}
-	var all []api.Channel
-	for o, err := range client.All(func(l client.List) (api.Page[api.Channel], error) { return c.Channels(ctx, l) }) {
-		if err != nil {
-			return err
-		}
-		all = append(all, o)
-	}
-	return cli.PrintList(a, all, []string{"channel", "kind", "to", "project?", "events?", "last message?", "waiting", "problem"}, func(o api.Channel) []string {
-		return []string{o.Name, string(o.Kind), channelTo(o), cli.OrDash(o.Project), strings.Join(o.Events, ","), cli.Age(o.Delivery.LastAt), fmt.Sprint(o.Waiting), cli.OrDash(o.Delivery.Error)}
-	})
 }
 
 // channelTo returns the destination of a channel's messages.
@@ -52,27 +43,18 @@ func newChannelTest(a *cli.App) *cobra.Command {
 		Use: "test <name>", Short: "Send a test message to a channel", Args: cobra.ExactArgs(1),
 		Long: `Sends a test message from the node that handles the request, and reports the result. If the test succeeds, messages that were queued after
 earlier failures are sent too.`,
-		RunE: func(c *cobra.Command, args []string) error { return runChannelTest(c.Context(), a, args[0]) },
+		RunE: a.WithClient(func(ctx context.Context, c *client.Client, args []string) error {
+			name := args[0]
+			result, err := c.TestChannel(ctx, name)
+			if err != nil {
+				return err
+			}
+			if !result.Delivered {
+				return errs.New(errs.Unavailable, "the test message was not delivered: %s", result.Error).WithHint("%s", cmp.Or(result.Hint, "check the channel: kontiki channel list"))
+			}
+			return a.Result(result, "the test message to channel %s was delivered", name)
+		}),
 	}
-}
-
-func runChannelTest(ctx context.Context, a *cli.App, name string) error {
-	c, err := a.Client()
-	if err != nil {
-		return err
-	}
-	result, err := c.TestChannel(ctx, name)
-	if err != nil {
-		return err
-	}
-	if !result.Delivered {
-		return errs.New(errs.Unavailable, "the test message was not delivered: %s", result.Error).WithHint("%s", cmp.Or(result.Hint, "check the channel: kontiki channel list"))
-	}
-	if a.JSON {
-		return a.PrintJSON(result)
-	}
-	a.Say("the test message to channel %s was delivered", name)
-	return nil
 }
 
 type channelDeleteCmd struct {
@@ -84,17 +66,14 @@ func newChannelDelete(a *cli.App) *cobra.Command {
 	k := &channelDeleteCmd{app: a}
 	c := &cobra.Command{
 		Use: "delete <name>", Short: "Remove a channel", Args: cobra.ExactArgs(1), Aliases: []string{"remove"},
-		RunE: func(c *cobra.Command, args []string) error { return k.run(c.Context(), args[0]) },
+		RunE: a.WithClient(k.run),
 	}
-	c.Flags().BoolVar(&k.yes, "yes", false, "skip the confirmation prompt")
+	cli.AddYesFlag(c, &k.yes)
 	return c
 }
 
-func (k *channelDeleteCmd) run(ctx context.Context, name string) error {
-	c, err := k.app.Client()
-	if err != nil {
-		return err
-	}
+func (k *channelDeleteCmd) run(ctx context.Context, c *client.Client, args []string) error {
+	name := args[0]
 	o, err := c.Channel(ctx, name)
 	if err != nil {
 		return err
@@ -106,9 +85,5 @@ func (k *channelDeleteCmd) run(ctx context.Context, name string) error {
 	if err := c.DeleteChannel(ctx, name); err != nil {
 		return err
 	}
-	if k.app.JSON {
-		return k.app.PrintJSON(map[string]string{"removed": name})
-	}
-	k.app.Say("removed channel %s", name)
-	return nil
+	return k.app.Result(map[string]string{"removed": name}, "removed channel %s", name)
 }

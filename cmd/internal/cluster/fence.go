@@ -8,6 +8,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"kontiki/api"
+	"kontiki/client"
 	"kontiki/cmd/internal/cli"
 )
 
@@ -57,22 +58,18 @@ func newFenceLift(a *cli.App) *cobra.Command {
 		Long: `Makes all nodes of a fenced (read-only) cluster accept changes again. Use it if running kontiki recover was a mistake and you want to keep this
 cluster. Stop the recovered cluster first. Otherwise both clusters accept changes, which cannot be merged later.`,
 		Example: "  kontiki fence lift --server https://10.0.0.2:7400",
-		RunE: func(c *cobra.Command, _ []string) error {
-			client, err := a.Client()
-			if err != nil {
-				return err
-			}
+		RunE: a.WithClient(func(ctx context.Context, c *client.Client, _ []string) error {
 			if err := a.Confirm(yes, "If the replacement cluster is still running, both clusters will accept changes. Make this cluster writable again?"); err != nil {
 				return err
 			}
-			now, err := client.LiftFence(c.Context())
+			now, err := c.LiftFence(ctx)
 			if err != nil {
 				return err
 			}
 			return reportFencing(a, now, "fence lifted: the cluster accepts changes again\n  next: remove the node where you ran kontiki recover: kontiki peers remove <node>")
-		},
+		}),
 	}
-	c.Flags().BoolVar(&yes, "yes", false, "skip the confirmation prompt")
+	cli.AddYesFlag(c, &yes)
 	return c
 }
 
@@ -81,17 +78,13 @@ func newFenceForget(a *cli.App) *cobra.Command {
 		Use: "forget <node>", Short: "Dismiss the alert about a node removed by kontiki recover", Args: cobra.ExactArgs(1),
 		Long:    "Resolves the alert about a node removed by kontiki recover. The cluster permanently stops checking whether that node is still running,\nand will not make it read-only if it returns. A node that is already read-only stays read-only.",
 		Example: "  kontiki fence forget n2",
-		RunE: func(c *cobra.Command, args []string) error {
-			client, err := a.Client()
-			if err != nil {
-				return err
-			}
-			now, err := client.ForgetFormerNode(c.Context(), args[0])
+		RunE: a.WithClient(func(ctx context.Context, c *client.Client, args []string) error {
+			now, err := c.ForgetFormerNode(ctx, args[0])
 			if err != nil {
 				return err
 			}
 			return reportFencing(a, now, fmt.Sprintf("the cluster no longer checks whether removed node %s is running, and will not alert about it", args[0]))
-		},
+		}),
 	}
 }
 

@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"kontiki/api"
+	"kontiki/client"
 	"kontiki/cmd/internal/cli"
 )
 
@@ -30,18 +31,14 @@ setting).
 --dry-run also shows what the leader always removes automatically: unused stored files (blobs), and orphaned containers, servers, releases, images and build
 leftovers, as last reported by the nodes. It does not show old logs of failed and cancelled deployments, which each node removes itself (see
 the keep_logs setting).`,
-		RunE: func(c *cobra.Command, _ []string) error { return g.run(c.Context()) },
+		RunE: a.WithClient(g.run),
 	}
 	c.Flags().BoolVar(&g.dryRun, "dry-run", false, "only show what would be removed")
-	c.Flags().BoolVar(&g.yes, "yes", false, "skip the confirmation prompt")
+	cli.AddYesFlag(c, &g.yes)
 	return c
 }
 
-func (g *gcCmd) run(ctx context.Context) error {
-	c, err := g.app.Client()
-	if err != nil {
-		return err
-	}
+func (g *gcCmd) run(ctx context.Context, c *client.Client, _ []string) error {
 	due, err := c.Garbage(ctx)
 	if err != nil {
 		return err

@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"kontiki/api"
+	"kontiki/client"
 	"kontiki/cmd/internal/cli"
 	"kontiki/errs"
 )
@@ -21,15 +22,11 @@ func newHashes(a *cli.App) *cobra.Command {
 	h := &hashesCmd{app: a}
 	return &cobra.Command{
 		Use: "hashes", Short: "Check that all nodes have the same cluster state; exit with code 1 if not", Args: cobra.NoArgs,
-		RunE: func(c *cobra.Command, _ []string) error { return h.run(c.Context()) },
+		RunE: a.WithClient(h.run),
 	}
 }
 
-func (h *hashesCmd) run(ctx context.Context) error {
-	c, err := h.app.Client()
-	if err != nil {
-		return err
-	}
+func (h *hashesCmd) run(ctx context.Context, c *client.Client, _ []string) error {
 	hashes, err := c.Hashes(ctx)
 	if err != nil {
 		return err

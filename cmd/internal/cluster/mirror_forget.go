@@ -5,6 +5,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"kontiki/client"
 	"kontiki/cmd/internal/cli"
 )
 
@@ -19,17 +20,13 @@ func newMirrorForget(a *cli.App) *cobra.Command {
 		Use: "forget", Short: "Discard the history queued for an unused PostgreSQL mirror and stop queueing more", Args: cobra.NoArgs,
 		Long: `Stops queueing history for the PostgreSQL mirror, and discards the history that is already queued. Use this command after you have removed the
 postgres setting from all nodes and no longer want a mirror. The database is not changed.`,
-		RunE: func(c *cobra.Command, _ []string) error { return m.run(c.Context()) },
+		RunE: a.WithClient(m.run),
 	}
-	c.Flags().BoolVar(&m.yes, "yes", false, "skip the confirmation prompt")
+	cli.AddYesFlag(c, &m.yes)
 	return c
 }
 
-func (m *mirrorForgetCmd) run(ctx context.Context) error {
-	c, err := m.app.Client()
-	if err != nil {
-		return err
-	}
+func (m *mirrorForgetCmd) run(ctx context.Context, c *client.Client, _ []string) error {
 	m.app.Say("- discard the history that is queued for the PostgreSQL mirror")
 	if err := m.app.Confirm(m.yes, "Stop keeping history for the PostgreSQL mirror?"); err != nil {
 		return err

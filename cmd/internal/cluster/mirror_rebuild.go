@@ -5,6 +5,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"kontiki/client"
 	"kontiki/cmd/internal/cli"
 )
 
@@ -20,17 +21,13 @@ func newMirrorRebuild(a *cli.App) *cobra.Command {
 		Long: `Compares the entire PostgreSQL mirror with the cluster's state and corrects it in one transaction. Use this if the mirror is ahead of the cluster, as
 happens after restoring an older backup. A mirror that is behind or empty catches up automatically. Rows for objects that the cluster no longer
 has are kept. The cluster keeps working during the rebuild.`,
-		RunE: func(c *cobra.Command, _ []string) error { return m.run(c.Context()) },
+		RunE: a.WithClient(m.run),
 	}
-	c.Flags().BoolVar(&m.yes, "yes", false, "skip the confirmation prompt")
+	cli.AddYesFlag(c, &m.yes)
 	return c
 }
 
-func (m *mirrorRebuildCmd) run(ctx context.Context) error {
-	c, err := m.app.Client()
-	if err != nil {
-		return err
-	}
+func (m *mirrorRebuildCmd) run(ctx context.Context, c *client.Client, _ []string) error {
 	m.app.Say("~ rebuild the PostgreSQL mirror from the cluster's state")
 	if err := m.app.Confirm(m.yes, "Rebuild the PostgreSQL mirror?"); err != nil {
 		return err
@@ -39,9 +36,5 @@ func (m *mirrorRebuildCmd) run(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if m.app.JSON {
-		return m.app.PrintJSON(done)
-	}
-	m.app.Say("rebuilt the mirror up to Raft log index %d (%s in %s)", done.Applied, cli.Count(done.Rows, "row", "rows"), done.Took.Std())
-	return nil
+	return m.app.Result(done, "rebuilt the mirror up to Raft log index %d (%s in %s)", done.Applied, cli.Count(done.Rows, "row", "rows"), done.Took.Std())
 }

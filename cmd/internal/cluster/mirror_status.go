@@ -7,6 +7,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"kontiki/api"
+	"kontiki/client"
 	"kontiki/cmd/internal/cli"
 )
 
@@ -16,15 +17,11 @@ func newMirrorStatus(a *cli.App) *cobra.Command {
 	m := &mirrorStatusCmd{app: a}
 	return &cobra.Command{
 		Use: "status", Short: "Show whether the PostgreSQL mirror is up to date, and if not, why", Args: cobra.NoArgs,
-		RunE: func(c *cobra.Command, _ []string) error { return m.run(c.Context()) },
+		RunE: a.WithClient(m.run),
 	}
 }
 
-func (m *mirrorStatusCmd) run(ctx context.Context) error {
-	c, err := m.app.Client()
-	if err != nil {
-		return err
-	}
+func (m *mirrorStatusCmd) run(ctx context.Context, c *client.Client, _ []string) error {
 	s, err := c.Mirror(ctx)
 	if err != nil {
 		return err

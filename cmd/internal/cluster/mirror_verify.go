@@ -5,6 +5,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"kontiki/client"
 	"kontiki/cmd/internal/cli"
 )
 
@@ -16,22 +17,14 @@ func newMirrorVerify(a *cli.App) *cobra.Command {
 		Use: "verify", Short: "Verify the PostgreSQL mirror against the cluster's state and correct it", Args: cobra.NoArgs,
 		Long: `Compares the entire PostgreSQL mirror with the cluster's state now, instead of waiting for the leader's background check. Rows for objects that still exist are
 corrected. Modified history rows are reported but cannot be corrected, because the cluster no longer stores the original values.`,
-		RunE: func(c *cobra.Command, _ []string) error { return m.run(c.Context()) },
+		RunE: a.WithClient(m.run),
 	}
 }
 
-func (m *mirrorVerifyCmd) run(ctx context.Context) error {
-	c, err := m.app.Client()
-	if err != nil {
-		return err
-	}
+func (m *mirrorVerifyCmd) run(ctx context.Context, c *client.Client, _ []string) error {
 	found, err := c.VerifyMirror(ctx)
 	if err != nil {
 		return err
 	}
-	if m.app.JSON {
-		return m.app.PrintJSON(found)
-	}
-	m.app.Say("%s", findings(found))
-	return nil
+	return m.app.Result(found, "%s", findings(found))
 }

@@ -42,7 +42,7 @@ If you interrupt the command, the drain and the current move continue. Run it ag
 		Example: "  kontiki node drain n2\n  kontiki node drain n2 --move-volumes\n  kontiki node undrain n2",
 		RunE:    func(c *cobra.Command, args []string) error { return d.run(c.Context(), args[0]) },
 	}
-	c.Flags().BoolVar(&d.yes, "yes", false, "skip the confirmation prompt")
+	cli.AddYesFlag(c, &d.yes)
 	c.Flags().BoolVar(&d.detach, "detach", false, "do not wait until the node is drained")
 	c.Flags().BoolVar(&d.moveVolumes, "move-volumes", false, "also move the node's volumes and their services")
 	return c
@@ -203,22 +203,13 @@ func newNodeUndrain(a *cli.App) *cobra.Command {
 	return &cobra.Command{
 		Use: "undrain <node>", Short: "Resume scheduling on a drained node", Args: cobra.ExactArgs(1),
 		Long: `Resumes scheduling on a drained or draining node. Replicas without volumes move back to it, one application at a time, until the load is even.`,
-		RunE: func(c *cobra.Command, args []string) error { return runUndrain(c.Context(), a, args[0]) },
+		RunE: a.WithClient(func(ctx context.Context, c *client.Client, args []string) error {
+			id := args[0]
+			n, err := c.Undrain(ctx, id)
+			if err != nil {
+				return err
+			}
+			return a.Result(n, "node %s is %s\n  next: kontiki peers", id, n.Shown())
+		}),
 	}
-}
-
-func runUndrain(ctx context.Context, a *cli.App, id string) error {
-	c, err := a.Client()
-	if err != nil {
-		return err
-	}
-	n, err := c.Undrain(ctx, id)
-	if err != nil {
-		return err
-	}
-	if a.JSON {
-		return a.PrintJSON(n)
-	}
-	a.Say("node %s is %s\n  next: kontiki peers", id, n.Shown())
-	return nil
 }

@@ -2,12 +2,14 @@ package cluster
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 	"strings"
 
 	"github.com/spf13/cobra"
 
 	"kontiki/api"
+	"kontiki/client"
 	"kontiki/cmd/internal/cli"
 	"kontiki/cmd/internal/volume"
 	"kontiki/internal/plantext"
@@ -21,12 +23,8 @@ its quorum, which services move or go down, and how much volume data is at risk.
 
 Nodes that are already unreachable are assumed to stay unreachable. Times exclude leader elections and container start-up.`,
 		Example: "  kontiki node impact n2",
-		RunE: func(c *cobra.Command, args []string) error {
-			cl, err := a.Client()
-			if err != nil {
-				return err
-			}
-			impact, err := cl.NodeImpact(c.Context(), args[0])
+		RunE: a.WithClient(func(ctx context.Context, c *client.Client, args []string) error {
+			impact, err := c.NodeImpact(ctx, args[0])
 			if err != nil {
 				return err
 			}
@@ -34,7 +32,7 @@ Nodes that are already unreachable are assumed to stay unreachable. Times exclud
 				return a.PrintJSON(impact)
 			}
 			return showImpact(a, impact)
-		},
+		}),
 	}
 }
 

@@ -7,6 +7,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"kontiki/api"
+	"kontiki/client"
 	"kontiki/cmd/internal/cli"
 	"kontiki/internal/base/buildinfo"
 )
@@ -19,21 +20,15 @@ func newPeers(a *cli.App) *cobra.Command {
 func newPeerList(a *cli.App) *cobra.Command {
 	return &cobra.Command{
 		Use: "list", Short: "List the nodes", Args: cobra.NoArgs,
-		RunE: func(c *cobra.Command, _ []string) error { return runPeers(c.Context(), a) },
+		RunE: a.WithClient(func(ctx context.Context, c *client.Client, _ []string) error {
+			peers, err := c.Peers(ctx)
+			if err != nil {
+				return err
+			}
+			a.CacheNodes(peers.Items)
+			return cli.PrintList(a, peers.Items, PeersHead, func(p api.Peer) []string { return PeerRows([]api.Peer{p})[0] })
+		}),
 	}
-}
-
-func runPeers(ctx context.Context, a *cli.App) error {
-	c, err := a.Client()
-	if err != nil {
-		return err
-	}
-	peers, err := c.Peers(ctx)
-	if err != nil {
-		return err
-	}
-	a.CacheNodes(peers.Items)
-	return cli.PrintList(a, peers.Items, PeersHead, func(p api.Peer) []string { return PeerRows([]api.Peer{p})[0] })
 }
 
 // PeersHead is the header for PeerRows.

@@ -42,7 +42,7 @@ The node removes its containers before it stops. If it is unreachable, this comm
 The removal continues if you interrupt the command, or if it stops waiting after a minute.`,
 		RunE: func(c *cobra.Command, args []string) error { return p.run(c.Context(), args[0]) },
 	}
-	c.Flags().BoolVar(&p.yes, "yes", false, "skip the confirmation prompt")
+	cli.AddYesFlag(c, &p.yes)
 	c.Flags().BoolVar(&p.discard, "discard-kept-volumes", false, "remove the node even if it holds unrestored volume data from a backup; that data is discarded")
 	return c
 }

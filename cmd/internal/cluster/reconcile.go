@@ -8,6 +8,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"kontiki/api"
+	"kontiki/client"
 	"kontiki/cmd/internal/cli"
 )
 
@@ -23,17 +24,13 @@ func newReconcile(a *cli.App) *cobra.Command {
 		Long: `Makes the leader compare all nodes with the desired state now, and lists the repairs that it scheduled. Follow them with kontiki repairs.
 The leader also does this every minute (see the full_pass setting) and whenever a node reports a change.`,
 		Example: "  kontiki reconcile --dry-run",
-		RunE:    func(c *cobra.Command, _ []string) error { return r.run(c.Context()) },
+		RunE:    a.WithClient(r.run),
 	}
 	c.Flags().BoolVar(&r.dryRun, "dry-run", false, "show the repairs without scheduling them")
 	return c
 }
 
-func (r *reconcileCmd) run(ctx context.Context) error {
-	c, err := r.app.Client()
-	if err != nil {
-		return err
-	}
+func (r *reconcileCmd) run(ctx context.Context, c *client.Client, _ []string) error {
 	pass, err := c.Reconcile(ctx, r.dryRun)
 	if err != nil {
 		return err

@@ -29,18 +29,14 @@ node has unusually many, for example after the cluster's state was lost or resto
 listed before you confirm. To inspect the blob sha256:abcd…, open blobs/sha256/ab/abcd… in the node's data directory. A confirmation applies
 only once, and only to the number of removals shown.`,
 		Example: "  kontiki removals\n  kontiki removals --confirm n1",
-		RunE:    func(c *cobra.Command, _ []string) error { return r.run(c.Context()) },
+		RunE:    a.WithClient(r.run),
 	}
 	c.Flags().StringVar(&r.confirm, "confirm", "", "confirm the pending removals on this `node`")
-	c.Flags().BoolVar(&r.yes, "yes", false, "skip the confirmation prompt")
+	cli.AddYesFlag(c, &r.yes)
 	return c
 }
 
-func (r *removalsCmd) run(ctx context.Context) error {
-	c, err := r.app.Client()
-	if err != nil {
-		return err
-	}
+func (r *removalsCmd) run(ctx context.Context, c *client.Client, _ []string) error {
 	status, err := c.Status(ctx)
 	if err != nil {
 		return err
@@ -68,11 +64,7 @@ func (r *removalsCmd) run(ctx context.Context) error {
 	if err := c.ConfirmRemovals(ctx, r.confirm, count); err != nil {
 		return err
 	}
-	if r.app.JSON {
-		return r.app.PrintJSON(map[string]any{"node": r.confirm, "confirmed": count})
-	}
-	r.app.Say("removals confirmed; the leader will schedule them within a minute\n  next: kontiki repairs --node %s", r.confirm)
-	return nil
+	return r.app.Result(map[string]any{"node": r.confirm, "confirmed": count}, "removals confirmed; the leader will schedule them within a minute\n  next: kontiki repairs --node %s", r.confirm)
 }
 
 // maxObjectsInPrompt is the maximum number of objects listed before the prompt.

@@ -5,6 +5,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"kontiki/client"
 	"kontiki/cmd/internal/cli"
 )
 
@@ -23,17 +24,13 @@ func newSecretsRotate(a *cli.App) *cobra.Command {
 		Use: "rotate", Short: "Generate a new key and re-encrypt all secrets", Args: cobra.NoArgs,
 		Long: `Generates a new key, distributes it to the nodes and re-encrypts every environment variable, credential and webhook secret. Running
 containers are not affected. If the command is interrupted, run it again.`,
-		RunE: func(c *cobra.Command, _ []string) error { return s.run(c.Context()) },
+		RunE: a.WithClient(s.run),
 	}
-	c.Flags().BoolVar(&s.yes, "yes", false, "skip the confirmation prompt")
+	cli.AddYesFlag(c, &s.yes)
 	return c
 }
 
-func (s *secretsRotateCmd) run(ctx context.Context) error {
-	c, err := s.app.Client()
-	if err != nil {
-		return err
-	}
+func (s *secretsRotateCmd) run(ctx context.Context, c *client.Client, _ []string) error {
 	s.app.Say("+ generate a new key\n~ encrypt all stored values with it")
 	if err := s.app.Confirm(s.yes, "Rotate the encryption key?"); err != nil {
 		return err
@@ -42,9 +39,5 @@ func (s *secretsRotateCmd) run(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if s.app.JSON {
-		return s.app.PrintJSON(done)
-	}
-	s.app.Say("key %s is in use; %s encrypted with it", done.Key, cli.Count(done.Resealed, "value is", "values are"))
-	return nil
+	return s.app.Result(done, "key %s is in use; %s encrypted with it", done.Key, cli.Count(done.Resealed, "value is", "values are"))
 }

@@ -15,7 +15,13 @@ import (
 )
 
 func newSettings(a *cli.App) *cobra.Command {
-	get := func(c *cobra.Command, _ []string) error { return runSettingsGet(c.Context(), a) }
+	get := a.WithClient(func(ctx context.Context, c *client.Client, _ []string) error {
+		s, err := c.Settings(ctx)
+		if err != nil {
+			return err
+		}
+		return printSettings(a, s)
+	})
 	set := &cobra.Command{
 		Use: "set <name>=<value>…", Short: "Change settings", Args: cobra.MinimumNArgs(1),
 		Long: `Changes the given settings. An empty value removes a per-phase setting. If stuck_phases.<phase> is not set, the "stuck" setting applies to that
@@ -31,22 +37,30 @@ does not list unset settings. Available settings:
   kontiki settings set acme_email=admin@example.org api_domain=kontiki.example.org
   kontiki settings set public_addresses=203.0.113.1,203.0.113.2
   kontiki settings set mail_server=mail.example.org:587 mail_from=kontiki@example.org`,
-		RunE: func(c *cobra.Command, args []string) error { return runSettingsSet(c.Context(), a, args) },
+		RunE: a.WithClient(func(ctx context.Context, c *client.Client, args []string) error {
+			old, err := c.Settings(ctx)
+			if err != nil {
+				return err
+			}
+			changes, err := settingChanges(args)
+			if err != nil {
+				return err
+			}
+			if err := checkHosts(old, changes); err != nil {
+				return err
+			}
+			s, err := c.UpdateSettings(ctx, changes)
+			if err != nil {
+				return err
+			}
+			if s.BaseDomain != old.BaseDomain {
+				printRedirectNotice(ctx, a, c, old.BaseDomain, s.BaseDomain)
+			}
+			return printSettings(a, s)
+		}),
 	}
 	return cli.Group("settings", "Show and change the cluster's settings", get,
 		&cobra.Command{Use: "get", Short: "Show the settings", Args: cobra.NoArgs, RunE: get}, set)
-}
-
-func runSettingsGet(ctx context.Context, a *cli.App) error {
-	c, err := a.Client()
-	if err != nil {
-		return err
-	}
-	s, err := c.Settings(ctx)
-	if err != nil {
-		return err
-	}
-	return printSettings(a, s)
 }
 
 func printSettings(a *cli.App, s fsm.Settings) error {
@@ -66,32 +80,6 @@ func printSettings(a *cli.App, s fsm.Settings) error {
 	}
 	slices.SortFunc(rows, func(x, y []string) int { return strings.Compare(x[0], y[0]) })
 	return a.Table([]string{"setting", "value"}, rows)
-}
-
-func runSettingsSet(ctx context.Context, a *cli.App, args []string) error {
-	c, err := a.Client()
-	if err != nil {
-		return err
-	}
-	old, err := c.Settings(ctx)
-	if err != nil {
-		return err
-	}
-	changes, err := settingChanges(args)
-	if err != nil {
-		return err
-	}
-	if err := checkHosts(old, changes); err != nil {
-		return err
-	}
-	s, err := c.UpdateSettings(ctx, changes)
-	if err != nil {
-		return err
-	}
-	if s.BaseDomain != old.BaseDomain {
-		printRedirectNotice(ctx, a, c, old.BaseDomain, s.BaseDomain)
-	}
-	return printSettings(a, s)
 }
 
 // printRedirectNotice prints how long hosts under the old base domain are redirected. A cluster below level 5 does not

@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"kontiki/api"
+	"kontiki/client"
 	"kontiki/cmd/internal/cli"
 	"kontiki/fsm"
 )
@@ -18,23 +19,17 @@ import (
 func newStats(a *cli.App) *cobra.Command {
 	return &cobra.Command{
 		Use: "stats", Short: "Show statistics about containers, deployments and automatic repairs", Args: cobra.NoArgs,
-		RunE: func(c *cobra.Command, _ []string) error { return runStats(c.Context(), a) },
+		RunE: a.WithClient(func(ctx context.Context, c *client.Client, _ []string) error {
+			s, err := c.Stats(ctx)
+			if err != nil {
+				return err
+			}
+			if a.JSON {
+				return a.PrintJSON(s)
+			}
+			return a.Table(nil, statsRows(s))
+		}),
 	}
-}
-
-func runStats(ctx context.Context, a *cli.App) error {
-	c, err := a.Client()
-	if err != nil {
-		return err
-	}
-	s, err := c.Stats(ctx)
-	if err != nil {
-		return err
-	}
-	if a.JSON {
-		return a.PrintJSON(s)
-	}
-	return a.Table(nil, statsRows(s))
 }
 
 // statsRows formats the statistics. Unavailable values are shown as unknown, with the reason.

@@ -8,6 +8,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"kontiki/api"
+	"kontiki/client"
 	"kontiki/cmd/internal/cli"
 )
 
@@ -17,22 +18,16 @@ func newStuck(a *cli.App) *cobra.Command {
 		Long: `Lists deployments that have reported no progress or heartbeat for too long. The cluster retries them, on another node if that may help, and
 fails them after max_attempts. A slow deployment that reports progress is never stuck. To change the limits, use the "stuck", "stuck_phases" and
 "max_attempts" settings (see kontiki settings).`,
-		RunE: func(c *cobra.Command, _ []string) error { return runStuck(c.Context(), a) },
+		RunE: a.WithClient(func(ctx context.Context, c *client.Client, _ []string) error {
+			found, err := c.Stuck(ctx)
+			if err != nil {
+				return err
+			}
+			head := []string{"deployment", "project", "phase", "attempt?", "nodes?", "idle", "limit?", "times?"}
+			return cli.PrintList(a, found, head, func(d api.StuckDeployment) []string {
+				return []string{d.Deployment, d.Project, string(d.Phase), fmt.Sprint(d.Attempt), cli.OrDash(strings.Join(d.Nodes, " ")),
+					d.Idle.Std().String(), d.Limit.Std().String(), fmt.Sprint(d.Times)}
+			})
+		}),
 	}
-}
-
-func runStuck(ctx context.Context, a *cli.App) error {
-	c, err := a.Client()
-	if err != nil {
-		return err
-	}
-	found, err := c.Stuck(ctx)
-	if err != nil {
-		return err
-	}
-	head := []string{"deployment", "project", "phase", "attempt?", "nodes?", "idle", "limit?", "times?"}
-	return cli.PrintList(a, found, head, func(d api.StuckDeployment) []string {
-		return []string{d.Deployment, d.Project, string(d.Phase), fmt.Sprint(d.Attempt), cli.OrDash(strings.Join(d.Nodes, " ")),
-			d.Idle.Std().String(), d.Limit.Std().String(), fmt.Sprint(d.Times)}
-	})
 }

@@ -29,7 +29,7 @@ one deployment in progress, you can specify the project name instead.`,
 		Example: "  kontiki cancel hello",
 		RunE:    func(c *cobra.Command, args []string) error { return k.run(c.Context(), args[0]) },
 	}
-	c.Flags().BoolVar(&k.yes, "yes", false, "skip the confirmation prompt")
+	cli.AddYesFlag(c, &k.yes)
 	return c
 }
 
@@ -54,11 +54,7 @@ func (k *cancelCmd) run(ctx context.Context, id string) error {
 	if err != nil {
 		return err
 	}
-	if k.app.JSON {
-		return k.app.PrintJSON(d)
-	}
-	k.app.Say("deployment %s of project %s is %s", d.ID, d.Project, d.Status)
-	return nil
+	return k.app.Result(d, "deployment %s of project %s is %s", d.ID, d.Project, d.Status)
 }
 
 // deploymentInProgress returns the ID of a project's only queued or running deployment.

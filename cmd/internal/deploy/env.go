@@ -124,18 +124,15 @@ func newEnvUnset(a *cli.App) *cobra.Command {
 	e := &envUnsetCmd{app: a}
 	c := &cobra.Command{
 		Use: "unset <project> NAME…", Short: "Remove variables from future deployments", Args: cobra.MinimumNArgs(2),
-		RunE: func(c *cobra.Command, args []string) error { return e.run(c.Context(), args[0], args[1:]) },
+		RunE: a.WithClient(e.run),
 	}
 	e.addFlag(c)
-	c.Flags().BoolVar(&e.yes, "yes", false, "skip the confirmation prompt")
+	cli.AddYesFlag(c, &e.yes)
 	return c
 }
 
-func (e *envUnsetCmd) run(ctx context.Context, project string, names []string) error {
-	c, err := e.app.Client()
-	if err != nil {
-		return err
-	}
+func (e *envUnsetCmd) run(ctx context.Context, c *client.Client, args []string) error {
+	project, names := args[0], args[1:]
 	for _, name := range names {
 		e.app.Say("- remove %s", name)
 	}
@@ -149,35 +146,29 @@ func newEnvList(a *cli.App) *cobra.Command {
 	var scope envScope
 	c := &cobra.Command{
 		Use: "list <project>", Short: "List variable names, who last changed them, and which changes are not deployed yet", Args: cobra.ExactArgs(1),
-		RunE: func(c *cobra.Command, args []string) error { return runEnvList(c.Context(), a, scope, args[0]) },
+		RunE: a.WithClient(func(ctx context.Context, c *client.Client, args []string) error {
+			env, err := scope.list(ctx, c, args[0])
+			if err != nil {
+				return err
+			}
+			if a.JSON {
+				return a.PrintJSON(env)
+			}
+			return cli.PrintList(a, slices.Concat(env.Items, env.Removed, env.Deployment), []string{"name", "key?", "changed", "by?", "note"}, func(v api.EnvName) []string {
+				var notes []string
+				if v.Key == "" {
+					notes = append(notes, "removed")
+				}
+				if slices.Contains(env.Deployment, v) {
+					notes = append(notes, "set by the live deployment")
+				}
+				if v.Pending {
+					notes = append(notes, "not deployed yet")
+				}
+				return []string{v.Name, cli.OrDash(v.Key), cli.Age(v.At), cli.OrDash(v.By), cli.OrDash(strings.Join(notes, ", "))}
+			})
+		}),
 	}
 	scope.addFlag(c)
 	return c
-}
-
-func runEnvList(ctx context.Context, a *cli.App, scope envScope, project string) error {
-	c, err := a.Client()
-	if err != nil {
-		return err
-	}
-	env, err := scope.list(ctx, c, project)
-	if err != nil {
-		return err
-	}
-	if a.JSON {
-		return a.PrintJSON(env)
-	}
-	return cli.PrintList(a, slices.Concat(env.Items, env.Removed, env.Deployment), []string{"name", "key?", "changed", "by?", "note"}, func(v api.EnvName) []string {
-		var notes []string
-		if v.Key == "" {
-			notes = append(notes, "removed")
-		}
-		if slices.Contains(env.Deployment, v) {
-			notes = append(notes, "set by the live deployment")
-		}
-		if v.Pending {
-			notes = append(notes, "not deployed yet")
-		}
-		return []string{v.Name, cli.OrDash(v.Key), cli.Age(v.At), cli.OrDash(v.By), cli.OrDash(strings.Join(notes, ", "))}
-	})
 }

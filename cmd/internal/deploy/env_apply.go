@@ -8,6 +8,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"kontiki/api"
+	"kontiki/client"
 	"kontiki/cmd/internal/cli"
 	"kontiki/errs"
 )
@@ -31,18 +32,15 @@ On a terminal the command asks for confirmation if its plan removes something.
 
 Standard output contains only the URL (or the deployment ID, with --detach).`,
 		Example: "  kontiki env set app LOG_LEVEL=debug\n  kontiki env apply app",
-		RunE:    func(c *cobra.Command, args []string) error { return e.run(c.Context(), args[0]) },
+		RunE:    a.WithClient(e.run),
 	}
-	c.Flags().BoolVar(&e.yes, "yes", false, "skip the confirmation prompt")
+	cli.AddYesFlag(c, &e.yes)
 	c.Flags().BoolVar(&e.detach, "detach", false, "do not wait for the deployment")
 	return c
 }
 
-func (e *envApplyCmd) run(ctx context.Context, project string) error {
-	c, err := e.app.Client()
-	if err != nil {
-		return err
-	}
+func (e *envApplyCmd) run(ctx context.Context, c *client.Client, args []string) error {
+	project := args[0]
 	switch plan, err := c.ApplyEnvPlan(ctx, project); {
 	case err == nil:
 		e.app.Say("%s", strings.TrimSuffix(renderRollback(plan), "\n"))

@@ -26,36 +26,31 @@ commands such as kontiki logs and kontiki status work on it. Set the previews' v
 func newPRList(a *cli.App) *cobra.Command {
 	return &cobra.Command{
 		Use: "list <project>", Short: "List open pull requests and their previews", Args: cobra.ExactArgs(1),
-		RunE: func(c *cobra.Command, args []string) error { return runPRList(c.Context(), a, args[0]) },
+		RunE: a.WithClient(func(ctx context.Context, c *client.Client, args []string) error {
+			project := args[0]
+			previews, err := c.Previews(ctx, project)
+			if err != nil {
+				return err
+			}
+			if a.JSON {
+				return a.PrintJSON(previews)
+			}
+			if !previews.Enabled {
+				a.Say("project %s has no pull request previews\n  next: kontiki pr enable %s", project, project)
+				return nil
+			}
+			return cli.PrintList(a, previews.PullRequests, []string{"pr", "title?", "author?", "commit", "status", "expires?", "url"}, func(r api.PullRequest) []string {
+				status, expires := r.Summary(), "-"
+				if r.Error != "" {
+					status += ": " + r.Error
+				}
+				if r.ExpiresAt != 0 {
+					expires = cli.ShortTime(r.ExpiresAt)
+				}
+				return []string{"#" + strconv.Itoa(r.Number), errs.ClipTo(r.Title, 40), cli.OrDash(r.Author), fmt.Sprintf("%.7s", r.Commit), status, expires, cli.OrDash(r.PreviewURL)}
+			})
+		}),
 	}
-}
-
-func runPRList(ctx context.Context, a *cli.App, project string) error {
-	c, err := a.Client()
-	if err != nil {
-		return err
-	}
-	previews, err := c.Previews(ctx, project)
-	if err != nil {
-		return err
-	}
-	if a.JSON {
-		return a.PrintJSON(previews)
-	}
-	if !previews.Enabled {
-		a.Say("project %s has no pull request previews\n  next: kontiki pr enable %s", project, project)
-		return nil
-	}
-	return cli.PrintList(a, previews.PullRequests, []string{"pr", "title?", "author?", "commit", "status", "expires?", "url"}, func(r api.PullRequest) []string {
-		status, expires := r.Summary(), "-"
-		if r.Error != "" {
-			status += ": " + r.Error
-		}
-		if r.ExpiresAt != 0 {
-			expires = cli.ShortTime(r.ExpiresAt)
-		}
-		return []string{"#" + strconv.Itoa(r.Number), errs.ClipTo(r.Title, 40), cli.OrDash(r.Author), fmt.Sprintf("%.7s", r.Commit), status, expires, cli.OrDash(r.PreviewURL)}
-	})
 }
 
 // findPullRequest returns a client and the open pull request that the arguments <project> <number> name.
@@ -168,13 +163,9 @@ func newPRRemove(a *cli.App) *cobra.Command {
 			if err := c.RemovePreview(command.Context(), args[0], r.Number); err != nil {
 				return err
 			}
-			if a.JSON {
-				return a.PrintJSON(map[string]int{"removed": r.Number})
-			}
-			a.Say("removed the preview of pull request #%d", r.Number)
-			return nil
+			return a.Result(map[string]int{"removed": r.Number}, "removed the preview of pull request #%d", r.Number)
 		},
 	}
-	c.Flags().BoolVar(&yes, "yes", false, "skip the confirmation prompt")
+	cli.AddYesFlag(c, &yes)
 	return c
 }

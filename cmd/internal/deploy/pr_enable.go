@@ -5,6 +5,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"kontiki/client"
 	"kontiki/cmd/internal/cli"
 	"kontiki/fsm"
 	"kontiki/internal/base/input"
@@ -80,35 +81,26 @@ func newPRDisable(a *cli.App) *cobra.Command {
 	var yes bool
 	c := &cobra.Command{
 		Use: "disable <project>", Short: "Disable pull request previews and remove them", Args: cobra.ExactArgs(1),
-		RunE: func(c *cobra.Command, args []string) error { return runPRDisable(c.Context(), a, args[0], yes) },
+		RunE: a.WithClient(func(ctx context.Context, c *client.Client, args []string) error {
+			project := args[0]
+			previews, err := c.Previews(ctx, project)
+			if err != nil {
+				return err
+			}
+			for _, r := range previews.PullRequests {
+				if r.HasPreview() {
+					a.Say("- delete the preview of pull request #%d and its volumes", r.Number)
+				}
+			}
+			if err := a.Confirm(yes, "Disable pull request previews for project "+project+"?"); err != nil {
+				return err
+			}
+			if err := c.DisablePreviews(ctx, project); err != nil {
+				return err
+			}
+			return a.Result(map[string]string{"disabled": project}, "disabled pull request previews for project %s", project)
+		}),
 	}
-	c.Flags().BoolVar(&yes, "yes", false, "skip the confirmation prompt")
+	cli.AddYesFlag(c, &yes)
 	return c
-}
-
-func runPRDisable(ctx context.Context, a *cli.App, project string, yes bool) error {
-	c, err := a.Client()
-	if err != nil {
-		return err
-	}
-	previews, err := c.Previews(ctx, project)
-	if err != nil {
-		return err
-	}
-	for _, r := range previews.PullRequests {
-		if r.HasPreview() {
-			a.Say("- delete the preview of pull request #%d and its volumes", r.Number)
-		}
-	}
-	if err := a.Confirm(yes, "Disable pull request previews for project "+project+"?"); err != nil {
-		return err
-	}
-	if err := c.DisablePreviews(ctx, project); err != nil {
-		return err
-	}
-	if a.JSON {
-		return a.PrintJSON(map[string]string{"disabled": project})
-	}
-	a.Say("disabled pull request previews for project %s", project)
-	return nil
 }

@@ -56,9 +56,5 @@ func operate(ctx context.Context, a *cli.App, detach bool, request func(*client.
 
 // unchanged prints the result of an operation that had nothing to do.
 func unchanged(a *cli.App, live fsm.Deployment) error {
-	if a.JSON {
-		return a.PrintJSON(map[string]any{"deployment": live})
-	}
-	a.Say("No changes. Deployment #%d is live.", live.Number)
-	return nil
+	return a.Result(map[string]any{"deployment": live}, "No changes. Deployment #%d is live.", live.Number)
 }

@@ -34,21 +34,17 @@ preview. As an exception, a preview with Compose or Procfile services is deploye
 The current deployment stays live until the rollback completes, and you can roll back to it later. Standard output contains only the URL
 (or the deployment ID, with --detach).`,
 		Example: "  kontiki rollback hello\n  kontiki rollback hello --to 12",
-		RunE:    func(c *cobra.Command, args []string) error { return r.run(c.Context(), args[0]) },
+		RunE:    a.WithClient(r.run),
 	}
 	c.Flags().Uint64Var(&r.to, "to", 0, "number of the deployment to roll back to")
-	c.Flags().BoolVar(&r.yes, "yes", false, "skip the confirmation prompt")
+	cli.AddYesFlag(c, &r.yes)
 	c.Flags().BoolVar(&r.stateful, "confirm-stateful", false, "allow changing the image of services that have data, such as databases")
 	c.Flags().BoolVar(&r.detach, "detach", false, "do not wait for the deployment")
 	return c
 }
 
-func (r *rollbackCmd) run(ctx context.Context, name string) error {
-	c, err := r.app.Client()
-	if err != nil {
-		return err
-	}
-	plan, err := r.plan(ctx, c, name)
+func (r *rollbackCmd) run(ctx context.Context, c *client.Client, args []string) error {
+	plan, err := r.plan(ctx, c, args[0])
 	if err != nil {
 		return err
 	}

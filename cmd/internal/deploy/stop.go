@@ -37,18 +37,15 @@ and no alert is raised.
 If you stop individual services, they stay stopped until you run "kontiki start", even if you deploy again. If you stop the whole project,
 "kontiki deploy" and "kontiki rollback" also start it again, but git pushes are ignored.`,
 		Example: "  kontiki stop shop\n  kontiki stop shop worker --yes",
-		RunE:    func(c *cobra.Command, args []string) error { return s.run(c.Context(), args[0], args[1:]) },
+		RunE:    a.WithClient(s.run),
 	}
-	c.Flags().BoolVar(&s.yes, "yes", false, "skip the confirmation prompt")
+	cli.AddYesFlag(c, &s.yes)
 	c.Flags().BoolVar(&s.detach, "detach", false, "do not wait for the containers to exit")
 	return c
 }
 
-func (s *stopCmd) run(ctx context.Context, project string, services []string) error {
-	c, err := s.app.Client()
-	if err != nil {
-		return err
-	}
+func (s *stopCmd) run(ctx context.Context, c *client.Client, args []string) error {
+	project, services := args[0], args[1:]
 	if err := s.app.ConfirmOnTerminal(s.yes, fmt.Sprintf("Stop %s?", describeServices(project, services))); err != nil {
 		return err
 	}
@@ -75,11 +72,7 @@ func (s *stopCmd) finish(ctx context.Context, c *client.Client, p fsm.Project, s
 		}
 		result = "Stopped"
 	}
-	if s.app.JSON {
-		return s.app.PrintJSON(p)
-	}
-	s.app.Say("%s %s\n  next: kontiki start %s", result, describeServices(p.Name, services), strings.Join(append([]string{p.Name}, services...), " "))
-	return nil
+	return s.app.Result(p, "%s %s\n  next: kontiki start %s", result, describeServices(p.Name, services), strings.Join(append([]string{p.Name}, services...), " "))
 }
 
 // wait waits until the stopped containers of a deployment have exited on all reachable nodes.

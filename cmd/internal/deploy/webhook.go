@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"kontiki/api"
+	"kontiki/client"
 	"kontiki/cmd/internal/cli"
 	"kontiki/fsm"
 	"kontiki/internal/config"
@@ -100,35 +101,29 @@ func hookURL(path string, settings fsm.Settings) string {
 func newWebhookShow(a *cli.App) *cobra.Command {
 	return &cobra.Command{
 		Use: "show <project>", Short: "Show a project's webhook, without its secret", Args: cobra.ExactArgs(1),
-		RunE: func(c *cobra.Command, args []string) error { return runWebhookShow(c.Context(), a, args[0]) },
+		RunE: a.WithClient(func(ctx context.Context, c *client.Client, args []string) error {
+			h, err := c.Hook(ctx, args[0])
+			if err != nil {
+				return err
+			}
+			if a.JSON {
+				return a.PrintJSON(h)
+			}
+			branches := strings.Join(h.Branches, ", ")
+			if branches == "" {
+				branches = cmp.Or(h.Git.Ref, "the default branch")
+			}
+			rows := [][]string{{"path", h.Path}}
+			if settings, err := c.Settings(ctx); err == nil && settings.APIDomain != "" {
+				rows = append(rows, []string{"URL", hookURL(h.Path, settings)})
+			}
+			if h.StatusCredential != "" {
+				rows = append(rows, []string{"status credential", h.StatusCredential}, []string{"status error", cli.OrDash(h.StatusError)})
+			}
+			return a.Table(nil, append(rows, [][]string{{"repository", h.Git.URL}, {"branches", branches},
+				{"environment", cli.OrDash(h.Environment)}, {"credential", cli.OrDash(h.Git.Credential)}, {"key", h.Key}}...))
+		}),
 	}
-}
-
-func runWebhookShow(ctx context.Context, a *cli.App, project string) error {
-	c, err := a.Client()
-	if err != nil {
-		return err
-	}
-	h, err := c.Hook(ctx, project)
-	if err != nil {
-		return err
-	}
-	if a.JSON {
-		return a.PrintJSON(h)
-	}
-	branches := strings.Join(h.Branches, ", ")
-	if branches == "" {
-		branches = cmp.Or(h.Git.Ref, "the default branch")
-	}
-	rows := [][]string{{"path", h.Path}}
-	if settings, err := c.Settings(ctx); err == nil && settings.APIDomain != "" {
-		rows = append(rows, []string{"URL", hookURL(h.Path, settings)})
-	}
-	if h.StatusCredential != "" {
-		rows = append(rows, []string{"status credential", h.StatusCredential}, []string{"status error", cli.OrDash(h.StatusError)})
-	}
-	return a.Table(nil, append(rows, [][]string{{"repository", h.Git.URL}, {"branches", branches},
-		{"environment", cli.OrDash(h.Environment)}, {"credential", cli.OrDash(h.Git.Credential)}, {"key", h.Key}}...))
 }
 
 type webhookRemoveCmd struct {
@@ -140,17 +135,14 @@ func newWebhookRemove(a *cli.App) *cobra.Command {
 	w := &webhookRemoveCmd{app: a}
 	c := &cobra.Command{
 		Use: "remove <project>", Short: "Remove a project's webhook", Args: cobra.ExactArgs(1),
-		RunE: func(c *cobra.Command, args []string) error { return w.run(c.Context(), args[0]) },
+		RunE: a.WithClient(w.run),
 	}
-	c.Flags().BoolVar(&w.yes, "yes", false, "skip the confirmation prompt")
+	cli.AddYesFlag(c, &w.yes)
 	return c
 }
 
-func (w *webhookRemoveCmd) run(ctx context.Context, project string) error {
-	c, err := w.app.Client()
-	if err != nil {
-		return err
-	}
+func (w *webhookRemoveCmd) run(ctx context.Context, c *client.Client, args []string) error {
+	project := args[0]
 	h, err := c.Hook(ctx, project)
 	if err != nil {
 		return err
@@ -162,9 +154,5 @@ func (w *webhookRemoveCmd) run(ctx context.Context, project string) error {
 	if err := c.DeleteHook(ctx, project); err != nil {
 		return err
 	}
-	if w.app.JSON {
-		return w.app.PrintJSON(map[string]string{"removed": project})
-	}
-	w.app.Say("removed the webhook of project %s", project)
-	return nil
+	return w.app.Result(map[string]string{"removed": project}, "removed the webhook of project %s", project)
 }

@@ -29,41 +29,36 @@ func newJobs(a *cli.App) *cobra.Command {
 		Use: "cancel <project> <job> [run]", Short: "Cancel a run, by default the current one", Args: cobra.RangeArgs(2, 3),
 		RunE: func(c *cobra.Command, args []string) error { return cancelJobRun(c.Context(), a, args) },
 	}
-	c := cli.Group("jobs <project>", "List, run and inspect scheduled jobs", func(c *cobra.Command, args []string) error { return listJobs(c.Context(), a, args[0]) },
+	c := cli.Group("jobs <project>", "List, run and inspect scheduled jobs", a.WithClient(func(ctx context.Context, c *client.Client, args []string) error {
+		project := args[0]
+		jobs, err := c.Jobs(ctx, project)
+		if err != nil {
+			return err
+		}
+		if len(jobs.Items) == 0 && !a.JSON {
+			a.Say("Project %s has no jobs. Declare them under the \"jobs\" key in the compose file or in kontiki.yaml.", project)
+			return nil
+		}
+		return cli.PrintList(a, jobs.Items, []string{"job", "schedule", "next run", "last run", "last success?"}, func(j api.Job) []string {
+			schedules, next, last := []string{"manual"}, dateTime(j.NextRun), "-"
+			for i, s := range j.Schedules {
+				schedules = append(schedules[:i], s.String())
+			}
+			if j.Suspended {
+				next = "suspended"
+			}
+			if len(j.Runs) > 0 {
+				last = fmt.Sprintf("%s, %s", j.Runs[0].Status, cli.Age(max(j.Runs[0].CreatedAt, j.Runs[0].StartedAt, j.Runs[0].FinishedAt)))
+			}
+			return []string{j.Name, strings.Join(schedules, "; "), next, last, cli.Age(j.LastSuccess)}
+		})
+	}),
 		newJobsRun(a), history, logs, cancel)
 	c.Args = cobra.ExactArgs(1)
 	c.Long = `Lists the jobs of a project's live deployment, with the next scheduled time and the last run of each. Jobs are declared under the "jobs" key in
 the compose file or in kontiki.yaml.`
 	c.Example = "  kontiki jobs shop\n  kontiki jobs run shop cleanup\n  kontiki jobs logs shop cleanup"
 	return c
-}
-
-func listJobs(ctx context.Context, a *cli.App, project string) error {
-	c, err := a.Client()
-	if err != nil {
-		return err
-	}
-	jobs, err := c.Jobs(ctx, project)
-	if err != nil {
-		return err
-	}
-	if len(jobs.Items) == 0 && !a.JSON {
-		a.Say("Project %s has no jobs. Declare them under the \"jobs\" key in the compose file or in kontiki.yaml.", project)
-		return nil
-	}
-	return cli.PrintList(a, jobs.Items, []string{"job", "schedule", "next run", "last run", "last success?"}, func(j api.Job) []string {
-		schedules, next, last := []string{"manual"}, dateTime(j.NextRun), "-"
-		for i, s := range j.Schedules {
-			schedules = append(schedules[:i], s.String())
-		}
-		if j.Suspended {
-			next = "suspended"
-		}
-		if len(j.Runs) > 0 {
-			last = fmt.Sprintf("%s, %s", j.Runs[0].Status, cli.Age(max(j.Runs[0].CreatedAt, j.Runs[0].StartedAt, j.Runs[0].FinishedAt)))
-		}
-		return []string{j.Name, strings.Join(schedules, "; "), next, last, cli.Age(j.LastSuccess)}
-	})
 }
 
 // dateTime formats t in the local time zone, or returns "-" for the zero time.
@@ -177,9 +172,5 @@ func cancelJobRun(ctx context.Context, a *cli.App, args []string) error {
 	if job, err = c.CancelJobRun(ctx, job.Project, job.Name, run.Number); err != nil {
 		return err
 	}
-	if a.JSON {
-		return a.PrintJSON(job)
-	}
-	a.Say("Cancelled run %d of job %s.", run.Number, job.Name)
-	return nil
+	return a.Result(job, "Cancelled run %d of job %s.", run.Number, job.Name)
 }

@@ -23,7 +23,13 @@ import (
 func newMaintenance(a *cli.App) *cobra.Command {
 	off := &cobra.Command{
 		Use: "off <project>", Short: "Turn off maintenance mode", Args: cobra.ExactArgs(1),
-		RunE: func(c *cobra.Command, args []string) error { return runMaintenanceOff(c.Context(), a, args[0]) },
+		RunE: a.WithClient(func(ctx context.Context, c *client.Client, args []string) error {
+			project := args[0]
+			if err := c.EndMaintenance(ctx, project); err != nil {
+				return err
+			}
+			return a.Result(map[string]string{"ended": project}, "%s is no longer under maintenance", project)
+		}),
 	}
 	return cli.Group("maintenance", "Turn a project's maintenance mode on or off", nil, newMaintenanceOn(a), off)
 }
@@ -101,21 +107,6 @@ func readPage(file string) (string, error) {
 		return "", cli.Usage("add content to the file, or omit --page to use the default page", "the page %s is empty", file)
 	}
 	return string(content), nil
-}
-
-func runMaintenanceOff(ctx context.Context, a *cli.App, project string) error {
-	c, err := a.Client()
-	if err != nil {
-		return err
-	}
-	if err := c.EndMaintenance(ctx, project); err != nil {
-		return err
-	}
-	if a.JSON {
-		return a.PrintJSON(map[string]string{"ended": project})
-	}
-	a.Say("%s is no longer under maintenance", project)
-	return nil
 }
 
 // projectLink returns the HTTPS URL of the project's first host that has a certificate. If none has one, it returns the

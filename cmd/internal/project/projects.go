@@ -17,44 +17,38 @@ import (
 )
 
 func newProjects(a *cli.App) *cobra.Command {
-	list := func(c *cobra.Command, _ []string) error { return runProjects(c.Context(), a) }
+	list := a.WithClient(func(ctx context.Context, c *client.Client, _ []string) error {
+		all, err := cli.ListAll(0, func(l client.List) (api.Page[fsm.Project], error) { return c.Projects(ctx, l) })
+		if err != nil {
+			return err
+		}
+		failed := map[string]bool{}
+		for _, p := range all {
+			if a.JSON || p.Active != "" || p.NextNumber < 2 {
+				continue
+			}
+			newest, err := c.Deployments(ctx, client.Filter{Project: p.Name, List: client.List{Limit: 1}})
+			if err != nil && errs.CodeOf(err) != errs.NotFound { // NotFound means that the project was deleted in the meantime
+				return err
+			}
+			failed[p.Name] = len(newest.Items) > 0 && newest.Items[0].Status == fsm.StatusFailed
+		}
+		return cli.PrintList(a, all, []string{"project", "health", "active?", "deployments?", "domains", "changed?"}, func(p fsm.Project) []string {
+			created := max(p.NextNumber, 1) - 1
+			health := cli.OrDash(string(p.Health.Status))
+			if failed[p.Name] {
+				health = "failed"
+			}
+			if p.Maintenance != nil {
+				health += ", maintenance"
+			}
+			return []string{p.Name, health, cli.OrDash(p.Active), strconv.FormatUint(created, 10), cli.OrDash(strings.Join(p.Domains, " ")), cli.Age(p.UpdatedAt)}
+		})
+	})
 	c := cli.Group("projects", "Manage projects", list,
 		&cobra.Command{Use: "list", Short: "List the projects", Args: cobra.NoArgs, RunE: list},
 		newProjectCreate(a), newProjectDomains(a), newProjectDelete(a), newProjectRestore(a))
 	return c
-}
-
-func runProjects(ctx context.Context, a *cli.App) error {
-	c, err := a.Client()
-	if err != nil {
-		return err
-	}
-	all, err := cli.ListAll(0, func(l client.List) (api.Page[fsm.Project], error) { return c.Projects(ctx, l) })
-	if err != nil {
-		return err
-	}
-	failed := map[string]bool{}
-	for _, p := range all {
-		if a.JSON || p.Active != "" || p.NextNumber < 2 {
-			continue
-		}
-		newest, err := c.Deployments(ctx, client.Filter{Project: p.Name, List: client.List{Limit: 1}})
-		if err != nil && errs.CodeOf(err) != errs.NotFound { // NotFound means that the project was deleted in the meantime
-			return err
-		}
-		failed[p.Name] = len(newest.Items) > 0 && newest.Items[0].Status == fsm.StatusFailed
-	}
-	return cli.PrintList(a, all, []string{"project", "health", "active?", "deployments?", "domains", "changed?"}, func(p fsm.Project) []string {
-		created := max(p.NextNumber, 1) - 1
-		health := cli.OrDash(string(p.Health.Status))
-		if failed[p.Name] {
-			health = "failed"
-		}
-		if p.Maintenance != nil {
-			health += ", maintenance"
-		}
-		return []string{p.Name, health, cli.OrDash(p.Active), strconv.FormatUint(created, 10), cli.OrDash(strings.Join(p.Domains, " ")), cli.Age(p.UpdatedAt)}
-	})
 }
 
 type projectCreateCmd struct {
@@ -67,27 +61,19 @@ func newProjectCreate(a *cli.App) *cobra.Command {
 	p := &projectCreateCmd{app: a}
 	c := &cobra.Command{
 		Use: "create <name>", Short: "Create a project", Args: cobra.ExactArgs(1),
-		RunE: func(c *cobra.Command, args []string) error { return p.run(c.Context(), args[0]) },
+		RunE: a.WithClient(p.run),
 	}
 	c.Flags().StringSliceVar(&p.domains, "domain", nil, "custom domain for the project, in addition to <name>.<base domain>; repeatable")
 	c.Flags().StringToStringVar(&p.metadata, "metadata", nil, "custom `key=value` metadata to store with the project; repeatable")
 	return c
 }
 
-func (p *projectCreateCmd) run(ctx context.Context, name string) error {
-	c, err := p.app.Client()
+func (p *projectCreateCmd) run(ctx context.Context, c *client.Client, args []string) error {
+	created, err := c.CreateProject(ctx, api.ProjectCreate{Name: args[0], Domains: p.domains, Metadata: p.metadata})
 	if err != nil {
 		return err
 	}
-	created, err := c.CreateProject(ctx, api.ProjectCreate{Name: name, Domains: p.domains, Metadata: p.metadata})
-	if err != nil {
-		return err
-	}
-	if p.app.JSON {
-		return p.app.PrintJSON(created)
-	}
-	p.app.Say("created project %s\n  next: kontiki deploy ./site --project %s", created.Name, created.Name)
-	return nil
+	return p.app.Result(created, "created project %s\n  next: kontiki deploy ./site --project %s", created.Name, created.Name)
 }
 
 type projectDeleteCmd struct {
@@ -101,17 +87,14 @@ func newProjectDelete(a *cli.App) *cobra.Command {
 		Use: "delete <name>", Short: "Delete a project and all its deployments", Args: cobra.ExactArgs(1),
 		Long: `Deletes a project with its deployments and snapshots. Its volumes are kept in the trash for 7 days, together with its
 variables; see kontiki volume trash. A new project with the same name starts with empty volumes and no variables.`,
-		RunE: func(c *cobra.Command, args []string) error { return p.run(c.Context(), args[0]) },
+		RunE: a.WithClient(p.run),
 	}
-	c.Flags().BoolVar(&p.yes, "yes", false, "skip the confirmation prompt")
+	cli.AddYesFlag(c, &p.yes)
 	return c
 }
 
-func (p *projectDeleteCmd) run(ctx context.Context, name string) error {
-	c, err := p.app.Client()
-	if err != nil {
-		return err
-	}
+func (p *projectDeleteCmd) run(ctx context.Context, c *client.Client, args []string) error {
+	name := args[0]
 	project, err := c.Project(ctx, name)
 	if err != nil {
 		return err

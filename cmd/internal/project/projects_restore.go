@@ -8,6 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"kontiki/client"
 	"kontiki/cmd/internal/backup"
 	"kontiki/cmd/internal/cli"
 	"kontiki/cmd/internal/volume"
@@ -31,22 +32,19 @@ project must not exist. The backup is decrypted and verified on this machine, an
 Each volume is restored from the backup's volume data or from its newest snapshot in S3, whichever is newer. A service does not start until
 its volumes are restored.`,
 		Example: "  kontiki projects restore shop cluster.age",
-		RunE:    func(c *cobra.Command, args []string) error { return p.run(c.Context(), args[0], args[1]) },
+		RunE:    a.WithClient(p.run),
 	}
 	p.key.Add(c)
 	c.Flags().BoolVar(&p.options.NoSnapshots, "no-snapshots", false, "do not restore volumes from snapshots in S3")
 	c.Flags().BoolVar(&p.options.NoDomains, "no-domains", false, "do not restore the project's custom domains")
-	c.Flags().BoolVar(&p.yes, "yes", false, "skip the confirmation prompt")
+	cli.AddYesFlag(c, &p.yes)
 	return c
 }
 
-func (p *projectRestoreCmd) run(ctx context.Context, name, file string) error {
-	c, err := p.app.Client()
-	if err != nil {
-		return err
-	}
+func (p *projectRestoreCmd) run(ctx context.Context, c *client.Client, args []string) (err error) {
+	name := args[0]
 	o := p.options
-	o.Project, o.File = name, file
+	o.Project, o.File = name, args[1]
 	if o.With, err = backup.Openers(p.app, p.key); err != nil {
 		return err
 	}

@@ -22,19 +22,15 @@ func newStatus(a *cli.App) *cobra.Command {
 	s := &statusCmd{app: a}
 	return &cobra.Command{
 		Use: "status [project | deployment]", Short: "Show the status of the cluster, a project or a deployment", Args: cobra.MaximumNArgs(1),
-		RunE: func(c *cobra.Command, args []string) error {
-			cl, err := a.Client()
-			if err != nil {
-				return err
-			}
+		RunE: a.WithClient(func(ctx context.Context, c *client.Client, args []string) error {
 			switch {
 			case len(args) == 0:
-				return s.cluster(c.Context(), cl)
+				return s.cluster(ctx, c)
 			case fsm.ValidID(args[0]):
-				return s.deployment(c.Context(), cl, args[0])
+				return s.deployment(ctx, c, args[0])
 			}
-			return s.project(c.Context(), cl, args[0])
-		},
+			return s.project(ctx, c, args[0])
+		}),
 	}
 }
 

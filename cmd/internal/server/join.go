@@ -58,11 +58,7 @@ func (j *joinCmd) run(ctx context.Context, server string) error {
 	if err := owner.Chown(cfg.DataDir); err != nil {
 		return err
 	}
-	if j.app.JSON {
-		return j.app.PrintJSON(map[string]string{"cluster": created.ClusterID, "node": created.NodeID})
-	}
-	j.app.Say("node %s has joined cluster %s\n  next: %s", created.NodeID, created.ClusterID, j.node.StartCommand())
-	return nil
+	return j.app.Result(map[string]string{"cluster": created.ClusterID, "node": created.NodeID}, "node %s has joined cluster %s\n  next: %s", created.NodeID, created.ClusterID, j.node.StartCommand())
 }
 
 // token returns the join token from the flags or the environment.

@@ -43,7 +43,7 @@ If they return and form their own cluster, the recovered cluster raises an alert
 		RunE:    func(c *cobra.Command, _ []string) error { return r.run(c.Context()) },
 	}
 	c.Flags().StringVar(&r.data, "data", "", "the node's data directory")
-	c.Flags().BoolVar(&r.yes, "yes", false, "skip the confirmation prompt")
+	cli.AddYesFlag(c, &r.yes)
 	return c
 }
 

@@ -32,9 +32,5 @@ func saveArchive(a *cli.App, output, volume string, download func(io.Writer) (in
 	if err != nil {
 		return err
 	}
-	if a.JSON {
-		return a.PrintJSON(map[string]int64{"size": n})
-	}
-	a.Say("Exported volume %s to %s (%s)", volume, output, cli.Size(n))
-	return nil
+	return a.Result(map[string]int64{"size": n}, "Exported volume %s to %s (%s)", volume, output, cli.Size(n))
 }

@@ -28,7 +28,7 @@ uses the volume starts with an empty one. The project's snapshots are kept.`,
 		RunE:    func(c *cobra.Command, args []string) error { return v.run(c.Context(), args[0], volumeName(args[1])) },
 	}
 	c.Flags().StringVar(&v.node, "node", "", "delete only the volume on this `node`")
-	c.Flags().BoolVar(&v.yes, "yes", false, "skip the confirmation prompt")
+	cli.AddYesFlag(c, &v.yes)
 	return c
 }
 
@@ -52,11 +52,7 @@ func (v *volumeDeleteCmd) run(ctx context.Context, project, name string) error {
 	if err != nil {
 		return err
 	}
-	if v.app.JSON {
-		return v.app.PrintJSON(volumes)
-	}
-	v.app.Say("Moved volume %s to the trash. To restore or purge it, see: kontiki volume trash list %s", name, project)
-	return nil
+	return v.app.Result(volumes, "Moved volume %s to the trash. To restore or purge it, see: kontiki volume trash list %s", name, project)
 }
 
 // PlanProjectDelete returns the volumes that deleting a project affects.

@@ -42,7 +42,7 @@ To import data before a service first starts, run "kontiki projects create", the
 	}
 	c.Flags().StringVar(&v.in.To, "to", "", "target `node`: the volume is created or replaced on this node")
 	c.Flags().IntVar(&strip, "strip-components", 0, "strip this `number` of leading directories from file names; a leading ./ is not counted")
-	c.Flags().BoolVar(&v.yes, "yes", false, "skip the confirmation prompt")
+	cli.AddYesFlag(c, &v.yes)
 	return c
 }
 

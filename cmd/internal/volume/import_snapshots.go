@@ -1,6 +1,7 @@
 package volume
 
 import (
+	"context"
 	"fmt"
 	"slices"
 	"time"
@@ -8,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"kontiki/api"
+	"kontiki/client"
 	"kontiki/cmd/internal/cli"
 	"kontiki/internal/backup"
 )
@@ -24,12 +26,8 @@ func newVolumeImportSnapshots(a *cli.App) *cobra.Command {
 kontiki restore does this automatically. Use this command after kontiki recover, after kontiki restore --no-snapshots, or if the backup was
 created before snapshots_to was set. It is safe to run more than once.`,
 		Example: "  kontiki volume import-snapshots --restore",
-		RunE: func(c *cobra.Command, _ []string) error {
-			cl, err := a.Client()
-			if err != nil {
-				return err
-			}
-			imported, err := cl.ImportSnapshots(c.Context(), in)
+		RunE: a.WithClient(func(ctx context.Context, c *client.Client, _ []string) error {
+			imported, err := c.ImportSnapshots(ctx, in)
 			if err != nil {
 				return err
 			}
@@ -38,7 +36,7 @@ created before snapshots_to was set. It is safe to run more than once.`,
 			}
 			ShowImportedSnapshots(a, imported, nil)
 			return nil
-		},
+		}),
 	}
 	c.Flags().StringVar(&in.Generation, "generation", "", GenerationUsage)
 	c.Flags().BoolVar(&in.Restore, "restore", false, "also restore each missing volume from its newest snapshot")

@@ -44,7 +44,7 @@ continues.`,
 	c.Flags().StringVar(&v.request.From, "from", "", "move only the volumes on this `node`")
 	c.Flags().StringVar(&v.request.Service, "service", "", "move only the volumes of the service with this `name`")
 	c.Flags().Var((*nameFlag)(&v.request.Volume), "volume", "move only the volume with this `name`")
-	c.Flags().BoolVar(&v.yes, "yes", false, "skip the confirmation prompt")
+	cli.AddYesFlag(c, &v.yes)
 	c.Flags().BoolVar(&v.detach, "detach", false, "do not wait for the move to finish")
 	c.Flags().BoolVar(&v.cancel, "cancel", false, "cancel the move that is in progress")
 	return c
@@ -91,11 +91,7 @@ func (v *volumeMoveCmd) cancelMove(ctx context.Context, c *client.Client, projec
 	if err := c.CancelMove(ctx, project); err != nil {
 		return err
 	}
-	if v.app.JSON {
-		return v.app.PrintJSON(map[string]string{"canceled": project})
-	}
-	v.app.Say("Canceled the move. The volumes stay on their node.\n  next: kontiki status %s", project)
-	return nil
+	return v.app.Result(map[string]string{"canceled": project}, "Canceled the move. The volumes stay on their node.\n  next: kontiki status %s", project)
 }
 
 // RenderMove returns the lines of a move's plan.

@@ -66,7 +66,7 @@ creates the Docker volume.`,
 	c.Flags().StringVar(&v.into, "into", "", "with --snapshot, restore into this `project`")
 	c.Flags().Uint64Var(&v.preview, "preview", 0, "with --snapshot, restore into the preview with this `number`")
 	c.Flags().BoolVar(&v.cancel, "cancel", false, "cancel the restore or import that is in progress")
-	c.Flags().BoolVar(&v.yes, "yes", false, "skip the confirmation prompt")
+	cli.AddYesFlag(c, &v.yes)
 	return c
 }
 

@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"kontiki/api"
+	"kontiki/client"
 	"kontiki/cmd/internal/cli"
 	"kontiki/errs"
 	"kontiki/fsm"
@@ -40,7 +41,7 @@ containers that use the volumes are paused briefly. The snapshot is kept until y
 
 To create snapshots on a schedule, add "snapshots: 1h" to kontiki.yaml.`,
 		Example: "  kontiki volume snapshot db",
-		RunE:    func(c *cobra.Command, args []string) error { return v.run(c.Context(), args[0]) },
+		RunE:    a.WithClient(v.run),
 	}
 	c.Flags().DurationVar(&v.maxPause, "max-pause", 0, "fail if containers would be paused for longer than this (default: the project's setting, or 10s)")
 	c.Flags().BoolVar(&v.noHook, "no-hook", false, "pause the containers and copy all volumes, instead of running the project's snapshot hook")
@@ -48,11 +49,8 @@ To create snapshots on a schedule, add "snapshots: 1h" to kontiki.yaml.`,
 	return c
 }
 
-func (v *volumeSnapshotCmd) run(ctx context.Context, project string) error {
-	c, err := v.app.Client()
-	if err != nil {
-		return err
-	}
+func (v *volumeSnapshotCmd) run(ctx context.Context, c *client.Client, args []string) error {
+	project := args[0]
 	created, err := c.CreateSnapshot(ctx, project, api.CreateSnapshot{MaxPause: fsm.Millis(v.maxPause.Milliseconds()), NoHook: v.noHook})
 	if err != nil {
 		return err
@@ -120,17 +118,13 @@ func noteOmitted(a *cli.App, s fsm.VolumeSnapshot) {
 func newVolumeSnapshots(a *cli.App) *cobra.Command {
 	return &cobra.Command{
 		Use: "snapshots <project>", Short: "List the snapshots of a project's volumes", Args: cobra.ExactArgs(1),
-		RunE: func(c *cobra.Command, args []string) error {
-			cl, err := a.Client()
-			if err != nil {
-				return err
-			}
-			all, err := cl.Snapshots(c.Context(), args[0])
+		RunE: a.WithClient(func(ctx context.Context, c *client.Client, args []string) error {
+			all, err := c.Snapshots(ctx, args[0])
 			if err != nil {
 				return err
 			}
 			return showSnapshots(a, args[0], all)
-		},
+		}),
 	}
 }
 
@@ -219,14 +213,10 @@ func newVolumeDeleteSnapshot(a *cli.App) *cobra.Command {
 			if err := cl.DeleteSnapshot(c.Context(), args[0], number); err != nil {
 				return err
 			}
-			if a.JSON {
-				return a.PrintJSON(map[string]uint64{"deleted": number})
-			}
-			a.Say("Deleted snapshot %d", number)
-			return nil
+			return a.Result(map[string]uint64{"deleted": number}, "Deleted snapshot %d", number)
 		},
 	}
-	c.Flags().BoolVar(&yes, "yes", false, "skip the confirmation prompt")
+	cli.AddYesFlag(c, &yes)
 	return c
 }
 

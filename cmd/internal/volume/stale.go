@@ -126,19 +126,16 @@ failover, a stale volume may contain writes that the new node does not have.
 
 If the node is down, the data is deleted when the node comes back online.`,
 		Example: "  kontiki volume delete-stale db --node n1",
-		RunE:    func(c *cobra.Command, args []string) error { return v.run(c.Context(), args[0]) },
+		RunE:    a.WithClient(v.run),
 	}
 	c.Flags().Var((*nameFlag)(&v.name), "volume", "apply only to the volume with this `name`")
 	c.Flags().StringVar(&v.node, "node", "", "apply only to stale volumes on this `node`")
-	c.Flags().BoolVar(&v.yes, "yes", false, "skip the confirmation prompt")
+	cli.AddYesFlag(c, &v.yes)
 	return c
 }
 
-func (v *volumeDeleteStaleCmd) run(ctx context.Context, project string) error {
-	c, err := v.app.Client()
-	if err != nil {
-		return err
-	}
+func (v *volumeDeleteStaleCmd) run(ctx context.Context, c *client.Client, args []string) error {
+	project := args[0]
 	volumes, err := c.Volumes(ctx, project)
 	if err != nil {
 		return err
@@ -160,9 +157,5 @@ func (v *volumeDeleteStaleCmd) run(ctx context.Context, project string) error {
 			return err
 		}
 	}
-	if v.app.JSON {
-		return v.app.PrintJSON(volumes)
-	}
-	v.app.Say("Deleting %s.", cli.Count(len(selected), "stale volume", "stale volumes"))
-	return nil
+	return v.app.Result(volumes, "Deleting %s.", cli.Count(len(selected), "stale volume", "stale volumes"))
 }

@@ -28,13 +28,9 @@ type trashCmd struct {
 func newVolumeTrash(a *cli.App) *cobra.Command {
 	t := &trashCmd{app: a}
 	command := func(c *cobra.Command, run func(context.Context, *client.Client, []string) error) *cobra.Command {
-		c.RunE = func(c *cobra.Command, args []string) error {
-			cl, err := a.Client()
-			if err != nil {
-				return err
-			}
-			return run(c.Context(), cl, args)
-		}
+		c.RunE = a.WithClient(func(ctx context.Context, c *client.Client, args []string) error {
+			return run(ctx, c, args)
+		})
 		return c
 	}
 	list := command(&cobra.Command{Use: "list [project]", Short: "List deleted volumes", Args: cobra.MaximumNArgs(1)}, t.list)
@@ -55,7 +51,7 @@ or pass --keep-variables.`,
 	}, t.purge)
 	purge.Flags().StringVar(&t.project, "project", "", "purge all entries of the project with this `name`")
 	for _, c := range []*cobra.Command{restore, purge} {
-		c.Flags().BoolVar(&t.yes, "yes", false, "skip the confirmation prompt")
+		cli.AddYesFlag(c, &t.yes)
 	}
 	export := command(&cobra.Command{Use: "export <id>", Short: "Download a trash entry as a tar archive", Args: cobra.ExactArgs(1),
 		Example: "  kontiki volume trash export 3f9a1c07b2e4 -o data.tar"}, t.export)
@@ -219,11 +215,7 @@ func (t *trashCmd) purge(ctx context.Context, c *client.Client, args []string) e
 		}
 		entries[i].Purging = true
 	}
-	if t.app.JSON {
-		return t.app.PrintJSON(api.Trash{Items: entries})
-	}
-	t.app.Say("Purging %s.", cli.Count(len(entries), "trash entry", "trash entries"))
-	return nil
+	return t.app.Result(api.Trash{Items: entries}, "Purging %s.", cli.Count(len(entries), "trash entry", "trash entries"))
 }
 
 func (t *trashCmd) export(ctx context.Context, c *client.Client, args []string) error {

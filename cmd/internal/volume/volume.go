@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"kontiki/api"
+	"kontiki/client"
 	"kontiki/cmd/internal/cli"
 	"kontiki/errs"
 	"kontiki/fsm"
@@ -101,18 +102,15 @@ func newVolumeAcceptEmpty(a *cli.App) *cobra.Command {
 		Long: `Replaces a project's missing volumes with empty volumes, so that the project can start. Other volumes are unchanged.
 
 Future backups contain the empty volumes, and eventually replace the backups that still contain the data. To keep the data, use kontiki volume restore.`,
-		RunE: func(c *cobra.Command, args []string) error { return v.run(c.Context(), args[0]) },
+		RunE: a.WithClient(v.run),
 	}
 	addVolumeSelector(c, &v.selector)
-	c.Flags().BoolVar(&v.yes, "yes", false, "skip the confirmation prompt")
+	cli.AddYesFlag(c, &v.yes)
 	return c
 }
 
-func (v *volumeAcceptEmptyCmd) run(ctx context.Context, project string) error {
-	c, err := v.app.Client()
-	if err != nil {
-		return err
-	}
+func (v *volumeAcceptEmptyCmd) run(ctx context.Context, c *client.Client, args []string) error {
+	project := args[0]
 	volumes, err := c.Volumes(ctx, project)
 	if err != nil {
 		return err
@@ -133,11 +131,7 @@ func (v *volumeAcceptEmptyCmd) run(ctx context.Context, project string) error {
 			return err
 		}
 	}
-	if v.app.JSON {
-		return v.app.PrintJSON(volumes)
-	}
-	v.app.Say("Discarded the data of %s.\n  next: kontiki status %s", cli.Count(len(missing), "volume", "volumes"), project)
-	return nil
+	return v.app.Result(volumes, "Discarded the data of %s.\n  next: kontiki status %s", cli.Count(len(missing), "volume", "volumes"), project)
 }
 
 func newVolumeAcceptChange(a *cli.App) *cobra.Command {
@@ -148,33 +142,26 @@ func newVolumeAcceptChange(a *cli.App) *cobra.Command {
 command approves the volume paths of the last rejected deployment. When you deploy again, the project starts without the existing data.
 
 Export the data first if you need it. The old volume stays on its node until the project is deleted, and a rollback uses it again.`,
-		RunE: func(c *cobra.Command, args []string) error {
-			return runVolumeAcceptChange(c.Context(), a, args[0], yes)
-		},
+		RunE: a.WithClient(func(ctx context.Context, c *client.Client, args []string) error {
+			project := args[0]
+			volumes, err := c.Volumes(ctx, project)
+			if err != nil {
+				return err
+			}
+			change := volumes.Change
+			if change == nil {
+				return errs.New(errs.Conflict, "project %q has no volume path change waiting for approval", project).WithHint("deploy the new image first, and run this command if that deployment is rejected")
+			}
+			a.Say("! #%d: %s", change.Number, cli.Visible(change.Description))
+			if err := a.Confirm(yes, fmt.Sprintf("Allow the next deployment of %s to start without this data?", project)); err != nil {
+				return err
+			}
+			if volumes, err = c.AcceptVolumeChange(ctx, project, change.Deployment); err != nil {
+				return err
+			}
+			return showVolumes(a, project, volumes)
+		}),
 	}
-	c.Flags().BoolVar(&yes, "yes", false, "skip the confirmation prompt")
+	cli.AddYesFlag(c, &yes)
 	return c
-}
-
-func runVolumeAcceptChange(ctx context.Context, a *cli.App, project string, yes bool) error {
-	c, err := a.Client()
-	if err != nil {
-		return err
-	}
-	volumes, err := c.Volumes(ctx, project)
-	if err != nil {
-		return err
-	}
-	change := volumes.Change
-	if change == nil {
-		return errs.New(errs.Conflict, "project %q has no volume path change waiting for approval", project).WithHint("deploy the new image first, and run this command if that deployment is rejected")
-	}
-	a.Say("! #%d: %s", change.Number, cli.Visible(change.Description))
-	if err := a.Confirm(yes, fmt.Sprintf("Allow the next deployment of %s to start without this data?", project)); err != nil {
-		return err
-	}
-	if volumes, err = c.AcceptVolumeChange(ctx, project, change.Deployment); err != nil {
-		return err
-	}
-	return showVolumes(a, project, volumes)
 }
