@@ -98,7 +98,7 @@ func (c *client) loseVolumeNode() {
 	if n == nil {
 		return
 	}
-	w.beginFaults()
+	w.faulty.Store(true)
 	if w.engines.shop.spec.Failover.Enabled() {
 		outages := []func(){n.powerOff, n.kill, n.pause, func() { w.isolate(n) }}
 		outages[c.rng.IntN(len(outages))]()
@@ -119,6 +119,9 @@ func (u *user) finishOperations() {
 	w.until(10*ended, "every operation has ended", w.operating)
 	w.calm(true)
 	u.undrain()
+	for _, name := range missingVolumes(w.latest().Project("shop")) {
+		u.submit(fsm.VolumeAcceptEmpty{Project: "shop", Name: name})
+	}
 	u.submit(fsm.ProjectStart{ID: fsm.NewID(), Project: "shop"}) // a deployment leaves stopped services stopped
 	w.until(patience, "every operation has ended", w.operating)
 	w.until(patience, "the database runs", w.engines.databaseDown)
@@ -212,7 +215,7 @@ func (w *world) expireTrash() {
 	if len(entries) == 0 {
 		return
 	}
-	w.beginFaults()
+	w.faulty.Store(true)
 	w.stopModels()
 	w.book.observe.Store(nil)
 	for _, n := range w.nodes {

@@ -39,20 +39,20 @@ func (a *auditor) observe(was, s *fsm.State, requests []fsm.Body) {
 		a.relocates = a.relocates || n.State != fsm.NodeReady || n.Drain != ""
 	}
 	for _, b := range requests {
-		if b, ok := b.(fsm.DeploymentRollback); ok && b.Variables && (a.shop.single != "" || s.Has(feature.ServiceEdits)) {
+		if b, ok := b.(fsm.DeploymentRollback); ok && b.Variables && (s.Deployment(b.ID).Rebuilds == "" || s.Has(feature.ServiceEdits)) {
 			a.variables[b.ID] = a.variable(s.Project("shop").Env)
 		}
 	}
 	for d := range s.DeploymentsOf("shop", 0) {
 		before := was.Deployment(d.ID)
-		if before == nil && d.Automatic && !a.w.everFaulty.Load() {
+		if before == nil && d.Automatic && !a.w.recentlyFaulty() {
 			a.w.fatalf("#%d rolls back automatically, although nothing has failed", d.Number)
 		}
 		if d.Status.Terminal() && (before == nil || before.Status != d.Status) {
 			a.w.tally.count(string(d.Status))
 			a.w.book.logStep("cluster: #%d is %s %s", d.Number, d.Status, failureOf(d))
 			if d.Status == fsm.StatusActive {
-				a.checkSettings(s, d)
+				a.checkSettings(s, d, activeID(was))
 			}
 		}
 	}
@@ -63,6 +63,13 @@ func (a *auditor) observe(was, s *fsm.State, requests []fsm.Body) {
 		}
 		c.mayStop = c.mayStop || a.mayStop(s, c)
 	}
+}
+
+func activeID(s *fsm.State) string {
+	if p := s.Project("shop"); p != nil {
+		return p.Active
+	}
+	return ""
 }
 
 func failureOf(d *fsm.Deployment) string {
@@ -80,8 +87,8 @@ func (a *auditor) variable(env map[string]fsm.Sealed) string {
 	return plain[shopVariable]
 }
 
-// checkSettings compares a deployment that goes live with the one that it was derived from.
-func (a *auditor) checkSettings(s *fsm.State, d *fsm.Deployment) {
+// checkSettings compares a deployment that replaces the previous one with the one that it was derived from.
+func (a *auditor) checkSettings(s *fsm.State, d *fsm.Deployment, previous string) {
 	got := settings{}
 	for _, w := range s.Workloads(d) {
 		if c := w.Spec.Container; !w.OneShot {
@@ -103,6 +110,9 @@ func (a *auditor) checkSettings(s *fsm.State, d *fsm.Deployment) {
 		}
 		if !appliesVariables && d.Operation == "" { // a rollback keeps a replica count that the user has set
 			x.replicas = got[name].replicas
+		}
+		if live, found := a.settings[previous][name]; found && d.Automatic && live.volumes != describeVolumes(nil) && got[name] == live {
+			x = live // an automatic rollback keeps the image of a service with data
 		}
 		if u := d.Update(name); u != nil {
 			x = x.with(u)
@@ -164,7 +174,8 @@ func (a *auditor) mayStop(s *fsm.State, c *container) bool {
 // replaces reports whether a later deployment changes or removes the service of a workload, or names it.
 func replaces(s *fsm.State, next, old *fsm.Deployment) bool {
 	w := s.Workload(next, old.Service)
-	return old.Service == "" || next.Update(old.Service) != nil || w != nil && (w.Input != old.Input || old.Replica >= int(s.ReplicasOf(next, old.Service)))
+	return old.Service == "" || next.Update(old.Service) != nil || w == nil && next.ServicesKnown() ||
+		w != nil && (w.Input != old.Input || old.Replica >= int(s.ReplicasOf(next, old.Service)))
 }
 
 // checkStop is called when a node stops a running container.

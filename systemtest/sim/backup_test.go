@@ -29,7 +29,7 @@ type backupData struct {
 func (u *user) backUp(s *fsm.State, p *fsm.Project) bool {
 	n, began := pick(u.rng, u.w.nodes...), fsm.Now()
 	definition, err := s.ExportProject("shop")
-	if err != nil || !n.running() || slices.ContainsFunc(p.Volumes, func(r fsm.VolumeRecord) bool { return r.Missing != "" }) {
+	if err != nil || !n.running() || len(missingVolumes(p)) > 0 {
 		return false
 	}
 	u.w.book.logStep("user: backup through %s", n.id)

@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -47,6 +48,9 @@ type container struct {
 func (c *container) String() string {
 	return fmt.Sprintf("%q of #%d on %s", c.d.Service, c.d.Number, c.node)
 }
+
+// service treats a single container as the database.
+func (c *container) service() string { return cmp.Or(c.d.Service, "db") }
 
 func (c *container) running() bool {
 	return !c.stopped && (c.taskEnd.IsZero() || time.Now().Before(c.taskEnd))
@@ -185,7 +189,7 @@ func (e nodeEngine) start(ctx context.Context, c *container, started func()) err
 // runs twice.
 func (e nodeEngine) checkAlone(c *container) {
 	for _, other := range e.containers {
-		if other == c || !other.running() || other.job != nil || other.d.Service != c.d.Service {
+		if other == c || !other.running() || other.job != nil || other.service() != c.service() {
 			continue
 		}
 		if c.d.OneShot && !c.d.Preview && !other.d.Preview {
@@ -228,7 +232,7 @@ func (e nodeEngine) WaitTask(ctx context.Context, _, deployment string, _ func(s
 	return e.wait(ctx, containerID(deployment), func(c *container) error {
 		db := e.database()
 		reachable := db != nil && e.ledger.state.Node(db.node).State == fsm.NodeReady
-		if c.stopped || c.hasVersion(failsToMigrate) || e.shop.single == "" && !c.d.Preview && !reachable {
+		if c.stopped || c.hasVersion(failsToMigrate) || c.d.OneShot && !c.d.Preview && !reachable {
 			return exitError{errs.New(errs.Unhealthy, "exited with code 1")}
 		}
 		e.ledger.migrated[c.d.Number] = fsm.TimeOf(c.started)
@@ -245,7 +249,7 @@ func (e nodeEngine) CheckContainer(ctx context.Context, d *fsm.Deployment) (bool
 		case c.paused:
 			return errs.New(errs.Unhealthy, "the health check timed out")
 		case d.Service == "web" && db != nil && db.paused:
-			c.mayStop = c.mayStop || db.node != c.node && e.w.everFaulty.Load() // the node may be unable to learn of the pause
+			c.mayStop = c.mayStop || db.node != c.node && e.w.recentlyFaulty() // the node may be unable to learn of the pause
 			e.w.tally.count("checks during a pause")
 			return errs.New(errs.Unhealthy, "the database does not respond")
 		}

@@ -192,6 +192,8 @@ func (l *ledger) observeRequest(before *fsm.State, b fsm.Body) {
 		}
 	case fsm.VolumeDelete:
 		l.observeDeletion(was, b.Name)
+	case fsm.VolumeAcceptEmpty:
+		l.fork(b.Name, contents{})
 	case fsm.SnapshotDelete:
 		delete(l.snapshots, b.Number)
 	case fsm.TrashRestore:

@@ -152,7 +152,7 @@ func (e nodeEngine) killAll(ids []string) (killed int) {
 func (e nodeEngine) kill(ids []string) (killed int) {
 	for _, c := range e.containers {
 		if c.node == e.n.id && c.running() && slices.Contains(ids, c.id) {
-			if e.w.book.logEvent("%s is fenced", c); !e.w.everFaulty.Load() {
+			if e.w.book.logEvent("%s is fenced", c); !e.w.recentlyFaulty() {
 				e.auditor.checkStop(c)
 			}
 			c.kill()

@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"math/rand/v2"
@@ -34,7 +35,11 @@ var operations = []operation{
 		return u.deploy(u.next(pick(u.rng, failsToMigrate, failsToStart)), false) != ""
 	}},
 	{"preview", 1, func(u *user, _ *fsm.State, _ *fsm.Project) bool {
-		return u.w.engines.shop.single == "" && u.deploy(u.next(fmt.Sprint(u.step)), true) != ""
+		return u.last.single == "" && u.deploy(u.next(fmt.Sprint(u.step)), true) != ""
+	}},
+	{"change the shape", 1, func(u *user, _ *fsm.State, _ *fsm.Project) bool {
+		u.last.single = map[string]string{"": "db", "db": "", "web": "web"}[u.last.single]
+		return u.deploy(u.next(fmt.Sprint(u.step)), false) != ""
 	}},
 	{"cancel", 3, (*user).cancelAny},
 	{"rollback", 2, func(u *user, _ *fsm.State, _ *fsm.Project) bool {
@@ -42,9 +47,10 @@ var operations = []operation{
 	}},
 	{"edit a service", 3, (*user).edit},
 	{"variables", 3, (*user).setVariable},
-	{"scale", 2, func(u *user, _ *fsm.State, _ *fsm.Project) bool {
+	{"scale", 2, func(u *user, s *fsm.State, p *fsm.Project) bool {
 		update := fsm.ServiceUpdate{Name: pick(u.rng, "web", "web", "worker"), Replicas: new(fsm.Replicas(1 + u.rng.IntN(4)))}
-		return u.w.engines.shop.single != "db" && u.configure(update) // each replica of a single container would have its own data
+		single := s.Workload(s.ActiveOf(p), "")
+		return (single == nil || !single.HasVolumes()) && u.configure(p, update) // each replica of a single container would have its own data
 	}},
 	{"restart", 2, func(u *user, _ *fsm.State, _ *fsm.Project) bool {
 		return u.submit(fsm.ProjectRestart{ID: fsm.NewID(), Project: "shop", Services: u.someServices()})
@@ -73,6 +79,10 @@ var operations = []operation{
 	}},
 	{"backup", 2, (*user).backUp},
 	{"restore a backup", 2, (*user).restoreBackup},
+	{"lose a volume", 1, (*user).loseVolume},
+	{"accept an empty volume", 2, func(u *user, s *fsm.State, p *fsm.Project) bool {
+		return s.Has(feature.Lineage) && len(missingVolumes(p)) > 0 && u.submit(fsm.VolumeAcceptEmpty{Project: "shop", Name: pick(u.rng, missingVolumes(p)...)})
+	}},
 	{"delete the project", 1, func(u *user, s *fsm.State, _ *fsm.Project) bool {
 		return s.Has(feature.Trash) && u.submit(fsm.ProjectDelete{Name: "shop"})
 	}},
@@ -151,7 +161,7 @@ func (u *user) deploy(r revision, preview bool) string {
 	shop := u.w.engines.shop
 	result := u.write("deploy", func(n *node) (fsm.Body, error) {
 		b := fsm.DeploymentCreate{ID: fsm.NewID(), Project: "shop", Create: true, Preview: preview, Spec: shop.spec, ClusterWide: true}
-		if shop.single != "" {
+		if r.single != "" {
 			b.Source.Type = fsm.SourceImage
 			b.Spec, b.Source.Image = shop.container(r)
 			return b, nil
@@ -170,7 +180,7 @@ func (u *user) deploy(r revision, preview bool) string {
 // deployUntilLive deploys without faults of the disks, and requires the deployment to go live.
 func (u *user) deployUntilLive(app string) {
 	defer u.w.calm(u.w.calm(true))
-	u.last = revision{app: app, db: "1"}
+	u.last = revision{app: app, db: "1", single: u.w.engines.shop.single}
 	id := u.deploy(u.last, false)
 	u.w.until(3*ended, "the shop goes live", func() string {
 		s := u.w.latest()
@@ -204,8 +214,8 @@ func (u *user) cancelAny(s *fsm.State, p *fsm.Project) bool {
 	return len(all) > 0 && u.submit(pick(u.rng, all...))
 }
 
-func (u *user) configure(update fsm.ServiceUpdate) bool {
-	return u.submit(fsm.ProjectConfigure{ID: fsm.NewID(), Project: "shop", Services: []fsm.ServiceUpdate{update}})
+func (u *user) configure(p *fsm.Project, update fsm.ServiceUpdate) bool {
+	return u.submit(fsm.ProjectConfigure{ID: fsm.NewID(), Project: "shop", Services: []fsm.ServiceUpdate{update}, From: cmp.Or(p.Active, "none")})
 }
 
 // edit changes a service's memory limit, or adds or removes a volume.
@@ -215,14 +225,14 @@ func (u *user) edit(s *fsm.State, p *fsm.Project) bool {
 		return false
 	}
 	if u.rng.IntN(2) == 0 || d.Service == "web" || u.w.engines.shop.single == "web" {
-		return u.configure(fsm.ServiceUpdate{Name: d.Service, Resources: &fsm.Resources{Memory: int64(64+u.step) << 20}})
+		return u.configure(p, fsm.ServiceUpdate{Name: d.Service, Resources: &fsm.Resources{Memory: int64(64+u.step) << 20}})
 	}
 	added, mounted := volumes("cache")[0], d.Spec.Container.Volumes
 	next := slices.DeleteFunc(append([]fsm.Volume{}, mounted...), func(v fsm.Volume) bool { return v == added })
 	if len(next) == len(mounted) {
 		next = append(next, added)
 	}
-	return u.configure(fsm.ServiceUpdate{Name: d.Service, Volumes: next})
+	return u.configure(p, fsm.ServiceUpdate{Name: d.Service, Volumes: next})
 }
 
 // setVariable changes the shop's variable, and usually applies it.
@@ -233,6 +243,31 @@ func (u *user) setVariable(*fsm.State, *fsm.Project) bool {
 	}
 	return u.submit(fsm.ProjectEnv{Project: "shop", Set: env}) &&
 		(u.rng.IntN(4) == 0 || u.submit(fsm.DeploymentRollback{ID: fsm.NewID(), Project: "shop", Variables: true}))
+}
+
+// loseVolume removes a volume in use and its containers behind the cluster's back, and waits until the cluster has noticed.
+func (u *user) loseVolume(s *fsm.State, p *fsm.Project) bool {
+	r := pick(u.rng, p.Volumes...)
+	if r.ID == "" || !s.Has(feature.Lineage) || u.w.faulty.Load() || u.w.operating() != "" || hasRepairs(s) || !u.w.engines.lose(r) {
+		return false
+	}
+	for wait := 60; wait > 0 && !slices.Contains(missingVolumes(u.w.latest().Project("shop")), r.Name); wait-- {
+		time.Sleep(time.Second)
+	}
+	return true
+}
+
+func missingVolumes(p *fsm.Project) (names []string) {
+	for i := 0; p != nil && i < len(p.Volumes); i++ {
+		if p.Volumes[i].Missing != "" {
+			names = append(names, p.Volumes[i].Name)
+		}
+	}
+	return names
+}
+
+func hasRepairs(s *fsm.State) bool {
+	return slices.ContainsFunc(slices.Collect(s.Repairs()), func(r *fsm.Repair) bool { return r.State == fsm.StepPending })
 }
 
 // whileStopped stops services, calls do a little later, and starts them again.
@@ -253,7 +288,7 @@ func (u *user) undrain() (found bool) {
 
 // someServices returns one service, or nil for all.
 func (u *user) someServices() []string {
-	if u.w.engines.shop.single != "" {
+	if u.last.single != "" {
 		return nil
 	}
 	return pick(u.rng, nil, []string{"db"}, []string{"web"}, []string{"worker"})

@@ -13,9 +13,10 @@ import (
 
 // shop is the shape of the simulated application: a Compose application, its database alone, or its web service alone.
 type shop struct {
-	spec    fsm.Spec // of the project
-	single  string   // the service that runs as a single container, or "" for a Compose application
-	sidecar bool     // another service mounts the database's volume
+	spec    fsm.Spec             // of the project
+	single  string               // the first revision.single
+	release []fsm.ReleaseCommand // of a single container
+	sidecar bool                 // another service mounts the database's volume
 	jobs    []fsm.JobSpec
 }
 
@@ -40,8 +41,8 @@ func newShop(rng *rand.Rand) shop {
 	if rng.IntN(2) == 0 {
 		s.spec.RollbackWindow = 30_000
 	}
-	if rng.IntN(2) == 0 && s.single != "" {
-		s.spec.Container.Release = []fsm.ReleaseCommand{{Command: []string{"migrate"}}}
+	if rng.IntN(2) == 0 {
+		s.release = []fsm.ReleaseCommand{{Command: []string{"migrate"}}}
 	}
 	return s
 }
@@ -50,6 +51,7 @@ func newShop(rng *rand.Rand) shop {
 type revision struct {
 	app, db string // versions
 	files   string // the name of a second volume, or ""
+	single  string // the service that runs as a single container, or "" for a Compose application
 }
 
 func (r revision) String() string { return strings.TrimSpace(r.app + " " + r.db + " " + r.files) }
@@ -75,10 +77,10 @@ func image(name, version string) *fsm.Image {
 // container returns the spec and the image of the shop as a single container.
 func (s shop) container(r revision) (fsm.Spec, *fsm.Image) {
 	spec := s.spec
-	if spec.Jobs, spec.Replicas = s.jobs, 2; s.single == "db" {
+	if spec.Jobs, spec.Container.Release, spec.Replicas = s.jobs, s.release, 2; r.single == "db" {
 		spec.Replicas, spec.Container.Volumes = 1, volumes("data", r.files)
 	}
-	return spec, image(s.single, r.app)
+	return spec, image(r.single, r.app)
 }
 
 // services returns a database, and a migration, a web service with two replicas and a worker. The migration, the worker and the

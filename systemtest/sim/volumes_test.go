@@ -69,6 +69,25 @@ func (e nodeEngine) mount(d *fsm.Deployment) (mounts []*dockerVolume) {
 	return mounts
 }
 
+// lose removes a volume and the containers that mount it, unless one of them is paused or stopped.
+func (e *engines) lose(r fsm.VolumeRecord) bool {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	i := slices.IndexFunc(e.volumes, func(v *dockerVolume) bool { return v.id == r.ID })
+	if i < 0 {
+		return false
+	}
+	v := e.volumes[i]
+	mounts := func(c *container) bool { return slices.Contains(c.mounts, v) }
+	if !slices.ContainsFunc(e.containers, mounts) || slices.ContainsFunc(e.containers, func(c *container) bool { return mounts(c) && (!c.running() || c.paused) }) {
+		return false
+	}
+	e.w.book.logStep("volume %s disappears from %s", v.Name, v.node)
+	e.w.recovered.Store(int64(fsm.Now()))
+	e.containers, e.volumes = slices.DeleteFunc(e.containers, mounts), slices.Delete(e.volumes, i, i+1)
+	return true
+}
+
 // isDiscardedCopy reports whether the volume was written by a move, restore or failover that did not complete.
 func (e nodeEngine) isDiscardedCopy(v *dockerVolume) bool {
 	p := e.n.fsm.State().Project(v.Project)

@@ -30,9 +30,9 @@ type world struct {
 	engines    *engines
 	stopModels func()
 
-	faults     []fault
-	faulty     atomic.Bool // faults have been injected since the last recovery
-	everFaulty atomic.Bool
+	faults    []fault
+	faulty    atomic.Bool  // faults have been injected since the last recovery
+	recovered atomic.Int64 // when the last recovery was, as an fsm.Time
 }
 
 func newWorld(t *testing.T, seed uint64, count int) *world {
@@ -232,9 +232,9 @@ func (w *world) heal() {
 	w.net.Heal()
 }
 
-func (w *world) beginFaults() {
-	w.faulty.Store(true)
-	w.everFaulty.Store(true)
+// recentlyFaulty reports whether faults may still have effects, such as a peer that is not asked for a while after a timeout.
+func (w *world) recentlyFaulty() bool {
+	return w.faulty.Load() || time.Since(fsm.Time(w.recovered.Load()).Std()) < 45*time.Second
 }
 
 func (w *world) kill(n *node) bool {
@@ -247,7 +247,7 @@ func (w *world) kill(n *node) bool {
 // injectFaults injects faults for the given duration. The seed determines the faults and their timing; the target also
 // depends on which node is the leader.
 func (w *world) injectFaults(span time.Duration) {
-	w.beginFaults()
+	w.faulty.Store(true)
 	sum := 0
 	for _, f := range w.faults {
 		sum += f.weight
@@ -278,6 +278,7 @@ func (w *world) recover() {
 	if !w.faulty.Swap(false) {
 		return
 	}
+	w.recovered.Store(int64(fsm.Now()))
 	w.heal()
 	for _, n := range w.nodes {
 		if n.resume(); n.machine != nil {
