@@ -132,7 +132,21 @@ func applyFailoverStart(t *tx, _ Command, b FailoverStart) (any, error) {
 		f.Details = &FailoverDetails{warnings, plan.Remaining}
 	}
 	t.putFailover(p.Name, f)
+	t.failMigratingDeployments(p.Name, f.From)
 	return nil, nil
+}
+
+// failMigratingDeployments fails the deployments in progress that have begun their migrations. The failover's plan knows only the
+// migrations of live deployments, so they would go live on the old schema without a warning.
+func (t *tx) failMigratingDeployments(project, from string) {
+	migrates := func(w *Deployment) bool { return w.Tasks != TaskProgress{} }
+	for _, d := range collect(t.state().DeploymentsOf(project, 0)) {
+		if t.has(feature.Lineage) && d.Status == StatusRunning && !d.Preview && slices.ContainsFunc(t.state().WithWorkloads(d), migrates) {
+			c := d.clone()
+			t.giveUp(c, from, errs.New(errs.Conflict, "the failover from node %s may undo this deployment's migration", from).WithHint("deploy again when the failover has finished"))
+			t.store(c)
+		}
+	}
 }
 
 // CheckUnreachable returns an error unless the node is away, lost or removed, as a manual failover requires.

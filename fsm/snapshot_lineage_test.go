@@ -160,6 +160,31 @@ func TestFailoverReportsAMigration(t *testing.T) {
 	}
 }
 
+// A migration need not mount the volume, so nothing else would keep its deployment from going live on the old schema.
+func TestFailoverFailsADeploymentThatHasMigrated(t *testing.T) {
+	l := newSnapshotLog(t, fsm.SnapshotPolicy{}, true)
+	l.Must(t, fsm.ClusterLevel{Level: fsm.Level9})
+	l.snapshotTo("n2")
+	db, migrate := fsmtest.Service("postgres", "a"), fsmtest.Service("migrate", "c")
+	db.Spec.Container.Volumes, migrate.OneShot = []fsm.Volume{{Name: "data", Path: "/data"}}, true
+	id, live := fsm.NewID(), l.State().ActiveOf(l.project())
+	l.Must(t, fsm.DeploymentCreate{ID: id, Project: "db", Spec: live.Spec, Source: live.Source, Nodes: []string{"n2"}}, fsm.DeploymentStart{ID: id, Builder: "n2", Targets: []string{"n2"}})
+	task := fsm.ChildID(id, "migrate")
+	for w := l.State().Deployment(task); w == nil || w.Phase != fsm.PhaseCopyingFiles; w = l.State().Deployment(task) {
+		var reports []fsm.StepReport
+		for _, w := range l.State().Workloads(l.State().Deployment(id)) {
+			reports = append(reports, fsmtest.ServiceReports(w, []fsm.Service{db, migrate, fsmtest.Service("web", "b")})...)
+		}
+		l.Must(t, reports[0])
+	}
+	l.Must(t, fsm.TaskReport{Deployment: task, Node: l.State().Deployment(task).Targets[0], Running: true})
+	l.Must(t, fsm.NodeStatus{ID: "n1", State: fsm.NodeAway})
+	l.failOver("n1", 1, "data")
+	if d := l.State().Deployment(id); d.Status != fsm.StatusFailed || !strings.Contains(d.Failure.Message, "migration") || l.project().Active != live.ID {
+		t.Errorf("the deployment is %s: %+v", d.Status, d.Failure)
+	}
+}
+
 func TestEveryFailoverIsNotified(t *testing.T) {
 	l := newLineageLog(t, fsm.SnapshotPolicy{})
 	sealed := fsm.Sealed{Key: "k1", Box: []byte("sealed")}
