@@ -119,7 +119,11 @@ func (a *Agent) awaitRun(ctx context.Context, ref fsm.JobRef, r fsm.JobRun) (fai
 		if err := fault.Point("agent.job.claim.after"); err != nil {
 			return "", err
 		}
-		if err := a.cfg.Apps.Jobs.StartJob(ctx, r.Container); err != nil {
+		err := a.cfg.Apps.Jobs.StartJob(ctx, r.Container)
+		if p := a.cfg.Replica.State().Project(ref.Project); errs.CodeOf(err) == errs.Conflict && p != nil && !p.Restore.Active() {
+			return "cannot start: " + err.Error(), nil // its volumes have left this node since the claim, which cannot move
+		}
+		if err != nil {
 			return "", err
 		}
 		if err := fault.Point("agent.job.started"); err != nil {

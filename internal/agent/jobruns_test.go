@@ -18,6 +18,7 @@ type jobEngine struct {
 	containers []engine.JobContainer
 	started    map[string]time.Time
 	failure    string
+	refusal    error // returned by StartJob
 }
 
 func (e *jobEngine) CreateJob(_ context.Context, _ *fsm.Deployment, run string, index uint64, _ []string, _ map[string]string) (string, error) {
@@ -36,10 +37,10 @@ func (e *jobEngine) StartJob(_ context.Context, id string) error {
 	if !slices.ContainsFunc(e.containers, func(c engine.JobContainer) bool { return c.ID == id }) {
 		return errs.New(errs.NotFound, "no such container")
 	}
-	if e.started[id].IsZero() {
+	if e.started[id].IsZero() && e.refusal == nil {
 		e.started[id] = time.Now()
 	}
-	return nil
+	return e.refusal
 }
 
 func (e *jobEngine) WaitJob(ctx context.Context, id string, _ time.Duration) (string, error) {
@@ -115,6 +116,19 @@ func TestARunWhoseContainerIsGoneIsNotRepeated(t *testing.T) {
 		e.containers = nil
 		s.start()
 		s.wantRuns(e, fsm.JobUnknown)
+	})
+}
+
+func TestARunFailsIfItsVolumesLeaveBeforeItStarts(t *testing.T) {
+	onStage(t, nil, func(s *stage) {
+		e := s.startJob(0, "")
+		s.stop()
+		e.started, e.refusal = nil, errs.New(errs.Conflict, "the volume is stored on node n2")
+		s.start()
+		pass(5 * time.Minute)
+		if runs := s.f.State().Job("shop", "report").Runs; len(runs) != 1 || runs[0].Status != fsm.JobFailed || len(e.containers) > 0 {
+			t.Errorf("%d containers are left, and the runs are %+v", len(e.containers), runs)
+		}
 	})
 }
 
