@@ -178,9 +178,9 @@ func replaces(s *fsm.State, next, old *fsm.Deployment) bool {
 		w != nil && (w.Input != old.Input || old.Replica >= int(s.ReplicasOf(next, old.Service)))
 }
 
-// checkStop is called when a node stops a running container.
+// checkStop is called when a node stops a running container. It checks nothing once the auditor no longer follows the log.
 func (a *auditor) checkStop(c *container) {
-	if !c.mayStop {
+	if !c.mayStop && a.w.book.observe.Load() != nil {
 		a.w.fatalf("%s is stopped, although no operation or fault calls for it; its repairs were%s", c, repairsOf(a.ledger.state, c.node, c.d.ID))
 	}
 }

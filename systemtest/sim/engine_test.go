@@ -138,12 +138,6 @@ func (e nodeEngine) run(ctx context.Context, d *fsm.Deployment, task bool) error
 		if old := e.container(e.n.id, containerID(d.ID)); old != nil && !old.started.IsZero() && (task || old.running()) {
 			return nil
 		}
-		s := e.n.fsm.State()
-		if now := s.Deployment(d.ID); now != nil { // as engine.Config.CheckVolumes
-			if err := s.CheckVolumePlacement(now, e.n.id); err != nil {
-				return err
-			}
-		}
 		c = e.create(containerID(d.ID), d)
 		return nil
 	})
@@ -172,6 +166,11 @@ func (e nodeEngine) start(ctx context.Context, c *container, started func()) err
 		}
 		if !c.started.IsZero() {
 			return nil
+		}
+		if s := e.n.fsm.State(); c.job != nil && s.Deployment(c.d.ID) != nil { // as engine.Config.CheckVolumes
+			if err := s.CheckVolumePlacement(s.Deployment(c.d.ID), e.n.id); err != nil {
+				return err
+			}
 		}
 		e.w.book.logEvent("%s starts", c)
 		c.stopped, c.started = false, time.Now()

@@ -23,6 +23,8 @@ type ledger struct {
 	want     map[string]contents // by volume
 	forks    map[string]int      // how often each volume's content was replaced
 	forkedAt fsm.Time
+	// untracked counts the forks from before the cluster recorded lineages. A failover may return to the data that they replaced.
+	untracked map[string]int
 	// snapshots holds the promise of each snapshot of the current project, by number.
 	snapshots map[uint64]*promise
 	backup    map[string]contents // the promise of the backup that the user restores
@@ -57,7 +59,7 @@ func (w *world) startModels() {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	e.ledger = &ledger{engines: e, state: w.nodes[0].fsm.State(), writes: []write{{}}, want: map[string]contents{}, forks: map[string]int{},
-		snapshots: map[uint64]*promise{}, migrated: map[uint64]fsm.Time{}}
+		untracked: map[string]int{}, snapshots: map[uint64]*promise{}, migrated: map[uint64]fsm.Time{}}
 	e.auditor = &auditor{engines: e, settings: map[string]settings{}, variables: map[string]string{}}
 	w.book.observe.Store(new(func(s *fsm.State, requests []fsm.Body) {
 		e.mu.Lock()
@@ -152,7 +154,9 @@ func (l *ledger) until(volume string, t fsm.Time) contents {
 
 func (l *ledger) fork(volume string, c contents) {
 	l.want[volume], l.forkedAt = c, fsm.Now()
-	l.forks[volume]++
+	if l.forks[volume]++; !l.state.Has(feature.Lineage) {
+		l.untracked[volume] = l.forks[volume]
+	}
 }
 
 // observe follows the log. requests are the users' commands in the entry that took effect.
@@ -267,7 +271,11 @@ func (l *ledger) observeFailover(f *fsm.Failover) {
 		if loss := fsm.Millis(l.writes[l.want[name].newest].at - f.SnapshotAt); f.Automatic && loss > l.shop.spec.Failover.MaxLoss {
 			l.w.fatalf("the failover %+v lost the writes of %s", f, loss.Std())
 		}
-		l.fork(name, l.until(name, f.SnapshotAt))
+		if p := l.snapshots[f.Snapshot]; p.forks[name] < l.untracked[name] {
+			l.fork(name, p.contents[name])
+		} else {
+			l.fork(name, l.until(name, f.SnapshotAt))
+		}
 	}
 	l.w.tally.count(map[bool]string{true: "automatic failovers", false: "manual failovers"}[f.Automatic])
 }
