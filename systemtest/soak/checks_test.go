@@ -105,6 +105,15 @@ func (r *run) idle() error {
 			return errors.New(alert.Message)
 		}
 	}
+	repairs, err := c.Repairs(r.ctx, client.RepairFilter{State: fsm.StepPending})
+	if err != nil {
+		return err
+	}
+	for _, repair := range repairs.Items {
+		if repair.Deployment != "" { // the others copy or delete blobs, which is delayed on purpose
+			return fmt.Errorf("a repair is pending: %+v", repair)
+		}
+	}
 	for _, a := range r.applications {
 		if err := r.projectIdle(a); err != nil {
 			return fmt.Errorf("%s: %w", a.name, err)
@@ -297,6 +306,17 @@ func (r *run) mayStop(a *application, roles ...string) {
 	}
 }
 
+// rebalanceWindow is how long after a fault or a drain replicas may still move back to the node.
+const rebalanceWindow = instant(120_000)
+
+// rebalanced reports whether a new process has replaced an old one because its node has returned to service.
+func (r *run) rebalanced(old, replacement process) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return old.application == replacement.application && old.role == replacement.role && old.node != replacement.node &&
+		max(r.returned[replacement.node], r.stalled[replacement.node]) > r.step.began-rebalanceWindow
+}
+
 // checkRestarts fails the test if a process that ran before the step has ended, and neither the operation nor a fault explains that.
 func (r *run) checkRestarts(before []process, live map[string]config) {
 	r.t.Helper()
@@ -306,7 +326,7 @@ func (r *run) checkRestarts(before []process, live map[string]config) {
 		switch {
 		case slices.Contains(after, p), s.planned[p.application+"/"+p.role], s.drained == p.node, faulty && s.fault.stopsContainers:
 		case p.exclusive() == "" && (faulty || r.stalledRecently(p.node)): // it was replaced on another node
-		case p.exclusive() == "" && slices.ContainsFunc(before, p.sharesNode): // replicas spread again after a fault or a drain
+		case p.exclusive() == "" && slices.ContainsFunc(after, func(q process) bool { return !slices.Contains(before, q) && r.rebalanced(p, q) }):
 		case p.exclusive() != "" && leased && (faulty || r.stalledRecently("")): // its lease expired
 		default:
 			r.t.Errorf("%s was stopped, although neither the operation nor a fault affected it", p)

@@ -109,7 +109,9 @@ func (r *run) recover() {
 	r.background.Wait()
 	r.await("every operation ends", r.idle)
 	for _, m := range r.machines {
-		m.faulty.Store(false)
+		if m.faulty.Swap(false) || m.Name == r.step.drained {
+			r.returned[m.Name] = now()
+		}
 	}
 	r.observeFailovers()
 }

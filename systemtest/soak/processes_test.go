@@ -40,11 +40,6 @@ func (p process) exclusive() string {
 	return ""
 }
 
-// sharesNode reports whether another replica of the same service runs on the same node.
-func (p process) sharesNode(other process) bool {
-	return p.pid != other.pid && p.application == other.application && p.role == other.role && p.node == other.node
-}
-
 // processTable finds the applications' processes in /proc. It depends on neither Kontiki nor Docker, so it also sees a
 // machine that is partitioned or whose engine is down.
 type processTable struct {

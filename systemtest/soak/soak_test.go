@@ -70,10 +70,11 @@ type run struct {
 	processes    *processTable
 	background   sync.WaitGroup // the step's random fault
 
-	random            *rand.Rand // of the step
-	versions, sources int        // created so far
-	recipient         string     // the public key for backups
-	backup            *backup    // the newest
+	random            *rand.Rand         // of the step
+	versions, sources int                // created so far
+	recipient         string             // the public key for backups
+	backup            *backup            // the newest
+	returned          map[string]instant // when each node's last fault or drain ended
 
 	mu        sync.Mutex
 	step      *step
@@ -199,7 +200,7 @@ func (r *run) violation(format string, args ...any) {
 
 // startRun starts the cluster, the visitors and the watchers.
 func startRun(t *testing.T, o options) *run {
-	r := &run{options: o, t: t, clients: map[*machine]*client.Client{}, stalled: map[string]instant{}, failovers: map[string]*failover{}}
+	r := &run{options: o, t: t, clients: map[*machine]*client.Client{}, returned: map[string]instant{}, stalled: map[string]instant{}, failovers: map[string]*failover{}}
 	r.ctx, r.cancel = context.WithCancel(t.Context())
 	r.beginStep(0)
 	var err error
