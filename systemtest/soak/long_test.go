@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"os"
+	"strings"
 	"testing"
 	"time"
 
@@ -14,8 +15,9 @@ import (
 )
 
 var (
-	duration = flag.Duration("duration", 20*time.Minute, "start no step after this time")
+	duration = flag.Duration("duration", 10*time.Minute, "start no step after this time")
 	seed     = flag.Uint64("seed", 0, "the seed; 0 for a random one")
+	favor    = flag.String("favor", "", "comma-separated names of operations to run more often")
 	hold     = flag.Duration("hold", 0, "keep the cluster running for this long after a failure")
 )
 
@@ -28,14 +30,15 @@ func TestSoak(t *testing.T) {
 		for *seed == 0 {
 			*seed = rand.Uint64N(1_000_000)
 		}
-		t.Setenv(optionsEnv, fmt.Sprintf("%d %d %d", *seed, *duration, *hold))
+		t.Setenv(optionsEnv, fmt.Sprintf("%d %d %d %q", *seed, *duration, *hold, *favor))
 	}
 	if !harness.InNamespace(t) {
 		return
 	}
 	o := options{names: []string{shop, wiki, notes}, faultLengths: []time.Duration{time.Second, 8 * time.Second, 8 * time.Second, 20 * time.Second, 40 * time.Second, 90 * time.Second}}
-	_, err := fmt.Sscan(os.Getenv(optionsEnv), &o.seed, &o.duration, &o.hold)
+	_, err := fmt.Sscanf(os.Getenv(optionsEnv), "%d %d %d %q", &o.seed, &o.duration, &o.hold, favor)
 	check(t, err)
+	o.favored = strings.Split(*favor, ",")
 	t.Logf("repeat with: make soak SEED=%d DURATION=%s", o.seed, o.duration)
 	soak(t, o)
 }

@@ -35,10 +35,11 @@ import (
 
 func TestMain(m *testing.M) { harness.Main(m) }
 
-// The soak test for CI has two applications, and faults that end before a node is lost.
+// The soak test for CI has two applications, and faults that end before a node is lost. Its seed gives a deployment during a
+// power-off, a move, a new variable, a restore during a partition, and a failing deployment.
 func TestSystemSoak(t *testing.T) {
 	if harness.InNamespace(t) {
-		soak(t, options{seed: 1, steps: 6, names: []string{shop, wiki}, faultLengths: []time.Duration{5 * time.Second}})
+		soak(t, options{seed: 62729, steps: 5, names: []string{shop, wiki}, faultLengths: []time.Duration{5 * time.Second}})
 	}
 }
 
@@ -48,6 +49,7 @@ type options struct {
 	duration     time.Duration // no step starts after it; 0 for no limit
 	hold         time.Duration // how long the cluster keeps running after a failure
 	names        []string      // of the applications
+	favored      []string      // names of the operations to run more often
 	faultLengths []time.Duration
 }
 
@@ -160,6 +162,9 @@ func (r *run) beginStep(number int) {
 func (r *run) pickOperation(a *application) operation {
 	var weighted []operation
 	for _, op := range operations {
+		if slices.Contains(r.favored, op.name) {
+			op.weight = 200
+		}
 		weighted = append(weighted, slices.Repeat([]operation{op}, op.weight)...)
 	}
 	for {
