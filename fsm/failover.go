@@ -5,6 +5,9 @@ import "kontiki/internal/base/feature"
 // ReasonFailover is the reason of a placement that replaces unreachable replicas; see FailsOver.
 const ReasonFailover = "no replica is reachable"
 
+// ReasonRebalance is the reason of a placement that moves a replica to a node that has returned; see Node.RebalanceIndex.
+const ReasonRebalance = "rebalancing after the node returned"
+
 // FailsOver reports whether a replacement replica of d is started as soon as none of its replicas is reachable, without
 // waiting for their nodes to be declared lost. An unreachable replica may still be running, so failover applies only where
 // two copies are harmless: to a live site or web service that has no data or host access, and whose old and new containers

@@ -82,7 +82,7 @@ func (a *Agent) place(ctx context.Context, r *fsm.Repair, log *stepLog, report *
 		return err
 	}
 	d := a.cfg.Replica.State().Deployment(r.Deployment) // read under the lock, because a removal may have run first
-	if ended := d == nil || !d.Live(); ended || a.failoverObsolete(r, d) {
+	if ended := d == nil || !d.Live(); ended || a.placementObsolete(r, d) {
 		unlock()
 		if report.Message = "the deployment is no longer live"; !ended {
 			report.Message = "no longer needed: another replica is reachable"

@@ -30,13 +30,15 @@ func (a *Agent) fetchImage(ctx context.Context, r *fsm.Repair, log *stepLog, rep
 	return a.claim(ctx, d, *d.Artifact.Image)
 }
 
-// failoverObsolete reports whether the failover repair r should be abandoned: it has already failed on this node, and
-// another replica is reachable again. Retrying it indefinitely would keep this node from being drained.
-func (a *Agent) failoverObsolete(r *fsm.Repair, d *fsm.Deployment) bool {
-	if r.Reason != fsm.ReasonFailover || r.Attempt == 1 || d.Serves(a.cfg.Node) {
+// placementObsolete reports whether a failover or rebalancing repair should be abandoned: it has already failed on this node,
+// and another replica is reachable. Retrying it indefinitely would keep this node from being drained.
+func (a *Agent) placementObsolete(r *fsm.Repair, d *fsm.Deployment) bool {
+	s := a.cfg.Replica.State()
+	self := s.Node(a.cfg.Node)
+	rebalanced := r.Reason == fsm.ReasonRebalance && self != nil && self.RebalanceIndex == 0 // until then, the leader would order it again
+	if r.Reason != fsm.ReasonFailover && !rebalanced || r.Attempt == 1 || d.Serves(a.cfg.Node) {
 		return false
 	}
-	s := a.cfg.Replica.State()
 	return slices.ContainsFunc(s.Siblings(d), func(w *fsm.Deployment) bool {
 		return slices.ContainsFunc(w.Instances, func(i fsm.Instance) bool {
 			n := s.Node(i.Node)

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"kontiki/fsm"
+	"kontiki/internal/base/feature"
 )
 
 func TestFetchImageStartsNoContainer(t *testing.T) {
@@ -45,6 +46,33 @@ func TestFailedFailoverEndsWhenAReplicaIsReachable(t *testing.T) {
 			s.wantDone(r)
 			if got := s.get(1).Serves("n1"); got != wantPlaced {
 				t.Errorf("the original node is %s, and the replacement was placed: %t", state, got)
+			}
+		})
+	}
+}
+
+func TestFailedRebalancingIsAbandonedOnceTheLeaderHasFinished(t *testing.T) {
+	for _, finished := range []bool{false, true} {
+		onStage(t, nil, func(s *stage) {
+			s.elsewhere(1, "blog")
+			s.stop()
+			if !s.f.State().Has(feature.LeaderPlacement) {
+				s.must(fsm.ClusterLevel{Level: fsm.LevelNewest})
+			}
+			s.must(fsm.NodeStatus{ID: "n2", State: fsm.NodeReady})
+			s.must(fsm.NodeDrain{ID: "n1"})
+			s.must(fsm.NodeDrain{ID: "n1", Undrain: true})
+			r := s.order(fsm.RepairOrder{Repair: fsm.RepairPlace, Project: "blog", Deployment: id(1), Reason: fsm.ReasonRebalance})
+			s.must(fsm.RepairReport{ID: r.ID, Node: "n1", Attempt: 1, Failed: true})
+			if finished {
+				s.must(fsm.NodeRebalanced{ID: "n1", Index: s.f.State().Node("n1").RebalanceIndex})
+			}
+			s.start()
+			time.Sleep(time.Minute) // fake time, for the retry's backoff
+			synctest.Wait()
+			s.wantDone(r)
+			if placed := s.get(1).Serves("n1"); placed == finished {
+				t.Errorf("rebalancing has finished: %t, and the replica was placed: %t", finished, placed)
 			}
 		})
 	}

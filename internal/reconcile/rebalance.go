@@ -25,7 +25,7 @@ func (p *planner) planReturn() {
 			finished = false
 		default:
 			for _, d := range move {
-				p.start(d, n.ID, "rebalancing after the node returned")
+				p.start(d, n.ID, fsm.ReasonRebalance)
 			}
 			return
 		}

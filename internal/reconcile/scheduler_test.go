@@ -462,6 +462,28 @@ func TestReplicasSpreadAgainWhenANodeReturns(t *testing.T) {
 	}
 }
 
+func TestAReplicaThatCannotStartOnAReturnedNodeStaysWhereItIs(t *testing.T) {
+	f := newFleet(t, fsm.LevelNewest, 2)
+	f.must(fsm.NodeDrain{ID: "n2"})
+	for i := range 2 {
+		f.container(fmt.Sprint("app", i), false)
+	}
+	f.settle()
+	before := f.layout()
+	f.must(fsm.NodeDrain{ID: "n2", Undrain: true})
+	for range manyAttempts + 1 {
+		f.pass()
+		pending := slices.Collect(f.f.State().PendingRepairs("n2"))
+		if len(pending) != 1 || pending[0].Reason != fsm.ReasonRebalance {
+			t.Fatalf("the node has the repairs %+v, want one move", pending)
+		}
+		f.must(fsm.RepairReport{ID: pending[0].ID, Node: "n2", Attempt: pending[0].Attempt, Failed: true})
+	}
+	if f.wantLayout("after the failed move", before); f.f.State().Node("n2").RebalanceIndex != 0 {
+		t.Error("rebalancing does not end")
+	}
+}
+
 func TestASingleContainerCanHaveSeveralReplicasOnANode(t *testing.T) {
 	f := newFleet(t, fsm.LevelNewest, 3)
 	f.container("app", true, func(s *fsm.Spec) {
@@ -609,7 +631,7 @@ func TestSchedulerProperties(t *testing.T) {
 func (f *fleet) checkRebalancing(original map[string][]string) {
 	s, moving, layout := f.f.State(), map[string]bool{}, f.layout()
 	for r := range s.Repairs() {
-		if r.State == fsm.StepPending && strings.HasPrefix(r.Reason, "rebalancing") {
+		if r.State == fsm.StepPending && r.Reason == fsm.ReasonRebalance {
 			moving[r.Project] = true
 		}
 	}
