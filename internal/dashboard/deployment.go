@@ -176,8 +176,8 @@ func cancelDeploy(v *request) (string, error) {
 
 // deploymentURL returns the deployment's own URL, or "" if it is not served there.
 func (v *request) deploymentURL(d fsm.Deployment) string {
-	// Named services are not started on demand once they have been replaced.
-	onDemand := d.Status == fsm.StatusSuperseded && len(d.ServiceNames()) == 0 &&
+	// A replaced deployment is started on demand only if it is a single workload.
+	onDemand := d.Status == fsm.StatusSuperseded && d.AllServices()[0].Deployment == d.ID &&
 		(d.Live() || !d.Collected && (!d.IsImage() || v.layout.settings.OnDemand != "off"))
 	if served := onDemand || d.Live() && d.Listens(); !served {
 		return ""

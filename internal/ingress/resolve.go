@@ -145,11 +145,11 @@ func findRelease(s *fsm.State, project, name string) *fsm.Deployment {
 
 // hostRoute returns the route of one of a deployment's hosts. It returns false if no service has a route for that host.
 func hostRoute(s *fsm.State, d *fsm.Deployment, host string) (Route, bool) {
-	if d.ServiceNames() == nil || d.Status == fsm.StatusSuperseded {
+	if servesItself := d.AllServices()[0].Deployment == d.ID; servesItself || d.Status == fsm.StatusSuperseded {
 		// A replaced deployment with services cannot be started on demand. It still gets a route, so that requests fail
 		// with that reason instead of "not found".
 		route := routeTo(s, d)
-		route.Private = d.Service != ""
+		route.Private = d.CreatedBy() != d.ID
 		return route, true
 	}
 	route := Route{Project: d.Project, Deployment: d.ID}

@@ -76,3 +76,26 @@ func TestReplicasOnOneNodeShareLoadAndFailOver(t *testing.T) {
 		}
 	}
 }
+
+func TestReplicasOfASingleContainerOnOneNodeShareLoad(t *testing.T) {
+	w := newWorld(t, "n1")
+	w.apply(fsm.ClusterLevel{Level: fsm.LevelNewest})
+	w.apply(fsm.NodeUpdate{ID: "n1", APIAddr: "n1:1", IngressAddr: "n1:2", Engine: fsm.EngineDocker})
+	id, spec, image := fsm.NewID(), fsm.DefaultSpec(), "sha256:"+strings.Repeat("a", 64)
+	spec.Replicas = 2
+	w.fsm.Must(t, fsm.DeploymentCreate{ID: id, Project: "shop", Create: true, Spec: spec, Source: fsm.Source{Type: fsm.SourceImage, Image: &fsm.Image{Reference: "registry.example.org/app:1"}}},
+		fsm.DeploymentStart{ID: id, Builder: "n1", Targets: []string{"n1"}, PlaceLater: true},
+		fsm.StepReport{StepKey: fsm.StepKey{Deployment: id, Phase: fsm.PhasePullingSource, Attempt: 1, Node: "n1"}, Artifact: &fsm.Artifact{Kind: fsm.ArtifactImage, Image: &fsm.ImageRef{ID: image}}},
+		fsm.DeploymentPlace{ID: id, Workloads: map[string]fsm.Assignment{id: {Nodes: []string{"n1", "n1"}, Reason: "the only node"}}})
+	w.fsm.FinishServices(t, id)
+	n, replicas, served := w.nodes("n1")["n1"], w.fsm.State().Deployment(id).Member("").Children(), map[string]int{}
+	for _, replica := range replicas {
+		n.site.add(replica)
+	}
+	for range 12 {
+		served[n.get(t, "shop.kontiki.localhost").Header.Get(HeaderRelease)]++
+	}
+	if served[replicas[0]] == 0 || served[replicas[1]] == 0 || len(served) != 2 {
+		t.Errorf("the replicas %v served %v", replicas, served)
+	}
+}

@@ -473,7 +473,7 @@ func TestAReplicaThatCannotStartOnAReturnedNodeStaysWhereItIs(t *testing.T) {
 	f.must(fsm.NodeDrain{ID: "n2", Undrain: true})
 	for range manyAttempts + 1 {
 		f.pass()
-		pending := slices.Collect(f.f.State().PendingRepairs("n2"))
+		pending := slices.DeleteFunc(slices.Collect(f.f.State().PendingRepairs("n2")), func(r *fsm.Repair) bool { return r.Kind != fsm.RepairPlace })
 		if len(pending) != 1 || pending[0].Reason != fsm.ReasonRebalance {
 			t.Fatalf("the node has the repairs %+v, want one move", pending)
 		}

@@ -34,7 +34,7 @@ func Serving(d fsm.Deployment, nodes []api.Peer) string {
 	if d.Live() && len(nodes) > 0 {
 		return api.CountReplicas(d, nodes).String()
 	}
-	if len(d.ServiceNames()) > 0 {
+	if len(d.Services) > 0 {
 		return startedServices(d)
 	}
 	on := 0

@@ -104,7 +104,7 @@ func (p projectStatus) rows(nodes []api.Peer) [][]string {
 			health = fsm.Condition{Status: now, Reason: "the nodes that run this project are unreachable"}
 		}
 		format, replicas := "#%d (%s) on %s nodes", instanceRows(*p.Active)
-		if len(p.Active.ServiceNames()) > 0 { // printServices shows the replicas of named services
+		if len(p.Active.Services) > 0 { // printServices shows the replicas
 			format, replicas = "#%d (%s) with %s replicas", nil
 		}
 		rows = append(rows, []string{"serving", fmt.Sprintf(format, p.Active.Number, p.Active.ID, deploy.Serving(*p.Active, nodes))},

@@ -35,7 +35,7 @@ func printServices(a *cli.App, d fsm.Deployment, nodes []api.Peer) error {
 				details = strings.TrimPrefix(details+"; TLS passthrough for "+r.Host+" is off: "+r.Blocked, "; ")
 			}
 		}
-		rows = append(rows, []string{s.Name, fmt.Sprintf("#%d", s.Number), status, cli.OrDash(strings.Join(on, " ")), fmt.Sprint(restarts),
+		rows = append(rows, []string{cli.OrDash(s.Name), fmt.Sprintf("#%d", s.Number), status, cli.OrDash(strings.Join(on, " ")), fmt.Sprint(restarts),
 			cli.OrDash(strings.Join(routes, " ")), cli.OrDash(details)})
 	}
 	fmt.Fprintln(a.Out)
