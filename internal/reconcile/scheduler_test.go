@@ -471,6 +471,7 @@ func TestAReplicaThatCannotStartOnAReturnedNodeStaysWhereItIs(t *testing.T) {
 	f.settle()
 	before := f.layout()
 	f.must(fsm.NodeDrain{ID: "n2", Undrain: true})
+	f.pass() // the node first becomes a standby
 	for range manyAttempts + 1 {
 		f.pass()
 		pending := slices.DeleteFunc(slices.Collect(f.f.State().PendingRepairs("n2")), func(r *fsm.Repair) bool { return r.Kind != fsm.RepairPlace })
