@@ -62,10 +62,10 @@ test-system: ALSO := chromium newer debian haproxy
 test-system: ## the end-to-end tests with the race detector: every feature, crashes, partitions, upgrades, packages and the manual
 	$(ENGINE) $(MAKE) --no-print-directory -k -j 2 test-areas test-packages
 
-# Nodes copy their own binary into helper containers, so the race build must be static too.
+# Nodes copy their own binary into helper containers, so the race build must be static too. The manual runs make itself.
 test-areas:
 	go build $(RACEFLAGS) -ldflags '-s -w -linkmode external -extldflags -static' -o bin/kontiki-race ./cmd/kontiki
-	KONTIKI_RACE_BINARY=$(CURDIR)/bin/kontiki-race $(RACE) -count=1 -p 2 -parallel 1 -timeout 60m -skip '$(SMOKE)' $(AREAS)
+	MAKEFLAGS= KONTIKI_RACE_BINARY=$(CURDIR)/bin/kontiki-race $(RACE) -count=1 -p 2 -parallel 1 -timeout 60m -skip '$(SMOKE)' $(AREAS)
 
 test-packages:
 	$(RACE) -count=1 -p 1 -timeout 60m $(LONG); status=$$?; \
