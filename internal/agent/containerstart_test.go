@@ -2,6 +2,7 @@ package agent
 
 import (
 	"context"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -70,5 +71,24 @@ func TestRetireWaitsForAStartWithVolumes(t *testing.T) {
 			t.Errorf("retired during the start: %t; instances: %+v", early, s.get(1).Instances)
 		}
 		s.wantRunning()
+	})
+}
+
+// A project may be created again while a slow engine is still listing the containers of the deleted one.
+func TestDeletingAProjectSparesItsSuccessor(t *testing.T) {
+	onStage(t, nil, func(s *stage) {
+		s.run(1)
+		pass(time.Second)
+		var listed atomic.Bool
+		s.disk.on(func(_ context.Context, call string) error {
+			if call == "Containers.Containers" && !listed.Swap(true) {
+				time.Sleep(20 * time.Second)
+			}
+			return nil
+		})
+		s.must(fsm.ProjectDelete{Name: "shop"})
+		s.run(2)
+		pass(time.Minute)
+		s.wantRunning(2)
 	})
 }

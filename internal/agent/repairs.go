@@ -218,7 +218,7 @@ func (a *Agent) forget(ctx context.Context, r *fsm.Repair) error {
 	}
 	defer unlock()
 	s := a.cfg.Replica.State()
-	if err := a.forgetApps(ctx, s, r); err != nil {
+	if err := a.forgetApps(ctx, r); err != nil {
 		return err
 	}
 	if !a.usesServer(s, r) {

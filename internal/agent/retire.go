@@ -159,12 +159,12 @@ func (a *Agent) needsImage(names []string, except string) bool {
 
 // forgetApps removes the containers and images of a project's deployments that are no longer in the state, and moves their
 // volumes to the trash.
-func (a *Agent) forgetApps(ctx context.Context, s *fsm.State, r *fsm.Repair) error {
+func (a *Agent) forgetApps(ctx context.Context, r *fsm.Repair) error {
 	project := r.Project
 	if !a.hasEngine() {
 		return nil
 	}
-	if err := a.stopDeleted(ctx, s, project); err != nil {
+	if err := a.stopDeleted(ctx, project); err != nil {
 		return err
 	}
 	err := a.cfg.Apps.Containers.RemoveImages(ctx, &fsm.Deployment{Project: project}, func(names []string) bool { return a.needsImage(names, "") })
@@ -212,15 +212,16 @@ func (a *Agent) endDeleted(ctx context.Context, project string) error {
 		return err
 	}
 	defer unlock()
-	return a.stopDeleted(ctx, a.cfg.Replica.State(), project)
+	return a.stopDeleted(ctx, project)
 }
 
 // stopDeleted stops the project's containers whose deployments are no longer in the state.
-func (a *Agent) stopDeleted(ctx context.Context, s *fsm.State, project string) error {
+func (a *Agent) stopDeleted(ctx context.Context, project string) error {
 	all, err := a.cfg.Apps.Containers.Containers(ctx)
 	if err != nil {
 		return fmt.Errorf("failed to list the containers of project %s: %w", project, err)
 	}
+	s := a.cfg.Replica.State() // after the list, which may have containers of a new project with the same name
 	var gone []string
 	for _, c := range all {
 		if c.Project == project && s.Deployment(c.Deployment) == nil {
