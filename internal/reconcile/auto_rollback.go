@@ -94,11 +94,31 @@ func (t *windows) failing(s *fsm.State, now time.Time, inventories map[string]in
 			continue
 		}
 		x.over = x.over || now.Sub(x.since) > rollbackWindow(s, d).Std()
-		if reason := x.round(id, now, inventories); reason != "" && !x.over {
+		if stoppedOnPurpose(s, d) {
+			clear(x.unhealthy)
+		} else if reason := x.round(id, now, inventories); reason != "" && !x.over {
 			out[id] = reason
 		}
 	}
 	return out
+}
+
+// stoppedOnPurpose reports whether d's container may be down because another deployment needs its volumes, or because it has yet
+// to start again after such a deployment or a move has failed. Unlike that start, the repair of a failure names its object.
+func stoppedOnPurpose(s *fsm.State, d *fsm.Deployment) bool {
+	for next := range s.DeploymentsIn(fsm.StatusRunning) {
+		if next.Project == d.Project && next.Phase.Order() > fsm.PhaseBuilding.Order() && s.Excludes(next, d) {
+			return true
+		}
+	}
+	for _, x := range d.Instances {
+		for r := range s.PendingRepairs(x.Node) {
+			if r.Kind == fsm.RepairPlace && r.Deployment == d.ID && r.Object == "" {
+				return true
+			}
+		}
+	}
+	return false
 }
 
 // round counts the nodes' reports of one deployment and returns the reason to roll it back, or "". A report that omits

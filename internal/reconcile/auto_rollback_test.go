@@ -30,11 +30,11 @@ func inWindow(t *testing.T, test func(*stage)) {
 }
 
 // image runs an image deployment to completion.
-func (s *stage) image(name string, window time.Duration) {
+func (s *stage) image(name string, window time.Duration, volumes ...fsm.Volume) {
 	s.t.Helper()
 	s.set(func() {
 		b := s.app(fsm.SourceImage, name, "blog", 1)
-		b.Spec.RollbackWindow = fsm.Millis(window.Milliseconds())
+		b.Spec.RollbackWindow, b.Spec.Container.Volumes = fsm.Millis(window.Milliseconds()), volumes
 		s.must(b)
 	})
 	synctest.Wait()
@@ -91,6 +91,28 @@ func TestUnhealthyInItsWindowRollsBack(t *testing.T) {
 		pass(5 * time.Minute)
 		if n := asked() - before; n > 10 {
 			t.Errorf("after the window the nodes are asked %d times in 5 min", n)
+		}
+	})
+}
+
+// A deployment that was stopped for a newer one has not failed, even if the newer one does.
+func TestStopForACanceledDeploymentDoesNotRollBack(t *testing.T) {
+	inWindow(t, func(s *stage) {
+		data := fsm.Volume{Name: "data", Path: "/data"}
+		s.image("d3", 10*time.Minute, data)
+		s.set(func() {
+			b := s.app(fsm.SourceImage, "d4", "blog", 1)
+			b.Spec.Container.Volumes = []fsm.Volume{data}
+			s.must(b)
+		})
+		synctest.Wait()
+		s.set(func() { s.until("d4", fsm.PhaseCopyingFiles) })
+		s.unhealthy("d3", true)
+		pass(3 * time.Second)
+		s.set(func() { s.must(fsm.DeploymentCancel{ID: s.id("d4")}) })
+		pass(3 * time.Second)
+		if back := s.automatic(); len(back) != 0 {
+			t.Errorf("the rollbacks are %+v", back)
 		}
 	})
 }

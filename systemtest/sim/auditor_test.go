@@ -45,7 +45,7 @@ func (a *auditor) observe(was, s *fsm.State, requests []fsm.Body) {
 	}
 	for d := range s.DeploymentsOf("shop", 0) {
 		before := was.Deployment(d.ID)
-		if before == nil && d.Automatic && !a.w.recentlyFaulty() {
+		if before == nil && d.Automatic && !a.w.recentlyFaulty() && !hasRepairs(s, fsm.StepFailed) { // a disk's random failure can keep a container down
 			a.w.fatalf("#%d rolls back automatically, although nothing has failed", d.Number)
 		}
 		if d.Status.Terminal() && (before == nil || before.Status != d.Status) {

@@ -248,7 +248,7 @@ func (u *user) setVariable(*fsm.State, *fsm.Project) bool {
 // loseVolume removes a volume in use and its containers behind the cluster's back, and waits until the cluster has noticed.
 func (u *user) loseVolume(s *fsm.State, p *fsm.Project) bool {
 	r := pick(u.rng, p.Volumes...)
-	if r.ID == "" || !s.Has(feature.Lineage) || u.w.faulty.Load() || u.w.operating() != "" || hasRepairs(s) || !u.w.engines.lose(r) {
+	if r.ID == "" || !s.Has(feature.Lineage) || u.w.faulty.Load() || u.w.operating() != "" || hasRepairs(s, fsm.StepPending) || !u.w.engines.lose(r) {
 		return false
 	}
 	for wait := 60; wait > 0 && !slices.Contains(missingVolumes(u.w.latest().Project("shop")), r.Name); wait-- {
@@ -266,8 +266,8 @@ func missingVolumes(p *fsm.Project) (names []string) {
 	return names
 }
 
-func hasRepairs(s *fsm.State) bool {
-	return slices.ContainsFunc(slices.Collect(s.Repairs()), func(r *fsm.Repair) bool { return r.State == fsm.StepPending })
+func hasRepairs(s *fsm.State, state fsm.StepState) bool {
+	return slices.ContainsFunc(slices.Collect(s.Repairs()), func(r *fsm.Repair) bool { return r.State == state })
 }
 
 // whileStopped stops services, calls do a little later, and starts them again.
