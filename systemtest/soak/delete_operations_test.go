@@ -82,6 +82,10 @@ func restoreProject(r *run, a *application) {
 	r.repeat(nil, "projects restore %s %s --identity-file backup.key --yes", a.name, b.file)
 	a.variable = b.variables[a.name]
 	r.setLive(a, b.live[a.name])
+	if a.live.stopped { // its volumes are written only when it starts
+		r.repeat(func() bool { p := r.project(a); return !p.Stopped() }, "start %s", a.name)
+		a.live.stopped = false
+	}
 	r.recover()
 	for _, s := range a.stores {
 		s.restore(b.earliest, b.latest, began, now())
