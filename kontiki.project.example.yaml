@@ -100,6 +100,25 @@ ulimits:
   core: 0:0
 # Capabilities beyond Docker's defaults must be allowed with kontiki host-rights grant.
 cap_add: [FSETID]
+# cap_drop: [KILL]
+# preset: docker # the defaults of a Compose service: more capabilities, and no limits
+# working_dir: /app
+# stop_signal: SIGQUIT
+# tty: true
+# stdin_open: true
+# group_add: [audio]
+# extra_hosts: ["legacy.example.org:192.0.2.7"]
+# labels: {team: shop}
+# sysctls: {net.core.somaxconn: 1024}
+
+# Access to the node. An administrator must allow each of these with kontiki host-rights grant.
+# mounts: [/srv/media:/media:ro]
+# devices: [/dev/dri]
+# security_opt: [seccomp=unconfined]
+# privileged: true
+# network_mode: host
+# pid: host
+# ipc: host
 
 # Snapshot the volumes on a schedule, and before a deployment runs a migration or replaces the container. Short form: snapshots: 1h
 snapshots:
@@ -176,6 +195,8 @@ domain_check: /internal/domains
 network:
   private: true
   links: [billing]
+  # aliases: [store]
+  # dns: [192.0.2.53]
   ports: ["2222:22", 5353/udp]
 
 # How the source is built into an image.

@@ -88,6 +88,24 @@ type RuntimeSpec struct {
 	ShmSize    *int64                `json:"shm_size,omitempty"`
 	Ulimits    map[string]fsm.Ulimit `json:"ulimits,omitzero"`
 	CapAdd     []string              `json:"cap_add,omitzero"`
+	CapDrop    []string              `json:"cap_drop,omitzero"`
+	Preset     *fsm.Preset           `json:"preset,omitempty"`
+	WorkingDir *string               `json:"working_dir,omitempty"`
+	StopSignal *string               `json:"stop_signal,omitempty"`
+	TTY        *bool                 `json:"tty,omitempty"`
+	StdinOpen  *bool                 `json:"stdin_open,omitempty"`
+	GroupAdd   []string              `json:"group_add,omitzero"`
+	ExtraHosts []string              `json:"extra_hosts,omitzero"`
+	Labels     map[string]string     `json:"labels,omitzero"`
+	Sysctls    map[string]string     `json:"sysctls,omitzero"`
+	// The remaining fields can require host rights.
+	SecurityOpt []string     `json:"security_opt,omitzero"`
+	Mounts      []fsm.Mount  `json:"mounts,omitzero"`
+	Devices     []fsm.Device `json:"devices,omitzero"`
+	Privileged  *bool        `json:"privileged,omitempty"`
+	NetworkMode *string      `json:"network_mode,omitempty"`
+	PID         *string      `json:"pid,omitempty"`
+	IPC         *string      `json:"ipc,omitempty"`
 }
 
 // Over returns a copy of base, overridden by the fields that are set in s. Env is not applied, because it is plaintext
@@ -116,9 +134,7 @@ func (s Spec) Over(base fsm.Spec) fsm.Spec {
 	set(&c.Overlap, s.Overlap)
 	set(&c.ImageVolumes, s.ImageVolumes)
 	s.overBuild(&base.Build)
-	if s.Command != nil {
-		c.Command = s.Command
-	}
+	setList(&c.Command, s.Command)
 	if len(s.Release) > 0 {
 		c.Release = []fsm.ReleaseCommand{{Command: s.Release}}
 	} else if s.Release != nil {
@@ -134,9 +150,7 @@ func (s Spec) Over(base fsm.Spec) fsm.Spec {
 	} else if s.Watch != nil {
 		base.Watch = nil
 	}
-	if s.Volumes != nil {
-		c.Volumes = s.Volumes
-	}
+	setList(&c.Volumes, s.Volumes)
 	setList(&base.Domains, s.Domains)
 	if s.Health != nil {
 		s.Health.over(&base.Health)
@@ -165,12 +179,27 @@ func (r RuntimeSpec) over(base *fsm.Runtime) {
 	set(&base.Init, r.Init)
 	set(&base.ReadOnly, r.ReadOnly)
 	set(&base.ShmSize, r.ShmSize)
+	set(&base.Preset, r.Preset)
+	set(&base.WorkingDir, r.WorkingDir)
+	set(&base.StopSignal, r.StopSignal)
+	set(&base.TTY, r.TTY)
+	set(&base.StdinOpen, r.StdinOpen)
+	set(&base.Privileged, r.Privileged)
+	set(&base.NetworkMode, r.NetworkMode)
+	set(&base.PID, r.PID)
+	set(&base.IPC, r.IPC)
+	setList(&base.CapDrop, r.CapDrop)
+	setList(&base.GroupAdd, r.GroupAdd)
+	setList(&base.ExtraHosts, r.ExtraHosts)
+	setList(&base.SecurityOpt, r.SecurityOpt)
+	setList(&base.Mounts, r.Mounts)
+	setList(&base.Devices, r.Devices)
+	setMap(&base.Labels, r.Labels)
+	setMap(&base.Sysctls, r.Sysctls)
 	setList(&base.Entrypoint, r.Entrypoint)
 	setList(&base.Tmpfs, r.Tmpfs)
+	setMap(&base.Ulimits, r.Ulimits)
 	setList(&base.CapAdd, r.CapAdd)
-	if r.Ulimits != nil {
-		base.Ulimits = r.Ulimits
-	}
 }
 
 func (h HealthSpec) over(base *fsm.Health) {
@@ -212,6 +241,12 @@ func set[T any](to, from *T) {
 
 // setList is like set, for a list.
 func setList[S ~[]E, E any](to *S, from S) {
+	if from != nil {
+		*to = from
+	}
+}
+
+func setMap[T any](to *map[string]T, from map[string]T) {
 	if from != nil {
 		*to = from
 	}

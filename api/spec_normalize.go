@@ -38,7 +38,14 @@ func (s *Spec) Normalize() {
 	}
 	if r := s.Runtime; r != nil {
 		each(r.Tmpfs, containerPath)
-		each(r.CapAdd, func(name string) string { return strings.TrimPrefix(strings.ToUpper(input.Trim(name)), "CAP_") })
+		for _, names := range [][]string{r.CapAdd, r.CapDrop} {
+			each(names, func(name string) string { return strings.TrimPrefix(strings.ToUpper(input.Trim(name)), "CAP_") })
+		}
+		each(r.ExtraHosts, func(entry string) string { return strings.Replace(entry, "=", ":", 1) })
+		update(r.StopSignal, strings.ToUpper)
+		for i, m := range r.Mounts {
+			r.Mounts[i].Source, r.Mounts[i].Target = containerPath(m.Source), containerPath(m.Target)
+		}
 	}
 }
 

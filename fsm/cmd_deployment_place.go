@@ -34,7 +34,7 @@ func (d *Deployment) AwaitsPlacement() bool { return d.WaitingFor == waitingForS
 
 // CanShareNodes reports whether a single container's replicas may run on the same node.
 func (d *Deployment) CanShareNodes() bool {
-	return !d.IsChild() && !d.Preview && !d.HasVolumes() && d.Spec.Replicas > 1 && d.Spec.Replicas <= maxChildren
+	return !d.IsChild() && !d.Preview && !d.HasVolumes() && !d.Spec.Container.Options().HostNetwork && d.Spec.Replicas > 1 && d.Spec.Replicas <= maxChildren
 }
 
 // PlacementGroup is a set of new workloads that must run on the same node, because they share volumes.

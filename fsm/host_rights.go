@@ -10,8 +10,8 @@ import (
 	"kontiki/errs"
 )
 
-// DefaultCapabilities are the capabilities of a compose service: Docker's defaults except NET_RAW, which a container must
-// request; see RestrictsRawSockets. Containers that are not compose services can add these capabilities without a host right.
+// DefaultCapabilities are the capabilities of PresetDocker: Docker's defaults except NET_RAW, which a container must
+// request; see RestrictsRawSockets. Any container can add these capabilities without a host right.
 var DefaultCapabilities = []string{"AUDIT_WRITE", "CHOWN", "DAC_OVERRIDE", "FOWNER", "FSETID", "KILL", "MKNOD", "NET_BIND_SERVICE",
 	"SETFCAP", "SETGID", "SETPCAP", "SETUID", "SYS_CHROOT"}
 
@@ -19,28 +19,21 @@ var DefaultCapabilities = []string{"AUDIT_WRITE", "CHOWN", "DAC_OVERRIDE", "FOWN
 // spoofing. NET_RAW then requires no host right. The profile does not apply together with settings that control the network or
 // replace the profile, each of which requires a host right.
 func (s Spec) RestrictsRawSockets() bool {
-	c := cmp.Or(s.Container.Compose, &Compose{})
-	added := slices.Concat(c.CapAdd, s.Container.Runtime.CapAdd)
-	return slices.Contains(added, "NET_RAW") && !slices.Contains(added, "NET_ADMIN") && !slices.Contains(added, "ALL") && !c.Privileged && !c.HostNetwork &&
+	c := s.Container.Options()
+	return slices.Contains(c.CapAdd, "NET_RAW") && !slices.Contains(c.CapAdd, "NET_ADMIN") && !slices.Contains(c.CapAdd, "ALL") && !c.Privileged && !c.HostNetwork &&
 		!slices.ContainsFunc(c.SecurityOpt, func(option string) bool { return strings.HasPrefix(option, "seccomp") })
 }
 
 // HostRights returns the sorted host rights that the spec requires, such as "privileged" or "path:/srv/media:ro". An
 // administrator must grant each of them to the project.
 func (s Spec) HostRights() (rights []string) {
-	c := s.Container.Compose
-	if c == nil {
-		if len(s.Container.Runtime.CapAdd) == 0 {
-			return nil
-		}
-		c = &Compose{}
-	}
+	c := s.Container.Options()
 	for right, used := range map[string]bool{"privileged": c.Privileged, "host-network": c.HostNetwork, "host-pid": c.HostPID, "host-ipc": c.HostIPC} {
 		if used {
 			rights = append(rights, right)
 		}
 	}
-	for _, name := range slices.Concat(c.CapAdd, s.Container.Runtime.CapAdd) {
+	for _, name := range c.CapAdd {
 		if !slices.Contains(DefaultCapabilities, name) && (name != "NET_RAW" || !s.RestrictsRawSockets()) {
 			rights = append(rights, "capability:"+name)
 		}

@@ -92,7 +92,7 @@ func (d *Deployment) WithImageData(declared []string) *Deployment {
 	volumes := slices.DeleteFunc(slices.Clone(d.Spec.Container.Volumes), Volume.OfImage)
 	for _, p := range declared {
 		taken := slices.Contains(pathsOf(volumes), p) || slices.Contains(d.Spec.Container.Runtime.Tmpfs, p) ||
-			d.Spec.Container.Compose != nil && slices.ContainsFunc(d.Spec.Container.Compose.Mounts, func(m Mount) bool { return m.Target == p })
+			slices.ContainsFunc(d.Spec.Container.Options().Mounts, func(m Mount) bool { return m.Target == p })
 		if d.KeepsImageData() && !taken {
 			volumes = append(volumes, imageVolumeAt(d.Service, p))
 		}

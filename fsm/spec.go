@@ -150,7 +150,7 @@ func (h Health) HTTPPath() string {
 
 // Exclusive reports whether the old and new containers must not run at the same time.
 func (s Spec) Exclusive() bool {
-	return (len(s.Container.Volumes) > 0 || s.Container.Compose.exclusive()) && !s.Container.Overlap
+	return (len(s.Container.Volumes) > 0 || s.Container.Options().exclusive()) && !s.Container.Overlap
 }
 
 // SharesVolume reports whether two specs have a volume in common.

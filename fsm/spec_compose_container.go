@@ -7,11 +7,12 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+
+	"kontiki/errs"
 )
 
-// Compose holds the container settings that only a service of a compose file can have. A container with these settings gets
-// Docker's defaults instead of Kontiki's: no memory or process limit, Docker's default capabilities except NET_RAW, and no
-// PORT variable.
+// Compose holds the container settings of a service of a compose file. Such a container defaults to PresetDocker, and gets
+// no PORT variable. Read the settings with Container.Options.
 type Compose struct {
 	// Worker means that the service receives no HTTP requests, whichever ports its image exposes. Port must be 0.
 	Worker  bool          `json:"worker,omitempty"`
@@ -84,7 +85,7 @@ const (
 	MountDriver   MountType = "driver"   // the name of a volume that a volume driver provides
 )
 
-// Mount is a mount of a compose service other than a managed volume.
+// Mount is a mount other than a managed volume.
 type Mount struct {
 	Type     MountType `json:"type"`
 	Source   string    `json:"source,omitempty"`
@@ -139,11 +140,10 @@ func ExpandPrivate(text string, env map[string]string) string {
 }
 
 // exclusive reports whether two containers of the service would compete for the node's ports or write to the same files.
-// c may be nil.
-func (c *Compose) exclusive() bool {
-	return c != nil && (c.HostNetwork || c.Handover || slices.ContainsFunc(c.Mounts, func(m Mount) bool {
+func (c Compose) exclusive() bool {
+	return c.HostNetwork || c.Handover || slices.ContainsFunc(c.Mounts, func(m Mount) bool {
 		return !m.ReadOnly && (m.Type == MountDriver || m.Type == MountHost && m.hostRight() != rightDockerSocket)
-	}))
+	})
 }
 
 const maxComposeItems = 128 // limit on the entries of each list or map
@@ -158,11 +158,10 @@ var (
 	devicePerms    = regexp.MustCompile(`^[rwm]{0,3}$`)
 )
 
+// validateCompose validates the container's options, whichever file they came from.
 func (s Spec) validateCompose() error {
-	c := s.Container.Compose
-	if c == nil {
-		return nil
-	}
+	s.Container.Runtime.CapAdd = nil // Runtime.validate allows more entries
+	c := s.Container.Options().Compose
 	switch {
 	case max(len(c.ExtraHosts), len(c.GroupAdd), len(c.Sysctls), len(c.Labels), len(c.CapAdd), len(c.CapDrop), len(c.Mounts), len(c.Devices), len(c.SecurityOpt)) > maxComposeItems:
 		return invalid("compose", "one of the service's settings, such as labels, volumes or extra_hosts, has more than %d entries", maxComposeItems).WithHint("remove some of the entries")
@@ -178,8 +177,15 @@ func (s Spec) validateCompose() error {
 		return invalid("network_mode", "a service on the host network cannot join the project network").WithHint("remove network_mode")
 	case c.HostNetwork && (len(c.Sysctls) > 0 || c.Hostname != ""):
 		return invalid("network_mode", "a service on the host network cannot set sysctls or a hostname").WithHint("remove sysctls and hostname, or remove network_mode")
+	case !s.Network.Private && slices.ContainsFunc(sortedKeys(s.Container.Runtime.Sysctls), func(name string) bool { return strings.HasPrefix(name, "net.") }):
+		// Unlike a project network, the shared bridge does not filter what a container sends.
+		return invalid("sysctls", "network sysctls require the project's own network").WithHint("set network.private to true")
 	}
-	return cmp.Or(c.validateProcess(), c.validateNames(), c.validateHost(), s.validateMounts())
+	mounts := s.validateMounts(c)
+	if mounts != nil && s.Container.Compose == nil {
+		mounts = errs.From(mounts).WithField("mounts")
+	}
+	return cmp.Or(c.validateProcess(), c.validateNames(), c.validateHost(), mounts)
 }
 
 func (c *Compose) validateProcess() error {
@@ -246,8 +252,7 @@ func (c *Compose) validateHost() error {
 	return nil
 }
 
-func (s Spec) validateMounts() error {
-	c := s.Container.Compose
+func (s Spec) validateMounts(c Compose) error {
 	targets := map[string]bool{}
 	for _, v := range s.Container.Volumes {
 		if !v.OfImage() {

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"path"
 	"regexp"
+	"slices"
 	"strings"
 )
 
@@ -18,7 +19,29 @@ type Runtime struct {
 	Ulimits    map[string]Ulimit `json:"ulimits,omitempty"`    // keyed by name, such as nofile
 	// CapAdd lists additional Linux capabilities, in upper case and without CAP_; see Spec.HostRights.
 	CapAdd []string `json:"cap_add,omitempty" level:"8"`
+
+	// The remaining fields mean the same as those of Compose; see Container.Options.
+	Preset      Preset            `json:"preset,omitempty" level:"9"` // "" for the default
+	WorkingDir  string            `json:"working_dir,omitempty" level:"9"`
+	StopSignal  string            `json:"stop_signal,omitempty" level:"9"`
+	TTY         bool              `json:"tty,omitempty" level:"9"`
+	StdinOpen   bool              `json:"stdin_open,omitempty" level:"9"`
+	GroupAdd    []string          `json:"group_add,omitempty" level:"9"`
+	ExtraHosts  []string          `json:"extra_hosts,omitempty" level:"9"`
+	Labels      map[string]string `json:"labels,omitempty" level:"9"`
+	Sysctls     map[string]string `json:"sysctls,omitempty" level:"9"`
+	CapDrop     []string          `json:"cap_drop,omitempty" level:"9"`
+	SecurityOpt []string          `json:"security_opt,omitempty" level:"9"` // see Compose.AddSecurityOption
+	Mounts      []Mount           `json:"mounts,omitempty" level:"9"`       // of type MountHost, MountTmpfs or MountDriver
+	Devices     []Device          `json:"devices,omitempty" level:"9"`
+	Privileged  bool              `json:"privileged,omitempty" level:"9"`
+	NetworkMode string            `json:"network_mode,omitempty" level:"9"` // host, or "" or bridge
+	PID         string            `json:"pid,omitempty" level:"9"`          // host, or "" or private
+	IPC         string            `json:"ipc,omitempty" level:"9"`          // host, or "" or private
 }
+
+// hostMode selects the node's namespace in NetworkMode, PID and IPC.
+const hostMode = "host"
 
 // Ulimit is a per-process resource limit.
 type Ulimit struct {
@@ -62,7 +85,25 @@ func (r Runtime) validate() error {
 			return invalid("ulimits", "invalid value for ulimit %s: %d:%d", name, u.Soft, u.Hard).WithHint("use soft:hard, with soft no higher than hard; -1 means unlimited")
 		}
 	}
-	return cmp.Or(checkCapabilities(r.CapAdd), checkCommand("entrypoint", r.Entrypoint))
+	return cmp.Or(checkCapabilities(r.CapAdd), checkCommand("entrypoint", r.Entrypoint), r.validateChoices())
+}
+
+// validateChoices checks what Container.Options cannot carry over. Spec.validateCompose checks the result.
+func (r Runtime) validateChoices() error {
+	choices := [][4]string{{"preset", string(r.Preset), string(PresetRestricted), string(PresetDocker)},
+		{"network_mode", r.NetworkMode, hostMode, "bridge"}, {"pid", r.PID, hostMode, "private"}, {"ipc", r.IPC, hostMode, "private"}}
+	for _, c := range choices {
+		if field, value := c[0], c[1]; value != "" && !slices.Contains(c[2:], value) {
+			return invalid(field, "invalid %s value %q", field, clip(value)).WithHint("use %s or %s", c[2], c[3])
+		}
+	}
+	for _, m := range r.Mounts {
+		if !slices.Contains([]MountType{MountHost, MountTmpfs, MountDriver}, m.Type) || m.MayHoldData || m.DiscardWrites || m.UID|m.GID != 0 || m.Mode != 0 {
+			return invalid("mounts", "unsupported %s mount at %s", clip(string(m.Type)), clip(m.Target)).
+				WithHint("use the type host, tmpfs or driver, with only source, target, read_only, driver and options")
+		}
+	}
+	return nil
 }
 
 func checkCapabilities(names []string) error {

@@ -134,7 +134,7 @@ func (s *State) Excludes(next, other *Deployment) bool {
 		return false
 	case !next.IsChild() && !other.IsChild():
 		apart := (next.OwnHostOnly() || other.OwnHostOnly()) && !next.Spec.SharesVolume(other.Spec)
-		return !apart && len(other.Spec.Container.Volumes) > 0
+		return !apart && (len(other.Spec.Container.Volumes) > 0 || other.Spec.Container.Options().exclusive())
 	case other.Status == StatusActive:
 		return next.Status == StatusRunning && slices.ContainsFunc(s.Displaced(next), func(w *Deployment) bool { return w.ID == other.ID })
 	case other.Service == next.Service:

@@ -33,3 +33,23 @@ func TestOnlyAdministratorsChangeHostRights(t *testing.T) {
 		t.Errorf("left %v: %v", p.HostRights, err)
 	}
 }
+
+func TestProjectTokenGainsNoHostRightFromRuntimeOptions(t *testing.T) {
+	g := current(t, 1, nil)
+	g.must(t, fsm.ProjectCreate{Name: "shop"})
+	token, err := g.client(t, adminSecret, 0).CreateToken(t.Context(), api.TokenCreate{Name: "project", Role: "operator", Projects: []string{"shop"}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	d, err := g.client(t, token.Secret, 0).DeploySource(t.Context(), "shop",
+		api.Deploy{Image: &fsm.Image{Reference: "nginx"}, Spec: api.Spec{Runtime: &api.RuntimeSpec{Privileged: new(true)}}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	g.must(t, fsm.DeploymentStart{ID: d.ID, Builder: "n1", Targets: []string{"n1"}})
+	g.must(t, fsm.StepReport{StepKey: fsm.StepKey{Deployment: d.ID, Phase: fsm.PhasePullingSource, Attempt: 1, Node: "n1"},
+		Artifact: &fsm.Artifact{Kind: fsm.ArtifactImage, Image: &fsm.ImageRef{ID: digestOf("image")}}})
+	if f := g.State().Deployment(d.ID).Failure; f == nil || f.Code != errs.Policy {
+		t.Errorf("the failure is %+v", f)
+	}
+}

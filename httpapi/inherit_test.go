@@ -62,7 +62,7 @@ func TestEveryRedeployKeepsEverySetting(t *testing.T) {
 		g := hooked(t, 1)
 		c, ctx := g.client(t, adminSecret, 0), t.Context()
 		g.must(t, fsm.ClusterLevel{Level: fsm.LevelNewest})
-		g.must(t, fsmtest.FullSpecPrerequisites()...)
+		g.must(t, fsmtest.FullSpecPrerequisites("app")...)
 		first := fsm.DeploymentCreate{ID: fsm.NewID(), Project: "app", Source: fsm.Source{Type: fsm.SourceImage, Image: &fsm.Image{Reference: "nginx"}}, Spec: spec}
 		g.must(t, first)
 		g.run(t, first.ID, "n1")
@@ -99,6 +99,9 @@ func TestEveryRedeployKeepsEverySetting(t *testing.T) {
 		g.must(t, automatic)
 		g.readFile(t, automatic.ID, api.Spec{})
 		check("an automatic rollback")
+		if len(spec.HostRights()) > 0 {
+			continue // a preview cannot have host rights
+		}
 		preview := g.image(t, c, api.Deploy{Inherit: api.InheritLive, Preview: true}, "n1")
 		if len(preview.Spec.Container.Volumes) > 0 {
 			t.Error("a preview inherits the live volumes")

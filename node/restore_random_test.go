@@ -207,7 +207,13 @@ func (c *randomCluster) withCompose(t *testing.T, project string, s fsm.Spec, on
 			{Type: fsm.MountTree, Source: c.word(), Target: "/mnt/cache", DiscardWrites: true},
 			{Type: fsm.MountVariable, Source: "KEY", Target: "/mnt/key", UID: 1, GID: 2, Mode: 0o400},
 			{Type: fsm.MountDriver, Source: "nfs", Target: "/mnt/nfs", Driver: "local", Options: map[string]string{"type": "nfs"}}}}
+	r := &s.Container.Runtime
+	r.Preset, r.WorkingDir, r.StopSignal, r.TTY, r.StdinOpen, r.Privileged = fsm.PresetRestricted, "/"+c.word(), "SIGINT", true, true, true
+	r.GroupAdd, r.ExtraHosts, r.CapDrop, r.SecurityOpt = []string{c.word()}, []string{"old:192.0.2.8"}, []string{"KILL"}, []string{"no-new-privileges"}
+	r.NetworkMode, r.PID, r.IPC, r.Labels = "bridge", "host", "private", map[string]string{c.word(): c.word()}
+	r.Devices, r.Mounts = []fsm.Device{{Source: "/dev/c", Target: "/dev/d"}}, []fsm.Mount{{Type: fsm.MountHost, Source: "/srv/" + c.word(), Target: "/mnt/host", ReadOnly: true}}
 	if s.Container.Compose = compose; oneShot {
+		r.Sysctls = map[string]string{"kernel.shmmax": "1024"}
 		s.Container.Port, compose.Worker, compose.Restart = 0, true, fsm.RestartOnFailure
 		compose.HostNetwork, compose.Hostname, compose.Sysctls = false, "app", map[string]string{"net.core.somaxconn": "1024"}
 		s.Network = fsm.Network{Private: true, Networks: []fsm.NetworkMembership{{Name: c.word(), Aliases: []string{c.word()}, Internal: true}},

@@ -25,7 +25,11 @@ func FullSpecs(t testing.TB) []fsm.Spec {
 			Compose: &fsm.Compose{WorkingDir: "/app", Labels: map[string]string{"team": "shop"},
 				Mounts: []fsm.Mount{{Type: fsm.MountTmpfs, Target: "/cache"}}},
 			Runtime: fsm.Runtime{Entrypoint: []string{"init"}, User: "app", Init: true, ReadOnly: true, Tmpfs: []string{"/tmp"}, ShmSize: 64 << 20, CapAdd: []string{"FSETID"},
-				Ulimits: map[string]fsm.Ulimit{"nofile": {Soft: 1024, Hard: 2048}}}},
+				Ulimits: map[string]fsm.Ulimit{"nofile": {Soft: 1024, Hard: 2048}},
+				Preset: fsm.PresetDocker, WorkingDir: "/srv", StopSignal: "SIGQUIT", TTY: true, StdinOpen: true, GroupAdd: []string{"audio"}, CapDrop: []string{"KILL"},
+				ExtraHosts: []string{"legacy:192.0.2.7"}, Labels: map[string]string{"tier": "web"}, Sysctls: map[string]string{"net.core.somaxconn": "1024"},
+				SecurityOpt: []string{"no-new-privileges"}, Mounts: []fsm.Mount{{Type: fsm.MountHost, Source: "/srv/media", Target: "/media", ReadOnly: true}},
+				Devices: []fsm.Device{{Source: "/dev/dri", Target: "/dev/dri"}}, Privileged: true, NetworkMode: "bridge", PID: "host", IPC: "private"}},
 		Network: fsm.Network{Private: true, Networks: []fsm.NetworkMembership{{Name: "back", Aliases: []string{"api"}, Internal: true}}, Aliases: []string{"www"},
 			Links: []string{"billing"}, Ports: []fsm.PublishedPort{{Port: 2222, Target: 22, Protocol: fsm.TCP}}, DNS: []string{"192.0.2.53"}},
 		Build: fsm.Build{Dockerfile: "app/Dockerfile", Target: "final", Args: map[string]string{"A": "b"}, NoCache: true, Credential: "registry", SSH: "key", Output: "dist", Context: "app",
@@ -55,15 +59,22 @@ func FullSpecs(t testing.TB) []fsm.Spec {
 	spec.Health.Command, other.Health.Path, other.Health.Type = nil, "", fsm.HealthCommand
 	spec.Snapshots.Hook, other.Failover = nil, fsm.FailoverPolicy{}                      // they exclude each other
 	spec.Build.Auto, other.Build.Target, other.Compose = false, "", fsm.ComposeOptions{} // so do these
-	return []fsm.Spec{spec, other}
+	withHostRights := spec // a preview cannot have them
+	for _, r := range []*fsm.Runtime{&spec.Container.Runtime, &other.Container.Runtime} {
+		r.Privileged, r.PID, r.Devices, r.Mounts = false, "private", nil, nil
+	}
+	return []fsm.Spec{spec, other, withHostRights}
 }
 
-// FullSpecPrerequisites returns the commands that store the credentials which FullSpecs refers to, and add the nodes that
-// failover requires.
-func FullSpecPrerequisites() []fsm.Body {
+// FullSpecPrerequisites returns the commands that store the credentials which FullSpecs refers to, add the nodes that
+// failover requires, and grant the host rights to an existing project.
+func FullSpecPrerequisites(project string) []fsm.Body {
 	secret := fsm.Sealed{Key: "k1", Box: []byte("sealed")}
 	joins := Form(fsm.Settings{}, fsm.Node{}, fsm.Node{ID: "standby1", ClusterAddr: "10.0.9.1:7401", IngressAddr: "10.0.9.1:7480", Engine: fsm.EngineDocker},
 		fsm.Node{ID: "standby2", ClusterAddr: "10.0.9.2:7401", IngressAddr: "10.0.9.2:7480", Engine: fsm.EngineDocker})[1:]
+	for _, right := range []string{"privileged", "host-pid", "device:/dev/dri", "path:/srv/media:ro"} {
+		joins = append(joins, fsm.HostRightGrant{Project: project, Right: right})
+	}
 	return append(joins,
 		fsm.CredentialSet{Name: "registry", Type: fsm.CredentialRegistry, Server: "registry.example.org", Username: "robot", Secret: secret},
 		fsm.CredentialSet{Name: "key", Type: fsm.CredentialSSH, Server: "git.example.org", KnownHosts: "git.example.org ssh-ed25519 AAAA", Secret: secret},

@@ -66,11 +66,13 @@ func (a application) process(name string, command []string, variables map[string
 	s.Name, s.Spec = name, fsm.DefaultSpec()
 	s.Spec.Replicas, s.Spec.Build, s.Spec.Container = 1, a.spec.Build, a.spec.Container
 	s.Spec.Build.Auto, s.Spec.Build.Target = true, ""
-	s.Spec.Network = fsm.Network{Private: true, Links: a.spec.Network.Links, DNS: a.spec.Network.DNS}
+	s.Spec.Network = fsm.Network{Private: !a.spec.Container.Options().HostNetwork, Links: a.spec.Network.Links, DNS: a.spec.Network.DNS}
 	c := &s.Spec.Container
 	c.Command, c.Port, c.Release, c.Volumes = command, 0, nil, slices.Clone(c.Volumes)
-	c.Compose = &fsm.Compose{Worker: true, NoNewPrivileges: true, CapDrop: []string{"ALL"}, CapAdd: c.Runtime.CapAdd}
-	c.Runtime.CapAdd = nil
+	c.Compose = &fsm.Compose{Worker: true, CapAdd: c.Runtime.CapAdd}
+	if c.Runtime.CapAdd = nil; c.Runtime.Preset == "" {
+		c.Compose.NoNewPrivileges, c.Compose.CapDrop = true, []string{"ALL"}
+	}
 	return s
 }
 
@@ -78,7 +80,7 @@ func (a application) process(name string, command []string, variables map[string
 func (a application) configureFirst(s *compose.Service, plan *detect.Plan, variables map[string]string) {
 	c := &s.Spec.Container
 	s.Spec.Health, s.Spec.Network = a.spec.Health, a.spec.Network
-	s.Spec.Network.Private = true
+	s.Spec.Network.Private = !c.Options().HostNetwork
 	if a.spec.Replicas != fsm.ReplicasAuto {
 		s.Spec.Replicas = a.spec.Replicas
 	}

@@ -166,23 +166,12 @@ func words(put func(*Project, []string)) func(*decoder, *item) error {
 	}
 }
 
-func volumes(d *decoder, it *item) error {
-	if it.form != list {
-		return errForm(it, list)
+func volume(d *decoder, it *item) (fsm.Volume, error) {
+	s, err := d.scalar(it)
+	if err != nil {
+		return fsm.Volume{}, err
 	}
-	d.p.Spec.Volumes = make([]fsm.Volume, 0, len(it.items))
-	for _, sub := range it.items {
-		s, err := d.scalar(sub)
-		if err != nil {
-			return err
-		}
-		v, err := parseVolume(s)
-		if err != nil {
-			return err
-		}
-		d.p.Spec.Volumes = append(d.p.Spec.Volumes, v)
-	}
-	return nil
+	return parseVolume(s)
 }
 
 // variables reads a mapping of names to values. expandShorthand has already converted lists to mappings.

@@ -3,6 +3,7 @@ package config
 import (
 	"cmp"
 	"path"
+	"slices"
 	"strings"
 
 	"kontiki/api"
@@ -52,7 +53,7 @@ var projectKeys = append(versionKeys(),
 
 // versionKeys returns the keys that an environment overlay can also set.
 func versionKeys() []key {
-	return append([]key{
+	return slices.Concat([]key{
 		{name: "project", form: "string", doc: "Name of the project. --project overrides it.",
 			flag: Flag{Name: "project", Short: "p", Help: "name of the project; it is created if it does not exist"},
 			set:  value(text, func(p *Project, v string) { p.Name = cmp.Or(v, p.Name) })},
@@ -82,7 +83,7 @@ func versionKeys() []key {
 		{name: "health", form: "mapping", doc: "Health check. A deployment must pass it before it goes live, and is checked continuously afterwards.", keys: healthKeys()},
 		{name: "resources", form: "mapping", doc: "Resource limits of the container.", keys: resourceKeys()},
 		{name: "volumes", form: "list of name:/path[:ro]", doc: "Named volumes. They are stored on one node: the service runs only there, and is unavailable while that node is down. The old container stops before the new one starts, unless overlap is set.",
-			set: volumes},
+			set: each(volume, func(p *Project, v []fsm.Volume) { p.Spec.Volumes = v })},
 		{name: "snapshots", form: "duration or mapping", keys: snapshotKeys(),
 			doc: "Take scheduled snapshots of all volumes. A snapshot is also taken before a deployment runs a migration or replaces a container that has volumes. A plain duration, such as 1h, sets the interval, and off disables snapshots. Default: hourly and before each migration, without ever failing a deployment; off for previews and for projects created before the upgrade to 0.4.0 was finished."},
 		{name: "failover", form: "duration or mapping", keys: failoverKeys(),
@@ -99,20 +100,6 @@ func versionKeys() []key {
 			set: value(parseDuration, func(p *Project, v fsm.Millis) { p.Spec.Drain = &v })},
 		{name: "response_timeout", form: "duration", doc: "How long the application may take to start its response before the client gets status 504. Default 10m.",
 			set: value(parseDuration, func(p *Project, v fsm.Millis) { p.Spec.ResponseTimeout = &v })},
-		{name: "entrypoint", form: "list or string", doc: "Overrides the image's entrypoint.",
-			set: words(func(p *Project, v []string) { runs(p).Entrypoint = v })},
-		{name: "user", form: "string", doc: "User that the container runs as, instead of the image's own: a name or a number, optionally with :group.",
-			set: value(text, func(p *Project, v string) { runs(p).User = &v })},
-		{name: "init", form: "true or false", doc: "Run an init process in the container. It forwards signals and reaps zombie processes.",
-			set: value(input.Bool, func(p *Project, v bool) { runs(p).Init = &v })},
-		{name: "read_only", form: "true or false", doc: "Make the container's file system read-only. Volumes and tmpfs stay writable.",
-			set: value(input.Bool, func(p *Project, v bool) { runs(p).ReadOnly = &v })},
-		{name: "tmpfs", form: "list or string", doc: "Paths in the container that are kept in memory, such as /tmp.",
-			set: texts(func(p *Project, v []string) { runs(p).Tmpfs = v })},
-		{name: "shm_size", form: "size", doc: "Size of /dev/shm. Default 64MiB.", set: value(ParseSize, func(p *Project, v int64) { runs(p).ShmSize = &v })},
-		{name: "ulimits", form: "name: number, or soft:hard", doc: "Per-process resource limits (ulimits), such as nofile: 65536.", set: ulimits},
-		{name: "cap_add", form: "list or string", doc: "Linux capabilities to add, such as NET_RAW for ping. Capabilities beyond Docker's defaults must be allowed with kontiki host-rights grant.",
-			set: texts(func(p *Project, v []string) { runs(p).CapAdd = v })},
 		{name: "overlap", form: "true or false", doc: "Let the old and the new container run at the same time, even if they share volumes.",
 			set: value(input.Bool, func(p *Project, v bool) { p.Spec.Overlap = &v })},
 		{name: "network", form: "mapping", doc: "The project's private network, its links to other projects, and published ports.", keys: networkKeys()},
@@ -122,7 +109,7 @@ func versionKeys() []key {
 			set:  value(parseDuration, func(p *Project, v fsm.Millis) { p.Spec.RollbackWindow = &v })},
 		{name: "watch", form: "list or string", doc: "Paths in .gitignore syntax, such as apps/web/. A push or a pull request is deployed only if a matching file or kontiki.yaml differs from the live deployment. Default: always deploy.",
 			set: texts(func(p *Project, v []string) { p.Spec.Watch = v })},
-	}, edgeKeys()...)
+	}, containerKeys(), edgeKeys())
 }
 
 // edgeKeys returns the keys that configure how the ingress handles requests.
@@ -228,9 +215,9 @@ func healthKeys() []key {
 func resourceKeys() []key {
 	resources := func(p *Project) *fsm.Resources { return orNew(&p.Spec.Resources) }
 	return []key{
-		{name: "memory", form: "size", doc: "Memory limit, such as 1GiB. Default: 512MiB for a single container, and no limit for Compose and Procfile services.", set: value(ParseSize, func(p *Project, v int64) { resources(p).Memory = v })},
+		{name: "memory", form: "size", doc: "Memory limit, such as 1GiB. Default: 512MiB with the restricted preset, and no limit for Compose and Procfile services.", set: value(ParseSize, func(p *Project, v int64) { resources(p).Memory = v })},
 		{name: "cpus", form: "number", doc: "CPU limit in cores, such as 1.5.", set: value(parseCPUs, func(p *Project, v int64) { resources(p).MilliCPU = v })},
-		{name: "pids", form: "number", doc: "Maximum number of processes and threads. Default: 512 for a single container, and no limit for Compose and Procfile services.", set: value(input.Int, func(p *Project, v int) { resources(p).Pids = int64(v) })},
+		{name: "pids", form: "number", doc: "Maximum number of processes and threads. Default: 512 with the restricted preset, and no limit for Compose and Procfile services.", set: value(input.Int, func(p *Project, v int) { resources(p).Pids = int64(v) })},
 	}
 }
 

@@ -12,10 +12,14 @@ import (
 // is false.
 func networkKeys() []key {
 	return []key{
-		{name: "private", form: "true or false", doc: "Attach the container to the project's own network instead of the shared bridge. Default: true if links or ports are set, otherwise false.",
+		{name: "private", form: "true or false", doc: "Attach the container to the project's own network instead of the shared bridge. Default: true if another network key is set, otherwise false.",
 			set: value(input.Bool, func(p *Project, v bool) { projectNetwork(p).Private = v })},
 		{name: "links", form: "list or string", doc: "Projects that the container may connect to, and accept connections from. Each of them must also link to this project.",
 			set: texts(func(p *Project, v []string) { projectNetwork(p).Links = v })},
+		{name: "aliases", form: "list or string", doc: "Additional DNS names of the container in the project's network.",
+			set: texts(func(p *Project, v []string) { projectNetwork(p).Aliases = v })},
+		{name: "dns", form: "list or string", doc: "Addresses of the DNS servers for names outside the cluster. Default: the node's.",
+			set: texts(func(p *Project, v []string) { projectNetwork(p).DNS = v })},
 		{name: "ports", form: "list of port[:container port][/udp]", doc: "TCP or UDP ports that every node listens on and forwards to the container.", set: publishedPorts},
 	}
 }

@@ -143,7 +143,7 @@ func expandShorthand(file string, k *key, e *entry, at string) error {
 	case (k.name == "image" || k.name == "git" || k.name == "build" || k.name == "snapshots" || k.name == "failover") && e.value.form == scalar, k.name == keyCompose && (e.value.form == scalar || e.value.form == list):
 		name := k.keys[0].name
 		e.value = &item{form: mapping, line: e.line, entries: []entry{{name, e.value.line, e.value}}}
-	case (k.name == "env" || k.name == "args") && e.value.form == list:
+	case slices.Contains([]string{"env", "args", "labels", "sysctls"}, k.name) && e.value.form == list:
 		vars := &item{form: mapping, line: e.line}
 		for _, sub := range e.value.items {
 			if sub.form != scalar {

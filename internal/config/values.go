@@ -74,7 +74,7 @@ func parseVolume(s string) (fsm.Volume, error) {
 	case len(parts) < 2 || len(parts) > 3 || parts[0] == "" || parts[1] == "":
 		return fsm.Volume{}, invalid(hint, "%q is not a valid volume mount", s)
 	case strings.ContainsAny(parts[0], "/.~"):
-		return fsm.Volume{}, invalid("use a named volume; host directories cannot be mounted", "%q is not a valid volume name", parts[0])
+		return fsm.Volume{}, invalid("use a named volume; host directories cannot be mounted as volumes, only under mounts in kontiki.yaml", "%q is not a valid volume name", parts[0])
 	case len(parts) == 3 && parts[2] != "ro" && parts[2] != "rw":
 		return fsm.Volume{}, invalid(hint, "%q is not a valid volume mode: expected ro or rw", parts[2])
 	}

@@ -37,7 +37,8 @@ func TestDeployAgainKeepsEverySetting(t *testing.T) {
 		c := newCluster(t)
 		c.useNewestLevel(t)
 		token := c.tokenFor(t, fsm.Deployer)
-		c.Must(t, fsmtest.FullSpecPrerequisites()...)
+		c.Must(t, fsm.ProjectCreate{Name: "shop"})
+		c.Must(t, fsmtest.FullSpecPrerequisites("shop")...)
 		spec.Replicas = fsm.ReplicasAll
 		live := fsm.DeploymentCreate{ID: fsm.NewID(), Project: "shop", Create: true, Spec: spec,
 			Source: fsm.Source{Type: fsm.SourceImage, Image: &fsm.Image{Reference: "registry.example.org/app:1"}}}

@@ -30,8 +30,8 @@ var (
 func forbidden(t reflect.Type, name, path string) error {
 	plain := strings.ToLower(strings.NewReplacer("_", "", "-", "").Replace(name))
 	switch {
-	case t == specType && plain == "capadd":
-		return errs.From(PolicyError(path)).WithHint("use runtime.cap_add instead. Privileged capabilities require an administrator to run kontiki host-rights grant")
+	case t == specType && slices.Contains([]string{"cap_add", "privileged", "network_mode", "pid", "ipc", "devices", "mounts", "security_opt"}, name):
+		return errs.From(PolicyError(path)).WithHint("use runtime.%s instead. For access to the host, an administrator must run kontiki host-rights grant", name)
 	case (t == specType || t == deployType) && slices.Contains(hostRights, plain), t == volumeType && slices.Contains(volumeRights, plain):
 		return PolicyError(path)
 	}

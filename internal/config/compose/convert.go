@@ -444,16 +444,7 @@ func (s *service) privileges() {
 		c.Devices = append(c.Devices, fsm.Device{Source: path.Clean(d.Source), Target: path.Clean(cmp.Or(d.Target, d.Source)), Permissions: d.Permissions})
 	}
 	for _, option := range in.SecurityOpt {
-		if !strings.Contains(option, "=") {
-			option = strings.Replace(option, ":", "=", 1)
-		}
-		switch option {
-		case "no-new-privileges", "no-new-privileges=true":
-			c.NoNewPrivileges = true
-		case "no-new-privileges=false":
-		default:
-			c.SecurityOpt = append(c.SecurityOpt, option)
-		}
+		c.AddSecurityOption(option)
 	}
 }
 

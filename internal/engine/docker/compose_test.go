@@ -21,6 +21,7 @@ import (
 	"kontiki/fsm"
 	"kontiki/internal/base/fault"
 	"kontiki/internal/base/loopback"
+	"kontiki/internal/config"
 	"kontiki/internal/engine"
 	"kontiki/internal/engine/docker/daemon"
 	"kontiki/internal/engine/docker/dockertest"
@@ -65,6 +66,45 @@ func mountedFiles(t *testing.T) func(*engine.Config) {
 func TestComposeServiceGetsItsFilesAndDockersDefaults(t *testing.T) {
 	t.Parallel()
 	checkComposeService(t, open(t, mountedFiles(t)))
+}
+
+func TestProjectFileOptionsReachTheContainer(t *testing.T) {
+	t.Parallel()
+	e, host := open(t), t.TempDir()
+	project, err := config.ReadProject([]byte(`
+working_dir: /html
+stop_signal: sigint
+tty: true
+group_add: 77
+extra_hosts: legacy:192.0.2.7
+labels: {team: shop}
+sysctls: {kernel.msgmni: 777}
+cap_drop: kill
+mounts: ["`+host+`:/host", "`+host+`:/view:ro", {type: tmpfs, target: /cache, options: {size: 1m}}]
+devices: [/dev/zero:/dev/other:r]
+`), config.Reading{File: "kontiki.yaml"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	img := dockertest.Image{Ports: []string{"8080/tcp"}, Files: map[string][]byte{"html/index.html": []byte("index")}}
+	inst := e.ensureApp(t, e.deploy(t, img, func(s *fsm.Spec) { *s = project.Spec.Over(*s) }), nil)
+	for _, c := range [][2]string{
+		{"/read?path=index.html", "200 index"}, {"/read?path=/etc/hosts", "192.0.2.7\tlegacy"}, {"/read?path=/proc/sys/kernel/msgmni", "200 777"},
+		{"/write?path=/host/new", "200"}, {"/write?path=/view/other", "500"}, {"/stat?path=/view/new", "200"}, {"/stat?path=/dev/other", "200 Dc"},
+		{"/read?path=/proc/mounts", "size=1024k"}, {"/read?path=/proc/1/status", "77 \n"},
+		// The restricted preset still applies: its capabilities (4eb) without KILL (20), and no new privileges.
+		{"/read?path=/proc/1/status", "CapEff:\t00000000000004cb"}, {"/read?path=/proc/1/status", "NoNewPrivs:\t1"},
+	} {
+		if got := respond(t, inst.Endpoint+c[0]); !strings.Contains(got, c[1]) {
+			t.Errorf("%s returned %q, want %q", c[0], got, c[1])
+		}
+	}
+	if _, err := os.Stat(filepath.Join(host, "new")); err != nil {
+		t.Error(err)
+	}
+	if c := e.onlyApp(t); c.Config.StopSignal != "SIGINT" || !c.Config.Tty || c.Config.Labels["team"] != "shop" || c.HostConfig.Memory != appMemory {
+		t.Errorf("the container has %+v and %+v", c.Config, c.HostConfig)
+	}
 }
 
 func TestSystemComposeServiceOnTheNewestEngine(t *testing.T) {

@@ -1,7 +1,6 @@
 package apps
 
 import (
-	"maps"
 	"path"
 	"slices"
 	"strconv"
@@ -18,17 +17,6 @@ import (
 	"kontiki/internal/engine/docker/daemon"
 )
 
-const (
-	appMemory = 512 << 20 // default memory limit in bytes
-	appPids   = 512
-)
-
-// appCapabilities are the capabilities that third-party images commonly need when they start as root: to hand the data
-// directory to their own user (CHOWN, DAC_OVERRIDE, FOWNER), switch to that user (SETGID, SETUID), listen on a port
-// below 1024 (NET_BIND_SERVICE) and signal that user's processes (KILL). None of them reaches outside the container's
-// own files, network and processes. Docker's default has seven more, including NET_RAW and MKNOD.
-var appCapabilities = []string{"CHOWN", "DAC_OVERRIDE", "FOWNER", "KILL", "NET_BIND_SERVICE", "SETGID", "SETUID"}
-
 // wantApp returns the blueprint (the desired configuration) of an application container. All new and replacement
 // containers are created from the blueprint.
 func (rn *Runner) wantApp(d *fsm.Deployment, env map[string]string, img image.InspectResponse) (daemon.Blueprint, error) {
@@ -40,7 +28,7 @@ func (rn *Runner) wantApp(d *fsm.Deployment, env map[string]string, img image.In
 	if err != nil {
 		return daemon.Blueprint{}, err
 	}
-	if c := d.Spec.Container.Compose; check == nil && c != nil && c.NoImageHealthcheck {
+	if check == nil && d.Spec.Container.Options().NoImageHealthcheck {
 		check = &container.HealthConfig{Test: []string{"NONE"}}
 	}
 	spec, p := d.Spec.Container, daemon.App(d.Project, d.ID)
@@ -52,19 +40,12 @@ func (rn *Runner) wantApp(d *fsm.Deployment, env map[string]string, img image.In
 		Mounts:        rn.mounts(d.Project, spec.Volumes),
 		RestartPolicy: container.RestartPolicy{Name: container.RestartPolicyOnFailure, MaximumRetryCount: containers.MaxRetries},
 		LogConfig:     container.LogConfig{Type: "json-file", Config: map[string]string{"max-size": "10m", "max-file": "3"}},
-		SecurityOpt:   []string{"no-new-privileges:true"},
-		CapDrop:       []string{"ALL"},
-		CapAdd:        appCapabilities,
-		Resources:     resources(spec.Resources),
 	}}
 	if port != "" {
 		b.Config.ExposedPorts = nat.PortSet{port: {}}
 		b.Host.PortBindings = nat.PortMap{port: {{HostIP: "127.0.0.1"}}} // the engine chooses the port
 	}
-	applyRuntime(b, spec.Runtime)
-	if spec.Compose != nil {
-		rn.applyCompose(b, d)
-	}
+	rn.applyOptions(b, d)
 	b.Config.Labels[daemon.LabelConfig], err = b.Digest()
 	if _, own := env[portVariable]; !own && port != "" && spec.Compose == nil && !hasVariable(img, portVariable) {
 		b.ExtraEnv = append(b.ExtraEnv, portVariable+"="+port.Port())
@@ -88,48 +69,12 @@ func hasVariable(img image.InspectResponse, name string) bool {
 	return img.Config != nil && slices.ContainsFunc(img.Config.Env, func(pair string) bool { return strings.HasPrefix(pair, name+"=") })
 }
 
-// applyRuntime applies the spec's runtime settings to the blueprint.
-func applyRuntime(b daemon.Blueprint, r fsm.Runtime) {
-	b.Config.Entrypoint, b.Config.User = r.Entrypoint, r.User
-	b.Host.ReadonlyRootfs, b.Host.ShmSize = r.ReadOnly, r.ShmSize
-	if slices.Contains(r.CapAdd, "ALL") {
-		b.Host.CapAdd, b.Host.CapDrop = []string{"ALL"}, nil
-	} else if len(r.CapAdd) > 0 {
-		b.Host.CapAdd = slices.Compact(slices.Sorted(slices.Values(slices.Concat(b.Host.CapAdd, r.CapAdd))))
-	}
-	if r.Init {
-		b.Host.Init = &r.Init
-	}
-	for _, path := range r.Tmpfs {
-		if b.Host.Tmpfs == nil {
-			b.Host.Tmpfs = map[string]string{}
-		}
-		b.Host.Tmpfs[path] = ""
-	}
-	for _, name := range slices.Sorted(maps.Keys(r.Ulimits)) {
-		u := r.Ulimits[name]
-		b.Host.Ulimits = append(b.Host.Ulimits, &container.Ulimit{Name: name, Soft: u.Soft, Hard: u.Hard})
-	}
-}
-
-func resources(r fsm.Resources) container.Resources {
-	pids := r.Pids
-	if pids == 0 {
-		pids = appPids
-	}
-	memory := r.Memory
-	if memory == 0 {
-		memory = appMemory
-	}
-	return container.Resources{Memory: memory, NanoCPUs: r.MilliCPU * 1_000_000, PidsLimit: &pids}
-}
-
 // appPort returns the port that the application listens on, or "" for a worker without a port.
 func appPort(spec fsm.Spec, img image.InspectResponse) (nat.Port, error) {
 	if spec.Container.Port != 0 {
 		return nat.Port(strconv.Itoa(spec.Container.Port) + "/tcp"), nil
 	}
-	if c := spec.Container.Compose; c != nil && c.Worker {
+	if spec.Container.Options().Worker {
 		return "", nil
 	}
 	exposed := exposedTCP(img)

@@ -16,16 +16,25 @@ import (
 	"kontiki/internal/engine/docker/daemon"
 )
 
-// applyCompose replaces Kontiki's defaults with Docker's and applies the settings of a compose service.
-func (rn *Runner) applyCompose(b daemon.Blueprint, d *fsm.Deployment) {
-	c, limits := d.Spec.Container.Compose, d.Spec.Container.Resources
+// applyOptions applies the container's options to the blueprint. An unset option must leave its field at the zero value,
+// or the digest of existing containers changes and they are replaced.
+func (rn *Runner) applyOptions(b daemon.Blueprint, d *fsm.Deployment) {
+	c, r := d.Spec.Container.Options(), d.Spec.Container.Runtime
+	b.Config.Entrypoint, b.Config.User = r.Entrypoint, r.User
+	b.Host.ReadonlyRootfs, b.Host.ShmSize = r.ReadOnly, r.ShmSize
+	if r.Init {
+		b.Host.Init = &r.Init
+	}
+	for _, name := range slices.Sorted(maps.Keys(r.Ulimits)) {
+		b.Host.Ulimits = append(b.Host.Ulimits, &container.Ulimit{Name: name, Soft: r.Ulimits[name].Soft, Hard: r.Ulimits[name].Hard})
+	}
 	b.Config.WorkingDir, b.Config.StopSignal = c.WorkingDir, c.StopSignal
 	b.Config.Tty, b.Config.OpenStdin = c.TTY, c.StdinOpen
-	maps.Copy(b.Config.Labels, c.Labels) // cannot overwrite Kontiki's labels, because services may not use the prefix "kontiki."
+	maps.Copy(b.Config.Labels, c.Labels) // cannot overwrite Kontiki's labels, because containers may not use the prefix "kontiki."
 	b.Host.ExtraHosts, b.Host.GroupAdd, b.Host.Sysctls = c.ExtraHosts, c.GroupAdd, c.Sysctls
-	b.Host.Memory = limits.Memory
-	if limits.Pids == 0 {
-		b.Host.PidsLimit = nil
+	b.Host.Memory, b.Host.NanoCPUs = c.Limits.Memory, c.Limits.MilliCPU*1_000_000
+	if c.Limits.Pids != 0 {
+		b.Host.PidsLimit = &c.Limits.Pids
 	}
 	b.Host.CapAdd, b.Host.CapDrop = capabilities(c)
 	b.Host.Privileged, b.Host.SecurityOpt = c.Privileged, slices.Clone(c.SecurityOpt)
@@ -48,18 +57,21 @@ func (rn *Runner) applyCompose(b daemon.Blueprint, d *fsm.Deployment) {
 		b.Host.Devices = append(b.Host.Devices,
 			container.DeviceMapping{PathOnHost: device.Source, PathInContainer: device.Target, CgroupPermissions: cmp.Or(device.Permissions, "rwm")})
 	}
+	for _, path := range r.Tmpfs {
+		rn.addMount(b, d.Project, fsm.Mount{Type: fsm.MountTmpfs, Target: path})
+	}
 	for _, m := range c.Mounts {
 		rn.addMount(b, d.Project, m)
 	}
 }
 
 // capabilities returns the capabilities to add and to drop.
-func capabilities(c *fsm.Compose) (add, drop []string) {
+func capabilities(c fsm.ContainerOptions) (add, drop []string) {
 	if slices.Contains(c.CapAdd, "ALL") {
 		return []string{"ALL"}, slices.DeleteFunc(slices.Clone(c.CapDrop), func(name string) bool { return name == "ALL" })
 	}
 	if !slices.Contains(c.CapDrop, "ALL") {
-		add = slices.DeleteFunc(slices.Clone(fsm.DefaultCapabilities), func(name string) bool { return slices.Contains(c.CapDrop, name) })
+		add = slices.DeleteFunc(slices.Clone(c.Capabilities), func(name string) bool { return slices.Contains(c.CapDrop, name) })
 	}
 	return slices.Compact(slices.Sorted(slices.Values(append(add, c.CapAdd...)))), []string{"ALL"}
 }
