@@ -8,7 +8,7 @@ import (
 
 // This file gives one view of the two shapes in which deployments are stored; see service_workloads.go. Outside this
 // package, every deployment has services, and every service has workloads that run its replicas. A single container or a
-// site has one service, whose name is "" and whose only workload is the deployment itself.
+// site has one service, whose name is "". Its only workload is the deployment itself, unless several replicas share a node.
 
 // AllServices returns the deployment's services, sorted by name. For a workload, it returns the one service that it runs.
 func (d *Deployment) AllServices() []Member {
