@@ -26,7 +26,7 @@ func FullSpecs(t testing.TB) []fsm.Spec {
 				Mounts: []fsm.Mount{{Type: fsm.MountTmpfs, Target: "/cache"}}},
 			Runtime: fsm.Runtime{Entrypoint: []string{"init"}, User: "app", Init: true, ReadOnly: true, Tmpfs: []string{"/tmp"}, ShmSize: 64 << 20, CapAdd: []string{"FSETID"},
 				Ulimits: map[string]fsm.Ulimit{"nofile": {Soft: 1024, Hard: 2048}},
-				Preset: fsm.PresetDocker, WorkingDir: "/srv", StopSignal: "SIGQUIT", TTY: true, StdinOpen: true, GroupAdd: []string{"audio"}, CapDrop: []string{"KILL"},
+				Preset:  fsm.PresetDocker, WorkingDir: "/srv", StopSignal: "SIGQUIT", TTY: true, StdinOpen: true, GroupAdd: []string{"audio"}, CapDrop: []string{"KILL"},
 				ExtraHosts: []string{"legacy:192.0.2.7"}, Labels: map[string]string{"tier": "web"}, Sysctls: map[string]string{"net.core.somaxconn": "1024"},
 				SecurityOpt: []string{"no-new-privileges"}, Mounts: []fsm.Mount{{Type: fsm.MountHost, Source: "/srv/media", Target: "/media", ReadOnly: true}},
 				Devices: []fsm.Device{{Source: "/dev/dri", Target: "/dev/dri"}}, Privileged: true, NetworkMode: "bridge", PID: "host", IPC: "private"}},
@@ -59,7 +59,7 @@ func FullSpecs(t testing.TB) []fsm.Spec {
 	spec.Health.Command, other.Health.Path, other.Health.Type = nil, "", fsm.HealthCommand
 	spec.Snapshots.Hook, other.Failover = nil, fsm.FailoverPolicy{}                      // they exclude each other
 	spec.Build.Auto, other.Build.Target, other.Compose = false, "", fsm.ComposeOptions{} // so do these
-	withHostRights := spec // a preview cannot have them
+	withHostRights := spec                                                               // a preview cannot have them
 	for _, r := range []*fsm.Runtime{&spec.Container.Runtime, &other.Container.Runtime} {
 		r.Privileged, r.PID, r.Devices, r.Mounts = false, "private", nil, nil
 	}
