@@ -211,7 +211,9 @@ func (c *randomCluster) withCompose(t *testing.T, project string, s fsm.Spec, on
 	r.Preset, r.WorkingDir, r.StopSignal, r.TTY, r.StdinOpen, r.Privileged = fsm.PresetRestricted, "/"+c.word(), "SIGINT", true, true, true
 	r.GroupAdd, r.ExtraHosts, r.CapDrop, r.SecurityOpt = []string{c.word()}, []string{"old:192.0.2.8"}, []string{"KILL"}, []string{"no-new-privileges"}
 	r.NetworkMode, r.PID, r.IPC, r.Labels = "bridge", "host", "private", map[string]string{c.word(): c.word()}
-	r.Devices, r.Mounts = []fsm.Device{{Source: "/dev/c", Target: "/dev/d"}}, []fsm.Mount{{Type: fsm.MountHost, Source: "/srv/" + c.word(), Target: "/mnt/host", ReadOnly: true}}
+	r.Devices = []fsm.Device{{Source: "/dev/c", Target: "/dev/d", Permissions: "rw"}}
+	r.Mounts = []fsm.Mount{{Type: fsm.MountHost, Source: "/srv/" + c.word(), Target: "/mnt/host"},
+		{Type: fsm.MountDriver, Source: "share", Target: "/mnt/share", ReadOnly: true, Driver: "local", Options: map[string]string{"type": "nfs"}}}
 	if s.Container.Compose = compose; oneShot {
 		r.Sysctls = map[string]string{"kernel.shmmax": "1024"}
 		s.Container.Port, compose.Worker, compose.Restart = 0, true, fsm.RestartOnFailure
