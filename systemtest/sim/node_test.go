@@ -50,6 +50,10 @@ type node struct {
 var timing = cluster.Timing{Heartbeat: 600 * time.Millisecond, Election: 600 * time.Millisecond, Lease: 500 * time.Millisecond,
 	Commit: 100 * time.Millisecond, Hold: 3 * time.Second}
 
+// raftSnapshots makes Raft snapshots frequent. Like the default, Trailing exceeds the 32 entries that a follower may have stored
+// without the leader's knowledge. Otherwise the leader could find no common entry, and send an older snapshot again and again.
+var raftSnapshots = cluster.Snapshots{Threshold: 100, Trailing: 40, Interval: 5 * time.Second}
+
 // start starts the node's process, as node.Open and Run do.
 func (n *node) start() {
 	n.w.book.logStep("%s starts", n.id)
@@ -59,7 +63,7 @@ func (n *node) start() {
 	n.disk.begin(n.seam)
 	logger := slog.New(slog.NewTextHandler(childLog{}, &slog.HandlerOptions{Level: slog.LevelDebug})).With("on", n.id)
 	c, err := cluster.Open(cluster.Config{NodeID: n.id, ClusterID: "sim", Memory: n.store, Expect: n.known, Network: n.net, Timing: timing,
-		Machine: n.w.book.checker(n.id, n.fsm, n.seam), Snapshots: cluster.Snapshots{Threshold: 100, Trailing: 30, Interval: 5 * time.Second}, Logger: logger})
+		Machine: n.w.book.checker(n.id, n.fsm, n.seam), Snapshots: raftSnapshots, Logger: logger})
 	if err != nil {
 		n.w.fatalf("start %s: %v", n.id, err)
 	}

@@ -2,6 +2,7 @@ package sim
 
 import (
 	"encoding/json"
+	"errors"
 	"fmt"
 	"os"
 	"os/exec"
@@ -20,6 +21,9 @@ import (
 // inChild is the environment variable that marks such a process. Its working directory is its own.
 const inChild = "KONTIKI_SIM_CHILD"
 
+// maxCPU is the number of seconds after which such a process is killed, because a busy loop stops virtual time.
+const maxCPU = 120
+
 // childLog writes to the file that such a process inherits for its log.
 type childLog struct{}
 
@@ -37,7 +41,7 @@ type played struct {
 func play(t *testing.T, seed uint64, simulation func(t *testing.T, seed uint64) played) played {
 	t.Helper()
 	if os.Getenv(inChild) != "" {
-		if err := startupDone(); err != nil {
+		if err := errors.Join(startupDone(), syscall.Setrlimit(syscall.RLIMIT_CPU, &syscall.Rlimit{Cur: maxCPU, Max: maxCPU})); err != nil {
 			t.Fatal(err)
 		}
 		useHugePages()
