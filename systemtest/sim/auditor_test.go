@@ -108,7 +108,8 @@ func (a *auditor) checkSettings(s *fsm.State, d *fsm.Deployment, previous string
 		if appliesVariables && name != "db" && name != "sidecar" {
 			x.variable = variable
 		}
-		if !appliesVariables && d.Operation == "" { // a rollback keeps a replica count that the user has set
+		// A rollback keeps a replica count that the user has set. So do variables that were queued behind that operation.
+		if d.Operation == "" && (!appliesVariables || got[name].replicas == a.settings[previous][name].replicas) {
 			x.replicas = got[name].replicas
 		}
 		if live, found := a.settings[previous][name]; found && d.Automatic && live.volumes != describeVolumes(nil) && got[name] == live {
