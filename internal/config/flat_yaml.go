@@ -5,9 +5,8 @@ import (
 	"os"
 	"slices"
 	"strings"
-	"unicode"
 
-	"go.yaml.in/yaml/v4"
+	"github.com/goccy/go-yaml"
 
 	"kontiki/errs"
 )
@@ -59,13 +58,9 @@ func flatten(it *item) (text string, flat bool) {
 
 // WriteFlat encodes key-value pairs, in order, in the format that ReadFlat reads.
 func WriteFlat(pairs ...[2]string) ([]byte, error) {
-	all := &yaml.Node{Kind: yaml.MappingNode}
+	var all yaml.MapSlice
 	for _, p := range pairs {
-		value := &yaml.Node{Kind: yaml.ScalarNode, Tag: "!!str", Value: p[1]}
-		if strings.ContainsFunc(p[1], func(r rune) bool { return !unicode.IsPrint(r) }) {
-			value.Style = yaml.DoubleQuotedStyle
-		}
-		all.Content = append(all.Content, &yaml.Node{Kind: yaml.ScalarNode, Value: p[0]}, value)
+		all = append(all, yaml.MapItem{Key: p[0], Value: p[1]})
 	}
 	return yaml.Marshal(all)
 }

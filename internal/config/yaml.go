@@ -3,18 +3,25 @@ package config
 import (
 	"errors"
 	"fmt"
+	"regexp"
 	"slices"
 	"strings"
 
-	"go.yaml.in/yaml/v4"
+	"github.com/goccy/go-yaml"
+	"github.com/goccy/go-yaml/ast"
+	"github.com/goccy/go-yaml/lexer"
+	"github.com/goccy/go-yaml/parser"
+	"github.com/goccy/go-yaml/token"
 
 	"kontiki/errs"
 	"kontiki/internal/base/textfile"
 )
 
-// Limits on a document's size, including after alias expansion.
+// Limits on a document's size, including after alias expansion. The YAML parser needs quadratic time and memory for
+// some documents, so tokens are counted before parsing.
 const (
 	maxNodes    = 20_000
+	maxTokens   = 10_000
 	maxNesting  = 32
 	maxFileSize = 64 << 10 // bytes
 )
@@ -67,8 +74,12 @@ func bad(file string, line int, key, hint, format string, args ...any) error {
 	return e
 }
 
+// quoted matches the document text that parser errors quote, which may be a secret.
+var quoted = regexp.MustCompile(`"(?:[^"\\]|\\.)*"`)
+
 // parse parses a document whose root is a mapping. An empty document is an empty mapping.
 func parse(file string, content []byte, example string) (*item, error) {
+	hint := "see the example: " + example
 	if len(content) > maxFileSize {
 		return nil, bad(file, 1, "", "make the file shorter", "the file is longer than %d bytes", maxFileSize)
 	}
@@ -76,16 +87,33 @@ func parse(file string, content []byte, example string) (*item, error) {
 	if err != nil {
 		return nil, err
 	}
-	documents, err := loadDocuments(content)
-	if err != nil {
-		return nil, syntaxError(file, content, err, example)
+	tokens := lexer.Tokenize(string(content))
+	if line := limitError(tokens); line > 0 {
+		return nil, bad(file, line, "", "remove values or reduce the nesting", "the file has too many values")
 	}
-	b, root := &builder{file: file}, &item{form: mapping, line: 1}
-	for i, body := range slices.DeleteFunc(documents, isNull) {
-		if i > 0 {
-			return nil, bad(file, body.Line, "", "keep only one YAML document", "the file has several YAML documents")
+	if i := slices.IndexFunc(tokens, replaced); i >= 0 {
+		return nil, bad(file, tokens[i].Position.Line, "", "use the character itself instead of an escape sequence", "invalid \\u escape sequence")
+	}
+	tree, err := parser.Parse(tokens, 0, parser.AllowDuplicateMapKey())
+	if err != nil {
+		var syntax *yaml.SyntaxError
+		if errors.As(err, &syntax) && syntax.Token != nil {
+			return nil, bad(file, syntax.Token.Position.Line, "", hint, "%s", quoted.ReplaceAllString(syntax.Message, "…"))
 		}
-		if root, err = b.build(body, 0); err != nil {
+		return nil, bad(file, 1, "", hint, "%w", err)
+	}
+	b := &builder{file: file, anchors: map[string]ast.Node{}, within: map[string]bool{}}
+	root := &item{form: mapping, line: 1}
+	seen := false
+	for _, doc := range tree.Docs {
+		if doc.Body == nil || doc.Body.Type() == ast.CommentType || doc.Body.Type() == ast.NullType {
+			continue
+		}
+		if seen {
+			return nil, bad(file, lineOf(doc.Body), "", "keep only one YAML document", "the file has several YAML documents")
+		}
+		seen = true
+		if root, err = b.build(doc.Body, 0); err != nil {
 			return nil, err
 		}
 		if root.form != mapping {
@@ -95,87 +123,129 @@ func parse(file string, content []byte, example string) (*item, error) {
 	return root, nil
 }
 
-// syntaxError rewords a parser error. The result never quotes the document, which may contain secrets.
-func syntaxError(file string, content []byte, err error, example string) error {
-	e := &yaml.LoadError{Message: "invalid YAML"}
-	errors.As(err, &e)
-	lines := strings.Split(strings.TrimRight(string(content), "\n"), "\n")
-	line := min(max(1, e.Mark.Line), len(lines)) // the end of the file has no line of its own
-	switch {
-	case strings.HasPrefix(e.Message, "unknown anchor"):
-		return bad(file, line, "", "quote a string that begins with *, or define the anchor &name before the alias *name", "an alias (*) refers to an undefined anchor")
-	case strings.Contains(e.Message, "Unicode character escape"):
-		return bad(file, line, "", "use the character itself instead of an escape sequence", "invalid \\u escape sequence")
-	case strings.Contains(e.ContextMsg, "quoted scalar") || strings.Contains(e.ContextMsg, "simple key") || strings.Contains(e.ContextMsg, "flow") && e.Mark.Column == 1:
-		line = min(line, e.ContextMark.Line) // where the unfinished string, key or collection begins
-	case strings.HasPrefix(e.Message, "mapping values") && line > 1 && strings.Count(lines[line-1]+" ", ": ") == 1:
-		line-- // this key continues the text of the line above, which probably lacks its colon
+// replaced reports whether the lexer substituted U+FFFD for an invalid escape, such as half of a surrogate pair.
+func replaced(t *token.Token) bool {
+	return t.Type == token.DoubleQuoteType && strings.Count(t.Value, "\ufffd") > strings.Count(t.Origin, "\ufffd")
+}
+
+// limitError returns the line at which a document exceeds the token or nesting limit, or 0 if it does not.
+func limitError(tokens token.Tokens) int {
+	brackets := 0
+	var columns []int // columns of the enclosing lists and keys
+	for i, t := range tokens {
+		at := t
+		switch t.Type {
+		case token.SequenceStartType, token.MappingStartType:
+			brackets++
+			at = nil
+		case token.SequenceEndType, token.MappingEndType:
+			brackets = max(0, brackets-1)
+			at = nil
+		case token.MappingValueType:
+			if i > 0 {
+				at = tokens[i-1] // measure the indentation of the key, not of the colon
+			}
+		case token.SequenceEntryType, token.MappingKeyType:
+		default:
+			at = nil
+		}
+		if at != nil {
+			for len(columns) > 0 && columns[len(columns)-1] >= at.Position.Column {
+				columns = columns[:len(columns)-1]
+			}
+			columns = append(columns, at.Position.Column)
+		}
+		if i >= maxTokens || brackets > maxNesting || len(columns) > maxNesting {
+			return t.Position.Line
+		}
 	}
-	return bad(file, line, "", "see the example: "+example, "%s", e.Message)
+	return 0
 }
 
-func isNull(n *yaml.Node) bool {
-	return n.Kind == yaml.ScalarNode && n.Style == 0 && n.ShortTag() == "!!null"
-}
-
-// builder converts the parser's tree to items. Aliases are expanded at each use and count toward the limits, which also ends
-// an alias that refers to itself.
+// builder converts the parser's tree to items. Aliases are expanded at each use and count toward the node limit.
 type builder struct {
-	file  string
-	nodes int
+	file    string
+	anchors map[string]ast.Node
+	within  map[string]bool // anchors that are being built
+	nodes   int
 }
 
-func (b *builder) build(n *yaml.Node, depth int) (*item, error) {
-	it := &item{line: n.Line}
-	switch b.nodes++; {
-	case b.nodes > maxNodes || depth > maxNesting:
-		return nil, bad(b.file, n.Line, "", "remove values or reduce the nesting", "the file has too many values")
-	case n.Style&yaml.TaggedStyle != 0 || n.Tag == "!":
-		return nil, bad(b.file, n.Line, "", "use only plain YAML keys, values and lists", "tag is not supported")
-	case n.Kind == yaml.AliasNode:
-		return b.build(n.Alias, depth+1)
-	case n.Kind == yaml.MappingNode:
+func lineOf(n ast.Node) int {
+	if t := n.GetToken(); t != nil && t.Position != nil {
+		return t.Position.Line
+	}
+	return 1
+}
+
+func (b *builder) build(n ast.Node, depth int) (*item, error) {
+	if b.nodes++; b.nodes > maxNodes || depth > maxNesting {
+		return nil, bad(b.file, lineOf(n), "", "remove values or reduce the nesting", "the file has too many values")
+	}
+	it := &item{line: lineOf(n)}
+	switch n := n.(type) {
+	case *ast.TagNode: // matched first, because the library's TagNode would also match as a scalar
+	case ast.MapNode:
 		return b.mapping(it, n, depth)
-	case n.Kind == yaml.SequenceNode:
+	case *ast.SequenceNode:
 		it.form = list
-		for _, v := range n.Content {
+		for _, v := range n.Values {
 			sub, err := b.build(v, depth+1)
 			if err != nil {
 				return nil, err
 			}
 			it.items = append(it.items, sub)
 		}
-	case isNull(n):
+		return it, nil
+	case *ast.AnchorNode:
+		b.anchors[n.Name.GetToken().Value] = n.Value
+		return b.build(n.Value, depth+1)
+	case *ast.AliasNode:
+		return b.alias(n, depth)
+	case *ast.NullNode:
 		it.form = empty
-	default:
-		it.form, it.text = scalar, scalarText(n)
+		return it, nil
+	case *ast.LiteralNode:
+		it.form, it.text = scalar, n.Value.Value
+		return it, nil
+	case ast.ScalarNode:
+		it.form, it.text = scalar, n.GetToken().Value
+		return it, nil
 	}
-	return it, nil
+	return nil, bad(b.file, it.line, "", "use only plain YAML keys, values and lists", "%s is not supported", strings.ToLower(n.Type().String()))
 }
 
-func (b *builder) mapping(it *item, n *yaml.Node, depth int) (*item, error) {
-	it.form = mapping
-	if n.Style != yaml.FlowStyle {
-		it.line = n.Content[0].Line // not the line of its anchor
+func (b *builder) alias(n *ast.AliasNode, depth int) (*item, error) {
+	name := n.Value.GetToken().Value
+	value, ok := b.anchors[name]
+	if !ok || b.within[name] {
+		return nil, bad(b.file, lineOf(n), "", "quote a string that begins with *, or define the anchor &name before the alias *name", "an alias (*) refers to an undefined anchor")
 	}
+	b.within[name] = true
+	defer delete(b.within, name)
+	return b.build(value, depth+1)
+}
+
+func (b *builder) mapping(it *item, n ast.MapNode, depth int) (*item, error) {
+	it.form = mapping
 	var merged []*item
-	for pair := range slices.Chunk(n.Content, 2) {
-		key, name := pair[0], scalarText(pair[0])
-		if key.Kind != yaml.ScalarNode || key.Style&yaml.TaggedStyle != 0 {
-			return nil, bad(b.file, key.Line, "", "use the form key: value", "complex YAML keys are not supported")
+	for entries := n.MapRange(); entries.Next(); {
+		kv := entries.KeyValue()
+		if kv.Key.Type() == ast.MappingKeyType {
+			return nil, bad(b.file, lineOf(kv), "", "use the form key: value", "complex YAML keys are not supported")
 		}
-		value, err := b.build(pair[1], depth+1)
+		key, line := kv.Key.GetToken().Value, lineOf(kv.Key)
+		value, err := b.build(kv.Value, depth+1)
 		if err != nil {
 			return nil, err
 		}
-		if name == "<<" && key.Style == 0 {
+		if kv.Key.IsMergeKey() {
 			merged = append(merged, value)
 			continue
 		}
-		if i := slices.IndexFunc(it.entries, func(e entry) bool { return e.key == name }); i >= 0 {
-			return nil, bad(b.file, key.Line, name, "remove one of them", "duplicate key, first set at line %d", it.entries[i].line)
+		if i := slices.IndexFunc(it.entries, func(e entry) bool { return e.key == key }); i >= 0 {
+			return nil, bad(b.file, line, key, "remove one of them", "duplicate key, first set at line %d", it.entries[i].line)
 		}
-		it.entries = append(it.entries, entry{name, key.Line, value})
+		it.entries = append(it.entries, entry{key, line, value})
 	}
 	for _, m := range merged {
 		if err := b.merge(it, m); err != nil {
