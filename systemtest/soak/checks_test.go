@@ -82,7 +82,9 @@ var outageAlerts = []string{"engine_down", "network_down", "tunnel_blocked", "no
 // idle returns nil if all nodes work and no operation is in progress.
 func (r *run) idle() error {
 	for _, m := range r.machines {
-		if err := r.clients[m].ReadyForWrites(r.ctx); err != nil {
+		// The CLI's reads may lag on a node that has just returned. A consistent read waits until the node has caught up.
+		_, err := r.clients[m].Trash(r.ctx, "")
+		if err := errors.Join(err, r.clients[m].ReadyForWrites(r.ctx)); err != nil {
 			return fmt.Errorf("%s: %w", m.Name, err)
 		}
 	}

@@ -18,7 +18,7 @@ func (r *run) snapshot(a *application) result {
 	return r.kontiki("volume snapshot %s --max-pause 1m", a.name)
 }
 
-// restorable returns the complete snapshots. It usually creates one only if there is none.
+// restorable returns the complete snapshots, and creates one if there is none.
 func (r *run) restorable(a *application) []fsm.VolumeSnapshot {
 	for {
 		all := slices.DeleteFunc(r.snapshots(a).Items, func(s fsm.VolumeSnapshot) bool { return s.Status != fsm.SnapshotComplete })
