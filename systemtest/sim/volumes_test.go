@@ -91,7 +91,7 @@ func (e *engines) lose(r fsm.VolumeRecord) bool {
 // isDiscardedCopy reports whether the volume was written by a move, restore or failover that did not complete.
 func (e nodeEngine) isDiscardedCopy(v *dockerVolume) bool {
 	p := e.n.fsm.State().Project(v.Project)
-	return !v.mounted && p != nil && slices.ContainsFunc(p.StaleVolumes, func(s fsm.StaleVolume) bool {
+	return !(v.mounted && v.hasData) && p != nil && slices.ContainsFunc(p.StaleVolumes, func(s fsm.StaleVolume) bool {
 		return s.Deleting && s.Name == v.Name && s.Node == v.node && s.Generation == v.Generation
 	})
 }
