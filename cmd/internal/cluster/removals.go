@@ -76,7 +76,7 @@ func (r *removalsCmd) list(held []api.Peer, objects []api.HeldRemoval) error {
 		return r.app.PrintJSON(struct {
 			cli.Items[api.Peer]
 			Objects []api.HeldRemoval `json:"objects"`
-		}{cli.Items[api.Peer]{held}, objects})
+		}{cli.Items[api.Peer]{Items: held}, objects})
 	}
 	err := cli.PrintList(r.app, held, []string{"node", "held back", "of", "confirmed", "since"}, func(p api.Peer) []string {
 		held := p.Removals

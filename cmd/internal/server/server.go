@@ -13,7 +13,6 @@ import (
 
 	"kontiki/cmd/internal/cli"
 	"kontiki/errs"
-	"kontiki/internal/base/loopback"
 	"kontiki/internal/config/contexts"
 	"kontiki/node"
 )
@@ -142,15 +141,4 @@ func (s *serverCmd) print(out Info) error {
 		return nil
 	}
 	return s.printDevUsage(out)
-}
-
-// freePorts returns n unused loopback addresses, reserved until this process exits.
-func freePorts(n int) (addrs []string, err error) {
-	addrs = make([]string, n)
-	for i := range addrs {
-		if addrs[i], err = loopback.Address(); err != nil {
-			return nil, err
-		}
-	}
-	return addrs, nil
 }

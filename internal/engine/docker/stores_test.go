@@ -57,7 +57,7 @@ func TestSystemImageIsIdenticalInBothStores(t *testing.T) {
 				t.Fatal(err)
 			}
 			if same, err := to.FindImage(t.Context(), here.ID); err != nil || ref.Identity != "" && same.Identity != ref.Identity {
-				t.Errorf("it is %s there and %s here, %v", ref.Identity, same, err)
+				t.Errorf("it is %s there and %s here, %v", ref.Identity, same.Identity, err)
 			}
 			if err := to.Tag(t.Context(), d.Project, d.ID, ref); err != nil {
 				t.Fatal(err)
