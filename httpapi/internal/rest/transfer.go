@@ -90,6 +90,9 @@ func (c *Call) Attach(contentType, filename string, write func(io.Writer) error)
 		c.Logger.Warn("download was interrupted", "file", filename, "error", err, "actor", c.Actor(), "request_id", c.ID)
 		panic(http.ErrAbortHandler)
 	}
+	if errs.CodeOf(err) == errs.Internal { // nothing was sent, so clients may retry, also on another node
+		return errs.New(errs.Unavailable, "failed to create %s: %w", filename, err).WithHint("retry; the node's log has the details")
+	}
 	return err
 }
 
