@@ -32,9 +32,11 @@ func init() {
 // AwaitsPlacement reports whether a numbered deployment has its images and is waiting for a DeploymentPlace.
 func (d *Deployment) AwaitsPlacement() bool { return d.WaitingFor == waitingForScheduler }
 
-// CanShareNodes reports whether a single container's replicas may run on the same node.
+// CanShareNodes reports whether a single container's replicas may run on the same node. They may not if they would
+// write to the same storage or listen on the same ports.
 func (d *Deployment) CanShareNodes() bool {
-	return !d.IsChild() && !d.Preview && !d.HasVolumes() && !d.Spec.Container.Options().HostNetwork && d.Spec.Replicas > 1 && d.Spec.Replicas <= maxChildren
+	return !d.IsChild() && !d.Preview && !IsPreviewName(d.Project) && d.Spec.Replicas > 1 && d.Spec.Replicas <= maxChildren &&
+		!d.HasVolumes() && !d.Spec.Exclusive() && !d.Spec.Container.Options().HostNetwork
 }
 
 // PlacementGroup is a set of new workloads that must run on the same node, because they share volumes.

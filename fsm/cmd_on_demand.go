@@ -98,6 +98,9 @@ func (t *tx) stopOnDemandFor(d *Deployment) {
 // restart them constantly.
 func (s *State) CheckOnDemand(d *Deployment) error {
 	switch {
+	case d.IsParent() && !d.hasNamedServices(), d.IsChild() && d.Service == "":
+		return errs.New(errs.Conflict, "deployment #%d of project %q cannot be started on demand: it has more replicas than the cluster had nodes",
+			d.Number, d.Project).WithHint("to run that deployment, roll back to it: kontiki rollback %s", d.CreatedBy())
 	case d.IsParent() || d.IsChild():
 		return errs.New(errs.Conflict, "deployment #%d of project %q cannot be started on demand: it has several services and would run old code against live data",
 			d.Number, d.Project).WithHint("to run that deployment, roll back to it: kontiki rollback %s", cmp.Or(d.Parent, d.ID))

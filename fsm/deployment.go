@@ -198,7 +198,7 @@ func (d *Deployment) nodes() []string {
 // Listens reports whether the deployment accepts requests: it is a static site, or an application with a port. A parent
 // deployment accepts requests if one of its services has a route.
 func (d *Deployment) Listens() bool {
-	if d.IsParent() {
+	if d.hasNamedServices() {
 		return slices.ContainsFunc(d.Members, func(m Member) bool { return len(m.Routes) > 0 })
 	}
 	return !d.IsImage() || slices.ContainsFunc(d.Instances, func(i Instance) bool { return i.Endpoint != "" })

@@ -1,6 +1,7 @@
 package agent
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -123,8 +124,8 @@ func (a *Agent) whenReady(ctx context.Context, d *fsm.Deployment, log *stepLog, 
 // declared workers.
 func (a *Agent) requirePort(ctx context.Context, d *fsm.Deployment) error {
 	s := a.cfg.Replica.State()
-	active := s.ActiveFor(d)
-	if d.Status != fsm.StatusRunning || d.Spec.Container.Compose != nil || d.RollbackOf != "" || active == nil || !active.Listens() {
+	active, numbered := s.ActiveFor(d), cmp.Or(s.Deployment(d.CreatedBy()), d)
+	if d.Status != fsm.StatusRunning || d.Spec.Container.Compose != nil || numbered.RollbackOf != "" || active == nil || !active.Listens() {
 		return nil
 	}
 	o, err := a.cfg.Apps.Containers.ExpectedContainer(ctx, d)

@@ -51,13 +51,13 @@ func statusOf(s *fsm.State, p *fsm.Project, c fsm.CommitStatus) report {
 		case d.Status == fsm.StatusFailed:
 			return is("failed", forge.Failed, fmt.Sprintf("Deployment #%d failed", d.Number))
 		case d.Skipped():
-			if live := s.ActiveOf(s.Project(d.Project)); live != nil && live.Listens() {
+			if live := s.ActiveOf(s.Project(d.Project)); live != nil && s.WithServices(live).Listens() {
 				r.URL = siteURL(s, live)
 			}
 			return is("skipped", forge.Success, unaffected)
 		case d.Status == fsm.StatusCancelled:
 			return is("canceled", forge.Canceled, fmt.Sprintf("Deployment #%d was canceled", d.Number))
-		case d.Listens():
+		case s.WithServices(d).Listens():
 			r.URL = siteURL(s, d)
 		}
 		if reason, _ := s.WithServices(d).NotRunning(); reason != "" {

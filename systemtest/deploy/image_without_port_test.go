@@ -30,6 +30,10 @@ func TestSystemImagesWithoutPort(t *testing.T) {
 		}
 		c.AwaitServing(t, harness.Host("shop"), "/", "v1")
 	}
+	crowded := api.Spec{Replicas: new(fsm.Replicas(len(c.Nodes) + 1))}
+	if d := c.AwaitStatus(t, c.DeployImage(t, "shop", works, crowded), fsm.StatusFailed); d.Failure.Code != errs.Invalid {
+		t.Errorf("with more replicas than nodes, the deployment failed with %+v", d.Failure)
+	}
 
 	if d := c.AwaitStatus(t, c.DeployImage(t, "worker", crashes, api.Spec{}), fsm.StatusFailed); d.Failure.Code != errs.Unhealthy ||
 		!strings.Contains(d.Failure.Message, "no configuration") {
@@ -37,5 +41,8 @@ func TestSystemImagesWithoutPort(t *testing.T) {
 	}
 	if d := c.AwaitStatus(t, c.DeployImage(t, "worker", works, api.Spec{}), fsm.StatusActive); d.Listens() {
 		t.Errorf("the worker is at %+v", d.Instances)
+	}
+	if d := c.AwaitStatus(t, c.DeployImage(t, "worker", works, crowded), fsm.StatusActive); d.Listens() || len(d.Instances) <= len(c.Nodes) {
+		t.Errorf("with more replicas than nodes, the worker is at %+v", d.Instances)
 	}
 }
