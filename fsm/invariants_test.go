@@ -100,8 +100,8 @@ func checkDeployment(t *rapid.T, old, d *Deployment) {
 		for _, s := range d.Steps {
 			open = open || s.Phase == d.Phase && (s.State == StepPending || s.State == StepFailed)
 		}
-		if !open {
-			t.Fatalf("nobody has to do anything for deployment %s in %s: %s", d.ID, d.Phase, steps(d))
+		if open == d.AwaitsPlacement() {
+			t.Fatalf("deployment %s in %s must wait for either a step or the scheduler: %s", d.ID, d.Phase, steps(d))
 		}
 		checkPhases(t, d)
 	}

@@ -10,6 +10,7 @@ import (
 	"pgregory.net/rapid"
 
 	"kontiki/errs"
+	"kontiki/internal/base/feature"
 	"kontiki/internal/base/testtier"
 	"kontiki/systemtest/released"
 )
@@ -32,6 +33,7 @@ func (w *world) volumeData() Body {
 		RecoveryStart{ID: id, Project: "blog", Volume: name, Node: node}, StaleVolumeSnapshot{Project: "blog", Name: name, Node: node, Generation: generation},
 		ImageStored{Project: "blog", Image: digest("image"), Digest: someDigests.Draw(w.T, "digest")},
 		SnapshotCreate{Project: "blog"}, MoveStart{ID: id, Project: "blog", To: node}, FailoverStart{ID: id, Project: "blog", From: node},
+		NodeRebalanced{ID: node, Index: s.Node(node).RebalanceIndex},
 		NodeStatus{ID: node, State: NodeReady}, NodeStatus{ID: node, State: rapid.SampledFrom([]NodeState{NodeReady, NodeLost}).Draw(w.T, "state")},
 	}
 	if e := pick(w, "trash entry", slices.Values(s.Trash())); e != nil {
@@ -78,7 +80,12 @@ func (w *world) volumeData() Body {
 		reports = append(reports, FailoverReport{Project: "blog", ID: p.Failover.ID, Error: failure})
 	}
 	for d := range s.WorkloadsOf("blog") {
-		if !d.Status.Terminal() {
+		switch {
+		case d.AwaitsPlacement():
+			reports = append(reports, DeploymentPlace{ID: d.ID, Workloads: map[string]Assignment{d.ID: {Nodes: []string{node}, Reason: "drawn"}}})
+		case d.Status == StatusQueued && s.Has(feature.LeaderPlacement):
+			reports = append(reports, DeploymentStart{ID: d.ID, Builder: node, Targets: []string{node}, PlaceLater: true})
+		case !d.Status.Terminal():
 			reports = append(reports, w.progress())
 		}
 	}

@@ -146,6 +146,14 @@ func (s *script) verbs() map[string]func(args []string) error {
 		"start": func(a []string) error { // start <deployment> <builder> <target>…
 			return w.try(fsm.DeploymentStart{ID: w.id(a[0]), Builder: a[1], Targets: a[2:]})
 		},
+		"upgrade": func([]string) error { return w.try(fsm.ClusterLevel{Level: fsm.LevelNewest}) },
+		"build": func(a []string) error { // build <deployment> <builder>: it starts, and awaits placement once it has its image
+			err := w.try(fsm.DeploymentStart{ID: w.id(a[0]), Builder: a[1], Targets: a[1:], PlaceLater: true})
+			for err == nil && !w.deployment(a[0]).AwaitsPlacement() {
+				err = w.report(a[0], a[1], nil)
+			}
+			return err
+		},
 		"assign": func(a []string) error { // assign <deployment> <builder> <target>…
 			d := w.deployment(a[0])
 			return w.try(fsm.DeploymentAssign{ID: d.ID, Phase: d.Phase, Builder: a[1], Targets: a[2:], Reason: "told"})
@@ -326,6 +334,10 @@ func (w *world) describe(bodies []fsm.Body) []string {
 			line += " " + b.ID
 		case fsm.DeploymentStart:
 			line += fmt.Sprintf(" %s builder=%s targets=%v", w.named[b.ID], b.Builder, b.Targets)
+		case fsm.DeploymentPlace:
+			line += fmt.Sprintf(" %s %v (%s)", w.named[b.ID], b.Workloads[b.ID].Nodes, b.Workloads[b.ID].Reason)
+		case fsm.NodeRebalanced:
+			line += " " + b.ID
 		case fsm.DeploymentAssign:
 			line += fmt.Sprintf(" %s %s builder=%s targets=%v (%s)", w.named[b.ID], b.Phase, b.Builder, b.Targets, b.Reason)
 		case fsm.DeploymentRetry:
