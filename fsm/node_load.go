@@ -6,7 +6,7 @@ import (
 )
 
 const (
-	// assumedMemory is what a container with neither a reservation nor a limit is expected to use.
+	// assumedMemory is the expected memory use of a container with neither a reservation nor a limit.
 	assumedMemory = 128 << 20
 	// highUsagePercent is the threshold for a node's expected memory or CPU use. Above it, the scheduler prefers other
 	// nodes.

@@ -20,7 +20,7 @@ var hostOptions = map[string]Runtime{
 	"volume-driver":                   {Mounts: []Mount{{Type: MountDriver, Source: "root", Target: "/host", Options: map[string]string{"device": "/", "o": "bind"}}}},
 }
 
-// A project file is read on the builder, so whoever can push to the repository controls the spec in its report.
+// A project file is read on the builder, so anyone with push access to the repository controls the spec in its report.
 func TestProjectFileGainsNoHostRight(t *testing.T) {
 	for right, runtime := range hostOptions {
 		m := atLevel(t, LevelNewest)

@@ -34,7 +34,7 @@ func New(d Deps) http.Handler {
 	return deadline.Handler(s.engine(handlers))
 }
 
-// newServer gives each subject its dependencies, and returns the handlers of all subjects by route name.
+// newServer passes each subject its dependencies, and returns the handlers of all subjects by route name.
 func newServer(d Deps) (*server, map[string]handler) {
 	digest := d.Fingerprint
 	if digest == nil {

@@ -18,7 +18,7 @@ import (
 // the delivery only in the body. Its deliveries are authenticated by the password in the basic authentication header.
 const azure fsm.GitProvider = "azure"
 
-// Delivery is what a git server sends to a webhook. Its body is parsed only on request, so that it can be verified first.
+// Delivery is a webhook request from a git server. Its body is parsed only on request, so that it can be verified first.
 type Delivery struct {
 	// Verify reports whether the delivery was sent by a server that has the secret.
 	Verify func(secret string) bool

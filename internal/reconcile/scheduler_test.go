@@ -19,7 +19,7 @@ import (
 
 const gib = 1 << 30
 
-// fleet drives many projects through the planner, on nodes with Docker that do what they are told.
+// fleet drives many projects through the planner, on simulated Docker nodes that complete every order.
 type fleet struct {
 	*world
 	fail     failer

@@ -88,7 +88,7 @@ func (s *serverCmd) run(ctx context.Context) error {
 	return s.serve(ctx, n, cfg, Info{Cluster: id.ClusterID, Node: id.NodeID})
 }
 
-// Info is what server prints once it listens.
+// Info is the output of kontiki server once it is listening.
 type Info struct {
 	Cluster string `json:"cluster"`
 	Node    string `json:"node"`

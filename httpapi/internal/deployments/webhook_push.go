@@ -147,7 +147,7 @@ func ignored(c *rest.Call, why string) error {
 	return c.Reply(http.StatusOK, api.HookAnswer{Ignored: why})
 }
 
-// pushAttempts is how many times a rejected forge.Delivery can be redelivered.
+// pushAttempts is how many times a rejected delivery can be redelivered.
 const pushAttempts = 16
 
 // pushed commits a push. The command ID is derived from the delivery, so a redelivery through any node is deduplicated.

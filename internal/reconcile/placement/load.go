@@ -13,7 +13,7 @@ const (
 	defaultMilliCPU = 2000
 )
 
-// load is what the containers on a node need, according to their specs. A container counts with its reservations, or
+// load is the resources that the containers on a node need, according to their specs. A container counts with its reservations, or
 // else with its limits.
 type load struct {
 	// NodeLoad.ExpectedMemory omits the containers that declare no memory, so that a guess never splits an application.

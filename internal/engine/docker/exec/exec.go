@@ -1,4 +1,4 @@
-// Package exec gives users access to containers: it runs commands, copies files and forwards ports.
+// Package exec runs commands in containers, copies files to and from them, and forwards ports.
 package exec
 
 import (

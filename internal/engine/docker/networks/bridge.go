@@ -77,7 +77,7 @@ func hostname(d *fsm.Deployment) string {
 	return fmt.Sprintf("%s-%x", name, sum[:5])
 }
 
-// connect gives the blueprint a fixed address on the bridge.
+// connect assigns the blueprint a fixed address on the bridge.
 func (br *Bridge) connect(b *daemon.Blueprint, bridge string, addr netip.Addr, kind [2]byte) {
 	endpoint := &dockernet.EndpointSettings{IPAMConfig: &dockernet.EndpointIPAMConfig{IPv4Address: addr.String()}}
 	if mac := network.MAC(kind, addr).String(); versions.LessThan(br.API.ClientVersion(), "1.44") {
