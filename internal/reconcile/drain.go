@@ -56,7 +56,7 @@ func (p *planner) planEngines(r *removals) {
 // sorted nodes that would take over, including those already starting a replica. The list is empty if there are enough
 // other replicas or no node can take over. Nodes that are not in hosts count as having disk space and a working engine.
 func Elsewhere(s *fsm.State, node string, hosts map[string]placement.Host) map[string][]string {
-	p := &planner{s: s, settings: s.Settings(), o: Observation{Known: Known{Hosts: hosts}}}
+	p := &planner{s: s, settings: s.Settings(), o: Observation{Known: Known{Hosts: hosts}}, load: map[string]int{}}
 	for n := range s.Nodes() {
 		if n.ID == node && n.Drain == "" {
 			c := *n
@@ -64,10 +64,10 @@ func Elsewhere(s *fsm.State, node string, hosts map[string]placement.Host) map[s
 		}
 		p.nodes = append(p.nodes, n)
 	}
+	p.schedule()
 	out := map[string][]string{}
 	for _, d := range slices.Concat(p.actives(), p.ownHostOnly()) {
 		if d.Serves(node) {
-			p.placeMissingReplicas(d)
 			out[d.ID] = p.startingOn(d)
 		}
 	}

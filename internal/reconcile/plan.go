@@ -9,6 +9,15 @@ import (
 // are applied, calling Plan with the same observation does not return them again.
 func Plan(s *fsm.State, o Observation) []fsm.Body { return plan(s, o).out }
 
+// schedule runs the steps that choose nodes. Each choice adds to the load that the later ones see.
+func (p *planner) schedule() {
+	p.planRunning()
+	p.placeBuilt()
+	p.startQueued()
+	p.planOnDemand()
+	p.planPlacement()
+}
+
 // plan runs all planning steps and returns the planner with their results.
 func plan(s *fsm.State, o Observation) *planner {
 	p := &planner{s: s, o: o, settings: s.Settings(), load: map[string]int{}}
@@ -17,11 +26,7 @@ func plan(s *fsm.State, o Observation) *planner {
 	}
 	p.planNodes()
 	p.planVolumeFailovers()
-	p.planRunning()
-	p.placeBuilt()
-	p.startQueued()
-	p.planOnDemand()
-	p.planPlacement()
+	p.schedule()
 	p.planRepairs()
 	p.planHealth()
 	p.planRollbacks()
