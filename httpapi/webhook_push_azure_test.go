@@ -20,7 +20,7 @@ func azureBody(id, subscription string, updates ...string) string {
 	}
 	return fmt.Sprintf(`{"subscriptionId":%q,"notificationId":3,"id":%q,"eventType":"git.push","publisherId":"tfs",
 		"message":{"text":"somebody pushed updates to site:main"},"resource":{"commits":[],"refUpdates":[%s],
-		"repository":{"id":"278d5cd2","name":"site","project":{"name":"Shop","state":"wellFormed"},"defaultBranch":"refs/heads/main",
+		"repository":{"id":"278d5cd2","name":"app","project":{"name":"Shop","state":"wellFormed"},"defaultBranch":"refs/heads/main",
 		"remoteUrl":"https://dev.azure.com/contoso/Shop/_git/site"},"pushId":14},"resourceVersion":"1.0"}`, subscription, id, strings.Join(refs, ","))
 }
 

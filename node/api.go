@@ -19,6 +19,7 @@ import (
 	"kontiki/internal/member/statecheck"
 	"kontiki/internal/monitor"
 	"kontiki/internal/reconcile"
+	"kontiki/internal/secret/credential"
 	"kontiki/internal/source"
 )
 
@@ -110,6 +111,17 @@ func (n *Node) Leader() (string, time.Duration) { return n.readiness.Leader() }
 // apiApps returns the API's dependencies for git and image sources, containers and secrets.
 func (n *Node) apiApps() httpapi.Apps {
 	return httpapi.Apps{Secrets: n.secrets, ProjectLogs: n.logs, Exec: n.exec, Channels: n.notify, Fingerprint: n.Fingerprint,
-		NormalizeImage: engine.NormalizeImage, CheckGit: build.CheckGit, Collectable: reconcile.Collectable,
+		NormalizeImage: engine.NormalizeImage, CheckGit: build.CheckGit, BranchHead: n.branchHead, Collectable: reconcile.Collectable,
 		Unneeded: reconcile.Unneeded, Obtainable: n.images.CheckAvailable}
+}
+
+// branchHead implements httpapi.Apps.BranchHead.
+func (n *Node) branchHead(ctx context.Context, project string, g fsm.Git) (head string, err error) {
+	state, c := n.fsm.State(), credential.Credential{}
+	if known := state.Credential(g.Credential); known != nil && known.Serves(project) {
+		if c, err = n.secrets.Credential(ctx, g.Credential); err != nil {
+			return "", err
+		}
+	}
+	return build.BranchHead(ctx, g, c, state.Settings().Sources)
 }

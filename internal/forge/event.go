@@ -33,7 +33,12 @@ func (e PullRequestEvent) Relevant() bool {
 // IsFor reports whether the event is about the repository at gitURL. A webhook of an organization also receives the events of
 // other repositories, whose pull requests have the same numbers.
 func (e PullRequestEvent) IsFor(gitURL string) bool {
-	return e.Repository != "" && strings.HasSuffix(strings.ToLower("/"+repositoryPath(gitURL)), strings.ToLower("/"+e.Repository))
+	return e.Repository != "" && isRepository(gitURL, e.Repository)
+}
+
+// isRepository reports whether gitURL ends with the repository's path. The server may be installed below a path of its own.
+func isRepository(gitURL, path string) bool {
+	return strings.HasSuffix(strings.ToLower("/"+repositoryPath(gitURL)), strings.ToLower("/"+path))
 }
 
 // repositoryPath returns the path of a repository URL in any of git's forms, without ".git" and outer slashes.

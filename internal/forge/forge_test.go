@@ -71,11 +71,12 @@ func TestStatusRequestURL(t *testing.T) {
 		gitURL, server, want string
 	}{
 		{fsm.GitHub, "git@github.com:team/app.git", "github.com", "api.github.com/repos/team/app"},
+		{fsm.GitHub, "acme@acme.ghe.com:team/app.git", "acme.ghe.com", "api.acme.ghe.com/repos/team/app"},
 		{fsm.GitHub, "https://git.example.org/team/app", "git.example.org:443", "git.example.org/api/v3/repos/team/app"},
 		{fsm.GitLab, "https://git.example.org/a/b/app.git", "git.example.org", "git.example.org/api/v4/projects/a%2Fb%2Fapp"},
 		{fsm.Gitea, "https://example.org:3000/gitea/team/app.git", "example.org:3000", "example.org:3000/gitea/api/v1/repos/team/app"},
 	} {
-		r, err := StatusRequest(t.Context(), tt.gitURL, credential.Credential{Server: tt.server}, fsm.CommitStatus{Provider: tt.provider, Commit: commit}, Status{})
+		r, err := StatusRequest(t.Context(), tt.gitURL, credential.Credential{Server: tt.server}, fsm.CommitStatus{Provider: tt.provider, Commit: commit}, Status{}, Pipeline{})
 		if err != nil || r.URL.String() != "https://"+tt.want+"/statuses/"+commit {
 			t.Errorf("%s: %+v, %v", tt.gitURL, r, err)
 		}

@@ -21,16 +21,30 @@ type pushEvent struct {
 	After      string `json:"after"`
 	Deleted    bool   `json:"deleted"`
 	Repository struct {
+		FullName      string `json:"full_name"`
 		DefaultBranch string `json:"default_branch"`
 	} `json:"repository"`
 	Project struct {
+		Path          string `json:"path_with_namespace"`
 		DefaultBranch string `json:"default_branch"`
 	} `json:"project"` // GitLab only
 }
 
-// Push parses a verified delivery to a webhook, ignoring unknown fields. It returns the command that deploys the push,
-// without its ID and project, or the reason why the webhook ignores the delivery.
-func (d Delivery) Push(hook *fsm.Hook) (push fsm.HookPush, ignored string, err error) {
+// Push is a push to a branch that the webhook deploys.
+type Push struct {
+	fsm.HookPush        // the command that deploys it, without its ID and project
+	Before       string // the branch's previous commit: zeros for a new branch, or "" if the delivery does not name it
+	Repository   string // the repository's path, such as team/app, or "" if the delivery does not name it
+}
+
+// IsFor reports whether the push may be to the repository at gitURL.
+func (p Push) IsFor(gitURL string) bool {
+	return p.Repository == "" || isRepository(gitURL, p.Repository)
+}
+
+// Push parses a verified delivery to a webhook, ignoring unknown fields. It returns the push, or the reason why the webhook
+// ignores the delivery.
+func (d Delivery) Push(hook *fsm.Hook) (push Push, ignored string, err error) {
 	var p pushEvent
 	if d.provider == azure {
 		if p, err = d.readAzure(hook); err != nil {
@@ -56,7 +70,8 @@ func (d Delivery) Push(hook *fsm.Hook) (push fsm.HookPush, ignored string, err e
 		return push, "", errs.New(errs.Invalid, "invalid webhook delivery ID: must be at most %d bytes of printable text", maxDeliveryID).
 			WithField("delivery").WithHint("send at most %d printable bytes", maxDeliveryID)
 	}
-	push = fsm.HookPush{Delivery: string(d.provider) + ":" + d.id, Ref: branch, Commit: p.After}
+	push = Push{HookPush: fsm.HookPush{Delivery: string(d.provider) + ":" + d.id, Ref: branch, Commit: p.After}, Before: p.Before,
+		Repository: cmp.Or(p.Repository.FullName, p.Project.Path)}
 	if hook.StatusCredential != "" && d.provider != azure {
 		push.Provider = d.provider
 	}
@@ -111,6 +126,7 @@ type azureEvent struct {
 			After  string `json:"newObjectId"`
 		} `json:"refUpdates"`
 		Repository struct {
+			Name          string `json:"name"`
 			DefaultBranch string `json:"defaultBranch"`
 		} `json:"repository"`
 	} `json:"resource"`
@@ -130,6 +146,7 @@ func (d *Delivery) readAzure(hook *fsm.Hook) (p pushEvent, err error) {
 	if d.event = "push"; e.Subscription == noSubscription {
 		d.event = "test"
 	}
+	p.Repository.FullName = e.Resource.Repository.Name // the rest of the path differs between HTTPS and SSH
 	p.Repository.DefaultBranch = strings.TrimPrefix(e.Resource.Repository.DefaultBranch, "refs/heads/")
 	for _, u := range e.Resource.Updates {
 		p.Ref, p.Before, p.After = u.Ref, u.Before, u.After

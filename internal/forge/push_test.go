@@ -26,3 +26,12 @@ func FuzzPush(f *testing.F) {
 		}
 	})
 }
+
+func FuzzParsePipeline(f *testing.F) {
+	f.Add(`{"sha":"` + commit + `","project_id":1,"head_pipeline":{"id":2,"sha":"../x","project_id":1}}`)
+	f.Fuzz(func(t *testing.T, body string) {
+		if p, _ := ParsePipeline([]byte(body), commit); p.ID != 0 && !fsm.ValidCommit(p.SHA) {
+			t.Errorf("the SHA of %+v would be part of a URL", p)
+		}
+	})
+}

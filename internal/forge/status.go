@@ -39,13 +39,35 @@ type Status struct {
 	URL         string // "" for none
 }
 
-// StatusRequest returns the request that sets the status of a commit in the repository at gitURL. The request goes to the
-// credential's server, or to api.github.com if that is github.com.
-func StatusRequest(ctx context.Context, gitURL string, c credential.Credential, of fsm.CommitStatus, s Status) (*http.Request, error) {
-	body := map[string]string{"state": githubStates[s.State], "context": s.Context, "description": s.Description}
-	if s.URL != "" {
-		body["target_url"] = s.URL
+// StatusRequest returns the request that sets the status of a commit in the repository at gitURL. Only GitLab uses the pipeline,
+// which may be the zero value.
+func StatusRequest(ctx context.Context, gitURL string, c credential.Credential, of fsm.CommitStatus, s Status, in Pipeline) (*http.Request, error) {
+	body := struct {
+		State       string `json:"state"`
+		Context     string `json:"context"`
+		Description string `json:"description"`
+		URL         string `json:"target_url,omitempty"`
+		Ref         string `json:"ref,omitempty"`
+		Pipeline    int64  `json:"pipeline_id,omitempty"`
+	}{State: githubStates[s.State], Context: s.Context, Description: s.Description, URL: s.URL}
+	if of.Provider == fsm.GitLab {
+		// Without a ref, GitLab uses the commit's newest pipeline or a branch that contains the commit, and finds neither for a fork.
+		switch body.State = string(s.State); {
+		case in.ID != 0:
+			body.Pipeline, body.Ref, of.Commit = in.ID, in.Ref, in.SHA
+		case of.Branch == "":
+			body.Ref = fmt.Sprintf("refs/merge-requests/%d/head", of.PullRequest)
+		case !in.Outdated:
+			body.Ref = of.Branch
+		}
 	}
+	encoded, _ := json.Marshal(body) // strings and numbers always encode
+	return apiRequest(ctx, http.MethodPost, gitURL, c, of.Provider, "/statuses/"+of.Commit, encoded)
+}
+
+// apiRequest returns a request for a path below the repository at gitURL, in the provider's API. It goes to the credential's server,
+// or to its subdomain "api" for github.com and GHE.com.
+func apiRequest(ctx context.Context, method, gitURL string, c credential.Credential, provider fsm.GitProvider, path string, body []byte) (*http.Request, error) {
 	server, repository := strings.TrimSuffix(strings.ToLower(c.Server), ":443"), repositoryPath(gitURL)
 	// The last two elements are the owner and the name. Any others are the path at which the server is installed.
 	parts := strings.Split(repository, "/")
@@ -56,19 +78,14 @@ func StatusRequest(ctx context.Context, gitURL string, c credential.Credential, 
 	root, repo := strings.Join(append([]string{server}, parts[:split]...), "/"), "/repos/"+strings.Join(parts[split:], "/")
 	address, authorization := root+"/api/v3"+repo, "Bearer "
 	switch {
-	case of.Provider == fsm.GitLab:
+	case provider == fsm.GitLab:
 		address = server + "/api/v4/projects/" + url.PathEscape(repository)
-		// Without a ref, GitLab looks for a branch that contains the commit, and finds none for a fork.
-		if body["state"], body["ref"] = string(s.State), of.Branch; of.Branch == "" {
-			body["ref"] = fmt.Sprintf("refs/merge-requests/%d/head", of.PullRequest)
-		}
-	case of.Provider == fsm.Gitea:
+	case provider == fsm.Gitea:
 		address, authorization = root+"/api/v1"+repo, "token "
-	case server == "github.com":
-		address = "api.github.com" + repo
+	case server == "github.com" || strings.HasSuffix(server, ".ghe.com"):
+		address = "api." + server + repo
 	}
-	encoded, _ := json.Marshal(body) // a map of strings always encodes
-	r, err := http.NewRequestWithContext(ctx, http.MethodPost, "https://"+address+"/statuses/"+of.Commit, bytes.NewReader(encoded))
+	r, err := http.NewRequestWithContext(ctx, method, "https://"+address+path, bytes.NewReader(body))
 	if err != nil {
 		return nil, errs.New(errs.Invalid, "invalid URL for a commit status: %w", err)
 	}

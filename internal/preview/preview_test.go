@@ -2,6 +2,7 @@ package preview
 
 import (
 	"context"
+	"fmt"
 	"log/slog"
 	"net/http"
 	"net/http/httptest"
@@ -157,4 +158,39 @@ func TestOnlyTemporaryErrorsAreRetried(t *testing.T) {
 			t.Errorf("%d requests, error %q", requests, problem)
 		}
 	})
+}
+
+func TestGitLabStatusJoinsTheMergeRequestsPipeline(t *testing.T) {
+	a, merge := strings.Repeat("a", 40), strings.Repeat("e", 40)
+	head := func(sha, ref string, project int) string {
+		return fmt.Sprintf(`{"sha":%q,"project_id":41,"head_pipeline":{"id":7,"sha":%q,"ref":%q,"project_id":%d}}`, a, sha, ref, project)
+	}
+	none := fmt.Sprintf(`{"sha":%q,"project_id":41,"head_pipeline":null}`, a)
+	for name, tt := range map[string]struct {
+		responses []string // the last one repeats
+		want      forgetest.Status
+	}{
+		"created late":   {[]string{none, none, head(a, "refs/merge-requests/1/head", 41)}, forgetest.Status{Commit: a, Ref: "refs/merge-requests/1/head", Pipeline: 7}},
+		"merged results": {[]string{head(merge, "refs/merge-requests/1/merge", 41)}, forgetest.Status{Commit: merge, Ref: "refs/merge-requests/1/merge", Pipeline: 7}},
+		"in a fork":      {[]string{head(a, "search", 42)}, forgetest.Status{Commit: a, Ref: "search"}},
+		"no CI":          {[]string{none}, forgetest.Status{Commit: a, Ref: "search"}},
+		"newer commit":   {[]string{fmt.Sprintf(`{"sha":%q}`, merge)}, forgetest.Status{Commit: a}},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			c, requests := newCluster(t, fsm.GitLab), 0
+			c.handler = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+				if r.URL.EscapedPath() != "/api/v4/projects/team%2Fapp/merge_requests/1" {
+					c.api.ServeHTTP(w, r)
+					return
+				}
+				fmt.Fprint(w, tt.responses[min(requests, len(tt.responses)-1)])
+				requests++
+			})
+			c.open(1, "a", false)
+			c.lead(30 * time.Second)
+			if got := c.api.Statuses(); len(got) != 1 || got[0].Commit != tt.want.Commit || got[0].Ref != tt.want.Ref || got[0].Pipeline != tt.want.Pipeline {
+				t.Errorf("%s: got %+v, want %+v", name, got, tt.want)
+			}
+		})
+	}
 }

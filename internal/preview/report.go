@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"io"
+	"net/http"
 	"net/url"
 	"time"
 
@@ -12,12 +13,15 @@ import (
 	"kontiki/internal/base/backoff"
 	"kontiki/internal/base/fault"
 	"kontiki/internal/forge"
+	"kontiki/internal/secret/credential"
 )
 
 const (
-	sendTimeout     = 20 * time.Second
-	maxResponseSize = 64 << 10
-	maxRetryDelay   = 5 * time.Minute
+	sendTimeout      = 20 * time.Second
+	maxResponseSize  = 4 << 20 // a merge request includes its description
+	pipelineAttempts = 5
+	pipelineDelay    = 2 * time.Second
+	maxRetryDelay    = 5 * time.Minute
 	// maxAttempts limits the attempts for one status, to about an hour, because later statuses wait for it.
 	maxAttempts = 20
 )
@@ -82,21 +86,51 @@ func (m *Manager) send(ctx context.Context, s *fsm.State, p *fsm.Project, r repo
 	if err != nil {
 		return 0, errs.New(errs.Unavailable, "cannot read the credential %s: %w", p.Hook.StatusCredential, err)
 	}
-	request, err := forge.StatusRequest(ctx, p.Hook.Git.URL, c, r.of, r.Status)
+	pipeline, delay, err := m.pipeline(ctx, p.Hook.Git.URL, c, r.of)
+	if err != nil {
+		return delay, err
+	}
+	request, err := forge.StatusRequest(ctx, p.Hook.Git.URL, c, r.of, r.Status, pipeline)
 	if err != nil {
 		return 0, err
 	}
+	_, delay, err = m.call(request)
+	return delay, err
+}
+
+// pipeline returns the GitLab pipeline to which a status belongs, or the zero value. GitLab sends a merge request's event before it
+// has created the pipeline, so the first status of a commit waits for one briefly.
+func (m *Manager) pipeline(ctx context.Context, gitURL string, c credential.Credential, of fsm.CommitStatus) (forge.Pipeline, time.Duration, error) {
+	for attempt := 1; ; attempt++ {
+		request, err := forge.PipelineRequest(ctx, gitURL, c, of)
+		if request == nil {
+			return forge.Pipeline{}, 0, err
+		}
+		body, delay, err := m.call(request)
+		if errs.CodeOf(err) == errs.Unavailable {
+			return forge.Pipeline{}, delay, err
+		} // after any other error, the status itself shows whether the token is usable
+		p, found := forge.ParsePipeline(body, of.Commit)
+		if found || of.Reported != "" || attempt == pipelineAttempts || backoff.For(ctx, pipelineDelay) != nil {
+			return p, 0, nil
+		}
+	}
+}
+
+// call sends a request to the git server's API and returns the response's body. It fails like send.
+func (m *Manager) call(request *http.Request) ([]byte, time.Duration, error) {
 	response, err := m.Send(request)
 	if blocked := new(errs.Error); errors.As(err, &blocked) {
-		return 0, blocked
+		return nil, 0, blocked
 	}
 	if e := new(url.Error); errors.As(err, &e) {
 		err = e.Err
 	}
 	if err != nil {
-		return 0, errs.New(errs.Unavailable, "cannot reach %s: %w", request.URL.Host, err)
+		return nil, 0, errs.New(errs.Unavailable, "cannot reach %s: %w", request.URL.Host, err)
 	}
 	defer response.Body.Close()
 	body, _ := io.ReadAll(io.LimitReader(response.Body, maxResponseSize)) // the status code is enough if the body is cut off
-	return forge.CheckStatusResponse(response.StatusCode, response.Header, body, time.Now())
+	delay, err := forge.CheckStatusResponse(response.StatusCode, response.Header, body, time.Now())
+	return body, delay, err
 }

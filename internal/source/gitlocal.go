@@ -16,12 +16,9 @@ import (
 
 // openLocal reads a repository on this node's disk in place, without copying or modifying it.
 func (c *clone) openLocal(u gitURL, ref string) (*repo, error) {
-	gitDir := u.path
-	if info, err := os.Stat(filepath.Join(u.path, git.GitDirName)); err == nil && info.IsDir() {
-		gitDir = filepath.Join(u.path, git.GitDirName)
-	}
-	if _, err := os.Stat(filepath.Join(gitDir, "HEAD")); err != nil {
-		return nil, notLocal(u, err)
+	gitDir, err := localGitDir(u)
+	if err != nil {
+		return nil, err
 	}
 	c.progressf("reading %s on this node", u)
 	s := c.openStorage(gitDir)
@@ -46,6 +43,18 @@ func (c *clone) openLocal(u gitURL, ref string) (*repo, error) {
 		r.lfs = lfsLocal(filepath.Join(gitDir, "lfs", "objects"))
 	}
 	return r, err
+}
+
+// localGitDir returns the directory with the objects and refs of a repository, which may be bare.
+func localGitDir(u gitURL) (string, error) {
+	gitDir := u.path
+	if info, err := os.Stat(filepath.Join(u.path, git.GitDirName)); err == nil && info.IsDir() {
+		gitDir = filepath.Join(u.path, git.GitDirName)
+	}
+	if _, err := os.Stat(filepath.Join(gitDir, "HEAD")); err != nil {
+		return "", notLocal(u, err)
+	}
+	return gitDir, nil
 }
 
 func notLocal(u gitURL, err error) error {

@@ -22,3 +22,22 @@ func TestAFullSHAIsThatCommitWhateverBranchesAreCalled(t *testing.T) {
 		t.Errorf("the branch by its full name is %s", commit)
 	}
 }
+
+func TestBranchHead(t *testing.T) {
+	s := newGitServer(t)
+	r := s.repo(t, "x")
+	old := r.commit(map[string]string{"index.html": "old"})
+	runGit(t, r.dir, "update-ref", "refs/heads/live", r.commit(map[string]string{"index.html": "new"}))
+	runGit(t, r.dir, "update-ref", "refs/tags/live", old)
+	runGit(t, r.dir, "update-ref", "refs/tags/tagged", old)
+	for branch, want := range map[string]string{"live": strings.TrimSpace(runGit(t, r.dir, "rev-parse", "refs/heads/live")), "tagged": ""} {
+		for _, req := range []CloneRequest{s.request(t, "x", branch), {URL: r.dir, Ref: branch, Rules: GitRules{Local: true}}} {
+			if got, err := BranchHead(t.Context(), req); got != want || err != nil {
+				t.Errorf("%s of %s: got %q, %v, want %q", branch, req.URL, got, err, want)
+			}
+		}
+	}
+	if _, err := BranchHead(t.Context(), CloneRequest{URL: r.dir, Ref: "live"}); err == nil {
+		t.Error("a local repository is read although the rules forbid it")
+	}
+}

@@ -24,6 +24,7 @@ type Handlers struct {
 	Mirror         History
 	Hosts          func(context.Context) map[string]placement.Host
 	CheckGit       func(url, ref string, rules fsm.SourceRules) (string, error)
+	BranchHead     func(ctx context.Context, project string, g fsm.Git) (string, error)
 	NormalizeImage func(reference string) (string, error)
 	Obtainable     func(context.Context, *fsm.Deployment) error
 	MaxUpload      int64

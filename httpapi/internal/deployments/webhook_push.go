@@ -50,17 +50,19 @@ func (s *Handlers) ReceiveWebhook(c *rest.Call) error {
 		return s.pullRequest(c, d, hook)
 	}
 	push, why, err := d.Push(hook)
+	if push.Project = project; err == nil && why == "" {
+		why, err = s.strayPush(c, hook, push)
+	}
 	if err != nil {
 		return err
 	}
 	if why != "" {
 		return ignored(c, why)
 	}
-	push.Project = project
-	if err := s.inheritForPush(c, &push); err != nil {
+	if err := s.inheritForPush(c, &push.HookPush); err != nil {
 		return err
 	}
-	return s.pushed(c, push)
+	return s.pushed(c, push.HookPush)
 }
 
 // readDelivery reads the raw body. Concurrency is limited because the sender is not authenticated yet.

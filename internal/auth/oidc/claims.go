@@ -34,7 +34,8 @@ func identify(config fsm.SSOProvider, subject string, token claims, userInfo fun
 	}
 	// At many providers, users can enter any address.
 	if config.GroupsClaim == "email" && strings.Trim(string(withGroups["email_verified"]), `"`) != "true" {
-		return Identity{}, errs.New(errs.Forbidden, "the provider has not verified your email address").WithHint("verify your email address with the provider, and sign in again")
+		return Identity{}, errs.New(errs.Forbidden, "the provider has not verified your email address").
+			WithHint("verify it with the provider; if the provider never verifies addresses, as authentik by default, ask an administrator to map groups instead, or to make it send email_verified")
 	}
 	id.Groups = slices.Compact(slices.Sorted(slices.Values(groupsIn(withGroups.find(config.GroupsClaim), 0))))
 	return id, nil

@@ -131,15 +131,19 @@ func (p *provider) oauth(config fsm.SSOProvider, secret string) *oauth2.Config {
 // reports only that the code was already used.
 func (p *provider) redeem(ctx context.Context, config *oauth2.Config, code, verifier string) (*oauth2.Token, error) {
 	first, second := oauth2.AuthStyleInHeader, oauth2.AuthStyleInParams
-	if slices.Contains(p.authMethods, "client_secret_post") { // providers disagree on how to decode the header
+	// The header is the standard's default, and some providers use up the code when they reject another method.
+	if slices.Contains(p.authMethods, "client_secret_post") && !slices.Contains(p.authMethods, "client_secret_basic") {
 		first, second = second, first
 	}
 	config.Endpoint.AuthStyle = first
 	token, err := config.Exchange(ctx, code, oauth2.VerifierOption(verifier))
-	if rejected, ok := errors.AsType[*oauth2.RetrieveError](err); ok && clientRejected(rejected) {
+	rejected, ok := errors.AsType[*oauth2.RetrieveError](err)
+	// A provider that offers the header but does not read it reports missing parameters.
+	unread := ok && first == oauth2.AuthStyleInHeader && rejected.ErrorCode == "invalid_request"
+	if unread || ok && clientRejected(rejected) {
 		config.Endpoint.AuthStyle = second
-		if token, err := config.Exchange(ctx, code, oauth2.VerifierOption(verifier)); err == nil {
-			return token, nil
+		if token, err := config.Exchange(ctx, code, oauth2.VerifierOption(verifier)); err == nil || unread {
+			return token, err
 		}
 	}
 	return token, err

@@ -173,15 +173,24 @@ func TestMetadataIsValidated(t *testing.T) {
 
 func TestOnlyClientAuthenticationIsRetried(t *testing.T) {
 	for _, test := range []struct {
+		offered     string
 		post, basic string // the error for each method; "" for success
 		requests    int32
 		want        string
-	}{{"invalid_client", "", 2, "ID token"}, {"invalid_client", "invalid_grant", 2, "invalid_client"}, {"invalid_request", "", 1, "invalid_request"}} {
+	}{
+		{`"client_secret_post"`, "invalid_client", "", 2, "ID token"},
+		{`"client_secret_post"`, "invalid_client", "invalid_grant", 2, "invalid_client"},
+		{`"client_secret_post"`, "invalid_request", "", 1, "invalid_request"},
+		{`"client_secret_post", "client_secret_basic"`, "invalid_grant", "", 1, "ID token"},
+		{`"client_secret_post", "client_secret_basic"`, "", "invalid_client", 2, "ID token"},
+		{`"client_secret_post", "client_secret_basic"`, "invalid_client", "invalid_request", 2, "invalid_client"},
+		{``, "invalid_grant", "", 1, "ID token"},
+	} {
 		var requests atomic.Int32
 		s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			w.Header().Set("Content-Type", "application/json")
 			if r.Method == http.MethodGet {
-				fmt.Fprintf(w, `{"issuer": "%[1]s", "token_endpoint_auth_methods_supported": ["client_secret_post"], `+endpoints+`}`, "http://"+r.Host)
+				fmt.Fprintf(w, `{"issuer": "%[1]s", "token_endpoint_auth_methods_supported": [%[2]s], `+endpoints+`}`, "http://"+r.Host, test.offered)
 				return
 			}
 			requests.Add(1)

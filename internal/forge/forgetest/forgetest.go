@@ -78,6 +78,7 @@ func Signed(provider fsm.GitProvider, event, body, secret string) []string {
 type Status struct {
 	Commit, State, Context, Description, Ref string
 	URL                                      string `json:"target_url"`
+	Pipeline                                 int64  `json:"pipeline_id"`
 }
 
 // API serves the commit status endpoint of a self-hosted provider. It is safe for concurrent use.

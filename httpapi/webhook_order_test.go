@@ -1,0 +1,55 @@
+package httpapi_test
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"strconv"
+	"strings"
+	"sync/atomic"
+	"testing"
+
+	"kontiki/api"
+	"kontiki/errs"
+	"kontiki/fsm"
+	"kontiki/httpapi"
+)
+
+func TestLateAndForeignPushesAreIgnored(t *testing.T) {
+	var head atomic.Pointer[string]
+	g := newGroup(t, 2, func(d *httpapi.Deps) {
+		d.BranchHead = func(context.Context, string, fsm.Git) (string, error) {
+			if *head.Load() == "down" {
+				return "", errs.New(errs.Unavailable, "connection refused")
+			}
+			return strings.Repeat(*head.Load(), 40), nil
+		}
+	})
+	g.must(t, fsm.ClusterLevel{Level: fsm.LevelNewest}, fsm.ProjectCreate{Name: "app"})
+	if _, err := g.client(t, adminSecret, 0).SetHook(t.Context(), "app", api.HookSet{Git: fsm.Git{URL: "https://git.example.org/team/app.git", Ref: "main"}, Secret: hookSecret}); err != nil {
+		t.Fatal(err)
+	}
+	for i, tt := range []struct {
+		name, repository, before, after, head string
+		want                                  int
+	}{
+		{"the first push", "team/app", "0", "a", "down", http.StatusAccepted},
+		{"another repository", "team/other", "a", "f", "a", http.StatusOK},
+		{"another repository, while the server is down", "team/other", "a", "f", "down", http.StatusOK},
+		{"a push that overtook two", "team/app", "c", "d", "d", http.StatusAccepted},
+		{"the first late push", "team/app", "a", "b", "d", http.StatusOK},
+		{"the second late push, before the next one arrives", "team/app", "b", "c", "e", http.StatusOK},
+		{"a late push, while the server is down", "team/app", "b", "c", "down", http.StatusServiceUnavailable},
+		{"the next push needs no check", "Team/App", "d", "e", "down", http.StatusAccepted},
+		{"a forced push back", "team/app", "e", "b", "b", http.StatusAccepted},
+		{"a renamed repository", "team/shop", "b", "1", "1", http.StatusAccepted},
+		{"after a lost delivery, from a lagging server", "team/app", "2", "3", "2", http.StatusAccepted},
+	} {
+		head.Store(&tt.head)
+		body := fmt.Sprintf(`{"ref":"refs/heads/main","before":%q,"after":%q,"repository":{"full_name":%q}}`, strings.Repeat(tt.before, 40), strings.Repeat(tt.after, 40), tt.repository)
+		status, answer, e := g.deliver(t, i%2, "app", body, github(body, strconv.Itoa(i))...)
+		if status != tt.want || (answer.Deployment != "") != (tt.want == http.StatusAccepted) {
+			t.Errorf("%s: got %d %+v %+v, want %d", tt.name, status, answer, e, tt.want)
+		}
+	}
+}
