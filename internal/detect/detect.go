@@ -26,6 +26,8 @@ type Plan struct {
 	// Processes are the long-running commands. The first one is the image's default command.
 	Processes []Process `json:"processes,omitempty"`
 	Release   string    `json:"release,omitempty"` // the Procfile's release command
+	// Warnings name the parts of the project that do not run or are unfit for production, each with a fix.
+	Warnings []string `json:"warnings,omitempty"`
 
 	recipe recipe
 	spec   fsm.Spec
@@ -109,7 +111,7 @@ func Detect(tree fs.FS, spec fsm.Spec) (*Plan, error) {
 }
 
 func detect(tree *limitedTree, spec fsm.Spec) (*Plan, error) {
-	base := project{tree: tree, dir: cmp.Or(spec.Build.Context, "."), settings: spec.Build, hasRelease: len(spec.Container.Release) > 0}
+	base := project{tree: tree, dir: cmp.Or(spec.Build.Context, "."), settings: spec.Build, spec: spec}
 	processes, err := parseProcfile(base.read("Procfile"))
 	if err = cmp.Or(base.err, err); err != nil {
 		return nil, err
@@ -219,7 +221,7 @@ func (p *project) plan(spec fsm.Spec) *Plan {
 		plan.Context = r.workspace
 		r.workdir = relative(r.workspace, p.dir)
 	}
-	plan.Reasons, plan.recipe = p.reasons, r
+	plan.Reasons, plan.Warnings, plan.recipe = p.reasons, p.warnings, r
 	return plan
 }
 
@@ -274,7 +276,7 @@ func noStart(stack, looked string) error {
 
 // noteMigrations points out that nothing migrates the database of a framework that has migrations.
 func (p *project) noteMigrations() {
-	if !p.hasRelease && p.release == "" && !strings.Contains(p.start, "migrate") {
+	if len(p.spec.Container.Release) == 0 && p.release == "" && !strings.Contains(p.start, "migrate") {
 		p.because("migrations do not run automatically; to run them, set \"release\" in kontiki.yaml or in a Procfile")
 	}
 }
@@ -282,4 +284,9 @@ func (p *project) noteMigrations() {
 // because records the reason for a decision.
 func (p *project) because(format string, args ...any) {
 	p.reasons = append(slices.Clip(p.reasons), fmt.Sprintf(format, args...))
+}
+
+// warn records a problem that does not prevent the deployment. The text must include a fix.
+func (p *project) warn(format string, args ...any) {
+	p.warnings = append(slices.Clip(p.warnings), fmt.Sprintf(format, args...))
 }

@@ -25,14 +25,15 @@ const maxTOMLSize = 256 << 10
 
 // project is the folder being examined, with what a detector has decided so far.
 type project struct {
-	tree       *limitedTree
-	dir        string
-	settings   fsm.Build
-	hasRelease bool  // the settings include a release command
-	err        error // the first file that could not be read or parsed
+	tree     *limitedTree
+	dir      string
+	settings fsm.Build
+	spec     fsm.Spec
+	err      error // the first file that could not be read or parsed
 
 	recipe
 	names, reasons   []string
+	warnings         []string
 	start, startFrom string
 	release          string
 	workers          []Process

@@ -33,9 +33,10 @@ var (
 	}
 	// wheelContents lists the Debian modules in each wheel that pip finds in the images.
 	wheelContents = map[string][]string{
-		"flask":    {"flask", "werkzeug", "jinja2", "markupsafe", "itsdangerous", "click"},
-		"gunicorn": {"gunicorn"},
-		"django":   {"django", "asgiref", "sqlparse", "pytz"},
+		"flask":      {"flask", "werkzeug", "jinja2", "markupsafe", "itsdangerous", "click"},
+		"gunicorn":   {"gunicorn"},
+		"whitenoise": {"whitenoise"},
+		"django":     {"django", "asgiref", "sqlparse", "pytz"},
 	}
 )
 

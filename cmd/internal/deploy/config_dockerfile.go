@@ -49,6 +49,9 @@ func printDockerfile(a *cli.App, dir, environment string) error {
 	for _, line := range plan.Summary() {
 		a.Say("%s", line)
 	}
+	for _, warning := range plan.Warnings {
+		a.Warn(warning)
+	}
 	_, err = io.WriteString(a.Out, dockerfile)
 	return err
 }

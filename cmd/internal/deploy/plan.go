@@ -95,7 +95,7 @@ func describeContent(c upload.Content) plantext.Content {
 	}
 	out.Warnings = append(out.Warnings, c.Warnings...)
 	if c.Detected != nil {
-		out.Notes = c.Detected.Summary()
+		out.Notes, out.Warnings = c.Detected.Summary(), append(out.Warnings, c.Detected.Warnings...)
 	}
 	if c.App != nil {
 		out.Notes = c.App.Notes
