@@ -82,11 +82,12 @@ func restoreProject(r *run, a *application) {
 	r.repeat(nil, "projects restore %s %s --identity-file backup.key --yes", a.name, b.file)
 	a.variable = b.variables[a.name]
 	r.setLive(a, b.live[a.name])
-	if a.live.stopped { // its volumes are written only when it starts
+	r.recover()
+	if a.live.stopped { // so that its data is checked
 		r.repeat(func() bool { p := r.project(a); return !p.Stopped() }, "start %s", a.name)
 		a.live.stopped = false
+		r.recover()
 	}
-	r.recover()
 	for _, s := range a.stores {
 		s.restore(b.earliest, b.latest, began, now())
 	}

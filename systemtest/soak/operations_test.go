@@ -328,4 +328,7 @@ func maintain(r *run, _ *application) {
 	for _, line := range []string{"gc --yes", "reconcile", "secrets rotate --yes"} {
 		r.succeeded(r.kontiki("%s", line))
 	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.possible(r.step.routes["POST /api/gc"]) // gc calls it only if the leader has left something to collect
 }

@@ -32,6 +32,10 @@ func mayAccess(c *rest.Call, state *fsm.State, e *fsm.TrashEntry, role fsm.UserR
 }
 
 func (s *Handlers) ListTrash(c *rest.Call, state *fsm.State) error {
+	// Commands choose the entries to restore or purge from this list, often right after a deletion through another node.
+	if c.RefreshState(state.Index) {
+		state = c.Replica.State()
+	}
 	return replyTrash(c, state, c.Query["project"])
 }
 
