@@ -34,6 +34,7 @@ var SettingGroups = []SettingGroup{
 		{"public_addresses", "comma-separated public addresses of the cluster, if they differ from the nodes' addresses"},
 		{"https_port", "port for redirects to HTTPS, if not 443"},
 		{"network_pool", "private IPv4 /16 range for the projects' container networks; if unset, a free range is chosen when first needed"},
+		{"isolate_projects", "whether new single-container projects get their own network instead of the shared Docker bridge; kontiki init turns it on"},
 		{"resolver", "DNS server (host:port) that nodes use to check domains"},
 	}},
 	{"certificates", "Certificates", []Setting{

@@ -113,7 +113,7 @@ type RuntimeSpec struct {
 func (s Spec) Over(base fsm.Spec) fsm.Spec {
 	set(&base.Replicas, s.Replicas)
 	set(&base.RollbackWindow, s.RollbackWindow)
-	set(&base.Network, s.Network)
+	s.overNetwork(&base.Network)
 	if s.Snapshots != nil {
 		base.Snapshots = *s.Snapshots
 		base.Snapshots.Off = s.Snapshots.Off || *s.Snapshots == fsm.SnapshotPolicy{}
@@ -221,6 +221,18 @@ func (s Spec) overBuild(base *fsm.Build) {
 		return
 	}
 	set(base, s.Build)
+}
+
+// overNetwork replaces the network settings in base as a whole. Host networking also leaves an inherited project network,
+// which the cluster may have chosen.
+func (s Spec) overNetwork(base *fsm.Network) {
+	switch {
+	case s.Network != nil:
+		*base = *s.Network
+		base.Shared = !base.Private
+	case s.Runtime != nil && s.Runtime.NetworkMode != nil && *s.Runtime.NetworkMode == "host":
+		base.Private = false
+	}
 }
 
 func overCompose(base *fsm.ComposeOptions, c fsm.ComposeOptions) {

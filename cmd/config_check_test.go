@@ -38,7 +38,8 @@ func TestConfigCheck(t *testing.T) {
 		{"image", []string{dir, "--environment", "stable"}, cli.ExitOK, []string{"nginx:1.27"}},
 		{"as JSON", []string{dir, "--json"}, cli.ExitOK, []string{`"env":["LEVEL","PASSWORD"]`, `"port":8080`}},
 		{"unknown environment", []string{dir, "--environment", "stagin"}, cli.ExitUsage, []string{"stagin", "staging", "next: "}},
-		{"no file", []string{t.TempDir()}, cli.ExitUsage, []string{"no such file", "next: "}},
+		{"no file", []string{t.TempDir()}, cli.ExitUsage, []string{"nothing to deploy", "next: "}},
+		{"missing file", []string{filepath.Join(dir, "x.yaml")}, cli.ExitUsage, []string{"no such file", "next: "}},
 		{"unknown key", []string{clitest.WriteFile(t, "x.yaml", "port: 80\nprt: 90\n")}, cli.ExitUsage, []string{"x.yaml:2", "did you mean port?"}},
 		{"bad port", []string{clitest.WriteFile(t, "y.yaml", "port: 70000\n")}, cli.ExitUsage, []string{"y.yaml:1", "65535"}},
 	} {

@@ -139,6 +139,7 @@ func (t *tx) fixTargets(d *Deployment) *errs.Error {
 	if err := d.checkTreeMounts(); err != nil {
 		return err
 	}
+	t.isolate(d)
 	t.state().keepScale(d) // must run first: whether the image's volumes are kept depends on the replica count
 	if d.IsImage() && t.has(feature.ImageVolumes) {
 		t.keepImageData(d)

@@ -131,6 +131,7 @@ func (t *tx) createDeployment(cmd Command, b DeploymentCreate, code eventCode, a
 			return nil, err
 		}
 	}
+	t.isolate(d)
 	t.enqueue(d, cmd.Actor, older, code, args...)
 	if b.Source.Digest != "" {
 		t.holds(b.Source.Digest, b.Source.Size, b.Nodes...)

@@ -103,7 +103,24 @@ func (d *Deployment) OnProjectNetwork() bool {
 
 // OnSharedBridge reports whether d is a single-container deployment on the engine's default bridge. d may be nil.
 func (d *Deployment) OnSharedBridge() bool {
-	return d != nil && d.IsImage() && !d.hasNamedServices() && d.Service == "" && !d.Spec.Network.Private
+	return d != nil && d.IsImage() && !d.hasNamedServices() && d.Service == "" && !d.Spec.Network.Private && !d.Spec.Container.Options().HostNetwork
+}
+
+// IsolatesByDefault reports whether the single container of a new deployment joins the project network although its spec does
+// not ask for that. A project that is live on the shared bridge by default stays there, because others may connect to it.
+func (s *State) IsolatesByDefault(d *Deployment) bool {
+	if !s.Settings().IsolateProjects || d.IsChild() || d.RollbackOf != "" || d.Spec.Network.Shared || d.Spec.Container.Options().HostNetwork {
+		return false
+	}
+	live := s.ActiveOf(s.Project(d.Project))
+	return !live.OnSharedBridge() || live.Spec.Network.Shared
+}
+
+// isolate attaches d to the project network if it runs a single container and that is the default.
+func (t *tx) isolate(d *Deployment) {
+	if d.IsImage() && t.state().IsolatesByDefault(d) {
+		d.Spec.Network.Private = true
+	}
 }
 
 // SharedBridgeProjects returns the sorted names of the projects that have, or are about to have, a container on the default bridge.

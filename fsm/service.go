@@ -39,6 +39,8 @@ type ServiceConfig struct {
 	OneShot bool `json:"one_shot,omitempty"`
 	// Routes send HTTP requests to the service's Spec.Container.Port.
 	Routes []Route `json:"routes,omitempty"`
+	// RouteInferred is set if the route is new and no setting asked for it. The port must then respond to HTTP.
+	RouteInferred bool `json:"route_inferred,omitempty" level:"9,optional"`
 	// Passthrough sends TLS connections to the service without decrypting them.
 	Passthrough Passthrough `json:"passthrough,omitzero"`
 }

@@ -32,6 +32,8 @@ type Settings struct {
 	// NetworkPool is the address range of the project networks; see Pool. If it is empty, it is set by the first node that
 	// needs a project network.
 	NetworkPool string `json:"network_pool,omitempty" level:"8"`
+	// IsolateProjects attaches single containers to their project's network by default; see State.IsolatesByDefault.
+	IsolateProjects bool `json:"isolate_projects,omitempty" level:"9"`
 	HTTPSSettings
 	Alerts AlertRules `json:"alerts,omitzero" level:"6"`
 	MailSettings

@@ -9,10 +9,12 @@ import (
 )
 
 // Network connects a deployment's containers to their project's network. The zero value leaves them on the engine's
-// shared bridge.
+// shared bridge, unless Settings.IsolateProjects applies.
 type Network struct {
 	// Private attaches the containers to the project network. All other fields require it.
 	Private bool `json:"private,omitempty"`
+	// Shared records that Private was turned off explicitly, which overrides Settings.IsolateProjects.
+	Shared bool `json:"shared,omitempty" level:"9,optional"`
 	// Networks are the segments of the project network that the containers join; empty means DefaultNetwork. Two services
 	// can connect to each other if they share a segment.
 	Networks []NetworkMembership `json:"networks,omitempty"`

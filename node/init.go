@@ -73,7 +73,7 @@ func initIn(ctx context.Context, o InitOptions, settings fsm.Settings) (InitResu
 	token := newTokenSecret()
 	body := fsm.ClusterInit{ID: clusterID, Settings: settings, Node: id.node(EngineAuto), SecretKey: keyID,
 		Token: fsm.Token{ID: fsm.NewID(), Name: "admin", Role: "admin", Hash: hashSecret(token)}}
-	if err := firstEntries(ctx, o.Config, id, bundle, body, cmp.Or(o.Level, fsm.LevelNewest)); err != nil {
+	if err := firstEntries(ctx, o.Config, id, bundle, body, cmp.Or(o.Level, fsm.LevelNewest), o.IsolateProjects); err != nil {
 		return InitResult{}, fmt.Errorf("failed to write the first log entries: %w", err)
 	}
 	id.Started = true
@@ -84,12 +84,13 @@ func initIn(ctx context.Context, o InitOptions, settings fsm.Settings) (InitResu
 }
 
 // firstEntries bootstraps the Raft group with this node as its only voter, and commits the commands that initialize the
-// cluster and set its feature level.
-func firstEntries(ctx context.Context, cfg Config, id Identity, bundle *pki.Bundle, body fsm.ClusterInit, level fsm.Level) error {
+// cluster, set its feature level and turn on the isolation of projects.
+func firstEntries(ctx context.Context, cfg Config, id Identity, bundle *pki.Bundle, body fsm.ClusterInit, level fsm.Level, isolate bool) error {
 	if err := claimLog(cfg.path("raft"), id); err != nil {
 		return err
 	}
-	return withSingleVoter(ctx, cfg, id, bundle, fsm.New(), 30*time.Second, func(ctx context.Context, c *cluster.Cluster) error {
+	machine := fsm.New()
+	return withSingleVoter(ctx, cfg, id, bundle, machine, 30*time.Second, func(ctx context.Context, c *cluster.Cluster) error {
 		if err := c.Bootstrap(body.Node.ClusterAddr); err != nil {
 			return err
 		}
@@ -97,7 +98,13 @@ func firstEntries(ctx context.Context, cfg Config, id Identity, bundle *pki.Bund
 		if level > fsm.Level1 {
 			commands = append(commands, fsm.ClusterLevel{Level: level})
 		}
-		return proposeAll(ctx, c, id, commands)
+		if err := proposeAll(ctx, c, id, commands); err != nil || !isolate {
+			return err
+		}
+		created := machine.State().Cluster()
+		put := fsm.SettingsPut{From: created.ModifyIndex, Settings: created.Settings}
+		put.Settings.IsolateProjects = true
+		return proposeAll(ctx, c, id, []fsm.Body{put})
 	})
 }
 
@@ -146,7 +153,9 @@ type InitOptions struct {
 	NodeID     string
 	BaseDomain string       // "" uses the default base domain
 	Settings   fsm.Settings // zero for the defaults
-	Level      fsm.Level    // initial feature level; 0 for the newest
+	// IsolateProjects turns on the setting of that name, which Settings cannot hold because a log begins at level 1.
+	IsolateProjects bool
+	Level           fsm.Level // initial feature level; 0 for the newest
 }
 
 // InitResult describes the new cluster. Token is the first admin token, and is not stored anywhere.

@@ -112,7 +112,7 @@ func newRandomCluster(t *testing.T, r *rand.Rand, level fsm.Level) *randomCluste
 		c.FinishServices(t, id, fsmtest.PassthroughService(spec.Domains[0]))
 
 		spec = c.spec("dumped", false)
-		spec.Snapshots.Off = true
+		spec.Snapshots.Off, spec.Network.Shared = true, true
 		spec.Snapshots.Hook = &fsm.SnapshotHook{Command: []string{c.word()}, Volume: spec.Container.Volumes[0].Name, Timeout: 60_000}
 		c.deploy(t, "dumped", spec)
 		c.Must(t, fsm.TrashAdd{Project: "dumped", Name: c.word(), Node: "n1", Reason: c.word()})

@@ -30,7 +30,7 @@ func FullSpecs(t testing.TB) []fsm.Spec {
 				ExtraHosts: []string{"legacy:192.0.2.7"}, Labels: map[string]string{"tier": "web"}, Sysctls: map[string]string{"net.core.somaxconn": "1024"},
 				SecurityOpt: []string{"no-new-privileges"}, Mounts: []fsm.Mount{{Type: fsm.MountHost, Source: "/srv/media", Target: "/media", ReadOnly: true}},
 				Devices: []fsm.Device{{Source: "/dev/dri", Target: "/dev/dri"}}, Privileged: true, NetworkMode: "bridge", PID: "host", IPC: "private"}},
-		Network: fsm.Network{Private: true, Networks: []fsm.NetworkMembership{{Name: "back", Aliases: []string{"api"}, Internal: true}}, Aliases: []string{"www"},
+		Network: fsm.Network{Private: true, Shared: true, Networks: []fsm.NetworkMembership{{Name: "back", Aliases: []string{"api"}, Internal: true}}, Aliases: []string{"www"},
 			Links: []string{"billing"}, Ports: []fsm.PublishedPort{{Port: 2222, Target: 22, Protocol: fsm.TCP}}, DNS: []string{"192.0.2.53"}},
 		Build: fsm.Build{Dockerfile: "app/Dockerfile", Target: "final", Args: map[string]string{"A": "b"}, NoCache: true, Credential: "registry", SSH: "key", Output: "dist", Context: "app",
 			Auto: true, Image: "python:3", RuntimeImage: "python:3-slim", Packages: []string{"curl"}, Command: "make", Start: "serve"},
@@ -54,8 +54,9 @@ func FullSpecs(t testing.TB) []fsm.Spec {
 		}
 	}
 	walk("Spec", reflect.ValueOf(spec), reflect.ValueOf(fsm.DefaultSpec()))
-	spec.Snapshots.Off = false // it has no effect with a schedule
-	other := spec              // a health check has either a path or a command
+	spec.Network.Shared = false // it has no effect with Private
+	spec.Snapshots.Off = false  // it has no effect with a schedule
+	other := spec               // a health check has either a path or a command
 	spec.Health.Command, other.Health.Path, other.Health.Type = nil, "", fsm.HealthCommand
 	spec.Snapshots.Hook, other.Failover = nil, fsm.FailoverPolicy{}                      // they exclude each other
 	spec.Build.Auto, other.Build.Target, other.Compose = false, "", fsm.ComposeOptions{} // so do these

@@ -37,6 +37,9 @@ func (a *Agent) ensureHealthy(ctx context.Context, d *fsm.Deployment, log *stepL
 	if err := check(ctx, d, log); err != nil {
 		return err
 	}
+	if err := a.checkInferredRoute(ctx, d); err != nil {
+		return err
+	}
 	return fault.Point("agent.health_check.after")
 }
 

@@ -14,8 +14,9 @@ import (
 	"kontiki/internal/source"
 )
 
-// CheckArchive validates an archive before it is uploaded. It returns the same errors as the node that would build it.
-func CheckArchive(ctx context.Context, archive *os.File, in api.Deploy) error {
+// CheckArchive validates an archive before it is uploaded. It returns the same errors as the node that would build it
+// for a project with the given live shape.
+func CheckArchive(ctx context.Context, archive *os.File, in api.Deploy, live fsm.Shape) error {
 	format, err := source.Detect(archive, "")
 	if err != nil {
 		return err
@@ -28,7 +29,7 @@ func CheckArchive(ctx context.Context, archive *os.File, in api.Deploy) error {
 		return fmt.Errorf("failed to encode the spec: %w", err)
 	}
 	// Only the cluster can decide which credentials a project file may use.
-	s := Sources{approved: func(string, string) bool { return true }}
+	s := Sources{live: live, approved: func(string, string) bool { return true }}
 	found, err := s.Inspect(ctx, archive, d)
 	if err != nil || found.Declare == nil || found.Notes != nil { // only a detected stack has notes
 		return err

@@ -1,14 +1,12 @@
 package build
 
 import (
-	"cmp"
 	"context"
 	"crypto/sha256"
 	"encoding/json"
 	"fmt"
 	"io"
 	"maps"
-	"os"
 	"slices"
 	"strings"
 
@@ -17,6 +15,7 @@ import (
 	"kontiki/internal/agent"
 	"kontiki/internal/config/compose"
 	"kontiki/internal/deploy"
+	"kontiki/internal/detect"
 	"kontiki/internal/source"
 	"kontiki/internal/source/treemount"
 )
@@ -63,12 +62,14 @@ func (a application) load(ctx context.Context, o compose.Options) (*compose.App,
 			o.Files[i] = inner
 		}
 	}
-	tree, err := a.survey.Unpack(ctx, a.archive, source.Format(a.d.Source.Format), cmp.Or(a.dir, os.TempDir()))
+	o.Live = a.liveShape()
+	tree, err := a.unpack(ctx)
 	if err != nil {
 		return nil, nil, err
 	}
 	app, err := compose.Load(tree, o)
 	if err != nil && !app.Incomplete {
+		err = detect.SuggestBuild(err, tree, a.spec)
 		_ = tree.Close() // the earlier error is returned instead
 		return nil, nil, err
 	}

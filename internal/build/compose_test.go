@@ -191,7 +191,7 @@ func TestTheContextOfAServiceIsItsFolder(t *testing.T) {
 
 func TestCheckArchiveReadsTheComposeFile(t *testing.T) {
 	for text, want := range map[string]string{"services: {web: {image: '${SET_ON_THE_CLUSTER:?}'}}": "<nil>", "services: {web: {imag: x}}": "compose.yaml:1: services.web.imag: unknown key"} {
-		if err := CheckArchive(t.Context(), treeOf(t, map[string]string{"compose.yaml": text}), api.Deploy{}); !strings.Contains(fmt.Sprint(err), want) {
+		if err := CheckArchive(t.Context(), treeOf(t, map[string]string{"compose.yaml": text}), api.Deploy{}, fsm.Shape{}); !strings.Contains(fmt.Sprint(err), want) {
 			t.Errorf("got %v, want %s", err, want)
 		}
 	}

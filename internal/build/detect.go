@@ -40,7 +40,7 @@ func (a application) detected(ctx context.Context) (*detect.Plan, error) {
 	plan, err := a.detect(ctx)
 	switch {
 	case err == nil || requested || b.Context != "":
-	case unbuilt && (errs.CodeOf(err) == errs.NoIndex || errs.CodeOf(err) == errs.Invalid): // publish the files as they are, with a warning
+	case unbuilt && (errs.CodeOf(err) == errs.NoIndex || errs.CodeOf(err) == errs.Invalid): // left to checkKind
 		return nil, nil
 	case errors.Is(err, detect.ErrUnrecognized):
 		_, err = a.survey.Decide("", "")
@@ -51,12 +51,17 @@ func (a application) detected(ctx context.Context) (*detect.Plan, error) {
 
 // detect unpacks the source and detects its stack.
 func (a application) detect(ctx context.Context) (*detect.Plan, error) {
-	tree, err := a.survey.Unpack(ctx, a.archive, source.Format(a.d.Source.Format), cmp.Or(a.dir, os.TempDir()))
+	tree, err := a.unpack(ctx)
 	if err != nil {
 		return nil, err
 	}
 	defer tree.Close()
 	return detect.Detect(tree, a.spec)
+}
+
+// unpack writes the source to a temporary folder, which the caller must close.
+func (a application) unpack(ctx context.Context) (*source.Folder, error) {
+	return a.survey.Unpack(ctx, a.archive, source.Format(a.d.Source.Format), cmp.Or(a.dir, os.TempDir()))
 }
 
 // replacesCompose reports whether the project runs the services of a compose file, or the deployment rebuilds them. A source

@@ -36,7 +36,7 @@ func TestOnlyNewSourcesGetAGeneratedDockerfile(t *testing.T) {
 		"site":                   {flaskTree(map[string]string{"index.html": "x"}), "static"},
 		"unbuilt site":           {map[string]string{"index.html": `<script src="src/main.ts">`, "package.json": vite}, "static generated"},
 		"compiled by the page":   {map[string]string{"index.html": `<script type="text/babel" src="app.jsx">`, "package.json": vite}, "static"},
-		"unknown build output":   {map[string]string{"index.html": `<script src="main.ts">`, "package.json": `{"scripts": {"build": "tsc"}}`}, "static"},
+		"unknown build output":   {map[string]string{"index.html": `<script src="main.ts">`, "package.json": `{"scripts": {"build": "tsc"}}`}, "unbuilt source of a bundler"},
 		"subfolder":              {map[string]string{"kontiki.yaml": "build: api", "api/index.php": "x"}, "image generated"},
 		"nothing to start":       {map[string]string{"package.json": "{}"}, "found a Node.js project, but no start command"},
 		"unsupported":            {map[string]string{"Cargo.toml": "x"}, "No supported language or framework was detected (looked for package.json"},

@@ -33,6 +33,7 @@ type Sources struct {
 	approved func(project, credential string) bool
 	level    func() fsm.Level  // the cluster's level; nil disables the warnings that need it
 	state    func() *fsm.State // nil disables the checks and warnings that need it
+	live     fsm.Shape         // the live deployment's shape, if state is nil
 }
 
 // NewSources returns Sources that clone into dir.
@@ -132,11 +133,19 @@ func (a application) inspect(ctx context.Context, found agent.Inspection) (agent
 	} else if plan != nil {
 		return a.inspectDetected(found, plan), nil
 	}
+	plan, doubts, err := a.checkKind(ctx)
+	if err != nil {
+		return agent.Inspection{}, err
+	} else if plan != nil {
+		found = a.inspectDetected(found, plan)
+		found.Warnings = append(found.Warnings, doubts...)
+		return found, nil
+	}
 	if compose, err := s.isCompose(survey, spec, d); err != nil {
 		return agent.Inspection{}, err
 	} else if compose {
 		found.Declare, found.Requires = a.declare, agent.RequiredLevel{What: "compose files", Level: fsm.Level8}
-		found.Warnings = append(s.removals(found, d, api.ChangeVolume), lfsWarnings(survey, nil, d)...)
+		found.Warnings = slices.Concat(s.removals(found, d, api.ChangeVolume), doubts, lfsWarnings(survey, nil, d))
 		return found, nil
 	}
 	build := spec.Build
@@ -152,8 +161,9 @@ func (a application) inspect(ctx context.Context, found agent.Inspection) (agent
 	}
 	if kind == source.KindImage {
 		found.Kind, found.Requires = fsm.ArtifactImage, requiredLevel(survey.Later())
-		found.Warnings = slices.Concat(s.removals(found, d), lfsWarnings(survey, nil, d), found.Warnings)
-		return found, nil
+		procfile, err := a.unusedProcfile(ctx)
+		found.Warnings = slices.Concat(s.removals(found, d), lfsWarnings(survey, nil, d), found.Warnings, procfile)
+		return found, err
 	}
 	site, err := survey.Site(ctx, build.Output)
 	if err != nil {
@@ -164,7 +174,7 @@ func (a application) inspect(ctx context.Context, found agent.Inspection) (agent
 		return agent.Inspection{}, err
 	}
 	found.Kind, found.Site = fsm.ArtifactStatic, manifest
-	found.Warnings = slices.Concat(s.removals(found, d), lfsWarnings(survey, &site, d), found.Warnings)
+	found.Warnings = slices.Concat(s.removals(found, d), doubts, lfsWarnings(survey, &site, d), found.Warnings)
 	if message := survey.UnbuiltWarning(build.Output); message != "" {
 		found.Warnings = append(found.Warnings, message)
 	}

@@ -12,7 +12,7 @@ import (
 // is false.
 func networkKeys() []key {
 	return []key{
-		{name: "private", form: "true or false", doc: "Attach the container to the project's own network instead of the shared bridge. Default: true if another network key is set, otherwise false.",
+		{name: "private", form: "true or false", doc: "Attach the container to the project's own network instead of the shared bridge. Default: true if another network key is set, or if the cluster setting isolate_projects is on and the project is not already on the shared bridge.",
 			set: value(input.Bool, func(p *Project, v bool) { projectNetwork(p).Private = v })},
 		{name: "links", form: "list or string", doc: "Projects that the container may connect to, and accept connections from. Each of them must also link to this project.",
 			set: texts(func(p *Project, v []string) { projectNetwork(p).Links = v })},

@@ -1,6 +1,7 @@
 package dashboard
 
 import (
+	"cmp"
 	"maps"
 	"path"
 	"slices"
@@ -30,6 +31,7 @@ type currentSettings struct {
 	project     *fsm.Project
 	compose     fsm.ComposeOptions // options of the deployment whose settings are kept
 	hasServices bool
+	live        fsm.Shape
 	variables   []string
 	volumes     []string
 }
@@ -59,6 +61,13 @@ func (v *request) currentSettings(f deployForm) (c currentSettings, err error) {
 	for _, volume := range volumes.Items {
 		c.volumes = append(c.volumes, volume.Name)
 	}
+	if project.Active != "" {
+		plan, err := v.api.PlanDeploy(v.Context(), f.Project, api.PlanRequest{})
+		if err != nil {
+			return c, err
+		}
+		c.live = *cmp.Or(plan.Live, &c.live)
+	}
 	inherited := f.Inherit
 	if inherited == api.InheritLive {
 		inherited = project.Active
@@ -85,7 +94,7 @@ func (v *request) currentSettings(f deployForm) (c currentSettings, err error) {
 // The dashboard does not know the values of variables, and the browser may not have sent every file. Errors that could
 // depend on either are ignored here; the build node reports them later.
 func describeCompose(content *plantext.Content, tree *source.ListingTree, project string, spec fsm.Spec, variables map[string]string, current currentSettings) (missing []compose.MissingVariable, err error) {
-	o := compose.Options{ComposeOptions: spec.Compose, Project: project, Access: spec.Edge.Access, Variables: map[string]string{}, URL: compose.ExampleURL, Volumes: current.volumes}
+	o := compose.Options{ComposeOptions: spec.Compose, Project: project, Access: spec.Edge.Access, Variables: map[string]string{}, URL: compose.ExampleURL, Volumes: current.volumes, Live: current.live}
 	for _, name := range current.variables {
 		o.Variables[name] = "${" + name + "}"
 	}

@@ -149,6 +149,16 @@ func (v *request) inspect(f *deployForm, list *listing) (l uploadInfo, err error
 	text, _ := folder.ProjectFile()
 	l.listed, l.hasFile, l.send = true, text != nil, indexRanges(folder.Files, chosen.Files)
 	l.kind = map[source.Kind]fsm.ArtifactKind{source.KindSite: fsm.ArtifactStatic, source.KindImage: fsm.ArtifactImage, source.KindCompose: fsm.ArtifactImage}[kind]
+	if kind == source.KindSite && detect.Defaults(spec) && current.live.Kind != fsm.ShapeBuilt {
+		// The browser sends the content of few files, so the build node may find more.
+		doubt, err := detect.SiteDoubt(folder.ChosenFiles(chosen))
+		if err != nil {
+			return l, err
+		}
+		_, warnings, err := doubt.Resolve(current.live.Kind)
+		l.content.Warnings = append(l.content.Warnings, warnings...)
+		return l, err
+	}
 	if kind == kindDetected {
 		l.content.Notes = []string{"the language and framework are detected and a Dockerfile is generated during the build"}
 	}

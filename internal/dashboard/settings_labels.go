@@ -30,6 +30,7 @@ var settingTexts = map[string]settingText{
 	"public_addresses": {label: "Public addresses", example: "203.0.113.10, 203.0.113.11"},
 	"https_port":       {label: "HTTPS port", example: "443", advanced: true},
 	"network_pool":     {label: "Network address pool", advanced: true},
+	"isolate_projects": {label: "Isolate new projects", help: "Gives each new single-container project its own network. Projects on the shared Docker bridge stay there."},
 	"resolver":         {label: "DNS resolver", advanced: true},
 
 	"acme_email":      {label: "Contact email", example: "admin@example.org"},

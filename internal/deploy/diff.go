@@ -43,6 +43,10 @@ func Changes(s *fsm.State, next *fsm.Deployment, unread ...api.ChangeKind) []api
 	if !project.DefaultSnapshots { // there is no default schedule to turn off
 		before.Snapshots.Off = after.Snapshots.Off
 	}
+	if live != nil && live.IsImage() && s.IsolatesByDefault(next) {
+		after.Network.Private = true
+	}
+	before.Network.Shared = after.Network.Shared // only its effect on Private matters
 	before.Domains, after.Domains = project.Domains, s.DomainsAfter(project, next)
 	changes := Diff(before, after, unread...)
 	for i, c := range changes {

@@ -133,6 +133,9 @@ func detect(tree *limitedTree, spec fsm.Spec) (*Plan, error) {
 			first = cmp.Or(first, err)
 		}
 	}
+	if p := base; p.hasPHPHandlers() && detectPHP(&p) == nil && p.err == nil {
+		return p.plan(spec), nil
+	}
 	if first != nil {
 		return nil, first
 	}

@@ -31,8 +31,8 @@ func detectPHP(p *project) error {
 		}
 		p.start = ""
 	}
-	if p.start == "" && p.has(path.Join(root, "index.php")) && plainWord.MatchString(root) {
-		p.start, p.startFrom = "apache2-foreground", path.Join(root, "index.php")
+	if p.start == "" && (p.has(path.Join(root, "index.php")) || p.hasPHPHandlers()) && plainWord.MatchString(root) {
+		p.start, p.startFrom = "apache2-foreground", p.first(path.Join(root, "index.php"), "index.html", "index.htm")
 		p.runtimeSetup = []string{apacheSetup(root)}
 	}
 	if p.needsStart() {

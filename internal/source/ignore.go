@@ -63,6 +63,9 @@ func (all ignores) and(more ignores) ignores { return newIgnores(slices.Concat(a
 // without returns these rules minus those that exclude folder, one of its parents, or all of its contents. Build output
 // is usually ignored in a repository but must still be published.
 func (all ignores) without(folder string) ignores {
+	if path.Clean(folder) == "." { // a rule such as .* is not meant for the root
+		return all
+	}
 	return newIgnores(slices.DeleteFunc(slices.Clone(all.rules), func(r rule) bool {
 		anything := folder + "/\x00"
 		for i, c := range anything {

@@ -5,9 +5,7 @@ import (
 	"cmp"
 	"io"
 	"maps"
-	"os"
 	"path"
-	"path/filepath"
 	"slices"
 	"strings"
 )
@@ -67,15 +65,7 @@ func (b prefixWriter) Write(p []byte) (int, error) {
 
 // SurveyFolder is SurveyArchive for a folder's files as returned by List. Unreadable files are treated as empty.
 func SurveyFolder(dir string, files []File) Survey {
-	return surveyFiles(files, func(name string) []byte {
-		in, err := os.Open(filepath.Join(dir, filepath.FromSlash(name)))
-		if err != nil {
-			return nil
-		}
-		defer in.Close()
-		text, _ := io.ReadAll(io.LimitReader(in, maxHeadSize))
-		return text
-	})
+	return surveyFiles(files, func(name string) []byte { return readHead(dir, name) })
 }
 
 // surveyFiles surveys a list of files. read returns the beginning of a file.

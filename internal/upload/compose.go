@@ -11,6 +11,7 @@ import (
 	"kontiki/api"
 	"kontiki/fsm"
 	"kontiki/internal/config/compose"
+	"kontiki/internal/detect"
 	"kontiki/internal/source"
 )
 
@@ -21,7 +22,7 @@ func UsesCompose(folder *source.Folder, spec api.Spec) (uses bool, files []strin
 	if spec.Compose != nil && spec.Compose.IsSet() {
 		return true, files
 	}
-	other := spec.Build != nil && spec.Build.Dockerfile+spec.Build.Output != "" ||
+	other := spec.Build != nil && (spec.Build.Dockerfile+spec.Build.Output != "" || spec.Build.Auto || spec.Build.CustomizesAuto()) ||
 		source.FindDockerfile(folder.Root.Name(), "") != "" || folder.Has("index.html") || folder.Has("index.htm")
 	return files != nil && !other, files
 }
@@ -42,13 +43,11 @@ func (c *Content) ScanFolder(project string, spec *api.Spec) error {
 		return c.scanCompose(folder, project, spec)
 	}
 	if spec.Build != nil && spec.Build.Context != "" {
-		return c.scanContext(folder, *spec.Build)
+		err, files = c.scanContext(folder, *spec.Build), nil
+	} else if err = c.Scan(spec.Build); err == nil {
+		err = c.checkSite(folder, spec.WithDefaults())
 	}
-	if err = c.Scan(spec.Build); c.Kind == fsm.ArtifactStatic && c.output == "" {
-		if warning := serverWarning(folder, spec.WithDefaults()); warning != "" {
-			c.Warnings = append(c.Warnings, warning)
-		}
-	}
+	c.warnOfProcfile(folder, spec.WithDefaults())
 	if unused := source.UnusedCompose(files); unused != "" && !slices.Contains(c.Warnings, unused) {
 		c.Warnings = append(c.Warnings, unused)
 	}
@@ -77,9 +76,14 @@ func (c *Content) scanContext(folder *source.Folder, build fsm.Build) error {
 
 func (c *Content) scanCompose(folder *source.Folder, project string, spec *api.Spec) error {
 	full := spec.WithDefaults()
-	app, err := compose.Load(folder, compose.Options{ComposeOptions: full.Compose, Project: project, Access: full.Edge.Access, Variables: spec.Env, Partial: true, URL: compose.ExampleURL})
+	app, err := compose.Load(folder, compose.Options{ComposeOptions: full.Compose, Project: project, Access: full.Edge.Access, Variables: spec.Env, Partial: true, URL: compose.ExampleURL, Live: c.Live})
+	if app.OnlyImages && !c.Inherits && detect.Defaults(full) {
+		if built, err := c.resolve(detect.ComposeDoubt(folder.Checkout(detect.Excludes), full, app.Files[0]), folder, full); built || err != nil {
+			return err
+		}
+	}
 	if err != nil && !app.Incomplete {
-		return err
+		return detect.SuggestBuild(err, folder.Checkout(detect.Excludes), full)
 	}
 	c.selection = &source.Selection{Files: app.Inputs.Files, Secret: app.Inputs.Secret, Data: app.Inputs.Data}
 	for _, b := range app.Inputs.Builds {

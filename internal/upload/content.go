@@ -27,6 +27,7 @@ type Content struct {
 	Kind     fsm.ArtifactKind // "" if only the build node can determine it
 	EnvFiles []string         // env files, which are never uploaded
 	Inherits bool             // the deployment may inherit build settings, which only the cluster knows
+	Live     fsm.Shape        // the shape of the live deployment, which is kept if the source is ambiguous
 
 	// Scan sets the fields below.
 	Files       int      // number of files; 0 for an archive, whose files the cluster counts
@@ -40,6 +41,7 @@ type Content struct {
 	Detected *detect.Plan
 
 	selection  *source.Selection // the files to upload, for a Compose application or a build from a subfolder
+	listed     []source.File     // the files of a folder without a Dockerfile
 	output     string            // the directory that is published; "" for the entire folder
 	dockerfile string            // path of the Dockerfile in the folder; "" if no image is built
 }
@@ -137,6 +139,7 @@ func (c *Content) Scan(build *fsm.Build) error {
 			return err
 		}
 		survey := source.SurveyFolder(c.Path, files)
+		c.listed = files
 		if detected, err := c.checkDeployable(survey, *build); err != nil {
 			return err
 		} else if !detected {

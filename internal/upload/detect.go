@@ -2,6 +2,7 @@ package upload
 
 import (
 	"errors"
+	"io/fs"
 	"path"
 	"path/filepath"
 	"slices"
@@ -41,17 +42,25 @@ func (c *Content) scanDetected(folder *source.Folder, spec fsm.Spec, composeFile
 	default:
 		return false, err
 	}
+	if requested {
+		composeFiles = nil
+	}
+	return true, c.selectDetected(folder, plan, composeFiles)
+}
+
+// selectDetected selects the files for a plan, except for the given compose files.
+func (c *Content) selectDetected(folder *source.Folder, plan *detect.Plan, composeFiles []string) error {
 	var envFiles []string
 	c.selection = &source.Selection{Omit: func(name string) bool {
 		if strings.HasPrefix(path.Base(name), ".env") && detect.Excludes(name) {
 			envFiles = append(envFiles, name)
 		}
 		// The node would choose the compose file of an unbuilt site if the project runs its services.
-		return detect.Excludes(name) || !requested && slices.Contains(composeFiles, name)
+		return detect.Excludes(name) || slices.Contains(composeFiles, name)
 	}}
 	files, excluded, err := folder.ListCompose(*c.selection, c.EnvFiles...)
 	if err != nil {
-		return false, err
+		return err
 	}
 	c.Detected, c.Kind, c.Files, c.Excluded, c.LFSPointers = plan, fsm.ArtifactImage, len(files), excluded, source.Pointers(c.Path, files)
 	if plan.Output != "" {
@@ -66,7 +75,7 @@ func (c *Content) scanDetected(folder *source.Folder, spec fsm.Spec, composeFile
 			c.Warnings = append(c.Warnings, name+" is not uploaded; to use its variables, pass --env-file "+name+" or run kontiki env set")
 		}
 	}
-	return true, nil
+	return nil
 }
 
 // deploysSubfolder reports whether the folder's only entry is a folder that is deployed as it is, although it has the marker of a
@@ -82,13 +91,42 @@ func (c *Content) deploysSubfolder(folder *source.Folder) bool {
 	return err == nil
 }
 
-// serverWarning returns a warning for a site that also looks like an application, whose source would be published, or "".
-func serverWarning(folder *source.Folder, spec fsm.Spec) string {
-	plan, err := Detect(folder, spec)
-	if err != nil || plan.Output != "" || !folder.Has("Procfile") && !strings.Contains(plan.Stack, ",") {
-		return ""
+// resolve settles a doubt about the folder's kind. It reports whether the folder is now scanned for a generated build.
+func (c *Content) resolve(doubt *detect.Doubt, folder *source.Folder, spec fsm.Spec) (bool, error) {
+	build, warnings, err := doubt.Resolve(c.Live.Kind)
+	if build {
+		plan, err := Detect(folder, spec)
+		if err != nil {
+			return false, doubt.Err()
+		}
+		c.Bytes, c.Warnings = 0, warnings
+		return true, c.selectDetected(folder, plan, source.FindCompose(folder.Has))
 	}
-	return "found index.html, so all files will be published as a static site. To run the folder as an application (" + plan.Stack + "), set build.auto to true in " + source.ProjectFile
+	c.Warnings = append(c.Warnings, warnings...)
+	return false, err
+}
+
+// checkSite rejects a new site that would publish source code.
+func (c *Content) checkSite(folder *source.Folder, spec fsm.Spec) error {
+	if c.Inherits || !detect.Defaults(spec) {
+		return nil
+	}
+	if kind, _ := source.SurveyFolder(c.Path, c.listed).Decide("", ""); kind != source.KindSite {
+		return nil
+	}
+	doubt, err := detect.SiteDoubt(source.FolderFiles(c.Path, c.listed))
+	if err == nil {
+		_, err = c.resolve(doubt, folder, spec)
+	}
+	return err
+}
+
+// warnOfProcfile adds a warning if a folder with a Dockerfile also has a Procfile.
+func (c *Content) warnOfProcfile(folder *source.Folder, spec fsm.Spec) {
+	if name := detect.ProcfileOf(spec); c.dockerfile != "" && folder.Has(name) {
+		text, _ := fs.ReadFile(folder, name) // an unreadable file is not used either
+		c.Warnings = append(c.Warnings, detect.UnusedProcfile(string(text), spec)...)
+	}
 }
 
 // checkDeployable rejects a folder in which the build node would find nothing to deploy. It reports whether the node will

@@ -7,9 +7,10 @@ import (
 	"testing/fstest"
 
 	"kontiki/api"
+	"kontiki/fsm"
 )
 
-func TestScanKeepsSitesThatLookLikeApplications(t *testing.T) {
+func TestScanKeepsLiveSitesThatLookLikeApplications(t *testing.T) {
 	for name, tt := range map[string]struct {
 		files    string
 		inherits bool
@@ -18,11 +19,11 @@ func TestScanKeepsSitesThatLookLikeApplications(t *testing.T) {
 	}{
 		"application":        {files: "composer.json public/index.php public/index.html", detected: true},
 		"inherited build":    {files: "composer.json public/index.php public/index.html", inherits: true},
-		"site in one folder": {files: "public/index.php public/index.html"},
-		"site":               {files: "index.html index.php"},
+		"site in one folder": {files: "public/index.php public/index.html", warning: "set build.auto"},
+		"site":               {files: "index.html app.js"},
 		"site with a server": {files: "index.html index.php Procfile", warning: "set build.auto"},
 	} {
-		c, tree := Content{Path: t.TempDir(), Inherits: tt.inherits}, fstest.MapFS{}
+		c, tree := Content{Path: t.TempDir(), Inherits: tt.inherits, Live: fsm.Shape{Kind: fsm.ShapeFiles}}, fstest.MapFS{}
 		for file := range strings.FieldsSeq(tt.files) {
 			tree[file] = &fstest.MapFile{Data: []byte(map[bool]string{true: "web: php -S :80", false: "{}"}[file == "Procfile"])}
 		}

@@ -98,7 +98,11 @@ func (c *Cluster) start(t *testing.T, n int, o Options) {
 	}
 	first := c.Nodes[0]
 	var made struct{ Cluster, Token, Fingerprint string }
-	out := first.Run(t, append([]string{"init", "--json", "--no-context"}, first.Flags()...)...)
+	args := append([]string{"init", "--json", "--no-context"}, first.Flags()...)
+	if first.Binary == "" { // project networks add containers to every node, so tests opt in with Options.Settings
+		args = append(args, "--isolate-projects=false")
+	}
+	out := first.Run(t, args...)
 	if err := json.Unmarshal(out, &made); err != nil || made.Token == "" {
 		t.Fatalf("kontiki init prints %s: %v", out, err)
 	}

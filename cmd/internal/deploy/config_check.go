@@ -2,8 +2,11 @@ package deploy
 
 import (
 	"bytes"
+	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
+	"io/fs"
 	"maps"
 	"os"
 	"slices"
@@ -14,6 +17,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"kontiki/cmd/internal/cli"
+	"kontiki/errs"
 	"kontiki/internal/config"
 )
 
@@ -25,9 +29,9 @@ type configCheckCmd struct {
 func newConfigCheck(a *cli.App) *cobra.Command {
 	k := &configCheckCmd{app: a}
 	c := &cobra.Command{
-		Use: "check [folder | file]", Short: "Validate a project file or a compose file and show its settings", Args: cobra.MaximumNArgs(1),
-		Long: `Reads a project file as kontiki deploy would, and shows its settings. Specify the file, or a folder that contains kontiki.yaml (default: the
-current folder). Only the names of environment variables are shown. The cluster is not contacted.
+		Use: "check [folder | archive | file]", Short: "Validate a source, a project file or a compose file and show its settings", Args: cobra.MaximumNArgs(1),
+		Long: `Checks a folder (default: the current folder), an archive or a project file as kontiki deploy would for a new project, and shows its
+settings. Only the names of environment variables are shown. The cluster is not contacted.
 
 For a Compose application it shows the services and how their settings are adapted. Pass the variables that the project has on the cluster
 with --env or --env-file.`,
@@ -36,27 +40,44 @@ with --env or --env-file.`,
 			if len(args) == 0 {
 				args = []string{"."}
 			}
-			return k.run(c.Flags(), args[0])
+			return k.run(c.Context(), c.Flags(), args[0])
 		},
 	}
 	c.Flags().StringVar(&k.environment, "environment", "", "use this environment's overrides from kontiki.yaml")
 	addFieldFlags(c.Flags(), "compose.")
 	addFieldFlags(c.Flags(), "env")
+	addFieldFlags(c.Flags(), "build.auto")
+	addFieldFlags(c.Flags(), "build.output")
 	return c
 }
 
-func (k *configCheckCmd) run(flags *pflag.FlagSet, path string) error {
-	if done, err := k.runCompose(flags, path); done || err != nil {
+func (k *configCheckCmd) run(ctx context.Context, flags *pflag.FlagSet, path string) error {
+	if done, err := k.runCompose(ctx, flags, path); done || err != nil {
 		return err
 	}
+	dir := ""
 	if info, err := os.Stat(path); err == nil && info.IsDir() {
-		if path, err = config.FindProjectFile(path); err != nil {
+		dir = path
+		if path, err = config.FindProjectFile(dir); err != nil {
 			return cli.ConfigError(err)
 		}
+		if _, err := os.Stat(path); errors.Is(err, fs.ErrNotExist) {
+			return k.runSource(ctx, flags, dir)
+		}
+	} else if isArchive(path) {
+		return k.runSource(ctx, flags, path)
 	}
 	p, err := config.LoadProject(config.Reading{File: path, Environment: k.environment, Lookup: k.app.Lookup, Warn: k.app.Warn})
 	if err != nil {
 		return cli.ConfigError(err)
+	}
+	if dir != "" && p.Git == nil && p.Image == nil && !k.app.JSON {
+		// The files may be built later, so their problems do not make the project file invalid.
+		if content, err := k.scan(ctx, flags, dir, p); err != nil {
+			k.app.Warn(errs.From(err).Message + "; " + errs.From(err).Hint)
+		} else {
+			k.describe(content)
+		}
 	}
 	names := slices.Sorted(maps.Keys(p.Spec.Env))
 	p.Spec.Env = nil // values may be secret

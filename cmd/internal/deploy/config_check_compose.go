@@ -2,6 +2,8 @@ package deploy
 
 import (
 	"cmp"
+	"context"
+	"errors"
 	"maps"
 	"os"
 	"path/filepath"
@@ -11,6 +13,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"kontiki/cmd/internal/cli"
+	"kontiki/errs"
 	"kontiki/fsm"
 	"kontiki/internal/config"
 	"kontiki/internal/config/compose"
@@ -20,12 +23,12 @@ import (
 
 // runCompose checks the Compose application at path, which is a folder or a Compose file. It returns false if path is
 // not a Compose application.
-func (k *configCheckCmd) runCompose(flags *pflag.FlagSet, path string) (bool, error) {
+func (k *configCheckCmd) runCompose(ctx context.Context, flags *pflag.FlagSet, path string) (bool, error) {
 	dir, file := path, ""
 	if info, err := os.Stat(path); err != nil {
 		return false, nil // the caller reports this as a missing project file
 	} else if !info.IsDir() {
-		if dir, file = filepath.Dir(path), filepath.Base(path); !strings.Contains(file, "compose") || strings.HasPrefix(file, "kontiki") {
+		if dir, file = filepath.Dir(path), filepath.Base(path); !strings.Contains(file, "compose") || strings.HasPrefix(file, "kontiki") || isArchive(path) {
 			return false, nil
 		}
 	}
@@ -50,16 +53,19 @@ func (k *configCheckCmd) runCompose(flags *pflag.FlagSet, path string) (bool, er
 	if p.Git != nil || p.Image != nil {
 		return false, nil
 	}
-	if !uses && files != nil {
-		if project, err := config.FindProjectFile(dir); err == nil && folder.Has(filepath.Base(project)) {
-			k.app.Warn(source.UnusedCompose(files))
-			return false, nil
+	project, err := config.FindProjectFile(dir)
+	switch {
+	case uses:
+		if _, err := k.scan(ctx, flags, dir, p); errors.As(err, new(*fsm.AmbiguousError)) && errs.From(err).Field == "build" {
+			warnings = append(warnings, errs.From(err).Message+"; "+errs.From(err).Hint)
 		}
-		warnings = append(warnings, "kontiki deploy would use the Dockerfile or the static site instead of the compose file: "+source.UnusedCompose(files))
-	} else if !uses {
+		return true, k.checkCompose(folder, p, warnings)
+	case files == nil, p.Spec.Build != nil, err == nil && folder.Has(filepath.Base(project)):
 		return false, nil
 	}
-	return true, k.checkCompose(folder, p, warnings)
+	// Deploying the folder would not use its compose file, so the file's errors do not count.
+	warnings = append(warnings, "kontiki deploy would use the Dockerfile or the static site instead of the compose file: "+source.UnusedCompose(files))
+	return k.checkCompose(folder, p, warnings) == nil, nil
 }
 
 // checkCompose shows the services of the Compose application in a folder.

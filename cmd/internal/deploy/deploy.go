@@ -2,6 +2,7 @@ package deploy
 
 import (
 	"context"
+	"errors"
 	"fmt"
 
 	"github.com/spf13/cobra"
@@ -36,7 +37,8 @@ the files and reports each phase until the deployment is live. The previous depl
 
 A source with a Dockerfile is built into an image. A source with an index.html, or with build.output set in its kontiki.yaml, is a static
 site. Otherwise, a source with a compose file (or -f) is deployed as a Compose application. For any other source, Kontiki detects
-the stack and generates a Dockerfile; see kontiki config dockerfile. A source may contain at most 200,000 files and 1 GiB.
+the stack and generates a Dockerfile; see kontiki config dockerfile. If that choice would publish server code or omit an application,
+a new project requires --build-auto, --build-output or -f. A source may contain at most 200,000 files and 1 GiB.
 
 Uploads exclude .git, paths listed in .kontikiignore, and env files. Files that the cluster would reject are reported before the upload.
 
@@ -65,7 +67,8 @@ On a terminal the command asks for confirmation. If you interrupt it, the deploy
 	return c
 }
 
-// request builds the deployment request from the command line. It contacts the cluster only for --inherit.
+// request builds the deployment request from the command line. It contacts the cluster only for --inherit and for an
+// ambiguous source.
 func (d *deployCmd) request(c *cobra.Command, args []string) (api.Deploy, upload.Content, error) {
 	in := api.Deploy{Create: true, Label: d.label, Preview: d.preview, Environment: d.environment, Inherit: d.inherit}
 	p := config.Project{Git: &fsm.Git{}, Image: &fsm.Image{}}
@@ -115,11 +118,37 @@ func (d *deployCmd) request(c *cobra.Command, args []string) (api.Deploy, upload
 			return in, content, err
 		}
 	}
-	if err := checkContent(c.Context(), &content, d.project, &in); err != nil {
+	if err := d.check(c.Context(), &content, &in); err != nil {
 		return in, content, err
 	}
 	content.InferKind(in.Spec)
 	return in, content, nil
+}
+
+// check validates the content. If it is ambiguous, check repeats that with the shape of the project's live deployment.
+func (d *deployCmd) check(ctx context.Context, content *upload.Content, in *api.Deploy) error {
+	unchecked := *content
+	rejected := checkContent(ctx, content, d.project, in)
+	var ambiguous *fsm.AmbiguousError
+	if !errors.As(rejected, &ambiguous) {
+		return rejected
+	}
+	c, err := d.app.Client()
+	if err != nil {
+		return rejected
+	}
+	plan, err := fetchPlan(ctx, c, d.project, *in, upload.Content{})
+	switch {
+	case err != nil:
+		return err
+	case plan.CreateProject:
+		return rejected
+	case plan.Live == nil: // a node of an earlier version does not ask
+		plan.Live = &fsm.Shape{Kind: ambiguous.Accepts}
+	}
+	*content = unchecked
+	content.Live = *plan.Live
+	return checkContent(ctx, content, d.project, in)
 }
 
 // inheritsBuild asks the cluster whether inherited settings may select the build, which decides the files to upload.

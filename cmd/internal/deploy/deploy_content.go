@@ -79,7 +79,7 @@ func checkContent(ctx context.Context, c *upload.Content, project string, in *ap
 	if _, err := source.Detect(f, ""); err != nil {
 		return err
 	}
-	if err := build.CheckArchive(ctx, f, *in); err != nil {
+	if err := build.CheckArchive(ctx, f, *in, c.Live); err != nil {
 		return &cli.ExitError{Code: cli.ExitDeployment, Err: err} // scripts get the same exit code as for a failed deployment
 	}
 	return nil

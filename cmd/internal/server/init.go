@@ -20,6 +20,7 @@ type initCmd struct {
 	node       *nodeConfig
 	baseDomain string
 	noContext  bool
+	isolate    bool
 }
 
 func newInit(a *cli.App) *cobra.Command {
@@ -41,6 +42,7 @@ host. It advertises the address of the network interface that has the default ro
 	}
 	i.node = addNodeFlags(a, c)
 	c.Flags().StringVar(&i.baseDomain, "base-domain", "", "base domain; projects are served as <project>.<base domain> (default kontiki.localhost)")
+	c.Flags().BoolVar(&i.isolate, "isolate-projects", true, "give each single-container project its own network instead of the shared Docker bridge")
 	c.Flags().BoolVar(&i.noContext, "no-context", false, "do not write the context file")
 	return c
 }
@@ -66,7 +68,7 @@ func (i *initCmd) run(ctx context.Context) error {
 		return err
 	}
 	owner := i.node.Owner()
-	created, err := node.Init(ctx, node.InitOptions{Config: cfg, NodeID: i.node.Text("node"), BaseDomain: input.Domain(i.baseDomain)})
+	created, err := node.Init(ctx, node.InitOptions{Config: cfg, NodeID: i.node.Text("node"), BaseDomain: input.Domain(i.baseDomain), IsolateProjects: i.isolate})
 	if err != nil {
 		return cli.ConfigError(err)
 	}

@@ -116,7 +116,7 @@ func (s *serverCmd) prepareDev(ctx context.Context, cfg *node.Config) (out Info,
 	if err := devAddresses(cfg, id); err != nil {
 		return out, err
 	}
-	created, err := node.Init(ctx, node.InitOptions{Config: *cfg, NodeID: cmp.Or(s.node.Text("node"), "dev")})
+	created, err := node.Init(ctx, node.InitOptions{Config: *cfg, NodeID: cmp.Or(s.node.Text("node"), "dev"), IsolateProjects: true})
 	if err != nil {
 		return out, err
 	}

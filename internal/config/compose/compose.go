@@ -57,6 +57,8 @@ type Options struct {
 	URL string
 	// Volumes lists the project's existing volumes. A folder that was once converted to a volume remains a volume.
 	Volumes []string
+	// Live is the shape of the project's live deployment, whose route and ports are kept.
+	Live fsm.Shape
 }
 
 // App is a converted Compose application.
@@ -70,6 +72,8 @@ type App struct {
 	Notes       []string // how settings were adapted
 	Warnings    []string // likely mistakes
 	Inputs      Inputs
+	// OnlyImages reports that no service builds an image or mounts code from the source. It may be set even if Load fails.
+	OnlyImages bool `json:"-"`
 	// Incomplete reports that Options.Partial caused settings to be skipped.
 	Incomplete bool
 	// Missing lists the variables that are used without a value or a default, sorted by name. It is set even if Load fails.
@@ -106,7 +110,9 @@ func Load(tree Tree, o Options) (app *App, err error) {
 		if recover() != nil { // compose-go can panic on a type assertion even if the input matches its schema
 			l.fail(origin{file: cmp.Or(l.reading, "compose")}, "check the file with docker compose config", "a value has an unexpected type")
 		}
-		app, err = l.result()
+		if app, err = l.result(); err != nil && l.routeRequired {
+			err = &fsm.AmbiguousError{Err: err, Accepts: fsm.ShapeCompose}
+		}
 	}()
 	if project := l.load(); project != nil {
 		l.convert(project)

@@ -343,7 +343,7 @@ func TestRoutes(t *testing.T) {
 		{"expose: [3000]", "ports: ['6379:6379']", "", "a / to port 3000"},
 		{"ports: ['3000:3000', '22:22', '53:53/udp']", "", "", "a / to port 3000"},
 		{"ports: ['3000:3000']", "ports: ['127.0.0.1:80:80']", "", "a / to port 3000"},
-		{"ports: ['127.0.0.1:3000:3000']", "", "", "all candidates are bound to a specific host IP: a:3000"},
+		{"ports: ['127.0.0.1:3000:3000']", "", "", "all candidates are private: a:3000 is bound to a specific host IP"},
 		{"ports: ['3000:3000']", "expose: [4000]", "", "the candidates are: a:3000, b:4000"},
 		{"ports: ['3000:3000']", "expose: [4000]", "b", "b / to port 4000"},
 		{"ports: ['3000:3000']", "", "b", "b / to the image's port"},

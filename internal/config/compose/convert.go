@@ -79,6 +79,7 @@ func (l *loader) convert(project *types.Project) {
 		}
 	}
 	c.route()
+	l.app.OnlyImages = !slices.ContainsFunc(c.services, (*service).usesSource)
 	for _, s := range c.services {
 		s.publish()
 		s.overlap()

@@ -67,7 +67,8 @@ func (s Service) Details() []string {
 }
 
 // projectSettings are the single keys of kontiki.yaml that apply to a Compose application. UnusedSettings also accepts whole sections.
-var projectSettings = []string{"domains", "rollback_window", "drain", "response_timeout", "watch", "build.credential", "build.ssh", "build.no_cache"}
+var projectSettings = []string{"domains", "rollback_window", "drain", "response_timeout", "watch", "build.credential", "build.ssh", "build.no_cache",
+	"network.private", "network.shared"}
 
 // UnusedSettings returns a warning if the spec of a Compose application has settings that only apply to a single container.
 func UnusedSettings(spec fsm.Spec) []string {

@@ -62,7 +62,7 @@ func TestAcceptedServiceKeysHaveAnEffect(t *testing.T) {
 		if !strings.HasPrefix(line, "image") {
 			line += ", image: app"
 		}
-		f := files{"a.env": "A=1", "Dockerfile": "", "compose.yaml": "services: {db: {image: db, user: db}, web: {" + line + "}}\n" +
+		f := files{"a.env": "A=1", "Dockerfile": "", "compose.yaml": "services: {db: {image: redis, user: db}, web: {" + line + "}}\n" +
 			"networks: {n: }\nconfigs: {c: {content: a}}\nsecrets: {s: {file: a.env}}"}
 		for _, s := range mustLoad(t, f, Options{}).Services {
 			c := s.Spec.Container.Compose

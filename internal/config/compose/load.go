@@ -30,6 +30,8 @@ import (
 
 // loader is the state of one Load call.
 type loader struct {
+	routeRequired bool // the route could not be inferred
+
 	Options
 	tree     Tree
 	app      *App

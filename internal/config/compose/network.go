@@ -83,6 +83,7 @@ type endpoint struct {
 	port     int
 	on80     bool // published as port 80
 	loopback bool // only published on a specific address
+	exposed  bool // exposed, but not published
 }
 
 func (e endpoint) String() string { return e.service.in.Name + ":" + strconv.Itoa(e.port) }
@@ -105,7 +106,9 @@ func (s *service) endpoints() (all []endpoint) {
 			all = append(all, e)
 			return
 		}
-		all[i].on80 = all[i].on80 || e.on80
+		if !e.exposed && !e.loopback {
+			all[i].on80, all[i].loopback = all[i].on80 && !all[i].loopback || e.on80, false
+		}
 	}
 	for _, p := range s.in.Ports {
 		if p.Protocol == "tcp" {
@@ -114,7 +117,7 @@ func (s *service) endpoints() (all []endpoint) {
 	}
 	for _, exposed := range s.in.Expose {
 		if port, err := strconv.Atoi(strings.TrimSuffix(exposed, "/tcp")); err == nil {
-			add(endpoint{service: s, port: port})
+			add(endpoint{service: s, port: port, exposed: true})
 		}
 	}
 	return all
@@ -193,26 +196,7 @@ func (c *converter) route() {
 	if c.Route == fsm.NoRoute || explicit || c.routeTemplate() || c.Route != "" {
 		return
 	}
-	var all []endpoint
-	for _, s := range c.services {
-		if !s.out.OneShot && !s.compose.HostNetwork {
-			all = append(all, s.endpoints()...)
-		}
-	}
-	candidates := slices.DeleteFunc(slices.Clone(all), func(e endpoint) bool { return e.loopback })
-	if on80 := slices.DeleteFunc(slices.Clone(candidates), func(e endpoint) bool { return !e.on80 }); len(on80) > 0 {
-		candidates = on80
-	}
-	switch {
-	case len(all) == 0:
-		c.warn(at, "no service has an HTTP port, so nothing is served at the project's URL; choose the service and port with --route SERVICE:PORT")
-	case len(candidates) == 1:
-		candidates[0].service.addRoute(fsm.Route{}, candidates[0].port, at)
-	case len(candidates) == 0:
-		c.fail(at, routeHint, "cannot determine which port serves the project's URL; all candidates are bound to a specific host IP: %s", listEndpoints(all))
-	default:
-		c.fail(at, routeHint, "cannot determine which port serves the project's URL; the candidates are: %s", listEndpoints(all))
-	}
+	c.inferRoute(at)
 }
 
 // warnUnrouted warns of each service that publishes port 80 and receives no requests, because other services declare routes.
@@ -322,7 +306,12 @@ func (s *service) publish() {
 			reason = "ports 80 and 443 are used by the built-in reverse proxy, which terminates TLS"
 		case (s.isDatastore() || slices.Contains(datastorePorts, port.Target)) && !optedIn:
 			reason = "database ports are private by default; to publish this port, list it in x-kontiki.publish"
+		case s.spec.Network.Internal() && !optedIn && !slices.Contains(s.Live.Ports, port):
+			reason = "the service is only on internal networks; to publish this port, list it in x-kontiki.publish"
 		case !slices.Contains(s.spec.Network.Ports, port):
+			if s.spec.Network.Internal() && !optedIn {
+				s.warn(at, "port %s stays published, although the service is only on internal networks. Remove the port, or list it in x-kontiki.publish", port)
+			}
 			s.claimPort(port)
 		}
 		if reason != "" {

@@ -1,0 +1,75 @@
+package fsm
+
+import (
+	"path"
+	"slices"
+	"strconv"
+)
+
+// Shape describes how a deployment runs its source. Where a source is ambiguous, a live project keeps its shape, and the
+// deployment of a new project requires a setting.
+type Shape struct {
+	Kind ShapeKind `json:"kind,omitempty"` // "" if nothing is deployed
+	// Route is the SERVICE:PORT that serves a Compose application's URL, or "".
+	Route string `json:"route,omitempty"`
+	// Ports are the ports that a Compose application publishes.
+	Ports []PublishedPort `json:"ports,omitempty"`
+}
+
+// ShapeKind is what a source is deployed as.
+type ShapeKind string
+
+// The values of ShapeKind.
+const (
+	ShapeFiles   ShapeKind = "files"   // a site that publishes the whole source
+	ShapeBuilt   ShapeKind = "built"   // an image, the processes of a Procfile, or a site that publishes only a build's output
+	ShapeCompose ShapeKind = "compose" // the services of a compose file
+)
+
+// Shape returns the shape of a deployment that has been built. It is the zero value if d is nil.
+func (s *State) Shape(d *Deployment) Shape {
+	switch {
+	case d == nil:
+		return Shape{}
+	case d.hasNamedServices():
+		return s.servicesShape(d)
+	case d.Artifact != nil && !d.IsImage() && d.Artifact.Content == d.Source.Digest && path.Clean(d.Spec.Build.Output) == ".":
+		return Shape{Kind: ShapeFiles}
+	}
+	return Shape{Kind: ShapeBuilt}
+}
+
+func (s *State) servicesShape(d *Deployment) Shape {
+	shape := Shape{Kind: ShapeCompose}
+	for _, m := range d.Members {
+		w := s.Deployment(m.Deployment)
+		if w == nil {
+			continue
+		}
+		if w.Spec.Build.Auto {
+			return Shape{Kind: ShapeBuilt}
+		}
+		if slices.Contains(m.Routes, Route{}) {
+			shape.Route = m.Name + ":" + strconv.Itoa(w.Spec.Container.Port)
+		}
+		shape.Ports = append(shape.Ports, w.Spec.Network.Ports...)
+	}
+	return shape
+}
+
+// LiveShape returns the shape of a project's live deployment. A pull request's preview has that of its parent project.
+func (s *State) LiveShape(project string) Shape {
+	if IsPreviewName(project) {
+		project = ParentProject(project)
+	}
+	return s.Shape(s.ActiveOf(s.Project(project)))
+}
+
+// AmbiguousError rejects a source that would be accepted for a project whose live deployment has the kind Accepts.
+type AmbiguousError struct {
+	Err     error
+	Accepts ShapeKind
+}
+
+func (e *AmbiguousError) Error() string { return e.Err.Error() }
+func (e *AmbiguousError) Unwrap() error { return e.Err }

@@ -1,0 +1,76 @@
+package build
+
+import (
+	"context"
+	"slices"
+
+	"kontiki/fsm"
+	"kontiki/internal/config/compose"
+	"kontiki/internal/detect"
+	"kontiki/internal/source"
+)
+
+// liveShape returns the shape that the deployment keeps if its source is ambiguous.
+func (a application) liveShape() fsm.Shape {
+	if a.state == nil {
+		return a.live
+	}
+	state := a.state()
+	if a.d.Rebuilds != "" {
+		return state.Shape(state.Deployment(a.d.Rebuilds))
+	}
+	return state.LiveShape(a.d.Project)
+}
+
+func (a application) files(ctx context.Context) source.Files {
+	return a.survey.Files(ctx, a.archive, source.Format(a.d.Source.Format))
+}
+
+// checkKind rejects a source whose default kind is in doubt, unless the project is live. It returns a plan if the live
+// deployment's kind requires a generated Dockerfile.
+func (a application) checkKind(ctx context.Context) (*detect.Plan, []string, error) {
+	doubt, err := a.doubt(ctx)
+	if err != nil {
+		return nil, nil, err
+	}
+	build, warnings, err := doubt.Resolve(a.liveShape().Kind)
+	if !build {
+		return nil, warnings, err
+	}
+	plan, err := a.detect(ctx)
+	if err != nil {
+		return nil, nil, doubt.Err()
+	}
+	return plan, warnings, nil
+}
+
+// doubt returns the evidence against the source's default kind, or nil.
+func (a application) doubt(ctx context.Context) (*detect.Doubt, error) {
+	kind, _ := a.survey.Decide("", "") // the caller reports the error
+	switch {
+	case !detect.Defaults(a.spec):
+	case kind == source.KindSite:
+		return detect.SiteDoubt(a.files(ctx))
+	case kind == source.KindCompose && detect.Recognizes(a.survey.Has):
+		tree, err := a.unpack(ctx)
+		if err != nil {
+			return nil, err
+		}
+		defer tree.Close()
+		// Errors are reported once the variables are known.
+		if app, _ := compose.Load(tree, compose.Options{Project: a.d.Project, Partial: true, URL: compose.ExampleURL}); app.OnlyImages {
+			return detect.ComposeDoubt(tree, a.spec, a.survey.ComposeFiles()[0]), nil
+		}
+	}
+	return nil, nil
+}
+
+// unusedProcfile returns a warning if a source with a Dockerfile also has a Procfile.
+func (a application) unusedProcfile(ctx context.Context) ([]string, error) {
+	name, files := detect.ProcfileOf(a.spec), a.files(ctx)
+	if !slices.Contains(files.Names(), name) {
+		return nil, nil
+	}
+	texts, err := files.Heads(name)
+	return detect.UnusedProcfile(texts[name], a.spec), err
+}

@@ -1,0 +1,98 @@
+package compose
+
+import (
+	"path"
+	"reflect"
+	"slices"
+	"strings"
+
+	"github.com/compose-spec/compose-go/v2/types"
+
+	"kontiki/fsm"
+)
+
+// inferRoute chooses the port that serves the project's URL. It never chooses a port that the file keeps private, unless the
+// live deployment already serves it.
+func (c *converter) inferRoute(at origin) {
+	var all []endpoint
+	for _, s := range c.services {
+		if !s.out.OneShot && !s.compose.HostNetwork {
+			all = append(all, s.endpoints()...)
+		}
+	}
+	candidates := slices.DeleteFunc(slices.Clone(all), func(e endpoint) bool { return e.loopback || e.service.spec.Network.Internal() })
+	if on80 := slices.DeleteFunc(slices.Clone(candidates), func(e endpoint) bool { return !e.on80 }); len(on80) > 0 {
+		candidates = on80
+	}
+	live := slices.IndexFunc(all, func(e endpoint) bool { return e.String() == c.Live.Route })
+	switch {
+	case len(all) == 0:
+		c.warn(at, "no service has an HTTP port, so nothing is served at the project's URL; choose the service and port with --route SERVICE:PORT")
+	case len(candidates) == 1 && candidates[0].privacy() == "":
+		e := candidates[0]
+		e.service.addRoute(fsm.Route{}, e.port, at)
+		e.service.out.RouteInferred = e.String() != c.Live.Route
+	case live >= 0:
+		e := all[live]
+		e.service.addRoute(fsm.Route{}, e.port, at)
+		if why := e.privacy(); why != "" {
+			c.warn(at, "%s stays public at the project's URL, although it %s; %s", e, why, routeHint)
+		}
+	case len(candidates) > 1:
+		c.routeRequired = true
+		c.fail(at, routeHint, "cannot determine which port serves the project's URL; the candidates are: %s", listEndpoints(all))
+	default:
+		var reasons []string
+		for _, e := range all[:min(len(all), 5)] {
+			reasons = append(reasons, e.String()+" "+e.privacy())
+		}
+		c.routeRequired = true
+		c.fail(at, routeHint, "cannot determine which port serves the project's URL, because all candidates are private: %s", strings.Join(reasons, "; "))
+	}
+}
+
+// privacy returns why the file does not mean the port to be public, or "".
+func (e endpoint) privacy() string {
+	switch {
+	case e.service.spec.Network.Internal():
+		return "is only on internal networks"
+	case e.loopback:
+		return "is bound to a specific host IP"
+	case e.exposed && !e.service.isEntryPoint():
+		return "is exposed only to other services"
+	}
+	return ""
+}
+
+// isEntryPoint reports whether no other service can be meant to receive the application's requests. That is so if no service
+// publishes a port, and each of the others is a dependency of s or runs the same image. Datastores and tasks do not count.
+func (s *service) isEntryPoint() bool {
+	needed := []string{s.in.Name}
+	for i := 0; i < len(needed); i++ {
+		for _, d := range s.service(needed[i]).out.DependsOn {
+			if !slices.Contains(needed, d.Service) {
+				needed = append(needed, d.Service)
+			}
+		}
+	}
+	return !slices.ContainsFunc(s.services, func(other *service) bool {
+		if other.isDatastore() || other.out.OneShot {
+			return false
+		}
+		publishes := slices.ContainsFunc(other.in.Ports, func(p types.ServicePortConfig) bool {
+			return p.Protocol == "tcp" && !slices.Contains(datastorePorts, int(p.Target)) && (other != s || isBound(p))
+		})
+		sameImage := other.in.Image == s.in.Image && reflect.DeepEqual(other.in.Build, s.in.Build)
+		return publishes || !sameImage && !slices.Contains(needed, other.in.Name)
+	})
+}
+
+// configurationFiles are the extensions of mounted files that configure an image instead of supplying its code.
+var configurationFiles = []string{".conf", ".cnf", ".cfg", ".ini", ".json", ".toml", ".yaml", ".yml", ".xml", ".sql", ".env", ".pem"}
+
+// usesSource reports whether the service builds an image or mounts something from the source that may be code.
+func (s *service) usesSource() bool {
+	return s.in.Build != nil || !s.isDatastore() && slices.ContainsFunc(s.compose.TreePaths(), func(name string) bool {
+		return !slices.Contains(configurationFiles, path.Ext(name))
+	})
+}

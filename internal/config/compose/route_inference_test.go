@@ -1,0 +1,52 @@
+package compose
+
+import (
+	"strconv"
+	"strings"
+	"testing"
+
+	"kontiki/fsm"
+)
+
+func TestPrivatePortsAreNotInferred(t *testing.T) {
+	const back = "networks: [back]"
+	for _, c := range []struct{ a, b, live, want string }{
+		{"ports: ['127.0.0.1:3000:3000']", "expose: [7700], " + back, "", "a:3000 is bound to a specific host IP; b:7700 is only on internal networks"},
+		{"ports: ['127.0.0.1:3000:3000'], expose: [9090]", back, "", "a:9090 is exposed only to other services"},
+		{"ports: ['127.0.0.1:3000:3000']", "expose: [7700]", "", "b:7700 is exposed only to other services"},
+		{"ports: ['443:443']", "expose: [9000]", "", "b:9000 is exposed only to other services"},
+		{"depends_on: [b]", "expose: [7700]", "", "b:7700 is exposed only to other services"},
+		{"", "ports: ['80:80'], " + back, "", "b:80 is only on internal networks"},
+		{"", "expose: [3000], depends_on: [a]", "", "inferred b:3000"},
+		{"ports: ['3000:3000']", "expose: [7700], " + back, "", "inferred a:3000"},
+		{"ports: ['127.0.0.1:3000:3000', '8080:3000']", "", "", "inferred a:3000"},
+		{"ports: ['3000:3000']", "", "a:3000", "kept a:3000"},
+		{"ports: ['3000:3000']", "ports: ['4000:4000']", "b:4000", "kept b:4000"},
+		{"ports: ['127.0.0.1:3000:3000']", "expose: [7700], " + back, "b:7700", "b:7700 stays public"},
+		{"ports: ['127.0.0.1:3000:3000']", "expose: [7701]", "b:7700", "all candidates are private"},
+	} {
+		text := "services: {a: {image: a, " + c.a + "}, b: {image: b, " + c.b + "}}\nnetworks: {back: {internal: true}}"
+		app, err := Load(files{"compose.yaml": text}.tree(), Options{Live: fsm.Shape{Route: c.live}})
+		got := strings.Join(app.Warnings, "\n")
+		for _, s := range app.Services {
+			if len(s.Routes) > 0 {
+				got += map[bool]string{true: "inferred ", false: "kept "}[s.RouteInferred] + s.Name + ":" + strconv.Itoa(s.Spec.Container.Port)
+			}
+		}
+		if err != nil {
+			got = err.Error()
+		}
+		if !strings.Contains(got, c.want) {
+			t.Errorf("%+v: got %s", c, got)
+		}
+	}
+}
+
+func TestPortsOfInternalServicesAreNotPublished(t *testing.T) {
+	source := files{"compose.yaml": "services: {a: {image: a, ports: ['2222:22']}}\nnetworks: {default: {internal: true}}"}
+	equal(t, "new ports", len(mustLoad(t, source, Options{}).Services[0].Spec.Network.Ports), 0)
+	ports := []fsm.PublishedPort{{Port: 2222, Target: 22, Protocol: fsm.TCP}}
+	live := mustLoad(t, source, Options{Live: fsm.Shape{Ports: ports}})
+	equal(t, "live ports", live.Services[0].Spec.Network.Ports, ports)
+	contains(t, strings.Join(live.Warnings, "\n"), "port 2222/tcp stays published")
+}

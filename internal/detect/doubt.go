@@ -1,0 +1,98 @@
+package detect
+
+import (
+	"fmt"
+	"io/fs"
+	"path"
+	"slices"
+	"strings"
+
+	"kontiki/errs"
+	"kontiki/fsm"
+)
+
+// Doubt is evidence that deploying a source as its default kind would publish code or omit an application.
+type Doubt struct {
+	kind    fsm.ShapeKind // the default kind
+	finding string
+	hint    string // names the flag for each choice
+}
+
+const useAuto = "pass --build-auto or set build.auto in kontiki.yaml"
+
+// Resolve decides a doubt by the kind of the project's live deployment, which is kept. build reports that the source must be
+// built with a generated Dockerfile. If the live deployment has neither kind, the error asks for a setting. d may be nil.
+func (d *Doubt) Resolve(live fsm.ShapeKind) (build bool, warnings []string, err error) {
+	switch {
+	case d == nil, live == fsm.ShapeCompose && d.kind == fsm.ShapeFiles: // a site never replaces services by default
+		return false, nil, nil
+	case live == d.kind:
+		return false, []string{d.finding + "; " + d.hint}, nil
+	case live == fsm.ShapeBuilt:
+		return true, []string{"the source is built with a generated Dockerfile, because the live deployment was built too. Otherwise " + d.finding + "; " + d.hint}, nil
+	}
+	return false, nil, d.Err()
+}
+
+// Err returns the error that asks for a setting.
+func (d *Doubt) Err() error {
+	return &fsm.AmbiguousError{Accepts: d.kind, Err: errs.New(errs.Invalid, "cannot determine how to deploy this source: %s", d.finding).WithField("build").WithHint("%s", d.hint)}
+}
+
+// Defaults reports whether no setting selects how a source is deployed.
+func Defaults(spec fsm.Spec) bool {
+	b := spec.Build
+	return b.Dockerfile+b.Output+b.Context == "" && !b.Auto && !b.CustomizesAuto() && !spec.Compose.IsSet()
+}
+
+// ComposeDoubt returns a doubt if tree holds an application. The caller has found that the compose file runs only images, which
+// is typical of a file that is meant for development.
+func ComposeDoubt(tree fs.FS, spec fsm.Spec, file string) *Doubt {
+	plan, err := Detect(tree, spec)
+	if err != nil {
+		return nil
+	}
+	return &Doubt{fsm.ShapeCompose, fmt.Sprintf("the application (%s) does not run, because no service in %s builds or mounts it", plan.Stack, file),
+		fmt.Sprintf("to deploy the application without those services, %s. To deploy only the services, pass -f %s or set compose in kontiki.yaml", useAuto, file)}
+}
+
+// SuggestBuild extends the error of a default compose file if tree holds an application that can be deployed without it.
+func SuggestBuild(failed error, tree fs.FS, spec fsm.Spec) error {
+	if _, ambiguous := failed.(*fsm.AmbiguousError); ambiguous || errs.CodeOf(failed) != errs.Invalid || !Defaults(spec) {
+		return failed
+	}
+	plan, err := Detect(tree, spec)
+	if err != nil {
+		return failed
+	}
+	e := *errs.From(failed)
+	return e.WithHint("%s. If the compose file is only for development, deploy the application (%s) without it: %s", e.Hint, plan.Stack, useAuto)
+}
+
+// ProcfileOf returns the path of the Procfile that belongs to a spec's build.
+func ProcfileOf(spec fsm.Spec) string { return path.Join(spec.Build.Context, "Procfile") }
+
+// UnusedProcfile returns a warning about the processes of a Procfile that do not run because the source has a Dockerfile.
+func UnusedProcfile(text string, spec fsm.Spec) []string {
+	processes, _ := parseProcfile(text) // a file that cannot be parsed belongs to another tool
+	var names, fixes []string
+	for _, p := range processes {
+		fix := "run workers as services of a compose file"
+		switch c := spec.Container; {
+		case p.Name == Web && len(c.Command) > 0, p.Name == "release" && len(c.Release) > 0, p.Name == "console", p.Name == "rake":
+			continue
+		case p.Name == Web:
+			fix = `set "command" in kontiki.yaml to replace the image's command`
+		case p.Name == "release":
+			fix = `set "release" in kontiki.yaml`
+		}
+		if names = append(names, p.Name); !slices.Contains(fixes, fix) {
+			fixes = append(fixes, fix)
+		}
+	}
+	if len(names) == 0 {
+		return nil
+	}
+	return []string{fmt.Sprintf("the source has a Dockerfile, so these lines of its Procfile are ignored: %s. To use them, %s. To use the Procfile instead of the Dockerfile, %s",
+		errs.ClipTo(strings.Join(names, ", "), 200), strings.Join(fixes, "; "), useAuto)}
+}
