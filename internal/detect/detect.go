@@ -46,7 +46,7 @@ var stacks = []stack{
 	{[]string{"requirements.txt", "pyproject.toml", "Pipfile", "manage.py"},
 		[]string{"python", "python3", "gunicorn", "uvicorn", "hypercorn", "daphne", "flask", "fastapi", "celery", "streamlit", "uv", "poetry"}, detectPython},
 	{[]string{"Gemfile"}, []string{"bundle", "ruby", "rails", "puma", "rackup"}, detectRuby},
-	{[]string{"composer.json", "index.php", "public/index.php"}, []string{"php", "heroku-php-apache2", "heroku-php-nginx"}, detectPHP},
+	{[]string{"composer.json", "index.php", "public/index.php", "htdocs/index.php"}, []string{"php", "heroku-php-apache2", "heroku-php-nginx"}, detectPHP},
 	{[]string{"go.mod"}, nil, detectGo},
 	{[]string{"package.json"}, []string{"node", "npm", "npx", "pnpm", "yarn", "bun", "next"}, detectNode},
 }
@@ -128,6 +128,9 @@ func detect(tree *limitedTree, spec fsm.Spec) (*Plan, error) {
 		case p.err != nil:
 			return nil, p.err
 		case err == nil:
+			p.addPrograms()
+			p.findFixedPort()
+			p.reportOmissions(s, base)
 			return p.plan(spec), nil
 		case !errors.Is(err, errOtherStack):
 			first = cmp.Or(first, err)

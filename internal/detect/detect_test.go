@@ -54,7 +54,7 @@ func describe(t *testing.T, tree fstest.MapFS) string {
 	if err := engine.CheckDockerfile("Dockerfile", []byte(dockerfile)); err != nil || strings.Contains(dockerfile, "hunter2") {
 		t.Errorf("invalid Dockerfile: %v\n%s", err, dockerfile)
 	}
-	return strings.Join(append(plan.Summary(), plan.Warnings...), "\n") + "\ncontext: " + plan.Context + "\n\n" + dockerfile
+	return strings.Join(append([]string{strings.Join(plan.Summary(), "\n")}, plan.Warnings...), "\nwarning: ") + "\ncontext: " + plan.Context + "\n\n" + dockerfile
 }
 
 func TestGoldenDockerfiles(t *testing.T) {

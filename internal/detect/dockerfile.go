@@ -43,15 +43,18 @@ type recipe struct {
 	scripts     []string // files that must be executable and have LF line endings
 	credentials []string // files besides .npmrc and .netrc that the build needs, but the image must not have
 	siteFiles   []string // configuration files of a static site
+	singlePage  bool     // the site routes in the browser
+	port        int      // the port of a server that ignores PORT, or 0
 }
 
-// Port returns the port that the application must listen on: the configured one, or else the variable PORT, or else 8080.
+// Port returns the port that the application must listen on: the configured one, or else the variable PORT, or else the one in the
+// source, or else 8080.
 func (p *Plan) Port(variables map[string]string) int {
 	port, err := strconv.ParseUint(variables["PORT"], 10, 16)
 	if err != nil {
 		port = 0
 	}
-	return cmp.Or(p.spec.Container.Port, int(port), defaultPort)
+	return cmp.Or(p.spec.Container.Port, int(port), p.recipe.port, defaultPort)
 }
 
 // Dockerfile returns the Dockerfile. It contains none of the variables, except for PORT.
@@ -204,6 +207,9 @@ func (w *writer) site(output string) {
 		copies += fmt.Sprintf(" && cp %s /%s", quote(w.siteFiles...), SiteRoot)
 	}
 	w.line("RUN mkdir /%s && %s", SiteRoot, copies)
+	if w.singlePage {
+		w.line("RUN cd /%s/%s && if [ ! -e _redirects ] && [ ! -e 404.html ]; then echo '/* /index.html 200' >_redirects; fi", SiteRoot, SiteOutput)
+	}
 	w.line("")
 	w.line("FROM scratch")
 	w.line("COPY --from=build /%[1]s /%[1]s", SiteRoot)

@@ -43,6 +43,12 @@ func detectGo(p *project) error {
 		programs = programs[likely : likely+1]
 		p.start, p.startFrom = quote("bin/"+binary(programs[0])), "the main package in "+programs[0]
 	}
+	if len(programs) == 1 {
+		p.mainFile = p.first(path.Join(programs[0], "main.go"), path.Join(programs[0], "server.go"))
+	}
+	if strings.Contains(mod, "github.com/gin-gonic/gin ") {
+		p.env = append(p.env, "GIN_MODE=release")
+	}
 	for i, dir := range programs {
 		programs[i] = strings.TrimSuffix("./"+dir, "/.")
 	}

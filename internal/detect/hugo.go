@@ -43,6 +43,12 @@ func detectHugo(p *project) error {
 	if p.has("package.json") {                   // the image includes Node.js
 		_, p.buildSetup = p.installNode(p)
 	}
+	if base := find(`(?i)^baseurl\s*[=:]\s*["']?(https?://[^\s"']+)`, config); find(`^https?://(?:www\.)?(example\.(?:org|com)|localhost)\b`, base) != "" {
+		p.env = append(p.env, "HUGO_BASEURL=/")
+		p.because("links are relative to /, because baseURL is a placeholder; set the variable HUGO_BASEURL for absolute links")
+	} else if _, set := p.spec.Env["HUGO_BASEURL"]; base != "" && !set {
+		p.because("links point to %s (baseURL); if that is not this project's URL, set the variable HUGO_BASEURL", errs.Clip(base))
+	}
 	p.build = []string{"hugo --minify"}
 	p.output = cmp.Or(p.output, find(`(?i)^publishdir\s*[=:]\s*["']?([\w-][\w./-]*)`, config), "public")
 	return nil

@@ -4,14 +4,17 @@ import (
 	"cmp"
 	"path"
 	"slices"
+	"strconv"
 	"strings"
+
+	"kontiki/errs"
 )
 
 var nodeVersions = []string{"24", "22", "26", "20", "18", "16", "14"}
 
 // packageJSON is the relevant part of package.json.
 type packageJSON struct {
-	Main            string
+	Main, Module    string
 	PackageManager  string
 	Scripts         map[string]string
 	Engines, Volta  map[string]string
@@ -19,54 +22,11 @@ type packageJSON struct {
 	DevDependencies map[string]string
 }
 
-func (j packageJSON) uses(name string) bool {
-	return j.Dependencies[name]+j.DevDependencies[name] != ""
+func (j packageJSON) version(name string) string {
+	return cmp.Or(j.Dependencies[name], j.DevDependencies[name])
 }
 
-// framework describes what a Node.js framework builds: a server or a static site.
-type framework struct{ dependency, name, start, output string }
-
-// frameworks is in order of precedence: a framework comes before the bundler that it uses.
-var frameworks = []framework{
-	{"next", "Next.js", "next start", ""},
-	{"nuxt", "Nuxt", "node .output/server/index.mjs", ""},
-	{"@nestjs/core", "NestJS", "node dist/main", ""},
-	{"@remix-run/serve", "Remix", "remix-serve build/server/index.js", ""},
-	{"@react-router/serve", "React Router", "react-router-serve build/server/index.js", ""},
-	{"@sveltejs/adapter-node", "SvelteKit", "node build", ""},
-	{"@sveltejs/adapter-static", "SvelteKit", "", "build"},
-	{"@astrojs/node", "Astro", "node dist/server/entry.mjs", ""},
-	{"astro", "Astro", "", "dist"},
-	{"@docusaurus/core", "Docusaurus", "", "build"},
-	{"gatsby", "Gatsby", "", "public"},
-	{"@11ty/eleventy", "Eleventy", "", "_site"},
-	{"react-scripts", "Create React App", "", "build"},
-	{"@vue/cli-service", "Vue CLI", "", "dist"},
-	{"@angular/cli", "Angular", "", "dist"},
-	{"vite", "Vite", "", "dist"},
-	{"parcel", "Parcel", "", "dist"},
-	{"express", "Express", "", ""},
-	{"fastify", "Fastify", "", ""},
-}
-
-// developmentServer matches start scripts that are not meant for production.
-const developmentServer = `\b(vite|astro|docusaurus|gatsby|eleventy|react-scripts|craco|vue-cli-service|ng serve|nx serve|parcel|webpack|rsbuild|nest start|next dev|nuxt dev|nodemon|run (?:dev|develop|serve)|(?:yarn|pnpm) (?:dev|develop))\b`
-
-// startsDevelopmentServer reports whether the last command of a script, or a script that it names, is not meant for production.
-func (j packageJSON) startsDevelopmentServer(script string) bool {
-	commands := strings.Split(script, "&&")
-	last := commands[len(commands)-1]
-	if find(`^\s*(run-[ps]|npm-run-all|concurrently|npm|yarn|pnpm)\s`, last) != "" {
-		named := findAll(`([\w:-]+\*?)`, last)
-		for name, text := range j.Scripts {
-			if group, _, _ := strings.Cut(name, ":"); slices.Contains(named, name) || slices.Contains(named, group+":*") {
-				commands = append(commands, text)
-			}
-		}
-		last = strings.Join(commands[strings.Count(script, "&&"):], "\n")
-	}
-	return find(developmentServer, last) != ""
-}
+func (j packageJSON) uses(name string) bool { return j.version(name) != "" }
 
 func detectNode(p *project) error {
 	root := p.workspaceRoot()
@@ -79,10 +39,9 @@ func detectNode(p *project) error {
 	version := p.nodeVersion(root)
 	p.buildImage, p.runtimeImage = "node:"+version, "node:"+version+"-slim"
 	manager, setup := p.installNode(root)
-	p.buildSetup, p.runtimeSetup = setup, setup
 	bin := appDir + "/node_modules/.bin"
-	if manifest.Scripts["build"] != "" {
-		p.build = []string{manager + " run build"}
+	if script := p.buildScript(manifest, manager, "build", "heroku-postbuild", "render-build", "gcp-build", "vercel-build", "build:prod", "build:production"); script != "" {
+		p.build = []string{manager + " run " + script}
 	}
 	if root.dir != p.dir {
 		p.workspace = root.dir
@@ -95,8 +54,21 @@ func detectNode(p *project) error {
 	if manifest.uses("prisma") || manifest.uses("@prisma/client") {
 		p.runtimePackages = []string{"openssl"}
 	}
+	if err := p.nodeEntry(manifest, manager); err != nil {
+		return err
+	}
+	if manifest.Dependencies["puppeteer"] != "" && p.output == "" && p.settings.Image+p.settings.RuntimeImage == "" { // its own download stays in the build stage
+		p.runtimePackages = append(p.runtimePackages, "chromium")
+		p.env = append(p.env, "PUPPETEER_SKIP_DOWNLOAD=true")
+		p.runtimeSetup = []string{"ENV PUPPETEER_EXECUTABLE_PATH=/usr/bin/chromium"}
+	}
+	setup = append(setup, p.installCalled(manager, manifest, decode[packageJSON](root, "package.json"))...)
+	p.buildSetup, p.runtimeSetup = append(p.buildSetup, setup...), append(p.runtimeSetup, setup...)
+	if manager == "npm" { // for scripts that install the packages of another folder
+		p.buildSetup = append(p.buildSetup, "ENV NPM_CONFIG_INCLUDE=dev")
+	}
 	p.fail(root.err)
-	return p.nodeEntry(manifest)
+	return nil
 }
 
 func (p *project) nodeVersion(root *project) string {
@@ -106,17 +78,32 @@ func (p *project) nodeVersion(root *project) string {
 		requests = append(requests, in.versionFile(".nvmrc"), in.versionFile(".node-version"), in.toolVersion("nodejs|node"),
 			request{manifest.Volta["node"], "volta in package.json"}, request{manifest.Engines["node"], "engines in package.json"})
 	}
-	return p.version("Node.js", nodeVersions, requests...)
+	manifest, lock := decode[packageJSON](p, "package.json"), root.first("package-lock.json", "pnpm-lock.yaml")
+	// Only ranges with an upper limit matter. Those that end before Node.js 18 are stale.
+	limits := findAll(`(?:^\s+"node": "|engines: \{node: '?)((?:[^"'>,}\n]*\|\| *)?[\^~]?(?:18|2\d)[\d.x]*|[^"',}\n|]*<=? ?(?:19|2\d)[\d.x]*)["',}]`, root.read(lock))
+	if major := numbers(find(`(\d+)`, manifest.version("node-sass")))[0]; major > 0 { // it compiles only for the versions of its time
+		lock, limits = "package.json", []string{"<=" + strconv.Itoa(min(max(2*major+2, 14), 20))}
+	}
+	version := p.lockedVersion("Node.js", nodeVersions, lock, limits, requests...)
+	if numbers(version)[0] >= 17 && manifest.usesWebpack4() {
+		p.buildSetup = append(p.buildSetup, "ENV NODE_OPTIONS=--openssl-legacy-provider")
+	}
+	return version
+}
+
+// usesWebpack4 reports whether the build hashes with MD4, which Node.js 17 and later disable.
+func (j packageJSON) usesWebpack4() bool {
+	for name, fixed := range map[string]int{"webpack": 5, "react-scripts": 5, "@vue/cli-service": 5, "laravel-mix": 6, "@rails/webpacker": 6, "@angular/cli": 13, "next": 12, "nuxt": 3, "gatsby": 4} {
+		if major := find(`^[\^~]?(\d+)\.`, j.version(name)); major != "" && numbers(major)[0] < fixed {
+			return true
+		}
+	}
+	return false
 }
 
 // nodeEntry decides between a static site and a server, and finds the server's start command.
-func (p *project) nodeEntry(manifest packageJSON) error {
-	var f framework
-	if i := slices.IndexFunc(frameworks, func(f framework) bool { return manifest.uses(f.dependency) }); i >= 0 {
-		f = p.configured(frameworks[i], manifest)
-	} else if bundler := find(`\b(vite|parcel|rsbuild|webpack)\b`, manifest.Scripts["build"]); bundler != "" && len(p.existing("index.html", "src/index.html", "public/index.html")) > 0 {
-		f = framework{name: bundler, output: "dist"}
-	}
+func (p *project) nodeEntry(manifest packageJSON, manager string) error {
+	f := p.framework(manifest)
 	script := "start"
 	if manifest.Scripts["start:prod"] != "" {
 		script = "start:prod"
@@ -126,6 +113,10 @@ func (p *project) nodeEntry(manifest packageJSON) error {
 	if f.output == "" && f.start == "" && !production && !manifest.uses("@sveltejs/kit") {
 		f.output = find(`^\s*publish\s*=\s*["'](?:\./)?([\w-][\w./-]*)["']`, p.read("netlify.toml"))
 	}
+	if len(p.build) == 0 && f.build != "" && !strings.Contains(start+p.start, "build") && (p.needsStart() && !production || f.start != "" && strings.Contains(cmp.Or(p.start, start), f.start)) {
+		p.build = []string{f.build}
+	}
+	server, unwatched := p.serverFile(manifest), manifest.withoutWatcher(start)
 	switch main := p.first(path.Clean(manifest.Main), "server.js", "index.js", "app.js", "server.mjs", "index.mjs", "src/server.js", "src/index.js"); {
 	case !p.needsStart():
 	case f.output != "" && len(p.build) > 0 && (!production || f.dependency == "next" || find(`\b(serve|http-server|sirv)\s`, start+" ") != ""):
@@ -138,10 +129,16 @@ func (p *project) nodeEntry(manifest packageJSON) error {
 		p.start, p.startFrom = f.start, f.name
 	case manifest.uses("@sveltejs/kit"):
 		return unsupported("SvelteKit project has no adapter for self-hosting", "use @sveltejs/adapter-node or @sveltejs/adapter-static")
-	case strings.HasPrefix(start, "nodemon "):
-		p.start, p.startFrom = "node "+cmp.Or(find(`(\S+\.[cm]?js)\b`, start), "."), "the start script, with nodemon removed"
+	case f.dependency == "@tanstack/react-start":
+		return unsupported("TanStack Start project builds no server that can be started", "install nitro and add nitro() from \"nitro/vite\" to the plugins in vite.config.ts")
+	case unwatched != "":
+		p.start, p.startFrom = unwatched, "the start script, without its file watcher"
 	case main != "" && (f.name != "" || path.Base(main) == "server.js" || strings.Contains(p.read(main), ".listen(")):
-		p.start, p.startFrom = "node "+quote(main), main
+		p.start, p.startFrom = runFile(main, manager), main
+	case server != "":
+		p.start, p.startFrom = runFile(server, manager), server
+	case start != "":
+		return unsupported("start script runs a development server: "+errs.Clip(start), "set build.start in kontiki.yaml to a production command, or build.command and build.output for a site")
 	default:
 		return noStart("Node.js", "for a production start script, a known framework or server.js")
 	}
@@ -149,50 +146,43 @@ func (p *project) nodeEntry(manifest packageJSON) error {
 		p.names = append(p.names, f.name)
 		p.because("%s (package.json)", f.name)
 	}
+	if p.output != "" {
+		p.describeSite(manifest, f)
+	}
+	command := p.start
+	if find(`^(npm|yarn|pnpm) (?:run )?start$`, command) != "" {
+		command = manifest.Scripts["start"]
+	}
+	if file := path.Clean(find(`\b(?:node|bun|tsx|ts-node)(?: -\S+| run)* ([\w./-]+)$`, command)); file != "." {
+		source := "src/" + strings.TrimSuffix(strings.TrimPrefix(strings.TrimPrefix(file, "dist/"), "build/"), ".js") + ".ts"
+		p.mainFile = p.first(file, file+".js", source)
+	}
 	return nil
 }
 
-// configured applies the settings in a framework's configuration file that change its output.
-func (p *project) configured(f framework, manifest packageJSON) framework {
-	config := func(tool string) string {
-		return p.read(p.first(tool+".config.ts", tool+".config.js", tool+".config.mjs", tool+".config.mts", tool+".config.cjs", "."+tool+".js"))
-	}
-	const value = `["']?\s*:\s*["'](?:\./)?([\w-][\w./-]*)["']`
-	switch f.dependency {
-	case "next":
-		if find(`^[^/\n]*\boutput`+value, config("next")) == "export" || strings.Contains(manifest.Scripts["build"], "next export") {
-			f.start, f.output = "", cmp.Or(find(`^[^/\n]*\bdistDir`+value, config("next")), "out")
-		}
-	case "vite", "astro":
-		if f.output = cmp.Or(find(`^[^/\n]*\boutDir`+value, config(f.dependency)), f.output); manifest.uses("@sveltejs/kit") {
-			f.output = ""
-		}
-	case "@11ty/eleventy":
-		f.output = cmp.Or(find(`^[^/\n]*\boutput`+value, config("eleventy")), f.output)
-	case "@angular/cli":
-		text := p.read("angular.json")
-		f.output = cmp.Or(find(`"(?:outputPath|base)`+value, text), path.Join("dist", find(`"projects"\s*:\s*\{\s*"([\w.-]+)"`, text)))
-		if strings.Contains(text, `:application"`) {
-			f.output += "/browser"
-		}
-	}
-	return f
+const nodePath = "ENV PATH=$PATH:/opt/node/bin"
+
+// addNode adds Node.js to the build stage of another stack.
+func (p *project) addNode() {
+	version := p.nodeVersion(p)
+	p.buildSetup = append(p.buildSetup, "COPY --from=node:"+version+"-slim /usr/local /opt/node", nodePath)
 }
 
 // addAssets adds the build script of a package.json to the build of another stack. If run is false, the stack's own build
 // command runs the script.
 func (p *project) addAssets(run bool) {
 	manifest := decode[packageJSON](p, "package.json")
-	script := "build"
-	if manifest.Scripts[script] == "" {
-		script = "production" // Laravel Mix
+	script := ""
+	if run {
+		script = p.buildScript(manifest, "npm", "build", "production", "heroku-postbuild", "build:prod", "build:css") // Laravel Mix has "production"
 	}
-	if !p.has("package.json") || run && manifest.Scripts[script] == "" {
+	if !p.has("package.json") || run && script == "" && p.skipped == nil {
 		return
 	}
-	p.buildSetup = append(p.buildSetup, "COPY --from=node:"+p.nodeVersion(p)+"-slim /usr/local /opt/node", "ENV PATH=$PATH:/opt/node/bin")
+	p.addNode()
 	manager, setup := p.installNode(p)
-	if p.buildSetup = append(p.buildSetup, setup...); run {
+	if script != "" {
 		p.build = slices.Insert(p.build, 0, manager+" run "+script)
 	}
+	p.buildSetup = slices.Concat(p.buildSetup, setup, p.installCalled(manager, manifest))
 }

@@ -98,8 +98,8 @@ func (p *project) installNode(root *project) (manager string, setup []string) {
 		for _, hook := range []string{"preinstall", "install", "postinstall", "prepare"} {
 			script := manifest.Scripts[hook]
 			deferred = deferred || script != ""
-			if file == "package.json" && script != "" && find(`(husky|git-hooks|lefthook|only-allow)`, script) == "" {
-				hooks = append(hooks, manager+" run "+hook)
+			if command := installHook(manager, hook, script); file == "package.json" && script != "" && command != "" {
+				hooks = append(hooks, command)
 			}
 		}
 	}
@@ -153,9 +153,9 @@ func (p *project) chooseMember() error {
 			trial.build = []string{"build"}
 		}
 		library := func() bool {
-			return trial.output != "" && slices.Contains(trial.names, "Vite") && !trial.has("index.html")
+			return trial.output != "" && (slices.Contains(trial.names, "Vite") && !trial.has("index.html") || slices.Contains(trial.names, "Expo"))
 		}
-		return trial.nodeEntry(manifest) == nil && !library()
+		return trial.nodeEntry(manifest, "npm") == nil && !library()
 	}
 	members := p.members()
 	if len(members) == 0 || runnable(p.dir) {

@@ -38,6 +38,8 @@ type project struct {
 	release          string
 	workers          []Process
 	output           string
+	mainFile         string // the source file that starts the server, if it is known
+	skipped          []skippedScript
 }
 
 // needsStart reports whether the detector must still find a start command.

@@ -25,7 +25,8 @@ func detectPython(p *project) error {
 		// Locked packages may predate the newer versions in the range.
 		known = []string{"3.10", "3.11", "3.12", "3.13", "3.14"}
 	}
-	version := p.version("Python", known, p.versionFile(".python-version"), p.versionFile("runtime.txt"), p.toolVersion("python"),
+	limits := findAll(`^(?:requires-python|python-versions) = "([^"]*<[^"]*)"`, p.read(p.first("uv.lock", "poetry.lock")))
+	version := p.lockedVersion("Python", known, p.first("uv.lock", "poetry.lock"), limits, p.versionFile(".python-version"), p.versionFile("runtime.txt"), p.toolVersion("python"),
 		request{manifest.Project.RequiresPython, "requires-python in pyproject.toml"},
 		request{poetryPython, "pyproject.toml"},
 		request{find(`^python_(?:full_)?version\s*=\s*["']([^"']+)`, p.read("Pipfile")), "Pipfile"}, p.pinnedPython())
@@ -39,11 +40,8 @@ func detectPython(p *project) error {
 	uses := func(name string) bool {
 		return find(`(?:^|["'])[ \t]*(`+name+`)(?:[ \t"'\[=<>~!;@]|$)`, dependencies) != ""
 	}
-	for library, name := range map[string]string{"libpq5": "psycopg2?", "libmariadb3": "mysqlclient"} {
-		if uses(name) {
-			p.runtimePackages = append(p.runtimePackages, library)
-		}
-	}
+	p.addLibraries(uses, map[string]string{"libpq5": "psycopg2?", "libmariadb3": "mysqlclient", "libmagic1": "python-magic", "libgl1": "opencv-python",
+		"libglib2.0-0": "opencv-python", "libpangoft2-1.0-0": "weasyprint", "ffmpeg": "pydub|ffmpeg-python", "poppler-utils": "pdf2image", "tesseract-ocr": "pytesseract"})
 	p.rewriteCommands(strings.NewReplacer("uv run ", "", "poetry run ", "", "pipenv run ", "").Replace) // the virtual environment is active
 	if manage := p.glob("manage.py", "*/manage.py"); len(manage) > 0 {
 		p.django(manage[0], uses)
@@ -59,8 +57,37 @@ func detectPython(p *project) error {
 			p.because("%s is installed automatically, because the project does not list it as a dependency", server)
 		}
 	}
+	p.configurePythonServer(uses)
 	p.addAssets(true)
 	return nil
+}
+
+// configurePythonServer sets production defaults through the environment, so that the project's variables override them.
+func (p *project) configurePythonServer(uses func(string) bool) {
+	var env []string
+	gunicorn, uvicorn := calls(p.start, "(?:python3? -m )?gunicorn"), calls(p.start, "(?:python3? -m )?uvicorn")
+	if gunicorn || uvicorn { // the ingress overwrites the X-Forwarded headers
+		env = append(env, "FORWARDED_ALLOW_IPS=*")
+		// Socket.IO keeps its sessions in one process.
+		if workers := p.workerCount(defaultMemory, 8); workers != "1" && !uses(`[\w-]*socketio`) {
+			env = append(env, "WEB_CONCURRENCY="+workers)
+		}
+	}
+	if gunicorn && !p.has("gunicorn.conf.py") && find(`\s(-[kcw]|--threads|--worker|--config)`, p.start) == "" {
+		env = append(env, "GUNICORN_CMD_ARGS=--threads=8")
+	}
+	if uvicorn && find(`\s(--port|--uds|--fd)`, p.start) == "" {
+		p.port = 8000 // its default
+	}
+	if uvicorn && !strings.Contains(p.start, "--host") {
+		env = append(env, "UVICORN_HOST=0.0.0.0")
+	}
+	if env != nil {
+		p.runtimeSetup = append(p.runtimeSetup, "ENV "+strings.Join(env, " "))
+	}
+	if p.mainFile = find(`^python3? ([\w./-]+\.py)$`, p.start); uses("flask|dash") && find(`^[^#\n]*\b(app\.run(?:_server)?)\(`, p.read(p.mainFile)) != "" {
+		p.warn("%s runs Flask's development server. Set the web process in a Procfile to a command such as: gunicorn %s:app", p.mainFile, p.pythonModule(p.mainFile))
+	}
 }
 
 // pythonSupport lists, for common packages that break on newer versions of Python, their first releases for Python 3.11, 3.12
@@ -160,30 +187,6 @@ func (p *project) requirements(file string) string {
 	return strings.Join(texts, "\n")
 }
 
-func (p *project) django(manage string, uses func(string) bool) {
-	module := find(`DJANGO_SETTINGS_MODULE["']\s*,\s*["']([\w.]+)`, p.read(manage))
-	if module == "" && !uses("django") {
-		p.pythonApplication(uses)
-		return
-	}
-	p.names = append(p.names, "Django")
-	p.because("Django (%s)", manage)
-	dir := path.Dir(manage)
-	settings := path.Join(dir, strings.ReplaceAll(module, ".", "/"))
-	files := p.glob(settings+".py", settings+"/*.py", path.Join(path.Dir(settings), "base.py"))
-	if slices.ContainsFunc(files, func(name string) bool { return find(`^\s*(STATIC_ROOT)\s*=`, p.read(name)) != "" }) {
-		p.build = []string{"python " + quote(manage) + " collectstatic --noinput"}
-	}
-	p.noteMigrations()
-	top, _, _ := strings.Cut(module, ".")
-	if wsgi := p.glob(path.Join(dir, top, "wsgi.py"), path.Join(dir, "*/wsgi.py")); p.needsStart() && len(wsgi) > 0 {
-		p.start, p.startFrom = "gunicorn --bind 0.0.0.0:$PORT "+quote(p.pythonModule(relative(dir, wsgi[0]))+":application"), wsgi[0]
-		if dir != "." {
-			p.start += " --chdir " + quote(dir)
-		}
-	}
-}
-
 // pythonApplication looks for a Flask or FastAPI application, and otherwise for a main program.
 func (p *project) pythonApplication(uses func(string) bool) {
 	framework := ""
@@ -200,7 +203,7 @@ func (p *project) pythonApplication(uses func(string) bool) {
 		return
 	}
 	server := map[string]string{"Flask": "gunicorn --bind 0.0.0.0:$PORT ", "FastAPI": "uvicorn --host 0.0.0.0 --port $PORT "}[framework]
-	files := p.glob("wsgi.py", "asgi.py", "app.py", "main.py", "*.py", "app/*.py", "src/*.py", "*/main.py", "*/app.py", "*/__init__.py", "src/*/main.py", "src/*/app.py", "src/*/__init__.py")
+	files := p.glob("wsgi.py", "asgi.py", "app.py", "main.py", "*.py", "app/*.py", "src/*.py", "*/main.py", "*/app.py", "*/server.py", "*/__init__.py", "src/*/main.py", "src/*/app.py", "src/*/__init__.py")
 	files = slices.DeleteFunc(files, func(name string) bool { return server == "" || strings.Contains(name, "test") })
 	factory := ""
 	for _, name := range files[:min(len(files), 100)] {
@@ -213,13 +216,18 @@ func (p *project) pythonApplication(uses func(string) bool) {
 			factory = cmp.Or(factory, name)
 		}
 	}
-	switch main := p.first("streamlit_app.py", "main.py", "app.py", "server.py"); {
+	main := p.first("streamlit_app.py", "main.py", "app.py", "server.py")
+	switch dash := find(`^(\w+)\s*=\s*app\.server\b`, p.read(main)); {
 	case factory != "" && framework == "Flask":
 		p.start, p.startFrom = server+quote(p.pythonModule(factory)+":create_app()"), factory
 	case factory != "":
 		p.start, p.startFrom = server+"--factory "+quote(p.pythonModule(factory)+":create_app"), factory
+	case dash != "" && uses("dash"):
+		p.start, p.startFrom = "gunicorn --bind 0.0.0.0:$PORT "+p.pythonModule(main)+":"+dash, main
+	case main != "" && uses("gradio"):
+		p.start, p.startFrom = "GRADIO_SERVER_NAME=0.0.0.0 GRADIO_SERVER_PORT=$PORT python "+main, main
 	case main != "" && uses("streamlit"):
-		p.start, p.startFrom = "streamlit run "+main+" --server.address 0.0.0.0 --server.port $PORT", main
+		p.start, p.startFrom = "streamlit run "+main+" --server.headless true --server.address 0.0.0.0 --server.port $PORT", main
 	case main != "":
 		p.start, p.startFrom = "python "+main, main
 	}

@@ -1,16 +1,20 @@
 package detect
 
-import "strings"
+import (
+	"regexp"
+	"slices"
+	"strings"
+)
 
 var rubyVersions = []string{"3.4", "3.3", "4.0", "3.2", "3.1", "3.0", "2.7"}
 
 func detectRuby(p *project) error {
 	gemfile, lock := p.read("Gemfile"), p.read("Gemfile.lock")
 	uses := func(gem string) bool { return find(`^(?:\s*gem\s+["']|    )(`+gem+`)["' ]`, gemfile+"\n"+lock) != "" }
-	version := p.version("Ruby", rubyVersions, request{find(`^ruby[ (]+((?:["'][^"'\n]+["'][, ]*)+)`, gemfile), "Gemfile"},
+	version := p.lockedVersion("Ruby", rubyVersions, "Gemfile.lock", rubyLimits(lock), request{find(`^ruby[ (]+((?:["'][^"'\n]+["'][, ]*)+)`, gemfile), "Gemfile"},
 		p.versionFile(".ruby-version"), p.toolVersion("ruby"), request{find(`^RUBY VERSION\s+ruby (\d+\.\d+)`, lock), "Gemfile.lock"})
 	p.buildImage, p.runtimeImage = "ruby:"+version, "ruby:"+version+"-slim"
-	p.env = []string{"RACK_ENV=production", "BUNDLE_PATH=/opt/bundle", "BUNDLE_WITHOUT=development:test"}
+	p.env = []string{"RACK_ENV=production", "GEM_HOME=/opt/bundle", "BUNDLE_PATH__SYSTEM=true", "PATH=/opt/bundle/bin:$PATH", "BUNDLE_WITHOUT=development:test"}
 	p.manifests, p.install = p.existing("Gemfile", "Gemfile.lock", ".ruby-version", ".tool-versions", "vendor/cache"), []string{"mkdir -p /opt/bundle", "bundle install"}
 	p.artifacts = []string{"COPY --from=build /opt/bundle /opt/bundle"}
 	p.because("dependencies are installed with Bundler (%s)", p.first("Gemfile.lock", "Gemfile"))
@@ -25,11 +29,11 @@ func detectRuby(p *project) error {
 	if find(`^\s*(gemspec|eval_gemfile|require_relative)\b`, gemfile) != "" {
 		p.copyLocal(".")
 	}
-	for library, gem := range map[string]string{"libpq5": "pg", "libmariadb3": "mysql2", "libsqlite3-0": "sqlite3"} {
-		if uses(gem) {
-			p.runtimePackages = append(p.runtimePackages, library)
-		}
+	p.addLibraries(uses, map[string]string{"libpq5": "pg", "libmariadb3": "mysql2", "libsqlite3-0": "sqlite3", "libvips42": "ruby-vips", "imagemagick": "mini_magick"})
+	if uses("execjs|uglifier|terser|coffee-rails") && !uses("mini_racer") && !uses("jekyll|github-pages") { // ExecJS requires a runtime when it is loaded
+		p.runtimePackages, p.buildPackages = append(p.runtimePackages, "nodejs"), append(p.buildPackages, "nodejs")
 	}
+	p.rewriteCommands(throughBundler)
 	start, from := "", "config.ru"
 	switch {
 	case p.has("config/application.rb") && uses("rails|railties"):
@@ -40,6 +44,16 @@ func detectRuby(p *project) error {
 		p.build, p.output = []string{"bundle exec jekyll build"}, "_site"
 	case p.has("config.ru") && uses("puma"):
 		start = "bundle exec puma --bind tcp://0.0.0.0:$PORT"
+	case p.has("config.ru") && uses("thin"):
+		start = "bundle exec thin start --address 0.0.0.0 --port $PORT"
+	case p.has("config.ru") && uses("unicorn"):
+		start = "bundle exec unicorn --env production --listen 0.0.0.0:$PORT"
+	case p.has("config.ru") && uses("passenger"):
+		if p.needsStart() {
+			return unsupported("project runs on Passenger, which compiles its server at startup", "run bundle add puma")
+		}
+	case p.has("config.ru") && p.needsStart() && numbers(version)[0] >= 3 && !uses("webrick|falcon"):
+		return unsupported("Gemfile has no web server for config.ru", "run bundle add puma")
 	case p.has("config.ru"):
 		start = "bundle exec rackup --host 0.0.0.0 --port $PORT"
 	case p.has("app.rb") && uses("sinatra"):
@@ -59,8 +73,29 @@ func (p *project) rails(assets bool) {
 	p.env = append(p.env, "RAILS_ENV=production", "RAILS_LOG_TO_STDOUT=1", "RAILS_SERVE_STATIC_FILES=1")
 	p.scripts = p.existing("bin/rails", "bin/rake", "bin/bundle")
 	p.noteMigrations()
+	p.requireVariable("SECRET_KEY_BASE", "create it with rails secret, or set RAILS_MASTER_KEY instead")
+	p.prepare = append(p.prepare, "mkdir -p log tmp/pids")
+	if strings.Contains(p.read("config/puma.rb"), "processor_count") && len(p.workers) == 0 { // the node's cores may not fit into the memory limit
+		p.runtimeSetup = append(p.runtimeSetup, "ENV WEB_CONCURRENCY="+p.workerCount(defaultMemory, 8))
+	}
 	if assets {
 		p.build = []string{`SECRET_KEY_BASE="${SECRET_KEY_BASE:-unused}" bundle exec rails assets:precompile`}
 		p.addAssets(false)
 	}
+}
+
+// throughBundler makes the Ruby programs in a command use the locked gems.
+func throughBundler(command string) string {
+	return regexp.MustCompile(`((?:^|&&|;)\s*(?:\w+=\S*\s+)*)(ruby|rails|rake|rackup|puma|thin|unicorn|sidekiq|good_job|clockwork)(\s|$)`).ReplaceAllString(command, "${1}bundle exec $2$3")
+}
+
+// rubyLimits returns the versions of Ruby that the locked releases of common gems support. A lock file does not record them.
+func rubyLimits(lock string) (limits []string) {
+	for _, row := range [][3]string{{"railties", "6.0", "2.7"}, {"railties", "7.0.1", "3.0"}, {"railties", "7.1", "3.3"}, {"jekyll", "3.9", "2.7"}, {"jekyll", "4.4", "3.3"},
+		{"nokogiri", "1.13", "3.0"}, {"nokogiri", "1.14", "3.1"}, {"nokogiri", "1.16", "3.2"}, {"nokogiri", "1.18", "3.3"}, {"liquid", "4.0.4", "3.1"}, {"sinatra", "3.0", "3.3"}} {
+		if locked := find(`^    `+row[0]+` \((\d+(?:\.\d+)*)`, lock); locked != "" && slices.Compare(numbers(locked), numbers(row[1])) < 0 {
+			limits = append(limits, "<="+row[2])
+		}
+	}
+	return limits
 }

@@ -123,3 +123,26 @@ func numbers(version string) (all []int) {
 	}
 	return all
 }
+
+// preferAllowed moves the series that the locked packages allow to the front. A limit that would leave none is ignored.
+func preferAllowed(known, limits []string) []string {
+	allowed := known
+	for _, limit := range slices.Compact(slices.Sorted(slices.Values(limits))) {
+		if rest := slices.DeleteFunc(slices.Clone(allowed), func(series string) bool { return resolveVersion(limit, []string{series}) != series }); len(rest) > 0 {
+			allowed = rest
+		}
+	}
+	return slices.Concat(allowed, known)
+}
+
+// lockedVersion is version for a project whose lock file limits the runtime's version.
+func (p *project) lockedVersion(runtime string, known []string, lock string, limits []string, requests ...request) string {
+	unlimited := *p
+	unlimited.names = slices.Clone(p.names)
+	usual := unlimited.version(runtime, known, requests...)
+	tag := p.version(runtime, preferAllowed(known, limits), requests...)
+	if tag != usual && p.settings.Image == "" {
+		p.because("%s %s is not used, because a package in %s does not support it", runtime, usual, lock)
+	}
+	return tag
+}

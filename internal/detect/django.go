@@ -1,0 +1,98 @@
+package detect
+
+import (
+	"cmp"
+	"path"
+	"slices"
+	"strings"
+)
+
+func (p *project) django(manage string, uses func(string) bool) {
+	const settingsModule = `DJANGO_SETTINGS_MODULE["']\s*,\s*["']([\w.]+)`
+	module := find(settingsModule, p.read(manage))
+	if module == "" && !uses("django") {
+		p.pythonApplication(uses)
+		return
+	}
+	p.names = append(p.names, "Django")
+	p.because("Django (%s)", manage)
+	dir := path.Dir(manage)
+	file := func(module string) string { return path.Join(dir, strings.ReplaceAll(module, ".", "/")) }
+	var settings string
+	for _, name := range p.glob(file(module)+".py", file(module)+"/*.py", path.Join(path.Dir(file(module)), "base.py")) {
+		settings += p.read(name) + "\n"
+	}
+	if find(`^\s*(STATIC_ROOT)\s*=`, settings) != "" {
+		p.build = []string{"python " + quote(manage) + " collectstatic --noinput"}
+	}
+	p.noteMigrations()
+	top, _, _ := strings.Cut(module, ".")
+	wsgi := cmp.Or(p.glob(path.Join(dir, top, "wsgi.py"), path.Join(dir, "*/wsgi.py"))...)
+	application := p.pythonModule(relative(dir, wsgi))
+	if p.needsStart() && wsgi != "" {
+		p.start, p.startFrom = "gunicorn --bind 0.0.0.0:$PORT "+quote(application+":application"), wsgi
+		if dir != "." {
+			p.start += " --chdir " + quote(dir)
+		}
+		if find(`^(ASGI_APPLICATION)\s*=`, settings) != "" && uses("channels") {
+			p.warn("Django Channels needs an ASGI server, so WebSockets do not work. Add daphne to the dependencies, and this line to a Procfile: web: daphne -b 0.0.0.0 -p $PORT %s.asgi:application", top)
+		}
+	}
+	if p.start == "" {
+		return
+	}
+	p.checkDjangoSettings(file(cmp.Or(find(settingsModule, p.read(wsgi)), module)) + ".py")
+	if strings.Contains(settings, "django.contrib.staticfiles") && find(`^[^#\n]*(?i)(whitenoise|servestatic|dj_static|(?:django_heroku|django_on_heroku)\.settings)`, settings+p.read(wsgi)) == "" {
+		p.serveDjangoStatic(application, uses)
+	}
+}
+
+// checkDjangoSettings warns about the development values of startproject. It judges only settings that are assigned once.
+func (p *project) checkDjangoSettings(name string) {
+	text := p.read(name)
+	constant := func(setting, value string) bool {
+		return len(findAll(`^[ \t]*(`+setting+`)\b`, text)) == 1 && find(`^(`+setting+`)\s*=\s*`+value+`[ \t]*(?:#.*)?$`, text) != "" &&
+			find(`^[ \t]*(from \S*local\S* import \*|django(?:_on)?_heroku\.settings)`, text) == ""
+	}
+	if constant("DEBUG", "True") {
+		p.warn("%s sets DEBUG = True, so error pages show source code and settings to visitors. Set DEBUG = False", name)
+	}
+	if constant("ALLOWED_HOSTS", `\[(?:\s*["'](?:localhost|127\.0\.0\.1|0\.0\.0\.0|[\w.-]*\.(?:herokuapp\.com|railway\.app|pythonanywhere\.com|onrender\.com|vercel\.app|fly\.dev))["']\s*,?)*\s*\]`) {
+		p.warn("ALLOWED_HOSTS in %s has none of this project's domains, so Django responds with status 400. Add them, or use [\"*\"]: Kontiki routes only the project's domains to it", name)
+	}
+}
+
+// djangoStaticModule wraps a WSGI application in WhiteNoise. It serves STATIC_ROOT, and the directories that the development server
+// would. A directory that holds the project itself is never served.
+var djangoStaticModule = []string{
+	"import os",
+	"from django.conf import settings",
+	"from django.contrib.staticfiles.finders import get_finders",
+	"from whitenoise import WhiteNoise",
+	"application = WhiteNoise(application)",
+	`found = [(s.location, getattr(s, "prefix", "") or "") for f in get_finders() for s in getattr(f, "storages", {}).values()]`,
+	`url = settings.STATIC_URL or ""`,
+	`for root, prefix in found[::-1] + [(str(settings.STATIC_ROOT or ""), "")]:`,
+	`    if "//" not in url and os.path.isdir(root) and not {"manage.py", "settings.py", "wsgi.py"} & set(os.listdir(root)):`,
+	"        application.add_files(root, os.path.join(url, prefix))",
+}
+
+// serveDjangoStatic serves the static files of a project that relies on the development server or on a separate web server for them.
+func (p *project) serveDjangoStatic(module string, uses func(string) bool) {
+	words := strings.Split(p.start, " ")
+	i := slices.IndexFunc(words, func(w string) bool { return w == module || w == module+":application" })
+	if i < 0 || module == "" || !slices.Contains(words, "gunicorn") {
+		if !uses("django-storages") {
+			p.warn("nothing serves Django's static files. Add whitenoise to the dependencies and whitenoise.middleware.WhiteNoiseMiddleware to MIDDLEWARE, and set STATIC_ROOT")
+		}
+		return
+	}
+	words[i] = "kontiki_wsgi:application"
+	p.start = strings.Join(words, " ")
+	lines := append([]string{"from " + module + " import application"}, djangoStaticModule...)
+	p.buildSetup = append(p.buildSetup, `RUN printf '%s\n' `+quote(lines...)+` >"$(echo /opt/venv/lib/python*/site-packages)/kontiki_wsgi.py"`)
+	if !uses("whitenoise") {
+		p.install = append(p.install, "pip install whitenoise")
+	}
+	p.because("static files are served by WhiteNoise, which kontiki_wsgi adds to %s", module)
+}

@@ -1,0 +1,174 @@
+package detect
+
+import (
+	"cmp"
+	"io/fs"
+	"path"
+	"slices"
+	"strings"
+)
+
+// framework describes what a Node.js framework builds: a server or a static site. build is used if there is no build script.
+type framework struct{ dependency, name, build, start, output string }
+
+const nitroServer = "node .output/server/index.mjs"
+
+// frameworks is in order of precedence: a framework comes before the bundler that it uses.
+var frameworks = []framework{
+	{"next", "Next.js", "next build", "next start", ""},
+	{"nuxt", "Nuxt", "nuxt build", nitroServer, ""},
+	{"@tanstack/react-start", "TanStack Start", "", nitroServer, ""},
+	{"@solidjs/start", "SolidStart", "", nitroServer, ""},
+	{"@nestjs/core", "NestJS", "", "node dist/main", ""},
+	{"@strapi/strapi", "Strapi", "strapi build", "strapi start", ""},
+	{"@remix-run/serve", "Remix", "", "remix-serve build/server/index.js", ""},
+	{"@react-router/serve", "React Router", "", "react-router-serve build/server/index.js", ""},
+	{"@react-router/dev", "React Router", "", "", ""},
+	{"@sveltejs/adapter-node", "SvelteKit", "", "node build", ""},
+	{"@sveltejs/adapter-static", "SvelteKit", "vite build", "", "build"},
+	{"@astrojs/node", "Astro", "astro build", "node dist/server/entry.mjs", ""},
+	{"astro", "Astro", "astro build", "", "dist"},
+	{"@docusaurus/core", "Docusaurus", "docusaurus build", "", "build"},
+	{"gatsby", "Gatsby", "gatsby build", "", "public"},
+	{"@11ty/eleventy", "Eleventy", "eleventy", "", "_site"},
+	{"hexo", "Hexo", "hexo generate", "", "public"},
+	{"expo", "Expo", "expo export --platform web", "", "dist"},
+	{"react-scripts", "Create React App", "react-scripts build", "", "build"},
+	{"@vue/cli-service", "Vue CLI", "vue-cli-service build", "", "dist"},
+	{"@angular/cli", "Angular", "ng build", "", "dist"},
+	{"vite", "Vite", "", "", "dist"},
+	{"parcel", "Parcel", "", "", "dist"},
+	{"express", "Express", "", "", ""},
+	{"fastify", "Fastify", "", "", ""},
+}
+
+// framework returns the project's framework, or the zero value.
+func (p *project) framework(manifest packageJSON) framework {
+	if p.has("nx.json") && p.hasDir("apps") { // the dependencies belong to the applications in that folder
+		return framework{}
+	}
+	if i := slices.IndexFunc(frameworks, func(f framework) bool {
+		return manifest.uses(f.dependency) && (f.dependency != "expo" || manifest.uses("react-native-web"))
+	}); i >= 0 {
+		return p.configured(frameworks[i], manifest)
+	}
+	if bundler := find(`\b(vite|parcel|rsbuild|webpack)\b`, manifest.Scripts["build"]); bundler != "" && len(p.existing("index.html", "src/index.html", "public/index.html")) > 0 {
+		return framework{name: bundler, output: "dist"}
+	}
+	return framework{}
+}
+
+// configured applies the settings in a framework's configuration file that change its output.
+func (p *project) configured(f framework, manifest packageJSON) framework {
+	config := func(tool string) string {
+		return p.read(p.first(tool+".config.ts", tool+".config.js", tool+".config.mjs", tool+".config.mts", tool+".config.cjs", "."+tool+".js"))
+	}
+	const value = `["']?\s*:\s*["'](?:\./)?([\w-][\w./-]*)["']`
+	build := manifest.Scripts["build"]
+	switch f.dependency {
+	case "next":
+		if find(`^[^/\n]*\boutput`+value, config("next")) == "export" || strings.Contains(build, "next export") {
+			f.start, f.output = "", cmp.Or(find(`^[^/\n]*\bdistDir`+value, config("next")), "out")
+		}
+	case "nuxt":
+		if find(`\b(nux[ti] generate)`, build) != "" && find(`^\D*(2)\.`, manifest.version("nuxt")) == "" && manifest.Scripts["start"] == "" {
+			f.start, f.output = "", ".output/public"
+		}
+	case "@tanstack/react-start":
+		if !strings.Contains(config("vite"), "nitro") && !manifest.uses("vinxi") {
+			f.start = ""
+		}
+	case "@react-router/serve", "@react-router/dev":
+		if find(`^[^/\n]*\bssr\s*:\s*(false)`, config("react-router")) != "" {
+			f.start, f.output = "", "build/client"
+		}
+	case "astro":
+		f.output = cmp.Or(find(`^[^/\n]*\boutDir`+value, config("astro")), f.output)
+	case "vite":
+		if f.output = viteOutput(config("vite"), build); manifest.uses("@sveltejs/kit") {
+			f.output = ""
+		} else if p.has("index.html") {
+			f.build = "vite build"
+		}
+	case "@11ty/eleventy":
+		f.output = cmp.Or(find(`^[^/\n]*\boutput`+value, config("eleventy")), f.output)
+	case "@angular/cli":
+		text := p.read("angular.json")
+		f.output = cmp.Or(find(`"(?:outputPath|base)`+value, text), path.Join("dist", find(`"projects"\s*:\s*\{\s*"([\w.-]+)"`, text)))
+		if strings.Contains(text, `:application"`) && find(`("browser"\s*:\s*"")`, text) == "" {
+			f.output += "/browser"
+		}
+	}
+	return f
+}
+
+// viteOutput returns the directory that Vite builds. A relative outDir starts at the configured root.
+func viteOutput(config, script string) string {
+	const relative, resolved = `\s*:\s*["']([\w./-]+)["']`, `\s*:\s*(?:path\.)?(?:resolve|join)\((?:[\w.]+,\s*)?["']([\w./-]+)["']\)`
+	root := cmp.Or(find(`^[^/\n]*\broot`+relative, config), find(`^[^/\n]*\broot`+resolved, config))
+	build := find(`\bbuild["']?\s*:\s*(\{[\s\S]*)`, config)
+	dir := cmp.Or(find(`^[^/\n]*\boutDir`+resolved, build),
+		path.Join(root, cmp.Or(find(`vite build[^&]*--outDir[ =]([\w./-]+)`, script), find(`^[^/\n]*\boutDir`+relative, build), "dist")))
+	if dir = path.Clean(dir); dir == "." || !fs.ValidPath(dir) {
+		return "dist"
+	}
+	return dir
+}
+
+// clientRouters are the packages that route in the browser, so that the site's paths have no files.
+var clientRouters = []string{"react-router", "react-router-dom", "@tanstack/react-router", "@reach/router", "wouter", "vue-router", "@angular/router",
+	"@solidjs/router", "preact-router", "preact-iso", "svelte-routing", "@vaadin/router"}
+
+// describeSite enables the routing of a single-page application, and reports a server that the site leaves out.
+func (p *project) describeSite(manifest packageJSON, f framework) {
+	prerenders := slices.Contains([]string{"next", "nuxt", "astro", "gatsby", "@docusaurus/core", "@11ty/eleventy", "hexo"}, f.dependency)
+	router := slices.IndexFunc(clientRouters, manifest.uses)
+	if edge := p.spec.Edge; router >= 0 && !prerenders && !edge.SPA && edge.NotFound == "" && !strings.Contains(p.read("netlify.toml"), "[[redirects]]") {
+		p.singlePage = true
+		p.because("unknown paths return index.html, unless the site has a 404.html or _redirects (%s in package.json)", clientRouters[router])
+	}
+	if p.settings.Output != "" {
+		return
+	}
+	const advice = "only the static site is deployed, and %s does not run. To run it, set build.start in kontiki.yaml to: %s. To deploy only the site, set build.auto to true and build.output to %s"
+	output := path.Join(p.dir, p.output)
+	switch server := p.serverFile(manifest); {
+	case manifest.uses("@angular/ssr"):
+		p.warn(advice, "Angular's server-side rendering", "node "+path.Join(path.Dir(p.output), "server/server.mjs"), output)
+	case server != "":
+		p.warn(advice, "the server in "+server, runFile(server, ""), output)
+	case f.dependency == "astro" && slices.ContainsFunc([]string{"@astrojs/vercel", "@astrojs/netlify", "@astrojs/cloudflare"}, manifest.uses):
+		p.warn("Astro's adapter is for another host, so pages that are rendered on demand are not deployed. To deploy them, run: npx astro add node")
+	case len(p.glob("netlify/functions/*", "netlify/functions/*/*")) > 0, p.has("vercel.json") && len(p.glob("api/*.[jt]s")) > 0:
+		p.warn("only the static site is deployed; its serverless functions do not run. Move them to a server, and set build.start in kontiki.yaml")
+	}
+}
+
+// serverFile returns a file that starts a server, or "".
+func (p *project) serverFile(manifest packageJSON) string {
+	names := []string{path.Clean(manifest.Main), path.Clean(manifest.Module)}
+	for _, dir := range []string{".", "src", "server", "backend", "api", "src/server"} {
+		for _, name := range []string{"server", "index", "app", "main"} {
+			for _, extension := range []string{".js", ".mjs", ".cjs", ".ts"} {
+				names = append(names, path.Join(dir, name+extension))
+			}
+		}
+	}
+	if i := slices.IndexFunc(names, func(name string) bool {
+		return p.has(name) && find(`(\.listen\(\s*(?:\d|\{|(?i:[\w.(]*port))|\bBun\.serve\(|@hono/node-server)`, p.read(name)) != ""
+	}); i >= 0 {
+		return names[i]
+	}
+	return ""
+}
+
+// runFile returns the command that runs a JavaScript or TypeScript file.
+func runFile(name, manager string) string {
+	switch {
+	case path.Ext(name) != ".ts":
+		return "node " + quote(name)
+	case manager == "bun":
+		return "bun " + quote(name)
+	}
+	return "tsx " + quote(name)
+}

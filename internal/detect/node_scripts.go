@@ -1,0 +1,117 @@
+package detect
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+	"strings"
+)
+
+// developmentServer matches start scripts that are not meant for production.
+const developmentServer = `(?:^|[\s;&|"'/])((?:vite|vitepress|vuepress|astro|docusaurus|gatsby|eleventy|react-scripts|react-app-rewired|craco|vue-cli-service|parcel|rsbuild|` +
+	`webpack|webpack-dev-server|(?:ng|nx|ember|hexo|rspack) (?:serve|server|s)|(?:nest|expo|react-native) start|` +
+	`(?:next|nuxt|nuxi|remix|react-router|vinxi|nitro|quasar|umi|wrangler|netlify|vercel|turbo) dev|remix vite:dev|strapi develop|` +
+	`nodemon|node-dev|ts-node-dev|tsnd|tsx watch|(?:node|bun|tsx)(?: \S+)*? --(?:watch|hot)|live-server|lite-server|browser-sync|` +
+	`(?:run|yarn|pnpm) (?:dev|develop)|run serve)(?:[\s;&|"':]|$)|(?:next|nuxt)(?:\s+-.*)?$)`
+
+// startsDevelopmentServer reports whether the last command of a script, or a script that it names, is not meant for production.
+func (j packageJSON) startsDevelopmentServer(script string) bool {
+	commands := strings.Split(script, "&&")
+	last := commands[len(commands)-1]
+	if find(`^\s*(run-[ps]|npm-run-all|concurrently|npm|yarn|pnpm|bun)\s`, last) != "" {
+		named := findAll(`([\w:-]+\*?)`, strings.ReplaceAll(last, "npm:", ""))
+		for name, text := range j.Scripts {
+			if group, _, _ := strings.Cut(name, ":"); slices.Contains(named, name) || slices.Contains(named, group+":*") {
+				last += "\n" + text[strings.LastIndex(text, "&")+1:]
+			}
+		}
+	}
+	return find(developmentServer, last) != ""
+}
+
+// withoutWatcher returns the command that runs the program of a file watcher once, or "" for any other script.
+func (j packageJSON) withoutWatcher(script string) string {
+	setup := find(`^((?:[^&]+&&\s*)*(?:cross-env )?(?:\w+=\S* )*)`, script)
+	program, arguments, _ := strings.Cut(strings.TrimPrefix(script[len(setup):], "npx "), " ")
+	setup = strings.Replace(setup, "NODE_ENV=development", "NODE_ENV=production", 1)
+	switch program {
+	case "node", "bun", "tsx":
+		words := slices.DeleteFunc(strings.Fields(arguments), func(w string) bool { return w == "watch" || w == "--hot" || strings.HasPrefix(w, "--watch") })
+		if command := setup + program + " " + strings.Join(words, " "); !j.startsDevelopmentServer(command) {
+			return command
+		}
+	case "nodemon", "node-dev", "ts-node-dev", "tsnd":
+		files := findAll(`(?:^|[\s"'])((?:\./)?bin/www|[\w./-]+\.[cm]?[jt]s)\b`, arguments)
+		file := cmp.Or(find(`(?:^|\s)([\w.][\w./-]*)$`, arguments), j.Main, ".")
+		if len(files) > 0 {
+			file = files[len(files)-1]
+		}
+		runner := cmp.Or(find(`(?:--exec|-x)[ ="']+(babel-node|ts-node|tsx)\b`, arguments), "node")
+		if runner == "node" && strings.HasSuffix(file, "ts") {
+			runner = "ts-node --transpile-only"
+		}
+		for _, module := range findAll(`(?:^|\s)(?:-r|--require) (\S+)`, arguments) {
+			runner += " -r " + module
+		}
+		return setup + runner + " " + file
+	}
+	return ""
+}
+
+// buildScript returns the first of the scripts that exists, or "". The scripts that Heroku would run besides are recorded as skipped.
+func (p *project) buildScript(manifest packageJSON, manager string, names ...string) string {
+	names = slices.DeleteFunc(names, func(name string) bool { return manifest.Scripts[name] == "" })
+	chosen := cmp.Or(names...)
+	for _, name := range []string{"heroku-prebuild", "heroku-postbuild"} {
+		if script := manifest.Scripts[name]; script != "" && name != chosen && script != manifest.Scripts[chosen] && find(`^\w+ (?:run )?(\S+)$`, script) != cmp.Or(chosen, name) {
+			p.skipped = append(p.skipped, skippedScript{"the " + name + " script", manager + " run " + name})
+		}
+	}
+	return chosen
+}
+
+// installHook returns the command for a script that runs on installation, without the parts that need a Git checkout, or "".
+func installHook(manager, hook, script string) string {
+	const local = `(husky|git-hooks|lefthook|only-allow|git config)`
+	if find(local, script) == "" {
+		return manager + " run " + hook
+	}
+	var kept []string
+	masked := quoted.ReplaceAllStringFunc(script, func(s string) string { return strings.Repeat("%", len(s)) })
+	if strings.ContainsAny(masked, "(){}") || find(`\b(if|is-ci|test|exit)\b|\[`, masked) != "" { // a condition around the hook's installation
+		return ""
+	}
+	for part := range strings.SplitSeq(strings.ReplaceAll(masked, ";", "&"), "&") {
+		if command := strings.TrimSpace(script[:len(part)]); command != "" && find(local, command) == "" {
+			kept = append(kept, command)
+		}
+		script = script[min(len(part)+1, len(script)):]
+	}
+	if kept == nil {
+		return ""
+	}
+	return "PATH=$PWD/node_modules/.bin:$PATH sh -c " + quote(strings.Join(kept, " && "))
+}
+
+// installCalled returns the instructions that install the tools which the commands run and the project does not depend on.
+func (p *project) installCalled(manager string, manifests ...packageJSON) (setup []string) {
+	scripts := p.commands() + "\n" + p.settings.Command + "\n" + strings.Join(slices.Concat(p.prepare, p.build), "\n")
+	pending := maps.Clone(manifests[0].Scripts)
+	for range 3 { // scripts call other scripts
+		words := strings.FieldsFunc(scripts, func(r rune) bool { return strings.ContainsRune(" \n;&()'\"", r) })
+		for name, text := range pending {
+			if slices.Contains(words, name) || slices.Contains(words, strings.TrimPrefix(strings.TrimPrefix(name, "pre"), "post")) {
+				scripts += "\n" + text
+				delete(pending, name)
+			}
+		}
+	}
+	for _, tool := range [][2]string{{"bun", "bunx?"}, {"pnpm", "pnp[mx]"}, {"serve"}, {"http-server"}, {"pm2", "pm2(?:-runtime)?"}, {"tsx"}, {"cross-env"}, {"rimraf"}} {
+		name := tool[0]
+		if name != manager && calls(scripts, cmp.Or(tool[1], name)) && !slices.ContainsFunc(manifests, func(j packageJSON) bool { return j.uses(name) }) {
+			setup = append(setup, "RUN npm install --global "+name)
+			p.because("%s is installed automatically, because a script runs it", name)
+		}
+	}
+	return setup
+}

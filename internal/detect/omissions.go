@@ -1,0 +1,112 @@
+package detect
+
+import (
+	"cmp"
+	"encoding/json"
+	"maps"
+	"path"
+	"slices"
+	"strings"
+
+	"kontiki/errs"
+)
+
+// skippedScript is a build step that the project defines and the generated build does not run.
+type skippedScript struct{ name, command string }
+
+// reportOmissions warns about the parts of the project that the plan leaves out. undecided is the project before detection.
+func (p *project) reportOmissions(s stack, undecided project) {
+	p.reportMissingWeb(s, undecided)
+	p.findFrontEnd()
+	for _, script := range p.skipped {
+		if p.settings.Command == "" {
+			p.warn("%s does not run. If the application needs it, set build.command in kontiki.yaml to: %s", script.name,
+				strings.Join(append(slices.Clone(p.build), script.command), " && "))
+		}
+	}
+	p.reportAppJSON()
+	if p.startFrom == "Procfile" && p.isDevelopmentServer(p.start) {
+		p.warn("the web process in the Procfile runs a development server. Remove that line to use the detected production server, or change the command")
+	}
+}
+
+// reportMissingWeb explains a Procfile without a web process. The detected server is not started, because the project may be private.
+func (p *project) reportMissingWeb(s stack, trial project) {
+	if p.start != "" || p.output != "" {
+		return
+	}
+	trial.workers = nil
+	if s.detect(&trial) == nil && trial.start != "" && !slices.ContainsFunc(p.workers, func(w Process) bool {
+		return strings.HasSuffix(w.Command, path.Base(trial.start[strings.LastIndex(trial.start, " ")+1:])) || find(`^(npm|yarn|pnpm) (?:run )?start$`, w.Command) != ""
+	}) {
+		p.warn("the Procfile has no web process, so nothing is served. To serve the application, add this line to it: web: %s", trial.start)
+		return
+	}
+	p.because("the Procfile has no web process, so nothing is served")
+}
+
+// isDevelopmentServer reports whether a start command of any stack is not meant for production.
+func (p *project) isDevelopmentServer(command string) bool {
+	if find(`\b(manage\.py runserver|flask (?:\S+ )*run|fastapi dev|artisan serve|php -S|jekyll serve|hugo server?)\b`, command) != "" || slices.Contains(strings.Fields(command), "--reload") {
+		return true
+	}
+	var manifest packageJSON
+	_ = json.Unmarshal([]byte(p.read("package.json")), &manifest) // the stacks that need the file report its errors
+	return manifest.Scripts != nil && manifest.startsDevelopmentServer(command)
+}
+
+// findFrontEnd records the build of a front end in its own folder as skipped, unless the project's build refers to that folder.
+func (p *project) findFrontEnd() {
+	if p.output != "" {
+		return
+	}
+	known := strings.Join(slices.Concat(p.manifests, p.build, findAll(`"(?:[\w-]*(?:build|install|production)[\w:-]*|prepare)"\s*:\s*"((?:[^"\\]|\\.)*)"`, p.read("package.json"))), " ")
+	for _, dir := range []string{"client", "frontend", "front-end", "web", "ui"} {
+		file := dir + "/package.json"
+		if find(`("build")\s*:`, p.read(file)) == "" || find(`\b(`+dir+`)\b`, known) != "" {
+			continue
+		}
+		command := "(cd " + dir + " && npm install --include=dev && npm run build)"
+		p.skipped = append(p.skipped, skippedScript{"the build script in " + file, command})
+		if find(`\b(npm|npx)\b`, p.settings.Command) != "" && !strings.HasPrefix(p.buildImage, "node:") && !slices.Contains(p.buildSetup, nodePath) {
+			p.addNode()
+		}
+	}
+}
+
+// reportAppJSON lists what Heroku's app.json would configure. Its values are often meant for review apps, so none is applied.
+func (p *project) reportAppJSON() {
+	var manifest struct {
+		Env, Scripts, Formation map[string]json.RawMessage
+		Addons, Cron            []json.RawMessage
+	}
+	_ = json.Unmarshal([]byte(p.read("app.json")), &manifest) // other tools use this name too
+	var todo, variables []string
+	for _, name := range slices.Sorted(maps.Keys(manifest.Env)) {
+		if _, set := p.spec.Env[name]; !set && name != "BUILDPACK_URL" && find(`"required"\s*:\s*(false)`, string(manifest.Env[name])) == "" {
+			variables = append(variables, name)
+		}
+	}
+	add := func(applies bool, text string) {
+		if applies {
+			todo = append(todo, text)
+		}
+	}
+	add(variables != nil, "set the variables "+errs.ClipTo(strings.Join(variables, ", "), 300)+" with kontiki env set")
+	add(len(manifest.Addons) > 0, "deploy its add-ons as projects")
+	add(len(manifest.Scripts) > 0 && p.release == "" && len(p.spec.Container.Release) == 0, "run its scripts with kontiki run, or as \"release\" in kontiki.yaml")
+	add(len(manifest.Cron) > 0 && len(p.spec.Jobs) == 0, "move its cron entries to \"jobs\" in kontiki.yaml")
+	add(slices.ContainsFunc(slices.Collect(maps.Values(manifest.Formation)), func(process json.RawMessage) bool {
+		return cmp.Or(find(`"quantity"\s*:\s*(\d+)`, string(process)), "1") != "1"
+	}), "set \"replicas\" in kontiki.yaml instead of its formation")
+	if todo != nil {
+		p.warn("app.json is not applied. If you have not done so, %s", strings.Join(todo, "; "))
+	}
+}
+
+// requireVariable names a variable without which a framework does not start. Detection does not see the stored variables.
+func (p *project) requireVariable(name, how string) {
+	if _, set := p.spec.Env[name]; !set {
+		p.because("the variable %s is required; %s", name, how)
+	}
+}

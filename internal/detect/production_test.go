@@ -1,0 +1,141 @@
+package detect
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+)
+
+// files returns the input of a case from pairs of a name and a content.
+func files(pairs ...string) (input string) {
+	for i := 0; i < len(pairs); i += 2 {
+		input += "-- " + pairs[i] + " --\n" + pairs[i+1] + "\n"
+	}
+	return input
+}
+
+// nodeFiles returns a package.json. scripts alternates names and commands; dependencies are names, with an optional "=version".
+func nodeFiles(dependencies string, scripts ...string) string {
+	var used, named []string
+	for dependency := range strings.FieldsSeq(dependencies) {
+		name, version, _ := strings.Cut(dependency+"=*", "=")
+		used = append(used, fmt.Sprintf("%q: %q", name, strings.TrimSuffix(version, "=*")))
+	}
+	for i := 0; i < len(scripts); i += 2 {
+		named = append(named, fmt.Sprintf("%q: %q", scripts[i], scripts[i+1]))
+	}
+	return files("package.json", `{"dependencies": {`+strings.Join(used, ", ")+`}, "scripts": {`+strings.Join(named, ", ")+"}}")
+}
+
+// productionCase lists texts that the plan or Dockerfile must contain. A text that starts with "!" must be absent.
+type productionCase struct {
+	input string
+	want  []string
+}
+
+func checkCases(t *testing.T, cases map[string]productionCase) {
+	for name, c := range cases {
+		t.Run(name, func(t *testing.T) {
+			got := describe(t, parseCase(c.input, func(text string) []byte { return []byte(text) }))
+			for _, want := range c.want {
+				if text, absent := strings.CutPrefix(want, "!"); strings.Contains(got, text) == absent {
+					t.Errorf("want %q in:\n%s", want, got)
+				}
+			}
+		})
+	}
+}
+
+const listens = `require("express")().listen(process.env.PORT)`
+
+var djangoFiles = files("requirements.txt", "django", "manage.py", `os.environ.setdefault("DJANGO_SETTINGS_MODULE", "shop.settings")`, "shop/wsgi.py", "")
+
+func TestDevelopmentServersAreNotStarted(t *testing.T) {
+	cases := map[string]productionCase{}
+	for start, want := range map[string]string{
+		"next": "next start", "next -p 3000": "next start", "next dev --turbo": "next start", "expo start": "", "remix dev": "", "wrangler dev": "", "webpack serve": "",
+		"tsx watch main.ts": "tsx main.ts", "ts-node-dev --respawn main.ts": "ts-node --transpile-only main.ts", "node --watch --env-file=a app.js": "node --env-file=a app.js",
+		"bun --hot main.ts": "bun main.ts", "nodemon ./bin/www": "node ./bin/www", "NODE_ENV=development nodemon -r dotenv/config app.js": "NODE_ENV=production node -r dotenv/config app.js",
+		"nodemon --exec babel-node src/a.js": "babel-node src/a.js",
+		"next start":                         "next start", "nuxt start": "nuxt start", "node vite-server.js": "node vite-server.js", "webpack && node a.js": "webpack && node a.js",
+	} {
+		if want = "start command: " + want + " ("; want == "start command:  (" {
+			want = "runs a development server"
+		}
+		cases[start] = productionCase{nodeFiles(strings.Fields(start)[0], "build", "make", "start", start), []string{want}}
+	}
+	cases["Procfile"] = productionCase{djangoFiles + files("Procfile", "web: python manage.py runserver"), []string{"warning: the web process in the Procfile runs a development server"}}
+	cases["Procfile and script"] = productionCase{nodeFiles("vite", "start", "vite") + files("Procfile", "web: npm start"), []string{"runs a development server"}}
+	checkCases(t, cases)
+}
+
+func TestNothingIsDroppedSilently(t *testing.T) {
+	server := files("server.js", listens)
+	site := nodeFiles("vite express", "build", "vite build") + files("index.html", "", "server/index.js", listens)
+	checkCases(t, map[string]productionCase{
+		"web process": {nodeFiles("express", "start", "node server.js") + server + files("Procfile", "worker: node mail.js"),
+			[]string{"warning: the Procfile has no web process", "web: node server.js", "!EXPOSE"}},
+		"worker that is the application": {nodeFiles("", "start", "node bot.js") + files("Procfile", "worker: node bot.js"), []string{"nothing is served", "!warning"}},
+		"server beside a bundler":        {site, []string{"static site in dist", "warning: only the static site", "node server/index.js"}},
+		"server chosen":                  {site + files("kontiki.yaml", "build: {start: node server/index.js}"), []string{"npm run build", "EXPOSE", "!warning"}},
+		"site chosen":                    {site + files("kontiki.yaml", "build: {auto: true, output: dist}"), []string{"static site in dist", "!warning"}},
+		"heroku-postbuild":               {nodeFiles("", "heroku-postbuild", "node generate.js") + server, []string{"&& npm run heroku-postbuild", "!warning"}},
+		"heroku-postbuild beside build":  {nodeFiles("", "build", "tsc", "heroku-postbuild", "node generate.js") + server, []string{"to: npm run build && npm run heroku-postbuild"}},
+		"heroku-postbuild as an alias":   {nodeFiles("", "build", "tsc", "heroku-postbuild", "npm run build") + server, []string{"!warning"}},
+		"hook beside husky":              {nodeFiles("", "prepare", "husky && node generate.js 'a;b'") + server, []string{`sh -c 'node generate.js '\''a;b'\'''`, "!husky"}},
+		"only husky":                     {nodeFiles("", "prepare", "is-ci || husky install") + server, []string{"!sh -c", "!run prepare"}},
+		"front end":                      {djangoFiles + files("frontend/package.json", `{"scripts": {"build": "vite build"}}`), []string{"warning: the build script in frontend/package.json"}},
+		"front end built": {djangoFiles + files("frontend/package.json", `{"scripts": {"build": "vite build"}}`, "kontiki.yaml", "build: {command: cd frontend && npm run build}"),
+			[]string{"/opt/node", "!warning"}},
+		"Composer scripts": {files("index.php", "", "composer.json", `{"scripts": {"post-install-cmd": ["make"]}}`), []string{"composer run-script --no-dev post-install-cmd"}},
+		"app.json": {nodeFiles("") + server + files("app.json", `{"env": {"A": {"generator": "secret"}, "B": {"required": false}}, "addons": ["redis"], "scripts": {"postdeploy": "seed"}}`),
+			[]string{"warning: app.json", "variables A with", "add-ons", "scripts"}},
+		"another app.json": {nodeFiles("") + server + files("app.json", `{"expo": {}}`), []string{"!warning"}},
+	})
+}
+
+func TestProductionDefaults(t *testing.T) {
+	static := `INSTALLED_APPS = ["django.contrib.staticfiles"]` + "\n"
+	rails := files("Gemfile", "gem 'rails'\ngem 'puma'", "config/application.rb", "")
+	checkCases(t, map[string]productionCase{
+		"Django static files":  {djangoFiles + files("shop/settings.py", static), []string{"pip install whitenoise", "$PORT kontiki_wsgi:application", "from shop.wsgi import", "!warning"}},
+		"Django with its own":  {djangoFiles + files("shop/settings.py", static+`MIDDLEWARE = ["whitenoise.middleware.WhiteNoiseMiddleware"]`), []string{"!kontiki_wsgi", "!warning"}},
+		"Django on Daphne":     {djangoFiles + files("shop/settings.py", static, "Procfile", "web: daphne shop.asgi:application"), []string{"warning: nothing serves Django's static files"}},
+		"Django startproject":  {djangoFiles + files("shop/settings.py", "DEBUG = True\nALLOWED_HOSTS = []"), []string{"sets DEBUG = True", "status 400"}},
+		"Django configured":    {djangoFiles + files("shop/settings.py", "DEBUG = True\nif live:\n  DEBUG = False\nALLOWED_HOSTS = ['shop.example']"), []string{"!warning"}},
+		"workers":              {djangoFiles + files("kontiki.yaml", "resources: {memory: 2GiB}"), []string{"WEB_CONCURRENCY=4", "--threads=8"}},
+		"own worker settings":  {djangoFiles + files("gunicorn.conf.py", ""), []string{"!WEB_CONCURRENCY", "!--threads"}},
+		"Uvicorn's defaults":   {files("requirements.txt", "uvicorn", "Procfile", "web: uvicorn main:app"), []string{"UVICORN_HOST=0.0.0.0", "EXPOSE 8000"}},
+		"bare Rails command":   {rails + files("Procfile", "web: A=1 puma\nrelease: rails db:migrate"), []string{"A=1 bundle exec puma", "release command: bundle exec rails db:migrate", "PATH=/opt/bundle/bin"}},
+		"old Rails":            {rails + files("Gemfile.lock", "    railties (7.0.4)"), []string{"FROM ruby:3.3-slim"}},
+		"Thin":                 {files("Gemfile", "gem 'thin'", "config.ru", ""), []string{"bundle exec thin start"}},
+		"Rack without server":  {files("Gemfile", "gem 'sinatra'", "config.ru", ""), []string{"hint: run bundle add puma"}},
+		"PHP":                  {files("index.php", "<?php new mysqli(); new PDO('sqlite:data/store');", "composer.json", `{"require": {"ext-redis": "*", "ext-json": "*"}}`), []string{"display_errors=Off", "docker-php-ext-install mysqli", "pecl install redis", "|^store(", "!warning"}},
+		"unknown extension":    {files("index.php", "", "composer.json", `{"require": {"ext-oci8": "*"}}`), []string{"warning: the PHP extension oci8"}},
+		"composer.lock":        {files("index.php", "", "composer.json", `{"require": {"php": "^8.1"}}`, "composer.lock", `{"packages": [{"require": {"php": "~8.0"}}, {"require": {"php": "8.1 - 8.3"}}]}`), []string{"FROM php:8.3-"}},
+		"package-lock.json":    {nodeFiles("", "start", "node a") + files("package-lock.json", "  \"node\": \">=18\"\n  \"node\": \"^18 || ^20 || >=22\"\n  \"node\": \">=18.0.0 <=22.x.x\""), []string{"FROM node:22-slim"}},
+		"webpack 4":            {nodeFiles("react-scripts=^4.0.3", "build", "react-scripts build"), []string{"--openssl-legacy-provider"}},
+		"single-page routing":  {nodeFiles("vite vue-router", "build", "vite build"), []string{"/* /index.html 200"}},
+		"own not-found page":   {nodeFiles("vite vue-router", "build", "vite build") + files("kontiki.yaml", "not_found: /missing.html"), []string{"!_redirects"}},
+		"site without router":  {nodeFiles("vite", "build", "vite build"), []string{"!_redirects"}},
+		"Vite's root":          {nodeFiles("vite", "build", "vite build") + files("vite.config.js", "root: 'src',\nbuild: {\n outDir: '../out' }"), []string{"static site in out"}},
+		"no build script":      {nodeFiles("next"), []string{"build command: next build"}},
+		"server framework":     {nodeFiles("vite @tanstack/react-start", "build", "vite build"), []string{"hint: install nitro"}},
+		"called programs":      {nodeFiles("", "start", "npm run a", "a", "bun a.ts", "test", "pnpm x"), []string{"npm install --global bun", "!pnpm"}},
+		"system programs":      {djangoFiles + files("Aptfile", "# a\ngettext", "Procfile", "release: psql -f a.sql"), []string{"gettext postgresql-client"}},
+		"fixed port":           {nodeFiles("", "start", "node dist/main") + files("src/main.ts", "import a from 'config'\napp.listen(3000)"), []string{"EXPOSE 3000"}},
+		"fixed port in Go":     {files("go.mod", "module a", "main.go", "package main\nfunc main() { http.ListenAndServe(\":9000\", nil) }"), []string{"EXPOSE 9000"}},
+		"port with a fallback": {nodeFiles("") + files("server.js", "let port = 3000\nif (process.env.PORT) port = process.env.PORT\napp.listen(port)"), []string{"EXPOSE 8080"}},
+		"placeholder URL":      {files("hugo.toml", "baseURL = 'https://example.org/'"), []string{"HUGO_BASEURL=/"}},
+	})
+}
+
+func FuzzScripts(f *testing.F) {
+	f.Add(`A=1 nodemon -r a b.ts && husky; echo "a;b"`)
+	f.Fuzz(func(t *testing.T, script string) {
+		packageJSON{}.withoutWatcher(script)
+		if hook := installHook("npm", "prepare", "husky && "+script); strings.Contains(hook, "husky") {
+			t.Fatalf("%q became %q", script, hook)
+		}
+	})
+}

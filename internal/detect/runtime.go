@@ -1,0 +1,78 @@
+package detect
+
+import (
+	"cmp"
+	"slices"
+	"strconv"
+	"strings"
+)
+
+// defaultMemory is the memory limit of a container whose project sets none.
+const defaultMemory = 512 << 20
+
+// workerCount returns how many workers of a size fit into the container's memory limit, between 1 and most.
+func (p *project) workerCount(size, most int64) string {
+	return strconv.FormatInt(min(max(cmp.Or(p.spec.Container.Resources.Memory, defaultMemory)/size, 1), most), 10)
+}
+
+// commands returns the commands that run in the image.
+func (p *project) commands() string {
+	all := []string{p.start, p.release}
+	for _, w := range p.workers {
+		all = append(all, w.Command)
+	}
+	return strings.Join(all, "\n")
+}
+
+// calls reports whether a command in scripts runs a program. program is a pattern.
+func calls(scripts, program string) bool {
+	return find(`(?:^|[;&|("']|\bcross-env )\s*(?:\w+=\S*\s+)*(`+program+`)(?:\s|$)`, scripts) != ""
+}
+
+// addPrograms installs the packages in an Aptfile, and the common programs that the commands run and the base images lack.
+func (p *project) addPrograms() {
+	p.runtimePackages = append(p.runtimePackages, findAll(`^([a-z0-9][a-z0-9+.-]+)[ \t]*$`, p.read("Aptfile"))...)
+	scripts := p.commands()
+	for _, name := range p.usedScripts([]string{scripts}, nil) {
+		if strings.HasSuffix(find(`\A#!(.*)`, p.read(name)), "sh") {
+			scripts += "\n" + p.read(name)
+		}
+	}
+	programs := [][2]string{{"curl", "curl"}, {"wget", "wget"}, {"git", "git"}, {"make", "make"}, {"ffmpeg", "ffmpeg"}, {"psql|pg_isready", "postgresql-client"}}
+	if !strings.HasPrefix(p.runtimeImage, "node:") {
+		programs = append(programs, [2]string{"node", "nodejs"})
+	}
+	for _, program := range programs {
+		if calls(scripts, program[0]) && p.settings.Image+p.settings.RuntimeImage == "" {
+			p.runtimePackages = append(p.runtimePackages, program[1], "ca-certificates")
+		}
+	}
+}
+
+// addLibraries installs the system package that each used dependency loads at run time. The values are patterns for uses.
+func (p *project) addLibraries(uses func(string) bool, libraries map[string]string) {
+	for library, dependency := range libraries {
+		if uses(dependency) {
+			p.runtimePackages = append(p.runtimePackages, library)
+		}
+	}
+}
+
+// findFixedPort records the port of a server that ignores PORT: the one in its start command, or else the only one in its main file.
+func (p *project) findFixedPort() {
+	if p.output != "" || p.start == "" || strings.Contains(p.start, "$") {
+		return
+	}
+	last := p.start[strings.LastIndexAny(p.start, "&;")+1:]
+	port, from := find(`(?:^|\s)(?:PORT=|-p[ =]?|--(?:server\.)?port[ =]|(?:-b|--bind)[ =](?:tcp://)?[\w.:\[\]]*:)(\d{2,5})(?:\s|$)`, last), "the start command"
+	if text := p.read(p.mainFile); port == "" && find(`(?i)((?:env|flag\.|argv|config).*port|port.*(?:env|flag\.|argv))`, strings.NewReplacer("import", "", "export", "").Replace(text)) == "" {
+		ports := findAll(`(?:\.listen\(\s*(?:\{\s*port:\s*)?|^\s*(?:const|let|var) (?:port|PORT)\s*=\s*|\.run\([^)\n]*\bport\s*=\s*|(?:ListenAndServe|\.Run|\.Start|\.Listen)\("(?:0\.0\.0\.0)?:|\bAddr:\s*"(?:0\.0\.0\.0)?:)(\d{2,5})\b`, text)
+		if slices.Sort(ports); len(slices.Compact(ports)) == 1 {
+			port, from = ports[0], p.mainFile
+		}
+	}
+	if n, err := strconv.ParseUint(port, 10, 16); err == nil && n != defaultPort && p.spec.Container.Port == 0 {
+		p.port = int(n)
+		p.because("port %d (%s)", n, from)
+	}
+}
