@@ -9,7 +9,7 @@ import (
 
 func (p *project) django(manage string, uses func(string) bool) {
 	const settingsModule = `DJANGO_SETTINGS_MODULE["']\s*,\s*["']([\w.]+)`
-	module := find(settingsModule, p.read(manage))
+	module := cmp.Or(find(settingsModule, p.read(manage)), find(`["'](\w+(?:\.\w+)*\.settings[\w.]*)["']`, p.read(manage)))
 	if module == "" && !uses("django") {
 		p.pythonApplication(uses)
 		return

@@ -20,6 +20,9 @@ func (p *project) packageManager() (name, version, lock, from string) {
 	if from = "packageManager in package.json"; name == "" {
 		version, from = "", "no lock file"
 	}
+	if name == "" && p.has("package-lock.json") && calls(manifest.Scripts["build"], "npm (?:install|ci|i)") { // npm cannot update another tool's node_modules
+		name, from = "npm", "package-lock.json"
+	}
 	for _, l := range lockFiles {
 		if name == "" && p.has(l[1]) {
 			name, from = l[0], l[1]

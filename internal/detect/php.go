@@ -41,18 +41,14 @@ func detectPHP(p *project) error {
 		return noStart("PHP", "for index.php in the root, public/ or web/")
 	}
 	extensions := p.composer(manifest, locked)
-	var used []string // by frameworks that choose their database driver at run time
-	if manifest.Require["doctrine/orm"]+manifest.Require["doctrine/dbal"]+manifest.Require["cakephp/cakephp"]+manifest.Require["illuminate/database"] != "" {
-		used = []string{"pdo_mysql", "pdo_pgsql"}
-	}
-	if manifest.Require["codeigniter4/framework"] != "" || p.has("wp-settings.php") || p.has("system/core/CodeIgniter.php") {
-		used = append(used, "mysqli")
+	used := usedExtensions(source)
+	for name := range manifest.Require {
+		used = append(used, strings.Fields(packageExtensions[name])...)
 	}
 	switch {
 	case manifest.Require["laravel/framework"] != "":
 		p.names, p.env = append(p.names, "Laravel"), []string{"APP_ENV=production", "LOG_CHANNEL=stderr"}
 		p.prepare = slices.Insert(p.prepare, 0, "mkdir -p bootstrap/cache storage/framework/cache storage/framework/sessions storage/framework/views")
-		used = append(used, "pdo_mysql", "pdo_pgsql")
 		p.requireVariable("APP_KEY", "create it with php artisan key:generate --show")
 		p.noteMigrations()
 	case manifest.Require["symfony/framework-bundle"] != "":
@@ -67,7 +63,7 @@ func detectPHP(p *project) error {
 			}
 		}
 	}
-	for _, name := range append(used, usedExtensions(source)...) {
+	for _, name := range used {
 		extensions[name] += ""
 	}
 	p.installExtensions(extensions)
@@ -94,7 +90,9 @@ func (p *project) composer(manifest composerJSON, locked []composerJSON) map[str
 		p.buildPackages = []string{"git", "unzip"}
 	}
 	for _, name := range []string{"post-install-cmd", "compile"} { // they may need the database, so they are not run unasked
-		if script := string(manifest.Scripts[name]); script != "" && find(`^(\[\s*(?:"@auto-scripts"\s*)?\]|"@auto-scripts")$`, script) == "" {
+		if script := string(manifest.Scripts[name]); find(`(migrat|seed|fixtures)`, script) != "" {
+			p.warn("the %s script in composer.json does not run, because it changes the database. To migrate on each deployment, set \"release\" in kontiki.yaml", name)
+		} else if script != "" && find(`^(\[\s*(?:"@auto-scripts"\s*)?\]|"@auto-scripts")$`, script) == "" {
 			p.skipped = append(p.skipped, skippedScript{"the " + name + " script in composer.json", "composer run-script --no-dev " + name})
 		}
 	}

@@ -46,6 +46,14 @@ var phpExtensions = map[string]phpExtension{
 	"zip":       {"libzip-dev", `ZipArchive`, false},
 }
 
+// packageExtensions lists what common packages need and a lock file may not record, such as the drivers that they choose at run time.
+var packageExtensions = map[string]string{
+	"laravel/framework": "pdo_mysql pdo_pgsql", "illuminate/database": "pdo_mysql pdo_pgsql", "doctrine/orm": "pdo_mysql pdo_pgsql", "doctrine/dbal": "pdo_mysql pdo_pgsql",
+	"cakephp/cakephp": "intl pdo_mysql pdo_pgsql", "codeigniter4/framework": "intl mysqli", "yiisoft/yii2": "intl pdo_mysql", "drupal/core-recommended": "gd pdo_mysql",
+	"roots/wordpress": "gd mysqli", "filament/filament": "intl zip", "phpoffice/phpspreadsheet": "gd zip", "maatwebsite/excel": "gd zip", "intervention/image": "gd",
+	"laravel/horizon": "pcntl redis",
+}
+
 // builtInExtensions are those of the official image.
 var builtInExtensions = strings.Fields("core ctype curl date dom fileinfo filter hash iconv json libxml mbstring mysqlnd opcache openssl pcre pdo pdo_sqlite phar posix " +
 	"random readline reflection session simplexml sodium spl sqlite3 standard tokenizer xml xmlreader xmlwriter zend-opcache zlib")

@@ -104,7 +104,11 @@ func (p *project) pinnedPython() (r request) {
 		name, version, _ := strings.Cut(pin, "==")
 		firsts, known := pythonSupport[strings.TrimSuffix(name, "-binary")]
 		i := slices.IndexFunc(firsts[:], func(first string) bool { return slices.Compare(numbers(version), numbers(first)) < 0 })
-		if newest := "3.1" + strconv.Itoa(i); known && i >= 0 && (r.text == "" || newest < r.text) {
+		newest := "3.1" + strconv.Itoa(i)
+		if name == "django" && slices.Compare(numbers(version), []int{2, 1}) < 0 {
+			newest = "3.7"
+		}
+		if known && i >= 0 && (r.text == "" || slices.Compare(numbers(newest), numbers(r.text)) < 0) {
 			r = request{newest, "the newest version compatible with " + pin + " in requirements.txt"}
 		}
 	}
