@@ -19,9 +19,9 @@ func azureBody(id, subscription string, updates ...string) string {
 		refs = append(refs, fmt.Sprintf(`{"name":%q,"oldObjectId":"%040d","newObjectId":%q}`, updates[i], 1, updates[i+1]))
 	}
 	return fmt.Sprintf(`{"subscriptionId":%q,"notificationId":3,"id":%q,"eventType":"git.push","publisherId":"tfs",
-		"message":{"text":"somebody pushed updates to site:main"},"resource":{"commits":[],"refUpdates":[%s],
+		"message":{"text":"somebody pushed updates to app:main"},"resource":{"commits":[],"refUpdates":[%s],
 		"repository":{"id":"278d5cd2","name":"app","project":{"name":"Shop","state":"wellFormed"},"defaultBranch":"refs/heads/main",
-		"remoteUrl":"https://dev.azure.com/contoso/Shop/_git/site"},"pushId":14},"resourceVersion":"1.0"}`, subscription, id, strings.Join(refs, ","))
+		"remoteUrl":"https://dev.azure.com/contoso/Shop/_git/app"},"pushId":14},"resourceVersion":"1.0"}`, subscription, id, strings.Join(refs, ","))
 }
 
 func basic(password string) []string {
@@ -68,7 +68,7 @@ func TestPushesOfAzureDevOpsDeploy(t *testing.T) {
 // Without patterns, the repository's default branch is deployed. Azure DevOps sends it as a full ref name.
 func TestAzureDevOpsDefaultBranch(t *testing.T) {
 	g := hooked(t, 1)
-	if _, err := g.client(t, adminSecret, 0).SetHook(t.Context(), "app", api.HookSet{Git: fsm.Git{URL: "https://dev.azure.com/contoso/Shop/_git/site"}, Secret: hookSecret}); err != nil {
+	if _, err := g.client(t, adminSecret, 0).SetHook(t.Context(), "app", api.HookSet{Git: fsm.Git{URL: "https://dev.azure.com/contoso/Shop/_git/app"}, Secret: hookSecret}); err != nil {
 		t.Fatal(err)
 	}
 	if status, made, e := g.deliver(t, 0, "app", azureBody("03c1", "5c0f", "refs/heads/main", commitA), basic(hookSecret)...); status != http.StatusAccepted || made.Deployment == "" {
