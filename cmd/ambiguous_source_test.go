@@ -20,6 +20,8 @@ func TestConfigCheckWithoutAProjectFile(t *testing.T) {
 	}{
 		{tree{"package.json": node, "server.js": ""}, nil, cli.ExitOK, "detected Node.js"},
 		{tree{"package.json": node}, []string{"--json"}, cli.ExitOK, `"kind":"image"`},
+		{tree{"package.json": node, "Procfile": "worker: node mail.js"}, nil, cli.ExitOK, "warning: the Procfile has no web process"},
+		{tree{"package.json": node, "compose.yaml": "services: {app: {build: vendor/runtime}}"}, nil, cli.ExitUsage, "--build-auto"},
 		{tree{"index.html": ""}, nil, cli.ExitOK, "static"},
 		{tree{"index.html": "", "send.php": ""}, nil, cli.ExitUsage, "--build-auto"},
 		{tree{"index.html": "", "send.php": ""}, []string{"--build-auto"}, cli.ExitOK, "detected PHP"},

@@ -17,6 +17,7 @@ import (
 	"kontiki/fsm"
 	"kontiki/internal/config"
 	"kontiki/internal/config/compose"
+	"kontiki/internal/detect"
 	"kontiki/internal/source"
 	"kontiki/internal/upload"
 )
@@ -73,7 +74,7 @@ func (k *configCheckCmd) checkCompose(folder *source.Folder, p config.Project, w
 	spec := p.Spec.WithDefaults()
 	app, err := compose.Load(folder, compose.Options{ComposeOptions: spec.Compose, Project: p.Name, Access: spec.Edge.Access, Variables: p.Spec.Env, URL: compose.ExampleURL})
 	if err != nil {
-		return cli.ConfigError(err)
+		return cli.ConfigError(detect.SuggestBuild(err, folder.Checkout(detect.Excludes), spec))
 	}
 	warnings, generated := slices.Concat(warnings, compose.UnusedSettings(spec), app.Warnings), slices.Sorted(maps.Keys(app.Generated))
 	if k.app.JSON {

@@ -39,6 +39,9 @@ func (k *configCheckCmd) scan(ctx context.Context, flags *pflag.FlagSet, path st
 	}
 	content.EnvFiles = slices.Concat(p.EnvFiles, flagStrings(flags, "env-file"))
 	err = checkContent(ctx, &content, p.Name, &api.Deploy{Environment: k.environment, Spec: p.Spec})
+	if content.Detected != nil {
+		content.Warnings = append(content.Warnings, content.Detected.Warnings...)
+	}
 	return content, err
 }
 
