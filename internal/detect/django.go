@@ -57,8 +57,11 @@ func (p *project) checkDjangoSettings(name string) {
 	if constant("DEBUG", "True") {
 		p.warn("%s sets DEBUG = True, so error pages show source code and settings to visitors. Set DEBUG = False", name)
 	}
-	if constant("ALLOWED_HOSTS", `\[(?:\s*["'](?:localhost|127\.0\.0\.1|0\.0\.0\.0|[\w.-]*\.(?:herokuapp\.com|railway\.app|pythonanywhere\.com|onrender\.com|vercel\.app|fly\.dev))["']\s*,?)*\s*\]`) {
+	const otherHosts = `\[(?:\s*["'](?:\.?localhost|127\.0\.0\.1|0\.0\.0\.0|\[::1?\]|[\w.-]*\.(?:herokuapp\.com|railway\.app|pythonanywhere\.com|onrender\.com|vercel\.app|fly\.dev))["']\s*,?)*\s*\]`
+	if constant("ALLOWED_HOSTS", otherHosts) {
 		p.warn("ALLOWED_HOSTS in %s has none of this project's domains, so Django responds with status 400. Add them, or use [\"*\"]: Kontiki routes only the project's domains to it", name)
+	} else if find(`^[ \t]*(ALLOWED_HOSTS)\s*=\s*`+otherHosts, text) != "" {
+		p.because("check that ALLOWED_HOSTS in %s has this project's domains in production; otherwise Django responds with status 400", name)
 	}
 }
 

@@ -95,7 +95,7 @@ func (p *project) configured(f framework, manifest packageJSON) framework {
 	case "@angular/cli":
 		text := p.read("angular.json")
 		f.output = cmp.Or(find(`"(?:outputPath|base)`+value, text), path.Join("dist", find(`"projects"\s*:\s*\{\s*"([\w.-]+)"`, text)))
-		if strings.Contains(text, `:application"`) && find(`("browser"\s*:\s*"")`, text) == "" {
+		if find(`"builder"\s*:\s*"[^"]*:(application)"`, text) != "" && find(`("browser"\s*:\s*"")`, text) == "" {
 			f.output += "/browser"
 		}
 	}

@@ -67,9 +67,13 @@ func SiteDoubt(files Files) (*Doubt, error) {
 				"to run the application, " + useAuto + publish + ". To publish the site without that code, list it in .kontikiignore"}, nil
 		}
 	}
-	generator, prepare := unbuiltBy(names, texts["index.html"]+texts["index.htm"], files.Unbuilt())
+	index := texts["index.html"] + texts["index.htm"]
+	generator, prepare := unbuiltBy(names, index, files.Unbuilt())
 	if generator == "" {
-		return nil, nil
+		if needed, err := needsBundler(files, names, index); !needed {
+			return nil, err
+		}
+		generator = "a bundler"
 	}
 	return &Doubt{fsm.ShapeFiles, "a static site publishes the unbuilt source of " + generator,
 		"to build the site, " + prepare + useAuto + ". To publish a folder that you have built, pass --build-output FOLDER" + publish}, nil
@@ -184,6 +188,24 @@ func unbuiltBy(names []string, index string, bundled bool) (generator, prepare s
 		return "Jekyll", prepare
 	}
 	return "", ""
+}
+
+// bundlerImport matches an import that browsers cannot load: a package's name, a stylesheet, an image or a component.
+const bundlerImport = `^import\s+(?:[^"'();]+\sfrom\s*)?["'](@?[\w-][\w./-]*|[./][^"'\n]*\.(?:s?css|less|svg|png|jpe?g|webp|vue|svelte|[jt]sx|ts))["'];?\s*$`
+
+// needsBundler reports whether the index page of a Node.js project loads a module that only works once it is bundled.
+func needsBundler(files Files, names []string, index string) (bool, error) {
+	if !slices.Contains(names, "package.json") || strings.Contains(index, "importmap") {
+		return false, nil
+	}
+	var modules []string
+	for _, tag := range findAll(`(?i)(<script\b[^>]*\btype\s*=\s*["']?module\b[^>]*)`, index) {
+		if name := find(`(?i)\ssrc\s*=\s*["']?(?:\./|/)?([^\s"'?]+)`, tag); slices.Contains(names, name) {
+			modules = append(modules, name)
+		}
+	}
+	texts, err := files.Heads(modules...)
+	return err == nil && slices.ContainsFunc(modules, func(name string) bool { return find(bundlerImport, texts[name]) != "" }), err
 }
 
 // hasPHPHandlers reports whether the folder is a site with some PHP files, such as the handler of a form.

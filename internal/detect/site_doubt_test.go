@@ -25,6 +25,7 @@ func TestSiteDoubt(t *testing.T) {
 		flask   = "from flask import Flask"
 		express = "const express = require('express')"
 		form    = `<form method="post" action="/examples/send.php">`
+		module  = `<script type="module" src="/main.js"></script>`
 	)
 	type tree = map[string]string
 	for _, tt := range []struct {
@@ -47,11 +48,15 @@ func TestSiteDoubt(t *testing.T) {
 		{tree{".eleventy.js": ""}, "Eleventy"},
 		{tree{"hugo.toml": "", "content/a.md": ""}, "Hugo"},
 		{tree{"index.html": `<link href="%PUBLIC_URL%/a.ico">`}, "Create React App"},
+		{tree{"package.json": "{}", "index.html": module, "main.js": "import './style.css'\r\n"}, "a bundler"},
+		{tree{"package.json": "{}", "index.html": module, "main.js": "import {\n  Scene\n} from \"three\";"}, "a bundler"},
 
 		{tree{"package.json": "{}", "gulpfile.js": express, "webpack.config.js": express, "scripts/preview.js": express, "app.js": "document.title"}, ""},
 		{tree{"requirements.txt": "", "run.py": "import http.server", "deploy.py": "import requests"}, ""},
 		{tree{"examples/send.php": "<?php", "downloads/app.py": flask, "node_modules/a/server.js": express, ".github/a.php": ""}, ""},
 		{tree{"hello.php": "<?php", "app.py": flask, "index.html": `<a download href="hello.php"><a href="./app.py">`}, ""},
+		{tree{"package.json": "{}", "index.html": module, "main.js": "import a from './a.js'\nimport 'https://cdn.example/b'\nimport c from './c.css' with {type: 'css'}"}, ""},
+		{tree{"package.json": "{}", "index.html": `<script type="importmap">` + module, "main.js": "import 'three'"}, ""},
 		{tree{"Hello.java": "class Hello {}"}, ""},
 		{tree{"_config.yml": "theme: minima"}, ""},
 		{tree{"hugo.toml": "", "content/a.md": "", "index.html": `<meta name="generator" content="Hugo">`}, ""},
