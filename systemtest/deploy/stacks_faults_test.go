@@ -89,6 +89,7 @@ func TestStacksDeployWithoutADockerfile(t *testing.T) {
 		prints(t, run(t, "deploy", dir, "-p", "django"), "detected Python 3.11, Django", "gunicorn is installed automatically")
 		prints(t, run(t, "deploy", dir, "-p", "django", "--inherit", "live", "--dry-run"), "detected Python 3.11, Django")
 		c.AwaitServing(t, harness.Host("django"), "/", "django with collected files")
+		c.AwaitServing(t, harness.Host("django"), "/static/note.txt", "collected files")
 	})
 	stack("Ruby from a repository", "ruby", func(t *testing.T) {
 		dir := harness.CopyStack(t, "ruby", map[string]string{".env": "A=b"})
@@ -104,6 +105,28 @@ func TestStacksDeployWithoutADockerfile(t *testing.T) {
 	stack("PHP", "php", func(t *testing.T) {
 		run(t, "deploy", harness.CopyStack(t, "php", nil), "-p", "php", "--port", "9000")
 		c.AwaitServing(t, harness.Host("php"), "/any/path", "php package on 9000")
+	})
+	stack("PHP beside a site", "php", func(t *testing.T) {
+		const marker = "private-marker"
+		files := map[string]string{"index.html": "home", "data/prices.json": "prices", ".php-version": "8.2",
+			"send.php":  `<?php $password = "` + marker + `"; echo $undefined, "sent";`,
+			"store.php": `<?php new PDO("sqlite:data/store");`}
+		private := []string{"app.sqlite", "data/app.DB", "data/app.db-wal", "data/store", "dump.sql.gz", "config.yml", "config.json", "config/mail.json",
+			"settings.ini", "db.inc", "send.php.bak", "send.php~", ".htpasswd", ".config/token", "Procfile.dist"}
+		for _, name := range private {
+			files[name] = marker
+		}
+		dir := t.TempDir()
+		harness.ChangeFiles(t, dir, files)
+		run(t, "deploy", dir, "-p", "form", "--build-auto")
+		for path, body := range map[string]string{"/": "home", "/send.php": "sent", "/data/prices.json": "prices"} {
+			c.AwaitServing(t, harness.Host("form"), path, body)
+		}
+		for _, name := range private {
+			if body, err := harness.Get(c.Nodes[0], harness.Host("form"), "/"+name); err == nil || strings.Contains(body, marker) {
+				t.Errorf("%s is served: %q", name, body)
+			}
+		}
 	})
 
 	stack("Node.js server", "node", func(t *testing.T) {
