@@ -9,8 +9,11 @@ const (
 	AlertSnapshotDamaged = "snapshot_damaged"        // a copy of a snapshot is damaged
 )
 
-// DataAlerts returns a project's alerts about failovers and damaged snapshots, which its health does not show.
+// AlertDatabaseOutsideVolume is the kind of the alert for a database in a container's own file system.
+const AlertDatabaseOutsideVolume = "database_outside_volume"
+
+// DataAlerts returns a project's alerts about failovers, damaged snapshots and databases outside volumes, which its health does not show.
 func DataAlerts(all []Alert, project string) []Alert {
-	kinds := []string{AlertFailoverPending, AlertLeaseExpiring, AlertSnapshotDamaged, "failover_blocked"}
+	kinds := []string{AlertFailoverPending, AlertLeaseExpiring, AlertSnapshotDamaged, AlertDatabaseOutsideVolume, "failover_blocked"}
 	return slices.DeleteFunc(slices.Clone(all), func(a Alert) bool { return a.Project != project || !slices.Contains(kinds, a.Kind) })
 }

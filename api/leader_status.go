@@ -54,6 +54,8 @@ type NodeSummary struct {
 	Unserved   []inventory.Unserved         `json:"unserved,omitempty"`    // ingress addresses that the node cannot listen on because another process uses them
 	Network    *inventory.Network           `json:"network,omitempty"`     // nil while no project uses the project network
 	VerifiedAt fsm.Time                     `json:"verified_at,omitzero"`  // when the node last reported to this leader that it had verified the checksums of all blobs
+	// DatabaseFiles holds, by deployment ID, the databases that a container has written outside its volumes.
+	DatabaseFiles map[string]string `json:"database_files,omitempty"`
 
 	// Strays is set to Zombies when a summary is decoded. It is never encoded.
 	//
@@ -68,6 +70,12 @@ func Summarise(r inventory.Report) NodeSummary {
 	for _, h := range r.Holdings {
 		if h.Container != nil {
 			out.Containers.count(h.Container)
+		}
+		if h.DatabaseFiles != "" {
+			if out.DatabaseFiles == nil {
+				out.DatabaseFiles = map[string]string{}
+			}
+			out.DatabaseFiles[h.Deployment] = h.DatabaseFiles
 		}
 	}
 	for _, s := range r.Zombies {

@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -122,12 +123,18 @@ func (n *Node) openContainers(ctx context.Context) (engine.Engine, error) {
 		Drain: func(ctx context.Context, deployment string, limit time.Duration) (bool, error) {
 			return n.proxy.Drain(ctx, deployment, limit)
 		},
+		PublicURL: func(d *fsm.Deployment) string {
+			s := n.fsm.State()
+			owner := cmp.Or(s.Owner(d), d)
+			return build.PublicURL(s, owner, owner.Spec)
+		},
 		Probe: func(ctx context.Context, d *fsm.Deployment, addr string) error {
 			return n.traffic.ProbeAt(ctx, d, addr)
 		}})
 	if err != nil {
 		return nil, fmt.Errorf("failed to open the Docker engine: %w", err)
 	}
+	n.databases = agent.NewDatabaseScanner(e.DatabaseFiles, n.cfg.Logger)
 	n.proxy = proxy.New(e, n.cfg.Logger)
 	n.proxy.Failures = proxy.NewFailures(n.fsm.State, func(project, what string) { n.hints.Notify(project, what) })
 	n.onClose(n.proxy.Close)

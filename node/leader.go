@@ -40,6 +40,7 @@ func (n *Node) localInventory(ctx context.Context, q inventory.Query) (inventory
 		out.Network = n.network.Report()
 	}
 	n.addOutages(&out)
+	n.addDatabases(&out)
 	return out, err
 }
 

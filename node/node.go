@@ -75,9 +75,10 @@ type Node struct {
 	agent       *agent.Agent
 	engine      string // EngineDocker or EngineEmbedded
 	exec        *exec.Service
-	containers  engine.Engine    // nil if the node serves only static sites
-	network     *network.Manager // nil without an engine
-	proxy       *proxy.Proxy     // forwards requests to containers; nil without an engine
+	containers  engine.Engine          // nil if the node serves only static sites
+	network     *network.Manager       // nil without an engine
+	proxy       *proxy.Proxy           // forwards requests to containers; nil without an engine
+	databases   *agent.DatabaseScanner // nil without an engine
 	local       *static.Sites
 	images      *imagetransfer.Images
 	blobs       *replicate.Store

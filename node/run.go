@@ -108,6 +108,9 @@ func (n *Node) runWorkloads(ctx context.Context, fatal context.CancelCauseFunc) 
 	})
 	wg.Go(func() { n.runNetwork(ctx) })
 	wg.Go(func() { n.pruneEngine(ctx) })
+	if n.databases != nil {
+		wg.Go(func() { n.databases.Run(ctx) })
+	}
 	wg.Go(func() {
 		n.cfg.owner(n.identity.ClusterID, n.ID()).CleanFormerEngines(ctx, n.containers, n.logs.KeepOutput)
 	})

@@ -89,7 +89,7 @@ func (a application) check(ctx context.Context, variables map[string]string) err
 func (a application) declare(ctx context.Context, variables map[string]string, secrets agent.Secrets,
 	put func(context.Context, io.Reader) (fsm.Held, error)) (out agent.Declaration, err error) {
 	state := a.state()
-	app, tree, err := a.load(ctx, compose.Options{Variables: variables, URL: a.publicURL(state), Volumes: volumeNames(state, a.d.Project)})
+	app, tree, err := a.load(ctx, compose.Options{Variables: variables, URL: PublicURL(state, a.d, a.spec), Volumes: volumeNames(state, a.d.Project)})
 	if err != nil {
 		return out, err
 	}
@@ -251,27 +251,4 @@ func volumeNames(state *fsm.State, project string) (names []string) {
 		}
 	}
 	return names
-}
-
-// publicURL returns the URL at which users reach the deployment.
-func (a application) publicURL(state *fsm.State) string {
-	settings := state.Settings()
-	host, domains := a.d.Project+"."+settings.BaseDomain, a.spec.Domains
-	if p := state.Project(a.d.Project); p != nil && len(domains) == 0 {
-		// Skip the hosts that are routed to a specific service.
-		live := state.ActiveOf(p)
-		domains = slices.DeleteFunc(slices.Clone(p.Domains), func(domain string) bool {
-			return live != nil && slices.ContainsFunc(live.Members, func(m fsm.Member) bool {
-				return slices.Contains(m.Passthrough.Hosts, domain) || slices.ContainsFunc(m.Routes, func(r fsm.Route) bool { return r.Host == domain })
-			})
-		})
-	}
-	domains = slices.DeleteFunc(slices.Clone(domains), fsm.IsWildcard)
-	switch {
-	case a.d.Preview:
-		host = strings.ToLower(a.d.ID) + "--" + host
-	case len(domains) > 0:
-		host = slices.Min(domains)
-	}
-	return state.PublicURL(host, a.spec.Edge.HTTPS)
 }

@@ -56,7 +56,32 @@ func (a application) detect(ctx context.Context) (*detect.Plan, error) {
 		return nil, err
 	}
 	defer tree.Close()
-	return detect.Detect(tree, a.spec)
+	spec := a.spec
+	if spec.Env == nil { // the spec from a project file has no variables yet
+		spec.Env = a.d.Spec.Env
+	}
+	plan, err := detect.Detect(tree, spec)
+	if err != nil {
+		return nil, err
+	}
+	return a.replacing(plan), nil
+}
+
+// replacing adapts a plan to the volumes of the deployment that it replaces or rebuilds, if there is one.
+func (a application) replacing(plan *detect.Plan) *detect.Plan {
+	if a.state == nil {
+		return plan
+	}
+	state := a.state()
+	old := cmp.Or(state.Deployment(a.d.Rebuilds), state.ActiveOf(state.Project(a.d.Project)))
+	if old == nil {
+		return plan
+	}
+	live := detect.Live{Project: a.d.Project}
+	for _, v := range old.Spec.Container.ImageData() {
+		live.ImageVolumes = append(live.ImageVolumes, v.Path)
+	}
+	return plan.Replacing(live)
 }
 
 // unpack writes the source to a temporary folder, which the caller must close.

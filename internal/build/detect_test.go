@@ -39,7 +39,7 @@ func TestOnlyNewSourcesGetAGeneratedDockerfile(t *testing.T) {
 		"unknown build output":   {map[string]string{"index.html": `<script src="main.ts">`, "package.json": `{"scripts": {"build": "tsc"}}`}, "unbuilt source of a bundler"},
 		"subfolder":              {map[string]string{"kontiki.yaml": "build: api", "api/index.php": "x"}, "image generated"},
 		"nothing to start":       {map[string]string{"package.json": "{}"}, "found a Node.js project, but no start command"},
-		"unsupported":            {map[string]string{"Cargo.toml": "x"}, "No supported language or framework was detected (looked for package.json"},
+		"unsupported":            {map[string]string{"mix.exs": "x"}, "No supported language or framework was detected (looked for package.json"},
 		"auto with a Dockerfile": {map[string]string{"kontiki.yaml": "build: {auto: true, dockerfile: a}"}, "cannot be combined"},
 	} {
 		found, err := NewSources(t.TempDir(), composeCluster(t).State).Inspect(t.Context(), treeOf(t, tt.files), uploadOf(t, "", &api.Spec{}))
@@ -131,5 +131,23 @@ func TestProcessesBecomeServices(t *testing.T) {
 	log.DeployServices(t, "p", "n1", fsm.DefaultSpec(), fsmtest.Service("web", "2"))
 	if err := inspect(); err == nil || !strings.Contains(errs.From(err).Hint, "build.auto") {
 		t.Errorf("the services of a compose file are replaced: %v", err)
+	}
+}
+
+func TestOnlyANewProjectGetsAVolumeForSQLite(t *testing.T) {
+	log, tree := composeCluster(t), map[string]string{"Gemfile": `gem "rails"`, "config/application.rb": "", "config/database.yml": "production:\n  database: storage/production.sqlite3"}
+	inspect := func() string {
+		found, err := NewSources(t.TempDir(), log.State).Inspect(t.Context(), treeOf(t, tree), uploadOf(t, "", &api.Spec{}))
+		if err != nil {
+			t.Fatal(err)
+		}
+		return fmt.Sprint(found.Notes, found.Warnings)
+	}
+	if got := inspect(); !strings.Contains(got, "a volume keeps the SQLite database in /app/storage") {
+		t.Errorf("a new project has %s", got)
+	}
+	log.DeployImage(t, "p", "n1", fsm.DefaultSpec())
+	if got := inspect(); !strings.Contains(got, "kontiki volume import p storage storage.tar") {
+		t.Errorf("a live project has %s", got)
 	}
 }

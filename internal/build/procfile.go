@@ -17,6 +17,9 @@ import (
 // declareProcesses returns a service for each process of a Procfile and for each job. All of them run the same image, with the
 // project's settings and variables.
 func (a application) declareProcesses(ctx context.Context, plan *detect.Plan, variables map[string]string, secrets agent.Secrets) (out agent.Declaration, err error) {
+	if err := plan.CheckSharedData(); err != nil && !a.d.Preview {
+		return out, err
+	}
 	state := a.state()
 	var services []compose.Service
 	for i, process := range plan.Processes {

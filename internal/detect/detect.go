@@ -31,6 +31,10 @@ type Plan struct {
 
 	recipe recipe
 	spec   fsm.Spec
+
+	detected struct{ reasons, warnings []string } // without those of placeData
+	live     *Live                                // nil for a new project
+	volumes  []string                             // the image's VOLUME paths
 }
 
 // stack is a supported language or site generator.
@@ -48,11 +52,13 @@ var stacks = []stack{
 	{[]string{"Gemfile"}, []string{"bundle", "ruby", "rails", "puma", "rackup"}, detectRuby},
 	{[]string{"composer.json", "index.php", "public/index.php", "htdocs/index.php"}, []string{"php", "heroku-php-apache2", "heroku-php-nginx"}, detectPHP},
 	{[]string{"go.mod"}, nil, detectGo},
+	{javaMarkers, []string{"java"}, detectJava},
+	{[]string{"Cargo.toml"}, nil, detectRust},
 	{[]string{"package.json"}, []string{"node", "npm", "npx", "pnpm", "yarn", "bun", "next"}, detectNode},
 }
 
 // markers summarizes the files that Detect looks for.
-const markers = "package.json, requirements.txt, pyproject.toml, Pipfile, go.mod, Gemfile, composer.json, index.php or hugo.toml"
+const markers = "package.json, requirements.txt, pyproject.toml, Pipfile, go.mod, pom.xml, build.gradle, Cargo.toml, Gemfile, composer.json, index.php or hugo.toml"
 
 // UnusedSettings is the warning for a tree that has a Dockerfile, and settings for a generated one.
 const UnusedSettings = "the source has a Dockerfile, so build.image, build.runtime_image, build.packages, build.command and build.start are ignored. Set build.auto to true to use a generated Dockerfile instead"
@@ -227,7 +233,8 @@ func (p *project) plan(spec fsm.Spec) *Plan {
 		plan.Context = r.workspace
 		r.workdir = relative(r.workspace, p.dir)
 	}
-	plan.Reasons, plan.Warnings, plan.recipe = p.reasons, p.warnings, r
+	plan.detected.reasons, plan.detected.warnings, plan.recipe = p.reasons, p.warnings, r
+	plan.placeData()
 	return plan
 }
 

@@ -19,9 +19,11 @@ func (p *project) django(manage string, uses func(string) bool) {
 	dir := path.Dir(manage)
 	file := func(module string) string { return path.Join(dir, strings.ReplaceAll(module, ".", "/")) }
 	var settings string
-	for _, name := range p.glob(file(module)+".py", file(module)+"/*.py", path.Join(path.Dir(file(module)), "base.py")) {
+	modules := p.glob(file(module)+".py", file(module)+"/*.py", path.Join(path.Dir(file(module)), "base.py"))
+	for _, name := range modules {
 		settings += p.read(name) + "\n"
 	}
+	p.findDjangoData(dir, modules)
 	if find(`^\s*(STATIC_ROOT)\s*=`, settings) != "" {
 		p.build = []string{"python " + quote(manage) + " collectstatic --noinput"}
 	}

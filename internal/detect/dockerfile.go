@@ -36,6 +36,8 @@ type recipe struct {
 	install   []string // commands that install the dependencies
 	prepare   []string // commands that complete the installation once the source is there
 	build     []string // commands that build.command replaces
+	finish    []string // commands that follow the build, even if build.command replaces it
+	caches    []string // directories that the build commands keep between builds
 	artifacts []string // instructions that copy from the build stage, besides the application
 
 	workspace   string   // the root of the workspace that the application belongs to, or ""
@@ -44,6 +46,7 @@ type recipe struct {
 	credentials []string // files besides .npmrc and .netrc that the build needs, but the image must not have
 	siteFiles   []string // configuration files of a static site
 	singlePage  bool     // the site routes in the browser
+	stores      []store  // where the application writes data
 	port        int      // the port of a server that ignores PORT, or 0
 }
 
@@ -69,7 +72,7 @@ func (p *Plan) Dockerfile(variables map[string]string) string {
 	if p.Output != "" {
 		w.site(p.Output)
 	} else {
-		w.application(p.Processes[0], p.Port(variables), p.spec.Container.NamedVolumes())
+		w.application(p.Processes[0], p.Port(variables), p.spec.Container.NamedVolumes(), p.volumes)
 	}
 	return w.text.String()
 }
@@ -159,7 +162,7 @@ func (w *writer) buildStage() {
 		w.line("# Scripts that were saved on Windows have CRLF line endings and are not executable.")
 		w.line(`RUN sed -i -e '1s/^\xef\xbb\xbf//' -e 's/\r$//' -- %[1]s && chmod +x -- %[1]s`, quote(w.scripts...))
 	}
-	if commands := slices.Concat(w.prepare, w.build); len(commands) > 0 {
+	if commands := slices.Concat(w.prepare, w.build, w.finish); len(commands) > 0 {
 		w.line("ARG %s", DeploymentArg)
 		w.runWithVariables(commands)
 	}
@@ -190,6 +193,9 @@ func (w *writer) runWithVariables(commands []string) {
 	if w.settings.SSH != "" {
 		mounts += " --mount=type=ssh"
 	}
+	for _, dir := range w.caches {
+		mounts += " --mount=type=cache,sharing=locked,target=" + dir
+	}
 	w.line(`RUN %s if [ -f /run/secrets/%[2]s ]; then . /run/secrets/%[2]s; fi \`, mounts, VariablesSecret)
 	for i, command := range commands {
 		if i < len(commands)-1 {
@@ -215,18 +221,26 @@ func (w *writer) site(output string) {
 	w.line("COPY --from=build /%[1]s /%[1]s", SiteRoot)
 }
 
-func (w *writer) application(first Process, port int, volumes []fsm.Volume) {
+func (w *writer) application(first Process, port int, volumes []fsm.Volume, imageVolumes []string) {
 	w.line("")
 	w.line("FROM base")
 	dirs := []string{"/home/app", appDir}
 	for _, v := range volumes { // a new volume gets the owner of its mount point
 		dirs = append(dirs, v.Path)
 	}
+	for _, dir := range imageVolumes {
+		for dirs = append(dirs, dir); within(path.Dir(dir), appDir) && path.Dir(dir) != appDir; dirs = append(dirs, dir) {
+			dir = path.Dir(dir)
+		}
+	}
 	w.line(`RUN echo app:x:%[1]s::/home/app:/bin/sh >>/etc/passwd && echo app:x:10001: >>/etc/group && mkdir -p %[2]s && chown %[1]s %[2]s`, appUser, quote(dirs...))
 	w.lines(w.artifacts)
 	w.line("COPY --from=build --chown=%s %[2]s %[2]s", appUser, appDir)
 	w.line("WORKDIR %s", quote(path.Join(appDir, w.workdir)))
 	w.line("USER %s", appUser)
+	if len(imageVolumes) > 0 {
+		w.line("VOLUME %s", jsonList(imageVolumes...))
+	}
 	if first.Name == Web {
 		w.line("ENV PORT=%d", port)
 		w.line("EXPOSE %d", port)

@@ -50,6 +50,7 @@ func detectPHP(p *project) error {
 		p.names, p.env = append(p.names, "Laravel"), []string{"APP_ENV=production", "LOG_CHANNEL=stderr"}
 		p.prepare = slices.Insert(p.prepare, 0, "mkdir -p bootstrap/cache storage/framework/cache storage/framework/sessions storage/framework/views")
 		p.requireVariable("APP_KEY", "create it with php artisan key:generate --show")
+		p.findLaravelData()
 		p.noteMigrations()
 	case manifest.Require["symfony/framework-bundle"] != "":
 		p.names, p.env = append(p.names, "Symfony"), []string{"APP_ENV=prod"}

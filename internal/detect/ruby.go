@@ -73,6 +73,7 @@ func (p *project) rails(assets bool) {
 	p.env = append(p.env, "RAILS_ENV=production", "RAILS_LOG_TO_STDOUT=1", "RAILS_SERVE_STATIC_FILES=1")
 	p.scripts = p.existing("bin/rails", "bin/rake", "bin/bundle")
 	p.noteMigrations()
+	p.findRailsData()
 	p.requireVariable("SECRET_KEY_BASE", "create it with rails secret, or set RAILS_MASTER_KEY instead")
 	p.prepare = append(p.prepare, "mkdir -p log tmp/pids")
 	if strings.Contains(p.read("config/puma.rb"), "processor_count") && len(p.workers) == 0 { // the node's cores may not fit into the memory limit

@@ -64,6 +64,8 @@ type Engine interface {
 
 	// Usage returns the engine's version and the resource usage of the node's running containers, each sampled once.
 	Usage(ctx context.Context) (Usage, error)
+	// DatabaseFiles returns the sorted paths of the databases that a container has written outside its mounts. It may take seconds.
+	DatabaseFiles(ctx context.Context, container string) ([]string, error)
 	// Platform returns the engine's platform, such as linux/arm64.
 	Platform(ctx context.Context) (string, error)
 	// Capacity returns the memory, in bytes, and the CPUs, in thousandths of a core, of the engine's machine.
@@ -134,6 +136,8 @@ type Config struct {
 	// Probe runs an HTTP health check of a deployment's container at a local host:port, before that container replaces
 	// another one. Probe may be nil.
 	Probe func(ctx context.Context, d *fsm.Deployment, addr string) error
+	// PublicURL returns the URL at which users reach a deployment. It may be nil.
+	PublicURL func(d *fsm.Deployment) string
 	// Attach returns the address of a deployment's container on the project network, once the network is ready for the
 	// container. Attach is required for deployments that use that network.
 	Attach func(ctx context.Context, deployment string) (network.Attachment, error)

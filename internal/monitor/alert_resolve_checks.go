@@ -32,6 +32,8 @@ var resolveChecks = map[string]resolveCheck{
 	// These alerts need no check: the leader either has all the information or never raises them.
 	"no_leader": fromState, "no_vote": fromState, "leader_silent": fromState, "upgrade_pending": fromState,
 
+	api.AlertDatabaseOutsideVolume: fromServing,
+
 	"node_silent": fromReport, "leadership_flaps": fromStability,
 
 	"node_behind": fromNode, "disk_slow": fromNode,

@@ -43,14 +43,20 @@ var (
 // ImportRuntimes creates an image with one language, or none for "", under each of the names.
 func ImportRuntimes(t *testing.T, engine, language string, names ...string) {
 	t.Helper()
-	root, err := os.Open(os.Getenv("KONTIKI_RUNTIMES"))
+	importImage(t, engine, "KONTIKI_RUNTIMES", names, func(out *tar.Writer, in *tar.Reader) error { return writeRuntimes(out, in, language) })
+}
+
+// importImage creates an image from what write keeps of the root file system that a variable names.
+func importImage(t *testing.T, engine, variable string, names []string, write func(*tar.Writer, *tar.Reader) error) {
+	t.Helper()
+	root, err := os.Open(os.Getenv(variable))
 	if err != nil {
 		t.Fatalf("%v; run scripts/setup runtimes", err)
 	}
 	defer root.Close()
 	r, w := io.Pipe()
 	defer r.Close()
-	go func() { w.CloseWithError(writeRuntimes(tar.NewWriter(w), tar.NewReader(root), language)) }()
+	go func() { w.CloseWithError(write(tar.NewWriter(w), tar.NewReader(root))) }()
 	cmd := exec.CommandContext(t.Context(), "docker", "--host", engine, "import", "--change", "ENV PATH=/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin", "-", names[0])
 	cmd.Stdin = r
 	if out, err := cmd.CombinedOutput(); err != nil {

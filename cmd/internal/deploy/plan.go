@@ -3,6 +3,7 @@ package deploy
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 
 	"kontiki/api"
@@ -11,6 +12,7 @@ import (
 	"kontiki/errs"
 	"kontiki/fsm"
 	"kontiki/internal/deploy"
+	"kontiki/internal/detect"
 	"kontiki/internal/plantext"
 	"kontiki/internal/source"
 	"kontiki/internal/upload"
@@ -51,6 +53,9 @@ func fetchPlan(ctx context.Context, c *client.Client, project string, in api.Dep
 
 // renderPlan formats a deployment plan with one line per change: + adds, ~ replaces, - removes.
 func renderPlan(plan api.Plan, content upload.Content) string {
+	if content.Detected != nil && plan.Replaces != nil && !plan.Preview {
+		content.Detected = content.Detected.Replacing(detect.Live{Project: plan.Project, ImageVolumes: slices.Concat(plan.ImageData, plan.LeavesData)})
+	}
 	return planLines(plan.Project, plantext.Deployment(plan, describeContent(content)))
 }
 

@@ -43,7 +43,7 @@ func (s *statusCmd) project(ctx context.Context, c *client.Client, name string) 
 	if len(newest.Items) > 0 {
 		out.Newest = &newest.Items[0]
 	}
-	if len(p.Volumes) > 0 {
+	if len(p.Volumes) > 0 || out.Active != nil && (out.Active.IsImage() || len(out.Active.Services) > 0) {
 		health, _ := c.MonitoringHealth(ctx) // best effort: the status is useful without it
 		out.Alerts = api.DataAlerts(health.Alerts, name)
 	}

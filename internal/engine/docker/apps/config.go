@@ -50,6 +50,7 @@ func (rn *Runner) wantApp(d *fsm.Deployment, env map[string]string, img image.In
 	if _, own := env[portVariable]; !own && port != "" && spec.Compose == nil && !hasVariable(img, portVariable) {
 		b.ExtraEnv = append(b.ExtraEnv, portVariable+"="+port.Port())
 	}
+	b.ExtraEnv = append(b.ExtraEnv, rn.urlVariables(d, env, img)...)
 	// Add the seccomp profile after computing the digest, so that a change to the profile does not replace running
 	// containers.
 	if err == nil && d.Spec.RestrictsRawSockets() {
@@ -63,6 +64,23 @@ func (rn *Runner) wantApp(d *fsm.Deployment, env map[string]string, img image.In
 // portVariable is the environment variable that tells an application which port to listen on. Many applications read it
 // by convention.
 const portVariable = "PORT"
+
+// urlVariables returns the variables that tell an application its own address, except those that the project or the image sets.
+// They are not part of the digest, so a new domain replaces no container. The services of a compose file get only what it declares.
+func (rn *Runner) urlVariables(d *fsm.Deployment, env map[string]string, img image.InspectResponse) (pairs []string) {
+	if rn.Config.PublicURL == nil || d.Spec.Container.Compose != nil && !d.Spec.Build.Auto {
+		return nil
+	}
+	address := rn.Config.PublicURL(d)
+	_, host, _ := strings.Cut(address, "://")
+	host, _, _ = strings.Cut(host, ":")
+	for _, v := range [][2]string{{"KONTIKI_PUBLIC_URL", address}, {"KONTIKI_PUBLIC_HOST", host}} {
+		if _, own := env[v[0]]; !own && !hasVariable(img, v[0]) {
+			pairs = append(pairs, v[0]+"="+v[1])
+		}
+	}
+	return pairs
+}
 
 // hasVariable reports whether the image itself sets a variable.
 func hasVariable(img image.InspectResponse, name string) bool {

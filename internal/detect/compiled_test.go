@@ -1,0 +1,49 @@
+package detect
+
+import "testing"
+
+func TestJava(t *testing.T) {
+	const spring = "<artifactId>spring-boot-maven-plugin</artifactId>"
+	wrapper := func(version string) string {
+		return files("gradlew", "#!/bin/sh", "gradle/wrapper/gradle-wrapper.properties", `distributionUrl=https\://example.org/gradle-`+version+"-bin.zip")
+	}
+	jar, application := files("gradle/wrapper/gradle-wrapper.jar", ""), files("build.gradle.kts", "plugins {\n    application\n}")
+	checkCases(t, map[string]productionCase{
+		"Spring Boot":       {files("pom.xml", spring+"<java.version>1.8</java.version>"), []string{"Java 8, Spring Boot", "FROM maven:3-eclipse-temurin-8 ", "eclipse-temurin:8-jre", "java -Dserver.port=$PORT -jar app.jar"}},
+		"short-term Java":   {files("pom.xml", spring+"<java.version>19</java.version>"), []string{"Java 21"}},
+		"modules":           {files("pom.xml", "<module>api</module>", "api/pom.xml", spring, "api/target/old.jar", ""), []string{"sh target api/target", "rm -rf -- api/target"}},
+		"Quarkus":           {files("build.gradle", "id 'io.quarkus'"), []string{"gradle:8-jdk21", "-Dquarkus.http.port=$PORT", "sh build\n"}},
+		"toolchain":         {files("build.gradle", "id 'org.springframework.boot' version '3'\nlanguageVersion = JavaLanguageVersion.of(22)") + wrapper("8.10") + jar, []string{"eclipse-temurin:22-jdk", "./gradlew --no-daemon clean assemble", "chmod +x -- gradlew"}},
+		"application":       {application + wrapper("7.6") + jar, []string{"Java 17", "clean installDist", "start command: ./start-app"}},
+		"wrapper lacks JAR": {application + wrapper("9.1"), []string{"gradle:9-jdk21", "!./gradlew"}},
+		"Procfile":          {files("build.gradle", "task stage(dependsOn: 'build')", "Procfile", "web: java -jar build/libs/a.jar", "system.properties", "java.runtime.version=11"), []string{"Java 11", "clean stage", "!app.jar"}},
+		"credentials":       {files("pom.xml", spring, "settings.xml", ""), []string{"--settings settings.xml", "rm -f /app/settings.xml"}},
+		"library":           {files("pom.xml", "<!-- "+spring+" -->"), []string{"found a Java project, but no start command"}},
+		"WAR":               {files("pom.xml", "<packaging>war</packaging>"), []string{"requires an application server"}},
+		"Android":           {files("settings.gradle", "", "app/build.gradle", "id 'com.android.application'"), []string{"Android application"}},
+		"front end":         {files("pom.xml", spring) + nodeFiles("vite", "build", "vite build"), []string{"detected Java"}},
+		"tool of a Node.js": {files("pom.xml", "<mainClass>Tool</mainClass>", "server.js", listens) + nodeFiles("express"), []string{"detected Node.js"}},
+	})
+}
+
+func TestRust(t *testing.T) {
+	crate := func(dir, name, more, main string) string {
+		return files(dir+"Cargo.toml", "[package]\nname = \""+name+"\"\n"+more, dir+"src/main.rs", main)
+	}
+	const axum = "[dependencies]\naxum = \"0.8\""
+	checkCases(t, map[string]productionCase{
+		"fixed port": {crate("", "shop", axum, `TcpListener::bind("0.0.0.0:3000")`) + files("Cargo.lock", `name = "openssl-sys"`),
+			[]string{"--path . --locked --bin shop", "start command: bin/shop", "EXPOSE 3000", " openssl "}},
+		"PORT":      {crate("", "shop", axum, `env::var("PORT").unwrap_or("0.0.0.0:3000")`), []string{"EXPOSE 8080", "!--locked"}},
+		"loopback":  {crate("", "shop", axum, `.bind(("127.0.0.1", 8080))`), []string{"warning: src/main.rs listens only on the loopback address"}},
+		"Rocket":    {crate("", "shop", "[dependencies.rocket]", ""), []string{"ROCKET_ADDRESS=0.0.0.0 ROCKET_PORT=$PORT exec bin/shop"}},
+		"workspace": {files("Cargo.toml", "[workspace]\nmembers = [\"crates/*\"]") + crate("crates/cli/", "cli", "", "") + crate("crates/site/", "site", axum, ""), []string{"--path crates/site --bin site"}},
+		"default":   {crate("", "shop", `default-run = "serve"`, "") + files("src/bin/serve.rs", ""), []string{"start command: bin/serve"}},
+		"ambiguous": {files("Cargo.toml", "[package]\nname = \"a\"", "src/bin/b.rs", "", "src/bin/c/main.rs", ""), []string{"binary targets found: b, c"}},
+		"Procfile":  {crate("", "shop", "", "") + files("Procfile", "web: ./target/release/shop"), []string{"ln -s ../bin target/release"}},
+		"cargo run": {crate("", "shop", "", "") + files("Procfile", "web: cargo run"), []string{"cargo, which is not in the image"}},
+		"library":   {files("Cargo.toml", "[package]\nname = \"a\"", "src/lib.rs", ""), []string{"has no binary target"}},
+		"front end": {crate("", "shop", "[dependencies]\nyew = \"0.21\"", ""), []string{"Cargo alone does not build"}},
+		"native":    {crate("", "addon", "", "") + files("server.js", listens) + nodeFiles("express"), []string{"detected Node.js"}},
+	})
+}

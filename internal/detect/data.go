@@ -1,0 +1,178 @@
+package detect
+
+import (
+	"fmt"
+	"io/fs"
+	"path"
+	"slices"
+	"strings"
+
+	"kontiki/errs"
+	"kontiki/fsm"
+)
+
+// store is a place in the container where a framework writes data that must outlive the container.
+type store struct {
+	what    string // such as "the SQLite database"
+	dir     string // absolute
+	file    string // the name of a database in dir; "" if the data is the whole directory
+	setting string // the setting that selects the place
+	unless  string // a variable that may select another place, or ""
+	hasCode bool   // a volume at dir would hide the code of later deployments
+}
+
+// codeExtensions are those of the files that must come from the image, not from a volume.
+var codeExtensions = strings.Fields(".py .rb .rake .php .js .mjs .ts .sh .sql .erb .html .css .yml .yaml .toml")
+
+// addStore records a store whose dir is absolute, or relative to the application.
+func (p *project) addStore(s store) {
+	if !path.IsAbs(s.dir) {
+		s.dir = path.Join(appDir, s.dir)
+	}
+	s.dir = path.Clean(s.dir)
+	name, inApp := strings.CutPrefix(s.dir, appDir+"/")
+	_, overridden := p.spec.Env[s.unless]
+	switch {
+	case overridden, !plainWord.MatchString(path.Join(s.dir, s.file)), len(s.dir) > 100, len(p.stores) >= 8, within(s.dir, "/tmp"), within(s.dir, "/dev"):
+		return
+	case inApp:
+		s.hasCode = p.holdsCode(name)
+	default: // the image's own directories are left alone
+		s.hasCode = !slices.ContainsFunc([]string{"/data", "/srv", "/mnt", "/var/data", "/storage", "/media"}, func(dir string) bool { return within(s.dir, dir) })
+	}
+	if !slices.ContainsFunc(p.stores, func(o store) bool { return o.dir == s.dir && o.what == s.what }) {
+		p.stores = append(slices.Clip(p.stores), s)
+	}
+}
+
+// holdsCode reports whether a directory has code, or may have some.
+func (p *project) holdsCode(dir string) (found bool) {
+	if p.stat(dir) == nil {
+		return false
+	}
+	err := fs.WalkDir(p.tree, path.Join(p.dir, dir), func(name string, entry fs.DirEntry, err error) error {
+		if found = err == nil && !entry.IsDir() && slices.Contains(codeExtensions, extension(name)); found {
+			return fs.SkipAll
+		}
+		return err
+	})
+	return found || err != nil
+}
+
+// within reports whether name is dir or is below it.
+func within(name, dir string) bool { return strings.HasPrefix(name+"/", path.Clean(dir)+"/") }
+
+// Live describes the deployment that a plan replaces.
+type Live struct {
+	Project      string
+	ImageVolumes []string // the VOLUME paths whose data it keeps
+}
+
+// Replacing returns the plan for a project that is live. Such a project gets no new volume, because that would change where and
+// how it is deployed, and would start without the files in its container.
+func (p *Plan) Replacing(live Live) *Plan {
+	next := *p
+	next.live = &live
+	next.placeData()
+	return &next
+}
+
+// placeData decides which stores get a volume, and adds the reasons and warnings to those of the detector.
+func (p *Plan) placeData() {
+	c := p.spec.Container
+	p.Reasons, p.Warnings, p.volumes = slices.Clone(p.detected.reasons), slices.Clone(p.detected.warnings), nil
+	mounted := slices.Clone(c.Runtime.Tmpfs)
+	for _, v := range c.NamedVolumes() {
+		mounted = append(mounted, v.Path)
+	}
+	for _, m := range c.Options().Mounts {
+		mounted = append(mounted, m.Target)
+	}
+	single := (p.spec.Replicas == 1 || p.spec.Replicas == fsm.ReplicasAuto) && !p.HasServices()
+	for _, s := range slices.SortedStableFunc(slices.Values(p.recipe.stores), func(a, b store) int { return strings.Compare(a.dir, b.dir) }) {
+		covers := func(dir string) bool { return within(s.dir, dir) }
+		switch {
+		case p.Output != "", c.ImageVolumes == fsm.ImageVolumesFresh, slices.ContainsFunc(mounted, covers):
+			continue
+		case slices.ContainsFunc(p.volumes, covers):
+		case single && p.liveVolume(s) != "":
+			p.volumes = append(p.volumes, p.liveVolume(s))
+		case single && p.live == nil && !s.hasCode:
+			p.volumes = append(p.volumes, s.dir)
+		default:
+			p.Warnings = append(p.Warnings, p.dataWarning(s))
+			continue
+		}
+		p.Reasons = append(p.Reasons, fmt.Sprintf("a volume keeps %s in %s (%s)", s.what, s.dir, s.setting))
+	}
+}
+
+// liveVolume returns the path of the live deployment's image volume that holds a store, or "".
+func (p *Plan) liveVolume(s store) string {
+	if p.live != nil {
+		if i := slices.IndexFunc(p.live.ImageVolumes, func(dir string) bool { return within(s.dir, dir) }); i >= 0 {
+			return p.live.ImageVolumes[i]
+		}
+	}
+	return ""
+}
+
+// CheckSharedData returns an error if the processes of a Procfile would start without the data in the live container's volume.
+// An image's volume belongs to one service, so they need a named one.
+func (p *Plan) CheckSharedData() error {
+	for _, s := range p.recipe.stores {
+		dir, c := p.liveVolume(s), p.spec.Container
+		if dir != "" && c.ImageVolumes != fsm.ImageVolumesFresh && !slices.ContainsFunc(c.NamedVolumes(), func(v fsm.Volume) bool { return v.Path == dir }) {
+			return errs.New(errs.Conflict, "the deployment would start without the existing data: the processes of a Procfile cannot share the image's volume at %s", dir).WithField("volumes").
+				WithHint("add volumes: [\"%s:%s\"] to kontiki.yaml, and move the data with kontiki volume export and kontiki volume import", volumeName(dir), dir)
+		}
+	}
+	return nil
+}
+
+// volumeName suggests a name for a volume at dir.
+func volumeName(dir string) string {
+	if name := path.Base(dir); find(`^([a-z]{4,20})$`, name) != "" {
+		return name
+	}
+	return "files"
+}
+
+// dataWarning says that a store has no volume, and how to add one. For a live project, the steps preserve the current files.
+func (p *Plan) dataWarning(s store) string {
+	problem := fmt.Sprintf("no volume keeps %s in %s, so the data is lost when the container is replaced", s.what, path.Join(s.dir, s.file))
+	if s.unless != "" {
+		problem = "unless " + s.unless + " is set, " + problem
+	}
+	name := volumeName(s.dir)
+	add := func(name, dir string) string {
+		return fmt.Sprintf("add volumes: [\"%s:%s\"] to kontiki.yaml", name, dir)
+	}
+	target := path.Join("/data", s.file)
+	if s.file == "" {
+		target = "/data/uploads"
+	}
+	switch {
+	case p.spec.Replicas != 1 && p.spec.Replicas != fsm.ReplicasAuto:
+		return problem + ", and each replica has its own copy. Use a database server or object storage, or one replica with a volume"
+	case p.live == nil && s.hasCode:
+		return fmt.Sprintf("%s. A volume there would hide code, so %s and set %s to %s", problem, add("data", "/data"), s.setting, target)
+	case p.live == nil, p.liveVolume(s) != "":
+		return fmt.Sprintf("%s. To keep it, %s", problem, add(name, s.dir))
+	}
+	project, container := p.live.Project, p.live.Project
+	if p.HasServices() {
+		container += "/" + p.Processes[0].Name
+	}
+	problem += ", including by this deployment. To keep it: "
+	if !s.hasCode {
+		return problem + fmt.Sprintf("(1) before you deploy, run kontiki exec %[1]s -- tar -cC %[2]s . >%[3]s.tar; (2) %[4]s and deploy; (3) run kontiki volume import %[5]s %[3]s %[3]s.tar",
+			container, s.dir, name, add(name, s.dir), project)
+	}
+	save, unpack := fmt.Sprintf("sh -c 'cd %s && tar -c %s*'", s.dir, s.file), "tar -xC /data" // the pattern includes the write-ahead log
+	if s.file == "" {
+		save, unpack = "tar -cC "+s.dir+" .", "tar -x --one-top-level=uploads -C /data"
+	}
+	return problem + fmt.Sprintf("(1) before you deploy, run kontiki exec %[1]s -- %[2]s >data.tar; (2) %[3]s and deploy; (3) run kontiki exec -i %[1]s -- %[4]s <data.tar; (4) set %[5]s to %[6]s and deploy",
+		container, save, add("data", "/data"), unpack, s.setting, target)
+}

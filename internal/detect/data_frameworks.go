@@ -1,0 +1,119 @@
+package detect
+
+import (
+	"path"
+	"slices"
+	"strings"
+)
+
+const (
+	sqliteData = "the SQLite database"
+	uploadData = "the uploaded files"
+)
+
+// mentions reports whether one of the first files that match the patterns contains a pattern.
+func (p *project) mentions(pattern string, patterns ...string) bool {
+	var texts []string
+	files := p.glob(patterns...)
+	for _, name := range files[:min(len(files), 300)] {
+		texts = append(texts, string(p.head(name, 64<<10)))
+	}
+	return find("("+pattern+")", strings.ReplaceAll(strings.Join(texts, "\n"), "\x00", "")) != ""
+}
+
+// findDjangoData records the database and the media directory. files are the settings modules.
+func (p *project) findDjangoData(root string, files []string) {
+	base, settings := root, ""
+	for _, name := range files {
+		text := strings.Join(findAll(`^[ \t]*([^#\s].*)`, p.read(name)), "\n")
+		if line := find(`^BASE_DIR\s*=(.*__file__.*)`, text); line != "" {
+			up := strings.Count(line, "dirname(") + len(findAll(`\.(parent)\b`, line))
+			if n := find(`\.parents\[(\d)\]`, line); n != "" {
+				up += numbers(n)[0] + 1
+			}
+			base = path.Join(name, strings.Repeat("../", up))
+		}
+		settings += text + "\n"
+	}
+	_, databases, _ := strings.Cut(settings, "DATABASES")
+	if strings.Contains(databases, "backends.sqlite3") && find(`backends\.(postg|mysql|oracle)`, settings) == "" {
+		if file, unless := djangoPath(base, find(`["']NAME["']\s*:(.*)`, databases)); file != "" && !strings.Contains(file, ":memory:") {
+			if unless == "" && find(`(DATABASE_URL|dj_database_url|heroku\.settings|env\.db)`, settings) != "" {
+				unless = "DATABASE_URL"
+			}
+			p.addStore(store{what: sqliteData, dir: path.Dir(file), file: path.Base(file), setting: "NAME in DATABASES", unless: unless})
+		}
+	}
+	if find(`(storages\.backends|cloudinary_storage|minio_storage)`, settings) != "" {
+		return
+	}
+	// A volume pins the project to a node, so it requires a sign that files are stored.
+	if !p.mentions(`(?:File|Image)Field\(|default_storage|FileSystemStorage`, path.Join(root, "*/models.py"), path.Join(root, "*/models/*.py"), path.Join(root, "*/*/models.py"),
+		path.Join(root, "*/views.py")) && find(`["'](wagtail|ckeditor_uploader|filer|oscar)\b`, settings) == "" {
+		return
+	}
+	if value := find(`^MEDIA_ROOT\s*=(.*)`, settings); value == "" {
+		p.addStore(store{what: uploadData, dir: root, setting: "MEDIA_ROOT"})
+	} else if dir, unless := djangoPath(base, value); dir != "" {
+		p.addStore(store{what: uploadData, dir: dir, setting: "MEDIA_ROOT", unless: unless})
+	}
+}
+
+// djangoPath evaluates an expression that joins BASE_DIR and string literals. variable is the one that overrides the result. name
+// is "" for any other expression.
+func djangoPath(base, expression string) (name, variable string) {
+	const lookup = `(?:getenv|environ\.get|\benv(?:\.\w+)?|\bconfig)\(\s*["'](\w+)["']\s*,`
+	if variable = find(lookup, expression); variable != "" {
+		_, expression, _ = strings.Cut(expression, ",")
+	}
+	expression, _, _ = strings.Cut(expression, "#")
+	expression, _, _ = strings.Cut(expression, "}")
+	var parts []string
+	for _, token := range findAll(`("[^"]*"|'[^']*'|[\w.]+)`, expression) {
+		switch {
+		case token[0] == '"' || token[0] == '\'':
+			parts = append(parts, token[1:len(token)-1])
+		case token == "BASE_DIR", token == "BASE_DIR.joinpath":
+			parts = append(parts, base)
+		case token == "BASE_DIR.parent":
+			parts = append(parts, base, "..")
+		case !slices.Contains([]string{"os.path.join", "str", "Path", "default"}, token):
+			return "", ""
+		}
+	}
+	return path.Join(parts...), variable
+}
+
+// findRailsData records the production databases and the directory of Active Storage.
+func (p *project) findRailsData() {
+	section := func(file, name string) string { return find(`^`+name+`:.*\n((?:[ \t#].*\n|\n)*)`, p.read(file)+"\n") }
+	for _, line := range findAll(`^[ \t]+(?:database|url):(.*)`, section("config/database.yml", "production")) {
+		if file := find(`([\w./-]+\.(?:sqlite3?|db))\b`, line); file != "" {
+			p.addStore(store{what: sqliteData, dir: path.Dir(file), file: path.Base(file), setting: "the production database in config/database.yml",
+				unless: find(`ENV(?:\.fetch\(|\[)["'](\w+)`, line)})
+		}
+	}
+	service := find(`^[ \t]*config\.active_storage\.service\s*=.*?(?::|["'])([a-z_]+)`, p.read("config/environments/production.rb"))
+	// Every new application configures Active Storage, but only one that uses it has its tables.
+	if service == "" || !p.mentions(`active_storage_blobs`, "db/schema.rb", "db/structure.sql", "db/migrate/*active_storage*") {
+		return
+	}
+	if dir := find(`^[ \t]+root:[ \t]*(?:<%= *Rails\.root\.join\(["'])?([\w./-]+)(?:["']\) *%>)?[ \t]*$`, section("config/storage.yml", service)); dir != "" {
+		p.addStore(store{what: uploadData, dir: dir, setting: "root in config/storage.yml"})
+	}
+}
+
+// findLaravelData records the default database and the local disks.
+func (p *project) findLaravelData() {
+	_, moved := p.spec.Env["DB_DATABASE"]
+	if config := p.read("config/database.php"); !moved && find(`^\s*["']default["']\s*=>.*["'](sqlite)["']`, config) != "" {
+		p.addStore(store{what: sqliteData, dir: "database", file: "database.sqlite", setting: "the variable DB_DATABASE", unless: "DB_CONNECTION"})
+	}
+	remote := find(`^\s*["']default["']\s*=>.*["'](s3)["']`, p.read("config/filesystems.php")) != ""
+	if !remote && (p.mentions(`Storage::|->store(?:Publicly)?(?:As)?\(|FileUpload::`, "routes/*.php", "app/Http/Controllers/*.php", "app/Http/Controllers/*/*.php", "app/*/*.php", "app/*/*/*.php") ||
+		strings.Contains(p.read("composer.json"), "laravel-medialibrary")) {
+		p.addStore(store{what: uploadData, dir: "storage/app", setting: "the local disks in config/filesystems.php"})
+		// The link is usually ignored by Git, and the public disk is not served without it.
+		p.prepare = append(p.prepare, "mkdir -p public storage/app/public", "{ [ -e public/storage ] || ln -sfn ../storage/app/public public/storage; }")
+	}
+}

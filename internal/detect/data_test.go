@@ -1,0 +1,105 @@
+package detect
+
+import (
+	"strings"
+	"testing"
+
+	"kontiki/errs"
+	"kontiki/fsm"
+)
+
+var (
+	railsFiles = files("Gemfile", `gem "rails"`+"\n"+`gem "sqlite3"`, "config/application.rb", "")
+	// railsSQLite has the layout of a new Rails 8 application.
+	railsSQLite = railsFiles + files("storage/.keep", "", "config/database.yml", "development:\n  database: db/development.sqlite3\n\nproduction:\n  primary:\n    <<: *default\n"+
+		"    # database: path/to/production.sqlite3\n    database: storage/production.sqlite3\n\n  cache:\n    database: storage/production_cache.sqlite3")
+	laravelFiles = files("composer.json", `{"require": {"laravel/framework": "^12"}}`, "public/index.php", "", "database/migrations/users.php", "", "storage/app/.gitignore", "*",
+		"config/database.php", `'default' => env('DB_CONNECTION', 'sqlite'),`)
+)
+
+func djangoWith(name, more string) string {
+	return djangoFiles + files("shop/settings.py", "BASE_DIR = Path(__file__).resolve().parent.parent\nDATABASES = {\n 'default': {\n  'ENGINE': 'django.db.backends.sqlite3',\n  'NAME': "+name+",\n }\n}\n"+more)
+}
+
+func TestDataGetsAVolumeOrAWarning(t *testing.T) {
+	const none, lost = "!VOLUME", "!is lost"
+	photos := files("photos/models.py", "image = models.ImageField()")
+	activeStorage := railsFiles + files("config/environments/production.rb", "  config.active_storage.service = :local",
+		"config/storage.yml", "test:\n  root: tmp/storage\n\nlocal:\n  service: Disk\n  root: <%= Rails.root.join(\"storage\") %>")
+	checkCases(t, map[string]productionCase{
+		"Django's default":      {djangoWith(`BASE_DIR / "db.sqlite3"`, ""), []string{none, "warning: no volume keeps the SQLite database in /app/db.sqlite3", `["data:/data"]`, "NAME in DATABASES to /data/db.sqlite3"}},
+		"Django after the fix":  {djangoWith(`"/data/db.sqlite3"`, "") + files("kontiki.yaml", `volumes: ["data:/data"]`), []string{none, lost}},
+		"Django data directory": {djangoWith(`os.path.join(BASE_DIR, 'var', 'db', 'shop.db')`, ""), []string{`VOLUME ["/app/var/db"]`, "/app/var/db /app/var", lost}},
+		"Django with a URL":     {djangoWith(`BASE_DIR / "db.sqlite3"`, "import dj_database_url"), []string{"unless DATABASE_URL is set"}},
+		"Django with a server":  {djangoWith(`BASE_DIR / "db.sqlite3"`, "ENGINE = 'django.db.backends.postgresql'"), []string{none, lost}},
+		"Django unknown path":   {djangoWith(`somewhere("db")`, ""), []string{none, lost}},
+		"system directory":      {djangoWith(`"/etc/db.sqlite3"`, ""), []string{none, "is lost"}},
+		"Django media":          {djangoWith(`":memory:"`, `MEDIA_ROOT = BASE_DIR / "media"`) + photos + files("media/a.png", ""), []string{`VOLUME ["/app/media"]`, lost}},
+		"Django media has code": {djangoWith(`":memory:"`, `MEDIA_ROOT = BASE_DIR / "media"`) + photos + files("media/js/a.js", ""), []string{none, "MEDIA_ROOT to /data/uploads"}},
+		"Django unused media":   {djangoWith(`":memory:"`, `MEDIA_ROOT = BASE_DIR / "media"`), []string{none, lost}},
+		"Django without a root": {djangoWith(`":memory:"`, "") + photos, []string{none, "the uploaded files in /app,"}},
+		"Rails":                 {railsSQLite, []string{`VOLUME ["/app/storage"]`, "a volume keeps the SQLite database in /app/storage", lost}},
+		"older Rails": {railsFiles + files("db/schema.rb", "", "config/database.yml", "production:\n  database: db/production.sqlite3"),
+			[]string{none, "config/database.yml to /data/production.sqlite3"}},
+		"Active Storage":        {activeStorage + files("db/schema.rb", `create_table "active_storage_blobs"`), []string{`VOLUME ["/app/storage"]`}},
+		"unused Active Storage": {activeStorage, []string{none, lost}},
+		"several replicas":      {railsSQLite + files("kontiki.yaml", "replicas: 2"), []string{none, "each replica has its own copy"}},
+		"several processes":     {railsSQLite + files("Procfile", "web: puma\nworker: sidekiq"), []string{none, `["storage:/app/storage"]`}},
+		"named volume":          {railsSQLite + files("kontiki.yaml", `volumes: ["db:/app/storage"]`), []string{none, lost}},
+		"disposable":            {railsSQLite + files("kontiki.yaml", "image_volumes: fresh"), []string{none, lost}},
+		"Laravel":               {laravelFiles, []string{none, "unless DB_CONNECTION is set", "DB_DATABASE to /data/database.sqlite"}},
+		"Laravel uploads":       {laravelFiles + files("app/Http/Controllers/Photos.php", `$request->file("a")->store("photos");`), []string{`VOLUME ["/app/storage/app"]`, "public/storage"}},
+	})
+}
+
+func detectCase(t *testing.T, input string, spec fsm.Spec) *Plan {
+	t.Helper()
+	plan, err := Detect(parseCase(input, func(text string) []byte { return []byte(text) }), spec)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return plan
+}
+
+func TestLiveProjectKeepsItsVolumes(t *testing.T) {
+	without, with := Live{Project: "shop"}, Live{Project: "shop", ImageVolumes: []string{"/app/storage"}}
+	for name, c := range map[string]struct {
+		input   string
+		live    Live
+		volume  bool
+		warning string
+	}{
+		"without a volume": {railsSQLite, without, false, "kontiki exec shop -- tar -cC /app/storage . >storage.tar"},
+		"beside code":      {djangoWith(`BASE_DIR / "db.sqlite3"`, ""), without, false, "tar -c db.sqlite3*"},
+		"with a volume":    {railsSQLite, with, true, ""},
+		"code was added":   {railsSQLite + files("storage/seed.rb", ""), with, true, ""},
+	} {
+		plan := detectCase(t, c.input, fsm.DefaultSpec()).Replacing(c.live)
+		warnings := strings.Join(plan.Warnings, "\n")
+		if strings.Contains(plan.Dockerfile(nil), "VOLUME") != c.volume || !strings.Contains(warnings, c.warning) || c.warning == "" && warnings != "" {
+			t.Errorf("%s: got %s\n%s", name, warnings, plan.Dockerfile(nil))
+		}
+	}
+	workers := detectCase(t, railsSQLite+files("Procfile", "web: puma\nworker: sidekiq"), fsm.DefaultSpec())
+	if err := workers.Replacing(with).CheckSharedData(); errs.CodeOf(err) != errs.Conflict || workers.Replacing(without).CheckSharedData() != nil {
+		t.Errorf("a new worker must be refused only if it would leave a volume behind: %v", err)
+	}
+}
+
+func TestVariableSelectsAnotherDatabase(t *testing.T) {
+	spec := fsm.DefaultSpec()
+	spec.Env = map[string]fsm.Sealed{"DB_CONNECTION": {}}
+	if plan := detectCase(t, laravelFiles, spec); len(plan.Warnings) > 0 {
+		t.Errorf("got %q", plan.Warnings)
+	}
+}
+
+func FuzzDjangoPath(f *testing.F) {
+	f.Add(`os.environ.get("DB", os.path.join(BASE_DIR, 'a', "b")), # c`)
+	f.Add(`'"`)
+	f.Fuzz(func(t *testing.T, expression string) {
+		if name, variable := djangoPath("root", expression); !strings.Contains(expression, variable) || name != "" && !strings.ContainsAny(expression, `"'B`) {
+			t.Fatalf("%q became %q, %q", expression, name, variable)
+		}
+	})
+}

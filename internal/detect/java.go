@@ -1,0 +1,196 @@
+package detect
+
+import (
+	"cmp"
+	"path"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+)
+
+var javaMarkers = []string{"pom.xml", "build.gradle", "build.gradle.kts", "settings.gradle", "settings.gradle.kts"}
+
+// javaFrameworks lists the frameworks whose port is a system property. pattern matches their build plugin.
+var javaFrameworks = []struct{ name, pattern, port string }{
+	{"Spring Boot", `spring-boot-(?:maven|gradle)-plugin|org\.springframework\.boot["')\s]|plugins\.spring\.?[bB]oot`, "server.port"},
+	{"Quarkus", `quarkus-maven-plugin|io\.quarkus["')\s]|plugins\.quarkus`, "quarkus.http.port"},
+	{"Micronaut", `micronaut-maven-plugin|io\.micronaut\.(?:minimal\.)?application`, "micronaut.server.port"},
+}
+
+// linkJar links app.jar to the archive that has a main class. Where a module has several, the largest one includes the dependencies.
+const linkJar = `found=; for dir; do for jar in $(ls -S "$dir"/*.[jw]ar "$dir"/quarkus-app/quarkus-run.jar 2>/dev/null); do ` +
+	`if (cd "$(mktemp -d)" && jar xf "$OLDPWD/$jar" META-INF/MANIFEST.MF && grep -qs ^Main-Class: META-INF/MANIFEST.MF); then found="$found $jar"; break; fi; done; done; set -- $found; ` +
+	`[ $# = 1 ] || { echo "Expected one JAR file with a main class, found $#:$found. Set build.start in kontiki.yaml." >&2; exit 1; }; ln -sf "$1" app.jar`
+
+// linkLauncher links a fixed name to the start script of Gradle's application plugin.
+const linkLauncher = `set -- $(find "$@" -path "*/bin/*" -type f ! -name "*.bat" ! -path "*-shadow/*" 2>/dev/null); ` +
+	`[ $# = 1 ] || { echo "Expected one start script, found $#: $*. Set build.start in kontiki.yaml." >&2; exit 1; }; ln -sf "$1" start-app`
+
+func detectJava(p *project) error {
+	maven := p.has("pom.xml")
+	files := p.glob("build.gradle", "build.gradle.kts", "*/build.gradle", "*/build.gradle.kts", "*/*/build.gradle", "*/*/build.gradle.kts")
+	if maven {
+		files = p.glob("pom.xml", "*/pom.xml", "*/*/pom.xml")
+	}
+	var texts, modules []string
+	for _, name := range files[:min(len(files), 100)] {
+		texts, modules = append(texts, p.read(name)), append(modules, path.Dir(name))
+	}
+	text := regexp.MustCompile(`(?s:<!--.*?-->)|(?m:^[ \t]*//.*)`).ReplaceAllString(strings.Join(texts, "\n"), "")
+	has := func(pattern string) bool { return find("("+pattern+")", text) != "" }
+	framework, port := "", ""
+	for _, f := range javaFrameworks {
+		if framework == "" && has(f.pattern) {
+			framework, port = f.name, " -D"+f.port+"=$PORT"
+		}
+	}
+	if framework == "" && p.has("package.json") && !has(`ktor-server|javalin|sparkjava|vertx-web|dropwizard|helidon|jetty-server|undertow`) && !calls(p.start, "java") {
+		return errOtherStack
+	}
+	version := p.javaVersion(text)
+	if framework != "" {
+		p.names = append(p.names, framework)
+	}
+	p.runtimeImage = "eclipse-temurin:" + version + "-jre"
+	p.runtimeSetup = []string{"ENV JAVA_TOOL_OPTIONS=-XX:MaxRAMPercentage=60"} // the default heap is a quarter of the memory limit
+	if framework == "Spring Boot" && !p.configuresSpring("forward-headers-strategy") {
+		p.runtimeSetup = append(p.runtimeSetup, "ENV SERVER_FORWARD_HEADERS_STRATEGY=native")
+	}
+	p.credentials = p.existing("settings.xml", ".mvn/settings.xml", "gradle.properties")
+	launcher := !maven && (framework == "" || framework == "Micronaut") &&
+		has(`^\s*application\s*(?:\{|$)|(?:id|plugin:)[ (]*["']application["']|\{\s*application\s*\}|io\.ktor\.plugin|plugins\.ktor|io\.micronaut\.(?:minimal\.)?application`)
+	output := "build/libs"
+	switch {
+	case maven:
+		output = "target"
+		p.maven(version, modules, has(`<id>prod</id>`))
+	case launcher:
+		output = "build/install"
+		p.gradle(version, has, "installDist")
+	case framework == "Quarkus":
+		output = "build"
+		fallthrough
+	default:
+		p.gradle(version, has)
+	}
+	if !p.needsStart() {
+		return nil
+	}
+	for i, module := range modules {
+		modules[i] = path.Join(module, output)
+	}
+	switch {
+	case has(`com\.android\.|plugins\.android`) && framework == "" && !launcher:
+		return unsupported("project is an Android application", "set build.context in kontiki.yaml to the folder of its server")
+	case launcher:
+		if p.start, p.startFrom = "./start-app", "Gradle's application plugin"; port != "" {
+			p.start = `JAVA_OPTS="$JAVA_OPTS` + port + `" ` + p.start
+		}
+		p.finish = []string{"sh -c " + quote(linkLauncher) + " sh " + quote(modules...)}
+	case framework == "" && has(`<packaging>\s*war|(?:id|plugin:)[ (]*["']war["']`):
+		return unsupported("project builds a WAR file, which requires an application server", "use an embedded server")
+	case framework != "" || has(`(?i)main[-.]?class`):
+		p.start, p.startFrom = "java"+port+" -jar app.jar", "the JAR file that has a main class"
+		p.finish = []string{"sh -c " + quote(linkJar) + " sh " + quote(modules...)}
+	default:
+		return noStart("Java", "for Spring Boot, Quarkus, Micronaut, a main class or Gradle's application plugin")
+	}
+	return nil
+}
+
+// javaVersion returns the JDK's major version. A newer JDK compiles for an older version, so the next release with long-term
+// support is used, except for a Gradle toolchain, which must match.
+func (p *project) javaVersion(build string) string {
+	const major = `(?:1[._])?(\d{1,2})\b`
+	toolchain := find(`(?:JavaLanguageVersion\.of|jvmToolchain)\(\s*"?`+major, build)
+	version, from := 21, "the default; no version is specified"
+	switch gradle := p.gradleVersion(); {
+	case gradle == "" || slices.Compare(numbers(gradle), []int{8, 5}) >= 0:
+	case slices.Compare(numbers(gradle), []int{7, 3}) >= 0:
+		version, from = 17, "supported by Gradle "+gradle
+	default:
+		version, from = 8, "supported by Gradle "+gradle
+	}
+	for _, r := range []request{
+		{toolchain, "the Gradle toolchain"},
+		{find(`^java\.runtime\.version\s*=\s*(?:[a-z]+-)?`+major, p.read("system.properties")), "system.properties"},
+		{find(`^(?:[a-z]+(?:64)?-)*`+major, p.read(".java-version")), ".java-version"},
+		{find(`^(?:[a-z]+-)*`+major, p.toolVersion("java").text), p.toolVersion("java").from},
+		{find(`^java=`+major, p.read(".sdkmanrc")), ".sdkmanrc"},
+		{find(`<(?:java\.version|jdk\.version|maven\.compiler\.(?:release|source|target)|release|source)>\s*`+major, build), "pom.xml"},
+		{find(`(?:source|target)Compatibility\s*=?\s*(?:JavaVersion\.(?:VERSION_|toVersion\())?["']?`+major, build), "the Gradle build"},
+	} {
+		if r.text != "" {
+			version, from = numbers(r.text)[0], r.from
+			break
+		}
+	}
+	if numbers(p.gradleVersion())[0] >= 9 && toolchain == "" {
+		version = max(version, 17)
+	}
+	supported := []int{8, 11, 17, 21, 25}
+	if i, _ := slices.BinarySearch(supported, version); i < len(supported) && toolchain == "" {
+		version = supported[i]
+	}
+	return p.version("Java", []string{strconv.Itoa(version)}, request{strconv.Itoa(version), from})
+}
+
+// gradleVersion returns the version of the Gradle wrapper, or "".
+func (p *project) gradleVersion() string {
+	if p.has("pom.xml") {
+		return ""
+	}
+	return find(`^distributionUrl.*gradle-(\d{1,2}\.\d{1,2})`, p.read("gradle/wrapper/gradle-wrapper.properties"))
+}
+
+func (p *project) configuresSpring(key string) bool {
+	return slices.ContainsFunc(p.glob("src/main/resources/application*", "src/main/resources/config/application*", "*/src/main/resources/application*"),
+		func(name string) bool { return strings.Contains(p.read(name), key) })
+}
+
+func (p *project) maven(version string, modules []string, prodProfile bool) {
+	p.because("built with Maven (pom.xml)")
+	p.buildImage, p.caches = "maven:3-eclipse-temurin-"+version, []string{"/root/.m2/repository"}
+	var outputs []string
+	for _, module := range modules {
+		outputs = append(outputs, path.Join(module, "target"))
+	}
+	if stale := p.existing(outputs...); len(stale) > 0 { // a JAR file from the developer's machine must not be started
+		p.prepare = []string{"rm -rf -- " + quote(stale...)}
+	}
+	command := "mvn --batch-mode --no-transfer-progress -Dmaven.test.skip=true"
+	if p.has("settings.xml") {
+		command += " --settings settings.xml"
+	}
+	if prodProfile && p.has(".yo-rc.json") { // JHipster's default profile is for development
+		command += " -Pprod"
+	}
+	p.build = []string{command + " package"}
+}
+
+func (p *project) gradle(version string, has func(pattern string) bool, tasks ...string) {
+	p.because("built with Gradle (%s)", p.first(javaMarkers...))
+	program, major := "gradle", 8
+	if numbers(version)[0] > 24 {
+		major = 9
+	}
+	p.buildImage = "gradle:" + strconv.Itoa(cmp.Or(numbers(p.gradleVersion())[0], major)) + "-jdk" + version
+	if p.has("gradlew") && p.has("gradle/wrapper/gradle-wrapper.jar") {
+		program, p.buildImage = "./gradlew", "eclipse-temurin:"+version+"-jdk"
+	}
+	p.buildSetup, p.caches = []string{"ENV GRADLE_USER_HOME=/var/cache/gradle"}, []string{"/var/cache/gradle"}
+	switch {
+	case p.startFrom == "Procfile" && has(`task[ (]*["']?stage\b|(?:register|create)\(["']stage["']`): // Heroku's convention
+		tasks = []string{"stage"}
+	case tasks != nil && p.needsStart():
+	case has(`\.shadow\b`):
+		tasks = append(tasks, "assemble", "shadowJar")
+	default:
+		tasks = append(tasks, "assemble")
+	}
+	if p.has(".yo-rc.json") {
+		tasks = slices.Insert(tasks, 0, "-Pprod")
+	}
+	p.build = []string{program + " --no-daemon clean " + strings.Join(tasks, " ")}
+}

@@ -1,0 +1,193 @@
+package detect
+
+import (
+	"cmp"
+	"path"
+	"slices"
+	"strconv"
+	"strings"
+
+	"kontiki/errs"
+)
+
+// rustServers matches the crates of web frameworks.
+const rustServers = `axum|actix-web|rocket|warp|poem|salvo|tide|ntex|loco-rs|tiny_http|rouille`
+
+// cargoManifest is the relevant part of Cargo.toml.
+type cargoManifest struct {
+	Package struct {
+		Name       string
+		DefaultRun string `toml:"default-run"`
+	}
+	Bin       []struct{ Name, Path string }
+	Workspace struct{ Members []string }
+}
+
+// rustProgram is a binary target.
+type rustProgram struct {
+	name, dir, main string
+	isDefault       bool // its package names it in default-run
+	manifest        string
+}
+
+func usesCrate(manifest, pattern string) bool {
+	return find(`^(?:\[(?:workspace\.)?dependencies\.|[ \t]*)(`+pattern+`)\s*[=.\]]`, manifest) != ""
+}
+
+func detectRust(p *project) error {
+	var serves bool
+	for _, name := range p.glob("Cargo.toml", "*/Cargo.toml", "*/*/Cargo.toml") {
+		serves = serves || usesCrate(p.read(name), rustServers)
+	}
+	if p.has("package.json") && !serves && !strings.Contains(p.start, "target/release/") { // such as WebAssembly or a native module
+		return errOtherStack
+	}
+	programs, lock := p.rustPrograms(), p.read("Cargo.lock")
+	// rustup installs the toolchain that the project pins, so both stages can use the same Debian release.
+	p.names, p.buildImage, p.runtimeImage = []string{"Rust"}, "rust:1-trixie", "debian:trixie-slim"
+	if file, tool := p.first("rust-toolchain.toml", "rust-toolchain"), p.toolVersion("rust"); file != "" {
+		p.because("the Rust version is set by %s", file)
+	} else if version := find(`^(1\.\d+(?:\.\d+)?|nightly[\d-]*)$`, tool.text); version != "" {
+		p.buildSetup = []string{"ENV RUSTUP_TOOLCHAIN=" + version}
+		p.because("Rust %s (%s)", version, tool.from)
+	} else {
+		p.because("the latest stable Rust (Cargo.toml)")
+	}
+	if len(programs) == 0 && p.settings.Command == "" {
+		return unsupported("Rust project has no binary target", "set build.command and build.start in kontiki.yaml")
+	}
+	uses := func(crate string) bool {
+		return find(`^name = "(`+crate+`)"`, lock) != "" || slices.ContainsFunc(programs, func(r rustProgram) bool { return usesCrate(r.manifest, crate) })
+	}
+	p.env = []string{"PATH=" + appDir + "/bin:$PATH"}
+	p.artifacts, p.credentials = []string{"COPY --from=build /etc/ssl/certs/ca-certificates.crt /etc/ssl/certs/"}, p.existing(".cargo/credentials.toml")
+	p.addLibraries(uses, map[string]string{"openssl": "openssl-sys|openssl|native-tls", "libpq5": "pq-sys", "libmariadb3": "mysqlclient-sys", "libsqlite3-0": "libsqlite3-sys"})
+	if lock == "" && uses("reqwest") {
+		p.runtimePackages = append(p.runtimePackages, "openssl")
+	}
+	for tool, crate := range map[string]string{"protobuf-compiler": "prost-build", "cmake": "cmake", "libclang-dev": "bindgen"} {
+		if uses(crate) {
+			p.buildPackages = append(p.buildPackages, tool)
+		}
+	}
+	if p.hasDir(".sqlx") {
+		p.buildSetup = append(p.buildSetup, "ENV SQLX_OFFLINE=true")
+	}
+	if p.needsStart() {
+		program, err := p.chooseRustProgram(programs)
+		if err != nil {
+			return err
+		}
+		programs = []rustProgram{program}
+		p.startRust(program)
+	}
+	const targets = "/var/cache/cargo"
+	p.caches = []string{"/usr/local/cargo/registry", targets}
+	// Cargo compares modification times, which an upload does not keep.
+	p.prepare = []string{"rm -rf target", "find . -name node_modules -prune -o -type f -exec touch {} +"}
+	for _, program := range programs {
+		command := "cargo install --force --no-track --root . --target-dir " + targets + " --path " + quote(program.dir)
+		if lock != "" {
+			command += " --locked"
+		}
+		if len(programs) == 1 {
+			command += " --bin " + quote(program.name)
+		}
+		if !slices.Contains(p.build, command) {
+			p.build = append(p.build, command)
+		}
+	}
+	if strings.Contains(p.commands(), "target/release/") && p.settings.Command == "" {
+		p.finish = []string{"mkdir -p target", "ln -s ../bin target/release"}
+	}
+	if calls(p.commands(), "cargo") && p.settings.Image+p.settings.RuntimeImage == "" {
+		return errs.New(errs.NoIndex, "found a Rust project whose commands run cargo, which is not in the image").WithHint("run the built program instead, as in \"web: bin/NAME\"")
+	}
+	p.addAssets(true)
+	return nil
+}
+
+// rustPrograms returns the binary targets of the package and of the workspace's members.
+func (p *project) rustPrograms() (all []rustProgram) {
+	patterns := []string{"Cargo.toml"}
+	for _, member := range decode[cargoManifest](p, "Cargo.toml").Workspace.Members {
+		patterns = append(patterns, path.Join(member, "Cargo.toml"))
+	}
+	files := slices.Compact(slices.Sorted(slices.Values(p.glob(patterns[:min(len(patterns), 100)]...))))
+	for _, file := range files[:min(len(files), 100)] {
+		manifest, text, dir := decode[cargoManifest](p, file), p.read(file), path.Dir(file)
+		if dir != "." && (isAuxiliary(dir) || path.Base(dir) == "xtask") {
+			continue
+		}
+		add := func(name, main string) {
+			if name != "" && len(all) < 100 && !slices.ContainsFunc(all, func(r rustProgram) bool { return r.name == name || r.main == main }) {
+				all = append(all, rustProgram{name, dir, main, name == manifest.Package.DefaultRun, text})
+			}
+		}
+		for _, bin := range manifest.Bin {
+			add(bin.Name, path.Join(dir, cmp.Or(bin.Path, "src/bin/"+bin.Name+".rs")))
+		}
+		if main := path.Join(dir, "src/main.rs"); p.has(main) {
+			add(manifest.Package.Name, main)
+		}
+		for _, main := range p.glob(path.Join(dir, "src/bin/*.rs"), path.Join(dir, "src/bin/*/main.rs")) {
+			add(path.Base(strings.TrimSuffix(strings.TrimSuffix(main, "/main.rs"), ".rs")), main)
+		}
+	}
+	return all
+}
+
+// chooseRustProgram returns the program that serves requests. Each criterion narrows the choice, unless it would leave none.
+func (p *project) chooseRustProgram(programs []rustProgram) (rustProgram, error) {
+	var names []string
+	for _, r := range programs {
+		names = append(names, r.name)
+	}
+	for _, likely := range []func(rustProgram) bool{
+		func(r rustProgram) bool { return usesCrate(r.manifest, rustServers) },
+		func(r rustProgram) bool { return r.isDefault },
+		func(r rustProgram) bool { return slices.Contains([]string{"server", "web", "api", "app"}, r.name) },
+		func(r rustProgram) bool { return r.main == "src/main.rs" },
+	} {
+		if rest := slices.DeleteFunc(slices.Clone(programs), func(r rustProgram) bool { return !likely(r) }); len(rest) > 0 {
+			programs = rest
+		}
+	}
+	if len(programs) != 1 {
+		return rustProgram{}, errs.New(errs.NoIndex, "found a Rust project, but no start command; binary targets found: %s", errs.ClipTo(strings.Join(names, ", "), 200)).
+			WithHint("add a Procfile with a line such as \"web: bin/NAME\", or set build.start in kontiki.yaml")
+	}
+	switch r := programs[0]; {
+	case usesCrate(r.manifest, "shuttle-runtime"):
+		return r, unsupported("Rust project runs only on Shuttle", "give it a main function that listens on PORT")
+	case usesCrate(r.manifest, "yew|leptos|dioxus|tauri"), p.has("Trunk.toml"):
+		return r, unsupported("Rust project has a front end that Cargo alone does not build", "set build.command in kontiki.yaml, with build.start or build.output")
+	}
+	return programs[0], nil
+}
+
+// startRust sets the start command, and the port of a server that has a fixed address.
+func (p *project) startRust(r rustProgram) {
+	p.start, p.startFrom = quote("bin/"+r.name), "the binary target in "+r.main
+	switch {
+	case usesCrate(r.manifest, "rocket"):
+		p.start = "ROCKET_ADDRESS=0.0.0.0 ROCKET_PORT=$PORT " + p.start
+		return
+	case usesCrate(r.manifest, "loco-rs"):
+		p.start += " start --environment production --binding 0.0.0.0 --port $PORT"
+		return
+	}
+	text := strings.Join(findAll(`^[ \t]*([^/\s].*)`, p.read(r.main)), "\n")
+	if find(`(?i)(\b(?:env|var)\b.*(?:\bport|_port|addr|host|bind|listen))`, text) != "" {
+		return
+	}
+	const port = `(?::|["\]],\s*)(\d{2,5})\b`
+	public := slices.Compact(findAll(`(?:"0\.0\.0\.0|"\[::\]|\[0, ?0, ?0, ?0)`+port, text))
+	if len(public) == 0 && find(`(?:bind|run|from|listen|http)\(+&?(?:"127\.0\.0\.1|"localhost|\[127, ?0, ?0, ?1)`+port, text) != "" {
+		p.warn("%s listens only on the loopback address, so it receives no requests. Listen on 0.0.0.0 and the port in PORT", r.main)
+	}
+	if n, err := strconv.ParseUint(strings.Join(public, " "), 10, 16); err == nil && n != defaultPort && p.spec.Container.Port == 0 {
+		p.port = int(n)
+		p.because("port %d (%s)", n, r.main)
+	}
+}
