@@ -15,8 +15,8 @@ var phpSettings = []string{
 }
 
 const (
-	// privateFiles matches databases, dumps, keys and backups.
-	privateFiles = `\.(sqlite\d?|s3db|db\d?|sdb|mdb|sql|dump|log|ini|inc|env|pem|key|bak|old|orig|swp|php[._]\w+)(-wal|-shm|-journal|\.gz|\.bz2|\.xz|\.zip)?$|~$`
+	// privateFiles matches databases, dumps, keys, backups, and PHP code that the official image would send as text.
+	privateFiles = `\.(sqlite\d?|s3db|db\d?|sdb|mdb|sql|dump|log|ini|inc|env|pem|key|bak|old|orig|swp|php[._]\w+|php\d|phtml|(?-i:PHP|Php))(-wal|-shm|-journal|\.gz|\.bz2|\.xz|\.zip)?$|~$`
 	// projectFiles matches the configuration that is beside the code if the project's root is the document root.
 	projectFiles = `\.(ya?ml|toml|neon|conf|cfg|cnf|lock|dist|sh|twig)$|^(Procfile|Dockerfile|Makefile)$|` +
 		`^(config|settings|secrets?|credentials|database|db|auth|composer|package|package-lock)([._-]\w+)?\.(json|xml)$`

@@ -112,7 +112,7 @@ func TestStacksDeployWithoutADockerfile(t *testing.T) {
 			"send.php":  `<?php $password = "` + marker + `"; echo $undefined, "sent";`,
 			"store.php": `<?php new PDO("sqlite:data/store");`}
 		private := []string{"app.sqlite", "data/app.DB", "data/app.db-wal", "data/store", "dump.sql.gz", "config.yml", "config.json", "config/mail.json",
-			"settings.ini", "db.inc", "send.php.bak", "send.php~", ".htpasswd", ".config/token", "Procfile.dist"}
+			"settings.ini", "db.inc", "send.php.bak", "send.php~", "view.phtml", "OLD.PHP", ".htpasswd", ".config/token", "Procfile.dist"}
 		for _, name := range private {
 			files[name] = marker
 		}
