@@ -109,7 +109,8 @@ func (p *project) nodeEntry(manifest packageJSON, manager string) error {
 		script = "start:prod"
 	}
 	start := manifest.Scripts[script]
-	production := start != "" && !manifest.startsDevelopmentServer(start)
+	wrapped := p.wrapsDevelopmentServer(start)
+	production := start != "" && !wrapped && !manifest.startsDevelopmentServer(start)
 	if f.output == "" && f.start == "" && !production && !manifest.uses("@sveltejs/kit") {
 		f.output = find(`^\s*publish\s*=\s*["'](?:\./)?([\w-][\w./-]*)["']`, p.read("netlify.toml"))
 	}
@@ -131,7 +132,7 @@ func (p *project) nodeEntry(manifest packageJSON, manager string) error {
 		return unsupported("SvelteKit project has no adapter for self-hosting", "use @sveltejs/adapter-node or @sveltejs/adapter-static")
 	case f.dependency == "@tanstack/react-start":
 		return unsupported("TanStack Start project builds no server that can be started", "install nitro and add nitro() from \"nitro/vite\" to the plugins in vite.config.ts")
-	case unwatched != "":
+	case unwatched != "" && !wrapped:
 		p.start, p.startFrom = unwatched, "the start script, without its file watcher"
 	case main != "" && (f.name != "" || path.Base(main) == "server.js" || strings.Contains(p.read(main), ".listen(")):
 		p.start, p.startFrom = runFile(main, manager), main

@@ -29,6 +29,13 @@ func (j packageJSON) startsDevelopmentServer(script string) bool {
 	return find(developmentServer, last) != ""
 }
 
+// wrapsDevelopmentServer reports whether a script ends with a tool that starts a development server. An application's own server
+// may load one conditionally, so only the folders of tools count.
+func (p *project) wrapsDevelopmentServer(script string) bool {
+	file := find(`\bnode (?:\./)?((?:scripts|tools)/[\w-]+|build/dev[\w-]*)(?:\.js)?\s*$`, script)
+	return file != "" && find(`\b(browser-sync|live-server|webpack-dev-(?:server|middleware))\b`, p.read(file+".js")) != ""
+}
+
 // withoutWatcher returns the command that runs the program of a file watcher once, or "" for any other script.
 func (j packageJSON) withoutWatcher(script string) string {
 	setup := find(`^((?:[^&]+&&\s*)*(?:cross-env )?(?:\w+=\S* )*)`, script)

@@ -64,6 +64,8 @@ func TestDevelopmentServersAreNotStarted(t *testing.T) {
 		}
 		cases[start] = productionCase{nodeFiles(strings.Fields(start)[0], "build", "make", "start", start), []string{want}}
 	}
+	cases["tool"] = productionCase{nodeFiles("", "start", "npm run build && node scripts/start.js") + files("scripts/start.js", "require('webpack-dev-server')"), []string{"runs a development server"}}
+	cases["other tool"] = productionCase{nodeFiles("", "start", "node scripts/start.js") + files("scripts/start.js", listens), []string{"start command: node scripts/start.js"}}
 	cases["Procfile"] = productionCase{djangoFiles + files("Procfile", "web: python manage.py runserver"), []string{"warning: the web process in the Procfile runs a development server"}}
 	cases["Procfile and script"] = productionCase{nodeFiles("vite", "start", "vite") + files("Procfile", "web: npm start"), []string{"runs a development server"}}
 	checkCases(t, cases)

@@ -83,6 +83,7 @@ func (l *loader) convert(project *types.Project) {
 	for _, s := range c.services {
 		s.publish()
 		s.overlap()
+		s.warnOfDevelopmentServer()
 		l.app.Services = append(l.app.Services, s.out)
 	}
 	if len(l.problems) == 0 {
