@@ -369,3 +369,23 @@ func TestRequestBodyOutlastsTheResponse(t *testing.T) {
 		t.Error(err)
 	}
 }
+
+// abortingTransport keeps the request's context, and panics like an interrupted download of the dashboard.
+type abortingTransport struct{ ctx context.Context }
+
+func (a *abortingTransport) RoundTrip(r *http.Request) (*http.Response, error) {
+	a.ctx = r.Context()
+	panic(http.ErrAbortHandler)
+}
+
+func TestAbortedRequestStopsItsIdleTimer(t *testing.T) {
+	transport := &abortingTransport{}
+	c := newClient(t, Config{Idle: 24 * time.Hour, HTTPClient: &http.Client{Transport: transport}}, "http://localhost")
+	defer func() {
+		// The timer is stopped together with the attempt's context.
+		if cause := recover(); cause != http.ErrAbortHandler || transport.ctx.Err() == nil {
+			t.Errorf("recovered %v, and the attempt's context has the error %v", cause, transport.ctx.Err())
+		}
+	}()
+	_ = c.ExportAudit(t.Context(), AuditFilter{}, api.FormatCSV, io.Discard)
+}

@@ -174,7 +174,7 @@ func (c *Client) attempt(ctx context.Context, k call, node *url.URL) (*response,
 		stop()
 		return nil, err
 	}
-	res, err := c.http.Do(req)
+	res, err := c.transmit(req, stop)
 	// The transport may still be reading the body, which the next attempt needs. Detaching it makes the transport close the
 	// connection, so that must wait until the response has been read.
 	end := func() {
@@ -204,6 +204,15 @@ func (c *Client) attempt(ctx context.Context, k call, node *url.URL) (*response,
 	}
 	upgraded, _ := res.Body.(io.ReadWriter)
 	return &response{node: node, header: res.Header, body: &touching{res.Body, touch}, close: done, upgraded: upgraded}, nil
+}
+
+// transmit sends the request. It calls abort if the transport panics, as a handler that is called in process does to abort
+// its response.
+func (c *Client) transmit(req *http.Request, abort func()) (*http.Response, error) {
+	defer func() { abort() }()
+	res, err := c.http.Do(req)
+	abort = func() {}
+	return res, err
 }
 
 func (c *Client) request(ctx context.Context, k call, node *url.URL, touch func()) (*http.Request, *content, error) {

@@ -9,7 +9,6 @@ import (
 
 	"kontiki/api"
 	"kontiki/client"
-	"kontiki/errs"
 	"kontiki/fsm"
 )
 
@@ -111,8 +110,6 @@ func (s *server) exportAudit(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	a := s.client(r, token)
-	a.download = w
-	if err := a.ExportAudit(r.Context(), auditFilter(r.URL.Query()), r.URL.Query().Get("format"), io.Discard); err != nil {
-		http.Error(w, err.Error(), errs.Status(errs.CodeOf(err)))
-	}
+	a.download, a.relayErrors = w, true
+	_ = a.ExportAudit(r.Context(), auditFilter(r.URL.Query()), r.URL.Query().Get("format"), io.Discard) // the API has sent the error as JSON
 }

@@ -1,11 +1,14 @@
 package dashboard_test
 
 import (
+	"encoding/json"
 	"net/http"
 	"net/url"
 	"strings"
 	"testing"
 
+	"kontiki/api"
+	"kontiki/errs"
 	"kontiki/fsm"
 )
 
@@ -36,6 +39,15 @@ func TestTheAuditCanBeSearchedAndExported(t *testing.T) {
 	res, text := c.get(t, "/audit/export?object=shop&format=csv")
 	if !strings.HasPrefix(res.Header.Get("Content-Disposition"), "attachment") || !strings.HasPrefix(text, "time,who") || strings.Count(text, "\n") != 2 {
 		t.Errorf("the export is %v %q", res.Header, text)
+	}
+}
+
+func TestAuditExportErrorIsJSON(t *testing.T) {
+	res, text := newCluster(t).get(t, "/audit/export?format=pdf")
+	var body api.ErrorBody
+	if err := json.Unmarshal([]byte(text), &body); err != nil || res.StatusCode != errs.Status(errs.Invalid) || body.Error.Field != "format" ||
+		!strings.HasPrefix(res.Header.Get("Content-Type"), api.ContentTypeJSON) {
+		t.Errorf("got %d %v %q: %v", res.StatusCode, res.Header, text, err)
 	}
 }
 

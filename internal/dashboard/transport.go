@@ -26,6 +26,8 @@ type apiClient struct {
 	tokenID string
 	// download, if not nil, receives a successful response instead of the client.
 	download http.ResponseWriter
+	// relayErrors makes download receive an error response too.
+	relayErrors bool
 
 	idempotencyKey string        // idempotency key of the form; "" for none
 	sent           int           // number of requests sent with that key
@@ -48,7 +50,7 @@ func (s *server) client(r *http.Request, token string) *apiClient {
 
 // RoundTrip implements http.RoundTripper. It withholds the response headers, so the client never tracks a log index.
 func (a *apiClient) RoundTrip(r *http.Request) (*http.Response, error) {
-	w := &response{header: http.Header{}, status: http.StatusOK, download: a.download}
+	w := &response{header: http.Header{}, status: http.StatusOK, download: a.download, relayErrors: a.relayErrors}
 	a.serve(w, r)
 	if w.status < http.StatusBadRequest {
 		a.record(r, w.header)
@@ -96,23 +98,28 @@ func (a *apiClient) record(r *http.Request, h http.Header) {
 
 // response is an http.ResponseWriter that buffers the API's response, or streams a successful download to the browser.
 type response struct {
-	header   http.Header
-	status   int
-	body     bytes.Buffer
-	download http.ResponseWriter
+	header      http.Header
+	status      int
+	body        bytes.Buffer
+	download    http.ResponseWriter
+	relayErrors bool
+}
+
+func (w *response) streams() bool {
+	return w.download != nil && (w.status == http.StatusOK || w.relayErrors)
 }
 
 func (w *response) Header() http.Header { return w.header }
 
 func (w *response) WriteHeader(status int) {
-	if w.status = status; w.download != nil && status == http.StatusOK {
+	if w.status = status; w.streams() {
 		maps.Copy(w.download.Header(), w.header)
 		w.download.WriteHeader(status)
 	}
 }
 
 func (w *response) Write(b []byte) (int, error) {
-	if w.download != nil && w.status == http.StatusOK {
+	if w.streams() {
 		return w.download.Write(b)
 	}
 	return w.body.Write(b)
