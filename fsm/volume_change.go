@@ -105,7 +105,7 @@ func VolumeChange(live, next *Deployment) string {
 	for _, old := range before {
 		at := slices.IndexFunc(after, func(v Volume) bool { return v.Path == old.Path })
 		switch {
-		case slices.Contains(next.Spec.Container.Runtime.Tmpfs, old.Path):
+		case next.Spec.Container.Runtime.hasTmpfs(old.Path):
 		case at >= 0 && after[at].Name != old.Name && (old.OfImage() || after[at].OfImage()):
 			return replacedVolume(old, after[at])
 		case at < 0 && old.OfImage() && len(nextPaths)+len(added) == 0:
@@ -129,6 +129,11 @@ func VolumeChange(live, next *Deployment) string {
 		}
 	}
 	return ""
+}
+
+// hasTmpfs reports whether the key tmpfs or mounts puts a tmpfs at path. Apply relies on Mounts being empty below Level9.
+func (r Runtime) hasTmpfs(path string) bool {
+	return slices.Contains(r.Tmpfs, path) || slices.ContainsFunc(r.Mounts, func(m Mount) bool { return m.Type == MountTmpfs && m.Target == path })
 }
 
 func replacedVolume(old, next Volume) string {

@@ -253,6 +253,25 @@ func TestChangedVolumePathsAreRefused(t *testing.T) {
 	}
 }
 
+func TestTmpfsMayReplaceAnImageVolume(t *testing.T) {
+	for name, tt := range map[string]struct {
+		runtime Runtime
+		refused bool
+	}{
+		"tmpfs":        {Runtime{Tmpfs: []string{"/data"}}, false},
+		"mounts":       {Runtime{Mounts: []Mount{{Type: MountTmpfs, Target: "/data"}}}, false},
+		"another path": {Runtime{Mounts: []Mount{{Type: MountTmpfs, Target: "/cache"}}}, true},
+	} {
+		m := atLevel(t, Level9)
+		m.until(m.keeping(ofImage(1, "blog"), "/data").ID, PhaseActive)
+		b := ofImage(2, "blog")
+		b.Spec.Container.Runtime = tt.runtime
+		if err := m.state().CheckVolumeChange(m.keeping(b)); (err != nil) != tt.refused {
+			t.Errorf("%s: the check returns %v", name, err)
+		}
+	}
+}
+
 func TestAnAcceptedVolumeChangeAppliesOnce(t *testing.T) {
 	m := atLevel(t, Level8)
 	first := m.keeping(ofImage(1, "blog"), "/a").ID
