@@ -49,6 +49,38 @@ func TestHelperThatIsBeingRemovedIsAwaited(t *testing.T) {
 	}
 }
 
+// A helper that could not be removed keeps its files volume in use, so it is removed before unused volumes are listed.
+func TestFailedHelperRemovalIsRetried(t *testing.T) {
+	var removals atomic.Int32
+	dockerd := newEngine(t, oldestAPI, func(w http.ResponseWriter, r *http.Request) {
+		switch {
+		case r.Method == http.MethodPost:
+			fmt.Fprint(w, `{"Id":"helper"}`)
+		case r.Method != http.MethodDelete:
+			fmt.Fprint(w, `{"Volumes":[]}`)
+		case removals.Add(1) <= 2:
+			http.Error(w, "device or resource busy", http.StatusInternalServerError)
+		}
+	})
+	e, err := Open(t.Context(), engine.Config{Host: dockerd.host(), ClusterID: "c", NodeID: "n1", Leave: true})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer e.Close()
+	if err := e.WithHelper(t.Context(), toolbox.Helper{Project: "shop", Image: "app"}, func(string) error { return nil }); err != nil {
+		t.Fatal(err)
+	}
+	for i, step := range []struct {
+		project  string
+		removals int32
+		fails    bool
+	}{{"blog", 1, false}, {"shop", 2, true}, {"shop", 3, false}, {"shop", 3, false}} {
+		if _, err := e.UnusedFilesCopies(t.Context(), step.project); (err != nil) != step.fails || removals.Load() != step.removals {
+			t.Errorf("step %d: %d removals, want %d: %v", i, removals.Load(), step.removals, err)
+		}
+	}
+}
+
 // fillAfterHelpersDie writes an archive to the volumes, although the helpers that were started in advance have been killed. It
 // also checks that helpers that are never used are removed.
 func (e *Engine) fillAfterHelpersDie(t *testing.T, d *fsm.Deployment, names []string, archive *bytes.Buffer) {

@@ -7,6 +7,7 @@ import (
 	"context"
 	"errors"
 	"io"
+	"sync"
 	"sync/atomic"
 
 	cerrdefs "github.com/containerd/errdefs"
@@ -23,6 +24,7 @@ type Toolbox struct {
 
 	image         chan struct{} // held while the image is created
 	creatingImage atomic.Bool   // whether the image is being created, which is slow
+	leftovers     sync.Map      // the Helper of each container that could not be removed, by container ID
 }
 
 // New returns the Toolbox of a binary.
@@ -66,18 +68,38 @@ func (tb *Toolbox) WithHelper(ctx context.Context, h Helper, use func(id string)
 		return err
 	}
 	defer func() { // remove it even if it never started or does not exit
-		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), tb.Limits.Call)
-		defer cancel()
-		// Only an application's image declares anonymous volumes.
-		err := tb.API.ContainerRemove(ctx, id, container.RemoveOptions{Force: true, RemoveVolumes: h.Args == nil})
-		if cerrdefs.IsConflict(err) { // the engine is already removing it, and its volumes are in use until then
-			err = tb.WaitRemoved(ctx, id, err)
-		}
-		if daemon.IgnoreNotFound(err) != nil {
+		if err := tb.removeHelper(context.WithoutCancel(ctx), id, h); err != nil {
 			tb.Config.Logger.Warn("cannot remove a helper container", "container", id, "error", err)
 		}
 	}()
 	return use(id)
+}
+
+// removeHelper removes a helper container. If that fails, it records the container for RetryHelperRemovals.
+func (tb *Toolbox) removeHelper(ctx context.Context, id string, h Helper) error {
+	ctx, cancel := context.WithTimeout(ctx, tb.Limits.Call)
+	defer cancel()
+	// Only an application's image declares anonymous volumes.
+	err := tb.API.ContainerRemove(ctx, id, container.RemoveOptions{Force: true, RemoveVolumes: h.Args == nil})
+	if cerrdefs.IsConflict(err) { // the engine is already removing it, and its volumes are in use until then
+		err = tb.WaitRemoved(ctx, id, err)
+	}
+	if daemon.IgnoreNotFound(err) != nil {
+		tb.leftovers.Store(id, h)
+		return daemon.WrapError("remove helper container "+id, err)
+	}
+	tb.leftovers.Delete(id)
+	return nil
+}
+
+// RetryHelperRemovals retries the failed removals of a project's helper containers, which keep their volumes in use.
+func (tb *Toolbox) RetryHelperRemovals(ctx context.Context, project string) (err error) {
+	for id, h := range tb.leftovers.Range {
+		if h := h.(Helper); h.Project == project {
+			err = errors.Join(err, tb.removeHelper(ctx, id.(string), h))
+		}
+	}
+	return err
 }
 
 // createHelper creates a helper container. The engine removes it when it exits, even if this process is gone by then. If it

@@ -36,6 +36,9 @@ const (
 func (vm *Manager) filesVolumes(ctx context.Context, project, deployment string, temporary, onlyUnused bool) ([]*volume.Volume, error) {
 	args := daemon.Labelled(vm.Labels(daemon.Part{Role: roleFiles, Project: project, Deployment: deployment}))
 	if onlyUnused {
+		if err := vm.toolbox.RetryHelperRemovals(ctx, project); err != nil {
+			return nil, err
+		}
 		args.Add("dangling", "true")
 	}
 	listed, err := vm.ListVolumes(ctx, "the mounted files of project "+project, args)

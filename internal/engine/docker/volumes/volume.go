@@ -147,6 +147,9 @@ func (vm *Manager) dropVolume(ctx context.Context, project, name string) error {
 	if err := fault.Point("docker.discard.before"); err != nil {
 		return err
 	}
+	if err := vm.toolbox.RetryHelperRemovals(ctx, project); err != nil {
+		return err
+	}
 	err := vm.Call(ctx, "remove volume "+name, func(ctx context.Context) error { return vm.API.VolumeRemove(ctx, name, false) })
 	switch {
 	case cerrdefs.IsConflict(err):
