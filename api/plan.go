@@ -3,7 +3,7 @@ package api
 import "kontiki/fsm"
 
 // PlanRequest is the body of POST /api/projects/{project}/plan: a deployment request and what the caller knows about its files.
-// Only the names of variables matter; their values may be left empty.
+// The values of variables may be left empty. The plan lists a variable as updated unless the caller may deploy and its value is the live one.
 type PlanRequest struct {
 	Deploy
 	Kind fsm.ArtifactKind `json:"kind,omitempty"` // "" if unknown

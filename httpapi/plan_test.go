@@ -157,3 +157,36 @@ func TestPlanRefusesServicesUntilAllNodesAreUpgraded(t *testing.T) {
 	_, err := c.PlanDeploy(t.Context(), "shop", api.PlanRequest{Deploy: api.Deploy{Create: true}, Kind: fsm.ArtifactImage, Services: []string{"web"}})
 	wantCode(t, err, errs.UpgradePending)
 }
+
+func TestPlanListsOnlyChangedVariables(t *testing.T) {
+	g := newGroup(t, 1, nil)
+	c := g.client(t, adminSecret, 0)
+	g.must(t, fsm.ClusterLevel{Level: fsm.LevelNewest})
+	g.image(t, c, api.Deploy{Spec: api.Spec{Env: map[string]string{"SAME": "1", "OTHER": "2"}}}, "n1")
+	viewer, err := c.CreateToken(t.Context(), api.TokenCreate{Name: "viewer", Role: "viewer"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	spec := api.Spec{Env: map[string]string{"SAME": "1", "OTHER": "3"}}
+	byFlags := api.PlanRequest{Deploy: api.Deploy{Image: &fsm.Image{Reference: "nginx"}, Spec: spec}}
+	for name, tt := range map[string]struct {
+		token string
+		in    api.PlanRequest
+		want  []string
+	}{
+		"flags":        {adminSecret, byFlags, []string{"OTHER"}},
+		"project file": {adminSecret, api.PlanRequest{File: &spec}, []string{"OTHER"}},
+		"viewer":       {viewer.Secret, byFlags, []string{"OTHER", "SAME"}},
+	} {
+		plan, err := g.client(t, tt.token, 0).PlanDeploy(t.Context(), "app", tt.in)
+		var got []string
+		for _, change := range plan.Changes {
+			if change.Kind == api.ChangeVariable {
+				got = append(got, change.Name)
+			}
+		}
+		if err != nil || !slices.Equal(got, tt.want) {
+			t.Errorf("%s: the plan changes %q, want %q: %v", name, got, tt.want, err)
+		}
+	}
+}

@@ -20,7 +20,7 @@ type Draft struct {
 	Exclusive bool
 }
 
-// Placeholders returns dummy values for variables, because a plan needs only their names.
+// Placeholders returns dummy values for variables, which differ from all stored values.
 func Placeholders(env map[string]string) map[string]fsm.Sealed {
 	out := map[string]fsm.Sealed{}
 	for name := range env {

@@ -43,17 +43,38 @@ func (s *Handlers) PlanDeploy(c *rest.Call, in api.PlanRequest) error {
 	r.cmd.Spec.Env = deploy.Placeholders(in.Spec.Env)
 	base.Apply(&r.cmd, state.Level())
 	r.cmd.Source.Type = sourceType(in.Deploy)
-	plan := deploy.NewDraft(state, r.Deploy, r.cmd, in.Kind, in.File).Plan(state, s.Hosts(c.Request.Context()))
+	draft, live := deploy.NewDraft(state, r.Deploy, r.cmd, in.Kind, in.File), state.ActiveOf(state.Project(r.cmd.Project))
+	// A viewer must not be able to test guesses of a value. Anyone who may deploy can read it from a container.
+	if live != nil && c.Rights.Role(live.Project).Covers(fsm.Deployer) {
+		keepEqualValues(c, draft.Next.Spec.Env, live.Spec.Env, in)
+	}
+	plan := draft.Plan(state, s.Hosts(c.Request.Context()))
 	if in.Preview {
 		plan.Changes = deploy.WithPreviewServices(plan.Changes, in.Services)
 	} else {
-		live := state.ActiveOf(state.Project(r.cmd.Project))
 		plan.Changes = deploy.WithServices(state, plan.Changes, live, in.Services)
 		if in.VolumeUses != nil {
 			plan.Changes = append(plan.Changes, deploy.ServiceVolumes(state, live, in.VolumeUses, in.Services)...)
 		}
 	}
 	return c.Reply(http.StatusOK, plan)
+}
+
+// keepEqualValues replaces each placeholder in next with the live variable if the request gives it the same value. A value
+// that cannot be decrypted counts as changed.
+func keepEqualValues(c *rest.Call, next, live map[string]fsm.Sealed, in api.PlanRequest) {
+	for name, sealed := range live {
+		value, given := in.Spec.Env[name]
+		if !given && in.File != nil {
+			value, given = in.File.Env[name]
+		}
+		if placeholder, set := next[name]; !given || !set || placeholder.Box != nil {
+			continue
+		}
+		if current, err := c.Unseal("env/"+name, sealed); err == nil && current == value {
+			next[name] = sealed
+		}
+	}
 }
 
 func sourceType(in api.Deploy) fsm.SourceType {
