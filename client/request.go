@@ -16,6 +16,7 @@ import (
 	"kontiki/api"
 	"kontiki/errs"
 	"kontiki/internal/base/backoff"
+	"kontiki/internal/base/iofunc"
 )
 
 // slowest is the minimum rate, in bytes per second, at which a node is assumed to replicate an upload.
@@ -203,7 +204,7 @@ func (c *Client) attempt(ctx context.Context, k call, node *url.URL) (*response,
 		return nil, refusal(res, node)
 	}
 	upgraded, _ := res.Body.(io.ReadWriter)
-	return &response{node: node, header: res.Header, body: &touching{res.Body, touch}, close: done, upgraded: upgraded}, nil
+	return &response{node: node, header: res.Header, body: iofunc.AfterRead(res.Body, func(int64) { touch() }), close: done, upgraded: upgraded}, nil
 }
 
 // transmit sends the request. It calls abort if the transport panics, as a handler that is called in process does to abort

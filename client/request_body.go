@@ -43,19 +43,6 @@ func (b *content) detach() {
 	b.mu.Unlock()
 }
 
-// touching is a reader that calls touch after every read.
-type touching struct {
-	io.Reader
-	touch func()
-}
-
-// Read implements io.Reader.
-func (t *touching) Read(p []byte) (int, error) {
-	n, err := t.Reader.Read(p)
-	t.touch()
-	return n, err
-}
-
 var errUnrepeatable = errors.New("the stream was already sent to a node that failed")
 
 // oneShot is a stream that can be rewound only until it has been read.

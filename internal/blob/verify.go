@@ -5,11 +5,11 @@ import (
 	"crypto/sha256"
 	"encoding/hex"
 	"fmt"
-	"io"
 	"net/http"
 
 	"kontiki/errs"
 	"kontiki/internal/base/fault"
+	"kontiki/internal/base/iofunc"
 )
 
 // Verify reads a blob and returns a Digest error if its content does not match its digest. pace, if not nil, is called
@@ -21,7 +21,7 @@ func (s *Store) Verify(ctx context.Context, digest string, pace func(ctx context
 	}
 	defer f.Close()
 	hash := sha256.New()
-	size, err := copyLimited(ctx, hash, throttledReader{ctx, f, pace}, 0)
+	size, err := copyLimited(ctx, hash, iofunc.Throttled(ctx, f, pace), 0)
 	if err != nil {
 		return fmt.Errorf("failed to verify %s: %w", digest, err)
 	}
@@ -30,20 +30,6 @@ func (s *Store) Verify(ctx context.Context, digest string, pace func(ctx context
 			WithHint("remove the blob and fetch it from another node")
 	}
 	return nil
-}
-
-type throttledReader struct {
-	ctx      context.Context
-	r        io.Reader
-	throttle func(ctx context.Context, bytes int) error
-}
-
-func (p throttledReader) Read(b []byte) (int, error) {
-	n, err := p.r.Read(b)
-	if n > 0 && err == nil && p.throttle != nil {
-		err = p.throttle(p.ctx, n)
-	}
-	return n, err
 }
 
 // Refetch replaces a corrupt local blob with another node's copy, once that copy has been completely received and

@@ -5,6 +5,8 @@ import (
 	"io"
 	"sync/atomic"
 	"time"
+
+	"kontiki/internal/base/iofunc"
 )
 
 // Watchdog cancels an operation that stops making progress. Transfers and builds use it instead of a fixed timeout.
@@ -46,14 +48,6 @@ func (w *Watchdog) Stop() {
 func (w *Watchdog) Expired() bool { return w.expired.Load() }
 
 // Reader returns a reader that resets the watchdog on every read.
-func (w *Watchdog) Reader(r io.Reader) io.Reader { return watchedReader{r, w} }
-
-type watchedReader struct {
-	r        io.Reader
-	watchdog *Watchdog
-}
-
-func (r watchedReader) Read(b []byte) (int, error) {
-	defer r.watchdog.Reset()
-	return r.r.Read(b)
+func (w *Watchdog) Reader(r io.Reader) io.Reader {
+	return iofunc.AfterRead(r, func(int64) { w.Reset() })
 }

@@ -3,7 +3,6 @@ package source
 import (
 	"archive/tar"
 	"cmp"
-	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -18,6 +17,7 @@ import (
 	"kontiki/errs"
 	"kontiki/internal/base/bytesize"
 	"kontiki/internal/base/disk"
+	"kontiki/internal/base/iofunc"
 )
 
 // maxReportedLinks is the maximum number of dangling links that are reported by name.
@@ -247,7 +247,7 @@ func (l *layout) file(out *tar.Writer, f archiveFile, buf []byte) error {
 	if err := out.WriteHeader(h); err != nil {
 		return disk.Error(err, "pack %q", f.path)
 	}
-	n, err := io.CopyBuffer(struct{ io.Writer }{out}, contextReader{l.clone.ctx, in}, buf)
+	n, err := io.CopyBuffer(struct{ io.Writer }{out}, iofunc.WithContext(l.clone.ctx, in), buf)
 	if err != nil {
 		return disk.Error(err, "pack %q", f.path)
 	}
@@ -266,17 +266,4 @@ func (n *treeNode) content() (io.ReadCloser, error) {
 		return f, nil
 	}
 	return n.open()
-}
-
-// contextReader fails once its context is done.
-type contextReader struct {
-	ctx context.Context
-	r   io.Reader
-}
-
-func (r contextReader) Read(p []byte) (int, error) {
-	if err := r.ctx.Err(); err != nil {
-		return 0, err
-	}
-	return r.r.Read(p)
 }

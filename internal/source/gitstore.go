@@ -18,6 +18,7 @@ import (
 	"kontiki/errs"
 	"kontiki/internal/base/bytesize"
 	"kontiki/internal/base/disk"
+	"kontiki/internal/base/iofunc"
 )
 
 const (
@@ -42,7 +43,14 @@ func (c *clone) store(dir string, pack io.Reader) (*filesystem.Storage, error) {
 		return nil, disk.Error(err, "store the clone")
 	}
 	defer f.Close()
-	if _, err := io.CopyBuffer(struct{ io.Writer }{f}, &progressReader{clone: c, r: pack, next: progressInterval}, make([]byte, copySize)); err != nil {
+	nextReport := int64(progressInterval)
+	reported := iofunc.AfterRead(pack, func(received int64) {
+		if received >= nextReport {
+			c.progressf("%s received", bytesize.Format(received))
+			nextReport += progressInterval
+		}
+	})
+	if _, err := io.CopyBuffer(struct{ io.Writer }{f}, iofunc.WithContext(c.ctx, reported), make([]byte, copySize)); err != nil {
 		return nil, err
 	}
 	if err := c.checkAllowed(f); err != nil {
@@ -183,24 +191,4 @@ func (r *packReader) Seek(offset int64, whence int) (int64, error) {
 		return 0, err
 	}
 	return r.f.Seek(offset, whence)
-}
-
-// progressReader periodically reports the bytes received, and fails once the clone's context is done.
-type progressReader struct {
-	clone *clone
-	r     io.Reader
-	sum   int64
-	next  int64
-}
-
-func (p *progressReader) Read(b []byte) (int, error) {
-	if err := p.clone.ctx.Err(); err != nil {
-		return 0, err
-	}
-	n, err := p.r.Read(b)
-	if p.sum += int64(n); p.sum >= p.next {
-		p.clone.progressf("%s received", bytesize.Format(p.sum))
-		p.next += progressInterval
-	}
-	return n, err
 }

@@ -22,6 +22,7 @@ import (
 	"kontiki/errs"
 	"kontiki/internal/base/bytesize"
 	"kontiki/internal/base/disk"
+	"kontiki/internal/base/iofunc"
 )
 
 const (
@@ -151,7 +152,7 @@ func keepLFS(ctx context.Context, dir string, o lfsObject, content io.Reader) er
 		return disk.Error(err, "store an LFS file")
 	}
 	sum := sha256.New()
-	n, err := io.Copy(io.MultiWriter(f, sum), contextReader{ctx, io.LimitReader(content, o.Size+1)})
+	n, err := io.Copy(io.MultiWriter(f, sum), iofunc.WithContext(ctx, io.LimitReader(content, o.Size+1)))
 	if err = errors.Join(err, f.Close()); err != nil {
 		return disk.Error(err, "store an LFS file")
 	}

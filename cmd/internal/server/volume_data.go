@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"kontiki/cmd/internal/cli"
+	"kontiki/internal/base/iofunc"
 	"kontiki/internal/volume"
 	"kontiki/internal/volume/snapshot"
 	"kontiki/node"
@@ -58,23 +59,12 @@ func withExitCode(err error) error {
 // packVolumes writes a folder's content to standard output. Docker forwards a container's output for at most two
 // seconds after it exits, so if confirmed is set, packVolumes waits until the reader acknowledges the data by closing standard input.
 func packVolumes(a *cli.App, folder string, confirmed bool) error {
-	out := &countingWriter{w: a.Out}
+	var written int64
+	out := iofunc.AfterWrite(a.Out, func(total int64) { written = total })
 	if err := volume.Pack(folder, out); err != nil || !confirmed {
 		return err
 	}
-	fmt.Fprintln(a.Err, out.n)
+	fmt.Fprintln(a.Err, written)
 	_, err := io.Copy(io.Discard, a.In)
 	return err
-}
-
-// countingWriter counts the bytes written.
-type countingWriter struct {
-	w io.Writer
-	n int64
-}
-
-func (c *countingWriter) Write(b []byte) (int, error) {
-	n, err := c.w.Write(b)
-	c.n += int64(n)
-	return n, err
 }

@@ -10,6 +10,7 @@ import (
 
 	"kontiki/fsm"
 	"kontiki/internal/agent"
+	"kontiki/internal/base/iofunc"
 	"kontiki/internal/build"
 	"kontiki/internal/source"
 	"kontiki/internal/static"
@@ -99,22 +100,7 @@ func (s Store) Verify(ctx context.Context, d *fsm.Deployment, manifest agent.Blo
 	if pace == nil {
 		return s.Sites.Verify(d.Project, d.ID, m, nil)
 	}
-	return s.Sites.Verify(d.Project, d.ID, m, func(r io.Reader) io.Reader { return throttledReader{ctx, r, pace} })
-}
-
-// throttledReader is a rate-limited reader.
-type throttledReader struct {
-	ctx      context.Context
-	r        io.Reader
-	throttle agent.Throttle
-}
-
-func (s throttledReader) Read(b []byte) (int, error) {
-	n, err := s.r.Read(b)
-	if n > 0 && err == nil {
-		err = s.throttle(s.ctx, n)
-	}
-	return n, err
+	return s.Sites.Verify(d.Project, d.ID, m, func(r io.Reader) io.Reader { return iofunc.Throttled(ctx, r, pace) })
 }
 
 // Releases implements agent.Inspector.

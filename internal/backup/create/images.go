@@ -9,6 +9,7 @@ import (
 	"kontiki/errs"
 	"kontiki/fsm"
 	"kontiki/internal/backup"
+	"kontiki/internal/base/iofunc"
 	"kontiki/internal/blob"
 )
 
@@ -29,7 +30,7 @@ func addImages(ctx context.Context, images Images, hold *blob.Hold, c *backup.Co
 		}
 		var ref blob.Ref
 		err := images.Export(ctx, image.ID, image.Reference, func(r io.Reader) (err error) {
-			ref, err = hold.Put(ctx, &progressReader{r, progress}, 0)
+			ref, err = hold.Put(ctx, iofunc.BeforeRead(r, progress), 0)
 			return err
 		})
 		switch {

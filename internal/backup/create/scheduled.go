@@ -14,6 +14,7 @@ import (
 	"kontiki/internal/backup"
 	"kontiki/internal/backup/schedule"
 	"kontiki/internal/backup/store"
+	"kontiki/internal/base/iofunc"
 )
 
 // openDestination opens the destination of a backup.
@@ -54,7 +55,7 @@ func (c *Creator) Create(ctx context.Context, b *fsm.Backup, progress func(size 
 		return schedule.Created{}, err
 	}
 	file, err := to.Put(ctx, b.Name, p.size(), func(w io.Writer) error {
-		if err := p.write(&progressWriter{w: w, report: progress}); err != nil {
+		if err := p.write(iofunc.AfterWrite(w, progress)); err != nil {
 			return err
 		}
 		return commit()
@@ -104,20 +105,6 @@ func (c *Creator) removePartial(ctx context.Context, at store.Store, b *fsm.Back
 		}
 	}
 	return nil
-}
-
-// progressWriter is a writer that reports the number of bytes written so far.
-type progressWriter struct {
-	w      io.Writer
-	n      int64
-	report func(int64)
-}
-
-func (t *progressWriter) Write(b []byte) (int, error) {
-	n, err := t.w.Write(b)
-	t.n += int64(n)
-	t.report(t.n)
-	return n, err
 }
 
 // Remove deletes a scheduled backup and the partial files of its abandoned attempts.

@@ -12,6 +12,7 @@ import (
 	"kontiki/errs"
 	"kontiki/fsm"
 	"kontiki/internal/backup"
+	"kontiki/internal/base/iofunc"
 	"kontiki/internal/blob"
 )
 
@@ -122,7 +123,7 @@ func readStaged(ctx context.Context, volumes Volumes, k fsm.KeptVolumes, hold *b
 		return err
 	}
 	defer r.Close()
-	_, err = hold.PutExpect(ctx, k.Digest, k.Size, &progressReader{r, progress})
+	_, err = hold.PutExpect(ctx, k.Digest, k.Size, iofunc.BeforeRead(r, progress))
 	return err
 }
 
@@ -166,7 +167,7 @@ func readVolumes(ctx context.Context, volumes Volumes, data *backup.VolumeData, 
 	} else if err != nil {
 		return err
 	}
-	ref, err := hold.Put(ctx, io.MultiReader(strings.NewReader(string(first)), &progressReader{r, progress}), 0)
+	ref, err := hold.Put(ctx, io.MultiReader(strings.NewReader(string(first)), iofunc.BeforeRead(r, progress)), 0)
 	if err != nil {
 		return err
 	}
@@ -174,15 +175,4 @@ func readVolumes(ctx context.Context, volumes Volumes, data *backup.VolumeData, 
 		data.Names, data.Digest, data.Size = found, ref.Digest, ref.Size
 	}
 	return nil
-}
-
-// progressReader is a reader that calls progress on every read.
-type progressReader struct {
-	r        io.Reader
-	progress func()
-}
-
-func (l *progressReader) Read(b []byte) (int, error) {
-	l.progress()
-	return l.r.Read(b)
 }

@@ -14,6 +14,7 @@ import (
 	"strings"
 
 	"kontiki/errs"
+	"kontiki/internal/base/iofunc"
 )
 
 // Destination is a backup destination.
@@ -82,8 +83,11 @@ func (c *counted) file() File {
 
 // same reads a file back and compares it with what was written.
 func same(ctx context.Context, r io.Reader, alive func(), written File, where string) error {
+	if alive != nil {
+		r = iofunc.BeforeRead(r, alive)
+	}
 	back := counting(io.Discard)
-	if _, err := io.Copy(back, &reading{ctx, r, alive}); err != nil {
+	if _, err := io.Copy(back, iofunc.WithContext(ctx, r)); err != nil {
 		return fmt.Errorf("failed to read %s after writing it: %w", where, err)
 	}
 	if got := back.file(); got != written {
@@ -91,23 +95,6 @@ func same(ctx context.Context, r io.Reader, alive func(), written File, where st
 			WithHint("check the disk and the network for data corruption, or choose another destination: kontiki settings set backup_to=…")
 	}
 	return nil
-}
-
-// reading is a reader that reports progress and fails once its context is done.
-type reading struct {
-	ctx   context.Context
-	r     io.Reader
-	alive func()
-}
-
-func (c *reading) Read(b []byte) (int, error) {
-	if err := c.ctx.Err(); err != nil {
-		return 0, err
-	}
-	if c.alive != nil {
-		c.alive()
-	}
-	return c.r.Read(b)
 }
 
 // transport returns a copy of http.DefaultTransport with its own connections.

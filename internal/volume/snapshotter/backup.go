@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"kontiki/errs"
+	"kontiki/internal/base/iofunc"
 	"kontiki/internal/engine"
 	"kontiki/internal/volume/snapshot"
 )
@@ -67,7 +68,7 @@ func (m *Snapshotter) exportTemporary(ctx context.Context, project string, names
 	err = retryScan(func() error {
 		builder := m.Store.NewBuilder(key, previous)
 		return m.Engine.ScanVolumes(ctx, project, names, names, maxPause, func(in io.Writer, out io.Reader, pause engine.Pause) (err error) {
-			result, err = builder.Create(ctx, in, io.TeeReader(out, progressWriter(progress)), pause)
+			result, err = builder.Create(ctx, in, io.TeeReader(out, iofunc.AfterWrite(io.Discard, func(int64) { progress() })), pause)
 			return err
 		})
 	})
@@ -75,12 +76,4 @@ func (m *Snapshotter) exportTemporary(ctx context.Context, project string, names
 		return errs.CodeOf(err) == errs.DiskFull, err
 	}
 	return false, m.Store.Export(ctx, key, result.Root, names, w)
-}
-
-// progressWriter is called for each write.
-type progressWriter func()
-
-func (p progressWriter) Write(b []byte) (int, error) {
-	p()
-	return len(b), nil
 }

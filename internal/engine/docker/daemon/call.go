@@ -126,11 +126,6 @@ func ReadMessages(r io.Reader, each func(Message)) error {
 	}
 }
 
-// ReaderFunc adapts a function to io.Reader.
-type ReaderFunc func([]byte) (int, error)
-
-func (f ReaderFunc) Read(b []byte) (int, error) { return f(b) }
-
 // Transfer runs a call that times out only if it stops making progress. It returns the same error codes as call.
 func (cli *Client) Transfer(ctx context.Context, action string, f func(context.Context, *engine.Watchdog) error) error {
 	watched, dog := engine.NewWatchdog(ctx, cli.Limits.Idle)
@@ -142,11 +137,6 @@ func (cli *Client) Transfer(ctx context.Context, action string, f func(context.C
 	}
 	return WrapError(action, err)
 }
-
-// WriterFunc adapts a function to io.Writer.
-type WriterFunc func([]byte) (int, error)
-
-func (f WriterFunc) Write(b []byte) (int, error) { return f(b) }
 
 // Concurrently calls f for 0 to n-1, at most limit at a time, and waits for all calls.
 func Concurrently(n, limit int, f func(i int)) {

@@ -9,7 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"kontiki/internal/engine/docker/daemon"
+	"kontiki/internal/base/iofunc"
 )
 
 func TestOutputIsReadAheadOnceTheProcessHasExited(t *testing.T) {
@@ -17,7 +17,7 @@ func TestOutputIsReadAheadOnceTheProcessHasExited(t *testing.T) {
 		want := bytes.Repeat([]byte("output"), 400_000)
 		var exited atomic.Bool
 		var read atomic.Int64
-		source := io.TeeReader(bytes.NewReader(want), daemon.WriterFunc(func(b []byte) (int, error) { read.Add(int64(len(b))); return len(b), nil }))
+		source := io.TeeReader(bytes.NewReader(want), iofunc.Writer(func(b []byte) (int, error) { read.Add(int64(len(b))); return len(b), nil }))
 		r := readAhead(t.Context(), source, func(context.Context) bool { return !exited.Load() })
 		if time.Sleep(time.Minute); read.Load() != runningChunks*outputChunk {
 			t.Errorf("read %d bytes ahead of a running process", read.Load())

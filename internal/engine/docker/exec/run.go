@@ -16,6 +16,7 @@ import (
 	"kontiki/api"
 	"kontiki/errs"
 	"kontiki/fsm"
+	"kontiki/internal/base/iofunc"
 	"kontiki/internal/engine"
 	"kontiki/internal/engine/docker/containers"
 	"kontiki/internal/engine/docker/daemon"
@@ -76,7 +77,7 @@ var initFailure = regexp.MustCompile(`^\[FATAL tini \(\d+\)\] exec (.+) failed: 
 func (p *runProcess) Wait(ctx context.Context, stdout, stderr io.Writer) (int, error) {
 	var head []byte
 	record := func(w io.Writer) io.Writer {
-		return daemon.WriterFunc(func(b []byte) (int, error) {
+		return iofunc.Writer(func(b []byte) (int, error) {
 			head = append(head, b[:min(len(b), 512-len(head))]...)
 			return w.Write(b)
 		})

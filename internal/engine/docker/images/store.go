@@ -16,6 +16,7 @@ import (
 	"kontiki/errs"
 	"kontiki/fsm"
 	"kontiki/internal/base/fault"
+	"kontiki/internal/base/iofunc"
 	"kontiki/internal/engine"
 	"kontiki/internal/engine/buildkit"
 	"kontiki/internal/engine/docker/daemon"
@@ -132,7 +133,7 @@ func (st *Store) Save(ctx context.Context, ref fsm.ImageRef, w io.Writer) error 
 			return err
 		}
 		defer r.Close()
-		_, err = io.Copy(daemon.WriterFunc(func(b []byte) (int, error) {
+		_, err = io.Copy(iofunc.Writer(func(b []byte) (int, error) {
 			n, err := w.Write(b)
 			written = err
 			return n, err
@@ -201,7 +202,7 @@ func (st *Store) load(ctx context.Context, archive io.Reader, name string) (load
 	r, found, stop := retagArchive(archive, name)
 	defer func() { stop(); holds = *found }()
 	var failed error // an error from r is not an engine error
-	source := daemon.ReaderFunc(func(b []byte) (int, error) {
+	source := iofunc.Reader(func(b []byte) (int, error) {
 		n, err := r.Read(b)
 		if err != nil && err != io.EOF {
 			failed = err

@@ -20,6 +20,7 @@ import (
 
 	"kontiki/errs"
 	"kontiki/internal/base/fault"
+	"kontiki/internal/base/iofunc"
 	"kontiki/internal/engine"
 	"kontiki/internal/engine/docker/daemon"
 )
@@ -210,22 +211,9 @@ func pack(w io.Writer, path string, progress engine.ProgressFunc) error {
 	if err := t.WriteHeader(&tar.Header{Name: BinaryPath[1:], Mode: 0o755, Size: info.Size(), Typeflag: tar.TypeReg}); err != nil {
 		return fmt.Errorf("failed to pack the static site server's binary: %w", err)
 	}
-	if _, err := io.Copy(t, &progressReader{r: f, size: info.Size(), progress: progress}); err != nil {
+	report := func(read int64) { progress("", int(read*100/max(info.Size(), 1))) }
+	if _, err := io.Copy(t, iofunc.AfterRead(f, report)); err != nil {
 		return fmt.Errorf("failed to pack the static site server's binary: %w", err)
 	}
 	return t.Close()
-}
-
-// progressReader is a reader that reports its progress.
-type progressReader struct {
-	r          io.Reader
-	read, size int64
-	progress   engine.ProgressFunc
-}
-
-func (t *progressReader) Read(b []byte) (int, error) {
-	n, err := t.r.Read(b)
-	t.read += int64(n)
-	t.progress("", int(t.read*100/max(t.size, 1)))
-	return n, err
 }

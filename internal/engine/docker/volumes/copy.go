@@ -14,6 +14,7 @@ import (
 	"github.com/docker/docker/api/types/mount"
 
 	"kontiki/errs"
+	"kontiki/internal/base/iofunc"
 	"kontiki/internal/engine"
 	"kontiki/internal/engine/docker/daemon"
 	"kontiki/internal/engine/docker/toolbox"
@@ -70,7 +71,7 @@ func (vm *Manager) PackVolumes(ctx context.Context, project string, names []stri
 			return err
 		}
 		_, err = vm.WhilePaused(ctx, users, vm.Limits.PackLease, func(ctx context.Context, renew func()) error {
-			return vm.toolbox.Stream(ctx, id, nil, daemon.WriterFunc(func(b []byte) (int, error) { renew(); return w.Write(b) }))
+			return vm.toolbox.Stream(ctx, id, nil, iofunc.Writer(func(b []byte) (int, error) { renew(); return w.Write(b) }))
 		})
 		return err
 	})

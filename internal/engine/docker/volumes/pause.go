@@ -22,6 +22,7 @@ import (
 	"github.com/docker/docker/api/types/mount"
 
 	"kontiki/errs"
+	"kontiki/internal/base/iofunc"
 	"kontiki/internal/engine"
 	"kontiki/internal/engine/docker/daemon"
 	"kontiki/internal/engine/docker/toolbox"
@@ -117,7 +118,7 @@ func withLease(ctx context.Context, lease time.Duration, in io.Reader) (context.
 	ctx, cancel := context.WithCancelCause(ctx)
 	expiry := time.AfterFunc(lease, func() { cancel(fmt.Errorf("%w of %s", volume.ErrPauseLimit, lease)) })
 	go func() {
-		_, _ = io.Copy(daemon.WriterFunc(func(b []byte) (int, error) { expiry.Reset(lease); return len(b), nil }), in) // a read error also releases the pause
+		_, _ = io.Copy(iofunc.Writer(func(b []byte) (int, error) { expiry.Reset(lease); return len(b), nil }), in) // a read error also releases the pause
 		cancel(io.EOF)
 	}()
 	return ctx, func() { expiry.Stop(); cancel(nil) }
@@ -154,7 +155,7 @@ func (vm *Manager) WhilePaused(ctx context.Context, ids []string, duration time.
 		"--image", vm.toolbox.Binary.Tag(), "--cluster", vm.Config.ClusterID, "--node", vm.Config.NodeID}, ids...)...)
 	cmd.Env = append(os.Environ(), "DOCKER_HOST="+vm.Host())
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true} // signals to the node's process group must not reach the watchdog
-	cmd.Stdout, cmd.Stderr = daemon.WriterFunc(func(b []byte) (int, error) { ready(); return stdout.Write(b) }), &stderr
+	cmd.Stdout, cmd.Stderr = iofunc.Writer(func(b []byte) (int, error) { ready(); return stdout.Write(b) }), &stderr
 	lease, err := cmd.StdinPipe()
 	if err == nil {
 		err = cmd.Start()
