@@ -1,6 +1,7 @@
 package agent
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"log/slog"
@@ -129,12 +130,8 @@ type job struct {
 
 // New returns a new agent.
 func New(cfg Config) *Agent {
-	if cfg.Heartbeat == 0 {
-		cfg.Heartbeat = 15 * time.Second
-	}
-	if cfg.Jobs == 0 {
-		cfg.Jobs = 32
-	}
+	cfg.Heartbeat = cmp.Or(cfg.Heartbeat, 15*time.Second)
+	cfg.Jobs = cmp.Or(cfg.Jobs, 32)
 	if cfg.Apps.Mask == nil { // without a masker, redact any text that may contain a secret
 		cfg.Apps.Mask = func([]string) func(string) string { return func(string) string { return "(redacted)" } }
 	}

@@ -96,8 +96,7 @@ func parse(file string, content []byte, example string) (*item, error) {
 	}
 	tree, err := parser.Parse(tokens, 0, parser.AllowDuplicateMapKey())
 	if err != nil {
-		var syntax *yaml.SyntaxError
-		if errors.As(err, &syntax) && syntax.Token != nil {
+		if syntax, ok := errors.AsType[*yaml.SyntaxError](err); ok && syntax.Token != nil {
 			return nil, bad(file, syntax.Token.Position.Line, "", hint, "%s", quoted.ReplaceAllString(syntax.Message, "…"))
 		}
 		return nil, bad(file, 1, "", hint, "%w", err)

@@ -103,13 +103,8 @@ func audit(v *request) (view, error) {
 }
 
 // exportAudit streams the API's export to the client.
-func (s *server) exportAudit(w http.ResponseWriter, r *http.Request) {
-	token := tokenOf(r)
-	if token == "" {
-		redirectToSignIn(w, r)
-		return
-	}
-	a := s.client(r, token)
+func (s *server) exportAudit(w http.ResponseWriter, r *http.Request, v *request) {
+	a := v.api
 	a.download, a.relayErrors = w, true
 	_ = a.ExportAudit(r.Context(), auditFilter(r.URL.Query()), r.URL.Query().Get("format"), io.Discard) // the API has sent the error as JSON
 }

@@ -44,7 +44,7 @@ type backupKey struct {
 
 // backupPages registers the backups page and its forms.
 func (s *server) backupPages() {
-	s.pages.HandleFunc("POST /backups/download", s.downloadBackup)
+	s.pages.HandleFunc("POST /backups/download", s.signedIn(s.downloadBackup))
 	s.handleForm("POST /backups", func(v *request) (string, error) {
 		return "/settings/backups", errOf(v.api.AskBackup(v.Context()))
 	})
@@ -109,13 +109,7 @@ func (v *request) generateBackupKey(group api.SettingGroup, now fsm.Settings) er
 }
 
 // downloadBackup creates a backup and streams it to the browser.
-func (s *server) downloadBackup(w http.ResponseWriter, r *http.Request) {
-	token := tokenOf(r)
-	if token == "" {
-		redirectToSignIn(w, r)
-		return
-	}
-	v := s.newRequest(r, token)
+func (s *server) downloadBackup(w http.ResponseWriter, r *http.Request, v *request) {
 	r.Body = http.MaxBytesReader(w, r.Body, maxActionSize)
 	if err := s.checkOrigin(r); err != nil {
 		respondToForm(w, v, err)

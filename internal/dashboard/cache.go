@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"log/slog"
+	"maps"
 	"runtime/debug"
 	"sync"
 	"time"
@@ -85,11 +86,7 @@ func (k *cachedRead[T]) get(v *request, read func(*apiClient, context.Context) (
 	}
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	for token, d := range k.by {
-		if v.now.Sub(d.at) > cacheTTL {
-			delete(k.by, token)
-		}
-	}
+	maps.DeleteFunc(k.by, func(_ string, d indexed[T]) bool { return v.now.Sub(d.at) > cacheTTL })
 	if k.by == nil {
 		k.by = map[string]indexed[T]{}
 	}

@@ -2,6 +2,7 @@ package dashboard
 
 import (
 	"context"
+	"maps"
 	"net/http"
 	"net/url"
 	"sync"
@@ -28,9 +29,7 @@ func (s *server) logEvents(w http.ResponseWriter, r *http.Request) {
 // proxy proxies an API stream, adding the token that a browser's EventSource cannot send.
 func (s *server) proxy(w http.ResponseWriter, r *http.Request, path string, query url.Values) {
 	q := r.URL.Query()
-	for name, v := range query {
-		q[name] = v
-	}
+	maps.Copy(q, query)
 	// Forward HEAD as HEAD, so that the API does not start an endless stream.
 	req, err := http.NewRequestWithContext(r.Context(), r.Method, path+"?"+q.Encode(), nil)
 	if err != nil {

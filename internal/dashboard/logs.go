@@ -236,13 +236,7 @@ func (v *request) readLogs(in logQuery, parts int, take func(api.ProjectLogs) er
 }
 
 // download sends the selected time range as text, up to the time of the request.
-func (s *server) download(w http.ResponseWriter, r *http.Request) {
-	token := tokenOf(r)
-	if token == "" {
-		redirectToSignIn(w, r)
-		return
-	}
-	v := s.newRequest(r, token)
+func (s *server) download(w http.ResponseWriter, r *http.Request, v *request) {
 	in, _, err := v.logQuery()
 	var recent []fsm.Deployment
 	if err == nil {
@@ -252,9 +246,7 @@ func (s *server) download(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, err.Error(), errs.Status(errs.CodeOf(err)))
 		return
 	}
-	if in.until == 0 {
-		in.until = fsm.Time(v.now.UnixMilli())
-	}
+	in.until = cmp.Or(in.until, fsm.Time(v.now.UnixMilli()))
 	h := w.Header()
 	h.Set("Content-Type", "text/plain; charset=utf-8")
 	h.Set("Content-Disposition", fmt.Sprintf("attachment; filename=%q", in.project+".log"))

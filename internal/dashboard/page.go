@@ -35,15 +35,20 @@ func (s *server) newRequest(r *http.Request, token string) *request {
 	return &request{Request: r, server: s, api: s.client(r, token), now: time.Now()}
 }
 
+// signedIn calls serve for users who have a token, and redirects others to the sign-in page.
+func (s *server) signedIn(serve func(http.ResponseWriter, *http.Request, *request)) http.HandlerFunc {
+	return func(w http.ResponseWriter, r *http.Request) {
+		if token := tokenOf(r); token != "" {
+			serve(w, r, s.newRequest(r, token))
+		} else {
+			redirectToSignIn(w, r)
+		}
+	}
+}
+
 // page renders a page for signed-in users and redirects others to the sign-in page.
 func (s *server) page(show func(*request) (view, error)) http.HandlerFunc {
-	return func(w http.ResponseWriter, r *http.Request) {
-		token := tokenOf(r)
-		if token == "" {
-			redirectToSignIn(w, r)
-			return
-		}
-		v := s.newRequest(r, token)
+	return s.signedIn(func(w http.ResponseWriter, r *http.Request, v *request) {
 		f, err := v.loadLayout()
 		shown := view{}
 		if err == nil {
@@ -62,7 +67,7 @@ func (s *server) page(show func(*request) (view, error)) http.HandlerFunc {
 		}
 		f.fill(v, shown)
 		render(w, status, f)
-	}
+	})
 }
 
 func notFoundPage(v *request) (view, error) {

@@ -17,7 +17,7 @@ func (s *server) userPages() {
 	s.pages.HandleFunc("GET /people", s.page(listUsers))
 	s.pages.HandleFunc("GET /people/{name}", s.page(showUser))
 	s.pages.HandleFunc("GET /login", s.page(confirmLogin))
-	s.pages.HandleFunc("POST /password", s.changePassword)
+	s.pages.HandleFunc("POST /password", s.signedIn(s.changePassword))
 	s.handleSecretForm("POST /people", addUser)
 	s.handleSecretForm("POST /people/{name}/invite", inviteUser)
 	s.handleSecretForm("POST /tokens", createToken)
@@ -113,13 +113,7 @@ func endSessions(v *request) (string, error) {
 }
 
 // changePassword changes the signed-in user's password.
-func (s *server) changePassword(w http.ResponseWriter, r *http.Request) {
-	token := tokenOf(r)
-	if token == "" {
-		redirectToSignIn(w, r)
-		return
-	}
-	v := s.newRequest(r, token)
+func (s *server) changePassword(w http.ResponseWriter, r *http.Request, v *request) {
 	_, err := s.openForm(w, r)
 	var me api.Me
 	if err == nil {

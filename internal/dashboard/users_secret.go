@@ -16,13 +16,7 @@ type secret struct {
 
 // handleSecretForm registers a form whose response contains a secret. With JavaScript, the secret replaces the form.
 func (s *server) handleSecretForm(pattern string, do func(*request) (secret, error)) {
-	s.pages.HandleFunc(pattern, func(w http.ResponseWriter, r *http.Request) {
-		token := tokenOf(r)
-		if token == "" {
-			redirectToSignIn(w, r)
-			return
-		}
-		v := s.newRequest(r, token)
+	s.pages.HandleFunc(pattern, s.signedIn(func(w http.ResponseWriter, r *http.Request, v *request) {
 		r.Body = http.MaxBytesReader(w, r.Body, maxActionSize)
 		made, err := secret{}, s.checkOrigin(r)
 		if err == nil {
@@ -42,5 +36,5 @@ func (s *server) handleSecretForm(pattern string, do func(*request) (secret, err
 		f, _ := v.loadLayout() // render even after an error, because this is the only chance to show the secret
 		f.fill(v, view{name: "secret", title: made.What, data: made})
 		render(w, http.StatusOK, f)
-	})
+	}))
 }

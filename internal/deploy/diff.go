@@ -1,6 +1,7 @@
 package deploy
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"reflect"
@@ -14,10 +15,7 @@ import (
 // Changes compares a pending deployment with the current state of its project. unread lists the kinds of settings
 // that are still unknown because the project file has not been read.
 func Changes(s *fsm.State, next *fsm.Deployment, unread ...api.ChangeKind) []api.PlanChange {
-	project := s.Project(next.Project)
-	if project == nil {
-		project = &fsm.Project{}
-	}
+	project := cmp.Or(s.Project(next.Project), &fsm.Project{})
 	live := s.ActiveOf(project)
 	before, after := next.Spec, next.Spec
 	switch {

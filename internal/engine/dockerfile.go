@@ -29,8 +29,7 @@ func CheckDockerfile(name string, text []byte) error {
 	}
 	err = LocateInDockerfile(name, err)
 	place := ""
-	var wrong *DockerfileError
-	if errors.As(err, &wrong) {
+	if wrong, ok := errors.AsType[*DockerfileError](err); ok {
 		place = wrong.Place
 	}
 	said := parserPrefix.ReplaceAllString(strings.TrimRight(err.Error(), ": "), "")
@@ -72,8 +71,7 @@ func (e *DockerfileError) Unwrap() error { return e.err }
 // LocateInDockerfile converts a BuildKit parser error that has a line number to a DockerfileError. It returns other
 // errors unchanged.
 func LocateInDockerfile(name string, err error) error {
-	var at *parser.LocationError
-	if errors.As(err, &at) && len(at.Locations) > 0 {
+	if at, ok := errors.AsType[*parser.LocationError](err); ok && len(at.Locations) > 0 {
 		return &DockerfileError{Place: placeIn(name, at.Locations[0]), err: err}
 	}
 	return err

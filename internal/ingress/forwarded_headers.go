@@ -116,11 +116,7 @@ func userRequest(r *http.Request, by sender) *http.Request {
 	if r.Header == nil {
 		r.Header = http.Header{}
 	}
-	for name := range r.Header {
-		if isOwn(name) || isForwardingHeader(name, by.trusted) {
-			delete(r.Header, name)
-		}
-	}
+	maps.DeleteFunc(r.Header, func(name string, _ []string) bool { return isOwn(name) || isForwardingHeader(name, by.trusted) })
 	if cookies := r.Header["Cookie"]; len(cookies) > 0 && strings.Contains(strings.Join(cookies, ";"), dashboardToken) {
 		withoutToken(r)
 	}

@@ -1,6 +1,7 @@
 package ingress
 
 import (
+	"cmp"
 	"math"
 	"net/http"
 	"strconv"
@@ -113,9 +114,7 @@ func (g *Ingress) lookup(s *fsm.State, host string) *hostEntry {
 	}
 	d, project := s.Deployment(p.Deployment), s.Project(p.Project)
 	active := s.ActiveOf(project)
-	if active == nil {
-		active = d
-	}
+	active = cmp.Or(active, d)
 	p.https, p.until, p.closed, p.limits = active.Spec.Edge.HTTPS.Effective(), certified(s, p.name), project.Maintenance, d.Spec.Edge.Limits
 	if p.passthrough = s.PassthroughOwner(p.name) != nil; p.passthrough {
 		if p.until = math.MaxInt64; p.https != fsm.HTTPSOnly { // the service has the certificate, and decides whether to redirect

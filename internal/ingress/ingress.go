@@ -112,9 +112,7 @@ type Ingress struct {
 
 // New returns the node's ingress.
 func New(cfg Config) *Ingress {
-	if cfg.Logger == nil {
-		cfg.Logger = slog.Default()
-	}
+	cfg.Logger = cmp.Or(cfg.Logger, slog.Default())
 	return &Ingress{cfg: cfg, node: []string{cfg.NodeID}, secret: rand.Text(), pingTimeout: pingTimeout, lag: mostLag, await: startTimeout, starts: newStarts(),
 		relays: proxy.NewForwarder(cfg.Logger), localTraffic: traffic{began: time.Now()}}
 }

@@ -1,6 +1,7 @@
 package ingress
 
 import (
+	"maps"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -100,11 +101,7 @@ func (s *suspects) has(node, deployment string) bool {
 // expire forgets old failures. The caller must hold mu.
 func (s *suspects) expire() {
 	now := time.Now()
-	for who, until := range s.until {
-		if now.After(until) {
-			delete(s.until, who)
-		}
-	}
+	maps.DeleteFunc(s.until, func(_ suspect, until time.Time) bool { return now.After(until) })
 	s.count.Store(int32(len(s.until)))
 }
 

@@ -3,6 +3,7 @@ package ingress
 import (
 	"context"
 	"errors"
+	"maps"
 	"net/http"
 	"sync"
 	"time"
@@ -73,11 +74,7 @@ func (w *starts) renew(pause time.Duration) {
 	for deployment := range w.used {
 		w.requestLocked(deployment, pause)
 	}
-	for deployment, at := range w.requested {
-		if time.Since(at) > 2*pause {
-			delete(w.requested, deployment)
-		}
-	}
+	maps.DeleteFunc(w.requested, func(_ string, at time.Time) bool { return time.Since(at) > 2*pause })
 }
 
 // renewal returns the interval between start requests for a deployment in use: a quarter of its idle timeout.

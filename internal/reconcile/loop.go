@@ -1,6 +1,7 @@
 package reconcile
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"log/slog"
@@ -75,9 +76,7 @@ type rounds struct {
 
 // NewLoop returns a new loop. Each term gets its own, so that observations from an earlier term are never used.
 func NewLoop(cfg Config) *Loop {
-	if cfg.Tick == 0 {
-		cfg.Tick = 200 * time.Millisecond
-	}
+	cfg.Tick = cmp.Or(cfg.Tick, 200*time.Millisecond)
 	return &Loop{cfg: cfg, poller: newPoller(&cfg), collected: map[string]inventory.Report{}, triggers: make(chan *triggerRequest), done: make(chan struct{})}
 }
 
@@ -242,9 +241,7 @@ func (l *Loop) scope(s *fsm.State, now time.Time) (scope map[string]bool, everyt
 	}
 	l.dueNotes(scope, now)
 	every := l.cfg.Full
-	if every == 0 {
-		every = s.Settings().FullPass.Std()
-	}
+	every = cmp.Or(every, s.Settings().FullPass.Std())
 	everything = nodes != l.nodes || now.Sub(l.full) >= every
 	if everything {
 		l.nodes, l.full = nodes, now

@@ -52,12 +52,9 @@ func (p *planner) canLeave(n *fsm.Node) bool {
 
 // placeable reports whether any ready node could run the deployment.
 func (p *planner) placeable(d *fsm.Deployment) bool {
-	for _, n := range p.nodes {
-		if p.scheduler().Eligible(d, n) && p.s.CheckVolumePlacement(d, n.ID) == nil {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(p.nodes, func(n *fsm.Node) bool {
+		return p.scheduler().Eligible(d, n) && p.s.CheckVolumePlacement(d, n.ID) == nil
+	})
 }
 
 // serves reports whether a schedulable node with a working engine serves the deployment.

@@ -2,6 +2,7 @@ package reconcile
 
 import (
 	"context"
+	"maps"
 	"slices"
 	"time"
 
@@ -206,11 +207,7 @@ func (l *pollSchedule) recordHealth(b fsm.Body, index uint64) {
 
 // debounce drops health updates that come too soon after the previous one, and schedules them to be recomputed later.
 func (l *Loop) debounce(s *fsm.State, bodies []fsm.Body, now time.Time) []fsm.Body {
-	for id, at := range l.notes {
-		if now.Sub(at) >= notePause {
-			delete(l.notes, id)
-		}
-	}
+	maps.DeleteFunc(l.notes, func(_ string, at time.Time) bool { return now.Sub(at) >= notePause })
 	return slices.DeleteFunc(bodies, func(b fsm.Body) bool {
 		note, ok := b.(fsm.HealthNote)
 		if !ok {

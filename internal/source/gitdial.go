@@ -1,6 +1,7 @@
 package source
 
 import (
+	"cmp"
 	"context"
 	"crypto/x509"
 	"fmt"
@@ -55,9 +56,7 @@ func newGuard(n network, rules GitRules) *guard {
 func (g *guard) reject(err error) error {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if g.fault == nil {
-		g.fault = err
-	}
+	g.fault = cmp.Or(g.fault, err)
 	return err
 }
 

@@ -1,6 +1,7 @@
 package source
 
 import (
+	"cmp"
 	"fmt"
 	"net"
 	"net/netip"
@@ -113,9 +114,7 @@ func parseSchemeURL(address string) (gitURL, error) {
 		return gitURL{}, badURL(address, "the URL has no path")
 	}
 	port := u.Port()
-	if port == "" {
-		port = map[string]string{"https": defaultHTTP, "ssh": defaultSSH}[u.Scheme]
-	}
+	port = cmp.Or(port, map[string]string{"https": defaultHTTP, "ssh": defaultSSH}[u.Scheme])
 	found := gitURL{scheme: u.Scheme, user: u.User.Username(), host: strings.ToLower(u.Hostname()), port: port, path: u.Path}
 	if u.Scheme == "https" {
 		found.user, found.path = "", strings.TrimSuffix(u.EscapedPath(), "/")

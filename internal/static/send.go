@@ -5,6 +5,7 @@ import (
 	"io"
 	"net/http"
 	"os"
+	"slices"
 	"strings"
 	"time"
 )
@@ -63,12 +64,7 @@ func (a *responder) send(d *document, sent *variant, f *os.File) {
 var conditions = []string{"If-None-Match", "Range", "If-Modified-Since", "If-Match", "If-Unmodified-Since"}
 
 func conditional(r *http.Request) bool {
-	for _, name := range conditions {
-		if r.Header[name] != nil {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(conditions, func(name string) bool { return r.Header[name] != nil })
 }
 
 // comparable returns the request without any date conditions that http.ServeContent would evaluate incorrectly. All

@@ -1,6 +1,7 @@
 package static
 
 import (
+	"maps"
 	"path/filepath"
 	"strings"
 	"sync"
@@ -52,9 +53,7 @@ func (d *syncedPaths) changing(path string) {
 func (d *syncedPaths) forget(path string) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	for name := range d.names {
-		if name == path || strings.HasPrefix(name, path+string(filepath.Separator)) {
-			delete(d.names, name)
-		}
-	}
+	maps.DeleteFunc(d.names, func(name, _ string) bool {
+		return name == path || strings.HasPrefix(name, path+string(filepath.Separator))
+	})
 }

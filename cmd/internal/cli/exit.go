@@ -71,8 +71,7 @@ func ConfigError(err error) error {
 
 // UsageError converts an argument error from cobra into a usage error.
 func UsageError(err error, root *cobra.Command, args []string) error {
-	var known *ExitError
-	if errors.As(err, &known) {
+	if known, ok := errors.AsType[*ExitError](err); ok {
 		return err
 	}
 	at := root
@@ -88,8 +87,7 @@ func UsageError(err error, root *cobra.Command, args []string) error {
 
 // ExitCode returns the exit code for an error.
 func ExitCode(err error) int {
-	var known *ExitError
-	if errors.As(err, &known) {
+	if known, ok := errors.AsType[*ExitError](err); ok {
 		return known.Code
 	}
 	if errors.Is(err, context.Canceled) {

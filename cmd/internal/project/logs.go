@@ -1,6 +1,7 @@
 package project
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -191,9 +192,7 @@ func (l *logsCmd) printLine(line api.LogLine) error {
 		return l.app.PrintJSON(line)
 	}
 	what := string(line.Phase)
-	if what == "" {
-		what = string(line.Stream)
-	}
+	what = cmp.Or(what, string(line.Stream))
 	text := line.Line
 	if l.app.Screen {
 		if !l.app.ColorAllowed() {

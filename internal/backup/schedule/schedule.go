@@ -5,6 +5,7 @@
 package schedule
 
 import (
+	"cmp"
 	"context"
 	"log/slog"
 
@@ -40,9 +41,7 @@ type Schedule struct{ cfg Config }
 
 // New returns the Schedule for a node.
 func New(cfg Config) *Schedule {
-	if cfg.Logger == nil {
-		cfg.Logger = slog.Default()
-	}
+	cfg.Logger = cmp.Or(cfg.Logger, slog.Default())
 	return &Schedule{cfg: cfg}
 }
 

@@ -36,12 +36,10 @@ func (b *Builder) buildError(ctx context.Context, req Request, output *buildOutp
 	if ctx.Err() != nil {
 		return fmt.Errorf("%s: %w", action, context.Cause(ctx))
 	}
-	var stalled *stalledError
-	if errors.As(err, &stalled) {
+	if stalled, ok := errors.AsType[*stalledError](err); ok {
 		return errs.New(errs.DockerTimeout, "%s: %w", action, err).WithHint("restart the Docker engine on this node: systemctl restart docker")
 	}
-	var refused accessError
-	if errors.As(err, &refused) {
+	if refused, ok := errors.AsType[accessError](err); ok {
 		return fmt.Errorf("%s%w", locationOf(err), refused.error)
 	}
 	text := cause(err)
@@ -99,8 +97,7 @@ func cause(err error) string {
 
 // locationOf returns the "file:line: " prefix of the instruction that caused an error, or "".
 func locationOf(err error) string {
-	var invalid *engine.DockerfileError
-	if errors.As(err, &invalid) {
+	if invalid, ok := errors.AsType[*engine.DockerfileError](err); ok {
 		return invalid.Place
 	}
 	for _, s := range errdefs.Sources(err) {
@@ -113,8 +110,7 @@ func locationOf(err error) string {
 
 // isEngineError reports whether the connection to the engine failed, rather than the build.
 func isEngineError(err error) bool {
-	var invalid *engine.DockerfileError
-	if errors.As(err, &invalid) {
+	if invalid, ok := errors.AsType[*engine.DockerfileError](err); ok {
 		return false
 	}
 	var s interface{ GRPCStatus() *status.Status }

@@ -1,6 +1,7 @@
 package rules
 
 import (
+	"cmp"
 	"crypto/sha256"
 	"crypto/subtle"
 	"fmt"
@@ -38,9 +39,7 @@ func Closed(w http.ResponseWriter, req *http.Request, m *fsm.Maintenance) bool {
 		}
 	}
 	wait := m.RetryAfter.Std()
-	if wait == 0 {
-		wait = defaultRetryAfter
-	}
+	wait = cmp.Or(wait, defaultRetryAfter)
 	e := errs.New(errs.Unavailable, "this site is under maintenance").WithHint("try again later")
 	text := m.Page
 	if len(text) == 0 {

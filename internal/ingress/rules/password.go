@@ -7,6 +7,7 @@ import (
 	"crypto/sha256"
 	"errors"
 	"fmt"
+	"maps"
 	"net/netip"
 	"runtime"
 	"sync"
@@ -131,11 +132,7 @@ func (c *checker) remember(digest [sha256.Size]byte, right bool) {
 		if len(c.known) < maxCached {
 			break
 		}
-		for d, v := range c.known {
-			if dispensable(v) {
-				delete(c.known, d)
-			}
-		}
+		maps.DeleteFunc(c.known, func(_ [sha256.Size]byte, v verdict) bool { return dispensable(v) })
 	}
 	c.known[digest] = verdict{right, now.Add(cacheTTL)}
 }

@@ -2,6 +2,7 @@ package rules
 
 import (
 	"net/url"
+	"slices"
 	"strings"
 )
 
@@ -97,12 +98,7 @@ func uses(text, name string) bool {
 
 // has reports whether one of the variables has the name.
 func (p pattern) has(name string) bool {
-	for _, x := range p.parts {
-		if x.name == name {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(p.parts, func(x part) bool { return x.name == name })
 }
 
 // variableAt returns the name of the variable at the start of s, or "".

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"maps"
 	"sync"
 	"time"
 
@@ -118,11 +119,7 @@ func (l *leading) ready(state *fsm.State) (ready []*batch, next time.Time) {
 			next = t.at
 		}
 	}
-	for name := range l.batches {
-		if !waiting[name] {
-			delete(l.batches, name)
-		}
-	}
+	maps.DeleteFunc(l.batches, func(name string, _ *batch) bool { return !waiting[name] })
 	return ready, next
 }
 

@@ -2,6 +2,7 @@
 package networks
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"fmt"
@@ -69,9 +70,7 @@ func (br *Bridge) UseAttachment(b *daemon.Blueprint, d *fsm.Deployment, at netwo
 // project, before it asks the node's router.
 func hostname(d *fsm.Deployment) string {
 	name := d.Service
-	if name == "" {
-		name = d.Project
-	}
+	name = cmp.Or(name, d.Project)
 	name = strings.Trim(strings.NewReplacer(".", "-", "_", "-").Replace(strings.ToLower(name[:min(len(name), 48)])), "-")
 	sum := sha256.Sum256(fmt.Append(nil, d.Project, "/", d.Service, "/", d.Replica))
 	return fmt.Sprintf("%s-%x", name, sum[:5])
