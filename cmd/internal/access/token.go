@@ -22,32 +22,25 @@ func newToken(a *cli.App, onNode LocalTokenFunc) *cobra.Command {
 		newTokenJoin(a), newTokenCreate(a, onNode), newTokenList(a), newTokenRevoke(a))
 }
 
-type tokenJoinCmd struct {
-	app *cli.App
-	ttl time.Duration
-}
-
 func newTokenJoin(a *cli.App) *cobra.Command {
-	t := &tokenJoinCmd{app: a}
+	var ttl time.Duration
 	c := &cobra.Command{
 		Use: "join", Short: "Create a token for joining one node", Args: cobra.NoArgs,
-		RunE: a.WithClient(t.run),
+		RunE: a.WithClient(func(ctx context.Context, c *client.Client, _ []string) error {
+			created, err := c.CreateJoinToken(ctx, fsm.Millis(ttl.Milliseconds()))
+			if err != nil {
+				return err
+			}
+			if a.JSON {
+				return a.PrintJSON(created)
+			}
+			a.Say("the token lets one node join, and is valid %s; on the new machine run:\n  kontiki join --node <name> --token-file <file with this token> <URL of any node>", expiryText(created.ExpiresAt.Std(), time.Now(), ttl))
+			_, err = fmt.Fprintln(a.Out, created.Token)
+			return err
+		}),
 	}
-	c.Flags().DurationVar(&t.ttl, "ttl", time.Hour, "how long the token is valid, 1m to 168h")
+	c.Flags().DurationVar(&ttl, "ttl", time.Hour, "how long the token is valid, 1m to 168h")
 	return c
-}
-
-func (t *tokenJoinCmd) run(ctx context.Context, c *client.Client, _ []string) error {
-	created, err := c.CreateJoinToken(ctx, fsm.Millis(t.ttl.Milliseconds()))
-	if err != nil {
-		return err
-	}
-	if t.app.JSON {
-		return t.app.PrintJSON(created)
-	}
-	t.app.Say("the token lets one node join, and is valid %s; on the new machine run:\n  kontiki join --node <name> --token-file <file with this token> <URL of any node>", expiryText(created.ExpiresAt.Std(), time.Now(), t.ttl))
-	_, err = fmt.Fprintln(t.app.Out, created.Token)
-	return err
 }
 
 // expiryText formats the expiry of a new token. The time comes from the issuing node's clock; if that clock differs
@@ -179,34 +172,28 @@ func newTokenList(a *cli.App) *cobra.Command {
 	}
 }
 
-type tokenRevokeCmd struct {
-	app *cli.App
-	yes bool
-}
-
 func newTokenRevoke(a *cli.App) *cobra.Command {
-	t := &tokenRevokeCmd{app: a}
+	var yes bool
 	c := &cobra.Command{
 		Use: "revoke <token>", Short: "Revoke an API token", Args: cobra.ExactArgs(1),
 		Long: `Permanently revokes an API token and ends the dashboard sessions that were started with it. Specify the token by name, or by
 the ID in "kontiki token list" if several have that name.`,
 		Example: "  kontiki token revoke ci",
-		RunE:    func(c *cobra.Command, args []string) error { return t.run(c.Context(), args[0]) },
+		RunE: func(cmd *cobra.Command, args []string) error {
+			ctx, id := cmd.Context(), args[0]
+			if err := a.Confirm(yes, "Permanently revoke token "+id+"?"); err != nil {
+				return err
+			}
+			c, err := a.Client()
+			if err != nil {
+				return err
+			}
+			if err := c.RevokeToken(ctx, id); err != nil {
+				return err
+			}
+			return a.Result(map[string]string{"revoked": id}, "revoked token %s", id)
+		},
 	}
-	cli.AddYesFlag(c, &t.yes)
+	cli.AddYesFlag(c, &yes)
 	return c
-}
-
-func (t *tokenRevokeCmd) run(ctx context.Context, id string) error {
-	if err := t.app.Confirm(t.yes, "Permanently revoke token "+id+"?"); err != nil {
-		return err
-	}
-	c, err := t.app.Client()
-	if err != nil {
-		return err
-	}
-	if err := c.RevokeToken(ctx, id); err != nil {
-		return err
-	}
-	return t.app.Result(map[string]string{"revoked": id}, "revoked token %s", id)
 }

@@ -57,33 +57,26 @@ earlier failures are sent too.`,
 	}
 }
 
-type channelDeleteCmd struct {
-	app *cli.App
-	yes bool
-}
-
 func newChannelDelete(a *cli.App) *cobra.Command {
-	k := &channelDeleteCmd{app: a}
+	var yes bool
 	c := &cobra.Command{
 		Use: "delete <name>", Short: "Remove a channel", Args: cobra.ExactArgs(1), Aliases: []string{"remove"},
-		RunE: a.WithClient(k.run),
+		RunE: a.WithClient(func(ctx context.Context, c *client.Client, args []string) error {
+			name := args[0]
+			o, err := c.Channel(ctx, name)
+			if err != nil {
+				return err
+			}
+			a.Say("- remove channel %s (sends to %s) and discard its %d queued events", o.Name, channelTo(o), o.Waiting)
+			if err := a.Confirm(yes, "Remove channel "+name+"?"); err != nil {
+				return err
+			}
+			if err := c.DeleteChannel(ctx, name); err != nil {
+				return err
+			}
+			return a.Result(map[string]string{"removed": name}, "removed channel %s", name)
+		}),
 	}
-	cli.AddYesFlag(c, &k.yes)
+	cli.AddYesFlag(c, &yes)
 	return c
-}
-
-func (k *channelDeleteCmd) run(ctx context.Context, c *client.Client, args []string) error {
-	name := args[0]
-	o, err := c.Channel(ctx, name)
-	if err != nil {
-		return err
-	}
-	k.app.Say("- remove channel %s (sends to %s) and discard its %d queued events", o.Name, channelTo(o), o.Waiting)
-	if err := k.app.Confirm(k.yes, "Remove channel "+name+"?"); err != nil {
-		return err
-	}
-	if err := c.DeleteChannel(ctx, name); err != nil {
-		return err
-	}
-	return k.app.Result(map[string]string{"removed": name}, "removed channel %s", name)
 }

@@ -11,28 +11,23 @@ import (
 	"kontiki/cmd/internal/cli"
 )
 
-type mirrorStatusCmd struct{ app *cli.App }
-
 func newMirrorStatus(a *cli.App) *cobra.Command {
-	m := &mirrorStatusCmd{app: a}
 	return &cobra.Command{
 		Use: "status", Short: "Show whether the PostgreSQL mirror is up to date, and if not, why", Args: cobra.NoArgs,
-		RunE: a.WithClient(m.run),
+		RunE: a.WithClient(func(ctx context.Context, c *client.Client, _ []string) error {
+			s, err := c.Mirror(ctx)
+			if err != nil {
+				return err
+			}
+			if a.JSON {
+				return a.PrintJSON(s)
+			}
+			if s.Unknown != "" {
+				a.Say("! cannot reach the leader: %s", s.Unknown)
+			}
+			return a.Table(nil, mirrorRows(s))
+		}),
 	}
-}
-
-func (m *mirrorStatusCmd) run(ctx context.Context, c *client.Client, _ []string) error {
-	s, err := c.Mirror(ctx)
-	if err != nil {
-		return err
-	}
-	if m.app.JSON {
-		return m.app.PrintJSON(s)
-	}
-	if s.Unknown != "" {
-		m.app.Say("! cannot reach the leader: %s", s.Unknown)
-	}
-	return m.app.Table(nil, mirrorRows(s))
 }
 
 func mirrorRows(s api.MirrorStatus) [][]string {

@@ -9,22 +9,17 @@ import (
 	"kontiki/cmd/internal/cli"
 )
 
-type mirrorVerifyCmd struct{ app *cli.App }
-
 func newMirrorVerify(a *cli.App) *cobra.Command {
-	m := &mirrorVerifyCmd{app: a}
 	return &cobra.Command{
 		Use: "verify", Short: "Verify the PostgreSQL mirror against the cluster's state and correct it", Args: cobra.NoArgs,
 		Long: `Compares the entire PostgreSQL mirror with the cluster's state now, instead of waiting for the leader's background check. Rows for objects that still exist are
 corrected. Modified history rows are reported but cannot be corrected, because the cluster no longer stores the original values.`,
-		RunE: a.WithClient(m.run),
+		RunE: a.WithClient(func(ctx context.Context, c *client.Client, _ []string) error {
+			found, err := c.VerifyMirror(ctx)
+			if err != nil {
+				return err
+			}
+			return a.Result(found, "%s", findings(found))
+		}),
 	}
-}
-
-func (m *mirrorVerifyCmd) run(ctx context.Context, c *client.Client, _ []string) error {
-	found, err := c.VerifyMirror(ctx)
-	if err != nil {
-		return err
-	}
-	return m.app.Result(found, "%s", findings(found))
 }

@@ -1,7 +1,6 @@
 package cluster
 
 import (
-	"context"
 	"fmt"
 	"strings"
 
@@ -13,44 +12,38 @@ import (
 	"kontiki/fsm"
 )
 
-type repairsCmd struct {
-	app    *cli.App
-	filter client.RepairFilter
-	kind   string
-}
-
 func newRepairs(a *cli.App) *cobra.Command {
-	r := &repairsCmd{app: a}
+	var filter client.RepairFilter
+	var kind string
 	c := &cobra.Command{
 		Use: "repairs", Short: "List automatic repairs and their results", Args: cobra.NoArgs,
 		Long:    `Lists repairs, newest first: what was repaired, on which node, why, and how long it took. The cluster keeps the latest 1,000 finished repairs.`,
 		Example: "  kontiki repairs --since 1h\n  kontiki repairs --project hello --kind place",
-		RunE:    func(c *cobra.Command, _ []string) error { return r.run(c.Context()) },
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			ctx := cmd.Context()
+			if _, err := cli.ParseSince(filter.Since); err != nil {
+				return err
+			}
+			c, err := a.Client()
+			if err != nil {
+				return err
+			}
+			filter.Kind = fsm.RepairKind(kind)
+			all, err := cli.ListAll(0, func(l client.List) (api.Page[fsm.Repair], error) {
+				filter.List = l
+				return c.Repairs(ctx, filter)
+			})
+			if err != nil {
+				return err
+			}
+			return cli.PrintList(a, all, []string{"ordered", "kind", "node", "what", "state", "took?", "attempt?", "reason?", "message"}, repairRow)
+		},
 	}
-	c.Flags().StringVar(&r.filter.Node, "node", "", "filter by node")
-	c.Flags().StringVar(&r.filter.Project, "project", "", "filter by project")
-	c.Flags().StringVar(&r.kind, "kind", "", "filter by kind: place, restart, remove, cleanup, forget, retire, fetch_image, fetch_blob or drop_blob")
-	c.Flags().StringVar(&r.filter.Since, "since", "", "show unfinished repairs and repairs since this time: relative (10m) or a timestamp (2006-01-02T15:04:05Z)")
+	c.Flags().StringVar(&filter.Node, "node", "", "filter by node")
+	c.Flags().StringVar(&filter.Project, "project", "", "filter by project")
+	c.Flags().StringVar(&kind, "kind", "", "filter by kind: place, restart, remove, cleanup, forget, retire, fetch_image, fetch_blob or drop_blob")
+	c.Flags().StringVar(&filter.Since, "since", "", "show unfinished repairs and repairs since this time: relative (10m) or a timestamp (2006-01-02T15:04:05Z)")
 	return c
-}
-
-func (r *repairsCmd) run(ctx context.Context) error {
-	if _, err := cli.ParseSince(r.filter.Since); err != nil {
-		return err
-	}
-	c, err := r.app.Client()
-	if err != nil {
-		return err
-	}
-	r.filter.Kind = fsm.RepairKind(r.kind)
-	all, err := cli.ListAll(0, func(l client.List) (api.Page[fsm.Repair], error) {
-		r.filter.List = l
-		return c.Repairs(ctx, r.filter)
-	})
-	if err != nil {
-		return err
-	}
-	return cli.PrintList(r.app, all, []string{"ordered", "kind", "node", "what", "state", "took?", "attempt?", "reason?", "message"}, repairRow)
 }
 
 func repairRow(r fsm.Repair) []string {

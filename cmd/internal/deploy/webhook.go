@@ -126,33 +126,26 @@ func newWebhookShow(a *cli.App) *cobra.Command {
 	}
 }
 
-type webhookRemoveCmd struct {
-	app *cli.App
-	yes bool
-}
-
 func newWebhookRemove(a *cli.App) *cobra.Command {
-	w := &webhookRemoveCmd{app: a}
+	var yes bool
 	c := &cobra.Command{
 		Use: "remove <project>", Short: "Remove a project's webhook", Args: cobra.ExactArgs(1),
-		RunE: a.WithClient(w.run),
+		RunE: a.WithClient(func(ctx context.Context, c *client.Client, args []string) error {
+			project := args[0]
+			h, err := c.Hook(ctx, project)
+			if err != nil {
+				return err
+			}
+			a.Say("- remove the webhook of project %s: pushes to %s will no longer trigger deployments", project, h.Git.URL)
+			if err := a.Confirm(yes, "Remove the webhook of project "+project+"?"); err != nil {
+				return err
+			}
+			if err := c.DeleteHook(ctx, project); err != nil {
+				return err
+			}
+			return a.Result(map[string]string{"removed": project}, "removed the webhook of project %s", project)
+		}),
 	}
-	cli.AddYesFlag(c, &w.yes)
+	cli.AddYesFlag(c, &yes)
 	return c
-}
-
-func (w *webhookRemoveCmd) run(ctx context.Context, c *client.Client, args []string) error {
-	project := args[0]
-	h, err := c.Hook(ctx, project)
-	if err != nil {
-		return err
-	}
-	w.app.Say("- remove the webhook of project %s: pushes to %s will no longer trigger deployments", project, h.Git.URL)
-	if err := w.app.Confirm(w.yes, "Remove the webhook of project "+project+"?"); err != nil {
-		return err
-	}
-	if err := c.DeleteHook(ctx, project); err != nil {
-		return err
-	}
-	return w.app.Result(map[string]string{"removed": project}, "removed the webhook of project %s", project)
 }

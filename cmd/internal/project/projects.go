@@ -51,29 +51,22 @@ func newProjects(a *cli.App) *cobra.Command {
 	return c
 }
 
-type projectCreateCmd struct {
-	app      *cli.App
-	domains  []string
-	metadata map[string]string
-}
-
 func newProjectCreate(a *cli.App) *cobra.Command {
-	p := &projectCreateCmd{app: a}
+	var domains []string
+	var metadata map[string]string
 	c := &cobra.Command{
 		Use: "create <name>", Short: "Create a project", Args: cobra.ExactArgs(1),
-		RunE: a.WithClient(p.run),
+		RunE: a.WithClient(func(ctx context.Context, c *client.Client, args []string) error {
+			created, err := c.CreateProject(ctx, api.ProjectCreate{Name: args[0], Domains: domains, Metadata: metadata})
+			if err != nil {
+				return err
+			}
+			return a.Result(created, "created project %s\n  next: kontiki deploy ./site --project %s", created.Name, created.Name)
+		}),
 	}
-	c.Flags().StringSliceVar(&p.domains, "domain", nil, "custom domain for the project, in addition to <name>.<base domain>; repeatable")
-	c.Flags().StringToStringVar(&p.metadata, "metadata", nil, "custom `key=value` metadata to store with the project; repeatable")
+	c.Flags().StringSliceVar(&domains, "domain", nil, "custom domain for the project, in addition to <name>.<base domain>; repeatable")
+	c.Flags().StringToStringVar(&metadata, "metadata", nil, "custom `key=value` metadata to store with the project; repeatable")
 	return c
-}
-
-func (p *projectCreateCmd) run(ctx context.Context, c *client.Client, args []string) error {
-	created, err := c.CreateProject(ctx, api.ProjectCreate{Name: args[0], Domains: p.domains, Metadata: p.metadata})
-	if err != nil {
-		return err
-	}
-	return p.app.Result(created, "created project %s\n  next: kontiki deploy ./site --project %s", created.Name, created.Name)
 }
 
 type projectDeleteCmd struct {
