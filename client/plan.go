@@ -46,6 +46,11 @@ func (c *Client) PlanDeploy(ctx context.Context, project string, in api.PlanRequ
 	if in.File != nil {
 		in.File = new(withoutValues(*in.File))
 	}
+	return c.PlanDeployWithValues(ctx, project, in)
+}
+
+// PlanDeployWithValues is like PlanDeploy, but sends the values of variables, so that the plan omits the unchanged ones.
+func (c *Client) PlanDeployWithValues(ctx context.Context, project string, in api.PlanRequest) (api.Plan, error) {
 	return send[api.Plan](ctx, c, http.MethodPost, projectPath(project)+"/plan", in)
 }
 

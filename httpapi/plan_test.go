@@ -178,7 +178,7 @@ func TestPlanListsOnlyChangedVariables(t *testing.T) {
 		"project file": {adminSecret, api.PlanRequest{File: &spec}, []string{"OTHER"}},
 		"viewer":       {viewer.Secret, byFlags, []string{"OTHER", "SAME"}},
 	} {
-		plan, err := g.client(t, tt.token, 0).PlanDeploy(t.Context(), "app", tt.in)
+		plan, err := g.client(t, tt.token, 0).PlanDeployWithValues(t.Context(), "app", tt.in)
 		var got []string
 		for _, change := range plan.Changes {
 			if change.Kind == api.ChangeVariable {

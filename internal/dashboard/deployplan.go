@@ -102,7 +102,7 @@ func planDeploy(v *request) (view, error) {
 	if request.Complete = l.listed && !l.hasFile; l.hasFile {
 		request.File = &l.file.Spec
 	}
-	if plan, err = v.api.PlanDeploy(v.Context(), p.Form.Project, request); err != nil {
+	if plan, err = v.api.PlanDeployWithValues(v.Context(), p.Form.Project, request); err != nil {
 		return view{}, err
 	}
 	p.Plan = &deployPlan{Lines: plantext.Deployment(plan, l.content), Number: plan.Number, Send: l.send, Missing: l.missing}

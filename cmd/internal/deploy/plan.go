@@ -21,10 +21,10 @@ import (
 // fetchPlan asks the cluster for the plan of a deployment.
 func fetchPlan(ctx context.Context, c *client.Client, project string, in api.Deploy, content upload.Content) (api.Plan, error) {
 	request := api.PlanRequest{Deploy: in, Kind: content.Kind, Services: content.Services(), VolumeUses: content.App.VolumeUses()}
-	plan, err := c.PlanDeploy(ctx, project, request)
+	plan, err := c.PlanDeployWithValues(ctx, project, request)
 	if errs.CodeOf(err) == errs.UnknownField && request.VolumeUses != nil { // the node runs an earlier version
 		request.VolumeUses = nil
-		plan, err = c.PlanDeploy(ctx, project, request)
+		plan, err = c.PlanDeployWithValues(ctx, project, request)
 	}
 	if errs.CodeOf(err) != errs.MethodNotAllowed {
 		return plan, err
