@@ -12,6 +12,7 @@ import (
 	"kontiki/internal/base/fault"
 	"kontiki/internal/base/feature"
 	"kontiki/internal/base/loop"
+	"kontiki/internal/propose"
 )
 
 // commitTimeout is how long to retry committing a result. It is long because a lost certificate still counts against the
@@ -85,16 +86,5 @@ func (c *Certs) place(ctx context.Context, of *fsm.Certificate) {
 
 // commit proposes a command and retries until the outcome is known.
 func (c *Certs) commit(ctx context.Context, body fsm.Body) error {
-	ctx, cancel := context.WithTimeout(ctx, commitTimeout)
-	defer cancel()
-	cmd := c.command(body)
-	for try := 1; ; try++ {
-		_, err := c.cfg.Propose(ctx, cmd)
-		if err == nil || !errs.Transient(err) && errs.CodeOf(err) != errs.TooMany {
-			return err
-		}
-		if backoff.For(ctx, backoff.Exponential(100*time.Millisecond, try, 5*time.Second)) != nil {
-			return err
-		}
-	}
+	return propose.Retry(ctx, c.cfg.Propose, c.command(body), commitTimeout)
 }

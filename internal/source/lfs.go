@@ -197,7 +197,7 @@ func (l *lfsRemote) get(ctx context.Context, objects []lfsObject, put func(lfsOb
 	}
 	t := l.clone.httpTransport()
 	defer t.CloseIdleConnections()
-	d := &lfsDownload{clone: l.clone, server: server, client: &http.Client{Transport: t, CheckRedirect: onlyHTTPS}, put: put}
+	d := &lfsDownload{server: server, client: &http.Client{Transport: t, CheckRedirect: onlyHTTPS}, put: put}
 	for len(objects) > 0 {
 		n := min(len(objects), lfsBatch)
 		if err := d.batch(ctx, objects[:n]); err != nil {
@@ -260,7 +260,6 @@ func (r *sshRemote) lfs(context.Context) (lfsServer, error) {
 
 // lfsDownload downloads LFS objects from one server.
 type lfsDownload struct {
-	clone  *clone
 	server lfsServer
 	client *http.Client
 	put    func(lfsObject, io.Reader) error

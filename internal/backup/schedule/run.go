@@ -11,6 +11,7 @@ import (
 	"kontiki/fsm"
 	"kontiki/internal/base/backoff"
 	"kontiki/internal/base/fault"
+	"kontiki/internal/propose"
 )
 
 const (
@@ -155,16 +156,5 @@ func (s *Schedule) current(ctx context.Context, b *fsm.Backup) error {
 
 // commit proposes a report and retries until the outcome is known.
 func (s *Schedule) commit(ctx context.Context, body fsm.Body) error {
-	ctx, cancel := context.WithTimeout(ctx, commitTimeout)
-	defer cancel()
-	cmd := s.command(body)
-	for try := 1; ; try++ {
-		_, err := s.cfg.Propose(ctx, cmd)
-		if err == nil || !errs.Transient(err) && errs.CodeOf(err) != errs.TooMany {
-			return err
-		}
-		if backoff.For(ctx, backoff.Exponential(100*time.Millisecond, try, 5*time.Second)) != nil {
-			return err
-		}
-	}
+	return propose.Retry(ctx, s.cfg.Propose, s.command(body), commitTimeout)
 }

@@ -37,7 +37,13 @@ func AfterRead(r io.Reader, f func(total int64)) io.Reader {
 
 // AfterWrite returns a writer that calls f after each write to w, with the number of bytes written so far.
 func AfterWrite(w io.Writer, f func(total int64)) io.Writer {
-	return Writer(AfterRead(Reader(w.Write), f).Read)
+	var total int64
+	return Writer(func(b []byte) (int, error) {
+		n, err := w.Write(b)
+		total += int64(n)
+		f(total)
+		return n, err
+	})
 }
 
 // WithContext returns a reader that fails once ctx is done.

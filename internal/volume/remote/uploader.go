@@ -16,6 +16,7 @@ import (
 	"kontiki/internal/base/backoff"
 	"kontiki/internal/base/loop"
 	"kontiki/internal/blob"
+	"kontiki/internal/propose"
 	"kontiki/internal/volume/remote/layout"
 )
 
@@ -175,12 +176,6 @@ func (u *Uploader) attempt(ctx context.Context, project string, w *progress) {
 
 // commit proposes a command and waits until this node has applied it. A stale report is not an error.
 func (u *Uploader) commit(ctx context.Context, b fsm.Body) error {
-	result, err := u.Propose(ctx, fsm.NewCommand(b, fsm.NodeActor(u.Node)))
-	switch {
-	case errs.CodeOf(err) == errs.StaleReport:
-		return nil
-	case err != nil:
-		return err
-	}
-	return u.Replica.Wait(ctx, result.Index)
+	_, err := propose.Report(ctx, u.Propose, u.Replica.Wait, u.Node, b)
+	return err
 }

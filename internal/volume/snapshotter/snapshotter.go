@@ -23,6 +23,7 @@ import (
 	"kontiki/internal/blob"
 	"kontiki/internal/engine"
 	"kontiki/internal/peer"
+	"kontiki/internal/propose"
 	"kontiki/internal/secret"
 	"kontiki/internal/volume/snapshot"
 )
@@ -204,14 +205,7 @@ func (m *Snapshotter) nextJob(s *fsm.State, p *fsm.Project, slots slots) func(co
 
 // commit proposes a command and waits until this node has applied it. A stale report is not an error.
 func (m *Snapshotter) commit(ctx context.Context, b fsm.Body) (fsm.Result, error) {
-	result, err := m.Propose(ctx, fsm.NewCommand(b, fsm.NodeActor(m.Node)))
-	switch {
-	case errs.CodeOf(err) == errs.StaleReport:
-		return result, nil
-	case err != nil:
-		return result, err
-	}
-	return result, m.Replica.Wait(ctx, result.Index)
+	return propose.Report(ctx, m.Propose, m.Replica.Wait, m.Node, b)
 }
 
 // describe returns an error's message and hint for a report, or "" for nil.

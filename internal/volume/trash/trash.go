@@ -12,8 +12,10 @@ import (
 	"kontiki/fsm"
 	"kontiki/internal/base/backoff"
 	"kontiki/internal/base/fault"
+	"kontiki/internal/base/loop"
 	"kontiki/internal/engine"
 	"kontiki/internal/peer"
+	"kontiki/internal/propose"
 )
 
 // Trash manages the trash entries of one node.
@@ -101,20 +103,14 @@ func refOf(e *fsm.TrashEntry) engine.VolumeRef {
 }
 
 // commit proposes a command and waits until this node has applied it. A stale report is not an error.
-func commit(ctx context.Context, replica Replica, propose func(context.Context, fsm.Command) (fsm.Result, error), node string, b fsm.Body) error {
-	result, err := propose(ctx, fsm.NewCommand(b, fsm.NodeActor(node)))
-	switch {
-	case errs.CodeOf(err) == errs.StaleReport:
-		return nil
-	case err != nil:
-		return err
-	}
-	for changed := replica.Changed(); replica.State().Index < result.Index; changed = replica.Changed() {
-		select {
-		case <-changed:
-		case <-ctx.Done():
-			return ctx.Err()
+func commit(ctx context.Context, replica Replica, send propose.Func, node string, b fsm.Body) error {
+	_, err := propose.Report(ctx, send, func(ctx context.Context, index uint64) error {
+		for range loop.Changes(ctx, replica.Changed) {
+			if replica.State().Index >= index {
+				return nil
+			}
 		}
-	}
-	return nil
+		return ctx.Err()
+	}, node, b)
+	return err
 }
