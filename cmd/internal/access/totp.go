@@ -11,6 +11,7 @@ import (
 	"golang.org/x/term"
 
 	"kontiki/api"
+	"kontiki/client"
 	"kontiki/cmd/internal/cli"
 	"kontiki/errs"
 	"kontiki/internal/auth"
@@ -20,8 +21,8 @@ const totpInput = "\n\nWithout a terminal, the password and the code are read fr
 
 func newTOTP(a *cli.App) *cobra.Command {
 	t := &totpCmd{app: a}
-	sub := func(use, short, long string, run func(context.Context) error) *cobra.Command {
-		return &cobra.Command{Use: use, Short: short, Long: long, Args: cobra.NoArgs, RunE: func(c *cobra.Command, _ []string) error { return run(c.Context()) }}
+	sub := func(use, short, long string, run func(context.Context, *client.Client, []string) error) *cobra.Command {
+		return &cobra.Command{Use: use, Short: short, Long: long, Args: cobra.NoArgs, RunE: a.WithClient(run)}
 	}
 	status := sub("status", "Show whether two-factor authentication is enabled", "", t.status)
 	c := cli.Group("totp", "Manage your two-factor authentication", status.RunE, status,
@@ -62,11 +63,7 @@ func (t *totpCmd) askBoth() (in api.TOTPConfirm, err error) {
 	return in, err
 }
 
-func (t *totpCmd) status(ctx context.Context) error {
-	c, err := t.app.Client()
-	if err != nil {
-		return err
-	}
+func (t *totpCmd) status(ctx context.Context, c *client.Client, _ []string) error {
 	me, err := c.Me(ctx)
 	switch {
 	case err != nil:
@@ -86,11 +83,7 @@ func (t *totpCmd) status(ctx context.Context) error {
 	return err
 }
 
-func (t *totpCmd) enable(ctx context.Context) error {
-	c, err := t.app.Client()
-	if err != nil {
-		return err
-	}
+func (t *totpCmd) enable(ctx context.Context, c *client.Client, _ []string) error {
 	key, err := c.NewTOTPKey(ctx)
 	if err != nil {
 		return err
@@ -163,11 +156,7 @@ func (t *totpCmd) showCodes(codes api.RecoveryCodes) error {
 	return err
 }
 
-func (t *totpCmd) regenerate(ctx context.Context) error {
-	c, err := t.app.Client()
-	if err != nil {
-		return err
-	}
+func (t *totpCmd) regenerate(ctx context.Context, c *client.Client, _ []string) error {
 	in, err := t.askBoth()
 	if err != nil {
 		return err
@@ -179,11 +168,7 @@ func (t *totpCmd) regenerate(ctx context.Context) error {
 	return t.showCodes(codes)
 }
 
-func (t *totpCmd) disable(ctx context.Context) error {
-	c, err := t.app.Client()
-	if err != nil {
-		return err
-	}
+func (t *totpCmd) disable(ctx context.Context, c *client.Client, _ []string) error {
 	in, err := t.askBoth()
 	if err != nil {
 		return err

@@ -7,6 +7,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"kontiki/api"
+	"kontiki/client"
 	"kontiki/cmd/internal/cli"
 	"kontiki/fsm"
 )
@@ -70,17 +71,13 @@ func newAlertsUnsilence(a *cli.App) *cobra.Command {
 		Use: "unsilence <kind> [object]", Short: "Remove a silence", Args: cobra.RangeArgs(1, 2),
 		Long:    "Removes the silence for the given kind and object. Notifications are sent for alerts that are still open.",
 		Example: "  kontiki alerts unsilence disk_low n2",
-		RunE: func(c *cobra.Command, args []string) error {
-			return runUnsilence(c.Context(), a, args[0], objectOf(args))
-		},
+		RunE: a.WithClient(func(ctx context.Context, c *client.Client, args []string) error {
+			return runUnsilence(ctx, a, c, args[0], objectOf(args))
+		}),
 	}
 }
 
-func runUnsilence(ctx context.Context, a *cli.App, kind, object string) error {
-	c, err := a.Client()
-	if err != nil {
-		return err
-	}
+func runUnsilence(ctx context.Context, a *cli.App, c *client.Client, kind, object string) error {
 	if err := c.EndSilence(ctx, kind, object); err != nil {
 		return err
 	}

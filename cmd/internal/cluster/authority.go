@@ -18,9 +18,9 @@ import (
 )
 
 func newAuthority(a *cli.App) *cobra.Command {
-	c := cli.Group("authority", "Show or replace the cluster's certificate authority", func(c *cobra.Command, _ []string) error {
-		return runAuthority(c.Context(), a)
-	}, newAuthorityReplace(a))
+	c := cli.Group("authority", "Show or replace the cluster's certificate authority", a.WithClient(func(ctx context.Context, c *client.Client, _ []string) error {
+		return runAuthority(ctx, a, c)
+	}), newAuthorityReplace(a))
 	c.Long = `Shows the cluster's certificate authority (CA). Nodes use its certificates to authenticate each other, and clients to verify the cluster.
 
 The CA is rotated automatically. A new CA is created when a third of the old CA's lifetime remains, and takes over shortly before
@@ -29,11 +29,7 @@ as the one Prometheus uses, expire with the old CA. Replace them before then wit
 	return c
 }
 
-func runAuthority(ctx context.Context, a *cli.App) error {
-	c, err := a.Client()
-	if err != nil {
-		return err
-	}
+func runAuthority(ctx context.Context, a *cli.App, c *client.Client) error {
 	all, err := c.Authority(ctx)
 	if err != nil {
 		return err

@@ -13,9 +13,9 @@ import (
 )
 
 func newFence(a *cli.App) *cobra.Command {
-	c := cli.Group("fence", "Show whether this node was made read-only (fenced) after a disaster recovery", func(c *cobra.Command, _ []string) error {
-		return runFence(c.Context(), a)
-	}, newFenceLift(a), newFenceForget(a))
+	c := cli.Group("fence", "Show whether this node was made read-only (fenced) after a disaster recovery", a.WithClient(func(ctx context.Context, c *client.Client, _ []string) error {
+		return runFence(ctx, a, c)
+	}), newFenceLift(a), newFenceForget(a))
 	c.Long = `Nodes removed by "kontiki recover" may come back and form a second cluster. To prevent this, the recovered cluster checks their addresses for
 90 days. If a removed node responds, the recovered cluster raises a critical alert and makes that node read-only (fences it). A fenced cluster
 refuses changes. It still runs its containers, serves traffic, and allows reads and backups.
@@ -24,11 +24,7 @@ This command lists the removed nodes, and shows whether the node that you are co
 	return c
 }
 
-func runFence(ctx context.Context, a *cli.App) error {
-	c, err := a.Client()
-	if err != nil {
-		return err
-	}
+func runFence(ctx context.Context, a *cli.App, c *client.Client) error {
 	now, err := c.Fencing(ctx)
 	if err != nil {
 		return err

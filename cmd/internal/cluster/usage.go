@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"kontiki/api"
+	"kontiki/client"
 	"kontiki/cmd/internal/cli"
 )
 
@@ -28,23 +29,14 @@ takes a sample once a minute.
 A node's CPU usage is a percentage of all its cores; a container's is a percentage of one core. Memory excludes the file cache. A "?" means
 that there is no sample from the last minute.`,
 		Example: "  kontiki usage\n  kontiki usage shop\n  kontiki usage --node n2",
-		RunE: func(c *cobra.Command, args []string) error {
-			project := ""
-			if len(args) > 0 {
-				project = args[0]
-			}
-			return u.run(c.Context(), project)
-		},
+		RunE:    a.WithClient(u.run),
 	}
 	c.Flags().StringVar(&u.node, "node", "", "filter by `node`")
 	return c
 }
 
-func (u *usageCmd) run(ctx context.Context, project string) error {
-	c, err := u.app.Client()
-	if err != nil {
-		return err
-	}
+func (u *usageCmd) run(ctx context.Context, c *client.Client, args []string) error {
+	project := cmp.Or(args...)
 	found, err := c.Usage(ctx, u.node, project)
 	if err != nil {
 		return err

@@ -1,6 +1,7 @@
 package deploy
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 
@@ -16,21 +17,13 @@ func newPreviews(a *cli.App) *cobra.Command {
 		Use: "previews [project]", Short: "List previews and their URLs", Args: cobra.MaximumNArgs(1),
 		Long: `Lists the existing previews (see kontiki deploy --preview) and their URLs. To make one live, run kontiki rollback <deployment>.
 For the previews of pull requests, see kontiki pr list.`,
-		RunE: func(c *cobra.Command, args []string) error {
-			project := ""
-			if len(args) > 0 {
-				project = args[0]
-			}
-			return runPreviews(c.Context(), a, project)
-		},
+		RunE: a.WithClient(func(ctx context.Context, c *client.Client, args []string) error {
+			return runPreviews(ctx, a, c, cmp.Or(args...))
+		}),
 	}
 }
 
-func runPreviews(ctx context.Context, a *cli.App, project string) error {
-	c, err := a.Client()
-	if err != nil {
-		return err
-	}
+func runPreviews(ctx context.Context, a *cli.App, c *client.Client, project string) error {
 	settings, err := c.Settings(ctx)
 	if err != nil {
 		return err

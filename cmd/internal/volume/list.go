@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"kontiki/api"
+	"kontiki/client"
 	"kontiki/cmd/internal/cli"
 )
 
@@ -17,20 +18,16 @@ func newVolumeList(a *cli.App) *cobra.Command {
 		Use: "list [project]", Short: "List volumes and their newest snapshots", Args: cobra.MaximumNArgs(1),
 		Long: `Lists the volumes of one project, or of all projects that you can view. SIZE is the size at the newest snapshot. COPIES lists where
 a snapshot is stored, apart from the volume's own node.`,
-		RunE: func(c *cobra.Command, args []string) error {
+		RunE: a.WithClient(func(ctx context.Context, c *client.Client, args []string) error {
 			if len(args) == 0 {
-				return runVolumeListAll(c.Context(), a)
+				return runVolumeListAll(ctx, a, c)
 			}
-			return runVolumeList(c.Context(), a, args[0])
-		},
+			return runVolumeList(ctx, a, c, args[0])
+		}),
 	}
 }
 
-func runVolumeListAll(ctx context.Context, a *cli.App) error {
-	c, err := a.Client()
-	if err != nil {
-		return err
-	}
+func runVolumeListAll(ctx context.Context, a *cli.App, c *client.Client) error {
 	volumes, err := c.AllVolumes(ctx)
 	if err != nil {
 		return err

@@ -21,11 +21,7 @@ func Command(a *cli.App) *cobra.Command {
 		newVolumeRestore(a), newVolumeExport(a), newVolumeImport(a), newVolumeImportSnapshots(a), newVolumeMove(a), newVolumeDelete(a), newVolumeTrash(a), newVolumeDeleteStale(a), newVolumeAcceptEmpty(a), newVolumeAcceptChange(a))
 }
 
-func runVolumeList(ctx context.Context, a *cli.App, project string) error {
-	c, err := a.Client()
-	if err != nil {
-		return err
-	}
+func runVolumeList(ctx context.Context, a *cli.App, c *client.Client, project string) error {
 	volumes, err := c.Volumes(ctx, project)
 	if err != nil {
 		return err
