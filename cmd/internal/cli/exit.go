@@ -71,7 +71,7 @@ func ConfigError(err error) error {
 
 // UsageError converts an argument error from cobra into a usage error.
 func UsageError(err error, root *cobra.Command, args []string) error {
-	if known, ok := errors.AsType[*ExitError](err); ok {
+	if _, ok := errors.AsType[*ExitError](err); ok {
 		return err
 	}
 	at := root

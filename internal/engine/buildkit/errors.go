@@ -36,7 +36,7 @@ func (b *Builder) buildError(ctx context.Context, req Request, output *buildOutp
 	if ctx.Err() != nil {
 		return fmt.Errorf("%s: %w", action, context.Cause(ctx))
 	}
-	if stalled, ok := errors.AsType[*stalledError](err); ok {
+	if _, ok := errors.AsType[*stalledError](err); ok {
 		return errs.New(errs.DockerTimeout, "%s: %w", action, err).WithHint("restart the Docker engine on this node: systemctl restart docker")
 	}
 	if refused, ok := errors.AsType[accessError](err); ok {
@@ -110,7 +110,7 @@ func locationOf(err error) string {
 
 // isEngineError reports whether the connection to the engine failed, rather than the build.
 func isEngineError(err error) bool {
-	if invalid, ok := errors.AsType[*engine.DockerfileError](err); ok {
+	if _, ok := errors.AsType[*engine.DockerfileError](err); ok {
 		return false
 	}
 	var s interface{ GRPCStatus() *status.Status }
