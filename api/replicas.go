@@ -64,9 +64,9 @@ func CountReplicas(d fsm.Deployment, nodes []Peer) ReplicaCount {
 	return c
 }
 
-// CountService counts the containers of one service of a live deployment. A one-shot or stopped service has none.
+// CountService counts the containers of one service of a live deployment. A one-shot, finished or stopped service has none.
 func CountService(s fsm.ServiceStatus, nodes []Peer) ReplicaCount {
-	if s.OneShot || s.Health.Status == fsm.HealthStopped {
+	if s.OneShot || s.Health.Finished() || s.Health.Status == fsm.HealthStopped {
 		return ReplicaCount{}
 	}
 	d := fsm.Deployment{Source: fsm.Source{Type: fsm.SourceImage}, Spec: fsm.Spec{Replicas: 1}}

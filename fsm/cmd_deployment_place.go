@@ -39,7 +39,7 @@ func (d *Deployment) CanShareNodes() bool {
 		!d.HasVolumes() && !d.Spec.Exclusive() && !d.Spec.Container.Options().HostNetwork
 }
 
-// PlacementGroup is a set of new workloads that must run on the same node, because they share volumes.
+// PlacementGroup is a set of new workloads that must run on the same node, because they share volumes or files.
 type PlacementGroup struct {
 	Workloads []*Deployment
 	DataNodes []string // the nodes that store the volumes; nil if there are no volumes, or only new ones
@@ -50,7 +50,7 @@ func (s *State) PlacementGroups(d *Deployment) (out []PlacementGroup, err *errs.
 	all := s.Workloads(d)
 	groups := volumeGroups(all)
 	for _, w := range all {
-		if !w.HasVolumes() {
+		if !w.isGrouped() {
 			groups = append(groups, []*Deployment{w})
 		}
 	}
@@ -61,6 +61,9 @@ func (s *State) PlacementGroups(d *Deployment) (out []PlacementGroup, err *errs.
 		}
 		if g.DataNodes, err = s.groupNodes(group); err != nil {
 			return nil, err
+		}
+		if g.DataNodes == nil {
+			g.DataNodes = sharedFilesNodes(d, group)
 		}
 		out = append(out, g)
 	}

@@ -43,3 +43,9 @@ func (c Condition) withStatus(w HealthStatus, reason string, now Time) Condition
 	c.fillDeprecated()
 	return c
 }
+
+// ReasonFinished is the health reason of a service that has exited and is not restarted; see Compose.MayFinish.
+const ReasonFinished = "finished with exit code 0"
+
+// Finished reports whether the condition is that of a finished service or replica. Its status is healthy.
+func (c Condition) Finished() bool { return c.Status == HealthHealthy && c.Reason == ReasonFinished }

@@ -30,10 +30,47 @@ func (s Spec) WritableFolders() (paths []string) {
 // FilesOwner returns the ID of the workload for which d's copy of the mounted source files was created.
 func (d *Deployment) FilesOwner() string { return cmp.Or(d.FilesOf, d.ID) }
 
+// SharedFiles returns the IDs of the copies of source files that the service shares with others; see Mount.Shared.
+func (s Spec) SharedFiles() (ids []string) {
+	if c := s.Container.Compose; c != nil {
+		for _, m := range c.Mounts {
+			if m.Shared != "" {
+				ids = with(ids, m.Shared)
+			}
+		}
+	}
+	return ids
+}
+
+// SharesFiles reports whether two specs mount the same copy of a source file or folder.
+func (s Spec) SharesFiles(o Spec) bool {
+	return slices.ContainsFunc(s.SharedFiles(), func(id string) bool { return slices.Contains(o.SharedFiles(), id) })
+}
+
+// UsesFiles reports whether d mounts the copy of source files that FilesOwner or Mount.Shared identifies as id.
+func (d *Deployment) UsesFiles(id string) bool {
+	return d.FilesOwner() == id || slices.Contains(d.Spec.SharedFiles(), id)
+}
+
+// sharedFilesNodes returns the nodes of the workloads that d keeps running and that share files, or nil.
+func sharedFilesNodes(d *Deployment, group []*Deployment) []string {
+	for _, w := range group {
+		if w.CreatedBy() != d.ID && len(w.Spec.SharedFiles()) > 0 && len(w.Instances) > 0 {
+			return w.nodes()
+		}
+	}
+	return nil
+}
+
 // inheritFiles lets c, the new child of an operation such as a restart, take over the live replica's copy of the source
-// folders, with everything that was written to them. Any other deployment starts with a new copy.
+// folders, with everything that was written to them. Any other deployment starts with a new copy, except for shared folders.
 func (t *tx) inheritFiles(d, c *Deployment) {
 	live := t.state().ActiveFor(c)
+	if live != nil && c.Scale <= 1 && !c.OneShot && slices.ContainsFunc(c.Spec.Container.Options().Mounts, func(m Mount) bool {
+		return m.Shared != "" && m.keepsWrites() && live.UsesFiles(m.Shared)
+	}) {
+		c.setHandover(true)
+	}
 	if c.FilesOf = ""; d.Operation == "" || live == nil || live.Replica != c.Replica || c.Preview || len(live.Spec.WritableFolders()) == 0 {
 		return
 	}
@@ -75,11 +112,11 @@ func (d *Deployment) setHandover(on bool) {
 	}
 }
 
-// FilesInUse reports whether a workload that runs on the node, or may start there, uses the copy of the source files that
-// was created for the workload owner.
+// FilesInUse reports whether a workload that runs on the node, or may start there, uses the copy of the source files with the
+// given owner; see UsesFiles.
 func (s *State) FilesInUse(project, owner, node string) bool {
 	for w := range s.WorkloadsOf(project) {
-		if w.FilesOwner() != owner {
+		if !w.UsesFiles(owner) {
 			continue
 		}
 		if w.Status == StatusRunning || w.Live() && (w.Serves(node) || len(w.Instances) == 0) || w.Status == StatusActive && w.Stopped {
@@ -97,20 +134,29 @@ type SavedFolder struct {
 
 // SavedFolders names the volumes in which changes to d's writable source folders are saved for the trash. The keys are
 // indexes of Compose.TreePaths. Previews are disposable, so nothing of theirs is saved.
-func (d *Deployment) SavedFolders() map[int]SavedFolder {
+func (d *Deployment) SavedFolders() map[int]SavedFolder { return d.SavedFoldersOf(d.FilesOwner()) }
+
+// SavedFoldersOf is like SavedFolders, for any copy that d uses; see UsesFiles. A shared copy has only the key 0.
+func (d *Deployment) SavedFoldersOf(owner string) map[int]SavedFolder {
 	c, names := d.Spec.Container.Compose, map[int]SavedFolder{}
 	if c == nil || d.Preview || IsPreviewName(d.Project) {
 		return names
 	}
 	for _, m := range c.Mounts {
-		if m.keepsWrites() {
-			// A compose file can mount a volume under its own name only if that has at most 48 characters.
-			name, sum := notInVolumeName.ReplaceAllString(strings.ToLower("source/"+d.Service+m.Target), "-"), sha256.Sum256([]byte(d.FilesOwner()+m.Source))
-			names[slices.Index(c.TreePaths(), m.Source)] = SavedFolder{
-				Volume: strings.TrimSuffix(name[:min(len(name), 39)], "-") + "-" + hex.EncodeToString(sum[:4]), File: path.Base(m.Source)}
+		switch {
+		case m.Shared != "" && m.Shared == owner && !m.DiscardWrites: // another service writes to it, if this one does not
+			names[0] = savedFolder("shared/"+m.Source, owner, m)
+		case m.Shared == "" && owner == d.FilesOwner() && m.keepsWrites():
+			names[slices.Index(c.TreePaths(), m.Source)] = savedFolder(d.Service+m.Target, owner, m)
 		}
 	}
 	return names
+}
+
+func savedFolder(label, owner string, m Mount) SavedFolder {
+	// A compose file can mount a volume under its own name only if that has at most 48 characters.
+	name, sum := notInVolumeName.ReplaceAllString(strings.ToLower("source/"+label), "-"), sha256.Sum256([]byte(owner+m.Source))
+	return SavedFolder{Volume: strings.TrimSuffix(name[:min(len(name), 39)], "-") + "-" + hex.EncodeToString(sum[:4]), File: path.Base(m.Source)}
 }
 
 var notInVolumeName = regexp.MustCompile(`[^a-z0-9]+`)

@@ -52,16 +52,16 @@ func (s *State) groupNodes(group []*Deployment) ([]string, *errs.Error) {
 	return nodes, nil
 }
 
-// volumeGroups partitions the workloads that have volumes, so that no two groups share a volume. It omits one-shot
-// services that have already completed.
+// volumeGroups partitions the workloads that have volumes or shared files, so that no two groups share any. It omits
+// one-shot services that have already completed.
 func volumeGroups(workloads []*Deployment) (groups [][]*Deployment) {
 	for _, w := range workloads {
-		if !w.HasVolumes() || w.Status == StatusCompleted {
+		if !w.isGrouped() || w.Status == StatusCompleted {
 			continue
 		}
 		var merged []*Deployment
 		groups = slices.DeleteFunc(groups, func(group []*Deployment) bool {
-			shares := slices.ContainsFunc(group, func(o *Deployment) bool { return o.Spec.SharesVolume(w.Spec) })
+			shares := slices.ContainsFunc(group, func(o *Deployment) bool { return o.Spec.SharesVolume(w.Spec) || o.Spec.SharesFiles(w.Spec) })
 			if shares {
 				merged = append(merged, group...)
 			}
@@ -72,12 +72,15 @@ func volumeGroups(workloads []*Deployment) (groups [][]*Deployment) {
 	return groups
 }
 
+// isGrouped reports whether other workloads may have to run on the same node as d.
+func (d *Deployment) isGrouped() bool { return d.HasVolumes() || len(d.Spec.SharedFiles()) > 0 }
+
 // Immovable reports whether d is a running child deployment that cannot be reassigned to other nodes. No child can be
 // reassigned while it waits to start. After the start, a one-shot service cannot be reassigned because it would run twice,
 // and a service with volumes cannot be reassigned because other services may share the volumes.
 func (d *Deployment) Immovable() bool {
 	started := d.IsChild() && d.Status == StatusRunning && d.Phase.Order() > PhaseBuilding.Order()
-	return d.awaitsStart() || started && (d.OneShot || d.HasVolumes())
+	return d.awaitsStart() || started && (d.OneShot || d.isGrouped())
 }
 
 // Predecessor returns the active workload whose volume data w should take over, or nil. Normally that is the workload

@@ -22,6 +22,12 @@ type Compose struct {
 	PreviewTasks PreviewTasks `json:"preview_tasks,omitempty"`
 	// NoImageHealthcheck disables the image's HEALTHCHECK.
 	NoImageHealthcheck bool `json:"no_image_healthcheck,omitempty"`
+	// MayFinish means that a container which never listened on a port, and exits with code 0 by itself, is not restarted.
+	MayFinish bool `json:"may_finish,omitempty" level:"9,optional"`
+	// AwaitExit makes a deployment wait briefly for such a container to exit, and fail if it exits with an error.
+	AwaitExit bool `json:"await_exit,omitempty" level:"9,optional"`
+	// Expose lists the TCP ports that the compose file declares for a service without routes.
+	Expose []uint16 `json:"-" cbor:"expose,omitempty" level:"9,optional"`
 
 	WorkingDir      string            `json:"working_dir,omitempty"`
 	Hostname        string            `json:"hostname,omitempty"`    // a DNS name in the project network
@@ -40,6 +46,11 @@ type Compose struct {
 	Mounts []Mount `json:"mounts,omitempty"`
 	// Files is the digest of the blob that holds the source files for the mounts of type MountTree.
 	Files string `json:"files,omitempty"`
+	// ExactFiles is set if those files have the modes of the source and may be shared. It is not set for services that were
+	// created before Level9.
+	ExactFiles bool `json:"-" cbor:"exact_files,omitempty" level:"9,optional"`
+	// FolderModes holds the permissions of the source folders that volumes replace, by container path.
+	FolderModes map[string]uint32 `json:"-" cbor:"folder_modes,omitempty" level:"9,optional"`
 	// Handover is set until a deployment that takes over the live container's writable source folders goes live. The two
 	// containers must not write to those folders at the same time.
 	Handover bool `json:"-" cbor:"handover,omitempty" level:"9"`
@@ -96,6 +107,9 @@ type Mount struct {
 	MayHoldData bool `json:"may_hold_data,omitempty"`
 	// DiscardWrites is set if the compose file declares that writes to a file or directory of the source may be discarded.
 	DiscardWrites bool `json:"discard_writes,omitempty" level:"9,optional"`
+	// Shared identifies the copy of a MountTree that all services with the same value use on a node. It is "" if the service
+	// has its own copy.
+	Shared string `json:"shared,omitempty" level:"9"`
 	// UID, GID and Mode apply to MountVariable. Mode 0 means 0444.
 	UID  int    `json:"uid,omitempty"`
 	GID  int    `json:"gid,omitempty"`
@@ -163,7 +177,7 @@ func (s Spec) validateCompose() error {
 	s.Container.Runtime.CapAdd = nil // Runtime.validate allows more entries
 	c := s.Container.Options().Compose
 	switch {
-	case max(len(c.ExtraHosts), len(c.GroupAdd), len(c.Sysctls), len(c.Labels), len(c.CapAdd), len(c.CapDrop), len(c.Mounts), len(c.Devices), len(c.SecurityOpt)) > maxComposeItems:
+	case max(len(c.ExtraHosts), len(c.GroupAdd), len(c.Sysctls), len(c.Labels), len(c.CapAdd), len(c.CapDrop), len(c.Mounts), len(c.Devices), len(c.SecurityOpt), len(c.Expose)) > maxComposeItems:
 		return invalid("compose", "one of the service's settings, such as labels, volumes or extra_hosts, has more than %d entries", maxComposeItems).WithHint("remove some of the entries")
 	case !slices.Contains([]RestartPolicy{RestartAlways, RestartNo, RestartOnFailure}, c.Restart):
 		return invalid("restart", "unknown restart policy %q", clip(string(c.Restart))).WithHint("use \"no\" or \"on-failure\", or omit the setting")
@@ -299,7 +313,8 @@ func (m Mount) validate(env map[string]Sealed) error {
 	valid := false
 	switch m.Type {
 	case MountTree:
-		valid = shortText(m.Source) && path.Clean(m.Source) == m.Source && !path.IsAbs(m.Source) && !strings.HasPrefix(m.Source+"/", "../")
+		valid = shortText(m.Source) && path.Clean(m.Source) == m.Source && !path.IsAbs(m.Source) && !strings.HasPrefix(m.Source+"/", "../") &&
+			(m.Shared == "" || ValidID(m.Shared))
 	case MountVariable:
 		_, valid = env[m.Source]
 		valid = valid && m.Mode <= 0o777 && min(m.UID, m.GID) >= 0 && max(m.UID, m.GID) < 1<<31-1

@@ -98,7 +98,7 @@ func (r Runtime) validateChoices() error {
 		}
 	}
 	for _, m := range r.Mounts {
-		if !slices.Contains([]MountType{MountHost, MountTmpfs, MountDriver}, m.Type) || m.MayHoldData || m.DiscardWrites || m.UID|m.GID != 0 || m.Mode != 0 {
+		if !slices.Contains([]MountType{MountHost, MountTmpfs, MountDriver}, m.Type) || m.MayHoldData || m.DiscardWrites || m.Shared != "" || m.UID|m.GID != 0 || m.Mode != 0 {
 			return invalid("mounts", "unsupported %s mount at %s", clip(string(m.Type)), clip(m.Target)).
 				WithHint("use the type host, tmpfs or driver, with only source, target, read_only, driver and options")
 		}

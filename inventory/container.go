@@ -19,6 +19,7 @@ type ContainerState struct {
 	Starting   bool   // the engine's health check has not passed yet
 	Copied     bool   // the container is briefly paused while its volumes are copied
 	CutOff     bool   // running but disconnected from its network, so its port is not published
+	Finished   bool   // exited, and must not be restarted; see fsm.Compose.MayFinish
 	Restarts   int    // the engine's restart count
 	Started    time.Time
 	Image      string // image ID
@@ -53,6 +54,9 @@ type Container struct {
 	StartedAt fsm.Time `json:"started_at,omitzero"`
 	// LastExit describes how the container last exited, even if it is running again.
 	LastExit string `json:"last_exit,omitempty"`
+
+	// Finished is set if the container has exited and must not be restarted. Health is then healthy.
+	Finished bool `json:"finished,omitempty"`
 
 	// Judged is a copy of Health in decoded values. It is never encoded.
 	//

@@ -151,7 +151,7 @@ func (n *Node) agentApps() agent.Apps {
 	if n.containers != nil {
 		apps.Images, apps.Containers, apps.Output, apps.PutBack = n.containers, n.containers, n.containers, n.volumes.Restore
 		apps.FindVolumes, apps.Traffic, apps.Jobs = n.containers.FindVolumes, n.proxy, n.containers
-		apps.PausedSince = n.snapshots.PausedSince
+		apps.PausedSince, apps.InspectProcess = n.snapshots.PausedSince, n.containers.InspectProcess
 		apps.Snapshot = n.snapshots.BeforeDeployment
 	}
 	return apps

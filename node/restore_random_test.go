@@ -202,9 +202,10 @@ func (c *randomCluster) withCompose(t *testing.T, project string, s fsm.Spec, on
 		GroupAdd: []string{c.word()}, StopSignal: "SIGQUIT", Labels: map[string]string{c.word(): c.word()}, CapAdd: []string{"NET_ADMIN"}, CapDrop: []string{"MKNOD"},
 		NoNewPrivileges: true, Privileged: true, HostPID: true, HostIPC: true, SecurityOpt: []string{"seccomp=unconfined"}, HostNetwork: true,
 		Devices: []fsm.Device{{Source: "/dev/a", Target: "/dev/b", Permissions: "r"}}, Files: c.blob.Digest, PreviewTasks: fsm.PreviewTasksSkip,
+		MayFinish: true, AwaitExit: true, Expose: []uint16{8000}, ExactFiles: true, FolderModes: map[string]uint32{"/data": 0o777},
 		Mounts: []fsm.Mount{{Type: fsm.MountTree, Source: c.word(), Target: "/mnt/tree", ReadOnly: true},
 			{Type: fsm.MountTree, Source: c.word(), Target: "/mnt/uploads", MayHoldData: true},
-			{Type: fsm.MountTree, Source: c.word(), Target: "/mnt/cache", DiscardWrites: true},
+			{Type: fsm.MountTree, Source: c.word(), Target: "/mnt/cache", DiscardWrites: true, Shared: "01ARZ3NDEKTSV4RRFFQ69G5FAV"},
 			{Type: fsm.MountVariable, Source: "KEY", Target: "/mnt/key", UID: 1, GID: 2, Mode: 0o400},
 			{Type: fsm.MountDriver, Source: "nfs", Target: "/mnt/nfs", Driver: "local", Options: map[string]string{"type": "nfs"}}}}
 	r := &s.Container.Runtime

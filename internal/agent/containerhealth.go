@@ -119,6 +119,10 @@ func (a *Agent) appHealth(ctx context.Context, d *fsm.Deployment, all []inventor
 		return nil, false
 	}
 	c := compareContainer(found, o)
+	if d.Health.Finished() || found != nil && found.Finished {
+		c.Health, c.Finished, c.Reason = fsm.HealthHealthy, true, fsm.ReasonFinished
+		return c, true
+	}
 	if found == nil || !found.Running || found.CutOff {
 		return c, true
 	}
@@ -143,7 +147,11 @@ func (a *Agent) appHealth(ctx context.Context, d *fsm.Deployment, all []inventor
 		}
 	}
 	c.Reason = errs.ClipTo(a.maskedFor(ctx, d, failed.Error()), 500)
-	if up := time.Since(found.Started); isStillStarting(failed) || !found.Unhealthy && !hasEnded(failed) && up < d.Spec.Health.StartPeriod.Std() && !a.passed.within(d.ID, up) {
+	period := d.Spec.Health.StartPeriod.Std()
+	if isPending(failed) {
+		period = max(period, a.startLimit())
+	}
+	if up := time.Since(found.Started); isStillStarting(failed) || !found.Unhealthy && !hasEnded(failed) && up < period && !a.passed.within(d.ID, up) {
 		c.Health = fsm.HealthStarting
 	}
 	return c, true

@@ -22,6 +22,12 @@ func (a *Agent) ensureApp(ctx context.Context, d *fsm.Deployment, log *stepLog) 
 	if err != nil {
 		return inst, nil, err
 	}
+	if d.Health.Finished() && d.Live() { // it does not run again, on any node
+		return inst, held, nil
+	}
+	if _, err := a.replacedProcess(ctx, d); err != nil { // the live container may be stopped below
+		return inst, nil, err
+	}
 	if err := a.snapshotFirst(ctx, d, log); err != nil {
 		return inst, nil, err
 	}

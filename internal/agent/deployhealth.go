@@ -30,11 +30,17 @@ func (a *Agent) ensureHealthy(ctx context.Context, d *fsm.Deployment, log *stepL
 	if err := fault.Point("agent.health_check.before"); err != nil {
 		return err
 	}
+	if d.Health.Finished() && d.Live() {
+		return nil
+	}
 	check := a.ensureSiteHealthy
 	if d.IsImage() {
 		check = a.ensureAppHealthy
 	}
 	if err := check(ctx, d, log); err != nil {
+		return err
+	}
+	if err := a.awaitWorker(ctx, d, log); err != nil {
 		return err
 	}
 	if err := a.checkInferredRoute(ctx, d); err != nil {
@@ -63,11 +69,19 @@ func (a *Agent) ensureSiteHealthy(ctx context.Context, d *fsm.Deployment, _ *ste
 
 // ensureAppHealthy checks the container frequently until it passes, so that a fast start goes live quickly. Failures
 // within the start period do not count. After the start period, one failure counts per interval, up to the spec's
-// number of retries. A container that has exited fails immediately.
+// number of retries. A container that may just be slow has until the phase's deadline. One that has exited fails immediately.
 func (a *Agent) ensureAppHealthy(ctx context.Context, d *fsm.Deployment, log *stepLog) error {
 	h, began := d.Spec.Health, time.Now()
 	failures, counts := 0, began.Add(h.StartPeriod.Std())
-	var ended error // the last exit, if the restart policy has restarted the container
+	var ended error   // the last exit, if the restart policy has restarted the container
+	var pending error // the last failure, if it is not final
+	watch := addressWatch{log: log}
+	interrupted := func(err error) error {
+		if pending != nil && errors.Is(ctx.Err(), context.DeadlineExceeded) { // another attempt would only wait as long again
+			return &finalError{a.interruptCheck(ctx, d, log, ended, watch.explain(pending))}
+		}
+		return a.interruptCheck(ctx, d, log, ended, err)
+	}
 	for try := 0; ; try++ {
 		checked := time.Now()
 		err := a.checkApp(ctx, d)
@@ -78,7 +92,10 @@ func (a *Agent) ensureAppHealthy(ctx context.Context, d *fsm.Deployment, log *st
 			return nil
 		}
 		if ctx.Err() != nil {
-			return a.interruptCheck(ctx, d, log, ended, err)
+			return interrupted(err)
+		}
+		if pending = nil; isPending(err) && time.Since(began) < a.startLimit() {
+			pending = err
 		}
 		if wasInterrupted(err) { // the step's next attempt restarts the container
 			return err
@@ -94,9 +111,15 @@ func (a *Agent) ensureAppHealthy(ctx context.Context, d *fsm.Deployment, log *st
 			a.logOutput(ctx, d, log)
 			return &finalError{fmt.Errorf("the container stopped: %w", err)}
 		}
-		if failures >= h.Retries {
+		if time.Since(began) >= time.Second && !isStillStarting(err) {
+			if err := a.watchRoutedPort(ctx, d, &watch); err != nil {
+				a.logOutput(ctx, d, log)
+				return err
+			}
+		}
+		if failures >= h.Retries && pending == nil {
 			a.logOutput(ctx, d, log)
-			err = fmt.Errorf("health check %d failed (%s after the container started): %w", try+1, time.Since(began).Round(time.Second), a.explainCheck(ctx, d, ended, err))
+			err = fmt.Errorf("health check %d failed (%s after the container started): %w", try+1, time.Since(began).Round(time.Second), a.explainCheck(ctx, d, ended, watch.explain(err)))
 			if errs.CodeOf(err) == errs.Unhealthy {
 				return &finalError{err} // the start period and the retries are exhausted
 			}
@@ -107,7 +130,7 @@ func (a *Agent) ensureAppHealthy(ctx context.Context, d *fsm.Deployment, log *st
 			pause = min(pause, left)
 		}
 		if err := backoff.For(ctx, pause); err != nil {
-			return a.interruptCheck(ctx, d, log, ended, err)
+			return interrupted(err)
 		}
 	}
 }
@@ -202,6 +225,12 @@ func isRestarting(err error) bool {
 func isStillStarting(err error) bool {
 	var e interface{ Young() bool }
 	return errors.As(err, &e) && e.Young()
+}
+
+// isPending reports whether a check found that the container may just be slow to start.
+func isPending(err error) bool {
+	var e interface{ Pending() bool }
+	return errors.As(err, &e) && e.Pending()
 }
 
 // logOutput copies the container's last output lines to the step's log, and thus to the step's failure report. It does

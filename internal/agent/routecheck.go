@@ -52,6 +52,12 @@ func (a *Agent) checkInferredRoute(ctx context.Context, d *fsm.Deployment) error
 	if ctx.Err() != nil {
 		return ctx.Err()
 	}
+	var watch addressWatch
+	if p, err := a.inspectProcess(ctx, d); err == nil && p.Port != 0 {
+		if watch.observe(p, p.Port); watch.problem != "" {
+			return &finalError{watch.explain(nil)}
+		}
+	}
 	port := d.Spec.Container.Port
 	return &finalError{errs.New(errs.Unhealthy, "port %d was chosen for the project's URL, but an HTTP request got %s. Choose the port with --route", port, got).WithField("compose.route").
 		WithHint("to publish the port on the nodes instead, use --route none or set compose.route in kontiki.yaml. To serve it at the URL anyway, use --route %s:%d", d.Service, port)}

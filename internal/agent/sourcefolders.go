@@ -23,7 +23,7 @@ func (a *Agent) releaseFiles(ctx context.Context, project string, d *fsm.Deploym
 		return fmt.Errorf("failed to list the mounted files of project %s: %w", project, err)
 	}
 	for _, c := range copies {
-		if d == nil || d.Collected || d.FilesOwner() == c.Owner {
+		if d == nil || d.Collected || d.UsesFiles(c.Owner) {
 			err = errors.Join(err, a.releaseCopy(ctx, c))
 		}
 	}

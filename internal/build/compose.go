@@ -13,6 +13,7 @@ import (
 	"kontiki/errs"
 	"kontiki/fsm"
 	"kontiki/internal/agent"
+	"kontiki/internal/base/feature"
 	"kontiki/internal/config/compose"
 	"kontiki/internal/deploy"
 	"kontiki/internal/detect"
@@ -89,7 +90,8 @@ func (a application) check(ctx context.Context, variables map[string]string) err
 func (a application) declare(ctx context.Context, variables map[string]string, secrets agent.Secrets,
 	put func(context.Context, io.Reader) (fsm.Held, error)) (out agent.Declaration, err error) {
 	state := a.state()
-	app, tree, err := a.load(ctx, compose.Options{Variables: variables, URL: PublicURL(state, a.d, a.spec), Volumes: volumeNames(state, a.d.Project)})
+	app, tree, err := a.load(ctx, compose.Options{Variables: variables, URL: PublicURL(state, a.d, a.spec), Volumes: volumeNames(state, a.d.Project),
+		Existing: func(service string) compose.Existing { return a.existing(state, service) }})
 	if err != nil {
 		return out, err
 	}
@@ -103,11 +105,18 @@ func (a application) declare(ctx context.Context, variables map[string]string, s
 	if err := state.CheckNewDomains(a.d.Project, out.Hosts, state.ClusterWide(a.d)); err != nil {
 		return out, err
 	}
+	if err := a.identifySharedFiles(app, tree); err != nil {
+		return out, err
+	}
 	contexts := map[source.BuildPaths]string{}
 	for _, s := range app.Services {
 		a.applyProjectSettings(state, &s.Service)
 		if paths := s.Spec.Container.Compose.TreePaths(); len(paths) > 0 {
-			held, err := putBlob(put).from(ctx, func(w io.Writer) error { return treemount.Pack(w, tree.Root, paths) })
+			perm := tree.Perm
+			if !s.Spec.Container.Compose.ExactFiles {
+				perm = nil
+			}
+			held, err := putBlob(put).from(ctx, func(w io.Writer) error { return treemount.Pack(w, tree.Root, paths, perm) })
 			if err != nil {
 				return out, fmt.Errorf("failed to store the mounted files: %w", err)
 			}
@@ -135,6 +144,50 @@ func (a application) declare(ctx context.Context, variables map[string]string, s
 	}
 	err = a.sealSource(ctx, app, tree, secrets, put, &out)
 	return out, err
+}
+
+// identifySharedFiles derives the ID of each shared mount from its content. The services keep their copy until that changes, and are
+// then all replaced.
+func (a application) identifySharedFiles(app *compose.App, tree *source.Folder) error {
+	ids := map[string]string{}
+	for _, s := range app.Services {
+		for i, m := range s.Spec.Container.Compose.Mounts {
+			if m.Shared == "" {
+				continue
+			}
+			if ids[m.Source] == "" {
+				hash := sha256.New()
+				if err := treemount.Pack(hash, tree.Root, []string{m.Source}, tree.Perm); err != nil {
+					return err
+				}
+				key := fmt.Sprintf("%x %t %s", hash.Sum(nil), m.DiscardWrites, m.Source)
+				if a.d.Preview {
+					key = a.d.ID + key
+				}
+				ids[m.Source] = compose.SharedID(key)
+			}
+			s.Spec.Container.Compose.Mounts[i].Shared = ids[m.Source]
+		}
+	}
+	return nil
+}
+
+// existing returns the behaviors that a service keeps from its live deployment.
+func (a application) existing(state *fsm.State, service string) compose.Existing {
+	if !state.Has(feature.ComposeSemantics) {
+		return compose.Existing{OneShot: true, Restarts: true, PlainFiles: true}
+	}
+	live := a.liveService(state, service)
+	if live == nil {
+		return compose.Existing{}
+	}
+	c := live.Spec.Container.Options()
+	return compose.Existing{OneShot: live.OneShot, Restarts: !c.MayFinish && !live.OneShot, PlainFiles: c.Files != "" && !c.ExactFiles}
+}
+
+// liveService returns the first workload of a service of the project's live deployment, or nil.
+func (a application) liveService(state *fsm.State, service string) *fsm.Deployment {
+	return state.Workload(state.ActiveOf(state.Project(a.d.Project)), service)
 }
 
 // removedFromServices returns warnings about the live deployment's services, jobs and volumes that app no longer has.
@@ -214,11 +267,12 @@ func (a application) input(ctx context.Context, state *fsm.State, s compose.Serv
 		return "", errs.New(errs.Internal, "failed to encode service %s: %w", s.Name, err)
 	}
 	prefix := fmt.Sprintf("%x.", sha256.Sum256(public))
-	if s.Spec.Build.NoCache {
+	live := a.liveService(state, s.Name)
+	if again := live != nil && live.Health.Finished() && a.d.Rebuilds == ""; again || s.Spec.Build.NoCache { // docker compose up also runs it again
 		return prefix + a.d.ID, nil
 	}
 	candidates := slices.Collect(state.WorkloadsOf(a.d.Project))
-	if live := state.Workload(state.ActiveOf(state.Project(a.d.Project)), s.Name); live != nil {
+	if live != nil {
 		candidates = slices.Insert(candidates, 0, live)
 	}
 	compared := map[string]bool{}

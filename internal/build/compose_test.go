@@ -196,3 +196,21 @@ func TestCheckArchiveReadsTheComposeFile(t *testing.T) {
 		}
 	}
 }
+
+func TestSharedFilesAreReplacedForAllServices(t *testing.T) {
+	log := composeCluster(t)
+	shared := func(page, config string) (ids []string) {
+		tree := map[string]string{"src/index.php": page, "php.ini": config,
+			"compose.yaml": `services: {php: {image: php, volumes: ["./src:/src", "./php.ini:/php.ini:ro"]}, web: {image: nginx, volumes: ["./src:/html:ro"]}}`}
+		for _, s := range declareIn(t, log, uploadOf(t, "", nil), tree, nil).Services {
+			ids = append(ids, s.Spec.SharedFiles()...)
+		}
+		if len(ids) != 2 || ids[0] != ids[1] {
+			t.Fatalf("the services mount the copies %q", ids)
+		}
+		return ids
+	}
+	if first := shared("1", "1")[0]; shared("1", "2")[0] != first || shared("2", "1")[0] == first {
+		t.Error("the copy does not depend on exactly its content")
+	}
+}

@@ -90,6 +90,8 @@ type Engine interface {
 	// VolumesBusy reports whether a running container uses one of the named volumes of a project. It sees every one-off
 	// container that has passed Config.CheckVolumes.
 	VolumesBusy(ctx context.Context, project string, names []string) (bool, error)
+	// InspectProcess describes the deployment's container on this node. The result is the zero value if there is none.
+	InspectProcess(ctx context.Context, d *fsm.Deployment) (ContainerProcess, error)
 	// PausedSince reports whether a container of the project on this node has been paused for a copy of its volumes at any
 	// time since the given one.
 	PausedSince(project string, since time.Time) bool

@@ -20,7 +20,11 @@ func (p *planner) planHealth() {
 	held := p.reportedInstances()
 	for _, d := range p.examined() {
 		after := slices.Clone(d.Instances)
-		if !p.displaced(d) {
+		if d.Health.Finished() { // final: it needs no observation, and does not run again on another node
+			for i := range after {
+				after[i].Status, after[i].Reason = fsm.HealthHealthy, fsm.ReasonFinished
+			}
+		} else if !p.displaced(d) {
 			for i := range after {
 				p.updateInstance(d, &after[i], held[InstanceID{after[i].Node, d.ID}])
 			}
@@ -35,6 +39,9 @@ func (p *planner) planHealth() {
 			}
 		}
 		note.Status, note.Reason = overall(after, p.desired(d))
+		if d.Health.Finished() || len(after) > 0 && !slices.ContainsFunc(after, func(x fsm.Instance) bool { return !x.Finished() }) {
+			note.Status, note.Reason = fsm.HealthHealthy, fsm.ReasonFinished
+		}
 		was := p.s.HealthOf(d)
 		if len(note.Instances) > 0 || d.Status == fsm.StatusActive && (note.Status != was.Status || note.Reason != was.Reason) {
 			p.emit(note)
@@ -174,7 +181,7 @@ func (p *planner) updateInstance(d *fsm.Deployment, x *fsm.Instance, h *inventor
 	case x.Status == "":
 		x.Status, x.Reason = fsm.HealthUnknown, "not checked yet"
 	}
-	if failures >= crashLoopFailures && x.Status != fsm.HealthUnknown && h != nil {
+	if failures >= crashLoopFailures && x.Status != fsm.HealthUnknown && h != nil && !x.Finished() {
 		x.Status, x.Reason = crashLoop(x.Condition, h.Container)
 	}
 }

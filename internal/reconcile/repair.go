@@ -63,6 +63,9 @@ func assessContainer(c *inventory.Container, works bool) finding {
 	if c.LastExit != "" && strings.HasPrefix(c.Reason, c.LastExit) {
 		stopped = c.Reason
 	}
+	if c.Finished {
+		return finding{status: fsm.HealthHealthy, reason: fsm.ReasonFinished}
+	}
 	switch c.State {
 	case "running":
 	case "restarting", "removing":
@@ -136,7 +139,7 @@ func (p *planner) repair(n *fsm.Node, r *inventory.Report, h *inventory.Holding)
 		return
 	}
 	d := p.heldDeployment(n, h)
-	if d == nil || p.repairing(n.ID, d.ID) {
+	if d == nil || d.Health.Finished() || p.repairing(n.ID, d.ID) {
 		return
 	}
 	if v.repair == fsm.RepairRestart && p.o.InWindow[d.ID] && p.rollbackTarget(d) != nil {

@@ -8,6 +8,7 @@ import (
 	"io/fs"
 	"os"
 	"path"
+	"path/filepath"
 	"strings"
 
 	"kontiki/errs"
@@ -23,6 +24,7 @@ type Folder struct {
 	Root *os.Root
 	gitIgnores
 	temporary bool
+	perms     map[string]fs.FileMode // the permissions in the archive, if Unpack created the folder
 }
 
 // gitIgnores evaluates the ignore files of a tree.
@@ -69,12 +71,30 @@ func (s Survey) Unpack(ctx context.Context, file disk.File, format Format, paren
 	if err != nil {
 		return nil, errors.Join(err, os.Remove(dir))
 	}
-	f.temporary = true
-	if err := s.walkTree(ctx, file, format, func(name string) (string, bool) { return name, true }, f.create); err != nil {
+	f.temporary, f.perms = true, map[string]fs.FileMode{}
+	err = s.walkTree(ctx, file, format, func(name string) (string, bool) { return name, true }, func(name string, e Entry, r io.Reader) error {
+		if e.Link == "" && (format != Zip || e.Perm != 0o666) { // all files in a zip from Windows have that mode
+			f.perms[name] = e.Perm
+		}
+		return f.create(name, e, r)
+	})
+	if err != nil {
 		_ = f.Close() // the first error matters
 		return nil, err
 	}
 	return f, nil
+}
+
+// Perm returns the permissions that a file or directory has in the archive, with the setgid and sticky bits, or 0 if they are
+// unknown. It follows symbolic links.
+func (f *Folder) Perm(name string) fs.FileMode {
+	if perm, ok := f.perms[name]; ok || f.perms == nil {
+		return perm
+	}
+	root, _ := filepath.EvalSymlinks(f.Root.Name()) // after any of these errors, the name is not in perms
+	target, _ := filepath.EvalSymlinks(filepath.Join(root, name))
+	name, _ = filepath.Rel(root, target)
+	return f.perms[filepath.ToSlash(name)]
 }
 
 // create writes an entry. Walk has verified that no entry is below a link.

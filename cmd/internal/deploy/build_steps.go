@@ -15,7 +15,7 @@ var instruction = regexp.MustCompile(`^info (\[(?:[^\] ]+ )?\d+/\d+\] .+)$`)
 
 // buildSteps prints each step of an image build once. In the building phase, the steps are the Dockerfile instructions.
 // In the copying_files phase, they are the steps that build the static file server's image on an engine that does not
-// have it yet. Printing is best effort: errors are ignored.
+// have it yet. It also prints the warnings of health checks. Printing is best effort: errors are ignored.
 type buildSteps struct {
 	watcher *watcher
 	follow  func(ctx context.Context, line func(api.LogLine) error) error
@@ -31,7 +31,7 @@ func (s *buildSteps) event(ctx context.Context, e api.Event) {
 	case making && s.stop == nil:
 		ctx, s.stop = context.WithCancel(ctx)
 		s.work.Go(func() { _ = s.follow(ctx, s.line) }) // errors are ignored: kontiki logs shows the same lines
-	case !making:
+	case e.Phase.Order() < fsm.PhaseBuilding.Order() || e.Phase.Order() > fsm.PhaseHealthCheck.Order():
 		s.end()
 	}
 }
@@ -47,6 +47,9 @@ func (s *buildSteps) end() {
 }
 
 func (s *buildSteps) line(l api.LogLine) error {
+	if warning, ok := strings.CutPrefix(l.Line, "info warning: "); ok && l.Phase == fsm.PhaseHealthCheck {
+		s.watcher.step(l, strings.TrimSpace(l.Service+" warning: "+warning))
+	}
 	found := instruction.FindStringSubmatch(l.Line)
 	if !buildsImages(l.Phase) || found == nil {
 		return nil

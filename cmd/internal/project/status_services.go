@@ -64,6 +64,8 @@ func serviceState(s fsm.ServiceStatus, nodes []api.Peer) (status, details string
 		return "job", "see kontiki jobs"
 	case s.Status != fsm.StatusActive && s.Status != fsm.StatusPreview:
 		return string(s.Status), ""
+	case s.Health.Finished():
+		return "finished", "exited with code 0"
 	}
 	if now := api.CountService(s, nodes).Confirm(s.Health.Status); now != s.Health.Status {
 		return string(now), "the node is unreachable"

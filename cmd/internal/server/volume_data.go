@@ -37,7 +37,12 @@ func newVolumeData(a *cli.App) *cobra.Command {
 	freeze := &cobra.Command{Use: "freeze <cgroup root> <container>", Short: "Freeze or thaw a container's cgroup (run by a node)", Args: cobra.ExactArgs(2),
 		RunE: func(_ *cobra.Command, args []string) error { return node.SetFrozen(args[0], args[1], frozen) }}
 	freeze.Flags().BoolVar(&frozen, "frozen", false, "freeze the cgroup instead of thawing it")
-	c := cli.Group("volume-data", "Pack and unpack volume data (runs in containers)", nil, pack, hold, freeze,
+	var uid, gid int
+	claim := &cobra.Command{Use: "claim <folder> <entry>", Short: "Change the owner of files that belong to root (run by a node)", Args: cobra.ExactArgs(2),
+		RunE: func(_ *cobra.Command, args []string) error { return volume.Claim(args[0], args[1], uid, gid) }}
+	claim.Flags().IntVar(&uid, "uid", 0, "user ID of the new owner")
+	claim.Flags().IntVar(&gid, "gid", 0, "group ID of the new owner")
+	c := cli.Group("volume-data", "Pack and unpack volume data (runs in containers)", nil, pack, hold, freeze, claim,
 		&cobra.Command{Use: "unpack <folder>", Short: "Replace a folder's content with the output of pack", Args: cobra.ExactArgs(1),
 			RunE: func(_ *cobra.Command, args []string) error { return volume.Replace(args[0], a.In) }},
 		&cobra.Command{Use: "write <folder>", Short: "Replace a volume's data, following commands on standard input", Args: cobra.ExactArgs(1),

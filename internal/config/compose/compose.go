@@ -25,6 +25,7 @@ const (
 	maxMerged    = 1_000_000 // values in the results of all merges
 	maxGenerated = 128       // SERVICE_* variables
 	maxPorts     = 2048      // ports after expanding ranges
+	maxExposed   = 128       // ports of one service that a deployment waits for; further ones are ignored
 )
 
 // maxDeclaration is the limit in bytes on the total size of all services, with their secrets encrypted. The services
@@ -59,6 +60,15 @@ type Options struct {
 	Volumes []string
 	// Live is the shape of the project's live deployment, whose route and ports are kept.
 	Live fsm.Shape
+	// Existing describes a service whose earlier behavior is kept. It may be nil.
+	Existing func(service string) Existing
+}
+
+// Existing lists the behaviors that a service keeps from its live deployment, or because the cluster has nothing newer.
+type Existing struct {
+	OneShot    bool // restart: "no" is enough to make it a one-shot service
+	Restarts   bool // it is restarted even if it finishes
+	PlainFiles bool // its mounted files have the modes 0644 and 0755, and are not shared
 }
 
 // App is a converted Compose application.

@@ -460,13 +460,30 @@ volumes: {media: , own: , db: , vault: }`}, Options{})
 
 func TestOneShotServices(t *testing.T) {
 	for service, want := range map[string]bool{
-		`task: {image: a, restart: "no"}`: true, `db-migrate: {image: a}`: true, `task: {image: a, x-kontiki: {one_shot: true}}`: true,
+		`setup: {image: a, restart: "no"}`: true, `task: {image: a, restart: "no", command: rake db:migrate}`: true,
+		`task: {image: a, restart: "no"}`: false, `task: {image: a, restart: "no", command: sh -c "migrate && work"}`: false,
+		`db-migrate: {image: a}`: true, `task: {image: a, x-kontiki: {one_shot: true}}`: true,
 		`task: {image: a}`: false, `task: {image: a, restart: on-failure}`: false, `task: {image: a, restart: "no", expose: [25]}`: false,
 		`init: {image: a, restart: always}`: false, `init: {image: a, x-kontiki: {one_shot: false}}`: false,
 	} {
 		app := mustLoad(t, files{"compose.yaml": "services: {web: {image: a}, " + service + "}"}, Options{})
 		equal(t, service, app.Services[0].OneShot, want)
 	}
+}
+
+func TestServicesThatMayFinish(t *testing.T) {
+	for keys, want := range map[string][2]bool{
+		"": {true, false}, "restart: on-failure": {true, false}, `restart: "no"`: {true, true}, "restart: always": {}, "expose: [25]": {},
+		"deploy: {mode: global}": {}, "x-kontiki: {one_shot: false}": {},
+	} {
+		app := mustLoad(t, files{"compose.yaml": "services: {task: {image: a, " + keys + "}}"}, Options{})
+		c := app.Services[0].Spec.Container.Compose
+		equal(t, keys, [2]bool{c.MayFinish, c.AwaitExit}, want)
+	}
+	app := mustLoad(t, files{"compose.yaml": `services: {a: {image: a}, b: {image: a, restart: "no"}}`},
+		Options{Existing: func(string) Existing { return Existing{OneShot: true, Restarts: true} }})
+	equal(t, "an existing service may finish", app.Services[0].Spec.Container.Compose.MayFinish, false)
+	equal(t, "an existing one-shot service", app.Services[1].OneShot, true)
 }
 
 func TestCoolifyTemplate(t *testing.T) {

@@ -9,6 +9,7 @@ import (
 	"path"
 	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -37,6 +38,7 @@ type service struct {
 	*converter
 	in       types.ServiceConfig
 	settings serviceSettings
+	existing Existing
 	out      Service
 	spec     *fsm.Spec    // points into out
 	compose  *fsm.Compose // points into spec
@@ -53,6 +55,9 @@ func (l *loader) convert(project *types.Project) {
 		}
 		s.out.Name, s.out.Env, s.out.Spec, s.spec = name, map[string]string{}, fsm.DefaultSpec(), &s.out.Spec
 		s.spec.Container.Compose = s.compose
+		if l.Existing != nil {
+			s.existing = l.Existing(name)
+		}
 		example := "{routes: [{host: example.org, path: /api, port: 8080}], publish: [5432], links: [other], one_shot: true, preview_tasks: skip, discard_writes: [/cache]}"
 		if s.isJob() {
 			example = "{timeout: 30m, retries: 2}"
@@ -78,10 +83,12 @@ func (l *loader) convert(project *types.Project) {
 			step(s)
 		}
 	}
+	c.shareMounts()
 	c.route()
 	l.app.OnlyImages = !slices.ContainsFunc(c.services, (*service).usesSource)
 	for _, s := range c.services {
 		s.publish()
+		s.readiness()
 		s.overlap()
 		s.warnOfDevelopmentServer()
 		l.app.Services = append(l.app.Services, s.out)
@@ -139,18 +146,55 @@ func (s *service) lifecycle() {
 	case s.awaited(types.ServiceConditionCompletedSuccessfully) || strings.HasSuffix(deploy.Mode, "-job"):
 		s.out.OneShot = true
 	case s.serves():
-	case never || (restart == "" || restart == "on-failure") && jobName.MatchString(s.in.Name):
+	case never && (s.existing.OneShot || s.migrates()), (never || restart == "" || restart == "on-failure") && jobName.MatchString(s.in.Name):
 		s.out.OneShot = true
 		s.note(s.at(), "the service is treated as one-shot: it runs once per deployment, and must exit with code 0. If it is a long-running service, set x-kontiki.one_shot to false")
+	case never || (restart == "" || restart == "on-failure") && !s.existing.Restarts:
+		s.compose.MayFinish, s.compose.AwaitExit = true, never
 	}
 	switch {
 	case s.out.OneShot && restart == "on-failure":
 		s.compose.Restart = fsm.RestartOnFailure
 	case s.out.OneShot:
 		s.compose.Restart = fsm.RestartNo
+	case s.compose.AwaitExit:
+		s.note(s.at("restart"), "the deployment waits only 10 seconds for the service to exit. To wait until it has completed, set x-kontiki.one_shot to true")
+	case s.compose.MayFinish:
 	case never || restart == "on-failure":
 		s.note(s.at("restart"), "the restart policy is ignored: the service is restarted whenever it exits. To run it only once, set x-kontiki.one_shot to true")
 	}
+}
+
+// migrates reports whether the last step of the service's command is a migration.
+func (s *service) migrates() bool {
+	command := strings.Join(s.in.Command, " ")
+	return migration.MatchString(command[strings.LastIndexAny(command, ";&")+1:])
+}
+
+var migration = regexp.MustCompile(`(?i)\b(migrat(e|ions?)|alembic|flyway|liquibase)\b`)
+
+// readiness records the ports that a service without routes is expected to listen on. It runs once the routes are known.
+func (s *service) readiness() {
+	c := s.compose
+	if !c.Worker || s.spec.Replicas == fsm.ReplicasAll {
+		c.MayFinish, c.AwaitExit = false, false
+	}
+	if !c.Worker || s.out.OneShot {
+		return
+	}
+	for _, p := range s.in.Ports {
+		if p.Protocol == "tcp" {
+			c.Expose = append(c.Expose, uint16(p.Target))
+		}
+	}
+	for _, exposed := range s.in.Expose {
+		if port, err := strconv.ParseUint(strings.TrimSuffix(exposed, "/tcp"), 10, 16); err == nil {
+			c.Expose = append(c.Expose, uint16(port))
+		}
+	}
+	slices.Sort(c.Expose)
+	c.Expose = slices.Compact(c.Expose)
+	c.Expose = c.Expose[:min(len(c.Expose), maxExposed)]
 }
 
 // awaited reports whether another service lists this service in depends_on with the given condition.

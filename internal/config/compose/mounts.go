@@ -17,6 +17,7 @@ import (
 
 	"kontiki/errs"
 	"kontiki/fsm"
+	"kontiki/internal/source/treemount"
 )
 
 var (
@@ -191,7 +192,7 @@ func (s *service) mountTree(source string, isDir bool, v types.ServiceVolumeConf
 		m.MayHoldData = isDir
 		s.warn(at, "%s is copied from the source on each deployment, which replaces any changes that the service has made to it. Mount it read-only (:ro), or use a named volume", source)
 	}
-	s.app.Inputs.Files = append(s.app.Inputs.Files, source)
+	s.app.Inputs.Files, s.compose.ExactFiles = append(s.app.Inputs.Files, source), !s.existing.PlainFiles
 	s.compose.Mounts = append(s.compose.Mounts, m)
 }
 
@@ -208,6 +209,13 @@ func namesFile(p string) bool {
 func (s *service) folderVolume(name, source string, v types.ServiceVolumeConfig, at origin) {
 	if inTree(source) {
 		s.app.Inputs.Data = append(s.app.Inputs.Data, source)
+	}
+	if !v.ReadOnly {
+		perm := fs.FileMode(0o755)
+		if archive, ok := s.tree.(interface{ Perm(name string) fs.FileMode }); ok && inTree(source) {
+			perm |= archive.Perm(source)
+		}
+		put(&s.compose.FolderModes, path.Clean(v.Target), uint32(treemount.UnixMode(perm)))
 	}
 	if s.isWritten(source) {
 		s.note(at, "%s is replaced with the managed volume %s; the folder's content is not copied", source, name)

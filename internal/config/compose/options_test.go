@@ -19,7 +19,7 @@ func TestProjectFileHasTheSameContainerOptions(t *testing.T) {
 	}
 	spec := project.Spec.WithDefaults()
 	want := service.Spec.Container.Options()
-	want.Worker = false // a single container has no such setting
+	want.Worker, want.MayFinish = false, false // a single container has no such settings
 	equal(t, "options", spec.Container.Options(), want)
 	equal(t, "host rights", spec.HostRights(), service.Spec.HostRights())
 }

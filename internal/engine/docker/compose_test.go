@@ -56,7 +56,7 @@ func mountedFiles(t *testing.T) func(*engine.Config) {
 		t.Fatal(err)
 	}
 	err = errors.Join(tree.WriteFile("app.conf", []byte("conf"), 0o600), tree.Mkdir("html", 0o700), tree.WriteFile("html/index.html", []byte("index"), 0o600),
-		treemount.Pack(blob, tree, []string{"app.conf", "html"}), blob.Close())
+		treemount.Pack(blob, tree, []string{"app.conf", "html"}, nil), blob.Close())
 	if err != nil {
 		t.Fatal(err)
 	}

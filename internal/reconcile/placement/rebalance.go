@@ -86,5 +86,5 @@ func (s *Scheduler) bestMove(from, to *fsm.Node, here, there []*fsm.Deployment) 
 
 // movable reports whether a workload's container can be replaced by one on another node without losing or sharing anything.
 func movable(w *fsm.Deployment) bool {
-	return !w.Undescribed() && !w.Keeping().HasVolumes() && !w.Spec.Exclusive() && len(w.Spec.HostRights()) == 0 && len(w.Spec.WritableFolders()) == 0
+	return !w.Undescribed() && !w.Keeping().HasVolumes() && !w.Spec.Exclusive() && len(w.Spec.HostRights()) == 0 && len(w.Spec.WritableFolders())+len(w.Spec.SharedFiles()) == 0
 }

@@ -8,6 +8,7 @@ package treemount
 
 import (
 	"archive/tar"
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -27,10 +28,11 @@ func Entry(n int) string { return strconv.Itoa(n) }
 // modTime is the modification time of every entry, so that equal content gives an equal archive.
 var modTime = time.Date(2000, 1, 1, 0, 0, 0, 0, time.UTC)
 
-// Pack writes the archive of the given slash-separated paths of tree. The archive depends only on names, content and
-// executable bits. A path that is a symbolic link is followed within the tree, and links inside a directory are kept as
+// Pack writes the archive of the given slash-separated paths of tree. perm returns the permissions of a file or
+// directory. If perm is nil or returns 0, they are 0755, or 0644 for a file that is not executable. The archive depends only on
+// names, content and these permissions. A path that is a symbolic link is followed within the tree, and links inside a directory are kept as
 // they are. A path that is missing or leaves the tree is errs.Invalid.
-func Pack(w io.Writer, tree *os.Root, paths []string) error {
+func Pack(w io.Writer, tree *os.Root, paths []string, perm func(name string) fs.FileMode) error {
 	archive := tar.NewWriter(w)
 	for n, top := range paths {
 		if _, err := tree.Stat(top); err != nil {
@@ -45,7 +47,11 @@ func Pack(w io.Writer, tree *os.Root, paths []string) error {
 			if top != "." {
 				relative = strings.TrimPrefix(name, top)
 			}
-			return add(archive, tree, name, path.Join(Entry(n), relative), entry)
+			var mode fs.FileMode
+			if perm != nil {
+				mode = perm(name)
+			}
+			return add(archive, tree, name, path.Join(Entry(n), relative), entry, mode)
 		})
 		if err != nil {
 			return fmt.Errorf("failed to pack the mount %s: %w", top, err)
@@ -54,7 +60,7 @@ func Pack(w io.Writer, tree *os.Root, paths []string) error {
 	return archive.Close()
 }
 
-func add(archive *tar.Writer, tree *os.Root, name, as string, entry fs.DirEntry) error {
+func add(archive *tar.Writer, tree *os.Root, name, as string, entry fs.DirEntry, perm fs.FileMode) error {
 	info, err := entry.Info()
 	if err != nil {
 		return err
@@ -63,6 +69,7 @@ func add(archive *tar.Writer, tree *os.Root, name, as string, entry fs.DirEntry)
 	switch {
 	case info.IsDir():
 		h.Typeflag, h.Name = tar.TypeDir, as+"/"
+		h.Mode = cmp.Or(UnixMode(perm), h.Mode)
 		return archive.WriteHeader(h)
 	case info.Mode()&fs.ModeSymlink != 0:
 		if h.Linkname, err = tree.Readlink(name); err != nil {
@@ -72,6 +79,8 @@ func add(archive *tar.Writer, tree *os.Root, name, as string, entry fs.DirEntry)
 		return archive.WriteHeader(h)
 	case !info.Mode().IsRegular():
 		return errs.New(errs.Invalid, "%s is not a regular file", name).WithField("volumes").WithHint("remove the file from the source")
+	case perm != 0:
+		h.Mode = int64(perm.Perm())
 	case info.Mode()&0o100 == 0:
 		h.Mode = 0o644
 	}
@@ -88,9 +97,29 @@ func add(archive *tar.Writer, tree *os.Root, name, as string, entry fs.DirEntry)
 	return err
 }
 
-// Copy appends the entries of an archive written by Pack to w, with the given modification time. It returns errs.Invalid for an
-// entry that Pack would not write.
-func Copy(w *tar.Writer, r io.Reader, modified time.Time) error {
+// UnixMode returns the permissions and the setgid and sticky bits of a directory, as a tar header has them.
+func UnixMode(perm fs.FileMode) int64 {
+	mode := int64(perm.Perm())
+	if perm&fs.ModeSetgid != 0 {
+		mode |= 0o2000
+	}
+	if perm&fs.ModeSticky != 0 {
+		mode |= 0o1000
+	}
+	return mode
+}
+
+// Target says how Copy writes a top-level entry and its content.
+type Target struct {
+	Name string // the entry's new name
+	// UID and GID own everything if Writable is set. Otherwise they own only what other users cannot read, and root owns the rest.
+	UID, GID int
+	Writable bool
+}
+
+// Copy appends entries of an archive written by Pack to w, with the given modification time. It omits the top-level entries that
+// are not in targets. It returns errs.Invalid for an entry that Pack would not write.
+func Copy(w *tar.Writer, r io.Reader, modified time.Time, targets map[string]Target) error {
 	archive := tar.NewReader(r)
 	directories := map[string]bool{}
 	seen := map[string]bool{}
@@ -110,8 +139,19 @@ func Copy(w *tar.Writer, r io.Reader, modified time.Time) error {
 			return errs.New(errs.Invalid, "the archive of mounted files has an invalid entry %q", errs.Clip(h.Name))
 		}
 		seen[name], directories[name] = true, h.Typeflag == tar.TypeDir
-		err = w.WriteHeader(&tar.Header{Typeflag: h.Typeflag, Name: h.Name, Linkname: h.Linkname, Size: h.Size, Mode: h.Mode & 0o755, ModTime: modified})
-		if err != nil {
+		top, _, _ := strings.Cut(name, "/")
+		to, wanted := targets[top]
+		if !wanted {
+			continue
+		}
+		out, readable := &tar.Header{Typeflag: h.Typeflag, Name: to.Name + h.Name[len(top):], Linkname: h.Linkname, Size: h.Size, Mode: h.Mode & 0o777, ModTime: modified}, int64(0o004)
+		if h.Typeflag == tar.TypeDir {
+			out.Mode, readable = h.Mode&0o3777, 0o005
+		}
+		if to.Writable || out.Mode&readable != readable {
+			out.Uid, out.Gid = to.UID, to.GID
+		}
+		if err := w.WriteHeader(out); err != nil {
 			return err
 		}
 		if _, err := io.Copy(w, archive); err != nil {

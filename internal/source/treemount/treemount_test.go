@@ -33,16 +33,18 @@ func testTree(t testing.TB) *os.Root {
 func pack(t testing.TB, tree *os.Root, paths ...string) []byte {
 	t.Helper()
 	var b bytes.Buffer
-	if err := Pack(&b, tree, paths); err != nil {
+	if err := Pack(&b, tree, paths, nil); err != nil {
 		t.Fatal(err)
 	}
 	return b.Bytes()
 }
 
+var firstTwo = map[string]Target{"0": {Name: "0"}, "1": {Name: "1"}}
+
 // list returns a description of each entry that Copy writes.
 func list(archive []byte) (entries []string, err error) {
 	var b bytes.Buffer
-	if err := Copy(tar.NewWriter(&b), bytes.NewReader(archive), modTime); err != nil {
+	if err := Copy(tar.NewWriter(&b), bytes.NewReader(archive), modTime, firstTwo); err != nil {
 		return nil, err
 	}
 	for r := tar.NewReader(&b); ; {
@@ -60,6 +62,25 @@ func TestPackFollowsOnlyTheMountedLinks(t *testing.T) {
 	want := []string{"5 755 0/", "0 644 0/.env a", "2 755 0/link run", "0 755 0/run b", "0 755 1 b"}
 	if err != nil || !slices.Equal(got, want) {
 		t.Errorf("got %q, %v; want %q", got, err, want)
+	}
+}
+
+func TestCopyKeepsModesAndSetsOwners(t *testing.T) {
+	modes := map[string]os.FileMode{"conf": 0o777 | os.ModeSticky, "conf/.env": 0o600, "conf/run": 0o775 | os.ModeSetgid}
+	var packed, out bytes.Buffer
+	err := Pack(&packed, testTree(t), []string{"conf", "conf", "script"}, func(name string) os.FileMode { return modes[name] })
+	targets := map[string]Target{"0": {Name: "rw", UID: 7, GID: 8, Writable: true}, "1": {Name: "ro", UID: 7, GID: 8}}
+	if err := errors.Join(err, Copy(tar.NewWriter(&out), &packed, modTime, targets)); err != nil {
+		t.Fatal(err)
+	}
+	var got []string
+	r := tar.NewReader(&out)
+	for h, err := r.Next(); err == nil; h, err = r.Next() {
+		got = append(got, fmt.Sprintf("%s %o %d:%d", h.Name, h.Mode, h.Uid, h.Gid))
+	}
+	want := []string{"rw/ 1777 7:8", "rw/.env 600 7:8", "rw/link 755 7:8", "rw/run 775 7:8", "ro/ 1777 0:0", "ro/.env 600 7:8", "ro/link 755 0:0", "ro/run 775 0:0"}
+	if !slices.Equal(got, want) {
+		t.Errorf("got %q, want %q", got, want)
 	}
 }
 
@@ -84,7 +105,7 @@ func TestPackDependsOnlyOnContent(t *testing.T) {
 func TestPackRejectsPathsOutsideTheTree(t *testing.T) {
 	tree := testTree(t)
 	for _, name := range []string{"missing", "outside", "../x"} {
-		if err := Pack(io.Discard, tree, []string{name}); errs.CodeOf(err) != errs.Invalid {
+		if err := Pack(io.Discard, tree, []string{name}, nil); errs.CodeOf(err) != errs.Invalid {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
@@ -116,7 +137,7 @@ func FuzzCopy(f *testing.F) {
 	f.Add(pack(f, testTree(f), "conf", "script"))
 	f.Fuzz(func(t *testing.T, archive []byte) {
 		var b bytes.Buffer
-		if Copy(tar.NewWriter(&b), bytes.NewReader(archive), modTime) != nil {
+		if Copy(tar.NewWriter(&b), bytes.NewReader(archive), modTime, firstTwo) != nil {
 			return
 		}
 		r := tar.NewReader(&b)

@@ -69,6 +69,11 @@ func (rn *Runner) EnsureContainer(ctx context.Context, d *fsm.Deployment, env ma
 	c, err := rn.containers.Run(ctx, containers.Desired{Blueprint: b, Grace: d.Spec.Container.StopGrace.Std(), Exclusive: d.Spec.Exclusive(),
 		Limit: rn.Limits.Ready + startupTimeout(d.Spec.Health), Late: errs.Unhealthy,
 		Prepare: func(ctx context.Context) error { return rn.prepareApp(ctx, d, env, img, b) },
+		StaysExited: func(ctx context.Context, c container.InspectResponse) bool {
+			// The health check reports the exit of a service that a deployment waits for.
+			awaited := d.Spec.Container.Options().AwaitExit && d.Status == fsm.StatusRunning && c.State.Error == "" && !rn.containers.MissedEvent(c.State.FinishedAt)
+			return rn.containers.Finished(ctx, b.Part, c) || awaited && c.State.ExitCode != 0
+		},
 		Ready: func(ctx context.Context, c container.InspectResponse) error {
 			http, err := rn.Check(ctx, d, c)
 			if err == nil && http && rn.Config.Probe != nil {
@@ -83,6 +88,9 @@ func (rn *Runner) EnsureContainer(ctx context.Context, d *fsm.Deployment, env ma
 	}
 	if err != nil {
 		return fsm.Instance{}, err
+	}
+	if d.Spec.Container.Options().MayFinish {
+		rn.containers.ObserveFinisher(b.Part, c)
 	}
 	return fsm.Instance{Node: rn.Config.NodeID, Endpoint: daemon.Published(c), Container: c.ID}, nil
 }

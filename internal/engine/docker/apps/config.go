@@ -45,8 +45,17 @@ func (rn *Runner) wantApp(d *fsm.Deployment, env map[string]string, img image.In
 		b.Config.ExposedPorts = nat.PortSet{port: {}}
 		b.Host.PortBindings = nat.PortMap{port: {{HostIP: "127.0.0.1"}}} // the engine chooses the port
 	}
+	if spec.Options().AwaitExit {
+		b.Host.RestartPolicy = container.RestartPolicy{Name: container.RestartPolicyDisabled}
+	}
+	if b.Owner = spec.Runtime.User; b.Owner == "" && img.Config != nil {
+		b.Owner = img.Config.User
+	}
 	rn.applyOptions(b, d)
 	b.Config.Labels[daemon.LabelConfig], err = b.Digest()
+	if check == nil && spec.Compose != nil { // not part of the digest, so that running containers still match
+		b.Config.Healthcheck = changedTiming(d.Spec.Health)
+	}
 	if _, own := env[portVariable]; !own && port != "" && spec.Compose == nil && !hasVariable(img, portVariable) {
 		b.ExtraEnv = append(b.ExtraEnv, portVariable+"="+port.Port())
 	}
@@ -143,6 +152,27 @@ func appHealthcheck(h fsm.Health, img image.InspectResponse, port nat.Port) (*co
 		return nil, nil
 	}
 	return &container.HealthConfig{Test: []string{"NONE"}}, nil
+}
+
+// changedTiming returns the settings that differ from the defaults, or nil. They override those of the image's health check.
+func changedTiming(h fsm.Health) *container.HealthConfig {
+	usual, c := fsm.DefaultSpec().Health, &container.HealthConfig{}
+	if h.Interval != usual.Interval {
+		c.Interval = h.Interval.Std()
+	}
+	if h.Timeout != usual.Timeout && h.Timeout.Std() != dockerCheckTimeout {
+		c.Timeout = h.Timeout.Std()
+	}
+	if h.StartPeriod != usual.StartPeriod {
+		c.StartPeriod = h.StartPeriod.Std()
+	}
+	if h.Retries != usual.Retries {
+		c.Retries = h.Retries
+	}
+	if c.Interval+c.Timeout+c.StartPeriod == 0 && c.Retries == 0 {
+		return nil
+	}
+	return c
 }
 
 // hasTest reports whether a health check is defined and not disabled.

@@ -1,6 +1,7 @@
 package apps
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"io"
@@ -17,9 +18,13 @@ import (
 
 	"kontiki/errs"
 	"kontiki/fsm"
+	"kontiki/internal/engine"
 	"kontiki/internal/engine/docker/containers"
 	"kontiki/internal/engine/docker/daemon"
 )
+
+// dockerCheckTimeout is Docker's default timeout for a health check.
+const dockerCheckTimeout = 30 * time.Second
 
 // CheckContainer checks once that the deployment's container is running and, depending on the spec, runs the image's
 // health check, a command or a TCP check. http is true if the spec requires an HTTP check, which the caller must run.
@@ -29,18 +34,46 @@ import (
 // engine shutdown stopped it, the error is errs.DockerError with an Interrupted method. If the engine itself fails, the
 // result is an engine error, not a failed check.
 func (rn *Runner) CheckContainer(ctx context.Context, d *fsm.Deployment) (http bool, err error) {
-	p := daemon.App(d.Project, d.ID)
-	found, err := rn.FindContainers(ctx, p)
+	c, err := rn.containerOf(ctx, d)
 	if err != nil {
 		return false, err
 	}
-	if len(found) == 0 {
-		return false, errs.New(errs.Unhealthy, "%s does not exist on node %q", p, rn.Config.NodeID)
+	if c == nil {
+		return false, errs.New(errs.Unhealthy, "%s does not exist on node %q", daemon.App(d.Project, d.ID), rn.Config.NodeID)
 	}
-	slices.SortStableFunc(found, func(a, b container.InspectResponse) int {
-		return rank(a.State) - rank(b.State)
-	})
-	return rn.Check(ctx, d, found[0])
+	return rn.Check(ctx, d, *c)
+}
+
+// containerOf returns the deployment's container, preferably a running one, or nil.
+func (rn *Runner) containerOf(ctx context.Context, d *fsm.Deployment) (*container.InspectResponse, error) {
+	found, err := rn.FindContainers(ctx, daemon.App(d.Project, d.ID))
+	if err != nil || len(found) == 0 {
+		return nil, err
+	}
+	c := slices.MinFunc(found, func(a, b container.InspectResponse) int { return rank(a.State) - rank(b.State) })
+	if d.Spec.Container.Options().MayFinish && c.State.Running {
+		rn.containers.ObserveFinisher(daemon.App(d.Project, d.ID), c)
+	}
+	return &c, nil
+}
+
+// InspectProcess implements engine.Engine.
+func (rn *Runner) InspectProcess(ctx context.Context, d *fsm.Deployment) (engine.ContainerProcess, error) {
+	c, err := rn.containerOf(ctx, d)
+	if c == nil {
+		return engine.ContainerProcess{}, err
+	}
+	p := containers.Sockets(*c)
+	p.Started, _ = time.Parse(time.RFC3339Nano, c.State.StartedAt) // zero if it was never started
+	p.HasHealthcheck, p.Finished = hasHealthcheck(*c), rn.containers.Finished(ctx, daemon.App(d.Project, d.ID), *c)
+	for port := range c.HostConfig.PortBindings {
+		p.Port = uint16(port.Int())
+	}
+	return p, nil
+}
+
+func hasHealthcheck(c container.InspectResponse) bool {
+	return c.Config.Healthcheck != nil && hasTest(c.Config.Healthcheck.Test)
 }
 
 // rank orders container states, running first.
@@ -60,6 +93,8 @@ func (rn *Runner) Check(ctx context.Context, d *fsm.Deployment, c container.Insp
 	switch s := c.State; {
 	case s.Status == container.StateCreated:
 		return false, errs.New(errs.Unhealthy, "%s has not been started", p)
+	case rn.containers.Finished(ctx, p, c):
+		return false, nil
 	case s.Restarting: // the engine is applying the restart policy
 		return false, restartingError{rn.containers.ExitError(ctx, errs.Unhealthy, p, c)}
 	case daemon.Ended(s) && rn.containers.MissedEvent(s.FinishedAt):
@@ -74,18 +109,22 @@ func (rn *Runner) Check(ctx context.Context, d *fsm.Deployment, c container.Insp
 	h := d.Spec.Health
 	limited, cancel := context.WithTimeout(ctx, h.Timeout.Std())
 	defer cancel()
-	hasOwn := c.Config.Healthcheck != nil && hasTest(c.Config.Healthcheck.Test)
+	hasOwn, usual := hasHealthcheck(c), fsm.DefaultSpec().Health
 	switch {
 	case h.Type == fsm.HealthHTTP:
 		return true, nil
 	case h.Type == fsm.HealthTCP:
 		return false, rn.checkTCP(limited, p, c)
+	case hasOwn && d.Spec.Container.Compose != nil: // as in Compose, only the engine decides that the check has failed
+		err := rn.checkOwn(ctx, p, c, cmp.Or(c.Config.Healthcheck.Timeout, dockerCheckTimeout))
+		return false, pendingIf(c.State.Health != nil && c.State.Health.Status == container.Starting, err)
 	case h.Type == fsm.HealthCommand || h.Type == fsm.HealthDocker || hasOwn:
 		return false, rn.checkOwn(ctx, p, c, h.Timeout.Std())
 	case h.Path != "":
 		return true, nil
 	case daemon.Published(c) != "":
-		return false, rn.checkTCP(limited, p, c)
+		unlimited := h.StartPeriod == usual.StartPeriod && h.Interval == usual.Interval && h.Retries == usual.Retries
+		return false, pendingIf(unlimited && c.RestartCount == 0, rn.checkTCP(limited, p, c))
 	}
 	return false, rn.checkSteady(p, c)
 }
@@ -270,3 +309,19 @@ type stillStartingError struct{ error }
 func (stillStartingError) Young() bool { return true }
 
 func (e stillStartingError) Unwrap() error { return e.error }
+
+// pendingError wraps an errs.Error for a container that may just be slow to start.
+type pendingError struct{ error }
+
+// Pending reports that the failed check is not final.
+func (pendingError) Pending() bool { return true }
+
+func (e pendingError) Unwrap() error { return e.error }
+
+// pendingIf marks a failed check as pending. It returns other errors unchanged.
+func pendingIf(pending bool, err error) error {
+	if pending && errs.CodeOf(err) == errs.Unhealthy {
+		return pendingError{err}
+	}
+	return err
+}

@@ -79,6 +79,7 @@ func (sv *Supervisor) setEndpoint(p daemon.Part, endpoint string) {
 
 // DropEndpoint removes the cache of a part that no longer exists.
 func (sv *Supervisor) DropEndpoint(p daemon.Part) {
+	sv.finishers.forget(p)
 	sv.setEndpoint(p, "") // for requests that already have the cache
 	sv.mu.Lock()
 	defer sv.mu.Unlock()

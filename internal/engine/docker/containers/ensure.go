@@ -27,6 +27,7 @@ type Supervisor struct {
 	volumes     *volumes.Manager
 	inspections inspectCache
 	exits       exits
+	finishers   finishers
 
 	mu        sync.Mutex                     // guards endpoints
 	endpoints map[daemon.Part]*endpointCache // has an entry for each server and application that may exist
@@ -43,6 +44,8 @@ type Desired struct {
 	Grace     time.Duration                   // stop grace period
 	Exclusive bool                            // whether the part's other containers must stop before this one starts
 	Prepare   func(ctx context.Context) error // prepares what a new container needs, such as its image
+	// StaysExited reports whether a matching container that has exited must not be started again. It may be nil.
+	StaysExited func(ctx context.Context, c container.InspectResponse) bool
 	// Ready runs one readiness check.
 	Ready func(ctx context.Context, c container.InspectResponse) error
 	Limit time.Duration // timeout from start to ready
@@ -62,6 +65,9 @@ func (sv *Supervisor) Run(ctx context.Context, want Desired) (c container.Inspec
 		return c, err
 	}
 	keep, rest := choose(have, want.Blueprint)
+	if keep != nil && daemon.Ended(keep.State) && want.StaysExited != nil && want.StaysExited(ctx, *keep) {
+		return *keep, nil
+	}
 	if keep, err = sv.startExisting(ctx, want.Part, keep, want.Grace); err != nil {
 		return c, err
 	}

@@ -56,7 +56,7 @@ func (sv *Supervisor) listen(ctx context.Context, began func(), notify func(engi
 	defer cancel()
 	args := filters.NewArgs(filters.Arg("type", string(events.ContainerEventType)), filters.Arg("type", string(events.NetworkEventType)))
 	for _, a := range []events.Action{events.ActionDie, events.ActionOOM, events.ActionDestroy, events.ActionStop, events.ActionPause, events.ActionUnPause,
-		events.ActionStart, events.ActionHealthStatus, events.ActionRename, events.ActionConnect, events.ActionDisconnect} {
+		events.ActionStart, events.ActionKill, events.ActionHealthStatus, events.ActionRename, events.ActionConnect, events.ActionDisconnect} {
 		args.Add("event", string(a))
 	}
 	messages, failed := sv.API.Events(ctx, events.ListOptions{Filters: args})
@@ -83,6 +83,7 @@ func (sv *Supervisor) listen(ctx context.Context, began func(), notify func(engi
 			}
 			return daemon.WrapError("watch the Docker engine's events", err)
 		case <-tick.C:
+			sv.finishers.sample()
 			if err := sv.Ping(ctx); err != nil {
 				return err
 			}
@@ -112,8 +113,8 @@ func (sv *Supervisor) changed(ctx context.Context, m events.Message) (engine.Cha
 	}
 	sv.inspections.forget(id)
 	action := string(m.Action)
-	// Starts need no notification, because the code that started the container checks its health.
-	if m.Action == events.ActionStart || m.Action == events.ActionConnect {
+	// Starts need no notification, because the code that started the container checks its health. A signal changes nothing yet.
+	if m.Action == events.ActionStart || m.Action == events.ActionKill || m.Action == events.ActionConnect {
 		return engine.Change{}, false
 	}
 	switch m.Action {
@@ -161,6 +162,8 @@ type containerExit struct {
 	code       string
 	oom        bool
 	oomPending bool // an oom event has arrived, but its die event has not
+	died       time.Time
+	signaled   time.Time // when the engine last sent it a signal, as it does to stop it
 }
 
 // note records an event of one of this node's containers.
@@ -174,18 +177,25 @@ func (x *exits) note(m events.Message) {
 	case events.ActionOOM:
 		last.oomPending = true
 		x.by[m.Actor.ID] = last
+	case events.ActionKill:
+		last.signaled = time.Unix(0, m.TimeNano)
+		x.by[m.Actor.ID] = last
 	case events.ActionDie:
-		x.by[m.Actor.ID] = containerExit{code: m.Actor.Attributes["exitCode"], oom: last.oomPending}
+		x.by[m.Actor.ID] = containerExit{code: m.Actor.Attributes["exitCode"], oom: last.oomPending, died: time.Unix(0, m.TimeNano), signaled: last.signaled}
 	case events.ActionDestroy:
 		delete(x.by, m.Actor.ID)
 	}
 }
 
-// last describes the container's last exit, or returns "" if none is known.
-func (x *exits) last(id string) string {
+func (x *exits) of(id string) containerExit {
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	if last := x.by[id]; last.code != "" {
+	return x.by[id]
+}
+
+// last describes the container's last exit, or returns "" if none is known.
+func (x *exits) last(id string) string {
+	if last := x.of(id); last.code != "" {
 		return DescribeExit(last.code, last.oom)
 	}
 	return ""
@@ -204,7 +214,7 @@ func DescribeExit(code string, oom bool) string {
 // listening.
 func (sv *Supervisor) replayExits(ctx context.Context) error {
 	args := filters.NewArgs(filters.Arg("type", string(events.ContainerEventType)))
-	for _, a := range []events.Action{events.ActionDie, events.ActionOOM, events.ActionDestroy} {
+	for _, a := range []events.Action{events.ActionDie, events.ActionOOM, events.ActionKill, events.ActionDestroy} {
 		args.Add("event", string(a))
 	}
 	return sv.PastEvents(ctx, sv.Limits.Ping, events.ListOptions{Since: "1", Until: time.Now().Format(time.RFC3339Nano), Filters: args}, func(m events.Message) {

@@ -54,6 +54,7 @@ func (sv *Supervisor) states(ctx context.Context, p daemon.Part, projects []stri
 			state := stateOf(c)
 			state.Copied = c.State.Paused && sv.volumes.PausedSince(state.Project, began)
 			state.LastExit = cmp.Or(state.LastExit, sv.exits.last(c.ID))
+			state.Finished = sv.Finished(ctx, daemon.App(state.Project, state.Deployment), c)
 			out = append(out, state)
 		}
 	}

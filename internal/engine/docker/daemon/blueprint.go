@@ -20,6 +20,8 @@ type Blueprint struct {
 	Host     *container.HostConfig
 	Network  *network.NetworkingConfig // nil for the engine's default bridge
 	ExtraEnv []string                  // extra variables for a new container, ignored when an existing one is compared
+	// Owner is the user who owns the writable mounts from the source, in the form of Config.User.
+	Owner string
 	// Private holds the variables that the configuration refers to. They are expanded when the container is created.
 	Private map[string]string
 }

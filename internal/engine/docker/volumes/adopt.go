@@ -69,7 +69,7 @@ func (vm *Manager) EnsureMounts(ctx context.Context, d *fsm.Deployment, want dae
 			want.Host.Mounts = append(want.Host.Mounts, mount.Mount{Type: mount.TypeVolume, Source: dataOf(made), Target: v.Path})
 		}
 	}
-	return nil
+	return vm.prepareFolderVolumes(ctx, d, want)
 }
 
 // dataOf returns the engine's name of the volume that holds v's data.

@@ -31,6 +31,7 @@ var copyCapabilities = []string{"CHOWN", "DAC_OVERRIDE", "FOWNER", "FSETID", "SE
 
 // The commands of `kontiki volume-data` that run in a helper container.
 const (
+	helperClaim = "claim"
 	helperPack  = "pack"
 	helperScan  = "scan"
 	helperWrite = "write" // runs volume.Serve

@@ -49,9 +49,9 @@ func (vm *Manager) filesVolumes(ctx context.Context, project, deployment string,
 	return found, err
 }
 
-// keptFiles returns the files volume that an earlier container left for d, or nil. It removes one that was not filled completely.
-func (vm *Manager) keptFiles(ctx context.Context, d *fsm.Deployment) (*volume.Volume, error) {
-	found, err := vm.filesVolumes(ctx, d.Project, d.FilesOwner(), false, false)
+// keptFiles returns the files volume that an earlier container left for the owner, or nil. It removes one that was not filled completely.
+func (vm *Manager) keptFiles(ctx context.Context, project, owner string) (*volume.Volume, error) {
+	found, err := vm.filesVolumes(ctx, project, owner, false, false)
 	if err != nil {
 		return nil, err
 	}
@@ -59,7 +59,7 @@ func (vm *Manager) keptFiles(ctx context.Context, d *fsm.Deployment) (*volume.Vo
 		if complete, err := vm.filesComplete(ctx, v); complete || err != nil {
 			return v, err
 		}
-		if err := vm.dropVolume(ctx, d.Project, v.Name); err != nil {
+		if err := vm.dropVolume(ctx, project, v.Name); err != nil {
 			return nil, err
 		}
 	}

@@ -11,6 +11,7 @@ import (
 	"path"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	cerrdefs "github.com/containerd/errdefs"
@@ -27,7 +28,7 @@ import (
 
 // Each container has its own volume for its mounted source files, configs and secrets. Every top-level entry of that
 // volume is bind-mounted into the container. The engine writes and removes the files, so the node needs no privileges
-// to set their owners or to delete what the container has written.
+// to set their owners or to delete what the container has written. A path that several services share has a volume of its own.
 //
 // The container also mounts the volume itself, so that the engine counts the volume as in use. That mount must be
 // read-only. Otherwise a container could replace an entry with a symbolic link, and at its next start the engine would
@@ -51,57 +52,121 @@ func variableEntry(n int) string { return "variable-" + strconv.Itoa(n) }
 // EnsureFiles adds the mounts of the deployment's files to the blueprint, and creates their volume unless an earlier
 // container has left one. These mounts are not part of the configuration digest. The caller holds the part's lock,
 // and calls RemoveFiles before it releases the lock.
-func (vm *Manager) EnsureFiles(ctx context.Context, d *fsm.Deployment, env map[string]string, want daemon.Blueprint, keep bool) (err error) {
+func (vm *Manager) EnsureFiles(ctx context.Context, d *fsm.Deployment, env map[string]string, want daemon.Blueprint, keep bool) error {
 	if !HasFiles(d) {
 		return nil
 	}
 	if err := fault.Point("docker.files.before"); err != nil {
 		return err
 	}
-	var v *volume.Volume
-	if keep {
-		v, err = vm.keptFiles(ctx, d)
+	c, share := d.Spec.Container.Compose, want.Part.Role == daemon.RoleApp
+	own := filesCopy{owner: d.FilesOwner(), keep: keep, env: env, entries: map[string]treemount.Target{}}
+	entryOf := func(m fsm.Mount) string { return treemount.Entry(slices.Index(c.TreePaths(), m.Source)) }
+	for _, m := range c.Mounts {
+		if entry := entryOf(m); m.Type == fsm.MountTree && (m.Shared == "" || !share) {
+			own.entries[entry] = treemount.Target{Name: entry, Writable: !m.ReadOnly || own.entries[entry].Writable}
+		}
 	}
-	if err == nil && v == nil {
-		v, err = vm.createFiles(ctx, d, env, want, keep)
-	}
+	v, _, err := vm.ensureCopy(ctx, d, want, own)
 	if err != nil {
 		return err
 	}
 	want.Host.Mounts = append(want.Host.Mounts, wholeFiles(v))
-	c := d.Spec.Container.Compose
 	for n, m := range c.Mounts {
-		entry := variableEntry(n)
-		if m.Type == fsm.MountTree {
-			entry = treemount.Entry(slices.Index(c.TreePaths(), m.Source))
+		source := path.Join(v.Mountpoint, variableEntry(n))
+		switch {
+		case !isFile(m):
+			continue
+		case m.Shared != "" && share:
+			if source, err = vm.ensureShared(ctx, d, want, m, entryOf(m)); err != nil {
+				return err
+			}
+		case m.Type == fsm.MountTree:
+			source = path.Join(v.Mountpoint, entryOf(m))
 		}
-		if isFile(m) {
-			want.Host.Mounts = append(want.Host.Mounts, mount.Mount{Type: mount.TypeBind, Source: path.Join(v.Mountpoint, entry), Target: m.Target, ReadOnly: m.ReadOnly})
-		}
+		want.Host.Mounts = append(want.Host.Mounts, mount.Mount{Type: mount.TypeBind, Source: source, Target: m.Target, ReadOnly: m.ReadOnly})
 	}
 	return fault.Point("docker.files.after")
 }
 
-// createFiles creates and fills a files volume. If keep is set, the volume outlives its container.
-func (vm *Manager) createFiles(ctx context.Context, d *fsm.Deployment, env map[string]string, want daemon.Blueprint, keep bool) (*volume.Volume, error) {
+// filesCopy describes a files volume.
+type filesCopy struct {
+	owner   string // see fsm.Deployment.UsesFiles
+	keep    bool   // whether the volume outlives its container
+	shared  bool   // whether other services mount it; it then holds no variables
+	env     map[string]string
+	entries map[string]treemount.Target // by their names in the deployment's archive
+}
+
+// ensureShared returns the path of the copy that m shares with other services, and adds its volume to the blueprint.
+func (vm *Manager) ensureShared(ctx context.Context, d *fsm.Deployment, want daemon.Blueprint, m fsm.Mount, entry string) (string, error) {
+	unlock, err := vm.Lock(ctx, daemon.Part{Role: roleFiles, Project: d.Project, Deployment: m.Shared})
+	if err != nil {
+		return "", err
+	}
+	defer unlock()
+	name := treemount.Entry(0)
+	v, created, err := vm.ensureCopy(ctx, d, want, filesCopy{owner: m.Shared, keep: true, shared: true,
+		entries: map[string]treemount.Target{entry: {Name: name, Writable: !m.ReadOnly}}})
+	if err == nil && !created && !m.ReadOnly {
+		err = vm.claimShared(ctx, want, v, name)
+	}
+	if err != nil {
+		return "", err
+	}
+	whole := wholeFiles(v)
+	whole.Target += "-" + m.Shared
+	if !slices.ContainsFunc(want.Host.Mounts, func(o mount.Mount) bool { return o.Target == whole.Target }) {
+		want.Host.Mounts = append(want.Host.Mounts, whole)
+	}
+	return path.Join(v.Mountpoint, name), nil
+}
+
+// claimShared gives a shared entry to the blueprint's user if it still belongs to root, because a service that only reads it, or
+// runs as root, created it.
+func (vm *Manager) claimShared(ctx context.Context, want daemon.Blueprint, v *volume.Volume, entry string) error {
+	o, err := vm.ownerOf(ctx, want)
+	if err != nil || o.uid == 0 {
+		return err
+	}
+	h := Copier(want.Part.Project, helperClaim, mount.Mount{Type: mount.TypeVolume, Source: v.Name, Target: volumesMount, VolumeOptions: &mount.VolumeOptions{NoCopy: true}})
+	h.Args = append(h.Args, entry, "--uid="+strconv.Itoa(o.uid), "--gid="+strconv.Itoa(o.gid))
+	return vm.toolbox.RunHelper(ctx, h, strings.NewReader(""), io.Discard)
+}
+
+// ensureCopy returns the files volume that an earlier container has left, or creates and fills one.
+func (vm *Manager) ensureCopy(ctx context.Context, d *fsm.Deployment, want daemon.Blueprint, c filesCopy) (_ *volume.Volume, created bool, err error) {
 	labels := vm.Labels(daemon.Part{Role: roleFiles, Project: d.Project, Deployment: d.ID})
-	if keep {
-		folders, err := json.Marshal(d.SavedFolders())
-		if err != nil {
-			return nil, err
+	if c.keep {
+		if v, err := vm.keptFiles(ctx, d.Project, c.owner); v != nil || err != nil {
+			return v, false, err
 		}
-		labels[daemon.LabelDeployment], labels[daemon.LabelIndex] = d.FilesOwner(), strconv.FormatUint(d.CreateIndex, 10)
+		folders, err := json.Marshal(d.SavedFoldersOf(c.owner))
+		if err != nil {
+			return nil, false, err
+		}
+		labels[daemon.LabelDeployment], labels[daemon.LabelIndex] = c.owner, strconv.FormatUint(d.CreateIndex, 10)
 		labels[labelFolders], labels[labelModified] = string(folders), strconv.FormatInt(filesModified(d).Unix(), 10)
 	} else {
 		labels[labelTemporary] = "true"
 	}
+	if len(c.entries) > 0 {
+		o, err := vm.ownerOf(ctx, want)
+		if err != nil {
+			return nil, false, err
+		}
+		for name, to := range c.entries {
+			to.UID, to.GID = o.uid, o.gid
+			c.entries[name] = to
+		}
+	}
 	v, err := vm.createDockerVolume(ctx, want.Name+"-files-"+daemon.Suffix(fsm.NewID(), 8), labels)
 	if err != nil {
-		return nil, err
+		return nil, false, err
 	}
 	writable := wholeFiles(&v)
 	writable.ReadOnly = false
-	return &v, vm.fillFiles(ctx, d, env, want.Config.Image, writable)
+	return &v, true, vm.fillFiles(ctx, d, c, want.Config.Image, writable)
 }
 
 // filesModified returns the modification time of the deployment's files, which is its creation time: that is the same on every
@@ -111,13 +176,13 @@ func filesModified(d *fsm.Deployment) time.Time {
 }
 
 // fillFiles copies the deployment's files to a volume, through a helper container that is never started.
-func (vm *Manager) fillFiles(ctx context.Context, d *fsm.Deployment, env map[string]string, image string, to mount.Mount) error {
+func (vm *Manager) fillFiles(ctx context.Context, d *fsm.Deployment, files filesCopy, image string, to mount.Mount) error {
 	h := toolbox.Helper{Purpose: "copy files", Project: d.Project, Image: image, Host: container.HostConfig{Mounts: []mount.Mount{to}}}
 	return vm.toolbox.WithHelper(ctx, h, func(id string) error {
 		r, w := io.Pipe()
 		written := make(chan error, 1)
 		go func() {
-			err := vm.writeFiles(w, d, env)
+			err := vm.writeFiles(w, d, files)
 			w.CloseWithError(err)
 			written <- err
 		}()
@@ -131,21 +196,21 @@ func (vm *Manager) fillFiles(ctx context.Context, d *fsm.Deployment, env map[str
 }
 
 // writeFiles writes the content of a files volume as a tar.
-func (vm *Manager) writeFiles(w io.Writer, d *fsm.Deployment, env map[string]string) error {
+func (vm *Manager) writeFiles(w io.Writer, d *fsm.Deployment, files filesCopy) error {
 	c, archive := d.Spec.Container.Compose, tar.NewWriter(w)
-	modified := filesModified(d)
-	if c.Files != "" {
+	modified, env := filesModified(d), files.env
+	if len(files.entries) > 0 {
 		blob, err := vm.Config.OpenBlob(c.Files)
 		if err != nil {
 			return fmt.Errorf("failed to open the mounted files: %w", err)
 		}
 		defer blob.Close()
-		if err := treemount.Copy(archive, blob, modified); err != nil {
+		if err := treemount.Copy(archive, blob, modified, files.entries); err != nil {
 			return err
 		}
 	}
 	for n, m := range c.Mounts {
-		if m.Type != fsm.MountVariable {
+		if m.Type != fsm.MountVariable || files.shared {
 			continue
 		}
 		err := archive.WriteHeader(&tar.Header{Typeflag: tar.TypeReg, Name: variableEntry(n), Size: int64(len(env[m.Source])),

@@ -1,0 +1,84 @@
+package containers
+
+import (
+	"context"
+	"maps"
+	"sync"
+	"time"
+
+	"github.com/docker/docker/api/types/container"
+
+	"kontiki/internal/base/backoff"
+	"kontiki/internal/engine/docker/daemon"
+)
+
+// eventDelay is how long the event of a container's exit may take to arrive.
+const eventDelay = 3 * time.Second
+
+// finishers tracks the containers that may finish; see fsm.Compose.MayFinish. A container that this process has not tracked never
+// counts as finished. The zero value is ready to use.
+type finishers struct {
+	mu sync.Mutex
+	by map[daemon.Part]finisher
+}
+
+type finisher struct {
+	id       string
+	pid      int
+	listened bool // whether any container of the part has listened on a port
+}
+
+// ObserveFinisher tracks a container that may finish, and records whether it listens on a port.
+func (sv *Supervisor) ObserveFinisher(p daemon.Part, c container.InspectResponse) {
+	f, listens := &sv.finishers, len(Sockets(c).Ports()) > 0
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.by == nil {
+		f.by = map[daemon.Part]finisher{}
+	}
+	f.by[p] = finisher{id: c.ID, pid: c.State.Pid, listened: listens || f.by[p].listened}
+}
+
+// sample checks which of the containers have begun to listen.
+func (f *finishers) sample() {
+	f.mu.Lock()
+	all := maps.Clone(f.by)
+	f.mu.Unlock()
+	for p, x := range all {
+		if x.listened || len(socketsOf(x.id, x.pid).Ports()) == 0 {
+			continue
+		}
+		f.mu.Lock()
+		if now, ok := f.by[p]; ok {
+			now.listened = true
+			f.by[p] = now
+		}
+		f.mu.Unlock()
+	}
+}
+
+func (f *finishers) forget(p daemon.Part) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	delete(f.by, p)
+}
+
+// Finished reports whether a tracked container never listened on a port, and has exited with code 0 without being sent a signal.
+func (sv *Supervisor) Finished(ctx context.Context, p daemon.Part, c container.InspectResponse) bool {
+	sv.finishers.mu.Lock()
+	x := sv.finishers.by[p]
+	sv.finishers.mu.Unlock()
+	started, err := time.Parse(time.RFC3339Nano, c.State.StartedAt)
+	if err != nil || x.id != c.ID || x.listened || !daemon.Ended(c.State) || c.State.ExitCode != 0 {
+		return false
+	}
+	ended, _ := time.Parse(time.RFC3339Nano, c.State.FinishedAt) // if it is invalid, nothing is awaited
+	for {
+		if exit := sv.exits.of(c.ID); exit.died.After(started) {
+			return exit.signaled.Before(started)
+		}
+		if time.Since(ended).Abs() > eventDelay || backoff.For(ctx, 10*time.Millisecond) != nil {
+			return false
+		}
+	}
+}
