@@ -36,7 +36,7 @@ func (p *project) addStore(s store) {
 	case overridden, !plainWord.MatchString(path.Join(s.dir, s.file)), len(s.dir) > 100, len(p.stores) >= 8, within(s.dir, "/tmp"), within(s.dir, "/dev"):
 		return
 	case inApp:
-		s.hasCode = p.holdsCode(name)
+		s.hasCode = s.hasCode || p.holdsCode(name)
 	default: // the image's own directories are left alone
 		s.hasCode = !slices.ContainsFunc([]string{"/data", "/srv", "/mnt", "/var/data", "/storage", "/media"}, func(dir string) bool { return within(s.dir, dir) })
 	}

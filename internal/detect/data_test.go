@@ -47,8 +47,12 @@ func TestDataGetsAVolumeOrAWarning(t *testing.T) {
 		"several processes":     {railsSQLite + files("Procfile", "web: puma\nworker: sidekiq"), []string{none, `["storage:/app/storage"]`}},
 		"named volume":          {railsSQLite + files("kontiki.yaml", `volumes: ["db:/app/storage"]`), []string{none, lost}},
 		"disposable":            {railsSQLite + files("kontiki.yaml", "image_volumes: fresh"), []string{none, lost}},
-		"Laravel":               {laravelFiles, []string{none, "unless DB_CONNECTION is set", "DB_DATABASE to /data/database.sqlite"}},
-		"Laravel uploads":       {laravelFiles + files("app/Http/Controllers/Photos.php", `$request->file("a")->store("photos");`), []string{`VOLUME ["/app/storage/app"]`, "public/storage"}},
+		"Strapi": {files("package.json", `{"dependencies": {"@strapi/strapi": "5"}}`, "config/database.ts", "env('DATABASE_CLIENT', 'sqlite')\nenv('DATABASE_FILENAME', '.tmp/data.db')"),
+			[]string{"keeps the SQLite database in /app/.tmp", "keeps the uploaded files in /app/public/uploads", lost}},
+		"committed database":   {files("index.php", "", "data/shop.sqlite", "SQLite format 3\x00"), []string{none, "no volume keeps the SQLite database in /app/data/shop.sqlite"}},
+		"another kind of file": {files("index.php", "", "Thumbs.db", "x"), []string{none, lost}},
+		"Laravel":              {laravelFiles, []string{none, "unless DB_CONNECTION is set", "DB_DATABASE to /data/database.sqlite"}},
+		"Laravel uploads":      {laravelFiles + files("app/Http/Controllers/Photos.php", `$request->file("a")->store("photos");`), []string{`VOLUME ["/app/storage/app"]`, "public/storage"}},
 	})
 }
 

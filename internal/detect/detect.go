@@ -136,6 +136,7 @@ func detect(tree *limitedTree, spec fsm.Spec) (*Plan, error) {
 		case err == nil:
 			p.addPrograms()
 			p.findFixedPort()
+			p.findCommittedData()
 			p.reportOmissions(s, base)
 			return p.plan(spec), nil
 		case !errors.Is(err, errOtherStack):

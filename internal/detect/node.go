@@ -147,6 +147,9 @@ func (p *project) nodeEntry(manifest packageJSON, manager string) error {
 		p.names = append(p.names, f.name)
 		p.because("%s (package.json)", f.name)
 	}
+	if f.name == "Strapi" {
+		p.findStrapiData()
+	}
 	if p.output != "" {
 		p.describeSite(manifest, f)
 	}
