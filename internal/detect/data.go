@@ -132,7 +132,7 @@ func (p *Plan) CheckSharedData() error {
 
 // volumeName suggests a name for a volume at dir.
 func volumeName(dir string) string {
-	if name := path.Base(dir); find(`^([a-z]{4,20})$`, name) != "" {
+	if name := path.Base(dir); find(`^([a-z]{2,20})$`, name) != "" {
 		return name
 	}
 	return "files"

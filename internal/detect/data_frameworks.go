@@ -98,7 +98,12 @@ func (p *project) findRailsData() {
 	if service == "" || !p.mentions(`active_storage_blobs`, "db/schema.rb", "db/structure.sql", "db/migrate/*active_storage*") {
 		return
 	}
-	if dir := find(`^[ \t]+root:[ \t]*(?:<%= *Rails\.root\.join\(["'])?([\w./-]+)(?:["']\) *%>)?[ \t]*$`, section("config/storage.yml", service)); dir != "" {
+	root := find(`^[ \t]+root:[ \t]*(.*)`, section("config/storage.yml", service))
+	dir := find(`^["']?([\w./-]+)["']?[ \t]*$`, root)
+	if arguments := find(`^<%= *Rails\.root\.join\(((?:["'][\w./-]+["'][, ]*)+)\)`, root); arguments != "" {
+		dir = path.Join(findAll(`([\w./-]+)`, arguments)...)
+	}
+	if dir != "" {
 		p.addStore(store{what: uploadData, dir: dir, setting: "root in config/storage.yml"})
 	}
 }
