@@ -242,7 +242,7 @@ func overCompose(base *fsm.ComposeOptions, c fsm.ComposeOptions) {
 	if len(c.Profiles) > 0 {
 		base.Profiles = c.Profiles
 	}
-	base.Route = cmp.Or(c.Route, base.Route)
+	base.Route, base.Pull = cmp.Or(c.Route, base.Route), cmp.Or(c.Pull, base.Pull)
 }
 
 func set[T any](to, from *T) {

@@ -64,7 +64,7 @@ func (c *Cluster) Status() Status {
 // servePropose adds a follower's group to the leader's queue. An error applies to the whole group. If part of it was
 // committed, the follower resends it with the same IDs.
 func (c *Cluster) servePropose(w http.ResponseWriter, r *http.Request) {
-	entry, err := io.ReadAll(http.MaxBytesReader(w, r.Body, 2*maxGroupBytes))
+	entry, err := io.ReadAll(http.MaxBytesReader(w, r.Body, 2*maxCommandBytes))
 	if err != nil {
 		peer.Refuse(w, errs.New(errs.TooLarge, "failed to read the writes forwarded by another node: %w", err))
 		return

@@ -18,7 +18,7 @@ func TestHandlerRefuses(t *testing.T) {
 		leader, follower := g.leader(), g.follower()
 		g.until("the follower knows the leader", func() bool { id, _, _ := follower.Leader(); return id == leader.id })
 		good := fsm.EncodeEntry([][]byte{command("x").Encode()})
-		large := fsm.EncodeEntry([][]byte{make([]byte, maxGroupBytes+1)})
+		large := fsm.EncodeEntry([][]byte{make([]byte, maxCommandBytes+1)})
 		for name, c := range map[string]struct {
 			to           *node
 			method, path string
@@ -27,7 +27,7 @@ func TestHandlerRefuses(t *testing.T) {
 		}{
 			"no entry":             {leader, "POST", pathPropose, []byte("rubbish"), errs.BadCommand},
 			"a command too large":  {leader, "POST", pathPropose, large, errs.TooLarge},
-			"a body too large":     {leader, "POST", pathPropose, make([]byte, 3*maxGroupBytes), errs.TooLarge},
+			"a body too large":     {leader, "POST", pathPropose, make([]byte, 3*maxCommandBytes), errs.TooLarge},
 			"not the leader":       {follower, "POST", pathPropose, good, errs.NotLeader},
 			"a read of no leader":  {follower, "GET", pathReadIndex, nil, errs.NotLeader},
 			"a check of no leader": {follower, "GET", pathRemoval + "?id=n1", nil, errs.NotLeader},

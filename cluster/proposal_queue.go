@@ -14,6 +14,8 @@ const (
 	// outweighs the disk writes saved.
 	maxGroupCommands = 400
 	maxGroupBytes    = 256 << 10
+	// maxCommandBytes limits one command. A command over maxGroupBytes has a log entry of its own.
+	maxCommandBytes = 1 << 20
 	// maxQueued bounds memory use on a node whose proposals are not being committed.
 	maxQueued = 16384
 )

@@ -7,6 +7,7 @@ import (
 
 	"kontiki/errs"
 	"kontiki/fsm"
+	"kontiki/internal/base/feature"
 )
 
 // Propose commits a command through the current leader and returns its result once this node has applied it. It retries
@@ -15,7 +16,7 @@ import (
 // The error is nil if the command took effect. A command that the state machine rejects is still committed: the error
 // is then the result's Err, and the result has the index and reports whether the command was a duplicate.
 //
-// With any other error the result is empty. The code is TooLarge for a command over 256 KiB, UpgradePending for a
+// With any other error the result is empty. The code is TooLarge for a command over 1 MiB, UpgradePending for a
 // command that needs a higher feature level than the cluster's, and TooMany if the queue is full. For a command that
 // was never sent, the code is NoLeader if there was no leader for Timing.Hold, or Unavailable if ctx was done or the
 // node stopped. For a command that was sent, the code is Timeout, and the outcome is unknown. fsmtest.CheckPropose
@@ -25,10 +26,7 @@ import (
 // so a group waits only for the previous group. Keeping more entries in flight was slower in measurements, because the
 // entries share one disk. Followers batch their commands to the leader in the same way (forward.go).
 func (c *Cluster) Propose(ctx context.Context, cmd fsm.Command) (fsm.Result, error) {
-	if err := c.allowed(ctx, cmd.Needs); err != nil {
-		return fsm.Result{}, err
-	}
-	p, err := newProposal(cmd.Encode(), false)
+	p, err := c.prepare(ctx, cmd)
 	if err != nil {
 		return fsm.Result{}, err
 	}
@@ -43,10 +41,7 @@ func (c *Cluster) Propose(ctx context.Context, cmd fsm.Command) (fsm.Result, err
 func (c *Cluster) ProposeAll(ctx context.Context, cmds []fsm.Command) (err error) {
 	group := make([]*proposal, len(cmds))
 	for i, cmd := range cmds {
-		if err := c.allowed(ctx, cmd.Needs); err != nil {
-			return err
-		}
-		if group[i], err = newProposal(cmd.Encode(), false); err != nil {
+		if group[i], err = c.prepare(ctx, cmd); err != nil {
 			return err
 		}
 	}
@@ -61,9 +56,21 @@ func (c *Cluster) ProposeAll(ctx context.Context, cmds []fsm.Command) (err error
 	return err
 }
 
+// prepare returns the proposal for a command that the cluster's level allows.
+func (c *Cluster) prepare(ctx context.Context, cmd fsm.Command) (*proposal, error) {
+	p, err := newProposal(cmd.Encode(), false)
+	if err != nil {
+		return nil, err
+	}
+	if len(p.data) > maxGroupBytes { // an older leader would refuse it
+		cmd.Needs = max(cmd.Needs, fsm.Level(feature.ManyVariables))
+	}
+	return p, c.allowed(ctx, cmd.Needs)
+}
+
 func newProposal(data []byte, foreign bool) (*proposal, error) {
-	if len(data) > maxGroupBytes {
-		return nil, errs.New(errs.TooLarge, "the change is too large to replicate: %d bytes, the limit is %d bytes", len(data), maxGroupBytes).
+	if len(data) > maxCommandBytes {
+		return nil, errs.New(errs.TooLarge, "the change is too large to replicate: %d bytes, the limit is %d bytes", len(data), maxCommandBytes).
 			WithHint("reduce the size of the request, or upload large content as a file")
 	}
 	return &proposal{data: data, foreign: foreign, done: make(chan outcome, 1)}, nil

@@ -202,7 +202,7 @@ func TestGroupsAreBounded(t *testing.T) {
 			}
 		}
 	}
-	if _, err := newProposal(make([]byte, maxGroupBytes+1), false); errs.CodeOf(err) != errs.TooLarge {
+	if _, err := newProposal(make([]byte, maxCommandBytes+1), false); errs.CodeOf(err) != errs.TooLarge {
 		t.Errorf("too large: %v", err)
 	}
 	for range maxQueued {
@@ -220,7 +220,7 @@ func TestGroupsAreBounded(t *testing.T) {
 func TestProposeRefuses(t *testing.T) {
 	g := newGroup(t, true, nil)
 	n := g.open("n1") // not in a group, so there is no leader
-	large := fsm.Command{ID: "large", Body: bytes.Repeat([]byte{1}, maxGroupBytes)}
+	large := fsm.Command{ID: "large", Body: bytes.Repeat([]byte{1}, maxCommandBytes)}
 	if _, err := n.Propose(soon(t), large); errs.CodeOf(err) != errs.TooLarge {
 		t.Errorf("large: %v", err)
 	}

@@ -43,7 +43,7 @@ func TestProjectEnvRefusals(t *testing.T) {
 	m.refuse(errs.Invalid, ProjectEnv{Project: "blog", Set: map[string]Sealed{"A": box("x")}, Unset: []string{"A"}})
 	m.refuse(errs.Invalid, ProjectEnv{Project: "blog", Set: manyOf(5, Sealed{Key: "k1", Box: make([]byte, maxEnvBox)})})
 	m.refuse(errs.BadCommand, ProjectEnv{Project: "blog", Set: map[string]Sealed{"A": {}}})
-	m.ok(ProjectEnv{Project: "blog", Set: manyOf(maxEnv, box("x"))})
+	m.ok(ProjectEnv{Project: "blog", Set: manyOf(maxEnvBefore, box("x"))})
 	more := creation(1, "blog") // the two sets together exceed the limit
 	more.Spec.Env = map[string]Sealed{"ONE_MORE": box("x")}
 	m.refuse(errs.Invalid, more)

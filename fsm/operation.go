@@ -208,6 +208,7 @@ func (s *State) effective(live *Deployment, op Operation, updates []ServiceUpdat
 		}
 		switch starts := op == OperationStart || u.Replicas != nil; {
 		case op == OperationStart && !w.Stopped, op == OperationRestart && w.Stopped && all:
+		case op == OperationStart && all && live.IsParent() && live.Member(u.Name).ZeroReplicas && len(w.Instances) == 0:
 		case op == OperationUpdate && u.Replicas == nil && len(s.EditedKeys(live, u)) == 0:
 		case w.Stopped && !starts:
 			return nil, stoppedError(w.DisplayName(), strings.TrimSpace(w.Project+" "+w.Service))
@@ -349,6 +350,7 @@ func (c *Deployment) setScale(n int) {
 func (s *State) keepOperations(d, c *Deployment) {
 	p, live := s.Project(d.Project), s.ActiveFor(c)
 	if live == nil || d.Preview || c.OneShot {
+		c.Stopped = c.Stopped || d.Member(c.Service).ZeroReplicas
 		return
 	}
 	if d.Operation != "" {
@@ -358,6 +360,13 @@ func (s *State) keepOperations(d, c *Deployment) {
 	}
 	c.Stopped = live.Stopped && !p.Stopped()
 	m, scaled := d.Member(c.Service), s.ActiveOf(p).Member(c.Service)
+	switch {
+	case m.ZeroReplicas != scaled.ZeroReplicas: // a change of the file overrides what the user did
+		c.Stopped = m.ZeroReplicas
+		return
+	case m.ZeroReplicas:
+		c.Stopped = live.Stopped
+	}
 	if scaled.ScaledFrom > 0 && (c.Scale == 0 || d.RollbackOf != "" || s.KeepsEdits(d) && c.Scale == scaled.ScaledFrom) && c.Spec.Replicas != ReplicasAll && checkScale(c, Replicas(1+len(scaled.Replicas))) == nil {
 		m.ScaledFrom = cmp.Or(m.ScaledFrom, max(c.Scale, 1))
 		c.setScale(1 + len(scaled.Replicas))

@@ -278,3 +278,40 @@ func TestScalingNeverDropsAnImagesData(t *testing.T) {
 		t.Errorf("the volumes are %+v on %v", next.Spec.Container.Volumes, next.nodes())
 	}
 }
+
+func TestAServiceWithZeroReplicasIsStoppedUntilItIsScaled(t *testing.T) {
+	m := atLevel(t, Level9)
+	for _, id := range []string{"n2", "n3"} {
+		m.ok(NodeStatus{ID: id, State: NodeReady})
+	}
+	file := func(zero bool) []Service {
+		return []Service{service("spare", 1, func(s *Service) { s.ZeroReplicas = zero }), service("web", 1)}
+	}
+	want := func(id string, replicas Replicas) {
+		t.Helper()
+		got := m.f.State().ReplicasOf(m.deployment(id), "spare")
+		if m.member(id, "spare").Stopped {
+			got = 0
+		}
+		if d := m.deployment(id); got != replicas || d.Status != StatusActive {
+			t.Errorf("#%d is %s with %d replicas, want %d", d.Number, d.Status, got, replicas)
+		}
+	}
+	want(m.deployServices(1, file(true)), 0)
+	if d, err := m.f.State().Derive(m.f.State().Project("shop"), OperationStart, nil); d != nil || err != nil {
+		t.Errorf("starting the project starts the service: %v", err)
+	}
+	want(m.deployServices(2, file(true)), 0)
+	want(m.operate(3, configure(3, scaleTo("spare", 2))), 2)
+	want(m.deployServices(4, file(true)), 2)
+	want(m.deployServices(5, file(false)), 1)
+	want(m.deployServices(6, file(true)), 0)
+	want(m.deployServices(7, file(false)), 1)
+}
+
+func TestTheLimitOnVariablesDependsOnTheLevel(t *testing.T) {
+	env := manyOf(2000, box("x"))
+	if checkEnv(env, Level8) == nil || checkEnv(env, Level9) != nil || (ProjectEnv{Set: env}).Needs() != Level9 {
+		t.Error("2000 variables must be accepted from level 9 on, and not before")
+	}
+}

@@ -88,7 +88,7 @@ func (d *Deployment) keepFromLive(live *Deployment, env map[string]Sealed) {
 	if volumes := live.Spec.Container.NamedVolumes(); d.IsImage() && len(volumes) > 0 && len(d.Spec.Container.Volumes) == 0 {
 		spec := d.Spec
 		spec.Container.Volumes, spec.Container.Overlap = volumes, live.Spec.Container.Overlap
-		if spec.validateAt(Level8) == nil { // if the spec is invalid with the live volumes, they are left out and the plan warns that they are removed
+		if spec.validateAt(Level9) == nil { // if the spec is invalid with the live volumes, they are left out and the plan warns that they are removed
 			d.Spec = spec
 		}
 	}

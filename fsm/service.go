@@ -35,6 +35,8 @@ type Service struct {
 type ServiceConfig struct {
 	Name      string       `json:"name"`
 	DependsOn []Dependency `json:"depends_on,omitempty"`
+	// ZeroReplicas is set if the compose file asks for no replicas. The service is stopped until a user scales or starts it.
+	ZeroReplicas bool `json:"zero_replicas,omitempty" level:"9"`
 	// OneShot services run to completion once per deployment, before it goes live. A rollback does not run them.
 	OneShot bool `json:"one_shot,omitempty"`
 	// Routes send HTTP requests to the service's Spec.Container.Port.

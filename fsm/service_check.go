@@ -80,6 +80,8 @@ func (s Service) checkSpec() error {
 		return errs.New(errs.BadCommand, "invalid service: its restart policy conflicts with whether it is marked as one-shot (runs once and exits)")
 	case len(s.Spec.Jobs) > 0 && (!s.OneShot || len(s.Spec.Jobs) > 1 || s.Spec.Jobs[0].Name != s.Name):
 		return errs.New(errs.BadCommand, "a job must be defined as a one-shot service with the same name as the job")
+	case s.ZeroReplicas && s.OneShot:
+		return errs.New(errs.BadCommand, "a one-shot service cannot have 0 replicas")
 	case several && s.OneShot:
 		return invalid("replicas", "a one-shot service cannot have several replicas").WithHint("remove the service's replicas setting")
 	case s.Spec.Replicas == ReplicasAll && len(s.Spec.Container.Volumes) > 0:

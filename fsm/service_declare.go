@@ -33,6 +33,11 @@ func (t *tx) declare(d *Deployment, b StepReport) error {
 	if err := CheckServices(b.Services); err != nil {
 		return err
 	}
+	for _, service := range b.Services {
+		if err := s.Level().checkEnvCount(len(service.Spec.Env)); err != nil {
+			return inService(service.Name, err)
+		}
+	}
 	if err := s.checkFailoverOf(d); err != nil {
 		return err
 	}

@@ -41,6 +41,10 @@ type Compose struct {
 	CapAdd          []string          `json:"cap_add,omitempty"` // upper case, without CAP_; see HostRights
 	CapDrop         []string          `json:"cap_drop,omitempty"`
 	NoNewPrivileges bool              `json:"no_new_privileges,omitempty"`
+	// UseHostname makes Hostname the container's host name too, instead of a generated one.
+	UseHostname bool `json:"use_hostname,omitempty" level:"9"`
+	// UnsetEnv lists the variables of the image that the container does not get.
+	UnsetEnv []string `json:"unset_env,omitempty" level:"9"`
 
 	// Mounts lists everything that is mounted besides Container.Volumes.
 	Mounts []Mount `json:"mounts,omitempty"`

@@ -4,6 +4,7 @@ import (
 	"encoding/hex"
 	"io/fs"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 )
@@ -17,6 +18,8 @@ type ComposeOptions struct {
 	// Route names the service that gets the project's requests, as SERVICE or SERVICE:PORT. NoRoute means that no service
 	// gets them, and "" means that the service is inferred.
 	Route string `json:"route,omitempty"`
+	// Pull overrides the pull_policy of the services that do not build their image.
+	Pull PullPolicy `json:"pull,omitempty" level:"9"`
 }
 
 // NoRoute is the value of ComposeOptions.Route that disables route inference.
@@ -30,7 +33,9 @@ var (
 )
 
 // IsSet reports whether any option is set.
-func (c ComposeOptions) IsSet() bool { return len(c.Files)+len(c.Profiles)+len(c.Route) > 0 }
+func (c ComposeOptions) IsSet() bool {
+	return len(c.Files)+len(c.Profiles)+len(c.Route)+len(c.Pull) > 0
+}
 
 // RouteTarget returns the service and the port in Route. Either may be the zero value.
 func (c ComposeOptions) RouteTarget() (service string, port int) {
@@ -55,6 +60,9 @@ func (c ComposeOptions) validate() error {
 		if !profileForm.MatchString(profile) {
 			return invalid("compose.profiles", "invalid profile name %q", clip(profile)).WithHint("use letters, digits, dots, dashes and underscores")
 		}
+	}
+	if !slices.Contains([]PullPolicy{"", PullMissing, PullAlways, PullNever}, c.Pull) {
+		return invalid("compose.pull", "unknown pull policy %q", clip(string(c.Pull))).WithHint("use \"missing\", \"always\" or \"never\"")
 	}
 	if _, port := c.RouteTarget(); c.Route != "" && !routeForm.MatchString(c.Route) || port > 65535 {
 		return invalid("compose.route", "invalid route %q", clip(c.Route)).WithHint("use SERVICE, SERVICE:PORT or %s", NoRoute)

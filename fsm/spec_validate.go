@@ -15,7 +15,9 @@ import (
 
 // Limits on a spec. The limits on variables keep a log entry well below Raft's recommended size.
 const (
-	maxEnv         = 256
+	maxEnv         = 2048
+	maxEnvBefore   = 256 // without feature.ManyVariables
+	maxBuildArgs   = 256
 	maxEnvBox      = 64 << 10  // size limit of one encrypted value, in bytes
 	maxEnvBoxes    = 256 << 10 // size limit of all values together, in bytes
 	maxCommand     = 64 << 10  // total bytes of all arguments
@@ -76,8 +78,11 @@ func checkShellName(field, name string) error {
 		WithHint("use at most 255 letters, digits and underscores, not beginning with a digit")
 }
 
-// levelOfEnv returns the lowest level that accepts the variables' names, or 0 for any.
+// levelOfEnv returns the lowest level that accepts the variables' names and number, or 0 for any.
 func levelOfEnv(env map[string]Sealed) Level {
+	if len(env) > maxEnvBefore {
+		return Level(feature.ManyVariables)
+	}
 	for name := range env {
 		if !shellName.MatchString(name) {
 			return Level3
@@ -279,8 +284,8 @@ func (b Build) validate() error {
 			return err
 		}
 	}
-	if len(b.Args) > maxEnv {
-		return invalid("build.args", "too many build arguments: %d", len(b.Args)).WithHint("the limit is %d", maxEnv)
+	if len(b.Args) > maxBuildArgs {
+		return invalid("build.args", "too many build arguments: %d", len(b.Args)).WithHint("the limit is %d", maxBuildArgs)
 	}
 	size := 0
 	for _, name := range sortedKeys(b.Args) {
@@ -301,10 +306,28 @@ func (b Build) validate() error {
 // checkEnv rejects variables that are invalid for a container or too large for the log.
 func checkEnv(env map[string]Sealed, level Level) error { return Spec{Env: env}.validateEnv(level) }
 
+func (l Level) checkEnvCount(n int) error {
+	limit := maxEnvBefore
+	if l.Has(feature.ManyVariables) {
+		limit = maxEnv
+	}
+	if n > limit {
+		return invalid("env", "too many environment variables: %d", n).WithHint("the limit is %d", limit)
+	}
+	return nil
+}
+
 func (s Spec) validateEnv(level Level) error {
 	env := s.Env
-	if len(env) > maxEnv {
-		return invalid("env", "too many environment variables: %d", len(env)).WithHint("the limit is %d", maxEnv)
+	if err := level.checkEnvCount(len(env)); err != nil {
+		return err
+	}
+	if s.Container.Compose != nil {
+		for _, name := range s.Container.Compose.UnsetEnv {
+			if err := s.checkEnvName(level, "env", name); err != nil {
+				return err
+			}
+		}
 	}
 	size := 0
 	for _, name := range sortedKeys(env) {

@@ -66,7 +66,7 @@ var badSpecs = []struct {
 	{"build.args", func(s *Spec) { s.Build.Args = map[string]string{"A-B": ""} }},
 	{"build.args", func(s *Spec) { s.Build.Args = map[string]string{"A": "\x00"} }},
 	{"build.args", func(s *Spec) { s.Build.Args = map[string]string{"A": strings.Repeat("x", maxEnvBox+1)} }},
-	{"build.args", func(s *Spec) { s.Build.Args = manyOf(maxEnv+1, "x") }},
+	{"build.args", func(s *Spec) { s.Build.Args = manyOf(maxBuildArgs+1, "x") }},
 	{"env", func(s *Spec) { s.Env = map[string]Sealed{"1A": box("x")} }},
 	{"env", func(s *Spec) { s.Env = map[string]Sealed{"": box("x")} }},
 	{"env", func(s *Spec) { s.Env = map[string]Sealed{"A=B": box("x")} }},

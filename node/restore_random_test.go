@@ -178,7 +178,7 @@ func (c *randomCluster) spec(project string, command bool) fsm.Spec {
 			Runtime: fsm.Runtime{Entrypoint: []string{c.word()}, User: c.word(), Init: true, ReadOnly: true, CapAdd: []string{"FSETID"}, Tmpfs: []string{"/tmp"}, ShmSize: number() << 20,
 				Ulimits: map[string]fsm.Ulimit{"nofile": {Soft: number(), Hard: 1000}}}},
 		Build:   fsm.Build{Dockerfile: c.word(), Target: c.word(), Args: map[string]string{"ARG": c.word()}, NoCache: true, Credential: "hub", Output: c.word(), SSH: "key", Context: c.word()},
-		Compose: fsm.ComposeOptions{Files: []string{c.word()}, Profiles: []string{c.word()}, Route: c.word()},
+		Compose: fsm.ComposeOptions{Files: []string{c.word()}, Profiles: []string{c.word()}, Route: c.word(), Pull: fsm.PullAlways},
 		Edge: fsm.Edge{HTTPS: fsm.HTTPSOnly, HSTS: millis(), SPA: true, NotFound: "/" + c.word(), Protocol: fsm.ProtocolH2C, DomainCheck: "/" + c.word(),
 			Redirects: []fsm.Redirect{{From: "/" + c.word(), To: "/" + c.word(), Status: 302}},
 			Headers:   []fsm.HeaderRule{{Path: "/*", Set: map[string]string{"X-Test": c.word()}}},
@@ -198,7 +198,7 @@ func (c *randomCluster) withCompose(t *testing.T, project string, s fsm.Spec, on
 	s.Container.Release = []fsm.ReleaseCommand{{Command: []string{c.word()}, User: c.word(), WorkingDir: "/" + c.word(), Env: map[string]string{"STEP": "KEY"}}}
 	s.Jobs = []fsm.JobSpec{{Name: c.word(), Command: []string{c.word()}, NoManual: true, Timeout: 60_000, Retries: 1,
 		Schedules: []fsm.JobSchedule{{Cron: "0 3 1 1 *", Timezone: "Europe/Berlin", Concurrency: fsm.ConcurrencyQueue, MissedFires: fsm.MissedFiresSkip}}}}
-	compose := &fsm.Compose{NoImageHealthcheck: true, WorkingDir: "/" + c.word(), ExtraHosts: []string{"legacy:192.0.2.7"}, TTY: true, StdinOpen: true,
+	compose := &fsm.Compose{NoImageHealthcheck: true, UseHostname: true, UnsetEnv: []string{"DEBUG"}, WorkingDir: "/" + c.word(), ExtraHosts: []string{"legacy:192.0.2.7"}, TTY: true, StdinOpen: true,
 		GroupAdd: []string{c.word()}, StopSignal: "SIGQUIT", Labels: map[string]string{c.word(): c.word()}, CapAdd: []string{"NET_ADMIN"}, CapDrop: []string{"MKNOD"},
 		NoNewPrivileges: true, Privileged: true, HostPID: true, HostIPC: true, SecurityOpt: []string{"seccomp=unconfined"}, HostNetwork: true,
 		Devices: []fsm.Device{{Source: "/dev/a", Target: "/dev/b", Permissions: "r"}}, Files: c.blob.Digest, PreviewTasks: fsm.PreviewTasksSkip,

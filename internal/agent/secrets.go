@@ -54,7 +54,7 @@ func (a *Agent) openEnv(ctx context.Context, d *fsm.Deployment, log *stepLog) (m
 	if err != nil {
 		return nil, fmt.Errorf("failed to decrypt the variables of deployment %s: %w", d.ID, err)
 	}
-	log.hide(a.cfg.Apps.Mask, secret.SensitiveValues(env)...)
+	log.hide(a.cfg.Apps.Mask, secret.SensitiveValues(d.Project, env)...)
 	return env, nil
 }
 

@@ -91,6 +91,7 @@ func (a application) declare(ctx context.Context, variables map[string]string, s
 	put func(context.Context, io.Reader) (fsm.Held, error)) (out agent.Declaration, err error) {
 	state := a.state()
 	app, tree, err := a.load(ctx, compose.Options{Variables: variables, URL: PublicURL(state, a.d, a.spec), Volumes: volumeNames(state, a.d.Project),
+		Level: state.Level(), UnusedHostnames: unusedHostnames(state, a.d.Project),
 		Existing: func(service string) compose.Existing { return a.existing(state, service) }})
 	if err != nil {
 		return out, err
@@ -217,6 +218,7 @@ func (a application) applyProjectSettings(state *fsm.State, s *fsm.Service) {
 // isolatePreview removes the settings that only the live deployment may have: links, published ports, TLS passthrough
 // and host-based routes.
 func isolatePreview(app *compose.App, d *fsm.Deployment) {
+	app.Services = slices.DeleteFunc(app.Services, func(s compose.Service) bool { return s.ZeroReplicas }) // a preview cannot be scaled
 	var routed *compose.Service
 	catchAll := false
 	for i := range app.Services {
@@ -290,6 +292,17 @@ func (a application) input(ctx context.Context, state *fsm.State, s compose.Serv
 		}
 	}
 	return prefix + a.d.ID, nil
+}
+
+// unusedHostnames returns the value of compose.Options.UnusedHostnames.
+func unusedHostnames(state *fsm.State, project string) map[string]string {
+	names := map[string]string{}
+	for _, w := range state.ActiveWorkloads(state.Project(project)) {
+		if c := w.Spec.Container.Compose; c != nil && !c.UseHostname && len(w.Spec.Container.Volumes) > 0 {
+			names[w.Service] = c.Hostname
+		}
+	}
+	return names
 }
 
 // volumeNames returns the names of the volumes that the project has or had.

@@ -26,5 +26,7 @@ func composeKeys() []key {
 		{name: "route", form: "SERVICE, SERVICE:PORT or none", doc: "Service that serves the project's URL. Default: inferred from the published ports.",
 			flag: Flag{Name: "route", Help: "compose `service[:port]` that serves the project's URL, or none"},
 			set:  value(text, func(p *Project, v string) { options(p).Route = v })},
+		{name: "pull", form: "missing, always or never", doc: "When to pull the services' images. Default: each service's pull_policy.",
+			set: value(oneOf(fsm.PullMissing, fsm.PullAlways, fsm.PullNever), func(p *Project, v fsm.PullPolicy) { options(p).Pull = v })},
 	}
 }

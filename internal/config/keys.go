@@ -158,7 +158,7 @@ func imageKeys() []key {
 		{name: "credential", form: "string", doc: "Name of a stored credential for the registry.",
 			set: value(text, func(p *Project, v string) { image(p).Credential = v })},
 		{name: "pull", form: "missing, always or never", doc: "When to pull the image from its registry: always, never, or missing (the default), which pulls only if the node does not have it.",
-			flag: Flag{Name: "pull", Help: "with --image: when to pull the image from its registry: missing (the default), always or never"},
+			flag: Flag{Name: "pull", Help: "with --image or a compose file: when to pull images from their registry: missing (the default), always or never"},
 			set:  value(oneOf(fsm.PullMissing, fsm.PullAlways, fsm.PullNever), func(p *Project, v fsm.PullPolicy) { image(p).Pull = v })},
 	}
 }

@@ -233,7 +233,7 @@ func (l *Logs) maskFor(ctx context.Context, d *fsm.Deployment) (func(string) str
 	if err != nil {
 		return nil, fmt.Errorf("failed to read the output of deployment %s: %w", d.ID, err)
 	}
-	mask := l.cfg.Mask(secret.SensitiveValues(env))
+	mask := l.cfg.Mask(secret.SensitiveValues(d.Project, env))
 	l.masks.Store(d.ID, mask)
 	return mask, nil
 }

@@ -2,6 +2,8 @@ package network
 
 import (
 	"cmp"
+	"crypto/sha256"
+	"fmt"
 	"maps"
 	"net"
 	"net/netip"
@@ -50,7 +52,28 @@ type Service struct {
 	Names    []string     `json:"names"` // DNS names, in lower case and without the trailing dot
 	Address  netip.Addr   `json:"address"`
 	Backends []netip.Addr `json:"backends,omitempty"` // the containers that receive new connections
+	// Name and Replicas are set for the services of the workload's own Compose application.
+	Name     string    `json:"name,omitempty"`
+	Replicas []Replica `json:"replicas,omitempty"`
 }
+
+// Replica is a container of a service on a reachable node. It need not be healthy yet.
+type Replica struct {
+	Hostname string     `json:"hostname"` // see Hostname
+	Address  netip.Addr `json:"address"`
+}
+
+// Hostname returns the generated host name of a deployment's container, which stays the same across deployments. It must
+// not match a name that another project could look up: the engine's DNS server answers with the host names of all
+// containers on the bridge, in any project, before it asks the node's router.
+func Hostname(d *fsm.Deployment) string {
+	name := cmp.Or(d.Service, d.Project)
+	name = strings.Trim(hyphens.Replace(strings.ToLower(name[:min(len(name), 48)])), "-")
+	sum := sha256.Sum256(fmt.Append(nil, d.Project, "/", d.Service, "/", d.Replica))
+	return fmt.Sprintf("%s-%x", name, sum[:5])
+}
+
+var hyphens = strings.NewReplacer(".", "-", "_", "-")
 
 // Port is a published port. The node forwards it to the same port of its router's address.
 type Port struct {
@@ -92,7 +115,7 @@ func PlanFor(s *fsm.State, node string) *Plan {
 		return nil
 	}
 	p := &Plan{Pool: pool, Subnet: self.Subnet, Bridge: BridgeName(s.Cluster().ID), MTU: self.MTU - tunnelOverhead}
-	t := topology{s: s, pool: pool, byID: map[string]*group{}, byProject: map[string][]*group{}}
+	t := topology{s: s, node: node, pool: pool, byID: map[string]*group{}, byProject: map[string][]*group{}}
 	for n := range s.Nodes() {
 		member := nodes[n.ID]
 		if member == nil {
@@ -126,6 +149,7 @@ func comparePorts(a, b fsm.PublishedPort) int {
 // topology indexes the containers of the whole cluster.
 type topology struct {
 	s         *fsm.State
+	node      string // the node that the plan is for
 	pool      fsm.Pool
 	routers   []netip.Addr
 	byID      map[string]*group
@@ -135,6 +159,7 @@ type topology struct {
 // group is a deployment with the addresses of its containers.
 type group struct {
 	*fsm.Deployment
+	hostname  string
 	endpoints []endpoint
 }
 
@@ -153,7 +178,7 @@ func (t *topology) add(n *fsm.Node, member *fsm.NetworkNode) {
 			if d == nil {
 				continue // the endpoint's project was deleted
 			}
-			g = &group{Deployment: d}
+			g = &group{Deployment: d, hostname: Hostname(d)}
 			t.byID[d.ID], t.byProject[d.Project] = g, append(t.byProject[d.Project], g)
 		}
 		g.endpoints = append(g.endpoints, endpoint{n, t.pool.Addr(e.Offset), e.OneOff != ""})
@@ -236,7 +261,11 @@ func (t *topology) services(g *group) (out []Service) {
 				names[i] = strings.ToLower(name)
 			}
 			slices.Sort(names)
-			out = append(out, Service{slices.Compact(names), t.pool.Addr(offset), t.backends(replicas)})
+			s := Service{Names: slices.Compact(names), Address: t.pool.Addr(offset), Backends: t.backends(replicas)}
+			if target.Project == g.Project && target.Service != "" {
+				s.Name, s.Replicas = strings.ToLower(target.Service), t.replicas(replicas)
+			}
+			out = append(out, s)
 		}
 	}
 	for _, replicas := range t.s.Reachable(g.Deployment) {
@@ -252,6 +281,21 @@ func (t *topology) services(g *group) (out []Service) {
 				names = append(names, project)
 			}
 			add(replicas, names)
+		}
+	}
+	return out
+}
+
+// replicas returns the containers of a service that are on this node or on a reachable one.
+func (t *topology) replicas(deployments []*fsm.Deployment) (out []Replica) {
+	reachable := func(e endpoint) bool {
+		return !e.oneOff && (e.node.ID == t.node || e.node.State != fsm.NodeAway && e.node.State != fsm.NodeLost)
+	}
+	for _, d := range deployments {
+		if g := t.byID[d.ID]; g != nil {
+			for _, addr := range g.addresses(reachable) {
+				out = append(out, Replica{g.hostname, addr})
+			}
 		}
 	}
 	return out

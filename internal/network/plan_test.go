@@ -196,7 +196,7 @@ func TestBackendsPreferHealthyReplicasOnReachableNodes(t *testing.T) {
 			if r.status != starting {
 				d.Instances = []fsm.Instance{{Node: r.node.ID, Condition: fsm.Condition{Status: r.status}}}
 			}
-			all.byID[d.ID], replicas = &group{d, []endpoint{{r.node, netip.AddrFrom4([4]byte{3: byte(i)}), false}, {r.node, netip.AddrFrom4([4]byte{2: 1, 3: byte(100 + i)}), true}}}, append(replicas, d)
+			all.byID[d.ID], replicas = &group{d, "", []endpoint{{r.node, netip.AddrFrom4([4]byte{3: byte(i)}), false}, {r.node, netip.AddrFrom4([4]byte{2: 1, 3: byte(100 + i)}), true}}}, append(replicas, d)
 		}
 		if got := strings.ReplaceAll(fmt.Sprint(all.backends(replicas)), "0.0.0.", ""); got != c.want {
 			t.Errorf("the backends are %s, want %s", got, c.want)

@@ -3,13 +3,22 @@ package secret
 import (
 	"regexp"
 	"slices"
+	"strings"
 )
 
-// SensitiveValues returns the values of the variables that must be redacted.
-func SensitiveValues(env map[string]string) []string {
+// SensitiveName reports whether a variable's name suggests a secret.
+func SensitiveName(name string) bool { return secretName.MatchString(name) }
+
+// Sensitive reports whether a variable's value may be a secret, and must therefore not be stored unencrypted.
+func Sensitive(name, value string) bool { return SensitiveName(name) || !plainValue.MatchString(value) }
+
+// SensitiveValues returns the values of a project's variables that must be redacted from output. It omits simple values of
+// well-known settings, and the project's name: masking a name that readers know would only reveal that a variable has it.
+func SensitiveValues(project string, env map[string]string) []string {
 	var out []string
 	for name, value := range env {
-		if secretName.MatchString(name) || !plainValue.MatchString(value) {
+		setting := !SensitiveName(name) && settingName.MatchString(name) && settingValue.MatchString(value)
+		if Sensitive(name, value) && !setting && !strings.EqualFold(value, project) {
 			out = append(out, value)
 		}
 	}
@@ -23,4 +32,9 @@ var (
 	secretName = regexp.MustCompile(`(?i)pass|pwd|secret|token|key|auth|cred|private|salt|hash|dsn|pin$|code$`)
 	plainValue = regexp.MustCompile(`(?i)^(?:[0-9]{1,5}|true|false|yes|no|on|off|none|null|auto|enabled|disabled|default|production|staging|` +
 		`development|preview|test|testing|local|localhost|debug|trace|info|notice|warn|warning|error|json|text|utf-8|utc|http|https)$`)
+	// settingName matches the names of settings that identify something. settingValue matches up to four short words, such as
+	// a host name, a directory or a time zone, or an IPv4 address.
+	settingName = regexp.MustCompile(`(?i)(?:^|_|^PG)(?:HOST|HOSTNAME|ADDR|ADDRESS|USER|USERNAME|DB|DATABASE|NAME|SCHEMA|DRIVER|CONNECTION|ENGINE|ADAPTER|TYPE|` +
+		`MODE|ENV|LEVEL|REGION|DIR|HOME|DATA|TZ|TIMEZONE|LANG|LOCALE)$`)
+	settingValue = regexp.MustCompile(`^(?:/?(?:[A-Z]?[a-z]{1,12}|[A-Z]{1,4})[0-9]{0,2}(?:[-_./](?:[A-Z]?[a-z]{1,12}[0-9]{0,2}|[A-Z]{1,4}|[0-9]{1,2})){0,3}|[0-9]{1,3}(?:\.[0-9]{1,3}){3})(?::[0-9]{1,5})?$`)
 )

@@ -9,7 +9,20 @@ func TestOnlySecretsAreHidden(t *testing.T) {
 	env := map[string]string{"APP_ENV": "production", "PORT": "8080", "DEBUG": "false", "HOST": "localhost", "LEVEL": "info", "FORMAT": "json",
 		"DB_PASSWORD": "hunter", "DATABASE_URL": "postgres://u:p@db/x", "API_KEY": "abc", "SESSION": "f3a9c1d2e8", "STRIPE": "sk_live_4eC39HqLy", "NOTE": "correct horse", "DB_ROOT": "hunter"}
 	want := []string{"abc", "correct horse", "f3a9c1d2e8", "hunter", "hunter", "postgres://u:p@db/x", "sk_live_4eC39HqLy"}
-	if got := SensitiveValues(env); !slices.Equal(got, want) {
+	if got := SensitiveValues("shop", env); !slices.Equal(got, want) {
 		t.Errorf("hidden are %q, want %q", got, want)
+	}
+}
+
+func TestTheProjectsNameAndSettingsAreNotMasked(t *testing.T) {
+	env := map[string]string{"TITLE": "Shop", "DB_PASSWORD": "shop", "DB_HOST": "postgres", "POSTGRES_USER": "app_user", "PGDATA": "/var/lib/postgresql/data",
+		"TZ": "Europe/Berlin", "LANG": "en_US.UTF-8", "LISTEN_ADDR": "0.0.0.0:8080", "AWS_REGION": "eu-west-1",
+		"SERVICE_USER": "x7f3k9q2m1z8w4v6", "AUTH_USER": "alice", "REDIS_HOST": "user:hunter@redis", "URL": "shop:hunter"}
+	want := []string{"alice", "shop:hunter", "user:hunter@redis", "x7f3k9q2m1z8w4v6"}
+	if got := SensitiveValues("shop", env); !slices.Equal(got, want) {
+		t.Errorf("masked values are %q, want %q", got, want)
+	}
+	if !Sensitive("DB_HOST", "postgres") {
+		t.Error("a setting may be stored unencrypted")
 	}
 }

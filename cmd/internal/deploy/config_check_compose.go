@@ -42,7 +42,7 @@ func (k *configCheckCmd) runCompose(ctx context.Context, flags *pflag.FlagSet, p
 		p.Spec.Compose = cmp.Or(p.Spec.Compose, &fsm.ComposeOptions{})
 		p.Spec.Compose.Files = []string{file}
 	}
-	if err := applyDeployFlags(k.app, flags, &p); err != nil {
+	if err := applyDeployFlags(k.app, flags, dir, &p); err != nil {
 		return false, err
 	}
 	folder, err := source.OpenFolder(dir)

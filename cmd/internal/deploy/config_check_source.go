@@ -34,7 +34,7 @@ func (k *configCheckCmd) scan(ctx context.Context, flags *pflag.FlagSet, path st
 		return content, cli.ConfigError(err)
 	}
 	p.Spec.Env = maps.Clone(p.Spec.Env)
-	if err := applyDeployFlags(k.app, flags, &p); err != nil {
+	if err := applyDeployFlags(k.app, flags, path, &p); err != nil {
 		return content, err
 	}
 	content.EnvFiles = slices.Concat(p.EnvFiles, flagStrings(flags, "env-file"))

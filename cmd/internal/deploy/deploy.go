@@ -79,6 +79,7 @@ func (d *deployCmd) request(c *cobra.Command, args []string) (api.Deploy, upload
 	if len(args) == 0 && c.Flags().Changed("file") && p.Git.URL+p.Image.Reference == "" {
 		args = []string{"."}
 	}
+	image := *p.Image
 	content, err := contentOf(args, p.Git, p.Image)
 	if err != nil {
 		return in, content, err
@@ -92,8 +93,13 @@ func (d *deployCmd) request(c *cobra.Command, args []string) (api.Deploy, upload
 		content, p.Git, p.Image = content.OrSourceOf(p), nil, nil
 		content.EnvFiles = append(p.EnvFiles, flagStrings(c.Flags(), "env-file")...)
 	}
-	if err := applyDeployFlags(d.app, c.Flags(), &p); err != nil {
+	if err := applyDeployFlags(d.app, c.Flags(), content.Path, &p); err != nil {
 		return in, content, err
+	}
+	if image.Pull != "" && image.Reference == "" {
+		if err := applyPull(image.Pull, content, &p.Spec); err != nil {
+			return in, content, err
+		}
 	}
 	in.Git, in.Image, in.Spec, d.project = content.Git, content.Image, p.Spec, p.Name
 	switch {

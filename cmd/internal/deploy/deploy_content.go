@@ -1,6 +1,7 @@
 package deploy
 
 import (
+	"cmp"
 	"context"
 	"os"
 
@@ -37,8 +38,6 @@ func contentOf(args []string, git *fsm.Git, image *fsm.Image) (upload.Content, e
 		return upload.Content{}, cli.Usage("kontiki deploy ./site --project <name>", "expected one source, got %d: specify exactly one folder, archive, --git or --image", named)
 	case git.URL == "" && (git.Ref != "" || git.Submodules || git.LFS):
 		return upload.Content{}, cli.Usage("specify the repository with --git", "--ref, --submodules and --lfs require --git")
-	case image.Reference == "" && image.Pull != "":
-		return upload.Content{}, cli.Usage("specify the image with --image", "--pull requires --image")
 	case git.URL != "":
 		// The cluster applies its own rules. Here, reject only what no cluster accepts, such as a password in the URL,
 		// so that the plan does not print it.
@@ -54,6 +53,25 @@ func contentOf(args []string, git *fsm.Git, image *fsm.Image) (upload.Content, e
 	}
 	content, err := upload.Stat(args[0])
 	return content, cli.ConfigError(err)
+}
+
+// applyPull applies --pull to a source other than an image, which must be a Compose application.
+func applyPull(pull fsm.PullPolicy, c upload.Content, spec *api.Spec) error {
+	accepted := c.Image == nil
+	if c.IsFolder() {
+		folder, err := source.OpenFolder(c.Path)
+		if err != nil {
+			return cli.ConfigError(err)
+		}
+		defer folder.Close()
+		accepted, _ = upload.UsesCompose(folder, *spec)
+	}
+	if !accepted {
+		return cli.Usage("specify the image with --image, or the compose file with -f", "--pull requires --image or a Compose application")
+	}
+	spec.Compose = cmp.Or(spec.Compose, &fsm.ComposeOptions{})
+	spec.Compose.Pull = pull
+	return nil
 }
 
 // checkContent rejects a folder or an archive that no node would accept.

@@ -2,6 +2,8 @@ package deploy
 
 import (
 	"cmp"
+	"os"
+	"path/filepath"
 
 	"github.com/spf13/pflag"
 
@@ -53,10 +55,36 @@ func flagStrings(f *pflag.FlagSet, name string) []string {
 	return []string{v.String()}
 }
 
+// relativeTo converts an absolute path inside root to a relative one. It returns any other path unchanged.
+func relativeTo(root, file string) string {
+	if !filepath.IsAbs(file) {
+		return file
+	}
+	// Either path may lead to the folder through a symbolic link, so compare the folders instead of their names.
+	want, err := os.Stat(root)
+	for dir := filepath.Dir(file); err == nil; dir = filepath.Dir(dir) {
+		if got, err := os.Stat(dir); err == nil && os.SameFile(got, want) {
+			if relative, err := filepath.Rel(dir, file); err == nil {
+				return filepath.ToSlash(relative)
+			}
+		}
+		if dir == filepath.Dir(dir) {
+			break
+		}
+	}
+	return file
+}
+
 // applyDeployFlags applies the flags, including variables, over the project file and validates the result.
-func applyDeployFlags(a *cli.App, f *pflag.FlagSet, p *config.Project) error {
+// root is the path of a local source, or "".
+func applyDeployFlags(a *cli.App, f *pflag.FlagSet, root string, p *config.Project) error {
 	if err := applyFieldFlags(f, "", p); err != nil {
 		return err
+	}
+	if p.Spec.Compose != nil && root != "" {
+		for i, file := range p.Spec.Compose.Files {
+			p.Spec.Compose.Files[i] = relativeTo(root, file)
+		}
 	}
 	if p.Spec.Env == nil {
 		p.Spec.Env = map[string]string{}

@@ -71,6 +71,7 @@ const (
 	Uptime             Feature = 9 // retention counts the cluster's uptime
 	CodedEvents        Feature = 9 // events store a code and arguments instead of text
 	LeaderPlacement    Feature = 9 // the leader places all containers, and moves replicas back to a node that returns
-	ComposeSemantics   Feature = 9 // services may finish, and their mounted files keep their modes and are shared
+	ComposeSemantics   Feature = 9 // services may finish, and their mounted files keep their modes and are shared; host names, unset variables and 0 replicas
+	ManyVariables      Feature = 9 // more than 256 variables, and commands over 256 KiB
 	VolumeAudit        Feature = 9 // audit records of snapshots, failovers and the trash name their project
 )

@@ -12,6 +12,7 @@ import (
 
 	"kontiki/errs"
 	"kontiki/fsm"
+	"kontiki/internal/base/feature"
 )
 
 // Limits on the input. Load returns an error as soon as one is exceeded.
@@ -21,7 +22,7 @@ const (
 	maxValues    = 100_000   // YAML values after expanding aliases and extends
 	maxText      = 8 << 20   // bytes of all values after expanding aliases and variables
 	maxDepth     = 32        // nesting of values, and of variable defaults
-	maxEntries   = 1024      // entries in one list or mapping; also variables used in one key, and total mounts
+	maxEntries   = 2048      // entries in one list or mapping; also variables used in one key, and total mounts
 	maxMerged    = 1_000_000 // values in the results of all merges
 	maxGenerated = 128       // SERVICE_* variables
 	maxPorts     = 2048      // ports after expanding ranges
@@ -29,8 +30,11 @@ const (
 )
 
 // maxDeclaration is the limit in bytes on the total size of all services, with their secrets encrypted. The services
-// are proposed in one command, which is limited to 256 KiB and also holds the project's settings.
-const maxDeclaration = 216 << 10
+// are proposed in one command, which is limited to 1 MiB and also holds the project's settings.
+const (
+	maxDeclaration       = 960 << 10
+	maxDeclarationBefore = 216 << 10 // without feature.ManyVariables
+)
 
 // MaxSealedFile is the size limit in bytes of an env file, a config or a secret.
 const MaxSealedFile = 60 << 10
@@ -60,6 +64,11 @@ type Options struct {
 	Volumes []string
 	// Live is the shape of the project's live deployment, whose route and ports are kept.
 	Live fsm.Shape
+	// Level is the cluster's feature level, or 0 for the newest.
+	Level fsm.Level
+	// UnusedHostnames holds, by service, the hostname setting of each live service that has volumes and runs with a generated
+	// host name. It keeps that name, because programs such as RabbitMQ store their data under it.
+	UnusedHostnames map[string]string
 	// Existing describes a service whose earlier behavior is kept. It may be nil.
 	Existing func(service string) Existing
 }
@@ -70,6 +79,8 @@ type Existing struct {
 	Restarts   bool // it is restarted even if it finishes
 	PlainFiles bool // its mounted files have the modes 0644 and 0755, and are not shared
 }
+
+func (o Options) has(f feature.Feature) bool { return cmp.Or(o.Level, fsm.LevelNewest).Has(f) }
 
 // App is a converted Compose application.
 type App struct {

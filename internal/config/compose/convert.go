@@ -17,6 +17,7 @@ import (
 
 	"kontiki/errs"
 	"kontiki/fsm"
+	"kontiki/internal/base/feature"
 	"kontiki/internal/base/textfile"
 	"kontiki/internal/engine"
 )
@@ -47,12 +48,9 @@ type service struct {
 func (l *loader) convert(project *types.Project) {
 	c := &converter{loader: l, project: project, volumes: map[string]string{}, folders: map[string]bool{}}
 	l.settings(project.Extensions, nil, "{host_paths: [/srv/media]}", &c.settings)
+	c.hooksAsServices()
 	for _, name := range slices.Sorted(maps.Keys(project.Services)) {
 		s := &service{converter: c, in: project.Services[name], compose: &fsm.Compose{Worker: true}}
-		if s.in.GetScale() == 0 {
-			l.note(s.at(), "the service is not deployed, because it has 0 replicas")
-			continue
-		}
 		s.out.Name, s.out.Env, s.out.Spec, s.spec = name, map[string]string{}, fsm.DefaultSpec(), &s.out.Spec
 		s.spec.Container.Compose = s.compose
 		if l.Existing != nil {
@@ -65,6 +63,7 @@ func (l *loader) convert(project *types.Project) {
 		l.settings(s.in.Extensions, keyPath{"services", name}, example, &s.settings)
 		c.services = append(c.services, s)
 	}
+	c.zeroReplicas()
 	if len(c.services) > fsm.MaxServices {
 		l.fail(l.origins.find(keyPath{"services"}), "split the application into several projects", "the application has more than %d services", fsm.MaxServices)
 		return
@@ -98,6 +97,27 @@ func (l *loader) convert(project *types.Project) {
 	}
 }
 
+// zeroReplicas marks the services that have 0 replicas, and removes those that could not be scaled up later.
+func (c *converter) zeroReplicas() {
+	anyRuns := slices.ContainsFunc(c.services, func(s *service) bool { return s.in.GetScale() > 0 })
+	c.services = slices.DeleteFunc(slices.Clone(c.services), func(s *service) bool {
+		if s.in.GetScale() > 0 {
+			return false
+		}
+		// Find out on a copy whether the service is one-shot. Its notes and problems are reported later, if it is kept.
+		trial, notes, problems := *s, len(c.app.Notes), len(c.problems)
+		trial.spec, trial.compose = &trial.out.Spec, &fsm.Compose{}
+		trial.lifecycle()
+		c.app.Notes, c.problems = c.app.Notes[:notes], c.problems[:problems]
+		if s.out.ZeroReplicas = anyRuns && !trial.out.OneShot && c.has(feature.ComposeSemantics); s.out.ZeroReplicas {
+			c.note(s.at(), "the service has 0 replicas; to run it, use kontiki scale")
+		} else {
+			c.note(s.at(), "the service is not deployed, because it has 0 replicas")
+		}
+		return !s.out.ZeroReplicas
+	})
+}
+
 // at returns the origin of one of the service's keys.
 func (s *service) at(key ...string) origin {
 	return s.origins.find(keyPath{"services", s.in.Name}.with(key...))
@@ -116,12 +136,12 @@ var jobName = regexp.MustCompile(`(?i)(^|[-_.])(migrat(e|ions?|or)|init(db)?|set
 // lifecycle sets the dependencies and the replicas, and decides whether the service is a one-shot service.
 func (s *service) lifecycle() {
 	for _, name := range slices.Sorted(maps.Keys(s.in.DependsOn)) {
-		if d := s.in.DependsOn[name]; s.service(name) != nil {
+		if d := s.in.DependsOn[name]; s.service(name) != nil && s.service(name).in.GetScale() > 0 {
 			s.out.DependsOn = append(s.out.DependsOn, fsm.Dependency{Service: name, Condition: fsm.DependencyCondition(d.Condition), Restart: d.Restart})
 		}
 	}
 	deploy := cmp.Or(s.in.Deploy, &types.DeployConfig{})
-	if s.spec.Replicas = fsm.Replicas(s.in.GetScale()); deploy.Mode == "global" {
+	if s.spec.Replicas = fsm.Replicas(max(1, s.in.GetScale())); deploy.Mode == "global" {
 		s.spec.Replicas = fsm.ReplicasAll
 	}
 	restart, _, _ := strings.Cut(s.in.Restart, ":")
@@ -228,7 +248,7 @@ func (s *service) image() {
 		s.fail(s.at("image"), hint, "%s", message)
 	}
 	s.out.Image = &fsm.Image{Reference: reference}
-	switch s.in.PullPolicy {
+	switch cmp.Or(string(s.Pull), s.in.PullPolicy) {
 	case "", types.PullPolicyMissing, types.PullPolicyBuild:
 	case types.PullPolicyNever:
 		s.out.Image.Pull = fsm.PullNever
@@ -317,9 +337,12 @@ func (s *service) environment() {
 	for _, file := range s.in.EnvFiles {
 		maps.Copy(env, s.serviceEnvFile(file, variables))
 	}
-	for name, value := range s.in.Environment {
-		if value != nil {
+	for _, name := range slices.Sorted(maps.Keys(s.in.Environment)) {
+		if value := s.in.Environment[name]; value != nil {
 			env[name] = *value
+		} else if s.has(feature.ComposeSemantics) {
+			delete(env, name)
+			s.compose.UnsetEnv = append(s.compose.UnsetEnv, name)
 		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(env)) {
@@ -529,9 +552,13 @@ func (c *converter) validate() {
 	for name, content := range c.app.SecretFiles {
 		put(&report.SealedSource.Files, SourceFileVariable(name), sealedLike(content))
 	}
-	if size := len(fsm.NewCommand(report, "").Encode()); size > maxDeclaration {
+	limit := maxDeclarationBefore
+	if c.has(feature.ManyVariables) {
+		limit = maxDeclaration
+	}
+	if size := len(fsm.NewCommand(report, "").Encode()); size > limit {
 		c.fail(c.origins.find(keyPath{"services"}), "give each service only the variables that it needs, mount large configuration files from the deployed folder, or split the application",
-			"the application is too large: its service definitions, variables, configs and secrets total %d KiB, but the limit is %d KiB", size>>10, maxDeclaration>>10)
+			"the application is too large: its service definitions, variables, configs and secrets total %d KiB, but the limit is %d KiB", size>>10, limit>>10)
 		return
 	}
 	e := errs.From(fsm.CheckServices(all))

@@ -100,8 +100,11 @@ func (l *loader) resolve(d *document, s scope) {
 		}
 	}
 	for _, kind := range []string{"configs", "secrets"} {
-		for _, file := range child(d.model, kind) {
-			rebase(file, "file")
+		for name, object := range child(d.model, kind) {
+			rebase(object, "file")
+			if fields, _ := object.(map[string]any); fields["environment"] != nil {
+				put(&l.objectVariables, keyPath{kind, name}.id(), s.variables)
+			}
 		}
 	}
 	for _, secret := range child(d.model, "secrets") {

@@ -4,6 +4,8 @@ import (
 	"errors"
 	"regexp"
 	"strings"
+
+	"kontiki/internal/secret"
 )
 
 // lookup returns the value of a variable, and whether it is set.
@@ -15,10 +17,12 @@ type expansion struct {
 	lookup lookup
 	// fallback, if not nil, supplies variables that are unset and have no default.
 	fallback lookup
-	out      strings.Builder
-	used     map[string]string
-	unset    []string
-	required []string
+	// requiredDefaults makes ${NAME:?text} default to text, as in Coolify; see isDefault.
+	requiredDefaults bool
+	out              strings.Builder
+	used             map[string]string
+	unset            []string
+	required         []string
 }
 
 var (
@@ -27,12 +31,19 @@ var (
 
 	variableName = regexp.MustCompile(`^[A-Za-z_][A-Za-z0-9_]*`)
 	// secretName matches variable names that indicate a secret. pathName matches exceptions, such as KEY_FILE.
-	secretName = regexp.MustCompile(`(?i)(^|_)(PASSWORD|PASSWD|PASS|SECRET|TOKEN|KEY|APIKEY)(_|$)|.PWD$`)
-	pathName   = regexp.MustCompile(`(?i)_(PATH|FILE|DIR|PORT|TAG|VERSION|IMAGE)$`)
+	secretName  = regexp.MustCompile(`(?i)(^|_)(PASSWORD|PASSWD|PASS|SECRET|TOKEN|KEY|APIKEY)(_|$)|.PWD$`)
+	messageWord = regexp.MustCompile(`(?i)^(err(or)?|required|missing|unset|empty)$`)
+	pathName    = regexp.MustCompile(`(?i)_(PATH|FILE|DIR|PORT|TAG|VERSION|IMAGE)$`)
 )
 
 func isSecretName(name string) bool {
 	return secretName.MatchString(name) && !pathName.MatchString(name)
+}
+
+// isDefault reports whether the text in a template's ${NAME:?text} can be used as the variable's value. A phrase is an error
+// message, and a secret must not get a value that anyone can read in the template.
+func isDefault(name, text string) bool {
+	return text != "" && !strings.ContainsAny(text, " \t\n") && !messageWord.MatchString(text) && !secret.SensitiveName(name)
 }
 
 // expand appends text to the output, with its references replaced.
@@ -116,7 +127,7 @@ func (e *expansion) braced(text string, depth int) error {
 	value, set := e.lookup(name)
 	set = set && (value != "" || !nonEmpty)
 	switch operator := rest[0]; {
-	case operator == '+' && set, operator == '-' && !set:
+	case operator == '+' && set, operator == '-' && !set, operator == '?' && !set && e.requiredDefaults && isDefault(name, rest[1:]):
 		return e.expand(rest[1:], depth+1)
 	case operator == '?' && !set:
 		e.required = append(e.required, name)

@@ -60,9 +60,9 @@ var table = []row{
 	{inService, "mem_reservation", adapted, "This memory is reserved on the node that runs the service.", ""},
 	{inService, "sysctls", supported, "Only namespaced kernel parameters can be set.", ""},
 	{inService, "labels label_file", adapted, "Labels are set on the containers. Traefik and Caddy labels do not create routes.", ""},
-	{inService, "pull_policy", adapted, "`daily`, `weekly` and `every_*` are treated as `always`: the image is checked at each deployment.", ""},
+	{inService, "pull_policy", adapted, "`daily`, `weekly` and `every_*` are treated as `always`: the image is checked at each deployment. `--pull` overrides the key.", ""},
 	{inService, "restart", adapted, "A service is restarted unless it has [finished](../COMPOSE.md#finished-services). A [one-shot service](../COMPOSE.md#one-shot-services) is retried with `on-failure`.", ""},
-	{inService, "scale", supported, "A service with 0 replicas is not deployed. If a service has volumes, all its replicas run on the same node.", ""},
+	{inService, "scale", supported, "A service with 0 replicas is deployed but stopped until you run `kontiki scale`; a one-shot service is omitted. If a service has volumes, all its replicas run on the same node.", ""},
 	{inService, "depends_on", supported, "", ""},
 	{inService + ".depends_on.*", "condition required restart", supported, "", ""},
 	{inService, "healthcheck", adapted, "A deployment goes live once this check passes. The default is the image's health check. If the image has none, a TCP check on the service's HTTP port is used. For other services, see [Readiness](../COMPOSE.md#readiness).", ""},
@@ -70,7 +70,8 @@ var table = []row{
 	{inService + ".healthcheck", "start_interval", noEffect, "a starting container is always checked at short intervals", ""},
 	{inService, "pre_start", adapted, "The command runs in the service's image each time the service is deployed, before its containers start.", ""},
 	{inHook, "command user working_dir environment", supported, "", ""},
-	{inHook, "image per_replica privileged entrypoint env_file volumes volumes_from configs secrets networks network_mode annotations blkio_config cap_add cap_drop " +
+	{inHook, "image", adapted, "A hook with another image, and the hooks before it, run as one-shot services named `SERVICE-pre-start-N`, with the service's variables, volumes and networks. They run in every deployment, while the previous container may still be running.", ""},
+	{inHook, "per_replica privileged entrypoint env_file volumes volumes_from configs secrets networks network_mode annotations blkio_config cap_add cap_drop " +
 		"cgroup cgroup_parent cpu_count cpu_percent cpu_period cpu_quota cpu_rt_period cpu_rt_runtime cpu_shares cpus cpuset credential_spec device_cgroup_rules " +
 		"devices dns dns_opt dns_search domainname extra_hosts gpus group_add hostname init ipc isolation label_file labels logging mac_address mem_limit " +
 		"mem_reservation mem_swappiness memswap_limit models oom_kill_disable oom_score_adj pid pids_limit platform pull_policy pull_refresh_after read_only " +
@@ -88,7 +89,8 @@ var table = []row{
 	{inService + ".networks.*", "priority gw_priority", noEffect, "a container has one network interface for all of its networks", ""},
 	{inService + ".networks.*", "ipv4_address ipv6_address link_local_ips mac_address interface_name driver_opts", refused, "the cluster assigns IP addresses and network interfaces automatically", "remove the key, and connect to services by name"},
 	{inService + ".networks.*", "use_service_name_alias", noEffect, "services can already reach each other by name", ""},
-	{inService, "hostname container_name links", adapted, "These names become DNS names in the project's network. Kontiki generates the actual container name.", ""},
+	{inService, "hostname", supported, "It is also a DNS name in the project's network. The default host name is generated, and stays the same across deployments.", ""},
+	{inService, "container_name links", adapted, "These names become DNS names in the project's network. Kontiki generates the actual container name.", ""},
 	{inService, "network_mode", adapted, "`host` requires permission to access the host (`kontiki host-rights grant`). `bridge` uses the project's network, and `none` uses a network without other services. `service:` and `container:` are refused.", ""},
 	{inService, "external_links", refused, "containers outside the project are not reachable", "link the projects with x-kontiki.links"},
 	{inService, "dns_search dns_opt domainname mac_address", refused, "the cluster configures DNS and the network interface", "remove the key, and use fully qualified host names or network aliases"},

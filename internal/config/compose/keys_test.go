@@ -145,8 +145,33 @@ This page lists every key of the [Compose specification](https://docs.docker.com
 			fmt.Fprintf(&b, "| %s | %s | %s |\n", strings.Join(keys, ", "), []string{"Supported", "Adapted", "No effect", "Refused"}[r.support], strings.TrimSpace(notes))
 		}
 	}
-	return b.String()
+	return b.String() + differences
 }
+
+const differences = `
+## Differences from Docker Compose
+
+A test runs the same files under Docker Compose and Kontiki, and compares what the containers observe. Besides the keys above
+that are not marked as supported, these differences remain:
+
+| Topic | Docker Compose | Kontiki |
+|---|---|---|
+| A service's name, looked up by another service | The addresses of its replicas | One stable address that balances connections, and does not answer ping. tasks.SERVICE lists the replicas. |
+| Generated names | The container's ID and PROJECT-SERVICE-N resolve, also in reverse | Only the generated host name resolves. Reverse lookups do not return a service's name. |
+| Default host name | The container's ID | SERVICE-HASH, which stays the same across deployments. Jobs and one-off containers always have it. |
+| /etc/hosts with a hostname key | Plain text | Has one more line, which ends with a NUL byte. GNU grep requires -a to print from it. |
+| /etc/hostname with a hostname key | Writable | Read-only |
+| Interfaces | One for each network | One for all networks. It has IPv4 only, and broadcast and multicast are not forwarded. |
+| A connection to a service without a shared network | Times out | Is refused |
+| A client's address on a published port | Preserved | An address of the pool. HTTP requests have X-Forwarded-For. |
+| An idle connection between services | Stays open | Expires after five days, also if it is half-closed |
+| Default capabilities | Include NET_RAW | Do not include it |
+| Mounts | None that you did not declare | Also the empty file /dev/.kontiki-guard |
+| Labels | Include com.docker.compose.* | Include kontiki.* instead |
+| Variables for interpolation | The shell's, then .env | --env, the project's, then .env |
+| A redeploy | Stops the old container first | Starts the new one first, unless the service has a volume |
+| A service with 0 replicas | Starts with --scale, until the next up | Starts with kontiki scale, and keeps running until the file's count changes |
+`
 
 func sentence(text string) string {
 	if text == "" {

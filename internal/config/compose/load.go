@@ -42,6 +42,7 @@ type loader struct {
 	variables       lookup            // variables used to interpolate the main files
 	used            map[string]string // the variables that were interpolated
 	unset, required map[string]origin // the variables that were missing, with their first use
+	objectVariables map[string]lookup // by key path, the variables of the file that defines a config or secret
 	template        *coolify          // nil unless a file is a Coolify template
 
 	files, values, text, ports, merged int      // running totals, checked against the input limits

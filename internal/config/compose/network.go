@@ -15,6 +15,7 @@ import (
 
 	"kontiki/errs"
 	"kontiki/fsm"
+	"kontiki/internal/base/feature"
 )
 
 var (
@@ -75,6 +76,13 @@ func (s *service) network() {
 	}
 	n.Aliases = sortedSet(n.Aliases)
 	s.spec.Network, s.compose.Hostname = n, s.in.Hostname
+	switch {
+	case s.in.Hostname == "" || !s.has(feature.ComposeSemantics):
+	case s.UnusedHostnames[s.in.Name] == s.in.Hostname:
+		s.note(s.at("hostname"), "the container keeps its generated host name, because the data in its volumes may depend on it. To switch, deploy once without the key")
+	default:
+		s.compose.UseHostname = true
+	}
 }
 
 // endpoint is a container port that could receive the project's HTTP requests.
@@ -224,7 +232,7 @@ type templateURL struct {
 func (c *converter) templateURLs() (all []templateURL) {
 	for _, s := range c.services {
 		for _, name := range slices.Sorted(maps.Keys(s.in.Environment)) {
-			if m := urlName.FindStringSubmatch(name); m != nil && !s.out.OneShot && !s.compose.HostNetwork {
+			if m := urlName.FindStringSubmatch(name); m != nil && !s.out.OneShot && !s.out.ZeroReplicas && !s.compose.HostNetwork {
 				port, _ := strconv.Atoi(m[3]) // digits, or empty
 				all = append(all, templateURL{s, m[2], port, s.at("environment")})
 			}

@@ -156,11 +156,13 @@ func (l *loader) masker() func(string) string {
 			hidden[name] = value
 		}
 	}
-	values := secret.SensitiveValues(hidden)
+	values := secret.SensitiveValues(l.Project, hidden)
 	const chunk = 8
 	for _, v := range slices.Clone(values) {
 		for i := 0; i+chunk <= min(len(v), 128); i++ {
-			values = append(values, v[i:i+chunk], strings.ToUpper(v[i:i+chunk]), strings.ToLower(v[i:i+chunk]))
+			if part := v[i : i+chunk]; !strings.Contains(l.Project, strings.ToLower(part)) {
+				values = append(values, part, strings.ToUpper(part), strings.ToLower(part))
+			}
 		}
 	}
 	return secret.NewMasker(values).Mask

@@ -16,7 +16,7 @@ import (
 func (c *converter) inferRoute(at origin) {
 	var all []endpoint
 	for _, s := range c.services {
-		if !s.out.OneShot && !s.compose.HostNetwork {
+		if !s.out.OneShot && !s.out.ZeroReplicas && !s.compose.HostNetwork {
 			all = append(all, s.endpoints()...)
 		}
 	}

@@ -59,7 +59,7 @@ func (s *service) sealer(at origin) func(text string) string {
 	values := map[string]string{} // secret values, keyed by private variable name
 	for _, name := range sortedSet(slices.Clone(at.variables)) {
 		value := s.used[name]
-		if value == "" || len(secret.SensitiveValues(map[string]string{name: value})) == 0 {
+		if value == "" || !secret.Sensitive(name, value) {
 			continue
 		}
 		values[fsm.PrivateVariable(name)] = value
@@ -124,6 +124,10 @@ func (s *service) files() {
 		content := s.content("secrets", ref.Source, types.FileObjectConfig(s.project.Secrets[ref.Source]))
 		s.mountReference("secrets", types.FileReferenceConfig(ref), "/run/secrets", content)
 	}
+	// The engine's own file would end with a NUL byte; see networks.useHostname.
+	if m := (fsm.Mount{Target: "/etc/hostname", ReadOnly: true}); s.compose.UseHostname && !slices.ContainsFunc(s.compose.Mounts, func(o fsm.Mount) bool { return o.Target == m.Target }) {
+		s.mountContent(m, s.in.Hostname+"\n", s.at("hostname"))
+	}
 }
 
 func (s *service) mountReference(key string, ref types.FileReferenceConfig, dir, content string) {
@@ -162,7 +166,11 @@ func (c *converter) content(kind, name string, object types.FileObjectConfig) st
 	}
 	switch {
 	case variable != "":
-		value, ok := c.variables(variable)
+		variables := c.variables
+		if included := c.objectVariables[keyPath{kind, name}.id()]; included != nil {
+			variables = included
+		}
+		value, ok := variables(variable)
 		if !ok && !c.Partial {
 			c.required[variable] = at
 		}

@@ -231,7 +231,7 @@ func (d *decoder) scalar(n *yaml.Node, p keyPath) (any, error) {
 }
 
 func (d *decoder) interpolate(n *yaml.Node, p keyPath) (any, error) {
-	e := expansion{lookup: d.lookup, fallback: d.templateValue}
+	e := expansion{lookup: d.lookup, fallback: d.templateValue, requiredDefaults: d.template != nil}
 	if err := e.expand(n.Value, 0); err != nil {
 		return nil, d.invalid(n, p, "write ${NAME}, ${NAME:-default} or ${NAME:?error}, and $$ for a dollar sign", "%v", err)
 	}

@@ -61,6 +61,12 @@ func TestPull(t *testing.T) {
 	if err != nil || next.ID != newID || next.Reference != r.Host+"/team/app@"+newer {
 		t.Errorf("always: %+v, %v", next, err)
 	}
+	r.Require("robot", "hunter")
+	downloads, robot := r.ManifestDownloads(), credential.Credential{Server: r.Host, Username: "robot", Secret: "hunter"}
+	same, err := e.Pull(t.Context(), fsm.Image{Reference: ref, Pull: fsm.PullAlways}, robot, said.progress)
+	if err != nil || same.Reference != next.Reference || r.ManifestDownloads() != downloads {
+		t.Errorf("checking an unchanged tag downloaded %d manifests: %+v, %v", r.ManifestDownloads()-downloads, same, err)
+	}
 	for _, image := range []string{id, newID} {
 		d := of(image)
 		if err := e.Tag(t.Context(), d.Project, d.ID, fsm.ImageRef{ID: image}); err != nil {

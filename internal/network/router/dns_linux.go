@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net"
 	"net/netip"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -20,7 +21,8 @@ import (
 
 const (
 	dnsPort         = 53
-	recordTTL       = 60 // seconds
+	serviceTTL      = 60 // seconds
+	replicaTTL      = 5  // seconds; unlike a service's address, those of its replicas change
 	upstreamTimeout = 4 * time.Second
 	// maxForwards is the maximum number of pending upstream queries per workload.
 	maxForwards = 256
@@ -41,9 +43,45 @@ type zones struct {
 
 // zone holds the names of one workload.
 type zone struct {
-	names    map[string][]netip.Addr // addresses by fully qualified name
-	noMatch  int                     // response code for unknown names; dns.RcodeSuccess means forward them upstream
+	names    map[string]record // by fully qualified name
+	noMatch  int               // response code for unknown names; dns.RcodeSuccess means forward them upstream
 	forwards atomic.Int32
+}
+
+// record holds the addresses of a name.
+type record struct {
+	services []netip.Addr // empty for a name that always stands for replicas
+	replicas []netip.Addr
+}
+
+// resolve returns the addresses that a client gets. A replica that looks up its own service gets its own address, so that it
+// can listen on the name, followed by those of the other replicas.
+func (r record) resolve(client netip.Addr) (addrs []netip.Addr, ttl uint32) {
+	if i := slices.Index(r.replicas, client); i >= 0 {
+		return slices.Concat(r.replicas[i:], r.replicas[:i]), replicaTTL
+	}
+	if len(r.services) == 0 {
+		return r.replicas, replicaTTL
+	}
+	return r.services, serviceTTL
+}
+
+func (z *zone) add(s network.Service) {
+	add := func(name string, services []netip.Addr, replicas ...netip.Addr) {
+		r := z.names[name+"."]
+		z.names[name+"."] = record{append(r.services, services...), append(r.replicas, replicas...)}
+	}
+	var replicas []netip.Addr
+	for _, r := range s.Replicas {
+		replicas = append(replicas, r.Address)
+		add(r.Hostname, nil, r.Address)
+	}
+	for _, name := range s.Names {
+		add(name, []netip.Addr{s.Address}, replicas...)
+	}
+	if s.Name != "" {
+		add("tasks."+s.Name, nil, replicas...)
+	}
 }
 
 func newResolver(upstream string) *resolver { return &resolver{upstream: upstream} }
@@ -52,7 +90,7 @@ func zonesOf(p *network.Plan) *zones {
 	pool := p.Pool.Gateway().As4()
 	all := &zones{reverse: fmt.Sprintf(".%d.%d.in-addr.arpa.", pool[1], pool[0]), byClient: map[netip.Addr]*zone{}}
 	for _, w := range p.Workloads {
-		z := &zone{names: map[string][]netip.Addr{}}
+		z := &zone{names: map[string]record{}}
 		switch {
 		case w.Internal:
 			z.noMatch = dns.RcodeNameError
@@ -60,9 +98,7 @@ func zonesOf(p *network.Plan) *zones {
 			z.noMatch = dns.RcodeRefused // a refusal makes the engine try the container's next DNS server
 		}
 		for _, s := range w.Services {
-			for _, name := range s.Names {
-				z.names[name+"."] = append(z.names[name+"."], s.Address)
-			}
+			z.add(s)
 		}
 		for _, addr := range w.Addresses {
 			all.byClient[addr] = z
@@ -123,12 +159,13 @@ func (r *resolver) respond(client netip.Addr, transport string, query *dns.Msg) 
 	response.RecursionAvailable = true
 	q := query.Question[0]
 	name := strings.ToLower(q.Name)
-	switch addrs, known := z.names[name]; {
+	switch found, known := z.names[name]; {
 	case known:
 		response.Authoritative = true
+		addrs, ttl := found.resolve(client)
 		for _, addr := range addrs {
 			if q.Qtype == dns.TypeA || q.Qtype == dns.TypeANY {
-				response.Answer = append(response.Answer, &dns.A{Hdr: dns.RR_Header{Name: q.Name, Rrtype: dns.TypeA, Class: dns.ClassINET, Ttl: recordTTL}, A: addr.AsSlice()})
+				response.Answer = append(response.Answer, &dns.A{Hdr: dns.RR_Header{Name: q.Name, Rrtype: dns.TypeA, Class: dns.ClassINET, Ttl: ttl}, A: addr.AsSlice()})
 			}
 		}
 		if transport == "udp" {

@@ -93,7 +93,7 @@ func (t *tunnel) create(mtu int) (netlink.Link, error) {
 func (t *tunnel) startUserspace(mtu int) error {
 	iface, err := tun.CreateTUN(tunnelLink, mtu)
 	if err != nil {
-		return err
+		return fmt.Errorf("the kernel has no WireGuard support, and the user-space tunnel requires /dev/net/tun; run modprobe wireguard or modprobe tun on the node: %w", err)
 	}
 	dev := device.NewDevice(iface, conn.NewDefaultBind(), &device.Logger{Verbosef: device.DiscardLogf,
 		Errorf: func(format string, args ...any) {

@@ -58,7 +58,7 @@ func (m *Snapshotter) hookOutput(ctx context.Context, w *fsm.Deployment, stderr 
 	if err != nil {
 		return "the hook's output is omitted because the service's variables cannot be decrypted"
 	}
-	return cmp.Or(stderr.masked(secret.SensitiveValues(env)), "no error output")
+	return cmp.Or(stderr.masked(secret.SensitiveValues(w.Project, env)), "no error output")
 }
 
 // exec runs a command in a workload's container and returns its exit code. It ends the command if ctx is done first.

@@ -51,6 +51,11 @@ func (rn *Runner) wantApp(d *fsm.Deployment, env map[string]string, img image.In
 	if b.Owner = spec.Runtime.User; b.Owner == "" && img.Config != nil {
 		b.Owner = img.Config.User
 	}
+	for _, name := range spec.Options().UnsetEnv {
+		if _, set := env[name]; !set { // a release command may set it
+			b.Config.Env = append(b.Config.Env, name) // without "=", the engine removes the image's variable
+		}
+	}
 	rn.applyOptions(b, d)
 	b.Config.Labels[daemon.LabelConfig], err = b.Digest()
 	if check == nil && spec.Compose != nil { // not part of the digest, so that running containers still match

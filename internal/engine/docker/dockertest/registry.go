@@ -33,6 +33,7 @@ type Registry struct {
 	tags               map[string]string // digest by repository:tag
 	authorized         []string          // Authorization headers received
 	fetches            int               // number of blobs fetched
+	manifests          int               // number of manifests fetched with GET
 	slow               func(downloads int)
 	down               bool
 }
@@ -99,6 +100,13 @@ func (r *Registry) Received() (headers []string, fetches int) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return append([]string(nil), r.authorized...), r.fetches
+}
+
+// ManifestDownloads returns the number of GET requests for manifests, which Docker Hub counts as pulls.
+func (r *Registry) ManifestDownloads() int {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.manifests
 }
 
 // Push stores the image under repository:tag. It returns the manifest's digest and the image's ID on the default
@@ -172,6 +180,9 @@ func (r *Registry) ServeHTTP(w http.ResponseWriter, req *http.Request) {
 	}
 	path := strings.TrimPrefix(req.URL.Path, "/v2/")
 	if repository, ref, found := strings.Cut(path, "/manifests/"); found {
+		if req.Method == http.MethodGet {
+			r.manifests++
+		}
 		if d, tagged := r.tags[repository+":"+ref]; tagged {
 			ref = d
 		}

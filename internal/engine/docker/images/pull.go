@@ -50,7 +50,10 @@ func (st *Store) Pull(ctx context.Context, src fsm.Image, auth credential.Creden
 		if err := fault.Point("docker.resolve.before"); err != nil {
 			return fsm.ImageRef{}, err
 		}
-		if found, err = st.queryRegistry(ctx, named, shown); err != nil {
+		if found.Digest = st.unchangedDigest(ctx, named, auth); found.Digest == "" {
+			found, err = st.queryRegistry(ctx, named, shown)
+		}
+		if err != nil {
 			return fsm.ImageRef{}, err
 		}
 	}

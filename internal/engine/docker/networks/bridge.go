@@ -2,9 +2,7 @@
 package networks
 
 import (
-	"cmp"
 	"context"
-	"crypto/sha256"
 	"fmt"
 	"net/netip"
 	"slices"
@@ -60,20 +58,23 @@ func (br *Bridge) JoinNetwork(ctx context.Context, d *fsm.Deployment, b *daemon.
 // UseAttachment configures the blueprint of one of the deployment's containers for its address.
 func (br *Bridge) UseAttachment(b *daemon.Blueprint, d *fsm.Deployment, at network.Attachment) {
 	br.connect(b, at.Bridge, at.Address, network.ContainerMAC)
-	b.Config.Hostname = hostname(d)
+	b.Config.Hostname = network.Hostname(d)
+	if c := d.Spec.Container.Compose; c != nil && c.UseHostname && c.Hostname != "" && b.Part.Role == daemon.RoleApp {
+		useHostname(b, c.Hostname, at.Address)
+	}
 	b.Host.DNS = append([]string{at.Router.String()}, d.Spec.Network.DNS...)
 	b.Host.Mounts = append(b.Host.Mounts, mount.Mount{Type: mount.TypeBind, Source: br.markerDir() + "/" + markerFile, Target: "/dev/.kontiki-guard", ReadOnly: true})
 }
 
-// hostname returns a container host name that stays the same across deployments. It must not match a name that another
-// project could look up: the engine's DNS server answers with the host names of all containers on the bridge, in any
-// project, before it asks the node's router.
-func hostname(d *fsm.Deployment) string {
-	name := d.Service
-	name = cmp.Or(name, d.Project)
-	name = strings.Trim(strings.NewReplacer(".", "-", "_", "-").Replace(strings.ToLower(name[:min(len(name), 48)])), "-")
-	sum := sha256.Sum256(fmt.Append(nil, d.Project, "/", d.Service, "/", d.Replica))
-	return fmt.Sprintf("%s-%x", name, sum[:5])
+// useHostname gives a container the host name that its user chose, without publishing that name to other projects; see
+// network.Hostname. The engine registers the configured name with its DNS server, and has no option to prevent that. A
+// terminating NUL byte hides it: no DNS query can match such a name, and in the kernel it ends the string.
+func useHostname(b *daemon.Blueprint, name string, addr netip.Addr) {
+	b.Config.Hostname = name + "\x00"
+	if !slices.ContainsFunc(b.Config.Env, func(pair string) bool { return strings.HasPrefix(pair, "HOSTNAME=") }) {
+		b.ExtraEnv = append(b.ExtraEnv, "HOSTNAME="+name) // replaces the engine's default, which would have the NUL byte
+	}
+	b.Host.ExtraHosts = append(slices.Clip(b.Host.ExtraHosts), name+":"+addr.String())
 }
 
 // connect assigns the blueprint a fixed address on the bridge.

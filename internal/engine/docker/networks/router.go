@@ -1,6 +1,7 @@
 package networks
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -47,11 +48,9 @@ func (br *Bridge) EnsureRouter(ctx context.Context, r network.RouterConfig) (rou
 		guarded <- err
 	}()
 	holder, err := br.runNetwork(ctx, br.wantHolder(r), r.Dir)
-	if err == nil {
+	// The router's sysctls exist only once the kernel has loaded connection tracking, which the guard's rules ensure.
+	if err = cmp.Or(<-guarded, err); err == nil {
 		_, err = br.runNetwork(ctx, br.wantRouter(r, holder), r.Dir)
-	}
-	if failed := <-guarded; err == nil {
-		err = failed
 	}
 	return br.socketOf(daemon.RoleRouter), br.socketOf(daemon.RoleGuard), err
 }
@@ -109,7 +108,12 @@ func (br *Bridge) wantHolder(r network.RouterConfig) daemon.Blueprint {
 func (br *Bridge) wantRouter(r network.RouterConfig, holder container.InspectResponse) daemon.Blueprint {
 	b := br.daemonBlueprint(daemon.RoleRouter, r.Dir, "--port", strconv.Itoa(int(r.Tunnel.Port())))
 	b.Host.NetworkMode = container.NetworkMode("container:" + holder.ID)
-	b.Host.Devices = []container.DeviceMapping{{PathOnHost: "/dev/net/tun", PathInContainer: "/dev/net/tun", CgroupPermissions: "rw"}}
+	// Only wireguard-go needs /dev/net/tun. As a device mapping, it would have to exist for the container to start.
+	b.Host.Binds, b.Host.DeviceCgroupRules = []string{"/dev/net:/dev/net:ro"}, []string{"c 10:200 rw"}
+	// Track a half-closed connection for as long as an open one. By default, its address translation expires after a
+	// minute or two, and a later response is lost.
+	const fiveDays = "432000"
+	b.Host.Sysctls = map[string]string{"net.netfilter.nf_conntrack_tcp_timeout_fin_wait": fiveDays, "net.netfilter.nf_conntrack_tcp_timeout_close_wait": fiveDays}
 	b.Host.Tmpfs = map[string]string{"/var/run": ""} // for the control socket of wireguard-go
 	// Each start of the holder creates a new network namespace. This label changes with it, so the router is replaced.
 	b.Config.Labels["kontiki.holder"] = holder.State.StartedAt
