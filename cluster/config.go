@@ -84,11 +84,19 @@ type Timing struct {
 	Lost time.Duration
 }
 
+const (
+	// maxAppendEntries limits the entries in one request. An entry has up to 256 KiB, or one command of up to 1 MiB.
+	maxAppendEntries = 32
+	// minTrailing keeps the last entry that the leader knows a follower to have, although the follower may have stored one more
+	// request. Without a common entry, the leader would send an older snapshot again and again.
+	minTrailing = maxAppendEntries + 1
+)
+
 // Snapshots configures log compaction.
 type Snapshots struct {
 	// Threshold is the number of entries since the last snapshot that triggers a new one. Trailing is the number of
 	// entries kept after compaction, so that a briefly disconnected follower can catch up from the log. An entry can be
-	// up to 256 KiB.
+	// up to 256 KiB. Trailing must be at least 33.
 	Threshold, Trailing uint64
 	// Interval is how often Threshold is checked. The default threshold is so high that snapshots are almost always
 	// triggered earlier, by the amount of log to replay at startup (snapshot_trigger.go).
@@ -143,6 +151,10 @@ func (c Config) withDefaults() (Config, error) {
 	c.Timing, c.Snapshots = c.Timing.withDefaults(), c.Snapshots.withDefaults()
 	if err := c.Timing.check(); err != nil {
 		return c, err
+	}
+	if c.Snapshots.Trailing < minTrailing {
+		return c, errs.New(errs.Invalid, "cannot keep only %d Raft log entries after a snapshot: a follower could fail to catch up", c.Snapshots.Trailing).
+			WithField("trailing").WithHint("keep at least %d entries", minTrailing)
 	}
 	c.Logger = cmp.Or(c.Logger, slog.New(slog.DiscardHandler))
 	return c, nil

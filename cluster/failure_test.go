@@ -181,7 +181,7 @@ func TestFailingStoreEndsTheNode(t *testing.T) {
 			broken := &brokenStore{}
 			g := newGroup(t, true, func(c *Config) {
 				broken.install(c)
-				c.Snapshots.Trailing = 1
+				c.Snapshots.Trailing = minTrailing
 			})
 			g.form(3)
 			g.until("another one leads", func() bool {
@@ -218,11 +218,11 @@ func fallBehind(g *group, n *node) {
 }
 
 func compact(g *group, n *node) {
-	for i := range 10 {
+	for i := range minTrailing {
 		g.propose(g.leader(), fmt.Sprint("more-", i))
 	}
-	g.until("the node has applied the entries", func() bool { return len(n.machine.ids()) >= 10 }) // or there is nothing to snapshot
-	n.Snapshot(soon(g.t))                                                                          // expected to fail when it truncates the log
+	g.until("the node has applied the entries", func() bool { return len(n.machine.ids()) >= minTrailing }) // or there is nothing to snapshot
+	n.Snapshot(soon(g.t))                                                                                   // expected to fail when it truncates the log
 }
 
 // A leader whose disk hangs is replaced, although it cannot report the problem.
@@ -331,9 +331,9 @@ func TestFaultPoints(t *testing.T) {
 	}
 	for _, point := range []string{"cluster.snapshot.before", "cluster.snapshot.after", "cluster.truncate.before", "cluster.truncate.after"} {
 		t.Run(point, func(t *testing.T) {
-			g := newGroup(t, false, func(c *Config) { c.Snapshots.Trailing = 1 })
+			g := newGroup(t, false, func(c *Config) { c.Snapshots.Trailing = minTrailing })
 			g.form(1)
-			for i := range 5 {
+			for i := range minTrailing {
 				g.propose(g.leader(), fmt.Sprint(i))
 			}
 			want := g.leader().machine.ids()
@@ -373,7 +373,7 @@ func TestALeaderThatFailsUnderLoadStops(t *testing.T) {
 		g := newGroup(t, true, func(c *Config) {
 			broken.install(c)
 			c.Timing.Try = 100 * time.Millisecond
-			c.Snapshots.Trailing = 1
+			c.Snapshots.Trailing = minTrailing
 		})
 		g.form(1)
 		n := g.leader()
@@ -387,7 +387,7 @@ func TestALeaderThatFailsUnderLoadStops(t *testing.T) {
 				}
 			})
 		}
-		g.until("the load is on", func() bool { return len(n.machine.ids()) > 20 })
+		g.until("the load is on", func() bool { return len(n.machine.ids()) > 8*minTrailing }) // up to eight share an entry
 		eio := error(syscall.EIO)
 		broken.truncate.Store(&eio)
 		n.Snapshot(soon(t)) // fails as it truncates the log

@@ -315,10 +315,10 @@ func TestTornSnapshot(t *testing.T) {
 		whole    bool
 	}{
 		"newest, the log reaches back":   {500, func(d []string) []string { return d[len(d)-1:] }, true},
-		"newest, the log does not":       {1, func(d []string) []string { return d[len(d)-1:] }, false},
+		"newest, the log does not":       {minTrailing, func(d []string) []string { return d[len(d)-1:] }, false},
 		"all, the log has everything":    {500, func(d []string) []string { return d }, true},
-		"all, the log begins after them": {1, func(d []string) []string { return d }, false},
-		"none":                           {1, func([]string) []string { return nil }, true},
+		"all, the log begins after them": {minTrailing, func(d []string) []string { return d }, false},
+		"none":                           {minTrailing, func([]string) []string { return nil }, true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			dir := t.TempDir()

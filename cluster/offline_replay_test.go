@@ -35,8 +35,8 @@ func TestReplay(t *testing.T) {
 
 func TestReplayFromASnapshotAndOfARunningNode(t *testing.T) {
 	cfg := lone(t, t.TempDir())
-	cfg.Snapshots = Snapshots{Threshold: 1000, Trailing: 1}
-	fill(t, cfg, 10)
+	cfg.Snapshots = Snapshots{Threshold: 1000, Trailing: minTrailing}
+	fill(t, cfg, 10+minTrailing)
 	cfg2 := lone(t, cfg.Dir)
 	cfg2.Expect, cfg2.Snapshots = true, cfg.Snapshots
 	c, err := Open(cfg2)

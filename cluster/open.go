@@ -124,7 +124,7 @@ func (c *Cluster) start() error {
 	conf.LocalID = raft.ServerID(c.cfg.NodeID)
 	conf.HeartbeatTimeout, conf.ElectionTimeout, conf.LeaderLeaseTimeout = t.Heartbeat, t.Election, t.Lease
 	conf.CommitTimeout = t.Commit
-	conf.MaxAppendEntries = 32 // an entry has up to 256 KiB, or one command of up to 1 MiB
+	conf.MaxAppendEntries = maxAppendEntries
 	conf.ShutdownOnRemove = false
 	conf.SnapshotInterval = c.cfg.Snapshots.Interval
 	conf.SnapshotThreshold, conf.TrailingLogs = c.cfg.Snapshots.Threshold, c.cfg.Snapshots.Trailing

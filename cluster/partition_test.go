@@ -154,7 +154,7 @@ func TestForwardingSurvivesASilentLeader(t *testing.T) {
 // A follower that is further behind than the log reaches catches up from a snapshot.
 func TestCatchUpBySnapshot(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		g := newGroup(t, true, func(c *Config) { c.Snapshots = Snapshots{Threshold: 10, Trailing: 2, Interval: time.Second} })
+		g := newGroup(t, true, func(c *Config) { c.Snapshots = Snapshots{Threshold: 10, Trailing: minTrailing, Interval: time.Second} })
 		g.form(3)
 		away := g.follower()
 		g.kill(away.id)

@@ -62,6 +62,8 @@ func TestConfigIsChecked(t *testing.T) {
 		"no machine": {Config{NodeID: "n1", Dir: "x", Network: &MemoryNode{}}, errs.Internal},
 		"bad timing": {Config{NodeID: "n1", Memory: NewMemoryStore(), Machine: newRecord(), Network: NewMemoryNetwork().Node("n1"),
 			Timing: Timing{Heartbeat: 1}}, errs.Invalid},
+		"too few trailing entries": {Config{NodeID: "n1", Memory: NewMemoryStore(), Machine: newRecord(), Network: NewMemoryNetwork().Node("n1"),
+			Snapshots: Snapshots{Trailing: maxAppendEntries}}, errs.Invalid},
 		"a lease that outlives the heartbeat": {Config{NodeID: "n1", Memory: NewMemoryStore(), Machine: newRecord(), Network: NewMemoryNetwork().Node("n1"),
 			Timing: Timing{Lease: DefaultHeartbeat + 1}}, errs.Invalid},
 	} {

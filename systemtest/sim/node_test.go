@@ -50,9 +50,8 @@ type node struct {
 var timing = cluster.Timing{Heartbeat: 600 * time.Millisecond, Election: 600 * time.Millisecond, Lease: 500 * time.Millisecond,
 	Commit: 100 * time.Millisecond, Hold: 3 * time.Second}
 
-// raftSnapshots makes Raft snapshots frequent. Like the default, Trailing exceeds the 32 entries that a follower may have stored
-// without the leader's knowledge. Otherwise the leader could find no common entry, and send an older snapshot again and again.
-var raftSnapshots = cluster.Snapshots{Threshold: 100, Trailing: 40, Interval: 5 * time.Second}
+// raftSnapshots makes Raft snapshots frequent. Trailing is the lowest that cluster.Open accepts.
+var raftSnapshots = cluster.Snapshots{Threshold: 100, Trailing: 33, Interval: 5 * time.Second}
 
 // start starts the node's process, as node.Open and Run do.
 func (n *node) start() {
