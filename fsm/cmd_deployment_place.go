@@ -13,6 +13,9 @@ import (
 type DeploymentPlace struct {
 	ID        string                `cbor:"id"`
 	Workloads map[string]Assignment `cbor:"workloads"` // by ID, for every workload in State.PlacementGroups
+	// Skipped lists the unavailable nodes that would have received a replica that now shares a node with another. They get
+	// replicas when they return; see Node.RebalanceIndex.
+	Skipped []string `cbor:"skipped,omitempty"`
 }
 
 // Assignment is the scheduler's choice for one workload.
@@ -86,6 +89,12 @@ func applyDeploymentPlace(t *tx, _ Command, b DeploymentPlace) (any, error) {
 	}
 	if err := s.checkPlacement(d, b.Workloads); err != nil {
 		return nil, err
+	}
+	for _, n := range collect(s.Nodes()) {
+		if c := *n; slices.Contains(b.Skipped, n.ID) {
+			t.requestRebalance(&c)
+			put(t, tableNodes, &c, &c.Indexes)
+		}
 	}
 	d = d.clone()
 	d.WaitingFor = ""

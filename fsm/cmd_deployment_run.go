@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"kontiki/errs"
+	"kontiki/internal/base/feature"
 )
 
 // DeploymentStart starts a queued deployment on the nodes that the leader has chosen.
@@ -12,7 +13,7 @@ type DeploymentStart struct {
 	Builder string   `cbor:"builder"`
 	Targets []string `cbor:"targets"`
 	// PlaceLater makes a deployment of containers wait for a DeploymentPlace once its images are known. Targets is final
-	// only for a static site. Without PlaceLater, Apply chooses the nodes as it does below Level9.
+	// only for a static site. From Level9, a leader's command is rejected without it.
 	PlaceLater bool `cbor:"place_later,omitempty" level:"9"`
 	// Usage is the nodes' measured resource usage, by node ID. Apply uses it to place services if PlaceLater is not set.
 	Usage map[string]NodeUsage `cbor:"usage,omitempty" level:"8"`
@@ -106,7 +107,7 @@ func (t *tx) checkAssignment(builder string, targets []string) ([]string, error)
 	return sorted, nil
 }
 
-func applyDeploymentStart(t *tx, _ Command, b DeploymentStart) (any, error) {
+func applyDeploymentStart(t *tx, cmd Command, b DeploymentStart) (any, error) {
 	s := t.state()
 	d := s.Deployment(b.ID)
 	if d == nil {
@@ -114,6 +115,9 @@ func applyDeploymentStart(t *tx, _ Command, b DeploymentStart) (any, error) {
 	}
 	if d.Status != StatusQueued {
 		return nil, errs.New(errs.StaleReport, "cannot start deployment %s: it is %s and no longer queued", b.ID, d.Status)
+	}
+	if cmd.Term != 0 && !b.PlaceLater && t.has(feature.LeaderPlacement) {
+		return nil, errs.New(errs.StaleReport, "cannot start deployment %s: the cluster was upgraded after the leader had chosen its nodes", b.ID)
 	}
 	for r := range s.DeploymentsIn(StatusRunning) {
 		if r.Project == d.Project {

@@ -51,7 +51,28 @@ func applyNodeDrain(t *tx, _ Command, b NodeDrain) (any, error) {
 		t.requestRebalance(&c)
 	}
 	put(t, tableNodes, &c, &c.Indexes)
+	if !b.Undrain && t.has(feature.DrainedNodes) {
+		t.failMovesTo(n.ID)
+	}
 	return nil, nil
+}
+
+// failMovesTo fails the moves to a node that is being drained, unless they could not return to their source.
+func (t *tx) failMovesTo(node string) {
+	for _, p := range collect(t.state().Projects("")) {
+		if r := p.Restore; r.Moving() && r.Node == node && t.state().isReady(r.From) {
+			t.failMove(p.Name, "node "+node+" is being drained")
+		}
+	}
+}
+
+// resumeDrain marks a drained node as draining again. It is called when a service has started there to be with its volumes.
+func (t *tx) resumeDrain(node string) {
+	if n := t.state().Node(node); n != nil && n.Drain == NodeDrained && t.has(feature.DrainedNodes) {
+		c := *n
+		c.Drain, c.DrainAt = NodeDraining, t.now
+		put(t, tableNodes, &c, &c.Indexes)
+	}
 }
 
 // requestRebalance asks the leader to move replicas back to n, which is a copy.

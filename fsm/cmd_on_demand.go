@@ -98,10 +98,7 @@ func (t *tx) stopOnDemandFor(d *Deployment) {
 // restart them constantly.
 func (s *State) CheckOnDemand(d *Deployment) error {
 	switch {
-	case d.IsParent() && !d.hasNamedServices(), d.IsChild() && d.Service == "":
-		return errs.New(errs.Conflict, "deployment #%d of project %q cannot be started on demand: it has more replicas than the cluster had nodes",
-			d.Number, d.Project).WithHint("to run that deployment, roll back to it: kontiki rollback %s", d.CreatedBy())
-	case d.IsParent() || d.IsChild():
+	case d.IsParent() || d.IsChild() && (d.Service != "" || d.Replica > 0): // see OnDemandWorkload
 		return errs.New(errs.Conflict, "deployment #%d of project %q cannot be started on demand: it has several services and would run old code against live data",
 			d.Number, d.Project).WithHint("to run that deployment, roll back to it: kontiki rollback %s", cmp.Or(d.Parent, d.ID))
 	case d.Status != StatusSuperseded || !d.IsImage() && !d.OnDemand() && !s.Stranded(d):
@@ -111,7 +108,7 @@ func (s *State) CheckOnDemand(d *Deployment) error {
 		return stoppedError("project "+d.Project, d.Project)
 	case s.Settings().OnDemand == "off":
 		return errs.New(errs.NotFound, "deployment #%d of project %q was replaced, and starting old deployments on demand is turned off", d.Number, d.Project).
-			WithHint("roll back to the deployment (kontiki rollback %s), or enable on-demand starts (kontiki settings set on_demand=on)", d.ID)
+			WithHint("roll back to the deployment (kontiki rollback %s), or enable on-demand starts (kontiki settings set on_demand=on)", d.CreatedBy())
 	case !s.runnable(d):
 		return errs.New(errs.Conflict, "the files or image of deployment #%d of project %q have been deleted: only the last %d successful deployments are kept",
 			d.Number, d.Project, s.Settings().Keep)
@@ -126,6 +123,10 @@ func (s *State) CheckOnDemand(d *Deployment) error {
 	}
 	return nil
 }
+
+// OnDemandWorkload returns what a request to the own host name of a superseded deployment starts: the first replica of a
+// single container whose replicas shared nodes, and otherwise d.
+func (s *State) OnDemandWorkload(d *Deployment) *Deployment { return cmp.Or(s.Workload(d, ""), d) }
 
 // StartsOnDemand reports whether a superseded deployment has to be started to serve a request to its own host name.
 // This is true of an image deployment, whose containers stopped when it was replaced, and of a static site that no node
@@ -144,8 +145,8 @@ func (s *State) Stranded(d *Deployment) bool {
 
 // onDemandOf returns the number of a project's deployments that run on demand.
 func (s *State) onDemandOf(project string) (n int) {
-	for d := range s.DeploymentsOf(project, 0) {
-		if d.OnDemand() {
+	for d := range s.OnDemand() {
+		if d.Project == project {
 			n++
 		}
 	}

@@ -91,6 +91,12 @@ func (t *tx) stop(w *Deployment, reason string) {
 	put(t, tableDeployments, c, &c.Indexes)
 }
 
+// StoppingOn reports whether a stopped workload may still have a container on a node. That includes a container whose start was
+// ordered before the stop.
+func (s *State) StoppingOn(w *Deployment, node string) bool {
+	return w.Stopped && (w.Serves(node) || s.placing(w, node))
+}
+
 // skipStart advances c, the new child deployment of a stopped service, without starting a container. c then waits to go
 // live with the other services.
 func (t *tx) skipStart(c *Deployment) {

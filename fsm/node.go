@@ -38,8 +38,8 @@ type Node struct {
 	// DrainAt is when the drain was requested. It is 0 if the node is not draining or drained, or if an earlier version
 	// committed the drain.
 	DrainAt Time `json:"drain_at,omitzero"`
-	// RebalanceIndex is the log index at which the node was undrained or stopped being lost. It is 0 once the leader has
-	// moved the node's share of the replicas back to it; see NodeRebalanced.
+	// RebalanceIndex is the log index at which the node was undrained, stopped being lost or was skipped by a placement.
+	// It is 0 once the leader has moved the node's share of the replicas back to it; see NodeRebalanced.
 	RebalanceIndex uint64 `json:"rebalance_index,omitempty" level:"9"`
 	// Certificate describes the certificate that the node authenticates with. It is zero until the node has reported
 	// it.

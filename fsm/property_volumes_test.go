@@ -46,6 +46,7 @@ func (w *world) volumeData() Body {
 		return oneOf(w, all)
 	}
 	if d := pick(w, "workload", s.WorkloadsOf("blog")); d != nil && len(d.Targets) > 0 {
+		all = append(all, VolumeStray{Project: "blog", Name: name, Node: d.Targets[0], Generation: p.VolumeGeneration(name, d.Targets[0])})
 		all = append(all, VolumeKeep{Project: "blog", Deployment: d.ID, Name: name, Node: d.Targets[0], Generation: p.VolumeGeneration(name, d.Targets[0])})
 	}
 	for _, r := range p.Volumes {

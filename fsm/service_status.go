@@ -48,7 +48,7 @@ func (s *State) WithServices(d *Deployment) *Deployment {
 			c.Spec.Replicas = Replicas(n)
 		}
 		if w.Status == d.Status { // if the statuses differ, another parent now owns the child and its instances
-			c.Instances = append(c.Instances, w.Instances...)
+			c.Instances, c.WantedAt = append(c.Instances, w.Instances...), max(c.WantedAt, w.WantedAt)
 		}
 	}
 	return &c

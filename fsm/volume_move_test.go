@@ -200,3 +200,44 @@ func TestMoveEndsWhenBothNodesAreRemoved(t *testing.T) {
 		}
 	}
 }
+
+func TestDrainingTheTargetFailsAMove(t *testing.T) {
+	for _, phase := range movePhases {
+		m, live := movingBlog(t, phase)
+		m.ok(ClusterLevel{Level: Level9})
+		m.ok(NodeDrain{ID: "n2"})
+		if r := m.state().Project("blog").Restore; r.Phase != RestoreFailed || r.Error != "node n2 is being drained" || m.deployment(live).Stopped {
+			t.Errorf("in %s: the move is %+v", phase, r)
+		}
+		m.wantVolumes("data@n1")
+	}
+}
+
+func TestAMoveWithoutItsSourceCompletesOnADrainedNode(t *testing.T) {
+	m, _ := movingBlog(t, RestoreWriting)
+	m.ok(ClusterLevel{Level: Level9})
+	m.ok(NodeStatus{ID: "n1", State: NodeAway})
+	m.ok(NodeDrain{ID: "n2"})
+	m.ok(NodeStatus{ID: "n2", State: NodeDrained})
+	m.moveUntil("blog", RestoreComplete)
+	for _, r := range collect(m.state().PendingRepairs("n2")) {
+		m.ok(RepairReport{ID: r.ID, Node: "n2", Attempt: r.Attempt, Instance: Instance{Node: "n2"}})
+	}
+	if m.wantVolumes("data@n2"); m.state().Node("n2").Drain != NodeDraining {
+		t.Errorf("a node that runs a service is %s", m.state().Node("n2").Drain)
+	}
+}
+
+// The final snapshot of a move must wait for a container that the previous move is still starting.
+func TestAServiceIsStoppingUntilItsPendingStartHasEnded(t *testing.T) {
+	m, live := movingBlog(t, RestoreComplete)
+	m.finishRepairs("n1")
+	m.ok(MoveStart{ID: nth(51), Project: "blog", To: "n3"})
+	m.moveUntil("blog", RestoreStopping)
+	if d := m.deployment(live); len(d.Instances) > 0 || !m.state().StoppingOn(d, "n2") {
+		t.Errorf("the service counts as stopped, with the instances %+v and the orders %q", d.Instances, m.orders("n2"))
+	}
+	if m.finishRepairs("n2"); m.state().StoppingOn(m.deployment(live), "n2") {
+		t.Error("the service is still stopping")
+	}
+}

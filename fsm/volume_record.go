@@ -240,6 +240,7 @@ func (t *tx) recordVolumes(d *Deployment, nodes ...string) {
 		}
 	})
 	for _, node := range nodes {
+		t.resumeDrain(node)
 		if !t.state().staying(node) { // the node's removal began while the container was starting
 			t.orphanVolumes(t.state().Project(d.Project), node)
 		}

@@ -65,6 +65,9 @@ func (a *Agent) repair(ctx context.Context, r *fsm.Repair, log *stepLog, report 
 	default:
 		err = errs.New(errs.UnknownCommand, "this version of kontiki does not support the repair %q", r.Kind).WithHint("upgrade kontiki on this node")
 	}
+	if err == nil {
+		err = a.reportStrayVolumes(ctx, r)
+	}
 	if err != nil {
 		return err
 	}

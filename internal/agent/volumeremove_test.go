@@ -9,6 +9,7 @@ import (
 
 	"kontiki/errs"
 	"kontiki/fsm"
+	"kontiki/internal/engine"
 )
 
 func (s *stage) wantVolumes(want ...string) {
@@ -125,5 +126,24 @@ func TestVolumesOfADeletedProject(t *testing.T) {
 		pass(time.Minute)
 		s.want(4, fsm.StatusActive)
 		s.wantVolumes("other/data of "+id(2), "shop/data of "+id(4))
+	})
+}
+
+// A container that starts after its deployment was stopped creates a volume that no report of an instance records.
+func TestTheVolumeOfALateStartIsReported(t *testing.T) {
+	onStage(t, nil, func(s *stage) {
+		s.must(fsm.ClusterLevel{Level: fsm.LevelNewest})
+		s.run(1, withVolume)
+		pass(time.Second)
+		s.must(fsm.ProjectStop{Project: "shop"})
+		pass(time.Minute)
+		s.must(fsm.VolumeDelete{Project: "shop", Name: "data"})
+		late := engine.Volume{Project: "shop", Deployment: id(1), Index: s.get(1).CreateIndex, Name: "data", Generation: 1}
+		s.disk.set(func() { s.disk.volumes = append(s.disk.volumes, late) })
+		s.order(fsm.RepairOrder{Repair: fsm.RepairRetire, Project: "shop", Deployment: id(1)})
+		pass(time.Minute)
+		if !s.f.State().HasVolumeData("shop", "data", "n1", 1) {
+			t.Errorf("the state does not list the volume: %+v", s.f.State().Project("shop"))
+		}
 	})
 }

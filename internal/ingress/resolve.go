@@ -148,7 +148,7 @@ func hostRoute(s *fsm.State, d *fsm.Deployment, host string) (Route, bool) {
 	if servesItself := d.AllServices()[0].Deployment == d.ID; servesItself || d.Status == fsm.StatusSuperseded {
 		// A replaced deployment with services cannot be started on demand. It still gets a route, so that requests fail
 		// with that reason instead of "not found".
-		route := routeTo(s, d)
+		route := routeTo(s, s.OnDemandWorkload(d))
 		route.Private = d.CreatedBy() != d.ID
 		return route, true
 	}

@@ -98,4 +98,13 @@ func TestReplicasOfASingleContainerOnOneNodeShareLoad(t *testing.T) {
 	if served[replicas[0]] == 0 || served[replicas[1]] == 0 || len(served) != 2 {
 		t.Errorf("the replicas %v served %v", replicas, served)
 	}
+
+	w.fsm.DeployImage(t, "shop", "n1", fsm.DefaultSpec())
+	for r := range w.fsm.State().PendingRepairs("n1") {
+		w.apply(fsm.RepairReport{ID: r.ID, Node: "n1", Attempt: r.Attempt})
+	}
+	s := w.fsm.State()
+	if r, ok := Resolve(s, "d1--shop.kontiki.localhost"); !ok || r.Private || !r.OnDemand || r.Deployment != replicas[0] || s.CheckOnDemand(s.Deployment(r.Deployment)) != nil {
+		t.Errorf("once replaced, the deployment has the route %+v", r)
+	}
 }

@@ -206,7 +206,7 @@ func (m *Snapshotter) jobRunning(s *fsm.State, p *fsm.Project) bool {
 	return false
 }
 
-// stopping reports whether a stopped service of the project still has its container on this node.
+// stopping reports whether a stopped service of the project still has, or may get, a container on this node.
 func (m *Snapshotter) stopping(s *fsm.State, p *fsm.Project) bool {
-	return slices.ContainsFunc(s.ActiveWorkloads(p), func(w *fsm.Deployment) bool { return w.Stopped && w.Serves(m.Node) })
+	return slices.ContainsFunc(s.ActiveWorkloads(p), func(w *fsm.Deployment) bool { return s.StoppingOn(w, m.Node) })
 }

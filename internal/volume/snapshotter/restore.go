@@ -71,9 +71,7 @@ func (m *Snapshotter) awaitStop(ctx context.Context, project string, r *fsm.Rest
 		if err != nil {
 			return nil, err
 		}
-		stopping := slices.ContainsFunc(workloads, func(w *fsm.Deployment) bool {
-			return w.Stopped && slices.ContainsFunc(w.Instances, func(i fsm.Instance) bool { return i.Node == m.Node })
-		})
+		stopping := slices.ContainsFunc(workloads, func(w *fsm.Deployment) bool { return s.StoppingOn(w, m.Node) })
 		if !busy && !stopping {
 			break
 		}
