@@ -2,8 +2,10 @@ package reconcile
 
 import (
 	"cmp"
+	"fmt"
 	"slices"
 
+	"kontiki/errs"
 	"kontiki/fsm"
 	"kontiki/internal/base/feature"
 	"kontiki/internal/reconcile/placement"
@@ -35,16 +37,23 @@ func (p *planner) startQueued() {
 	}
 }
 
+// maxRejections is the number of rejected placements after which a deployment fails. A concurrent change causes one or two.
+const maxRejections = 20
+
 // placeBuilt places the deployments whose images are known.
 func (p *planner) placeBuilt() {
 	for d := range p.s.NumberedIn(fsm.StatusRunning) {
 		if !d.AwaitsPlacement() {
 			continue
 		}
-		if assignments, err := p.scheduler().Place(d); err != nil {
+		if r := p.o.Rejected[d.ID]; r.Count >= maxRejections {
+			p.emit(fsm.DeploymentFail{ID: d.ID, Phase: d.Phase, Failure: fsm.Failure{Phase: d.Phase, Code: errs.Conflict,
+				Message: fmt.Sprintf("the deployment's placement was rejected %d times: %s", r.Count, r.Reason),
+				Hint:    "check the nodes with `kontiki peers list`, then deploy again"}})
+		} else if assignments, err := p.scheduler().Place(d); err != nil {
 			p.emit(fsm.DeploymentFail{ID: d.ID, Phase: d.Phase, Failure: fsm.Failure{Phase: d.Phase, Code: err.Code, Message: err.Message, Hint: err.Hint}})
 		} else if assignments != nil {
-			p.emit(fsm.DeploymentPlace{ID: d.ID, Workloads: assignments})
+			p.emit(fsm.DeploymentPlace{ID: d.ID, Workloads: assignments, Skipped: p.scheduler().Skipped(d)})
 		}
 	}
 }

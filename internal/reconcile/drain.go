@@ -86,8 +86,8 @@ func (p *planner) startingOn(d *fsm.Deployment) []string {
 	return nodes
 }
 
-// isBusy reports whether the node has a pending instance repair, is assigned a repair by this plan, or takes part in a
-// running deployment.
+// isBusy reports whether the node has a pending instance repair, is assigned a repair by this plan, takes part in a
+// running deployment, or is receiving volumes.
 func (p *planner) isBusy(node string) bool {
 	for id := range p.ended {
 		if p.s.Deployment(id).Serves(node) {
@@ -102,6 +102,11 @@ func (p *planner) isBusy(node string) bool {
 	}
 	for d := range p.s.DeploymentsIn(fsm.StatusRunning) {
 		if slices.Contains(d.Targets, node) || d.Builder == node && d.RoleIn(d.Phase) == fsm.RoleBuilder {
+			return true
+		}
+	}
+	for project := range p.s.Projects("") {
+		if len(project.Incoming(node)) > 0 {
 			return true
 		}
 	}

@@ -5,8 +5,8 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
+	"slices"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"kontiki/errs"
@@ -113,7 +113,7 @@ func (l *Loop) handleResponse(ctx context.Context, a pollResult) {
 	for {
 		l.poller.ended(ctx, a)
 		if a.err == nil {
-			l.mergeReport(a.node, a.report, a.sentAt)
+			l.mergeReport(a.node, withoutRepaired(l.cfg.Replica.State(), a), a.sentAt)
 			a.report = l.watch.withRestarts(a.node, a.report)
 		} else if a.lane == laneAgain || a.lane == laneFull {
 			l.engine(a.node, a.err.Error(), time.Now()) // the node's health and inventory are both unknown
@@ -126,6 +126,27 @@ func (l *Loop) handleResponse(ctx context.Context, a pollResult) {
 			return
 		}
 	}
+}
+
+// withoutRepaired returns a report without the problems of instances whose repair has finished since the request. The node may
+// have inspected them before it had finished, and another repair would count toward a crash loop.
+func withoutRepaired(s *fsm.State, a pollResult) inventory.Report {
+	outdated := func(h inventory.Holding) bool {
+		if assess(&h).repair == "" {
+			return false
+		}
+		for r := range s.Repairs() {
+			if r.Node == a.node && r.Deployment == h.Deployment && r.State == fsm.StepDone && r.ModifyIndex > a.index &&
+				(r.Kind == fsm.RepairPlace || r.Kind == fsm.RepairRestart) {
+				return true
+			}
+		}
+		return false
+	}
+	if slices.ContainsFunc(a.report.Holdings, outdated) {
+		a.report.Holdings = slices.DeleteFunc(slices.Clone(a.report.Holdings), outdated)
+	}
+	return a.report
 }
 
 // mergeReport merges a node's report into those received since the last pass.
@@ -262,14 +283,10 @@ func (l *Loop) commit(ctx context.Context, bodies []fsm.Body) bool {
 		return false
 	}
 	at := make([]uint64, len(bodies)) // log index of each command; 0 if it was not committed
-	var refused atomic.Bool
+	rejections := make([]*errs.Error, len(bodies))
 	var wg sync.WaitGroup
 	for i, b := range bodies {
-		wg.Go(func() {
-			if at[i] = l.propose(ctx, b); at[i] == 0 {
-				refused.Store(true)
-			}
-		})
+		wg.Go(func() { at[i], rejections[i] = l.propose(ctx, b) })
 	}
 	wg.Wait()
 	_ = fault.Point("reconcile.commit.after") // ignore the error: the commands are already committed
@@ -278,13 +295,15 @@ func (l *Loop) commit(ctx context.Context, bodies []fsm.Body) bool {
 			l.watch.ordered(b, time.Now())
 			l.recordHealth(b, at[i])
 			l.account.committed(b)
+		} else if rejections[i] != nil {
+			l.watch.countRejection(b, rejections[i].Message)
 		}
 	}
-	return !refused.Load()
+	return !slices.Contains(at, 0)
 }
 
-// propose returns the log index at which the command took effect, or 0 if it did not.
-func (l *Loop) propose(ctx context.Context, b fsm.Body) uint64 {
+// propose returns the log index at which the command took effect, or 0 if it did not. The error is set if Apply rejected it.
+func (l *Loop) propose(ctx context.Context, b fsm.Body) (uint64, *errs.Error) {
 	switch r := b.(type) { // Plan is deterministic and cannot generate IDs
 	case fsm.DeploymentRollback:
 		r.ID = fsm.NewID()
@@ -304,7 +323,7 @@ func (l *Loop) propose(ctx context.Context, b fsm.Body) uint64 {
 		l.cfg.Logger.Debug("the reconciliation loop applied a change", "command", b.Kind(), "index", r.Index)
 	}
 	if err != nil {
-		return 0
+		return 0, r.Err
 	}
-	return r.Index
+	return r.Index, nil
 }

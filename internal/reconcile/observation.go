@@ -31,6 +31,8 @@ type Observation struct {
 	InStep map[StepID]time.Duration
 	// Outages records the attempts lost to engine outages, by deployment, phase and node.
 	Outages map[StepID]Outage
+	// Rejected records the rejected placements of the deployments that await one.
+	Rejected map[string]Rejections
 	// Scope lists the projects whose placement is planned. If it is nil, the pass plans all projects, and also
 	// retention and blob replication.
 	Scope map[string]bool
@@ -80,4 +82,10 @@ type StepID struct {
 	Node       string
 	Attempt    int
 	State      fsm.StepState
+}
+
+// Rejections counts how often Apply has rejected the placement of a deployment. Reason is the last error.
+type Rejections struct {
+	Count  int
+	Reason string
 }

@@ -27,6 +27,7 @@ type Watch struct {
 	leaves   map[string]time.Time
 	requests map[string]request
 	renewals map[string]seen // the last renewal of each node's lease
+	rejected map[string]Rejections
 }
 
 // request is the time of the last request to an on-demand deployment, both in log time and on this leader's clock.
@@ -87,6 +88,8 @@ func (w *Watch) Observe(s *fsm.State, now time.Time) Observation {
 		}
 	}
 	o.Known = Known{Failures: w.recentFailures(s, now), Restarts: w.restarts, Complete: w.complete, Zombies: w.zombies, Hosts: w.hosts}
+	maps.DeleteFunc(w.rejected, func(id string, _ Rejections) bool { d := s.Deployment(id); return d == nil || !d.AwaitsPlacement() })
+	o.Rejected = w.rejected
 	o.Unanswered = map[string]bool{}
 	for node, since := range w.failing {
 		o.Unanswered[node] = now.Sub(since) >= s.Settings().NodeLost.Std()
@@ -253,6 +256,16 @@ func (w *Watch) ordered(b fsm.Body, now time.Time) {
 	}
 }
 
+// countRejection records that Apply has rejected a command.
+func (w *Watch) countRejection(b fsm.Body, reason string) {
+	if place, ok := b.(fsm.DeploymentPlace); ok {
+		if w.rejected == nil {
+			w.rejected = map[string]Rejections{}
+		}
+		w.rejected[place.ID] = Rejections{w.rejected[place.ID].Count + 1, reason}
+	}
+}
+
 // answered records a report that was requested at time asked, and returns the entries that are still valid. It drops
 // instances for which a repair has been ordered since, because the report may predate the repair.
 func (w *Watch) answered(node string, r inventory.Report, asked, now time.Time) inventory.Report {
@@ -350,5 +363,6 @@ func (w *Watch) copy() *Watch {
 	maps.Copy(c.hosts, w.hosts)
 	c.restarts, c.failing, c.renewals = maps.Clone(w.restarts), maps.Clone(w.failing), maps.Clone(w.renewals)
 	c.drains, c.leaves, c.requests = maps.Clone(w.drains), maps.Clone(w.leaves), maps.Clone(w.requests)
+	c.rejected = maps.Clone(w.rejected)
 	return c
 }

@@ -33,6 +33,7 @@ type pollResult struct {
 	report inventory.Report
 	err    error
 	sentAt time.Time
+	index  uint64 // of the state at that time
 }
 
 // pollKey identifies a poll in flight.
@@ -79,13 +80,13 @@ func (v *poller) poll(ctx context.Context, node string, l lane, q inventory.Quer
 	if l == laneDeep {
 		limit = deepTimeout
 	}
-	asked := time.Now()
+	asked, index := time.Now(), v.cfg.Replica.State().Index
 	v.wg.Go(func() {
 		asking, cancel := context.WithTimeout(ctx, limit)
 		defer cancel()
 		r, err := v.cfg.Inventory(asking, node, q)
 		select {
-		case v.results <- pollResult{node, l, r, err, asked}:
+		case v.results <- pollResult{node, l, r, err, asked, index}:
 		case <-ctx.Done():
 		}
 	})

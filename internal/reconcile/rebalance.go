@@ -6,7 +6,7 @@ import (
 	"kontiki/fsm"
 )
 
-// planReturn moves replicas to a node that was drained or lost and has returned, one application at a time. It starts the new
+// planReturn moves replicas to a node that was drained, lost or skipped and has returned, one application at a time. It starts the new
 // replicas; planBalance retires the old ones once all are healthy.
 func (p *planner) planReturn() {
 	n := p.scheduler().Returned()
@@ -18,6 +18,9 @@ func (p *planner) planReturn() {
 		return
 	}
 	finished := !slices.ContainsFunc(p.nodes, func(n *fsm.Node) bool { return n.State == fsm.NodeAway })
+	for d := range p.s.NumberedIn(fsm.StatusRunning) { // it may have been placed without the node
+		finished = finished && d.StartedIndex > n.RebalanceIndex
+	}
 	for _, move := range p.scheduler().Moves(n) {
 		switch {
 		case slices.ContainsFunc(move, failing):
@@ -73,8 +76,9 @@ func (p *planner) planBalance(r *removals) {
 	}
 }
 
-// trim retires surplus replicas. It keeps a container on a node that is being rebalanced. If one node has a much higher load than another, trim retires the replica on that node
-// first. Otherwise it retires the newest replicas. If the deployment has volumes, it always retires the newest
+// trim retires surplus replicas. It keeps a container on a node that is being rebalanced, and first retires those that share a
+// node with other replicas of their service. If one node has a much higher load than another, trim retires the replica on that node
+// next. Otherwise it retires the newest replicas. If the deployment has volumes, it always retires the newest
 // replicas, because the older replicas hold the original data.
 func (p *planner) trim(d *fsm.Deployment, surplus int, r *removals) {
 	if len(p.placing(d)) > 0 || len(p.running()[d.Project]) > 0 {
@@ -95,11 +99,34 @@ func (p *planner) trim(d *fsm.Deployment, surplus int, r *removals) {
 		all = slices.DeleteFunc(all, func(i fsm.Instance) bool { return i.Node == n.ID })
 	}
 	for range surplus {
-		i := p.bestToRetire(all, d.HasVolumes())
-		p.serving()[all[i].Node]--
-		p.retire(d, all[i].Node, "more replicas than desired", r)
-		all = slices.Delete(all, i, i+1)
+		candidates := p.mostShared(d, all)
+		node := candidates[p.bestToRetire(candidates, d.HasVolumes())].Node
+		p.serving()[node]--
+		p.retire(d, node, "more replicas than desired", r)
+		all = slices.DeleteFunc(all, func(i fsm.Instance) bool { return i.Node == node })
 	}
+}
+
+// mostShared returns the instances on the nodes with the most replicas of the deployment's service, not counting those that
+// this plan retires.
+func (p *planner) mostShared(d *fsm.Deployment, all []fsm.Instance) []fsm.Instance {
+	if d.HasVolumes() {
+		return all
+	}
+	count, most := map[string]int{}, 0
+	for _, i := range all {
+		for _, w := range p.s.Siblings(d) {
+			retires := func(b fsm.Body) bool {
+				o, ok := b.(fsm.RepairOrder)
+				return ok && o.Repair == fsm.RepairRetire && o.Deployment == w.ID && o.Node == i.Node
+			}
+			if w.Serves(i.Node) && !slices.ContainsFunc(p.out, retires) {
+				count[i.Node]++
+			}
+		}
+		most = max(most, count[i.Node])
+	}
+	return slices.DeleteFunc(slices.Clone(all), func(i fsm.Instance) bool { return count[i.Node] < most })
 }
 
 // bestToRetire returns the index of the best instance to retire.

@@ -35,6 +35,29 @@ var parts = map[string]func(h *inventory.Holding){
 	fsm.ObjectContainer: func(h *inventory.Holding) { h.Server = false },
 }
 
+// A node may inspect a container just before a repair starts it, and respond after the repair has finished.
+func TestAReportFromBeforeTheEndOfARepairCausesNoRepair(t *testing.T) {
+	onStage(t, nil, func(s *stage) {
+		s.activate("d1", "blog")
+		pass(time.Minute)
+		s.do(fsm.RepairOrder{Repair: fsm.RepairPlace, Node: "n2", Project: "blog", Deployment: s.id("d1")})
+		pass(time.Second)
+		s.lost("d1")
+		finished := false
+		s.set(func() {
+			s.says.more = func(node string, _ inventory.Query, _ *inventory.Report) {
+				if node == "n2" && !finished {
+					finished, s.says.holdings = true, nil
+					s.must(fsm.RepairReport{ID: s.places("n2")[0].ID, Node: "n2", Attempt: 1, Instance: fsm.Instance{Node: "n2"}})
+				}
+			}
+		})
+		s.hints <- inventory.Hint{Node: "n2", Project: "blog"}
+		pass(time.Second)
+		s.wantOrders("n2", 0)
+	})
+}
+
 // Failures of different parts are repaired at once, one after the other. Only a part that fails again has to wait.
 func TestInstancePartsFailIndependently(t *testing.T) {
 	onStage(t, nil, func(s *stage) {

@@ -1,7 +1,9 @@
 package reconcile
 
 import (
+	"context"
 	"fmt"
+	"log/slog"
 	"maps"
 	"slices"
 	"strings"
@@ -459,6 +461,129 @@ func TestReplicasSpreadAgainWhenANodeReturns(t *testing.T) {
 				}
 			}
 		})
+	}
+}
+
+func TestReplicasSpreadOverANodeThatWasUnavailableWhenTheyWerePlaced(t *testing.T) {
+	for name, toggle := range map[string]func(f *fleet, away bool){
+		"partition":     func(f *fleet, away bool) { f.silent["n2"] = map[bool]time.Duration{true: 5 * time.Second}[away] },
+		"engine outage": func(f *fleet, away bool) { f.hosts["n2"] = placement.Host{Engine: map[bool]string{true: "down"}[away]} },
+	} {
+		for _, live := range []bool{false, true} {
+			t.Run(fmt.Sprint(name, " until live ", live), func(t *testing.T) {
+				f := newFleet(t, fsm.LevelNewest, 2)
+				toggle(f, true)
+				f.container("single", false)
+				if f.settle(); f.f.State().Node("n2").RebalanceIndex != 0 {
+					t.Error("a single replica causes rebalancing")
+				}
+				web := fsmtest.Service("web", "1")
+				web.Spec.Replicas = 2
+				f.untilBuilt(f.services("shop", web))
+				if f.pass(); live {
+					f.settle()
+				}
+				toggle(f, false)
+				f.settle()
+				if on := f.nodesOf("shop"); len(on) != 2 || f.f.State().Node("n2").RebalanceIndex != 0 {
+					t.Errorf("the replicas run on %v", on)
+				}
+			})
+		}
+	}
+}
+
+// The node that returns has the higher load, which must not decide which of its replacements is surplus.
+func TestReplicasSpreadAgainAfterAFailover(t *testing.T) {
+	f := newFleet(t, fsm.LevelNewest, 2)
+	web := fsmtest.Service("web", "1")
+	web.Spec.Replicas = 2
+	id := f.services("shop", web)
+	pinned := stateless("1", "a", "b", "c", "d")
+	for i := range pinned {
+		pinned[i].Scheduling.Constraints = []string{"node.id==n2"}
+	}
+	f.services("busy", pinned...)
+	f.settle()
+	before := f.layout()
+	for _, w := range f.f.State().Workloads(f.f.State().Deployment(id)) {
+		if w.Serves("n2") {
+			f.must(fsm.RepairOrder{Repair: fsm.RepairPlace, Node: "n1", Project: "shop", Deployment: w.ID, Reason: fsm.ReasonFailover})
+		}
+	}
+	f.settle()
+	f.wantLayout("after the failover", before)
+}
+
+func TestANodeIsNotDrainedWhileItReceivesVolumes(t *testing.T) {
+	f, _, idle := busyFleet(t, func(s *fsm.Spec) { s.Container.Volumes = []fsm.Volume{{Name: "data", Path: "/data"}} })
+	f.must(fsm.MoveStart{ID: fsm.NewID(), Project: "app", To: idle})
+	f.work()
+	p := &planner{s: f.f.State()}
+	if !p.isBusy(idle) {
+		t.Error("the target of a move counts as idle")
+	}
+}
+
+// A start that a leader planned before the upgrade would let Apply choose the nodes.
+func TestAStartFromBeforeTheUpgradeIsPlannedAgain(t *testing.T) {
+	f := newFleet(t, fsm.Level8, 2)
+	id := f.container("app", false)
+	bodies := Plan(f.f.State(), f.observe())
+	f.must(fsm.ClusterLevel{Level: fsm.LevelNewest})
+	cmd := fsm.NewCommand(bodies[slices.IndexFunc(bodies, func(b fsm.Body) bool { return b.Kind() == "deployment.start" })], "test")
+	cmd.Term = 1
+	if _, err := f.f.Propose(t.Context(), cmd); errs.CodeOf(err) != errs.StaleReport || !strings.Contains(err.Error(), "upgraded") {
+		t.Fatalf("an outdated start: %v", err)
+	}
+	f.untilBuilt(id)
+}
+
+// misplacing is a proposer that changes every placement into one that Apply rejects.
+type misplacing struct {
+	Proposer
+	id    string
+	count int
+}
+
+func (m *misplacing) Propose(ctx context.Context, cmd fsm.Command) (fsm.Result, error) {
+	if cmd.Kind == (fsm.DeploymentPlace{}).Kind() {
+		m.count++
+		cmd.Body = fsm.NewCommand(fsm.DeploymentPlace{ID: m.id, Workloads: map[string]fsm.Assignment{m.id: {Nodes: []string{"n9"}, Reason: "a guess"}}}, "test").Body
+	}
+	return m.Proposer.Propose(ctx, cmd)
+}
+
+func TestADeploymentFailsIfItsPlacementIsRejectedRepeatedly(t *testing.T) {
+	f := newFleet(t, fsm.LevelNewest, 2)
+	id := f.container("app", false)
+	f.untilBuilt(id)
+	proposer := &misplacing{Proposer: f.f, id: id}
+	loop := NewLoop(Config{Node: "n1", Term: 1, Replica: f.f, Proposer: proposer, Silence: func() map[string]time.Duration { return f.silent },
+		Logger: slog.New(slog.DiscardHandler)})
+	for range 2 * maxRejections {
+		loop.Pass(t.Context())
+	}
+	if d := f.f.State().Deployment(id); proposer.count != maxRejections || d.Status != fsm.StatusFailed || !strings.Contains(d.Failure.Message, `node "n9" cannot run`) {
+		t.Errorf("after %d placements the deployment is %s: %+v", proposer.count, d.Status, d.Failure)
+	}
+}
+
+func TestADeploymentWithMoreReplicasThanNodesStartsOnDemand(t *testing.T) {
+	f := newFleet(t, fsm.LevelNewest, 2)
+	old := f.container("app", false, func(s *fsm.Spec) { s.Replicas = 3 })
+	f.settle()
+	f.container("app", false)
+	f.settle()
+	shown := func() *fsm.Deployment { return f.f.State().WithServices(f.f.State().Deployment(old)) }
+	w := f.f.State().OnDemandWorkload(f.f.State().Deployment(old))
+	f.must(fsm.ReleaseWanted{ID: w.ID})
+	if f.settle(); !shown().OnDemand() || len(shown().Instances) != 1 {
+		t.Fatalf("on demand: %t, with the instances %+v", shown().OnDemand(), shown().Instances)
+	}
+	f.must(fsm.ReleaseUnwanted{ID: w.ID, WantedAt: shown().WantedAt})
+	if f.settle(); shown().OnDemand() || len(shown().Instances) != 0 {
+		t.Errorf("once idle, it has the instances %+v", shown().Instances)
 	}
 }
 

@@ -126,7 +126,7 @@ func (u *user) finishOperations() {
 	w.until(patience, "every operation has ended", w.operating)
 	w.until(patience, "the database runs", w.engines.databaseDown)
 	u.deployUntilLive("last")
-	w.until(4*patience, "exactly the live services run", w.servicesAsCommitted) // a crash loop is reported for up to ten minutes
+	w.until(patience, "exactly the live services run", w.servicesAsCommitted)
 	u.submit(fsm.SnapshotCreate{Project: "shop"})
 	w.until(patience, "the state lists exactly the data that exists", w.volumesAsCommitted)
 	w.until(patience, "every operation has ended", w.operating)

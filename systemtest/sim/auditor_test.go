@@ -36,7 +36,7 @@ const statusDelay = 35 * time.Second
 
 func (a *auditor) observe(was, s *fsm.State, requests []fsm.Body) {
 	for n := range s.Nodes() {
-		a.relocates = a.relocates || n.State != fsm.NodeReady || n.Drain != ""
+		a.relocates = a.relocates || n.State != fsm.NodeReady || n.Drain != "" || n.RebalanceIndex > 0
 	}
 	for _, b := range requests {
 		if b, ok := b.(fsm.DeploymentRollback); ok && b.Variables && (s.Deployment(b.ID).Rebuilds == "" || s.Has(feature.ServiceEdits)) {
@@ -59,7 +59,7 @@ func (a *auditor) observe(was, s *fsm.State, requests []fsm.Body) {
 	for _, c := range a.containers {
 		for _, b := range requests {
 			stop, ok := b.(fsm.ProjectStop)
-			c.mayStop = c.mayStop || ok && (stop.Services == nil || slices.Contains(stop.Services, c.d.Service))
+			c.mayStop = c.mayStop || ok && (stop.Services == nil || c.d.Service == "" || slices.Contains(stop.Services, c.d.Service))
 		}
 		c.mayStop = c.mayStop || a.mayStop(s, c)
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 
 	"kontiki/errs"
 	"kontiki/fsm"
@@ -88,9 +89,13 @@ func (e *engines) lose(r fsm.VolumeRecord) bool {
 	return true
 }
 
-// isDiscardedCopy reports whether the volume was written by a move, restore or failover that did not complete.
+// isDiscardedCopy reports whether the volume was written by a move, restore or failover that did not complete. It may
+// have existed before, if no container wrote to it.
 func (e nodeEngine) isDiscardedCopy(v *dockerVolume) bool {
-	p := e.n.fsm.State().Project(v.Project)
+	p, t := e.n.fsm.State().Project(v.Project), e.n.fsm.State().TrashEntryOf(v.Project, v.Name, v.node, v.Generation)
+	if t != nil { // the project was deleted before the node had removed the copy
+		return !v.mounted && t.Purging && strings.HasPrefix(t.Reason, "stale volume: ")
+	}
 	return !(v.mounted && v.hasData) && p != nil && slices.ContainsFunc(p.StaleVolumes, func(s fsm.StaleVolume) bool {
 		return s.Deleting && s.Name == v.Name && s.Node == v.node && s.Generation == v.Generation
 	})

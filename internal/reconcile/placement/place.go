@@ -21,6 +21,25 @@ func (s *Scheduler) Place(d *fsm.Deployment) (map[string]fsm.Assignment, *errs.E
 	return out, err
 }
 
+// Skipped returns the unavailable nodes that could run a service of d, if Place has put several of its replicas on one node.
+func (s *Scheduler) Skipped(d *fsm.Deployment) (nodes []string) {
+	count := map[serviceOn]int{}
+	var shared []*fsm.Deployment
+	for _, r := range s.current().replicas[d.Project] {
+		if on := (serviceOn{r.Service, r.node}); d.Includes(r.Deployment) {
+			if count[on]++; count[on] > 1 && movable(r.Deployment) {
+				shared = append(shared, r.Deployment)
+			}
+		}
+	}
+	for _, n := range s.Nodes {
+		if Retained(n) && n.Drain == "" && !s.Schedulable(n) && slices.ContainsFunc(shared, func(w *fsm.Deployment) bool { return Fits(w, n) }) {
+			nodes = append(nodes, n.ID)
+		}
+	}
+	return nodes
+}
+
 // assign is like Place, but does not affect later decisions.
 func (s *Scheduler) assign(d *fsm.Deployment) (map[string]fsm.Assignment, *errs.Error) {
 	groups, err := s.State.PlacementGroups(d)
