@@ -152,8 +152,10 @@ func applyVolumeKeep(t *tx, _ Command, b VolumeKeep) (any, error) {
 	if p.volume(b.Name, b.Node) >= 0 {
 		return nil, nil
 	}
-	// A retry may have gone live on another node before this report. Its data must remain the only current data.
-	if slices.ContainsFunc(p.Volumes, func(r VolumeRecord) bool { return r.Name == b.Name && !slices.Contains(d.Targets, r.Node) }) {
+	// A retry may have started on another node before this report. Its data must remain the only current data.
+	retried := func(n *Node) bool { return !slices.Contains(d.Targets, n.ID) && s.expectsVolume(p, b.Name, n.ID) }
+	if slices.ContainsFunc(p.Volumes, func(r VolumeRecord) bool { return r.Name == b.Name && !slices.Contains(d.Targets, r.Node) }) ||
+		!s.expectsVolume(p, b.Name, b.Node) && slices.ContainsFunc(collect(s.Nodes()), retried) {
 		t.trashVolume(p.Name, b.Name, b.Node, "left by a failed deployment")
 		return nil, nil
 	}

@@ -193,6 +193,21 @@ func TestRetryFindsTheVolumeOfAFailedDeployment(t *testing.T) {
 	m.wantTrash("")
 }
 
+func TestTheVolumeOfAFailedDeploymentGoesToTheTrashIfItsRetryStartedElsewhere(t *testing.T) {
+	m := forTrash(t)
+	failed := m.begin(exclusive(1), "n2")
+	m.until(failed, PhaseHealthCheck)
+	m.ok(DeploymentCancel{ID: failed})
+	m.finishAllRepairs()
+	retry := m.begin(exclusive(2), "n1")
+	m.until(retry, PhaseHealthCheck)
+	m.ok(VolumeKeep{Project: "blog", Deployment: failed, Name: "data", Node: "n2"})
+	m.until(retry, PhaseActive)
+	if m.wantVolumes("data@n1"); m.state().TrashEntryOf("blog", "data", "n2", 0) == nil {
+		t.Error("the failed deployment's data is not in the trash")
+	}
+}
+
 func TestEntriesWithTheSameVariablesAreRestoredOneByOne(t *testing.T) {
 	m := forTrash(t)
 	m.serve(exclusive(1), "n1")

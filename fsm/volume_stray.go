@@ -45,7 +45,7 @@ func (s *State) expectsVolume(p *Project, name, node string) bool {
 		return true
 	}
 	for w := range s.WorkloadsOf(p.Name) {
-		if w.mounts(name) && (w.Status == StatusRunning && slices.Contains(w.Targets, node) || w.Live() && (w.Serves(node) || s.placing(w, node))) {
+		if w.mounts(name) && (w.Status == StatusRunning && !w.Unplaced && slices.Contains(w.Targets, node) || w.Live() && (w.Serves(node) || s.placing(w, node))) {
 			return true
 		}
 	}
