@@ -150,7 +150,10 @@ func (a application) declare(ctx context.Context, variables map[string]string, s
 // identifySharedFiles derives the ID of each shared mount from its content. The services keep their copy until that changes, and are
 // then all replaced.
 func (a application) identifySharedFiles(app *compose.App, tree *source.Folder) error {
-	ids := map[string]string{}
+	ids, project := map[string]string{}, uint64(0)
+	if p := a.state().Project(a.d.Project); p != nil { // a node may still have the copy of a deleted project with the same name
+		project = p.CreateIndex
+	}
 	for _, s := range app.Services {
 		for i, m := range s.Spec.Container.Compose.Mounts {
 			if m.Shared == "" {
@@ -161,7 +164,7 @@ func (a application) identifySharedFiles(app *compose.App, tree *source.Folder) 
 				if err := treemount.Pack(hash, tree.Root, []string{m.Source}, tree.Perm); err != nil {
 					return err
 				}
-				key := fmt.Sprintf("%x %t %s", hash.Sum(nil), m.DiscardWrites, m.Source)
+				key := fmt.Sprintf("%d %x %t %s", project, hash.Sum(nil), m.DiscardWrites, m.Source)
 				if a.d.Preview {
 					key = a.d.ID + key
 				}
