@@ -461,6 +461,8 @@ volumes: {media: , own: , db: , vault: }`}, Options{})
 func TestOneShotServices(t *testing.T) {
 	for service, want := range map[string]bool{
 		`setup: {image: a, restart: "no"}`: true, `task: {image: a, restart: "no", command: rake db:migrate}`: true,
+		`task: {image: a, restart: "no", x-kontiki: {preview_tasks: skip}}`: true,
+
 		`task: {image: a, restart: "no"}`: false, `task: {image: a, restart: "no", command: sh -c "migrate && work"}`: false,
 		`db-migrate: {image: a}`: true, `task: {image: a, x-kontiki: {one_shot: true}}`: true,
 		`task: {image: a}`: false, `task: {image: a, restart: on-failure}`: false, `task: {image: a, restart: "no", expose: [25]}`: false,

@@ -166,7 +166,7 @@ func (s *service) lifecycle() {
 	case s.awaited(types.ServiceConditionCompletedSuccessfully) || strings.HasSuffix(deploy.Mode, "-job"):
 		s.out.OneShot = true
 	case s.serves():
-	case never && (s.existing.OneShot || s.migrates()), (never || restart == "" || restart == "on-failure") && jobName.MatchString(s.in.Name):
+	case never && (s.existing.OneShot || s.migrates() || s.settings.PreviewTasks != ""), (never || restart == "" || restart == "on-failure") && jobName.MatchString(s.in.Name):
 		s.out.OneShot = true
 		s.note(s.at(), "the service is treated as one-shot: it runs once per deployment, and must exit with code 0. If it is a long-running service, set x-kontiki.one_shot to false")
 	case never || (restart == "" || restart == "on-failure") && !s.existing.Restarts:

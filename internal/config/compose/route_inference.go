@@ -25,10 +25,12 @@ func (c *converter) inferRoute(at origin) {
 		candidates = on80
 	}
 	live := slices.IndexFunc(all, func(e endpoint) bool { return e.String() == c.Live.Route })
+	// A live route to port 80 on an internal network does not move to a port that ranks lower.
+	outranks := live >= 0 && all[live].on80 && !all[live].loopback && len(candidates) == 1 && !candidates[0].on80
 	switch {
 	case len(all) == 0:
 		c.warn(at, "no service has an HTTP port, so nothing is served at the project's URL; choose the service and port with --route SERVICE:PORT")
-	case len(candidates) == 1 && candidates[0].privacy() == "":
+	case len(candidates) == 1 && candidates[0].privacy() == "" && !outranks:
 		e := candidates[0]
 		e.service.addRoute(fsm.Route{}, e.port, at)
 		e.service.out.RouteInferred = e.String() != c.Live.Route

@@ -23,6 +23,8 @@ func TestPrivatePortsAreNotInferred(t *testing.T) {
 		{"ports: ['3000:3000']", "", "a:3000", "kept a:3000"},
 		{"ports: ['3000:3000']", "ports: ['4000:4000']", "b:4000", "kept b:4000"},
 		{"ports: ['127.0.0.1:3000:3000']", "expose: [7700], " + back, "b:7700", "b:7700 stays public"},
+		{"ports: ['3000:3000']", "ports: ['80:80'], " + back, "b:80", "kept b:80"},
+		{"ports: ['3000:3000']", "ports: ['80:80']", "a:3000", "inferred b:80"},
 		{"ports: ['127.0.0.1:3000:3000']", "expose: [7701]", "b:7700", "all candidates are private"},
 	} {
 		text := "services: {a: {image: a, " + c.a + "}, b: {image: b, " + c.b + "}}\nnetworks: {back: {internal: true}}"
