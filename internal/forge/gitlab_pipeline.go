@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"net/http"
+	"strings"
 
 	"kontiki/fsm"
 	"kontiki/internal/secret/credential"
@@ -47,6 +48,8 @@ func ParsePipeline(mergeRequest []byte, commit string) (p Pipeline, found bool) 
 		return p, false
 	case in.Head.Project != in.Project || !fsm.ValidCommit(in.Head.SHA):
 		return p, true
+	case in.Head.SHA != commit && !strings.HasSuffix(in.Head.Ref, "/merge") && !strings.HasSuffix(in.Head.Ref, "/train"): // an earlier commit's
+		return p, false
 	}
 	return in.Head.Pipeline, true
 }

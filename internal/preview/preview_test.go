@@ -173,6 +173,7 @@ func TestGitLabStatusJoinsTheMergeRequestsPipeline(t *testing.T) {
 		"created late":   {[]string{none, none, head(a, "refs/merge-requests/1/head", 41)}, forgetest.Status{Commit: a, Ref: "refs/merge-requests/1/head", Pipeline: 7}},
 		"merged results": {[]string{head(merge, "refs/merge-requests/1/merge", 41)}, forgetest.Status{Commit: merge, Ref: "refs/merge-requests/1/merge", Pipeline: 7}},
 		"in a fork":      {[]string{head(a, "search", 42)}, forgetest.Status{Commit: a, Ref: "search"}},
+		"after a push":   {[]string{head(merge, "search", 41), head(a, "search", 41)}, forgetest.Status{Commit: a, Ref: "search", Pipeline: 7}},
 		"no CI":          {[]string{none}, forgetest.Status{Commit: a, Ref: "search"}},
 		"newer commit":   {[]string{fmt.Sprintf(`{"sha":%q}`, merge)}, forgetest.Status{Commit: a}},
 	} {
