@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"kontiki/api"
+	"kontiki/fsm"
 )
 
 // databaseAlerts returns an alert for each project with a container that has written a database outside its volumes.
@@ -31,7 +32,15 @@ func (o View) databaseAlerts() (out []api.Alert) {
 		out = append(out, api.Alert{Severity: api.SeverityWarning, Kind: api.AlertDatabaseOutsideVolume, Object: d.Project, Project: d.Project,
 			Message: fmt.Sprintf("%s has a database outside its volumes, which is lost when the container is replaced: %s", name, files[id]),
 			Hint: fmt.Sprintf("before you restart or deploy, save the data with a dump or with kontiki cp %s:DIRECTORY . Then add a volume, and restore the data into it. "+
-				"If the data is disposable, use a tmpfs or set image_volumes: fresh", target)})
+				"If the data is disposable, %s", target, disposableHint(d))})
 	}
 	return out
+}
+
+// disposableHint says how to declare a database disposable. image_volumes: fresh would also stop using the image's volumes.
+func disposableHint(d *fsm.Deployment) string {
+	if d.Service != "" || len(d.Spec.Container.ImageData()) > 0 {
+		return "use a tmpfs"
+	}
+	return "use a tmpfs or set image_volumes: fresh"
 }

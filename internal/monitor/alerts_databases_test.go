@@ -25,3 +25,12 @@ func TestDatabaseOutsideVolumeAlert(t *testing.T) {
 		t.Errorf("the replaced container is still reported: %+v", got)
 	}
 }
+
+func TestDatabaseAlertDoesNotSuggestLeavingImageVolumes(t *testing.T) {
+	log := fsmtest.New(t, fsm.DefaultSettings(), fsm.Node{ID: "n1", ClusterAddr: "n1:1", Engine: fsm.EngineDocker})
+	log.DeployImage(t, "shop", "n1", fsm.DefaultSpec())
+	live := log.State().ActiveOf(log.State().Project("shop"))
+	if without, with := disposableHint(live), disposableHint(live.WithImageData([]string{"/data"})); !strings.Contains(without, "fresh") || strings.Contains(with, "fresh") {
+		t.Errorf("got %q without an image volume, and %q with one", without, with)
+	}
+}
