@@ -2,14 +2,24 @@ package compose
 
 import (
 	"regexp"
+	"slices"
 	"strings"
 )
 
-var developmentServer = regexp.MustCompile(`\b(?:php -S|artisan serve|manage\.py runserver|flask run|fastapi dev|jekyll serve|ng serve|next dev|nodemon|(?:npm run|bun run|yarn(?: run)?|pnpm(?: run)?) dev)\b`)
+var developmentServer = regexp.MustCompile(`\b(?:php -S|artisan serve|manage\.py run(?:server(?:_plus)?)?|flask (?:--\S+ (?:[^\s-]\S* )?)*run|fastapi dev|(?:uvicorn|gunicorn)\b[^;&|]* --reload|` +
+	`jekyll serve|ng serve|next dev|nodemon|(?:npm run|bun run|yarn(?: run)?|pnpm(?: run)?) (?:start:)?dev)\b`)
 
 // warnOfDevelopmentServer points out a compose file that is meant for development, although it runs the application.
 func (s *service) warnOfDevelopmentServer() {
-	if server := developmentServer.FindString(strings.Join(s.in.Command, " ")); server != "" && s.usesSource() {
-		s.warn(s.at("command"), "%q runs a development server. Use a production command, or pass --build-auto to deploy the application without the compose file", server)
+	const alternatives = "pass -f with a compose file for production, or pass --build-auto to deploy the application without the compose file"
+	key := "command"
+	if developmentServer.MatchString(strings.Join(s.in.Entrypoint, " ")) {
+		key = "entrypoint"
+	}
+	switch server := developmentServer.FindString(strings.Join(slices.Concat(s.in.Entrypoint, s.in.Command), " ")); {
+	case server != "" && s.usesSource():
+		s.warn(s.at(key), "%q runs a development server. Use a production command, %s", server, alternatives)
+	case s.in.Build != nil && slices.Contains([]string{"dev", "develop", "development"}, s.in.Build.Target):
+		s.warn(s.at("build", "target"), "the stage %q is meant for development. Build a production stage, %s", s.in.Build.Target, alternatives)
 	}
 }

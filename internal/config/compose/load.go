@@ -261,9 +261,13 @@ func (l *loader) countPorts(at origin, ports []any) error {
 // project selects the enabled services, checks their keys, and decodes the model.
 func (l *loader) project(model map[string]any, all origins) *types.Project {
 	l.origins = all
-	l.selectProfiles(child(model, "services"))
-	if len(child(model, "services")) == 0 {
-		l.fail(l.origins.find(keyPath{"services"}), "define a service, or enable one with --profile", "the application has no services")
+	profiles := l.selectProfiles(child(model, "services"))
+	if at := l.origins.find(keyPath{"services"}); len(child(model, "services")) == 0 {
+		if len(profiles) == 0 {
+			l.fail(at, "define a service", "the application has no services")
+		} else {
+			l.fail(at, "enable profiles with --profile or the variable COMPOSE_PROFILES", "no service is enabled; the profiles are: %s", errs.ClipTo(strings.Join(profiles, ", "), 200))
+		}
 		return nil
 	}
 	l.checkKeys(model, nil, "", l.origins)
@@ -304,12 +308,12 @@ func takeHooks(model map[string]any) map[string]any {
 }
 
 // selectProfiles removes the services that no active profile enables, and optional dependencies on them.
-func (l *loader) selectProfiles(services map[string]any) {
+// It returns the profiles of all services.
+func (l *loader) selectProfiles(services map[string]any) (known []string) {
 	active := l.Profiles
 	if named, _ := l.variables("COMPOSE_PROFILES"); len(active) == 0 && named != "" {
 		active = strings.Split(strings.ReplaceAll(named, " ", ""), ",")
 	}
-	known := []string{"*"}
 	for _, name := range slices.Sorted(maps.Keys(services)) {
 		profiles := texts(child(services, name)["profiles"])
 		known = append(known, profiles...)
@@ -319,7 +323,7 @@ func (l *loader) selectProfiles(services map[string]any) {
 		}
 	}
 	for _, profile := range l.Profiles {
-		if !slices.Contains(known, profile) {
+		if profile != "*" && !slices.Contains(known, profile) {
 			l.fail(l.origins.find(nil), "check the spelling of the profile name", "no service has the profile %q", errs.Clip(profile))
 		}
 	}
@@ -328,6 +332,7 @@ func (l *loader) selectProfiles(services map[string]any) {
 			return services[name] == nil && dependency.(map[string]any)["required"] == false
 		})
 	}
+	return sortedSet(known)
 }
 
 const unknownKeyHint = "check the key's spelling and indentation, or prefix it with x-"
