@@ -77,10 +77,9 @@ func (p *Plan) Replacing(live Live) *Plan {
 	return &next
 }
 
-// placeData decides which stores get a volume, and adds the reasons and warnings to those of the detector.
-func (p *Plan) placeData() {
-	c := p.spec.Container
-	p.Reasons, p.Warnings, p.volumes = slices.Clone(p.detected.reasons), slices.Clone(p.detected.warnings), nil
+// mountedPaths returns the paths in the container at which the settings mount something.
+func mountedPaths(spec fsm.Spec) []string {
+	c := spec.Container
 	mounted := slices.Clone(c.Runtime.Tmpfs)
 	for _, v := range c.NamedVolumes() {
 		mounted = append(mounted, v.Path)
@@ -88,6 +87,14 @@ func (p *Plan) placeData() {
 	for _, m := range c.Options().Mounts {
 		mounted = append(mounted, m.Target)
 	}
+	return mounted
+}
+
+// placeData decides which stores get a volume, and adds the reasons and warnings to those of the detector.
+func (p *Plan) placeData() {
+	c := p.spec.Container
+	p.Reasons, p.Warnings, p.volumes = slices.Clone(p.detected.reasons), slices.Clone(p.detected.warnings), nil
+	mounted := mountedPaths(p.spec)
 	single := (p.spec.Replicas == 1 || p.spec.Replicas == fsm.ReplicasAuto) && !p.HasServices()
 	for _, s := range slices.SortedStableFunc(slices.Values(p.recipe.stores), func(a, b store) int { return strings.Compare(a.dir, b.dir) }) {
 		covers := func(dir string) bool { return within(s.dir, dir) }

@@ -135,17 +135,3 @@ func (p *project) findStrapiData() {
 		p.addStore(store{what: uploadData, dir: "public/uploads", setting: "the upload provider in config/plugins"})
 	}
 }
-
-// findCommittedData records an SQLite database that is part of the source, unless the framework's settings say what production
-// uses. It gets no volume, which would hide later versions of a database that is only read.
-func (p *project) findCommittedData() {
-	if slices.ContainsFunc(p.names, func(name string) bool { return slices.Contains([]string{"Django", "Rails", "Laravel", "Strapi"}, name) }) {
-		return
-	}
-	for _, name := range p.glob("*.db", "*.sqlite*", "*/*.db", "*/*.sqlite*") {
-		if !isAuxiliary(name) && !strings.Contains(name, "test") && string(p.head(name, 16)) == "SQLite format 3\x00" {
-			p.addStore(store{what: sqliteData, dir: path.Dir(name), file: path.Base(name), setting: "the database's path", hasCode: true})
-			return
-		}
-	}
-}

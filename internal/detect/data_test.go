@@ -3,6 +3,7 @@ package detect
 import (
 	"strings"
 	"testing"
+	"testing/fstest"
 
 	"kontiki/errs"
 	"kontiki/fsm"
@@ -58,6 +59,32 @@ func TestDataGetsAVolumeOrAWarning(t *testing.T) {
 	})
 }
 
+func TestDatabaseInTheSourceGetsAWarning(t *testing.T) {
+	const silent = "!SQLite"
+	node := nodeFiles("better-sqlite3", "start", "node app.js")
+	opens := files("lib/store.js", "const db = new Database('./var/notes.db')")
+	volume := files("kontiki.yaml", `volumes: ["data:/data"]`)
+	goFiles := files("main.go", "package main", "config/app.yaml", `dsn: "state/app.db?_journal=WAL"`)
+	flask := files("requirements.txt", "flask", "app.py", "app = Flask(__name__)")
+	checkCases(t, map[string]productionCase{
+		"Node.js":            {node + opens, []string{"warning: no volume keeps the SQLite data in ./var/notes.db (lib/store.js)", "!VOLUME"}},
+		"after the fix":      {node + files("app.js", "open('/data/a.db')\nopen(process.env.DB || 'b.db')") + volume, []string{silent}},
+		"path not moved":     {node + opens + volume, []string{"./var/notes.db"}},
+		"volume at the path": {node + opens + files("kontiki.yaml", `volumes: ["data:/app/var"]`), []string{silent}},
+		"two databases":      {node + opens + files("app.js", "open('sessions.db')"), []string{"notes.db (lib/store.js), sessions.db (app.js)"}},
+		"disposable":         {node + opens + files("kontiki.yaml", "image_volumes: fresh"), []string{silent}},
+		"another format":     {nodeFiles("", "start", "node app.js") + opens, []string{silent}},
+		"in memory":          {node + files("app.js", "// new Database('old.db')\nnew Database(':memory:'); use(config.db)"), []string{silent}},
+		"only in tests":      {node + files("test/a.js", "open('a.db')", "app.spec.js", "open('a.db')", "app.js", "open('test.db')"), []string{silent}},
+		"Prisma":             {nodeFiles("prisma", "start", "node app.js") + files("prisma/schema.prisma", "provider = \"sqlite\"\nurl = \"file:dev.sqlite\""), []string{"in dev.sqlite ("}},
+		"Go":                 {goFiles + files("go.mod", "module a\nrequire modernc.org/sqlite v1.0.0"), []string{"in state/app.db (config/app.yaml)"}},
+		"indirect driver":    {goFiles + files("go.mod", "module a\nrequire modernc.org/sqlite v1.0.0 // indirect"), []string{silent}},
+		"SQLAlchemy":         {flask + files("config.py", "URI = 'sqlite:///site.db'"), []string{"in site.db ("}},
+		"JDBC":               {files("pom.xml", "spring-boot-maven-plugin", "src/main/resources/application.properties", "spring.datasource.url=jdbc:sqlite:shop.db"), []string{"in shop.db ("}},
+		"PHP handler":        {files("index.html", "", "send.php", `<?php new PDO("sqlite:mail.sqlite");`), []string{"in mail.sqlite ("}},
+	})
+}
+
 func detectCase(t *testing.T, input string, spec fsm.Spec) *Plan {
 	t.Helper()
 	plan, err := Detect(parseCase(input, func(text string) []byte { return []byte(text) }), spec)
@@ -98,6 +125,16 @@ func TestVariableSelectsAnotherDatabase(t *testing.T) {
 	if plan := detectCase(t, laravelFiles, spec); len(plan.Warnings) > 0 {
 		t.Errorf("got %q", plan.Warnings)
 	}
+}
+
+func FuzzNamedDatabase(f *testing.F) {
+	f.Add("open('sqlite:///a.db?b')\r\n# 'c.db'")
+	f.Fuzz(func(t *testing.T, text string) {
+		tree := fstest.MapFS{"index.php": {}, "db.php": {Data: []byte(text)}}
+		if plan, err := Detect(tree, fsm.DefaultSpec()); err == nil && !strings.Contains(strings.ToLower(text), "sqlite") && strings.Contains(strings.Join(plan.Warnings, ""), "SQLite") {
+			t.Fatalf("%q got %q", text, plan.Warnings)
+		}
+	})
 }
 
 func FuzzDjangoPath(f *testing.F) {

@@ -62,6 +62,8 @@ func (p *project) checkDjangoSettings(name string) {
 	const otherHosts = `\[(?:\s*["'](?:\.?localhost|127\.0\.0\.1|0\.0\.0\.0|\[::1?\]|[\w.-]*\.(?:herokuapp\.com|railway\.app|pythonanywhere\.com|onrender\.com|vercel\.app|fly\.dev))["']\s*,?)*\s*\]`
 	if constant("ALLOWED_HOSTS", otherHosts) {
 		p.warn("ALLOWED_HOSTS in %s has none of this project's domains, so Django responds with status 400. Add them, or use [\"*\"]: Kontiki routes only the project's domains to it", name)
+	} else if variable := find(`^ALLOWED_HOSTS\s*=.*?(?:getenv|environ(?:\.get)?|\benv(?:\.\w+)?|\bconfig)[(\[]\s*["'](\w+)["'][^*\n]*$`, text); variable != "" {
+		p.requireVariable(variable, "set it to the project's domains, or Django responds with status 400")
 	} else if find(`^[ \t]*(ALLOWED_HOSTS)\s*=\s*`+otherHosts, text) != "" {
 		p.because("check that ALLOWED_HOSTS in %s has this project's domains in production; otherwise Django responds with status 400", name)
 	}

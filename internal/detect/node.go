@@ -103,6 +103,7 @@ func (j packageJSON) usesWebpack4() bool {
 
 // nodeEntry decides between a static site and a server, and finds the server's start command.
 func (p *project) nodeEntry(manifest packageJSON, manager string) error {
+	const nodeStarts = "for a production start script, a known framework or server.js"
 	f := p.framework(manifest)
 	script := "start"
 	if manifest.Scripts["start:prod"] != "" {
@@ -140,8 +141,10 @@ func (p *project) nodeEntry(manifest packageJSON, manager string) error {
 		p.start, p.startFrom = runFile(server, manager), server
 	case start != "":
 		return unsupported("start script runs a development server: "+errs.Clip(start), "set build.start in kontiki.yaml to a production command, or build.command and build.output for a site")
+	case len(p.build) > 0:
+		return errs.From(noStart("Node.js", nodeStarts)).WithHint("if the build script creates a site, set build.auto to true and build.output to its directory in kontiki.yaml. For a server, set build.start")
 	default:
-		return noStart("Node.js", "for a production start script, a known framework or server.js")
+		return noStart("Node.js", nodeStarts)
 	}
 	if f.name != "" {
 		p.names = append(p.names, f.name)

@@ -141,6 +141,22 @@ func (p *project) describeSite(manifest packageJSON, f framework) {
 		p.warn("Astro's adapter is for another host, so pages that are rendered on demand are not deployed. To deploy them, run: npx astro add node")
 	case len(p.glob("netlify/functions/*", "netlify/functions/*/*")) > 0, p.has("vercel.json") && len(p.glob("api/*.[jt]s")) > 0:
 		p.warn("only the static site is deployed; its serverless functions do not run. Move them to a server, and set build.start in kontiki.yaml")
+	default:
+		p.reportDevelopmentProxy(output)
+	}
+}
+
+// reportDevelopmentProxy warns about a back end that the site reaches only through the proxy of its development server.
+func (p *project) reportDevelopmentProxy(output string) {
+	if p.first("_redirects", "public/_redirects", "netlify.toml") != "" { // the project has its own rules for production
+		return
+	}
+	for _, name := range append(p.glob("vite.config.*", "vue.config.*"), "package.json") {
+		if backend := find(`^[^/\n]*\bproxy["']?\s*:(?:[^}]*?\n)??[^/\n]*["'\x60]https?://((?:localhost|127\.0\.0\.1):\d{2,5})`, p.read(name)); backend != "" {
+			p.warn("%s forwards requests to %s only during development, so the deployed site has no back end. Deploy that server as another project, and use its URL in the site. "+
+				"To deploy only the site, set build.auto to true and build.output to %s", name, backend, output)
+			return
+		}
 	}
 }
 

@@ -52,6 +52,11 @@ func detectPHP(p *project) error {
 		p.requireVariable("APP_KEY", "create it with php artisan key:generate --show")
 		p.findLaravelData()
 		p.noteMigrations()
+	case manifest.Require["cakephp/cakephp"] != "":
+		p.names, p.env = append(p.names, "CakePHP"), []string{"DEBUG=false"} // the app_local.php that its installer writes defaults to true
+		if !p.has("config/app_local.php") && strings.Contains(p.read("config/app.php"), "SECURITY_SALT") {
+			p.requireVariable("SECURITY_SALT", "create it with openssl rand -hex 32")
+		}
 	case manifest.Require["symfony/framework-bundle"] != "":
 		p.names, p.env = append(p.names, "Symfony"), []string{"APP_ENV=prod"}
 		p.prepare = slices.Insert(p.prepare, 0, "touch .env") // Symfony requires the file, and reads the variables from the environment

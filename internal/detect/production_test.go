@@ -93,12 +93,19 @@ func TestNothingIsDroppedSilently(t *testing.T) {
 		"script that migrates": {files("index.php", "", "composer.json", `{"scripts": {"compile": ["@php artisan migrate:fresh"]}}`), []string{"warning: the compile script", "!build.command"}},
 		"app.json": {nodeFiles("") + server + files("app.json", `{"env": {"A": {"generator": "secret"}, "B": {"required": false}}, "addons": ["redis"], "scripts": {"postdeploy": "seed"}}`),
 			[]string{"warning: app.json", "variables A with", "add-ons", "scripts"}},
-		"another app.json": {nodeFiles("") + server + files("app.json", `{"expo": {}}`), []string{"!warning"}},
+		"development proxy": {nodeFiles("vite", "build", "vite build") + files("vite.config.js", "server: {\n proxy: {\n  '/api': {\n   target: 'http://localhost:8000',\n}}}"),
+			[]string{"warning: vite.config.js forwards requests to localhost:8000"}},
+		"proxy in package.json": {files("package.json", `{"proxy": "http://127.0.0.1:5000", "dependencies": {"react-scripts": "5"}}`), []string{"forwards requests to 127.0.0.1:5000"}},
+		"proxy in a comment":    {nodeFiles("vite", "build", "vite build") + files("vite.config.js", "// proxy: {'/api': 'http://localhost:8000'}"), []string{"!warning"}},
+		"unknown site builder":  {nodeFiles("", "build", "node build.js"), []string{"hint: if the build script creates a site"}},
+		"its output named":      {nodeFiles("", "build", "node build.js") + files("kontiki.yaml", "build: {auto: true, output: out}"), []string{"npm run build", "static site in out"}},
+		"another app.json":      {nodeFiles("") + server + files("app.json", `{"expo": {}}`), []string{"!warning"}},
 	})
 }
 
 func TestProductionDefaults(t *testing.T) {
 	static := `INSTALLED_APPS = ["django.contrib.staticfiles"]` + "\n"
+	configured := files("go.mod", "module a", "main.go", "package main", "config/config.yaml", "mail:\n  port: 25\nhttp:\n  host: ''\n  port: 8000")
 	rails := files("Gemfile", "gem 'rails'\ngem 'puma'", "config/application.rb", "")
 	checkCases(t, map[string]productionCase{
 		"Django static files":    {djangoFiles + files("shop/settings.py", static), []string{"pip install whitenoise", "$PORT kontiki_wsgi:application", "from shop.wsgi import", "!warning"}},
@@ -107,6 +114,9 @@ func TestProductionDefaults(t *testing.T) {
 		"Django startproject":    {djangoFiles + files("shop/settings.py", "DEBUG = True\nALLOWED_HOSTS = []"), []string{"sets DEBUG = True", "status 400"}},
 		"Django configured":      {djangoFiles + files("shop/settings.py", "DEBUG = True\nif live:\n  DEBUG = False\nALLOWED_HOSTS = ['shop.example']"), []string{"!warning"}},
 		"hosts for one platform": {djangoFiles + files("shop/settings.py", "if heroku:\n  ALLOWED_HOSTS = ['*']\nelse:\n  ALLOWED_HOSTS = ['.localhost', '[::1]']"), []string{"check that ALLOWED_HOSTS", "!warning"}},
+		"hosts in a variable":    {djangoFiles + files("shop/settings.py", `ALLOWED_HOSTS = os.getenv("HOSTS", "localhost").split(",")`), []string{"the variable HOSTS is required"}},
+		"any host by default":    {djangoFiles + files("shop/settings.py", `ALLOWED_HOSTS = env.list("HOSTS", default=["*"])`), []string{"!HOSTS"}},
+		"CakePHP":                {files("webroot/index.php", "", "composer.json", `{"require": {"cakephp/cakephp": "*"}}`, "config/app.php", "env('SECURITY_SALT')"), []string{"DEBUG=false", "SECURITY_SALT is required"}},
 		"older Angular":          {nodeFiles("@angular/cli", "build", "ng build") + files("angular.json", `{"@schematics/angular:application": {}, "builder": "a:browser", "outputPath": "dist/a"}`), []string{"static site in dist/a\n"}},
 		"newer Angular":          {nodeFiles("@angular/cli", "build", "ng build") + files("angular.json", `{"builder": "@angular/build:application", "outputPath": "dist/a"}`), []string{"static site in dist/a/browser"}},
 		"workers":                {djangoFiles + files("kontiki.yaml", "resources: {memory: 2GiB}"), []string{"WEB_CONCURRENCY=4", "--threads=8"}},
@@ -135,6 +145,9 @@ func TestProductionDefaults(t *testing.T) {
 		"system programs":        {djangoFiles + files("Aptfile", "# a\ngettext", "Procfile", "release: psql -f a.sql"), []string{"gettext postgresql-client"}},
 		"fixed port":             {nodeFiles("", "start", "node dist/main") + files("src/main.ts", "import a from 'config'\napp.listen(3000)"), []string{"EXPOSE 3000"}},
 		"fixed port in Go":       {files("go.mod", "module a", "main.go", "package main\nfunc main() { http.ListenAndServe(\":9000\", nil) }"), []string{"EXPOSE 9000"}},
+		"configured port":        {configured, []string{"warning: config/config.yaml sets port 8000", "EXPOSE 8080"}},
+		"configured port chosen": {configured + files("kontiki.yaml", "port: 8000"), []string{"!warning"}},
+		"port in TOML":           {files("go.mod", "module a", "main.go", "package main", "config.toml", "[db]\nport = 5432\n[server]\nport = 3000"), []string{"sets port 3000"}},
 		"port with a fallback":   {nodeFiles("") + files("server.js", "let port = 3000\nif (process.env.PORT) port = process.env.PORT\napp.listen(port)"), []string{"EXPOSE 8080"}},
 		"placeholder URL":        {files("hugo.toml", "baseURL = 'https://example.org/'"), []string{"HUGO_BASEURL=/"}},
 	})

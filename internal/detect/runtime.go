@@ -74,5 +74,16 @@ func (p *project) findFixedPort() {
 	if n, err := strconv.ParseUint(port, 10, 16); err == nil && n != defaultPort && p.spec.Container.Port == 0 {
 		p.port = int(n)
 		p.because("port %d (%s)", n, from)
+	} else if port == "" && p.spec.Container.Port == 0 && !strings.Contains(p.read(p.mainFile), "PORT") {
+		p.reportConfiguredPort()
+	}
+}
+
+// reportConfiguredPort warns about a server's port in a configuration file. It is not used, because a variable may override it.
+func (p *project) reportConfiguredPort() {
+	name := p.first("config.yaml", "config.yml", "config/config.yaml", "config/config.yml", "configs/config.yaml", "config.toml", "config/config.toml")
+	port := find(`^(?:(?:http|server):.*\n(?:[ \t]+.*\n)*?[ \t]+port:|\[(?:http|server)\]\n(?:[^\[\n].*\n)*?port\s*=) *["']?(\d{2,5})\b`, p.read(name))
+	if port != "" && port != strconv.Itoa(defaultPort) {
+		p.warn("%s sets port %s, and requests are sent to port %d. Unless the application reads PORT, add port: %s to kontiki.yaml", name, port, defaultPort, port)
 	}
 }

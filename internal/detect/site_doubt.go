@@ -37,6 +37,23 @@ var serverCode = map[string]struct{ language, pattern string }{
 	".rb":   {"Ruby", `^require\s+["'](?:sinatra|roda|rails)`},
 	".go":   {"Go", `\.ListenAndServe(?:TLS)?\(|"github\.com/(?:gin-gonic/gin|labstack/echo|gofiber/fiber)`},
 	".js":   {"Node.js", nodeServer}, ".mjs": {"Node.js", nodeServer}, ".cjs": {"Node.js", nodeServer}, ".ts": {"Node.js", nodeServer},
+	".rs": {"Rust", `\b(?:actix_web|axum|rocket|warp|poem|salvo|tide|tiny_http|rouille)::|extern crate rocket\b`},
+	".kt": {"Kotlin", `@(?:SpringBootApplication|RestController)\b|^import io\.(?:ktor\.server|javalin)\b`},
+
+	".asp": {"ASP", ""}, ".cfm": {"ColdFusion", ""}, ".cgi": {"CGI", `\A#!`}, ".pl": {"Perl", `^use (?:CGI|Mojolicious|Dancer2?)\b`},
+	".cs":    {"ASP.NET", `\bWebApplication\.Create|^using Microsoft\.AspNetCore\.(?:Builder|Hosting|Mvc)\b`},
+	".ex":    {"Elixir", `\buse (?:Phoenix\.Endpoint|Plug\.Router)\b|\b(?:Plug\.Cowboy|Bandit)\b`},
+	".clj":   {"Clojure", `\b(?:ring\.adapter|org\.httpkit\.server|io\.pedestal\.http)\b`},
+	".scala": {"Scala", `^import (?:play\.api\.mvc|org\.http4s\.\w*\.?server|(?:akka|org\.apache\.pekko)\.http\.scaladsl\.server)\b`},
+}
+
+// howToRun returns what makes the server code of a language run. Only some languages have a generated Dockerfile.
+func howToRun(language string, names []string) string {
+	deno := language == "Node.js" && slices.Contains(names, "deno.json") && !slices.Contains(names, "package.json")
+	if deno || !slices.Contains([]string{"PHP", "Java", "Kotlin", "Ruby", "Python", "Go", "Node.js", "Rust"}, language) {
+		return "add a Dockerfile"
+	}
+	return useAuto
 }
 
 var (
@@ -64,7 +81,7 @@ func SiteDoubt(files Files) (*Doubt, error) {
 	for _, name := range suspects {
 		if code := serverCode[extension(name)]; isServerCode(name, texts[name], links) {
 			return &Doubt{fsm.ShapeFiles, "a static site publishes the source code of " + errs.ClipTo(name, 200) + ", which is " + code.language + " code for a server",
-				"to run the application, " + useAuto + publish + ". To publish the site without that code, list it in .kontikiignore"}, nil
+				"to run the application, " + howToRun(code.language, names) + publish + ". To publish the site without that code, list it in .kontikiignore"}, nil
 		}
 	}
 	index := texts["index.html"] + texts["index.htm"]
@@ -112,11 +129,13 @@ func suspectFiles(names []string) (suspects, pages []string) {
 	return suspects[:min(len(suspects), maxSuspects)], append(index, pages[:min(len(pages), maxSuspects)]...)
 }
 
-// words returns the folders of a path and its file name without extensions. The folders of a Java package are omitted.
+// words returns the folders of a path and its file name without extensions. The folders of a JVM package are omitted.
 func words(name string) []string {
 	name = strings.ToLower(name)
-	if dir, _, ok := strings.Cut(name, "/java/"); ok {
-		name = path.Join(dir, path.Base(name))
+	for _, root := range []string{"/java/", "/kotlin/", "/scala/"} {
+		if dir, _, ok := strings.Cut(name, root); ok {
+			name = path.Join(dir, path.Base(name))
+		}
 	}
 	all := strings.Split(name, "/")
 	all[len(all)-1], _, _ = strings.Cut(all[len(all)-1], ".")

@@ -43,6 +43,15 @@ func TestSiteDoubt(t *testing.T) {
 		{tree{"package.json": "{}", "src/server/db.ts": "import Fastify from 'fastify'"}, "db.ts"},
 		{tree{"api/hello.js": "export default async function (req, res) {}"}, "hello.js"},
 		{tree{"src/main/java/com/example/demo/App.java": "@SpringBootApplication"}, "App.java, which is Java"},
+		{tree{"src/main/kotlin/com/example/App.kt": "import io.ktor.server.engine.*"}, "App.kt, which is Kotlin"},
+		{tree{"src/main.rs": "use axum::Router;"}, "main.rs, which is Rust"},
+		{tree{"Program.cs": "var builder = WebApplication.CreateBuilder(args);"}, "Program.cs, which is ASP.NET"},
+		{tree{"lib/router.ex": "  use Plug.Router"}, "router.ex, which is Elixir"},
+		{tree{"src/core.clj": "(:require [ring.adapter.jetty])"}, "core.clj, which is Clojure"},
+		{tree{"app/Home.scala": "import play.api.mvc._"}, "Home.scala, which is Scala"},
+		{tree{"cgi-bin/mail.pl": "use CGI;"}, "mail.pl, which is Perl"},
+		{tree{"cgi-bin/count.cgi": "#!/bin/sh"}, "count.cgi"},
+		{tree{"login.asp": ""}, "login.asp"},
 		{tree{"index.html": "---\nlayout: home\n---\n"}, "Jekyll"},
 		{tree{"_config.yml": "", "_posts/a.md": ""}, "Jekyll"},
 		{tree{".eleventy.js": ""}, "Eleventy"},
@@ -57,6 +66,7 @@ func TestSiteDoubt(t *testing.T) {
 		{tree{"hello.php": "<?php", "app.py": flask, "index.html": `<a download href="hello.php"><a href="./app.py">`}, ""},
 		{tree{"package.json": "{}", "index.html": module, "main.js": "import a from './a.js'\nimport 'https://cdn.example/b'\nimport c from './c.css' with {type: 'css'}"}, ""},
 		{tree{"package.json": "{}", "index.html": `<script type="importmap">` + module, "main.js": "import 'three'"}, ""},
+		{tree{"src/lib.rs": "use wasm_bindgen::prelude::*;", "Player.cs": "using UnityEngine;", "index.cgi": "<html>"}, ""},
 		{tree{"Hello.java": "class Hello {}"}, ""},
 		{tree{"_config.yml": "theme: minima"}, ""},
 		{tree{"hugo.toml": "", "content/a.md": "", "index.html": `<meta name="generator" content="Hugo">`}, ""},
@@ -66,6 +76,15 @@ func TestSiteDoubt(t *testing.T) {
 		doubt, err := SiteDoubt(files)
 		if err != nil || (doubt == nil) != (tt.want == "") || doubt != nil && !strings.Contains(doubt.finding, tt.want) {
 			t.Errorf("%v: got %+v, %v; want %q", tt.files, doubt, err, tt.want)
+		}
+	}
+}
+
+func TestSiteDoubtSuggestsOnlyBuildsThatExist(t *testing.T) {
+	for name, want := range map[string]string{"send.php": "--build-auto", "Default.aspx": "add a Dockerfile", "main.ts": "add a Dockerfile"} {
+		doubt, err := SiteDoubt(&siteFiles{texts: map[string]string{"index.html": "", "deno.json": "", name: "Deno.serve(handle)"}})
+		if err != nil || doubt == nil || !strings.Contains(doubt.hint, want) {
+			t.Errorf("%s: got %+v, %v; want %q", name, doubt, err, want)
 		}
 	}
 }
