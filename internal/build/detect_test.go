@@ -147,7 +147,7 @@ func TestOnlyANewProjectGetsAVolumeForSQLite(t *testing.T) {
 		t.Errorf("a new project has %s", got)
 	}
 	log.DeployImage(t, "p", "n1", fsm.DefaultSpec())
-	if got := inspect(); !strings.Contains(got, "kontiki volume import p storage storage.tar") {
+	if got := inspect(); !strings.Contains(got, "kontiki volume import p storage ~/p-app-storage.tar") {
 		t.Errorf("a live project has %s", got)
 	}
 }

@@ -18,6 +18,7 @@ type store struct {
 	file    string // the name of a database in dir; "" if the data is the whole directory
 	setting string // the setting that selects the place
 	unless  string // a variable that may select another place, or ""
+	driver  bool   // unless selects the kind of database, and may select SQLite
 	hasCode bool   // a volume at dir would hide the code of later deployments
 }
 
@@ -26,21 +27,28 @@ var codeExtensions = strings.Fields(".py .rb .rake .php .js .mjs .ts .sh .sql .e
 
 // addStore records a store whose dir is absolute, or relative to the application.
 func (p *project) addStore(s store) {
+	root := appDir
+	if p.workspace != "" {
+		root = path.Join(appDir, relative(p.workspace, p.dir))
+	}
 	if !path.IsAbs(s.dir) {
-		s.dir = path.Join(appDir, s.dir)
+		s.dir = path.Join(root, s.dir)
 	}
 	s.dir = path.Clean(s.dir)
-	name, inApp := strings.CutPrefix(s.dir, appDir+"/")
+	name, inApp := strings.CutPrefix(s.dir, root+"/")
 	_, overridden := p.spec.Env[s.unless]
 	switch {
-	case overridden, !plainWord.MatchString(path.Join(s.dir, s.file)), len(s.dir) > 100, len(p.stores) >= 8, within(s.dir, "/tmp"), within(s.dir, "/dev"):
+	case overridden && !s.driver, !plainWord.MatchString(path.Join(s.dir, s.file)), len(s.dir) > 100, len(p.stores) >= 8, within(s.dir, "/tmp"), within(s.dir, "/dev"):
+		return
+	case overridden: // its value is encrypted
+		p.because("if %s is sqlite, %s needs a volume: %s must name a file on one, or the data is lost when the container is replaced", s.unless, s.what, s.setting)
 		return
 	case inApp:
 		s.hasCode = s.hasCode || p.holdsCode(name)
 	default: // the image's own directories are left alone
 		s.hasCode = !slices.ContainsFunc([]string{"/data", "/srv", "/mnt", "/var/data", "/storage", "/media"}, func(dir string) bool { return within(s.dir, dir) })
 	}
-	if !slices.ContainsFunc(p.stores, func(o store) bool { return o.dir == s.dir && o.what == s.what }) {
+	if !slices.ContainsFunc(p.stores, func(o store) bool { return o.dir == s.dir && o.what == s.what && (!s.hasCode || o.file == s.file) }) {
 		p.stores = append(slices.Clip(p.stores), s)
 	}
 }
@@ -172,14 +180,24 @@ func (p *Plan) dataWarning(s store) string {
 		container += "/" + p.Processes[0].Name
 	}
 	problem += ", including by this deployment. To keep it: "
+	archive := s.archive(project)
 	if !s.hasCode {
-		return problem + fmt.Sprintf("(1) before you deploy, run kontiki exec %[1]s -- tar -cC %[2]s . >%[3]s.tar; (2) %[4]s and deploy; (3) run kontiki volume import %[5]s %[3]s %[3]s.tar",
-			container, s.dir, name, add(name, s.dir), project)
+		return problem + fmt.Sprintf("(1) before you deploy, run kontiki exec %[1]s -- tar -cC %[2]s . >%[6]s; (2) %[4]s and deploy; (3) run kontiki volume import %[5]s %[3]s %[6]s",
+			container, s.dir, name, add(name, s.dir), project, archive)
 	}
 	save, unpack := fmt.Sprintf("sh -c 'cd %s && tar -c %s*'", s.dir, s.file), "tar -xC /data" // the pattern includes the write-ahead log
 	if s.file == "" {
 		save, unpack = "tar -cC "+s.dir+" .", "tar -x --one-top-level=uploads -C /data"
 	}
-	return problem + fmt.Sprintf("(1) before you deploy, run kontiki exec %[1]s -- %[2]s >data.tar; (2) %[3]s and deploy; (3) run kontiki exec -i %[1]s -- %[4]s <data.tar; (4) set %[5]s to %[6]s and deploy",
-		container, save, add("data", "/data"), unpack, s.setting, target)
+	return problem + fmt.Sprintf("(1) before you deploy, run kontiki exec %[1]s -- %[2]s >%[7]s; (2) %[3]s and deploy; (3) run kontiki exec -i %[1]s -- %[4]s <%[7]s; (4) set %[5]s to %[6]s and deploy",
+		container, save, add("data", "/data"), unpack, s.setting, target, archive)
+}
+
+// archive suggests where to save a store. Each has its own file, outside the source, which the next deployment could publish.
+func (s store) archive(project string) string {
+	name := s.dir
+	if s.hasCode {
+		name = path.Join(name, s.file)
+	}
+	return "~/" + project + strings.ReplaceAll(name, "/", "-") + ".tar"
 }

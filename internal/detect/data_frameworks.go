@@ -112,7 +112,7 @@ func (p *project) findRailsData() {
 func (p *project) findLaravelData() {
 	_, moved := p.spec.Env["DB_DATABASE"]
 	if config := p.read("config/database.php"); !moved && find(`^\s*["']default["']\s*=>.*["'](sqlite)["']`, config) != "" {
-		p.addStore(store{what: sqliteData, dir: "database", file: "database.sqlite", setting: "the variable DB_DATABASE", unless: "DB_CONNECTION"})
+		p.addStore(store{what: sqliteData, dir: "database", file: "database.sqlite", setting: "the variable DB_DATABASE", unless: "DB_CONNECTION", driver: true})
 	}
 	remote := find(`^\s*["']default["']\s*=>.*["'](s3)["']`, p.read("config/filesystems.php")) != ""
 	if !remote && (p.mentions(`Storage::|->store(?:Publicly)?(?:As)?\(|FileUpload::`, "routes/*.php", "app/Http/Controllers/*.php", "app/Http/Controllers/*/*.php", "app/*/*.php", "app/*/*/*.php") ||
@@ -128,7 +128,7 @@ func (p *project) findStrapiData() {
 	config := p.read(p.first("config/database.ts", "config/database.js"))
 	if find(`DATABASE_CLIENT["'], *["'](sqlite)`, config) != "" {
 		if file := find(`DATABASE_FILENAME["'], *["']([\w./-]+)`, config); file != "" {
-			p.addStore(store{what: sqliteData, dir: path.Dir(file), file: path.Base(file), setting: "the variable DATABASE_FILENAME", unless: "DATABASE_CLIENT"})
+			p.addStore(store{what: sqliteData, dir: path.Dir(file), file: path.Base(file), setting: "the variable DATABASE_FILENAME", unless: "DATABASE_CLIENT", driver: true})
 		}
 	}
 	if find(`(provider-upload-)`, strings.ReplaceAll(p.read("package.json"), "provider-upload-local", "")) == "" {

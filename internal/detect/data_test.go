@@ -52,6 +52,8 @@ func TestDataGetsAVolumeOrAWarning(t *testing.T) {
 		"disposable":            {railsSQLite + files("kontiki.yaml", "image_volumes: fresh"), []string{none, lost}},
 		"Strapi": {files("package.json", `{"dependencies": {"@strapi/strapi": "5"}}`, "config/database.ts", "env('DATABASE_CLIENT', 'sqlite')\nenv('DATABASE_FILENAME', '.tmp/data.db')"),
 			[]string{"keeps the SQLite database in /app/.tmp", "keeps the uploaded files in /app/public/uploads", lost}},
+		"Strapi in a workspace": {files("package.json", `{"workspaces": ["cms"]}`, "cms/package.json", `{"dependencies": {"@strapi/strapi": "5"}}`),
+			[]string{`VOLUME ["/app/cms/public/uploads"]`}},
 		"committed database":   {files("index.php", "", "data/shop.sqlite", "SQLite format 3\x00"), []string{none, "no volume keeps the SQLite database in /app/data/shop.sqlite"}},
 		"another kind of file": {files("index.php", "", "Thumbs.db", "x"), []string{none, lost}},
 		"Laravel":              {laravelFiles, []string{none, "unless DB_CONNECTION is set", "DB_DATABASE to /data/database.sqlite"}},
@@ -102,10 +104,12 @@ func TestLiveProjectKeepsItsVolumes(t *testing.T) {
 		volume  bool
 		warning string
 	}{
-		"without a volume": {railsSQLite, without, false, "kontiki exec shop -- tar -cC /app/storage . >storage.tar"},
-		"beside code":      {djangoWith(`BASE_DIR / "db.sqlite3"`, ""), without, false, "tar -c db.sqlite3*"},
-		"with a volume":    {railsSQLite, with, true, ""},
-		"code was added":   {railsSQLite + files("storage/seed.rb", ""), with, true, ""},
+		"without a volume": {railsSQLite, without, false, "kontiki exec shop -- tar -cC /app/storage . >~/shop-app-storage.tar"},
+		"two databases": {railsFiles + files("db/schema.rb", "", "config/database.yml", "production:\n  a:\n    database: db/a.sqlite3\n  b:\n    database: db/b.sqlite3"),
+			without, false, "tar -c b.sqlite3*' >~/shop-app-db-b.sqlite3.tar"},
+		"beside code":    {djangoWith(`BASE_DIR / "db.sqlite3"`, ""), without, false, "tar -c db.sqlite3*' >~/shop-app-db.sqlite3.tar"},
+		"with a volume":  {railsSQLite, with, true, ""},
+		"code was added": {railsSQLite + files("storage/seed.rb", ""), with, true, ""},
 	} {
 		plan := detectCase(t, c.input, fsm.DefaultSpec()).Replacing(c.live)
 		warnings := strings.Join(plan.Warnings, "\n")
@@ -122,8 +126,8 @@ func TestLiveProjectKeepsItsVolumes(t *testing.T) {
 func TestVariableSelectsAnotherDatabase(t *testing.T) {
 	spec := fsm.DefaultSpec()
 	spec.Env = map[string]fsm.Sealed{"DB_CONNECTION": {}}
-	if plan := detectCase(t, laravelFiles, spec); len(plan.Warnings) > 0 {
-		t.Errorf("got %q", plan.Warnings)
+	if plan := detectCase(t, laravelFiles, spec); len(plan.Warnings) > 0 || !strings.Contains(strings.Join(plan.Reasons, "\n"), "if DB_CONNECTION is sqlite") {
+		t.Errorf("got %q, %q", plan.Warnings, plan.Reasons)
 	}
 }
 
