@@ -154,7 +154,7 @@ func (s *State) FixTargets(d *Deployment) *errs.Error {
 	if err := s.CheckHostRights(d); err != nil { // rollbacks also pass through here, so they cannot bypass this check
 		return err
 	}
-	if err := s.checkFailoverOf(d); err != nil {
+	if err := cmp.Or(s.checkSharedBridge(d), s.checkFailoverOf(d)); err != nil {
 		return err
 	}
 	if !d.IsChild() {

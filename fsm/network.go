@@ -3,6 +3,8 @@ package fsm
 import (
 	"maps"
 	"slices"
+
+	"kontiki/errs"
 )
 
 // NetworkState holds the addresses and keys of the project networks; from Level8 on.
@@ -121,6 +123,16 @@ func (t *tx) isolate(d *Deployment) {
 	if d.IsImage() && t.state().IsolatesByDefault(d) {
 		d.Spec.Network.Private = true
 	}
+}
+
+// checkSharedBridge keeps someone with rights on one project from moving it to the bridge, where it could reach the others.
+func (s *State) checkSharedBridge(d *Deployment) *errs.Error {
+	if !s.Settings().IsolateProjects || !d.Spec.Network.Shared || !d.OnSharedBridge() || s.ClusterWide(d) || s.ActiveOf(s.Project(d.Project)).OnSharedBridge() ||
+		!slices.ContainsFunc(s.SharedBridgeProjects(), func(name string) bool { return name != d.Project }) {
+		return nil
+	}
+	return errs.New(errs.Policy, "project %q cannot join the shared bridge, where it could reach other projects", d.Project).WithField("network.private").
+		WithHint("remove network.private: false, or deploy once with the deployer role for the whole cluster")
 }
 
 // SharedBridgeProjects returns the sorted names of the projects that have, or are about to have, a container on the default bridge.

@@ -21,11 +21,24 @@ func TestIsolateProjects(t *testing.T) {
 	put := fsm.SettingsPut{From: l.State().Cluster().ModifyIndex, Settings: l.State().Settings()}
 	put.Settings.IsolateProjects = true
 	l.Must(t, put)
+	// toBridge deploys with network.private set to false, and returns the resulting status.
+	toBridge := func(project string, clusterWide bool) fsm.Status {
+		id := fsm.NewID()
+		l.Must(t, fsm.DeploymentCreate{ID: id, Project: project, Create: true, Spec: shared, ClusterWide: clusterWide,
+			Source: fsm.Source{Type: fsm.SourceImage, Image: &fsm.Image{Reference: "registry.example.org/app:1"}}},
+			fsm.DeploymentStart{ID: id, Builder: "n1", Targets: []string{"n1"}})
+		l.FinishImage(t, id, "n1")
+		return l.State().Deployment(id).Status
+	}
+	got := []fsm.Status{toBridge("back", false), toBridge("back", true), toBridge("back", false)}
+	if !slices.Equal(got, []fsm.Status{fsm.StatusFailed, fsm.StatusActive, fsm.StatusActive}) {
+		t.Errorf("moving to the bridge with rights on the project, on the cluster, and on the project again: %v", got)
+	}
 	for i, step := range []struct {
 		project string
 		spec    fsm.Spec
 		want    bool
-	}{{"old", plain, false}, {"new", plain, true}, {"new", plain, true}, {"new", shared, false}, {"new", plain, true}} {
+	}{{"old", plain, false}, {"new", plain, true}, {"new", plain, true}, {"back", plain, true}} {
 		if got := isolated(step.project, step.spec); got != step.want {
 			t.Errorf("step %d: project %s is isolated: %v", i, step.project, got)
 		}

@@ -9,7 +9,7 @@ import (
 // Shape describes how a deployment runs its source. Where a source is ambiguous, a live project keeps its shape, and the
 // deployment of a new project requires a setting.
 type Shape struct {
-	Kind ShapeKind `json:"kind,omitempty"` // "" if nothing is deployed
+	Kind ShapeKind `json:"kind,omitempty"` // "" if nothing is deployed, or a site whose folder a setting selects
 	// Route is the SERVICE:PORT that serves a Compose application's URL, or "".
 	Route string `json:"route,omitempty"`
 	// Ports are the ports that a Compose application publishes.
@@ -22,7 +22,7 @@ type ShapeKind string
 // The values of ShapeKind.
 const (
 	ShapeFiles   ShapeKind = "files"   // a site that publishes the whole source
-	ShapeBuilt   ShapeKind = "built"   // an image, the processes of a Procfile, or a site that publishes only a build's output
+	ShapeBuilt   ShapeKind = "built"   // an image, the processes of a Procfile, or a site from a detected build
 	ShapeCompose ShapeKind = "compose" // the services of a compose file
 )
 
@@ -33,7 +33,10 @@ func (s *State) Shape(d *Deployment) Shape {
 		return Shape{}
 	case d.hasNamedServices():
 		return s.servicesShape(d)
-	case d.Artifact != nil && !d.IsImage() && d.Artifact.Content == d.Source.Digest && path.Clean(d.Spec.Build.Output) == ".":
+	case d.Artifact == nil || d.IsImage():
+	case path.Clean(d.Spec.Build.Output) != ".": // without that setting, there is no telling what to publish
+		return Shape{}
+	case d.Artifact.Content == d.Source.Digest:
 		return Shape{Kind: ShapeFiles}
 	}
 	return Shape{Kind: ShapeBuilt}

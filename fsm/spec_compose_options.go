@@ -32,10 +32,8 @@ var (
 	profileForm = regexp.MustCompile(`^(\*|[A-Za-z0-9][A-Za-z0-9_.-]{0,62})$`)
 )
 
-// IsSet reports whether any option is set.
-func (c ComposeOptions) IsSet() bool {
-	return len(c.Files)+len(c.Profiles)+len(c.Route)+len(c.Pull) > 0
-}
+// IsSet reports whether an option selects a Compose application. Pull does not.
+func (c ComposeOptions) IsSet() bool { return len(c.Files)+len(c.Profiles)+len(c.Route) > 0 }
 
 // RouteTarget returns the service and the port in Route. Either may be the zero value.
 func (c ComposeOptions) RouteTarget() (service string, port int) {

@@ -4,6 +4,8 @@ import (
 	"context"
 	"fmt"
 	"net/http"
+	"net/http/httptest"
+	"slices"
 	"strconv"
 	"strings"
 	"sync/atomic"
@@ -51,5 +53,31 @@ func TestLateAndForeignPushesAreIgnored(t *testing.T) {
 		if status != tt.want || (answer.Deployment != "") != (tt.want == http.StatusAccepted) {
 			t.Errorf("%s: got %d %+v %+v, want %d", tt.name, status, answer, e, tt.want)
 		}
+	}
+}
+
+func TestAPushIsDeployedAfterItsSenderGivesUp(t *testing.T) {
+	ctx, giveUp := context.WithCancel(t.Context())
+	defer giveUp()
+	commit := strings.Repeat("a", 40)
+	g := newGroup(t, 1, func(d *httpapi.Deps) {
+		d.BranchHead = func(ctx context.Context, _ string, _ fsm.Git) (string, error) {
+			giveUp()
+			return commit, ctx.Err()
+		}
+	})
+	g.must(t, fsm.ProjectCreate{Name: "app"})
+	if _, err := g.client(t, adminSecret, 0).SetHook(t.Context(), "app", api.HookSet{Git: fsm.Git{URL: "https://git.example.org/team/app.git", Ref: "main"}, Secret: hookSecret}); err != nil {
+		t.Fatal(err)
+	}
+	body := fmt.Sprintf(`{"ref":"refs/heads/main","after":%q,"repository":{"full_name":"team/renamed"}}`, commit)
+	r := httptest.NewRequestWithContext(ctx, http.MethodPost, g.replicas[0].url+"/hooks/app", strings.NewReader(body))
+	for header := range slices.Chunk(github(body, "1"), 2) {
+		r.Header.Set(header[0], header[1])
+	}
+	w := httptest.NewRecorder()
+	g.replicas[0].http.Config.Handler.ServeHTTP(w, r)
+	if w.Code != http.StatusAccepted || ctx.Err() == nil {
+		t.Errorf("got %d %s", w.Code, w.Body)
 	}
 }

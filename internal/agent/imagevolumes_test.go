@@ -31,7 +31,7 @@ func TestNextDeploymentAdoptsImageVolumes(t *testing.T) {
 		s.wantRunning(2)
 		s.wantVolumes("shop/image.data of " + id(1))
 		s.wantLog(2, fsm.PhasePullingSource, "the image declares volumes at /data: their data is kept across deployments; the old container is stopped before the new one starts, and is given 10s to exit (stop_grace)")
-		s.wantLog(2, fsm.PhasePullingSource, "the volumes hide any files that newer images add at these paths; to use the image's files instead, set image_volumes: fresh")
+		s.wantLog(2, fsm.PhasePullingSource, "the volumes hide any files that newer images add at these paths; to discard their data and use the image's files, set image_volumes: fresh")
 		s.wantLog(2, fsm.PhaseCopyingFiles, "stopping the container of deployment "+id(1)+" first")
 		s.disk.set(func() {
 			if s.disk.overlapped["shop"] {

@@ -181,12 +181,13 @@ func (a application) existing(state *fsm.State, service string) compose.Existing
 	if !state.Has(feature.ComposeSemantics) {
 		return compose.Existing{OneShot: true, Restarts: true, PlainFiles: true}
 	}
+	// A preview has the project's variables, and only one-shot services are kept from reaching the production database.
 	live := a.liveService(state, service)
 	if live == nil {
-		return compose.Existing{}
+		return compose.Existing{OneShot: a.d.Preview}
 	}
 	c := live.Spec.Container.Options()
-	return compose.Existing{OneShot: live.OneShot, Restarts: !c.MayFinish && !live.OneShot, PlainFiles: c.Files != "" && !c.ExactFiles}
+	return compose.Existing{OneShot: live.OneShot || a.d.Preview && c.AwaitExit, Restarts: !c.MayFinish && !live.OneShot, PlainFiles: c.Files != "" && !c.ExactFiles}
 }
 
 // liveService returns the first workload of a service of the project's live deployment, or nil.

@@ -130,6 +130,20 @@ func TestAPreviewHasNoLinksOrPublishedPorts(t *testing.T) {
 	}
 }
 
+func TestAPreviewIsolatesATaskThatDoesNotRestart(t *testing.T) {
+	tree := map[string]string{"compose.yaml": `services: {task: {image: a, restart: "no", command: rake db:seed}, web: {image: a, ports: ["80:80"]}}`}
+	log := composeCluster(t)
+	for range 2 { // without and with a live deployment
+		d := uploadOf(t, "", nil)
+		live := declareIn(t, log, d, tree, nil).Services
+		d.Preview = true
+		if preview := declareIn(t, log, d, tree, nil).Services; live[0].OneShot || !preview[0].OneShot {
+			t.Errorf("the task is one-shot: %t when live, %t in a preview", live[0].OneShot, preview[0].OneShot)
+		}
+		log.DeployServices(t, "p", "n1", fsm.DefaultSpec(), live...)
+	}
+}
+
 func TestPassthroughRestartsNothingAndIsNotForPreviews(t *testing.T) {
 	tree := maps.Clone(shopTree)
 	tree["compose.yaml"] = strings.Replace(tree["compose.yaml"], "links: [other]", "links: [other], routes: [{host: tls.example.org, passthrough: true}]", 1)

@@ -202,7 +202,7 @@ func planKept(b *lines, plan api.Plan) {
 	} else {
 		b.add(Note, "the data in %s is kept only if the new image declares a VOLUME at the same path. If the path has changed, the deployment fails", paths)
 	}
-	b.add(Note, "existing volume data is mounted over the image's files at these paths; to use the image's files, set image_volumes: fresh")
+	b.add(Note, "existing volume data is mounted over the image's files at these paths; to discard that data and use the image's files, set image_volumes: fresh")
 }
 
 // planUnread warns of possible downtime when the project file has not been read yet.

@@ -82,7 +82,7 @@ func TestRenderPlan(t *testing.T) {
   - stop the container of deployment #1 on n1 first (grace period 10s), because it stores data in /data, /srv
   ! app is unavailable until the new container is healthy (at most 1m30s)
     the data in /data, /srv is kept only if the new image declares a VOLUME at the same path. If the path has changed, the deployment fails
-    existing volume data is mounted over the image's files at these paths; to use the image's files, set image_volumes: fresh
+    existing volume data is mounted over the image's files at these paths; to discard that data and use the image's files, set image_volumes: fresh
   + run deployment #4 on n1
   ~ replace #1 (v1)
 `},
@@ -90,7 +90,7 @@ func TestRenderPlan(t *testing.T) {
 			upload.Content{Image: &fsm.Image{Reference: "db:2"}}, `Plan for project app:
   + pull image db:2
     the data in /data is kept only if the new image declares a VOLUME at the same path. If the path has changed, the deployment fails
-    existing volume data is mounted over the image's files at these paths; to use the image's files, set image_volumes: fresh
+    existing volume data is mounted over the image's files at these paths; to discard that data and use the image's files, set image_volumes: fresh
   + run deployment #4 on n1
   ~ replace #1 (v1), which stays live until the new deployment is ready
 `},

@@ -12,8 +12,8 @@ import (
 	"kontiki/internal/forge"
 )
 
-// branchHeadTimeout leaves time to respond: GitHub and GitLab wait for 10 seconds, and Gitea for 5.
-const branchHeadTimeout = 4 * time.Second
+// branchHeadTimeout may exceed the sender's patience: GitHub and GitLab wait for 10 seconds, and Gitea for 5.
+const branchHeadTimeout = 30 * time.Second
 
 // strayPush returns why a push must not be deployed, or "". Deliveries arrive in any order, and an organization's webhook sends
 // those of all its repositories. If a push names another repository or does not continue from the commit that was deployed last,

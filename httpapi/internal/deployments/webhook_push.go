@@ -2,6 +2,7 @@ package deployments
 
 import (
 	"bytes"
+	"context"
 	"crypto/rand"
 	"crypto/sha256"
 	"encoding/hex"
@@ -49,6 +50,10 @@ func (s *Handlers) ReceiveWebhook(c *rest.Call) error {
 	if d.IsPullRequest() {
 		return s.pullRequest(c, d, hook)
 	}
+	// Git servers give up early and may not redeliver, so the push is processed even if its sender disconnects.
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(c.Request.Context()), 2*branchHeadTimeout)
+	defer cancel()
+	c.Request = c.Request.WithContext(ctx)
 	push, why, err := d.Push(hook)
 	if push.Project = project; err == nil && why == "" {
 		why, err = s.strayPush(c, hook, push)
