@@ -20,6 +20,7 @@ type store struct {
 	unless  string // a variable that may select another place, or ""
 	driver  bool   // unless selects the kind of database, and may select SQLite
 	hasCode bool   // a volume at dir would hide the code of later deployments
+	guessed bool   // the place was found by searching the code, which is too uncertain to add a volume
 }
 
 // codeExtensions are those of the files that must come from the image, not from a volume.
@@ -112,7 +113,7 @@ func (p *Plan) placeData() {
 		case slices.ContainsFunc(p.volumes, covers):
 		case single && p.liveVolume(s) != "":
 			p.volumes = append(p.volumes, p.liveVolume(s))
-		case single && p.live == nil && !s.hasCode:
+		case single && p.live == nil && !s.hasCode && !s.guessed:
 			p.volumes = append(p.volumes, s.dir)
 		default:
 			p.Warnings = append(p.Warnings, p.dataWarning(s))
@@ -170,6 +171,8 @@ func (p *Plan) dataWarning(s store) string {
 	switch {
 	case p.spec.Replicas != 1 && p.spec.Replicas != fsm.ReplicasAuto:
 		return problem + ", and each replica has its own copy. Use a database server or object storage, or one replica with a volume"
+	case p.live == nil && s.hasCode && s.guessed:
+		return fmt.Sprintf("%s. To keep it, %s and set %s to %s", problem, add("data", "/data"), s.setting, target)
 	case p.live == nil && s.hasCode:
 		return fmt.Sprintf("%s. A volume there would hide code, so %s and set %s to %s", problem, add("data", "/data"), s.setting, target)
 	case p.live == nil, p.liveVolume(s) != "":

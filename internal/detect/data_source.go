@@ -9,14 +9,14 @@ import (
 	"kontiki/fsm"
 )
 
-// Limits on the search for a database, which keep its time independent of the project's size.
+// Limits on the search for data, which keep its time independent of the project's size.
 const (
 	maxListedEntries = 1500
 	maxSearchedFiles = 60
 )
 
 var (
-	searchedExtensions = strings.Fields(".js .mjs .cjs .ts .py .rb .php .go .rs .prisma .properties .yaml .yml .toml")
+	searchedExtensions = strings.Fields(".js .mjs .cjs .ts .py .rb .php .go .rs .java .prisma .properties .yaml .yml .toml")
 	// unsearchedDirs hold files for browsers, or generated ones.
 	unsearchedDirs = strings.Fields("static assets images img dist target migrations locales")
 )
@@ -24,23 +24,27 @@ var (
 // sqliteFile matches the path of a database in a string or a URL.
 const sqliteFile = `(?:["'\x60](?:file:)?|sqlite3?:(?:///?)?)([\w./-]{0,100}\w\.(?:db|sqlite3?))(?:["'\x60?]|\s*$)`
 
-// findOtherDatabase looks for SQLite in a project whose framework has no known setting for it.
-func (p *project) findOtherDatabase() {
+// findOtherData looks for SQLite and uploads in a project whose framework has no known settings for them.
+func (p *project) findOtherData() {
 	if p.output != "" || slices.ContainsFunc(p.names, func(name string) bool { return slices.Contains([]string{"Django", "Rails", "Laravel", "Strapi"}, name) }) {
 		return
 	}
 	var sources []string
+	committed := false
 	for _, name := range p.nearestFiles() {
 		switch ext := extension(name); {
 		case slices.Contains(searchedExtensions, ext):
 			sources = append(sources, name)
-		case (ext == ".db" || strings.HasPrefix(ext, ".sqlite")) && string(p.head(name, 16)) == "SQLite format 3\x00":
+		case !committed && (ext == ".db" || strings.HasPrefix(ext, ".sqlite")) && string(p.head(name, 16)) == "SQLite format 3\x00":
 			// It gets no volume, which would hide later versions of a database that is only read.
 			p.addStore(store{what: sqliteData, dir: path.Dir(name), file: path.Base(name), setting: "the database's path", hasCode: true})
-			return
+			committed = true
 		}
 	}
-	p.reportNamedDatabases(sources[:min(len(sources), maxSearchedFiles)])
+	sources = sources[:min(len(sources), maxSearchedFiles)]
+	if p.findUploads(sources); !committed {
+		p.reportNamedDatabases(sources)
+	}
 }
 
 // reportNamedDatabases warns about the SQLite files that the sources name and no volume keeps. It adds no volume, because the

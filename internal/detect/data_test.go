@@ -150,3 +150,51 @@ func FuzzDjangoPath(f *testing.F) {
 		}
 	})
 }
+
+func TestUploadDirectoryGetsAWarning(t *testing.T) {
+	const silent = "!uploaded files"
+	node := func(name, code string) string {
+		return nodeFiles("multer", "start", "node app.js") + files(name, "const multer = require('multer')\n"+code)
+	}
+	flask := func(code string) string {
+		return files("requirements.txt", "flask", "app.py", "app = Flask(__name__)\n"+code)
+	}
+	photos := node("app.js", "multer({ dest: './public/photos/' })")
+	checkCases(t, map[string]productionCase{
+		"multer":        {photos, []string{"warning: no volume keeps the uploaded files in /app/public/photos,", `["photos:/app/public/photos"]`, "!VOLUME"}},
+		"after the fix": {photos + files("kontiki.yaml", `volumes: ["photos:/app/public/photos"]`), []string{silent}},
+		"beside code":   {photos + files("public/photos/a.js", ""), []string{"set the upload directory in app.js to /data/uploads"}},
+		"callback":      {node("lib/a.js", "multer.diskStorage({ destination: (req, file, cb) => {\n cb(null, path.join(__dirname, '..', 'files'))\n}})"), []string{"files in /app/files,"}},
+		"temporary":     {node("app.js", "multer({ dest: '/tmp/uploads' })"), []string{silent}},
+		"routes":        {node("app.js", "app.post('/uploads', save)\n// multer({ dest: 'uploads' })\nconst uploadLocation = 'https://example.org/a'"), []string{silent}},
+		"Flask":         {flask("app.config['UPLOAD_FOLDER'] = os.path.join('static', 'img')"), []string{"files in /app/static/img,"}},
+		"variable":      {flask("UPLOAD_FOLDER = os.getenv('FILES', 'uploads')"), []string{"unless FILES is set", "files in /app/uploads,"}},
+		"unknown base":  {flask("f.save(os.path.join(base, 'uploads', name))"), []string{"app.py to /data/uploads"}},
+		"PHP":           {files("index.php", "", "admin/a.php", `move_uploaded_file($_FILES['f']['tmp_name'], "uploads/$name");`), []string{"files in /app/admin/uploads,"}},
+		"Go":            {files("go.mod", "module a", "main.go", "package main\nos.Create(\"./uploads/\" + name)"), []string{"files in /app/uploads,"}},
+		"Spring Boot":   {files("pom.xml", "spring-boot-maven-plugin", "src/main/resources/application.properties", "file.upload-dir=/home/a/files"), []string{"application.properties to /data/uploads"}},
+	})
+}
+
+func TestUnmetRequirementsGetAWarning(t *testing.T) {
+	media := djangoWith(`":memory:"`, `MEDIA_ROOT = BASE_DIR / "media"`) + files("photos/models.py", "models.ImageField()")
+	const helper = "urlpatterns += static(settings.MEDIA_URL, document_root=settings.MEDIA_ROOT)\n"
+	sqlx := files("Cargo.toml", "[package]\nname = \"a\"\n[dependencies]\nsqlx = \"0.8\"", "src/main.rs", `sqlx::query_as!(A, "")`, "migrations/1.sql", "")
+	checkCases(t, map[string]productionCase{
+		"Django's media":  {media + files("shop/urls.py", helper), []string{"warning: shop/urls.py serves uploads with static()"}},
+		"media is served": {media + files("shop/urls.py", helper+`re_path(r"^media/(?P<path>.*)$", serve)`), []string{"!serves uploads"}},
+		"Rails 4":         {railsFiles + files("Gemfile.lock", "    railties (4.2.6)"), []string{"warning: Gemfile.lock has Rails 4.2.6"}},
+		"Rails 5":         {railsFiles + files("Gemfile.lock", "    railties (5.2.8)"), []string{"!Upgrade Rails"}},
+		"SQLx":            {sqlx, []string{"cargo sqlx prepare", "migrations do not run"}},
+		"SQLx offline":    {sqlx + files(".sqlx/a.json", "{}"), []string{"!cargo sqlx prepare"}},
+	})
+}
+
+func FuzzUploadStore(f *testing.F) {
+	f.Add(`path.join(__dirname, '..', "uploads", name)`)
+	f.Fuzz(func(t *testing.T, expression string) {
+		if s, ok := uploadStore("a.js", expression, false); ok && !strings.Contains(strings.ToLower(s.dir), "upload") {
+			t.Fatalf("%q became %q", expression, s.dir)
+		}
+	})
+}

@@ -136,7 +136,7 @@ func detect(tree *limitedTree, spec fsm.Spec) (*Plan, error) {
 		case err == nil:
 			p.addPrograms()
 			p.findFixedPort()
-			p.findOtherDatabase()
+			p.findOtherData()
 			p.reportOmissions(s, base)
 			return p.plan(spec), nil
 		case !errors.Is(err, errOtherStack):
@@ -144,7 +144,7 @@ func detect(tree *limitedTree, spec fsm.Spec) (*Plan, error) {
 		}
 	}
 	if p := base; p.hasPHPHandlers() && detectPHP(&p) == nil && p.err == nil {
-		if p.findOtherDatabase(); p.err != nil {
+		if p.findOtherData(); p.err != nil {
 			return nil, p.err
 		}
 		return p.plan(spec), nil

@@ -44,6 +44,11 @@ func (p *project) django(manage string, uses func(string) bool) {
 		return
 	}
 	p.checkDjangoSettings(file(cmp.Or(find(settingsModule, p.read(wsgi)), module)) + ".py")
+	if urls := path.Join(dir, top, "urls.py"); find(`^[^#\n]*\b(static)\(\s*settings\.MEDIA_URL`, p.read(urls)) != "" && !strings.Contains(p.read(urls), "<path>") &&
+		slices.ContainsFunc(p.stores, func(s store) bool { return s.what == uploadData }) {
+		p.warn(`%s serves uploads with static(), which does nothing unless DEBUG is set. If they are public, add `+
+			`re_path(r"^media/(?P<path>.*)$", django.views.static.serve, {"document_root": settings.MEDIA_ROOT}) to urlpatterns, with the prefix of MEDIA_URL`, urls)
+	}
 	if strings.Contains(settings, "django.contrib.staticfiles") && find(`^[^#\n]*(?i)(whitenoise|servestatic|dj_static|(?:django_heroku|django_on_heroku)\.settings)`, settings+p.read(wsgi)) == "" {
 		p.serveDjangoStatic(application, uses)
 	}

@@ -38,6 +38,9 @@ func detectRuby(p *project) error {
 	switch {
 	case p.has("config/application.rb") && uses("rails|railties"):
 		p.rails(uses("sprockets|propshaft|sprockets-rails|webpacker|vite_rails") && !strings.Contains(p.read("config/application.rb"), "api_only = true"))
+		if old := find(`^    railties \(([1-4]\.[\d.]+)`, lock); old != "" {
+			p.warn("Gemfile.lock has Rails %s, and the generated build is likely to fail before Rails 5. Upgrade Rails, or add a Dockerfile", old)
+		}
 		start, from = "bundle exec rails server --binding 0.0.0.0 --port $PORT", "Rails"
 	case p.needsStart() && uses("jekyll|github-pages") && p.has("_config.yml"):
 		p.names, p.env = append(p.names, "Jekyll"), append(p.env, "JEKYLL_ENV=production")

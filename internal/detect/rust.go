@@ -72,6 +72,11 @@ func detectRust(p *project) error {
 	}
 	if p.hasDir(".sqlx") {
 		p.buildSetup = append(p.buildSetup, "ENV SQLX_OFFLINE=true")
+	} else if uses("sqlx") && !p.has("sqlx-data.json") && p.mentions(`\bquery(?:_as|_scalar|_file)*!`, "src/*.rs", "src/*/*.rs", "src/*/*/*.rs") {
+		p.warn("the query macros of SQLx need a migrated database to compile. To build without one, run cargo sqlx prepare and commit the .sqlx folder")
+	}
+	if uses("sqlx|diesel") && p.hasDir("migrations") && !p.mentions(`migrate!|embed_migrations!`, "src/*.rs", "src/*/*.rs") {
+		p.noteMigrations()
 	}
 	if p.needsStart() {
 		program, err := p.chooseRustProgram(programs)

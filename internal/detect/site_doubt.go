@@ -202,7 +202,7 @@ func unbuiltBy(names []string, index string, bundled bool) (generator, prepare s
 		return "Hugo", ""
 	case template, has("_config.yml") && !has(".nojekyll") && (hasDir("_posts") || hasDir("_layouts") || hasDir("_drafts")):
 		if !has("Gemfile") {
-			prepare = "add a Gemfile that lists jekyll, and "
+			prepare = "add a Gemfile that lists jekyll and the site's plugins, and "
 		}
 		return "Jekyll", prepare
 	}

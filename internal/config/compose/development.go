@@ -1,6 +1,8 @@
 package compose
 
 import (
+	"io/fs"
+	"path"
 	"regexp"
 	"slices"
 	"strings"
@@ -8,6 +10,8 @@ import (
 
 var developmentServer = regexp.MustCompile(`\b(?:php -S|artisan serve|manage\.py run(?:server(?:_plus)?)?|flask (?:--\S+ (?:[^\s-]\S* )?)*run|fastapi dev|(?:uvicorn|gunicorn)\b[^;&|]* --reload|` +
 	`jekyll serve|ng serve|next dev|nodemon|(?:npm run|bun run|yarn(?: run)?|pnpm(?: run)?) (?:start:)?dev)\b`)
+
+var developmentStage = regexp.MustCompile(`(^|[_.-])dev(elop(ment)?)?$|^dev(elop(ment)?)?[_.-]`)
 
 // warnOfDevelopmentServer points out a compose file that is meant for development, although it runs the application.
 func (s *service) warnOfDevelopmentServer() {
@@ -19,7 +23,18 @@ func (s *service) warnOfDevelopmentServer() {
 	switch server := developmentServer.FindString(strings.Join(slices.Concat(s.in.Entrypoint, s.in.Command), " ")); {
 	case server != "" && s.usesSource():
 		s.warn(s.at(key), "%q runs a development server. Use a production command, %s", server, alternatives)
-	case s.in.Build != nil && slices.Contains([]string{"dev", "develop", "development"}, s.in.Build.Target):
+	case s.in.Build != nil && developmentStage.MatchString(s.in.Build.Target):
 		s.warn(s.at("build", "target"), "the stage %q is meant for development. Build a production stage, %s", s.in.Build.Target, alternatives)
+	}
+}
+
+// noteProductionFile points out a file such as compose.prod.yaml that is beside the first compose file and is not used.
+func (l *loader) noteProductionFile() {
+	first := l.app.Files[0]
+	for _, infix := range []string{".prod", ".production", "-prod", "-production"} {
+		name := strings.TrimSuffix(first, path.Ext(first)) + infix + path.Ext(first)
+		if _, err := fs.Stat(l.tree, name); err == nil && !slices.Contains(l.app.Files, name) {
+			l.note(origin{file: name}, "the file is not used. To apply it, pass -f %s -f %s, or only the second option if the file is complete", first, name)
+		}
 	}
 }

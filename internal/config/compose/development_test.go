@@ -24,8 +24,8 @@ func TestDevelopmentServerIsReported(t *testing.T) {
 }
 
 func TestDevelopmentStageIsReported(t *testing.T) {
-	for target, want := range map[string]bool{"dev": true, "final": false} {
-		app := mustLoad(t, files{"compose.yaml": "services: {web: {build: {context: ., target: " + target + "}}}", "Dockerfile": "FROM a AS dev\nFROM a AS final"}, Options{})
+	for target, want := range map[string]bool{"dev": true, "api-dev": true, "devices": false, "final": false} {
+		app := mustLoad(t, files{"compose.yaml": "services: {web: {build: {context: ., target: " + target + "}}}", "Dockerfile": "FROM a AS " + target}, Options{})
 		equal(t, target, strings.Contains(strings.Join(app.Warnings, "\n"), "is meant for development"), want)
 	}
 }
@@ -36,4 +36,32 @@ func TestDisabledApplicationNamesItsProfiles(t *testing.T) {
 		t.Fatal("an application without enabled services was accepted")
 	}
 	contains(t, err.Error(), "the profiles are: jobs, web")
+}
+
+func TestMountsThatHideCodeAreReported(t *testing.T) {
+	for service, want := range map[string]string{
+		"image: a, volumes: ['./ignored:/www']":             "excludes its files, such as ignored/index.php",
+		"image: a, volumes: ['./ignored:/www:ro']":          "",
+		"image: a, volumes: ['./logs/ignored:/logs']":       "",
+		"image: postgres, volumes: ['./ignored:/database']": "",
+		"build: ./app, volumes: ['./app:/srv']":             "hides what the build has put in /srv",
+	} {
+		app := mustLoad(t, files{"compose.yaml": "services: {web: {" + service + "}, front: {image: b, ports: ['80:80']}}",
+			"ignored/index.php": "a", "logs/ignored/a.log": "a", "app/Dockerfile": "FROM a"}, Options{})
+		warnings := strings.Join(app.Warnings, "\n")
+		contains(t, warnings, want)
+		equal(t, service+": "+warnings, warnings == "", want == "")
+	}
+}
+
+func TestExternalLinkToOwnServiceSuggestsRemoval(t *testing.T) {
+	wantInvalid(t, "services: {web: {image: a, external_links: [db]}, db: {image: b}}", "remove the key")
+}
+
+func TestUnusedProductionFileIsReported(t *testing.T) {
+	f := files{"compose.yaml": "services: {web: {image: a}}", "compose.prod.yaml": "services: {web: {command: serve}}"}
+	contains(t, strings.Join(mustLoad(t, f, Options{}).Notes, "\n"), "pass -f compose.yaml -f compose.prod.yaml")
+	var both Options
+	both.Files = []string{"compose.yaml", "compose.prod.yaml"}
+	equal(t, "reported", strings.Contains(strings.Join(mustLoad(t, f, both).Notes, "\n"), "is not used"), false)
 }

@@ -92,7 +92,7 @@ var table = []row{
 	{inService, "hostname", supported, "It is also a DNS name in the project's network. The default host name is generated, and stays the same across deployments.", ""},
 	{inService, "container_name links", adapted, "These names become DNS names in the project's network. Kontiki generates the actual container name.", ""},
 	{inService, "network_mode", adapted, "`host` requires permission to access the host (`kontiki host-rights grant`). `bridge` uses the project's network, and `none` uses a network without other services. `service:` and `container:` are refused.", ""},
-	{inService, "external_links", refused, "containers outside the project are not reachable", "link the projects with x-kontiki.links"},
+	{inService, "external_links", refused, "containers outside the project are not reachable", "remove the key: services of this file reach each other by name, and x-kontiki.links connects to another project"},
 	{inService, "dns_search dns_opt domainname mac_address", refused, "the cluster configures DNS and the network interface", "remove the key, and use fully qualified host names or network aliases"},
 
 	{inService, "volumes", adapted, "See [Files and volumes](../COMPOSE.md#files-and-volumes). The types `image`, `npipe` and `cluster` are refused.", ""},

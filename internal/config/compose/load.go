@@ -88,6 +88,7 @@ func (l *loader) load() *types.Project {
 		l.fail(origin{file: "compose.yaml"}, "create the compose file, or specify another one with -f", "no compose file found")
 		return nil
 	}
+	l.noteProductionFile()
 	model, err := l.mergeFiles(origin{}, l.app.Files, scope{dir: dir, variables: l.variables})
 	if err != nil || len(l.required) > 0 {
 		return nil

@@ -188,6 +188,10 @@ func (s *service) mountTree(source string, isDir bool, v types.ServiceVolumeConf
 		s.fail(at, "to keep the data, store the file in a named volume. If the service only reads the file, add :ro. "+
 			"To accept the data loss, list the container path in the service's x-kontiki.discard_writes",
 			"data written to %s would be lost on redeploy: the database file %s is copied from the source", v.Target, source)
+	case s.in.Build != nil && path.Clean(s.in.Build.Context) == source:
+		m.MayHoldData = true
+		s.warn(at, "%s is copied from the source on each deployment, which replaces any changes that the service has made to it. It also hides what the build has put in %s, "+
+			"such as dependencies. If the image contains the code, remove the mount, and keep data in a named volume", source, v.Target)
 	default:
 		m.MayHoldData = isDir
 		s.warn(at, "%s is copied from the source on each deployment, which replaces any changes that the service has made to it. Mount it read-only (:ro), or use a named volume", source)
@@ -217,7 +221,9 @@ func (s *service) folderVolume(name, source string, v types.ServiceVolumeConfig,
 		}
 		put(&s.compose.FolderModes, path.Clean(v.Target), uint32(treemount.UnixMode(perm)))
 	}
-	if s.isWritten(source) {
+	if file := s.ignoredInput(source, v.Target); file != "" && !slices.Contains(s.Volumes, name) {
+		s.warn(at, "%s becomes the empty volume %s, because .gitignore excludes its files, such as %s. If the service needs them, mount it read-only (:ro) or remove it from .gitignore", source, name, file)
+	} else if s.isWritten(source) {
 		s.note(at, "%s is replaced with the managed volume %s; the folder's content is not copied", source, name)
 	} else {
 		s.warn(at, "%s has no files in the source and no service writes to it, so the volume %s stays empty", source, name)
@@ -228,6 +234,21 @@ func (s *service) folderVolume(name, source string, v types.ServiceVolumeConfig,
 		}
 	}
 	s.addVolume(name, source, v, at)
+}
+
+// ignoredInput returns a git-ignored file at the top of a folder that looks like code or configuration, or "".
+func (s *service) ignoredInput(dir, target string) string {
+	if !inTree(dir) || s.isDatastore() && !configPath.MatchString(target) {
+		return ""
+	}
+	entries, _ := fs.ReadDir(s.tree, dir) // the folder may be absent
+	for _, entry := range entries {
+		name := path.Join(dir, entry.Name())
+		if !entry.IsDir() && fileName.MatchString(entry.Name()) && !databaseFile.MatchString(name) && path.Ext(name) != ".log" && s.tree.GitIgnored(name, false) {
+			return name
+		}
+	}
+	return ""
 }
 
 // binds returns all bind mounts of a clean path.

@@ -1,0 +1,66 @@
+package detect
+
+import (
+	"path"
+	"slices"
+	"strings"
+)
+
+// Each pattern matches the expression that names a directory of uploads.
+const (
+	uploadSetting = `(?i)upload(?:s|ed)?[\w.-]{0,12}(?:folder|dir|directory|dest|location)["'\]]*[ \t]*(?::=|=>|[=:])[ \t]*(.+)`
+	multerOption  = `\bdest(?:ination)?\s*(?::\s*|[:(][^;]{0,200}?\(\s*null\s*,\s*)((?:["'\x60]|path\.|__dirname|process\.).*)`
+	// diskWrite is a call that writes to the disk, or a variable for a directory. It counts only if the path has the word upload.
+	diskWrite = `(?i)(?:(?:move_uploaded_file|SaveUploadedFile|\.save|\.mv|writeFile\w*|createWriteStream|(?:os\.|File::)create|mkdir\w*|makedirs|create_dir\w*|File\.(?:open|write)|Paths\.get)\(|` +
+		`(?:dir|directory|folder)[ \t]*:?=)(.*upload.*)`
+)
+
+// findUploads records the directories that the sources store uploaded files in.
+func (p *project) findUploads(sources []string) {
+	for _, name := range sources {
+		text := string(p.head(name, 64<<10))
+		lower := strings.ToLower(text)
+		if !strings.Contains(lower, "upload") && !strings.Contains(lower, "multer") {
+			continue
+		}
+		text = strings.Join(findAll(`^[ \t]*([^\s#/*].*)`, text), "\n") // without comments
+		named := findAll(uploadSetting, text)
+		if strings.Contains(lower, "multer") {
+			named = append(named, findAll(multerOption, text)...)
+		}
+		all := append(named, findAll(diskWrite, text)...)
+		for i, expression := range all[:min(len(all), 10)] {
+			if s, ok := uploadStore(name, expression, i < len(named)); ok {
+				p.addStore(s)
+			}
+		}
+	}
+}
+
+// uploadStore evaluates an expression in a source file. If named is false, only a path with the word upload counts.
+func uploadStore(file, expression string, named bool) (s store, ok bool) {
+	if slices.Contains([]string{".properties", ".yaml", ".yml"}, extension(file)) { // values need no quotes
+		expression = `"` + strings.Trim(expression, `"'`)
+	}
+	for _, literals := range findAll(`((?:["'][\w./-]+["']\s*,\s*)*["'\x60][\w./-]+:?)`, expression) {
+		parts := slices.DeleteFunc(findAll(`([\w./-]+:?)`, literals), func(part string) bool { return part != ".." && part == strings.ToUpper(part) })
+		dir := path.Join(parts...)
+		if upTo := find(`(?i)^((?:.*?/)??[\w-]*upload[\w-]*)(?:/|$)`, dir); upTo != "" {
+			dir = upTo
+		} else if !named || dir == "" || strings.Contains(dir, ":") {
+			continue
+		}
+		s = store{what: uploadData, dir: dir, setting: "the upload directory in " + file, guessed: true,
+			unless: find(`(?i:env)[\w.]*?[.(\[]["']?([A-Z][A-Z_]+)\b`, expression)}
+		before, _, _ := strings.Cut(expression, literals)
+		hasBase := find(`(?i)((?:join|resolve|get)\(.*,|[+./])\s*f?$`, before) != ""
+		switch {
+		case hasBase && find(`(__dirname|__DIR__|root_path)`, before) != "", !hasBase && !path.IsAbs(dir) && extension(file) == ".php":
+			s.dir = path.Join(path.Dir(file), dir)
+		case hasBase: // the directory is unknown, so the fix is to set another one
+			s.dir, s.hasCode = path.Join(".", dir), true
+		}
+		return s, true
+	}
+	return store{}, false
+}
