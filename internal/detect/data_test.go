@@ -165,6 +165,8 @@ func TestUploadDirectoryGetsAWarning(t *testing.T) {
 		"after the fix": {photos + files("kontiki.yaml", `volumes: ["photos:/app/public/photos"]`), []string{silent}},
 		"beside code":   {photos + files("public/photos/a.js", ""), []string{"set the upload directory in app.js to /data/uploads"}},
 		"callback":      {node("lib/a.js", "multer.diskStorage({ destination: (req, file, cb) => {\n cb(null, path.join(__dirname, '..', 'files'))\n}})"), []string{"files in /app/files,"}},
+		"path":          {node("app.js", "uploadPath = __dirname + '/uploads/' + name"), []string{"files in /app/uploads,"}},
+		"URL path":      {node("app.js", "uploadPath = '/api/upload'"), []string{silent}},
 		"temporary":     {node("app.js", "multer({ dest: '/tmp/uploads' })"), []string{silent}},
 		"routes":        {node("app.js", "app.post('/uploads', save)\n// multer({ dest: 'uploads' })\nconst uploadLocation = 'https://example.org/a'"), []string{silent}},
 		"Flask":         {flask("app.config['UPLOAD_FOLDER'] = os.path.join('static', 'img')"), []string{"files in /app/static/img,"}},
@@ -183,10 +185,13 @@ func TestUnmetRequirementsGetAWarning(t *testing.T) {
 	checkCases(t, map[string]productionCase{
 		"Django's media":  {media + files("shop/urls.py", helper), []string{"warning: shop/urls.py serves uploads with static()"}},
 		"media is served": {media + files("shop/urls.py", helper+`re_path(r"^media/(?P<path>.*)$", serve)`), []string{"!serves uploads"}},
-		"Rails 4":         {railsFiles + files("Gemfile.lock", "    railties (4.2.6)"), []string{"warning: Gemfile.lock has Rails 4.2.6"}},
-		"Rails 5":         {railsFiles + files("Gemfile.lock", "    railties (5.2.8)"), []string{"!Upgrade Rails"}},
-		"SQLx":            {sqlx, []string{"cargo sqlx prepare", "migrations do not run"}},
-		"SQLx offline":    {sqlx + files(".sqlx/a.json", "{}"), []string{"!cargo sqlx prepare"}},
+		"Jekyll 2": {files("Gemfile", `gem "jekyll"`, "_config.yml", "markdown:   redcarpet\nrelative_permalinks: true\npaginate:   5"),
+			[]string{"settings: markdown: redcarpet, relative_permalinks: true.", "Add jekyll-paginate"}},
+		"Jekyll 4":     {files("Gemfile", "gem 'jekyll'\ngem 'jekyll-paginate'", "_config.yml", "paginate: 5"), []string{"!warning"}},
+		"Rails 4":      {railsFiles + files("Gemfile.lock", "    railties (4.2.6)"), []string{"warning: Gemfile.lock has Rails 4.2.6"}},
+		"Rails 5":      {railsFiles + files("Gemfile.lock", "    railties (5.2.8)"), []string{"!Upgrade Rails"}},
+		"SQLx":         {sqlx, []string{"cargo sqlx prepare", "migrations do not run"}},
+		"SQLx offline": {sqlx + files(".sqlx/a.json", "{}"), []string{"!cargo sqlx prepare"}},
 	})
 }
 

@@ -13,6 +13,8 @@ const (
 	// diskWrite is a call that writes to the disk, or a variable for a directory. It counts only if the path has the word upload.
 	diskWrite = `(?i)(?:(?:move_uploaded_file|SaveUploadedFile|\.save|\.mv|writeFile\w*|createWriteStream|(?:os\.|File::)create|mkdir\w*|makedirs|create_dir\w*|File\.(?:open|write)|Paths\.get)\(|` +
 		`(?:dir|directory|folder)[ \t]*:?=)(.*upload.*)`
+	// uploadPath counts like diskWrite. A literal that starts with a slash is probably a URL.
+	uploadPath = `(?i)uploads?_?path["'\]]*[ \t]*:?=[ \t]*((?:["'][^/]|[^"'\s]).*)`
 )
 
 // findUploads records the directories that the sources store uploaded files in.
@@ -28,7 +30,7 @@ func (p *project) findUploads(sources []string) {
 		if strings.Contains(lower, "multer") {
 			named = append(named, findAll(multerOption, text)...)
 		}
-		all := append(named, findAll(diskWrite, text)...)
+		all := slices.Concat(named, findAll(diskWrite, text), findAll(uploadPath, text))
 		for i, expression := range all[:min(len(all), 10)] {
 			if s, ok := uploadStore(name, expression, i < len(named)); ok {
 				p.addStore(s)

@@ -45,6 +45,7 @@ func detectRuby(p *project) error {
 	case p.needsStart() && uses("jekyll|github-pages") && p.has("_config.yml"):
 		p.names, p.env = append(p.names, "Jekyll"), append(p.env, "JEKYLL_ENV=production")
 		p.build, p.output = []string{"bundle exec jekyll build"}, "_site"
+		p.checkJekyllSettings(uses)
 	case p.has("config.ru") && uses("puma"):
 		start = "bundle exec puma --bind tcp://0.0.0.0:$PORT"
 	case p.has("config.ru") && uses("thin"):
@@ -68,6 +69,20 @@ func detectRuby(p *project) error {
 		}
 	}
 	return nil
+}
+
+// checkJekyllSettings warns about settings that were built into Jekyll 2.
+func (p *project) checkJekyllSettings(uses func(string) bool) {
+	config := p.read("_config.yml")
+	if find(`^    jekyll \(([12])\.`, p.read("Gemfile.lock")) != "" {
+		return
+	}
+	if old := findAll(`^(relative_permalinks: *true|markdown: *(?:redcarpet|rdiscount))`, config); old != nil {
+		p.warn("current versions of Jekyll reject these settings: %s. Remove them from _config.yml", strings.Join(strings.Fields(strings.Join(old, ", ")), " "))
+	}
+	if find(`^(paginate): *\d`, config) != "" && !uses(`jekyll-paginate\S*?|github-pages`) && find(`^\s*(gemspec)`, p.read("Gemfile")) == "" {
+		p.warn("_config.yml sets paginate, but the plugin is missing, so lists of posts are empty. Add jekyll-paginate to the Gemfile, and to plugins in _config.yml")
+	}
 }
 
 func (p *project) rails(assets bool) {
