@@ -24,4 +24,6 @@ type DrainMove struct {
 	Volumes    bool             `json:"volumes,omitempty"` // the deployment has volumes on the node and moves only with them
 	// Folders lists the writable mounts from the source. What the replica wrote to them does not move with it.
 	Folders []string `json:"folders,omitempty"`
+	// Databases names the databases that the replica has written outside its volumes. They are lost when it moves.
+	Databases string `json:"databases,omitempty"`
 }

@@ -19,6 +19,9 @@ func (in Draft) Plan(state *fsm.State, hosts map[string]placement.Host) api.Plan
 	plan := api.Plan{Project: d.Project, CreateProject: project == nil, Number: 1, Replicas: d.Spec.Replicas, Compared: true, Changes: in.Changes(state),
 		Host: d.Project + "." + state.Settings().BaseDomain, Live: new(state.LiveShape(d.Project)),
 		PlanSource: api.PlanSource{Source: d.Source.Type, Kind: in.Kind, Preview: d.Preview, Unread: in.Unread != nil}}
+	if live != nil && !d.Preview {
+		plan.Changes = append(plan.Changes, databaseWarnings(state.ActiveWorkloads(project), hosts)...)
+	}
 	if b := d.Spec.Build; in.Kind == "" && d.Source.Type == fsm.SourceUpload {
 		plan.DefaultBuild = b.Dockerfile+b.Output+b.Context == "" && !b.Auto && !b.CustomizesAuto() && !d.Spec.Compose.IsSet()
 	}

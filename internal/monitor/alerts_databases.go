@@ -31,7 +31,7 @@ func (o View) databaseAlerts() (out []api.Alert) {
 		}
 		out = append(out, api.Alert{Severity: api.SeverityWarning, Kind: api.AlertDatabaseOutsideVolume, Object: d.Project, Project: d.Project,
 			Message: fmt.Sprintf("%s has a database outside its volumes, which is lost when the container is replaced: %s", name, files[id]),
-			Hint: fmt.Sprintf("before you restart or deploy, save the data with a dump or with kontiki cp %s:DIRECTORY . Then add a volume, and restore the data into it. "+
+			Hint: fmt.Sprintf("before you restart, deploy or drain its node, save the data with a dump or with kontiki cp %s:DIRECTORY . Then add a volume, and restore the data into it. "+
 				"If the data is disposable, %s", target, disposableHint(d))})
 	}
 	return out

@@ -464,6 +464,27 @@ func TestReplicasSpreadAgainWhenANodeReturns(t *testing.T) {
 	}
 }
 
+func TestRebalancingLeavesADatabaseOutsideAVolumeInPlace(t *testing.T) {
+	f := newFleet(t, fsm.LevelNewest, 2)
+	f.must(fsm.NodeDrain{ID: "n2"})
+	f.settle()
+	var report inventory.Report
+	for i := range 4 {
+		report.Holdings = append(report.Holdings, inventory.Holding{Deployment: f.container(fmt.Sprint("app", i), false), DatabaseFiles: "/app/app.db"})
+	}
+	f.settle()
+	var now time.Time
+	f.hosts["n1"] = placement.Host{}.Next(report, now, now).Next(inventory.Report{Projects: []string{"another"}}, now, now)
+	f.must(fsm.NodeDrain{ID: "n2", Undrain: true})
+	f.settle()
+	f.wantContainers(0, 4)
+	f.hosts["n1"] = f.hosts["n1"].Next(inventory.Report{}, now, now)
+	f.must(fsm.NodeDrain{ID: "n2"})
+	f.must(fsm.NodeDrain{ID: "n2", Undrain: true})
+	f.settle()
+	f.wantContainers(2, 2)
+}
+
 func TestReplicasSpreadOverANodeThatWasUnavailableWhenTheyWerePlaced(t *testing.T) {
 	for name, toggle := range map[string]func(f *fleet, away bool){
 		"partition":     func(f *fleet, away bool) { f.silent["n2"] = map[bool]time.Duration{true: 5 * time.Second}[away] },

@@ -37,8 +37,8 @@ func (s *Handlers) PlanDrain(c *rest.Call, state *fsm.State) error {
 		return fsm.NotFound("node", id)
 	}
 	var to map[string][]string
+	var known map[string]api.NodeSummary
 	if s.Elsewhere != nil {
-		var known map[string]api.NodeSummary
 		if leader, _ := s.LeaderStatus(c.Request.Context()); leader != nil {
 			known = leader.Nodes
 		}
@@ -49,7 +49,7 @@ func (s *Handlers) PlanDrain(c *rest.Call, state *fsm.State) error {
 		for d := range live {
 			if d.Serves(id) || state.StoppedWithVolumesOn(d, id) {
 				m := move(state, d, id)
-				m.To = to[d.ID]
+				m.To, m.Databases = to[d.ID], known[id].DatabaseFiles[d.ID]
 				plan.Moves = append(plan.Moves, m)
 			}
 		}

@@ -85,7 +85,7 @@ func HostsOf(leader *api.LeaderStatus) map[string]placement.Host {
 	hosts := map[string]placement.Host{}
 	if leader != nil {
 		for id, n := range leader.Nodes {
-			hosts[id] = placement.Host{Disk: n.Disk, Engine: n.Engine, Down: n.EngineDown.Std(), Usage: n.Usage}
+			hosts[id] = placement.Host{Disk: n.Disk, Engine: n.Engine, Down: n.EngineDown.Std(), Usage: n.Usage, Databases: n.DatabaseFiles}
 		}
 	}
 	return hosts

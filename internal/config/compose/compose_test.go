@@ -482,6 +482,9 @@ func TestServicesThatMayFinish(t *testing.T) {
 		c := app.Services[0].Spec.Container.Compose
 		equal(t, keys, [2]bool{c.MayFinish, c.AwaitExit}, want)
 	}
+	client := mustLoad(t, files{"compose.yaml": `services: {db: {image: postgres, command: -c fsync=on}, load: {image: postgres, command: psql, depends_on: [db]}}`}, Options{})
+	equal(t, "a database server may finish", client.Services[0].Spec.Container.Compose.MayFinish, false)
+	equal(t, "a database client may finish", client.Services[1].Spec.Container.Compose.MayFinish, true)
 	app := mustLoad(t, files{"compose.yaml": `services: {a: {image: a}, b: {image: a, restart: "no"}}`},
 		Options{Existing: func(string) Existing { return Existing{OneShot: true, Restarts: true} }})
 	equal(t, "an existing service may finish", app.Services[0].Spec.Container.Compose.MayFinish, false)

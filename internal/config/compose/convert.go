@@ -166,6 +166,10 @@ func (s *service) lifecycle() {
 	case s.awaited(types.ServiceConditionCompletedSuccessfully) || strings.HasSuffix(deploy.Mode, "-job"):
 		s.out.OneShot = true
 	case s.serves():
+	case s.isDatastore(): // with its own command and a dependency, it may be a client such as psql
+		if len(s.in.Command)+len(s.in.Entrypoint) > 0 && len(s.in.DependsOn) > 0 && !s.existing.Restarts && (never || restart == "" || restart == "on-failure") {
+			s.compose.MayFinish, s.compose.AwaitExit = true, never
+		}
 	case never && (s.existing.OneShot || s.migrates() || s.settings.PreviewTasks != ""), (never || restart == "" || restart == "on-failure") && jobName.MatchString(s.in.Name):
 		s.out.OneShot = true
 		s.note(s.at(), "the service is treated as one-shot: it runs once per deployment, and must exit with code 0. If it is a long-running service, set x-kontiki.one_shot to false")
@@ -228,7 +232,7 @@ func (s *service) serves() bool {
 	for name := range s.in.Environment {
 		checked = checked || s.template != nil && urlName.MatchString(name)
 	}
-	return checked || len(s.in.Ports)+len(s.in.Expose)+len(s.settings.Routes) > 0 || s.awaited(types.ServiceConditionHealthy) || s.isDatastore()
+	return checked || len(s.in.Ports)+len(s.in.Expose)+len(s.settings.Routes) > 0 || s.awaited(types.ServiceConditionHealthy)
 }
 
 // image sets the image to pull, or how to build it.

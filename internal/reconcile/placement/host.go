@@ -1,6 +1,7 @@
 package placement
 
 import (
+	"maps"
 	"time"
 
 	"kontiki/fsm"
@@ -17,11 +18,14 @@ type Host struct {
 	downSince time.Time      // when the outage measured by Down started
 	recovered time.Time      // when the engine last recovered
 	Polled    time.Time      // when the last report was requested
+	// Databases holds, by deployment ID, the databases that a container has written outside its volumes. It is never modified.
+	Databases map[string]string
 }
 
 // Next returns the host's status after report r, which was requested at polled and received at now.
 func (h Host) Next(r inventory.Report, polled, now time.Time) Host {
 	next := Host{Disk: r.Disk, Usage: r.Usage, Engine: r.Engine, WasFull: h.Full(), recovered: h.recovered, Polled: polled}
+	next.Databases = h.nextDatabases(r)
 	if h.Engine != "" && r.Engine == "" {
 		next.recovered = now
 	}
@@ -53,4 +57,18 @@ func (h *Host) ResetDowntime() { h.Down, h.downSince = 0, time.Time{} }
 // Unstable reports whether the engine is down, or recovered less than warmUp ago.
 func (h Host) Unstable(now time.Time, warmUp time.Duration) bool {
 	return h.Engine != "" || !h.recovered.IsZero() && now.Sub(h.recovered) < warmUp
+}
+
+// nextDatabases returns the value of Databases after report r. A partial report leaves the containers that it omits as they are.
+func (h Host) nextDatabases(r inventory.Report) map[string]string {
+	next := map[string]string{}
+	if len(r.Projects) > 0 || r.Engine != "" {
+		maps.Copy(next, h.Databases)
+	}
+	for _, holding := range r.Holdings {
+		if delete(next, holding.Deployment); holding.DatabaseFiles != "" {
+			next[holding.Deployment] = holding.DatabaseFiles
+		}
+	}
+	return next
 }

@@ -65,23 +65,30 @@ func (s *Scheduler) bestMove(from, to *fsm.Node, here, there []*fsm.Deployment) 
 		count := func(all []*fsm.Deployment) int {
 			return len(slices.DeleteFunc(slices.Clone(all), func(o *fsm.Deployment) bool { return o.Service != w.Service }))
 		}
-		if count(here) > count(there)+1 && movable(w) && !w.Serves(to.ID) && unfit(to, target, w) == "" {
+		if count(here) > count(there)+1 && s.mayLeave(w, from) && !w.Serves(to.ID) && unfit(to, target, w) == "" {
 			return move{[]*fsm.Deployment{w}, gainSpread}
 		}
 		if count(there) == 0 {
 			absent = append(absent, w)
 		}
 	}
-	fixed := func(w *fsm.Deployment) bool { return !movable(w) }
-	if len(absent) == 0 || slices.ContainsFunc(here, fixed) || unfit(to, target, absent...) != "" || !s.hasRoom(to, absent...) {
+	fixed := func(all []*fsm.Deployment, on *fsm.Node) bool {
+		return slices.ContainsFunc(all, func(w *fsm.Deployment) bool { return !s.mayLeave(w, on) })
+	}
+	if len(absent) == 0 || fixed(here, from) || unfit(to, target, absent...) != "" || !s.hasRoom(to, absent...) {
 		return move{}
 	}
-	if slices.ContainsFunc(there, fixed) {
+	if fixed(there, to) {
 		return move{absent, gainTogether}
 	}
 	// The margin keeps a small difference in capacity from causing a move that only swaps the loads.
 	margin := load{}.with(absent...).share(from) / 2
 	return move{absent, source.share(from) - margin - target.with(absent...).share(to)}
+}
+
+// mayLeave reports whether a running workload is movable, and its container on the node has not written a database.
+func (s *Scheduler) mayLeave(w *fsm.Deployment, on *fsm.Node) bool {
+	return movable(w) && s.Hosts[on.ID].Databases[w.ID] == ""
 }
 
 // movable reports whether a workload's container can be replaced by one on another node without losing or sharing anything.
