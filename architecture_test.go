@@ -37,7 +37,7 @@ var arrows = map[string][]string{
 	"fsm/fsmtest":                         {"errs", "fsm"},
 	"httpapi":                             {"api", "errs", "fsm", "httpapi/internal/access", "httpapi/internal/cluster", "httpapi/internal/deployments", "httpapi/internal/monitoring", "httpapi/internal/projects", "httpapi/internal/rest", "httpapi/internal/volumes", "internal/base/backoff", "internal/base/deadline", "internal/base/feature", "internal/monitor", "inventory"},
 	"httpapi/internal/access":             {"api", "errs", "fsm", "httpapi/internal/rest", "internal/auth", "internal/auth/oidc", "internal/base/feature", "internal/base/input"},
-	"httpapi/internal/cluster":            {"api", "errs", "fsm", "httpapi/internal/rest", "internal/base/feature", "internal/reconcile/impact", "inventory"},
+	"httpapi/internal/cluster":            {"api", "errs", "fsm", "httpapi/internal/rest", "internal/base/feature", "internal/reconcile/impact", "internal/reconcile/placement", "inventory"},
 	"httpapi/internal/deployments":        {"api", "errs", "fsm", "httpapi/internal/rest", "internal/base/feature", "internal/deploy", "internal/forge", "internal/jobs/cron", "internal/reconcile/placement"},
 	"httpapi/internal/monitoring":         {"api", "errs", "fsm", "httpapi/internal/rest", "internal/base/feature", "internal/base/input", "internal/monitor"},
 	"httpapi/internal/projects":           {"api", "errs", "fsm", "httpapi/internal/rest", "internal/base/feature", "internal/base/input", "internal/base/loop", "internal/certs/certfile", "internal/config", "internal/deploy", "internal/exec", "internal/exec/stream", "internal/jobs/cron", "internal/logs", "internal/monitor"},

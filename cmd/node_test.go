@@ -29,7 +29,7 @@ func TestDrainShowsItsPlanAndWaits(t *testing.T) {
 	k.run(cli.ExitUsage, "node drain n1", want+"kontiki: ", "Drain node n1?", "--yes")
 	k.plans = []api.DrainPlan{serving, draining, drained}
 	k.asked = nil
-	k.run(cli.ExitOK, "node drain n1 --yes", "1 deployment is left on node n1: app", "node n1 is drained", "kontiki node undrain n1")
+	k.run(cli.ExitOK, "node drain n1 --yes", "1 replica is left on node n1: app", "node n1 is drained", "kontiki node undrain n1")
 	k.wantAsked("GET /api/cluster/peers/n1/drain", "POST /api/cluster/peers/n1/drain", "GET /api/cluster/peers/n1/drain", "GET /api/cluster/peers/n1/drain")
 	k.run(cli.ExitOK, "node drain n1 --yes", "is already drained")
 	k.plans = []api.DrainPlan{serving, draining}
@@ -41,8 +41,8 @@ func TestDrainShowsItsPlanAndWaits(t *testing.T) {
 	k.plans = []api.DrainPlan{lost}
 	k.run(cli.ExitUnreachable, "node drain n1 --yes", "is unreachable", "kontiki peers remove n1")
 	bound := draining
-	bound.Moves = []api.DrainMove{{Project: "db", Number: 1, Volumes: true}}
+	bound.Moves = []api.DrainMove{{Project: "db", Number: 1, Volumes: true}, {Project: "shop", Service: "sidecar", Volumes: true, StaysWith: "web"}}
 	k.plans = []api.DrainPlan{bound}
-	k.run(cli.ExitOK, "node drain n1 --yes", "volumes on it", ": db", "kontiki node undrain n1")
+	k.run(cli.ExitOK, "node drain n1 --yes", "shares files with service web, and stays", "volumes on it", ": db, shop/sidecar", "kontiki node undrain n1")
 	k.run(cli.ExitOK, "node undrain n1", "node n1 is ready")
 }

@@ -114,6 +114,7 @@ const (
 	jobDescribe = "describe"
 	jobKeep     = "keep"
 	jobIdentify = "identify" // reports the IDs of a deployment's volumes
+	jobFiles    = "files"    // releases a copy of source files
 )
 
 // jobKey identifies a job. Which fields are set depends on the job: deployment, phase and attempt for a step; the
@@ -193,6 +194,7 @@ func (a *Agent) sweep(ctx context.Context, s *fsm.State) {
 	a.sweepActive(ctx, s)
 	a.sweepImages(ctx, s)
 	a.sweepVolumes(ctx, s)
+	a.sweepFiles(ctx, s)
 	a.sweepTasks(ctx, s)
 	a.sweepRuns(ctx, s)
 	for key, j := range a.jobs {

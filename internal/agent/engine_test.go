@@ -246,7 +246,7 @@ func (a apps) UnusedFilesCopies(context.Context, string) (copies []engine.FilesC
 // SaveFolder implements Containers.
 func (a apps) SaveFolder(_ context.Context, _ engine.FilesCopy, n int, to fsm.SavedFolder) (saved, exists bool, err error) {
 	a.d.set(func() {
-		if exists = n < a.d.copied; a.d.copied == 0 {
+		if exists = n < a.d.copied && a.d.copies != nil; a.d.copied == 0 {
 			err = errs.New(errs.DiskFull, "not enough disk space")
 		}
 	})
@@ -254,7 +254,10 @@ func (a apps) SaveFolder(_ context.Context, _ engine.FilesCopy, n int, to fsm.Sa
 }
 
 // RemoveFilesCopy implements Containers.
-func (apps) RemoveFilesCopy(context.Context, engine.FilesCopy) error { return nil }
+func (a apps) RemoveFilesCopy(context.Context, engine.FilesCopy) error {
+	a.d.set(func() { a.d.copies = nil }) // no test has more than one
+	return nil
+}
 
 // EnsureContainer implements Containers.
 func (a apps) EnsureContainer(ctx context.Context, dep *fsm.Deployment, env map[string]string) (inst fsm.Instance, err error) {

@@ -14,6 +14,46 @@ import (
 	"kontiki/internal/engine"
 )
 
+// sweepFiles releases the copies of source files that live workloads have left on this node. Retiring a container does not
+// always do that: a service that is stopped for a volume move keeps its copy, because the move may fail.
+func (a *Agent) sweepFiles(ctx context.Context, s *fsm.State) {
+	if !s.Has(feature.SourceFolders) || !a.hasEngine() {
+		return
+	}
+	for d := range s.DeploymentsIn(fsm.StatusActive) {
+		owners := d.Spec.SharedFiles()
+		if len(d.Spec.WritableFolders()) > 0 {
+			owners = append(owners, d.FilesOwner())
+		}
+		for _, owner := range owners {
+			if d.Serves(a.cfg.Node) || a.filesInUse(s, d.Project, owner) {
+				continue
+			}
+			a.start(ctx, jobKey{kind: jobFiles, id: d.Project + "/" + owner}, func(needed context.Context) {
+				a.persist(needed, "release the mounted files of project "+d.Project, func() error {
+					unlock, err := a.locks.Shared(ctx, d.Project, a.drains) // ctx, so that a redeploy does not interrupt the attempt
+					if err != nil {
+						return err
+					}
+					defer unlock()
+					return a.releaseFiles(ctx, d.Project, d)
+				})
+				<-needed.Done() // keeps the job from running again until the copy has been in use
+			})
+		}
+	}
+}
+
+// filesInUse is like fsm.State.FilesInUse, but also counts the workloads that are moving to this node.
+func (a *Agent) filesInUse(s *fsm.State, project, owner string) bool {
+	for r := range s.PendingRepairs(a.cfg.Node) {
+		if d := s.Deployment(r.Deployment); r.Kind == fsm.RepairPlace && r.Project == project && d != nil && d.Live() && d.UsesFiles(owner) {
+			return true
+		}
+	}
+	return s.FilesInUse(project, owner, a.cfg.Node)
+}
+
 // releaseFiles removes copies of mounted source files that no workload needs any more: that of d or, if d is nil or collected,
 // all of the project's. A copy that cannot be saved, for example for lack of space, thus does not keep other services from
 // stopping. Folders that a service has changed are moved to the trash first.
@@ -37,7 +77,7 @@ func (a *Agent) releaseCopy(ctx context.Context, c engine.FilesCopy) error {
 	}
 	defer release()
 	s := a.cfg.Replica.State()
-	if s.FilesInUse(c.Project, c.Owner, a.cfg.Node) {
+	if a.filesInUse(s, c.Project, c.Owner) {
 		return nil
 	}
 	for w := range s.WorkloadsOf(c.Project) {

@@ -10,6 +10,7 @@ import (
 
 	"kontiki/errs"
 	"kontiki/fsm"
+	"kontiki/fsm/fsmtest"
 	"kontiki/internal/engine"
 	"kontiki/internal/volume"
 )
@@ -118,6 +119,45 @@ func TestUnsavedSourceFolderDoesNotBlockAStop(t *testing.T) {
 		pass(2 * time.Second)
 		if d := s.f.State().Deployment(id(1)); len(d.Instances) > 0 {
 			t.Errorf("the deployment still runs on %v", d.Instances)
+		}
+	})
+}
+
+// A volume move stops a service on one node and starts it on another, without retiring it again on the first.
+func TestSourceFolderIsSavedOnceItsServiceRunsElsewhere(t *testing.T) {
+	onStage(t, nil, func(s *stage) {
+		s.must(fsm.ClusterLevel{Level: fsm.Level9})
+		s.must(fsm.NodeStatus{ID: "n2", State: fsm.NodeReady})
+		s.must(fsm.NodeDrain{ID: "n1"})
+		web := fsmtest.Service("web", "1")
+		web.Spec.Container.Compose = &fsm.Compose{Files: digestOf([]byte("files")), Mounts: []fsm.Mount{{Type: fsm.MountTree, Source: "site", Target: "/www", Shared: id(9)}}}
+		s.f.DeployServices(t, "shop", "n2", fsm.DefaultSpec(), web)
+		s.must(fsm.ProjectStop{Project: "shop"})
+		for r := range s.f.State().PendingRepairs("n2") {
+			s.must(fsm.RepairReport{ID: r.ID, Node: r.Node, Attempt: r.Attempt})
+		}
+		s.disk.set(func() {
+			s.disk.copies, s.disk.copied = []engine.FilesCopy{{Project: "shop", Owner: id(9), Folders: map[int]fsm.SavedFolder{0: {Volume: "source-site"}}}}, 1
+		})
+		s.stop()
+		s.start()
+		pass(time.Second)
+		if trash := s.f.State().Trash(); len(trash) != 0 {
+			t.Fatalf("the copy of a stopped service is in the trash: %v", trash)
+		}
+		s.must(fsm.ProjectStart{ID: id(2), Project: "shop"})
+		s.must(fsm.DeploymentStart{ID: id(2), Builder: "n2", Targets: []string{"n2"}})
+		for range 20 {
+			for d := range s.f.State().DeploymentsIn(fsm.StatusRunning) {
+				for _, r := range fsmtest.ServiceReports(d, nil) {
+					s.must(r)
+				}
+			}
+		}
+		s.want(2, fsm.StatusActive)
+		pass(time.Second)
+		if trash := s.f.State().Trash(); len(trash) != 1 || trash[0].Node != "n1" {
+			t.Errorf("the trash has %v, want the copy on n1", trash)
 		}
 	})
 }

@@ -143,7 +143,7 @@ func (v *request) destinations(plan api.DrainPlan) []destination {
 	for _, m := range plan.Moves {
 		switch {
 		case m.Volumes:
-			add(destination{Where: "Stay on " + plan.Node, Waits: "Blocking the drain:", Why: "these replicas have volumes on this node. To move the volumes, run: kontiki node drain " + plan.Node + " --move-volumes"}, m)
+			add(destination{Where: "Stay on " + plan.Node, Waits: "Blocking the drain:", Why: "these replicas have volumes on this node, or share files with one that does. To move the volumes, run: kontiki node drain " + plan.Node + " --move-volumes"}, m)
 		case len(m.To) > 0:
 			add(v.describeMove(m), m)
 		case len(m.Stay) > 0:

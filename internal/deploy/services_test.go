@@ -94,3 +94,26 @@ func TestPlansDescribeJobChanges(t *testing.T) {
 		t.Errorf("the changes are %q", got)
 	}
 }
+
+func TestPlansDescribeSharedFolders(t *testing.T) {
+	log := fsmtest.New(t, fsm.DefaultSettings(), fsm.Node{ID: "n1", ClusterAddr: "n1:1", Engine: fsm.EngineDocker})
+	log.Must(t, fsm.ClusterLevel{Level: fsm.Level9})
+	deploy := func(version, shared string) *fsm.Deployment {
+		s := fsmtest.Service("web", version)
+		s.Spec.Container.Compose = &fsm.Compose{Files: "sha256:" + strings.Repeat("0", 64), Mounts: []fsm.Mount{{Type: fsm.MountTree, Source: "site", Target: "/out", Shared: shared}}}
+		id := log.DeployServices(t, "shop", "n1", fsm.DefaultSpec(), s)
+		return log.State().Deployment(id)
+	}
+	site := fsm.NewID()
+	changed, unchanged := deploy("1", fsm.NewID()), deploy("2", site)
+	deploy("3", site)
+	for next, want := range map[*fsm.Deployment]string{
+		changed:           "service web: the changes to the shared copy of site at /out are moved to the trash",
+		unchanged:         "",
+		{Project: "shop"}: "service web: if site has changed in the source, the changes to its shared copy at /out are moved to the trash",
+	} {
+		if got := strings.Join(Warnings(replacedFolders(log.State(), next)), "\n"); got != want {
+			t.Errorf("the plan warns of %q, want %q", got, want)
+		}
+	}
+}

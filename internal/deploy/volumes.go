@@ -61,7 +61,16 @@ func volumesOf(uses []fsm.VolumeUse, service string, fallback fsm.VolumeUserKind
 func replacedFolders(s *fsm.State, next *fsm.Deployment) []api.PlanChange {
 	var l changeList
 	for _, old := range s.ActiveWorkloads(s.Project(next.Project)) {
-		folders := strings.Join(old.Spec.WritableFolders(), ", ")
+		for _, m := range old.Spec.Container.Options().Mounts {
+			switch {
+			case m.Shared == "" || old.Replica > 0 || !slices.Contains(old.Spec.WritableFolders(), m.Target):
+			case !hasNamedServices(next):
+				l.add(api.PlanRemove, true, old.Service, "service %s: if %s has changed in the source, the changes to its shared copy at %s are %s", old.Service, m.Source, m.Target, folderFate(s, old))
+			case !slices.ContainsFunc(s.Workloads(next), func(w *fsm.Deployment) bool { return w.UsesFiles(m.Shared) }):
+				l.add(api.PlanRemove, true, old.Service, "service %s: the changes to the shared copy of %s at %s are %s", old.Service, m.Source, m.Target, folderFate(s, old))
+			}
+		}
+		folders := ownFolders(old)
 		switch w := s.Workload(next, old.Service); {
 		case folders == "" || old.Replica > 0:
 		case !hasNamedServices(next):
@@ -76,9 +85,16 @@ func replacedFolders(s *fsm.State, next *fsm.Deployment) []api.PlanChange {
 	return l
 }
 
+// ownFolders lists the writable source folders that w does not share with other services.
+func ownFolders(w *fsm.Deployment) string {
+	return strings.Join(slices.DeleteFunc(w.Spec.WritableFolders(), func(target string) bool {
+		return slices.ContainsFunc(w.Spec.Container.Options().Mounts, func(m fsm.Mount) bool { return m.Target == target && m.Shared != "" })
+	}), ", ")
+}
+
 // folderFate says what happens to the changes that w made to its source folders when nothing uses them any more.
 func folderFate(s *fsm.State, w *fsm.Deployment) string {
-	if !s.Has(feature.SourceFolders) || len(w.SavedFolders()) == 0 {
+	if !s.Has(feature.SourceFolders) || w.Preview || fsm.IsPreviewName(w.Project) {
 		return "discarded"
 	}
 	return "moved to the trash"
@@ -96,7 +112,7 @@ func (l *changeList) keptFolders(s *fsm.State, w *fsm.Deployment, replaces, remo
 	case replaces:
 		l.add(api.PlanUpdate, false, w.Service, "service %s: its changes to %s are kept if it stays on its node, and otherwise %s", w.Service, folders, folderFate(s, w))
 	}
-	if removes {
+	if folders = ownFolders(w); removes && folders != "" {
 		l.add(api.PlanRemove, true, w.Service, "service %s: the changes that the removed replicas made to %s are %s", w.Service, folders, folderFate(s, w))
 	}
 }

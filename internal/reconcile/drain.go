@@ -125,9 +125,9 @@ func (p *planner) replicas(d *fsm.Deployment) int {
 }
 
 // move retires the deployment from a draining node once all possible replacements are serving. An instance with volumes
-// stays on the node.
+// stays on the node, and so do those that share source files with it.
 func (p *planner) move(n *fsm.Node, d *fsm.Deployment, want int, r *removals) {
-	if placement.Pinned(d, n) || p.displaced(d) || p.repairing(n.ID, d.ID) || !p.servedElsewhere(d, n.ID) {
+	if p.stays(d, n) || p.displaced(d) || p.repairing(n.ID, d.ID) || !p.servedElsewhere(d, n.ID) {
 		return
 	}
 	if p.replicas(d) >= want || len(p.placing(d)) == 0 && len(p.free(d)) == 0 {

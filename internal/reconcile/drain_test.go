@@ -1,6 +1,7 @@
 package reconcile
 
 import (
+	"fmt"
 	"slices"
 	"testing"
 	"time"
@@ -9,6 +10,7 @@ import (
 	"pgregory.net/rapid"
 
 	"kontiki/fsm"
+	"kontiki/fsm/fsmtest"
 	"kontiki/internal/base/testtier"
 	"kontiki/internal/reconcile/placement"
 	"kontiki/inventory"
@@ -124,4 +126,31 @@ func TestDrainPlanMatchesTheScheduledMoves(t *testing.T) {
 			}
 		}
 	})
+}
+
+func TestDrainKeepsServicesThatShareFilesTogether(t *testing.T) {
+	s, site, logs := newShop(t, fsm.DefaultSettings()), fsm.NewID(), fsm.NewID()
+	sharing := func(name string, ids ...string) fsm.Service {
+		service := fsmtest.Service(name, "1")
+		service.Spec.Container.Compose = &fsm.Compose{Files: s.digest("files")}
+		for n, id := range ids {
+			m := fsm.Mount{Type: fsm.MountTree, Source: fmt.Sprint("dir", n), Target: fmt.Sprint("/dir", n), Shared: id}
+			service.Spec.Container.Compose.Mounts = append(service.Spec.Container.Compose.Mounts, m)
+		}
+		return service
+	}
+	services := []fsm.Service{sharing("shipper", logs), sharing("sidecar", site, logs), sharing("web", site), fsmtest.Service("worker", "1")}
+	services[2].Spec.Container.Volumes = []fsm.Volume{{Name: "data", Path: "/data"}}
+	s.queue(services, false)
+	s.settle()
+	node := s.live("web").Instances[0].Node
+	planned := Elsewhere(s.f.State(), node, nil)
+	s.must(fsm.NodeDrain{ID: node})
+	s.settle()
+	for name, stays := range map[string]bool{"shipper": true, "sidecar": true, "web": true, "worker": false} {
+		d := s.live(name)
+		if moved := slices.ContainsFunc(d.Instances, func(i fsm.Instance) bool { return i.Node != node }); moved == stays || stays && len(planned[d.ID]) > 0 {
+			t.Errorf("after draining %s, %s runs on %v; the plan was %v", node, name, d.Instances, planned[d.ID])
+		}
+	}
 }

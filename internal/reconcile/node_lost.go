@@ -145,7 +145,12 @@ func (p *planner) counts(n *fsm.Node) bool {
 
 // keeps reports whether the deployment's instance on the node counts as a replica.
 func (p *planner) keeps(d *fsm.Deployment, n *fsm.Node) bool {
-	return n != nil && (p.counts(n) && placement.Fits(d, n) || placement.Pinned(d, n))
+	return n != nil && (p.counts(n) && placement.Fits(d, n) || p.stays(d, n))
+}
+
+// stays reports whether the deployment's instance stays on the node even if that is drained.
+func (p *planner) stays(d *fsm.Deployment, n *fsm.Node) bool {
+	return placement.Pinned(d, n) || n.Drain != "" && placement.Anchor(p.s, d, n) != nil
 }
 
 // planImmovable checks a running service that cannot be reassigned. The service fails when its node is lost or removed;

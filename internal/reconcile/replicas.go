@@ -23,7 +23,7 @@ func (p *planner) members() int {
 func (p *planner) membersFor(d *fsm.Deployment) int {
 	n := 0
 	for _, node := range p.nodes {
-		if node.State != fsm.NodeLeaving && node.Drain == "" && placement.Fits(d, node) || placement.Pinned(d, node) {
+		if node.State != fsm.NodeLeaving && node.Drain == "" && placement.Fits(d, node) || p.stays(d, node) {
 			n++
 		}
 	}

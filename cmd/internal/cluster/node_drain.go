@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"path"
 	"slices"
 	"strings"
 	"time"
@@ -123,6 +124,13 @@ func renderDrain(plan api.DrainPlan, volumes ...volume.ProjectMove) string {
 		}
 		switch {
 		case m.Volumes && slices.ContainsFunc(volumes, func(v volume.ProjectMove) bool { return v.Project == m.Project }):
+			if m.StaysWith != "" {
+				fmt.Fprintf(&b, "  ~ %s moves with service %s\n", what, m.StaysWith)
+			} else if len(m.Folders) > 0 {
+				fmt.Fprintf(&b, "  ~ %s moves with its volumes\n", what)
+			}
+		case m.StaysWith != "":
+			fmt.Fprintf(&b, "  ! %s shares files with service %s, and stays on this node until that service moves\n", what, m.StaysWith)
 		case m.Volumes:
 			fmt.Fprintf(&b, "  ! %s has volumes on this node, so the drain will not complete without --move-volumes\n", what)
 		case len(m.To) > 0:
@@ -170,7 +178,7 @@ func (d *drainCmd) await(ctx context.Context, c *client.Client, plan api.DrainPl
 				WithHint("start the node, or remove it permanently: kontiki peers remove %s", first)
 		case len(now.Moves) != before:
 			before = len(now.Moves)
-			d.app.Say("%s left on node %s%s", cli.Count(before, "deployment is", "deployments are"), first, remaining(now.Moves))
+			d.app.Say("%s left on node %s%s", cli.Count(before, "replica is", "replicas are"), first, remaining(now.Moves))
 		}
 		select {
 		case <-tick.C:
@@ -186,12 +194,12 @@ func onlyVolumes(moves []api.DrainMove) bool {
 	return len(moves) > 0 && !slices.ContainsFunc(moves, func(m api.DrainMove) bool { return !m.Volumes })
 }
 
-// remaining lists the first few projects in moves.
+// remaining lists the first few projects or services in moves.
 func remaining(moves []api.DrainMove) string {
 	const limit = 5
 	var names []string
 	for _, m := range moves[:min(len(moves), limit)] {
-		names = append(names, m.Project)
+		names = append(names, path.Join(m.Project, m.Service))
 	}
 	if len(names) == 0 {
 		return ""

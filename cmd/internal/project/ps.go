@@ -57,9 +57,13 @@ func listReplicas(ctx context.Context, a *cli.App, project string) error {
 
 func replicaRow(r api.Replica) []string {
 	cpu, memory := cluster.Percent(r.CPU), cluster.BytesOf(r.Memory)
-	if r.Node == "" || r.Health == fsm.HealthStopped {
+	health, finished := string(r.Health), fsm.Condition{Status: r.Health, Reason: r.Reason}.Finished()
+	if finished {
+		health = "finished"
+	}
+	if r.Node == "" || r.Health == fsm.HealthStopped || finished {
 		cpu, memory = "-", "-"
 	}
-	return []string{r.Project, cli.OrDash(r.Service), strconv.Itoa(r.Replica), fmt.Sprintf("#%d", r.Number), cli.OrDash(r.Node), string(r.Health),
+	return []string{r.Project, cli.OrDash(r.Service), strconv.Itoa(r.Replica), fmt.Sprintf("#%d", r.Number), cli.OrDash(r.Node), health,
 		strconv.Itoa(r.Restarts), cpu, memory, cli.OrDash(r.Reason)}
 }

@@ -9,6 +9,7 @@ import (
 	"kontiki/fsm"
 	"kontiki/httpapi/internal/rest"
 	"kontiki/internal/reconcile/impact"
+	"kontiki/internal/reconcile/placement"
 )
 
 func (s *Handlers) Drain(c *rest.Call) error { return s.setDrain(c, false) }
@@ -63,6 +64,9 @@ func (s *Handlers) PlanDrain(c *rest.Call, state *fsm.State) error {
 func move(state *fsm.State, d *fsm.Deployment, node string) api.DrainMove {
 	m := api.DrainMove{Project: d.Project, Service: d.Service, Deployment: d.ID, Number: d.Number, Preview: d.Status == fsm.StatusPreview, Volumes: d.HasVolumes()}
 	m.Folders = d.Spec.WritableFolders()
+	if w := placement.Anchor(state, d, state.Node(node)); w != nil && !m.Volumes {
+		m.StaysWith, m.Volumes = w.Service, w.HasVolumes()
+	}
 	if d.Artifact != nil {
 		m.Kind = d.Artifact.Kind
 	}

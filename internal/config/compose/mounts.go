@@ -194,7 +194,7 @@ func (s *service) mountTree(source string, isDir bool, v types.ServiceVolumeConf
 			"such as dependencies. If the image contains the code, remove the mount, and keep data in a named volume", source, v.Target)
 	default:
 		m.MayHoldData = isDir
-		s.warn(at, "%s is copied from the source on each deployment, which replaces any changes that the service has made to it. Mount it read-only (:ro), or use a named volume", source)
+		s.warn(at, "%s is copied from the source, and a deployment can replace the changes that the service has made to it. Mount it read-only (:ro), or use a named volume", source)
 	}
 	s.app.Inputs.Files, s.compose.ExactFiles = append(s.app.Inputs.Files, source), !s.existing.PlainFiles
 	s.compose.Mounts = append(s.compose.Mounts, m)

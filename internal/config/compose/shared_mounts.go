@@ -62,9 +62,9 @@ func (c *converter) shareMounts() {
 		for _, t := range mounts {
 			t.mount().Shared, t.mount().DiscardWrites, names = SharedID(source), discard, append(names, t.in.Name)
 		}
-		effect := "they run on one node"
+		effect := "they run on one node, and the copy is kept until it changes in the source"
 		if !discard {
-			effect += ", and a service that writes to it stops before its replacement starts unless " + source + " has changed"
+			effect += ". Until then, a service that writes to it stops before its replacement starts"
 		}
 		c.note(mounts[0].at("volumes"), "the services %s share one copy of %s: %s", strings.Join(sortedSet(names), ", "), source, effect)
 	}

@@ -177,3 +177,28 @@ func Retained(n *fsm.Node) bool {
 func Pinned(d *fsm.Deployment, n *fsm.Node) bool {
 	return d.HasVolumes() && d.Serves(n.ID) && n.State != fsm.NodeLeaving
 }
+
+// Anchor returns a workload that cannot leave a draining node and with which d shares source files there, directly or through
+// other services, or nil. d stays on the node for as long as its anchor does. A workload with volumes takes precedence.
+func Anchor(s *fsm.State, d *fsm.Deployment, n *fsm.Node) (anchor *fsm.Deployment) {
+	if len(d.Spec.SharedFiles()) == 0 || !d.Serves(n.ID) || !Retained(n) {
+		return nil
+	}
+	nodes, all := slices.Collect(s.Nodes()), s.Workloads(s.Owner(d))
+	for i, group := 0, []*fsm.Deployment{d}; i < len(group); i++ {
+		for _, w := range all {
+			here := w.Live() && !w.OneShot && w.Serves(n.ID) || s.StoppedWithVolumesOn(w, n.ID)
+			if !here || w.ID == d.ID || slices.Contains(group, w) || !w.Spec.SharesFiles(group[i].Spec) {
+				continue
+			}
+			if w.HasVolumes() {
+				return w
+			}
+			if !slices.ContainsFunc(nodes, func(o *fsm.Node) bool { return o.ID != n.ID && o.TakesWork() && Fits(w, o) }) {
+				anchor = w
+			}
+			group = append(group, w)
+		}
+	}
+	return anchor
+}
