@@ -154,6 +154,11 @@ func (s *script) verbs() map[string]func(args []string) error {
 			}
 			return err
 		},
+		"rejected": func(a []string) error { // rejected <deployment> <count>: its placement was rejected that many times
+			count, err := strconv.Atoi(a[1])
+			s.o.Rejected = map[string]Rejections{w.id(a[0]): {Count: count, Reason: "outdated"}}
+			return err
+		},
 		"assign": func(a []string) error { // assign <deployment> <builder> <target>…
 			d := w.deployment(a[0])
 			return w.try(fsm.DeploymentAssign{ID: d.ID, Phase: d.Phase, Builder: a[1], Targets: a[2:], Reason: "told"})
