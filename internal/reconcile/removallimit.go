@@ -55,9 +55,20 @@ func (r *removals) flush() {
 		}
 		orders = append(orders, r.byNode[n.ID]...)
 		for _, b := range orders[:min(len(orders), limit)] {
-			r.p.emit(b)
+			if !r.p.collectsFor(b) {
+				r.p.emit(b)
+			}
 		}
 	}
+}
+
+// collectsFor reports whether b is a cleanup of a deployment that this plan collects, which already orders that cleanup.
+func (p *planner) collectsFor(b fsm.Body) bool {
+	order, ok := b.(fsm.RepairOrder)
+	return ok && order.Repair == fsm.RepairCleanup && slices.ContainsFunc(p.out, func(earlier fsm.Body) bool {
+		collect, ok := earlier.(fsm.DeploymentCollect)
+		return ok && collect.ID == order.Deployment
+	})
 }
 
 // holds counts each node's objects: the blobs and instances in the state, plus its orphans.
