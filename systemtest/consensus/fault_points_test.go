@@ -24,6 +24,7 @@ var covered = map[string]string{
 	"agent.declare.":    "internal/agent.TestFaultWhileServicesAreDeclared",
 	"agent.task.stop.":  "internal/agent.TestFaultAtEveryPointOfTasks",
 	"docker.files.":     "internal/engine/docker.TestInterruptedFileCopyLeavesNoVolume",
+	"docker.folder.":    "internal/engine/docker.TestANamedUserGetsAFolderVolumeAfterEveryFault",
 	"artifact.chunk.":   "internal/blob.TestCrashAtEveryChunkFaultPoint",
 	"static.shared.":    "internal/static.TestDamagedSharedFileIsRepairedInAllReleases",
 	"artifact.refetch.": "internal/blob.TestInjectedFaultsBetweenNodes",

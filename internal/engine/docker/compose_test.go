@@ -193,6 +193,28 @@ func TestInterruptedFileCopyLeavesNoVolume(t *testing.T) {
 	e.wantVolumes(t, 1)
 }
 
+func TestANamedUserGetsAFolderVolumeAfterEveryFault(t *testing.T) {
+	e := open(t)
+	t.Cleanup(func() { _ = fault.Arm("", "") }) // disarming cannot fail
+	img := dockertest.Image{Ports: []string{"8080/tcp"}, Files: map[string][]byte{"etc/passwd": []byte("shop:x:1234:1234::/:/app\n")}}
+	for i, point := range []string{"docker.folder.before", "docker.folder.after"} {
+		d := e.deploy(t, img, func(s *fsm.Spec) {
+			s.Container.Port, s.Container.Runtime.User = 8080, "shop"
+			s.Container.Volumes = []fsm.Volume{{Name: fmt.Sprint("uploads", i), Path: "/uploads"}}
+			s.Container.Compose = &fsm.Compose{FolderModes: map[string]uint32{"/uploads": 0o755}}
+		})
+		if err := fault.Arm(point+"=error", t.TempDir()); err != nil {
+			t.Fatal(err)
+		}
+		if _, err := e.EnsureContainer(t.Context(), d, nil); !errors.Is(err, fault.ErrInjected) {
+			t.Errorf("%s: %v", point, err)
+		}
+		if got := respond(t, e.ensureApp(t, d, nil).Endpoint+"/write?path=/uploads/new"); !strings.HasPrefix(got, "200") {
+			t.Errorf("after %s, a write returned %q", point, got)
+		}
+	}
+}
+
 func TestTasksRunOnceAndAreReplacedByTheApplication(t *testing.T) {
 	t.Parallel()
 	e := open(t)
