@@ -145,7 +145,7 @@ func (d *Deployment) SavedFoldersOf(owner string) map[int]SavedFolder {
 	for _, m := range c.Mounts {
 		switch {
 		case m.Shared != "" && m.Shared == owner && !m.DiscardWrites: // another service writes to it, if this one does not
-			// Equal content gives an equal owner, so d's ID keeps the copy from replacing an earlier one in the trash.
+			// Identical content has the same owner, so d's ID keeps the copy from replacing an earlier one in the trash.
 			names[0] = savedFolder("shared/"+m.Source, owner+d.ID, m)
 		case m.Shared == "" && owner == d.FilesOwner() && m.keepsWrites():
 			names[slices.Index(c.TreePaths(), m.Source)] = savedFolder(d.Service+m.Target, owner, m)

@@ -140,7 +140,7 @@ func (a *Agent) replacedProcess(ctx context.Context, d *fsm.Deployment) (engine.
 	return p, nil
 }
 
-// portWait is what a service without routes or a health check must listen on before it receives connections.
+// portWait lists the ports that a service without routes or a health check must listen on before it receives connections.
 type portWait struct {
 	ports []uint16
 	// required is set if the replaced container listened on the ports. All are then needed. Otherwise the compose file only declares

@@ -9,7 +9,7 @@ import (
 	"syscall"
 )
 
-// Claim gives an entry of a folder to a user if it belongs to root, with everything below it that belongs to root. The entry itself
+// Claim changes the owner of a folder's entry if root owns it, and of everything below it that root owns. The entry itself
 // changes last, so that the next call completes an interrupted one.
 func Claim(folder, entry string, uid, gid int) error {
 	root, err := os.OpenRoot(folder)

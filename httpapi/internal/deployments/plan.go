@@ -60,7 +60,7 @@ func (s *Handlers) PlanDeploy(c *rest.Call, in api.PlanRequest) error {
 	return c.Reply(http.StatusOK, plan)
 }
 
-// keepEqualValues replaces each placeholder in next with the live variable if the request gives it the same value. A value
+// keepEqualValues replaces each placeholder in next with the live variable if the request sets it to the same value. A value
 // that cannot be decrypted counts as changed.
 func keepEqualValues(c *rest.Call, next, live map[string]fsm.Sealed, in api.PlanRequest) {
 	for name, sealed := range live {

@@ -66,7 +66,7 @@ func (br *Bridge) UseAttachment(b *daemon.Blueprint, d *fsm.Deployment, at netwo
 	b.Host.Mounts = append(b.Host.Mounts, mount.Mount{Type: mount.TypeBind, Source: br.markerDir() + "/" + markerFile, Target: "/dev/.kontiki-guard", ReadOnly: true})
 }
 
-// useHostname gives a container the host name that its user chose, without publishing that name to other projects; see
+// useHostname sets a container's configured host name, without publishing that name to other projects; see
 // network.Hostname. The engine registers the configured name with its DNS server, and has no option to prevent that. A
 // terminating NUL byte hides it: no DNS query can match such a name, and in the kernel it ends the string.
 func useHostname(b *daemon.Blueprint, name string, addr netip.Addr) {

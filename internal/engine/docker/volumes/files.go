@@ -122,7 +122,7 @@ func (vm *Manager) ensureShared(ctx context.Context, d *fsm.Deployment, want dae
 	return path.Join(v.Mountpoint, name), nil
 }
 
-// claimShared gives a shared entry to the blueprint's user if it still belongs to root, because a service that only reads it, or
+// claimShared makes the blueprint's user the owner of a shared entry that root still owns, because a service that only reads it, or
 // runs as root, created it.
 func (vm *Manager) claimShared(ctx context.Context, want daemon.Blueprint, v *volume.Volume, entry string) error {
 	o, err := vm.ownerOf(ctx, want)
