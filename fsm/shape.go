@@ -34,7 +34,7 @@ func (s *State) Shape(d *Deployment) Shape {
 	case d.hasNamedServices():
 		return s.servicesShape(d)
 	case d.Artifact == nil || d.IsImage():
-	case path.Clean(d.Spec.Build.Output) != ".": // without that setting, there is no telling what to publish
+	case path.Clean(d.Spec.Build.Output) != ".": // without that setting, the folder to publish is unknown
 		return Shape{}
 	case d.Artifact.Content == d.Source.Digest:
 		return Shape{Kind: ShapeFiles}

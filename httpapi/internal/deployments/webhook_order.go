@@ -12,7 +12,7 @@ import (
 	"kontiki/internal/forge"
 )
 
-// branchHeadTimeout may exceed the sender's patience: GitHub and GitLab wait for 10 seconds, and Gitea for 5.
+// branchHeadTimeout may exceed the sender's timeout: GitHub and GitLab wait for 10 seconds, and Gitea for 5.
 const branchHeadTimeout = 30 * time.Second
 
 // strayPush returns why a push must not be deployed, or "". Deliveries arrive in any order, and an organization's webhook sends

@@ -76,7 +76,7 @@ func isShared(mounts []treeMount) bool {
 		slices.ContainsFunc(mounts, func(t treeMount) bool { return !t.mount().ReadOnly })
 }
 
-// mountInnerFolders handles a folder that one service mounts, and another mounts as part of a larger one: it gives the latter a
+// mountInnerFolders handles a folder that one service mounts, and another mounts as part of a larger one: the latter gets a
 // mount of its own for that folder. Mounting a path inside a shared copy would be unsafe, because a container could replace it with
 // a symbolic link. Folders of configuration are left alone, so that a proxy or a database is not tied to an application.
 func (c *converter) mountInnerFolders() {
