@@ -34,7 +34,7 @@ type Route struct {
 
 // Routes lists every route. The server's registration and authorization, Rules, the OpenAPI document and the manual's
 // reference are derived from it. It must not be modified.
-var Routes = slices.Concat(projectRoutes, deploymentRoutes, volumeRoutes, clusterRoutes, monitoringRoutes, accessRoutes)
+var Routes = slices.Concat(projectRoutes, deploymentRoutes, volumeRoutes, databaseRoutes, clusterRoutes, monitoringRoutes, accessRoutes)
 
 func of[T any]() reflect.Type { return reflect.TypeFor[T]() }
 

@@ -14,6 +14,7 @@ import (
 	"kontiki/cmd/internal/backup"
 	"kontiki/cmd/internal/cli"
 	"kontiki/cmd/internal/cluster"
+	"kontiki/cmd/internal/database"
 	"kontiki/cmd/internal/deploy"
 	"kontiki/cmd/internal/project"
 	"kontiki/cmd/internal/server"
@@ -97,7 +98,7 @@ nodes form a Raft group: if one fails, the others continue.
 	root.AddGroup(&cobra.Group{ID: "use", Title: "Deploying:"}, &cobra.Group{ID: "operate", Title: "Operating the cluster:"},
 		&cobra.Group{ID: "node", Title: "Running nodes:"})
 	addTo(root, "use", append(deploy.Commands(a), project.Commands(a)...)...)
-	addTo(root, "use", volume.Command(a))
+	addTo(root, "use", database.Command(a), volume.Command(a))
 	addTo(root, "operate", append(access.Commands(a, server.CreateAdminToken), cluster.Commands(a, server.NewNodeCleanup(a))...)...)
 	addTo(root, "operate", backup.Command(a, server.VerifyBackup), server.NewUpgrade(a))
 	addTo(root, "node", server.Commands(a)...)

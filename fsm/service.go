@@ -105,6 +105,8 @@ type Membership struct {
 	Service string `json:"service,omitempty"`
 	OneShot bool   `json:"one_shot,omitempty"`
 	Input   string `json:"-" cbor:"input,omitempty"` // see Service
+	// Attached is the engine of a database that was added to the project, and is not part of its source.
+	Attached DatabaseEngine `json:"attached,omitempty" level:"9"`
 	// Scale is the number of replicas that the service had when this child was created, if it had more than one; see
 	// State.ReplicasOf for the current number. Replica is this child's index among the replicas, from 0.
 	Scale      int        `json:"scale,omitempty"`

@@ -57,6 +57,8 @@ type Container struct {
 	Release []ReleaseCommand `json:"release,omitempty" level:"8"`
 	// Compose is set for a service of a compose file.
 	Compose *Compose `json:"compose,omitempty" level:"8"`
+	// Postgres is set if the container runs PostgreSQL under Kontiki's supervisor.
+	Postgres PostgresMode `json:"postgres,omitempty" level:"9"`
 }
 
 // Default timeouts for a container's requests.

@@ -100,7 +100,7 @@ func (s Spec) Validate() error { return s.validateAt(LevelNewest) }
 
 // validateAt is like Validate, with the rules of the given level.
 func (s Spec) validateAt(level Level) error {
-	for _, check := range []func() error{s.validateRun, s.Health.validate, s.Container.validate, s.Build.validate, s.validateAutoBuild, s.Edge.validate, s.validateRelease, s.validateJobs, s.validateWatch, s.validateCompose, s.Network.Validate, s.Compose.validate,
+	for _, check := range []func() error{s.validateRun, s.Health.validate, s.Container.validate, s.Build.validate, s.validateAutoBuild, s.Edge.validate, s.validateRelease, s.validateJobs, s.validateWatch, s.validateCompose, s.validatePostgres, s.Network.Validate, s.Compose.validate,
 		func() error { return s.validateEnv(level) }, func() error { return checkDomains(s.Domains, level) }, func() error { return s.Container.checkMemory(level) }} {
 		if err := check(); err != nil {
 			return err

@@ -19,6 +19,7 @@ import (
 	"kontiki/fsm"
 	"kontiki/httpapi/internal/access"
 	"kontiki/httpapi/internal/cluster"
+	"kontiki/httpapi/internal/databases"
 	"kontiki/httpapi/internal/deployments"
 	"kontiki/httpapi/internal/monitoring"
 	"kontiki/httpapi/internal/projects"
@@ -64,6 +65,9 @@ func newServer(d Deps) (*server, map[string]handler) {
 	bind(handlers, s.access)
 	bind(handlers, s.deployments)
 	bind(handlers, data)
+	bind(handlers, &databases.Handlers{
+		Observer: leader,
+	})
 	bind(handlers, monitors)
 	bind(handlers, &projects.Handlers{Sessions: d.Exec, ProjectLogs: d.ProjectLogs, CheckDNS: d.CheckDNS, LogPause: cmp.Or(d.LogPause, 500*time.Millisecond)})
 	bind(handlers, &cluster.Handlers{Observer: leader, Fencer: d.Fencer, Mirror: d.Mirror, JoinToken: d.JoinToken, Volumes: data.Visible,

@@ -1,0 +1,133 @@
+package fsm
+
+import (
+	"path"
+	"slices"
+	"strings"
+
+	"kontiki/errs"
+)
+
+// DatabaseEngine is a kind of database server.
+type DatabaseEngine string
+
+// The database engines.
+const (
+	EnginePostgres DatabaseEngine = "postgres"
+	EngineMariaDB  DatabaseEngine = "mariadb"
+	EngineRedis    DatabaseEngine = "redis" // also Valkey
+)
+
+// PostgresMode says how Kontiki supervises a PostgreSQL container. The zero value is an unmodified container.
+type PostgresMode string
+
+// The modes of a supervised PostgreSQL service.
+const (
+	PostgresArchived   PostgresMode = "archived"   // one server with a WAL archive
+	PostgresReplicated PostgresMode = "replicated" // three members, also with a WAL archive
+)
+
+// The variables of a supervised PostgreSQL container that name the application's role, its password and its database.
+const (
+	DatabaseUserVariable     = "KONTIKI_DATABASE_USER"
+	DatabasePasswordVariable = "KONTIKI_DATABASE_PASSWORD"
+	DatabaseNameVariable     = "KONTIKI_DATABASE_NAME"
+)
+
+var engineOfImage = map[string]DatabaseEngine{
+	"postgres": EnginePostgres, "postgis": EnginePostgres, "pgvector": EnginePostgres, "timescaledb": EnginePostgres,
+	"mariadb": EngineMariaDB,
+	"redis":   EngineRedis, "valkey": EngineRedis,
+}
+
+// EngineOfImage returns the engine that an image reference names, in any registry, or "".
+func EngineOfImage(reference string) DatabaseEngine {
+	name, _ := splitImage(reference)
+	return engineOfImage[name]
+}
+
+// splitImage returns the last element of an image's repository, and its tag.
+func splitImage(reference string) (name, tag string) {
+	reference, _, _ = strings.Cut(reference, "@")
+	name, tag, _ = strings.Cut(path.Base(reference), ":")
+	return name, tag
+}
+
+// Port returns the TCP port on which the engine listens by default.
+func (e DatabaseEngine) Port() int {
+	return map[DatabaseEngine]int{EnginePostgres: 5432, EngineMariaDB: 3306, EngineRedis: 6379}[e]
+}
+
+// DatabaseEngine returns the database server that a workload runs, or "".
+func (d *Deployment) DatabaseEngine() DatabaseEngine {
+	switch {
+	case d.Attached != "":
+		return d.Attached
+	case d.Spec.Container.Postgres != "":
+		return EnginePostgres
+	case d.Source.Image == nil || d.OneShot:
+		return ""
+	}
+	return EngineOfImage(d.Source.Image.Reference)
+}
+
+// Database is a live service that runs a database server.
+type Database struct {
+	Service  string // "" if the database is the project's single container
+	Engine   DatabaseEngine
+	Attached bool        // added by kontiki db add, not declared by the project's source
+	Workload *Deployment // runs the service's first replica
+}
+
+// Mode returns how the database is supervised.
+func (d Database) Mode() PostgresMode { return d.Workload.Spec.Container.Postgres }
+
+// Databases returns the databases of the project's live deployment, including stopped ones, sorted by service.
+func (s *State) Databases(p *Project) (out []Database) {
+	for _, w := range s.ActiveWorkloads(p) {
+		if engine := w.DatabaseEngine(); engine != "" && w.Replica == 0 {
+			out = append(out, Database{Service: w.Service, Engine: engine, Attached: w.Attached != "", Workload: w})
+		}
+	}
+	return out
+}
+
+// Database returns the project's database with the service name. If service is "", it returns the only database. If engines
+// are given, the database must have one of them, and others do not count when service is "".
+func (s *State) Database(p *Project, service string, engines ...DatabaseEngine) (Database, error) {
+	var names []string
+	var found []Database
+	for _, d := range s.Databases(p) {
+		suits := len(engines) == 0 || slices.Contains(engines, d.Engine)
+		switch {
+		case service != "" && d.Service == service && !suits:
+			return Database{}, invalid("service", "service %s runs %s, and this operation requires %s", service, d.Engine, engines[0]).
+				WithHint("list the project's databases: kontiki db list %s", p.Name)
+		case !suits:
+			continue
+		case service == "" || d.Service == service:
+			found = append(found, d)
+		}
+		names = append(names, d.Service)
+	}
+	switch {
+	case len(found) == 1:
+		return found[0], nil
+	case len(found) > 1:
+		return Database{}, invalid("service", "a service name is required, because project %q has several databases", p.Name).
+			WithHint("specify one of: %s", strings.Join(names, ", "))
+	case len(names) > 0:
+		return Database{}, errs.New(errs.NotFound, "project %q has no database %q", p.Name, clip(service)).WithField("service").
+			WithHint("list the project's databases: kontiki db list %s", p.Name)
+	case len(engines) > 0:
+		return Database{}, errs.New(errs.NotFound, "project %q has no %s database", p.Name, engines[0]).WithHint("add one: kontiki db add %s %s", p.Name, engines[0])
+	}
+	return Database{}, errs.New(errs.NotFound, "project %q has no database", p.Name).WithHint("add one: kontiki db add %s postgres", p.Name)
+}
+
+func (s Spec) validatePostgres() error {
+	if mode := s.Container.Postgres; mode != "" && mode != PostgresArchived && mode != PostgresReplicated {
+		return invalid("postgres", "unknown PostgreSQL mode %q", clip(string(mode))).WithHint("use archived or replicated")
+	}
+	return nil
+}

@@ -1,0 +1,62 @@
+// Package databases handles the API routes of databases.
+package databases
+
+import (
+	"net/http"
+
+	"kontiki/api"
+	"kontiki/fsm"
+	"kontiki/httpapi/internal/rest"
+)
+
+// Handlers holds the handlers' dependencies, which httpapi.Deps documents.
+type Handlers struct {
+	Observer *rest.Observer
+}
+
+// lookup returns the database that the request's path names. If engines are given, it must have one of them.
+func lookup(c *rest.Call, state *fsm.State, p *fsm.Project, engines ...fsm.DatabaseEngine) (fsm.Database, error) {
+	service := c.Param("service")
+	if service == api.OnlyDatabase {
+		service = ""
+	}
+	return state.Database(p, service, engines...)
+}
+
+func (s *Handlers) ListAllDatabases(c *rest.Call, state *fsm.State) error {
+	out := api.Databases{Items: []api.Database{}}
+	for p := range state.Projects("") {
+		if c.CanView(p.Name) {
+			out.Items = append(out.Items, describeAll(state, p)...)
+		}
+	}
+	return c.Reply(http.StatusOK, out)
+}
+
+func (s *Handlers) ListDatabases(c *rest.Call, state *fsm.State, p *fsm.Project) error {
+	return c.Reply(http.StatusOK, api.Databases{Items: describeAll(state, p)})
+}
+
+func describeAll(state *fsm.State, p *fsm.Project) []api.Database {
+	out := []api.Database{}
+	for _, d := range state.Databases(p) {
+		out = append(out, describe(state, p, d))
+	}
+	return out
+}
+
+func describe(state *fsm.State, p *fsm.Project, d fsm.Database) api.Database {
+	w := d.Workload
+	out := api.Database{Project: p.Name, Service: d.Service, Engine: d.Engine, Attached: d.Attached, Mode: d.Mode(),
+		Nodes: []string{}, Volumes: []string{}, Health: state.HealthOf(w)}
+	if w.Source.Image != nil {
+		out.Image = w.Source.Image.Reference
+	}
+	for _, i := range w.Instances {
+		out.Nodes = append(out.Nodes, i.Node)
+	}
+	for _, v := range w.Spec.Container.Volumes {
+		out.Volumes = append(out.Volumes, v.Name)
+	}
+	return out
+}
