@@ -58,7 +58,7 @@ test: ## the quick and most slow tests with the race detector, and a few end-to-
 	$(ENGINE) $(RACE) -count=1 -p 2 -run '$(SMOKE)' $(addprefix ./systemtest/,deploy consensus manual)
 
 # At most two tests with clusters of real processes run at once, beside one other package: more load causes timeouts.
-test-system: ALSO := chromium newer debian haproxy
+test-system: ALSO := chromium database newer debian haproxy
 test-system: ## the end-to-end tests with the race detector: every feature, crashes, partitions, upgrades, packages and the manual
 	$(ENGINE) $(MAKE) --no-print-directory -k -j 2 test-areas test-packages
 

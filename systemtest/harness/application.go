@@ -18,42 +18,61 @@ import (
 // imageSettings has the Dockerfile instructions of each image that scripts/setup creates. With the entrypoints in
 // testdata/images, the images behave like the official ones.
 var imageSettings = map[string][]string{
-	"django":    nil,
-	"mariadb":   {`CMD ["mariadbd"]`, "EXPOSE 3306", "VOLUME /var/lib/mysql"},
-	"nginx":     {`CMD ["nginx", "-g", "daemon off;"]`, "EXPOSE 80"},
-	"postgres":  {`CMD ["postgres"]`, "EXPOSE 5432", "VOLUME /var/lib/postgresql/data", "ENV PGDATA=/var/lib/postgresql/data PATH=/usr/lib/postgresql/15/bin:/usr/bin:/bin"},
-	"redis":     {`CMD ["redis-server"]`, "EXPOSE 6379", "VOLUME /data", "WORKDIR /data"},
-	"wordpress": {`CMD ["php-fpm8.2"]`, "EXPOSE 9000", "VOLUME /var/www/html", "WORKDIR /var/www/html"},
+	"django":     nil,
+	"mariadb":    {`CMD ["mariadbd"]`, "EXPOSE 3306", "VOLUME /var/lib/mysql"},
+	"nginx":      {`CMD ["nginx", "-g", "daemon off;"]`, "EXPOSE 80"},
+	"postgres":   postgresSettings("15"),
+	"postgres17": postgresSettings("17"),
+	"redis":      {`CMD ["redis-server"]`, "EXPOSE 6379", "VOLUME /data", "WORKDIR /data"},
+	"wordpress":  {`CMD ["php-fpm8.2"]`, "EXPOSE 9000", "VOLUME /var/www/html", "WORKDIR /var/www/html"},
 }
 
-// ImportImage creates the image kontiki-systemtest/<name> on an engine.
-func ImportImage(t *testing.T, engine, name string) {
+const imagePath = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
+
+func postgresSettings(major string) []string {
+	return []string{`CMD ["postgres"]`, "EXPOSE 5432", "VOLUME /var/lib/postgresql/data", "STOPSIGNAL SIGINT",
+		fmt.Sprintf("ENV LANG=C.UTF-8 PG_MAJOR=%s PGDATA=/var/lib/postgresql/data PATH=%s:/usr/lib/postgresql/%[1]s/bin", major, imagePath)}
+}
+
+// ImportImage creates the image kontiki-systemtest/<name> on an engine. Tags are further names for it, such as that of the
+// official image; nodes use a local image instead of pulling it.
+func ImportImage(t *testing.T, engine, name string, tags ...string) {
 	t.Helper()
 	root, err := os.Open(filepath.Join(os.Getenv("KONTIKI_IMAGES"), name+".tar"))
 	if err != nil {
 		t.Fatalf("%v; run scripts/setup images", err)
 	}
 	defer root.Close()
-	script, err := os.ReadFile("../testdata/images/" + name + ".sh")
-	if err != nil {
-		t.Fatal(err)
+	scripts := map[string]string{"docker-entrypoint.sh": strings.TrimRight(name, "0123456789") + ".sh"}
+	if name == "mariadb" {
+		scripts["healthcheck.sh"] = "mariadb-healthcheck.sh"
 	}
 	var first bytes.Buffer // an archive without a trailer, which root continues
 	w := tar.NewWriter(&first)
-	if err = w.WriteHeader(&tar.Header{Name: "entrypoint", Mode: 0o644, Size: int64(len(script))}); err == nil {
-		_, err = w.Write(script)
+	for program, file := range scripts {
+		script, err := os.ReadFile("../testdata/images/" + file)
+		script = append([]byte("#!/bin/sh\n"), script...)
+		if err == nil {
+			err = w.WriteHeader(&tar.Header{Name: "usr/local/bin/" + program, Mode: 0o755, Size: int64(len(script))})
+		}
+		if err == nil {
+			_, err = w.Write(script)
+		}
+		if err != nil || w.Flush() != nil {
+			t.Fatalf("pack %s: %v", file, err)
+		}
 	}
-	if err != nil || w.Flush() != nil {
-		t.Fatalf("pack the entrypoint: %v", err)
-	}
-	args := []string{"--host", engine, "import", "--change", `ENTRYPOINT ["/bin/sh", "/entrypoint"]`}
-	for _, instruction := range imageSettings[name] {
+	args := []string{"--host", engine, "import"}
+	for _, instruction := range append([]string{`ENTRYPOINT ["docker-entrypoint.sh"]`, "ENV PATH=" + imagePath}, imageSettings[name]...) {
 		args = append(args, "--change", instruction)
 	}
 	cmd := exec.CommandContext(t.Context(), "docker", append(args, "-", "kontiki-systemtest/"+name)...)
 	cmd.Stdin = io.MultiReader(&first, root)
 	if out, err := cmd.CombinedOutput(); err != nil {
 		t.Fatalf("import %s: %v\n%s", name, err, out)
+	}
+	for _, tag := range tags {
+		DockerFields(t, "--host", engine, "tag", "kontiki-systemtest/"+name, tag)
 	}
 }
 

@@ -5,12 +5,12 @@ services:
       POSTGRES_USER: ledger
       POSTGRES_PASSWORD: hunter2
       POSTGRES_DB: ledger
-    stop_signal: SIGINT # as in the official image
 
   mariadb:
     image: kontiki-systemtest/mariadb
     environment:
       MARIADB_DATABASE: ledger
+      MARIADB_RANDOM_ROOT_PASSWORD: "1"
       MARIADB_USER: ledger
       MARIADB_PASSWORD: hunter2
 

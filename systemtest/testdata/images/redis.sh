@@ -1,3 +1,8 @@
 set -e
-chown redis:redis /data
-exec setpriv --reuid redis --regid redis --clear-groups "$@" --protected-mode no
+case $1 in -* | *.conf) set -- redis-server "$@" ;; esac
+[ "$1" = redis-server ] || exec "$@" # as in the official image, other commands keep running as root
+if [ "$(id -u)" = 0 ]; then
+	chown -R redis .
+	exec setpriv --reuid redis --regid redis --clear-groups "$0" "$@"
+fi
+exec "$@" --protected-mode no # the official image is compiled with this default

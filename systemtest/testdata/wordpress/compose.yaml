@@ -34,6 +34,7 @@ services:
     restart: always
     environment:
       MARIADB_DATABASE: wordpress
+      MARIADB_RANDOM_ROOT_PASSWORD: "1"
       MARIADB_USER: wordpress
       MARIADB_PASSWORD: ${DB_PASSWORD}
     volumes:
