@@ -190,6 +190,10 @@ func applyProjectDelete(t *tx, cmd Command, b ProjectDelete) (any, error) {
 
 // deleteProject deletes a project that has no running deployment.
 func (t *tx) deleteProject(p *Project) {
+	for _, g := range collect(t.state().DatabaseGroupsOf(p.Name)) {
+		t.dropGroup(g)
+	}
+	p = t.state().Project(p.Name)
 	t.trashProject(p)
 	s := t.state()
 	gone := collect(s.DeploymentsOf(p.Name, 0))

@@ -22,7 +22,7 @@ func (SecretKey) Kind() Kind { return "secret.key" }
 // whose ciphertext no longer matches Old is left unchanged.
 type SecretReseal struct {
 	// Object is one of project:<name>, deployment:<id>, credential:<name>, hook:<project>, certificate:<name>,
-	// channel:<name>, snapshots:<project>, previews:<project>, totp:<user>, trash:<id>, acme: for the ACME account, sso: for the single sign-on client, or
+	// channel:<name>, snapshots:<project>, previews:<project>, totp:<user>, trash:<id>, group:<project>/<service>, acme: for the ACME account, sso: for the single sign-on client, or
 	// authority:<fingerprint> for a cluster CA.
 	Object string   `cbor:"object"`
 	Values []Reseal `cbor:"values"`
@@ -72,7 +72,7 @@ func applySecretKey(t *tx, _ Command, b SecretKey) (any, error) {
 
 // sealedSince maps the object types of SecretReseal to the level that introduced them. The other types exist at every
 // level.
-var sealedSince = map[string]Level{"certificate": Level5, "acme": Level5, "channel": Level6, "authority": Level7, "snapshots": Level8, "previews": Level8, "totp": Level8, "sso": Level8, "trash": Level9}
+var sealedSince = map[string]Level{"certificate": Level5, "acme": Level5, "channel": Level6, "authority": Level7, "snapshots": Level8, "previews": Level8, "totp": Level8, "sso": Level8, "trash": Level9, "group": Level9}
 
 func (b SecretReseal) check(s *State) error {
 	c := s.Cluster()
@@ -124,6 +124,14 @@ func applySecretReseal(t *tx, _ Command, b SecretReseal) (any, error) {
 			if env, changed := b.env(e.Env); changed {
 				c.Env = env
 				put(t, tableTrash, &c, &c.Indexes)
+			}
+			return nil, nil
+		}
+	case "group":
+		project, service, _ := strings.Cut(name, "/")
+		if g := s.DatabaseGroup(project, service); g != nil {
+			if c := *g; b.only(&c.Secret) {
+				t.putGroup(&c)
 			}
 			return nil, nil
 		}

@@ -37,6 +37,7 @@ const (
 	tableVolumeSnapshots = "volume_snapshots"
 	tableLeases          = "leases"
 	tableTrash           = "trash"
+	tableDatabaseGroups  = "database_groups"
 
 	byID      = "id"
 	byHash    = "hash"
@@ -166,6 +167,7 @@ func schema() *memdb.DBSchema {
 		table(tableVolumeSnapshots, unique(byID, func(v *VolumeSnapshot) []byte { return key(snapshotID(v.Project, v.Number)) })),
 		table(tableLeases, unique(byID, func(l *Lease) []byte { return key(l.Node) })),
 		table(tableTrash, unique(byID, func(e *TrashEntry) []byte { return key(e.ID) }), unique(byProject, func(e *TrashEntry) []byte { return key(e.Project, e.ID) })),
+		table(tableDatabaseGroups, unique(byID, func(g *DatabaseGroup) []byte { return key(g.Key()) })),
 		table(tableMirror, unique(byID, func(*Mirrored) []byte { return key("mirror") })),
 		table(tableTombstones, unique(byID, tombstoneKey), optionalIndex(byHeld, heldKey)),
 	} {

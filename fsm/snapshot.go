@@ -64,6 +64,7 @@ var tables = []struct {
 	{'V', tableVolumeSnapshots, func() any { return new(VolumeSnapshot) }},
 	{'Z', tableLeases, func() any { return new(Lease) }},
 	{'G', tableTrash, func() any { return new(TrashEntry) }},
+	{'E', tableDatabaseGroups, func() any { return new(DatabaseGroup) }},
 	{'M', tableMirror, func() any { return new(Mirrored) }},
 	{'S', tableTombstones, func() any { return new(Tombstone) }},
 }

@@ -70,6 +70,8 @@ func idOf(o any) (string, bool) {
 		return o.Node, true
 	case *TrashEntry:
 		return o.ID, true
+	case *DatabaseGroup:
+		return o.Key(), true
 	case *Job:
 		return o.Key(), true
 	case *Backup:

@@ -62,6 +62,11 @@ func sealedObjects(s *fsm.State) func(yield func(sealedObject) bool) {
 				return
 			}
 		}
+		for g := range s.DatabaseGroups() {
+			if !yield(single("group:"+g.Key(), ScopeDatabaseGroup(g.Project), g.Secret)) {
+				return
+			}
+		}
 		for c := range s.Credentials() {
 			if !yield(single("credential:"+c.Name, scopeCredential(c.Name), c.Secret)) {
 				return

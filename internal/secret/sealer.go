@@ -46,6 +46,9 @@ func scopeTOTP(user string) string       { return "totp/" + user }
 // ScopeCertificate is the scope of a certificate's key.
 func ScopeCertificate(name string) string { return "certificate/" + name }
 
+// ScopeDatabaseGroup returns the scope of the replication passwords of a project's databases.
+func ScopeDatabaseGroup(project string) string { return "database/" + project }
+
 // ScopeSnapshots returns the scope of the key of a project's snapshots.
 func ScopeSnapshots(project string) string { return "snapshots/" + project }
 

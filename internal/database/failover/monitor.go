@@ -1,0 +1,375 @@
+package failover
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"time"
+
+	"kontiki/errs"
+	"kontiki/fsm"
+	"kontiki/internal/base/backoff"
+)
+
+// These times affect only how soon writes resume. Safety does not depend on them.
+const (
+	// ReportInterval is how often nodes should send orders and pass on reports. While a group is not serving, they
+	// should do so every BusyInterval.
+	ReportInterval = 500 * time.Millisecond
+	BusyInterval   = 100 * time.Millisecond
+
+	freshFor       = 2 * time.Second // a member whose last report is older does not respond
+	failAfter      = 3 * time.Second
+	isolatedAfter  = 8 * time.Second // applies if the leader reaches the primary but the standbys do not
+	waitForBetter  = 2 * time.Second // for the report of a member that would be a better primary
+	handoverLimit  = 45 * time.Second
+	promotionLimit = 5 * time.Minute
+	stableAfter    = time.Minute
+	caughtUp       = 16 << 20 // bytes of lag
+)
+
+// Wishes are changes that the cluster asks for. They are carried out when it is safe, so repeat them until then.
+type Wishes struct {
+	// Leave lists the nodes that the primary should move away from.
+	Leave []string
+	// Join lists the members to add or replace. A discarded member is replaced only if it is listed here.
+	Join []Join
+}
+
+// Join describes a new member, as fsm.DatabaseJoin does.
+type Join struct {
+	Replaces, Node string
+	Generation     uint64
+}
+
+// Monitor holds a leader's view of one group. The zero value is ready to use, and a new leader starts with one.
+// All times must come from one monotonic clock. A Monitor is not safe for concurrent use.
+type Monitor struct {
+	seen map[string]observation
+
+	// The group's epoch and phase, and when this leader first saw them.
+	ref   fsm.GroupRef
+	phase fsm.GroupPhase
+	since time.Time
+}
+
+type observation struct {
+	Report
+	at time.Time
+}
+
+// Observe records a report that was received from a node. It ignores one that is not from that node's member.
+func (m *Monitor) Observe(g *fsm.DatabaseGroup, node string, r Report, now time.Time) {
+	if member := g.MemberOn(node); member == nil || member.Name != r.Member || r.Group != g.ID {
+		return
+	}
+	if m.seen == nil {
+		m.seen = map[string]observation{}
+	}
+	m.seen[node] = observation{r.Bounded(), now}
+}
+
+// Report returns a member's report, if it has responded recently.
+func (m *Monitor) Report(g *fsm.DatabaseGroup, member fsm.DatabaseMember, now time.Time) (Report, bool) {
+	o := m.seen[member.Node]
+	if o.Group != g.ID || o.Member != member.Name || now.Sub(o.at) > freshFor {
+		return Report{}, false
+	}
+	return o.Report, true
+}
+
+// peer is a member with its recent report.
+type peer struct {
+	fsm.DatabaseMember
+	responds bool
+	report   Report // zero unless it is for the current epoch
+}
+
+// usable reports whether the member can take part in a promotion.
+func (p peer) usable() bool {
+	return p.responds && p.State == fsm.MemberEligible && p.report.Damaged == "" && p.report.Refused == ""
+}
+
+// view is the input of one decision.
+type view struct {
+	*fsm.DatabaseGroup
+	primary  peer
+	standbys []peer
+	elapsed  time.Duration // in the current phase
+	wishes   Wishes
+}
+
+func (m *Monitor) view(g *fsm.DatabaseGroup, w Wishes, now time.Time) view {
+	if m.ref != g.Ref() || m.phase != g.Phase {
+		m.ref, m.phase, m.since = g.Ref(), g.Phase, now
+	}
+	v := view{DatabaseGroup: g, elapsed: now.Sub(m.since), wishes: w}
+	for _, member := range g.Members {
+		r, ok := m.Report(g, member, now)
+		p := peer{DatabaseMember: member, responds: ok}
+		if r.Epoch == g.Epoch {
+			p.report = r
+		}
+		if member.Name == g.Primary {
+			v.primary = p
+		} else {
+			v.standbys = append(v.standbys, p)
+		}
+	}
+	return v
+}
+
+// Decide returns the command to propose next, or nil. Call it after each report and each change of the group. A
+// command that is refused or lost needs no handling.
+func (m *Monitor) Decide(g *fsm.DatabaseGroup, w Wishes, now time.Time) fsm.Body {
+	v := m.view(g, w, now)
+	switch g.Phase {
+	case fsm.GroupAdopting:
+		return v.adopt()
+	case fsm.GroupFencing:
+		return v.promote()
+	}
+	for _, step := range []func() fsm.Body{v.fence, v.advance, v.updateStandbys, v.protect, v.switchOver, v.join} {
+		if b := step(); b != nil {
+			return b
+		}
+	}
+	return nil
+}
+
+func (v view) adopt() fsm.Body {
+	if r := v.primary.report; r.Role == Primary && r.Ready {
+		return fsm.DatabaseAdopt{Group: v.Ref(), SystemID: r.SystemID, Platform: r.Platform, Timeline: r.Position.Timeline}
+	}
+	return nil
+}
+
+// delay returns how long a phase lasts at least, after the given number of failures in a row.
+func delay(failures int, first, limit time.Duration) time.Duration {
+	if failures < 2 {
+		return 0
+	}
+	return backoff.Exponential(first, failures-1, limit)
+}
+
+// failure returns why the primary must be replaced, or "".
+func (v view) failure() string {
+	r := v.primary.report
+	switch {
+	case r.Deposed && v.Phase == fsm.GroupSwitching:
+		return v.Reason
+	case r.Deposed || r.Damaged != "" || r.Refused != "":
+		return cmp.Or(r.Damaged, r.Refused, r.Error, "the primary stopped")
+	case v.Phase == fsm.GroupSwitching && v.elapsed > handoverLimit:
+		return "the primary did not stop in time"
+	case v.Phase == fsm.GroupPromoting && v.primary.responds:
+		if v.elapsed > promotionLimit {
+			return "the promotion did not finish in time"
+		}
+		return ""
+	}
+	// The primary's node may only be restarting, so the standbys decide whether the primary is gone.
+	limit, witnesses := failAfter, 0
+	if v.primary.responds {
+		limit = isolatedAfter
+	}
+	for _, p := range v.standbys {
+		if !p.usable() {
+			continue
+		}
+		if witnesses++; p.report.Silence < limit {
+			return ""
+		}
+	}
+	if witnesses < 2 { // only the primary could be promoted
+		return ""
+	}
+	return "the standbys cannot reach the primary"
+}
+
+func (v view) fence() fsm.Body {
+	reason := v.failure()
+	if reason == "" || !v.canPromote() {
+		return nil
+	}
+	if v.Phase != fsm.GroupSwitching && v.elapsed < delay(v.Attempts, time.Second, 30*time.Second) {
+		return nil
+	}
+	return fsm.DatabaseFence{Group: v.Ref(), Reason: reason, Avoid: v.Primary, Stable: v.Routed() != nil && v.elapsed > stableAfter}
+}
+
+// canPromote reports whether the members that respond could complete a promotion.
+func (v view) canPromote() bool {
+	return v.primary.usable() || len(v.standbys) == 2 && v.standbys[0].usable() && v.standbys[1].usable()
+}
+
+func (v view) promote() fsm.Body {
+	var reports []fsm.FenceReport
+	var pending []peer
+	peers := append([]peer{v.primary}, v.standbys...)
+	for _, p := range peers {
+		switch r := p.report; {
+		case !p.usable():
+		case !r.Fenced:
+			pending = append(pending, p)
+		case r.Position.Compare(p.Position) >= 0:
+			reports = append(reports, fsm.FenceReport{Member: p.Name, Epoch: r.Epoch, Position: r.Position})
+		case p.Name != v.Primary:
+			return fsm.DatabaseSuspend{Group: v.Ref(), Member: p.Name, Discard: true, Reason: "has lost WAL that it reported earlier"}
+		}
+	}
+	candidates := slices.DeleteFunc(peers, func(p peer) bool { return v.CheckPromotion(p.Name, reports) != nil })
+	if len(candidates) == 0 {
+		return nil
+	}
+	best := slices.MaxFunc(candidates, func(a, b peer) int {
+		return cmp.Or(cmp.Compare(v.merit(a), v.merit(b)), a.report.Position.Compare(b.report.Position))
+	})
+	if len(reports) == 1 && v.Synchronous {
+		// Prefer a second report. The last primary alone is useful only if a standby can then confirm it.
+		if len(pending) > 0 && v.elapsed < 5*waitForBetter || v.Eligible() > 1 && v.elapsed < waitForBetter {
+			return nil
+		}
+	}
+	if v.elapsed < waitForBetter && slices.ContainsFunc(pending, func(p peer) bool { return v.merit(p) > v.merit(best) }) {
+		return nil
+	}
+	return fsm.DatabasePromote{Group: v.Ref(), Member: best.Name, Reports: reports}
+}
+
+// merit ranks the members that could safely be promoted.
+func (v view) merit(p peer) int {
+	switch {
+	case p.report.DiskFull:
+		return 0
+	case p.Name == v.Avoid:
+		return 1
+	case p.Name == v.Prefer:
+		return 4
+	case slices.Contains(v.wishes.Leave, p.Node):
+		return 2
+	}
+	return 3
+}
+
+func (v view) advance() fsm.Body {
+	r := v.primary.report
+	if r.Role != Primary || r.Position.Timeline != v.Epoch {
+		return nil
+	}
+	// The barrier may have been acknowledged by a member that is not yet eligible. Wait for one that is.
+	confirmed := r.Ready && r.Barrier != 0 && slices.ContainsFunc(v.standbys, func(p peer) bool { return p.State == fsm.MemberEligible && p.report.Ready })
+	if v.Phase == fsm.GroupPromoting && (v.Synchronous || r.Ready) || v.Phase == fsm.GroupConfirming && confirmed {
+		return fsm.DatabaseAdvance{Group: v.Ref(), From: v.Phase}
+	}
+	return nil
+}
+
+// updateStandbys suspends, discards and admits standbys. It does so only while the primary is running.
+func (v view) updateStandbys() fsm.Body {
+	primary := v.primary.report
+	if primary.Role != Primary || v.Phase == fsm.GroupPromoting || v.Phase == fsm.GroupSwitching {
+		return nil
+	}
+	for _, p := range v.standbys {
+		suspend := fsm.DatabaseSuspend{Group: v.Ref(), Member: p.Name, Discard: true}
+		switch r := p.report; {
+		case p.State == fsm.MemberDiscarded:
+		case r.Damaged != "":
+			suspend.Reason = r.Damaged
+			return suspend
+		case p.State == fsm.MemberEligible && r.Diverged:
+			// A standby is ahead of the last primary only if that has lost data. Keep the standby's volume then.
+			suspend.Discard = v.Alone.Timeline != 0 && r.Position.Compare(v.Alone) > 0
+			suspend.Reason = fmt.Sprintf("diverged from the primary, at or before %s", r.Position)
+			return suspend
+		case p.State != fsm.MemberEligible && v.Synchronous && primary.Barrier != 0 && r.Ready && r.Position.Timeline == v.Epoch && r.Position.LSN >= primary.Barrier:
+			return fsm.DatabaseAdmit{Group: v.Ref(), Member: p.Name, Position: r.Position, Barrier: primary.Barrier}
+		}
+	}
+	return nil
+}
+
+func (p peer) caughtUp() bool { return p.report.Ready && p.report.Lag <= caughtUp }
+
+func (v view) protect() fsm.Body {
+	// Replacing a member later would interrupt writes, so wait for that.
+	if v.Phase != fsm.GroupUnprotected || v.Synchronous || len(v.Members) < fsm.DatabaseGroupSize || len(v.wishes.Join) > 0 ||
+		!slices.ContainsFunc(v.standbys, peer.caughtUp) {
+		return nil
+	}
+	return fsm.DatabaseProtect{Group: v.Ref()}
+}
+
+func (v view) switchOver() fsm.Body {
+	var reason string
+	switch {
+	case v.Phase != fsm.GroupServing || !v.primary.report.Ready:
+		return nil
+	case slices.Contains(v.wishes.Leave, v.primary.Node), slices.ContainsFunc(v.wishes.Join, func(j Join) bool { return j.Replaces == v.Primary }):
+		reason = "the primary must leave node " + v.primary.Node
+	case v.primary.report.DiskFull:
+		reason = "the primary's disk is almost full"
+	default:
+		return nil
+	}
+	// The reason is the same if the last switchover has ended on this node again.
+	if v.Reason == reason && v.elapsed < 30*time.Second {
+		return nil
+	}
+	for _, p := range v.standbys {
+		if p.usable() && p.caughtUp() && !p.report.DiskFull && !slices.Contains(v.wishes.Leave, p.Node) {
+			return fsm.DatabaseSwitchover{Group: v.Ref(), To: p.Name, Reason: reason}
+		}
+	}
+	return nil
+}
+
+func (v view) join() fsm.Body {
+	if v.primary.report.Role != Primary {
+		return nil
+	}
+	for _, j := range v.wishes.Join {
+		if v.CheckJoin(j.Replaces, j.Node) != nil {
+			continue
+		}
+		if i := slices.IndexFunc(v.standbys, func(p peer) bool { return p.Name == j.Replaces }); i >= 0 {
+			old, other := v.standbys[i], v.standbys[len(v.standbys)-1-i]
+			// Each rebuild leaves a stale volume behind.
+			if old.State == fsm.MemberDiscarded && (old.report.DiskFull && j.Node == old.Node || v.elapsed < delay(v.Rebuilds-1, 10*time.Second, time.Hour)) {
+				continue
+			}
+			// Never give up the only standby that works.
+			if old.usable() && !(other.usable() && other.report.Ready) {
+				continue
+			}
+		}
+		return fsm.DatabaseJoin{Group: v.Ref(), Replaces: j.Replaces, Node: j.Node, Generation: j.Generation}
+	}
+	return nil
+}
+
+// AcceptLoss returns the command for `db promote --accept-loss`. It chooses the member with the most data among those
+// that respond, and refuses if writes work or will resume without a loss.
+func (m *Monitor) AcceptLoss(g *fsm.DatabaseGroup, now time.Time) (fsm.DatabaseAcceptLoss, error) {
+	v := m.view(g, Wishes{}, now)
+	var survivors []peer
+	usable := 0
+	for _, p := range append([]peer{v.primary}, v.standbys...) {
+		if p.usable() {
+			usable++
+		}
+		if r := p.report; r.Position.Timeline != 0 && r.Damaged == "" && r.Refused == "" && (r.Role == Primary || r.Role == Standby) {
+			survivors = append(survivors, p)
+		}
+	}
+	reached := slices.ContainsFunc(v.standbys, func(p peer) bool { return p.report.Ready && p.report.Silence < failAfter })
+	switch {
+	case usable > 1 || reached || v.primary.usable() && !g.Synchronous:
+		return fsm.DatabaseAcceptLoss{}, errs.New(errs.Conflict, "the database has enough members to continue without losing commits").WithHint("check its status")
+	case len(survivors) == 0:
+		return fsm.DatabaseAcceptLoss{}, errs.New(errs.Conflict, "no member with usable data responds").WithHint("start one of the database's nodes, or restore a snapshot")
+	}
+	best := slices.MaxFunc(survivors, func(a, b peer) int { return a.report.Position.Compare(b.report.Position) })
+	return fsm.DatabaseAcceptLoss{Group: g.Ref(), Member: best.Name}, nil
+}

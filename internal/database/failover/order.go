@@ -1,0 +1,106 @@
+// Package failover makes the decisions of a replicated PostgreSQL service. It has no clock, randomness or I/O.
+//
+// Each node sends OrderFor its member to that member's supervisor, and passes the Report to the leader. The leader
+// gives the reports to a Monitor, and proposes the commands that it returns. docs/design/databases.md has the protocol.
+package failover
+
+import (
+	"time"
+
+	"kontiki/errs"
+	"kontiki/fsm"
+)
+
+// Order is what a member should do. It is idempotent, and a supervisor ignores one that is older than its last.
+type Order struct {
+	Group  string `json:"group"`
+	Member string `json:"member"`
+	Epoch  uint32 `json:"epoch"`
+	Index  uint64 `json:"index"` // of the group's last change in the log
+
+	Phase       fsm.GroupPhase  `json:"phase"`
+	State       fsm.MemberState `json:"state"`
+	Primary     string          `json:"primary"`
+	Synchronous bool            `json:"synchronous"`
+	Members     []string        `json:"members"`
+	SystemID    uint64          `json:"system_id"`
+	Platform    string          `json:"platform"`
+
+	// Address is the host and port of the primary's PostgreSQL, or "" if it is unknown. It may change at any time.
+	Address  string `json:"address"`
+	Password string `json:"password"` // of the replication role
+}
+
+// OrderFor returns the order for a member of the group. address is the host and port at which that member reaches
+// g.Primary's PostgreSQL, and password is the plain text of g.Secret.
+func OrderFor(g *fsm.DatabaseGroup, member fsm.DatabaseMember, address, password string) Order {
+	o := Order{Group: g.ID, Member: member.Name, Epoch: g.Epoch, Index: g.ModifyIndex, Phase: g.Phase, State: member.State, Primary: g.Primary,
+		Synchronous: g.Synchronous, SystemID: g.SystemID, Platform: g.Platform, Address: address, Password: password}
+	for _, m := range g.Members {
+		o.Members = append(o.Members, m.Name)
+	}
+	return o
+}
+
+// Leads reports whether the member is to be the primary of the order's epoch.
+func (o Order) Leads() bool { return o.Phase != fsm.GroupFencing && o.Member == o.Primary }
+
+// Role is what a supervisor's server is doing.
+type Role string
+
+// The roles.
+const (
+	Stopped      Role = "stopped"
+	Initializing Role = "initializing"
+	Copying      Role = "copying"
+	Rewinding    Role = "rewinding"
+	Standby      Role = "standby"
+	Primary      Role = "primary" // also a server that is not replicated
+)
+
+// Report is a supervisor's state. Every field describes the member as of Epoch, which it has stored on disk.
+type Report struct {
+	Group  string `json:"group,omitempty"`
+	Member string `json:"member,omitempty"`
+	Epoch  uint32 `json:"epoch,omitempty"`
+
+	Role     Role   `json:"role"`
+	SystemID uint64 `json:"system_id,omitempty"`
+	Platform string `json:"platform,omitempty"`
+	// Position is the end of the WAL that a primary has flushed, or that a standby has replayed.
+	Position fsm.WALPosition `json:"position,omitzero"`
+	// Ready is set if a primary accepts clients, or a standby is streaming from the epoch's primary.
+	Ready bool `json:"ready,omitempty"`
+
+	// Barrier is the LSN of the primary's latest periodic commit that a standby has acknowledged in this epoch.
+	Barrier uint64 `json:"barrier,omitempty"`
+	// Deposed is set if the member is ordered to lead but cannot in this epoch, because it has stopped or failed.
+	Deposed bool `json:"deposed,omitempty"`
+
+	// Fenced is set if the member receives and writes no WAL, and Position is the end of all that it has.
+	Fenced bool `json:"fenced,omitempty"`
+	// Silence is how long a standby has tried in vain to reach the epoch's primary.
+	Silence time.Duration `json:"silence,omitempty"`
+	// Lag is how many bytes of the primary's WAL a standby had not replayed when it last reached the primary.
+	Lag uint64 `json:"lag,omitempty"`
+	// Diverged is set if a standby has WAL that the epoch's primary does not.
+	Diverged bool `json:"diverged,omitempty"`
+
+	// Damaged is why the member must be replaced, or "".
+	Damaged string `json:"damaged,omitempty"`
+	// Refused is why the image, settings or data cannot be used, and what to do about it, or "".
+	Refused string `json:"refused,omitempty"`
+	// DiskFull is set if the data volume is almost full.
+	DiskFull bool `json:"disk_full,omitempty"`
+	// Error is the last failure of a step that is being retried, or "".
+	Error string `json:"error,omitempty"`
+}
+
+// Bounded returns the report with its texts limited in length. Reports come from the user's container.
+func (r Report) Bounded() Report {
+	for _, text := range []*string{&r.Damaged, &r.Refused, &r.Error} {
+		*text = errs.ClipTo(errs.Line(*text), 500)
+	}
+	r.Group, r.Member, r.Platform, r.Role = errs.Clip(r.Group), errs.Clip(r.Member), errs.Clip(r.Platform), Role(errs.Clip(string(r.Role)))
+	return r
+}
