@@ -155,6 +155,7 @@ func volumeName(dir string) string {
 }
 
 // dataWarning says that a store has no volume, and how to add one. For a live project, the steps preserve the current files.
+// With set -C, repeating the first step later cannot replace the archive with the new container's empty data.
 func (p *Plan) dataWarning(s store) string {
 	problem := fmt.Sprintf("no volume keeps %s in %s, so the data is lost when the container is replaced", s.what, path.Join(s.dir, s.file))
 	if s.unless != "" {
@@ -185,14 +186,14 @@ func (p *Plan) dataWarning(s store) string {
 	problem += ", including by this deployment. To keep it: "
 	archive := s.archive(project)
 	if !s.hasCode {
-		return problem + fmt.Sprintf("(1) before you deploy, run kontiki exec %[1]s -- tar -cC %[2]s . >%[6]s; (2) %[4]s and deploy; (3) run kontiki volume import %[5]s %[3]s %[6]s",
+		return problem + fmt.Sprintf("(1) before you deploy, run (set -C && kontiki exec %[1]s -- tar -cC %[2]s . >%[6]s); (2) %[4]s and deploy; (3) run kontiki volume import %[5]s %[3]s %[6]s",
 			container, s.dir, name, add(name, s.dir), project, archive)
 	}
 	save, unpack := fmt.Sprintf("sh -c 'cd %s && tar -c %s*'", s.dir, s.file), "tar -xC /data" // the pattern includes the write-ahead log
 	if s.file == "" {
 		save, unpack = "tar -cC "+s.dir+" .", "tar -x --one-top-level=uploads -C /data"
 	}
-	return problem + fmt.Sprintf("(1) before you deploy, run kontiki exec %[1]s -- %[2]s >%[7]s; (2) %[3]s and deploy; (3) run kontiki exec -i %[1]s -- %[4]s <%[7]s; (4) set %[5]s to %[6]s and deploy",
+	return problem + fmt.Sprintf("(1) before you deploy, run (set -C && kontiki exec %[1]s -- %[2]s >%[7]s); (2) %[3]s and deploy; (3) run kontiki exec -i %[1]s -- %[4]s <%[7]s; (4) set %[5]s to %[6]s and deploy",
 		container, save, add("data", "/data"), unpack, s.setting, target, archive)
 }
 

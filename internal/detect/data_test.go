@@ -1,6 +1,7 @@
 package detect
 
 import (
+	"os/exec"
 	"strings"
 	"testing"
 	"testing/fstest"
@@ -120,6 +121,18 @@ func TestLiveProjectKeepsItsVolumes(t *testing.T) {
 	workers := detectCase(t, railsSQLite+files("Procfile", "web: puma\nworker: sidekiq"), fsm.DefaultSpec())
 	if err := workers.Replacing(with).CheckSharedData(); errs.CodeOf(err) != errs.Conflict || workers.Replacing(without).CheckSharedData() != nil {
 		t.Errorf("a new worker must be refused only if it would leave a volume behind: %v", err)
+	}
+}
+
+func TestRepeatingTheFirstStepKeepsTheArchive(t *testing.T) {
+	for _, input := range []string{railsSQLite, djangoWith(`BASE_DIR / "db.sqlite3"`, "")} {
+		_, command, _ := strings.Cut(strings.Join(detectCase(t, input, fsm.DefaultSpec()).Replacing(Live{Project: "shop"}).Warnings, "\n"), "(1) before you deploy, run ")
+		command, _, _ = strings.Cut(command, "; (2)")
+		shell := exec.Command("/bin/sh", "-c", "kontiki() { echo $data; }; for data in original empty; do "+command+"; done; cat ~/*.tar")
+		shell.Env = []string{"HOME=" + t.TempDir(), "PATH=/usr/bin:/bin"}
+		if got, err := shell.Output(); err != nil || string(got) != "original\n" {
+			t.Errorf("after running %s twice, the archive has %q: %v", command, got, err)
+		}
 	}
 }
 
