@@ -94,6 +94,8 @@ type Agent struct {
 
 	// identified is the last log index that sweepVolumes has processed.
 	identified uint64
+	// filesSeen is the last log index that sweepFiles has processed.
+	filesSeen uint64
 
 	tasksSeen uint64          // last log index that sweepTasks has processed
 	taskLocks map[string]bool // deployments whose task lock this node holds
@@ -113,8 +115,9 @@ const (
 	// written to those paths.
 	jobDescribe = "describe"
 	jobKeep     = "keep"
-	jobIdentify = "identify" // reports the IDs of a deployment's volumes
-	jobFiles    = "files"    // releases a copy of source files
+	jobIdentify = "identify"  // reports the IDs of a deployment's volumes
+	jobFiles    = "files"     // releases a copy of source files
+	jobOldFiles = "old files" // releases those of a superseded workload
 )
 
 // jobKey identifies a job. Which fields are set depends on the job: deployment, phase and attempt for a step; the
@@ -198,7 +201,7 @@ func (a *Agent) sweep(ctx context.Context, s *fsm.State) {
 	a.sweepTasks(ctx, s)
 	a.sweepRuns(ctx, s)
 	for key, j := range a.jobs {
-		if !j.needed && !slices.Contains([]string{jobSwitch, jobResume, jobDescribe, jobKeep, jobIdentify}, key.kind) {
+		if !j.needed && !slices.Contains([]string{jobSwitch, jobResume, jobDescribe, jobKeep, jobIdentify, jobOldFiles}, key.kind) {
 			j.cancel()
 		}
 	}

@@ -14,34 +14,49 @@ import (
 	"kontiki/internal/engine"
 )
 
-// sweepFiles releases the copies of source files that live workloads have left on this node. Retiring a container does not
-// always do that: a service that is stopped for a volume move keeps its copy, because the move may fail.
+// sweepFiles releases the copies of source files that workloads have left on this node. Retiring a container does not always do
+// that: a service that is stopped for a volume move keeps its copy, because the move may fail, and is not retired here again.
 func (a *Agent) sweepFiles(ctx context.Context, s *fsm.State) {
 	if !s.Has(feature.SourceFolders) || !a.hasEngine() {
 		return
 	}
 	for d := range s.DeploymentsIn(fsm.StatusActive) {
-		owners := d.Spec.SharedFiles()
-		if len(d.Spec.WritableFolders()) > 0 {
-			owners = append(owners, d.FilesOwner())
-		}
-		for _, owner := range owners {
+		for _, owner := range keptCopies(d) {
 			if d.Serves(a.cfg.Node) || a.filesInUse(s, d.Project, owner) {
 				continue
 			}
 			a.start(ctx, jobKey{kind: jobFiles, id: d.Project + "/" + owner}, func(needed context.Context) {
-				a.persist(needed, "release the mounted files of project "+d.Project, func() error {
-					unlock, err := a.locks.Shared(ctx, d.Project, a.drains) // ctx, so that a redeploy does not interrupt the attempt
-					if err != nil {
-						return err
-					}
-					defer unlock()
-					return a.releaseFiles(ctx, d.Project, d)
-				})
+				a.releaseLeftFiles(ctx, needed, d)
 				<-needed.Done() // keeps the job from running again until the copy has been in use
 			})
 		}
 	}
+	for d := range s.DeploymentsSince(a.filesSeen) {
+		if a.filesSeen = d.ModifyIndex; d.Status == fsm.StatusSuperseded && len(keptCopies(d)) > 0 {
+			a.start(ctx, jobKey{kind: jobOldFiles, id: d.ID}, func(ctx context.Context) { a.releaseLeftFiles(ctx, ctx, d) })
+		}
+	}
+}
+
+// keptCopies returns the owners of the copies of source files that outlive d's container.
+func keptCopies(d *fsm.Deployment) []string {
+	owners := d.Spec.SharedFiles()
+	if len(d.Spec.WritableFolders()) > 0 {
+		owners = append(owners, d.FilesOwner())
+	}
+	return owners
+}
+
+// releaseLeftFiles retries releaseFiles until needed is done. That does not interrupt an attempt.
+func (a *Agent) releaseLeftFiles(ctx, needed context.Context, d *fsm.Deployment) {
+	a.persist(needed, "release the mounted files of project "+d.Project, func() error {
+		unlock, err := a.locks.Shared(ctx, d.Project, a.drains)
+		if err != nil {
+			return err
+		}
+		defer unlock()
+		return a.releaseFiles(ctx, d.Project, d)
+	})
 }
 
 // filesInUse is like fsm.State.FilesInUse, but also counts the workloads that are moving to this node.

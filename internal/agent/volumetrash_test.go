@@ -161,3 +161,24 @@ func TestSourceFolderIsSavedOnceItsServiceRunsElsewhere(t *testing.T) {
 		}
 	})
 }
+
+func TestSourceFolderIsSavedIfItsServiceWasSupersededMeanwhile(t *testing.T) {
+	onStage(t, nil, func(s *stage) {
+		s.must(fsm.ClusterLevel{Level: fsm.Level9})
+		s.must(fsm.NodeStatus{ID: "n2", State: fsm.NodeReady})
+		s.must(fsm.NodeDrain{ID: "n1"})
+		s.stop()
+		web := fsmtest.Service("web", "1")
+		web.Spec.Container.Compose = &fsm.Compose{Files: digestOf([]byte("files")), Mounts: []fsm.Mount{{Type: fsm.MountTree, Source: "site", Target: "/www", Shared: id(9)}}}
+		s.f.DeployServices(t, "shop", "n2", fsm.DefaultSpec(), web)
+		s.f.DeployServices(t, "shop", "n2", fsm.DefaultSpec(), fsmtest.Service("web", "2"))
+		s.disk.set(func() {
+			s.disk.copies, s.disk.copied = []engine.FilesCopy{{Project: "shop", Owner: id(9), Folders: map[int]fsm.SavedFolder{0: {Volume: "source-site"}}}}, 1
+		})
+		s.start()
+		pass(time.Second)
+		if trash := s.f.State().Trash(); len(trash) != 1 || trash[0].Node != "n1" {
+			t.Errorf("the trash has %v, want the copy on n1", trash)
+		}
+	})
+}
