@@ -35,6 +35,7 @@ func plan(s *fsm.State, o Observation) *planner {
 	p.planDrains(r)
 	p.planEngines(r)
 	p.planBalance(r)
+	p.planSharedFolders()
 	p.planReturn()
 	if o.Scope == nil || p.orphansReported() {
 		r.complete = true

@@ -76,10 +76,10 @@ func (p *planner) planBalance(r *removals) {
 	}
 }
 
-// trim retires surplus replicas. It keeps a container on a node that is being rebalanced, and first retires those that share a
-// node with other replicas of their service. If one node has a much higher load than another, trim retires the replica on that node
-// next. Otherwise it retires the newest replicas. If the deployment has volumes, it always retires the newest
-// replicas, because the older replicas hold the original data.
+// trim retires surplus replicas. It keeps a container on the node with its shared files, or else on one that is being rebalanced.
+// It first retires those that share a node with other replicas of their service. If one node has a much higher load than another,
+// trim retires the replica on that node next. Otherwise it retires the newest replicas. If the deployment has volumes, it always
+// retires the newest replicas, because the older replicas hold the original data.
 func (p *planner) trim(d *fsm.Deployment, surplus int, r *removals) {
 	if len(p.placing(d)) > 0 || len(p.running()[d.Project]) > 0 {
 		return
@@ -95,7 +95,9 @@ func (p *planner) trim(d *fsm.Deployment, surplus int, r *removals) {
 		}
 		all = append(all, i)
 	}
-	if n := p.scheduler().Returned(); n != nil && d.IsImage() && !d.HasVolumes() {
+	if home := p.filesHome(d); d.Serves(home) && !d.HasVolumes() {
+		all = slices.DeleteFunc(all, func(i fsm.Instance) bool { return i.Node == home })
+	} else if n := p.scheduler().Returned(); n != nil && d.IsImage() && !d.HasVolumes() {
 		all = slices.DeleteFunc(all, func(i fsm.Instance) bool { return i.Node == n.ID })
 	}
 	for range surplus {
