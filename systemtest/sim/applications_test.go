@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"cmp"
 	"fmt"
 	"math/rand/v2"
 	"slices"
@@ -27,7 +28,8 @@ func TestSimulationOfApplications(t *testing.T) {
 	t.Log(total)
 	var want []string
 	if len(all) >= 10 {
-		want = []string{"kill leader", "restart engine", "crashes", "migrations", "superseded", "failed", "carried over", "snapshots", "job runs"}
+		want = []string{"kill leader", "restart engine", "crashes", "migrations", "superseded", "failed", "carried over", "snapshots", "job runs",
+			"shared folders released", "services that finish"}
 	}
 	if len(all) >= 200 {
 		want = append(want, "cancelled", "restores complete", "moves complete", "moves failed", "incremental copies", "manual failovers", "automatic failovers",
@@ -193,6 +195,9 @@ func (w *world) servicesAsCommitted() string {
 	}
 	p := s.Project("shop")
 	for _, d := range s.ActiveWorkloads(p) {
+		if d.Health.Finished() || d.Service == "spare" && d.Stopped && len(d.Instances) == 0 {
+			continue
+		}
 		if len(d.Instances) != int(d.Spec.Replicas) && (d.Spec.Replicas != fsm.ReplicasAuto || len(d.Instances) != 1) {
 			return fmt.Sprintf("%q of #%d has the instances %+v", d.Service, d.Number, d.Instances)
 		}
@@ -205,7 +210,7 @@ func (w *world) servicesAsCommitted() string {
 	if p.Health.Status != fsm.HealthHealthy {
 		return fmt.Sprintf("the project is %+v", p.Health)
 	}
-	return w.unrepaired()
+	return cmp.Or(e.foldersAsCommitted(s), w.unrepaired())
 }
 
 // expireTrash checks that the trash is intact after the clocks have jumped past its retention, and empty once the cluster's

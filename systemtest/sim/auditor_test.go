@@ -39,6 +39,12 @@ func (a *auditor) observe(was, s *fsm.State, requests []fsm.Body) {
 		a.relocates = a.relocates || n.State != fsm.NodeReady || n.Drain != "" || n.RebalanceIndex > 0
 	}
 	for _, b := range requests {
+		switch b := b.(type) {
+		case fsm.ProjectConfigure:
+			a.spareWanted = a.spareWanted || b.Services[0].Name == "spare" && b.Services[0].Replicas != nil
+		case fsm.ProjectStart:
+			a.spareWanted = a.spareWanted || slices.Contains(b.Services, "spare")
+		}
 		if b, ok := b.(fsm.DeploymentRollback); ok && b.Variables && (s.Deployment(b.ID).Rebuilds == "" || s.Has(feature.ServiceEdits)) {
 			a.variables[b.ID] = a.variable(s.Project("shop").Env)
 		}
@@ -194,7 +200,7 @@ func (a *auditor) checkStatus(s *fsm.State) {
 		return
 	}
 	for _, d := range s.ActiveWorkloads(p) {
-		if !d.Stopped && !slices.ContainsFunc(a.containers, func(c *container) bool { return c.d.Service == d.Service && !c.d.Preview && c.running() }) {
+		if !d.Stopped && !d.Spec.Container.Options().MayFinish && !slices.ContainsFunc(a.containers, func(c *container) bool { return c.d.Service == d.Service && !c.d.Preview && c.running() }) {
 			if time.Since(a.agreedAt) > statusDelay {
 				a.w.fatalf("the project has been reported as healthy for %s, but %q of #%d is not running", statusDelay, d.Service, d.Number)
 			}

@@ -25,12 +25,14 @@ type engines struct {
 	keys    *secret.Keyring // of all nodes
 	secrets *secret.Sealer  // for the user and the checks
 
-	mu         sync.Mutex
-	containers []*container
-	volumes    []*dockerVolume
-	jobRuns    map[string]string // the container that ran each scheduled time or requested run
-	ledger     *ledger
-	auditor    *auditor
+	mu          sync.Mutex
+	containers  []*container
+	volumes     []*dockerVolume
+	copies      []*filesCopy
+	jobRuns     map[string]string // the container that ran each scheduled time or requested run
+	spareWanted bool              // the user has tried to start or scale the service with 0 replicas
+	ledger      *ledger
+	auditor     *auditor
 }
 
 type container struct {
@@ -41,7 +43,7 @@ type container struct {
 	stopped  bool // it has not started, or was killed
 	paused   bool
 	started  time.Time // zero until then
-	taskEnd  time.Time // zero unless it is a task or a job
+	taskEnd  time.Time // zero unless it is a task, a job or a service that finishes
 	mayStop  bool      // an operation or a fault justifies stopping it; see auditor
 }
 
@@ -54,6 +56,11 @@ func (c *container) service() string { return cmp.Or(c.d.Service, "db") }
 
 func (c *container) running() bool {
 	return !c.stopped && (c.taskEnd.IsZero() || time.Now().Before(c.taskEnd))
+}
+
+// finished reports whether a service has exited by itself.
+func (c *container) finished() bool {
+	return c.d.Spec.Container.Options().MayFinish && !c.stopped && !c.running()
 }
 
 func (c *container) kill() { c.stopped = c.stopped || c.running() }
@@ -128,6 +135,7 @@ func (e nodeEngine) create(id string, d *fsm.Deployment) *container {
 	e.remove(id)
 	c := &container{node: e.n.id, id: id, d: d, stopped: true, mounts: e.mount(d)}
 	e.containers = append(e.containers, c)
+	e.mountFiles(d)
 	return c
 }
 
@@ -135,7 +143,7 @@ func (e nodeEngine) create(id string, d *fsm.Deployment) *container {
 func (e nodeEngine) run(ctx context.Context, d *fsm.Deployment, task bool) error {
 	var c *container
 	err := e.do(ctx, func() error {
-		if old := e.container(e.n.id, containerID(d.ID)); old != nil && !old.started.IsZero() && (task || old.running()) {
+		if old := e.container(e.n.id, containerID(d.ID)); old != nil && !old.started.IsZero() && (task || old.running() || old.finished()) {
 			return nil
 		}
 		c = e.create(containerID(d.ID), d)
@@ -145,10 +153,18 @@ func (e nodeEngine) run(ctx context.Context, d *fsm.Deployment, task bool) error
 		return err
 	}
 	return e.start(ctx, c, func() {
-		e.checkAlone(c)
+		if e.checkAlone(c); d.Service == "spare" && !e.spareWanted {
+			e.w.fatalf("%s starts, although it has 0 replicas", c)
+		}
 		if c.stopped = !task && c.hasVersion(failsToStart); task {
 			c.taskEnd = c.started.Add(2 * time.Second)
 			e.w.tally.count("migrations")
+		} else if d.Spec.Container.Options().MayFinish {
+			if now := e.ledger.state.Deployment(d.ID); now != nil && now.Live() && now.Health.Finished() && !e.w.recentlyFaulty() {
+				e.w.fatalf("%s runs again, although it has finished", c)
+			}
+			c.taskEnd = c.started.Add(3 * time.Second)
+			e.w.tally.count("services that finish")
 		}
 	})
 }
@@ -243,6 +259,7 @@ func (e nodeEngine) WaitTask(ctx context.Context, _, deployment string, _ func(s
 func (e nodeEngine) CheckContainer(ctx context.Context, d *fsm.Deployment) (bool, error) {
 	return false, e.do(ctx, func() error {
 		switch c, db := e.container(e.n.id, containerID(d.ID)), e.database(); {
+		case c != nil && c.finished():
 		case c == nil || !c.running():
 			return errs.New(errs.Unhealthy, "%w", exitError{errs.New(errs.Unhealthy, "the container is not running")})
 		case c.paused:
@@ -276,7 +293,7 @@ func (e nodeEngine) remove(id string) {
 func (e nodeEngine) Containers(ctx context.Context, _ ...string) (out []inventory.ContainerState, err error) {
 	err = e.do(ctx, func() error {
 		for _, c := range e.local() {
-			state := inventory.ContainerState{Project: c.d.Project, Deployment: c.d.ID, Container: c.id, Image: c.d.Artifact.Image.ID, State: "exited"}
+			state := inventory.ContainerState{Project: c.d.Project, Deployment: c.d.ID, Container: c.id, Image: c.d.Artifact.Image.ID, State: "exited", Finished: c.finished()}
 			if c.running() && c.paused {
 				state.State, state.Copied = "paused", true
 			} else if c.running() {
@@ -311,9 +328,6 @@ func (e nodeEngine) Pull(ctx context.Context, src fsm.Image, _ credential.Creden
 func (nodeEngine) Has(context.Context, fsm.ImageRef) (bool, error)         { return true, nil }
 func (nodeEngine) Volumes(context.Context, fsm.ImageRef) ([]string, error) { return nil, nil }
 func (nodeEngine) Tag(context.Context, string, string, fsm.ImageRef) error { return nil }
-func (nodeEngine) UnusedFilesCopies(context.Context, string) ([]engine.FilesCopy, error) {
-	return nil, nil
-}
 
 func (nodeEngine) AdoptImageVolumes(context.Context, *fsm.Deployment) error { return nil }
 

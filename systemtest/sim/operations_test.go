@@ -48,7 +48,7 @@ var operations = []operation{
 	{"edit a service", 3, (*user).edit},
 	{"variables", 3, (*user).setVariable},
 	{"scale", 2, func(u *user, s *fsm.State, p *fsm.Project) bool {
-		update := fsm.ServiceUpdate{Name: pick(u.rng, "web", "web", "worker"), Replicas: new(fsm.Replicas(1 + u.rng.IntN(4)))}
+		update := fsm.ServiceUpdate{Name: pick(u.rng, "web", "web", "worker", "spare"), Replicas: new(fsm.Replicas(1 + u.rng.IntN(4)))}
 		single := s.Workload(s.ActiveOf(p), "")
 		return (single == nil || !single.HasVolumes()) && u.configure(p, update) // each replica of a single container would have its own data
 	}},
@@ -159,6 +159,7 @@ func (u *user) next(app string) revision {
 // deploy queues a deployment and returns its ID, or "" if it was rejected.
 func (u *user) deploy(r revision, preview bool) string {
 	shop := u.w.engines.shop
+	r.extras = shop.extras && u.w.latest().Has(feature.ComposeSemantics)
 	result := u.write("deploy", func(n *node) (fsm.Body, error) {
 		b := fsm.DeploymentCreate{ID: fsm.NewID(), Project: "shop", Create: true, Preview: preview, Spec: shop.spec, ClusterWide: true}
 		if r.single != "" {
@@ -291,7 +292,7 @@ func (u *user) someServices() []string {
 	if u.last.single != "" {
 		return nil
 	}
-	return pick(u.rng, nil, []string{"db"}, []string{"web"}, []string{"worker"})
+	return pick(u.rng, nil, []string{"db"}, []string{"web"}, []string{"worker"}, []string{pick(u.rng, "seed", "spare")})
 }
 
 // someNode returns a node, or "" to let the cluster choose.

@@ -18,6 +18,7 @@ type shop struct {
 	release []fsm.ReleaseCommand // of a single container
 	sidecar bool                 // another service mounts the database's volume
 	jobs    []fsm.JobSpec
+	extras  bool // see revision.extras
 }
 
 // The versions of the shop that fail.
@@ -44,6 +45,7 @@ func newShop(rng *rand.Rand) shop {
 	if rng.IntN(2) == 0 {
 		s.release = []fsm.ReleaseCommand{{Command: []string{"migrate"}}}
 	}
+	s.extras = rng.IntN(3) > 0
 	return s
 }
 
@@ -52,12 +54,17 @@ type revision struct {
 	app, db string // versions
 	files   string // the name of a second volume, or ""
 	single  string // the service that runs as a single container, or "" for a Compose application
+	// extras adds what requires feature.ComposeSemantics: a source folder that the web service and the worker share, a service
+	// that finishes, and one with 0 replicas.
+	extras bool
 }
 
-func (r revision) String() string { return strings.TrimSpace(r.app + " " + r.db + " " + r.files) }
+func (r revision) String() string {
+	return strings.TrimSpace(fmt.Sprint(r.extras, " ", r.app, " ", r.db, " ", r.files))
+}
 
 func parseRevision(label string) (r revision) {
-	_, _ = fmt.Sscan(label, &r.app, &r.db, &r.files) // the last one is optional
+	_, _ = fmt.Sscan(label, &r.extras, &r.app, &r.db, &r.files) // the last one is optional
 	return r
 }
 
@@ -84,8 +91,9 @@ func (s shop) container(r revision) (fsm.Spec, *fsm.Image) {
 }
 
 // services returns a database, and a migration, a web service with two replicas and a worker. The migration, the worker and the
-// job share the second volume.
-func (s shop) services(r revision, env map[string]fsm.Sealed, token string) []fsm.Service {
+// job share the second volume. files is the digest of the mounted files.
+func (s shop) services(d *fsm.Deployment, env map[string]fsm.Sealed, token, files string) []fsm.Service {
+	r := parseRevision(d.Source.Label)
 	service := func(name, volume string, after ...fsm.Dependency) fsm.Service {
 		out := fsm.Service{ServiceConfig: fsm.ServiceConfig{Name: name, DependsOn: after}, Spec: fsm.DefaultSpec(), Input: r.db, Image: image(name, r.db)}
 		if out.Spec.Container.Volumes = volumes(volume); volume != "data" {
@@ -98,6 +106,21 @@ func (s shop) services(r revision, env map[string]fsm.Sealed, token string) []fs
 	migrate, web := service("migrate", r.files, database), service("web", "", migrated)
 	migrate.OneShot, web.Spec.Replicas, web.Routes = true, 2, []fsm.Route{{}}
 	all := []fsm.Service{service("db", "data"), migrate, web, service("worker", r.files, migrated)}
+	if r.extras {
+		folder := fsm.Mount{Type: fsm.MountTree, Source: "public", Target: "/public", Shared: fmt.Sprintf("%026s", r.db)} // it changes with the database
+		if d.Preview {
+			folder.Shared = d.ID
+		}
+		for i := 2; i < 4; i++ {
+			all[i].Spec.Container.Compose = &fsm.Compose{Files: files, ExactFiles: true, Mounts: []fsm.Mount{folder}}
+			all[i].Input += "/" + folder.Shared
+		}
+		seed, spare := service("seed", "", database), service("spare", "")
+		seed.Spec.Container.Compose, spare.ZeroReplicas = &fsm.Compose{Worker: true, MayFinish: true}, true
+		if all = append(all, seed); !d.Preview { // a preview cannot be scaled
+			all = append(all, spare)
+		}
+	}
 	if s.sidecar {
 		all = append(all, service("sidecar", "data", database))
 	}
@@ -117,9 +140,17 @@ type composeUploads struct {
 
 // Inspect implements agent.Sources.
 func (u composeUploads) Inspect(ctx context.Context, _ agent.Blob, d *fsm.Deployment) (agent.Inspection, error) {
-	declare := func(ctx context.Context, variables map[string]string, secrets agent.Secrets, _ func(context.Context, io.Reader) (fsm.Held, error)) (agent.Declaration, error) {
+	declare := func(ctx context.Context, variables map[string]string, secrets agent.Secrets, put func(context.Context, io.Reader) (fsm.Held, error)) (agent.Declaration, error) {
+		var out agent.Declaration
+		var files fsm.Held
+		r := parseRevision(d.Source.Label)
 		env, err := secrets.SealEnv(ctx, variables)
-		return agent.Declaration{Services: u.shop.services(parseRevision(d.Source.Label), env, variables[shopVariable])}, err
+		if err == nil && r.extras {
+			files, err = put(ctx, strings.NewReader("files "+r.db))
+			out.Held = []fsm.Held{files}
+		}
+		out.Services = u.shop.services(d, env, variables[shopVariable], files.Digest)
+		return out, err
 	}
 	return agent.Inspection{Declare: declare}, u.d.do(ctx, func() error { return nil })
 }
