@@ -9,11 +9,14 @@ const (
 	AlertSnapshotDamaged = "snapshot_damaged"        // a copy of a snapshot is damaged
 )
 
-// AlertDatabaseOutsideVolume is the kind of the alert for a database in a container's own file system.
-const AlertDatabaseOutsideVolume = "database_outside_volume"
+// Kinds of alerts about data in a container's own file system.
+const (
+	AlertDatabaseOutsideVolume = "database_outside_volume" // a running container has a database or uploads there
+	AlertContainerDataSaved    = "container_data_saved"    // the trash has such data from a removed container
+)
 
 // DataAlerts returns a project's alerts about failovers, damaged snapshots and databases outside volumes, which its health does not show.
 func DataAlerts(all []Alert, project string) []Alert {
-	kinds := []string{AlertFailoverPending, AlertLeaseExpiring, AlertSnapshotDamaged, AlertDatabaseOutsideVolume, "failover_blocked"}
+	kinds := []string{AlertFailoverPending, AlertLeaseExpiring, AlertSnapshotDamaged, AlertDatabaseOutsideVolume, AlertContainerDataSaved, "failover_blocked"}
 	return slices.DeleteFunc(slices.Clone(all), func(a Alert) bool { return a.Project != project || !slices.Contains(kinds, a.Kind) })
 }

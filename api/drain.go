@@ -26,6 +26,6 @@ type DrainMove struct {
 	StaysWith string `json:"stays_with,omitempty"`
 	// Folders lists the writable mounts from the source. What the replica wrote to them does not move with it.
 	Folders []string `json:"folders,omitempty"`
-	// Databases names the databases that the replica has written outside its volumes. They are lost when it moves.
+	// Databases names the databases and uploads that the replica has written outside its volumes. They do not move with it.
 	Databases string `json:"databases,omitempty"`
 }

@@ -54,7 +54,7 @@ type Holding struct {
 	// cannot reach. They affect the reported health, but cause no repair.
 	FailingRequests    string `json:"failing_requests,omitempty"`
 	UnreachableService string `json:"unreachable_service,omitempty"`
-	// DatabaseFiles names the first databases that the container has written outside its volumes.
+	// DatabaseFiles names the first databases and upload directories that the container has written outside its volumes.
 	DatabaseFiles string `json:"database_files,omitempty"`
 }
 

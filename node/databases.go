@@ -3,11 +3,10 @@ package node
 import (
 	"time"
 
-	"kontiki/fsm"
 	"kontiki/inventory"
 )
 
-// addDatabases adds to a report the databases that containers keep outside their volumes. It skips the deployments whose data is
+// addDatabases adds to a report the databases and uploads that containers keep outside their volumes. It skips the deployments whose data is
 // meant to be discarded.
 func (n *Node) addDatabases(r *inventory.Report) {
 	if n.databases == nil {
@@ -17,7 +16,7 @@ func (n *Node) addDatabases(r *inventory.Report) {
 	for i := range r.Holdings {
 		h := &r.Holdings[i]
 		d := s.Deployment(h.Deployment)
-		if h.Container != nil && d != nil && d.IsImage() && !d.OwnHostOnly() && !fsm.IsPreviewName(d.Project) && d.Spec.Container.ImageVolumes != fsm.ImageVolumesFresh {
+		if h.Container != nil && d != nil && d.IsImage() && !d.OnDemand() && !d.DataIsDisposable() {
 			h.DatabaseFiles = n.databases.Lookup(h.Container, now)
 		}
 	}

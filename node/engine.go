@@ -22,6 +22,7 @@ import (
 	"kontiki/internal/ingress/proxy"
 	"kontiki/internal/network"
 	volumetransfer "kontiki/internal/volume/transfer"
+	"kontiki/internal/volume/trash"
 )
 
 // openContainerEngine opens the engine at cfg.Host. To support another kind of engine, add a package like docker and
@@ -106,7 +107,7 @@ func (n *Node) rememberEngine() error {
 func (n *Node) openContainers(ctx context.Context) (engine.Engine, error) {
 	e, err := openContainerEngine(ctx, engine.Config{Host: n.cfg.DockerHost, ClusterID: n.identity.ClusterID, NodeID: n.ID(),
 		DataDir: n.cfg.DataDir, Logger: n.cfg.Logger, SaveOutput: n.logs.KeepOutput, Lazy: n.identity.Docker, Attach: n.attachToNetwork, OpenBlob: n.blobs.Open, Leases: leaseGate{n},
-		PausedSince: n.snapshots.PausedSince, OnDiskFull: n.copyStopped,
+		PausedSince: n.snapshots.PausedSince, OnDiskFull: n.copyStopped, Trash: trash.Containers{Node: n.ID(), Replica: n.fsm, Propose: n.proposeCommand},
 		AttachOneOff: func(ctx context.Context, deployment, id string) (network.Attachment, error) {
 			return n.network.AttachOneOff(ctx, deployment, id)
 		},

@@ -3,12 +3,11 @@ package agent
 import (
 	"context"
 	"log/slog"
-	"strconv"
-	"strings"
 	"sync"
 	"time"
 
 	"kontiki/errs"
+	"kontiki/internal/volume/trash"
 	"kontiki/inventory"
 )
 
@@ -18,7 +17,7 @@ const (
 	maxScanInterval = 6 * time.Hour
 )
 
-// DatabaseScanner finds the databases that containers have written outside their volumes. It scans one container at a time, in the
+// DatabaseScanner finds the databases and uploads that containers have written outside their volumes. It scans one container at a time, in the
 // background, so that it never delays a report.
 type DatabaseScanner struct {
 	find   func(ctx context.Context, container string) ([]string, error)
@@ -84,13 +83,9 @@ func (s *DatabaseScanner) scan(ctx context.Context, id string) {
 		}
 		return
 	}
-	var names []string
-	for _, name := range files[:min(len(files), 3)] { // the application chooses the names
-		names = append(names, strings.Trim(strconv.Quote(errs.ClipTo(name, 120)), `"`))
-	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	scan := s.scans[id]
-	scan.found = strings.Join(names, ", ")
+	scan.found = trash.DescribePaths(files)
 	s.scans[id] = scan
 }

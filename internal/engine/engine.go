@@ -64,7 +64,8 @@ type Engine interface {
 
 	// Usage returns the engine's version and the resource usage of the node's running containers, each sampled once.
 	Usage(ctx context.Context) (Usage, error)
-	// DatabaseFiles returns the sorted paths of the databases that a container has written outside its mounts. It may take seconds.
+	// DatabaseFiles returns the paths of the databases, and then of the upload directories, that a container has written outside
+	// its mounts. Those of directories end with a slash. It may take seconds.
 	DatabaseFiles(ctx context.Context, container string) ([]string, error)
 	// Platform returns the engine's platform, such as linux/arm64.
 	Platform(ctx context.Context) (string, error)
@@ -132,6 +133,8 @@ type Config struct {
 	// SaveOutput receives the last output of an application's container, after it is stopped and before it is removed. It is
 	// called again if the removal is retried. It may be nil.
 	SaveOutput func(ctx context.Context, last FinalOutput) error
+	// Trash receives the data that a removed container has outside its volumes. It may be nil.
+	Trash ContainerTrash
 	// Drain is called before a deployment's running container is stopped. It waits up to limit for the container's
 	// requests to finish, and reports whether they finished. It may be nil.
 	Drain func(ctx context.Context, deployment string, limit time.Duration) (bool, error)

@@ -25,6 +25,7 @@ func (o View) Alerts() []api.Alert {
 	all = append(all, o.projectAlerts()...)
 	all = append(all, o.volumeAlerts()...)
 	all = append(all, o.databaseAlerts()...)
+	all = append(all, o.savedDataAlerts()...)
 	all = append(all, o.snapshotAlerts()...)
 	all = append(all, o.failoverAlerts()...)
 	all = append(all, o.leaseAlerts()...)

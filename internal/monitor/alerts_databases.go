@@ -4,12 +4,13 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"time"
 
 	"kontiki/api"
 	"kontiki/fsm"
 )
 
-// databaseAlerts returns an alert for each project with a container that has written a database outside its volumes.
+// databaseAlerts returns an alert for each project with a container that has written a database or uploads outside its volumes.
 func (o View) databaseAlerts() (out []api.Alert) {
 	if o.Leader == nil {
 		return nil
@@ -30,9 +31,32 @@ func (o View) databaseAlerts() (out []api.Alert) {
 			name, target = "service "+d.Service+" of "+name, target+"/"+d.Service
 		}
 		out = append(out, api.Alert{Severity: api.SeverityWarning, Kind: api.AlertDatabaseOutsideVolume, Object: d.Project, Project: d.Project,
-			Message: fmt.Sprintf("%s has a database outside its volumes, which is lost when the container is replaced: %s", name, files[id]),
+			Message: fmt.Sprintf("%s has data outside its volumes, which it loses when the container is replaced: %s", name, files[id]),
 			Hint: fmt.Sprintf("before you restart, deploy or drain its node, save the data with a dump or with kontiki cp %s:DIRECTORY . Then add a volume, and restore the data into it. "+
 				"If the data is disposable, %s", target, disposableHint(d))})
+	}
+	return out
+}
+
+// savedDataAlerts returns an alert for each project whose trash has data from a removed container.
+func (o View) savedDataAlerts() (out []api.Alert) {
+	newest, count := map[string]*fsm.TrashEntry{}, map[string]int{}
+	for _, e := range o.State.Trash() {
+		if e.FromContainer() && !e.Purging && !o.State.ProjectDeleted(e) {
+			newest[e.Project] = e
+			count[e.Project]++
+		}
+	}
+	for _, project := range slices.Sorted(maps.Keys(newest)) {
+		e := newest[project]
+		a := api.Alert{Severity: api.SeverityWarning, Kind: api.AlertContainerDataSaved, Object: project, Project: project,
+			Message: fmt.Sprintf("project %s has data in the trash that was %s", project, e.Reason),
+			Hint: fmt.Sprintf("download it before %s with kontiki volume trash export %s -o data.tar, and add a volume for it. If you do not need it, run kontiki volume trash purge %[2]s",
+				e.ExpiresAt.Std().UTC().Format(time.DateOnly), e.ID)}
+		if count[project] > 1 {
+			a.Hint = fmt.Sprintf("there are %d such entries, and an older one may have more data; list them with kontiki volume trash list %s. For the newest, %s", count[project], project, a.Hint)
+		}
+		out = append(out, a)
 	}
 	return out
 }

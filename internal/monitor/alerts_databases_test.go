@@ -34,3 +34,20 @@ func TestDatabaseAlertDoesNotSuggestLeavingImageVolumes(t *testing.T) {
 		t.Errorf("got %q without an image volume, and %q with one", without, with)
 	}
 }
+
+func TestContainerDataSavedAlert(t *testing.T) {
+	log := fsmtest.New(t, fsm.DefaultSettings(), fsm.Node{ID: "n1", ClusterAddr: "n1:1", Engine: fsm.EngineDocker})
+	log.Must(t, fsm.ClusterLevel{Level: fsm.Level9})
+	log.DeployImage(t, "shop", "n1", fsm.DefaultSpec())
+	log.Must(t, fsm.TrashAdd{Project: "shop", Name: "container-1", Node: "n1", Index: log.State().Index, Reason: fsm.TrashedWithContainer + "/app/app.db"})
+	log.Must(t, fsm.TrashAdd{Project: "shop", Name: "other", Node: "n1", Index: log.State().Index, Reason: "deleted"})
+	id := log.State().Trash()[0].ID
+	got := api.DataAlerts(View{State: log.State()}.Alerts(), "shop")
+	if len(got) != 1 || !strings.Contains(got[0].Message, "/app/app.db") || !strings.Contains(got[0].Hint, "trash export "+id) {
+		t.Errorf("got %+v", got)
+	}
+	log.Must(t, fsm.TrashPurge{Project: "shop", ID: id})
+	if got := (View{State: log.State()}).savedDataAlerts(); len(got) > 0 {
+		t.Errorf("a purged entry is reported: %+v", got)
+	}
+}

@@ -128,14 +128,14 @@ func TestSQLiteSurvivesRedeployments(t *testing.T) {
 		if command == "" {
 			t.Fatalf("%q is missing from:\n%s", start, warning)
 		}
-		if strings.HasPrefix(command, "volume import") {
+		if strings.HasPrefix(command, "kontiki volume import") {
 			command += " --yes"
 		}
-		script := harness.Script{Text: binary + " " + command}
+		script := harness.Script{Text: strings.Replace(command, "kontiki", binary, 1)}
 		script.Run(t, work, env...)
 	}
 	const besideCode, ownDirectory = `BASE_DIR / "db.sqlite3"`, `BASE_DIR / "var" / "store" / "db.sqlite3"`
-	const save, load = "(1) before you deploy, run kontiki ", "(3) run kontiki "
+	const save, load = "(1) before you deploy, run ", "(3) run "
 
 	deploy("old", besideCode, "", "A volume there would hide code")
 	c.AwaitServing(t, harness.Host("old"), "/?first", "notes: first")
@@ -155,7 +155,7 @@ func TestSQLiteSurvivesRedeployments(t *testing.T) {
 	c.AwaitServing(t, harness.Host("live"), "/?second", "notes: first second")
 
 	harness.Await(t, "the status reports the database", 6*time.Minute, func() error {
-		if status := c.AsDeveloper(t, "status", "old"); !strings.Contains(status, "lost when the container is replaced: /app/db.sqlite3") {
+		if status := c.AsDeveloper(t, "status", "old"); !strings.Contains(status, "loses when the container is replaced: /app/db.sqlite3") {
 			return errors.New(status)
 		}
 		return nil

@@ -141,7 +141,7 @@ func renderDrain(plan api.DrainPlan, volumes ...volume.ProjectMove) string {
 			fmt.Fprintf(&b, "  ! %s runs only on this node, and stays on it until another node can run it\n", what)
 		}
 		if m.Databases != "" {
-			fmt.Fprintf(&b, "    ! its database is outside a volume, and is lost if it moves: %s. Save it first with kontiki cp\n", m.Databases)
+			fmt.Fprintf(&b, "    ! its data outside volumes does not move with it: %s. Save it first with kontiki cp\n", m.Databases)
 		}
 		if len(m.Folders) > 0 {
 			fmt.Fprintf(&b, "    ! its changes to %s do not move to another node; use a volume for data\n", strings.Join(m.Folders, ", "))

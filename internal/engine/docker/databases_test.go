@@ -3,23 +3,29 @@ package docker
 import (
 	"archive/tar"
 	"bytes"
+	"context"
+	"errors"
+	"io"
+	"log/slog"
+	"maps"
+	"path"
 	"slices"
+	"strings"
 	"testing"
 
 	"kontiki/fsm"
+	"kontiki/internal/base/testtier"
+	"kontiki/internal/engine"
 	"kontiki/internal/engine/docker/dockertest"
 )
 
-func TestDatabaseFilesOutsideVolumes(t *testing.T) {
-	t.Parallel()
-	e := open(t)
-	d := e.deploy(t, dockertest.Image{Cmd: []string{"sleep"}}, func(s *fsm.Spec) { s.Container.Volumes = []fsm.Volume{{Name: "data", Path: "/data"}} })
-	instance := e.ensureApp(t, d, nil)
-	const sqlite = "SQLite format 3\x00 and pages"
+const sqliteFile = "SQLite format 3\x00 and pages"
+
+func (e *Engine) writeFiles(t *testing.T, d *fsm.Deployment, files map[string]string) {
+	t.Helper()
 	var packed bytes.Buffer
 	archive := tar.NewWriter(&packed)
-	for name, content := range map[string]string{"srv/shop.db": sqlite, "srv/state": sqlite, "srv/state-wal": "", "srv/gone-journal": "", "srv/Thumbs.db": "other",
-		"srv/pg/global/pg_control": "", "srv/.cache/index.db": sqlite, "data/kept.db": sqlite} {
+	for name, content := range files {
 		if err := archive.WriteHeader(&tar.Header{Name: name, Mode: 0o644, Size: int64(len(content))}); err != nil {
 			t.Fatal(err)
 		}
@@ -27,15 +33,102 @@ func TestDatabaseFilesOutsideVolumes(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if err := archive.Close(); err != nil {
+	if err := errors.Join(archive.Close(), e.ExtractArchive(t.Context(), d, "/", &packed)); err != nil {
 		t.Fatal(err)
 	}
-	if err := e.ExtractArchive(t.Context(), d, "/", &packed); err != nil {
+}
+
+// recordingTrash implements engine.ContainerTrash for one deployment.
+type recordingTrash struct {
+	d     *fsm.Deployment
+	err   error
+	saved []engine.SavedData
+}
+
+func (r *recordingTrash) Accepts(string, string) (*fsm.Deployment, bool) { return r.d, true }
+
+func (r *recordingTrash) Add(_ context.Context, _ *fsm.Deployment, saved engine.SavedData) error {
+	if r.err == nil {
+		r.saved = append(r.saved, saved)
+	}
+	return r.err
+}
+
+func TestDataOutsideVolumesIsReportedAndSaved(t *testing.T) {
+	testtier.Slow(t)
+	t.Parallel()
+	bin, err := wholeBinary()
+	if err != nil {
 		t.Fatal(err)
 	}
-	got, err := e.DatabaseFiles(t.Context(), instance.Container)
-	if want := []string{"/srv/pg/global/pg_control", "/srv/shop.db", "/srv/state"}; err != nil || !slices.Equal(got, want) {
-		t.Errorf("got %q, %v; want %q", got, err, want)
+	e := open(t, func(c *engine.Config) { c.Binary = bin })
+	d := e.deploy(t, dockertest.Image{Cmd: []string{"sleep"}}, func(s *fsm.Spec) {
+		s.Container.Volumes = []fsm.Volume{{Name: "data", Path: "/data"}, {Name: "videos", Path: "/srv/uploads/videos"}}
+	})
+	trash := &recordingTrash{d: d, err: errors.New("no leader")}
+	e.Config.Trash, e.Limits.SaveBytes = trash, 1<<20
+	e.Config.Logger = slog.New(slog.NewTextHandler(t.Output(), nil))
+	instance := e.ensureApp(t, d, nil)
+	want := map[string]string{"srv/shop.db": sqliteFile, "srv/state": sqliteFile, "srv/state-wal": "log", "srv/state-shm": "", "srv/pg/global/pg_control": "", "srv/pg/base/1": "rows",
+		"srv/uploads/2026/cat.JPG": "cat", "srv/uploads/notes.txt": "notes", "srv/storage/ab/cd/abcdefghijklmnopqrstuvwxyz12": "blob"}
+	e.writeFiles(t, d, want)
+	e.writeFiles(t, d, map[string]string{"srv/gone-journal": "", "srv/Thumbs.db": "other", "srv/.cache/index.db": sqliteFile, "data/kept.db": sqliteFile,
+		"srv/uploads/videos/kept.mp4": "", "srv/uploads/cache/thumb.png": "", "srv/uploads/large.zip": strings.Repeat("x", 1<<20), "srv/logo.png": "",
+		"srv/build/static/media/logo.png": "", "srv/media/app.log": ""})
+	paths := []string{"/srv/pg/global/pg_control", "/srv/shop.db", "/srv/state", "/srv/storage/", "/srv/uploads/"}
+	if got, err := e.DatabaseFiles(t.Context(), instance.Container); err != nil || !slices.Equal(got, paths) {
+		t.Errorf("got %q, %v; want %q", got, err, paths)
+	}
+
+	if err := e.StopContainer(t.Context(), d.Project, d.ID, 0); !errors.Is(err, trash.err) {
+		t.Fatalf("the removal of a container whose data is not recorded returned %v", err)
+	}
+	trash.err = nil
+	if err := e.StopContainer(t.Context(), d.Project, d.ID, 0); err != nil {
+		t.Fatal(err)
+	}
+	if len(trash.saved) != 1 || !slices.Equal(trash.saved[0].Paths, paths) || !trash.saved[0].Incomplete {
+		t.Fatalf("the trash has %+v", trash.saved)
+	}
+	var exported bytes.Buffer
+	if err := e.ExportVolume(t.Context(), engine.VolumeRef{Project: d.Project, Name: trash.saved[0].Volume}, &exported); err != nil {
+		t.Fatal(err)
+	}
+	got := map[string]string{}
+	for r := tar.NewReader(&exported); ; {
+		h, err := r.Next()
+		if err != nil {
+			break
+		}
+		if content, _ := io.ReadAll(r); h.Typeflag == tar.TypeReg {
+			got[path.Clean(h.Name)] = string(content)
+		}
+	}
+	if !maps.Equal(got, want) {
+		t.Errorf("the saved files are %q, want %q", got, want)
+	}
+
+	e.ensureApp(t, d, nil)
+	if err := e.StopContainer(t.Context(), d.Project, d.ID, 0); err != nil || len(trash.saved) != 1 {
+		t.Errorf("after removing a container without data, the trash has %+v: %v", trash.saved, err)
+	}
+}
+
+// The test's own binary has no helper for volumes, so every copy fails.
+func TestContainerIsRemovedIfItsDataCannotBeSaved(t *testing.T) {
+	t.Parallel()
+	var log bytes.Buffer
+	e := open(t, func(c *engine.Config) { c.Logger = slog.New(slog.NewTextHandler(&log, nil)) })
+	d := e.deploy(t, dockertest.Image{Cmd: []string{"sleep"}})
+	trash := &recordingTrash{d: d}
+	e.Config.Trash = trash
+	e.ensureApp(t, d, nil)
+	e.writeFiles(t, d, map[string]string{"shop.db": sqliteFile})
+	if err := e.StopContainer(t.Context(), d.Project, d.ID, 0); err != nil || len(trash.saved) > 0 {
+		t.Fatalf("got %v, and the trash has %+v", err, trash.saved)
+	}
+	if !strings.Contains(log.String(), "paths=[/shop.db]") || !strings.Contains(log.String(), "container removed") {
+		t.Errorf("the log is:\n%s", &log)
 	}
 }
 
@@ -56,5 +149,23 @@ func TestContainerGetsItsURL(t *testing.T) {
 	address = "https://example.org"
 	if again := e.ensureApp(t, d, nil); again.Container != first.Container {
 		t.Error("the container was replaced")
+	}
+}
+
+func TestComposeServiceGetsItsURLWithoutARestart(t *testing.T) {
+	t.Parallel()
+	e := open(t)
+	d := e.deploy(t, dockertest.Image{Cmd: []string{"sleep"}}, func(s *fsm.Spec) { s.Container.Compose = &fsm.Compose{Worker: true} })
+	first := e.ensureApp(t, d, nil)
+	e.Config.PublicURL = func(*fsm.Deployment) string { return "https://example.org" }
+	if again := e.ensureApp(t, d, nil); again.Container != first.Container {
+		t.Error("the container was replaced")
+	}
+	if err := e.StopContainer(t.Context(), d.Project, d.ID, 0); err != nil {
+		t.Fatal(err)
+	}
+	c, err := e.InspectContainer(t.Context(), e.ensureApp(t, d, nil).Container)
+	if err != nil || !slices.Contains(c.Config.Env, "KONTIKI_PUBLIC_URL=https://example.org") {
+		t.Errorf("got %+v, %v", c.Config, err)
 	}
 }

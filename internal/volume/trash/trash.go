@@ -68,6 +68,9 @@ func (t *Trash) pass(ctx context.Context) (failed error) {
 			failed = errors.Join(failed, t.step(ctx, e))
 		}
 	}
+	for _, e := range t.Replica.State().SurplusContainerData(t.Node) {
+		failed = errors.Join(failed, commit(ctx, t.Replica, t.Propose, t.Node, fsm.TrashPurge{Project: e.Project, ID: e.ID}))
+	}
 	return failed
 }
 

@@ -5,6 +5,7 @@ import (
 	"context"
 	"io"
 	"path"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -13,16 +14,61 @@ import (
 	"kontiki/internal/engine/docker/daemon"
 )
 
-// maxHeaderReads limits the files that DatabaseFiles reads. Each read mounts the container's file system.
+// maxHeaderReads limits the files that findData reads. Each read mounts the container's file system.
 const maxHeaderReads = 16
 
 const sqliteHeader = "SQLite format 3\x00"
 
 // DatabaseFiles implements engine.Engine.
-func (sv *Supervisor) DatabaseFiles(ctx context.Context, id string) (found []string, err error) {
+func (sv *Supervisor) DatabaseFiles(ctx context.Context, id string) ([]string, error) {
+	data, err := sv.findData(ctx, id)
+	return data.paths(), err
+}
+
+// writtenData describes what a container has written outside its mounts. All lists but mounts are sorted.
+type writtenData struct {
+	written   []string // files and directories, except those in temporary directories and caches
+	mounts    []string
+	databases []string // one file of each
+	uploads   []string // directories
+}
+
+// paths returns the databases, and then the upload directories with a trailing slash.
+func (w writtenData) paths() []string {
+	paths := slices.Clone(w.databases)
+	for _, dir := range w.uploads {
+		paths = append(paths, dir+"/")
+	}
+	return paths
+}
+
+func (w writtenData) wrote(name string) bool {
+	_, found := slices.BinarySearch(w.written, name)
+	return found
+}
+
+func (w writtenData) mounted(name string) bool {
+	return slices.ContainsFunc(w.mounts, func(m string) bool { return within(name, m) })
+}
+
+// around returns the fewest paths that cover what was written below dir and contain no mount, which could be large.
+func (w writtenData) around(dir string) (roots []string) {
+	if !slices.ContainsFunc(w.mounts, func(m string) bool { return within(m, dir) }) {
+		return []string{dir}
+	}
+	for _, name := range w.written {
+		if path.Dir(name) == dir {
+			roots = append(roots, w.around(name)...)
+		}
+	}
+	return roots
+}
+
+// findData looks for databases and uploads among the files that a running or stopped container has written.
+func (sv *Supervisor) findData(ctx context.Context, id string) (data writtenData, err error) {
 	c, err := sv.InspectContainer(ctx, id)
 	if err != nil {
-		return nil, err
+		return data, err
 	}
 	var changes []container.FilesystemChange
 	err = daemon.CallWithin(ctx, sv.Limits.Image, "list the changed files of container "+id, func(ctx context.Context) (err error) {
@@ -30,40 +76,68 @@ func (sv *Supervisor) DatabaseFiles(ctx context.Context, id string) (found []str
 		return err
 	})
 	if err != nil {
-		return nil, err
+		return data, err
 	}
-	var written []string
+	for _, m := range c.Mounts {
+		data.mounts = append(data.mounts, path.Clean(m.Destination))
+	}
 	for _, change := range changes {
-		// The engine lists the mount point of a mounted file as added.
-		mounted := slices.ContainsFunc(c.Mounts, func(m container.MountPoint) bool { return m.Destination == change.Path })
-		if change.Kind != container.ChangeDelete && !mounted {
-			written = append(written, change.Path)
+		// The engine lists a mount point as added.
+		if change.Kind != container.ChangeDelete && !data.mounted(change.Path) && !inDirectory(change.Path, temporaryDirs) {
+			data.written = append(data.written, change.Path)
 		}
 	}
-	found, suspects := databaseCandidates(written)
+	slices.Sort(data.written)
+	found, suspects := databaseCandidates(data.written)
 	for _, name := range suspects[:min(len(suspects), maxHeaderReads)] {
 		is, err := sv.isSQLite(ctx, id, name)
 		if err != nil {
-			return nil, err
+			return data, err
 		}
-		if is {
+		if is && !data.mounted(name) {
 			found = append(found, name)
 		}
 	}
 	slices.Sort(found)
-	return found, nil
+	data.databases, data.uploads = found, uploadDirectories(data.written)
+	return data, nil
 }
 
-// databaseCandidates returns the data files of database servers, and the files that may be SQLite databases. It skips temporary
-// directories, caches and the databases of package managers.
-func databaseCandidates(written []string) (servers, suspects []string) {
+var (
+	// temporaryDirs hold temporary files, caches and the databases of package managers.
+	temporaryDirs = strings.Fields("tmp temp run cache .cache rpm dnf nssdb node_modules site-packages")
+	uploadDirs    = strings.Fields("upload uploads uploaded media storage attachments avatars photos documents")
+	// generatedDirs hold what an application builds or logs when it starts.
+	generatedDirs    = strings.Fields(".next .nuxt build dist staticfiles vendor framework sessions logs")
+	uploadExtensions = strings.Fields(".jpg .jpeg .png .gif .webp .avif .heic .tif .tiff .bmp .svg .pdf .doc .docx .odt .xls .xlsx .ods .ppt .pptx .csv .epub .zip " +
+		".mp3 .m4a .wav .ogg .flac .mp4 .mov .webm .mkv")
+	// storageKey matches the random names that multer and Active Storage give to uploads.
+	storageKey = regexp.MustCompile(`^[a-z0-9]{24,}$`)
+)
+
+// inDirectory reports whether a directory above name has one of the names.
+func inDirectory(name string, names []string) bool {
+	return slices.ContainsFunc(strings.Split(strings.ToLower(path.Dir(name)), "/"), func(dir string) bool { return slices.Contains(names, dir) })
+}
+
+// uploadDirectories returns the outermost directories that are named for uploads and have a file that looks like one.
+func uploadDirectories(written []string) (found []string) {
 	for _, name := range written {
-		dirs := strings.Split(strings.ToLower(path.Dir(name)), "/")
-		if slices.ContainsFunc(dirs, func(dir string) bool {
-			return slices.Contains([]string{"tmp", "temp", "run", "cache", ".cache", "rpm", "dnf", "nssdb", "node_modules", "site-packages"}, dir)
-		}) {
+		if !slices.Contains(uploadExtensions, strings.ToLower(path.Ext(name))) && !storageKey.MatchString(path.Base(name)) || inDirectory(name, generatedDirs) {
 			continue
 		}
+		dirs := strings.Split(path.Dir(name), "/")
+		if i := slices.IndexFunc(dirs, func(dir string) bool { return slices.Contains(uploadDirs, strings.ToLower(dir)) }); i >= 0 {
+			found = append(found, strings.Join(dirs[:i+1], "/"))
+		}
+	}
+	slices.Sort(found)
+	return slices.Compact(found)
+}
+
+// databaseCandidates returns the data files of database servers, and the files that may be SQLite databases.
+func databaseCandidates(written []string) (servers, suspects []string) {
+	for _, name := range written {
 		base, ext := path.Base(name), strings.ToLower(path.Ext(name))
 		switch {
 		case base == "pg_control", base == "ibdata1", base == "WiredTiger.wt", strings.HasSuffix(base, ".mv.db"):

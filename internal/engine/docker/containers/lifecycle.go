@@ -160,8 +160,8 @@ func (sv *Supervisor) Unpause(ctx context.Context, p daemon.Part, all []containe
 	return nil
 }
 
-// RemoveContainer stops a container within grace, saves an application's last output, and removes the container with its
-// anonymous volumes. A missing container is not an error.
+// RemoveContainer stops a container within grace, saves an application's last output and data, and removes the container
+// with its anonymous volumes. A missing container is not an error.
 func (sv *Supervisor) RemoveContainer(ctx context.Context, p daemon.Part, id string, grace time.Duration) error {
 	return sv.removeWith(ctx, p, id, grace, true)
 }
@@ -185,6 +185,9 @@ func (sv *Supervisor) removeWith(ctx context.Context, p daemon.Part, id string, 
 	})
 	if err == nil {
 		sv.keepOutput(ctx, p, id, grace)
+		err = sv.saveData(ctx, p, id)
+	}
+	if err == nil {
 		err = sv.Call(ctx, "remove container "+id, func(ctx context.Context) error {
 			return sv.API.ContainerRemove(ctx, id, container.RemoveOptions{Force: true, RemoveVolumes: volumes})
 		})

@@ -1,0 +1,226 @@
+package containers
+
+import (
+	"archive/tar"
+	"context"
+	"errors"
+	"io"
+	"path"
+	"slices"
+	"strings"
+	"time"
+
+	cerrdefs "github.com/containerd/errdefs"
+
+	"kontiki/errs"
+	"kontiki/fsm"
+	"kontiki/internal/base/backoff"
+	"kontiki/internal/base/fault"
+	"kontiki/internal/engine"
+	"kontiki/internal/engine/docker/daemon"
+	"kontiki/internal/volume"
+)
+
+// saveAttempts is how often a copy is tried before the container is removed without one.
+const saveAttempts = 3
+
+// saveData adds the databases and uploads that a stopped container has outside its volumes to the trash. If they cannot be
+// copied, it logs an error and succeeds, because a full disk or a damaged container must not keep a service from being replaced.
+func (sv *Supervisor) saveData(ctx context.Context, p daemon.Part, id string) error {
+	if sv.Config.Trash == nil || p.Role != daemon.RoleApp {
+		return nil
+	}
+	d, accepted := sv.Config.Trash.Accepts(p.Project, p.Deployment)
+	if !accepted {
+		return nil
+	}
+	limited, cancel := context.WithTimeout(ctx, 2*sv.Limits.Save)
+	defer cancel()
+	saved, err := sv.copyData(limited, d, id)
+	for try := 1; err != nil && try < saveAttempts && backoff.For(limited, startRetryDelay) == nil; try++ {
+		saved, err = sv.copyData(limited, d, id)
+	}
+	if err != nil {
+		// The data is given up only if the engine works.
+		if _, failed := sv.InspectContainer(ctx, id); failed != nil {
+			return failed
+		}
+		sv.Config.Logger.Error("cannot save the data that a container has outside its volumes; removing the container",
+			p.Attrs("container", id, "paths", saved.Paths, "error", err)...)
+		return nil
+	}
+	if len(saved.Paths) == 0 {
+		return nil
+	}
+	if err := fault.Point("docker.save.before"); err != nil {
+		return err
+	}
+	if err := sv.Config.Trash.Add(ctx, d, saved); err != nil {
+		return errs.New(errs.Unavailable, "%s was not removed: %w", p, err)
+	}
+	return fault.Point("docker.save.after")
+}
+
+// copyData copies a container's data to a project volume, at its paths in the container. It creates none if there is no data.
+func (sv *Supervisor) copyData(ctx context.Context, d *fsm.Deployment, id string) (saved engine.SavedData, err error) {
+	deadline := time.Now().Add(sv.Limits.Save)
+	data, err := sv.findData(ctx, id)
+	if saved.Paths = data.paths(); err != nil || len(saved.Paths) == 0 {
+		return saved, daemon.IgnoreNotFound(err)
+	}
+	saved.Volume = fsm.ContainerDataVolume(d.Service, id)
+	r, w := io.Pipe()
+	a := dataArchive{out: volume.NewWriter(w), volume: saved.Volume, room: sv.Limits.SaveBytes, deadline: deadline, added: map[string]bool{}}
+	done := make(chan struct{})
+	go func() {
+		defer close(done)
+		w.CloseWithError(sv.packData(ctx, id, data, &a))
+	}()
+	err = sv.volumes.FillVolumes(ctx, d, []string{saved.Volume}, r)
+	r.Close()
+	<-done
+	saved.Incomplete = a.incomplete
+	return saved, err
+}
+
+// packData writes a container's databases, and then its uploads, to an archive.
+func (sv *Supervisor) packData(ctx context.Context, id string, data writtenData, a *dataArchive) error {
+	if err := a.addParents("/"); err != nil {
+		return err
+	}
+	for _, name := range data.databases {
+		for _, root := range databaseParts(name) {
+			if err := sv.packPath(ctx, id, root, a, func(name string) bool { return !data.mounted(name) }); err != nil {
+				return err
+			}
+		}
+	}
+	for _, dir := range data.uploads {
+		for _, root := range data.around(dir) {
+			if err := sv.packPath(ctx, id, root, a, data.wrote); err != nil {
+				return err
+			}
+		}
+	}
+	return a.out.Close()
+}
+
+// databaseParts returns the files or the directory that make up the database that findData has named.
+func databaseParts(name string) []string {
+	dir := path.Dir(name)
+	switch path.Base(name) {
+	case "pg_control":
+		dir = path.Dir(dir)
+		fallthrough
+	case "ibdata1", "WiredTiger.wt":
+		if dir != "/" {
+			return []string{dir}
+		}
+	}
+	return []string{name, name + "-wal", name + "-journal", name + "-shm"}
+}
+
+// packPath adds the wanted entries at and below root to an archive. A missing path is not an error.
+func (sv *Supervisor) packPath(ctx context.Context, id, root string, a *dataArchive, wanted func(name string) bool) error {
+	if a.expired() {
+		return nil
+	}
+	r, _, err := sv.API.CopyFromContainer(ctx, id, root)
+	if cerrdefs.IsNotFound(err) {
+		return nil
+	}
+	if err != nil {
+		return daemon.WrapError("read "+root+" in container "+id, err)
+	}
+	defer r.Close()
+	for in := tar.NewReader(r); !a.expired(); {
+		h, err := in.Next()
+		if errors.Is(err, io.EOF) {
+			break
+		}
+		if err != nil {
+			return daemon.WrapError("read "+root+" in container "+id, err)
+		}
+		if h.Name = path.Join(path.Dir(root), h.Name); !within(h.Name, root) || !wanted(h.Name) {
+			continue
+		}
+		if h.Typeflag == tar.TypeLink {
+			h.Linkname = path.Join(path.Dir(root), h.Linkname)
+		}
+		if err := a.add(h, in); err != nil {
+			return err
+		}
+		if h.Name == root && h.Typeflag != tar.TypeDir {
+			break // so that a file that is too large is not read
+		}
+	}
+	return nil
+}
+
+// dataArchive writes a container's files as one volume for volume.Unpack, within a size and a time limit.
+type dataArchive struct {
+	out        *volume.Writer
+	volume     string
+	room       int64 // bytes
+	deadline   time.Time
+	added      map[string]bool // by path in the container
+	incomplete bool
+}
+
+// entryCost is what an entry counts toward the size limit in addition to its content, so that their number is limited too.
+const entryCost = 4 << 10
+
+func (a *dataArchive) expired() bool {
+	late := time.Now().After(a.deadline)
+	a.incomplete = a.incomplete || late
+	return late
+}
+
+// add writes a directory, a regular file or a hard link, whose names are paths in the container. It omits other entries.
+func (a *dataArchive) add(h *tar.Header, content io.Reader) error {
+	switch {
+	case a.added[h.Name] || !slices.Contains([]byte{tar.TypeDir, tar.TypeReg, tar.TypeLink}, h.Typeflag):
+		return nil
+	case h.Size+entryCost > a.room || h.Typeflag == tar.TypeLink && !a.added[h.Linkname]:
+		a.incomplete = true
+		return nil
+	}
+	if err := a.addParents(path.Dir(h.Name)); err != nil {
+		return err
+	}
+	a.room -= h.Size + entryCost
+	return a.write(h, content)
+}
+
+// addParents adds a directory and those above it, unless the archive has them.
+func (a *dataArchive) addParents(dir string) error {
+	if a.added[dir] {
+		return nil
+	}
+	if dir != "/" {
+		if err := a.addParents(path.Dir(dir)); err != nil {
+			return err
+		}
+	}
+	return a.write(&tar.Header{Name: dir, Typeflag: tar.TypeDir, Mode: 0o755, ModTime: time.Now()}, nil)
+}
+
+func (a *dataArchive) write(h *tar.Header, content io.Reader) error {
+	a.added[h.Name] = true
+	out := &tar.Header{Name: path.Join(a.volume, h.Name), Typeflag: h.Typeflag, Size: h.Size, Mode: h.Mode & 0o777, Uid: h.Uid, Gid: h.Gid, ModTime: h.ModTime,
+		Format: tar.FormatPAX, PAXRecords: map[string]string{}}
+	if h.Typeflag == tar.TypeLink {
+		out.Linkname = path.Join(a.volume, h.Linkname)
+	}
+	var ranges []volume.Range
+	if h.Size > 0 {
+		ranges = []volume.Range{{Length: h.Size}}
+	}
+	return a.out.Add(out, ranges, func(w io.Writer, r volume.Range) error {
+		_, err := io.CopyN(w, content, r.Length)
+		return err
+	})
+}
+
+// within reports whether name is dir or is below it.
+func within(name, dir string) bool { return strings.HasPrefix(name+"/", dir+"/") }

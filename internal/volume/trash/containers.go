@@ -1,0 +1,58 @@
+package trash
+
+import (
+	"context"
+	"fmt"
+	"strconv"
+	"strings"
+	"time"
+
+	"kontiki/errs"
+	"kontiki/fsm"
+	"kontiki/internal/base/feature"
+	"kontiki/internal/engine"
+	"kontiki/internal/propose"
+)
+
+// addTimeout is how long the removal of a container waits for a leader to record its data.
+const addTimeout = 15 * time.Second
+
+// Containers implements engine.ContainerTrash.
+type Containers struct {
+	Node    string
+	Replica Replica
+	Propose propose.Func
+}
+
+// Accepts implements engine.ContainerTrash. It accepts the deployments that have been live.
+func (c Containers) Accepts(project, deployment string) (*fsm.Deployment, bool) {
+	s := c.Replica.State()
+	d := s.Deployment(deployment)
+	if d == nil {
+		d = &fsm.Deployment{ID: deployment, Project: project}
+		d.Status = fsm.StatusSuperseded
+	}
+	return d, s.Has(feature.Trash) && (d.Status == fsm.StatusActive || d.Status == fsm.StatusSuperseded) && !d.DataIsDisposable()
+}
+
+// Add implements engine.ContainerTrash.
+func (c Containers) Add(ctx context.Context, d *fsm.Deployment, saved engine.SavedData) error {
+	add := fsm.TrashAdd{Project: d.Project, Name: saved.Volume, Node: c.Node, Index: d.CreateIndex, Reason: fsm.TrashedWithContainer + DescribePaths(saved.Paths)}
+	if saved.Incomplete {
+		add.Reason += " (incomplete: the copy reached its size or time limit)"
+	}
+	add.Generation = c.Replica.State().Project(d.Project).VolumeGeneration(add.Name, c.Node)
+	if err := propose.Retry(ctx, c.Propose, fsm.NewCommand(add, fsm.NodeActor(c.Node)), addTimeout); err != nil {
+		return fmt.Errorf("failed to add the data of a container of project %s to the trash: %w", d.Project, err)
+	}
+	return nil
+}
+
+// DescribePaths lists the first paths as short, printable text. The application chooses their names.
+func DescribePaths(paths []string) string {
+	var names []string
+	for _, name := range paths[:min(len(paths), 3)] {
+		names = append(names, errs.ClipTo(strings.Trim(strconv.Quote(name), `"`), 120))
+	}
+	return strings.Join(names, ", ")
+}
