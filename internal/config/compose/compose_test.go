@@ -554,3 +554,17 @@ func FuzzLoad(f *testing.F) {
 		}
 	})
 }
+
+func TestFirstOfSeveralInvalidValuesIsReported(t *testing.T) {
+	for _, value := range []string{"'!'", "'not valid'", "[x]"} {
+		f := files{"compose.yaml": "services:\n"}
+		for _, name := range []string{"first", "second", "third"} {
+			f["compose.yaml"] += "  " + name + ": {image: a, container_name: " + value + "}\n"
+		}
+		for range 10 {
+			if _, err := Load(f.tree(), Options{}); err == nil || !strings.Contains(err.Error(), "compose.yaml:2") {
+				t.Fatalf("got %v for %s", err, value)
+			}
+		}
+	}
+}

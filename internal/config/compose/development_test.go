@@ -65,3 +65,12 @@ func TestUnusedProductionFileIsReported(t *testing.T) {
 	both.Files = []string{"compose.yaml", "compose.prod.yaml"}
 	equal(t, "reported", strings.Contains(strings.Join(mustLoad(t, f, both).Notes, "\n"), "is not used"), false)
 }
+
+func TestGeneratedBuildIsSuggestedOnlyForADetectedStack(t *testing.T) {
+	for file, want := range map[string]bool{"package.json": true, "other.json": false} {
+		app := mustLoad(t, files{"compose.yaml": "services: {web: {image: a, command: nodemon a.js, volumes: ['.:/app']}}", file: `{"scripts": {"start": "node a.js"}}`, "a.js": "a"}, Options{})
+		warnings := strings.Join(app.Warnings, "\n")
+		contains(t, warnings, "pass -f")
+		equal(t, warnings, strings.Contains(warnings, "--build-auto"), want)
+	}
+}

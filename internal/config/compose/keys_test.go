@@ -161,6 +161,7 @@ that are not marked as supported, these differences remain:
 | Default host name | The container's ID | SERVICE-HASH, which stays the same across deployments. Jobs and one-off containers always have it. |
 | /etc/hosts with a hostname key | Plain text | Has one more line, which ends with a NUL byte. GNU grep requires -a to print from it. |
 | /etc/hostname with a hostname key | Writable | Read-only |
+| Variables | Those of the image and the file | Also KONTIKI_PUBLIC_URL and KONTIKI_PUBLIC_HOST |
 | Interfaces | One for each network | One for all networks. It has IPv4 only, and broadcast and multicast are not forwarded. |
 | A connection to a service without a shared network | Times out | Is refused |
 | A client's address on a published port | Preserved | An address of the pool. HTTP requests have X-Forwarded-For. |

@@ -204,7 +204,7 @@ func (l *loader) canonical(d *document, s scope) (err error) {
 		err = validateJobs(child(d.model, "services"))
 	}
 	if err == nil {
-		err = schema.Validate(d.model)
+		err = validateSchema(d.model)
 	}
 	if err == nil {
 		err = l.longSyntax(d)
@@ -215,6 +215,24 @@ func (l *loader) canonical(d *document, s scope) (err error) {
 	d.model = composego.OmitEmpty(d.model)
 	l.resolve(d, s)
 	return nil
+}
+
+// validateSchema is like schema.Validate, which returns any one of several errors. It returns that of the first service and key.
+func validateSchema(model map[string]any) error {
+	failed := schema.Validate(model)
+	if failed == nil {
+		return nil
+	}
+	services := child(model, "services")
+	for _, name := range slices.Sorted(maps.Keys(services)) {
+		service := child(services, name)
+		for _, key := range slices.Sorted(maps.Keys(service)) {
+			if err := schema.Validate(map[string]any{"services": map[string]any{name: map[string]any{key: service[key]}}}); err != nil {
+				return err
+			}
+		}
+	}
+	return failed
 }
 
 // longSyntax converts the document to the long syntax. Each key of a service is converted separately, because

@@ -80,16 +80,16 @@ func (rn *Runner) wantApp(d *fsm.Deployment, env map[string]string, img image.In
 const portVariable = "PORT"
 
 // urlVariables returns the variables that tell an application its own address, except those that the project or the image sets.
-// They are not part of the digest, so a new domain replaces no container. The services of a compose file get only what it declares.
+// They are not part of the digest, so a new domain replaces no container.
 func (rn *Runner) urlVariables(d *fsm.Deployment, env map[string]string, img image.InspectResponse) (pairs []string) {
-	if rn.Config.PublicURL == nil || d.Spec.Container.Compose != nil && !d.Spec.Build.Auto {
+	if rn.Config.PublicURL == nil {
 		return nil
 	}
 	address := rn.Config.PublicURL(d)
 	_, host, _ := strings.Cut(address, "://")
 	host, _, _ = strings.Cut(host, ":")
 	for _, v := range [][2]string{{"KONTIKI_PUBLIC_URL", address}, {"KONTIKI_PUBLIC_HOST", host}} {
-		if _, own := env[v[0]]; !own && !hasVariable(img, v[0]) {
+		if _, own := env[v[0]]; !own && !hasVariable(img, v[0]) && !slices.Contains(d.Spec.Container.Options().UnsetEnv, v[0]) {
 			pairs = append(pairs, v[0]+"="+v[1])
 		}
 	}
