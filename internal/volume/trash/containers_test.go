@@ -1,0 +1,58 @@
+package trash
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"testing"
+
+	"kontiki/fsm"
+	"kontiki/fsm/fsmtest"
+	"kontiki/internal/engine"
+	"kontiki/internal/volume"
+)
+
+// equalVolumes is an engine whose volumes all have one byte.
+type equalVolumes struct{ engine.VolumeData }
+
+func (equalVolumes) MeasureVolume(context.Context, engine.VolumeRef) (volume.Usage, error) {
+	return volume.Usage{Entries: 1, Bytes: 1}, nil
+}
+
+func (equalVolumes) PurgeVolume(context.Context, engine.VolumeRef) error { return nil }
+
+func TestContainerDataIsRecordedAndLimited(t *testing.T) {
+	log := fsmtest.New(t, fsm.DefaultSettings(), fsm.Node{ID: "n1", ClusterAddr: "n1:1", Engine: fsm.EngineDocker})
+	log.DeployImage(t, "shop", "n1", fsm.DefaultSpec())
+	c, live := Containers{Node: "n1", Replica: log.FSM, Propose: log.Propose}, log.State().Project("shop").Active
+	if _, accepted := c.Accepts("shop", live); accepted {
+		t.Error("data is accepted before the cluster has a trash")
+	}
+	log.Must(t, fsm.ClusterLevel{Level: fsm.Level9})
+	if _, accepted := c.Accepts("deleted", fsm.NewID()); !accepted {
+		t.Error("the data of a deleted project is not accepted")
+	}
+	d, accepted := c.Accepts("shop", live)
+	if !accepted {
+		t.Fatal("the data of a live deployment is not accepted")
+	}
+	for i := range 7 {
+		saved := engine.SavedData{Volume: fsm.ContainerDataVolume("", fmt.Sprint(i)), Paths: []string{"/a\n\xff.db", "/" + strings.Repeat("é", 2000)}}
+		if err := c.Add(t.Context(), d, saved); err != nil {
+			t.Fatal(err)
+		}
+	}
+	bin := Trash{Node: "n1", Replica: log.FSM, CatchUp: func(context.Context) error { return nil }, Propose: log.Propose, Engine: equalVolumes{}}
+	for range 2 {
+		if err := bin.pass(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+	}
+	var kept string
+	for _, e := range log.State().Trash() {
+		kept += strings.TrimPrefix(e.Name, "container-")
+	}
+	if kept != "01256" {
+		t.Errorf("the trash has the entries %s", kept)
+	}
+}
