@@ -30,7 +30,7 @@ var imageSettings = map[string][]string{
 const imagePath = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 
 func postgresSettings(major string) []string {
-	return []string{`CMD ["postgres"]`, "EXPOSE 5432", "VOLUME /var/lib/postgresql/data", "STOPSIGNAL SIGINT",
+	return []string{`CMD ["postgres"]`, "EXPOSE 5432", "VOLUME /var/lib/postgresql/data",
 		fmt.Sprintf("ENV LANG=C.UTF-8 PG_MAJOR=%s PGDATA=/var/lib/postgresql/data PATH=%s:/usr/lib/postgresql/%[1]s/bin", major, imagePath)}
 }
 
@@ -70,6 +70,11 @@ func ImportImage(t *testing.T, engine, name string, tags ...string) {
 	cmd.Stdin = io.MultiReader(&first, root)
 	if out, err := cmd.CombinedOutput(); err != nil {
 		t.Fatalf("import %s: %v\n%s", name, err, out)
+	}
+	if strings.HasPrefix(name, "postgres") { // older engines do not accept STOPSIGNAL in an import
+		created := DockerFields(t, "--host", engine, "create", "--stop-signal", "SIGINT", "kontiki-systemtest/"+name)[0]
+		DockerFields(t, "--host", engine, "commit", created, "kontiki-systemtest/"+name)
+		DockerFields(t, "--host", engine, "rm", "--volumes", created)
 	}
 	for _, tag := range tags {
 		DockerFields(t, "--host", engine, "tag", "kontiki-systemtest/"+name, tag)
