@@ -139,10 +139,18 @@ func (t *tx) fixTargets(d *Deployment) *errs.Error {
 	if err := d.checkTreeMounts(); err != nil {
 		return err
 	}
+	if err := checkBeside(t.state().keptDatabases(d), d); err != nil {
+		return err
+	}
 	t.isolate(d)
 	t.state().keepScale(d) // must run first: whether the image's volumes are kept depends on the replica count
 	if d.IsImage() && t.has(feature.ImageVolumes) {
 		t.keepImageData(d)
+	}
+	if t.has(feature.Databases) {
+		if err := t.state().checkMajorVersion(d); err != nil {
+			return err
+		}
 	}
 	return t.state().FixTargets(d)
 }

@@ -98,6 +98,9 @@ func applyDeploymentCreate(t *tx, cmd Command, b DeploymentCreate) (any, error) 
 	if t.state().Project(b.Project) != nil && IsPreviewName(b.Project) {
 		return nil, notForPreview(b.Project, "deployments of other sources")
 	}
+	if err := t.state().checkDatabaseVariables(b.Project, b.Spec.Env, b.SetBy); err != nil {
+		return nil, err
+	}
 	return t.createDeployment(cmd, b, eventQueued)
 }
 
@@ -181,7 +184,7 @@ func (t *tx) checkQueue(project string) ([]*Deployment, error) {
 // supersedeQueued cancels the project's older queued deployments. The new deployment takes their position in the queue.
 func (t *tx) supersedeQueued(older []*Deployment, newer *Deployment) {
 	for _, q := range older {
-		if q.Preview {
+		if q.Preview || q.ChangesDatabase() {
 			continue
 		}
 		if newer.QueuedIndex == 0 || q.Waits() < newer.QueuedIndex {

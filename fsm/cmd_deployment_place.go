@@ -179,12 +179,17 @@ func (t *tx) placeServices(d *Deployment, assignment func(*Deployment) Assignmen
 // one instance on a node. The parent keeps its artifact and spec, so the deployments that are derived from it start as
 // plain deployments again; see State.reuse.
 func (t *tx) replicate(d *Deployment) {
+	t.startChild(d, t.unnamedChild(d))
+	t.addReplicas(d)
+}
+
+// unnamedChild makes d a parent, and returns the child that runs its container, not yet started.
+func (t *tx) unnamedChild(d *Deployment) *Deployment {
 	c := d.newChild(Service{Spec: d.Spec, Scheduling: d.Scheduling})
 	c.Spec.Container.ImageVolumes = d.Spec.Container.ImageVolumes // an update copies this spec, and may scale down to one replica
 	c.Artifact, c.RollbackOf, c.TasksPending = d.Artifact, cmp.Or(d.RollbackOf, d.ID), t.state().RunsTasks(d)
 	d.Members = []Member{{ServiceConfig: ServiceConfig{Routes: []Route{{}}}, Deployment: c.ID}}
-	t.startChild(d, c)
-	t.addReplicas(d)
+	return c
 }
 
 // hasNamedServices reports whether d is the parent of services that a compose file or a Procfile declared.

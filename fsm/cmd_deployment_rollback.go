@@ -133,6 +133,8 @@ func (s *State) RollbackTo(p *Project, id string) (*Deployment, error) {
 		return refuse(errs.Conflict, "deployment #%d is %s and has not been live yet", d.Number, d.Status)
 	case d.Status != StatusSuperseded && d.Status != StatusPreview:
 		return refuse(errs.Conflict, "deployment #%d was never live: its status is %s", d.Number, d.Status)
+	case d.OnlyDatabases():
+		return refuse(errs.Conflict, "deployment #%d has only databases, and no application to roll back to", d.Number)
 	case !s.runnable(d):
 		return refuse(errs.Conflict, "the files or image of deployment #%d have been deleted: only the last %d successful deployments are kept", d.Number, s.Settings().Keep)
 	}
@@ -171,9 +173,9 @@ func (s *State) RollbackTarget(p *Project) *Deployment {
 // for a static site, some node holds its content.
 func (s *State) runnable(d *Deployment) bool {
 	if d.IsParent() {
-		return !d.Collected && !slices.ContainsFunc(d.Members, func(m Member) bool {
+		return !d.Collected && !d.OnlyDatabases() && !slices.ContainsFunc(d.Members, func(m Member) bool {
 			w := s.Deployment(m.Deployment)
-			return !m.OneShot && (w == nil || !s.runnable(w))
+			return !m.OneShot && !m.Attached && (w == nil || !s.runnable(w))
 		})
 	}
 	a := d.Artifact

@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"cmp"
 	"slices"
 
 	"kontiki/errs"
@@ -131,7 +132,11 @@ func applyDeploymentStart(t *tx, cmd Command, b DeploymentStart) (any, error) {
 	c := d.clone()
 	c.Status, c.StartedAt, c.StartedIndex, c.Builder, c.Targets = StatusRunning, t.now, t.index, b.Builder, targets
 	c.NodeUsage, c.Unplaced = b.Usage, b.PlaceLater
-	if err := s.CheckStateful(c); err != nil { // the live deployment may have changed while this deployment was queued
+	if databases := s.databaseChildren(c, nil); c.Operation == OperationAddDatabase || s.ActiveOf(s.Project(ParentProject(c.Project))).HasAttached() || len(databases) > 0 {
+		c.connect(databases) // the build and a compose file may use the URLs
+		c.Unplaced = true
+	}
+	if err := cmp.Or(s.CheckStateful(c), s.checkBesideDatabases(c)); err != nil { // the live deployment may have changed while this deployment was queued
 		t.giveUp(c, "", errs.From(err))
 	} else if c.IsParent() {
 		t.startRollback(c)
@@ -139,6 +144,7 @@ func applyDeploymentStart(t *tx, cmd Command, b DeploymentStart) (any, error) {
 		t.giveUp(c, "", err)
 	} else {
 		t.enter(c, t.level().Next(PhaseQueued))
+		t.attachToContainer(c, nil)
 	}
 	t.store(c)
 	return nil, nil

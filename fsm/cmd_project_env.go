@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"cmp"
 	"maps"
 
 	"kontiki/internal/base/feature"
@@ -59,7 +60,7 @@ func applyProjectEnv(t *tx, cmd Command, b ProjectEnv) (any, error) {
 		return nil, notFound("project", b.Project)
 	}
 	env, err := b.applyTo(p.Env, t.level())
-	if err != nil {
+	if err = cmp.Or(err, t.state().checkDatabaseVariables(p.Name, b.Set, nil)); err != nil {
 		return nil, err
 	}
 	c := *p

@@ -134,7 +134,8 @@ func (b ProjectImport) validDeployments() bool {
 	for i := range b.Deployments {
 		d := &b.Deployments[i]
 		runs := d.Artifact != nil && (d.Artifact.Kind == ArtifactStatic || d.Artifact.Image != nil)
-		if ids[d.ID] || d.IsChild() != (i > 0) || d.IsParent() && i > 0 || !d.IsParent() && !runs || !live.Includes(d) {
+		if ids[d.ID] || d.IsChild() != (i > 0) || d.IsParent() && i > 0 || !d.IsParent() && !runs || !live.Includes(d) ||
+			d.Attached != "" && (d.Source.Image == nil || len(d.Connections) != 1) {
 			return false
 		}
 		ids[d.ID] = true
@@ -248,12 +249,13 @@ func (t *tx) importDeployments(cmd Command, b ProjectImport) {
 		d := &Deployment{ID: b.ID, Project: b.Project.Name, Number: live.Number, Source: old.Source, Spec: old.Spec}
 		d.Origin = Origin{Scaled: old.Scaled, Environment: old.Environment, Requested: old.Requested, SetBy: old.SetBy, ClusterWide: old.ClusterWide}
 		d.Progress = Progress{Status: StatusActive, Phase: PhaseActive, PhaseProgress: PhaseActive.Progress(), PhaseUpdatedAt: t.now, Attempt: 1}
-		d.Artifact, d.Stopped = old.Artifact, old.Stopped
+		d.Artifact, d.Stopped, d.Connections = old.Artifact, old.Stopped, old.Connections
 		d.History = History{Actor: cmd.Actor, CreatedAt: t.now, StartedAt: t.now, FinishedAt: t.now, StartedIndex: t.index}
 		if d.Members = members; old.IsChild() {
 			d.ID = ids[old.ID]
 			d.Membership = Membership{Parent: b.ID, Service: old.Service, OneShot: old.OneShot, Input: old.Input, Scale: old.Scale, Replica: old.Replica,
-				Scheduling: old.Scheduling, TasksPending: old.TasksPending, Edits: old.Edits, OverlapRequested: old.OverlapRequested}
+				Scheduling: old.Scheduling, TasksPending: old.TasksPending, Edits: old.Edits, OverlapRequested: old.OverlapRequested,
+				Attached: old.Attached, Connections: old.Connections}
 			switch {
 			case d.OneShot:
 				d.Status = StatusCompleted

@@ -21,7 +21,8 @@ func (SecretKey) Kind() Kind { return "secret.key" }
 // SecretReseal replaces one object's encrypted values with the same values encrypted under the current key. A value
 // whose ciphertext no longer matches Old is left unchanged.
 type SecretReseal struct {
-	// Object is one of project:<name>, deployment:<id>, credential:<name>, hook:<project>, certificate:<name>,
+	// Object is one of project:<name>, deployment:<id>, attaching:<id> for the database that a deployment adds,
+	// credential:<name>, hook:<project>, certificate:<name>,
 	// channel:<name>, snapshots:<project>, previews:<project>, totp:<user>, trash:<id>, group:<project>/<service>, acme: for the ACME account, sso: for the single sign-on client, or
 	// authority:<fingerprint> for a cluster CA.
 	Object string   `cbor:"object"`
@@ -72,7 +73,7 @@ func applySecretKey(t *tx, _ Command, b SecretKey) (any, error) {
 
 // sealedSince maps the object types of SecretReseal to the level that introduced them. The other types exist at every
 // level.
-var sealedSince = map[string]Level{"certificate": Level5, "acme": Level5, "channel": Level6, "authority": Level7, "snapshots": Level8, "previews": Level8, "totp": Level8, "sso": Level8, "trash": Level9, "group": Level9}
+var sealedSince = map[string]Level{"certificate": Level5, "acme": Level5, "channel": Level6, "authority": Level7, "snapshots": Level8, "previews": Level8, "totp": Level8, "sso": Level8, "trash": Level9, "attaching": Level9, "group": Level9}
 
 func (b SecretReseal) check(s *State) error {
 	c := s.Cluster()
@@ -114,6 +115,16 @@ func applySecretReseal(t *tx, _ Command, b SecretReseal) (any, error) {
 			if env, changed := b.env(d.Spec.Env); changed {
 				c := d.clone()
 				c.Spec.Env = env
+				put(t, tableDeployments, c, &c.Indexes)
+			}
+			return nil, nil
+		}
+	case "attaching":
+		if d := s.Deployment(name); d != nil {
+			if d.Database != nil {
+				c, change := d.clone(), *d.Database
+				change.Spec.Env, _ = b.env(change.Spec.Env)
+				c.Database = &change
 				put(t, tableDeployments, c, &c.Indexes)
 			}
 			return nil, nil

@@ -34,6 +34,8 @@ type StepReport struct {
 	Generated map[string]Sealed `cbor:"generated,omitempty" level:"8"`
 	// SealedSource is reported with Services if the source archive contains env files, configs or secrets.
 	SealedSource *SealedSource `cbor:"sealed_source,omitempty" level:"8"`
+	// Databases is reported with the artifact or services of a preview; see State.PreviewDatabases.
+	Databases DatabaseCredentials `cbor:"databases,omitempty" level:"9"`
 	// Skip is reported by the build phase instead of any result, if State.Unaffected is true. It cancels the deployment.
 	Skip bool `cbor:"skip,omitempty" level:"8"`
 }
@@ -174,6 +176,7 @@ func (t *tx) reported(d *Deployment, s *Step, b StepReport) {
 	t.checked(d, b.Phase, b.Node)
 	s.Through = b.through(d)
 	t.advance(d)
+	t.attachToContainer(d, b.Databases)
 	t.applyEarlyReport(d, b)
 }
 

@@ -125,6 +125,7 @@ func (t *tx) activate(d *Deployment) {
 	put(t, tableProjects, &p, &p.Indexes)
 	t.clearLeftOut(d)
 	t.syncJobs(d)
+	t.trashRemovedDatabase(d)
 }
 
 // supersede retires an active deployment. It also retires the services that next does not reuse, each before its
@@ -223,6 +224,7 @@ func (t *tx) clearLeftOut(d *Deployment) {
 // to PhaseFailed.
 func (t *tx) finish(d *Deployment, status Status, code eventCode, args ...string) {
 	d.Status, d.FinishedAt, d.PhaseUpdatedAt, d.WaitingFor = status, t.now, t.now, ""
+	d.Database = nil
 	if status != StatusSuperseded {
 		d.Phase, d.PhaseProgress = PhaseFailed, PhaseFailed.Progress()
 	}

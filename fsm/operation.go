@@ -21,6 +21,10 @@ const (
 	OperationStart   Operation = "start"   // starts stopped services
 	OperationScale   Operation = "scale"   // changes only replica counts
 	OperationUpdate  Operation = "update"  // changes other settings of some services
+
+	OperationAddDatabase    Operation = "add_database"
+	OperationUpdateDatabase Operation = "update_database" // changes an attached database's image or mode
+	OperationRemoveDatabase Operation = "remove_database"
 )
 
 // ServiceUpdate names a service and the settings to change. A nil field leaves its setting unchanged.
@@ -111,13 +115,35 @@ func (s *State) Derive(p *Project, op Operation, updates []ServiceUpdate) (*Depl
 	if d.Operation != OperationUpdate {
 		d.Base = cmp.Or(live.Base, live.ID)
 	}
-	switch {
+	switch err := s.checkDatabaseUpdates(live, updates); {
+	case err != nil:
+		return nil, err
 	case op != OperationUpdate:
 		return d, nil
 	case d.IsParent():
 		return d, s.checkUpdatedServices(d)
+	case d.Update("") == nil:
+		return d, nil
 	}
 	return d, s.updatePlain(d, live)
+}
+
+// checkDatabaseUpdates validates the updates of attached databases. Their other settings belong to their definition.
+func (s *State) checkDatabaseUpdates(live *Deployment, updates []ServiceUpdate) error {
+	for _, u := range updates {
+		w := s.Workload(live, u.Name)
+		if w.Attached == "" {
+			continue
+		}
+		if u.Replicas != nil && *u.Replicas != 1 || slices.ContainsFunc(s.EditedKeys(live, u), func(key string) bool { return key == "port" || key == "volumes" || key == "overlap" }) {
+			return invalid("services", "the replicas, port and volumes of the database %s cannot be changed", u.Name).
+				WithHint("to replicate PostgreSQL, run: kontiki db update %s %s --replicated", live.Project, u.Name)
+		}
+		if err := u.Over(w.Spec).Validate(); err != nil {
+			return inService(u.Name, err)
+		}
+	}
+	return nil
 }
 
 // operable returns the project's live deployment. It returns an error if there is none or if another deployment is in
@@ -166,6 +192,11 @@ func (d *Deployment) serviceNames() (names []string) {
 	return names
 }
 
+// applicationNames is like serviceNames, but omits attached databases unless there is nothing else.
+func (d *Deployment) applicationNames() []string {
+	return slices.DeleteFunc(d.serviceNames(), func(name string) bool { return d.IsParent() && d.Member(name).Attached && !d.OnlyDatabases() })
+}
+
 // resolveService maps a service name given by a user to the name stored in the state. It accepts only long-running
 // services.
 func (d *Deployment) resolveService(name string) (string, error) {
@@ -173,9 +204,9 @@ func (d *Deployment) resolveService(name string) (string, error) {
 	switch {
 	case slices.Contains(names, name):
 		return name, nil
-	case name == "" && len(names) == 1, !d.hasNamedServices() && (name == "web" || name == d.Project):
-		return names[0], nil
-	case !d.hasNamedServices():
+	case name == "" && len(d.applicationNames()) == 1, !d.hasNamedServices() && (name == "web" || name == d.Project):
+		return d.applicationNames()[0], nil
+	case !d.hasNamedServices() && !d.HasAttached():
 		return "", errs.New(errs.NotFound, "project %q has no service %q", d.Project, clip(name)).WithField("services").
 			WithHint("the project is not a Compose application; omit the service name")
 	case name == "":
@@ -183,6 +214,7 @@ func (d *Deployment) resolveService(name string) (string, error) {
 	case d.Member(name) != nil:
 		return "", invalid("services", "service %s is a one-shot service", name).WithHint("one-shot services run once per deployment; redeploy to run the service again")
 	}
+	names[0] = cmp.Or(names[0], "web")
 	return "", errs.New(errs.NotFound, "project %q has no service %q", d.Project, clip(name)).WithField("services").
 		WithHint("specify one of: %s", strings.Join(names, ", "))
 }
@@ -190,7 +222,9 @@ func (d *Deployment) resolveService(name string) (string, error) {
 // effective resolves the service names in updates, and drops the updates that would change nothing.
 func (s *State) effective(live *Deployment, op Operation, updates []ServiceUpdate) (out []ServiceUpdate, err error) {
 	all := len(updates) == 0 && op != OperationUpdate
-	if all {
+	if all && op == OperationRestart {
+		updates = NamedServices(live.applicationNames())
+	} else if all {
 		updates = NamedServices(live.serviceNames())
 	}
 	seen := map[string]bool{}
@@ -238,7 +272,7 @@ func (s *State) updated(live *Deployment, u ServiceUpdate) (Spec, error) {
 	w := s.Workload(live, u.Name)
 	next := w.clone()
 	next.Spec = u.Over(w.Spec)
-	next.Spec.Replicas = s.ReplicasOf(live, u.Name)
+	next.Spec.Replicas, next.Spec.Env = s.ReplicasOf(live, u.Name), w.OwnEnv()
 	if !w.IsImage() && slices.ContainsFunc(s.EditedKeys(live, u), func(key string) bool { return !strings.HasPrefix(key, "health.") }) {
 		return Spec{}, invalid("services", "project %q is a static site and has no container to configure", w.Project).WithHint("only the replica count and health check of a static site can be changed")
 	}
@@ -281,7 +315,7 @@ func checkScale(w *Deployment, n Replicas) error {
 
 // updatePlain applies the update in d.Updates to the spec of d, a deployment without Compose services.
 func (s *State) updatePlain(d, live *Deployment) (err error) {
-	u := d.Updates[0]
+	u := *d.Update("")
 	if d.Spec, err = s.updated(live, u); err != nil {
 		return err
 	}
@@ -409,7 +443,7 @@ func (d *Deployment) OperationSummary() string {
 		}
 		parts = append(parts, part)
 	}
-	return strings.TrimSpace(string(d.Operation) + " " + strings.Join(parts, ", "))
+	return strings.TrimSpace(strings.ReplaceAll(string(d.Operation), "_", " ") + " " + strings.Join(parts, ", "))
 }
 
 // text returns a resolved replica count as ParseReplicas accepts it.

@@ -20,6 +20,9 @@ func (s *State) Redeployment(p *Project, b DeploymentRollback) (*Deployment, err
 		return s.rebuild(p, target, b.ID)
 	}
 	d := s.reuse(target)
+	if err := s.checkBesideDatabases(d); err != nil {
+		return nil, err
+	}
 	d.ID, d.Automatic, d.ConfirmStateful = b.ID, b.Automatic, b.ConfirmStateful
 	s.keepScale(d)
 	live, promotes := s.ActiveOf(p), s.Has(feature.InheritedSettings) && s.Promotes(d)
@@ -44,6 +47,7 @@ func (s *State) Redeployment(p *Project, b DeploymentRollback) (*Deployment, err
 // reuse returns a new deployment, without an ID, that runs the artifact or services of target with the same settings.
 func (s *State) reuse(target *Deployment) *Deployment {
 	d := &Deployment{Project: target.Project, Source: target.Source, Spec: target.Spec}
+	d.Spec.Env = target.OwnEnv()
 	d.RollbackOf, d.Environment, d.Artifact, d.Scaled = target.ID, target.Environment, target.Artifact, target.Scaled
 	if target.hasNamedServices() {
 		d.Members = target.Members
@@ -63,6 +67,8 @@ func (s *State) redeployTarget(p *Project, b DeploymentRollback) (*Deployment, e
 	switch {
 	case b.Target != "":
 		return nil, errs.New(errs.BadCommand, "only the live deployment can be redeployed with new variables")
+	case active.OnlyDatabases():
+		return nil, errs.New(errs.Conflict, "project %q has only databases", p.Name).WithHint("deploy the project; the new deployment will use the variables")
 	case active == nil:
 		return nil, errs.New(errs.Conflict, "project %q has no live deployment", p.Name).WithHint("deploy the project; the new deployment will use the variables")
 	case p.Stopped():

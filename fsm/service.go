@@ -86,6 +86,8 @@ type Member struct {
 	Replicas []string `json:"replicas,omitempty"`
 	// ScaledFrom is the number of replicas in the compose file if the service has been scaled, and otherwise 0.
 	ScaledFrom int `json:"scaled_from,omitempty"`
+	// Attached is set for a database that was added to the project, and is not part of its source.
+	Attached bool `json:"attached,omitempty" level:"9"`
 }
 
 // Children returns the IDs of the member's children, one per replica.
@@ -107,6 +109,9 @@ type Membership struct {
 	Input   string `json:"-" cbor:"input,omitempty"` // see Service
 	// Attached is the engine of a database that was added to the project, and is not part of its source.
 	Attached DatabaseEngine `json:"attached,omitempty" level:"9"`
+	// Connections lists the variables in Spec.Env that hold the URL of an attached database. The value is the ID of the deployment
+	// that created that database. An attached database lists its own URL.
+	Connections map[string]string `json:"-" cbor:"connections,omitempty" level:"9"`
 	// Scale is the number of replicas that the service had when this child was created, if it had more than one; see
 	// State.ReplicasOf for the current number. Replica is this child's index among the replicas, from 0.
 	Scale      int        `json:"scale,omitempty"`

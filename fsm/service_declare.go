@@ -63,11 +63,18 @@ func (t *tx) declare(d *Deployment, b StepReport) error {
 		}
 		children[service.Name], members[i] = c, Member{ServiceConfig: service.ServiceConfig}
 	}
+	databases := s.databaseChildren(d, b.Databases)
+	for _, service := range b.Services {
+		if err := checkBeside(databases, children[service.Name]); err != nil {
+			return err
+		}
+	}
 	if err := t.addGenerated(d, b.Generated); err != nil {
 		return err
 	}
 	slices.SortFunc(members, func(a, b Member) int { return strings.Compare(a.Name, b.Name) })
 	d.Members = members
+	s.addDatabases(d, children, databases)
 	t.startChildren(d, children)
 	return nil
 }
@@ -214,7 +221,7 @@ func (s *State) keepsRunning(d, c *Deployment) bool {
 func (s *State) Unchanged(c *Deployment) *Deployment {
 	live := s.ActiveFor(c)
 	switch {
-	case live == nil || c.Preview || c.OneShot || live.Input != c.Input || !live.Scheduling.equal(c.Scheduling):
+	case live == nil || c.Preview || c.OneShot || live.Input != c.Input || !maps.Equal(live.Connections, c.Connections) || !live.Scheduling.equal(c.Scheduling):
 		return nil
 	case live.Scale != c.Scale && checkScale(live, Replicas(max(c.Scale, 1))) != nil:
 		// The live replica cannot be scaled to the new count, so it must be replaced.

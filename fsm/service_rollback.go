@@ -37,7 +37,7 @@ func (s *State) rebuild(p *Project, target *Deployment, id string) (*Deployment,
 // image. It returns nil if neither d nor the live deployment has services.
 func (s *State) StatefulChanges(d *Deployment) (out []*Deployment) {
 	p, target := s.Project(d.Project), s.Deployment(d.RollbackOf)
-	if active := s.ActiveOf(p); target == nil || active == nil || !target.IsParent() && !active.IsParent() {
+	if active := s.ActiveOf(p); target == nil || active == nil || !target.hasNamedServices() && !active.hasNamedServices() {
 		return nil
 	}
 	for _, live := range s.ActiveWorkloads(p) {
@@ -45,7 +45,7 @@ func (s *State) StatefulChanges(d *Deployment) (out []*Deployment) {
 			heir := w.Service == live.Service || s.Workload(target, live.Service) == nil
 			return heir && !w.OneShot && w.Spec.SharesVolume(live.Spec) && !sameImage(w, live) && s.Unchanged(w) == nil
 		}
-		if live.Spec.Exclusive() && slices.ContainsFunc(s.Workloads(target), takesOver) {
+		if live.Attached == "" && live.Spec.Exclusive() && slices.ContainsFunc(s.Workloads(target), takesOver) {
 			out = append(out, live)
 		}
 	}
@@ -75,8 +75,9 @@ func (t *tx) startRollback(d *Deployment) {
 	keep := s.StatefulChanges(d)
 	t.follow(d, PhaseBuilding)
 	children := map[string]*Deployment{}
+	databases := s.databaseChildren(d, nil)
 	for _, old := range s.Workloads(d) {
-		if old.OneShot || old.Replica > 0 {
+		if old.OneShot && !old.needsURLs(d, databases) || old.Replica > 0 || old.Attached != "" {
 			continue
 		}
 		if live := s.ActiveFor(old); d.Automatic && slices.Contains(keep, live) {
@@ -87,13 +88,14 @@ func (t *tx) startRollback(d *Deployment) {
 		}
 		c := d.newChild(Service{ServiceConfig: d.Member(old.Service).ServiceConfig, Spec: old.Spec, Input: old.Input, Scheduling: old.Scheduling})
 		c.Source, c.Artifact, c.RollbackOf = old.Source, old.Artifact, old.ID
-		c.Edits = old.Edits
+		c.Edits, c.Connections = old.Edits, old.Connections
 		c.setScale(1 + len(d.Member(old.Service).Replicas))
 		if t.has(feature.ExplicitOverlap) && c.Scale > 1 && c.Spec.Exclusive() { // the service was scaled before its inferred overlap was dropped
 			c.Spec.Container.Overlap = true
 		}
 		children[old.Service] = c
 	}
+	s.addDatabases(d, children, databases)
 	t.startChildren(d, children)
 }
 

@@ -11,8 +11,9 @@ type ServiceStatus struct {
 	// unchanged and kept its child from an earlier deployment.
 	Number          uint64             `json:"number"`
 	OneShot         bool               `json:"one_shot,omitempty"`
-	Job             bool               `json:"job,omitempty"`   // the child prepares the image of a job; OneShot is set too
-	Image           string             `json:"image,omitempty"` // "" if the image is built from the source
+	Job             bool               `json:"job,omitempty"`      // the child prepares the image of a job; OneShot is set too
+	Attached        DatabaseEngine     `json:"attached,omitempty"` // see Membership
+	Image           string             `json:"image,omitempty"`    // "" if the image is built from the source
 	Routes          []Route            `json:"routes,omitempty"`
 	Passthrough     []PassthroughRoute `json:"passthrough,omitempty"`
 	Volumes         []Volume           `json:"volumes,omitempty"`
@@ -60,6 +61,7 @@ func (d *Deployment) mainService() string {
 	for _, is := range []func(Member) bool{
 		func(m Member) bool { return slices.Contains(m.Routes, Route{}) },
 		func(m Member) bool { return len(m.Routes) > 0 },
+		func(m Member) bool { return !m.OneShot && !m.Attached },
 		func(m Member) bool { return !m.OneShot },
 	} {
 		if i := slices.IndexFunc(d.Members, is); i >= 0 {

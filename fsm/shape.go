@@ -29,7 +29,7 @@ const (
 // Shape returns the shape of a deployment that has been built. It is the zero value if d is nil.
 func (s *State) Shape(d *Deployment) Shape {
 	switch {
-	case d == nil:
+	case d == nil || d.OnlyDatabases():
 		return Shape{}
 	case d.hasNamedServices():
 		return s.servicesShape(d)

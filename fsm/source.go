@@ -13,6 +13,7 @@ const (
 	SourceUpload SourceType = "upload"
 	SourceGit    SourceType = "git"
 	SourceImage  SourceType = "image"
+	SourceNone   SourceType = "none" // the deployment has only attached databases
 )
 
 // Source is what to deploy.
@@ -106,6 +107,8 @@ type ImageRef struct {
 	Identity string `json:"identity,omitempty" level:"4"`
 	// Platforms lists the available platforms, such as linux/amd64. Empty means unknown.
 	Platforms []string `json:"platforms,omitempty" level:"4"`
+	// PostgresMajor is the image's PG_MAJOR variable, which the official PostgreSQL images set.
+	PostgresMajor string `json:"postgres_major,omitempty" level:"9,optional"`
 }
 
 // Is reports whether name refers to the image. It matches the ID or its first 20 hex digits, the identity, the

@@ -2,7 +2,6 @@ package fsm
 
 import (
 	"cmp"
-	"maps"
 	"slices"
 )
 
@@ -46,9 +45,10 @@ func (p *Project) changedSince(name string, index uint64) bool {
 	return known && c.Index >= index
 }
 
-// CurrentEnv returns the variables of d with all later changes to the project's variables applied.
+// CurrentEnv returns the variables of d with all later changes to the project's variables applied, and without
+// the URLs of attached databases.
 func (s *State) CurrentEnv(p *Project, d *Deployment) map[string]Sealed {
-	env := maps.Clone(d.Spec.Env)
+	env := d.OwnEnv()
 	for _, name := range s.PendingEnv(p, d) {
 		if v, has := p.Env[name]; has {
 			env = envOver(env, map[string]Sealed{name: v})

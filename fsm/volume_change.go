@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"kontiki/errs"
+	"kontiki/internal/base/feature"
 )
 
 // VolumeAcceptChange accepts the new volume paths of the project's most recent deployment that was refused for changing
@@ -42,14 +43,40 @@ func applyVolumeAcceptChange(t *tx, _ Command, b VolumeAcceptChange) (any, error
 func (s *State) RefusedVolumeChange(p *Project) *Deployment {
 	active := s.ActiveOf(p)
 	for d := range s.WorkloadsOf(p.Name) {
-		if active == nil || d.Number <= active.Number || d.Status != StatusFailed || d.RollbackOf != "" {
+		if active == nil || d.Number <= active.Number || d.Status != StatusFailed || d.isRedeployment() {
 			continue
 		}
-		if live := s.Predecessor(d); live != nil && VolumeChange(live, d) != "" {
+		if s.DescribeVolumeChange(d) != "" {
 			return d
 		}
 	}
 	return nil
+}
+
+// DescribeVolumeChange returns why the workload would not be able to use the live data, or "".
+func (s *State) DescribeVolumeChange(w *Deployment) string {
+	if live := s.Predecessor(w); live != nil && VolumeChange(live, w) != "" {
+		return VolumeChange(live, w)
+	}
+	if !s.Has(feature.Databases) || w.Attached != "" {
+		return ""
+	}
+	return s.MajorVersionChange(w)
+}
+
+// isRedeployment reports whether the workload runs the image of an earlier deployment. The unnamed child of a new deployment
+// also has RollbackOf, which names its parent.
+func (d *Deployment) isRedeployment() bool { return d.RollbackOf != "" && d.RollbackOf != d.Parent }
+
+// acceptedChange returns the workload of w's service in the refused deployment that an operator has accepted since the last
+// deployment went live, or nil. Accepting a deployment's change covers all of its services.
+func (s *State) acceptedChange(w *Deployment) *Deployment {
+	p := s.Project(w.Project)
+	ok := s.Deployment(p.VolumeChange)
+	if ok == nil || ok.Number <= s.ActiveOf(p).Number {
+		return nil
+	}
+	return s.Workload(s.Owner(ok), w.Service)
 }
 
 // CheckVolumeChange returns an error if the deployment would start without the active deployment's data because their
@@ -58,19 +85,14 @@ func (s *State) RefusedVolumeChange(p *Project) *Deployment {
 func (s *State) CheckVolumeChange(d *Deployment) error {
 	p := s.Project(d.Project)
 	active, live := s.ActiveOf(p), s.Predecessor(d)
-	if live == nil || d.RollbackOf != "" {
+	if live == nil || d.isRedeployment() {
 		return nil
 	}
 	change := VolumeChange(live, d)
 	if change == "" {
 		return nil
 	}
-	ok := s.Deployment(p.VolumeChange)
-	// Accepting a deployment's change covers all of its services, so compare with the same service as d.
-	if ok != nil {
-		ok = s.Workload(s.Owner(ok), d.Service)
-	}
-	if ok != nil && ok.Number > active.Number && slices.Equal(ok.Spec.Container.Volumes, d.Spec.Container.Volumes) {
+	if ok := s.acceptedChange(d); ok != nil && ok.Number > active.Number && slices.Equal(ok.Spec.Container.Volumes, d.Spec.Container.Volumes) {
 		return nil
 	}
 	return errs.New(errs.Conflict, "the deployment would start without the existing data: %s", change).WithField("volumes").

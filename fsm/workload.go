@@ -19,11 +19,13 @@ func (d *Deployment) AllServices() []Member {
 }
 
 // ServiceNames returns the sorted names of the services that a compose file or a Procfile declared. The service of a single
-// container or a site has no name. d may be nil.
+// container or a site has no name, and attached databases are omitted. d may be nil.
 func (d *Deployment) ServiceNames() (names []string) {
 	if d != nil && d.hasNamedServices() {
 		for _, m := range d.Members {
-			names = append(names, m.Name)
+			if !m.Attached {
+				names = append(names, m.Name)
+			}
 		}
 	}
 	return names
@@ -53,7 +55,7 @@ func (d *Deployment) ServiceStatuses() []ServiceStatus {
 }
 
 func (d *Deployment) serviceStatus() ServiceStatus {
-	status := ServiceStatus{Name: d.Service, Replica: d.Replica, Deployment: d.ID, Number: d.Number, OneShot: d.OneShot, Job: d.IsJob(),
+	status := ServiceStatus{Name: d.Service, Replica: d.Replica, Deployment: d.ID, Number: d.Number, OneShot: d.OneShot, Job: d.IsJob(), Attached: d.Attached,
 		Volumes: d.Spec.Container.Volumes, Global: d.Spec.Replicas == ReplicasAll, Status: d.Status, Phase: d.Phase,
 		WaitingFor: d.WaitingFor, Health: d.Health, Instances: d.Instances, PlacementReason: d.PlacementReason}
 	if d.Source.Image != nil {

@@ -66,7 +66,8 @@ func newServer(d Deps) (*server, map[string]handler) {
 	bind(handlers, s.deployments)
 	bind(handlers, data)
 	bind(handlers, &databases.Handlers{
-		Observer: leader,
+		Observer:       leader,
+		NormalizeImage: d.NormalizeImage,
 	})
 	bind(handlers, monitors)
 	bind(handlers, &projects.Handlers{Sessions: d.Exec, ProjectLogs: d.ProjectLogs, CheckDNS: d.CheckDNS, LogPause: cmp.Or(d.LogPause, 500*time.Millisecond)})

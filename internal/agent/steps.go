@@ -175,9 +175,12 @@ func (st *step) heartbeat(ctx context.Context) (stop func()) {
 func (st *step) ensure(ctx context.Context) (fsm.StepReport, error) {
 	switch st.d.Phase {
 	case fsm.PhasePullingSource:
+		if st.d.IsImage() { // nothing is built
+			return st.withPreviewDatabases(ctx, st.ensurePulled)
+		}
 		return st.ensurePulled(ctx)
 	case fsm.PhaseBuilding:
-		return st.ensureBuilt(ctx)
+		return st.withPreviewDatabases(ctx, st.ensureBuilt)
 	}
 	inst, held, err := st.ensureCopied(ctx)
 	if err != nil {

@@ -129,6 +129,7 @@ func (a application) declare(ctx context.Context, variables map[string]string, s
 				return out, errs.New(errs.Invalid, "service %s: %w", s.Name, err).WithField("build").WithHint("check the build context and its .dockerignore")
 			}
 		}
+		a.omitDatabaseURLs(&s, variables)
 		if s.Input, err = a.input(ctx, state, s, contexts[paths], secrets); err != nil {
 			return out, err
 		}
@@ -145,6 +146,15 @@ func (a application) declare(ctx context.Context, variables map[string]string, s
 	}
 	err = a.sealSource(ctx, app, tree, secrets, put, &out)
 	return out, err
+}
+
+// omitDatabaseURLs removes the URLs of attached databases that a service only passes on. The state adds them, and keeps them current.
+func (a application) omitDatabaseURLs(s *compose.Service, variables map[string]string) {
+	for name := range a.d.Connections {
+		if value, set := s.Env[name]; set && value == variables[name] && s.Spec.Network.Private && (s.Image == nil || fsm.EngineOfImage(s.Image.Reference) == "") {
+			delete(s.Env, name)
+		}
+	}
 }
 
 // identifySharedFiles derives the ID of each shared mount from its content. The services keep their copy until that changes, and are
@@ -287,7 +297,7 @@ func (a application) input(ctx context.Context, state *fsm.State, s compose.Serv
 			continue
 		}
 		compared[w.Input] = true
-		env, err := secrets.Env(ctx, w.Spec.Env)
+		env, err := secrets.Env(ctx, w.OwnEnv())
 		if err != nil {
 			return "", fmt.Errorf("failed to compare the variables of service %s: %w", s.Name, err)
 		}

@@ -45,12 +45,15 @@ func (a application) declareProcesses(ctx context.Context, plan *detect.Plan, va
 	}
 	app := compose.App{Services: services}
 	if a.d.Preview {
-		app.Services[0].Spec.Container.Release = nil // it would change the production database
+		if !state.PreviewMigrates(a.d) {
+			app.Services[0].Spec.Container.Release = nil // it would change the production database
+		}
 		isolatePreview(&app, a.d)
 	} else {
 		out.Warnings = a.removedFromServices(state, &app)
 	}
 	for _, s := range app.Services {
+		a.omitDatabaseURLs(&s, variables)
 		if s.Input, err = a.input(ctx, state, s, a.d.Source.Digest, secrets); err != nil {
 			return out, err
 		}

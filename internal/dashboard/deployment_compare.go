@@ -142,6 +142,8 @@ func sourceOf(d fsm.Deployment) map[string]string {
 		out["repository"], out["ref"], out["commit"] = g.URL, g.Ref, g.Commit[:min(len(g.Commit), 12)]
 	case d.Source.Image != nil:
 		out["image"], out["digest"] = d.Source.Image.Reference, d.Source.Image.Digest
+	case d.OnlyDatabases():
+		out["from"] = "none"
 	default:
 		out["from"], out["upload"] = "an upload", fmt.Sprintf("%.12s, %s", strings.TrimPrefix(d.Source.Digest, "sha256:"), bytesize.Format(d.Source.Size))
 	}

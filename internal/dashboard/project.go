@@ -38,6 +38,7 @@ type projectPage struct {
 	VolumePaths   []string
 	CommonProblem hostRow // why several hosts have no certificate
 
+	Databases  api.Databases
 	VolumeList api.Volumes
 	Alerts     []api.Alert // see api.DataAlerts
 }
@@ -91,6 +92,9 @@ func readProject(v *request) (*projectPage, error) {
 		p.EnvPlan = v.planEnvApply()
 	}
 	if p.VolumeList, err = v.api.Volumes(v.Context(), v.project()); err != nil {
+		return nil, err
+	}
+	if p.Databases, err = v.api.Databases(v.Context(), v.project()); err != nil {
 		return nil, err
 	}
 	if err := v.readJobs(p); err != nil {
@@ -155,7 +159,9 @@ func (v *request) readDeployments(p *projectPage) error {
 	}
 	p.Deployments, p.History = deployments.Items, deployments.History
 	v.addTimelines(p.Deployments)
-	p.CanRollBack = slices.ContainsFunc(p.Deployments, func(d fsm.Deployment) bool { return d.Status == fsm.StatusSuperseded && !d.Collected })
+	p.CanRollBack = slices.ContainsFunc(p.Deployments, func(d fsm.Deployment) bool {
+		return d.Status == fsm.StatusSuperseded && !d.Collected && !d.OnlyDatabases()
+	})
 	if deployments.NextCursor != "" {
 		p.Older = projectURL(v) + "?" + url.Values{"cursor": {deployments.NextCursor}}.Encode()
 	}
@@ -221,6 +227,7 @@ func (s *server) projectActions() {
 	s.handleForm("POST /projects/{project}/pull-requests/{number}/redeploy", deployPullRequest((*client.Client).RedeployPullRequest))
 	s.handleForm("POST /projects/{project}/maintenance", beginMaintenance)
 	s.handleForm("POST /projects/{project}/maintenance/end", endMaintenance)
+	s.handleForm("POST /projects/{project}/databases", addDatabase)
 	s.volumeActions()
 	s.handleForm("POST /projects/{project}/host-rights/grant", changeHostRight((*client.Client).GrantHostRight))
 	s.handleForm("POST /projects/{project}/host-rights/revoke", changeHostRight((*client.Client).RevokeHostRight))

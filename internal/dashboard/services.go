@@ -143,7 +143,9 @@ func (s liveService) Controls() serviceControls {
 
 // Controls returns the buttons of the whole project.
 func (p *projectPage) Controls() serviceControls {
-	return serviceControls{Project: p.Name, Stopped: p.Stopped(), Downtime: slices.ContainsFunc(p.Services, func(s liveService) bool { return !s.OneShot && s.Spec.Exclusive() })}
+	return serviceControls{Project: p.Name, Stopped: p.Stopped(), Downtime: slices.ContainsFunc(p.Services, func(s liveService) bool {
+		return !s.OneShot && s.Spec.Exclusive() && (s.Attached == "" || p.Active.OnlyDatabases())
+	})}
 }
 
 // replica is an instance of a live service.

@@ -135,6 +135,8 @@ func sourceLabel(d fsm.Deployment) string {
 		return strings.TrimSpace(d.Source.Git.Ref + " " + d.Source.Git.Commit[:min(len(d.Source.Git.Commit), 7)])
 	case d.Source.Image != nil:
 		return "image"
+	case d.OnlyDatabases():
+		return "none"
 	}
 	return "upload"
 }

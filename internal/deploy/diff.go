@@ -21,12 +21,12 @@ func Changes(s *fsm.State, next *fsm.Deployment, unread ...api.ChangeKind) []api
 	switch {
 	case next.Preview: // a preview replaces nothing
 		before.Env = nil
-		return slices.Concat(Diff(before, after), previewTasks(live, next), taskLock(s, next))
-	case live == nil:
+		return slices.Concat(Diff(before, after), previewDatabases(s, next), previewTasks(s, live, next), taskLock(s, next))
+	case live == nil || live.OnlyDatabases():
 		before.Env, before.Container.Volumes, before.Edge.Access = nil, nil, fsm.Access{}
 	default:
 		before = live.Spec.WithKeys(after, live.SetBy.Keys(fsm.SetByProcfile)...) // the Procfile is read during the build
-		before.Env = maps.Clone(live.Spec.Env)
+		before.Env = live.OwnEnv()
 		pending := s.PendingEnv(project, live)
 		for name, value := range project.Env {
 			// Treat unchanged variables as equal, even though a key rotation changes their encrypted form.
@@ -43,6 +43,9 @@ func Changes(s *fsm.State, next *fsm.Deployment, unread ...api.ChangeKind) []api
 	}
 	if live != nil && live.IsImage() && s.IsolatesByDefault(next) {
 		after.Network.Private = true
+	}
+	if live.HasAttached() {
+		before.Network.Private, after.Network.Private = true, true
 	}
 	before.Network.Shared = after.Network.Shared // only its effect on Private matters
 	before.Domains, after.Domains = project.Domains, s.DomainsAfter(project, next)

@@ -53,9 +53,11 @@ func Operation(s *fsm.State, next *fsm.Deployment, fromFile []string) []api.Plan
 			l.replace(w, spec)
 		}
 		l.keptFolders(s, w, replaces, scales && *u.Replicas < s.ReplicasOf(live, m.Name))
-		if w.Service != "" {
+		switch {
+		case m.Attached:
+		case w.Service != "":
 			l.overwrittenByCompose(s, m, keys, scales)
-		} else {
+		default:
 			l.overwrittenByFile(keys, scales, fromFile)
 		}
 	}
@@ -152,7 +154,7 @@ func earlierOperations(s *fsm.State, live, next *fsm.Deployment) []api.PlanChang
 		if w.Stopped && !p.Stopped() {
 			l.add(api.PlanUpdate, false, m.Name, "keep service %s stopped", m.Name)
 		}
-		if w.Edited() && s.KeepsEdits(next) {
+		if w.Edited() && (s.KeepsEdits(next) || m.Attached) {
 			l.add(api.PlanUpdate, false, m.Name, "keep the edited settings of service %s", m.Name)
 		} else if w.Edited() && next.RollbackOf == "" {
 			l.add(api.PlanRemove, true, m.Name, "reset the edited settings of service %s to the values in the compose file", m.Name)

@@ -36,7 +36,7 @@ func WithServices(s *fsm.State, changes []api.PlanChange, live *fsm.Deployment, 
 	}
 	for _, m := range live.Members {
 		removal := removeService(m.Name)
-		if m.Name == "" || m.OneShot || slices.Contains(services, m.Name) || slices.Contains(changes, removal) {
+		if m.Name == "" || m.OneShot || m.Attached || slices.Contains(services, m.Name) || slices.Contains(changes, removal) {
 			continue
 		}
 		changes = append(slices.DeleteFunc(changes, func(c api.PlanChange) bool { return c.Kind == api.ChangeService && c.Name == m.Name }), removal)
@@ -57,7 +57,7 @@ func serviceChanges(s *fsm.State, live, next *fsm.Deployment) (out changeList) {
 	for _, old := range s.ActiveWorkloads(s.Project(next.Project)) {
 		w := s.Workload(next, old.Service)
 		switch {
-		case old.Service == "" || old.Replica > 0:
+		case old.Service == "" || old.Replica > 0 || old.Attached != "":
 		case !known && old.Spec.Exclusive():
 			out.add(api.PlanUpdate, false, old.Service, "if service %s changed, stop its old containers before starting the new ones, because they cannot run at the same time", old.Service)
 		case !known:
@@ -82,7 +82,7 @@ func serviceChanges(s *fsm.State, live, next *fsm.Deployment) (out changeList) {
 			}
 		} else if m.OneShot {
 			out.add(api.PlanUpdate, false, m.Name, "skip one-shot service %s: a rollback does not run or undo migrations", m.Name)
-		} else if live.Member(m.Name) == nil {
+		} else if live.Member(m.Name) == nil && !m.Attached {
 			out.add(api.PlanAdd, false, m.Name, "add service %s", m.Name)
 		}
 	}

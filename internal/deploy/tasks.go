@@ -12,8 +12,11 @@ var isolateTasks = api.PlanChange{Action: api.PlanUpdate, Kind: api.ChangeServic
 		"The other services can still reach any external system configured in the project's variables"}
 
 // previewTasks describes how the preview deployment (next) handles its migrations. live may be nil.
-func previewTasks(live, next *fsm.Deployment) []api.PlanChange {
+func previewTasks(s *fsm.State, live, next *fsm.Deployment) []api.PlanChange {
 	switch {
+	case len(next.Spec.Container.Release) > 0 && s.PreviewMigrates(next):
+		return []api.PlanChange{{Action: api.PlanUpdate, Kind: api.ChangeSetting, Name: "release",
+			Message: "run the release command on the preview's database, without network access outside the preview"}}
 	case len(next.Spec.Container.Release) > 0:
 		return []api.PlanChange{{Action: api.PlanUpdate, Kind: api.ChangeSetting, Name: "release",
 			Message: "skip the release command until the preview is promoted, because previews use the same variables as the live deployment"}}

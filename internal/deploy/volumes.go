@@ -23,7 +23,7 @@ func ServiceVolumes(s *fsm.State, live *fsm.Deployment, after []fsm.VolumeUse, s
 	after = slices.DeleteFunc(slices.Clone(after), func(u fsm.VolumeUse) bool { return u.IfExists && !mounts(before, u.Name) })
 	var users []string
 	for _, u := range slices.Concat(before, after) {
-		if u.Service != "" { // Diff covers a single container
+		if m := live.Member(u.Service); u.Service != "" && (m == nil || !m.Attached) { // Diff covers a single container, and a deployment keeps attached databases
 			users = append(users, u.Service)
 		}
 	}

@@ -102,9 +102,13 @@ func workloadsOf(s *fsm.State, kind Kind, t api.ExecTarget) ([]*fsm.Deployment, 
 	}
 	names := d.ServiceNames()
 	for _, m := range d.AllServices() {
-		if t.Service == m.Name || t.Service == p.Name && names == nil || t.Service == "" && len(names) <= 1 {
+		byDefault := t.Service == p.Name && names == nil && d.Member(p.Name) == nil || t.Service == "" && len(names) <= 1
+		if t.Service == m.Name || byDefault && !m.Attached {
 			return s.ServiceWorkloads(d, m.Name), nil
 		}
+	}
+	if d.OnlyDatabases() {
+		return nil, errs.New(errs.Conflict, "project %q has only databases", p.Name).WithHint("deploy the application, or specify a service from: kontiki db list %s", p.Name)
 	}
 	if names == nil {
 		return nil, errs.New(errs.NotFound, "project %q has a single container and no service %q", p.Name, errs.Clip(t.Service)).WithField("service").

@@ -72,7 +72,12 @@ func selected(s *fsm.State, q Query) []*fsm.Deployment {
 		}
 	}
 	of := s.Deployment(q.Deployment)
+	// A project's logs are those of its application, unless the query selects an attached database.
+	application := q.Service == "" && q.Deployment == "" && !s.ActiveOf(s.Project(q.Project)).OnlyDatabases()
 	return slices.DeleteFunc(all, func(d *fsm.Deployment) bool {
+		if application && d.Attached != "" {
+			return true
+		}
 		return q.Run != "" || q.Deployment != "" && !of.Includes(d) || q.Service != "" && d.Service != q.Service
 	})
 }

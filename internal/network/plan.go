@@ -201,7 +201,7 @@ func connected(a, b *fsm.Deployment) bool {
 	if a.Project != b.Project {
 		return links(a, b.Project) && links(b, a.Project)
 	}
-	return previewOf(a) == previewOf(b) && len(sharedSegments(a, b)) > 0
+	return previewOf(a) == previewOf(b) && (a.Attached != "" || b.Attached != "" || len(sharedSegments(a, b)) > 0) // an attached database is in every segment
 }
 
 // links reports whether a deployment declares a link to the project. Previews and on-demand deployments have no links.

@@ -56,6 +56,9 @@ func sealedObjects(s *fsm.State) func(yield func(sealedObject) bool) {
 			if len(d.Spec.Env) > 0 && !yield(sealedObject{"deployment:" + d.ID, d.Spec.Env, scopeEnv}) {
 				return
 			}
+			if d.Database != nil && len(d.Database.Spec.Env) > 0 && !yield(sealedObject{"attaching:" + d.ID, d.Database.Spec.Env, scopeEnv}) {
+				return
+			}
 		}
 		for _, e := range s.Trash() {
 			if len(e.Env) > 0 && !yield(sealedObject{"trash:" + e.ID, e.Env, scopeEnv}) {

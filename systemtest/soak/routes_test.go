@@ -13,7 +13,8 @@ import (
 // cannot affect an application's data, containers or status.
 var exempt = map[string][]string{
 	"changes nothing": {
-		"POST /api/projects/:project/plan", "POST /api/projects/:project/services/plan", "POST /api/channels/:name/test", "POST /api/mirror/verify",
+		"POST /api/projects/:project/plan", "POST /api/projects/:project/services/plan", "POST /api/projects/:project/databases/plan",
+		"POST /api/channels/:name/test", "POST /api/mirror/verify",
 	},
 	"changes only who may use the API": {
 		"POST /api/tokens", "DELETE /api/tokens/:id", "POST /api/sessions/token", "DELETE /api/sessions",
@@ -32,6 +33,9 @@ var exempt = map[string][]string{
 		"PATCH /api/cluster/settings", "POST /api/mirror/rebuild", "POST /api/mirror/forget", "POST /api/snapshots/import",
 		"POST /api/backups", "DELETE /api/backups/:name", "PUT /api/credentials/:name", "PATCH /api/credentials/:name", "DELETE /api/credentials/:name",
 		"POST /api/projects/:project/host-rights/grant", "POST /api/projects/:project/host-rights/revoke",
+	},
+	"the soak test's applications declare their own databases": {
+		"POST /api/projects/:project/databases", "PATCH /api/projects/:project/databases/:service", "POST /api/projects/:project/databases/:service/remove",
 	},
 	"requires a git server": {
 		"PUT /api/projects/:project/hook", "DELETE /api/projects/:project/hook",

@@ -10,7 +10,10 @@ import (
 // Command returns kontiki db.
 func Command(a *cli.App) *cobra.Command {
 	return cli.Group("db", "Add and manage databases", nil,
+		newAdd(a),
 		newList(a),
+		newUpdate(a),
+		newRemove(a),
 	)
 }
 

@@ -37,7 +37,11 @@ func showList(a *cli.App, databases api.Databases) error {
 	var rows [][]string
 	for _, d := range databases.Items {
 		rows = append(rows, []string{d.Project, cli.OrDash(d.Service), string(d.Engine), string(d.Health.Status), cli.OrDash(strings.Join(d.Nodes, ", ")),
-			cli.OrDash(d.Variable), cli.OrDash(string(d.Mode)), cli.OrDash(cli.Visible(strings.TrimPrefix(d.Image, "docker.io/library/")))})
+			cli.OrDash(d.Variable), cli.OrDash(string(d.Mode)), cli.OrDash(shortImage(d))})
 	}
 	return a.Table([]string{"project", "service", "engine", "health", "nodes", "variable", "mode?", "image"}, rows)
+}
+
+func shortImage(d api.Database) string {
+	return cli.Visible(strings.TrimPrefix(d.Image, "docker.io/library/"))
 }

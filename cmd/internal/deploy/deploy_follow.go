@@ -160,6 +160,10 @@ func succeeded(ctx context.Context, a *cli.App, c *client.Client, end fsm.Deploy
 		return err
 	}
 	summary := deploymentSummary(end, what, took)
+	if end.ChangesDatabase() {
+		a.Say("Deployed %s in %.1fs", what, took.Seconds())
+		return nil
+	}
 	if !end.Listens() {
 		a.Say("%s (no URL, because the project has no port)", summary)
 		return nil

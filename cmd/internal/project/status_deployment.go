@@ -15,6 +15,8 @@ import (
 // sourceText describes a deployment's source, with the resolved commit or digest.
 func sourceText(s fsm.Source) string {
 	switch {
+	case s.Type == fsm.SourceNone:
+		return "none; the project has only databases"
 	case s.Git != nil:
 		text := "git, " + s.Git.URL
 		if s.Git.Ref != "" {

@@ -11,16 +11,21 @@ import (
 
 // Handlers holds the handlers' dependencies, which httpapi.Deps documents.
 type Handlers struct {
-	Observer *rest.Observer
+	Observer       *rest.Observer
+	NormalizeImage func(string) (string, error)
 }
 
 // lookup returns the database that the request's path names. If engines are given, it must have one of them.
 func lookup(c *rest.Call, state *fsm.State, p *fsm.Project, engines ...fsm.DatabaseEngine) (fsm.Database, error) {
-	service := c.Param("service")
-	if service == api.OnlyDatabase {
-		service = ""
+	return state.Database(p, serviceOf(c), engines...)
+}
+
+// serviceOf returns the service in the request's path, or "" for the project's only database.
+func serviceOf(c *rest.Call) string {
+	if c.Param("service") == api.OnlyDatabase {
+		return ""
 	}
-	return state.Database(p, service, engines...)
+	return c.Param("service")
 }
 
 func (s *Handlers) ListAllDatabases(c *rest.Call, state *fsm.State) error {
@@ -47,7 +52,7 @@ func describeAll(state *fsm.State, p *fsm.Project) []api.Database {
 
 func describe(state *fsm.State, p *fsm.Project, d fsm.Database) api.Database {
 	w := d.Workload
-	out := api.Database{Project: p.Name, Service: d.Service, Engine: d.Engine, Attached: d.Attached, Mode: d.Mode(),
+	out := api.Database{Project: p.Name, Service: d.Service, Engine: d.Engine, Attached: d.Attached, Mode: d.Mode(), Variable: w.Variable(),
 		Nodes: []string{}, Volumes: []string{}, Health: state.HealthOf(w)}
 	if w.Source.Image != nil {
 		out.Image = w.Source.Image.Reference

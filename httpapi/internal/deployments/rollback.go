@@ -92,7 +92,7 @@ func (s *Handlers) PlanRollback(c *rest.Call) error {
 // returns the ID of the deployment or service that needs it, and the reason.
 func (s *Handlers) missingImage(c *rest.Call, state *fsm.State, d *fsm.Deployment) (id, why string) {
 	for _, w := range state.Workloads(state.Deployment(d.RollbackOf)) {
-		if w.OneShot || w.Replica > 0 || w.Service != "" && state.Unchanged(w) != nil {
+		if w.OneShot || w.Replica > 0 || w.Attached != "" || w.Service != "" && state.Unchanged(w) != nil {
 			continue
 		}
 		if why := s.unobtainable(c, w); why != "" {

@@ -22,7 +22,7 @@ func (s *Handlers) GetEnv(c *rest.Call, state *fsm.State, p *fsm.Project) error 
 func envNames(state *fsm.State, p *fsm.Project) api.EnvNames {
 	var pending []string
 	active := state.ActiveOf(p)
-	if active != nil && active.HasContainers() {
+	if active != nil && active.HasContainers() && !active.OnlyDatabases() {
 		pending = state.PendingEnv(p, active)
 	}
 	named := func(name, key string) api.EnvName {

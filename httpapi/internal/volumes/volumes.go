@@ -75,7 +75,7 @@ func (s *Handlers) replyVolumes(c *rest.Call, state *fsm.State) error {
 		out.Stale = append(out.Stale, stale)
 	}
 	if d := state.RefusedVolumeChange(p); d != nil {
-		out.Change = &api.VolumeChange{Deployment: d.ID, Number: d.Number, Description: fsm.VolumeChange(state.Predecessor(d), d), Accepted: state.CheckVolumeChange(d) == nil}
+		out.Change = &api.VolumeChange{Deployment: d.ID, Number: d.Number, Description: state.DescribeVolumeChange(d), Accepted: state.CheckVolumeChange(d) == nil}
 	}
 	return c.Reply(http.StatusOK, out)
 }

@@ -14,7 +14,7 @@ import (
 // currentVolumes returns the source of a project's volume data. For named services, it omits a node's stale copy
 // of a volume that is now on another node, because a restore looks up a service's data by volume name alone.
 func currentVolumes(all Volumes, s *fsm.State, p *fsm.Project) Volumes {
-	if s.ActiveOf(p).ServiceNames() == nil {
+	if !hasNamedServices(s, p) {
 		return all
 	}
 	expected := s.ExpectedVolumes(p)
@@ -25,6 +25,10 @@ func currentVolumes(all Volumes, s *fsm.State, p *fsm.Project) Volumes {
 		}
 	}
 	return selectedVolumes{all, names}
+}
+
+func hasNamedServices(s *fsm.State, p *fsm.Project) bool {
+	return s.ActiveOf(p).ServiceNames() != nil || s.ActiveOf(p).HasAttached()
 }
 
 // selectedVolumes reads only some of a project's volumes.

@@ -133,7 +133,7 @@ func nodesWithVolumes(s *fsm.State, p *fsm.Project, expected []fsm.VolumeRecord)
 	for _, d := range s.ActiveWorkloads(p) {
 		nodes = append(nodes, s.VolumeNodes(d.Keeping())...)
 	}
-	named := s.ActiveOf(p).ServiceNames() != nil
+	named := hasNamedServices(s, p)
 	for _, r := range p.Volumes { // include unused volumes: a rollback may bring back a removed service, whose data may be on a different node
 		if named && r.Missing == "" && !s.VolumeInUse(p.Name, r.Name) {
 			nodes = append(nodes, r.Node)

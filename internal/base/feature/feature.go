@@ -74,5 +74,6 @@ const (
 	ComposeSemantics   Feature = 9 // services may finish, and their mounted files keep their modes and are shared; host names, unset variables and 0 replicas
 	ManyVariables      Feature = 9 // more than 256 variables, and commands over 256 KiB
 	DrainedNodes       Feature = 9 // a drain fails the moves to the node, and resumes if volumes are used there again
+	Databases          Feature = 9 // attached databases, and PostgreSQL is not started on the data of another major version
 	VolumeAudit        Feature = 9 // audit records of snapshots, failovers and the trash name their project
 )

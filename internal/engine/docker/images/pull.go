@@ -87,6 +87,13 @@ func refTo(img image.InspectResponse, exact string) (fsm.ImageRef, error) {
 	if platform := daemon.PlatformOf(img.Os, img.Architecture); exact == "" && platform != "" {
 		ref.Platforms = []string{platform}
 	}
+	if img.Config != nil {
+		for _, variable := range img.Config.Env {
+			if major, found := strings.CutPrefix(variable, "PG_MAJOR="); found && len(major) <= 3 && strings.Trim(major, "0123456789.") == "" {
+				ref.PostgresMajor = major
+			}
+		}
+	}
 	return ref, err
 }
 

@@ -1,0 +1,74 @@
+package fsm
+
+import (
+	"fmt"
+	"regexp"
+	"slices"
+	"strings"
+
+	"kontiki/errs"
+)
+
+// majorInTag matches the PostgreSQL version in tags such as 17.2-bookworm, 17-3.5 (PostGIS), pg17 and 2.17.2-pg17.
+var majorInTag = regexp.MustCompile(`(?:^|-)pg(\d\d)(?:$|[.-])|^(\d\d)(?:$|[.-]|beta|rc)`)
+
+// postgresMajor returns the major version of PostgreSQL in the workload's image, or "" if it has none or it is unknown.
+func (d *Deployment) postgresMajor() string {
+	if d.Artifact != nil && d.Artifact.Image != nil && d.Artifact.Image.PostgresMajor != "" {
+		return d.Artifact.Image.PostgresMajor
+	}
+	if d.DatabaseEngine() != EnginePostgres || d.Source.Image == nil {
+		return ""
+	}
+	return PostgresMajorOfTag(d.Source.Image.Reference)
+}
+
+// PostgresMajorOfTag returns the two-digit major version that the tag of a PostgreSQL image names, or "".
+func PostgresMajorOfTag(reference string) string {
+	_, tag := splitImage(reference)
+	if m := majorInTag.FindStringSubmatch(tag); m != nil {
+		return m[1] + m[2]
+	}
+	return ""
+}
+
+// MajorVersionChange describes how w would open the data of a live PostgreSQL service with another major version, or returns "".
+// An image that upgrades the data by itself, and a one-shot service that may do so, are exempt.
+func (s *State) MajorVersionChange(w *Deployment) string {
+	next := w.postgresMajor()
+	if next == "" || w.OneShot || w.Source.Image != nil && strings.Contains(w.Source.Image.Reference, "pgautoupgrade") {
+		return ""
+	}
+	p := s.Project(w.Project)
+	for _, live := range s.ActiveWorkloads(p) {
+		current := live.postgresMajor()
+		for _, v := range live.Spec.Container.Volumes {
+			data := v.Path == "/var/lib/postgresql" || strings.HasPrefix(v.Path, "/var/lib/postgresql/")
+			exists := slices.ContainsFunc(p.Volumes, func(r VolumeRecord) bool { return r.Name == v.Name })
+			if data && exists && w.mounts(v.Name) && current != "" && current != next {
+				return fmt.Sprintf("volume %q holds PostgreSQL %s data, which PostgreSQL %s cannot open", v.Name, current, next)
+			}
+		}
+	}
+	return ""
+}
+
+// checkMajorVersion returns an error if w would open existing data with another major version of PostgreSQL, unless an operator
+// has accepted that after upgrading the data.
+func (s *State) checkMajorVersion(w *Deployment) *errs.Error {
+	change := s.MajorVersionChange(w)
+	if change == "" {
+		return nil
+	}
+	target := strings.TrimSpace(w.Project + " " + w.Service)
+	err := errs.New(errs.Conflict, "%s", change).WithField("image")
+	if w.Attached != "" {
+		return err.WithHint("nothing was stopped. To upgrade: save the data with `kontiki db dump %[1]s`, run `kontiki db remove %[1]s`, "+
+			"add it again with `kontiki db add %[2]s postgres --image %[3]s`, and load the dump with `kontiki db import`", target, w.Project, w.Source.Image.Reference)
+	}
+	if ok := s.acceptedChange(w); ok != nil && ok.postgresMajor() == w.postgresMajor() && s.MajorVersionChange(ok) != "" {
+		return nil
+	}
+	return err.WithHint("nothing was stopped. To upgrade: save the data with `kontiki db dump %s`, give the service a volume with a new name, deploy, "+
+		"and load the dump with `kontiki db import`. If you have upgraded the files with pg_upgrade, run `kontiki volume accept-change %s` and deploy again", target, w.Project)
+}

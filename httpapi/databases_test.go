@@ -1,0 +1,72 @@
+package httpapi_test
+
+import (
+	"encoding/json"
+	"strings"
+	"testing"
+
+	"kontiki/api"
+	"kontiki/client"
+	"kontiki/errs"
+	"kontiki/fsm"
+)
+
+func TestDatabasesRespectProjectRoles(t *testing.T) {
+	g, ctx := current(t, 1, nil), t.Context()
+	viewer := g.client(t, g.limited(t, "viewer", in(fsm.Viewer, "shop")), 0)
+	deployer := g.client(t, g.limited(t, "deployer", in(fsm.Deployer, "shop")), 0)
+	operator := g.client(t, g.limited(t, "operator", in(fsm.Operator, "shop")), 0)
+	postgres := api.AddDatabase{Engine: fsm.EnginePostgres}
+
+	plan, err := viewer.PlanAddDatabase(ctx, "shop", postgres)
+	if err != nil || plan.Service != "db" || len(plan.Changes) != 2 || g.State().Project("shop") != nil {
+		t.Fatalf("the plan is %+v: %v", plan, err)
+	}
+	_, err = viewer.AddDatabase(ctx, "shop", postgres)
+	wantCode(t, err, errs.Forbidden)
+	if _, err = deployer.AddDatabase(ctx, "other", postgres); err == nil || g.State().Project("other") != nil {
+		t.Fatal("a token for one project added a database to another")
+	}
+
+	retried := client.WithKey(ctx, "add-once")
+	created, err := deployer.AddDatabase(retried, "shop", postgres)
+	if err != nil || created.Deployment.Operation != fsm.OperationAddDatabase {
+		t.Fatalf("%+v: %v", created, err)
+	}
+	if again, err := deployer.AddDatabase(retried, "shop", postgres); err != nil || again.Deployment.ID != created.Deployment.ID || again.Service != "db" {
+		t.Fatalf("a retry returns %+v: %v", again, err)
+	}
+	g.Run(t, created.Deployment.ID, "n1", nil)
+	if db := g.State().AttachedDatabases("shop")[0]; db.ClusterWide {
+		t.Error("the database may use the images of other projects")
+	}
+	if created, err = deployer.AddDatabase(ctx, "shop", api.AddDatabase{Engine: fsm.EngineRedis}); err != nil {
+		t.Fatal(err)
+	}
+	g.Run(t, created.Deployment.ID, "n1", nil)
+	g.spread()
+
+	list, err := viewer.Databases(ctx, "")
+	if err != nil || len(list.Items) != 2 || list.Items[0].Variable != "DATABASE_URL" || list.Items[0].Mode != fsm.PostgresArchived || !list.Items[1].Attached {
+		t.Fatalf("the databases are %+v: %v", list, err)
+	}
+	if text, _ := json.Marshal([]any{created, list}); strings.Contains(string(text), "redis://") || strings.Contains(string(text), "requirepass") {
+		t.Errorf("a response has a password: %s", text)
+	}
+	if same, err := deployer.UpdateDatabase(ctx, "shop", "db", api.UpdateDatabase{Replicated: new(false)}); err != nil || !same.Unchanged {
+		t.Errorf("an update that changes nothing returns %+v: %v", same, err)
+	}
+	_, err = deployer.UpdateDatabase(ctx, "shop", "redis", api.UpdateDatabase{Replicated: new(true)})
+	wantCode(t, err, errs.Invalid)
+	_, err = deployer.RemoveDatabase(ctx, "shop", "redis")
+	wantCode(t, err, errs.Forbidden)
+	_, err = operator.RemoveDatabase(ctx, "shop", "")
+	wantCode(t, err, errs.Invalid)
+	if created, err = operator.RemoveDatabase(ctx, "shop", "redis"); err != nil {
+		t.Fatal(err)
+	}
+	g.Run(t, created.Deployment.ID, "n1", nil)
+	g.spread()
+	_, err = operator.RemoveDatabase(ctx, "shop", "")
+	wantCode(t, err, errs.Conflict) // it is the project's only service
+}

@@ -1,0 +1,48 @@
+package dashboard_test
+
+import (
+	"net/http"
+	"net/url"
+	"strings"
+	"testing"
+
+	"kontiki/fsm"
+	"kontiki/fsm/fsmtest"
+)
+
+func TestAddDatabaseFromTheProjectPage(t *testing.T) {
+	c := newCluster(t)
+	c.Must(t, fsm.ClusterLevel{Level: fsm.LevelNewest}, fsm.SecretKey{Key: "key-1"}, fsm.ProjectCreate{Name: "shop"})
+	me := c.signIn(t)
+	_, body := c.get(t, "/projects/shop")
+	wantText(t, "/projects/shop", body, "Add a database", "kontiki db add shop postgres")
+
+	for _, text := range fsmtest.Hostile {
+		res, body := c.submit(t, me, "/projects/shop", "/projects/shop/databases", url.Values{"engine": {"postgres"}, "name": {"!" + text}})
+		if shown(t, "the refusal", body); res.StatusCode == http.StatusSeeOther {
+			t.Fatalf("the name %q was accepted", text)
+		}
+	}
+	res, _ := c.submit(t, me, "/projects/shop", "/projects/shop/databases", url.Values{"engine": {"redis"}, "variable": {"CACHE_URL"}})
+	id, queued := strings.CutPrefix(res.Header.Get("Location"), "/deployments/")
+	if !queued {
+		t.Fatalf("the form responds with %s", res.Status)
+	}
+	pages := func() {
+		for _, path := range []string{"/", "/deployments/" + id, "/projects/shop/logs", "/deploy?project=shop", "/projects/shop"} {
+			res, body = c.get(t, path)
+			check(t, path, http.StatusOK, res, body)
+		}
+	}
+	pages()
+	c.Run(t, id, "n1", nil)
+	pages()
+	wantText(t, "/projects/shop", body, "CACHE_URL", "redis:7.4-bookworm", "The application has not been deployed yet")
+
+	db := c.State().AttachedDatabases("shop")[0]
+	c.Must(t, fsm.HealthNote{Deployment: db.ID, Status: fsm.HealthUnhealthy, Reason: `<img src=x onerror="alert(1)">`})
+	_, body = c.get(t, "/projects/shop")
+	if !strings.Contains(shown(t, "/projects/shop", body), `<img src=x onerror="alert(1)">`) {
+		t.Error("the database's health reason is not shown as text")
+	}
+}

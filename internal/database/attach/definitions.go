@@ -1,0 +1,134 @@
+// Package attach defines the services that kontiki db add creates.
+package attach
+
+import (
+	"cmp"
+	"crypto/rand"
+	"fmt"
+	"strconv"
+	"strings"
+
+	"kontiki/errs"
+	"kontiki/fsm"
+)
+
+// Options describes a database. Every field but Engine has a default.
+type Options struct {
+	Engine     fsm.DatabaseEngine
+	Service    string
+	Variable   string
+	Image      string
+	Replicated bool
+}
+
+// Definition is a database's service with new passwords.
+type Definition struct {
+	Options
+	Spec fsm.Spec          // without variables
+	Env  map[string]string // the server's variables, and the URL in Variable
+}
+
+// owner is the name of the application's user and of its database.
+const owner = "app"
+
+// The tags name a Debian or Ubuntu release, because a different C library would change PostgreSQL's collations.
+var engines = map[fsm.DatabaseEngine]struct {
+	service, variable, image string
+	define                   func(d *Definition, password string) (url string)
+}{
+	fsm.EnginePostgres: {"db", "DATABASE_URL", "postgres:17-bookworm", (*Definition).postgres},
+	fsm.EngineMariaDB:  {"db", "DATABASE_URL", "mariadb:11.4-noble", (*Definition).mariaDB},
+	fsm.EngineRedis:    {"redis", "REDIS_URL", "redis:7.4-bookworm", (*Definition).redis},
+}
+
+// Define returns the definition of a new database.
+func Define(o Options) (Definition, error) {
+	engine, known := engines[o.Engine]
+	switch {
+	case !known:
+		return Definition{}, errs.New(errs.Invalid, "unknown database engine %q", errs.Clip(string(o.Engine))).WithField("engine").WithHint("use postgres, mariadb or redis")
+	case o.Replicated && o.Engine != fsm.EnginePostgres:
+		return Definition{}, errs.New(errs.Invalid, "only PostgreSQL can be replicated").WithField("replicated").WithHint("omit the setting; snapshots protect the data of %s", o.Engine)
+	}
+	o.Service, o.Variable, o.Image = cmp.Or(o.Service, engine.service), cmp.Or(o.Variable, engine.variable), cmp.Or(o.Image, engine.image)
+	if err := cmp.Or(fsm.CheckDatabaseName(o.Service), fsm.CheckEnvName("variable", o.Variable)); err != nil {
+		return Definition{}, err
+	}
+	d := Definition{Options: o, Spec: fsm.Spec{Replicas: 1, Network: fsm.Network{Private: true},
+		Health:    fsm.Health{Type: fsm.HealthCommand, Interval: 10_000, Timeout: 10_000, Retries: 3, StartPeriod: 300_000},
+		Container: fsm.Container{StopGrace: 60_000, ImageVolumes: fsm.ImageVolumesFresh, Compose: &fsm.Compose{Worker: true, NoNewPrivileges: true}}}}
+	url := engine.define(&d, newPassword())
+	if _, used := d.Env[o.Variable]; used || strings.HasPrefix(o.Variable, "KONTIKI_") || o.Variable == "PORT" || o.Variable == "PATH" {
+		return Definition{}, errs.New(errs.Invalid, "the variable %s is reserved", o.Variable).WithField("variable").WithHint("use a name such as %s", engine.variable)
+	}
+	d.Env[o.Variable] = url
+	return d, nil
+}
+
+// Copy returns the definition of an empty database like the attached one that w runs.
+func Copy(w *fsm.Deployment) (Definition, error) {
+	return Define(Options{Engine: w.Attached, Service: w.Service, Variable: w.Variable(), Image: w.Source.Image.Reference})
+}
+
+// newPassword returns 130 random bits, as text that needs no quoting in a URL, SQL or a configuration file.
+func newPassword() string { return strings.ToLower(rand.Text()) }
+
+func (d *Definition) address() string { return d.Service + ":" + strconv.Itoa(d.Engine.Port()) }
+
+func (d *Definition) storeIn(path string) {
+	d.Spec.Container.Volumes = []fsm.Volume{{Name: d.Service + "-data", Path: path}}
+}
+
+// mountFile mounts a file with secret content, which then appears in no process argument.
+func (d *Definition) mountFile(name, content string) (path string) {
+	path, variable := "/etc/kontiki/"+name, fsm.PrivateVariable(name)
+	d.Env[variable] = content
+	d.Spec.Container.Compose.Mounts = []fsm.Mount{{Type: fsm.MountVariable, Source: variable, Target: path, ReadOnly: true}}
+	return path
+}
+
+// postgres leaves it to the supervisor to create the owner, and to apply the passwords on every start.
+func (d *Definition) postgres(password string) string {
+	d.Env = map[string]string{"POSTGRES_PASSWORD": newPassword(),
+		fsm.DatabaseUserVariable: owner, fsm.DatabasePasswordVariable: password, fsm.DatabaseNameVariable: owner}
+	if fsm.PostgresMajorOfTag(d.Image) >= "18" {
+		d.storeIn("/var/lib/postgresql")
+	} else { // PGDATA keeps the data in the volume, even if the tag does not tell the version
+		d.Env["PGDATA"] = "/var/lib/postgresql/data"
+		d.storeIn(d.Env["PGDATA"])
+	}
+	c := &d.Spec.Container
+	if c.Postgres, c.Runtime.ShmSize = fsm.PostgresArchived, 1<<30; d.Replicated {
+		c.Postgres = fsm.PostgresReplicated
+	}
+	// The temporary server that initializes the data does not listen on TCP.
+	d.Spec.Health.Command = []string{"pg_isready", "--quiet", "--host", "127.0.0.1", "--username", "postgres"}
+	return fmt.Sprintf("postgresql://%s:%s@%s/%[1]s?sslmode=disable", owner, password, d.address())
+}
+
+// mariaDB lets the image's entrypoint initialize an empty volume. On existing data, which may come from a snapshot or the trash, a
+// file applies the passwords again.
+func (d *Definition) mariaDB(password string) string {
+	root := newPassword()
+	d.Env = map[string]string{"MARIADB_ROOT_PASSWORD": root, "MARIADB_USER": owner, "MARIADB_PASSWORD": password, "MARIADB_DATABASE": owner, "MARIADB_AUTO_UPGRADE": "1"}
+	d.storeIn("/var/lib/mysql")
+	file := d.mountFile("init.sql", fmt.Sprintf(`ALTER USER IF EXISTS 'root'@'localhost' IDENTIFIED BY '%[3]s';
+ALTER USER IF EXISTS 'root'@'%%' IDENTIFIED BY '%[3]s';
+CREATE DATABASE IF NOT EXISTS %[1]s;
+CREATE USER IF NOT EXISTS '%[1]s'@'%%' IDENTIFIED BY '%[2]s';
+ALTER USER '%[1]s'@'%%' IDENTIFIED BY '%[2]s';
+GRANT ALL ON %[1]s.* TO '%[1]s'@'%%';
+`, owner, password, root))
+	d.Spec.Container.Command = []string{"sh", "-c", `[ -d /var/lib/mysql/mysql ] && set -- --init-file=` + file + `; exec docker-entrypoint.sh mariadbd "$@"`}
+	d.Spec.Health.Command = []string{"healthcheck.sh", "--connect", "--innodb_initialized"}
+	return fmt.Sprintf("mysql://%s:%s@%s/%[1]s", owner, password, d.address())
+}
+
+func (d *Definition) redis(password string) string {
+	d.Env = map[string]string{"REDIS_PASSWORD": password}
+	d.storeIn("/data")
+	d.Spec.Container.Command = []string{"redis-server", d.mountFile("redis.conf", "requirepass "+password+"\nappendonly yes\ndir /data\n")}
+	// redis-cli also exits with 0 while the server is loading its data.
+	d.Spec.Health.Command = []string{"sh", "-c", `[ "$(REDISCLI_AUTH=$REDIS_PASSWORD redis-cli -h 127.0.0.1 ping)" = PONG ]`}
+	return fmt.Sprintf("redis://default:%s@%s", password, d.address())
+}

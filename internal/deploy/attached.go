@@ -1,0 +1,79 @@
+package deploy
+
+import (
+	"strings"
+
+	"kontiki/api"
+	"kontiki/fsm"
+)
+
+// DatabaseChanges lists what a deployment that adds, updates or removes an attached database does.
+func DatabaseChanges(s *fsm.State, d *fsm.Deployment) []api.PlanChange {
+	var l changeList
+	live, service := s.ActiveOf(s.Project(d.Project)), d.Updates[0].Name
+	switch w := s.Workload(live, service); d.Operation {
+	case fsm.OperationAddDatabase:
+		l.addDatabase(s, live, d.Database)
+	case fsm.OperationUpdateDatabase:
+		l.updateDatabase(w, d.Database)
+	case fsm.OperationRemoveDatabase:
+		l.add(api.PlanRemove, true, service, "stop the database %s, and move its volume %s to the trash", service, w.Spec.Container.NamedVolumes()[0].Name)
+		l.add(api.PlanRemove, false, service, "remove %s from the application at its next deployment or restart", w.Variable())
+	}
+	return l
+}
+
+func (l *changeList) addDatabase(s *fsm.State, live *fsm.Deployment, db *fsm.DatabaseChange) {
+	l.add(api.PlanAdd, false, db.Service, "add the database %s from %s, with volume %s", db.Service, shortImage(db.Image), db.Spec.Container.Volumes[0].Name)
+	if live == nil || live.OnlyDatabases() {
+		l.add(api.PlanAdd, false, db.Service, "give the application %s when it is deployed", db.Variable)
+		return
+	}
+	for _, m := range live.AllServices() {
+		switch w := s.Workload(live, m.Name); {
+		case w == nil || m.Attached || m.Name != "" && w.DatabaseEngine() != "":
+		case !w.Receives(db.Variable) && !w.Spec.Network.Private:
+			l.add(api.PlanUpdate, true, m.Name, "%s is on the host network, and cannot reach the database", w.DisplayName())
+		case !w.Receives(db.Variable):
+			l.add(api.PlanUpdate, true, m.Name, "%s sets its own %s, and keeps it; remove it from the compose file to use the database", w.DisplayName(), db.Variable)
+		case w.Stopped || w.OneShot:
+			l.add(api.PlanUpdate, false, m.Name, "give %s %s the next time it runs", w.DisplayName(), db.Variable)
+		case w.Keeping().Spec.Exclusive():
+			l.add(api.PlanUpdate, true, m.Name, "stop %s and start it with %s; this causes downtime, because two containers cannot use its volumes at once", w.DisplayName(), db.Variable)
+		default:
+			l.add(api.PlanUpdate, false, m.Name, "restart %s with %s, without downtime", w.DisplayName(), db.Variable)
+		}
+	}
+	if live.OnSharedBridge() {
+		l.add(api.PlanUpdate, true, "", "move the project from the shared bridge to its own network; other containers can then reach it only through links")
+	}
+}
+
+func (l *changeList) updateDatabase(w *fsm.Deployment, change *fsm.DatabaseChange) {
+	switch mode := change.Spec.Container.Postgres; {
+	case mode == w.Spec.Container.Postgres:
+	case mode == fsm.PostgresReplicated:
+		l.add(api.PlanUpdate, true, w.Service, "restart the database %s, and replicate it to three nodes", w.Service)
+	default:
+		l.add(api.PlanUpdate, true, w.Service, "restart the database %s as a single server; it then no longer survives the loss of its node", w.Service)
+	}
+	switch {
+	case change.Image == nil:
+	case change.Image.Reference == w.Source.Image.Reference:
+		l.add(api.PlanUpdate, true, w.Service, "pull %s again, and restart the database %s if the image has changed", shortImage(change.Image), w.Service)
+	default:
+		l.add(api.PlanUpdate, true, w.Service, "restart the database %s with %s; its connections are closed", w.Service, shortImage(change.Image))
+	}
+}
+
+func shortImage(image *fsm.Image) string {
+	return strings.TrimPrefix(image.Reference, "docker.io/library/")
+}
+
+// previewDatabases lists the databases that a preview gets.
+func previewDatabases(s *fsm.State, next *fsm.Deployment) (l changeList) {
+	for _, w := range s.PreviewDatabases(next) {
+		l.add(api.PlanAdd, false, w.Service, "start an empty database %s for the preview, with its own %s", w.Service, w.Variable())
+	}
+	return l
+}
