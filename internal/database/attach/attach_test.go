@@ -417,7 +417,7 @@ func TestProjectRestoreKeepsTheDatabaseAttached(t *testing.T) {
 	}
 	exported.ID, s = fsm.NewID(), newShop(t)
 	s.Must(t, exported)
-	if db := s.service("db"); url(db) != want || db.Variable() != "DATABASE_URL" || len(s.live().OwnEnv()) != 0 {
+	if db := s.service("db"); url(db) != want || db.Variable() != "DATABASE_URL" || db.Spec.Container.Postgres != fsm.PostgresArchived || len(s.live().OwnEnv()) != 0 {
 		t.Fatalf("the restored database is %+v", db)
 	}
 	s.requireConnected("a restore", s.service("db"), "")
