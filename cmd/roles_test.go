@@ -65,7 +65,7 @@ func TestHelpListsTheRoleOfEachCommand(t *testing.T) {
 			project = word
 		}
 	}
-	if !strings.Contains(project, "cancel, cp, deploy, ") {
+	if !strings.Contains(project, "cancel, cp, db add, ") {
 		t.Errorf("the commands of a deployer are %q in\n%s", project, out)
 	}
 }
