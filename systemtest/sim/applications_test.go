@@ -1,7 +1,6 @@
 package sim
 
 import (
-	"cmp"
 	"fmt"
 	"math/rand/v2"
 	"slices"
@@ -127,8 +126,10 @@ func (u *user) finishOperations() {
 	u.submit(fsm.ProjectStart{ID: fsm.NewID(), Project: "shop"}) // a deployment leaves stopped services stopped
 	w.until(patience, "every operation has ended", w.operating)
 	w.until(patience, "the database runs", w.engines.databaseDown)
+	w.until(patience, "each shared folder is on one node", w.foldersAsCommitted) // before a deployment places its services again
 	u.deployUntilLive("last")
 	w.until(patience, "exactly the live services run", w.servicesAsCommitted)
+	w.until(patience, "each shared folder is on one node", w.foldersAsCommitted)
 	u.submit(fsm.SnapshotCreate{Project: "shop"})
 	w.until(patience, "the state lists exactly the data that exists", w.volumesAsCommitted)
 	w.until(patience, "every operation has ended", w.operating)
@@ -210,7 +211,7 @@ func (w *world) servicesAsCommitted() string {
 	if p.Health.Status != fsm.HealthHealthy {
 		return fmt.Sprintf("the project is %+v", p.Health)
 	}
-	return cmp.Or(e.foldersAsCommitted(s), w.unrepaired())
+	return w.unrepaired()
 }
 
 // expireTrash checks that the trash is intact after the clocks have jumped past its retention, and empty once the cluster's

@@ -83,7 +83,10 @@ func (e nodeEngine) RemoveFilesCopy(ctx context.Context, f engine.FilesCopy) err
 }
 
 // foldersAsCommitted describes a shared folder that is left behind, or is split outside a preview, or returns "".
-func (e *engines) foldersAsCommitted(s *fsm.State) string {
+func (w *world) foldersAsCommitted() string {
+	e, s := w.engines, w.nodes[0].fsm.State()
+	e.mu.Lock()
+	defer e.mu.Unlock()
 	for i, c := range e.copies {
 		if !s.FilesInUse(c.Project, c.Owner, c.node) {
 			return fmt.Sprintf("the shared folder %s is left on %s", c.Owner, c.node)
