@@ -174,6 +174,20 @@ func (t *tx) skipTrashed(project, name, node string) {
 	}
 }
 
+// forgetMoves lets the nodes that a volume was moved from create it again, once no node has it.
+func (t *tx) forgetMoves(project, name string) {
+	p := t.state().Project(project)
+	if slices.ContainsFunc(p.Volumes, func(r VolumeRecord) bool { return r.Name == name }) {
+		return
+	}
+	for _, g := range p.VolumeGenerations {
+		if g.Name == name && !g.Trashed {
+			g.Trashed = true
+			t.putGeneration(project, g)
+		}
+	}
+}
+
 // nextGeneration returns a generation above the current one and above those that are stale or in the trash.
 func (t *tx) nextGeneration(p *Project, name, node string) uint64 {
 	last := p.VolumeGeneration(name, node)

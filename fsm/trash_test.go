@@ -133,6 +133,20 @@ func TestVolumeDelete(t *testing.T) {
 	m.wantGeneration("n1", 2) // not the one in the trash
 }
 
+func TestDeletedVolumeDoesNotKeepAServiceFromItsFormerNode(t *testing.T) {
+	m, b := forTrash(t), exclusive(1)
+	b.Spec.Container.Volumes = append(b.Spec.Container.Volumes, Volume{Name: "cache", Path: "/cache"})
+	m.serve(b, "n1")
+	m.ok(ProjectStop{Project: "blog"})
+	m.finishAllRepairs()
+	m.reassign("blog", "n1", "n2", 0, "cache", "data")
+	m.ok(VolumeDelete{Project: "blog", Name: "cache"})
+	m.reassign("blog", "n2", "n1", 0, "data")
+	if err := m.state().CheckVolumePlacement(m.deployment(b.ID), "n1"); err != nil || m.state().Project("blog").movedAway(m.deployment(b.ID), "n1") {
+		t.Errorf("the service cannot start on the node with its data: %v", err)
+	}
+}
+
 func TestTrashEntryEnds(t *testing.T) {
 	m := forTrash(t)
 	m.serve(exclusive(1), "n1")

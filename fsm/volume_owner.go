@@ -13,7 +13,7 @@ type VolumeGeneration struct {
 	Name       string `json:"name"`
 	Node       string `json:"node"`
 	Generation uint64 `json:"generation"`
-	// Trashed means that the previous generation went to the trash, and was not reassigned to another node.
+	// Trashed means that the previous generation went to the trash, here or on the node that it was reassigned to.
 	Trashed bool `json:"trashed,omitempty"`
 }
 
