@@ -269,7 +269,7 @@ func TestPullRequestPreviewKeepsItsOwnDatabase(t *testing.T) {
 	s.deploy()
 	db := s.add(attach.Options{})
 	s.Must(t, fsm.ProjectHook{Project: "shop", Hook: &fsm.Hook{Secret: fsm.Sealed{Key: "k1", Box: []byte("s")}, Git: fsm.Git{URL: "https://git.example.org/shop.git"}}},
- fsm.PreviewsEnable{Project: "shop"})
+		fsm.PreviewsEnable{Project: "shop"})
 	var first *fsm.Deployment
 	for i, commit := range []string{"a", "b"} {
 		id := fsm.NewID()
