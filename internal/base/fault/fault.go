@@ -89,6 +89,9 @@ func (in *injector) reach(name string) error {
 	switch action {
 	case "kill":
 		_ = (&os.Process{Pid: os.Getpid()}).Kill()
+		if os.Getpid() == 1 { // the kernel ignores the signal for the first process of a container
+			os.Exit(137)
+		}
 		select {}
 	case "hold":
 		in.hold(name)

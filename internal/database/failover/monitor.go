@@ -177,7 +177,8 @@ func (v view) failure() string {
 		if !p.usable() {
 			continue
 		}
-		if witnesses++; p.report.Silence < limit {
+		// The primary did not respond to standbys before it was promoted.
+		if witnesses++; p.report.Silence < limit || v.Phase == fsm.GroupConfirming && v.elapsed < limit {
 			return ""
 		}
 	}

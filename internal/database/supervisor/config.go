@@ -1,7 +1,7 @@
 // Package supervisor runs PostgreSQL as the first process of a container of the user's unmodified image.
 //
-// It initializes the data with the image's entrypoint, keeps passwords in line with the environment, and commits a
-// barrier periodically. As a member of a replicated service, it also carries out the orders of package failover.
+// It initializes the data with the image's entrypoint, and keeps passwords in line with the environment. As a member
+// of a replicated service, it also carries out the orders of package failover.
 package supervisor
 
 // Command is the hidden command of Kontiki's binary that runs Main. Its first argument is one of the actions:

@@ -1,0 +1,15 @@
+//go:build linux
+
+package server
+
+import (
+	"github.com/spf13/cobra"
+
+	"kontiki/internal/database/supervisor"
+)
+
+// newPostgresSupervisor returns the command that runs in the containers of supervised PostgreSQL services.
+func newPostgresSupervisor() *cobra.Command {
+	return &cobra.Command{Use: supervisor.Command + " <action> <argument>...", Short: "Supervise PostgreSQL (used internally, in containers)", Args: cobra.MinimumNArgs(1), Hidden: true,
+		DisableFlagParsing: true, RunE: func(_ *cobra.Command, args []string) error { return supervisor.Main(args) }}
+}

@@ -1,0 +1,213 @@
+//go:build linux
+
+package supervisor
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"syscall"
+	"time"
+
+	"github.com/jackc/pgx/v5/pgconn"
+
+	"kontiki/fsm"
+	"kontiki/internal/base/disk"
+	"kontiki/internal/base/fault"
+	"kontiki/internal/database/failover"
+)
+
+// adopt starts the first member of a group as an ordinary server.
+func (m *member) adopt(ctx context.Context) error {
+	if m.server == nil {
+		if time.Now().Before(m.nextStart) {
+			return errors.New("PostgreSQL has exited and will be restarted")
+		}
+		if err := m.adoptData(ctx); err != nil {
+			return err
+		}
+		if err := m.start(launch{}); err != nil {
+			return err
+		}
+	}
+	if _, err := m.observePrimary(ctx, m.Password, &m.r); err != nil {
+		return err
+	}
+	// Files of later timelines are from an abandoned branch, and their numbers will be used again.
+	timeline := m.r.Position.Timeline
+	if err := removeMatching(m.inData("pg_wal"), func(name string) bool { return timelineOf(name) > timeline }); err != nil {
+		return err
+	}
+	if err := m.save(func(st *state) { st.Promoted = timeline }); err != nil {
+		return err
+	}
+	if err := m.configure(config{clients: true}); err != nil {
+		return err
+	}
+	m.r.Ready = true
+	return nil
+}
+
+// promote begins the one promotion that the member may attempt in this epoch.
+func (m *member) promote(ctx context.Context) error {
+	if len(m.server.raised) > 0 { // the user has lowered a limit, which only a primary can do
+		m.stop(standbyStop)
+		if err := m.startMember(ctx, launch{standby: true, cold: true}); err != nil || m.server == nil {
+			return err
+		}
+	}
+	c, err := m.readControl(ctx)
+	if err != nil {
+		return err
+	}
+	if m.serverStatus(m.server.pid) == "" {
+		return errStarting
+	}
+	if err := fault.Point("postgres.promote.before"); err != nil {
+		return err
+	}
+	if err := m.save(func(st *state) { st.Promoted = m.Epoch }); err != nil {
+		return err
+	}
+	// The server has chosen the timeline to replay only once it is a standby, and a placeholder must not be that choice.
+	if err := m.awaitStandby(ctx); err != nil {
+		return err
+	}
+	if err := addPlaceholders(m.inData("pg_wal"), c.redo.Timeline, m.Epoch); err != nil {
+		return err
+	}
+	if err := fault.Point("postgres.promote.placeholders"); err != nil {
+		return err
+	}
+	logger.Printf("promoting member %s in epoch %d", m.Member, m.Epoch)
+	m.server.primary = true
+	return m.lead(ctx)
+}
+
+// awaitStandby waits until the server has begun to replay WAL.
+func (m *member) awaitStandby(ctx context.Context) error {
+	for m.server.fenced.Timeline == 0 {
+		if status := m.serverStatus(m.server.pid); status == "ready" || status == "standby" {
+			break
+		}
+		if !m.server.cold && time.Since(m.server.started) > sqlPatience {
+			break // it may never accept connections
+		}
+		if m.server.await(busyInterval) || ctx.Err() != nil {
+			return errors.New("PostgreSQL stopped before its promotion")
+		}
+	}
+	return nil
+}
+
+// lead completes the promotion, and keeps the primary configured.
+func (m *member) lead(ctx context.Context) error {
+	server := m.server
+	if exists(m.inData("standby.signal")) { // PostgreSQL removes it during the promotion
+		m.r.Role = failover.Standby
+		if err := os.WriteFile(m.inData("promote"), nil, 0o600); err != nil {
+			return err
+		}
+		server.signal(syscall.SIGUSR1)
+		return errStarting
+	}
+	if m.Phase == fsm.GroupSwitching {
+		return m.handOver(ctx)
+	}
+	if server.setUp {
+		m.r.Role = failover.Primary // also if it is too busy to respond
+	}
+	effective, err := m.observePrimary(ctx, m.Password, &m.r)
+	if err != nil {
+		return err
+	}
+	if m.r.Position.Timeline != m.Epoch {
+		m.stop(deposedStop)
+		return errors.Join(fmt.Errorf("the promotion created timeline %d in epoch %d", m.r.Position.Timeline, m.Epoch), disk.Replace(m.inData("standby.signal"), nil))
+	}
+	if err := fault.Point("postgres.promote.after"); err != nil {
+		return err
+	}
+	c := config{standbys: true}
+	if m.Synchronous {
+		c.standbyNames = m.standbyNames()
+	}
+	m.r.Barrier = server.barrier.Load()
+	// Until its barrier is on a standby, a new primary may have commits that the next one will not.
+	c.clients = m.r.Barrier != 0 || server.standbyNames == ""
+	slotErr := m.keepSlots(ctx, fmt.Sprintf("(select coalesce(min(restart_lsn), pg_current_wal_lsn()) from pg_replication_slots where starts_with(slot_name, '%s') and slot_name <> '%[1]s%s')", slotPrefix, m.Member))
+	if err := errors.Join(m.undoAlterSystem(), m.configure(c)); err != nil {
+		return err
+	}
+	if m.Synchronous && m.r.Barrier == 0 && effective == c.standbyNames && server.confirming.CompareAndSwap(false, true) {
+		go func() {
+			defer m.notify()
+			if err := m.commitBarrier(ctx, server, c.standbyNames); err != nil {
+				logger.Printf("commit the barrier: %v", err)
+				server.await(time.Second)
+				server.confirming.Store(false)
+			}
+		}()
+	}
+	m.r.Ready = c.clients
+	return slotErr
+}
+
+// commitBarrier makes a commit that waits for a standby. Every commit that did not wait precedes it.
+func (s *supervisor) commitBarrier(ctx context.Context, server *server, standbyNames string) error {
+	conn, err := s.connect(ctx, "")
+	if err != nil {
+		return err
+	}
+	defer hangUp(conn)
+	// Commits wait only once the checkpointer has reloaded the setting. A new session with the setting shows that it
+	// has been told to, and a checkpoint that it has.
+	if v, err := execute(ctx, conn, "show synchronous_standby_names"); err != nil || v[0] != standbyNames {
+		return errors.Join(errors.New("the server has not reloaded its configuration"), err)
+	}
+	if server.standbyNames == "" {
+		if _, err := execute(ctx, conn, "checkpoint"); err != nil {
+			return err
+		}
+	}
+	lsn, err := replicate(ctx, conn)
+	if err == nil {
+		err = fault.Point("postgres.barrier.after")
+	}
+	if err != nil {
+		return err
+	}
+	server.barrier.Store(lsn)
+	if server.standbyNames != "" {
+		// Before version 16, pg_rewind knows the timeline of a crashed primary only from its last checkpoint.
+		_, _ = execute(ctx, conn, "checkpoint")
+	}
+	return nil
+}
+
+func replicate(ctx context.Context, conn *pgconn.PgConn) (uint64, error) {
+	v, err := execute(ctx, conn, "set synchronous_commit = on; select pg_logical_emit_message(true, 'kontiki', 'barrier'::text)")
+	if err != nil {
+		return 0, err
+	}
+	// A wait that was cancelled also ends without an error.
+	acknowledged, err := execute(ctx, conn, "select 1 from pg_stat_replication where sync_priority > 0 and flush_lsn >= '"+v[0]+"'")
+	if err == nil && acknowledged[0] == "" {
+		err = errors.New("no standby has the commit")
+	}
+	return parseLSN(v[0]), err
+}
+
+// handOver stops the primary so that the standbys have all of its WAL. Clients are served during the checkpoint.
+func (m *member) handOver(ctx context.Context) error {
+	logger.Printf("member %s is handing over the primary role", m.Member)
+	m.checkpoint(ctx, 30*time.Second)
+	if err := fault.Point("postgres.handover.before"); err != nil {
+		return err
+	}
+	m.stop(deposedStop)
+	m.r.Deposed = true
+	m.notify()
+	return fault.Point("postgres.handover.after")
+}

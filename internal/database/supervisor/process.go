@@ -1,0 +1,168 @@
+//go:build linux
+
+package supervisor
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"os"
+	"os/signal"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"syscall"
+	"time"
+
+	"golang.org/x/sys/unix"
+)
+
+// children starts processes and reaps every child, including orphans. It replaces os/exec, whose Wait would compete
+// for their exit statuses.
+type children struct {
+	mu      sync.Mutex
+	running map[int]*process
+	server  atomic.Pointer[process]
+}
+
+type process struct {
+	pid    int
+	done   chan struct{}
+	status syscall.WaitStatus // valid once done is closed
+}
+
+func adoptChildren() *children {
+	c := &children{running: map[int]*process{}}
+	_ = unix.Prctl(unix.PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0) // the first process of a container is one anyway
+	exits := make(chan os.Signal, 1)
+	signal.Notify(exits, syscall.SIGCHLD)
+	go func() {
+		for range exits {
+			c.reap()
+		}
+	}()
+	return c
+}
+
+func (c *children) reap() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for {
+		var status syscall.WaitStatus
+		pid, err := syscall.Wait4(-1, &status, syscall.WNOHANG, nil)
+		if err != syscall.EINTR && pid <= 0 {
+			return
+		}
+		if p := c.running[pid]; p != nil {
+			delete(c.running, pid)
+			p.status = status
+			close(p.done)
+		}
+	}
+}
+
+// start runs a program in its own process group.
+func (c *children) start(argv, env []string, stdout, stderr *os.File) (*process, error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	pid, err := syscall.ForkExec(argv[0], argv, &syscall.ProcAttr{Dir: "/", Env: env, Files: []uintptr{0, stdout.Fd(), stderr.Fd()}, Sys: &syscall.SysProcAttr{Setpgid: true}})
+	if err != nil {
+		return nil, fmt.Errorf("start %s: %w", argv[0], err)
+	}
+	c.running[pid] = &process{pid: pid, done: make(chan struct{})}
+	return c.running[pid], nil
+}
+
+func (c *children) signalServer(sig syscall.Signal) {
+	if p := c.server.Load(); p != nil {
+		p.signal(sig)
+	}
+}
+
+func (p *process) exited() bool {
+	select {
+	case <-p.done:
+		return true
+	default:
+		return false
+	}
+}
+
+func (p *process) signal(sig syscall.Signal) {
+	if !p.exited() {
+		_ = syscall.Kill(p.pid, sig) // it has just exited
+	}
+}
+
+// kill ends the process and its group, and waits for it.
+func (p *process) kill() {
+	_ = syscall.Kill(-p.pid, syscall.SIGKILL) // it has just exited
+	<-p.done
+}
+
+// await reports whether the process exits within d.
+func (p *process) await(d time.Duration) bool {
+	select {
+	case <-p.done:
+		return true
+	case <-time.After(d):
+		return false
+	}
+}
+
+func (p *process) outcome() string {
+	if p.status.Signaled() {
+		return "was terminated by " + unix.SignalName(p.status.Signal())
+	}
+	return "exited with code " + strconv.Itoa(p.status.ExitStatus())
+}
+
+// run runs a program in the C locale. It returns the beginning of its output, also after an error.
+func (c *children) run(ctx context.Context, argv ...string) (string, error) {
+	r, w, err := os.Pipe()
+	if err != nil {
+		return "", err
+	}
+	defer r.Close()
+	env := append([]string{"LC_ALL=C"}, withoutVariables(os.Environ(), "LC_ALL")...)
+	p, err := c.start(argv, env, w, w)
+	_ = w.Close() // nothing was written
+	if err != nil {
+		return "", err
+	}
+	defer context.AfterFunc(ctx, p.kill)()
+	out, _ := io.ReadAll(io.LimitReader(r, 64<<10)) // the exit status says whether it worked
+	_, _ = io.Copy(io.Discard, r)
+	<-p.done
+	text := strings.TrimSpace(string(out))
+	if p.status != 0 {
+		return text, fmt.Errorf("%s %s: %s", filepath.Base(argv[0]), p.outcome(), text[max(len(text)-400, 0):])
+	}
+	return text, nil
+}
+
+// killOrphans ends the processes that a server has left behind, and waits until they are gone. They have their own
+// process groups, and could still write WAL or acknowledge it.
+func killOrphans(dataDir string) {
+	data, err := os.Stat(dataDir)
+	for found := err == nil; found; {
+		found = false
+		stats, _ := filepath.Glob("/proc/[0-9]*/stat") // the pattern is valid
+		for _, name := range stats {
+			stat, _ := os.ReadFile(name) // empty if the process is gone
+			fields := strings.Fields(string(stat[strings.LastIndexByte(string(stat), ')')+1:]))
+			if len(fields) < 2 || fields[1] != strconv.Itoa(os.Getpid()) {
+				continue
+			}
+			if cwd, err := os.Stat(filepath.Dir(name) + "/cwd"); err == nil && os.SameFile(cwd, data) {
+				pid, _ := strconv.Atoi(filepath.Base(filepath.Dir(name))) // it matched the pattern
+				found = syscall.Kill(pid, syscall.SIGKILL) == nil || found
+			}
+		}
+		if found {
+			time.Sleep(5 * time.Millisecond)
+		}
+	}
+}

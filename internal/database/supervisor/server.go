@@ -1,0 +1,302 @@
+//go:build linux
+
+package supervisor
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"syscall"
+	"time"
+
+	"github.com/jackc/pgx/v5/pgconn"
+
+	"kontiki/fsm"
+	"kontiki/internal/base/disk"
+	"kontiki/internal/database/failover"
+)
+
+// server is one run of PostgreSQL.
+type server struct {
+	*process
+	launch
+	config  config
+	reload  bool // the configuration has changed since the last SIGHUP
+	started time.Time
+
+	// primary is set once the server may write WAL, which includes a promotion that has not finished.
+	primary bool
+	setUp   bool // the roles are as configured
+	// received is set once the server has been told to stream, and fenced is the end of its WAL until it is told again.
+	received bool
+	fenced   fsm.WALPosition
+
+	confirming atomic.Bool   // a barrier is being committed
+	barrier    atomic.Uint64 // its LSN, once a standby has it
+	slotsAt    time.Time
+}
+
+func (s *supervisor) start(l launch) error {
+	if _, err := s.writeConfig(config{}); err != nil {
+		return err
+	}
+	fixed := s.fixedSettings(l)
+	// No server is running, but the process IDs in these files may be in use again after a restart of the container.
+	_ = os.Remove(s.inData("postmaster.pid"))
+	for dir := range strings.SplitSeq(fixed["unix_socket_directories"], ",") {
+		_ = os.Remove(filepath.Join(strings.Trim(dir, ` "`), ".s.PGSQL."+s.settings.values["port"]+".lock"))
+	}
+	if l.standby && !exists(s.inData("standby.signal")) {
+		if err := disk.Replace(s.inData("standby.signal"), nil); err != nil {
+			return err
+		}
+	}
+	argv := append([]string{s.program("postgres")}, s.args...)
+	for _, name := range slices.Sorted(maps.Keys(fixed)) {
+		argv = append(argv, "-c", name+"="+fixed[name])
+	}
+	p, err := s.children.start(argv, os.Environ(), os.Stdout, os.Stderr)
+	if err != nil {
+		return err
+	}
+	s.server = &server{process: p, launch: l, primary: !l.standby, started: time.Now()}
+	s.children.server.Store(p)
+	return nil
+}
+
+// stop shuts the server down in fast mode, then immediately, and then kills it.
+func (s *supervisor) stop(fast time.Duration) {
+	if s.server == nil {
+		return
+	}
+	s.disconnect()
+	if s.server.signal(syscall.SIGINT); !s.server.await(fast) {
+		logger.Print("PostgreSQL is still running; stopping it immediately")
+		if s.server.signal(syscall.SIGQUIT); !s.server.await(time.Second) {
+			s.server.kill()
+		}
+	}
+	killOrphans(s.data)
+	s.server = nil
+}
+
+// checkpoint shortens the shutdown that follows it.
+func (s *supervisor) checkpoint(ctx context.Context, limit time.Duration) {
+	if s.server == nil || s.server.exited() {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, limit)
+	defer cancel()
+	if _, err := s.queryUntil(ctx, "checkpoint"); err != nil {
+		logger.Printf("checkpoint: %v", err)
+	}
+}
+
+// sessionOptions override the user's defaults. They also keep passwords out of logs and statistics.
+const sessionOptions = "-c search_path=pg_catalog -c synchronous_commit=local -c default_transaction_read_only=off -c default_transaction_isolation=read\\ committed " +
+	"-c statement_timeout=0 -c lock_timeout=0 -c idle_session_timeout=0 -c client_min_messages=warning -c password_encryption=scram-sha-256 " +
+	"-c log_statement=none -c log_min_error_statement=panic -c log_min_duration_statement=-1 -c log_min_duration_sample=-1 " +
+	"-c log_transaction_sample_rate=0 -c pg_stat_statements.track_utility=off"
+
+func quoteOption(value string) string {
+	return "'" + strings.NewReplacer(`\`, `\\`, `'`, `\'`).Replace(value) + "'"
+}
+
+func quoteName(name string) string { return `"` + strings.ReplaceAll(name, `"`, `""`) + `"` }
+
+// connect opens a superuser's connection to the local server, with further connection options. It is safe for
+// concurrent use. Its commits do not wait for a standby.
+func (s *supervisor) connect(ctx context.Context, options string) (*pgconn.PgConn, error) {
+	s.mu.Lock()
+	port := s.port
+	s.mu.Unlock()
+	if port == "" {
+		return nil, errors.New("PostgreSQL is not running")
+	}
+	return pgconn.Connect(ctx, fmt.Sprintf("host=%s port=%s user=%s dbname=postgres sslmode=disable application_name=kontiki options=%s %s",
+		quoteOption(s.dir), port, quoteOption(s.superuser), quoteOption(sessionOptions), options))
+}
+
+// row is a row of a result, in text format.
+type row []string
+
+// execute runs statements, and returns the first row of the last one that has rows. Missing values are "".
+func execute(ctx context.Context, conn *pgconn.PgConn, sql string) (row, error) {
+	results, err := conn.Exec(ctx, sql).ReadAll()
+	out := make(row, 10)
+	for _, result := range results {
+		if len(result.Rows) > 0 {
+			clear(out)
+			for i, value := range result.Rows[0][:min(len(result.Rows[0]), len(out))] {
+				out[i] = string(value)
+			}
+		}
+	}
+	return out, err
+}
+
+func hangUp(conn *pgconn.PgConn) {
+	ctx, cancel := context.WithTimeout(context.Background(), 100*time.Millisecond)
+	defer cancel()
+	_ = conn.Close(ctx) // the socket is closed in any case
+}
+
+// queryTimeout limits the queries of the main loop, which must also handle a server that is frozen.
+const queryTimeout = 5 * time.Second
+
+func (s *supervisor) query(ctx context.Context, sql string) (row, error) {
+	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
+	defer cancel()
+	return s.queryUntil(ctx, sql)
+}
+
+// queryUntil uses a connection that stays open, so that it works when the application has taken all others.
+func (s *supervisor) queryUntil(ctx context.Context, sql string) (row, error) {
+	if s.conn == nil || s.conn.IsClosed() {
+		if status := s.serverStatus(s.server.pid); status != "ready" {
+			return nil, errStarting
+		}
+		conn, err := s.connect(ctx, "")
+		if err != nil {
+			return nil, err
+		}
+		s.conn = conn
+	}
+	return execute(ctx, s.conn, sql)
+}
+
+// errStarting is returned while the server refuses connections. It is not a failure.
+var errStarting = errors.New("PostgreSQL is starting")
+
+func (s *supervisor) disconnect() {
+	if s.conn != nil {
+		hangUp(s.conn)
+		s.conn = nil
+	}
+}
+
+// replicationRole is the role with which members connect to the primary.
+const replicationRole = "kontiki_replication"
+
+// setUpRoles applies the passwords of the environment, and creates the application's role and database. It creates
+// the replication role with the given password, or drops it if that is "".
+func (s *supervisor) setUpRoles(ctx context.Context, replicationPassword string) error {
+	var err error
+	run := func(sql string) (found bool) {
+		if err == nil {
+			var r row
+			r, err = s.queryUntil(ctx, sql)
+			return err == nil && r[0] != ""
+		}
+		return false
+	}
+	literal := func(text string) string { return "E" + quoteSetting(text) }
+	ensure := func(role, attributes, password string) {
+		if !run("select 1 from pg_roles where rolname = " + literal(role)) {
+			run("create role " + quoteName(role))
+		}
+		run("alter role " + quoteName(role) + " " + attributes + " password " + literal(password))
+	}
+	if password := os.Getenv("POSTGRES_PASSWORD"); password != "" {
+		ensure(s.superuser, "login", password)
+	}
+	if owner, name := os.Getenv(fsm.DatabaseUserVariable), os.Getenv(fsm.DatabaseNameVariable); owner != "" && name != "" {
+		ensure(owner, "login nosuperuser", os.Getenv(fsm.DatabasePasswordVariable))
+		if !run("select 1 from pg_database where datname = " + literal(name)) {
+			run("create database " + quoteName(name) + " owner " + quoteName(owner))
+		}
+		run("alter database " + quoteName(name) + " owner to " + quoteName(owner))
+	}
+	if replicationPassword != "" {
+		ensure(replicationRole, "login replication", replicationPassword)
+		run("grant pg_checkpoint to " + replicationRole + "; grant connect on database postgres to " + replicationRole + "; grant execute on function pg_ls_dir(text, boolean, boolean), " +
+			"pg_stat_file(text, boolean), pg_read_binary_file(text), pg_read_binary_file(text, bigint, bigint, boolean) to " + replicationRole)
+	} else if run("select 1 from pg_roles where rolname = " + literal(replicationRole)) {
+		run("drop owned by " + replicationRole + "; drop role " + replicationRole)
+	}
+	return err
+}
+
+// observePrimary sets up a server that accepts writes, and fills in the report. It returns the effective value of
+// synchronous_standby_names.
+func (s *supervisor) observePrimary(ctx context.Context, replicationPassword string, r *failover.Report) (string, error) {
+	v, err := s.query(ctx, `select pg_current_wal_flush_lsn(), pg_walfile_name(pg_current_wal_flush_lsn()), current_setting('synchronous_standby_names'),
+		(select system_identifier from pg_control_system()) where not pg_is_in_recovery()`)
+	if err != nil {
+		return "", err
+	} else if v[0] == "" {
+		return "", errStarting
+	}
+	if !s.server.setUp {
+		if err := s.setUpRoles(ctx, replicationPassword); err != nil {
+			return "", fmt.Errorf("set up roles: %w", err)
+		}
+		s.server.setUp = true
+	}
+	var systemID int64 // SQL has no unsigned type
+	_, err = fmt.Sscan(v[3], &systemID)
+	r.Role, r.SystemID, r.Position = failover.Primary, uint64(systemID), fsm.WALPosition{Timeline: timelineOf(v[1]), LSN: parseLSN(v[0])}
+	return v[2], err
+}
+
+// runAlone supervises a server that is not replicated, until it exits or ctx is done.
+func (s *supervisor) runAlone(ctx context.Context) error {
+	err := s.adoptData(ctx)
+	if err == nil {
+		err = s.save(func(st *state) { *st = state{} })
+	}
+	if err == nil {
+		err = s.start(launch{})
+	}
+	for err == nil && ctx.Err() == nil {
+		if s.server.exited() {
+			return errors.New("PostgreSQL " + s.server.outcome())
+		}
+		r := failover.Report{Role: failover.Stopped, Platform: s.platform}
+		_, problem := s.observePrimary(ctx, "", &r)
+		if problem == nil {
+			problem = s.configure(config{clients: true})
+		}
+		if failure, ok := errors.AsType[*pgconn.PgError](problem); ok && (failure.Code == "28000" || failure.Code == "3D000") && !s.server.setUp {
+			return fmt.Errorf("%s: Kontiki requires the database \"postgres\", and the superuser that POSTGRES_USER names", failure.Message)
+		}
+		r.Ready = problem == nil
+		s.finishStep(ctx, r, problem)
+	}
+	if ctx.Err() != nil {
+		return nil
+	}
+	return err
+}
+
+// finishStep publishes the outcome of one pass of the main loop, and waits for the next.
+func (s *supervisor) finishStep(ctx context.Context, r failover.Report, err error) {
+	interval := busyInterval
+	_, refused := errors.AsType[refusal](err)
+	switch {
+	case ctx.Err() != nil:
+		return
+	case refused:
+		r.Refused, interval = err.Error(), 5*time.Second
+	case err != nil && !errors.Is(err, errStarting):
+		r.Error, interval = err.Error(), 2*settledInterval
+	case r.Ready || r.Fenced || r.Damaged != "" || s.server == nil || time.Since(s.server.started) > 10*time.Second && err != nil:
+		interval = settledInterval
+	}
+	s.publish(func(old *failover.Report) {
+		if problem := r.Refused + r.Damaged + r.Error; problem != "" && problem != old.Refused+old.Damaged+old.Error {
+			logger.Print(problem)
+		}
+		if r.Epoch != 0 && r.Ready && (!old.Ready || old.Epoch != r.Epoch) {
+			logger.Printf("member %s is %s in epoch %d", r.Member, r.Role, r.Epoch)
+		}
+		*old = r
+	})
+	s.wait(ctx, interval)
+}
