@@ -166,6 +166,10 @@ func (a *auditor) mayStop(s *fsm.State, c *container) bool {
 		return true
 	case len(c.mounts) == 0 && a.relocates && !d.Serves(c.node), d.Status == fsm.StatusRunning && a.relocates:
 		return true
+	case len(c.mounts) == 0 && !d.Serves(c.node) && slices.ContainsFunc(s.ActiveWorkloads(p), func(w *fsm.Deployment) bool {
+		return w.HasVolumes() && w.Spec.SharesFiles(d.Spec) && !w.Serves(c.node)
+	}):
+		return true // it follows a service whose volumes have moved
 	}
 	for next := range s.DeploymentsOf("shop", 0) {
 		if next.Number <= d.Number {
